@@ -6,6 +6,7 @@
  *	2  CMD_RETAIN, CMD_NODE_SET, CMD_FEATURE, and the rows that they make
  *	3  the messenger: the families of family.tbl, and their rows
  *	4  push and media: two more
+ *	5  isolation between accounts; each batch records the level of its leader
  *
  * Nodes tell each other the levels between which their program works, and the one
  * that they know to be in force (ABOUT), at link up and when it rises; a program that
@@ -25,9 +26,10 @@
 #include "consensus/net.h"
 
 #define FEATURE_MIN 1u /* a cluster at a lower level has to be raised first */
-/* What this program knows.  4 is in no release yet: until then what it writes may change,
- * and clusters of two builds that both say 4 may not agree. */
-#define FEATURE_MAX 4u
+#define FEATURE_ISOLATION 5u
+/* The highest level that this program supports. It is not in any release yet, so its
+ * formats may still change between builds. */
+#define FEATURE_MAX 5u
 
 /* Message between nodes; behind its type, little endian: lowest and highest level of
  * the program, level in force, epoch (u32 each).  What a later version has behind

@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "consensus/feature.h"
+#include "consensus/group.h"
 
 static void feature_put(struct machine *m, uint32_t level)
 {
@@ -133,17 +134,36 @@ static void replies_place(struct machine *m, unsigned n)
 	}
 }
 
+void machine_batch_header(struct buf *out, uint64_t time_ms, uint32_t level,
+			  unsigned count)
+{
+	uint64_t word = time_ms < BATCH_TIME_MAX ? time_ms : BATCH_TIME_MAX;
+
+	if (level >= FEATURE_ISOLATION)
+		word |= (uint64_t)level << BATCH_TIME_BITS;
+	buf_u8(out, GROUP_COMMAND);
+	buf_u64(out, word);
+	buf_varint(out, count);
+}
+
 int machine_apply(struct machine *m, struct entry *e, unsigned *n,
 		  struct err *err)
 {
 	struct cursor in = cursor_of(entry_payload(e), e->len);
-	uint64_t count;
+	uint64_t word, count;
 	unsigned i;
 	int rv;
 
 	*n = 0;
 	cursor_u8(&in); /* the type byte */
-	m->time_ms = cursor_u64(&in);
+	word = cursor_u64(&in);
+	m->time_ms = word & BATCH_TIME_MAX;
+	m->level = (uint32_t)(word >> BATCH_TIME_BITS);
+	if (m->level > (m->feature_max ? m->feature_max : FEATURE_MAX))
+		return err_set(err, ERR_VERSION,
+			       "cannot apply batch %llu: it needs feature level %u, "
+			       "which this program does not support",
+			       (unsigned long long)e->index, m->level);
 	if (m->time_ms < store_meta(m->store)->last_time_ms)
 		m->time_ms = store_meta(m->store)->last_time_ms;
 	count = cursor_varint(&in);

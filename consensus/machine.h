@@ -3,8 +3,11 @@
  * configuration or hash order, so every replica makes the same bytes.
  *
  * Batch entry payload (docs/message.md): type byte GROUP_COMMAND, then
- *   time u64 (leader's Unix ms), count varint, then per command
- *   nonce 16, command lv (cmd.h) */
+ *   time u56 (leader's Unix ms), feature level u8, count varint, then per command
+ *   nonce 16, command lv (cmd.h)
+ *
+ * The level selects the rules by which the batch is applied. Replaying an old journal, or
+ * running two versions side by side, therefore gives the same state on every replica. */
 #ifndef QUIPU_CONSENSUS_MACHINE_H
 #define QUIPU_CONSENSUS_MACHINE_H
 
@@ -14,6 +17,8 @@
 #include "log/store.h"
 #include "log/survey.h"
 
+#define BATCH_TIME_BITS 56
+#define BATCH_TIME_MAX ((1ull << BATCH_TIME_BITS) - 1)
 #define BATCH_RECORDS_MAX 1024 /* commands in one entry */
 /* Records that it makes: a copy to a group's members is one command and many records,
  * each other one makes COMMAND_RECORDS_MAX at most. */
@@ -37,6 +42,7 @@ struct machine {
 	struct result *results; /* BATCH_RECORDS_MAX */
 	struct buf *reply;      /* likewise: what families answer to a batch */
 	uint64_t time_ms;       /* of the batch being applied */
+	uint32_t level;         /* its feature level; 0 below FEATURE_ISOLATION */
 	unsigned n_recs;
 	uint64_t duplicates, refused;
 	bool devices_removed;   /* by a batch; the reader clears it */
@@ -53,6 +59,11 @@ struct machine {
 	bool feature_raised;    /* by a batch; the reader clears it */
 	uint64_t kept;          /* T_RECEIPT has no rows of records from here on */
 };
+
+/* Appends the header of a batch of `count` commands to `out`, in the format of feature
+ * level `level`. time_ms is Unix time; values above BATCH_TIME_MAX are clamped. */
+void machine_batch_header(struct buf *out, uint64_t time_ms, uint32_t level,
+			  unsigned count);
 
 /* Apply a GROUP_COMMAND entry and append its frame.  results[0..n) hold the
  * outcomes in the order of the commands and stay valid until the next apply;

@@ -6,6 +6,7 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/cursor.h"
+#include "consensus/feature.h"
 #include "consensus/group.h"
 #include "consensus/machine.h"
 #include "tests/lib/disk_sim.h"
@@ -35,6 +36,7 @@ static struct world {
 	struct machine m;
 	struct entry *entry[ENTRIES_MAX]; /* by index, from 1 */
 	uint64_t last, time_ms;
+	uint32_t level;   /* feature level of the next batch */
 	struct buf batch; /* commands */
 	unsigned n_batch;
 	bool checkpoint;
@@ -78,6 +80,7 @@ static inline struct world *world_new(uint32_t shard)
 					.tail_cache_bytes = 16u << 10,
 					.row_cache_max = 2 };
 	w->time_ms = 1000;
+	w->level = FEATURE_MAX;
 	start();
 	return w;
 }
@@ -148,9 +151,7 @@ static inline void batch(void)
 	struct err e = { 0 };
 	unsigned n;
 
-	buf_u8(&b, GROUP_COMMAND);
-	buf_u64(&b, w->time_ms);
-	buf_varint(&b, w->n_batch);
+	machine_batch_header(&b, w->time_ms, w->level, w->n_batch);
 	buf_put(&b, w->batch.data, w->batch.len);
 	if (apply_bytes(&b, &n, &e))
 		fail_msg("%s", e.msg);

@@ -3,6 +3,7 @@
 #include "base/cursor.h"
 #include "consensus/cmd.h"
 #include "consensus/group.h"
+#include "consensus/machine.h"
 #include "consensus/known.h"
 #include "consensus/members.h"
 #include "log/journal.h"
@@ -295,7 +296,9 @@ static void dump_batch(struct dump *d, const char *file, uint64_t at,
 	time = cursor_u64(&c);
 	count = cursor_varint(&c);
 	out_begin(d, "batch", file, at);
-	out_u(d, "time_ms", time);
+	out_u(d, "time_ms", time & BATCH_TIME_MAX);
+	if (time >> BATCH_TIME_BITS)
+		out_u(d, "level", time >> BATCH_TIME_BITS);
 	out_u(d, "commands", count);
 	out_end(d);
 	for (i = 0; i < count && !c.bad; i++) {
