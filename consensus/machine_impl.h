@@ -62,7 +62,7 @@ enum group_row {
 
 /* Who gets what is a matter of offsets: a record goes to those who were members when
  * it was appended, however late it is fanned out.  Who left is kept until then. */
-enum group_member {
+enum {
 	GM_ACCOUNT = 0, /* u64 */
 	GM_SINCE = 8,   /* u64, first offset that it gets << 8 | role */
 	GM_UNTIL = 16,  /* u64, first that it does not; 0: a member */
