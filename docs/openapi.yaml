@@ -481,24 +481,31 @@ paths:
       responses:
         '204':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed-or-forbidden'
+          $ref: '#/components/responses/device-removed-or-forbidden-limited'
         '404':
-          $ref: '#/components/responses/not-found'
+          $ref: '#/components/responses/not-found-limited'
         '411':
-          $ref: '#/components/responses/length-required'
+          $ref: '#/components/responses/length-required-limited'
         '413':
-          $ref: '#/components/responses/too-large'
+          $ref: '#/components/responses/too-large-limited'
         '415':
-          $ref: '#/components/responses/media-type'
+          $ref: '#/components/responses/media-type-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
   /v1/accounts/me/number:
     put:
       summary: Move the account to another verified number
@@ -526,28 +533,35 @@ paths:
       responses:
         '204':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed-or-forbidden'
+          $ref: '#/components/responses/device-removed-or-forbidden-limited'
         '404':
-          $ref: '#/components/responses/not-found'
+          $ref: '#/components/responses/not-found-limited'
         '409':
-          $ref: '#/components/responses/exists-or-not-verified'
+          $ref: '#/components/responses/exists-or-not-verified-limited'
         '411':
-          $ref: '#/components/responses/length-required'
+          $ref: '#/components/responses/length-required-limited'
         '413':
-          $ref: '#/components/responses/too-large'
+          $ref: '#/components/responses/too-large-limited'
         '415':
-          $ref: '#/components/responses/media-type'
+          $ref: '#/components/responses/media-type-limited'
         '422':
-          $ref: '#/components/responses/signature'
+          $ref: '#/components/responses/signature-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
   /v1/devices/link:
     post:
       summary: A new device offers itself
@@ -1043,6 +1057,11 @@ paths:
       responses:
         '200':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
           content:
             application/json:
               schema:
@@ -1069,21 +1088,23 @@ paths:
                 required:
                 - changed
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
         '411':
-          $ref: '#/components/responses/length-required'
+          $ref: '#/components/responses/length-required-limited'
         '413':
-          $ref: '#/components/responses/too-large'
+          $ref: '#/components/responses/too-large-limited'
         '415':
-          $ref: '#/components/responses/media-type'
+          $ref: '#/components/responses/media-type-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
   /v1/keys/{account}:
     get:
       summary: Device lists and bundles without one-time keys
@@ -1201,6 +1222,11 @@ paths:
       responses:
         '200':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
           content:
             application/json:
               schema:
@@ -1226,25 +1252,27 @@ paths:
                 - bundles
                 - empty
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
         '404':
-          $ref: '#/components/responses/unknown-recipient'
+          $ref: '#/components/responses/unknown-recipient-limited'
         '409':
-          $ref: '#/components/responses/prekeys-empty'
+          $ref: '#/components/responses/prekeys-empty-limited'
         '411':
-          $ref: '#/components/responses/length-required'
+          $ref: '#/components/responses/length-required-limited'
         '413':
-          $ref: '#/components/responses/too-large'
+          $ref: '#/components/responses/too-large-limited'
         '415':
-          $ref: '#/components/responses/media-type'
+          $ref: '#/components/responses/media-type-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
   /v1/transparency/search:
     get:
       summary: The newest device list of an account, with the proof that everybody is shown the same
@@ -1708,26 +1736,33 @@ paths:
       responses:
         '204':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
         '404':
-          $ref: '#/components/responses/not-found'
+          $ref: '#/components/responses/not-found-limited'
         '409':
-          $ref: '#/components/responses/ahead'
+          $ref: '#/components/responses/ahead-limited'
         '411':
-          $ref: '#/components/responses/length-required'
+          $ref: '#/components/responses/length-required-limited'
         '413':
-          $ref: '#/components/responses/too-large'
+          $ref: '#/components/responses/too-large-limited'
         '415':
-          $ref: '#/components/responses/media-type'
+          $ref: '#/components/responses/media-type-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
   /v1/groups:
     post:
       summary: Create a group by a signed change
@@ -2140,26 +2175,32 @@ paths:
           headers:
             ETag:
               $ref: '#/components/headers/ETag'
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
         '409':
-          $ref: '#/components/responses/contacts-full'
+          $ref: '#/components/responses/contacts-full-limited'
         '411':
-          $ref: '#/components/responses/length-required'
+          $ref: '#/components/responses/length-required-limited'
         '412':
-          $ref: '#/components/responses/if-match'
+          $ref: '#/components/responses/if-match-limited'
         '413':
-          $ref: '#/components/responses/too-large'
+          $ref: '#/components/responses/too-large-limited'
         '415':
-          $ref: '#/components/responses/media-type'
+          $ref: '#/components/responses/media-type-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
     delete:
       summary: A stranger again
       operationId: deleteContactsAccount
@@ -2190,18 +2231,24 @@ paths:
           headers:
             ETag:
               $ref: '#/components/headers/ETag'
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
         '412':
-          $ref: '#/components/responses/if-match'
+          $ref: '#/components/responses/if-match-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
   /v1/contacts:
     get:
       summary: All accepted and blocked accounts
@@ -2280,24 +2327,30 @@ paths:
           headers:
             ETag:
               $ref: '#/components/headers/ETag'
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
         '411':
-          $ref: '#/components/responses/length-required'
+          $ref: '#/components/responses/length-required-limited'
         '412':
-          $ref: '#/components/responses/if-match'
+          $ref: '#/components/responses/if-match-limited'
         '413':
-          $ref: '#/components/responses/too-large'
+          $ref: '#/components/responses/too-large-limited'
         '415':
-          $ref: '#/components/responses/media-type'
+          $ref: '#/components/responses/media-type-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
     get:
       summary: The account's settings
       operationId: getSettings
@@ -2646,24 +2699,30 @@ paths:
           headers:
             ETag:
               $ref: '#/components/headers/ETag'
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
         '411':
-          $ref: '#/components/responses/length-required'
+          $ref: '#/components/responses/length-required-limited'
         '412':
-          $ref: '#/components/responses/if-match'
+          $ref: '#/components/responses/if-match-limited'
         '413':
-          $ref: '#/components/responses/too-large'
+          $ref: '#/components/responses/too-large-limited'
         '415':
-          $ref: '#/components/responses/media-type'
+          $ref: '#/components/responses/media-type-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
     get:
       summary: The own sealed profile
       operationId: getProfile
@@ -2901,18 +2960,25 @@ paths:
       responses:
         '204':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed-or-forbidden'
+          $ref: '#/components/responses/device-removed-or-forbidden-limited'
         '404':
-          $ref: '#/components/responses/not-found'
+          $ref: '#/components/responses/not-found-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
   /v1/tokens:
     delete:
       summary: Remove the device that calls
@@ -2923,16 +2989,23 @@ paths:
       responses:
         '204':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
   /v1/accounts/me:
     delete:
       summary: Erase the account for ever
@@ -2943,18 +3016,25 @@ paths:
       responses:
         '204':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed-or-forbidden'
+          $ref: '#/components/responses/device-removed-or-forbidden-limited'
         '409':
-          $ref: '#/components/responses/held'
+          $ref: '#/components/responses/held-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
   /v1/media:
     options:
       summary: What this server can of tus 1.0.0
@@ -3125,39 +3205,45 @@ paths:
         '204':
           description: Done
           headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
             Upload-Offset:
               schema:
                 type: string
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed-or-url-expired-or-url-signature'
+          $ref: '#/components/responses/device-removed-or-url-expired-or-url-signature-limited'
         '404':
-          $ref: '#/components/responses/no-media-or-not-found'
+          $ref: '#/components/responses/no-media-or-not-found-limited'
         '409':
-          $ref: '#/components/responses/upload-offset'
+          $ref: '#/components/responses/upload-offset-limited'
         '410':
-          $ref: '#/components/responses/gone'
+          $ref: '#/components/responses/gone-limited'
         '411':
-          $ref: '#/components/responses/length-required'
+          $ref: '#/components/responses/length-required-limited'
         '412':
-          $ref: '#/components/responses/tus-version'
+          $ref: '#/components/responses/tus-version-limited'
         '413':
-          $ref: '#/components/responses/too-large'
+          $ref: '#/components/responses/too-large-limited'
         '415':
-          $ref: '#/components/responses/media-type'
+          $ref: '#/components/responses/media-type-limited'
         '422':
-          $ref: '#/components/responses/digest'
+          $ref: '#/components/responses/digest-limited'
         '423':
-          $ref: '#/components/responses/upload-locked'
+          $ref: '#/components/responses/upload-locked-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '460':
-          $ref: '#/components/responses/checksum'
+          $ref: '#/components/responses/checksum-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
     head:
       summary: How far an upload is (with Tus-Resumable and a token, or a ticket); else as GET
       operationId: headMediaMedia
@@ -3322,18 +3408,25 @@ paths:
       responses:
         '204':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
         '404':
-          $ref: '#/components/responses/no-media-or-not-found'
+          $ref: '#/components/responses/no-media-or-not-found-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
   /v1/media/{media}/url:
     post:
       summary: A URL that needs no token for a while
@@ -3558,8 +3651,13 @@ components:
         type: string
         pattern: ^"[0-9a-f]+"$
   responses:
-    ahead:
+    ahead-limited:
       description: '`ahead`: Cursor is beyond the end of the inbox'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
       content:
         application/problem+json:
           schema:
@@ -3703,15 +3801,6 @@ components:
           examples:
             changed-meanwhile:
               $ref: '#/components/examples/changed-meanwhile'
-    checksum:
-      description: '`checksum`: The part has another checksum'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            checksum:
-              $ref: '#/components/examples/checksum'
     checksum-limited:
       description: '`checksum`: The part has another checksum'
       headers:
@@ -3726,8 +3815,13 @@ components:
           examples:
             checksum:
               $ref: '#/components/examples/checksum'
-    contacts-full:
+    contacts-full-limited:
       description: '`contacts-full`: No room for another contact'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
       content:
         application/problem+json:
           schema:
@@ -3799,17 +3893,6 @@ components:
           examples:
             device-removed:
               $ref: '#/components/examples/device-removed'
-    device-removed-or-forbidden:
-      description: '`device-removed`: Device was removed; `forbidden`: Not for this device'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            device-removed:
-              $ref: '#/components/examples/device-removed'
-            forbidden:
-              $ref: '#/components/examples/forbidden'
     device-removed-or-forbidden-limited:
       description: '`device-removed`: Device was removed; `forbidden`: Not for this device'
       headers:
@@ -4094,8 +4177,13 @@ components:
               $ref: '#/components/examples/group-full'
             member:
               $ref: '#/components/examples/member'
-    exists-or-not-verified:
+    exists-or-not-verified-limited:
       description: '`exists`: Already exists; `not-verified`: The number was not verified yet'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
       content:
         application/problem+json:
           schema:
@@ -4218,8 +4306,13 @@ components:
               $ref: '#/components/examples/member'
             no-target:
               $ref: '#/components/examples/no-target'
-    held:
+    held-limited:
       description: '`held`: An audit hold keeps it'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
       content:
         application/problem+json:
           schema:
@@ -4227,18 +4320,6 @@ components:
           examples:
             held:
               $ref: '#/components/examples/held'
-    if-match:
-      description: '`if-match`: It is another version by now'
-      headers:
-        ETag:
-          $ref: '#/components/headers/ETag'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            if-match:
-              $ref: '#/components/examples/if-match'
     if-match-limited:
       description: '`if-match`: It is another version by now'
       headers:
@@ -4278,15 +4359,6 @@ components:
           examples:
             internal:
               $ref: '#/components/examples/internal'
-    length-required:
-      description: '`length-required`: A body needs a Content-Length'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            length-required:
-              $ref: '#/components/examples/length-required'
     length-required-limited:
       description: '`length-required`: A body needs a Content-Length'
       headers:
@@ -4318,15 +4390,6 @@ components:
               $ref: '#/components/examples/media-quota'
             too-large:
               $ref: '#/components/examples/too-large'
-    media-type:
-      description: '`media-type`: The body is not JSON'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            media-type:
-              $ref: '#/components/examples/media-type'
     media-type-limited:
       description: '`media-type`: The body is not JSON'
       headers:
@@ -4527,8 +4590,13 @@ components:
           examples:
             picture:
               $ref: '#/components/examples/picture'
-    prekeys-empty:
+    prekeys-empty-limited:
       description: '`prekeys-empty`: No prekey is left'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
       content:
         application/problem+json:
           schema:
@@ -4580,15 +4648,6 @@ components:
           examples:
             registration-lock:
               $ref: '#/components/examples/registration-lock'
-    signature:
-      description: '`signature`: A signature does not hold'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            signature:
-              $ref: '#/components/examples/signature'
     signature-limited:
       description: '`signature`: A signature does not hold'
       headers:
@@ -4650,15 +4709,6 @@ components:
           examples:
             token-invalid:
               $ref: '#/components/examples/token-invalid'
-    too-large:
-      description: '`too-large`: Too large'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            too-large:
-              $ref: '#/components/examples/too-large'
     too-large-limited:
       description: '`too-large`: Too large'
       headers:
@@ -4751,8 +4801,13 @@ components:
           examples:
             upload-locked:
               $ref: '#/components/examples/upload-locked'
-    upload-offset:
+    upload-offset-limited:
       description: '`upload-offset`: The upload is elsewhere'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
       content:
         application/problem+json:
           schema:

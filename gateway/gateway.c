@@ -147,6 +147,8 @@ int gateway_open(struct gateway **out, void *loop, struct node *node,
 	limits_init(&g->limits, rand_u64(g->rand));
 	route_init(&g->route, node, g->clock, g->rand);
 	g->route.patience_ms = (uint32_t)conf->gateway.send_timeout_ms;
+	write_rate_init(&g->route.writes, conf->quota.write_rate, conf->quota.write_burst,
+			rand_u64(g->rand));
 	env_init(g);
 	g->children = children_open(g->loop, PICTURE_AT_ONCE);
 	AZ(uv_timer_init(g->loop, &g->reaper));

@@ -74,6 +74,7 @@ struct http_req {
 	uint64_t start_us;
 	/* What a handler waits for; cancelled with the request. */
 	struct route_call *call;
+	bool write_admitted;       /* passed the byte rate check in rest_submit() */
 	void *aside;             /* of a handler, gone with the request by `drop` */
 	void (*drop)(struct http_req *r);
 	struct result ack;

@@ -68,7 +68,7 @@ void met_tell(struct met *m, struct route *r, uint64_t account, uint32_t device,
 	if (!c)
 		return;
 	contact_encode(&b, x);
-	c->id = c->cmd.account = account;
+	c->id = c->payer = c->cmd.account = account;
 	c->cb = on_told;
 	c->arg = m;
 	c->priv[0] = x->other;

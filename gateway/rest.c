@@ -1,6 +1,7 @@
 #include "gateway/rest.h"
 #include "base/assert.h"
 #include "base/base64.h"
+#include "base/hash.h"
 #include "base/metric.h"
 
 #include <inttypes.h>
@@ -159,6 +160,41 @@ bool rest_is_own(struct http_req *r, int err, const struct result *res)
 	return rest_done(r, err, res);
 }
 
+/* Commands that free space or secure the account have a bucket per device. Otherwise a stolen
+ * device could prevent its own removal by keeping the account's bucket empty. */
+static uint64_t payer_of(const struct token_claims *claims, enum cmd_type type)
+{
+	const uint64_t device[2] = { claims->account, claims->device };
+
+	if (claims->account && (type == CMD_CURSOR || type == CMD_DEVICE_REMOVE ||
+				type == CMD_RETAIN || type == CMD_AUTH))
+		return xxh3(device, sizeof device);
+	return claims->account;
+}
+
+bool rest_submit(struct http_req *r)
+{
+	struct route *route = &r->g->route;
+	struct route_call *c = r->call;
+	uint64_t wait_ms = 0;
+
+	c->payer = payer_of(&r->claims, c->cmd.type);
+	if (c->payer && !r->write_admitted)
+		wait_ms = write_rate_wait_ms(&route->writes, c->payer, clock_ms(r->g->clock));
+	if (wait_ms) {
+		rest_came(r, 0);
+		rest_rate(r, WRITE_RATE_BUCKET, wait_ms);
+		return false;
+	}
+	r->write_admitted = true;
+	if (!route_propose(route, c))
+		return true;
+	rest_came(r, 0);
+	r->retry_s = 1;
+	http_problem(r, 503, "busy", "Too much is under way", NULL);
+	return false;
+}
+
 void rest_propose(struct http_req *r, enum cmd_type type, uint64_t account,
 		  uint32_t device, const struct buf *bytes, route_cb *cb)
 {
@@ -175,7 +211,7 @@ void rest_propose(struct http_req *r, enum cmd_type type, uint64_t account,
 	}
 	c->cmd.bytes = c->body.data;
 	c->cmd.bytes_len = (uint32_t)c->body.len;
-	AZ(route_propose(&r->g->route, c));
+	rest_submit(r);
 }
 
 void rest_query(struct http_req *r, enum query_type type, uint64_t account,

@@ -36,6 +36,10 @@ bool rest_done(struct http_req *r, int err, const struct result *res);
  * Then rest_done() for what the callback of this got. */
 void rest_own(struct http_req *r, route_cb *cb);
 bool rest_is_own(struct http_req *r, int err, const struct result *res);
+/* Proposes the command in r->call and charges it to the caller's byte rate. Handlers use this
+ * instead of route_propose(). Returns false after responding with 429 `rate` (only for the
+ * first command of a request) or 503 `busy`; the call is released in that case. */
+bool rest_submit(struct http_req *r);
 /* Propose a command of a family (consensus/family.tbl) to the shard of `account`;
  * `bytes` are copied. */
 void rest_propose(struct http_req *r, enum cmd_type type, uint64_t account,

@@ -316,7 +316,7 @@ static void to_erase(struct route_call *c, int err, const struct result *res)
 	c->cmd.type = CMD_RETAIN;
 	c->cmd.account = r->claims.account;
 	c->cmd.retain.op = RETAIN_ERASE;
-	route_propose(&r->g->route, c);
+	rest_submit(r);
 }
 
 static void delete_me(struct http_req *r)

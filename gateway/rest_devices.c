@@ -224,7 +224,7 @@ static void remove_came(struct route_call *rc, int err, const struct result *res
 		c->cmd.type = CMD_DEVICE_REMOVE;
 		c->cmd.account = r->claims.account;
 		c->cmd.device = r->limit;
-		AZ(route_propose(&r->g->route, c));
+		rest_submit(r);
 	}
 }
 

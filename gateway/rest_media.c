@@ -148,6 +148,7 @@ static void propose(struct http_req *r, const struct media_cmd *x, route_cb *cb)
 
 static void stored(struct http_req *r)
 {
+	r->write_admitted = true; /* the upload was admitted when it was created */
 	propose(r, &(struct media_cmd){ .op = MEDIA_FINISH, .ids = up(r)->id, .n = 1,
 					/* made here: no message's attachment */
 					.ttl_s = up(r)->made.len

@@ -145,12 +145,8 @@ static void send_part(struct http_req *r, uint8_t part)
 		c->cmd.send = m; /* part_done() goes by it */
 		c->cmd.send.body_len = c->cmd.send.headers_len = 0;
 	}
-	if (route_propose(&r->g->route, c)) {
-		call_done(r);
-		r->retry_s = 1;
-		http_problem(r, 503, "busy", "Too much is under way", NULL);
-	} else if (r->g->env.met && !part && !chat_is(r->account) &&
-		   (s->cls == 1 || s->cls == 3 || s->cls == 5)) {
+	if (rest_submit(r) && r->g->env.met && !part && !chat_is(r->account) &&
+	    (s->cls == 1 || s->cls == 3 || s->cls == 5)) {
 		met_send(r->g->env.met, &r->g->route, from, r->claims.device,
 			 r->claims.epoch, r->account);
 	}
@@ -407,7 +403,7 @@ static void post_ack(struct http_req *r)
 			c->cmd.account = r->claims.account;
 			c->cmd.device = r->claims.device;
 			c->cmd.cursor = w.u[W_CURSOR];
-			route_propose(&r->g->route, c);
+			rest_submit(r);
 			metric_add(M_RECEIPTS, 1);
 		}
 	}

@@ -135,7 +135,7 @@ static void delete_tokens(struct http_req *r)
 	c->cmd.type = CMD_DEVICE_REMOVE;
 	c->cmd.account = r->claims.account;
 	c->cmd.device = r->claims.device;
-	route_propose(&r->g->route, c);
+	rest_submit(r);
 }
 
 const struct http_route rest_tokens[] = {

@@ -44,6 +44,7 @@ void route_release(struct route *r)
 			buf_release(&s->calls[i].body);
 		free(s);
 	}
+	write_rate_release(&r->writes);
 }
 
 /* Calls come from slabs that are never given back: after the first burst the path
@@ -80,7 +81,7 @@ struct route_call *route_get(struct route *r)
 	c->route = r;
 	c->tries = 0;
 	c->is_query = c->at_node = c->unknown = c->once = false;
-	c->deadline_ms = 0;
+	c->deadline_ms = c->payer = 0;
 	memset(&c->cmd, 0, sizeof c->cmd);
 	buf_clear(&c->body);
 	r->n_open++;
@@ -112,10 +113,24 @@ static void submit(struct route *r, struct route_call *c)
 		node_propose(r->node, shard, &c->cmd, &c->call);
 }
 
+/* A command that the shard refuses is in the journal too, so each repetition after a refusal
+ * is charged again. Retries for lack of a leader are not the account's doing and are free. */
+static void charge_command(struct route *r, const struct route_call *c, uint64_t now_ms)
+{
+	uint32_t bytes = c->cmd.type == CMD_SEND ? c->cmd.send.headers_len + c->cmd.send.body_len
+						 : c->cmd.bytes_len;
+
+	if (c->payer)
+		write_rate_charge(&r->writes, c->payer, WRITE_RATE_OVERHEAD + bytes, now_ms);
+}
+
 /* All calls have equal patience, so the open list is sorted by deadline. */
 static void begin(struct route *r, struct route_call *c)
 {
-	c->deadline_ms = clock_ms(r->clock) + r->patience_ms;
+	uint64_t now_ms = clock_ms(r->clock);
+
+	charge_command(r, c, now_ms);
+	c->deadline_ms = now_ms + r->patience_ms;
 	c->tries = 0;
 	c->unknown = false;
 	list_remove(&c->link);
@@ -183,6 +198,7 @@ bool route_again(struct route *r, struct route_call *c)
 	AN(!c->at_node);
 	if (now_ms >= c->deadline_ms)
 		return false;
+	charge_command(r, c, now_ms);
 	wait_more(r, c, now_ms);
 	return true;
 }
@@ -191,6 +207,7 @@ void route_now(struct route *r, struct route_call *c)
 {
 	AN(!c->at_node);
 	AN(list_empty(&c->retry));
+	charge_command(r, c, clock_ms(r->clock));
 	submit(r, c);
 }
 

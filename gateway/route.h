@@ -11,12 +11,16 @@
  *
  * Nothing is retried that was answered.  A try whose outcome is unknown is
  * followed by the same command: the shard's dedupe makes it one.  Commands that it
- * does not know (a new device) set c->once. */
+ * does not know (a new device) set c->once.
+ *
+ * Every command that a client causes passes through here, so this is also where the
+ * account's byte rate is charged (write_rate.h). */
 #ifndef QUIPU_GATEWAY_ROUTE_H
 #define QUIPU_GATEWAY_ROUTE_H
 
 #include "base/list.h"
 #include "consensus/node.h"
+#include "gateway/write_rate.h"
 
 #define ROUTE_OPEN_MAX 32768       /* calls of one gateway */
 #define ROUTE_BYTES_MAX (128u << 20) /* their bodies */
@@ -39,6 +43,7 @@ struct route_call {
 	struct list retry;         /* route->waiting */
 	uint64_t deadline_ms, retry_ms;
 	uint64_t id;               /* whose shard: account */
+	uint64_t payer;            /* key in route->writes that is charged; 0: none */
 	struct cmd cmd;
 	struct query query;
 	struct buf body;           /* own copy of cmd.send's bytes */
@@ -57,6 +62,7 @@ struct route {
 	struct clock *clock;
 	struct rand *rand;
 	struct list open, waiting, free, slabs;
+	struct write_rate writes;  /* no limit unless the owner initializes it */
 	uint64_t next_ms;          /* earliest retry_ms of `waiting`, or more */
 	uint32_t patience_ms;      /* of every call alike; set before the first */
 	uint32_t n_open;

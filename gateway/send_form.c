@@ -25,6 +25,8 @@ const char *send_form(const struct wire *w, uint64_t account)
 		return "the class is the server's";
 	if (cls == 0 && wire_has(w, W_BODY) && w->b[W_BODY].n)
 		return "a void has no body";
+	if (cls == 0 && (wire_has(w, W_KEYS) || wire_has(w, W_OWN)))
+		return "a void has no keys";
 	if (chat_is(w->u[W_TO]) && !wire_u(w, W_GEPOCH))
 		return "a send to a group names its gepoch";
 	if (chat_is(w->u[W_TO]) && (wire_has(w, W_KEYS) || wire_has(w, W_OWN)))

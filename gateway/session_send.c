@@ -387,6 +387,7 @@ static int start(struct session *s, const struct wire *w)
 	x->id = w->u[W_ID];
 	x->start_us = s->env->now_us;
 	x->own = (cls == 1 || cls == 3) && m->to != s->account && !chat_is(m->to);
+	c->payer = s->account;
 	c->cb = on_part;
 	c->arg = s;
 	list_append(&s->sends, &x->link);
@@ -403,7 +404,7 @@ static int start(struct session *s, const struct wire *w)
 
 void send_on_frame(struct session *s, const struct wire *w)
 {
-	uint64_t id = w->u[W_ID], seq = w->u[W_SEQ];
+	uint64_t id = w->u[W_ID], seq = w->u[W_SEQ], wait_ms;
 	size_t n = wire_has(w, W_BODY) ? w->b[W_BODY].n : 0;
 	struct pace_word pace = { .by = NULL };
 	const char *wrong;
@@ -421,6 +422,11 @@ void send_on_frame(struct session *s, const struct wire *w)
 	if (s->n_sends >= SESSION_SENDS_MAX ||
 	    s->send_bytes + n > SESSION_SEND_BYTES_MAX) {
 		session_error(s, P_TOO_MANY_OPEN, id, seq, NULL, "none");
+		return;
+	}
+	wait_ms = write_rate_wait_ms(&s->env->route->writes, s->account, s->env->now_us / 1000);
+	if (wait_ms) {
+		session_error_rate(s, WRITE_RATE_BUCKET, wait_ms, id, seq);
 		return;
 	}
 	if (s->env->pace)

@@ -421,7 +421,7 @@ static struct route_call *cursor_propose(struct session *s, route_cb *cb)
 
 	if (!c)
 		return NULL;
-	c->id = s->account;
+	c->id = c->payer = s->account;
 	c->cb = cb;
 	c->arg = s;
 	c->cmd.type = CMD_CURSOR;

@@ -19,7 +19,8 @@ for variable in list(os.environ):
     if re.match(rf"QUIPU_({'|'.join(SECTIONS)})_", variable, re.I):
         del os.environ[variable]
 # Who tests writes much, and to people who never answer.
-os.environ |= {"QUIPU_SENDS_BURST": "0", "QUIPU_SENDS_STRANGER": "0"}
+os.environ |= {"QUIPU_SENDS_BURST": "0", "QUIPU_SENDS_STRANGER": "0",
+               "QUIPU_QUOTA_WRITE_RATE": "0"}
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -210,7 +210,7 @@ class Run:
             "journal.file_size": "2MiB", "journal.max": "24MiB",
             # What is on the disks in the end is held against what was acknowledged.
             "retain.enabled": "no",
-            "sends.burst": 0, "sends.stranger": 0,
+            "sends.burst": 0, "sends.stranger": 0, "quota.write_rate": 0,
             "store.segment_size": "1MiB", "checkpoint.age_s": 5,
             "media.path": self.store.path / "media", "media.upload_s": "2h",
             "media.collect_s": 3, "media.lost_s": 5,

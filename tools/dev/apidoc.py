@@ -231,6 +231,8 @@ def operation(method, path, bearer, said, samples, problems):
     refuses = ANY + BEARER * bearer + BODY * ("body" in said) + said.get("refuses", [])
     if method == "DELETE":
         refuses += ["disk-full"]    # a command, too
+    if (bearer or "or" in said) and method not in ("GET", "HEAD"):
+        refuses += ["rate"]         # the account's byte rate
     if "unavailable" in refuses:    # it waits for a shard, and the server may stop
         refuses += ["draining"]
     if "etag" in said and method != "GET":

@@ -28,7 +28,8 @@ lock() {
 
 # Nobody here waits for a stranger's answer.
 cluster_new() {
-	export QUIPU_CLUSTER_SET="sends.burst=0 sends.stranger=0 ${QUIPU_CLUSTER_SET:-}"
+	local unlimited="sends.burst=0 sends.stranger=0 quota.write_rate=0"
+	export QUIPU_CLUSTER_SET="$unlimited ${QUIPU_CLUSTER_SET:-}"
 	[ ! -e "$DIR/ca/ca.key" ] || cluster wipe
 	cluster start || die "the cluster does not start; logs are in $DIR"
 	trap cluster_end EXIT

@@ -4,6 +4,9 @@
 
 #include <string.h>
 
+#define RATE_RETRIES_MAX 5
+#define RATE_WAIT_MAX_S 10
+
 struct waiting {
 	unsigned status;
 	uint64_t retry_s;
@@ -43,6 +46,33 @@ static int refused(const struct waiting *w, struct err *e)
 		       detail ? detail : "");
 }
 
+/* The account's byte rate refills within seconds, unlike the other rate limits. */
+static bool should_retry(const struct waiting *w)
+{
+	const char *bucket = json_string_value(json_object_get(w->json, "bucket"));
+
+	return w->status == 429 && w->retry_s <= RATE_WAIT_MAX_S && bucket &&
+	       strcmp(bucket, "writes") == 0;
+}
+
+static void call_with_retries(uv_loop_t *loop, struct client_rest *rest, const struct request *r,
+			      struct waiting *w)
+{
+	unsigned retries;
+
+	for (retries = 0;; retries++) {
+		AN(client_rest_call(rest, r, on_answer, w));
+		while (!w->done)
+			uv_run(loop, UV_RUN_ONCE);
+		if (retries == RATE_RETRIES_MAX || !should_retry(w))
+			return;
+		uv_sleep((unsigned)w->retry_s * 1000);
+		uv_update_time(loop);
+		json_decref(w->json);
+		*w = (struct waiting){ 0 };
+	}
+}
+
 /* *answer is what came with any status. */
 static int ask(const struct once *o, const struct request *r, unsigned *status, json_t **answer,
 	       char tag[24], struct err *e)
@@ -58,9 +88,7 @@ static int ask(const struct once *o, const struct request *r, unsigned *status, 
 	AZ(uv_loop_init(&loop));
 	rv = client_rest_open(&rest, &loop, o->gateways, o->n_gateways, o->ca, e);
 	if (!rv) {
-		AN(client_rest_call(rest, r, on_answer, &w));
-		while (!w.done)
-			uv_run(&loop, UV_RUN_ONCE);
+		call_with_retries(&loop, rest, r, &w);
 		client_rest_close(rest, NULL, NULL);
 		*status = w.status;
 		memcpy(tag, w.tag, sizeof w.tag);
