@@ -29,7 +29,7 @@
 #define SIGN_GROUP_MSG    "quipu/1 group-msg"
 #define SIGN_GROUP_CHANGE "quipu/1 group-change"
 #define SIGN_REFRESH      "quipu/1 refresh"
-#define SIGN_NUMBER       "quipu/1 number"
+#define SIGN_REQUEST      "quipu/1 request"
 
 struct sign_key {
 	uint8_t secret[SIGN_SEED_LEN + SIGN_PUBLIC_LEN]; /* seed, then public key */

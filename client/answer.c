@@ -1,4 +1,5 @@
 #include "client/answer.h"
+#include "base/signed_request.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,6 +13,8 @@ void request_put(struct buf *out, const struct request *r, const char *authority
 		   r->fields ? r->fields : "Accept: application/json\r\n");
 	if (r->token)
 		buf_printf(out, "Authorization: Bearer %s\r\n", r->token);
+	if (r->signature)
+		buf_printf(out, SIGNATURE_HEADER ": %s\r\n", r->signature);
 	if (r->idempotency_key)
 		buf_printf(out, "Idempotency-Key: %s\r\n", r->idempotency_key);
 	if (r->body && !r->fields)

@@ -27,6 +27,8 @@ struct answer {
 	uint64_t parted;    /* bytes that were handed on */
 };
 
+struct identity;
+
 /* What a device asks.  Texts are borrowed; they have no control characters. */
 struct request {
 	const char *method, *path;
@@ -35,6 +37,10 @@ struct request {
 	const void *body;             /* JSON, unless `fields` say what it is */
 	size_t body_len;              /* with a body of NULL: so much follows the head */
 	const char *fields;           /* "Name: value\r\n" each; NULL: none */
+	/* If set, client_rest_call() responds to a challenge (base/signed_request.h) with a
+	 * signature by this device. Must stay valid until the call completes. */
+	const struct identity *signer;
+	const char *signature;        /* value of SIGNATURE_HEADER; NULL: none */
 };
 void request_put(struct buf *out, const struct request *r, const char *authority);
 

@@ -60,21 +60,40 @@ int crypt_row_get(const struct crypt *x, enum crypt_table t, uint64_t id, uint32
 	return crypt_row_open(&x->rows, x->cfg.vault, t, id, sub, out);
 }
 
+static int decrypt_row(const struct vault *v, const struct client_row *row,
+		       enum crypt_table table, struct buf *out)
+{
+	struct vault_place at;
+	uint8_t key[12];
+
+	if (row->table != table || !row->len)
+		return ERR_NOT_FOUND;
+	at = place(key, table, row->id, row->sub);
+	buf_reserve(out, row->len);
+	return vault_open(v, &at, row->value, row->len, out);
+}
+
 int crypt_read_group(const struct vault *v, const struct client_row *row,
 		     struct groupstate *s)
 {
 	struct buf b = BUF_INIT;
-	struct vault_place at;
-	uint8_t key[12];
-	int rv;
+	int rv = decrypt_row(v, row, CRYPT_ROOM, &b);
 
-	if (row->table != CRYPT_ROOM || !row->len)
-		return ERR_NOT_FOUND;
-	at = place(key, CRYPT_ROOM, row->id, row->sub);
-	rv = vault_open(v, &at, row->value, row->len, &b);
 	if (!rv)
 		rv = groupstate_decode(s, b.data, b.len, NULL);
 	buf_release(&b);
+	return rv;
+}
+
+int crypt_read_identity(const struct vault *v, const struct client_row *row,
+			struct identity *id)
+{
+	struct buf b = BUF_INIT;
+	int rv = decrypt_row(v, row, CRYPT_IDENTITY, &b);
+
+	if (!rv)
+		rv = identity_decode(id, b.data, b.len, NULL);
+	prim_wipe_buf(&b);
 	return rv;
 }
 

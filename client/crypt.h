@@ -114,6 +114,12 @@ int crypt_adopt(const struct crypt_config *cfg, const struct identity *id,
  * present secret, and the SHA-256 of the next one. */
 void crypt_sign_refresh(const struct crypt *x, const uint8_t present[32],
 			const uint8_t next[32], uint8_t signature[64]);
+/* Returns this device's keys, for request.signer. Valid until crypt_free(). */
+const struct identity *crypt_identity(const struct crypt *x);
+/* Decodes the same keys from a row of a store that is only being read. The caller wipes *id.
+ * Returns 0, ERR_NOT_FOUND if the row holds something else, or a decryption or format error. */
+int crypt_read_identity(const struct vault *v, const struct client_row *row,
+			struct identity *id);
 
 /* A sealed body of the history, of an entry or a record; appends (secret). */
 int crypt_unseal(const struct vault *v, const uint8_t mid[16], const void *sealed, size_t n,

@@ -127,6 +127,11 @@ void crypt_sign_refresh(const struct crypt *x, const uint8_t present[32],
 	prim_wipe_buf(&b);
 }
 
+const struct identity *crypt_identity(const struct crypt *x)
+{
+	return &x->self;
+}
+
 int crypt_load_own(struct crypt *x, struct err *e)
 {
 	struct buf b = BUF_INIT;

@@ -4,13 +4,19 @@
 #include "client/os_rest.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/base64.h"
 #include "base/list.h"
+#include "base/signed_request.h"
 #include "base/tls.h"
+#include "client/e2ee/identity.h"
 #include "client/os_conn.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+/* A lost response or a concurrent signed request costs one more challenge. */
+#define CHALLENGES_MAX 4
 
 struct client_rest {
 	uv_loop_t *loop;
@@ -32,6 +38,8 @@ struct call {
 	struct client_flow flow;
 	uint64_t left;       /* of the body, to be had from the flow */
 	unsigned tried;
+	unsigned challenges;  /* signed so far */
+	struct buf signature; /* backs ask.signature */
 	bool whole;
 	char *there, *there_path; /* it was sent to this server; NULL: it was not */
 	bool here;           /* to no avail */
@@ -59,6 +67,7 @@ static void call_free(struct call *c)
 	free((void *)(uintptr_t)c->ask.body);
 	free(c->there);
 	free(c->there_path);
+	buf_release(&c->signature);
 	free(c);
 }
 
@@ -190,6 +199,38 @@ static bool is_back(struct call *c)
 	return true;
 }
 
+/* If the response is a challenge, signs the request and returns true. */
+static bool sign_challenge(struct call *c)
+{
+	const struct identity *signer = c->ask.signer;
+	struct buf raw = BUF_INIT;
+	const char *text;
+	bool valid;
+	size_t n;
+
+	if (!signer || !c->whole || c->answer.status != 403 || c->challenges == CHALLENGES_MAX)
+		return false;
+	text = answer_field(&c->answer, CHALLENGE_HEADER, &n);
+	valid = text && base64url_get(&raw, text, n) && raw.len == CHALLENGE_LEN;
+	if (valid) {
+		uint8_t *signature = buf_extend(&raw, SIGN_LEN);
+		const struct signed_request request = {
+			.account = signer->account, .device = signer->device,
+			.challenge = raw.data, .method = c->ask.method, .target = c->ask.path,
+			.body = c->ask.body, .body_len = c->ask.body_len,
+		};
+
+		signed_request_sign(signature, &request, &signer->auth);
+		buf_clear(&c->signature);
+		base64url_put(&c->signature, raw.data, raw.len);
+		buf_u8(&c->signature, 0);
+		c->ask.signature = (const char *)c->signature.data;
+		c->challenges++;
+	}
+	buf_release(&raw);
+	return valid;
+}
+
 static void on_closed(struct os_conn *conn)
 {
 	struct call *c = call_of(conn);
@@ -200,7 +241,7 @@ static void on_closed(struct os_conn *conn)
 		rest_gone(r);
 		return;
 	}
-	if (is_sent(c) || is_back(c)) {
+	if (is_sent(c) || is_back(c) || sign_challenge(c)) {
 		start(c);
 		return;
 	}
@@ -249,6 +290,7 @@ static void copy(struct request *to, const struct request *q)
 	to->token = q->token ? xstrdup(q->token) : NULL;
 	to->idempotency_key = q->idempotency_key ? xstrdup(q->idempotency_key) : NULL;
 	to->fields = q->fields ? xstrdup(q->fields) : NULL;
+	to->signer = q->signer;
 	to->body_len = q->body_len;
 	if (q->body) {
 		void *body = xmalloc(q->body_len + 1);

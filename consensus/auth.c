@@ -25,6 +25,7 @@ static const uint16_t fields[AUTH_OPS] = {
 	[AUTH_MOVE] = TAG | N | M,
 	[AUTH_SEEK] = N | M,
 	[AUTH_SHOW] = TAG | N | M,
+	[AUTH_SIGNED] = N | M,
 };
 
 #define BYTES_MAX (AUTH_SEALED_MAX > AUTH_OFFER_MAX ? AUTH_SEALED_MAX : AUTH_OFFER_MAX)

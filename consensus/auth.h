@@ -16,6 +16,7 @@
  *                        AUTH_LINK   one more device, which posted an offer -> device
  *                        AUTH_MOVE   it has another number, which was claimed for it
  *                        AUTH_SEEK   it is looking for so many numbers
+ *                        AUTH_SIGNED advances the signed-request counter of a device
  *   offer's shard        AUTH_OFFER  a new device says its keys
  *                        AUTH_TAKE   an account wants it -> the offer
  *                        AUTH_SEAL   and has told it what it must know
@@ -62,7 +63,9 @@ enum auth_op {
 	AUTH_MOVE = 12,    /* tag, n: device epoch, m: generation of its claim */
 	AUTH_SEEK = 13,    /* n: device epoch, m: how many */
 	AUTH_SHOW = 14,    /* tag, n: account, m: 1: it may be found, 0: not */
-	AUTH_OPS = 15,
+	AUTH_SIGNED = 15,  /* n: expected counter, m: random nonzero id, equal in retries.
+			      Proposed only from FEATURE_ISOLATION on */
+	AUTH_OPS = 16,
 };
 
 struct auth {
@@ -111,6 +114,7 @@ static inline bool auth_of_number(enum auth_op op)
  *   AUTH_REFRESH   epoch
  *   AUTH_LINK      device, epoch
  *   AUTH_TAKE      the offer as bytes
+ *   AUTH_SIGNED    ST_CHANGED: n: the current counter
  *   AUTH_SEEK      ST_RATE: n: ms until there are permits for so many */
 
 /* What QUERY_AUTH is asked for: the first byte of the key. */
@@ -118,6 +122,9 @@ enum auth_ask {
 	AUTH_ASK_DEVICE = 'd',  /* account, device -> auth_device_answer */
 	AUTH_ASK_ACCOUNT = 'a', /* account, device -> auth_account_answer */
 	AUTH_ASK_OFFER = 'l',   /* offer 16 -> AUTH_OFFER_ANSWER, offer, sealed */
+	/* account, device -> epoch, n: signed-request counter; the auth key (32 bytes) if the
+	 * device has one. */
+	AUTH_ASK_SIGNER = 's',
 	/* How many first bits u8, they u32 BE -> bits of the bucket u32, its entries.  More
 	 * bits than were asked for: there are several buckets, ask for one of that size. */
 	AUTH_ASK_BUCKET = 'b',

@@ -48,6 +48,13 @@ enum auth_device_row {
 	AUTH_DEVICE_ROW = 80,
 };
 
+/* The first signed request of a device appends these fields to its T_DEVICE row. */
+enum signing_device_row {
+	D_SIGNED_COUNT = DEVICE_ROW,  /* u64, signed requests so far */
+	D_SIGNED_ID = DEVICE_ROW + 8, /* u64, id of the latest one */
+	SIGNING_DEVICE_ROW = DEVICE_ROW + 16,
+};
+
 enum due_row {
 	DU_TIME = 0,  /* u64, ms */
 	DU_TABLE = 8, /* u32 */

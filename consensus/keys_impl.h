@@ -48,6 +48,10 @@ _Static_assert(K_SIGNED + PREKEYS_SIGNED_MAX * PREKEY_SIGNED_BYTES <= K_TAKEN,
 const uint8_t *machine_listed(struct machine *m, uint64_t account);
 /* The same as it was signed. */
 const uint8_t *machine_newest_list(struct machine *m, uint64_t account, uint32_t *len);
+/* machine_auth.c: returns whether the identity key given at registration signs `list`, or
+ * signs the registering device's proof in it. Also true if the account has no such device
+ * (any more). The caller verifies the signatures. */
+bool machine_auth_endorses(struct machine *m, const struct devlist *list);
 
 /* machine_keys_take.c */
 int machine_keys_publish(struct machine *m, const struct cmd *c, struct result *r);

@@ -2,6 +2,7 @@
  * keys, and what a new registration of the number needs. */
 #include "consensus/auth_impl.h"
 #include "base/assert.h"
+#include "consensus/keys_impl.h"
 
 #define DAY_MS 86400000ull
 
@@ -310,6 +311,84 @@ static int auth_link(struct machine *m, const struct cmd *c, const struct auth *
 	return st;
 }
 
+/* ---- proof of the device's keys -------------------------------------------------------- */
+
+/* Reads a field of enum signing_device_row. It is 0 before the first signed request. */
+static uint64_t signing_field(struct machine *m, uint64_t account, uint32_t device,
+			      enum signing_device_row field)
+{
+	uint8_t key[12];
+	uint32_t len;
+	const uint8_t *row = row_get(m->store, T_DEVICE, key,
+				     machine_device_key(key, account, device), &len);
+
+	return row && len >= SIGNING_DEVICE_ROW ? get_u64(row + field) : 0;
+}
+
+/* Compare and increment. The id distinguishes a gateway's retry from a replayed request. */
+static int count_signed_request(struct machine *m, const struct cmd *c,
+				const struct auth *a, struct result *r)
+{
+	uint8_t key[12], *row;
+
+	if (!a->m)
+		return ST_BAD_REQUEST;
+	if (!epoch_of(m, c->account, c->device))
+		return ST_DEVICE_REMOVED;
+	r->n = signing_field(m, c->account, c->device, D_SIGNED_COUNT);
+	if (r->n != a->n) {
+		r->dup = r->n == a->n + 1 &&
+			 signing_field(m, c->account, c->device, D_SIGNED_ID) == a->m;
+		return r->dup ? ST_OK : ST_CHANGED;
+	}
+	row = row_put(m->store, T_DEVICE, key, machine_device_key(key, c->account, c->device),
+		      SIGNING_DEVICE_ROW);
+	put_u64(row + D_SIGNED_COUNT, ++r->n);
+	put_u64(row + D_SIGNED_ID, a->m);
+	row_dirty(m->store, row);
+	return ST_OK;
+}
+
+/* A device that an operator created has no T_AUTH_DEVICE row. Its auth key is the one in the
+ * account's signed device list. */
+static void query_signer(struct machine *m, const struct query *q, struct result *r,
+			 struct buf *out)
+{
+	const struct devlist_device *listed = NULL;
+	struct devlist list;
+	const uint8_t *row;
+	uint32_t len;
+
+	r->epoch = epoch_of(m, q->account, q->device);
+	if (!r->epoch) {
+		r->status = ST_DEVICE_REMOVED;
+		return;
+	}
+	r->n = signing_field(m, q->account, q->device, D_SIGNED_COUNT);
+	row = device_row(m, q->account, q->device);
+	if (row) {
+		buf_put(out, row + DR_KEY, SIGN_PUBLIC_LEN);
+		return;
+	}
+	row = machine_newest_list(m, q->account, &len);
+	if (row && !devlist_decode(&list, row, len, NULL))
+		listed = devlist_device(&list, q->device);
+	if (listed)
+		buf_put(out, listed->auth, SIGN_PUBLIC_LEN);
+}
+
+bool machine_auth_endorses(struct machine *m, const struct devlist *list)
+{
+	const uint8_t *row = auth_row(m, list->account);
+	uint32_t device = row ? get_u32(row + AR_DEVICE) : 0;
+	const struct devlist_device *listed = devlist_device(list, device);
+
+	if (!device || auth_same(row + AR_IDENTITY, list->aik, SIGN_PUBLIC_LEN) ||
+	    (listed && auth_same(row + AR_IDENTITY, listed->identity, SIGN_PUBLIC_LEN)))
+		return true;
+	return !epoch_of(m, list->account, device);
+}
+
 /* ---- the family ------------------------------------------------------------------------ */
 
 int machine_apply_auth(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
@@ -374,6 +453,9 @@ int machine_apply_auth(struct machine *m, const struct cmd *c, const uint8_t non
 	case AUTH_SHOW:
 		auth_show(m, &a, r);
 		break;
+	case AUTH_SIGNED:
+		r->status = count_signed_request(m, c, &a, r);
+		break;
 	case AUTH_OPS:
 		r->status = ST_BAD_REQUEST;
 	}
@@ -432,6 +514,9 @@ int machine_query_auth(struct machine *m, const struct query *q, struct result *
 		break;
 	case AUTH_ASK_ACCOUNT:
 		ask_account(m, q, r, out);
+		break;
+	case AUTH_ASK_SIGNER:
+		query_signer(m, q, r, out);
 		break;
 	case AUTH_ASK_OFFER:
 		row = q->key_len == 17

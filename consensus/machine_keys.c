@@ -5,6 +5,7 @@
  * numbered, and that are not removed, may be on it.  A removed device stays on the
  * newest list until the account signs another one; until then nobody is asked to write
  * to it, and who does is told that it is stale. */
+#include "consensus/feature.h"
 #include "consensus/keylog_impl.h"
 #include "consensus/keys_impl.h"
 
@@ -76,6 +77,14 @@ static bool abandoned(struct machine *m, const struct devlist *l)
 	return true;
 }
 
+/* No earlier list vouches for this identity. Without this check, a token stolen between
+ * registration and the first list could publish the thief's keys for the account. */
+static int check_new_identity(struct machine *m, const struct devlist *l)
+{
+	return m->level < FEATURE_ISOLATION || machine_auth_endorses(m, l) ? ST_OK
+									    : ST_IDENTITY;
+}
+
 static int judge(struct machine *m, const struct devlist *l)
 {
 	uint32_t len, epoch = machine_list_epoch(m, l->account);
@@ -84,7 +93,7 @@ static int judge(struct machine *m, const struct devlist *l)
 	struct err e;
 
 	if (!row)
-		return l->epoch == 1 ? ST_OK : ST_LIST_EPOCH;
+		return l->epoch == 1 ? check_new_identity(m, l) : ST_LIST_EPOCH;
 	if (devlist_decode(&old, row, len, &e))
 		return ST_LIST_EPOCH; /* it was good when it came: a damaged row */
 	switch (devlist_follows(&old, l)) {
@@ -94,7 +103,7 @@ static int judge(struct machine *m, const struct devlist *l)
 	case DEVLIST_SUCCEEDED:
 		return ST_OK;
 	case DEVLIST_REPLACED:
-		return abandoned(m, &old) ? ST_OK : ST_IDENTITY;
+		return abandoned(m, &old) ? check_new_identity(m, l) : ST_IDENTITY;
 	case DEVLIST_REUSED:
 		return ST_IDENTITY;
 	case DEVLIST_FOREIGN:

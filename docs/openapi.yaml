@@ -463,7 +463,17 @@ paths:
       operationId: putAccountsMeLock
       security:
       - token: []
-      parameters: []
+      parameters:
+      - name: Quipu-Signature
+        in: header
+        required: false
+        description: The challenge and the device's signature (protocol.md, Signed requests). Omit
+          it to obtain a challenge
+        schema:
+          type: string
+          pattern: ^[A-Za-z0-9_-]*$
+          minLength: 107
+          maxLength: 107
       requestBody:
         required: true
         content:
@@ -491,7 +501,7 @@ paths:
         '401':
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed-or-forbidden-limited'
+          $ref: '#/components/responses/device-removed-or-forbidden-or-no-device-key-or-signature-required-limited'
         '404':
           $ref: '#/components/responses/not-found-limited'
         '411':
@@ -500,6 +510,8 @@ paths:
           $ref: '#/components/responses/too-large-limited'
         '415':
           $ref: '#/components/responses/media-type-limited'
+        '422':
+          $ref: '#/components/responses/signature-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -512,7 +524,17 @@ paths:
       operationId: putAccountsMeNumber
       security:
       - token: []
-      parameters: []
+      parameters:
+      - name: Quipu-Signature
+        in: header
+        required: false
+        description: The challenge and the device's signature (protocol.md, Signed requests). Omit
+          it to obtain a challenge
+        schema:
+          type: string
+          pattern: ^[A-Za-z0-9_-]*$
+          minLength: 107
+          maxLength: 107
       requestBody:
         required: true
         content:
@@ -522,14 +544,10 @@ paths:
               properties:
                 verification:
                   type: string
-                signature:
-                  type: string
-                  pattern: ^[A-Za-z0-9_-]*$
               required:
               - verification
             example:
               verification: Ac9xQ1mKp0Tz
-              signature: c2lnbmVkIGJ5IHRoZSBkZXZpY2UncyBhdXRoIGtleQ
       responses:
         '204':
           description: Done
@@ -543,7 +561,7 @@ paths:
         '401':
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed-or-forbidden-limited'
+          $ref: '#/components/responses/device-removed-or-forbidden-or-no-device-key-or-signature-required-limited'
         '404':
           $ref: '#/components/responses/not-found-limited'
         '409':
@@ -718,6 +736,16 @@ paths:
         schema:
           type: string
         example: YHzq1mVBTK2c0y1vS1n3Xw
+      - name: Quipu-Signature
+        in: header
+        required: false
+        description: The challenge and the device's signature (protocol.md, Signed requests). Omit
+          it to obtain a challenge
+        schema:
+          type: string
+          pattern: ^[A-Za-z0-9_-]*$
+          minLength: 107
+          maxLength: 107
       requestBody:
         required: true
         content:
@@ -754,7 +782,7 @@ paths:
         '401':
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed-or-forbidden-limited'
+          $ref: '#/components/responses/device-removed-or-forbidden-or-no-device-key-or-signature-required-limited'
         '404':
           $ref: '#/components/responses/not-found-limited'
         '409':
@@ -765,6 +793,8 @@ paths:
           $ref: '#/components/responses/too-large-limited'
         '415':
           $ref: '#/components/responses/media-type-limited'
+        '422':
+          $ref: '#/components/responses/signature-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -2957,6 +2987,16 @@ paths:
         schema:
           type: integer
         example: 2
+      - name: Quipu-Signature
+        in: header
+        required: false
+        description: The challenge and the device's signature (protocol.md, Signed requests). Omit
+          it to obtain a challenge
+        schema:
+          type: string
+          pattern: ^[A-Za-z0-9_-]*$
+          minLength: 107
+          maxLength: 107
       responses:
         '204':
           description: Done
@@ -2970,9 +3010,11 @@ paths:
         '401':
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed-or-forbidden-limited'
+          $ref: '#/components/responses/device-removed-or-forbidden-or-no-device-key-or-signature-required-limited'
         '404':
           $ref: '#/components/responses/not-found-limited'
+        '422':
+          $ref: '#/components/responses/signature-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -2985,7 +3027,17 @@ paths:
       operationId: deleteTokens
       security:
       - token: []
-      parameters: []
+      parameters:
+      - name: Quipu-Signature
+        in: header
+        required: false
+        description: The challenge and the device's signature (protocol.md, Signed requests). Omit
+          it to obtain a challenge
+        schema:
+          type: string
+          pattern: ^[A-Za-z0-9_-]*$
+          minLength: 107
+          maxLength: 107
       responses:
         '204':
           description: Done
@@ -2999,7 +3051,9 @@ paths:
         '401':
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed-limited'
+          $ref: '#/components/responses/device-removed-or-no-device-key-or-signature-required-limited'
+        '422':
+          $ref: '#/components/responses/signature-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -3012,7 +3066,17 @@ paths:
       operationId: deleteAccountsMe
       security:
       - token: []
-      parameters: []
+      parameters:
+      - name: Quipu-Signature
+        in: header
+        required: false
+        description: The challenge and the device's signature (protocol.md, Signed requests). Omit
+          it to obtain a challenge
+        schema:
+          type: string
+          pattern: ^[A-Za-z0-9_-]*$
+          minLength: 107
+          maxLength: 107
       responses:
         '204':
           description: Done
@@ -3026,9 +3090,11 @@ paths:
         '401':
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed-or-forbidden-limited'
+          $ref: '#/components/responses/device-removed-or-forbidden-or-no-device-key-or-signature-required-limited'
         '409':
           $ref: '#/components/responses/held-limited'
+        '422':
+          $ref: '#/components/responses/signature-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -3630,6 +3696,11 @@ components:
       scheme: bearer
       bearerFormat: JWT
   headers:
+    Quipu-Challenge:
+      description: Sign this and repeat the request
+      schema:
+        type: string
+        pattern: ^[A-Za-z0-9_-]*$
     Retry-After:
       description: Seconds; not before
       schema:
@@ -3930,6 +4001,50 @@ components:
               $ref: '#/components/examples/link'
             role:
               $ref: '#/components/examples/role'
+    device-removed-or-forbidden-or-no-device-key-or-signature-required-limited:
+      description: '`device-removed`: Device was removed; `forbidden`: Not for this device; `no-device-key`:
+        The device has no key to sign with; `signature-required`: The request needs a device signature'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+        Quipu-Challenge:
+          $ref: '#/components/headers/Quipu-Challenge'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            device-removed:
+              $ref: '#/components/examples/device-removed'
+            forbidden:
+              $ref: '#/components/examples/forbidden'
+            no-device-key:
+              $ref: '#/components/examples/no-device-key'
+            signature-required:
+              $ref: '#/components/examples/signature-required'
+    device-removed-or-no-device-key-or-signature-required-limited:
+      description: '`device-removed`: Device was removed; `no-device-key`: The device has no key to
+        sign with; `signature-required`: The request needs a device signature'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+        Quipu-Challenge:
+          $ref: '#/components/headers/Quipu-Challenge'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            device-removed:
+              $ref: '#/components/examples/device-removed'
+            no-device-key:
+              $ref: '#/components/examples/no-device-key'
+            signature-required:
+              $ref: '#/components/examples/signature-required'
     device-removed-or-not-member-or-role-limited:
       description: '`device-removed`: Device was removed; `not-member`: Not a member of the group;
         `role`: The role in the group does not allow it'
@@ -5060,6 +5175,16 @@ components:
         type: /problems/token-invalid
         title: The token was refused
         status: 401
+    signature-required:
+      value:
+        type: /problems/signature-required
+        title: The request needs a device signature
+        status: 403
+    no-device-key:
+      value:
+        type: /problems/no-device-key
+        title: The device has no key to sign with
+        status: 403
     no-log:
       value:
         type: /problems/no-log

@@ -216,7 +216,9 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc,
 		*size = 0;
 		return MHD_YES;
 	}
-	if (!r->status)
+	if (!r->status && r->route->bearer == HTTP_SIGNED)
+		http_handle_signed(r);
+	else if (!r->status)
 		r->route->handle(r);
 	if (r->upgrade)
 		return MHD_YES;

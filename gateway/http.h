@@ -17,12 +17,16 @@
 struct MHD_Connection;
 struct http_req;
 
+/* http_route.bearer: the request also needs a fresh signature by the device's auth key.
+ * Cannot be combined with HTTP_STREAM, because the signature covers the body. */
+#define HTTP_SIGNED 2
+
 struct http_route {
 	const char *method;
 	const char *path;        /* one "{}" matches one segment */
 	/* Answers with http_reply() or http_problem(), now or later. */
 	void (*handle)(struct http_req *r);
-	bool bearer;             /* needs an access token: r->claims */
+	uint8_t bearer;          /* true or HTTP_SIGNED: needs an access token, r->claims */
 	uint32_t body;           /* needs a JSON body, of so many bytes at most; true:
 				    HTTP_BODY_MAX; HTTP_STREAM: any body, in parts */
 };

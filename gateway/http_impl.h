@@ -57,4 +57,8 @@ enum MHD_Result http_past(struct http_req *r);
 void http_past_end(struct http_req *r); /* with its answer, if there is one */
 void http_past_free(struct http_req *r);
 
+/* http_signature.c: calls the handler of an HTTP_SIGNED route once the device signature has
+ * been verified and used up. Otherwise responds with a challenge or an error. */
+void http_handle_signed(struct http_req *r);
+
 #endif

@@ -47,7 +47,6 @@ samples:
   signature: c2lnbmVkIGJ5IHRoZSBkZXZpY2UncyBhdXRoIGtleQ
   verification: AbWk3Zt0d2Jv
   other_verification: Ac9xQ1mKp0Tz
-  move_signature: c2lnbmVkIGJ5IHRoZSBkZXZpY2UncyBhdXRoIGtleQ
   xwing: eHdpbmcga2V5
 
 shapes:
@@ -63,6 +62,8 @@ problems:
   token-missing: [401, The token was refused]
   token-expired: [401, The token was refused]
   token-invalid: [401, The token was refused]
+  signature-required: [403, The request needs a device signature]
+  no-device-key: [403, The device has no key to sign with]
   no-log: [404, This cluster signs no key log]
   no-media: [404, This cluster takes no files]
   no-pictures: [404, This server has no quipu-picture]
@@ -150,10 +151,10 @@ routes:
     refuses: [forbidden, not-found]
   PUT /v1/accounts/me/number:
     does: Move the account to another verified number
-    body: {verification: text, "signature?": bytes}
-    example: {verification: $other_verification, signature: $move_signature}
+    body: {verification: text}
+    example: {verification: $other_verification}
     status: 204
-    refuses: [forbidden, not-found, not-verified, exists, signature]
+    refuses: [forbidden, not-found, not-verified, exists]
   POST /v1/devices/link:
     does: A new device offers itself
     again: Another offer; the one before ends by itself

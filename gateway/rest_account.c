@@ -3,21 +3,19 @@
  *   GET    /v1/account              as its shard sees it now
  *   PUT    /v1/accounts/me/lock     {salt, lock}: who registers the number must know it;
  *                                   {}: nobody
- *   PUT    /v1/accounts/me/number   {verification, signature}: another number for it
+ *   PUT    /v1/accounts/me/number   {verification}: another number for it
  *   DELETE /v1/accounts/me          erase it, for ever, and give the number free
  *
  * The lock is 32 bytes that devices make of a PIN and the salt by Argon2id; the shard
  * has their hash, and the PIN is said to nobody. */
 #include "base/bytes.h"
 #include "base/hash.h"
-#include "base/sign.h"
 #include "consensus/auth.h"
 #include "consensus/contact.h"
 #include "gateway/rest.h"
 #include "gateway/ticket.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 /* A token outlives the removal of its device; the shard's word counts. */
@@ -153,8 +151,6 @@ static void auth(struct http_req *r, uint64_t account, const struct auth *a,
 struct moving {
 	uint8_t old[16]; /* tags; zeros: it has no number */
 	struct ticket t;
-	char verification[TICKET_LEN + 1];
-	uint8_t signature[SIGN_LEN];
 };
 
 /* The number that it had is free.  Where this never happens the next who registers it
@@ -233,39 +229,8 @@ static void to_move(struct route_call *c, int err, const struct result *res)
 		   settings_came);
 }
 
-static bool device_signed(const struct http_req *r, const uint8_t key[32])
-{
-	const struct moving *m = (const struct moving *)(void *)r->keep.data;
-	struct buf b = BUF_INIT;
-	bool good;
-
-	sign_u64(&b, r->claims.account);
-	sign_u32(&b, r->claims.device);
-	buf_puts(&b, m->verification);
-	good = sign_ok(m->signature, SIGN_NUMBER, b.data, b.len, key);
-	buf_release(&b);
-	return good;
-}
-
-/* Who has the number may begin anew with another identity.  So a token is not enough: who
- * stole one would move the account to his own number.  Devices that an operator made have
- * no key. */
-static void mover_came(struct route_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-
-	if (!rest_came(r, err))
-		return;
-	if (res->status != ST_NOT_FOUND && (res->records_len != AUTH_DEVICE_ANSWER ||
-					    !device_signed(r, res->records + AD_KEY)))
-		http_problem_status(r, ST_SIGNATURE);
-	else
-		ask_me(r, to_move);
-}
-
 static void put_number(struct http_req *r)
 {
-	static const uint8_t ask = AUTH_ASK_DEVICE;
 	struct moving *m;
 	const char *text;
 	json_t *o = rest_body(r);
@@ -274,18 +239,12 @@ static void put_number(struct http_req *r)
 	buf_clear(&r->keep);
 	m = (struct moving *)(void *)buf_extend(&r->keep, sizeof *m);
 	memset(m, 0, sizeof *m);
-	if (text && json_object_get(o, "signature") &&
-	    !rest_fixed(r, o, "signature", m->signature, SIGN_LEN))
-		text = NULL;
 	if (text && r->g->ticket_key &&
 	    ticket_open(r->g->ticket_key, text, clock_wall_ms(r->g->clock) / 1000,
-			&m->t)) {
-		snprintf(m->verification, sizeof m->verification, "%s", text);
-		rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &ask, 1,
-			   mover_came);
-	} else if (text) {
+			&m->t))
+		ask_me(r, to_move);
+	else if (text)
 		http_problem_status(r, ST_NOT_FOUND);
-	}
 	json_decref(o);
 }
 
@@ -325,9 +284,9 @@ static void delete_me(struct http_req *r)
 }
 
 const struct http_route rest_account[] = {
-	{ "PUT", "/v1/accounts/me/lock", put_lock, true, true },
-	{ "PUT", "/v1/accounts/me/number", put_number, true, true },
-	{ "DELETE", "/v1/accounts/me", delete_me, true, false },
+	{ "PUT", "/v1/accounts/me/lock", put_lock, HTTP_SIGNED, true },
+	{ "PUT", "/v1/accounts/me/number", put_number, HTTP_SIGNED, true },
+	{ "DELETE", "/v1/accounts/me", delete_me, HTTP_SIGNED, false },
 	{ "GET", "/v1/account", account, true, false },
 	{ NULL, NULL, NULL, false, false },
 };

@@ -252,6 +252,6 @@ static void delete_device(struct http_req *r)
 const struct http_route rest_devices[] = {
 	{ "GET", "/v1/devices", get_devices, true, false },
 	{ "PUT", "/v1/devices/list", put_list, true, true },
-	{ "DELETE", "/v1/devices/{}", delete_device, true, false },
+	{ "DELETE", "/v1/devices/{}", delete_device, HTTP_SIGNED, false },
 	{ NULL, NULL, NULL, false, false },
 };

@@ -140,6 +140,6 @@ static void delete_tokens(struct http_req *r)
 
 const struct http_route rest_tokens[] = {
 	{ "POST", "/v1/tokens/refresh", post_refresh, false, true },
-	{ "DELETE", "/v1/tokens", delete_tokens, true, false },
+	{ "DELETE", "/v1/tokens", delete_tokens, HTTP_SIGNED, false },
 	{ NULL, NULL, NULL, false, false },
 };

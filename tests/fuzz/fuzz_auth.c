@@ -138,7 +138,7 @@ static struct cmd step(struct cursor *in, struct auth *a, struct buf *bytes)
 	memset(a, 0, sizeof *a);
 	c.account = 1 + who % ACCOUNTS;
 	c.device = who >> 4 & 7;
-	if (op % 16 == 0 || op % 16 >= AUTH_OPS) {
+	if (op % 16 == 0 || (op % 16 == 15 && what & 1)) {
 		c.type = op & 16 ? CMD_DEVICE_REMOVE : CMD_DEVICE_ADD;
 		if (op % 16 == 15) {
 			c.type = CMD_RETAIN;

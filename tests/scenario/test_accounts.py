@@ -278,8 +278,8 @@ def signed_by(token):
 
 def test_a_device_logs_out(node, person):
     phone = person().register(node.address)
-    for _ in range(2):
-        assert call(node.address, "DELETE", "/v1/tokens", token=phone.token).status == 204
+    assert phone.signed(node.address, "DELETE", "/v1/tokens").status == 204
+    assert phone.signed(node.address, "DELETE", "/v1/tokens").problem == "device-removed"
     assert phone.refresh(node.address).status == 401
 
 
@@ -307,30 +307,26 @@ def test_the_number_has_a_new_owner(node, person):
     assert old.join(at).problem == "superseded"
 
 
-def test_a_stolen_token_makes_no_other_identity(node, person):
-    """It can link a device and remove the others.  What contacts know the account by stays,
-    until somebody has the number again."""
+def test_a_linked_device_cannot_replace_the_identity(node, person):
     at = node.address
     anna, thief = person().register(at), person()
     account = int(anna.account, 16)
-    keys, others = Keyring(account, [1]), Keyring(account, [2])
+    keys, others = anna.keyring(), Keyring(account, [2])
 
     def publish(keyring, token):
         return call(at, "PUT", "/v1/devices/list", {"list": text(keyring.list())}, token)
 
     assert publish(keys, anna.token).status == 200
     link = f"/v1/devices/link/{thief.offer(at)}"
-    thief.device = call(at, "PUT", link, {"sealed": "AAAA"}, anna.token)["device"]
+    thief.device = anna.signed(at, "PUT", link, {"sealed": "AAAA"})["device"]
     thief.account = anna.account
     assert thief.refresh(at).status == 200
-    assert call(at, "DELETE", "/v1/devices/1", None, anna.token).status == 204
+    assert anna.signed(at, "DELETE", "/v1/devices/1").status == 204
     others.epoch, others.last = 1, keys.last
     got = publish(others, thief.token)
     assert (got.status, got.problem) == (409, "identity")
     again = Phone(anna.number, anna.codes).register(at)
-    others = Keyring(account, [again.device])
-    others.epoch, others.last = 1, keys.last
-    assert publish(others, again.token).status == 200
+    assert publish(again.keyring(keys), again.token).status == 200
 
 
 def test_a_stolen_token_does_not_move_the_account(node, person):
@@ -339,7 +335,7 @@ def test_a_stolen_token_does_not_move_the_account(node, person):
     anna, thief = person().register(at), person()
     thief.verify(at)
     path, form = "/v1/accounts/me/number", {"verification": thief.verification}
-    assert call(at, "PUT", path, form, anna.token).problem == "signature"
+    assert call(at, "PUT", path, form, anna.token).problem == "signature-required"
     assert anna.move(at, thief.verification, thief.auth).problem == "signature"
     assert thief.register(at).account != anna.account
 
@@ -349,8 +345,7 @@ def test_registration_lock(node, person):
     phone = person().register(at)
     salt, lock = os.urandom(16), os.urandom(32)
     path = "/v1/accounts/me/lock"
-    assert call(at, "PUT", path, {"salt": text(salt), "lock": text(lock)},
-                token=phone.token).status == 204
+    assert phone.signed(at, "PUT", path, {"salt": text(salt), "lock": text(lock)}).status == 204
     thief = Phone(phone.number, phone.codes)
     thief.verify(at)
     for more in ({}, {"lock": text(os.urandom(32))}, {"lock": text(salt * 2)}):
@@ -359,8 +354,8 @@ def test_registration_lock(node, person):
         assert got["salt"] == text(salt) and 600000 < got["wait"] <= 604800
     assert phone.refresh(at).status == 200
     assert thief.join(at, lock=text(lock)).status == 201
-    assert call(at, "PUT", path, {}, token=phone.token).problem == "device-removed"
-    assert call(at, "PUT", path, {}, token=thief.token).status == 204
+    assert phone.signed(at, "PUT", path, {}).problem == "device-removed"
+    assert thief.signed(at, "PUT", path, {}).status == 204
 
 
 def test_linking(node, person):
@@ -371,13 +366,13 @@ def test_linking(node, person):
     assert {name: seen[name] for name in tablet.keys} == tablet.keys
     assert "account" not in seen.body
     assert call(at, "PUT", link, {}).status == 401
-    number = call(at, "PUT", link, {}, token=phone.token)["device"]
-    assert call(at, "PUT", link, {"sealed": "AAAA"}, token=stranger.token).status == 404
+    number = phone.signed(at, "PUT", link, {})["device"]
+    assert stranger.signed(at, "PUT", link, {"sealed": "AAAA"}).status == 404
     assert "account" not in call(at, "GET", link).body
     for _ in range(2):
-        got = call(at, "PUT", link, {"sealed": text(b"for you")}, token=phone.token)
+        got = phone.signed(at, "PUT", link, {"sealed": text(b"for you")})
         assert got.status == 200 and got["device"] == number
-    assert call(at, "PUT", link, {"sealed": "AAAA"}, token=phone.token).status == 409
+    assert phone.signed(at, "PUT", link, {"sealed": "AAAA"}).status == 409
     seen = call(at, "GET", link + "?wait=20")
     assert (seen["account"], seen["device"]) == (phone.account, number)
     assert seen["sealed"] == text(b"for you")
@@ -386,9 +381,9 @@ def test_linking(node, person):
     assert call(at, "GET", "/v1/account", token=tablet.token)["devices"] == [1, number]
     # It lets nobody in, and does not end the account.
     link = f"/v1/devices/link/{person().offer(at)}"
-    assert call(at, "PUT", link, {}, token=tablet.token).problem == "forbidden"
-    assert call(at, "DELETE", "/v1/accounts/me", token=tablet.token).problem == "forbidden"
-    assert call(at, "PUT", "/v1/accounts/me/lock", {}, token=tablet.token).status == 403
+    assert tablet.signed(at, "PUT", link, {}).problem == "forbidden"
+    assert tablet.signed(at, "DELETE", "/v1/accounts/me").problem == "forbidden"
+    assert tablet.signed(at, "PUT", "/v1/accounts/me/lock", {}).status == 403
 
 
 def test_another_number(node, person):
@@ -416,8 +411,8 @@ def test_another_number(node, person):
 def test_the_end_of_an_account(node, person):
     at = node.address
     phone = person().register(at)
-    assert call(at, "DELETE", "/v1/accounts/me", token=phone.token).status == 204
-    assert call(at, "DELETE", "/v1/accounts/me", token=phone.token).status == 403
+    assert phone.signed(at, "DELETE", "/v1/accounts/me").status == 204
+    assert phone.signed(at, "DELETE", "/v1/accounts/me").status == 403
     assert phone.refresh(at).status == 401
     again = Phone(phone.number, phone.codes).register(at)
     assert again.account != phone.account
@@ -495,8 +490,7 @@ def test_any_gateway_of_a_cluster(folder):
         one.kill()
         assert phone.refresh(two.address).status == 200
         link = Phone(None, None).offer(three.address)
-        assert call(two.address, "PUT", f"/v1/devices/link/{link}", {},
-                    token=phone.token)["device"] == 2
+        assert phone.signed(two.address, "PUT", f"/v1/devices/link/{link}", {})["device"] == 2
 
 
 def test_codes_in_a_log_are_for_this_machine(folder):

@@ -15,7 +15,7 @@ from lib.checked import ROOT, WAIT_S
 from lib.device import people
 from lib.group import ADD, CREATE, Group
 from lib.keyring import Keyring, rest, text
-from lib.phones import Phone, codes_of, public
+from lib.phones import Phone, codes_of, public, signer_of
 from lib.push_service import settings
 from lib.server import Node
 
@@ -103,6 +103,8 @@ class World:
                            ("/v1/keys", {"keys": text(others.prekeys(1))}),
                            ("/v1/profile", {"profile": "AAAA"})):
             assert rest(node, self.bob, "PUT", path, body)[0] in (200, 204)
+        self.signers = {self.alice.token: signer_of(self.alice, keys),
+                        self.bob.token: signer_of(self.bob, others)}
         group = Group()
         change = group.last = group.change(self.alice, keys, CREATE)
         group.gepoch = 1
@@ -128,7 +130,6 @@ class World:
         if name == "other_verification":
             other = Phone("+46 70 123 45 68", self.phone.codes)
             other.verify(self.node.address)
-            self.live["move_signature"] = self.phone.moving(other.verification)["signature"]
             return other.verification
         if name in ("own_account", "present", "next", "signature"):
             said = self.phone.renewal(self.following)
@@ -152,6 +153,7 @@ class World:
         elif (method, path) == ("POST", "/v1/accounts"):
             self.phone.account, self.phone.device = answer["account"], answer["device"]
             self.phone.token = answer["token"]
+            self.signers[self.phone.token] = self.phone.signer()
         elif (method, path) == ("POST", "/v1/devices/link"):
             self.live["link"] = answer["id"]
         elif (method, path) == ("PUT", "/v1/groups/{group}/messages"):
@@ -228,6 +230,11 @@ def test_examples_are_answered_as_documented(node):
         token = world.token(method, path) if operation["security"] else None
         status, kind, content, fields = send(node.address, method, url, body, token,
                                              UPGRADE if path == "/v1/stream" else head)
+        if any(p["name"] == "Quipu-Signature" for p in operation["parameters"]):
+            assert refused(operation, (status, kind, content, fields)) == "signature-required"
+            header = world.signers[token].header(fields["Quipu-Challenge"], method, url, body)
+            status, kind, content, fields = send(node.address, method, url, body, token,
+                                                 {"Quipu-Signature": header})
         documented = operation["responses"].get(str(status))
         if (not documented or status >= 400 or
                 ([kind] if kind else []) != list(documented.get("content", {}))):
@@ -271,8 +278,6 @@ def test_nonsense_is_refused_as_documented(node):
     (device,), = people(node, 1)
     seen = set()
     for method, path, operation in ROUTES:
-        if path in ("/v1/tokens", "/v1/accounts/me") and method == "DELETE":
-            continue    # they need no more than a token
         for value in "1", "00000000000000aa", "80000000000000aa":
             answer = send(node.address, method, re.sub(r"{\w+}", value, path),
                           {} if wants_json(operation) else None, device.token)
@@ -287,6 +292,6 @@ def test_nonsense_is_refused_as_documented(node):
                 answer = c.getresponse()
                 got = refused(operation, (answer.status, answer.headers["Content-Type"],
                                           answer.read(), answer.headers))
-                assert got in (name, "not-found"), (method, path, got)
+                assert got in (name, "not-found", "no-device-key"), (method, path, got)
                 c.close()
     assert seen >= {"bad-request", "not-found", "upgrade-required"}, seen

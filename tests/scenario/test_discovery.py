@@ -64,7 +64,7 @@ def test_an_address_book(node, alice):
     assert found(alice, numbers[70], "+46701230500") == {numbers[70]: here[70].account}
     settings(again, discovery=True)
     assert found(alice, numbers[0], "+46701230500") == {"+46701230500": again.account}
-    assert call(at, "DELETE", "/v1/accounts/me", token=here[149].token).status == 204
+    assert here[149].signed(at, "DELETE", "/v1/accounts/me").status == 204
     assert found(alice, numbers[149], numbers[70]) == {numbers[70]: here[70].account}
 
 

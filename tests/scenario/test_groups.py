@@ -13,6 +13,7 @@ from lib.group import (ADD, ADMIN, CREATE, JOIN, LEAVE, LINK, MEMBER, ONLY_ADMIN
                        ONLY_ADMINS_NAME, ONLY_ADMINS_SEND, OWNER, REMOVE, ROLE, RULES, TIMER,
                        TITLE, Group, listed)
 from lib.keyring import data, public, rest, text
+from lib.phones import signed_rest
 from lib.server import until
 
 
@@ -221,7 +222,7 @@ def test_a_removed_device_sees_no_group(node):
     group = Group()
     group.make(node, alice, keys, CREATE, [bob])
     assert rest(node, tablet, "GET", group.path)[0] == 200
-    assert rest(node, alice, "DELETE", f"/v1/devices/{tablet.number}")[0] == 204
+    assert signed_rest(node, alice, keys, "DELETE", f"/v1/devices/{tablet.number}")[0] == 204
     # The signed list still names it, and its token is good for a while.
     for path in ("", "/changes", "/messages?offset=1"):
         status, problem = rest(node, tablet, "GET", group.path + path)

@@ -10,6 +10,7 @@ import pytest
 from lib.checked import WAIT_S
 from lib.device import Refused, device_of, people
 from lib.keyring import Bundle, Keyring, data, rest, text
+from lib.phones import signed_rest
 from lib.server import Cluster
 
 
@@ -111,7 +112,7 @@ def test_what_is_malformed_is_refused_by_name(node):
         assert (status, name(problem)) == (400, "bad-request"), body
     assert take(node, bob, alice, Idempotency_Key="k" * 65)[0] == 400
     assert rest(node, bob, "GET", "/v1/keys/zz")[0] == 400
-    assert rest(node, bob, "DELETE", "/v1/devices/0")[0] == 400
+    assert signed_rest(node, alice, keys, "DELETE", "/v1/devices/0")[0] == 400
 
 
 def test_nobody_publishes_without_end(node):
@@ -176,7 +177,7 @@ def key(device):
 def test_a_send_is_for_the_devices_of_the_list(node):
     """Over the stream and over REST, the answer says how to mend it."""
     [alice, laptop], [bob, phone] = people(node, 2, devices=2)
-    listed(node, [bob, phone])
+    keys = listed(node, [bob, phone])
 
     async def story():
         await alice.connect(node.address)
@@ -207,7 +208,7 @@ def test_a_send_is_for_the_devices_of_the_list(node):
         ack = await alice.repeat({**send, "own": [key(2)], "ownlist": 1})
         assert ack["dup"] is True and ack["n"]
         # A device goes before the list is signed anew.
-        assert rest(node, bob, "DELETE", "/v1/devices/2") == (204, None)
+        assert signed_rest(node, bob, keys, "DELETE", "/v1/devices/2") == (204, None)
         with pytest.raises(Refused) as e:
             await alice.send(bob.account, b"z", keys=[key(1), key(2)], list=1)
         assert (e.value.name, e.value.problem["stale"]) == ("device-stale", [2])
@@ -218,14 +219,14 @@ def test_a_send_is_for_the_devices_of_the_list(node):
 
 def test_a_primary_device_removes_others(node):
     [first, second, third] = people(node, 1, devices=3)[0]
-    listed(node, [first, second, third])
-    status, problem = rest(node, second, "DELETE", "/v1/devices/3")
+    keys = listed(node, [first, second, third])
+    status, problem = signed_rest(node, second, keys, "DELETE", "/v1/devices/3")
     assert (status, name(problem)) == (403, "forbidden")
-    assert rest(node, third, "DELETE", "/v1/devices/3")[0] == 204
+    assert signed_rest(node, third, keys, "DELETE", "/v1/devices/3")[0] == 204
     status, problem = rest(node, third, "GET", "/v1/devices")
     assert (status, name(problem)) == (403, "device-removed")
-    assert rest(node, first, "DELETE", "/v1/devices/3")[0] == 404
-    assert rest(node, first, "DELETE", "/v1/devices/2")[0] == 204
+    assert signed_rest(node, first, keys, "DELETE", "/v1/devices/3")[0] == 404
+    assert signed_rest(node, first, keys, "DELETE", "/v1/devices/2")[0] == 204
     _, answer = rest(node, first, "GET", "/v1/devices")
     assert [d["device"] for d in answer["devices"]] == [1]
 

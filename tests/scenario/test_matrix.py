@@ -61,8 +61,7 @@ def call(world, method, path, token, **ids):
 # The example's change is another's; a device that is gone is gone.
 AFTER_REMOVAL = {"PUT /v1/devices/list": (400, "/problems/bad-request"),
                  "POST /v1/groups": (403, "/problems/forbidden"),
-                 "POST /v1/groups/{group}/changes": (403, "/problems/forbidden"),
-                 "DELETE /v1/tokens": (204, None)}
+                 "POST /v1/groups/{group}/changes": (403, "/problems/forbidden")}
 
 
 @pytest.mark.parametrize("method, path", WITH_TOKEN, ids=[name_of(*r) for r in WITH_TOKEN])

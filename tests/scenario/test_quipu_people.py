@@ -215,8 +215,8 @@ def test_a_locked_number_wants_its_pin(folder):
     try:
         code = codes_of(node)
         phone = Phone("+4915112345678", code).register(node.address)
-        assert call(node.address, "PUT", "/v1/accounts/me/lock",
-                    {"salt": text(SALT), "lock": text(LOCK)}, token=phone.token).status == 204
+        assert phone.signed(node.address, "PUT", "/v1/accounts/me/lock",
+                            {"salt": text(SALT), "lock": text(LOCK)}).status == 204
 
         def quipu(home, *args):
             return [str(BUILD / "quipu"), "--home", str(folder / home), "--name", "carol",

@@ -75,6 +75,6 @@ def test_it_ends_with_the_upload_and_with_the_device(folder):
     account, (device, _) = node.account(2)
     token = node.token(account, device)
     bare = ticket(Upload(node.address, token, b"hello"))
-    assert call(node.address, "DELETE", "/v1/tokens", token).status == 204
+    node.admin("device-remove", account=account, device=device)
     assert bare.patch().problem == "device-removed"
     node.finish()

@@ -426,7 +426,7 @@ static void test_full_disks(void **state)
 {
 	static const enum auth_op goes_on[] = { AUTH_CHECK, AUTH_RELEASE, AUTH_LOCK,
 						AUTH_REFRESH, AUTH_TAKE, AUTH_SEAL,
-						AUTH_MOVE, AUTH_SEEK, AUTH_SHOW };
+						AUTH_MOVE, AUTH_SEEK, AUTH_SHOW, AUTH_SIGNED };
 	unsigned i, adds = 0;
 	uint8_t byte;
 
@@ -490,13 +490,35 @@ static void test_malformed(void **state)
 	buf_release(&b);
 }
 
+static int use_counter(uint32_t device, uint64_t counter, uint64_t id)
+{
+	const struct auth a = { .op = AUTH_SIGNED, .n = counter, .m = id };
+
+	return auth_by(ALICE, device, &a).status;
+}
+
+static void test_signed_request_counter_is_single_use(void **state)
+{
+	(void)state;
+	assert_int_equal(enrol(ALICE, 10, 1).status, ST_OK);
+	assert_int_equal(use_counter(2, 0, 7), ST_DEVICE_REMOVED);
+	assert_int_equal(use_counter(1, UINT64_MAX, 7), ST_CHANGED);
+	assert_int_equal(use_counter(1, 0, 7), ST_OK);
+	checkpoint();
+	restart(true);
+	assert_int_equal(use_counter(1, 0, 7), ST_OK);      /* the gateway's retry */
+	assert_int_equal(use_counter(1, 0, 8), ST_CHANGED); /* a replay */
+	assert_int_equal(use_counter(1, 1, 9), ST_OK);
+	assert_int_equal(use_counter(1, 0, 7), ST_CHANGED);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(code), T(tries_end), T(codes_of_a_number), T(rows_go), T(register),
 		T(registration_lock), T(refresh), T(offer), T(link), T(erased), T(move),
 		T(full_disks), T(a_damaged_queue),
-		T(malformed),
+		T(malformed), T(signed_request_counter_is_single_use),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

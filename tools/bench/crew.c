@@ -70,6 +70,7 @@ json_t *hand_ask(struct hand *h, const char *method, const char *path,
 	const struct request r = { .method = method,
 				   .path = path,
 				   .token = token,
+				   .signer = h->signer,
 				   .body = text,
 				   .body_len = text ? strlen(text) : 0 };
 	json_t *o = NULL;

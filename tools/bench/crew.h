@@ -14,6 +14,7 @@ struct hand {
 	void *arg;	 /* as given to crew_open() */
 	unsigned number; /* 0 .. CREW_HANDS - 1 */
 	struct err err;	 /* why a step failed */
+	const struct identity *signer; /* signs the requests of hand_ask(); may be NULL */
 	/* the last answer; status 0: there was none, and the body says why */
 	unsigned status;
 	uint64_t retry_s;

@@ -245,6 +245,17 @@ static int offer(struct hand *w, struct newcomer *n)
 	return good ? 0 : -1;
 }
 
+static json_t *put_signed(struct hand *w, const struct crypt *x, const char *path,
+			  const char *token, json_t *body)
+{
+	json_t *response;
+
+	w->signer = crypt_identity(x);
+	response = hand_ask(w, "PUT", path, token, body);
+	w->signer = NULL;
+	return response;
+}
+
 /* The first device lets it in: its number, the longer list, the grant for its eyes. */
 static int let_in(struct hand *w, struct crypt *x, const struct home *first,
 		  const struct newcomer *n, uint32_t *device)
@@ -254,7 +265,7 @@ static int let_in(struct hand *w, struct crypt *x, const struct home *first,
 	char digits[LINKING_DIGITS + 1];
 	uint8_t proof[SIGN_LEN];
 	struct crypt_person me;
-	json_t *o = hand_ask(w, "PUT", n->path, first->token, json_object());
+	json_t *o = put_signed(w, x, n->path, first->token, json_object());
 	int rv;
 
 	if (!o)
@@ -274,9 +285,9 @@ static int let_in(struct hand *w, struct crypt *x, const struct home *first,
 		rv = linking_seal(&n->offer, &n->code, &g, &rand_real, &sealed, digits,
 				  &w->err);
 	if (!rv) {
-		o = hand_ask(w, "PUT", n->path, first->token,
-			     json_pack("{s:o}", "sealed",
-				       json_bytes(sealed.data, sealed.len)));
+		o = put_signed(w, x, n->path, first->token,
+			       json_pack("{s:o}", "sealed",
+					 json_bytes(sealed.data, sealed.len)));
 		rv = o ? 0 : -1;
 		json_decref(o);
 	}

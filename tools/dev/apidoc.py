@@ -131,9 +131,11 @@ def filled(example, samples):
 # What routes refuse for what they are; `refuses` of gateway/rest.yaml has the rest.
 ANY = ["bad-request", "internal"]
 BEARER = ["token-missing", "token-expired", "token-invalid", "device-removed", "unavailable"]
+SIGNED = ["signature-required", "no-device-key", "signature", "rate"]
 BODY = ["length-required", "too-large", "media-type", "unavailable", "disk-full"]
 
 HEADERS = {
+    "Quipu-Challenge": ("Sign this and repeat the request", BYTES),
     "Retry-After": ("Seconds; not before", {"type": "integer", "minimum": 1}),
     "RateLimit-Policy": ("So many (q) in so many seconds (w)", {
         "type": "string", "pattern": '^"[a-z-]+";q=[0-9]+;w=[0-9]+$'}),
@@ -146,6 +148,10 @@ CONDITIONS = {
             "If-None-Match": "`*`: 412 when there is one"}}
 
 
+SIGNATURE = {"name": "Quipu-Signature", "in": "header", "required": False,
+             "description": "The challenge and the device's signature (protocol.md, Signed "
+                            "requests). Omit it to obtain a challenge",
+             "schema": {**BYTES, "minLength": 107, "maxLength": 107}}
 KEY = {"name": "Idempotency-Key", "in": "header", "required": False,
        "description": "Chosen by the client, the same for all tries of one request",
        "schema": {"type": "string", "minLength": 1, "maxLength": 64}}
@@ -187,6 +193,7 @@ class Problems:
         self.used.update(names)
         later = ["Retry-After"] * (http in (429, 503)) + ["ETag"] * ("if-match" in names)
         later = later + ["RateLimit-Policy", "RateLimit"] * limited
+        later += ["Quipu-Challenge"] * ("signature-required" in names)
         self.responses[key] = {
             "description": "; ".join(f"`{n}`: {self.all[n][1]}" for n in names),
             **headers(*later),
@@ -196,7 +203,8 @@ class Problems:
         return key
 
 
-def operation(method, path, bearer, said, samples, problems):
+def operation(method, path, auth, said, samples, problems):
+    bearer, signed = auth != "false", auth == "HTTP_SIGNED"
     o = {"summary": said["does"]}
     if ("again" in said) != (method == "POST"):
         raise SystemExit(f"gen-docs: {method} {path}: `again` is said of every POST")
@@ -219,7 +227,7 @@ def operation(method, path, bearer, said, samples, problems):
         {"name": n, "in": "header", "required": False, "description": does,
          "schema": {"type": "string"}}
         for n, does in CONDITIONS["GET" if method == "GET" else "PUT"].items()
-        if "etag" in said] + [KEY] * keyed + [
+        if "etag" in said] + [KEY] * keyed + [SIGNATURE] * signed + [
         {"name": n, "in": "header", "required": False, "schema": {"type": "string"},
          "example": example} for n, example in said.get("fields", {}).items()]
     if "body" in said:
@@ -229,6 +237,7 @@ def operation(method, path, bearer, said, samples, problems):
         o["requestBody"] = {"required": True, "content": {said["raw"]: {
             "schema": {"type": "string", "format": "binary"}, "example": said["example"]}}}
     refuses = ANY + BEARER * bearer + BODY * ("body" in said) + said.get("refuses", [])
+    refuses += SIGNED * signed
     if method == "DELETE":
         refuses += ["disk-full"]    # a command, too
     if (bearer or "or" in said) and method not in ("GET", "HEAD"):
@@ -259,7 +268,7 @@ def operation(method, path, bearer, said, samples, problems):
 def openapi(rows, routes):
     """routes: (method, path with {}, bearer, body) of the tables."""
     source = yaml.safe_load((ROOT / "gateway/rest.yaml").read_text())
-    table = {f"{method} {path}": (bearer == "true",
+    table = {f"{method} {path}": (bearer,
                                   None if body == "HTTP_STREAM" else body != "false")
              for method, path, bearer, body in routes}
     said = {re.sub(r"{\w+}", "{}", name): name for name in source["routes"]}

@@ -72,11 +72,17 @@ static int call(const struct once *once, const char *method, const char *path,
 	return once_call(once, &r, &status, answer, e);
 }
 
+/* Takes ownership of `body`. If `a` is not NULL, its device authenticates and signs. */
 static int call_json(const struct once *once, const char *method, const char *path,
-		     const char *token, json_t *body, json_t **answer, struct err *e)
+		     const struct app *a, json_t *body, json_t **answer, struct err *e)
 {
 	char *text = json_dumps(body, JSON_COMPACT);
-	int rv = call(once, method, path, token, text, strlen(text), answer, e);
+	const struct request r = { .method = method, .path = path,
+				   .token = a ? a->profile.token : NULL,
+				   .signer = a ? crypt_identity(a->crypt) : NULL,
+				   .body = text, .body_len = strlen(text) };
+	unsigned status;
+	int rv = once_call(once, &r, &status, answer, e);
 
 	json_decref(body);
 	free(text);
@@ -155,7 +161,6 @@ static int let_in(struct app *a, const struct linking_code *code,
 	const struct once once = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
 	struct buf list = BUF_INIT, sealed = BUF_INIT;
 	struct linking_grant g = { .account = a->profile.account };
-	const char *token = a->profile.token;
 	struct linking_offer offer;
 	struct crypt_person me;
 	json_t *o = NULL;
@@ -179,14 +184,14 @@ static int let_in(struct app *a, const struct linking_code *code,
 			rv = err_set(e, ERR_CHECKSUM, "the server shows other keys than the "
 				     "new device: nothing was sent to them");
 	}
-	if (!rv) {
-		rv = call(&once, "PUT", path, token, "{}", 2, &o, e);
-		*device = (uint32_t)json_integer_value(json_object_get(o, "device"));
-		json_decref(o);
-	}
 	/* Who has just registered may not have a list there that another could follow. */
 	if (!rv)
 		rv = put_list(a, &once, e);
+	if (!rv) {
+		rv = call_json(&once, "PUT", path, a, json_object(), &o, e);
+		*device = (uint32_t)json_integer_value(json_object_get(o, "device"));
+		json_decref(o);
+	}
 	if (!rv)
 		rv = see_devices(a, &once, e);
 	if (!rv)
@@ -202,7 +207,7 @@ static int let_in(struct app *a, const struct linking_code *code,
 		rv = linking_seal(&offer, code, &g, &rand_real, &sealed, digits, e);
 	}
 	if (!rv) {
-		rv = call_json(&once, "PUT", path, token,
+		rv = call_json(&once, "PUT", path, a,
 			       json_pack("{s:o}", "sealed", text_of(sealed.data, sealed.len)),
 			       &o, e);
 		json_decref(o);
@@ -287,6 +292,7 @@ int link_remove(const struct options *o, uint32_t device)
 	snprintf(path, sizeof path, "/v1/devices/%u", device);
 	r.path = path;
 	r.token = a.profile.token;
+	r.signer = crypt_identity(a.crypt);
 	rv = once_call(&once, &r, &status, &answer, &e);
 	json_decref(answer);
 	if (rv && status == 404 && listed(&a, device))

@@ -83,18 +83,51 @@ json_t *pin_lock(const char *pin, const uint8_t salt[16], struct err *e)
 
 /* ---- the verb ---------------------------------------------------------------- */
 
+struct key_search {
+	const struct vault *vault;
+	struct identity *identity;
+	bool found;
+};
+
+static bool find_identity(void *arg, const struct store_op *op)
+{
+	struct key_search *s = arg;
+
+	if (op->kind == STORE_ROW && !crypt_read_identity(s->vault, &op->row, s->identity))
+		s->found = true;
+	return !s->found;
+}
+
+/* Reads the device's keys without locking the store, so that a chat can keep running. */
+static int read_identity(const struct app *a, struct identity *identity, struct err *e)
+{
+	struct key_search s = { a->vault, identity, false };
+	char *path = app_log_path(&a->profile);
+	int rv = a->vault ? store_file_scan(path, find_identity, &s, e) : 0;
+
+	if (!rv && !s.found)
+		rv = err_set(e, ERR_NOT_FOUND, "cannot sign the request: no device key in %s",
+			     path);
+	free(path);
+	return rv;
+}
+
 static int tell_server(struct app *a, json_t *body)
 {
 	const struct once once = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
 	char *text = json_dumps(body, JSON_COMPACT);
+	struct identity identity;
 	const struct request r = { .method = "PUT", .path = "/v1/accounts/me/lock",
 				   .token = a->profile.token, .body = text,
-				   .body_len = strlen(text) };
-	unsigned status;
+				   .body_len = strlen(text), .signer = &identity };
+	unsigned status = 0;
 	struct err e;
-	json_t *none;
-	int rv = once_call(&once, &r, &status, &none, &e);
+	json_t *none = NULL;
+	int rv = read_identity(a, &identity, &e);
 
+	if (!rv)
+		rv = once_call(&once, &r, &status, &none, &e);
+	prim_wipe(&identity, sizeof identity);
 	explicit_bzero(text, strlen(text));
 	free(text);
 	if (!rv)

@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from .checked import WAIT_S
+from .keyring import Keyring, data
 
 
 def text(data):
@@ -56,6 +57,40 @@ def call(address, method, path, body=None, token=None, **headers):
         return Answer(c.getresponse())
     finally:
         c.close()
+
+
+class Signer:
+    """Signs the requests of one device (docs/protocol.md, Signed requests)."""
+
+    def __init__(self, account, device, key):
+        self.account, self.device, self.key = account, device, key
+
+    def header(self, challenge, method, path, body=None):
+        """The value of Quipu-Signature."""
+        content = b"" if body is None else json.dumps(body).encode()
+        return text(data(challenge) + self.key.sign(
+            b"quipu/1 request\0" + self.account.to_bytes(8, "big") +
+            self.device.to_bytes(4, "big") + data(challenge) +
+            hashlib.sha256(content).digest() + f"{method} {path}".encode()))
+
+    def call(self, address, method, path, body, token):
+        response = call(address, method, path, body, token)
+        challenge = response.headers["Quipu-Challenge"]
+        if not challenge:
+            return response
+        return call(address, method, path, body, token,
+                    Quipu_Signature=self.header(challenge, method, path, body))
+
+
+def signer_of(device, keys):
+    """The Signer of a Device that is listed in the Keyring `keys`."""
+    return Signer(device.account, device.number, keys.devices[device.number][1])
+
+
+def signed_rest(node, device, keys, method, path, body=None):
+    """Like keyring.rest(), with the device's signature."""
+    response = signer_of(device, keys).call(node.address, method, path, body, device.token)
+    return response.status, response.body
 
 
 class Phone:
@@ -126,16 +161,23 @@ class Phone:
             self.token = answer["token"]
         return answer
 
-    def moving(self, verification, key=None):
-        """To the number that was verified."""
-        said = (b"quipu/1 number\0" + bytes.fromhex(self.account) +
-                self.device.to_bytes(4, "big") + verification.encode())
-        return {"verification": verification,
-                "signature": text((key or self.auth).sign(said))}
+    def signer(self, key=None):
+        return Signer(int(self.account, 16), self.device, key or self.auth)
+
+    def signed(self, address, method, path, body=None, key=None):
+        return self.signer(key).call(address, method, path, body, self.token)
+
+    def keyring(self, previous=None):
+        """A Keyring with this device's keys, whose lists follow those of `previous`."""
+        keys = Keyring(int(self.account, 16), [])
+        keys.devices[self.device] = self.identity, self.auth
+        if previous:
+            keys.epoch, keys.last = previous.epoch, previous.last
+        return keys
 
     def move(self, address, verification, key=None):
-        return call(address, "PUT", "/v1/accounts/me/number",
-                    self.moving(verification, key), self.token)
+        return self.signed(address, "PUT", "/v1/accounts/me/number",
+                           {"verification": verification}, key)
 
     def offer(self, address):
         self.keys = {"xwing": text(os.urandom(1216)),
