@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/hash.h"
+#include "base/ipaddr.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -570,8 +571,21 @@ static int check_peers(const struct conf *c, struct err *e)
 	return 0;
 }
 
+int conf_trusted_proxies(const struct conf *c, struct cidr_list *out, struct err *e)
+{
+	bool behind_proxy = c->gateway.forwarded || c->gateway.proxy_protocol;
+
+	if (cidr_list_parse(out, c->gateway.trusted_proxies, e))
+		return err_wrap(e, "gateway.trusted_proxies");
+	if (out->n && !behind_proxy)
+		return err_set(e, ERR_CONFIG, "gateway.trusted_proxies requires "
+			       "gateway.forwarded or gateway.proxy_protocol");
+	return behind_proxy && !out->n ? cidr_list_parse(out, "127.0.0.0/8, ::1", e) : 0;
+}
+
 static int check_gateway(const struct conf *c, struct err *e)
 {
+	struct cidr_list proxies;
 	struct addr a;
 	int rv = addr_parse(&a, c->gateway.listen, e);
 
@@ -587,7 +601,7 @@ static int check_gateway(const struct conf *c, struct err *e)
 			       "gateway.tls_cert and tls_key, or "
 			       "gateway.insecure = yes behind a TLS proxy",
 			       c->gateway.listen);
-	return 0;
+	return conf_trusted_proxies(c, &proxies, e);
 }
 
 int conf_check(const struct conf *c, struct err *e)

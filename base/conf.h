@@ -60,6 +60,11 @@ int conf_parse(struct conf *c, const char *text, size_t len, const char *path,
  * text on other addresses than loopback.  Opens no file. */
 int conf_check(const struct conf *c, struct err *e);
 
+/* Fills *out with the ranges of the trusted proxies. The list is empty unless
+ * gateway.forwarded or gateway.proxy_protocol is set. Returns 0 or ERR_CONFIG. */
+struct cidr_list;
+int conf_trusted_proxies(const struct conf *c, struct cidr_list *out, struct err *e);
+
 /* Address of a node, NULL if it has no row. */
 const char *conf_peer_addr(const struct conf *c, uint64_t id);
 /* Where this node waits for its peers: peers.listen or its own row. */

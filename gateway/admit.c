@@ -2,8 +2,6 @@
 #include "base/alloc.h"
 #include "base/hash.h"
 
-#include <arpa/inet.h>
-#include <netinet/in.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -20,56 +18,24 @@ void admit_release(struct admit *a)
 	a->buckets = NULL;
 }
 
-bool admit_address(const struct sockaddr *sa, uint8_t out[8])
+void admit_key(const struct in6_addr *client, uint8_t out[8])
 {
-	memset(out, 0, 8);
-	if (sa->sa_family == AF_INET) {
-		struct sockaddr_in in;
+	static const uint8_t zeros[8];
 
-		memcpy(&in, sa, sizeof in);
-		memcpy(out, &in.sin_addr, 4);
-		out[4] = 4;
-		return out[0] != 127;
-	}
-	if (sa->sa_family == AF_INET6) {
-		struct sockaddr_in6 in;
-
-		memcpy(&in, sa, sizeof in);
-		if (IN6_IS_ADDR_LOOPBACK(&in.sin6_addr))
-			return false;
-		if (IN6_IS_ADDR_V4MAPPED(&in.sin6_addr)) {
-			memcpy(out, in.sin6_addr.s6_addr + 12, 4);
-			out[4] = 4;
-			return out[0] != 127;
-		}
-		memcpy(out, &in.sin6_addr, 8);
-		return true;
-	}
-	return false;
+	/* ::/64 holds mapped IPv4, "::1" and "::", which differ only in their low half.
+	 * As a prefix, that half lies in the reserved ::/8, so it collides with no network. */
+	memcpy(out, client->s6_addr + (memcmp(client->s6_addr, zeros, 8) ? 0 : 8), 8);
 }
 
-bool admit_forwarded(const char *said, uint8_t out[8])
-{
-	const char *last = strrchr(said, ',');
-	struct sockaddr_in6 six = { .sin6_family = AF_INET6 };
-	struct sockaddr_in four = { .sin_family = AF_INET };
-
-	last = last ? last + 1 : said;
-	last += strspn(last, " ");
-	if (inet_pton(AF_INET, last, &four.sin_addr) == 1)
-		return admit_address((const struct sockaddr *)&four, out);
-	return inet_pton(AF_INET6, last, &six.sin6_addr) == 1 &&
-	       admit_address((const struct sockaddr *)&six, out);
-}
-
-bool admit_connect(struct admit *a, const struct sockaddr *sa, uint64_t now_ms)
+bool admit_connect(struct admit *a, const struct in6_addr *client, uint64_t now_ms)
 {
 	uint8_t bytes[16];
 	struct admit_bucket *b;
 	uint64_t key, more;
 
-	if (!a->burst || !admit_address(sa, bytes))
+	if (!a->burst)
 		return true;
+	admit_key(client, bytes);
 	memcpy(bytes + 8, &a->seed, 8);
 	key = xxh3(bytes, sizeof bytes) | 1;
 	/* Two addresses of one slot push each other out: that errs to the

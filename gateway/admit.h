@@ -3,9 +3,9 @@
 #ifndef QUIPU_GATEWAY_ADMIT_H
 #define QUIPU_GATEWAY_ADMIT_H
 
+#include <netinet/in.h>
 #include <stdbool.h>
 #include <stdint.h>
-#include <sys/socket.h>
 
 #define ADMIT_BUCKETS 4096      /* addresses remembered; older ones start anew */
 #define ADMIT_REFILL_S 200      /* an empty bucket is full again */
@@ -24,14 +24,12 @@ struct admit {
 
 void admit_init(struct admit *a, uint32_t burst, uint64_t seed);
 void admit_release(struct admit *a);
-/* One connect of this address now?  Loopback and unix sockets always may: there
- * the peers are operators, proxies and tests. */
-bool admit_connect(struct admit *a, const struct sockaddr *sa, uint64_t now_ms);
+/* Charges one connection to `client` (see base/ipaddr.h). now_ms is monotonic.
+ * Returns false if the client's bucket is empty. */
+bool admit_connect(struct admit *a, const struct in6_addr *client, uint64_t now_ms);
 
-/* The address as far as one subscriber owns it: IPv4 whole, IPv6 its /64.  false:
- * loopback, or no address of the internet. */
-bool admit_address(const struct sockaddr *sa, uint8_t out[8]);
-/* The same of the last address in an X-Forwarded-For, which the nearest proxy wrote. */
-bool admit_forwarded(const char *said, uint8_t out[8]);
+/* Writes the key under which per-address limits count `client`: a whole IPv4 address, or
+ * the /64 of an IPv6 address, because one subscriber controls all of it. */
+void admit_key(const struct in6_addr *client, uint8_t out[8]);
 
 #endif

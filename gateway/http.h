@@ -147,11 +147,12 @@ void http_more(struct http_req *r);
 void http_reply_past(struct http_req *r, unsigned status, const char *type, uint64_t len,
 		     void (*pass)(struct http_req *r));
 
-/* Where the request comes from, as limits count it: an IPv4 address, the /64 of an IPv6
- * one.  false: from this machine, and nobody says for whom. */
+/* Writes the key under which per-address limits count the client, resolved through any
+ * trusted proxies. Clients that a proxy fails to identify share a key. Returns false if
+ * the client is exempt: it is on loopback and the gateway is not behind a proxy. */
 bool http_address(const struct http_req *r, uint8_t out[8]);
-/* From this machine or its own network, and not brought by a proxy for somebody else. */
-bool http_near(struct http_req *r);
+/* True if the client is known to be on this machine or on a private network. */
+bool http_client_is_private(struct http_req *r);
 
 /* Have `later` called after `ms`, when the gateway drains at once. */
 void http_later(struct http_req *r, uint64_t ms,

@@ -1,7 +1,6 @@
 /* Answers: what handlers say, and the fields that all of them have. */
 #include "gateway/http_impl.h"
 #include "base/assert.h"
-#include "base/fetch.h"
 #include "base/metric.h"
 #include "gateway/refusal.h"
 #include "media/tus.h"
@@ -143,9 +142,15 @@ static struct MHD_Response *answer(struct http_req *r)
 
 enum MHD_Result http_queue(struct http_req *r)
 {
-	struct MHD_Response *resp = answer(r);
+	struct MHD_Response *resp;
 	enum MHD_Result rv;
 
+	/* An oversized head can leave the library no buffer space for a response. */
+	if (r->status == 431) {
+		http_past_end(r);
+		return MHD_NO;
+	}
+	resp = answer(r);
 	r->queued = true;
 	rv = MHD_queue_response(r->mc, r->status, resp);
 	MHD_destroy_response(resp);
@@ -265,29 +270,6 @@ const char *http_field(struct http_req *r, const char *name)
 const char *http_arg(struct http_req *r, const char *name)
 {
 	return MHD_lookup_connection_value(r->mc, MHD_GET_ARGUMENT_KIND, name);
-}
-
-bool http_address(const struct http_req *r, uint8_t out[8])
-{
-	const union MHD_ConnectionInfo *i = MHD_get_connection_info(
-		r->mc, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
-	const char *said = r->g->conf->gateway.forwarded
-				   ? MHD_lookup_connection_value(r->mc,
-					MHD_HEADER_KIND, "X-Forwarded-For")
-				   : NULL;
-
-	if (i && admit_address(i->client_addr, out))
-		return true;
-	return said && admit_forwarded(said, out);
-}
-
-bool http_near(struct http_req *r)
-{
-	const union MHD_ConnectionInfo *i = MHD_get_connection_info(
-		r->mc, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
-
-	return i && fetch_is_near(i->client_addr) && !http_field(r, "X-Forwarded-For") &&
-	       !http_field(r, "Forwarded");
 }
 
 bool http_arg_u64(struct http_req *r, const char *name, uint64_t max,

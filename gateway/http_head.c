@@ -148,6 +148,15 @@ static bool body_good(struct http_req *r)
 	return !r->status;
 }
 
+/* peek.c sees only the first read of a connection, so every head is measured here. */
+static bool head_too_large(const struct http_req *r)
+{
+	const union MHD_ConnectionInfo *info =
+		MHD_get_connection_info(r->mc, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
+
+	return info && info->header_size > HEAD_MAX;
+}
+
 void http_head(struct http_req *r, const char *url, const char *method,
 	       const char *version)
 {
@@ -158,12 +167,20 @@ void http_head(struct http_req *r, const char *url, const char *method,
 	MHD_get_connection_values_n(r->mc, MHD_HEADER_KIND, on_field, &h);
 	why = head_end(&h);
 	r->v10 = h.v10;
+	if (head_too_large(r)) {
+		r->close = true;
+		http_problem(r, 431, "bad-request", "Malformed request head",
+			     "the head is too long");
+		return;
+	}
 	if (why) {
 		r->close = true;
 		http_problem(r, 400, "bad-request", "Malformed request head",
 			     why);
 		return;
 	}
+	if (!http_admit_proxied(r, url))
+		return;
 	r->route = find_route(r, method, url);
 	if (!r->route) {
 		r->close = http_field(r, MHD_HTTP_HEADER_CONTENT_LENGTH) ||

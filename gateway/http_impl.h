@@ -24,6 +24,7 @@ struct peer {
 	struct list link;
 	struct http *h;
 	int fd;
+	bool charged;           /* by http_admit_proxied() */
 	uint64_t deadline_ms;
 	bool busy;              /* a request is open */
 };
@@ -38,6 +39,10 @@ void http_wake(struct http_req *r);
 void http_head(struct http_req *r, const char *url, const char *method,
 	       const char *version);
 size_t http_body_max(const struct http_route *t);
+
+/* http_address.c: charges a proxy's connection to the client of its first request
+ * (gateway.connects). Returns false after responding with 429. */
+bool http_admit_proxied(struct http_req *r, const char *path);
 
 /* http_answer.c: the answer that r holds goes to the library. */
 enum MHD_Result http_queue(struct http_req *r);

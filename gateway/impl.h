@@ -11,6 +11,7 @@
 #include "gateway/admit.h"
 #include "gateway/gateway.h"
 #include "gateway/pace.h"
+#include "gateway/proxy.h"
 #include "gateway/session.h"
 
 #include <sys/socket.h>
@@ -67,6 +68,7 @@ struct gateway {
 	uv_timer_t reaper;        /* never runs: its end frees the gateway */
 
 	/* listen.c */
+	struct proxy proxy;
 	uv_poll_t listener;
 	int listen_fd;
 	unsigned port;
@@ -102,6 +104,9 @@ struct gateway {
 
 /* listen.c */
 int listen_open(struct gateway *g, struct err *e);
+/* Takes ownership of an accepted socket. Applies the connection limit of `client`, then
+ * starts TLS or HTTP, or closes the socket. */
+void listen_admit(struct gateway *g, int fd, const struct in6_addr *client);
 void listen_stop(struct gateway *g);
 void listen_tick(struct gateway *g, uint64_t now_ms);
 

@@ -17,23 +17,41 @@
 
 #define ACCEPT_PAUSE_MS 100
 
-static void admit_socket(struct gateway *g, int fd, const struct sockaddr *sa,
-			 socklen_t len)
+static void refuse_socket(int fd)
 {
+	metric_add(M_CONNECTS_REFUSED, 1);
+	close(fd);
+}
+
+void listen_admit(struct gateway *g, int fd, const struct in6_addr *client)
+{
+	struct sockaddr_in6 sa = { .sin6_family = AF_INET6, .sin6_addr = *client };
 	int one = 1;
 
-	if (g->n_sockets >= g->conf->gateway.max_connections ||
-	    !admit_connect(&g->admit, sa, clock_ms(g->clock))) {
-		metric_add(M_CONNECTS_REFUSED, 1);
-		close(fd);
+	/* http_admit_proxied() charges a hidden client once a request identifies it. */
+	if (!proxy_hides_client(&g->proxy, client) && proxy_limits_apply(&g->proxy, client) &&
+	    !admit_connect(&g->admit, client, clock_ms(g->clock))) {
+		refuse_socket(fd);
 		return;
 	}
 	metric_add(M_CONNECTS, 1);
 	setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
 	if (g->tls)
-		bridge_open(g, fd, sa, len);
+		bridge_open(g, fd, (struct sockaddr *)&sa, sizeof sa);
 	else
-		peek_open(g, fd, sa, len);
+		peek_open(g, fd, (struct sockaddr *)&sa, sizeof sa);
+}
+
+static void on_accepted(struct gateway *g, int fd, const struct sockaddr *sa)
+{
+	struct in6_addr peer = ipaddr_from_sockaddr(sa);
+
+	if (g->n_sockets >= g->conf->gateway.max_connections)
+		refuse_socket(fd);
+	else if (g->conf->gateway.proxy_protocol && cidr_list_contains(&g->proxy.trusted, &peer))
+		proxy_read_header(g, fd);
+	else
+		listen_admit(g, fd, &peer);
 }
 
 static void on_listener(uv_poll_t *p, int status, int events)
@@ -51,7 +69,7 @@ static void on_listener(uv_poll_t *p, int status, int events)
 				 SOCK_NONBLOCK | SOCK_CLOEXEC);
 
 		if (fd >= 0) {
-			admit_socket(g, fd, (struct sockaddr *)&ss, len);
+			on_accepted(g, fd, (struct sockaddr *)&ss);
 			continue;
 		}
 		if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS ||
@@ -112,6 +130,9 @@ int listen_open(struct gateway *g, struct err *e)
 
 	if (rv)
 		return err_wrap(e, "gateway.listen");
+	rv = proxy_open(g, e);
+	if (rv)
+		return rv;
 	if (!g->tls && !g->conf->gateway.insecure && !addr_is_loopback(&a))
 		return err_set(e, ERR_CONFIG,
 			       "gateway.listen %s: plain HTTP only on loopback; "
@@ -145,6 +166,7 @@ char *gateway_address(const struct gateway *g)
 
 void listen_tick(struct gateway *g, uint64_t now_ms)
 {
+	proxy_expire(g, now_ms);
 	if (!g->accept_again_ms || g->accept_again_ms > now_ms)
 		return;
 	g->accept_again_ms = 0;
@@ -161,4 +183,5 @@ void listen_stop(struct gateway *g)
 	uv_poll_stop(&g->listener);
 	uv_close((uv_handle_t *)&g->listener, NULL);
 	close(g->listen_fd);
+	proxy_expire(g, UINT64_MAX);
 }

@@ -49,8 +49,8 @@ void rest_query(struct http_req *r, enum query_type type, uint64_t account,
 		uint32_t device, const void *key, size_t key_len, route_cb *cb);
 
 /* Take a permit of a limit (limits.h) for a key, or for the client's address; false:
- * answered with 429 `rate` {bucket} and Retry-After.  Loopback has no limits by
- * address: there are operators, tests and proxies (gateway.forwarded). */
+ * answered with 429 `rate` {bucket} and Retry-After.  http_address() defines the address
+ * and which clients are exempt. */
 bool rest_limit(struct http_req *r, const struct limit *b, const void *key, size_t n);
 /* The request's Idempotency-Key, NULL: none.  false: it is no such key; answered. */
 bool rest_key(struct http_req *r, const char **key);

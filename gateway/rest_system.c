@@ -57,7 +57,7 @@ static void metrics(struct http_req *r)
 	const char *accept = http_field(r, "Accept");
 	bool open = accept && strstr(accept, "application/openmetrics-text");
 
-	if (!http_near(r)) {
+	if (!http_client_is_private(r)) {
 		http_problem(r, 403, "forbidden", "Not from there", NULL);
 		return;
 	}

@@ -51,6 +51,7 @@ struct bridge {
 
 static void on_net(uv_poll_t *p, int status, int events);
 static void on_app(uv_poll_t *p, int status, int events);
+static bool seal_rest(struct bridge *b);
 
 /* ---- the end ---------------------------------------------------------------- */
 
@@ -163,13 +164,21 @@ static void side_poll(struct side *s, bool want_read, uv_poll_cb cb)
 		uv_poll_stop(&s->poll);
 }
 
+/* The parser has closed its end with input unread. Its last response, usually a refusal,
+ * must still reach the client. */
+static void handle_parser_reset(struct bridge *b)
+{
+	if (!b->app.eof && !b->failed && !seal_rest(b))
+		b->failed = true;
+	b->app.eof = true;
+	buf_release(&b->app.out);
+}
+
 /* Write what there is, end what is over, wait for what may come. */
 static void pump(struct bridge *b)
 {
-	if (b->app.fd >= 0 && !side_write(&b->app)) {
-		b->app.eof = true;
-		buf_release(&b->app.out);
-	}
+	if (b->app.fd >= 0 && !side_write(&b->app))
+		handle_parser_reset(b);
 	if (b->app.eof && !b->shut && !b->failed) {
 		tls_close(b->tls, &b->net.out);
 		b->shut = true;
@@ -282,10 +291,8 @@ static void on_app(uv_poll_t *p, int status, int events)
 
 	if (b->closing)
 		return;
-	if (status < 0) {
-		bridge_close(b);
-		return;
-	}
+	if (status < 0)
+		handle_parser_reset(b);
 	if (events & UV_READABLE && !b->app.eof) {
 		n = recv(b->app.fd, b->g->read_buf, GATEWAY_READ_MAX, 0);
 		if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR))

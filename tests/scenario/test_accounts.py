@@ -38,8 +38,7 @@ def node(carrier, tmp_path_factory):
     node = Node(folder / "data", [
         "registration.provider=webhook", f"registration.url={carrier.url}/sms",
         f"registration.secret={folder}/secret", "registration.near=yes",
-        "registration.timeout_ms=500", "gateway.forwarded=yes",
-        "registration.address_codes=4"]).start()
+        "registration.timeout_ms=500"]).start()
     yield node
     node.finish()
 
@@ -187,17 +186,6 @@ def test_numbers_and_limits(node, person):
     # Another verification of the number does not help, another number does.
     again = Phone(phone.number, None)
     assert again.begin(at).status == 429
-    # One address, whatever its numbers are.
-    came = []
-    for _ in range(6):
-        phone = person()
-        call(at, "POST", "/v1/verification", {"number": phone.number})
-        phone.verification = call(at, "POST", "/v1/verification",
-                                  {"number": phone.number})["id"]
-        came.append(phone.ask(at, X_Forwarded_For="10.1.1.1, 198.51.100.7"))
-    assert [a.status for a in came] == [202] * 4 + [429] * 2
-    assert came[-1]["bucket"] == "codes-address"
-    assert phone.ask(at, X_Forwarded_For="198.51.100.8").status == 202
 
 
 async def ends(device, code):

@@ -1,42 +1,31 @@
-/* Who may connect: a bucket per address, and exceptions for this machine. */
+/* Who may connect: a bucket per address. */
 #include "gateway/admit.h"
+#include "base/ipaddr.h"
 
-#include <arpa/inet.h>
-#include <netinet/in.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/un.h>
 /* after the four headers that it needs */
 #include <cmocka.h>
 
 #define BURST 200
 
-static bool v4(struct admit *a, const char *text, uint64_t now_ms)
+static bool connect_from(struct admit *a, const char *text, uint64_t now_ms)
 {
-	struct sockaddr_in in = { .sin_family = AF_INET, .sin_port = htons(9) };
+	struct in6_addr client;
 
-	assert_int_equal(inet_pton(AF_INET, text, &in.sin_addr), 1);
-	return admit_connect(a, (struct sockaddr *)&in, now_ms);
-}
-
-static bool v6(struct admit *a, const char *text, uint64_t now_ms)
-{
-	struct sockaddr_in6 in = { .sin6_family = AF_INET6 };
-
-	assert_int_equal(inet_pton(AF_INET6, text, &in.sin6_addr), 1);
-	return admit_connect(a, (struct sockaddr *)&in, now_ms);
+	assert_true(ipaddr_parse(&client, text, strlen(text)));
+	return admit_connect(a, &client, now_ms);
 }
 
 static void spend(struct admit *a, const char *text, uint64_t now_ms,
 		  unsigned n)
 {
 	while (n--)
-		assert_true(strchr(text, ':') ? v6(a, text, now_ms) :
-						v4(a, text, now_ms));
+		assert_true(connect_from(a, text, now_ms));
 }
 
 static void a_burst_is_let_in_and_then_one_a_second(void **state)
@@ -46,16 +35,16 @@ static void a_burst_is_let_in_and_then_one_a_second(void **state)
 	(void)state;
 	admit_init(&a, BURST, 1);
 	spend(&a, "192.0.2.1", 5000, BURST);
-	assert_false(v4(&a, "192.0.2.1", 5000));
-	assert_false(v4(&a, "192.0.2.1", 5999));
-	assert_true(v4(&a, "192.0.2.1", 6000));
-	assert_false(v4(&a, "192.0.2.1", 6000));
+	assert_false(connect_from(&a, "192.0.2.1", 5000));
+	assert_false(connect_from(&a, "192.0.2.1", 5999));
+	assert_true(connect_from(&a, "192.0.2.1", 6000));
+	assert_false(connect_from(&a, "192.0.2.1", 6000));
 	/* Fractions of a permit are not lost: 1.5 s twice are three. */
-	assert_true(v4(&a, "192.0.2.1", 7500));
-	assert_false(v4(&a, "192.0.2.1", 7500));
-	assert_true(v4(&a, "192.0.2.1", 9000));
-	assert_true(v4(&a, "192.0.2.1", 9000));
-	assert_false(v4(&a, "192.0.2.1", 9000));
+	assert_true(connect_from(&a, "192.0.2.1", 7500));
+	assert_false(connect_from(&a, "192.0.2.1", 7500));
+	assert_true(connect_from(&a, "192.0.2.1", 9000));
+	assert_true(connect_from(&a, "192.0.2.1", 9000));
+	assert_false(connect_from(&a, "192.0.2.1", 9000));
 	admit_release(&a);
 }
 
@@ -67,7 +56,7 @@ static void a_bucket_fills_up_to_its_size(void **state)
 	admit_init(&a, BURST, 2);
 	spend(&a, "192.0.2.1", 0, BURST);
 	spend(&a, "192.0.2.1", 100000000, BURST);
-	assert_false(v4(&a, "192.0.2.1", 100000000));
+	assert_false(connect_from(&a, "192.0.2.1", 100000000));
 	admit_release(&a);
 }
 
@@ -78,9 +67,9 @@ static void others_have_other_sizes(void **state)
 	(void)state;
 	admit_init(&a, 2000, 2);
 	spend(&a, "192.0.2.1", 0, 2000);
-	assert_false(v4(&a, "192.0.2.1", 99));
+	assert_false(connect_from(&a, "192.0.2.1", 99));
 	spend(&a, "192.0.2.1", 1000, 10);
-	assert_false(v4(&a, "192.0.2.1", 1000));
+	assert_false(connect_from(&a, "192.0.2.1", 1000));
 	admit_release(&a);
 	admit_init(&a, 0, 2);
 	spend(&a, "192.0.2.1", 0, 10000);
@@ -94,9 +83,9 @@ static void addresses_have_their_own_buckets(void **state)
 	(void)state;
 	admit_init(&a, BURST, 3);
 	spend(&a, "192.0.2.1", 0, BURST);
-	assert_false(v4(&a, "192.0.2.1", 0));
-	assert_true(v4(&a, "192.0.2.2", 0));
-	assert_true(v6(&a, "2001:db8::1", 0));
+	assert_false(connect_from(&a, "192.0.2.1", 0));
+	assert_true(connect_from(&a, "192.0.2.2", 0));
+	assert_true(connect_from(&a, "2001:db8::1", 0));
 	admit_release(&a);
 }
 
@@ -108,9 +97,9 @@ static void an_ipv6_network_shares_one_bucket(void **state)
 	(void)state;
 	admit_init(&a, BURST, 4);
 	spend(&a, "2001:db8:0:1::1", 0, BURST - 1);
-	assert_true(v6(&a, "2001:db8:0:1:ffff::2", 0));
-	assert_false(v6(&a, "2001:db8:0:1::3", 0));
-	assert_true(v6(&a, "2001:db8:0:2::1", 0));
+	assert_true(connect_from(&a, "2001:db8:0:1:ffff::2", 0));
+	assert_false(connect_from(&a, "2001:db8:0:1::3", 0));
+	assert_true(connect_from(&a, "2001:db8:0:2::1", 0));
 	admit_release(&a);
 }
 
@@ -121,25 +110,19 @@ static void a_mapped_address_is_the_ipv4_one(void **state)
 	(void)state;
 	admit_init(&a, BURST, 5);
 	spend(&a, "::ffff:192.0.2.1", 0, BURST);
-	assert_false(v4(&a, "192.0.2.1", 0));
+	assert_false(connect_from(&a, "192.0.2.1", 0));
 	admit_release(&a);
 }
 
-static void this_machine_always_may(void **state)
+static void an_ipv6_prefix_never_shares_a_bucket_with_ipv4(void **state)
 {
-	struct sockaddr_un un = { .sun_family = AF_UNIX };
 	struct admit a;
-	unsigned i;
 
 	(void)state;
 	admit_init(&a, BURST, 6);
-	for (i = 0; i < 3 * BURST; i++) {
-		assert_true(v4(&a, "127.0.0.1", 0));
-		assert_true(v4(&a, "127.1.2.3", 0));
-		assert_true(v6(&a, "::1", 0));
-		assert_true(v6(&a, "::ffff:127.0.0.1", 0));
-		assert_true(admit_connect(&a, (struct sockaddr *)&un, 0));
-	}
+	spend(&a, "32.1.13.184", 0, BURST); /* 0x20010db8 */
+	assert_true(connect_from(&a, "2001:db8::1", 0));
+	assert_true(connect_from(&a, "2001:db8:400::1", 0));
 	admit_release(&a);
 }
 
@@ -152,7 +135,7 @@ int main(void)
 		cmocka_unit_test(addresses_have_their_own_buckets),
 		cmocka_unit_test(an_ipv6_network_shares_one_bucket),
 		cmocka_unit_test(a_mapped_address_is_the_ipv4_one),
-		cmocka_unit_test(this_machine_always_may),
+		cmocka_unit_test(an_ipv6_prefix_never_shares_a_bucket_with_ipv4),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
