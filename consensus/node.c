@@ -14,6 +14,7 @@
 #define STOP_MAX_MS 5000
 #define HOLDS_MS 1000
 #define TURN_ROUNDS_MAX 16
+#define TURN_READ_MAX (512u << 10) /* read cost after which no further round starts */
 #define TURN_APPLY_MAX (8u << 20) /* bytes; then sockets and timers have a look:
 			       a node that replays must not fall silent */
 
@@ -352,9 +353,9 @@ void node_turn(struct node *n)
 	unsigned round;
 	uint32_t i;
 
-	n->turn_applied = n->turn_looked = 0;
+	n->turn_applied = n->turn_read = n->turn_looked = 0;
 	for (round = 0; did && round < TURN_ROUNDS_MAX && !n->dead &&
-			n->turn_applied < TURN_APPLY_MAX;
+			n->turn_applied < TURN_APPLY_MAX && n->turn_read < TURN_READ_MAX;
 	     round++) {
 		did = n->woken = false;
 		for (i = 0; i < n->n_shards && !n->dead; i++)
@@ -383,7 +384,7 @@ static bool work_waits(const struct node *n)
 		return true;
 	for (i = 0; i < n->n_shards; i++)
 		if (shard_works(&n->shards[i]) &&
-		    (!list_empty(&n->shards[i].ready) ||
+		    (!list_empty(&n->shards[i].ready) || !list_empty(&n->shards[i].queries) ||
 		     group_wants_run(n->shards[i].group)))
 			return true;
 	return false;

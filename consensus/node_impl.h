@@ -116,6 +116,7 @@ struct node {
 	struct buf reply;       /* of families to a batch */
 
 	uint64_t turn_applied; /* bytes of entries in this turn */
+	uint64_t turn_read;    /* cost of the reads for clients in it (store_read_cost) */
 	uint32_t turn_looked;  /* records in it that waking has read */
 	uint64_t tick_ms;   /* next housekeeping */
 	uint32_t ckpt_shard; /* running, UINT32_MAX: none */

@@ -140,9 +140,13 @@ int shard_propose(struct shard *s, const void *cmd, size_t len,
 
 /* ---- apply -------------------------------------------------------------------- */
 
+static uint64_t finish_query(struct read_wait *w, int status);
+
 /* Who waits here is told, and followers look for the next leader. */
 static void drop_all(struct shard *s)
 {
+	struct list *l;
+
 	/* What was proposed may still commit under the next leader. */
 	while (s->fly_n) {
 		batch_fail(s, &s->inflight[s->fly_head], ERR_UNKNOWN_OUTCOME);
@@ -150,6 +154,8 @@ static void drop_all(struct shard *s)
 		s->fly_n--;
 	}
 	batch_fail(s, &s->forming, ERR_NOT_LEADER);
+	while ((l = list_pop(&s->queries)))
+		finish_query(container_of(l, struct read_wait, confirmed), ERR_NOT_LEADER);
 	fanout_end(s);
 	wake_end(s);
 	shard_followers_end(s);
@@ -306,19 +312,25 @@ static const struct group_ops shard_group_ops = { on_apply, on_state, NULL };
 
 /* ---- queries ------------------------------------------------------------------ */
 
-static void on_read(struct group_read *r, int status, uint64_t index)
+#define QUERY_COST 1024 /* bytes charged for any query, whatever it reads */
+
+/* Executes the query, or fails it with `status`, and frees it. Returns its read cost. */
+static uint64_t finish_query(struct read_wait *w, int status)
 {
-	struct read_wait *w = r->arg;
 	struct shard *s = w->shard;
 	struct node *n = s->node;
 	struct result res;
 	struct err err = { 0 };
+	uint64_t cost = QUERY_COST;
 	int rv = 0;
 
-	(void)index;
 	list_remove(&w->link);
-	if (!status)
+	if (!status) {
+		uint64_t before = store_read_cost(s->store);
+
 		rv = machine_query(&s->machine, &w->query, &res, &n->page, &err);
+		cost += store_read_cost(s->store) - before + n->page.len;
+	}
 	if (rv) {
 		log_event(LOG_ERROR, "query_failed", "shard=%u why=%s", s->id,
 			  log_quote(err.msg));
@@ -328,6 +340,34 @@ static void on_read(struct group_read *r, int status, uint64_t index)
 	buf_clear(&n->page); /* the next to use it begins with an empty one */
 	free(w);
 	shard_read_failed(s, rv, &err);
+	return cost;
+}
+
+/* A confirmed read stays linearizable while it waits: the state only moves forward. */
+static void on_read(struct group_read *r, int status, uint64_t index)
+{
+	struct read_wait *w = r->arg;
+	struct shard *s = w->shard;
+
+	(void)index;
+	if (!status && s->role != GROUP_LEADER)
+		status = ERR_NOT_LEADER;
+	/* Sends depend on account lookups, which are cheap: they do not wait behind pages. */
+	if (status || w->query.type == QUERY_ACCOUNT)
+		finish_query(w, status);
+	else
+		list_append(&s->queries, &w->confirmed);
+}
+
+static bool serve_queries(struct shard *s)
+{
+	uint64_t cost = 0;
+	struct list *l;
+
+	while (cost < SHARD_ROUND_READ_MAX && (l = list_pop(&s->queries)))
+		cost += finish_query(container_of(l, struct read_wait, confirmed), 0);
+	s->node->turn_read += cost;
+	return cost > 0;
 }
 
 int shard_query(struct shard *s, const struct query *q, const struct waiter *w)
@@ -370,6 +410,8 @@ bool shard_turn(struct shard *s)
 		group_run(s->group);
 		did = true;
 	}
+	if (!s->node->dead)
+		did |= serve_queries(s);
 	if (!s->node->dead)
 		did |= shard_followers_serve(s);
 	if (!s->node->dead && (s->fan || s->machine.fanout))
@@ -479,6 +521,7 @@ int shard_open(struct shard *s, struct node *n, uint32_t id, struct err *e)
 	s->id = id;
 	list_init(&s->ready);
 	list_init(&s->reads);
+	list_init(&s->queries);
 	map_init(&s->followers);
 	if (s->absent) {
 		s->deadline_ms = UINT64_MAX;

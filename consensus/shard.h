@@ -19,6 +19,9 @@
 #define SHARD_INFLIGHT_MAX 32 /* entries of own batches un-applied */
 #define SUB_PAGE_RECORDS 256  /* records of one device per round */
 #define SUB_PAGE_BYTES (64u << 10)
+/* Read cost (store_read_cost) that a shard spends per round on queries, and again on
+ * subscriptions. The rest waits, so that readers cannot starve Raft. */
+#define SHARD_ROUND_READ_MAX (256u << 10)
 /* A peer's queue above this makes its followers wait. */
 #define SUB_NET_BACKLOG_MAX (4u << 20)
 
@@ -60,6 +63,7 @@ struct follower {
 struct read_wait {
 	struct group_read read;
 	struct list link;          /* shard->reads */
+	struct list confirmed;     /* shard->queries */
 	struct shard *shard;
 	struct waiter waiter;      /* a query, or */
 	struct follower *follower; /* the start of a follower */
@@ -111,7 +115,8 @@ struct shard {
 	struct map followers;  /* account -> struct follower list */
 	struct list ready;
 	unsigned n_followers;
-	struct list reads;     /* read_waits in the group */
+	struct list reads;     /* all open read_waits */
+	struct list queries;   /* those that Raft has confirmed, waiting to be executed */
 
 	uint64_t deadline_ms;  /* the group's, cached */
 	uint64_t durable_index, durable_term;

@@ -227,23 +227,24 @@ static bool follower_serve(struct shard *s, struct follower *f)
 
 bool shard_followers_serve(struct shard *s)
 {
-	struct list round;
-	struct list *it;
+	uint64_t before, cost = 0;
+	struct list end;
 
 	if (list_empty(&s->ready))
 		return false;
-	/* Those that want more go to the end of the next round. */
-	round = s->ready;
-	round.next->prev = &round;
-	round.prev->next = &round;
-	list_init(&s->ready);
-	while ((it = list_pop(&round))) {
-		struct follower *f = container_of(it, struct follower, link);
+	before = store_read_cost(s->store);
+	/* A subscriber that needs another page queues behind this marker. */
+	list_append(&s->ready, &end);
+	while (s->ready.next != &end && cost < SHARD_ROUND_READ_MAX) {
+		struct follower *f = container_of(list_pop(&s->ready), struct follower, link);
 
 		/* It may have been woken inside its own callbacks. */
 		if (follower_serve(s, f) && list_empty(&f->link))
 			list_append(&s->ready, &f->link);
+		cost = store_read_cost(s->store) - before;
 	}
+	list_remove(&end);
+	s->node->turn_read += cost;
 	return true;
 }
 

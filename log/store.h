@@ -164,9 +164,16 @@ int store_checkpoint(struct store *s,
 
 /* ---- reading ----------------------------------------------------------- */
 
+#define STORE_READ_COST_MAX (1u << 20)
+/* Returns the total cost of all reads since the store was opened, in bytes: frames loaded
+ * from disk and records returned by key. Callers budget their work by its difference. */
+uint64_t store_read_cost(const struct store *s);
+
 /* Records of one key from inbox number `from` on, at most `limit` records and
- * about `max_bytes` payload bytes (at least one record), ascending and without
- * holes.  cb gets borrowed bytes, valid only inside it, and returns false to
+ * about `max_bytes` of payloads and headers (at least one record), ascending and without
+ * holes. Also stops once it has cost STORE_READ_COST_MAX, because a small record may lie
+ * in a large frame.
+ * cb gets borrowed bytes, valid only inside it, and returns false to
  * stop.  Returns 0, ERR_TRUNCATED (nothing given: *oldest is the first number that is
  * kept, the one after the last when none is) or ERR_DAMAGED. */
 int store_read_key(struct store *s, uint64_t key, uint64_t from,
@@ -196,7 +203,7 @@ int store_key_oldest(struct store *s, uint64_t key, uint64_t from,
 struct store_stats {
 	uint64_t segments, frames, records, raw_bytes, stored_bytes;
 	uint64_t dirty_bytes, cached_rows, checkpoints;
-	uint64_t tail_hits, tail_misses;
+	uint64_t tail_hits, tail_misses, read_cost;
 	/* By this process: */
 	uint64_t trimmed_segments, rewritten_segments, freed_bytes;
 };

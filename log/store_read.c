@@ -8,6 +8,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define RECORD_COST 256 /* bytes charged for handling a record, whatever its size */
+
+uint64_t store_read_cost(const struct store *s)
+{
+	return s->stats.read_cost;
+}
+
 static uint64_t place_end(const struct segment *g, const struct sindex *x,
 			  uint32_t i)
 {
@@ -101,6 +108,7 @@ uint64_t store_key_last(struct store *s, uint64_t key)
 
 struct key_read {
 	uint64_t key, from, before;
+	uint64_t cost_before; /* store_read_cost() at the start */
 	unsigned limit;
 	size_t left;
 	bool any, stop;
@@ -108,15 +116,19 @@ struct key_read {
 	void *arg;
 };
 
-static bool give(struct key_read *k, const struct record *r)
+static void emit_record(struct store *s, struct key_read *k, const struct record *r)
 {
-	if (k->any && r->payload_len > k->left)
-		return !(k->stop = true);
-	k->left -= r->payload_len < k->left ? r->payload_len : k->left;
-	k->any = true;
-	if (!k->cb(k->arg, r) || !--k->limit)
+	size_t bytes = (size_t)r->payload_len + r->headers_len;
+
+	if (k->any && bytes > k->left) {
 		k->stop = true;
-	return !k->stop;
+		return;
+	}
+	k->left -= bytes < k->left ? bytes : k->left;
+	k->any = true;
+	s->stats.read_cost += RECORD_COST + bytes;
+	k->stop = !k->cb(k->arg, r) || !--k->limit ||
+		  s->stats.read_cost - k->cost_before >= STORE_READ_COST_MAX;
 }
 
 static int damaged(struct store *s, struct segment *g, uint64_t n,
@@ -162,7 +174,7 @@ static int read_segment(struct store *s, struct segment *g,
 			if (r.n != k->from)
 				return damaged(s, g, k->from, e);
 			k->from++;
-			give(k, &r);
+			emit_record(s, k, &r);
 		}
 	}
 	return 0;
@@ -275,7 +287,7 @@ int store_read_key(struct store *s, uint64_t key, uint64_t from,
 {
 	struct key_read k = { .key = key, .from = from ? from : 1,
 			      .limit = limit, .left = max_bytes, .cb = cb,
-			      .arg = arg };
+			      .arg = arg, .cost_before = store_read_cost(s) };
 	uint64_t last = store_key_last(s, key);
 
 	*oldest = 1;
@@ -320,7 +332,7 @@ static int back_frame(struct store *s, struct segment *g,
 		if (r.n != k->before - 1)
 			return damaged(s, g, k->before - 1, e);
 		k->before--;
-		give(k, &r);
+		emit_record(s, k, &r);
 	}
 	return 0;
 }
@@ -332,7 +344,7 @@ int store_read_key_back(struct store *s, uint64_t key, uint64_t before,
 {
 	uint64_t last = store_key_last(s, key);
 	struct key_read k = { .key = key, .limit = limit, .left = max_bytes,
-			      .cb = cb, .arg = arg };
+			      .cb = cb, .arg = arg, .cost_before = store_read_cost(s) };
 
 	*oldest = 1;
 	k.before = before && before <= last ? before : last + 1;

@@ -471,6 +471,7 @@ int segment_frame(struct store *s, struct segment *g, const struct place *pl,
 			       " is damaged at byte %u (records from %" PRIu64
 			       " on)",
 			       s->cfg.shard, g->base, pl->off, pl->base);
+	s->stats.read_cost += c->raw.len;
 	*out = c;
 	return 0;
 }
