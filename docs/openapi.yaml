@@ -811,6 +811,11 @@ paths:
       responses:
         '200':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
           content:
             application/json:
               schema:
@@ -859,15 +864,17 @@ paths:
                 - cursor
                 - devices
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable'
+          $ref: '#/components/responses/draining-or-unavailable-limited'
   /v1/devices/list:
     put:
       summary: Publish the account's next signed device list
@@ -933,6 +940,11 @@ paths:
       responses:
         '200':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
           content:
             application/json:
               schema:
@@ -971,15 +983,17 @@ paths:
                 - epoch
                 - devices
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable'
+          $ref: '#/components/responses/draining-or-unavailable-limited'
   /v1/keys:
     put:
       summary: Publish prekeys of the token's device
@@ -1045,20 +1059,27 @@ paths:
       responses:
         '200':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
           content:
             application/json:
               schema:
                 $ref: '#/components/schemas/Prekeys'
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable'
+          $ref: '#/components/responses/draining-or-unavailable-limited'
   /v1/keys/check:
     post:
       summary: Which contacts have another list than the one that is known
@@ -1158,6 +1179,11 @@ paths:
       responses:
         '200':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
           content:
             application/json:
               schema:
@@ -1193,17 +1219,19 @@ paths:
                 - bundles
                 - empty
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
         '404':
-          $ref: '#/components/responses/unknown-recipient'
+          $ref: '#/components/responses/unknown-recipient-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable'
+          $ref: '#/components/responses/draining-or-unavailable-limited'
   /v1/keys/{account}/take:
     post:
       summary: Bundles with one-time keys, each given once
@@ -1733,20 +1761,27 @@ paths:
       responses:
         '200':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
           content:
             application/json:
               schema:
                 $ref: '#/components/schemas/Page'
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable'
+          $ref: '#/components/responses/draining-or-unavailable-limited'
   /v1/sync/ack:
     post:
       summary: Everything up to cursor is stored by the device
@@ -1872,6 +1907,11 @@ paths:
       responses:
         '200':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
           content:
             application/json:
               schema:
@@ -1920,17 +1960,19 @@ paths:
                 - title
                 - members
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
         '404':
-          $ref: '#/components/responses/not-found'
+          $ref: '#/components/responses/not-found-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable'
+          $ref: '#/components/responses/draining-or-unavailable-limited'
   /v1/groups/{group}/changes:
     post:
       summary: The next signed change
@@ -2029,6 +2071,11 @@ paths:
       responses:
         '200':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
           content:
             application/json:
               schema:
@@ -2050,17 +2097,19 @@ paths:
                 - next
                 - complete
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
         '404':
-          $ref: '#/components/responses/not-found'
+          $ref: '#/components/responses/not-found-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable'
+          $ref: '#/components/responses/draining-or-unavailable-limited'
   /v1/groups/{group}/messages:
     put:
       summary: Send a message to a group
@@ -2145,22 +2194,29 @@ paths:
       responses:
         '200':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
           content:
             application/json:
               schema:
                 $ref: '#/components/schemas/Deliver'
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
         '404':
-          $ref: '#/components/responses/not-found'
+          $ref: '#/components/responses/not-found-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable'
+          $ref: '#/components/responses/draining-or-unavailable-limited'
   /v1/contacts/{account}:
     put:
       summary: Accept or block an account
@@ -2298,6 +2354,10 @@ paths:
           headers:
             ETag:
               $ref: '#/components/headers/ETag'
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
           content:
             application/json:
               schema:
@@ -2310,15 +2370,17 @@ paths:
                 required:
                 - contacts
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable'
+          $ref: '#/components/responses/draining-or-unavailable-limited'
         '304':
           description: It is still that version
           headers:
@@ -2399,20 +2461,26 @@ paths:
           headers:
             ETag:
               $ref: '#/components/headers/ETag'
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
           content:
             application/json:
               schema:
                 $ref: '#/components/schemas/Settings'
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable'
+          $ref: '#/components/responses/draining-or-unavailable-limited'
         '304':
           description: It is still that version
           headers:
@@ -2524,6 +2592,11 @@ paths:
       responses:
         '200':
           description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
           content:
             application/json:
               schema:
@@ -2539,17 +2612,19 @@ paths:
                 - kind
                 - registered
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
         '404':
-          $ref: '#/components/responses/not-found'
+          $ref: '#/components/responses/not-found-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable'
+          $ref: '#/components/responses/draining-or-unavailable-limited'
     delete:
       summary: It is not woken any more
       operationId: deletePush
@@ -2945,6 +3020,10 @@ paths:
           headers:
             ETag:
               $ref: '#/components/headers/ETag'
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
           content:
             application/json:
               schema:
@@ -2956,19 +3035,21 @@ paths:
                 required:
                 - state
         '400':
-          $ref: '#/components/responses/bad-request'
+          $ref: '#/components/responses/bad-request-limited'
         '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing'
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed'
+          $ref: '#/components/responses/device-removed-limited'
         '404':
-          $ref: '#/components/responses/not-found'
+          $ref: '#/components/responses/not-found-limited'
         '409':
-          $ref: '#/components/responses/changed-meanwhile'
+          $ref: '#/components/responses/changed-meanwhile-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
         '500':
-          $ref: '#/components/responses/internal'
+          $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable'
+          $ref: '#/components/responses/draining-or-unavailable-limited'
         '304':
           description: It is still that version
           headers:
@@ -3849,15 +3930,6 @@ components:
           examples:
             challenge-required:
               $ref: '#/components/examples/challenge-required'
-    changed-meanwhile:
-      description: '`changed-meanwhile`: Somebody else has changed it meanwhile'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            changed-meanwhile:
-              $ref: '#/components/examples/changed-meanwhile'
     changed-meanwhile-limited:
       description: '`changed-meanwhile`: Somebody else has changed it meanwhile'
       headers:
@@ -3941,15 +4013,6 @@ components:
               $ref: '#/components/examples/identity'
             list-epoch:
               $ref: '#/components/examples/list-epoch'
-    device-removed:
-      description: '`device-removed`: Device was removed'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            device-removed:
-              $ref: '#/components/examples/device-removed'
     device-removed-limited:
       description: '`device-removed`: Device was removed'
       headers:
@@ -4225,21 +4288,6 @@ components:
           examples:
             draining:
               $ref: '#/components/examples/draining'
-    draining-or-unavailable:
-      description: '`draining`: The server is going away; `unavailable`: The shard has no leader to
-        answer'
-      headers:
-        Retry-After:
-          $ref: '#/components/headers/Retry-After'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            draining:
-              $ref: '#/components/examples/draining'
-            unavailable:
-              $ref: '#/components/examples/unavailable'
     draining-or-unavailable-limited:
       description: '`draining`: The server is going away; `unavailable`: The shard has no leader to
         answer'
@@ -4624,15 +4672,6 @@ components:
               $ref: '#/components/examples/no-media'
             not-found:
               $ref: '#/components/examples/not-found'
-    not-found:
-      description: '`not-found`: Not found'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            not-found:
-              $ref: '#/components/examples/not-found'
     not-found-limited:
       description: '`not-found`: Not found'
       headers:
@@ -4861,15 +4900,6 @@ components:
           examples:
             tus-version:
               $ref: '#/components/examples/tus-version'
-    unknown-recipient:
-      description: '`unknown-recipient`: No such account'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            unknown-recipient:
-              $ref: '#/components/examples/unknown-recipient'
     unknown-recipient-limited:
       description: '`unknown-recipient`: No such account'
       headers:

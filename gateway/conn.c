@@ -4,6 +4,9 @@
  *	the session's frames -> pooled buffer, connection marked dirty
  *	end of the turn: conn_flush_all() -> one write per dirty connection
  *
+ * Input is processed only with the scheduler's permission. Frames that were read but did
+ * not fit into the client's quantum are kept in `pending`, and go first the next time.
+ *
  * On a TLS socket tlsconn.c stands between: unsealing behind read(), sealing in
  * front of the write, where all that is pooled goes through at once.
  *
@@ -49,6 +52,8 @@ struct conn {
 	bool text, closing, got_close, broken, paused;
 	bool failed;           /* their frames cannot be read any more */
 	uint8_t events;        /* that the poll asks for */
+	struct buf pending;    /* plaintext that was read but not processed */
+	struct sched_conn sched;
 	struct ws_reader reader;
 	uv_poll_t poll;
 	struct session session;
@@ -148,6 +153,8 @@ static void conn_destroy(struct conn *c)
 	c->magic = 0;
 	session_release(&c->session);
 	ws_reader_release(&c->reader);
+	buf_release(&c->pending);
+	sched_remove(&g->sched, &c->sched);
 	list_remove(&c->link);
 	list_remove(&c->dirty);
 	list_remove(&c->timer);
@@ -194,14 +201,31 @@ static void poll_for(struct conn *c, int events)
 		uv_poll_stop(&c->poll);
 }
 
+static size_t buffered_bytes(const struct conn *c)
+{
+	return c->pending.cap + c->reader.part.cap + c->reader.message.cap +
+	       (c->out ? c->out->b.cap : 0) + (c->tls ? c->tls->out.cap : 0);
+}
+
 static void poll_again(struct conn *c)
 {
-	int events = c->paused ? 0 : UV_READABLE;
+	int events = c->paused || sched_is_waiting(&c->sched) ? 0 : UV_READABLE;
 
 	/* What they make TLS itself answer is bounded too. */
 	if (c->tls && (c->tls->eof || tlsconn_unsent(c->tls) > CONN_QUEUE_MAX))
 		events = 0;
 	poll_for(c, unsent(c) && !c->broken ? events | UV_WRITABLE : events);
+}
+
+/* Ends the handling of any event. May free the connection. */
+static void finish_event(struct conn *c)
+{
+	if (is_over(c)) {
+		conn_destroy(c);
+		return;
+	}
+	sched_set_buffered(&c->g->sched, &c->sched, buffered_bytes(c));
+	poll_again(c);
 }
 
 /* Both: what the socket took, or -1. */
@@ -315,10 +339,7 @@ void conn_flush_all(struct gateway *g)
 		struct conn *c = container_of(l, struct conn, dirty);
 
 		write_out(c);
-		if (is_over(c))
-			conn_destroy(c);
-		else
-			poll_again(c);
+		finish_event(c);
 	}
 }
 
@@ -376,6 +397,10 @@ static void feed(struct conn *c, uint8_t *p, size_t n)
 			break;
 		}
 		on_ws_message(c, &m);
+		if (n && sched_expired(&c->g->sched)) {
+			buf_put(&c->pending, p, n);
+			break;
+		}
 	}
 }
 
@@ -388,13 +413,12 @@ static void feed_sealed(struct conn *c, const uint8_t *p, size_t n)
 	good = tlsconn_open(c->tls, p, n, plain);
 	metric_add(M_WS_BYTES_IN, plain->len);
 	feed(c, plain->data, plain->len);
-	if (!good)
+	if (!good) {
 		write_out(c); /* the alert */
-	/* Who has sent a close frame still gets ours. */
-	if (!good || (c->tls->eof && !c->got_close))
 		c->broken = true;
-	else if (tlsconn_unsent(c->tls))
+	} else if (tlsconn_unsent(c->tls)) {
 		mark_dirty(c);
+	}
 }
 
 static void on_readable(struct conn *c)
@@ -419,6 +443,44 @@ static void on_readable(struct conn *c)
 	feed(c, g->read_buf, (size_t)n);
 }
 
+static void process_input(struct sched_conn *sc)
+{
+	struct conn *c = container_of(sc, struct conn, sched);
+	struct buf pending = c->pending;
+
+	if (pending.len) {
+		buf_init(&c->pending);
+		feed(c, pending.data, pending.len);
+		buf_release(&pending);
+	} else if (!c->tls || !c->tls->eof) {
+		on_readable(c);
+	}
+	if (c->session.said_hello)
+		sched_assign(&c->g->sched, sc, c->session.account);
+	if (c->pending.len)
+		sched_defer(&c->g->sched, sc);
+	else if (c->tls && c->tls->eof && !c->got_close)
+		c->broken = true; /* after a close frame, ours is still sent */
+	finish_event(c);
+}
+
+static void schedule_input(struct conn *c)
+{
+	struct scheduler *s = &c->g->sched;
+
+	if (sched_begin(s, &c->sched)) {
+		process_input(&c->sched);
+		sched_end(s);
+	}
+}
+
+static void on_evict(struct sched_conn *sc)
+{
+	conn_destroy(container_of(sc, struct conn, sched));
+}
+
+static const struct sched_ops conn_sched_ops = { process_input, on_evict };
+
 static void on_poll(uv_poll_t *p, int status, int events)
 {
 	struct conn *c = p->data;
@@ -428,18 +490,17 @@ static void on_poll(uv_poll_t *p, int status, int events)
 		c->broken = true;
 	if (!c->broken && (events & UV_WRITABLE))
 		write_out(c);
-	if (!c->broken && (events & UV_READABLE))
-		on_readable(c);
-	if (is_over(c))
-		conn_destroy(c);
+	/* Most waits end within this iteration, so polling stops only at a second event. */
+	if (!c->broken && (events & UV_READABLE) && !sched_is_waiting(&c->sched))
+		schedule_input(c);
 	else
-		poll_again(c);
+		finish_event(c);
 }
 
 /* ---- from outside --------------------------------------------------------------- */
 
-void conn_open(struct gateway *g, int fd, struct tlsconn *tls,
-	       enum wire_format format, uint8_t *p, size_t n)
+void conn_open(struct gateway *g, int fd, struct tlsconn *tls, uint64_t client,
+	       enum wire_format format, const uint8_t *p, size_t n)
 {
 	struct conn *c = xcalloc(1, sizeof *c);
 	int one = 1;
@@ -457,6 +518,7 @@ void conn_open(struct gateway *g, int fd, struct tlsconn *tls,
 	list_init(&c->dirty);
 	list_init(&c->timer);
 	gateway_socket_new(g);
+	sched_add(&g->sched, &c->sched, &conn_sched_ops, client);
 	ws_reader_init(&c->reader, true, SESSION_MESSAGE_MAX);
 	session_init(&c->session, &g->env, format, &conn_io, c);
 	AZ(uv_poll_init(g->loop, &c->poll, fd));
@@ -464,11 +526,10 @@ void conn_open(struct gateway *g, int fd, struct tlsconn *tls,
 	arm(c, due_ms(c));
 	poll_again(c);
 	metric_add(M_WS_BYTES_IN, n);
-	feed(c, p, n);
-	if (tls && tls->eof && !c->got_close)
-		c->broken = true;
-	/* Destroyed, if it must be, by the flush of this turn. */
-	if (n || tls)
+	buf_put(&c->pending, p, n);
+	if (n || (tls && tls->eof))
+		sched_defer(&g->sched, &c->sched);
+	if (tls) /* the 101 response may still be unsent */
 		mark_dirty(c);
 	if (g->draining)
 		session_drain(&c->session, rand_below(g->rand, DRAIN_RETRY_MS));

@@ -14,9 +14,10 @@
 struct tlsconn;
 
 /* Takes `fd` and, on a TLS socket, its state; `tls` is NULL on a plain one.  The n
- * plain bytes at `p` came behind the request; they are unmasked in place. */
-void conn_open(struct gateway *g, int fd, struct tlsconn *tls,
-	       enum wire_format format, uint8_t *p, size_t n);
+ * plain bytes at `p` came behind the request; they are copied. `client` is the
+ * scheduler's key of the client address, which is charged until the session has an account. */
+void conn_open(struct gateway *g, int fd, struct tlsconn *tls, uint64_t client,
+	       enum wire_format format, const uint8_t *p, size_t n);
 /* All output of this turn. */
 void conn_flush_all(struct gateway *g);
 void conn_tick(struct gateway *g, uint64_t now_ms);

@@ -145,6 +145,7 @@ int gateway_open(struct gateway **out, void *loop, struct node *node,
 	g->wheel_slot = g->started_ms / GATEWAY_WHEEL_MS;
 	admit_init(&g->admit, (uint32_t)g->conf->gateway.connects, rand_u64(g->rand));
 	limits_init(&g->limits, rand_u64(g->rand));
+	sched_init(&g->sched, g->clock, conf->gateway.buffer_max, rand_u64(g->rand));
 	route_init(&g->route, node, g->clock, g->rand);
 	g->route.patience_ms = (uint32_t)conf->gateway.send_timeout_ms;
 	write_rate_init(&g->route.writes, conf->quota.write_rate, conf->quota.write_burst,
@@ -204,6 +205,11 @@ void gateway_socket_gone(struct gateway *g)
 	metric_set(M_CONNECTIONS, g->n_sockets);
 }
 
+void gateway_resume(struct gateway *g)
+{
+	sched_run(&g->sched);
+}
+
 void gateway_flush(struct gateway *g)
 {
 	g->in_flush = true;
@@ -228,6 +234,8 @@ uint64_t gateway_deadline_us(const struct gateway *g)
 {
 	uint64_t ms = g->second_ms;
 
+	if (sched_has_work(&g->sched))
+		return 0;
 	ms = least(ms, http_deadline_ms(g));
 	ms = least(ms, conn_deadline_ms(g));
 	if (g->depot)
@@ -258,6 +266,15 @@ static void drain_look(struct gateway *g, uint64_t now_ms)
 		g->drain_done(g->drain_arg);
 }
 
+/* Keeps an eighth of the connection slots free if a few clients hoard them. */
+static void reclaim_connections(struct gateway *g)
+{
+	uint32_t max = (uint32_t)g->conf->gateway.max_connections, target = max - max / 8;
+
+	if (g->n_sockets > target)
+		sched_shed_connections(&g->sched, g->n_sockets - target);
+}
+
 void gateway_tick(struct gateway *g)
 {
 	uint64_t now_ms = clock_ms(g->clock);
@@ -274,6 +291,7 @@ void gateway_tick(struct gateway *g)
 		g->second_ms = now_ms + SECOND_MS;
 		certs_look(g);
 		certs_follow(g);
+		reclaim_connections(g);
 	}
 	drain_look(g, now_ms);
 }
@@ -328,6 +346,7 @@ void gateway_close(struct gateway *g)
 	bridge_close_all(g);
 	children_close(g->children);
 	depot_close(g->depot);
+	sched_release(&g->sched);
 	route_release(&g->route);
 	tls_ctx_free(g->tls);
 	token_keys_free(g->keys);

@@ -8,10 +8,11 @@
  *	                        ^----------------------- node_subscribe
  *
  * One loop thread, the node's.  The owner's loop turn is
- *	events of sockets and disks, node_turn(), gateway_flush(), block
+ *	events of sockets and disks, gateway_resume(), node_turn(), gateway_flush(), block
  * so that all output of one turn to one connection leaves in one write.
  *
  *	main: uv_prepare callback:
+ *		gateway_resume(gw);
  *		node_turn(node);
  *		gateway_flush(gw);
  *	main: one uv_timer for min(node_deadline_us, gateway_deadline_us):
@@ -40,6 +41,9 @@ int gateway_open(struct gateway **out, void *loop, struct node *node,
 
 /* All output of this turn to the sockets; after node_turn(). */
 void gateway_flush(struct gateway *g);
+/* Processes client input that was deferred (scheduler.h). Call once per loop iteration,
+ * before node_turn(). */
+void gateway_resume(struct gateway *g);
 /* Timers: in the clock's mono_us; UINT64_MAX never. */
 uint64_t gateway_deadline_us(const struct gateway *g);
 void gateway_tick(struct gateway *g);

@@ -11,6 +11,8 @@
  *     at once or later (the connection is suspended then).  Bodies that do not fit
  *     into memory go to the handler as they come (http_stream.c), long ones past the
  *     library (http_past.c)
+ *   - the check of the head and the handler each need the scheduler's permission. Without
+ *     it the connection is suspended, and on_resume() runs the step later
  *   - the answer (http_answer.c)
  *   - /v1/stream leaves with MHD_UPGRADE_ACTION_CLOSE: a copy of the descriptor
  *     (with TLS: the client's own, as the bridge ends) goes on in conn.c, and MHD
@@ -40,6 +42,18 @@
 #define MHD_MEMORY (16u << 10)  /* per connection: head and reply head */
 #define MHD_IDLE_S 60
 #define LOOK_MS 1000
+#define RUN_MAX_US 500          /* after this, no further round of the library starts */
+#define STEP_COST_US 20         /* estimated time in the library per step of a request */
+
+static void on_resume(struct sched_conn *sc);
+
+/* The library notices the shutdown and frees the connection. */
+static void on_evict(struct sched_conn *sc)
+{
+	shutdown(container_of(sc, struct peer, sched)->fd, SHUT_RDWR);
+}
+
+static const struct sched_ops http_sched_ops = { on_resume, on_evict };
 
 static struct peer *peer_of(struct MHD_Connection *mc)
 {
@@ -61,7 +75,15 @@ static void on_connection(void *cls, struct MHD_Connection *mc, void **ctx,
 	struct peer *p = *ctx;
 
 	if (toe == MHD_CONNECTION_NOTIFY_STARTED) {
+		const union MHD_ConnectionInfo *from =
+			MHD_get_connection_info(mc, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
+		struct in6_addr ip = ipaddr_from_sockaddr(from->client_addr);
+		uint8_t address[8];
+
+		admit_key(&ip, address);
 		p = xcalloc(1, sizeof *p);
+		p->address = sched_address_key(&h->g->sched, address);
+		sched_add(&h->g->sched, &p->sched, &http_sched_ops, p->address);
 		p->h = h;
 		p->fd = MHD_get_connection_info(
 				mc, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
@@ -72,6 +94,7 @@ static void on_connection(void *cls, struct MHD_Connection *mc, void **ctx,
 		*ctx = p;
 	} else if (p) {
 		list_remove(&p->link);
+		sched_remove(&h->g->sched, &p->sched);
 		h->n_peers--;
 		gateway_socket_gone(h->g);
 		free(p);
@@ -86,7 +109,7 @@ static void *on_target(void *cls, const char *uri, struct MHD_Connection *mc)
 	struct peer *p = peer_of(mc);
 
 	if (p)
-		p->busy = true;
+		p->req = r;
 	r->magic = HTTP_REQ_MAGIC;
 	r->g = h->g;
 	r->mc = mc;
@@ -107,7 +130,8 @@ static void on_completed(void *cls, struct MHD_Connection *mc, void **con_cls,
 
 	(void)why;
 	if (p) {
-		p->busy = false;
+		p->req = NULL;
+		sched_set_buffered(&h->g->sched, &p->sched, 0);
 		p->deadline_ms = clock_ms(h->g->clock) + GATEWAY_KEEPALIVE_MS;
 	}
 	if (!r)
@@ -118,6 +142,7 @@ static void on_completed(void *cls, struct MHD_Connection *mc, void **con_cls,
 	if (r->drop)
 		r->drop(r);
 	http_past_free(r);
+	http_release_budget(r);
 	list_remove(&r->link);
 	buf_release(&r->body);
 	buf_release(&r->reply);
@@ -177,16 +202,73 @@ void http_wake(struct http_req *r)
 
 /* ---- requests ---------------------------------------------------------------- */
 
+/* Until its token is verified, a request is charged to the same client as the previous one
+ * on its connection, unless a proxy forwards it for a different address. */
+static void identify_address(struct http_req *r, struct peer *p)
+{
+	uint8_t address[8] = { 0 };
+	uint64_t key;
+
+	http_address(r, address);
+	key = sched_address_key(&r->g->sched, address);
+	if (key != p->address)
+		sched_assign(&r->g->sched, &p->sched, key);
+	p->address = key;
+}
+
+/* Runs the next step of the request: first the check of its header, then its handler. */
+static void run_step(struct http_req *r, struct peer *p)
+{
+	sched_charge(&r->g->sched, STEP_COST_US);
+	if (r->checked) {
+		if (r->route->bearer == HTTP_SIGNED)
+			http_handle_signed(r);
+		else
+			r->route->handle(r);
+		return;
+	}
+	r->checked = true;
+	p->deadline_ms = clock_ms(r->g->clock) + GATEWAY_BODY_MS;
+	http_head(r, r->url, r->method, r->version);
+	if (!r->usage)
+		sched_assign(&r->g->sched, &p->sched, p->address);
+	if (!r->status && r->route->body == HTTP_STREAM)
+		http_stream_begin(r);
+	http_wake(r);
+}
+
+static void on_resume(struct sched_conn *sc)
+{
+	struct peer *p = container_of(sc, struct peer, sched);
+
+	if (sc->evicted)
+		http_wake(p->req);
+	else
+		run_step(p->req, p);
+}
+
+/* Returns false if the step was deferred; the caller then suspends the connection. */
+static bool schedule_step(struct http_req *r, struct peer *p)
+{
+	if (!sched_begin(&r->g->sched, &p->sched))
+		return false;
+	run_step(r, p);
+	sched_end(&r->g->sched);
+	return true;
+}
+
 static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc,
 				  const char *url, const char *method,
 				  const char *version, const char *data,
 				  size_t *size, void **con_cls)
 {
-	struct http *h = cls;
 	struct http_req *r = *con_cls;
 	struct peer *p = peer_of(mc);
 
-	AN(r && r->magic == HTTP_REQ_MAGIC);
+	(void)cls;
+	AN(p && r && r->magic == HTTP_REQ_MAGIC);
+	if (p->sched.evicted || (p->h->closing && !r->status))
+		return MHD_NO;
 	if (r->queued) {
 		if (r->past && !r->stream) /* all was said, by http_reply_past() */
 			return MHD_NO;
@@ -194,20 +276,21 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc,
 			*size = 0;
 		return MHD_YES;
 	}
-	if (!r->checked) {
-		r->checked = true;
-		if (p)
-			p->deadline_ms = clock_ms(h->g->clock) +
-					 GATEWAY_BODY_MS;
-		http_head(r, url, method, version);
-		if (!r->status && r->route->body == HTTP_STREAM)
-			return http_stream(r, data, size);
-		/* An answer given here ends the connection: only where that is
-		 * meant. */
-		return r->status && r->close ? http_queue(r) : MHD_YES;
+	if (!r->checked && !r->status) {
+		r->url = url;
+		r->method = method;
+		r->version = version;
+		identify_address(r, p);
+		if (!schedule_step(r, p))
+			return http_wait(r);
 	}
 	if (r->stream)
 		return http_stream(r, data, size);
+	if (!r->begun) {
+		r->begun = true;
+		/* A response before the body ends the connection, so send one only then. */
+		return r->status && r->close ? http_queue(r) : MHD_YES;
+	}
 	if (*size) {
 		/* Content-Length was checked; the library keeps to it. */
 		if (!r->route || r->body.len + *size > http_body_max(r->route))
@@ -216,10 +299,11 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc,
 		*size = 0;
 		return MHD_YES;
 	}
-	if (!r->status && r->route->bearer == HTTP_SIGNED)
-		http_handle_signed(r);
+	/* An upgrade is cheap, and cannot be queued on a suspended connection. */
+	if (!r->status && r->route->handle == ws_open)
+		ws_open(r);
 	else if (!r->status)
-		r->route->handle(r);
+		schedule_step(r, p);
 	if (r->upgrade)
 		return MHD_YES;
 	return r->status ? http_queue(r) : http_wait(r);
@@ -237,7 +321,6 @@ static void on_upgraded(void *cls, struct MHD_Connection *mc, void *con_cls,
 	struct tlsconn *tls = NULL;
 	int fd;
 
-	(void)mc;
 	if (extra_len)
 		buf_put(&in, extra, extra_len);
 	if (g->tls)
@@ -246,8 +329,8 @@ static void on_upgraded(void *cls, struct MHD_Connection *mc, void *con_cls,
 		fd = fcntl(sock, F_DUPFD_CLOEXEC, 3);
 	if (fd >= 0) {
 		fcntl(fd, F_SETFL, O_NONBLOCK | fcntl(fd, F_GETFL));
-		conn_open(g, fd, tls, (enum wire_format)r->limit, in.data,
-			  in.len);
+		conn_open(g, fd, tls, peer_of(mc)->address, (enum wire_format)r->limit,
+			  in.data, in.len);
 	} else {
 		metric_add(M_CONNECTS_REFUSED, 1);
 	}
@@ -277,10 +360,9 @@ void http_upgrade(struct http_req *r, const char *accept, const char *protocol)
 
 static void run(struct http *h)
 {
-	uint64_t ms;
-	unsigned i;
+	uint64_t ms, until_us = clock_us(h->g->clock) + RUN_MAX_US;
 
-	for (i = 0; i < 64; i++) {
+	do {
 		h->run_again = false;
 		MHD_run(h->daemon);
 		if (MHD_get_timeout64(h->daemon, &ms) != MHD_YES) {
@@ -291,7 +373,7 @@ static void run(struct http *h)
 			h->deadline_ms = clock_ms(h->g->clock) + ms;
 			return;
 		}
-	}
+	} while (clock_us(h->g->clock) < until_us);
 	h->deadline_ms = clock_ms(h->g->clock);
 }
 
@@ -362,6 +444,8 @@ uint64_t http_deadline_ms(const struct gateway *g)
 {
 	const struct http *h = g->http;
 
+	if (h->run_again)
+		return 0;
 	return h->later_ms < h->deadline_ms ? h->later_ms : h->deadline_ms;
 }
 
@@ -419,7 +503,7 @@ void http_tick(struct gateway *g, uint64_t now_ms)
 			struct peer *p = container_of(l, struct peer, link);
 
 			if (p->deadline_ms > now_ms &&
-			    (p->busy || !g->draining))
+			    (p->req || !g->draining))
 				continue;
 			p->deadline_ms = UINT64_MAX;
 			shutdown(p->fd, SHUT_RDWR);
@@ -450,6 +534,7 @@ void http_close(struct gateway *g)
 
 		if (!r->suspended)
 			continue;
+		sched_cancel(&http_peer(r)->sched);
 		if (r->call)
 			route_cancel(&g->route, r->call);
 		r->call = NULL;
@@ -461,9 +546,11 @@ void http_close(struct gateway *g)
 		http_problem(r, 503, "draining", "The server is going away",
 			     NULL);
 	}
+	h->closing = true; /* this last round must not suspend a connection again */
 	MHD_run(h->daemon);
 	uv_poll_stop(&h->poll);
 	MHD_stop_daemon(h->daemon);
+	map_release(&h->usage);
 	g->http = NULL;
 	uv_close((uv_handle_t *)&h->poll, on_closed);
 }

@@ -7,7 +7,10 @@
 
 #include <sys/types.h>
 
-#define HTTP_BODY_MAX (192u << 10) /* a message body in base64url, and more */
+/* Body size limits for http_route.body, in bytes. */
+#define HTTP_BODY_SMALL (8u << 10)     /* the default */
+#define HTTP_BODY_KEYS (96u << 10)     /* batches of keys, and small encrypted objects */
+#define HTTP_BODY_MESSAGE (192u << 10) /* a message and its keys in base64url */
 #define HTTP_PARAM_MAX 64
 #define HTTP_SAY_MAX 512           /* value of a field of the answer */
 #define HTTP_STREAM UINT32_MAX     /* http_route.body: see http_body() */
@@ -28,7 +31,7 @@ struct http_route {
 	void (*handle)(struct http_req *r);
 	uint8_t bearer;          /* true or HTTP_SIGNED: needs an access token, r->claims */
 	uint32_t body;           /* needs a JSON body, of so many bytes at most; true:
-				    HTTP_BODY_MAX; HTTP_STREAM: any body, in parts */
+				    HTTP_BODY_SMALL; HTTP_STREAM: any body, in parts */
 };
 extern const struct http_route rest_system[], rest_messages[], rest_account[],
 	rest_register[], rest_tokens[], rest_link[], rest_devices[], rest_keys[],
@@ -56,8 +59,12 @@ struct http_req {
 	struct limit limit_of;   /* RateLimit: the one with the fewest permits left; no
 				    name: none was asked */
 	struct limit_left limit_left;
-	bool checked, close, suspended, queued, upgrade, v10;
+	bool checked, begun, close, suspended, queued, upgrade, v10;
 	bool head;               /* HEAD: a GET whose content stays here */
+	const char *url, *method, *version; /* borrowed from the library */
+	/* http_budget.c */
+	struct http_usage *usage; /* of the authenticated device, or NULL */
+	uint64_t reserved;       /* bytes reserved for the body */
 	/* http_stream.c */
 	uint8_t stream;
 	bool broken;             /* its answer must not look like a whole one */
@@ -115,6 +122,15 @@ bool http_arg_u64(struct http_req *r, const char *name, uint64_t max,
 const char *http_field(struct http_req *r, const char *name);
 /* For a route that takes other permission too: r->claims of its token; false: answered. */
 bool http_bearer(struct http_req *r);
+/* Responds to invalid credentials: 401, or 429 if the address has failed too often. */
+void http_auth_failed(struct http_req *r, const char *detail);
+/* Returns the scheduler's key of the account or address that is charged for the request. */
+uint64_t http_client(const struct http_req *r);
+/* Reserves r->length bytes for a body that is kept in memory. Call at most once, and only
+ * for HTTP_STREAM routes; for the others it has been done. false: 429 was sent. */
+bool http_reserve_body(struct http_req *r);
+/* Reports the current size of the request's buffers to the scheduler. */
+void http_report_buffers(struct http_req *r);
 
 /* The handler of an HTTP_STREAM route is called with the head.  It answers, which ends the
  * connection where a body would follow, or says now or later who takes the body:

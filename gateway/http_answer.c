@@ -116,7 +116,7 @@ static struct MHD_Response *answer(struct http_req *r)
 	else
 		resp = MHD_create_response_from_buffer(
 			r->reply.len, r->reply.data ? (void *)r->reply.data : (void *)"",
-			MHD_RESPMEM_MUST_COPY);
+			MHD_RESPMEM_PERSISTENT); /* the request outlives its response */
 	AN(resp);
 	if (r->type)
 		http_add(resp, MHD_HTTP_HEADER_CONTENT_TYPE, r->type);
@@ -152,6 +152,7 @@ enum MHD_Result http_queue(struct http_req *r)
 	}
 	resp = answer(r);
 	r->queued = true;
+	http_report_buffers(r);
 	rv = MHD_queue_response(r->mc, r->status, resp);
 	MHD_destroy_response(resp);
 	return rv;

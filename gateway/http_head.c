@@ -4,6 +4,7 @@
 #include "base/metric.h"
 #include "gateway/head.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -117,9 +118,12 @@ bool http_bearer(struct http_req *r)
 				 clock_wall_ms(r->g->clock) / 1000, &r->claims,
 				 &why);
 	if (v == TOKEN_OK)
-		return true;
+		return http_admit_device(r);
 	metric_add_label(M_TOKENS_REFUSED, token_problem(v), 1);
-	http_problem(r, 401, token_problem(v), "The token was refused", why);
+	if (v == TOKEN_INVALID)
+		http_auth_failed(r, why);
+	else
+		http_problem(r, 401, token_problem(v), "The token was refused", why);
 	return false;
 }
 
@@ -127,7 +131,16 @@ size_t http_body_max(const struct http_route *t)
 {
 	if (t->body == HTTP_STREAM)
 		return SIZE_MAX; /* the handler knows */
-	return t->body > 1 ? t->body : t->body * HTTP_BODY_MAX;
+	return t->body > 1 ? t->body : t->body * HTTP_BODY_SMALL;
+}
+
+static void reject_large_body(struct http_req *r)
+{
+	char detail[128];
+
+	snprintf(detail, sizeof detail, "the body is %llu bytes, the limit of this route is %zu",
+		 (unsigned long long)r->length, http_body_max(r->route));
+	http_problem(r, 413, "too-large", "The body is too large", detail);
 }
 
 /* The body that the head speaks of, against the route's; false: answered. */
@@ -142,7 +155,7 @@ static bool body_good(struct http_req *r)
 		http_problem(r, 411, "length-required",
 			     "A body needs a Content-Length", NULL);
 	else if (r->length > http_body_max(r->route))
-		http_problem(r, 413, "too-large", "The body is too large", NULL);
+		reject_large_body(r);
 	else if (r->route->body && !stream && !is_json(http_field(r, "Content-Type")))
 		http_problem(r, 415, "media-type", "The body is not JSON", NULL);
 	return !r->status;
@@ -192,5 +205,7 @@ void http_head(struct http_req *r, const char *url, const char *method,
 		r->close = true;
 	else if (r->route->bearer && !http_bearer(r))
 		/* Whoever has no account has no memory here either. */
-		r->close = r->length > 0;
+		r->close |= r->length > 0;
+	else if (r->route->body != HTTP_STREAM && !http_reserve_body(r))
+		r->close = true;
 }

@@ -12,11 +12,12 @@ struct http {
 	struct MHD_Daemon *daemon;
 	uv_poll_t poll;
 	struct list peers, reqs;
+	struct map usage;       /* hash of a device -> struct http_usage */
 	uint32_t n_peers;
 	uint64_t deadline_ms;   /* the library's */
 	uint64_t later_ms;      /* earliest of all requests' */
 	uint64_t look_ms;       /* next look at the peers' deadlines */
-	bool run_again;
+	bool run_again, closing;
 };
 
 /* One connection that MHD holds. */
@@ -26,7 +27,9 @@ struct peer {
 	int fd;
 	bool charged;           /* by http_admit_proxied() */
 	uint64_t deadline_ms;
-	bool busy;              /* a request is open */
+	struct http_req *req;   /* the open request, or NULL */
+	struct sched_conn sched;
+	uint64_t address;       /* scheduler key of the latest request's client address */
 };
 
 /* http.c */
@@ -44,6 +47,10 @@ size_t http_body_max(const struct http_route *t);
  * (gateway.connects). Returns false after responding with 429. */
 bool http_admit_proxied(struct http_req *r, const char *path);
 
+/* http_budget.c. Charges the request to the device in r->claims; false: 429 was sent. */
+bool http_admit_device(struct http_req *r);
+void http_release_budget(struct http_req *r);
+
 /* http_answer.c: the answer that r holds goes to the library. */
 enum MHD_Result http_queue(struct http_req *r);
 /* The same as bytes, for a connection that ends with it. */
@@ -52,6 +59,7 @@ void http_add(struct MHD_Response *resp, const char *name, const char *value);
 
 /* http_stream.c: a call of the library for a route whose body is HTTP_STREAM; and the
  * content of an answer that comes in parts. */
+void http_stream_begin(struct http_req *r); /* calls the handler with the header */
 enum MHD_Result http_stream(struct http_req *r, const char *data, size_t *size);
 struct MHD_Response *http_stream_answer(struct http_req *r);
 void http_stream_look(struct http_req *r); /* once a second */

@@ -36,6 +36,7 @@ void http_body(struct http_req *r,
 	AN(r->stream == ASKED && !r->part && !r->status);
 	r->part = part;
 	r->end = end;
+	http_report_buffers(r);
 	http_wake(r);
 }
 
@@ -74,12 +75,14 @@ static enum MHD_Result took(struct http_req *r, const char *data, size_t *size)
 	return *size ? http_wait(r) : MHD_YES;
 }
 
+void http_stream_begin(struct http_req *r)
+{
+	r->stream = ASKED;
+	r->route->handle(r);
+}
+
 enum MHD_Result http_stream(struct http_req *r, const char *data, size_t *size)
 {
-	if (!r->stream) {
-		r->stream = ASKED;
-		r->route->handle(r);
-	}
 	if (r->stream == ASKED)
 		return asked(r);
 	if (*size)

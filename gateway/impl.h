@@ -12,6 +12,7 @@
 #include "gateway/gateway.h"
 #include "gateway/pace.h"
 #include "gateway/proxy.h"
+#include "gateway/scheduler.h"
 #include "gateway/session.h"
 
 #include <sys/socket.h>
@@ -46,6 +47,7 @@ struct gateway {
 	struct rand *rand;
 	struct token_keys *keys;
 	struct route route;
+	struct scheduler sched;
 	struct session_env env;
 	struct admit admit;
 	struct limits limits;
@@ -55,7 +57,6 @@ struct gateway {
 	struct sign_key *log_key; /* signs heads of key logs; NULL: none */
 	struct depot *depot;      /* media; NULL: this cluster has none */
 	struct children *children; /* that make pictures anew */
-	unsigned n_pictures;      /* under way */
 	const struct sms_provider *sms;
 	void *sms_state;
 	struct push *push;        /* carriers of wake-ups */

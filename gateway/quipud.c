@@ -105,6 +105,7 @@ static void arm(struct quipud *q)
 
 static void turn(struct quipud *q)
 {
+	gateway_resume(q->gateway);
 	node_turn(q->node);
 	gateway_flush(q->gateway);
 	if (!q->ready && node_ready(q->node)) {

@@ -10,18 +10,34 @@
 #include <string.h>
 
 #define IDEMPOTENCY_KEY_MAX 64
+#define JSON_VALUES_MAX 2048
 
 void rest_bad(struct http_req *r, const char *why)
 {
 	http_problem(r, 400, "bad-request", "Malformed request", why);
 }
 
+/* The parser allocates each value separately: a body of empty objects would cost a
+ * hundred times its size. Returns an upper bound on the number of values. */
+static size_t count_json_values(const struct buf *body)
+{
+	size_t i, n = 1;
+
+	for (i = 0; i < body->len; i++)
+		n += body->data[i] == ',' || body->data[i] == '[' || body->data[i] == '{';
+	return n;
+}
+
 json_t *rest_body(struct http_req *r)
 {
 	json_error_t e;
-	json_t *o = json_loadb((const char *)r->body.data, r->body.len,
-			       JSON_REJECT_DUPLICATES, &e);
+	json_t *o;
 
+	if (count_json_values(&r->body) > JSON_VALUES_MAX) {
+		rest_bad(r, "cannot parse the body: it has more than 2048 JSON values");
+		return NULL;
+	}
+	o = json_loadb((const char *)r->body.data, r->body.len, JSON_REJECT_DUPLICATES, &e);
 	if (json_is_object(o))
 		return o;
 	json_decref(o);
@@ -122,9 +138,11 @@ struct route_call *rest_call(struct http_req *r, uint64_t id, route_cb *cb)
 		return NULL;
 	}
 	c->id = id;
+	c->client = http_client(r);
 	c->cb = cb;
 	c->arg = r;
 	r->call = c;
+	http_report_buffers(r);
 	return c;
 }
 

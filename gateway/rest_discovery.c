@@ -235,7 +235,7 @@ void rest_show_number(struct http_req *r, uint32_t settings)
 }
 
 const struct http_route rest_discovery[] = {
-	{ "POST", "/v1/discovery/evaluate", post_evaluate, true, true },
+	{ "POST", "/v1/discovery/evaluate", post_evaluate, true, HTTP_BODY_KEYS },
 	{ "GET", "/v1/discovery/{}", get_bucket, true, false },
 	{ NULL, NULL, NULL, false, false },
 };

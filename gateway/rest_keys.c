@@ -472,9 +472,9 @@ static void post_take(struct http_req *r)
 }
 
 const struct http_route rest_keys[] = {
-	{ "PUT", "/v1/keys", put_keys, true, true },
+	{ "PUT", "/v1/keys", put_keys, true, HTTP_BODY_KEYS },
 	{ "GET", "/v1/keys/count", get_count, true, false },
-	{ "POST", "/v1/keys/check", post_check, true, true },
+	{ "POST", "/v1/keys/check", post_check, true, HTTP_BODY_KEYS },
 	{ "GET", "/v1/keys/{}", get_keys, true, false },
 	{ "POST", "/v1/keys/{}/take", post_take, true, true },
 	{ NULL, NULL, NULL, false, false },

@@ -267,6 +267,6 @@ static void put_link(struct http_req *r)
 const struct http_route rest_link[] = {
 	{ "POST", "/v1/devices/link", post_link, false, true },
 	{ "GET", "/v1/devices/link/{}", get_link, false, false },
-	{ "PUT", "/v1/devices/link/{}", put_link, HTTP_SIGNED, true },
+	{ "PUT", "/v1/devices/link/{}", put_link, HTTP_SIGNED, HTTP_BODY_KEYS },
 	{ NULL, NULL, NULL, false, false },
 };

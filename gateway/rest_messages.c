@@ -411,8 +411,8 @@ static void post_ack(struct http_req *r)
 }
 
 const struct http_route rest_messages[] = {
-	{ "PUT", "/v1/messages/{}", put_message, true, true },
-	{ "PUT", "/v1/groups/{}/messages", put_message, true, true },
+	{ "PUT", "/v1/messages/{}", put_message, true, HTTP_BODY_MESSAGE },
+	{ "PUT", "/v1/groups/{}/messages", put_message, true, HTTP_BODY_MESSAGE },
 	{ "GET", "/v1/sync", get_sync, true, false },
 	{ "POST", "/v1/sync/ack", post_ack, true, true },
 	{ NULL, NULL, NULL, false, false },

@@ -489,7 +489,7 @@ const struct http_route rest_people[] = {
 	{ "GET", "/v1/settings", get_settings, true, false },
 	{ "PUT", "/v1/settings", put_settings, true, true },
 	{ "GET", "/v1/profile", get_profile, true, false },
-	{ "PUT", "/v1/profile", put_profile, true, true },
+	{ "PUT", "/v1/profile", put_profile, true, HTTP_BODY_KEYS },
 	{ "GET", "/v1/profile/{}", get_other_profile, true, false },
 	{ "GET", "/v1/state", get_state, true, false },
 	{ "PUT", "/v1/state", put_state, true, STATE_BODY_MAX },

@@ -18,7 +18,6 @@
 
 #define PICTURE_BODY (16u << 20)
 #define EDGE 1024     /* pixels of the longer side */
-#define AT_A_TIME 8   /* with their bodies in memory */
 
 static const struct limit pictures = { "pictures", 10, 60000 };
 
@@ -33,7 +32,6 @@ static void let_go(struct http_req *r)
 
 	picture_cancel(&x->p);
 	buf_release(&x->in);
-	r->g->n_pictures--;
 	free(x);
 }
 
@@ -117,9 +115,8 @@ static void post_picture(struct http_req *r)
 		http_problem(r, 413, "too-large", "A picture has 1 byte to 16 MiB", NULL);
 	else if (!depot_has_room(r->g->depot))
 		http_problem_status(r, ST_DISK_FULL);
-	else if (r->g->n_pictures == AT_A_TIME)
-		http_problem(r, 503, "busy", "Too much is under way", NULL);
-	if (r->status || !rest_limit(r, &pictures, &r->claims.account, 8))
+	if (r->status || !http_reserve_body(r) ||
+	    !rest_limit(r, &pictures, &r->claims.account, 8))
 		return;
 	x = xcalloc(1, sizeof *x);
 	x->p = (struct picture){ .fd = -1, .type = type, .format = "webp", .edge = EDGE,
@@ -127,7 +124,6 @@ static void post_picture(struct http_req *r)
 				 .done = made, .arg = r };
 	r->aside = x;
 	r->drop = let_go;
-	r->g->n_pictures++;
 	http_body(r, part, end);
 }
 

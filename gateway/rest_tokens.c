@@ -70,8 +70,7 @@ static void key_seen(struct route_call *c, int err, const struct result *res)
 	/* Who cannot sign does not learn which devices there are. */
 	if (res->status || res->records_len != AUTH_DEVICE_ANSWER ||
 	    !signature_good(f, res->records + AD_KEY)) {
-		http_problem(r, 401, "token-invalid", "The token was refused",
-			     "no such device, or not its signature");
+		http_auth_failed(r, "unknown device or invalid signature");
 		return;
 	}
 	/* Not before: a stranger would use up the device's permits. */

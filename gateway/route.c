@@ -14,6 +14,11 @@ struct slab {
 	struct route_call calls[SLAB_CALLS];
 };
 
+struct query_window {
+	unsigned in_flight;
+	struct list waiting;
+};
+
 void route_init(struct route *r, struct node *node, struct clock *clock,
 		struct rand *rand)
 {
@@ -45,6 +50,7 @@ void route_release(struct route *r)
 		free(s);
 	}
 	write_rate_release(&r->writes);
+	map_release(&r->windows);
 }
 
 /* Calls come from slabs that are never given back: after the first burst the path
@@ -81,7 +87,7 @@ struct route_call *route_get(struct route *r)
 	c->route = r;
 	c->tries = 0;
 	c->is_query = c->at_node = c->unknown = c->once = false;
-	c->deadline_ms = c->payer = 0;
+	c->deadline_ms = c->payer = c->client = 0;
 	memset(&c->cmd, 0, sizeof c->cmd);
 	buf_clear(&c->body);
 	r->n_open++;
@@ -102,10 +108,30 @@ void route_put(struct route *r, struct route_call *c)
 	list_prepend(&r->free, &c->link);
 }
 
+/* Takes a slot in the client's window, or queues the query and returns false. */
+static bool enter_window(struct route *r, struct route_call *c)
+{
+	struct query_window *w = map_get(&r->windows, c->client);
+
+	if (!w) {
+		w = xcalloc(1, sizeof *w);
+		list_init(&w->waiting);
+		map_put(&r->windows, c->client, w);
+	}
+	if (w->in_flight == ROUTE_CLIENT_QUERIES_MAX) {
+		list_append(&w->waiting, &c->retry);
+		return false;
+	}
+	w->in_flight++;
+	return true;
+}
+
 static void submit(struct route *r, struct route_call *c)
 {
 	uint32_t shard = node_shard_of(r->node, c->id);
 
+	if (c->is_query && c->client && !enter_window(r, c))
+		return;
 	c->at_node = true;
 	if (c->is_query)
 		node_query(r->node, shard, &c->query, &c->call);
@@ -122,6 +148,22 @@ static void charge_command(struct route *r, const struct route_call *c, uint64_t
 
 	if (c->payer)
 		write_rate_charge(&r->writes, c->payer, WRITE_RATE_OVERHEAD + bytes, now_ms);
+}
+
+/* The node has released the call. Its slot passes to the client's next query. */
+static void end_attempt(struct route *r, struct route_call *c)
+{
+	struct query_window *w;
+
+	c->at_node = false;
+	if (!c->is_query || !c->client)
+		return;
+	w = map_get(&r->windows, c->client);
+	w->in_flight--;
+	if (!list_empty(&w->waiting))
+		submit(r, container_of(list_pop(&w->waiting), struct route_call, retry));
+	else if (!w->in_flight)
+		free(map_del(&r->windows, c->client));
 }
 
 /* All calls have equal patience, so the open list is sorted by deadline. */
@@ -226,7 +268,7 @@ static void on_answer(struct node_call *nc, int status,
 	struct route *r = c->route;
 	uint64_t now_ms;
 
-	c->at_node = false;
+	end_attempt(r, c);
 	switch (status) {
 	case ERR_UNKNOWN_OUTCOME:
 		c->unknown = true;
@@ -258,7 +300,7 @@ void route_cancel(struct route *r, struct route_call *c)
 {
 	if (c->at_node) {
 		node_call_cancel(r->node, &c->call);
-		c->at_node = false;
+		end_attempt(r, c);
 	}
 	route_put(r, c);
 }
@@ -290,7 +332,7 @@ void route_tick(struct route *r)
 			break;
 		if (c->at_node) {
 			node_call_cancel(r->node, &c->call);
-			c->at_node = false;
+			end_attempt(r, c);
 			c->unknown = true;
 		}
 		list_remove(&c->retry);

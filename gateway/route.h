@@ -19,6 +19,7 @@
 #define QUIPU_GATEWAY_ROUTE_H
 
 #include "base/list.h"
+#include "base/map.h"
 #include "consensus/node.h"
 #include "gateway/write_rate.h"
 
@@ -28,6 +29,9 @@
 #define ROUTE_BACKOFF_MIN_MS 10
 #define ROUTE_BACKOFF_MAX_MS 200
 #define ROUTE_PRIV 16
+/* Queries of one client that may be at shard leaders at once. The others wait here, so a
+ * client cannot fill a leader's queue, or a peer connection with large responses. */
+#define ROUTE_CLIENT_QUERIES_MAX 4
 
 struct route_call;
 /* status 0: `res` is the shard's answer, borrowed.  Else the last word:
@@ -40,10 +44,11 @@ typedef void route_cb(struct route_call *c, int status,
 struct route_call {
 	struct node_call call;
 	struct list link;          /* route->open, by deadline */
-	struct list retry;         /* route->waiting */
+	struct list retry;         /* route->waiting, or its client's query window */
 	uint64_t deadline_ms, retry_ms;
 	uint64_t id;               /* whose shard: account */
 	uint64_t payer;            /* key in route->writes that is charged; 0: none */
+	uint64_t client;           /* key of the client (scheduler.h); 0: no limit */
 	struct cmd cmd;
 	struct query query;
 	struct buf body;           /* own copy of cmd.send's bytes */
@@ -63,6 +68,7 @@ struct route {
 	struct rand *rand;
 	struct list open, waiting, free, slabs;
 	struct write_rate writes;  /* no limit unless the owner initializes it */
+	struct map windows;        /* client -> its queries in flight */
 	uint64_t next_ms;          /* earliest retry_ms of `waiting`, or more */
 	uint32_t patience_ms;      /* of every call alike; set before the first */
 	uint32_t n_open;

@@ -142,7 +142,7 @@ void sync_on_frame(struct session *s, const struct wire *w)
 		return;
 	}
 	memset(&c->query, 0, sizeof c->query);
-	c->id = s->account;
+	c->id = c->client = s->account;
 	c->cb = on_page;
 	c->arg = s;
 	c->query.type = QUERY_PAGE;

@@ -40,6 +40,7 @@ struct bridge {
 	struct gateway *g;
 	struct tls *tls;
 	struct side net, app;
+	struct sched_conn sched;
 	int http_fd;             /* the parser's end; -1: none yet */
 	struct sockaddr_storage addr;
 	socklen_t addr_len;
@@ -98,6 +99,7 @@ static void bridge_close(struct bridge *b)
 	b->closing = true;
 	uncount(b);
 	list_remove(&b->link);
+	sched_remove(&b->g->sched, &b->sched);
 	/* The number may be another one's by now. */
 	if (b->http_fd >= 0 &&
 	    map_get(&b->g->bridge_of, (uint64_t)b->http_fd) == b)
@@ -199,7 +201,9 @@ static void pump(struct bridge *b)
 		b->deadline_ms = clock_ms(b->g->clock) + BRIDGE_LINGER_MS;
 	if (b->net.eof && !b->app.out.len && b->app.fd >= 0)
 		shutdown(b->app.fd, SHUT_WR);
-	side_poll(&b->net, b->app.out.len < BRIDGE_QUEUE_MAX &&
+	sched_set_buffered(&b->g->sched, &b->sched, b->net.out.cap + b->app.out.cap);
+	side_poll(&b->net, !sched_is_waiting(&b->sched) &&
+			   b->app.out.len < BRIDGE_QUEUE_MAX &&
 			   b->net.out.len < BRIDGE_ANSWERS_MAX && !b->failed,
 		  on_net);
 	side_poll(&b->app, b->net.out.len < BRIDGE_QUEUE_MAX && !b->failed,
@@ -242,31 +246,22 @@ static bool on_first(struct bridge *b)
 	return true;
 }
 
-static void on_net(uv_poll_t *p, int status, int events)
+static void read_client(struct sched_conn *sc)
 {
-	struct bridge *b = ((struct side *)p->data)->b;
+	struct bridge *b = container_of(sc, struct bridge, sched);
+	ssize_t n = recv(b->net.fd, b->g->read_buf, GATEWAY_READ_MAX, 0);
 	struct err e = { 0 };
-	ssize_t n = 0;
 	int rv = 0;
 
-	if (b->closing)
-		return;
-	if (status < 0) {
+	if (n < 0 && errno != EAGAIN && errno != EINTR) {
 		bridge_close(b);
 		return;
 	}
-	if (events & UV_READABLE && !b->net.eof) {
-		n = recv(b->net.fd, b->g->read_buf, GATEWAY_READ_MAX, 0);
-		if (n < 0 && errno != EAGAIN && errno != EINTR) {
-			bridge_close(b);
-			return;
-		}
-		if (n == 0)
-			rv = ERR_CLOSED;
-		else if (n > 0)
-			rv = tls_feed(b->tls, b->g->read_buf, (size_t)n,
-				      &b->app.out, &b->net.out, &e);
-	}
+	if (n == 0)
+		rv = ERR_CLOSED;
+	else if (n > 0 && !b->failed)
+		rv = tls_feed(b->tls, b->g->read_buf, (size_t)n, &b->app.out, &b->net.out,
+			      &e);
 	if (rv == ERR_CLOSED) {
 		b->net.eof = true;
 	} else if (rv) {
@@ -281,6 +276,31 @@ static void on_net(uv_poll_t *p, int status, int events)
 		return;
 	}
 	pump(b);
+}
+
+static void on_evict(struct sched_conn *sc)
+{
+	bridge_close(container_of(sc, struct bridge, sched));
+}
+
+static const struct sched_ops bridge_sched_ops = { read_client, on_evict };
+
+/* Handshakes and key updates are expensive, so reads go through the scheduler. */
+static void on_net(uv_poll_t *p, int status, int events)
+{
+	struct bridge *b = ((struct side *)p->data)->b;
+	struct scheduler *s = &b->g->sched;
+
+	if (b->closing)
+		return;
+	if (status < 0) {
+		bridge_close(b);
+	} else if (events & UV_READABLE && !b->net.eof && sched_begin(s, &b->sched)) {
+		read_client(&b->sched);
+		sched_end(s);
+	} else {
+		pump(b);
+	}
 }
 
 static void on_app(uv_poll_t *p, int status, int events)
@@ -311,6 +331,8 @@ void bridge_open(struct gateway *g, int fd, const struct sockaddr *addr,
 {
 	struct bridge *b = xcalloc(1, sizeof *b);
 	struct err e = { 0 };
+	struct in6_addr ip = ipaddr_from_sockaddr(addr);
+	uint8_t address[8];
 
 	b->g = g;
 	b->app.fd = b->http_fd = -1;
@@ -328,6 +350,9 @@ void bridge_open(struct gateway *g, int fd, const struct sockaddr *addr,
 	gateway_socket_new(g);
 	b->deadline_ms = clock_ms(g->clock) + GATEWAY_HEAD_MS;
 	list_append(&g->bridges, &b->link);
+	admit_key(&ip, address);
+	sched_add(&g->sched, &b->sched, &bridge_sched_ops,
+		  sched_address_key(&g->sched, address));
 	side_open(&b->net, b, fd);
 	side_poll(&b->net, true, on_net);
 }

@@ -69,6 +69,7 @@ static int setup(void **state)
 	b->g.rand = &rand_real;
 	b->g.read_buf = xcalloc(1, GATEWAY_READ_MAX);
 	list_init(&b->g.bridges);
+	sched_init(&b->g.sched, b->g.clock, 64u << 20, 1);
 	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds),
 			 0);
 	bridge_open(&b->g, fds[1], &addr, sizeof addr);
@@ -89,6 +90,7 @@ static int teardown(void **state)
 	uv_run(&b->loop, UV_RUN_DEFAULT);
 	assert_int_equal(uv_loop_close(&b->loop), 0);
 	assert_int_equal(b->g.n_sockets, 0);
+	sched_release(&b->g.sched);
 	tls_ctx_free(b->g.tls);
 	free(b->g.read_buf);
 	SSL_free(b->ssl);
@@ -98,12 +100,20 @@ static int teardown(void **state)
 	return 0;
 }
 
+static void run_loop(struct bench *b)
+{
+	uv_run(&b->loop, UV_RUN_NOWAIT);
+	do
+		sched_run(&b->g.sched);
+	while (sched_has_work(&b->g.sched));
+}
+
 static void shake(struct bench *b)
 {
 	unsigned i;
 
 	for (i = 0; i < 100 && SSL_connect(b->ssl) != 1; i++)
-		uv_run(&b->loop, UV_RUN_NOWAIT);
+		run_loop(b);
 	assert_true(SSL_is_init_finished(b->ssl));
 }
 
@@ -119,7 +129,7 @@ static void answers_that_nobody_reads_stop_the_reading(void **state)
 		assert_int_equal(SSL_key_update(b->ssl, SSL_KEY_UPDATE_REQUESTED),
 				 1);
 		for (idle = 0; idle < 100 && SSL_do_handshake(b->ssl) != 1; idle++)
-			uv_run(&b->loop, UV_RUN_NOWAIT);
+			run_loop(b);
 	}
 	assert_int_equal(idle, 100);
 	assert_int_equal(b->g.n_sockets, 1); /* it waits, it has not failed */
@@ -133,14 +143,14 @@ static void half_a_record_and_the_end(void **state)
 	unsigned i;
 
 	shake(b);
-	uv_run(&b->loop, UV_RUN_NOWAIT);
+	run_loop(b);
 	assert_int_equal(write(b->fd, "\x17\x03\x03\x40\x00", 5), 5);
 	for (i = 0; i < 4; i++)
 		assert_int_equal(write(b->fd, b->g.read_buf, 1000), 1000);
-	uv_run(&b->loop, UV_RUN_NOWAIT);
+	run_loop(b);
 	assert_int_equal(shutdown(b->fd, SHUT_WR), 0);
 	for (i = 0; i < 100 && b->g.n_sockets; i++)
-		uv_run(&b->loop, UV_RUN_NOWAIT);
+		run_loop(b);
 	assert_int_equal(b->g.n_sockets, 0);
 	assert_false(was_taken);
 }
@@ -153,7 +163,7 @@ static void the_first_plain_bytes_go_to_the_parser(void **state)
 	shake(b);
 	assert_int_equal(SSL_write(b->ssl, "GET /", 5), 5);
 	for (i = 0; i < 100 && !was_taken; i++)
-		uv_run(&b->loop, UV_RUN_NOWAIT);
+		run_loop(b);
 	assert_true(was_taken);
 }
 

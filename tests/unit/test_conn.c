@@ -108,7 +108,7 @@ static void open_with(struct bench *b, void *extra, size_t n)
 	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds),
 			 0);
 	b->fd = fds[0];
-	conn_open(&b->g, fds[1], t, WIRE_CBOR, extra, n);
+	conn_open(&b->g, fds[1], t, 1, WIRE_CBOR, extra, n);
 	ws_reader_init(&b->reader, false, 1u << 20);
 	if (t) {
 		/* As the HTTP parser's answer, before all else. */
@@ -142,6 +142,7 @@ static int setup(void **state)
 	for (i = 0; i < GATEWAY_WHEEL; i++)
 		list_init(&g->wheel[i]);
 	g->wheel_slot = 50000 / GATEWAY_WHEEL_MS;
+	sched_init(&g->sched, g->clock, 64u << 20, 1);
 	route_init(&g->route, NULL, g->clock, g->rand);
 	g->env = (struct session_env){
 		.route = &g->route, .clock = g->clock, .rand = g->rand,
@@ -170,6 +171,7 @@ static int teardown(void **state)
 	assert_int_equal(uv_loop_close(&b->loop), 0);
 	while (b->w.n_asked)
 		answer_status(&b->w, 0, ST_OK);
+	sched_release(&b->g.sched);
 	route_release(&b->g.route);
 	buf_release(&b->g.env.scratch);
 	ws_reader_release(&b->reader);
@@ -188,6 +190,7 @@ static void turns(struct bench *b)
 	unsigned i;
 
 	for (i = 0; i < 4; i++) {
+		sched_run(&b->g.sched);
 		conn_flush_all(&b->g);
 		uv_run(&b->loop, UV_RUN_NOWAIT);
 	}

@@ -130,8 +130,9 @@ def filled(example, samples):
 
 # What routes refuse for what they are; `refuses` of gateway/rest.yaml has the rest.
 ANY = ["bad-request", "internal"]
-BEARER = ["token-missing", "token-expired", "token-invalid", "device-removed", "unavailable"]
 SIGNED = ["signature-required", "no-device-key", "signature", "rate"]
+BEARER = ["token-missing", "token-expired", "token-invalid", "device-removed", "unavailable",
+          "rate"]
 BODY = ["length-required", "too-large", "media-type", "unavailable", "disk-full"]
 
 HEADERS = {

@@ -1,0 +1,99 @@
+/* Limits on what the HTTP requests of one client may occupy. They are checked when the
+ * header arrives, before any of the body is buffered.
+ *
+ * The limits apply per device, not per account: the token of a removed device verifies
+ * until it expires, and must not be able to lock the remaining devices out. The account as
+ * a whole is bounded by the scheduler (scheduler.h). */
+#include "gateway/http_impl.h"
+#include "base/alloc.h"
+#include "base/hash.h"
+#include "gateway/rest.h"
+
+#include <stdlib.h>
+
+#define DEVICE_REQUESTS_MAX 64
+#define DEVICE_BODY_BYTES_MAX (4u << 20)
+#define RETRY_MS 1000
+
+struct http_usage {
+	uint64_t key;
+	uint64_t body_bytes;
+	uint32_t requests;
+};
+
+uint64_t http_client(const struct http_req *r)
+{
+	return http_peer(r)->sched.client->key;
+}
+
+void http_report_buffers(struct http_req *r)
+{
+	sched_set_buffered(&r->g->sched, &http_peer(r)->sched,
+			   r->reserved + r->keep.cap + r->reply.cap +
+				   (r->fill || r->part ? HTTP_BLOCK : 0));
+}
+
+bool http_admit_device(struct http_req *r)
+{
+	const uint64_t device[] = { r->claims.account, r->claims.device };
+	struct map *usage = &r->g->http->usage;
+	uint64_t key = xxh3(device, sizeof device);
+
+	sched_assign(&r->g->sched, &http_peer(r)->sched, r->claims.account);
+	if (r->usage)
+		return true;
+	r->usage = map_get(usage, key);
+	if (!r->usage) {
+		r->usage = xcalloc(1, sizeof *r->usage);
+		r->usage->key = key;
+		map_put(usage, key, r->usage);
+	}
+	r->usage->body_bytes += r->reserved;
+	if (++r->usage->requests <= DEVICE_REQUESTS_MAX)
+		return true;
+	rest_rate(r, "open-requests", RETRY_MS);
+	return false;
+}
+
+bool http_reserve_body(struct http_req *r)
+{
+	if (r->usage) {
+		/* The last body may overshoot, so that one of any permitted size fits. */
+		if (r->length > HTTP_BODY_SMALL &&
+		    r->usage->body_bytes >= DEVICE_BODY_BYTES_MAX) {
+			rest_rate(r, "request-bodies", RETRY_MS);
+			return false;
+		}
+		r->usage->body_bytes += r->length;
+	}
+	r->reserved = r->length;
+	http_report_buffers(r);
+	return true;
+}
+
+void http_release_budget(struct http_req *r)
+{
+	if (!r->usage)
+		return;
+	r->usage->body_bytes -= r->reserved;
+	if (--r->usage->requests == 0)
+		free(map_del(&r->g->http->usage, r->usage->key));
+}
+
+/* Only failures are limited. Valid credentials work even when the limit is exhausted, or
+ * one client could lock out all others that share its address. Closing the connection
+ * discards pipelined requests, and gateway.connects limits new connections. */
+void http_auth_failed(struct http_req *r, const char *detail)
+{
+	const struct limit failures = { "auth-failures",
+					(uint32_t)r->g->conf->gateway.auth_failures, 1000 };
+	uint64_t wait_ms = limits_take(&r->g->limits, &failures, &http_peer(r)->address, 8,
+				       clock_ms(r->g->clock), NULL);
+
+	if (!wait_ms) {
+		http_problem(r, 401, "token-invalid", "The token was refused", detail);
+		return;
+	}
+	r->close = true;
+	rest_rate(r, failures.name, wait_ms);
+}

@@ -1,0 +1,262 @@
+#include "gateway/scheduler.h"
+#include "base/alloc.h"
+#include "base/hash.h"
+#include "base/metric.h"
+
+#include <stdlib.h>
+
+#define ADDRESS_BIT (1ull << 63) /* never set in an account ID */
+
+void sched_init(struct scheduler *s, struct clock *clock, uint64_t bytes_max,
+		uint64_t seed)
+{
+	*s = (struct scheduler){ .clock = clock, .bytes_max = bytes_max, .seed = seed };
+	list_init(&s->conns);
+	list_init(&s->queue);
+}
+
+void sched_release(struct scheduler *s)
+{
+	AZ(s->clients.len);
+	map_release(&s->clients);
+}
+
+/* ---- clients ------------------------------------------------------------------ */
+
+uint64_t sched_address_key(const struct scheduler *s, const uint8_t address[8])
+{
+	const struct hash_part parts[] = { { &s->seed, 8 }, { address, 8 } };
+
+	return xxh3_parts(parts, 2) | ADDRESS_BIT;
+}
+
+static void attach_conn(struct scheduler *s, struct sched_conn *c, uint64_t key)
+{
+	struct sched_client *client = map_get(&s->clients, key);
+
+	if (!client) {
+		client = xcalloc(1, sizeof *client);
+		client->key = key;
+		list_init(&client->link);
+		list_init(&client->waiting);
+		map_put(&s->clients, key, client);
+	}
+	client->connections++;
+	client->bytes += c->bytes;
+	c->client = client;
+}
+
+static void free_if_unused(struct scheduler *s, struct sched_client *client)
+{
+	if (client->connections || client == s->running)
+		return;
+	map_del(&s->clients, client->key);
+	free(client);
+}
+
+static void detach_conn(struct scheduler *s, struct sched_conn *c)
+{
+	c->client->bytes -= c->bytes;
+	c->client->connections--;
+	free_if_unused(s, c->client);
+	c->client = NULL;
+}
+
+void sched_add(struct scheduler *s, struct sched_conn *c, const struct sched_ops *ops,
+	       uint64_t key)
+{
+	*c = (struct sched_conn){ .ops = ops };
+	list_init(&c->wait);
+	list_append(&s->conns, &c->link);
+	attach_conn(s, c, key);
+}
+
+void sched_remove(struct scheduler *s, struct sched_conn *c)
+{
+	sched_cancel(c);
+	sched_set_buffered(s, c, 0);
+	list_remove(&c->link);
+	detach_conn(s, c);
+}
+
+void sched_assign(struct scheduler *s, struct sched_conn *c, uint64_t key)
+{
+	if (c->client->key == key)
+		return;
+	AZ(sched_is_waiting(c));
+	detach_conn(s, c);
+	attach_conn(s, c, key);
+}
+
+/* ---- time --------------------------------------------------------------------- */
+
+static void grant_quanta(struct scheduler *s, struct sched_client *client, uint64_t n)
+{
+	uint64_t us = n * SCHED_QUANTUM_US;
+
+	client->debt_us -= us < client->debt_us ? us : client->debt_us;
+	client->iteration = s->iteration;
+}
+
+static void start_work(struct scheduler *s, struct sched_client *client)
+{
+	AZ(s->running);
+	s->running = client;
+	s->started_us = clock_us(s->clock);
+}
+
+bool sched_begin(struct scheduler *s, struct sched_conn *c)
+{
+	struct sched_client *client = c->client;
+
+	if (list_empty(&client->waiting)) {
+		grant_quanta(s, client, s->iteration - client->iteration);
+		if (client->debt_us < SCHED_QUANTUM_US && s->spent_us < SCHED_BUDGET_US) {
+			start_work(s, client);
+			return true;
+		}
+	}
+	sched_defer(s, c);
+	return false;
+}
+
+void sched_charge(struct scheduler *s, uint64_t us)
+{
+	s->running->debt_us += us;
+	s->spent_us += us;
+}
+
+void sched_end(struct scheduler *s)
+{
+	struct sched_client *client = s->running;
+
+	sched_charge(s, clock_us(s->clock) - s->started_us);
+	s->running = NULL;
+	free_if_unused(s, client);
+}
+
+bool sched_expired(const struct scheduler *s)
+{
+	return s->running->debt_us + clock_us(s->clock) - s->started_us >= SCHED_QUANTUM_US;
+}
+
+void sched_defer(struct scheduler *s, struct sched_conn *c)
+{
+	if (sched_is_waiting(c))
+		return;
+	if (list_empty(&c->client->waiting))
+		list_append(&s->queue, &c->client->link);
+	list_append(&c->client->waiting, &c->wait);
+	metric_add(M_INPUT_DEFERRED, 1);
+}
+
+void sched_cancel(struct sched_conn *c)
+{
+	list_remove(&c->wait);
+	if (list_empty(&c->client->waiting))
+		list_remove(&c->client->link);
+}
+
+static void serve_client(struct scheduler *s, struct sched_client *client)
+{
+	list_remove(&client->link);
+	list_append(&s->queue, &client->link);
+	grant_quanta(s, client, 1);
+	start_work(s, client);
+	while (!list_empty(&client->waiting) && !sched_expired(s)) {
+		struct sched_conn *c =
+			container_of(client->waiting.next, struct sched_conn, wait);
+
+		sched_cancel(c);
+		c->ops->resume(c);
+	}
+	sched_end(s);
+}
+
+/* Visits each waiting client at most once. The next iteration continues where the budget
+ * ended this one. */
+static void serve_queue(struct scheduler *s)
+{
+	struct list end;
+
+	list_append(&s->queue, &end);
+	s->spent_us = 0;
+	while (s->queue.next != &end && s->spent_us < SCHED_BUDGET_US)
+		serve_client(s, container_of(s->queue.next, struct sched_client, link));
+	s->spent_us = 0;
+	list_remove(&end);
+}
+
+/* ---- memory and connections --------------------------------------------------- */
+
+void sched_set_buffered(struct scheduler *s, struct sched_conn *c, size_t bytes)
+{
+	if (bytes == c->bytes || c->evicted)
+		return;
+	s->bytes = s->bytes - c->bytes + bytes;
+	c->client->bytes = c->client->bytes - c->bytes + bytes;
+	c->bytes = (uint32_t)bytes;
+}
+
+static void evict_conn(struct scheduler *s, struct sched_conn *c, const char *resource)
+{
+	metric_add_label(M_CONNECTIONS_EVICTED, resource, 1);
+	sched_set_buffered(s, c, 0);
+	list_remove(&c->link);
+	c->evicted = true;
+	c->ops->evict(c);
+}
+
+/* Lowers a per-client ceiling by halves, so the largest holders lose connections first.
+ * Stopping well below the budget keeps these scans rare. */
+static void shed_memory(struct scheduler *s)
+{
+	uint64_t target = s->bytes_max - s->bytes_max / 8, ceiling = s->bytes;
+
+	while (s->bytes > target) {
+		ceiling /= 2;
+		LIST_FOREACH_SAFE(l, &s->conns)
+		{
+			struct sched_conn *c = container_of(l, struct sched_conn, link);
+
+			if (c->bytes && c->client->bytes > ceiling && s->bytes > target)
+				evict_conn(s, c, "memory");
+		}
+	}
+}
+
+void sched_shed_connections(struct scheduler *s, uint32_t n)
+{
+	uint32_t ceiling = SCHED_CONNECTIONS_KEPT;
+
+	MAP_FOREACH(slot, &s->clients)
+	{
+		const struct sched_client *client = slot->val;
+
+		if (client->connections / 2 > ceiling)
+			ceiling = client->connections / 2;
+	}
+	LIST_FOREACH_SAFE(l, &s->conns)
+	{
+		struct sched_conn *c = container_of(l, struct sched_conn, link);
+
+		if (n && c->client->connections > ceiling) {
+			n--;
+			evict_conn(s, c, "connections");
+		}
+	}
+}
+
+void sched_run(struct scheduler *s)
+{
+	s->iteration++;
+	serve_queue(s);
+	if (s->bytes > s->bytes_max)
+		shed_memory(s);
+	metric_set(M_BUFFERED_BYTES, s->bytes);
+}
+
+bool sched_has_work(const struct scheduler *s)
+{
+	return !list_empty(&s->queue) || s->bytes > s->bytes_max;
+}

@@ -1,0 +1,116 @@
+/* Shares the event loop's time and the gateway's buffer memory between clients.
+ *
+ * A client is an account or, before authentication, a network address. Resources are
+ * shared per client, so opening more connections does not buy a larger share.
+ *
+ * Time. A connection asks for permission before it processes input. Each client may use
+ * one quantum per loop iteration, and an overrun is carried forward as debt (deficit round
+ * robin: Shreedhar and Varghese, SIGCOMM 1995). A client without a backlog runs at once;
+ * the others wait in a queue. Each of these two classes has SCHED_BUDGET_US per iteration,
+ * after which the loop returns to Raft. Waiting input stays in the socket, so TCP slows the
+ * sender down and nothing is dropped.
+ *
+ * Memory. A connection reports the bytes that it has buffered. When the total exceeds the
+ * budget, the scheduler closes connections of the clients that hold the most.
+ *
+ * Call all functions from the event loop that owns the scheduler. */
+#ifndef QUIPU_GATEWAY_SCHEDULER_H
+#define QUIPU_GATEWAY_SCHEDULER_H
+
+#include "base/clock.h"
+#include "base/list.h"
+#include "base/map.h"
+
+#define SCHED_QUANTUM_US 250
+#define SCHED_BUDGET_US 3000
+/* A client with at most this many connections never loses one to make room for others. */
+#define SCHED_CONNECTIONS_KEPT 64
+
+struct sched_client {
+	uint64_t key;
+	struct list link;     /* in scheduler.queue while `waiting` is not empty */
+	struct list waiting;  /* its connections that wait for time, oldest first */
+	uint64_t debt_us;     /* time used and not yet covered by quanta */
+	uint64_t iteration;   /* in which it last received a quantum */
+	uint64_t bytes;       /* buffered by all of its connections */
+	uint32_t connections;
+};
+
+struct sched_conn;
+
+struct sched_ops {
+	/* Does the work that sched_begin() deferred. May call sched_defer() or free `c`. */
+	void (*resume)(struct sched_conn *c);
+	/* Closes the connection, now or soon. May free `c`, but no other connection. */
+	void (*evict)(struct sched_conn *c);
+};
+
+/* The scheduler's view of one connection. The owner embeds it and only reads it. */
+struct sched_conn {
+	const struct sched_ops *ops;
+	struct sched_client *client;
+	struct list link;     /* in scheduler.conns */
+	struct list wait;     /* in client->waiting */
+	uint32_t bytes;
+	bool evicted;
+};
+
+struct scheduler {
+	struct clock *clock;
+	uint64_t seed;
+	struct map clients;
+	struct list conns;    /* oldest first */
+	struct list queue;    /* clients with waiting connections */
+	struct sched_client *running;
+	uint64_t started_us;  /* of the running client's work */
+	uint64_t spent_us;    /* of the current budget */
+	uint64_t iteration;
+	uint64_t bytes, bytes_max;
+};
+
+/* `clock` is borrowed. `seed` is random and secret; it keys the hash of addresses. */
+void sched_init(struct scheduler *s, struct clock *clock, uint64_t bytes_max,
+		uint64_t seed);
+/* All connections must have been removed. */
+void sched_release(struct scheduler *s);
+
+/* Returns the client key of a network address. The key of an account is its ID; the two
+ * kinds never collide, and neither is 0. */
+uint64_t sched_address_key(const struct scheduler *s, const uint8_t address[8]);
+
+/* Registers a connection of client `key`. `ops` is borrowed until sched_remove(). */
+void sched_add(struct scheduler *s, struct sched_conn *c, const struct sched_ops *ops,
+	       uint64_t key);
+void sched_remove(struct scheduler *s, struct sched_conn *c);
+/* Moves a connection that is not waiting, and its buffered bytes, to client `key`. */
+void sched_assign(struct scheduler *s, struct sched_conn *c, uint64_t key);
+
+/* Returns true if the connection may work now; the caller then calls sched_end(), even if
+ * the work freed the connection. Otherwise queues it for ops->resume. Calls do not nest. */
+bool sched_begin(struct scheduler *s, struct sched_conn *c);
+void sched_end(struct scheduler *s);
+/* Adds time that was spent elsewhere on behalf of the running client. */
+void sched_charge(struct scheduler *s, uint64_t us);
+/* Returns true when the running client has used its quantum and should yield. */
+bool sched_expired(const struct scheduler *s);
+/* Queues the connection for ops->resume, unless it is already waiting. */
+void sched_defer(struct scheduler *s, struct sched_conn *c);
+/* Takes the connection out of the queue, if it is waiting. */
+void sched_cancel(struct sched_conn *c);
+
+static inline bool sched_is_waiting(const struct sched_conn *c)
+{
+	return !list_empty(&c->wait);
+}
+
+/* Records that the connection now buffers `bytes` (below 4 GiB). Never evicts. */
+void sched_set_buffered(struct scheduler *s, struct sched_conn *c, size_t bytes);
+
+/* Ends a loop iteration: resumes waiting connections and enforces the memory budget. */
+void sched_run(struct scheduler *s);
+/* Returns true if the loop must call sched_run() again without blocking. */
+bool sched_has_work(const struct scheduler *s);
+/* Closes up to `n` of the oldest connections of the clients that have the most. */
+void sched_shed_connections(struct scheduler *s, uint32_t n);
+
+#endif
