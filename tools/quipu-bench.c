@@ -23,6 +23,8 @@ static const struct command {
 	{ "groups", bench_groups,
 	  "one group of 1,024 members: from a send to the last of them" },
 	{ "idle", bench_idle, "memory of 15,000 idle connections" },
+	{ "abuse", bench_abuse,
+	  "attack the servers and check that other accounts are unaffected" },
 	{ "soak", bench_soak,
 	  "disk and memory under a steady load, as a table and a plot" },
 	{ "failover", bench_failover,
@@ -64,7 +66,7 @@ static void usage(FILE *f)
 	      "(./data)\n"
 	      "      --pids LIST        servers to watch, instead of who serves "
 	      "--admin\n"
-	      "  -t, --seconds N        length of a measurement (10)\n"
+	      "  -t, --seconds N        length of a measurement (10; abuse: 15 per attack)\n"
 	      "  -n, --inflight N       sends not yet acked, all together\n"
 	      "  -b, --bytes N          of a message's body, up to 61440\n"
 	      "  -c, --connections N    devices\n"
@@ -78,7 +80,7 @@ static void usage(FILE *f)
 	      "      --only PART        sync: fill, stream or page; failover: kill or "
 	      "stop;\n"
 	      "                         groups: append; media: large, eight or memory;\n"
-	      "                         push: late, many or make\n"
+	      "                         push: late, many or make; abuse: one attack\n"
 	      "      --users FILE       sync: where fill leaves the inbox's device\n"
 	      "      --seed N           of generated traffic (1)\n"
 	      "      --rate N           corpus: at most N messages a second; soak: so "
@@ -237,6 +239,8 @@ int main(int argc, char **argv)
 	for (i = 0; i < sizeof commands / sizeof *commands; i++) {
 		if (strcmp(argv[1], commands[i].name) != 0)
 			continue;
+		if (commands[i].run == bench_abuse)
+			o.seconds = 15;
 		parse(&o, argc - 1, argv + 1);
 		return commands[i].run(&o);
 	}

@@ -142,6 +142,7 @@ int traffic_of(struct traffic *t, const struct options *o, struct err *e);
 int bench_secrets(const struct options *o, struct traffic *t);
 int bench_search(const struct options *o);
 int bench_tap(const struct options *o);
+int bench_abuse(const struct options *o);
 int bench_soak(const struct options *o);
 int bench_failover(const struct options *o);
 int bench_catchup(const struct options *o);

@@ -105,6 +105,7 @@ struct fleet {
 	uint8_t nonce[8];         /* the high half of every mid of this run */
 	struct fleet_stats stats;
 	/* Each may be NULL. */
+	void (*edit_send)(struct peer *p, struct wire *w); /* before it is encoded */
 	void (*on_live)(struct peer *p);
 	void (*on_ack)(struct peer *p, struct peer_send *s, const struct wire *w);
 	void (*on_deliver)(struct peer *p, const struct wire *w);

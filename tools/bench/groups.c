@@ -9,11 +9,7 @@
  * `appended` is from the group's own record to a member's copy, by the time in both, so
  * in whole milliseconds and by the clocks of two nodes. */
 #include "base/alloc.h"
-#include "base/base64.h"
-#include "base/devlist.h"
-#include "base/grouprules.h"
-#include "tools/bench/ask.h"
-#include "tools/bench/bench.h"
+#include "tools/bench/setup.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -42,7 +38,6 @@ struct group_load {
 	uint32_t bytes;
 	uint64_t next_tag, sent, acked, copies, done;
 	struct groupstate state;
-	struct sign_key identity;
 	struct told *told;       /* by tag % OPEN_MAX */
 	uint8_t *pool;
 	bool stop, measure, late; /* late: those who were away read what they missed */
@@ -50,92 +45,16 @@ struct group_load {
 	struct hist ack, appended, all;
 };
 
-/* ---- making it, over REST ----------------------------------------------------------- */
-
-static int call(struct group_load *l, const char *method, const char *path,
-		const char *member, const struct buf *bytes, struct err *e)
-{
-	struct buf body = BUF_INIT, fields = BUF_INIT;
-	struct ask a;
-	int rv = ask_open(&a, l->f.names[0], e);
-
-	buf_printf(&body, "{\"%s\":\"", member);
-	base64url_put(&body, bytes->data, bytes->len);
-	buf_puts(&body, "\"}");
-	buf_printf(&fields, "Authorization: Bearer %s\r\nContent-Type: application/json\r\n",
-		   l->peers[0].token);
-	buf_u8(&fields, 0);
-	if (!rv)
-		rv = ask(&a, method, path, (const char *)fields.data, body.data, body.len, e);
-	ask_close(&a);
-	buf_release(&body);
-	buf_release(&fields);
-	return rv;
-}
-
-static int list_publish(struct group_load *l, struct err *e)
-{
-	struct devlist *d = xcalloc(1, sizeof *d);
-	struct sign_key aik, auth;
-	struct buf b = BUF_INIT;
-	int rv;
-
-	sign_key_make(&aik, &rand_real);
-	sign_key_make(&auth, &rand_real);
-	sign_key_make(&l->identity, &rand_real);
-	d->account = l->users[0].account;
-	d->epoch = d->n = 1;
-	d->day = 20000;
-	memcpy(d->aik, aik.public, SIGN_PUBLIC_LEN);
-	d->devices[0].device = l->users[0].device;
-	d->devices[0].flags = DEVLIST_PRIMARY;
-	d->devices[0].suites[0] = 2;
-	memcpy(d->devices[0].identity, l->identity.public, SIGN_PUBLIC_LEN);
-	memcpy(d->devices[0].auth, auth.public, SIGN_PUBLIC_LEN);
-	devlist_prove(d->devices[0].proof, d->account, d->aik, auth.public, &l->identity);
-	devlist_sign(d, &aik);
-	devlist_encode(&b, d);
-	rv = call(l, "PUT", "/v1/devices/list", "list", &b, e);
-	buf_release(&b);
-	free(d);
-	return rv;
-}
-
-static int by_account(const void *a, const void *b)
-{
-	uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-
-	return (x > y) - (x < y);
-}
-
-/* A change names at most GROUPCHANGE_TARGETS_MAX members. */
 static int group_make(struct group_load *l, struct err *e)
 {
-	uint64_t id = rand_u64(&rand_real) | 1ull << 63;
-	struct groupchange *c = xcalloc(1, sizeof *c);
-	struct buf b = BUF_INIT;
-	char path[64];
-	unsigned at, i;
-	int rv = list_publish(l, e);
+	struct user owner = l->users[0];
+	struct sign_key identity;
+	int rv;
 
-	for (at = 1; at < l->n && !rv; at += c->n) {
-		groupstate_next(&l->state, c, at == 1 ? GROUPCHANGE_CREATE : GROUPCHANGE_ADD,
-				l->users[0].account, l->users[0].device);
-		c->group = id;
-		for (i = at; i < l->n && c->n < GROUPCHANGE_TARGETS_MAX; i++)
-			c->targets[c->n++] = l->users[i].account;
-		qsort(c->targets, c->n, sizeof c->targets[0], by_account);
-		groupchange_seal(c, &l->identity, NULL);
-		buf_clear(&b);
-		groupchange_encode(&b, c);
-		snprintf(path, sizeof path, "/v1/groups/%016" PRIx64 "/changes", id);
-		rv = call(l, "POST", at == 1 ? "/v1/groups" : path, "change", &b, e);
-		if (!rv && group_rules(&l->state, c))
-			rv = err_set(e, ERR_INVALID, "the group is not what it must be");
-	}
-	buf_release(&b);
-	free(c);
-	return rv;
+	owner.token = l->peers[0].token;
+	rv = setup_identity(l->f.names[0], &owner, &identity, e);
+	return rv ? rv : setup_group(l->f.names[0], &owner, &identity, l->users + 1, l->n - 1,
+				     &l->state, e);
 }
 
 /* ---- messages --------------------------------------------------------------------- */

@@ -88,6 +88,8 @@ static void put_send(struct peer *p, struct peer_send *s)
 		wire_set(&w, W_GEPOCH, p->gepoch);
 	else
 		wire_set(&w, W_LIST, 0);
+	if (p->fleet->edit_send)
+		p->fleet->edit_send(p, &w);
 	put_message(p, &w);
 	s->retry_us = 0;
 	s->sent_us = p->fleet->now_us;

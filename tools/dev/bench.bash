@@ -30,6 +30,10 @@ lock() {
 cluster_new() {
 	local unlimited="sends.burst=0 sends.stranger=0 quota.write_rate=0"
 	export QUIPU_CLUSTER_SET="$unlimited ${QUIPU_CLUSTER_SET:-}"
+	cluster_with_limits
+}
+
+cluster_with_limits() {
 	[ ! -e "$DIR/ca/ca.key" ] || cluster wipe
 	cluster start || die "the cluster does not start; logs are in $DIR"
 	trap cluster_end EXIT

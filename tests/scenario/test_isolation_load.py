@@ -1,0 +1,229 @@
+"""One client cannot use up a gateway's time, memory or connections.
+
+These tests check the mechanisms. `quipu-bench abuse` measures their effect on latency."""
+
+import asyncio
+import contextlib
+import http.client
+import json
+import os
+import select
+import signal
+import socket
+import struct
+import subprocess
+
+import pytest
+
+from lib import wire
+from lib.checked import BUILD, WAIT_S
+from lib.device import people
+from lib.server import Node, until
+
+STATE_BYTES = 1_398_000
+BUFFER_MAX = 64 << 20
+
+
+@pytest.fixture
+def connect():
+    """Opens a socket that stays open until the test ends, and writes `data` to it."""
+    with contextlib.ExitStack() as stack:
+        def open_socket(node, data=b""):
+            s = stack.enter_context(socket.create_connection((node.host, node.port), WAIT_S))
+            with contextlib.suppress(ConnectionError):
+                s.sendall(data)
+            return s
+        yield open_socket
+
+
+def header(line, token=None, length=None):
+    text = f"{line} HTTP/1.1\r\nHost: a\r\n"
+    if token:
+        text += f"Authorization: Bearer {token}\r\n"
+    if length:
+        text += f"Content-Type: application/json\r\nContent-Length: {length}\r\n"
+    return (text + "\r\n").encode()
+
+
+def read_response(s):
+    response = http.client.HTTPResponse(s)
+    response.begin()
+    body = response.read()
+    return response.status, json.loads(body) if body.startswith(b"{") else body
+
+
+def readable(sockets):
+    poll = select.poll()
+    for s in sockets:
+        poll.register(s, select.POLLIN)
+    ready = dict(poll.poll(0))
+    return [s for s in sockets if s.fileno() in ready]
+
+
+@contextlib.contextmanager
+def paused(node):
+    """Everything that is sent meanwhile reaches the node in one loop iteration."""
+    node.process.process.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        node.process.process.send_signal(signal.SIGCONT)
+
+
+def test_forged_tokens_are_limited_and_valid_ones_still_work(fresh_node, connect):
+    [[alice]] = people(fresh_node, 1)
+    forged = alice.token[:-20] + "AB"[alice.token[-20] == "A"] + alice.token[-19:]
+    s = connect(fresh_node)
+    for _ in range(300):
+        s.sendall(header("GET /v1/account", forged))
+        status, problem = read_response(s)
+        if status != 401:
+            break
+    assert (status, problem.get("bucket")) == (429, "auth-failures")
+    assert s.recv(1) == b""
+    assert read_response(connect(fresh_node, header("GET /v1/account", alice.token)))[0] == 200
+
+
+def test_a_send_overtakes_another_clients_backlog(node):
+    """The log records the order: Alice's send is written last but must not be last."""
+    async def scenario():
+        [eve], [alice], [bob] = people(node, 3)
+        for device in eve, alice:
+            await device.connect(node.address)
+        auth = wire.encode("auth", {"id": 0, "token": eve.token}, wire.CBOR)
+        with paused(node):
+            for _ in range(100):    # each costs a signature verification
+                await eve.stream.socket.send(auth)
+            sends = [asyncio.ensure_future(d.send(bob.account, b"x")) for d in (eve, alice)]
+            while not alice.waiting:
+                await asyncio.sleep(0)
+        of_eve, of_alice = await asyncio.gather(*sends)
+        for device in eve, alice:
+            await device.close()
+        assert of_alice["offset"] < of_eve["offset"]
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("path", ["/v1/tokens/refresh", "/v1/verification", "/v1/accounts",
+                                  "/v1/devices/link"])
+def test_anonymous_routes_accept_only_small_bodies(node, connect, path):
+    s = connect(node, header(f"POST {path}", length=10_000) + b"{}".ljust(10_000))
+    assert read_response(s)[0] == 413
+
+
+def test_a_body_with_too_many_json_values_is_not_parsed(node, connect):
+    [[eve]] = people(node, 1)
+    body = json.dumps({"a": [{}] * 65_000}).encode()
+    s = connect(node, header("PUT /v1/state", eve.token, len(body)) + body)
+    status, problem = read_response(s)
+    assert status == 400 and "JSON values" in problem["detail"]
+
+
+def test_a_sync_page_is_bounded_by_bytes_read(folder):
+    """Each one-byte note shares a segment frame with a large message for another account."""
+    notes = 150
+
+    async def read_inbox(device, field, position):
+        numbers = []
+        for _ in range(notes):
+            page = await device.ask("sync", limit=500, **{field: position})
+            assert 0 < len(page["items"]) < notes
+            numbers += [item["n"] for item in page["items"]]
+            position = numbers[-1]
+            if page["complete"]:
+                break
+        return numbers
+
+    async def scenario():
+        [eve], [other] = people(node, 2)
+        await eve.connect(node.address, recv=False)
+        for _ in range(notes):
+            with paused(node):
+                sends = asyncio.gather(eve.send(eve.account, b"x"),
+                                       eve.send(other.account, os.urandom(30_000)))
+                while len(eve.waiting) < 2:
+                    await asyncio.sleep(0)
+            await sends
+        assert await read_inbox(eve, "cursor", 0) == list(range(1, notes + 1))
+        assert await read_inbox(eve, "before", notes + 1) == list(range(notes, 0, -1))
+        await eve.close()
+
+    node = Node(folder / "data", ["shards.count=1", "store.tail_cache=0"]).start()
+    try:
+        asyncio.run(scenario())
+    finally:
+        node.finish()
+
+
+@pytest.mark.parametrize("line, length, allowed, bucket", [
+    ("PUT /v1/state", STATE_BYTES, 4, "request-bodies"),
+    ("GET /v1/sync?wait=25", None, 64, "open-requests")])
+def test_a_device_is_limited_at_the_header(node, connect, line, length, allowed, bucket):
+    [[stolen, own]] = people(node, 1, devices=2)
+    held = [connect(node, header(line, stolen.token, length)) for _ in range(allowed + 5)]
+    until(lambda: len(readable(held)) == 5, "five rejected requests", 15)
+    for s in readable(held):
+        status, problem = read_response(s)
+        assert (status, problem["bucket"]) == (429, bucket)
+    assert read_response(connect(node, header("GET /v1/account", own.token)))[0] == 200
+
+
+def test_unfinished_bodies_of_many_accounts_share_one_budget(fresh_node, connect):
+    [alice], *hostile = people(fresh_node, 31)
+    body = json.dumps({"state": "A" * 100_000}).encode()
+    upload = connect(fresh_node, header("PUT /v1/state", alice.token, len(body)) + body[:-1])
+    held = [connect(fresh_node, header("PUT /v1/state", eve.token, STATE_BYTES) + b"{")
+            for [eve] in hostile for _ in range(3)]
+    until(lambda: (len(held) - len(readable(held))) * STATE_BYTES <= BUFFER_MAX,
+          "bodies within the budget", 15)
+    upload.sendall(body[-1:])
+    assert read_response(upload)[0] == 204
+
+
+def test_unfinished_websocket_frames_share_the_budget(folder, connect):
+    node = Node(folder / "data", ["gateway.hello_ms=600s"]).start()
+    upgrade = header("GET /v1/stream")[:-2] + (
+        "Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"
+        f"Sec-WebSocket-Key: {'A' * 22}==\r\nSec-WebSocket-Protocol: {wire.CBOR}\r\n\r\n"
+    ).encode()
+    size = 130_000
+    try:
+        held = [connect(node, upgrade) for _ in range(600)]
+        for s in held:
+            assert s.recv(4096).startswith(b"HTTP/1.1 101")
+            s.sendall(struct.pack("!BBQI", 0x82, 0xff, size, 0) + bytes(size - 1))
+        until(lambda: (len(held) - len(readable(held))) * size <= BUFFER_MAX,
+              "frames within the budget", 15)
+        for s in held:
+            s.close()
+    finally:
+        node.finish()
+
+
+def test_one_address_cannot_keep_all_connection_slots(folder, connect):
+    node = Node(folder / "data", ["gateway.max_connections=160"]).start()
+    try:
+        [[alice]] = people(node, 1)
+        own = connect(node, header("GET /v1/account", alice.token))
+        assert read_response(own)[0] == 200
+        held = []
+        for _ in range(159):
+            held.append(connect(node, header("GET /livez")))
+            read_response(held[-1])
+        until(lambda: len(readable(held)) >= 20, "free connection slots", 15)
+        assert not readable([own])
+        assert read_response(connect(node, header("GET /livez")))[0] == 200
+    finally:
+        node.finish()
+
+
+def test_bystanders_can_send_during_every_attack_of_the_benchmark(fresh_node):
+    done = subprocess.run(
+        [BUILD / "quipu-bench", "abuse", "--json", "--seconds", "1",
+         "--gateway", fresh_node.address, "--admin", fresh_node.data / "admin.sock",
+         "--token-key", fresh_node.data / "token.key", "--data", fresh_node.data],
+        capture_output=True, text=True, timeout=6 * WAIT_S)
+    results = [json.loads(line) for line in done.stdout.splitlines()]
+    assert len(results) == 10, done.stderr
+    for result in results:
+        assert result["attacker_bytes"] > 10_000 and result["bystander_failures"] == 0, result
