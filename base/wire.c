@@ -3,6 +3,7 @@
  * there is one place where a frame is judged. */
 #include "base/wire.h"
 #include "base/assert.h"
+#include "base/utf8.h"
 #include "base/wire_impl.h"
 
 const struct wire_field_row wire_fields[WIRE_FIELDS] = {
@@ -69,22 +70,16 @@ static uint8_t *field_at(uint8_t *p, const struct wire *w, unsigned k)
 
 	switch (f->type) {
 	case WT_U:
-		AN(w->u[k] <= f->max);
-		return cbor_head_at(p, CBOR_UINT, w->u[k]);
 	case WT_ID:
 		return cbor_head_at(p, CBOR_UINT, w->u[k]);
 	case WT_T:
 		return cbor_head_at(p, CBOR_SIMPLE,
 				    w->u[k] ? CBOR_TRUE : CBOR_FALSE);
 	case WT_S:
-		AN(w->b[k].n <= f->max);
 		p = cbor_head_at(p, CBOR_TEXT, w->b[k].n);
 		return bytes_at(p, &w->b[k]);
 	case WT_B16:
-		AN(w->b[k].n == f->max);
-		/* fall through */
 	case WT_B:
-		AN(w->b[k].n <= f->max);
 		p = cbor_head_at(p, CBOR_BYTES, w->b[k].n);
 		return bytes_at(p, &w->b[k]);
 	case WT_IDS:
@@ -94,7 +89,6 @@ static uint8_t *field_at(uint8_t *p, const struct wire *w, unsigned k)
 	case WT_PROBLEM:
 	case WT_LIMITS:
 	case WT_WORDS: /* made by wire_make_*, or read: CBOR already */
-		AN(w->b[k].n);
 		return bytes_at(p, &w->b[k]);
 	case WT_NONE:
 		break;
@@ -117,27 +111,56 @@ void wire_fields_put(const struct wire *w, struct buf *out, bool t)
 	out->len += (size_t)(p - start);
 }
 
-/* A frame that the other side would refuse is our bug. */
-static void check_ours(const struct wire *w)
+static bool field_is_valid(const struct wire *w, unsigned k)
 {
-	const struct wire_frame_row *f;
-	uint64_t needed;
+	const struct wire_field_row *f = &wire_fields[k];
 
-	AN(wire_has(w, W_T) && w->u[W_T] < WIRE_FRAMES);
+	switch (f->type) {
+	case WT_U:
+		return w->u[k] <= f->max;
+	case WT_ID:
+	case WT_T:
+		return true;
+	case WT_S:
+		return w->b[k].n <= f->max && utf8_valid(w->b[k].p, w->b[k].n);
+	case WT_B:
+		return w->b[k].n <= f->max;
+	case WT_B16:
+		return w->b[k].n == f->max;
+	default:
+		return w->b[k].n > 0;
+	}
+}
+
+bool wire_is_valid(const struct wire *w)
+{
+	uint64_t has = w->has & ~BIT(W_T);
+	const struct wire_frame_row *f;
+
+	if (w->u[W_T] >= WIRE_FRAMES)
+		return false;
 	f = &wire_frames[w->u[W_T]];
-	AN(f->name);
-	needed = wire_needed(w);
-	AN((w->has & needed) == needed);
-	AZ(w->has & ~(BIT(W_T) | f->needed | f->optional));
+	if (!f->name || wire_needed(w) & ~has || has & ~(f->needed | f->optional))
+		return false;
+	for (; has; has &= has - 1)
+		if (!field_is_valid(w, (unsigned)__builtin_ctzll(has)))
+			return false;
+	return true;
+}
+
+int wire_try_encode(const struct wire *w, enum wire_format f, struct buf *out)
+{
+	if (!wire_has(w, W_T) || !wire_is_valid(w))
+		return ERR_FORMAT;
+	if (f == WIRE_JSON)
+		return wire_json_put(w, out);
+	wire_fields_put(w, out, true);
+	return 0;
 }
 
 void wire_encode(const struct wire *w, enum wire_format f, struct buf *out)
 {
-	check_ours(w);
-	if (f == WIRE_CBOR)
-		wire_fields_put(w, out, true);
-	else
-		wire_json_put(w, out);
+	AZ(wire_try_encode(w, f, out));
 }
 
 /* ---- in ------------------------------------------------------------------------- */

@@ -78,8 +78,14 @@ static inline void wire_put(struct wire *w, enum wire_field k, const void *p,
 }
 void wire_puts(struct wire *w, enum wire_field k, const char *s);
 
-/* Append one message to `out`. Fields must be in range (asserted in the manner of
- * our own bugs). */
+/* Whether `w` has exactly the fields that base/wire.tbl allows for its type, each within
+ * its range.  The contents of composite values are not examined. */
+bool wire_is_valid(const struct wire *w);
+/* Appends one message to `out`.  Returns 0, or ERR_FORMAT with `out` unchanged if the
+ * frame is invalid.  The server must use this function, because the values in its
+ * responses derive from requests, peers and stored records. */
+int wire_try_encode(const struct wire *w, enum wire_format f, struct buf *out);
+/* Like wire_try_encode(), for a frame whose validity is an invariant of the caller. */
 void wire_encode(const struct wire *w, enum wire_format f, struct buf *out);
 
 /* One whole message that `from` sent.  Borrows from the input, and for JSON from
@@ -121,7 +127,8 @@ void wire_make_array(struct buf *b, uint32_t n); /* then n values: */
 void wire_make_key(struct buf *b, const struct wire_key *key);
 void wire_make_id(struct buf *b, uint64_t id);
 void wire_make_word(struct buf *b, const char *s);
-void wire_make_item(struct buf *b, const struct wire *deliver);
+/* Returns 0, or ERR_FORMAT with `b` unchanged if the frame is invalid. */
+int wire_make_item(struct buf *b, const struct wire *deliver);
 struct wire_limit {
 	const char *name;
 	uint64_t value;

@@ -43,8 +43,8 @@ void wire_fields_put(const struct wire *w, struct buf *out, bool t);
 void wire_item_get(struct wire *w, struct cursor *c, struct err *e);
 
 /* A message as JSON (wire_json_out.c), and JSON as the CBOR of the same message
- * (wire_json.c). */
-void wire_json_put(const struct wire *w, struct buf *out);
+ * (wire_json.c).  Both return 0 or ERR_FORMAT. */
+int wire_json_put(const struct wire *w, struct buf *out);
 int wire_json_to_cbor(const void *p, size_t n, struct buf *out, struct err *e);
 
 #endif

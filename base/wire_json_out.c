@@ -66,7 +66,7 @@ static void name_put(struct buf *out, const char *name, bool first)
 	buf_u8(out, ':');
 }
 
-/* Any CBOR_PLAIN value: what a problem or the limits hold. */
+/* Any CBOR_PLAIN value: what a problem or the limits hold.  Sets c->bad on failure. */
 static void plain_put(struct buf *out, struct cursor *c, unsigned depth)
 {
 	static const char *const simple[] = { "false", "true", "null" };
@@ -75,8 +75,10 @@ static void plain_put(struct buf *out, struct cursor *c, unsigned depth)
 	uint64_t v, i;
 	size_t n;
 
-	AN(depth);
 	major = cbor_head(c, &v);
+	c->bad |= !depth;
+	if (c->bad)
+		return;
 	switch (major) {
 	case CBOR_UINT:
 		number_put(out, v);
@@ -84,7 +86,8 @@ static void plain_put(struct buf *out, struct cursor *c, unsigned depth)
 	case CBOR_TEXT:
 		c->p = start;
 		start = cbor_string(c, CBOR_TEXT, SIZE_MAX, &n);
-		text_put(out, start, n);
+		if (!c->bad)
+			text_put(out, start, n);
 		break;
 	case CBOR_SIMPLE:
 		buf_puts(out, simple[v - CBOR_FALSE]);
@@ -107,7 +110,6 @@ static void plain_put(struct buf *out, struct cursor *c, unsigned depth)
 		c->bad = true;
 		break;
 	}
-	AZ(c->bad); /* read and judged, or made by us */
 }
 
 void wire_problem_json(struct buf *out, const struct wire_problem *p)
@@ -118,6 +120,7 @@ void wire_problem_json(struct buf *out, const struct wire_problem *p)
 	wire_make_problem(&b, p);
 	c = cursor_of(b.data, b.len);
 	plain_put(out, &c, WIRE_DEPTH_MAX);
+	AZ(c.bad); /* the texts of a REST problem are literals */
 	buf_release(&b);
 }
 
@@ -133,93 +136,82 @@ static void key_put(struct buf *out, const struct wire_key *key)
 	buf_u8(out, '}');
 }
 
-static void fields_put(const struct wire *w, struct buf *out, uint64_t has);
+static bool fields_put(const struct wire *w, struct buf *out, uint64_t has);
 
-/* Between [ and ]: one value of a list; false at its end. */
-static bool element_put(struct buf *out, enum wire_type type,
-			struct wire_iter *it, bool first)
+/* Appends the next element of a list.  Returns false if the element is malformed. */
+static bool element_put(struct buf *out, enum wire_type type, struct wire_iter *it)
 {
 	struct wire_bytes text;
 	struct wire_key key;
 	struct wire item;
 	uint64_t id;
 
-	if (!it->left)
-		return false;
-	if (!first)
-		buf_u8(out, ',');
-	if (type == WT_IDS) {
-		AN(wire_iter_id(it, &id));
+	if (type == WT_ITEMS)
+		return wire_iter_item(it, &item) && fields_put(&item, out, item.has);
+	if (type == WT_IDS && wire_iter_id(it, &id))
 		id_put(out, id);
-	} else if (type == WT_WORDS) {
-		AN(wire_iter_word(it, &text));
+	else if (type == WT_WORDS && wire_iter_word(it, &text))
 		text_put(out, text.p, text.n);
-	} else if (type == WT_ITEMS) {
-		AN(wire_iter_item(it, &item));
-		fields_put(&item, out, item.has);
-	} else {
-		AN(wire_iter_key(it, &key));
+	else if ((type == WT_KEY || type == WT_KEYS) && wire_iter_key(it, &key))
 		key_put(out, &key);
-	}
+	else
+		return false;
 	return true;
 }
 
-static void field_put(const struct wire *w, struct buf *out, unsigned k)
+static bool field_put(const struct wire *w, struct buf *out, unsigned k)
 {
 	const struct wire_field_row *f = &wire_fields[k];
 	const struct wire_bytes *b = &w->b[k];
 	struct wire_iter it;
 	struct cursor c;
-	bool first;
 
 	switch (f->type) {
 	case WT_U:
-		AN(w->u[k] <= f->max);
 		number_put(out, w->u[k]);
-		return;
+		return true;
 	case WT_T:
 		buf_puts(out, w->u[k] ? "true" : "false");
-		return;
+		return true;
 	case WT_ID:
 		id_put(out, w->u[k]);
-		return;
+		return true;
 	case WT_S:
-		AN(b->n <= f->max);
 		text_put(out, b->p, b->n);
-		return;
+		return true;
 	case WT_B16:
-		AN(b->n == f->max);
-		/* fall through */
 	case WT_B:
-		AN(b->n <= f->max);
 		bytes_put(out, b->p, b->n);
-		return;
+		return true;
 	case WT_PROBLEM:
 	case WT_LIMITS:
 		c = cursor_of(b->p, b->n);
 		plain_put(out, &c, WIRE_DEPTH_MAX);
-		return;
+		return !c.bad;
 	case WT_KEY:
 		wire_iter_init(&it, w, (enum wire_field)k);
-		element_put(out, WT_KEY, &it, true);
-		return;
+		return element_put(out, WT_KEY, &it);
 	case WT_IDS:
 	case WT_KEYS:
 	case WT_ITEMS:
 	case WT_WORDS:
 		wire_iter_init(&it, w, (enum wire_field)k);
 		buf_u8(out, '[');
-		for (first = true; element_put(out, f->type, &it, first);)
-			first = false;
+		while (it.left) {
+			if (!element_put(out, f->type, &it))
+				return false;
+			if (it.left)
+				buf_u8(out, ',');
+		}
 		buf_u8(out, ']');
-		return;
+		return true;
 	case WT_NONE:
 		break;
 	}
 	WRONG("no such field");
 }
 
-static void fields_put(const struct wire *w, struct buf *out, uint64_t has)
+static bool fields_put(const struct wire *w, struct buf *out, uint64_t has)
 {
 	bool first = true;
 
@@ -228,13 +220,20 @@ static void fields_put(const struct wire *w, struct buf *out, uint64_t has)
 		unsigned k = (unsigned)__builtin_ctzll(has);
 
 		name_put(out, wire_fields[k].name, first);
-		field_put(w, out, k);
+		if (!field_put(w, out, k))
+			return false;
 		first = false;
 	}
 	buf_u8(out, '}');
+	return true;
 }
 
-void wire_json_put(const struct wire *w, struct buf *out)
+int wire_json_put(const struct wire *w, struct buf *out)
 {
-	fields_put(w, out, w->has);
+	size_t start = out->len;
+
+	if (fields_put(w, out, w->has))
+		return 0;
+	out->len = start;
+	return ERR_FORMAT;
 }

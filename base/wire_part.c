@@ -131,14 +131,13 @@ void wire_make_word(struct buf *b, const char *s)
 	cbor_put_text(b, s);
 }
 
-void wire_make_item(struct buf *b, const struct wire *deliver)
+int wire_make_item(struct buf *b, const struct wire *deliver)
 {
-	uint64_t needed;
-
 	AN(deliver->u[W_T] == WIRE_DELIVER);
-	needed = wire_needed(deliver);
-	AN((deliver->has & needed) == needed);
+	if (!wire_is_valid(deliver))
+		return ERR_FORMAT;
 	wire_fields_put(deliver, b, false);
+	return 0;
 }
 
 /* Of two texts' encodings the shorter is below (RFC 8949 4.2.1, for < 24 bytes of

@@ -1,6 +1,9 @@
 #include "gateway/deliver.h"
 #include "base/cursor.h"
+#include "base/logf.h"
 #include "consensus/chat.h"
+
+#include <inttypes.h>
 
 size_t deliver_headers(struct buf *out, const struct wire *send,
 		       enum wire_field keys, enum wire_field list)
@@ -40,7 +43,7 @@ static void fill_key(struct wire *w, const struct record *r, uint32_t device,
 
 		key.bytes.p = cursor_lv(&c, WIRE_KEY_BYTES_MAX, &len);
 		key.bytes.n = (uint32_t)len;
-		if (who != device || c.bad)
+		if (who != device || c.bad || (key.kind != 1 && key.kind != 2))
 			continue;
 		wire_make_key(keys, &key);
 		wire_put(w, W_KEY, keys->data, keys->len);
@@ -57,8 +60,8 @@ static bool expired(const struct record *r, uint64_t wall_ms)
 	return r->ttl && wall_ms > r->time_ms + r->ttl * 1000ull;
 }
 
-void deliver_fill(struct wire *w, const struct record *r, uint32_t device,
-		  uint64_t wall_ms, struct buf *keys)
+static void fill_fields(struct wire *w, const struct record *r, uint32_t device,
+			uint64_t wall_ms, struct buf *keys)
 {
 	uint64_t group;
 
@@ -95,4 +98,18 @@ void deliver_fill(struct wire *w, const struct record *r, uint32_t device,
 		wire_put(w, W_KIND, r->headers, r->headers_len);
 	else if (r->headers_len && !group)
 		fill_key(w, r, device, keys);
+}
+
+void deliver_fill(struct wire *w, const struct record *r, uint32_t device,
+		  uint64_t wall_ms, struct buf *keys)
+{
+	fill_fields(w, r, device, wall_ms, keys);
+	if (wire_is_valid(w))
+		return;
+	log_event(LOG_ERROR, "encode_failed",
+		  "account=%016" PRIx64 " frame=deliver n=%" PRIu64, r->key, r->n);
+	wire_start(w, WIRE_DELIVER);
+	wire_set(w, W_N, r->n);
+	wire_set(w, W_FLAGS, DELIVER_GONE);
+	wire_puts(w, W_KIND, "invalid");
 }

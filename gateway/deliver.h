@@ -28,7 +28,8 @@ size_t deliver_headers(struct buf *out, const struct wire *send,
 		       enum wire_field keys, enum wire_field list);
 
 /* A deliver frame, borrowing from the record and, where it has a key, from `keys`
- * (cleared first). */
+ * (cleared first).  A record that the protocol cannot represent becomes a placeholder
+ * (DELIVER_GONE, kind "invalid"), so that it does not block the rest of the inbox. */
 void deliver_fill(struct wire *w, const struct record *r, uint32_t device,
 		  uint64_t wall_ms, struct buf *keys);
 

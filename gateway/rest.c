@@ -2,6 +2,7 @@
 #include "base/assert.h"
 #include "base/base64.h"
 #include "base/hash.h"
+#include "base/logf.h"
 #include "base/metric.h"
 
 #include <inttypes.h>
@@ -98,6 +99,17 @@ void rest_put_bytes(struct http_req *r, const void *p, size_t n)
 	buf_u8(&r->reply, '"');
 	base64url_put(&r->reply, p, n);
 	buf_u8(&r->reply, '"');
+}
+
+void rest_reply_frame(struct http_req *r, const struct wire *w)
+{
+	if (wire_try_encode(w, WIRE_JSON, &r->reply)) {
+		log_event(LOG_ERROR, "encode_failed", "account=%016" PRIx64 " frame=%s",
+			  r->claims.account, wire_frame_name((unsigned)w->u[W_T]));
+		http_problem_route(r, ERR_FORMAT);
+		return;
+	}
+	http_reply(r, 200, "application/json");
 }
 
 bool rest_id(const char *s, uint64_t *id)

@@ -20,6 +20,8 @@ bool rest_fixed(struct http_req *r, json_t *o, const char *name, uint8_t *out,
 bool rest_bytes(struct http_req *r, json_t *o, const char *name);
 /* Bytes as a value of the answer, in quotes. */
 void rest_put_bytes(struct http_req *r, const void *p, size_t n);
+/* Responds with 200 and the frame as JSON, or with 500 if it cannot be encoded. */
+void rest_reply_frame(struct http_req *r, const struct wire *w);
 /* 16 hex digits, not 0. */
 bool rest_id(const char *s, uint64_t *id);
 /* 400 with a sentence. */

@@ -322,8 +322,7 @@ static void record_seen(struct route_call *c, int err, const struct result *res)
 	}
 	deliver_fill(&w, &rec, r->claims.device, clock_wall_ms(r->g->clock), &keys);
 	wire_set(&w, W_GROUP, r->account);
-	wire_encode(&w, WIRE_JSON, &r->reply);
-	http_reply(r, 200, "application/json");
+	rest_reply_frame(r, &w);
 	buf_release(&keys);
 }
 

@@ -8,10 +8,10 @@
  *   POST /v1/sync/ack                      recv -> 204
  *
  * A client may change transport in mid-retry: the shard's dedupe knows both. */
-#include "base/cursor.h"
+#include "base/assert.h"
 #include "base/metric.h"
 #include "consensus/chat.h"
-#include "gateway/deliver.h"
+#include "gateway/message.h"
 #include "gateway/met.h"
 #include "gateway/pace.h"
 #include "gateway/rest.h"
@@ -24,6 +24,7 @@
 #define SYNC_WAIT_MAX_S 25
 #define SYNC_LOOK_MS 250     /* of a long poll */
 #define SYNC_LIMIT 100
+#define PRIV_GAPS 0          /* index in route_call.priv: ST_GAP results of a send */
 
 /* ---- what they share -------------------------------------------------------- */
 
@@ -39,12 +40,6 @@ static void call_done(struct http_req *r)
 {
 	route_put(&r->g->route, r->call);
 	r->call = NULL;
-}
-
-static void reply_frame(struct http_req *r, const struct wire *w)
-{
-	wire_encode(w, WIRE_JSON, &r->reply);
-	http_reply(r, 200, "application/json");
 }
 
 /* The body as a frame: what the path and the method say is put in front, so that a
@@ -81,7 +76,7 @@ static bool body_frame(struct http_req *r, const char *front, struct wire *w,
 
 /* ---- send ------------------------------------------------------------------- */
 
-/* Decodes the body again for each part: cheaper than keeping it twice. */
+/* Called before and after the sender's lookup, so that the body is held only once. */
 static bool send_decode(struct http_req *r, struct wire *w, struct buf *scratch)
 {
 	char front[64];
@@ -93,62 +88,35 @@ static bool send_decode(struct http_req *r, struct wire *w, struct buf *scratch)
 
 static void part_done(struct route_call *c, int err, const struct result *res);
 
-static void send_part(struct http_req *r, uint8_t part)
+static void propose_send(struct http_req *r)
 {
 	struct buf scratch = BUF_INIT;
-	uint64_t from = r->claims.account;
 	struct route_call *c;
-	struct cmd_send *s;
 	struct wire w;
+	uint8_t cls;
+	int rv;
 
 	if (!send_decode(r, &w, &scratch))
 		goto out;
-	buf_clear(&r->keep);
-	deliver_headers(&r->keep, &w, part ? W_OWN : W_KEYS,
-			part ? W_OWNLIST : W_LIST);
-	if (r->keep.len > RECORD_HEADERS_MAX) {
-		http_problem(r, 413, "too-large", "Too large",
-			     "the keys are too many bytes");
-		goto out;
-	}
-	c = rest_call(r, part ? from : r->account, part_done);
+	c = rest_call(r, r->account, part_done);
 	if (!c)
 		goto out;
-	c->cmd.type = CMD_SEND;
-	s = &c->cmd.send;
-	s->to = part ? from : r->account;
-	s->from = from;
-	s->device = r->claims.device;
-	s->part = part;
-	s->cls = (uint8_t)wire_u(&w, W_CLASS);
-	s->flags = (uint32_t)wire_u(&w, W_FLAGS) & DELIVER_URGENT;
-	s->ttl = (uint32_t)wire_u(&w, W_TTL);
-	s->seq = wire_u(&w, W_SEQ);
-	s->after = part ? 0 : wire_u(&w, W_AFTER);
-	s->seen = wire_u(&w, W_SEEN);
-	memcpy(s->mid, w.b[W_MID].p, 16);
-	s->headers = r->keep.data;
-	s->headers_len = (uint32_t)r->keep.len;
-	if (wire_has(&w, W_BODY)) {
-		s->body = w.b[W_BODY].p;
-		s->body_len = w.b[W_BODY].n;
-	}
-	if (part) {
-		s->origin_shard = r->ack.shard;
-		s->origin_offset = r->ack.offset;
-		s->origin_lamport = r->ack.lamport;
-	}
-	if (chat_is(r->account) && !part) {
-		struct cmd_send m = *s;
-
-		chat_send_cmd(&c->cmd, &m, (uint32_t)wire_u(&w, W_GEPOCH), &r->keep);
-		c->cmd.send = m; /* part_done() goes by it */
-		c->cmd.send.body_len = c->cmd.send.headers_len = 0;
-	}
-	if (rest_submit(r) && r->g->env.met && !part && !chat_is(r->account) &&
-	    (s->cls == 1 || s->cls == 3 || s->cls == 5)) {
-		met_send(r->g->env.met, &r->g->route, from, r->claims.device,
-			 r->claims.epoch, r->account);
+	rv = send_build_command(c, &w, r->claims.account, r->claims.device);
+	if (rv == ERR_TOO_LARGE) {
+		call_done(r);
+		http_problem(r, 413, "too-large", "Too large",
+			     "the keys are too many bytes");
+	} else if (rv) {
+		call_done(r);
+		r->retry_s = 1;
+		http_problem(r, 503, "busy", "Too much is under way", NULL);
+	} else {
+		cls = c->cmd.send.cls;
+		c->priv[PRIV_GAPS] = 0;
+		if (rest_submit(r) && r->g->env.met && !chat_is(r->account) &&
+		    (cls == 1 || cls == 3 || cls == 5))
+			met_send(r->g->env.met, &r->g->route, r->claims.account,
+				 r->claims.device, r->claims.epoch, r->account);
 	}
 out:
 	buf_release(&scratch);
@@ -156,27 +124,16 @@ out:
 
 static void send_answer(struct http_req *r, uint64_t seq, uint64_t own_n)
 {
-	const struct result *a = &r->ack;
+	const struct send_position at = send_position_of(&r->ack);
 	struct wire w;
 
 	metric_add(M_ACKS, 1);
-	if (a->dup)
+	if (at.dup)
 		metric_add(M_DUP_ACKS, 1);
 	metric_observe_us(M_ACK_SECONDS,
 			  clock_us(r->g->clock) - r->start_us);
-	wire_start(&w, WIRE_ACK);
-	wire_set(&w, W_ID, 0);
-	wire_set(&w, W_SEQ, seq);
-	wire_set(&w, W_LAMPORT, a->lamport);
-	wire_set(&w, W_STAMP, a->stamp);
-	wire_set(&w, W_SHARD, a->shard);
-	wire_set(&w, W_OFFSET, a->offset);
-	wire_set(&w, W_TIME, a->time_ms);
-	if (own_n)
-		wire_set(&w, W_N, own_n);
-	if (a->dup)
-		wire_set(&w, W_DUP, 1);
-	reply_frame(r, &w);
+	send_build_ack(&w, 0, seq, &at, own_n);
+	rest_reply_frame(r, &w);
 }
 
 static void say_pace(struct http_req *r, struct pace_word w)
@@ -192,33 +149,31 @@ static void part_done(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	const struct cmd_send *s = &c->cmd.send;
-	uint8_t part = s->part, cls = s->cls;
-	uint64_t seq = s->seq;
 
-	if (!err && res->status == ST_GAP && s->after && route_again(&r->g->route, c))
-		return; /* the send that it names may be on its way */
-	call_done(r);
+	if (!err && res->status == ST_GAP && c->priv[PRIV_GAPS]++ < SEND_GAP_RETRIES &&
+	    route_again(&r->g->route, c))
+		return;
 	if (err) {
 		http_problem_route(r, err);
-		return;
-	}
-	if (res->status) {
+	} else if (res->status) {
 		metric_add_label(M_REFUSED, status_problem(res->status), 1);
 		http_problem_result(r, res);
-		return;
+	} else if (s->part) {
+		send_answer(r, s->seq, res->n);
+	} else {
+		const struct send_position at = send_position_of(res);
+
+		r->ack = *res;
+		say_pace(r, pace_acked(&r->g->pace, s->from, s->to, s->cls, res,
+				       clock_ms(r->g->clock)));
+		if (r->n_devices > 1 && send_needs_own_copy(s)) {
+			send_build_own_copy(c, &at);
+			AZ(route_propose(&r->g->route, c));
+			return;
+		}
+		send_answer(r, s->seq, s->to == s->from ? res->n : 0);
 	}
-	if (part) {
-		send_answer(r, seq, res->n);
-		return;
-	}
-	r->ack = *res;
-	say_pace(r, pace_acked(&r->g->pace, r->claims.account, r->account, cls, res,
-			       clock_ms(r->g->clock)));
-	if (r->n_devices > 1 && (cls == 1 || cls == 3) &&
-	    r->account != r->claims.account && !chat_is(r->account))
-		send_part(r, 1);
-	else
-		send_answer(r, seq, r->account == r->claims.account ? res->n : 0);
+	call_done(r);
 }
 
 static void sender_seen(struct route_call *c, int err, const struct result *res)
@@ -230,7 +185,7 @@ static void sender_seen(struct route_call *c, int err, const struct result *res)
 		http_problem_route(r, err);
 	} else if (alive(r, res)) {
 		r->n_devices = res->n_devices;
-		send_part(r, 0);
+		propose_send(r);
 	}
 }
 
@@ -247,7 +202,7 @@ static void ask_sender(struct http_req *r)
 	route_query(&r->g->route, c);
 }
 
-static void put_message(struct http_req *r)
+static void handle_send(struct http_req *r, bool to_group)
 {
 	struct buf scratch = BUF_INIT;
 	const char *wrong;
@@ -261,6 +216,9 @@ static void put_message(struct http_req *r)
 	} else if (!rest_id(r->param, &r->account)) {
 		http_problem(r, 400, "bad-request", "Malformed request",
 			     "an account is 16 hex digits, not 0");
+	} else if (chat_is(r->account) != to_group) {
+		rest_bad(r, to_group ? "the path must name a group, not an account" :
+				       "the path must name an account, not a group");
 	} else if (send_decode(r, &w, &scratch)) {
 		wrong = send_form(&w, r->claims.account);
 		if (wrong)
@@ -276,43 +234,33 @@ static void put_message(struct http_req *r)
 	buf_release(&scratch);
 }
 
+static void put_message(struct http_req *r)
+{
+	handle_send(r, false);
+}
+
+static void put_group_message(struct http_req *r)
+{
+	handle_send(r, true);
+}
+
 /* ---- sync ------------------------------------------------------------------- */
 
 static void ask_page(struct http_req *r);
 
 static void page_answer(struct http_req *r, const struct result *res)
 {
-	struct cursor c = cursor_of(res->records, res->records_len);
-	struct buf items = BUF_INIT, keys = BUF_INIT;
-	uint64_t wall_ms = clock_wall_ms(r->g->clock);
-	struct wire w, item;
-	uint32_t i;
+	const struct page_options o = { .format = WIRE_JSON, .max_bytes = SIZE_MAX,
+					.pace = &r->g->pace, .acked = res->cursor,
+					.wall_ms = clock_wall_ms(r->g->clock) };
+	struct buf items = BUF_INIT;
+	struct wire w;
 
-	wire_make_array(&items, res->n_records);
-	for (i = 0; i < res->n_records; i++) {
-		struct record rec;
-
-		if (record_get_wire(&rec, &c))
-			break;
-		deliver_fill(&item, &rec, r->claims.device, wall_ms, &keys);
-		wire_make_item(&items, &item);
-		if (rec.n > res->cursor && !wire_has(&item, W_GROUP))
-			pace_answered(&r->g->pace, r->claims.account, rec.sender, rec.cls);
-	}
-	if (i < res->n_records) {
-		http_problem(r, 500, "internal", "Internal error", NULL);
-	} else {
-		wire_start(&w, WIRE_PAGE);
-		wire_set(&w, W_ID, 0);
-		wire_put(&w, W_ITEMS, items.data, items.len);
-		wire_set(&w, W_NEXT, res->next);
-		wire_set(&w, W_COMPLETE, res->complete);
-		if (res->inbox_oldest > 1)
-			wire_set(&w, W_TRUNCATED, res->inbox_oldest);
-		reply_frame(r, &w);
-	}
+	if (sync_build_page(&w, &items, &r->call->query, res, &o))
+		http_problem_route(r, ERR_FORMAT);
+	else
+		rest_reply_frame(r, &w);
 	buf_release(&items);
-	buf_release(&keys);
 }
 
 static void page_seen(struct route_call *c, int err, const struct result *res)
@@ -341,35 +289,36 @@ static void ask_page(struct http_req *r)
 
 	if (!c)
 		return;
-	memset(&c->query, 0, sizeof c->query);
-	c->query.type = QUERY_PAGE;
-	c->query.account = r->claims.account;
-	c->query.device = r->claims.device;
-	c->query.from = r->from;
-	c->query.back = r->back;
-	c->query.limit = r->limit;
-	c->query.max_bytes = QUERY_BYTES_MAX;
+	memcpy(&c->query, r->keep.data, sizeof c->query);
 	route_query(&r->g->route, c);
 }
 
 static void get_sync(struct http_req *r)
 {
-	uint64_t cursor = 0, before = 0, limit = SYNC_LIMIT, wait_s = 0;
-	bool bad = false, has_cursor, has_before;
+	static const enum wire_field args[] = { W_CURSOR, W_BEFORE, W_LIMIT };
+	uint64_t value, wait_s = 0;
+	const char *fault;
+	bool bad = false;
+	struct query q;
+	struct wire w;
+	unsigned i;
 
-	has_cursor = http_arg_u64(r, "cursor", WIRE_U_MAX - 1, &cursor, &bad);
-	has_before = http_arg_u64(r, "before", WIRE_U_MAX, &before, &bad);
-	http_arg_u64(r, "limit", QUERY_LIMIT_MAX, &limit, &bad);
+	wire_start(&w, WIRE_SYNC);
+	wire_set(&w, W_LIMIT, SYNC_LIMIT);
+	if (!http_arg(r, "before"))
+		wire_set(&w, W_CURSOR, 0);
+	for (i = 0; i < sizeof args / sizeof args[0]; i++)
+		if (http_arg_u64(r, wire_field_name(args[i]), UINT64_MAX, &value, &bad))
+			wire_set(&w, args[i], value);
 	http_arg_u64(r, "wait", SYNC_WAIT_MAX_S, &wait_s, &bad);
-	if (bad || !limit || (has_cursor && has_before)) {
-		http_problem(r, 400, "bad-request", "Malformed request",
-			     "cursor or before, limit 1 to 500, wait 0 to 25");
+	fault = bad ? "parameters must be integers of up to 16 digits, wait at most 25" :
+		      sync_build_query(&q, &w, r->claims.account, r->claims.device);
+	if (fault) {
+		rest_bad(r, fault);
 		return;
 	}
-	r->back = has_before;
-	r->from = has_before ? before : cursor + 1;
-	r->limit = (uint32_t)limit;
-	r->until_ms = has_before ? 0 : clock_ms(r->g->clock) + wait_s * 1000;
+	buf_put(&r->keep, &q, sizeof q); /* a long poll repeats the query */
+	r->until_ms = q.back ? 0 : clock_ms(r->g->clock) + wait_s * 1000;
 	ask_page(r);
 }
 
@@ -412,7 +361,7 @@ static void post_ack(struct http_req *r)
 
 const struct http_route rest_messages[] = {
 	{ "PUT", "/v1/messages/{}", put_message, true, HTTP_BODY_MESSAGE },
-	{ "PUT", "/v1/groups/{}/messages", put_message, true, HTTP_BODY_MESSAGE },
+	{ "PUT", "/v1/groups/{}/messages", put_group_message, true, HTTP_BODY_MESSAGE },
 	{ "GET", "/v1/sync", get_sync, true, false },
 	{ "POST", "/v1/sync/ack", post_ack, true, true },
 	{ NULL, NULL, NULL, false, false },

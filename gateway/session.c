@@ -2,7 +2,9 @@
  * the clock: no hello, no leader for the welcome, silence, an expired token, a
  * stall; all are looked at in session_tick() and nowhere else. */
 #include "gateway/session_impl.h"
+#include "base/logf.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 static const char *const state_names[SESSION_STATES] = {
@@ -59,11 +61,46 @@ void session_sooner(struct session *s, uint64_t deadline_ms)
 	s->io->arm(s->arg, deadline_ms);
 }
 
+static struct wire_problem problem_of(enum session_problem p,
+				      const char *detail, const char *outcome)
+{
+	return (struct wire_problem){ .type = problems[p].name,
+				      .title = problems[p].title,
+				      .status = problems[p].status,
+				      .detail = detail,
+				      .outcome = outcome };
+}
+
+/* Writes a final error frame in place of `failed`.  Later frames are dropped, because the
+ * client must not acknowledge past a record that it did not receive. */
+static void report_encode_failure(struct session *s, const struct wire *failed,
+				  struct buf *out)
+{
+	const struct wire_problem p = problem_of(P_INTERNAL, NULL, NULL);
+	struct buf problem = BUF_INIT;
+	struct wire w;
+
+	log_event(LOG_ERROR, "encode_failed", "account=%016" PRIx64 " frame=%s",
+		  s->account, wire_frame_name((unsigned)failed->u[W_T]));
+	wire_make_problem(&problem, &p);
+	wire_start(&w, WIRE_ERROR);
+	wire_put(&w, W_PROBLEM, problem.data, problem.len);
+	wire_set(&w, W_CODE, CLOSE_INTERNAL);
+	wire_encode(&w, (enum wire_format)s->format, out);
+	buf_release(&problem);
+	s->encode_failed = true;
+	session_sooner(s, session_now(s));
+}
+
 void session_put(struct session *s, const struct wire *w)
 {
-	struct buf *out = s->io->begin(s->arg);
+	struct buf *out;
 
-	wire_encode(w, (enum wire_format)s->format, out);
+	if (s->encode_failed)
+		return;
+	out = s->io->begin(s->arg);
+	if (wire_try_encode(w, (enum wire_format)s->format, out))
+		report_encode_failure(s, w, out);
 	s->io->end(s->arg);
 }
 
@@ -87,16 +124,6 @@ static void put_problem(struct session *s, const struct wire_problem *p,
 	if (retry_ms)
 		wire_set(&w, W_RETRY_MS, retry_ms);
 	session_put(s, &w);
-}
-
-static struct wire_problem problem_of(enum session_problem p,
-				      const char *detail, const char *outcome)
-{
-	return (struct wire_problem){ .type = problems[p].name,
-				      .title = problems[p].title,
-				      .status = problems[p].status,
-				      .detail = detail,
-				      .outcome = outcome };
 }
 
 void session_error(struct session *s, enum session_problem p, uint64_t id,
@@ -434,7 +461,7 @@ void session_message(struct session *s, const uint8_t *p, size_t n)
 	struct err e;
 	int rv;
 
-	if (s->state == SESSION_CLOSED)
+	if (s->state == SESSION_CLOSED || s->encode_failed)
 		return;
 	s->env->now_us = clock_us(s->env->clock);
 	s->heard_ms = s->env->now_us / 1000;
@@ -492,6 +519,8 @@ uint64_t session_deadline_ms(const struct session *s)
 
 	if (s->state == SESSION_CLOSED)
 		return ms;
+	if (s->encode_failed)
+		return s->heard_ms; /* already due */
 	if (s->state == SESSION_OPEN || s->state == SESSION_DRAINING)
 		ms = s->state_ms;
 	if (s->state != SESSION_OPEN)
@@ -510,6 +539,10 @@ void session_tick(struct session *s)
 
 	if (s->state == SESSION_CLOSED)
 		return;
+	if (s->encode_failed) {
+		session_close(s, CLOSE_INTERNAL, "internal");
+		return;
+	}
 	if (s->state == SESSION_OPEN && now_ms >= s->state_ms) {
 		if (s->said_hello)
 			session_refuse(s, P_NO_LEADER, s->hello_id,

@@ -109,6 +109,7 @@ struct session {
 	bool barren;             /* its cursor was refused: it follows, but gets no
 				    records */
 	bool paused;
+	bool encode_failed;      /* no frames pass any more; the next tick closes */
 	bool here;               /* its app is in front */
 };
 

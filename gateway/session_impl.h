@@ -38,7 +38,8 @@ static inline uint64_t session_now(const struct session *s)
 }
 void session_sooner(struct session *s, uint64_t deadline_ms);
 
-/* One frame out.  The makers' bytes may be in env->scratch. */
+/* One frame out.  The makers' bytes may be in env->scratch.  A frame that cannot be
+ * encoded ends the session at its next tick, so the caller's state remains valid. */
 void session_put(struct session *s, const struct wire *w);
 /* An error frame about a request (SESSION_NO_ID: about the session); `detail`,
  * `outcome` may be NULL.  Uses env->scratch: a decoded JSON frame is gone. */

@@ -17,6 +17,7 @@
  * come back together, in order.  (Tried again one by one, they would never catch
  * up: the next send of a busy device always comes too early.) */
 #include "consensus/chat.h"
+#include "gateway/message.h"
 #include "gateway/met.h"
 #include "gateway/pace.h"
 #include "gateway/send_form.h"
@@ -24,18 +25,14 @@
 
 #include <string.h>
 
-#define GAPS_MAX 3 /* tries when the predecessor is not open here */
-
 /* In route_call.priv. */
 struct send {
 	struct list link;      /* session->sends */
 	uint64_t id, start_us;
-	uint64_t lamport, stamp, offset, time_ms; /* of part 0 */
-	uint32_t shard;
+	struct send_position at; /* of part 0 */
 	uint32_t bytes;        /* counted in session->send_bytes */
-	uint32_t own_at, own_len; /* headers of the own copy in call->body */
 	uint8_t part, gaps;
-	bool dup, own, waits;  /* waits: for on_info() */
+	bool own, waits;       /* waits: for on_info() */
 	bool aside;            /* for its predecessor */
 };
 _Static_assert(sizeof(struct send) <= sizeof(((struct route_call *)0)->priv),
@@ -88,21 +85,10 @@ static void ack(struct session *s, struct route_call *c, uint64_t n)
 	const struct send *x = send_of(c);
 	struct wire w;
 
-	wire_start(&w, WIRE_ACK);
-	wire_set(&w, W_ID, x->id);
-	wire_set(&w, W_SEQ, c->cmd.send.seq);
-	wire_set(&w, W_LAMPORT, x->lamport);
-	wire_set(&w, W_STAMP, x->stamp);
-	wire_set(&w, W_SHARD, x->shard);
-	wire_set(&w, W_OFFSET, x->offset);
-	wire_set(&w, W_TIME, x->time_ms);
-	if (n)
-		wire_set(&w, W_N, n);
-	if (x->dup)
-		wire_set(&w, W_DUP, 1);
+	send_build_ack(&w, x->id, c->cmd.send.seq, &x->at, n);
 	session_put(s, &w);
 	metric_add(M_ACKS, 1);
-	if (x->dup)
+	if (x->at.dup)
 		metric_add(M_DUP_ACKS, 1);
 	metric_observe_us(M_ACK_SECONDS,
 			  clock_us(s->env->clock) - x->start_us);
@@ -158,21 +144,15 @@ static void no_answer(struct session *s, struct route_call *c, int err)
 static void own_copy(struct session *s, struct route_call *c)
 {
 	struct send *x = send_of(c);
-	struct cmd_send *m = &c->cmd.send;
 
 	x->waits = false;
 	if (s->n_devices < 2) {
 		ack(s, c, 0);
 		return;
 	}
-	x->part = m->part = 1;
+	x->part = 1;
 	x->gaps = 0;
-	c->id = m->to = s->account;
-	m->origin_shard = x->shard;
-	m->origin_offset = x->offset;
-	m->origin_lamport = x->lamport;
-	m->headers = x->own_len ? c->body.data + x->own_at : NULL;
-	m->headers_len = x->own_len;
+	send_build_own_copy(c, &x->at);
 	AZ(route_propose(s->env->route, c)); /* its bytes are kept already */
 }
 
@@ -260,7 +240,7 @@ static void on_part(struct route_call *c, int status, const struct result *res)
 			s->n_aside++;
 			return;
 		}
-		if (x->gaps++ < GAPS_MAX && route_again(s->env->route, c))
+		if (x->gaps++ < SEND_GAP_RETRIES && route_again(s->env->route, c))
 			return;
 	}
 	if (res->status != ST_OK) {
@@ -275,12 +255,7 @@ static void on_part(struct route_call *c, int status, const struct result *res)
 		pace_acked(s->env->pace, s->account, c->cmd.send.to, c->cmd.send.cls, res,
 			   session_now(s));
 	call_back(s, c->cmd.send.to);
-	x->lamport = res->lamport;
-	x->stamp = res->stamp;
-	x->shard = res->shard;
-	x->offset = res->offset;
-	x->time_ms = res->time_ms;
-	x->dup = res->dup;
+	x->at = send_position_of(res);
 	if (!x->own) {
 		ack(s, c, c->cmd.send.to == s->account ? res->n : 0);
 	} else if (info_is_old(s, x->start_us)) {
@@ -295,99 +270,27 @@ static void on_part(struct route_call *c, int status, const struct result *res)
 
 /* ---- the frame -------------------------------------------------------------------------- */
 
-/* Body, headers, headers of the own copy; ERR_FULL, ERR_TOO_LARGE. */
-static int keep_bytes(struct session *s, struct route_call *c,
-		      const struct wire *w)
-{
-	struct route *r = s->env->route;
-	struct cmd_send *m = &c->cmd.send;
-	struct send *x = send_of(c);
-	struct buf h = BUF_INIT;
-	size_t n = 0, own = 0;
-	int rv = 0;
-
-	if (wire_has(w, W_BODY))
-		m->body_len = w->b[W_BODY].n;
-	if (m->body_len)
-		rv = route_keep(r, c, w->b[W_BODY].p, m->body_len);
-	if (!rv && (wire_has(w, W_KEYS) || wire_has(w, W_OWN))) {
-		n = deliver_headers(&h, w, W_KEYS, W_LIST);
-		own = deliver_headers(&h, w, W_OWN, W_OWNLIST);
-		if (n > RECORD_HEADERS_MAX || own > RECORD_HEADERS_MAX)
-			rv = ERR_TOO_LARGE;
-		else
-			rv = route_keep(r, c, h.data, h.len);
-		buf_release(&h);
-	}
-	if (rv)
-		return rv;
-	m->body = c->body.data;
-	if (n)
-		m->headers = c->body.data + m->body_len;
-	m->headers_len = (uint32_t)n;
-	x->own_at = m->body_len + (uint32_t)n;
-	x->own_len = (uint32_t)own;
-	x->bytes = (uint32_t)c->body.len;
-	return 0;
-}
-
-/* The whole command is the call's own. */
-static int keep_group_send(struct session *s, struct route_call *c,
-			   const struct wire *w)
-{
-	struct cmd_send m = c->cmd.send;
-	struct buf b = BUF_INIT;
-	struct cmd cmd;
-	int rv;
-
-	if (wire_has(w, W_BODY)) {
-		m.body = w->b[W_BODY].p;
-		m.body_len = w->b[W_BODY].n;
-	}
-	chat_send_cmd(&cmd, &m, (uint32_t)w->u[W_GEPOCH], &b);
-	rv = route_keep(s->env->route, c, b.data, b.len);
-	buf_release(&b);
-	cmd.send = m; /* what the session goes by */
-	cmd.send.body = NULL;
-	cmd.bytes = c->body.data;
-	c->cmd = cmd;
-	send_of(c)->bytes = (uint32_t)c->body.len;
-	return rv;
-}
-
 static int start(struct session *s, const struct wire *w)
 {
 	struct route_call *c = route_get(s->env->route);
 	uint64_t cls = w->u[W_CLASS];
-	struct cmd_send *m;
 	struct send *x;
 	int rv;
 
 	if (!c)
 		return ERR_FULL;
-	m = &c->cmd.send;
 	x = send_of(c);
 	memset(x, 0, sizeof *x);
-	c->cmd.type = CMD_SEND;
-	m->to = c->id = w->u[W_TO];
-	m->from = s->account;
-	m->device = s->device;
-	m->cls = (uint8_t)cls;
-	m->flags = (uint32_t)wire_u(w, W_FLAGS) & DELIVER_URGENT;
-	m->ttl = (uint32_t)wire_u(w, W_TTL);
-	m->seq = w->u[W_SEQ];
-	m->after = w->u[W_AFTER];
-	m->seen = w->u[W_SEEN];
-	memcpy(m->mid, w->b[W_MID].p, 16);
-	rv = chat_is(m->to) ? keep_group_send(s, c, w) : keep_bytes(s, c, w);
+	rv = send_build_command(c, w, s->account, s->device);
 	if (rv) {
 		route_put(s->env->route, c);
 		return rv;
 	}
 	x->id = w->u[W_ID];
 	x->start_us = s->env->now_us;
-	x->own = (cls == 1 || cls == 3) && m->to != s->account && !chat_is(m->to);
 	c->payer = s->account;
+	x->bytes = (uint32_t)c->body.len;
+	x->own = send_needs_own_copy(&c->cmd.send);
 	c->cb = on_part;
 	c->arg = s;
 	list_append(&s->sends, &x->link);

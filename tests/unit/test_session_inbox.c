@@ -50,6 +50,57 @@ static void a_record_becomes_a_deliver_frame(void **state)
 	assert_false(wire_has(w, W_KEY));
 }
 
+static void an_unencodable_record_does_not_block_the_inbox(void **state)
+{
+	static const uint8_t large[RECORD_PAYLOAD_MAX], bad_key[] = { 3, 1, 1, 9, 1, 'k' };
+	struct record r[] = { record_of(1), record_of(2), record_of(3), record_of(4),
+			      record_of(5) };
+	struct world *d = *state;
+	struct wire *w;
+	unsigned i;
+
+	live(d, 1);
+	r[0].lamport = WIRE_U_MAX + 1;
+	r[1].cls = 8;
+	r[2].payload = large;
+	r[2].payload_len = sizeof large;
+	r[3].cls = 7;
+	r[3].headers = (const uint8_t *)"\xff"; /* the event's kind is not UTF-8 */
+	r[3].headers_len = 1;
+	for (i = 0; i < 4; i++) {
+		d->sub->record(d->sub, &r[i]);
+		w = expect(d, WIRE_DELIVER);
+		assert_int_equal(w->u[W_N], i + 1);
+		assert_int_equal(w->u[W_FLAGS], 16);
+		assert_memory_equal(w->b[W_KIND].p, "invalid", 7);
+	}
+	r[4].headers = bad_key;
+	r[4].headers_len = sizeof bad_key;
+	d->sub->record(d->sub, &r[4]);
+	w = expect(d, WIRE_DELIVER);
+	assert_int_equal(w->u[W_FLAGS], 8);
+	assert_memory_equal(w->b[W_BODY].p, "hello", 5);
+}
+
+static void an_unencodable_response_closes_the_session(void **state)
+{
+	struct world *d = *state;
+	struct record r = record_of(1);
+	unsigned frames;
+
+	live(d, 1);
+	send_one(d, 2, 1, 0);
+	appended(d, 0, WIRE_U_MAX + 1, 0);
+	assert_int_equal(expect(d, WIRE_ERROR)->u[W_CODE], 1011);
+	frames = d->n_frames;
+	d->sub->record(d->sub, &r);
+	ping(d);
+	assert_int_equal(d->n_frames, frames);
+	assert_true(d->armed_ms <= d->now_us / 1000);
+	session_tick(&d->s);
+	assert_int_equal(d->s.state, SESSION_CLOSED);
+}
+
 static void what_ran_out_keeps_its_number(void **state)
 {
 	struct world *d = *state;
@@ -393,6 +444,10 @@ int main(void)
 		T(a_page_is_read_and_moves_nothing),
 		T(a_page_stays_below_256_kib),
 		T(four_pages_at_one_time),
+		T(an_unencodable_record_does_not_block_the_inbox),
+		T(an_unencodable_response_closes_the_session),
+		J(an_unencodable_record_does_not_block_the_inbox),
+		J(an_unencodable_response_closes_the_session),
 		J(a_record_becomes_a_deliver_frame),
 		J(a_page_is_read_and_moves_nothing),
 		J(a_page_stays_below_256_kib),

@@ -1,0 +1,198 @@
+#include "gateway/message.h"
+#include "base/cursor.h"
+#include "consensus/chat.h"
+#include "gateway/deliver.h"
+#include "gateway/pace.h"
+
+#include <string.h>
+
+/* Upper bound for the CBOR bytes of a page item, excluding its body and key. */
+#define ITEM_OVERHEAD_MAX 160
+
+/* ---- send ------------------------------------------------------------------------ */
+
+/* Copies into c->body the message body, the recipient's headers and the headers of the
+ * sender's copy, in this order. */
+static int copy_direct_send(struct route_call *c, const struct wire *w)
+{
+	struct cmd_send *m = &c->cmd.send;
+	int rv = route_keep(c->route, c, m->body, m->body_len);
+
+	if (!rv && (wire_has(w, W_KEYS) || wire_has(w, W_OWN))) {
+		struct buf h = BUF_INIT;
+		size_t own_len;
+
+		m->headers_len = (uint32_t)deliver_headers(&h, w, W_KEYS, W_LIST);
+		own_len = deliver_headers(&h, w, W_OWN, W_OWNLIST);
+		if (m->headers_len > RECORD_HEADERS_MAX || own_len > RECORD_HEADERS_MAX)
+			rv = ERR_TOO_LARGE;
+		else
+			rv = route_keep(c->route, c, h.data, h.len);
+		buf_release(&h);
+	}
+	if (rv)
+		return rv;
+	m->body = c->body.data;
+	if (m->headers_len)
+		m->headers = c->body.data + m->body_len;
+	return 0;
+}
+
+/* Encodes the group command into c->body.  cmd.send remains set for the callbacks. */
+static int copy_group_send(struct route_call *c, const struct wire *w)
+{
+	struct cmd_send m = c->cmd.send;
+	struct buf b = BUF_INIT;
+	int rv;
+
+	chat_send_cmd(&c->cmd, &m, (uint32_t)w->u[W_GEPOCH], &b);
+	rv = route_keep(c->route, c, b.data, b.len);
+	buf_release(&b);
+	c->cmd.bytes = c->body.data;
+	c->cmd.send = m;
+	c->cmd.send.body = NULL;
+	return rv;
+}
+
+int send_build_command(struct route_call *c, const struct wire *send, uint64_t account,
+		       uint32_t device)
+{
+	struct cmd_send *m = &c->cmd.send;
+
+	c->cmd.type = CMD_SEND;
+	m->to = c->id = send->u[W_TO];
+	m->from = account;
+	m->device = device;
+	m->cls = (uint8_t)send->u[W_CLASS];
+	m->flags = (uint32_t)wire_u(send, W_FLAGS) & DELIVER_URGENT;
+	m->ttl = (uint32_t)wire_u(send, W_TTL);
+	m->seq = send->u[W_SEQ];
+	m->after = send->u[W_AFTER];
+	m->seen = send->u[W_SEEN];
+	memcpy(m->mid, send->b[W_MID].p, sizeof m->mid);
+	if (wire_has(send, W_BODY)) {
+		m->body = send->b[W_BODY].p;
+		m->body_len = send->b[W_BODY].n;
+	}
+	return chat_is(m->to) ? copy_group_send(c, send) : copy_direct_send(c, send);
+}
+
+struct send_position send_position_of(const struct result *res)
+{
+	return (struct send_position){ .lamport = res->lamport, .stamp = res->stamp,
+				       .offset = res->offset, .time_ms = res->time_ms,
+				       .shard = res->shard, .dup = res->dup };
+}
+
+bool send_needs_own_copy(const struct cmd_send *m)
+{
+	return (m->cls == 1 || m->cls == 3) && m->to != m->from && !chat_is(m->to);
+}
+
+void send_build_own_copy(struct route_call *c, const struct send_position *at)
+{
+	struct cmd_send *m = &c->cmd.send;
+	size_t own_at = (size_t)m->body_len + m->headers_len;
+
+	m->part = 1;
+	c->id = m->to = m->from;
+	m->origin_shard = at->shard;
+	m->origin_offset = at->offset;
+	m->origin_lamport = at->lamport;
+	m->headers_len = (uint32_t)(c->body.len - own_at);
+	m->headers = m->headers_len ? c->body.data + own_at : NULL;
+}
+
+void send_build_ack(struct wire *ack, uint64_t id, uint64_t seq,
+		    const struct send_position *at, uint64_t own_n)
+{
+	wire_start(ack, WIRE_ACK);
+	wire_set(ack, W_ID, id);
+	wire_set(ack, W_SEQ, seq);
+	wire_set(ack, W_LAMPORT, at->lamport);
+	wire_set(ack, W_STAMP, at->stamp);
+	wire_set(ack, W_SHARD, at->shard);
+	wire_set(ack, W_OFFSET, at->offset);
+	wire_set(ack, W_TIME, at->time_ms);
+	if (own_n)
+		wire_set(ack, W_N, own_n);
+	if (at->dup)
+		wire_set(ack, W_DUP, 1);
+}
+
+/* ---- sync ------------------------------------------------------------------------ */
+
+const char *sync_build_query(struct query *q, const struct wire *sync, uint64_t account,
+			     uint32_t device)
+{
+	bool back = wire_has(sync, W_BEFORE);
+	uint64_t limit = wire_u(sync, W_LIMIT);
+
+	if (limit < 1 || limit > QUERY_LIMIT_MAX)
+		return "limit must be between 1 and 500";
+	if (back == wire_has(sync, W_CURSOR))
+		return "exactly one of cursor and before is required";
+	/* The response's `next` is at least cursor + 1. */
+	if (wire_u(sync, W_CURSOR) >= WIRE_U_MAX)
+		return "cursor must be less than 2^53 - 1";
+	if (wire_u(sync, W_BEFORE) > WIRE_U_MAX)
+		return "before must be less than 2^53";
+	*q = (struct query){ .type = QUERY_PAGE, .account = account, .device = device,
+			     .from = back ? sync->u[W_BEFORE] : sync->u[W_CURSOR] + 1,
+			     .back = back, .limit = (uint32_t)limit,
+			     .max_bytes = QUERY_BYTES_MAX };
+	return NULL;
+}
+
+/* Counts the leading records that fit into the page.  A malformed record is left for the
+ * caller to detect. */
+static uint32_t count_fitting(const struct result *res, const struct page_options *o)
+{
+	struct cursor in = cursor_of(res->records, res->records_len);
+	size_t bytes = 0;
+	struct record r;
+	uint32_t n;
+
+	for (n = 0; n < res->n_records && !record_get_wire(&r, &in); n++) {
+		if (o->format == WIRE_CBOR)
+			bytes += ITEM_OVERHEAD_MAX + r.payload_len + r.headers_len;
+		else
+			bytes += wire_deliver_max(r.payload_len, r.headers_len);
+		if (n && bytes > o->max_bytes)
+			return n;
+	}
+	return res->n_records;
+}
+
+int sync_build_page(struct wire *page, struct buf *items, const struct query *q,
+		    const struct result *res, const struct page_options *o)
+{
+	struct cursor in = cursor_of(res->records, res->records_len);
+	uint32_t n = count_fitting(res, o), i;
+	struct buf keys = BUF_INIT;
+	uint64_t next = res->next;
+	struct record r;
+	struct wire item;
+
+	buf_clear(items);
+	wire_make_array(items, n);
+	for (i = 0; i < n && !record_get_wire(&r, &in); i++) {
+		deliver_fill(&item, &r, q->device, o->wall_ms, &keys);
+		if (wire_make_item(items, &item))
+			break;
+		if (o->pace && r.n > o->acked && !wire_has(&item, W_GROUP))
+			pace_answered(o->pace, q->account, r.sender, r.cls);
+		next = q->back ? r.n : r.n + 1;
+	}
+	buf_release(&keys);
+	if (i < n)
+		return ERR_FORMAT;
+	wire_start(page, WIRE_PAGE);
+	wire_set(page, W_ID, o->id);
+	wire_put(page, W_ITEMS, items->data, items->len);
+	wire_set(page, W_NEXT, next);
+	wire_set(page, W_COMPLETE, res->complete && n == res->n_records);
+	if (res->inbox_oldest > 1)
+		wire_set(page, W_TRUNCATED, res->inbox_oldest);
+	return 0;
+}
