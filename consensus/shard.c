@@ -105,6 +105,9 @@ int shard_propose(struct shard *s, const void *cmd, size_t len,
 	 * would end there, now and after each restart. */
 	if (cmd_decode(&decoded, cmd, len, NULL))
 		return ERR_FORMAT;
+	if (decoded.level > s->node->feature.max ||
+	    feature_of_cmd(decoded.type) > s->node->feature.max)
+		return ERR_FORMAT;
 	if (!shard_works(s))
 		return s->absent ? ERR_NOT_LEADER : ERR_UNAVAILABLE;
 	if (s->role != GROUP_LEADER || s->node->stopping)
@@ -113,6 +116,10 @@ int shard_propose(struct shard *s, const void *cmd, size_t len,
 		chat_weight(&decoded, &records, &raw);
 		if (!records)
 			records = COMMAND_RECORDS_MAX;
+	} else if (decoded.type != CMD_SEND && decoded.type != CMD_CURSOR) {
+		/* A short command, such as a re-registration, can append several records.  They
+		 * count towards the batch, whose records must fit into FRAME_RAW_MAX. */
+		raw = COMMAND_RECORDS_MAX * CHAT_RECORD_OVERHEAD;
 	}
 	if (raw > CHAT_RAW_MAX)
 		return ERR_FORMAT;

@@ -219,12 +219,17 @@ static void again(struct admin_req *r, route_cb *cb)
 	struct media_cmd x = { .op = MEDIA_AGAIN, .ids = a->ids, .n = a->n };
 	struct route_call *c = admin_call(r, cb);
 	struct buf b = BUF_INIT;
+	int rv;
 
 	if (!c)
 		return;
 	media_encode(&b, &x);
-	AZ(route_keep(&r->g->route, c, b.data, b.len));
+	rv = route_keep(&r->g->route, c, b.data, b.len);
 	buf_release(&b);
+	if (rv) { /* requests of clients fill the route's buffers */
+		admin_came_through(r, ERR_UNAVAILABLE, NULL);
+		return;
+	}
 	c->id = media_home(a->ids);
 	memset(&c->cmd, 0, sizeof c->cmd);
 	c->cmd.type = CMD_MEDIA;

@@ -18,17 +18,18 @@ static enum MHD_Result on_field(void *cls, enum MHD_ValueKind kind,
 	return MHD_YES;
 }
 
-/* The path against a route's; "{}" takes one non-empty segment. */
+/* The path against a route's; "{}" takes one non-empty segment.  A segment too long for
+ * any identifier becomes an empty parameter, which the route's handler rejects. */
 static bool path_matches(const char *path, const char *want, char *param)
 {
 	for (; *want; want++, path++) {
 		if (want[0] == '{' && want[1] == '}') {
-			size_t n = strcspn(path, "/");
+			size_t n = strcspn(path, "/"), kept = n < HTTP_PARAM_MAX ? n : 0;
 
-			if (n == 0 || n >= HTTP_PARAM_MAX)
+			if (n == 0)
 				return false;
-			memcpy(param, path, n);
-			param[n] = 0;
+			memcpy(param, path, kept);
+			param[kept] = 0;
 			path += n - 1;
 			want++;
 		} else if (*path != *want) {

@@ -150,7 +150,10 @@ static void bucket_came(struct route_call *c, int err, const struct result *res)
 
 	if (!rest_done(r, err, res))
 		return;
-	AN(res->records_len >= 4);
+	if (res->records_len < 4) {
+		http_problem_route(r, ERR_FORMAT);
+		return;
+	}
 	bits = get_u32(res->records);
 	buf_printf(&r->reply, "{\"bits\":%u", bits);
 	if (bits <= r->limit) {
@@ -215,7 +218,10 @@ static void number_came(struct route_call *c, int err, const struct result *res)
 
 	if (!rest_done(r, err, res))
 		return;
-	AN(res->records_len == AUTH_ACCOUNT_ANSWER);
+	if (res->records_len != AUTH_ACCOUNT_ANSWER) {
+		http_problem_route(r, ERR_FORMAT);
+		return;
+	}
 	memcpy(a.tag, res->records + AA_TAG, 16);
 	if (memcmp(a.tag, none, 16) == 0) {
 		http_reply(r, 204, NULL); /* it has no number */

@@ -391,9 +391,10 @@ static bool comes_from(struct http_req *r)
 	snprintf(use, sizeof use, "upload %s", by);
 	if (!rest_url_signed(r, use))
 		return false;
-	AN(sscanf(by, "%" SCNx64 ".%" SCNu32 ".%" SCNu32, &c->account, &c->device,
-		  &c->epoch) == 3); /* our own words */
-	return true;
+	if (sscanf(by, "%" SCNx64 ".%" SCNu32 ".%" SCNu32, &c->account, &c->device,
+		   &c->epoch) != 3)
+		rest_bad(r, "by must have the form ACCOUNT.DEVICE.EPOCH");
+	return !r->status;
 }
 
 /* ---- a new one ---------------------------------------------------------------------------- */

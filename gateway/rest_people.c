@@ -431,8 +431,9 @@ static void part_came(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	struct stating *s = stating(r);
-	bool other = !err && s->at && (res->status ? res->status == ST_NOT_FOUND :
-				       get_u64(res->records) != s->version);
+	bool other = !err && s->at &&
+		     (res->status ? res->status == ST_NOT_FOUND :
+				    res->records_len < 8 || get_u64(res->records) != s->version);
 
 	if (other) { /* than the one whose first parts we have */
 		rest_came(r, 0);

@@ -64,6 +64,10 @@ static void made(struct picture *p, int status, const struct err *e)
 		refuse(r, status, e);
 		return;
 	}
+	if (!p->len) { /* the image may have taken over the decoder process */
+		refuse(r, ERR_DAMAGED, &(struct err){ .msg = "the decoder returned no image" });
+		return;
+	}
 	if (key) {
 		sha256(p->bytes, p->len, digest);
 		media_draw_by(id, r->claims.account, key, digest);

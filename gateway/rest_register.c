@@ -160,7 +160,11 @@ static bool country_allowed(struct http_req *r, const char *to)
 	const char *why;
 	struct phone p;
 
-	AN(phone_parse(&p, to, &why));
+	/* Another gateway, with a newer country table, may have accepted the number. */
+	if (!phone_parse(&p, to, &why)) {
+		rest_bad(r, why);
+		return false;
+	}
 	return rest_limit(r, &limit, p.prefix, strlen(p.prefix));
 }
 
