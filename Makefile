@@ -5,6 +5,8 @@
 #     make unit ONLY=journal         only the programs with that in the name
 #     make sim SEEDS=300, make sim SEED=17, make scenario ONLY='leader'
 # make fuzz          every fuzz target FUZZ_SECONDS=120 (ONLY=frame for one)
+# make fuzz-api      boundary values against three nodes under ASan and UBSan,
+#                    MINUTES=30 (SEED=n)
 # make sanitize      unit, sim and scenario with ASan and UBSan, then with TSan
 # make torture       real nodes lose processes, power and net, MINUTES=30 (SEED=n;
 #                    as root; ARGS=--list: the kinds of faults, ARGS=--prove)
@@ -232,7 +234,7 @@ $(SETUPS): setup-%:
 
 # ---- tests (tools/dev/tests counts and reports)
 
-.PHONY: test unit sim scenario sanitize fuzz fuzz-smoke planted interop replays torture
+.PHONY: test unit sim scenario sanitize fuzz fuzz-api fuzz-smoke planted interop replays torture
 RUN_TESTS = $(Q)B=$(B) ONLY='$(ONLY)' SEEDS='$(SEEDS)' SEED='$(SEED)' \
 	PYTHON=$(PYTHON) tools/dev/tests
 
@@ -265,6 +267,10 @@ fuzz-smoke: replays
 	$(RUN_TESTS) fuzz-smoke
 fuzz: $(FUZZERS:%=build/fuzz/fuzz_%)
 	$(Q)ONLY='$(ONLY)' FUZZ_SECONDS=$(FUZZ_SECONDS) tools/dev/fuzz
+fuzz-api: | build/.setup build/deps/.done
+	$(Q)$(MAKE) --no-print-directory MODE=asan build/asan/quipud $(PICTURE:%=build/asan/%)
+	$(Q)QUIPU_BUILD=$(CURDIR)/build/asan $(PYTHON) tests/apifuzz/run.py \
+		--minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
 planted: $(B)/quipu-sim
 	$(Q)B=$(B) tools/dev/planted
 interop: programs $(PEERS:%=$(B)/%) setup-interop

@@ -22,6 +22,10 @@ paths:
                 type: string
         '400':
           $ref: '#/components/responses/bad-request'
+        '411':
+          $ref: '#/components/responses/length-required'
+        '413':
+          $ref: '#/components/responses/too-large'
         '500':
           $ref: '#/components/responses/internal'
   /readyz:
@@ -39,6 +43,10 @@ paths:
                 type: string
         '400':
           $ref: '#/components/responses/bad-request'
+        '411':
+          $ref: '#/components/responses/length-required'
+        '413':
+          $ref: '#/components/responses/too-large'
         '500':
           $ref: '#/components/responses/internal'
         '503':
@@ -60,6 +68,10 @@ paths:
           $ref: '#/components/responses/bad-request'
         '403':
           $ref: '#/components/responses/forbidden'
+        '411':
+          $ref: '#/components/responses/length-required'
+        '413':
+          $ref: '#/components/responses/too-large'
         '500':
           $ref: '#/components/responses/internal'
   /.well-known/jwks.json:
@@ -86,6 +98,10 @@ paths:
                 - keys
         '400':
           $ref: '#/components/responses/bad-request'
+        '411':
+          $ref: '#/components/responses/length-required'
+        '413':
+          $ref: '#/components/responses/too-large'
         '500':
           $ref: '#/components/responses/internal'
   /v1/stream:
@@ -101,6 +117,10 @@ paths:
           $ref: '#/components/responses/bad-request-or-subprotocol'
         '403':
           $ref: '#/components/responses/forbidden'
+        '411':
+          $ref: '#/components/responses/length-required'
+        '413':
+          $ref: '#/components/responses/too-large'
         '426':
           $ref: '#/components/responses/upgrade-required'
         '500':
@@ -718,6 +738,10 @@ paths:
           $ref: '#/components/responses/bad-request-limited'
         '404':
           $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -869,6 +893,10 @@ paths:
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
           $ref: '#/components/responses/device-removed-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -988,6 +1016,10 @@ paths:
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
           $ref: '#/components/responses/device-removed-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -1074,6 +1106,10 @@ paths:
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
           $ref: '#/components/responses/device-removed-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -1226,6 +1262,10 @@ paths:
           $ref: '#/components/responses/device-removed-limited'
         '404':
           $ref: '#/components/responses/unknown-recipient-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -1392,6 +1432,10 @@ paths:
           $ref: '#/components/responses/device-removed-limited'
         '404':
           $ref: '#/components/responses/no-log-or-not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -1475,6 +1519,10 @@ paths:
           $ref: '#/components/responses/device-removed-limited'
         '404':
           $ref: '#/components/responses/no-log-or-not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -1524,6 +1572,10 @@ paths:
           $ref: '#/components/responses/bad-request-limited'
         '404':
           $ref: '#/components/responses/no-log-or-not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -1595,6 +1647,10 @@ paths:
           $ref: '#/components/responses/bad-request-limited'
         '404':
           $ref: '#/components/responses/no-log-or-not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -1650,6 +1706,10 @@ paths:
           $ref: '#/components/responses/bad-request-limited'
         '404':
           $ref: '#/components/responses/no-log-or-not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -1776,6 +1836,10 @@ paths:
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
           $ref: '#/components/responses/device-removed-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -1967,6 +2031,10 @@ paths:
           $ref: '#/components/responses/device-removed-limited'
         '404':
           $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -2104,6 +2172,10 @@ paths:
           $ref: '#/components/responses/device-removed-limited'
         '404':
           $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -2211,6 +2283,10 @@ paths:
           $ref: '#/components/responses/device-removed-limited'
         '404':
           $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -2327,8 +2403,12 @@ paths:
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
           $ref: '#/components/responses/device-removed-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
         '412':
           $ref: '#/components/responses/if-match-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -2375,6 +2455,10 @@ paths:
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
           $ref: '#/components/responses/device-removed-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -2475,6 +2559,10 @@ paths:
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
           $ref: '#/components/responses/device-removed-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -2509,6 +2597,10 @@ paths:
           $ref: '#/components/responses/bad-request'
         '409':
           $ref: '#/components/responses/no-carrier'
+        '411':
+          $ref: '#/components/responses/length-required'
+        '413':
+          $ref: '#/components/responses/too-large'
         '500':
           $ref: '#/components/responses/internal'
   /v1/push:
@@ -2619,6 +2711,10 @@ paths:
           $ref: '#/components/responses/device-removed-limited'
         '404':
           $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -2645,6 +2741,10 @@ paths:
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
           $ref: '#/components/responses/device-removed-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -2759,6 +2859,10 @@ paths:
           $ref: '#/components/responses/device-removed-limited'
         '404':
           $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -2868,6 +2972,10 @@ paths:
           $ref: '#/components/responses/device-removed-limited'
         '404':
           $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -2926,6 +3034,10 @@ paths:
           $ref: '#/components/responses/device-removed-limited'
         '404':
           $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -3044,6 +3156,10 @@ paths:
           $ref: '#/components/responses/not-found-limited'
         '409':
           $ref: '#/components/responses/changed-meanwhile-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -3094,6 +3210,10 @@ paths:
           $ref: '#/components/responses/device-removed-or-forbidden-or-no-device-key-or-signature-required-limited'
         '404':
           $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '422':
           $ref: '#/components/responses/signature-limited'
         '429':
@@ -3133,6 +3253,10 @@ paths:
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
           $ref: '#/components/responses/device-removed-or-no-device-key-or-signature-required-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '422':
           $ref: '#/components/responses/signature-limited'
         '429':
@@ -3174,6 +3298,10 @@ paths:
           $ref: '#/components/responses/device-removed-or-forbidden-or-no-device-key-or-signature-required-limited'
         '409':
           $ref: '#/components/responses/held-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '422':
           $ref: '#/components/responses/signature-limited'
         '429':
@@ -3208,6 +3336,10 @@ paths:
           $ref: '#/components/responses/bad-request'
         '404':
           $ref: '#/components/responses/no-media'
+        '411':
+          $ref: '#/components/responses/length-required'
+        '413':
+          $ref: '#/components/responses/too-large'
         '500':
           $ref: '#/components/responses/internal'
     post:
@@ -3447,8 +3579,12 @@ paths:
           $ref: '#/components/responses/no-media-or-not-found'
         '410':
           $ref: '#/components/responses/gone'
+        '411':
+          $ref: '#/components/responses/length-required'
         '412':
           $ref: '#/components/responses/tus-version'
+        '413':
+          $ref: '#/components/responses/too-large'
         '422':
           $ref: '#/components/responses/digest'
         '423':
@@ -3525,8 +3661,12 @@ paths:
           $ref: '#/components/responses/device-removed-or-url-expired-or-url-signature-limited'
         '404':
           $ref: '#/components/responses/no-media-or-not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
         '412':
           $ref: '#/components/responses/if-match-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '416':
           $ref: '#/components/responses/range-limited'
         '429':
@@ -3568,6 +3708,10 @@ paths:
           $ref: '#/components/responses/device-removed-limited'
         '404':
           $ref: '#/components/responses/no-media-or-not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -3618,6 +3762,10 @@ paths:
           $ref: '#/components/responses/device-removed-limited'
         '404':
           $ref: '#/components/responses/no-media-or-not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -3755,8 +3903,12 @@ paths:
           $ref: '#/components/responses/bad-request-limited'
         '404':
           $ref: '#/components/responses/no-media-or-not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
         '412':
           $ref: '#/components/responses/if-match-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
         '416':
           $ref: '#/components/responses/range-limited'
         '429':
@@ -4522,6 +4674,15 @@ components:
           examples:
             internal:
               $ref: '#/components/examples/internal'
+    length-required:
+      description: '`length-required`: A body needs a Content-Length'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            length-required:
+              $ref: '#/components/examples/length-required'
     length-required-limited:
       description: '`length-required`: A body needs a Content-Length'
       headers:
@@ -4863,6 +5024,15 @@ components:
           examples:
             token-invalid:
               $ref: '#/components/examples/token-invalid'
+    too-large:
+      description: '`too-large`: Too large'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            too-large:
+              $ref: '#/components/examples/too-large'
     too-large-limited:
       description: '`too-large`: Too large'
       headers:

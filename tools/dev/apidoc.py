@@ -129,11 +129,11 @@ def filled(example, samples):
 
 
 # What routes refuse for what they are; `refuses` of gateway/rest.yaml has the rest.
-ANY = ["bad-request", "internal"]
+ANY = ["bad-request", "length-required", "too-large", "internal"]
 SIGNED = ["signature-required", "no-device-key", "signature", "rate"]
 BEARER = ["token-missing", "token-expired", "token-invalid", "device-removed", "unavailable",
           "rate"]
-BODY = ["length-required", "too-large", "media-type", "unavailable", "disk-full"]
+BODY = ["media-type", "unavailable", "disk-full"]
 
 HEADERS = {
     "Quipu-Challenge": ("Sign this and repeat the request", BYTES),
