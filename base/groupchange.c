@@ -21,7 +21,9 @@ static const struct shape {
 	[GROUPCHANGE_LINK] = { .data_max = SIGN_PUBLIC_LEN },
 	[GROUPCHANGE_JOIN] = { 0 },
 	[GROUPCHANGE_DEVICE] = { .number = true },
-	[GROUPCHANGE_GONE] = { 0 }
+	[GROUPCHANGE_GONE] = { 0 },
+	[GROUPCHANGE_REREGISTERED] = { .number = true },
+	[GROUPCHANGE_APPROVE] = { .targets_min = 1, .targets_max = 1 }
 };
 
 /* ---- bytes --------------------------------------------------------------------------- */
@@ -113,7 +115,7 @@ static void get_body(struct cursor *c, struct groupchange *g)
 	g->group = cbor_uint_at(c, 1, UINT64_MAX);
 	g->epoch = (uint32_t)cbor_uint_at(c, 2, UINT32_MAX);
 	cbor_bytes_at(c, 3, g->previous, sizeof g->previous);
-	g->action = (uint8_t)cbor_uint_at(c, 4, GROUPCHANGE_GONE);
+	g->action = (uint8_t)cbor_uint_at(c, 4, GROUPCHANGE_APPROVE);
 	if (at_key(c, 5))
 		get_targets(c, g);
 	if (at_key(c, 6)) {

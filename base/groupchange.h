@@ -24,6 +24,8 @@
  *   10 join                                                           device, link
  *   11 device                                         list epoch      none
  *   12 gone                                                           none
+ *   13 reregistered                                   list epoch      none
+ *   14 approve 1                                                      device
  *
  * gepoch is the group's epoch with this change: 1 for create, then one more each time.
  * Signatures are Ed25519 over the CBOR, "quipu/1 group-change"; that of a link is by
@@ -32,7 +34,10 @@
  *
  * 11 and 12 are statements of the home shard: the actor has a new signed device list, or
  * is to have one; the actor's account was erased.  They take rights away and give none,
- * and clients compare 11 with the list. */
+ * and clients compare 11 with the list.
+ *
+ * 13 is also a statement: the actor's phone number was registered again without the PIN.
+ * Its number is the epoch that the new holder's first device list will have. */
 #ifndef QUIPU_BASE_GROUPCHANGE_H
 #define QUIPU_BASE_GROUPCHANGE_H
 
@@ -53,7 +58,8 @@ static inline bool group_is(uint64_t id)
 enum groupchange_action {
 	GROUPCHANGE_CREATE = 1, GROUPCHANGE_ADD, GROUPCHANGE_REMOVE, GROUPCHANGE_LEAVE,
 	GROUPCHANGE_ROLE, GROUPCHANGE_TITLE, GROUPCHANGE_TIMER, GROUPCHANGE_RULES,
-	GROUPCHANGE_LINK, GROUPCHANGE_JOIN, GROUPCHANGE_DEVICE, GROUPCHANGE_GONE
+	GROUPCHANGE_LINK, GROUPCHANGE_JOIN, GROUPCHANGE_DEVICE, GROUPCHANGE_GONE,
+	GROUPCHANGE_REREGISTERED, GROUPCHANGE_APPROVE
 };
 
 enum group_standing { /* of an account in a group; higher ones may more */
@@ -96,7 +102,8 @@ bool groupchange_link_ok(const struct groupchange *c,
 /* Made by the home shard, not by a device. */
 static inline bool groupchange_is_statement(const struct groupchange *c)
 {
-	return c->action == GROUPCHANGE_DEVICE || c->action == GROUPCHANGE_GONE;
+	return c->action == GROUPCHANGE_DEVICE || c->action == GROUPCHANGE_GONE ||
+	       c->action == GROUPCHANGE_REREGISTERED;
 }
 
 #endif

@@ -2,6 +2,8 @@
 #include "base/assert.h"
 #include "base/cursor.h"
 
+#define UNAPPROVED_BIT 0x80u /* in the encoded role of a member */
+
 static const uint8_t zeros[SIGN_PUBLIC_LEN];
 
 /* ---- members ------------------------------------------------------------------------- */
@@ -30,6 +32,13 @@ enum group_standing groupstate_standing(const struct groupstate *s, uint64_t acc
 		       ? (enum group_standing)s->standing[i] : GROUP_NOBODY;
 }
 
+bool groupstate_unapproved(const struct groupstate *s, uint64_t account)
+{
+	uint32_t i = place(s, account);
+
+	return i < s->n && s->members[i] == account && s->unapproved[i];
+}
+
 bool groupstate_may_send(const struct groupstate *s, uint64_t account)
 {
 	return groupstate_standing(s, account) >=
@@ -43,8 +52,10 @@ static void enter(struct groupstate *s, uint64_t account, enum group_standing st
 	AN(s->n < GROUPSTATE_MEMBERS_MAX);
 	memmove(&s->members[i + 1], &s->members[i], after * sizeof *s->members);
 	memmove(&s->standing[i + 1], &s->standing[i], after);
+	memmove(&s->unapproved[i + 1], &s->unapproved[i], after * sizeof *s->unapproved);
 	s->members[i] = account;
 	s->standing[i] = (uint8_t)standing;
+	s->unapproved[i] = false;
 	s->n++;
 }
 
@@ -54,14 +65,20 @@ static void take_out(struct groupstate *s, uint64_t account)
 
 	memmove(&s->members[i], &s->members[i + 1], after * sizeof *s->members);
 	memmove(&s->standing[i], &s->standing[i + 1], after);
+	memmove(&s->unapproved[i], &s->unapproved[i + 1], after * sizeof *s->unapproved);
 	s->n--;
 	s->members[s->n] = 0; /* equal states are equal bytes */
 	s->standing[s->n] = 0;
+	s->unapproved[s->n] = false;
 }
 
 static void set(struct groupstate *s, uint64_t account, enum group_standing standing)
 {
-	s->standing[place(s, account)] = (uint8_t)standing;
+	uint32_t i = place(s, account);
+
+	s->standing[i] = (uint8_t)standing;
+	if (standing > GROUP_PLAIN)
+		s->unapproved[i] = false;
 }
 
 /* Someone went of their own accord: a group that has members has an owner. */
@@ -76,9 +93,18 @@ static void go(struct groupstate *s, uint64_t account)
 	if (!owned || s->n == 0)
 		return;
 	for (i = 1; i < s->n; i++)
-		if (s->standing[i] > s->standing[heir])
+		if (s->standing[i] > s->standing[heir] ||
+		    (s->unapproved[heir] && !s->unapproved[i]))
 			heir = i;
-	s->standing[heir] = GROUP_OWNER;
+	set(s, s->members[heir], GROUP_OWNER);
+}
+
+/* The previous holder of the account leaves, and the new holder enters. */
+static void replace_holder(struct groupstate *s, uint64_t account)
+{
+	go(s, account);
+	enter(s, account, s->n ? GROUP_PLAIN : GROUP_OWNER);
+	s->unapproved[place(s, account)] = s->n > 1 && s->rules & GROUPRULES_APPROVAL;
 }
 
 /* ---- rules --------------------------------------------------------------------------- */
@@ -145,6 +171,7 @@ static enum group_standing needed(const struct groupstate *s, const struct group
 	case GROUPCHANGE_ROLE:
 	case GROUPCHANGE_RULES:
 	case GROUPCHANGE_LINK:
+	case GROUPCHANGE_APPROVE:
 		return GROUP_ADMIN;
 	case GROUPCHANGE_CREATE:
 	case GROUPCHANGE_JOIN:
@@ -171,6 +198,10 @@ static enum group_verdict judge(const struct groupstate *s, const struct groupch
 		return GROUP_FORKED;
 	if (actor < least)
 		return actor == GROUP_NOBODY ? GROUP_NOT_MEMBER : GROUP_LOW;
+	/* Otherwise an unapproved member could add a second account and read through it. */
+	if (groupstate_unapproved(s, c->actor) && c->action != GROUPCHANGE_LEAVE &&
+	    !groupchange_is_statement(c))
+		return GROUP_LOW;
 	switch (c->action) {
 	case GROUPCHANGE_CREATE:
 		return names_itself(c) ? GROUP_MEMBER : GROUP_ACCEPTED;
@@ -181,6 +212,7 @@ static enum group_verdict judge(const struct groupstate *s, const struct groupch
 			return GROUP_NO_LINK;
 		return may_enter(s, &c->actor, 1);
 	case GROUPCHANGE_REMOVE:
+	case GROUPCHANGE_APPROVE:
 		return are_below(s, c, actor);
 	case GROUPCHANGE_ROLE:
 		return may_give_role(s, c, actor);
@@ -229,6 +261,14 @@ static void change(struct groupstate *s, const struct groupchange *c)
 		return;
 	case GROUPCHANGE_RULES:
 		s->rules = c->number;
+		if (!(s->rules & GROUPRULES_APPROVAL))
+			memset(s->unapproved, 0, sizeof s->unapproved);
+		return;
+	case GROUPCHANGE_REREGISTERED:
+		replace_holder(s, c->actor);
+		return;
+	case GROUPCHANGE_APPROVE:
+		s->unapproved[place(s, c->targets[0])] = false;
 		return;
 	case GROUPCHANGE_LINK:
 		memset(s->link, 0, sizeof s->link);
@@ -296,7 +336,7 @@ void groupstate_encode(struct buf *out, const struct groupstate *s)
 	buf_varint(out, s->n);
 	for (i = 0; i < s->n; i++) {
 		buf_u64(out, s->members[i]);
-		buf_u8(out, s->standing[i]);
+		buf_u8(out, (uint8_t)(s->standing[i] | (s->unapproved[i] ? UNAPPROVED_BIT : 0)));
 	}
 }
 
@@ -318,6 +358,10 @@ static void get_members(struct cursor *c, struct groupstate *s)
 	for (i = 0; i < n && !c->bad; i++) {
 		s->members[i] = cursor_u64(c);
 		s->standing[i] = cursor_u8(c);
+		s->unapproved[i] = s->rules & GROUPRULES_APPROVAL &&
+				   s->standing[i] == (GROUP_PLAIN | UNAPPROVED_BIT);
+		if (s->unapproved[i])
+			s->standing[i] = GROUP_PLAIN;
 		if (s->members[i] <= (i ? s->members[i - 1] : 0) ||
 		    s->members[i] >> 63 || s->standing[i] < GROUP_PLAIN ||
 		    s->standing[i] > GROUP_OWNER)

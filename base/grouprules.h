@@ -14,10 +14,17 @@
  *   leave, gone     any; an owner's place goes to the first of the highest standing
  *                   by account number
  *   join            nobody yet, and the link's signature
+ *   reregistered    any; the actor becomes a plain member, and ownership passes on as for
+ *                   leave. The only member of a group remains its owner
+ *   approve         admin
+ *
+ * Under GROUPRULES_APPROVAL a re-registered member is unapproved: it receives no sender keys,
+ * can make no change except leave, and is last in line for ownership. This ends when an admin
+ * approves it, when it receives a higher role, or when the rule is switched off.
  *
  * Bytes of the state, numbers little endian: group u64, epoch u32, hash 32, rules u32,
  * timer u32, link key 32 (zeros: none), title lv, n varint, n members ascending
- * { account u64, standing u8 }. */
+ * { account u64, standing u8, plus 128 if unapproved }. */
 #ifndef QUIPU_BASE_GROUPRULES_H
 #define QUIPU_BASE_GROUPRULES_H
 
@@ -27,7 +34,11 @@
 #define GROUPSTATE_BYTES_MAX (84 + 2 + GROUPCHANGE_DATA_MAX + 2 + GROUPSTATE_MEMBERS_MAX * 9)
 
 /* Bits of `rules`: only admins may. */
-enum { GROUPRULES_ADD = 1, GROUPRULES_INFO = 2, GROUPRULES_SEND = 4, GROUPRULES_ALL = 7 };
+enum {
+	GROUPRULES_ADD = 1, GROUPRULES_INFO = 2, GROUPRULES_SEND = 4,
+	GROUPRULES_APPROVAL = 8, /* readmit a re-registered member */
+	GROUPRULES_ALL = 15
+};
 
 struct groupstate {
 	uint64_t group; /* 0: not created yet */
@@ -41,6 +52,7 @@ struct groupstate {
 	uint8_t link[SIGN_PUBLIC_LEN]; /* zeros: nobody can join by one */
 	uint64_t members[GROUPSTATE_MEMBERS_MAX]; /* ascending */
 	uint8_t standing[GROUPSTATE_MEMBERS_MAX]; /* enum group_standing of each */
+	bool unapproved[GROUPSTATE_MEMBERS_MAX];  /* only plain members can be */
 };
 
 /* Verdicts, and the problem that a client is told. */
@@ -74,6 +86,8 @@ enum group_verdict group_rules(struct groupstate *s, const struct groupchange *c
 void groupstate_next(const struct groupstate *s, struct groupchange *c,
 		     enum groupchange_action action, uint64_t actor, uint32_t device);
 enum group_standing groupstate_standing(const struct groupstate *s, uint64_t account);
+/* Returns whether the account is a member that awaits approval by an admin. */
+bool groupstate_unapproved(const struct groupstate *s, uint64_t account);
 /* May this account send messages (protocol, class 1)? */
 bool groupstate_may_send(const struct groupstate *s, uint64_t account);
 

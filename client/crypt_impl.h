@@ -38,7 +38,8 @@ enum crypt_table {
 	CRYPT_ROOM,         /* group, 0: its state (base/grouprules.h) */
 	CRYPT_SENDER_KEY,   /* group, 0: our key of it, 1 to 3: those before (handout.h) */
 	CRYPT_SENDER_KEYS,  /* hash of group and account, device: senderkey.h */
-	CRYPT_ROOM_LISTS,   /* group, 0: which lists were in force (crypt_rooms.c) */
+	CRYPT_ROOM_LISTS,   /* group, 0: which lists were in force (crypt_rooms.c);
+			       group, 1: room.readable_from */
 	CRYPT_LOG,          /* shard, 0: what is pinned of its key log (crypt_log.c) */
 	CRYPT_SHIPMENT,     /* id, 0: a message that waits for its files (shipment.h) */
 	CRYPT_INVITATION,   /* group, 0: the one that we made or came by (invitation.h) */

@@ -1,7 +1,7 @@
 /* Whom we know: an account's identity, pinned at first sight, and its signed device list,
  * which only that identity can change (e2ee.md 4). */
 #include "base/alloc.h"
-#include "client/crypt_impl.h"
+#include "client/crypt_rooms.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -135,6 +135,9 @@ int crypt_take_list(struct crypt *x, struct person *p, const void *bytes, size_t
 	case DEVLIST_REPLACED:
 		if (p->account == x->cfg.account)
 			break; /* nobody takes our account from us by a list */
+		if (step == DEVLIST_REPLACED)
+			MAP_FOREACH(slot, &x->rooms)
+				room_revoke_keys(x, slot->val, p->account);
 		p->flags |= PERSON_CHANGED;
 		taken(x, p, &l);
 		crypt_tell(x, CRYPT_EV_IDENTITY, p->account,

@@ -93,6 +93,31 @@ static void keep_theirs(struct crypt *x, uint64_t group, uint64_t account, uint3
 
 /* ---- handing out ---------------------------------------------------------- */
 
+/* The other devices of our own account always receive our key. */
+static bool keys_withheld(const struct crypt *x, const struct room *r, uint64_t account)
+{
+	return account != x->cfg.account && groupstate_unapproved(&r->state, account);
+}
+
+void room_revoke_keys(struct crypt *x, struct room *r, uint64_t account)
+{
+	struct handout old = { 0 };
+	uint32_t slot;
+
+	for (slot = 1; slot <= OLD_KEYS; slot++) {
+		if (load_own(x, r->group, slot, &old) && handout_find(&old, account)) {
+			handout_take_back(&old, account);
+			keep_own(x, r->group, slot, &old);
+		}
+		handout_release(&old);
+	}
+	if (handout_find(&r->own, account)) {
+		handout_take_back(&r->own, account);
+		senderkey_retire(&r->own.key);
+		room_keep_own(x, r);
+	}
+}
+
 /* May somebody have it who is not to read on? */
 static bool outlived(const struct crypt *x, const struct room *r)
 {
@@ -116,6 +141,8 @@ static bool all_have_it(const struct crypt *x, const struct room *r)
 	for (i = 0; i < r->state.n; i++) {
 		const struct person *p = crypt_find(x, r->state.members[i]);
 
+		if (keys_withheld(x, r, r->state.members[i]))
+			continue;
 		if (!p || p->want_list || (!p->has_list && !p->absent) ||
 		    (p->has_list && !handout_find(&r->own, p->account)))
 			return false;
@@ -172,7 +199,7 @@ static bool hand_out(struct crypt *x, struct room *r)
 		const struct person *p = crypt_find(x, r->state.members[i]);
 
 		if (p->has_list && !handout_find(&r->own, p->account) &&
-		    !hand_to(x, r->group, &r->own, p))
+		    !keys_withheld(x, r, p->account) && !hand_to(x, r->group, &r->own, p))
 			return false; /* the outbox is full, or the key: later */
 	}
 	r->want_hand = false;
@@ -187,7 +214,8 @@ void room_hand_again(struct crypt *x, struct room *r, const struct person *p)
 	struct handout old = { 0 };
 	uint32_t slot;
 
-	if (!p->has_list || groupstate_standing(&r->state, p->account) == GROUP_NOBODY)
+	if (!p->has_list || groupstate_standing(&r->state, p->account) == GROUP_NOBODY ||
+	    keys_withheld(x, r, p->account))
 		return;
 	for (slot = OLD_KEYS; slot; slot--) {
 		if (load_own(x, r->group, slot, &old) && handout_find(&old, p->account) &&
@@ -377,6 +405,10 @@ enum client_opened room_open(struct crypt *x, const struct client_letter *l,
 	senderkeys_release(&s);
 	if (!rv)
 		return judge(x, l, content, sealed);
+	/* The key was withheld on purpose, so do not wait for it or request it. */
+	if (rec->from != x->cfg.account && (from.gepoch < r->readable_from ||
+					    groupstate_unapproved(&r->state, x->cfg.account)))
+		return rec->cls == 1 ? CLIENT_OPEN_FAILED : CLIENT_OPEN_SILENT;
 	if (rv == ERR_NO_SESSION && !too_late(x, l)) {
 		const struct todo t = { .what = TODO_ASK_KEY, .account = rec->from };
 

@@ -76,6 +76,9 @@ static void load_lists(struct crypt *x, struct room *r)
 	for (at = 0; at + 12 <= b.len; at += 12)
 		map_put(&r->lists, get_u64(b.data + at),
 			(void *)(uintptr_t)get_u32(b.data + at + 8));
+	buf_clear(&b);
+	if (!crypt_row_get(x, CRYPT_ROOM_LISTS, r->group, 1, &b) && b.len == 4)
+		r->readable_from = get_u32(b.data);
 	buf_release(&b);
 }
 
@@ -125,7 +128,7 @@ enum step { STEP_DONE, STEP_LATER, STEP_BAD };
 static bool ends_reading(const struct groupchange *c)
 {
 	return c->action == GROUPCHANGE_REMOVE || c->action == GROUPCHANGE_LEAVE ||
-	       c->action == GROUPCHANGE_DEVICE || c->action == GROUPCHANGE_GONE;
+	       groupchange_is_statement(c);
 }
 
 /* The key that this device signed with; NULL: no list that counts names it. */
@@ -200,9 +203,28 @@ static void tell_change(struct crypt *x, const struct groupchange *c)
 		x->cfg.event(x->cfg.arg, &ev);
 }
 
+static void mark_readable_from_now(struct crypt *x, struct room *r)
+{
+	uint8_t row[4];
+
+	r->readable_from = r->state.epoch;
+	put_u32(row, r->readable_from);
+	crypt_row_put(x, CRYPT_ROOM_LISTS, r->group, 1, row, sizeof row);
+}
+
+/* The user meant to approve the holder that was already waiting, not a later one. */
+static bool supersedes_approval(const struct room *r, const struct groupchange *c)
+{
+	return c->action == GROUPCHANGE_REREGISTERED && r->wish &&
+	       r->wish->change.action == GROUPCHANGE_APPROVE &&
+	       r->wish->change.targets[0] == c->actor &&
+	       groupstate_unapproved(&r->state, c->actor);
+}
+
 static enum step take_change(struct crypt *x, struct room *r, const void *bytes, size_t n)
 {
 	bool member = groupstate_standing(&r->state, x->cfg.account) != GROUP_NOBODY;
+	bool was_unapproved = groupstate_unapproved(&r->state, x->cfg.account);
 	struct groupchange c;
 	enum step step;
 
@@ -213,13 +235,17 @@ static enum step take_change(struct crypt *x, struct room *r, const void *bytes,
 	step = signature(x, r, &c);
 	if (step != STEP_DONE)
 		return step;
+	if (supersedes_approval(r, &c))
+		r->wish->superseded = true;
 	if (room_is_misled(r, &c) || group_rules(&r->state, &c) != GROUP_ACCEPTED)
 		return STEP_BAD;
 	r->looked = 0;
 	/* The answer may be lost, and our own change comes as everybody's. */
 	if (r->wish && memcmp(r->wish->change.hash, c.hash, sizeof c.hash) == 0)
 		r->wish->made = true;
-	if (c.action == GROUPCHANGE_DEVICE)
+	if (was_unapproved)
+		mark_readable_from_now(x, r);
+	if (c.action == GROUPCHANGE_DEVICE || c.action == GROUPCHANGE_REREGISTERED)
 		other_devices(x, r, &c);
 	if (ends_reading(&c) && r->own.key.id) {
 		senderkey_retire(&r->own.key);

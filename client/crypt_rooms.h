@@ -29,6 +29,7 @@ struct wish {
 	uint32_t last;
 	uint8_t hash[SHA256_LEN];
 	bool made;
+	bool superseded;           /* approve: the target was re-registered once more */
 	bool misled;               /* join: its link was made by another change than that says */
 };
 
@@ -42,6 +43,8 @@ struct room {
 	/* That we made or came by.  Of somebody else's, without the seed, which change made it.
 	 * group 0: none. */
 	struct invitation link;
+	/* Messages of earlier group epochs were not encrypted for this account. */
+	uint32_t readable_from;
 	/* of this run */
 	struct wish *wish;        /* NULL: none */
 	bool want_changes, want_hand, want_open;
@@ -106,6 +109,9 @@ void room_take_key(struct crypt *x, uint64_t account, uint32_t device,
 		   const struct span *data);
 /* A member has not got our keys, of this group or another. */
 void room_hand_again(struct crypt *x, struct room *r, const struct person *p);
+/* The account has a new holder, who must not obtain the sender keys that the previous holder
+ * received. Rotates the current key if the account has it. */
+void room_revoke_keys(struct crypt *x, struct room *r, uint64_t account);
 /* Outside of the engine's calls. */
 bool room_turn(struct crypt *x, struct room *r);
 

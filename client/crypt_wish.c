@@ -109,6 +109,9 @@ static bool is_so(const struct crypt *x, const struct room *r)
 		       crypt_group_link(x, r->group, &known);
 	case GROUPCHANGE_ROLE:
 		return groupstate_standing(s, c->targets[0]) == c->role;
+	case GROUPCHANGE_APPROVE:
+		return groupstate_standing(s, c->targets[0]) != GROUP_NOBODY &&
+		       !groupstate_unapproved(s, c->targets[0]);
 	case GROUPCHANGE_TITLE:
 		return c->data_len == s->title_len && !memcmp(c->data, s->title, c->data_len);
 	case GROUPCHANGE_TIMER:
@@ -180,6 +183,8 @@ enum call room_wish_due(struct crypt *x, struct room *r)
 		problem = group_verdict_name(GROUP_EXISTS);
 	else if (r->wish->misled)
 		problem = "group-history";
+	else if (r->wish->superseded)
+		problem = "superseded";
 	else if (join && inside && !so)
 		problem = group_verdict_name(GROUP_NO_LINK);
 	if (so || problem || !sign_wish(x, r, &problem)) {

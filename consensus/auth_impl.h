@@ -39,6 +39,9 @@ enum auth_row {
 	AR_LOCK_TAT = 112, /* u64, as V_TAT, of tries to open it */
 	AR_DEVICE = 120,  /* u32, given to AR_GEN */
 	AUTH_ROW = 128,
+	/* Appended when a member of groups is re-registered without its PIN: */
+	AR_DEMOTION = 128, /* u64, offset of the record that notifies the groups */
+	AUTH_ROW_DEMOTED = 136,
 };
 
 enum auth_device_row {

@@ -80,6 +80,8 @@ void chat_lost_cmd(struct cmd *c, uint64_t account, const struct chat_copy *k,
 	place_put(out, k);
 	buf_varint(out, k->list);
 	buf_lv(out, k->members, 8 * (size_t)k->n_members);
+	if (k->flags & CHAT_FLAG_REREGISTERED)
+		buf_u8(out, 1);
 	*c = of(account, 0, out);
 }
 
@@ -216,6 +218,10 @@ bool chat_copy_get(struct chat_copy *k, const struct cmd *c)
 		k->headers_len = (uint32_t)n;
 		k->body = cursor_lv(&in, RECORD_PAYLOAD_MAX, &n);
 		k->body_len = (uint32_t)n;
+	} else if (cursor_left(&in)) {
+		if (cursor_u8(&in) != 1)
+			return false;
+		k->flags = CHAT_FLAG_REREGISTERED;
 	}
 	return cursor_done(&in) && chat_is(c->account) != lost &&
 	       ascending(k, lost ? UINT64_MAX : ~CHAT_LEAVES) &&

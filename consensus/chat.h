@@ -18,7 +18,8 @@
  *	        sender u64, device, seq, after, flags, ttl varints, class, kind u8,
  *	        mid 16, members lv (u64 each), headers lv, body lv
  *	MARK    4, offset varint
- *	LOST    5, source and prev as in COPY, list epoch varint, groups lv (u64 each)
+ *	LOST    5, source and prev as in COPY, list epoch varint, groups lv (u64 each),
+ *	        then the byte 1 if the account was re-registered (FEATURE_ISOLATION)
  * `prev` is the last that was sent to this shard before and has no answer yet; 0, 0:
  * all has.  `epoch` is the history's (feature.h): in another one the same offset may be
  * another record's. */
@@ -39,6 +40,8 @@
 /* Of a record without number, in an account's shard: it is for the homes of the account's
  * groups; `after` has the list epoch. */
 #define CHAT_FLAG_LOST (1u << 16)
+/* With CHAT_FLAG_LOST: the account was registered again without its PIN. */
+#define CHAT_FLAG_REREGISTERED (1u << 20)
 /* Bytes of records that one command may make, and one batch. */
 #define CHAT_RAW_MAX (384u << 10)
 #define CHAT_RECORD_OVERHEAD 160  /* of a copy, beside its body */

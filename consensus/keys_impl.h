@@ -52,6 +52,9 @@ const uint8_t *machine_newest_list(struct machine *m, uint64_t account, uint32_t
  * signs the registering device's proof in it. Also true if the account has no such device
  * (any more). The caller verifies the signatures. */
 bool machine_auth_endorses(struct machine *m, const struct devlist *list);
+/* Returns whether the account was re-registered without its PIN and one of its groups may
+ * not have applied that yet. */
+bool machine_auth_demotion_pending(struct machine *m, uint64_t account);
 
 /* machine_keys_take.c */
 int machine_keys_publish(struct machine *m, const struct cmd *c, struct result *r);

@@ -2,6 +2,8 @@
  * keys, and what a new registration of the number needs. */
 #include "consensus/auth_impl.h"
 #include "base/assert.h"
+#include "consensus/chat.h"
+#include "consensus/feature.h"
 #include "consensus/keys_impl.h"
 
 #define DAY_MS 86400000ull
@@ -12,6 +14,15 @@ static uint8_t *auth_row(struct machine *m, uint64_t account)
 	uint32_t len;
 
 	return row_get(m->store, T_AUTH, &key, 8, &len);
+}
+
+/* Creates the row if needed. An existing row keeps its optional fields. */
+static uint8_t *ensure_auth_row(struct machine *m, uint64_t account)
+{
+	uint64_t key = __builtin_bswap64(account);
+	uint8_t *row = auth_row(m, account);
+
+	return row ? row : row_put(m->store, T_AUTH, &key, 8, AUTH_ROW);
 }
 
 static uint8_t *device_row(struct machine *m, uint64_t account, uint32_t device)
@@ -127,12 +138,40 @@ static void devices_drop(struct machine *m, uint64_t account)
 	}
 }
 
+_Static_assert(DEVICES_MAX + 1 <= COMMAND_RECORDS_MAX,
+	       "a registration appends one record per removed device, and the demotion");
+
+static void demote_in_groups(struct machine *m, uint64_t account)
+{
+	uint64_t key = __builtin_bswap64(account);
+	struct record *rec = machine_groups_tell(m, account, machine_list_epoch(m, account) + 1);
+	uint8_t *row;
+
+	if (!rec)
+		return;
+	rec->msg_flags |= CHAT_FLAG_REREGISTERED;
+	row = row_put(m->store, T_AUTH, &key, 8, AUTH_ROW_DEMOTED);
+	put_u64(row + AR_DEMOTION, rec->offset);
+}
+
+bool machine_auth_demotion_pending(struct machine *m, uint64_t account)
+{
+	uint64_t key = __builtin_bswap64(account), delivered, end;
+	const uint8_t *row;
+	uint32_t len;
+
+	if (!machine_fanout(m, &delivered, &end))
+		return false;
+	row = row_get(m->store, T_AUTH, &key, 8, &len);
+	return row && len >= AUTH_ROW_DEMOTED && get_u64(row + AR_DEMOTION) >= delivered;
+}
+
 static int auth_register(struct machine *m, uint64_t account, const struct auth *a,
 			 struct result *r)
 {
 	static const uint8_t no_offer[16];
-	uint64_t key = __builtin_bswap64(account), end;
-	bool lapsed = false;
+	uint64_t end;
+	bool lapsed = false, without_pin = false;
 	uint8_t *row, *d;
 	int st;
 
@@ -153,6 +192,8 @@ static int auth_register(struct machine *m, uint64_t account, const struct auth 
 		st = lock_opens(m, row, a, r);
 		if (st)
 			return st;
+		without_pin = auth_is_zero(row + AR_LOCK, 32) ||
+			      !auth_same(row + AR_LOCK, a->proof, 32);
 		lapsed = m->time_ms - get_u64(row + AR_SEEN) >= AUTH_LOCK_IDLE_MS;
 	}
 	if (!machine_account(m, account))
@@ -165,7 +206,7 @@ static int auth_register(struct machine *m, uint64_t account, const struct auth 
 	row_dirty(m->store, d);
 	machine_floor(m, account);
 	device_put(m, account, r->device, a, no_offer);
-	row = row_put(m->store, T_AUTH, &key, 8, AUTH_ROW);
+	row = ensure_auth_row(m, account);
 	memcpy(row + AR_TAG, a->tag, 16);
 	memcpy(row + AR_IDENTITY, a->identity, 32);
 	put_u64(row + AR_GEN, a->n);
@@ -174,6 +215,8 @@ static int auth_register(struct machine *m, uint64_t account, const struct auth 
 	if (lapsed)
 		memset(row + AR_LOCK, 0, 32);
 	row_dirty(m->store, row);
+	if (without_pin && m->level >= FEATURE_ISOLATION)
+		demote_in_groups(m, account);
 	machine_contact_registered(m, account);
 	return ST_OK;
 }
@@ -211,13 +254,12 @@ static int auth_lock(struct machine *m, const struct cmd *c, const struct auth *
 /* Also to its first one, where an operator had made the account. */
 static int auth_move(struct machine *m, const struct cmd *c, const struct auth *a)
 {
-	uint64_t key = __builtin_bswap64(c->account);
 	int st = primary(m, c, a);
 	uint8_t *row;
 
 	if (st)
 		return st;
-	row = row_put(m->store, T_AUTH, &key, 8, AUTH_ROW);
+	row = ensure_auth_row(m, c->account);
 	memcpy(row + AR_TAG, a->tag, 16);
 	put_u64(row + AR_GEN, a->m);
 	put_u64(row + AR_SEEN, m->time_ms);

@@ -51,14 +51,14 @@ bool machine_fanout(struct machine *m, uint64_t *mark, uint64_t *end)
 }
 
 /* Whoever encrypts for the account's groups must hear of it. */
-void machine_groups_tell(struct machine *m, uint64_t account, uint32_t list)
+struct record *machine_groups_tell(struct machine *m, uint64_t account, uint32_t list)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len;
 	struct record *rec = &m->recs[m->n_recs];
 
 	if (!row_get(m->store, T_GROUPS_OF, &key, 8, &len))
-		return;
+		return NULL;
 	*rec = (struct record){
 		.kind = RECORD_DIRECTORY,
 		.cls = CHAT_CLASS_EVENT,
@@ -72,6 +72,7 @@ void machine_groups_tell(struct machine *m, uint64_t account, uint32_t list)
 	}; /* no payload, so there is nothing that a nonce had to hide */
 	m->n_recs++;
 	machine_fanout_due(m, rec->offset);
+	return rec;
 }
 
 unsigned machine_groups_of(struct machine *m, uint64_t account, uint64_t *groups)
@@ -227,7 +228,7 @@ int machine_apply_copy(struct machine *m, const struct cmd *c, const uint8_t non
 		if (!chat_before(at, place)) /* a repetition */
 			continue;
 		if (chat_op(c) == CHAT_LOST) {
-			rv = machine_group_lost(m, who, c->account, k.list, nonce, e);
+			rv = machine_group_lost(m, who, c->account, &k, nonce, e);
 			continue;
 		}
 		if (k.cls == CHAT_CLASS_EVENT)

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/grouprules.h"
 #include "consensus/chat.h"
+#include "consensus/feature.h"
 #include "consensus/machine_impl.h"
 
 static uint8_t *group_row(struct machine *m, uint64_t group)
@@ -305,6 +306,12 @@ static bool made_before(struct machine *m, const struct groupstate *s,
 	return was && len == ch->len && !memcmp(was, ch->bytes, len);
 }
 
+static bool needs_isolation_level(const struct groupchange *c)
+{
+	return c->action == GROUPCHANGE_APPROVE ||
+	       (c->action == GROUPCHANGE_RULES && c->number & GROUPRULES_APPROVAL);
+}
+
 static int apply_change(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
 			struct result *r, struct err *e)
 {
@@ -318,6 +325,8 @@ static int apply_change(struct machine *m, const struct cmd *c, const uint8_t no
 	r->status = ST_BAD_REQUEST;
 	if (!chat_change_get(&ch, c) || groupchange_decode(&gc, ch.bytes, ch.len, &why) ||
 	    gc.group != c->account || gc.device != c->device)
+		return 0;
+	if (m->level < FEATURE_ISOLATION && needs_isolation_level(&gc))
 		return 0;
 	r->status = ST_SIGNATURE;
 	if (groupchange_verify(&gc, ch.key, &why))
@@ -351,8 +360,9 @@ static int apply_change(struct machine *m, const struct cmd *c, const uint8_t no
 
 /* An account has other devices, or is gone: its groups are told by their homes. */
 int machine_group_lost(struct machine *m, uint64_t group, uint64_t account,
-		       uint32_t list, const uint8_t nonce[16], struct err *e)
+		       const struct chat_copy *lost, const uint8_t nonce[16], struct err *e)
 {
+	enum groupchange_action action = lost->list ? GROUPCHANGE_DEVICE : GROUPCHANGE_GONE;
 	struct result none = { 0 };
 	struct groupchange gc;
 	struct groupstate gs;
@@ -363,9 +373,10 @@ int machine_group_lost(struct machine *m, uint64_t group, uint64_t account,
 		return e->code;
 	if (groupstate_standing(&gs, account) == GROUP_NOBODY)
 		return 0;
-	groupstate_next(&gs, &gc, list ? GROUPCHANGE_DEVICE : GROUPCHANGE_GONE,
-			account, 0);
-	gc.number = list;
+	if (lost->flags & CHAT_FLAG_REREGISTERED)
+		action = GROUPCHANGE_REREGISTERED;
+	groupstate_next(&gs, &gc, action, account, 0);
+	gc.number = lost->list;
 	groupchange_seal(&gc, NULL, NULL);
 	groupchange_encode(&b, &gc);
 	if (group_rules(&gs, &gc) == GROUP_ACCEPTED &&

@@ -161,9 +161,11 @@ bool machine_group_is(struct machine *m, uint64_t group);
 int machine_group_admit(struct machine *m, const struct cmd_send *s, uint32_t gepoch,
 			struct result *r);
 uint64_t machine_group_number(struct machine *m, uint64_t group);
-/* A member's account has other devices since `list` (its list epoch); 0: it is gone. */
+/* Appends the statement that a CHAT_LOST command reports about a member: its devices changed,
+ * it was re-registered, or it was erased. Fails only if the group's row is corrupt. */
+struct chat_copy;
 int machine_group_lost(struct machine *m, uint64_t group, uint64_t account,
-		       uint32_t list, const uint8_t nonce[16], struct err *e);
+		       const struct chat_copy *lost, const uint8_t nonce[16], struct err *e);
 
 /* machine_copy.c */
 int machine_apply_copy(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
@@ -171,8 +173,9 @@ int machine_apply_copy(struct machine *m, const struct cmd *c, const uint8_t non
 int machine_apply_mark(struct machine *m, const struct cmd *c);
 /* The record at `offset`, of this batch, is for others too. */
 void machine_fanout_due(struct machine *m, uint64_t offset);
-/* The same of an account here, for its groups' homes. */
-void machine_groups_tell(struct machine *m, uint64_t account, uint32_t list);
+/* The same of an account here, for its groups' homes. Returns the record that it added to
+ * the batch, or NULL if the account is in no group. */
+struct record *machine_groups_tell(struct machine *m, uint64_t account, uint32_t list);
 
 /* machine_contact.c: the recipient's word about a send to it (protocol.md 6, check 8):
  * message flags to add, or CONTACT_UNSEEN, which is appended and acked as any other, but

@@ -185,6 +185,10 @@ static int apply_list(struct machine *m, const struct cmd *c, const uint8_t nonc
 		st = foreign(m, &l, r);
 	if (st)
 		return st;
+	/* An unlisted device can neither change a group nor receive sender keys, so delaying
+	 * the list keeps the new holder from outrunning the demotion. */
+	if (machine_auth_demotion_pending(m, c->account))
+		return ST_GROUP_BUSY;
 	/* Last, as it costs most: every replica looks for itself. */
 	if (devlist_verify(&l, &e))
 		return ST_SIGNATURE;

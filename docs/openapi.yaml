@@ -957,7 +957,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/disk-full-or-draining-or-group-busy-or-unavailable-limited'
   /v1/devices:
     get:
       summary: All devices of the account
@@ -2012,6 +2012,8 @@ paths:
                           pattern: ^[0-9a-f]{16}$
                         role:
                           type: string
+                        unapproved:
+                          type: boolean
                       required:
                       - account
                       - role

@@ -183,7 +183,7 @@ routes:
     body: {list: bytes}
     example: {list: $list}
     answer: Epoch
-    refuses: [list-epoch, device-mismatch, identity, signature, rate]
+    refuses: [list-epoch, device-mismatch, identity, signature, rate, group-busy]
   GET /v1/devices:
     does: All devices of the account
     answer: {epoch: u32, "list?": bytes, devices: [{device: u32, listed: bool, cursor: u53, created: text}]}
@@ -269,7 +269,7 @@ routes:
     refuses: [clock, forbidden, unknown-recipient, exists, member, group-full, signature, rate]
   GET /v1/groups/{group}:
     does: The group's state, for its members
-    answer: {group: id, gepoch: u32, rules: u32, timer: u32, hash: bytes, title: bytes, members: [{account: id, role: text}]}
+    answer: {group: id, gepoch: u32, rules: u32, timer: u32, hash: bytes, title: bytes, members: [{account: id, role: text, "unapproved?": bool}]}
     refuses: [not-found]
   POST /v1/groups/{group}/changes:
     does: The next signed change

@@ -19,6 +19,11 @@
 #include <string.h>
 #include <time.h>
 
+/* After a re-registration, the shard refuses a list until the account's groups have been
+ * notified. That normally takes milliseconds, so the gateway retries for the client. */
+#define LIST_RETRY_MS 100
+#define LIST_WAIT_MS 3000
+
 static void ask(struct http_req *r, uint64_t account, uint8_t what, uint32_t arg,
 		route_cb *cb)
 {
@@ -84,10 +89,18 @@ static void get_devices(struct http_req *r)
 	rest_own(r, devices_own);
 }
 
+static void list_propose(struct http_req *r);
+
 static void list_kept(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
+	if (!err && res->status == ST_GROUP_BUSY && clock_ms(r->g->clock) < r->until_ms &&
+	    !r->g->draining) {
+		rest_came(r, 0);
+		http_later(r, LIST_RETRY_MS, list_propose);
+		return;
+	}
 	if (!rest_done(r, err, res))
 		return;
 	buf_printf(&r->reply, "{\"epoch\":%u}", res->epoch);
@@ -156,6 +169,7 @@ static void put_list(struct http_req *r)
 
 	if (!o)
 		return;
+	r->until_ms = clock_ms(r->g->clock) + LIST_WAIT_MS;
 	buf_u8(&r->keep, KEYS_LIST);
 	good = rest_bytes(r, o, "list");
 	json_decref(o);

@@ -246,8 +246,8 @@ static void state_seen(struct route_call *c, int err, const struct result *res)
 	buf_puts(&r->reply, ",\"members\":[");
 	for (i = 0; i < gs.n; i++)
 		buf_printf(&r->reply, "%s{\"account\":\"%016" PRIx64
-			   "\",\"role\":\"%s\"}", i ? "," : "", gs.members[i],
-			   roles[gs.standing[i]]);
+			   "\",\"role\":\"%s\"%s}", i ? "," : "", gs.members[i],
+			   roles[gs.standing[i]], gs.unapproved[i] ? ",\"unapproved\":true" : "");
 	buf_puts(&r->reply, "]}");
 	http_reply(r, 200, "application/json");
 }

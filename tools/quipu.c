@@ -45,6 +45,8 @@ static const struct command {
 	  "                       group add|remove GROUP WHO..., leave GROUP,\n"
 	  "                       members GROUP, list; promote|demote|owner GROUP WHO,\n"
 	  "                       rules GROUP write|add|name everybody|admins,\n"
+	  "                       approval GROUP on|off: a member re-registered without\n"
+	  "                       the PIN gets no keys until: approve GROUP WHO;\n"
 	  "                       rename GROUP NAME; invite GROUP [new|off], which\n"
 	  "                       shows what others give to: group join INVITATION",
 	  cmd_group },

@@ -8,7 +8,8 @@
 //
 // change   {group: BigInt, epoch, previous, action, targets: [BigInt], role,
 //          actor: BigInt, device, data, number}
-// state    {group, epoch, hash, rules, timer, title, link, members: [{account, standing}]}
+// state    {group, epoch, hash, rules, timer, title, link,
+//          members: [{account, standing, unapproved}]}
 
 import { concat, isBytes, same } from './bytes.js';
 import { decodeFirst, encode, isUint } from './cbor.js';
@@ -16,7 +17,7 @@ import { refuse } from './error.js';
 import { sha256, sign, verify, ZEROS } from './prim.js';
 
 export const [NOBODY, PLAIN, ADMIN, OWNER] = [0, 1, 2, 3];
-export const ONLY_ADMINS = { ADD: 1, INFO: 2, SEND: 4 }; // bits of `rules`
+export const ONLY_ADMINS = { ADD: 1, INFO: 2, SEND: 4, APPROVAL: 8 }; // bits of `rules`
 
 const MEMBERS_MAX = 1024;
 const TARGETS_MAX = 256;
@@ -40,6 +41,8 @@ const ACTIONS = {
   join: { code: 10 },
   device: { code: 11, number: true, statement: true },
   gone: { code: 12, statement: true },
+  reregistered: { code: 13, number: true, statement: true },
+  approve: { code: 14, targets: [1, 1] },
 };
 /** Made by the home shard, not by a device: they take rights away and give none. */
 export const isStatement = ({ action }) => ACTIONS[action].statement === true;
@@ -119,6 +122,9 @@ export const NO_GROUP = {
 
 export const standingOf = ({ members }, account) =>
   members.find((member) => member.account === account)?.standing ?? NOBODY;
+/** An unapproved member must not be given sender keys. */
+export const isUnapproved = ({ members }, account) =>
+  members.some((member) => member.account === account && member.unapproved);
 export const maySend = (state, account) =>
   standingOf(state, account) >= (state.rules & ONLY_ADMINS.SEND ? ADMIN : PLAIN);
 
@@ -129,7 +135,7 @@ function needed({ rules }, action) {
     create: NOBODY, join: NOBODY,
     add: unless(ONLY_ADMINS.ADD),
     title: unless(ONLY_ADMINS.INFO), timer: unless(ONLY_ADMINS.INFO),
-    remove: ADMIN, role: ADMIN, rules: ADMIN, link: ADMIN,
+    remove: ADMIN, role: ADMIN, rules: ADMIN, link: ADMIN, approve: ADMIN,
   };
   return least[action] ?? PLAIN; // to leave, and what the shard says of a member
 }
@@ -162,6 +168,9 @@ function judge(state, change) {
   if (epoch !== state.epoch + 1) return 'group-epoch';
   if (!same(previous, state.hash)) return 'group-history';
   if (actor < needed(state, action)) return actor === NOBODY ? 'not-member' : 'role';
+  if (isUnapproved(state, change.actor) && action !== 'leave' && !isStatement(change)) {
+    return 'role';
+  }
   const byLink = () => state.link &&
     verify(state.link, change.linkSignature, LABEL, change.signed);
   const verdicts = {
@@ -169,8 +178,9 @@ function judge(state, change) {
     add: () => mayEnter(state, targets),
     join: () => (byLink() ? mayEnter(state, [change.actor]) : 'link'),
     remove: () => areBelow(state, targets, actor),
+    approve: () => areBelow(state, targets, actor),
     role: () => mayGiveRole(state, change, actor),
-    rules: () => (number > 7 ? 'rules' : 'ok'),
+    rules: () => (number > 15 ? 'rules' : 'ok'),
   };
   return verdicts[action]?.() ?? 'ok';
 }
@@ -181,7 +191,10 @@ const enter = (members, accounts, standing) =>
 const without = (members, accounts) =>
   members.filter(({ account }) => !accounts.includes(account));
 const give = (members, account, standing) =>
-  members.map((member) => (member.account === account ? { account, standing } : member));
+  members.map((member) => (member.account === account
+    ? { account, standing, unapproved: member.unapproved && standing === PLAIN } : member));
+const setUnapproved = (members, account, unapproved) =>
+  members.map((member) => (member.account === account ? { ...member, unapproved } : member));
 
 /** Someone went of their own accord: a group that has members has an owner. */
 function go(state, account) {
@@ -189,8 +202,17 @@ function go(state, account) {
   if (members.length === 0) return { members, link: null };
   if (standingOf(state, account) !== OWNER) return { members };
   const highest = Math.max(...members.map(({ standing }) => standing));
-  const heir = members.find(({ standing }) => standing === highest);
+  const heir = members.find(({ standing, unapproved }) => standing === highest && !unapproved) ??
+    members[0];
   return { members: give(members, heir.account, OWNER) };
+}
+
+/** The previous holder of the account leaves, and the new holder enters. */
+function replaceHolder(state, account) {
+  const left = go(state, account);
+  if (left.members.length === 0) return { ...left, members: enter([], [account], OWNER) };
+  return { members: setUnapproved(enter(left.members, [account], PLAIN), account,
+    (state.rules & ONLY_ADMINS.APPROVAL) !== 0) };
 }
 
 /** What a good change alters. */
@@ -209,7 +231,10 @@ function effect(state, { action, actor, group, targets, role, data, number }) {
       give(role === OWNER ? give(members, actor, ADMIN) : members, targets[0], role) }),
     title: () => ({ title: data }),
     timer: () => ({ timer: number }),
-    rules: () => ({ rules: number }),
+    rules: () => ({ rules: number, members: number & ONLY_ADMINS.APPROVAL
+      ? members : members.map(({ account, standing }) => ({ account, standing })) }),
+    reregistered: () => replaceHolder(state, actor),
+    approve: () => ({ members: setUnapproved(members, targets[0], false) }),
     link: () => ({ link: data.length ? data : null }),
     device: () => ({}), // the epoch alone: senders make new keys
   };

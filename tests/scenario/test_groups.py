@@ -177,7 +177,7 @@ def test_each_action_asks_for_a_role(node):
     assert may(admin, TIMER)["timer"] == 0
     may(admin, ADD, [other])
     assert role_of(may(owner, ROLE, [admin], role=OWNER), owner) == "admin"
-    made = group.change(admin, keys[admin], RULES, number=8)
+    made = group.change(admin, keys[admin], RULES, number=16)
     assert name(group.post(node, admin, made)[1]) == "bad-request"
     # Whoever has the highest role behind him is the next owner.
     group.make(node, admin, keys[admin], LEAVE)

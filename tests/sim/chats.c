@@ -10,6 +10,7 @@
 #include "base/bytes.h"
 #include "base/grouprules.h"
 #include "base/hash.h"
+#include "consensus/auth.h"
 #include "consensus/chat.h"
 #include "consensus/node_impl.h"
 #include "tests/sim/run.h"
@@ -18,9 +19,14 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { WRITERS = 6, GROUPS = 2, TICK_US = 20000 };
+enum { WRITERS = 7, GROUPS = 2, TICK_US = 20000 };
 
-enum doing { IDLE, SENDS, VOIDS, CHANGES, LOOKS };
+enum doing { IDLE, SENDS, VOIDS, CHANGES, LOOKS, AUTHENTICATES };
+
+/* This writer sends no messages. It repeatedly registers without a PIN, uses its signed-request
+ * counter and replays that use. Each group promotes it once and never removes it. */
+enum { REGISTRANT = WRITERS - 1 };
+enum auth_step { STEP_REGISTER, STEP_SIGN, STEP_REPLAY, AUTH_STEPS };
 
 struct writer {
 	struct run *run;
@@ -47,6 +53,8 @@ struct chats {
 	struct writer writers[WRITERS];
 	struct groupstate groups[GROUPS];
 	unsigned lists[GROUPS][WRITERS]; /* that the group was told of */
+	unsigned auth_steps;             /* completed by REGISTRANT */
+	bool promoted[GROUPS], must_be_demoted[GROUPS];
 	struct sign_key key;
 	struct map said;
 	uint64_t n_said;
@@ -103,7 +111,8 @@ static void begin_change(struct chats *c, struct writer *w)
 {
 	struct run *r = w->run;
 	struct groupstate *s = &c->groups[w->group];
-	unsigned who = 1 + (unsigned)rand_below(&r->rand, WRITERS - 1);
+	unsigned who = s->group && !c->promoted[w->group] && rand_below(&r->rand, 2)
+			       ? REGISTRANT : 1 + (unsigned)rand_below(&r->rand, REGISTRANT - 1);
 	uint64_t target = c->writers[who].id;
 	struct groupchange gc;
 	struct said *said;
@@ -113,6 +122,10 @@ static void begin_change(struct chats *c, struct writer *w)
 			: groupstate_standing(s, target) ? GROUPCHANGE_REMOVE
 							   : GROUPCHANGE_ADD,
 			w->id, 1);
+	if (who == REGISTRANT && gc.action == GROUPCHANGE_REMOVE) {
+		gc.action = GROUPCHANGE_ROLE;
+		gc.role = GROUP_ADMIN;
+	}
 	gc.group = group_id(r, w->group);
 	gc.n = 1;
 	gc.targets[0] = target;
@@ -129,12 +142,46 @@ static void begin_change(struct chats *c, struct writer *w)
 	said->members = said->after | members_of(c, s);
 }
 
+/* Returns whether node 1 has applied the account's membership in the account's shard. */
+static bool membership_has_arrived(struct run *r, uint64_t account, uint64_t group)
+{
+	uint32_t shard = (uint32_t)(xxh3(&account, 8) % SLOTS % r->p.world.node.shards);
+	uint64_t groups[CHAT_GROUPS_MAX];
+	struct node *n = r->world.nodes[1].node;
+	unsigned i;
+
+	if (!n || !run_sound(r, 1, shard))
+		return false;
+	for (i = machine_groups_of(&n->shards[shard].machine, account, groups); i--;)
+		if (groups[i] == group)
+			return true;
+	return false;
+}
+
+static void begin_auth(struct chats *c, struct writer *w)
+{
+	struct auth a = { .op = AUTH_SIGNED, .m = c->auth_steps };
+	unsigned g;
+
+	if (c->auth_steps % AUTH_STEPS == STEP_REGISTER)
+		a = (struct auth){ .op = AUTH_REGISTER, .key = { 1 }, .refresh = { 1 },
+				   .n = c->auth_steps / AUTH_STEPS + 1 };
+	for (g = 0; a.n > 1 && g < GROUPS; g++)
+		if (c->promoted[g] && membership_has_arrived(w->run, w->id, group_id(w->run, g)))
+			c->must_be_demoted[g] = true;
+	buf_clear(&w->bytes);
+	auth_encode(&w->bytes, &a);
+	w->doing = AUTHENTICATES;
+}
+
 static void begin(struct chats *c, struct writer *w)
 {
 	struct run *r = w->run;
 
 	w->group = (unsigned)rand_below(&r->rand, GROUPS);
-	if (w->number == 0 && (!c->groups[w->group].group || !rand_below(&r->rand, 6)))
+	if (w->number == REGISTRANT)
+		begin_auth(c, w);
+	else if (w->number == 0 && (!c->groups[w->group].group || !rand_below(&r->rand, 6)))
 		begin_change(c, w);
 	else if (c->groups[w->group].group)
 		begin_send(c, w);
@@ -201,6 +248,9 @@ static void on_answer(struct route_call *call, int status, const struct result *
 		refused(c, w, res->status);
 		return;
 	}
+	if (w->doing == CHANGES &&
+	    groupstate_standing(&w->next, c->writers[REGISTRANT].id) == GROUP_ADMIN)
+		c->promoted[w->group] = true;
 	if (w->doing == CHANGES)
 		c->groups[w->group] = w->next;
 	else
@@ -214,6 +264,26 @@ static void on_answer(struct route_call *call, int status, const struct result *
 	}
 	w->run->check.chats += s->acked;
 	finished(w);
+}
+
+static void on_auth_result(struct route_call *call, int status, const struct result *res)
+{
+	struct writer *w = call->arg;
+	struct run *r = w->run;
+	bool replay = r->chats->auth_steps % AUTH_STEPS == STEP_REPLAY;
+
+	route_put(call->route, call);
+	w->asked = false;
+	if (status || res->status == ST_DISK_FULL)
+		return;
+	if (res->status != (replay ? ST_CHANGED : ST_OK))
+		run_fail(r, "authentication step %u returned %s", r->chats->auth_steps,
+			 status_problem(res->status));
+	r->coverage.seen[COVER_REPLAY] += replay;
+	r->chats->auth_steps++;
+	finished(w);
+	/* Each registration changes the group epoch; leave the others time to write. */
+	w->idle_until_us += r->p.write_mean_us;
 }
 
 static void ask(struct chats *c, struct writer *w, struct world_node *wn)
@@ -244,14 +314,21 @@ static void ask(struct chats *c, struct writer *w, struct world_node *wn)
 	memcpy(s.mid, w->mid, 16);
 	s.body = body;
 	s.body_len = w->cls ? 16 + (uint32_t)(w->seq * 37 % (sizeof body - 16)) : 0;
-	if (w->doing == CHANGES)
+	if (w->doing == AUTHENTICATES) {
+		buf_put(&b, w->bytes.data, w->bytes.len);
+		call->id = w->id;
+		call->cmd = (struct cmd){ .type = CMD_AUTH, .account = w->id,
+					  .device = c->auth_steps / AUTH_STEPS + 1,
+					  .bytes_len = (uint32_t)b.len };
+	} else if (w->doing == CHANGES) {
 		chat_change_cmd(&call->cmd, group, 1, &ch, &b);
-	else
+	} else {
 		chat_send_cmd(&call->cmd, &s, c->groups[w->group].epoch, &b);
+	}
 	AZ(route_keep(&wn->route, call, b.data, b.len));
 	buf_release(&b);
 	call->cmd.bytes = call->body.data;
-	call->cb = on_answer;
+	call->cb = w->doing == AUTHENTICATES ? on_auth_result : on_answer;
 	AZ(route_propose(&wn->route, call));
 	world_poke(&w->run->world, wn->id);
 }
@@ -360,7 +437,9 @@ static bool check_list(struct run *r, const struct kept *k)
 		if (c->writers[i].id == k->sender)
 			break;
 	r->coverage.seen[COVER_TOLD]++;
-	if (i < WRITERS && ++c->lists[g][i] <= holders_lists(r, k->sender))
+	/* A re-registration makes two statements: the removed device and the demotion. */
+	if (i < WRITERS && ++c->lists[g][i] <= (i == REGISTRANT ? c->auth_steps / AUTH_STEPS * 2
+								 : holders_lists(r, k->sender)))
 		return true;
 	run_fail(r, "shard %u offset %" PRIu64 ": nobody has such a device list", k->shard,
 		 k->offset);
@@ -450,14 +529,38 @@ static void check_group(struct run *r, unsigned g)
 	}
 }
 
+static void check_demotion(struct run *r, unsigned g)
+{
+	uint64_t account = r->chats->writers[REGISTRANT].id;
+	struct node *n = r->world.nodes[1].node;
+	uint32_t shard = node_shard_of(n, group_id(r, g));
+	struct buf out = BUF_INIT;
+	struct groupstate s;
+	struct result res;
+	struct query q;
+	struct err e;
+
+	if (!r->chats->must_be_demoted[g] || !run_sound(r, 1, shard))
+		return;
+	chat_query(&q, CHAT_STATE, group_id(r, g), account);
+	if (machine_query(&n->shards[shard].machine, &q, &res, &out, &e) ||
+	    groupstate_decode(&s, out.data, out.len, &e) ||
+	    groupstate_standing(&s, account) != GROUP_PLAIN)
+		run_fail(r, "the re-registered admin of group %u is not a plain member", g);
+	r->coverage.seen[COVER_DEMOTED]++;
+	buf_release(&out);
+}
+
 void chats_end(struct run *r)
 {
 	unsigned g;
 
 	if (!r->chats)
 		return;
-	for (g = 0; g < GROUPS; g++)
+	for (g = 0; g < GROUPS; g++) {
 		check_group(r, g);
+		check_demotion(r, g);
+	}
 	MAP_FOREACH(slot, &r->chats->said)
 	{
 		struct said *s = slot->val;

@@ -422,6 +422,28 @@ static void a_lost_group_key_is_asked_for(void **state)
 	assert_int_equal(w->phone[1].unreadable + w->phone[2].unreadable, 0);
 }
 
+/* This server replays the whole inbox to the new holder, who then requests the keys. */
+static void a_new_identity_cannot_request_old_group_keys(void **state)
+{
+	const uint64_t group = 1ull << 63 | 95;
+	struct phones *w = *state;
+
+	phone_group(w, 0, group, GROUPCHANGE_CREATE, 6);
+	w->lose_keys = 2;
+	phone_say_group(w, 0, group, "old");
+	phones_run(w);
+	begin_anew(w, 1);
+	phones_pass(w, 1000);
+	crypt_look_up(w->phone[0].crypt, w->phone[1].account);
+	phones_run(w);
+	phone_say_group(w, 0, group, "new");
+	phones_run(w);
+	phones_pass(w, 60000);
+	assert_non_null(strstr(phone_log(&w->phone[2]), "old\n"));
+	assert_non_null(strstr(phone_log(&w->phone[1]), "new\n"));
+	assert_null(strstr(phone_log(&w->phone[1]), "old\n"));
+}
+
 /* Into a full mailbox goes where the message is. */
 static void a_message_that_did_not_fit_the_mailbox_is_fetched(void **state)
 {
@@ -634,6 +656,7 @@ int main(void)
 		T(an_account_without_keys_is_told_apart),
 		T(a_group_reads_and_who_was_removed_does_not),
 		T(a_ghost_member_is_refused),
+		T(a_new_identity_cannot_request_old_group_keys),
 		T(a_lost_group_key_is_asked_for),
 		T(a_message_that_did_not_fit_the_mailbox_is_fetched),
 		T(a_damaged_group_key_is_asked_for_at_once),

@@ -76,8 +76,8 @@ static const struct part {
 	{ "title", GROUPCHANGE_TITLE, 4, .data = "sealed anew" },
 	{ "timer", GROUPCHANGE_TIMER, 4, .number = 86400 },
 	{ "a member's rules", GROUPCHANGE_RULES, 4, .number = 1, .want = GROUP_LOW },
-	{ "unknown rules", GROUPCHANGE_RULES, 2, .number = 8, .want = GROUP_BAD_RULES },
-	{ "rules", GROUPCHANGE_RULES, 2, .number = GROUPRULES_ALL },
+	{ "unknown rules", GROUPCHANGE_RULES, 2, .number = 16, .want = GROUP_BAD_RULES },
+	{ "rules", GROUPCHANGE_RULES, 2, .number = 7 },
 	{ "admins add", GROUPCHANGE_ADD, 4, .want = GROUP_LOW, .targets = { 7 } },
 	{ "admins name", GROUPCHANGE_TITLE, 4, .want = GROUP_LOW },
 	{ "join without a link", GROUPCHANGE_JOIN, 7, .link = 50, .want = GROUP_NO_LINK },
@@ -101,6 +101,26 @@ static const struct part {
 	{ "an account is erased", GROUPCHANGE_GONE, 1, .want = GROUP_ACCEPTED },
 	{ "the new owner leaves", GROUPCHANGE_LEAVE, 2, .want = GROUP_ACCEPTED },
 	{ "no admin was left", GROUPCHANGE_REMOVE, 3, .targets = { 6 } },
+	{ "require approval", GROUPCHANGE_RULES, 3, .number = GROUPRULES_APPROVAL },
+	{ "the only member re-registers", GROUPCHANGE_REREGISTERED, 3, .number = 2 },
+	{ "and can still add", GROUPCHANGE_ADD, 3, .targets = { 2, 5 } },
+	{ "a member re-registers", GROUPCHANGE_REREGISTERED, 2, .number = 2 },
+	{ "unapproved: add", GROUPCHANGE_ADD, 2, .want = GROUP_LOW, .targets = { 9 } },
+	{ "unapproved: approve", GROUPCHANGE_APPROVE, 2, .want = GROUP_LOW, .targets = { 2 } },
+	{ "a member approves", GROUPCHANGE_APPROVE, 5, .want = GROUP_LOW, .targets = { 2 } },
+	{ "the owner re-registers", GROUPCHANGE_REREGISTERED, 3, .number = 3 },
+	{ "and is no admin", GROUPCHANGE_RULES, 3, .want = GROUP_LOW },
+	{ "the approved member inherited", GROUPCHANGE_APPROVE, 5, .targets = { 2 } },
+	{ "approved: timer", GROUPCHANGE_TIMER, 2, .number = 60 },
+	{ "approve a non-member", GROUPCHANGE_APPROVE, 5, .want = GROUP_NO_TARGET,
+	  .targets = { 9 } },
+	{ "approval off", GROUPCHANGE_RULES, 5, .number = 0 },
+	{ "which approves all", GROUPCHANGE_TIMER, 3, .number = 61 },
+	{ "approval on again", GROUPCHANGE_RULES, 5, .number = GROUPRULES_APPROVAL },
+	{ "a second re-registration", GROUPCHANGE_REREGISTERED, 2, .number = 3 },
+	{ "unapproved: leave", GROUPCHANGE_LEAVE, 2, .want = GROUP_ACCEPTED },
+	{ "a third re-registration", GROUPCHANGE_REREGISTERED, 3, .number = 4 },
+	{ "only an unapproved heir is left", GROUPCHANGE_LEAVE, 5, .want = GROUP_ACCEPTED },
 	{ "link once more", GROUPCHANGE_LINK, 3, .data = "3" },
 	{ "the last one leaves", GROUPCHANGE_LEAVE, 3, .want = GROUP_ACCEPTED },
 	{ "into the empty group", GROUPCHANGE_JOIN, 6, .link = 51, .want = GROUP_NO_LINK },
@@ -249,7 +269,7 @@ static void test_forms(void **state)
 	FORM(ERR_FORMAT, x->epoch = 1);
 	FORM(ERR_FORMAT, memset(x->previous, 0, 32));
 	FORM(ERR_FORMAT, x->action = 0);
-	FORM(ERR_FORMAT, x->action = 13);
+	FORM(ERR_FORMAT, x->action = 15);
 	FORM(ERR_FORMAT, x->action = GROUPCHANGE_CREATE);
 	FORM(ERR_FORMAT, x->action = GROUPCHANGE_LEAVE); /* has no targets */
 	FORM(ERR_FORMAT, x->action = GROUPCHANGE_ROLE);
@@ -390,7 +410,7 @@ static void roll(struct rand *r, const struct groupstate *s, struct groupchange 
 						: 1 + rand_below(r, 30);
 	uint64_t at = 1 + rand_below(r, 20);
 
-	groupstate_next(s, c, (enum groupchange_action)(2 + rand_below(r, 11)), who, 1);
+	groupstate_next(s, c, (enum groupchange_action)(2 + rand_below(r, 13)), who, 1);
 	if (c->action == GROUPCHANGE_ADD || c->action == GROUPCHANGE_REMOVE)
 		for (; c->n < 1 + at % 3; at += 1 + rand_below(r, 5))
 			c->targets[c->n++] = at;
@@ -398,8 +418,10 @@ static void roll(struct rand *r, const struct groupstate *s, struct groupchange 
 		c->targets[c->n++] = at;
 		c->role = (uint8_t)(1 + rand_below(r, 3));
 	}
+	if (c->action == GROUPCHANGE_APPROVE)
+		c->targets[c->n++] = at;
 	if (c->action == GROUPCHANGE_RULES)
-		c->number = (uint32_t)rand_below(r, 9);
+		c->number = (uint32_t)rand_below(r, 17);
 	rand_fill(r, c->hash, sizeof c->hash); /* signatures are not what is looked at */
 }
 
@@ -409,7 +431,7 @@ static void test_dice(void **state)
 {
 	struct groupstate *s = three(), *was = xmalloc(sizeof *was);
 	struct groupchange *c = xmalloc(sizeof *c);
-	unsigned i, k, seen[GROUPCHANGE_GONE + 1] = { 0 };
+	unsigned i, k, seen[GROUPCHANGE_APPROVE + 1] = { 0 };
 	struct buf b = BUF_INIT;
 	struct err e = { 0 };
 	struct rand r;
@@ -441,7 +463,7 @@ static void test_dice(void **state)
 			s = three();
 		}
 	}
-	for (i = GROUPCHANGE_ADD; i <= GROUPCHANGE_GONE; i++)
+	for (i = GROUPCHANGE_ADD; i <= GROUPCHANGE_APPROVE; i++)
 		if (i != GROUPCHANGE_JOIN)
 			assert_true(seen[i] > 20);
 	buf_release(&b);
@@ -467,7 +489,9 @@ static void test_state_forms(void **state)
 	FORM(0, (void)0);
 	FORM(ERR_FORMAT, x->group = 5);
 	FORM(ERR_FORMAT, x->epoch = 0);
-	FORM(ERR_FORMAT, x->rules = 8);
+	FORM(ERR_FORMAT, x->rules = 16);
+	FORM(ERR_FORMAT, x->unapproved[1] = true); /* without the rule */
+	FORM(ERR_FORMAT, x->rules = GROUPRULES_APPROVAL; x->unapproved[0] = true);
 	FORM(ERR_FORMAT, x->standing[0] = GROUP_ADMIN); /* no owner */
 	FORM(ERR_FORMAT, x->standing[1] = GROUP_OWNER); /* two */
 	FORM(ERR_FORMAT, x->standing[2] = GROUP_NOBODY);

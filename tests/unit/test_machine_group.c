@@ -1,7 +1,10 @@
 /* Chat groups in the state machine: signed changes, sends, and copies in the shards of
  * the members. */
 #include "base/grouprules.h"
+#include "consensus/auth.h"
 #include "consensus/chat.h"
+#include "consensus/keys.h"
+#include "tests/lib/keychain.h"
 #include "tests/unit/machine_world.h"
 
 enum { CAROL = 33, DAVE = 44, GROUP_N = 5 };
@@ -324,6 +327,54 @@ static void test_a_lost_device_raises_the_epoch(void **state)
 	assert_int_equal(r.epoch, 2);
 }
 
+/* Applies the command in `bytes` for ALICE. */
+static int apply_for_alice(enum cmd_type type, uint32_t device)
+{
+	return one((struct cmd){ .type = type, .account = ALICE, .device = device,
+				 .bytes = bytes.data, .bytes_len = (uint32_t)bytes.len }).status;
+}
+
+static void apply_auth(const struct auth *a, uint32_t device)
+{
+	buf_clear(&bytes);
+	auth_encode(&bytes, a);
+	assert_int_equal(apply_for_alice(CMD_AUTH, device), ST_OK);
+}
+
+static void test_a_new_holder_cannot_publish_keys_before_the_demotion(void **state)
+{
+	struct auth a = { .op = AUTH_REGISTER, .key = { 1 }, .refresh = { 1 }, .n = 1 };
+	uint64_t alice = ALICE, mark, end;
+	struct keychain keys;
+	struct cmd c;
+
+	(void)state;
+	keychain_init(&keys, ALICE);
+	keychain_add(&keys, 3, true);
+	buf_clear(&made);
+	keychain_list(&keys, &made);
+	memcpy(a.identity, keys.aik.public, 32);
+	apply_auth(&a, 0);
+	one(copy(1, none, &alice, 1, 7));
+	a.n++;
+	apply_auth(&a, 0);
+	assert_true(machine_fanout(&w->m, &mark, &end));
+	assert_int_equal(record_at(end - 1).msg_flags, CHAT_FLAG_LOST | CHAT_FLAG_REREGISTERED);
+
+	/* Setting a PIN and registering with it does not lift the restriction. */
+	apply_auth(&(struct auth){ .op = AUTH_LOCK, .proof = { 9 }, .n = 1 }, 2);
+	a.n++;
+	a.proof[0] = 9;
+	apply_auth(&a, 0);
+	for (; mark <= end; mark++) {
+		chat_mark_cmd(&c, mark, &bytes);
+		assert_int_equal(one(c).status, ST_OK);
+		buf_clear(&bytes);
+		keys_list_put(&bytes, made.data, made.len);
+		assert_int_equal(apply_for_alice(CMD_KEYS, 3), mark < end ? ST_GROUP_BUSY : ST_OK);
+	}
+}
+
 /* ---- questions ----------------------------------------------------------------------- */
 
 static struct result ask(enum chat_question what, uint64_t account, uint64_t from,
@@ -392,6 +443,7 @@ int main(void)
 		T(another_history_is_no_repetition),
 		T(a_full_mailbox_gets_a_pointer),
 		T(a_lost_device_raises_the_epoch),
+		T(a_new_holder_cannot_publish_keys_before_the_demotion),
 		T(members_may_ask),
 	};
 

@@ -56,6 +56,8 @@ static const char *why_not(const char *problem)
 			    "invite GROUP new` ends that one and makes another" },
 		{ "unknown-recipient", "one of them has no account here, or will not be added by "
 				       "you" },
+		{ "superseded", "cannot approve the member: the number was registered once more; "
+				"compare safety numbers again" },
 		{ "group-history", "the server showed a change that no member can have made" },
 	};
 	size_t i;
@@ -156,13 +158,14 @@ static int create(struct grouping *g, int n, char **argv)
 	return rv ? rv : show(g);
 }
 
-/* add, remove, promote, demote, owner */
+/* add, remove, promote, demote, owner, approve */
 static int people(struct grouping *g, int n, char **argv)
 {
 	int rv = find(g, n, argv);
 
 	if (!rv)
-		rv = run(g, g->wish.action == GROUPCHANGE_ADD
+		rv = run(g, g->wish.action == GROUPCHANGE_ADD ||
+				    g->wish.action == GROUPCHANGE_APPROVE
 				    ? profile_who(&g->app.profile, g->group) : NULL);
 	return rv ? rv : show(g);
 }
@@ -205,6 +208,20 @@ static int set_rule(struct grouping *g, int n, char **argv)
 		return app_usage("group rules GROUP write|add|name everybody|admins");
 	g->wish.number = admins ? rooms_rules[i].bit : 0;
 	g->wish.keep = GROUPRULES_ALL & ~rooms_rules[i].bit;
+	rv = run(g, NULL);
+	return rv ? rv : show(g);
+}
+
+static int set_approval(struct grouping *g, int n, char **argv)
+{
+	bool on = strcmp(argv[0], "on") == 0;
+	int rv;
+
+	(void)n;
+	if (!on && strcmp(argv[0], "off") != 0)
+		return app_usage("group approval GROUP on|off");
+	g->wish.number = on ? GROUPRULES_APPROVAL : 0;
+	g->wish.keep = GROUPRULES_ALL & ~GROUPRULES_APPROVAL;
 	rv = run(g, NULL);
 	return rv ? rv : show(g);
 }
@@ -301,6 +318,8 @@ static const struct verb {
 	{ "demote", people, 1, 1, GROUPCHANGE_ROLE, GROUP_PLAIN },
 	{ "owner", people, 1, 1, GROUPCHANGE_ROLE, GROUP_OWNER },
 	{ "rules", set_rule, 2, 2, GROUPCHANGE_RULES, 0 },
+	{ "approval", set_approval, 1, 1, GROUPCHANGE_RULES, 0 },
+	{ "approve", people, 1, 1, GROUPCHANGE_APPROVE, 0 },
 	{ "rename", rename_to, 1, 1, GROUPCHANGE_TITLE, 0 },
 	{ "invite", invite, 0, 1, GROUPCHANGE_LINK, 0 },
 	{ "join", join, 0, 0, GROUPCHANGE_JOIN, 0 },
@@ -340,6 +359,7 @@ int cmd_group(const struct options *o, int argc, char **argv)
 		return app_usage("group create NAME WHO..., add|remove GROUP WHO..., "
 				 "promote|demote|owner GROUP WHO, rules GROUP write|add|name "
 				 "everybody|admins, rename GROUP NAME, timer GROUP 1w|off, "
+				 "approval GROUP on|off, approve GROUP WHO, "
 				 "invite GROUP, join INVITATION, leave GROUP, members GROUP, "
 				 "or list");
 	rv = app_open(&g.app, o, on_event, &g);

@@ -14,6 +14,8 @@ const struct rooms_rule rooms_rules[ROOMS_RULES] = {
 	{ "name", "only admins change name and timer", GROUPRULES_INFO },
 };
 
+#define APPROVAL_TEXT "re-registered members need an admin's approval"
+
 /* ---- names ---------------------------------------------------------------- */
 
 enum { NAME_MAX_BYTES = PROFILE_NAME_MAX - 10 }; /* with "-group-99" */
@@ -135,9 +137,9 @@ static void show_json(const struct app *a, const struct groupstate *s)
 
 	for (i = 0; i < s->n; i++)
 		json_array_append_new(members, json_pack(
-			"{s:o,s:s,s:s}", "account", view_id(s->members[i]), "name",
+			"{s:o,s:s,s:s,s:b}", "account", view_id(s->members[i]), "name",
 			profile_who(&a->profile, s->members[i]), "role",
-			role_name(s->standing[i])));
+			role_name(s->standing[i]), "unapproved", s->unapproved[i]));
 	for (i = 0; i < ROOMS_RULES; i++)
 		json_object_set_new(rules, rooms_rules[i].name, json_string(
 			s->rules & rooms_rules[i].bit ? "admins" : "everybody"));
@@ -145,6 +147,7 @@ static void show_json(const struct app *a, const struct groupstate *s)
 		      view_id(s->group), "name", profile_who(&a->profile, s->group), "gepoch",
 		      (json_int_t)s->epoch, "members", members, "rules", rules, "invitation",
 		      !prim_is_zero(s->link, sizeof s->link));
+	json_object_set_new(o, "approval", json_boolean(s->rules & GROUPRULES_APPROVAL));
 	view_print_json(stdout, o);
 }
 
@@ -163,12 +166,15 @@ int rooms_show(const struct app *a, uint64_t group)
 	table_init(&t, "member role");
 	for (i = 0; i < s->n; i++) {
 		table_cell(&t, "%s", profile_who(&a->profile, s->members[i]));
-		table_cell(&t, "%s", role_name(s->standing[i]));
+		table_cell(&t, "%s%s", role_name(s->standing[i]),
+			   s->unapproved[i] ? " (awaiting approval)" : "");
 	}
 	table_print(&t, stdout);
 	for (i = 0; i < ROOMS_RULES; i++)
 		if (s->rules & rooms_rules[i].bit)
 			puts(rooms_rules[i].text);
+	if (s->rules & GROUPRULES_APPROVAL)
+		puts(APPROVAL_TEXT);
 	if (!prim_is_zero(s->link, sizeof s->link))
 		puts("who has the invitation can join");
 	return APP_OK;
@@ -229,6 +235,8 @@ static void put_rules(struct buf *b, uint32_t bits)
 			buf_printf(b, "%s%s", between, rooms_rules[i].text);
 			between = ", ";
 		}
+	if (bits & GROUPRULES_APPROVAL)
+		buf_printf(b, "%s" APPROVAL_TEXT, between);
 	if (!bits)
 		buf_puts(b, "everybody may write, add people, change name and timer");
 }
@@ -278,6 +286,13 @@ void rooms_change(struct buf *b, const struct profile *p, const struct groupchan
 		break;
 	case GROUPCHANGE_GONE:
 		buf_printf(b, "the account of %s is gone", who);
+		break;
+	case GROUPCHANGE_REREGISTERED:
+		buf_printf(b, "%s re-registered without a PIN and lost any admin role", who);
+		break;
+	case GROUPCHANGE_APPROVE:
+		buf_printf(b, "%s approved ", who);
+		put_targets(b, p, c);
 		break;
 	default: /* leave */
 		buf_printf(b, "%s left", who);

@@ -132,7 +132,7 @@ void view_change_json(FILE *f, const struct profile *p, const struct groupchange
 {
 	static const char *const action[] = { "", "create", "add", "remove", "leave", "role",
 					      "title", "timer", "rules", "link", "join",
-					      "device", "gone" };
+					      "device", "gone", "reregistered", "approve" };
 	struct buf text = BUF_INIT;
 	json_t *whom = json_array();
 	uint32_t i;

@@ -11,7 +11,8 @@ const little = (value, size) => bigEndian(value, size).reverse();
 const row = ({ members, title, ...state }) => toHex(concat(little(state.group, 8),
   little(state.epoch, 4), state.hash, little(state.rules, 4), little(state.timer, 4),
   state.link ?? ZEROS, [title.length], title, [members.length],
-  ...members.flatMap(({ account, standing }) => [little(account, 8), [standing]])));
+  ...members.flatMap(({ account, standing, unapproved }) =>
+    [little(account, 8), [standing + (unapproved ? 128 : 0)]])));
 
 test('golden: every client and the shard agree on who is in', () => {
   const { group: number, steps } = golden('groupchange');

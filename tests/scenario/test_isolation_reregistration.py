@@ -1,0 +1,127 @@
+"""What the new holder of a phone number can do in the account's groups."""
+
+import itertools
+import json
+import shutil
+
+import pytest
+
+from lib.device import Device
+from lib.group import REMOVE, Group
+from lib.keyring import data, rest, text
+from lib.phones import Phone, codes_of
+from lib.server import Node
+from lib.terminal import Terminal
+from lib.waiting import until
+from test_quipu import People
+from test_rooms import change, refused, roles, texts
+
+NUMBERS = (f"+4670556{i:04}" for i in itertools.count())
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    node = Node(tmp_path_factory.mktemp("reregistration") / "data",
+                ["registration.provider=log"]).start()
+    yield node
+    node.finish()
+
+
+class Friends(People):
+    """Bob has a phone number and owns the group. Alice is an admin, Carol a member."""
+
+    def __init__(self, node, home):
+        super().__init__(node, home, names=("alice", "carol"))
+        self.node, self.number = node, next(NUMBERS)
+        self.register_bob()
+        for name in "alice", "carol":
+            self.run(name, "accept", self.account("bob"), "bob")
+        self.group = change(self, "bob", "create", "friends", "alice", "carol")["group"]
+        change(self, "bob", "promote", "friends", "alice")
+        for name in "alice", "carol":
+            self.wait_for_change(name, "role")
+
+    def account(self, name):
+        return json.loads((self.home / name / "profile.json").read_text())["account"]
+
+    def register_bob(self, *options):
+        shutil.rmtree(self.home / "bob", ignore_errors=True)
+        terminal = Terminal(self.args("bob", "--name", "bob", "--gateway",
+                                      f"ws://{self.node.address}", *options,
+                                      "register", self.number))
+        terminal.shows("was sent: ")
+        terminal.type(codes_of(self.node)(self.number))
+        terminal.end()
+        for name in "alice", "carol":
+            self.run("bob", "accept", self.account(name), name)
+
+    def wait_for_change(self, name, action):
+        until(lambda: any(event.get("action") == action
+                          for event in self.json(name, "history", "--sync", self.group)),
+              f"{action} in the timeline of {name}")
+
+    def wait_for_text(self, name, wanted):
+        until(lambda: wanted in self.readable(name), f"{name} to read {wanted!r}")
+
+    def readable(self, name):
+        return [body for _, body in texts(self, name, self.group) if body]
+
+
+@pytest.fixture
+def friends(node, folder):
+    return Friends(node, folder)
+
+
+def test_the_new_holder_cannot_use_the_owners_role(friends, node):
+    mallory = Phone(friends.number, codes_of(node)).register(node.address)
+    device, keys = Device(mallory.account, mallory.device, mallory.token), mallory.keyring()
+    _, devices = rest(node, device, "GET", "/v1/devices")
+    keys.epoch, keys.last = devices["epoch"], data(devices["list"])
+    assert rest(node, device, "PUT", "/v1/devices/list", {"list": text(keys.list())})[0] == 200
+    group, status = Group(), 409
+    group.id = int(friends.group, 16)
+    carol = Device(friends.account("carol"), 1, None)
+    for _ in range(5):  # statements about Bob's devices may still advance the epoch
+        if status == 409:
+            history = group.history(node, device)
+            group.gepoch, group.last = len(history), history[-1]
+            status, body = group.post(node, device, group.change(device, keys, REMOVE, [carol]))
+    assert status == 403 and body["type"] == "/problems/role"
+
+
+def test_members_see_the_demotion_even_if_the_new_holder_stays_silent(friends, node):
+    Phone(friends.number, codes_of(node)).register(node.address)
+    for name in "alice", "carol":
+        friends.wait_for_change(name, "reregistered")
+    assert "bob re-registered without a PIN" in friends.run("carol", "history").stdout
+    assert roles(change(friends, "carol", "members", friends.group)) == {
+        "alice": "owner", "bob": "member", "me": "member"}
+
+
+def test_registering_with_the_pin_keeps_the_role_and_needs_no_approval(friends, folder):
+    (folder / "pin").write_text("bridge7\n")
+    change(friends, "bob", "approval", friends.group, "on")
+    friends.run("bob", "--pin-file", folder / "pin", "lock")
+    friends.register_bob("--pin-file", folder / "pin")
+    assert roles(change(friends, "bob", "promote", friends.group, "carol"))["me"] == "owner"
+    friends.run("alice", "send", friends.group, "welcome back")
+    friends.wait_for_text("bob", "welcome back")
+
+
+def test_keys_are_withheld_until_an_admin_approves(friends):
+    group = friends.group
+    assert change(friends, "alice", "approval", group, "on")["approval"]
+    friends.run("carol", "send", group, "before")
+    friends.register_bob()
+    friends.run("carol", "send", group, "withheld")
+    friends.wait_for_text("alice", "withheld")
+    until(lambda: ("carol", "") in texts(friends, "bob", group), "the unreadable message")
+    friends.wait_for_change("bob", "reregistered")
+    assert "awaiting approval" in friends.run("alice", "group", "members", group).stdout
+    refused(friends, "bob", "role", "approval", group, "off")
+    friends.run("carol", "send", group, "withheld, but fetched after the approval")
+    refused(friends, "carol", "role", "approve", group, "bob")
+    change(friends, "alice", "approve", group, "bob")
+    friends.run("carol", "send", group, "after")
+    friends.wait_for_text("bob", "after")
+    assert friends.readable("bob") == ["after"]
