@@ -146,8 +146,7 @@ struct result {
 	bool dup;              /* SEND: the first one's ack */
 	uint64_t lamport, stamp, offset, time_ms, n; /* SEND */
 	uint32_t shard;
-	uint32_t device;       /* DEVICE_ADD.  SEND: the sender's, if its account is a
-				* stranger to the recipient */
+	uint32_t device;       /* DEVICE_ADD.  SEND with ST_RATE: enum send_limit */
 	/* QUERY_ACCOUNT, and what a subscription starts with */
 	uint64_t inbox_end, inbox_oldest; /* last number; oldest kept, 1 if all */
 	uint64_t cursor;       /* the device's, as the shard keeps it */
@@ -158,7 +157,8 @@ struct result {
 	 * Families: n_records is 1 and `records` is what they answer. */
 	uint32_t n_records;
 	bool complete;         /* reached the end of the inbox */
-	uint64_t next;         /* first number after this page */
+	uint64_t next;         /* first number after this page.  CMD_GROUP: bytes of the
+				* copies that the fan-out will make */
 	const uint8_t *records;
 	size_t records_len;
 };

@@ -48,7 +48,8 @@ enum contact_op {
 	CONTACT_PART = 5,     /* upload, n: which, bytes */
 	CONTACT_STATE = 6,    /* upload, n: bytes in all; 0: no state */
 	CONTACT_SEEN = 7,     /* its last device has left the screen */
-	CONTACT_OPS = 8,
+	CONTACT_INVITATION = 8, /* other: a group; flags: CONTACT_ACCEPTED, or 0 to decline */
+	CONTACT_OPS = 9,
 };
 
 struct contact {
@@ -81,7 +82,10 @@ enum contact_ask {
 	CONTACT_ASK_ADD = 'g',      /* who asks u64 BE: may he put it into a group?  Nothing,
 				       or ST_NOT_FOUND */
 	CONTACT_ASK_STATE = 't',    /* part u8 -> version u64, bytes in all u32, part */
+	CONTACT_ASK_INVITATIONS = 'i', /* n x (group u64, inviter u64), oldest first */
 };
 #define CONTACT_SIZE 12 /* of one in the answer and in the row */
+#define INVITATION_SIZE 16
+#define INVITATIONS_MAX 256 /* pending for one account */
 
 #endif

@@ -135,7 +135,7 @@ static void replies_place(struct machine *m, unsigned n)
 }
 
 void machine_batch_header(struct buf *out, uint64_t time_ms, uint32_t level,
-			  unsigned count)
+			  const struct quota_config *quota, unsigned count)
 {
 	uint64_t word = time_ms < BATCH_TIME_MAX ? time_ms : BATCH_TIME_MAX;
 
@@ -144,6 +144,8 @@ void machine_batch_header(struct buf *out, uint64_t time_ms, uint32_t level,
 	buf_u8(out, GROUP_COMMAND);
 	buf_u64(out, word);
 	buf_varint(out, count);
+	if (level >= FEATURE_ISOLATION)
+		quota_config_encode(out, quota);
 }
 
 int machine_apply(struct machine *m, struct entry *e, unsigned *n,
@@ -167,6 +169,9 @@ int machine_apply(struct machine *m, struct entry *e, unsigned *n,
 	if (m->time_ms < store_meta(m->store)->last_time_ms)
 		m->time_ms = store_meta(m->store)->last_time_ms;
 	count = cursor_varint(&in);
+	memset(&m->quota, 0, sizeof m->quota);
+	if (m->level >= FEATURE_ISOLATION)
+		quota_config_decode(&m->quota, &in);
 	m->n_recs = 0;
 	m->roll = false;
 	if (m->reply)

@@ -3,8 +3,8 @@
  * configuration or hash order, so every replica makes the same bytes.
  *
  * Batch entry payload (docs/message.md): type byte GROUP_COMMAND, then
- *   time u56 (leader's Unix ms), feature level u8, count varint, then per command
- *   nonce 16, command lv (cmd.h)
+ *   time u56 (leader's Unix ms), feature level u8, count varint, from level 5 on the
+ *   leader's limits (quota.h), then per command nonce 16, command lv (cmd.h)
  *
  * The level selects the rules by which the batch is applied. Replaying an old journal, or
  * running two versions side by side, therefore gives the same state on every replica. */
@@ -13,6 +13,7 @@
 
 #include "consensus/cmd.h"
 #include "consensus/media.h"
+#include "consensus/quota.h"
 #include "log/entry.h"
 #include "log/store.h"
 #include "log/survey.h"
@@ -43,6 +44,7 @@ struct machine {
 	struct buf *reply;      /* likewise: what families answer to a batch */
 	uint64_t time_ms;       /* of the batch being applied */
 	uint32_t level;         /* its feature level; 0 below FEATURE_ISOLATION */
+	struct quota_config quota; /* its limits; none below FEATURE_ISOLATION */
 	unsigned n_recs;
 	uint64_t duplicates, refused;
 	bool devices_removed;   /* by a batch; the reader clears it */
@@ -63,7 +65,7 @@ struct machine {
 /* Appends the header of a batch of `count` commands to `out`, in the format of feature
  * level `level`. time_ms is Unix time; values above BATCH_TIME_MAX are clamped. */
 void machine_batch_header(struct buf *out, uint64_t time_ms, uint32_t level,
-			  unsigned count);
+			  const struct quota_config *quota, unsigned count);
 
 /* Apply a GROUP_COMMAND entry and append its frame.  results[0..n) hold the
  * outcomes in the order of the commands and stay valid until the next apply;

@@ -3,6 +3,8 @@
  * send to the account looks there.  What it keeps sealed is in machine_sealed.c. */
 #include "consensus/contact_impl.h"
 #include "base/assert.h"
+#include "consensus/feature.h"
+#include "consensus/machine_quota.h"
 
 static uint8_t *people_row(struct machine *m, uint64_t account, uint32_t *len)
 {
@@ -42,30 +44,6 @@ static uint32_t flags_of(const uint8_t *row, uint64_t other)
 }
 
 /* ---- what others ask --------------------------------------------------------------- */
-
-uint32_t machine_contact_admit(struct machine *m, const struct cmd_send *s,
-			       bool *stranger)
-{
-	const uint8_t *row;
-	uint32_t len, flags, settings;
-
-	*stranger = false;
-	if (s->from == s->to)
-		return 0;
-	row = people_row(m, s->to, &len);
-	if (!row)
-		return 0;
-	flags = flags_of(row, s->from);
-	settings = get_u32(row + PE_SETTINGS);
-	/* Of the blocked it says no more than of others: they are not to know. */
-	*stranger = !(flags & CONTACT_ACCEPTED) && !(settings & SETTING_OPEN);
-	if (flags & CONTACT_BLOCKED || (s->cls == 2 && settings & SETTING_NO_RECEIPTS))
-		return CONTACT_UNSEEN;
-	if (flags & CONTACT_ACCEPTED || settings & SETTING_OPEN)
-		return 0;
-	/* Receipts answer what was sent; sender keys come from a group's members. */
-	return s->cls == 1 || s->cls == 3 || s->cls == 5 ? CONTACT_REQUEST : 0;
-}
 
 bool machine_contact_blocks(struct machine *m, uint64_t account, uint64_t other)
 {
@@ -307,6 +285,10 @@ int machine_apply_contact(struct machine *m, const struct cmd *c, const uint8_t 
 		if (!st) /* what is erased begins there */
 			people_begin(m, c->account, &len);
 		break;
+	case CONTACT_INVITATION:
+		if (m->level >= FEATURE_ISOLATION)
+			st = invitation_resolve(m, c->account, x.other, x.flags & CONTACT_ACCEPTED);
+		break;
 	case CONTACT_OPS:
 		break;
 	}
@@ -354,6 +336,8 @@ int machine_query_contact(struct machine *m, const struct query *q, struct resul
 	} else if ((ask == CONTACT_ASK_ALL || ask == CONTACT_ASK_SETTINGS) &&
 		   q->key_len == 1) {
 		ask_people(m, q, out);
+	} else if (ask == CONTACT_ASK_INVITATIONS && q->key_len == 1) {
+		invitation_list(m, q->account, out);
 	} else if (ask == CONTACT_ASK_STATE && q->key_len == 2) {
 		r->status = machine_sealed_state(m, q->account, q->key[1], out);
 	} else {

@@ -1,8 +1,9 @@
 /* Copies of a group's records (chat.h): in the home shard what still has to be told,
  * in the members' shards what was. */
 #include "base/assert.h"
+#include "base/groupchange.h"
 #include "consensus/chat.h"
-#include "consensus/machine_impl.h"
+#include "consensus/machine_quota.h"
 
 /* ---- the home's side ------------------------------------------------------------- */
 
@@ -88,59 +89,32 @@ unsigned machine_groups_of(struct machine *m, uint64_t account, uint64_t *groups
 
 /* ---- the members' side ------------------------------------------------------------- */
 
-/* The groups of an account, so that their homes can be told when its devices change.
- * Changes go to all members, so whoever is told of one is in it, or leaves. */
-static void groups_of(struct machine *m, uint64_t account, uint64_t group, bool in)
-{
-	uint64_t key = __builtin_bswap64(account);
-	uint32_t len = 0, i = 0;
-	uint8_t *row = row_get(m->store, T_GROUPS_OF, &key, 8, &len);
-
-	while (i < len && get_u64(row + i) < group)
-		i += 8;
-	if ((i < len && get_u64(row + i) == group) == in)
-		return;
-	if (in) {
-		if (len / 8 >= CHAT_GROUPS_MAX)
-			return;
-		row = row_put(m->store, T_GROUPS_OF, &key, 8, len + 8);
-		memmove(row + i + 8, row + i, len - i);
-		put_u64(row + i, group);
-		row_dirty(m->store, row);
-	} else if (len == 8) {
-		row_del(m->store, T_GROUPS_OF, &key, 8);
-	} else {
-		memmove(row + i, row + i + 8, len - i - 8);
-		row_put(m->store, T_GROUPS_OF, &key, 8, len - 8);
-	}
-}
-
-/* One member's record.  Nobody's mailbox stops a group: into a full one goes a pointer
- * to the first append instead of the body. */
-static int copy_one(struct machine *m, const struct chat_copy *k, uint64_t account,
+/* Appends one member's copy. A mailbox never stops a group. If it is full, an accepted group's
+ * record becomes a pointer to the first append, and a pending invitation's is dropped. */
+static int copy_one(struct machine *m, const struct group_delivery *d,
 		    const uint8_t nonce[16], struct err *e)
 {
+	const struct chat_copy *k = d->copy;
+	enum send_limit limit = class_is_visible(k->cls) ? SEND_LIMIT_INVITATION
+							 : SEND_LIMIT_INVITATION_QUIET;
+	uint64_t account = d->account, inviter;
 	uint64_t clock = machine_clock(m), n;
-	uint8_t *row = machine_account(m, account);
+	enum mailbox_pool pool;
 	struct record *rec;
 	bool full;
 	int rv;
 
-	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED)
+	if (!invitation_filter(m, d, &inviter))
 		return 0;
-	full = machine_mailbox_full(row);
-	if (full) {
-		rv = machine_floor_by_trim(m, account, e);
-		if (rv)
-			return rv;
-		row = machine_account(m, account);
-		full = machine_mailbox_full(row);
-	}
-	n = get_u64(row + A_LAST_N) + 1;
-	put_u64(row + A_LAST_N, n);
-	row_dirty(m->store, row);
-	if (get_u32(row + A_FLAGS) & ACCOUNT_PUSH)
-		machine_wake_due(m, store_meta(m->store)->next_offset + m->n_recs);
+	pool = inviter ? non_contact_pool(k->cls) : POOL_GROUPS;
+	rv = mailbox_check(m, account, pool, &full, e);
+	if (!rv && !full && !inviter)
+		rv = mailbox_check(m, account, POOL_CONTACTS, &full, e);
+	if (rv)
+		return rv;
+	if (inviter && (full || send_limit_take(m, limit, account, inviter, k->body_len)))
+		return 0;
+	n = mailbox_append(m, account, pool, full ? 0 : k->body_len);
 	rec = &m->recs[m->n_recs];
 	*rec = (struct record){
 		.kind = k->kind,
@@ -148,7 +122,7 @@ static int copy_one(struct machine *m, const struct chat_copy *k, uint64_t accou
 		.cls = k->cls,
 		.part = 1,
 		.msg_flags = k->flags | (account == k->sender ? CHAT_FLAG_OWN : 0) |
-			     (full ? CHAT_FLAG_POINTER : 0),
+			     (full ? CHAT_FLAG_POINTER : 0) | (inviter ? CONTACT_REQUEST : 0),
 		.ttl = k->ttl,
 		.offset = store_meta(m->store)->next_offset + m->n_recs,
 		.time_ms = m->time_ms,
@@ -207,6 +181,8 @@ int machine_apply_copy(struct machine *m, const struct cmd *c, const uint8_t non
 {
 	struct chat_place at, place = { 0, 0 };
 	struct chat_copy k;
+	struct group_delivery d = { .group = c->account, .copy = &k };
+	struct groupchange change;
 	uint32_t i;
 	int rv = 0;
 
@@ -220,6 +196,8 @@ int machine_apply_copy(struct machine *m, const struct cmd *c, const uint8_t non
 	if (m->n_recs + k.n_members > MACHINE_RECORDS_MAX)
 		return err_set(e, ERR_FORMAT, "copies for %u members do not fit",
 			       k.n_members);
+	if (k.cls == CHAT_CLASS_EVENT && !groupchange_decode(&change, k.body, k.body_len, NULL))
+		d.change = &change;
 	place.offset = k.offset;
 	for (i = 0; i < k.n_members && !rv; i++) {
 		uint64_t who = get_u64(k.members + 8 * i);
@@ -231,9 +209,9 @@ int machine_apply_copy(struct machine *m, const struct cmd *c, const uint8_t non
 			rv = machine_group_lost(m, who, c->account, &k, nonce, e);
 			continue;
 		}
-		if (k.cls == CHAT_CLASS_EVENT)
-			groups_of(m, place.member, c->account, !(who & CHAT_LEAVES));
-		rv = copy_one(m, &k, place.member, nonce, e);
+		d.account = place.member;
+		d.leaves = who & CHAT_LEAVES;
+		rv = copy_one(m, &d, nonce, e);
 	}
 	if (!rv && chat_before(at, place))
 		fanin_raise(m, &k, place.member);

@@ -4,7 +4,7 @@
 #include "base/grouprules.h"
 #include "consensus/chat.h"
 #include "consensus/feature.h"
-#include "consensus/machine_impl.h"
+#include "consensus/machine_quota.h"
 
 static uint8_t *group_row(struct machine *m, uint64_t group)
 {
@@ -90,6 +90,14 @@ uint64_t machine_group_number(struct machine *m, uint64_t group)
 	put_u64(row + G_LAST_N, n);
 	row_dirty(m->store, row);
 	return n;
+}
+
+uint64_t machine_group_copy_bytes(struct machine *m, uint64_t group, size_t body_len)
+{
+	uint32_t n;
+
+	members_row(m, group, &n);
+	return n * (body_len + CHAT_RECORD_OVERHEAD);
 }
 
 /* ---- members by offset ------------------------------------------------------------ */
@@ -287,6 +295,9 @@ static int change_take(struct machine *m, const struct groupstate *s,
 	memcpy(row, bytes, len);
 	row_dirty(m->store, row);
 	event_add(m, c, stamp, nonce, row, (uint32_t)len);
+	if (c->action != GROUPCHANGE_GONE)
+		storage_quota_charge_permanent(m, c->actor, (uint32_t)len);
+	r->next = machine_group_copy_bytes(m, s->group, len);
 	r->epoch = s->epoch;
 	r->lamport = r->stamp = stamp;
 	r->offset = offset;
@@ -351,6 +362,10 @@ static int apply_change(struct machine *m, const struct cmd *c, const uint8_t no
 		r->epoch = gs.epoch;
 		machine_reply(m, r, gs.hash, sizeof gs.hash);
 	}
+	/* Members can always leave and be removed; earlier adds bound how often. */
+	if (!r->status && gc.action != GROUPCHANGE_LEAVE && gc.action != GROUPCHANGE_REMOVE &&
+	    storage_quota_exhausted(m, gc.actor, false))
+		r->status = ST_STORAGE_QUOTA;
 	if (!r->status)
 		r->status = machine_stamp(m, ch.seen, &stamp);
 	if (!r->status)

@@ -146,7 +146,6 @@ void machine_wake_due(struct machine *m, uint64_t offset);
 void machine_push_removed(struct machine *m, uint64_t account, uint32_t device);
 
 /* machine_send.c */
-bool machine_mailbox_full(const uint8_t *account_row);
 bool machine_set_has(const uint8_t *row, uint64_t id, uint64_t *offset);
 /* Lamport of the last record, those of this batch included. */
 uint64_t machine_clock(const struct machine *m);
@@ -161,6 +160,8 @@ bool machine_group_is(struct machine *m, uint64_t group);
 int machine_group_admit(struct machine *m, const struct cmd_send *s, uint32_t gepoch,
 			struct result *r);
 uint64_t machine_group_number(struct machine *m, uint64_t group);
+/* Estimates the bytes of all copies of a record with a body of `body_len` bytes. */
+uint64_t machine_group_copy_bytes(struct machine *m, uint64_t group, size_t body_len);
 /* Appends the statement that a CHAT_LOST command reports about a member: its devices changed,
  * it was re-registered, or it was erased. Fails only if the group's row is corrupt. */
 struct chat_copy;
@@ -177,13 +178,8 @@ void machine_fanout_due(struct machine *m, uint64_t offset);
  * the batch, or NULL if the account is in no group. */
 struct record *machine_groups_tell(struct machine *m, uint64_t account, uint32_t list);
 
-/* machine_contact.c: the recipient's word about a send to it (protocol.md 6, check 8):
- * message flags to add, or CONTACT_UNSEEN, which is appended and acked as any other, but
- * has no place in the inbox. */
-#define CONTACT_REQUEST 2u
-#define CONTACT_UNSEEN UINT32_MAX
-uint32_t machine_contact_admit(struct machine *m, const struct cmd_send *s,
-			       bool *stranger);
+/* machine_contact.c */
+#define CONTACT_REQUEST 2u /* message flag: the recipient has not accepted the sender or group */
 bool machine_contact_blocks(struct machine *m, uint64_t account, uint64_t other);
 /* The account has a new owner; it is no more. */
 void machine_contact_registered(struct machine *m, uint64_t account);

@@ -8,6 +8,7 @@
 #include "consensus/feature.h"
 #include "consensus/keylog_impl.h"
 #include "consensus/keys_impl.h"
+#include "consensus/machine_quota.h"
 
 static unsigned list_key(uint8_t key[12], uint64_t account, uint32_t epoch)
 {
@@ -193,6 +194,8 @@ static int apply_list(struct machine *m, const struct cmd *c, const uint8_t nonc
 	if (devlist_verify(&l, &e))
 		return ST_SIGNATURE;
 	list_keep(m, &l, p, n);
+	/* Never refused: an account must be able to revoke a device. */
+	storage_quota_charge_permanent(m, c->account, (uint32_t)n);
 	machine_keylog_add(m, l.account, l.epoch, l.hash);
 	/* A leaf of the shard's tree, and the news for the account's devices. */
 	machine_event(m, c->account, c->device, "devices-changed", nonce, p, n);

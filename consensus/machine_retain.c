@@ -4,7 +4,7 @@
  * that must still hold. */
 #include "base/assert.h"
 #include "base/cursor.h"
-#include "consensus/machine_impl.h"
+#include "consensus/machine_quota.h"
 
 static uint8_t *policy(struct machine *m)
 {
@@ -234,6 +234,7 @@ static int apply_erase(struct machine *m, uint64_t account,
 	machine_keys_erased(m, account);
 	machine_contact_erased(m, account);
 	machine_media_erased(m, account);
+	machine_quota_erased(m, account);
 	m->devices_removed = true;
 	m->erased++;
 	event(m, RECORD_ERASE, account, nonce, NULL, 0);

@@ -1,7 +1,12 @@
 /* A send becomes a record: the checks of protocol.md section 6 in their order, by their
  * numbers.  A repeat is answered as the first one was. */
-#include "consensus/machine_impl.h"
 #include "base/assert.h"
+#include "consensus/contact.h"
+#include "consensus/feature.h"
+#include "consensus/machine_quota.h"
+
+/* The recipient may accept the sender at any moment, which ends the wait. */
+#define RETRY_AFTER_MAX_MS 60000
 
 struct dup_search {
 	struct result *r;
@@ -192,12 +197,6 @@ static uint64_t lamport_limit(const struct machine *m, uint64_t clock)
 	return max_u64(limit, clock);
 }
 
-bool machine_mailbox_full(const uint8_t *row)
-{
-	return get_u64(row + A_LAST_N) - get_u64(row + A_FLOOR) >=
-	       MAILBOX_RECORDS_MAX;
-}
-
 int machine_stamp(struct machine *m, uint64_t seen, uint64_t *stamp)
 {
 	uint64_t clock = machine_clock(m);
@@ -207,57 +206,98 @@ int machine_stamp(struct machine *m, uint64_t seen, uint64_t *stamp)
 									     : ST_OK;
 }
 
-/* 5 to 8, and its number in the inbox; 0 for a void, and for what the recipient will not
- * see.  `flags`: what the recipient adds to the message's. */
+/* How the recipient's contacts and settings treat a direct message. */
+struct treatment {
+	enum mailbox_pool pool;
+	enum send_limit limit;
+	bool dropped; /* acknowledged, but never delivered */
+};
+
+/* A block sets only `dropped`. The sender meets the same limits as without the block, and so
+ * cannot detect it from the responses. */
+static struct treatment treatment_of(struct machine *m, const struct cmd_send *s)
+{
+	struct treatment t = { POOL_CONTACTS, SEND_LIMIT_CONTACT, false };
+	uint64_t seen_ms;
+	uint32_t settings, flags = machine_contact(m, s->to, s->from, &settings, &seen_ms);
+
+	t.dropped = flags & CONTACT_BLOCKED || (s->cls == 2 && settings & SETTING_NO_RECEIPTS);
+	if (flags & CONTACT_ACCEPTED)
+		return t;
+	t.pool = non_contact_pool(s->cls);
+	if (!(settings & SETTING_OPEN))
+		t.limit = class_is_visible(s->cls) ? SEND_LIMIT_REQUEST : SEND_LIMIT_QUIET;
+	return t;
+}
+
+static int refuse_rate(struct result *r, enum send_limit limit, uint64_t wait_ms)
+{
+	r->device = limit;
+	r->n = wait_ms < RETRY_AFTER_MAX_MS ? wait_ms : RETRY_AFTER_MAX_MS;
+	return ST_RATE;
+}
+
+static int check_send_limit(struct machine *m, const struct cmd_send *s, enum send_limit limit,
+			    struct result *r)
+{
+	uint64_t wait_ms = send_limit_take(m, limit, s->to, s->from, s->headers_len + s->body_len);
+
+	return wait_ms ? refuse_rate(r, limit, wait_ms) : ST_OK;
+}
+
+static int place_in_group(struct machine *m, const struct cmd_send *s, uint32_t gepoch,
+			  uint64_t *n, struct result *r)
+{
+	int st = machine_group_admit(m, s, gepoch, r);
+
+	if (!st)
+		st = check_send_limit(m, s, SEND_LIMIT_CONTACT, r);
+	if (st)
+		return st;
+	*n = machine_group_number(m, s->to);
+	r->next = machine_group_copy_bytes(m, s->to, s->body_len);
+	return ST_OK;
+}
+
+/* Runs checks 5a to 8. *n is the inbox number, or 0 for a void or a dropped message. *flags
+ * are added to the message's flags. */
 static int mailbox_place(struct machine *m, const struct cmd_send *s,
 			 const uint32_t *gepoch, uint64_t *n, uint32_t *flags,
 			 struct result *r, struct err *e, int *st)
 {
-	uint8_t *account;
-	bool stranger;
+	struct treatment t = { POOL_CONTACTS, SEND_LIMIT_CONTACT, false };
+	uint32_t account_flags;
+	bool full = false;
 	int rv;
 
 	*n = *flags = 0;
-	*st = ST_OK;
+	*st = storage_quota_exhausted(m, s->from, !s->cls || s->part) ? ST_STORAGE_QUOTA : ST_OK;
+	if (*st || !s->cls)
+		return 0;
 	if (gepoch) {
-		if (!s->cls)
-			return 0;
-		*st = machine_group_admit(m, s, *gepoch, r);
-		if (!*st)
-			*n = machine_group_number(m, s->to);
+		*st = place_in_group(m, s, *gepoch, n, r);
 		return 0;
 	}
-	if (!s->cls)
-		return 0;
-	account = machine_account(m, s->to);
-	if (get_u32(account + A_FLAGS) & ACCOUNT_LISTED) { /* 6 */
+	account_flags = get_u32(machine_account(m, s->to) + A_FLAGS);
+	if (account_flags & ACCOUNT_LISTED) /* 6 */
 		*st = machine_keys_admit(m, s, r);
-		if (*st)
-			return 0;
-		account = machine_account(m, s->to);
-	}
-	if (s->part == 0 && machine_mailbox_full(account)) {
-		rv = machine_floor_by_trim(m, s->to, e);
-		if (rv)
-			return rv;
-		account = machine_account(m, s->to);
-		if (machine_mailbox_full(account)) {
-			*st = ST_MAILBOX_FULL;
-			return 0;
-		}
-	}
-	if (s->part == 0 && get_u32(account + A_FLAGS) & ACCOUNT_PEOPLE) { /* 8 */
-		*flags = machine_contact_admit(m, s, &stranger);
-		r->device = stranger ? s->device : 0;
-		if (*flags == CONTACT_UNSEEN)
-			return 0;
-		account = machine_account(m, s->to);
-	}
-	*n = get_u64(account + A_LAST_N) + 1;
-	put_u64(account + A_LAST_N, *n);
-	row_dirty(m->store, account);
-	if (get_u32(account + A_FLAGS) & ACCOUNT_PUSH)
-		machine_wake_due(m, store_meta(m->store)->next_offset + m->n_recs);
+	if (*st)
+		return 0;
+	if (account_flags & ACCOUNT_PEOPLE && s->from != s->to)
+		t = treatment_of(m, s);
+	rv = s->part ? 0 : mailbox_check(m, s->to, t.pool, &full, e); /* 7 */
+	if (rv)
+		return rv;
+	if (full && (t.pool == POOL_CONTACTS || m->level < FEATURE_ISOLATION))
+		*st = ST_MAILBOX_FULL;
+	else if (full)
+		*st = refuse_rate(r, SEND_LIMIT_POOL, RETRY_AFTER_MAX_MS);
+	else if (s->from != s->to)
+		*st = check_send_limit(m, s, t.limit, r);
+	if (*st || t.dropped) /* 8 */
+		return 0;
+	*flags = t.limit == SEND_LIMIT_REQUEST ? CONTACT_REQUEST : 0;
+	*n = mailbox_append(m, s->to, t.pool, s->headers_len + s->body_len);
 	return 0;
 }
 
@@ -311,6 +351,10 @@ int machine_send(struct machine *m, const struct cmd_send *s, const uint32_t *ge
 	rec = record_add(m, s, nonce, n, stamp);
 	if (n)
 		rec->msg_flags |= flags;
+	else if (m->level >= FEATURE_ISOLATION) /* only the acknowledgement is needed later */
+		rec->headers_len = rec->payload_len = 0;
+	/* A dropped message costs its full size, or the quota would reveal a block. */
+	storage_quota_charge(m, s->from, s->headers_len + s->body_len);
 	if (!row) {
 		len = U_SET + 2 * DEDUPE_SLOT;
 		row = row_put(m->store, T_DEDUPE, key, 12, len);

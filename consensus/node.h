@@ -16,6 +16,7 @@
 #include "consensus/level.h"
 #include "consensus/media.h"
 #include "consensus/net.h"
+#include "consensus/quota.h"
 #include "consensus/reconcile.h"
 #include "consensus/retain.h"
 #include "consensus/scrub.h"
@@ -52,6 +53,7 @@ struct node_config {
 	struct store_config store;
 	uint64_t checkpoint_bytes, checkpoint_age_ms;
 	uint32_t batch_bytes, batch_records, batch_inflight;
+	struct quota_config quota;
 	struct level_config level;
 	uint64_t snapshot_rate; /* bytes a second, 0: no limit */
 	struct retain_config retain;

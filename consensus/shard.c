@@ -64,7 +64,7 @@ static bool batch_submit(struct shard *s)
 	if (!b->n || s->fly_n >= c->batch_inflight || !group_room(s->group))
 		return false;
 	machine_batch_header(&head, clock_wall_ms(s->node->env.clock),
-			     s->node->feature.level, b->n);
+			     s->node->feature.level, &c->quota, b->n);
 	e = entry_new(s->id, (uint32_t)(head.len + b->bytes.len));
 	p = entry_payload(e);
 	memcpy(p, head.data, head.len);

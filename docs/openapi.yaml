@@ -1774,7 +1774,7 @@ paths:
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
-          $ref: '#/components/responses/too-large-limited'
+          $ref: '#/components/responses/storage-quota-or-too-large-limited'
         '415':
           $ref: '#/components/responses/media-type-limited'
         '429':
@@ -1944,7 +1944,7 @@ paths:
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
-          $ref: '#/components/responses/too-large-limited'
+          $ref: '#/components/responses/storage-quota-or-too-large-limited'
         '415':
           $ref: '#/components/responses/media-type-limited'
         '422':
@@ -2101,7 +2101,7 @@ paths:
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
-          $ref: '#/components/responses/too-large-limited'
+          $ref: '#/components/responses/storage-quota-or-too-large-limited'
         '415':
           $ref: '#/components/responses/media-type-limited'
         '422':
@@ -2236,7 +2236,7 @@ paths:
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
-          $ref: '#/components/responses/too-large-limited'
+          $ref: '#/components/responses/storage-quota-or-too-large-limited'
         '415':
           $ref: '#/components/responses/media-type-limited'
         '429':
@@ -2295,6 +2295,135 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+  /v1/invitations:
+    get:
+      summary: Pending group invitations, oldest first
+      operationId: getInvitations
+      security:
+      - token: []
+      parameters: []
+      responses:
+        '200':
+          description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  invitations:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        group:
+                          type: string
+                          pattern: ^[0-9a-f]{16}$
+                        inviter:
+                          type: string
+                          pattern: ^[0-9a-f]{16}$
+                      required:
+                      - group
+                      - inviter
+                required:
+                - invitations
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-unavailable-limited'
+  /v1/invitations/{group}:
+    put:
+      summary: Accept a group invitation
+      operationId: putInvitationsGroup
+      security:
+      - token: []
+      parameters:
+      - name: group
+        in: path
+        required: true
+        schema:
+          type: string
+        example: 8d21c07be94f5a36
+      responses:
+        '204':
+          description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+    delete:
+      summary: Decline a pending group invitation
+      operationId: deleteInvitationsGroup
+      security:
+      - token: []
+      parameters:
+      - name: group
+        in: path
+        required: true
+        schema:
+          type: string
+        example: 8d21c07be94f5a36
+      responses:
+        '204':
+          description: Done
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
   /v1/contacts/{account}:
     put:
       summary: Accept or block an account
@@ -4979,6 +5108,22 @@ components:
           examples:
             signature:
               $ref: '#/components/examples/signature'
+    storage-quota-or-too-large-limited:
+      description: '`storage-quota`: The account has used up its storage quota; `too-large`: Too large'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            storage-quota:
+              $ref: '#/components/examples/storage-quota'
+            too-large:
+              $ref: '#/components/examples/too-large'
     token-expired-or-token-invalid-or-token-missing:
       description: '`token-expired`: The token was refused; `token-invalid`: The token was refused;
         `token-missing`: The token was refused'
@@ -5356,6 +5501,11 @@ components:
       value:
         type: /problems/media-quota
         title: No room for it among what the account has uploaded
+        status: 413
+    storage-quota:
+      value:
+        type: /problems/storage-quota
+        title: The account has used up its storage quota
         status: 413
     subprotocol:
       value:

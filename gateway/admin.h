@@ -24,6 +24,7 @@
  *   account-add      [id]               id
  *   device-add       account            account, device, epoch
  *   device-remove    account, device    account, device
+ *   account-protect  account, device    -        turns on the rules for non-contacts
  *   account          account            account, shard, end, oldest, n_devices,
  *                                       devices [numbers]
  *   account-erase    account            -        for good: devices removed, inbox

@@ -58,6 +58,9 @@ void admin_media(struct admin_req *r);
 void admin_media_gc(struct admin_req *r);
 void admin_media_verify(struct admin_req *r);
 
+/* admin_contact.c */
+void admin_account_protect(struct admin_req *r);
+
 /* admin_origin.c */
 struct depot;
 json_t *admin_origin_json(const struct depot *d);

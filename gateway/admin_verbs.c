@@ -694,6 +694,7 @@ static const struct {
 	{ "shards", shards },
 	{ "leaders", leaders },
 	{ "account-add", account_add },
+	{ "account-protect", admin_account_protect },
 	{ "device-add", device_add },
 	{ "device-remove", device_remove },
 	{ "account", account },

@@ -113,8 +113,6 @@ static void env_init(struct gateway *g)
 	env->heartbeat_s = (uint32_t)c->gateway.heartbeat_s;
 	env->window_max = (uint32_t)c->gateway.window_max;
 	env->history_epoch = node_epoch(g->node);
-	pace_init(&g->pace, &g->limits, c);
-	env->pace = &g->pace;
 	env->met = xcalloc(1, sizeof *env->met);
 	env->met->seed = rand_u64(g->rand);
 }

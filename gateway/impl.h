@@ -10,7 +10,7 @@
 #include "gateway/admin.h"
 #include "gateway/admit.h"
 #include "gateway/gateway.h"
-#include "gateway/pace.h"
+#include "gateway/limits.h"
 #include "gateway/proxy.h"
 #include "gateway/scheduler.h"
 #include "gateway/session.h"
@@ -51,7 +51,6 @@ struct gateway {
 	struct session_env env;
 	struct admit admit;
 	struct limits limits;
-	struct pace pace;         /* of sends */
 	struct fetch *fetch;      /* NULL: nobody needs it */
 	struct ticket_key *ticket_key; /* registration by number; NULL: none */
 	struct sign_key *log_key; /* signs heads of key logs; NULL: none */

@@ -101,27 +101,3 @@ uint64_t limits_take(struct limits *l, const struct limit *b, const void *key,
 	say_left(b, k->full_ms, now_ms, left);
 	return wait;
 }
-
-uint64_t limits_look(struct limits *l, const struct limit *b, const void *key,
-		     size_t n, uint64_t now_ms, struct limit_left *left)
-{
-	const struct limit_key *k;
-	uint64_t id, full_ms;
-
-	if (!b->burst)
-		return 0;
-	id = key_of(l, b, key, n);
-	k = place(l, id, now_ms);
-	full_ms = k->key == id ? k->full_ms : 0;
-	say_left(b, full_ms, now_ms, left);
-	return wait_of(b, full_ms, now_ms);
-}
-
-void limits_forget(struct limits *l, const struct limit *b, const void *key, size_t n)
-{
-	uint64_t id = key_of(l, b, key, n);
-	struct limit_key *k = place(l, id, 0);
-
-	if (k->key == id)
-		k->full_ms = 0;
-}

@@ -44,10 +44,5 @@ void limits_release(struct limits *l);
  * NULL. */
 uint64_t limits_take(struct limits *l, const struct limit *b, const void *key,
 		     size_t n, uint64_t now_ms, struct limit_left *left);
-/* The same question, and none is taken. */
-uint64_t limits_look(struct limits *l, const struct limit *b, const void *key,
-		     size_t n, uint64_t now_ms, struct limit_left *left);
-/* All permits are back. */
-void limits_forget(struct limits *l, const struct limit *b, const void *key, size_t n);
 
 #endif

@@ -2,7 +2,6 @@
 #include "base/cursor.h"
 #include "consensus/chat.h"
 #include "gateway/deliver.h"
-#include "gateway/pace.h"
 
 #include <string.h>
 
@@ -180,8 +179,6 @@ int sync_build_page(struct wire *page, struct buf *items, const struct query *q,
 		deliver_fill(&item, &r, q->device, o->wall_ms, &keys);
 		if (wire_make_item(items, &item))
 			break;
-		if (o->pace && r.n > o->acked && !wire_has(&item, W_GROUP))
-			pace_answered(o->pace, q->account, r.sender, r.cls);
 		next = q->back ? r.n : r.n + 1;
 	}
 	buf_release(&keys);

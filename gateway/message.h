@@ -40,14 +40,11 @@ void send_build_ack(struct wire *ack, uint64_t id, uint64_t seq,
 const char *sync_build_query(struct query *q, const struct wire *sync, uint64_t account,
 			     uint32_t device);
 
-struct pace;
 struct page_options {
 	uint64_t id;             /* of the request */
 	enum wire_format format;
 	size_t max_bytes;        /* of the encoded items; the first item may exceed it */
 	uint64_t wall_ms;        /* records that expired before this time lose their body */
-	struct pace *pace;       /* may be NULL; notified of records above `acked` */
-	uint64_t acked;
 };
 /* Builds the page frame for the result of `q`.  The frame borrows from `items`, which is
  * cleared first.  Returns 0, or ERR_FORMAT if the result is malformed. */

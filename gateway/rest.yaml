@@ -246,7 +246,7 @@ routes:
     body: Send
     example: {seq: 1, after: 0, mid: $mid, seen: 0, class: 2, body: aGVsbG8, list: 1, keys: [{device: 1, kind: 2, bytes: AgoQ}]}
     answer: Ack
-    refuses: [clock, unknown-recipient, seq-conflict, settled, gap, device-mismatch, device-stale, mailbox-full, rate, busy]
+    refuses: [clock, storage-quota, unknown-recipient, seq-conflict, settled, gap, device-mismatch, device-stale, mailbox-full, rate, busy]
   GET /v1/sync:
     does: A page of the inbox
     query: {cursor: u53, before: u53, limit: u32, wait: u32}
@@ -266,7 +266,7 @@ routes:
     example: {change: $change, seen: 0}
     status: 201
     answer: GroupEpoch
-    refuses: [clock, forbidden, unknown-recipient, exists, member, group-full, signature, rate]
+    refuses: [clock, storage-quota, forbidden, unknown-recipient, exists, member, group-full, signature, rate]
   GET /v1/groups/{group}:
     does: The group's state, for its members
     answer: {group: id, gepoch: u32, rules: u32, timer: u32, hash: bytes, title: bytes, members: [{account: id, role: text, "unapproved?": bool}]}
@@ -277,7 +277,7 @@ routes:
     body: {change: bytes, "seen?": u53}
     example: {change: $next_change, seen: 0}
     answer: GroupEpoch
-    refuses: [clock, forbidden, role, link, not-found, unknown-recipient, group-epoch, group-history, group-full, member, no-target, signature, rate, group-busy]
+    refuses: [clock, storage-quota, forbidden, role, link, not-found, unknown-recipient, group-epoch, group-history, group-full, member, no-target, signature, rate, group-busy]
   GET /v1/groups/{group}/changes:
     does: Signed changes from an epoch on
     query: {from: u32, limit: u32}
@@ -288,12 +288,23 @@ routes:
     body: Send
     example: {seq: 2, after: 0, mid: $mid, seen: 0, class: 1, gepoch: 2, body: aGVsbG8}
     answer: Ack
-    refuses: [clock, not-member, role, unknown-recipient, seq-conflict, settled, gap, group-epoch, rate, busy]
+    refuses: [clock, storage-quota, not-member, role, unknown-recipient, seq-conflict, settled, gap, group-epoch, rate, busy]
   GET /v1/groups/{group}/messages:
     does: The message that a pointer in an inbox stands for
     query: {offset: u53}
     ask: {offset: $offset}
     answer: Deliver
+    refuses: [not-found]
+  GET /v1/invitations:
+    does: Pending group invitations, oldest first
+    answer: {invitations: [{group: id, inviter: id}]}
+  PUT /v1/invitations/{group}:
+    does: Accept a group invitation
+    status: 204
+    refuses: [not-found, disk-full]
+  DELETE /v1/invitations/{group}:
+    does: Decline a pending group invitation
+    status: 204
     refuses: [not-found]
 
   PUT /v1/contacts/{account}:

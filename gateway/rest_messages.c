@@ -13,7 +13,6 @@
 #include "consensus/chat.h"
 #include "gateway/message.h"
 #include "gateway/met.h"
-#include "gateway/pace.h"
 #include "gateway/rest.h"
 #include "gateway/send_form.h"
 
@@ -136,15 +135,6 @@ static void send_answer(struct http_req *r, uint64_t seq, uint64_t own_n)
 	rest_reply_frame(r, &w);
 }
 
-static void say_pace(struct http_req *r, struct pace_word w)
-{
-	if (!w.by)
-		return;
-	rest_left(r, w.by, &w.left);
-	if (w.wait_ms)
-		rest_rate(r, w.by->name, w.wait_ms);
-}
-
 static void part_done(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
@@ -157,15 +147,16 @@ static void part_done(struct route_call *c, int err, const struct result *res)
 		http_problem_route(r, err);
 	} else if (res->status) {
 		metric_add_label(M_REFUSED, status_problem(res->status), 1);
-		http_problem_result(r, res);
+		if (res->status == ST_RATE)
+			rest_rate(r, send_limit_name(res->device), res->n);
+		else
+			http_problem_result(r, res);
 	} else if (s->part) {
 		send_answer(r, s->seq, res->n);
 	} else {
 		const struct send_position at = send_position_of(res);
 
 		r->ack = *res;
-		say_pace(r, pace_acked(&r->g->pace, s->from, s->to, s->cls, res,
-				       clock_ms(r->g->clock)));
 		if (r->n_devices > 1 && send_needs_own_copy(s)) {
 			send_build_own_copy(c, &at);
 			AZ(route_propose(&r->g->route, c));
@@ -225,10 +216,6 @@ static void handle_send(struct http_req *r, bool to_group)
 			http_problem(r, 400, "bad-request", "Malformed request",
 				     wrong);
 		else
-			say_pace(r, pace_take(&r->g->pace, r->claims.account, r->account,
-					      (unsigned)w.u[W_CLASS],
-					      clock_ms(r->g->clock)));
-		if (!r->status)
 			ask_sender(r);
 	}
 	buf_release(&scratch);
@@ -251,7 +238,6 @@ static void ask_page(struct http_req *r);
 static void page_answer(struct http_req *r, const struct result *res)
 {
 	const struct page_options o = { .format = WIRE_JSON, .max_bytes = SIZE_MAX,
-					.pace = &r->g->pace, .acked = res->cursor,
 					.wall_ms = clock_wall_ms(r->g->clock) };
 	struct buf items = BUF_INIT;
 	struct wire w;

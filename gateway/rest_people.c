@@ -2,6 +2,8 @@
  *
  *   GET  /v1/contacts              {contacts: [{account, accepted, blocked}]}
  *   PUT  /v1/contacts/{account}    {accepted, blocked}; DELETE: a stranger again
+ *   GET  /v1/invitations           {invitations: [{group, inviter}]}
+ *   PUT  /v1/invitations/{group}   accepts the invitation; DELETE declines it
  *   GET, PUT /v1/settings          {receipts, presence, requests, discovery}
  *   GET, PUT /v1/profile           {profile}; GET /v1/profile/{account}: another's
  *   GET, PUT /v1/state             {state}
@@ -207,6 +209,58 @@ static void put_contact(struct http_req *r)
 static void delete_contact(struct http_req *r)
 {
 	relate(r, 0);
+}
+
+/* ---- group invitations ------------------------------------------------------------------ */
+
+static void on_invitations(struct route_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+	size_t at;
+
+	if (!answered(r, err, res, 0))
+		return;
+	buf_puts(&r->reply, "{\"invitations\":[");
+	for (at = 0; at + INVITATION_SIZE <= res->records_len; at += INVITATION_SIZE)
+		buf_printf(&r->reply,
+			   "%s{\"group\":\"%016" PRIx64 "\",\"inviter\":\"%016" PRIx64 "\"}",
+			   at ? "," : "", get_u64(res->records + at),
+			   get_u64(res->records + at + 8));
+	buf_puts(&r->reply, "]}");
+	http_reply(r, 200, "application/json");
+}
+
+static void get_invitations(struct http_req *r)
+{
+	ask(r, CONTACT_ASK_INVITATIONS, on_invitations);
+}
+
+static void on_invitation_resolved(struct route_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+
+	if (rest_done(r, err, res))
+		http_reply(r, 204, NULL);
+}
+
+static void resolve_invitation(struct http_req *r, uint32_t flags)
+{
+	struct contact x = { .op = CONTACT_INVITATION, .flags = flags };
+
+	if (rest_id(r->param, &x.other))
+		propose(r, &x, on_invitation_resolved);
+	else
+		rest_bad(r, "the group id must be 16 hex digits");
+}
+
+static void accept_invitation(struct http_req *r)
+{
+	resolve_invitation(r, CONTACT_ACCEPTED);
+}
+
+static void decline_invitation(struct http_req *r)
+{
+	resolve_invitation(r, 0);
 }
 
 /* ---- settings ----------------------------------------------------------------------------- */
@@ -487,6 +541,9 @@ const struct http_route rest_people[] = {
 	{ "GET", "/v1/contacts", get_contacts, true, false },
 	{ "PUT", "/v1/contacts/{}", put_contact, true, true },
 	{ "DELETE", "/v1/contacts/{}", delete_contact, true, false },
+	{ "GET", "/v1/invitations", get_invitations, true, false },
+	{ "PUT", "/v1/invitations/{}", accept_invitation, true, false },
+	{ "DELETE", "/v1/invitations/{}", decline_invitation, true, false },
 	{ "GET", "/v1/settings", get_settings, true, false },
 	{ "PUT", "/v1/settings", put_settings, true, true },
 	{ "GET", "/v1/profile", get_profile, true, false },

@@ -286,6 +286,9 @@ static void on_answer(struct node_call *nc, int status,
 		c->cb(c, 0, &(struct result){ .status = ST_DISK_FULL });
 		return;
 	default:
+		if (!status && c->payer && c->cmd.type == CMD_GROUP) /* the members' copies */
+			write_rate_charge(&r->writes, c->payer, (uint32_t)res->next,
+					  clock_ms(r->clock));
 		c->cb(c, status, res);
 		return;
 	}

@@ -41,7 +41,6 @@ enum session_state {
 const char *session_state_name(enum session_state st);
 
 struct met;
-struct pace;
 
 /* What all sessions of a gateway share; the owner fills it. */
 struct session_env {
@@ -58,7 +57,6 @@ struct session_env {
 	uint32_t history_epoch;  /* 1 unless history was lost and restored */
 	struct buf scratch;      /* pages; owner releases it */
 	struct met *met;         /* whom writing to somebody accepts; NULL: nobody */
-	struct pace *pace;       /* limits of sends; NULL: none */
 	uint64_t now_us;         /* when the message under way came in */
 	uint64_t live;           /* sessions between hello and close */
 };

@@ -19,7 +19,6 @@
 #include "consensus/chat.h"
 #include "gateway/message.h"
 #include "gateway/met.h"
-#include "gateway/pace.h"
 #include "gateway/send_form.h"
 #include "gateway/session_impl.h"
 
@@ -117,7 +116,11 @@ static void refuse(struct session *s, struct route_call *c,
 {
 	uint64_t to = c->cmd.send.to;
 
-	session_error_result(s, res, send_of(c)->id, c->cmd.send.seq);
+	if (res->status == ST_RATE)
+		session_error_rate(s, send_limit_name(res->device), (uint32_t)res->n,
+				   send_of(c)->id, c->cmd.send.seq);
+	else
+		session_error_result(s, res, send_of(c)->id, c->cmd.send.seq);
 	done(s, c);
 	call_back(s, to);
 }
@@ -251,9 +254,6 @@ static void on_part(struct route_call *c, int status, const struct result *res)
 		ack(s, c, res->n);
 		return;
 	}
-	if (s->env->pace)
-		pace_acked(s->env->pace, s->account, c->cmd.send.to, c->cmd.send.cls, res,
-			   session_now(s));
 	call_back(s, c->cmd.send.to);
 	x->at = send_position_of(res);
 	if (!x->own) {
@@ -309,7 +309,6 @@ void send_on_frame(struct session *s, const struct wire *w)
 {
 	uint64_t id = w->u[W_ID], seq = w->u[W_SEQ], wait_ms;
 	size_t n = wire_has(w, W_BODY) ? w->b[W_BODY].n : 0;
-	struct pace_word pace = { .by = NULL };
 	const char *wrong;
 
 	metric_add(M_SENDS, 1);
@@ -330,13 +329,6 @@ void send_on_frame(struct session *s, const struct wire *w)
 	wait_ms = write_rate_wait_ms(&s->env->route->writes, s->account, s->env->now_us / 1000);
 	if (wait_ms) {
 		session_error_rate(s, WRITE_RATE_BUCKET, wait_ms, id, seq);
-		return;
-	}
-	if (s->env->pace)
-		pace = pace_take(s->env->pace, s->account, w->u[W_TO],
-				 (unsigned)w->u[W_CLASS], session_now(s));
-	if (pace.wait_ms) {
-		session_error_rate(s, pace.by->name, pace.wait_ms, id, seq);
 		return;
 	}
 	switch (start(s, w)) {

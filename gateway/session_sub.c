@@ -9,7 +9,6 @@
  * A new subscription counts all before its first number as received, so after a
  * resubscribe the window that it is given is what the client has left. */
 #include "gateway/session_impl.h"
-#include "gateway/pace.h"
 #include "base/logf.h"
 
 #include <inttypes.h>
@@ -281,8 +280,6 @@ static void on_record(struct node_sub *sub, const struct record *r)
 			     &s->env->scratch);
 		session_put(s, &w);
 		metric_add(M_DELIVERIES, 1);
-		if (s->env->pace && !wire_has(&w, W_GROUP))
-			pace_answered(s->env->pace, s->account, r->sender, r->cls);
 	}
 	look_caught_up(s);
 	if (s->next_n > s->acked + s->window)

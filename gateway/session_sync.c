@@ -43,7 +43,6 @@ static void put_page(struct session *s, const struct route_call *c, uint64_t id,
 {
 	const struct page_options o = { .id = id, .format = (enum wire_format)s->format,
 					.max_bytes = SESSION_PAGE_BYTES,
-					.pace = s->env->pace, .acked = s->acked,
 					.wall_ms = clock_wall_ms(s->env->clock) };
 	struct wire w;
 

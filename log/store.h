@@ -20,7 +20,7 @@
 
 #include <stdbool.h>
 
-#define ROW_TABLES 80
+#define ROW_TABLES 96
 
 struct store;
 

@@ -48,7 +48,9 @@ static const struct command {
 	  "                       approval GROUP on|off: a member re-registered without\n"
 	  "                       the PIN gets no keys until: approve GROUP WHO;\n"
 	  "                       rename GROUP NAME; invite GROUP [new|off], which\n"
-	  "                       shows what others give to: group join INVITATION",
+	  "                       shows what others give to: group join INVITATION;\n"
+	  "                       invitations lists groups that non-contacts added you\n"
+	  "                       to; accept|decline GROUP responds to one",
 	  cmd_group },
 	{ "safety", "WHO", "the number that both of you must see; also\n"
 	  "                       safety WHO same, once you have compared it, or\n"

@@ -20,7 +20,7 @@ for variable in list(os.environ):
         del os.environ[variable]
 # Who tests writes much, and to people who never answer.
 os.environ |= {"QUIPU_SENDS_BURST": "0", "QUIPU_SENDS_STRANGER": "0",
-               "QUIPU_QUOTA_WRITE_RATE": "0"}
+               "QUIPU_QUOTA_WRITE_RATE": "0", "QUIPU_QUOTA_STORAGE": "0"}
 
 
 @pytest.fixture(scope="session", autouse=True)

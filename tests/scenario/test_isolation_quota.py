@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from lib.device import Device, Refused, people
+from lib.device import Refused, people
 from lib.group import CREATE, Group, listed
 from lib.keyring import rest, text
 from lib.server import Cluster, Node
@@ -122,3 +122,130 @@ def test_quipu_retries_sends_that_exceed_the_byte_rate(start, folder):
     texts = [f"{n} " + "x" * 15000 for n in range(NON_CONTACT_BURST)]
     two.run("alice", "send", "bob", stdin="\n".join(texts) + "\n")
     assert [m["text"] for m in two.json("bob", "--sync", "follow") if "text" in m] == texts
+
+
+def test_the_storage_quota_survives_a_restart(start):
+    node = start("quota.storage=256KiB")
+    eve, bob = protected(node, 2)
+    sends = messages(eve, eve.account, 6, BODY)
+    assert send_all(node, eve, sends) == ["ack"] * 5 + ["storage-quota"]
+    node.kill()
+    node.start()
+    assert send_all(node, eve, sends[-2:]) == ["ack", "storage-quota"]
+    assert put_message(node, bob, eve)[0] == 200
+
+
+def test_copies_of_a_group_message_count_against_the_byte_rate(start):
+    node = start("quota.write_rate=1", "quota.write_burst=256KiB")
+    eve, *members = protected(node, 5)
+    group = Group()
+    group.make(node, eve, listed(node, [eve]), CREATE, members)
+    assert send_all(node, eve, messages(eve, group.id, 2, BODY, gepoch=1)) == ["ack", "writes"]
+
+
+def test_the_non_contact_limit_holds_across_gateways_and_restarts():
+    with Cluster(shards=2) as cluster:
+        eve, bob = protected(cluster.any(), 2)
+        outcomes = []
+        for node in cluster.running():
+            outcomes += send_all(node, eve, messages(eve, bob.account, 30))
+        assert outcomes.count("ack") == NON_CONTACT_BURST
+        cluster.nodes[1].stop()
+        cluster.nodes[1].start()
+        assert send_all(cluster.nodes[1], eve, messages(eve, bob.account, 1)) == ["strangers"]
+
+
+@pytest.mark.parametrize("blocked", [False, True])
+def test_pipelining_does_not_exceed_the_non_contact_limit(start, blocked):
+    node = start()
+    eve, bob = protected(node, 2)
+    if blocked:
+        set_contact(node, bob, eve, blocked=True)
+    first = messages(eve, bob.account, NON_CONTACT_BURST - 1)
+    assert set(send_all(node, eve, first)) == {"ack"}
+    outcomes = send_all(node, eve, messages(eve, bob.account, 32), window=32)
+    assert outcomes == ["ack"] + ["strangers"] * 31
+    assert set(send_all(node, eve, first)) == {"ack"}, "retries are still acknowledged"
+    status, problem = put_message(node, eve, bob)
+    assert (status, problem["bucket"]) == (429, "strangers")
+
+
+def test_a_reply_replaces_the_non_contact_limit_with_the_contact_limit(start):
+    node = start("sends.stranger=1", "sends.burst=3", "sends.every_ms=1h")
+    ann, bob = protected(node, 2)
+    assert send_all(node, ann, messages(ann, bob.account, 2)) == ["ack", "strangers"]
+    assert put_message(node, bob, ann)[0] == 200
+    until(lambda: rest(node, bob, "GET", "/v1/contacts")[1]["contacts"], "the new contact")
+    assert send_all(node, ann, messages(ann, bob.account, 4)) == ["ack"] * 3 + ["sends"]
+
+
+def inbox(node, device, cls=1):
+    page = rest(node, device, "GET", "/v1/sync?cursor=0&limit=500")[1]
+    return [item for item in page["items"] if item["class"] == cls]
+
+
+def send_to_groups(node, sender, groups, n):
+    """Sends n messages to each group and waits for the fan-out. With one shard, the sender's
+    own copy is appended by the same command as the copies of the other members."""
+    expected = len(inbox(node, sender)) + n * len(groups)
+    sends = [m for group in groups for m in messages(sender, group.id, n, gepoch=1)]
+    assert set(send_all(node, sender, sends, window=16)) == {"ack"}
+    until(lambda: len(inbox(node, sender)) == expected, "the fan-out")
+
+
+def create_groups(node, owner, member, n):
+    keys, groups = listed(node, [owner]), [Group() for _ in range(n)]
+    for group in groups:
+        group.make(node, owner, keys, CREATE, [member])
+    return groups
+
+
+@pytest.mark.parametrize("blocked, delivered", [(False, NON_CONTACT_BURST), (True, 0)])
+def test_groups_of_a_non_contact_cannot_fill_a_mailbox(start, blocked, delivered):
+    node = start("shards.count=1")
+    eve, victim = protected(node, 2)
+    groups = create_groups(node, eve, victim, 10)
+    if blocked:
+        set_contact(node, victim, eve, blocked=True)
+    send_to_groups(node, eve, groups, 30)
+    assert len(inbox(node, victim)) == delivered
+
+
+def test_an_invitation_can_be_accepted_or_declined(start):
+    node = start("shards.count=1")
+    eve, bob = protected(node, 2)
+    groups = create_groups(node, eve, bob, 2)
+    wanted, unwanted = (f"{group.id:016x}" for group in groups)
+    send_to_groups(node, eve, groups, 1)
+    assert [m["flags"] for m in inbox(node, bob)] == [FLAG_REQUEST] * 2
+    assert rest(node, bob, "GET", "/v1/invitations")[1]["invitations"] == [
+        {"group": group, "inviter": f"{eve.account:016x}"} for group in (wanted, unwanted)]
+    assert rest(node, bob, "PUT", f"/v1/invitations/{wanted}")[0] == 204
+    assert rest(node, bob, "DELETE", f"/v1/invitations/{unwanted}")[0] == 204
+    assert rest(node, bob, "PUT", f"/v1/invitations/{unwanted}")[0] == 404
+    assert rest(node, bob, "GET", "/v1/invitations")[1]["invitations"] == []
+    send_to_groups(node, eve, groups, 30)
+    assert [(m["group"], m["flags"]) for m in inbox(node, bob)[2:]] == [(wanted, 0)] * 30
+
+
+def test_invited_accounts_are_non_contacts_until_they_are_introduced(start, folder):
+    node = start("sends.stranger=1")
+    two = People(node, folder / "people", introduce=False)
+    two.run("alice", "send", "bob", "hello")
+    assert "has not answered yet" in two.run("alice", "send", "bob", "hello?", want=1).stderr
+    ctl(node, "--home", two.home, "introduce", "alice", "bob")
+    two.run("alice", "send", "bob", stdin="one\ntwo\nthree\n")
+
+
+def test_quipu_accepts_and_declines_invitations(start, folder):
+    two = People(start("shards.count=1"), folder / "people", introduce=False)
+    for name in ("hiking", "spam"):
+        two.run("alice", "group", "create", name, "bob")
+    two.run("alice", "send", "hiking", "welcome")
+    until(lambda: "welcome (invitation" in two.run("bob", "--sync", "follow").stdout, "the text")
+    assert [i["name"] for i in two.json("bob", "group", "invitations")] == ["hiking", "spam"]
+    two.run("bob", "group", "accept", "hiking")
+    two.run("bob", "group", "decline", "spam")
+    assert two.json("bob", "group", "invitations") == []
+    (spam,) = two.json("bob", "group", "members", "spam")
+    assert [member["name"] for member in spam["members"]] == ["alice"]

@@ -46,7 +46,8 @@ def ctl(node, *args, want=0):
 class People:
     """Homes of people who know each other."""
 
-    def __init__(self, node, home, names=("alice", "bob"), gateways=None):
+    def __init__(self, node, home, names=("alice", "bob"), gateways=None, introduce=True):
+        """Without `introduce` they know each other's names, but the server has no contacts."""
         self.home = home
         for name in names:
             urls = gateways or [f"ws://{node.address}"]
@@ -54,7 +55,17 @@ class People:
                 "invite", name)
         for i, one in enumerate(names):
             for other in names[i + 1:]:
-                ctl(node, "--home", home, "introduce", one, other)
+                if introduce:
+                    ctl(node, "--home", home, "introduce", one, other)
+                else:
+                    self.add_name(one, other)
+                    self.add_name(other, one)
+
+    def add_name(self, owner, other):
+        paths = [self.home / name / "profile.json" for name in (owner, other)]
+        own, theirs = (json.loads(path.read_text()) for path in paths)
+        own["contacts"][other] = theirs["account"]
+        paths[0].write_text(json.dumps(own))
 
     def args(self, name, *args):
         return [str(a) for a in (QUIPU, "--home", self.home / name, *args)]

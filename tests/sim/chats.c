@@ -242,7 +242,8 @@ static void on_answer(struct route_call *call, int status, const struct result *
 
 	route_put(call->route, call);
 	w->asked = false;
-	if (status || res->status == ST_DISK_FULL || res->status == ST_GROUP_BUSY)
+	if (status || res->status == ST_DISK_FULL || res->status == ST_GROUP_BUSY ||
+	    res->status == ST_RATE)
 		return;
 	if (res->status) {
 		refused(c, w, res->status);
@@ -474,9 +475,10 @@ static unsigned check_home(struct run *r, const struct kept *k, unsigned *member
 }
 
 /* What an inbox has of a group, up to the record at `offset` of its home: the next one is
- * that record, or not, if he was not in the group. */
+ * that record, or not, if he was not in the group.  While his invitation is `pending`, the
+ * record may have been dropped. */
 static void check_inbox(struct run *r, unsigned i, const struct kept *home, bool in,
-			size_t at[WRITERS])
+			bool pending, size_t at[WRITERS])
 {
 	uint64_t id = r->chats->writers[i].id;
 	struct history *h = &r->history[xxh3(&id, 8) % SLOTS % r->p.world.node.shards];
@@ -488,6 +490,10 @@ static void check_inbox(struct run *r, unsigned i, const struct kept *home, bool
 		    h->v[k].origin_shard == home->shard &&
 		    r->history[home->shard].v[h->v[k].origin_offset].key == home->key)
 			break;
+	if (in && pending && (k == h->n || h->v[k].origin_offset > home->offset)) {
+		r->coverage.seen[COVER_INVITATION_DROP]++;
+		return;
+	}
 	if (in && (k == h->n || h->v[k].origin_offset != home->offset ||
 		   h->v[k].origin_lamport != home->lamport ||
 		   memcmp(h->v[k].mid, home->mid, 16))) {
@@ -509,6 +515,7 @@ static void check_group(struct run *r, unsigned g)
 	struct history *h = &r->history[xxh3(&id, 8) % SLOTS % r->p.world.node.shards];
 	size_t at[WRITERS] = { 0 }, k;
 	unsigned members = 0, told, i;
+	bool accepted = false; /* the invitee has written since it was added */
 	uint64_t n = 0;
 
 	for (k = 0; k < h->n; k++) {
@@ -518,14 +525,17 @@ static void check_group(struct run *r, unsigned g)
 			run_fail(r, "group %u has number %" PRIu64 " instead of %" PRIu64,
 				 g, h->v[k].n, n);
 		told = check_home(r, &h->v[k], &members);
+		accepted |= h->v[k].sender == chats_account(r, CHATS_INVITEE);
 		for (i = 0; i < WRITERS; i++)
-			check_inbox(r, i, &h->v[k], told >> i & 1, at);
+			check_inbox(r, i, &h->v[k], told >> i & 1,
+				    i == CHATS_INVITEE && !accepted, at);
+		accepted = accepted && members >> CHATS_INVITEE & 1;
 	}
 	for (i = 0; i < WRITERS; i++) {
 		struct kept none = { .key = id, .shard = (uint32_t)(h - r->history),
 				     .offset = UINT64_MAX };
 
-		check_inbox(r, i, &none, false, at);
+		check_inbox(r, i, &none, false, false, at);
 	}
 }
 

@@ -35,6 +35,7 @@ static const char *const names[COVER_END] = {
 	[COVER_TOLD] = "device lists told to groups",
 	[COVER_DEMOTED] = "re-registered admins demoted",
 	[COVER_REPLAY] = "replayed signatures refused",
+	[COVER_INVITATION_DROP] = "copies over an invitation's budget",
 	[COVER_KEY] = "one-time keys taken",
 	[COVER_WOKEN] = "devices woken",
 	[COVER_WOKEN_AGAIN] = "woken again by the same id",

@@ -39,6 +39,8 @@ static void draw_node(struct node_config *n, struct rand *r, bool cluster)
 	n->batch_inflight = (uint32_t)PICK(r, 1, 2, 8);
 	n->snapshot_rate = 64u << 20;
 	n->feature_auto = true;
+	n->quota = (struct quota_config){ .sends = { 32, 10 }, .non_contact = { 2, 2000 },
+					  .storage_bytes = QUOTA_STORAGE_MAX };
 	/* Without levels a full disk ends a node; with them it mostly does not. */
 	n->level = (struct level_config){
 		.warn = 85,

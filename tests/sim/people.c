@@ -1,5 +1,6 @@
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "consensus/contact.h"
 #include "tests/sim/run.h"
 
 #include <inttypes.h>
@@ -54,6 +55,24 @@ static bool command(struct run *r, const struct cmd *cmd, uint64_t account,
 	return false;
 }
 
+/* Gives an account the default settings, so that group adds become invitations. */
+static bool protect_account(struct run *r, uint64_t account)
+{
+	struct cmd cmd = { .type = CMD_DEVICE_ADD, .account = account };
+	struct buf bytes = BUF_INIT;
+	struct result res;
+	bool ok;
+
+	if (!command(r, &cmd, account, &res) || res.status)
+		return false;
+	contact_encode(&bytes, &(struct contact){ .op = CONTACT_SETTINGS, .epoch = res.epoch });
+	cmd = (struct cmd){ .type = CMD_CONTACT, .account = account, .device = res.device,
+			    .bytes = bytes.data, .bytes_len = (uint32_t)bytes.len };
+	ok = command(r, &cmd, account, &res) && !res.status;
+	buf_release(&bytes);
+	return ok;
+}
+
 bool people_set_up(struct run *r)
 {
 	unsigned i, k;
@@ -94,6 +113,8 @@ bool people_set_up(struct run *r)
 		    (res.status && res.status != ST_EXISTS))
 			return false;
 	}
+	if (r->chats && !protect_account(r, chats_account(r, CHATS_INVITEE)))
+		return false;
 	if (r->chats)
 		holders_init(r);
 	/* They are numbered in a row, with those whose answer was lost. */

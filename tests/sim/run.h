@@ -68,6 +68,7 @@ enum cover {
 	COVER_CONN_REFUSED, COVER_LIST, COVER_TOLD, COVER_KEY, COVER_FILE,
 	COVER_WOKEN, COVER_WOKEN_AGAIN, COVER_ASLEEP,
 	COVER_PLACED, COVER_PLACED_AGAIN, COVER_STUCK, COVER_DECAYED,
+	COVER_INVITATION_DROP,
 	COVER_END
 };
 #define COVER_COUNTS 9
@@ -235,6 +236,7 @@ void chats_init(struct run *r);
 void chats_start(struct run *r);
 void chats_release(struct run *r);
 uint64_t chats_account(const struct run *r, unsigned i); /* 0: that were all */
+#define CHATS_INVITEE 5 /* the writer for which the owner of the groups is a non-contact */
 bool chats_level(struct run *r);  /* all has arrived */
 bool chats_own(const struct run *r, const struct kept *k);
 void chats_end(struct run *r);

@@ -211,6 +211,7 @@ class Run:
             # What is on the disks in the end is held against what was acknowledged.
             "retain.enabled": "no",
             "sends.burst": 0, "sends.stranger": 0, "quota.write_rate": 0,
+            "quota.storage": "1024GiB",
             "store.segment_size": "1MiB", "checkpoint.age_s": 5,
             "media.path": self.store.path / "media", "media.upload_s": "2h",
             "media.collect_s": 3, "media.lost_s": 5,

@@ -37,6 +37,7 @@ static struct world {
 	struct entry *entry[ENTRIES_MAX]; /* by index, from 1 */
 	uint64_t last, time_ms;
 	uint32_t level;   /* feature level of the next batch */
+	struct quota_config quota;
 	struct buf batch; /* commands */
 	unsigned n_batch;
 	bool checkpoint;
@@ -151,7 +152,7 @@ static inline void batch(void)
 	struct err e = { 0 };
 	unsigned n;
 
-	machine_batch_header(&b, w->time_ms, w->level, w->n_batch);
+	machine_batch_header(&b, w->time_ms, w->level, &w->quota, w->n_batch);
 	buf_put(&b, w->batch.data, w->batch.len);
 	if (apply_bytes(&b, &n, &e))
 		fail_msg("%s", e.msg);

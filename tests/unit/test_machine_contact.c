@@ -71,8 +71,6 @@ static struct result profile_for(uint64_t who)
 
 /* ---- sends --------------------------------------------------------------------- */
 
-static uint32_t stranger; /* device of the last sender, if he was one */
-
 static void sent(uint64_t seq, uint8_t cls, uint64_t n, uint32_t flags)
 {
 	struct cmd c = send_seq(seq);
@@ -84,7 +82,6 @@ static void sent(uint64_t seq, uint8_t cls, uint64_t n, uint32_t flags)
 	assert_int_equal(r.n, n);
 	assert_int_equal(record_at(r.offset).msg_flags, flags);
 	assert_int_equal(record_at(r.offset).n, n);
-	stranger = r.device;
 }
 
 static void test_accounts_without_rules(void **state)
@@ -104,12 +101,10 @@ static void test_requests(void **state)
 	sent(1, 1, 1, REQUEST);
 	sent(2, 2, 2, 0); /* a receipt, a group's key: not for people's eyes */
 	sent(3, 4, 3, 0);
-	assert_int_equal(stranger, 1); /* all the same */
 	sent(4, 5, 4, REQUEST);
 	assert_int_equal(meet(ALICE).status, ST_OK);
 	assert_true(meet(ALICE).dup);
 	sent(5, 1, 5, 0);
-	assert_int_equal(stranger, 0);
 	assert_int_equal(relate(ALICE, 0).status, ST_OK);
 	sent(6, 1, 6, REQUEST);
 	assert_int_equal(choose(SETTING_OPEN, 0).status, ST_OK);
@@ -128,7 +123,6 @@ static void test_blocked(void **state)
 	first = one(send_seq(2));
 	assert_int_equal(first.status, ST_OK);
 	assert_int_equal(first.n, 0);
-	assert_int_equal(first.device, 1); /* as any stranger */
 	assert_int_equal(n_records(), 2);
 	again = one(send_seq(2));
 	same_ack(&again, &first);

@@ -295,6 +295,8 @@ static void dump_batch(struct dump *d, const char *file, uint64_t at,
 	cursor_u8(&c);
 	time = cursor_u64(&c);
 	count = cursor_varint(&c);
+	if (time >> BATCH_TIME_BITS)
+		quota_config_decode(&(struct quota_config){ 0 }, &c);
 	out_begin(d, "batch", file, at);
 	out_u(d, "time_ms", time & BATCH_TIME_MAX);
 	if (time >> BATCH_TIME_BITS)

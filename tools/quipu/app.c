@@ -309,6 +309,8 @@ const char *app_problem(const char *problem)
 		{ "group-history", "group-history: the server showed a change of that group that "
 				   "no member can have made" },
 		{ "not-linked", "not-linked: this device is not on the account's list" },
+		{ "storage-quota", "storage-quota: this account has used up its storage quota on "
+				   "the server; some of it returns every hour" },
 		{ "media-quota", "media-quota: the files of this account have no more room at the "
 				 "server" },
 		{ "too-large", "too-large: the server takes no file of that size" },

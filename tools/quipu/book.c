@@ -366,6 +366,7 @@ void book_add_record(struct book *b, const struct client_record *r)
 	m->plain = said.plain;
 	m->unreadable = r->form == CLIENT_UNREADABLE;
 	m->request = r->flags & RECORD_REQUEST && !r->group;
+	m->invited = r->flags & RECORD_REQUEST && r->group;
 	m->device = r->device;
 	m->n = r->n;
 	m->seq = r->seq;

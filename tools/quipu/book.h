@@ -53,6 +53,7 @@ struct msg {
 	bool plain, unreadable;
 	bool news;                  /* a change of the group (body) that is worth a word */
 	bool request;               /* by a stranger who asks to write */
+	bool invited;               /* arrived while its group was a pending invitation */
 	/* An edit, a reaction, a deletion, an answer: of or to this message. */
 	uint64_t ref_sender;
 	uint8_t ref[16];

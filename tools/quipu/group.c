@@ -3,6 +3,7 @@
  * members inside of the encryption, by whoever invites them or gives it another one. */
 #include "base/alloc.h"
 #include "client/e2ee/title.h"
+#include "tools/quipu/invitations.h"
 #include "tools/quipu/qr.h"
 #include "tools/quipu/rooms.h"
 #include "tools/quipu/timer.h"
@@ -177,6 +178,20 @@ static int leave(struct grouping *g, int n, char **argv)
 	return run(g, NULL);
 }
 
+static int accept_invitation(struct grouping *g, int n, char **argv)
+{
+	(void)n;
+	(void)argv;
+	return invitations_respond(&g->app, g->group, true);
+}
+
+static int decline_invitation(struct grouping *g, int n, char **argv)
+{
+	int rv = invitations_respond(&g->app, g->group, false);
+
+	return rv ? rv : leave(g, n, argv);
+}
+
 static int rename_to(struct grouping *g, int n, char **argv)
 {
 	uint64_t taken;
@@ -325,6 +340,8 @@ static const struct verb {
 	{ "join", join, 0, 0, GROUPCHANGE_JOIN, 0 },
 	{ "timer", set_timer, 1, 1, GROUPCHANGE_TIMER, 0 },
 	{ "leave", leave, 0, 0, GROUPCHANGE_LEAVE, 0 },
+	{ "accept", accept_invitation, 0, 0, 0, 0 },
+	{ "decline", decline_invitation, 0, 0, GROUPCHANGE_LEAVE, 0 },
 	{ "members", members, 0, 0, 0, 0 },
 };
 #define N_VERBS (sizeof verbs / sizeof verbs[0])
@@ -347,11 +364,12 @@ static int run_verb(struct grouping *g, const struct verb *v, int argc, char **a
 int cmd_group(const struct options *o, int argc, char **argv)
 {
 	bool all = argc == 2 && strcmp(argv[1], "list") == 0;
+	bool invitations = argc == 2 && strcmp(argv[1], "invitations") == 0;
 	struct grouping g = { .group = 0 };
 	size_t i;
 	int rv;
 
-	for (i = 0; !all && i < N_VERBS; i++)
+	for (i = 0; !all && !invitations && i < N_VERBS; i++)
 		if (argc >= 3 + verbs[i].least && argc <= 3 + verbs[i].most &&
 		    strcmp(argv[1], verbs[i].name) == 0)
 			break;
@@ -361,11 +379,14 @@ int cmd_group(const struct options *o, int argc, char **argv)
 				 "everybody|admins, rename GROUP NAME, timer GROUP 1w|off, "
 				 "approval GROUP on|off, approve GROUP WHO, "
 				 "invite GROUP, join INVITATION, leave GROUP, members GROUP, "
-				 "or list");
+				 "accept|decline GROUP, invitations, or list");
 	rv = app_open(&g.app, o, on_event, &g);
 	if (rv)
 		return rv;
-	g.app.status = all ? rooms_list(&g.app) : run_verb(&g, &verbs[i], argc, argv);
+	if (invitations)
+		g.app.status = invitations_list(&g.app);
+	else
+		g.app.status = all ? rooms_list(&g.app) : run_verb(&g, &verbs[i], argc, argv);
 	app_close(&g.app);
 	buf_release(&g.title);
 	prim_wipe(&g.link, sizeof g.link);

@@ -198,6 +198,8 @@ void view_line(FILE *f, const struct profile *p, const struct msg *m)
 		fprintf(f, "[%s %s]", cls[m->cls & 7], (const char *)text.data);
 	if (m->edited && !m->deleted)
 		fputs(" (edited)", f);
+	if (m->invited)
+		fputs(" (invitation; see `quipu group invitations`)", f);
 	reaction(f, m->peer_reaction);
 	reaction(f, m->mine_reaction);
 	if (m->plain && m->cls == CLASS_MESSAGE)
@@ -262,6 +264,7 @@ void view_of_record(struct msg *m, const struct client_record *r)
 	m->plain = said.plain;
 	m->unreadable = r->form == CLIENT_UNREADABLE;
 	m->request = r->flags & RECORD_REQUEST && !r->group;
+	m->invited = r->flags & RECORD_REQUEST && r->group;
 	m->state = MSG_ACKED;
 	m->len = (uint32_t)said.text.n;
 	m->body = (uint8_t *)(uintptr_t)said.text.p;
@@ -366,6 +369,8 @@ void view_json(FILE *f, const struct profile *p, const char *event,
 	}
 	if (view_asks(p, m))
 		json_object_set_new(o, "request", json_true());
+	if (m->invited)
+		json_object_set_new(o, "invited", json_true());
 	if (m->edited)
 		json_object_set_new(o, "edited", json_true());
 	if (m->deleted)

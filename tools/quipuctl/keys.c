@@ -1,13 +1,10 @@
 /* What a new person needs at the server before his device has ever connected: its keys,
- * made in its home and published, so that others can write to it; and the rules of an
- * account that has people around it (docs/protocol.md, People), as who registers by number
- * has them: contacts see when he is here, strangers come with a request. */
+ * made in its home and published, so that others can write to it. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "client/os_crypt.h"
 #include "client/store_file.h"
 #include "tools/lib/keyfile.h"
-#include "tools/lib/once.h"
 #include "tools/lib/profile.h"
 #include "tools/quipuctl/ctl.h"
 
@@ -79,20 +76,6 @@ static int publish(const struct profile *person, struct crypt *x, struct err *e)
 	return rv;
 }
 
-/* All settings as they are for everybody: whoever sets them has rules. */
-static int begin_rules(const struct profile *person, struct err *e)
-{
-	const struct once once = { person->gateways, person->n_gateways, person->ca };
-	const struct request r = { .method = "PUT", .path = "/v1/settings",
-				   .token = person->token, .body = "{}", .body_len = 2 };
-	unsigned status;
-	json_t *none;
-	int rv = once_call(&once, &r, &status, &none, e);
-
-	json_decref(none);
-	return rv;
-}
-
 int ctl_settle(const struct profile *person, struct err *e)
 {
 	struct crypt_config cfg = { .account = person->account, .device = person->device,
@@ -117,5 +100,5 @@ int ctl_settle(const struct profile *person, struct err *e)
 		rv = e->code;
 	vault_free(vault);
 	free(path);
-	return rv ? rv : begin_rules(person, e);
+	return rv;
 }

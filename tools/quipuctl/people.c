@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 #include "base/rand.h"
 #include "gateway/token.h"
+#include "tools/lib/once.h"
 #include "tools/lib/profile.h"
 #include "tools/lib/table.h"
 #include "tools/quipuctl/ctl.h"
@@ -249,22 +250,34 @@ static int add_device(struct ctl *c, uint64_t id, uint64_t *device)
 	}
 }
 
-static int make_token(struct ctl *c, uint64_t id, uint64_t device, json_t **o)
+/* Sends an idempotent request until it has an outcome. Takes ownership of `request`. */
+static int call_with_retries(struct ctl *c, json_t *request, json_t **response)
 {
 	char name[ADMIN_NAME_MAX];
 	struct err e;
 	int rv, i;
 
 	for (i = 0;; i++) {
-		rv = ctl_try(c, token_request(id, device,
-					      c->ttl_s ? c->ttl_s : INVITE_TTL_S),
-			     o, name, &e);
-		if (!rv)
-			return CTL_OK;
-		if (!passes(name) || i == TRIES_MAX)
-			return ctl_fail(c, rv, name, &e);
+		rv = ctl_try(c, json_incref(request), response, name, &e);
+		if (!rv || !passes(name) || i == TRIES_MAX)
+			break;
 		usleep(TRY_PAUSE_US);
 	}
+	json_decref(request);
+	return rv ? ctl_fail(c, rv, name, &e) : CTL_OK;
+}
+
+/* Uses the admin socket, so that the account is protected even if no gateway is reachable. */
+static int protect_account(struct ctl *c, uint64_t id, uint64_t device)
+{
+	json_t *response;
+	int rv = call_with_retries(c, json_pack("{s:s,s:o,s:I}", "verb", "account-protect",
+						"account", ctl_id(id), "device",
+						(json_int_t)device), &response);
+
+	if (rv == CTL_OK)
+		json_decref(response);
+	return rv;
 }
 
 /* Where clients connect, as the server says. */
@@ -301,8 +314,7 @@ static int write_profile(struct ctl *c, const char *home, json_t *json)
 		return ctl_fail(c, ERR_CONFIG, "profile", &e);
 	/* Not the end of the world: `quipu` publishes keys when it first connects. */
 	if (ctl_settle(&p, &e))
-		fprintf(stderr, "quipuctl: %s can be written to after the first connection, "
-			"and is seen by contacts after `quipu settings presence on`: %s\n",
+		fprintf(stderr, "quipuctl: %s can be written to after the first connection: %s\n",
 			p.name, e.msg);
 	if (c->json)
 		ctl_print(json_pack("{s:b,s:s,s:s,s:o,s:I}", "ok", 1, "name", p.name,
@@ -353,7 +365,10 @@ int ctl_invite(struct ctl *c, int argc, char **argv)
 	if (rv == CTL_OK)
 		rv = add_device(c, id, &device);
 	if (rv == CTL_OK)
-		rv = make_token(c, id, device, &token);
+		rv = protect_account(c, id, device);
+	if (rv == CTL_OK)
+		rv = call_with_retries(
+			c, token_request(id, device, c->ttl_s ? c->ttl_s : INVITE_TTL_S), &token);
 	if (rv == CTL_OK) {
 		json = json_pack("{s:i,s:s,s:o,s:I,s:s,s:O,s:{}}", "version", 1, "name",
 				 argv[1], "account", ctl_id(id), "device",
@@ -371,10 +386,30 @@ int ctl_invite(struct ctl *c, int argc, char **argv)
 	return rv;
 }
 
+/* Makes `other` a contact of `p` on the server, with the token in p's profile. */
+static int accept_contact(const struct profile *p, const struct profile *other, struct err *e)
+{
+	static const char body[] = "{\"accepted\":true}";
+	const struct once once = { p->gateways, p->n_gateways, p->ca };
+	char path[40];
+	const struct request r = { .method = "PUT", .path = path, .token = p->token,
+				   .body = body, .body_len = sizeof body - 1 };
+	unsigned status;
+	json_t *response;
+
+	snprintf(path, sizeof path, "/v1/contacts/%016" PRIx64, other->account);
+	if (once_call(&once, &r, &status, &response, e))
+		return err_wrap(e, "cannot add %s to the contacts of %s", other->name, p->name);
+	json_decref(response);
+	return 0;
+}
+
 static int learn(struct profile *p, const struct profile *other, struct err *e)
 {
-	int rv = profile_add_contact(p, other->name, other->account, e);
+	int rv = accept_contact(p, other, e);
 
+	if (!rv)
+		rv = profile_add_contact(p, other->name, other->account, e);
 	return rv ? rv : profile_save(p, e);
 }
 
