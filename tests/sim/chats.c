@@ -528,7 +528,7 @@ static void check_group(struct run *r, unsigned g)
 		accepted |= h->v[k].sender == chats_account(r, CHATS_INVITEE);
 		for (i = 0; i < WRITERS; i++)
 			check_inbox(r, i, &h->v[k], told >> i & 1,
-				    i == CHATS_INVITEE && !accepted, at);
+				    i == REGISTRANT || (i == CHATS_INVITEE && !accepted), at);
 		accepted = accepted && members >> CHATS_INVITEE & 1;
 	}
 	for (i = 0; i < WRITERS; i++) {
