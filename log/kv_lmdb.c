@@ -7,12 +7,16 @@
 #include <errno.h>
 #include <limits.h>
 #include <lmdb.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 #define MAP_BYTES (16ull << 30) /* address space only */
+#define FREE_LIST_DBI 0         /* LMDB's own database of free pages */
 
 struct kv {
 	MDB_env *env;
@@ -50,6 +54,47 @@ static void kv_close_env(struct kv *kv)
 	free(kv);
 }
 
+/* Touches every page that the database `dbi` refers to. */
+static bool read_all_pages(MDB_txn *txn, MDB_dbi dbi)
+{
+	MDB_cursor *c;
+	MDB_val k, v;
+	int rc = mdb_cursor_open(txn, dbi, &c);
+
+	while (!rc && !(rc = mdb_cursor_get(c, &k, &v, MDB_NEXT)))
+		if (v.mv_size)
+			(void)((const volatile char *)v.mv_data)[v.mv_size - 1];
+	return rc == MDB_NOTFOUND;
+}
+
+/* Reading a mapped page beyond the end of the file raises SIGBUS. A short file alone does
+ * not prove corruption, because LMDB need not write trailing pages that are free, so a
+ * child process tries the reads. Returns 0, MDB_PAGE_NOTFOUND or an errno value. */
+static int check_truncation(struct kv *kv, uint64_t file_bytes)
+{
+	MDB_envinfo info;
+	MDB_stat stat;
+	int status;
+	pid_t pid;
+
+	mdb_env_info(kv->env, &info);
+	mdb_env_stat(kv->env, &stat);
+	if (file_bytes >= (info.me_last_pgno + 1) * stat.ms_psize)
+		return 0;
+	pid = fork();
+	if (pid < 0)
+		return errno;
+	if (pid == 0) {
+		signal(SIGBUS, _exit);
+		_exit(!read_all_pages(kv->read, FREE_LIST_DBI) ||
+		      !read_all_pages(kv->read, kv->dbi));
+	}
+	while (waitpid(pid, &status, 0) < 0)
+		if (errno != EINTR)
+			return errno;
+	return status ? MDB_PAGE_NOTFOUND : 0;
+}
+
 static int kv_open_env(void *arg, struct disk *disk, const char *path,
 		       struct kv **out, struct err *e)
 {
@@ -79,6 +124,8 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path,
 	}
 	if (!rc)
 		rc = mdb_txn_begin(kv->env, NULL, MDB_RDONLY, &kv->read);
+	if (!rc && there)
+		rc = check_truncation(kv, (uint64_t)st.st_size);
 	if (rc) {
 		/* Nothing is written where there is an environment. */
 		bool unreadable = rc == EIO && there;
