@@ -1,5 +1,6 @@
 #include "client/directory.h"
 #include "base/base64.h"
+#include "client/store.h"
 
 #include <inttypes.h>
 #include <jansson.h>
@@ -43,7 +44,7 @@ int directory_body(const void *json, size_t n, struct buf *body)
 {
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
 	const json_t *v = json_object_get(o, "body");
-	bool good = json_is_string(v) &&
+	bool good = json_is_string(v) && json_string_length(v) * 3 / 4 <= CLIENT_BODY_MAX &&
 		    base64url_get(body, json_string_value(v), json_string_length(v));
 
 	json_decref(o);

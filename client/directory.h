@@ -29,7 +29,8 @@ int directory_last_change(const char *json, size_t n, uint32_t *epoch,
 int directory_changes(const char *json, size_t n,
 		      void (*item)(void *arg, const void *p, size_t n), void *arg);
 
-/* GET /v1/groups/{group}/messages: the body of the record, appended; ERR_FORMAT: none. */
+/* GET /v1/groups/{group}/messages: appends the body of the record. Returns ERR_FORMAT if
+ * it is missing or longer than CLIENT_BODY_MAX. */
 int directory_body(const void *json, size_t n, struct buf *body);
 
 /* GET /v1/keys/{account}: the signed lists, oldest first.  ERR_FORMAT; what `item` gets

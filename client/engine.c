@@ -2,6 +2,7 @@
  * impl.h for who does what. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/groupchange.h"
 #include "client/impl.h"
 
 #include <inttypes.h>
@@ -109,6 +110,33 @@ static void load_entry(void *arg, const struct client_entry *e)
 	outbox_load(arg, e);
 }
 
+static bool entry_is_encodable(const struct client_entry *en)
+{
+	const struct client_parcel *p = &en->parcel;
+
+	if (p->body && !p->keys_len && !group_is(en->to))
+		return false;
+	return en->seq <= WIRE_U_MAX && en->after <= WIRE_U_MAX && en->seen <= WIRE_U_MAX &&
+	       en->cls <= 6;
+}
+
+/* Stored values go into frames unchanged, and the encoder asserts their ranges. */
+static int check_loaded_state(const struct client *c, const struct client_meta *m,
+			      struct err *e)
+{
+	if (m->cursor > WIRE_U_MAX || m->lamport > WIRE_U_MAX)
+		return err_set(e, ERR_DAMAGED, "cannot load the device store: its inbox cursor "
+			       "or Lamport clock is out of range");
+	LIST_FOREACH(l, &c->outbox.all) {
+		const struct client_entry *en = &container_of(l, struct send, link)->e;
+
+		if (!entry_is_encodable(en))
+			return err_set(e, ERR_DAMAGED, "cannot load the device store: outbox entry "
+				       "%" PRIu64 " has a field that is out of range", en->seq);
+	}
+	return 0;
+}
+
 int client_open(struct client **out, const struct client_config *cfg,
 		struct err *e)
 {
@@ -118,26 +146,24 @@ int client_open(struct client **out, const struct client_config *cfg,
 	int rv;
 
 	if (!cfg->token || !cfg->agent || strlen(cfg->agent) > 64 ||
-	    strlen(cfg->token) > 2048)
+	    strlen(cfg->token) > CLIENT_TOKEN_MAX)
 		return err_set(e, ERR_INVALID, "a device needs a token of at most "
 			       "2048 bytes and an agent of at most 64");
 	if (cfg->n_gateways > CLIENT_GATEWAYS_MAX ||
 	    (cfg->n_gateways == 0 && !cfg->message_mode))
 		return err_set(e, ERR_INVALID, "a device needs 1 to %u gateways",
 			       CLIENT_GATEWAYS_MAX);
-	for (i = 0; i < cfg->n_gateways; i++) {
-		struct gateway_url u;
-
-		rv = gateway_url_parse(&u, cfg->gateways[i], e);
-		if (rv)
-			return rv;
-	}
+	rv = gateway_urls_check(cfg->gateways, cfg->n_gateways, e);
+	if (rv)
+		return rv;
 	c = xcalloc(1, sizeof *c);
 	c->cfg = *cfg;
 	c->gen = 1;
 	outbox_init(&c->outbox);
 	memset(&m, 0, sizeof m);
 	rv = cfg->store->ops->load(cfg->store, &m, load_entry, c, e);
+	if (!rv)
+		rv = check_loaded_state(c, &m, e);
 	if (rv) {
 		outbox_release(&c->outbox);
 		free(c);
@@ -203,7 +229,7 @@ void client_resume(struct client *c)
 
 void client_set_token(struct client *c, const char *token)
 {
-	AN(strlen(token) <= 2048);
+	AN(strlen(token) <= CLIENT_TOKEN_MAX);
 	free(c->token);
 	c->token = xstrdup(token);
 	if (c->state == CLIENT_CATCHUP || c->state == CLIENT_LIVE)

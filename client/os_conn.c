@@ -322,6 +322,7 @@ void os_conn_open(struct os_conn *c, uv_loop_t *loop, struct tls_ctx *ctx,
 {
 	const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
 	char port[8];
+	struct err e;
 	int rv;
 
 	memset(c, 0, sizeof *c);
@@ -329,10 +330,14 @@ void os_conn_open(struct os_conn *c, uv_loop_t *loop, struct tls_ctx *ctx,
 	c->loop = loop;
 	c->ctx = ctx;
 	c->read = xmalloc(READ_SIZE);
-	AZ(gateway_url_parse(&c->url, gateway, NULL));
 	AZ(uv_timer_init(loop, &c->limit));
 	c->limit.data = c->lookup.data = c->connect.data = c->write.data = c;
 	c->shutdown.data = c;
+	if (gateway_url_parse(&c->url, gateway, &e)) {
+		c->handles = 1;
+		os_conn_fail(c, "invalid URL", e.msg);
+		return;
+	}
 	snprintf(port, sizeof port, "%u", c->url.port);
 	c->handles = 2; /* limit, lookup */
 	rv = uv_getaddrinfo(loop, &c->lookup, on_found, c->url.host, port, &hints);

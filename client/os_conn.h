@@ -51,7 +51,7 @@ struct os_conn {
 	bool looking, tcp_open, up, writing, mute, ending, dead;
 };
 
-/* Begin.  `gateway` is a URL that gateway_url_parse() takes; `ctx` is borrowed. */
+/* Starts connecting. A malformed URL fails like an unreachable host. `ctx` is borrowed. */
 void os_conn_open(struct os_conn *c, uv_loop_t *loop, struct tls_ctx *ctx,
 		  const char *gateway, const struct os_conn_events *on);
 /* It is a fault when it is not closed by then. */

@@ -45,6 +45,7 @@
 #define CLIENT_OUTBOX_BYTES_MAX (256u << 20) /* their bodies; then ERR_FULL */
 #define CLIENT_WINDOW 256        /* default flow window, records */
 #define CLIENT_GATEWAYS_MAX 8
+#define CLIENT_TOKEN_MAX 2048    /* bytes of an access token */
 #define CLIENT_FETCHES_MAX 4     /* unanswered client_fetch(); then ERR_FULL */
 #define CLIENT_RECV_DELAY_MS 200 /* an ack waits so long for company */
 #define CLIENT_BACKOFF_MIN_MS 500
@@ -158,7 +159,7 @@ void client_front(struct client *c, bool in_front);
  * waits at a time, the last. */
 void client_signal(struct client *c, uint64_t to, const char *kind, uint32_t ttl_s);
 /* A new token: used at the next hello, and at once on a live connection; leaves
- * STOPPED when its reason is "token". */
+ * STOPPED when its reason is "token". The caller must enforce CLIENT_TOKEN_MAX. */
 void client_set_token(struct client *c, const char *token);
 /* A Lamport number that was heard elsewhere, or that the owner gave to something itself:
  * what is sent from now on comes after it. */

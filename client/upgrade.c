@@ -260,3 +260,14 @@ int gateway_url_parse(struct gateway_url *u, const char *text, struct err *e)
 	u->port = (uint16_t)v;
 	return 0;
 }
+
+int gateway_urls_check(const char *const *urls, unsigned n, struct err *e)
+{
+	struct gateway_url u;
+	unsigned i;
+	int rv = 0;
+
+	for (i = 0; i < n && !rv; i++)
+		rv = gateway_url_parse(&u, urls[i], e);
+	return rv;
+}

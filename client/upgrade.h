@@ -41,5 +41,7 @@ struct gateway_url {
 /* "ws://host:port", "wss://host:port", with http and https as other names of them;
  * without a port 80 or 443; a path of "/" is fine, others are not.  ERR_CONFIG. */
 int gateway_url_parse(struct gateway_url *u, const char *text, struct err *e);
+/* Returns 0 if gateway_url_parse() accepts all `n` URLs, or else its first error. */
+int gateway_urls_check(const char *const *urls, unsigned n, struct err *e);
 
 #endif

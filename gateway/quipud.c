@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/conf.h"
 #include "base/logf.h"
+#include "base/stdfd.h"
 #include "consensus/link.h"
 #include "consensus/node.h"
 #include "gateway/gateway.h"
@@ -589,6 +590,7 @@ int main(int argc, char **argv)
 	char *eq;
 	int c, rv;
 
+	stdfd_reserve();
 	while ((c = getopt_long(argc, argv, "c:d:l:s:h", options, NULL)) != -1) {
 		if (n == SETTINGS_MAX) {
 			fprintf(stderr, "quipud: more than %d settings\n",

@@ -1,6 +1,8 @@
 /* quipu-audit: reads the key logs of a cluster as anybody may, and makes them again. */
 #include "base/alloc.h"
 #include "base/base64.h"
+#include "base/stdfd.h"
+#include "client/upgrade.h"
 #include "tools/lib/replay.h"
 #include "tools/lib/once.h"
 
@@ -270,8 +272,10 @@ int main(int argc, char **argv)
 					       { "help", no_argument, NULL, 'h' },
 					       { NULL, 0, NULL, 0 } };
 	struct audit a = { 0 };
+	struct err e;
 	int c, rv;
 
+	stdfd_reserve();
 	while ((c = getopt_long(argc, argv, "h", longs, NULL)) != -1) {
 		switch (c) {
 		case 's': a.state = optarg; break;
@@ -287,6 +291,10 @@ int main(int argc, char **argv)
 	}
 	a.once.gateways = (const char *const *)argv + optind;
 	a.once.n_gateways = (unsigned)(argc - optind);
+	if (gateway_urls_check(a.once.gateways, a.once.n_gateways, &e)) {
+		fprintf(stderr, "quipu-audit: cannot use gateway %s\n", e.msg);
+		return USAGE;
+	}
 	rv = run(&a);
 	json_decref(a.seen);
 	json_decref(a.now);

@@ -1,5 +1,8 @@
 /* quipu-bench: load against running servers, and figures that say what they stand
  * on.  Commands are in tools/bench/. */
+#include "base/alloc.h"
+#include "base/stdfd.h"
+#include "client/upgrade.h"
 #include "tools/bench/bench.h"
 
 #include <getopt.h>
@@ -180,7 +183,7 @@ static void parse(struct options *o, int argc, char **argv)
 		case 'b': o->bytes = number("--bytes", optarg, 61440); break;
 		case 'c': o->connections = number("--connections", optarg, 200000);
 			break;
-		case 'm': o->messages = number("--messages", optarg, 100000000);
+		case 'm': o->messages = number("--messages", optarg, BENCH_MESSAGES_MAX);
 			break;
 		case 'w': o->window = number("--window", optarg, 1024); break;
 		case O_ONLY: o->only = optarg; break;
@@ -216,6 +219,33 @@ static void parse(struct options *o, int argc, char **argv)
 	}
 }
 
+/* Checks the constraints that the upper bounds in parse() do not cover. */
+static int check_options(const struct options *o, const struct command *command, struct err *e)
+{
+	char *list, *save, *item;
+	struct gateway_url u;
+	int rv = 0;
+
+	if (!o->seconds || !o->window)
+		return err_set(e, ERR_CONFIG, "%s must be at least 1",
+			       o->seconds ? "--window" : "--seconds");
+	if (command->run == bench_chat && o->connections == 1)
+		return err_set(e, ERR_CONFIG, "--connections must be at least 2");
+	if (!o->admins[strspn(o->admins, ",")])
+		return err_set(e, ERR_CONFIG, "--admin names no socket");
+	if (!o->gateways[strspn(o->gateways, ",")])
+		return err_set(e, ERR_CONFIG, "--gateway names no address");
+	list = xstrdup(o->gateways);
+	for (item = strtok_r(list, ",", &save); item && !rv; item = strtok_r(NULL, ",", &save)) {
+		char *url = xasprintf("%s%s", strncmp(item, "ws://", 5) ? "ws://" : "", item);
+
+		rv = gateway_url_parse(&u, url, e);
+		free(url);
+	}
+	free(list);
+	return rv ? err_wrap(e, "--gateway") : 0;
+}
+
 int main(int argc, char **argv)
 {
 	struct options o = { .gateways = "127.0.0.1:8080",
@@ -228,8 +258,10 @@ int main(int argc, char **argv)
 			     .stall_s = 60,
 			     .groups = 200,
 			     .progress = true };
+	struct err e;
 	size_t i;
 
+	stdfd_reserve();
 	if (argc < 2 || strcmp(argv[1], "--help") == 0 ||
 	    strcmp(argv[1], "-h") == 0) {
 		usage(argc < 2 ? stderr : stdout);
@@ -242,6 +274,10 @@ int main(int argc, char **argv)
 		if (commands[i].run == bench_abuse)
 			o.seconds = 15;
 		parse(&o, argc - 1, argv + 1);
+		if (check_options(&o, &commands[i], &e)) {
+			fprintf(stderr, "quipu-bench: cannot run %s: %s\n", argv[1], e.msg);
+			return 2;
+		}
 		return commands[i].run(&o);
 	}
 	fprintf(stderr, "quipu-bench: no command \"%s\"; --help lists them\n",

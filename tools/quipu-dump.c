@@ -1,5 +1,6 @@
 /* quipu-dump: what is in the files of a node, damaged ones too. */
 #include "base/alloc.h"
+#include "base/stdfd.h"
 #include "tools/dump/dump.h"
 
 #include <errno.h>
@@ -168,6 +169,7 @@ int main(int argc, char **argv)
 	uv_loop_t loop;
 	int c, i, bad = 0;
 
+	stdfd_reserve();
 	while ((c = getopt_long(argc, argv, "h", options, NULL)) != -1) {
 		if (c == 'j') {
 			d.json = true;

@@ -1,6 +1,8 @@
 /* quipu: the terminal client, for a person and for a script.  Commands are in
  * tools/quipu/. */
 #include "base/alloc.h"
+#include "base/stdfd.h"
+#include "client/upgrade.h"
 #include "tools/quipu/app.h"
 #include "tools/quipu/duration.h"
 
@@ -275,14 +277,18 @@ int main(int argc, char **argv)
 	const char *user = getenv("HOME");
 	char *home = NULL;
 	int rv = parse(&o, argc, argv);
+	struct err e;
 	size_t i;
 
+	stdfd_reserve();
 	if (rv)
 		return rv - 1;
 	if (optind == argc) {
 		usage(stderr);
 		return APP_USAGE;
 	}
+	if (gateway_urls_check(o.gateway, o.n_gateways, &e))
+		return app_usage("cannot use --gateway %s", e.msg);
 	if (!o.home || !*o.home)
 		o.home = home = xasprintf("%s/.quipu", user ? user : ".");
 	signal(SIGPIPE, SIG_IGN);

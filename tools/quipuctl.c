@@ -1,6 +1,7 @@
 /* quipuctl: what an operator asks of a running server, through its admin socket.
  * Commands are in tools/quipuctl/. */
 #include "base/alloc.h"
+#include "base/stdfd.h"
 #include "tools/quipuctl/ctl.h"
 
 #include <getopt.h>
@@ -355,6 +356,7 @@ int main(int argc, char **argv)
 	uint64_t n;
 	int o, rv;
 
+	stdfd_reserve();
 	if (!data || !*data)
 		data = "./data";
 	while ((o = getopt_long(argc, argv, "d:s:jt:g:H:h", longs, NULL)) != -1) {

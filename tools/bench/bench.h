@@ -12,6 +12,8 @@
 #include <stdio.h>
 #include <sys/types.h>
 
+#define BENCH_MESSAGES_MAX 100000000
+
 #define SERVERS_MAX 16
 #define DISK_SAMPLES 100
 #define TOKEN_TTL_BENCH_S (7 * 86400)

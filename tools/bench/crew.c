@@ -168,7 +168,8 @@ int crew_open(struct crew **out, const char *gateways, void *arg, struct err *e)
 
 	for (t = strtok_r(copy, ",", &save); t && c->n_gateways < GATEWAYS_MAX;
 	     t = strtok_r(NULL, ",", &save))
-		c->gateways[c->n_gateways++] = xasprintf("ws://%s", t);
+		c->gateways[c->n_gateways++] =
+			xasprintf("%s%s", strncmp(t, "ws://", 5) ? "ws://" : "", t);
 	free(copy);
 	c->arg = arg;
 	pthread_mutex_init(&c->lock, NULL);

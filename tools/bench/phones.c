@@ -300,7 +300,8 @@ static void split_gateways(struct phones *w, const char *list)
 
 	for (t = strtok_r(copy, ",", &save); t && w->n_gateways < CLIENT_GATEWAYS_MAX;
 	     t = strtok_r(NULL, ",", &save))
-		w->gateways[w->n_gateways++] = xasprintf("ws://%s", t);
+		w->gateways[w->n_gateways++] =
+			xasprintf("%s%s", strncmp(t, "ws://", 5) ? "ws://" : "", t);
 	free(copy);
 }
 

@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "gateway/token.h"
+#include "client/store.h"
 #include "tools/bench/bench.h"
 
 #include <errno.h>
@@ -69,7 +70,7 @@ static int inbox_load(struct inbox *b, const char *path, struct err *e)
 	n = fscanf(f, "%" SCNx64 " %" SCNu64 " %" SCNu64 " %" SCNx64 " %" SCNx64
 		   " %u %u", &b->account, &b->messages, &b->bytes, &b->nonce,
 		   &b->seed, &b->n, &b->used);
-	if (n != 7)
+	if (n != 7 || !b->n || b->messages > BENCH_MESSAGES_MAX || b->bytes > CLIENT_BODY_MAX)
 		n = 0;
 	if (n && b->n <= DEVICES)
 		for (i = 0; i < b->n && n > 0; i++)

@@ -4,6 +4,7 @@
 #include "base/hash.h"
 #include "base/map.h"
 #include "base/rand.h"
+#include "client/store.h"
 
 #include <errno.h>
 #include <math.h>
@@ -150,6 +151,9 @@ int traffic_load(struct traffic *t, const char *path, uint32_t max, uint32_t eve
 		if (!take_line(t, &names, line, n))
 			rv = err_set(e, ERR_FORMAT, "%s: line %u is not id, from, "
 				     "to, time, text", path, number);
+		else if (t->texts[t->n - 1].len > CLIENT_BODY_MAX)
+			rv = err_set(e, ERR_FORMAT, "cannot load %s: the text on line %u is longer "
+				     "than %u bytes", path, number, CLIENT_BODY_MAX);
 	}
 	if (!rv && gzerror(f, &z) && z != Z_OK && z != Z_STREAM_END)
 		rv = err_set(e, ERR_FORMAT, "%s: %s", path, gzerror(f, &z));

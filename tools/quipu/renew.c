@@ -91,7 +91,11 @@ int app_renew(struct app *a, struct err *e)
 	explicit_bzero(text, strlen(text));
 	free(text);
 	json_decref(body);
-	if (!rv && json_is_string(json_object_get(o, "token"))) {
+	if (!rv && (!json_is_string(json_object_get(o, "token")) ||
+		    json_string_length(json_object_get(o, "token")) > CLIENT_TOKEN_MAX))
+		rv = err_set(e, ERR_FORMAT, "the refresh response has no token of at most %d bytes",
+			     CLIENT_TOKEN_MAX);
+	if (!rv) {
 		json_object_set(profile, "token", json_object_get(o, "token"));
 		a->profile.token = json_string_value(json_object_get(profile, "token"));
 		put(profile, "refresh", next, sizeof next);
@@ -99,8 +103,7 @@ int app_renew(struct app *a, struct err *e)
 		profile_reread(&a->profile);
 		rv = profile_save(&a->profile, e);
 	}
-	if (!rv)
-		json_decref(o);
+	json_decref(o);
 	prim_wipe(present, sizeof present);
 	prim_wipe(next, sizeof next);
 	return rv;

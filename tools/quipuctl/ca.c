@@ -69,6 +69,8 @@ static int read_ca(const struct ctl *c, struct pki_pair *ca, struct err *e)
 	if (!rv && X509_check_private_key(ca->cert, ca->key) != 1)
 		rv = err_set(e, ERR_CONFIG, "%s/ca.key does not belong to ca.crt",
 			     c->dir);
+	if (!rv && pki_check_issuer(ca, e))
+		rv = err_wrap(e, "cannot sign with %s/ca.crt", c->dir);
 	if (rv)
 		pki_release(ca);
 	return rv;
@@ -165,7 +167,9 @@ static int leaf_names(int argc, char **argv, const char *cluster, char name[128]
 			return CTL_USAGE;
 		snprintf(name, 128, "node-%" PRIu64, id);
 		snprintf(cn, 128, "node-%" PRIu64 ".%.40s.quipu", id, cluster);
-		pki_san_add(san, 2048, cn);
+		if (!pki_san_add(san, 2048, cn))
+			return ctl_usage("cannot issue %s: the CA's organization \"%s\" is not a "
+					 "cluster name", name, cluster);
 		return CTL_OK;
 	}
 	if (argc < 4 || argc > 3 + PKI_NAMES_MAX || strcmp(argv[2], "gateway") != 0)

@@ -86,6 +86,21 @@ void pki_make(struct pki_pair *out, enum pki_kind kind, const char *cluster,
 	*out = (struct pki_pair){ x, key };
 }
 
+int pki_check_issuer(const struct pki_pair *ca, struct err *e)
+{
+	const ASN1_OCTET_STRING *key_id = X509_get0_subject_key_id(ca->cert);
+	char cluster[PKI_CLUSTER_MAX + 1];
+
+	pki_name(ca->cert, NID_organizationName, cluster, sizeof cluster);
+	if (!*cluster)
+		return err_set(e, ERR_CONFIG, "its subject has no organization (the cluster name)");
+	if (!key_id || !ASN1_STRING_length(key_id))
+		return err_set(e, ERR_CONFIG, "it has no subject key identifier");
+	if (!EVP_PKEY_is_a(ca->key, "EC") && !EVP_PKEY_is_a(ca->key, "RSA"))
+		return err_set(e, ERR_CONFIG, "its key is neither ECDSA nor RSA");
+	return 0;
+}
+
 void pki_release(struct pki_pair *p)
 {
 	X509_free(p->cert);

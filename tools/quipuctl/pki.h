@@ -30,6 +30,8 @@ struct pki_pair {
 void pki_make(struct pki_pair *out, enum pki_kind kind, const char *cluster,
 	      const char *cn, const char *san, unsigned days,
 	      const struct pki_pair *by);
+/* Returns 0 if pki_make() can sign with `ca`, or ERR_CONFIG with the reason. */
+int pki_check_issuer(const struct pki_pair *ca, struct err *e);
 void pki_release(struct pki_pair *p);
 
 /* The first certificate of a PEM file; its key.  ERR_NOT_FOUND, ERR_CONFIG. */
