@@ -14,6 +14,7 @@ import struct
 import subprocess
 
 import pytest
+from websockets.frames import Frame, Opcode
 
 from lib import wire
 from lib.checked import BUILD, WAIT_S
@@ -65,6 +66,7 @@ def paused(node):
     """Everything that is sent meanwhile reaches the node in one loop iteration."""
     node.process.process.send_signal(signal.SIGSTOP)
     try:
+        os.waitid(os.P_PID, node.process.process.pid, os.WSTOPPED)
         yield
     finally:
         node.process.process.send_signal(signal.SIGCONT)
@@ -85,22 +87,24 @@ def test_forged_tokens_are_limited_and_valid_ones_still_work(fresh_node, connect
 
 
 def test_a_send_overtakes_another_clients_backlog(node):
-    """The log records the order: Alice's send is written last but must not be last."""
+    """Alice's send arrives after Eve's, but must not wait for the frames in front of it."""
+    def frame(name, **fields):
+        payload = wire.encode(name, {"id": 0, **fields}, wire.CBOR)
+        return Frame(Opcode.BINARY, payload).serialize(mask=True)
+
     async def scenario():
         [eve], [alice], [bob] = people(node, 3)
-        for device in eve, alice:
+        for device in bob, alice, eve:
             await device.connect(node.address)
-        auth = wire.encode("auth", {"id": 0, "token": eve.token}, wire.CBOR)
+        backlog = frame("auth", token=eve.token) * 50   # each verifies a signature
         with paused(node):
-            for _ in range(100):    # each costs a signature verification
-                await eve.stream.socket.send(auth)
-            sends = [asyncio.ensure_future(d.send(bob.account, b"x")) for d in (eve, alice)]
-            while not alice.waiting:
-                await asyncio.sleep(0)
-        of_eve, of_alice = await asyncio.gather(*sends)
-        for device in eve, alice:
+            for device, before in (eve, backlog), (alice, b""):
+                device.stream.socket.transport.write(
+                    before + frame("send", **device.compose(bob.account, b"x")))
+        await bob.wait_inbox(2)
+        for device in bob, alice, eve:
             await device.close()
-        assert of_alice["offset"] < of_eve["offset"]
+        assert bob.inbox[1]["from"] == alice.account
     asyncio.run(scenario())
 
 

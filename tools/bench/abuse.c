@@ -67,7 +67,7 @@ static int sum_terms(const struct servers *v, uint64_t *sum, struct err *e)
 		if (!response)
 			return e->code;
 		json_array_foreach(json_object_get(response, "shards"), k, shard) {
-			uint64_t term = (uint64_t)json_integer_value(json_object_get(shard, "term"));
+			uint64_t term = json_integer_value(json_object_get(shard, "term"));
 
 			if (k < SHARDS_MAX && term > terms[k]) {
 				*sum += term - terms[k];
