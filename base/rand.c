@@ -120,4 +120,4 @@ static uint64_t real_wall_ms(struct clock *c)
 	return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
 }
 
-struct clock clock_real = { real_mono_us, real_wall_ms };
+struct clock clock_real = { .mono_us = real_mono_us, .wall_ms = real_wall_ms };

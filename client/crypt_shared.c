@@ -264,6 +264,9 @@ int crypt_share(struct crypt *x, const struct crdt *change, struct err *e)
 
 /* ---- the snapshot ---------------------------------------------------------------------- */
 
+/* Half the slope of the Lamport ceiling, so the device's clock may be decades fast. */
+#define SNAPSHOT_LAMPORT_PER_MS 1024
+
 static void snapshot_key(struct crypt *x, uint8_t key[PRIM_KEY])
 {
 	uint8_t state_key[PRIM_KEY];
@@ -299,6 +302,23 @@ static bool is_ours(const struct crypt *x, const struct buf *document)
 	return same;
 }
 
+/* The timestamps in a snapshot come from another device, not from the server. Adopting one
+ * above the server's Lamport ceiling would make every later send fail. */
+static void clamp_timestamps(const struct crypt *x, struct crdt *snapshot)
+{
+	uint64_t limit = crypt_now_ms(x) * SNAPSHOT_LAMPORT_PER_MS + 1;
+	size_t i;
+
+	if (limit < client_lamport(x->client))
+		limit = client_lamport(x->client);
+	for (i = 0; i < snapshot->n; i++) {
+		struct crdt_entry *en = snapshot->entries[i];
+
+		if (en->type == CRDT_TYPE_LAST && en->number > limit)
+			en->number = limit;
+	}
+}
+
 int crypt_snapshot_take(struct crypt *x, const void *sealed, size_t n, bool *more,
 			struct err *e)
 {
@@ -318,6 +338,7 @@ int crypt_snapshot_take(struct crypt *x, const void *sealed, size_t n, bool *mor
 	else
 		rv = crdt_get(&other, b.data, b.len, e);
 	if (!rv) {
+		clamp_timestamps(x, &other);
 		crdt_merge(&x->shared, &other);
 		client_clock(x->client, crdt_clock(&other));
 		store->ops->begin(store);

@@ -21,10 +21,9 @@
 #define MAILBOX_RECORDS_MAX 100000 /* unacknowledged records of an account */
 #define SEND_SPAN_MAX 32           /* highest - lowest unsettled seq, client */
 #define DEDUPE_SET_MAX 64          /* (seq, part) kept per sending device */
-#define CLOCK_SKEW_MAX (1ull << 32) /* seen above the shard clock: refused */
-/* Nor may it be above what so many records a millisecond since 1970 had made: in
- * steps of CLOCK_SKEW_MAX one sender would be at LAMPORT_MAX within minutes. */
-#define LAMPORT_PER_MS 2048
+#define CLOCK_SKEW_MAX (1ull << 32) /* largest Lamport step below FEATURE_ISOLATION */
+#define LAMPORT_PER_MS 2048        /* growth of the Lamport ceiling (time_sync.h) */
+#define LAMPORT_CEILING_MAX (7ull << 50) /* leaves 2^50 timestamps that cannot be skipped */
 #define LAMPORT_MAX ((1ull << 53) - 1) /* the client protocol's largest number */
 #define TTL_MAX_S (30u * 86400)
 #define SHARDS_MAX 256             /* per cluster */

@@ -187,8 +187,7 @@ void feature_on_about(struct node *n, uint64_t peer, struct cursor *c)
 
 /* ---- raising ---------------------------------------------------------------------- */
 
-/* Who has to know the level before it may be in force; bits by id. */
-static uint64_t members(struct node *n)
+uint64_t feature_other_members(struct node *n)
 {
 	const struct members *t = node_members(n);
 	uint64_t bits = 0;
@@ -234,7 +233,7 @@ static uint32_t common(const struct node *n, uint64_t of, uint64_t *lacking)
 
 uint32_t feature_of_birth(struct node *n, uint64_t now_ms)
 {
-	uint64_t of = members(n), lacking, peer;
+	uint64_t of = feature_other_members(n), lacking, peer;
 
 	for (peer = 1; peer < NET_NODE_MAX; peer++) {
 		if (!(of >> peer & 1) || n->up_since_ms[peer])
@@ -248,7 +247,7 @@ uint32_t feature_of_birth(struct node *n, uint64_t now_ms)
 
 uint32_t feature_possible(struct node *n, uint64_t *lacking)
 {
-	return common(n, members(n), lacking);
+	return common(n, feature_other_members(n), lacking);
 }
 
 static void raised(struct node_call *c, int status, const struct result *r)

@@ -64,6 +64,8 @@ void feature_tick(struct node *n);
 void feature_peer_up(struct node *n, uint64_t peer);
 void feature_peer_down(struct node *n, uint64_t peer);
 void feature_on_about(struct node *n, uint64_t peer, struct cursor *c);
+/* Returns the members of the cluster other than this node, one bit per node ID. */
+uint64_t feature_other_members(struct node *n);
 /* The level at which a new cluster is made; 0: not yet, not all are up. */
 uint32_t feature_of_birth(struct node *n, uint64_t now_ms);
 /* The highest level that all members have said they know; `lacking`: bits of those

@@ -3,6 +3,7 @@
  * differ between replicas: same entries, same bytes. */
 #include "consensus/machine_impl.h"
 #include "base/assert.h"
+#include "base/clock.h"
 #include "base/cursor.h"
 #include "consensus/feature.h"
 #include "consensus/group.h"
@@ -134,53 +135,92 @@ static void replies_place(struct machine *m, unsigned n)
 	}
 }
 
-void machine_batch_header(struct buf *out, uint64_t time_ms, uint32_t level,
-			  const struct quota_config *quota, unsigned count)
+void batch_header_encode(struct buf *out, const struct batch_header *h)
 {
-	uint64_t word = time_ms < BATCH_TIME_MAX ? time_ms : BATCH_TIME_MAX;
+	uint64_t time_ms = h->time_ms < BATCH_TIME_MAX ? h->time_ms : BATCH_TIME_MAX;
 
-	if (level >= FEATURE_ISOLATION)
-		word |= (uint64_t)level << BATCH_TIME_BITS;
 	buf_u8(out, GROUP_COMMAND);
-	buf_u64(out, word);
-	buf_varint(out, count);
-	if (level >= FEATURE_ISOLATION)
-		quota_config_encode(out, quota);
+	if (h->level >= FEATURE_ISOLATION) {
+		buf_u64(out, time_ms | (uint64_t)h->level << BATCH_TIME_BITS);
+		buf_varint(out, time_ms > h->expiry_ms ? time_ms - h->expiry_ms : 0);
+		buf_varint(out, h->lamport_ceiling);
+	} else {
+		buf_u64(out, time_ms);
+	}
+	buf_varint(out, h->count);
+	if (h->level >= FEATURE_ISOLATION)
+		quota_config_encode(out, &h->quota);
+}
+
+void batch_header_decode(struct batch_header *h, struct cursor *in)
+{
+	uint64_t word, count, lag_ms = 0;
+
+	cursor_u8(in); /* the type byte */
+	word = cursor_u64(in);
+	*h = (struct batch_header){ .time_ms = word & BATCH_TIME_MAX,
+				    .level = (uint32_t)(word >> BATCH_TIME_BITS) };
+	if (h->level >= FEATURE_ISOLATION) {
+		lag_ms = cursor_varint(in);
+		h->lamport_ceiling = cursor_varint(in);
+	}
+	count = cursor_varint(in);
+	if (h->level >= FEATURE_ISOLATION)
+		quota_config_decode(&h->quota, in);
+	in->bad |= count > BATCH_RECORDS_MAX || lag_ms > h->time_ms ||
+		   h->lamport_ceiling > LAMPORT_CEILING_MAX;
+	h->expiry_ms = h->time_ms - lag_ms;
+	h->count = (unsigned)count;
+}
+
+uint64_t machine_deadline(const struct machine *m, uint64_t stored_ms, uint64_t horizon_ms)
+{
+	bool too_far = stored_ms > m->time_ms + horizon_ms + CLOCK_STEP_MS;
+
+	return too_far && m->level >= FEATURE_ISOLATION ? 0 : stored_ms;
+}
+
+/* Small differences between leaders do not move a shard's time backward. The correction of
+ * a clock step does; otherwise the shard's time would stand still until the wrong date. */
+static void set_batch_time(struct machine *m, const struct batch_header *h)
+{
+	uint64_t last_ms;
+
+	m->time_ms = h->time_ms;
+	last_ms = machine_deadline(m, store_meta(m->store)->last_time_ms, 0);
+	if (m->time_ms < last_ms)
+		m->time_ms = last_ms;
+	m->expiry_ms = m->level >= FEATURE_ISOLATION ? h->expiry_ms : m->time_ms;
 }
 
 int machine_apply(struct machine *m, struct entry *e, unsigned *n,
 		  struct err *err)
 {
 	struct cursor in = cursor_of(entry_payload(e), e->len);
-	uint64_t word, count;
+	struct batch_header h;
 	unsigned i;
 	int rv;
 
 	*n = 0;
-	cursor_u8(&in); /* the type byte */
-	word = cursor_u64(&in);
-	m->time_ms = word & BATCH_TIME_MAX;
-	m->level = (uint32_t)(word >> BATCH_TIME_BITS);
+	batch_header_decode(&h, &in);
+	m->level = h.level;
 	if (m->level > (m->feature_max ? m->feature_max : FEATURE_MAX))
 		return err_set(err, ERR_VERSION,
 			       "cannot apply batch %llu: it needs feature level %u, "
 			       "which this program does not support",
 			       (unsigned long long)e->index, m->level);
-	if (m->time_ms < store_meta(m->store)->last_time_ms)
-		m->time_ms = store_meta(m->store)->last_time_ms;
-	count = cursor_varint(&in);
-	memset(&m->quota, 0, sizeof m->quota);
-	if (m->level >= FEATURE_ISOLATION)
-		quota_config_decode(&m->quota, &in);
+	set_batch_time(m, &h);
+	m->lamport_ceiling = h.lamport_ceiling;
+	m->quota = h.quota;
 	m->n_recs = 0;
 	m->roll = false;
 	if (m->reply)
 		buf_clear(m->reply);
 	m->kept = machine_policy(m, P_KEPT);
-	if (in.bad || count > BATCH_RECORDS_MAX)
+	if (in.bad)
 		return err_set(err, ERR_FORMAT, "batch %llu: bad head",
 			       (unsigned long long)e->index);
-	for (i = 0; i < count; i++) {
+	for (i = 0; i < h.count; i++) {
 		const uint8_t *nonce = cursor_bytes(&in, 16), *p;
 		size_t len;
 
@@ -197,7 +237,7 @@ int machine_apply(struct machine *m, struct entry *e, unsigned *n,
 	if (!cursor_done(&in))
 		return err_set(err, ERR_FORMAT, "batch %llu: trailing bytes",
 			       (unsigned long long)e->index);
-	*n = (unsigned)count;
+	*n = h.count;
 	if (m->reply && m->reply->len)
 		replies_place(m, *n);
 	rv = store_append(m->store, e->term, e->index, m->recs, m->n_recs, err);

@@ -3,14 +3,17 @@
  * configuration or hash order, so every replica makes the same bytes.
  *
  * Batch entry payload (docs/message.md): type byte GROUP_COMMAND, then
- *   time u56 (leader's Unix ms), feature level u8, count varint, from level 5 on the
- *   leader's limits (quota.h), then per command nonce 16, command lv (cmd.h)
+ *   time u56 (cluster time, Unix ms), feature level u8,
+ *   from level 5: time minus expiry time varint, Lamport ceiling varint,
+ *   count varint, from level 5: the leader's limits (quota.h), then per command
+ *   nonce 16, command lv (cmd.h)
  *
  * The level selects the rules by which the batch is applied. Replaying an old journal, or
  * running two versions side by side, therefore gives the same state on every replica. */
 #ifndef QUIPU_CONSENSUS_MACHINE_H
 #define QUIPU_CONSENSUS_MACHINE_H
 
+#include "base/cursor.h"
 #include "consensus/cmd.h"
 #include "consensus/media.h"
 #include "consensus/quota.h"
@@ -45,6 +48,7 @@ struct machine {
 	uint64_t time_ms;       /* of the batch being applied */
 	uint32_t level;         /* its feature level; 0 below FEATURE_ISOLATION */
 	struct quota_config quota; /* its limits; none below FEATURE_ISOLATION */
+	uint64_t expiry_ms, lamport_ceiling; /* see struct batch_header */
 	unsigned n_recs;
 	uint64_t duplicates, refused;
 	bool devices_removed;   /* by a batch; the reader clears it */
@@ -62,10 +66,20 @@ struct machine {
 	uint64_t kept;          /* T_RECEIPT has no rows of records from here on */
 };
 
-/* Appends the header of a batch of `count` commands to `out`, in the format of feature
- * level `level`. time_ms is Unix time; values above BATCH_TIME_MAX are clamped. */
-void machine_batch_header(struct buf *out, uint64_t time_ms, uint32_t level,
-			  const struct quota_config *quota, unsigned count);
+struct batch_header {
+	uint64_t time_ms;         /* the leader's clock_wall_ms() */
+	uint64_t expiry_ms;       /* its clock_expiry_ms(), for irreversible decisions */
+	uint64_t lamport_ceiling; /* highest `seen` value that a client may send */
+	struct quota_config quota;
+	uint32_t level;
+	unsigned count;           /* of commands */
+};
+
+/* Appends a batch header to `out`, in the format of feature level h->level. time_ms is
+ * clamped to BATCH_TIME_MAX, and expiry_ms to time_ms. */
+void batch_header_encode(struct buf *out, const struct batch_header *h);
+/* Reads a batch header, including its type byte. Sets in->bad if it is malformed. */
+void batch_header_decode(struct batch_header *h, struct cursor *in);
 
 /* Apply a GROUP_COMMAND entry and append its frame.  results[0..n) hold the
  * outcomes in the order of the commands and stay valid until the next apply;

@@ -60,13 +60,26 @@ void machine_auth_erased(struct machine *m, uint64_t account)
 
 	row_del(m->store, T_AUTH, &key, 8);
 	row_del(m->store, T_SEEK, &key, 8);
+	if (m->level >= FEATURE_ISOLATION)
+		row_del(m->store, T_INBOX_START, &key, 8);
 }
 
 /* The row of the device that registered stays when the device goes. */
-uint64_t machine_auth_since(struct machine *m, uint64_t account)
+uint64_t machine_auth_since(struct machine *m, uint64_t account, uint64_t *last_n)
 {
-	const uint8_t *row = auth_row(m, account);
+	uint64_t key = __builtin_bswap64(account);
+	uint32_t len;
+	const uint8_t *row = row_get(m->store, T_INBOX_START, &key, 8, &len);
 
+	if (row) {
+		*last_n = get_u64(row);
+		return UINT64_MAX;
+	}
+	/* Older registrations recorded only a time, which may be wrong. It must never hide
+	 * an unacknowledged record. */
+	row = machine_account(m, account);
+	*last_n = row ? get_u64(row + A_FLOOR) : 0;
+	row = auth_row(m, account);
 	row = row ? machine_device_row(m, account, get_u32(row + AR_DEVICE)) : NULL;
 	return row ? get_u64(row + D_CREATED) : 0;
 }
@@ -80,17 +93,32 @@ static uint32_t epoch_of(struct machine *m, uint64_t account, uint32_t device)
 
 /* ---- registration ------------------------------------------------------------------ */
 
+/* Returns how long the account is known to have been unused, in milliseconds. */
+static uint64_t account_idle_ms(struct machine *m, uint8_t *row)
+{
+	uint64_t seen_ms = get_u64(row + AR_SEEN);
+
+	if (m->level < FEATURE_ISOLATION)
+		return m->time_ms - seen_ms;
+	if (machine_deadline(m, seen_ms, 0) != seen_ms) {
+		/* The last use has a wrong date, so the idle period starts now. */
+		put_u64(row + AR_SEEN, m->time_ms);
+		row_dirty(m->store, row);
+	}
+	return m->expiry_ms > seen_ms ? m->expiry_ms - seen_ms : 0;
+}
+
 /* May the number's new owner have the account? */
 static int lock_opens(struct machine *m, uint8_t *row, const struct auth *a,
 		      struct result *r)
 {
-	uint64_t tat, idle = m->time_ms - get_u64(row + AR_SEEN);
+	uint64_t tat, idle = account_idle_ms(m, row);
 
 	if (auth_is_zero(row + AR_LOCK, 32) || idle >= AUTH_LOCK_IDLE_MS)
 		return ST_OK;
 	r->n = AUTH_LOCK_IDLE_MS - idle;
 	if (!auth_is_zero(a->proof, 32)) {
-		tat = get_u64(row + AR_LOCK_TAT);
+		tat = machine_deadline(m, get_u64(row + AR_LOCK_TAT), DAY_MS);
 		idle = auth_permit(&tat, m->time_ms, AUTH_LOCK_TRIES,
 				   DAY_MS / AUTH_LOCK_TRIES);
 		if (idle) {
@@ -170,7 +198,7 @@ static int auth_register(struct machine *m, uint64_t account, const struct auth 
 			 struct result *r)
 {
 	static const uint8_t no_offer[16];
-	uint64_t end;
+	uint64_t key = __builtin_bswap64(account), end;
 	bool lapsed = false, without_pin = false;
 	uint8_t *row, *d;
 	int st;
@@ -194,13 +222,15 @@ static int auth_register(struct machine *m, uint64_t account, const struct auth 
 			return st;
 		without_pin = auth_is_zero(row + AR_LOCK, 32) ||
 			      !auth_same(row + AR_LOCK, a->proof, 32);
-		lapsed = m->time_ms - get_u64(row + AR_SEEN) >= AUTH_LOCK_IDLE_MS;
+		lapsed = account_idle_ms(m, row) >= AUTH_LOCK_IDLE_MS;
 	}
 	if (!machine_account(m, account))
 		AZ(machine_add_account(m, account));
 	devices_drop(m, account);
 	AZ(machine_add_device(m, account, r));
 	end = machine_inbox_end(m, account);
+	if (m->level >= FEATURE_ISOLATION)
+		put_u64(row_put(m->store, T_INBOX_START, &key, 8, 8), end);
 	d = machine_device_row(m, account, r->device);
 	put_u64(d + D_CURSOR, end);
 	row_dirty(m->store, d);
@@ -280,7 +310,7 @@ static int auth_seek(struct machine *m, const struct cmd *c, const struct auth *
 	if (!a->m || a->m > AUTH_SEEKS)
 		return ST_BAD_REQUEST;
 	row = row_get(m->store, T_SEEK, &key, 8, &len);
-	tat = row ? get_u64(row) : 0;
+	tat = row ? machine_deadline(m, get_u64(row), DAY_MS) : 0;
 	r->n = auth_permits(&tat, m->time_ms, AUTH_SEEKS, DAY_MS / AUTH_SEEKS, a->m);
 	if (r->n)
 		return ST_RATE;

@@ -367,7 +367,7 @@ static int apply_change(struct machine *m, const struct cmd *c, const uint8_t no
 	    storage_quota_exhausted(m, gc.actor, false))
 		r->status = ST_STORAGE_QUOTA;
 	if (!r->status)
-		r->status = machine_stamp(m, ch.seen, &stamp);
+		r->status = machine_stamp(m, ch.seen, 0, &stamp, r);
 	if (!r->status)
 		r->status = change_take(m, &gs, &gc, ch.bytes, ch.len, stamp, nonce, r);
 	return 0;
@@ -395,7 +395,7 @@ int machine_group_lost(struct machine *m, uint64_t group, uint64_t account,
 	groupchange_seal(&gc, NULL, NULL);
 	groupchange_encode(&b, &gc);
 	if (group_rules(&gs, &gc) == GROUP_ACCEPTED &&
-	    !machine_stamp(m, 0, &stamp))
+	    !machine_stamp(m, 0, 0, &stamp, &none))
 		change_take(m, &gs, &gc, b.data, b.len, stamp, nonce, &none);
 	buf_release(&b);
 	return 0;

@@ -136,21 +136,30 @@ void machine_reply(struct machine *m, struct result *r, const void *p, size_t n)
 /* machine_auth.c: a device, or all of an account, is no more. */
 void machine_auth_removed(struct machine *m, uint64_t account, uint32_t device);
 void machine_auth_erased(struct machine *m, uint64_t account);
-/* When its number was registered last, ms: what came before was for who had it then.  0:
- * it never was. */
-uint64_t machine_auth_since(struct machine *m, uint64_t account);
+/* Identifies the inbox records of a previous owner of the account's phone number: they are
+ * numbered up to *last_n and older than the returned Unix time, which is 0 if none exist. */
+uint64_t machine_auth_since(struct machine *m, uint64_t account, uint64_t *last_n);
 
 /* machine_push.c: the record at `offset`, of this batch, is in the inbox of an account with
  * ACCOUNT_PUSH; a device is no more. */
 void machine_wake_due(struct machine *m, uint64_t offset);
 void machine_push_removed(struct machine *m, uint64_t account, uint32_t device);
 
+/* Validates a stored Unix time that was at most horizon_ms ahead when it was written, such
+ * as an expiry time or the state of a rate limit. Returns stored_ms, or 0 (long past) if it is
+ * so far ahead that it must predate the correction of a clock. */
+uint64_t machine_deadline(const struct machine *m, uint64_t stored_ms, uint64_t horizon_ms);
+
 /* machine_send.c */
 bool machine_set_has(const uint8_t *row, uint64_t id, uint64_t *offset);
 /* Lamport of the last record, those of this batch included. */
 uint64_t machine_clock(const struct machine *m);
-/* The Lamport number of the next record, whose writer had seen that one; ST_CLOCK. */
-int machine_stamp(struct machine *m, uint64_t seen, uint64_t *stamp);
+/* Computes the Lamport timestamp of the next record. `seen` comes from the client; `origin`
+ * is the timestamp that another shard gave the same message, or 0.
+ * Returns ST_OK, or ST_CLOCK with r->n set to the milliseconds until the Lamport ceiling
+ * reaches `seen` (0 if it never will). */
+int machine_stamp(struct machine *m, uint64_t seen, uint64_t origin, uint64_t *stamp,
+		  struct result *r);
 /* protocol.md 6.  To a group when `gepoch` is there. */
 int machine_send(struct machine *m, const struct cmd_send *s, const uint32_t *gepoch,
 		 const uint8_t nonce[16], struct result *r, struct err *e, int *st);

@@ -302,6 +302,12 @@ static uint64_t bucket_spend(uint64_t full, const struct keys_limit *l, uint64_t
 	return (full > now_ms ? full : now_ms) + (l->burst ? l->refill_ms : 0);
 }
 
+static uint64_t bucket_load(const struct machine *m, const uint8_t *stored,
+			    const struct keys_limit *l)
+{
+	return machine_deadline(m, get_u64(stored), (uint64_t)l->burst * l->refill_ms);
+}
+
 /* The row: bucket of all, then those of whom have less than a full one. */
 static bool permitted(struct machine *m, uint64_t account, const struct keys_take *t)
 {
@@ -312,11 +318,11 @@ static bool permitted(struct machine *m, uint64_t account, const struct keys_tak
 	if (!t->each.burst && !t->all.burst)
 		return true;
 	old = row_get(m->store, T_TAKER, &key, 8, &len);
-	all = old ? get_u64(old) : 0;
+	all = old ? bucket_load(m, old, &t->all) : 0;
 	for (i = 8; old && i < len; i += TAKER_SIZE) {
 		if (get_u64(old + i) == t->from) {
-			mine = get_u64(old + i + 8);
-		} else if (get_u64(old + i + 8) > m->time_ms) {
+			mine = bucket_load(m, old + i + 8, &t->each);
+		} else if (bucket_load(m, old + i + 8, &t->each) > m->time_ms) {
 			memcpy(row + n, old + i, TAKER_SIZE);
 			n += TAKER_SIZE;
 		}

@@ -234,7 +234,7 @@ static bool sweep(struct machine *m, const uint8_t *id)
 	due = get_u64(row + MR_DUE);
 	account = get_u64(row + MR_ACCOUNT);
 	flags = account_flags(m, account);
-	if (due > m->time_ms && !(flags & ACCOUNT_ERASED))
+	if (due > m->expiry_ms && !(flags & ACCOUNT_ERASED))
 		return false;
 	if (flags & ACCOUNT_HELD) {
 		due_move(m, id, m->time_ms + HELD_MS);

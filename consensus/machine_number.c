@@ -17,14 +17,19 @@ uint64_t auth_permits(uint64_t *tat, uint64_t now_ms, uint64_t burst, uint64_t m
 	return 0;
 }
 
-static uint8_t *verify_slot(uint8_t *row, const uint8_t id[16], uint64_t now_ms)
+static uint64_t slot_expiry_ms(const struct machine *m, const uint8_t *slot)
+{
+	return machine_deadline(m, get_u64(slot + VS_EXPIRES), AUTH_CODE_MS);
+}
+
+static uint8_t *verify_slot(const struct machine *m, uint8_t *row, const uint8_t id[16])
 {
 	unsigned i;
 
 	for (i = 0; row && i < AUTH_SESSIONS; i++) {
 		uint8_t *s = row + V_SET + i * VERIFY_SLOT;
 
-		if (get_u64(s + VS_EXPIRES) > now_ms &&
+		if (slot_expiry_ms(m, s) > m->time_ms &&
 		    auth_same(s + VS_ID, id, 16))
 			return s;
 	}
@@ -33,7 +38,7 @@ static uint8_t *verify_slot(uint8_t *row, const uint8_t id[16], uint64_t now_ms)
 
 /* The one that is over first gives way: a number has few verifications at a time, and
  * who asks without reading the answers drives out himself. */
-static uint8_t *verify_room(uint8_t *row)
+static uint8_t *verify_room(const struct machine *m, uint8_t *row)
 {
 	uint8_t *first = row + V_SET;
 	unsigned i;
@@ -41,7 +46,7 @@ static uint8_t *verify_room(uint8_t *row)
 	for (i = 1; i < AUTH_SESSIONS; i++) {
 		uint8_t *s = row + V_SET + i * VERIFY_SLOT;
 
-		if (get_u64(s + VS_EXPIRES) < get_u64(first + VS_EXPIRES))
+		if (slot_expiry_ms(m, s) < slot_expiry_ms(m, first))
 			first = s;
 	}
 	return first;
@@ -63,10 +68,10 @@ void auth_code(struct machine *m, const struct auth *a, struct result *r)
 		r->status = ST_BAD_REQUEST;
 		return;
 	}
-	s = verify_slot(row, a->id, m->time_ms);
+	s = verify_slot(m, row, a->id);
 	if (s && auth_same(s + VS_PROOF, a->proof, 32))
 		return; /* the same command again */
-	tat = row ? get_u64(row + V_TAT) : 0;
+	tat = row ? machine_deadline(m, get_u64(row + V_TAT), a->n * a->m) : 0;
 	wait = auth_permit(&tat, m->time_ms, a->n, a->m);
 	if (wait) {
 		r->status = ST_RATE;
@@ -79,7 +84,7 @@ void auth_code(struct machine *m, const struct auth *a, struct result *r)
 	}
 	put_u64(row + V_TAT, tat);
 	if (!s)
-		s = verify_room(row);
+		s = verify_room(m, row);
 	memset(s, 0, VERIFY_SLOT);
 	memcpy(s + VS_ID, a->id, 16);
 	memcpy(s + VS_PROOF, a->proof, 32);
@@ -91,7 +96,7 @@ void auth_code(struct machine *m, const struct auth *a, struct result *r)
 void auth_check(struct machine *m, const struct auth *a, struct result *r)
 {
 	uint8_t *row = verify_row(m, a);
-	uint8_t *s = verify_slot(row, a->id, m->time_ms);
+	uint8_t *s = verify_slot(m, row, a->id);
 	uint32_t tries;
 
 	if (!s) {
@@ -132,7 +137,7 @@ void auth_claim(struct machine *m, const struct auth *a, struct result *r)
 	uint64_t account, gen;
 	uint32_t len;
 
-	s = verify_slot(row, a->id, m->time_ms);
+	s = verify_slot(m, row, a->id);
 	if (!s || !get_u32(s + VS_GOOD) || !a->n) {
 		r->status = !a->n ? ST_BAD_REQUEST
 				  : s ? ST_NOT_VERIFIED : ST_NOT_FOUND;
@@ -156,7 +161,7 @@ void auth_claim(struct machine *m, const struct auth *a, struct result *r)
 		put_u64(number + NR_GEN, gen);
 		row_dirty(m->store, number);
 		row = verify_row(m, a);
-		s = verify_slot(row, a->id, m->time_ms);
+		s = verify_slot(m, row, a->id);
 		put_u64(s + VS_ACCOUNT, account);
 		put_u64(s + VS_GEN, gen);
 		row_dirty(m->store, row);

@@ -5,6 +5,11 @@
 
 /* ---- what ends by itself --------------------------------------------------------- */
 
+static bool offer_expired(const struct machine *m, const uint8_t *row)
+{
+	return machine_deadline(m, get_u64(row + AL_EXPIRES), AUTH_LINK_MS) <= m->time_ms;
+}
+
 static bool is_over(struct machine *m, uint32_t table, const uint8_t key[16])
 {
 	uint32_t len;
@@ -12,7 +17,7 @@ static bool is_over(struct machine *m, uint32_t table, const uint8_t key[16])
 	unsigned i;
 
 	if (!row || table == T_OFFER)
-		return !row || get_u64(row + AL_EXPIRES) <= m->time_ms;
+		return !row || offer_expired(m, row);
 	if (get_u64(row + V_TAT) > m->time_ms)
 		return false;
 	for (i = 0; i < AUTH_SESSIONS; i++)
@@ -51,7 +56,8 @@ void auth_due(struct machine *m, uint32_t table, const uint8_t key[16],
 		uint8_t *row = row_get(m->store, T_DUE, &k, 8, &len);
 
 		/* Not there: damaged, which store_append() will say. */
-		if (!row || get_u64(row + DU_TIME) > m->time_ms)
+		if (!row ||
+		    machine_deadline(m, get_u64(row + DU_TIME), AUTH_CODE_MS) > m->time_ms)
 			break;
 		t = get_u32(row + DU_TABLE);
 		memcpy(old, row + DU_KEY, 16);
@@ -74,7 +80,7 @@ static uint8_t *offer_row(struct machine *m, const struct auth *a, uint32_t *len
 {
 	uint8_t *row = row_get(m->store, T_OFFER, a->id, 16, len);
 
-	return row && get_u64(row + AL_EXPIRES) > m->time_ms ? row : NULL;
+	return row && !offer_expired(m, row) ? row : NULL;
 }
 
 void auth_offer(struct machine *m, const struct auth *a, struct result *r)

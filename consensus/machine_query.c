@@ -52,16 +52,17 @@ static void query_account(struct machine *m, const struct query *q,
 struct page {
 	struct result *r;
 	struct buf *out;
-	uint64_t since_ms; /* machine_auth_since() */
+	uint64_t since_ms, last_hidden; /* machine_auth_since() */
 };
 
 static bool page_record(void *arg, const struct record *rec)
 {
 	struct page *pg = arg;
 	const struct record gone = { .flags = RECORD_STUB, .n = rec->n };
+	bool hidden = rec->n <= pg->last_hidden && rec->time_ms < pg->since_ms;
 
 	/* Who has the number now is not told who wrote to the one before. */
-	record_put_wire(pg->out, rec->time_ms < pg->since_ms ? &gone : rec);
+	record_put_wire(pg->out, hidden ? &gone : rec);
 	pg->r->n_records++;
 	pg->r->next = rec->n;
 	return pg->out->len < RESULT_RECORDS_MAX - 2 * RECORD_PAYLOAD_MAX;
@@ -118,7 +119,7 @@ int machine_query(struct machine *m, const struct query *q, struct result *r,
 	if (rv || q->type == QUERY_ACCOUNT || r->status)
 		return rv;
 	if (q->device) /* operators see all */
-		pg.since_ms = machine_auth_since(m, q->account);
+		pg.since_ms = machine_auth_since(m, q->account, &pg.last_hidden);
 	if (!q->back) {
 		uint64_t from = q->from ? q->from : 1;
 

@@ -183,9 +183,8 @@ uint64_t machine_clock(const struct machine *m)
 			 : store_meta(m->store)->clock;
 }
 
-/* What a sender may say to have seen.  Time is the batch's, which never falls, so
- * replicas agree; a young clock of the wall stands in nobody's way. */
-static uint64_t lamport_limit(const struct machine *m, uint64_t clock)
+/* The highest `seen` value below FEATURE_ISOLATION. */
+static uint64_t legacy_lamport_limit(const struct machine *m, uint64_t clock)
 {
 	uint64_t by_time = m->time_ms < LAMPORT_MAX / LAMPORT_PER_MS
 				   ? m->time_ms * LAMPORT_PER_MS
@@ -197,13 +196,22 @@ static uint64_t lamport_limit(const struct machine *m, uint64_t clock)
 	return max_u64(limit, clock);
 }
 
-int machine_stamp(struct machine *m, uint64_t seen, uint64_t *stamp)
+int machine_stamp(struct machine *m, uint64_t seen, uint64_t origin, uint64_t *stamp,
+		  struct result *r)
 {
-	uint64_t clock = machine_clock(m);
+	uint64_t clock = machine_clock(m), issued = max_u64(clock, origin);
 
-	*stamp = max_u64(clock, seen) + 1;
-	return *stamp - 1 > lamport_limit(m, clock) || *stamp > LAMPORT_MAX ? ST_CLOCK
-									     : ST_OK;
+	*stamp = max_u64(issued, seen) + 1;
+	if (*stamp > LAMPORT_MAX)
+		return ST_CLOCK;
+	if (m->level < FEATURE_ISOLATION)
+		return *stamp - 1 > legacy_lamport_limit(m, clock) ? ST_CLOCK : ST_OK;
+	/* A client sends the highest timestamp that it has received, plus one. */
+	if (seen <= max_u64(m->lamport_ceiling, issued + 1))
+		return ST_OK;
+	if (seen <= LAMPORT_CEILING_MAX)
+		r->n = (seen - m->lamport_ceiling) / LAMPORT_PER_MS + 1;
+	return ST_CLOCK;
 }
 
 /* How the recipient's contacts and settings treat a direct message. */
@@ -341,8 +349,7 @@ int machine_send(struct machine *m, const struct cmd_send *s, const uint32_t *ge
 		*st = ST_GAP;
 		return 0;
 	}
-	*st = machine_stamp(m, max_u64(s->seen, s->part ? s->origin_lamport : 0),
-			    &stamp);
+	*st = machine_stamp(m, s->seen, s->part ? s->origin_lamport : 0, &stamp, r);
 	if (*st)
 		return 0;
 	rv = mailbox_place(m, s, gepoch, &n, &flags, r, e, st);

@@ -319,24 +319,9 @@ static void enter_disk(struct members_node *mn)
 static void save_run(struct disk_work *w)
 {
 	struct save *s = w->arg;
-	struct disk *d = s->disk;
-	struct iovec iov = { s->bytes.data, s->bytes.len };
-	struct disk_file *f;
 
-	s->status = d->ops->open(d, "members.new", DISK_WRITE | DISK_CREATE, &f,
-				 &s->err);
-	if (s->status)
-		return;
-	s->status = d->ops->truncate(f, 0, &s->err);
-	if (!s->status)
-		s->status = d->ops->pwritev(f, &iov, 1, 0, &s->err);
-	if (!s->status)
-		s->status = d->ops->fdatasync(f, &s->err);
-	d->ops->close(f);
-	if (!s->status)
-		s->status = d->ops->rename(d, "members.new", "members", &s->err);
-	if (!s->status)
-		s->status = d->ops->fsync_dir(d, "", &s->err);
+	s->status = disk_replace_file(s->disk, "members", "members.new", s->bytes.data,
+				      s->bytes.len, &s->err);
 }
 
 static void save_done(struct disk_work *w)

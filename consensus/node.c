@@ -481,6 +481,7 @@ void node_tick(struct node *n)
 		if (shard_works(&n->shards[0]))
 			meta_init(n, now_ms);
 		feature_tick(n);
+		time_sync_tick(n, now_ms);
 		members_tick(n, now_ms);
 		placing_tick(n, now_ms);
 		replicas_tick(n, now_ms);
@@ -577,6 +578,7 @@ int node_open(struct node **out, const struct node_config *cfg,
 	*out = NULL;
 	n->cfg = *cfg;
 	n->env = *env;
+	time_sync_open(n);
 	n->n_shards = cfg->shards	       ? cfg->shards
 		      : cfg->n_members > 1 || cfg->joined ? 64
 						  : 16;
@@ -627,6 +629,7 @@ int node_open(struct node **out, const struct node_config *cfg,
 		node_close(n);
 		return rv;
 	}
+	time_sync_load(n);
 	n->tick_ms = clock_ms(env->clock);
 	/* Before the first entry: it may come back to the disk that it left full. */
 	node_disk_tick(n, n->tick_ms);
@@ -661,6 +664,7 @@ void node_close(struct node *n)
 	members_close(n);
 	placing_close(n);
 	steward_close(n);
+	time_sync_close(n);
 	buf_release(&n->snap.out);
 	buf_release(&n->scratch);
 	buf_release(&n->whispers);

@@ -57,6 +57,7 @@ struct node_config {
 	struct level_config level;
 	uint64_t snapshot_rate; /* bytes a second, 0: no limit */
 	struct retain_config retain;
+	uint64_t max_downtime_ms; /* see cluster_time_restore() */
 	struct scrub_config scrub;
 	uint64_t compare_ms;   /* leaders compare the replicas so often; 0: never */
 	struct reconcile_config placement;

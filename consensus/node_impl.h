@@ -10,6 +10,7 @@
 #include "consensus/placing.h"
 #include "consensus/shard.h"
 #include "consensus/steward.h"
+#include "consensus/time_sync.h"
 #include "consensus/wake.h"
 #include "consensus/whisper.h"
 #include "log/replicameta.h"
@@ -104,6 +105,7 @@ struct node {
 	struct compare_node compare;
 	struct scrub_node scrub;
 	struct feature_node feature;
+	struct time_sync *time_sync;
 	struct recovered recovered; /* recovered.c's */
 	struct node_call *recovered_call;
 	uint64_t recovered_ms;

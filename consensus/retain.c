@@ -28,7 +28,7 @@ struct retain_look {
 	bool running, dropped; /* its work is out; give up when it is back */
 	struct store_segment seg;
 	bool first;            /* nothing lies before it: it may be trimmed */
-	uint64_t epoch, ttl_ms, term, wall_ms;
+	uint64_t epoch, ttl_ms, term, expiry_ms;
 	struct survey *survey;
 	const struct survey_fact *facts;
 	unsigned n_facts;
@@ -159,8 +159,8 @@ static void look_later(struct retain_look *l, uint64_t now_ms)
 		m->backoff = BACKOFF_MAX;
 	wait = m->backoff * l->node->retain.cfg.period_ms;
 	/* When all of it is over by then it is found in time. */
-	if (l->latest_ms && l->latest_ms < l->wall_ms + wait)
-		wait = l->latest_ms > l->wall_ms ? l->latest_ms - l->wall_ms
+	if (l->latest_ms && l->latest_ms < l->expiry_ms + wait)
+		wait = l->latest_ms > l->expiry_ms ? l->latest_ms - l->expiry_ms
 						 : 0;
 	if (wait < l->node->retain.cfg.period_ms)
 		wait = l->node->retain.cfg.period_ms;
@@ -352,7 +352,7 @@ static void judge(struct retain_look *l, const struct survey_fact *f)
 {
 	struct machine *m = &l->shard->machine;
 	uint64_t i = f->offset - l->seg.base, over;
-	enum retain_verdict v = machine_judge(m, f, l->wall_ms, l->ttl_ms);
+	enum retain_verdict v = machine_judge(m, f, l->expiry_ms, l->ttl_ms);
 
 	l->content += f->content;
 	switch (v) {
@@ -490,7 +490,7 @@ static struct retain_look *look_new(struct node *n, struct shard *s,
 	l->term = s->term;
 	l->epoch = machine_retain_epoch(&s->machine);
 	l->ttl_ms = machine_ttl_ms(&s->machine);
-	l->wall_ms = clock_wall_ms(n->env.clock);
+	l->expiry_ms = clock_expiry_ms(n->env.clock);
 	n->retain.look = l;
 	return l;
 }

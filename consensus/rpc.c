@@ -610,6 +610,7 @@ void rpc_on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len)
 		break;
 	case MSG_ABOUT:
 		feature_on_about(n, peer, &c);
+		time_sync_peer_ready(n);
 		break;
 	default:
 		if (snap_on_message(n, peer, type, &c) ||
@@ -618,6 +619,7 @@ void rpc_on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len)
 		    lead_on_message(n, peer, type, &c) ||
 		    change_on_message(n, peer, type, &c) ||
 		    compare_on_message(n, peer, type, &c) ||
+		    time_sync_on_message(n, peer, type, &c) ||
 		    whisper_on_message(n, peer, type, &c))
 			break;
 		log_event(LOG_WARN, "peer_message_refused",

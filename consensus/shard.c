@@ -63,8 +63,13 @@ static bool batch_submit(struct shard *s)
 
 	if (!b->n || s->fly_n >= c->batch_inflight || !group_room(s->group))
 		return false;
-	machine_batch_header(&head, clock_wall_ms(s->node->env.clock),
-			     s->node->feature.level, &c->quota, b->n);
+	batch_header_encode(&head, &(struct batch_header){
+		.time_ms = clock_wall_ms(s->node->env.clock),
+		.expiry_ms = clock_expiry_ms(s->node->env.clock),
+		.lamport_ceiling = time_sync_lamport_ceiling(s->node),
+		.quota = c->quota,
+		.level = s->node->feature.level,
+		.count = b->n });
 	e = entry_new(s->id, (uint32_t)(head.len + b->bytes.len));
 	p = entry_payload(e);
 	memcpy(p, head.data, head.len);

@@ -132,13 +132,13 @@ static uint64_t retry_in(struct node *n, unsigned tries, uint32_t asked_ms)
 static void later(struct sleeper *s, uint32_t retry_ms, const char *why)
 {
 	struct node *n = s->of->node;
-	uint64_t wall = clock_wall_ms(n->env.clock);
+	uint64_t expiry_ms = clock_expiry_ms(n->env.clock);
 
 	s->tries++;
 	if (!s->since_ms)
-		s->since_ms = wall;
+		s->since_ms = clock_wall_ms(n->env.clock);
 	if (s->tries >= n->waker->cfg.tries ||
-	    (wall > s->since_ms && wall - s->since_ms >= WAKE_DEAD_MS)) {
+	    (expiry_ms > s->since_ms && expiry_ms - s->since_ms >= WAKE_DEAD_MS)) {
 		dead(s, why);
 		return;
 	}
@@ -233,6 +233,8 @@ static int sleeper_send(struct sleeper *s, const struct machine_sleeper *who, bo
 	s->sent = s->unread + (who->cursor < who->n ? who->unread : 0);
 	s->sent = (uint32_t)min_u64(s->sent, s->newest - who->cursor);
 	f->job.badge = s->sent;
+	if (wall > s->until_ms) /* the record has expired only by an untrusted clock */
+		wall = min_u64(clock_expiry_ms(n->env.clock), s->until_ms);
 	f->job.ttl_s = (uint32_t)min_u64((s->until_ms - wall) / 1000 + 1, WAKE_TTL_MAX_S);
 	rv = n->waker->out->send(n->waker->out, &f->job);
 	if (rv) {
@@ -272,7 +274,7 @@ static int sleeper_look(struct sleeper *s, uint64_t now_ms)
 	const struct machine_sleeper *who = who_is(s, all);
 
 	if (!who || who->cursor >= s->newest || who->n >= s->newest ||
-	    clock_wall_ms(s->of->node->env.clock) >= s->until_ms) {
+	    clock_expiry_ms(s->of->node->env.clock) >= s->until_ms) {
 		sleeper_done(s);
 		return 0;
 	}

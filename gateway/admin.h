@@ -37,6 +37,9 @@
  *                                       (base64url), incarnation: of the folder
  *                                       whose files stay for 30 s from here
  *   backup-end       shard              -
+ *   clock            -                  system_ms, cluster_ms, expiry_ms, skew_ms, source,
+ *                                       suspended, reason; also in status, as "clock"
+ *   clock-accept     -                  the same, after accepting the system clock
  *   feature          -                  level, max, possible, auto, epoch,
  *                                       nodes [{id, max, lacking}]; max 0: not heard
  *   feature-raise    level              level    in force now; it never falls

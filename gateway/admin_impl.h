@@ -43,6 +43,11 @@ void admin_backup_mark(struct admin_req *r);
 void admin_backup_shard(struct admin_req *r);
 void admin_backup_end(struct admin_req *r);
 
+/* admin_clock.c */
+json_t *admin_clock_status(struct node *node); /* returns a new reference */
+void admin_clock(struct admin_req *r);
+void admin_clock_accept(struct admin_req *r);
+
 /* admin_feature.c */
 void admin_feature(struct admin_req *r);
 void admin_feature_raise(struct admin_req *r);

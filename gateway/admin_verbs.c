@@ -140,7 +140,8 @@ static void status(struct admin_req *r)
 	set_num(o, "id", ni.id);
 	json_object_set_new(o, "version", json_string(QUIPU_VERSION));
 	set_num(o, "uptime_s", (clock_ms(g->clock) - g->started_ms) / 1000);
-	set_num(o, "now_ms", clock_wall_ms(g->clock));
+	set_num(o, "now_ms", clock_wall_ms(&clock_real));
+	json_object_set_new(o, "clock", admin_clock_status(g->node));
 	json_object_set_new(o, "ready", json_boolean(gateway_is_ready(g)));
 	json_object_set_new(o, "draining", json_boolean(g->leaving));
 	set_num(o, "shards", ni.shards);
@@ -707,6 +708,8 @@ static const struct {
 	{ "backup-mark", admin_backup_mark },
 	{ "backup-shard", admin_backup_shard },
 	{ "backup-end", admin_backup_end },
+	{ "clock", admin_clock },
+	{ "clock-accept", admin_clock_accept },
 	{ "feature", admin_feature },
 	{ "feature-raise", admin_feature_raise },
 	{ "media", admin_media },

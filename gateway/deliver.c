@@ -55,13 +55,13 @@ static void fill_key(struct wire *w, const struct record *r, uint32_t device,
 		w->u[W_FLAGS] |= DELIVER_NO_KEY;
 }
 
-static bool expired(const struct record *r, uint64_t wall_ms)
+static bool expired(const struct record *r, uint64_t expiry_ms)
 {
-	return r->ttl && wall_ms > r->time_ms + r->ttl * 1000ull;
+	return r->ttl && expiry_ms > r->time_ms + r->ttl * 1000ull;
 }
 
 static void fill_fields(struct wire *w, const struct record *r, uint32_t device,
-			uint64_t wall_ms, struct buf *keys)
+			uint64_t expiry_ms, struct buf *keys)
 {
 	uint64_t group;
 
@@ -84,7 +84,7 @@ static void fill_fields(struct wire *w, const struct record *r, uint32_t device,
 		wire_set(w, W_OFFSET, r->origin_offset);
 	if (r->ttl)
 		wire_set(w, W_TTL, r->ttl);
-	if (r->flags & RECORD_STUB || expired(r, wall_ms)) {
+	if (r->flags & RECORD_STUB || expired(r, expiry_ms)) {
 		w->u[W_FLAGS] |= DELIVER_GONE;
 		wire_puts(w, W_KIND, r->flags & RECORD_STUB ? "erased" :
 							      "expired");
@@ -101,9 +101,9 @@ static void fill_fields(struct wire *w, const struct record *r, uint32_t device,
 }
 
 void deliver_fill(struct wire *w, const struct record *r, uint32_t device,
-		  uint64_t wall_ms, struct buf *keys)
+		  uint64_t expiry_ms, struct buf *keys)
 {
-	fill_fields(w, r, device, wall_ms, keys);
+	fill_fields(w, r, device, expiry_ms, keys);
 	if (wire_is_valid(w))
 		return;
 	log_event(LOG_ERROR, "encode_failed",

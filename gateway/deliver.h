@@ -31,6 +31,6 @@ size_t deliver_headers(struct buf *out, const struct wire *send,
  * (cleared first).  A record that the protocol cannot represent becomes a placeholder
  * (DELIVER_GONE, kind "invalid"), so that it does not block the rest of the inbox. */
 void deliver_fill(struct wire *w, const struct record *r, uint32_t device,
-		  uint64_t wall_ms, struct buf *keys);
+		  uint64_t expiry_ms, struct buf *keys);
 
 #endif

@@ -5,6 +5,7 @@
 #include "base/logf.h"
 #include "base/metric.h"
 #include "base/picture.h"
+#include "consensus/time_sync.h"
 #include "gateway/conn.h"
 #include "base/fetch.h"
 #include "gateway/met.h"
@@ -128,7 +129,7 @@ int gateway_open(struct gateway **out, void *loop, struct node *node,
 	g->loop = loop;
 	g->node = node;
 	g->conf = conf;
-	g->clock = &clock_real;
+	g->clock = node_clock(node);
 	g->rand = &rand_real;
 	g->started_ms = clock_ms(g->clock);
 	g->second_ms = g->started_ms + SECOND_MS;
@@ -359,6 +360,7 @@ void gateway_close(struct gateway *g)
 	buf_release(&g->env.scratch);
 	free(g->env.met);
 	free(g->read_buf);
+	g->clock = &clock_real; /* close callbacks run after the node's clock is freed */
 }
 
 unsigned gateway_port(const struct gateway *g)

@@ -176,7 +176,7 @@ int sync_build_page(struct wire *page, struct buf *items, const struct query *q,
 	buf_clear(items);
 	wire_make_array(items, n);
 	for (i = 0; i < n && !record_get_wire(&r, &in); i++) {
-		deliver_fill(&item, &r, q->device, o->wall_ms, &keys);
+		deliver_fill(&item, &r, q->device, o->expiry_ms, &keys);
 		if (wire_make_item(items, &item))
 			break;
 		next = q->back ? r.n : r.n + 1;

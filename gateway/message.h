@@ -44,7 +44,7 @@ struct page_options {
 	uint64_t id;             /* of the request */
 	enum wire_format format;
 	size_t max_bytes;        /* of the encoded items; the first item may exceed it */
-	uint64_t wall_ms;        /* records that expired before this time lose their body */
+	uint64_t expiry_ms;      /* records that expired before this time lose their body */
 };
 /* Builds the page frame for the result of `q`.  The frame borrows from `items`, which is
  * cleared first.  Returns 0, or ERR_FORMAT if the result is malformed. */

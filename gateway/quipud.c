@@ -375,6 +375,7 @@ static int open_node(struct quipud *q, struct err *e)
 			    .rate = c->retain.rate,
 			    .roll_ms = c->retain.roll_s * 1000,
 			    .live = (uint32_t)c->retain.live },
+		.max_downtime_ms = c->clock.max_downtime_s * 1000,
 		.scrub = { .every_ms = c->scrub.every_s * 1000,
 			   .rate = c->scrub.rate },
 		.compare_ms = c->scrub.compare_s * 1000,

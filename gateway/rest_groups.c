@@ -320,7 +320,7 @@ static void record_seen(struct route_call *c, int err, const struct result *res)
 		http_problem_status(r, res->status ? res->status : -1);
 		return;
 	}
-	deliver_fill(&w, &rec, r->claims.device, clock_wall_ms(r->g->clock), &keys);
+	deliver_fill(&w, &rec, r->claims.device, clock_expiry_ms(r->g->clock), &keys);
 	wire_set(&w, W_GROUP, r->account);
 	rest_reply_frame(r, &w);
 	buf_release(&keys);

@@ -238,7 +238,7 @@ static void ask_page(struct http_req *r);
 static void page_answer(struct http_req *r, const struct result *res)
 {
 	const struct page_options o = { .format = WIRE_JSON, .max_bytes = SIZE_MAX,
-					.wall_ms = clock_wall_ms(r->g->clock) };
+					.expiry_ms = clock_expiry_ms(r->g->clock) };
 	struct buf items = BUF_INIT;
 	struct wire w;
 

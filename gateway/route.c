@@ -1,11 +1,14 @@
 #include "gateway/route.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "consensus/time_sync.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #define SLAB_CALLS 64
+#define CEILING_RETRIES_MAX 2
+#define CEILING_WAIT_MAX_MS (TIME_POLL_MS * 3 / 2)
 /* Bodies above this are given back to malloc when their call ends. */
 #define BODY_KEEP_MAX 4096
 
@@ -173,7 +176,7 @@ static void begin(struct route *r, struct route_call *c)
 
 	charge_command(r, c, now_ms);
 	c->deadline_ms = now_ms + r->patience_ms;
-	c->tries = 0;
+	c->tries = c->ceiling_retries = 0;
 	c->unknown = false;
 	list_remove(&c->link);
 	list_append(&r->open, &c->link);
@@ -216,6 +219,15 @@ void route_query(struct route *r, struct route_call *c)
 	begin(r, c);
 }
 
+static void schedule_retry(struct route *r, struct route_call *c, uint64_t at_ms)
+{
+	c->retry_ms = at_ms;
+	if (c->retry_ms < r->next_ms)
+		r->next_ms = c->retry_ms;
+	list_append(&r->waiting, &c->retry);
+	r->retries++;
+}
+
 static void wait_more(struct route *r, struct route_call *c, uint64_t now_ms)
 {
 	unsigned shift = c->tries < 5 ? c->tries : 5;
@@ -226,11 +238,22 @@ static void wait_more(struct route *r, struct route_call *c, uint64_t now_ms)
 	ms = ms / 2 + rand_below(r->rand, ms / 2 + 1);
 	if (c->tries < UINT8_MAX)
 		c->tries++;
-	c->retry_ms = now_ms + ms;
-	if (c->retry_ms < r->next_ms)
-		r->next_ms = c->retry_ms;
-	list_append(&r->waiting, &c->retry);
-	r->retries++;
+	schedule_retry(r, c, now_ms + ms);
+}
+
+/* A `seen` value above the Lamport ceiling may come from a shard whose leader has a slightly
+ * higher ceiling. It is then valid after wait_ms, or at the latest after the next polling
+ * round. Returns false if the refusal is final. */
+static bool wait_for_ceiling(struct route *r, struct route_call *c, uint64_t wait_ms)
+{
+	if (!wait_ms || c->ceiling_retries == CEILING_RETRIES_MAX)
+		return false;
+	/* The last retry waits in full, because the shard may have a new leader. */
+	if (++c->ceiling_retries == CEILING_RETRIES_MAX || wait_ms > CEILING_WAIT_MAX_MS)
+		wait_ms = CEILING_WAIT_MAX_MS;
+	charge_command(r, c, clock_ms(r->clock));
+	schedule_retry(r, c, clock_ms(r->clock) + wait_ms + 1);
+	return true;
 }
 
 bool route_again(struct route *r, struct route_call *c)
@@ -269,6 +292,8 @@ static void on_answer(struct node_call *nc, int status,
 	uint64_t now_ms;
 
 	end_attempt(r, c);
+	if (!status && res->status == ST_CLOCK && wait_for_ceiling(r, c, res->n))
+		return;
 	switch (status) {
 	case ERR_UNKNOWN_OUTCOME:
 		c->unknown = true;

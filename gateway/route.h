@@ -9,7 +9,7 @@
  *	route_put(r, c), or in the callback once more route_propose(), or
  *	route_again() when the shard's refusal may pass (ST_GAP)
  *
- * Nothing is retried that was answered.  A try whose outcome is unknown is
+ * The only response that is retried is ST_CLOCK.  A try whose outcome is unknown is
  * followed by the same command: the shard's dedupe makes it one.  Commands that it
  * does not know (a new device) set c->once.
  *
@@ -55,7 +55,7 @@ struct route_call {
 	struct route *route;
 	route_cb *cb;
 	void *arg;
-	uint8_t tries;
+	uint8_t tries, ceiling_retries;
 	bool is_query, at_node, unknown;
 	bool once;                 /* no dedupe would make two of it one: an unknown
 				      outcome is the last word */

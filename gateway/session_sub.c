@@ -276,7 +276,7 @@ static void on_record(struct node_sub *sub, const struct record *r)
 	/* What it fetched by pages and acknowledged is not sent again. */
 	if (r->n > s->acked) {
 		deliver_fill(&w, r, s->device,
-			     r->ttl ? clock_wall_ms(s->env->clock) : 0,
+			     r->ttl ? clock_expiry_ms(s->env->clock) : 0,
 			     &s->env->scratch);
 		session_put(s, &w);
 		metric_add(M_DELIVERIES, 1);

@@ -43,7 +43,7 @@ static void put_page(struct session *s, const struct route_call *c, uint64_t id,
 {
 	const struct page_options o = { .id = id, .format = (enum wire_format)s->format,
 					.max_bytes = SESSION_PAGE_BYTES,
-					.wall_ms = clock_wall_ms(s->env->clock) };
+					.expiry_ms = clock_expiry_ms(s->env->clock) };
 	struct wire w;
 
 	if (sync_build_page(&w, &s->env->scratch, &c->query, res, &o))

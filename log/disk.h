@@ -87,6 +87,11 @@ struct disk {
 	char *root; /* absolute folder of the real twin; NULL in the simulator */
 };
 
+/* Atomically replaces the file `name` in the root directory by writing and renaming
+ * `temporary`. Blocks until the new content is durable. Returns 0 or the disk's error. */
+int disk_replace_file(struct disk *d, const char *name, const char *temporary, void *bytes,
+		      size_t len, struct err *e);
+
 /* The real twin: root is created if absent.  Threads start on demand; callbacks
  * come through uv_async on `loop` (a uv_loop_t *, passed as void * so that this
  * header stays free of uv.h). */

@@ -18,7 +18,7 @@ struct record {
 	uint32_t msg_flags;    /* protocol flags (own copy, request, urgent) */
 	uint32_t ttl;          /* seconds, 0: default */
 	uint64_t offset;       /* dense in the shard, from 0 */
-	uint64_t time_ms;      /* never falling in a shard */
+	uint64_t time_ms;      /* falls only when a clock step is corrected */
 	uint64_t lamport;      /* stamp: own Lamport in this shard */
 	uint64_t key;          /* account or group; 0: none */
 	uint64_t n;            /* inbox number, 1.. ; 0: not in the inbox */

@@ -64,8 +64,8 @@ void store_root(const struct store *s, uint8_t out[32]);
 /* ---- apply ------------------------------------------------------------- */
 
 /* Append the records of one raft entry as one frame.  Fills offset, in `recs`
- * (lamport, time_ms, key, n are the caller's, lamport strictly rising, time not
- * falling).  n == 0 only moves the applied index.  A frame's raw body must stay
+ * (lamport, time_ms, key, n are the caller's, lamport strictly rising, one time
+ * for all).  n == 0 only moves the applied index.  A frame's raw body must stay
  * within FRAME_RAW_MAX.  A write error is fatal: ERR_ is returned and the caller
  * ends the process. */
 int store_append(struct store *s, uint64_t term, uint64_t index,

@@ -8,6 +8,7 @@
 #include "base/metric.h"
 #include "consensus/media.h"
 #include "consensus/node.h"
+#include "consensus/time_sync.h"
 #include "media/depot.h"
 #include "media/origin.h"
 #include "media/upload.h"
@@ -204,7 +205,7 @@ static void due_next(struct collector *c)
 	while (c->shard < node_shards(c->depot->node) && !leads(c, c->shard))
 		c->shard++;
 	if (c->shard < node_shards(c->depot->node)) {
-		put_u64(key + 1, clock_wall_ms(c->depot->clock));
+		put_u64(key + 1, clock_expiry_ms(c->depot->clock));
 		query(c, c->shard, key, sizeof key, on_due);
 	} else if (c->names_wanted) {
 		names_begin(c);
@@ -406,14 +407,15 @@ static void names_next(struct collector *c)
 
 static void names_begin(struct collector *c)
 {
+	uint64_t age_ms = (c->depot->conf->media.upload_s + CLOCKS_DIFFER_S) * 1000;
+
 	c->names_wanted = false;
 	c->info.names = 0;
 	c->place = STAGED;
 	/* Where each node has a folder of its own, the leaders see only theirs.  A row is
 	 * older than all that was written for it, so what is that old has none. */
 	if (c->depot->own_folder)
-		c->staged.over_s = (int64_t)(clock_wall_ms(c->depot->clock) / 1000) -
-				   (int64_t)c->depot->conf->media.upload_s - CLOCKS_DIFFER_S;
+		c->staged.over_s = (int64_t)(node_file_cutoff_ms(c->depot->node, age_ms) / 1000);
 	c->staged.done = on_staged;
 	c->staged.arg = c;
 	if (c->depot->lanes) {

@@ -323,8 +323,9 @@ static void message(struct script *s, struct cursor *c, bool changes)
 		buf_release(&m);
 		return;
 	}
-	if (type >= 250) { /* members.h, placing.h */
-		buf_u8(&m, (uint8_t)(MSG_MEMBERS + type % 5));
+	if (type >= 238) { /* time_sync.h; from 250: members.h, placing.h */
+		buf_u8(&m, (uint8_t)(type < 240 ? MSG_TIME_REQUEST + type % 2
+						: MSG_MEMBERS + type % 5));
 		buf_put(&m, p, len);
 		if (from != to)
 			rpc_on_message(s->world.nodes[to].node, from, m.data,

@@ -27,7 +27,7 @@ static void open_world(struct world *d, uint8_t how)
 {
 	memset(d, 0, sizeof *d);
 	the_world = d;
-	d->clock = (struct clock){ world_mono, world_wall };
+	d->clock = (struct clock){ world_mono, world_wall, NULL };
 	d->now_us = 50000000;
 	d->wall_ms = 1700000000000;
 	d->format = how & 1 ? WIRE_JSON : WIRE_CBOR;

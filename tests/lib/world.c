@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/hash.h"
+#include "consensus/time_sync.h"
 #include "tests/lib/kv_mem.h"
 
 #include <inttypes.h>
@@ -40,6 +41,7 @@ void world_config_small(struct world_config *cfg)
 	n->batch_inflight = 2;
 	n->snapshot_rate = 64u << 20;
 	n->feature_auto = true;
+	n->max_downtime_ms = 3600000;
 }
 
 void world_fail(struct world *w, const char *fmt, ...)
@@ -82,7 +84,8 @@ static uint64_t node_wall_ms(struct clock *c)
 {
 	struct world_node *wn = (struct world_node *)(void *)c;
 
-	return clock_wall_ms(&wn->world->sim.clock) + (uint64_t)wn->wall_off_ms +
+	return clock_wall_ms(&wn->world->sim.clock) +
+	       (uint64_t)(wn->wall_off_ms + wn->wall_leap_ms) +
 	       (uint64_t)((int64_t)(node_mono_us(c) - wn->world->sim.now_us) /
 			  1000);
 }
@@ -303,7 +306,7 @@ bool world_start(struct world *w, unsigned node)
 	wn->env = (struct session_env){
 		.node = wn->node,
 		.route = &wn->route,
-		.clock = &wn->clock,
+		.clock = node_clock(wn->node),
 		.rand = &wn->rand,
 		.verify = verify,
 		.hello_ms = 5000,

@@ -54,6 +54,7 @@ struct world_decay {
 struct world_node {
 	struct clock clock;    /* first: a wall clock of its own */
 	int64_t wall_off_ms;
+	int64_t wall_leap_ms;  /* a further offset of days or years */
 	int32_t drift_ppm;     /* its oscillator runs this much faster */
 	struct world *world;
 	unsigned id;

@@ -286,7 +286,7 @@ def test_rest_sends_are_checked(node):
     assert put(good, "XYZ")[0] == 400
     status, _, problem = put(good, "00000000deadbeef")
     assert status == 404 and problem["type"] == "/problems/unknown-recipient"
-    status, _, problem = put({**good, "seen": 1 << 50})
+    status, _, problem = put({**good, "seen": (1 << 53) - 2})
     assert status == 400 and problem["type"] == "/problems/clock"
     assert put(good)[0] == 200
 

@@ -337,7 +337,7 @@ def test_a_session_refuses_and_lives_on(node):
                 "bad-request", change
         assert await error_of(a, "send", **{**good, "to": 0xdeadbeef}) == \
             "unknown-recipient"
-        assert await error_of(a, "send", **{**good, "seen": 1 << 50}) == "clock"
+        assert await error_of(a, "send", **{**good, "seen": (1 << 53) - 2}) == "clock"
         assert await error_of(a, "sync", limit=0, cursor=0) == "bad-request"
         assert await error_of(a, "sync", limit=1) == "bad-request"
         assert await error_of(a, "sync", limit=1, cursor=0, before=1) == \

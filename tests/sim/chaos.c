@@ -14,7 +14,7 @@ static const char *const names[FAULTS] = {
 	"disk-error", "disk-slow", "split", "isolate", "one-way",
 	"bridge", "transfer", "conn", "device", "conn-all",
 	"disk-full", "clock", "rot", "power-some", "slow-reader",
-	"clock-step", "wipe", "member", "decay",
+	"clock-step", "wipe", "member", "decay", "clock-leap",
 };
 
 const char *fault_name(enum fault f)
@@ -247,6 +247,19 @@ static void conn_break_all(struct run *r)
 
 /* ---- schedule ------------------------------------------------------------------------------ */
 
+/* Any number of clocks may be wrong, but the offsets differ by node so that wrong clocks
+ * never form a majority. */
+static void leap_clock(struct run *r, unsigned node)
+{
+	static const int64_t days[] = { 10, 40, 400, 7300 };
+	struct world_node *wn = &r->world.nodes[node];
+	int64_t ms = (days[dice(r, 4)] + node) * 86400000;
+
+	if (wn->wall_leap_ms && dice(r, 3))
+		ms = 0;
+	wn->wall_leap_ms = dice(r, 2) ? ms : -ms;
+}
+
 static void fault(struct run *r, enum fault f)
 {
 	unsigned node = some_node(r);
@@ -311,6 +324,8 @@ static void fault(struct run *r, enum fault f)
 		break;
 	case FAULT_CLOCK:
 		w->nodes[node].wall_off_ms = (int64_t)dice(r, 7200000) - 3600000;
+		if (w->nodes[node].wall_off_ms > r->wall_off_max_ms)
+			r->wall_off_max_ms = w->nodes[node].wall_off_ms;
 		break;
 	case FAULT_ROT:
 		/* Most of a disk is no journal. */
@@ -335,6 +350,9 @@ static void fault(struct run *r, enum fault f)
 		break;
 	case FAULT_DECAY:
 		r->coverage.seen[COVER_DECAYED] += world_decay(w, node);
+		break;
+	case FAULT_CLOCK_LEAP:
+		leap_clock(r, node);
 		break;
 	case FAULTS:
 		break;
@@ -436,6 +454,7 @@ void chaos_heal(struct run *r)
 	for (i = 1; i <= r->world.cfg.nodes; i++) {
 		struct world_node *wn = &r->world.nodes[i];
 
+		wn->wall_leap_ms = 0;
 		disk_sim_stall(wn->medium, 0);
 		disk_sim_configure(wn->medium, &disk_sim_fast);
 		world_disk_free(&r->world, i);

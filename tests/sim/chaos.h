@@ -29,6 +29,7 @@ enum fault {
 	FAULT_WIPE,        /* the last node comes back with an empty disk */
 	FAULT_MEMBER,      /* replicas of a shard are added and removed */
 	FAULT_DECAY,       /* a bit of a node's journal turns, for its scrubber */
+	FAULT_CLOCK_LEAP,  /* a wall clock steps by days or years, or is corrected */
 	FAULTS
 };
 

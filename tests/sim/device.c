@@ -36,7 +36,7 @@ static void on_stopped(struct device *d, const char *reason)
 	}
 	/* It has no other connection than dead ones of its own, and only clocks
 	 * that disagree by an hour may make one of these look newer. */
-	if (!d->run->p.weight[FAULT_CLOCK])
+	if (!d->run->p.weight[FAULT_CLOCK] && !d->run->p.weight[FAULT_CLOCK_LEAP])
 		run_fail(d->run, "device %u.%u lost its connection to an older "
 				 "one", d->account_i, d->number);
 	d->elsewhere++;

@@ -11,6 +11,7 @@
 #include "base/bytes.h"
 #include "consensus/media.h"
 #include "consensus/node_impl.h"
+#include "consensus/time_sync.h"
 #include "media/depot.h"
 #include "media/origin.h"
 #include "tests/lib/store_sim.h"
@@ -244,7 +245,7 @@ void files_node(struct run *r, unsigned node)
 {
 	struct world_node *wn = &r->world.nodes[node];
 	struct origin_config o = { .node = wn->node,
-				   .clock = &wn->clock,
+				   .clock = node_clock(wn->node),
 				   .rand = &wn->rand,
 				   .retry_ms = 200,
 				   .retry_max_ms = 2000 };

@@ -2,7 +2,7 @@
  * replica applies it, and what may have gone of it.
  *
  * A record may be trimmed, or become a stub, when every device of its account has
- * stored it, when its time is over by the clock of some node, or when its account
+ * stored it, when its TTL has expired (see latest_wall_ms()), or when its account
  * was erased; nothing of an account on hold may.  That is judged when it is first
  * seen to be gone, not at the end, when everything is acknowledged. */
 #include "base/alloc.h"
@@ -62,24 +62,23 @@ static bool take(void *arg, const struct record *rec)
 	if (rec->offset != h->n)
 		run_fail(g->run, "shard %u: record %" PRIu64 " instead of %zu",
 			 g->shard, rec->offset, h->n);
+	if (rec->time_ms + 86400000 < clock_wall_ms(&g->run->world.sim.clock))
+		run_fail(g->run, "shard %u: record %" PRIu64 " is backdated by more than a "
+				 "day and would expire early", g->shard, rec->offset);
 	kept_of(&h->v[h->n++], rec, g->shard);
 	return true;
 }
 
 /* ---- what may be gone ------------------------------------------------------------- */
 
+/* Returns the latest time that a node may trust: the true time, plus drift, sampling error and
+ * the small steps of FAULT_CLOCK. The steps of FAULT_CLOCK_LEAP never justify a deletion. */
 static uint64_t latest_wall_ms(struct run *r)
 {
-	uint64_t most = 0;
-	unsigned i;
+	uint64_t drift_ms = r->world.sim.now_us / 1000 * r->world.cfg.drift_ppm / 1000000;
 
-	for (i = 1; i <= r->world.cfg.nodes; i++) {
-		uint64_t ms = clock_wall_ms(&r->world.nodes[i].clock);
-
-		if (ms > most)
-			most = ms;
-	}
-	return most;
+	return clock_wall_ms(&r->world.sim.clock) + drift_ms + TIME_POLL_MS / 2 +
+	       (uint64_t)r->wall_off_max_ms;
 }
 
 static bool all_stored(const struct run *r, unsigned account, uint64_t n)
@@ -99,7 +98,7 @@ static void may_go(struct run *r, const struct kept *k, unsigned node,
 
 	if (!k->n || i < 0 || k->key == r->erased || all_stored(r, (unsigned)i, k->n))
 		return;
-	if (r->wall_max_ms >= k->time_ms + r->p.ttl_ms)
+	if (latest_wall_ms(r) >= k->time_ms + r->p.ttl_ms)
 		return;
 	run_fail(r, "node %u shard %u: number %" PRIu64 " of account %d was %s, "
 		    "and not all devices have it", node, k->shard, k->n, i, how);
@@ -124,11 +123,9 @@ void history_look(struct run *r, struct shard *s, unsigned node)
 	struct reading g = { r, h, node, s->id };
 	struct store_stats st;
 	struct err e = { 0 };
-	uint64_t trim = store_trimmed(s->store), wall = latest_wall_ms(r);
+	uint64_t trim = store_trimmed(s->store);
 	int rv = 0;
 
-	if (wall > r->wall_max_ms)
-		r->wall_max_ms = wall;
 	if (store_meta(s->store)->next_offset > h->n)
 		rv = store_read(s->store, h->n, UINT32_MAX, take, &g, &e);
 	if (rv) {

@@ -182,6 +182,8 @@ void params_draw(struct params *p, uint64_t seed)
 	p->chats = !p->old_nodes && rand_below(&r, 2);
 	p->sleepers = p->chats && rand_below(&r, 2);
 	p->carrier_us = PICK(&r, 10000, 200000, 3000000);
+	if (rand_below(&r, 2))
+		p->weight[FAULT_CLOCK_LEAP] = 2 + (unsigned)rand_below(&r, 9);
 }
 
 #define PRINT(f, indent, fmt, ...) fprintf(f, "%s" fmt "\n", indent, __VA_ARGS__)

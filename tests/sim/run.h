@@ -191,7 +191,7 @@ struct run {
 	uint64_t applied[WORLD_NODES_MAX + 1][SHARDS_MAX];
 	struct history history[SHARDS_MAX];
 	uint64_t rewritten[WORLD_NODES_MAX + 1][SHARDS_MAX];
-	uint64_t wall_max_ms;   /* of any node, ever */
+	int64_t wall_off_max_ms; /* largest offset that FAULT_CLOCK has set */
 	/* One change of a group that each node is asked for. */
 	struct node_change_call change[WORLD_NODES_MAX + 1];
 	bool changing[WORLD_NODES_MAX + 1];

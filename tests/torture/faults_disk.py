@@ -159,6 +159,37 @@ class ClockStep(Fault):
             node.control["clock_ms"] = 0
 
 
+class ClockLeap(ClockStep):
+    """One wall clock is wrong by days or years, for longer than a media collection period.
+    A file that is deleted early also fails the final check of the files."""
+
+    kind = "clock leap"
+    hold = (4.0, 7.0)
+    DAY_MS = 86400 * 1000
+
+    def draw(self):
+        days = self.dice.choice((-1, 1)) * self.dice.choice((3, 40, 400, 7300))
+        self.ms = days * self.DAY_MS
+        self.error_ms = 0
+        return some(self.dice, self.run.nodes, 1)
+
+    @property
+    def detail(self):
+        return f"{self.ms // self.DAY_MS:+} days"
+
+    def end(self):
+        try:
+            self.error_ms = self.node.ask("clock")["expiry_ms"] - time.time() * 1000
+        except (Silent, AdminError):
+            pass    # a concurrent fault has stopped the node
+        super().end()
+
+    def verdict(self):
+        if self.error_ms > self.DAY_MS:
+            return f"node {self.node.n} expires data {self.error_ms / 1000:.0f} s early"
+        return None
+
+
 class Transfers(Fault):
     kind = "leader transfers"
     hold = (0.5, 2.0)
@@ -182,4 +213,5 @@ class Transfers(Fault):
         pass
 
 
-ALL = [DiskFull, DiskFullMajority, SlowDisk, EioWrite, EioSync, ClockStep, Transfers]
+ALL = [DiskFull, DiskFullMajority, SlowDisk, EioWrite, EioSync, ClockStep, ClockLeap,
+       Transfers]

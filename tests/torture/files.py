@@ -146,6 +146,12 @@ def after(run, folder):
     name the same.  Returns (what is there, [(kind, text)])."""
     for node in run.nodes:
         node.control["clock_ms"] = LATER_MS
+
+    def agreed():
+        clocks = _all(run, "clock")
+        return clocks and all(abs(clock["skew_ms"]) < 5000 for clock in clocks)
+    if not run.until(agreed, 60):
+        return None, [("orphan", "the nodes do not agree on the new time")]
     began, wrong = time.monotonic(), []
     for _ in range(2):
         if not _collect(run):

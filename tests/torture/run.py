@@ -54,7 +54,6 @@ from watch import Watch  # noqa: E402
 KINDS = [*faults.ALL, *faults_net.ALL, *faults_disk.ALL, *faults_rot.ALL,
          *faults_member.ALL, *faults_store.ALL]
 LACKS = 77
-HOUR_MS = 3600 * 1000
 
 
 class Crew:
@@ -243,8 +242,6 @@ class Run:
     def people(self):
         """Accounts with one to three devices each, in crews."""
         node = self.nodes[0]
-        # Tokens that are good on a node whose clock is an hour back, too.
-        node.control["clock_ms"] = -2 * HOUR_MS
         accounts, sources = {}, itertools.count()
 
         def phone(account):
@@ -268,7 +265,6 @@ class Run:
         for _ in range(self.args.sleepers):
             account = node.ask("account-add", timeout=20)["id"]
             sleepers.append([phone(account) for _ in range(self.dice.choice((1, 1, 2)))])
-        node.control["clock_ms"] = 0
         names = list(accounts)
         talk = {a: self.dice.sample([b for b in names if b != a], 4) for a in names}
         for i in range(self.args.crews):

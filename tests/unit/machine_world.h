@@ -36,6 +36,7 @@ static struct world {
 	struct machine m;
 	struct entry *entry[ENTRIES_MAX]; /* by index, from 1 */
 	uint64_t last, time_ms;
+	uint64_t expiry_lag_ms; /* time_ms minus the expiry time of the next batch */
 	uint32_t level;   /* feature level of the next batch */
 	struct quota_config quota;
 	struct buf batch; /* commands */
@@ -152,7 +153,13 @@ static inline void batch(void)
 	struct err e = { 0 };
 	unsigned n;
 
-	machine_batch_header(&b, w->time_ms, w->level, &w->quota, w->n_batch);
+	batch_header_encode(&b, &(struct batch_header){
+		.time_ms = w->time_ms,
+		.expiry_ms = w->time_ms - w->expiry_lag_ms,
+		.lamport_ceiling = w->time_ms * LAMPORT_PER_MS,
+		.quota = w->quota,
+		.level = w->level,
+		.count = w->n_batch });
 	buf_put(&b, w->batch.data, w->batch.len);
 	if (apply_bytes(&b, &n, &e))
 		fail_msg("%s", e.msg);

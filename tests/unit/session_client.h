@@ -9,7 +9,7 @@ static inline int setup_as(void **state, enum wire_format format)
 	struct world *d = calloc(1, sizeof *d);
 
 	the_world = d;
-	d->clock = (struct clock){ world_mono, world_wall };
+	d->clock = (struct clock){ world_mono, world_wall, NULL };
 	d->now_us = 50000000;
 	d->wall_ms = 1700000000000;
 	d->armed_ms = UINT64_MAX;

@@ -127,7 +127,7 @@ static int setup(void **state)
 	unsigned i;
 
 	the_world = &b->w;
-	b->w.clock = (struct clock){ world_mono, world_wall };
+	b->w.clock = (struct clock){ world_mono, world_wall, NULL };
 	b->w.now_us = 50000000;
 	b->w.wall_ms = 1700000000000;
 	rand_seeded(&b->w.rand, 7);

@@ -512,6 +512,38 @@ static void test_signed_request_counter_is_single_use(void **state)
 	assert_int_equal(use_counter(1, 0, 7), ST_CHANGED);
 }
 
+static void test_lock_ignores_an_untrusted_time(void **state)
+{
+	const uint64_t step_ms = 100 * AUTH_LOCK_IDLE_MS;
+
+	(void)state;
+	assert_int_equal(enrol(ALICE, 10, 1).status, ST_OK);
+	assert_int_equal(lock(1, 9, 1).status, ST_OK);
+	w->time_ms += step_ms;
+	w->expiry_lag_ms = step_ms;
+	assert_int_equal(enrol(ALICE, 30, 2).status, ST_LOCKED);
+	assert_int_equal(refresh(ALICE, 1, 12, 99).status, ST_OK);
+	w->time_ms -= step_ms;
+	w->expiry_lag_ms = 0;
+	assert_int_equal(enrol(ALICE, 30, 2).status, ST_LOCKED);
+	w->time_ms += AUTH_LOCK_IDLE_MS;
+	assert_int_equal(enrol(ALICE, 30, 2).status, ST_OK);
+}
+
+static void test_codes_recover_from_a_clock_step(void **state)
+{
+	uint8_t i;
+
+	(void)state;
+	w->time_ms += AUTH_LOCK_IDLE_MS;
+	for (i = 1; i <= 4; i++)
+		assert_int_equal(code(1, i, 5).status, i < 4 ? ST_OK : ST_RATE);
+	w->time_ms -= AUTH_LOCK_IDLE_MS;
+	assert_int_equal(try(1, 3, 5, 1).status, ST_NOT_FOUND);
+	for (i = 1; i <= 4; i++)
+		assert_int_equal(code(1, i, 6).status, i < 4 ? ST_OK : ST_RATE);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -519,6 +551,8 @@ int main(void)
 		T(registration_lock), T(refresh), T(offer), T(link), T(erased), T(move),
 		T(full_disks), T(a_damaged_queue),
 		T(malformed), T(signed_request_counter_is_single_use),
+		T(lock_ignores_an_untrusted_time),
+		T(codes_recover_from_a_clock_step),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -419,6 +419,7 @@ static void test_8_nobody_pushes_the_clock_to_its_end(void **state)
 
 	(void)state;
 	people();
+	w->level = FEATURE_ISOLATION - 1;
 	c.send.seen = CLOCK_SKEW_MAX + 1;
 	assert_int_equal(one(c).status, ST_CLOCK);
 	assert_int_equal(shard_clock(), 0);
@@ -446,6 +447,7 @@ static void test_8_the_largest_number_is_out_of_reach(void **state)
 
 	(void)state;
 	people();
+	w->level = FEATURE_ISOLATION - 1;
 	w->time_ms = 1800000000000; /* 2027 */
 	limit = w->time_ms * LAMPORT_PER_MS;
 	/* A sender that takes the largest step each time. */
@@ -526,6 +528,29 @@ static void test_time_never_falls(void **state)
 	assert_int_equal(one(send_seq(4)).time_ms, 9001);
 }
 
+static void test_seen_is_bounded_by_the_ceiling(void **state)
+{
+	uint64_t ceiling = w->time_ms * LAMPORT_PER_MS;
+	struct cmd c = send_seq(1);
+	struct result r;
+
+	(void)state;
+	people();
+	c.send.seen = ceiling + 5 * LAMPORT_PER_MS - 1;
+	r = one(c);
+	assert_int_equal(r.status, ST_CLOCK);
+	assert_int_equal(r.n, 5);
+	w->time_ms += r.n;
+	assert_int_equal(one(c).stamp, c.send.seen + 1);
+	/* A copy from a shard that is far ahead is accepted, and so is the reply to it. */
+	assert_int_equal(one(own_copy(2, 9 * ceiling)).stamp, 9 * ceiling + 1);
+	c = send_after(3, 1);
+	c.send.seen = 9 * ceiling + 3;
+	assert_int_equal(one(c).status, ST_CLOCK);
+	c.send.seen--;
+	assert_int_equal(one(c).status, ST_OK);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -551,6 +576,7 @@ int main(void)
 		T(8_the_largest_number_is_out_of_reach),
 		T(8_own_copy_carries_its_origin),
 		T(time_never_falls),
+		T(seen_is_bounded_by_the_ceiling),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

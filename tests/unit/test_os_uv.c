@@ -62,7 +62,7 @@ static uint64_t still_ms(struct clock *c)
 	return clock_wall_ms(&clock_real);
 }
 
-static struct clock still = { still_us, still_ms };
+static struct clock still = { still_us, still_ms, NULL };
 
 /* Each key update asks for one in answer: who reads none of them is left. */
 static void a_gateway_that_reads_nothing_is_left(void **state)

@@ -158,7 +158,7 @@ static uint64_t wall(struct clock *c)
 	return now_ms;
 }
 
-static struct clock clock_here = { mono, wall };
+static struct clock clock_here = { mono, wall, NULL };
 static struct rand dice;
 static struct conf conf;
 static struct push *push;

@@ -236,6 +236,23 @@ static void crashes_and_lost_answers_part_nobody(void **state)
 	assert_int_not_equal(crypt_shared(w->phone[0].crypt)->n, 0);
 }
 
+static void a_snapshot_cannot_exhaust_the_clock(void **state)
+{
+	struct phones *w = *state;
+	struct buf snapshot = BUF_INIT;
+	bool more;
+
+	client_clock(w->phone[2].client, (1ull << 53) - 1000);
+	set(w, 2, CRDT_MUTE, "forged");
+	crypt_snapshot_put(w->phone[2].crypt, &snapshot);
+	phone_link(w, 3, 2);
+	assert_int_equal(crypt_snapshot_take(w->phone[3].crypt, snapshot.data, snapshot.len,
+					     &more, NULL), 0);
+	assert_string_equal(get(w, 3, CRDT_MUTE), "forged");
+	assert_true(client_lamport(w->phone[3].client) < 1ull << 52);
+	buf_release(&snapshot);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -245,6 +262,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(a_large_document_is_never_torn, setup, teardown),
 		cmocka_unit_test_setup_teardown(crashes_and_lost_answers_part_nobody, setup,
 						teardown),
+		cmocka_unit_test_setup_teardown(a_snapshot_cannot_exhaust_the_clock,
+						setup, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

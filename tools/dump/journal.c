@@ -290,20 +290,20 @@ static void dump_batch(struct dump *d, const char *file, uint64_t at,
 		       const uint8_t *p, size_t n)
 {
 	struct cursor c = cursor_of(p, n);
-	uint64_t count, i, time;
+	struct batch_header h;
+	unsigned i;
 
-	cursor_u8(&c);
-	time = cursor_u64(&c);
-	count = cursor_varint(&c);
-	if (time >> BATCH_TIME_BITS)
-		quota_config_decode(&(struct quota_config){ 0 }, &c);
+	batch_header_decode(&h, &c);
 	out_begin(d, "batch", file, at);
-	out_u(d, "time_ms", time & BATCH_TIME_MAX);
-	if (time >> BATCH_TIME_BITS)
-		out_u(d, "level", time >> BATCH_TIME_BITS);
-	out_u(d, "commands", count);
+	out_u(d, "time_ms", h.time_ms);
+	if (h.level) {
+		out_u(d, "level", h.level);
+		out_u(d, "expiry_ms", h.expiry_ms);
+		out_u(d, "lamport_ceiling", h.lamport_ceiling);
+	}
+	out_u(d, "commands", h.count);
 	out_end(d);
-	for (i = 0; i < count && !c.bad; i++) {
+	for (i = 0; i < h.count && !c.bad; i++) {
 		const uint8_t *cmd;
 		size_t len;
 

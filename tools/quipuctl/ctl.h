@@ -98,6 +98,7 @@ int ctl_media(struct ctl *c, int argc, char **argv);
 int ctl_backup(struct ctl *c, int argc, char **argv);
 int ctl_restore(struct ctl *c, int argc, char **argv);
 int ctl_unsafe_recover(struct ctl *c, int argc, char **argv);
+int ctl_clock(struct ctl *c, int argc, char **argv);
 int ctl_feature(struct ctl *c, int argc, char **argv);
 int ctl_device(struct ctl *c, int argc, char **argv);
 int ctl_token(struct ctl *c, int argc, char **argv);

@@ -447,12 +447,24 @@ static void check_config(struct doctor *d, struct doctor_node *nd, const char *n
 
 static void check_clock(struct doctor *d, struct doctor_node *nd, const char *name)
 {
-	int64_t off = nd->skew_ms < 0 ? -nd->skew_ms : nd->skew_ms;
+	const json_t *clock = json_object_get(nd->status, "clock");
+	int64_t skew = json_integer_value(json_object_get(clock, "skew_ms"));
+	const char *baseline = "the cluster time";
 
-	if (off > CLOCK_WARN_MS)
-		doctor_find(d, DOCTOR_CLOCK, off > CLOCK_ERROR_MS ? DOCTOR_ERROR :
-								    DOCTOR_WARN,
-			    name, "%" PRId64 " ms from this machine's", nd->skew_ms);
+	if (json_is_true(json_object_get(clock, "suspended")))
+		doctor_find(d, DOCTOR_EXPIRY, DOCTOR_WARN, name, "%s (skew %" PRId64 " s)",
+			    ctl_s(clock, "reason"), skew / 1000);
+	else if (!strcmp(ctl_s(clock, "source"), "no-majority"))
+		doctor_find(d, DOCTOR_CLOCK, DOCTOR_WARN, name,
+			    "no majority of the nodes currently agrees on the time");
+	if (strcmp(ctl_s(clock, "source"), "majority") || imaxabs(skew) <= CLOCK_WARN_MS) {
+		skew = nd->skew_ms;
+		baseline = "this machine's";
+	}
+	if (imaxabs(skew) > CLOCK_WARN_MS)
+		doctor_find(d, DOCTOR_CLOCK,
+			    imaxabs(skew) > CLOCK_ERROR_MS ? DOCTOR_ERROR : DOCTOR_WARN, name,
+			    "%" PRId64 " ms from %s", skew, baseline);
 }
 
 static void check_origin(struct doctor *d, const struct doctor_node *nd, const char *name)

@@ -1,0 +1,42 @@
+/* quipuctl clock: shows a node's view of the time, and resumes expiry after a clock step. */
+#include "tools/quipuctl/ctl.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+static void print_time(const char *label, uint64_t unix_ms)
+{
+	time_t seconds = (time_t)(unix_ms / 1000);
+	char text[48];
+	struct tm tm;
+	bool known = unix_ms && gmtime_r(&seconds, &tm) &&
+		     strftime(text, sizeof text, "%Y-%m-%d %H:%M:%S UTC", &tm);
+
+	printf("%-14s%s\n", label, known ? text : "unknown");
+}
+
+int ctl_clock(struct ctl *c, int argc, char **argv)
+{
+	bool accept = argc == 2 && !strcmp(argv[1], "accept");
+	json_t *o;
+	int rv;
+
+	if (!accept && (argc != 2 || strcmp(argv[1], "status")))
+		return ctl_usage("clock status, or clock accept");
+	rv = ctl_call(c, json_pack("{s:s}", "verb", accept ? "clock-accept" : "clock"), &o);
+	if (rv)
+		return rv;
+	if (c->json)
+		return ctl_print(o);
+	print_time("system clock", ctl_u(o, "system_ms"));
+	print_time("cluster time", ctl_u(o, "cluster_ms"));
+	print_time("expiry time", ctl_u(o, "expiry_ms"));
+	printf("%-14s%+.3f s\n", "skew", json_number_value(json_object_get(o, "skew_ms")) / 1000);
+	printf("%-14s%s\n", "source", ctl_s(o, "source"));
+	if (json_is_true(json_object_get(o, "suspended")))
+		printf("Expiry is suspended: %s.\nCorrect the system clock or, if it is right, "
+		       "run `quipuctl clock accept`.\n", ctl_s(o, "reason"));
+	json_decref(o);
+	return CTL_OK;
+}
