@@ -348,6 +348,7 @@ static void test_a_full_minority_stops_nobody(void **state)
 	node_info(node_at(2), &ni);
 	assert_int_equal(ni.led, 1);
 	assert_int_equal(fill(1, 400), 400);
+	run(1200000); /* let the journal finish allocating its next file */
 	limit(2, 500 << 10);
 	run(1200000);
 	node_info(node_at(2), &ni);

@@ -171,6 +171,8 @@ static void test_one_is_in_charge(void **state)
 {
 	(void)state;
 	assert_true(until(entered, 60 * S));
+	/* The planner avoids nodes that have only just connected. */
+	assert_false(until(never, 30 * S));
 	count_hand_overs();
 	hand_overs = 0;
 	set_state(3, PLACE_DRAINING);
