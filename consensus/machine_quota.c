@@ -117,7 +117,7 @@ uint64_t send_limit_take(struct machine *m, enum send_limit limit, uint64_t reci
 	quota_row_key(key, recipient, limit);
 	bucket = find_bucket(m, key, sender);
 	empty_ms = m->time_ms + (uint64_t)rate.burst * rate.interval_ms;
-	full_ms = get_u64(bucket + BUCKET_FULL_MS);
+	full_ms = machine_deadline(m, get_u64(bucket + BUCKET_FULL_MS), empty_ms - m->time_ms);
 	if (full_ms < m->time_ms)
 		full_ms = m->time_ms;
 	if (full_ms > empty_ms) /* the clock or the settings changed */

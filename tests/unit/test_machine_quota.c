@@ -138,7 +138,8 @@ static void test_send_limits_refill_and_recover_from_a_clock_step(void **state)
 	restart(true);
 	assert_int_equal(flood(EVE, 3, 4, ST_RATE), 1);
 	assert_int_equal(flood(EVE, 4, BODY_MAX, ST_RATE), 3);
-	/*STEP*/
+	w->time_ms = HOUR_MS;
+	assert_int_equal(flood(EVE, 1, 4, ST_RATE), 2);
 }
 
 static void test_a_dropped_message_is_charged_but_not_stored(void **state)
@@ -167,6 +168,10 @@ static void test_the_storage_quota_returns_over_thirty_days(void **state)
 	assert_int_equal(flood(BOB, 6, 1000, ST_STORAGE_QUOTA), 1);
 	w->time_ms += 10000ull * HOUR_MS;
 	assert_int_equal(flood(BOB, 6, 1000, ST_STORAGE_QUOTA), 30);
+	w->time_ms = HOUR_MS; /* the clock is corrected */
+	assert_int_equal(flood(BOB, 6, 1000, ST_STORAGE_QUOTA), 0);
+	w->time_ms += 24 * HOUR_MS;
+	assert_int_equal(flood(BOB, 6, 1000, ST_STORAGE_QUOTA), 1);
 }
 
 static void test_a_pending_group_uses_the_budget_of_its_inviter(void **state)
