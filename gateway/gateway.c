@@ -360,7 +360,8 @@ void gateway_close(struct gateway *g)
 	buf_release(&g->env.scratch);
 	free(g->env.met);
 	free(g->read_buf);
-	g->clock = &clock_real; /* close callbacks run after the node's clock is freed */
+	/* Close callbacks run after the node's clock is freed. */
+	g->clock = g->env.clock = &clock_real;
 }
 
 unsigned gateway_port(const struct gateway *g)
