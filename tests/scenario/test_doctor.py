@@ -252,6 +252,11 @@ CASES = [
                               1_300_000), "1300 ms"),
     ("clock-skew", WARN, 5000, "ms from this machine's"),
     ("clock-skew", ERROR, -HOUR, "-3"),
+    ("clock-skew", ERROR, put(["status", "clock"], {"source": "majority", "skew_ms": HOUR}),
+     "ms from the cluster time"),
+    ("clock-skew", WARN, put(["status", "clock"], {"source": "no-majority"}), "no majority"),
+    ("expiry-suspended", WARN, put(["status", "clock"], {
+        "suspended": True, "reason": "stepped", "skew_ms": HOUR}), "stepped (skew 3600 s)"),
     ("cert-expiry", WARN, lambda s: s[2]["certs"].update(
         gateway_until=int(time.time()) + 20 * 86400), "its gateway ends in"),
     ("cert-expiry", ERROR, lambda s: s[2]["certs"].update(links_until=5), "has expired"),

@@ -247,6 +247,20 @@ static void conn_break_all(struct run *r)
 
 /* ---- schedule ------------------------------------------------------------------------------ */
 
+/* A node that starts without a clock file or a majority has to trust its wall clock. */
+static bool keeps_clock_file(struct run *r, struct world_node *wn)
+{
+	struct disk_file *f;
+	struct err e;
+
+	if (wn->id == r->world.cfg.nodes && (r->p.weight[FAULT_ROT] || r->p.weight[FAULT_WIPE]))
+		return false;
+	if (!wn->node || wn->frozen || wn->disk->ops->open(wn->disk, "clock", DISK_READ, &f, &e))
+		return false;
+	wn->disk->ops->close(f);
+	return true;
+}
+
 /* Any number of clocks may be wrong, but the offsets differ by node so that wrong clocks
  * never form a majority. */
 static void leap_clock(struct run *r, unsigned node)
@@ -255,9 +269,11 @@ static void leap_clock(struct run *r, unsigned node)
 	struct world_node *wn = &r->world.nodes[node];
 	int64_t ms = (days[dice(r, 4)] + node) * 86400000;
 
-	if (wn->wall_leap_ms && dice(r, 3))
+	if ((wn->wall_leap_ms && dice(r, 3)) || !keeps_clock_file(r, wn))
 		ms = 0;
 	wn->wall_leap_ms = dice(r, 2) ? ms : -ms;
+	sim_trace(&r->world.sim, "node %u: wall clock is off by %d days", node,
+		  (int)(wn->wall_leap_ms / 86400000));
 }
 
 static void fault(struct run *r, enum fault f)

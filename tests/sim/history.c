@@ -126,6 +126,10 @@ void history_look(struct run *r, struct shard *s, unsigned node)
 	uint64_t trim = store_trimmed(s->store);
 	int rv = 0;
 
+	/* Devices acknowledge most records before retention scans them, so a wrong expiry
+	 * time would rarely show as a deletion. */
+	if (clock_expiry_ms(node_clock(s->node)) > latest_wall_ms(r))
+		run_fail(r, "node %u: its expiry time is in the future", node);
 	if (store_meta(s->store)->next_offset > h->n)
 		rv = store_read(s->store, h->n, UINT32_MAX, take, &g, &e);
 	if (rv) {

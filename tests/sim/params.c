@@ -183,7 +183,7 @@ void params_draw(struct params *p, uint64_t seed)
 	p->sleepers = p->chats && rand_below(&r, 2);
 	p->carrier_us = PICK(&r, 10000, 200000, 3000000);
 	if (rand_below(&r, 2))
-		p->weight[FAULT_CLOCK_LEAP] = 2 + (unsigned)rand_below(&r, 9);
+		p->weight[FAULT_CLOCK_LEAP] = 8 + (unsigned)rand_below(&r, 17);
 	/* After a small clock step a shard's time can stand still for up to CLOCK_STEP_MS, and
 	 * a tight send limit would not refill before the run has to settle. */
 	if (p->weight[FAULT_CLOCK] || p->weight[FAULT_CLOCK_LEAP] || p->weight[FAULT_STEP])
