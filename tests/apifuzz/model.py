@@ -17,7 +17,7 @@ from urllib.parse import parse_qsl, urlsplit
 import cbor2
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from lib import group as groups
-from lib import tus
+from lib import tus, wire
 from lib.keyring import Keyring, data, public, sign, text
 from lib.phones import Phone
 from lib.push_service import Browser
@@ -25,6 +25,7 @@ from values import INTEGERS
 
 ACTIVE_ACCOUNTS = 6
 SIGNATURE_BYTES = 64
+DIRECT_IO_BYTES = 9 << 20       # above HTTP_PAST_MIN of gateway/http.h
 BUILDERS = {}
 
 
@@ -82,6 +83,7 @@ class Model:
         """Stops acting for an account.  Its replacement starts with full rate limits."""
         if account in self.active:
             self.active.remove(account)
+        account.uploads.clear()
         for device in account.devices:
             device.disconnect()
 
@@ -205,6 +207,7 @@ class Model:
 
     @builds("DELETE /v1/tokens", "DELETE /v1/accounts/me")
     def leave(self, account, device, request):
+        request["sender"] = self.rng.choice((device, account.devices[0]))
         return lambda _: self.retire(account)
 
     # ---- keys
@@ -344,6 +347,12 @@ class Model:
         frame["to"] = self.group(account, device) if self.rng.random() < 0.3 else self.peer()
         return self.compose(account, device, frame, frame["to"])
 
+    @builds("GET /v1/stream")
+    def upgrade(self, account, device, request):
+        request["header"] = {
+            "Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": 13,
+            "Sec-WebSocket-Key": tus.text(bytes(16)), "Sec-WebSocket-Protocol": wire.JSON}
+
     @builds("frame hello", "frame auth")
     def authenticate(self, account, device, frame):
         frame["token"] = device.token
@@ -375,7 +384,8 @@ class Model:
     @builds("POST /v1/media")
     def create_upload(self, account, device, request):
         rng = self.rng
-        content = rng.randbytes(rng.choice((0, 1, 4096, 4097, 70000, 300000)))
+        size = rng.choice((0, 1, 4096, 4097, 70000, 300000))
+        content = rng.randbytes(DIRECT_IO_BYTES if rng.random() < 0.02 else size)
         request["header"].update({
             "Upload-Length": len(content),
             "Upload-Metadata": f"digest {tus.text(hashlib.sha256(content).digest())}"})

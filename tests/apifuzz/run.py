@@ -44,11 +44,16 @@ SETTINGS = [
 # Relative frequency in the random phase.  Accounts must live long enough to accumulate state.
 WEIGHTS = {"frame": 2, "rest": 1, "admin": 0.2, "frame send": 15, "PUT /v1/messages/{account}": 5,
            "POST /v1/groups/{group}/changes": 6, "PATCH /v1/media/{media}": 3,
-           "DELETE /v1/accounts/me": 0.05, "DELETE /v1/tokens": 0.05, "POST /v1/accounts": 0.3,
+           "DELETE /v1/accounts/me": 0.2, "DELETE /v1/tokens": 0.1, "POST /v1/accounts": 0.3,
            "DELETE /v1/devices/{device}": 0.3, "POST /v1/pictures": 0.1}
 FAULT_EVENTS = re.compile(
     r"event=(encode_failed|inbox_gap|query_failed|follow_failed|fanout_dropped|shard_faulty"
     r"|peer_message_refused)\b")
+# Request headers that any route may receive, although the OpenAPI document does not list them.
+HEADERS = [("Connection", "close"), ("Connection", "close, upgrade"), ("Expect", "100-continue"),
+           ("Content-Type", ""), ("Transfer-Encoding", "chunked"), ("Authorization", "Bearer "),
+           ("Origin", "null"), ("If-Match", '"0"'), ("If-Range", "*"), ("Range", "bytes=-0"),
+           ("X-Forwarded-For", "[,")]
 CHECK_EVERY_STEPS = 200
 
 
@@ -175,6 +180,9 @@ class Fuzzer:
                    for path, schema in rng.sample(candidates, count)]
         if operation.transport == "rest" and not operation.content_type and rng.random() < 0.02:
             changes.append((("body",), "unexpected"))
+        if operation.transport == "rest" and rng.random() < 0.1:
+            name, value = rng.choice(HEADERS)
+            changes.append((("header", name), value))
         options = {} if rng.random() < 0.9 else rng.choice((
             {"repeat": True}, {"copies": rng.choice((2, 5, 40))},
             {"patience_s": rng.choice((0, 0.001, 0.005)), "body_fraction": rng.choice((0.5, 1))}))

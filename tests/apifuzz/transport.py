@@ -60,6 +60,8 @@ def rest_call(node, operation, request, token, patience_s=WAIT_S, body_fraction=
         headers["Content-Length"] = len(body)
     for name, value in request["header"].items():
         headers[name] = str(value).encode().translate(None, b"\0\r\n")
+    if patience_s < WAIT_S:
+        headers.pop("Expect", None)     # an interim response would end the wait below
     with closing(http.client.HTTPConnection(node.address, timeout=WAIT_S)) as connection:
         connection.connect()
         try:
@@ -73,7 +75,7 @@ def rest_call(node, operation, request, token, patience_s=WAIT_S, body_fraction=
             response = connection.getresponse()
             content = response.read()
         except ConnectionResetError:
-            if not body:
+            if not body and not request["header"]:
                 raise
             return Response("reset")    # unread input makes TCP discard an early response
     is_json = content and response.headers.get_content_type().endswith("json")

@@ -15,7 +15,7 @@ LENGTHS = [n for n in INTEGERS if 0 <= n <= 1025] + [16, 512, 2040, 2048, 2049, 
 IDS = [f"{n:016x}" for n in (0, 1, 2 ** 63 - 1, 2 ** 63, 2 ** 64 - 1)]
 TEXTS = ["*", '"1"', "%s%n", '"\\', " ", "\0", "a\nb", "é" * 16, "\U0001f600" * 300, "0" * 32]
 OTHER_TYPES = [None, True, 0, 1.5, "", "1", [], [[]], {}]
-HEADER_BYTES_MAX = 2100     # keeps the request header below the size limit of the HTTP parser
+TEXT_LENGTH_MAX = 9000      # above every limit on a text, a request target or a header
 
 
 def kind_of(schema):
@@ -90,7 +90,7 @@ class Values:
         if kind == "object":
             return {f"{i + 1:016x}": self.plausible(schema["additionalProperties"])
                     for i in range(min(n, 1025))}
-        return "a" * min(n, HEADER_BYTES_MAX)
+        return "a" * min(n, TEXT_LENGTH_MAX)
 
     def edges(self, schema):
         """Returns the values at and next to the limits that the schema declares."""

@@ -261,6 +261,7 @@ def operation(method, path, auth, said, samples, problems):
                                                   if status == 302 else {})}
             for status, does in said.get("also", {}).items()}
     o["responses"] = {str(said.get("status", 200)): good, **also, **problems.of(refuses)}
+    o["responses"]["431"] = {"description": "The request header is too large"}
     if "etag" in said and method == "GET":
         o["responses"]["304"] = {"description": "It is still that version", **headers("ETag")}
     return o
