@@ -28,6 +28,8 @@ paths:
           $ref: '#/components/responses/too-large'
         '500':
           $ref: '#/components/responses/internal'
+        '431':
+          description: The request header is too large
   /readyz:
     get:
       summary: Every shard has a leader
@@ -51,6 +53,8 @@ paths:
           $ref: '#/components/responses/internal'
         '503':
           $ref: '#/components/responses/disk-refused-or-draining-or-no-leader'
+        '431':
+          description: The request header is too large
   /metrics:
     get:
       summary: Figures for Prometheus, on this machine or its network
@@ -74,6 +78,8 @@ paths:
           $ref: '#/components/responses/too-large'
         '500':
           $ref: '#/components/responses/internal'
+        '431':
+          description: The request header is too large
   /.well-known/jwks.json:
     get:
       summary: Public keys of the tokens
@@ -104,6 +110,8 @@ paths:
           $ref: '#/components/responses/too-large'
         '500':
           $ref: '#/components/responses/internal'
+        '431':
+          description: The request header is too large
   /v1/stream:
     get:
       summary: The WebSocket, see asyncapi.yaml
@@ -127,6 +135,8 @@ paths:
           $ref: '#/components/responses/internal'
         '503':
           $ref: '#/components/responses/draining'
+        '431':
+          description: The request header is too large
   /v1/verification:
     post:
       summary: Begin to verify a phone number
@@ -188,6 +198,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/verification/{verification}/code:
     post:
       summary: Send a code to the number
@@ -259,6 +271,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
     put:
       summary: Say the code
       operationId: putVerificationVerificationCode
@@ -323,6 +337,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/accounts:
     post:
       summary: Register the verified number
@@ -395,6 +411,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/tokens/refresh:
     post:
       summary: A new access token, and the next refresh token
@@ -477,6 +495,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/accounts/me/lock:
     put:
       summary: Set the registration lock, or take it away
@@ -538,6 +558,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/accounts/me/number:
     put:
       summary: Move the account to another verified number
@@ -600,6 +622,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/devices/link:
     post:
       summary: A new device offers itself
@@ -674,6 +698,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/devices/link/{link}:
     get:
       summary: The offer, and once it was let in its account
@@ -748,6 +774,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
     put:
       summary: The primary device lets the new one in
       operationId: putDevicesLinkLink
@@ -825,6 +853,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/account:
     get:
       summary: The device of the token and its inbox
@@ -903,6 +933,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/devices/list:
     put:
       summary: Publish the account's next signed device list
@@ -958,6 +990,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-group-busy-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/devices:
     get:
       summary: All devices of the account
@@ -1026,6 +1060,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/keys:
     put:
       summary: Publish prekeys of the token's device
@@ -1081,6 +1117,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/keys/count:
     get:
       summary: How many prekeys are left
@@ -1116,6 +1154,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/keys/check:
     post:
       summary: Which contacts have another list than the one that is known
@@ -1192,6 +1232,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/keys/{account}:
     get:
       summary: Device lists and bundles without one-time keys
@@ -1272,6 +1314,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/keys/{account}/take:
     post:
       summary: Bundles with one-time keys, each given once
@@ -1371,6 +1415,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/transparency/search:
     get:
       summary: The newest device list of an account, with the proof that everybody is shown the same
@@ -1442,6 +1488,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/transparency/monitor:
     get:
       summary: Every device list that an account ever published, each with its proof, newest first
@@ -1529,6 +1577,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/transparency/head:
     get:
       summary: The signed head of a shard's key log
@@ -1582,6 +1632,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/transparency/consistency:
     get:
       summary: Proof that the log of one size begins with that of another
@@ -1657,6 +1709,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/transparency/entries:
     get:
       summary: The entries of a shard's key log, from an index on
@@ -1716,6 +1770,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/messages/{account}:
     put:
       summary: Send a message; durable on a majority when this is answered
@@ -1783,6 +1839,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/busy-or-disk-full-or-draining-or-mailbox-full-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/sync:
     get:
       summary: A page of the inbox
@@ -1846,6 +1904,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/sync/ack:
     post:
       summary: Everything up to cursor is stored by the device
@@ -1892,6 +1952,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/groups:
     post:
       summary: Create a group by a signed change
@@ -1955,6 +2017,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/groups/{group}:
     get:
       summary: The group's state, for its members
@@ -2043,6 +2107,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/groups/{group}/changes:
     post:
       summary: The next signed change
@@ -2112,6 +2178,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-group-busy-or-unavailable-limited'
+        '431':
+          description: The request header is too large
     get:
       summary: Signed changes from an epoch on
       operationId: getGroupsGroupChanges
@@ -2184,6 +2252,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/groups/{group}/messages:
     put:
       summary: Send a message to a group
@@ -2245,6 +2315,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/busy-or-disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
     get:
       summary: The message that a pointer in an inbox stands for
       operationId: getGroupsGroupMessages
@@ -2295,6 +2367,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/invitations:
     get:
       summary: Pending group invitations, oldest first
@@ -2347,6 +2421,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/invitations/{group}:
     put:
       summary: Accept a group invitation
@@ -2386,6 +2462,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
     delete:
       summary: Decline a pending group invitation
       operationId: deleteInvitationsGroup
@@ -2424,6 +2502,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/contacts/{account}:
     put:
       summary: Accept or block an account
@@ -2494,6 +2574,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
     delete:
       summary: A stranger again
       operationId: deleteContactsAccount
@@ -2546,6 +2628,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/contacts:
     get:
       summary: All accepted and blocked accounts
@@ -2596,6 +2680,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
         '304':
           description: It is still that version
           headers:
@@ -2658,6 +2744,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
     get:
       summary: The account's settings
       operationId: getSettings
@@ -2700,6 +2788,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
         '304':
           description: It is still that version
           headers:
@@ -2734,6 +2824,8 @@ paths:
           $ref: '#/components/responses/too-large'
         '500':
           $ref: '#/components/responses/internal'
+        '431':
+          description: The request header is too large
   /v1/push:
     put:
       summary: Where the token's device can be woken when it is not connected
@@ -2806,6 +2898,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
     get:
       summary: Since when, and when it was woken last
       operationId: getPush
@@ -2852,6 +2946,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
     delete:
       summary: It is not woken any more
       operationId: deletePush
@@ -2882,6 +2978,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/discovery/evaluate:
     post:
       summary: Evaluate blinded phone numbers (RFC 9497, ristretto255-SHA512, mode OPRF)
@@ -2947,6 +3045,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/discovery/{prefix}:
     get:
       summary: Numbers whose tags begin with these bits; without entries, ask for more bits
@@ -3000,6 +3100,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/profile:
     put:
       summary: Keep a sealed profile
@@ -3063,6 +3165,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
     get:
       summary: The own sealed profile
       operationId: getProfile
@@ -3113,6 +3217,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
         '304':
           description: It is still that version
           headers:
@@ -3175,6 +3281,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
         '304':
           description: It is still that version
           headers:
@@ -3245,6 +3353,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
     get:
       summary: The sealed state
       operationId: getState
@@ -3297,6 +3407,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
         '304':
           description: It is still that version
           headers:
@@ -3353,6 +3465,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/tokens:
     delete:
       summary: Remove the device that calls
@@ -3396,6 +3510,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/accounts/me:
     delete:
       summary: Erase the account for ever
@@ -3441,6 +3557,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/media:
     options:
       summary: What this server can of tus 1.0.0
@@ -3473,6 +3591,8 @@ paths:
           $ref: '#/components/responses/too-large'
         '500':
           $ref: '#/components/responses/internal'
+        '431':
+          description: The request header is too large
     post:
       summary: Begin an upload, whose URL is in Location; with `ticket` one that needs no token
       description: 'Sent again: the same, where both have one Idempotency-Key.'
@@ -3560,6 +3680,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/media/{media}:
     patch:
       summary: The bytes from Upload-Offset on
@@ -3654,6 +3776,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
     head:
       summary: How far an upload is (with Tus-Resumable and a token, or a ticket); else as GET
       operationId: headMediaMedia
@@ -3724,6 +3848,8 @@ paths:
           $ref: '#/components/responses/internal'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable'
+        '431':
+          description: The request header is too large
     get:
       summary: The object, or a range of it; or 302 to where it lies, unless `here` is 1
       operationId: getMediaMedia
@@ -3806,6 +3932,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
         '304':
           description: It is still that version
           headers:
@@ -3849,6 +3977,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/media/{media}/url:
     post:
       summary: A URL that needs no token for a while
@@ -3903,6 +4033,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/pictures:
     post:
       summary: A picture that everybody may see; it is made anew, and nothing else of it is kept
@@ -3990,6 +4122,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/busy-or-disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/pictures/{picture}:
     get:
       summary: The picture, for whoever knows its id
@@ -4048,6 +4182,8 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
         '304':
           description: It is still that version
           headers:

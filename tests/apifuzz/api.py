@@ -16,6 +16,7 @@ ADMIN_COMMANDS = {
     "account": {"account": "id"},
     "account-add": {"id?": "id"},
     "account-hold": {"account": "id", "on": "bool"},
+    "account-protect": {"account": "id", "device": "u32"},
     "token": {"account": "id", "device": "u32", "ttl?": "u32", "epoch?": "u32"},
     "shards": {"shard?": "u32"},
     "places": {"shard?": "u32"},

@@ -149,9 +149,11 @@ class Model:
         def registered(response):
             phone.account, phone.device, phone.token = (
                 response.body[name] for name in ("account", "device", "token"))
-            if phone.account in self.accounts:
-                self.retire(self.accounts[phone.account])
+            previous = self.accounts.get(phone.account)
             self.accounts[phone.account] = Account(phone)
+            if previous:
+                self.retire(previous)
+                self.accounts[phone.account].groups = previous.groups
             if len(self.active) < ACTIVE_ACCOUNTS:
                 self.active.append(self.accounts[phone.account])
             self.perform("PUT /v1/devices/list", phone)
@@ -295,7 +297,8 @@ class Model:
             (groups.ADD, {5: [self.peer()]}), (groups.REMOVE, {5: [member]}), (groups.LEAVE, {}),
             (groups.ROLE, {5: [member], 6: rng.randint(1, 3)}), (groups.TITLE, {9: b"title"}),
             (groups.TIMER, {10: 60}), (groups.RULES, {10: rng.randrange(17)}),
-            (groups.LINK, {9: public(self.link_key)}), (groups.JOIN, {})))
+            (groups.LINK, {9: public(self.link_key)}), (groups.JOIN, {}),
+            (groups.APPROVE, {5: [member]})))
         admins = {m["account"] for m in state["members"] if m.get("role") != "member"}
         senders = [a for a in self.active if (a.id in admins) != (action == groups.JOIN)]
         if senders and rng.random() < 0.7:

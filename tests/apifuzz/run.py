@@ -27,6 +27,7 @@ import transport  # noqa: E402
 from api import load_operations  # noqa: E402
 from lib import checked, push_service, wire  # noqa: E402
 from lib.device import Closed, Refused, people  # noqa: E402
+from lib.keyring import rest  # noqa: E402
 from lib.phones import Carrier  # noqa: E402
 from lib.server import QUIPUD, Cluster, drop_folder, new_folder  # noqa: E402
 from model import Model  # noqa: E402
@@ -44,7 +45,7 @@ SETTINGS = [
 # Relative frequency in the random phase.  Accounts must live long enough to accumulate state.
 WEIGHTS = {"frame": 2, "rest": 1, "admin": 0.2, "frame send": 15, "PUT /v1/messages/{account}": 5,
            "POST /v1/groups/{group}/changes": 6, "PATCH /v1/media/{media}": 3,
-           "DELETE /v1/accounts/me": 0.2, "DELETE /v1/tokens": 0.1, "POST /v1/accounts": 0.3,
+           "DELETE /v1/accounts/me": 0.2, "DELETE /v1/tokens": 0.1, "POST /v1/accounts": 0.6,
            "DELETE /v1/devices/{device}": 0.3, "POST /v1/pictures": 0.1}
 FAULT_EVENTS = re.compile(
     r"event=(encode_failed|inbox_gap|query_failed|follow_failed|fanout_dropped|shard_faulty"
@@ -75,6 +76,8 @@ class Fuzzer:
         self.protocol = wire.CBOR       # of the frames of the current step
         self.wait = asyncio.new_event_loop().run_until_complete
         (self.victim,), (self.friend,) = people(nodes[0], 2)
+        for device in self.victim, self.friend:     # they accept messages and groups from anyone
+            assert rest(nodes[0], device, "PUT", "/v1/settings", {"requests": False})[0] == 204
         self.model = Model(self.values, self.perform, sms, push, f"{self.victim.account:016x}")
 
     def fail(self, summary, detail=""):
@@ -271,6 +274,8 @@ def main():
     parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--minutes", type=float, default=0, help="minimum duration of the run")
     parser.add_argument("--steps", type=int, default=0, help="minimum number of random steps")
+    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE",
+                        help="override a server setting, for example to lower a limit")
     args = parser.parse_args()
     print(f"seed {args.seed}, {args.nodes} nodes of {checked.BUILD}", flush=True)
     with ExitStack() as stack:
@@ -285,7 +290,8 @@ def main():
         cluster = stack.enter_context(Cluster(args.nodes, [
             *supported(SETTINGS), *push_service.settings(folder), "push.near=yes",
             "registration.provider=webhook", f"registration.url={sms.url}",
-            "registration.near=yes", f"registration.key={folder}/number.key"], shards=4))
+            "registration.near=yes", f"registration.key={folder}/number.key", *args.set],
+            shards=4))
         fuzzer = Fuzzer(cluster.running(), args.seed, sms, push)
         fuzzer.run(args.steps, args.minutes * 60)
     return 1 if fuzzer.failures else 0

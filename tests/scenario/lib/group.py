@@ -9,6 +9,7 @@ import cbor2
 from .keyring import Keyring, data, rest, sign, text
 
 CREATE, ADD, REMOVE, LEAVE, ROLE, TITLE, TIMER, RULES, LINK, JOIN = range(1, 11)
+APPROVE = 14
 MEMBER, ADMIN, OWNER = 1, 2, 3
 ONLY_ADMINS_ADD, ONLY_ADMINS_NAME, ONLY_ADMINS_SEND = 1, 2, 4
 
