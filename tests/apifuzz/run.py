@@ -73,6 +73,7 @@ class Fuzzer:
         self.history = deque(maxlen=5)
         self.failures = set()
         self.steps = 0
+        self.pinned_node = None
         self.protocol = wire.CBOR       # of the frames of the current step
         self.wait = asyncio.new_event_loop().run_until_complete
         (self.victim,), (self.friend,) = people(nodes[0], 2)
@@ -91,7 +92,7 @@ class Fuzzer:
     # ---- requests
 
     def transmit(self, operation, device, request, copies=1, **abandon):
-        node = self.rng.choice(self.nodes)
+        node = self.pinned_node or self.rng.choice(self.nodes)
         if operation.transport == "frame":
             if operation.name == "hello":
                 self.history.append((operation, self.protocol, request))
@@ -145,7 +146,8 @@ class Fuzzer:
 
     def step(self, operation, changes, optional=0.0, distort=False, protocol=None, repeat=False,
              **options):
-        """Builds a valid request, applies `changes` ([(path, value)]) and sends it."""
+        """Builds a valid request, applies `changes` ([(path, value)]) and sends it.
+        `repeat` sends it again through each node, because a leader and a follower differ."""
         self.steps += 1
         device = self.model.pick_device()
         assert device, "no account can be registered"
@@ -159,7 +161,10 @@ class Fuzzer:
             self.values.assign(request, operation.schema, path, value)
         response = self.execute(operation, device, request, on_success, **options)
         if repeat:
-            self.execute(operation, device, request)
+            for self.pinned_node in self.nodes:
+                device.disconnect()
+                self.execute(operation, device, request)
+            self.pinned_node = None
         if response.status in ("close-1006", "reset") or self.steps % CHECK_EVERY_STEPS == 0:
             self.check_health()
         # Each step has its own seed, so one different response does not change all later steps.
@@ -171,7 +176,8 @@ class Fuzzer:
                 self.step(operation, [], protocol=protocol)
                 for path, schema in fields(operation.schema):
                     for value in self.values.edges(schema):
-                        self.step(operation, [(path, value)], protocol=protocol)
+                        self.step(operation, [(path, value)], protocol=protocol,
+                                  repeat=len(self.nodes) > 1)
 
     def random_step(self):
         rng, operations = self.rng, list(self.operations.values())
