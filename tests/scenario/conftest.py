@@ -2,6 +2,7 @@
 
 import os
 import re
+import subprocess
 import sys
 from pathlib import Path
 
@@ -18,9 +19,14 @@ SECTIONS = re.findall(r"^SECTION\((\w+),", (checked.ROOT / "base/conf.tbl").read
 for variable in list(os.environ):
     if re.match(rf"QUIPU_({'|'.join(SECTIONS)})_", variable, re.I):
         del os.environ[variable]
-# Who tests writes much, and to people who never answer.
-os.environ |= {"QUIPU_SENDS_BURST": "0", "QUIPU_SENDS_STRANGER": "0",
-               "QUIPU_QUOTA_WRITE_RATE": "0", "QUIPU_QUOTA_STORAGE": "0"}
+# Most tests write much, to accounts that never reply, so these limits are off. Regression
+# tests also run against older builds (QUIPU_BUILD), which reject unknown settings.
+UNLIMITED = ["sends.burst", "sends.stranger", "quota.write_rate", "quota.storage"]
+if QUIPUD.exists():
+    for setting in UNLIMITED:
+        if subprocess.run([QUIPUD, "--print-config", "--set", f"{setting}=0"],
+                          capture_output=True).returncode == 0:
+            os.environ["QUIPU_" + setting.replace(".", "_").upper()] = "0"
 
 
 @pytest.fixture(scope="session", autouse=True)

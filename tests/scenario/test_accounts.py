@@ -38,7 +38,7 @@ def node(carrier, tmp_path_factory):
     node = Node(folder / "data", [
         "registration.provider=webhook", f"registration.url={carrier.url}/sms",
         f"registration.secret={folder}/secret", "registration.near=yes",
-        "registration.timeout_ms=500"]).start()
+        "registration.timeout_ms=500", "gateway.auth_failures=0"]).start()
     yield node
     node.finish()
 
