@@ -107,8 +107,28 @@ static void settle_group(struct machine *m, uint64_t account, uint64_t group, bo
 		remove_entry(m, T_GROUPS_OF, 8, account, group);
 }
 
-/* An inviter may have as many pending invitations as a non-contact may send messages; further
- * groups stay ignored. A full list evicts its oldest invitation. */
+/* Settles one invitation whose inviter has since been accepted or blocked. Returns false if
+ * there is none. An undecided invitation is never dropped: other accounts could then cut the
+ * invitee off from a group, and the group from the invitee's device changes. */
+static bool settle_decided_invitation(struct machine *m, uint64_t account)
+{
+	uint32_t len, at;
+
+	for (at = 0; at < INVITATIONS_MAX * INVITATION_SIZE; at += INVITATION_SIZE) {
+		const uint8_t *entry = account_row(m, T_INVITATIONS, account, &len) + at;
+		uint64_t group = get_u64(entry);
+		enum trust trust = trust_in(m, account, get_u64(entry + 8));
+
+		if (trust != TRUST_NONE) {
+			settle_group(m, account, group, trust == TRUST_CONTACT);
+			return true;
+		}
+	}
+	return false;
+}
+
+/* An inviter may have as many pending invitations as a non-contact may send messages. Further
+ * groups stay ignored, as do all new ones while the list is full. */
 static void add_invitation(struct machine *m, uint64_t account, uint64_t group, uint64_t inviter)
 {
 	uint64_t key = __builtin_bswap64(account);
@@ -120,9 +140,8 @@ static void add_invitation(struct machine *m, uint64_t account, uint64_t group, 
 	if (m->quota.non_contact.burst && pending >= m->quota.non_contact.burst)
 		return;
 	if (len == INVITATIONS_MAX * INVITATION_SIZE) {
-		uint64_t oldest = get_u64(row), by = get_u64(row + 8);
-
-		settle_group(m, account, oldest, trust_in(m, account, by) == TRUST_CONTACT);
+		if (!settle_decided_invitation(m, account))
+			return;
 		len -= INVITATION_SIZE;
 	}
 	row = row_put(m->store, T_INVITATIONS, &key, 8, len + INVITATION_SIZE);

@@ -7,6 +7,7 @@
  * to it, and who does is told that it is stale. */
 #include "consensus/feature.h"
 #include "consensus/keylog_impl.h"
+#include "consensus/chat.h"
 #include "consensus/keys_impl.h"
 #include "consensus/machine_quota.h"
 
@@ -165,6 +166,27 @@ static void list_keep(struct machine *m, const struct devlist *l, const uint8_t 
 	row_dirty(m->store, row);
 }
 
+/* The first list, and one that revokes a device, must succeed even over the storage quota. */
+static bool list_is_essential(struct machine *m, const struct devlist *l)
+{
+	const uint8_t *row = listed_row(m, l->account);
+	uint32_t i;
+
+	for (i = 0; row && i < get_u32(row + L_N); i++)
+		if (row[L_DEVICES + i * LISTED_DEVICE + LD_REMOVED])
+			return true;
+	return !row || l->n < get_u32(row + L_N);
+}
+
+/* A list also appends a permanent statement to each of the account's groups. */
+static void charge_list(struct machine *m, uint64_t account, uint32_t bytes)
+{
+	uint64_t groups[CHAT_GROUPS_MAX];
+
+	bytes += machine_groups_of(m, account, groups) * QUOTA_RECORD_OVERHEAD;
+	storage_quota_charge_permanent(m, account, bytes);
+}
+
 static int apply_list(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
 		      struct result *r)
 {
@@ -190,12 +212,13 @@ static int apply_list(struct machine *m, const struct cmd *c, const uint8_t nonc
 	 * the list keeps the new holder from outrunning the demotion. */
 	if (machine_auth_demotion_pending(m, c->account))
 		return ST_GROUP_BUSY;
+	if (storage_quota_exhausted(m, c->account, false) && !list_is_essential(m, &l))
+		return ST_STORAGE_QUOTA;
 	/* Last, as it costs most: every replica looks for itself. */
 	if (devlist_verify(&l, &e))
 		return ST_SIGNATURE;
 	list_keep(m, &l, p, n);
-	/* Never refused: an account must be able to revoke a device. */
-	storage_quota_charge_permanent(m, c->account, (uint32_t)n);
+	charge_list(m, c->account, n);
 	machine_keylog_add(m, l.account, l.epoch, l.hash);
 	/* A leaf of the shard's tree, and the news for the account's devices. */
 	machine_event(m, c->account, c->device, "devices-changed", nonce, p, n);

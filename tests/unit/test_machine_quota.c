@@ -211,8 +211,12 @@ static void test_invitations_cannot_fill_the_list_of_groups(void **state)
 	uint64_t groups[CHAT_GROUPS_MAX], i;
 
 	begin(state);
-	for (i = 1; i <= INVITATIONS_MAX + 1; i++)
+	for (i = 1; i <= INVITATIONS_MAX; i++)
 		assert_true(group_add(GROUP(i), CROWD + i));
+	assert_false(group_add(GROUP(i), EVE));
+	assert_true(group_send(GROUP(1), EVE, 1)); /* the oldest was not displaced */
+	set_contact(CROWD + 1, CONTACT_BLOCKED);
+	assert_true(group_add(GROUP(i), EVE));
 	assert_int_equal(machine_groups_of(&w->m, BOB, groups), INVITATIONS_MAX);
 	assert_false(group_send(GROUP(1), EVE, 1));
 	assert_true(group_send(GROUP(2), EVE, 1));
