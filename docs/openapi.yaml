@@ -979,7 +979,7 @@ paths:
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
-          $ref: '#/components/responses/too-large-limited'
+          $ref: '#/components/responses/storage-quota-or-too-large-limited'
         '415':
           $ref: '#/components/responses/media-type-limited'
         '422':

@@ -15,6 +15,10 @@
 #define DEVICE_BODY_BYTES_MAX (4u << 20)
 #define RETRY_MS 1000
 
+/* Two expiring sets of devices, kept in the rate limiter's bounded table. */
+static const struct limit checked_devices = { "checked-devices", 1, 2000 };
+static const struct limit removed_devices = { "removed-devices", 1, 86400000 };
+
 struct http_usage {
 	uint64_t key;
 	uint64_t body_bytes;
@@ -33,6 +37,41 @@ void http_report_buffers(struct http_req *r)
 				   (r->fill || r->part ? HTTP_BLOCK : 0));
 }
 
+static void on_device_checked(struct route_call *c, int err, const struct result *res)
+{
+	const uint64_t device[] = { c->query.account, c->query.device };
+	struct gateway *g = c->arg;
+
+	if (!err && res->status == ST_DEVICE_REMOVED)
+		limits_take(&g->limits, &removed_devices, device, sizeof device,
+			    clock_ms(g->clock), NULL);
+	route_put(&g->route, c);
+}
+
+/* Handlers charge the account's rate limits before the shard rejects a removed device. To
+ * stop such a device from draining them, active devices are looked up in the background. */
+static bool device_is_known_removed(struct gateway *g, const struct token_claims *claims)
+{
+	const uint64_t device[] = { claims->account, claims->device };
+	uint64_t now_ms = clock_ms(g->clock);
+	struct route_call *c;
+
+	if (limits_exhausted(&g->limits, &removed_devices, device, sizeof device, now_ms))
+		return true;
+	if (limits_take(&g->limits, &checked_devices, device, sizeof device, now_ms, NULL))
+		return false;
+	c = route_get(&g->route);
+	if (c) {
+		c->id = claims->account;
+		c->cb = on_device_checked;
+		c->arg = g;
+		c->query = (struct query){ .type = QUERY_ACCOUNT, .account = claims->account,
+					   .device = claims->device };
+		route_query(&g->route, c);
+	}
+	return false;
+}
+
 bool http_admit_device(struct http_req *r)
 {
 	const uint64_t device[] = { r->claims.account, r->claims.device };
@@ -42,6 +81,10 @@ bool http_admit_device(struct http_req *r)
 	sched_assign(&r->g->sched, &http_peer(r)->sched, r->claims.account);
 	if (r->usage)
 		return true;
+	if (device_is_known_removed(r->g, &r->claims)) {
+		http_problem_status(r, ST_DEVICE_REMOVED);
+		return false;
+	}
 	r->usage = map_get(usage, key);
 	if (!r->usage) {
 		r->usage = xcalloc(1, sizeof *r->usage);
@@ -49,7 +92,8 @@ bool http_admit_device(struct http_req *r)
 		map_put(usage, key, r->usage);
 	}
 	r->usage->body_bytes += r->reserved;
-	if (++r->usage->requests <= DEVICE_REQUESTS_MAX)
+	/* A stolen token must not be able to block the signed request that revokes it. */
+	if (++r->usage->requests <= DEVICE_REQUESTS_MAX || r->route->bearer == HTTP_SIGNED)
 		return true;
 	rest_rate(r, "open-requests", RETRY_MS);
 	return false;

@@ -47,7 +47,7 @@ size_t http_body_max(const struct http_route *t);
  * (gateway.connects). Returns false after responding with 429. */
 bool http_admit_proxied(struct http_req *r, const char *path);
 
-/* http_budget.c. Charges the request to the device in r->claims; false: 429 was sent. */
+/* http_budget.c. Charges the request to the device in r->claims; false: it was rejected. */
 bool http_admit_device(struct http_req *r);
 void http_release_budget(struct http_req *r);
 

@@ -101,3 +101,12 @@ uint64_t limits_take(struct limits *l, const struct limit *b, const void *key,
 	say_left(b, k->full_ms, now_ms, left);
 	return wait;
 }
+
+bool limits_exhausted(struct limits *l, const struct limit *b, const void *key, size_t n,
+		      uint64_t now_ms)
+{
+	uint64_t id = key_of(l, b, key, n);
+	const struct limit_key *k = place(l, id, now_ms);
+
+	return k->key == id && wait_of(b, k->full_ms, now_ms);
+}

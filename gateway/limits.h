@@ -12,6 +12,7 @@
 #ifndef QUIPU_GATEWAY_LIMITS_H
 #define QUIPU_GATEWAY_LIMITS_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -44,5 +45,8 @@ void limits_release(struct limits *l);
  * NULL. */
 uint64_t limits_take(struct limits *l, const struct limit *b, const void *key,
 		     size_t n, uint64_t now_ms, struct limit_left *left);
+/* Returns true if `key` has no permit left. Takes none. b->burst must not be 0. */
+bool limits_exhausted(struct limits *l, const struct limit *b, const void *key, size_t n,
+		      uint64_t now_ms);
 
 #endif

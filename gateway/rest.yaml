@@ -183,7 +183,8 @@ routes:
     body: {list: bytes}
     example: {list: $list}
     answer: Epoch
-    refuses: [list-epoch, device-mismatch, identity, signature, rate, group-busy]
+    refuses: [storage-quota,
+              list-epoch, device-mismatch, identity, signature, rate, group-busy]
   GET /v1/devices:
     does: All devices of the account
     answer: {epoch: u32, "list?": bytes, devices: [{device: u32, listed: bool, cursor: u53, created: text}]}

@@ -160,7 +160,8 @@ static void list_own(struct route_call *c, int err, const struct result *res)
 
 static void put_list(struct http_req *r)
 {
-	/* Every version is kept. */
+	/* Per device, so that a stolen one cannot block the list that revokes it. */
+	const uint64_t device[] = { r->claims.account, r->claims.device };
 	static const struct limit limit = { "device-lists", 20, 600000 };
 	json_t *o = rest_body(r);
 	struct devlist l;
@@ -179,7 +180,7 @@ static void put_list(struct http_req *r)
 		rest_bad(r, e.msg);
 	else if (l.account != r->claims.account)
 		rest_bad(r, "the list is another account's");
-	else if (!rest_limit(r, &limit, &l.account, sizeof l.account))
+	else if (!rest_limit(r, &limit, device, sizeof device))
 		return;
 	else if (devlist_verify(&l, &e))
 		http_problem(r, 422, "signature", status_title(ST_SIGNATURE), e.msg);

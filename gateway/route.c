@@ -324,8 +324,23 @@ static void on_answer(struct node_call *nc, int status,
 		wait_more(r, c, now_ms);
 }
 
+static void discard_result(struct route_call *c, int status, const struct result *res)
+{
+	(void)status;
+	(void)res;
+	route_put(c->route, c);
+}
+
 void route_cancel(struct route *r, struct route_call *c)
 {
+	/* Only the result gives the cost of a group's copies. The call stays open, or a
+	 * client could avoid that charge by disconnecting. */
+	if (c->at_node && c->payer && c->cmd.type == CMD_GROUP && r->writes.bytes_per_s &&
+	    c->cb != discard_result) {
+		c->cb = discard_result;
+		c->once = true;
+		return;
+	}
 	if (c->at_node) {
 		node_call_cancel(r->node, &c->call);
 		end_attempt(r, c);

@@ -2,14 +2,19 @@
 their default limits unless a test names a setting."""
 
 import asyncio
+import contextlib
 import os
+import socket
 import time
 
 import pytest
+from websockets.frames import Frame, Opcode
 
+from lib import wire
 from lib.device import Refused, people
 from lib.group import CREATE, Group, listed
 from lib.keyring import rest, text
+from lib.phones import signed_rest
 from lib.server import Cluster, Node
 from lib.waiting import until
 from test_quipu import People, ctl
@@ -249,3 +254,69 @@ def test_quipu_accepts_and_declines_invitations(start, folder):
     assert two.json("bob", "group", "invitations") == []
     (spam,) = two.json("bob", "group", "members", "spam")
     assert [member["name"] for member in spam["members"]] == ["alice"]
+
+
+def put_list(node, device, signed_list):
+    return rest(node, device, "PUT", "/v1/devices/list", {"list": text(signed_list)})
+
+
+def test_a_removed_device_cannot_drain_the_limits_of_its_account(start):
+    node = start("quota.write_rate=1", "quota.write_burst=64KiB")
+    [owner, stolen], = people(node, 1, 2)
+    keys = listed(node, [owner, stolen])
+    assert 429 in [put_list(node, stolen, keys.last)[0] for _ in range(21)]
+    assert signed_rest(node, owner, keys, "DELETE", f"/v1/devices/{stolen.number}")[0] == 204
+    until(lambda: put_list(node, stolen, keys.last)[0] == 403, "the removal at the gateway")
+    for _ in range(40):
+        assert rest(node, stolen, "PUT", "/v1/profile", {"profile": text(BODY[:2000])})[0] == 403
+    del keys.devices[stolen.number]
+    assert put_list(node, owner, keys.list())[0] == 200
+
+
+def test_open_requests_cannot_block_the_revocation_of_their_token(start):
+    node = start()
+    [owner], = people(node, 1)
+    keys = listed(node, [owner])
+    with contextlib.ExitStack() as stack:
+        def hold_one_more():
+            stack.enter_context(socket.create_connection((node.host, node.port))).sendall(
+                f"PUT /v1/settings HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {owner.token}\r\n"
+                "Content-Type: application/json\r\nContent-Length: 2\r\n\r\n".encode())
+            return rest(node, owner, "GET", "/v1/account")[0] == 429
+        assert any(hold_one_more() for _ in range(200))
+        assert signed_rest(node, owner, keys, "DELETE", "/v1/tokens")[0] == 204
+
+
+def test_only_a_revoking_device_list_is_accepted_over_the_quota(start):
+    node = start("quota.storage=32KiB")
+    [eve, second], = people(node, 1, 2)
+    keys = listed(node, [eve, second])
+    for _ in range(10):
+        before = keys.epoch, keys.last
+        status, problem = put_list(node, eve, keys.list())
+        if status != 200:
+            break
+    assert problem["type"] == "/problems/storage-quota"
+    keys.epoch, keys.last = before
+    del keys.devices[second.number]
+    assert put_list(node, eve, keys.list())[0] == 200
+
+
+def test_group_copies_are_charged_when_the_sender_disconnects(start):
+    node = start("quota.write_rate=1", "quota.write_burst=256KiB")
+    eve, *members = protected(node, 11)
+    group = Group()
+    group.make(node, eve, listed(node, [eve]), CREATE, members)
+
+    async def send_and_close():
+        await members[0].connect(node.address)
+        await eve.connect(node.address, recv=False)
+        send = wire.encode("send", {"id": 2, **eve.compose(group.id, BODY[:30000], gepoch=1)},
+                           wire.CBOR)
+        eve.stream.socket.transport.write(Frame(Opcode.BINARY, send).serialize(mask=True) +
+                                          Frame(Opcode.CLOSE, b"").serialize(mask=True))
+        await members[0].until(lambda: BODY[:30000] in members[0].bodies())
+        await members[0].close()
+        await eve.vanish()
+    asyncio.run(send_and_close())
+    assert put_message(node, eve, members[0])[1]["bucket"] == "writes"
