@@ -320,3 +320,13 @@ def test_group_copies_are_charged_when_the_sender_disconnects(start):
         await eve.vanish()
     asyncio.run(send_and_close())
     assert put_message(node, eve, members[0])[1]["bucket"] == "writes"
+
+
+def test_quipu_contacts_add_accepts_but_does_not_unblock(start, folder):
+    two = People(start("sends.stranger=1"), folder / "people", introduce=False)
+    alice = two.json("alice", "whoami")[0]["account"]
+    two.run("bob", "contacts", "add", "alice", alice)
+    two.run("alice", "send", "bob", stdin="one\ntwo\nthree\n")
+    two.run("bob", "block", "alice")
+    two.run("bob", "contacts", "add", "alice", alice)
+    assert [entry["account"] for entry in two.json("bob", "block")] == [alice]

@@ -3,6 +3,7 @@
 #include "base/base64.h"
 #include "tools/lib/table.h"
 #include "tools/quipu/find.h"
+#include "tools/quipu/people.h"
 #include "tools/quipu/rooms.h"
 #include "tools/quipu/view.h"
 
@@ -212,5 +213,8 @@ int cmd_contacts(const struct options *o, int argc, char **argv)
 	if (argc > 1 && rv == APP_OK && profile_save(&a.profile, &e))
 		rv = app_fail(o, "profile", "%s", e.msg);
 	app_release(&a);
+	if (add && !rv && !group_is(id) && people_accept_unless_blocked(o, id))
+		fprintf(stderr, "quipu: saved the name, but could not add the contact on the "
+			"server; run `quipu accept %s` later\n", argv[2]);
 	return rv;
 }

@@ -151,7 +151,7 @@ static int of_whom(const struct app *a, const char *who, uint64_t *id)
 	return *id == a->profile.account ? app_usage("that is you") : APP_OK;
 }
 
-static int make(struct app *a, uint64_t who, enum standing to, const char *name)
+static int update_server(struct app *a, uint64_t who, enum standing to)
 {
 	const struct once once = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
 	char path[40];
@@ -163,6 +163,30 @@ static int make(struct app *a, uint64_t who, enum standing to, const char *name)
 	if (once_call(&once, &r, &status, &none, &e))
 		return app_fail(a->opt, "contacts", "%s", e.msg);
 	json_decref(none);
+	return APP_OK;
+}
+
+int people_accept_unless_blocked(const struct options *o, uint64_t account)
+{
+	struct app a;
+	int rv = app_signed_in(&a, o);
+
+	if (rv)
+		return rv;
+	rv = people_learn(&a);
+	if (!rv && account != a.profile.account && !people_blocked(&a.profile, account))
+		rv = update_server(&a, account, STANDING_ACCEPTED);
+	app_release(&a);
+	return rv;
+}
+
+static int make(struct app *a, uint64_t who, enum standing to, const char *name)
+{
+	struct err e;
+	int rv = update_server(a, who, to);
+
+	if (rv)
+		return rv;
 	if (reload(a, &e) || keep(&a->profile, who, to, name, &e))
 		return app_fail(a->opt, "profile", "%s", e.msg);
 	tell(a, who, to, NULL);

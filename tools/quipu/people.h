@@ -33,4 +33,8 @@ struct people {
 bool people_command(struct people *p, uint64_t peer, const char *line);
 void people_close(struct people *p);
 
+/* Makes `account` a contact on the server, so that the limits on non-contacts stop applying
+ * to it. A block stays in force. Prints any error, and returns an exit status. */
+int people_accept_unless_blocked(const struct options *o, uint64_t account);
+
 #endif
