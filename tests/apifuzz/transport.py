@@ -12,7 +12,7 @@ import cbor2
 from lib import wire
 from lib.checked import WAIT_S
 from lib.device import Closed, Stream
-from lib.server import AdminError
+from lib.server import Admin, AdminError
 from websockets import ConnectionClosed
 
 BARRIER_ID = 123456789      # of the ping that follows a frame without a response
@@ -35,7 +35,9 @@ class Response:
 
 def admin_call(node, name, request):
     try:
-        return Response(200, node.admin(name, **request))
+        # An overlong line ends the connection, so each request gets its own.
+        with Admin(node.data) as admin:
+            return Response(200, admin(name, **request))
     except AdminError as error:
         return Response(500 if error.error == "internal" else error.error, {"detail": str(error)})
 
