@@ -297,9 +297,15 @@ static void meta_init(struct node *n, uint64_t now_ms)
 {
 	struct shard *s = &n->shards[0];
 	struct cmd cmd = { .type = CMD_META_INIT, .shards = n->n_shards };
+	struct group_info raft;
 
 	if (n->slots_epoch || n->init_asked || s->role != GROUP_LEADER ||
 	    s->fly_n || s->forming.n)
+		return;
+	/* An unapplied entry may already create the cluster. A second one, with a level
+	 * chosen while an older node is down, would stop that node. */
+	group_info(s->group, &raft);
+	if (raft.applied_index < raft.last_index)
 		return;
 	cmd.level = feature_of_birth(n, now_ms);
 	if (!cmd.level)
