@@ -435,8 +435,8 @@ void jring_shrink(struct journal *j)
 
 /* Rings of several nodes may wait for one another: each is full of entries of a shard
  * that are committed only when a node has room whose ring is full of another shard's.
- * Nobody but time can tell, and nothing helps but room.  Twice max_bytes is more than
- * can be under way, since a crowded ring takes nothing new from clients. */
+ * Nobody but time can tell, and nothing helps but room.  A crowded ring accepts nothing new
+ * from clients, but entries that are already queued must still fit. */
 void jring_outgrow(struct journal *j, uint64_t now_us)
 {
 	bool full = (j->q_head && !j->writing && !j->growing && !j->shrinking) ||
@@ -447,8 +447,8 @@ void jring_outgrow(struct journal *j, uint64_t now_us)
 	} else if (!j->full_us) {
 		j->full_us = now_us;
 	} else if (now_us - j->full_us >= FULL_US && !below_max(j) &&
-		   ring_bytes(j) < 2 * j->cfg.max_bytes && j->cur != NONE &&
-		   jring_next(j) == NONE) {
+		   ring_bytes(j) < 2 * j->cfg.max_bytes + j->cfg.queue_bytes &&
+		   j->cur != NONE && jring_next(j) == NONE) {
 		j->outgrown = ring_bytes(j) + j->cfg.file_size - j->cfg.max_bytes;
 		j->full_us = 0;
 		log_event(LOG_WARN, "journal_outgrows",
