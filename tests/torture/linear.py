@@ -108,7 +108,9 @@ class Account:
             if not made:
                 return state, ("not-found",)
             if to > end:
-                return state, ("ahead",)
+                # A gateway that knows of the removal rejects it before the shard does.
+                removed = cursor is None and device < number
+                return state, ("ahead", "device-removed") if removed else ("ahead",)
             if cursor is None:
                 return state, ("not-found" if device >= number else "device-removed",)
             moved = tuple((d, max(c, to) if d == device else c) for d, c in devices)

@@ -283,7 +283,7 @@ static void pass(struct world *w, uint64_t us)
 }
 
 /* A ring that stays full, whoever could empty it: after seconds it grows, to twice
- * its size and no more; and gives it back when it is emptied at last. */
+ * its size plus the queue and no more; and gives it back when it is emptied at last. */
 static void test_a_ring_that_stays_full_grows(void **state)
 {
 	enum { REQS = 4000, LEN = 8000 };
@@ -321,7 +321,7 @@ static void test_a_ring_that_stays_full_grows(void **state)
 		pass(w, 150000);
 	}
 	journal_stats(w->j, &st);
-	assert_int_equal(st.files, 16);
+	assert_int_equal(st.files, 20); /* twice the 8 files, plus the queue */
 	e = restart(w);
 	assert_int_equal(e.code, 0);
 	assert_int_equal(journal_shard(w->j, 0)->last_index, last);
@@ -336,7 +336,7 @@ static void test_a_ring_that_stays_full_grows(void **state)
 		settle(w);
 		journal_stats(w->j, &st);
 		assert_true(st.files == files || st.files == files - 1);
-		assert_true(tries > 15 || st.files == 16);
+		assert_true(tries > 15 || st.files == 20);
 	}
 	assert_int_equal(st.files, 8);
 	e = restart(w);

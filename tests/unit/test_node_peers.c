@@ -189,7 +189,7 @@ static int setup(void **state)
 	t->net.ops = &ops;
 	t->node->env.net = &t->net;
 	for (tries = 0; !node_ready(t->node) && tries < 100; tries++)
-		run(20000);
+		run(100000); /* time advances only if the next tick is within this span */
 	assert_true(node_ready(t->node));
 	assert_int_equal(propose(&c), 0);
 	c.type = CMD_DEVICE_ADD;
