@@ -14,6 +14,7 @@
 
 #define VALUE_MAX (60u << 10)
 #define ROW_OVERHEAD 128u
+#define EVICT_SCAN_MAX 64
 
 uint64_t row_sum(uint8_t table, const void *key, unsigned klen,
 		 const void *val, uint32_t len)
@@ -73,10 +74,11 @@ static void row_link(struct store *s, struct row *r)
 	s->n_rows++;
 }
 
-/* CLOCK over clean rows that kv has. */
+/* Evicts clean rows with the CLOCK algorithm. The scan is bounded: while most rows are dirty,
+ * a full scan on every lookup would take quadratic time. */
 static void evict(struct store *s)
 {
-	uint64_t tries = s->n_rows;
+	uint64_t tries = s->n_rows < EVICT_SCAN_MAX ? s->n_rows : EVICT_SCAN_MAX;
 
 	while (s->n_rows > s->cfg.row_cache_max && tries--) {
 		struct row *r = container_of(s->all.next, struct row, all);

@@ -99,9 +99,6 @@ static void test_non_contacts_and_groups_leave_contacts_the_whole_mailbox(void *
 {
 	unsigned i;
 
-	/* With the fixture's tiny cache, every lookup would scan all dirty rows. */
-	w->cfg.row_cache_max = 1u << 20;
-	restart(false);
 	begin(state);
 	w->quota.non_contact.burst = 0;
 	assert_int_equal(flood(CROWD, 1, 4, ST_RATE), MAILBOX_REQUESTS_MAX);
