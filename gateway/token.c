@@ -8,21 +8,18 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/secret.h"
+#include "base/sign.h"
 
 #include <inttypes.h>
-#include <openssl/crypto.h>
-#include <openssl/evp.h>
+#include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
 
-#define SEED_LEN 32
-#define PUB_LEN 32
-#define SIG_LEN 64
 #define KID_LEN 43           /* SHA-256 in base64url */
 #define MEMBERS_MAX 16
 
 struct token_key {
-	EVP_PKEY *pkey;
+	struct sign_key pair;
 	char x[KID_LEN + 1]; /* public key, base64url */
 	char kid[KID_LEN + 1];
 };
@@ -30,7 +27,6 @@ struct token_key {
 struct token_keys {
 	struct token_key key[TOKEN_KEYS_MAX];
 	unsigned n;
-	EVP_MD_CTX *md;
 	char issuer[TOKEN_NAME_MAX + 1], audience[TOKEN_NAME_MAX + 1];
 };
 
@@ -181,23 +177,16 @@ static void thumbprint(struct token_key *k)
 	buf_release(&b);
 }
 
-static int key_from_seed(struct token_key *k, const uint8_t seed[SEED_LEN],
-			 struct err *e)
+/* Derives `x` and `kid` from the key pair. */
+static void key_set_names(struct token_key *k)
 {
-	uint8_t pub[PUB_LEN];
-	size_t n = sizeof pub;
 	struct buf b = BUF_INIT;
 
-	k->pkey = EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, NULL, seed,
-					       SEED_LEN);
-	if (!k->pkey || EVP_PKEY_get_raw_public_key(k->pkey, pub, &n) != 1)
-		return err_set(e, ERR_TOKEN, "OpenSSL refused the Ed25519 key");
-	base64url_put(&b, pub, PUB_LEN);
+	base64url_put(&b, k->pair.public, SIGN_PUBLIC_LEN);
 	memcpy(k->x, b.data, KID_LEN);
 	k->x[KID_LEN] = 0;
 	buf_release(&b);
 	thumbprint(k);
-	return 0;
 }
 
 static int key_read(struct token_keys *k, struct reader *r, struct err *e)
@@ -216,14 +205,15 @@ static int key_read(struct token_keys *k, struct reader *r, struct err *e)
 	    !is_text(member(&f, "crv"), "Ed25519") || !d || !d->text ||
 	    d->text_len != KID_LEN ||
 	    !base64url_get(&seed, d->text, d->text_len) ||
-	    seed.len != SEED_LEN)
+	    seed.len != SIGN_SEED_LEN)
 		rv = err_set(e, ERR_FORMAT,
 			     "key %u is not a private Ed25519 JWK", k->n + 1);
 	else
-		rv = key_from_seed(key, seed.data, e);
+		sign_key_from_seed(&key->pair, seed.data);
 	secret_release(&seed);
 	if (rv)
 		return rv;
+	key_set_names(key);
 	k->n++;
 	kid = member(&f, "kid");
 	if (!is_text(member(&f, "x"), key->x) || (kid && !is_text(kid, key->kid)))
@@ -260,29 +250,20 @@ static int keys_read(struct token_keys *k, const char *p, size_t n,
 	return 0;
 }
 
-static int key_new(struct token_key *key, struct rand *rand, struct err *e)
+static void key_new(struct token_key *key, struct rand *rand)
 {
-	uint8_t seed[SEED_LEN];
-	int rv;
-
-	rand_fill(rand, seed, sizeof seed);
-	rv = key_from_seed(key, seed, e);
-	OPENSSL_cleanse(seed, sizeof seed);
-	return rv;
+	sign_key_make(&key->pair, rand);
+	key_set_names(key);
 }
 
 static void key_put(struct buf *out, const struct token_key *key, const char *comma)
 {
 	struct buf d = BUF_INIT;
-	uint8_t seed[SEED_LEN];
-	size_t n = sizeof seed;
 
-	AN(EVP_PKEY_get_raw_private_key(key->pkey, seed, &n) == 1);
-	base64url_put(&d, seed, sizeof seed);
+	base64url_put(&d, key->pair.secret, SIGN_SEED_LEN);
 	buf_printf(out, "%s{\"kty\":\"OKP\",\"crv\":\"Ed25519\",\"kid\":\"%s\","
 		   "\"x\":\"%s\",\"d\":\"%.*s\"}", comma, key->kid, key->x,
 		   (int)d.len, (const char *)d.data);
-	OPENSSL_cleanse(seed, sizeof seed);
 	secret_release(&d);
 }
 
@@ -291,15 +272,14 @@ static int key_file_make(const char *path, struct rand *rand, struct err *e)
 {
 	struct token_key key = { 0 };
 	struct buf b = BUF_INIT;
-	int rv = key_new(&key, rand, e);
+	int rv;
 
-	if (!rv) {
-		buf_puts(&b, "{\"keys\":[");
-		key_put(&b, &key, "");
-		buf_puts(&b, "]}\n");
-		rv = secret_make(path, b.data, b.len, e);
-	}
-	EVP_PKEY_free(key.pkey);
+	key_new(&key, rand);
+	buf_puts(&b, "{\"keys\":[");
+	key_put(&b, &key, "");
+	buf_puts(&b, "]}\n");
+	rv = secret_make(path, b.data, b.len, e);
+	sign_key_wipe(&key.pair);
 	secret_release(&b);
 	return rv;
 }
@@ -327,9 +307,7 @@ int token_keys_open(struct token_keys **out, const char *path, bool create,
 	k = xcalloc(1, sizeof *k);
 	snprintf(k->issuer, sizeof k->issuer, "%s", TOKEN_ISSUER);
 	snprintf(k->audience, sizeof k->audience, "%s", TOKEN_AUDIENCE);
-	k->md = EVP_MD_CTX_new();
-	rv = k->md ? keys_read(k, (const char *)text.data, text.len, e) :
-		     err_set(e, ERR_NOMEM, "no digest context");
+	rv = keys_read(k, (const char *)text.data, text.len, e);
 	secret_release(&text);
 	if (rv) {
 		token_keys_free(k);
@@ -346,8 +324,7 @@ void token_keys_free(struct token_keys *k)
 	if (!k)
 		return;
 	for (i = 0; i < k->n; i++)
-		EVP_PKEY_free(k->key[i].pkey);
-	EVP_MD_CTX_free(k->md);
+		sign_key_wipe(&k->key[i].pair);
 	free(k);
 }
 
@@ -373,7 +350,7 @@ int token_keys_change(const char *path, enum token_step step, struct rand *rand,
 			rv = err_set(e, ERR_TOO_LARGE, "%s has %d keys: retire some",
 				     path, TOKEN_KEYS_MAX);
 		else
-			rv = key_new(&k->key[k->n++], rand, e);
+			key_new(&k->key[k->n++], rand);
 		n = k->n;
 	} else if (n == 1) {
 		rv = err_set(e, ERR_INVALID, "%s has one key, which signs: add "
@@ -382,6 +359,7 @@ int token_keys_change(const char *path, enum token_step step, struct rand *rand,
 		last = k->key[n - 1];
 		memmove(&k->key[1], &k->key[0], (n - 1) * sizeof last);
 		k->key[0] = last;
+		sign_key_wipe(&last.pair);
 	} else {
 		n = 1;
 	}
@@ -438,22 +416,15 @@ void token_keys_jwks(const struct token_keys *k, struct buf *out)
 
 /* By the first key. */
 static void sign(const struct token_keys *k, const void *p, size_t len,
-		 uint8_t sig[SIG_LEN])
+		 uint8_t sig[SIGN_LEN])
 {
-	size_t n = SIG_LEN;
-
-	EVP_MD_CTX_reset(k->md);
-	if (EVP_DigestSignInit(k->md, NULL, NULL, NULL, k->key[0].pkey) != 1 ||
-	    EVP_DigestSign(k->md, sig, &n, p, len) != 1 || n != SIG_LEN)
-		WRONG("Ed25519 signature failed");
+	AZ(crypto_sign_detached(sig, NULL, p, len, k->key[0].pair.secret));
 }
 
-static bool signed_by(const struct token_keys *k, const struct token_key *key,
-		      const void *p, size_t len, const uint8_t sig[SIG_LEN])
+static bool signed_by(const struct token_key *key, const void *p, size_t len,
+		      const uint8_t sig[SIGN_LEN])
 {
-	EVP_MD_CTX_reset(k->md);
-	return EVP_DigestVerifyInit(k->md, NULL, NULL, NULL, key->pkey) == 1 &&
-	       EVP_DigestVerify(k->md, sig, SIG_LEN, p, len) == 1;
+	return crypto_sign_verify_detached(sig, p, len, key->pair.public) == 0;
 }
 
 void token_make(const struct token_keys *k, const struct token_claims *c,
@@ -461,7 +432,7 @@ void token_make(const struct token_keys *k, const struct token_claims *c,
 {
 	const struct token_key *key = &k->key[0];
 	struct buf part = BUF_INIT;
-	uint8_t jti[12], sig[SIG_LEN];
+	uint8_t jti[12], sig[SIGN_LEN];
 	size_t start = out->len;
 
 	buf_printf(&part, "{\"alg\":\"EdDSA\",\"kid\":\"%s\","
@@ -487,7 +458,7 @@ void token_make(const struct token_keys *k, const struct token_claims *c,
 void token_sign_text(const struct token_keys *k, const void *p, size_t n,
 		     struct buf *out)
 {
-	uint8_t sig[SIG_LEN];
+	uint8_t sig[SIGN_LEN];
 
 	sign(k, p, n, sig);
 	buf_printf(out, "%s.", k->key[0].kid);
@@ -502,14 +473,14 @@ bool token_text_ok(const struct token_keys *k, const void *p, size_t n,
 	bool good = false;
 	unsigned i;
 
-	if (!dot || !base64url_get(&raw, dot + 1, strlen(dot + 1)) || raw.len != SIG_LEN) {
+	if (!dot || !base64url_get(&raw, dot + 1, strlen(dot + 1)) || raw.len != SIGN_LEN) {
 		buf_release(&raw);
 		return false;
 	}
 	for (i = 0; i < k->n && !good; i++)
 		good = strlen(k->key[i].kid) == (size_t)(dot - sig) &&
 		       !memcmp(k->key[i].kid, sig, (size_t)(dot - sig)) &&
-		       signed_by(k, &k->key[i], p, n, raw.data);
+		       signed_by(&k->key[i], p, n, raw.data);
 	buf_release(&raw);
 	return good;
 }
@@ -646,11 +617,11 @@ static enum token_verdict verify(const struct token_keys *k, const char *token,
 		return TOKEN_INVALID;
 	buf_clear(space);
 	if (!base64url_get(space, dot2 + 1, len - (size_t)(dot2 + 1 - token)) ||
-	    space->len != SIG_LEN) {
+	    space->len != SIGN_LEN) {
 		*why = "malformed signature";
 		return TOKEN_INVALID;
 	}
-	if (!signed_by(k, key, token, (size_t)(dot2 - token), space->data)) {
+	if (!signed_by(key, token, (size_t)(dot2 - token), space->data)) {
 		*why = "wrong signature";
 		return TOKEN_INVALID;
 	}
