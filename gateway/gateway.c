@@ -144,10 +144,12 @@ int gateway_open(struct gateway **out, void *loop, struct node *node,
 	g->wheel_slot = g->started_ms / GATEWAY_WHEEL_MS;
 	admit_init(&g->admit, (uint32_t)g->conf->gateway.connects, rand_u64(g->rand));
 	limits_init(&g->limits, rand_u64(g->rand));
-	sched_init(&g->sched, g->clock, conf->gateway.buffer_max, rand_u64(g->rand));
+	sched_init(&g->sched, g->clock, conf->gateway.buffer_max,
+		   (unsigned)conf->quota.request_percent, rand_u64(g->rand));
 	route_init(&g->route, node, g->clock, g->rand);
+	g->route.sched = &g->sched;
 	g->route.patience_ms = (uint32_t)conf->gateway.send_timeout_ms;
-	write_rate_init(&g->route.writes, conf->quota.write_rate, conf->quota.write_burst,
+	usage_rate_init(&g->route.writes, conf->quota.write_rate, conf->quota.write_burst,
 			rand_u64(g->rand));
 	env_init(g);
 	g->children = children_open(g->loop, PICTURE_AT_ONCE);
@@ -233,8 +235,7 @@ uint64_t gateway_deadline_us(const struct gateway *g)
 {
 	uint64_t ms = g->second_ms;
 
-	if (sched_has_work(&g->sched))
-		return 0;
+	ms = least(ms, sched_deadline_us(&g->sched) / 1000);
 	ms = least(ms, http_deadline_ms(g));
 	ms = least(ms, conn_deadline_ms(g));
 	if (g->depot)

@@ -39,7 +39,6 @@
 #error "libmicrohttpd >= 1.0.1 is needed: tools/dev/deps builds it"
 #endif
 
-#define MHD_MEMORY (16u << 10)  /* per connection: head and reply head */
 #define MHD_IDLE_S 60
 #define LOOK_MS 1000
 #define RUN_MAX_US 500          /* after this, no further round of the library starts */
@@ -287,6 +286,8 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc,
 	if (r->stream)
 		return http_stream(r, data, size);
 	if (!r->begun) {
+		if (r->status && r->close && http_delay_rejection(r))
+			return http_wait(r);
 		r->begun = true;
 		/* A response before the body ends the connection, so send one only then. */
 		return r->status && r->close ? http_queue(r) : MHD_YES;
@@ -295,6 +296,9 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc,
 		/* Content-Length was checked; the library keeps to it. */
 		if (!r->route || r->body.len + *size > http_body_max(r->route))
 			return MHD_NO;
+		/* Allocate exactly what the budget counts; growth by doubling takes more. */
+		if (!r->body.data)
+			r->body = (struct buf){ xmalloc(r->length + 1), 0, r->length + 1 };
 		buf_put(&r->body, data, *size);
 		*size = 0;
 		return MHD_YES;

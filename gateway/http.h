@@ -59,7 +59,7 @@ struct http_req {
 	struct limit limit_of;   /* RateLimit: the one with the fewest permits left; no
 				    name: none was asked */
 	struct limit_left limit_left;
-	bool checked, begun, close, suspended, queued, upgrade, v10;
+	bool checked, delayed, begun, close, suspended, queued, upgrade, v10;
 	bool head;               /* HEAD: a GET whose content stays here */
 	const char *url, *method, *version; /* borrowed from the library */
 	/* http_budget.c */

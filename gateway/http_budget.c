@@ -7,6 +7,7 @@
 #include "gateway/http_impl.h"
 #include "base/alloc.h"
 #include "base/hash.h"
+#include "base/metric.h"
 #include "gateway/rest.h"
 
 #include <stdlib.h>
@@ -14,10 +15,13 @@
 #define DEVICE_REQUESTS_MAX 64
 #define DEVICE_BODY_BYTES_MAX (4u << 20)
 #define RETRY_MS 1000
+#define DELAY_STEP_MS 20
 
 /* Two expiring sets of devices, kept in the rate limiter's bounded table. */
 static const struct limit checked_devices = { "checked-devices", 1, 2000 };
 static const struct limit removed_devices = { "removed-devices", 1, 86400000 };
+
+static const struct limit prompt_rejections = { "prompt-rejections", 100, 100 };
 
 struct http_usage {
 	uint64_t key;
@@ -33,7 +37,7 @@ uint64_t http_client(const struct http_req *r)
 void http_report_buffers(struct http_req *r)
 {
 	sched_set_buffered(&r->g->sched, &http_peer(r)->sched,
-			   r->reserved + r->keep.cap + r->reply.cap +
+			   r->reserved + r->keep.cap + r->reply.cap + (r->delayed ? MHD_MEMORY : 0) +
 				   (r->fill || r->part ? HTTP_BLOCK : 0));
 }
 
@@ -104,7 +108,8 @@ bool http_reserve_body(struct http_req *r)
 	if (r->usage) {
 		/* The last body may overshoot, so that one of any permitted size fits. */
 		if (r->length > HTTP_BODY_SMALL &&
-		    r->usage->body_bytes >= DEVICE_BODY_BYTES_MAX) {
+		    (r->usage->body_bytes >= DEVICE_BODY_BYTES_MAX ||
+		     !sched_may_buffer(&r->g->sched, &http_peer(r)->sched, r->length))) {
 			rest_rate(r, "request-bodies", RETRY_MS);
 			return false;
 		}
@@ -122,6 +127,25 @@ void http_release_budget(struct http_req *r)
 	r->usage->body_bytes -= r->reserved;
 	if (--r->usage->requests == 0)
 		free(map_del(&r->g->http->usage, r->usage->key));
+	r->usage = NULL;
+}
+
+bool http_delay_rejection(struct http_req *r)
+{
+	uint64_t client = http_client(r), now_ms = clock_ms(r->g->clock);
+	uint64_t delay_ms = r->g->conf->gateway.reject_delay_ms;
+
+	if (r->delayed || !delay_ms ||
+	    !limits_take(&r->g->limits, &prompt_rejections, &client, sizeof client, now_ms, NULL))
+		return false;
+	r->delayed = true;
+	http_release_budget(r);
+	http_report_buffers(r);
+	metric_add(M_REJECTIONS_DELAYED, 1);
+	/* Jitter spreads out the reconnections, and rounding lets requests share a wake-up. */
+	delay_ms += rand_below(r->g->rand, delay_ms) + DELAY_STEP_MS;
+	http_later(r, delay_ms - (now_ms + delay_ms) % DELAY_STEP_MS, http_wake);
+	return true;
 }
 
 /* Only failures are limited. Valid credentials work even when the limit is exhausted, or

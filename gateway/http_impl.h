@@ -7,6 +7,8 @@
 #include <microhttpd.h>
 #include <uv.h>
 
+#define MHD_MEMORY (16u << 10)  /* per connection: head and reply head */
+
 struct http {
 	struct gateway *g;
 	struct MHD_Daemon *daemon;
@@ -50,6 +52,10 @@ bool http_admit_proxied(struct http_req *r, const char *path);
 /* http_budget.c. Charges the request to the device in r->claims; false: it was rejected. */
 bool http_admit_device(struct http_req *r);
 void http_release_budget(struct http_req *r);
+/* Called before a rejection that closes the connection. If the client has had many, schedules
+ * http_wake() and returns true, once per request; the caller then suspends the connection.
+ * This slows down clients that reconnect at once. */
+bool http_delay_rejection(struct http_req *r);
 
 /* http_answer.c: the answer that r holds goes to the library. */
 enum MHD_Result http_queue(struct http_req *r);

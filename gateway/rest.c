@@ -210,7 +210,7 @@ bool rest_submit(struct http_req *r)
 
 	c->payer = payer_of(&r->claims, c->cmd.type);
 	if (c->payer && !r->write_admitted)
-		wait_ms = write_rate_wait_ms(&route->writes, c->payer, clock_ms(r->g->clock));
+		wait_ms = usage_rate_wait_ms(&route->writes, c->payer, clock_ms(r->g->clock));
 	if (wait_ms) {
 		rest_came(r, 0);
 		rest_rate(r, WRITE_RATE_BUCKET, wait_ms);

@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "consensus/time_sync.h"
+#include "gateway/scheduler.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -52,7 +53,7 @@ void route_release(struct route *r)
 			buf_release(&s->calls[i].body);
 		free(s);
 	}
-	write_rate_release(&r->writes);
+	usage_rate_release(&r->writes);
 	map_release(&r->windows);
 }
 
@@ -150,7 +151,7 @@ static void charge_command(struct route *r, const struct route_call *c, uint64_t
 						 : c->cmd.bytes_len;
 
 	if (c->payer)
-		write_rate_charge(&r->writes, c->payer, WRITE_RATE_OVERHEAD + bytes, now_ms);
+		usage_rate_charge(&r->writes, c->payer, WRITE_RATE_OVERHEAD + bytes, now_ms);
 }
 
 /* The node has released the call. Its slot passes to the client's next query. */
@@ -284,6 +285,18 @@ static void finish(struct route_call *c)
 	c->cb(c, c->unknown ? ERR_UNKNOWN_OUTCOME : ERR_UNAVAILABLE, NULL);
 }
 
+/* Most of a query's cost is the encoding of its response, which the callback does. */
+static void deliver_result(struct route *r, struct route_call *c, int status,
+			   const struct result *res)
+{
+	uint64_t client = r->sched && c->is_query ? c->client : 0;
+	uint64_t start_us = client ? clock_us(r->clock) : 0;
+
+	c->cb(c, status, res);
+	if (client)
+		sched_charge_quota(r->sched, client, start_us);
+}
+
 static void on_answer(struct node_call *nc, int status,
 		      const struct result *res)
 {
@@ -312,9 +325,9 @@ static void on_answer(struct node_call *nc, int status,
 		return;
 	default:
 		if (!status && c->payer && c->cmd.type == CMD_GROUP) /* the members' copies */
-			write_rate_charge(&r->writes, c->payer, (uint32_t)res->next,
+			usage_rate_charge(&r->writes, c->payer, (uint32_t)res->next,
 					  clock_ms(r->clock));
-		c->cb(c, status, res);
+		deliver_result(r, c, status, res);
 		return;
 	}
 	now_ms = clock_ms(r->clock);
@@ -335,7 +348,7 @@ void route_cancel(struct route *r, struct route_call *c)
 {
 	/* Only the result gives the cost of a group's copies. The call stays open, or a
 	 * client could avoid that charge by disconnecting. */
-	if (c->at_node && c->payer && c->cmd.type == CMD_GROUP && r->writes.bytes_per_s &&
+	if (c->at_node && c->payer && c->cmd.type == CMD_GROUP && r->writes.units_per_s &&
 	    c->cb != discard_result) {
 		c->cb = discard_result;
 		c->once = true;

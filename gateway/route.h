@@ -14,14 +14,17 @@
  * does not know (a new device) set c->once.
  *
  * Every command that a client causes passes through here, so this is also where the
- * account's byte rate is charged (write_rate.h). */
+ * account's byte rate is charged (usage_rate.h). */
 #ifndef QUIPU_GATEWAY_ROUTE_H
 #define QUIPU_GATEWAY_ROUTE_H
 
 #include "base/list.h"
 #include "base/map.h"
 #include "consensus/node.h"
-#include "gateway/write_rate.h"
+#include "gateway/usage_rate.h"
+
+#define WRITE_RATE_BUCKET "writes" /* the limit's name in responses and metrics */
+#define WRITE_RATE_OVERHEAD 512    /* bytes added to the size of each command */
 
 #define ROUTE_OPEN_MAX 32768       /* calls of one gateway */
 #define ROUTE_BYTES_MAX (128u << 20) /* their bodies */
@@ -67,7 +70,8 @@ struct route {
 	struct clock *clock;
 	struct rand *rand;
 	struct list open, waiting, free, slabs;
-	struct write_rate writes;  /* no limit unless the owner initializes it */
+	struct usage_rate writes;  /* no limit unless the owner initializes it */
+	struct scheduler *sched;   /* charged for the callbacks of queries; may be null */
 	struct map windows;        /* client -> its queries in flight */
 	uint64_t next_ms;          /* earliest retry_ms of `waiting`, or more */
 	uint32_t patience_ms;      /* of every call alike; set before the first */

@@ -6,19 +6,24 @@
 #include <stdlib.h>
 
 #define ADDRESS_BIT (1ull << 63) /* never set in an account ID */
+#define CEILING_US 1000000
 
 void sched_init(struct scheduler *s, struct clock *clock, uint64_t bytes_max,
-		uint64_t seed)
+		unsigned quota_percent, uint64_t seed)
 {
+	uint64_t us_per_s = quota_percent * 10000ull;
+
 	*s = (struct scheduler){ .clock = clock, .bytes_max = bytes_max, .seed = seed };
 	list_init(&s->conns);
 	list_init(&s->queue);
+	usage_rate_init(&s->quota, us_per_s, us_per_s * SCHED_QUOTA_BURST_S, seed);
 }
 
 void sched_release(struct scheduler *s)
 {
 	AZ(s->clients.len);
 	map_release(&s->clients);
+	usage_rate_release(&s->quota);
 }
 
 /* ---- clients ------------------------------------------------------------------ */
@@ -98,11 +103,36 @@ static void grant_quanta(struct scheduler *s, struct sched_client *client, uint6
 	client->iteration = s->iteration;
 }
 
-static void start_work(struct scheduler *s, struct sched_client *client)
+static void charge_quota(struct scheduler *s, uint64_t key, uint64_t us, uint64_t start_us)
 {
+	if (us > SCHED_CHARGE_MAX_US)
+		us = SCHED_CHARGE_MAX_US;
+	if (!(key & ADDRESS_BIT))
+		usage_rate_charge(&s->quota, key, (uint32_t)us, start_us / 1000);
+}
+
+void sched_charge_quota(struct scheduler *s, uint64_t key, uint64_t start_us)
+{
+	charge_quota(s, key, clock_us(s->clock) - start_us, start_us);
+}
+
+/* Returns false if the client must wait for its quota. */
+static bool start_work(struct scheduler *s, struct sched_client *client)
+{
+	uint64_t now_us = clock_us(s->clock);
+	uint64_t wait_us = usage_rate_wait_ms(&s->quota, client->key, now_us / 1000) * 1000;
+
 	AZ(s->running);
+	if (wait_us && !client->throttled)
+		metric_add(M_ACCOUNTS_THROTTLED, 1);
+	client->throttled = wait_us != 0;
+	if (now_us + wait_us < s->queue_us)
+		s->queue_us = now_us + wait_us;
+	if (wait_us)
+		return false;
 	s->running = client;
-	s->started_us = clock_us(s->clock);
+	s->started_us = now_us;
+	return true;
 }
 
 bool sched_begin(struct scheduler *s, struct sched_conn *c)
@@ -111,10 +141,9 @@ bool sched_begin(struct scheduler *s, struct sched_conn *c)
 
 	if (list_empty(&client->waiting)) {
 		grant_quanta(s, client, s->iteration - client->iteration);
-		if (client->debt_us < SCHED_QUANTUM_US && s->spent_us < SCHED_BUDGET_US) {
-			start_work(s, client);
+		if (client->debt_us < SCHED_QUANTUM_US && s->spent_us < SCHED_BUDGET_US &&
+		    start_work(s, client))
 			return true;
-		}
 	}
 	sched_defer(s, c);
 	return false;
@@ -124,6 +153,7 @@ void sched_charge(struct scheduler *s, uint64_t us)
 {
 	s->running->debt_us += us;
 	s->spent_us += us;
+	charge_quota(s, s->running->key, us, s->started_us);
 }
 
 void sched_end(struct scheduler *s)
@@ -147,6 +177,7 @@ void sched_defer(struct scheduler *s, struct sched_conn *c)
 	if (list_empty(&c->client->waiting))
 		list_append(&s->queue, &c->client->link);
 	list_append(&c->client->waiting, &c->wait);
+	s->queue_us = 0;
 	metric_add(M_INPUT_DEFERRED, 1);
 }
 
@@ -162,7 +193,8 @@ static void serve_client(struct scheduler *s, struct sched_client *client)
 	list_remove(&client->link);
 	list_append(&s->queue, &client->link);
 	grant_quanta(s, client, 1);
-	start_work(s, client);
+	if (!start_work(s, client))
+		return;
 	while (!list_empty(&client->waiting) && !sched_expired(s)) {
 		struct sched_conn *c =
 			container_of(client->waiting.next, struct sched_conn, wait);
@@ -180,6 +212,7 @@ static void serve_queue(struct scheduler *s)
 	struct list end;
 
 	list_append(&s->queue, &end);
+	s->queue_us = UINT64_MAX; /* lowered by start_work() */
 	s->spent_us = 0;
 	while (s->queue.next != &end && s->spent_us < SCHED_BUDGET_US)
 		serve_client(s, container_of(s->queue.next, struct sched_client, link));
@@ -188,6 +221,11 @@ static void serve_queue(struct scheduler *s)
 }
 
 /* ---- memory and connections --------------------------------------------------- */
+
+bool sched_may_buffer(const struct scheduler *s, const struct sched_conn *c, size_t bytes)
+{
+	return clock_us(s->clock) >= s->ceiling_until_us || c->client->bytes + bytes <= s->ceiling;
+}
 
 void sched_set_buffered(struct scheduler *s, struct sched_conn *c, size_t bytes)
 {
@@ -223,6 +261,8 @@ static void shed_memory(struct scheduler *s)
 				evict_conn(s, c, "memory");
 		}
 	}
+	s->ceiling = ceiling;
+	s->ceiling_until_us = clock_us(s->clock) + CEILING_US;
 }
 
 void sched_shed_connections(struct scheduler *s, uint32_t n)
@@ -256,7 +296,9 @@ void sched_run(struct scheduler *s)
 	metric_set(M_BUFFERED_BYTES, s->bytes);
 }
 
-bool sched_has_work(const struct scheduler *s)
+uint64_t sched_deadline_us(const struct scheduler *s)
 {
-	return !list_empty(&s->queue) || s->bytes > s->bytes_max;
+	if (s->bytes > s->bytes_max)
+		return 0;
+	return list_empty(&s->queue) ? UINT64_MAX : s->queue_us;
 }

@@ -10,6 +10,11 @@
  * after which the loop returns to Raft. Waiting input stays in the socket, so TCP slows the
  * sender down and nothing is dropped.
  *
+ * Quota. Fair shares alone let one account use all idle time, and everything else on the
+ * machine then queues for a CPU. An account is therefore also limited to a percentage of
+ * elapsed time, like Kafka's request quotas (KIP-124). Addresses have no quota, because any
+ * number of users can share one.
+ *
  * Memory. A connection reports the bytes that it has buffered. When the total exceeds the
  * budget, the scheduler closes connections of the clients that hold the most.
  *
@@ -20,9 +25,14 @@
 #include "base/clock.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "gateway/usage_rate.h"
 
 #define SCHED_QUANTUM_US 250
 #define SCHED_BUDGET_US 3000
+#define SCHED_QUOTA_BURST_S 1 /* an idle account saves up this many seconds of its quota */
+/* One piece of work counts for at most this much quota. A longer one means that the process
+ * was stalled, and must not lock the account out. */
+#define SCHED_CHARGE_MAX_US 20000
 /* A client with at most this many connections never loses one to make room for others. */
 #define SCHED_CONNECTIONS_KEPT 64
 
@@ -34,6 +44,7 @@ struct sched_client {
 	uint64_t iteration;   /* in which it last received a quantum */
 	uint64_t bytes;       /* buffered by all of its connections */
 	uint32_t connections;
+	bool throttled;       /* it waits for its quota */
 };
 
 struct sched_conn;
@@ -61,16 +72,20 @@ struct scheduler {
 	struct map clients;
 	struct list conns;    /* oldest first */
 	struct list queue;    /* clients with waiting connections */
+	uint64_t queue_us;    /* none of them can run before this time */
+	struct usage_rate quota;
 	struct sched_client *running;
 	uint64_t started_us;  /* of the running client's work */
 	uint64_t spent_us;    /* of the current budget */
 	uint64_t iteration;
 	uint64_t bytes, bytes_max;
+	uint64_t ceiling, ceiling_until_us; /* bytes per client after the last shedding */
 };
 
-/* `clock` is borrowed. `seed` is random and secret; it keys the hash of addresses. */
+/* `clock` is borrowed. `seed` is random and secret; it keys the hash of addresses.
+ * quota_percent is 1 to 100, or 0 for no quota. */
 void sched_init(struct scheduler *s, struct clock *clock, uint64_t bytes_max,
-		uint64_t seed);
+		unsigned quota_percent, uint64_t seed);
 /* All connections must have been removed. */
 void sched_release(struct scheduler *s);
 
@@ -91,6 +106,9 @@ bool sched_begin(struct scheduler *s, struct sched_conn *c);
 void sched_end(struct scheduler *s);
 /* Adds time that was spent elsewhere on behalf of the running client. */
 void sched_charge(struct scheduler *s, uint64_t us);
+/* Charges the time since start_us to the quota of client `key`, for work that was done
+ * outside sched_begin() and sched_end(). */
+void sched_charge_quota(struct scheduler *s, uint64_t key, uint64_t start_us);
 /* Returns true when the running client has used its quantum and should yield. */
 bool sched_expired(const struct scheduler *s);
 /* Queues the connection for ops->resume, unless it is already waiting. */
@@ -103,13 +121,17 @@ static inline bool sched_is_waiting(const struct sched_conn *c)
 	return !list_empty(&c->wait);
 }
 
+/* Returns false if memory was shed within the last second, and `bytes` more would make the
+ * client one of the largest holders. Admitting it would only displace a similar client, so
+ * that neither finishes. */
+bool sched_may_buffer(const struct scheduler *s, const struct sched_conn *c, size_t bytes);
 /* Records that the connection now buffers `bytes` (below 4 GiB). Never evicts. */
 void sched_set_buffered(struct scheduler *s, struct sched_conn *c, size_t bytes);
 
 /* Ends a loop iteration: resumes waiting connections and enforces the memory budget. */
 void sched_run(struct scheduler *s);
-/* Returns true if the loop must call sched_run() again without blocking. */
-bool sched_has_work(const struct scheduler *s);
+/* Returns the monotonic time by which the loop must call sched_run(), or UINT64_MAX. */
+uint64_t sched_deadline_us(const struct scheduler *s);
 /* Closes up to `n` of the oldest connections of the clients that have the most. */
 void sched_shed_connections(struct scheduler *s, uint32_t n);
 

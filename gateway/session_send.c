@@ -326,7 +326,7 @@ void send_on_frame(struct session *s, const struct wire *w)
 		session_error(s, P_TOO_MANY_OPEN, id, seq, NULL, "none");
 		return;
 	}
-	wait_ms = write_rate_wait_ms(&s->env->route->writes, s->account, s->env->now_us / 1000);
+	wait_ms = usage_rate_wait_ms(&s->env->route->writes, s->account, s->env->now_us / 1000);
 	if (wait_ms) {
 		session_error_rate(s, WRITE_RATE_BUCKET, wait_ms, id, seq);
 		return;

@@ -36,7 +36,7 @@ from values import Values, fields  # noqa: E402
 SETTINGS = [
     # Rate limits stay enabled, but high enough for requests to reach the shards.
     "sends.burst=1000000", "sends.stranger=1000000", "quota.write_rate=1GiB",
-    "quota.storage=1024GiB",
+    "quota.storage=1024GiB", "quota.request_percent=50", "gateway.reject_delay_ms=5ms",
     "gateway.auth_failures=1000000", "registration.number_codes=1000",
     "registration.country_codes=1000000",
     # Background work runs often, so that it reads what the fuzzer has stored.

@@ -86,6 +86,32 @@ def test_forged_tokens_are_limited_and_valid_ones_still_work(fresh_node, connect
     assert read_response(connect(fresh_node, header("GET /v1/account", alice.token)))[0] == 200
 
 
+def test_repeated_rejections_are_delayed_but_delivered(fresh_node, connect):
+    request = header("POST /v1/tokens/refresh", length=10_000)
+    with paused(fresh_node):
+        held = [connect(fresh_node, request) for _ in range(300)]
+    assert {read_response(s)[0] for s in held} == {413}
+    assert 0 < fresh_node.admin("stats")["stats"]["gateway_rejections_delayed"] <= 200
+    held = [connect(fresh_node, request) for _ in range(200)]
+    fresh_node.finish()   # with delayed responses pending
+
+
+def test_an_account_over_its_time_quota_waits_and_is_served(folder, connect):
+    node = Node(folder / "data", ["quota.request_percent=1"]).start()
+    try:
+        [[eve]] = people(node, 1)
+        s = connect(node)
+
+        def throttled():
+            for _ in range(50):
+                s.sendall(header("GET /v1/sync", eve.token))
+                assert read_response(s)[0] == 200
+            return node.admin("stats")["stats"]["gateway_accounts_throttled"]
+        until(throttled, "the account to be throttled", 15)
+    finally:
+        node.finish()
+
+
 def test_a_send_overtakes_another_clients_backlog(node):
     """Alice's send arrives after Eve's, but must not wait for the frames in front of it."""
     def frame(name, **fields):

@@ -69,7 +69,7 @@ static int setup(void **state)
 	b->g.rand = &rand_real;
 	b->g.read_buf = xcalloc(1, GATEWAY_READ_MAX);
 	list_init(&b->g.bridges);
-	sched_init(&b->g.sched, b->g.clock, 64u << 20, 1);
+	sched_init(&b->g.sched, b->g.clock, 64u << 20, 0, 1);
 	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds),
 			 0);
 	bridge_open(&b->g, fds[1], &addr, sizeof addr);
@@ -105,7 +105,7 @@ static void run_loop(struct bench *b)
 	uv_run(&b->loop, UV_RUN_NOWAIT);
 	do
 		sched_run(&b->g.sched);
-	while (sched_has_work(&b->g.sched));
+	while (sched_deadline_us(&b->g.sched) != UINT64_MAX);
 }
 
 static void shake(struct bench *b)

@@ -142,7 +142,7 @@ static int setup(void **state)
 	for (i = 0; i < GATEWAY_WHEEL; i++)
 		list_init(&g->wheel[i]);
 	g->wheel_slot = 50000 / GATEWAY_WHEEL_MS;
-	sched_init(&g->sched, g->clock, 64u << 20, 1);
+	sched_init(&g->sched, g->clock, 64u << 20, 0, 1);
 	route_init(&g->route, NULL, g->clock, g->rand);
 	g->env = (struct session_env){
 		.route = &g->route, .clock = g->clock, .rand = g->rand,

@@ -59,7 +59,7 @@ static int setup(void **state)
 
 	(void)state;
 	now_us = 0;
-	sched_init(&s, &clock, BYTES_MAX, 1);
+	sched_init(&s, &clock, BYTES_MAX, 0, 1);
 	return 0;
 }
 
@@ -70,7 +70,7 @@ static int teardown(void **state)
 		if (!conns[n_conns - 1].sched.evicted)
 			sched_remove(&s, &conns[n_conns - 1].sched);
 	assert_int_equal(s.bytes, 0);
-	assert_false(sched_has_work(&s));
+	assert_int_equal(sched_deadline_us(&s), UINT64_MAX);
 	sched_release(&s);
 	return 0;
 }
@@ -120,6 +120,63 @@ static void test_idle_client_runs_ahead_of_the_backlog(void **state)
 	assert_false(sched_begin(&s, &add_conn(3, 0, 0)->sched));
 }
 
+static void set_quota(unsigned percent)
+{
+	sched_release(&s);
+	sched_init(&s, s.clock, BYTES_MAX, percent, 1);
+}
+
+/* Runs the loop, which sleeps until each deadline. Returns the time slept. */
+static uint64_t run_until(uint64_t end_us)
+{
+	uint64_t slept_us = 0;
+
+	while (now_us < end_us) {
+		uint64_t deadline_us = sched_deadline_us(&s);
+
+		if (deadline_us > now_us) {
+			slept_us += deadline_us - now_us;
+			now_us = deadline_us;
+		}
+		now_us++;
+		sched_run(&s);
+	}
+	return slept_us;
+}
+
+static void test_loop_sleeps_while_an_account_is_over_its_quota(void **state)
+{
+	(void)state;
+	set_quota(10);
+	add_conn(HOSTILE, 300, 0);
+	assert_in_range(run_until(9000000), 7900000, 8000000);
+	assert_in_range(conns[0].used_us, 990000, 1010000); /* of 9 s and the burst */
+}
+
+static void test_address_has_no_quota(void **state)
+{
+	(void)state;
+	set_quota(10);
+	add_conn(sched_address_key(&s, (uint8_t[8]){ 1 }), 300, 0);
+	add_conn(HOSTILE, 300, 0);
+	assert_int_equal(run_until(8000000), 0);
+}
+
+static void test_quota_outlives_connections_and_ignores_a_stall(void **state)
+{
+	unsigned i;
+
+	(void)state;
+	set_quota(10);
+	now_us = 60000000;
+	for (i = 0; i < 20; i++)
+		sched_charge_quota(&s, HOSTILE, now_us - SCHED_CHARGE_MAX_US);
+	sched_charge_quota(&s, HONEST, 0);
+	assert_false(sched_begin(&s, &add_conn(HOSTILE, 0, 0)->sched));
+	assert_true(sched_begin(&s, &add_conn(HONEST, 0, 0)->sched));
+	sched_end(&s);
+}
+
 static void test_largest_holder_loses_memory_first(void **state)
 {
 	struct test_conn *honest = add_conn(HONEST, 0, 1000);
@@ -128,11 +185,15 @@ static void test_largest_holder_loses_memory_first(void **state)
 	(void)state;
 	for (i = 0; i < 100; i++)
 		sched_assign(&s, &add_conn(100 + i, 0, 100)->sched, HOSTILE);
-	assert_true(sched_has_work(&s));
+	assert_int_equal(sched_deadline_us(&s), 0);
 	sched_run(&s);
 	assert_in_range(s.bytes, BYTES_MAX / 2, BYTES_MAX);
 	assert_false(honest->sched.evicted);
 	assert_true(conns[1].sched.evicted);
+	assert_true(sched_may_buffer(&s, &honest->sched, 1000));
+	assert_false(sched_may_buffer(&s, &conns[100].sched, 1000));
+	now_us += 1000000;
+	assert_true(sched_may_buffer(&s, &conns[100].sched, 1000));
 }
 
 static void test_only_hoarders_lose_connections(void **state)
@@ -155,6 +216,9 @@ int main(void)
 		TEST(test_connections_and_request_cost_buy_no_extra_time),
 		TEST(test_iteration_is_bounded_and_no_client_starves),
 		TEST(test_idle_client_runs_ahead_of_the_backlog),
+		TEST(test_loop_sleeps_while_an_account_is_over_its_quota),
+		TEST(test_address_has_no_quota),
+		TEST(test_quota_outlives_connections_and_ignores_a_stall),
 		TEST(test_largest_holder_loses_memory_first),
 		TEST(test_only_hoarders_lose_connections),
 	};

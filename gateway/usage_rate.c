@@ -1,0 +1,71 @@
+#include "gateway/usage_rate.h"
+#include "base/alloc.h"
+#include "base/hash.h"
+
+#include <stdlib.h>
+
+#define NS_PER_MS 1000000ull
+#define NS_PER_S 1000000000ull
+
+struct usage_bucket {
+	uint64_t key, full_ns;
+};
+
+void usage_rate_init(struct usage_rate *rate, uint64_t units_per_s, uint64_t burst_units,
+		     uint64_t seed)
+{
+	*rate = (struct usage_rate){ .units_per_s = units_per_s, .seed = seed };
+	if (!units_per_s)
+		return;
+	rate->burst_ns = burst_units * NS_PER_S / units_per_s;
+	rate->buckets = xcalloc(USAGE_RATE_SETS, USAGE_RATE_WAYS * sizeof *rate->buckets);
+}
+
+void usage_rate_release(struct usage_rate *rate)
+{
+	free(rate->buckets);
+	*rate = (struct usage_rate){ 0 };
+}
+
+/* Returns the bucket of `key`, or the bucket to evict for it. */
+static struct usage_bucket *find_bucket(const struct usage_rate *rate, uint64_t key)
+{
+	const uint64_t seeded[2] = { rate->seed, key };
+	struct usage_bucket *set = rate->buckets +
+				   xxh3(seeded, sizeof seeded) % USAGE_RATE_SETS * USAGE_RATE_WAYS;
+	struct usage_bucket *least = set;
+	unsigned i;
+
+	for (i = 0; i < USAGE_RATE_WAYS; i++) {
+		if (set[i].key == key)
+			return &set[i];
+		if (set[i].full_ns < least->full_ns)
+			least = &set[i];
+	}
+	return least;
+}
+
+uint64_t usage_rate_wait_ms(const struct usage_rate *rate, uint64_t key, uint64_t now_ms)
+{
+	uint64_t empty_ns = now_ms * NS_PER_MS + rate->burst_ns;
+	const struct usage_bucket *b;
+
+	if (!rate->units_per_s)
+		return 0;
+	b = find_bucket(rate, key);
+	if (b->key != key || b->full_ns < empty_ns)
+		return 0;
+	return (b->full_ns - empty_ns) / NS_PER_MS + 1;
+}
+
+void usage_rate_charge(struct usage_rate *rate, uint64_t key, uint32_t units, uint64_t now_ms)
+{
+	struct usage_bucket *b;
+
+	if (!rate->units_per_s)
+		return;
+	b = find_bucket(rate, key);
+	if (b->key != key || b->full_ns < now_ms * NS_PER_MS)
+		*b = (struct usage_bucket){ key, now_ms * NS_PER_MS };
+	b->full_ns += units * NS_PER_S / rate->units_per_s;
+}

@@ -1,0 +1,33 @@
+/* Limits the rate at which each account uses a resource whose cost is known only afterwards:
+ * bytes written (quota.write_rate) or microseconds of processing (quota.request_percent).
+ *
+ * Each key has a token bucket, stored as the time at which the bucket is full again (GCRA,
+ * ITU-T I.371). Admission and charging are separate steps: a request is admitted while its
+ * bucket is not empty, and all work that it causes is then charged, even into debt. A
+ * request that needs several commands is therefore never refused halfway.
+ *
+ * Times are monotonic. Call only from the gateway's event loop. */
+#ifndef QUIPU_GATEWAY_USAGE_RATE_H
+#define QUIPU_GATEWAY_USAGE_RATE_H
+
+#include <stdint.h>
+
+#define USAGE_RATE_SETS 8192
+#define USAGE_RATE_WAYS 4          /* a full set evicts the key that has used least */
+
+struct usage_rate {
+	uint64_t units_per_s; /* 0: no limit. A zeroed struct is valid. */
+	uint64_t burst_ns, seed;
+	struct usage_bucket *buckets;
+};
+
+/* burst_units is at most 2^30. `seed` keys the hash table and must be unpredictable. */
+void usage_rate_init(struct usage_rate *rate, uint64_t units_per_s, uint64_t burst_units,
+		     uint64_t seed);
+void usage_rate_release(struct usage_rate *rate);
+/* Returns 0 if `key` may proceed now, or else the milliseconds until it may. */
+uint64_t usage_rate_wait_ms(const struct usage_rate *rate, uint64_t key, uint64_t now_ms);
+/* Takes `units` from the bucket of `key`. */
+void usage_rate_charge(struct usage_rate *rate, uint64_t key, uint32_t units, uint64_t now_ms);
+
+#endif
