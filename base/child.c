@@ -26,6 +26,7 @@ struct run {
 	struct children *of;
 	struct child *child;     /* NULL: cancelled */
 	struct list link;
+	uint64_t owner;
 	uv_process_t process;
 	uv_pipe_t in, out, err;
 	uv_timer_t deadline;
@@ -248,6 +249,7 @@ static void start(struct children *cs, struct child *c)
 
 	r->of = cs;
 	r->child = c;
+	r->owner = c->owner;
 	c->run = r;
 	cs->n_runs++;
 	list_append(&cs->runs, &r->link);
@@ -276,13 +278,29 @@ static void start(struct children *cs, struct child *c)
 	feed(r);
 }
 
+static bool owner_is_running(struct children *cs, uint64_t owner)
+{
+	LIST_FOREACH(l, &cs->runs)
+		if (owner && container_of(l, struct run, link)->owner == owner)
+			return true;
+	return false;
+}
+
+/* A job whose owner is busy goes to the back of the queue, behind other owners' jobs. */
 static void start_next(struct children *cs)
 {
-	while (!cs->closing && cs->n_runs < cs->at_once && !list_empty(&cs->waiting)) {
-		struct child *c = container_of(list_pop(&cs->waiting), struct child, link);
+	unsigned n = cs->n_waiting;
 
-		cs->n_waiting--;
-		start(cs, c);
+	while (n-- && !cs->closing && !list_empty(&cs->waiting)) {
+		struct child *c = container_of(cs->waiting.next, struct child, link);
+
+		if (owner_is_running(cs, c->owner)) {
+			list_append(&cs->waiting, list_pop(&cs->waiting));
+		} else if (cs->n_runs < cs->at_once) {
+			list_pop(&cs->waiting);
+			cs->n_waiting--;
+			start(cs, c);
+		}
 	}
 }
 

@@ -31,6 +31,7 @@ struct child {
 	int out_fd;              /* its output goes into this file; 0: into `out` */
 	size_t out_max;          /* bytes that `out` may have */
 	uint32_t timeout_ms;     /* from its start; CHILD_TIMEOUT_MS where 0 */
+	uint64_t owner;          /* owners take turns, with one job at a time each; 0: none */
 	/* status 0: it ran to its end, whatever it says of that in `code`.  Else
 	 * ERR_TIMEOUT, ERR_TOO_LARGE (it said more than out_max), ERR_DAMAGED (it crashed
 	 * or was killed), ERR_NOT_FOUND and others: it did not start. */

@@ -112,7 +112,7 @@ int picture_run(struct children *cs, struct picture *p)
 	AN(a < p->argv + PICTURE_ARGS);
 	p->child = (struct child){ .argv = p->argv, .fd = p->fd, .in = p->in,
 				   .in_len = p->in_len, .done = on_end, .arg = p,
-				   .timeout_ms = PICTURE_TIMEOUT_MS,
+				   .timeout_ms = PICTURE_TIMEOUT_MS, .owner = p->owner,
 				   .out_max = PICTURE_OUT_MAX + PICTURE_THUMB_MAX + 1024 };
 	return children_run(cs, &p->child);
 }

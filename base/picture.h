@@ -33,6 +33,7 @@ struct picture {
 	bool thumb;              /* a small one too */
 	bool still;              /* of an animation the first picture only */
 	bool locked;             /* not where the kernel lacks a part of the sandbox */
+	uint64_t owner;          /* as in struct child */
 	/* ERR_INVALID: no picture, not of a kind that is let through, or not what `type`
 	 * says.  ERR_FORMAT: a broken one.  ERR_TOO_LARGE, ERR_TIMEOUT, ERR_DAMAGED (it
 	 * crashed its decoder).  ERR_NOT_FOUND: no program; ERR_UNAVAILABLE: no sandbox.

@@ -125,7 +125,7 @@ static void post_picture(struct http_req *r)
 	x = xcalloc(1, sizeof *x);
 	x->p = (struct picture){ .fd = -1, .type = type, .format = "webp", .edge = EDGE,
 				 .thumb = true, .still = true, .locked = true,
-				 .done = made, .arg = r };
+				 .owner = r->claims.account, .done = made, .arg = r };
 	r->aside = x;
 	r->drop = let_go;
 	http_body(r, part, end);

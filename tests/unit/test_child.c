@@ -108,6 +108,29 @@ static void bytes_go_through(void **state)
 	free(in);
 }
 
+static void owners_take_turns(void **state)
+{
+	const char *const *slow = SHELL("exec sleep 600"), *const *quick = SHELL("printf x");
+	struct job hostile[6] = { 0 }, honest = { .child.owner = 3 };
+	unsigned i;
+
+	(void)state;
+	for (i = 0; i < 6; i++) {
+		hostile[i].child.owner = 1 + i / 3;
+		begin(&hostile[i], slow);
+	}
+	begin(&honest, quick);
+	while (!hostile[0].child.run)
+		uv_run(&loop, UV_RUN_NOWAIT);
+	assert_non_null(hostile[3].child.run);
+	child_cancel(&hostile[0].child);
+	answers(&honest, "x");
+	for (i = 0; i < 6; i++) {
+		assert_int_equal(hostile[i].ended, 0);
+		child_cancel(&hostile[i].child);
+	}
+}
+
 static void into_a_file(void **state)
 {
 	struct job j = { 0 };
@@ -297,6 +320,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(bytes_go_through),
+		T(owners_take_turns),
 		T(into_a_file),
 		T(a_file_is_read_from_where_it_stands),
 		T(it_gets_nothing_of_ours),
