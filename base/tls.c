@@ -21,6 +21,7 @@ struct tls {
 	SSL *ssl;
 	const uint8_t *in; /* lent by tls_feed() */
 	size_t in_len;
+	size_t received; /* bytes passed to tls_feed() in total */
 	struct buf *out;   /* lent by every call */
 	bool client, failed;
 	bool closed; /* their close_notify has come: nothing more to read */
@@ -504,6 +505,7 @@ int tls_feed(struct tls *t, const void *p, size_t n, struct buf *plain,
 
 	t->in = p;
 	t->in_len = n;
+	t->received += n;
 	t->out = out;
 	rv = feed(t, plain, e);
 	AN(rv || t->in_len == 0);
@@ -511,6 +513,16 @@ int tls_feed(struct tls *t, const void *p, size_t n, struct buf *plain,
 	t->in_len = 0;
 	t->out = NULL;
 	return rv;
+}
+
+size_t tls_handshake_bytes(const struct tls *t)
+{
+	/* OpenSSL allocates a ClientHello's declared length as soon as it has its header. */
+	const size_t client_hello_max = 129u << 10;
+
+	if (tls_is_up(t))
+		return 0;
+	return t->received + (SSL_get_state(t->ssl) == TLS_ST_SR_CLNT_HELLO ? client_hello_max : 0);
 }
 
 int tls_write(struct tls *t, const void *p, size_t n, struct buf *out,

@@ -63,6 +63,8 @@ int tls_feed(struct tls *t, const void *p, size_t n, struct buf *plain,
 	     struct buf *out, struct err *e);
 /* The handshake is over; writing is allowed. */
 bool tls_is_up(const struct tls *t);
+/* Estimates the memory that the peer's handshake messages occupy; 0 after the handshake. */
+size_t tls_handshake_bytes(const struct tls *t);
 /* Encrypt.  Full records of TLS_RECORD_MAX are cheapest. */
 int tls_write(struct tls *t, const void *p, size_t n, struct buf *out,
 	      struct err *e);

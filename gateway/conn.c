@@ -54,6 +54,7 @@ struct conn {
 	uint8_t events;        /* that the poll asks for */
 	struct buf pending;    /* plaintext that was read but not processed */
 	struct sched_conn sched;
+	uint64_t address; /* the scheduler's key for the client's address */
 	struct ws_reader reader;
 	uv_poll_t poll;
 	struct session session;
@@ -217,6 +218,16 @@ static void poll_again(struct conn *c)
 	poll_for(c, unsent(c) && !c->broken ? events | UV_WRITABLE : events);
 }
 
+/* The account pays only between the welcome and the close. Otherwise a removed device, whose
+ * token still verifies, could use up the account's time quota. */
+static void update_client(struct conn *c)
+{
+	bool accepted = c->session.account && c->session.state != SESSION_OPEN && !c->closing;
+
+	if (!sched_is_waiting(&c->sched))
+		sched_assign(&c->g->sched, &c->sched, accepted ? c->session.account : c->address);
+}
+
 /* Ends the handling of any event. May free the connection. */
 static void finish_event(struct conn *c)
 {
@@ -224,6 +235,7 @@ static void finish_event(struct conn *c)
 		conn_destroy(c);
 		return;
 	}
+	update_client(c);
 	sched_set_buffered(&c->g->sched, &c->sched, buffered_bytes(c));
 	poll_again(c);
 }
@@ -455,8 +467,7 @@ static void process_input(struct sched_conn *sc)
 	} else if (!c->tls || !c->tls->eof) {
 		on_readable(c);
 	}
-	if (c->session.said_hello)
-		sched_assign(&c->g->sched, sc, c->session.account);
+	update_client(c);
 	if (c->pending.len)
 		sched_defer(&c->g->sched, sc);
 	else if (c->tls && c->tls->eof && !c->got_close)
@@ -512,6 +523,7 @@ void conn_open(struct gateway *g, int fd, struct tlsconn *tls, uint64_t client,
 	c->g = g;
 	c->fd = fd;
 	c->tls = tls;
+	c->address = client;
 	c->text = format == WIRE_JSON;
 	c->slot = UINT64_MAX;
 	list_append(&g->conns, &c->link);

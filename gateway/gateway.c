@@ -151,6 +151,8 @@ int gateway_open(struct gateway **out, void *loop, struct node *node,
 	g->route.patience_ms = (uint32_t)conf->gateway.send_timeout_ms;
 	usage_rate_init(&g->route.writes, conf->quota.write_rate, conf->quota.write_burst,
 			rand_u64(g->rand));
+	usage_rate_init(&g->uploads, conf->quota.upload_rate, conf->quota.upload_burst,
+			rand_u64(g->rand));
 	env_init(g);
 	g->children = children_open(g->loop, PICTURE_AT_ONCE);
 	AZ(uv_timer_init(g->loop, &g->reaper));
@@ -204,6 +206,11 @@ void gateway_socket_gone(struct gateway *g)
 	AN(g->n_sockets > 0);
 	g->n_sockets--;
 	metric_set(M_CONNECTIONS, g->n_sockets);
+}
+
+uint32_t gateway_slots_used(const struct gateway *g)
+{
+	return g->n_sockets + (g->depot ? g->depot->open * GATEWAY_TRANSFER_FDS : 0);
 }
 
 void gateway_resume(struct gateway *g)
@@ -271,8 +278,8 @@ static void reclaim_connections(struct gateway *g)
 {
 	uint32_t max = (uint32_t)g->conf->gateway.max_connections, target = max - max / 8;
 
-	if (g->n_sockets > target)
-		sched_shed_connections(&g->sched, g->n_sockets - target);
+	if (gateway_slots_used(g) > target)
+		sched_shed_connections(&g->sched, gateway_slots_used(g) - target);
 }
 
 void gateway_tick(struct gateway *g)
@@ -347,6 +354,7 @@ void gateway_close(struct gateway *g)
 	children_close(g->children);
 	depot_close(g->depot);
 	sched_release(&g->sched);
+	usage_rate_release(&g->uploads);
 	route_release(&g->route);
 	tls_ctx_free(g->tls);
 	token_keys_free(g->keys);

@@ -76,12 +76,9 @@ static void on_connection(void *cls, struct MHD_Connection *mc, void **ctx,
 	if (toe == MHD_CONNECTION_NOTIFY_STARTED) {
 		const union MHD_ConnectionInfo *from =
 			MHD_get_connection_info(mc, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
-		struct in6_addr ip = ipaddr_from_sockaddr(from->client_addr);
-		uint8_t address[8];
 
-		admit_key(&ip, address);
 		p = xcalloc(1, sizeof *p);
-		p->address = sched_address_key(&h->g->sched, address);
+		p->address = sched_sockaddr_key(&h->g->sched, from->client_addr);
 		sched_add(&h->g->sched, &p->sched, &http_sched_ops, p->address);
 		p->h = h;
 		p->fd = MHD_get_connection_info(
@@ -96,6 +93,7 @@ static void on_connection(void *cls, struct MHD_Connection *mc, void **ctx,
 		sched_remove(&h->g->sched, &p->sched);
 		h->n_peers--;
 		gateway_socket_gone(h->g);
+		bridge_parser_closed(h->g, p->fd);
 		free(p);
 		*ctx = NULL;
 	}

@@ -64,6 +64,7 @@ struct http_req {
 	const char *url, *method, *version; /* borrowed from the library */
 	/* http_budget.c */
 	struct http_usage *usage; /* of the authenticated device, or NULL */
+	struct http_usage *transfers; /* of the client, if this is a media transfer */
 	uint64_t reserved;       /* bytes reserved for the body */
 	/* http_stream.c */
 	uint8_t stream;
@@ -129,6 +130,9 @@ uint64_t http_client(const struct http_req *r);
 /* Reserves r->length bytes for a body that is kept in memory. Call at most once, and only
  * for HTTP_STREAM routes; for the others it has been done. false: 429 was sent. */
 bool http_reserve_body(struct http_req *r);
+/* Takes one of the gateway's slots for media uploads and downloads until the request ends.
+ * Returns false after responding with 429. Call at most once per request. */
+bool http_admit_transfer(struct http_req *r);
 /* Reports the current size of the request's buffers to the scheduler. */
 void http_report_buffers(struct http_req *r);
 

@@ -9,11 +9,13 @@
 #include "base/hash.h"
 #include "base/metric.h"
 #include "gateway/rest.h"
+#include "media/depot.h"
 
 #include <stdlib.h>
 
 #define DEVICE_REQUESTS_MAX 64
 #define DEVICE_BODY_BYTES_MAX (4u << 20)
+#define TRANSFER_SHARE 4 /* a client may hold a quarter as many transfers as are free */
 #define RETRY_MS 1000
 #define DELAY_STEP_MS 20
 
@@ -29,6 +31,27 @@ struct http_usage {
 	uint32_t requests;
 };
 
+/* Counts one more request under `key`. */
+static struct http_usage *acquire_usage(struct http *h, uint64_t key)
+{
+	struct http_usage *u = map_get(&h->usage, key);
+
+	if (!u) {
+		u = xcalloc(1, sizeof *u);
+		u->key = key;
+		map_put(&h->usage, key, u);
+	}
+	u->requests++;
+	return u;
+}
+
+static void release_usage(struct http *h, struct http_usage **u)
+{
+	if (*u && --(*u)->requests == 0)
+		free(map_del(&h->usage, (*u)->key));
+	*u = NULL;
+}
+
 uint64_t http_client(const struct http_req *r)
 {
 	return http_peer(r)->sched.client->key;
@@ -38,7 +61,7 @@ void http_report_buffers(struct http_req *r)
 {
 	sched_set_buffered(&r->g->sched, &http_peer(r)->sched,
 			   r->reserved + r->keep.cap + r->reply.cap + (r->delayed ? MHD_MEMORY : 0) +
-				   (r->fill || r->part ? HTTP_BLOCK : 0));
+				   (r->transfers || r->part ? HTTP_BLOCK : 0));
 }
 
 static void on_device_checked(struct route_call *c, int err, const struct result *res)
@@ -79,25 +102,18 @@ static bool device_is_known_removed(struct gateway *g, const struct token_claims
 bool http_admit_device(struct http_req *r)
 {
 	const uint64_t device[] = { r->claims.account, r->claims.device };
-	struct map *usage = &r->g->http->usage;
-	uint64_t key = xxh3(device, sizeof device);
 
-	sched_assign(&r->g->sched, &http_peer(r)->sched, r->claims.account);
 	if (r->usage)
 		return true;
 	if (device_is_known_removed(r->g, &r->claims)) {
 		http_problem_status(r, ST_DEVICE_REMOVED);
 		return false;
 	}
-	r->usage = map_get(usage, key);
-	if (!r->usage) {
-		r->usage = xcalloc(1, sizeof *r->usage);
-		r->usage->key = key;
-		map_put(usage, key, r->usage);
-	}
+	sched_assign(&r->g->sched, &http_peer(r)->sched, r->claims.account);
+	r->usage = acquire_usage(r->g->http, xxh3(device, sizeof device));
 	r->usage->body_bytes += r->reserved;
 	/* A stolen token must not be able to block the signed request that revokes it. */
-	if (++r->usage->requests <= DEVICE_REQUESTS_MAX || r->route->bearer == HTTP_SIGNED)
+	if (r->usage->requests <= DEVICE_REQUESTS_MAX || r->route->bearer == HTTP_SIGNED)
 		return true;
 	rest_rate(r, "open-requests", RETRY_MS);
 	return false;
@@ -120,14 +136,36 @@ bool http_reserve_body(struct http_req *r)
 	return true;
 }
 
+/* A client's limit shrinks with the number of free slots, so the last slots go to clients
+ * that have none (dynamic thresholds: Choudhury and Hahne, IEEE/ACM ToN 1998). */
+bool http_admit_transfer(struct http_req *r)
+{
+	struct gateway *g = r->g;
+	uint64_t used = gateway_slots_used(g), max = g->conf->gateway.max_connections;
+	uint64_t free_slots = used < max ? (max - used) / GATEWAY_TRANSFER_FDS : 0;
+
+	if (free_slots > DEPOT_OPEN_MAX - g->depot->open)
+		free_slots = DEPOT_OPEN_MAX - g->depot->open;
+	AZ(r->transfers);
+	r->transfers = acquire_usage(g->http, http_client(r));
+	if ((r->transfers->requests - 1ull) * TRANSFER_SHARE >= free_slots) {
+		release_usage(g->http, &r->transfers);
+		rest_rate(r, "transfers", RETRY_MS);
+		return false;
+	}
+	g->depot->open++;
+	http_report_buffers(r);
+	return true;
+}
+
 void http_release_budget(struct http_req *r)
 {
-	if (!r->usage)
-		return;
-	r->usage->body_bytes -= r->reserved;
-	if (--r->usage->requests == 0)
-		free(map_del(&r->g->http->usage, r->usage->key));
-	r->usage = NULL;
+	if (r->usage)
+		r->usage->body_bytes -= r->reserved;
+	if (r->transfers)
+		r->g->depot->open--;
+	release_usage(r->g->http, &r->usage);
+	release_usage(r->g->http, &r->transfers);
 }
 
 bool http_delay_rejection(struct http_req *r)

@@ -29,6 +29,7 @@
 #define GATEWAY_WHEEL 256              /* slots of the timer wheel */
 #define GATEWAY_WHEEL_MS 128           /* per slot */
 #define GATEWAY_ORIGINS_MAX 32
+#define GATEWAY_TRANSFER_FDS 3         /* of a media transfer, besides its connection */
 
 struct children;
 struct depot;
@@ -48,6 +49,7 @@ struct gateway {
 	struct token_keys *keys;
 	struct route route;
 	struct scheduler sched;
+	struct usage_rate uploads; /* quota.upload_rate */
 	struct session_env env;
 	struct admit admit;
 	struct limits limits;
@@ -140,6 +142,9 @@ struct tlsconn;
 int bridge_leave(struct gateway *g, int http_fd, struct tlsconn **tls,
 		 struct buf *in);
 void bridge_tick(struct gateway *g, uint64_t now_ms);
+/* The HTTP parser is closing `http_fd`. Its bridge, if any, now counts as the connection and
+ * has a limited time to send the rest of the response. */
+void bridge_parser_closed(struct gateway *g, int http_fd);
 void bridge_close_all(struct gateway *g);
 
 /* rest_transparency.c */
@@ -161,5 +166,8 @@ bool gateway_is_ready(const struct gateway *g);
 /* Every descriptor that a client caused counts. */
 void gateway_socket_new(struct gateway *g);
 void gateway_socket_gone(struct gateway *g);
+/* Returns how much of gateway.max_connections is in use. Media transfers count with their
+ * file descriptors, because that limit also keeps descriptors free for the log. */
+uint32_t gateway_slots_used(const struct gateway *g);
 
 #endif

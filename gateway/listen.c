@@ -46,7 +46,7 @@ static void on_accepted(struct gateway *g, int fd, const struct sockaddr *sa)
 {
 	struct in6_addr peer = ipaddr_from_sockaddr(sa);
 
-	if (g->n_sockets >= g->conf->gateway.max_connections)
+	if (gateway_slots_used(g) >= g->conf->gateway.max_connections)
 		refuse_socket(fd);
 	else if (g->conf->gateway.proxy_protocol && cidr_list_contains(&g->proxy.trusted, &peer))
 		proxy_read_header(g, fd);

@@ -26,6 +26,7 @@
 struct peek {
 	struct list link;
 	struct gateway *g;
+	struct sched_conn sched; /* so that silent connections can be evicted */
 	int fd;
 	bool refused;
 	uint64_t deadline_ms;
@@ -104,6 +105,7 @@ static void on_closed(uv_handle_t *h)
 static void peek_end(struct peek *k)
 {
 	list_remove(&k->link);
+	sched_remove(&k->g->sched, &k->sched);
 	uv_poll_stop(&k->poll);
 	uv_close((uv_handle_t *)&k->poll, on_closed);
 	gateway_socket_gone(k->g);
@@ -168,6 +170,13 @@ static void on_poll(uv_poll_t *p, int status, int events)
 		peek_end(k);
 }
 
+static void on_evict(struct sched_conn *sc)
+{
+	peek_end(container_of(sc, struct peek, sched));
+}
+
+static const struct sched_ops peek_sched_ops = { .evict = on_evict };
+
 void peek_open(struct gateway *g, int fd, const struct sockaddr *addr,
 	       socklen_t len)
 {
@@ -180,6 +189,7 @@ void peek_open(struct gateway *g, int fd, const struct sockaddr *addr,
 	k->fd = fd;
 	k->deadline_ms = clock_ms(g->clock) + GATEWAY_HEAD_MS;
 	list_append(&g->peeks, &k->link);
+	sched_add(&g->sched, &k->sched, &peek_sched_ops, sched_sockaddr_key(&g->sched, addr));
 	gateway_socket_new(g);
 	AZ(uv_poll_init(g->loop, &k->poll, fd));
 	k->poll.data = k;

@@ -7,6 +7,7 @@
 #include "base/addr.h"
 #include "base/alloc.h"
 #include "base/conf.h"
+#include "base/fetch.h"
 #include "base/logf.h"
 #include "base/stdfd.h"
 #include "consensus/link.h"
@@ -473,6 +474,8 @@ static void share_descriptors(struct conf *c)
 	clients = rl.rlim_cur > own ? rl.rlim_cur - own : 0;
 	if (clients < rl.rlim_cur / 4)
 		clients = rl.rlim_cur / 4; /* a shard rarely needs all of its own */
+	/* Outgoing requests: clients choose Web Push servers, which may never respond. */
+	clients -= clients / 4 < FETCH_OPEN_MAX ? clients / 4 : FETCH_OPEN_MAX;
 	if (c->gateway.tls_cert[0])
 		clients /= FDS_PER_TLS_CLIENT;
 	if (clients >= c->gateway.max_connections)

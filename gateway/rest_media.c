@@ -45,7 +45,6 @@ struct uploading {
 	bool asks;               /* where the upload is, and brings nothing */
 	enum { OPENING, PULLING, SYNCING, CUTTING, FINISHING, LEAVING } step;
 	struct upload *u;
-	bool entered;
 	struct buf made;         /* rest_keep(): all of it, and no body comes; put so far */
 	size_t put;
 };
@@ -61,8 +60,6 @@ static void let_go(struct http_req *r)
 
 	if (x->u)
 		upload_end(x->u, false);
-	if (x->entered)
-		depot_leave(r->g->depot);
 	buf_release(&x->made);
 	free(x);
 }
@@ -172,6 +169,13 @@ static void leave(struct http_req *r)
 
 /* ---- its body ------------------------------------------------------------------------- */
 
+/* Counts bytes that were written, even if a wrong checksum discards them later. */
+static void charge_upload(struct http_req *r, uint64_t n)
+{
+	metric_add(M_MEDIA_IN, n);
+	usage_rate_charge(&r->g->uploads, r->claims.account, (uint32_t)n, clock_ms(r->g->clock));
+}
+
 static size_t part(struct http_req *r, const void *p, size_t n)
 {
 	const struct err *e;
@@ -182,7 +186,7 @@ static size_t part(struct http_req *r, const void *p, size_t n)
 		return 0;
 	}
 	n = upload_put(up(r)->u, p, n);
-	metric_add(M_MEDIA_IN, n);
+	charge_upload(r, n);
 	return n;
 }
 
@@ -197,7 +201,7 @@ static void pulled(struct http_req *r)
 	bool gone;
 	uint64_t n = upload_pulled(up(r)->u, &gone);
 
-	metric_add(M_MEDIA_IN, n);
+	charge_upload(r, n);
 	http_passed(r, n, gone);
 }
 
@@ -307,11 +311,8 @@ static void open_file(struct http_req *r)
 	struct uploading *x = up(r);
 	const struct upload_user user = { .done = on_done, .room = on_room, .arg = r };
 
-	x->entered = depot_enter(r->g->depot);
-	if (!x->entered) {
-		http_problem_route(r, ERR_UNAVAILABLE);
+	if (!http_admit_transfer(r))
 		return;
-	}
 	x->u = upload_new(r->g->depot->lanes, r->g->depot->store, x->name, x->size,
 			  x->digest, &user);
 	x->step = OPENING;
@@ -342,12 +343,16 @@ static bool body_fields(struct http_req *r)
 {
 	const char *type = http_field(r, "Content-Type"),
 		   *sum = http_field(r, "Upload-Checksum");
+	uint64_t wait_ms =
+		usage_rate_wait_ms(&r->g->uploads, r->claims.account, clock_ms(r->g->clock));
 	struct uploading *x = up(r);
 
 	if (!type || strcasecmp(type, "application/offset+octet-stream"))
 		refuse(r, 415, "media-type", "A part is application/offset+octet-stream");
 	else if (sum && !tus_checksum(sum, &x->sum))
 		rest_bad(r, "Upload-Checksum is sha256 or sha1, and its sum in base64");
+	else if (wait_ms)
+		rest_rate(r, "upload-bytes", wait_ms);
 	x->summed = sum != NULL;
 	return !r->status;
 }

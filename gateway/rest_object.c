@@ -58,7 +58,6 @@ static void let_go(struct http_req *r)
 		close(x->fd);
 	outflow_free(x->outflow);
 	buf_release(&x->part);
-	depot_leave(r->g->depot);
 	free(x);
 }
 
@@ -287,10 +286,8 @@ static void look(struct http_req *r, bool shown)
 	struct media_store *s = r->g->depot->store;
 	struct reading *x;
 
-	if (!depot_enter(r->g->depot)) {
-		http_problem_route(r, ERR_UNAVAILABLE);
+	if (!http_admit_transfer(r))
 		return;
-	}
 	x = xcalloc(1, sizeof *x);
 	x->shown = shown;
 	r->aside = x;

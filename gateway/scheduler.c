@@ -1,7 +1,9 @@
 #include "gateway/scheduler.h"
 #include "base/alloc.h"
 #include "base/hash.h"
+#include "base/ipaddr.h"
 #include "base/metric.h"
+#include "gateway/admit.h"
 
 #include <stdlib.h>
 
@@ -35,6 +37,15 @@ uint64_t sched_address_key(const struct scheduler *s, const uint8_t address[8])
 	return xxh3_parts(parts, 2) | ADDRESS_BIT;
 }
 
+uint64_t sched_sockaddr_key(const struct scheduler *s, const struct sockaddr *addr)
+{
+	struct in6_addr ip = ipaddr_from_sockaddr(addr);
+	uint8_t address[8];
+
+	admit_key(&ip, address);
+	return sched_address_key(s, address);
+}
+
 static void attach_conn(struct scheduler *s, struct sched_conn *c, uint64_t key)
 {
 	struct sched_client *client = map_get(&s->clients, key);
@@ -46,14 +57,15 @@ static void attach_conn(struct scheduler *s, struct sched_conn *c, uint64_t key)
 		list_init(&client->waiting);
 		map_put(&s->clients, key, client);
 	}
-	client->connections++;
+	client->references++;
+	client->connections += !c->evicted;
 	client->bytes += c->bytes;
 	c->client = client;
 }
 
 static void free_if_unused(struct scheduler *s, struct sched_client *client)
 {
-	if (client->connections || client == s->running)
+	if (client->references || client == s->running)
 		return;
 	map_del(&s->clients, client->key);
 	free(client);
@@ -62,7 +74,8 @@ static void free_if_unused(struct scheduler *s, struct sched_client *client)
 static void detach_conn(struct scheduler *s, struct sched_conn *c)
 {
 	c->client->bytes -= c->bytes;
-	c->client->connections--;
+	c->client->references--;
+	c->client->connections -= !c->evicted;
 	free_if_unused(s, c->client);
 	c->client = NULL;
 }
@@ -242,6 +255,7 @@ static void evict_conn(struct scheduler *s, struct sched_conn *c, const char *re
 	sched_set_buffered(s, c, 0);
 	list_remove(&c->link);
 	c->evicted = true;
+	c->client->connections--;
 	c->ops->evict(c);
 }
 

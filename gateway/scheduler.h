@@ -43,11 +43,13 @@ struct sched_client {
 	uint64_t debt_us;     /* time used and not yet covered by quanta */
 	uint64_t iteration;   /* in which it last received a quantum */
 	uint64_t bytes;       /* buffered by all of its connections */
-	uint32_t connections;
+	uint32_t references;  /* connections, including evicted ones that are still closing */
+	uint32_t connections; /* not evicted */
 	bool throttled;       /* it waits for its quota */
 };
 
 struct sched_conn;
+struct sockaddr;
 
 struct sched_ops {
 	/* Does the work that sched_begin() deferred. May call sched_defer() or free `c`. */
@@ -92,6 +94,8 @@ void sched_release(struct scheduler *s);
 /* Returns the client key of a network address. The key of an account is its ID; the two
  * kinds never collide, and neither is 0. */
 uint64_t sched_address_key(const struct scheduler *s, const uint8_t address[8]);
+/* The same for the peer of a socket. */
+uint64_t sched_sockaddr_key(const struct scheduler *s, const struct sockaddr *addr);
 
 /* Registers a connection of client `key`. `ops` is borrowed until sched_remove(). */
 void sched_add(struct scheduler *s, struct sched_conn *c, const struct sched_ops *ops,

@@ -201,7 +201,8 @@ static void pump(struct bridge *b)
 		b->deadline_ms = clock_ms(b->g->clock) + BRIDGE_LINGER_MS;
 	if (b->net.eof && !b->app.out.len && b->app.fd >= 0)
 		shutdown(b->app.fd, SHUT_WR);
-	sched_set_buffered(&b->g->sched, &b->sched, b->net.out.cap + b->app.out.cap);
+	sched_set_buffered(&b->g->sched, &b->sched,
+			   b->net.out.cap + b->app.out.cap + tls_handshake_bytes(b->tls));
 	side_poll(&b->net, !sched_is_waiting(&b->sched) &&
 			   b->app.out.len < BRIDGE_QUEUE_MAX &&
 			   b->net.out.len < BRIDGE_ANSWERS_MAX && !b->failed,
@@ -331,8 +332,6 @@ void bridge_open(struct gateway *g, int fd, const struct sockaddr *addr,
 {
 	struct bridge *b = xcalloc(1, sizeof *b);
 	struct err e = { 0 };
-	struct in6_addr ip = ipaddr_from_sockaddr(addr);
-	uint8_t address[8];
 
 	b->g = g;
 	b->app.fd = b->http_fd = -1;
@@ -350,9 +349,7 @@ void bridge_open(struct gateway *g, int fd, const struct sockaddr *addr,
 	gateway_socket_new(g);
 	b->deadline_ms = clock_ms(g->clock) + GATEWAY_HEAD_MS;
 	list_append(&g->bridges, &b->link);
-	admit_key(&ip, address);
-	sched_add(&g->sched, &b->sched, &bridge_sched_ops,
-		  sched_address_key(&g->sched, address));
+	sched_add(&g->sched, &b->sched, &bridge_sched_ops, sched_sockaddr_key(&g->sched, addr));
 	side_open(&b->net, b, fd);
 	side_poll(&b->net, true, on_net);
 }
@@ -401,6 +398,18 @@ int bridge_leave(struct gateway *g, int http_fd, struct tlsconn **tls,
 	side_release(&b->net);
 	bridge_close(b);
 	return fd;
+}
+
+void bridge_parser_closed(struct gateway *g, int http_fd)
+{
+	struct bridge *b = map_del(&g->bridge_of, (uint64_t)http_fd);
+
+	if (!b)
+		return;
+	b->counted = true;
+	gateway_socket_new(g);
+	if (b->deadline_ms == UINT64_MAX)
+		b->deadline_ms = clock_ms(g->clock) + GATEWAY_BODY_MS;
 }
 
 void bridge_tick(struct gateway *g, uint64_t now_ms)

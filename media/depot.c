@@ -92,20 +92,6 @@ bool depot_has_url(const struct depot *d, const char *name)
 	return has;
 }
 
-bool depot_enter(struct depot *d)
-{
-	if (d->open == DEPOT_OPEN_MAX)
-		return false;
-	d->open++;
-	return true;
-}
-
-void depot_leave(struct depot *d)
-{
-	AN(d->open > 0);
-	d->open--;
-}
-
 int depot_reload(struct depot *d, struct err *e)
 {
 	if (d->bucket && s3_reload(d->store, e))

@@ -37,7 +37,7 @@ struct depot {
 	struct clock *clock;
 	const struct conf *conf;
 	struct collector *collector;
-	unsigned open;           /* up- and downloads */
+	unsigned open;           /* uploads and downloads; the gateway counts them */
 	enum level level;        /* of the disk that the folder is on */
 	uint64_t left, total;    /* bytes, at the last look */
 	uint64_t look_ms;        /* the next one */
@@ -70,8 +70,5 @@ bool depot_url(const struct depot *d, const char *name, uint32_t seconds, struct
 bool depot_has_url(const struct depot *d, const char *name);
 /* Is there room for new uploads? */
 bool depot_has_room(const struct depot *d);
-/* One more up- or download; false: DEPOT_OPEN_MAX are open.  depot_leave() ends it. */
-bool depot_enter(struct depot *d);
-void depot_leave(struct depot *d);
 
 #endif

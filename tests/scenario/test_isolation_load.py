@@ -16,13 +16,31 @@ import subprocess
 import pytest
 from websockets.frames import Frame, Opcode
 
-from lib import wire
+from lib import certs, tus, wire
 from lib.checked import BUILD, WAIT_S
 from lib.device import people
 from lib.server import Node, until
 
 STATE_BYTES = 1_398_000
 BUFFER_MAX = 64 << 20
+
+
+@pytest.fixture
+def start(folder):
+    """Starts a node with the given settings, and stops it when the test ends."""
+    with contextlib.ExitStack() as stack:
+        def start_node(*settings, **options):
+            node = Node(folder / "data", list(settings), **options).start()
+            stack.callback(node.finish)
+            return node
+        yield start_node
+
+
+@pytest.fixture
+def tls_node(start, folder):
+    certs.ca(folder)
+    certs.leaf(folder, "web", "localhost")
+    return start(f"gateway.tls_cert={folder}/web.crt", f"gateway.tls_key={folder}/web.key")
 
 
 @pytest.fixture
@@ -44,6 +62,20 @@ def header(line, token=None, length=None):
     if length:
         text += f"Content-Type: application/json\r\nContent-Length: {length}\r\n"
     return (text + "\r\n").encode()
+
+
+UPGRADE = header("GET /v1/stream")[:-2] + (
+    "Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"
+    f"Sec-WebSocket-Key: {'A' * 22}==\r\nSec-WebSocket-Protocol: {wire.CBOR}\r\n\r\n").encode()
+
+
+def frame(name, **fields):
+    payload = wire.encode(name, {"id": 0, **fields}, wire.CBOR)
+    return Frame(Opcode.BINARY, payload).serialize(mask=True)
+
+
+def metric(node, name):
+    return node.admin("stats")["stats"][name]
 
 
 def read_response(s):
@@ -91,33 +123,26 @@ def test_repeated_rejections_are_delayed_but_delivered(fresh_node, connect):
     with paused(fresh_node):
         held = [connect(fresh_node, request) for _ in range(300)]
     assert {read_response(s)[0] for s in held} == {413}
-    assert 0 < fresh_node.admin("stats")["stats"]["gateway_rejections_delayed"] <= 200
+    assert 0 < metric(fresh_node, "gateway_rejections_delayed") <= 200
     held = [connect(fresh_node, request) for _ in range(200)]
     fresh_node.finish()   # with delayed responses pending
 
 
-def test_an_account_over_its_time_quota_waits_and_is_served(folder, connect):
-    node = Node(folder / "data", ["quota.request_percent=1"]).start()
-    try:
-        [[eve]] = people(node, 1)
-        s = connect(node)
+def test_an_account_over_its_time_quota_waits_and_is_served(start, connect):
+    node = start("quota.request_percent=1")
+    [[eve]] = people(node, 1)
+    s = connect(node)
 
-        def throttled():
-            for _ in range(50):
-                s.sendall(header("GET /v1/sync", eve.token))
-                assert read_response(s)[0] == 200
-            return node.admin("stats")["stats"]["gateway_accounts_throttled"]
-        until(throttled, "the account to be throttled", 15)
-    finally:
-        node.finish()
+    def throttled():
+        for _ in range(50):
+            s.sendall(header("GET /v1/sync", eve.token))
+            assert read_response(s)[0] == 200
+        return metric(node, "gateway_accounts_throttled")
+    until(throttled, "the account to be throttled", 15)
 
 
 def test_a_send_overtakes_another_clients_backlog(node):
     """Alice's send arrives after Eve's, but must not wait for the frames in front of it."""
-    def frame(name, **fields):
-        payload = wire.encode(name, {"id": 0, **fields}, wire.CBOR)
-        return Frame(Opcode.BINARY, payload).serialize(mask=True)
-
     async def scenario():
         [eve], [alice], [bob] = people(node, 3)
         for device in bob, alice, eve:
@@ -210,41 +235,81 @@ def test_unfinished_bodies_of_many_accounts_share_one_budget(fresh_node, connect
     assert read_response(upload)[0] == 204
 
 
-def test_unfinished_websocket_frames_share_the_budget(folder, connect):
-    node = Node(folder / "data", ["gateway.hello_ms=600s"]).start()
-    upgrade = header("GET /v1/stream")[:-2] + (
-        "Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"
-        f"Sec-WebSocket-Key: {'A' * 22}==\r\nSec-WebSocket-Protocol: {wire.CBOR}\r\n\r\n"
-    ).encode()
+def test_unfinished_websocket_frames_share_the_budget(start, connect):
+    node = start("gateway.hello_ms=600s")
     size = 130_000
-    try:
-        held = [connect(node, upgrade) for _ in range(600)]
-        for s in held:
-            assert s.recv(4096).startswith(b"HTTP/1.1 101")
-            s.sendall(struct.pack("!BBQI", 0x82, 0xff, size, 0) + bytes(size - 1))
-        until(lambda: (len(held) - len(readable(held))) * size <= BUFFER_MAX,
-              "frames within the budget", 15)
-        for s in held:
-            s.close()
-    finally:
-        node.finish()
+    held = [connect(node, UPGRADE) for _ in range(600)]
+    for s in held:
+        assert s.recv(4096).startswith(b"HTTP/1.1 101")
+        s.sendall(struct.pack("!BBQI", 0x82, 0xff, size, 0) + bytes(size - 1))
+    until(lambda: (len(held) - len(readable(held))) * size <= BUFFER_MAX,
+          "frames within the budget", 15)
+    for s in held:
+        s.close()
 
 
-def test_one_address_cannot_keep_all_connection_slots(folder, connect):
-    node = Node(folder / "data", ["gateway.max_connections=160"]).start()
-    try:
-        [[alice]] = people(node, 1)
-        own = connect(node, header("GET /v1/account", alice.token))
-        assert read_response(own)[0] == 200
-        held = []
-        for _ in range(159):
-            held.append(connect(node, header("GET /livez")))
-            read_response(held[-1])
-        until(lambda: len(readable(held)) >= 20, "free connection slots", 15)
-        assert not readable([own])
-        assert read_response(connect(node, header("GET /livez")))[0] == 200
-    finally:
-        node.finish()
+def test_one_address_cannot_keep_all_connection_slots(start, connect):
+    node = start("gateway.max_connections=160")
+    [[alice]] = people(node, 1)
+    own = connect(node, header("GET /v1/account", alice.token))
+    assert read_response(own)[0] == 200
+    held = []
+    for _ in range(159):
+        held.append(connect(node, header("GET /livez")))
+        read_response(held[-1])
+    until(lambda: len(readable(held)) >= 20, "free connection slots", 15)
+    assert not readable([own])
+    assert read_response(connect(node, header("GET /livez")))[0] == 200
+
+
+def test_silent_connections_are_evicted(start, connect):
+    node = start("gateway.max_connections=160")
+    held = [connect(node) for _ in range(160)]
+    until(lambda: len(readable(held)) >= 20, "free connection slots", 15)
+    metrics = read_response(connect(node, header("GET /metrics")))[1]
+    assert b'quipu_connections_evicted_total{resource="connections"}' in metrics
+
+
+def test_a_removed_device_does_not_use_the_accounts_time_quota(start, connect):
+    node = start("quota.request_percent=1")
+    [[own, removed]] = people(node, 1, devices=2)
+    node.admin("device-remove", account=f"{own.account:016x}", device=removed.number)
+    pongs = Frame(Opcode.PONG, b"").serialize(mask=True) * 1_000_000
+    s = connect(node, UPGRADE + frame("hello", token=removed.token, agent="a", window=1) + pongs)
+    with contextlib.suppress(OSError):
+        s.shutdown(socket.SHUT_WR)
+        while s.recv(4096):
+            pass
+    assert metric(node, "gateway_input_deferred") > 0
+    assert metric(node, "gateway_accounts_throttled") == 0
+
+
+def test_unfinished_tls_handshakes_share_the_budget(tls_node, connect):
+    declared = 131_000
+    record = b"\x16\x03\x01\x00\x04" + b"\x01" + declared.to_bytes(3, "big")
+    held = [connect(tls_node, record) for _ in range(600)]
+    until(lambda: metric(tls_node, "gateway_buffered_bytes") > BUFFER_MAX // 2 and
+          (len(held) - len(readable(held))) * declared <= BUFFER_MAX, "evicted handshakes", 15)
+
+
+def test_unread_downloads_leave_slots_and_descriptors_for_others(start, connect):
+    node = start("shards.count=1", wrap=["sh", "-c", 'ulimit -n 500; exec "$@"', "sh"])
+    [eve], [alice] = people(node, 2)
+    large = tus.Upload(node.address, eve.token, bytes(16 << 20)).whole()
+    url = json.loads(tus.call(node.address, "POST", f"{large.url}/url", eve.token).content)["url"]
+    statuses = {connect(node, header(f"GET {url}")).recv(12)[-3:] for _ in range(130)}
+    assert statuses == {b"200", b"429"}
+    assert tus.Upload(node.address, alice.token, b"hi").whole().get().content == b"hi"
+
+
+def test_discarded_upload_parts_count_against_the_upload_rate(start):
+    node = start("quota.upload_rate=1", "quota.upload_burst=1KiB")
+    [eve], [alice] = people(node, 2)
+    upload = tus.Upload(node.address, eve.token, bytes(2048))
+    upload.create()
+    assert upload.patch(Upload_Checksum="sha256 " + tus.text(bytes(32))).status == 460
+    assert json.loads(upload.patch(end=0).content)["bucket"] == "upload-bytes"
+    tus.Upload(node.address, alice.token, bytes(2048)).whole()
 
 
 def test_bystanders_can_send_during_every_attack_of_the_benchmark(fresh_node):

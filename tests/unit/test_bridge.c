@@ -29,6 +29,7 @@ void gateway_socket_gone(struct gateway *g)
 }
 
 static bool was_taken; /* by the HTTP parser */
+static int parser_fd;
 
 void http_take(struct gateway *g, int fd, const struct sockaddr *addr, socklen_t len)
 {
@@ -36,7 +37,7 @@ void http_take(struct gateway *g, int fd, const struct sockaddr *addr, socklen_t
 	(void)addr;
 	(void)len;
 	was_taken = true;
-	close(fd);
+	parser_fd = fd;
 }
 
 struct bench {
@@ -96,6 +97,8 @@ static int teardown(void **state)
 	SSL_free(b->ssl);
 	SSL_CTX_free(b->ctx);
 	close(b->fd);
+	if (was_taken)
+		close(parser_fd);
 	free(b);
 	return 0;
 }
@@ -167,12 +170,24 @@ static void the_first_plain_bytes_go_to_the_parser(void **state)
 	assert_true(was_taken);
 }
 
+static void a_bridge_that_outlives_the_parser_is_counted_and_expires(void **state)
+{
+	struct bench *b = *state;
+
+	the_first_plain_bytes_go_to_the_parser(state);
+	bridge_parser_closed(&b->g, parser_fd);
+	assert_int_equal(b->g.n_sockets, 1);
+	bridge_tick(&b->g, clock_ms(b->g.clock) + GATEWAY_BODY_MS);
+	assert_true(list_empty(&b->g.bridges));
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(answers_that_nobody_reads_stop_the_reading),
+		T(a_bridge_that_outlives_the_parser_is_counted_and_expires),
 		T(half_a_record_and_the_end),
 		T(the_first_plain_bytes_go_to_the_parser),
 	};
