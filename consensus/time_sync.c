@@ -4,7 +4,7 @@
 #include "base/metric.h"
 #include "consensus/cluster_time.h"
 #include "consensus/node_impl.h"
-#include "log/seal.h"
+#include "log/clock_file.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -13,9 +13,6 @@
 #define STARTUP_GRACE_MS 10000 /* time to reach a majority before a suspension is logged */
 /* Later dates (after 2074) do not raise the ceiling, so a wrong date cannot exhaust it. */
 #define CEILING_TIME_MAX_MS (LAMPORT_MAX / 4 * 3 / LAMPORT_PER_MS)
-
-enum { FILE_REFERENCE = 16, FILE_CEILING = 24, FILE_FLOOR = 32, FILE_SIZE = 48 };
-static const struct seal file_format = { "QUIPUCK1", "clock file", 1 };
 
 struct time_sync {
 	struct cluster_time time;
@@ -33,7 +30,7 @@ struct time_sync {
 	struct {
 		struct disk_work work;
 		struct disk *disk;
-		uint8_t bytes[FILE_SIZE];
+		uint8_t bytes[CLOCK_FILE_SIZE];
 		uint64_t due_ms;
 		int64_t reference, floor; /* as last written */
 		bool running;
@@ -190,7 +187,7 @@ static void write_file(struct disk_work *w)
 	struct time_sync *s = container_of(w, struct time_sync, save.work);
 
 	s->save.status = disk_replace_file(s->save.disk, "clock", "clock.new", s->save.bytes,
-					   FILE_SIZE, &s->save.err);
+					   CLOCK_FILE_SIZE, &s->save.err);
 }
 
 static void on_file_written(struct disk_work *w)
@@ -207,18 +204,17 @@ static void on_file_written(struct disk_work *w)
 static void save_if_due(struct node *n, uint64_t now_ms)
 {
 	struct time_sync *s = n->time_sync;
+	struct clock_file file;
 	bool stepped = llabs(s->time.reference - s->save.reference) > CLOCK_STEP_MS ||
 		       llabs(s->time.floor - s->save.floor) > CLOCK_STEP_MS;
 
 	if (s->save.running || n->deaf || n->level >= LEVEL_READONLY ||
 	    (now_ms < s->save.due_ms && !stepped))
 		return;
-	seal_begin(&file_format, file_format.version, s->save.bytes, FILE_SIZE);
-	put_u64(s->save.bytes + FILE_REFERENCE, cluster_time_reference_ms(&s->time));
-	put_u64(s->save.bytes + FILE_CEILING, time_sync_lamport_ceiling(n));
-	if (s->time.floor)
-		put_u64(s->save.bytes + FILE_FLOOR, now_ms + (uint64_t)s->time.floor);
-	seal_end(s->save.bytes, FILE_SIZE);
+	file.reference_ms = cluster_time_reference_ms(&s->time);
+	file.ceiling = time_sync_lamport_ceiling(n);
+	file.floor_ms = s->time.floor ? now_ms + (uint64_t)s->time.floor : 0;
+	clock_file_encode(&file, s->save.bytes);
 	s->save.reference = s->time.reference;
 	s->save.floor = s->time.floor;
 	s->save.due_ms = now_ms + SAVE_INTERVAL_MS;
@@ -228,17 +224,18 @@ static void save_if_due(struct node *n, uint64_t now_ms)
 	s->save.disk->ops->work(s->save.disk, &s->save.work);
 }
 
-static int read_file(struct disk *disk, uint8_t bytes[FILE_SIZE], struct err *e)
+static int read_file(struct disk *disk, struct clock_file *file, struct err *e)
 {
+	uint8_t bytes[CLOCK_FILE_SIZE];
 	struct disk_file *f;
 	size_t got;
 	int rv = disk->ops->open(disk, "clock", DISK_READ, &f, e);
 
 	if (rv)
 		return rv;
-	rv = disk->ops->pread(f, bytes, FILE_SIZE, 0, &got, e);
+	rv = disk->ops->pread(f, bytes, CLOCK_FILE_SIZE, 0, &got, e);
 	disk->ops->close(f);
-	return rv ? rv : seal_check(&file_format, bytes, got, FILE_SIZE, e);
+	return rv ? rv : clock_file_decode(file, bytes, got, e);
 }
 
 static uint64_t newest_record_ms(const struct node *n)
@@ -256,18 +253,17 @@ static uint64_t newest_record_ms(const struct node *n)
 void time_sync_load(struct node *n)
 {
 	struct time_sync *s = n->time_sync;
-	uint8_t bytes[FILE_SIZE] = { 0 };
+	struct clock_file file = { 0 };
 	struct err e = { 0 };
-	int rv = read_file(n->env.disk, bytes, &e);
-	uint64_t saved_ms = rv ? newest_record_ms(n) : get_u64(bytes + FILE_REFERENCE);
-	uint64_t floor_ms = rv ? 0 : get_u64(bytes + FILE_FLOOR);
+	int rv = read_file(n->env.disk, &file, &e);
+	uint64_t saved_ms = rv ? newest_record_ms(n) : file.reference_ms;
 
 	if (!rv)
-		raise_ceiling(s, get_u64(bytes + FILE_CEILING));
+		raise_ceiling(s, file.ceiling);
 	else if (rv != ERR_NOT_FOUND)
 		log_event(LOG_WARN, "clock_file_failed", "why=%s", log_quote(e.msg));
-	if (floor_ms && floor_ms <= CLOCK_UNIX_MAX_MS)
-		s->time.floor = (int64_t)(floor_ms - s->opened_ms);
+	if (file.floor_ms)
+		s->time.floor = (int64_t)(file.floor_ms - s->opened_ms);
 	if (saved_ms && saved_ms <= CLOCK_UNIX_MAX_MS)
 		cluster_time_restore(&s->time, saved_ms,
 				     n->cfg.max_downtime_ms + SAVE_INTERVAL_MS);

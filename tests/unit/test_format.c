@@ -3,6 +3,7 @@
  * these files.  QUIPU_GOLDEN=write makes them anew: only for a new format version. */
 #include "base/alloc.h"
 #include "base/bytes.h"
+#include "log/clock_file.h"
 #include "log/journal.h"
 #include "log/journal_format.h"
 #include "log/nodemeta.h"
@@ -213,6 +214,21 @@ static void test_recovered(void **state)
 		bytes[i] ^= 0x10;
 		assert_int_not_equal(recovered_decode(&got, bytes, i, &e), 0);
 	}
+}
+
+static void test_clock_file(void **state)
+{
+	struct clock_file c = { 1700000000500, 123456789, 1700000000000 }, got;
+	uint8_t bytes[CLOCK_FILE_SIZE];
+	struct err e;
+
+	(void)state;
+	clock_file_encode(&c, bytes);
+	golden("clock", bytes, sizeof bytes);
+	assert_int_equal(clock_file_decode(&got, bytes, sizeof bytes, &e), 0);
+	assert_memory_equal(&got, &c, sizeof c);
+	bytes[20] ^= 1;
+	assert_int_equal(clock_file_decode(&got, bytes, sizeof bytes, &e), ERR_CHECKSUM);
 }
 
 static void test_replicameta_open(void **state)
@@ -512,6 +528,7 @@ int main(void)
 		cmocka_unit_test(test_replicameta),
 		cmocka_unit_test(test_replicameta_open),
 		cmocka_unit_test(test_recovered),
+		cmocka_unit_test(test_clock_file),
 		cmocka_unit_test(test_nodemeta_versions),
 		cmocka_unit_test(test_nodemeta_first_start),
 		cmocka_unit_test(test_journal),
