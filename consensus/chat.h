@@ -32,6 +32,7 @@
 #define CHAT_LEAVES (1ull << 63)  /* in COPY: this is the member's last record */
 #define CHAT_MEMBERS_MAX 1024
 #define CHAT_GROUPS_MAX 4096      /* of an account, that hear of its lost devices */
+#define CHAT_IGNORED_MAX 256      /* of those, groups whose records the account drops */
 #define CHAT_TOLD_MAX CHAT_GROUPS_MAX /* by one record; members, old and new, are fewer */
 #define CHAT_CLASS_EVENT 7        /* protocol.md 9: by the server */
 /* Flags of deliveries that only apply can know (gateway/deliver.h). */
@@ -42,6 +43,8 @@
 #define CHAT_FLAG_LOST (1u << 16)
 /* With CHAT_FLAG_LOST: the account was registered again without its PIN. */
 #define CHAT_FLAG_REREGISTERED (1u << 20)
+/* With CHAT_FLAG_LOST: notify only the group whose id is in the first 8 bytes of `mid`. */
+#define CHAT_FLAG_ONE_GROUP (1u << 21)
 /* Bytes of records that one command may make, and one batch. */
 #define CHAT_RAW_MAX (384u << 10)
 #define CHAT_RECORD_OVERHEAD 160  /* of a copy, beside its body */

@@ -190,7 +190,7 @@ static void item_new(struct fan *f, const struct record *r)
 	uint64_t members[CHAT_TOLD_MAX];
 	struct fan_item *it = xcalloc(1, sizeof *it);
 	struct chat_copy *k = &it->copy;
-	unsigned n;
+	unsigned n = 0;
 
 	it->lost = !chat_is(r->key);
 	it->key = r->key;
@@ -216,9 +216,12 @@ static void item_new(struct fan *f, const struct record *r)
 	memcpy(k->mid, r->mid, 16);
 	list_append(&f->items, &it->link);
 	f->n_items++;
-	n = it->lost ? machine_groups_of(&f->shard->machine, r->key, members)
-		     : machine_group_members(&f->shard->machine, r->key, r->offset,
-					     members);
+	if (!it->lost)
+		n = machine_group_members(&f->shard->machine, r->key, r->offset, members);
+	else if (r->msg_flags & CHAT_FLAG_ONE_GROUP)
+		members[n++] = get_u64(r->mid);
+	else
+		n = machine_groups_of(&f->shard->machine, r->key, members);
 	item_split(f, it, members, n);
 }
 

@@ -83,7 +83,7 @@ unsigned machine_groups_of(struct machine *m, uint64_t account, uint64_t *groups
 	const uint8_t *row = row_get(m->store, T_GROUPS_OF, &key, 8, &len);
 
 	for (i = 0; i < len / 8; i++)
-		groups[i] = get_u64(row + 8 * i);
+		groups[i] = get_u64(row + 8 * i) | CHAT_ID; /* ignored groups lack the bit */
 	return i;
 }
 

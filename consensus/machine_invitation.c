@@ -5,9 +5,10 @@
  *
  *   accepted   in T_GROUPS_OF only: its records are delivered
  *   pending    in T_INVITATIONS too: its records are charged to the inviter's budget
- *   ignored    in neither: its records are dropped
+ *   ignored    in T_GROUPS_OF without the CHAT_ID bit: its records are dropped
  *
- * Ignoring a group needs no storage, so an attacker cannot overflow that state. */
+ * In all three states the group is notified of a re-registration, a new device list or an
+ * erasure. If there is no room to record an ignored group, the account is removed from it. */
 #include "base/groupchange.h"
 #include "consensus/chat.h"
 #include "consensus/contact.h"
@@ -63,13 +64,14 @@ static void remove_entry(struct machine *m, unsigned table, uint32_t size, uint6
 	row_put(m->store, table, &key, 8, len - size);
 }
 
+/* `group` lacks the CHAT_ID bit if it is ignored. The bit does not affect the order. */
 static void list_group(struct machine *m, uint64_t account, uint64_t group)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len, at = 0;
 	uint8_t *row = account_row(m, T_GROUPS_OF, account, &len);
 
-	while (at < len && get_u64(row + at) < group)
+	while (at < len && (get_u64(row + at) | CHAT_ID) < (group | CHAT_ID))
 		at += 8;
 	if ((at < len && get_u64(row + at) == group) || len / 8 >= CHAT_GROUPS_MAX)
 		return;
@@ -98,18 +100,50 @@ static uint64_t inviter_of(struct machine *m, uint64_t account, uint64_t group)
 	return entry ? get_u64(entry + 8) : 0;
 }
 
-static void settle_group(struct machine *m, uint64_t account, uint64_t group, bool accept)
+static void forget_group(struct machine *m, uint64_t account, uint64_t group)
 {
 	remove_entry(m, T_INVITATIONS, INVITATION_SIZE, account, group);
+	remove_entry(m, T_GROUPS_OF, 8, account, group);
+	remove_entry(m, T_GROUPS_OF, 8, account, group & ~CHAT_ID);
+}
+
+static void accept_group(struct machine *m, uint64_t account, uint64_t group)
+{
+	remove_entry(m, T_INVITATIONS, INVITATION_SIZE, account, group);
+	remove_entry(m, T_GROUPS_OF, 8, account, group & ~CHAT_ID);
+	list_group(m, account, group);
+}
+
+static void ignore_group(struct machine *m, uint64_t account, uint64_t group)
+{
+	uint32_t len, at, ignored = 0;
+	const uint8_t *row;
+	struct record *removal;
+
+	forget_group(m, account, group);
+	row = account_row(m, T_GROUPS_OF, account, &len);
+	for (at = 0; at < len; at += 8)
+		ignored += !chat_is(get_u64(row + at));
+	if (ignored < CHAT_IGNORED_MAX && len / 8 < CHAT_GROUPS_MAX) {
+		list_group(m, account, group & ~CHAT_ID);
+		return;
+	}
+	removal = machine_groups_tell(m, account, 0); /* not NULL, because the row exists */
+	removal->msg_flags |= CHAT_FLAG_ONE_GROUP;
+	put_u64(removal->mid, group);
+}
+
+static void settle_group(struct machine *m, uint64_t account, uint64_t group, bool accept)
+{
 	if (accept)
-		list_group(m, account, group);
+		accept_group(m, account, group);
 	else
-		remove_entry(m, T_GROUPS_OF, 8, account, group);
+		ignore_group(m, account, group);
 }
 
 /* Settles one invitation whose inviter has since been accepted or blocked. Returns false if
  * there is none. An undecided invitation is never dropped: other accounts could then cut the
- * invitee off from a group, and the group from the invitee's device changes. */
+ * invitee off from a group. */
 static bool settle_decided_invitation(struct machine *m, uint64_t account)
 {
 	uint32_t len, at;
@@ -127,9 +161,9 @@ static bool settle_decided_invitation(struct machine *m, uint64_t account)
 	return false;
 }
 
-/* An inviter may have as many pending invitations as a non-contact may send messages. Further
- * groups stay ignored, as do all new ones while the list is full. */
-static void add_invitation(struct machine *m, uint64_t account, uint64_t group, uint64_t inviter)
+/* An inviter may have as many pending invitations as a non-contact may send messages. Returns
+ * false if that limit is reached or the list is full. */
+static bool add_invitation(struct machine *m, uint64_t account, uint64_t group, uint64_t inviter)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len, at, pending = 0;
@@ -138,16 +172,17 @@ static void add_invitation(struct machine *m, uint64_t account, uint64_t group, 
 	for (at = 0; at < len; at += INVITATION_SIZE)
 		pending += get_u64(row + at + 8) == inviter;
 	if (m->quota.non_contact.burst && pending >= m->quota.non_contact.burst)
-		return;
+		return false;
 	if (len == INVITATIONS_MAX * INVITATION_SIZE) {
 		if (!settle_decided_invitation(m, account))
-			return;
+			return false;
 		len -= INVITATION_SIZE;
 	}
 	row = row_put(m->store, T_INVITATIONS, &key, 8, len + INVITATION_SIZE);
 	put_u64(row + len, group);
 	put_u64(row + len + 8, inviter);
 	list_group(m, account, group);
+	return true;
 }
 
 static bool adds_member(const struct group_delivery *d)
@@ -179,13 +214,14 @@ static bool filter_by_consent(struct machine *m, const struct group_delivery *d,
 	bool full;
 
 	if (is_own_action(d)) {
-		settle_group(m, d->account, d->group, true);
+		accept_group(m, d->account, d->group);
 		return true;
 	}
 	if (adds_member(d)) {
-		settle_group(m, d->account, d->group, sender == TRUST_CONTACT);
-		if (sender == TRUST_NONE)
-			add_invitation(m, d->account, d->group, d->copy->sender);
+		forget_group(m, d->account, d->group);
+		if (sender != TRUST_NONE ||
+		    !add_invitation(m, d->account, d->group, d->copy->sender))
+			settle_group(m, d->account, d->group, sender == TRUST_CONTACT);
 	}
 	/* Changes by a blocked member are delivered: they decide who receives keys. */
 	if (sender == TRUST_BLOCKED && d->copy->cls != CHAT_CLASS_EVENT)
@@ -196,7 +232,7 @@ static bool filter_by_consent(struct machine *m, const struct group_delivery *d,
 		       (full && sender == TRUST_CONTACT);
 	invited_by = trust_in(m, d->account, *inviter);
 	if (invited_by == TRUST_CONTACT) {
-		settle_group(m, d->account, d->group, true);
+		accept_group(m, d->account, d->group);
 		*inviter = 0;
 	}
 	return invited_by != TRUST_BLOCKED;
@@ -207,15 +243,17 @@ bool invitation_filter(struct machine *m, const struct group_delivery *d, uint64
 	const uint8_t *row = machine_account(m, d->account);
 	bool deliver = row && !(get_u32(row + A_FLAGS) & ACCOUNT_ERASED);
 	bool is_event = d->copy->cls == CHAT_CLASS_EVENT;
+	size_t n_recs = m->n_recs;
 
 	*inviter = 0;
 	if (deliver && get_u32(row + A_FLAGS) & ACCOUNT_PEOPLE && m->level >= FEATURE_ISOLATION)
 		deliver = filter_by_consent(m, d, inviter);
 	else if (is_event && !d->leaves)
-		list_group(m, d->account, d->group);
+		accept_group(m, d->account, d->group);
 	if (is_event && d->leaves)
-		settle_group(m, d->account, d->group, false);
-	return deliver;
+		forget_group(m, d->account, d->group);
+	/* The batch has room for one record per member, and a removal takes precedence. */
+	return deliver && m->n_recs == n_recs;
 }
 
 int invitation_resolve(struct machine *m, uint64_t account, uint64_t group, bool accept)

@@ -217,9 +217,28 @@ static void test_invitations_cannot_fill_the_list_of_groups(void **state)
 	assert_true(group_send(GROUP(1), EVE, 1)); /* the oldest was not displaced */
 	set_contact(CROWD + 1, CONTACT_BLOCKED);
 	assert_true(group_add(GROUP(i), EVE));
-	assert_int_equal(machine_groups_of(&w->m, BOB, groups), INVITATIONS_MAX);
+	assert_int_equal(machine_groups_of(&w->m, BOB, groups), INVITATIONS_MAX + 1);
 	assert_false(group_send(GROUP(1), EVE, 1));
 	assert_true(group_send(GROUP(2), EVE, 1));
+}
+
+static void test_an_ignored_group_is_either_recorded_or_left(void **state)
+{
+	uint64_t groups[CHAT_GROUPS_MAX], i;
+
+	begin(state);
+	set_contact(EVE, CONTACT_BLOCKED);
+	assert_true(group_add(GROUP(1), ALICE));
+	for (i = 2; i < 2 + CHAT_IGNORED_MAX; i++)
+		assert_false(group_add(GROUP(i), EVE));
+	group_add(GROUP(i), EVE);
+	assert_int_equal(w->m.n_recs, 1);
+	assert_int_equal(recs[0].msg_flags, CHAT_FLAG_LOST | CHAT_FLAG_ONE_GROUP);
+	assert_int_equal(get_u64(recs[0].mid), GROUP(i));
+	assert_true(group_send(GROUP(5), BOB, 1)); /* accepting adds no second entry */
+	assert_int_equal(machine_groups_of(&w->m, BOB, groups), CHAT_IGNORED_MAX + 1);
+	for (i = 0; i <= CHAT_IGNORED_MAX; i++)
+		assert_int_equal(groups[i], GROUP(i + 1));
 }
 
 static void test_older_batches_keep_their_rules(void **state)
@@ -246,6 +265,7 @@ int main(void)
 		T(a_pending_group_uses_the_budget_of_its_inviter),
 		T(a_blocked_account_delivers_nothing_through_groups),
 		T(invitations_cannot_fill_the_list_of_groups),
+		T(an_ignored_group_is_either_recorded_or_left),
 		T(older_batches_keep_their_rules),
 	};
 
