@@ -3,11 +3,14 @@
 #include "base/assert.h"
 #include "consensus/contact.h"
 #include "gateway/admin_impl.h"
+#include "gateway/met.h"
 
 static void on_protected(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 
+	if (r->g->env.met)
+		met_forget(r->g->env.met, r->account, 0);
 	if (!admin_came_through(r, err, res))
 		return;
 	if (res->status && res->status != ST_IF_MATCH)

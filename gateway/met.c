@@ -48,9 +48,10 @@ static void on_told(struct route_call *c, int status, const struct result *res)
 {
 	struct met *m = c->arg;
 
-	if (status)
+	/* The shard stored no contact for an account without settings. */
+	if (status || res->status == ST_NOT_FOUND)
 		met_forget(m, c->cmd.account, c->priv[0]);
-	else if (res->status == ST_NOT_FOUND)
+	if (!status && res->status == ST_NOT_FOUND)
 		note(m, c->cmd.account, 0, clock_ms(c->route->clock));
 	route_put(c->route, c);
 }
