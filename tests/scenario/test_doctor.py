@@ -250,13 +250,13 @@ CASES = [
                              300_000), "300 ms"),
     ("fsync-slow", ERROR, put(["stats", "stats", "journal_fsync_seconds", "p99_us"],
                               1_300_000), "1300 ms"),
-    ("clock-skew", WARN, 5000, "ms from this machine's"),
-    ("clock-skew", ERROR, -HOUR, "-3"),
+    ("clock-skew", WARN, 5000, " s from this machine's"),
+    ("clock-skew", ERROR, -960 * HOUR, "-40.0 days"),
     ("clock-skew", ERROR, put(["status", "clock"], {"source": "majority", "skew_ms": HOUR}),
-     "ms from the cluster time"),
+     "+60.0 min from the cluster time"),
     ("clock-skew", WARN, put(["status", "clock"], {"source": "no-majority"}), "no majority"),
     ("expiry-suspended", WARN, put(["status", "clock"], {
-        "suspended": True, "reason": "stepped", "skew_ms": HOUR}), "stepped (skew 3600 s)"),
+        "suspended": True, "reason": "stepped", "skew_ms": HOUR}), "stepped (skew +60.0 min)"),
     ("cert-expiry", WARN, lambda s: s[2]["certs"].update(
         gateway_until=int(time.time()) + 20 * 86400), "its gateway ends in"),
     ("cert-expiry", ERROR, lambda s: s[2]["certs"].update(links_until=5), "has expired"),

@@ -445,15 +445,31 @@ static void check_config(struct doctor *d, struct doctor_node *nd, const char *n
 
 /* ---- nodes against each other -------------------------------------------------- */
 
+/* Formats a skew in the largest unit of which it has at least two. Returns `out`. */
+static const char *format_skew(char out[32], int64_t ms)
+{
+	static const struct {
+		int64_t ms;
+		const char *name;
+	} units[] = { { 86400000, "days" }, { 3600000, "h" }, { 60000, "min" }, { 1000, "s" } };
+	size_t i = 0;
+
+	while (i + 1 < sizeof units / sizeof units[0] && imaxabs(ms / units[i].ms) < 2)
+		i++;
+	snprintf(out, 32, "%+.1f %s", (double)ms / (double)units[i].ms, units[i].name);
+	return out;
+}
+
 static void check_clock(struct doctor *d, struct doctor_node *nd, const char *name)
 {
 	const json_t *clock = json_object_get(nd->status, "clock");
 	int64_t skew = json_integer_value(json_object_get(clock, "skew_ms"));
 	const char *baseline = "the cluster time";
+	char text[32];
 
 	if (json_is_true(json_object_get(clock, "suspended")))
-		doctor_find(d, DOCTOR_EXPIRY, DOCTOR_WARN, name, "%s (skew %" PRId64 " s)",
-			    ctl_s(clock, "reason"), skew / 1000);
+		doctor_find(d, DOCTOR_EXPIRY, DOCTOR_WARN, name, "%s (skew %s)",
+			    ctl_s(clock, "reason"), format_skew(text, skew));
 	else if (!strcmp(ctl_s(clock, "source"), "no-majority"))
 		doctor_find(d, DOCTOR_CLOCK, DOCTOR_WARN, name,
 			    "no majority of the nodes currently agrees on the time");
@@ -464,7 +480,7 @@ static void check_clock(struct doctor *d, struct doctor_node *nd, const char *na
 	if (imaxabs(skew) > CLOCK_WARN_MS)
 		doctor_find(d, DOCTOR_CLOCK,
 			    imaxabs(skew) > CLOCK_ERROR_MS ? DOCTOR_ERROR : DOCTOR_WARN, name,
-			    "%" PRId64 " ms from %s", skew, baseline);
+			    "%s from %s", format_skew(text, skew), baseline);
 }
 
 static void check_origin(struct doctor *d, const struct doctor_node *nd, const char *name)
