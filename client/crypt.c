@@ -40,26 +40,6 @@ int crypt_row_put(struct crypt *x, enum crypt_table t, uint64_t id, uint32_t sub
 	return rv;
 }
 
-int crypt_row_open(const struct keyrows *rows, const struct vault *v, enum crypt_table t,
-		   uint64_t id, uint32_t sub, struct buf *out)
-{
-	const struct client_row *row = keyrows_get(rows, (uint8_t)t, id, sub);
-	struct vault_place at;
-	uint8_t key[12];
-
-	if (!row)
-		return ERR_NOT_FOUND;
-	at = place(key, t, id, sub);
-	buf_reserve(out, row->len);
-	return vault_open(v, &at, row->value, row->len, out);
-}
-
-int crypt_row_get(const struct crypt *x, enum crypt_table t, uint64_t id, uint32_t sub,
-		  struct buf *out)
-{
-	return crypt_row_open(&x->rows, x->cfg.vault, t, id, sub, out);
-}
-
 static int decrypt_row(const struct vault *v, const struct client_row *row,
 		       enum crypt_table table, struct buf *out)
 {
@@ -71,6 +51,20 @@ static int decrypt_row(const struct vault *v, const struct client_row *row,
 	at = place(key, table, row->id, row->sub);
 	buf_reserve(out, row->len);
 	return vault_open(v, &at, row->value, row->len, out);
+}
+
+int crypt_row_open(const struct keyrows *rows, const struct vault *v, enum crypt_table t,
+		   uint64_t id, uint32_t sub, struct buf *out)
+{
+	const struct client_row *row = keyrows_get(rows, (uint8_t)t, id, sub);
+
+	return row ? decrypt_row(v, row, t, out) : ERR_NOT_FOUND;
+}
+
+int crypt_row_get(const struct crypt *x, enum crypt_table t, uint64_t id, uint32_t sub,
+		  struct buf *out)
+{
+	return crypt_row_open(&x->rows, x->cfg.vault, t, id, sub, out);
 }
 
 int crypt_read_group(const struct vault *v, const struct client_row *row,
