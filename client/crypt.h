@@ -182,7 +182,8 @@ struct crypt_wish {
 };
 /* Have it made; to create a group, `group` is a new random id (group_is()).  CRYPT_EV_GROUP or
  * CRYPT_EV_GROUP_REFUSED follows; what is sent to the group meanwhile waits for it.  ERR_FULL:
- * another change is being made. */
+ * another change is being made. An approval is refused with "unverified" unless the user has
+ * verified the member's new identity (crypt_accept()). */
 int crypt_group_change(struct crypt *x, uint64_t group, const struct crypt_wish *wish,
 		       struct err *e);
 /* The invitation that is good now, without a title.  False: this device knows none; there may

@@ -212,15 +212,6 @@ static void mark_readable_from_now(struct crypt *x, struct room *r)
 	crypt_row_put(x, CRYPT_ROOM_LISTS, r->group, 1, row, sizeof row);
 }
 
-/* The user meant to approve the holder that was already waiting, not a later one. */
-static bool supersedes_approval(const struct room *r, const struct groupchange *c)
-{
-	return c->action == GROUPCHANGE_REREGISTERED && r->wish &&
-	       r->wish->change.action == GROUPCHANGE_APPROVE &&
-	       r->wish->change.targets[0] == c->actor &&
-	       groupstate_unapproved(&r->state, c->actor);
-}
-
 static enum step take_change(struct crypt *x, struct room *r, const void *bytes, size_t n)
 {
 	bool member = groupstate_standing(&r->state, x->cfg.account) != GROUP_NOBODY;
@@ -235,8 +226,6 @@ static enum step take_change(struct crypt *x, struct room *r, const void *bytes,
 	step = signature(x, r, &c);
 	if (step != STEP_DONE)
 		return step;
-	if (supersedes_approval(r, &c))
-		r->wish->superseded = true;
 	if (room_is_misled(r, &c) || group_rules(&r->state, &c) != GROUP_ACCEPTED)
 		return STEP_BAD;
 	r->looked = 0;

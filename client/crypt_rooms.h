@@ -29,7 +29,6 @@ struct wish {
 	uint32_t last;
 	uint8_t hash[SHA256_LEN];
 	bool made;
-	bool superseded;           /* approve: the target was re-registered once more */
 	bool misled;               /* join: its link was made by another change than that says */
 };
 

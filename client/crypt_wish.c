@@ -126,6 +126,16 @@ static bool is_so(const struct crypt *x, const struct room *r)
 	}
 }
 
+/* Returns whether the user has verified an identity that is at least as new as the latest
+ * statement about the member. The new holder may not have published a device list yet. */
+static bool holder_is_verified(const struct crypt *x, const struct room *r, uint64_t account)
+{
+	struct crypt_person p;
+
+	crypt_person(x, account, &p);
+	return p.verified && !p.changed && p.epoch >= (uintptr_t)map_get(&r->lists, account);
+}
+
 /* On top of the newest change.  False: the rules are against it. */
 static bool sign_wish(struct crypt *x, struct room *r, const char **problem)
 {
@@ -153,6 +163,10 @@ static bool sign_wish(struct crypt *x, struct room *r, const char **problem)
 	*problem = group_verdict_name(verdict);
 	if (verdict != GROUP_ACCEPTED)
 		return false;
+	if (c.action == GROUPCHANGE_APPROVE && !holder_is_verified(x, r, c.targets[0])) {
+		*problem = "unverified";
+		return false;
+	}
 	memcpy(r->wish->change.hash, c.hash, sizeof c.hash);
 	if (c.action == GROUPCHANGE_LINK && c.data_len) {
 		struct invitation made = r->wish->link;
@@ -183,8 +197,6 @@ enum call room_wish_due(struct crypt *x, struct room *r)
 		problem = group_verdict_name(GROUP_EXISTS);
 	else if (r->wish->misled)
 		problem = "group-history";
-	else if (r->wish->superseded)
-		problem = "superseded";
 	else if (join && inside && !so)
 		problem = group_verdict_name(GROUP_NO_LINK);
 	if (so || problem || !sign_wish(x, r, &problem)) {

@@ -13,6 +13,7 @@ struct crypt_os {
 	uv_prepare_t prepare; /* before the loop waits: what came in may have made calls due */
 	uv_timer_t timer;
 	bool ready;
+	bool list_conflicted; /* the server has returned list-epoch before */
 	bool change;          /* of a group, is asked for */
 	unsigned open;        /* rest, prepare, timer */
 	void (*closed)(void *arg);
@@ -44,6 +45,11 @@ static void complain(struct crypt_os *o, unsigned status, const char *body, size
 			return;
 		while (p + len < body + n && p[len] != '"' && len < 40)
 			len++;
+	}
+	/* One conflict is normal after a re-registration: it reveals the earlier device lists. */
+	if (!o->list_conflicted && len == strlen("list-epoch") && !memcmp(p, "list-epoch", len)) {
+		o->list_conflicted = true;
+		return;
 	}
 	snprintf(why, sizeof why, "keys: HTTP status %u %.*s", status, (int)len, p ? p : "");
 	o->cfg.trouble(o->cfg.arg, why);

@@ -48,11 +48,13 @@ static const struct command {
 	  "                       members GROUP, list; promote|demote|owner GROUP WHO,\n"
 	  "                       rules GROUP write|add|name everybody|admins,\n"
 	  "                       approval GROUP on|off: a member re-registered without\n"
-	  "                       the PIN gets no keys until: approve GROUP WHO;\n"
+	  "                       the PIN gets no keys until an admin runs safety WHO\n"
+	  "                       same, then group approve GROUP WHO;\n"
 	  "                       rename GROUP NAME; invite GROUP [new|off], which\n"
 	  "                       shows what others give to: group join INVITATION;\n"
 	  "                       invitations lists groups that non-contacts added you\n"
-	  "                       to; accept|decline GROUP responds to one",
+	  "                       to; accept|decline GROUP responds to one. Until you\n"
+	  "                       accept, you miss all but the first messages",
 	  cmd_group },
 	{ "safety", "WHO", "the number that both of you must see; also\n"
 	  "                       safety WHO same, once you have compared it, or\n"

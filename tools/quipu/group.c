@@ -57,8 +57,9 @@ static const char *why_not(const char *problem)
 			    "invite GROUP new` ends that one and makes another" },
 		{ "unknown-recipient", "one of them has no account here, or will not be added by "
 				       "you" },
-		{ "superseded", "cannot approve the member: the number was registered once more; "
-				"compare safety numbers again" },
+		{ "unverified", "cannot approve the member: the account has a new identity; "
+				"compare `quipu safety WHO` with the member, then confirm it with "
+				"`quipu safety WHO same`" },
 		{ "group-history", "the server showed a change that no member can have made" },
 	};
 	size_t i;

@@ -1,4 +1,5 @@
 #include "tools/quipu/rooms.h"
+#include "base/map.h"
 #include "client/e2ee/title.h"
 #include "tools/lib/table.h"
 #include "tools/quipu/timer.h"
@@ -180,32 +181,60 @@ int rooms_show(const struct app *a, uint64_t group)
 	return APP_OK;
 }
 
+struct listing {
+	const struct app *app;
+	struct table table;
+	struct map seen;
+};
+
+/* Lists a group once, unless this account has left it. Its state may not be fetched yet. */
+static void list_group(struct listing *l, uint64_t group)
+{
+	const struct groupstate *s = crypt_group(l->app->crypt, group);
+	const struct profile *p = &l->app->profile;
+
+	if (map_put(&l->seen, group, l) || (s && !groupstate_standing(s, p->account)))
+		return;
+	if (l->app->opt->json && s)
+		show_json(l->app, s);
+	else if (l->app->opt->json)
+		view_print_json(stdout, json_pack("{s:s,s:o,s:s}", "event", "group", "group",
+						  view_id(group), "name", profile_who(p, group)));
+	table_cell(&l->table, "%s", profile_who(p, group));
+	table_cell(&l->table, s ? "%u" : "?", s ? s->n : 0);
+	table_cell(&l->table, "%016" PRIx64, group);
+}
+
+static bool list_group_of_record(void *arg, const struct store_op *op)
+{
+	if (op->kind == STORE_RECORD && op->record.group)
+		list_group(arg, op->record.group);
+	return true;
+}
+
 int rooms_list(const struct app *a)
 {
-	const struct groupstate *s;
-	struct table t;
+	char *path = app_log_path(&a->profile);
+	struct listing l = { .app = a };
 	const char *name;
+	struct err e;
 	uint64_t id;
 	json_t *v;
+	int rv;
 
+	map_init(&l.seen);
+	table_init(&l.table, "group members account");
+	json_object_foreach(json_object_get(a->profile.json, "contacts"), name, v)
+		if (account_parse(json_string_value(v), &id) && group_is(id))
+			list_group(&l, id);
+	/* A re-registered member has no names for its groups, only their records. */
+	rv = store_file_scan(path, list_group_of_record, &l, &e);
 	if (!a->opt->json)
-		table_init(&t, "group members account");
-	json_object_foreach(json_object_get(a->profile.json, "contacts"), name, v) {
-		if (!account_parse(json_string_value(v), &id) || !group_is(id))
-			continue;
-		s = crypt_group(a->crypt, id);
-		if (a->opt->json) {
-			if (s)
-				show_json(a, s);
-			continue;
-		}
-		table_cell(&t, "%s", name);
-		table_cell(&t, "%u", s ? s->n : 0);
-		table_cell(&t, "%s", json_string_value(v));
-	}
-	if (!a->opt->json)
-		table_print(&t, stdout);
-	return APP_OK;
+		table_print(&l.table, stdout);
+	table_drop(&l.table);
+	map_release(&l.seen);
+	free(path);
+	return rv ? app_fail(a->opt, "store", "cannot list groups: %s", e.msg) : APP_OK;
 }
 
 /* ---- what was changed ----------------------------------------------------- */
