@@ -75,7 +75,8 @@ class Fuzzer:
         self.steps = 0
         self.pinned_node = None
         self.protocol = wire.CBOR       # of the frames of the current step
-        self.wait = asyncio.new_event_loop().run_until_complete
+        self.loop = asyncio.new_event_loop()
+        self.wait = self.loop.run_until_complete
         (self.victim,), (self.friend,) = people(nodes[0], 2)
         for device in self.victim, self.friend:     # they accept messages and groups from anyone
             assert rest(nodes[0], device, "PUT", "/v1/settings", {"requests": False})[0] == 204
@@ -264,7 +265,8 @@ class Fuzzer:
                   f"{len(self.model.accounts)} accounts, {len(self.failures)} failures")
             for account in self.model.accounts.values():
                 self.model.retire(account)
-            self.wait(asyncio.sleep(0.01))      # lets the aborted connections finish
+            if tasks := asyncio.all_tasks(self.loop):   # they end with their connections
+                self.wait(asyncio.wait(tasks, timeout=10))
 
 
 def supported(settings):

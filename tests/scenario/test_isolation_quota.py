@@ -18,10 +18,12 @@ from lib.phones import signed_rest
 from lib.server import Cluster, Node
 from lib.waiting import until
 from test_quipu import People, ctl
+from test_rooms import texts
 
 WRITE_RATE, WRITE_BURST, NON_CONTACT_BURST = 512 << 10, 4 << 20, 20
 BODY = os.urandom(61440)
 FLAG_REQUEST = 2
+IGNORED_GROUPS_MAX = 256
 
 
 @pytest.fixture(autouse=True)
@@ -254,6 +256,48 @@ def test_quipu_accepts_and_declines_invitations(start, folder):
     assert two.json("bob", "group", "invitations") == []
     (spam,) = two.json("bob", "group", "members", "spam")
     assert [member["name"] for member in spam["members"]] == ["alice"]
+    assert [group["name"] for group in two.json("bob", "group", "list")] == ["hiking"]
+
+
+def test_an_invitee_that_missed_messages_reads_every_member_after_accepting(start, folder):
+    node, members = start("shards.count=1"), ("alice", "carol", "dave")
+    users = People(node, folder / "people", names=(*members, "erin"))
+    People(node, users.home, names=("bob",))
+    users.add_name("alice", "bob")
+    group = users.json("alice", "group", "create", "club", "bob", "carol", "erin")[-1]["group"]
+    users.run("alice", "send", group, stdin="early\n" * (NON_CONTACT_BURST + 5))
+    users.run("alice", "group", "add", group, "dave")
+    users.run("alice", "group", "remove", group, "erin")    # replaces the sender keys
+    for name in members:
+        users.run(name, "send", group, "missed")
+    until(lambda: ("dave", "missed") in texts(users, "alice", group), "the fan-out")
+    users.run("bob", "group", "accept", group)
+    for name in members:
+        users.run(name, "send", group, name)
+    until(lambda: {body for _, body in texts(users, "bob", group)} == {"early", *members},
+          "a new message from every member")
+
+
+def test_an_account_leaves_a_group_that_its_shard_cannot_record(start):
+    node = start("shards.count=1", "sends.stranger=1")
+    bob, last, *inviters = protected(node, 2 + 8)   # one inviter would hit a rate limit
+    for inviter in inviters:    # the first group of each is pending, and the rest are ignored
+        recorded = create_groups(node, inviter, bob, 1 + IGNORED_GROUPS_MAX // len(inviters))
+    _, excess = create_groups(node, last, bob, 2)
+    until(lambda: rest(node, bob, "GET", excess.path)[0] == 404, "the removal")
+    for group in recorded[0], recorded[-1]:
+        assert rest(node, bob, "GET", group.path)[0] == 200
+
+
+def test_writing_accepts_the_recipient_as_soon_as_the_account_is_protected(start):
+    node = start("shards.count=1")
+    [ann], [bob], [carol] = people(node, 3)
+    assert send_all(node, ann, messages(ann, carol.account, 2)) == ["ack"] * 2
+    node.admin("account-protect", account=f"{ann.account:016x}", device=ann.number)
+    for other in bob, carol:
+        assert send_all(node, ann, messages(ann, other.account, 2)) == ["ack"] * 2
+        assert send_all(node, other, messages(other, ann.account, 1)) == ["ack"]
+    assert not any(m["flags"] & FLAG_REQUEST for m in inbox(node, ann))
 
 
 def put_list(node, device, signed_list):

@@ -52,6 +52,7 @@ class Friends(People):
         terminal.shows("was sent: ")
         terminal.type(codes_of(self.node)(self.number))
         terminal.end()
+        self.registration_output = terminal.text()
         for name in "alice", "carol":
             self.run("bob", "accept", self.account(name), name)
 
@@ -121,7 +122,40 @@ def test_keys_are_withheld_until_an_admin_approves(friends):
     refused(friends, "bob", "role", "approval", group, "off")
     friends.run("carol", "send", group, "withheld, but fetched after the approval")
     refused(friends, "carol", "role", "approve", group, "bob")
+    refused(friends, "alice", "unverified", "approve", group, "bob")
+    friends.run("alice", "safety", "bob", "same")
     change(friends, "alice", "approve", group, "bob")
     friends.run("carol", "send", group, "after")
     friends.wait_for_text("bob", "after")
     assert friends.readable("bob") == ["after"]
+
+
+def test_verifying_the_previous_holder_does_not_allow_an_approval(friends, node):
+    change(friends, "alice", "approval", friends.group, "on")
+    friends.run("alice", "safety", "bob", "same")
+    Phone(friends.number, codes_of(node)).register(node.address)    # publishes no keys
+    friends.wait_for_change("alice", "reregistered")
+    refused(friends, "alice", "unverified", "approve", friends.group, "bob")
+    friends.register_bob()
+    refused(friends, "alice", "unverified", "approve", friends.group, "bob")
+
+
+def test_the_new_holder_registers_without_warnings_and_lists_its_groups(friends):
+    friends.register_bob()
+    assert "trying again" not in friends.registration_output
+    until(lambda: friends.run("bob", "follow", "--sync") and
+          friends.group in friends.run("bob", "group", "list").stdout, "the group in the list")
+
+
+def test_a_group_that_was_declined_but_not_left_demotes_the_new_holder(friends, node):
+    People(node, friends.home, names=("dave",))
+    friends.add_name("dave", "bob")
+    friends.group = group = change(friends, "dave", "create", "club", "bob")["group"]
+    change(friends, "dave", "promote", group, "bob")
+    change(friends, "dave", "approval", group, "on")
+    token = json.loads((friends.home / "bob" / "profile.json").read_text())["token"]
+    bob = Device(friends.account("bob"), 1, token)
+    until(lambda: rest(node, bob, "DELETE", f"/v1/invitations/{group}")[0] == 204, "the decline")
+    friends.register_bob()
+    friends.wait_for_change("dave", "reregistered")
+    assert "member (awaiting approval)" in friends.run("dave", "group", "members", group).stdout
