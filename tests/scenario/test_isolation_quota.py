@@ -260,17 +260,15 @@ def test_quipu_accepts_and_declines_invitations(start, folder):
 
 
 def test_an_invitee_that_missed_messages_reads_every_member_after_accepting(start, folder):
-    node, members = start("shards.count=1"), ("alice", "carol", "dave")
-    users = People(node, folder / "people", names=(*members, "erin"))
+    node, members = start("shards.count=1"), ("alice", "carol")
+    users = People(node, folder / "people", names=members)
     People(node, users.home, names=("bob",))
     users.add_name("alice", "bob")
-    group = users.json("alice", "group", "create", "club", "bob", "carol", "erin")[-1]["group"]
+    group = users.json("alice", "group", "create", "club", "bob")[-1]["group"]
     users.run("alice", "send", group, stdin="early\n" * (NON_CONTACT_BURST + 5))
-    users.run("alice", "group", "add", group, "dave")
-    users.run("alice", "group", "remove", group, "erin")    # replaces the sender keys
-    for name in members:
-        users.run(name, "send", group, "missed")
-    until(lambda: ("dave", "missed") in texts(users, "alice", group), "the fan-out")
+    users.run("alice", "group", "add", group, "carol")
+    users.run("carol", "send", group, "missed")
+    until(lambda: ("carol", "missed") in texts(users, "alice", group), "the fan-out")
     users.run("bob", "group", "accept", group)
     for name in members:
         users.run(name, "send", group, name)

@@ -52,7 +52,7 @@ class Friends(People):
         terminal.shows("was sent: ")
         terminal.type(codes_of(self.node)(self.number))
         terminal.end()
-        self.registration_output = terminal.text()
+        assert "list-epoch" not in terminal.text()
         for name in "alice", "carol":
             self.run("bob", "accept", self.account(name), name)
 
@@ -91,12 +91,16 @@ def test_the_new_holder_cannot_use_the_owners_role(friends, node):
 
 
 def test_members_see_the_demotion_even_if_the_new_holder_stays_silent(friends, node):
+    change(friends, "alice", "approval", friends.group, "on")
+    friends.run("alice", "safety", "bob", "same")
     Phone(friends.number, codes_of(node)).register(node.address)
     for name in "alice", "carol":
         friends.wait_for_change(name, "reregistered")
     assert "bob re-registered without a PIN" in friends.run("carol", "history").stdout
     assert roles(change(friends, "carol", "members", friends.group)) == {
         "alice": "owner", "bob": "member", "me": "member"}
+    # Alice has verified only the previous holder.
+    refused(friends, "alice", "unverified", "approve", friends.group, "bob")
 
 
 def test_registering_with_the_pin_keeps_the_role_and_needs_no_approval(friends, folder):
@@ -114,6 +118,8 @@ def test_keys_are_withheld_until_an_admin_approves(friends):
     assert change(friends, "alice", "approval", group, "on")["approval"]
     friends.run("carol", "send", group, "before")
     friends.register_bob()
+    until(lambda: friends.run("bob", "follow", "--sync") and
+          group in friends.run("bob", "group", "list").stdout, "the group in Bob's list")
     friends.run("carol", "send", group, "withheld")
     friends.wait_for_text("alice", "withheld")
     until(lambda: ("carol", "") in texts(friends, "bob", group), "the unreadable message")
@@ -128,23 +134,6 @@ def test_keys_are_withheld_until_an_admin_approves(friends):
     friends.run("carol", "send", group, "after")
     friends.wait_for_text("bob", "after")
     assert friends.readable("bob") == ["after"]
-
-
-def test_verifying_the_previous_holder_does_not_allow_an_approval(friends, node):
-    change(friends, "alice", "approval", friends.group, "on")
-    friends.run("alice", "safety", "bob", "same")
-    Phone(friends.number, codes_of(node)).register(node.address)    # publishes no keys
-    friends.wait_for_change("alice", "reregistered")
-    refused(friends, "alice", "unverified", "approve", friends.group, "bob")
-    friends.register_bob()
-    refused(friends, "alice", "unverified", "approve", friends.group, "bob")
-
-
-def test_the_new_holder_registers_without_warnings_and_lists_its_groups(friends):
-    friends.register_bob()
-    assert "trying again" not in friends.registration_output
-    until(lambda: friends.run("bob", "follow", "--sync") and
-          friends.group in friends.run("bob", "group", "list").stdout, "the group in the list")
 
 
 def test_a_group_that_was_declined_but_not_left_demotes_the_new_holder(friends, node):
