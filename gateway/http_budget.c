@@ -60,7 +60,8 @@ uint64_t http_client(const struct http_req *r)
 void http_report_buffers(struct http_req *r)
 {
 	sched_set_buffered(&r->g->sched, &http_peer(r)->sched,
-			   r->reserved + r->keep.cap + r->reply.cap + (r->delayed ? MHD_MEMORY : 0) +
+			   r->reserved + r->keep.cap + r->reply.cap +
+				   (r->delayed ? MHD_MEMORY : 0) +
 				   (r->transfers || r->part ? HTTP_BLOCK : 0));
 }
 

@@ -11,7 +11,7 @@
 #include "base/sign.h"
 
 #include <inttypes.h>
-#include <sodium.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -414,19 +414,6 @@ void token_keys_jwks(const struct token_keys *k, struct buf *out)
 
 /* ---- tokens ----------------------------------------------------------------- */
 
-/* By the first key. */
-static void sign(const struct token_keys *k, const void *p, size_t len,
-		 uint8_t sig[SIGN_LEN])
-{
-	AZ(crypto_sign_detached(sig, NULL, p, len, k->key[0].pair.secret));
-}
-
-static bool signed_by(const struct token_key *key, const void *p, size_t len,
-		      const uint8_t sig[SIGN_LEN])
-{
-	return crypto_sign_verify_detached(sig, p, len, key->pair.public) == 0;
-}
-
 void token_make(const struct token_keys *k, const struct token_claims *c,
 		struct rand *rand, struct buf *out)
 {
@@ -450,7 +437,7 @@ void token_make(const struct token_keys *k, const struct token_claims *c,
 		   c->account);
 	base64url_put(out, part.data, part.len);
 	buf_release(&part);
-	sign(k, out->data + start, out->len - start, sig);
+	sign_text_make(sig, out->data + start, out->len - start, &k->key[0].pair);
 	buf_u8(out, '.');
 	base64url_put(out, sig, sizeof sig);
 }
@@ -460,7 +447,7 @@ void token_sign_text(const struct token_keys *k, const void *p, size_t n,
 {
 	uint8_t sig[SIGN_LEN];
 
-	sign(k, p, n, sig);
+	sign_text_make(sig, p, n, &k->key[0].pair);
 	buf_printf(out, "%s.", k->key[0].kid);
 	base64url_put(out, sig, sizeof sig);
 }
@@ -480,7 +467,7 @@ bool token_text_ok(const struct token_keys *k, const void *p, size_t n,
 	for (i = 0; i < k->n && !good; i++)
 		good = strlen(k->key[i].kid) == (size_t)(dot - sig) &&
 		       !memcmp(k->key[i].kid, sig, (size_t)(dot - sig)) &&
-		       signed_by(&k->key[i], p, n, raw.data);
+		       sign_text_ok(raw.data, p, n, k->key[i].pair.public);
 	buf_release(&raw);
 	return good;
 }
@@ -621,7 +608,7 @@ static enum token_verdict verify(const struct token_keys *k, const char *token,
 		*why = "malformed signature";
 		return TOKEN_INVALID;
 	}
-	if (!signed_by(key, token, (size_t)(dot2 - token), space->data)) {
+	if (!sign_text_ok(space->data, token, (size_t)(dot2 - token), key->pair.public)) {
 		*why = "wrong signature";
 		return TOKEN_INVALID;
 	}

@@ -79,7 +79,8 @@ enum token_verdict token_verify(const struct token_keys *k, const char *token,
 				struct token_claims *claims, const char **why);
 
 /* Permission that stands in a URL (rest_media.c).  The text's first line says what it is
- * for, and is never a token's first part.  Appends KID "." SIGNATURE. */
+ * for, and is never a token's first part. It has more than 32 bytes and no zero byte.
+ * Appends KID "." SIGNATURE. */
 void token_sign_text(const struct token_keys *k, const void *p, size_t n, struct buf *out);
 bool token_text_ok(const struct token_keys *k, const void *p, size_t n, const char *sig);
 
