@@ -1,6 +1,7 @@
 """Neither a client's Lamport timestamp nor one wrong wall clock harms other users."""
 
 import asyncio
+import json
 import os
 import struct
 import subprocess
@@ -14,6 +15,8 @@ from lib.device import Refused, device_of, people
 from lib.group import CREATE, Group, listed
 from lib.phones import Phone, call, codes_of
 from lib.server import Cluster, Node, until
+from lib.terminal import Terminal
+from test_quipu import People
 
 DAY_S = 86400
 LAMPORT_PER_S = 2048 * 1000
@@ -191,3 +194,20 @@ def test_a_single_node_recovers_when_its_clock_is_corrected(single, days):
     assert readable(node, bob) == 2
     assert bob.begin(node.address).status == 202    # the rate limit has recovered
     assert not node.admin("clock")["suspended"]
+
+
+@needs_shim
+def test_the_terminal_client_renews_its_token_after_each_step(single, folder):
+    node, clock = single
+    users, number = People(node, folder, names=("alice", "carol")), "+46705570001"
+    terminal = Terminal(users.args("bob", "--name", "bob", "--gateway", f"ws://{node.address}",
+                                   "register", number))
+    terminal.shows("was sent: ")
+    terminal.type(codes_of(node)(number))
+    terminal.end()
+    alice = json.loads((folder / "alice" / "profile.json").read_text())["account"]
+    clock.set(days=2)
+    users.run("bob", "send", alice, "while the clock is ahead")
+    clock.set(days=0)
+    users.run("bob", "group", "invitations")
+    users.run("bob", "send", alice, "after the correction")

@@ -118,6 +118,8 @@ def test_keys_are_withheld_until_an_admin_approves(friends):
     assert change(friends, "alice", "approval", group, "on")["approval"]
     friends.run("carol", "send", group, "before")
     friends.register_bob()
+    until(lambda: "admin's approval" in friends.run("alice", "follow", "--sync").stderr,
+          "the notice of a pending approval")
     until(lambda: friends.run("bob", "follow", "--sync") and
           group in friends.run("bob", "group", "list").stdout, "the group in Bob's list")
     friends.run("carol", "send", group, "withheld")

@@ -142,12 +142,26 @@ static void maybe_caught_up(struct app *a)
 		a->caught_up(a);
 }
 
+static void on_renew(uv_timer_t *t);
+
+/* The gateway's clock decides whether a token is valid, so a rejected token is renewed even
+ * if it has not expired by the local clock. Returns false if renewal cannot help. */
+static bool renew_rejected_token(struct app *a, const char *reason)
+{
+	if (!reason || strcmp(reason, "token") != 0 || a->token_rejected ||
+	    app_renew_ms(a) == UINT64_MAX)
+		return false;
+	a->token_rejected = true;
+	uv_timer_start(&a->renew, on_renew, 0, 0);
+	return true;
+}
+
 static void on_event(void *arg, const struct client_event *ev)
 {
 	struct app *a = arg;
 
 	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_STOPPED &&
-	    !a->leaving)
+	    !a->leaving && !renew_rejected_token(a, ev->reason))
 		app_leave(a, stopped(a, ev->reason ? ev->reason : "?"));
 	/* Once is enough to know why nothing happens. */
 	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_IDLE && !a->leaving &&
@@ -159,7 +173,7 @@ static void on_event(void *arg, const struct client_event *ev)
 		     *why ? why : ev->reason ? ev->reason : "?");
 	}
 	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_LIVE) {
-		a->told_offline = false;
+		a->told_offline = a->token_rejected = false;
 		a->was_live = true;
 		crypt_caught_up(a->crypt);
 	}
@@ -183,6 +197,18 @@ static void on_event(void *arg, const struct client_event *ev)
 }
 
 /* ---- encryption ----------------------------------------------------------- */
+
+static void report_pending_approval(struct app *a, const struct groupchange *c)
+{
+	const struct groupstate *s = crypt_group(a->crypt, c->group);
+
+	if (a->opt->quiet || !s || !groupstate_unapproved(s, c->actor))
+		return;
+	tell(a, "%s: %s re-registered, and reading new messages requires an admin's approval; "
+		"`quipu group members` shows whether it is still pending",
+	     profile_who(&a->profile, c->group),
+	     c->actor == a->profile.account ? "you" : "a member");
+}
 
 static void on_crypt(void *arg, const struct crypt_event *ev)
 {
@@ -210,6 +236,8 @@ static void on_crypt(void *arg, const struct crypt_event *ev)
 	if ((ev->type == CRYPT_EV_GROUP || ev->type == CRYPT_EV_GROUP_REFUSED) &&
 	    a->group_made && !a->leaving)
 		a->group_made(a, ev->account, ev->why);
+	if (ev->type == CRYPT_EV_CHANGE && ev->change->action == GROUPCHANGE_REREGISTERED)
+		report_pending_approval(a, ev->change);
 	if (ev->type == CRYPT_EV_CHANGE && a->group_changed && !a->leaving)
 		a->group_changed(a, ev->change);
 	/* What goes as it should is not worth a word. */
@@ -375,7 +403,7 @@ int app_fresh_token(struct app *a, struct err *e)
 	const struct options *o = a->opt;
 	int rv;
 
-	if (app_renew_ms(a))
+	if (!app_token_is_stale(a))
 		return 0;
 	rv = open_store(a, e);
 	if (!rv)
@@ -482,7 +510,7 @@ int app_open(struct app *a, const struct options *o,
 	if (open_store(a, &e))
 		rv = app_fail(o, "store", "%s", e.msg);
 	/* An old token is found out by the gateway, with the same words as always. */
-	if (!rv && app_renew_ms(a) == 0 && app_renew(a, &e) && !o->quiet)
+	if (!rv && app_token_is_stale(a) && app_renew(a, &e) && !o->quiet)
 		fprintf(stderr, "quipu: the token was not renewed: %s\n", e.msg);
 	if (!rv)
 		rv = open_client(a);
@@ -539,6 +567,8 @@ static void on_renew(uv_timer_t *t)
 		if (a->ship)
 			ship_token(a->ship, a->profile.token);
 		app_kick(a);
+	} else if (client_state(a->client) == CLIENT_STOPPED && !a->leaving) {
+		app_leave(a, app_fault(a, "token", "cannot renew the access token: %s", e.msg));
 	}
 	uv_timer_start(t, on_renew, app_renew_ms(a) + 5000, 0);
 }

@@ -66,6 +66,7 @@ struct app {
 	unsigned open;        /* what app_close() waits for: os, keys, ship ... */
 	int status;
 	bool told_offline, told_trouble, was_live;
+	bool token_rejected;  /* since the last successful connection */
 	void (*event)(struct app *a, const struct client_event *ev);
 	/* All that there was is here and was read; may be called again.  NULL: none. */
 	void (*caught_up)(struct app *a);
@@ -114,6 +115,9 @@ int app_keep_identity(const struct profile *p, const struct identity *id,
 		      const struct crypt_grant *g, struct err *e);
 /* In how many ms the token is to be renewed; UINT64_MAX: it was not made for that. */
 uint64_t app_renew_ms(const struct app *a);
+/* Returns true if a command should renew the token before it starts: the token is due, or was
+ * issued by a server whose clock was ahead. */
+bool app_token_is_stale(const struct app *a);
 /* A new token, into the profile. */
 int app_renew(struct app *a, struct err *e);
 /* After app_profile() alone: the same where it is due, or the one that another program

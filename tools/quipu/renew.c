@@ -10,6 +10,7 @@
 #include <string.h>
 
 #define EARLY_S 90 /* before it is over */
+#define LIFETIME_MS 600000 /* of a renewable token */
 
 static uint64_t expires_s(const char *token)
 {
@@ -55,6 +56,13 @@ uint64_t app_renew_ms(const struct app *a)
 	if (!json_object_get(a->profile.json, "refresh"))
 		return UINT64_MAX;
 	return at > now + EARLY_S * 1000 ? at - now - EARLY_S * 1000 : 0;
+}
+
+bool app_token_is_stale(const struct app *a)
+{
+	uint64_t ms = app_renew_ms(a);
+
+	return ms == 0 || (ms > LIFETIME_MS && ms != UINT64_MAX);
 }
 
 int app_renew(struct app *a, struct err *e)
