@@ -157,7 +157,7 @@ struct result {
 	uint32_t n_records;
 	bool complete;         /* reached the end of the inbox */
 	uint64_t next;         /* first number after this page.  CMD_GROUP: bytes of the
-				* copies that the fan-out will make */
+				* copies that the fan-out will make. KEYS_LIST: groups notified */
 	const uint8_t *records;
 	size_t records_len;
 };

@@ -178,13 +178,15 @@ static bool list_is_essential(struct machine *m, const struct devlist *l)
 	return !row || l->n < get_u32(row + L_N);
 }
 
-/* A list also appends a permanent statement to each of the account's groups. */
-static void charge_list(struct machine *m, uint64_t account, uint32_t bytes)
+/* A list also appends a permanent statement to each of the account's groups. Returns their
+ * number. */
+static unsigned charge_list(struct machine *m, uint64_t account, uint32_t bytes)
 {
 	uint64_t groups[CHAT_GROUPS_MAX];
+	unsigned n = machine_groups_of(m, account, groups);
 
-	bytes += machine_groups_of(m, account, groups) * QUOTA_RECORD_OVERHEAD;
-	storage_quota_charge_permanent(m, account, bytes);
+	storage_quota_charge_permanent(m, account, bytes + n * QUOTA_RECORD_OVERHEAD);
+	return n;
 }
 
 static int apply_list(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
@@ -218,7 +220,7 @@ static int apply_list(struct machine *m, const struct cmd *c, const uint8_t nonc
 	if (devlist_verify(&l, &e))
 		return ST_SIGNATURE;
 	list_keep(m, &l, p, n);
-	charge_list(m, c->account, n);
+	r->next = charge_list(m, c->account, n);
 	machine_keylog_add(m, l.account, l.epoch, l.hash);
 	/* A leaf of the shard's tree, and the news for the account's devices. */
 	machine_event(m, c->account, c->device, "devices-changed", nonce, p, n);

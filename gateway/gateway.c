@@ -153,6 +153,8 @@ int gateway_open(struct gateway **out, void *loop, struct node *node,
 			rand_u64(g->rand));
 	usage_rate_init(&g->uploads, conf->quota.upload_rate, conf->quota.upload_burst,
 			rand_u64(g->rand));
+	usage_rate_init(&g->statements, GATEWAY_STATEMENTS_PER_S, GATEWAY_STATEMENTS_BURST,
+			rand_u64(g->rand));
 	env_init(g);
 	g->children = children_open(g->loop, PICTURE_AT_ONCE);
 	AZ(uv_timer_init(g->loop, &g->reaper));
@@ -355,6 +357,7 @@ void gateway_close(struct gateway *g)
 	depot_close(g->depot);
 	sched_release(&g->sched);
 	usage_rate_release(&g->uploads);
+	usage_rate_release(&g->statements);
 	route_release(&g->route);
 	tls_ctx_free(g->tls);
 	token_keys_free(g->keys);

@@ -30,6 +30,9 @@
 #define GATEWAY_WHEEL_MS 128           /* per slot */
 #define GATEWAY_ORIGINS_MAX 32
 #define GATEWAY_TRANSFER_FDS 3         /* of a media transfer, besides its connection */
+/* A device list adds a statement to each group of the account, with a copy for each member. */
+#define GATEWAY_STATEMENTS_PER_S 10
+#define GATEWAY_STATEMENTS_BURST 300
 
 struct children;
 struct depot;
@@ -50,6 +53,7 @@ struct gateway {
 	struct route route;
 	struct scheduler sched;
 	struct usage_rate uploads; /* quota.upload_rate */
+	struct usage_rate statements; /* groups notified of a new device list */
 	struct session_env env;
 	struct admit admit;
 	struct limits limits;

@@ -103,6 +103,8 @@ static void list_kept(struct route_call *c, int err, const struct result *res)
 	}
 	if (!rest_done(r, err, res))
 		return;
+	usage_rate_charge(&r->g->statements, r->claims.account, (uint32_t)res->next,
+			  clock_ms(r->g->clock));
 	buf_printf(&r->reply, "{\"epoch\":%u}", res->epoch);
 	http_reply(r, 200, "application/json");
 }
@@ -163,6 +165,8 @@ static void put_list(struct http_req *r)
 	/* Per device, so that a stolen one cannot block the list that revokes it. */
 	const uint64_t device[] = { r->claims.account, r->claims.device };
 	static const struct limit limit = { "device-lists", 20, 600000 };
+	uint64_t wait_ms =
+		usage_rate_wait_ms(&r->g->statements, r->claims.account, clock_ms(r->g->clock));
 	json_t *o = rest_body(r);
 	struct devlist l;
 	struct err e = { 0 };
@@ -180,6 +184,8 @@ static void put_list(struct http_req *r)
 		rest_bad(r, e.msg);
 	else if (l.account != r->claims.account)
 		rest_bad(r, "the list is another account's");
+	else if (wait_ms)
+		rest_rate(r, "group-statements", wait_ms);
 	else if (!rest_limit(r, &limit, device, sizeof device))
 		return;
 	else if (devlist_verify(&l, &e))

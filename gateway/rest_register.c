@@ -27,6 +27,13 @@
 
 static const struct limit starts = { "registrations", 60, 1000 };
 static const struct limit checks = { "verification", 60, 1000 };
+static const struct limit address_checks = { "verification-address", 200, 250 };
+
+/* Each check is a write to the log, and one address can hold thousands of tickets. */
+static bool admit_check(struct http_req *r, const struct ticket *t)
+{
+	return rest_limit_address(r, &address_checks) && rest_limit(r, &checks, t->id, 16);
+}
 
 static void auth(struct http_req *r, uint64_t account, const struct auth *a,
 		 route_cb *cb)
@@ -287,7 +294,7 @@ static void put_code(struct http_req *r)
 	struct ticket t;
 	json_t *o;
 
-	if (!ticket_of(r, r->param, &t) || !rest_limit(r, &checks, t.id, 16))
+	if (!ticket_of(r, r->param, &t) || !admit_check(r, &t))
 		return;
 	o = rest_body(r);
 	code = o ? rest_text(r, o, "code", TICKET_CODE_LEN, true) : NULL;
@@ -409,7 +416,7 @@ static void post_account(struct http_req *r)
 	r->drop = joining_drop;
 	o = is_open(r) ? rest_body(r) : NULL;
 	text = o ? rest_text(r, o, "verification", TICKET_LEN, true) : NULL;
-	if (text && ticket_of(r, text, &j->t) && rest_limit(r, &checks, j->t.id, 16) &&
+	if (text && ticket_of(r, text, &j->t) && admit_check(r, &j->t) &&
 	    rest_fixed(r, o, "identity", j->a.identity, 32) &&
 	    rest_fixed(r, o, "auth_key", j->a.key, 32) &&
 	    rest_fixed(r, o, "refresh", j->a.refresh, 32) &&

@@ -1,5 +1,5 @@
 /* Limits the rate at which each account uses a resource whose cost is known only afterwards:
- * bytes written or uploaded, or microseconds of processing (the settings in [quota]).
+ * for example, bytes written or microseconds of processing.
  *
  * Each key has a token bucket, stored as the time at which the bucket is full again (GCRA,
  * ITU-T I.371). Admission and charging are separate steps: a request is admitted while its

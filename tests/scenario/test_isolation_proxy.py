@@ -82,11 +82,11 @@ def read_response(sock):
         return response.status, response.read()
 
 
-def request(sock, path, headers=(), body=None):
+def request(sock, path, headers=(), body=None, method="POST"):
     text = json.dumps(body) if body else ""
     if body:
         headers = [*headers, "Content-Type: application/json", f"Content-Length: {len(text)}"]
-    lines = [f"{'POST' if body else 'GET'} {path} HTTP/1.1", "Host: localhost", *headers, "", text]
+    lines = [f"{method if body else 'GET'} {path} HTTP/1.1", "Host: localhost", *headers, "", text]
     sock.sendall("\r\n".join(lines).encode())
     return read_response(sock)
 
@@ -127,6 +127,20 @@ def test_no_forwarding_header_evades_the_address_limit(start, case):
     got = [request_code(node, forwarded(*ONE_CLIENT[case](n + 1))) for n in range(LIMIT + 1)]
     assert got == [202] * LIMIT + [429]
     assert request_code(node, forwarded("192.0.2.2")) == 202
+
+
+def test_more_verifications_do_not_buy_more_code_checks(start):
+    node, client = start("gateway.forwarded=yes"), forwarded("192.0.2.1")
+
+    def responses(sock):
+        for _ in range(50):
+            _, body = request(sock, "/v1/verification", client, {"number": f"+{next(numbers)}"})
+            path = f"/v1/verification/{json.loads(body)['id']}/code"
+            for _ in range(50):
+                yield json.loads(request(sock, path, client, {"code": "000000"}, "PUT")[1])
+
+    with connect(node) as sock:
+        assert any(r.get("bucket") == "verification-address" for r in responses(sock))
 
 
 def test_an_untrusted_peer_cannot_report_an_address(start):

@@ -302,6 +302,19 @@ def put_list(node, device, signed_list):
     return rest(node, device, "PUT", "/v1/devices/list", {"list": text(signed_list)})
 
 
+def test_device_lists_are_limited_by_the_groups_that_they_notify(start):
+    node = start("shards.count=1")
+    [[eve]] = people(node, 1)
+    keys = listed(node, [eve])
+    for _ in range(55):
+        Group().make(node, eve, keys, CREATE)
+    for accepted in range(18):
+        status, problem = put_list(node, eve, keys.list())
+        if status != 200:
+            break
+    assert problem.get("bucket") == "group-statements" and accepted >= 6
+
+
 def test_a_removed_device_cannot_drain_the_limits_of_its_account(start):
     node = start("quota.write_rate=1", "quota.write_burst=64KiB")
     [owner, stolen], = people(node, 1, 2)
