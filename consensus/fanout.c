@@ -244,9 +244,9 @@ static bool on_record(void *arg, const struct record *r)
 /* All before the first item with a job have arrived. */
 static void items_done(struct fan *f)
 {
-	while (!list_empty(&f->items)) {
-		struct fan_item *it = container_of(f->items.next, struct fan_item,
-						   link);
+	LIST_FOREACH_SAFE(l, &f->items)
+	{
+		struct fan_item *it = container_of(l, struct fan_item, link);
 
 		if (it->left)
 			break;

@@ -156,7 +156,7 @@ static bool members_change(struct machine *m, const struct groupstate *s,
 		uint64_t account = p ? get_u64(p + GM_ACCOUNT) : UINT64_MAX;
 		uint64_t since, until;
 
-		if (k < s->n && s->members[k] < account) { /* joins */
+		if (!p || (k < s->n && s->members[k] < account)) { /* joins */
 			entry_put(&b, s->members[k], offset << 8 | s->standing[k], 0);
 			k++;
 			continue;

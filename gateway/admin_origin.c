@@ -253,7 +253,7 @@ static void retry_seen(struct route_call *c, int err, const struct result *res)
 	while (cursor_left(&in) && a->n < MEDIA_IDS_MAX) {
 		id = a->all ? cursor_bytes(&in, MEDIA_ID) : stuck_next(&in, NULL);
 		row = a->all ? cursor_bytes(&in, MEDIA_ROW) : NULL;
-		if (in.bad)
+		if (in.bad || !id)
 			break;
 		memcpy(a->last, id, MEDIA_ID);
 		if (!row || get_u32(row + MR_STATE) == MEDIA_FINAL)
