@@ -6,15 +6,19 @@
 #include "tools/bench/setup.h"
 
 #include <errno.h>
-#include <poll.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/epoll.h>
+#include <sys/mman.h>
+#include <sys/sendfile.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #define FLOOD_CONNECTIONS 190 /* per gateway; gateway.connects allows an address 200 */
 #define SLOW_CONNECTIONS 1000 /* per gateway */
 #define RECONNECT_US 100000
+#define EVENTS_MAX 256
 #define PIPELINE 100
 #define GROUPS 101
 #define GROUPS_PER_GATEWAY 50 /* within the burst of its limit on group changes */
@@ -32,11 +36,14 @@ struct flood {
 	bool forge;           /* corrupt the token's signature */
 	bool stall;           /* withhold the last byte; otherwise repeat the request */
 	struct buf body;
+	int epoll, file;      /* set by run_flood() */
 };
 
+/* The attacker shares the machine with the servers, so its own cost would be measured as
+ * theirs. It therefore uses epoll, and sends from a file in memory without copying. */
 struct flood_conn {
-	struct buf header;
-	size_t sent;          /* bytes of header and body */
+	int fd;               /* -1: closed */
+	off_t start, at, end; /* its request in the file, and the next byte to send */
 	uint64_t connect_us;  /* earliest time of the next connection */
 };
 
@@ -57,92 +64,122 @@ static void build_header(const struct attacker *a, const struct flood *f, size_t
 	buf_puts(out, "\r\n");
 }
 
+/* Appends the request of connection `i` to the file. */
+static int store_request(struct attacker *a, const struct flood *f, size_t i,
+			 struct flood_conn *c)
+{
+	struct buf request = BUF_INIT;
+	unsigned k;
+	int rv = 0;
+
+	for (k = 0; k < (f->body.len ? 1 : PIPELINE); k++)
+		build_header(a, f, i, &request);
+	buf_put(&request, f->body.data, f->body.len - f->stall);
+	c->fd = -1;
+	c->start = lseek(f->file, 0, SEEK_END);
+	c->end = c->start + (off_t)request.len;
+	if (write(f->file, request.data, request.len) != (ssize_t)request.len)
+		rv = err_errno(&a->err, errno, "cannot store the requests");
+	buf_release(&request);
+	return rv;
+}
+
+static void watch_connection(const struct flood *f, struct flood_conn *c, int op, uint32_t events)
+{
+	AZ(epoll_ctl(f->epoll, op, c->fd, &(struct epoll_event){ events, { .ptr = c } }));
+}
+
 /* Discards responses and writes more. Returns false when the connection has ended. */
 static bool pump_connection(struct attacker *a, const struct flood *f, struct flood_conn *c,
-			    struct pollfd *p)
+			    uint32_t events)
 {
-	size_t total = c->header.len + f->body.len - f->stall;
-	bool in_header = c->sent < c->header.len;
 	ssize_t n;
 
-	if (p->revents & ~POLLOUT &&
-	    recv(p->fd, a->fleet.in, FLEET_READ_BYTES, MSG_DONTWAIT | MSG_TRUNC) <= 0)
+	if (events & ~EPOLLOUT && recv(c->fd, a->fleet.in, FLEET_READ_BYTES, MSG_TRUNC) <= 0)
 		return false;
-	if (!(p->revents & POLLOUT))
+	if (!(events & EPOLLOUT))
 		return true;
-	n = send(p->fd,
-		 in_header ? c->header.data + c->sent : f->body.data + (c->sent - c->header.len),
-		 (in_header ? c->header.len : total) - c->sent, MSG_DONTWAIT | MSG_NOSIGNAL);
+	n = sendfile(c->fd, f->file, &c->at, (size_t)(c->end - c->at));
 	if (n < 0)
 		return errno == EAGAIN;
 	a->http_bytes += (size_t)n;
-	c->sent += (size_t)n;
-	if (c->sent == total && f->stall)
-		p->events = POLLIN;
-	else if (c->sent == total)
-		c->sent = 0;
+	if (c->at == c->end && f->stall)
+		watch_connection(f, c, EPOLL_CTL_MOD, EPOLLIN);
+	else if (c->at == c->end)
+		c->at = c->start;
 	return true;
 }
 
-static int open_connection(struct attacker *a, size_t i, struct pollfd *p)
+static int open_connection(struct attacker *a, const struct flood *f, size_t i,
+			   struct flood_conn *c)
 {
 	/* Thousands of full default buffers would exhaust this machine's TCP memory. */
 	const int buffer = 64 << 10;
 	struct ask socket;
-	int rv = ask_open(&socket, a->fleet.names[i % a->fleet.n_gateways], &a->err);
 
-	*p = (struct pollfd){ .fd = socket.fd, .events = POLLIN | POLLOUT };
-	if (!rv)
-		setsockopt(p->fd, SOL_SOCKET, SO_SNDBUF, &buffer, sizeof buffer);
-	return rv;
+	if (ask_open(&socket, a->fleet.names[i % a->fleet.n_gateways], &a->err))
+		return a->err.code;
+	c->fd = socket.fd;
+	c->at = c->start;
+	c->connect_us = bench_now_us() + RECONNECT_US;
+	setsockopt(c->fd, SOL_SOCKET, SO_SNDBUF, &buffer, sizeof buffer);
+	fcntl(c->fd, F_SETFL, O_NONBLOCK);
+	watch_connection(f, c, EPOLL_CTL_ADD, EPOLLIN | EPOLLOUT);
+	return 0;
 }
 
 /* Resets the connection, which leaves no port in TIME_WAIT. */
-static void close_connection(struct pollfd *p)
+static void close_connection(struct flood_conn *c)
 {
 	const struct linger reset = { .l_onoff = 1 };
 
-	if (p->fd < 0)
+	if (c->fd < 0)
 		return;
-	setsockopt(p->fd, SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
-	close(p->fd);
-	p->fd = -1;
+	setsockopt(c->fd, SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
+	close(c->fd);
+	c->fd = -1;
+}
+
+static void poll_connections(struct attacker *a, const struct flood *f)
+{
+	struct epoll_event events[EVENTS_MAX];
+	int i, n = epoll_wait(f->epoll, events, EVENTS_MAX, 10);
+
+	for (i = 0; i < n; i++)
+		if (!pump_connection(a, f, events[i].data.ptr, events[i].events))
+			close_connection(events[i].data.ptr);
 }
 
 /* Releases f->body. */
 static int run_flood(struct attacker *a, struct flood *f)
 {
-	size_t n = (size_t)f->connections * a->fleet.n_gateways, i, k;
+	size_t n = (size_t)f->connections * a->fleet.n_gateways, i;
+	size_t distinct = f->accounts ? f->accounts : 1;
 	struct flood_conn *conns = xcalloc(n, sizeof *conns);
-	struct pollfd *polls = xcalloc(n, sizeof *polls);
 	int rv = 0;
 
+	f->epoll = epoll_create1(EPOLL_CLOEXEC);
+	f->file = memfd_create("requests", MFD_CLOEXEC);
 	for (i = 0; i < n; i++) {
-		polls[i].fd = -1;
-		for (k = 0; k < (f->body.len ? 1 : PIPELINE); k++)
-			build_header(a, f, i, &conns[i].header);
+		if (i < distinct && !rv)
+			rv = store_request(a, f, i, &conns[i]);
+		else
+			conns[i] = conns[rv ? 0 : i % distinct];
 	}
 	atomic_store(&a->started, true);
 	while (!rv && !atomic_load(&a->stop)) {
 		uint64_t now_us = bench_now_us();
 
-		poll(polls, n, 10);
-		for (i = 0; i < n && !rv; i++) {
-			if (polls[i].fd < 0 && conns[i].connect_us <= now_us) {
-				conns[i].sent = 0;
-				conns[i].connect_us = now_us + RECONNECT_US;
-				rv = open_connection(a, i, &polls[i]);
-			} else if (!pump_connection(a, f, &conns[i], &polls[i])) {
-				close_connection(&polls[i]);
-			}
-		}
+		for (i = 0; i < n && !rv; i++)
+			if (conns[i].fd < 0 && conns[i].connect_us <= now_us)
+				rv = open_connection(a, f, i, &conns[i]);
+		poll_connections(a, f);
 	}
-	for (i = 0; i < n; i++) {
-		close_connection(&polls[i]);
-		buf_release(&conns[i].header);
-	}
+	for (i = 0; i < n; i++)
+		close_connection(&conns[i]);
+	close(f->epoll);
+	close(f->file);
 	free(conns);
-	free(polls);
 	buf_release(&f->body);
 	return rv;
 }
