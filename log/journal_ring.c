@@ -18,7 +18,9 @@
 
 #define NONE JOURNAL_NO_FILE
 #define GROW_RETRY_US 1000000
-#define GROW_CHUNK (2u << 20)
+/* Larger writes get larger page cache folios, which every later small sync has to scan. */
+#define GROW_CHUNK (128u << 10)
+#define GROW_SYNC_BYTES (2u << 20)
 #define REFUSED_US 200000 /* whoever was refused asks again sooner */
 #define SHRINK_RETRY_US 60000000
 #define FULL_US 5000000 /* a ring that is full for so long may outgrow its size */
@@ -255,7 +257,7 @@ uint32_t journal_pinned_by(const struct journal *j)
 
 /* ---- how many --------------------------------------------------------------------- */
 
-/* Syncs each chunk separately. One sync of the whole file would occupy the device for
+/* Syncs as it goes. One sync of the whole file would occupy the device for
  * hundreds of milliseconds, and the syncs of appended entries would queue behind it. */
 static int file_fill(struct journal *j, struct disk_file *f, struct err *e)
 {
@@ -268,7 +270,7 @@ static int file_fill(struct journal *j, struct disk_file *f, struct err *e)
 		struct iovec iov = { chunk, n < GROW_CHUNK ? n : GROW_CHUNK };
 
 		rv = j->disk->ops->pwritev(f, &iov, 1, off, e);
-		if (!rv)
+		if (!rv && (n <= GROW_CHUNK || (off + GROW_CHUNK) % GROW_SYNC_BYTES == 0))
 			rv = j->disk->ops->fdatasync(f, e);
 	}
 	free(chunk);
