@@ -24,7 +24,7 @@
 #define GATEWAY_RATE_MIN 2048          /* bytes a second of a body that is longer */
 #define GATEWAY_KEEPALIVE_MS 75000     /* between requests */
 #define GATEWAY_DRAIN_MS 10000
-#define GATEWAY_ACCEPTS_MAX 64         /* per readable event */
+#define GATEWAY_ACCEPTS_MAX 16         /* per readable event */
 #define GATEWAY_BUFFERS_MAX 1024       /* spare output buffers kept */
 #define GATEWAY_WHEEL 256              /* slots of the timer wheel */
 #define GATEWAY_WHEEL_MS 128           /* per slot */

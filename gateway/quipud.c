@@ -17,6 +17,7 @@
 #include "log/nodemeta.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <getopt.h>
 #include <inttypes.h>
 #include <signal.h>
@@ -453,6 +454,16 @@ static void catch_signals(struct quipud *q)
 #define FDS_OTHER 96     /* peers, admin, threads, listening, in passing */
 #define FDS_PER_TLS_CLIENT 3 /* its socket and the pair behind it */
 
+/* Once a process has threads, Linux waits for an RCU grace period whenever its descriptor table
+ * doubles. That would stall the event loop in accept() during the first burst of connections. */
+static void preallocate_descriptors(uint64_t n)
+{
+	int fd = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, (int)n - 1);
+
+	if (fd >= 0)
+		close(fd);
+}
+
 /* The log's descriptors come first: without one a checkpoint cannot end, and a
  * failed checkpoint is the process's end.  Clients share what is left. */
 static void share_descriptors(struct conf *c)
@@ -461,6 +472,7 @@ static void share_descriptors(struct conf *c)
 					    shards_default(c->n_peers);
 	uint64_t own = shards * FDS_PER_SHARD + c->journal.max / c->journal.file_size +
 		       FDS_OTHER;
+	uint64_t needed = own + c->gateway.max_connections * FDS_PER_TLS_CLIENT;
 	struct rlimit rl;
 	uint64_t clients;
 
@@ -471,6 +483,7 @@ static void share_descriptors(struct conf *c)
 		if (setrlimit(RLIMIT_NOFILE, &rl) || getrlimit(RLIMIT_NOFILE, &rl))
 			return;
 	}
+	preallocate_descriptors(rl.rlim_cur < needed ? rl.rlim_cur : needed);
 	clients = rl.rlim_cur > own ? rl.rlim_cur - own : 0;
 	if (clients < rl.rlim_cur / 4)
 		clients = rl.rlim_cur / 4; /* a shard rarely needs all of its own */
