@@ -28,6 +28,9 @@ uint8_t *machine_device_row(struct machine *m, uint64_t account,
 	uint8_t key[12];
 	uint32_t len;
 
+	/* Callers that find a device rely on its account's row, which may be corrupt. */
+	if (!machine_account(m, account))
+		return NULL;
 	return row_get(m->store, T_DEVICE, key,
 		       machine_device_key(key, account, device), &len);
 }
@@ -62,7 +65,10 @@ void machine_floor(struct machine *m, uint64_t account)
 		if (!devices[i])
 			continue;
 		d = machine_device_row(m, account, devices[i]);
-		AN(d);
+		if (!d) {
+			store_report_missing_row(m->store, T_DEVICE);
+			return;
+		}
 		if (get_u64(d + D_CURSOR) < floor)
 			floor = get_u64(d + D_CURSOR);
 	}
@@ -123,7 +129,10 @@ int machine_remove_device(struct machine *m, uint64_t account, uint32_t device)
 	put_u32(row + A_LIST, get_u32(row + A_LIST) + 1);
 	row_dirty(m->store, row);
 	d = machine_device_row(m, account, device);
-	AN(d);
+	if (!d) {
+		store_report_missing_row(m->store, T_DEVICE);
+		return ST_OK; /* the batch fails, and the replica is repaired */
+	}
 	put_u32(d + D_EPOCH, get_u32(d + D_EPOCH) + 1);
 	put_u32(d + D_FLAGS, get_u32(d + D_FLAGS) | DEVICE_REMOVED);
 	row_dirty(m->store, d);

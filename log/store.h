@@ -78,6 +78,9 @@ void store_set_conf(struct store *s, uint64_t index, const void *conf,
 /* ERR_DAMAGED once a damaged row was met: what row_get() said since then may be
  * wrong, and nothing is appended or made durable any more. */
 int store_check(const struct store *s, struct err *e);
+/* Reports that a row of `table` is missing although another row refers to it, which means
+ * that its key is corrupt. store_check() fails from then on. */
+void store_report_missing_row(struct store *s, unsigned table);
 
 /* ---- retention: in apply, the same on all replicas (log-engine 11) ------- */
 

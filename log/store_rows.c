@@ -237,6 +237,13 @@ int store_check(const struct store *s, struct err *e)
 	return s->bad.code ? err_set(e, s->bad.code, "%s", s->bad.msg) : 0;
 }
 
+void store_report_missing_row(struct store *s, unsigned table)
+{
+	if (!s->bad.code)
+		err_set(&s->bad, ERR_DAMAGED, "shard %u: a row of table %u is missing",
+			s->cfg.shard, table);
+}
+
 bool store_full(const struct store *s)
 {
 	return s->dirty_bytes + s->pinned_bytes > 2 * s->cfg.dirty_max_bytes;

@@ -1,6 +1,7 @@
 /* The state machine: accounts, devices and cursors, what is no batch, and replay
  * (sends: test_machine_send.c). */
 #include "tests/unit/machine_world.h"
+#include "consensus/machine_impl.h"
 
 /* ---- accounts, devices, cursors --------------------------------------------------- */
 
@@ -13,6 +14,24 @@ static void test_account_add(void **state)
 	assert_int_equal(account_of(BOB, 0).n_devices, 1); /* not made anew */
 	assert_int_equal(account_of(NOBODY, 0).status, ST_NOT_FOUND);
 	assert_int_equal(n_records(), 0);
+}
+
+static void test_a_missing_device_row_fails_the_store(void **state)
+{
+	uint8_t key[12];
+	uint32_t removed;
+	struct err e;
+
+	for (removed = 1; removed <= 2; removed++) {
+		one(account_add(BOB));
+		one(device_add(BOB));
+		one(device_add(BOB));
+		row_del(w->m.store, T_DEVICE, key, machine_device_key(key, BOB, 1));
+		machine_remove_device(&w->m, BOB, removed);
+		assert_int_equal(store_check(w->m.store, &e), ERR_DAMAGED);
+		teardown(state);
+		setup(state);
+	}
 }
 
 static void test_device_numbers_are_never_given_twice(void **state)
@@ -464,6 +483,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(account_add),
+		T(a_missing_device_row_fails_the_store),
 		T(device_numbers_are_never_given_twice),
 		T(devices_are_listed_whatever_their_number),
 		T(devices_that_nobody_has_are_refused),
