@@ -100,7 +100,8 @@ def test_clients_leave_descriptors_to_the_log(folder):
         until(lambda: checkpoints() > before, "a checkpoint")
         assert len(list(files.iterdir())) < 300
         assert len(list((folder / "data/shards/0000-1/seg").glob("*.seg"))) > 3
-        assert get(held[0]).startswith(b"HTTP/1.1 200")
+        # The oldest silent connections are evicted, and the newest were refused.
+        assert get(held[64]).startswith(b"HTTP/1.1 200")
     finally:
         for s in held:
             s.close()

@@ -3,6 +3,7 @@ that its owner has locked."""
 
 import json
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
@@ -162,7 +163,7 @@ def test_a_chat_with_a_stranger(met):
 def test_what_a_chat_renewed_meanwhile_stays(folder):
     """The secret for the next token is good once: an older one locks the device out."""
     path = folder / "profile.json"
-    never = text(json.dumps({"exp": 2 ** 40}).encode())
+    claims = text(json.dumps({"exp": int(time.time()) + 600}).encode())
 
     class Gateway(BaseHTTPRequestHandler):
         def do_PUT(self):
@@ -177,7 +178,7 @@ def test_what_a_chat_renewed_meanwhile_stays(folder):
     try:
         path.write_text(json.dumps({
             "version": 1, "name": "alice", "account": "0000000000000001", "device": 1,
-            "token": f"x.{never}.x", "refresh": "first", "contacts": {},
+            "token": f"x.{claims}.x", "refresh": "first", "contacts": {},
             "gateways": [f"ws://127.0.0.1:{server.server_port}"]}))
         run([str(BUILD / "quipu"), "--home", str(folder), "block", "00000000000000aa"])
     finally:
