@@ -6,7 +6,8 @@
  *
  * A child has an empty environment, "/" as its folder, and an end: of its time and of
  * what it may say.  More than `at_once` of them wait for each other, first come, first
- * served.  SIGPIPE is ignored by programs that have children. */
+ * served, except that jobs with an `owner` take turns.
+ * SIGPIPE is ignored by programs that have children. */
 #ifndef QUIPU_BASE_CHILD_H
 #define QUIPU_BASE_CHILD_H
 

@@ -3,7 +3,8 @@
  *
  * The limits apply per device, not per account: the token of a removed device verifies
  * until it expires, and must not be able to lock the remaining devices out. The account as
- * a whole is bounded by the scheduler (scheduler.h). */
+ * a whole is bounded by the scheduler (scheduler.h). Media transfers and rejections need no
+ * token, so they are counted per account or address. */
 #include "gateway/http_impl.h"
 #include "base/alloc.h"
 #include "base/hash.h"
