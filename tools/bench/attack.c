@@ -345,18 +345,18 @@ static int voids_with_keys(struct attacker *a)
 	return rv ? rv : run_sends(a, &s);
 }
 
-/* Memory growth is cumulative. Attacks that store records come last, so that the caches
- * they fill are not attributed to the attacks on buffers. */
+/* Memory growth is cumulative. The attacks on buffers come last, when the others have filled
+ * the caches, because that is the worst case. */
 const struct attack attacks[] = {
 	{ "forged-tokens", forged_tokens },
 	{ "json-values", json_values },
-	{ "stalled-anonymous", stalled_anonymous },
-	{ "stalled-account", stalled_account },
-	{ "stalled-many-accounts", stalled_many_accounts },
 	{ "sync-sparse", sync_sparse },
 	{ "sync-large", sync_large },
 	{ "group-flood", group_flood },
 	{ "notes-to-self", notes_to_self },
 	{ "voids-with-keys", voids_with_keys },
+	{ "stalled-anonymous", stalled_anonymous },
+	{ "stalled-account", stalled_account },
+	{ "stalled-many-accounts", stalled_many_accounts },
 	{ NULL, NULL },
 };
