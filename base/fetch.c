@@ -19,6 +19,7 @@
 
 #define TIMEOUT_MS 10000
 #define CONNECTIONS_MAX 256      /* of each pool */
+#define DESCRIPTOR_SHARE 16      /* and at most 1/16 of the limit on open files */
 #define HOST_CONNECTIONS_MAX 16
 #define STREAMS_MAX 100          /* on one connection: curl wakes all of them at once */
 
@@ -478,6 +479,8 @@ static void multi_set(CURLM *m, CURLMoption option, long n)
 
 static struct pool *pool_open(struct fetch *f)
 {
+	long share = sysconf(_SC_OPEN_MAX) / DESCRIPTOR_SHARE;
+	long connections = share > 0 && share < CONNECTIONS_MAX ? share : CONNECTIONS_MAX;
 	CURLM *m = curl_multi_init();
 	struct pool *p;
 
@@ -491,8 +494,8 @@ static struct pool *pool_open(struct fetch *f)
 	multi_set(m, CURLMOPT_PIPELINING, CURLPIPE_MULTIPLEX);
 	multi_set(m, CURLMOPT_MAX_CONCURRENT_STREAMS, STREAMS_MAX);
 	multi_set(m, CURLMOPT_MAX_HOST_CONNECTIONS, HOST_CONNECTIONS_MAX);
-	multi_set(m, CURLMOPT_MAX_TOTAL_CONNECTIONS, CONNECTIONS_MAX);
-	multi_set(m, CURLMOPT_MAXCONNECTS, CONNECTIONS_MAX);
+	multi_set(m, CURLMOPT_MAX_TOTAL_CONNECTIONS, connections);
+	multi_set(m, CURLMOPT_MAXCONNECTS, connections);
 	AZ(curl_multi_setopt(m, CURLMOPT_SOCKETFUNCTION, on_socket));
 	AZ(curl_multi_setopt(m, CURLMOPT_SOCKETDATA, p));
 	AZ(curl_multi_setopt(m, CURLMOPT_TIMERFUNCTION, on_timeout));

@@ -16,6 +16,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <unistd.h>
 #include <uv.h>
 
@@ -241,11 +242,40 @@ static void test_certificates(void **state)
 	assert_int_equal(atomic_load(&requests), before);
 }
 
+static void test_connections_follow_the_descriptor_limit(void **state)
+{
+	unsigned i, before = atomic_load(&connections);
+	struct fetch_req reqs[6];
+	struct told results[6];
+	struct rlimit limit;
+	struct fetch *f;
+
+	(void)state;
+	assert_int_equal(getrlimit(RLIMIT_NOFILE, &limit), 0);
+	assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){ 31, limit.rlim_max }), 0);
+	assert_int_equal(fetch_open(&f, &loop, NULL), 0);
+	assert_int_equal(setrlimit(RLIMIT_NOFILE, &limit), 0);
+	for (i = 0; i < 6; i++) {
+		results[i].status = UINT32_MAX;
+		reqs[i] = (struct fetch_req){ .url = url, .ca = ca, .near = true, .done = on_done,
+					      .arg = &results[i] };
+		assert_int_equal(fetch_send(f, &reqs[i]), 0);
+	}
+	for (i = 0; i < 6; i++) {
+		while (results[i].status == UINT32_MAX)
+			uv_run(&loop, UV_RUN_ONCE);
+		assert_int_equal(results[i].status, 200);
+	}
+	fetch_close(f);
+	assert_int_equal(atomic_load(&connections), before + 1);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_whose_connection), cmocka_unit_test(test_methods),
 		cmocka_unit_test(test_retry_after),	 cmocka_unit_test(test_certificates),
+		cmocka_unit_test(test_connections_follow_the_descriptor_limit),
 	};
 
 	return cmocka_run_group_tests(tests, set_up, tear_down);
