@@ -73,6 +73,10 @@ int machine_group_admit(struct machine *m, const struct cmd_send *s, uint32_t ge
 	if (!role)
 		return ST_NOT_MEMBER;
 	row = group_row(m, s->to);
+	if (!row) {
+		store_report_missing_row(m->store, T_GROUP);
+		return ST_NOT_MEMBER; /* the batch fails, and the replica is repaired */
+	}
 	if (s->cls == 1 && role < GROUP_ADMIN && get_u32(row + G_RULES) & GROUPRULES_SEND)
 		return ST_ROLE;
 	if (gepoch != get_u32(row + G_EPOCH)) {

@@ -255,6 +255,10 @@ void machine_push_removed(struct machine *m, uint64_t account, uint32_t device)
 	uint8_t place[12], *row = machine_account(m, account), *s;
 	uint32_t len;
 
+	if (!row) {
+		store_report_missing_row(m->store, T_ACCOUNT);
+		return;
+	}
 	s = get_u32(row + A_FLAGS) & ACCOUNT_PUSH ? sleeper(m, account, device) : NULL;
 	if (!s)
 		return;

@@ -10,21 +10,25 @@
 #include "consensus/group.h"
 #include "consensus/machine.h"
 #include "tests/lib/disk_sim.h"
+#include "tests/lib/kv_lossy.h"
 #include "tests/lib/kv_mem.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #ifdef MACHINE_WORLD_ASSERTS /* a fuzz target: no test to fail, so it aborts */
 #include "base/assert.h"
+#define LOSSY_OPERATIONS 0
 #define assert_true(x) AN(x)
 #define assert_false(x) AZ(x)
 #define assert_int_equal(a, b) AN((uint64_t)(a) == (uint64_t)(b))
 #define fail_msg(...) WRONG("" #__VA_ARGS__)
 #else
 #include <cmocka.h>
+#define LOSSY_OPERATIONS 200 /* per test; longer tests only repeat themselves */
 #endif
 
 enum { ALICE = 11, BOB = 22, NOBODY = 99, ENTRIES_MAX = 512 };
@@ -33,6 +37,7 @@ static struct world {
 	struct sim sim;
 	struct disk_sim *ds;
 	struct store_config cfg;
+	struct kv_ops kv;
 	struct machine m;
 	struct entry *entry[ENTRIES_MAX]; /* by index, from 1 */
 	uint64_t last, time_ms;
@@ -41,6 +46,7 @@ static struct world {
 	struct quota_config quota;
 	struct buf batch; /* commands */
 	unsigned n_batch;
+	int operations; /* batches and queries so far */
 	bool checkpoint;
 } *w;
 
@@ -62,7 +68,7 @@ static inline void start(void)
 {
 	struct err e;
 
-	assert_int_equal(store_open(&w->m.store, disk_sim_start(w->ds), &kv_mem, NULL,
+	assert_int_equal(store_open(&w->m.store, disk_sim_start(w->ds), &w->kv, NULL,
 				    &w->cfg, &e),
 			 0);
 	w->m.shard = w->cfg.shard;
@@ -81,6 +87,7 @@ static inline struct world *world_new(uint32_t shard)
 					.dirty_max_bytes = 64u << 20,
 					.tail_cache_bytes = 16u << 10,
 					.row_cache_max = 2 };
+	w->kv = kv_mem;
 	w->time_ms = 1000;
 	w->level = FEATURE_MAX;
 	start();
@@ -134,6 +141,36 @@ static inline void add(const struct cmd *c)
 	buf_release(&b);
 }
 
+static inline void checkpoint(void);
+
+/* A batch or query first runs in child processes that each lose one of the rows that it
+ * reads (kv_lossy.h). Returns true in the child, whose row cache is empty. */
+static inline bool fork_with_lost_rows(void)
+{
+	if (w->operations++ >= LOSSY_OPERATIONS || store_check(w->m.store, NULL) ||
+	    !kv_lossy_fork())
+		return false;
+	settle();
+	checkpoint();
+	disk_sim_kill(w->ds);
+	store_close(w->m.store);
+	settle();
+	w->cfg.row_cache_max = UINT32_MAX;
+	start();
+	w->kv.get = kv_lossy_get;
+	return true;
+}
+
+static inline int run_query(const struct query *q, struct result *r, struct buf *out,
+			    struct err *e)
+{
+	if (fork_with_lost_rows()) {
+		machine_query(&w->m, q, r, out, e);
+		_exit(0);
+	}
+	return machine_query(&w->m, q, r, out, e);
+}
+
 static inline int apply_bytes(const struct buf *b, unsigned *n, struct err *e)
 {
 	struct entry *x = entry_new(w->cfg.shard, (uint32_t)b->len);
@@ -143,6 +180,10 @@ static inline int apply_bytes(const struct buf *b, unsigned *n, struct err *e)
 	x->index = ++w->last;
 	assert_true(w->last < ENTRIES_MAX);
 	w->entry[w->last] = x;
+	if (fork_with_lost_rows()) {
+		machine_apply(&w->m, x, n, e);
+		_exit(0);
+	}
 	return machine_apply(&w->m, x, n, e);
 }
 
@@ -255,7 +296,7 @@ static inline struct result account_of(uint64_t account, uint32_t device)
 	struct result r;
 	struct err e;
 
-	assert_int_equal(machine_query(&w->m, &q, &r, &none, &e), 0);
+	assert_int_equal(run_query(&q, &r, &none, &e), 0);
 	buf_release(&none);
 	return r;
 }

@@ -110,7 +110,7 @@ static void ask(uint64_t account, uint64_t from, struct buf *proof, struct buf *
 	size_t n;
 
 	keys_log_query(q.key, KEYS_Q_LOG_ACCOUNT, from, 0);
-	assert_int_equal(machine_query(&w->m, &q, &r, &out, &e), 0);
+	assert_int_equal(run_query(&q, &r, &out, &e), 0);
 	assert_int_equal(r.status, ST_OK);
 	c = cursor_of(r.records, r.records_len);
 	bytes = cursor_lv(&c, r.records_len, &n);

@@ -256,7 +256,7 @@ static void test_pages(void **state)
 	people();
 	for (i = 1; i <= 10; i++)
 		assert_int_equal(one(send_seq(i)).n, i);
-	assert_int_equal(machine_query(&w->m, &q, &r, &bytes, &e), 0);
+	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
 	assert_int_equal(r.n_records, 4);
 	assert_int_equal(r.next, 7);
 	assert_false(r.complete);
@@ -271,17 +271,17 @@ static void test_pages(void **state)
 	}
 	assert_true(cursor_done(&in));
 	q.from = 9;
-	assert_int_equal(machine_query(&w->m, &q, &r, &bytes, &e), 0);
+	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
 	assert_int_equal(r.n_records, 2);
 	assert_true(r.complete);
 	q.from = 11; /* nothing yet */
-	assert_int_equal(machine_query(&w->m, &q, &r, &bytes, &e), 0);
+	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
 	assert_int_equal(r.n_records, 0);
 	assert_int_equal(r.next, 11);
 	assert_true(r.complete);
 	q.back = true;
 	q.from = 3;
-	assert_int_equal(machine_query(&w->m, &q, &r, &bytes, &e), 0);
+	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
 	assert_int_equal(r.n_records, 2);
 	in = cursor_of(r.records, r.records_len);
 	assert_int_equal(record_get_wire(&rec, &in), 0);

@@ -347,7 +347,7 @@ static void test_offer(void **state)
 	assert_int_equal(at_home(a.id, a).status, ST_EXISTS);
 	q.account = auth_home(a.id);
 	memcpy(q.key + 1, a.id, 16);
-	assert_int_equal(machine_query(&w->m, &q, &r, &out, &e), 0);
+	assert_int_equal(run_query(&q, &r, &out, &e), 0);
 	assert_int_equal(r.status, ST_OK);
 	assert_int_equal(r.records_len, AUTH_OFFER_ANSWER + 10);
 	assert_int_equal(get_u64(r.records + AL_ACCOUNT), ALICE);

@@ -51,7 +51,7 @@ static struct result ask_as(uint64_t account, uint32_t device, const void *key, 
 	struct err e;
 
 	memcpy(q.key, key, n);
-	assert_int_equal(machine_query(&w->m, &q, &r, &answer, &e), 0);
+	assert_int_equal(run_query(&q, &r, &answer, &e), 0);
 	return r;
 }
 

@@ -88,7 +88,7 @@ static struct result ask(const uint8_t first[4], unsigned bits, struct buf *out)
 
 	memcpy(q.key + 2, first, 4);
 	buf_clear(out);
-	assert_int_equal(machine_query(&w->m, &q, &r, out, &e), 0);
+	assert_int_equal(run_query(&q, &r, out, &e), 0);
 	return r;
 }
 

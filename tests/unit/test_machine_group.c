@@ -386,7 +386,7 @@ static struct result ask(enum chat_question what, uint64_t account, uint64_t fro
 
 	chat_query(&q, what, GROUP, account);
 	q.from = from;
-	assert_int_equal(machine_query(&w->m, &q, &r, out, &e), 0);
+	assert_int_equal(run_query(&q, &r, out, &e), 0);
 	return r;
 }
 

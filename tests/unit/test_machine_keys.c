@@ -132,7 +132,7 @@ static struct keys_counts counts(uint32_t device)
 	struct result r;
 	struct err e;
 
-	assert_int_equal(machine_query(&w->m, &q, &r, &out, &e), 0);
+	assert_int_equal(run_query(&q, &r, &out, &e), 0);
 	assert_int_equal(r.status, ST_OK);
 	assert_int_equal(keys_counts_get(&k, r.records, r.records_len), 0);
 	buf_release(&out);
@@ -197,7 +197,7 @@ static void test_a_list_is_kept_when_it_follows(void **state)
 	again.len--;
 	assert_int_equal(put_list(&bob, 1, &again).status, ST_BAD_REQUEST);
 	/* All versions are there, as they were sent. */
-	assert_int_equal(machine_query(&w->m, &q, &r, &out, &e), 0);
+	assert_int_equal(run_query(&q, &r, &out, &e), 0);
 	assert_int_equal(r.epoch, 2);
 	assert_int_equal(r.next, 3);
 	c = cursor_of(r.records, r.records_len);
@@ -697,18 +697,18 @@ static void test_many_lists_are_compared_at_once(void **state)
 	put_u64(q.key + 17, ALICE);  /* no list, */
 	put_u64(q.key + 33, NOBODY); /* no account: the same */
 	q.key_len = 49;
-	assert_int_equal(machine_query(&w->m, &q, &r, &out, &e), 0);
+	assert_int_equal(run_query(&q, &r, &out, &e), 0);
 	assert_int_equal(r.records_len, 2 * KEYS_CHANGED_LEN);
 	assert_int_equal(get_u64(r.records), ALICE);
 	assert_memory_equal(r.records + 8, r.records + KEYS_CHANGED_LEN + 8,
 			    KEYS_CHANGED_LEN - 8);
 	q.key[9] ^= 1;
-	assert_int_equal(machine_query(&w->m, &q, &r, &out, &e), 0);
+	assert_int_equal(run_query(&q, &r, &out, &e), 0);
 	assert_int_equal(r.records_len, 3 * KEYS_CHANGED_LEN);
 	assert_int_equal(get_u32(r.records + 8), 1);
 	assert_memory_equal(r.records + 12, bob.list.hash, 32);
 	q.key_len--;
-	assert_int_equal(machine_query(&w->m, &q, &r, &out, &e), 0);
+	assert_int_equal(run_query(&q, &r, &out, &e), 0);
 	assert_int_equal(r.status, ST_BAD_REQUEST);
 	buf_release(&out);
 }

@@ -46,7 +46,7 @@ static struct result ask(uint64_t account, const void *key, size_t n)
 	struct err e;
 
 	memcpy(q.key, key, n);
-	assert_int_equal(machine_query(&w->m, &q, &r, &answer, &e), 0);
+	assert_int_equal(run_query(&q, &r, &answer, &e), 0);
 	return r;
 }
 

@@ -216,12 +216,12 @@ static void test_query(void **state)
 	struct err e;
 
 	(void)state;
-	assert_int_equal(machine_query(&w->m, &q, &r, &bytes, &e), 0);
+	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
 	assert_int_equal(r.n_records, 0);
 	assert_int_equal(r.n, 0);
 	assert_int_equal(become(63, PLACE_ACTIVE), ST_OK);
 	assert_int_equal(become(5, PLACE_CORDONED), ST_OK);
-	assert_int_equal(machine_query(&w->m, &q, &r, &bytes, &e), 0);
+	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
 	assert_int_equal(r.n_records, 2);
 	assert_int_equal(r.n, 2);
 	assert_int_equal(r.stamp, 0);
@@ -245,7 +245,7 @@ static void test_elsewhere(void **state)
 
 	(void)state;
 	assert_int_equal(put(NODE_SET, &m).status, ST_BAD_REQUEST);
-	assert_int_equal(machine_query(&w->m, &q, &r, &bytes, &e), 0);
+	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
 	assert_int_equal(r.status, ST_BAD_REQUEST);
 	buf_release(&bytes);
 }

@@ -68,7 +68,7 @@ static struct result ask(const void *key, uint8_t len)
 	struct err e;
 
 	memcpy(q.key, key, len);
-	assert_int_equal(machine_query(&w->m, &q, &r, &out, &e), 0);
+	assert_int_equal(run_query(&q, &r, &out, &e), 0);
 	return r;
 }
 

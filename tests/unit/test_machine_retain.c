@@ -222,14 +222,14 @@ static void test_what_a_page_says_after_a_trim(void **state)
 	for (i = 4; i <= 6; i++)
 		one(send_seq(i));
 	assert_int_equal(code(retain(RETAIN_TRIM, 0, n)), ST_OK);
-	assert_int_equal(machine_query(&w->m, &q, &r, &b, &e), 0);
+	assert_int_equal(run_query(&q, &r, &b, &e), 0);
 	assert_int_equal(r.inbox_oldest, 4);
 	assert_int_equal(r.n_records, 3);
 	assert_int_equal(r.next, 7);
 	assert_true(r.complete);
 	q.back = true;
 	q.from = 0;
-	assert_int_equal(machine_query(&w->m, &q, &r, &b, &e), 0);
+	assert_int_equal(run_query(&q, &r, &b, &e), 0);
 	assert_int_equal(r.inbox_oldest, 4);
 	assert_int_equal(r.n_records, 3);
 	assert_true(r.complete);
@@ -238,7 +238,7 @@ static void test_what_a_page_says_after_a_trim(void **state)
 	assert_int_equal(code(retain(RETAIN_TRIM, n, n_records())), ST_OK);
 	q.back = false;
 	q.from = 2;
-	assert_int_equal(machine_query(&w->m, &q, &r, &b, &e), 0);
+	assert_int_equal(run_query(&q, &r, &b, &e), 0);
 	assert_int_equal(r.inbox_oldest, 7);
 	assert_int_equal(r.n_records, 0);
 	assert_int_equal(r.next, 7);
