@@ -251,20 +251,24 @@ class Run:
             return {"account": account, "device": number, "token": token,
                     "source": ground.client(next(sources))}
 
+        def new_account(devices, attempts=5):
+            """Returns its devices. Initial leader balancing can leave an outcome unknown.
+            Adding a device is not idempotent, so the account is then abandoned."""
+            try:
+                account = node.ask("account-add", timeout=20)["id"]
+                return [phone(account) for _ in range(devices)]
+            except AdminError as e:
+                if e.error != "unavailable" or attempts == 1:
+                    raise
+                return new_account(devices, attempts - 1)
+
         for _ in range(self.args.accounts):
-            account = node.ask("account-add", timeout=20)["id"]
-            accounts[account] = [phone(account)
-                                 for _ in range(self.dice.choice((1, 1, 2, 2, 3)))]
-        postmen = [phone(node.ask("account-add", timeout=20)["id"])
-                   for _ in range(self.args.clerks)]
-        porters = [phone(node.ask("account-add", timeout=20)["id"])
-                   for _ in range(self.args.porters)]
-        writers = [phone(node.ask("account-add", timeout=20)["id"])
-                   for _ in range(self.args.writers)]
-        sleepers = []
-        for _ in range(self.args.sleepers):
-            account = node.ask("account-add", timeout=20)["id"]
-            sleepers.append([phone(account) for _ in range(self.dice.choice((1, 1, 2)))])
+            devices = new_account(self.dice.choice((1, 1, 2, 2, 3)))
+            accounts[devices[0]["account"]] = devices
+        postmen = [new_account(1)[0] for _ in range(self.args.clerks)]
+        porters = [new_account(1)[0] for _ in range(self.args.porters)]
+        writers = [new_account(1)[0] for _ in range(self.args.writers)]
+        sleepers = [new_account(self.dice.choice((1, 1, 2))) for _ in range(self.args.sleepers)]
         names = list(accounts)
         talk = {a: self.dice.sample([b for b in names if b != a], 4) for a in names}
         for i in range(self.args.crews):
