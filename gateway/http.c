@@ -34,12 +34,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 
 #if MHD_VERSION < 0x01000100
 #error "libmicrohttpd >= 1.0.1 is needed: tools/dev/deps builds it"
 #endif
 
 #define MHD_IDLE_S 60
+#define HEAP_BODY_MAX (32u << 10)
 #define LOOK_MS 1000
 #define RUN_MAX_US 500          /* after this, no further round of the library starts */
 #define STEP_COST_US 20         /* estimated time in the library per step of a request */
@@ -118,6 +120,29 @@ static void *on_target(void *cls, const char *uri, struct MHD_Connection *mc)
 	return r;
 }
 
+/* Allocates exactly what the buffer budget counts. Large bodies get their own mapping: on the
+ * heap, connections split the holes that they leave, and the process outgrows the budget. */
+static bool allocate_body(struct http_req *r)
+{
+	size_t size = r->reserved + 1;
+	void *p = size <= HEAP_BODY_MAX ? xmalloc(size) :
+		  mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+
+	if (p == MAP_FAILED)
+		return false;
+	r->body = (struct buf){ p, 0, size };
+	return true;
+}
+
+void http_release_body(struct http_req *r)
+{
+	if (r->body.cap <= HEAP_BODY_MAX)
+		free(r->body.data);
+	else
+		munmap(r->body.data, r->body.cap);
+	r->body = (struct buf)BUF_INIT;
+}
+
 static void on_completed(void *cls, struct MHD_Connection *mc, void **con_cls,
 			 enum MHD_RequestTerminationCode why)
 {
@@ -141,7 +166,7 @@ static void on_completed(void *cls, struct MHD_Connection *mc, void **con_cls,
 	http_past_free(r);
 	http_release_budget(r);
 	list_remove(&r->link);
-	buf_release(&r->body);
+	http_release_body(r);
 	buf_release(&r->reply);
 	buf_release(&r->keep);
 	buf_release(&r->fields);
@@ -292,11 +317,10 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc,
 	}
 	if (*size) {
 		/* Content-Length was checked; the library keeps to it. */
-		if (!r->route || r->body.len + *size > http_body_max(r->route))
+		if (!r->route || r->body.len + *size > r->reserved)
 			return MHD_NO;
-		/* Allocate exactly what the budget counts; growth by doubling takes more. */
-		if (!r->body.data)
-			r->body = (struct buf){ xmalloc(r->length + 1), 0, r->length + 1 };
+		if (!r->body.data && !allocate_body(r))
+			return MHD_NO;
 		buf_put(&r->body, data, *size);
 		*size = 0;
 		return MHD_YES;

@@ -136,6 +136,9 @@ bool http_admit_transfer(struct http_req *r);
 /* Reports the current size of the request's buffers to the scheduler. */
 void http_report_buffers(struct http_req *r);
 
+/* Frees r->body before the request ends. Handlers must not resize or free it themselves. */
+void http_release_body(struct http_req *r);
+
 /* The handler of an HTTP_STREAM route is called with the head.  It answers, which ends the
  * connection where a body would follow, or says now or later who takes the body:
  *	part()  says how many of the n bytes it took; fewer: no more until http_more()

@@ -179,6 +179,9 @@ bool http_delay_rejection(struct http_req *r)
 	    !limits_take(&r->g->limits, &prompt_rejections, &client, sizeof client, now_ms, NULL))
 		return false;
 	r->delayed = true;
+	if (r->drop) /* a rejected upload must not keep its files and its lock while it waits */
+		r->drop(r);
+	r->drop = NULL;
 	http_release_budget(r);
 	http_report_buffers(r);
 	metric_add(M_REJECTIONS_DELAYED, 1);

@@ -49,7 +49,7 @@ static enum MHD_Result asked(struct http_req *r)
 {
 	if (r->status && r->length) {
 		r->close = true;
-		return http_queue(r);
+		return http_delay_rejection(r) ? http_wait(r) : http_queue(r);
 	}
 	/* Without a body there is another call, whose answer keeps the connection. */
 	if (!r->status && !r->part)

@@ -471,7 +471,7 @@ static void put_state(struct http_req *r)
 	memset(buf_extend(&r->keep, sizeof *s), 0, sizeof *s);
 	if (!sealed(r, "state", CONTACT_STATE_MAX))
 		return;
-	buf_release(&r->body);
+	http_release_body(r);
 	s = stating(r);
 	s->upload = rand_u64(r->g->rand) | 1;
 	if (expected(r, &s->expect) &&

@@ -22,7 +22,7 @@ from lib.device import people
 from lib.server import Node, until
 
 STATE_BYTES = 1_398_000
-BUFFER_MAX = 64 << 20
+BUFFER_MAX = 48 << 20
 
 
 @pytest.fixture
@@ -118,11 +118,14 @@ def test_forged_tokens_are_limited_and_valid_ones_still_work(fresh_node, connect
     assert read_response(connect(fresh_node, header("GET /v1/account", alice.token)))[0] == 200
 
 
-def test_repeated_rejections_are_delayed_but_delivered(fresh_node, connect):
-    request = header("POST /v1/tokens/refresh", length=10_000)
+@pytest.mark.parametrize("line, status", [("POST /v1/tokens/refresh", 413),
+                                          ("POST /v1/media", 412)])
+def test_repeated_rejections_are_delayed_but_delivered(fresh_node, connect, line, status):
+    [[eve]] = people(fresh_node, 1)
+    request = header(line, eve.token, length=10_000)
     with paused(fresh_node):
         held = [connect(fresh_node, request) for _ in range(300)]
-    assert {read_response(s)[0] for s in held} == {413}
+    assert {read_response(s)[0] for s in held} == {status}
     assert 0 < metric(fresh_node, "gateway_rejections_delayed") <= 200
     held = [connect(fresh_node, request) for _ in range(200)]
     fresh_node.finish()   # with delayed responses pending
