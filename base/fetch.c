@@ -477,10 +477,16 @@ static void multi_set(CURLM *m, CURLMoption option, long n)
 	AZ(curl_multi_setopt(m, option, n));
 }
 
-static struct pool *pool_open(struct fetch *f)
+unsigned fetch_pool_size(void)
 {
 	long share = sysconf(_SC_OPEN_MAX) / DESCRIPTOR_SHARE;
-	long connections = share > 0 && share < CONNECTIONS_MAX ? share : CONNECTIONS_MAX;
+
+	return share > 0 && share < CONNECTIONS_MAX ? (unsigned)share : CONNECTIONS_MAX;
+}
+
+static struct pool *pool_open(struct fetch *f)
+{
+	long connections = fetch_pool_size();
 	CURLM *m = curl_multi_init();
 	struct pool *p;
 

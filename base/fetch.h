@@ -87,6 +87,9 @@ void fetch_cancel(struct fetch_req *r);
 /* give() has more, part() wants more: they are called from the loop.  Too often is no
  * harm, nor when the request is over. */
 void fetch_go(struct fetch_req *r);
+/* Returns the default connection limit of a pool: 256, or less if the process may open fewer
+ * than 4,096 files. Further requests wait for a connection. */
+unsigned fetch_pool_size(void);
 /* As many to one server at once, instead of 16: for those that last. */
 void fetch_connections(struct fetch *f, unsigned n);
 /* Inside part(), or done() before `r` is used again: a field of the answer, NULL: it has none. */

@@ -16,7 +16,7 @@
 #define SERVERS_MAX 256          /* known at one time */
 #define OPEN_MAX 256             /* trips to one that has answered */
 #define NEW_OPEN_MAX 4           /* to one that has not */
-#define STRANGERS_MAX 128        /* to all of those together */
+#define STRANGERS_MAX (fetch_pool_size() / 2) /* to all of those together */
 #define TOKEN_MS (12 * 3600000u) /* RFC 8292, 2: at most 24 h */
 #define BODY_LEN 96              /* of all bodies: their length says nothing */
 
