@@ -164,6 +164,7 @@ void http_release_budget(struct http_req *r)
 {
 	if (r->usage)
 		r->usage->body_bytes -= r->reserved;
+	r->reserved = 0;
 	if (r->transfers)
 		r->g->depot->open--;
 	release_usage(r->g->http, &r->usage);
@@ -175,7 +176,7 @@ bool http_delay_rejection(struct http_req *r)
 	uint64_t client = http_client(r), now_ms = clock_ms(r->g->clock);
 	uint64_t delay_ms = r->g->conf->gateway.reject_delay_ms;
 
-	if (r->delayed || !delay_ms ||
+	if (r->delayed || !delay_ms || r->g->http->closing ||
 	    !limits_take(&r->g->limits, &prompt_rejections, &client, sizeof client, now_ms, NULL))
 		return false;
 	r->delayed = true;

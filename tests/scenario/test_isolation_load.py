@@ -131,6 +131,19 @@ def test_repeated_rejections_are_delayed_but_delivered(fresh_node, connect, line
     fresh_node.finish()   # with delayed responses pending
 
 
+@pytest.mark.skipif(not (BUILD / "quipu-picture").exists(), reason="needs libvips")
+def test_a_delayed_rejection_holds_no_body_memory(fresh_node, connect):
+    [[eve]] = people(fresh_node, 1)
+    picture = lambda size: header("POST /v1/pictures", eve.token, size).replace(
+        b"application/json", b"image/png")
+    until(lambda: read_response(connect(fresh_node, picture(1) + b"x"))[0] == 429,
+          "the rate limit on pictures", 60)
+    with paused(fresh_node):
+        held = [connect(fresh_node, picture(8 << 20)) for _ in range(150)]
+    until(lambda: len(readable(held)) >= 149, "the rejections", 15)   # one may get a refill
+    assert {read_response(s)[0] for s in readable(held)} == {429}
+
+
 def test_an_account_over_its_time_quota_waits_and_is_served(start, connect):
     node = start("quota.request_percent=1")
     [[eve]] = people(node, 1)
