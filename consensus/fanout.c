@@ -238,7 +238,7 @@ static bool on_record(void *arg, const struct record *r)
 	if (chat_is(r->key) ? r->n != 0
 			    : r->kind == RECORD_DIRECTORY && r->msg_flags & CHAT_FLAG_LOST)
 		item_new(f, r);
-	return has_room(f);
+	return has_room(f) && !store_check(f->shard->store, NULL);
 }
 
 /* All before the first item with a job have arrived. */
@@ -276,6 +276,11 @@ static bool fan_read(struct fan *f)
 		return false;
 	}
 	rv = store_read(s->store, f->next, READ_RECORDS, on_record, f, &e);
+	/* A corrupt row looks like an empty group. The next leader delivers the record. */
+	if (!rv && store_check(s->store, NULL)) {
+		f->more = false;
+		return false;
+	}
 	items_done(f); /* of a group that nobody is in any more */
 	if (rv) {
 		log_event(LOG_ERROR, "fanout_unreadable", "shard=%u why=%s", s->id,

@@ -25,14 +25,17 @@ uint8_t *machine_account(struct machine *m, uint64_t account)
 uint8_t *machine_device_row(struct machine *m, uint64_t account,
 			    uint32_t device)
 {
-	uint8_t key[12];
+	bool has_account = machine_account(m, account) != NULL;
+	uint8_t key[12], *row;
 	uint32_t len;
 
-	/* Callers that find a device rely on its account's row, which may be corrupt. */
-	if (!machine_account(m, account))
+	row = row_get(m->store, T_DEVICE, key, machine_device_key(key, account, device), &len);
+	/* Account rows are never deleted, and callers that find a device rely on that. */
+	if (row && !has_account) {
+		store_report_missing_row(m->store, T_ACCOUNT);
 		return NULL;
-	return row_get(m->store, T_DEVICE, key,
-		       machine_device_key(key, account, device), &len);
+	}
+	return row;
 }
 
 int machine_add_account(struct machine *m, uint64_t account)

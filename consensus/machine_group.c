@@ -113,6 +113,8 @@ unsigned machine_group_members(struct machine *m, uint64_t group, uint64_t offse
 	const uint8_t *row = members_row(m, group, &n);
 	unsigned k = 0;
 
+	if (!row && group_row(m, group)) /* even an empty group has the row */
+		store_report_missing_row(m->store, T_GROUP_MEMBERS);
 	for (i = 0; i < n; i++) {
 		const uint8_t *p = row + i * MEMBER_SIZE;
 		uint64_t until = get_u64(p + GM_UNTIL);

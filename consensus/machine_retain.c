@@ -322,8 +322,11 @@ enum retain_verdict machine_judge(struct machine *m, const struct survey_fact *f
 	over = now_ms > f->time_ms &&
 	       now_ms - f->time_ms >= machine_ttl_of(f, ttl_ms);
 	row = machine_account(m, f->key);
-	if (!row)
-		return over ? VERDICT_DEAD : VERDICT_LIVE;
+	if (!row) {
+		/* Normally a group. If the key has a device, a corrupt row may hide a hold. */
+		machine_device_row(m, f->key, 1);
+		return over && !store_check(m->store, NULL) ? VERDICT_DEAD : VERDICT_LIVE;
+	}
 	if (get_u32(row + A_FLAGS) & ACCOUNT_HELD)
 		return VERDICT_HELD;
 	if (get_u32(row + A_FLAGS) & ACCOUNT_ERASED)

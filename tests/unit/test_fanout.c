@@ -224,6 +224,31 @@ static void test_nonsense_is_not_sent_for_ever(void **state)
 	assert_int_equal(metric_get(M_FANOUT_DROPPED), 3);
 }
 
+static void test_a_leader_that_lost_the_member_list_skips_no_message(void **state)
+{
+	static const uint8_t seed[32] = { 9 };
+	const uint64_t member = FIRST + 1, key = __builtin_bswap64(GROUP);
+	struct node *n;
+	uint64_t epoch;
+
+	(void)state;
+	three_start(8, 1, false);
+	memset(&state_now, 0, sizeof state_now);
+	sign_key_from_seed(&ik, seed);
+	make_people();
+	change(GROUPCHANGE_CREATE, &member, 1);
+	inbox_is(member, 1, 0);
+
+	n = w->nodes[leader(GROUP)].node;
+	epoch = n->feature.epoch;
+	n->feature.epoch = 0; /* pauses the fan-out */
+	say(1);
+	assert_int_equal(inbox_end(member), 1);
+	row_del(n->shards[0].store, T_GROUP_MEMBERS, &key, 8);
+	n->feature.epoch = epoch;
+	inbox_is(member, 2, 1);
+}
+
 /* All go on from an earlier point of the group's shard (quipuctl unsafe-recover): its
  * members were told of offsets that are only now written.  They get what is said. */
 static void test_another_history_reaches_the_members(void **state)
@@ -261,6 +286,8 @@ int main(void)
 		cmocka_unit_test_teardown(test_members_get_all_once_though_leaders_die,
 					  teardown),
 		cmocka_unit_test_teardown(test_nonsense_is_not_sent_for_ever, teardown),
+		cmocka_unit_test_teardown(test_a_leader_that_lost_the_member_list_skips_no_message,
+					  teardown),
 		cmocka_unit_test_teardown(test_another_history_reaches_the_members,
 					  teardown),
 	};

@@ -34,6 +34,18 @@ static void test_a_missing_device_row_fails_the_store(void **state)
 	}
 }
 
+static void test_records_of_a_missing_account_row_do_not_expire(void **state)
+{
+	const struct survey_fact expired = { .key = BOB, .n = 1 };
+
+	(void)state;
+	people();
+	assert_int_equal(machine_judge(&w->m, &expired, 2000, 1000), VERDICT_DEAD);
+	row_del(w->m.store, T_ACCOUNT, &(uint64_t){ __builtin_bswap64(BOB) }, 8);
+	assert_int_equal(machine_judge(&w->m, &expired, 2000, 1000), VERDICT_LIVE);
+	assert_int_equal(store_check(w->m.store, NULL), ERR_DAMAGED);
+}
+
 static void test_device_numbers_are_never_given_twice(void **state)
 {
 	unsigned i;
@@ -484,6 +496,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(account_add),
 		T(a_missing_device_row_fails_the_store),
+		T(records_of_a_missing_account_row_do_not_expire),
 		T(device_numbers_are_never_given_twice),
 		T(devices_are_listed_whatever_their_number),
 		T(devices_that_nobody_has_are_refused),
