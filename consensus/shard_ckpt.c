@@ -1,4 +1,5 @@
 /* Checkpoints of a shard: when one is due, and the journal's mark that follows it. */
+#include "base/hash.h"
 #include "base/logf.h"
 #include "base/metric.h"
 #include "consensus/node_impl.h"
@@ -8,6 +9,16 @@
 #define CKPT_RETRY_MS 1000 /* after one that found a full disk */
 #define CKPT_DOOMED_MS 2000 /* one that frees space, after the one before */
 #define CKPT_STUCK_MS 600000 /* at most, where the disk does not let files go */
+
+/* Each replica has its own interval, between half and all of checkpoint.age_s. Otherwise nodes
+ * that started together flush all shards at once, which stalls the journals of a quorum. */
+static uint64_t checkpoint_interval_ms(const struct shard *s)
+{
+	const uint64_t replica[] = { s->node->cfg.id, s->id };
+	uint64_t max_ms = s->node->cfg.checkpoint_age_ms;
+
+	return max_ms - xxh3(replica, sizeof replica) % (max_ms / 2 + 1);
+}
 
 bool shard_checkpoint_due(const struct shard *s, uint64_t now_ms)
 {
@@ -27,7 +38,7 @@ bool shard_checkpoint_due(const struct shard *s, uint64_t now_ms)
 	if (s->ckpt_retry_ms || repair_wants_checkpoint(s))
 		return true;
 	return s->bytes_since_ckpt >= n->cfg.checkpoint_bytes ||
-	       now_ms - s->ckpt_ms >= n->cfg.checkpoint_age_ms ||
+	       now_ms - s->ckpt_ms >= checkpoint_interval_ms(s) ||
 	       store_dirty_bytes(s->store) >
 		       n->cfg.store.dirty_max_bytes / 4 * 3 ||
 	       journal_pinned_by(n->journal) == s->id ||
