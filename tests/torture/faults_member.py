@@ -66,13 +66,23 @@ class WipedDisk(Fault):
         run.until(lambda: run.watch.others_have_all(node.n), 60)
         shutil.rmtree(node.data)
         node.start("--join")
-        if not run.until(lambda: (row_of(run, node) or {}).get("waits"), self.ASKS_S):
+        new_disk = None
+
+        def announced():
+            nonlocal new_disk
+            new_disk = (row_of(run, node) or {}).get("waits")
+            return new_disk
+
+        if not run.until(announced, self.ASKS_S):
             self.wrong = f"nobody hears of its new disk for {self.ASKS_S:.0f} s"
             return
         try:
             ask_another(run, node, "node-set", id=node.n, op="replace")
         except (AdminError, Silent) as e:
-            self.wrong = f"replace: {e}"
+            # After an unknown outcome, the retry is rejected if the first attempt committed.
+            if not run.until(lambda: (row_of(run, node) or {}).get("disk") == new_disk,
+                             self.ASKS_S):
+                self.wrong = f"replace: {e}"
 
     def verdict(self):
         began = self.node.started
