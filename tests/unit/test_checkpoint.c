@@ -9,7 +9,7 @@ static bool never(void)
 	return false;
 }
 
-static void test_checkpoints_are_spread_within_the_interval(void **state)
+static void test_checkpoints_are_spread_over_the_interval(void **state)
 {
 	(void)state;
 	three_start(1, SHARDS, false);
@@ -27,7 +27,7 @@ static void test_checkpoints_are_spread_within_the_interval(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_teardown(test_checkpoints_are_spread_within_the_interval, teardown),
+		cmocka_unit_test_teardown(test_checkpoints_are_spread_over_the_interval, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
