@@ -229,7 +229,7 @@ static void test_a_leader_that_lost_the_member_list_skips_no_message(void **stat
 	static const uint8_t seed[32] = { 9 };
 	const uint64_t member = FIRST + 1, key = __builtin_bswap64(GROUP);
 	struct node *n;
-	uint64_t epoch;
+	uint32_t epoch;
 
 	(void)state;
 	three_start(8, 1, false);
