@@ -11,7 +11,7 @@
 # make torture       real nodes lose processes, power and net, MINUTES=30 (SEED=n;
 #                    as root; ARGS=--list: the kinds of faults, ARGS=--prove)
 # make upgrade FROM=COMMIT   a loaded cluster of that older build becomes one of this
-# make planted       plants bugs, and the simulator must catch each
+# make mutants       plants bugs, and the simulator must catch each
 # make interop       clients of other people: curl, ws, websockets, Chromium; push
 #     services and Firefox; and the encryption in C against that in JavaScript
 #     (E2EE_TALKS=10000, E2EE_SEED=1)
@@ -49,25 +49,23 @@ MAKEFLAGS += --no-builtin-rules
 .DELETE_ON_ERROR:
 .DEFAULT_GOAL := all
 
-# ---- what there is, in dependency order (tools/dev/arrows: who may use whom)
+# ---- what there is, in dependency order (tools/dev/include-rules: who may use whom)
 
-MODULES := base log consensus push media gateway client
-MAINS   := gateway/quipud.c
+MODULES := base log consensus services push media gateway client
 # libvips is large and has one user, a process of its own: without it that is left out,
 # and under TSan, which does not see the locks of that library.
 PICTURE := $(if $(and $(wildcard /usr/include/vips/vips.h),$(wildcard \
-	/usr/include/seccomp.h),$(filter-out tsan,$(MODE))),quipu-picture)
+	/usr/include/seccomp.h),$(filter-out tsan,$(MODE))),quipu-image)
 # The same with ffmpeg's libraries, for films.
-CLIP    := $(if $(and $(PICTURE),$(wildcard /usr/include/*/libavformat/avformat.h)),quipu-clip)
-TOOLS   := $(PICTURE) $(CLIP) $(filter-out quipu-picture quipu-clip, \
-	$(patsubst tools/%.c,%,$(wildcard tools/*.c)))
-UNITS   := $(patsubst %.c,%,$(wildcard tests/unit/*.c tests/unit/*/*.c))
+CLIP    := $(if $(and $(PICTURE),$(wildcard /usr/include/*/libavformat/avformat.h)),quipu-video)
+PROGRAMS := $(PICTURE) $(CLIP) $(filter-out quipu-image quipu-video, \
+	$(patsubst tools/%/main.c,%,$(wildcard tools/*/main.c)))
+UNITS   := $(patsubst %.c,%,$(wildcard tests/unit/*/*.c))
 SIM     := $(wildcard tests/sim/*.c)
 PEERS   := $(patsubst %.c,%,$(wildcard tests/interop/*.c))
 FUZZERS := $(patsubst tests/fuzz/fuzz_%.c,%,$(wildcard tests/fuzz/fuzz_*.c))
-PROGRAMS := $(if $(wildcard $(MAINS)),quipud) $(TOOLS)
 
-sources = $(filter-out $(MAINS),$(wildcard $(1)/*.c $(1)/*/*.c))
+sources = $(wildcard $(1)/*.c $(1)/*/*.c)
 objects = $(patsubst %.c,$(2)/obj/%.o,$(1))
 
 # ---- flags
@@ -102,7 +100,7 @@ LIBS := $(DEPS_LIBS) -luv -llmdb -llz4 -lxxhash -lssl -lcrypto -ljansson \
 # ---- modules, programs, tests
 
 # Users before the used.
-MODULE_LIBS := $(foreach m,client gateway push media consensus log base,$(B)/lib$(m).a)
+MODULE_LIBS := $(foreach m,client gateway push media services consensus log base,$(B)/lib$(m).a)
 
 .PHONY: all programs tests setup deps
 all: setup deps $(MODULE_LIBS) programs
@@ -118,31 +116,27 @@ $(eval $(call library,tools,tools/lib,$(B)))
 $(eval $(call library,test,tests/lib,$(B)))
 
 LINK = $(Q)mkdir -p $(@D) && $(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) -o $@ \
-	$(filter %.o,$^) $(filter-out build/deps/%,$(filter %.a,$^)) $(LIBS) $(LIBS_$(@F))
-
-$(B)/quipud: $(B)/obj/gateway/quipud.o $(MODULE_LIBS) $(DEPS_LIBS)
-	@echo "  LINK    $@"
-	$(LINK)
+	$(filter %.o,$^) -Wl,--start-group $(filter-out build/deps/%,$(filter %.a,$^)) \
+	-Wl,--end-group $(LIBS) $(LIBS_$(@F))
 
 define tool # name
-$(B)/$(1): $(call objects,tools/$(1).c $(wildcard tools/$(1)/*.c) \
-	$(if $(filter quipu-%,$(1)),$(wildcard tools/$(1:quipu-%=%)/*.c)),$(B)) \
+$(B)/$(1): $(call objects,$(call sources,tools/$(1)),$(B)) \
 	$(B)/libtools.a $(MODULE_LIBS) $(DEPS_LIBS)
 	@echo "  LINK    $$@"
 	$$(LINK)
 endef
-$(foreach t,$(TOOLS),$(eval $(call tool,$(t))))
+$(foreach t,$(PROGRAMS),$(eval $(call tool,$(t))))
 
 $(B)/tests/unit/%: $(B)/obj/tests/unit/%.o $(B)/libtest.a $(B)/libtools.a $(MODULE_LIBS) $(DEPS_LIBS)
 	@echo "  LINK    $@"
 	$(LINK) -lcmocka
 
-LIBS_quipu-picture = $(shell pkg-config --libs vips libseccomp)
-$(B)/obj/tools/picture/remake.o: ALL_CFLAGS += \
+LIBS_quipu-image = $(shell pkg-config --libs vips libseccomp)
+$(B)/obj/tools/quipu-image/transcode.o: ALL_CFLAGS += \
 	$(patsubst -I%,-isystem %,$(shell pkg-config --cflags vips))
 
-LIBS_quipu-clip = $(shell pkg-config --libs libavformat libavcodec libswscale libavutil libseccomp)
-$(B)/quipu-clip: $(B)/obj/tools/picture/sandbox.o
+LIBS_quipu-video = $(shell pkg-config --libs libavformat libavcodec libswscale libavutil libseccomp)
+$(B)/quipu-video: $(B)/obj/tools/quipu-image/sandbox.o
 
 # `make test` installs what it needs; then it takes a make that sees it.
 .PHONY: picture
@@ -150,14 +144,14 @@ ifeq ($(MODE),tsan)
 picture:
 else ifeq ($(and $(PICTURE),$(CLIP)),)
 picture: setup-picture $(MODULE_LIBS) $(B)/libtools.a $(PICTURE:%=$(B)/%)
-	$(Q)$(MAKE) --no-print-directory $(B)/quipu-picture $(B)/quipu-clip
+	$(Q)$(MAKE) --no-print-directory $(B)/quipu-image $(B)/quipu-video
 programs: no-picture
 .PHONY: no-picture
 no-picture:
-	@echo "  No $(if $(PICTURE),,quipu-picture, no )quipu-clip: libvips or ffmpeg's libraries" \
+	@echo "  No $(if $(PICTURE),,quipu-image, no )quipu-video: libvips or ffmpeg's libraries" \
 		"are not there; tools/dev/setup picture installs them"
 else
-picture: setup-picture $(B)/quipu-picture $(B)/quipu-clip
+picture: setup-picture $(B)/quipu-image $(B)/quipu-video
 endif
 
 # What programs of other languages talk with.
@@ -234,7 +228,7 @@ $(SETUPS): setup-%:
 
 # ---- tests (tools/dev/tests counts and reports)
 
-.PHONY: test unit sim scenario sanitize fuzz fuzz-api fuzz-smoke planted interop replays torture
+.PHONY: test unit sim scenario sanitize fuzz fuzz-api fuzz-smoke mutants interop replays torture
 RUN_TESTS = $(Q)B=$(B) ONLY='$(ONLY)' SEEDS='$(SEEDS)' SEED='$(SEED)' \
 	PYTHON=$(PYTHON) tools/dev/tests
 
@@ -271,8 +265,8 @@ fuzz-api: | build/.setup build/deps/.done
 	$(Q)$(MAKE) --no-print-directory MODE=asan build/asan/quipud $(PICTURE:%=build/asan/%)
 	$(Q)QUIPU_BUILD=$(CURDIR)/build/asan $(PYTHON) tests/apifuzz/run.py \
 		--minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
-planted: $(B)/quipu-sim
-	$(Q)B=$(B) tools/dev/planted
+mutants: $(B)/quipu-sim
+	$(Q)B=$(B) tools/dev/mutants
 interop: programs $(PEERS:%=$(B)/%) setup-interop
 	$(RUN_TESTS) interop
 MINUTES ?= 30
@@ -303,15 +297,14 @@ fresh: setup-fresh
 .PHONY: tidy fmt docs install clean help
 tidy: setup-tidy setup-picture | build/.setup build/deps/.done
 	$(Q)tools/dev/tidy
-# Lines that changed since HEAD: the rest is wrapped by hand (.clang-format).
 fmt: setup-tidy
-	$(Q)git clang-format --style=file --extensions c,h HEAD || true
+	$(Q)git ls-files '*.[ch]' | xargs -P $$(nproc) -n 50 clang-format-19 -i
 docs: programs
 	$(Q)B=$(B) tools/dev/gen-docs
 install: programs
 	$(Q)install -d $(DESTDIR)$(PREFIX)/bin
 	$(Q)install $(PROGRAMS:%=$(B)/%) $(DESTDIR)$(PREFIX)/bin
 clean:
-	$(Q)rm -rf build/release build/debug build/asan build/tsan build/fuzz build/planted build/tidy
+	$(Q)rm -rf build/release build/debug build/asan build/tsan build/fuzz build/mutants build/tidy
 help:
 	@sed -n '/^#/!q; s/^# \{0,1\}//p' Makefile

@@ -1,8 +1,8 @@
 #include "base/conf.h"
-#include "base/addr.h"
+#include "base/os/addr.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/hash.h"
+#include "base/crypto/hash.h"
 #include "base/ipaddr.h"
 
 #include <ctype.h>

@@ -34,8 +34,8 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/rand.h"
-#include "client/cipher.h"
-#include "client/store.h"
+#include "client/engine/cipher.h"
+#include "client/store/store.h"
 
 #include <stdbool.h>
 #include <stdint.h>

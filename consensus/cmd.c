@@ -23,7 +23,7 @@
  *                     flags varint, ttl varint, seq, after, seen varints,
  *                     mid 16, [part 1: origin shard, offset, Lamport varints],
  *                     headers lv, body lv
- *     a family's      account u64, device varint, its bytes lv (family.tbl)
+ *     a family's      account u64, device varint, its bytes lv (consensus/shard/service.tbl)
  *   lv = varint length, then that many bytes */
 #include "consensus/cmd.h"
 #include "base/assert.h"
@@ -195,7 +195,7 @@ void cmd_encode(struct buf *out, const struct cmd *c)
 		retain_encode(out, c);
 		break;
 #define X(NAME, number, name, level) case CMD_##NAME:
-#include "consensus/family.tbl"
+#include "consensus/shard/service.tbl"
 #undef X
 		buf_u64(out, c->account);
 		buf_varint(out, c->device);
@@ -405,7 +405,7 @@ int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e)
 		retain_decode(c, &in);
 		break;
 #define X(NAME, number, name, level) case CMD_##NAME:
-#include "consensus/family.tbl"
+#include "consensus/shard/service.tbl"
 #undef X
 		family_decode(c, &in);
 		break;
@@ -447,7 +447,7 @@ static bool query_known(enum query_type type)
 	case QUERY_NODES:
 	case QUERY_MARK:
 #define X(NAME, number, name, level) case QUERY_##NAME:
-#include "consensus/family.tbl"
+#include "consensus/shard/service.tbl"
 #undef X
 		return true;
 	}

@@ -1,5 +1,5 @@
 /* Commands and queries of a shard, and their results: what gateways send to
- * shard leaders and what the state machine (machine.c) executes.  Encodings are
+ * shard leaders and what the state machine (consensus/shard/fsm.c) executes.  Encodings are
  * little endian with varints (docs/message.md); the same bytes go over links and
  * into raft entries.  Decoders borrow from their input and refuse anything that
  * is malformed or out of range with ERR_FORMAT. */
@@ -8,7 +8,7 @@
 
 #include "base/buf.h"
 #include "base/err.h"
-#include "consensus/member.h"
+#include "consensus/cluster/node_row.h"
 #include "log/record.h"
 
 #include <stdbool.h>
@@ -22,12 +22,12 @@
 #define SEND_SPAN_MAX 32           /* highest - lowest unsettled seq, client */
 #define DEDUPE_SET_MAX 64          /* (seq, part) kept per sending device */
 #define CLOCK_SKEW_MAX (1ull << 32) /* largest Lamport step below FEATURE_ISOLATION */
-#define LAMPORT_PER_MS 2048        /* growth of the Lamport ceiling (time_sync.h) */
+#define LAMPORT_PER_MS 2048        /* growth of the Lamport ceiling (consensus/cluster/time_sync.h) */
 #define LAMPORT_CEILING_MAX (7ull << 50) /* leaves 2^50 timestamps that cannot be skipped */
 #define LAMPORT_MAX ((1ull << 53) - 1) /* the client protocol's largest number */
 #define TTL_MAX_S (30u * 86400)
 #define SHARDS_MAX 256             /* per cluster */
-#define FEATURE_LEVEL_MAX 65535u   /* that can be written; feature.h has the real one */
+#define FEATURE_LEVEL_MAX 65535u   /* that can be written; consensus/cluster/feature.h has the real one */
 #define DISK_FULL_RETRY_MS 2000    /* what clients are told with ST_DISK_FULL */
 #define RESULT_RECORDS_MAX (1u << 20) /* bytes of encoded records in a result */
 
@@ -47,12 +47,12 @@ enum cmd_type {
 	CMD_SEND = 4,
 	CMD_CURSOR = 5,        /* account, device, cursor: highest acked number */
 	CMD_META_INIT = 6,     /* shard 0: slot table and shard count, level */
-	CMD_FEATURE = 7,       /* shard 0: level; it never falls (feature.h) */
+	CMD_FEATURE = 7,       /* shard 0: level; it never falls (consensus/cluster/feature.h) */
 	CMD_NODE_SET = 16,     /* shard 0: a row of a node */
 	CMD_RETAIN = 20,       /* enum retain_op */
 	/* account (whose shard executes it), device, bytes */
 #define X(NAME, number, name, level) CMD_##NAME = number,
-#include "consensus/family.tbl"
+#include "consensus/shard/service.tbl"
 #undef X
 };
 
@@ -71,7 +71,7 @@ struct cmd_send {
 	uint32_t headers_len, body_len;
 };
 
-/* What may go (retain.c proposes the first five; operators the others). */
+/* What may go (consensus/shard/retention.c proposes the first five; operators the others). */
 enum retain_op {
 	RETAIN_TRIM = 1,     /* base, end, epoch: nothing before `end` is kept */
 	RETAIN_DEAD = 2,     /* base, end, epoch, gen, block, bits */
@@ -130,7 +130,7 @@ struct cmd {
 	struct cmd_send send;
 	struct cmd_retain retain;
 	struct cmd_node node;
-	const uint8_t *bytes;  /* of a family (family.tbl) */
+	const uint8_t *bytes;  /* of a family (consensus/shard/service.tbl) */
 	uint32_t bytes_len;    /* <= CMD_BYTES_MAX */
 };
 
@@ -174,7 +174,7 @@ enum query_type {
 	QUERY_MARK = 4,
 	/* `key` says what is asked for */
 #define X(NAME, number, name, level) QUERY_##NAME = number,
-#include "consensus/family.tbl"
+#include "consensus/shard/service.tbl"
 #undef X
 };
 #define QUERY_KEY_MAX 248

@@ -2,7 +2,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "base/hash.h"
+#include "base/crypto/hash.h"
 #include "base/logf.h"
 #include "consensus/node_impl.h"
 

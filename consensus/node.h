@@ -11,22 +11,22 @@
 #include "base/clock.h"
 #include "base/rand.h"
 #include "consensus/cmd.h"
-#include "consensus/compare.h"
-#include "consensus/group.h"
-#include "consensus/level.h"
-#include "consensus/media.h"
-#include "consensus/net.h"
-#include "consensus/quota.h"
-#include "consensus/reconcile.h"
-#include "consensus/retain.h"
-#include "consensus/scrub.h"
-#include "consensus/whisper.h"
+#include "consensus/replica/consistency.h"
+#include "consensus/raft/raft_group.h"
+#include "consensus/disk_pressure.h"
+#include "media/command.h"
+#include "consensus/transport/net.h"
+#include "services/account/quota.h"
+#include "consensus/cluster/reconcile.h"
+#include "consensus/shard/retention.h"
+#include "consensus/replica/scrub.h"
+#include "services/chat/ephemeral.h"
 #include "log/disk.h"
-#include "log/journal.h"
-#include "log/kv.h"
-#include "log/nodemeta.h"
-#include "log/recovered.h"
-#include "log/store.h"
+#include "log/journal/journal.h"
+#include "log/store/kv.h"
+#include "log/meta/node_meta.h"
+#include "log/meta/recovery_marker.h"
+#include "log/store/store.h"
 
 #define NODE_CALLS_MAX 65536  /* calls in flight through one node; then busy */
 #define NODE_SUBS_MAX 262144  /* subscriptions served by one node */
@@ -42,7 +42,7 @@ struct node_config {
 	 * peer, also one that is not among these. */
 	uint64_t members[GROUP_VOTERS_MAX];
 	unsigned n_members;
-	/* Where they wait for peers, to be entered in the meta shard (members.h);
+	/* Where they wait for peers, to be entered in the meta shard (consensus/cluster/node_table.h);
 	 * all NULL: it has no table of nodes.  Read during node_open() only. */
 	const char *addresses[GROUP_VOTERS_MAX];
 	uint8_t disk_id[16];   /* of the data folder; zeros: not to be entered */
@@ -113,7 +113,7 @@ bool node_ready(const struct node *n);
  *   ERR_NOT_LEADER       nothing was done, try again soon (leader unknown)
  *   ERR_BUSY, ERR_FULL   nothing was done, retry later
  *   ERR_NOSPACE          nothing was done: the disks of a majority are too full for
- *                        it (level.h); later
+ *                        it (disk_pressure.h); later
  *   ERR_UNAVAILABLE      no way to the leader; nothing was done
  *   ERR_UNKNOWN_OUTCOME  may or may not have been done: retry the same command
  *   ERR_FORMAT           the command is malformed
@@ -170,7 +170,7 @@ void node_sub_credit(struct node *n, struct node_sub *s, uint64_t acked,
 void node_sub_pause(struct node *n, struct node_sub *s, bool paused);
 /* The device's app is in front, or not any more (at first it is not). */
 void node_sub_here(struct node *n, struct node_sub *s, bool here);
-/* To an account's devices, past the log (whisper.h). */
+/* To an account's devices, past the log (services/chat/ephemeral.h). */
 void node_whisper(struct node *n, const struct whisper *w);
 /* No more callbacks. */
 void node_unsubscribe(struct node *n, struct node_sub *s);
@@ -224,7 +224,7 @@ struct node_retain_info {
 void node_retain_info(struct node *n, uint32_t shard,
 		      struct node_retain_info *out);
 /* What has to be done at the origin of media, of a shard that this node leads and knows all
- * of; false: it does not (media/origin.h). */
+ * of; false: it does not (media/cdn/origin.h). */
 bool node_media_todo(struct node *n, uint32_t shard, struct media_todos *out);
 /* Likewise: has what was given this place in that order still to be done? */
 bool node_media_waits(struct node *n, uint32_t shard, enum media_todo what, uint64_t place);
@@ -234,10 +234,10 @@ int node_transfer(struct node *n, uint32_t shard, uint64_t to);
  * or takes a snapshot: again soon.  ERR_NOT_FOUND; ERR_INVALID: no other node, or its
  * journal is damaged. */
 int node_repair(struct node *n, uint32_t shard, struct err *e);
-/* Of a replica that stopped because no majority holds the same (compare.h): what it holds
+/* Of a replica that stopped because no majority holds the same (consensus/replica/consistency.h): what it holds
  * is right, it goes on.  ERR_NOT_FOUND; ERR_INVALID: it did not stop so. */
 int node_believe(struct node *n, uint32_t shard, struct err *e);
-/* Read this node's replica of the shard in whole, soon (scrub.h).  ERR_NOT_FOUND;
+/* Read this node's replica of the shard in whole, soon (consensus/replica/scrub.h).  ERR_NOT_FOUND;
  * ERR_INVALID: it is damaged already. */
 int node_scrub(struct node *n, uint32_t shard, struct err *e);
 struct node_scrub_info {
@@ -269,7 +269,7 @@ void node_verify_cancel(struct node *n, struct node_verify *v);
 
 /* ---- who is in a shard's group -------------------------------------------------- */
 
-/* One step, from any node: it goes to the shard's leader (group.h, group_change()).
+/* One step, from any node: it goes to the shard's leader (consensus/raft/raft_group.h, group_change()).
  * cb runs once, from node_turn() or node_tick():
  *   0                    done; of a hand-over: begun
  *   ERR_BUSY             later.  ADD of a node without an empty replica of the shard
@@ -290,7 +290,7 @@ void node_change(struct node *n, uint32_t shard, enum group_change_op op,
 void node_transfer_to(struct node *n, uint32_t shard, uint64_t to,
 		      struct node_change_call *c);
 /* Orders of an operator, from any node: they go to the meta shard's leader, which
- * forgets them when it leads it no more (reconcile.h).  0: it has taken the order, and
+ * forgets them when it leads it no more (consensus/cluster/reconcile.h).  0: it has taken the order, and
  * the rest shows in the shards' members.  ERR_BUSY: another move of the shard is under
  * way; ERR_INVALID: nothing is moved in a cluster of its founders alone; others as
  * above.  Whether a move is a good idea is the caller's to ask (reconcile_may_move()). */
@@ -299,7 +299,7 @@ void node_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to,
 void node_balance(struct node *n, struct node_change_call *c);
 
 struct node_feature_info {
-	uint32_t level;        /* in force, as this node knows it (feature.h) */
+	uint32_t level;        /* in force, as this node knows it (consensus/cluster/feature.h) */
 	uint32_t max;          /* of this node's program */
 	uint32_t possible;     /* of all members: what `raise` can reach */
 	uint32_t epoch;        /* of the history: what clients are told */

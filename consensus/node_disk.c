@@ -1,6 +1,6 @@
 /* A node and how full its disk is: a look once a second (sooner only when
  * it wrote much itself), what follows from it here,
- * and what the peers are told (the levels are in level.h).
+ * and what the peers are told (the levels are in disk_pressure.h).
  *
  * A leader goes by the median of its voters: while a majority has room, one full
  * disk stops nobody, and when a majority has none, no leader may go on filling it.
@@ -8,10 +8,10 @@
  * raft knows), and catches up when there is room again. */
 #include "base/logf.h"
 #include "base/metric.h"
-#include "consensus/auth.h"
-#include "consensus/chat.h"
-#include "consensus/contact.h"
-#include "consensus/media.h"
+#include "services/account/auth.h"
+#include "services/chat/group.h"
+#include "services/account/contact.h"
+#include "media/command.h"
 #include "consensus/node_impl.h"
 
 #include <inttypes.h>

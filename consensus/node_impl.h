@@ -1,22 +1,22 @@
-/* Insides of struct node, shared by node.c, shard.c and rpc.c only. */
+/* Insides of struct node, shared by node.c, consensus/shard/shard.c and rpc.c only. */
 #ifndef QUIPU_CONSENSUS_NODE_IMPL_H
 #define QUIPU_CONSENSUS_NODE_IMPL_H
 
 #include "base/cursor.h"
-#include "consensus/fanout.h"
-#include "consensus/feature.h"
-#include "consensus/install.h"
-#include "consensus/members.h"
-#include "consensus/placing.h"
-#include "consensus/shard.h"
-#include "consensus/steward.h"
-#include "consensus/time_sync.h"
-#include "consensus/wake.h"
-#include "consensus/whisper.h"
-#include "log/replicameta.h"
+#include "services/chat/fanout.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/replica/install.h"
+#include "consensus/cluster/node_table.h"
+#include "consensus/cluster/replica_report.h"
+#include "consensus/shard/shard.h"
+#include "consensus/cluster/controller.h"
+#include "consensus/cluster/time_sync.h"
+#include "push/consumer.h"
+#include "services/chat/ephemeral.h"
+#include "log/meta/replica_meta.h"
 
-/* Types of messages between nodes, those of lead.c (of calls: rpc.c, of snapshots:
- * install.h); after it, little endian:
+/* Types of messages between nodes, those of leader_cache.c (of calls: rpc.c, of snapshots:
+ * consensus/replica/install.h); after it, little endian:
  *   LEADS  (shard u32, leader u64, term u64) repeated: who leads, as the sender knows
  *   SLOTS  nothing: the sender has no slot table
  *   SLOTS_ARE  epoch u32, shards u32, shard u16 of each slot */
@@ -26,7 +26,7 @@ enum lead_message {
 	MSG_SLOTS_ARE = 47,
 };
 
-/* What replica.c keeps. */
+/* What consensus/replica/replica.c keeps. */
 struct replicas {
 	struct replicameta m;   /* as it is to be */
 	uint64_t durable;       /* generation on the disk */
@@ -39,7 +39,7 @@ struct replicas {
 	struct err err;
 };
 
-/* Types of messages between nodes of replica.c and change.c; after it:
+/* Types of messages between nodes of consensus/replica/replica.c and consensus/cluster/membership_change.c; after it:
  *   MAKE     shard u32: make an empty replica, the leader wants to add it
  *   CHANGE   id u64, shard u32, op u8 (group_change_op; 16: hand over), node u64,
  *            to_one u8; to the meta shard's leader: 17: move the replica of a node
@@ -90,15 +90,15 @@ struct node {
 
 	struct members_node *members;
 	struct placing *placing;
-	struct list changes;    /* change.c's */
+	struct list changes;    /* consensus/cluster/membership_change.c's */
 	uint64_t change_next;
 	struct replicas replicas;
 
 	struct steward *steward;
 	struct snap_node snap;
-	struct list fans;       /* fanout.c's */
+	struct list fans;       /* services/chat/fanout.c's */
 	uint64_t fan_dropped_ms, fan_waits_ms; /* no line about it in the log before */
-	struct waker *waker;    /* wake.c's; NULL: nobody is woken */
+	struct waker *waker;    /* push/consumer.c's; NULL: nobody is woken */
 	struct list wakes;
 	uint64_t wake_dead_ms;  /* as fan_dropped_ms */
 	struct retain_node retain;
@@ -106,7 +106,7 @@ struct node {
 	struct scrub_node scrub;
 	struct feature_node feature;
 	struct time_sync *time_sync;
-	struct recovered recovered; /* recovered.c's */
+	struct recovered recovered; /* consensus/replica/recovery_state.c's */
 	struct node_call *recovered_call;
 	uint64_t recovered_ms;
 
@@ -144,7 +144,7 @@ struct node {
 	void *stop_arg;
 	uint64_t stop_deadline_ms;
 
-	struct buf whispers;    /* whisper.c's */
+	struct buf whispers;    /* services/chat/ephemeral.c's */
 };
 
 /* Overlay of node_call.priv and node_sub.priv. */
@@ -214,7 +214,7 @@ void follower_record(struct node *n, struct follower *f, const struct record *r)
 int follower_flush(struct node *n, struct follower *f);
 void follower_end(struct node *n, struct follower *f, int why);
 
-/* replica.c: replicas that are made and retired at run time. */
+/* consensus/replica/replica.c: replicas that are made and retired at run time. */
 int replicas_open(struct node *n, struct err *e); /* before the shards */
 void replicas_tick(struct node *n, uint64_t now_ms);
 void replica_on_make(struct node *n, uint64_t peer, struct cursor *c);
@@ -231,12 +231,12 @@ bool replica_was_damaged(const struct shard *s);
 /* At the start, when all shards are open: before anything else is written. */
 int replicas_settle(struct node *n, struct err *e);
 
-/* recovered.c: a folder that goes on without a majority. */
+/* consensus/replica/recovery_state.c: a folder that goes on without a majority. */
 int recovered_begin(struct node *n, struct err *e); /* before anything is opened */
 void recovered_tick(struct node *n, uint64_t now_ms);
 void recovered_release(struct node *n);
 
-/* change.c: changes of groups, asked for on any node. */
+/* consensus/cluster/membership_change.c: changes of groups, asked for on any node. */
 bool changes_done(struct node *n); /* tell who waits here */
 void changes_gone(struct shard *s); /* its group runs no more */
 void changes_on_down(struct node *n, uint64_t peer);
@@ -245,7 +245,7 @@ void changes_close(struct node *n);
 bool change_on_message(struct node *n, uint64_t peer, uint8_t type,
 		       struct cursor *c);
 
-/* lead.c: who leads what, and who should.
+/* leader_cache.c: who leads what, and who should.
  *
  * The node that a call for the shard goes to; 0: unknown or not to be reached. */
 uint64_t lead_of(struct node *n, struct shard *s);
@@ -259,14 +259,14 @@ void lead_on_down(struct node *n, uint64_t peer);
 /* `peer` asked the wrong node: who is the right one? */
 void lead_redirect(struct node *n, const struct shard *s, uint64_t peer);
 void lead_tick(struct node *n, uint64_t now_ms);
-/* True: the message was one of lead.c's. */
+/* True: the message was one of leader_cache.c's. */
 bool lead_on_message(struct node *n, uint64_t peer, uint8_t type,
 		     struct cursor *c);
 /* Could the peer lead the shard: up for so long, not leaving, near the end of the
  * log? */
 bool node_peer_fit(struct node *n, struct shard *s, uint64_t peer,
 		   uint64_t now_ms, uint64_t up_ms);
-/* node_leave.c: begin transfers of what this node leads until at_once are under
+/* node_drain.c: begin transfers of what this node leads until at_once are under
  * way; what node_leave() waits for. */
 void node_give_up(struct node *n, uint64_t now_ms, unsigned at_once);
 void node_leave_look(struct node *n, uint64_t now_ms);

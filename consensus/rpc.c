@@ -12,8 +12,8 @@
  *   RECORDS  id u64, record (record_put_wire), repeated to the end
  *   END      id u64, why i32
  *   LEAVING  nothing: the sender stops
- *   LEVEL    u8: how full the sender's disk is (level.h)
- *   ABOUT    what its program knows, and what is in force (feature.h)
+ *   LEVEL    u8: how full the sender's disk is (disk_pressure.h)
+ *   ABOUT    what its program knows, and what is in force (consensus/cluster/feature.h)
  *
  * Ids are the asker's.  A broken link ends everything that crossed it: calls
  * with an unknown outcome, subscriptions with ERR_UNAVAILABLE. */

@@ -1,4 +1,4 @@
-# Made by `make docs` from base/wire.tbl and tests/golden/wire/; do not edit.
+# Made by `make docs` from base/proto/wire.tbl and tests/golden/wire/; do not edit.
 asyncapi: 3.1.0
 info:
   title: Quipu stream

@@ -1,4 +1,4 @@
-# Made by `make docs` from gateway/rest.yaml, the route tables and base/wire.tbl; do not edit.
+# Made by `make docs` from gateway/rest/rest.yaml, the route tables and base/proto/wire.tbl; do not edit.
 openapi: 3.1.0
 info:
   title: Quipu
@@ -5058,7 +5058,7 @@ components:
             no-media:
               $ref: '#/components/examples/no-media'
     no-media-or-no-pictures-limited:
-      description: '`no-media`: This cluster takes no files; `no-pictures`: This server has no quipu-picture'
+      description: '`no-media`: This cluster takes no files; `no-pictures`: This server has no quipu-image'
       headers:
         RateLimit-Policy:
           $ref: '#/components/headers/RateLimit-Policy'
@@ -5686,7 +5686,7 @@ components:
     no-pictures:
       value:
         type: /problems/no-pictures
-        title: This server has no quipu-picture
+        title: This server has no quipu-image
         status: 404
     length-required:
       value:

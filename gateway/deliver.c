@@ -1,7 +1,7 @@
 #include "gateway/deliver.h"
 #include "base/cursor.h"
 #include "base/logf.h"
-#include "consensus/chat.h"
+#include "services/chat/group.h"
 
 #include <inttypes.h>
 

@@ -5,11 +5,11 @@
  *   list varint (the device list it was encrypted for), count u8, then per key
  *   device varint, kind u8, bytes lv
  * Each device is given its own key and none of the others'.  Those of a group's copy
- * name the group (consensus/chat.h). */
+ * name the group (services/chat/group.h). */
 #ifndef QUIPU_GATEWAY_DELIVER_H
 #define QUIPU_GATEWAY_DELIVER_H
 
-#include "base/wire.h"
+#include "base/proto/wire.h"
 #include "log/record.h"
 
 enum deliver_flag {

@@ -1,10 +1,10 @@
 /* The gateway: sockets of clients on one side, the node's calls and
  * subscriptions on the other.  It holds no durable fact; every one is in the log.
  *
- *	accept (listen.c, admit.c) -> TLS (tlsgate.c) -> first head (peek.c, head.c)
- *	  -> HTTP (http.c)
+ *	accept (gateway/net/listen.c, gateway/net/admission.c) -> TLS (gateway/net/tls_proxy.c) -> first head (gateway/http/peek.c, gateway/http/header_check.c)
+ *	  -> HTTP (gateway/http/http.c)
  *	  REST: rest_*.c ------------------+
- *	  /v1/stream: conn.c -> session.c -+-> route.c -> node_propose/query
+ *	  /v1/stream: gateway/ws/conn.c -> gateway/ws/session.c -+-> route.c -> node_propose/query
  *	                        ^----------------------- node_subscribe
  *
  * One loop thread, the node's.  The owner's loop turn is
@@ -59,7 +59,7 @@ void gateway_drain(struct gateway *g, void (*done)(void *arg), void *arg);
  * once more (UV_RUN_DEFAULT ends by itself) before the loop is closed. */
 void gateway_close(struct gateway *g);
 
-/* Links to peers (consensus/link.h), whose certificates are this process's too.
+/* Links to peers (consensus/transport/peer.h), whose certificates are this process's too.
  * Borrowed until gateway_close(). */
 void gateway_links(struct gateway *g, struct net *links);
 /* Read the certificates of links and gateway, the keys of tokens and those for carriers of

@@ -1,6 +1,6 @@
 #include "gateway/message.h"
 #include "base/cursor.h"
-#include "consensus/chat.h"
+#include "services/chat/group.h"
 #include "gateway/deliver.h"
 
 #include <string.h>

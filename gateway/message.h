@@ -6,7 +6,7 @@
 #ifndef QUIPU_GATEWAY_MESSAGE_H
 #define QUIPU_GATEWAY_MESSAGE_H
 
-#include "base/wire.h"
+#include "base/proto/wire.h"
 #include "gateway/route.h"
 
 /* A send whose predecessor (`after`) is missing is retried this often before the client

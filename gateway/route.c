@@ -1,7 +1,7 @@
 #include "gateway/route.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "consensus/time_sync.h"
+#include "consensus/cluster/time_sync.h"
 #include "gateway/scheduler.h"
 
 #include <stdlib.h>

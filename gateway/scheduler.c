@@ -1,9 +1,9 @@
 #include "gateway/scheduler.h"
 #include "base/alloc.h"
-#include "base/hash.h"
+#include "base/crypto/hash.h"
 #include "base/ipaddr.h"
 #include "base/metric.h"
-#include "gateway/admit.h"
+#include "gateway/net/admission.h"
 
 #include <stdlib.h>
 

@@ -1,6 +1,6 @@
 #include "gateway/usage_rate.h"
 #include "base/alloc.h"
-#include "base/hash.h"
+#include "base/crypto/hash.h"
 
 #include <stdlib.h>
 

@@ -1,7 +1,7 @@
 /* shard: its sums -> pages of rows, by id -> for each final one a look into the store. */
 #include "media/check.h"
 #include "base/bytes.h"
-#include "media/depot.h"
+#include "media/service.h"
 
 #include <string.h>
 

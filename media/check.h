@@ -4,10 +4,10 @@
 #define QUIPU_MEDIA_CHECK_H
 
 #include "base/buf.h"
-#include "base/hash.h"
-#include "consensus/media.h"
+#include "base/crypto/hash.h"
+#include "media/command.h"
 #include "consensus/node.h"
-#include "media/store.h"
+#include "media/store/store.h"
 
 #define CHECK_BAD_MAX 100 /* named; more are counted */
 

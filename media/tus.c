@@ -1,5 +1,5 @@
 #include "media/tus.h"
-#include "base/base64.h"
+#include "base/codec/base64.h"
 
 #include <stdio.h>
 #include <string.h>

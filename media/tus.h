@@ -3,7 +3,7 @@
 #ifndef QUIPU_MEDIA_TUS_H
 #define QUIPU_MEDIA_TUS_H
 
-#include "base/hash.h"
+#include "base/crypto/hash.h"
 
 #include <stdbool.h>
 #include <stddef.h>

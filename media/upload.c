@@ -89,7 +89,7 @@ static int run_open(struct upload *u)
 		return fail(u, "look at");
 	if (!still_there(u, &st))
 		return err_set(&u->err, ERR_LOCKED, "upload %s was just removed", u->name);
-	/* What is longer had its end already (folder.h). */
+	/* What is longer had its end already (media/store/store_fs.h). */
 	u->at = (uint64_t)st.st_size < u->size ? (uint64_t)st.st_size : u->size;
 	u->flushed = u->at;
 	if (st.st_size ? fdatasync(u->fd) : fsync(u->lanes->staging))

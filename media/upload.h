@@ -17,9 +17,9 @@
 #ifndef QUIPU_MEDIA_UPLOAD_H
 #define QUIPU_MEDIA_UPLOAD_H
 
-#include "base/hash.h"
-#include "media/lanes.h"
-#include "media/store.h"
+#include "base/crypto/hash.h"
+#include "media/store/io_workers.h"
+#include "media/store/store.h"
 
 #define UPLOAD_BUF (64u << 10) /* two of them: one fills, one is written */
 

@@ -1,11 +1,11 @@
-/* The way of a job (push/carrier.h), whoever carries it. */
+/* The way of a job (push/provider/provider.h), whoever carries it. */
 #include "push/push.h"
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/logf.h"
 #include "base/metric.h"
-#include "base/secret.h"
-#include "push/carrier.h"
+#include "base/crypto/secret.h"
+#include "push/provider/provider.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -21,7 +21,7 @@
  * Tries that may help are made here: a new credential, a connection that broke.  What
  * needs time is the caller's: PUSH_LATER says how long.  A repeat has the same id, and
  * carriers show it as the same alert.  A server that fails is left alone for a while
- * (push/gate.h): jobs for it come back as PUSH_LATER at once, without having been out. */
+ * (push/circuit_breaker.h): jobs for it come back as PUSH_LATER at once, without having been out. */
 #ifndef QUIPU_PUSH_PUSH_H
 #define QUIPU_PUSH_PUSH_H
 

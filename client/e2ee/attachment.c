@@ -1,6 +1,6 @@
 #include "client/e2ee/attachment.h"
 #include "base/assert.h"
-#include "base/utf8.h"
+#include "base/codec/utf8.h"
 
 #define LABEL "quipu/1 attachment"
 

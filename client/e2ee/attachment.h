@@ -16,7 +16,7 @@
 
 #include "base/err.h"
 #include "client/e2ee/fields.h"
-#include "client/e2ee/prim.h"
+#include "client/e2ee/primitives.h"
 
 enum {
 	ATTACHMENT_CHUNK = 65536,

@@ -12,7 +12,7 @@
 #ifndef QUIPU_CLIENT_E2EE_BLOB_H
 #define QUIPU_CLIENT_E2EE_BLOB_H
 
-#include "client/e2ee/prim.h"
+#include "client/e2ee/primitives.h"
 
 enum {
 	BLOB_SEALED_MAX = 1 << 20, /* what the server takes */

@@ -1,7 +1,7 @@
 /* What one device tells another inside the ciphertext: the content of a message.
  *
  * Deterministic CBOR, a map with the fields below (fields.h); padding and encryption are
- * payload.h's and senderkey.h's.  The class, which the server sees, follows from the
+ * payload.h's and sender_key.h's.  The class, which the server sees, follows from the
  * kind, which it does not.
  *
  *	 1 kind u          content.tbl
@@ -16,7 +16,7 @@
  *	 9 mentions b      accounts, 8 bytes each, big-endian; the text names each as "@"
  *	                   and its 16 hex digits
  *	10 messages b      message ids, 16 bytes each
- *	11 data b          a sender key (senderkey.h), device-owned state (crdt.h), old
+ *	11 data b          a sender key (sender_key.h), device-owned state (crdt.h), old
  *	                   messages (archive.h)
  *	12 reason u        why a message is asked for again
  *	13 flags u         bits: 1 view once

@@ -28,7 +28,7 @@
 #include "base/err.h"
 #include "client/e2ee/blob.h"
 #include "client/e2ee/fields.h"
-#include "client/e2ee/prim.h"
+#include "client/e2ee/primitives.h"
 
 enum {
 	CRDT_TAG = 16,

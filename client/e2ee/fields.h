@@ -1,4 +1,4 @@
-/* What the contents of this folder are written in: CBOR maps (base/cbor.h) whose keys
+/* What the contents of this folder are written in: CBOR maps (base/codec/cbor.h) whose keys
  * are numbers below 24 that a table in the owner's header explains.  Written in
  * ascending order, read in one pass without a loop:
  *
@@ -11,7 +11,7 @@
 #ifndef QUIPU_CLIENT_E2EE_FIELDS_H
 #define QUIPU_CLIENT_E2EE_FIELDS_H
 
-#include "base/cbor.h"
+#include "base/codec/cbor.h"
 
 #include <string.h>
 

@@ -9,7 +9,7 @@
  *
  * Suite 1 always has DH4 and never a KEM secret; suite 2 the other way round: DH4 when
  * a one-time prekey was left, a KEM secret always.  Signatures over the prekeys are
- * checked before (base/prekey.h).
+ * checked before (base/proto/prekey.h).
  *
  * `ad` is what every MAC of the session covers: both identity keys, initiator first; in
  * suite 2 also accounts, devices and the KEM key, so none of them can be swapped. */

@@ -12,9 +12,9 @@
 #define QUIPU_CLIENT_E2EE_IDENTITY_H
 
 #include "base/buf.h"
-#include "base/devlist.h"
+#include "base/proto/devlist.h"
 #include "base/err.h"
-#include "client/e2ee/prim.h"
+#include "client/e2ee/primitives.h"
 
 enum suite {
 	SUITE_CLASSIC = 1, /* X3DH as in OMEMO 2 */

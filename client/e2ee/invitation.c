@@ -1,8 +1,8 @@
 #include "client/e2ee/invitation.h"
-#include "base/base64.h"
+#include "base/codec/base64.h"
 #include "base/cursor.h"
-#include "base/utf8.h"
-#include "client/e2ee/prim.h"
+#include "base/codec/utf8.h"
+#include "client/e2ee/primitives.h"
 
 #include <string.h>
 

@@ -4,14 +4,14 @@
  *	quipu:group/1/BYTES in base64url: nothing that a shell would take for itself
  *	bytes = group (8, big-endian) | seed (32) | made (16) | title, UTF-8
  *
- * The seed is that of the link's key (base/groupchange.h, 9 and 10).  `made` is the begin of
+ * The seed is that of the link's key (base/proto/group_change.h, 9 and 10).  `made` is the begin of
  * the hash of the change that made the link, so that the server cannot lead anybody into a
  * group of its own that has the same number and the same link. */
 #ifndef QUIPU_CLIENT_E2EE_INVITATION_H
 #define QUIPU_CLIENT_E2EE_INVITATION_H
 
 #include "base/err.h"
-#include "base/sign.h"
+#include "base/crypto/sign.h"
 
 enum {
 	INVITATION_MADE = 16,

@@ -262,7 +262,7 @@ static void publish_kem(const struct keyring_key *k, const struct identity *self
 	prekey_kem_sign(s, &self->ik);
 }
 
-/* base/prekey.h wants them by suite, by kind and id, and by id; ids ascend here.  Room
+/* base/proto/prekey.h wants them by suite, by kind and id, and by id; ids ascend here.  Room
  * is enough: keyring_tend() counts those on their way as if they were there. */
 uint32_t keyring_publish(const struct keyring *p, const struct identity *self,
 			 struct prekeys *out)

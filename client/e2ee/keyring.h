@@ -27,7 +27,7 @@
 #ifndef QUIPU_CLIENT_E2EE_KEYRING_H
 #define QUIPU_CLIENT_E2EE_KEYRING_H
 
-#include "base/prekey.h"
+#include "base/proto/prekey.h"
 #include "client/e2ee/identity.h"
 
 #define KEYRING_DAY_MS 86400000ull
@@ -94,7 +94,7 @@ uint32_t keyring_publish(const struct keyring *p, const struct identity *self,
 void keyring_published(struct keyring *p, uint32_t last_id, uint64_t now_ms);
 bool keyring_settle(struct keyring *p); /* true when the row has changed */
 
-/* ---- for sessions.c */
+/* ---- for session_set.c */
 
 const struct keyring_key *keyring_find(const struct keyring *p, enum keyring_kind kind,
 				  uint32_t id);

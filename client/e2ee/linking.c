@@ -1,6 +1,6 @@
 #include "client/e2ee/linking.h"
 #include "base/assert.h"
-#include "base/base64.h"
+#include "base/codec/base64.h"
 
 #include <sodium.h>
 #include <stdio.h>

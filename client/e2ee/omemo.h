@@ -17,7 +17,7 @@
 #define QUIPU_CLIENT_E2EE_OMEMO_H
 
 #include "base/buf.h"
-#include "client/e2ee/prim.h"
+#include "client/e2ee/primitives.h"
 
 /* A key, a tag and padding need 64; what a peer sends is bounded by `key` in
  * docs/protocol.md. */

@@ -6,7 +6,7 @@
 #define QUIPU_CLIENT_E2EE_PAYLOAD_H
 
 #include "base/buf.h"
-#include "client/e2ee/prim.h"
+#include "client/e2ee/primitives.h"
 
 enum { PAYLOAD_PAD = 128, PAYLOAD_KEY = PRIM_KEY + PRIM_MAC };
 

@@ -19,7 +19,7 @@
 #include "base/buf.h"
 #include "base/cursor.h"
 #include "base/err.h"
-#include "client/e2ee/prim.h"
+#include "client/e2ee/primitives.h"
 
 enum {
 	RATCHET_JUMP = 1000,   /* messages that one message may pass over in a chain */
@@ -93,7 +93,7 @@ void ratchet_take(struct ratchet *r, struct ratchet_step *step);
 /* Is this the ratchet key of a chain that we know? */
 bool ratchet_knows(const struct ratchet *r, const uint8_t pk[PRIM_KEY]);
 
-/* Part of a session's row (sessions.h has the format).  Never more than size_max, so
+/* Part of a session's row (session_set.h has the format).  Never more than size_max, so
  * that room can be made before secrets are written. */
 size_t ratchet_size_max(const struct ratchet *r);
 void ratchet_encode(const struct ratchet *r, struct buf *out);

@@ -1,6 +1,6 @@
 #include "client/e2ee/safety.h"
 #include "base/assert.h"
-#include "base/base64.h"
+#include "base/codec/base64.h"
 #include "base/cursor.h"
 #include "base/err.h"
 

@@ -12,7 +12,7 @@
 #ifndef QUIPU_CLIENT_E2EE_SAFETY_H
 #define QUIPU_CLIENT_E2EE_SAFETY_H
 
-#include "client/e2ee/prim.h"
+#include "client/e2ee/primitives.h"
 
 enum {
 	SAFETY_HASH = 32,   /* what of h is used */

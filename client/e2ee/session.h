@@ -5,7 +5,7 @@
  *   ANSWERED   the peer has used it, or began it: messages are the ratchet's alone
  *
  * What goes over the wire is suite (1 byte) and protobuf: an OMEMOKeyExchange or an
- * OMEMOAuthenticatedMessage (omemo.h).  sessions.h has the row's format. */
+ * OMEMOAuthenticatedMessage (omemo.h).  session_set.h has the row's format. */
 #ifndef QUIPU_CLIENT_E2EE_SESSION_H
 #define QUIPU_CLIENT_E2EE_SESSION_H
 

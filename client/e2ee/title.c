@@ -1,6 +1,6 @@
 #include "client/e2ee/title.h"
 #include "base/assert.h"
-#include "base/groupchange.h"
+#include "base/proto/group_change.h"
 #include "client/e2ee/content.h"
 
 #define AD_LABEL "quipu/1 group-title"

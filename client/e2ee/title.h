@@ -1,4 +1,4 @@
-/* The title of a group in its signed changes (base/groupchange.h, 6): the group's shard judges
+/* The title of a group in its signed changes (base/proto/group_change.h, 6): the group's shard judges
  * who may give one, and cannot read it.
  *
  *	sealed = XChaCha20-Poly1305 box, the nonce zeros: a key seals one title
@@ -11,7 +11,7 @@
 #define QUIPU_CLIENT_E2EE_TITLE_H
 
 #include "client/e2ee/fields.h"
-#include "client/e2ee/prim.h"
+#include "client/e2ee/primitives.h"
 
 /* Appends at most GROUPCHANGE_DATA_MAX bytes for a text of CONTENT_TITLE_MAX. */
 void title_seal(const uint8_t key[PRIM_KEY], uint64_t group, struct span text,

@@ -13,7 +13,7 @@
 #ifndef QUIPU_CLIENT_E2EE_VAULT_H
 #define QUIPU_CLIENT_E2EE_VAULT_H
 
-#include "client/e2ee/passbox.h"
+#include "client/e2ee/key_wrap.h"
 
 enum { VAULT_OVERHEAD = PRIM_AEAD_NONCE + PRIM_AEAD_TAG, VAULT_ROW_KEY_MAX = 256 };
 
@@ -38,7 +38,7 @@ int vault_open(const struct vault *v, const struct vault_place *at, const void *
 	       size_t n, struct buf *out);
 
 /* The key file: CBOR {1 version u 1, 2 key b32, 3 check b8} as it is, the check being the
- * start of the key's SHA-256; or {1 version u 1, 4 passbox.h's map} behind a passphrase.
+ * start of the key's SHA-256; or {1 version u 1, 4 key_wrap.h's map} behind a passphrase.
  * Appends; without a passphrase the bytes are the secret. */
 int vault_key_put(const struct vault *v, const struct span *passphrase,
 		  struct passbox_cost cost, struct rand *r, struct buf *out,

@@ -10,7 +10,7 @@
 
 import { bigEndian, concat } from './bytes.js';
 import { refuse } from './error.js';
-import { aeadOpen, aeadSeal, equal, hkdf, randomBytes, sha256, ZEROS } from './prim.js';
+import { aeadOpen, aeadSeal, equal, hkdf, randomBytes, sha256, ZEROS } from './primitives.js';
 
 export const CHUNK = 65536;
 const TAG = 16;

@@ -7,7 +7,7 @@
 import { paddedLength } from './attachment.js';
 import { bigEndian, concat, utf8 } from './bytes.js';
 import { refuse } from './error.js';
-import { aeadOpen, aeadSeal, hkdf, randomBytes, ZEROS } from './prim.js';
+import { aeadOpen, aeadSeal, hkdf, randomBytes, ZEROS } from './primitives.js';
 
 const NONCE = 24;
 const END = 0x80;

@@ -1,5 +1,5 @@
 // Prekeys as they travel: what a device publishes, and the bundle that the server hands
-// out about it.  base/prekey.h has the bytes and is the C twin; numbers are little-endian.
+// out about it.  base/proto/prekey.h has the bytes and is the C twin; numbers are little-endian.
 
 import { bigEndian, concat } from './bytes.js';
 import { refuse } from './error.js';

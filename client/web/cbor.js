@@ -1,6 +1,6 @@
 // The subset of CBOR that Quipu speaks (RFC 8949 4.2, deterministic): shortest heads,
 // definite lengths, map keys ascending and unique, no tags, no floats.  Reading is
-// strict: what is accepted has no second spelling.  The C twin is base/cbor.c.
+// strict: what is accepted has no second spelling.  The C twin is base/codec/cbor.c.
 //
 // A map is an object.  Keys of digits stand for numbers, as in {1: ..., 6: ...}, all
 // others for text; where keys are bytes it is a Map, and they are written in hexadecimal.

@@ -1,4 +1,4 @@
-// The signed list of an account's devices; the C twin is base/devlist.c.
+// The signed list of an account's devices; the C twin is base/proto/devlist.c.
 //
 // Only the account's identity key (AIK) can make one, so a server cannot add a device of
 // its own; each list names the one before, so a server cannot hand out old ones or two
@@ -13,7 +13,7 @@
 import { bigEndian, concat, isBytes, same } from './bytes.js';
 import { decode, encode, isUint } from './cbor.js';
 import { refuse } from './error.js';
-import { goodPoint, sha256, sign, verify, ZEROS } from './prim.js';
+import { goodPoint, sha256, sign, verify, ZEROS } from './primitives.js';
 
 export const PRIMARY = 1; // flag
 const DEVICES_MAX = 6;

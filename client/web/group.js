@@ -3,8 +3,8 @@
 // can neither add a member nor leave a change out.  Every client follows the chain and
 // encrypts to nobody outside of what it makes.
 //
-// The C twins are base/groupchange.c (bytes; its header has a table of what each action
-// has) and base/grouprules.c (who may do what).
+// The C twins are base/proto/group_change.c (bytes; its header has a table of what each action
+// has) and base/proto/group_rules.c (who may do what).
 //
 // change   {group: BigInt, epoch, previous, action, targets: [BigInt], role,
 //          actor: BigInt, device, data, number}
@@ -14,7 +14,7 @@
 import { concat, isBytes, same } from './bytes.js';
 import { decodeFirst, encode, isUint } from './cbor.js';
 import { refuse } from './error.js';
-import { sha256, sign, verify, ZEROS } from './prim.js';
+import { sha256, sign, verify, ZEROS } from './primitives.js';
 
 export const [NOBODY, PLAIN, ADMIN, OWNER] = [0, 1, 2, 3];
 export const ONLY_ADMINS = { ADD: 1, INFO: 2, SEND: 4, APPROVAL: 8 }; // bits of `rules`

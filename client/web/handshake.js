@@ -11,7 +11,7 @@
 import { bigEndian, concat } from './bytes.js';
 import { CLASSIC, HYBRID, publicOf, secretsFor } from './prekey.js';
 import { dh, dhPair, dhPublicOf, dhSecretOf, hkdf, kemDecapsulate, kemEncapsulate,
-  randomBytes, sha256, wipe, ZEROS } from './prim.js';
+  randomBytes, sha256, wipe, ZEROS } from './primitives.js';
 import * as ratchet from './ratchet.js';
 
 const INFO = {

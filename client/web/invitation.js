@@ -7,7 +7,7 @@
 
 import { bigEndian, concat, same, utf8 } from './bytes.js';
 import { refuse } from './error.js';
-import { aeadSeal, fromBase64url, signPair, toBase64url } from './prim.js';
+import { aeadSeal, fromBase64url, signPair, toBase64url } from './primitives.js';
 
 const HEAD = 'quipu:group/';
 const VERSION = '1';

@@ -15,7 +15,7 @@ import { decode, encode, isUint } from './cbor.js';
 import { pointer } from './content.js';
 import { refuse } from './error.js';
 import { aeadOpen, aeadSeal, equal, fromBase64url, hkdf, randomBytes, sha256, toBase64url,
-  xwingDecapsulate, xwingEncapsulate, xwingPublic, ZEROS } from './prim.js';
+  xwingDecapsulate, xwingEncapsulate, xwingPublic, ZEROS } from './primitives.js';
 
 const KEM_CT = 1120;
 const NONCE = new Uint8Array(24); // each key seals one grant

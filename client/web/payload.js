@@ -4,7 +4,7 @@
 import sodium from 'libsodium-wrappers-sumo';
 import { concat } from './bytes.js';
 import { refuse } from './error.js';
-import { aesDecrypt, aesEncrypt, checkTag, messageKeys, randomBytes, tag } from './prim.js';
+import { aesDecrypt, aesEncrypt, checkTag, messageKeys, randomBytes, tag } from './primitives.js';
 
 const KEY_BYTES = 32;
 const PAD_TO = 128; // so that the length tells little

@@ -18,7 +18,7 @@
 import { bigEndian, same } from './bytes.js';
 import { refuse } from './error.js';
 import { dhPublic, kemPair, randomBytes, sign, signBare, verify, verifyBare }
-  from './prim.js';
+  from './primitives.js';
 
 export const CLASSIC = 1; // suites
 export const HYBRID = 2;

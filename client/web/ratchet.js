@@ -24,7 +24,7 @@
 import { same } from './bytes.js';
 import { refuse } from './error.js';
 import { aesDecrypt, aesEncrypt, checkTag, dh, dhPair, hkdf, hmac, messageKeys,
-  randomBytes, tag, wipe } from './prim.js';
+  randomBytes, tag, wipe } from './primitives.js';
 import { AUTHENTICATED, MESSAGE, read, write } from './protobuf.js';
 
 export const JUMP_MAX = 1000; // messages that one message may pass over

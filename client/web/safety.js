@@ -3,7 +3,7 @@
 
 import { bigEndian, concat } from './bytes.js';
 import { refuse } from './error.js';
-import { equal, sha512 } from './prim.js';
+import { equal, sha512 } from './primitives.js';
 import { read, write } from './protobuf.js';
 
 const ITERATIONS = 5200; // makes a search for a similar number dear

@@ -11,7 +11,7 @@ import { concat, same } from './bytes.js';
 import { E2eeError, refuse } from './error.js';
 import { initiate, respond } from './handshake.js';
 import { checkBundle, CLASSIC, DAY, use } from './prekey.js';
-import { canonical, randomBytes } from './prim.js';
+import { canonical, randomBytes } from './primitives.js';
 import { HYBRID_KEY_EXCHANGE, KEY_EXCHANGE, read, write } from './protobuf.js';
 import * as ratchet from './ratchet.js';
 

@@ -1,5 +1,5 @@
 // Sealed files to the server and back: tus 1.0 up (https://tus.io/protocols/
-// resumable-upload: creation, checksum), ranges down.  The C twin is client/tus.c.
+// resumable-upload: creation, checksum), ranges down.  The C twin is client/transfer/tus.c.
 //
 // `server` is what the page has: {url, token, fetch, pause}.  `fetch` is the platform's
 // own; `pause(tries)` is awaited before a call is made again, and throws when it has been
@@ -12,7 +12,7 @@
 import { CHUNK, openChunk, paddedLength, placeOf } from './attachment.js';
 import { concat, fromHex, toHex } from './bytes.js';
 import { E2eeError, refuse } from './error.js';
-import { equal, sha256 } from './prim.js';
+import { equal, sha256 } from './primitives.js';
 
 export const PIECE = 4 << 20; // bytes of one PATCH: a browser cannot send a body in a stream
 const ROOT = '/v1/media';

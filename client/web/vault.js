@@ -1,5 +1,5 @@
 // State at rest: rows sealed under a master key, and secrets behind a passphrase.  The C
-// twins are client/e2ee/vault.c, passbox.c and recovery.c.
+// twins are client/e2ee/vault.c, client/e2ee/key_wrap.c and recovery.c.
 //
 //   row   nonce (24) | XChaCha20-Poly1305 box; table, row and version are authenticated,
 //         so that no row can stand in another's place
@@ -10,7 +10,7 @@ import sodium from 'libsodium-wrappers-sumo';
 import { bigEndian, concat, isBytes, utf8 } from './bytes.js';
 import { decode, encode } from './cbor.js';
 import { refuse } from './error.js';
-import { aeadOpen, aeadSeal, equal, randomBytes, sha256, wipe } from './prim.js';
+import { aeadOpen, aeadSeal, equal, randomBytes, sha256, wipe } from './primitives.js';
 
 const NONCE = 24;
 const VERSION = 1;

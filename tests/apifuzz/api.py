@@ -1,6 +1,6 @@
 """The operations to fuzz, each with a JSON Schema of its request.
 
-Frames come from base/wire.tbl and REST routes from docs/openapi.yaml, so a new frame, route or
+Frames come from base/proto/wire.tbl and REST routes from docs/openapi.yaml, so a new frame, route or
 field is fuzzed without a change here.
 """
 

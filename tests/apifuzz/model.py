@@ -25,7 +25,7 @@ from values import INTEGERS
 
 ACTIVE_ACCOUNTS = 6
 SIGNATURE_BYTES = 64
-DIRECT_IO_BYTES = 9 << 20       # above HTTP_PAST_MIN of gateway/http.h
+DIRECT_IO_BYTES = 9 << 20       # above HTTP_PAST_MIN of gateway/http/http.h
 BUILDERS = {}
 
 
@@ -266,7 +266,7 @@ class Model:
         return {"gepoch": 1, "hash": text(b"\1" * 32), "members": [{"account": account.id}]}
 
     def group_change(self, device, request, group, state, action, fields):
-        """The numbers of the fields are those of base/groupchange.h."""
+        """The numbers of the fields are those of base/proto/group_change.h."""
         targets = list(fields.get(5, ()))
         fields |= {1: int(group, 16), 2: state["gepoch"] + 1, 3: data(state["hash"]), 4: action,
                    5: sorted(int(target, 16) for target in targets),

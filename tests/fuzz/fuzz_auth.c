@@ -1,4 +1,4 @@
-/* Accounts, their devices and what lets them in (consensus/auth.h), on two replicas with
+/* Accounts, their devices and what lets them in (services/account/auth.h), on two replicas with
  * different stores: one keeps a single row in memory, so that a pointer which is used
  * too long shows.  The input is first a command's bytes, then a script of commands.
  * Held: what is decoded is encoded the same; both replicas answer alike; a device that
@@ -7,9 +7,9 @@
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "base/logf.h"
-#include "consensus/auth.h"
-#include "consensus/group.h"
-#include "consensus/machine.h"
+#include "services/account/auth.h"
+#include "consensus/raft/raft_group.h"
+#include "consensus/shard/fsm.h"
 #include "tests/lib/disk_sim.h"
 #include "tests/lib/kv_mem.h"
 

@@ -8,7 +8,7 @@
  *   - the engine never asks for time that has passed without using it up. */
 #include "base/assert.h"
 #include "base/cursor.h"
-#include "tests/lib/device_world.h"
+#include "tests/lib/engine_fixture.h"
 
 #include <stdlib.h>
 #include <string.h>

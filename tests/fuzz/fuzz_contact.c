@@ -4,8 +4,8 @@
  * ascending; a decoded command encodes to what it was decoded from. */
 #define MACHINE_WORLD_ASSERTS
 #include "base/logf.h"
-#include "consensus/contact.h"
-#include "tests/unit/machine_world.h"
+#include "services/account/contact.h"
+#include "tests/unit/services/fsm_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

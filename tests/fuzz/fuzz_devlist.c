@@ -2,7 +2,7 @@
  * list can be told without a crash.  Signed anew by keys of the target's own, so that
  * the search gets behind the signatures. */
 #include "base/assert.h"
-#include "base/devlist.h"
+#include "base/proto/devlist.h"
 
 #include <string.h>
 

@@ -2,7 +2,7 @@
  * it hands out; and what a client may send to ours.  Numbers from an address book have one
  * spelling once they are taken. */
 #include "base/assert.h"
-#include "client/discovery.h"
+#include "client/account/discovery.h"
 
 #include <string.h>
 

@@ -2,7 +2,7 @@
  * identity, keyring, sessions.  What is accepted has one spelling, and can be worked
  * with: no state is worse than a message that does not open. */
 #include "base/assert.h"
-#include "client/e2ee/letter.h"
+#include "client/e2ee/envelope.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

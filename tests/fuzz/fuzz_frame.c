@@ -3,8 +3,8 @@
  * whose writer was broken, not the disk. */
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "log/frame.h"
-#include "log/rewrite.h"
+#include "log/segment/frame.h"
+#include "log/segment/compact.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -2,7 +2,7 @@
  * byte can have checksums mended.  Groups and records that pass have one spelling
  * where the format says so. */
 #include "base/assert.h"
-#include "log/journal_format.h"
+#include "log/journal/format.h"
 
 #include <stdlib.h>
 #include <string.h>

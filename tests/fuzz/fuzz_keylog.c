@@ -1,7 +1,7 @@
 /* What a server says of its key log: heads and proofs have one spelling each, and no bytes
  * that the target can make pass for signed or proved. */
 #include "base/assert.h"
-#include "base/keylog.h"
+#include "base/proto/keylog.h"
 
 #include <string.h>
 

@@ -2,7 +2,7 @@
  * The first byte chooses which; what is accepted means the same after being written
  * again. */
 #include "base/assert.h"
-#include "consensus/keys.h"
+#include "services/keys/keys.h"
 
 #include <string.h>
 

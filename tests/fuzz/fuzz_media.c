@@ -1,8 +1,8 @@
 /* What strangers write about files: fields of tus and ranges, commands.  A range lies
  * within the object; what was read as good reads the same when it is written anew. */
 #include "base/assert.h"
-#include "base/base64.h"
-#include "consensus/media.h"
+#include "base/codec/base64.h"
+#include "media/command.h"
 #include "media/range.h"
 #include "media/tus.h"
 

@@ -2,7 +2,7 @@
  * is accepted has one spelling. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/prekey.h"
+#include "base/proto/prekey.h"
 
 #include <stdlib.h>
 #include <string.h>

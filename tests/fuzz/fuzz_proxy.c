@@ -1,6 +1,6 @@
 /* Decodes the input as a PROXY v2 header, an X-Forwarded-For line and a CIDR list. */
 #include "base/assert.h"
-#include "gateway/proxy_decode.h"
+#include "gateway/net/proxy_decode.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -3,8 +3,8 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "base/hash.h"
-#include "log/replicameta.h"
+#include "base/crypto/hash.h"
+#include "log/meta/replica_meta.h"
 
 #include <stdlib.h>
 #include <string.h>

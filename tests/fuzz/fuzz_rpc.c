@@ -9,7 +9,7 @@
 #include "base/cursor.h"
 #include "base/logf.h"
 #include "consensus/node_impl.h"
-#include "tests/lib/world.h"
+#include "tests/lib/sim_cluster.h"
 
 #include <string.h>
 
@@ -294,7 +294,7 @@ static void message(struct script *s, struct cursor *c, bool changes)
 		buf_release(&m);
 		return;
 	}
-	if (type >= 244 && type < 250) { /* repair.h, compare.h */
+	if (type >= 244 && type < 250) { /* consensus/replica/repair.h, consensus/replica/consistency.h */
 		const struct shard *at = &s->world.nodes[to].node->shards[0];
 
 		buf_u8(&m, (uint8_t)(MSG_REPAIR_ASK + type - 244));
@@ -310,7 +310,7 @@ static void message(struct script *s, struct cursor *c, bool changes)
 		buf_release(&m);
 		return;
 	}
-	if (type >= 240 && type < 244) { /* whisper.h */
+	if (type >= 240 && type < 244) { /* services/chat/ephemeral.h */
 		buf_u8(&m, (uint8_t)(MSG_WHISPER + type % 3));
 		if (type % 3)
 			buf_u64(&m, s->ids[to]);
@@ -323,7 +323,7 @@ static void message(struct script *s, struct cursor *c, bool changes)
 		buf_release(&m);
 		return;
 	}
-	if (type >= 238) { /* time_sync.h; from 250: members.h, placing.h */
+	if (type >= 238) { /* consensus/cluster/time_sync.h; from 250: consensus/cluster/node_table.h, consensus/cluster/replica_report.h */
 		buf_u8(&m, (uint8_t)(type < 240 ? MSG_TIME_REQUEST + type % 2
 						: MSG_MEMBERS + type % 5));
 		buf_put(&m, p, len);

@@ -1,8 +1,8 @@
 /* What a bucket's server answers, and what an operator writes about it.  A page has as many
  * texts as it says, an address that is good leads where requests can go. */
 #include "base/assert.h"
-#include "media/s3_place.h"
-#include "media/s3_xml.h"
+#include "media/store/s3_config.h"
+#include "media/store/s3_xml.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -2,8 +2,8 @@
  * which, and with its lowest bit set the checksum is mended first. */
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "log/nodemeta.h"
-#include "log/segment.h"
+#include "log/meta/node_meta.h"
+#include "log/segment/segment.h"
 
 #include <stdlib.h>
 #include <string.h>

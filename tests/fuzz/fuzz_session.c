@@ -3,7 +3,7 @@
  * after each step: the limits, one subscription at most, records in order and
  * within the window, nothing after the end; at last nothing is left over. */
 #define SESSION_WORLD_ASSERTS
-#include "tests/unit/session_world.h"
+#include "tests/unit/gateway/session_fixture.h"
 #include "base/cursor.h"
 #include "base/logf.h"
 

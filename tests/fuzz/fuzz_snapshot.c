@@ -2,8 +2,8 @@
  * mended first. */
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "base/hash.h"
-#include "log/snapshot.h"
+#include "base/crypto/hash.h"
+#include "log/store/snapshot.h"
 
 #include <stdlib.h>
 #include <string.h>

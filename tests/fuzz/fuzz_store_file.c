@@ -2,8 +2,8 @@
  * header and of each record that says where it ends are mended. */
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "base/hash.h"
-#include "client/store_file_impl.h"
+#include "base/crypto/hash.h"
+#include "client/store/store_file_impl.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -3,8 +3,8 @@
  * search gets behind the signature: what a stolen or careless signer could make. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/base64.h"
-#include "gateway/token.h"
+#include "base/codec/base64.h"
+#include "gateway/auth/token.h"
 
 #include <openssl/evp.h>
 #include <stdio.h>

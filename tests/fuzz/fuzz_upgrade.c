@@ -2,9 +2,9 @@
  * and byte by byte it means the same.  Nothing but the right Sec-WebSocket-Accept
  * opens; "$$" in the input stands for it, so that the search can get there. */
 #include "base/assert.h"
-#include "base/wire.h"
-#include "base/wsframe.h"
-#include "client/upgrade.h"
+#include "base/proto/wire.h"
+#include "base/codec/wsframe.h"
+#include "client/engine/upgrade.h"
 
 #include <string.h>
 

@@ -2,7 +2,7 @@
  * written and read again: in CBOR with equal bytes (but for skipped fields), and in
  * JSON with an equal meaning. */
 #include "base/assert.h"
-#include "base/wire.h"
+#include "base/proto/wire.h"
 
 #include <string.h>
 

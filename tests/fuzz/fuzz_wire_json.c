@@ -1,7 +1,7 @@
 /* Client frames in JSON, from either side: what is accepted is the same frame after
  * a trip through CBOR. */
 #include "base/assert.h"
-#include "base/wire.h"
+#include "base/proto/wire.h"
 
 #include <string.h>
 

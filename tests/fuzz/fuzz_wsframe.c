@@ -2,7 +2,7 @@
  * rest is the stream.  The same stream in one piece and in pieces gives the same
  * messages and the same refusal, and never more memory than the cap. */
 #include "base/assert.h"
-#include "base/wsframe.h"
+#include "base/codec/wsframe.h"
 
 #include <stdlib.h>
 #include <string.h>

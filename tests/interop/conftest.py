@@ -1,7 +1,7 @@
 """One quipud for all clients of other people: `make interop`.
 
 The server listens where the system chooses; accounts, devices and tokens come
-from its admin socket (gateway/admin.h), so that nothing here needs our own tools.
+from its admin socket (gateway/admin/admin.h), so that nothing here needs our own tools.
 """
 import http.server
 import json

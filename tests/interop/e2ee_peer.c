@@ -6,9 +6,9 @@
  *	refused   u32 length, u8 1, name of the error
  *
  *	I identity    u64 seed, u64 account, u32 device, u8 suites    bytes IK
- *	K keys                                        bytes: all prekeys (base/prekey.h)
+ *	K keys                                        bytes: all prekeys (base/proto/prekey.h)
  *	P peer        u64 account, u32 device, u8 suites, bytes IK    no session yet
- *	B begin       bytes: a bundle (base/prekey.h)
+ *	B begin       bytes: a bundle (base/proto/prekey.h)
  *	S seal        u8 empty, bytes content         u8 kind, bytes key, bytes body
  *	O open        u8 kind, bytes key, bytes body  u8 empty, u8 heartbeat, bytes content
  *	C caught up: one-time keys that were used go
@@ -17,7 +17,7 @@
  * Its state goes through its rows after each request, as between two runs of a client. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "client/e2ee/letter.h"
+#include "client/e2ee/envelope.h"
 
 #include <stdio.h>
 #include <stdlib.h>

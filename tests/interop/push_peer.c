@@ -7,7 +7,7 @@
  *	outcome  {"n": line, "outcome": "sent", "retry_ms", "gone_ms", "why"} */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/base64.h"
+#include "base/codec/base64.h"
 #include "base/clock.h"
 #include "base/conf.h"
 #include "base/rand.h"

@@ -4,7 +4,7 @@
 #ifndef QUIPU_TESTS_LIB_KEYCHAIN_H
 #define QUIPU_TESTS_LIB_KEYCHAIN_H
 
-#include "base/prekey.h"
+#include "base/proto/prekey.h"
 
 struct keychain {
 	struct rand rand;

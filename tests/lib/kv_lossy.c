@@ -1,6 +1,6 @@
 #include "tests/lib/kv_lossy.h"
 #include "base/assert.h"
-#include "base/hash.h"
+#include "base/crypto/hash.h"
 #include "tests/lib/kv_mem.h"
 
 #include <signal.h>

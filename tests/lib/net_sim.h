@@ -7,8 +7,8 @@
 #ifndef QUIPU_TESTS_LIB_NET_SIM_H
 #define QUIPU_TESTS_LIB_NET_SIM_H
 
-#include "consensus/link.h"
-#include "consensus/net.h"
+#include "consensus/transport/peer.h"
+#include "consensus/transport/net.h"
 #include "tests/lib/sim.h"
 
 #define NET_SIM_NODES 9

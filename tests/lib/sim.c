@@ -1,7 +1,7 @@
 #include "tests/lib/sim.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/hash.h"
+#include "base/crypto/hash.h"
 #include "base/logf.h"
 
 #include <inttypes.h>

@@ -20,7 +20,7 @@ from lib.push_service import settings
 from lib.server import Node
 
 API = yaml.safe_load((ROOT / "docs/openapi.yaml").read_text())
-SOURCE = yaml.safe_load((ROOT / "gateway/rest.yaml").read_text())
+SOURCE = yaml.safe_load((ROOT / "gateway/rest/rest.yaml").read_text())
 ROUTES = [(method.upper(), path, operation) for path, methods in API["paths"].items()
           for method, operation in methods.items()]
 UPGRADE = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13",
@@ -92,7 +92,7 @@ def wants_json(operation):
 
 
 class World:
-    """Live values for the samples of gateway/rest.yaml."""
+    """Live values for the samples of gateway/rest/rest.yaml."""
 
     def __init__(self, node):
         self.node = node

@@ -13,7 +13,7 @@ from lib.checked import BUILD, ROOT, WAIT_S
 from lib.server import AdminError, Cluster, Process, until
 
 NEWEST = int(re.search(r"define FEATURE_MAX (\d+)u",
-                       (ROOT / "consensus/feature.h").read_text()).group(1))
+                       (ROOT / "consensus/cluster/feature.h").read_text()).group(1))
 
 
 def ctl(node, *args):

@@ -109,7 +109,7 @@ def test_a_group_gets_a_file(two, folder):
     assert same(path, folder / "people" / "plan.txt")
 
 
-@pytest.mark.skipif(not (BUILD / "quipu-picture").exists(), reason="needs libvips")
+@pytest.mark.skipif(not (BUILD / "quipu-image").exists(), reason="needs libvips")
 def test_a_picture_says_nothing_of_its_place(two, folder):
     """One of a Debian package, with a place put into it."""
     image = pytest.importorskip("PIL.Image")
@@ -140,7 +140,7 @@ def children(process):
     return Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
 
 
-@pytest.mark.skipif(not (BUILD / "quipu-picture").exists(), reason="needs libvips")
+@pytest.mark.skipif(not (BUILD / "quipu-image").exists(), reason="needs libvips")
 def test_a_picture_that_cannot_be_cleaned_is_not_sent(two, folder):
     """Broken, of a kind that is not known, or its decoder crashed."""
     image = pytest.importorskip("PIL.Image")
@@ -169,7 +169,7 @@ def test_a_picture_that_cannot_be_cleaned_is_not_sent(two, folder):
 def test_without_its_helpers_files_go_as_they_are(two, folder):
     """As where libvips and ffmpeg are not: quipu alone in a folder."""
     alone = shutil.copy(QUIPU, folder / "quipu")
-    for name, lacks in (("trip.jpg", "quipu-picture"), ("trip.mp4", "quipu-clip")):
+    for name, lacks in (("trip.jpg", "quipu-image"), ("trip.mp4", "quipu-video")):
         path = make(folder / name, 5000)
         done = run([alone, *two.args("alice", "--file", path, "send", "bob")[1:]])
         assert f"{name} goes as it is" in done.stderr and f"{lacks} is not there" in done.stderr

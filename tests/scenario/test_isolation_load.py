@@ -131,7 +131,7 @@ def test_repeated_rejections_are_delayed_but_delivered(fresh_node, connect, line
     fresh_node.finish()   # with delayed responses pending
 
 
-@pytest.mark.skipif(not (BUILD / "quipu-picture").exists(), reason="needs libvips")
+@pytest.mark.skipif(not (BUILD / "quipu-image").exists(), reason="needs libvips")
 def test_a_delayed_rejection_holds_no_body_memory(fresh_node, connect):
     [[eve]] = people(fresh_node, 1)
     picture = lambda size: header("POST /v1/pictures", eve.token, size).replace(

@@ -18,7 +18,7 @@ from lib.phones import signed_rest
 from lib.server import Cluster, Node
 from lib.waiting import until
 from test_quipu import People, ctl
-from test_rooms import texts
+from test_quipu_groups import texts
 
 WRITE_RATE, WRITE_BURST, NON_CONTACT_BURST = 512 << 10, 4 << 20, 20
 BODY = os.urandom(61440)

@@ -14,7 +14,7 @@ from lib.server import Node
 from lib.terminal import Terminal
 from lib.waiting import until
 from test_quipu import People
-from test_rooms import change, refused, roles, texts
+from test_quipu_groups import change, refused, roles, texts
 
 NUMBERS = (f"+4670556{i:04}" for i in itertools.count())
 

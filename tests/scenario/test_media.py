@@ -104,7 +104,7 @@ def test_in_parts_with_checksums(node):
 
 
 def test_a_client_that_dies_goes_on_where_it_was(node):
-    """Long bodies go another way through the gateway than short ones (http_past.c)."""
+    """Long bodies go another way through the gateway than short ones (gateway/http/direct_io.c)."""
     u = upload(node, 24 << 20)
     u.create()
     at = 0
@@ -374,7 +374,7 @@ def test_ranges_and_conditions(node):
 
 
 def test_long_answers(node):
-    """They go another way through the gateway than short ones (http_past.c)."""
+    """They go another way through the gateway than short ones (gateway/http/direct_io.c)."""
     u = upload(node, 24 << 20).whole()
     answer = u.get(Range="bytes=1000001-20000000")
     assert answer.status == 206 and answer.content == u.data[1000001:20000001]

@@ -1,6 +1,6 @@
 """The power goes in the middle of uploads: what was told is there, what
 was final is whole, and what was under way goes on without a wrong byte.  A real ext4 that
-drops what was not synced (tests/torture/ground.py), in a name space of its own; needs
+drops what was not synced (tests/torture/testbed.py), in a name space of its own; needs
 root."""
 
 import os
@@ -17,13 +17,13 @@ from lib.tus import Upload
 from lib.waiting import until
 
 sys.path.append(str(ROOT / "tests" / "torture"))
-import ground  # noqa: E402
+import testbed  # noqa: E402
 
 CUTS = 5
 
 
 def story(folder):
-    disk = ground.Disk(folder, "disk", 600)
+    disk = testbed.Disk(folder, "disk", 600)
     node = Node(disk.path / "data", ["journal.file_size=4MiB", "journal.max=32MiB",
                                      "shards.count=2"]).start()
     account, (device,) = node.account()
@@ -57,7 +57,7 @@ def story(folder):
 
 
 def test_power_cuts(tmp_path):
-    lacks = ground.missing(BUILD / "quipud")
+    lacks = testbed.missing(BUILD / "quipud")
     if lacks:
         pytest.skip(f"needs {lacks}")
     done = subprocess.run(["unshare", "--mount", "--pid", "--fork", "--kill-child",

@@ -421,7 +421,7 @@ def test_a_disk_that_cannot_be_written(small):
 
 def test_a_disk_that_fills_up_loses_nothing_acknowledged(small):
     # Nothing stops it before the last byte: what a neighbour's file does that takes
-    # the reserve faster than a node looks (test_disk_levels.py has the rest).
+    # the reserve faster than a node looks (test_disk_pressure.py has the rest).
     settings = ["disk.warn=100", "disk.refuse=100", "disk.readonly=100",
                 "disk.reserve=0",
                 "journal.file_size=1MiB", "journal.max=8MiB",

@@ -1,8 +1,8 @@
 """The golden frames of tests/golden/wire, judged by another codec.
 
 Every NAME.json there has its NAME.cbor: the same frame in both subprotocols.  This
-test turns the JSON into CBOR with Python's cbor2 and the rows of base/wire.tbl, and
-the bytes must be the committed ones; tests/unit/test_wire.c does the same in C.
+test turns the JSON into CBOR with Python's cbor2 and the rows of base/proto/wire.tbl, and
+the bytes must be the committed ones; tests/unit/base/test_wire.c does the same in C.
 
     python3 tests/scenario/test_wire_golden.py --write    writes the .cbor files
 """
@@ -18,7 +18,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 GOLDEN = ROOT / "tests" / "golden" / "wire"
-TABLE = (ROOT / "base" / "wire.tbl").read_text()
+TABLE = (ROOT / "base" / "base/proto/wire.tbl").read_text()
 
 FIELDS = {
     name: (int(key), kind)

@@ -3,7 +3,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "base/hash.h"
+#include "base/crypto/hash.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -7,7 +7,7 @@
  * seen to be gone, not at the end, when everything is acknowledged. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/hash.h"
+#include "base/crypto/hash.h"
 #include "consensus/node_impl.h"
 #include "tests/sim/run.h"
 

@@ -3,7 +3,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "base/hash.h"
+#include "base/crypto/hash.h"
 #include "consensus/node_impl.h"
 #include "tests/sim/run.h"
 
@@ -38,7 +38,7 @@ static uint64_t stored_of(struct run *r, unsigned node, uint32_t shard)
 	return stored_in(r, &gi, node, shard);
 }
 
-/* Layout of group messages: consensus/raft_msg.c. */
+/* Layout of group messages: consensus/raft/message.c. */
 enum { MSG_SHARD = 1, MSG_KIND = 5, MSG_TERM = 6, MSG_BODY = 14 };
 enum { APPEND_RESULT = 2, VOTE = 3, VOTE_RESULT = 4 };
 enum { VOTE_PRE = 1, VOTE_GRANTED = 2 };

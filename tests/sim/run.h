@@ -4,10 +4,10 @@
  *	params.c    what the seed draws (swarm: some faults are fully off)
  *	coverage.c  what happened, over all seeds
  *	device.c    a device: client engine over store_mem and a world_conn
- *	people.c    accounts, what they write, crashes of their devices
- *	chats.c     groups of others, and what each member must have got
- *	sleepers.c  devices that are woken, and who carries that to them
- *	files.c     what people upload, its collection, and its way to an origin
+ *	workload_messages.c    accounts, what they write, crashes of their devices
+ *	workload_groups.c     groups of others, and what each member must have got
+ *	workload_push.c  devices that are woken, and who carries that to them
+ *	workload_media.c     what people upload, its collection, and its way to an origin
  *	chaos.c     faults of nodes, disks and network
  *	check.c     the history, and the guarantees of the design at the end
  *	history.c   every log as it was applied, and what of it may be gone
@@ -18,8 +18,8 @@
 
 #include "base/map.h"
 #include "client/quipu.h"
-#include "client/store_mem.h"
-#include "tests/lib/world.h"
+#include "client/store/store_mem.h"
+#include "tests/lib/sim_cluster.h"
 #include "tests/sim/chaos.h"
 
 #include <stdio.h>
@@ -222,7 +222,7 @@ void run_fail(struct run *r, const char *fmt, ...)
 /* The replica is there and does not say that it is damaged. */
 bool run_sound(const struct run *r, unsigned node, uint32_t shard);
 
-/* people.c */
+/* workload_messages.c */
 bool people_set_up(struct run *r);  /* accounts and devices, without faults */
 void people_start(struct run *r);
 void people_release(struct run *r);
@@ -231,7 +231,7 @@ void people_erase(struct run *r);     /* the last account, until it is done */
 int account_index(const struct run *r, uint64_t id);
 struct device *device_of(struct run *r, uint64_t account, uint32_t device);
 
-/* chats.c */
+/* workload_groups.c */
 void chats_init(struct run *r);
 void chats_start(struct run *r);
 void chats_release(struct run *r);
@@ -241,7 +241,7 @@ bool chats_level(struct run *r);  /* all has arrived */
 bool chats_own(const struct run *r, const struct kept *k);
 void chats_end(struct run *r);
 
-/* holders.c */
+/* workload_keys.c */
 #define HOLDER_DEVICES 3       /* numbers 1 to 3; not all are listed */
 void holders_init(struct run *r);  /* after chats_init() */
 void holders_start(struct run *r);
@@ -252,7 +252,7 @@ bool holders_level(const struct run *r);
 uint32_t holders_lists(const struct run *r, uint64_t account);
 void holders_end(struct run *r);
 
-/* sleepers.c */
+/* workload_push.c */
 void sleepers_start(struct run *r);
 void sleepers_node(void *arg, unsigned node); /* one has started */
 void sleepers_heal(struct run *r);
@@ -260,7 +260,7 @@ uint64_t sleepers_woken(const struct run *r);
 bool sleepers_level(struct run *r);
 void sleepers_end(struct run *r);
 void sleepers_release(struct run *r);
-/* files.c */
+/* workload_media.c */
 void files_start(struct run *r);   /* after holders_init() */
 void files_node(struct run *r, unsigned node); /* one has started, */
 void files_node_down(struct run *r, unsigned node); /* or is gone */

@@ -5,7 +5,7 @@ import shutil
 import time
 
 from faults import Fault
-from ground import address
+from testbed import address
 from node import PEER, AdminError, Silent
 
 

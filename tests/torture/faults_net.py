@@ -4,7 +4,7 @@ packet filter, in its own name space."""
 import shutil
 
 from faults import Fault, leader_of_most, some
-from ground import OUTSIDE
+from testbed import OUTSIDE
 
 
 class NetFault(Fault):

@@ -10,7 +10,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from ground import Disk, Site
+from testbed import Disk, Site
 
 GATEWAY, PEER = 8443, 9081
 

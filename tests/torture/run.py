@@ -38,20 +38,20 @@ import faults  # noqa: E402
 import faults_disk  # noqa: E402
 import faults_member  # noqa: E402
 import faults_net  # noqa: E402
-import faults_rot  # noqa: E402
+import faults_corruption  # noqa: E402
 import faults_store  # noqa: E402
-import figures  # noqa: E402
-import files  # noqa: E402
-import ground  # noqa: E402
+import summary  # noqa: E402
+import check_media  # noqa: E402
+import testbed  # noqa: E402
 import history  # noqa: E402
-import linear  # noqa: E402
-import wakes  # noqa: E402
+import linearizability  # noqa: E402
+import check_push  # noqa: E402
 from lib import certs, push_service  # noqa: E402
 from node import GATEWAY, PEER, AdminError, Node, Silent  # noqa: E402
 from schedule import Schedule  # noqa: E402
 from watch import Watch  # noqa: E402
 
-KINDS = [*faults.ALL, *faults_net.ALL, *faults_disk.ALL, *faults_rot.ALL,
+KINDS = [*faults.ALL, *faults_net.ALL, *faults_disk.ALL, *faults_corruption.ALL,
          *faults_member.ALL, *faults_store.ALL]
 LACKS = 77
 
@@ -59,7 +59,7 @@ LACKS = 77
 class Crew:
     """A process of clients."""
 
-    def __init__(self, run, spec, program="crew.py"):
+    def __init__(self, run, spec, program="workload_messages.py"):
         path = run.folder / f"{spec['name']}.json"
         path.write_text(json.dumps(spec))
         self.errors = open(run.folder / f"{spec['name']}.log", "w")
@@ -170,13 +170,13 @@ class Run:
         # A build that goes on meanwhile must not change what is tested.
         for name in ("quipud", "dump", "shim"):
             setattr(self, name, Path(shutil.copy2(getattr(self, name), self.ground)))
-        ground.bridge()
+        testbed.bridge()
         numbers = range(1, self.args.nodes + 1)
-        self.store = ground.Disk(self.ground, "store", 2048)
+        self.store = testbed.Disk(self.ground, "store", 2048)
         certs.ca(self.ground)
-        certs.leaf(self.ground, "bells", "bells", addresses=[ground.HARNESS])
+        certs.leaf(self.ground, "bells", "bells", addresses=[testbed.HARNESS])
         self.push = dict(line.split("=", 1) for line in push_service.settings(self.ground))
-        self.peers = {f"peers.{n}": f"{ground.address(n)}:{PEER}" for n in numbers}
+        self.peers = {f"peers.{n}": f"{testbed.address(n)}:{PEER}" for n in numbers}
         for n in numbers:
             self.nodes.append(self.node(n))
         # The first makes the key of the tokens, the others read it.
@@ -193,7 +193,7 @@ class Run:
         """Makes node n, which is not started; it knows the first ones, and itself."""
         certs.leaf(self.ground, f"node-{n}", f"node-{n}.torture.quipu")
         certs.leaf(self.ground, f"gateway-{n}", f"gateway-{n}",
-                   addresses=[ground.address(n)])
+                   addresses=[testbed.address(n)])
         node = Node(n, self, {}, self.args.disk)
         node._configure({
             "node.id": n, "node.cluster": "torture", "node.data": node.data,
@@ -202,7 +202,7 @@ class Run:
             "tls.cert": self.ground / f"node-{n}.crt",
             "tls.key": self.ground / f"node-{n}.key",
             "tokens.key": self.ground / "token.key",
-            "gateway.listen": f"{ground.address(n)}:{GATEWAY}",
+            "gateway.listen": f"{testbed.address(n)}:{GATEWAY}",
             "gateway.tls_cert": self.ground / f"gateway-{n}.crt",
             "gateway.tls_key": self.ground / f"gateway-{n}.key",
             "gateway.heartbeat_s": 5,
@@ -216,7 +216,7 @@ class Run:
             "media.collect_s": 3, "media.lost_s": 5,
             "push.near": "yes", "push.ca": self.ground / "ca.crt", "push.timeout_ms": 5000,
             "push.grace_ms": 1000, "push.again_s": 2, **self.push,
-            **self.peers, f"peers.{n}": f"{ground.address(n)}:{PEER}"})
+            **self.peers, f"peers.{n}": f"{testbed.address(n)}:{PEER}"})
         return node
 
     def lie(self):
@@ -249,7 +249,7 @@ class Run:
             token = node.ask("token", timeout=20, account=account, device=number,
                              ttl=24 * 3600)["token"]
             return {"account": account, "device": number, "token": token,
-                    "source": ground.client(next(sources))}
+                    "source": testbed.client(next(sources))}
 
         def new_account(devices, attempts=5):
             """Returns its devices. Initial leader balancing can leave an outcome unknown.
@@ -284,14 +284,14 @@ class Run:
                   admins=[str(n.data / "admin.sock") for n in self.nodes])
         self.desk("porter", porters, pace=2, phones=porters)
         self.desk("sleeper", writers, pace=6, writers=writers, accounts=sleepers, bells={
-            "host": ground.HARNESS, "cert": str(self.ground / "bells.crt"),
+            "host": testbed.HARNESS, "cert": str(self.ground / "bells.crt"),
             "key": str(self.ground / "bells.key"), "n": 3})
         if not self.until(lambda: all(c.said.get("live") == c.said.get("phones", -1)
                                       for c in self.crews), 60):
             raise RuntimeError("the clients do not connect")
 
     def desk(self, name, workers, **more):
-        """A process of clients that work in threads (desk.py)."""
+        """A process of clients that work in threads (worker_pool.py)."""
         self.crews.append(Crew(self, {
             "name": f"{name}s", "seed": self.seed,
             "history": str(self.folder / f"{name}s.history"),
@@ -338,7 +338,7 @@ class Run:
             self.fault_of_product("open", f"{self.sum('open')} sends and uploads have no "
                                   "answer")
         healed = time.monotonic()
-        # Who is still asleep then is named by wakes.py.
+        # Who is still asleep then is named by check_push.py.
         self.until(lambda: self.sum("asleep") == 0, self.WOKEN_S)
         self.say(f"all woken {time.monotonic() - healed:.1f} s later, but "
                  f"{self.sum('asleep')}")
@@ -370,7 +370,7 @@ class Run:
         for crew in self.crews:
             self.problems.update(crew.said.get("problems", {}))
         self.crews = []
-        self.stored, wrong = files.after(self, self.store.path / "media")
+        self.stored, wrong = check_media.after(self, self.store.path / "media")
         for name, text in wrong:
             self.fault_of_product(f"files: {name}", text)
         if not self.until(lambda: self.watch.alike() is None, 60):
@@ -408,8 +408,8 @@ class Run:
                     f"{node.n}: {sorted(left)[:5]}")
 
     def judge(self):
-        check, windows = checker.Checker(read=True), figures.Windows()
-        calls, self.files, self.wakes = linear.Calls(), files.Files(), wakes.Wakes()
+        check, windows = checker.Checker(read=True), summary.Windows()
+        calls, self.files, self.wakes = linearizability.Calls(), check_media.Files(), check_push.Wakes()
         judges = (check, windows, calls, self.files, self.wakes)
         for e in history.read(self.folder):
             for judge in judges:
@@ -422,7 +422,7 @@ class Run:
                                       + "\n    ".join(texts[:5]))
         self.replicas(check.acks)
         verdicts = list(calls.judge())
-        found = linear.summary(verdicts)
+        found = linearizability.summary(verdicts)
         # Shortest first: one is enough to begin with.
         for text in found["bad"]:
             self.fault_of_product("not linearizable", text)
@@ -439,11 +439,11 @@ class Run:
                 f["episode"] for f in rows).values() if e > 1),
             "sent": len(check.sends), "acked": len(check.acks),
             "delivered": self.final["delivered"], "readings": check.readings,
-            "unavailable": figures.spread([b - a for a, b in found]),
-            "unavailable_by_kind": figures.by_kind(found, rows, len(self.nodes)),
-            "ack_s": figures.spread(windows.latencies),
-            "whole_s": figures.repair_times(rows),
-            "repaired_s": figures.spread([f["repaired"] for f in rows
+            "unavailable": summary.spread([b - a for a, b in found]),
+            "unavailable_by_kind": summary.by_kind(found, rows, len(self.nodes)),
+            "ack_s": summary.spread(windows.latencies),
+            "whole_s": summary.repair_times(rows),
+            "repaired_s": summary.spread([f["repaired"] for f in rows
                                           if "repaired" in f]),
             "starts": sum(n.starts for n in self.nodes),
             "problems": dict(self.problems), "linear": calls,
@@ -533,7 +533,7 @@ def options():
 def main():
     args = options()
     run = Run(args)
-    lacking = ground.missing(run.shim)
+    lacking = testbed.missing(run.shim)
     if lacking:
         print(f"torture: skipped, this machine lacks {lacking}")
         return LACKS

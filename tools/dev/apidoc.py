@@ -1,5 +1,5 @@
 """docs/openapi.yaml and docs/asyncapi.yaml, made from the route tables of gateway/,
-gateway/rest.yaml and base/wire.tbl for tools/dev/gen-docs."""
+gateway/rest/rest.yaml and base/proto/wire.tbl for tools/dev/gen-docs."""
 import json
 import re
 from pathlib import Path
@@ -35,7 +35,7 @@ def ref(name):
 
 
 def shape(s):
-    """A JSON Schema from the short form of gateway/rest.yaml."""
+    """A JSON Schema from the short form of gateway/rest/rest.yaml."""
     if isinstance(s, list):
         return {"type": "array", "items": shape(s[0])}
     if isinstance(s, str):
@@ -67,9 +67,9 @@ def field(kind, most):
 
 def frames(rows):
     """{name: (number, side, schema without t)}"""
-    fields = {a[1]: (a[2], field(a[3], a[4])) for a in rows("base/wire.tbl", "FIELD")}
+    fields = {a[1]: (a[2], field(a[3], a[4])) for a in rows("base/proto/wire.tbl", "FIELD")}
     made = {}
-    for number, _, name, side, needed, optional in rows("base/wire.tbl", "FRAME"):
+    for number, _, name, side, needed, optional in rows("base/proto/wire.tbl", "FRAME"):
         needed, optional = (re.findall(r"F\((\w+)\)", x) for x in (needed, optional))
         made[name] = int(number), side, {
             "type": "object", "properties": dict(fields[n] for n in needed + optional),
@@ -113,7 +113,7 @@ def asyncapi(rows):
         "operations": operations,
         "components": {"messages": messages,
                        "schemas": {"Deliver": frames(rows)["deliver"][2]}},
-    }, "base/wire.tbl and tests/golden/wire/")
+    }, "base/proto/wire.tbl and tests/golden/wire/")
 
 
 # ---- routes --------------------------------------------------------------------------
@@ -128,7 +128,7 @@ def filled(example, samples):
     return example
 
 
-# What routes refuse for what they are; `refuses` of gateway/rest.yaml has the rest.
+# What routes refuse for what they are; `refuses` of gateway/rest/rest.yaml has the rest.
 ANY = ["bad-request", "length-required", "too-large", "internal"]
 SIGNED = ["signature-required", "no-device-key", "signature", "rate"]
 BEARER = ["token-missing", "token-expired", "token-invalid", "device-removed", "unavailable",
@@ -269,13 +269,13 @@ def operation(method, path, auth, said, samples, problems):
 
 def openapi(rows, routes):
     """routes: (method, path with {}, bearer, body) of the tables."""
-    source = yaml.safe_load((ROOT / "gateway/rest.yaml").read_text())
+    source = yaml.safe_load((ROOT / "gateway/rest/rest.yaml").read_text())
     table = {f"{method} {path}": (bearer,
                                   None if body == "HTTP_STREAM" else body != "false")
              for method, path, bearer, body in routes}
     said = {re.sub(r"{\w+}", "{}", name): name for name in source["routes"]}
     if set(said) != set(table):
-        raise SystemExit("gen-docs: in gateway/rest.yaml or in a route table, not in both: "
+        raise SystemExit("gen-docs: in gateway/rest/rest.yaml or in a route table, not in both: "
                          + ", ".join(sorted(set(said) ^ set(table))))
     paths, problems = {}, Problems(rows, source["problems"])
     for plain, name in said.items():
@@ -307,4 +307,4 @@ def openapi(rows, routes):
             "responses": dict(sorted(problems.responses.items())),
             "examples": problems.examples(),
             "schemas": schemas},
-    }, "gateway/rest.yaml, the route tables and base/wire.tbl")
+    }, "gateway/rest/rest.yaml, the route tables and base/proto/wire.tbl")

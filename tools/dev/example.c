@@ -3,8 +3,8 @@
  * example where it has them. */
 #include "base/buf.h"
 #include "consensus/cmd.h"
-#include "consensus/group.h"
-#include "log/frame.h"
+#include "consensus/raft/raft_group.h"
+#include "log/segment/frame.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* The operator's side of the admin socket (gateway/admin.h): one request, one
+/* The operator's side of the admin socket (gateway/admin/admin.h): one request, one
  * answer, with a limit of time. */
 #ifndef QUIPU_TOOLS_LIB_ADMIN_CLIENT_H
 #define QUIPU_TOOLS_LIB_ADMIN_CLIENT_H

@@ -4,7 +4,7 @@
 #define QUIPU_TOOLS_LIB_BACKUP_DIR_H
 
 #include "base/err.h"
-#include "log/snapshot.h"
+#include "log/store/snapshot.h"
 #include "tools/lib/progress.h"
 
 #include <jansson.h>
@@ -14,7 +14,7 @@
 #define BACKUP_PATH_MAX 96 /* of a name within the folder */
 #define BACKUP_SHA 65      /* SHA-256 in hex, with its end */
 
-/* The name of file `file` of a manifest (log/snapshot.h) within a backup.  Files that
+/* The name of file `file` of a manifest (log/store/snapshot.h) within a backup.  Files that
  * never change keep their names from one backup to the next. */
 void backup_name(const struct snap_manifest *m, uint32_t file,
 		 char out[BACKUP_PATH_MAX]);

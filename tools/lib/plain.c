@@ -1,5 +1,5 @@
 #include "base/bytes.h"
-#include "base/hash.h"
+#include "base/crypto/hash.h"
 #include "tools/lib/plain.h"
 
 #include <string.h>

@@ -1,5 +1,5 @@
 #include "base/alloc.h"
-#include "client/upgrade.h"
+#include "client/engine/upgrade.h"
 #include "tools/lib/profile.h"
 
 #include <errno.h>

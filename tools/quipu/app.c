@@ -1,10 +1,10 @@
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "client/os_ship.h"
-#include "client/shared.h"
+#include "client/uv/upload.h"
+#include "client/messenger/account_state.h"
 #include "tools/lib/keyfile.h"
 #include "tools/lib/plain.h"
-#include "tools/quipu/old.h"
+#include "tools/quipu/history_transfer.h"
 #include "tools/quipu/snapshot.h"
 
 #include <jansson.h>

@@ -4,9 +4,9 @@
 #define QUIPU_TOOLS_QUIPU_APP_H
 
 #include "base/err.h"
-#include "client/os_crypt.h"
+#include "client/uv/messenger.h"
 #include "client/quipu.h"
-#include "client/store_file.h"
+#include "client/store/store_file.h"
 #include "tools/lib/profile.h"
 
 #include <stdbool.h>
@@ -133,10 +133,10 @@ const char *app_problem(const char *problem);
 /* The client was given something to send.  Also from timers and input that are still
  * served while app_close() waits, when nothing is sent any more. */
 void app_kick(struct app *a);
-/* A record of a group that may tell its name (tools/quipu/rooms.c). */
+/* A record of a group that may tell its name (tools/quipu/groups.c). */
 void group_learn(struct app *a, const struct client_record *r);
 char *app_log_path(const struct profile *p);
-/* `devices remove` (tools/quipu/link.c) */
+/* `devices remove` (tools/quipu/commands/link.c) */
 int link_remove(const struct options *o, uint32_t device);
 
 int cmd_login(const struct options *o, int argc, char **argv);

@@ -1,6 +1,6 @@
 #include "tools/quipu/files.h"
 #include "base/alloc.h"
-#include "tools/quipu/cleaner.h"
+#include "tools/quipu/sanitize.h"
 #include "tools/quipu/view.h"
 
 #include <errno.h>

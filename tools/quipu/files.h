@@ -1,12 +1,12 @@
-/* Files that this program sends: opened, named, and handed to client/os_ship.h; how far
+/* Files that this program sends: opened, named, and handed to client/uv/upload.h; how far
  * they are is shown.  Beside an app that is open.
  *
- * Pictures and films are cleaned first (tools/quipu/cleaner.h), unless --original is given:
+ * Pictures and films are cleaned first (tools/quipu/sanitize.h), unless --original is given:
  * without the place and the time; pictures upright and no larger than a screen. */
 #ifndef QUIPU_TOOLS_QUIPU_FILES_H
 #define QUIPU_TOOLS_QUIPU_FILES_H
 
-#include "client/os_ship.h"
+#include "client/uv/upload.h"
 #include "tools/lib/progress.h"
 #include "tools/quipu/app.h"
 

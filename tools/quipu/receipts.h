@@ -4,7 +4,7 @@
 #define QUIPU_TOOLS_QUIPU_RECEIPTS_H
 
 #include "tools/lib/plain.h"
-#include "tools/quipu/book.h"
+#include "tools/quipu/message_history.h"
 
 #define RECEIPTS_OWED_MAX 4096 /* more are not told: ticks are a courtesy */
 #define RECEIPTS_EVERY_MS 1000

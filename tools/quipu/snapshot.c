@@ -1,8 +1,8 @@
 #include "tools/quipu/snapshot.h"
 #include "base/alloc.h"
-#include "base/base64.h"
-#include "client/shared.h"
-#include "tools/lib/once.h"
+#include "base/codec/base64.h"
+#include "client/messenger/account_state.h"
+#include "tools/lib/rest_sync.h"
 
 #include <stdio.h>
 #include <stdlib.h>

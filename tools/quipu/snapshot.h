@@ -1,4 +1,4 @@
-/* The snapshot of what this account's devices share (client/shared.h), at the server: a new
+/* The snapshot of what this account's devices share (client/messenger/account_state.h), at the server: a new
  * device begins with it, and one that was away for too long to hear all changes. */
 #ifndef QUIPU_TOOLS_QUIPU_SNAPSHOT_H
 #define QUIPU_TOOLS_QUIPU_SNAPSHOT_H

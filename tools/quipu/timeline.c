@@ -1,8 +1,8 @@
-/* Turns the loaded messages (book.h) into a timeline: sorts them, applies edits, reactions and
+/* Turns the loaded messages (message_history.h) into a timeline: sorts them, applies edits, reactions and
  * deletions, links replies and numbers the attachments. */
 #include "base/alloc.h"
 #include "base/bytes.h"
-#include "tools/quipu/book.h"
+#include "tools/quipu/message_history.h"
 
 #include <stdlib.h>
 #include <string.h>

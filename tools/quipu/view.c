@@ -1,7 +1,7 @@
 #include "base/alloc.h"
-#include "base/base64.h"
+#include "base/codec/base64.h"
 #include "base/clock.h"
-#include "tools/quipu/rooms.h"
+#include "tools/quipu/groups.h"
 #include "tools/quipu/view.h"
 
 #include <inttypes.h>
@@ -308,7 +308,7 @@ static json_t *files_json(const struct msg *m)
 		if (a->blurhash.n)
 			json_object_set_new(o, "blurhash", json_stringn(
 				(const char *)a->blurhash.p, a->blurhash.n));
-		if (a->thumb.n) { /* webp, as quipu-picture makes it */
+		if (a->thumb.n) { /* webp, as quipu-image makes it */
 			buf_clear(&thumb);
 			base64url_put(&thumb, a->thumb.p, a->thumb.n);
 			json_object_set_new(o, "thumbnail", json_stringn(

@@ -2,7 +2,7 @@
 #ifndef QUIPU_TOOLS_QUIPU_VIEW_H
 #define QUIPU_TOOLS_QUIPU_VIEW_H
 
-#include "tools/quipu/book.h"
+#include "tools/quipu/message_history.h"
 
 #include <jansson.h>
 #include <stdio.h>

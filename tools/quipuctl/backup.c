@@ -10,7 +10,7 @@
  *
  * A run that was broken off is begun again: files that are whole stay. */
 #include "base/alloc.h"
-#include "base/base64.h"
+#include "base/codec/base64.h"
 #include "base/clock.h"
 #include "tools/lib/backup_dir.h"
 #include "tools/quipuctl/ctl.h"

@@ -36,7 +36,7 @@ struct doctor {
 void doctor_find(struct doctor *d, enum doctor_check check, enum doctor_grade grade,
 		 const char *where, const char *fmt, ...)
 	__attribute__((format(printf, 5, 6)));
-/* doctor_others.c: wake-ups and files. */
+/* doctor_services.c: wake-ups and files. */
 void doctor_push(struct doctor *d);
 void doctor_media(struct doctor *d);
 /* All checks, over what is there. */

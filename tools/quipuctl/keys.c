@@ -2,8 +2,8 @@
  * made in its home and published, so that others can write to it. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "client/os_crypt.h"
-#include "client/store_file.h"
+#include "client/uv/messenger.h"
+#include "client/store/store_file.h"
 #include "tools/lib/keyfile.h"
 #include "tools/lib/profile.h"
 #include "tools/quipuctl/ctl.h"

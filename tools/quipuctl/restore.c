@@ -1,16 +1,16 @@
 /* restore: the data folder of one founder of a cluster that goes on from a backup
- * (consensus/restore.h).  Asks no server. */
+ * (consensus/replica/restore.h).  Asks no server. */
 #include "base/alloc.h"
 #include "base/conf.h"
-#include "base/hash.h"
-#include "consensus/feature.h"
-#include "consensus/group.h"
-#include "consensus/known.h"
-#include "consensus/restore.h"
-#include "log/nodemeta.h"
+#include "base/crypto/hash.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/raft/raft_group.h"
+#include "consensus/transport/peer_disks.h"
+#include "consensus/replica/restore.h"
+#include "log/meta/node_meta.h"
 #include "tools/lib/backup_dir.h"
 #include "tools/quipuctl/ctl.h"
-#include "tools/quipuctl/pump.h"
+#include "tools/quipuctl/journal_sync.h"
 
 #include <dirent.h>
 #include <errno.h>

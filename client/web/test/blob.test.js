@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as blob from '../blob.js';
 import { toHex } from '../bytes.js';
-import { randomBytes } from '../prim.js';
+import { randomBytes } from '../primitives.js';
 import { diceOf, fromHex, golden, id } from './golden.js';
 
 test('a blob is for one account and one purpose', () => {

@@ -4,7 +4,7 @@ import { decodeBundle, decodePrekeys, encodeBundle, encodePrekeys } from '../bun
 import { toHex } from '../bytes.js';
 import { checkBundle, HYBRID, ONE_TIME, unpublished } from '../prekey.js';
 import { fromHex, golden, pairOf } from './golden.js';
-import { bundleOf, person } from './people.js';
+import { bundleOf, person } from './devices.js';
 
 test('prekeys and bundles as bytes', () => {
   const bob = person(2n, [1, HYBRID], 0);

@@ -2,14 +2,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { fromHex, toHex } from '../bytes.js';
 import { decode, encode } from '../cbor.js';
-import * as letter from '../letter.js';
+import * as letter from '../envelope.js';
 import * as payload from '../payload.js';
 import { HYBRID } from '../prekey.js';
-import { randomBytes } from '../prim.js';
+import { randomBytes } from '../primitives.js';
 import * as safety from '../safety.js';
 import * as session from '../session.js';
 import { golden, id } from './golden.js';
-import { bundleOf, peerOf, person, text } from './people.js';
+import { bundleOf, peerOf, person, text } from './devices.js';
 
 const refused = (code) => (e) => e.code === code;
 

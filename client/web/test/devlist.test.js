@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { toHex } from '../bytes.js';
 import { follows, PRIMARY, prove, readList, signList, succeed } from '../devlist.js';
-import { randomBytes, signPair, ZEROS } from '../prim.js';
+import { randomBytes, signPair, ZEROS } from '../primitives.js';
 import { fromHex, golden, id, pairOf } from './golden.js';
 
 const ACCOUNT = 0x123456789abcdef0n;

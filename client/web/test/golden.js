@@ -3,7 +3,7 @@
 
 import { readFileSync } from 'node:fs';
 import { fromHex } from '../bytes.js';
-import { signPair } from '../prim.js';
+import { signPair } from '../primitives.js';
 
 const folder = process.env.E2EE_GOLDEN ??
   new URL('../../../tests/golden/e2ee', import.meta.url).pathname;

@@ -2,12 +2,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { bigEndian, concat, toHex } from '../bytes.js';
 import * as group from '../group.js';
-import { signPair, ZEROS } from '../prim.js';
+import { signPair, ZEROS } from '../primitives.js';
 import { fromHex, golden, id, pairOf } from './golden.js';
 
 const little = (value, size) => bigEndian(value, size).reverse();
 
-/** As the home shard has it (base/grouprules.h); its counts are below 128 here. */
+/** As the home shard has it (base/proto/group_rules.h); its counts are below 128 here. */
 const row = ({ members, title, ...state }) => toHex(concat(little(state.group, 8),
   little(state.epoch, 4), state.hash, little(state.rules, 4), little(state.timer, 4),
   state.link ?? ZEROS, [title.length], title, [members.length],

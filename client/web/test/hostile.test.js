@@ -11,14 +11,14 @@ import { readList } from '../devlist.js';
 import { readChange } from '../group.js';
 import { readOffer } from '../linking.js';
 import { HYBRID } from '../prekey.js';
-import { hkdf } from '../prim.js';
+import { hkdf } from '../primitives.js';
 import { AUTHENTICATED, HYBRID_KEY_EXCHANGE, MESSAGE, read } from '../protobuf.js';
 import { checkQr } from '../safety.js';
-import { offered } from '../senderkey.js';
-import { decodeShared } from '../shared.js';
+import { offered } from '../sender_key.js';
+import { decodeShared } from '../account_state.js';
 import { openMasterKey, openRecovery } from '../vault.js';
 import { fromHex, golden } from './golden.js';
-import { person } from './people.js';
+import { person } from './devices.js';
 
 const hex = (list, name) => list.map((one) => fromHex(one[name]));
 const people = [5n, 6n].map((account) => ({ account, aik: new Uint8Array(32) }));

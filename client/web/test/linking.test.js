@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { toHex } from '../bytes.js';
 import * as linking from '../linking.js';
-import { randomBytes } from '../prim.js';
+import { randomBytes } from '../primitives.js';
 import { diceOf, fromHex, golden, id } from './golden.js';
 
 function begin() {

@@ -6,7 +6,7 @@ import * as attachment from '../attachment.js';
 import { toHex } from '../bytes.js';
 import { decode, encode } from '../cbor.js';
 import { classOf, decodeContent, encodeContent, fits } from '../content.js';
-import { randomBytes } from '../prim.js';
+import { randomBytes } from '../primitives.js';
 import { diceOf, fromHex, golden, id } from './golden.js';
 
 const file = (length) => Uint8Array.from({ length }, (_, i) => (i * 7) % 251);

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DAY, HYBRID, KEM_LAST, KEM_ONE_TIME, ONE_TIME, published, settle, tend,
   unpublished, use } from '../prekey.js';
-import { person } from './people.js';
+import { person } from './devices.js';
 
 const ALL = { oneTime: 100, kem: 20 };
 const ids = (prekeys, kind) =>

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import * as preview from '../preview.js';
 
 /** Pictures by a formula, and their hashes by the authors' own encoder: those of
- * tests/unit/test_picture.c. */
+ * tests/unit/media/test_image.c. */
 const slopes = (x, y) => [x * 4, y * 4, 128];
 const halves = (x) => (x < 10 ? [255, 0, 0] : [0, 0, 255]);
 

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { decode, encode } from '../cbor.js';
 import { CLASSIC, DAY, HYBRID, settle } from '../prekey.js';
 import * as session from '../session.js';
-import { bundleOf, peerOf, person, recordOf, text } from './people.js';
+import { bundleOf, peerOf, person, recordOf, text } from './devices.js';
 
 const NOW = 20000 * DAY;
 

@@ -6,7 +6,7 @@ import { createServer } from 'node:http';
 import { after, before, test } from 'node:test';
 import * as attachment from '../attachment.js';
 import { concat, fromHex, toHex } from '../bytes.js';
-import { sha256 } from '../prim.js';
+import { sha256 } from '../primitives.js';
 import * as transfer from '../transfer.js';
 
 // libsodium's take a second for each 100 KB.

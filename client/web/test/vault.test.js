@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { toHex, utf8 } from '../bytes.js';
-import { randomBytes } from '../prim.js';
+import { randomBytes } from '../primitives.js';
 import * as vault from '../vault.js';
 import { diceOf, fromHex, golden, id } from './golden.js';
 

@@ -16,9 +16,9 @@ const load = (name) => import(pathToFileURL(join(resolve(web), name)));
 const { decodePrekeys, encodeBundle } = await load('bundle.js');
 const { bigEndian, same, utf8 } = await load('bytes.js');
 const cbor = await load('cbor.js');
-const letter = await load('letter.js');
+const letter = await load('envelope.js');
 const prekey = await load('prekey.js');
-const { hkdf, signPair } = await load('prim.js');
+const { hkdf, signPair } = await load('primitives.js');
 const session = await load('session.js');
 
 const NOW = 1800000000000;

@@ -9,7 +9,7 @@ import { pathToFileURL } from 'node:url';
 import { bytes, Program } from './program.mjs';
 
 const [web, program, count] = process.argv.slice(2);
-const prim = await import(pathToFileURL(join(resolve(web), 'prim.js')));
+const prim = await import(pathToFileURL(join(resolve(web), 'primitives.js')));
 const c = new Program(program);
 
 for (let i = 0; i < Number(count); i++) {

@@ -1,5 +1,5 @@
 """A chat group as one who makes its changes sees it, written from the header of
-base/groupchange.h alone."""
+base/proto/group_change.h alone."""
 
 import hashlib
 import os

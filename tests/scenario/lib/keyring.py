@@ -1,5 +1,5 @@
 """Signed device lists, prekeys and bundles of an account, written from e2ee.md and the
-headers of base/devlist.h and base/prekey.h alone.  KEM keys are well formed and no more:
+headers of base/proto/devlist.h and base/proto/prekey.h alone.  KEM keys are well formed and no more:
 nobody decrypts by them."""
 
 import base64

@@ -1,4 +1,4 @@
-"""Frames as an outside client writes and reads them, from the rows of base/wire.tbl.
+"""Frames as an outside client writes and reads them, from the rows of base/proto/wire.tbl.
 
 A frame is a dict by field name: ids are ints, byte strings bytes, keys and items
 dicts of the same kind.
@@ -12,7 +12,7 @@ from pathlib import Path
 import cbor2
 
 ROOT = Path(__file__).resolve().parents[3]
-_TABLE = (ROOT / "base" / "wire.tbl").read_text()
+_TABLE = (ROOT / "base" / "base/proto/wire.tbl").read_text()
 
 FIELDS = {
     name: (int(key), kind)

@@ -1,0 +1,154 @@
+#include "base/crypto/hash.h"
+#include "base/alloc.h"
+#include "base/assert.h"
+
+#include <openssl/evp.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+#define XXH_INLINE_ALL
+#include <xxhash.h>
+
+#define SHA256_BLOCK 64
+
+uint64_t xxh3(const void *p, size_t n)
+{
+	return XXH3_64bits(p, n);
+}
+
+uint64_t xxh3_parts(const struct hash_part *parts, size_t n)
+{
+	XXH3_state_t st;
+	size_t i;
+
+	XXH3_64bits_reset(&st);
+	for (i = 0; i < n; i++)
+		XXH3_64bits_update(&st, parts[i].p, parts[i].n);
+	return XXH3_64bits_digest(&st);
+}
+
+/* One EVP context and one fetched digest per thread: fetching by name costs
+ * more than hashing a record. */
+static __thread EVP_MD_CTX *sha_ctx;
+static EVP_MD *sha_md;
+static pthread_key_t sha_key; /* frees the context of a thread that ends */
+static pthread_once_t sha_once = PTHREAD_ONCE_INIT;
+
+static void sha_drop(void *ctx)
+{
+	EVP_MD_CTX_free(ctx);
+}
+
+static void sha_fetch(void)
+{
+	AZ(pthread_key_create(&sha_key, sha_drop));
+	sha_md = EVP_MD_fetch(NULL, "SHA256", NULL);
+	AN(sha_md);
+}
+
+void sha256_parts(const struct hash_part *parts, size_t n,
+		  uint8_t out[SHA256_LEN])
+{
+	size_t i;
+
+	if (!sha_ctx) {
+		pthread_once(&sha_once, sha_fetch);
+		sha_ctx = EVP_MD_CTX_new();
+		AN(sha_ctx);
+		AZ(pthread_setspecific(sha_key, sha_ctx));
+		AN(EVP_DigestInit_ex2(sha_ctx, sha_md, NULL));
+	} else {
+		AN(EVP_DigestInit_ex2(sha_ctx, NULL, NULL));
+	}
+	for (i = 0; i < n; i++)
+		AN(EVP_DigestUpdate(sha_ctx, parts[i].p, parts[i].n));
+	AN(EVP_DigestFinal_ex(sha_ctx, out, NULL));
+}
+
+void sha256(const void *p, size_t n, uint8_t out[SHA256_LEN])
+{
+	struct hash_part part = { p, n };
+
+	sha256_parts(&part, 1, out);
+}
+
+/* Over the context that is there already: half of what libsodium's portable one costs.
+ * It keeps the last result, so the hash of nothing goes over it. */
+void hmac_sha256(uint8_t out[SHA256_LEN], const void *key, size_t key_len,
+		 const struct hash_part *parts, size_t n)
+{
+	uint8_t pad[SHA256_BLOCK], inner[SHA256_LEN];
+	struct hash_part all[1 + HMAC_PARTS_MAX] = { { pad, sizeof pad } };
+	const uint8_t *k = key;
+	size_t i;
+
+	AN(n > 0 && n <= HMAC_PARTS_MAX);
+	if (key_len > SHA256_BLOCK) {
+		sha256(key, key_len, inner);
+		k = inner;
+		key_len = sizeof inner;
+	}
+	memset(pad, 0x36, sizeof pad);
+	for (i = 0; i < key_len; i++)
+		pad[i] ^= k[i];
+	memcpy(all + 1, parts, n * sizeof *parts);
+	sha256_parts(all, 1 + n, inner);
+	for (i = 0; i < sizeof pad; i++)
+		pad[i] ^= 0x36 ^ 0x5c;
+	all[1] = (struct hash_part){ inner, sizeof inner };
+	sha256_parts(all, 2, out);
+	sha256("", 0, inner);
+	explicit_bzero(pad, sizeof pad);
+}
+
+void sha1_parts(const struct hash_part *parts, size_t n, uint8_t out[SHA1_LEN])
+{
+	EVP_MD_CTX *ctx = EVP_MD_CTX_new();
+	size_t i;
+
+	AN(ctx);
+	AN(EVP_DigestInit_ex(ctx, EVP_sha1(), NULL));
+	for (i = 0; i < n; i++)
+		AN(EVP_DigestUpdate(ctx, parts[i].p, parts[i].n));
+	AN(EVP_DigestFinal_ex(ctx, out, NULL));
+	EVP_MD_CTX_free(ctx);
+}
+
+/* ---- in pieces ------------------------------------------------------------------- */
+
+struct digest {
+	EVP_MD_CTX *ctx;
+};
+
+struct digest *digest_new(enum digest_kind kind)
+{
+	struct digest *d = xmalloc(sizeof *d);
+
+	d->ctx = EVP_MD_CTX_new();
+	AN(d->ctx);
+	AN(EVP_DigestInit_ex(d->ctx,
+			     kind == DIGEST_SHA1  ? EVP_sha1()
+			     : kind == DIGEST_MD5 ? EVP_md5()
+						  : EVP_sha256(),
+			     NULL));
+	return d;
+}
+
+void digest_put(struct digest *d, const void *p, size_t n)
+{
+	AN(EVP_DigestUpdate(d->ctx, p, n));
+}
+
+void digest_end(struct digest *d, uint8_t out[DIGEST_LEN])
+{
+	AN(EVP_DigestFinal_ex(d->ctx, out, NULL));
+	digest_free(d);
+}
+
+void digest_free(struct digest *d)
+{
+	if (!d)
+		return;
+	EVP_MD_CTX_free(d->ctx);
+	free(d);
+}

@@ -1,0 +1,113 @@
+#include "base/crypto/sign.h"
+#include "base/assert.h"
+
+#include <sodium.h>
+#include <string.h>
+
+_Static_assert(crypto_sign_PUBLICKEYBYTES == SIGN_PUBLIC_LEN &&
+	       crypto_sign_SEEDBYTES == SIGN_SEED_LEN &&
+	       crypto_sign_BYTES == SIGN_LEN &&
+	       crypto_sign_SECRETKEYBYTES == SIGN_SEED_LEN + SIGN_PUBLIC_LEN,
+	       "sizes of RFC 8032");
+
+void sign_key_from_seed(struct sign_key *k, const uint8_t seed[SIGN_SEED_LEN])
+{
+	AZ(crypto_sign_seed_keypair(k->public, k->secret, seed));
+}
+
+void sign_key_make(struct sign_key *k, struct rand *r)
+{
+	uint8_t seed[SIGN_SEED_LEN];
+
+	rand_fill(r, seed, sizeof seed);
+	sign_key_from_seed(k, seed);
+	sodium_memzero(seed, sizeof seed);
+}
+
+void sign_key_wipe(struct sign_key *k)
+{
+	sodium_memzero(k, sizeof *k);
+}
+
+bool sign_public_ok(const uint8_t public[SIGN_PUBLIC_LEN])
+{
+	return crypto_core_ed25519_is_valid_point(public) == 1;
+}
+
+/* Ed25519 without prehash reads its message twice, so the parts are put together. */
+static void labelled(struct buf *m, const char *label, const void *body, size_t n)
+{
+	buf_init(m);
+	buf_put(m, label, strlen(label) + 1);
+	buf_put(m, body, n);
+}
+
+/* A refresh token may be in it. */
+static void forget(struct buf *m)
+{
+	sodium_memzero(m->data, m->len);
+	buf_release(m);
+}
+
+void sign_make(uint8_t sig[SIGN_LEN], const char *label, const void *body, size_t n,
+	       const struct sign_key *k)
+{
+	struct buf m;
+
+	labelled(&m, label, body, n);
+	AN(m.len != 32);
+	AZ(crypto_sign_detached(sig, NULL, m.data, m.len, k->secret));
+	forget(&m);
+}
+
+bool sign_ok(const uint8_t sig[SIGN_LEN], const char *label, const void *body,
+	     size_t n, const uint8_t public[SIGN_PUBLIC_LEN])
+{
+	struct buf m;
+	bool ok;
+
+	labelled(&m, label, body, n);
+	ok = m.len != 32 &&
+	     crypto_sign_verify_detached(sig, m.data, m.len, public) == 0;
+	forget(&m);
+	return ok;
+}
+
+void sign_key32_make(uint8_t sig[SIGN_LEN], const uint8_t key[32],
+		     const struct sign_key *k)
+{
+	AZ(crypto_sign_detached(sig, NULL, key, 32, k->secret));
+}
+
+bool sign_key32_ok(const uint8_t sig[SIGN_LEN], const uint8_t key[32],
+		   const uint8_t public[SIGN_PUBLIC_LEN])
+{
+	return crypto_sign_verify_detached(sig, key, 32, public) == 0;
+}
+
+void sign_text_make(uint8_t sig[SIGN_LEN], const void *text, size_t n,
+		    const struct sign_key *k)
+{
+	AN(n != 32 && !memchr(text, 0, n));
+	AZ(crypto_sign_detached(sig, NULL, text, n, k->secret));
+}
+
+/* No zero byte, no label: it can be taken for nothing that sign_make() makes. */
+bool sign_text_ok(const uint8_t sig[SIGN_LEN], const void *text, size_t n,
+		  const uint8_t public[SIGN_PUBLIC_LEN])
+{
+	return n != 32 && !memchr(text, 0, n) &&
+	       crypto_sign_verify_detached(sig, text, n, public) == 0;
+}
+
+void sign_u32(struct buf *body, uint32_t v)
+{
+	v = __builtin_bswap32(v);
+	buf_put(body, &v, sizeof v);
+}
+
+void sign_u64(struct buf *body, uint64_t v)
+{
+	v = __builtin_bswap64(v);
+	buf_put(body, &v, sizeof v);
+}

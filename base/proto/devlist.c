@@ -1,0 +1,326 @@
+#include "base/proto/devlist.h"
+#include "base/assert.h"
+#include "base/bytes.h"
+#include "base/codec/cbor.h"
+
+/* ---- bytes --------------------------------------------------------------------------- */
+
+static unsigned suites_of(const struct devlist_device *d)
+{
+	unsigned n = 0;
+
+	while (n < DEVLIST_SUITES_MAX && d->suites[n])
+		n++;
+	return n;
+}
+
+static void put_device(struct buf *b, const struct devlist_device *d)
+{
+	unsigned i, n = suites_of(d);
+
+	cbor_put_head(b, CBOR_MAP, 6);
+	cbor_put_uint_at(b, 1, d->device);
+	cbor_put_bytes_at(b, 2, d->identity, sizeof d->identity);
+	cbor_put_bytes_at(b, 3, d->auth, sizeof d->auth);
+	cbor_put_head(b, CBOR_UINT, 4);
+	cbor_put_head(b, CBOR_ARRAY, n);
+	for (i = 0; i < n; i++)
+		cbor_put_head(b, CBOR_UINT, d->suites[i]);
+	cbor_put_uint_at(b, 5, d->flags);
+	cbor_put_bytes_at(b, 6, d->proof, sizeof d->proof);
+}
+
+static void put_body(struct buf *b, const struct devlist *l)
+{
+	uint32_t i;
+
+	AN(l->n <= DEVLIST_DEVICES_MAX);
+	cbor_put_head(b, CBOR_MAP, l->succeeds ? 7 : 6);
+	cbor_put_uint_at(b, 1, l->account);
+	cbor_put_uint_at(b, 2, l->epoch);
+	cbor_put_bytes_at(b, 3, l->previous, sizeof l->previous);
+	cbor_put_uint_at(b, 4, l->day);
+	cbor_put_bytes_at(b, 5, l->aik, sizeof l->aik);
+	cbor_put_head(b, CBOR_UINT, 6);
+	cbor_put_head(b, CBOR_ARRAY, l->n);
+	for (i = 0; i < l->n; i++)
+		put_device(b, &l->devices[i]);
+	if (l->succeeds)
+		cbor_put_bytes_at(b, 7, l->succession, sizeof l->succession);
+}
+
+void devlist_encode(struct buf *out, const struct devlist *l)
+{
+	put_body(out, l);
+	buf_put(out, l->signature, sizeof l->signature);
+}
+
+static void get_suites(struct cursor *c, struct devlist_device *d)
+{
+	uint64_t n, v, i, k;
+
+	cbor_want_key(c, 4);
+	n = cbor_want(c, CBOR_ARRAY);
+	if (n < 1 || n > DEVLIST_SUITES_MAX)
+		c->bad = true;
+	for (i = 0; i < n && !c->bad; i++) {
+		v = cbor_want(c, CBOR_UINT);
+		if (v < 1 || v > UINT8_MAX)
+			c->bad = true;
+		for (k = 0; k < i; k++)
+			if (d->suites[k] == v)
+				c->bad = true;
+		d->suites[i] = (uint8_t)v;
+	}
+}
+
+static void get_device(struct cursor *c, struct devlist_device *d)
+{
+	if (cbor_want(c, CBOR_MAP) != 6)
+		c->bad = true;
+	d->device = (uint32_t)cbor_uint_at(c, 1, UINT32_MAX);
+	cbor_bytes_at(c, 2, d->identity, sizeof d->identity);
+	cbor_bytes_at(c, 3, d->auth, sizeof d->auth);
+	get_suites(c, d);
+	d->flags = (uint32_t)cbor_uint_at(c, 5, UINT32_MAX);
+	cbor_bytes_at(c, 6, d->proof, sizeof d->proof);
+}
+
+static void get_body(struct cursor *c, struct devlist *l)
+{
+	uint64_t fields = cbor_want(c, CBOR_MAP), n;
+	uint32_t i;
+
+	if (fields != 6 && fields != 7)
+		c->bad = true;
+	l->account = cbor_uint_at(c, 1, UINT64_MAX);
+	l->epoch = (uint32_t)cbor_uint_at(c, 2, UINT32_MAX);
+	cbor_bytes_at(c, 3, l->previous, sizeof l->previous);
+	l->day = (uint32_t)cbor_uint_at(c, 4, UINT32_MAX);
+	cbor_bytes_at(c, 5, l->aik, sizeof l->aik);
+	cbor_want_key(c, 6);
+	n = cbor_want(c, CBOR_ARRAY);
+	if (n > DEVLIST_DEVICES_MAX)
+		c->bad = true;
+	for (i = 0; i < n && !c->bad; i++)
+		get_device(c, &l->devices[i]);
+	l->n = c->bad ? 0 : (uint32_t)n;
+	l->succeeds = fields == 7;
+	if (l->succeeds)
+		cbor_bytes_at(c, 7, l->succession, sizeof l->succession);
+}
+
+/* What is wrong with the numbers and names in it; NULL: nothing. */
+static const char *complaint(const struct devlist *l)
+{
+	static const uint8_t zeros[SHA256_LEN];
+	bool primary = false, first = memcmp(l->previous, zeros, sizeof zeros) == 0;
+	uint32_t i, k;
+
+	if (l->account == 0 || l->account >> 63)
+		return "no account's number";
+	if (l->epoch == 0 || first != (l->epoch == 1))
+		return "the first list, and no other, has epoch 1 and no previous one";
+	if (l->succeeds && first)
+		return "the first list succeeds nobody";
+	if (l->n == 0)
+		return "no device";
+	for (i = 0; i < l->n; i++) {
+		const struct devlist_device *d = &l->devices[i];
+
+		if (d->device <= (i ? l->devices[i - 1].device : 0))
+			return "device numbers do not ascend";
+		if (d->flags & DEVLIST_PRIMARY)
+			primary = true;
+		for (k = 0; k < i; k++)
+			if (!memcmp(d->identity, l->devices[k].identity, 32) ||
+			    !memcmp(d->auth, l->devices[k].auth, 32))
+				return "two devices with one key";
+	}
+	return primary ? NULL : "no primary device";
+}
+
+int devlist_decode(struct devlist *l, const void *p, size_t n, struct err *e)
+{
+	struct cursor c = cursor_of(p, n);
+	const uint8_t *sig;
+	const char *why;
+
+	memset(l, 0, sizeof *l);
+	if (n > DEVLIST_BYTES_MAX)
+		return err_set(e, ERR_FORMAT, "device list: %zu bytes", n);
+	get_body(&c, l);
+	sig = cursor_bytes(&c, SIGN_LEN);
+	why = cursor_done(&c) ? complaint(l) : "not in its one form";
+	if (why) {
+		memset(l, 0, sizeof *l);
+		return err_set(e, ERR_FORMAT, "device list: %s", why);
+	}
+	memcpy(l->signature, sig, SIGN_LEN);
+	sha256(p, n, l->hash);
+	return 0;
+}
+
+/* ---- making one ---------------------------------------------------------------------- */
+
+static void proof_body(struct buf *b, uint64_t account, const uint8_t *aik,
+		       const uint8_t *auth)
+{
+	buf_init(b);
+	sign_u64(b, account);
+	buf_put(b, aik, SIGN_PUBLIC_LEN);
+	buf_put(b, auth, SIGN_PUBLIC_LEN);
+}
+
+void devlist_prove(uint8_t proof[SIGN_LEN], uint64_t account,
+		   const uint8_t aik[SIGN_PUBLIC_LEN],
+		   const uint8_t auth[SIGN_PUBLIC_LEN], const struct sign_key *identity)
+{
+	struct buf b;
+
+	proof_body(&b, account, aik, auth);
+	sign_make(proof, SIGN_DEVICE, b.data, b.len, identity);
+	buf_release(&b);
+}
+
+/* The previous list is in it: a succession cannot be brought up again later. */
+static void succession_body(struct buf *b, const struct devlist *l,
+			    const uint8_t *old_aik)
+{
+	buf_init(b);
+	sign_u64(b, l->account);
+	buf_put(b, old_aik, SIGN_PUBLIC_LEN);
+	buf_put(b, l->aik, SIGN_PUBLIC_LEN);
+	buf_put(b, l->previous, SHA256_LEN);
+}
+
+void devlist_succeed(struct devlist *l, const struct sign_key *old_aik)
+{
+	struct buf b;
+
+	succession_body(&b, l, old_aik->public);
+	sign_make(l->succession, SIGN_SUCCESSION, b.data, b.len, old_aik);
+	l->succeeds = true;
+	buf_release(&b);
+}
+
+void devlist_sign(struct devlist *l, const struct sign_key *aik)
+{
+	struct buf b = BUF_INIT;
+
+	put_body(&b, l);
+	sign_make(l->signature, SIGN_DEVICE_LIST, b.data, b.len, aik);
+	buf_put(&b, l->signature, SIGN_LEN);
+	sha256(b.data, b.len, l->hash);
+	buf_release(&b);
+}
+
+/* ---- judging one --------------------------------------------------------------------- */
+
+static bool device_ok(const struct devlist *l, const struct devlist_device *d)
+{
+	struct buf b;
+	bool ok;
+
+	if (!sign_public_ok(d->identity) || !sign_public_ok(d->auth))
+		return false;
+	proof_body(&b, l->account, l->aik, d->auth);
+	ok = sign_ok(d->proof, SIGN_DEVICE, b.data, b.len, d->identity);
+	buf_release(&b);
+	return ok;
+}
+
+int devlist_verify(const struct devlist *l, struct err *e)
+{
+	struct buf b = BUF_INIT;
+	uint32_t i;
+	bool ok;
+
+	put_body(&b, l);
+	ok = sign_public_ok(l->aik) &&
+	     sign_ok(l->signature, SIGN_DEVICE_LIST, b.data, b.len, l->aik);
+	buf_release(&b);
+	if (!ok)
+		return err_set(e, ERR_SIGNATURE, "device list: not signed by its AIK");
+	for (i = 0; i < l->n; i++)
+		if (!device_ok(l, &l->devices[i]))
+			return err_set(e, ERR_SIGNATURE,
+				       "device list: device %u does not prove its keys",
+				       l->devices[i].device);
+	return 0;
+}
+
+static bool succession_ok(const struct devlist *old, const struct devlist *l)
+{
+	struct buf b;
+	bool ok;
+
+	succession_body(&b, l, old->aik);
+	ok = sign_ok(l->succession, SIGN_SUCCESSION, b.data, b.len, old->aik);
+	buf_release(&b);
+	return ok;
+}
+
+enum devlist_step devlist_follows(const struct devlist *old, const struct devlist *l)
+{
+	bool same_aik = memcmp(old->aik, l->aik, SIGN_PUBLIC_LEN) == 0;
+	uint32_t i;
+
+	if (l->account != old->account)
+		return DEVLIST_FOREIGN;
+	if (l->epoch == old->epoch)
+		return memcmp(l->hash, old->hash, SHA256_LEN) ? DEVLIST_FORKED
+							      : DEVLIST_SAME;
+	if (l->epoch < old->epoch)
+		return DEVLIST_OLDER;
+	if (l->epoch - old->epoch > 1)
+		return DEVLIST_GAP;
+	if (memcmp(l->previous, old->hash, SHA256_LEN))
+		return DEVLIST_FORKED;
+	if (l->succeeds && (same_aik || !succession_ok(old, l)))
+		return DEVLIST_FOREIGN;
+	for (i = 0; i < l->n; i++) {
+		const struct devlist_device *d = &l->devices[i];
+		const struct devlist_device *was = devlist_device(old, d->device);
+
+		if (was && (memcmp(was->identity, d->identity, SIGN_PUBLIC_LEN) ||
+			    memcmp(was->auth, d->auth, SIGN_PUBLIC_LEN)))
+			return DEVLIST_REUSED;
+	}
+	return same_aik ? DEVLIST_NEXT
+	       : l->succeeds ? DEVLIST_SUCCEEDED : DEVLIST_REPLACED;
+}
+
+const char *devlist_step_name(enum devlist_step s)
+{
+	static const char *const names[] = {
+		[DEVLIST_SAME] = "same", [DEVLIST_NEXT] = "next",
+		[DEVLIST_SUCCEEDED] = "succeeded", [DEVLIST_REPLACED] = "replaced",
+		[DEVLIST_OLDER] = "older", [DEVLIST_GAP] = "gap",
+		[DEVLIST_FORKED] = "forked", [DEVLIST_REUSED] = "reused",
+		[DEVLIST_FOREIGN] = "foreign"
+	};
+
+	return (unsigned)s < sizeof names / sizeof *names ? names[s] : "?";
+}
+
+const struct devlist_device *devlist_device(const struct devlist *l, uint32_t device)
+{
+	uint32_t i;
+
+	for (i = 0; i < l->n; i++)
+		if (l->devices[i].device == device)
+			return &l->devices[i];
+	return NULL;
+}
+
+unsigned devlist_suite(const struct devlist_device *a, const struct devlist_device *b)
+{
+	unsigned best = 0, i, k;
+
+	for (i = 0; i < DEVLIST_SUITES_MAX; i++)
+		for (k = 0; k < DEVLIST_SUITES_MAX; k++)
+			if (a->suites[i] == b->suites[k] && a->suites[i] > best)
+				best = a->suites[i];
+	return best;
+}

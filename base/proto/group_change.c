@@ -1,0 +1,236 @@
+#include "base/proto/group_change.h"
+#include "base/assert.h"
+#include "base/bytes.h"
+#include "base/codec/cbor.h"
+
+/* What an action has; the table of the header. */
+static const struct shape {
+	uint16_t targets_min, targets_max, data_max;
+	bool role, number;
+} shapes[] = {
+	[GROUPCHANGE_CREATE] = { .targets_max = GROUPCHANGE_TARGETS_MAX,
+				 .data_max = GROUPCHANGE_DATA_MAX },
+	[GROUPCHANGE_ADD] = { .targets_min = 1, .targets_max = GROUPCHANGE_TARGETS_MAX },
+	[GROUPCHANGE_REMOVE] = { .targets_min = 1,
+				 .targets_max = GROUPCHANGE_TARGETS_MAX },
+	[GROUPCHANGE_LEAVE] = { 0 },
+	[GROUPCHANGE_ROLE] = { .targets_min = 1, .targets_max = 1, .role = true },
+	[GROUPCHANGE_TITLE] = { .data_max = GROUPCHANGE_DATA_MAX },
+	[GROUPCHANGE_TIMER] = { .number = true },
+	[GROUPCHANGE_RULES] = { .number = true },
+	[GROUPCHANGE_LINK] = { .data_max = SIGN_PUBLIC_LEN },
+	[GROUPCHANGE_JOIN] = { 0 },
+	[GROUPCHANGE_DEVICE] = { .number = true },
+	[GROUPCHANGE_GONE] = { 0 },
+	[GROUPCHANGE_REREGISTERED] = { .number = true },
+	[GROUPCHANGE_APPROVE] = { .targets_min = 1, .targets_max = 1 }
+};
+
+/* ---- bytes --------------------------------------------------------------------------- */
+
+static void put_body(struct buf *b, const struct groupchange *c)
+{
+	unsigned fields = 6u + (c->n != 0) + (c->role != 0) + (c->data_len != 0) +
+			  (c->number != 0);
+	uint32_t i;
+
+	AN(c->n <= GROUPCHANGE_TARGETS_MAX && c->data_len <= GROUPCHANGE_DATA_MAX);
+	cbor_put_head(b, CBOR_MAP, fields);
+	cbor_put_uint_at(b, 1, c->group);
+	cbor_put_uint_at(b, 2, c->epoch);
+	cbor_put_bytes_at(b, 3, c->previous, sizeof c->previous);
+	cbor_put_uint_at(b, 4, c->action);
+	if (c->n) {
+		cbor_put_head(b, CBOR_UINT, 5);
+		cbor_put_head(b, CBOR_ARRAY, c->n);
+		for (i = 0; i < c->n; i++)
+			cbor_put_head(b, CBOR_UINT, c->targets[i]);
+	}
+	if (c->role)
+		cbor_put_uint_at(b, 6, c->role);
+	cbor_put_uint_at(b, 7, c->actor);
+	cbor_put_uint_at(b, 8, c->device);
+	if (c->data_len)
+		cbor_put_bytes_at(b, 9, c->data, c->data_len);
+	if (c->number)
+		cbor_put_uint_at(b, 10, c->number);
+}
+
+static void put_signatures(struct buf *b, const struct groupchange *c)
+{
+	if (!groupchange_is_statement(c))
+		buf_put(b, c->signature, SIGN_LEN);
+	if (c->action == GROUPCHANGE_JOIN)
+		buf_put(b, c->link_signature, SIGN_LEN);
+}
+
+void groupchange_encode(struct buf *out, const struct groupchange *c)
+{
+	put_body(out, c);
+	put_signatures(out, c);
+}
+
+/* Is this optional member the next one?  Keys below 24 are one byte. */
+static bool at_key(const struct cursor *c, unsigned key)
+{
+	return !c->bad && cursor_left(c) && *c->p == key;
+}
+
+static void get_targets(struct cursor *c, struct groupchange *g)
+{
+	uint64_t n, i;
+
+	cbor_want_key(c, 5);
+	n = cbor_want(c, CBOR_ARRAY);
+	if (n < 1 || n > GROUPCHANGE_TARGETS_MAX)
+		c->bad = true;
+	for (i = 0; i < n && !c->bad; i++) {
+		g->targets[i] = cbor_want(c, CBOR_UINT);
+		if (g->targets[i] <= (i ? g->targets[i - 1] : 0) ||
+		    g->targets[i] >> 63)
+			c->bad = true;
+	}
+	g->n = c->bad ? 0 : (uint32_t)n;
+}
+
+static void get_data(struct cursor *c, struct groupchange *g)
+{
+	const uint8_t *p;
+	size_t n;
+
+	cbor_want_key(c, 9);
+	p = cbor_string(c, CBOR_BYTES, GROUPCHANGE_DATA_MAX, &n);
+	if (!p || n == 0) {
+		c->bad = true;
+		return;
+	}
+	memcpy(g->data, p, n);
+	g->data_len = (uint16_t)n;
+}
+
+static void get_body(struct cursor *c, struct groupchange *g)
+{
+	uint64_t fields = cbor_want(c, CBOR_MAP);
+
+	g->group = cbor_uint_at(c, 1, UINT64_MAX);
+	g->epoch = (uint32_t)cbor_uint_at(c, 2, UINT32_MAX);
+	cbor_bytes_at(c, 3, g->previous, sizeof g->previous);
+	g->action = (uint8_t)cbor_uint_at(c, 4, GROUPCHANGE_APPROVE);
+	if (at_key(c, 5))
+		get_targets(c, g);
+	if (at_key(c, 6)) {
+		g->role = (uint8_t)cbor_uint_at(c, 6, GROUP_OWNER);
+		c->bad |= g->role == 0;
+	}
+	g->actor = cbor_uint_at(c, 7, UINT64_MAX >> 1);
+	g->device = (uint32_t)cbor_uint_at(c, 8, UINT32_MAX);
+	/* The signatures follow: only the count says that the map goes on. */
+	fields -= 6u + (g->n != 0) + (g->role != 0);
+	if (fields && at_key(c, 9)) {
+		get_data(c, g);
+		fields--;
+	}
+	if (fields && at_key(c, 10)) {
+		g->number = (uint32_t)cbor_uint_at(c, 10, UINT32_MAX);
+		c->bad |= g->number == 0;
+		fields--;
+	}
+	if (fields)
+		c->bad = true;
+}
+
+/* What is wrong with what it says; NULL: nothing. */
+static const char *complaint(const struct groupchange *g)
+{
+	static const uint8_t zeros[SHA256_LEN];
+	const struct shape *s = &shapes[g->action];
+	bool first = memcmp(g->previous, zeros, sizeof zeros) == 0;
+
+	if (g->action == 0)
+		return "no action";
+	if (!(g->group >> 63) || g->actor == 0)
+		return "no group's or no account's number";
+	if ((g->device == 0) != groupchange_is_statement(g))
+		return "a device's change without one, or a statement with one";
+	if (g->epoch == 0 || first != (g->epoch == 1) ||
+	    first != (g->action == GROUPCHANGE_CREATE))
+		return "create, and nothing else, is the first change";
+	if (g->n < s->targets_min || g->n > s->targets_max)
+		return "targets";
+	if (g->data_len > s->data_max ||
+	    (g->action == GROUPCHANGE_LINK && g->data_len % SIGN_PUBLIC_LEN))
+		return "bytes";
+	if ((g->role != 0) != s->role || (g->number && !s->number))
+		return "a field that the action has not, or one is missing";
+	return NULL;
+}
+
+int groupchange_decode(struct groupchange *g, const void *p, size_t n, struct err *e)
+{
+	struct cursor c = cursor_of(p, n);
+	const uint8_t *sig = NULL, *link = NULL;
+	const char *why;
+
+	memset(g, 0, sizeof *g);
+	if (n > GROUPCHANGE_BYTES_MAX)
+		return err_set(e, ERR_FORMAT, "group change: %zu bytes", n);
+	get_body(&c, g);
+	if (!groupchange_is_statement(g))
+		sig = cursor_bytes(&c, SIGN_LEN);
+	if (g->action == GROUPCHANGE_JOIN)
+		link = cursor_bytes(&c, SIGN_LEN);
+	why = cursor_done(&c) ? complaint(g) : "not in its one form";
+	if (why) {
+		memset(g, 0, sizeof *g);
+		return err_set(e, ERR_FORMAT, "group change: %s", why);
+	}
+	if (sig)
+		memcpy(g->signature, sig, SIGN_LEN);
+	if (link)
+		memcpy(g->link_signature, link, SIGN_LEN);
+	sha256(p, n, g->hash);
+	return 0;
+}
+
+/* ---- signatures ---------------------------------------------------------------------- */
+
+void groupchange_seal(struct groupchange *c, const struct sign_key *identity,
+		      const struct sign_key *link)
+{
+	struct buf b = BUF_INIT;
+
+	AN(!identity == groupchange_is_statement(c));
+	AN(!link == (c->action != GROUPCHANGE_JOIN));
+	put_body(&b, c);
+	if (identity)
+		sign_make(c->signature, SIGN_GROUP_CHANGE, b.data, b.len, identity);
+	if (link)
+		sign_make(c->link_signature, SIGN_GROUP_CHANGE, b.data, b.len, link);
+	put_signatures(&b, c);
+	sha256(b.data, b.len, c->hash);
+	buf_release(&b);
+}
+
+static bool signed_by(const struct groupchange *c, const uint8_t *sig, const uint8_t *key)
+{
+	struct buf b = BUF_INIT;
+	bool ok;
+
+	put_body(&b, c);
+	ok = sign_ok(sig, SIGN_GROUP_CHANGE, b.data, b.len, key);
+	buf_release(&b);
+	return ok;
+}
+
+int groupchange_verify(const struct groupchange *c,
+		       const uint8_t identity[SIGN_PUBLIC_LEN], struct err *e)
+{
+	if (groupchange_is_statement(c) || signed_by(c, c->signature, identity))
+		return 0;
+	return err_set(e, ERR_SIGNATURE, "group change: not signed by device %u", c->device);
+}
+
+bool groupchange_link_ok(const struct groupchange *c, const uint8_t link[SIGN_PUBLIC_LEN])
+{
+	return c->action == GROUPCHANGE_JOIN && signed_by(c, c->link_signature, link);
+}

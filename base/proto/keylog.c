@@ -1,0 +1,403 @@
+#include "base/proto/keylog.h"
+#include "base/codec/base64.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#define ORIGIN_MAX 80
+#define COSIGNED 4 /* signature type of C2SP's tlog-cosignature */
+
+static uint64_t be64(const uint8_t *p)
+{
+	return __builtin_bswap64(get_u64(p));
+}
+
+static uint32_t be32(const uint8_t *p)
+{
+	return __builtin_bswap32(get_u32(p));
+}
+
+/* ---- entries ------------------------------------------------------------------------- */
+
+void keylog_entry_put(uint8_t out[KEYLOG_ENTRY_LEN], const struct keylog_entry *e)
+{
+	memcpy(out, e->path, 32);
+	put_u32(out + 32, __builtin_bswap32(e->epoch));
+	put_u64(out + 36, __builtin_bswap64(e->time_ms));
+	put_u64(out + 44, __builtin_bswap64(e->before));
+	memcpy(out + 52, e->list, 32);
+	memcpy(out + 84, e->map, 32);
+}
+
+void keylog_entry_get(struct keylog_entry *e, const uint8_t in[KEYLOG_ENTRY_LEN])
+{
+	memcpy(e->path, in, 32);
+	e->epoch = be32(in + 32);
+	e->time_ms = be64(in + 36);
+	e->before = be64(in + 44);
+	memcpy(e->list, in + 52, 32);
+	memcpy(e->map, in + 84, 32);
+}
+
+/* As META_INIT deals the slots out. */
+uint32_t keylog_shard(uint64_t account, uint32_t shards)
+{
+	return (uint32_t)(xxh3(&account, 8) % KEYLOG_SHARDS_MAX % shards);
+}
+
+/* ---- heads --------------------------------------------------------------------------- */
+
+void keylog_no_root(tlog_hash out)
+{
+	sha256("", 0, out);
+}
+
+static int origin_put(char out[ORIGIN_MAX], const struct keylog_head *h)
+{
+	int n = snprintf(out, ORIGIN_MAX, "quipu/"), i;
+
+	for (i = 0; i < 16; i++)
+		n += snprintf(out + n, (size_t)(ORIGIN_MAX - n), "%02x", h->cluster[i]);
+	return n + snprintf(out + n, (size_t)(ORIGIN_MAX - n), "/keys/%u-of-%u", h->shard,
+			    h->shards);
+}
+
+static void key_id(uint8_t id[SHA256_LEN], const char *name, const uint8_t *public)
+{
+	static const uint8_t type[] = { '\n', COSIGNED };
+	const struct hash_part parts[] = { { name, strlen(name) },
+					   { type, sizeof type },
+					   { public, SIGN_PUBLIC_LEN } };
+
+	sha256_parts(parts, 3, id);
+}
+
+/* What is signed: when, then the text. */
+static void signed_text(struct buf *b, uint64_t time_s, const void *text, size_t n)
+{
+	buf_init(b);
+	buf_printf(b, "cosignature/v1\ntime %" PRIu64 "\n", time_s);
+	buf_put(b, text, n);
+}
+
+void keylog_head_sign(struct buf *out, const struct keylog_head *h,
+		      const struct sign_key *k)
+{
+	char origin[ORIGIN_MAX];
+	struct buf text = BUF_INIT, b;
+	uint8_t id[SHA256_LEN], sig[4 + 8 + SIGN_LEN];
+
+	origin_put(origin, h);
+	buf_printf(&text, "%s\n%" PRIu64 "\n", origin, h->size);
+	base64_put(&text, h->root, sizeof h->root);
+	buf_u8(&text, '\n');
+	key_id(id, origin, k->public);
+	memcpy(sig, id, 4);
+	put_u64(sig + 4, __builtin_bswap64(h->time_s));
+	signed_text(&b, h->time_s, text.data, text.len);
+	sign_text_make(sig + 12, b.data, b.len, k);
+	buf_put(out, text.data, text.len);
+	buf_printf(out, "\n\xe2\x80\x94 %s ", origin);
+	base64_put(out, sig, sizeof sig);
+	buf_u8(out, '\n');
+	buf_release(&text);
+	buf_release(&b);
+}
+
+/* The next line without its end; false: there is none. */
+static bool line(struct cursor *c, const char **s, size_t *n)
+{
+	const uint8_t *end = memchr(c->p, '\n', cursor_left(c));
+
+	if (!cursor_left(c) || !end)
+		return false;
+	*s = (const char *)c->p;
+	*n = (size_t)(end - c->p);
+	c->p = end + 1;
+	return true;
+}
+
+static bool number(const char **s, const char *end, uint64_t max, uint64_t *v)
+{
+	const char *p = *s;
+
+	for (*v = 0; p < end && *p >= '0' && *p <= '9'; p++) {
+		if (*v > (max - (uint64_t)(*p - '0')) / 10)
+			return false;
+		*v = *v * 10 + (uint64_t)(*p - '0');
+	}
+	if (p == *s || (**s == '0' && p - *s > 1))
+		return false;
+	*s = p;
+	return true;
+}
+
+static bool word(const char **s, const char *end, const char *w)
+{
+	size_t n = strlen(w);
+
+	if ((size_t)(end - *s) < n || memcmp(*s, w, n))
+		return false;
+	*s += n;
+	return true;
+}
+
+static bool origin_get(struct keylog_head *h, const char *s, const char *end)
+{
+	uint64_t shard, shards;
+	unsigned i;
+
+	if (!word(&s, end, "quipu/") || end - s < 32)
+		return false;
+	for (i = 0; i < 32; i++, s++) {
+		unsigned v = *s >= '0' && *s <= '9' ? (unsigned)(*s - '0')
+			     : *s >= 'a' && *s <= 'f' ? (unsigned)(*s - 'a' + 10) : 16;
+
+		if (v == 16)
+			return false;
+		h->cluster[i / 2] = (uint8_t)(h->cluster[i / 2] << 4 | v);
+	}
+	if (!word(&s, end, "/keys/") || !number(&s, end, KEYLOG_SHARDS_MAX, &shard) ||
+	    !word(&s, end, "-of-") || !number(&s, end, KEYLOG_SHARDS_MAX, &shards) ||
+	    s != end || shard >= shards)
+		return false;
+	h->shard = (uint32_t)shard;
+	h->shards = (uint32_t)shards;
+	return true;
+}
+
+/* base64 with padding of exactly n bytes. */
+static bool bytes_get(const char *s, size_t len, void *out, size_t n)
+{
+	struct buf b = BUF_INIT, again = BUF_INIT;
+	size_t bare = len, i;
+	bool good;
+	char *url;
+
+	if (len != (n + 2) / 3 * 4)
+		return false;
+	while (bare && s[bare - 1] == '=')
+		bare--;
+	url = (char *)buf_extend(&again, bare);
+	for (i = 0; i < bare; i++)
+		url[i] = s[i] == '+' ? '-' : s[i] == '/' ? '_' : s[i] == '-' ||
+			 s[i] == '_' ? '=' : s[i];
+	good = base64url_get(&b, url, bare) && b.len == n;
+	if (good)
+		memcpy(out, b.data, n);
+	buf_release(&b);
+	buf_release(&again);
+	return good;
+}
+
+/* Of the signatures only ours matters; those of witnesses may stand beside it. */
+static bool signed_by(struct keylog_head *h, struct cursor *c, const char *text,
+		      size_t text_len, const char *origin, const uint8_t *key)
+{
+	uint8_t id[SHA256_LEN], sig[4 + 8 + SIGN_LEN];
+	const char *s, *end;
+	struct buf b;
+	size_t n;
+	bool good;
+
+	key_id(id, origin, key);
+	while (line(c, &s, &n)) {
+		end = s + n;
+		if (!word(&s, end, "\xe2\x80\x94 ") || !word(&s, end, origin) ||
+		    !word(&s, end, " ") ||
+		    !bytes_get(s, (size_t)(end - s), sig, sizeof sig) || memcmp(sig, id, 4))
+			continue;
+		h->time_s = be64(sig + 4);
+		signed_text(&b, h->time_s, text, text_len);
+		good = sign_text_ok(sig + 12, b.data, b.len, key);
+		buf_release(&b);
+		return good;
+	}
+	return false;
+}
+
+int keylog_head_open(struct keylog_head *h, const void *p, size_t n,
+		     const uint8_t key[SIGN_PUBLIC_LEN], struct err *e)
+{
+	struct cursor c = cursor_of(p, n);
+	const char *text = p, *s, *end;
+	char origin[ORIGIN_MAX];
+	size_t len, text_len;
+
+	memset(h, 0, sizeof *h);
+	if (n > KEYLOG_HEAD_MAX || !line(&c, &s, &len) || len >= ORIGIN_MAX ||
+	    !origin_get(h, s, s + len))
+		return err_set(e, ERR_FORMAT, "head of the key log: its origin");
+	memcpy(origin, s, len);
+	origin[len] = 0;
+	if (!line(&c, &s, &len))
+		return err_set(e, ERR_FORMAT, "head of the key log: cut short");
+	end = s + len;
+	if (!number(&s, end, TLOG_SIZE_MAX, &h->size) || s != end)
+		return err_set(e, ERR_FORMAT, "head of the key log: its size");
+	if (!line(&c, &s, &len) || !bytes_get(s, len, h->root, sizeof h->root))
+		return err_set(e, ERR_FORMAT, "head of the key log: its root");
+	text_len = (size_t)((const char *)c.p - text);
+	if (!line(&c, &s, &len) || len)
+		return err_set(e, ERR_FORMAT, "head of the key log: more than we know");
+	if (!signed_by(h, &c, text, text_len, origin, key))
+		return err_set(e, ERR_SIGNATURE,
+			       "the head of the key log is not signed by the known key");
+	return 0;
+}
+
+/* ---- proofs --------------------------------------------------------------------------- */
+
+static void hashes_put(struct buf *out, const tlog_hash *h, unsigned n)
+{
+	buf_u8(out, (uint8_t)n);
+	if (n)
+		buf_put(out, h, n * sizeof *h);
+}
+
+static const tlog_hash *hashes_get(struct cursor *c, unsigned max, unsigned *n)
+{
+	*n = cursor_u8(c);
+	if (*n > max)
+		c->bad = true;
+	return (const tlog_hash *)(const void *)cursor_bytes(c, *n * sizeof(tlog_hash));
+}
+
+void keylog_growth_put(struct buf *out, const struct keylog_proof *p)
+{
+	sign_u64(out, p->size);
+	buf_put(out, p->root, SHA256_LEN);
+	sign_u64(out, p->from);
+	hashes_put(out, p->extends, p->n_extends);
+}
+
+void keylog_proof_put(struct buf *out, const struct keylog_proof *p)
+{
+	keylog_growth_put(out, p);
+	if (!p->size)
+		return;
+	buf_put(out, p->entry, KEYLOG_ENTRY_LEN);
+	hashes_put(out, p->included, p->n_included);
+	hashes_put(out, p->map.beside, p->map.n);
+	buf_u8(out, p->map.has_leaf);
+	if (!p->map.has_leaf)
+		return;
+	buf_put(out, p->map.leaf.path, SHA256_LEN);
+	sign_u64(out, p->map.leaf.index);
+	sign_u32(out, p->map.leaf.epoch);
+	buf_put(out, p->map.leaf.list, SHA256_LEN);
+}
+
+static void leaf_get(struct cursor *c, struct keymap_leaf *l)
+{
+	const uint8_t *p = cursor_bytes(c, SHA256_LEN + 12 + SHA256_LEN);
+
+	if (!p)
+		return;
+	memcpy(l->path, p, SHA256_LEN);
+	l->index = be64(p + 32);
+	l->epoch = be32(p + 40);
+	memcpy(l->list, p + 44, SHA256_LEN);
+	if (!l->epoch)
+		c->bad = true;
+}
+
+static void growth_get(struct cursor *c, struct keylog_proof *p)
+{
+	const uint8_t *head = cursor_bytes(c, 8 + SHA256_LEN + 8);
+
+	memset(p, 0, sizeof *p);
+	if (!head)
+		return;
+	p->size = be64(head);
+	p->root = head + 8;
+	p->from = be64(head + 8 + SHA256_LEN);
+	p->extends = hashes_get(c, TLOG_PROOF_MAX, &p->n_extends);
+}
+
+int keylog_growth_get(struct keylog_proof *p, const void *in, size_t n, struct err *e)
+{
+	struct cursor c = cursor_of(in, n);
+
+	growth_get(&c, p);
+	if (!cursor_done(&c))
+		return err_set(e, ERR_FORMAT, "malformed growth of the key log");
+	return 0;
+}
+
+int keylog_proof_get(struct keylog_proof *p, const void *in, size_t n, struct err *e)
+{
+	struct cursor c = cursor_of(in, n);
+	uint8_t kind = 0;
+
+	growth_get(&c, p);
+	if (p->size) {
+		p->entry = cursor_bytes(&c, KEYLOG_ENTRY_LEN);
+		p->included = hashes_get(&c, TLOG_PROOF_MAX, &p->n_included);
+		p->map.beside = hashes_get(&c, KEYMAP_DEPTH_MAX, &p->map.n);
+		kind = cursor_u8(&c);
+	}
+	if (kind == 1)
+		leaf_get(&c, &p->map.leaf);
+	p->map.has_leaf = kind == 1;
+	if (!cursor_done(&c) || kind > 1)
+		return err_set(e, ERR_FORMAT, "malformed proof of the key log");
+	return 0;
+}
+
+static int refuse(struct err *e, const char *why)
+{
+	return err_set(e, ERR_SIGNATURE, "%s", why);
+}
+
+static int same_log(const struct keylog_head *head, const struct keylog_head *known,
+		    uint64_t account, struct err *e)
+{
+	if (known && (memcmp(head->cluster, known->cluster, sizeof head->cluster) ||
+		      head->shards != known->shards))
+		return refuse(e, "the server shows the key log of another cluster");
+	if (!head->shards || head->shard != keylog_shard(account, head->shards))
+		return refuse(e, "the server shows a key log where the account is not");
+	return 0;
+}
+
+int keylog_check(const struct keylog_proof *p, const struct keylog_head *head,
+		 const struct keylog_head *known, uint64_t account,
+		 struct keymap_leaf *out, struct err *e)
+{
+	uint64_t from = known ? known->size : 0;
+	uint8_t path[SHA256_LEN];
+	struct keylog_entry newest;
+	tlog_hash leaf;
+
+	memset(out, 0, sizeof *out);
+	if (same_log(head, known, account, e))
+		return ERR_SIGNATURE;
+	if (p->size != head->size || memcmp(p->root, head->root, sizeof head->root))
+		return refuse(e, "the proof is for another head of the key log");
+	if (head->size < from)
+		return refuse(e, "the key log is shorter than it was");
+	if (p->from != from || !tlog_extends(from, known ? known->root : head->root,
+					     head->size, head->root, p->extends,
+					     p->n_extends))
+		return refuse(e, "the key log is not the one that was seen before");
+	if (!head->size)
+		return 0;
+	tlog_leaf(p->entry, KEYLOG_ENTRY_LEN, leaf);
+	if (!tlog_included(leaf, head->size - 1, head->size, head->root, p->included,
+			   p->n_included))
+		return refuse(e, "the newest entry is not in the key log");
+	keylog_entry_get(&newest, p->entry);
+	keymap_path(account, path);
+	switch (keymap_check(&p->map, path, newest.map)) {
+	case KEYMAP_THERE:
+		*out = p->map.leaf;
+		return 0;
+	case KEYMAP_ABSENT:
+		return 0;
+	case KEYMAP_WRONG:
+		break;
+	}
+	return refuse(e, "the key log says something else about this account");
+}

@@ -1,0 +1,308 @@
+#include "base/proto/prekey.h"
+#include "base/assert.h"
+
+enum { HAS_ONE = 1, HAS_KEM = 2 };
+
+/* ---- keys ---------------------------------------------------------------------------- */
+
+bool prekey_dh_key_ok(const uint8_t key[PREKEY_DH_LEN])
+{
+	/* Points of small order, on the curve or its twist; the fifth is p - 1. */
+	static const uint8_t small[][PREKEY_DH_LEN] = {
+		{ 0 },
+		{ 1 },
+		{ 0xe0, 0xeb, 0x7a, 0x7c, 0x3b, 0x41, 0xb8, 0xae, 0x16, 0x56, 0xe3,
+		  0xfa, 0xf1, 0x9f, 0xc4, 0x6a, 0xda, 0x09, 0x8d, 0xeb, 0x9c, 0x32,
+		  0xb1, 0xfd, 0x86, 0x62, 0x05, 0x16, 0x5f, 0x49, 0xb8, 0x00 },
+		{ 0x5f, 0x9c, 0x95, 0xbc, 0xa3, 0x50, 0x8c, 0x24, 0xb1, 0xd0, 0xb1,
+		  0x55, 0x9c, 0x83, 0xef, 0x5b, 0x04, 0x44, 0x5c, 0xc4, 0x58, 0x1c,
+		  0x8e, 0x86, 0xd8, 0x22, 0x4e, 0xdd, 0xd0, 0x9f, 0x11, 0x57 },
+	};
+	unsigned i;
+
+	for (i = 0; i < sizeof small / sizeof *small; i++)
+		if (memcmp(key, small[i], PREKEY_DH_LEN) == 0)
+			return false;
+	/* Below p - 1 = 2^255 - 20, that is 7f, ff ..., ec from the top. */
+	if (key[31] != 0x7f)
+		return key[31] < 0x7f;
+	for (i = 30; i > 0; i--)
+		if (key[i] != 0xff)
+			return true;
+	return key[0] < 0xec;
+}
+
+bool prekey_kem_key_ok(const uint8_t key[PREKEY_KEM_LEN])
+{
+	enum { Q = 3329, COEFFICIENTS = 1152 }; /* the rest is the seed of the matrix */
+	unsigned i;
+
+	for (i = 0; i < COEFFICIENTS; i += 3) {
+		unsigned a = key[i] | (key[i + 1] & 15u) << 8;
+		unsigned b = key[i + 1] >> 4 | (unsigned)key[i + 2] << 4;
+
+		if (a >= Q || b >= Q)
+			return false;
+	}
+	return true;
+}
+
+/* ---- bytes --------------------------------------------------------------------------- */
+
+static void get(struct cursor *c, void *out, size_t n)
+{
+	const uint8_t *p = cursor_bytes(c, n);
+
+	if (p)
+		memcpy(out, p, n);
+	else
+		memset(out, 0, n);
+}
+
+void prekey_signed_put(struct buf *out, const struct prekey_signed *k)
+{
+	buf_u8(out, k->suite);
+	buf_u32(out, k->id);
+	buf_put(out, k->key, sizeof k->key);
+	buf_put(out, k->signature, sizeof k->signature);
+}
+
+void prekey_signed_get(struct cursor *c, struct prekey_signed *k)
+{
+	k->suite = cursor_u8(c);
+	k->id = cursor_u32(c);
+	get(c, k->key, sizeof k->key);
+	get(c, k->signature, sizeof k->signature);
+	if (k->id == 0 || !prekey_dh_key_ok(k->key) ||
+	    (k->suite != PREKEY_SUITE_CLASSIC && k->suite != PREKEY_SUITE_HYBRID))
+		c->bad = true;
+}
+
+void prekey_one_put(struct buf *out, const struct prekey_one *k)
+{
+	buf_u32(out, k->id);
+	buf_put(out, k->key, sizeof k->key);
+}
+
+void prekey_one_get(struct cursor *c, struct prekey_one *k)
+{
+	k->id = cursor_u32(c);
+	get(c, k->key, sizeof k->key);
+	if (k->id == 0 || !prekey_dh_key_ok(k->key))
+		c->bad = true;
+}
+
+void prekey_kem_put(struct buf *out, const struct prekey_kem *k)
+{
+	buf_u8(out, k->kind);
+	buf_u32(out, k->id);
+	buf_put(out, k->key, sizeof k->key);
+	buf_put(out, k->signature, sizeof k->signature);
+}
+
+void prekey_kem_get(struct cursor *c, struct prekey_kem *k)
+{
+	k->kind = cursor_u8(c);
+	k->id = cursor_u32(c);
+	get(c, k->key, sizeof k->key);
+	get(c, k->signature, sizeof k->signature);
+	if (k->id == 0 || !prekey_kem_key_ok(k->key) ||
+	    (k->kind != PREKEY_ONE_TIME && k->kind != PREKEY_LAST_RESORT))
+		c->bad = true;
+}
+
+static unsigned get_count(struct cursor *c, unsigned max)
+{
+	unsigned n = cursor_u8(c);
+
+	if (n > max)
+		c->bad = true;
+	return c->bad ? 0 : n;
+}
+
+/* Kinds ascend, ids inside a kind too, and there is one last resort. */
+static bool kem_after(const struct prekey_kem *a, const struct prekey_kem *b)
+{
+	if (a->kind != b->kind)
+		return a->kind < b->kind;
+	return a->kind == PREKEY_ONE_TIME && a->id < b->id;
+}
+
+int prekeys_decode(struct prekeys *k, const void *p, size_t n, struct err *e)
+{
+	struct cursor c = cursor_of(p, n);
+	unsigned i;
+
+	memset(k, 0, sizeof *k);
+	k->n_signed = get_count(&c, PREKEYS_SIGNED_MAX);
+	for (i = 0; i < k->n_signed && !c.bad; i++) {
+		prekey_signed_get(&c, &k->sign[i]);
+		if (i && k->sign[i].suite <= k->sign[i - 1].suite)
+			c.bad = true;
+	}
+	k->n_kem = get_count(&c, PREKEYS_KEM_MAX);
+	for (i = 0; i < k->n_kem && !c.bad; i++) {
+		prekey_kem_get(&c, &k->kem[i]);
+		if (i && !kem_after(&k->kem[i - 1], &k->kem[i]))
+			c.bad = true;
+	}
+	k->n_one = get_count(&c, PREKEYS_ONE_MAX);
+	for (i = 0; i < k->n_one && !c.bad; i++) {
+		prekey_one_get(&c, &k->one[i]);
+		if (i && k->one[i].id <= k->one[i - 1].id)
+			c.bad = true;
+	}
+	if (cursor_done(&c))
+		return 0;
+	memset(k, 0, sizeof *k);
+	return err_set(e, ERR_FORMAT, "prekeys: malformed, or keys that nobody can use");
+}
+
+void prekeys_encode(struct buf *out, const struct prekeys *k)
+{
+	unsigned i;
+
+	AN(k->n_signed <= PREKEYS_SIGNED_MAX && k->n_kem <= PREKEYS_KEM_MAX &&
+	   k->n_one <= PREKEYS_ONE_MAX);
+	buf_u8(out, (uint8_t)k->n_signed);
+	for (i = 0; i < k->n_signed; i++)
+		prekey_signed_put(out, &k->sign[i]);
+	buf_u8(out, (uint8_t)k->n_kem);
+	for (i = 0; i < k->n_kem; i++)
+		prekey_kem_put(out, &k->kem[i]);
+	buf_u8(out, (uint8_t)k->n_one);
+	for (i = 0; i < k->n_one; i++)
+		prekey_one_put(out, &k->one[i]);
+}
+
+int prekey_bundle_decode(struct prekey_bundle *b, const void *p, size_t n, struct err *e)
+{
+	struct cursor c = cursor_of(p, n);
+	uint8_t has;
+
+	memset(b, 0, sizeof *b);
+	b->device = cursor_u32(&c);
+	b->list = cursor_u32(&c);
+	get(&c, b->identity, sizeof b->identity);
+	prekey_signed_get(&c, &b->sign);
+	has = cursor_u8(&c);
+	b->has_one = has & HAS_ONE;
+	b->has_kem = has & HAS_KEM;
+	if (b->has_one)
+		prekey_one_get(&c, &b->one);
+	if (b->has_kem)
+		prekey_kem_get(&c, &b->kem);
+	if (has > (HAS_ONE | HAS_KEM) || b->device == 0 || b->list == 0 ||
+	    (b->sign.suite == PREKEY_SUITE_CLASSIC ? has != HAS_ONE : !b->has_kem))
+		c.bad = true;
+	if (cursor_done(&c))
+		return 0;
+	memset(b, 0, sizeof *b);
+	return err_set(e, ERR_FORMAT, "prekey bundle: malformed");
+}
+
+void prekey_bundle_encode(struct buf *out, const struct prekey_bundle *b)
+{
+	buf_u32(out, b->device);
+	buf_u32(out, b->list);
+	buf_put(out, b->identity, sizeof b->identity);
+	prekey_signed_put(out, &b->sign);
+	buf_u8(out, (uint8_t)((b->has_one ? HAS_ONE : 0) | (b->has_kem ? HAS_KEM : 0)));
+	if (b->has_one)
+		prekey_one_put(out, &b->one);
+	if (b->has_kem)
+		prekey_kem_put(out, &b->kem);
+}
+
+/* ---- signatures ---------------------------------------------------------------------- */
+
+/* Suite or kind, id, key. */
+static void signed_body(struct buf *b, uint8_t what, uint32_t id, const void *key, size_t n)
+{
+	buf_init(b);
+	buf_u8(b, what);
+	sign_u32(b, id);
+	buf_put(b, key, n);
+}
+
+void prekey_signed_sign(struct prekey_signed *k, const struct sign_key *identity)
+{
+	struct buf b;
+
+	if (k->suite == PREKEY_SUITE_CLASSIC) {
+		sign_key32_make(k->signature, k->key, identity);
+		return;
+	}
+	signed_body(&b, k->suite, k->id, k->key, sizeof k->key);
+	sign_make(k->signature, SIGN_SPK, b.data, b.len, identity);
+	buf_release(&b);
+}
+
+bool prekey_signed_ok(const struct prekey_signed *k,
+		      const uint8_t identity[SIGN_PUBLIC_LEN])
+{
+	struct buf b;
+	bool ok;
+
+	if (k->suite == PREKEY_SUITE_CLASSIC)
+		return sign_key32_ok(k->signature, k->key, identity);
+	signed_body(&b, k->suite, k->id, k->key, sizeof k->key);
+	ok = sign_ok(k->signature, SIGN_SPK, b.data, b.len, identity);
+	buf_release(&b);
+	return ok;
+}
+
+void prekey_kem_sign(struct prekey_kem *k, const struct sign_key *identity)
+{
+	struct buf b;
+
+	signed_body(&b, k->kind, k->id, k->key, sizeof k->key);
+	sign_make(k->signature, SIGN_KEM_PREKEY, b.data, b.len, identity);
+	buf_release(&b);
+}
+
+bool prekey_kem_ok(const struct prekey_kem *k, const uint8_t identity[SIGN_PUBLIC_LEN])
+{
+	struct buf b;
+	bool ok;
+
+	signed_body(&b, k->kind, k->id, k->key, sizeof k->key);
+	ok = sign_ok(k->signature, SIGN_KEM_PREKEY, b.data, b.len, identity);
+	buf_release(&b);
+	return ok;
+}
+
+int prekeys_verify(const struct prekeys *k, const uint8_t identity[SIGN_PUBLIC_LEN],
+		   struct err *e)
+{
+	unsigned i;
+
+	for (i = 0; i < k->n_signed; i++)
+		if (!prekey_signed_ok(&k->sign[i], identity))
+			return err_set(e, ERR_SIGNATURE, "signed prekey of suite %u",
+				       k->sign[i].suite);
+	for (i = 0; i < k->n_kem; i++)
+		if (!prekey_kem_ok(&k->kem[i], identity))
+			return err_set(e, ERR_SIGNATURE, "KEM prekey %u", k->kem[i].id);
+	return 0;
+}
+
+int prekey_bundle_verify(const struct prekey_bundle *b, const struct devlist *l,
+			 const struct devlist_device *mine, struct err *e)
+{
+	const struct devlist_device *d = devlist_device(l, b->device);
+	unsigned suite = d ? devlist_suite(d, mine) : 0;
+
+	if (!d)
+		return err_set(e, ERR_NOT_FOUND, "prekey bundle: no device %u in the list",
+			       b->device);
+	if (b->sign.suite != suite)
+		return err_set(e, ERR_VERSION, "prekey bundle: suite %u instead of %u",
+			       b->sign.suite, suite);
+	if (memcmp(d->identity, b->identity, SIGN_PUBLIC_LEN) ||
+	    !prekey_signed_ok(&b->sign, d->identity) ||
+	    (b->has_kem && !prekey_kem_ok(&b->kem, d->identity)))
+		return err_set(e, ERR_SIGNATURE, "prekey bundle: not device %u's",
+			       b->device);
+	return 0;
+}

@@ -1,0 +1,68 @@
+#include "client/account/discovery.h"
+#include "base/bytes.h"
+
+#include <string.h>
+
+enum { ENTRY = 24 }; /* tag 16, account ^ cover */
+
+int discovery_begin(struct discovery *d, const char *number, struct rand *r, struct err *e)
+{
+	size_t n = 0;
+
+	memset(d, 0, sizeof *d);
+	for (; *number; number++) {
+		bool digit = *number >= '0' && *number <= '9';
+
+		if (!n && *number == '+')
+			d->number[n++] = '+';
+		else if (n && digit && (n > 1 || *number != '0') && n < sizeof d->number - 1)
+			d->number[n++] = *number;
+		else if (digit || !strchr(" -.()", *number))
+			return err_set(e, ERR_FORMAT, "a number is + and up to 15 digits, the "
+				       "country's code first");
+	}
+	if (n < 3)
+		return err_set(e, ERR_FORMAT, "that is no phone number");
+	if (!oprf_blind(d->number, n, r, d->blind, d->element))
+		return err_set(e, ERR_FORMAT, "that number cannot be blinded");
+	return 0;
+}
+
+int discovery_tag(struct discovery *d, const uint8_t answer[OPRF_ELEMENT], struct err *e)
+{
+	uint8_t out[OPRF_OUTPUT];
+
+	if (!oprf_finish(d->number, strlen(d->number), d->blind, answer, out))
+		return err_set(e, ERR_FORMAT, "the server's answer is no evaluation");
+	memcpy(d->tag, out, sizeof d->tag);
+	memcpy(d->cover, out + sizeof d->tag, sizeof d->cover);
+	explicit_bzero(out, sizeof out);
+	explicit_bzero(d->blind, sizeof d->blind);
+	return 0;
+}
+
+void discovery_prefix(const struct discovery *d, unsigned bits,
+		      char out[DISCOVERY_BITS_MAX + 1])
+{
+	unsigned i;
+
+	for (i = 0; i < bits && i < DISCOVERY_BITS_MAX; i++)
+		out[i] = d->tag[i / 8] >> (7 - i % 8) & 1 ? '1' : '0';
+	out[i] = 0;
+}
+
+int discovery_look(const struct discovery *d, const void *entries, size_t n,
+		   uint64_t *account)
+{
+	const uint8_t *p = entries;
+	size_t at;
+
+	if (n % ENTRY)
+		return ERR_FORMAT;
+	for (at = 0; at < n; at += ENTRY)
+		if (memcmp(p + at, d->tag, sizeof d->tag) == 0) {
+			*account = get_u64(p + at + 16) ^ get_u64(d->cover);
+			return 0;
+		}
+	return ERR_NOT_FOUND;
+}

@@ -1,0 +1,229 @@
+#include "client/messenger/directory.h"
+#include "base/codec/base64.h"
+#include "client/store/store.h"
+
+#include <inttypes.h>
+#include <jansson.h>
+#include <string.h>
+
+static void member(struct buf *body, const char *name, const struct buf *bytes)
+{
+	buf_printf(body, "{\"%s\":\"", name);
+	base64url_put(body, bytes->data, bytes->len);
+	buf_puts(body, "\"}");
+}
+
+void directory_put_list(struct buf *body, const struct buf *list)
+{
+	member(body, "list", list);
+}
+
+void directory_put_keys(struct buf *body, const struct buf *prekeys)
+{
+	member(body, "keys", prekeys);
+}
+
+void directory_take(struct buf *body, const uint32_t *devices, unsigned n)
+{
+	unsigned i;
+
+	buf_puts(body, "{\"devices\":[");
+	for (i = 0; i < n; i++)
+		buf_printf(body, "%s%u", i ? "," : "", devices[i]);
+	buf_puts(body, "]}");
+}
+
+void directory_post_change(struct buf *body, const struct buf *change, uint64_t seen)
+{
+	buf_puts(body, "{\"change\":\"");
+	base64url_put(body, change->data, change->len);
+	buf_printf(body, "\",\"seen\":%" PRIu64 "}", seen);
+}
+
+int directory_body(const void *json, size_t n, struct buf *body)
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	const json_t *v = json_object_get(o, "body");
+	bool good = json_is_string(v) && json_string_length(v) * 3 / 4 <= CLIENT_BODY_MAX &&
+		    base64url_get(body, json_string_value(v), json_string_length(v));
+
+	json_decref(o);
+	return good ? 0 : ERR_FORMAT;
+}
+
+int directory_change(const void *json, size_t n,
+		     void (*item)(void *arg, const void *p, size_t n), void *arg)
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	const json_t *v = json_object_get(o, "change");
+	struct buf b = BUF_INIT;
+	bool good = json_is_string(v) && base64url_get(&b, json_string_value(v),
+						       json_string_length(v));
+
+	if (good)
+		item(arg, b.data, b.len);
+	buf_release(&b);
+	json_decref(o);
+	return good ? 0 : ERR_FORMAT;
+}
+
+static int each(const char *json, size_t n, const char *name,
+		void (*item)(void *arg, const void *p, size_t n), void *arg)
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL), *list, *v;
+	struct buf b = BUF_INIT;
+	int rv = 0;
+	size_t i;
+
+	list = json_object_get(o, name);
+	if (!json_is_array(list))
+		rv = ERR_FORMAT;
+	json_array_foreach(list, i, v) {
+		const char *s = json_string_value(v);
+
+		buf_clear(&b);
+		if (!s || !base64url_get(&b, s, json_string_length(v))) {
+			rv = ERR_FORMAT;
+			break;
+		}
+		item(arg, b.data, b.len);
+	}
+	buf_release(&b);
+	json_decref(o);
+	return rv;
+}
+
+int directory_lists(const char *json, size_t n,
+		    void (*item)(void *arg, const void *p, size_t n), void *arg)
+{
+	return each(json, n, "lists", item, arg);
+}
+
+static bool bytes_of(const json_t *v, struct buf *out)
+{
+	return json_is_string(v) &&
+	       base64url_get(out, json_string_value(v), json_string_length(v));
+}
+
+int directory_last_change(const char *json, size_t n, uint32_t *epoch,
+			  uint8_t hash[SHA256_LEN])
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	json_int_t number = json_integer_value(json_object_get(o, "gepoch"));
+	struct buf b = BUF_INIT;
+	bool good = number > 0 && number < UINT32_MAX &&
+		    bytes_of(json_object_get(o, "hash"), &b) && b.len == SHA256_LEN;
+
+	if (good) {
+		*epoch = (uint32_t)number;
+		memcpy(hash, b.data, SHA256_LEN);
+	}
+	buf_release(&b);
+	json_decref(o);
+	return good ? 0 : ERR_FORMAT;
+}
+
+int directory_search(const char *json, size_t n, struct directory_search *s)
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	const json_t *head = json_object_get(o, "head"), *lists = json_object_get(o, "lists");
+	struct buf key = BUF_INIT;
+	bool good = json_is_string(head) && json_is_array(lists) &&
+		    bytes_of(json_object_get(o, "key"), &key) && key.len == sizeof s->key &&
+		    bytes_of(json_object_get(o, "proof"), &s->proof) &&
+		    (json_array_size(lists) == 0 ||
+		     (json_array_size(lists) == 1 &&
+		      bytes_of(json_array_get(lists, 0), &s->list) && s->list.len));
+
+	if (good) {
+		buf_put(&s->head, json_string_value(head), json_string_length(head));
+		memcpy(s->key, key.data, sizeof s->key);
+	}
+	buf_release(&key);
+	json_decref(o);
+	return good ? 0 : ERR_FORMAT;
+}
+
+struct growth {
+	tlog_hash *hashes;
+	unsigned n;
+	bool bad;
+};
+
+static void on_hash(void *arg, const void *p, size_t n)
+{
+	struct growth *g = arg;
+
+	if (n != sizeof *g->hashes || g->n == TLOG_PROOF_MAX)
+		g->bad = true;
+	else
+		memcpy(g->hashes[g->n++], p, n);
+}
+
+int directory_growth(const char *json, size_t n, tlog_hash *hashes, unsigned *count)
+{
+	struct growth g = { .hashes = hashes };
+	int rv = each(json, n, "hashes", on_hash, &g);
+
+	*count = g.n;
+	return rv ? rv : g.bad ? ERR_FORMAT : 0;
+}
+
+void directory_search_release(struct directory_search *s)
+{
+	buf_release(&s->head);
+	buf_release(&s->proof);
+	buf_release(&s->list);
+}
+
+int directory_changes(const char *json, size_t n,
+		      void (*item)(void *arg, const void *p, size_t n), void *arg)
+{
+	return each(json, n, "changes", item, arg);
+}
+
+int directory_bundles(const char *json, size_t n,
+		      void (*item)(void *arg, const void *p, size_t n), void *arg)
+{
+	return each(json, n, "bundles", item, arg);
+}
+
+static bool number_of(const json_t *v, uint32_t *out)
+{
+	json_int_t i = json_integer_value(v);
+
+	*out = (uint32_t)i;
+	return i > 0 && i <= UINT32_MAX;
+}
+
+int directory_empty(const char *json, size_t n, uint32_t *epoch, uint32_t *devices,
+		    unsigned *count)
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL), *v;
+	const json_t *list = json_object_get(o, "empty");
+	bool good = number_of(json_object_get(o, "epoch"), epoch) && json_is_array(list) &&
+		    json_array_size(list) <= DEVLIST_DEVICES_MAX;
+	size_t i;
+
+	*count = 0;
+	json_array_foreach(list, i, v)
+		good = good && number_of(v, &devices[(*count)++]);
+	json_decref(o);
+	return good ? 0 : ERR_FORMAT;
+}
+
+int directory_count(const char *json, size_t n, unsigned *one_time, unsigned *kem)
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	const json_t *a = json_object_get(o, "onetime"), *b = json_object_get(o, "kem");
+	bool good = json_is_integer(a) && json_is_integer(b) &&
+		    json_integer_value(a) >= 0 && json_integer_value(a) < 100000 &&
+		    json_integer_value(b) >= 0 && json_integer_value(b) < 100000;
+
+	if (good) {
+		*one_time = (unsigned)json_integer_value(a);
+		*kem = (unsigned)json_integer_value(b);
+	}
+	json_decref(o);
+	return good ? 0 : ERR_FORMAT;
+}

@@ -1,0 +1,487 @@
+/* Writing a device's file: store_file.h has the layout and the argument. */
+#include "base/alloc.h"
+#include "base/assert.h"
+#include "base/bytes.h"
+#include "base/clock.h"
+#include "base/crypto/hash.h"
+#include "client/store/store_file_impl.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+static struct store_file *file(struct client_store *s)
+{
+	return (struct store_file *)s;
+}
+
+/* ---- writing -------------------------------------------------------------- */
+
+static int fail(struct store_file *f, int err_no, const char *what, struct err *e)
+{
+	err_errno(&f->failed, err_no, "%s: %s", f->path, what);
+	return err_set(e, f->failed.code, "%s", f->failed.msg);
+}
+
+static int write_all(struct store_file *f, const uint8_t *p, size_t n, struct err *e)
+{
+	while (n) {
+		ssize_t w = pwrite(f->fd, p, n, (off_t)f->size);
+
+		if (w < 0 && errno == EINTR)
+			continue;
+		if (w <= 0)
+			return fail(f, w < 0 ? errno : EIO, "write", e);
+		p += w;
+		n -= (size_t)w;
+		f->size += (uint64_t)w;
+	}
+	return 0;
+}
+
+static int flush(struct store_file *f, struct err *e)
+{
+	int rv;
+
+	if (f->failed.code)
+		return err_set(e, f->failed.code, "%s", f->failed.msg);
+	rv = write_all(f, f->pending.data, f->pending.len, e);
+	buf_clear(&f->pending);
+	return rv;
+}
+
+static size_t begin(struct store_file *f)
+{
+	size_t at = f->pending.len;
+	uint8_t *h;
+
+	if (f->batch)
+		return store_batch_op(&f->pending);
+	h = buf_extend(&f->pending, STORE_FILE_RECORD);
+	put_u32(h, STORE_FILE_MAGIC);
+	put_u64(h + 8, f->durable);
+	return at;
+}
+
+static int end(struct store_file *f, size_t at, struct err *e)
+{
+	size_t n = f->pending.len - at - STORE_FILE_RECORD;
+	uint8_t *h = f->pending.data + at;
+	static const uint8_t zeros[8];
+
+	if (f->batch) {
+		store_batch_op_done(&f->pending, at);
+		return 0;
+	}
+	AN(n > 0 && n <= STORE_OP_MAX);
+	put_u32(h + 4, (uint32_t)n);
+	put_u64(h + 16, store_file_checksum(f->size + at, h, h + STORE_FILE_RECORD, n));
+	buf_put(&f->pending, zeros, -n & 7);
+	f->unmarked = true;
+	if (f->failed.code)
+		return err_set(e, f->failed.code, "%s", f->failed.msg);
+	return f->pending.len > STORE_FILE_PENDING_MAX ? flush(f, e) : 0;
+}
+
+static void file_begin(struct client_store *s)
+{
+	struct store_file *f = file(s);
+
+	AZ(f->batch);
+	f->batch_at = begin(f);
+	store_batch_open(&f->pending);
+	f->batch = true;
+}
+
+static int file_commit(struct client_store *s, struct err *e)
+{
+	struct store_file *f = file(s);
+
+	AN(f->batch);
+	f->batch = false;
+	if (f->pending.len > f->batch_at + STORE_FILE_RECORD + 1)
+		return end(f, f->batch_at, e);
+	f->pending.len = f->batch_at;
+	return 0;
+}
+
+static int file_sync(struct client_store *s, struct err *e)
+{
+	struct store_file *f = file(s);
+	int rv;
+
+	AZ(f->batch);
+	rv = flush(f, e);
+
+	if (rv || f->durable == f->size)
+		return rv;
+	/* After a failed sync nobody knows what is on the disk. */
+	if (fdatasync(f->fd))
+		return fail(f, errno, "sync", e);
+	f->durable = f->size;
+	return 0;
+}
+
+static int file_put(struct client_store *s, const struct client_entry *entry,
+		    struct err *e)
+{
+	size_t at = begin(file(s));
+
+	store_encode_put(&file(s)->pending, entry);
+	return end(file(s), at, e);
+}
+
+static int file_settle(struct client_store *s, const struct client_settled *d,
+		       struct err *e)
+{
+	size_t at = begin(file(s));
+
+	store_encode_settle(&file(s)->pending, d);
+	return end(file(s), at, e);
+}
+
+static int file_record(struct client_store *s, const struct client_record *r,
+		       struct err *e)
+{
+	size_t at = begin(file(s));
+
+	store_encode_record(&file(s)->pending, r);
+	return end(file(s), at, e);
+}
+
+static int file_meta(struct client_store *s, const struct client_meta *m,
+		     struct err *e)
+{
+	size_t at = begin(file(s));
+
+	store_encode_meta(&file(s)->pending, m);
+	return end(file(s), at, e);
+}
+
+static int file_parcel(struct client_store *s, uint64_t seq,
+		       const struct client_parcel *p, struct err *e)
+{
+	size_t at = begin(file(s));
+
+	store_encode_parcel(&file(s)->pending, seq, p);
+	return end(file(s), at, e);
+}
+
+static int file_row(struct client_store *s, const struct client_row *r, struct err *e)
+{
+	size_t at = begin(file(s));
+
+	AN(r->len <= CLIENT_ROW_MAX);
+	store_encode_row(&file(s)->pending, r);
+	return end(file(s), at, e);
+}
+
+static int file_forget(struct client_store *s, uint64_t n, uint64_t seq, struct err *e)
+{
+	size_t at = begin(file(s));
+
+	store_encode_forget(&file(s)->pending, n, seq);
+	file(s)->forgot = true;
+	return end(file(s), at, e);
+}
+
+/* Once, as load. */
+static void file_rows(struct client_store *s,
+		      void (*row)(void *arg, const struct client_row *r), void *arg)
+{
+	keyrows_each(&file(s)->state.rows, row, arg);
+	keyrows_release(&file(s)->state.rows);
+	keyrows_init(&file(s)->state.rows);
+}
+
+/* The state as it was read; the engine loads once, before it writes. */
+static int file_load(struct client_store *s, struct client_meta *m,
+		     void (*entry)(void *arg, const struct client_entry *e),
+		     void *arg, struct err *e)
+{
+	struct store_file *f = file(s);
+
+	(void)e;
+	store_state_load(&f->state, m, entry, arg);
+	store_state_forget(&f->state);
+	return 0;
+}
+
+const struct client_store_ops store_file_ops = {
+	.load = file_load, .put = file_put, .settle = file_settle,
+	.record = file_record, .meta = file_meta, .sync = file_sync,
+	.parcel = file_parcel, .row = file_row, .rows = file_rows, .forget = file_forget,
+	.begin = file_begin, .commit = file_commit,
+};
+
+/* ---- opening -------------------------------------------------------------- */
+
+int store_file_sync_folder(const char *path, struct err *e)
+{
+	char *dir = xstrdup(path), *slash = strrchr(dir, '/');
+	int fd, rv = 0;
+
+	if (slash == dir)
+		slash++;
+	if (slash)
+		*slash = 0;
+	fd = open(slash ? dir : ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (fd < 0 || fsync(fd))
+		rv = err_errno(e, errno, "%s: sync", slash ? dir : ".");
+	if (fd >= 0)
+		close(fd);
+	free(dir);
+	return rv;
+}
+
+int store_file_make(struct store_file *f, uint64_t account, uint32_t device,
+		    uint64_t made_ms, struct err *e)
+{
+	uint8_t h[STORE_FILE_HEADER] = "quipudev";
+	int rv;
+
+	put_u32(h + 8, STORE_FILE_VERSION);
+	put_u32(h + 12, STORE_FILE_HEADER);
+	put_u64(h + 16, account);
+	put_u32(h + 24, device);
+	put_u64(h + 32, made_ms);
+	put_u64(h + 56, xxh3(h, 56));
+	f->size = 0;
+	rv = write_all(f, h, sizeof h, e);
+	if (rv == 0 && fsync(f->fd))
+		rv = fail(f, errno, "sync", e);
+	if (rv == 0)
+		rv = store_file_sync_folder(f->path, e);
+	f->durable = f->size;
+	return rv;
+}
+
+static bool sum(void *arg, const struct store_op *op)
+{
+	store_state_apply(arg, op);
+	return true;
+}
+
+/* The whole file; not mapped, as somebody may cut it under our eyes. */
+static int read_file(int fd, const char *path, uint8_t **p, size_t *n, struct err *e)
+{
+	struct stat st;
+	ssize_t r;
+
+	*p = NULL;
+	*n = 0;
+	if (fstat(fd, &st))
+		return err_errno(e, errno, "%s", path);
+	if (!S_ISREG(st.st_mode))
+		return err_set(e, ERR_INVALID, "%s: not a file", path);
+	*p = xmalloc((size_t)st.st_size + 1);
+	while (*n < (size_t)st.st_size) {
+		r = pread(fd, *p + *n, (size_t)st.st_size - *n, (off_t)*n);
+		if (r == 0)
+			break;
+		if (r < 0 && errno != EINTR) {
+			free(*p);
+			return err_errno(e, errno, "%s: read", path);
+		}
+		*n += r > 0 ? (size_t)r : 0;
+	}
+	return 0;
+}
+
+/* The crash came while the header was being written: nothing was promised. */
+static bool unfinished(const uint8_t *p, size_t n)
+{
+	static const uint8_t zeros[STORE_FILE_HEADER];
+
+	if (n > STORE_FILE_HEADER)
+		return false;
+	if (memcmp(p, zeros, n) == 0)
+		return true;
+	return n < STORE_FILE_HEADER && memcmp(p, "quipudev", n < 8 ? n : 8) == 0;
+}
+
+static int read_back(struct store_file *f, uint64_t account, uint32_t device,
+		     const uint8_t *p, size_t n, struct err *e)
+{
+	uint64_t of_account;
+	uint32_t of_device;
+	size_t good;
+	int rv = store_file_parse(p, n, &of_account, &of_device, sum, &f->state,
+				  &good, e);
+
+	if (rv) {
+		err_wrap(e, "%s", f->path);
+		return rv;
+	}
+	if (of_account != account || of_device != device)
+		return err_set(e, ERR_INVALID, "%s: belongs to device %u of account "
+			       "%016" PRIx64, f->path, of_device, of_account);
+	f->cut = n - good;
+	/* A record whose padding was cut off: the next one starts aligned. */
+	f->size = (good + 7) & ~(size_t)7;
+	if (f->size != n &&
+	    (ftruncate(f->fd, (off_t)good) || ftruncate(f->fd, (off_t)f->size)))
+		return err_errno(e, errno, "%s: cut", f->path);
+	/* Whatever was written last may still be on its way to the disk. */
+	if (fsync(f->fd))
+		return err_errno(e, errno, "%s: sync", f->path);
+	f->durable = f->size;
+	if (get_u32(p + 8) < STORE_FILE_VERSION)
+		return store_file_tidy(f, p, good, e);
+	f->forgot = store_state_forgot(&f->state);
+	if ((f->forgot || (f->state.dead > STORE_FILE_DEAD_MIN && f->state.dead > good / 2)) &&
+	    store_file_tidy(f, p, good, e) == 0)
+		f->forgot = false;
+	return f->failed.code;
+}
+
+/* The name may have moved to a new file between our open and our lock. */
+static bool still_there(const struct store_file *f)
+{
+	struct stat a, b;
+
+	return fstat(f->fd, &a) == 0 && stat(f->path, &b) == 0 && a.st_ino == b.st_ino &&
+	       a.st_dev == b.st_dev;
+}
+
+static int open_locked(struct store_file *f, struct err *e)
+{
+	do {
+		if (f->fd >= 0)
+			close(f->fd);
+		f->fd = open(f->path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+		if (f->fd < 0)
+			return err_errno(e, errno, "%s", f->path);
+		if (flock(f->fd, LOCK_EX | LOCK_NB))
+			return errno == EWOULDBLOCK
+				       ? err_set(e, ERR_LOCKED, "%s: another program uses "
+						 "this device", f->path)
+				       : err_errno(e, errno, "%s: lock", f->path);
+	} while (!still_there(f));
+	return 0;
+}
+
+int store_file_open(struct store_file **out, const char *path, uint64_t account,
+		    uint32_t device, struct err *e)
+{
+	struct store_file *f = xcalloc(1, sizeof *f);
+	uint8_t *p;
+	size_t n;
+	int rv;
+
+	f->store.ops = &store_file_ops;
+	store_state_init(&f->state);
+	f->path = xstrdup(path);
+	f->fd = -1;
+	rv = open_locked(f, e);
+	if (rv)
+		goto failed;
+	rv = read_file(f->fd, path, &p, &n, e);
+	if (rv)
+		goto failed;
+	rv = unfinished(p, n) ? store_file_make(f, account, device,
+						clock_wall_ms(&clock_real), e)
+			      : read_back(f, account, device, p, n, e);
+	free(p);
+	if (rv)
+		goto failed;
+	*out = f;
+	return 0;
+failed:
+	if (f->fd >= 0)
+		close(f->fd);
+	store_state_release(&f->state);
+	buf_release(&f->pending);
+	free(f->path);
+	free(f);
+	return rv;
+}
+
+struct client_store *store_file_store(struct store_file *f)
+{
+	return &f->store;
+}
+
+uint64_t store_file_cut(const struct store_file *f)
+{
+	return f->cut;
+}
+
+int store_file_clean(struct store_file *f, struct err *e)
+{
+	uint64_t account;
+	uint32_t device;
+	size_t n, good;
+	uint8_t *p;
+	int rv = file_sync(&f->store, e);
+
+	if (rv || !f->forgot)
+		return rv;
+	rv = read_file(f->fd, f->path, &p, &n, e);
+	if (rv)
+		return rv;
+	store_state_release(&f->state);
+	store_state_init(&f->state);
+	rv = store_file_parse(p, n, &account, &device, sum, &f->state, &good, e);
+	if (!rv)
+		rv = store_file_tidy(f, p, good, e);
+	free(p);
+	/* Who writes has loaded it long ago. */
+	store_state_release(&f->state);
+	store_state_init(&f->state);
+	f->forgot = rv;
+	return rv;
+}
+
+int store_file_close(struct store_file *f, struct err *e)
+{
+	int rv;
+
+	if (!f)
+		return 0;
+	rv = file_sync(&f->store, e);
+	if (rv == 0)
+		store_file_clean(f, NULL);
+	if (rv == 0 && f->unmarked) {
+		size_t at = begin(f);
+
+		buf_u8(&f->pending, STORE_FILE_MARK);
+		rv = end(f, at, e);
+		if (rv == 0)
+			rv = file_sync(&f->store, e);
+	}
+	close(f->fd);
+	store_state_release(&f->state);
+	buf_release(&f->pending);
+	free(f->path);
+	free(f);
+	return rv;
+}
+
+int store_file_scan(const char *path, bool (*op)(void *arg, const struct store_op *op),
+		    void *arg, struct err *e)
+{
+	int fd = open(path, O_RDONLY | O_CLOEXEC), rv;
+	uint64_t account;
+	uint32_t device;
+	uint8_t *p;
+	size_t n, good;
+
+	if (fd < 0)
+		return err_errno(e, errno, "%s", path);
+	rv = read_file(fd, path, &p, &n, e);
+	close(fd);
+	if (rv)
+		return rv;
+	if (!unfinished(p, n))
+		rv = store_file_parse(p, n, &account, &device, op, arg, &good, e);
+	if (rv)
+		err_wrap(e, "%s", path);
+	free(p);
+	return rv;
+}

@@ -1,0 +1,195 @@
+#include "base/assert.h"
+#include "base/bytes.h"
+#include "client/store/store_mem.h"
+
+#include <string.h>
+
+static struct store_mem *mem(struct client_store *s)
+{
+	return (struct store_mem *)s;
+}
+
+/* An op in `pending` and an op in a batch look the same: length, bytes. */
+static size_t begin(struct store_mem *m)
+{
+	return store_batch_op(&m->pending);
+}
+
+static int end(struct store_mem *m, size_t at)
+{
+	store_batch_op_done(&m->pending, at);
+	AN(m->pending.len - at <= STORE_OP_MAX); /* as in a file */
+	m->n_pending += !m->batch;
+	return 0;
+}
+
+static void mem_begin(struct client_store *s)
+{
+	struct store_mem *m = mem(s);
+
+	AZ(m->batch);
+	m->batch_at = begin(m);
+	m->batch = true;
+	store_batch_open(&m->pending);
+}
+
+static int mem_commit(struct client_store *s, struct err *e)
+{
+	struct store_mem *m = mem(s);
+
+	(void)e;
+	AN(m->batch);
+	m->batch = false;
+	if (m->pending.len > m->batch_at + 5)
+		return end(m, m->batch_at);
+	m->pending.len = m->batch_at;
+	return 0;
+}
+
+static int mem_load(struct client_store *s, struct client_meta *m,
+		    void (*entry)(void *arg, const struct client_entry *e),
+		    void *arg, struct err *e)
+{
+	(void)e;
+	AZ(mem(s)->n_pending);
+	store_state_load(&mem(s)->state, m, entry, arg);
+	return 0;
+}
+
+static int mem_put(struct client_store *s, const struct client_entry *entry,
+		   struct err *e)
+{
+	size_t at = begin(mem(s));
+
+	(void)e;
+	store_encode_put(&mem(s)->pending, entry);
+	return end(mem(s), at);
+}
+
+static int mem_settle(struct client_store *s, const struct client_settled *d,
+		      struct err *e)
+{
+	size_t at = begin(mem(s));
+
+	(void)e;
+	store_encode_settle(&mem(s)->pending, d);
+	return end(mem(s), at);
+}
+
+static int mem_record(struct client_store *s, const struct client_record *r,
+		      struct err *e)
+{
+	size_t at = begin(mem(s));
+
+	(void)e;
+	store_encode_record(&mem(s)->pending, r);
+	return end(mem(s), at);
+}
+
+static int mem_meta(struct client_store *s, const struct client_meta *m,
+		    struct err *e)
+{
+	size_t at = begin(mem(s));
+
+	(void)e;
+	store_encode_meta(&mem(s)->pending, m);
+	return end(mem(s), at);
+}
+
+static int mem_parcel(struct client_store *s, uint64_t seq,
+		      const struct client_parcel *p, struct err *e)
+{
+	size_t at = begin(mem(s));
+
+	(void)e;
+	store_encode_parcel(&mem(s)->pending, seq, p);
+	return end(mem(s), at);
+}
+
+static int mem_row(struct client_store *s, const struct client_row *r, struct err *e)
+{
+	size_t at = begin(mem(s));
+
+	(void)e;
+	store_encode_row(&mem(s)->pending, r);
+	return end(mem(s), at);
+}
+
+static int mem_forget(struct client_store *s, uint64_t n, uint64_t seq, struct err *e)
+{
+	size_t at = begin(mem(s));
+
+	(void)e;
+	store_encode_forget(&mem(s)->pending, n, seq);
+	return end(mem(s), at);
+}
+
+static void mem_rows(struct client_store *s,
+		     void (*row)(void *arg, const struct client_row *r), void *arg)
+{
+	keyrows_each(&mem(s)->state.rows, row, arg);
+}
+
+static bool make_durable(void *arg, const struct store_op *op)
+{
+	struct store_mem *m = arg;
+
+	store_state_apply(&m->state, op);
+	if (m->durable)
+		m->durable(m->arg, op);
+	return true;
+}
+
+/* The first `n` pending ops become durable; the others are gone. */
+static void settle_pending(struct store_mem *m, size_t n)
+{
+	const uint8_t *p = m->pending.data;
+
+	for (; n; n--) {
+		uint32_t len = get_u32(p);
+
+		AZ(store_each(p + 4, len, make_durable, m, 0, NULL));
+		p += 4 + len;
+	}
+	buf_release(&m->pending);
+	m->n_pending = 0;
+	m->batch = false;
+}
+
+static int mem_sync(struct client_store *s, struct err *e)
+{
+	struct store_mem *m = mem(s);
+
+	AZ(m->batch);
+	if (m->fail_sync)
+		return err_set(e, m->fail_sync, "sync: as the test asked");
+	m->syncs++;
+	settle_pending(m, m->n_pending);
+	return 0;
+}
+
+static const struct client_store_ops mem_ops = {
+	.load = mem_load, .put = mem_put, .settle = mem_settle,
+	.record = mem_record, .meta = mem_meta, .sync = mem_sync,
+	.parcel = mem_parcel, .row = mem_row, .rows = mem_rows, .forget = mem_forget,
+	.begin = mem_begin, .commit = mem_commit,
+};
+
+void store_mem_init(struct store_mem *s)
+{
+	memset(s, 0, sizeof *s);
+	s->store.ops = &mem_ops;
+	store_state_init(&s->state);
+	buf_init(&s->pending);
+}
+
+void store_mem_release(struct store_mem *s)
+{
+	store_state_release(&s->state);
+	buf_release(&s->pending);
+}
+
+void store_mem_crash(struct store_mem *s, size_t survive)
+{
+	settle_pending(s, survive < s->n_pending ? survive : s->n_pending);
+}

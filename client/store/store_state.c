@@ -1,0 +1,448 @@
+#include "base/alloc.h"
+#include "base/bytes.h"
+#include "base/cursor.h"
+#include "base/proto/wire.h"
+#include "client/store/store_state.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+/* ---- bytes ---------------------------------------------------------------- */
+
+void store_encode_put(struct buf *b, const struct client_entry *e)
+{
+	buf_u8(b, e->sealed ? STORE_PUT_SEALED : STORE_PUT);
+	buf_varint(b, e->seq);
+	buf_varint(b, e->after);
+	buf_varint(b, e->to);
+	buf_varint(b, e->seen);
+	buf_varint(b, e->composed_ms);
+	buf_put(b, e->mid, sizeof e->mid);
+	buf_u8(b, e->cls);
+	buf_u8(b, e->void_of);
+	buf_varint(b, e->ttl);
+	buf_varint(b, e->flags);
+	buf_lv(b, e->body, e->body_len);
+}
+
+void store_encode_settle(struct buf *b, const struct client_settled *d)
+{
+	size_t n = d->problem ? strnlen(d->problem, STORE_PROBLEM_MAX - 1) : 0;
+
+	buf_u8(b, STORE_SETTLE);
+	buf_varint(b, d->seq);
+	buf_varint(b, d->to);
+	buf_put(b, d->mid, sizeof d->mid);
+	buf_u8(b, (uint8_t)d->outcome);
+	buf_u8(b, d->dup);
+	buf_varint(b, d->lamport);
+	buf_varint(b, d->stamp);
+	buf_varint(b, d->offset);
+	buf_varint(b, d->time_ms);
+	buf_varint(b, d->shard);
+	buf_lv(b, d->problem, n);
+}
+
+void store_encode_record(struct buf *b, const struct client_record *r)
+{
+	buf_u8(b, r->form == CLIENT_SEALED ? STORE_RECORD_SEALED :
+		  r->form == CLIENT_UNREADABLE ? STORE_RECORD_UNREADABLE : STORE_RECORD);
+	buf_varint(b, r->n);
+	buf_varint(b, r->from);
+	buf_varint(b, r->seq);
+	buf_varint(b, r->lamport);
+	buf_varint(b, r->stamp);
+	buf_varint(b, r->time_ms);
+	buf_varint(b, r->group);
+	buf_varint(b, r->device);
+	buf_varint(b, r->flags);
+	buf_varint(b, r->ttl);
+	buf_put(b, r->mid, sizeof r->mid);
+	buf_u8(b, r->cls);
+	buf_lv(b, r->body, r->body_len);
+}
+
+void store_encode_meta(struct buf *b, const struct client_meta *m)
+{
+	buf_u8(b, STORE_META);
+	buf_varint(b, m->cursor);
+	buf_varint(b, m->lamport);
+	buf_varint(b, m->seq);
+	buf_varint(b, m->epoch);
+	buf_u8(b, m->known);
+}
+
+void store_encode_parcel(struct buf *b, uint64_t seq, const struct client_parcel *p)
+{
+	buf_u8(b, STORE_PARCEL);
+	buf_varint(b, seq);
+	buf_varint(b, p->list);
+	buf_varint(b, p->ownlist);
+	buf_lv(b, p->keys, p->keys_len);
+	buf_lv(b, p->own, p->own_len);
+	buf_lv(b, p->body, p->body_len);
+}
+
+void store_encode_row(struct buf *b, const struct client_row *r)
+{
+	buf_u8(b, STORE_ROW);
+	buf_u8(b, r->table);
+	buf_varint(b, r->id);
+	buf_varint(b, r->sub);
+	buf_lv(b, r->value, r->len);
+}
+
+void store_encode_forget(struct buf *b, uint64_t n, uint64_t seq)
+{
+	buf_u8(b, STORE_FORGET);
+	buf_varint(b, n);
+	buf_varint(b, seq);
+}
+
+void store_batch_open(struct buf *b)
+{
+	buf_u8(b, STORE_BATCH);
+}
+
+size_t store_batch_op(struct buf *b)
+{
+	size_t at = b->len;
+
+	buf_u32(b, 0);
+	return at;
+}
+
+void store_batch_op_done(struct buf *b, size_t at)
+{
+	put_u32(b->data + at, (uint32_t)(b->len - at - 4));
+}
+
+static uint32_t varint32(struct cursor *c)
+{
+	uint64_t v = cursor_varint(c);
+
+	c->bad |= v > UINT32_MAX;
+	return (uint32_t)v;
+}
+
+static void mid(struct cursor *c, uint8_t out[16])
+{
+	const uint8_t *p = cursor_bytes(c, 16);
+
+	if (p)
+		memcpy(out, p, 16);
+}
+
+static bool truth(struct cursor *c)
+{
+	uint8_t v = cursor_u8(c);
+
+	c->bad |= v > 1;
+	return v;
+}
+
+static void bytes(struct cursor *c, size_t max, const uint8_t **p, uint32_t *n)
+{
+	size_t len;
+
+	*p = cursor_lv(c, max, &len);
+	*n = (uint32_t)len;
+}
+
+static void decode_put(struct cursor *c, struct client_entry *e)
+{
+	e->seq = cursor_varint(c);
+	e->after = cursor_varint(c);
+	e->to = cursor_varint(c);
+	e->seen = cursor_varint(c);
+	e->composed_ms = cursor_varint(c);
+	mid(c, e->mid);
+	e->cls = cursor_u8(c);
+	e->void_of = cursor_u8(c);
+	e->ttl = varint32(c);
+	e->flags = varint32(c);
+	bytes(c, e->sealed ? CLIENT_SEALED_MAX : CLIENT_BODY_MAX, &e->body, &e->body_len);
+	c->bad |= e->seq == 0;
+}
+
+static void decode_settle(struct cursor *c, struct store_op *op)
+{
+	struct client_settled *d = &op->settle;
+	const uint8_t *p;
+	size_t n;
+
+	d->seq = cursor_varint(c);
+	d->to = cursor_varint(c);
+	mid(c, d->mid);
+	d->outcome = cursor_u8(c);
+	d->dup = truth(c);
+	d->lamport = cursor_varint(c);
+	d->stamp = cursor_varint(c);
+	d->offset = cursor_varint(c);
+	d->time_ms = cursor_varint(c);
+	d->shard = varint32(c);
+	p = cursor_lv(c, STORE_PROBLEM_MAX - 1, &n);
+	if (p && n) {
+		memcpy(op->problem, p, n);
+		d->problem = op->problem;
+	}
+	c->bad |= d->outcome != CLIENT_ACKED && d->outcome != CLIENT_REFUSED;
+}
+
+static void decode_record(struct cursor *c, struct client_record *r)
+{
+	r->n = cursor_varint(c);
+	r->from = cursor_varint(c);
+	r->seq = cursor_varint(c);
+	r->lamport = cursor_varint(c);
+	r->stamp = cursor_varint(c);
+	r->time_ms = cursor_varint(c);
+	r->group = cursor_varint(c);
+	r->device = varint32(c);
+	r->flags = varint32(c);
+	r->ttl = varint32(c);
+	mid(c, r->mid);
+	r->cls = cursor_u8(c);
+	bytes(c, r->form == CLIENT_SEALED ? CLIENT_SEALED_MAX : CLIENT_BODY_MAX, &r->body,
+	      &r->body_len);
+}
+
+static void decode_parcel(struct cursor *c, struct store_op *op)
+{
+	struct client_parcel *p = &op->parcel.p;
+
+	op->parcel.seq = cursor_varint(c);
+	p->list = varint32(c);
+	p->ownlist = varint32(c);
+	bytes(c, CLIENT_KEYS_MAX, &p->keys, &p->keys_len);
+	bytes(c, CLIENT_KEYS_MAX, &p->own, &p->own_len);
+	bytes(c, CLIENT_BODY_MAX, &p->body, &p->body_len);
+}
+
+static void decode_row(struct cursor *c, struct client_row *r)
+{
+	r->table = cursor_u8(c);
+	r->id = cursor_varint(c);
+	r->sub = varint32(c);
+	bytes(c, CLIENT_ROW_MAX, &r->value, &r->len);
+}
+
+static int decode(struct store_op *op, struct cursor c, struct err *e)
+{
+	unsigned kind = cursor_u8(&c);
+
+	memset(op, 0, sizeof *op);
+	op->kind = kind;
+	switch (kind) {
+	case STORE_PUT:
+	case STORE_PUT_SEALED:
+		op->kind = STORE_PUT;
+		op->put.sealed = kind == STORE_PUT_SEALED;
+		decode_put(&c, &op->put);
+		break;
+	case STORE_SETTLE:
+		decode_settle(&c, op);
+		break;
+	case STORE_RECORD:
+	case STORE_RECORD_SEALED:
+	case STORE_RECORD_UNREADABLE:
+		op->kind = STORE_RECORD;
+		op->record.form = kind == STORE_RECORD ? CLIENT_PLAIN :
+				  kind == STORE_RECORD_SEALED ? CLIENT_SEALED
+							      : CLIENT_UNREADABLE;
+		decode_record(&c, &op->record);
+		break;
+	case STORE_META:
+		op->meta.cursor = cursor_varint(&c);
+		op->meta.lamport = cursor_varint(&c);
+		op->meta.seq = cursor_varint(&c);
+		op->meta.epoch = varint32(&c);
+		op->meta.known = truth(&c);
+		break;
+	case STORE_PARCEL:
+		decode_parcel(&c, op);
+		break;
+	case STORE_ROW:
+		decode_row(&c, &op->row);
+		break;
+	case STORE_FORGET:
+		op->forget.n = cursor_varint(&c);
+		op->forget.seq = cursor_varint(&c);
+		c.bad |= !op->forget.n == !op->forget.seq;
+		break;
+	default:
+		return err_set(e, ERR_FORMAT, "unknown kind %u", kind);
+	}
+	if (!cursor_done(&c))
+		return err_set(e, ERR_FORMAT, "malformed kind %u", kind);
+	return 0;
+}
+
+static int each_of_batch(struct cursor c, bool (*op)(void *arg, const struct store_op *op),
+			 void *arg, uint64_t at, struct err *e)
+{
+	struct store_op o;
+	int rv = 0;
+
+	cursor_u8(&c);
+	while (rv == 0 && !cursor_done(&c)) {
+		uint32_t len = cursor_u32(&c);
+		const uint8_t *p = cursor_bytes(&c, len);
+
+		if (!p)
+			return err_set(e, ERR_FORMAT, "malformed batch");
+		rv = decode(&o, cursor_of(p, len), e);
+		o.at = at;
+		if (rv == 0 && !op(arg, &o))
+			rv = 1;
+	}
+	return rv;
+}
+
+int store_each(const void *p, size_t n, bool (*op)(void *arg, const struct store_op *op),
+	       void *arg, uint64_t at, struct err *e)
+{
+	struct store_op o;
+	int rv;
+
+	if (n && *(const uint8_t *)p == STORE_BATCH)
+		return each_of_batch(cursor_of(p, n), op, arg, at, e);
+	rv = decode(&o, cursor_of(p, n), e);
+	o.at = at;
+	return rv ? rv : !op(arg, &o);
+}
+
+/* ---- their sum ------------------------------------------------------------ */
+
+struct store_entry {
+	struct list link;
+	struct client_entry e;
+	uint8_t body[];
+};
+
+void store_state_init(struct store_state *s)
+{
+	memset(s, 0, sizeof *s);
+	keyrows_init(&s->rows);
+	map_init(&s->entries);
+	map_init(&s->gone_n);
+	map_init(&s->gone_seq);
+	list_init(&s->order);
+}
+
+static void entry_free(struct store_entry *n)
+{
+	client_parcel_release(&n->e.parcel);
+	free(n);
+}
+
+void store_state_forget(struct store_state *s)
+{
+	struct list *l;
+
+	while ((l = list_pop(&s->order)))
+		entry_free(container_of(l, struct store_entry, link));
+	map_release(&s->entries);
+	map_release(&s->gone_n);
+	map_release(&s->gone_seq);
+	memset(&s->meta, 0, sizeof s->meta);
+}
+
+void store_state_release(struct store_state *s)
+{
+	store_state_forget(s);
+	keyrows_release(&s->rows);
+}
+
+/* A second put takes the first one's place; the order is that of numbers. */
+static void put(struct store_state *s, const struct client_entry *e)
+{
+	struct store_entry *n = xmalloc(sizeof *n + e->body_len), *old;
+
+	n->e = *e;
+	memset(&n->e.parcel, 0, sizeof n->e.parcel);
+	n->e.body = n->body;
+	if (e->body_len)
+		memcpy(n->body, e->body, e->body_len);
+	old = map_put(&s->entries, e->seq, n);
+	list_append(old ? &old->link : &s->order, &n->link);
+	if (old) {
+		list_remove(&old->link);
+		entry_free(old);
+	}
+	if (e->seq > s->meta.seq)
+		s->meta.seq = e->seq;
+}
+
+static void clock_heard(struct store_state *s, uint64_t lamport, uint64_t stamp)
+{
+	uint64_t heard = lamport > stamp ? lamport : stamp;
+
+	/* As the engine: a `seen` beyond WIRE_U_MAX could never be said. */
+	if (heard && heard >= s->meta.lamport && heard < WIRE_U_MAX)
+		s->meta.lamport = heard + 1;
+}
+
+void store_state_apply(struct store_state *s, const struct store_op *op)
+{
+	struct store_entry *old;
+
+	switch (op->kind) {
+	case STORE_PUT:
+		put(s, &op->put);
+		break;
+	case STORE_SETTLE:
+		clock_heard(s, op->settle.lamport, op->settle.stamp);
+		old = map_del(&s->entries, op->settle.seq);
+		if (old) {
+			s->dead += client_parcel_size(&old->e.parcel);
+			if (store_passes(&old->e))
+				s->dead += old->e.body_len;
+			list_remove(&old->link);
+			entry_free(old);
+		}
+		break;
+	case STORE_RECORD:
+		clock_heard(s, op->record.lamport, op->record.stamp);
+		/* One that was opened late has its place behind us. */
+		if (op->record.n > s->meta.cursor)
+			s->meta.cursor = op->record.n;
+		break;
+	case STORE_META:
+		s->meta = op->meta;
+		break;
+	case STORE_PARCEL:
+		old = map_get(&s->entries, op->parcel.seq);
+		if (!old)
+			break;
+		s->dead += client_parcel_size(&old->e.parcel);
+		client_parcel_release(&old->e.parcel);
+		client_parcel_copy(&old->e.parcel, &op->parcel.p);
+		break;
+	case STORE_ROW:
+		s->dead += keyrows_put(&s->rows, &op->row);
+		break;
+	case STORE_FORGET:
+		/* One that is open is never forgotten: it is to be sent. */
+		if (op->forget.n)
+			map_put(&s->gone_n, op->forget.n, s);
+		else if (!map_get(&s->entries, op->forget.seq))
+			map_put(&s->gone_seq, op->forget.seq, s);
+		break;
+	default:
+		break;
+	}
+}
+
+void store_state_load(const struct store_state *s, struct client_meta *m,
+		      void (*entry)(void *arg, const struct client_entry *e),
+		      void *arg)
+{
+	*m = s->meta;
+	LIST_FOREACH(l, &s->order) {
+		const struct store_entry *n =
+			container_of(l, struct store_entry, link);
+
+		entry(arg, &n->e);
+	}
+}

@@ -1,0 +1,371 @@
+#include "consensus/cluster/time_sync.h"
+#include "base/alloc.h"
+#include "base/logf.h"
+#include "base/metric.h"
+#include "consensus/cluster/cluster_time.h"
+#include "consensus/node_impl.h"
+#include "log/meta/clock_file.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#define SAVE_INTERVAL_MS 60000
+#define STARTUP_GRACE_MS 10000 /* time to reach a majority before a suspension is logged */
+/* Later dates (after 2074) do not raise the ceiling, so a wrong date cannot exhaust it. */
+#define CEILING_TIME_MAX_MS (LAMPORT_MAX / 4 * 3 / LAMPORT_PER_MS)
+
+struct time_sync {
+	struct cluster_time time;
+	uint64_t ceiling, ceiling_ms; /* the Lamport ceiling at a monotonic time */
+	uint64_t peers;               /* the other members, one bit per node ID */
+	uint64_t opened_ms, skewed_ms; /* monotonic; skewed_ms is 0 if never skewed */
+	bool logged_skew, logged_suspension;
+	/* A vote uses samples of one round only. Otherwise two clocks that were wrong one
+	 * after the other could form a majority. */
+	struct {
+		uint64_t started_ms, pending; /* pending: one bit per node ID */
+		int64_t offsets[NET_NODE_MAX];
+		unsigned count;
+	} round;
+	struct {
+		struct disk_work work;
+		struct disk *disk;
+		uint8_t bytes[CLOCK_FILE_SIZE];
+		uint64_t due_ms;
+		int64_t reference, floor; /* as last written */
+		bool running;
+		int status;
+		struct err err;
+	} save;
+};
+
+/* ---- Lamport ceiling ---------------------------------------------------------------- */
+
+static void raise_ceiling(struct time_sync *s, uint64_t minimum)
+{
+	uint64_t now_ms = clock_ms(s->time.system);
+
+	s->ceiling += (now_ms - s->ceiling_ms) * LAMPORT_PER_MS;
+	s->ceiling_ms = now_ms;
+	if (s->ceiling < minimum)
+		s->ceiling = minimum;
+	if (s->ceiling > LAMPORT_CEILING_MAX)
+		s->ceiling = LAMPORT_CEILING_MAX;
+}
+
+uint64_t time_sync_lamport_ceiling(struct node *n)
+{
+	raise_ceiling(n->time_sync, 0);
+	return n->time_sync->ceiling;
+}
+
+static void update_ceiling(struct node *n)
+{
+	struct time_sync *s = n->time_sync;
+	uint64_t ms = cluster_time_reference_ms(&s->time), minimum = 0;
+	uint32_t i;
+
+	/* The date covers timestamps that clients still hold after a restore from backup. */
+	if (s->time.confirmed || !s->peers)
+		minimum = (ms < CEILING_TIME_MAX_MS ? ms : CEILING_TIME_MAX_MS) * LAMPORT_PER_MS;
+	for (i = 0; i < n->n_shards; i++)
+		if (shard_works(&n->shards[i]) &&
+		    store_meta(n->shards[i].store)->clock >= minimum)
+			minimum = store_meta(n->shards[i].store)->clock + 1;
+	raise_ceiling(s, minimum);
+}
+
+/* ---- polling ------------------------------------------------------------------------ */
+
+static void update_membership(struct node *n)
+{
+	struct time_sync *s = n->time_sync;
+	bool unknown = n->cfg.joined && !node_members(n)->epoch;
+
+	s->peers = unknown ? ~(1ull << n->cfg.id) : feature_other_members(n);
+	/* Below this level, some members may be unable to respond. */
+	s->time.needs_majority = s->peers && n->feature.level >= FEATURE_ISOLATION;
+	if (!s->peers)
+		s->time.confirmed = s->time.has_majority = false;
+}
+
+static void count_votes(struct node *n)
+{
+	struct time_sync *s = n->time_sync;
+	unsigned members = (unsigned)__builtin_popcountll(s->peers) + 1;
+
+	if (s->peers)
+		cluster_time_vote(&s->time, s->round.offsets, s->round.count, members / 2 + 1);
+	update_ceiling(n);
+}
+
+static void start_round(struct node *n)
+{
+	struct time_sync *s = n->time_sync;
+	uint64_t peer;
+
+	if (s->round.pending)
+		count_votes(n);
+	update_membership(n);
+	s->round.started_ms = clock_ms(s->time.system);
+	s->round.offsets[0] = cluster_time_system_offset(&s->time);
+	s->round.count = 1;
+	s->round.pending = 0;
+	for (peer = 1; peer < NET_NODE_MAX; peer++) {
+		if (!(s->peers >> peer & 1) || n->feature.peer_max[peer] < FEATURE_ISOLATION)
+			continue;
+		buf_clear(&n->scratch);
+		buf_u8(&n->scratch, MSG_TIME_REQUEST);
+		buf_u64(&n->scratch, s->round.started_ms);
+		if (!rpc_post(n, peer))
+			s->round.pending |= 1ull << peer;
+	}
+	if (!s->round.pending)
+		count_votes(n);
+}
+
+void time_sync_peer_ready(struct node *n)
+{
+	if (!n->time_sync->time.has_majority)
+		start_round(n);
+}
+
+static void handle_request(struct node *n, uint64_t peer, struct cursor *c)
+{
+	struct cluster_time *t = &n->time_sync->time;
+	uint64_t sent_ms = cursor_u64(c);
+
+	if (c->bad)
+		return;
+	buf_clear(&n->scratch);
+	buf_u8(&n->scratch, MSG_TIME_RESPONSE);
+	buf_u64(&n->scratch, sent_ms);
+	buf_u64(&n->scratch, clock_wall_ms(t->system));
+	buf_u64(&n->scratch, t->confirmed ? cluster_time_reference_ms(t) : 0);
+	buf_u64(&n->scratch, time_sync_lamport_ceiling(n));
+	rpc_post(n, peer); /* if the link is full, the peer polls again */
+}
+
+static void handle_response(struct node *n, uint64_t peer, struct cursor *c)
+{
+	struct time_sync *s = n->time_sync;
+	uint64_t sent_ms = cursor_u64(c), system_ms = cursor_u64(c);
+	uint64_t cluster_ms = cursor_u64(c), ceiling = cursor_u64(c);
+	uint64_t round_trip_ms = clock_ms(s->time.system) - sent_ms;
+	uint64_t sampled_ms = sent_ms + round_trip_ms / 2; /* Cristian's algorithm */
+
+	if (c->bad || system_ms > CLOCK_UNIX_MAX_MS || cluster_ms > CLOCK_UNIX_MAX_MS ||
+	    ceiling > LAMPORT_CEILING_MAX)
+		return;
+	raise_ceiling(s, ceiling);
+	if (sent_ms != s->round.started_ms || !(s->round.pending >> peer & 1) ||
+	    round_trip_ms > TIME_POLL_MS)
+		return;
+	s->round.pending &= ~(1ull << peer);
+	s->round.offsets[s->round.count++] = (int64_t)(system_ms - sampled_ms);
+	if (cluster_ms && !s->time.confirmed)
+		cluster_time_confirm(&s->time, (int64_t)(cluster_ms - sampled_ms));
+	if (!s->round.pending || !s->time.has_majority)
+		count_votes(n);
+}
+
+bool time_sync_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c)
+{
+	if (type == MSG_TIME_REQUEST)
+		handle_request(n, peer, c);
+	else if (type == MSG_TIME_RESPONSE)
+		handle_response(n, peer, c);
+	else
+		return false;
+	return true;
+}
+
+/* ---- the clock file ----------------------------------------------------------------- */
+
+static void write_file(struct disk_work *w)
+{
+	struct time_sync *s = container_of(w, struct time_sync, save.work);
+
+	s->save.status = disk_replace_file(s->save.disk, "clock", "clock.new", s->save.bytes,
+					   CLOCK_FILE_SIZE, &s->save.err);
+}
+
+static void on_file_written(struct disk_work *w)
+{
+	struct node *n = w->arg;
+	struct time_sync *s = n->time_sync;
+
+	n->snap.works--;
+	s->save.running = false;
+	if (s->save.status)
+		log_event(LOG_WARN, "clock_file_failed", "why=%s", log_quote(s->save.err.msg));
+}
+
+static void save_if_due(struct node *n, uint64_t now_ms)
+{
+	struct time_sync *s = n->time_sync;
+	struct clock_file file;
+	bool stepped = llabs(s->time.reference - s->save.reference) > CLOCK_STEP_MS ||
+		       llabs(s->time.floor - s->save.floor) > CLOCK_STEP_MS;
+
+	if (s->save.running || n->deaf || n->level >= LEVEL_READONLY ||
+	    (now_ms < s->save.due_ms && !stepped))
+		return;
+	file.reference_ms = cluster_time_reference_ms(&s->time);
+	file.ceiling = time_sync_lamport_ceiling(n);
+	file.floor_ms = s->time.floor ? now_ms + (uint64_t)s->time.floor : 0;
+	clock_file_encode(&file, s->save.bytes);
+	s->save.reference = s->time.reference;
+	s->save.floor = s->time.floor;
+	s->save.due_ms = now_ms + SAVE_INTERVAL_MS;
+	s->save.running = true;
+	s->save.work = (struct disk_work){ .run = write_file, .done = on_file_written, .arg = n };
+	n->snap.works++;
+	s->save.disk->ops->work(s->save.disk, &s->save.work);
+}
+
+static int read_file(struct disk *disk, struct clock_file *file, struct err *e)
+{
+	uint8_t bytes[CLOCK_FILE_SIZE];
+	struct disk_file *f;
+	size_t got;
+	int rv = disk->ops->open(disk, "clock", DISK_READ, &f, e);
+
+	if (rv)
+		return rv;
+	rv = disk->ops->pread(f, bytes, CLOCK_FILE_SIZE, 0, &got, e);
+	disk->ops->close(f);
+	return rv ? rv : clock_file_decode(file, bytes, got, e);
+}
+
+static uint64_t newest_record_ms(const struct node *n)
+{
+	uint64_t ms = 0;
+	uint32_t i;
+
+	for (i = 0; i < n->n_shards; i++)
+		if (shard_works(&n->shards[i]) &&
+		    store_meta(n->shards[i].store)->last_time_ms > ms)
+			ms = store_meta(n->shards[i].store)->last_time_ms;
+	return ms;
+}
+
+void time_sync_load(struct node *n)
+{
+	struct time_sync *s = n->time_sync;
+	struct clock_file file = { 0 };
+	struct err e = { 0 };
+	int rv = read_file(n->env.disk, &file, &e);
+	uint64_t saved_ms = rv ? newest_record_ms(n) : file.reference_ms;
+
+	if (!rv)
+		raise_ceiling(s, file.ceiling);
+	else if (rv != ERR_NOT_FOUND)
+		log_event(LOG_WARN, "clock_file_failed", "why=%s", log_quote(e.msg));
+	if (file.floor_ms)
+		s->time.floor = (int64_t)(file.floor_ms - s->opened_ms);
+	if (saved_ms && saved_ms <= CLOCK_UNIX_MAX_MS)
+		cluster_time_restore(&s->time, saved_ms,
+				     n->cfg.max_downtime_ms + SAVE_INTERVAL_MS);
+	start_round(n);
+}
+
+/* ---- status ------------------------------------------------------------------------- */
+
+static void report_status(struct time_sync *s, uint64_t now_ms)
+{
+	const char *suspension = cluster_time_suspension(&s->time);
+	int64_t skew = cluster_time_skew_ms(&s->time);
+	bool skewed = llabs(skew) > TIME_AGREEMENT_MS;
+
+	if (llabs(skew) > CLOCK_STEP_MS)
+		s->skewed_ms = now_ms;
+	metric_set(M_CLOCK_SKEW, ((uint64_t)llabs(skew) + 500) / 1000);
+	metric_set(M_CLOCK_SUSPENDED, suspension != NULL);
+	if (s->peers && !s->time.confirmed && now_ms - s->opened_ms < STARTUP_GRACE_MS)
+		return;
+	if (skewed && !s->logged_skew)
+		log_event(LOG_WARN, "clock_skewed", "skew_ms=%" PRId64, skew);
+	if (suspension && !s->logged_suspension)
+		log_event(LOG_WARN, "expiry_suspended", "skew_ms=%" PRId64 " why=%s resume=%s",
+			  skew, log_quote(suspension),
+			  "\"correct the clock or, if it is right, run: quipuctl clock accept\"");
+	if (!suspension && s->logged_suspension)
+		log_event(LOG_INFO, "expiry_resumed", "skew_ms=%" PRId64, skew);
+	s->logged_skew = skewed;
+	s->logged_suspension = suspension != NULL;
+}
+
+struct clock *node_clock(struct node *n)
+{
+	return n->env.clock;
+}
+
+void node_time_info(struct node *n, struct node_time_info *out)
+{
+	struct cluster_time *t = &n->time_sync->time;
+
+	*out = (struct node_time_info){ .system_ms = clock_wall_ms(t->system),
+					.cluster_ms = clock_wall_ms(&t->clock),
+					.expiry_ms = clock_expiry_ms(&t->clock),
+					.skew_ms = cluster_time_skew_ms(t),
+					.has_peers = n->time_sync->peers != 0,
+					.has_majority = t->has_majority,
+					.suspension = cluster_time_suspension(t) };
+}
+
+int node_time_accept(struct node *n, struct err *e)
+{
+	struct cluster_time *t = &n->time_sync->time;
+	int64_t skew = cluster_time_skew_ms(t);
+
+	if (t->has_majority && llabs(skew) > TIME_AGREEMENT_MS)
+		return err_set(e, ERR_INVALID,
+			       "cannot accept the system clock: it differs by %" PRId64
+			       " s from the time that a majority of the nodes agrees on",
+			       skew / 1000);
+	log_event(LOG_INFO, "clock_accepted", "skew_ms=%" PRId64, skew);
+	cluster_time_confirm(t, cluster_time_system_offset(t));
+	update_membership(n);
+	time_sync_tick(n, clock_ms(t->system));
+	return 0;
+}
+
+uint64_t node_file_cutoff_ms(struct node *n, uint64_t age_ms)
+{
+	struct time_sync *s = n->time_sync;
+	uint64_t expiry_ms = clock_expiry_ms(&s->time.clock);
+
+	if (s->skewed_ms && clock_ms(s->time.system) - s->skewed_ms < age_ms)
+		return 0;
+	return expiry_ms > age_ms ? expiry_ms - age_ms : 0;
+}
+
+/* ---- lifecycle ---------------------------------------------------------------------- */
+
+void time_sync_open(struct node *n)
+{
+	struct time_sync *s = xcalloc(1, sizeof *s);
+
+	cluster_time_init(&s->time, n->env.clock);
+	s->opened_ms = s->ceiling_ms = clock_ms(n->env.clock);
+	s->save.disk = n->env.disk;
+	n->time_sync = s;
+	n->env.clock = &s->time.clock;
+}
+
+void time_sync_close(struct node *n)
+{
+	free(n->time_sync);
+}
+
+void time_sync_tick(struct node *n, uint64_t now_ms)
+{
+	struct time_sync *s = n->time_sync;
+
+	cluster_time_update(&s->time);
+	if (now_ms >= s->round.started_ms + TIME_POLL_MS && !n->deaf)
+		start_round(n);
+	report_status(s, now_ms);
+	save_if_due(n, now_ms);
+}

@@ -1,0 +1,508 @@
+/* The follower's side of a snapshot (install.h): fetch, check, put in force.
+ *
+ *   PREPARE   folder made; sealed segments of the old folder copied   helper thread
+ *   FETCH     file after file, a window of pieces, rows last
+ *   CHECK     all of it read and synced                               helper thread
+ *   FREEZE    the group deaf; a checkpoint that runs ends
+ *   RECORD    INSTALL on its way into the journal
+ *   SWAP      group and store closed, opened on the new folder
+ *   KEEP      of a repair (repair.h): the damaged folder moves    helper thread
+ *
+ * For a repair group and store are closed from the start. */
+#include "consensus/replica/install.h"
+#include "base/alloc.h"
+#include "base/assert.h"
+#include "base/cursor.h"
+#include "base/logf.h"
+#include "base/metric.h"
+#include "consensus/replica/install_impl.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define TICK_MS 100
+#define FREEZE_TICK_MS 20
+#define ASK_AGAIN_MS 2000   /* nothing came: what was asked for is lost */
+#define GIVE_UP_MS 20000    /* nothing came at all: another may offer */
+#define RETRY_MS 5000       /* after a full disk */
+#define BAD_RETRY_MS 500    /* after damage: what was bad comes again */
+
+bool install_holds(const struct shard *s)
+{
+	return s->going || (s->install && s->install->state >= RECORD);
+}
+
+const char *install_state(const struct shard *s)
+{
+	static const char *const names[] = { "prepare", "fetch", "check",
+					     "freeze", "record", "swap",
+					     "keep" };
+
+	return s->install ? names[s->install->state] : NULL;
+}
+
+static void install_free(struct install *in)
+{
+	snap_check_free(in->check);
+	if (in->out)
+		in->node->env.disk->ops->close(in->out);
+	snap_release(&in->m);
+	free(in);
+}
+
+/* What was fetched stays, for the next manifest. */
+void install_end(struct install *in)
+{
+	struct shard *s = in->shard;
+
+	if (in->running) {
+		in->dropped = true;
+		return;
+	}
+	AN(s->install == in);
+	s->install = NULL;
+	in->node->snap.installs--;
+	install_free(in);
+}
+
+/* Nothing of it was copied here: the damage is there, where perhaps nobody has read
+ * that file for long. */
+static void tell_source(struct install *in)
+{
+	struct node *n = in->node;
+	struct buf *b = &n->snap.out;
+
+	buf_clear(b);
+	buf_u8(b, MSG_SNAP_BAD);
+	buf_u32(b, in->shard->id);
+	buf_u64(b, in->m.id);
+	n->env.net->ops->send(n->env.net, in->peer, b->data, b->len, NULL, 0);
+}
+
+static void install_failed(struct install *in, int status, const char *why)
+{
+	struct node *n = in->node;
+
+	if (status == ERR_DAMAGED && in->shard->install_bad)
+		tell_source(in);
+	log_event(LOG_WARN, "install_failed",
+		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " why=%s",
+		  in->shard->id, in->m.index, in->peer, log_quote(why));
+	in->shard->install_bad |= status == ERR_DAMAGED;
+	in->shard->install_retry_ms = clock_ms(n->env.clock) +
+				      (status == ERR_DAMAGED ? BAD_RETRY_MS
+							     : RETRY_MS);
+	install_end(in);
+}
+
+/* A failed write or sync ends the process, as everywhere; a full disk and bad bytes
+ * end this install. */
+void install_error(struct install *in, int status, const struct err *e)
+{
+	if (status == ERR_NOSPACE || status == ERR_DAMAGED ||
+	    status == ERR_NOT_FOUND || status == ERR_FORMAT ||
+	    status == ERR_CHECKSUM || status == ERR_VERSION)
+		install_failed(in, status, e->msg);
+	else
+		node_fatal(in->node, e);
+}
+
+/* ---- work on the helper thread ---------------------------------------------------- */
+
+void install_work(struct install *in, void (*run)(struct disk_work *w),
+		  void (*done)(struct disk_work *w))
+{
+	in->running = true;
+	in->node->snap.works++;
+	in->work = (struct disk_work){ .run = run, .done = done, .arg = in };
+	in->node->env.disk->ops->work(in->node->env.disk, &in->work);
+}
+
+/* True: the install lives, and its work went well. */
+bool install_work_over(struct install *in)
+{
+	struct node *n = in->node;
+
+	in->running = false;
+	n->snap.works--;
+	if (n->dead)
+		return false;
+	if (in->dropped || n->stopping) {
+		install_end(in);
+		return false;
+	}
+	in->heard_ms = clock_ms(n->env.clock);
+	if (in->status) {
+		install_error(in, in->status, &in->err);
+		return false;
+	}
+	return true;
+}
+
+static void check_run(struct disk_work *w)
+{
+	struct install *in = w->arg;
+
+	in->status = snap_check_step(in->check, &in->done, &in->err);
+}
+
+static void check_done(struct disk_work *w)
+{
+	struct install *in = w->arg;
+
+	if (!install_work_over(in))
+		return;
+	if (!in->done) {
+		install_work(in, check_run, check_done);
+		return;
+	}
+	snap_check_free(in->check);
+	in->check = NULL;
+	in->state = FREEZE;
+	in->node->snap.due_ms = 0;
+}
+
+void install_check(struct install *in)
+{
+	struct node *n = in->node;
+
+	in->state = CHECK;
+	in->check = snap_check_new(n->env.disk, n->env.kv, n->env.kv_arg, &in->m,
+				   in->incarnation);
+	install_work(in, check_run, check_done);
+}
+
+/* ---- in force ----------------------------------------------------------------------- */
+
+static void on_recorded(struct journal_req *r)
+{
+	struct install *in = r->arg;
+
+	in->state = SWAP;
+	in->node->snap.due_ms = 0;
+}
+
+static void record(struct install *in)
+{
+	struct node *n = in->node;
+	struct err e = { 0 };
+
+	in->state = RECORD;
+	in->req = (struct journal_req){ .cb = on_recorded, .arg = in };
+	repair_record(in->shard, &in->m, in->incarnation, &in->req);
+	/* The group of a sound replica has not got the entry. */
+	AN(in->repair || !in->req.install_keeps);
+	if (journal_submit(n->journal, &in->req)) {
+		err_set(&e, ERR_IO, "the journal takes no install");
+		node_fatal(n, &e);
+	}
+}
+
+static void freeze(struct install *in)
+{
+	struct shard *s = in->shard;
+	struct node *n = in->node;
+
+	if (in->repair) {
+		if (n->stopping || !repair_takes(s, &in->m))
+			install_end(in);
+		else
+			record(in);
+		return;
+	}
+	if (n->stopping ||
+	    !group_wants_snapshot(s->group, in->m.index, in->m.term)) {
+		group_freeze(s->group, false);
+		shard_refresh_deadline(s);
+		install_end(in);
+		return;
+	}
+	group_freeze(s->group, true);
+	shard_refresh_deadline(s);
+	if (store_checkpoint_running(s->store) || source_busy(s))
+		return;
+	source_drop(s); /* its folder goes */
+	group_void(s->group);
+	record(in);
+}
+
+static void in_force(struct install *in)
+{
+	struct shard *s = in->shard;
+	struct node *n = in->node;
+
+	s->install_bad = false;
+	install_end(in);
+	shard_reopen(s);
+	if (n->dead || s->id || !shard_works(s)) /* dead: its disk failed just now */
+		return;
+	if (!n->slots_epoch)
+		node_slots_load(n);
+	else
+		feature_load(n);
+}
+
+static void keep_run(struct disk_work *w)
+{
+	struct install *in = w->arg;
+
+	in->status = repair_keep(in->node->env.disk, in->shard->id,
+				 in->incarnation - 1, &in->kept, &in->err);
+}
+
+static void repaired(struct install *in)
+{
+	struct shard *s = in->shard;
+	uint64_t now_ms = clock_ms(in->node->env.clock);
+
+	log_event(LOG_INFO, "shard_repaired",
+		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " bytes=%" PRIu64
+		  " ms=%" PRIu64 " log=%s quarantine=%06u", s->id, in->m.index,
+		  in->peer, in->fetched, now_ms - s->repair.found_ms,
+		  in->req.install_keeps ? "kept" : "replaced", in->kept);
+	metric_add(M_REPAIRS, 1);
+	metric_observe_us(M_REPAIR_SECONDS,
+			  (now_ms - s->repair.found_ms) * 1000);
+	in_force(in);
+}
+
+static void keep_done(struct disk_work *w)
+{
+	struct install *in = w->arg;
+
+	/* What could not be moved is removed like any folder of the past. */
+	if (in->status) {
+		log_event(LOG_WARN, "quarantine_failed", "shard=%u why=%s",
+			  in->shard->id, log_quote(in->err.msg));
+		in->status = 0;
+		in->kept = 0;
+	}
+	if (install_work_over(in))
+		repaired(in);
+}
+
+static void swap(struct install *in)
+{
+	struct shard *s = in->shard;
+	struct node *n = in->node;
+
+	if (in->repair) {
+		/* A full disk has no room for what is of no use. */
+		if (n->level >= LEVEL_WARN) {
+			repaired(in);
+		} else {
+			in->state = KEEP;
+			install_work(in, keep_run, keep_done);
+		}
+		return;
+	}
+	/* What waits for the old group is answered. */
+	group_run(s->group);
+	if (n->dead || s->absent || !list_empty(&s->reads) || s->marking ||
+	    !group_quiet(s->group) || s->role == GROUP_LEADER)
+		return;
+	log_event(LOG_INFO, "snapshot_installed",
+		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " bytes=%" PRIu64
+		  " ms=%" PRIu64, s->id, in->m.index, in->peer, in->fetched,
+		  clock_ms(n->env.clock) - in->begun_ms);
+	n->snap.installed++;
+	metric_add(M_SNAP_INSTALLED, 1);
+	in_force(in);
+}
+
+static void install_tick(struct install *in, uint64_t now_ms)
+{
+	struct node *n = in->node;
+
+	switch (in->state) {
+	case FETCH:
+		if (n->stopping || n->level >= LEVEL_READONLY ||
+		    now_ms - in->heard_ms >= GIVE_UP_MS) {
+			install_end(in);
+		} else if (now_ms - in->heard_ms >= ASK_AGAIN_MS) {
+			install_ask_again(in);
+		}
+		break;
+	case FREEZE:
+		freeze(in);
+		break;
+	case SWAP:
+		swap(in);
+		break;
+	default:
+		break;
+	}
+}
+
+/* ---- offers --------------------------------------------------------------------------- */
+
+static void on_offer(struct node *n, uint64_t peer, struct cursor *c)
+{
+	struct snap_manifest m;
+	struct err e = { 0 };
+	struct install *in;
+	struct shard *s;
+	uint64_t now_ms = clock_ms(n->env.clock);
+	const struct journal_shard *js;
+
+	if (snap_decode(&m, c->p, cursor_left(c), &e) ||
+	    m.shard >= n->n_shards ||
+	    memcmp(m.cluster_id, n->cfg.cluster_id, 16)) {
+		log_event(LOG_WARN, "peer_message_refused",
+			  "peer=%" PRIu64 " why=%s", peer,
+			  log_quote(e.code ? e.msg : "foreign snapshot"));
+		if (!e.code)
+			snap_release(&m);
+		return;
+	}
+	s = &n->shards[m.shard];
+	in = s->install;
+	/* A full disk has other use for its reserve. */
+	if (s->absent || s->going || n->stopping || n->level >= LEVEL_REFUSE ||
+	    (s->faulty && !repair_takes(s, &m)))
+		goto no;
+	if (!s->faulty && !group_wants_snapshot(s->group, m.index, m.term)) {
+		group_tell_matched(s->group, peer);
+		goto no;
+	}
+	/* A newer one takes over from one that is gone or has fallen silent. */
+	if (in && in->state == FETCH && in->m.id != m.id &&
+	    (in->peer == peer || now_ms - in->heard_ms >= ASK_AGAIN_MS)) {
+		install_end(in);
+		in = NULL;
+	}
+	if (in || s->install || now_ms < s->install_retry_ms ||
+	    n->snap.installs >= SNAP_INSTALLS_MAX)
+		goto no;
+	js = journal_shard(n->journal, s->id);
+	in = s->install = xcalloc(1, sizeof *in);
+	n->snap.installs++;
+	in->shard = s;
+	in->node = n;
+	in->repair = s->faulty;
+	in->peer = peer;
+	in->m = m;
+	in->incarnation = (js->incarnation ? js->incarnation : 1) + 1;
+	in->begun_ms = in->heard_ms = now_ms;
+	log_event(LOG_INFO, in->repair ? "repair_begins" : "install_begins",
+		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " segments=%u"
+		  " id=%016" PRIx64, s->id, m.index, peer, m.n_segments, m.id);
+	install_prepare(in);
+	return;
+no:
+	snap_release(&m);
+}
+
+/* ---- for the node ----------------------------------------------------------------------- */
+
+bool snap_on_message(struct node *n, uint64_t peer, uint8_t type,
+		     struct cursor *c)
+{
+	switch (type) {
+	case MSG_SNAP_OFFER:
+		on_offer(n, peer, c);
+		return true;
+	case MSG_SNAP_GET:
+		source_on_get(n, peer, c);
+		return true;
+	case MSG_SNAP_DATA:
+		install_on_data(n, peer, c);
+		return true;
+	case MSG_SNAP_GONE:
+		install_on_gone(n, peer, c);
+		return true;
+	case MSG_SNAP_BAD:
+		source_on_bad(n, peer, c);
+		return true;
+	case MSG_REPAIR_ASK:
+		repair_on_ask(n, peer, c);
+		return true;
+	default:
+		return false;
+	}
+}
+
+/* What was asked for on the old link does not come any more. */
+void snap_on_up(struct node *n, uint64_t peer)
+{
+	uint32_t i;
+
+	for (i = 0; i < n->n_shards && n->snap.installs; i++) {
+		struct install *in = n->shards[i].install;
+
+		if (in && in->state == FETCH && in->peer == peer)
+			install_ask_again(in);
+	}
+}
+
+/* An install that was under way when the damage was found: before its record there
+ * is nothing of it, after that its folder is the cure. */
+static void faulty_tick(struct shard *s, uint64_t now_ms)
+{
+	source_drop(s);
+	if (s->install && (s->install->repair || s->install->state == SWAP))
+		install_tick(s->install, now_ms);
+	else if (s->install && s->install->state < RECORD)
+		install_end(s->install);
+	if (s->faulty)
+		repair_tick(s, now_ms);
+}
+
+void snap_tick(struct node *n, uint64_t now_ms)
+{
+	uint32_t i;
+
+	n->snap.due_ms = now_ms + TICK_MS;
+	for (i = 0; i < n->n_shards && !n->dead; i++) {
+		struct shard *s = &n->shards[i];
+		bool swapping;
+
+		if (s->absent) {
+			if (s->install && s->install->state < RECORD)
+				install_end(s->install);
+			source_drop(s);
+			continue;
+		}
+		if (s->faulty) {
+			faulty_tick(s, now_ms);
+			continue;
+		}
+		swapping = s->install && s->install->state >= FREEZE;
+		if (s->install)
+			install_tick(s->install, now_ms); /* may end it */
+		if (swapping)
+			n->snap.due_ms = now_ms + FREEZE_TICK_MS;
+		else if (shard_works(s) && !n->dead)
+			source_tick(s, now_ms);
+	}
+	if (n->snap.gets_n)
+		n->snap.due_ms = now_ms + FREEZE_TICK_MS;
+}
+
+uint64_t snap_deadline_ms(const struct node *n)
+{
+	return n->snap.installs || n->snap.sources || n->snap.gets_n
+		       ? n->snap.due_ms
+		       : UINT64_MAX;
+}
+
+bool snap_gone(struct shard *s)
+{
+	if (s->install && s->install->state < RECORD)
+		install_end(s->install);
+	if (!source_busy(s))
+		source_drop(s);
+	return !s->install && !s->source && !s->removal;
+}
+
+void snap_close(struct shard *s)
+{
+	if (s->install) {
+		s->install->running = false;
+		install_end(s->install);
+	}
+	source_drop(s);
+	free(s->removal);
+	s->removal = NULL;
+}

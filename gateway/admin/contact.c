@@ -1,0 +1,45 @@
+/* The admin command account-protect gives an account the default settings, unless it already
+ * has some. From then on its shard distinguishes contacts from non-contacts. */
+#include "base/assert.h"
+#include "services/account/contact.h"
+#include "gateway/admin/admin_impl.h"
+#include "gateway/auto_accept.h"
+
+static void on_protected(struct route_call *c, int err, const struct result *res)
+{
+	struct admin_req *r = c->arg;
+
+	if (r->g->env.met)
+		met_forget(r->g->env.met, r->account, 0);
+	if (!admin_came_through(r, err, res))
+		return;
+	if (res->status && res->status != ST_IF_MATCH)
+		admin_refused(r, res->status);
+	else
+		admin_ok(r, NULL);
+}
+
+void admin_account_protect(struct admin_req *r)
+{
+	/* A device has epoch 1 until it is revoked. `expect` 1 means "only if absent". */
+	const struct contact defaults = { .op = CONTACT_SETTINGS, .epoch = 1, .expect = 1 };
+	struct buf bytes = BUF_INIT;
+	struct route_call *c;
+	uint64_t device;
+
+	if (!admin_want_account(r) || !admin_want_num(r, "device", 1, UINT32_MAX, &device))
+		return;
+	c = admin_call(r, on_protected);
+	if (!c)
+		return;
+	contact_encode(&bytes, &defaults);
+	if (route_keep(c->route, c, bytes.data, bytes.len)) {
+		admin_came_through(r, ERR_UNAVAILABLE, NULL);
+	} else {
+		c->cmd = (struct cmd){ .type = CMD_CONTACT, .account = r->account,
+				       .device = (uint32_t)device, .bytes = c->body.data,
+				       .bytes_len = (uint32_t)c->body.len };
+		AZ(route_propose(c->route, c));
+	}
+	buf_release(&bytes);
+}

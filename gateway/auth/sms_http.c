@@ -1,0 +1,242 @@
+/* Providers that are asked by HTTP: whoever takes a POST of JSON, and Twilio's API
+ * (https://www.twilio.com/docs/messaging/api/message-resource), which others speak. */
+#include "base/alloc.h"
+#include "base/logf.h"
+#include "base/metric.h"
+#include "base/os/fetch.h"
+#include "gateway/gateway_impl.h"
+#include "base/crypto/secret.h"
+#include "gateway/auth/sms.h"
+
+#include <ctype.h>
+#include <stdlib.h>
+#include <string.h>
+
+struct sms_http {
+	struct fetch *fetch;
+	const struct conf *conf;
+	char *url, *secret, *bearer; /* bearer: the field of webhook's token */
+};
+
+struct sending {
+	struct fetch_req req;
+	struct sms *sms;
+	struct buf body;
+};
+
+static void sending_free(struct sending *s)
+{
+	secret_release(&s->body);
+	free(s);
+}
+
+static enum sms_outcome outcome_of(unsigned status)
+{
+	switch (status) {
+	case 200 ... 299:
+		return SMS_ACCEPTED;
+	case 400:
+	case 404:
+	case 410:
+	case 422:
+		return SMS_REFUSED;
+	case 428:
+		return SMS_CHALLENGE;
+	default:
+		return SMS_LATER;
+	}
+}
+
+static void on_done(struct fetch_req *r, unsigned status, const struct buf *answer,
+		    const char *why)
+{
+	static const char *const names[] = { "accepted", "refused", "later", "challenge" };
+	enum sms_outcome outcome = outcome_of(status);
+	struct sending *s = r->arg;
+	struct sms *m = s->sms;
+
+	metric_add_label(M_SMS, names[outcome], 1);
+	/* The answer is not for the log: it may repeat the number. */
+	if (outcome == SMS_REFUSED || outcome == SMS_LATER)
+		log_event(LOG_WARN, "sms_failed", "status=%u why=%s", status,
+			  log_quote(why ? why : "refused"));
+	sending_free(s);
+	m->said = answer;
+	m->done(m, outcome);
+}
+
+static void send_body(struct sms_http *p, struct sms *m, struct sending *s)
+{
+	s->sms = m;
+	s->req.url = p->url;
+	s->req.body = s->body.data;
+	s->req.body_len = s->body.len;
+	s->req.timeout_ms = (uint32_t)p->conf->registration.timeout_ms;
+	s->req.near = p->conf->registration.near;
+	s->req.done = on_done;
+	s->req.arg = s;
+	m->sending = s;
+	if (fetch_send(p->fetch, &s->req)) {
+		metric_add_label(M_SMS, "later", 1);
+		sending_free(s);
+		m->done(m, SMS_LATER);
+	}
+}
+
+static void http_cancel(void *state, struct sms *m)
+{
+	struct sending *s = m->sending;
+
+	(void)state;
+	fetch_cancel(&s->req);
+	sending_free(s);
+	m->sending = NULL;
+}
+
+static void http_close_sms(void *state)
+{
+	struct sms_http *p = state;
+
+	if (p->secret)
+		explicit_bzero(p->secret, strlen(p->secret));
+	if (p->bearer)
+		explicit_bzero(p->bearer, strlen(p->bearer));
+	free(p->secret);
+	free(p->bearer);
+	free(p->url);
+	free(p);
+}
+
+static int http_open_sms(struct gateway *g, struct sms_http **out, struct err *e)
+{
+	const struct conf *c = g->conf;
+	struct buf b = BUF_INIT;
+	struct sms_http *p;
+	int rv = 0;
+
+	if (*c->registration.secret) {
+		rv = secret_read(c->registration.secret, &b, e);
+		while (!rv && b.len && isspace(b.data[b.len - 1]))
+			b.len--;
+		buf_u8(&b, 0);
+		if (!rv && strpbrk((const char *)b.data, "\r\n"))
+			rv = err_set(e, ERR_FORMAT, "%s: more than one line",
+				     c->registration.secret);
+	}
+	if (!rv && !g->fetch)
+		rv = fetch_open(&g->fetch, g->loop, e);
+	if (!rv) {
+		p = xcalloc(1, sizeof *p);
+		p->fetch = g->fetch;
+		p->conf = c;
+		p->secret = b.len ? xstrdup((const char *)b.data) : NULL;
+		*out = p;
+	}
+	secret_release(&b);
+	return rv ? err_wrap(e, "registration.secret") : 0;
+}
+
+/* ---- any server that takes JSON ------------------------------------------------------- */
+
+static int webhook_open(struct gateway *g, void **state, struct err *e)
+{
+	struct sms_http *p;
+	int rv;
+
+	if (!*g->conf->registration.url)
+		return err_set(e, ERR_CONFIG, "registration.provider = webhook needs "
+			       "registration.url");
+	rv = http_open_sms(g, &p, e);
+	if (rv)
+		return rv;
+	p->url = xstrdup(g->conf->registration.url);
+	if (p->secret)
+		p->bearer = xasprintf("Authorization: Bearer %s", p->secret);
+	*state = p;
+	return 0;
+}
+
+/* Nothing in it needs an escape: our own text, digits, letters and dashes. */
+static void webhook_send(void *state, struct sms *m)
+{
+	struct sms_http *p = state;
+	struct sending *s = xcalloc(1, sizeof *s);
+
+	buf_printf(&s->body, "{\"to\":\"%s\",\"text\":\"%s\",\"code\":\"%s\","
+		   "\"locale\":\"%s\",\"ref\":\"%s\"", m->to, m->text, m->code,
+		   m->locale, m->ref);
+	if (*m->answer)
+		buf_printf(&s->body, ",\"answer\":\"%s\"", m->answer);
+	buf_u8(&s->body, '}');
+	s->req.headers[0] = "Content-Type: application/json";
+	s->req.headers[1] = p->bearer;
+	send_body(p, m, s);
+}
+
+const struct sms_provider sms_webhook = {
+	"webhook", webhook_open, webhook_send, http_cancel, http_close_sms,
+};
+
+/* ---- Twilio ----------------------------------------------------------------------------- */
+
+static int twilio_open(struct gateway *g, void **state, struct err *e)
+{
+	const struct conf *c = g->conf;
+	const char *base = *c->registration.url ? c->registration.url
+						: "https://api.twilio.com";
+	struct sms_http *p;
+	size_t sid;
+	int rv;
+
+	if (!*c->registration.from || !*c->registration.secret)
+		return err_set(e, ERR_CONFIG, "registration.provider = twilio needs "
+			       "registration.secret and registration.from");
+	rv = http_open_sms(g, &p, e);
+	if (rv)
+		return rv;
+	sid = p->secret ? strspn(p->secret, "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
+					    "abcdefghijklmnopqrstuvwxyz0123456789")
+			: 0;
+	if (!sid || p->secret[sid] != ':') {
+		http_close_sms(p);
+		return err_set(e, ERR_CONFIG, "%s: not ACCOUNT:TOKEN",
+			       c->registration.secret);
+	}
+	p->url = xasprintf("%.*s/2010-04-01/Accounts/%.*s/Messages.json",
+			   (int)strlen(base) - (base[strlen(base) - 1] == '/'), base,
+			   (int)sid, p->secret);
+	*state = p;
+	return 0;
+}
+
+static void put_form(struct buf *b, const char *name, const char *value)
+{
+	buf_printf(b, "%s%s=", b->len ? "&" : "", name);
+	for (; *value; value++) {
+		unsigned char c = (unsigned char)*value;
+
+		if (isalnum(c) || strchr("-._~", c))
+			buf_u8(b, c);
+		else
+			buf_printf(b, "%%%02X", c);
+	}
+}
+
+static void twilio_send(void *state, struct sms *m)
+{
+	struct sms_http *p = state;
+	struct sending *s = xcalloc(1, sizeof *s);
+	const char *from = p->conf->registration.from;
+
+	put_form(&s->body, "To", m->to);
+	put_form(&s->body, strncmp(from, "MG", 2) ? "From" : "MessagingServiceSid",
+		 from);
+	put_form(&s->body, "Body", m->text);
+	s->req.headers[0] = "Content-Type: application/x-www-form-urlencoded";
+	s->req.user = p->secret;
+	send_body(p, m, s);
+}
+
+const struct sms_provider sms_twilio = {
+	"twilio", twilio_open, twilio_send, http_cancel, http_close_sms,
+};

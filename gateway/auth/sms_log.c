@@ -1,0 +1,81 @@
+/* Codes for who works on this machine. */
+#include "base/os/addr.h"
+#include "base/alloc.h"
+#include "base/logf.h"
+#include "gateway/gateway_impl.h"
+#include "gateway/auth/sms.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+struct sms_file {
+	struct clock *clock;
+	int fd;
+};
+
+static int log_open(struct gateway *g, void **state, struct err *e)
+{
+	const struct conf *c = g->conf;
+	struct sms_file *f;
+	struct addr a;
+	char *path;
+	int fd;
+
+	if (!c->registration.log_anywhere &&
+	    (addr_parse(&a, c->gateway.listen, e) || !addr_is_loopback(&a)))
+		return err_set(e, ERR_CONFIG, "registration.provider = log gives "
+			       "every number to who reads the log, and "
+			       "gateway.listen = %s is open to others: choose "
+			       "another, or registration.log_anywhere = yes",
+			       c->gateway.listen);
+	path = xasprintf("%s/sms.log", c->node.data);
+	fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW,
+		  0600);
+	if (fd < 0) {
+		err_errno(e, errno, "open %s", path);
+		free(path);
+		return ERR_IO;
+	}
+	free(path);
+	f = xcalloc(1, sizeof *f);
+	f->clock = g->clock;
+	f->fd = fd;
+	*state = f;
+	return 0;
+}
+
+static void log_send(void *state, struct sms *m)
+{
+	struct sms_file *f = state;
+	struct buf b = BUF_INIT;
+	ssize_t n;
+
+	log_event(LOG_INFO, "sms", "to=%s code=%s", m->to, m->code);
+	buf_printf(&b, "{\"to\":\"%s\",\"code\":\"%s\",\"text\":\"%s\",\"time\":%"
+		   PRIu64 "}\n", m->to, m->code, m->text, clock_wall_ms(f->clock));
+	n = write(f->fd, b.data, b.len);
+	m->done(m, n == (ssize_t)b.len ? SMS_ACCEPTED : SMS_LATER);
+	buf_release(&b);
+}
+
+static void log_cancel(void *state, struct sms *m)
+{
+	(void)state;
+	(void)m;
+}
+
+static void log_close(void *state)
+{
+	struct sms_file *f = state;
+
+	close(f->fd);
+	free(f);
+}
+
+const struct sms_provider sms_log = {
+	"log", log_open, log_send, log_cancel, log_close,
+};

@@ -1,0 +1,92 @@
+/* Determines the client address of an HTTP request, and applies the rules that depend on it.
+ *
+ * The address of the connection is the TCP peer, or the source in the PROXY header. If
+ * that address is a trusted proxy and gateway.forwarded is set, X-Forwarded-For overrides
+ * it for each request. */
+#include "gateway/http/http_impl.h"
+#include "base/metric.h"
+#include "gateway/net/proxy_decode.h"
+#include "gateway/rest/rest.h"
+
+#include <string.h>
+#include <strings.h>
+
+#define FORWARDED_FOR "X-Forwarded-For"
+
+struct header_scan {
+	struct forwarded_chain chain;
+	const struct cidr_list *trusted;
+};
+
+static struct in6_addr connection_address(const struct http_req *r)
+{
+	const union MHD_ConnectionInfo *info =
+		MHD_get_connection_info(r->mc, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
+
+	return info ? ipaddr_from_sockaddr(info->client_addr) : in6addr_any;
+}
+
+static enum MHD_Result scan_header(void *arg, enum MHD_ValueKind kind, const char *name,
+				   const char *value)
+{
+	struct header_scan *scan = arg;
+
+	(void)kind;
+	if (strcasecmp(name, FORWARDED_FOR) == 0)
+		forwarded_chain_add(&scan->chain, scan->trusted, value, strlen(value));
+	return MHD_YES;
+}
+
+static struct forwarded_chain resolve_client(const struct http_req *r)
+{
+	struct header_scan scan = { { .client = connection_address(r) }, &r->g->proxy.trusted };
+
+	if (r->g->conf->gateway.forwarded && cidr_list_contains(scan.trusted, &scan.chain.client))
+		MHD_get_connection_values(r->mc, MHD_HEADER_KIND, scan_header, &scan);
+	return scan.chain;
+}
+
+bool http_address(const struct http_req *r, uint8_t out[8])
+{
+	struct in6_addr client = resolve_client(r).client;
+
+	admit_key(&client, out);
+	return proxy_limits_apply(&r->g->proxy, &client);
+}
+
+bool http_client_is_private(struct http_req *r)
+{
+	struct forwarded_chain chain = resolve_client(r);
+
+	/* Forwarding information that was not evaluated indicates an untrusted proxy,
+	 * whose private address reveals nothing about its client. */
+	if (chain.relayed || (!chain.entries && http_field(r, FORWARDED_FOR)) ||
+	    http_field(r, "Forwarded"))
+		return false;
+	return ipaddr_is_private(&chain.client);
+}
+
+bool http_admit_proxied(struct http_req *r, const char *path)
+{
+	struct gateway *g = r->g;
+	struct peer *p = http_peer(r);
+	struct in6_addr a = connection_address(r);
+
+	if (!p || !proxy_hides_client(&g->proxy, &a))
+		return true; /* listen_admit() has charged the client */
+	/* An upgrade takes the connection out of the proxy's pool, so it always counts. */
+	if (p->charged && !http_field(r, "Upgrade"))
+		return true;
+	a = resolve_client(r).client;
+	/* A rate-limited health check would take this node out of service. */
+	if (proxy_hides_client(&g->proxy, &a) &&
+	    (strcmp(path, "/readyz") == 0 || strcmp(path, "/livez") == 0))
+		return true;
+	p->charged = admit_connect(&g->admit, &a, clock_ms(g->clock));
+	if (p->charged)
+		return true;
+	metric_add(M_CONNECTS_REFUSED, 1);
+	r->close = true;
+	rest_rate(r, "connections", (ADMIT_REFILL_S * 1000 + g->admit.burst - 1) / g->admit.burst);
+	return false;
+}

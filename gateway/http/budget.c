@@ -1,0 +1,211 @@
+/* Limits on what the HTTP requests of one client may occupy. They are checked when the
+ * header arrives, before any of the body is buffered.
+ *
+ * The limits apply per device, not per account: the token of a removed device verifies
+ * until it expires, and must not be able to lock the remaining devices out. The account as
+ * a whole is bounded by the scheduler (scheduler.h). Media transfers and rejections need no
+ * token, so they are counted per account or address. */
+#include "gateway/http/http_impl.h"
+#include "base/alloc.h"
+#include "base/crypto/hash.h"
+#include "base/metric.h"
+#include "gateway/rest/rest.h"
+#include "media/service.h"
+
+#include <stdlib.h>
+
+#define DEVICE_REQUESTS_MAX 64
+#define DEVICE_BODY_BYTES_MAX (4u << 20)
+#define TRANSFER_SHARE 4 /* a client may hold a quarter as many transfers as are free */
+#define RETRY_MS 1000
+#define DELAY_STEP_MS 20
+
+/* Two expiring sets of devices, kept in the rate limiter's bounded table. */
+static const struct limit checked_devices = { "checked-devices", 1, 2000 };
+static const struct limit removed_devices = { "removed-devices", 1, 86400000 };
+
+static const struct limit prompt_rejections = { "prompt-rejections", 100, 100 };
+
+struct http_usage {
+	uint64_t key;
+	uint64_t body_bytes;
+	uint32_t requests;
+};
+
+/* Counts one more request under `key`. */
+static struct http_usage *acquire_usage(struct http *h, uint64_t key)
+{
+	struct http_usage *u = map_get(&h->usage, key);
+
+	if (!u) {
+		u = xcalloc(1, sizeof *u);
+		u->key = key;
+		map_put(&h->usage, key, u);
+	}
+	u->requests++;
+	return u;
+}
+
+static void release_usage(struct http *h, struct http_usage **u)
+{
+	if (*u && --(*u)->requests == 0)
+		free(map_del(&h->usage, (*u)->key));
+	*u = NULL;
+}
+
+uint64_t http_client(const struct http_req *r)
+{
+	return http_peer(r)->sched.client->key;
+}
+
+void http_report_buffers(struct http_req *r)
+{
+	sched_set_buffered(&r->g->sched, &http_peer(r)->sched,
+			   r->reserved + r->keep.cap + r->reply.cap +
+				   (r->delayed ? MHD_MEMORY : 0) +
+				   (r->transfers || r->part ? HTTP_BLOCK : 0));
+}
+
+static void on_device_checked(struct route_call *c, int err, const struct result *res)
+{
+	const uint64_t device[] = { c->query.account, c->query.device };
+	struct gateway *g = c->arg;
+
+	if (!err && res->status == ST_DEVICE_REMOVED)
+		limits_take(&g->limits, &removed_devices, device, sizeof device,
+			    clock_ms(g->clock), NULL);
+	route_put(&g->route, c);
+}
+
+/* Handlers charge the account's rate limits before the shard rejects a removed device. To
+ * stop such a device from draining them, active devices are looked up in the background. */
+static bool device_is_known_removed(struct gateway *g, const struct token_claims *claims)
+{
+	const uint64_t device[] = { claims->account, claims->device };
+	uint64_t now_ms = clock_ms(g->clock);
+	struct route_call *c;
+
+	if (limits_exhausted(&g->limits, &removed_devices, device, sizeof device, now_ms))
+		return true;
+	if (limits_take(&g->limits, &checked_devices, device, sizeof device, now_ms, NULL))
+		return false;
+	c = route_get(&g->route);
+	if (c) {
+		c->id = claims->account;
+		c->cb = on_device_checked;
+		c->arg = g;
+		c->query = (struct query){ .type = QUERY_ACCOUNT, .account = claims->account,
+					   .device = claims->device };
+		route_query(&g->route, c);
+	}
+	return false;
+}
+
+bool http_admit_device(struct http_req *r)
+{
+	const uint64_t device[] = { r->claims.account, r->claims.device };
+
+	if (r->usage)
+		return true;
+	if (device_is_known_removed(r->g, &r->claims)) {
+		http_problem_status(r, ST_DEVICE_REMOVED);
+		return false;
+	}
+	sched_assign(&r->g->sched, &http_peer(r)->sched, r->claims.account);
+	r->usage = acquire_usage(r->g->http, xxh3(device, sizeof device));
+	r->usage->body_bytes += r->reserved;
+	/* A stolen token must not be able to block the signed request that revokes it. */
+	if (r->usage->requests <= DEVICE_REQUESTS_MAX || r->route->bearer == HTTP_SIGNED)
+		return true;
+	rest_rate(r, "open-requests", RETRY_MS);
+	return false;
+}
+
+bool http_reserve_body(struct http_req *r)
+{
+	if (r->usage) {
+		/* The last body may overshoot, so that one of any permitted size fits. */
+		if (r->length > HTTP_BODY_SMALL &&
+		    (r->usage->body_bytes >= DEVICE_BODY_BYTES_MAX ||
+		     !sched_may_buffer(&r->g->sched, &http_peer(r)->sched, r->length))) {
+			rest_rate(r, "request-bodies", RETRY_MS);
+			return false;
+		}
+		r->usage->body_bytes += r->length;
+	}
+	r->reserved = r->length;
+	http_report_buffers(r);
+	return true;
+}
+
+/* A client's limit shrinks with the number of free slots, so the last slots go to clients
+ * that have none (dynamic thresholds: Choudhury and Hahne, IEEE/ACM ToN 1998). */
+bool http_admit_transfer(struct http_req *r)
+{
+	struct gateway *g = r->g;
+	uint64_t used = gateway_slots_used(g), max = g->conf->gateway.max_connections;
+	uint64_t free_slots = used < max ? (max - used) / GATEWAY_TRANSFER_FDS : 0;
+
+	if (free_slots > DEPOT_OPEN_MAX - g->depot->open)
+		free_slots = DEPOT_OPEN_MAX - g->depot->open;
+	AZ(r->transfers);
+	r->transfers = acquire_usage(g->http, http_client(r));
+	if ((r->transfers->requests - 1ull) * TRANSFER_SHARE >= free_slots) {
+		release_usage(g->http, &r->transfers);
+		rest_rate(r, "transfers", RETRY_MS);
+		return false;
+	}
+	g->depot->open++;
+	http_report_buffers(r);
+	return true;
+}
+
+void http_release_budget(struct http_req *r)
+{
+	if (r->usage)
+		r->usage->body_bytes -= r->reserved;
+	r->reserved = 0;
+	if (r->transfers)
+		r->g->depot->open--;
+	release_usage(r->g->http, &r->usage);
+	release_usage(r->g->http, &r->transfers);
+}
+
+bool http_delay_rejection(struct http_req *r)
+{
+	uint64_t client = http_client(r), now_ms = clock_ms(r->g->clock);
+	uint64_t delay_ms = r->g->conf->gateway.reject_delay_ms;
+
+	if (r->delayed || !delay_ms || r->g->http->closing ||
+	    !limits_take(&r->g->limits, &prompt_rejections, &client, sizeof client, now_ms, NULL))
+		return false;
+	r->delayed = true;
+	if (r->drop) /* a rejected upload must not keep its files and its lock while it waits */
+		r->drop(r);
+	r->drop = NULL;
+	http_release_budget(r);
+	http_report_buffers(r);
+	metric_add(M_REJECTIONS_DELAYED, 1);
+	/* Jitter spreads out the reconnections, and rounding lets requests share a wake-up. */
+	delay_ms += rand_below(r->g->rand, delay_ms) + DELAY_STEP_MS;
+	http_later(r, delay_ms - (now_ms + delay_ms) % DELAY_STEP_MS, http_wake);
+	return true;
+}
+
+/* Only failures are limited. Valid credentials work even when the limit is exhausted, or
+ * one client could lock out all others that share its address. Closing the connection
+ * discards pipelined requests, and gateway.connects limits new connections. */
+void http_auth_failed(struct http_req *r, const char *detail)
+{
+	const struct limit failures = { "auth-failures",
+					(uint32_t)r->g->conf->gateway.auth_failures, 1000 };
+	uint64_t wait_ms = limits_take(&r->g->limits, &failures, &http_peer(r)->address, 8,
+				       clock_ms(r->g->clock), NULL);
+
+	if (!wait_ms) {
+		http_problem(r, 401, "token-invalid", "The token was refused", detail);
+		return;
+	}
+	r->close = true;
+	rest_rate(r, failures.name, wait_ms);
+}

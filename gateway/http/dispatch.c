@@ -1,0 +1,212 @@
+/* The head of a request: our own check (header_check.c), its route, its token.  What is refused
+ * here has sent no byte of its body yet. */
+#include "gateway/http/http_impl.h"
+#include "base/metric.h"
+#include "gateway/http/header_check.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+static enum MHD_Result on_field(void *cls, enum MHD_ValueKind kind,
+				const char *name, size_t name_len,
+				const char *value, size_t value_len)
+{
+	(void)kind;
+	head_field(cls, name, name_len, value, value_len);
+	return MHD_YES;
+}
+
+/* The path against a route's; "{}" takes one non-empty segment.  A segment too long for
+ * any identifier becomes an empty parameter, which the route's handler rejects. */
+static bool path_matches(const char *path, const char *want, char *param)
+{
+	for (; *want; want++, path++) {
+		if (want[0] == '{' && want[1] == '}') {
+			size_t n = strcspn(path, "/"), kept = n < HTTP_PARAM_MAX ? n : 0;
+
+			if (n == 0)
+				return false;
+			memcpy(param, path, kept);
+			param[kept] = 0;
+			path += n - 1;
+			want++;
+		} else if (*path != *want) {
+			return false;
+		}
+	}
+	return *path == 0;
+}
+
+static const struct http_route *const tables[] = {
+	rest_system, rest_messages, rest_account, rest_register,
+	rest_tokens, rest_link, rest_devices, rest_keys, rest_groups, rest_people,
+	rest_transparency, rest_discovery, rest_media, rest_pictures,
+	rest_push,
+};
+
+static const struct http_route *look_up(struct http_req *r, const char *method,
+					const char *path)
+{
+	unsigned i;
+
+	for (i = 0; i < sizeof tables / sizeof tables[0]; i++) {
+		const struct http_route *t;
+
+		for (t = tables[i]; t->method; t++)
+			if (strcmp(method, t->method) == 0 &&
+			    path_matches(path, t->path, r->param))
+				return t;
+	}
+	return NULL;
+}
+
+/* HEAD is a GET whose content stays here, where it is nothing of its own. */
+static const struct http_route *find_route(struct http_req *r, const char *method,
+					   const char *path)
+{
+	const struct http_route *t = look_up(r, method, path);
+
+	r->head = strcmp(method, "HEAD") == 0;
+	return t || !r->head ? t : look_up(r, "GET", path);
+}
+
+/* There is no such route: perhaps the resource has other methods. */
+static void no_route(struct http_req *r, const char *path)
+{
+	struct buf can = BUF_INIT;
+	unsigned i;
+
+	for (i = 0; i < sizeof tables / sizeof tables[0]; i++) {
+		const struct http_route *t;
+
+		for (t = tables[i]; t->method; t++)
+			if (strcmp(t->method, "HEAD") != 0 &&
+			    path_matches(path, t->path, r->param))
+				buf_printf(&can, "%s%s", can.len ? ", " : "",
+					   strcmp(t->method, "GET") ? t->method
+								    : "GET, HEAD");
+	}
+	if (can.len) {
+		buf_u8(&can, 0);
+		http_say(r, "Allow", "%s", (char *)can.data);
+		http_problem(r, 405, "method-not-allowed",
+			     "The resource has no such method", NULL);
+	} else {
+		http_problem(r, 404, "not-found", "No such resource", NULL);
+	}
+	buf_release(&can);
+}
+
+static bool is_json(const char *type)
+{
+	static const char json[] = "application/json";
+	size_t n = sizeof json - 1;
+
+	return type && strncasecmp(type, json, n) == 0 &&
+	       (type[n] == 0 || type[n] == ';' || type[n] == ' ');
+}
+
+bool http_bearer(struct http_req *r)
+{
+	const char *auth = http_field(r, MHD_HTTP_HEADER_AUTHORIZATION);
+	const char *why = "no bearer token";
+	enum token_verdict v = TOKEN_MISSING;
+
+	if (auth && strncasecmp(auth, "Bearer ", 7) == 0)
+		v = token_verify(r->g->keys, auth + 7, strlen(auth + 7),
+				 clock_wall_ms(r->g->clock) / 1000, &r->claims,
+				 &why);
+	if (v == TOKEN_OK)
+		return http_admit_device(r);
+	metric_add_label(M_TOKENS_REFUSED, token_problem(v), 1);
+	if (v == TOKEN_INVALID)
+		http_auth_failed(r, why);
+	else
+		http_problem(r, 401, token_problem(v), "The token was refused", why);
+	return false;
+}
+
+size_t http_body_max(const struct http_route *t)
+{
+	if (t->body == HTTP_STREAM)
+		return SIZE_MAX; /* the handler knows */
+	return t->body > 1 ? t->body : t->body * HTTP_BODY_SMALL;
+}
+
+static void reject_large_body(struct http_req *r)
+{
+	char detail[128];
+
+	snprintf(detail, sizeof detail, "the body is %llu bytes, the limit of this route is %zu",
+		 (unsigned long long)r->length, http_body_max(r->route));
+	http_problem(r, 413, "too-large", "The body is too large", detail);
+}
+
+/* The body that the head speaks of, against the route's; false: answered. */
+static bool body_good(struct http_req *r)
+{
+	const char *length = http_field(r, MHD_HTTP_HEADER_CONTENT_LENGTH);
+	bool stream = r->route->body == HTTP_STREAM;
+
+	r->length = length ? strtoull(length, NULL, 10) : 0;
+	if (http_field(r, "Transfer-Encoding") ||
+	    (r->route->body && !stream && !length))
+		http_problem(r, 411, "length-required",
+			     "A body needs a Content-Length", NULL);
+	else if (r->length > http_body_max(r->route))
+		reject_large_body(r);
+	else if (r->route->body && !stream && !is_json(http_field(r, "Content-Type")))
+		http_problem(r, 415, "media-type", "The body is not JSON", NULL);
+	return !r->status;
+}
+
+/* peek.c sees only the first read of a connection, so every head is measured here. */
+static bool head_too_large(const struct http_req *r)
+{
+	const union MHD_ConnectionInfo *info =
+		MHD_get_connection_info(r->mc, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
+
+	return info && info->header_size > HEAD_MAX;
+}
+
+void http_head(struct http_req *r, const char *url, const char *method,
+	       const char *version)
+{
+	const char *why;
+	struct head h;
+
+	head_begin(&h, method, version, r->target, r->target_len);
+	MHD_get_connection_values_n(r->mc, MHD_HEADER_KIND, on_field, &h);
+	why = head_end(&h);
+	r->v10 = h.v10;
+	if (head_too_large(r)) {
+		r->close = true;
+		http_problem(r, 431, "bad-request", "Malformed request head",
+			     "the head is too long");
+		return;
+	}
+	if (why) {
+		r->close = true;
+		http_problem(r, 400, "bad-request", "Malformed request head",
+			     why);
+		return;
+	}
+	if (!http_admit_proxied(r, url))
+		return;
+	r->route = find_route(r, method, url);
+	if (!r->route) {
+		r->close = http_field(r, MHD_HTTP_HEADER_CONTENT_LENGTH) ||
+			   http_field(r, "Transfer-Encoding");
+		no_route(r, url);
+		return;
+	}
+	if (!body_good(r))
+		r->close = true;
+	else if (r->route->bearer && !http_bearer(r))
+		/* Whoever has no account has no memory here either. */
+		r->close |= r->length > 0;
+	else if (r->route->body != HTTP_STREAM && !http_reserve_body(r))
+		r->close = true;
+}

@@ -1,0 +1,582 @@
+/* HTTP through libmicrohttpd, which parses and nothing else.
+ *
+ * The way of a request
+ *   - the acceptor, or the TLS bridge, looks at the first head (peek.c) and gives
+ *     the socket to MHD_add_connection
+ *   - on_target keeps the raw target and makes the request object
+ *   - on_request, first call: our own check of the head (header_check.c), then the route
+ *     and the token (dispatch.c); a refusal is queued here, before any body byte,
+ *     and closes the connection where one would follow
+ *   - further calls gather the body; the last one calls the handler, which answers
+ *     at once or later (the connection is suspended then).  Bodies that do not fit
+ *     into memory go to the handler as they come (stream.c), long ones past the
+ *     library (direct_io.c)
+ *   - the check of the head and the handler each need the scheduler's permission. Without
+ *     it the connection is suspended, and on_resume() runs the step later
+ *   - the answer (response.c)
+ *   - /v1/stream leaves with MHD_UPGRADE_ACTION_CLOSE: a copy of the descriptor
+ *     (with TLS: the client's own, as the bridge ends) goes on in gateway/ws/conn.c, and MHD
+ *     keeps nothing
+ *
+ * The library's timeout is an idle timer: a byte a second holds a head open for
+ * ever.  Every connection has an absolute deadline of ours besides, and passing it
+ * shuts the socket down. */
+#include "gateway/http/http_impl.h"
+#include "base/alloc.h"
+#include "base/assert.h"
+#include "base/logf.h"
+#include "base/metric.h"
+#include "gateway/ws/conn.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+
+#if MHD_VERSION < 0x01000100
+#error "libmicrohttpd >= 1.0.1 is needed: tools/dev/deps builds it"
+#endif
+
+#define MHD_IDLE_S 60
+#define HEAP_BODY_MAX (32u << 10)
+#define LOOK_MS 1000
+#define RUN_MAX_US 500          /* after this, no further round of the library starts */
+#define STEP_COST_US 20         /* estimated time in the library per step of a request */
+
+static void on_resume(struct sched_conn *sc);
+
+/* The library notices the shutdown and frees the connection. */
+static void on_evict(struct sched_conn *sc)
+{
+	shutdown(container_of(sc, struct peer, sched)->fd, SHUT_RDWR);
+}
+
+static const struct sched_ops http_sched_ops = { on_resume, on_evict };
+
+static struct peer *peer_of(struct MHD_Connection *mc)
+{
+	const union MHD_ConnectionInfo *i =
+		MHD_get_connection_info(mc, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
+
+	return i ? i->socket_context : NULL;
+}
+
+struct peer *http_peer(const struct http_req *r)
+{
+	return peer_of(r->mc);
+}
+
+static void on_connection(void *cls, struct MHD_Connection *mc, void **ctx,
+			  enum MHD_ConnectionNotificationCode toe)
+{
+	struct http *h = cls;
+	struct peer *p = *ctx;
+
+	if (toe == MHD_CONNECTION_NOTIFY_STARTED) {
+		const union MHD_ConnectionInfo *from =
+			MHD_get_connection_info(mc, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
+
+		p = xcalloc(1, sizeof *p);
+		p->address = sched_sockaddr_key(&h->g->sched, from->client_addr);
+		sched_add(&h->g->sched, &p->sched, &http_sched_ops, p->address);
+		p->h = h;
+		p->fd = MHD_get_connection_info(
+				mc, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+		p->deadline_ms = clock_ms(h->g->clock) + GATEWAY_HEAD_MS;
+		list_append(&h->peers, &p->link);
+		h->n_peers++;
+		gateway_socket_new(h->g);
+		*ctx = p;
+	} else if (p) {
+		list_remove(&p->link);
+		sched_remove(&h->g->sched, &p->sched);
+		h->n_peers--;
+		gateway_socket_gone(h->g);
+		bridge_parser_closed(h->g, p->fd);
+		free(p);
+		*ctx = NULL;
+	}
+}
+
+static void *on_target(void *cls, const char *uri, struct MHD_Connection *mc)
+{
+	struct http *h = cls;
+	struct http_req *r = xcalloc(1, sizeof *r);
+	struct peer *p = peer_of(mc);
+
+	if (p)
+		p->req = r;
+	r->magic = HTTP_REQ_MAGIC;
+	r->g = h->g;
+	r->mc = mc;
+	r->target = xstrdup(uri);
+	r->target_len = strlen(uri);
+	r->start_us = clock_us(h->g->clock);
+	snprintf(r->id, sizeof r->id, "%016" PRIx64, rand_u64(h->g->rand));
+	list_append(&h->reqs, &r->link);
+	return r;
+}
+
+/* Allocates exactly what the buffer budget counts. Large bodies get their own mapping: on the
+ * heap, connections split the holes that they leave, and the process outgrows the budget. */
+static bool allocate_body(struct http_req *r)
+{
+	size_t size = r->reserved + 1;
+	void *p = size <= HEAP_BODY_MAX ? xmalloc(size) :
+		  mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+
+	if (p == MAP_FAILED)
+		return false;
+	r->body = (struct buf){ p, 0, size };
+	return true;
+}
+
+void http_release_body(struct http_req *r)
+{
+	if (r->body.cap <= HEAP_BODY_MAX)
+		free(r->body.data);
+	else
+		munmap(r->body.data, r->body.cap);
+	r->body = (struct buf)BUF_INIT;
+}
+
+static void on_completed(void *cls, struct MHD_Connection *mc, void **con_cls,
+			 enum MHD_RequestTerminationCode why)
+{
+	struct http *h = cls;
+	struct http_req *r = *con_cls;
+	struct peer *p = peer_of(mc);
+
+	(void)why;
+	if (p) {
+		p->req = NULL;
+		sched_set_buffered(&h->g->sched, &p->sched, 0);
+		p->deadline_ms = clock_ms(h->g->clock) + GATEWAY_KEEPALIVE_MS;
+	}
+	if (!r)
+		return;
+	AN(r->magic == HTTP_REQ_MAGIC);
+	if (r->call)
+		route_cancel(&r->g->route, r->call);
+	if (r->drop)
+		r->drop(r);
+	http_past_free(r);
+	http_release_budget(r);
+	list_remove(&r->link);
+	http_release_body(r);
+	buf_release(&r->reply);
+	buf_release(&r->keep);
+	buf_release(&r->fields);
+	free(r->target);
+	r->magic = 0;
+	free(r);
+	*con_cls = NULL;
+}
+
+static void on_log(void *cls, const char *fmt, va_list ap)
+{
+	char line[256];
+
+	(void)cls;
+	vsnprintf(line, sizeof line, fmt, ap);
+	line[strcspn(line, "\r\n")] = 0;
+	/* TCP_NODELAY and friends on a socketpair: nothing to tell. */
+	log_event(LOG_DEBUG, "http", "text=%s", log_quote(line));
+}
+
+/* ---- waiting ------------------------------------------------------------------ */
+
+enum MHD_Result http_wait(struct http_req *r)
+{
+	struct peer *p = http_peer(r);
+	uint64_t now_ms = clock_ms(r->g->clock);
+
+	/* What was left of its time is there again when it goes on. */
+	r->left_ms = GATEWAY_BODY_MS;
+	if (p) {
+		if (r->stream && p->deadline_ms < now_ms + GATEWAY_BODY_MS)
+			r->left_ms = p->deadline_ms > now_ms ? p->deadline_ms - now_ms : 1;
+		p->deadline_ms = UINT64_MAX;
+	}
+	r->suspended = true;
+	MHD_suspend_connection(r->mc);
+	return MHD_YES;
+}
+
+void http_wake(struct http_req *r)
+{
+	struct peer *p;
+
+	if (!r->suspended)
+		return;
+	r->suspended = false;
+	if (r->past)
+		http_past_end(r);
+	p = http_peer(r);
+	if (p)
+		p->deadline_ms = clock_ms(r->g->clock) + r->left_ms;
+	MHD_resume_connection(r->mc);
+	r->g->http->run_again = true;
+}
+
+/* ---- requests ---------------------------------------------------------------- */
+
+/* Until its token is verified, a request is charged to the same client as the previous one
+ * on its connection, unless a proxy forwards it for a different address. */
+static void identify_address(struct http_req *r, struct peer *p)
+{
+	uint8_t address[8] = { 0 };
+	uint64_t key;
+
+	http_address(r, address);
+	key = sched_address_key(&r->g->sched, address);
+	if (key != p->address)
+		sched_assign(&r->g->sched, &p->sched, key);
+	p->address = key;
+}
+
+/* Runs the next step of the request: first the check of its header, then its handler. */
+static void run_step(struct http_req *r, struct peer *p)
+{
+	sched_charge(&r->g->sched, STEP_COST_US);
+	if (r->checked) {
+		if (r->route->bearer == HTTP_SIGNED)
+			http_handle_signed(r);
+		else
+			r->route->handle(r);
+		return;
+	}
+	r->checked = true;
+	p->deadline_ms = clock_ms(r->g->clock) + GATEWAY_BODY_MS;
+	http_head(r, r->url, r->method, r->version);
+	if (!r->usage)
+		sched_assign(&r->g->sched, &p->sched, p->address);
+	if (!r->status && r->route->body == HTTP_STREAM)
+		http_stream_begin(r);
+	http_wake(r);
+}
+
+static void on_resume(struct sched_conn *sc)
+{
+	struct peer *p = container_of(sc, struct peer, sched);
+
+	if (sc->evicted)
+		http_wake(p->req);
+	else
+		run_step(p->req, p);
+}
+
+/* Returns false if the step was deferred; the caller then suspends the connection. */
+static bool schedule_step(struct http_req *r, struct peer *p)
+{
+	if (!sched_begin(&r->g->sched, &p->sched))
+		return false;
+	run_step(r, p);
+	sched_end(&r->g->sched);
+	return true;
+}
+
+static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc,
+				  const char *url, const char *method,
+				  const char *version, const char *data,
+				  size_t *size, void **con_cls)
+{
+	struct http_req *r = *con_cls;
+	struct peer *p = peer_of(mc);
+
+	(void)cls;
+	AN(p && r && r->magic == HTTP_REQ_MAGIC);
+	if (p->sched.evicted || (p->h->closing && !r->status))
+		return MHD_NO;
+	if (r->queued) {
+		if (r->past && !r->stream) /* all was said, by http_reply_past() */
+			return MHD_NO;
+		if (r->past) /* what came behind an early answer */
+			*size = 0;
+		return MHD_YES;
+	}
+	if (!r->checked && !r->status) {
+		r->url = url;
+		r->method = method;
+		r->version = version;
+		identify_address(r, p);
+		if (!schedule_step(r, p))
+			return http_wait(r);
+	}
+	if (r->stream)
+		return http_stream(r, data, size);
+	if (!r->begun) {
+		if (r->status && r->close && http_delay_rejection(r))
+			return http_wait(r);
+		r->begun = true;
+		/* A response before the body ends the connection, so send one only then. */
+		return r->status && r->close ? http_queue(r) : MHD_YES;
+	}
+	if (*size) {
+		/* Content-Length was checked; the library keeps to it. */
+		if (!r->route || r->body.len + *size > r->reserved)
+			return MHD_NO;
+		if (!r->body.data && !allocate_body(r))
+			return MHD_NO;
+		buf_put(&r->body, data, *size);
+		*size = 0;
+		return MHD_YES;
+	}
+	/* An upgrade is cheap, and cannot be queued on a suspended connection. */
+	if (!r->status && r->route->handle == ws_open)
+		ws_open(r);
+	else if (!r->status)
+		schedule_step(r, p);
+	if (r->upgrade)
+		return MHD_YES;
+	return r->status ? http_queue(r) : http_wait(r);
+}
+
+/* ---- WebSocket -------------------------------------------------------------- */
+
+static void on_upgraded(void *cls, struct MHD_Connection *mc, void *con_cls,
+			const char *extra, size_t extra_len, MHD_socket sock,
+			struct MHD_UpgradeResponseHandle *urh)
+{
+	struct gateway *g = cls;
+	struct http_req *r = con_cls;
+	struct buf in = BUF_INIT;
+	struct tlsconn *tls = NULL;
+	int fd;
+
+	if (extra_len)
+		buf_put(&in, extra, extra_len);
+	if (g->tls)
+		fd = bridge_leave(g, sock, &tls, &in);
+	else
+		fd = fcntl(sock, F_DUPFD_CLOEXEC, 3);
+	if (fd >= 0) {
+		fcntl(fd, F_SETFL, O_NONBLOCK | fcntl(fd, F_GETFL));
+		conn_open(g, fd, tls, peer_of(mc)->address, (enum wire_format)r->limit,
+			  in.data, in.len);
+	} else {
+		metric_add(M_CONNECTS_REFUSED, 1);
+	}
+	buf_release(&in);
+	MHD_upgrade_action(urh, MHD_UPGRADE_ACTION_CLOSE);
+	/* MHD closes its copy in the next MHD_run only. */
+	g->http->run_again = true;
+}
+
+void http_upgrade(struct http_req *r, const char *accept, const char *protocol)
+{
+	struct MHD_Response *resp =
+		MHD_create_response_for_upgrade(on_upgraded, r->g);
+
+	AN(resp);
+	http_add(resp, MHD_HTTP_HEADER_UPGRADE, "websocket");
+	http_add(resp, "Sec-WebSocket-Accept", accept);
+	http_add(resp, "Sec-WebSocket-Protocol", protocol);
+	metric_add_label(M_HTTP_REQUESTS, "101", 1);
+	r->queued = r->upgrade = true;
+	AN(MHD_queue_response(r->mc, MHD_HTTP_SWITCHING_PROTOCOLS, resp) ==
+	   MHD_YES);
+	MHD_destroy_response(resp);
+}
+
+/* ---- the loop --------------------------------------------------------------- */
+
+static void run(struct http *h)
+{
+	uint64_t ms, until_us = clock_us(h->g->clock) + RUN_MAX_US;
+
+	do {
+		h->run_again = false;
+		MHD_run(h->daemon);
+		if (MHD_get_timeout64(h->daemon, &ms) != MHD_YES) {
+			h->deadline_ms = UINT64_MAX;
+			return;
+		}
+		if (ms && !h->run_again) {
+			h->deadline_ms = clock_ms(h->g->clock) + ms;
+			return;
+		}
+	} while (clock_us(h->g->clock) < until_us);
+	h->deadline_ms = clock_ms(h->g->clock);
+}
+
+static void on_poll(uv_poll_t *p, int status, int events)
+{
+	(void)status;
+	(void)events;
+	run(p->data);
+}
+
+int http_open(struct gateway *g, struct err *e)
+{
+	struct http *h = xcalloc(1, sizeof *h);
+	const union MHD_DaemonInfo *info;
+
+	h->g = g;
+	h->deadline_ms = h->later_ms = UINT64_MAX;
+	list_init(&h->peers);
+	list_init(&h->reqs);
+	h->daemon = MHD_start_daemon(
+		MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_UPGRADE |
+			MHD_ALLOW_SUSPEND_RESUME | MHD_USE_ERROR_LOG,
+		0, NULL, NULL, on_request, h,
+		MHD_OPTION_EXTERNAL_LOGGER, on_log, h,
+		MHD_OPTION_CLIENT_DISCIPLINE_LVL, 1,
+		MHD_OPTION_URI_LOG_CALLBACK, on_target, h,
+		MHD_OPTION_NOTIFY_COMPLETED, on_completed, h,
+		MHD_OPTION_NOTIFY_CONNECTION, on_connection, h,
+		MHD_OPTION_CONNECTION_LIMIT,
+		(unsigned)g->conf->gateway.max_connections,
+		MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)MHD_IDLE_S,
+		MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)MHD_MEMORY,
+		MHD_OPTION_END);
+	if (!h->daemon) {
+		free(h);
+		return err_set(e, ERR_IO, "the HTTP library did not start");
+	}
+	info = MHD_get_daemon_info(h->daemon, MHD_DAEMON_INFO_EPOLL_FD);
+	AN(info);
+	AZ(uv_poll_init(g->loop, &h->poll, info->epoll_fd));
+	h->poll.data = h;
+	uv_poll_start(&h->poll, UV_READABLE, on_poll);
+	g->http = h;
+	return 0;
+}
+
+void http_take(struct gateway *g, int fd, const struct sockaddr *addr,
+	       socklen_t len)
+{
+	/* Closes the socket where it fails. */
+	if (MHD_add_connection(g->http->daemon, fd, addr, len) != MHD_YES)
+		metric_add(M_CONNECTS_REFUSED, 1);
+	g->http->run_again = true;
+}
+
+void http_turn(struct gateway *g)
+{
+	if (g->http->run_again)
+		run(g->http);
+}
+
+uint32_t http_connections(const struct gateway *g)
+{
+	return g->http->n_peers;
+}
+
+uint64_t http_deadline_ms(const struct gateway *g)
+{
+	const struct http *h = g->http;
+
+	if (h->run_again)
+		return 0;
+	return h->later_ms < h->deadline_ms ? h->later_ms : h->deadline_ms;
+}
+
+void http_later(struct http_req *r, uint64_t ms, void (*later)(struct http_req *))
+{
+	struct http *h = r->g->http;
+
+	r->later = later;
+	r->later_ms = clock_ms(r->g->clock) + ms;
+	if (r->later_ms < h->later_ms)
+		h->later_ms = r->later_ms;
+}
+
+bool http_gone(const struct http_req *r)
+{
+	const struct peer *p = peer_of(r->mc);
+	char byte;
+	ssize_t n;
+
+	if (!p)
+		return true;
+	n = recv(p->fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT);
+	return n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR);
+}
+
+static void laters(struct http *h, uint64_t now_ms)
+{
+	h->later_ms = UINT64_MAX;
+	LIST_FOREACH(l, &h->reqs)
+	{
+		struct http_req *r = container_of(l, struct http_req, link);
+
+		if (!r->later_ms)
+			continue;
+		if (r->later_ms <= now_ms || h->g->draining) {
+			r->later_ms = 0;
+			r->later(r); /* answers only wake it: it stays */
+		}
+		if (r->later_ms && r->later_ms < h->later_ms)
+			h->later_ms = r->later_ms;
+	}
+}
+
+void http_tick(struct gateway *g, uint64_t now_ms)
+{
+	struct http *h = g->http;
+
+	if (h->later_ms <= now_ms || g->draining)
+		laters(h, now_ms);
+	/* Absolute deadlines to the second: cheap, and near enough. */
+	if (h->look_ms <= now_ms || g->draining) {
+		h->look_ms = now_ms + LOOK_MS;
+		LIST_FOREACH(l, &h->peers)
+		{
+			struct peer *p = container_of(l, struct peer, link);
+
+			if (p->deadline_ms > now_ms &&
+			    (p->req || !g->draining))
+				continue;
+			p->deadline_ms = UINT64_MAX;
+			shutdown(p->fd, SHUT_RDWR);
+		}
+		LIST_FOREACH(l, &h->reqs)
+			http_stream_look(container_of(l, struct http_req, link));
+	}
+	if (h->deadline_ms <= now_ms)
+		run(h);
+}
+
+static void on_closed(uv_handle_t *handle)
+{
+	free(handle->data);
+}
+
+void http_close(struct gateway *g)
+{
+	struct http *h = g->http;
+
+	if (!h)
+		return;
+	/* The library ends the process when it is stopped with suspended
+	 * connections: answer them first. */
+	LIST_FOREACH(l, &h->reqs)
+	{
+		struct http_req *r = container_of(l, struct http_req, link);
+
+		if (!r->suspended)
+			continue;
+		sched_cancel(&http_peer(r)->sched);
+		if (r->call)
+			route_cancel(&g->route, r->call);
+		r->call = NULL;
+		r->close = r->broken = true;
+		if (r->status) { /* in the middle of its answer */
+			http_wake(r);
+			continue;
+		}
+		http_problem(r, 503, "draining", "The server is going away",
+			     NULL);
+	}
+	h->closing = true; /* this last round must not suspend a connection again */
+	MHD_run(h->daemon);
+	uv_poll_stop(&h->poll);
+	MHD_stop_daemon(h->daemon);
+	map_release(&h->usage);
+	g->http = NULL;
+	uv_close((uv_handle_t *)&h->poll, on_closed);
+}

@@ -1,0 +1,299 @@
+/* Answers: what handlers say, and the fields that all of them have. */
+#include "gateway/http/http_impl.h"
+#include "base/assert.h"
+#include "base/metric.h"
+#include "gateway/problem.h"
+#include "media/tus.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+static const char *status_name(unsigned status)
+{
+	static __thread char text[8];
+
+	snprintf(text, sizeof text, "%u", status);
+	return text;
+}
+
+void http_add(struct MHD_Response *resp, const char *name, const char *value)
+{
+	AN(MHD_add_response_header(resp, name, value) == MHD_YES);
+}
+
+static unsigned seconds(uint64_t ms)
+{
+	return (unsigned)((ms + 999) / 1000);
+}
+
+/* draft-ietf-httpapi-ratelimit-headers-10: how much there is in how long, and what is
+ * left of it until when. */
+static void add_limit(struct MHD_Response *resp, const struct http_req *r)
+{
+	const struct limit *b = &r->limit_of;
+	char text[96];
+
+	snprintf(text, sizeof text, "\"%s\";q=%u;w=%u", b->name, b->burst,
+		 seconds(b->burst * b->each_ms));
+	http_add(resp, "RateLimit-Policy", text);
+	snprintf(text, sizeof text, "\"%s\";r=%u;t=%u", b->name, r->limit_left.permits,
+		 seconds(r->limit_left.full_ms));
+	http_add(resp, "RateLimit", text);
+}
+
+/* Name, zero, value, zero; and so on. */
+static bool said(const struct http_req *r, const char *name)
+{
+	const char *p = (const char *)r->fields.data, *end = p + r->fields.len;
+
+	while (p < end) {
+		if (strcasecmp(p, name) == 0)
+			return true;
+		p += strlen(p) + 1;
+		p += strlen(p) + 1;
+	}
+	return false;
+}
+
+void http_say(struct http_req *r, const char *name, const char *fmt, ...)
+{
+	char value[HTTP_SAY_MAX];
+	va_list ap;
+	int n;
+
+	va_start(ap, fmt);
+	n = vsnprintf(value, sizeof value, fmt, ap);
+	va_end(ap);
+	AN(n >= 0 && n < (int)sizeof value);
+	http_say_text(r, name, value);
+}
+
+void http_say_text(struct http_req *r, const char *name, const char *value)
+{
+	buf_put(&r->fields, name, strlen(name) + 1);
+	buf_put(&r->fields, value, strlen(value) + 1);
+}
+
+static void add_fields(struct MHD_Response *resp, const struct http_req *r)
+{
+	const char *p = (const char *)r->fields.data, *end = p + r->fields.len;
+
+	while (p < end) {
+		const char *name = p;
+
+		p += strlen(p) + 1;
+		http_add(resp, name, p);
+		p += strlen(p) + 1;
+	}
+	if (!said(r, MHD_HTTP_HEADER_CACHE_CONTROL))
+		http_add(resp, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
+}
+
+static void add_common(struct MHD_Response *resp, const struct http_req *r)
+{
+	http_add(resp, "X-Content-Type-Options", "nosniff");
+	http_add(resp, "X-Request-Id", r->id);
+	http_add(resp, "Content-Security-Policy",
+	    "default-src 'none'; frame-ancestors 'none'; sandbox");
+	http_add(resp, "Referrer-Policy", "no-referrer");
+	http_add(resp, "Cross-Origin-Resource-Policy", "same-origin");
+	if (r->g->tls)
+		http_add(resp, "Strict-Transport-Security", "max-age=31536000");
+	if (r->close || r->g->draining)
+		http_add(resp, MHD_HTTP_HEADER_CONNECTION, "close");
+}
+
+static struct MHD_Response *answer(struct http_req *r)
+{
+	struct MHD_Response *resp;
+	char num[16];
+
+	if (r->fill)
+		resp = http_stream_answer(r);
+	else
+		resp = MHD_create_response_from_buffer(
+			r->reply.len, r->reply.data ? (void *)r->reply.data : (void *)"",
+			MHD_RESPMEM_PERSISTENT); /* the request outlives its response */
+	AN(resp);
+	if (r->type)
+		http_add(resp, MHD_HTTP_HEADER_CONTENT_TYPE, r->type);
+	add_fields(resp, r);
+	add_common(resp, r);
+	if (r->status == 401)
+		http_add(resp, MHD_HTTP_HEADER_WWW_AUTHENTICATE, "Bearer");
+	if (r->status == 426) {
+		http_add(resp, MHD_HTTP_HEADER_UPGRADE, "websocket");
+		http_add(resp, "Sec-WebSocket-Version", "13");
+	}
+	if (r->retry_s) {
+		snprintf(num, sizeof num, "%u", r->retry_s);
+		http_add(resp, MHD_HTTP_HEADER_RETRY_AFTER, num);
+	}
+	if (r->limit_of.name)
+		add_limit(resp, r);
+	if (r->etag[0])
+		http_add(resp, MHD_HTTP_HEADER_ETAG, r->etag);
+	metric_add_label(M_HTTP_REQUESTS, status_name(r->status), 1);
+	return resp;
+}
+
+enum MHD_Result http_queue(struct http_req *r)
+{
+	struct MHD_Response *resp;
+	enum MHD_Result rv;
+
+	/* An oversized head can leave the library no buffer space for a response. */
+	if (r->status == 431) {
+		http_past_end(r);
+		return MHD_NO;
+	}
+	resp = answer(r);
+	r->queued = true;
+	http_report_buffers(r);
+	rv = MHD_queue_response(r->mc, r->status, resp);
+	MHD_destroy_response(resp);
+	return rv;
+}
+
+static enum MHD_Result put_field(void *cls, enum MHD_ValueKind kind, const char *name,
+				 const char *value)
+{
+	(void)kind;
+	buf_printf(cls, "%s: %s\r\n", name, value);
+	return MHD_YES;
+}
+
+/* Date is the one field that the library adds when it sends (RFC 9110, 6.6.1). */
+void http_answer_text(struct http_req *r, struct buf *out)
+{
+	struct MHD_Response *resp;
+	char date[32];
+
+	r->close = true;
+	resp = answer(r);
+	tus_date(date, clock_wall_ms(r->g->clock));
+	buf_printf(out, "HTTP/1.1 %u %s\r\nDate: %s\r\n", r->status,
+		   MHD_get_reason_phrase_for(r->status), date);
+	MHD_get_response_headers(resp, put_field, out);
+	MHD_destroy_response(resp);
+	if (r->status != 204) /* which has no content, and says nothing of it */
+		buf_printf(out, "Content-Length: %" PRIu64 "\r\n",
+			   r->fill_len ? r->fill_len : r->reply.len);
+	buf_puts(out, "\r\n");
+	buf_put(out, r->reply.data, r->reply.len);
+}
+
+void http_reply(struct http_req *r, unsigned status, const char *type)
+{
+	AN(!r->status);
+	r->status = status;
+	r->type = type;
+	http_wake(r);
+}
+
+/* Names and titles are our own, details may quote what came in. */
+static void put_quoted(struct buf *b, const char *s)
+{
+	buf_u8(b, '"');
+	for (; *s; s++) {
+		unsigned char c = (unsigned char)*s;
+
+		if (c < 0x20 || c >= 0x7f)
+			buf_u8(b, '?');
+		else if (c == '"' || c == '\\')
+			buf_printf(b, "\\%c", c);
+		else
+			buf_u8(b, c);
+	}
+	buf_u8(b, '"');
+}
+
+void http_problem(struct http_req *r, unsigned status, const char *name,
+		  const char *title, const char *detail)
+{
+	buf_clear(&r->reply);
+	buf_printf(&r->reply, "{\"type\":\"/problems/%s\",\"title\":\"%s\","
+		   "\"status\":%u,", name, title, status);
+	if (detail) {
+		buf_puts(&r->reply, "\"detail\":");
+		put_quoted(&r->reply, detail);
+		buf_u8(&r->reply, ',');
+	}
+	buf_printf(&r->reply, "\"instance\":\"%s\"}", r->id);
+	http_reply(r, status, "application/problem+json");
+}
+
+void http_problem_result(struct http_req *r, const struct result *res)
+{
+	struct refusal f;
+
+	refusal_of(&f, res);
+	f.problem.instance = r->id;
+	buf_clear(&r->reply);
+	wire_problem_json(&r->reply, &f.problem);
+	if (res->status == ST_DISK_FULL)
+		r->retry_s = DISK_FULL_RETRY_MS / 1000;
+	else if (f.problem.status == 503)
+		r->retry_s = 1;
+	http_reply(r, f.problem.status, "application/problem+json");
+}
+
+void http_problem_status(struct http_req *r, int status)
+{
+	http_problem_result(r, &(struct result){ .status = status });
+}
+
+void http_problem_route(struct http_req *r, int err)
+{
+	bool unknown = err == ERR_UNKNOWN_OUTCOME;
+
+	if (err == ERR_FORMAT) {
+		http_problem(r, 500, "internal", "Internal error", NULL);
+		return;
+	}
+	buf_clear(&r->reply);
+	buf_printf(&r->reply, "{\"type\":\"/problems/unavailable\",\"title\":"
+		   "\"The shard has no leader to answer\",\"status\":503,"
+		   "\"outcome\":\"%s\",\"instance\":\"%s\"}",
+		   unknown ? "unknown" : "none", r->id);
+	r->retry_s = 1;
+	http_reply(r, 503, "application/problem+json");
+}
+
+const char *http_field(struct http_req *r, const char *name)
+{
+	return MHD_lookup_connection_value(r->mc, MHD_HEADER_KIND, name);
+}
+
+const char *http_arg(struct http_req *r, const char *name)
+{
+	return MHD_lookup_connection_value(r->mc, MHD_GET_ARGUMENT_KIND, name);
+}
+
+bool http_arg_u64(struct http_req *r, const char *name, uint64_t max,
+		  uint64_t *v, bool *bad)
+{
+	const char *s = http_arg(r, name);
+	uint64_t n = 0;
+
+	if (!s)
+		return false;
+	if (!*s || strlen(s) > 16)
+		*bad = true;
+	for (; *s && !*bad; s++) {
+		if (*s < '0' || *s > '9')
+			*bad = true;
+		else
+			n = n * 10 + (uint64_t)(*s - '0');
+	}
+	if (n > max)
+		*bad = true;
+	if (*bad)
+		return false;
+	*v = n;
+	return true;
+}
+

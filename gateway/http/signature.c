@@ -1,0 +1,135 @@
+/* Verifies the device signature of a request to an HTTP_SIGNED route.
+ *
+ * A challenge consists of the device's request counter and the gateway's wall clock (u64
+ * each, little endian), so any gateway can check it without state of its own. The counter
+ * lives in the account's shard and is incremented before the handler runs, which makes a
+ * signature single-use. The timestamp bounds the life of a signature that was never used.
+ *
+ * Only a valid signature advances the counter or counts against the rate limit. A stolen
+ * token therefore cannot be used to block the owner's signed requests. */
+#include "base/codec/base64.h"
+#include "base/bytes.h"
+#include "base/proto/signed_request.h"
+#include "services/account/auth.h"
+#include "consensus/cluster/feature.h"
+#include "gateway/http/http_impl.h"
+#include "gateway/rest/rest.h"
+
+#include <string.h>
+
+/* Applies in both directions, because another gateway may have issued the challenge. */
+#define CHALLENGE_TTL_MS 120000u
+
+static const struct limit signed_requests = { "signed-requests", 60, 1000 };
+
+static void send_challenge(struct http_req *r, uint64_t counter, const char *reason)
+{
+	uint8_t challenge[CHALLENGE_LEN];
+	struct buf text = BUF_INIT;
+
+	put_u64(challenge, counter);
+	put_u64(challenge + 8, clock_wall_ms(r->g->clock));
+	base64url_put(&text, challenge, sizeof challenge);
+	http_say(r, CHALLENGE_HEADER, "%.*s", (int)text.len, (const char *)text.data);
+	buf_release(&text);
+	http_problem(r, 403, "signature-required", "The request needs a device signature",
+		     reason);
+}
+
+static bool challenge_is_fresh(const struct http_req *r, const uint8_t *challenge,
+			       uint64_t counter)
+{
+	uint64_t now = clock_wall_ms(r->g->clock), issued = get_u64(challenge + 8);
+
+	return get_u64(challenge) == counter &&
+	       (now > issued ? now - issued : issued - now) <= CHALLENGE_TTL_MS;
+}
+
+static void on_counter_advanced(struct route_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+
+	if (!rest_came(r, err))
+		return;
+	if (res->status == ST_CHANGED)
+		send_challenge(r, res->n, "another request has used the challenge");
+	else if (res->status)
+		http_problem_status(r, res->status);
+	else
+		r->route->handle(r);
+}
+
+static void advance_counter(struct http_req *r, uint64_t counter)
+{
+	struct auth a = { .op = AUTH_SIGNED, .n = counter, .m = rand_u64(r->g->rand) | 1 };
+	struct node_feature_info feature;
+	struct buf b = BUF_INIT;
+	uint8_t device[12];
+
+	put_u64(device, r->claims.account);
+	put_u32(device + 8, r->claims.device);
+	if (!rest_limit(r, &signed_requests, device, sizeof device))
+		return;
+	/* The limit above replaces the write rate, which a stolen token can exhaust. */
+	r->write_admitted = true;
+	/* Older replicas cannot apply AUTH_SIGNED. Until the upgrade is complete, only the
+	 * expiry of the challenge limits replay. */
+	node_feature_info(r->g->node, &feature);
+	if (feature.level < FEATURE_ISOLATION) {
+		r->route->handle(r);
+		return;
+	}
+	auth_encode(&b, &a);
+	rest_propose(r, CMD_AUTH, r->claims.account, r->claims.device, &b,
+		     on_counter_advanced);
+	buf_release(&b);
+}
+
+/* `header` is the decoded SIGNATURE_HEADER: the challenge, then the signature. */
+static bool signature_is_valid(const struct http_req *r, const uint8_t *header,
+			       const uint8_t key[SIGN_PUBLIC_LEN])
+{
+	const struct signed_request request = {
+		.account = r->claims.account, .device = r->claims.device,
+		.challenge = header, .method = r->route->method, .target = r->target,
+		.body = r->body.data, .body_len = r->body.len,
+	};
+
+	return signed_request_verify(header + CHALLENGE_LEN, &request, key);
+}
+
+static void on_signer_loaded(struct route_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+	const char *text = http_field(r, SIGNATURE_HEADER);
+	struct buf header = BUF_INIT;
+
+	/* The shard's leader has not been upgraded yet and does not know the query. */
+	if (!err && res->status == ST_BAD_REQUEST)
+		err = ERR_UNAVAILABLE;
+	if (!rest_is_own(r, err, res))
+		return;
+	if (res->records_len != SIGN_PUBLIC_LEN)
+		http_problem(r, 403, "no-device-key", "The device has no key to sign with",
+			     "publish a device list that contains this device first");
+	else if (!text)
+		send_challenge(r, res->n, "the " SIGNATURE_HEADER " header is missing");
+	else if (!base64url_get(&header, text, strlen(text)) ||
+		 header.len != CHALLENGE_LEN + SIGN_LEN)
+		rest_bad(r, SIGNATURE_HEADER " must be 80 bytes in base64url");
+	else if (!challenge_is_fresh(r, header.data, res->n))
+		send_challenge(r, res->n, "the challenge has expired or has been used");
+	else if (!signature_is_valid(r, header.data, res->records))
+		http_problem_status(r, ST_SIGNATURE);
+	else
+		advance_counter(r, res->n);
+	buf_release(&header);
+}
+
+void http_handle_signed(struct http_req *r)
+{
+	static const uint8_t query = AUTH_ASK_SIGNER;
+
+	rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &query, 1,
+		   on_signer_loaded);
+}

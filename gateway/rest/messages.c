@@ -1,0 +1,354 @@
+/* Sending and reading without a socket.  A body is the frame of quipu.v1.json with
+ * t, id and to left out (the path names the recipient), an answer is the frame
+ * that the stream would give: one table for both (base/proto/wire.tbl).
+ *
+ *   PUT  /v1/messages/{account}            send -> ack
+ *   PUT  /v1/groups/{group}/messages       the same
+ *   GET  /v1/sync?cursor|before,limit,wait      -> page
+ *   POST /v1/sync/ack                      recv -> 204
+ *
+ * A client may change transport in mid-retry: the shard's dedupe knows both. */
+#include "base/assert.h"
+#include "base/metric.h"
+#include "services/chat/group.h"
+#include "gateway/message.h"
+#include "gateway/auto_accept.h"
+#include "gateway/rest/rest.h"
+#include "gateway/send_validation.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#define SYNC_WAIT_MAX_S 25
+#define SYNC_LOOK_MS 250     /* of a long poll */
+#define SYNC_LIMIT 100
+#define PRIV_GAPS 0          /* index in route_call.priv: ST_GAP results of a send */
+
+/* ---- what they share -------------------------------------------------------- */
+
+static bool alive(struct http_req *r, const struct result *res)
+{
+	if (!res->status && res->epoch == r->claims.epoch)
+		return true;
+	http_problem_status(r, ST_DEVICE_REMOVED);
+	return false;
+}
+
+static void call_done(struct http_req *r)
+{
+	route_put(&r->g->route, r->call);
+	r->call = NULL;
+}
+
+/* The body as a frame: what the path and the method say is put in front, so that a
+ * body which says it too has a member twice and is refused. */
+static bool body_frame(struct http_req *r, const char *front, struct wire *w,
+		       struct buf *scratch)
+{
+	const char *p = (const char *)r->body.data;
+	size_t n = r->body.len, i = 0;
+	struct buf text = BUF_INIT;
+	struct err e = { 0 };
+	int rv = ERR_FORMAT;
+
+	while (i < n && strchr(" \t\r\n", p[i]) && p[i])
+		i++;
+	if (i < n && p[i] == '{') {
+		i++;
+		buf_puts(&text, front);
+		while (i < n && strchr(" \t\r\n", p[i]) && p[i])
+			i++;
+		if (i < n && p[i] != '}')
+			buf_u8(&text, ',');
+		buf_put(&text, p + i, n - i);
+		rv = wire_decode(w, WIRE_JSON, WIRE_CLIENT, text.data, text.len,
+				 scratch, &e);
+	} else {
+		err_set(&e, ERR_FORMAT, "not a JSON object");
+	}
+	buf_release(&text);
+	if (rv)
+		http_problem(r, 400, "bad-request", "Malformed request", e.msg);
+	return !rv;
+}
+
+/* ---- send ------------------------------------------------------------------- */
+
+/* Called before and after the sender's lookup, so that the body is held only once. */
+static bool send_decode(struct http_req *r, struct wire *w, struct buf *scratch)
+{
+	char front[64];
+
+	snprintf(front, sizeof front, "{\"t\":%d,\"id\":0,\"to\":\"%016" PRIx64
+		 "\"", WIRE_SEND, r->account);
+	return body_frame(r, front, w, scratch);
+}
+
+static void part_done(struct route_call *c, int err, const struct result *res);
+
+static void propose_send(struct http_req *r)
+{
+	struct buf scratch = BUF_INIT;
+	struct route_call *c;
+	struct wire w;
+	uint8_t cls;
+	int rv;
+
+	if (!send_decode(r, &w, &scratch))
+		goto out;
+	c = rest_call(r, r->account, part_done);
+	if (!c)
+		goto out;
+	rv = send_build_command(c, &w, r->claims.account, r->claims.device);
+	if (rv == ERR_TOO_LARGE) {
+		call_done(r);
+		http_problem(r, 413, "too-large", "Too large",
+			     "the keys are too many bytes");
+	} else if (rv) {
+		call_done(r);
+		r->retry_s = 1;
+		http_problem(r, 503, "busy", "Too much is under way", NULL);
+	} else {
+		cls = c->cmd.send.cls;
+		c->priv[PRIV_GAPS] = 0;
+		if (rest_submit(r) && r->g->env.met && !chat_is(r->account) &&
+		    (cls == 1 || cls == 3 || cls == 5))
+			met_send(r->g->env.met, &r->g->route, r->claims.account,
+				 r->claims.device, r->claims.epoch, r->account);
+	}
+out:
+	buf_release(&scratch);
+}
+
+static void send_answer(struct http_req *r, uint64_t seq, uint64_t own_n)
+{
+	const struct send_position at = send_position_of(&r->ack);
+	struct wire w;
+
+	metric_add(M_ACKS, 1);
+	if (at.dup)
+		metric_add(M_DUP_ACKS, 1);
+	metric_observe_us(M_ACK_SECONDS,
+			  clock_us(r->g->clock) - r->start_us);
+	send_build_ack(&w, 0, seq, &at, own_n);
+	rest_reply_frame(r, &w);
+}
+
+static void part_done(struct route_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+	const struct cmd_send *s = &c->cmd.send;
+
+	if (!err && res->status == ST_GAP && c->priv[PRIV_GAPS]++ < SEND_GAP_RETRIES &&
+	    route_again(&r->g->route, c))
+		return;
+	if (err) {
+		http_problem_route(r, err);
+	} else if (res->status) {
+		metric_add_label(M_REFUSED, status_problem(res->status), 1);
+		if (res->status == ST_RATE)
+			rest_rate(r, send_limit_name(res->device), res->n);
+		else
+			http_problem_result(r, res);
+	} else if (s->part) {
+		send_answer(r, s->seq, res->n);
+	} else {
+		const struct send_position at = send_position_of(res);
+
+		r->ack = *res;
+		if (r->n_devices > 1 && send_needs_own_copy(s)) {
+			send_build_own_copy(c, &at);
+			AZ(route_propose(&r->g->route, c));
+			return;
+		}
+		send_answer(r, s->seq, s->to == s->from ? res->n : 0);
+	}
+	call_done(r);
+}
+
+static void sender_seen(struct route_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+
+	call_done(r);
+	if (err) {
+		http_problem_route(r, err);
+	} else if (alive(r, res)) {
+		r->n_devices = res->n_devices;
+		propose_send(r);
+	}
+}
+
+static void ask_sender(struct http_req *r)
+{
+	struct route_call *c = rest_call(r, r->claims.account, sender_seen);
+
+	if (!c)
+		return;
+	memset(&c->query, 0, sizeof c->query);
+	c->query.type = QUERY_ACCOUNT;
+	c->query.account = r->claims.account;
+	c->query.device = r->claims.device;
+	route_query(&r->g->route, c);
+}
+
+static void handle_send(struct http_req *r, bool to_group)
+{
+	struct buf scratch = BUF_INIT;
+	const char *wrong;
+	struct wire w;
+
+	metric_add(M_SENDS, 1);
+	if (r->g->draining) {
+		r->retry_s = 1;
+		http_problem(r, 503, "draining", "The server is going away",
+			     NULL);
+	} else if (!rest_id(r->param, &r->account)) {
+		http_problem(r, 400, "bad-request", "Malformed request",
+			     "an account is 16 hex digits, not 0");
+	} else if (chat_is(r->account) != to_group) {
+		rest_bad(r, to_group ? "the path must name a group, not an account" :
+				       "the path must name an account, not a group");
+	} else if (send_decode(r, &w, &scratch)) {
+		wrong = send_form(&w, r->claims.account);
+		if (wrong)
+			http_problem(r, 400, "bad-request", "Malformed request",
+				     wrong);
+		else
+			ask_sender(r);
+	}
+	buf_release(&scratch);
+}
+
+static void put_message(struct http_req *r)
+{
+	handle_send(r, false);
+}
+
+static void put_group_message(struct http_req *r)
+{
+	handle_send(r, true);
+}
+
+/* ---- sync ------------------------------------------------------------------- */
+
+static void ask_page(struct http_req *r);
+
+static void page_answer(struct http_req *r, const struct result *res)
+{
+	const struct page_options o = { .format = WIRE_JSON, .max_bytes = SIZE_MAX,
+					.expiry_ms = clock_expiry_ms(r->g->clock) };
+	struct buf items = BUF_INIT;
+	struct wire w;
+
+	if (sync_build_page(&w, &items, &r->call->query, res, &o))
+		http_problem_route(r, ERR_FORMAT);
+	else
+		rest_reply_frame(r, &w);
+	buf_release(&items);
+}
+
+static void page_seen(struct route_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+	uint64_t now_ms = clock_ms(r->g->clock);
+
+	if (!err && !res->status && !res->n_records && now_ms < r->until_ms &&
+	    !r->g->draining && res->epoch == r->claims.epoch &&
+	    !http_gone(r)) {
+		call_done(r);
+		http_later(r, SYNC_LOOK_MS, ask_page);
+		return;
+	}
+	/* The records are borrowed from the call's result: answer first. */
+	if (err)
+		http_problem_route(r, err);
+	else if (alive(r, res))
+		page_answer(r, res);
+	call_done(r);
+}
+
+static void ask_page(struct http_req *r)
+{
+	struct route_call *c = rest_call(r, r->claims.account, page_seen);
+
+	if (!c)
+		return;
+	memcpy(&c->query, r->keep.data, sizeof c->query);
+	route_query(&r->g->route, c);
+}
+
+static void get_sync(struct http_req *r)
+{
+	static const enum wire_field args[] = { W_CURSOR, W_BEFORE, W_LIMIT };
+	uint64_t value, wait_s = 0;
+	const char *fault;
+	bool bad = false;
+	struct query q;
+	struct wire w;
+	unsigned i;
+
+	wire_start(&w, WIRE_SYNC);
+	wire_set(&w, W_LIMIT, SYNC_LIMIT);
+	if (!http_arg(r, "before"))
+		wire_set(&w, W_CURSOR, 0);
+	for (i = 0; i < sizeof args / sizeof args[0]; i++)
+		if (http_arg_u64(r, wire_field_name(args[i]), UINT64_MAX, &value, &bad))
+			wire_set(&w, args[i], value);
+	http_arg_u64(r, "wait", SYNC_WAIT_MAX_S, &wait_s, &bad);
+	fault = bad ? "parameters must be integers of up to 16 digits, wait at most 25" :
+		      sync_build_query(&q, &w, r->claims.account, r->claims.device);
+	if (fault) {
+		rest_bad(r, fault);
+		return;
+	}
+	buf_put(&r->keep, &q, sizeof q); /* a long poll repeats the query */
+	r->until_ms = q.back ? 0 : clock_ms(r->g->clock) + wait_s * 1000;
+	ask_page(r);
+}
+
+/* ---- recv ------------------------------------------------------------------- */
+
+static void cursor_moved(struct route_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+
+	call_done(r);
+	if (err)
+		http_problem_route(r, err);
+	else if (res->status)
+		http_problem_status(r, res->status);
+	else
+		http_reply(r, 204, NULL);
+}
+
+static void post_ack(struct http_req *r)
+{
+	struct buf scratch = BUF_INIT;
+	struct route_call *c;
+	struct wire w;
+	char front[16];
+
+	snprintf(front, sizeof front, "{\"t\":%d", WIRE_RECV);
+	if (body_frame(r, front, &w, &scratch)) {
+		c = rest_call(r, r->claims.account, cursor_moved);
+		if (c) {
+			c->cmd.type = CMD_CURSOR;
+			c->cmd.account = r->claims.account;
+			c->cmd.device = r->claims.device;
+			c->cmd.cursor = w.u[W_CURSOR];
+			rest_submit(r);
+			metric_add(M_RECEIPTS, 1);
+		}
+	}
+	buf_release(&scratch);
+}
+
+const struct http_route rest_messages[] = {
+	{ "PUT", "/v1/messages/{}", put_message, true, HTTP_BODY_MESSAGE },
+	{ "PUT", "/v1/groups/{}/messages", put_group_message, true, HTTP_BODY_MESSAGE },
+	{ "GET", "/v1/sync", get_sync, true, false },
+	{ "POST", "/v1/sync/ack", post_ack, true, true },
+	{ NULL, NULL, NULL, false, false },
+};

@@ -1,0 +1,326 @@
+#include "gateway/rest/rest.h"
+#include "base/assert.h"
+#include "base/codec/base64.h"
+#include "base/crypto/hash.h"
+#include "base/logf.h"
+#include "base/metric.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#define IDEMPOTENCY_KEY_MAX 64
+#define JSON_VALUES_MAX 2048
+
+void rest_bad(struct http_req *r, const char *why)
+{
+	http_problem(r, 400, "bad-request", "Malformed request", why);
+}
+
+/* The parser allocates each value separately: a body of empty objects would cost a
+ * hundred times its size. Returns an upper bound on the number of values. */
+static size_t count_json_values(const struct buf *body)
+{
+	size_t i, n = 1;
+
+	for (i = 0; i < body->len; i++)
+		n += body->data[i] == ',' || body->data[i] == '[' || body->data[i] == '{';
+	return n;
+}
+
+json_t *rest_body(struct http_req *r)
+{
+	json_error_t e;
+	json_t *o;
+
+	if (count_json_values(&r->body) > JSON_VALUES_MAX) {
+		rest_bad(r, "cannot parse the body: it has more than 2048 JSON values");
+		return NULL;
+	}
+	o = json_loadb((const char *)r->body.data, r->body.len, JSON_REJECT_DUPLICATES, &e);
+	if (json_is_object(o))
+		return o;
+	json_decref(o);
+	rest_bad(r, "not a JSON object, or a member twice");
+	return NULL;
+}
+
+const char *rest_text(struct http_req *r, json_t *o, const char *name, size_t max,
+		      bool needed)
+{
+	json_t *v = json_object_get(o, name);
+	char why[96];
+
+	if (!v && !needed)
+		return NULL;
+	if (json_is_string(v) && json_string_length(v) <= max)
+		return json_string_value(v);
+	snprintf(why, sizeof why, "%s is a text of at most %zu bytes", name, max);
+	rest_bad(r, why);
+	return NULL;
+}
+
+bool rest_fixed(struct http_req *r, json_t *o, const char *name, uint8_t *out,
+		size_t n)
+{
+	json_t *v = json_object_get(o, name);
+	struct buf b = BUF_INIT;
+	char why[96];
+	bool good = json_is_string(v) &&
+		    base64url_get(&b, json_string_value(v), json_string_length(v)) &&
+		    b.len == n;
+
+	if (good) {
+		memcpy(out, b.data, n);
+	} else {
+		snprintf(why, sizeof why, "%s is %zu bytes in base64url", name, n);
+		rest_bad(r, why);
+	}
+	buf_release(&b);
+	return good;
+}
+
+bool rest_bytes(struct http_req *r, json_t *o, const char *name)
+{
+	json_t *v = json_object_get(o, name);
+	char why[96];
+
+	if (json_is_string(v) &&
+	    base64url_get(&r->keep, json_string_value(v), json_string_length(v)))
+		return true;
+	snprintf(why, sizeof why, "%s is bytes in base64url", name);
+	rest_bad(r, why);
+	return false;
+}
+
+void rest_put_bytes(struct http_req *r, const void *p, size_t n)
+{
+	buf_u8(&r->reply, '"');
+	base64url_put(&r->reply, p, n);
+	buf_u8(&r->reply, '"');
+}
+
+void rest_reply_frame(struct http_req *r, const struct wire *w)
+{
+	if (wire_try_encode(w, WIRE_JSON, &r->reply)) {
+		log_event(LOG_ERROR, "encode_failed", "account=%016" PRIx64 " frame=%s",
+			  r->claims.account, wire_frame_name((unsigned)w->u[W_T]));
+		http_problem_route(r, ERR_FORMAT);
+		return;
+	}
+	http_reply(r, 200, "application/json");
+}
+
+bool rest_id(const char *s, uint64_t *id)
+{
+	unsigned i;
+
+	*id = 0;
+	if (strlen(s) != 16)
+		return false;
+	for (i = 0; i < 16; i++) {
+		if (s[i] >= '0' && s[i] <= '9')
+			*id = *id << 4 | (uint64_t)(s[i] - '0');
+		else if (s[i] >= 'a' && s[i] <= 'f')
+			*id = *id << 4 | (uint64_t)(s[i] - 'a' + 10);
+		else
+			return false;
+	}
+	return *id != 0;
+}
+
+bool rest_key(struct http_req *r, const char **key)
+{
+	*key = http_field(r, "Idempotency-Key");
+	if (!*key || (**key && strlen(*key) <= IDEMPOTENCY_KEY_MAX))
+		return true;
+	rest_bad(r, "an Idempotency-Key has 1 to 64 characters");
+	return false;
+}
+
+/* ---- calls ------------------------------------------------------------------ */
+
+struct route_call *rest_call(struct http_req *r, uint64_t id, route_cb *cb)
+{
+	struct route_call *c = route_get(&r->g->route);
+
+	if (!c) {
+		http_problem_route(r, ERR_UNAVAILABLE);
+		return NULL;
+	}
+	c->id = id;
+	c->client = http_client(r);
+	c->cb = cb;
+	c->arg = r;
+	r->call = c;
+	http_report_buffers(r);
+	return c;
+}
+
+bool rest_came(struct http_req *r, int err)
+{
+	route_put(&r->g->route, r->call);
+	r->call = NULL;
+	if (err)
+		http_problem_route(r, err);
+	return !err;
+}
+
+bool rest_done(struct http_req *r, int err, const struct result *res)
+{
+	if (!rest_came(r, err))
+		return false;
+	if (res->status)
+		http_problem_result(r, res);
+	return !res->status;
+}
+
+void rest_own(struct http_req *r, route_cb *cb)
+{
+	rest_query(r, QUERY_ACCOUNT, r->claims.account, r->claims.device, NULL, 0, cb);
+}
+
+bool rest_is_own(struct http_req *r, int err, const struct result *res)
+{
+	struct result gone = { .status = ST_DEVICE_REMOVED };
+
+	if (!err && (res->status || res->epoch != r->claims.epoch))
+		res = &gone;
+	return rest_done(r, err, res);
+}
+
+/* Commands that free space or secure the account have a bucket per device. Otherwise a stolen
+ * device could prevent its own removal by keeping the account's bucket empty. */
+static uint64_t payer_of(const struct token_claims *claims, enum cmd_type type)
+{
+	const uint64_t device[2] = { claims->account, claims->device };
+
+	if (claims->account && (type == CMD_CURSOR || type == CMD_DEVICE_REMOVE ||
+				type == CMD_RETAIN || type == CMD_AUTH))
+		return xxh3(device, sizeof device);
+	return claims->account;
+}
+
+bool rest_submit(struct http_req *r)
+{
+	struct route *route = &r->g->route;
+	struct route_call *c = r->call;
+	uint64_t wait_ms = 0;
+
+	c->payer = payer_of(&r->claims, c->cmd.type);
+	if (c->payer && !r->write_admitted)
+		wait_ms = usage_rate_wait_ms(&route->writes, c->payer, clock_ms(r->g->clock));
+	if (wait_ms) {
+		rest_came(r, 0);
+		rest_rate(r, WRITE_RATE_BUCKET, wait_ms);
+		return false;
+	}
+	r->write_admitted = true;
+	if (!route_propose(route, c))
+		return true;
+	rest_came(r, 0);
+	r->retry_s = 1;
+	http_problem(r, 503, "busy", "Too much is under way", NULL);
+	return false;
+}
+
+void rest_propose(struct http_req *r, enum cmd_type type, uint64_t account,
+		  uint32_t device, const struct buf *bytes, route_cb *cb)
+{
+	struct route_call *c = rest_call(r, account, cb);
+
+	if (!c)
+		return;
+	c->cmd.type = type;
+	c->cmd.account = account;
+	c->cmd.device = device;
+	if (route_keep(&r->g->route, c, bytes->data, bytes->len)) {
+		rest_came(r, ERR_UNAVAILABLE);
+		return;
+	}
+	c->cmd.bytes = c->body.data;
+	c->cmd.bytes_len = (uint32_t)c->body.len;
+	rest_submit(r);
+}
+
+void rest_query(struct http_req *r, enum query_type type, uint64_t account,
+		uint32_t device, const void *key, size_t key_len, route_cb *cb)
+{
+	struct route_call *c = rest_call(r, account, cb);
+
+	if (!c)
+		return;
+	AN(key_len <= QUERY_KEY_MAX);
+	memset(&c->query, 0, sizeof c->query);
+	c->query.type = type;
+	c->query.account = account;
+	c->query.device = device;
+	c->query.key_len = (uint8_t)key_len;
+	if (key_len)
+		memcpy(c->query.key, key, key_len);
+	route_query(&r->g->route, c);
+}
+
+/* ---- limits and problems ---------------------------------------------------- */
+
+void rest_problem(struct http_req *r, int status, const char *more, ...)
+{
+	va_list ap;
+	char text[256];
+
+	va_start(ap, more);
+	vsnprintf(text, sizeof text, more, ap);
+	va_end(ap);
+	http_problem_status(r, status);
+	/* Nothing has been sent yet: the answer leaves when the handler is back. */
+	AN(r->reply.len && r->reply.data[r->reply.len - 1] == '}');
+	r->reply.len--;
+	buf_printf(&r->reply, ",%s}", text);
+}
+
+void rest_rate(struct http_req *r, const char *bucket, uint64_t ms)
+{
+	r->retry_s = ms / 1000 < 86400 ? (unsigned)((ms + 999) / 1000) : 86400;
+	metric_add_label(M_RATE_LIMITED, bucket, 1);
+	rest_problem(r, ST_RATE, "\"bucket\":\"%s\"", bucket);
+}
+
+void rest_left(struct http_req *r, const struct limit *b, const struct limit_left *left)
+{
+	if (b->burst && (!r->limit_of.name || left->permits < r->limit_left.permits)) {
+		r->limit_of = *b;
+		r->limit_left = *left;
+	}
+}
+
+bool rest_limit(struct http_req *r, const struct limit *b, const void *key, size_t n)
+{
+	struct limit_left left = { 0, 0 };
+	uint64_t ms = limits_take(&r->g->limits, b, key, n, clock_ms(r->g->clock), &left);
+
+	rest_left(r, b, &left);
+	if (ms)
+		rest_rate(r, b->name, ms);
+	return !ms;
+}
+
+bool rest_limit_address(struct http_req *r, const struct limit *b)
+{
+	uint8_t address[8];
+
+	return !http_address(r, address) || rest_limit(r, b, address, 8);
+}
+
+void rest_put_token(struct http_req *r, uint64_t account, uint32_t device,
+		    uint32_t epoch)
+{
+	struct token_claims c = { .account = account, .device = device,
+				  .epoch = epoch };
+
+	c.issued_s = clock_wall_ms(r->g->clock) / 1000;
+	c.expires_s = c.issued_s + TOKEN_TTL_S;
+	buf_puts(&r->reply, "\"token\":\"");
+	token_make(r->g->keys, &c, r->g->rand, &r->reply);
+	buf_printf(&r->reply, "\",\"expires_in\":%d", TOKEN_TTL_S);
+}

@@ -1,0 +1,103 @@
+/* sync: one page of the inbox, forward from a cursor or backward from `before`.
+ * Reads only; the session's own place does not move. */
+#include "gateway/ws/session_impl.h"
+#include "gateway/message.h"
+
+/* In route_call.priv. */
+struct page {
+	struct list link; /* session->pages */
+	uint64_t id;
+};
+
+static struct page *page_of(struct route_call *c)
+{
+	return (struct page *)(void *)c->priv;
+}
+
+static struct route_call *call_of(struct list *l)
+{
+	struct page *x = container_of(l, struct page, link);
+
+	return (struct route_call *)(void *)((char *)x -
+					     offsetof(struct route_call, priv));
+}
+
+static void forget(struct session *s, struct route_call *c)
+{
+	list_remove(&page_of(c)->link);
+	s->n_pages--;
+}
+
+void sync_cancel_all(struct session *s)
+{
+	while (!list_empty(&s->pages)) {
+		struct route_call *c = call_of(s->pages.next);
+
+		forget(s, c);
+		route_cancel(s->env->route, c);
+	}
+}
+
+static void put_page(struct session *s, const struct route_call *c, uint64_t id,
+		     const struct result *res)
+{
+	const struct page_options o = { .id = id, .format = (enum wire_format)s->format,
+					.max_bytes = SESSION_PAGE_BYTES,
+					.expiry_ms = clock_expiry_ms(s->env->clock) };
+	struct wire w;
+
+	if (sync_build_page(&w, &s->env->scratch, &c->query, res, &o))
+		session_error(s, P_INTERNAL, id, SESSION_NO_ID, NULL, NULL);
+	else
+		session_put(s, &w);
+}
+
+static void on_page(struct route_call *c, int status, const struct result *res)
+{
+	struct session *s = c->arg;
+	uint64_t id = page_of(c)->id;
+
+	forget(s, c);
+	if (status == ERR_FORMAT) {
+		session_error(s, P_INTERNAL, id, SESSION_NO_ID, NULL, NULL);
+	} else if (status) {
+		session_error(s, P_UNAVAILABLE, id, SESSION_NO_ID, NULL, "none");
+	} else if (res->status) {
+		session_error_status(s, res->status, id, SESSION_NO_ID);
+	} else {
+		if (res->inbox_end > s->end)
+			s->end = res->inbox_end;
+		put_page(s, c, id, res);
+	}
+	route_put(s->env->route, c);
+}
+
+void sync_on_frame(struct session *s, const struct wire *w)
+{
+	uint64_t id = w->u[W_ID];
+	struct route_call *c;
+	struct query q;
+	const char *fault = sync_build_query(&q, w, s->account, s->device);
+
+	if (fault) {
+		session_error(s, P_BAD_REQUEST, id, SESSION_NO_ID, fault, NULL);
+		return;
+	}
+	if (s->n_pages >= SESSION_PAGES_MAX) {
+		session_error(s, P_TOO_MANY_OPEN, id, SESSION_NO_ID, NULL, NULL);
+		return;
+	}
+	c = route_get(s->env->route);
+	if (!c) {
+		session_error(s, P_BUSY, id, SESSION_NO_ID, NULL, NULL);
+		return;
+	}
+	c->id = c->client = s->account;
+	c->cb = on_page;
+	c->arg = s;
+	c->query = q;
+	page_of(c)->id = id;
+	list_append(&s->pages, &page_of(c)->link);
+	s->n_pages++;
+	route_query(s->env->route, c);
+}

@@ -1,0 +1,37 @@
+#include "log/checked_header.h"
+#include "base/bytes.h"
+#include "base/crypto/hash.h"
+
+#include <string.h>
+
+void seal_begin(const struct seal *s, uint32_t version, uint8_t *p, uint32_t size)
+{
+	memset(p, 0, size);
+	memcpy(p, s->magic, 8);
+	put_u32(p + 8, version);
+	put_u32(p + 12, size);
+}
+
+void seal_end(uint8_t *p, uint32_t size)
+{
+	put_u64(p + size - 8, xxh3(p, size - 8));
+}
+
+int seal_check(const struct seal *s, const uint8_t *p, size_t n, size_t size,
+	       struct err *e)
+{
+	if (n < 16 || memcmp(p, s->magic, 8))
+		return err_set(e, ERR_FORMAT, "not a %s", s->what);
+	/* Before the checksum: a later version may place it elsewhere. */
+	if (get_u32(p + 8) > s->version)
+		return err_set(e, ERR_VERSION,
+			       "format version %u is newer than this program's "
+			       "(%u); nothing was changed",
+			       get_u32(p + 8), s->version);
+	if (n < 24 || n != size || get_u32(p + 12) != size ||
+	    get_u64(p + n - 8) != xxh3(p, n - 8))
+		return err_set(e, ERR_CHECKSUM, "checksum mismatch");
+	if (!get_u32(p + 8))
+		return err_set(e, ERR_FORMAT, "format version 0");
+	return 0;
+}

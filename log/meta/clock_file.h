@@ -1,0 +1,21 @@
+/* The format of the file `clock`, which stores a node's time state (docs/format.md). */
+#ifndef QUIPU_LOG_META_CLOCK_FILE_H
+#define QUIPU_LOG_META_CLOCK_FILE_H
+
+#include "log/checked_header.h"
+
+#define CLOCK_FILE_SIZE 48
+
+struct clock_file {
+	uint64_t reference_ms; /* Unix time; 0 if unknown */
+	uint64_t ceiling;      /* the Lamport ceiling */
+	uint64_t floor_ms;     /* earliest Unix time that a majority may vote for; 0 if unknown */
+};
+
+void clock_file_encode(const struct clock_file *c, uint8_t out[CLOCK_FILE_SIZE]);
+
+/* Decodes n bytes. A time after CLOCK_UNIX_MAX_MS is decoded as 0.
+ * Returns 0, or ERR_FORMAT, ERR_CHECKSUM or ERR_VERSION with *c unchanged. */
+int clock_file_decode(struct clock_file *c, const uint8_t *p, size_t n, struct err *e);
+
+#endif

@@ -1,0 +1,127 @@
+#include "log/meta/recovery_marker.h"
+#include "base/assert.h"
+#include "base/bytes.h"
+#include "log/checked_header.h"
+#include "log/mirrored_file.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+/*   0  8 magic QUIPURC1       8  4 version         12  4 length 512
+ *  16  8 sequence            24 16 cluster id      40  8 node id
+ *  48  4 phase               52  4 epoch           56  8 dead
+ *  64  8 survivors           72  8 marked          80  8 time
+ *  96 32 shards taken       128 32 shards yielded
+ * 504  8 XXH3-64 over 0..503 */
+#define TAKES_AT 96
+#define YIELDS_AT 128
+
+static const struct seal form = { "QUIPURC1", "recovered file",
+				  RECOVERED_VERSION };
+
+unsigned recovered_count(const uint8_t *bits)
+{
+	unsigned i, n = 0;
+
+	for (i = 0; i < JOURNAL_SHARDS_MAX; i++)
+		n += recovered_bit(bits, i);
+	return n;
+}
+
+void recovered_encode(const struct recovered *r, uint8_t out[RECOVERED_SIZE])
+{
+	seal_begin(&form, RECOVERED_VERSION, out, RECOVERED_SIZE);
+	put_u64(out + 16, r->seq);
+	memcpy(out + 24, r->cluster_id, 16);
+	put_u64(out + 40, r->node_id);
+	put_u32(out + 48, (uint32_t)r->phase);
+	put_u32(out + 52, r->epoch);
+	put_u64(out + 56, r->dead);
+	put_u64(out + 64, r->survivors);
+	put_u64(out + 72, r->marked);
+	put_u64(out + 80, r->time_ms);
+	memcpy(out + TAKES_AT, r->takes, RECOVERED_BITS);
+	memcpy(out + YIELDS_AT, r->yields, RECOVERED_BITS);
+	seal_end(out, RECOVERED_SIZE);
+}
+
+int recovered_decode(struct recovered *r, const uint8_t *p, size_t n, struct err *e)
+{
+	uint32_t phase, i;
+	int rv = seal_check(&form, p, n, RECOVERED_SIZE, e);
+
+	memset(r, 0, sizeof *r);
+	if (rv)
+		return rv;
+	phase = get_u32(p + 48);
+	if (phase < RECOVERED_BEGUN || phase > RECOVERED_NOTED)
+		return err_set(e, ERR_FORMAT, "phase %u", phase);
+	r->phase = (enum recovered_phase)phase;
+	r->seq = get_u64(p + 16);
+	memcpy(r->cluster_id, p + 24, 16);
+	r->node_id = get_u64(p + 40);
+	r->epoch = get_u32(p + 52);
+	r->dead = get_u64(p + 56);
+	r->survivors = get_u64(p + 64);
+	r->marked = get_u64(p + 72);
+	r->time_ms = get_u64(p + 80);
+	memcpy(r->takes, p + TAKES_AT, RECOVERED_BITS);
+	memcpy(r->yields, p + YIELDS_AT, RECOVERED_BITS);
+	if (!r->seq || r->epoch < 2 || !r->dead || r->dead & r->survivors ||
+	    r->marked & ~r->dead || r->node_id < 1 || r->node_id > 63 ||
+	    !(r->survivors >> r->node_id & 1))
+		return err_set(e, ERR_FORMAT, "sequence, epoch or nodes make no sense");
+	for (i = 0; i < RECOVERED_BITS; i++)
+		if (r->takes[i] & r->yields[i])
+			return err_set(e, ERR_FORMAT, "a shard is taken and yielded");
+	return 0;
+}
+
+static int look(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
+{
+	struct recovered r;
+	int rv = recovered_decode(&r, p, n, e);
+
+	*seq = r.seq;
+	return rv;
+}
+
+const struct twin_kind recovered_twin = { { "recovered", "recovered.2" },
+				       RECOVERED_SIZE, look };
+
+int recovered_save(struct disk *disk, struct recovered *r, struct err *e)
+{
+	uint8_t bytes[RECOVERED_SIZE];
+
+	r->seq++;
+	recovered_encode(r, bytes);
+	return twin_write(&recovered_twin, disk, bytes, e);
+}
+
+int recovered_open(struct disk *disk, struct recovered *r, struct err *e)
+{
+	struct recovered got;
+	struct twin t;
+	int rv = twin_read(&t, &recovered_twin, disk, e);
+
+	if (rv)
+		return rv;
+	if (t.best < 0) {
+		/* The second copy is begun when the first is durable: without it
+		 * the power went before anything was done. */
+		if (t.status[1] != ERR_NOT_FOUND)
+			return err_set(e, ERR_DAMAGED,
+				       "no copy of the file `recovered` is good: "
+				       "nobody knows whether a recovery came to its "
+				       "end here; nothing was changed");
+		r->seq = 0;
+		r->phase = RECOVERED_NONE;
+		return 0;
+	}
+	AZ(recovered_decode(&got, twin_best(&t), RECOVERED_SIZE, e));
+	if (got.node_id != r->node_id || memcmp(got.cluster_id, r->cluster_id, 16))
+		return err_set(e, ERR_CONFIG, "the file `recovered` is of node %" PRIu64
+			       " or of another cluster", got.node_id);
+	*r = got;
+	return twin_mend(&t, e);
+}

@@ -1,0 +1,357 @@
+#include "log/store/scrub.h"
+#include "base/alloc.h"
+#include "base/assert.h"
+#include "base/bytes.h"
+#include "log/store/store_impl.h"
+#include "log/segment/frame_reader.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+struct scrub {
+	struct store *store;   /* the loop's */
+	struct disk *disk;
+	const struct kv_ops *kv_ops;
+	struct kv *kv;
+	char dir[32];
+	struct store *meta;    /* what the durable meta row says */
+	struct open_segment open;
+	bool rows_done, any, held;
+	uint64_t digest;
+	struct scrub_progress p;
+
+	struct frontier tree;
+	uint64_t next;         /* record */
+	uint8_t chain[32];
+	bool chained;          /* `chain` and `tree` are those before `next` */
+
+	bool in_segment;
+	struct store_segment seg;
+	bool sealed;           /* it is checked with its footer */
+	uint64_t until;        /* its end, as far as it is checked */
+	char path[96];
+	struct disk_file *file;
+	struct segment_walk walk;
+
+	struct record *recs;
+	uint8_t *leaves;
+	uint32_t cap;
+	struct buf raw;
+};
+
+struct scrub *scrub_new(struct store *s)
+{
+	struct scrub *x = xcalloc(1, sizeof *x);
+
+	x->store = s;
+	x->disk = s->disk;
+	x->kv_ops = s->kv_ops;
+	x->kv = s->kv;
+	memcpy(x->dir, s->dir, sizeof x->dir);
+	x->meta = xcalloc(1, sizeof *x->meta);
+	x->meta->cfg = s->cfg;
+	return x;
+}
+
+static void segment_leave(struct scrub *x)
+{
+	if (x->file) {
+		segment_walk_release(&x->walk);
+		x->disk->ops->close(x->file);
+	}
+	x->file = NULL;
+	x->in_segment = false;
+}
+
+void scrub_free(struct scrub *x)
+{
+	segment_leave(x);
+	if (x->held)
+		store_hold(x->store, false);
+	buf_release(&x->raw);
+	free(x->recs);
+	free(x->leaves);
+	free(x->meta);
+	free(x);
+}
+
+void scrub_progress(const struct scrub *x, struct scrub_progress *out)
+{
+	*out = x->p;
+	out->records = x->next;
+	out->of = x->meta->meta.next_offset;
+}
+
+static int bad(const struct scrub *x, const char *path, uint64_t at, const char *why,
+	       struct err *e)
+{
+	return err_set(e, ERR_DAMAGED, "shard %u: %s at byte %" PRIu64 ": %s",
+		       x->meta->cfg.shard, path, at, why);
+}
+
+/* A sector that cannot be read is damage like any other. */
+static int unreadable(const struct scrub *x, const char *path, int rv, struct err *e)
+{
+	struct err why = *e;
+
+	if (rv == ERR_NOT_FOUND)
+		return err_set(e, ERR_DAMAGED, "shard %u: %s is missing",
+			       x->meta->cfg.shard, path);
+	return err_set(e, ERR_DAMAGED, "shard %u: %s cannot be read: %s",
+		       x->meta->cfg.shard, path, why.msg);
+}
+
+/* ---- rows --------------------------------------------------------------------------- */
+
+struct rows {
+	struct scrub *x;
+	int rv;
+	struct err *e;
+};
+
+static bool row_seen(void *arg, const void *key, size_t klen, const void *val, size_t vlen)
+{
+	struct rows *r = arg;
+	struct scrub *x = r->x;
+	const uint8_t *k = key, *v = val;
+	uint64_t sum;
+
+	x->p.bytes += klen + vlen;
+	if (klen < 1 || klen > 1 + ROW_KEY_MAX || vlen < 8 || vlen > 64u << 10 ||
+	    (sum = get_u64(v + vlen - 8)) !=
+		    row_sum(k[0], k + 1, (unsigned)klen - 1, v, (uint32_t)vlen - 8)) {
+		r->rv = err_set(r->e, ERR_DAMAGED,
+				"shard %u: %s/state.mdb: a row of table %u is damaged",
+				x->meta->cfg.shard, x->dir, klen ? k[0] : 0u);
+		return false;
+	}
+	if (k[0] == T_STORE_META) {
+		x->any = true;
+		r->rv = meta_decode(x->meta, v, vlen - 8, &x->open, r->e);
+	} else if (!row_is_local(k[0])) {
+		x->digest += sum;
+	}
+	return !r->rv;
+}
+
+static int rows_step(struct scrub *x, struct err *e)
+{
+	struct rows r = { .x = x, .e = e };
+	int rv;
+
+	x->open.base = UINT64_MAX;
+	rv = x->kv_ops->walk_all(x->kv, row_seen, &r, e);
+	x->rows_done = true;
+	if (rv) {
+		e->code = ERR_DAMAGED;
+		return err_wrap(e, "shard %u: rows", x->meta->cfg.shard);
+	}
+	if (!r.rv && x->any && x->digest != x->meta->meta.digest)
+		r.rv = err_set(e, ERR_DAMAGED,
+			       "shard %u: %s/state.mdb: rows are missing, or are others "
+			       "than the digest says",
+			       x->meta->cfg.shard, x->dir);
+	return r.rv;
+}
+
+/* ---- segments ----------------------------------------------------------------------- */
+
+static int segment_begin(struct scrub *x, struct err *e)
+{
+	uint8_t page[SEGMENT_HEADER];
+	struct segment_head h;
+	size_t got = 0;
+	int rv = x->disk->ops->open(x->disk, x->path, DISK_READ, &x->file, e);
+
+	if (rv)
+		return unreadable(x, x->path, rv, e);
+	segment_walk_init(&x->walk, x->disk, x->file, x->seg.bytes);
+	rv = x->disk->ops->pread(x->file, page, sizeof page, 0, &got, e);
+	if (rv)
+		return unreadable(x, x->path, rv, e);
+	if (got != sizeof page || segment_head_decode(&h, page, NULL) ||
+	    memcmp(h.cluster_id, x->meta->cfg.cluster_id, 16) ||
+	    h.shard != x->meta->cfg.shard || h.base != x->seg.base ||
+	    h.generation != x->seg.generation ||
+	    (x->chained && (memcmp(h.chain, x->chain, 32) ||
+			    memcmp(h.tree.peak, x->tree.peak, 32 * (size_t)h.tree.n))))
+		return bad(x, x->path, 0, "the header is damaged", e);
+	/* Of what was trimmed there is no more; the ends prove both. */
+	memcpy(x->chain, h.chain, 32);
+	x->tree = h.tree;
+	x->chained = true;
+	x->p.bytes += got;
+	return 0;
+}
+
+static int frame_check(struct scrub *x, const struct frame *f, const uint8_t *head,
+		       uint64_t off, struct err *e)
+{
+	struct frame_iter it;
+	uint8_t root[32];
+	uint32_t i;
+
+	if (f->base != x->next || !f->count || f->count > x->walk.raw.len ||
+	    f->count > x->until - x->next || !frame_follows(head, x->chain))
+		return bad(x, x->path, off, "the frame does not follow the one before", e);
+	/* No reader looks there, but replicas and backups are compared by their bytes. */
+	for (i = FRAME_HEADER + f->stored_len; i < f->length; i++)
+		if (head[i])
+			return bad(x, x->path, off, "the frame's padding is not zero", e);
+	if (f->count > x->cap) {
+		x->cap = f->count;
+		x->recs = xrealloc(x->recs, x->cap * sizeof *x->recs);
+		x->leaves = xrealloc(x->leaves, 32 * (size_t)x->cap);
+	}
+	frame_iter_init(&it, f, &x->walk.raw);
+	for (i = 0; i < f->count; i++)
+		if (frame_next(&it, &x->recs[i]) != 1)
+			return bad(x, x->path, off, "a record is damaged", e);
+	frame_body(&x->raw, x->recs, f->count, x->leaves);
+	merkle_root(x->leaves, f->count, root);
+	if (memcmp(root, f->root, 32))
+		return bad(x, x->path, off, "records are not those of the frame's root", e);
+	for (i = 0; i < f->count; i++)
+		frontier_add(&x->tree, x->leaves + 32 * (size_t)i);
+	memcpy(x->chain, f->chain, 32);
+	x->next += f->count;
+	return 0;
+}
+
+/* Derived: removed where it is bad. */
+static int index_check(struct scrub *x, struct err *e)
+{
+	const struct disk_ops *ops = x->disk->ops;
+	size_t len = strlen(x->path), got = 0;
+	struct index_reader r;
+	struct disk_file *f;
+	uint64_t size = 0;
+	char path[96];
+	uint8_t *p;
+	bool good;
+
+	memcpy(path, x->path, len + 1);
+	memcpy(path + len - 3, "idx", 3);
+	if (ops->open(x->disk, path, DISK_READ, &f, NULL))
+		return 0; /* none: readers make it in memory */
+	good = !ops->size(f, &size, NULL) && size <= 1u << 30;
+	p = good ? xmalloc((size_t)size + 1) : NULL;
+	good = good && !ops->pread(f, p, (size_t)size, 0, &got, NULL) && got == size &&
+	       !index_open(&r, p, got, NULL) && r.base == x->seg.base &&
+	       r.end == x->seg.end && r.shard == x->meta->cfg.shard;
+	ops->close(f);
+	free(p);
+	x->p.bytes += got;
+	if (good)
+		return 0;
+	x->p.indexes++;
+	return ops->unlink(x->disk, path, e);
+}
+
+static int segment_end(struct scrub *x, struct err *e)
+{
+	const struct store_meta *m = &x->meta->meta;
+	uint8_t page[SEGMENT_FOOTER], root[32];
+	struct segment_foot f;
+	size_t got = 0;
+	int rv;
+
+	frontier_root(&x->tree, root);
+	if (x->next != x->until)
+		return bad(x, x->path, x->seg.bytes, "records are missing", e);
+	if (x->next == m->next_offset &&
+	    (memcmp(root, m->root, 32) || memcmp(x->chain, m->chain, 32)))
+		return bad(x, x->path, x->seg.bytes,
+			   "chain or root are not those of the state", e);
+	if (!x->sealed)
+		return 0;
+	rv = x->disk->ops->pread(x->file, page, sizeof page, x->seg.bytes, &got, e);
+	if (rv)
+		return unreadable(x, x->path, rv, e);
+	if (got != sizeof page || segment_foot_decode(&f, page, NULL) ||
+	    f.shard != x->meta->cfg.shard || f.base != x->seg.base ||
+	    f.end != x->seg.end || f.bytes != x->seg.bytes ||
+	    memcmp(f.chain, x->chain, 32) || memcmp(f.root, root, 32))
+		return bad(x, x->path, x->seg.bytes, "the footer is damaged", e);
+	x->p.bytes += got;
+	return index_check(x, e);
+}
+
+static int segment_step(struct scrub *x, uint64_t budget, struct err *e)
+{
+	uint64_t stop;
+	int rv = x->file ? 0 : segment_begin(x, e);
+
+	if (rv)
+		return rv;
+	stop = x->walk.off + budget;
+	while (x->walk.off < stop) {
+		uint64_t off = x->walk.off;
+		const uint8_t *head;
+		struct frame f;
+
+		rv = segment_walk_next(&x->walk, &f, &head, e);
+		if (rv == ERR_DAMAGED)
+			return bad(x, x->path, off, "the frame is damaged", e);
+		if (rv < 0)
+			return unreadable(x, x->path, rv, e);
+		if (!rv) {
+			rv = segment_end(x, e);
+			segment_leave(x);
+			return rv;
+		}
+		rv = frame_check(x, &f, head, off, e);
+		if (rv)
+			return rv;
+		x->p.bytes += f.length;
+	}
+	return 0;
+}
+
+/* ---- the pass ----------------------------------------------------------------------- */
+
+/* The segment with the next record that is left, as far as it is durable. */
+bool scrub_next(struct scrub *x)
+{
+	struct store *s = x->store;
+	uint32_t n = store_segments(s), i;
+
+	if (!x->rows_done || x->in_segment)
+		return true;
+	if (x->held)
+		store_hold(s, false);
+	x->held = false;
+	if (!x->any || x->next >= x->meta->meta.next_offset)
+		return false;
+	for (i = 0; i < n; i++) {
+		store_segment_info(s, i, &x->seg);
+		if (x->seg.end > x->next)
+			break;
+	}
+	if (i == n || x->seg.base >= x->meta->meta.next_offset)
+		return false; /* all else was trimmed */
+	if (x->seg.base > x->next) {
+		x->next = x->seg.base;
+		x->chained = false;
+	}
+	x->sealed = x->seg.sealed && x->seg.durable;
+	if (x->seg.base != x->next || (!x->sealed && x->seg.base != x->open.base))
+		return false; /* sealed since, and not durable yet */
+	x->until = x->seg.end;
+	if (!x->sealed) {
+		x->seg.bytes = x->open.bytes;
+		x->until = x->meta->meta.next_offset;
+	}
+	store_segment_path(s, i, x->path, sizeof x->path);
+	store_hold(s, true);
+	x->held = x->in_segment = true;
+	return true;
+}
+
+int scrub_step(struct scrub *x, uint64_t budget, struct err *e)
+{
+	memset(e, 0, sizeof *e);
+	return x->rows_done ? segment_step(x, budget, e) : rows_step(x, e);
+}

@@ -1,0 +1,12 @@
+/* Shared by snapshot.c and snapshot_check.c. */
+#ifndef QUIPU_LOG_STORE_SNAPSHOT_IMPL_H
+#define QUIPU_LOG_STORE_SNAPSHOT_IMPL_H
+
+#include "log/store/snapshot.h"
+#include "log/store/store_impl.h"
+
+#define SNAP_ROWS "rows.snap"
+#define SNAP_ROWS_MAGIC "QUIPURS1"
+#define SNAP_ROWS_HEAD 8u
+
+#endif

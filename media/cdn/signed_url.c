@@ -1,0 +1,182 @@
+#include "media/cdn/signed_url.h"
+#include "base/alloc.h"
+#include "base/codec/base64.h"
+#include "base/crypto/hash.h"
+#include "base/crypto/jws.h"
+#include "base/crypto/secret.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define SECRET_MIN 16
+#define SECRET_MAX 200
+
+struct site {
+	char *url;
+	const char *path;      /* of it; may be empty */
+	char *key;             /* file */
+	char *key_id;          /* CloudFront's; may be empty */
+	struct buf secret;
+	struct jws_key *rsa;   /* CloudFront's */
+	bool flat;
+};
+
+/* Nothing that would have to be quoted, in a URL or in a configuration of nginx. */
+static bool is_plain(const char *s, const char *more)
+{
+	for (; *s; s++)
+		if (!strchr("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_",
+			    *s) &&
+		    !strchr(more, *s))
+			return false;
+	return true;
+}
+
+static int line_of(struct site *s, struct buf *b, struct err *e)
+{
+	while (b->len && (b->data[b->len - 1] == '\n' || b->data[b->len - 1] == '\r'))
+		b->len--;
+	buf_u8(b, 0);
+	if (b->len <= SECRET_MIN || b->len > SECRET_MAX + 1 ||
+	    strlen((char *)b->data) != b->len - 1 || !is_plain((char *)b->data, ""))
+		return err_set(e, ERR_CONFIG, "%s: a line of %u to %u letters, digits, - and _ "
+			       "is wanted", s->key, SECRET_MIN, SECRET_MAX);
+	return 0;
+}
+
+int site_reload(struct site *s, struct err *e)
+{
+	struct buf b = BUF_INIT, old = s->secret;
+	struct jws_key *rsa = NULL;
+	int rv;
+
+	if (!*s->key)
+		return 0;
+	rv = secret_read(s->key, &b, e);
+	if (!rv && *s->key_id) {
+		rv = jws_key_read(&rsa, JWS_RS256, b.data, b.len, e);
+		if (rv)
+			err_wrap(e, "%s", s->key);
+	} else if (!rv) {
+		rv = line_of(s, &b, e);
+	}
+	if (!rv) {
+		jws_key_free(s->rsa);
+		s->rsa = rsa;
+		s->secret = b;
+		b = old;
+	}
+	secret_release(&b);
+	return rv ? err_wrap(e, "media.origin_key") : 0;
+}
+
+int site_open(struct site **out, const char *url, const char *key, const char *key_id,
+	      bool flat, struct err *e)
+{
+	const char *host = !strncmp(url, "https://", 8)	 ? url + 8
+			   : !strncmp(url, "http://", 7) ? url + 7
+							 : "";
+	struct site *s;
+	size_t n;
+	int rv;
+
+	if (!*host || *host == '/' || !is_plain(host, ".:/[]~"))
+		return err_set(e, ERR_CONFIG,
+			       "media.origin_url: http://HOST/PATH or https://HOST/PATH is "
+			       "wanted, without anything that needs quotes");
+	if (!is_plain(key_id, "") || (*key_id && !*key))
+		return err_set(e, ERR_CONFIG, "media.origin_key_id: letters and digits are "
+			       "wanted, and the private key's file in media.origin_key");
+	s = xcalloc(1, sizeof *s);
+	s->url = xstrdup(url);
+	s->key = xstrdup(key);
+	s->key_id = xstrdup(key_id);
+	s->flat = flat;
+	for (n = strlen(s->url); s->url[n - 1] == '/'; n--)
+		s->url[n - 1] = 0;
+	s->path = strchr(s->url + (host - url), '/');
+	if (!s->path)
+		s->path = "";
+	rv = site_reload(s, e);
+	if (rv) {
+		site_free(s);
+		return rv;
+	}
+	*out = s;
+	return 0;
+}
+
+void site_free(struct site *s)
+{
+	if (!s)
+		return;
+	secret_release(&s->secret);
+	jws_key_free(s->rsa);
+	free(s->key_id);
+	free(s->url);
+	free(s->key);
+	free(s);
+}
+
+/* What nginx wants. */
+static void put_md5(const struct site *s, const struct buf *path, uint64_t until_s,
+		    struct buf *out)
+{
+	struct digest *d = digest_new(DIGEST_MD5);
+	uint8_t sum[DIGEST_LEN];
+	char until[24];
+
+	snprintf(until, sizeof until, "%" PRIu64, until_s);
+	digest_put(d, until, strlen(until));
+	digest_put(d, s->path, strlen(s->path));
+	digest_put(d, path->data, path->len);
+	digest_put(d, " ", 1);
+	digest_put(d, s->secret.data, s->secret.len - 1);
+	digest_end(d, sum);
+	buf_printf(out, "?expires=%s&md5=", until);
+	base64url_put(out, sum, MD5_LEN);
+}
+
+/* Base64 with '-', '~' and '_' for '+', '/' and '='. */
+static void put_cloudfront(const struct site *s, uint64_t until_s, size_t url, struct buf *out)
+{
+	struct buf policy = BUF_INIT, sig = BUF_INIT;
+	size_t at;
+
+	buf_puts(&policy, "{\"Statement\":[{\"Resource\":\"");
+	buf_put(&policy, out->data + url, out->len - url);
+	buf_printf(&policy, "\",\"Condition\":{\"DateLessThan\":{\"AWS:EpochTime\":%" PRIu64
+		   "}}}]}", until_s);
+	jws_sign(&sig, s->rsa, policy.data, policy.len);
+	buf_printf(out, "?Expires=%" PRIu64 "&Key-Pair-Id=%s&Signature=", until_s, s->key_id);
+	at = out->len;
+	base64_put(out, sig.data, sig.len);
+	for (; at < out->len; at++)
+		out->data[at] = out->data[at] == '+'   ? '-'
+				: out->data[at] == '/' ? '~'
+				: out->data[at] == '=' ? '_'
+						       : out->data[at];
+	buf_puts(out, "&Hash-Algorithm=SHA256");
+	buf_release(&sig);
+	buf_release(&policy);
+}
+
+void site_url(const struct site *s, const char *name, uint64_t until_s, struct buf *out)
+{
+	struct buf path = BUF_INIT;
+	size_t url = out->len;
+
+	if (s->flat)
+		buf_printf(&path, "/%s", name);
+	else
+		buf_printf(&path, "/%.2s/%s", name, name);
+	buf_puts(out, s->url);
+	buf_put(out, path.data, path.len);
+	if (s->rsa)
+		put_cloudfront(s, until_s, url, out);
+	else if (*s->key)
+		put_md5(s, &path, until_s, out);
+	buf_release(&path);
+}

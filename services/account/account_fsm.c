@@ -1,0 +1,171 @@
+/* Accounts and their devices in the shard of the account: numbers are given once, a
+ * device that is removed keeps its row, and the slowest device's cursor is the floor
+ * that limits and retention count from. */
+#include "services/chat/chat_impl.h"
+#include "base/assert.h"
+
+unsigned machine_device_key(uint8_t key[12], uint64_t account, uint32_t device)
+{
+	uint64_t a = __builtin_bswap64(account);
+	uint32_t d = __builtin_bswap32(device);
+
+	memcpy(key, &a, 8);
+	memcpy(key + 8, &d, 4);
+	return 12;
+}
+
+uint8_t *machine_account(struct machine *m, uint64_t account)
+{
+	uint64_t key = __builtin_bswap64(account);
+	uint32_t len;
+
+	return row_get(m->store, T_ACCOUNT, &key, 8, &len);
+}
+
+uint8_t *machine_device_row(struct machine *m, uint64_t account,
+			    uint32_t device)
+{
+	bool has_account = machine_account(m, account) != NULL;
+	uint8_t key[12], *row;
+	uint32_t len;
+
+	row = row_get(m->store, T_DEVICE, key, machine_device_key(key, account, device), &len);
+	/* Account rows are never deleted, and callers that find a device rely on that. */
+	if (row && !has_account) {
+		store_report_missing_row(m->store, T_ACCOUNT);
+		return NULL;
+	}
+	return row;
+}
+
+int machine_add_account(struct machine *m, uint64_t account)
+{
+	uint64_t key = __builtin_bswap64(account);
+	uint8_t *row = machine_account(m, account);
+
+	if (row)
+		return ST_EXISTS;
+	row = row_put(m->store, T_ACCOUNT, &key, 8, ACCOUNT_ROW);
+	put_u32(row + A_NEXT_DEVICE, 1);
+	put_u64(row + A_CREATED, m->time_ms);
+	return ST_OK;
+}
+
+/* The lowest cursor of all devices is what mailbox limits and retention count
+ * from.  An account without devices keeps everything. */
+void machine_floor(struct machine *m, uint64_t account)
+{
+	uint8_t *row = machine_account(m, account);
+	uint32_t devices[DEVICES_MAX];
+	uint64_t floor = UINT64_MAX;
+	unsigned i;
+
+	for (i = 0; i < DEVICES_MAX; i++)
+		devices[i] = get_u32(row + A_DEVICES + 4 * i);
+	for (i = 0; i < DEVICES_MAX; i++) {
+		uint8_t *d;
+
+		if (!devices[i])
+			continue;
+		d = machine_device_row(m, account, devices[i]);
+		if (!d) {
+			store_report_missing_row(m->store, T_DEVICE);
+			return;
+		}
+		if (get_u64(d + D_CURSOR) < floor)
+			floor = get_u64(d + D_CURSOR);
+	}
+	row = machine_account(m, account);
+	if (floor != UINT64_MAX && floor > get_u64(row + A_FLOOR)) {
+		put_u64(row + A_FLOOR, floor);
+		row_dirty(m->store, row);
+	}
+}
+
+int machine_add_device(struct machine *m, uint64_t account, struct result *r)
+{
+	uint8_t *row = machine_account(m, account), key[12];
+	uint32_t number;
+	uint64_t start;
+	unsigned i;
+
+	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED)
+		return ST_NOT_FOUND;
+	for (i = 0; i < DEVICES_MAX; i++)
+		if (!get_u32(row + A_DEVICES + 4 * i))
+			break;
+	if (i == DEVICES_MAX)
+		return ST_TOO_MANY_DEVICES;
+	number = get_u32(row + A_NEXT_DEVICE);
+	/* The first device gets all that waits; a linked one starts at the end
+	 * of the inbox, its history comes from another device. */
+	start = get_u32(row + A_N_DEVICES) ? get_u64(row + A_LAST_N) : 0;
+	put_u32(row + A_DEVICES + 4 * i, number);
+	put_u32(row + A_NEXT_DEVICE, number + 1);
+	put_u32(row + A_N_DEVICES, get_u32(row + A_N_DEVICES) + 1);
+	put_u32(row + A_LIST, get_u32(row + A_LIST) + 1);
+	row_dirty(m->store, row);
+	row = row_put(m->store, T_DEVICE, key,
+		      machine_device_key(key, account, number), DEVICE_ROW);
+	put_u64(row + D_CURSOR, start);
+	put_u64(row + D_CREATED, m->time_ms);
+	put_u32(row + D_EPOCH, 1);
+	r->device = number;
+	r->epoch = 1;
+	return ST_OK;
+}
+
+int machine_remove_device(struct machine *m, uint64_t account, uint32_t device)
+{
+	uint8_t *row = machine_account(m, account), *d;
+	unsigned i;
+
+	if (!row)
+		return ST_NOT_FOUND;
+	for (i = 0; i < DEVICES_MAX; i++)
+		if (device && get_u32(row + A_DEVICES + 4 * i) == device)
+			break;
+	if (i == DEVICES_MAX)
+		return ST_NOT_FOUND;
+	put_u32(row + A_DEVICES + 4 * i, 0);
+	put_u32(row + A_N_DEVICES, get_u32(row + A_N_DEVICES) - 1);
+	put_u32(row + A_LIST, get_u32(row + A_LIST) + 1);
+	row_dirty(m->store, row);
+	d = machine_device_row(m, account, device);
+	if (!d) {
+		store_report_missing_row(m->store, T_DEVICE);
+		return ST_OK; /* the batch fails, and the replica is repaired */
+	}
+	put_u32(d + D_EPOCH, get_u32(d + D_EPOCH) + 1);
+	put_u32(d + D_FLAGS, get_u32(d + D_FLAGS) | DEVICE_REMOVED);
+	row_dirty(m->store, d);
+	machine_floor(m, account);
+	machine_auth_removed(m, account, device);
+	machine_keys_removed(m, account, device);
+	machine_push_removed(m, account, device);
+	m->devices_removed = true;
+	/* The list without it is the next one, if there are any. */
+	machine_groups_tell(m, account, machine_list_epoch(m, account) + 1);
+	return ST_OK;
+}
+
+int machine_apply_cursor(struct machine *m, const struct cmd *c)
+{
+	uint8_t *row = machine_account(m, c->account), *d;
+
+	if (!row)
+		return ST_NOT_FOUND;
+	if (c->cursor > get_u64(row + A_LAST_N))
+		return ST_AHEAD;
+	d = machine_device_row(m, c->account, c->device);
+	if (!d)
+		return ST_NOT_FOUND;
+	if (get_u32(d + D_FLAGS) & DEVICE_REMOVED)
+		return ST_DEVICE_REMOVED;
+	if (c->cursor > get_u64(d + D_CURSOR)) {
+		put_u64(d + D_CURSOR, c->cursor);
+		row_dirty(m->store, d);
+		machine_floor(m, c->account);
+	}
+	return ST_OK;
+}

@@ -1,0 +1,122 @@
+/* Encoding of the AUTH commands: op u8, then the operation's fields in this order:
+ * tag 16, id 16, identity 32, key 32, refresh 32, proof 32, cover 8, n varint, m varint,
+ * bytes lv. */
+#include "services/account/auth.h"
+#include "base/assert.h"
+#include "base/cursor.h"
+
+enum {
+	TAG = 1, ID = 2, IDENTITY = 4, KEY = 8, REFRESH = 16, PROOF = 32, N = 64,
+	M = 128, BYTES = 256, COVER = 512,
+};
+
+static const uint16_t fields[AUTH_OPS] = {
+	[AUTH_CODE] = TAG | ID | PROOF | N | M,
+	[AUTH_CHECK] = TAG | ID | PROOF | N,
+	[AUTH_CLAIM] = TAG | ID | COVER | N | M,
+	[AUTH_RELEASE] = TAG | N,
+	[AUTH_REGISTER] = TAG | IDENTITY | KEY | REFRESH | PROOF | N,
+	[AUTH_LOCK] = ID | PROOF | N,
+	[AUTH_REFRESH] = REFRESH | PROOF,
+	[AUTH_LINK] = ID | KEY | REFRESH | N,
+	[AUTH_OFFER] = ID | BYTES,
+	[AUTH_TAKE] = ID | N,
+	[AUTH_SEAL] = ID | N | M | BYTES,
+	[AUTH_MOVE] = TAG | N | M,
+	[AUTH_SEEK] = N | M,
+	[AUTH_SHOW] = TAG | N | M,
+	[AUTH_SIGNED] = N | M,
+};
+
+#define BYTES_MAX (AUTH_SEALED_MAX > AUTH_OFFER_MAX ? AUTH_SEALED_MAX : AUTH_OFFER_MAX)
+
+void auth_encode(struct buf *out, const struct auth *a)
+{
+	unsigned f = fields[a->op];
+
+	AN(f);
+	buf_u8(out, (uint8_t)a->op);
+	if (f & TAG)
+		buf_put(out, a->tag, 16);
+	if (f & ID)
+		buf_put(out, a->id, 16);
+	if (f & IDENTITY)
+		buf_put(out, a->identity, 32);
+	if (f & KEY)
+		buf_put(out, a->key, 32);
+	if (f & REFRESH)
+		buf_put(out, a->refresh, 32);
+	if (f & PROOF)
+		buf_put(out, a->proof, 32);
+	if (f & COVER)
+		buf_put(out, a->cover, 8);
+	if (f & N)
+		buf_varint(out, a->n);
+	if (f & M)
+		buf_varint(out, a->m);
+	if (f & BYTES)
+		buf_lv(out, a->bytes, a->bytes_len);
+}
+
+static void fixed(struct cursor *c, bool there, uint8_t *to, size_t n)
+{
+	const uint8_t *p = there ? cursor_bytes(c, n) : NULL;
+
+	if (p)
+		memcpy(to, p, n);
+}
+
+bool auth_decode(struct auth *a, const uint8_t *p, size_t n)
+{
+	struct cursor c = cursor_of(p, n);
+	unsigned f;
+	size_t len;
+
+	memset(a, 0, sizeof *a);
+	a->op = (enum auth_op)cursor_u8(&c);
+	f = (unsigned)a->op < AUTH_OPS ? fields[a->op] : 0;
+	if (!f)
+		return false;
+	fixed(&c, f & TAG, a->tag, 16);
+	fixed(&c, f & ID, a->id, 16);
+	fixed(&c, f & IDENTITY, a->identity, 32);
+	fixed(&c, f & KEY, a->key, 32);
+	fixed(&c, f & REFRESH, a->refresh, 32);
+	fixed(&c, f & PROOF, a->proof, 32);
+	fixed(&c, f & COVER, a->cover, 8);
+	if (f & N)
+		a->n = cursor_varint(&c);
+	if (f & M)
+		a->m = cursor_varint(&c);
+	if (f & BYTES) {
+		a->bytes = cursor_lv(&c, BYTES_MAX, &len);
+		a->bytes_len = (uint32_t)len;
+	}
+	return cursor_done(&c);
+}
+
+bool auth_adds(const uint8_t *p, size_t n)
+{
+	switch (n ? (enum auth_op)p[0] : AUTH_OPS) {
+	case AUTH_CODE:
+	case AUTH_CLAIM:
+	case AUTH_REGISTER:
+	case AUTH_LINK:
+	case AUTH_OFFER:
+		return true;
+	default:
+		return false;
+	}
+}
+
+uint64_t auth_home(const uint8_t id[16])
+{
+	uint64_t home = get_u64(id);
+
+	return home ? home : 1;
+}
+
+uint64_t auth_number_home(const uint8_t *tag)
+{
+	return 1 + (tag[0] >> (8 - AUTH_FIND_BITS));
+}

@@ -1,0 +1,150 @@
+/* The storage quota of a sender, and the limits on sends to one recipient.
+ *
+ * The storage quota is a leaky bucket per account and shard. It drains completely in the
+ * longest time that a record can live, so it bounds the account's live bytes without any
+ * bookkeeping when records are deleted.
+ *
+ * Send limits are token buckets, stored as the time at which each is full again (GCRA, ITU-T
+ * I.371). One row holds the buckets of all recent senders to a recipient, so the number of
+ * rows does not depend on the number of senders.
+ *
+ * Neither mechanism stays locked when the batch time moves backwards. */
+#include "services/account/quota_fsm.h"
+
+#define DRAIN_STEP_MS 3600000ull
+#define DRAIN_STEPS (TTL_MAX_S * 1000ull / DRAIN_STEP_MS)
+#define PERMANENT_WEIGHT 16
+
+#define SENDERS_MAX 256 /* buckets per row; beyond that the least used one is evicted */
+/* Members of a group exchange keys and receipts without being contacts, so these classes get
+ * a larger and faster bucket. They are small; a large one costs several tokens. */
+#define QUIET_BURST_FACTOR 50
+#define QUIET_RATE_FACTOR 120
+#define QUIET_TOKEN_BYTES 2048
+
+enum storage_row { STORAGE_USED = 0, STORAGE_DRAINED_MS = 8, STORAGE_ROW = 16 };
+enum bucket_entry { BUCKET_SENDER = 0, BUCKET_FULL_MS = 8, BUCKET_SIZE = 16 };
+
+/* Returns the account's row, drained up to the batch time, or NULL. */
+static uint8_t *drained_storage_row(struct machine *m, uint64_t account)
+{
+	uint64_t key = __builtin_bswap64(account), since_ms, steps, used, drained;
+	uint32_t len;
+	uint8_t *row = row_get(m->store, T_STORAGE, &key, 8, &len);
+
+	if (!row)
+		return NULL;
+	since_ms = get_u64(row + STORAGE_DRAINED_MS);
+	if (since_ms > m->time_ms)
+		since_ms = m->time_ms;
+	else if (m->time_ms - since_ms < DRAIN_STEP_MS)
+		return row;
+	steps = (m->time_ms - since_ms) / DRAIN_STEP_MS;
+	used = get_u64(row + STORAGE_USED);
+	drained = steps < DRAIN_STEPS ? steps * m->quota.storage_bytes / DRAIN_STEPS : used;
+	put_u64(row + STORAGE_USED, used > drained ? used - drained : 0);
+	put_u64(row + STORAGE_DRAINED_MS, since_ms + steps * DRAIN_STEP_MS);
+	row_dirty(m->store, row);
+	return row;
+}
+
+bool storage_quota_exhausted(struct machine *m, uint64_t account, bool reserve)
+{
+	uint64_t limit = m->quota.storage_bytes;
+	const uint8_t *row = limit ? drained_storage_row(m, account) : NULL;
+
+	return row && get_u64(row + STORAGE_USED) >= limit + (reserve ? limit / 16 : 0);
+}
+
+void storage_quota_charge(struct machine *m, uint64_t account, uint32_t bytes)
+{
+	uint64_t key = __builtin_bswap64(account);
+	uint8_t *row;
+
+	if (!m->quota.storage_bytes)
+		return;
+	row = drained_storage_row(m, account);
+	if (!row) {
+		row = row_put(m->store, T_STORAGE, &key, 8, STORAGE_ROW);
+		put_u64(row + STORAGE_DRAINED_MS, m->time_ms);
+	}
+	put_u64(row + STORAGE_USED, get_u64(row + STORAGE_USED) + bytes + QUOTA_RECORD_OVERHEAD);
+	row_dirty(m->store, row);
+}
+
+void storage_quota_charge_permanent(struct machine *m, uint64_t account, uint32_t bytes)
+{
+	storage_quota_charge(m, account, PERMANENT_WEIGHT * (bytes + QUOTA_RECORD_OVERHEAD));
+}
+
+/* Returns the sender's bucket, in a row that is marked dirty. A new bucket is full. */
+static uint8_t *find_bucket(struct machine *m, const uint8_t key[9], uint64_t sender)
+{
+	uint32_t len = 0, at;
+	uint8_t *row = row_get(m->store, T_SEND_LIMIT, key, 9, &len), *slot = row;
+
+	if (row)
+		row_dirty(m->store, row);
+	for (at = 0; row && at < len; at += BUCKET_SIZE) {
+		if (get_u64(row + at + BUCKET_SENDER) == sender)
+			return row + at;
+		if (get_u64(row + at + BUCKET_FULL_MS) < get_u64(slot + BUCKET_FULL_MS))
+			slot = row + at;
+	}
+	if (!slot || (get_u64(slot + BUCKET_FULL_MS) > m->time_ms &&
+		      len < SENDERS_MAX * BUCKET_SIZE))
+		slot = (uint8_t *)row_put(m->store, T_SEND_LIMIT, key, 9, len + BUCKET_SIZE) + len;
+	put_u64(slot + BUCKET_SENDER, sender);
+	put_u64(slot + BUCKET_FULL_MS, 0);
+	return slot;
+}
+
+uint64_t send_limit_take(struct machine *m, enum send_limit limit, uint64_t recipient,
+			 uint64_t sender, uint32_t bytes)
+{
+	struct quota_rate rate = limit == SEND_LIMIT_CONTACT ? m->quota.sends
+							     : m->quota.non_contact;
+	uint64_t tokens = 1, full_ms, empty_ms, next_ms;
+	uint8_t key[9], *bucket;
+
+	if (!rate.burst)
+		return 0;
+	if (limit == SEND_LIMIT_QUIET || limit == SEND_LIMIT_INVITATION_QUIET) {
+		rate.burst *= QUIET_BURST_FACTOR;
+		rate.interval_ms /= QUIET_RATE_FACTOR;
+		tokens += bytes / QUIET_TOKEN_BYTES;
+	}
+	quota_row_key(key, recipient, limit);
+	bucket = find_bucket(m, key, sender);
+	empty_ms = m->time_ms + (uint64_t)rate.burst * rate.interval_ms;
+	full_ms = machine_deadline(m, get_u64(bucket + BUCKET_FULL_MS), empty_ms - m->time_ms);
+	if (full_ms < m->time_ms)
+		full_ms = m->time_ms;
+	if (full_ms > empty_ms) /* the clock or the settings changed */
+		full_ms = empty_ms;
+	next_ms = full_ms + tokens * rate.interval_ms;
+	put_u64(bucket + BUCKET_FULL_MS, next_ms <= empty_ms ? next_ms : full_ms);
+	return next_ms <= empty_ms ? 0 : next_ms - empty_ms;
+}
+
+static void delete_if_present(struct machine *m, unsigned table, const void *key, unsigned n)
+{
+	uint32_t len;
+
+	if (row_get(m->store, table, key, n, &len))
+		row_del(m->store, table, key, n);
+}
+
+void machine_quota_erased(struct machine *m, uint64_t account)
+{
+	uint8_t key[9];
+	unsigned kind;
+
+	for (kind = 1; kind <= SEND_LIMIT_INVITATION_QUIET; kind++) {
+		quota_row_key(key, account, kind);
+		delete_if_present(m, T_SEND_LIMIT, key, 9);
+		delete_if_present(m, T_MAILBOX_POOL, key, 9);
+	}
+	delete_if_present(m, T_STORAGE, key, 8);
+	delete_if_present(m, T_INVITATIONS, key, 8);
+}

@@ -1,0 +1,196 @@
+/* The AUTH family in the shard of a phone number's tag: codes that were sent, who
+ * showed that he got one, and whose account the number is. */
+#include "services/account/auth_impl.h"
+
+/* Codes of one number, whoever asks: no configuration makes it more (auth.h, AUTH_CODE
+ * carries the gateway's). */
+#define CODES_MAX 1000
+
+uint64_t auth_permits(uint64_t *tat, uint64_t now_ms, uint64_t burst, uint64_t ms,
+		      uint64_t n)
+{
+	uint64_t at = *tat > now_ms ? *tat : now_ms, ahead = at - now_ms;
+
+	if (ahead + n * ms > burst * ms)
+		return ahead + n * ms - burst * ms;
+	*tat = at + n * ms;
+	return 0;
+}
+
+static uint64_t slot_expiry_ms(const struct machine *m, const uint8_t *slot)
+{
+	return machine_deadline(m, get_u64(slot + VS_EXPIRES), AUTH_CODE_MS);
+}
+
+static uint8_t *verify_slot(const struct machine *m, uint8_t *row, const uint8_t id[16])
+{
+	unsigned i;
+
+	for (i = 0; row && i < AUTH_SESSIONS; i++) {
+		uint8_t *s = row + V_SET + i * VERIFY_SLOT;
+
+		if (slot_expiry_ms(m, s) > m->time_ms &&
+		    auth_same(s + VS_ID, id, 16))
+			return s;
+	}
+	return NULL;
+}
+
+/* The one that is over first gives way: a number has few verifications at a time, and
+ * who asks without reading the answers drives out himself. */
+static uint8_t *verify_room(const struct machine *m, uint8_t *row)
+{
+	uint8_t *first = row + V_SET;
+	unsigned i;
+
+	for (i = 1; i < AUTH_SESSIONS; i++) {
+		uint8_t *s = row + V_SET + i * VERIFY_SLOT;
+
+		if (slot_expiry_ms(m, s) < slot_expiry_ms(m, first))
+			first = s;
+	}
+	return first;
+}
+
+static uint8_t *verify_row(struct machine *m, const struct auth *a)
+{
+	uint32_t len;
+
+	return row_get(m->store, T_VERIFY, a->tag, 16, &len);
+}
+
+void auth_code(struct machine *m, const struct auth *a, struct result *r)
+{
+	uint8_t *row = verify_row(m, a), *s;
+	uint64_t tat, wait;
+
+	if (!a->n || a->n > CODES_MAX || !a->m || a->m > 86400000) {
+		r->status = ST_BAD_REQUEST;
+		return;
+	}
+	s = verify_slot(m, row, a->id);
+	if (s && auth_same(s + VS_PROOF, a->proof, 32))
+		return; /* the same command again */
+	tat = row ? machine_deadline(m, get_u64(row + V_TAT), a->n * a->m) : 0;
+	wait = auth_permit(&tat, m->time_ms, a->n, a->m);
+	if (wait) {
+		r->status = ST_RATE;
+		r->n = wait;
+		return;
+	}
+	if (!row) {
+		auth_due(m, T_VERIFY, a->tag, m->time_ms + AUTH_CODE_MS);
+		row = row_put(m->store, T_VERIFY, a->tag, 16, VERIFY_ROW);
+	}
+	put_u64(row + V_TAT, tat);
+	if (!s)
+		s = verify_room(m, row);
+	memset(s, 0, VERIFY_SLOT);
+	memcpy(s + VS_ID, a->id, 16);
+	memcpy(s + VS_PROOF, a->proof, 32);
+	put_u64(s + VS_EXPIRES, m->time_ms + AUTH_CODE_MS);
+	put_u32(s + VS_TRIES, AUTH_TRIES);
+	row_dirty(m->store, row);
+}
+
+void auth_check(struct machine *m, const struct auth *a, struct result *r)
+{
+	uint8_t *row = verify_row(m, a);
+	uint8_t *s = verify_slot(m, row, a->id);
+	uint32_t tries;
+
+	if (!s) {
+		r->status = ST_NOT_FOUND;
+		return;
+	}
+	tries = get_u32(s + VS_TRIES);
+	if (get_u32(s + VS_GOOD) && auth_same(s + VS_PROOF, a->proof, 32))
+		return;
+	r->status = ST_WRONG_CODE;
+	r->n = tries;
+	if (!tries || get_u64(s + VS_TRY) == a->n)
+		return; /* a repeated command costs one try */
+	put_u64(s + VS_TRY, a->n);
+	put_u32(s + VS_TRIES, tries - 1);
+	r->n = tries - 1;
+	if (!get_u32(s + VS_GOOD) && auth_same(s + VS_PROOF, a->proof, 32)) {
+		put_u32(s + VS_GOOD, 1);
+		put_u64(s + VS_EXPIRES, m->time_ms + AUTH_CODE_MS);
+		r->status = ST_OK;
+		r->n = 0;
+	}
+	row_dirty(m->store, row);
+}
+
+/* The row of a number into the directory. */
+static void show(struct machine *m, const uint8_t tag[16], const uint8_t *number)
+{
+	uint8_t covered[8];
+
+	put_u64(covered, get_u64(number + NR_ACCOUNT) ^ get_u64(number + NR_COVER));
+	auth_find_put(m, tag, covered);
+}
+
+void auth_claim(struct machine *m, const struct auth *a, struct result *r)
+{
+	uint8_t *row = verify_row(m, a), *s, *number;
+	uint64_t account, gen;
+	uint32_t len;
+
+	s = verify_slot(m, row, a->id);
+	if (!s || !get_u32(s + VS_GOOD) || !a->n) {
+		r->status = !a->n ? ST_BAD_REQUEST
+				  : s ? ST_NOT_VERIFIED : ST_NOT_FOUND;
+		return;
+	}
+	account = get_u64(s + VS_ACCOUNT);
+	gen = get_u64(s + VS_GEN);
+	number = row_get(m->store, T_NUMBER, a->tag, 16, &len);
+	if (!number || get_u64(number + NR_ACCOUNT) != account) {
+		/* This verification's first claim, or what it had claimed is gone. */
+		if (!number) {
+			number = row_put(m->store, T_NUMBER, a->tag, 16, NUMBER_ROW);
+			put_u64(number + NR_ACCOUNT, a->n);
+			memcpy(number + NR_COVER, a->cover, 8);
+			if (!a->m)
+				show(m, a->tag, number);
+			number = row_get(m->store, T_NUMBER, a->tag, 16, &len);
+		}
+		account = get_u64(number + NR_ACCOUNT);
+		gen = get_u64(number + NR_GEN) + 1;
+		put_u64(number + NR_GEN, gen);
+		row_dirty(m->store, number);
+		row = verify_row(m, a);
+		s = verify_slot(m, row, a->id);
+		put_u64(s + VS_ACCOUNT, account);
+		put_u64(s + VS_GEN, gen);
+		row_dirty(m->store, row);
+	}
+	r->n = account;
+	r->stamp = gen;
+}
+
+void auth_release(struct machine *m, const struct auth *a, struct result *r)
+{
+	uint32_t len;
+	uint8_t *number = row_get(m->store, T_NUMBER, a->tag, 16, &len);
+
+	(void)r;
+	if (number && get_u64(number + NR_ACCOUNT) == a->n) {
+		row_del(m->store, T_NUMBER, a->tag, 16);
+		auth_find_del(m, a->tag);
+	}
+}
+
+void auth_show(struct machine *m, const struct auth *a, struct result *r)
+{
+	uint32_t len;
+	uint8_t *number = row_get(m->store, T_NUMBER, a->tag, 16, &len);
+
+	if (!number || get_u64(number + NR_ACCOUNT) != a->n)
+		r->status = ST_NOT_FOUND; /* it has another one by now */
+	else if (a->m)
+		show(m, a->tag, number);
+	else
+		auth_find_del(m, a->tag);
+}

@@ -1,0 +1,540 @@
+/* A chat group in its home shard (group.h): who is in it, what may be sent, and the
+ * signed changes that say so. */
+#include "base/assert.h"
+#include "base/proto/group_rules.h"
+#include "services/chat/group.h"
+#include "consensus/cluster/feature.h"
+#include "services/account/quota_fsm.h"
+
+static uint8_t *group_row(struct machine *m, uint64_t group)
+{
+	uint64_t key = __builtin_bswap64(group);
+	uint32_t len;
+
+	return row_get(m->store, T_GROUP, &key, 8, &len);
+}
+
+static uint8_t *members_row(struct machine *m, uint64_t group, uint32_t *n)
+{
+	uint64_t key = __builtin_bswap64(group);
+	uint32_t len = 0;
+	uint8_t *row = row_get(m->store, T_GROUP_MEMBERS, &key, 8, &len);
+
+	*n = len / MEMBER_SIZE;
+	return row;
+}
+
+/* The first entry of an account, or where it would be. */
+static uint32_t member_place(const uint8_t *row, uint32_t n, uint64_t account)
+{
+	uint32_t lo = 0, hi = n;
+
+	while (lo < hi) {
+		uint32_t mid = (lo + hi) / 2;
+
+		if (get_u64(row + mid * MEMBER_SIZE + GM_ACCOUNT) < account)
+			lo = mid + 1;
+		else
+			hi = mid;
+	}
+	return lo;
+}
+
+/* Role of a member; 0: it is none. */
+static unsigned member_role(struct machine *m, uint64_t group, uint64_t account)
+{
+	uint32_t n, i;
+	const uint8_t *row = members_row(m, group, &n);
+
+	for (i = member_place(row, n, account); i < n; i++) {
+		const uint8_t *p = row + i * MEMBER_SIZE;
+
+		if (get_u64(p + GM_ACCOUNT) != account)
+			break;
+		if (!get_u64(p + GM_UNTIL))
+			return (unsigned)(get_u64(p + GM_SINCE) & 0xff);
+	}
+	return 0;
+}
+
+/* ---- sends ------------------------------------------------------------------------ */
+
+bool machine_group_is(struct machine *m, uint64_t group)
+{
+	return group_row(m, group) != NULL;
+}
+
+int machine_group_admit(struct machine *m, const struct cmd_send *s, uint32_t gepoch,
+			struct result *r)
+{
+	unsigned role = member_role(m, s->to, s->from);
+	const uint8_t *row;
+
+	if (!role)
+		return ST_NOT_MEMBER;
+	row = group_row(m, s->to);
+	if (!row) {
+		store_report_missing_row(m->store, T_GROUP);
+		return ST_NOT_MEMBER; /* the batch fails, and the replica is repaired */
+	}
+	if (s->cls == 1 && role < GROUP_ADMIN && get_u32(row + G_RULES) & GROUPRULES_SEND)
+		return ST_ROLE;
+	if (gepoch != get_u32(row + G_EPOCH)) {
+		r->epoch = get_u32(row + G_EPOCH);
+		return ST_GROUP_EPOCH;
+	}
+	return ST_OK;
+}
+
+uint64_t machine_group_number(struct machine *m, uint64_t group)
+{
+	uint8_t *row = group_row(m, group);
+	uint64_t n = get_u64(row + G_LAST_N) + 1;
+
+	put_u64(row + G_LAST_N, n);
+	row_dirty(m->store, row);
+	return n;
+}
+
+uint64_t machine_group_copy_bytes(struct machine *m, uint64_t group, size_t body_len)
+{
+	uint32_t n;
+
+	members_row(m, group, &n);
+	return n * (body_len + CHAT_RECORD_OVERHEAD);
+}
+
+/* ---- members by offset ------------------------------------------------------------ */
+
+unsigned machine_group_members(struct machine *m, uint64_t group, uint64_t offset,
+			       uint64_t *members)
+{
+	uint32_t n, i;
+	const uint8_t *row = members_row(m, group, &n);
+	unsigned k = 0;
+
+	if (!row && group_row(m, group)) /* even an empty group has the row */
+		store_report_missing_row(m->store, T_GROUP_MEMBERS);
+	for (i = 0; i < n; i++) {
+		const uint8_t *p = row + i * MEMBER_SIZE;
+		uint64_t until = get_u64(p + GM_UNTIL);
+
+		if (get_u64(p + GM_SINCE) >> 8 > offset || (until && until <= offset))
+			continue;
+		AN(k < 2 * CHAT_MEMBERS_MAX);
+		members[k++] = get_u64(p + GM_ACCOUNT) |
+			       (until == offset + 1 ? CHAT_LEAVES : 0);
+	}
+	return k;
+}
+
+/* ---- changes ---------------------------------------------------------------------- */
+
+/* What the fan-out is through with. */
+static uint64_t told(struct machine *m)
+{
+	uint64_t mark, end;
+
+	return machine_fanout(m, &mark, &end) ? mark : UINT64_MAX;
+}
+
+static void entry_put(struct buf *b, uint64_t account, uint64_t since, uint64_t until)
+{
+	buf_u64(b, account);
+	buf_u64(b, since);
+	buf_u64(b, until);
+}
+
+/* The members are those of `s` from the record at `offset` on; who was one before gets
+ * that record as the last.  false: too many have left that are still to be told. */
+static bool members_change(struct machine *m, const struct groupstate *s,
+			   uint64_t offset)
+{
+	uint64_t key = __builtin_bswap64(s->group), done = told(m);
+	struct buf b = BUF_INIT;
+	uint32_t old_n, i = 0;
+	const uint8_t *old = members_row(m, s->group, &old_n);
+	unsigned k = 0;
+	bool fits;
+
+	while (i < old_n || k < s->n) {
+		const uint8_t *p = i < old_n ? old + i * MEMBER_SIZE : NULL;
+		uint64_t account = p ? get_u64(p + GM_ACCOUNT) : UINT64_MAX;
+		uint64_t since, until;
+
+		if (!p || (k < s->n && s->members[k] < account)) { /* joins */
+			entry_put(&b, s->members[k], offset << 8 | s->standing[k], 0);
+			k++;
+			continue;
+		}
+		since = get_u64(p + GM_SINCE);
+		until = get_u64(p + GM_UNTIL);
+		i++;
+		if (until) { /* left before; may be back */
+			if (until > done)
+				entry_put(&b, account, since, until);
+		} else if (k < s->n && s->members[k] == account) {
+			entry_put(&b, account, (since & ~0xffull) | s->standing[k], 0);
+			k++;
+		} else {
+			entry_put(&b, account, since, offset + 1);
+		}
+	}
+	fits = b.len <= 2 * CHAT_MEMBERS_MAX * MEMBER_SIZE;
+	if (fits) {
+		uint8_t *row = row_put(m->store, T_GROUP_MEMBERS, &key, 8,
+				       (uint32_t)b.len);
+
+		if (b.len)
+			memcpy(row, b.data, b.len);
+		row_dirty(m->store, row);
+	}
+	buf_release(&b);
+	return fits;
+}
+
+static unsigned change_key(uint8_t key[12], uint64_t group, uint32_t gepoch)
+{
+	uint64_t g = __builtin_bswap64(group);
+	uint32_t e = __builtin_bswap32(gepoch);
+
+	memcpy(key, &g, 8);
+	memcpy(key + 8, &e, 4);
+	return 12;
+}
+
+static const uint8_t *change_row(struct machine *m, uint64_t group, uint32_t gepoch,
+				 uint32_t *len)
+{
+	uint8_t key[12];
+
+	return row_get(m->store, T_GROUP_CHANGE, key, change_key(key, group, gepoch),
+		       len);
+}
+
+/* The event of a change, which goes to all members, old and new. */
+static void event_add(struct machine *m, const struct groupchange *c, uint64_t stamp,
+		      const uint8_t nonce[16], const uint8_t *payload, uint32_t len)
+{
+	struct record *rec = &m->recs[m->n_recs];
+
+	*rec = (struct record){
+		.kind = RECORD_DIRECTORY,
+		.cls = CHAT_CLASS_EVENT,
+		.offset = store_meta(m->store)->next_offset + m->n_recs,
+		.time_ms = m->time_ms,
+		.lamport = stamp,
+		.key = c->group,
+		.n = machine_group_number(m, c->group),
+		.sender = c->actor,
+		.device = c->device,
+		.payload = payload,
+		.payload_len = len,
+	};
+	memcpy(rec->mid, c->hash, 16);
+	memcpy(rec->nonce, nonce, 16);
+	m->n_recs++;
+	machine_fanout_due(m, rec->offset);
+}
+
+static const int statuses[] = {
+	[GROUP_ACCEPTED] = ST_OK,
+	[GROUP_STALE] = ST_GROUP_EPOCH,
+	[GROUP_FORKED] = ST_GROUP_HISTORY,
+	[GROUP_EXISTS] = ST_EXISTS,
+	[GROUP_UNKNOWN] = ST_NOT_FOUND,
+	[GROUP_NOT_MEMBER] = ST_NOT_FOUND, /* to them there is no such group */
+	[GROUP_LOW] = ST_ROLE,
+	[GROUP_NO_TARGET] = ST_NO_TARGET,
+	[GROUP_MEMBER] = ST_MEMBER,
+	[GROUP_FULL] = ST_GROUP_FULL,
+	[GROUP_NO_LINK] = ST_LINK,
+	[GROUP_BAD_RULES] = ST_BAD_REQUEST,
+};
+
+/* The state as of now; all zeros when there is no such group. */
+static int state_get(struct machine *m, uint64_t group, struct groupstate *s,
+		     struct err *e)
+{
+	uint64_t key = __builtin_bswap64(group);
+	uint32_t len;
+	const uint8_t *row = row_get(m->store, T_GROUP, &key, 8, &len);
+
+	memset(s, 0, sizeof *s);
+	return row && groupstate_decode(s, row + GROUP_ROW, len - GROUP_ROW, e)
+		       ? err_wrap(e, "shard %u", m->shard)
+		       : 0;
+}
+
+static void state_put(struct machine *m, const struct groupstate *s)
+{
+	uint64_t key = __builtin_bswap64(s->group);
+	bool first = !group_row(m, s->group);
+	struct buf b = BUF_INIT;
+	uint8_t *row;
+
+	groupstate_encode(&b, s);
+	row = row_put(m->store, T_GROUP, &key, 8, GROUP_ROW + (uint32_t)b.len);
+	memcpy(row + GROUP_ROW, b.data, b.len);
+	put_u32(row + G_EPOCH, s->epoch);
+	put_u32(row + G_RULES, s->rules);
+	if (first)
+		put_u64(row + G_CREATED, m->time_ms);
+	row_dirty(m->store, row);
+	buf_release(&b);
+}
+
+/* A change that the rules have accepted: rows, and the event.  `bytes` are kept in a row,
+ * which does not move before it is durable: the event borrows them from there. */
+static int change_take(struct machine *m, const struct groupstate *s,
+		       const struct groupchange *c, const uint8_t *bytes, size_t len,
+		       uint64_t stamp, const uint8_t nonce[16], struct result *r)
+{
+	uint64_t offset = store_meta(m->store)->next_offset + m->n_recs;
+	uint8_t key[12], *row;
+
+	if (!members_change(m, s, offset))
+		return ST_GROUP_BUSY;
+	state_put(m, s);
+	row = row_put(m->store, T_GROUP_CHANGE, key, change_key(key, s->group, s->epoch),
+		      (uint32_t)len);
+	memcpy(row, bytes, len);
+	row_dirty(m->store, row);
+	event_add(m, c, stamp, nonce, row, (uint32_t)len);
+	if (c->action != GROUPCHANGE_GONE)
+		storage_quota_charge_permanent(m, c->actor, (uint32_t)len);
+	r->next = machine_group_copy_bytes(m, s->group, len);
+	r->epoch = s->epoch;
+	r->lamport = r->stamp = stamp;
+	r->offset = offset;
+	r->time_ms = m->time_ms;
+	return ST_OK;
+}
+
+/* Was this very change made before?  Its answer was lost. */
+static bool made_before(struct machine *m, const struct groupstate *s,
+			const struct groupchange *c, const struct chat_change *ch)
+{
+	uint32_t len = 0;
+	const uint8_t *was = s->group && c->epoch <= s->epoch
+				     ? change_row(m, s->group, c->epoch, &len)
+				     : NULL;
+
+	return was && len == ch->len && !memcmp(was, ch->bytes, len);
+}
+
+static bool needs_isolation_level(const struct groupchange *c)
+{
+	return c->action == GROUPCHANGE_APPROVE ||
+	       (c->action == GROUPCHANGE_RULES && c->number & GROUPRULES_APPROVAL);
+}
+
+static int apply_change(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+			struct result *r, struct err *e)
+{
+	struct chat_change ch;
+	struct groupchange gc;
+	struct groupstate gs;
+	enum group_verdict v;
+	uint64_t stamp;
+	struct err why;
+
+	r->status = ST_BAD_REQUEST;
+	if (!chat_change_get(&ch, c) || groupchange_decode(&gc, ch.bytes, ch.len, &why) ||
+	    gc.group != c->account || gc.device != c->device)
+		return 0;
+	if (m->level < FEATURE_ISOLATION && needs_isolation_level(&gc))
+		return 0;
+	r->status = ST_SIGNATURE;
+	if (groupchange_verify(&gc, ch.key, &why))
+		return 0;
+	if (state_get(m, c->account, &gs, e))
+		return e->code;
+	if (made_before(m, &gs, &gc, &ch)) {
+		r->status = ST_OK;
+		r->dup = true;
+		r->epoch = gc.epoch;
+		return 0;
+	}
+	v = group_rules(&gs, &gc);
+	r->status = statuses[v];
+	if (v == GROUP_STALE || v == GROUP_FORKED) {
+		/* Members may know, and who has the link's secret. */
+		if (groupstate_standing(&gs, gc.actor) == GROUP_NOBODY &&
+		    !groupchange_link_ok(&gc, gs.link)) {
+			r->status = ST_NOT_FOUND;
+			return 0;
+		}
+		r->epoch = gs.epoch;
+		machine_reply(m, r, gs.hash, sizeof gs.hash);
+	}
+	/* Members can always leave and be removed; earlier adds bound how often. */
+	if (!r->status && gc.action != GROUPCHANGE_LEAVE && gc.action != GROUPCHANGE_REMOVE &&
+	    storage_quota_exhausted(m, gc.actor, false))
+		r->status = ST_STORAGE_QUOTA;
+	if (!r->status)
+		r->status = machine_stamp(m, ch.seen, 0, &stamp, r);
+	if (!r->status)
+		r->status = change_take(m, &gs, &gc, ch.bytes, ch.len, stamp, nonce, r);
+	return 0;
+}
+
+/* An account has other devices, or is gone: its groups are told by their homes. */
+int machine_group_lost(struct machine *m, uint64_t group, uint64_t account,
+		       const struct chat_copy *lost, const uint8_t nonce[16], struct err *e)
+{
+	enum groupchange_action action = lost->list ? GROUPCHANGE_DEVICE : GROUPCHANGE_GONE;
+	struct result none = { 0 };
+	struct groupchange gc;
+	struct groupstate gs;
+	struct buf b = BUF_INIT;
+	uint64_t stamp;
+
+	if (state_get(m, group, &gs, e))
+		return e->code;
+	if (groupstate_standing(&gs, account) == GROUP_NOBODY)
+		return 0;
+	if (lost->flags & CHAT_FLAG_REREGISTERED)
+		action = GROUPCHANGE_REREGISTERED;
+	groupstate_next(&gs, &gc, action, account, 0);
+	gc.number = lost->list;
+	groupchange_seal(&gc, NULL, NULL);
+	groupchange_encode(&b, &gc);
+	if (group_rules(&gs, &gc) == GROUP_ACCEPTED &&
+	    !machine_stamp(m, 0, 0, &stamp, &none))
+		change_take(m, &gs, &gc, b.data, b.len, stamp, nonce, &none);
+	buf_release(&b);
+	return 0;
+}
+
+int machine_apply_group(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+			struct result *r, struct err *e)
+{
+	struct cmd_send s;
+	uint32_t gepoch;
+
+	r->status = ST_BAD_REQUEST;
+	switch (chat_op(c)) {
+	case CHAT_SEND:
+		return chat_send_get(&s, &gepoch, c)
+			       ? machine_send(m, &s, &gepoch, nonce, r, e, &r->status)
+			       : 0;
+	case CHAT_CHANGE:
+		return apply_change(m, c, nonce, r, e);
+	case CHAT_COPY:
+	case CHAT_LOST:
+		return machine_apply_copy(m, c, nonce, e, &r->status);
+	case CHAT_MARK:
+		r->status = machine_apply_mark(m, c);
+		return 0;
+	}
+	return 0;
+}
+
+/* ---- queries ---------------------------------------------------------------------- */
+
+static void query_state(struct machine *m, uint64_t group, struct result *r,
+			struct buf *out)
+{
+	uint64_t key = __builtin_bswap64(group);
+	uint32_t len;
+	const uint8_t *row = row_get(m->store, T_GROUP, &key, 8, &len);
+
+	r->epoch = get_u32(row + G_EPOCH);
+	r->n = get_u64(row + G_LAST_N);
+	r->time_ms = get_u64(row + G_CREATED);
+	buf_put(out, row + GROUP_ROW, len - GROUP_ROW);
+	r->n_records = 1;
+}
+
+/* Changes from gepoch `from` on, each as lv; r->next: the first after them. */
+static void query_changes(struct machine *m, uint64_t group, const struct query *q,
+			  struct result *r, struct buf *out)
+{
+	uint64_t at = q->from ? q->from : 1, end = get_u32(group_row(m, group) + G_EPOCH);
+	uint32_t limit = q->limit ? q->limit : 100;
+	uint32_t most = q->max_bytes ? q->max_bytes : QUERY_BYTES_MAX;
+
+	r->epoch = (uint32_t)end;
+	for (; at <= end && limit && out->len < most; at++, limit--) {
+		uint32_t len = 0;
+		const uint8_t *change = change_row(m, group, (uint32_t)at, &len);
+
+		buf_lv(out, change, len);
+		r->n_records = 1;
+	}
+	r->next = at;
+	r->complete = at > end;
+}
+
+struct one {
+	uint64_t group;
+	struct result *r;
+	struct buf *out;
+};
+
+static bool one_record(void *arg, const struct record *rec)
+{
+	struct one *o = arg;
+
+	if (rec->key == o->group && rec->n) {
+		record_put_wire(o->out, rec);
+		o->r->n_records = 1;
+	}
+	return false;
+}
+
+/* The record that a pointer names: for those who had a right to it then. */
+static int query_record(struct machine *m, uint64_t group, uint64_t account,
+			const struct query *q, struct result *r, struct buf *out,
+			struct err *e)
+{
+	struct one o = { group, r, out };
+	uint32_t n, i;
+	const uint8_t *row = members_row(m, group, &n);
+	int rv = 0;
+
+	r->status = ST_NOT_FOUND;
+	for (i = member_place(row, n, account); i < n; i++) {
+		const uint8_t *p = row + i * MEMBER_SIZE;
+		uint64_t until = get_u64(p + GM_UNTIL);
+
+		if (get_u64(p + GM_ACCOUNT) != account)
+			return 0;
+		if (get_u64(p + GM_SINCE) >> 8 <= q->from && (!until || q->from < until))
+			break;
+	}
+	if (i < n && q->from >= store_trimmed(m->store))
+		rv = store_read(m->store, q->from, 1, one_record, &o, e);
+	if (r->n_records)
+		r->status = ST_OK;
+	return rv;
+}
+
+int machine_query_group(struct machine *m, const struct query *q, struct result *r,
+			struct buf *out, struct err *e)
+{
+	uint64_t account = q->key_len == CHAT_KEY ? get_u64(q->key + 1) : 0;
+
+	r->status = ST_BAD_REQUEST;
+	if (!account || !chat_is(q->account))
+		return 0;
+	/* Who is no member learns nothing, not even that there is such a group. */
+	r->status = ST_NOT_FOUND;
+	if (!member_role(m, q->account, account) ||
+	    !machine_group_is(m, q->account)) /* damaged: store_check() has the word */
+		return 0;
+	r->status = ST_OK;
+	switch (q->key[0]) {
+	case CHAT_STATE:
+		query_state(m, q->account, r, out);
+		return 0;
+	case CHAT_CHANGES:
+		query_changes(m, q->account, q, r, out);
+		return 0;
+	case CHAT_RECORD:
+		return query_record(m, q->account, account, q, r, out, e);
+	}
+	r->status = ST_BAD_REQUEST;
+	return 0;
+}

@@ -1,0 +1,282 @@
+/* An account's consent to the groups that it was added to.
+ *
+ * Membership is decided by signed changes in the group's shard. Consent is private to the
+ * member's shard, where a group is in one of three states:
+ *
+ *   accepted   in T_GROUPS_OF only: its records are delivered
+ *   pending    in T_INVITATIONS too: its records are charged to the inviter's budget
+ *   ignored    in T_GROUPS_OF without the CHAT_ID bit: its records are dropped
+ *
+ * In all three states the group is notified of a re-registration, a new device list or an
+ * erasure. If there is no room to record an ignored group, the account is removed from it. */
+#include "base/proto/group_change.h"
+#include "services/chat/group.h"
+#include "services/account/contact.h"
+#include "consensus/cluster/feature.h"
+#include "services/account/quota_fsm.h"
+
+enum trust { TRUST_BLOCKED, TRUST_NONE, TRUST_CONTACT };
+
+static enum trust trust_in(struct machine *m, uint64_t account, uint64_t other)
+{
+	uint64_t seen_ms;
+	uint32_t settings, flags = machine_contact(m, account, other, &settings, &seen_ms);
+
+	if (flags & CONTACT_BLOCKED)
+		return TRUST_BLOCKED;
+	return flags & CONTACT_ACCEPTED || settings & SETTING_OPEN ? TRUST_CONTACT : TRUST_NONE;
+}
+
+static uint8_t *account_row(struct machine *m, unsigned table, uint64_t account, uint32_t *len)
+{
+	uint64_t key = __builtin_bswap64(account);
+
+	*len = 0;
+	return row_get(m->store, table, &key, 8, len);
+}
+
+/* Both tables are arrays of entries that begin with a group id. Returns the entry or NULL. */
+static uint8_t *find_entry(uint8_t *row, uint32_t len, uint32_t size, uint64_t group)
+{
+	uint32_t at;
+
+	for (at = 0; at < len; at += size)
+		if (get_u64(row + at) == group)
+			return row + at;
+	return NULL;
+}
+
+static void remove_entry(struct machine *m, unsigned table, uint32_t size, uint64_t account,
+			 uint64_t group)
+{
+	uint64_t key = __builtin_bswap64(account);
+	uint32_t len;
+	uint8_t *row = account_row(m, table, account, &len);
+	uint8_t *entry = find_entry(row, len, size, group);
+
+	if (!entry)
+		return;
+	if (len == size) {
+		row_del(m->store, table, &key, 8);
+		return;
+	}
+	memmove(entry, entry + size, len - size - (size_t)(entry - row));
+	row_put(m->store, table, &key, 8, len - size);
+}
+
+/* `group` lacks the CHAT_ID bit if it is ignored. The bit does not affect the order. */
+static void list_group(struct machine *m, uint64_t account, uint64_t group)
+{
+	uint64_t key = __builtin_bswap64(account);
+	uint32_t len, at = 0;
+	uint8_t *row = account_row(m, T_GROUPS_OF, account, &len);
+
+	while (at < len && (get_u64(row + at) | CHAT_ID) < (group | CHAT_ID))
+		at += 8;
+	if ((at < len && get_u64(row + at) == group) || len / 8 >= CHAT_GROUPS_MAX)
+		return;
+	row = row_put(m->store, T_GROUPS_OF, &key, 8, len + 8);
+	memmove(row + at + 8, row + at, len - at);
+	put_u64(row + at, group);
+}
+
+/* *full is set if T_GROUPS_OF has no room for another group. */
+static bool is_listed(struct machine *m, uint64_t account, uint64_t group, bool *full)
+{
+	uint32_t len;
+	uint8_t *row = account_row(m, T_GROUPS_OF, account, &len);
+
+	*full = len / 8 >= CHAT_GROUPS_MAX;
+	return find_entry(row, len, 8, group) != NULL;
+}
+
+/* Returns 0 unless the group is pending. */
+static uint64_t inviter_of(struct machine *m, uint64_t account, uint64_t group)
+{
+	uint32_t len;
+	uint8_t *row = account_row(m, T_INVITATIONS, account, &len);
+	const uint8_t *entry = find_entry(row, len, INVITATION_SIZE, group);
+
+	return entry ? get_u64(entry + 8) : 0;
+}
+
+static void forget_group(struct machine *m, uint64_t account, uint64_t group)
+{
+	remove_entry(m, T_INVITATIONS, INVITATION_SIZE, account, group);
+	remove_entry(m, T_GROUPS_OF, 8, account, group);
+	remove_entry(m, T_GROUPS_OF, 8, account, group & ~CHAT_ID);
+}
+
+static void accept_group(struct machine *m, uint64_t account, uint64_t group)
+{
+	remove_entry(m, T_INVITATIONS, INVITATION_SIZE, account, group);
+	remove_entry(m, T_GROUPS_OF, 8, account, group & ~CHAT_ID);
+	list_group(m, account, group);
+}
+
+static void ignore_group(struct machine *m, uint64_t account, uint64_t group)
+{
+	uint32_t len, at, ignored = 0;
+	const uint8_t *row;
+	struct record *removal;
+
+	forget_group(m, account, group);
+	row = account_row(m, T_GROUPS_OF, account, &len);
+	for (at = 0; at < len; at += 8)
+		ignored += !chat_is(get_u64(row + at));
+	if (ignored < CHAT_IGNORED_MAX && len / 8 < CHAT_GROUPS_MAX) {
+		list_group(m, account, group & ~CHAT_ID);
+		return;
+	}
+	removal = machine_groups_tell(m, account, 0); /* not NULL, because the row exists */
+	removal->msg_flags |= CHAT_FLAG_ONE_GROUP;
+	put_u64(removal->mid, group);
+}
+
+static void settle_group(struct machine *m, uint64_t account, uint64_t group, bool accept)
+{
+	if (accept)
+		accept_group(m, account, group);
+	else
+		ignore_group(m, account, group);
+}
+
+/* Settles one invitation whose inviter has since been accepted or blocked. Returns false if
+ * there is none. An undecided invitation is never dropped: other accounts could then cut the
+ * invitee off from a group. */
+static bool settle_decided_invitation(struct machine *m, uint64_t account)
+{
+	uint32_t len, at;
+
+	for (at = 0; at < INVITATIONS_MAX * INVITATION_SIZE; at += INVITATION_SIZE) {
+		const uint8_t *entry = account_row(m, T_INVITATIONS, account, &len) + at;
+		uint64_t group = get_u64(entry);
+		enum trust trust = trust_in(m, account, get_u64(entry + 8));
+
+		if (trust != TRUST_NONE) {
+			settle_group(m, account, group, trust == TRUST_CONTACT);
+			return true;
+		}
+	}
+	return false;
+}
+
+/* An inviter may have as many pending invitations as a non-contact may send messages. Returns
+ * false if that limit is reached or the list is full. */
+static bool add_invitation(struct machine *m, uint64_t account, uint64_t group, uint64_t inviter)
+{
+	uint64_t key = __builtin_bswap64(account);
+	uint32_t len, at, pending = 0;
+	uint8_t *row = account_row(m, T_INVITATIONS, account, &len);
+
+	for (at = 0; at < len; at += INVITATION_SIZE)
+		pending += get_u64(row + at + 8) == inviter;
+	if (m->quota.non_contact.burst && pending >= m->quota.non_contact.burst)
+		return false;
+	if (len == INVITATIONS_MAX * INVITATION_SIZE) {
+		if (!settle_decided_invitation(m, account))
+			return false;
+		len -= INVITATION_SIZE;
+	}
+	row = row_put(m->store, T_INVITATIONS, &key, 8, len + INVITATION_SIZE);
+	put_u64(row + len, group);
+	put_u64(row + len + 8, inviter);
+	list_group(m, account, group);
+	return true;
+}
+
+static bool adds_member(const struct group_delivery *d)
+{
+	const struct groupchange *c = d->change;
+	uint32_t i;
+
+	if (!c || (c->action != GROUPCHANGE_CREATE && c->action != GROUPCHANGE_ADD))
+		return false;
+	for (i = 0; i < c->n; i++)
+		if (c->targets[i] == d->account)
+			return true;
+	return false;
+}
+
+/* Receipts are automatic, and the server writes statements in the member's name (device 0).
+ * Neither implies consent. */
+static bool is_own_action(const struct group_delivery *d)
+{
+	const struct chat_copy *k = d->copy;
+
+	return k->sender == d->account && k->device &&
+	       (k->cls == CHAT_CLASS_EVENT || class_is_visible(k->cls));
+}
+
+static bool filter_by_consent(struct machine *m, const struct group_delivery *d, uint64_t *inviter)
+{
+	enum trust sender = trust_in(m, d->account, d->copy->sender), invited_by;
+	bool full;
+
+	if (is_own_action(d)) {
+		accept_group(m, d->account, d->group);
+		return true;
+	}
+	if (adds_member(d)) {
+		forget_group(m, d->account, d->group);
+		if (sender != TRUST_NONE ||
+		    !add_invitation(m, d->account, d->group, d->copy->sender))
+			settle_group(m, d->account, d->group, sender == TRUST_CONTACT);
+	}
+	/* Changes by a blocked member are delivered: they decide who receives keys. */
+	if (sender == TRUST_BLOCKED && d->copy->cls != CHAT_CLASS_EVENT)
+		return false;
+	*inviter = inviter_of(m, d->account, d->group);
+	if (!*inviter) /* with a full list, consent is unknown and the sender decides */
+		return is_listed(m, d->account, d->group, &full) ||
+		       (full && sender == TRUST_CONTACT);
+	invited_by = trust_in(m, d->account, *inviter);
+	if (invited_by == TRUST_CONTACT) {
+		accept_group(m, d->account, d->group);
+		*inviter = 0;
+	}
+	return invited_by != TRUST_BLOCKED;
+}
+
+bool invitation_filter(struct machine *m, const struct group_delivery *d, uint64_t *inviter)
+{
+	const uint8_t *row = machine_account(m, d->account);
+	bool deliver = row && !(get_u32(row + A_FLAGS) & ACCOUNT_ERASED);
+	bool is_event = d->copy->cls == CHAT_CLASS_EVENT;
+	size_t n_recs = m->n_recs;
+
+	*inviter = 0;
+	if (deliver && get_u32(row + A_FLAGS) & ACCOUNT_PEOPLE && m->level >= FEATURE_ISOLATION)
+		deliver = filter_by_consent(m, d, inviter);
+	else if (is_event && !d->leaves)
+		accept_group(m, d->account, d->group);
+	if (is_event && d->leaves)
+		forget_group(m, d->account, d->group);
+	/* The batch has room for one record per member, and a removal takes precedence. */
+	return deliver && m->n_recs == n_recs;
+}
+
+int invitation_resolve(struct machine *m, uint64_t account, uint64_t group, bool accept)
+{
+	bool full;
+
+	if (inviter_of(m, account, group)) {
+		settle_group(m, account, group, accept);
+		return ST_OK;
+	}
+	return is_listed(m, account, group, &full) ? ST_OK : ST_NOT_FOUND;
+}
+
+void invitation_list(struct machine *m, uint64_t account, struct buf *out)
+{
+	uint8_t entries[INVITATIONS_MAX * INVITATION_SIZE];
+	uint32_t len, at;
+	const uint8_t *row = account_row(m, T_INVITATIONS, account, &len);
+
+	if (!row)
+		return;
+	memcpy(entries, row, len);
+	for (at = 0; at < len; at += INVITATION_SIZE)
+		if (trust_in(m, account, get_u64(entries + at + 8)) == TRUST_NONE)
+			buf_put(out, entries + at, INVITATION_SIZE);
+}

@@ -1,0 +1,121 @@
+/* Partitions a mailbox into pools with separate limits, so that records from non-contacts and
+ * groups never take the space of contacts.
+ *
+ * An acknowledgement names only an inbox number, and not the pools or sizes of the records
+ * that it covers. Each pool therefore keeps a short list of runs: the totals of some
+ * consecutive records, and the inbox number of the last one. A run counts until all of it is
+ * acknowledged, which overestimates the pool by at most one run.
+ *
+ * The contacts' pool has no row. It is whatever remains of the mailbox, so an ordinary send
+ * does no extra work and the estimate errs in favour of contacts. */
+#include "consensus/cluster/feature.h"
+#include "services/account/quota_fsm.h"
+
+#define RUNS_PER_LIMIT 16 /* a run ends at this fraction of a limit */
+#define RUNS_MAX 64       /* only POOL_GROUPS gets here, by pointers; its last run then grows */
+
+enum run_entry { RUN_LAST_N = 0, RUN_RECORDS = 8, RUN_BYTES = 16, RUN_SIZE = 24 };
+
+struct usage {
+	uint64_t records, bytes;
+};
+
+static const struct usage pool_limits[MAILBOX_POOLS] = {
+	[POOL_REQUESTS] = { MAILBOX_REQUESTS_MAX, MAILBOX_POOL_BYTES_MAX },
+	[POOL_QUIET] = { MAILBOX_QUIET_MAX, MAILBOX_POOL_BYTES_MAX },
+	[POOL_GROUPS] = { MAILBOX_RECORDS_MAX, MAILBOX_GROUP_BYTES_MAX },
+};
+
+static struct usage pool_usage(struct machine *m, uint64_t account, unsigned pool, uint64_t floor)
+{
+	struct usage sum = { 0, 0 };
+	uint32_t len = 0, at;
+	uint8_t key[9], *row;
+
+	quota_row_key(key, account, pool);
+	row = row_get(m->store, T_MAILBOX_POOL, key, 9, &len);
+	for (at = 0; at < len; at += RUN_SIZE) {
+		if (get_u64(row + at + RUN_LAST_N) <= floor)
+			continue;
+		sum.records += get_u64(row + at + RUN_RECORDS);
+		sum.bytes += get_u64(row + at + RUN_BYTES);
+	}
+	return sum;
+}
+
+static bool pool_is_full(struct machine *m, uint64_t account, enum mailbox_pool pool)
+{
+	const uint8_t *row = machine_account(m, account);
+	uint64_t floor = get_u64(row + A_FLOOR), total = get_u64(row + A_LAST_N) - floor;
+	uint64_t limit = MAILBOX_RECORDS_MAX;
+	unsigned other;
+
+	if (pool != POOL_CONTACTS && m->level >= FEATURE_ISOLATION) {
+		struct usage used = pool_usage(m, account, pool, floor);
+
+		return used.records >= pool_limits[pool].records ||
+		       used.bytes >= pool_limits[pool].bytes;
+	}
+	for (other = POOL_REQUESTS; other < MAILBOX_POOLS && total >= limit; other++)
+		limit += pool_usage(m, account, other, floor).records;
+	return total >= limit;
+}
+
+int mailbox_check(struct machine *m, uint64_t account, enum mailbox_pool pool, bool *full,
+		  struct err *e)
+{
+	int rv;
+
+	*full = pool_is_full(m, account, pool);
+	if (!*full)
+		return 0;
+	rv = machine_floor_by_trim(m, account, e); /* some of the records may have expired */
+	if (!rv)
+		*full = pool_is_full(m, account, pool);
+	return rv;
+}
+
+static bool run_has_room(const uint8_t *run, enum mailbox_pool pool)
+{
+	return get_u64(run + RUN_RECORDS) < pool_limits[pool].records / RUNS_PER_LIMIT &&
+	       get_u64(run + RUN_BYTES) < pool_limits[pool].bytes / RUNS_PER_LIMIT;
+}
+
+/* Discards acknowledged runs, and returns the run for the next record, in a dirty row. */
+static uint8_t *current_run(struct machine *m, uint64_t account, enum mailbox_pool pool,
+			    uint64_t floor)
+{
+	uint32_t len = 0, acked = 0;
+	uint8_t key[9], *row;
+
+	quota_row_key(key, account, pool);
+	row = row_get(m->store, T_MAILBOX_POOL, key, 9, &len);
+	while (acked < len && get_u64(row + acked + RUN_LAST_N) <= floor)
+		acked += RUN_SIZE;
+	len -= acked;
+	if (acked)
+		memmove(row, row + acked, len);
+	if (len && (len == RUNS_MAX * RUN_SIZE || run_has_room(row + len - RUN_SIZE, pool)))
+		return (uint8_t *)row_put(m->store, T_MAILBOX_POOL, key, 9, len) + len - RUN_SIZE;
+	row = row_put(m->store, T_MAILBOX_POOL, key, 9, len + RUN_SIZE);
+	return memset(row + len, 0, RUN_SIZE);
+}
+
+uint64_t mailbox_append(struct machine *m, uint64_t account, enum mailbox_pool pool,
+			uint32_t bytes)
+{
+	uint8_t *row = machine_account(m, account), *run;
+	uint64_t n = get_u64(row + A_LAST_N) + 1, floor = get_u64(row + A_FLOOR);
+
+	put_u64(row + A_LAST_N, n);
+	row_dirty(m->store, row);
+	if (get_u32(row + A_FLAGS) & ACCOUNT_PUSH)
+		machine_wake_due(m, store_meta(m->store)->next_offset + m->n_recs);
+	if (pool == POOL_CONTACTS || m->level < FEATURE_ISOLATION)
+		return n;
+	run = current_run(m, account, pool, floor);
+	put_u64(run + RUN_LAST_N, n);
+	put_u64(run + RUN_RECORDS, get_u64(run + RUN_RECORDS) + 1);
+	put_u64(run + RUN_BYTES, get_u64(run + RUN_BYTES) + bytes);
+	return n;
+}

@@ -1,0 +1,154 @@
+/* What a replica answers from its state: an account, its devices, pages of its inbox.
+ * Nothing here changes a row. */
+#include "services/chat/chat_impl.h"
+
+uint64_t machine_inbox_end(struct machine *m, uint64_t account)
+{
+	uint8_t *row = machine_account(m, account);
+
+	return row ? get_u64(row + A_LAST_N) : 0;
+}
+
+bool machine_device(struct machine *m, uint64_t account, uint32_t device,
+		    struct result *r)
+{
+	uint8_t *d = machine_device_row(m, account, device);
+
+	if (!d)
+		return false;
+	r->cursor = get_u64(d + D_CURSOR);
+	r->epoch = get_u32(d + D_EPOCH);
+	return !(get_u32(d + D_FLAGS) & DEVICE_REMOVED);
+}
+
+static void query_account(struct machine *m, const struct query *q,
+			  struct result *r)
+{
+	uint8_t *row = machine_account(m, q->account);
+	unsigned i, at, n = 0;
+
+	if (!row || (get_u32(row + A_FLAGS) & ACCOUNT_ERASED && !q->device)) {
+		r->status = ST_NOT_FOUND;
+		return;
+	}
+	r->inbox_end = get_u64(row + A_LAST_N);
+	r->inbox_oldest = 1;
+	r->n_devices = get_u32(row + A_N_DEVICES);
+	for (i = 0; i < DEVICES_MAX; i++) {
+		uint32_t d = get_u32(row + A_DEVICES + 4 * i);
+
+		/* A place that got free was given to a later number. */
+		for (at = n; d && at && r->devices[at - 1] > d; at--)
+			r->devices[at] = r->devices[at - 1];
+		if (d) {
+			r->devices[at] = d;
+			n++;
+		}
+	}
+	if (q->device && !machine_device(m, q->account, q->device, r))
+		r->status = r->epoch ? ST_DEVICE_REMOVED : ST_NOT_FOUND;
+}
+
+struct page {
+	struct result *r;
+	struct buf *out;
+	uint64_t since_ms, last_hidden; /* machine_auth_since() */
+};
+
+static bool page_record(void *arg, const struct record *rec)
+{
+	struct page *pg = arg;
+	const struct record gone = { .flags = RECORD_STUB, .n = rec->n };
+	bool hidden = rec->n <= pg->last_hidden && rec->time_ms < pg->since_ms;
+
+	/* Who has the number now is not told who wrote to the one before. */
+	record_put_wire(pg->out, hidden ? &gone : rec);
+	pg->r->n_records++;
+	pg->r->next = rec->n;
+	return pg->out->len < RESULT_RECORDS_MAX - 2 * RECORD_PAYLOAD_MAX;
+}
+
+/* The oldest number that is kept, exactly when the device (or who asks for `from`)
+ * has not got there yet. */
+static int query_oldest(struct machine *m, const struct query *q,
+			struct result *r, struct err *e)
+{
+	uint64_t from = q->from ? q->from : q->device ? r->cursor + 1 : 0;
+
+	return r->status ? 0
+			 : store_key_oldest(m->store, q->account, from,
+					    &r->inbox_oldest, e);
+}
+
+int machine_query(struct machine *m, const struct query *q, struct result *r,
+		  struct buf *records, struct err *e)
+{
+	struct page pg = { .r = r, .out = records };
+	uint32_t limit = q->limit ? q->limit : 100;
+	size_t bytes = q->max_bytes ? q->max_bytes : QUERY_BYTES_MAX;
+	uint64_t oldest = 1;
+	int rv = 0;
+
+	memset(r, 0, sizeof *r);
+	r->shard = m->shard;
+	buf_clear(records);
+	if (q->type == QUERY_NODES) {
+		machine_query_nodes(m, r, records);
+		return store_check(m->store, e);
+	}
+	if (q->type == QUERY_MARK) {
+		r->n = store_meta(m->store)->applied_index;
+		r->lamport = store_meta(m->store)->clock;
+		r->offset = store_meta(m->store)->next_offset;
+		return store_check(m->store, e);
+	}
+	switch ((int)q->type) {
+#define X(NAME, number, name, level)                                \
+	case QUERY_##NAME:                                          \
+		rv = machine_query_##name(m, q, r, records, e);     \
+		r->records = records->data;                         \
+		r->records_len = records->len;                      \
+		return rv ? rv : store_check(m->store, e);
+#include "consensus/shard/service.tbl"
+#undef X
+	}
+	query_account(m, q, r);
+	rv = store_check(m->store, e);
+	if (!rv && q->type == QUERY_ACCOUNT)
+		rv = query_oldest(m, q, r, e);
+	if (rv || q->type == QUERY_ACCOUNT || r->status)
+		return rv;
+	if (q->device) /* operators see all */
+		pg.since_ms = machine_auth_since(m, q->account, &pg.last_hidden);
+	if (!q->back) {
+		uint64_t from = q->from ? q->from : 1;
+
+		/* What is gone is told, and the page starts behind it. */
+		if (from <= r->inbox_end)
+			rv = store_read_key(m->store, q->account, from, limit,
+					    bytes, page_record, &pg, &oldest, e);
+		if (rv == ERR_TRUNCATED) {
+			r->inbox_oldest = from = oldest;
+			rv = from <= r->inbox_end
+				     ? store_read_key(m->store, q->account, from,
+						      limit, bytes, page_record,
+						      &pg, &oldest, e)
+				     : 0;
+		}
+		if (!r->n_records)
+			r->next = from - 1;
+		r->next++;
+		r->complete = r->next > r->inbox_end;
+	} else {
+		rv = store_read_key_back(m->store, q->account, q->from, limit,
+					 bytes, page_record, &pg, &oldest, e);
+		if (rv == ERR_TRUNCATED) {
+			r->inbox_oldest = oldest;
+			rv = 0;
+		}
+		r->complete = r->n_records == 0 || r->next <= oldest;
+	}
+	r->records = records->data;
+	r->records_len = records->len;
+	return rv ? rv : store_check(m->store, e);
+}

@@ -1,0 +1,381 @@
+/* A send becomes a record: the checks of protocol.md section 6 in their order, by their
+ * numbers.  A repeat is answered as the first one was. */
+#include "base/assert.h"
+#include "services/account/contact.h"
+#include "consensus/cluster/feature.h"
+#include "services/account/quota_fsm.h"
+
+/* The recipient may accept the sender at any moment, which ends the wait. */
+#define RETRY_AFTER_MAX_MS 60000
+
+struct dup_search {
+	struct result *r;
+	const struct cmd_send *s;
+	bool found, same;
+};
+
+static void dup_result(struct dup_search *d, const struct record *rec)
+{
+	d->found = true;
+	d->same = memcmp(rec->mid, d->s->mid, 16) == 0;
+	d->r->lamport = rec->flags & RECORD_HAS_ORIGIN ? rec->origin_lamport
+						      : rec->lamport;
+	d->r->stamp = rec->lamport;
+	d->r->offset = rec->offset;
+	d->r->time_ms = rec->time_ms;
+	d->r->n = rec->n;
+	d->r->dup = true;
+}
+
+static bool dup_record(void *arg, const struct record *rec)
+{
+	dup_result(arg, rec);
+	return false;
+}
+
+/* The first one's ack again; another message under the same number is an error.
+ * The first record may still be in this batch. */
+static int answer_duplicate(struct machine *m, const struct cmd_send *s,
+			    uint64_t offset, struct result *r, struct err *e,
+			    int *st)
+{
+	struct dup_search d = { r, s, false, false };
+	uint64_t base = store_meta(m->store)->next_offset;
+	int rv;
+
+	m->duplicates++;
+	if (offset < store_trimmed(m->store)) {
+		const uint8_t *kept = machine_receipt(m, s->from, s->device,
+						      s->seq << 1 | s->part);
+
+		if (!kept) {
+			*st = ST_SETTLED;
+			return 0;
+		}
+		d.same = memcmp(kept + R_MID, s->mid, 16) == 0;
+		r->lamport = get_u64(kept + R_LAMPORT);
+		r->stamp = get_u64(kept + R_STAMP);
+		r->offset = offset;
+		r->time_ms = get_u64(kept + R_TIME);
+		r->n = get_u64(kept + R_N);
+		r->dup = true;
+	} else if (offset >= base) {
+		AN(offset - base < m->n_recs);
+		dup_result(&d, &m->recs[offset - base]);
+	} else {
+		rv = store_read(m->store, offset, 1, dup_record, &d, e);
+		if (rv)
+			return rv;
+		if (!d.found)
+			return err_set(e, ERR_DAMAGED,
+				       "record %llu of a dedupe row is missing",
+				       (unsigned long long)offset);
+	}
+	*st = d.same ? ST_OK : ST_SEQ_CONFLICT;
+	return 0;
+}
+
+/* Place of (seq, part) in a set of `count` ascending slots: first slot >= it. */
+static uint32_t set_place(const uint8_t *set, uint32_t count, uint64_t id)
+{
+	/* Nearly every send has the highest number yet. */
+	uint32_t i = count;
+
+	while (i > 0 && get_u64(set + (i - 1) * DEDUPE_SLOT) >= id)
+		i--;
+	return i;
+}
+
+bool machine_set_has(const uint8_t *row, uint64_t id, uint64_t *offset)
+{
+	uint32_t count = get_u32(row + U_COUNT);
+	const uint8_t *set = row + U_SET;
+	uint32_t i = set_place(set, count, id);
+
+	if (i == count || get_u64(set + i * DEDUPE_SLOT) != id)
+		return false;
+	*offset = get_u64(set + i * DEDUPE_SLOT + 8);
+	return true;
+}
+
+/* Put (id, offset) in; when full the smallest leaves and raises the floor.  The
+ * row grows in powers of two up to DEDUPE_SET_MAX slots. */
+static void set_insert(struct machine *m, const struct cmd_send *s,
+		       uint8_t *row, uint32_t len, const uint8_t key[12],
+		       uint64_t id, uint64_t offset)
+{
+	uint32_t count = get_u32(row + U_COUNT), i;
+	uint64_t gone = 0;
+	uint8_t *set;
+
+	if (count == DEDUPE_SET_MAX) {
+		uint64_t seq = get_u64(row + U_SET) >> 1;
+
+		if (get_u64(row + U_SET + 8) < m->kept)
+			gone = get_u64(row + U_SET);
+		if (seq > get_u64(row + U_FLOOR))
+			put_u64(row + U_FLOOR, seq);
+		memmove(row + U_SET, row + U_SET + DEDUPE_SLOT,
+			(count - 1) * DEDUPE_SLOT);
+		count--;
+	} else if (U_SET + (count + 1) * DEDUPE_SLOT > len) {
+		row = row_put(m->store, T_DEDUPE, key, 12,
+			      U_SET + 2 * count * DEDUPE_SLOT);
+	}
+	set = row + U_SET;
+	i = set_place(set, count, id);
+	memmove(set + (i + 1) * DEDUPE_SLOT, set + i * DEDUPE_SLOT,
+		(count - i) * DEDUPE_SLOT);
+	put_u64(set + i * DEDUPE_SLOT, id);
+	put_u64(set + i * DEDUPE_SLOT + 8, offset);
+	put_u32(row + U_COUNT, count + 1);
+	row_dirty(m->store, row);
+	if (gone)
+		machine_receipt_drop(m, s->from, s->device, gone);
+}
+
+static uint64_t max_u64(uint64_t a, uint64_t b)
+{
+	return a > b ? a : b;
+}
+
+/* The event of an accepted send. */
+static struct record *record_add(struct machine *m, const struct cmd_send *s,
+				 const uint8_t nonce[16], uint64_t n,
+				 uint64_t stamp)
+{
+	struct record *rec = &m->recs[m->n_recs];
+
+	memset(rec, 0, sizeof *rec);
+	rec->kind = s->cls == 2 ? RECORD_RECEIPT : RECORD_MESSAGE;
+	rec->cls = s->cls;
+	rec->msg_flags = s->flags | (s->part ? 1u : 0u);
+	rec->ttl = s->ttl;
+	rec->offset = store_meta(m->store)->next_offset + m->n_recs;
+	rec->time_ms = m->time_ms;
+	rec->lamport = stamp;
+	rec->key = s->to;
+	rec->n = n;
+	rec->sender = s->from;
+	rec->device = s->device;
+	rec->seq = s->seq;
+	rec->after = s->after;
+	rec->part = s->part;
+	memcpy(rec->mid, s->mid, 16);
+	if (s->part) {
+		rec->flags = RECORD_HAS_ORIGIN;
+		rec->origin_shard = s->origin_shard;
+		rec->origin_offset = s->origin_offset;
+		rec->origin_lamport = s->origin_lamport;
+	}
+	rec->headers = s->headers;
+	rec->headers_len = s->headers_len;
+	memcpy(rec->nonce, nonce, 16);
+	rec->payload = s->body;
+	rec->payload_len = s->body_len;
+	m->n_recs++;
+	return rec;
+}
+
+uint64_t machine_clock(const struct machine *m)
+{
+	return m->n_recs ? m->recs[m->n_recs - 1].lamport
+			 : store_meta(m->store)->clock;
+}
+
+/* The highest `seen` value below FEATURE_ISOLATION. */
+static uint64_t legacy_lamport_limit(const struct machine *m, uint64_t clock)
+{
+	uint64_t by_time = m->time_ms < LAMPORT_MAX / LAMPORT_PER_MS
+				   ? m->time_ms * LAMPORT_PER_MS
+				   : LAMPORT_MAX;
+	uint64_t limit = max_u64(by_time, CLOCK_SKEW_MAX);
+
+	if (limit > clock + CLOCK_SKEW_MAX)
+		limit = clock + CLOCK_SKEW_MAX;
+	return max_u64(limit, clock);
+}
+
+int machine_stamp(struct machine *m, uint64_t seen, uint64_t origin, uint64_t *stamp,
+		  struct result *r)
+{
+	uint64_t clock = machine_clock(m), issued = max_u64(clock, origin);
+
+	*stamp = max_u64(issued, seen) + 1;
+	if (*stamp > LAMPORT_MAX)
+		return ST_CLOCK;
+	if (m->level < FEATURE_ISOLATION)
+		return *stamp - 1 > legacy_lamport_limit(m, clock) ? ST_CLOCK : ST_OK;
+	/* A client sends the highest timestamp that it has received, plus one. */
+	if (seen <= max_u64(m->lamport_ceiling, issued + 1))
+		return ST_OK;
+	if (seen <= LAMPORT_CEILING_MAX)
+		r->n = (seen - m->lamport_ceiling) / LAMPORT_PER_MS + 1;
+	return ST_CLOCK;
+}
+
+/* How the recipient's contacts and settings treat a direct message. */
+struct treatment {
+	enum mailbox_pool pool;
+	enum send_limit limit;
+	bool dropped; /* acknowledged, but never delivered */
+};
+
+/* A block sets only `dropped`. The sender meets the same limits as without the block, and so
+ * cannot detect it from the responses. */
+static struct treatment treatment_of(struct machine *m, const struct cmd_send *s)
+{
+	struct treatment t = { POOL_CONTACTS, SEND_LIMIT_CONTACT, false };
+	uint64_t seen_ms;
+	uint32_t settings, flags = machine_contact(m, s->to, s->from, &settings, &seen_ms);
+
+	t.dropped = flags & CONTACT_BLOCKED || (s->cls == 2 && settings & SETTING_NO_RECEIPTS);
+	if (flags & CONTACT_ACCEPTED)
+		return t;
+	t.pool = non_contact_pool(s->cls);
+	if (!(settings & SETTING_OPEN))
+		t.limit = class_is_visible(s->cls) ? SEND_LIMIT_REQUEST : SEND_LIMIT_QUIET;
+	return t;
+}
+
+static int refuse_rate(struct result *r, enum send_limit limit, uint64_t wait_ms)
+{
+	r->device = limit;
+	r->n = wait_ms < RETRY_AFTER_MAX_MS ? wait_ms : RETRY_AFTER_MAX_MS;
+	return ST_RATE;
+}
+
+static int check_send_limit(struct machine *m, const struct cmd_send *s, enum send_limit limit,
+			    struct result *r)
+{
+	uint64_t wait_ms = send_limit_take(m, limit, s->to, s->from, s->headers_len + s->body_len);
+
+	return wait_ms ? refuse_rate(r, limit, wait_ms) : ST_OK;
+}
+
+static int place_in_group(struct machine *m, const struct cmd_send *s, uint32_t gepoch,
+			  uint64_t *n, struct result *r)
+{
+	int st = machine_group_admit(m, s, gepoch, r);
+
+	if (!st)
+		st = check_send_limit(m, s, SEND_LIMIT_CONTACT, r);
+	if (st)
+		return st;
+	*n = machine_group_number(m, s->to);
+	r->next = machine_group_copy_bytes(m, s->to, s->body_len);
+	return ST_OK;
+}
+
+/* Runs checks 5a to 8. *n is the inbox number, or 0 for a void or a dropped message. *flags
+ * are added to the message's flags. */
+static int mailbox_place(struct machine *m, const struct cmd_send *s,
+			 const uint32_t *gepoch, uint64_t *n, uint32_t *flags,
+			 struct result *r, struct err *e, int *st)
+{
+	struct treatment t = { POOL_CONTACTS, SEND_LIMIT_CONTACT, false };
+	uint32_t account_flags;
+	bool full = false;
+	int rv;
+
+	*n = *flags = 0;
+	*st = storage_quota_exhausted(m, s->from, !s->cls || s->part) ? ST_STORAGE_QUOTA : ST_OK;
+	if (*st || !s->cls)
+		return 0;
+	if (gepoch) {
+		*st = place_in_group(m, s, *gepoch, n, r);
+		return 0;
+	}
+	account_flags = get_u32(machine_account(m, s->to) + A_FLAGS);
+	if (account_flags & ACCOUNT_LISTED) /* 6 */
+		*st = machine_keys_admit(m, s, r);
+	if (*st)
+		return 0;
+	if (account_flags & ACCOUNT_PEOPLE && s->from != s->to)
+		t = treatment_of(m, s);
+	rv = s->part ? 0 : mailbox_check(m, s->to, t.pool, &full, e); /* 7 */
+	if (rv)
+		return rv;
+	if (full && (t.pool == POOL_CONTACTS || m->level < FEATURE_ISOLATION))
+		*st = ST_MAILBOX_FULL;
+	else if (full)
+		*st = refuse_rate(r, SEND_LIMIT_POOL, RETRY_AFTER_MAX_MS);
+	else if (s->from != s->to)
+		*st = check_send_limit(m, s, t.limit, r);
+	if (*st || t.dropped) /* 8 */
+		return 0;
+	*flags = t.limit == SEND_LIMIT_REQUEST ? CONTACT_REQUEST : 0;
+	*n = mailbox_append(m, s->to, t.pool, s->headers_len + s->body_len);
+	return 0;
+}
+
+int machine_send(struct machine *m, const struct cmd_send *s, const uint32_t *gepoch,
+		 const uint8_t nonce[16], struct result *r, struct err *e, int *st)
+{
+	uint64_t id = s->seq << 1 | s->part, offset, stamp, n;
+	uint8_t key[12], *row;
+	struct record *rec;
+	uint32_t len = 0, flags;
+	bool there = true;
+	int rv;
+
+	/* A group that is not there has no members, and says just that. */
+	if (!gepoch) {
+		row = machine_account(m, s->to);
+		there = row && !(get_u32(row + A_FLAGS) & ACCOUNT_ERASED);
+	}
+	machine_device_key(key, s->from, s->device);
+	row = row_get(m->store, T_DEDUPE, key, 12, &len);
+	if (row && machine_set_has(row, id, &offset)) /* 1 */
+		return answer_duplicate(m, s, offset, r, e, st);
+	/* Before gaps: what came before it was refused too, and fills none. */
+	if (!there) { /* 2 */
+		*st = ST_UNKNOWN_RECIPIENT;
+		return 0;
+	}
+	if (row) {
+		uint64_t floor = get_u64(row + U_FLOOR);
+
+		if (s->seq <= floor) { /* 3 */
+			*st = ST_SETTLED;
+			return 0;
+		}
+		if (s->part == 0 && s->after > floor && /* 4 */
+		    !machine_set_has(row, s->after << 1, &offset)) {
+			*st = ST_GAP;
+			return 0;
+		}
+	} else if (s->part == 0 && s->after) {
+		*st = ST_GAP;
+		return 0;
+	}
+	*st = machine_stamp(m, s->seen, s->part ? s->origin_lamport : 0, &stamp, r);
+	if (*st)
+		return 0;
+	rv = mailbox_place(m, s, gepoch, &n, &flags, r, e, st);
+	if (rv || *st)
+		return rv;
+	rec = record_add(m, s, nonce, n, stamp);
+	if (n)
+		rec->msg_flags |= flags;
+	else if (m->level >= FEATURE_ISOLATION) /* only the acknowledgement is needed later */
+		rec->headers_len = rec->payload_len = 0;
+	/* A dropped message costs its full size, or the quota would reveal a block. */
+	storage_quota_charge(m, s->from, s->headers_len + s->body_len);
+	if (!row) {
+		len = U_SET + 2 * DEDUPE_SLOT;
+		row = row_put(m->store, T_DEDUPE, key, 12, len);
+	} else {
+		row = row_get(m->store, T_DEDUPE, key, 12, &len);
+	}
+	set_insert(m, s, row, len, key, id, rec->offset);
+	if (gepoch && n)
+		machine_fanout_due(m, rec->offset);
+	r->lamport = s->part ? s->origin_lamport : stamp;
+	r->stamp = stamp;
+	r->offset = rec->offset;
+	r->time_ms = m->time_ms;
+	r->n = n;
+	*st = ST_OK;
+	return 0;
+}

@@ -1,0 +1,507 @@
+/* The key directory: signed device lists, and whose keys a send must carry.
+ *
+ * The shard keeps every list as it was sent and cannot make one: the account's identity
+ * signs it, each follows the one before by its hash, and only devices that the shard has
+ * numbered, and that are not removed, may be on it.  A removed device stays on the
+ * newest list until the account signs another one; until then nobody is asked to write
+ * to it, and who does is told that it is stale. */
+#include "consensus/cluster/feature.h"
+#include "services/keys/keylog_impl.h"
+#include "services/chat/group.h"
+#include "services/keys/keys_impl.h"
+#include "services/account/quota_fsm.h"
+
+static unsigned list_key(uint8_t key[12], uint64_t account, uint32_t epoch)
+{
+	account = __builtin_bswap64(account);
+	epoch = __builtin_bswap32(epoch);
+	memcpy(key, &account, 8);
+	memcpy(key + 8, &epoch, 4);
+	return 12;
+}
+
+static uint8_t *listed_row(struct machine *m, uint64_t account)
+{
+	const uint8_t *row = machine_account(m, account);
+	uint64_t key = __builtin_bswap64(account);
+	uint32_t len;
+
+	if (!row || !(get_u32(row + A_FLAGS) & ACCOUNT_LISTED))
+		return NULL;
+	return row_get(m->store, T_LISTED, &key, 8, &len);
+}
+
+const uint8_t *machine_listed(struct machine *m, uint64_t account)
+{
+	return listed_row(m, account);
+}
+
+static const uint8_t *list_row(struct machine *m, uint64_t account, uint32_t epoch,
+			       uint32_t *len)
+{
+	uint8_t key[12];
+
+	return row_get(m->store, T_LIST, key, list_key(key, account, epoch), len);
+}
+
+const uint8_t *machine_newest_list(struct machine *m, uint64_t account, uint32_t *len)
+{
+	const uint8_t *row = machine_listed(m, account);
+
+	return row ? list_row(m, account, get_u32(row + L_EPOCH), len) : NULL;
+}
+
+/* ---- a new list -------------------------------------------------------------------- */
+
+static bool device_lives(struct machine *m, uint64_t account, uint32_t device)
+{
+	const uint8_t *d = machine_device_row(m, account, device);
+
+	return d && !(get_u32(d + D_FLAGS) & DEVICE_REMOVED);
+}
+
+uint32_t machine_list_epoch(struct machine *m, uint64_t account)
+{
+	const uint8_t *row = machine_listed(m, account);
+
+	return row ? get_u32(row + L_EPOCH) : 0;
+}
+
+/* An identity that nobody vouches for is one that lost its key: the account was
+ * registered again, which took all devices from it. */
+static bool abandoned(struct machine *m, const struct devlist *l)
+{
+	uint32_t i;
+
+	for (i = 0; i < l->n; i++)
+		if (device_lives(m, l->account, l->devices[i].device))
+			return false;
+	return true;
+}
+
+/* No earlier list vouches for this identity. Without this check, a token stolen between
+ * registration and the first list could publish the thief's keys for the account. */
+static int check_new_identity(struct machine *m, const struct devlist *l)
+{
+	return m->level < FEATURE_ISOLATION || machine_auth_endorses(m, l) ? ST_OK
+									    : ST_IDENTITY;
+}
+
+static int judge(struct machine *m, const struct devlist *l)
+{
+	uint32_t len, epoch = machine_list_epoch(m, l->account);
+	const uint8_t *row = epoch ? list_row(m, l->account, epoch, &len) : NULL;
+	struct devlist old;
+	struct err e;
+
+	if (!row)
+		return l->epoch == 1 ? check_new_identity(m, l) : ST_LIST_EPOCH;
+	if (devlist_decode(&old, row, len, &e))
+		return ST_LIST_EPOCH; /* it was good when it came: a damaged row */
+	switch (devlist_follows(&old, l)) {
+	case DEVLIST_SAME:
+		return ST_EXISTS;
+	case DEVLIST_NEXT:
+	case DEVLIST_SUCCEEDED:
+		return ST_OK;
+	case DEVLIST_REPLACED:
+		return abandoned(m, &old) ? check_new_identity(m, l) : ST_IDENTITY;
+	case DEVLIST_REUSED:
+		return ST_IDENTITY;
+	case DEVLIST_FOREIGN:
+		return ST_SIGNATURE;
+	case DEVLIST_OLDER:
+	case DEVLIST_GAP:
+	case DEVLIST_FORKED:
+		break;
+	}
+	return ST_LIST_EPOCH;
+}
+
+/* Devices that the account does not have. */
+static int foreign(struct machine *m, const struct devlist *l, struct result *r)
+{
+	struct keys_mismatch wrong = { .list = machine_list_epoch(m, l->account) };
+	struct buf out = BUF_INIT;
+	uint32_t i;
+
+	for (i = 0; i < l->n; i++)
+		if (!device_lives(m, l->account, l->devices[i].device))
+			wrong.extra[wrong.n_extra++] = l->devices[i].device;
+	if (!wrong.n_extra)
+		return ST_OK;
+	keys_mismatch_put(&out, &wrong);
+	machine_reply(m, r, out.data, out.len);
+	buf_release(&out);
+	return ST_DEVICE_MISMATCH;
+}
+
+static void list_keep(struct machine *m, const struct devlist *l, const uint8_t *p,
+		      uint32_t n)
+{
+	uint64_t account = __builtin_bswap64(l->account);
+	uint8_t key[12], *row;
+	uint32_t i, s;
+
+	row = row_put(m->store, T_LIST, key, list_key(key, l->account, l->epoch), n);
+	memcpy(row, p, n);
+	row = row_put(m->store, T_LISTED, &account, 8, LISTED_ROW);
+	memset(row, 0, LISTED_ROW);
+	put_u32(row + L_EPOCH, l->epoch);
+	put_u32(row + L_N, l->n);
+	memcpy(row + L_HASH, l->hash, SHA256_LEN);
+	for (i = 0; i < l->n; i++) {
+		const struct devlist_device *d = &l->devices[i];
+		uint8_t *to = row + L_DEVICES + i * LISTED_DEVICE;
+
+		put_u32(to + LD_NUMBER, d->device);
+		for (s = 0; s < DEVLIST_SUITES_MAX; s++)
+			if (d->suites[s] < 8)
+				to[LD_SUITES] |= (uint8_t)(1u << d->suites[s]);
+		to[LD_SUITES] &= (uint8_t)~1u;
+		memcpy(to + LD_IDENTITY, d->identity, SIGN_PUBLIC_LEN);
+	}
+	row = machine_account(m, l->account);
+	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) | ACCOUNT_LISTED);
+	row_dirty(m->store, row);
+}
+
+/* The first list, and one that revokes a device, must succeed even over the storage quota. */
+static bool list_is_essential(struct machine *m, const struct devlist *l)
+{
+	const uint8_t *row = listed_row(m, l->account);
+	uint32_t i;
+
+	for (i = 0; row && i < get_u32(row + L_N); i++)
+		if (row[L_DEVICES + i * LISTED_DEVICE + LD_REMOVED])
+			return true;
+	return !row || l->n < get_u32(row + L_N);
+}
+
+/* A list also appends a permanent statement to each of the account's groups. Returns their
+ * number. */
+static unsigned charge_list(struct machine *m, uint64_t account, uint32_t bytes)
+{
+	uint64_t groups[CHAT_GROUPS_MAX];
+	unsigned n = machine_groups_of(m, account, groups);
+
+	storage_quota_charge_permanent(m, account, bytes + n * QUOTA_RECORD_OVERHEAD);
+	return n;
+}
+
+static int apply_list(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+		      struct result *r)
+{
+	const uint8_t *p = c->bytes + 1;
+	uint32_t n = c->bytes_len - 1;
+	struct devlist l;
+	struct err e;
+	int st;
+
+	if (devlist_decode(&l, p, n, &e) || l.account != c->account)
+		return ST_BAD_REQUEST;
+	if (!device_lives(m, c->account, c->device))
+		return ST_DEVICE_REMOVED;
+	st = judge(m, &l);
+	r->epoch = st == ST_OK ? l.epoch : machine_list_epoch(m, c->account);
+	if (st == ST_EXISTS) /* the answer was lost */
+		return ST_OK;
+	if (st == ST_OK)
+		st = foreign(m, &l, r);
+	if (st)
+		return st;
+	/* An unlisted device can neither change a group nor receive sender keys, so delaying
+	 * the list keeps the new holder from outrunning the demotion. */
+	if (machine_auth_demotion_pending(m, c->account))
+		return ST_GROUP_BUSY;
+	if (storage_quota_exhausted(m, c->account, false) && !list_is_essential(m, &l))
+		return ST_STORAGE_QUOTA;
+	/* Last, as it costs most: every replica looks for itself. */
+	if (devlist_verify(&l, &e))
+		return ST_SIGNATURE;
+	list_keep(m, &l, p, n);
+	r->next = charge_list(m, c->account, n);
+	machine_keylog_add(m, l.account, l.epoch, l.hash);
+	/* A leaf of the shard's tree, and the news for the account's devices. */
+	machine_event(m, c->account, c->device, "devices-changed", nonce, p, n);
+	/* Who writes to its groups must encrypt for other devices now, and for no other. */
+	machine_groups_tell(m, c->account, l.epoch);
+	return ST_OK;
+}
+
+/* ---- devices come and go ------------------------------------------------------------- */
+
+void machine_keys_removed(struct machine *m, uint64_t account, uint32_t device)
+{
+	uint8_t *row;
+	unsigned i;
+
+	machine_keys_drop(m, account, device);
+	row = listed_row(m, account);
+	for (i = 0; row && i < get_u32(row + L_N); i++) {
+		uint8_t *d = row + L_DEVICES + i * LISTED_DEVICE;
+
+		if (get_u32(d + LD_NUMBER) != device)
+			continue;
+		d[LD_REMOVED] = 1;
+		row_dirty(m->store, row);
+	}
+}
+
+void machine_keys_erased(struct machine *m, uint64_t account)
+{
+	uint64_t id = __builtin_bswap64(account);
+	uint32_t epoch = machine_list_epoch(m, account);
+	uint8_t key[12], *row;
+
+	if (epoch)
+		machine_keylog_add(m, account, epoch + 1, NULL);
+	for (; epoch; epoch--)
+		row_del(m->store, T_LIST, key, list_key(key, account, epoch));
+	row_del(m->store, T_LISTED, &id, 8);
+	row_del(m->store, T_TAKER, &id, 8);
+	row = machine_account(m, account);
+	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) & ~ACCOUNT_LISTED);
+	row_dirty(m->store, row);
+}
+
+/* ---- sends (protocol.md 6, check 6) --------------------------------------------------- */
+
+/* Devices that the keys of a send name, as gateway/deliver.c wrote them. */
+static bool named_get(struct keys_mismatch *out, const struct cmd_send *s)
+{
+	struct cursor c = cursor_of(s->headers, s->headers_len);
+	uint32_t n, i;
+	size_t len;
+
+	if (!s->headers_len)
+		return true;
+	cursor_varint(&c); /* the list that the sender had */
+	n = cursor_u8(&c);
+	if (n > KEYS_NAMED_MAX)
+		return false;
+	for (i = 0; i < n; i++) {
+		out->extra[i] = (uint32_t)cursor_varint(&c);
+		cursor_u8(&c); /* kind */
+		cursor_lv(&c, RECORD_HEADERS_MAX, &len);
+	}
+	out->n_extra = n;
+	return cursor_done(&c);
+}
+
+/* Takes a device from those that were named; false: it was not. */
+static bool strike(struct keys_mismatch *x, uint32_t device)
+{
+	uint32_t i;
+
+	for (i = 0; i < x->n_extra; i++)
+		if (x->extra[i] == device) {
+			memmove(&x->extra[i], &x->extra[i + 1],
+				(x->n_extra - i - 1) * sizeof x->extra[0]);
+			x->n_extra--;
+			return true;
+		}
+	return false;
+}
+
+int machine_keys_admit(struct machine *m, const struct cmd_send *s, struct result *r)
+{
+	const uint8_t *row = machine_listed(m, s->to);
+	struct keys_mismatch x = { 0 };
+	struct buf out = BUF_INIT;
+	uint32_t stale = 0, i;
+
+	if (!row)
+		return ST_OK;
+	if (!named_get(&x, s))
+		return ST_BAD_REQUEST;
+	x.list = get_u32(row + L_EPOCH);
+	x.own = s->part;
+	for (i = 0; i < get_u32(row + L_N); i++) {
+		const uint8_t *d = row + L_DEVICES + i * LISTED_DEVICE;
+		uint32_t device = get_u32(d + LD_NUMBER), k;
+
+		if (d[LD_REMOVED]) {
+			for (k = 0; k < x.n_extra; k++)
+				stale += x.extra[k] == device;
+			continue;
+		}
+		/* The sending device has no key for itself. */
+		if (s->to == s->from && device == s->device)
+			continue;
+		if (!strike(&x, device))
+			x.missing[x.n_missing++] = device;
+	}
+	if (!x.n_missing && !x.n_extra)
+		return ST_OK;
+	keys_mismatch_put(&out, &x);
+	machine_reply(m, r, out.data, out.len);
+	buf_release(&out);
+	return x.n_missing || x.n_extra > stale ? ST_DEVICE_MISMATCH : ST_DEVICE_STALE;
+}
+
+/* ---- what is asked ------------------------------------------------------------------------ */
+
+static void query_lists(struct machine *m, const struct query *q, uint32_t from,
+			struct result *r, struct buf *out)
+{
+	uint32_t len;
+	uint64_t at;
+
+	r->epoch = machine_list_epoch(m, q->account);
+	if (!r->epoch) {
+		r->status = ST_UNKNOWN_RECIPIENT;
+		return;
+	}
+	for (at = from ? from : r->epoch; at <= r->epoch; at++) {
+		const uint8_t *row = list_row(m, q->account, (uint32_t)at, &len);
+
+		if (!row || out->len + len > QUERY_BYTES_MAX)
+			break;
+		buf_lv(out, row, len);
+	}
+	r->next = at;
+}
+
+static void query_check(struct machine *m, const struct query *q, struct result *r,
+			struct buf *out)
+{
+	struct cursor c = cursor_of(q->key + 1, q->key_len - 1u);
+
+	while (cursor_left(&c)) {
+		uint64_t account = cursor_u64(&c);
+		const uint8_t *hash = cursor_bytes(&c, KEYS_KNOWN_LEN - 8), *row;
+		uint8_t *p;
+
+		if (!hash) {
+			r->status = ST_BAD_REQUEST;
+			return;
+		}
+		row = machine_listed(m, account);
+		if (row && memcmp(row + L_HASH, hash, KEYS_KNOWN_LEN - 8) == 0)
+			continue;
+		p = buf_extend(out, KEYS_CHANGED_LEN);
+		memset(p, 0, KEYS_CHANGED_LEN);
+		put_u64(p, account);
+		if (row) {
+			put_u32(p + 8, get_u32(row + L_EPOCH));
+			memcpy(p + 12, row + L_HASH, SHA256_LEN);
+		}
+	}
+}
+
+static bool is_listed(struct machine *m, uint64_t account, uint32_t device)
+{
+	const uint8_t *row = machine_listed(m, account);
+	uint32_t i;
+
+	for (i = 0; row && i < get_u32(row + L_N); i++)
+		if (get_u32(row + L_DEVICES + i * LISTED_DEVICE + LD_NUMBER) == device)
+			return true;
+	return false;
+}
+
+static void query_devices(struct machine *m, const struct query *q, struct result *r,
+			  struct buf *out)
+{
+	const uint8_t *row = machine_account(m, q->account), *list;
+	uint32_t numbers[DEVICES_MAX], len = 0, i;
+
+	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED) {
+		r->status = ST_NOT_FOUND;
+		return;
+	}
+	memcpy(numbers, row + A_DEVICES, sizeof numbers);
+	r->epoch = machine_list_epoch(m, q->account);
+	list = r->epoch ? list_row(m, q->account, r->epoch, &len) : NULL;
+	buf_lv(out, list, len);
+	for (i = 0; i < DEVICES_MAX; i++) {
+		struct keys_device d = { .device = numbers[i] };
+		const uint8_t *one;
+
+		if (!d.device)
+			continue;
+		d.listed = is_listed(m, q->account, d.device);
+		one = machine_device_row(m, q->account, d.device);
+		if (!one)
+			continue;
+		d.created_ms = get_u64(one + D_CREATED);
+		d.cursor = get_u64(one + D_CURSOR);
+		keys_device_put(out, &d);
+	}
+}
+
+int machine_query_keys(struct machine *m, const struct query *q, struct result *r,
+		       struct buf *out, struct err *e)
+{
+	struct keys_counts counts;
+	uint8_t what = q->key_len ? q->key[0] : 0;
+	uint32_t arg;
+
+	(void)e;
+	if (what >= KEYS_Q_LOG) {
+		machine_keylog_query(m, q, r, out);
+		return 0;
+	}
+	if (what == KEYS_Q_CHECK) {
+		query_check(m, q, r, out);
+	} else if (q->key_len != KEYS_QUERY_LEN) {
+		r->status = ST_BAD_REQUEST;
+		return 0;
+	}
+	arg = get_u32(q->key + 1);
+	switch (what) {
+	case KEYS_Q_CHECK:
+		break;
+	case KEYS_Q_LISTS:
+		query_lists(m, q, arg, r, out);
+		break;
+	case KEYS_Q_BUNDLES:
+		if (machine_listed(m, q->account))
+			machine_keys_bundles(m, q->account, (uint8_t)arg, out);
+		else
+			r->status = ST_UNKNOWN_RECIPIENT;
+		break;
+	case KEYS_Q_COUNT:
+		if (machine_keys_counts(m, q->account, q->device, &counts))
+			keys_counts_put(out, &counts);
+		else
+			r->status = ST_DEVICE_REMOVED;
+		break;
+	case KEYS_Q_DEVICES:
+		query_devices(m, q, r, out);
+		break;
+	default:
+		r->status = ST_BAD_REQUEST;
+	}
+	if (r->status)
+		buf_clear(out);
+	r->n_records = out->len > 0;
+	return 0;
+}
+
+int machine_apply_keys(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+		       struct result *r, struct err *e)
+{
+	const uint8_t *row = machine_account(m, c->account);
+
+	(void)e;
+	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED) {
+		r->status = ST_UNKNOWN_RECIPIENT;
+		return 0;
+	}
+	switch (c->bytes_len ? c->bytes[0] : 0) {
+	case KEYS_LIST:
+		r->status = apply_list(m, c, nonce, r);
+		break;
+	case KEYS_PUBLISH:
+		r->status = machine_keys_publish(m, c, r);
+		break;
+	case KEYS_TAKE:
+		r->status = machine_keys_take(m, c, nonce, r);
+		break;
+	default:
+		r->status = ST_BAD_REQUEST;
+	}
+	return 0;
+}

@@ -1,0 +1,123 @@
+/* The key log: one entry for each device list that an account of this shard publishes
+ * (base/proto/keylog.h).  Written when a list is accepted, by every replica alike. */
+#include "services/keys/keylog_impl.h"
+
+static unsigned row_key(uint8_t key[9], unsigned level, uint64_t i)
+{
+	key[0] = (uint8_t)level;
+	i = __builtin_bswap64(i);
+	memcpy(key + 1, &i, 8);
+	return 9;
+}
+
+uint64_t machine_keylog_size(struct machine *m)
+{
+	uint32_t len;
+	const uint8_t *row = row_get(m->store, T_KEYLOG, "size", 4, &len);
+
+	return row ? get_u64(row) : 0;
+}
+
+/* What is not there was damaged: the replica ends after this (store_check()). */
+static void slot_get(struct machine *m, unsigned level, uint64_t i, void *out,
+		     uint32_t size)
+{
+	uint32_t len, at = (uint32_t)(i % KEYLOG_FAN) * size;
+	const uint8_t *row;
+	uint8_t key[9];
+
+	row = row_get(m->store, T_KEYLOG, key, row_key(key, level, i / KEYLOG_FAN), &len);
+	if (row && len >= at + size)
+		memcpy(out, row + at, size);
+	else
+		memset(out, 0, size);
+}
+
+static void slot_put(struct machine *m, unsigned level, uint64_t i, const void *p,
+		     uint32_t size)
+{
+	uint32_t at = (uint32_t)(i % KEYLOG_FAN) * size;
+	uint8_t key[9], *row;
+
+	row = row_put(m->store, T_KEYLOG, key, row_key(key, level, i / KEYLOG_FAN),
+		      at + size);
+	memcpy(row + at, p, size);
+}
+
+/* ---- reading -------------------------------------------------------------------------- */
+
+void machine_keylog_entry(struct machine *m, uint64_t index, struct keylog_entry *e)
+{
+	uint8_t bytes[KEYLOG_ENTRY_LEN];
+
+	slot_get(m, 0, index, bytes, sizeof bytes);
+	keylog_entry_get(e, bytes);
+}
+
+static void stored(struct machine *m, unsigned level, uint64_t i, tlog_hash out)
+{
+	uint8_t entry[KEYLOG_ENTRY_LEN];
+
+	if (level) {
+		slot_get(m, level, i, out, SHA256_LEN);
+		return;
+	}
+	slot_get(m, 0, i, entry, sizeof entry);
+	tlog_leaf(entry, sizeof entry, out);
+}
+
+/* The tree over n neighbours of a level that has rows, n a power of two. */
+static void merged(struct machine *m, unsigned level, uint64_t i, unsigned n,
+		   tlog_hash out)
+{
+	tlog_hash h[KEYLOG_FAN];
+	unsigned k;
+
+	for (k = 0; k < n; k++)
+		stored(m, level, i + k, h[k]);
+	for (; n > 1; n /= 2)
+		for (k = 0; k < n / 2; k++)
+			tlog_node(h[2 * k], h[2 * k + 1], h[k]);
+	memcpy(out, h[0], SHA256_LEN);
+}
+
+void machine_keylog_read(void *arg, unsigned level, uint64_t i, tlog_hash out)
+{
+	unsigned n = 1u << level % KEYLOG_BITS;
+
+	merged(arg, level / KEYLOG_BITS, i * n, n, out);
+}
+
+/* ---- growing --------------------------------------------------------------------------- */
+
+static void append(struct machine *m, uint64_t i, const struct keylog_entry *e)
+{
+	uint8_t bytes[KEYLOG_ENTRY_LEN];
+	tlog_hash whole;
+	unsigned level;
+
+	keylog_entry_put(bytes, e);
+	slot_put(m, 0, i, bytes, sizeof bytes);
+	put_u64(row_put(m->store, T_KEYLOG, "size", 4, 8), i + 1);
+	/* A row that got full is one hash of the level above. */
+	for (level = 1; i % KEYLOG_FAN == KEYLOG_FAN - 1; level++) {
+		i /= KEYLOG_FAN;
+		merged(m, level - 1, i * KEYLOG_FAN, KEYLOG_FAN, whole);
+		slot_put(m, level, i, whole, sizeof whole);
+	}
+}
+
+void machine_keylog_add(struct machine *m, uint64_t account, uint32_t epoch,
+			const uint8_t list[SHA256_LEN])
+{
+	struct keylog_entry e = { .epoch = epoch, .time_ms = m->time_ms };
+	struct keymap_leaf l = { .epoch = epoch, .index = machine_keylog_size(m) };
+
+	keymap_path(account, l.path);
+	if (list)
+		memcpy(l.list, list, sizeof l.list);
+	memcpy(e.path, l.path, sizeof e.path);
+	memcpy(e.list, l.list, sizeof e.list);
+	e.before = machine_keymap_set(m, &l, e.map);
+	append(m, l.index, &e);
+}

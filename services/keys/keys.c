@@ -1,0 +1,215 @@
+/* Bytes of the key directory's commands and answers (keys.h).
+ *
+ *   LIST      op u8, the list
+ *   PUBLISH   op u8, identity 32, prekeys
+ *   TAKE      op u8, from u64, device varint, token 16, suites u8, count u8, devices
+ *             varints, burst and refill ms varints of each, then of all
+ *   bundles   epoch u32, count u8, then per device: device varint, bundle lv
+ *   mismatch  epoch varint, own u8, count u8, missing varints, count u8, extra varints
+ *   counts    varints in the order of the struct
+ *   device    device varint, listed u8, created ms, cursor varints */
+#include "services/keys/keys.h"
+
+static uint32_t u32_of(struct cursor *c)
+{
+	uint64_t v = cursor_varint(c);
+
+	if (v > UINT32_MAX)
+		c->bad = true;
+	return c->bad ? 0 : (uint32_t)v;
+}
+
+void keys_query(uint8_t key[KEYS_QUERY_LEN], uint8_t what, uint32_t arg)
+{
+	key[0] = what;
+	put_u32(key + 1, arg);
+}
+
+void keys_log_query(uint8_t key[KEYS_LOG_QUERY_LEN], uint8_t what, uint64_t a,
+		    uint64_t b)
+{
+	key[0] = what;
+	put_u64(key + 1, a);
+	put_u64(key + 9, b);
+}
+
+void keys_list_put(struct buf *out, const void *list, size_t n)
+{
+	buf_u8(out, KEYS_LIST);
+	buf_put(out, list, n);
+}
+
+void keys_publish_put(struct buf *out, const struct keys_publish *p)
+{
+	buf_u8(out, KEYS_PUBLISH);
+	buf_put(out, p->identity, 32);
+	buf_put(out, p->prekeys, p->prekeys_len);
+}
+
+int keys_publish_get(struct keys_publish *p, const uint8_t *in, size_t n,
+		     struct err *e)
+{
+	struct cursor c = cursor_of(in, n);
+
+	if (cursor_u8(&c) != KEYS_PUBLISH)
+		c.bad = true;
+	p->identity = cursor_bytes(&c, 32);
+	if (c.bad)
+		return err_set(e, ERR_FORMAT, "malformed prekeys");
+	p->prekeys = c.p;
+	p->prekeys_len = (uint32_t)cursor_left(&c);
+	return 0;
+}
+
+/* ---- take ----------------------------------------------------------------------------- */
+
+void keys_take_put(struct buf *out, const struct keys_take *t)
+{
+	uint32_t i;
+
+	buf_u8(out, KEYS_TAKE);
+	buf_u64(out, t->from);
+	buf_varint(out, t->from_device);
+	buf_put(out, t->token, KEYS_TOKEN_LEN);
+	buf_u8(out, t->suites);
+	buf_u8(out, (uint8_t)t->n);
+	for (i = 0; i < t->n; i++)
+		buf_varint(out, t->devices[i]);
+	buf_varint(out, t->each.burst);
+	buf_varint(out, t->each.refill_ms);
+	buf_varint(out, t->all.burst);
+	buf_varint(out, t->all.refill_ms);
+}
+
+int keys_take_get(struct keys_take *t, const uint8_t *in, size_t n, struct err *e)
+{
+	struct cursor c = cursor_of(in, n);
+	const uint8_t *token;
+	uint32_t i;
+
+	memset(t, 0, sizeof *t);
+	if (cursor_u8(&c) != KEYS_TAKE)
+		c.bad = true;
+	t->from = cursor_u64(&c);
+	t->from_device = u32_of(&c);
+	token = cursor_bytes(&c, KEYS_TOKEN_LEN);
+	if (token)
+		memcpy(t->token, token, KEYS_TOKEN_LEN);
+	t->suites = cursor_u8(&c);
+	t->n = cursor_u8(&c);
+	if (t->n > DEVICES_MAX)
+		c.bad = true;
+	for (i = 0; i < t->n && !c.bad; i++) {
+		t->devices[i] = u32_of(&c);
+		if (t->devices[i] <= (i ? t->devices[i - 1] : 0))
+			c.bad = true;
+	}
+	t->each.burst = u32_of(&c);
+	t->each.refill_ms = u32_of(&c);
+	t->all.burst = u32_of(&c);
+	t->all.refill_ms = u32_of(&c);
+	if (!cursor_done(&c) || !t->from || !t->from_device || !t->suites)
+		return err_set(e, ERR_FORMAT, "malformed take of prekeys");
+	return 0;
+}
+
+/* ---- what is answered -------------------------------------------------------------- */
+
+int keys_bundles_get(struct keys_bundles *b, const uint8_t *in, size_t n)
+{
+	struct cursor c = cursor_of(in, n);
+	uint32_t i;
+
+	memset(b, 0, sizeof *b);
+	b->epoch = cursor_u32(&c);
+	b->n = cursor_u8(&c);
+	if (b->n > DEVICES_MAX)
+		return ERR_FORMAT;
+	for (i = 0; i < b->n; i++) {
+		b->of[i].device = u32_of(&c);
+		b->of[i].bytes = cursor_lv(&c, SIZE_MAX, &b->of[i].len);
+	}
+	return cursor_done(&c) ? 0 : ERR_FORMAT;
+}
+
+static void numbers_put(struct buf *out, const uint32_t *v, uint32_t n)
+{
+	uint32_t i;
+
+	buf_u8(out, (uint8_t)n);
+	for (i = 0; i < n; i++)
+		buf_varint(out, v[i]);
+}
+
+static uint32_t numbers_get(struct cursor *c, uint32_t *v, uint32_t max)
+{
+	uint32_t n = cursor_u8(c), i;
+
+	if (n > max)
+		c->bad = true;
+	for (i = 0; i < n && !c->bad; i++)
+		v[i] = u32_of(c);
+	return c->bad ? 0 : n;
+}
+
+void keys_mismatch_put(struct buf *out, const struct keys_mismatch *m)
+{
+	buf_varint(out, m->list);
+	buf_u8(out, m->own);
+	numbers_put(out, m->missing, m->n_missing);
+	numbers_put(out, m->extra, m->n_extra);
+}
+
+int keys_mismatch_get(struct keys_mismatch *m, const uint8_t *in, size_t n)
+{
+	struct cursor c = cursor_of(in, n);
+
+	memset(m, 0, sizeof *m);
+	m->list = u32_of(&c);
+	m->own = cursor_u8(&c);
+	m->n_missing = numbers_get(&c, m->missing, DEVICES_MAX);
+	m->n_extra = numbers_get(&c, m->extra, KEYS_NAMED_MAX);
+	return cursor_done(&c) ? 0 : ERR_FORMAT;
+}
+
+void keys_counts_put(struct buf *out, const struct keys_counts *k)
+{
+	buf_varint(out, k->one);
+	buf_varint(out, k->kem);
+	buf_varint(out, k->one_id);
+	buf_varint(out, k->kem_id);
+	buf_varint(out, k->classic);
+	buf_varint(out, k->hybrid);
+	buf_varint(out, k->last);
+}
+
+int keys_counts_get(struct keys_counts *k, const uint8_t *in, size_t n)
+{
+	struct cursor c = cursor_of(in, n);
+
+	k->one = u32_of(&c);
+	k->kem = u32_of(&c);
+	k->one_id = u32_of(&c);
+	k->kem_id = u32_of(&c);
+	k->classic = u32_of(&c);
+	k->hybrid = u32_of(&c);
+	k->last = u32_of(&c);
+	return cursor_done(&c) ? 0 : ERR_FORMAT;
+}
+
+void keys_device_put(struct buf *out, const struct keys_device *d)
+{
+	buf_varint(out, d->device);
+	buf_u8(out, d->listed);
+	buf_varint(out, d->created_ms);
+	buf_varint(out, d->cursor);
+}
+
+bool keys_device_get(struct keys_device *d, struct cursor *c)
+{
+	d->device = u32_of(c);
+	d->listed = cursor_u8(c);
+	d->created_ms = cursor_varint(c);
+	d->cursor = cursor_varint(c);
+	return !c->bad;
+}

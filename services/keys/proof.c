@@ -1,0 +1,154 @@
+/* What is asked of the key log: proofs for clients, entries for auditors. */
+#include "services/keys/keylog_impl.h"
+#include "services/keys/keys_impl.h"
+
+#define HISTORY_MAX 32 /* entries of an account in an answer */
+
+static void root_of(struct machine *m, uint64_t size, tlog_hash out)
+{
+	if (size)
+		tlog_root(size, machine_keylog_read, m, out);
+	else
+		keylog_no_root(out);
+}
+
+/* That the log of p->size begins with what somebody has seen.  Who claims more than there
+ * is gets the proof of nothing, and sees that the log is shorter. */
+static void grown(struct machine *m, uint64_t from, struct keylog_proof *p,
+		  tlog_hash *hashes)
+{
+	if (from && from <= p->size) {
+		p->from = from;
+		p->n_extends = tlog_prove_extends(from, p->size, machine_keylog_read, m,
+						  hashes);
+	}
+	p->extends = hashes;
+}
+
+static void query_account(struct machine *m, const struct query *q, uint64_t from,
+			  struct buf *out)
+{
+	tlog_hash root, extends[TLOG_PROOF_MAX], included[TLOG_PROOF_MAX],
+		beside[KEYMAP_DEPTH_MAX];
+	struct keylog_proof p = { .size = machine_keylog_size(m), .root = root };
+	uint8_t entry[KEYLOG_ENTRY_LEN], path[SHA256_LEN];
+	struct keylog_entry newest;
+	struct buf b = BUF_INIT;
+	const uint8_t *list;
+	uint32_t len;
+
+	root_of(m, p.size, root);
+	grown(m, from, &p, extends);
+	if (p.size) {
+		machine_keylog_entry(m, p.size - 1, &newest);
+		keylog_entry_put(entry, &newest);
+		p.entry = entry;
+		p.included = included;
+		p.n_included = tlog_prove_included(p.size - 1, p.size,
+						   machine_keylog_read, m, included);
+		keymap_path(q->account, path);
+		machine_keymap_prove(m, path, beside, &p.map);
+	}
+	keylog_proof_put(&b, &p);
+	buf_lv(out, b.data, b.len);
+	buf_release(&b);
+	list = machine_newest_list(m, q->account, &len);
+	if (list)
+		buf_put(out, list, len);
+}
+
+static int query_growth(struct machine *m, uint64_t from, uint64_t to, struct buf *out)
+{
+	tlog_hash root, extends[TLOG_PROOF_MAX];
+	struct keylog_proof p = { .size = to ? to : machine_keylog_size(m), .root = root };
+
+	if (p.size > machine_keylog_size(m) || from > p.size)
+		return ST_NOT_FOUND;
+	root_of(m, p.size, root);
+	grown(m, from, &p, extends);
+	keylog_growth_put(out, &p);
+	return ST_OK;
+}
+
+static void query_entries(struct machine *m, uint64_t from, struct result *r,
+			  struct buf *out)
+{
+	uint64_t i;
+
+	r->n = machine_keylog_size(m);
+	for (i = from; i < r->n && out->len + KEYLOG_ENTRY_LEN <= QUERY_BYTES_MAX; i++) {
+		struct keylog_entry e;
+
+		machine_keylog_entry(m, i, &e);
+		keylog_entry_put(buf_extend(out, KEYLOG_ENTRY_LEN), &e);
+	}
+	r->next = i;
+}
+
+static int query_history(struct machine *m, const struct query *q, uint64_t from,
+			 uint64_t size, struct result *r, struct buf *out)
+{
+	tlog_hash hashes[TLOG_PROOF_MAX > KEYMAP_DEPTH_MAX ? TLOG_PROOF_MAX
+							   : KEYMAP_DEPTH_MAX];
+	uint8_t path[SHA256_LEN];
+	struct keymap_proof map;
+	struct keylog_entry e;
+	unsigned n, i;
+
+	if (!size)
+		size = machine_keylog_size(m);
+	if (size > machine_keylog_size(m) || from > machine_keylog_size(m))
+		return ST_NOT_FOUND;
+	keymap_path(q->account, path);
+	if (!from) {
+		machine_keymap_prove(m, path, hashes, &map);
+		if (map.has_leaf && memcmp(map.leaf.path, path, sizeof path) == 0)
+			from = map.leaf.index + 1;
+	}
+	for (i = 0; from && i < HISTORY_MAX; i++) {
+		machine_keylog_entry(m, from - 1, &e);
+		if (memcmp(e.path, path, sizeof path))
+			return ST_NOT_FOUND;
+		if (from <= size) {
+			n = tlog_prove_included(from - 1, size, machine_keylog_read, m,
+						hashes);
+			buf_u64(out, from - 1);
+			keylog_entry_put(buf_extend(out, KEYLOG_ENTRY_LEN), &e);
+			buf_u8(out, (uint8_t)n);
+			buf_put(out, hashes, n * sizeof *hashes);
+		}
+		from = e.before;
+	}
+	r->next = from;
+	return ST_OK;
+}
+
+void machine_keylog_query(struct machine *m, const struct query *q, struct result *r,
+			  struct buf *out)
+{
+	uint64_t a, b;
+
+	if (q->key_len != KEYS_LOG_QUERY_LEN) {
+		r->status = ST_BAD_REQUEST;
+		return;
+	}
+	a = get_u64(q->key + 1);
+	b = get_u64(q->key + 9);
+	switch (q->key[0]) {
+	case KEYS_Q_LOG_ACCOUNT:
+		query_account(m, q, a, out);
+		break;
+	case KEYS_Q_LOG_GROWTH:
+		r->status = query_growth(m, a, b, out);
+		break;
+	case KEYS_Q_LOG_ENTRIES:
+		query_entries(m, a, r, out);
+		break;
+	case KEYS_Q_LOG_HISTORY:
+		r->status = query_history(m, q, a, b, r, out);
+		break;
+	default:
+		r->status = ST_BAD_REQUEST;
+	}
+	r->n_records = out->len > 0;
+}

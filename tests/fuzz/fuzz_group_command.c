@@ -1,0 +1,72 @@
+/* Commands of groups, as gateways and the fan-out send them.  The first byte says whether
+ * they are a group's or an account's; what is accepted has one spelling only, and a leader
+ * knows what it makes of itself. */
+#include "base/assert.h"
+#include "services/chat/group.h"
+
+#include <string.h>
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+/* Encode what was understood again; false: it was not. */
+static bool again(const struct cmd *c, struct cmd *made, struct buf *out)
+{
+	struct chat_change change;
+	struct chat_copy copy;
+	struct cmd_send send;
+	uint32_t gepoch;
+	uint64_t offset;
+
+	switch (chat_op(c)) {
+	case CHAT_SEND:
+		if (!chat_send_get(&send, &gepoch, c))
+			return false;
+		chat_send_cmd(made, &send, gepoch, out);
+		return true;
+	case CHAT_CHANGE:
+		if (!chat_change_get(&change, c))
+			return false;
+		chat_change_cmd(made, c->account, c->device, &change, out);
+		return true;
+	case CHAT_COPY:
+	case CHAT_LOST:
+		if (!chat_copy_get(&copy, c))
+			return false;
+		if (chat_op(c) == CHAT_COPY)
+			chat_copy_cmd(made, c->account, &copy, out);
+		else
+			chat_lost_cmd(made, c->account, &copy, out);
+		return true;
+	case CHAT_MARK:
+		if (!chat_mark_get(&offset, c))
+			return false;
+		chat_mark_cmd(made, offset, out);
+		return true;
+	}
+	return false;
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+	struct cmd c = { .type = CMD_GROUP, .device = 1 }, made;
+	struct buf out = BUF_INIT;
+	unsigned records;
+	uint32_t bytes;
+
+	if (size < 1)
+		return 0;
+	c.account = data[0] & 1 ? CHAT_ID | 5 : 5;
+	c.bytes = data + 1;
+	c.bytes_len = (uint32_t)(size - 1);
+	chat_weight(&c, &records, &bytes);
+	if (again(&c, &made, &out)) {
+		AN(made.bytes_len == c.bytes_len);
+		AZ(memcmp(made.bytes, c.bytes, c.bytes_len));
+		AN(!records == (chat_op(&c) != CHAT_COPY && chat_op(&c) != CHAT_LOST));
+	} else {
+		AZ(records);
+	}
+	chat_headers_group(c.bytes, c.bytes_len);
+	buf_release(&out);
+	return 0;
+}

@@ -1,0 +1,102 @@
+/* An HTTP answer, and the JSON of the key directory in it.  It comes in pieces of any size
+ * (the first byte says which) and must mean the same as in one, also when the body is
+ * handed on in parts. */
+#include "base/assert.h"
+#include "client/http/http.h"
+#include "client/messenger/directory.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void touch(void *arg, const void *p, size_t n)
+{
+	unsigned *sum = arg;
+	size_t i;
+
+	for (i = 0; i < n; i++)
+		*sum += ((const uint8_t *)p)[i];
+}
+
+static bool part(void *arg, const struct answer *a, const void *p, size_t n)
+{
+	AN(a->parted <= a->length && n > 0);
+	buf_put(arg, p, n);
+	return true;
+}
+
+static int feed(struct answer *a, const uint8_t *p, size_t n, size_t piece, struct buf *parts)
+{
+	struct err e;
+	int rv = 0;
+
+	answer_init(a);
+	a->part = parts ? part : NULL;
+	a->arg = parts;
+	while (n && rv == 0) {
+		/* Memory of its own, so that a read behind it is seen. */
+		size_t len = n < piece ? n : piece;
+		uint8_t *copy = malloc(len);
+
+		AN(copy);
+		memcpy(copy, p, len);
+		rv = answer_feed(a, copy, len, &e);
+		free(copy);
+		p += len;
+		n -= len;
+	}
+	return rv;
+}
+
+static void documents(const char *json, size_t n)
+{
+	unsigned sum = 0, one, kem, count;
+	uint32_t epoch, devices[DEVLIST_DEVICES_MAX];
+	tlog_hash hashes[TLOG_PROOF_MAX];
+	struct directory_search search = { 0 };
+	struct buf body = BUF_INIT;
+
+	directory_lists(json, n, touch, &sum);
+	directory_bundles(json, n, touch, &sum);
+	directory_count(json, n, &one, &kem);
+	directory_empty(json, n, &epoch, devices, &count);
+	directory_change(json, n, touch, &sum);
+	directory_changes(json, n, touch, &sum);
+	if (!directory_body(json, n, &body))
+		touch(&sum, body.data, body.len);
+	directory_search(json, n, &search);
+	directory_search_release(&search);
+	if (!directory_growth(json, n, hashes, &count))
+		AN(count <= TLOG_PROOF_MAX);
+	buf_release(&body);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+	struct buf parts = BUF_INIT;
+	struct answer a, b, c;
+	uint64_t v;
+	int rv;
+
+	if (size < 1)
+		return 0;
+	rv = feed(&a, data + 1, size - 1, size, NULL);
+	AN(feed(&b, data + 1, size - 1, 1 + data[0] % 64u, NULL) == rv || rv < 0);
+	feed(&c, data + 1, size - 1, 1 + data[0] % 64u, &parts);
+	if (rv == 1) {
+		AN(answer_number(&a, "Content-Length", &v) == answer_number(&c, "content-length",
+									   &v));
+		if (a.status == 200 || a.status == 206)
+			AN(parts.len == a.length &&
+			   (!parts.len || !memcmp(parts.data, answer_body(&a), parts.len)));
+		AN(a.length <= a.in.len - a.head && a.status == b.status);
+		AN(memcmp(answer_body(&a), answer_body(&b), a.length) == 0);
+		documents(answer_body(&a), a.length);
+	}
+	answer_release(&a);
+	answer_release(&b);
+	answer_release(&c);
+	buf_release(&parts);
+	return 0;
+}

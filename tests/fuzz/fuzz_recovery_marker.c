@@ -1,0 +1,56 @@
+/* The files `recovered` and `clock`: decoded values survive a round trip. If bit 0 of the
+ * first byte is set, the checksum is corrected first. */
+#include "base/alloc.h"
+#include "base/assert.h"
+#include "base/bytes.h"
+#include "base/clock.h"
+#include "base/crypto/hash.h"
+#include "log/meta/clock_file.h"
+#include "log/meta/recovery_marker.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void check_clock_file(const uint8_t *p, size_t n)
+{
+	struct clock_file c, again;
+	uint8_t out[CLOCK_FILE_SIZE];
+	struct err e;
+
+	if (clock_file_decode(&c, p, n, &e))
+		return;
+	AN(c.reference_ms <= CLOCK_UNIX_MAX_MS && c.floor_ms <= CLOCK_UNIX_MAX_MS);
+	clock_file_encode(&c, out);
+	AZ(clock_file_decode(&again, out, sizeof out, &e));
+	AZ(memcmp(&c, &again, sizeof c));
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+	static struct recovered r, again;
+	uint8_t out[RECOVERED_SIZE], twice[RECOVERED_SIZE], *b;
+	struct err e;
+	size_t n;
+	int rv;
+
+	if (!size)
+		return 0;
+	n = size - 1;
+	b = xmalloc(n ? n : 1); /* its end is the end of what may be read */
+	memcpy(b, data + 1, n);
+	if (data[0] & 1 && (n == RECOVERED_SIZE || n == CLOCK_FILE_SIZE))
+		put_u64(b + n - 8, xxh3(b, n - 8));
+	check_clock_file(b, n);
+	rv = recovered_decode(&r, b, n, &e);
+	AN(rv == 0 || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION);
+	if (!rv) {
+		recovered_encode(&r, out);
+		AZ(recovered_decode(&again, out, sizeof out, &e));
+		recovered_encode(&again, twice);
+		AZ(memcmp(out, twice, sizeof out));
+	}
+	free(b);
+	return 0;
+}

@@ -1,0 +1,363 @@
+/* Signed device lists: golden bytes (tests/golden/e2ee/devlist.json, read by the
+ * JavaScript twin too), what a list is after another one, and forged ones. */
+#include "base/bytes.h"
+#include "base/codec/cbor.h"
+#include "base/proto/devlist.h"
+#include "tests/lib/golden.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#define GOLDEN "tests/golden/e2ee/devlist.json"
+#define ALICE 0x4f0c9a1be2d37715ull
+
+/* Seed k is 32 bytes of the number k.  1 and 2 are AIKs, device d has 16 d for its
+ * identity and 16 d + 1 for its auth key. */
+static struct sign_key key(unsigned k)
+{
+	struct sign_key s;
+	uint8_t seed[32];
+
+	memset(seed, (int)k, sizeof seed);
+	sign_key_from_seed(&s, seed);
+	return s;
+}
+
+static void add(struct devlist *l, uint32_t device, const char *suites)
+{
+	struct devlist_device *d = &l->devices[l->n++];
+	struct sign_key ik = key(16 * device), auth = key(16 * device + 1);
+
+	d->device = device;
+	d->flags = l->n == 1 ? DEVLIST_PRIMARY : 0;
+	memcpy(d->identity, ik.public, 32);
+	memcpy(d->auth, auth.public, 32);
+	memcpy(d->suites, suites, strlen(suites));
+	devlist_prove(d->proof, l->account, l->aik, d->auth, &ik);
+}
+
+/* The first list of an account: device 1 alone. */
+static struct devlist first(unsigned aik)
+{
+	struct devlist l = { .account = ALICE, .epoch = 1, .day = 20000 };
+	struct sign_key k = key(aik);
+
+	memcpy(l.aik, k.public, 32);
+	add(&l, 1, "\2\1");
+	devlist_sign(&l, &k);
+	return l;
+}
+
+/* The one after `l` by key `aik` with the first n devices of 1, 3, 4, 5, 6, 7. */
+static struct devlist after(const struct devlist *l, unsigned aik, unsigned old,
+			    unsigned n)
+{
+	struct devlist next = { .account = l->account, .epoch = l->epoch + 1,
+				.day = l->day + 1 };
+	struct sign_key k = key(aik), was = key(old ? old : 1);
+	uint32_t i;
+
+	memcpy(next.aik, k.public, 32);
+	memcpy(next.previous, l->hash, 32);
+	for (i = 0; i < n; i++)
+		add(&next, i ? i + 2 : 1, i % 2 ? "\1" : "\2\1");
+	if (old)
+		devlist_succeed(&next, &was);
+	devlist_sign(&next, &k);
+	return next;
+}
+
+/* ---- golden bytes ---------------------------------------------------------------- */
+
+static json_t *described(const char *name, const struct devlist *l, unsigned aik)
+{
+	json_t *devices = json_array(), *suites;
+	struct buf b = BUF_INIT;
+	uint32_t i, k;
+	json_t *v;
+
+	for (i = 0; i < l->n; i++) {
+		const struct devlist_device *d = &l->devices[i];
+
+		suites = json_array();
+		for (k = 0; k < DEVLIST_SUITES_MAX && d->suites[k]; k++)
+			json_array_append_new(suites, json_integer(d->suites[k]));
+		json_array_append_new(devices, json_pack(
+			"{s:I,s:I,s:I,s:o,s:I}", "device", (json_int_t)d->device,
+			"identity_seed", (json_int_t)(16 * d->device), "auth_seed",
+			(json_int_t)(16 * d->device + 1), "suites", suites, "flags",
+			(json_int_t)d->flags));
+	}
+	devlist_encode(&b, l);
+	v = json_pack("{s:s,s:o,s:I,s:I,s:o,s:i,s:o,s:b,s:o,s:o}", "name", name,
+		      "account", golden_id(l->account), "epoch", (json_int_t)l->epoch,
+		      "day", (json_int_t)l->day, "previous", golden_hex(l->previous, 32),
+		      "aik_seed", (int)aik, "devices", devices, "succeeds",
+		      (int)l->succeeds, "bytes", golden_hex(b.data, b.len), "hash",
+		      golden_hex(l->hash, 32));
+	buf_release(&b);
+	return v;
+}
+
+static void test_golden(void **state)
+{
+	struct devlist l[4];
+	struct err e = { 0 };
+	json_t *lists = json_array(), *steps = json_array();
+	unsigned i, k;
+
+	(void)state;
+	l[0] = first(1);
+	l[1] = after(&l[0], 1, 0, 6);
+	l[2] = after(&l[1], 2, 1, 2);
+	l[3] = after(&l[1], 2, 0, 2);
+	json_array_append_new(lists, described("first", &l[0], 1));
+	json_array_append_new(lists, described("six devices", &l[1], 1));
+	json_array_append_new(lists, described("new AIK, signed by the old one", &l[2], 2));
+	json_array_append_new(lists, described("new AIK, the old one is lost", &l[3], 2));
+	for (i = 0; i < 4; i++) {
+		assert_int_equal(devlist_verify(&l[i], &e), 0);
+		for (k = 0; k < 4; k++)
+			json_array_append_new(steps, json_pack(
+				"{s:i,s:i,s:s}", "old", i, "new", k, "step",
+				devlist_step_name(devlist_follows(&l[i], &l[k]))));
+	}
+	assert_true(golden_same(GOLDEN, json_pack(
+		"{s:s,s:o,s:o}", "about",
+		"Signed device lists (docs/protocol.md). Seed k is 32 bytes of the number k. "
+		"steps: what list `new` is to one who knows `old`.",
+		"lists", lists, "steps", steps)));
+}
+
+/* Read from the file, not from what was just made. */
+static void test_golden_is_read(void **state)
+{
+	json_t *o = json_load_file(GOLDEN, 0, NULL), *v;
+	struct buf b = BUF_INIT, again = BUF_INIT;
+	struct devlist l;
+	struct err e = { 0 };
+	size_t i, at;
+
+	(void)state;
+	assert_int_equal(json_array_size(json_object_get(o, "lists")), 4);
+	json_array_foreach(json_object_get(o, "lists"), i, v) {
+		buf_clear(&b);
+		buf_clear(&again);
+		assert_true(golden_bytes(&b, json_object_get(v, "bytes")));
+		assert_int_equal(devlist_decode(&l, b.data, b.len, &e), 0);
+		assert_int_equal(devlist_verify(&l, &e), 0);
+		devlist_encode(&again, &l);
+		assert_int_equal(again.len, b.len);
+		assert_memory_equal(again.data, b.data, b.len);
+		/* No byte of it can be changed or cut. */
+		for (at = 0; at < b.len; at++) {
+			assert_int_equal(devlist_decode(&l, b.data, at, &e), ERR_FORMAT);
+			assert_int_equal(l.n, 0);
+			b.data[at] ^= 1;
+			if (devlist_decode(&l, b.data, b.len, &e) == 0)
+				assert_int_equal(devlist_verify(&l, &e), ERR_SIGNATURE);
+			b.data[at] ^= 1;
+		}
+		buf_u8(&b, 0);
+		assert_int_equal(devlist_decode(&l, b.data, b.len, &e), ERR_FORMAT);
+	}
+	buf_release(&b);
+	buf_release(&again);
+	json_decref(o);
+}
+
+/* ---- steps ----------------------------------------------------------------------- */
+
+static void test_steps(void **state)
+{
+	struct devlist a = first(1), b = after(&a, 1, 0, 3), c = after(&b, 1, 0, 2), x;
+	struct sign_key aik = key(1), ik = key(99);
+
+	(void)state;
+	assert_int_equal(devlist_follows(&a, &a), DEVLIST_SAME);
+	assert_int_equal(devlist_follows(&a, &b), DEVLIST_NEXT);
+	assert_int_equal(devlist_follows(&a, &c), DEVLIST_GAP);
+	assert_int_equal(devlist_follows(&c, &a), DEVLIST_OLDER);
+	x = after(&a, 2, 1, 3);
+	assert_int_equal(devlist_follows(&a, &x), DEVLIST_SUCCEEDED);
+	x = after(&a, 2, 0, 3);
+	assert_int_equal(devlist_follows(&a, &x), DEVLIST_REPLACED);
+
+	/* Equal epoch, another day: both are signed, one of them is a lie. */
+	x = b;
+	x.day++;
+	devlist_sign(&x, &aik);
+	assert_int_equal(devlist_verify(&x, NULL), 0);
+	assert_int_equal(devlist_follows(&b, &x), DEVLIST_FORKED);
+	assert_int_equal(devlist_follows(&x, &c), DEVLIST_FORKED);
+
+	/* The succession is signed by somebody else, or is one to oneself. */
+	x = after(&a, 2, 3, 3);
+	assert_int_equal(devlist_verify(&x, NULL), 0);
+	assert_int_equal(devlist_follows(&a, &x), DEVLIST_FOREIGN);
+	x = after(&a, 1, 1, 3);
+	assert_int_equal(devlist_follows(&a, &x), DEVLIST_FOREIGN);
+	/* A succession of another place in the chain. */
+	x = after(&a, 2, 1, 3);
+	memcpy(x.previous, b.hash, 32);
+	x.epoch = 3;
+	aik = key(2);
+	devlist_sign(&x, &aik);
+	assert_int_equal(devlist_follows(&b, &x), DEVLIST_FOREIGN);
+	aik = key(1);
+
+	/* Device 1 has an identity that it did not have: a ghost in its place. */
+	x = after(&a, 1, 0, 3);
+	memcpy(x.devices[0].identity, ik.public, 32);
+	devlist_prove(x.devices[0].proof, x.account, x.aik, x.devices[0].auth, &ik);
+	devlist_sign(&x, &aik);
+	assert_int_equal(devlist_verify(&x, NULL), 0);
+	assert_int_equal(devlist_follows(&a, &x), DEVLIST_REUSED);
+
+	x = first(1);
+	x.account++;
+	assert_int_equal(devlist_follows(&a, &x), DEVLIST_FOREIGN);
+}
+
+static void test_suite_is_never_talked_down(void **state)
+{
+	static const struct devlist_device both = { .suites = { 1, 2 } },
+		classic = { .suites = { 1 } }, hybrid = { .suites = { 2 } };
+
+	(void)state;
+	assert_int_equal(devlist_suite(&both, &both), 2);
+	assert_int_equal(devlist_suite(&both, &classic), 1);
+	assert_int_equal(devlist_suite(&hybrid, &both), 2);
+	assert_int_equal(devlist_suite(&hybrid, &classic), 0);
+}
+
+/* ---- forged ones ----------------------------------------------------------------- */
+
+/* Decode and verify what `l` says, signed by its AIK. */
+static int judged(struct devlist *l)
+{
+	struct sign_key aik = key(1);
+	struct buf b = BUF_INIT;
+	struct devlist got;
+	struct err e = { 0 };
+	int rv;
+
+	devlist_sign(l, &aik);
+	devlist_encode(&b, l);
+	assert_true(b.len <= DEVLIST_BYTES_MAX);
+	rv = devlist_decode(&got, b.data, b.len, &e);
+	if (rv == 0) {
+		assert_memory_equal(got.hash, l->hash, 32);
+		rv = devlist_verify(&got, &e);
+	}
+	assert_true(rv == 0 || e.msg[0]);
+	buf_release(&b);
+	return rv;
+}
+
+static void test_forged(void **state)
+{
+	struct devlist a = first(1), good = after(&a, 1, 0, 6), x;
+	struct devlist_device d;
+
+	(void)state;
+#define FORGED(want, ...) do { x = good; __VA_ARGS__; \
+		assert_int_equal(judged(&x), want); } while (0)
+	FORGED(0, (void)0);
+	FORGED(ERR_FORMAT, x.account = 0);
+	FORGED(ERR_FORMAT, x.account |= 1ull << 63);
+	FORGED(ERR_FORMAT, x.epoch = 0);
+	FORGED(ERR_FORMAT, x.epoch = 1);
+	FORGED(ERR_FORMAT, memset(x.previous, 0, 32));
+	FORGED(ERR_FORMAT, x.n = 0);
+	FORGED(ERR_FORMAT, x.devices[0].flags = 0);
+	FORGED(ERR_FORMAT, x.devices[0].device = 0);
+	FORGED(ERR_FORMAT, x.devices[2].device = x.devices[1].device);
+	FORGED(ERR_FORMAT, d = x.devices[2]; x.devices[2] = x.devices[3];
+	       x.devices[3] = d);
+	FORGED(ERR_FORMAT, x.devices[1].suites[0] = 0);
+	FORGED(ERR_FORMAT, memcpy(x.devices[1].suites, "\1\2\1", 3));
+	/* One device twice, under two numbers. */
+	FORGED(ERR_FORMAT, x.devices[5] = x.devices[4]; x.devices[5].device++);
+	FORGED(ERR_FORMAT, memcpy(x.devices[5].auth, x.devices[4].auth, 32));
+	/* Proofs of each other, of another account, and a key that proves nothing. */
+	FORGED(ERR_SIGNATURE, memcpy(x.devices[1].proof, good.devices[2].proof, 64);
+	       memcpy(x.devices[2].proof, good.devices[1].proof, 64));
+	FORGED(ERR_SIGNATURE, x.account++);
+	FORGED(ERR_SIGNATURE, memcpy(x.devices[1].auth, x.aik, 32));
+	FORGED(ERR_SIGNATURE, memset(x.devices[1].identity, 0, 32));
+	FORGED(ERR_SIGNATURE, memset(x.devices[1].auth, 0, 32));
+#undef FORGED
+	/* Signed by a stranger, and by one of the devices. */
+	x = good;
+	devlist_sign(&x, &(struct sign_key){ 0 }); /* a secret of zeros */
+	assert_int_equal(devlist_verify(&x, NULL), ERR_SIGNATURE);
+	x = good;
+	d = x.devices[0];
+	devlist_prove(x.signature, x.account, x.aik, d.auth, &(struct sign_key){ 0 });
+	assert_int_equal(devlist_verify(&x, NULL), ERR_SIGNATURE);
+}
+
+/* Spellings that the encoder never makes; the signature would be right. */
+static void test_one_spelling(void **state)
+{
+	struct devlist a = first(1), l;
+	struct sign_key aik = key(1);
+	struct buf b = BUF_INIT, x = BUF_INIT;
+	uint8_t sig[64];
+	struct err e;
+
+	(void)state;
+	devlist_encode(&b, &a);
+	/* a7: succession announced and missing */
+	b.data[0] = 0xa7;
+	assert_int_equal(devlist_decode(&l, b.data, b.len, &e), ERR_FORMAT);
+	/* epoch 1 as 18 01 */
+	b.data[0] = 0xa6;
+	assert_int_equal(b.data[12], 1);
+	buf_put(&x, b.data, 12);
+	buf_put(&x, "\x18\x01", 2);
+	buf_put(&x, b.data + 13, b.len - 13 - 64);
+	sign_make(sig, SIGN_DEVICE_LIST, x.data, x.len, &aik);
+	buf_put(&x, sig, 64);
+	assert_int_equal(devlist_decode(&l, x.data, x.len, &e), ERR_FORMAT);
+	buf_release(&b);
+	buf_release(&x);
+}
+
+/* The longest list there can be. */
+static void test_largest(void **state)
+{
+	struct devlist l = { .account = UINT64_MAX >> 1, .epoch = UINT32_MAX,
+			     .day = UINT32_MAX, .succeeds = true,
+			     .n = DEVLIST_DEVICES_MAX };
+	struct buf b = BUF_INIT;
+	uint32_t i;
+
+	(void)state;
+	for (i = 0; i < l.n; i++) {
+		l.devices[i].device = l.devices[i].flags = UINT32_MAX;
+		memset(l.devices[i].suites, 255, DEVLIST_SUITES_MAX);
+	}
+	devlist_encode(&b, &l);
+	assert_int_equal(b.len, DEVLIST_BYTES_MAX);
+	buf_release(&b);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_golden),
+		cmocka_unit_test(test_golden_is_read),
+		cmocka_unit_test(test_steps),
+		cmocka_unit_test(test_suite_is_never_talked_down),
+		cmocka_unit_test(test_forged),
+		cmocka_unit_test(test_one_spelling),
+		cmocka_unit_test(test_largest),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,535 @@
+/* Signed group changes and the rules of groups: a story whose bytes and verdicts are
+ * golden (tests/golden/e2ee/groupchange.json, replayed by the JavaScript twin too),
+ * forged changes, and groups that are changed by dice. */
+#include "base/alloc.h"
+#include "base/bytes.h"
+#include "base/proto/group_rules.h"
+#include "tests/lib/golden.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#define GOLDEN "tests/golden/e2ee/groupchange.json"
+#define GROUP (1ull << 63 | 0x1234)
+
+/* Seed k is 32 bytes of the number k.  An account's number is its device's seed. */
+static struct sign_key key(uint64_t k)
+{
+	struct sign_key s;
+	uint8_t seed[32];
+
+	memset(seed, (int)k, sizeof seed);
+	sign_key_from_seed(&s, seed);
+	return s;
+}
+
+static void seal(struct groupchange *c, unsigned link_seed)
+{
+	struct sign_key ik = key(c->actor), link = key(link_seed);
+
+	groupchange_seal(c, groupchange_is_statement(c) ? NULL : &ik,
+			 c->action == GROUPCHANGE_JOIN ? &link : NULL);
+}
+
+/* ---- the story ---------------------------------------------------------------------- */
+
+static const struct part {
+	const char *what;
+	uint8_t action, actor, role;
+	const char *data; /* for link: a seed's number, whose public key it is */
+	uint32_t number;
+	uint8_t link; /* seed of the link that signs a join */
+	enum group_verdict want;
+	uint64_t targets[4];
+} story[] = {
+	{ "to an empty shard", GROUPCHANGE_ADD, 1, .want = GROUP_UNKNOWN, .targets = { 2 } },
+	{ "create with oneself", GROUPCHANGE_CREATE, 1, .want = GROUP_MEMBER,
+	  .targets = { 1, 2 } },
+	{ "create", GROUPCHANGE_CREATE, 1, .data = "sealed", .targets = { 2, 3, 4 } },
+	{ "create again", GROUPCHANGE_CREATE, 2, .want = GROUP_EXISTS },
+	{ "a member adds", GROUPCHANGE_ADD, 2, .targets = { 5, 6 } },
+	{ "who is in", GROUPCHANGE_ADD, 2, .want = GROUP_MEMBER, .targets = { 3, 9 } },
+	{ "a stranger adds himself", GROUPCHANGE_ADD, 9, .want = GROUP_NOT_MEMBER,
+	  .targets = { 9 } },
+	{ "a member removes", GROUPCHANGE_REMOVE, 2, .want = GROUP_LOW, .targets = { 3 } },
+	{ "a member makes himself admin", GROUPCHANGE_ROLE, 2, GROUP_ADMIN,
+	  .want = GROUP_LOW, .targets = { 2 } },
+	{ "the owner makes an admin", GROUPCHANGE_ROLE, 1, GROUP_ADMIN, .targets = { 2 } },
+	{ "an admin makes an admin", GROUPCHANGE_ROLE, 2, GROUP_ADMIN, .targets = { 3 } },
+	{ "an admin makes an owner", GROUPCHANGE_ROLE, 2, GROUP_OWNER, .want = GROUP_LOW,
+	  .targets = { 4 } },
+	{ "an admin removes an admin", GROUPCHANGE_REMOVE, 3, .want = GROUP_LOW,
+	  .targets = { 2 } },
+	{ "an admin demotes an admin", GROUPCHANGE_ROLE, 3, GROUP_PLAIN, .want = GROUP_LOW,
+	  .targets = { 2 } },
+	{ "an admin removes the owner", GROUPCHANGE_REMOVE, 3, .want = GROUP_LOW,
+	  .targets = { 1 } },
+	{ "one of two is none", GROUPCHANGE_REMOVE, 3, .want = GROUP_NO_TARGET,
+	  .targets = { 4, 9 } },
+	{ "an admin steps down", GROUPCHANGE_ROLE, 3, GROUP_PLAIN, .targets = { 3 } },
+	{ "the owner steps down", GROUPCHANGE_ROLE, 1, GROUP_PLAIN, .want = GROUP_LOW,
+	  .targets = { 1 } },
+	{ "title", GROUPCHANGE_TITLE, 4, .data = "sealed anew" },
+	{ "timer", GROUPCHANGE_TIMER, 4, .number = 86400 },
+	{ "a member's rules", GROUPCHANGE_RULES, 4, .number = 1, .want = GROUP_LOW },
+	{ "unknown rules", GROUPCHANGE_RULES, 2, .number = 16, .want = GROUP_BAD_RULES },
+	{ "rules", GROUPCHANGE_RULES, 2, .number = 7 },
+	{ "admins add", GROUPCHANGE_ADD, 4, .want = GROUP_LOW, .targets = { 7 } },
+	{ "admins name", GROUPCHANGE_TITLE, 4, .want = GROUP_LOW },
+	{ "join without a link", GROUPCHANGE_JOIN, 7, .link = 50, .want = GROUP_NO_LINK },
+	{ "a member's link", GROUPCHANGE_LINK, 4, .data = "2", .want = GROUP_LOW },
+	{ "link", GROUPCHANGE_LINK, 2, .data = "2" },
+	{ "join by another link", GROUPCHANGE_JOIN, 7, .link = 49, .want = GROUP_NO_LINK },
+	{ "join", GROUPCHANGE_JOIN, 7, .link = 50 },
+	{ "join again", GROUPCHANGE_JOIN, 7, .link = 50, .want = GROUP_MEMBER },
+	{ "a device is lost", GROUPCHANGE_DEVICE, 7, .number = 12 },
+	{ "a stranger's device", GROUPCHANGE_DEVICE, 8, .number = 12,
+	  .want = GROUP_NOT_MEMBER },
+	{ "remove, and the link ends", GROUPCHANGE_REMOVE, 2, .targets = { 5, 7 } },
+	{ "the removed one comes back", GROUPCHANGE_JOIN, 7, .link = 50,
+	  .want = GROUP_NO_LINK },
+	{ "the owner hands over", GROUPCHANGE_ROLE, 1, GROUP_OWNER, .targets = { 4 } },
+	{ "the owner that was", GROUPCHANGE_REMOVE, 1, .want = GROUP_LOW, .targets = { 4 } },
+	{ "the owner leaves, the first admin follows", GROUPCHANGE_LEAVE, 4,
+	  .want = GROUP_ACCEPTED },
+	{ "who left", GROUPCHANGE_LEAVE, 4, .want = GROUP_NOT_MEMBER },
+	{ "link again", GROUPCHANGE_LINK, 1, .data = "3" },
+	{ "an account is erased", GROUPCHANGE_GONE, 1, .want = GROUP_ACCEPTED },
+	{ "the new owner leaves", GROUPCHANGE_LEAVE, 2, .want = GROUP_ACCEPTED },
+	{ "no admin was left", GROUPCHANGE_REMOVE, 3, .targets = { 6 } },
+	{ "require approval", GROUPCHANGE_RULES, 3, .number = GROUPRULES_APPROVAL },
+	{ "the only member re-registers", GROUPCHANGE_REREGISTERED, 3, .number = 2 },
+	{ "and can still add", GROUPCHANGE_ADD, 3, .targets = { 2, 5 } },
+	{ "a member re-registers", GROUPCHANGE_REREGISTERED, 2, .number = 2 },
+	{ "unapproved: add", GROUPCHANGE_ADD, 2, .want = GROUP_LOW, .targets = { 9 } },
+	{ "unapproved: approve", GROUPCHANGE_APPROVE, 2, .want = GROUP_LOW, .targets = { 2 } },
+	{ "a member approves", GROUPCHANGE_APPROVE, 5, .want = GROUP_LOW, .targets = { 2 } },
+	{ "the owner re-registers", GROUPCHANGE_REREGISTERED, 3, .number = 3 },
+	{ "and is no admin", GROUPCHANGE_RULES, 3, .want = GROUP_LOW },
+	{ "the approved member inherited", GROUPCHANGE_APPROVE, 5, .targets = { 2 } },
+	{ "approved: timer", GROUPCHANGE_TIMER, 2, .number = 60 },
+	{ "approve a non-member", GROUPCHANGE_APPROVE, 5, .want = GROUP_NO_TARGET,
+	  .targets = { 9 } },
+	{ "approval off", GROUPCHANGE_RULES, 5, .number = 0 },
+	{ "which approves all", GROUPCHANGE_TIMER, 3, .number = 61 },
+	{ "approval on again", GROUPCHANGE_RULES, 5, .number = GROUPRULES_APPROVAL },
+	{ "a second re-registration", GROUPCHANGE_REREGISTERED, 2, .number = 3 },
+	{ "unapproved: leave", GROUPCHANGE_LEAVE, 2, .want = GROUP_ACCEPTED },
+	{ "a third re-registration", GROUPCHANGE_REREGISTERED, 3, .number = 4 },
+	{ "only an unapproved heir is left", GROUPCHANGE_LEAVE, 5, .want = GROUP_ACCEPTED },
+	{ "link once more", GROUPCHANGE_LINK, 3, .data = "3" },
+	{ "the last one leaves", GROUPCHANGE_LEAVE, 3, .want = GROUP_ACCEPTED },
+	{ "into the empty group", GROUPCHANGE_JOIN, 6, .link = 51, .want = GROUP_NO_LINK },
+};
+
+static void play(const struct part *p, const struct groupstate *s, struct groupchange *c)
+{
+	struct sign_key link;
+
+	groupstate_next(s, c, p->action, p->actor, 1);
+	c->group = GROUP;
+	if (groupchange_is_statement(c))
+		c->device = 0;
+	if (p->action == GROUPCHANGE_CREATE) {
+		c->epoch = 1;
+		memset(c->previous, 0, sizeof c->previous);
+	} else if (!s->group) { /* some history of its own */
+		c->epoch = 2;
+		memset(c->previous, 1, sizeof c->previous);
+	}
+	c->role = p->role;
+	c->number = p->number;
+	while (c->n < 4 && p->targets[c->n]) {
+		c->targets[c->n] = p->targets[c->n];
+		c->n++;
+	}
+	if (p->action == GROUPCHANGE_LINK) {
+		link = key((uint64_t)p->data[0]); /* '2' is 50 */
+		memcpy(c->data, link.public, c->data_len = 32);
+	} else if (p->data) {
+		memcpy(c->data, p->data, c->data_len = (uint16_t)strlen(p->data));
+	}
+	seal(c, p->link);
+}
+
+static json_t *described(const struct part *p, const struct groupchange *c,
+			 const struct groupstate *s, const struct buf *bytes)
+{
+	json_t *targets = json_array(), *v;
+	struct buf b = BUF_INIT;
+	uint32_t i;
+
+	for (i = 0; i < c->n; i++)
+		json_array_append_new(targets, golden_id(c->targets[i]));
+	groupstate_encode(&b, s);
+	v = json_pack("{s:s,s:i,s:I,s:o,s:I,s:o,s:i,s:o,s:I,s:i,s:o,s:s,s:o}", "what",
+		      p->what, "action", c->action, "epoch", (json_int_t)c->epoch,
+		      "actor", golden_id(c->actor), "device", (json_int_t)c->device,
+		      "targets", targets, "role", c->role, "data",
+		      golden_hex(c->data, c->data_len), "number", (json_int_t)c->number,
+		      "link_seed", p->link, "bytes", golden_hex(bytes->data, bytes->len),
+		      "verdict", group_verdict_name(p->want), "state",
+		      s->group ? golden_hex(b.data, b.len) : json_null());
+	buf_release(&b);
+	return v;
+}
+
+static void test_story(void **state)
+{
+	struct groupstate *s = xcalloc(1, sizeof *s), *was = xmalloc(sizeof *was);
+	struct groupchange *c = xmalloc(sizeof *c), *got = xmalloc(sizeof *got);
+	json_t *steps = json_array();
+	struct buf b = BUF_INIT;
+	struct err e = { 0 };
+	struct sign_key ik;
+	size_t i;
+
+	(void)state;
+	for (i = 0; i < sizeof story / sizeof *story; i++) {
+		play(&story[i], s, c);
+		buf_clear(&b);
+		groupchange_encode(&b, c);
+		if (groupchange_decode(got, b.data, b.len, &e))
+			fail_msg("%s: %s", story[i].what, e.msg);
+		assert_memory_equal(got, c, sizeof *c);
+		ik = key(c->actor);
+		assert_int_equal(groupchange_verify(got, ik.public, &e), 0);
+		memcpy(was, s, sizeof *s);
+		if (group_rules(s, got) != story[i].want)
+			fail_msg("%s: not %s", story[i].what,
+				 group_verdict_name(story[i].want));
+		if (story[i].want == GROUP_ACCEPTED) {
+			assert_int_equal(s->epoch, was->epoch + 1);
+			assert_memory_equal(s->hash, c->hash, 32);
+		} else {
+			assert_memory_equal(s, was, sizeof *s);
+		}
+		json_array_append_new(steps, described(&story[i], c, s, &b));
+	}
+	assert_int_equal(s->n, 0);
+	assert_true(golden_same(GOLDEN, json_pack(
+		"{s:s,s:o,s:o}", "about",
+		"Signed group changes in order (docs/protocol.md), the verdict on each, and the "
+		"state after it. An account's device signs with a key from 32 bytes of the "
+		"account's number; link keys are made of link_seed in the same way.",
+		"group", golden_id(GROUP), "steps", steps)));
+	buf_release(&b);
+	free(s);
+	free(was);
+	free(c);
+	free(got);
+}
+
+/* ---- forged ones -------------------------------------------------------------------- */
+
+static struct groupstate *three(void) /* owner 1, members 2 and 3 */
+{
+	static const struct part create = { "", GROUPCHANGE_CREATE, 1, .targets = { 2, 3 } };
+	struct groupstate *s = xcalloc(1, sizeof *s);
+	struct groupchange *c = xmalloc(sizeof *c);
+
+	play(&create, s, c);
+	assert_int_equal(group_rules(s, c), GROUP_ACCEPTED);
+	free(c);
+	return s;
+}
+
+static int decoded(const struct groupchange *c)
+{
+	struct groupchange *got = xmalloc(sizeof *got);
+	struct buf b = BUF_INIT;
+	struct err e = { 0 };
+	int rv;
+
+	groupchange_encode(&b, c);
+	rv = groupchange_decode(got, b.data, b.len, &e);
+	assert_true(rv == 0 || (rv == ERR_FORMAT && e.msg[0] && got->actor == 0));
+	buf_release(&b);
+	free(got);
+	return rv;
+}
+
+static void test_forms(void **state)
+{
+	static const struct part add = { "", GROUPCHANGE_ADD, 1, .targets = { 5, 6 } };
+	struct groupstate *s = three();
+	struct groupchange *good = xmalloc(sizeof *good), *x = xmalloc(sizeof *x);
+
+	(void)state;
+	play(&add, s, good);
+#define FORM(want, ...) do { memcpy(x, good, sizeof *x); __VA_ARGS__; \
+		assert_int_equal(decoded(x), want); } while (0)
+	FORM(0, (void)0);
+	FORM(ERR_FORMAT, x->group &= ~(1ull << 63));
+	FORM(ERR_FORMAT, x->epoch = 0);
+	FORM(ERR_FORMAT, x->epoch = 1);
+	FORM(ERR_FORMAT, memset(x->previous, 0, 32));
+	FORM(ERR_FORMAT, x->action = 0);
+	FORM(ERR_FORMAT, x->action = 15);
+	FORM(ERR_FORMAT, x->action = GROUPCHANGE_CREATE);
+	FORM(ERR_FORMAT, x->action = GROUPCHANGE_LEAVE); /* has no targets */
+	FORM(ERR_FORMAT, x->action = GROUPCHANGE_ROLE);
+	FORM(ERR_FORMAT, x->action = GROUPCHANGE_DEVICE);
+	FORM(ERR_FORMAT, x->actor = 0);
+	FORM(ERR_FORMAT, x->actor |= 1ull << 63);
+	FORM(ERR_FORMAT, x->device = 0);
+	FORM(ERR_FORMAT, x->n = 0);
+	FORM(ERR_FORMAT, x->targets[1] = 5);
+	FORM(ERR_FORMAT, x->targets[1] = 4);
+	FORM(ERR_FORMAT, x->targets[0] = 0);
+	FORM(ERR_FORMAT, x->targets[1] |= 1ull << 63);
+	FORM(ERR_FORMAT, x->role = GROUP_PLAIN);
+	FORM(ERR_FORMAT, x->number = 1);
+	FORM(ERR_FORMAT, x->data_len = 1);
+	FORM(ERR_FORMAT, x->action = GROUPCHANGE_LINK; x->n = 0; x->data_len = 31);
+	FORM(0, x->action = GROUPCHANGE_LINK; x->n = 0; x->data_len = 32);
+	FORM(ERR_FORMAT, x->action = GROUPCHANGE_ROLE; x->n = 1; x->role = 4);
+	FORM(ERR_FORMAT, x->action = GROUPCHANGE_ROLE; x->role = 1);
+	FORM(0, x->action = GROUPCHANGE_ROLE; x->n = 1; x->role = 1);
+#undef FORM
+	free(s);
+	free(good);
+	free(x);
+}
+
+static void test_signatures(void **state)
+{
+	static const struct part link = { "", GROUPCHANGE_LINK, 1, .data = "2" };
+	static const struct part join = { "", GROUPCHANGE_JOIN, 7, .link = 50 };
+	struct groupstate *s = three();
+	struct groupchange *c = xmalloc(sizeof *c), *x = xmalloc(sizeof *x);
+	struct sign_key seven = key(7), eight = key(8), the_link = key(50);
+
+	(void)state;
+	play(&link, s, c);
+	assert_int_equal(group_rules(s, c), GROUP_ACCEPTED);
+	play(&join, s, c);
+	assert_int_equal(groupchange_verify(c, seven.public, NULL), 0);
+	assert_int_equal(groupchange_verify(c, eight.public, NULL), ERR_SIGNATURE);
+	/* Who saw seven join takes the link's signature for himself. */
+	memcpy(x, c, sizeof *x);
+	x->actor = 8;
+	groupchange_seal(x, &eight, &eight);
+	memcpy(x->link_signature, c->link_signature, 64);
+	assert_int_equal(groupchange_verify(x, eight.public, NULL), 0);
+	assert_int_equal(group_rules(s, x), GROUP_NO_LINK);
+	/* The two signatures in each other's place. */
+	memcpy(x, c, sizeof *x);
+	memcpy(x->signature, c->link_signature, 64);
+	memcpy(x->link_signature, c->signature, 64);
+	assert_int_equal(groupchange_verify(x, seven.public, NULL), ERR_SIGNATURE);
+	assert_int_equal(group_rules(s, x), GROUP_NO_LINK);
+	/* The server adds a ghost to what an admin signed. */
+	play(&(struct part){ "", GROUPCHANGE_ADD, 1, .targets = { 5 } }, s, x);
+	x->targets[x->n++] = 666;
+	assert_int_equal(groupchange_verify(x, key(1).public, NULL), ERR_SIGNATURE);
+	assert_int_equal(group_rules(s, c), GROUP_ACCEPTED);
+	assert_false(groupchange_link_ok(x, the_link.public));
+	free(s);
+	free(c);
+	free(x);
+}
+
+/* Made for another epoch, for another history, for another group. */
+static void test_chain(void **state)
+{
+	static const struct part title = { "", GROUPCHANGE_TITLE, 2, .data = "a" };
+	struct groupstate *s = three();
+	struct groupchange *c = xmalloc(sizeof *c), *x = xmalloc(sizeof *x);
+
+	(void)state;
+	play(&title, s, c);
+	memcpy(x, c, sizeof *x);
+	x->epoch++;
+	assert_int_equal(group_rules(s, x), GROUP_STALE);
+	x->epoch = c->epoch;
+	x->previous[31] ^= 1;
+	assert_int_equal(group_rules(s, x), GROUP_FORKED);
+	memcpy(x, c, sizeof *x);
+	x->group++;
+	assert_int_equal(group_rules(s, x), GROUP_UNKNOWN);
+	assert_int_equal(group_rules(s, c), GROUP_ACCEPTED);
+	assert_int_equal(group_rules(s, c), GROUP_STALE); /* once */
+	free(s);
+	free(c);
+	free(x);
+}
+
+/* ---- many --------------------------------------------------------------------------- */
+
+static void test_full(void **state)
+{
+	struct groupstate *s = three(), *got = xmalloc(sizeof *got);
+	struct groupchange *c = xmalloc(sizeof *c);
+	struct buf b = BUF_INIT;
+	uint64_t next = 10;
+
+	(void)state;
+	while (s->n < GROUPSTATE_MEMBERS_MAX) {
+		groupstate_next(s, c, GROUPCHANGE_ADD, 2, 1);
+		while (c->n < GROUPCHANGE_TARGETS_MAX &&
+		       s->n + c->n < GROUPSTATE_MEMBERS_MAX)
+			c->targets[c->n++] = next++ << 40;
+		seal(c, 0);
+		assert_int_equal(decoded(c), 0);
+		assert_int_equal(group_rules(s, c), GROUP_ACCEPTED);
+	}
+	groupstate_next(s, c, GROUPCHANGE_ADD, 2, 1);
+	c->targets[c->n++] = 5;
+	assert_int_equal(group_rules(s, c), GROUP_FULL);
+
+	/* The largest of both forms. */
+	s->title_len = sizeof s->title;
+	groupstate_encode(&b, s);
+	assert_int_equal(b.len, GROUPSTATE_BYTES_MAX);
+	assert_int_equal(groupstate_decode(got, b.data, b.len, NULL), 0);
+	assert_memory_equal(got, s, sizeof *s);
+	memset(c, 0xff, sizeof *c);
+	c->action = GROUPCHANGE_CREATE;
+	c->n = GROUPCHANGE_TARGETS_MAX;
+	c->data_len = GROUPCHANGE_DATA_MAX;
+	c->role = 0;
+	c->number = 0;
+	buf_clear(&b);
+	groupchange_encode(&b, c);
+	assert_int_equal(b.len, GROUPCHANGE_BYTES_MAX);
+	buf_release(&b);
+	free(s);
+	free(got);
+	free(c);
+}
+
+/* A change by dice; mostly by a member, and mostly about members. */
+static void roll(struct rand *r, const struct groupstate *s, struct groupchange *c)
+{
+	uint64_t who = s->n && rand_below(r, 4) ? s->members[rand_below(r, s->n)]
+						: 1 + rand_below(r, 30);
+	uint64_t at = 1 + rand_below(r, 20);
+
+	groupstate_next(s, c, (enum groupchange_action)(2 + rand_below(r, 13)), who, 1);
+	if (c->action == GROUPCHANGE_ADD || c->action == GROUPCHANGE_REMOVE)
+		for (; c->n < 1 + at % 3; at += 1 + rand_below(r, 5))
+			c->targets[c->n++] = at;
+	if (c->action == GROUPCHANGE_ROLE) {
+		c->targets[c->n++] = at;
+		c->role = (uint8_t)(1 + rand_below(r, 3));
+	}
+	if (c->action == GROUPCHANGE_APPROVE)
+		c->targets[c->n++] = at;
+	if (c->action == GROUPCHANGE_RULES)
+		c->number = (uint32_t)rand_below(r, 17);
+	rand_fill(r, c->hash, sizeof c->hash); /* signatures are not what is looked at */
+}
+
+/* Whatever is tried: one owner, members in order, refused changes leave nothing, and
+ * nobody loses a standing to somebody who is not above. */
+static void test_dice(void **state)
+{
+	struct groupstate *s = three(), *was = xmalloc(sizeof *was);
+	struct groupchange *c = xmalloc(sizeof *c);
+	unsigned i, k, seen[GROUPCHANGE_APPROVE + 1] = { 0 };
+	struct buf b = BUF_INIT;
+	struct err e = { 0 };
+	struct rand r;
+
+	(void)state;
+	rand_seeded(&r, 5);
+	for (i = 0; i < 50000; i++) {
+		memcpy(was, s, sizeof *s);
+		roll(&r, s, c);
+		if (group_rules(s, c) != GROUP_ACCEPTED) {
+			assert_memory_equal(s, was, sizeof *s);
+			continue;
+		}
+		seen[c->action]++;
+		for (k = 0; k < was->n; k++) {
+			uint64_t a = was->members[k];
+
+			if (a != c->actor && groupstate_standing(s, a) < was->standing[k])
+				assert_true(groupstate_standing(was, c->actor) >
+					    was->standing[k]);
+		}
+		buf_clear(&b);
+		groupstate_encode(&b, s);
+		if (groupstate_decode(was, b.data, b.len, &e))
+			fail_msg("after %u changes, by action %u: %s", i, c->action, e.msg);
+		assert_memory_equal(was, s, sizeof *s);
+		if (s->n == 0) {
+			free(s);
+			s = three();
+		}
+	}
+	for (i = GROUPCHANGE_ADD; i <= GROUPCHANGE_APPROVE; i++)
+		if (i != GROUPCHANGE_JOIN)
+			assert_true(seen[i] > 20);
+	buf_release(&b);
+	free(s);
+	free(was);
+	free(c);
+}
+
+static void test_state_forms(void **state)
+{
+	struct groupstate *good = three(), *x = xmalloc(sizeof *x), *got = xmalloc(sizeof *got);
+	struct buf b = BUF_INIT;
+	size_t i;
+
+	(void)state;
+	groupstate_encode(&b, good);
+	for (i = 0; i < b.len; i++)
+		assert_int_equal(groupstate_decode(got, b.data, i, NULL), ERR_FORMAT);
+#define FORM(want, ...) do { memcpy(x, good, sizeof *x); __VA_ARGS__; buf_clear(&b); \
+		groupstate_encode(&b, x); \
+		assert_int_equal(groupstate_decode(got, b.data, b.len, NULL), want); \
+	} while (0)
+	FORM(0, (void)0);
+	FORM(ERR_FORMAT, x->group = 5);
+	FORM(ERR_FORMAT, x->epoch = 0);
+	FORM(ERR_FORMAT, x->rules = 16);
+	FORM(ERR_FORMAT, x->unapproved[1] = true); /* without the rule */
+	FORM(ERR_FORMAT, x->rules = GROUPRULES_APPROVAL; x->unapproved[0] = true);
+	FORM(ERR_FORMAT, x->standing[0] = GROUP_ADMIN); /* no owner */
+	FORM(ERR_FORMAT, x->standing[1] = GROUP_OWNER); /* two */
+	FORM(ERR_FORMAT, x->standing[2] = GROUP_NOBODY);
+	FORM(ERR_FORMAT, x->members[1] = 3);
+	FORM(ERR_FORMAT, x->members[0] = 0);
+	FORM(0, x->n = 0);
+	FORM(ERR_FORMAT, x->n = 0; x->link[0] = 1); /* into an empty group */
+#undef FORM
+	buf_release(&b);
+	free(good);
+	free(x);
+	free(got);
+}
+
+static void test_who_may_send(void **state)
+{
+	struct groupstate *s = three();
+
+	(void)state;
+	assert_true(groupstate_may_send(s, 2));
+	assert_false(groupstate_may_send(s, 9));
+	s->rules = GROUPRULES_SEND;
+	assert_true(groupstate_may_send(s, 1));
+	assert_false(groupstate_may_send(s, 2));
+	free(s);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_story),
+		cmocka_unit_test(test_forms),
+		cmocka_unit_test(test_signatures),
+		cmocka_unit_test(test_chain),
+		cmocka_unit_test(test_full),
+		cmocka_unit_test(test_dice),
+		cmocka_unit_test(test_state_forms),
+		cmocka_unit_test(test_who_may_send),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,345 @@
+/* Prekeys: golden bytes (tests/golden/e2ee/prekey.json), keys that no handshake takes,
+ * and bundles in which a server has exchanged something. */
+#include "base/alloc.h"
+#include "base/bytes.h"
+#include "base/proto/prekey.h"
+#include "tests/lib/golden.h"
+
+#include <setjmp.h>
+#include <sodium.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#define GOLDEN "tests/golden/e2ee/prekey.json"
+
+/* Seed k is so many bytes of the number k. */
+static struct sign_key key(unsigned k)
+{
+	struct sign_key s;
+	uint8_t seed[32];
+
+	memset(seed, (int)k, sizeof seed);
+	sign_key_from_seed(&s, seed);
+	return s;
+}
+
+static void dh_key(uint8_t out[32], unsigned k)
+{
+	uint8_t secret[32];
+
+	memset(secret, (int)k, sizeof secret);
+	assert_int_equal(crypto_scalarmult_base(out, secret), 0);
+}
+
+/* The key of an id comes from the seed id, so that ids tell all. */
+static struct prekey_signed sign_of(uint8_t suite, uint32_t id, const struct sign_key *ik)
+{
+	struct prekey_signed k = { .suite = suite, .id = id };
+
+	dh_key(k.key, id);
+	prekey_signed_sign(&k, ik);
+	return k;
+}
+
+static struct prekey_one one_of(uint32_t id)
+{
+	struct prekey_one k = { .id = id };
+
+	dh_key(k.key, id);
+	return k;
+}
+
+static struct prekey_kem kem_of(uint8_t kind, uint32_t id, const struct sign_key *ik)
+{
+	struct prekey_kem k = { .kind = kind, .id = id };
+	uint8_t seed[64], secret[crypto_kem_mlkem768_SECRETKEYBYTES];
+
+	memset(seed, (int)id, sizeof seed);
+	assert_int_equal(crypto_kem_mlkem768_seed_keypair(k.key, secret, seed), 0);
+	prekey_kem_sign(&k, ik);
+	return k;
+}
+
+static struct prekey_bundle bundle(uint8_t suite, bool one, uint8_t kind)
+{
+	struct sign_key ik = key(1);
+	struct prekey_bundle b = { .device = 3, .list = 7, .has_one = one,
+				   .has_kem = kind, .sign = sign_of(suite, 21, &ik) };
+
+	memcpy(b.identity, ik.public, 32);
+	if (one)
+		b.one = one_of(31);
+	if (kind)
+		b.kem = kem_of(kind, 41, &ik);
+	return b;
+}
+
+static struct prekeys *published(void)
+{
+	struct prekeys *k = xcalloc(1, sizeof *k);
+	struct sign_key ik = key(1);
+
+	k->n_signed = 2;
+	k->sign[0] = sign_of(1, 21, &ik);
+	k->sign[1] = sign_of(2, 22, &ik);
+	k->n_kem = 3;
+	k->kem[0] = kem_of(PREKEY_ONE_TIME, 41, &ik);
+	k->kem[1] = kem_of(PREKEY_ONE_TIME, 42, &ik);
+	k->kem[2] = kem_of(PREKEY_LAST_RESORT, 5, &ik);
+	k->n_one = 2;
+	k->one[0] = one_of(31);
+	k->one[1] = one_of(32);
+	return k;
+}
+
+/* ---- golden bytes ---------------------------------------------------------------- */
+
+static json_t *described(const struct prekey_bundle *b)
+{
+	struct prekey_bundle *got = xmalloc(sizeof *got);
+	struct buf out = BUF_INIT, again = BUF_INIT;
+	struct err e = { 0 };
+	json_t *v;
+	size_t i;
+
+	prekey_bundle_encode(&out, b);
+	assert_true(out.len <= PREKEY_BUNDLE_BYTES_MAX);
+	assert_int_equal(prekey_bundle_decode(got, out.data, out.len, &e), 0);
+	prekey_bundle_encode(&again, got);
+	assert_int_equal(again.len, out.len);
+	assert_memory_equal(again.data, out.data, out.len);
+	for (i = 0; i < out.len; i++)
+		assert_int_equal(prekey_bundle_decode(got, out.data, i, &e), ERR_FORMAT);
+	v = json_pack("{s:i,s:i,s:i,s:i,s:i,s:i,s:i,s:o}", "device", (int)b->device,
+		      "list", (int)b->list, "suite", b->sign.suite, "signed",
+		      (int)b->sign.id, "one_time", (int)b->one.id, "kem",
+		      (int)b->kem.id, "kem_kind", b->kem.kind, "bytes",
+		      golden_hex(out.data, out.len));
+	buf_release(&out);
+	buf_release(&again);
+	free(got);
+	return v;
+}
+
+static void test_golden(void **state)
+{
+	struct prekey_bundle b[] = { bundle(1, true, 0), bundle(2, true, PREKEY_ONE_TIME),
+				     bundle(2, false, PREKEY_LAST_RESORT) };
+	struct prekeys *k = published();
+	json_t *bundles = json_array(), *o;
+	struct buf out = BUF_INIT;
+	unsigned i;
+
+	(void)state;
+	for (i = 0; i < 3; i++)
+		json_array_append_new(bundles, described(&b[i]));
+	prekeys_encode(&out, k);
+	o = json_pack("{s:s,s:i,s:o,s:{s:[[ii][ii]],s:[[ii][ii][ii]],s:[ii],s:o}}", "about",
+		      "Prekeys (docs/protocol.md). IK is made from 32 bytes of the number "
+		      "`identity_seed`; X25519 secrets are 32 and ML-KEM seeds 64 bytes of "
+		      "the key's id. id 0: there is none. In `published`, signed is "
+		      "[suite, id], kem [kind, id].",
+		      "identity_seed", 1, "bundles", bundles, "published", "signed",
+		      1, 21, 2, 22, "kem", 1, 41, 1, 42, 2, 5, "one_time", 31, 32,
+		      "bytes", golden_hex(out.data, out.len));
+	assert_true(golden_same(GOLDEN, o));
+	buf_release(&out);
+	free(k);
+}
+
+/* ---- what a device publishes ------------------------------------------------------ */
+
+/* Encoded, decoded, verified. */
+static int judged(const struct prekeys *k)
+{
+	struct prekeys *got = xmalloc(sizeof *got);
+	struct sign_key ik = key(1);
+	struct buf out = BUF_INIT, again = BUF_INIT;
+	struct err e = { 0 };
+	int rv;
+
+	prekeys_encode(&out, k);
+	assert_true(out.len <= PREKEYS_BYTES_MAX);
+	rv = prekeys_decode(got, out.data, out.len, &e);
+	if (rv == 0) {
+		prekeys_encode(&again, got);
+		assert_int_equal(again.len, out.len);
+		assert_memory_equal(again.data, out.data, out.len);
+		rv = prekeys_verify(got, ik.public, &e);
+	} else {
+		assert_int_equal(got->n_one + got->n_kem + got->n_signed, 0);
+	}
+	assert_true(rv == 0 || e.msg[0]);
+	buf_release(&out);
+	buf_release(&again);
+	free(got);
+	return rv;
+}
+
+static void test_published(void **state)
+{
+	struct prekeys *good = published(), *x = xcalloc(1, sizeof *x);
+	struct sign_key other = key(2);
+
+	(void)state;
+	assert_int_equal(judged(x), 0); /* nothing of anything */
+#define HOSTILE(want, ...) do { memcpy(x, good, sizeof *x); __VA_ARGS__; \
+		assert_int_equal(judged(x), want); } while (0)
+	HOSTILE(0, (void)0);
+	HOSTILE(ERR_FORMAT, x->sign[1] = x->sign[0]);
+	HOSTILE(ERR_FORMAT, x->sign[0].suite = 3);
+	HOSTILE(ERR_FORMAT, x->sign[0].id = 0);
+	HOSTILE(ERR_FORMAT, x->one[0].id = 0);
+	HOSTILE(ERR_FORMAT, x->one[1].id = 31);
+	HOSTILE(ERR_FORMAT, x->one[1].id = 30);
+	HOSTILE(ERR_FORMAT, memset(x->one[1].key, 0, 32));
+	HOSTILE(ERR_FORMAT, x->kem[1].id = 41);
+	HOSTILE(ERR_FORMAT, x->kem[0].kind = PREKEY_LAST_RESORT);
+	HOSTILE(ERR_FORMAT, x->kem[1].kind = PREKEY_LAST_RESORT); /* two of them */
+	HOSTILE(ERR_FORMAT, x->kem[2].kind = 3);
+	HOSTILE(ERR_FORMAT, x->kem[2].key[0] = 0xff; x->kem[2].key[1] |= 0x0f);
+	/* Signatures that fit another id, kind or suite, and those of a stranger. */
+	HOSTILE(ERR_SIGNATURE, x->kem[0].id--);
+	HOSTILE(ERR_SIGNATURE, x->kem[1].kind = 2; x->n_kem = 2);
+	HOSTILE(ERR_SIGNATURE, x->sign[1].id++);
+	HOSTILE(ERR_SIGNATURE, x->sign[0].suite = 2; x->n_signed = 1);
+	HOSTILE(ERR_SIGNATURE, x->sign[1].suite = 1; x->sign[0] = x->sign[1];
+		x->n_signed = 1);
+	HOSTILE(ERR_SIGNATURE, prekey_signed_sign(&x->sign[0], &other));
+	HOSTILE(ERR_SIGNATURE, prekey_kem_sign(&x->kem[2], &other));
+#undef HOSTILE
+	free(good);
+	free(x);
+}
+
+static void test_limits(void **state)
+{
+	struct prekeys *k = xcalloc(1, sizeof *k);
+	uint8_t three[] = { 3, 0, 0 }, kem[] = { 0, 22, 0 }, one[] = { 0, 0, 101 };
+	struct sign_key ik = key(1);
+	unsigned i;
+
+	(void)state;
+	assert_int_equal(prekeys_decode(k, three, 3, NULL), ERR_FORMAT);
+	assert_int_equal(prekeys_decode(k, kem, 3, NULL), ERR_FORMAT);
+	assert_int_equal(prekeys_decode(k, one, 3, NULL), ERR_FORMAT);
+	k->n_one = PREKEYS_ONE_MAX;
+	k->n_kem = PREKEYS_KEM_MAX;
+	for (i = 0; i < PREKEYS_ONE_MAX; i++)
+		k->one[i] = one_of(i + 1);
+	for (i = 0; i < PREKEYS_KEM_MAX; i++)
+		k->kem[i] = kem_of(i == PREKEYS_KEM_MAX - 1 ? 2 : 1, i + 1, &ik);
+	assert_int_equal(judged(k), 0);
+	free(k);
+}
+
+/* Agrees with what libsodium's X25519 refuses, but for the other spellings that it
+ * takes. */
+static void test_dh_keys(void **state)
+{
+	static const char *const order8[] = {
+		"e0eb7a7c3b41b8ae1656e3faf19fc46ada098deb9c32b1fd866205165f49b800",
+		"5f9c95bca3508c24b1d0b1559c83ef5b04445cc4581c8e86d8224eddd09f1157"
+	};
+	uint8_t k[32], out[32], secret[32] = { 8 };
+	unsigned low, top, i, refused = 0;
+	struct rand r;
+
+	(void)state;
+	for (low = 0; low < 256; low++) {
+		for (top = 0; top < 2; top++) {
+			memset(k, top ? 0xff : 0, 32);
+			k[0] = (uint8_t)low;
+			k[31] &= 0x7f;
+			if (top && low >= 0xed) {
+				assert_false(prekey_dh_key_ok(k));
+				continue;
+			}
+			refused += !prekey_dh_key_ok(k);
+			assert_int_equal(prekey_dh_key_ok(k),
+					 crypto_scalarmult(out, secret, k) == 0);
+			k[31] |= 0x80;
+			assert_false(prekey_dh_key_ok(k));
+		}
+	}
+	assert_int_equal(refused, 3);
+	for (i = 0; i < 2; i++) {
+		sodium_hex2bin(k, 32, order8[i], 64, NULL, NULL, NULL);
+		assert_int_not_equal(crypto_scalarmult(out, secret, k), 0);
+		assert_false(prekey_dh_key_ok(k));
+		k[0] ^= 1;
+		assert_true(prekey_dh_key_ok(k));
+	}
+	rand_seeded(&r, 1);
+	for (i = 0; i < 1000; i++) {
+		rand_fill(&r, k, 32);
+		assert_int_equal(prekey_dh_key_ok(k), !(k[31] & 0x80));
+	}
+}
+
+/* ---- bundles ---------------------------------------------------------------------- */
+
+static void test_bundle(void **state)
+{
+	struct prekey_bundle good = bundle(2, true, PREKEY_ONE_TIME), x;
+	struct prekey_bundle classic = bundle(1, true, 0);
+	struct devlist l = { .n = 2, .devices = { { .device = 1, .suites = { 1 } },
+						  { .device = 3, .suites = { 2, 1 } } } };
+	struct devlist_device both = { .suites = { 2, 1 } }, old = { .suites = { 1 } };
+	struct sign_key ik = key(1), other = key(2);
+	struct buf out = BUF_INIT;
+
+	(void)state;
+	memcpy(l.devices[1].identity, ik.public, 32);
+	memcpy(l.devices[0].identity, other.public, 32);
+	assert_int_equal(prekey_bundle_verify(&good, &l, &both, NULL), 0);
+	assert_int_equal(prekey_bundle_verify(&classic, &l, &old, NULL), 0);
+	/* Talked down by the server, or up. */
+	assert_int_equal(prekey_bundle_verify(&classic, &l, &both, NULL), ERR_VERSION);
+	assert_int_equal(prekey_bundle_verify(&good, &l, &old, NULL), ERR_VERSION);
+	x = good;
+	x.device = 2;
+	assert_int_equal(prekey_bundle_verify(&x, &l, &both, NULL), ERR_NOT_FOUND);
+	/* A whole set of the server's own, IK too. */
+	x = good;
+	memcpy(x.identity, other.public, 32);
+	x.sign = sign_of(2, 21, &other);
+	x.kem = kem_of(1, 41, &other);
+	assert_int_equal(prekey_bundle_verify(&x, &l, &both, NULL), ERR_SIGNATURE);
+	memcpy(x.identity, ik.public, 32);
+	assert_int_equal(prekey_bundle_verify(&x, &l, &both, NULL), ERR_SIGNATURE);
+	x = good;
+	x.kem = kem_of(1, 41, &other);
+	assert_int_equal(prekey_bundle_verify(&x, &l, &both, NULL), ERR_SIGNATURE);
+	x.kem = good.kem;
+	x.kem.kind = PREKEY_LAST_RESORT;
+	assert_int_equal(prekey_bundle_verify(&x, &l, &both, NULL), ERR_SIGNATURE);
+
+	/* Parts that must be there, and must not. */
+#define SHAPE(from, ...) do { x = from; __VA_ARGS__; buf_clear(&out); \
+		prekey_bundle_encode(&out, &x); \
+		assert_int_equal(prekey_bundle_decode(&x, out.data, out.len, NULL), \
+				 ERR_FORMAT); } while (0)
+	SHAPE(good, x.has_kem = false);
+	SHAPE(good, x.device = 0);
+	SHAPE(good, x.list = 0);
+	SHAPE(classic, x.has_one = false);
+	SHAPE(classic, x.has_kem = true; x.kem = good.kem);
+#undef SHAPE
+	buf_release(&out);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_golden),
+		cmocka_unit_test(test_published),
+		cmocka_unit_test(test_limits),
+		cmocka_unit_test(test_dh_keys),
+		cmocka_unit_test(test_bundle),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

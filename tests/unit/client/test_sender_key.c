@@ -1,0 +1,430 @@
+/* Group messages: order lost and found, limits, rotation, rows that come back from the
+ * store, and what a fellow member or the server may forge. */
+#include "base/assert.h"
+#include "client/e2ee/key_distribution.h"
+#include "tests/lib/hex.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+/* after the four headers that it needs */
+#include <cmocka.h>
+
+#define DAY 86400000ull
+
+static struct rand dice;
+static const struct senderkey_from from = { 0x8000000000000001, 3, 0x4f0c9a1be2d37715, 2 };
+
+static void hand_over(const struct senderkey *k, struct senderkeys *s)
+{
+	struct senderkey_offered o;
+	struct buf b = BUF_INIT;
+	struct err e;
+
+	senderkey_offer(k, from.group, &b);
+	assert_int_equal(senderkey_offered(&o, b.data, b.len, &e), 0);
+	assert_true(o.group == from.group);
+	assert_int_equal(senderkeys_add(s, &o), 0);
+	assert_int_equal(senderkey_offered(&o, b.data, b.len - 1, &e), ERR_FORMAT);
+	prim_wipe_buf(&b);
+}
+
+static void say(struct senderkey *k, uint32_t i, struct buf *msg)
+{
+	buf_init(msg);
+	assert_int_equal(senderkey_seal(k, &from, &i, sizeof i, 0, msg), 0);
+}
+
+static int hear(struct senderkeys *s, const struct buf *msg, uint32_t want)
+{
+	struct buf out = BUF_INIT;
+	int rv = senderkeys_open(s, &from, msg->data, msg->len, &out);
+
+	if (rv == 0) {
+		assert_int_equal(out.len, 4);
+		assert_int_equal(get_u32(out.data), want);
+	} else {
+		assert_int_equal(out.len, 0);
+	}
+	buf_release(&out);
+	return rv;
+}
+
+static void test_sizes(void **state)
+{
+	/* 65,407 is the longest content (content.h); a body has 64 KiB. */
+	static const size_t lens[] = { 0, 1, 127, 128, 65407 };
+	uint8_t *in = calloc(1, 65536);
+	struct senderkeys s;
+	struct senderkey k;
+	size_t i;
+
+	(void)state;
+	AN(in != NULL);
+	memset(in, 0x80, 65536); /* looks like padding */
+	senderkey_make(&k, 0, &dice);
+	senderkeys_init(&s);
+	hand_over(&k, &s);
+	for (i = 0; i < sizeof lens / sizeof *lens; i++) {
+		struct buf msg = BUF_INIT, out = BUF_INIT;
+
+		assert_int_equal(senderkey_seal(&k, &from, in, lens[i], 0, &msg), 0);
+		assert_true(msg.len <= 65536);
+		assert_int_equal(senderkeys_open(&s, &from, msg.data, msg.len, &out), 0);
+		assert_int_equal(out.len, lens[i]);
+		assert_memory_equal(out.data, in, out.len);
+		buf_release(&msg);
+		buf_release(&out);
+	}
+	free(in);
+	senderkeys_release(&s);
+}
+
+static void test_any_order(void **state)
+{
+	struct buf msg[600];
+	struct senderkeys s;
+	struct senderkey k;
+	unsigned order[600], i, j, n = 600;
+
+	(void)state;
+	senderkey_make(&k, 0, &dice);
+	senderkeys_init(&s);
+	hand_over(&k, &s);
+	for (i = 0; i < n; i++) {
+		say(&k, i, &msg[i]);
+		order[i] = i;
+	}
+	for (i = n - 1; i > 0; i--) {
+		unsigned x = order[i];
+
+		j = (unsigned)rand_below(&dice, i + 1);
+		order[i] = order[j];
+		order[j] = x;
+	}
+	for (i = 0; i < n; i++) {
+		/* Through the store at any moment, as a device that restarts. */
+		if (i % 50 == 0) {
+			struct buf row = BUF_INIT;
+			struct err e;
+
+			senderkeys_put(&s, &row);
+			senderkeys_release(&s);
+			assert_int_equal(senderkeys_get(&s, row.data, row.len, &e), 0);
+			buf_release(&row);
+		}
+		assert_int_equal(hear(&s, &msg[order[i]], order[i]), 0);
+		assert_int_equal(hear(&s, &msg[order[i]], order[i]), ERR_REPEATED);
+	}
+	assert_int_equal(s.chains[0].kept.len, 0);
+	for (i = 0; i < n; i++)
+		buf_release(&msg[i]);
+	senderkeys_release(&s);
+}
+
+/* A sender as the header describes it, written down once more: it goes on where
+ * senderkey_seal() would want a new key, and lies when it is told to. */
+static void twin_say(struct senderkey *k, uint32_t at, bool bad_mac, struct buf *msg)
+{
+	struct hash_part one = { "\x01", 1 }, two = { "\x02", 1 }, parts[2];
+	uint8_t seed[32], keys[80], text[128] = { 0 }, mac[32], sig[64];
+	struct buf b = BUF_INIT;
+	size_t header;
+
+	buf_put(&b, "quipu/1 group", 14);
+	buf_reserve(&b, 24);
+	put_be64(b.data + b.len, from.group);
+	put_be32(b.data + b.len + 8, from.gepoch);
+	put_be64(b.data + b.len + 12, from.account);
+	put_be32(b.data + b.len + 20, from.device);
+	b.len += 24;
+	header = b.len;
+	buf_put(&b, "\xa3\x01\x1a", 3);
+	put_be32(buf_extend(&b, 4), k->id);
+	buf_u8(&b, 2);
+	cbor_put_head(&b, CBOR_UINT, at);
+	buf_put(&b, "\x03\x03", 2);
+
+	prim_hmac(seed, k->chain, 32, &one, 1);
+	prim_hmac(k->chain, k->chain, 32, &two, 1);
+	prim_derive(keys, 80, seed, 32, "Quipu Group Message");
+	put_u32(text, at);
+	text[4] = 0x80;
+	prim_cbc_seal(buf_extend(&b, 144), keys, keys + 64, text, 128);
+	parts[0] = (struct hash_part){ b.data, b.len };
+	prim_hmac(mac, keys + 32, 32, parts, 1);
+	mac[3] ^= bad_mac;
+	buf_put(&b, mac, 16);
+	sign_make(sig, "quipu/1 group-msg", b.data, b.len, &k->sign);
+	buf_put(&b, sig, sizeof sig);
+	buf_init(msg);
+	buf_put(msg, b.data + header, b.len - header);
+	buf_release(&b);
+}
+
+static void test_same_as_the_twin(void **state)
+{
+	struct senderkey k, twin;
+	struct buf ours, his;
+	uint32_t i;
+
+	(void)state;
+	senderkey_make(&k, 0, &dice);
+	k.id |= 1u << 16; /* four bytes in CBOR */
+	twin = k;
+	for (i = 0; i < 30; i++) {
+		say(&k, i, &ours);
+		twin_say(&twin, i, false, &his);
+		assert_int_equal(ours.len, his.len);
+		assert_memory_equal(ours.data, his.data, his.len);
+		buf_release(&ours);
+		buf_release(&his);
+	}
+}
+
+static void test_jumps(void **state)
+{
+	static struct buf msg[4100];
+	struct senderkeys s;
+	struct senderkey k, twin;
+	struct buf bad;
+	uint32_t i;
+
+	(void)state;
+	senderkey_make(&k, 0, &dice);
+	k.id |= 1u << 16;
+	senderkeys_init(&s);
+	hand_over(&k, &s);
+	for (i = 0; i < 4100; i++) {
+		twin = k;
+		if (i == 2000)
+			twin_say(&twin, i, true, &bad);
+		twin_say(&k, i, false, &msg[i]);
+	}
+	assert_int_equal(hear(&s, &msg[2001], 2001), ERR_TOO_LARGE);
+	/* Rightly signed, wrongly sealed: the chain stays where it was. */
+	assert_int_equal(hear(&s, &bad, 2000), ERR_CHECKSUM);
+	assert_int_equal(s.chains[0].iteration, 0);
+	assert_int_equal(hear(&s, &msg[2000], 2000), 0);
+	assert_int_equal(s.chains[0].kept.len, SENDERKEY_KEPT_MAX * 36);
+	assert_int_equal(hear(&s, &msg[0], 0), 0);
+	/* Ten more go missing: nine of the oldest make room. */
+	assert_int_equal(hear(&s, &msg[2011], 2011), 0);
+	assert_int_equal(s.chains[0].kept.len, SENDERKEY_KEPT_MAX * 36);
+	assert_int_equal(hear(&s, &msg[9], 9), ERR_REPEATED);
+	assert_int_equal(hear(&s, &msg[10], 10), 0);
+	assert_int_equal(hear(&s, &msg[2010], 2010), 0);
+	/* A full jump drops all that was kept before. */
+	assert_int_equal(hear(&s, &msg[4012], 4012), 0);
+	assert_int_equal(hear(&s, &msg[2009], 2009), ERR_REPEATED);
+	assert_int_equal(hear(&s, &msg[2012], 2012), 0);
+	for (i = 0; i < 4100; i++)
+		buf_release(&msg[i]);
+	buf_release(&bad);
+	senderkeys_release(&s);
+}
+
+static void test_rotation(void **state)
+{
+	struct buf msg = BUF_INIT, row = BUF_INIT;
+	struct senderkey k, back;
+	struct err e;
+	unsigned i;
+
+	(void)state;
+	senderkey_make(&k, 100 * DAY, &dice);
+	assert_false(senderkey_due(&k, 107 * DAY - 1));
+	assert_true(senderkey_due(&k, 107 * DAY));
+	assert_false(senderkey_due(&k, 99 * DAY)); /* a clock that was set back */
+	for (i = 0; i < SENDERKEY_MESSAGES; i++) {
+		buf_clear(&msg);
+		assert_int_equal(senderkey_seal(&k, &from, "x", 1, 100 * DAY, &msg), 0);
+	}
+	buf_clear(&msg);
+	assert_int_equal(senderkey_seal(&k, &from, "x", 1, 100 * DAY, &msg), ERR_CLOSED);
+	assert_int_equal(msg.len, 0);
+
+	senderkey_make(&k, 100 * DAY, &dice);
+	senderkey_retire(&k);
+	senderkey_put(&k, &row);
+	assert_int_equal(senderkey_get(&back, row.data, row.len, &e), 0);
+	assert_memory_equal(&back, &k, sizeof k);
+	assert_int_equal(senderkey_seal(&back, &from, "x", 1, 100 * DAY, &msg), ERR_CLOSED);
+	assert_int_equal(senderkey_get(&back, row.data, row.len - 1, &e), ERR_FORMAT);
+	assert_true(prim_is_zero(&back, sizeof back));
+	row.data[2]++;
+	assert_int_equal(senderkey_get(&back, row.data, row.len, &e), ERR_VERSION);
+	buf_release(&msg);
+	buf_release(&row);
+}
+
+static void test_joining_and_chains(void **state)
+{
+	struct senderkeys old, new;
+	struct buf first, second, msg;
+	struct senderkey k[6];
+	struct senderkey_offered o;
+	struct buf b = BUF_INIT;
+	struct err e;
+	unsigned i;
+
+	(void)state;
+	senderkeys_init(&old);
+	senderkeys_init(&new);
+	senderkey_make(&k[0], 0, &dice);
+	hand_over(&k[0], &old);
+	say(&k[0], 1, &first);
+	hand_over(&k[0], &new); /* joins here */
+	say(&k[0], 2, &second);
+	assert_int_equal(hear(&new, &first, 1), ERR_REPEATED);
+	assert_int_equal(hear(&new, &second, 2), 0);
+	assert_int_equal(hear(&old, &second, 2), 0);
+	hand_over(&k[0], &old); /* again: what is kept stays */
+	assert_int_equal(hear(&old, &first, 1), 0);
+
+	/* The same id for another pair is a lie, or one chance in four thousand million. */
+	senderkey_offer(&k[0], from.group, &b);
+	assert_int_equal(senderkey_offered(&o, b.data, b.len, &e), 0);
+	o.sign_pk[0] ^= 1;
+	assert_int_equal(senderkeys_add(&old, &o), ERR_EXISTS);
+
+	for (i = 1; i < 6; i++) {
+		senderkey_make(&k[i], 0, &dice);
+		hand_over(&k[i], &old);
+		assert_int_equal(old.n, i < 5 ? i + 1 : 5);
+	}
+	say(&k[0], 3, &msg);
+	assert_int_equal(hear(&old, &msg, 3), ERR_NO_SESSION);
+	buf_release(&msg);
+	say(&k[1], 4, &msg);
+	assert_int_equal(hear(&old, &msg, 4), 0);
+	buf_release(&msg);
+	buf_release(&first);
+	buf_release(&second);
+	prim_wipe_buf(&b);
+	senderkeys_release(&old);
+	senderkeys_release(&new);
+}
+
+static void test_forged(void **state)
+{
+	struct senderkey_from other;
+	struct buf msg, out = BUF_INIT;
+	struct senderkeys s;
+	struct senderkey k, member;
+	size_t i;
+
+	(void)state;
+	senderkeys_init(&s);
+	senderkey_make(&k, 0, &dice);
+	hand_over(&k, &s);
+	member = k; /* every member has the chain, but not the pair */
+	sign_key_make(&member.sign, &dice);
+	say(&member, 1, &msg);
+	assert_int_equal(hear(&s, &msg, 1), ERR_SIGNATURE);
+	buf_release(&msg);
+
+	say(&k, 1, &msg);
+#define AS(field)                                                                      \
+	do {                                                                           \
+		other = from;                                                          \
+		other.field++;                                                         \
+		assert_int_equal(senderkeys_open(&s, &other, msg.data, msg.len, &out), \
+				 ERR_SIGNATURE);                                       \
+	} while (0)
+	AS(group);
+	AS(gepoch);
+	AS(account);
+	AS(device);
+#undef AS
+	for (i = 0; i < msg.len; i++) {
+		msg.data[i] ^= 4;
+		assert_int_not_equal(hear(&s, &msg, 1), 0);
+		msg.data[i] ^= 4;
+		assert_int_not_equal(senderkeys_open(&s, &from, msg.data, i, &out), 0);
+	}
+	assert_int_equal(s.chains[0].iteration, 0);
+	assert_int_equal(hear(&s, &msg, 1), 0);
+	buf_release(&msg);
+	buf_release(&out);
+	senderkeys_release(&s);
+}
+
+static int taken(const struct buf *offer, const struct buf *msg, uint32_t want)
+{
+	struct senderkey_offered o;
+	struct senderkeys s;
+	struct err e;
+	int rv;
+
+	senderkeys_init(&s);
+	assert_int_equal(senderkey_offered(&o, offer->data, offer->len, &e), 0);
+	assert_int_equal(senderkeys_add(&s, &o), 0);
+	rv = hear(&s, msg, want);
+	senderkeys_release(&s);
+	return rv;
+}
+
+/* Whoever asks again gets what was his, through the store too. */
+static void test_given_again(void **state)
+{
+	struct buf msg[3], row = BUF_INIT, first = BUF_INIT, later = BUF_INIT, x = BUF_INIT;
+	struct handout h;
+	uint32_t i;
+
+	(void)state;
+	handout_make(&h, 0, &dice);
+	assert_true(handout_give(&h, 9, 1, from.group, &first));
+	for (i = 0; i < 3; i++) {
+		if (i == 2)
+			assert_true(handout_give(&h, 5, 4, from.group, &later));
+		say(&h.key, i, &msg[i]);
+	}
+	handout_put(&h, &row);
+	handout_release(&h);
+	assert_int_equal(handout_get(&h, row.data, row.len - 1), ERR_FORMAT);
+	assert_int_equal(handout_get(&h, row.data, row.len), 0);
+	assert_int_equal(handout_find(&h, 5)->list, 4);
+	assert_null(handout_find(&h, 6));
+	buf_clear(&first);
+	buf_clear(&later);
+	assert_true(handout_give(&h, 9, 2, from.group, &first));
+	assert_true(handout_give(&h, 5, 5, from.group, &later));
+	assert_int_equal(taken(&first, &msg[0], 0), 0);
+	assert_int_equal(taken(&later, &msg[1], 1), ERR_REPEATED);
+	assert_int_equal(taken(&later, &msg[2], 2), 0);
+	/* So often somebody joins, then it is time for a new one. */
+	for (i = 3; i < HANDOUT_MARKS_MAX + 1; i++) {
+		buf_clear(&x);
+		assert_true(handout_give(&h, 10 + i, 1, from.group, &x));
+		buf_clear(&x);
+		assert_int_equal(senderkey_seal(&h.key, &from, &i, sizeof i, 0, &x), 0);
+	}
+	assert_false(handout_give(&h, 99, 1, from.group, &x));
+	handout_take_back(&h, 5);
+	assert_null(handout_find(&h, 5));
+	assert_non_null(handout_find(&h, 9));
+	handout_release(&h);
+	for (i = 0; i < 3; i++)
+		buf_release(&msg[i]);
+	buf_release(&row);
+	buf_release(&first);
+	buf_release(&later);
+	buf_release(&x);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_sizes), cmocka_unit_test(test_any_order),
+		cmocka_unit_test(test_same_as_the_twin), cmocka_unit_test(test_jumps),
+		cmocka_unit_test(test_rotation),
+		cmocka_unit_test(test_joining_and_chains), cmocka_unit_test(test_forged),
+		cmocka_unit_test(test_given_again),
+	};
+
+	prim_init();
+	rand_seeded(&dice, 8);
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

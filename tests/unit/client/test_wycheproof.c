@@ -1,0 +1,291 @@
+/* The primitives against Project Wycheproof's vectors (testvectors_v1), which look for
+ * the mistakes that implementations really made.  The files lie beside the checkout
+ * (../shared/data/wycheproof, or the folder that WYCHEPROOF names); without them the
+ * tests are skipped by name.  Each test says how many vectors it ran. */
+#include "base/assert.h"
+#include "base/err.h"
+#include "client/e2ee/primitives.h"
+#include "tests/lib/hex.h"
+
+#include <jansson.h>
+#include <setjmp.h>
+#include <sodium.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+/* after the four headers that it needs */
+#include <cmocka.h>
+
+/* One vector's bytes; released by the walk. */
+struct vector {
+	json_t *group, *test;
+	struct buf got[8];
+	unsigned n;
+	bool valid; /* "valid"; the other results are looked at by flag */
+};
+
+static const struct buf *hex_of(struct vector *v, json_t *from, const char *name)
+{
+	struct buf *b = &v->got[v->n++];
+	const char *hex = json_string_value(json_object_get(from, name));
+
+	AN(v->n <= 8);
+	if (!hex)
+		fail_msg("no member %s", name);
+	buf_reserve(b, 1); /* never NULL */
+	hex_put(b, hex);
+	return b;
+}
+#define HEX(name) hex_of(v, v->test, name)
+
+static bool flagged(struct vector *v, const char *flag)
+{
+	json_t *flags = json_object_get(v->test, "flags"), *f;
+	size_t i;
+
+	json_array_foreach(flags, i, f)
+		if (strcmp(json_string_value(f), flag) == 0)
+			return true;
+	return false;
+}
+
+/* Calls `check` for every vector of the file; it answers false when the vector is
+ * not about us (a key length that the profile does not use). */
+static void walk(const char *file, size_t count, bool (*check)(struct vector *v))
+{
+	const char *dir = getenv("WYCHEPROOF");
+	size_t i, k, ran = 0, foreign = 0;
+	json_t *doc, *groups, *group, *test;
+	json_error_t je;
+	char path[512];
+	FILE *f;
+
+	snprintf(path, sizeof path, "%s/%s", dir ? dir : "../shared/data/wycheproof",
+		 file);
+	f = fopen(path, "rb");
+	if (!f) {
+		print_message("%s: absent, skipped\n", path);
+		skip();
+	}
+	doc = json_loadf(f, 0, &je);
+	fclose(f);
+	if (!doc)
+		fail_msg("%s: %s", path, je.text);
+	groups = json_object_get(doc, "testGroups");
+	json_array_foreach(groups, i, group) {
+		json_array_foreach(json_object_get(group, "tests"), k, test) {
+			struct vector v = { .group = group, .test = test };
+			const char *result =
+				json_string_value(json_object_get(test, "result"));
+
+			v.valid = strcmp(result, "valid") == 0;
+			if (check(&v))
+				ran++;
+			else
+				foreign++;
+			while (v.n)
+				buf_release(&v.got[--v.n]);
+		}
+	}
+	print_message("%s: %zu vectors", file, ran);
+	if (foreign)
+		print_message(", %zu for other key lengths", foreign);
+	print_message("\n");
+	/* A newer file may have more; fewer means that the walk went wrong. */
+	assert_true(ran + foreign >= count);
+	json_decref(doc);
+}
+
+/* Names the vector where an expectation fails. */
+#define EXPECT(x)                                                                      \
+	do {                                                                           \
+		if (!(x))                                                              \
+			fail_msg("tcId %d: %s", (int)json_integer_value(               \
+				 json_object_get(v->test, "tcId")), #x);               \
+	} while (0)
+
+static bool same(const void *p, size_t n, const struct buf *want)
+{
+	return n == want->len && (n == 0 || memcmp(p, want->data, n) == 0);
+}
+
+static bool x25519(struct vector *v)
+{
+	const struct buf *pk = HEX("public"), *sk = HEX("private");
+	const struct buf *want = HEX("shared");
+	uint8_t out[32];
+	int rv = prim_dh(out, sk->data, pk->data);
+	bool zero = flagged(v, "ZeroSharedSecret"), odd = !prim_dh_canonical(pk->data);
+
+	/* "acceptable" ones split by what the profile refuses. */
+	EXPECT(zero || odd == flagged(v, "NonCanonicalPublic"));
+	EXPECT(zero == prim_is_zero(want->data, 32));
+	EXPECT(!v->valid || (!zero && !odd));
+	if (zero || odd)
+		EXPECT(rv == ERR_INVALID && prim_is_zero(out, 32));
+	else
+		EXPECT(rv == 0 && same(out, 32, want));
+	return true;
+}
+
+static bool ed25519(struct vector *v)
+{
+	const struct buf *pk = hex_of(v, json_object_get(v->group, "publicKey"), "pk");
+	const struct buf *msg = HEX("msg"), *sig = HEX("sig");
+	/* The call behind base/crypto/sign.h, whose own always put a label in front. */
+	bool ok = sig->len == crypto_sign_BYTES &&
+		  crypto_sign_verify_detached(sig->data, msg->data, msg->len,
+					      pk->data) == 0;
+
+	EXPECT(ok == v->valid);
+	return true;
+}
+
+static bool hkdf(struct vector *v)
+{
+	const struct buf *ikm = HEX("ikm"), *salt = HEX("salt"), *info = HEX("info");
+	const struct buf *want = HEX("okm");
+	size_t size = (size_t)json_integer_value(json_object_get(v->test, "size"));
+	uint8_t *out = malloc(size);
+	int rv;
+
+	AN(out != NULL);
+	rv = prim_hkdf(out, size, salt->data, salt->len, ikm->data, ikm->len,
+		       info->data, info->len);
+	EXPECT((rv == 0) == v->valid);
+	EXPECT(rv || same(out, size, want));
+	free(out);
+	return true;
+}
+
+static bool hmac(struct vector *v)
+{
+	const struct buf *key = HEX("key"), *msg = HEX("msg"), *want = HEX("tag");
+	struct hash_part part = { msg->data, msg->len };
+	uint8_t out[PRIM_HMAC];
+
+	prim_hmac(out, key->data, key->len, &part, 1);
+	EXPECT((memcmp(out, want->data, want->len) == 0) == v->valid);
+	return true;
+}
+
+static bool aes_cbc(struct vector *v)
+{
+	const struct buf *key = HEX("key"), *iv = HEX("iv"), *msg = HEX("msg");
+	const struct buf *ct = HEX("ct");
+	uint8_t *out = malloc(ct->len + 32);
+	size_t n;
+	int rv;
+
+	AN(out != NULL);
+	if (key->len != PRIM_KEY) {
+		free(out);
+		return false;
+	}
+	rv = prim_cbc_open(out, &n, key->data, iv->data, ct->data, ct->len);
+	EXPECT((rv == 0) == v->valid);
+	if (rv == 0) {
+		EXPECT(same(out, n, msg));
+		EXPECT(prim_cbc_len(msg->len) == ct->len);
+		prim_cbc_seal(out, key->data, iv->data, msg->data, msg->len);
+		EXPECT(same(out, ct->len, ct));
+	}
+	free(out);
+	return true;
+}
+
+static bool xchacha(struct vector *v)
+{
+	const struct buf *key = HEX("key"), *iv = HEX("iv"), *aad = HEX("aad");
+	const struct buf *msg = HEX("msg"), *ct = HEX("ct"), *tag = HEX("tag");
+	struct buf box = BUF_INIT;
+	uint8_t *out;
+	int rv;
+
+	if (iv->len != PRIM_AEAD_NONCE) { /* the type of the argument forbids it */
+		EXPECT(!v->valid);
+		return true;
+	}
+	buf_put(&box, ct->data, ct->len);
+	buf_put(&box, tag->data, tag->len);
+	out = malloc(box.len + PRIM_AEAD_TAG);
+	AN(out != NULL);
+	rv = prim_aead_open(out, key->data, iv->data, aad->data, aad->len, box.data,
+			    box.len);
+	EXPECT((rv == 0) == v->valid);
+	if (rv == 0) {
+		EXPECT(same(out, ct->len, msg));
+		prim_aead_seal(out, key->data, iv->data, aad->data, aad->len, msg->data,
+			       msg->len);
+		EXPECT(same(out, box.len, &box));
+	}
+	free(out);
+	buf_release(&box);
+	return true;
+}
+
+static bool kem_keygen(struct vector *v)
+{
+	const struct buf *seed = HEX("seed"), *ek = HEX("ek"), *dk = HEX("dk");
+	uint8_t pk[PRIM_KEM_PK], sk[PRIM_KEM_SK];
+
+	EXPECT(seed->len == PRIM_KEM_SEED);
+	prim_kem_from_seed(pk, sk, seed->data);
+	EXPECT(same(pk, sizeof pk, ek) && same(sk, sizeof sk, dk));
+	return true;
+}
+
+static bool kem_encaps(struct vector *v)
+{
+	const struct buf *m = HEX("m"), *ek = HEX("ek"), *c = HEX("c"), *k = HEX("K");
+	uint8_t ct[PRIM_KEM_CT], secret[32];
+	int rv = prim_kem_enc_with(ct, secret, ek->data, ek->len, m->data);
+
+	EXPECT((rv == 0) == v->valid);
+	EXPECT(rv || (same(ct, sizeof ct, c) && same(secret, 32, k)));
+	return true;
+}
+
+static bool kem_decaps(struct vector *v)
+{
+	const struct buf *seed = HEX("seed"), *c = HEX("c"), *k = HEX("K");
+	uint8_t secret[32];
+	int rv = seed->len == PRIM_KEM_SEED
+			 ? prim_kem_dec(secret, c->data, c->len, seed->data)
+			 : ERR_INVALID;
+
+	EXPECT((rv == 0) == v->valid);
+	EXPECT(rv || same(secret, 32, k));
+	return true;
+}
+
+#define FILES(X)                                                                       \
+	X(x25519, "x25519_test.json", 518)                                             \
+	X(ed25519, "ed25519_test.json", 151)                                           \
+	X(hkdf, "hkdf_sha256_test.json", 86)                                           \
+	X(hmac, "hmac_sha256_test.json", 174)                                          \
+	X(aes_cbc, "aes_cbc_pkcs5_test.json", 216)                                     \
+	X(xchacha, "xchacha20_poly1305_test.json", 315)                                \
+	X(kem_keygen, "mlkem_768_keygen_seed_test.json", 100)                          \
+	X(kem_encaps, "mlkem_768_encaps_test.json", 265)                               \
+	X(kem_decaps, "mlkem_768_test.json", 193)
+
+#define X(check, file, count)                                                          \
+	static void test_##check(void **state)                                         \
+	{                                                                              \
+		(void)state;                                                           \
+		walk(file, count, check);                                              \
+	}
+FILES(X)
+#undef X
+
+int main(void)
+{
+#define X(check, file, count) cmocka_unit_test(test_##check),
+	const struct CMUnitTest tests[] = { FILES(X) };
+#undef X
+
+	prim_init();
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,146 @@
+/* URLs of the origin as nginx and CloudFront check them. */
+#include "media/cdn/signed_url.h"
+#include "base/codec/base64.h"
+
+#include <openssl/evp.h>
+#include <openssl/pem.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+/* after the four headers that it needs */
+#include <cmocka.h>
+
+#define NAME "3f0c1d52a7e64b8e9d2a7c51f08b6e44"
+
+static char file[] = "/tmp/quipu-site-XXXXXX";
+
+static int begin(void **state)
+{
+	int fd = mkstemp(file); /* 0600 */
+
+	(void)state;
+	return fd < 0 ? -1 : close(fd);
+}
+
+static int end(void **state)
+{
+	(void)state;
+	return unlink(file);
+}
+
+static void holds(const char *text)
+{
+	FILE *f = fopen(file, "w");
+
+	assert_non_null(f);
+	fputs(text, f);
+	assert_int_equal(fclose(f), 0);
+}
+
+static void url_is(const struct site *s, const char *want)
+{
+	struct buf url = BUF_INIT;
+
+	site_url(s, NAME, 2147483647, &url);
+	buf_u8(&url, 0);
+	assert_string_equal((char *)url.data, want);
+	buf_release(&url);
+}
+
+static void test_nginx(void **state)
+{
+	struct site *s;
+	struct err e;
+
+	(void)state;
+	holds("a-secret-of-some-length\n");
+	assert_int_equal(site_open(&s, "https://x.example/a/", file, "", false, &e), 0);
+	/* printf '%s' '2147483647/a/3f/NAME a-secret-of-some-length' | md5sum */
+	url_is(s, "https://x.example/a/3f/" NAME
+		  "?expires=2147483647&md5=QpU_eHhtEx237Ybe9G1a3g");
+	holds("short");
+	assert_int_equal(site_reload(s, &e), ERR_CONFIG);
+	url_is(s, "https://x.example/a/3f/" NAME
+		  "?expires=2147483647&md5=QpU_eHhtEx237Ybe9G1a3g");
+	site_free(s);
+	assert_int_equal(site_open(&s, "http://x.example", "", "", true, &e), 0);
+	url_is(s, "http://x.example/" NAME);
+	site_free(s);
+}
+
+/* The policy as the developer guide has it ("Create a signed URL using a canned policy"). */
+static void test_cloudfront(void **state)
+{
+	static const char head[] = "https://d.cloudfront.net/3f/" NAME
+				   "?Expires=2147483647&Key-Pair-Id=K2JCJMDEHXQW5F&Signature=",
+			  tail[] = "&Hash-Algorithm=SHA256",
+			  policy[] = "{\"Statement\":[{\"Resource\":\"https://d.cloudfront.net/3f/"
+				     NAME "\",\"Condition\":{\"DateLessThan\":{\"AWS:EpochTime\":"
+				     "2147483647}}}]}";
+	EVP_PKEY *key = EVP_RSA_gen(2048);
+	EVP_MD_CTX *md = EVP_MD_CTX_new();
+	FILE *f = fopen(file, "w");
+	struct buf url = BUF_INIT, sig = BUF_INIT;
+	struct site *s;
+	struct err e;
+	char *from, *p;
+
+	(void)state;
+	assert_int_equal(PEM_write_PrivateKey(f, key, NULL, NULL, 0, NULL, NULL), 1);
+	assert_int_equal(fclose(f), 0);
+	assert_int_equal(site_open(&s, "https://d.cloudfront.net", file, "K2JCJMDEHXQW5F", false,
+				   &e), 0);
+	site_url(s, NAME, 2147483647, &url);
+	buf_u8(&url, 0);
+	from = (char *)url.data;
+	assert_memory_equal(from, head, strlen(head));
+	from += strlen(head);
+	p = strchr(from, '&');
+	assert_string_equal(p, tail);
+	*p = 0;
+	for (p = from; *p; p++)
+		*p = *p == '-' ? '+' : *p == '~' ? '/' : *p == '_' ? '=' : *p;
+	assert_true(base64_get(&sig, from, strlen(from)));
+	assert_int_equal(EVP_DigestVerifyInit(md, NULL, EVP_sha256(), NULL, key), 1);
+	assert_int_equal(EVP_DigestVerify(md, sig.data, sig.len, (const uint8_t *)policy,
+					  strlen(policy)), 1);
+	EVP_MD_CTX_free(md);
+	EVP_PKEY_free(key);
+	buf_release(&url);
+	buf_release(&sig);
+	site_free(s);
+}
+
+static void test_what_cannot_be_a_site(void **state)
+{
+	static const char *const urls[] = { "", "ftp://x", "http://", "http:///a", "https://a b",
+					    "https://x?a" };
+	struct site *s;
+	struct err e;
+	unsigned i;
+
+	(void)state;
+	for (i = 0; i < sizeof urls / sizeof *urls; i++)
+		assert_int_equal(site_open(&s, urls[i], "", "", false, &e), ERR_CONFIG);
+	assert_int_equal(site_open(&s, "https://x", "", "K1", false, &e), ERR_CONFIG);
+	holds("a-secret-of-some-length\n");
+	assert_int_equal(site_open(&s, "https://x", file, "K1", false, &e), ERR_FORMAT);
+	assert_non_null(strstr(e.msg, "media.origin_key"));
+	assert_int_equal(site_open(&s, "https://x", file, "K&1", false, &e), ERR_CONFIG);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_nginx),
+		cmocka_unit_test(test_cloudfront),
+		cmocka_unit_test(test_what_cannot_be_a_site),
+	};
+
+	return cmocka_run_group_tests(tests, begin, end);
+}

@@ -1,0 +1,132 @@
+#include "tools/lib/rest_sync.h"
+#include "base/assert.h"
+#include "client/uv/rest.h"
+
+#include <string.h>
+
+#define RATE_RETRIES_MAX 5
+#define RATE_WAIT_MAX_S 10
+
+struct waiting {
+	unsigned status;
+	uint64_t retry_s;
+	json_t *json;
+	char why[200], tag[24];
+	bool done;
+};
+
+static void on_answer(void *arg, const struct answer *a, const char *why)
+{
+	struct waiting *w = arg;
+	const char *tag;
+	size_t n;
+
+	w->done = true;
+	if (a) {
+		tag = answer_field(a, "ETag", &n);
+		if (tag && n < sizeof w->tag)
+			memcpy(w->tag, tag, n);
+		w->status = a->status;
+		w->retry_s = a->retry_s;
+		w->json = json_loadb(answer_body(a), a->length, JSON_REJECT_DUPLICATES, NULL);
+	} else {
+		snprintf(w->why, sizeof w->why, "%s", why);
+	}
+}
+
+static int refused(const struct waiting *w, struct err *e)
+{
+	const char *type = json_string_value(json_object_get(w->json, "type"));
+	const char *title = json_string_value(json_object_get(w->json, "title"));
+	const char *detail = json_string_value(json_object_get(w->json, "detail"));
+	const char *name = type ? strrchr(type, '/') : NULL;
+
+	return err_set(e, ERR_INVALID, "%s: %s%s%s", name ? name + 1 : "refused",
+		       title ? title : "no reason given", detail ? ": " : "",
+		       detail ? detail : "");
+}
+
+/* The account's byte rate refills within seconds, unlike the other rate limits. */
+static bool should_retry(const struct waiting *w)
+{
+	const char *bucket = json_string_value(json_object_get(w->json, "bucket"));
+
+	return w->status == 429 && w->retry_s <= RATE_WAIT_MAX_S && bucket &&
+	       strcmp(bucket, "writes") == 0;
+}
+
+static void call_with_retries(uv_loop_t *loop, struct client_rest *rest, const struct request *r,
+			      struct waiting *w)
+{
+	unsigned retries;
+
+	for (retries = 0;; retries++) {
+		AN(client_rest_call(rest, r, on_answer, w));
+		while (!w->done)
+			uv_run(loop, UV_RUN_ONCE);
+		if (retries == RATE_RETRIES_MAX || !should_retry(w))
+			return;
+		uv_sleep((unsigned)w->retry_s * 1000);
+		uv_update_time(loop);
+		json_decref(w->json);
+		*w = (struct waiting){ 0 };
+	}
+}
+
+/* *answer is what came with any status. */
+static int ask(const struct once *o, const struct request *r, unsigned *status, json_t **answer,
+	       char tag[24], struct err *e)
+{
+	struct waiting w = { 0 };
+	struct client_rest *rest;
+	uv_loop_t loop;
+	int rv;
+
+	*answer = NULL;
+	*status = 0;
+	*tag = 0;
+	AZ(uv_loop_init(&loop));
+	rv = client_rest_open(&rest, &loop, o->gateways, o->n_gateways, o->ca, e);
+	if (!rv) {
+		call_with_retries(&loop, rest, r, &w);
+		client_rest_close(rest, NULL, NULL);
+		*status = w.status;
+		memcpy(tag, w.tag, sizeof w.tag);
+		if (!w.status)
+			rv = err_set(e, ERR_UNAVAILABLE, "%s", w.why);
+		else if (w.status > 299)
+			rv = refused(&w, e);
+	}
+	uv_run(&loop, UV_RUN_DEFAULT);
+	AZ(uv_loop_close(&loop));
+	*answer = w.json;
+	return rv;
+}
+
+int once_call_tag(const struct once *o, const struct request *r, unsigned *status,
+		  json_t **answer, char tag[24], struct err *e)
+{
+	int rv = ask(o, r, status, answer, tag, e);
+
+	if (rv) {
+		json_decref(*answer);
+		*answer = NULL;
+	}
+	return rv;
+}
+
+int once_call(const struct once *o, const struct request *r, unsigned *status, json_t **answer,
+	      struct err *e)
+{
+	char tag[24];
+
+	return once_call_tag(o, r, status, answer, tag, e);
+}
+
+int once_ask(const struct once *o, const struct request *r, unsigned *status, json_t **answer,
+	     struct err *e)
+{
+	char tag[24];
+
+	return ask(o, r, status, answer, tag, e);
+}

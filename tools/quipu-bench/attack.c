@@ -1,0 +1,362 @@
+/* Attacks ignore every hint to slow down, and reconnect when a gateway closes the
+ * connection. docs/threat-model.md describes each of them. */
+#include "tools/quipu-bench/attack.h"
+#include "base/alloc.h"
+#include "tools/quipu-bench/http_client.h"
+#include "tools/quipu-bench/setup.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <sys/mman.h>
+#include <sys/sendfile.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#define FLOOD_CONNECTIONS 190 /* per gateway; gateway.connects allows an address 200 */
+#define SLOW_CONNECTIONS 1000 /* per gateway */
+#define RECONNECT_US 100000
+#define EVENTS_MAX 256
+#define PIPELINE 100
+#define GROUPS 101
+#define GROUPS_PER_GATEWAY 50 /* within the burst of its limit on group changes */
+#define PREPARE_US 20000000
+#define MESSAGE_BYTES 61440
+#define STATE_BYTES 1398000
+#define REFRESH_BYTES 195000
+
+/* ---- HTTP --------------------------------------------------------------------- */
+
+struct flood {
+	const char *request;  /* method and target */
+	unsigned connections; /* per gateway */
+	unsigned accounts;    /* whose tokens are used in turn; 0: no token */
+	bool forge;           /* corrupt the token's signature */
+	bool stall;           /* withhold the last byte; otherwise repeat the request */
+	struct buf body;
+	int epoll, file;      /* set by run_flood() */
+};
+
+/* The attacker shares the machine with the servers, so its own cost would be measured as
+ * theirs. It therefore uses epoll, and sends from a file in memory without copying. */
+struct flood_conn {
+	int fd;               /* -1: closed */
+	off_t start, at, end; /* its request in the file, and the next byte to send */
+	uint64_t connect_us;  /* earliest time of the next connection */
+};
+
+static void build_header(const struct attacker *a, const struct flood *f, size_t i,
+			 struct buf *out)
+{
+	buf_printf(out, "%s HTTP/1.1\r\nHost: quipu\r\n", f->request);
+	if (f->accounts) {
+		buf_printf(out, "Authorization: Bearer %s", a->accounts[i % f->accounts].token);
+		/* In the middle of S, where only a full verification notices. */
+		if (f->forge)
+			out->data[out->len - 20] = out->data[out->len - 20] == 'A' ? 'B' : 'A';
+		buf_puts(out, "\r\n");
+	}
+	if (f->body.len)
+		buf_printf(out, "Content-Type: application/json\r\nContent-Length: %zu\r\n",
+			   f->body.len);
+	buf_puts(out, "\r\n");
+}
+
+/* Appends the request of connection `i` to the file. */
+static int store_request(struct attacker *a, const struct flood *f, size_t i,
+			 struct flood_conn *c)
+{
+	struct buf request = BUF_INIT;
+	unsigned k;
+	int rv = 0;
+
+	for (k = 0; k < (f->body.len ? 1 : PIPELINE); k++)
+		build_header(a, f, i, &request);
+	buf_put(&request, f->body.data, f->body.len - f->stall);
+	c->fd = -1;
+	c->start = lseek(f->file, 0, SEEK_END);
+	c->end = c->start + (off_t)request.len;
+	if (write(f->file, request.data, request.len) != (ssize_t)request.len)
+		rv = err_errno(&a->err, errno, "cannot store the requests");
+	buf_release(&request);
+	return rv;
+}
+
+static void watch_connection(const struct flood *f, struct flood_conn *c, int op, uint32_t events)
+{
+	AZ(epoll_ctl(f->epoll, op, c->fd, &(struct epoll_event){ events, { .ptr = c } }));
+}
+
+/* Discards responses and writes more. Returns false when the connection has ended. */
+static bool pump_connection(struct attacker *a, const struct flood *f, struct flood_conn *c,
+			    uint32_t events)
+{
+	ssize_t n;
+
+	if (events & ~EPOLLOUT && recv(c->fd, a->fleet.in, FLEET_READ_BYTES, MSG_TRUNC) <= 0)
+		return false;
+	if (!(events & EPOLLOUT))
+		return true;
+	n = sendfile(c->fd, f->file, &c->at, (size_t)(c->end - c->at));
+	if (n < 0)
+		return errno == EAGAIN;
+	a->http_bytes += (size_t)n;
+	if (c->at == c->end && f->stall)
+		watch_connection(f, c, EPOLL_CTL_MOD, EPOLLIN);
+	else if (c->at == c->end)
+		c->at = c->start;
+	return true;
+}
+
+static int open_connection(struct attacker *a, const struct flood *f, size_t i,
+			   struct flood_conn *c)
+{
+	/* Thousands of full default buffers would exhaust this machine's TCP memory. */
+	const int buffer = 64 << 10;
+	struct ask socket;
+
+	if (ask_open(&socket, a->fleet.names[i % a->fleet.n_gateways], &a->err))
+		return a->err.code;
+	c->fd = socket.fd;
+	c->at = c->start;
+	c->connect_us = bench_now_us() + RECONNECT_US;
+	setsockopt(c->fd, SOL_SOCKET, SO_SNDBUF, &buffer, sizeof buffer);
+	fcntl(c->fd, F_SETFL, O_NONBLOCK);
+	watch_connection(f, c, EPOLL_CTL_ADD, EPOLLIN | EPOLLOUT);
+	return 0;
+}
+
+/* Resets the connection, which leaves no port in TIME_WAIT. */
+static void close_connection(struct flood_conn *c)
+{
+	const struct linger reset = { .l_onoff = 1 };
+
+	if (c->fd < 0)
+		return;
+	setsockopt(c->fd, SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
+	close(c->fd);
+	c->fd = -1;
+}
+
+static void poll_connections(struct attacker *a, const struct flood *f)
+{
+	struct epoll_event events[EVENTS_MAX];
+	int i, n = epoll_wait(f->epoll, events, EVENTS_MAX, 10);
+
+	for (i = 0; i < n; i++)
+		if (!pump_connection(a, f, events[i].data.ptr, events[i].events))
+			close_connection(events[i].data.ptr);
+}
+
+/* Releases f->body. */
+static int run_flood(struct attacker *a, struct flood *f)
+{
+	size_t n = (size_t)f->connections * a->fleet.n_gateways, i;
+	size_t distinct = f->accounts ? f->accounts : 1;
+	struct flood_conn *conns = xcalloc(n, sizeof *conns);
+	int rv = 0;
+
+	f->epoll = epoll_create1(EPOLL_CLOEXEC);
+	f->file = memfd_create("requests", MFD_CLOEXEC);
+	for (i = 0; i < n; i++) {
+		if (i < distinct && !rv)
+			rv = store_request(a, f, i, &conns[i]);
+		else
+			conns[i] = conns[rv ? 0 : i % distinct];
+	}
+	atomic_store(&a->started, true);
+	while (!rv && !atomic_load(&a->stop)) {
+		uint64_t now_us = bench_now_us();
+
+		for (i = 0; i < n && !rv; i++)
+			if (conns[i].fd < 0 && conns[i].connect_us <= now_us)
+				rv = open_connection(a, f, i, &conns[i]);
+		poll_connections(a, f);
+	}
+	for (i = 0; i < n; i++)
+		close_connection(&conns[i]);
+	close(f->epoll);
+	close(f->file);
+	free(conns);
+	buf_release(&f->body);
+	return rv;
+}
+
+static int forged_tokens(struct attacker *a)
+{
+	struct flood f = { "GET /v1/account", FLOOD_CONNECTIONS, .accounts = 1, .forge = true };
+
+	return run_flood(a, &f);
+}
+
+static int json_values(struct attacker *a)
+{
+	struct flood f = { "POST /v1/tokens/refresh", .connections = FLOOD_CONNECTIONS };
+
+	buf_puts(&f.body, "{\"a\":[{}");
+	while (f.body.len < REFRESH_BYTES)
+		buf_puts(&f.body, ",{}");
+	buf_puts(&f.body, "]}");
+	return run_flood(a, &f);
+}
+
+static int stall_bodies(struct attacker *a, const char *request, unsigned accounts,
+			size_t bytes)
+{
+	struct flood f = { request, SLOW_CONNECTIONS, accounts, .stall = true };
+
+	memset(buf_extend(&f.body, bytes), ' ', bytes);
+	return run_flood(a, &f);
+}
+
+static int stalled_anonymous(struct attacker *a)
+{
+	return stall_bodies(a, "POST /v1/tokens/refresh", 0, REFRESH_BYTES);
+}
+
+static int stalled_account(struct attacker *a)
+{
+	return stall_bodies(a, "PUT /v1/state", 1, STATE_BYTES);
+}
+
+static int stalled_many_accounts(struct attacker *a)
+{
+	return stall_bodies(a, "PUT /v1/state", ATTACK_ACCOUNTS, STATE_BYTES);
+}
+
+/* ---- WebSocket ---------------------------------------------------------------- */
+
+struct sends {
+	const uint64_t *targets; /* used in turn */
+	unsigned n_targets;
+	uint32_t gepoch;         /* of the targets, if they are groups */
+	uint32_t bytes;          /* of a body */
+	unsigned voids;          /* so many of every four sends are voids with 16 KB of keys */
+	uint64_t count;          /* of a preparation; 0: the sends are the attack */
+	struct buf keys;
+};
+
+static void make_void(struct peer *p, struct wire *w)
+{
+	const struct sends *s = p->arg;
+
+	if (w->u[W_SEQ] % 4 >= s->voids)
+		return;
+	wire_set(w, W_CLASS, 0);
+	wire_put(w, W_BODY, "", 0);
+	wire_put(w, W_KEYS, s->keys.data, s->keys.len);
+}
+
+static int run_sends(struct attacker *a, struct sends *s)
+{
+	uint8_t *pool = bench_pool(MESSAGE_BYTES, 1); /* incompressible, like ciphertext */
+	uint64_t until_us = bench_now_us() + PREPARE_US, i;
+	const struct user *u = a->accounts;
+	struct peer p;
+	int rv = 0;
+
+	wire_make_array(&s->keys, 8);
+	for (i = 1; i <= 8; i++)
+		wire_make_key(&s->keys, &(struct wire_key){ (uint32_t)i, 2,
+							    { bench_body(pool, i), 2000 } });
+	peer_init(&p, &a->fleet, u->account, u->device, xstrdup(u->token), 0);
+	p.arg = s;
+	p.gepoch = s->gepoch;
+	p.no_recv = true;
+	a->fleet.edit_send = make_void;
+	peer_dial(&p);
+	if (!fleet_wait_live(&a->fleet, 1, PREPARE_US / 1000))
+		rv = err_set(&a->err, ERR_TIMEOUT, "cannot connect the attacker: %s",
+			     a->fleet.stats.last_error);
+	atomic_store(&a->started, !s->count);
+	for (i = 0; !rv && !atomic_load(&a->stop); fleet_turn(&a->fleet, 10)) {
+		for (; peer_can_send(&p) && (!s->count || i < s->count); i++)
+			peer_send(&p, s->targets[i % s->n_targets], 0, bench_body(pool, i),
+				  s->bytes, i);
+		if (s->count && (!p.n_open || bench_now_us() > until_us))
+			break;
+	}
+	peer_release(&p);
+	buf_release(&s->keys);
+	free(pool);
+	return rv;
+}
+
+static int fill_inbox_and_sync(struct attacker *a, uint32_t bytes, unsigned voids,
+			       uint64_t count)
+{
+	struct sends s = { &a->accounts->account, 1, .bytes = bytes, .voids = voids,
+			   .count = count };
+	struct flood f = { "GET /v1/sync?limit=500", FLOOD_CONNECTIONS, .accounts = 1 };
+	int rv = run_sends(a, &s);
+
+	return rv ? rv : run_flood(a, &f);
+}
+
+static int sync_sparse(struct attacker *a)
+{
+	return fill_inbox_and_sync(a, 1, 3, 2000);
+}
+
+static int sync_large(struct attacker *a)
+{
+	return fill_inbox_and_sync(a, 400, 0, 500);
+}
+
+static int block_attacker(struct attacker *a)
+{
+	return setup_contact(a->fleet.names[0], a->victim, a->accounts->account, true, &a->err);
+}
+
+static int group_flood(struct attacker *a)
+{
+	uint64_t groups[GROUPS];
+	struct sends s = { groups, .gepoch = 1, .bytes = 1 };
+	struct groupstate *state = xcalloc(1, sizeof *state);
+	struct sign_key identity;
+	int rv = setup_identity(a->fleet.names[0], a->accounts, &identity, &a->err);
+	unsigned i;
+
+	for (i = 0; i < GROUPS && i / GROUPS_PER_GATEWAY < a->fleet.n_gateways && !rv; i++) {
+		rv = setup_group(a->fleet.names[i / GROUPS_PER_GATEWAY], a->accounts, &identity,
+				 a->victim, 1, state, &a->err);
+		groups[s.n_targets++] = state->group;
+	}
+	free(state);
+	if (!rv)
+		rv = block_attacker(a);
+	return rv ? rv : run_sends(a, &s);
+}
+
+static int notes_to_self(struct attacker *a)
+{
+	struct sends s = { &a->accounts->account, 1, .bytes = MESSAGE_BYTES };
+
+	return run_sends(a, &s);
+}
+
+static int voids_with_keys(struct attacker *a)
+{
+	struct sends s = { &a->victim->account, 1, .voids = 4 };
+	int rv = block_attacker(a);
+
+	return rv ? rv : run_sends(a, &s);
+}
+
+/* Memory growth is cumulative. The attacks on buffers come last, when the others have filled
+ * the caches, because that is the worst case. */
+const struct attack attacks[] = {
+	{ "forged-tokens", forged_tokens },
+	{ "json-values", json_values },
+	{ "sync-sparse", sync_sparse },
+	{ "sync-large", sync_large },
+	{ "group-flood", group_flood },
+	{ "notes-to-self", notes_to_self },
+	{ "voids-with-keys", voids_with_keys },
+	{ "stalled-anonymous", stalled_anonymous },
+	{ "stalled-account", stalled_account },
+	{ "stalled-many-accounts", stalled_many_accounts },
+	{ NULL, NULL },
+};

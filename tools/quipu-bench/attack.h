@@ -1,0 +1,27 @@
+/* The attacks of `quipu-bench abuse`. Each runs in a thread of its own. */
+#ifndef QUIPU_TOOLS_QUIPU_BENCH_ATTACK_H
+#define QUIPU_TOOLS_QUIPU_BENCH_ATTACK_H
+
+#include "tools/quipu-bench/bench.h"
+
+#define ATTACK_ACCOUNTS 100
+
+struct attacker {
+	struct fleet fleet;
+	const struct user *accounts; /* ATTACK_ACCOUNTS; most attacks use only the first */
+	const struct user *victim;   /* offline; a bystander also sends to this account */
+	atomic_bool started;         /* set by the attack when its preparation is complete */
+	atomic_bool stop;            /* set by the caller */
+	uint64_t http_bytes;         /* written to the gateways */
+	struct err err;
+};
+
+struct attack {
+	const char *name;
+	/* Attacks until a->stop. Returns 0, or an error code with a->err set. */
+	int (*run)(struct attacker *a);
+};
+
+extern const struct attack attacks[]; /* ends with a NULL name */
+
+#endif

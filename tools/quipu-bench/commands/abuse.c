@@ -1,0 +1,298 @@
+/* abuse: runs each attack (tools/quipu-bench/attack.c) against a cluster while bystanders send messages
+ * through all of its gateways, and checks that the bystanders are unaffected.
+ *
+ * Bystanders send on a fixed schedule, whether or not earlier sends were acknowledged, so a
+ * stall is not hidden by a pause in the load. Any error response or lost connection counts
+ * as a failure, even if a retry succeeds. */
+#include "base/alloc.h"
+#include "consensus/cmd.h"
+#include "tools/quipu-bench/attack.h"
+#include "tools/quipu-bench/setup.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#define BYSTANDERS 48     /* senders; each has a recipient of its own */
+#define USERS (2 * BYSTANDERS + ATTACK_ACCOUNTS)
+#define SEND_EVERY_US 5000
+#define SAMPLE_EVERY 20   /* sends between samples of the servers' memory */
+#define WAIT_MS 15000
+#define SETTLE_S 6        /* without an election: initial leader balancing is over */
+#define SETTLE_MAX_S 90
+#define ACK_P99_MAX_US 100000
+#define GROWTH_MAX (128u << 20)
+
+struct abuse {
+	const struct options *o;
+	const struct attack *attack;
+	struct servers *servers;
+	const uint64_t *rss_before; /* per server, before the first attack */
+	struct user *users;         /* senders, recipients, attackers */
+	struct fleet fleet;
+	struct peer senders[BYSTANDERS];
+	struct attacker attacker;
+	struct hist ack;
+	uint64_t sends, growth;
+};
+
+static uint64_t resident_bytes(pid_t pid)
+{
+	char *path = xasprintf("/proc/%d/statm", (int)pid);
+	FILE *f = fopen(path, "re");
+	uint64_t pages = 0;
+
+	free(path);
+	if (f) {
+		if (fscanf(f, "%*u %" SCNu64, &pages) != 1)
+			pages = 0;
+		fclose(f);
+	}
+	return pages * (uint64_t)sysconf(_SC_PAGESIZE);
+}
+
+/* Sums the highest Raft term of each shard. Every election raises a term. */
+static int sum_terms(const struct servers *v, uint64_t *sum, struct err *e)
+{
+	uint64_t terms[SHARDS_MAX] = { 0 };
+	unsigned i;
+
+	*sum = 0;
+	for (i = 0; i < v->n; i++) {
+		json_t *response = admin_call(v->s[i].path, "{\"verb\":\"shards\"}", e), *shard;
+		size_t k;
+
+		if (!response)
+			return e->code;
+		json_array_foreach(json_object_get(response, "shards"), k, shard) {
+			uint64_t term = json_integer_value(json_object_get(shard, "term"));
+
+			if (k < SHARDS_MAX && term > terms[k]) {
+				*sum += term - terms[k];
+				terms[k] = term;
+			}
+		}
+		json_decref(response);
+	}
+	return 0;
+}
+
+static int wait_for_stable_leaders(const struct servers *v, struct err *e)
+{
+	uint64_t previous = 0, terms;
+	unsigned s, stable = 0;
+
+	for (s = 0; s < SETTLE_MAX_S; s++, sleep(1)) {
+		if (sum_terms(v, &terms, e))
+			return e->code;
+		stable = terms == previous ? stable + 1 : 0;
+		previous = terms;
+		if (stable == SETTLE_S || v->n == 1)
+			return 0;
+	}
+	return err_set(e, ERR_TIMEOUT, "cannot start: elections continue without any attack");
+}
+
+static void on_ack(struct peer *p, struct peer_send *s, const struct wire *w)
+{
+	struct abuse *b = p->fleet->arg;
+
+	if (w)
+		hist_add(&b->ack, bench_now_us() - s->start_us);
+}
+
+static int connect_bystanders(struct abuse *b, struct err *e)
+{
+	int rv = users_make(b->o, b->users, USERS, e);
+	unsigned i;
+
+	b->fleet.on_ack = on_ack;
+	b->fleet.arg = b;
+	for (i = 0; i < BYSTANDERS && !rv; i++) {
+		const struct user *u = &b->users[i];
+
+		peer_init(&b->senders[i], &b->fleet, u->account, u->device, xstrdup(u->token), i);
+		peer_dial(&b->senders[i]);
+		rv = setup_contact(b->fleet.names[0], u + BYSTANDERS, u->account, false, e);
+	}
+	if (!rv && !fleet_wait_live(&b->fleet, BYSTANDERS, WAIT_MS))
+		rv = err_set(e, ERR_TIMEOUT, "cannot connect the bystanders: %s",
+			     b->fleet.stats.last_error);
+	return rv;
+}
+
+static void sample_memory(struct abuse *b)
+{
+	unsigned i;
+
+	for (i = 0; i < b->servers->n; i++) {
+		uint64_t rss = resident_bytes(b->servers->s[i].pid);
+
+		if (rss > b->rss_before[i] + b->growth)
+			b->growth = rss - b->rss_before[i];
+	}
+}
+
+static void run_bystanders(struct abuse *b)
+{
+	static const uint8_t body[256];
+	uint64_t start_us = bench_now_us(), total = b->o->seconds * 1000000ull / SEND_EVERY_US;
+
+	for (; b->sends < total; b->sends++) {
+		size_t i = b->sends % BYSTANDERS;
+		struct peer *p = &b->senders[i];
+
+		while (bench_now_us() < start_us + b->sends * SEND_EVERY_US)
+			fleet_turn(&b->fleet, 1);
+		if (peer_can_send(p))
+			p->last_to_seq = peer_send(p, b->users[BYSTANDERS + i].account,
+						   p->last_to_seq, body, sizeof body, b->sends);
+		if (b->sends % SAMPLE_EVERY == 0)
+			sample_memory(b);
+	}
+	start_us = bench_now_us();
+	while (b->ack.count < b->sends && bench_now_us() < start_us + WAIT_MS * 1000ull)
+		fleet_turn(&b->fleet, 1);
+}
+
+static void *attack_thread(void *arg)
+{
+	struct abuse *b = arg;
+	int rv = b->attack->run(&b->attacker);
+
+	atomic_store(&b->attacker.started, true);
+	return rv ? &b->attacker.err : NULL;
+}
+
+static void report_results(const struct abuse *b, struct report *r, uint64_t elections)
+{
+	const struct fleet_stats *own = &b->fleet.stats, *hostile = &b->attacker.fleet.stats;
+	uint64_t failures = b->sends - b->ack.count + own->retries + own->reconnects;
+
+	report_u64(r, "attacker_bytes", b->attacker.http_bytes + hostile->bytes_out);
+	report_u64(r, "attacker_sends_acked", hostile->acks);
+	report_u64(r, "elections", elections);
+	report_u64(r, "bystander_sends", b->sends);
+	report_u64(r, "bystander_failures", failures);
+	report_hist(r, "bystander_ack", &b->ack);
+	report_u64(r, "memory_growth_mib", b->growth >> 20);
+	report_real(r, "server_cpu_s", (double)servers_cpu_us(b->servers) / 1e6);
+	if (elections)
+		report_fail(r, "the attack caused elections");
+	if (failures)
+		report_fail(r, "sends of bystanders failed: %s", own->last_error);
+	if (hist_percentile(&b->ack, 0.99) >= ACK_P99_MAX_US)
+		report_fail(r, "ack p99 is not under %d ms", ACK_P99_MAX_US / 1000);
+	if (b->growth >= GROWTH_MAX)
+		report_fail(r, "memory growth is not under %u MiB per node", GROWTH_MAX >> 20);
+	if (b->servers->deaths)
+		report_fail(r, "a server exited");
+}
+
+static int measure_attack(struct abuse *b, struct report *r, struct err *e)
+{
+	uint64_t terms_before, terms;
+	pthread_t thread;
+	void *failed;
+
+	if (fleet_init(&b->fleet, b->o->gateways, b->o->window, e) ||
+	    fleet_init(&b->attacker.fleet, b->o->gateways, b->o->window, e) ||
+	    connect_bystanders(b, e) || sum_terms(b->servers, &terms_before, e))
+		return e->code;
+	b->attacker.victim = &b->users[BYSTANDERS];
+	b->attacker.accounts = &b->users[USERS - ATTACK_ACCOUNTS];
+	AZ(pthread_create(&thread, NULL, attack_thread, b));
+	servers_mark(b->servers);
+	while (!atomic_load(&b->attacker.started))
+		fleet_turn(&b->fleet, 1);
+	run_bystanders(b);
+	atomic_store(&b->attacker.stop, true);
+	pthread_join(thread, &failed);
+	if (failed)
+		report_fail(r, "cannot run the attack: %s", b->attacker.err.msg);
+	servers_sample(b->servers);
+	if (sum_terms(b->servers, &terms, e))
+		return e->code;
+	report_results(b, r, terms - terms_before);
+	return 0;
+}
+
+/* Returns an exit status. */
+static int run_attack(const struct options *o, const struct attack *attack,
+		      struct servers *servers, const uint64_t *rss_before)
+{
+	struct abuse *b = xcalloc(1, sizeof *b);
+	struct err e = { 0 };
+	struct report r;
+	unsigned i;
+
+	b->o = o;
+	b->attack = attack;
+	b->servers = servers;
+	b->rss_before = rss_before;
+	b->users = xcalloc(USERS, sizeof *b->users);
+	report_init(&r, o, "abuse");
+	report_text(&r, "attack", attack->name);
+	report_u64(&r, "seconds", o->seconds);
+	if (measure_attack(b, &r, &e))
+		report_fail(&r, "%s", e.msg);
+	for (i = 0; i < BYSTANDERS && b->senders[i].fleet; i++)
+		peer_release(&b->senders[i]);
+	fleet_release(&b->fleet);
+	if (b->attacker.fleet.in)
+		fleet_release(&b->attacker.fleet);
+	users_free(b->users, USERS);
+	free(b);
+	return report_end(&r);
+}
+
+static bool is_selected(const struct options *o, const struct attack *a)
+{
+	return !o->only || strcmp(o->only, a->name) == 0;
+}
+
+static bool validate_selection(const struct options *o)
+{
+	const struct attack *a;
+
+	for (a = attacks; a->name; a++)
+		if (is_selected(o, a))
+			return true;
+	fprintf(stderr, "quipu-bench: unknown attack \"%s\"; --only accepts:\n", o->only);
+	for (a = attacks; a->name; a++)
+		fprintf(stderr, "  %s\n", a->name);
+	return false;
+}
+
+int bench_abuse(const struct options *o)
+{
+	uint64_t rss_before[SERVERS_MAX];
+	const struct attack *a;
+	struct servers servers;
+	struct err e = { 0 };
+	struct rlimit files;
+	int status = 0;
+	unsigned i;
+
+	if (!validate_selection(o))
+		return 2;
+	getrlimit(RLIMIT_NOFILE, &files);
+	files.rlim_cur = files.rlim_max;
+	setrlimit(RLIMIT_NOFILE, &files);
+	if (servers_open(&servers, o, &e) || wait_for_stable_leaders(&servers, &e)) {
+		fprintf(stderr, "quipu-bench: abuse: %s\n", e.msg);
+		servers_close(&servers);
+		return 1;
+	}
+	/* One baseline for all attacks: memory that the allocator kept after one attack
+	 * would hide the growth during the next. */
+	for (i = 0; i < servers.n; i++)
+		rss_before[i] = resident_bytes(servers.s[i].pid);
+	for (a = attacks; a->name; a++)
+		if (is_selected(o, a))
+			status |= run_attack(o, a, &servers, rss_before);
+	servers_close(&servers);
+	return status;
+}

@@ -1,0 +1,166 @@
+#include "tools/quipu-bench/external.h"
+#include "base/buf.h"
+#include "tools/quipu-bench/http_client.h"
+#include "tools/quipu-bench/fleet.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <ftw.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#define READY_MS 10000
+
+static int start(struct beside *b, char *const argv[], int says, struct err *e)
+{
+	int fds[2] = { -1, -1 };
+	pid_t parent = getpid();
+
+	if (says && pipe2(fds, O_CLOEXEC))
+		return err_errno(e, errno, "pipe");
+	b->out = fds[0];
+	b->pid = fork();
+	if (b->pid < 0)
+		return err_errno(e, errno, "fork");
+	if (b->pid == 0) {
+		int null = open("/dev/null", O_RDWR);
+
+		prctl(PR_SET_PDEATHSIG, SIGKILL);
+		dup2(null, 0);
+		dup2(says ? fds[1] : null, 1);
+		dup2(null, 2);
+		if (getppid() == parent)
+			execvp(argv[0], argv);
+		_exit(127);
+	}
+	if (says)
+		close(fds[1]);
+	return 0;
+}
+
+static int ready(struct beside *b, const char *name, struct err *e)
+{
+	uint64_t end = bench_now_us() + READY_MS * 1000ull;
+	struct ask a;
+	int status;
+
+	while (ask_open(&a, b->address, e)) {
+		if (waitpid(b->pid, &status, WNOHANG) == b->pid) {
+			b->pid = 0;
+			return err_set(e, ERR_UNAVAILABLE, "%s did not start%s", name,
+				       WIFEXITED(status) && WEXITSTATUS(status) == 127 ?
+					       ": it is not installed" : "");
+		}
+		if (bench_now_us() > end)
+			return err_set(e, ERR_TIMEOUT, "%s does not listen", name);
+		usleep(20000);
+	}
+	ask_close(&a);
+	return 0;
+}
+
+/* One that is free now. */
+static unsigned port_free(void)
+{
+	struct sockaddr_in sa = { .sin_family = AF_INET,
+				  .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+	socklen_t len = sizeof sa;
+	int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+
+	if (bind(fd, (struct sockaddr *)&sa, len) ||
+	    getsockname(fd, (struct sockaddr *)&sa, &len))
+		sa.sin_port = 0;
+	close(fd);
+	return ntohs(sa.sin_port);
+}
+
+/* As it is set up for files: large buffers, no log. */
+static void nginx_conf(struct buf *b, const struct beside *n)
+{
+	static const char *const temps[] = { "proxy", "fastcgi", "uwsgi", "scgi" };
+	size_t i;
+
+	buf_printf(b, "daemon off; master_process off; pid %s/pid; error_log %s/error;\n"
+		   "events { }\nhttp {\naccess_log off; sendfile on; tcp_nopush on;\n"
+		   "client_max_body_size 0; client_body_buffer_size 128k;\n"
+		   "client_body_temp_path %s/body;\n", n->dir, n->dir, n->dir);
+	for (i = 0; i < sizeof temps / sizeof *temps; i++)
+		buf_printf(b, "%s_temp_path %s/%s;\n", temps[i], n->dir, temps[i]);
+	buf_printf(b, "server { listen %s; root %s/files; dav_methods PUT DELETE; }\n}\n",
+		   n->address, n->dir);
+}
+
+int nginx_start(struct beside *b, const char *where, struct err *e)
+{
+	char conf[500], *argv[] = { "nginx", "-c", conf, "-p", b->dir, NULL };
+	struct buf text = BUF_INIT;
+	char *full = realpath(where, NULL);
+	FILE *f;
+
+	*b = (struct beside){ .out = -1 };
+	if (!full)
+		return err_errno(e, errno, "%s", where);
+	snprintf(b->dir, sizeof b->dir, "%.380s/nginx.XXXXXX", full);
+	free(full);
+	if (!mkdtemp(b->dir)) {
+		b->dir[0] = 0;
+		return err_errno(e, errno, "make a folder in %s", where);
+	}
+	snprintf(conf, sizeof conf, "%s/files", b->dir);
+	if (mkdir(conf, 0700))
+		return err_errno(e, errno, "make %s", conf);
+	snprintf(b->address, sizeof b->address, "127.0.0.1:%u", port_free());
+	snprintf(conf, sizeof conf, "%s/conf", b->dir);
+	nginx_conf(&text, b);
+	f = fopen(conf, "we");
+	if (!f || fwrite(text.data, 1, text.len, f) != text.len || fclose(f)) {
+		buf_release(&text);
+		return err_errno(e, errno, "write %s", conf);
+	}
+	buf_release(&text);
+	/* Where Debian has it, and few people's PATH. */
+	if (access("/usr/sbin/nginx", X_OK) == 0)
+		argv[0] = "/usr/sbin/nginx";
+	return start(b, argv, 0, e) ? e->code : ready(b, "nginx", e);
+}
+
+int nghttpd_start(struct beside *b, unsigned port, const char *key, const char *cert,
+		  int says, struct err *e)
+{
+	char number[12], *argv[] = { "nghttpd", "--echo-upload", "-a", "127.0.0.1", number,
+				     (char *)key, (char *)cert, says ? "-v" : NULL, NULL };
+
+	*b = (struct beside){ .out = -1 };
+	snprintf(number, sizeof number, "%u", port);
+	snprintf(b->address, sizeof b->address, "127.0.0.1:%u", port);
+	return start(b, argv, says, e) ? e->code : ready(b, "nghttpd", e);
+}
+
+static int removed(const char *path, const struct stat *st, int what, struct FTW *at)
+{
+	(void)st;
+	(void)what;
+	(void)at;
+	return remove(path);
+}
+
+void beside_end(struct beside *b)
+{
+	if (b->pid > 0) {
+		kill(b->pid, SIGTERM);
+		waitpid(b->pid, NULL, 0);
+	}
+	if (b->out >= 0)
+		close(b->out);
+	if (b->dir[0])
+		nftw(b->dir, removed, 16, FTW_DEPTH | FTW_PHYS);
+	*b = (struct beside){ .out = -1 };
+}

@@ -1,0 +1,173 @@
+#include "tools/quipu-video/remux.h"
+#include "tools/lib/xiph.h"
+
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
+
+#define BUFFER 262144
+#define PACKET_MAX_S 3600 /* a subtitle may stay for long; more is a broken number */
+
+struct output {
+	AVFormatContext *f;
+	int of[CLIP_STREAMS_MAX];  /* a stream's number there; -1: it stays behind */
+};
+
+/* The prototype has got a const with ffmpeg 7. */
+#if LIBAVFORMAT_VERSION_MAJOR >= 61
+static int on_write(void *arg, const uint8_t *p, int n)
+#else
+static int on_write(void *arg, uint8_t *p, int n)
+#endif
+{
+	int left = n;
+
+	while (left) {
+		ssize_t done = write((int)(intptr_t)arg, p, (size_t)left);
+
+		if (done < 0 && errno != EINTR)
+			return AVERROR(errno);
+		p += done > 0 ? done : 0;
+		left -= done > 0 ? (int)done : 0;
+	}
+	return n;
+}
+
+static int64_t on_seek(void *arg, int64_t to, int whence)
+{
+	off_t at;
+
+	if (whence & AVSEEK_SIZE)
+		return AVERROR(ENOSYS);
+	at = lseek((int)(intptr_t)arg, to, whence & ~AVSEEK_FORCE);
+	return at < 0 ? AVERROR(errno) : at;
+}
+
+static bool goes_along(const AVStream *st)
+{
+	enum AVMediaType type = st->codecpar->codec_type;
+
+	return (type == AVMEDIA_TYPE_VIDEO || type == AVMEDIA_TYPE_AUDIO ||
+		type == AVMEDIA_TYPE_SUBTITLE) &&
+	       !(st->disposition & AV_DISPOSITION_ATTACHED_PIC);
+}
+
+/* What stands beside the packets, the way up for one. */
+static int copy_side(AVStream *to, const AVStream *from)
+{
+#if CLIP_SIDE_IN_CODECPAR
+	(void)to, (void)from; /* went along with the parameters */
+#else
+	int i;
+
+	for (i = 0; i < from->nb_side_data; i++) {
+		const AVPacketSideData *s = &from->side_data[i];
+		uint8_t *p = av_stream_new_side_data(to, s->type, s->size);
+
+		if (!p)
+			return AVERROR(ENOMEM);
+		memcpy(p, s->data, s->size);
+	}
+#endif
+	return 0;
+}
+
+/* Some codecs have tags among their headers, which lie beside the stream. */
+static int forget_tags(AVCodecParameters *par)
+{
+	if (par->codec_id == AV_CODEC_ID_FLAC && par->extradata_size > 34)
+		par->extradata_size = 34; /* STREAMINFO (RFC 9639, 8.2) comes first */
+	if (par->codec_id != AV_CODEC_ID_VORBIS && par->codec_id != AV_CODEC_ID_THEORA)
+		return 0;
+	return par->extradata && xiph_forget(par->extradata, (size_t)par->extradata_size)
+		       ? 0
+		       : AVERROR_INVALIDDATA;
+}
+
+static int add_stream(struct output *out, const AVStream *from)
+{
+	AVStream *to = avformat_new_stream(out->f, NULL);
+	const struct AVCodecTag *const *tags = out->f->oformat->codec_tag;
+	const AVDictionaryEntry *language = av_dict_get(from->metadata, "language", NULL, 0);
+	unsigned tag = from->codecpar->codec_tag;
+	int rv = to ? avcodec_parameters_copy(to->codecpar, from->codecpar) : AVERROR(ENOMEM);
+
+	if (rv >= 0)
+		rv = forget_tags(to->codecpar);
+	if (rv < 0)
+		return rv;
+	/* hvc1 is not hev1 to all players: the old tag, where the new file may have it. */
+	if (tags && av_codec_get_id(tags, tag) != from->codecpar->codec_id)
+		to->codecpar->codec_tag = 0;
+	to->time_base = from->time_base;
+	to->avg_frame_rate = from->avg_frame_rate;
+	to->r_frame_rate = from->r_frame_rate;
+	to->sample_aspect_ratio = from->sample_aspect_ratio;
+	to->disposition = from->disposition;
+	if (language)
+		av_dict_set(&to->metadata, "language", language->value, 0);
+	return copy_side(to, from);
+}
+
+static int begin(struct output *out, const struct input *in, int fd, struct err *e)
+{
+	int rv = avformat_alloc_output_context2(&out->f, NULL, in->muxer, NULL);
+	unsigned i;
+	int n = 0;
+
+	for (i = 0; i < CLIP_STREAMS_MAX; i++)
+		out->of[i] = -1;
+	for (i = 0; rv >= 0 && i < in->f->nb_streams; i++) {
+		out->of[i] = goes_along(in->f->streams[i]) ? n++ : -1;
+		if (out->of[i] >= 0)
+			rv = add_stream(out, in->f->streams[i]);
+	}
+	if (rv < 0)
+		return input_broken("no new file", rv, e);
+	out->f->pb = avio_alloc_context(av_malloc(BUFFER), BUFFER, 1, (void *)(intptr_t)fd, NULL,
+					on_write, on_seek);
+	out->f->flags |= AVFMT_FLAG_BITEXACT; /* nor by what it was made */
+	rv = avformat_write_header(out->f, NULL);
+	return rv < 0 ? input_broken("this film cannot go into a new file", rv, e) : 0;
+}
+
+static int copy(struct output *out, const struct input *in, AVPacket *p)
+{
+	const AVStream *from = in->f->streams[p->stream_index];
+	const AVRational seconds = { 1, 1 };
+	int to = out->of[p->stream_index];
+
+	if (p->duration < 0 || av_rescale_q(p->duration, from->time_base, seconds) > PACKET_MAX_S)
+		p->duration = 0; /* unknown */
+	av_packet_rescale_ts(p, from->time_base, out->f->streams[to]->time_base);
+	p->stream_index = to;
+	p->pos = -1;
+	return av_interleaved_write_frame(out->f, p); /* takes what it holds */
+}
+
+int remux(struct input *in, int fd, struct err *e)
+{
+	struct output out = { 0 };
+	AVPacket *p = av_packet_alloc();
+	int rv = begin(&out, in, fd, e);
+
+	if (rv)
+		return rv;
+	while (rv >= 0) {
+		rv = av_read_frame(in->f, p);
+		/* Some formats may add streams on the way: covers and the like. */
+		if (rv >= 0 && p->stream_index < CLIP_STREAMS_MAX && out.of[p->stream_index] >= 0)
+			rv = copy(&out, in, p);
+		else
+			av_packet_unref(p);
+	}
+	if (rv == AVERROR_EOF)
+		rv = in->f->pb->error;
+	if (rv >= 0)
+		rv = av_write_trailer(out.f);
+	avio_flush(out.f->pb);
+	if (out.f->pb->error)
+		return err_set(e, ERR_TOO_LARGE, "there is no room for the new file: %s",
+			       strerror(AVUNERROR(out.f->pb->error)));
+	return rv < 0 ? input_broken("broken", rv, e) : 0;
+}

@@ -1,0 +1,251 @@
+/* get: files that came with messages, and those that were sent.  Without a connection it
+ * says what there is; a number fetches one into a folder, and so does the "object" that
+ * scripts get with --json.  Beside a program that uses this device, too. */
+#include "base/alloc.h"
+#include "client/uv/download.h"
+#include "tools/lib/progress.h"
+#include "tools/lib/table.h"
+#include "tools/quipu/view.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+struct getting {
+	struct app app;
+	struct progress bar;
+	struct buf name;
+	uv_timer_t deadline;
+	uv_signal_t sigint, sigterm;
+	unsigned number;
+	const struct attachment *file;
+	bool done, told, stopped;
+	int status;
+};
+
+static void list(const struct app *a, const struct book *b, uint64_t peer)
+{
+	struct buf name = BUF_INIT;
+	const struct msg *m;
+	struct table t;
+	unsigned i;
+
+	if (!a->opt->json)
+		table_init(&t, "number when from name size type");
+	for (i = 1; i <= b->files; i++) {
+		const struct attachment *f = book_file(b, i, &m);
+		char at[24], size[16];
+
+		if (!f || (peer && m->peer != peer))
+			continue;
+		if (a->opt->json) {
+			if (i == m->file_no)
+				view_json(stdout, &a->profile, "message", m);
+			continue;
+		}
+		view_time(at, m->time_ms);
+		view_size(size, f->len);
+		buf_clear(&name);
+		view_file_name(&name, f);
+		table_cell(&t, "%u", i);
+		table_cell(&t, "%s", at);
+		table_cell(&t, "%s", m->mine ? "me" : profile_who(&a->profile, m->from));
+		table_cell(&t, "%s", (const char *)name.data);
+		table_cell(&t, "%s", size);
+		buf_clear(&name);
+		plain_printable(&name, f->type.p, f->type.n, false);
+		table_cell(&t, "%s", (const char *)name.data);
+	}
+	if (!a->opt->json)
+		table_print(&t, stdout);
+	buf_release(&name);
+}
+
+/* ---- one file ------------------------------------------------------------ */
+
+static void on_progress(void *arg, uint64_t done, uint64_t total)
+{
+	struct getting *g = arg;
+
+	g->told = false;
+	g->bar.total = total;
+	if (g->bar.done > done)
+		g->bar.done = done; /* from the beginning once more */
+	progress_add(&g->bar, done - g->bar.done, false);
+}
+
+static void on_waits(void *arg, const char *why)
+{
+	struct getting *g = arg;
+
+	if (!g->told && !g->app.opt->quiet)
+		fprintf(stderr, "quipu: no answer that helps (%s); trying again\n", why);
+	g->told = true;
+}
+
+static void on_done(void *arg, const char *path, const struct err *e)
+{
+	struct getting *g = arg;
+	const struct options *o = g->app.opt;
+
+	progress_end(&g->bar);
+	g->done = true;
+	if (!path)
+		g->status = app_fail(o, e->code == ERR_NOT_FOUND ? "gone" : "file",
+				     "file %u, %s: %s", g->number,
+				     (const char *)g->name.data, e->msg);
+	else if (o->json)
+		view_print_json(stdout, json_pack("{s:s,s:I,s:s,s:I}", "event", "file",
+						  "number", (json_int_t)g->number, "path", path,
+						  "size", (json_int_t)g->file->len));
+	else if (!o->quiet)
+		printf("%s\n", path);
+}
+
+static void on_deadline(uv_timer_t *t)
+{
+	struct getting *g = t->data;
+
+	g->stopped = true;
+	g->status = APP_TIME;
+}
+
+static void on_signal(uv_signal_t *s, int number)
+{
+	struct getting *g = s->data;
+
+	(void)number;
+	g->stopped = true;
+	g->status = APP_TIME;
+}
+
+static int fetch(struct getting *g)
+{
+	const struct options *o = g->app.opt;
+	const struct profile *p = &g->app.profile;
+	struct land_config cfg = {
+		.loop = &g->app.loop, .gateways = p->gateways, .n_gateways = p->n_gateways,
+		.ca = p->ca, .token = p->token, .dir = o->output ? o->output : ".",
+		.file = g->file, .progress = on_progress, .waits = on_waits, .done = on_done,
+		.arg = g,
+	};
+	struct land *land;
+	struct err e;
+
+	/* The last folder of the path; what else is missing is told when it is opened. */
+	mkdir(cfg.dir, 0777);
+	buf_clear(&g->name);
+	view_file_name(&g->name, g->file);
+	progress_begin(&g->bar, (const char *)g->name.data, g->file->len, o->quiet || o->json);
+	g->done = false;
+	if (land_open(&land, &cfg, &e))
+		return app_fail(o, "tls", "%s", e.msg);
+	while (!g->done && !g->stopped)
+		uv_run(&g->app.loop, UV_RUN_ONCE);
+	land_close(land, NULL, NULL);
+	if (g->stopped && !g->done && !o->quiet) {
+		progress_end(&g->bar);
+		fprintf(stderr, "quipu: not all of it is here; the same command goes on\n");
+	}
+	return g->status;
+}
+
+static void close_handle(uv_handle_t *h, void *arg)
+{
+	(void)arg;
+	if (!uv_is_closing(h))
+		uv_close(h, NULL);
+}
+
+static bool is_number(const char *s)
+{
+	return *s && strspn(s, "0123456789") == strlen(s) && strlen(s) < 9;
+}
+
+static bool is_object(const char *s)
+{
+	return strlen(s) == 32 && strspn(s, "0123456789abcdef") == 32;
+}
+
+static const struct attachment *choose(struct getting *g, const struct book *b,
+				       const char *which)
+{
+	const struct attachment *f;
+	const struct msg *m;
+	char object[33];
+	unsigned i;
+
+	if (is_number(which)) {
+		g->number = (unsigned)strtoul(which, NULL, 10);
+		return book_file(b, g->number, &m);
+	}
+	for (i = 1; i <= b->files; i++) {
+		f = book_file(b, i, &m);
+		if (!f)
+			continue;
+		view_mid(object, f->object);
+		g->number = i;
+		if (strcmp(object, which) == 0)
+			return f;
+	}
+	return NULL;
+}
+
+static int fetch_all(struct getting *g, const struct book *b, int argc, char **argv)
+{
+	const struct options *o = g->app.opt;
+	struct err e;
+	int i, rv;
+
+	uv_loop_init(&g->app.loop);
+	uv_timer_init(&g->app.loop, &g->deadline);
+	uv_signal_init(&g->app.loop, &g->sigint);
+	uv_signal_init(&g->app.loop, &g->sigterm);
+	g->deadline.data = g->sigint.data = g->sigterm.data = g;
+	uv_signal_start(&g->sigint, on_signal, SIGINT);
+	uv_signal_start(&g->sigterm, on_signal, SIGTERM);
+	if (o->timeout_s >= 0)
+		uv_timer_start(&g->deadline, on_deadline, (uint64_t)(o->timeout_s * 1000), 0);
+	for (i = 1; i < argc && !g->stopped; i++) {
+		g->file = choose(g, b, argv[i]);
+		if (!g->file)
+			rv = app_fail(o, "not-found", "there is no file %s; `quipu get` says "
+				      "which there are", argv[i]);
+		else if (app_fresh_token(&g->app, &e))
+			rv = app_fail(o, "token", "%s", e.msg);
+		else
+			rv = fetch(g);
+		g->status = g->status ? g->status : rv;
+	}
+	uv_walk(&g->app.loop, close_handle, NULL);
+	uv_run(&g->app.loop, UV_RUN_DEFAULT);
+	uv_loop_close(&g->app.loop);
+	return g->status;
+}
+
+int cmd_get(const struct options *o, int argc, char **argv)
+{
+	struct getting g = { 0 };
+	uint64_t peer = 0;
+	struct book b;
+	struct err e;
+	int rv, i;
+
+	for (i = 1; i < argc; i++)
+		if (!is_number(argv[i]) && !is_object(argv[i]) && argc > 2)
+			return app_usage("get takes numbers of files, or one WHO");
+	rv = book_open(&g.app, o, &b);
+	if (rv)
+		return rv;
+	if (argc == 2 && !is_number(argv[1]) && !is_object(argv[1]) &&
+	    profile_contact(&g.app.profile, argv[1], &peer, &e))
+		rv = app_fail(o, "not-found", "%s", e.msg);
+	else if (argc == 1 || peer)
+		list(&g.app, &b, peer);
+	else
+		rv = fetch_all(&g, &b, argc, argv);
+	buf_release(&g.name);
+	book_release(&b);
+	app_release(&g.app);
+	return rv;
+}

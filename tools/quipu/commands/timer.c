@@ -1,0 +1,88 @@
+/* timer: how long what two people, or a group, write stays after it was read. */
+#include "tools/quipu/commands/timer.h"
+#include "client/messenger/expiry.h"
+#include "tools/quipu/duration.h"
+#include "tools/quipu/view.h"
+
+#include <string.h>
+
+bool timer_parse(const char *text, uint64_t *seconds)
+{
+	*seconds = 0;
+	if (strcmp(text, "off") == 0 || duration_parse(text, seconds))
+		return true;
+	app_usage("\"%s\": 5m, 8h, 1d, 1w or off are expected", text);
+	return false;
+}
+
+void timer_text(char *out, size_t size, uint32_t seconds)
+{
+	char time[32];
+
+	if (seconds) {
+		duration_text(time, seconds);
+		snprintf(out, size, "texts vanish %s after they were read", time);
+	} else {
+		snprintf(out, size, "texts stay");
+	}
+}
+
+int timer_show(struct app *a, uint64_t who)
+{
+	uint32_t seconds = crypt_timer(a->crypt, who);
+	const char *name = profile_who(&a->profile, who);
+	char text[160];
+
+	timer_text(text, sizeof text, seconds);
+	if (a->opt->json)
+		view_print_json(stdout, json_pack("{s:s,s:o,s:s,s:I}", "event", "timer",
+						  "account", view_id(who), "name", name,
+						  "timer", (json_int_t)seconds));
+	else if (!a->opt->quiet)
+		printf("%s: %s\n", name, text);
+	fflush(stdout);
+	return APP_OK;
+}
+
+/* Who is not connected tells it later: nothing is to be waited for. */
+static void on_event(struct app *a, const struct client_event *ev)
+{
+	if (ev->type == CLIENT_EV_SETTLED && ev->settled->outcome == CLIENT_REFUSED)
+		app_leave(a, app_fail(a->opt, ev->settled->problem, "refused: %s",
+				      app_problem(ev->settled->problem)));
+	else if (client_outbox_len(a->client) == 0 ||
+		 (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_IDLE))
+		app_leave(a, APP_OK);
+}
+
+int cmd_timer(const struct options *o, int argc, char **argv)
+{
+	uint64_t seconds = 0, who;
+	struct app a;
+	struct err e;
+	int rv;
+
+	if (argc != 2 && argc != 3)
+		return app_usage("timer takes WHO, and how long: 1d, 1w ...; or off");
+	if (argc == 3 && !timer_parse(argv[2], &seconds))
+		return APP_USAGE;
+	rv = app_open(&a, o, on_event, NULL);
+	if (rv)
+		return rv;
+	if (profile_contact(&a.profile, argv[1], &who, &e)) {
+		a.status = app_fail(o, "not-found", "%s", e.msg);
+	} else if (argc == 3 && group_is(who)) {
+		/* That is a signed change, which its members judge. */
+		char *change[] = { "group", "timer", argv[1], argv[2], NULL };
+
+		app_close(&a);
+		return cmd_group(o, 4, change);
+	} else if (argc == 3) {
+		a.status = crypt_set_timer(a.crypt, who, (uint32_t)seconds, &e)
+				   ? app_fail(o, "timer", "%s", e.msg) : app_run(&a);
+	}
+	if (!a.status)
+		timer_show(&a, who);
+	app_close(&a);
+	return a.status;
+}

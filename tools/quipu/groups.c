@@ -1,0 +1,332 @@
+#include "tools/quipu/groups.h"
+#include "base/map.h"
+#include "client/e2ee/title.h"
+#include "tools/lib/table.h"
+#include "tools/quipu/commands/timer.h"
+#include "tools/quipu/view.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+const struct rooms_rule rooms_rules[ROOMS_RULES] = {
+	{ "write", "only admins write", GROUPRULES_SEND },
+	{ "add", "only admins add people", GROUPRULES_ADD },
+	{ "name", "only admins change name and timer", GROUPRULES_INFO },
+};
+
+#define APPROVAL_TEXT "re-registered members need an admin's approval"
+
+/* ---- names ---------------------------------------------------------------- */
+
+enum { NAME_MAX_BYTES = PROFILE_NAME_MAX - 10 }; /* with "-group-99" */
+
+/* A title as something that can be typed: "Summer trip" is Summer-trip. */
+static void put_name(struct buf *b, const char *title, size_t n)
+{
+	size_t i;
+
+	if (n > NAME_MAX_BYTES)
+		for (n = NAME_MAX_BYTES; n && ((uint8_t)title[n] & 0xc0) == 0x80;)
+			n--;
+	for (i = 0; i < n; i++) {
+		const char one[3] = { 'a', title[i], 0 };
+
+		buf_u8(b, title[i] && person_name_ok(one) ? (uint8_t)title[i] : '-');
+	}
+}
+
+static void forget_names(struct profile *p, uint64_t group)
+{
+	json_t *contacts = json_object_get(p->json, "contacts"), *v;
+	const char *name;
+	uint64_t id;
+	void *next;
+
+	json_object_foreach_safe(contacts, next, name, v)
+		if (account_parse(json_string_value(v), &id) && id == group)
+			json_object_del(contacts, name);
+}
+
+#define SUFFIX "-group"
+
+/* "carol", "carol-group", "carol-group-2" ...: what is free, or the group's already.  False: a
+ * hundred are taken. */
+static bool free_name(struct buf *name, const struct profile *p, uint64_t group,
+		      const char *title, size_t n, bool trusted)
+{
+	const size_t end = sizeof SUFFIX - 1;
+	uint64_t taken;
+	unsigned i;
+
+	for (i = trusted ? 0 : 1; i < 100; i++) {
+		/* Members hand on what they call it: once is enough. */
+		if (i && n > end && memcmp(title + n - end, SUFFIX, end) == 0)
+			n -= end;
+		buf_clear(name);
+		put_name(name, title, n);
+		if (i)
+			buf_puts(name, SUFFIX);
+		if (i > 1)
+			buf_printf(name, "-%u", i);
+		buf_u8(name, 0);
+		if (person_name_ok((const char *)name->data) &&
+		    (profile_contact(p, (const char *)name->data, &taken, NULL) ||
+		     taken == group))
+			return true;
+	}
+	return false;
+}
+
+void rooms_name(struct profile *p, uint64_t group, const char *title, size_t n, bool trusted)
+{
+	struct buf name = BUF_INIT;
+
+	profile_reread(p);
+	if (free_name(&name, p, group, title, n, trusted)) {
+		forget_names(p, group);
+		profile_add_contact(p, (const char *)name.data, group, NULL);
+		profile_save(p, NULL);
+	}
+	buf_release(&name);
+}
+
+int rooms_make_way(struct profile *p, const char *name, uint64_t account, struct err *e)
+{
+	struct buf other = BUF_INIT;
+	uint64_t group;
+	int rv;
+
+	if (person_name_ok(name) && profile_contact(p, name, &group, NULL) == 0 &&
+	    group_is(group) && group != account &&
+	    free_name(&other, p, 0, name, strlen(name), false))
+		profile_add_contact(p, (const char *)other.data, group, NULL);
+	rv = profile_add_contact(p, name, account, e);
+	buf_release(&other);
+	return rv;
+}
+
+void group_learn(struct app *a, const struct client_record *r)
+{
+	const struct groupstate *s = crypt_group(a->crypt, r->group);
+	struct said said;
+
+	said_read(&said, r->cls, false, r->body, r->body_len);
+	if (said.kind != CONTENT_GROUP)
+		return;
+	/* Another name than the known one is believed if it is the one that the signed changes
+	 * have, sealed: who gave it was allowed to.  An old message has no state with it. */
+	if (said.data.n ? !s || title_is(s->title, s->title_len, &said.data, r->group, said.text)
+			: !profile_knows(&a->profile, r->group))
+		rooms_name(&a->profile, r->group, (const char *)said.text.p, said.text.n,
+			   r->from == a->profile.account || profile_knows(&a->profile, r->from));
+}
+
+/* ---- what there is -------------------------------------------------------- */
+
+static const char *role_name(unsigned standing)
+{
+	static const char *const role[] = { "", "member", "admin", "owner" };
+
+	return role[standing & 3];
+}
+
+static void show_json(const struct app *a, const struct groupstate *s)
+{
+	json_t *members = json_array(), *rules = json_object(), *o;
+	uint32_t i;
+
+	for (i = 0; i < s->n; i++)
+		json_array_append_new(members, json_pack(
+			"{s:o,s:s,s:s,s:b}", "account", view_id(s->members[i]), "name",
+			profile_who(&a->profile, s->members[i]), "role",
+			role_name(s->standing[i]), "unapproved", s->unapproved[i]));
+	for (i = 0; i < ROOMS_RULES; i++)
+		json_object_set_new(rules, rooms_rules[i].name, json_string(
+			s->rules & rooms_rules[i].bit ? "admins" : "everybody"));
+	o = json_pack("{s:s,s:o,s:s,s:I,s:o,s:o,s:b}", "event", "group", "group",
+		      view_id(s->group), "name", profile_who(&a->profile, s->group), "gepoch",
+		      (json_int_t)s->epoch, "members", members, "rules", rules, "invitation",
+		      !prim_is_zero(s->link, sizeof s->link));
+	json_object_set_new(o, "approval", json_boolean(s->rules & GROUPRULES_APPROVAL));
+	view_print_json(stdout, o);
+}
+
+int rooms_show(const struct app *a, uint64_t group)
+{
+	const struct groupstate *s = crypt_group(a->crypt, group);
+	struct table t;
+	uint32_t i;
+
+	if (!s)
+		return app_fail(a->opt, "not-found", "nothing is known of that group yet");
+	if (a->opt->json) {
+		show_json(a, s);
+		return APP_OK;
+	}
+	table_init(&t, "member role");
+	for (i = 0; i < s->n; i++) {
+		table_cell(&t, "%s", profile_who(&a->profile, s->members[i]));
+		table_cell(&t, "%s%s", role_name(s->standing[i]),
+			   s->unapproved[i] ? " (awaiting approval)" : "");
+	}
+	table_print(&t, stdout);
+	for (i = 0; i < ROOMS_RULES; i++)
+		if (s->rules & rooms_rules[i].bit)
+			puts(rooms_rules[i].text);
+	if (s->rules & GROUPRULES_APPROVAL)
+		puts(APPROVAL_TEXT);
+	if (!prim_is_zero(s->link, sizeof s->link))
+		puts("who has the invitation can join");
+	return APP_OK;
+}
+
+struct listing {
+	const struct app *app;
+	struct table table;
+	struct map seen;
+};
+
+/* Lists a group once, unless this account has left it. Its state may not be fetched yet. */
+static void list_group(struct listing *l, uint64_t group)
+{
+	const struct groupstate *s = crypt_group(l->app->crypt, group);
+	const struct profile *p = &l->app->profile;
+
+	if (map_put(&l->seen, group, l) || (s && !groupstate_standing(s, p->account)))
+		return;
+	if (l->app->opt->json && s)
+		show_json(l->app, s);
+	else if (l->app->opt->json)
+		view_print_json(stdout, json_pack("{s:s,s:o,s:s}", "event", "group", "group",
+						  view_id(group), "name", profile_who(p, group)));
+	table_cell(&l->table, "%s", profile_who(p, group));
+	table_cell(&l->table, s ? "%u" : "?", s ? s->n : 0);
+	table_cell(&l->table, "%016" PRIx64, group);
+}
+
+static bool list_group_of_record(void *arg, const struct store_op *op)
+{
+	if (op->kind == STORE_RECORD && op->record.group)
+		list_group(arg, op->record.group);
+	return true;
+}
+
+int rooms_list(const struct app *a)
+{
+	char *path = app_log_path(&a->profile);
+	struct listing l = { .app = a };
+	const char *name;
+	struct err e;
+	uint64_t id;
+	json_t *v;
+	int rv;
+
+	map_init(&l.seen);
+	table_init(&l.table, "group members account");
+	json_object_foreach(json_object_get(a->profile.json, "contacts"), name, v)
+		if (account_parse(json_string_value(v), &id) && group_is(id))
+			list_group(&l, id);
+	/* A re-registered member has no names for its groups, only their records. */
+	rv = store_file_scan(path, list_group_of_record, &l, &e);
+	if (!a->opt->json)
+		table_print(&l.table, stdout);
+	table_drop(&l.table);
+	map_release(&l.seen);
+	free(path);
+	return rv ? app_fail(a->opt, "store", "cannot list groups: %s", e.msg) : APP_OK;
+}
+
+/* ---- what was changed ----------------------------------------------------- */
+
+static const char *person(const struct profile *p, uint64_t account)
+{
+	return account == p->account ? "you" : profile_who(p, account);
+}
+
+/* "bob, carol and dave" */
+static void put_targets(struct buf *b, const struct profile *p, const struct groupchange *c)
+{
+	uint32_t i;
+
+	for (i = 0; i < c->n; i++)
+		buf_printf(b, "%s%s", i == 0 ? "" : i + 1 < c->n ? ", " : " and ",
+			   person(p, c->targets[i]));
+}
+
+static void put_rules(struct buf *b, uint32_t bits)
+{
+	const char *between = "";
+	unsigned i;
+
+	for (i = 0; i < ROOMS_RULES; i++)
+		if (bits & rooms_rules[i].bit) {
+			buf_printf(b, "%s%s", between, rooms_rules[i].text);
+			between = ", ";
+		}
+	if (bits & GROUPRULES_APPROVAL)
+		buf_printf(b, "%s" APPROVAL_TEXT, between);
+	if (!bits)
+		buf_puts(b, "everybody may write, add people, change name and timer");
+}
+
+void rooms_change(struct buf *b, const struct profile *p, const struct groupchange *c)
+{
+	static const char *const role[] = { "", "a member like others", "an admin",
+					    "the owner" };
+	const char *who = person(p, c->actor);
+	char time[80];
+
+	switch (c->action) {
+	case GROUPCHANGE_CREATE:
+		buf_printf(b, "%s made the group%s", who, c->n ? " with " : "");
+		put_targets(b, p, c);
+		break;
+	case GROUPCHANGE_ADD:
+	case GROUPCHANGE_REMOVE:
+		buf_printf(b, "%s %s ", who, c->action == GROUPCHANGE_ADD ? "added" : "removed");
+		put_targets(b, p, c);
+		break;
+	case GROUPCHANGE_ROLE:
+		buf_printf(b, "%s made ", who);
+		put_targets(b, p, c);
+		buf_printf(b, " %s", role[c->role & 3]);
+		break;
+	case GROUPCHANGE_TITLE:
+		buf_printf(b, "%s changed the name of the group", who);
+		break;
+	case GROUPCHANGE_TIMER:
+		timer_text(time, sizeof time, c->number);
+		buf_printf(b, "%s changed the timer: %s", who, time);
+		break;
+	case GROUPCHANGE_RULES:
+		buf_printf(b, "%s changed the rules: ", who);
+		put_rules(b, c->number);
+		break;
+	case GROUPCHANGE_LINK:
+		buf_printf(b, "%s %s", who, c->data_len ? "made an invitation"
+							: "ended the invitation");
+		break;
+	case GROUPCHANGE_JOIN:
+		buf_printf(b, "%s joined by the invitation", who);
+		break;
+	case GROUPCHANGE_DEVICE:
+		buf_printf(b, "the devices of %s are others now", who);
+		break;
+	case GROUPCHANGE_GONE:
+		buf_printf(b, "the account of %s is gone", who);
+		break;
+	case GROUPCHANGE_REREGISTERED:
+		buf_printf(b, "%s re-registered without a PIN and lost any admin role", who);
+		break;
+	case GROUPCHANGE_APPROVE:
+		buf_printf(b, "%s approved ", who);
+		put_targets(b, p, c);
+		break;
+	default: /* leave */
+		buf_printf(b, "%s left", who);
+		break;
+	}
+	buf_u8(b, 0);
+	b->len--;
+}
