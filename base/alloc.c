@@ -8,8 +8,7 @@
 
 void assert_fail(const char *expr, const char *file, int line, const char *func)
 {
-	fprintf(stderr, "assertion failed: %s at %s:%d in %s()\n", expr, file,
-		line, func);
+	fprintf(stderr, "assertion failed: %s at %s:%d in %s()\n", expr, file, line, func);
 	fflush(stderr);
 	abort();
 }

@@ -7,16 +7,15 @@
 void assert_fail(const char *expr, const char *file, int line, const char *func)
 	__attribute__((noreturn, cold));
 
-#define AN(x)                                                                  \
-	do {                                                                   \
-		if (__builtin_expect(!(x), 0))                                 \
-			assert_fail(#x, __FILE__, __LINE__, __func__);         \
+#define AN(x)                                                          \
+	do {                                                           \
+		if (__builtin_expect(!(x), 0))                         \
+			assert_fail(#x, __FILE__, __LINE__, __func__); \
 	} while (0)
-#define AZ(x)                                                                  \
-	do {                                                                   \
-		if (__builtin_expect(!!(x), 0))                                \
-			assert_fail("!(" #x ")", __FILE__, __LINE__,           \
-				    __func__);                                 \
+#define AZ(x)                                                                   \
+	do {                                                                    \
+		if (__builtin_expect(!!(x), 0))                                 \
+			assert_fail("!(" #x ")", __FILE__, __LINE__, __func__); \
 	} while (0)
 #define WRONG(why) assert_fail(why, __FILE__, __LINE__, __func__)
 

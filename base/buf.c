@@ -55,8 +55,7 @@ void buf_printf(struct buf *b, const char *fmt, ...)
 	va_end(ap);
 	AN(n >= 0);
 	va_start(ap, fmt);
-	vsnprintf((char *)buf_reserve(b, (size_t)n + 1), (size_t)n + 1, fmt,
-		  ap);
+	vsnprintf((char *)buf_reserve(b, (size_t)n + 1), (size_t)n + 1, fmt, ap);
 	va_end(ap);
 	b->len += (size_t)n;
 }

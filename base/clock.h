@@ -5,12 +5,12 @@
 
 #include <stdint.h>
 
-#define CLOCK_STEP_MS 60000 /* a larger change of a wall clock is a step, not drift */
+#define CLOCK_STEP_MS 60000	       /* a larger change of a wall clock is a step, not drift */
 #define CLOCK_UNIX_MAX_MS (1ull << 48) /* later Unix times (after 10889) are invalid */
 
 struct clock {
-	uint64_t (*mono_us)(struct clock *c); /* never goes back */
-	uint64_t (*wall_ms)(struct clock *c); /* Unix time, may jump */
+	uint64_t (*mono_us)(struct clock *c);	/* never goes back */
+	uint64_t (*wall_ms)(struct clock *c);	/* Unix time, may jump */
 	uint64_t (*expiry_ms)(struct clock *c); /* optional, see clock_expiry_ms() */
 };
 

@@ -32,9 +32,12 @@ struct row {
 static const struct row rows[] = {
 #define SECTION(name, doc)
 #define END(name)
-#define X(section, key, type, def, min, max, unit, doc)                        \
-	{ #section, #key, T_##type, U_##unit, def, min, max,                   \
-	  offsetof(struct conf, section.key), doc },
+#define X(section, key, type, def, min, max, unit, doc)                       \
+	{                                                                     \
+		#section, #key, T_##type, U_##unit,                           \
+		def,	  min,	max,	  offsetof(struct conf, section.key), \
+		doc                                                           \
+	},
 #include "base/conf.tbl"
 #undef SECTION
 #undef X
@@ -91,16 +94,14 @@ static const struct row *row_find(const char *section, const char *key)
 	size_t i;
 
 	for (i = 0; i < N_ROWS; i++)
-		if (strcmp(rows[i].section, section) == 0 &&
-		    strcmp(rows[i].key, key) == 0)
+		if (strcmp(rows[i].section, section) == 0 && strcmp(rows[i].key, key) == 0)
 			return &rows[i];
 	return NULL;
 }
 
 /* ---- values --------------------------------------------------------------- */
 
-static int parse_number(const struct row *r, const char *text, uint64_t *out,
-			struct err *e)
+static int parse_number(const struct row *r, const char *text, uint64_t *out, struct err *e)
 {
 	enum unit unit = r->unit == U_S ? U_MS : r->unit;
 	uint64_t v = 0, factor = r->unit == U_S ? 1000 : 1;
@@ -117,23 +118,23 @@ static int parse_number(const struct row *r, const char *text, uint64_t *out,
 		p++;
 	if (*p) {
 		for (i = 0; i < N_UNITS; i++)
-			if (unit_names[i].unit == unit &&
-			    strcmp(unit_names[i].name, p) == 0)
+			if (unit_names[i].unit == unit && strcmp(unit_names[i].name, p) == 0)
 				break;
 		if (i == N_UNITS)
-			return err_set(e, ERR_CONFIG, "\"%s\" is no unit here "
-				       "(%s)", p,
-				       unit == U_SIZE ? "B, KiB, MiB, GiB, TiB"
-				       : unit == U_MS ? "ms, s, min, h"
-						      : "a plain number");
+			return err_set(e, ERR_CONFIG,
+				       "\"%s\" is no unit here "
+				       "(%s)",
+				       p,
+				       unit == U_SIZE ? "B, KiB, MiB, GiB, TiB" :
+				       unit == U_MS   ? "ms, s, min, h" :
+							"a plain number");
 		factor = unit_names[i].factor;
 	}
 	if (__builtin_mul_overflow(v, factor, &v))
 		return err_set(e, ERR_CONFIG, "%s is too large", text);
 	if (r->unit == U_S) {
 		if (v % 1000)
-			return err_set(e, ERR_CONFIG,
-				       "%s is not in whole seconds", text);
+			return err_set(e, ERR_CONFIG, "%s is not in whole seconds", text);
 		v /= 1000;
 	}
 	*out = v;
@@ -141,8 +142,7 @@ static int parse_number(const struct row *r, const char *text, uint64_t *out,
 }
 
 /* A number with the largest unit that divides it. */
-static const char *number_text(const struct row *r, uint64_t v, char *out,
-			       size_t n)
+static const char *number_text(const struct row *r, uint64_t v, char *out, size_t n)
 {
 	const struct unit_name *best = NULL;
 	size_t i;
@@ -152,12 +152,11 @@ static const char *number_text(const struct row *r, uint64_t v, char *out,
 	for (i = 0; i < N_UNITS && r->unit != U_NONE; i++) {
 		const struct unit_name *u = &unit_names[i];
 
-		if (u->unit == (r->unit == U_S ? U_MS : r->unit) &&
-		    v % u->factor == 0 && (v || !best))
+		if (u->unit == (r->unit == U_S ? U_MS : r->unit) && v % u->factor == 0 &&
+		    (v || !best))
 			best = u;
 	}
-	snprintf(out, n, "%llu%s",
-		 (unsigned long long)(best ? v / best->factor : v),
+	snprintf(out, n, "%llu%s", (unsigned long long)(best ? v / best->factor : v),
 		 best ? best->name : "");
 	return out;
 }
@@ -175,18 +174,17 @@ static bool text_fits(const char *value)
 	return p == value || (*value != ' ' && p[-1] != ' ');
 }
 
-static int set_text(const struct row *r, char *at, const char *value,
-		    bool append, struct err *e)
+static int set_text(const struct row *r, char *at, const char *value, bool append, struct err *e)
 {
 	size_t have = append ? strlen(at) : 0, n = strlen(value);
 	size_t comma = have ? 1 : 0;
 
 	if (!text_fits(value))
-		return err_set(e, ERR_CONFIG, "a remark (;), a control character "
+		return err_set(e, ERR_CONFIG,
+			       "a remark (;), a control character "
 			       "or a space at an end cannot be part of a value");
 	if (have + comma + n > r->max)
-		return err_set(e, ERR_CONFIG, "longer than %llu bytes",
-			       (unsigned long long)r->max);
+		return err_set(e, ERR_CONFIG, "longer than %llu bytes", (unsigned long long)r->max);
 	if (have + comma + n < r->min)
 		return err_set(e, ERR_CONFIG, "may not be empty");
 	AN(r->max < CONF_STRING_MAX);
@@ -196,8 +194,8 @@ static int set_text(const struct row *r, char *at, const char *value,
 	return 0;
 }
 
-static int set_row(struct conf *c, const struct row *r, const char *value,
-		   bool append, struct err *e)
+static int set_row(struct conf *c, const struct row *r, const char *value, bool append,
+		   struct err *e)
 {
 	char *at = (char *)c + r->offset, lo[32], hi[32];
 	uint64_t v = 0;
@@ -214,8 +212,7 @@ static int set_row(struct conf *c, const struct row *r, const char *value,
 		if (rv)
 			return rv;
 		if (v < r->min || v > r->max)
-			return err_set(e, ERR_CONFIG,
-				       "%s is not between %s and %s", value,
+			return err_set(e, ERR_CONFIG, "%s is not between %s and %s", value,
 				       number_text(r, r->min, lo, sizeof lo),
 				       number_text(r, r->max, hi, sizeof hi));
 		memcpy(at, &v, sizeof v);
@@ -226,8 +223,7 @@ static int set_row(struct conf *c, const struct row *r, const char *value,
 		else if (!strcmp(value, "no") || !strcmp(value, "false"))
 			*(bool *)at = false;
 		else
-			return err_set(e, ERR_CONFIG,
-				       "\"%s\" is neither yes nor no", value);
+			return err_set(e, ERR_CONFIG, "\"%s\" is neither yes nor no", value);
 		return 0;
 	case T_LEVEL:
 		for (i = 0; i < sizeof levels / sizeof levels[0]; i++)
@@ -237,8 +233,10 @@ static int set_row(struct conf *c, const struct row *r, const char *value,
 				memcpy(at, &l, sizeof l);
 				return 0;
 			}
-		return err_set(e, ERR_CONFIG, "\"%s\" is none of debug, info, "
-			       "warn, error", value);
+		return err_set(e, ERR_CONFIG,
+			       "\"%s\" is none of debug, info, "
+			       "warn, error",
+			       value);
 	}
 	WRONG("type of a parameter");
 }
@@ -257,8 +255,7 @@ static uint64_t peer_key(const char *key)
 	return *p ? 0 : id;
 }
 
-static int set_peer(struct conf *c, uint64_t id, const char *value,
-		    struct err *e)
+static int set_peer(struct conf *c, uint64_t id, const char *value, struct err *e)
 {
 	struct addr a;
 	unsigned i;
@@ -273,10 +270,8 @@ static int set_peer(struct conf *c, uint64_t id, const char *value,
 		;
 	if (i == c->n_peers || c->peer[i].id != id) {
 		if (c->n_peers == CONF_PEERS_MAX)
-			return err_set(e, ERR_CONFIG, "more than %d nodes",
-				       CONF_PEERS_MAX);
-		memmove(&c->peer[i + 1], &c->peer[i],
-			(c->n_peers - i) * sizeof c->peer[0]);
+			return err_set(e, ERR_CONFIG, "more than %d nodes", CONF_PEERS_MAX);
+		memmove(&c->peer[i + 1], &c->peer[i], (c->n_peers - i) * sizeof c->peer[0]);
 		c->n_peers++;
 		c->peer[i].id = id;
 	}
@@ -284,8 +279,8 @@ static int set_peer(struct conf *c, uint64_t id, const char *value,
 	return 0;
 }
 
-static int set_key(struct conf *c, const char *section, const char *key,
-		   const char *value, bool append, struct err *e)
+static int set_key(struct conf *c, const char *section, const char *key, const char *value,
+		   bool append, struct err *e)
 {
 	const struct row *r;
 	int rv;
@@ -297,13 +292,13 @@ static int set_key(struct conf *c, const char *section, const char *key,
 		uint64_t id = peer_key(key);
 
 		if (!id)
-			return err_set(e, ERR_CONFIG, "unknown key %s.%s (a "
-				       "node is a number, 1 to %d)", section,
-				       key, CONF_NODE_MAX);
+			return err_set(e, ERR_CONFIG,
+				       "unknown key %s.%s (a "
+				       "node is a number, 1 to %d)",
+				       section, key, CONF_NODE_MAX);
 		rv = set_peer(c, id, value, e);
 	} else if (!r) {
-		return err_set(e, ERR_CONFIG, "unknown key %s.%s", section,
-			       key);
+		return err_set(e, ERR_CONFIG, "unknown key %s.%s", section, key);
 	} else {
 		rv = set_row(c, r, value, append, e);
 	}
@@ -322,16 +317,14 @@ void conf_init(struct conf *c)
 		AZ(set_row(c, &rows[i], rows[i].def, false, &e));
 }
 
-int conf_set(struct conf *c, const char *name, const char *value,
-	     struct err *e)
+int conf_set(struct conf *c, const char *name, const char *value, struct err *e)
 {
 	char section[32];
 	const char *dot = strchr(name, '.');
 	size_t n = dot ? (size_t)(dot - name) : 0;
 
 	if (!dot || n == 0 || n >= sizeof section)
-		return err_set(e, ERR_CONFIG, "\"%s\": expected section.key",
-			       name);
+		return err_set(e, ERR_CONFIG, "\"%s\": expected section.key", name);
 	memcpy(section, name, n);
 	section[n] = 0;
 	return set_key(c, section, dot + 1, value, false, e);
@@ -362,13 +355,17 @@ static char *read_line(char *str, int num, void *stream)
 	rd->line++;
 	/* A last line without its end may not be longer than others. */
 	if (n - (nl != NULL) > (size_t)num - 2) {
-		err_set(&rd->err, ERR_CONFIG, "%s:%u: the line is longer than "
-			"%d bytes", rd->path, rd->line, num - 2);
+		err_set(&rd->err, ERR_CONFIG,
+			"%s:%u: the line is longer than "
+			"%d bytes",
+			rd->path, rd->line, num - 2);
 		return NULL;
 	}
 	if (memchr(rd->p, 0, n)) {
-		err_set(&rd->err, ERR_CONFIG, "%s:%u: a zero byte: this is not "
-			"a text file", rd->path, rd->line);
+		err_set(&rd->err, ERR_CONFIG,
+			"%s:%u: a zero byte: this is not "
+			"a text file",
+			rd->path, rd->line);
 		return NULL;
 	}
 	memcpy(str, rd->p, n);
@@ -377,8 +374,7 @@ static char *read_line(char *str, int num, void *stream)
 	return str;
 }
 
-static int on_key(void *user, const char *section, const char *key,
-		  const char *value)
+static int on_key(void *user, const char *section, const char *key, const char *value)
 {
 	struct reading *rd = user;
 	const struct row *r = row_find(section, key);
@@ -389,11 +385,12 @@ static int on_key(void *user, const char *section, const char *key,
 	if (rd->err.code)
 		return 0;
 	if (!*section)
-		err_set(&rd->err, ERR_CONFIG, "\"%s\" stands before the first "
-			"[section]", key);
-	else if (again && (!r || r->type != T_LIST))
-		err_set(&rd->err, ERR_CONFIG, "%s.%s is given twice", section,
+		err_set(&rd->err, ERR_CONFIG,
+			"\"%s\" stands before the first "
+			"[section]",
 			key);
+	else if (again && (!r || r->type != T_LIST))
+		err_set(&rd->err, ERR_CONFIG, "%s.%s is given twice", section, key);
 	else
 		set_key(rd->c, section, key, value, again, &rd->err);
 	if (rd->err.code) {
@@ -405,11 +402,9 @@ static int on_key(void *user, const char *section, const char *key,
 	return 1;
 }
 
-int conf_parse(struct conf *c, const char *text, size_t len, const char *path,
-	       struct err *e)
+int conf_parse(struct conf *c, const char *text, size_t len, const char *path, struct err *e)
 {
-	struct reading rd = { .c = c, .path = path, .p = text,
-			      .end = text + len };
+	struct reading rd = { .c = c, .path = path, .p = text, .end = text + len };
 	int line = ini_parse_stream(read_line, &rd, on_key, &rd);
 
 	if (rd.err.code) {
@@ -418,8 +413,10 @@ int conf_parse(struct conf *c, const char *text, size_t len, const char *path,
 		return rd.err.code;
 	}
 	if (line)
-		return err_set(e, ERR_CONFIG, "%s:%d: neither [section] nor "
-			       "key = value", path, line);
+		return err_set(e, ERR_CONFIG,
+			       "%s:%d: neither [section] nor "
+			       "key = value",
+			       path, line);
 	return 0;
 }
 
@@ -437,8 +434,7 @@ static int load_file(struct conf *c, const char *path, struct err *e)
 	if (ferror(f))
 		rv = err_errno(e, errno, "cannot read %s", path);
 	else if (n > CONF_FILE_MAX)
-		rv = err_set(e, ERR_CONFIG, "%s is larger than %u bytes", path,
-			     CONF_FILE_MAX);
+		rv = err_set(e, ERR_CONFIG, "%s is larger than %u bytes", path, CONF_FILE_MAX);
 	else
 		rv = conf_parse(c, text, n, path, e);
 	free(text);
@@ -465,17 +461,17 @@ static int load_env(struct conf *c, struct err *e)
 		rest = name + 6;
 		for (i = 0; i < N_SECTIONS; i++) {
 			k = strlen(sections[i].name);
-			if (strncasecmp(rest, sections[i].name, k) == 0 &&
-			    rest[k] == '_')
+			if (strncasecmp(rest, sections[i].name, k) == 0 && rest[k] == '_')
 				break;
 		}
 		if (i == N_SECTIONS)
 			continue;
 		rest += k + 1;
-		if ((size_t)(eq - name) >= sizeof var ||
-		    (size_t)(eq - rest) >= sizeof key)
-			return err_set(e, ERR_CONFIG, "environment variable "
-				       "%.60s...: unknown key", name);
+		if ((size_t)(eq - name) >= sizeof var || (size_t)(eq - rest) >= sizeof key)
+			return err_set(e, ERR_CONFIG,
+				       "environment variable "
+				       "%.60s...: unknown key",
+				       name);
 		memcpy(var, name, (size_t)(eq - name));
 		var[eq - name] = 0;
 		for (k = 0; rest + k < eq; k++)
@@ -511,8 +507,7 @@ const char *conf_peer_addr(const struct conf *c, uint64_t id)
 
 const char *conf_peer_listen(const struct conf *c)
 {
-	return *c->peers.listen ? c->peers.listen :
-				  conf_peer_addr(c, c->node.id);
+	return *c->peers.listen ? c->peers.listen : conf_peer_addr(c, c->node.id);
 }
 
 void conf_cluster_id(const struct conf *c, uint8_t out[16])
@@ -535,38 +530,41 @@ static int check_peers(const struct conf *c, struct err *e)
 	int rv;
 
 	if (n_tls != 0 && n_tls != 3)
-		return err_set(e, ERR_CONFIG,
-			       "tls.ca, tls.cert and tls.key belong together");
+		return err_set(e, ERR_CONFIG, "tls.ca, tls.cert and tls.key belong together");
 	if (*c->peers.listen) {
 		rv = addr_parse(&a, c->peers.listen, e);
 		if (rv)
 			return err_wrap(e, "peers.listen");
 	}
 	if (c->node.join && c->n_peers < 2)
-		return err_set(e, ERR_CONFIG, "node.join needs [peers]: this "
+		return err_set(e, ERR_CONFIG,
+			       "node.join needs [peers]: this "
 			       "node's own row and one of a node that is there");
 	if (c->n_peers == 0)
 		return 0;
 	if (!conf_peer_addr(c, c->node.id))
-		return err_set(e, ERR_CONFIG, "node.id is %llu, but [peers] has"
+		return err_set(e, ERR_CONFIG,
+			       "node.id is %llu, but [peers] has"
 			       " no row for it",
 			       (unsigned long long)c->node.id);
 	if (c->peers.dead_ms < 2 * c->peers.keepalive_ms)
-		return err_set(e, ERR_CONFIG, "peers.dead_ms must be at least "
+		return err_set(e, ERR_CONFIG,
+			       "peers.dead_ms must be at least "
 			       "twice peers.keepalive_ms");
 	if (n_tls)
 		return 0;
 	for (i = 0; i <= c->n_peers; i++) {
-		const char *text = i < c->n_peers ? c->peer[i].addr :
-						    conf_peer_listen(c);
+		const char *text = i < c->n_peers ? c->peer[i].addr : conf_peer_listen(c);
 
 		rv = addr_parse(&a, text, e);
 		if (rv)
 			return rv;
 		if (!addr_is_loopback(&a))
-			return err_set(e, ERR_CONFIG, "links to %s need [tls] "
+			return err_set(e, ERR_CONFIG,
+				       "links to %s need [tls] "
 				       "ca, cert and key: plain ones are for "
-				       "loopback only", text);
+				       "loopback only",
+				       text);
 	}
 	return 0;
 }
@@ -578,7 +576,8 @@ int conf_trusted_proxies(const struct conf *c, struct cidr_list *out, struct err
 	if (cidr_list_parse(out, c->gateway.trusted_proxies, e))
 		return err_wrap(e, "gateway.trusted_proxies");
 	if (out->n && !behind_proxy)
-		return err_set(e, ERR_CONFIG, "gateway.trusted_proxies requires "
+		return err_set(e, ERR_CONFIG,
+			       "gateway.trusted_proxies requires "
 			       "gateway.forwarded or gateway.proxy_protocol");
 	return behind_proxy && !out->n ? cidr_list_parse(out, "127.0.0.0/8, ::1", e) : 0;
 }
@@ -592,11 +591,12 @@ static int check_gateway(const struct conf *c, struct err *e)
 	if (rv)
 		return err_wrap(e, "gateway.listen");
 	if (!*c->gateway.tls_cert != !*c->gateway.tls_key)
-		return err_set(e, ERR_CONFIG, "gateway.tls_cert and "
+		return err_set(e, ERR_CONFIG,
+			       "gateway.tls_cert and "
 			       "gateway.tls_key belong together");
-	if (!*c->gateway.tls_cert && !addr_is_loopback(&a) &&
-	    !c->gateway.insecure)
-		return err_set(e, ERR_CONFIG, "gateway.listen = %s would serve "
+	if (!*c->gateway.tls_cert && !addr_is_loopback(&a) && !c->gateway.insecure)
+		return err_set(e, ERR_CONFIG,
+			       "gateway.listen = %s would serve "
 			       "plain HTTP to the network: set "
 			       "gateway.tls_cert and tls_key, or "
 			       "gateway.insecure = yes behind a TLS proxy",
@@ -614,30 +614,31 @@ int conf_check(const struct conf *c, struct err *e)
 	if (rv)
 		return rv;
 	for (p = c->node.cluster; *p; p++)
-		if (!isalnum((unsigned char)*p) &&
-		    (*p != '-' || p == c->node.cluster || !p[1]))
-			return err_set(e, ERR_CONFIG, "node.cluster \"%s\": "
+		if (!isalnum((unsigned char)*p) && (*p != '-' || p == c->node.cluster || !p[1]))
+			return err_set(e, ERR_CONFIG,
+				       "node.cluster \"%s\": "
 				       "only letters, digits and inner dashes",
 				       c->node.cluster);
 	if (c->journal.file_size % 4096)
-		return err_set(e, ERR_CONFIG,
-			       "journal.file_size is no multiple of 4096");
+		return err_set(e, ERR_CONFIG, "journal.file_size is no multiple of 4096");
 	if (c->journal.max < 2 * c->journal.file_size)
-		return err_set(e, ERR_CONFIG, "journal.max must hold at least "
+		return err_set(e, ERR_CONFIG,
+			       "journal.max must hold at least "
 			       "two files of journal.file_size");
 	if (c->disk.warn > c->disk.refuse || c->disk.refuse > c->disk.readonly)
-		return err_set(e, ERR_CONFIG, "disk.warn, disk.refuse and "
+		return err_set(e, ERR_CONFIG,
+			       "disk.warn, disk.refuse and "
 			       "disk.readonly must not fall");
 	if (c->raft.election_ms < 3 * c->raft.heartbeat_ms)
-		return err_set(e, ERR_CONFIG, "raft.election_ms must be at "
+		return err_set(e, ERR_CONFIG,
+			       "raft.election_ms must be at "
 			       "least three times raft.heartbeat_ms");
 	return 0;
 }
 
 /* ---- output --------------------------------------------------------------- */
 
-static const char *value_text(const struct conf *c, const struct row *r,
-			      char *out, size_t n)
+static const char *value_text(const struct conf *c, const struct row *r, char *out, size_t n)
 {
 	const char *at = (const char *)c + r->offset;
 	enum log_level level;
@@ -676,8 +677,7 @@ static void print_list(const char *key, const char *list, FILE *f)
 
 	for (; *list; list = *end ? end + 1 : end) {
 		list += strspn(list, " ");
-		for (len = strcspn(list, ","), end = list + len;
-		     len && list[len - 1] == ' ';)
+		for (len = strcspn(list, ","), end = list + len; len && list[len - 1] == ' ';)
 			len--;
 		if (len)
 			print_row(key, list, (int)len, f);
@@ -702,13 +702,11 @@ void conf_print(const struct conf *c, FILE *f)
 			if (rows[i].type == T_LIST)
 				print_list(rows[i].key, value, f);
 			else
-				print_row(rows[i].key, value,
-					  (int)strlen(value), f);
+				print_row(rows[i].key, value, (int)strlen(value), f);
 		}
 		if (!strcmp(sections[s].name, "peers"))
 			for (i = 0; i < c->n_peers; i++)
-				fprintf(f, "%llu=%s\n",
-					(unsigned long long)c->peer[i].id,
+				fprintf(f, "%llu=%s\n", (unsigned long long)c->peer[i].id,
 					c->peer[i].addr);
 	}
 }
@@ -718,12 +716,10 @@ void conf_help(FILE *f)
 	size_t s, i;
 
 	for (s = 0; s < N_SECTIONS; s++) {
-		fprintf(f, "%s[%s] %s\n", s ? "\n" : "", sections[s].name,
-			sections[s].doc);
+		fprintf(f, "%s[%s] %s\n", s ? "\n" : "", sections[s].name, sections[s].doc);
 		for (i = 0; i < N_ROWS; i++)
 			if (!strcmp(rows[i].section, sections[s].name))
-				fprintf(f, "  %-16s %s%s%s%s\n", rows[i].key,
-					rows[i].doc,
+				fprintf(f, "  %-16s %s%s%s%s\n", rows[i].key, rows[i].doc,
 					*rows[i].def ? " (" : "", rows[i].def,
 					*rows[i].def ? ")" : "");
 	}
@@ -731,8 +727,7 @@ void conf_help(FILE *f)
 
 void conf_doc(FILE *f)
 {
-	static const char *const kinds[] = { "text", "list", "number",
-					     "yes or no", "level" };
+	static const char *const kinds[] = { "text", "list", "number", "yes or no", "level" };
 	static const char *const units[] = { "number", "size", "time", "time" };
 	char lo[32], hi[32];
 	size_t s, i;
@@ -746,8 +741,9 @@ void conf_doc(FILE *f)
 		   "TiB; times take ms, s, min, h; a number alone counts in "
 		   "the unit at\nthe end of the key's name, or in bytes.\n");
 	for (s = 0; s < N_SECTIONS; s++) {
-		fprintf(f, "\n## [%s]\n\n%s.\n\n| key | kind | default | range |"
-			   " meaning |\n|---|---|---|---|---|\n",
+		fprintf(f,
+			"\n## [%s]\n\n%s.\n\n| key | kind | default | range |"
+			" meaning |\n|---|---|---|---|---|\n",
 			sections[s].name, sections[s].doc);
 		for (i = 0; i < N_ROWS; i++) {
 			const struct row *r = &rows[i];
@@ -758,17 +754,16 @@ void conf_doc(FILE *f)
 			fprintf(f, "| %s | %s | %s | ", r->key,
 				num ? units[r->unit] : kinds[r->type], r->def);
 			if (num)
-				fprintf(f, "%s to %s",
-					number_text(r, r->min, lo, sizeof lo),
+				fprintf(f, "%s to %s", number_text(r, r->min, lo, sizeof lo),
 					number_text(r, r->max, hi, sizeof hi));
 			else if (r->type == T_STR || r->type == T_LIST)
-				fprintf(f, "up to %llu bytes",
-					(unsigned long long)r->max);
+				fprintf(f, "up to %llu bytes", (unsigned long long)r->max);
 			fprintf(f, " | %s |\n", r->doc);
 		}
 		if (!strcmp(sections[s].name, "peers"))
-			fprintf(f, "| 1 .. %d | host:port | | up to %d rows | "
-				   "Address of that node |\n",
+			fprintf(f,
+				"| 1 .. %d | host:port | | up to %d rows | "
+				"Address of that node |\n",
 				CONF_NODE_MAX, CONF_PEERS_MAX);
 	}
 }

@@ -35,7 +35,9 @@ struct conf_peer {
 struct conf {
 #define SECTION(name, doc) struct {
 #define X(section, key, type, def, min, max, unit, doc) CONF_CTYPE_##type(key);
-#define END(name) } name;
+#define END(name) \
+	}         \
+	name;
 #include "base/conf.tbl"
 #undef SECTION
 #undef X
@@ -51,11 +53,9 @@ void conf_init(struct conf *c);
  * error begins with file:line or the variable's name. */
 int conf_load(struct conf *c, const char *path, struct err *e);
 /* "gateway.listen", "127.0.0.1:9000" */
-int conf_set(struct conf *c, const char *name, const char *value,
-	     struct err *e);
+int conf_set(struct conf *c, const char *name, const char *value, struct err *e);
 /* Parse the text of a file; `path` is only for messages. */
-int conf_parse(struct conf *c, const char *text, size_t len, const char *path,
-	       struct err *e);
+int conf_parse(struct conf *c, const char *text, size_t len, const char *path, struct err *e);
 /* What rows cannot say alone: peers, certificates that belong together, plain
  * text on other addresses than loopback.  Opens no file. */
 int conf_check(const struct conf *c, struct err *e);

@@ -84,8 +84,7 @@ static inline uint64_t cursor_varint(struct cursor *c)
 	return 0;
 }
 /* varint length, then bytes; more than `max` is bad. */
-static inline const uint8_t *cursor_lv(struct cursor *c, size_t max,
-				       size_t *len)
+static inline const uint8_t *cursor_lv(struct cursor *c, size_t max, size_t *len)
 {
 	uint64_t n = cursor_varint(c);
 

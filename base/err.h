@@ -17,7 +17,7 @@ enum err_code {
 
 struct err {
 	int code; /* 0 or one of enum err_code */
-	int sys; /* errno behind it; 0: none */
+	int sys;  /* errno behind it; 0: none */
 	char msg[ERR_MSG_MAX];
 };
 
@@ -27,14 +27,12 @@ const char *err_text(int code);
 
 /* Set code and message; returns `code`, so that `return err_set(...)` works.
  * `e` may be NULL. */
-int err_set(struct err *e, int code, const char *fmt, ...)
-	__attribute__((format(printf, 3, 4)));
+int err_set(struct err *e, int code, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
 /* The same from errno: code chosen by it, its text appended. */
 int err_errno(struct err *e, int sys_errno, const char *fmt, ...)
 	__attribute__((format(printf, 3, 4)));
 /* Put "fmt: " in front of the message; returns e->code. */
-int err_wrap(struct err *e, const char *fmt, ...)
-	__attribute__((format(printf, 2, 3)));
+int err_wrap(struct err *e, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 /* The static analyzer sees one file at a time: tell it that none of these
  * answers 0. */

@@ -109,8 +109,10 @@ int cidr_list_parse(struct cidr_list *list, const char *text, struct err *e)
 		if (list->n == CIDR_LIST_MAX)
 			return err_set(e, ERR_CONFIG, "more than %d address ranges", CIDR_LIST_MAX);
 		if (!parse_range(&list->range[list->n], text, len))
-			return err_set(e, ERR_CONFIG, "\"%.*s\" is not an IP address or a CIDR "
-				       "range such as 10.0.0.0/8", (int)len, text);
+			return err_set(e, ERR_CONFIG,
+				       "\"%.*s\" is not an IP address or a CIDR "
+				       "range such as 10.0.0.0/8",
+				       (int)len, text);
 		list->n++;
 		text += len;
 	}

@@ -11,10 +11,8 @@ struct list {
 	struct list *next, *prev;
 };
 
-#define container_of(ptr, type, member)                                        \
-	((type *)(void *)((char *)(ptr) - offsetof(type, member)))
-#define LIST_FOREACH(it, head)                                                 \
-	for (struct list *it = (head)->next; it != (head); it = it->next)
+#define container_of(ptr, type, member) ((type *)(void *)((char *)(ptr) - offsetof(type, member)))
+#define LIST_FOREACH(it, head) for (struct list *it = (head)->next; it != (head); it = it->next)
 /* `it` may be removed inside */
 #define LIST_FOREACH_SAFE(it, head)                                            \
 	for (struct list *it = (head)->next, *it##_n = it->next; it != (head); \

@@ -39,9 +39,8 @@ void log_event(enum log_level level, const char *event, const char *fmt, ...)
 	sec = (time_t)(ms / 1000);
 	gmtime_r(&sec, &tm);
 	n = strftime(line, sizeof line, "ts=%Y-%m-%dT%H:%M:%S", &tm);
-	n += (size_t)snprintf(line + n, sizeof line - n,
-			      ".%03dZ level=%s event=%s ", (int)(ms % 1000),
-			      names[level], event);
+	n += (size_t)snprintf(line + n, sizeof line - n, ".%03dZ level=%s event=%s ",
+			      (int)(ms % 1000), names[level], event);
 	va_start(ap, fmt);
 	vsnprintf(line + n, sizeof line - n - 1, fmt, ap);
 	va_end(ap);

@@ -48,7 +48,7 @@ static void map_grow(struct map *m)
 	m->cap = old.cap ? old.cap * 2 : 16;
 	m->slots = xcalloc(m->cap, sizeof *m->slots);
 	MAP_FOREACH(s, &old)
-	*map_find(m, s->key) = *s;
+		*map_find(m, s->key) = *s;
 	free(old.slots);
 }
 
@@ -77,8 +77,7 @@ void *map_del(struct map *m, uint64_t key)
 	if (!m->cap || !(old = (s = map_find(m, key))->val))
 		return NULL;
 	hole = (size_t)(s - m->slots);
-	for (i = (hole + 1) & (m->cap - 1); m->slots[i].val;
-	     i = (i + 1) & (m->cap - 1)) {
+	for (i = (hole + 1) & (m->cap - 1); m->slots[i].val; i = (i + 1) & (m->cap - 1)) {
 		size_t home = map_home(m, m->slots[i].key);
 
 		/* may move back unless its home lies behind the hole */

@@ -27,9 +27,8 @@ void *map_del(struct map *m, uint64_t key);
 /* Some value, NULL when there is none: for taking all out one by one. */
 void *map_any(const struct map *m);
 
-#define MAP_FOREACH(slot, m)                                                   \
-	for (struct map_slot *slot = (m)->slots;                               \
-	     (m)->cap && slot < (m)->slots + (m)->cap; slot++)                 \
+#define MAP_FOREACH(slot, m)                                                                       \
+	for (struct map_slot *slot = (m)->slots; (m)->cap && slot < (m)->slots + (m)->cap; slot++) \
 		if (slot->val)
 
 #endif

@@ -41,8 +41,8 @@ static struct hist *hist_of(enum metric m)
 {
 	switch (m) {
 #undef X_HISTOGRAM
-#define X_HISTOGRAM(id)                                                        \
-	case id:                                                               \
+#define X_HISTOGRAM(id) \
+	case id:        \
 		return &hists[H_##id];
 #define X(kind, id, name, help, label) X_##kind(id)
 #include "base/metric.tbl"
@@ -141,11 +141,9 @@ static void put_hist(struct buf *out, const char *name, const struct hist *live)
 	 * the count, so that buckets and count agree. */
 	h.count = hist_below_pow2(&h, 64);
 	for (b = 6; b <= 24; b++)
-		buf_printf(out, "quipu_%s_bucket{le=\"%.6f\"} %" PRIu64 "\n",
-			   name, (double)(1u << b) / 1e6,
-			   hist_below_pow2(&h, b));
-	buf_printf(out, "quipu_%s_bucket{le=\"+Inf\"} %" PRIu64 "\n", name,
-		   h.count);
+		buf_printf(out, "quipu_%s_bucket{le=\"%.6f\"} %" PRIu64 "\n", name,
+			   (double)(1u << b) / 1e6, hist_below_pow2(&h, b));
+	buf_printf(out, "quipu_%s_bucket{le=\"+Inf\"} %" PRIu64 "\n", name, h.count);
 	buf_printf(out, "quipu_%s_sum %.6f\nquipu_%s_count %" PRIu64 "\n", name,
 		   (double)h.sum / 1e6, name, h.count);
 }
@@ -162,21 +160,17 @@ void metric_render(struct buf *out, bool openmetrics)
 		const char *total = rows[m].kind == COUNTER ? "_total" : "";
 		const char *family = openmetrics ? "" : total;
 
-		buf_printf(out, "# HELP quipu_%s%s %s.\n", name, family,
-			   rows[m].help);
-		buf_printf(out, "# TYPE quipu_%s%s %s\n", name, family,
-			   kinds[rows[m].kind]);
+		buf_printf(out, "# HELP quipu_%s%s %s.\n", name, family, rows[m].help);
+		buf_printf(out, "# TYPE quipu_%s%s %s\n", name, family, kinds[rows[m].kind]);
 		if (rows[m].kind == HISTOGRAM) {
 			put_hist(out, name, hist_of((enum metric)m));
 		} else if (*rows[m].label) {
 			struct label_set *s = &label_sets[m];
 
 			for (i = 0; i < s->n; i++) {
-				buf_printf(out, "quipu_%s%s{%s=\"", name, total,
-					   rows[m].label);
+				buf_printf(out, "quipu_%s%s{%s=\"", name, total, rows[m].label);
 				put_label(out, s->text[i]);
-				buf_printf(out, "\"} %" PRIu64 "\n",
-					   s->value[i]);
+				buf_printf(out, "\"} %" PRIu64 "\n", s->value[i]);
 			}
 		} else {
 			buf_printf(out, "quipu_%s%s %" PRIu64 "\n", name, total,
@@ -197,6 +191,6 @@ void metric_doc(FILE *f)
 		   "| metric | kind | label | meaning |\n|---|---|---|---|\n");
 	for (m = 0; m < METRIC_END; m++)
 		fprintf(f, "| quipu_%s%s | %s | %s | %s |\n", rows[m].name,
-			rows[m].kind == COUNTER ? "_total" : "",
-			kinds[rows[m].kind], rows[m].label, rows[m].help);
+			rows[m].kind == COUNTER ? "_total" : "", kinds[rows[m].kind], rows[m].label,
+			rows[m].help);
 }

@@ -25,8 +25,7 @@ extern uint64_t metric_values[METRIC_END];
 /* Counters and gauges. */
 static inline void metric_add(enum metric m, uint64_t n)
 {
-	__atomic_store_n(&metric_values[m], metric_values[m] + n,
-			 __ATOMIC_RELAXED);
+	__atomic_store_n(&metric_values[m], metric_values[m] + n, __ATOMIC_RELAXED);
 }
 static inline void metric_set(enum metric m, uint64_t v)
 {

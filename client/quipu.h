@@ -40,48 +40,52 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define CLIENT_SPAN 32           /* protocol.md 7 */
-#define CLIENT_OUTBOX_MAX 65536  /* unsettled sends; then ERR_FULL */
+#define CLIENT_SPAN 32			     /* protocol.md 7 */
+#define CLIENT_OUTBOX_MAX 65536		     /* unsettled sends; then ERR_FULL */
 #define CLIENT_OUTBOX_BYTES_MAX (256u << 20) /* their bodies; then ERR_FULL */
-#define CLIENT_WINDOW 256        /* default flow window, records */
+#define CLIENT_WINDOW 256		     /* default flow window, records */
 #define CLIENT_GATEWAYS_MAX 8
-#define CLIENT_TOKEN_MAX 2048    /* bytes of an access token */
-#define CLIENT_FETCHES_MAX 4     /* unanswered client_fetch(); then ERR_FULL */
+#define CLIENT_TOKEN_MAX 2048	 /* bytes of an access token */
+#define CLIENT_FETCHES_MAX 4	 /* unanswered client_fetch(); then ERR_FULL */
 #define CLIENT_RECV_DELAY_MS 200 /* an ack waits so long for company */
 #define CLIENT_BACKOFF_MIN_MS 500
 #define CLIENT_BACKOFF_MAX_MS 60000
 #define CLIENT_LIVE_RESET_MS 10000 /* so long LIVE: the backoff starts anew */
-#define CLIENT_DIAL_MS 10000     /* connect, upgrade, welcome: each */
+#define CLIENT_DIAL_MS 10000	   /* connect, upgrade, welcome: each */
 #define CLIENT_PONG_MS 10000
-#define CLIENT_RESEND_MS 20000   /* no answer to a send so long: again */
-#define CLIENT_RETRY_MIN_MS 200  /* a send that was refused for now: again after */
+#define CLIENT_RESEND_MS 20000	  /* no answer to a send so long: again */
+#define CLIENT_RETRY_MIN_MS 200	  /* a send that was refused for now: again after */
 #define CLIENT_RETRY_MAX_MS 15000 /* this, doubled each time */
-#define CLIENT_MENDS_MAX 8       /* so often a parcel is made anew for other devices */
-#define CLIENT_WATCH_MAX 200     /* accounts of client_watch() */
-#define CLIENT_DRAIN_MS 10000    /* from goodbye to our close */
-#define CLIENT_ANGRY_MS 30000    /* after close 1008 or 1011 this is added */
+#define CLIENT_MENDS_MAX 8	  /* so often a parcel is made anew for other devices */
+#define CLIENT_WATCH_MAX 200	  /* accounts of client_watch() */
+#define CLIENT_DRAIN_MS 10000	  /* from goodbye to our close */
+#define CLIENT_ANGRY_MS 30000	  /* after close 1008 or 1011 this is added */
 
 enum client_state {
-	CLIENT_IDLE, CLIENT_DIAL, CLIENT_HELLO, CLIENT_CATCHUP, CLIENT_LIVE,
+	CLIENT_IDLE,
+	CLIENT_DIAL,
+	CLIENT_HELLO,
+	CLIENT_CATCHUP,
+	CLIENT_LIVE,
 	CLIENT_STOPPED
 };
 const char *client_state_name(enum client_state st);
 
 enum client_event_type {
-	CLIENT_EV_STATE,    /* state; reason when it stopped or closed */
-	CLIENT_EV_RECORD,   /* record: the next of the inbox */
-	CLIENT_EV_SETTLED,  /* settled: an outbox entry ended */
-	CLIENT_EV_HOLE,     /* from..to: numbers that will not come */
-	CLIENT_EV_PAGE,     /* answer to client_fetch(): records */
-	CLIENT_EV_HINT,     /* hint: somebody is here, or typing; nobody repeats it */
+	CLIENT_EV_STATE,   /* state; reason when it stopped or closed */
+	CLIENT_EV_RECORD,  /* record: the next of the inbox */
+	CLIENT_EV_SETTLED, /* settled: an outbox entry ended */
+	CLIENT_EV_HOLE,	   /* from..to: numbers that will not come */
+	CLIENT_EV_PAGE,	   /* answer to client_fetch(): records */
+	CLIENT_EV_HINT,	   /* hint: somebody is here, or typing; nobody repeats it */
 };
 
 struct client_hint {
 	uint64_t account, group;
-	char kind[33];          /* "typing"; empty: it is about presence: */
-	uint32_t ttl_s;         /* and good for so long */
+	char kind[33];	/* "typing"; empty: it is about presence: */
+	uint32_t ttl_s; /* and good for so long */
 	bool here;
-	uint64_t last_ms;       /* away: when it was here, to the minute; 0: not said */
+	uint64_t last_ms; /* away: when it was here, to the minute; 0: not said */
 };
 
 struct client_event {
@@ -101,12 +105,12 @@ struct client_event {
 
 struct client_config {
 	uint64_t account;
-	uint32_t device;        /* for the owner's eyes; the token names it */
-	const char *token;      /* copied, as are the next two */
+	uint32_t device;   /* for the owner's eyes; the token names it */
+	const char *token; /* copied, as are the next two */
 	const char *agent;
 	const char *const *gateways; /* ws://host:port or wss://host:port */
-	unsigned n_gateways;    /* 1..CLIENT_GATEWAYS_MAX; 0 in message mode */
-	uint32_t window;        /* 0: CLIENT_WINDOW */
+	unsigned n_gateways;	     /* 1..CLIENT_GATEWAYS_MAX; 0 in message mode */
+	uint32_t window;	     /* 0: CLIENT_WINDOW */
 	/* No HTTP and no WebSocket frames: the owner moves whole messages with
 	 * client_on_message() and client_next_message(). */
 	bool message_mode;
@@ -123,24 +127,22 @@ struct client_config {
 
 struct client;
 
-int client_open(struct client **out, const struct client_config *cfg,
-		struct err *e);
+int client_open(struct client **out, const struct client_config *cfg, struct err *e);
 void client_free(struct client *c);
 
 /* What the user wants to say. */
 struct client_draft {
 	uint64_t to;
-	uint8_t cls;            /* 1 message, 2 receipt ... protocol.md 9 */
+	uint8_t cls; /* 1 message, 2 receipt ... protocol.md 9 */
 	uint32_t ttl, flags;
-	bool sealed;            /* the body is for the cipher, which made it */
+	bool sealed; /* the body is for the cipher, which made it */
 	const void *body;
-	size_t body_len;        /* <= CLIENT_BODY_MAX; sealed: CLIENT_SEALED_MAX */
-	const uint8_t *mid;     /* NULL: made here */
+	size_t body_len;    /* <= CLIENT_BODY_MAX; sealed: CLIENT_SEALED_MAX */
+	const uint8_t *mid; /* NULL: made here */
 };
 /* Put into the outbox.  0 and *seq; ERR_FULL, ERR_TOO_LARGE, ERR_INVALID; the
  * store's errors. */
-int client_send(struct client *c, const struct client_draft *d, uint64_t *seq,
-		struct err *e);
+int client_send(struct client *c, const struct client_draft *d, uint64_t *seq, struct err *e);
 /* For the cipher's owner: keys for sends to this account are there, or it is known that
  * there are none; 0: for all that wait. */
 void client_keys_ready(struct client *c, uint64_t to);
@@ -149,8 +151,7 @@ void client_open_late(struct client *c, const struct client_letter *l);
 /* Read a page of the inbox; moves nothing.  before = 0: from cursor + 1 on.
  * ERR_UNAVAILABLE unless CATCHUP or LIVE.  CLIENT_EV_PAGE answers (with `reason`
  * when the gateway refused); a connection that is lost takes the answer along. */
-int client_fetch(struct client *c, uint64_t cursor, uint64_t before,
-		 uint32_t limit, struct err *e);
+int client_fetch(struct client *c, uint64_t cursor, uint64_t before, uint32_t limit, struct err *e);
 /* Whose presence is told from now on, in place of the list before. */
 void client_watch(struct client *c, const uint64_t *accounts, unsigned n);
 /* The app is in front, or not (any more): what others see of this account. */

@@ -138,10 +138,14 @@ struct cmd cmd_node_of(enum node_op op, const struct member *m)
 {
 	struct cmd c = { .type = CMD_NODE_SET };
 
-	c.node = (struct cmd_node){ .op = op, .expect = m->version, .id = m->id,
+	c.node = (struct cmd_node){ .op = op,
+				    .expect = m->version,
+				    .id = m->id,
 				    .successor = m->successor,
-				    .state = m->state, .disk_id = m->disk_id,
-				    .address = m->address, .rack = m->rack,
+				    .state = m->state,
+				    .disk_id = m->disk_id,
+				    .address = m->address,
+				    .rack = m->rack,
 				    .address_len = (uint32_t)strlen(m->address),
 				    .rack_len = (uint32_t)strlen(m->rack) };
 	return c;
@@ -247,9 +251,8 @@ static int send_decode(struct cmd_send *s, struct cursor *c, struct err *e)
 	s->body_len = (uint32_t)n;
 	if (c->bad)
 		return err_set(e, ERR_FORMAT, "send: cut short or out of range");
-	if (!s->to || !s->from || !s->device || !s->seq || s->part > 1 ||
-	    s->cls > 7 || s->after >= s->seq ||
-	    (s->part == 1 && s->to != s->from))
+	if (!s->to || !s->from || !s->device || !s->seq || s->part > 1 || s->cls > 7 ||
+	    s->after >= s->seq || (s->part == 1 && s->to != s->from))
 		return err_set(e, ERR_FORMAT,
 			       "send: to, from, device, seq, after, part or "
 			       "class is out of range");
@@ -346,9 +349,8 @@ static void node_decode(struct cmd_node *n, struct cursor *in)
 	n->rack = (const char *)cursor_lv(in, PLACE_RACK_MAX, &len);
 	n->rack_len = (uint32_t)len;
 	in->bad |= !member_rack_ok(n->rack, len);
-	in->bad |= n->op < NODE_SET || n->op > NODE_REPLACE || !n->id ||
-		   n->id > MEMBER_ID_MAX || n->successor > MEMBER_ID_MAX ||
-		   (unsigned)n->state >= PLACE_STATES;
+	in->bad |= n->op < NODE_SET || n->op > NODE_REPLACE || !n->id || n->id > MEMBER_ID_MAX ||
+		   n->successor > MEMBER_ID_MAX || (unsigned)n->state >= PLACE_STATES;
 }
 
 static void family_decode(struct cmd *c, struct cursor *in)
@@ -410,18 +412,15 @@ int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e)
 		family_decode(c, &in);
 		break;
 	default:
-		return err_set(e, ERR_FORMAT, "unknown command type %d",
-			       (int)c->type);
+		return err_set(e, ERR_FORMAT, "unknown command type %d", (int)c->type);
 	}
 	if (rv)
 		return rv;
 	if (!cursor_done(&in))
-		return err_set(e, ERR_FORMAT,
-			       "command type %d: wrong length or range",
+		return err_set(e, ERR_FORMAT, "command type %d: wrong length or range",
 			       (int)c->type);
-	if (c->type != CMD_SEND && c->type != CMD_META_INIT &&
-	    c->type != CMD_FEATURE && c->type != CMD_NODE_SET &&
-	    c->type != CMD_RETAIN && !c->account)
+	if (c->type != CMD_SEND && c->type != CMD_META_INIT && c->type != CMD_FEATURE &&
+	    c->type != CMD_NODE_SET && c->type != CMD_RETAIN && !c->account)
 		return err_set(e, ERR_FORMAT, "account id 0");
 	return 0;
 }
@@ -537,10 +536,10 @@ static bool devices_decode(struct result *r, uint64_t bits)
 void result_encode(struct buf *out, const struct result *r)
 {
 	const uint64_t v[] = {
-		(uint64_t)r->status, r->dup, r->lamport, r->stamp, r->offset,
-		r->time_ms, r->n, r->shard, r->device, r->inbox_end,
-		r->inbox_oldest, r->cursor, r->epoch, low_devices(r), r->n_devices,
-		r->n_records, r->complete, r->next,
+		(uint64_t)r->status, r->dup,	  r->lamport, r->stamp,	      r->offset,
+		r->time_ms,	     r->n,	  r->shard,   r->device,      r->inbox_end,
+		r->inbox_oldest,     r->cursor,	  r->epoch,   low_devices(r), r->n_devices,
+		r->n_records,	     r->complete, r->next,
 	};
 	struct buf high = BUF_INIT;
 	uint32_t mask = 0, i;
@@ -573,8 +572,8 @@ int result_decode(struct result *r, const uint8_t *p, size_t n, struct err *e)
 		v[i] = mask & (1u << i) ? cursor_varint(&in) : 0;
 	if (mask & (1u << 31))
 		r->records = cursor_lv(&in, RESULT_RECORDS_MAX, &r->records_len);
-	if (!cursor_done(&in) || (mask & ~(uint64_t)0x8003ffff) ||
-	    v[0] > INT32_MAX || v[13] > UINT32_MAX)
+	if (!cursor_done(&in) || (mask & ~(uint64_t)0x8003ffff) || v[0] > INT32_MAX ||
+	    v[13] > UINT32_MAX)
 		return err_set(e, ERR_FORMAT, "malformed result");
 	r->status = (int)v[0];
 	r->dup = v[1];

@@ -15,8 +15,7 @@ static uint64_t percent(uint64_t total, unsigned points)
 
 uint64_t level_reserve(const struct level_config *c, uint64_t total)
 {
-	return c->reserve < total / LEVEL_RESERVE_PART ? c->reserve
-						       : total / LEVEL_RESERVE_PART;
+	return c->reserve < total / LEVEL_RESERVE_PART ? c->reserve : total / LEVEL_RESERVE_PART;
 }
 
 uint64_t level_begin(const struct level_config *c, enum level l, uint64_t total)
@@ -34,8 +33,7 @@ uint64_t level_begin(const struct level_config *c, enum level l, uint64_t total)
 	return room > reserve ? room : reserve;
 }
 
-enum level level_of(const struct level_config *c, enum level was, uint64_t left,
-		    uint64_t total)
+enum level level_of(const struct level_config *c, enum level was, uint64_t left, uint64_t total)
 {
 	enum level l;
 

@@ -22,7 +22,7 @@ enum level { LEVEL_OK, LEVEL_WARN, LEVEL_REFUSE, LEVEL_READONLY };
 
 struct level_config {
 	unsigned warn, refuse, readonly; /* percent used; 0 or 100: never */
-	uint64_t reserve;                /* bytes; 0: none */
+	uint64_t reserve;		 /* bytes; 0: none */
 };
 
 const char *level_name(enum level l); /* "refuse"; "?" of a foreign number */
@@ -31,8 +31,7 @@ uint64_t level_reserve(const struct level_config *c, uint64_t total);
 /* Bytes that must be free below the level `l`. */
 uint64_t level_begin(const struct level_config *c, enum level l, uint64_t total);
 /* The level of a disk that was at `was`. */
-enum level level_of(const struct level_config *c, enum level was, uint64_t left,
-		    uint64_t total);
+enum level level_of(const struct level_config *c, enum level was, uint64_t left, uint64_t total);
 /* What a leader goes by: the least level such that a majority of the n voters is at
  * it or below, for a commit needs no more.  Sorts v.  n is 1 or more. */
 enum level level_median(enum level *v, unsigned n);

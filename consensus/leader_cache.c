@@ -29,8 +29,7 @@ uint64_t lead_known(const struct shard *s, uint64_t *term)
 
 static bool is_up(struct node *n, uint64_t peer)
 {
-	return n->env.net && peer && peer != n->cfg.id &&
-	       n->env.net->ops->is_up(n->env.net, peer);
+	return n->env.net && peer && peer != n->cfg.id && n->env.net->ops->is_up(n->env.net, peer);
 }
 
 /* The next one that is up, after the one asked last; it stays until it says no. */
@@ -97,8 +96,7 @@ static void tell_all(struct node *n, uint64_t peer)
 	buf_clear(&n->scratch);
 	buf_u8(&n->scratch, MSG_LEADS);
 	for (i = 0; i < n->n_shards; i++)
-		if (shard_works(&n->shards[i]) &&
-		    n->shards[i].role == GROUP_LEADER)
+		if (shard_works(&n->shards[i]) && n->shards[i].role == GROUP_LEADER)
 			row(&n->scratch, i, n->cfg.id, n->shards[i].term);
 	n->leads_due[peer] = n->scratch.len > 1 && rpc_post(n, peer);
 }
@@ -148,8 +146,7 @@ static void slots_ask(struct node *n, uint64_t now_ms)
 {
 	unsigned i;
 
-	if (n->slots_epoch || shard_works(&n->shards[0]) || !n->env.net ||
-	    now_ms < n->slots_ask_ms)
+	if (n->slots_epoch || shard_works(&n->shards[0]) || !n->env.net || now_ms < n->slots_ask_ms)
 		return;
 	for (i = 1; i <= NET_NODE_MAX; i++) {
 		uint64_t peer = (n->slots_asked + i) % NET_NODE_MAX;
@@ -193,7 +190,8 @@ static void on_slots_are(struct node *n, uint64_t peer, struct cursor *c)
 
 		err_set(&e, ERR_CONFIG,
 			"node %" PRIu64 " has %u shards, the configuration "
-			"(shards.count) says %u", peer, shards, n->n_shards);
+			"(shards.count) says %u",
+			peer, shards, n->n_shards);
 		node_fatal(n, &e);
 		return;
 	}
@@ -206,8 +204,7 @@ static void on_slots_are(struct node *n, uint64_t peer, struct cursor *c)
 	n->woken = true;
 }
 
-bool lead_on_message(struct node *n, uint64_t peer, uint8_t type,
-		     struct cursor *c)
+bool lead_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c)
 {
 	switch (type) {
 	case MSG_LEADS:
@@ -243,14 +240,12 @@ void lead_on_down(struct node *n, uint64_t peer)
 
 /* ---- leadership spread -------------------------------------------------------------- */
 
-bool node_peer_fit(struct node *n, struct shard *s, uint64_t peer,
-		   uint64_t now_ms, uint64_t up_ms)
+bool node_peer_fit(struct node *n, struct shard *s, uint64_t peer, uint64_t now_ms, uint64_t up_ms)
 {
 	struct group_info gi;
 	unsigned i;
 
-	if (!n->up_since_ms[peer] || n->leaving[peer] ||
-	    now_ms - n->up_since_ms[peer] < up_ms)
+	if (!n->up_since_ms[peer] || n->leaving[peer] || now_ms - n->up_since_ms[peer] < up_ms)
 		return false;
 	group_info(s->group, &gi);
 	for (i = 0; i < gi.n_voters; i++)
@@ -299,8 +294,7 @@ static void leaders_spread(struct node *n, uint64_t now_ms)
 		struct shard *s = &n->shards[i];
 		uint64_t to;
 
-		if (!shard_works(s) || s->role != GROUP_LEADER ||
-		    now_ms < s->handover_ms)
+		if (!shard_works(s) || s->role != GROUP_LEADER || now_ms < s->handover_ms)
 			continue;
 		to = better_place(n, s, now_ms);
 		if (!to)

@@ -9,13 +9,15 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define TICK_MS 20          /* grid of timers: heartbeats of all shards leave
+#define TICK_MS \
+	20 /* grid of timers: heartbeats of all shards leave
 			       in one write per peer */
 #define STOP_MAX_MS 5000
 #define HOLDS_MS 1000
 #define TURN_ROUNDS_MAX 16
 #define TURN_READ_MAX (512u << 10) /* read cost after which no further round starts */
-#define TURN_APPLY_MAX (8u << 20) /* bytes; then sockets and timers have a look:
+#define TURN_APPLY_MAX \
+	(8u << 20) /* bytes; then sockets and timers have a look:
 			       a node that replays must not fall silent */
 
 void node_fatal(struct node *n, const struct err *e)
@@ -23,8 +25,7 @@ void node_fatal(struct node *n, const struct err *e)
 	if (n->dead)
 		return;
 	n->dead = true;
-	log_event(LOG_ERROR, "fatal", "code=%s why=%s", err_name(e->code),
-		  log_quote(e->msg));
+	log_event(LOG_ERROR, "fatal", "code=%s why=%s", err_name(e->code), log_quote(e->msg));
 	n->env.fatal(n->env.fatal_arg, e);
 }
 
@@ -56,8 +57,7 @@ void node_call_finish(struct node *n, struct node_call *c, int status)
 	n->done_tail = &cp->next;
 }
 
-void node_call_result(struct node *n, struct node_call *c,
-		      const struct result *r)
+void node_call_result(struct node *n, struct node_call *c, const struct result *r)
 {
 	n->calls--;
 	c->cb(c, 0, r);
@@ -85,8 +85,7 @@ static bool calls_done(struct node *n)
 	return did;
 }
 
-static struct shard *call_shard(struct node *n, uint32_t shard,
-				struct node_call *c)
+static struct shard *call_shard(struct node *n, uint32_t shard, struct node_call *c)
 {
 	memset(c->priv, 0, sizeof c->priv);
 	n->woken = true;
@@ -99,8 +98,7 @@ static struct shard *call_shard(struct node *n, uint32_t shard,
 	return &n->shards[shard];
 }
 
-void node_propose(struct node *n, uint32_t shard, const struct cmd *cmd,
-		  struct node_call *c)
+void node_propose(struct node *n, uint32_t shard, const struct cmd *cmd, struct node_call *c)
 {
 	struct shard *s = call_shard(n, shard, c);
 
@@ -113,8 +111,7 @@ void node_propose(struct node *n, uint32_t shard, const struct cmd *cmd,
 		rpc_propose(n, s, cmd, c);
 }
 
-void node_query(struct node *n, uint32_t shard, const struct query *q,
-		struct node_call *c)
+void node_query(struct node *n, uint32_t shard, const struct query *q, struct node_call *c)
 {
 	struct shard *s = call_shard(n, shard, c);
 
@@ -156,13 +153,9 @@ void node_call_cancel(struct node *n, struct node_call *c)
 
 		cancel_waiters(&s->forming, c);
 		for (k = 0; k < s->fly_n; k++)
-			cancel_waiters(&s->inflight[(s->fly_head + k) %
-						    SHARD_INFLIGHT_MAX],
-				       c);
-		LIST_FOREACH(it, &s->reads)
-		{
-			struct read_wait *w =
-				container_of(it, struct read_wait, link);
+			cancel_waiters(&s->inflight[(s->fly_head + k) % SHARD_INFLIGHT_MAX], c);
+		LIST_FOREACH(it, &s->reads) {
+			struct read_wait *w = container_of(it, struct read_wait, link);
 
 			if (w->waiter.call == c)
 				w->waiter.call = NULL;
@@ -196,8 +189,8 @@ static bool subs_ended(struct node *n)
 	list_init(&n->ended);
 	while ((it = list_pop(&round))) {
 		struct sub_priv *sp = container_of(it, struct sub_priv, link);
-		struct node_sub *s = (struct node_sub *)(void *)((char *)sp -
-			offsetof(struct node_sub, priv));
+		struct node_sub *s =
+			(struct node_sub *)(void *)((char *)sp - offsetof(struct node_sub, priv));
 
 		did = true;
 		n->subs--;
@@ -220,8 +213,7 @@ void node_subscribe(struct node *n, uint32_t shard, struct node_sub *s)
 		rpc_subscribe(n, &n->shards[shard], s);
 }
 
-void node_sub_credit(struct node *n, struct node_sub *s, uint64_t acked,
-		     uint32_t window)
+void node_sub_credit(struct node *n, struct node_sub *s, uint64_t acked, uint32_t window)
 {
 	n->woken = true;
 	rpc_sub_state(n, s, acked, window, -1);
@@ -256,8 +248,7 @@ uint32_t node_shard_of(const struct node *n, uint64_t id)
 static int slots_load(struct node *n, struct err *e)
 {
 	uint32_t len, i;
-	const uint8_t *row = row_get(n->shards[0].store, T_META, "slots", 5,
-				     &len);
+	const uint8_t *row = row_get(n->shards[0].store, T_META, "slots", 5, &len);
 
 	if (!row)
 		return 0;
@@ -282,8 +273,7 @@ void node_slots_load(struct node *n)
 		feature_load(n);
 }
 
-static void meta_init_done(struct node_call *c, int status,
-			   const struct result *r)
+static void meta_init_done(struct node_call *c, int status, const struct result *r)
 {
 	struct node *n = c->arg;
 
@@ -299,8 +289,7 @@ static void meta_init(struct node *n, uint64_t now_ms)
 	struct cmd cmd = { .type = CMD_META_INIT, .shards = n->n_shards };
 	struct group_info raft;
 
-	if (n->slots_epoch || n->init_asked || s->role != GROUP_LEADER ||
-	    s->fly_n || s->forming.n)
+	if (n->slots_epoch || n->init_asked || s->role != GROUP_LEADER || s->fly_n || s->forming.n)
 		return;
 	/* An unapplied entry may already create the cluster. A second one, with a level
 	 * chosen while an older node is down, would stop that node. */
@@ -322,8 +311,7 @@ static void backlog_look(struct node *n)
 	if (!n->backlogged)
 		return;
 	n->backlogged = false;
-	MAP_FOREACH(slot, &n->peer_followers)
-	{
+	MAP_FOREACH(slot, &n->peer_followers) {
 		struct follower *f = slot->val;
 
 		shard_follower_wake(f->shard, f);
@@ -398,9 +386,8 @@ static bool work_waits(const struct node *n)
 
 uint64_t node_deadline_us(const struct node *n)
 {
-	uint64_t ms = n->tick_ms, jus, snap = snap_deadline_ms(n),
-		 retain = retain_deadline_ms(n), fan = fanout_deadline_ms(n),
-		 wake = wake_deadline_ms(n);
+	uint64_t ms = n->tick_ms, jus, snap = snap_deadline_ms(n), retain = retain_deadline_ms(n),
+		 fan = fanout_deadline_ms(n), wake = wake_deadline_ms(n);
 	uint32_t i;
 
 	if (work_waits(n))
@@ -430,8 +417,8 @@ static void checkpoints(struct node *n, uint64_t now_ms)
 		return;
 	for (i = 0; i < n->n_shards; i++)
 		if (shard_checkpoint_due(&n->shards[i], now_ms) &&
-		    (best == UINT32_MAX || n->shards[i].bytes_since_ckpt >
-						   n->shards[best].bytes_since_ckpt))
+		    (best == UINT32_MAX ||
+		     n->shards[i].bytes_since_ckpt > n->shards[best].bytes_since_ckpt))
 			best = i;
 	if (best != UINT32_MAX)
 		shard_checkpoint_start(&n->shards[best]);
@@ -446,8 +433,7 @@ static bool stop_may_end(const struct node *n, uint64_t now_ms)
 		return true;
 	for (i = 0; i < n->n_shards; i++)
 		if (shard_works(&n->shards[i]) &&
-		    ((n->shards[i].role == GROUP_LEADER &&
-		      shard_has_peers(&n->shards[i])) ||
+		    ((n->shards[i].role == GROUP_LEADER && shard_has_peers(&n->shards[i])) ||
 		     n->shards[i].stop_index > n->shards[i].durable_index))
 			return false;
 	return true;
@@ -462,8 +448,8 @@ static bool stop_is_done(struct node *n, uint64_t now_ms)
 		return false;
 	/* Entries that wait in a full ring for a leader that we no longer hear
 	 * would wait for ever: nobody was told that they are here. */
-	return journal_idle(n->journal) || (now_ms >= n->stop_deadline_ms &&
-					    journal_stalled(n->journal));
+	return journal_idle(n->journal) ||
+	       (now_ms >= n->stop_deadline_ms && journal_stalled(n->journal));
 }
 
 void node_tick(struct node *n)
@@ -539,8 +525,7 @@ void node_stop(struct node *n, void (*done)(void *arg), void *arg)
 	 * applied by now will do. */
 	for (i = 0; i < n->n_shards; i++)
 		if (shard_works(&n->shards[i]))
-			n->shards[i].stop_index =
-				store_meta(n->shards[i].store)->applied_index;
+			n->shards[i].stop_index = store_meta(n->shards[i].store)->applied_index;
 	if (n->env.net)
 		rpc_leaving(n, 0);
 	node_give_up(n, now_ms, n->n_shards);
@@ -574,8 +559,8 @@ static int open_shards(struct node *n, struct err *e)
 	return rv ? rv : replicas_settle(n, e);
 }
 
-int node_open(struct node **out, const struct node_config *cfg,
-	      const struct node_env *env, struct err *e)
+int node_open(struct node **out, const struct node_config *cfg, const struct node_env *env,
+	      struct err *e)
 {
 	struct node *n = xcalloc(1, sizeof *n);
 	uint32_t i;
@@ -585,9 +570,7 @@ int node_open(struct node **out, const struct node_config *cfg,
 	n->cfg = *cfg;
 	n->env = *env;
 	time_sync_open(n);
-	n->n_shards = cfg->shards	       ? cfg->shards
-		      : cfg->n_members > 1 || cfg->joined ? 64
-						  : 16;
+	n->n_shards = cfg->shards ? cfg->shards : cfg->n_members > 1 || cfg->joined ? 64 : 16;
 	AN(n->n_shards <= SHARDS_MAX && n->n_shards <= JOURNAL_SHARDS_MAX);
 	AN(cfg->batch_inflight <= SHARD_INFLIGHT_MAX);
 	/* Every replica must be able to apply what this one proposes.  A record
@@ -625,8 +608,8 @@ int node_open(struct node **out, const struct node_config *cfg,
 	if (!rv)
 		rv = members_open(n, e);
 	if (!rv)
-		rv = journal_open(&n->journal, env->disk, env->clock,
-				  &cfg->journal, journal_failed, n, e);
+		rv = journal_open(&n->journal, env->disk, env->clock, &cfg->journal, journal_failed,
+				  n, e);
 	if (rv)
 		n->n_shards = 0;
 	else

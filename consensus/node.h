@@ -28,8 +28,8 @@
 #include "log/meta/recovery_marker.h"
 #include "log/store/store.h"
 
-#define NODE_CALLS_MAX 65536  /* calls in flight through one node; then busy */
-#define NODE_SUBS_MAX 262144  /* subscriptions served by one node */
+#define NODE_CALLS_MAX 65536 /* calls in flight through one node; then busy */
+#define NODE_SUBS_MAX 262144 /* subscriptions served by one node */
 #define SLOTS 16384
 
 struct node;
@@ -45,9 +45,9 @@ struct node_config {
 	/* Where they wait for peers, to be entered in the meta shard (consensus/cluster/node_table.h);
 	 * all NULL: it has no table of nodes.  Read during node_open() only. */
 	const char *addresses[GROUP_VOTERS_MAX];
-	uint8_t disk_id[16];   /* of the data folder; zeros: not to be entered */
-	bool joined;           /* not a founder: it begins with no replica at all */
-	uint32_t shards;       /* 0: 16 for one member, 64 for more */
+	uint8_t disk_id[16]; /* of the data folder; zeros: not to be entered */
+	bool joined;	     /* not a founder: it begins with no replica at all */
+	uint32_t shards;     /* 0: 16 for one member, 64 for more */
 	unsigned election_ms, heartbeat_ms;
 	struct journal_config journal;
 	struct store_config store;
@@ -59,14 +59,14 @@ struct node_config {
 	struct retain_config retain;
 	uint64_t max_downtime_ms; /* see cluster_time_restore() */
 	struct scrub_config scrub;
-	uint64_t compare_ms;   /* leaders compare the replicas so often; 0: never */
+	uint64_t compare_ms; /* leaders compare the replicas so often; 0: never */
 	struct reconcile_config placement;
 	/* The folder's own, as nodemeta_open() found or made it: the node keeps the
 	 * level and the epoch in it.  node_id 0: there is none. */
 	struct nodemeta meta;
 	struct recovered recovered; /* its file; phase RECOVERED_NONE: there is none */
-	bool feature_auto;     /* this node, when it leads, raises the level */
-	uint32_t feature_max;  /* below FEATURE_MAX: behave like a program that knows
+	bool feature_auto;	    /* this node, when it leads, raises the level */
+	uint32_t feature_max;	    /* below FEATURE_MAX: behave like a program that knows
 				  no more (tests, emergencies); 0: FEATURE_MAX */
 };
 
@@ -74,10 +74,10 @@ struct node_env {
 	struct disk *disk;
 	const struct kv_ops *kv;
 	void *kv_arg;
-	struct net *net;       /* NULL on a single node */
+	struct net *net; /* NULL on a single node */
 	struct clock *clock;
 	struct rand *rand;
-	struct known *known;   /* disks of the peers; NULL: nobody looks at them */
+	struct known *known; /* disks of the peers; NULL: nobody looks at them */
 	/* A failed write or sync, a shard that met an unknown command: the
 	 * process must end.  Never returns control to the node in real life;
 	 * the simulator crashes the node. */
@@ -85,8 +85,8 @@ struct node_env {
 	void *fatal_arg;
 };
 
-int node_open(struct node **out, const struct node_config *cfg,
-	      const struct node_env *env, struct err *e);
+int node_open(struct node **out, const struct node_config *cfg, const struct node_env *env,
+	      struct err *e);
 /* The first half of an orderly stop: hand leaderships over, a few at a time, and
  * take none, while everything goes on; done() from node_tick() when this node leads
  * nothing and knows who does, after 5 s at the latest. */
@@ -124,11 +124,9 @@ struct node_call {
 	void *arg;
 	void *priv[8];
 };
-void node_propose(struct node *n, uint32_t shard, const struct cmd *cmd,
-		  struct node_call *c);
+void node_propose(struct node *n, uint32_t shard, const struct cmd *cmd, struct node_call *c);
 /* Linearizable: sees everything acked before the call. */
-void node_query(struct node *n, uint32_t shard, const struct query *q,
-		struct node_call *c);
+void node_query(struct node *n, uint32_t shard, const struct query *q, struct node_call *c);
 void node_call_cancel(struct node *n, struct node_call *c);
 
 /* ---- following an inbox ------------------------------------------------------ */
@@ -145,8 +143,8 @@ void node_call_cancel(struct node *n, struct node_call *c);
 struct node_sub {
 	uint64_t account;
 	uint32_t device;
-	uint32_t window;       /* records beyond `acked` that may be sent */
-	uint64_t from;         /* first number wanted; 0: after the kept cursor */
+	uint32_t window; /* records beyond `acked` that may be sent */
+	uint64_t from;	 /* first number wanted; 0: after the kept cursor */
 	/* When its session began (wall clock, ms), and whether it goes on after
 	 * its leader was lost.  A device has one live subscription: a new
 	 * session takes over always; one that goes on does not take over from a
@@ -164,8 +162,7 @@ struct node_sub {
 };
 void node_subscribe(struct node *n, uint32_t shard, struct node_sub *s);
 /* Move the flow window: everything <= acked was received; a new window size. */
-void node_sub_credit(struct node *n, struct node_sub *s, uint64_t acked,
-		     uint32_t window);
+void node_sub_credit(struct node *n, struct node_sub *s, uint64_t acked, uint32_t window);
 /* Do not send now / go on (socket buffer full / drained). */
 void node_sub_pause(struct node *n, struct node_sub *s, bool paused);
 /* The device's app is in front, or not any more (at first it is not). */
@@ -185,13 +182,13 @@ struct node_shard_info {
 	uint8_t root[32];
 	uint64_t durable_index;
 	uint32_t subs;
-	bool present;          /* a replica is here; else only raft.leader and
+	bool present; /* a replica is here; else only raft.leader and
 				  raft.term, as far as known */
 	bool faulty;
 	/* Of a faulty one: its journal is damaged, so it has to be replaced; else
 	 * it is being repaired: how far that is. */
 	bool amnesiac;
-	bool split;            /* it stopped because no majority holds the same */
+	bool split; /* it stopped because no majority holds the same */
 	char repair[12];
 	char why[160];
 };
@@ -205,8 +202,8 @@ struct node_info {
 	unsigned n_members;
 	uint32_t shards, present, led, faulty;
 	uint64_t calls, subs, dirty_bytes;
-	enum level level;                /* this node's disk */
-	uint64_t disk_free, disk_total;  /* bytes, at the last look */
+	enum level level;		/* this node's disk */
+	uint64_t disk_free, disk_total; /* bytes, at the last look */
 	struct journal_stats journal;
 };
 void node_info(struct node *n, struct node_info *out);
@@ -214,15 +211,14 @@ void node_info(struct node *n, struct node_info *out);
  * look (0 elsewhere). */
 struct node_retain_info {
 	bool enabled, leader;
-	uint64_t trimmed;      /* first record that is kept */
+	uint64_t trimmed; /* first record that is kept */
 	uint64_t records, segments, bytes;
 	uint64_t content, live, held;
 	uint64_t doomed, waiting; /* files to be removed, segments to be rewritten */
-	uint64_t freed;        /* bytes, since the start */
+	uint64_t freed;		  /* bytes, since the start */
 	uint64_t ttl_ms;
 };
-void node_retain_info(struct node *n, uint32_t shard,
-		      struct node_retain_info *out);
+void node_retain_info(struct node *n, uint32_t shard, struct node_retain_info *out);
 /* What has to be done at the origin of media, of a shard that this node leads and knows all
  * of; false: it does not (media/cdn/origin.h). */
 bool node_media_todo(struct node *n, uint32_t shard, struct media_todos *out);
@@ -241,11 +237,11 @@ int node_believe(struct node *n, uint32_t shard, struct err *e);
  * ERR_INVALID: it is damaged already. */
 int node_scrub(struct node *n, uint32_t shard, struct err *e);
 struct node_scrub_info {
-	bool waits, runs;      /* asked for and not over; being read */
-	uint64_t bytes, ms;    /* of the pass that runs, else bytes of the last one */
-	uint64_t records, of;  /* checked, and how many there are; 0: not known just now */
-	uint64_t ended_s;      /* Unix time of the last one's end; 0: none */
-	bool found;            /* it found damage */
+	bool waits, runs;     /* asked for and not over; being read */
+	uint64_t bytes, ms;   /* of the pass that runs, else bytes of the last one */
+	uint64_t records, of; /* checked, and how many there are; 0: not known just now */
+	uint64_t ended_s;     /* Unix time of the last one's end; 0: none */
+	bool found;	      /* it found damage */
 };
 void node_scrub_info(struct node *n, uint32_t shard, struct node_scrub_info *out);
 /* The same for the files that are no shard's.  `why`: what was found last, in this pass
@@ -284,11 +280,10 @@ struct node_change_call {
 	void (*cb)(struct node_change_call *c, int status, const char *why);
 	void *arg;
 };
-void node_change(struct node *n, uint32_t shard, enum group_change_op op,
-		 uint64_t id, bool to_one, struct node_change_call *c);
+void node_change(struct node *n, uint32_t shard, enum group_change_op op, uint64_t id, bool to_one,
+		 struct node_change_call *c);
 /* Hand leadership over to a voter. */
-void node_transfer_to(struct node *n, uint32_t shard, uint64_t to,
-		      struct node_change_call *c);
+void node_transfer_to(struct node *n, uint32_t shard, uint64_t to, struct node_change_call *c);
 /* Orders of an operator, from any node: they go to the meta shard's leader, which
  * forgets them when it leads it no more (consensus/cluster/reconcile.h).  0: it has taken the order, and
  * the rest shows in the shards' members.  ERR_BUSY: another move of the shard is under
@@ -299,12 +294,12 @@ void node_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to,
 void node_balance(struct node *n, struct node_change_call *c);
 
 struct node_feature_info {
-	uint32_t level;        /* in force, as this node knows it (consensus/cluster/feature.h) */
-	uint32_t max;          /* of this node's program */
-	uint32_t possible;     /* of all members: what `raise` can reach */
-	uint32_t epoch;        /* of the history: what clients are told */
+	uint32_t level;	   /* in force, as this node knows it (consensus/cluster/feature.h) */
+	uint32_t max;	   /* of this node's program */
+	uint32_t possible; /* of all members: what `raise` can reach */
+	uint32_t epoch;	   /* of the history: what clients are told */
 	bool automatic;
-	uint64_t lacking;      /* bits of members that hold `possible` down: not up, or
+	uint64_t lacking;		 /* bits of members that hold `possible` down: not up, or
 				  older than this node */
 	uint32_t peer_max[NET_NODE_MAX]; /* 0: not heard */
 };
@@ -313,17 +308,17 @@ void node_feature_info(struct node *n, struct node_feature_info *out);
 
 struct snap_manifest;
 struct node_backup_info {
-	uint32_t incarnation;  /* of the folder with the files */
+	uint32_t incarnation;		      /* of the folder with the files */
 	const struct snap_manifest *manifest; /* borrowed until the next turn */
-	const uint8_t *bytes;  /* the same, encoded */
+	const uint8_t *bytes;		      /* the same, encoded */
 	size_t len;
 };
 /* A snapshot of this node's replica as of `index` or later (QUERY_MARK says which
  * index has what was acknowledged before it): 0, and its files stay as they are until
  * node_backup_end() or 30 s without another call of this; ERR_AGAIN: ask again soon;
  * ERR_NOT_FOUND: no sound replica here; ERR_NOSPACE, ERR_UNAVAILABLE. */
-int node_backup(struct node *n, uint32_t shard, uint64_t index,
-		struct node_backup_info *out, struct err *e);
+int node_backup(struct node *n, uint32_t shard, uint64_t index, struct node_backup_info *out,
+		struct err *e);
 void node_backup_end(struct node *n, uint32_t shard);
 
 /* Whether this folder goes on without a majority that was lost for good; an operator

@@ -112,8 +112,8 @@ void node_disk_heard(struct node *n, uint64_t peer, unsigned l)
 		l = LEVEL_READONLY;
 	if (n->peer_level[peer] == l)
 		return;
-	log_event(LOG_INFO, "peer_disk_level", "peer=%" PRIu64 " level=%s was=%s",
-		  peer, level_name((enum level)l), level_name(n->peer_level[peer]));
+	log_event(LOG_INFO, "peer_disk_level", "peer=%" PRIu64 " level=%s was=%s", peer,
+		  level_name((enum level)l), level_name(n->peer_level[peer]));
 	n->peer_level[peer] = (enum level)l;
 	node_disk_judge(n);
 }
@@ -153,11 +153,10 @@ void node_disk_look(struct node *n)
 		return;
 	l = level_of(&n->cfg.level, n->level, left, n->disk_total);
 	if (l != n->level)
-		log_event(l >= LEVEL_REFUSE ? LOG_ERROR
-			  : l == LEVEL_WARN ? LOG_WARN
-					    : LOG_INFO,
-			  "disk_level",
-			  "level=%s was=%s free=%" PRIu64 " total=%" PRIu64,
+		log_event(l >= LEVEL_REFUSE ? LOG_ERROR :
+			  l == LEVEL_WARN   ? LOG_WARN :
+					      LOG_INFO,
+			  "disk_level", "level=%s was=%s free=%" PRIu64 " total=%" PRIu64,
 			  level_name(l), level_name(n->level), left, n->disk_total);
 	n->level = l;
 	n->disk_free = left;
@@ -168,8 +167,7 @@ void node_disk_look(struct node *n)
 	/* New journal files leave the disk above `readonly`: what is below that is
 	 * for what is committed, for rows and votes. */
 	least = level_begin(&n->cfg.level, LEVEL_READONLY, n->disk_total);
-	journal_limit(n->journal, left > least ? left - least : 0,
-		      l < LEVEL_READONLY);
+	journal_limit(n->journal, left > least ? left - least : 0, l < LEVEL_READONLY);
 	tell(n);
 	/* Also when nothing changed here: voters come and go. */
 	node_disk_judge(n);

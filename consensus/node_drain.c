@@ -47,8 +47,7 @@ static unsigned leaders_left(const struct node *n)
 	uint32_t i;
 
 	for (i = 0; i < n->n_shards; i++)
-		left += shard_works(&n->shards[i]) &&
-			shard_has_peers(&n->shards[i]) &&
+		left += shard_works(&n->shards[i]) && shard_has_peers(&n->shards[i]) &&
 			(n->shards[i].role == GROUP_LEADER || !n->shards[i].leader);
 	return left;
 }
@@ -74,8 +73,8 @@ void node_leave_look(struct node *n, uint64_t now_ms)
 		return;
 	}
 	n->left = NULL;
-	log_event(rest ? LOG_WARN : LOG_INFO, "handed_over",
-		  "left=%u ms=%" PRIu64, rest, now_ms - n->left_begun_ms);
+	log_event(rest ? LOG_WARN : LOG_INFO, "handed_over", "left=%u ms=%" PRIu64, rest,
+		  now_ms - n->left_begun_ms);
 	left(n->left_arg);
 }
 

@@ -28,8 +28,8 @@ enum lead_message {
 
 /* What consensus/replica/replica.c keeps. */
 struct replicas {
-	struct replicameta m;   /* as it is to be */
-	uint64_t durable;       /* generation on the disk */
+	struct replicameta m; /* as it is to be */
+	uint64_t durable;     /* generation on the disk */
 	bool writing;
 	uint64_t retry_ms;
 	struct disk_work work;
@@ -55,7 +55,7 @@ enum change_message {
 #define REMOTE_SLOTS_MAX (1u << 20)
 
 struct remote {
-	void *what;       /* node_call or node_sub; NULL: free */
+	void *what; /* node_call or node_sub; NULL: free */
 	uint64_t peer;
 	uint32_t gen;
 	uint32_t next_free;
@@ -90,17 +90,17 @@ struct node {
 
 	struct members_node *members;
 	struct placing *placing;
-	struct list changes;    /* consensus/cluster/membership_change.c's */
+	struct list changes; /* consensus/cluster/membership_change.c's */
 	uint64_t change_next;
 	struct replicas replicas;
 
 	struct steward *steward;
 	struct snap_node snap;
-	struct list fans;       /* services/chat/fanout.c's */
+	struct list fans;		       /* services/chat/fanout.c's */
 	uint64_t fan_dropped_ms, fan_waits_ms; /* no line about it in the log before */
-	struct waker *waker;    /* push/consumer.c's; NULL: nobody is woken */
+	struct waker *waker;		       /* push/consumer.c's; NULL: nobody is woken */
 	struct list wakes;
-	uint64_t wake_dead_ms;  /* as fan_dropped_ms */
+	uint64_t wake_dead_ms; /* as fan_dropped_ms */
 	struct retain_node retain;
 	struct compare_node compare;
 	struct scrub_node scrub;
@@ -115,28 +115,28 @@ struct node {
 	unsigned nonces_left; /* bytes */
 	struct record *recs;
 	struct result *results;
-	struct buf reply;       /* of families to a batch */
+	struct buf reply; /* of families to a batch */
 
 	uint64_t turn_applied; /* bytes of entries in this turn */
 	uint64_t turn_read;    /* cost of the reads for clients in it (store_read_cost) */
 	uint32_t turn_looked;  /* records in it that waking has read */
-	uint64_t tick_ms;   /* next housekeeping */
-	uint32_t ckpt_shard; /* running, UINT32_MAX: none */
+	uint64_t tick_ms;      /* next housekeeping */
+	uint32_t ckpt_shard;   /* running, UINT32_MAX: none */
 	uint64_t handover_ms, holds_ms, disk_ms;
 	uint64_t up_since_ms[NET_NODE_MAX];
-	bool leaving[NET_NODE_MAX]; /* it stops: no leadership for it */
+	bool leaving[NET_NODE_MAX];   /* it stops: no leadership for it */
 	bool leads_due[NET_NODE_MAX]; /* it was not told what this node leads */
-	enum level level;   /* of the disk, at the last look */
+	enum level level;	      /* of the disk, at the last look */
 	uint64_t disk_free, disk_total;
 	uint64_t disk_wrote, disk_next; /* bytes since then; so many: look again */
 	enum level peer_level[NET_NODE_MAX];
 	int told_level[NET_NODE_MAX]; /* -1: none yet on this link */
 	uint32_t links[NET_NODE_MAX]; /* raised when one breaks */
-	bool going;         /* node_leave() was called: no leadership for us */
+	bool going;		      /* node_leave() was called: no leadership for us */
 	bool stopping, dead;
-	bool deaf;          /* about to end: takes no messages any more */
-	bool woken;         /* something was asked for since the last turn */
-	bool backlogged;    /* followers of a peer wait for its link to drain */
+	bool deaf;	 /* about to end: takes no messages any more */
+	bool woken;	 /* something was asked for since the last turn */
+	bool backlogged; /* followers of a peer wait for its link to drain */
 	void (*left)(void *arg);
 	void *left_arg;
 	uint64_t left_begun_ms;
@@ -144,7 +144,7 @@ struct node {
 	void *stop_arg;
 	uint64_t stop_deadline_ms;
 
-	struct buf whispers;    /* services/chat/ephemeral.c's */
+	struct buf whispers; /* services/chat/ephemeral.c's */
 };
 
 /* Overlay of node_call.priv and node_sub.priv. */
@@ -155,17 +155,15 @@ struct call_priv {
 	uint64_t id;
 };
 struct sub_priv {
-	struct list link;    /* node->ended */
+	struct list link; /* node->ended */
 	int why;
-	uint32_t remote;     /* slot + 1 */
+	uint32_t remote; /* slot + 1 */
 	uint64_t id;
 	struct follower *follower; /* local */
 	struct shard *shard;
 };
-_Static_assert(sizeof(struct call_priv) <= sizeof(((struct node_call *)0)->priv),
-	       "call_priv fits");
-_Static_assert(sizeof(struct sub_priv) <= sizeof(((struct node_sub *)0)->priv),
-	       "sub_priv fits");
+_Static_assert(sizeof(struct call_priv) <= sizeof(((struct node_call *)0)->priv), "call_priv fits");
+_Static_assert(sizeof(struct sub_priv) <= sizeof(((struct node_sub *)0)->priv), "sub_priv fits");
 
 static inline struct call_priv *call_priv(struct node_call *c)
 {
@@ -182,8 +180,7 @@ void node_fatal(struct node *n, const struct err *e);
 void node_call_finish(struct node *n, struct node_call *c, int status);
 void node_sub_finish(struct node *n, struct node_sub *s, int why);
 /* Run the callback of a call with its result. */
-void node_call_result(struct node *n, struct node_call *c,
-		      const struct result *r);
+void node_call_result(struct node *n, struct node_call *c, const struct result *r);
 void node_slots_load(struct node *n);
 void node_nonce(struct node *n, uint8_t out[16]);
 
@@ -205,8 +202,7 @@ static inline void node_disk_wrote(struct node *n, uint64_t bytes)
 int node_disk_takes(const struct shard *s, const struct cmd *c);
 
 /* rpc.c: answers to whoever waits, and messages of peers */
-void waiter_answer(struct node *n, const struct waiter *w, int status,
-		   const struct result *r);
+void waiter_answer(struct node *n, const struct waiter *w, int status, const struct result *r);
 void follower_start(struct node *n, struct follower *f, const struct result *r);
 /* Records of one page: begin, add..., end. */
 void follower_record(struct node *n, struct follower *f, const struct record *r);
@@ -237,13 +233,12 @@ void recovered_tick(struct node *n, uint64_t now_ms);
 void recovered_release(struct node *n);
 
 /* consensus/cluster/membership_change.c: changes of groups, asked for on any node. */
-bool changes_done(struct node *n); /* tell who waits here */
+bool changes_done(struct node *n);  /* tell who waits here */
 void changes_gone(struct shard *s); /* its group runs no more */
 void changes_on_down(struct node *n, uint64_t peer);
 void changes_close(struct node *n);
 /* True: the message was one of these. */
-bool change_on_message(struct node *n, uint64_t peer, uint8_t type,
-		       struct cursor *c);
+bool change_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c);
 
 /* leader_cache.c: who leads what, and who should.
  *
@@ -260,12 +255,10 @@ void lead_on_down(struct node *n, uint64_t peer);
 void lead_redirect(struct node *n, const struct shard *s, uint64_t peer);
 void lead_tick(struct node *n, uint64_t now_ms);
 /* True: the message was one of leader_cache.c's. */
-bool lead_on_message(struct node *n, uint64_t peer, uint8_t type,
-		     struct cursor *c);
+bool lead_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c);
 /* Could the peer lead the shard: up for so long, not leaving, near the end of the
  * log? */
-bool node_peer_fit(struct node *n, struct shard *s, uint64_t peer,
-		   uint64_t now_ms, uint64_t up_ms);
+bool node_peer_fit(struct node *n, struct shard *s, uint64_t peer, uint64_t now_ms, uint64_t up_ms);
 /* node_drain.c: begin transfers of what this node leads until at_once are under
  * way; what node_leave() waits for. */
 void node_give_up(struct node *n, uint64_t now_ms, unsigned at_once);
@@ -278,13 +271,11 @@ int rpc_level(struct node *n, uint64_t peer);
 void rpc_on_up(void *arg, uint64_t peer);
 void rpc_on_down(void *arg, uint64_t peer);
 void rpc_on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len);
-void rpc_propose(struct node *n, struct shard *s, const struct cmd *cmd,
-		 struct node_call *c);
-void rpc_query(struct node *n, struct shard *s, const struct query *q,
-	       struct node_call *c);
+void rpc_propose(struct node *n, struct shard *s, const struct cmd *cmd, struct node_call *c);
+void rpc_query(struct node *n, struct shard *s, const struct query *q, struct node_call *c);
 void rpc_subscribe(struct node *n, struct shard *s, struct node_sub *sub);
-void rpc_sub_state(struct node *n, struct node_sub *sub, uint64_t acked,
-		   uint32_t window, int paused);
+void rpc_sub_state(struct node *n, struct node_sub *sub, uint64_t acked, uint32_t window,
+		   int paused);
 void rpc_unsubscribe(struct node *n, struct node_sub *sub);
 /* The subscription that a message of a peer names first; NULL: it has ended. */
 struct node_sub *rpc_sub_of(struct node *n, uint64_t peer, struct cursor *c);

@@ -93,9 +93,9 @@ static bool is_expected(const struct node *n, uint64_t id)
 {
 	const struct members *t = node_members(n);
 
-	return t->m[id].state != PLACE_NONE
-		       ? t->m[id].state != PLACE_GONE
-		       : t->epoch < 2 * (uint64_t)n->cfg.n_members && is_founder(n, id);
+	return t->m[id].state != PLACE_NONE ?
+		       t->m[id].state != PLACE_GONE :
+		       t->epoch < 2 * (uint64_t)n->cfg.n_members && is_founder(n, id);
 }
 
 void node_info(struct node *n, struct node_info *out)

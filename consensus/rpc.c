@@ -55,9 +55,8 @@ void remotes_release(struct remotes *r)
 	free(r->slots);
 }
 
-static uint64_t remote_add(struct remotes *r, void *what, uint32_t shard,
-			   uint64_t peer, bool is_sub, bool is_query,
-			   uint32_t *slot)
+static uint64_t remote_add(struct remotes *r, void *what, uint32_t shard, uint64_t peer,
+			   bool is_sub, bool is_query, uint32_t *slot)
 {
 	uint32_t i = r->free_head;
 	struct remote *m;
@@ -68,8 +67,7 @@ static uint64_t remote_add(struct remotes *r, void *what, uint32_t shard,
 		if (r->used == r->cap) {
 			r->cap = r->cap ? 2 * r->cap : 256;
 			AN(r->cap <= REMOTE_SLOTS_MAX);
-			r->slots = xrealloc(r->slots,
-					    r->cap * sizeof *r->slots);
+			r->slots = xrealloc(r->slots, r->cap * sizeof *r->slots);
 		}
 		i = r->used++;
 		r->slots[i].gen = 1;
@@ -118,30 +116,26 @@ static uint8_t *head(struct node *n, uint8_t type, uint64_t id)
 
 int rpc_post(struct node *n, uint64_t peer)
 {
-	return n->env.net->ops->send(n->env.net, peer, n->scratch.data,
-				     n->scratch.len, NULL, 0);
+	return n->env.net->ops->send(n->env.net, peer, n->scratch.data, n->scratch.len, NULL, 0);
 }
 
-static void call_remote(struct node *n, struct node_call *c, uint32_t shard,
-			uint64_t peer, bool is_query)
+static void call_remote(struct node *n, struct node_call *c, uint32_t shard, uint64_t peer,
+			bool is_query)
 {
 	struct call_priv *cp = call_priv(c);
 	int rv;
 
 	put_u64(n->scratch.data + 1,
-		cp->id = remote_add(&n->remotes, c, shard, peer, false, is_query,
-				    &cp->remote));
+		cp->id = remote_add(&n->remotes, c, shard, peer, false, is_query, &cp->remote));
 	rv = rpc_post(n, peer);
 	if (rv) {
 		remote_del(&n->remotes, cp->remote - 1);
 		cp->remote = 0;
-		node_call_finish(n, c,
-				 rv == ERR_FULL ? ERR_BUSY : ERR_UNAVAILABLE);
+		node_call_finish(n, c, rv == ERR_FULL ? ERR_BUSY : ERR_UNAVAILABLE);
 	}
 }
 
-void rpc_propose(struct node *n, struct shard *s, const struct cmd *cmd,
-		 struct node_call *c)
+void rpc_propose(struct node *n, struct shard *s, const struct cmd *cmd, struct node_call *c)
 {
 	uint64_t peer;
 	int rv;
@@ -167,8 +161,7 @@ void rpc_propose(struct node *n, struct shard *s, const struct cmd *cmd,
 	call_remote(n, c, s->id, peer, false);
 }
 
-void rpc_query(struct node *n, struct shard *s, const struct query *q,
-	       struct node_call *c)
+void rpc_query(struct node *n, struct shard *s, const struct query *q, struct node_call *c)
 {
 	uint64_t peer;
 	int rv;
@@ -227,8 +220,7 @@ void rpc_subscribe(struct node *n, struct shard *s, struct node_sub *sub)
 		node_sub_finish(n, sub, ERR_NOT_LEADER);
 		return;
 	}
-	sp->id = remote_add(&n->remotes, sub, s->id, peer, true, false,
-			    &sp->remote);
+	sp->id = remote_add(&n->remotes, sub, s->id, peer, true, false, &sp->remote);
 	head(n, MSG_SUB, sp->id);
 	buf_u32(&n->scratch, s->id);
 	buf_u64(&n->scratch, sub->account);
@@ -243,8 +235,8 @@ void rpc_subscribe(struct node *n, struct shard *s, struct node_sub *sub)
 }
 
 /* paused: -1 leaves it as it is. */
-void rpc_sub_state(struct node *n, struct node_sub *sub, uint64_t acked,
-		   uint32_t window, int paused)
+void rpc_sub_state(struct node *n, struct node_sub *sub, uint64_t acked, uint32_t window,
+		   int paused)
 {
 	struct sub_priv *sp = sub_priv(sub);
 
@@ -290,8 +282,7 @@ void rpc_unsubscribe(struct node *n, struct node_sub *sub)
 
 /* ---- answers ---------------------------------------------------------------------- */
 
-void waiter_answer(struct node *n, const struct waiter *w, int status,
-		   const struct result *r)
+void waiter_answer(struct node *n, const struct waiter *w, int status, const struct result *r)
 {
 	if (w->call) {
 		if (status || !r)
@@ -349,8 +340,7 @@ int follower_flush(struct node *n, struct follower *f)
 	}
 	if (!n->page.len)
 		return 0;
-	rv = n->env.net->ops->send(n->env.net, f->peer, n->page.data,
-				   n->page.len, NULL, 0);
+	rv = n->env.net->ops->send(n->env.net, f->peer, n->page.data, n->page.len, NULL, 0);
 	buf_clear(&n->page);
 	return rv;
 }
@@ -377,8 +367,7 @@ static struct shard *shard_by_id(struct node *n, uint32_t id)
 
 static void on_call(struct node *n, uint64_t peer, struct cursor *c)
 {
-	struct waiter w = { .peer = peer, .link = n->links[peer],
-			    .id = cursor_u64(c) };
+	struct waiter w = { .peer = peer, .link = n->links[peer], .id = cursor_u64(c) };
 	uint32_t shard = cursor_u32(c);
 	struct shard *s = shard_by_id(n, shard);
 	int rv = ERR_FORMAT;
@@ -393,8 +382,7 @@ static void on_call(struct node *n, uint64_t peer, struct cursor *c)
 
 static void on_query(struct node *n, uint64_t peer, struct cursor *c)
 {
-	struct waiter w = { .peer = peer, .link = n->links[peer],
-			    .id = cursor_u64(c) };
+	struct waiter w = { .peer = peer, .link = n->links[peer], .id = cursor_u64(c) };
 	uint32_t shard = cursor_u32(c);
 	struct shard *s = shard_by_id(n, shard);
 	struct query q;
@@ -553,9 +541,8 @@ static void on_group(struct node *n, uint64_t peer, struct cursor *c)
 	if (!s || !shard_works(s) || c->bad)
 		return;
 	if (group_receive(s->group, peer, c->p, cursor_left(c), &e))
-		log_event(LOG_WARN, "peer_message_refused",
-			  "peer=%" PRIu64 " shard=%u why=%s", peer, s->id,
-			  log_quote(e.msg));
+		log_event(LOG_WARN, "peer_message_refused", "peer=%" PRIu64 " shard=%u why=%s",
+			  peer, s->id, log_quote(e.msg));
 	shard_refresh_deadline(s);
 }
 
@@ -613,18 +600,14 @@ void rpc_on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len)
 		time_sync_peer_ready(n);
 		break;
 	default:
-		if (snap_on_message(n, peer, type, &c) ||
-		    members_on_message(n, peer, type, &c) ||
-		    placing_on_message(n, peer, type, &c) ||
-		    lead_on_message(n, peer, type, &c) ||
-		    change_on_message(n, peer, type, &c) ||
-		    compare_on_message(n, peer, type, &c) ||
+		if (snap_on_message(n, peer, type, &c) || members_on_message(n, peer, type, &c) ||
+		    placing_on_message(n, peer, type, &c) || lead_on_message(n, peer, type, &c) ||
+		    change_on_message(n, peer, type, &c) || compare_on_message(n, peer, type, &c) ||
 		    time_sync_on_message(n, peer, type, &c) ||
 		    whisper_on_message(n, peer, type, &c))
 			break;
 		log_event(LOG_WARN, "peer_message_refused",
-			  "peer=%" PRIu64 " type=%u why=\"unknown type\"", peer,
-			  type);
+			  "peer=%" PRIu64 " type=%u why=\"unknown type\"", peer, type);
 	}
 }
 
@@ -637,8 +620,7 @@ void rpc_leaving(struct node *n, uint64_t to)
 			continue;
 		buf_clear(&n->scratch);
 		buf_u8(&n->scratch, MSG_LEAVING);
-		n->env.net->ops->send(n->env.net, peer, n->scratch.data,
-				      n->scratch.len, NULL, 0);
+		n->env.net->ops->send(n->env.net, peer, n->scratch.data, n->scratch.len, NULL, 0);
 	}
 }
 
@@ -684,8 +666,7 @@ static void peer_followers_drop(struct node *n, uint64_t peer)
 
 	while (again) {
 		again = false;
-		MAP_FOREACH(slot, &n->peer_followers)
-		{
+		MAP_FOREACH(slot, &n->peer_followers) {
 			struct follower *f = slot->val;
 
 			if (f->peer == peer) {
@@ -721,9 +702,7 @@ void rpc_on_down(void *arg, uint64_t peer)
 			bool query = m->is_query;
 
 			rpc_forget_call(n, c);
-			node_call_finish(n, c,
-					 query ? ERR_UNAVAILABLE
-					       : ERR_UNKNOWN_OUTCOME);
+			node_call_finish(n, c, query ? ERR_UNAVAILABLE : ERR_UNKNOWN_OUTCOME);
 		}
 	}
 	peer_followers_drop(n, peer);

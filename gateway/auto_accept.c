@@ -5,8 +5,7 @@
 #include "services/account/contact.h"
 
 /* With `to` 0: the account has no such rules, as bare accounts of tools. */
-static struct met_pair *pair_of(struct met *m, uint64_t account, uint64_t to,
-				uint64_t *key)
+static struct met_pair *pair_of(struct met *m, uint64_t account, uint64_t to, uint64_t *key)
 {
 	uint64_t pair[3] = { m->seed, account, to };
 
@@ -87,8 +86,8 @@ void met_tell(struct met *m, struct route *r, uint64_t account, uint32_t device,
 	buf_release(&b);
 }
 
-void met_send(struct met *m, struct route *r, uint64_t account, uint32_t device,
-	      uint32_t epoch, uint64_t to)
+void met_send(struct met *m, struct route *r, uint64_t account, uint32_t device, uint32_t epoch,
+	      uint64_t to)
 {
 	struct contact x = { .op = CONTACT_MET, .epoch = epoch, .other = to };
 

@@ -19,8 +19,8 @@ struct met {
 struct contact;
 
 /* `account` sends something that people read to `to`, from this device. */
-void met_send(struct met *m, struct route *r, uint64_t account, uint32_t device,
-	      uint32_t epoch, uint64_t to);
+void met_send(struct met *m, struct route *r, uint64_t account, uint32_t device, uint32_t epoch,
+	      uint64_t to);
 /* A command (services/account/contact.h) whose answer nobody waits for, of an account with such
  * rules. */
 void met_tell(struct met *m, struct route *r, uint64_t account, uint32_t device,

@@ -5,8 +5,8 @@
 
 #include <inttypes.h>
 
-size_t deliver_headers(struct buf *out, const struct wire *send,
-		       enum wire_field keys, enum wire_field list)
+size_t deliver_headers(struct buf *out, const struct wire *send, enum wire_field keys,
+		       enum wire_field list)
 {
 	size_t start = out->len, count;
 	struct wire_iter it;
@@ -27,8 +27,7 @@ size_t deliver_headers(struct buf *out, const struct wire *send,
 	return out->len - start;
 }
 
-static void fill_key(struct wire *w, const struct record *r, uint32_t device,
-		     struct buf *keys)
+static void fill_key(struct wire *w, const struct record *r, uint32_t device, struct buf *keys)
 {
 	struct cursor c = cursor_of(r->headers, r->headers_len);
 	uint64_t list = cursor_varint(&c);
@@ -37,8 +36,7 @@ static void fill_key(struct wire *w, const struct record *r, uint32_t device,
 	buf_clear(keys);
 	while (n-- && !c.bad) {
 		uint64_t who = cursor_varint(&c);
-		struct wire_key key = { .device = device,
-					.kind = cursor_u8(&c) };
+		struct wire_key key = { .device = device, .kind = cursor_u8(&c) };
 		size_t len;
 
 		key.bytes.p = cursor_lv(&c, WIRE_KEY_BYTES_MAX, &len);
@@ -60,8 +58,8 @@ static bool expired(const struct record *r, uint64_t expiry_ms)
 	return r->ttl && expiry_ms > r->time_ms + r->ttl * 1000ull;
 }
 
-static void fill_fields(struct wire *w, const struct record *r, uint32_t device,
-			uint64_t expiry_ms, struct buf *keys)
+static void fill_fields(struct wire *w, const struct record *r, uint32_t device, uint64_t expiry_ms,
+			struct buf *keys)
 {
 	uint64_t group;
 
@@ -71,8 +69,7 @@ static void fill_fields(struct wire *w, const struct record *r, uint32_t device,
 	wire_set(w, W_DEV, r->device);
 	wire_set(w, W_SEQ, r->seq);
 	wire_put(w, W_MID, r->mid, 16);
-	wire_set(w, W_LAMPORT, r->flags & RECORD_HAS_ORIGIN ? r->origin_lamport :
-							      r->lamport);
+	wire_set(w, W_LAMPORT, r->flags & RECORD_HAS_ORIGIN ? r->origin_lamport : r->lamport);
 	wire_set(w, W_STAMP, r->lamport);
 	wire_set(w, W_TIME, r->time_ms);
 	wire_set(w, W_CLASS, r->cls);
@@ -86,8 +83,7 @@ static void fill_fields(struct wire *w, const struct record *r, uint32_t device,
 		wire_set(w, W_TTL, r->ttl);
 	if (r->flags & RECORD_STUB || expired(r, expiry_ms)) {
 		w->u[W_FLAGS] |= DELIVER_GONE;
-		wire_puts(w, W_KIND, r->flags & RECORD_STUB ? "erased" :
-							      "expired");
+		wire_puts(w, W_KIND, r->flags & RECORD_STUB ? "erased" : "expired");
 		return;
 	}
 	if (r->payload_len)
@@ -100,14 +96,14 @@ static void fill_fields(struct wire *w, const struct record *r, uint32_t device,
 		fill_key(w, r, device, keys);
 }
 
-void deliver_fill(struct wire *w, const struct record *r, uint32_t device,
-		  uint64_t expiry_ms, struct buf *keys)
+void deliver_fill(struct wire *w, const struct record *r, uint32_t device, uint64_t expiry_ms,
+		  struct buf *keys)
 {
 	fill_fields(w, r, device, expiry_ms, keys);
 	if (wire_is_valid(w))
 		return;
-	log_event(LOG_ERROR, "encode_failed",
-		  "account=%016" PRIx64 " frame=deliver n=%" PRIu64, r->key, r->n);
+	log_event(LOG_ERROR, "encode_failed", "account=%016" PRIx64 " frame=deliver n=%" PRIu64,
+		  r->key, r->n);
 	wire_start(w, WIRE_DELIVER);
 	wire_set(w, W_N, r->n);
 	wire_set(w, W_FLAGS, DELIVER_GONE);

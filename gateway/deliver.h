@@ -13,24 +13,24 @@
 #include "log/record.h"
 
 enum deliver_flag {
-	DELIVER_OWN = 1,      /* own copy */
-	DELIVER_REQUEST = 2,  /* message request */
+	DELIVER_OWN = 1,     /* own copy */
+	DELIVER_REQUEST = 2, /* message request */
 	DELIVER_URGENT = 4,
-	DELIVER_NO_KEY = 8,   /* for this device */
-	DELIVER_GONE = 16,    /* kind says why */
+	DELIVER_NO_KEY = 8, /* for this device */
+	DELIVER_GONE = 16,  /* kind says why */
 	DELIVER_POINTER = 32,
 };
 
 /* Append the headers of a send: `keys` is W_KEYS or W_OWN, `list` the epoch that
  * goes with it.  Returns the bytes added; more than RECORD_HEADERS_MAX must be
  * refused. */
-size_t deliver_headers(struct buf *out, const struct wire *send,
-		       enum wire_field keys, enum wire_field list);
+size_t deliver_headers(struct buf *out, const struct wire *send, enum wire_field keys,
+		       enum wire_field list);
 
 /* A deliver frame, borrowing from the record and, where it has a key, from `keys`
  * (cleared first).  A record that the protocol cannot represent becomes a placeholder
  * (DELIVER_GONE, kind "invalid"), so that it does not block the rest of the inbox. */
-void deliver_fill(struct wire *w, const struct record *r, uint32_t device,
-		  uint64_t expiry_ms, struct buf *keys);
+void deliver_fill(struct wire *w, const struct record *r, uint32_t device, uint64_t expiry_ms,
+		  struct buf *keys);
 
 #endif

@@ -20,25 +20,22 @@
 
 #define SECOND_MS 1000
 #define DRAIN_LOOK_MS 20
-#define DRAIN_EACH_MS 1       /* between two goodbyes */
-#define DRAIN_ALL_MS 5000     /* but all within */
+#define DRAIN_EACH_MS 1	  /* between two goodbyes */
+#define DRAIN_ALL_MS 5000 /* but all within */
 
-static enum token_verdict verify(void *arg, const char *token, size_t len,
-				 uint64_t now_s, struct token_claims *claims,
-				 const char **why)
+static enum token_verdict verify(void *arg, const char *token, size_t len, uint64_t now_s,
+				 struct token_claims *claims, const char **why)
 {
 	const struct gateway *g = arg;
 
 	return token_verify(g->keys, token, len, now_s, claims, why);
 }
 
-int gateway_token_keys(const struct gateway *g, struct token_keys **out, bool create,
-		       struct err *e)
+int gateway_token_keys(const struct gateway *g, struct token_keys **out, bool create, struct err *e)
 {
 	const struct conf *c = g->conf;
-	char *path = c->tokens.key[0] ?
-			     xstrdup(c->tokens.key) :
-			     xasprintf("%s/token.key", c->node.data);
+	char *path = c->tokens.key[0] ? xstrdup(c->tokens.key) :
+					xasprintf("%s/token.key", c->node.data);
 	int rv = token_keys_open(out, path, create, g->rand, e);
 
 	free(path);
@@ -63,18 +60,21 @@ static int open_registration(struct gateway *g, struct err *e)
 	if (!*name)
 		return 0;
 	if (!*c->registration.key && c->n_peers > 1)
-		return err_set(e, ERR_CONFIG, "registration.provider needs "
+		return err_set(e, ERR_CONFIG,
+			       "registration.provider needs "
 			       "registration.key: one file, the same on all nodes");
-	path = *c->registration.key ? xstrdup(c->registration.key)
-				    : xasprintf("%s/number.key", c->node.data);
+	path = *c->registration.key ? xstrdup(c->registration.key) :
+				      xasprintf("%s/number.key", c->node.data);
 	rv = ticket_key_open(&g->ticket_key, path, true, g->rand, e);
 	free(path);
 	if (rv)
 		return rv;
 	g->sms = sms_provider(name);
 	if (!g->sms)
-		return err_set(e, ERR_CONFIG, "registration.provider = %s: there is "
-			       "log, webhook, twilio", name);
+		return err_set(e, ERR_CONFIG,
+			       "registration.provider = %s: there is "
+			       "log, webhook, twilio",
+			       name);
 	rv = g->sms->open(g, &g->sms_state, e);
 	if (rv)
 		g->sms = NULL;
@@ -118,8 +118,8 @@ static void env_init(struct gateway *g)
 	env->met->seed = rand_u64(g->rand);
 }
 
-int gateway_open(struct gateway **out, void *loop, struct node *node,
-		 const struct conf *conf, struct err *e)
+int gateway_open(struct gateway **out, void *loop, struct node *node, const struct conf *conf,
+		 struct err *e)
 {
 	struct gateway *g = xcalloc(1, sizeof *g);
 	char *listen;
@@ -183,8 +183,7 @@ int gateway_open(struct gateway **out, void *loop, struct node *node,
 	}
 	certs_look(g);
 	listen = gateway_address(g);
-	log_event(LOG_INFO, "listening", "gateway=%s tls=%s", listen,
-		  g->tls ? "yes" : "no");
+	log_event(LOG_INFO, "listening", "gateway=%s tls=%s", listen, g->tls ? "yes" : "no");
 	free(listen);
 	*out = g;
 	return 0;
@@ -333,8 +332,7 @@ void gateway_drain(struct gateway *g, void (*done)(void *arg), void *arg)
 	ms = least32(g->drain_left * DRAIN_EACH_MS, DRAIN_ALL_MS) + 1;
 	g->drain_step = g->drain_left * DRAIN_LOOK_MS / ms + 1;
 	g->drain_next_ms = now_ms;
-	log_event(LOG_INFO, "draining", "sessions=%u sockets=%u", g->drain_left,
-		  g->n_sockets);
+	log_event(LOG_INFO, "draining", "sessions=%u sockets=%u", g->drain_left, g->n_sockets);
 }
 
 static void on_reaped(uv_handle_t *handle)

@@ -36,8 +36,8 @@ struct node;
 /* Bind and listen (gateway.listen), load or make the token keys, open the admin
  * socket, serve.  `loop` is the uv_loop_t of the node's thread.  Borrows node and
  * conf until gateway_close().  Every failure names the setting, file or address. */
-int gateway_open(struct gateway **out, void *loop, struct node *node,
-		 const struct conf *conf, struct err *e);
+int gateway_open(struct gateway **out, void *loop, struct node *node, const struct conf *conf,
+		 struct err *e);
 
 /* All output of this turn to the sockets; after node_turn(). */
 void gateway_flush(struct gateway *g);

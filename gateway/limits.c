@@ -19,8 +19,7 @@ void limits_release(struct limits *l)
 	l->keys = NULL;
 }
 
-static uint64_t key_of(const struct limits *l, const struct limit *b, const void *key,
-		       size_t n)
+static uint64_t key_of(const struct limits *l, const struct limit *b, const void *key, size_t n)
 {
 	const struct hash_part parts[] = { { &l->seed, 8 }, { key, n } };
 	uint64_t name = xxh3(b->name, strlen(b->name));
@@ -29,8 +28,7 @@ static uint64_t key_of(const struct limits *l, const struct limit *b, const void
 }
 
 /* How many of a set are of the same limit; more than all: it is free. */
-static unsigned share(const struct limit_key *set, const struct limit_key *k,
-		      uint64_t now_ms)
+static unsigned share(const struct limit_key *set, const struct limit_key *k, uint64_t now_ms)
 {
 	unsigned i, n = 0;
 
@@ -44,8 +42,7 @@ static unsigned share(const struct limit_key *set, const struct limit_key *k,
 /* Its place, or that of the one in its set which has to go. */
 static struct limit_key *place(struct limits *l, uint64_t key, uint64_t now_ms)
 {
-	struct limit_key *set = l->keys + key / 2 % (LIMITS_KEYS / LIMITS_WAYS) *
-						  LIMITS_WAYS;
+	struct limit_key *set = l->keys + key / 2 % (LIMITS_KEYS / LIMITS_WAYS) * LIMITS_WAYS;
 	struct limit_key *k = set;
 	unsigned i, most = 0;
 
@@ -82,8 +79,8 @@ static void say_left(const struct limit *b, uint64_t full_ms, uint64_t now_ms,
 	left->permits = (uint32_t)((b->burst * b->each_ms - left->full_ms) / b->each_ms);
 }
 
-uint64_t limits_take(struct limits *l, const struct limit *b, const void *key,
-		     size_t n, uint64_t now_ms, struct limit_left *left)
+uint64_t limits_take(struct limits *l, const struct limit *b, const void *key, size_t n,
+		     uint64_t now_ms, struct limit_left *left)
 {
 	uint64_t id, wait;
 	struct limit_key *k;

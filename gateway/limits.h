@@ -20,14 +20,14 @@
 #define LIMITS_WAYS 8
 
 struct limit {
-	const char *name;  /* "device-links": in problems and metrics */
-	uint32_t burst;    /* permits; 0: no limit */
-	uint64_t each_ms;  /* one comes back */
+	const char *name; /* "device-links": in problems and metrics */
+	uint32_t burst;	  /* permits; 0: no limit */
+	uint64_t each_ms; /* one comes back */
 };
 
 struct limits {
 	struct limit_key {
-		uint64_t key;     /* hash of limit and key; 0: free */
+		uint64_t key;	  /* hash of limit and key; 0: free */
 		uint64_t full_ms; /* when all permits are back */
 	} *keys;
 	uint64_t seed;
@@ -36,15 +36,15 @@ struct limits {
 /* How a key stands to a limit. */
 struct limit_left {
 	uint32_t permits;
-	uint64_t full_ms;  /* in so long all of them are back */
+	uint64_t full_ms; /* in so long all of them are back */
 };
 
 void limits_init(struct limits *l, uint64_t seed);
 void limits_release(struct limits *l);
 /* Take a permit: 0, or in how many ms there is one.  `left`: what is left then; may be
  * NULL. */
-uint64_t limits_take(struct limits *l, const struct limit *b, const void *key,
-		     size_t n, uint64_t now_ms, struct limit_left *left);
+uint64_t limits_take(struct limits *l, const struct limit *b, const void *key, size_t n,
+		     uint64_t now_ms, struct limit_left *left);
 /* Returns true if `key` has no permit left. Takes none. b->burst must not be 0. */
 bool limits_exhausted(struct limits *l, const struct limit *b, const void *key, size_t n,
 		      uint64_t now_ms);

@@ -78,9 +78,12 @@ int send_build_command(struct route_call *c, const struct wire *send, uint64_t a
 
 struct send_position send_position_of(const struct result *res)
 {
-	return (struct send_position){ .lamport = res->lamport, .stamp = res->stamp,
-				       .offset = res->offset, .time_ms = res->time_ms,
-				       .shard = res->shard, .dup = res->dup };
+	return (struct send_position){ .lamport = res->lamport,
+				       .stamp = res->stamp,
+				       .offset = res->offset,
+				       .time_ms = res->time_ms,
+				       .shard = res->shard,
+				       .dup = res->dup };
 }
 
 bool send_needs_own_copy(const struct cmd_send *m)
@@ -102,8 +105,8 @@ void send_build_own_copy(struct route_call *c, const struct send_position *at)
 	m->headers = m->headers_len ? c->body.data + own_at : NULL;
 }
 
-void send_build_ack(struct wire *ack, uint64_t id, uint64_t seq,
-		    const struct send_position *at, uint64_t own_n)
+void send_build_ack(struct wire *ack, uint64_t id, uint64_t seq, const struct send_position *at,
+		    uint64_t own_n)
 {
 	wire_start(ack, WIRE_ACK);
 	wire_set(ack, W_ID, id);
@@ -136,9 +139,12 @@ const char *sync_build_query(struct query *q, const struct wire *sync, uint64_t 
 		return "cursor must be less than 2^53 - 1";
 	if (wire_u(sync, W_BEFORE) > WIRE_U_MAX)
 		return "before must be less than 2^53";
-	*q = (struct query){ .type = QUERY_PAGE, .account = account, .device = device,
+	*q = (struct query){ .type = QUERY_PAGE,
+			     .account = account,
+			     .device = device,
 			     .from = back ? sync->u[W_BEFORE] : sync->u[W_CURSOR] + 1,
-			     .back = back, .limit = (uint32_t)limit,
+			     .back = back,
+			     .limit = (uint32_t)limit,
 			     .max_bytes = QUERY_BYTES_MAX };
 	return NULL;
 }

@@ -32,8 +32,8 @@ bool send_needs_own_copy(const struct cmd_send *m);
 /* Turns the acknowledged call `c` into the command for that copy (part 1). */
 void send_build_own_copy(struct route_call *c, const struct send_position *at);
 /* Builds the ack frame.  own_n is the record's number in the sender's inbox, or 0. */
-void send_build_ack(struct wire *ack, uint64_t id, uint64_t seq,
-		    const struct send_position *at, uint64_t own_n);
+void send_build_ack(struct wire *ack, uint64_t id, uint64_t seq, const struct send_position *at,
+		    uint64_t own_n);
 
 /* Validates a sync frame, whose numbers may have any value, and builds its query.
  * Returns NULL, or a static description of the fault for a 400 response. */
@@ -41,10 +41,10 @@ const char *sync_build_query(struct query *q, const struct wire *sync, uint64_t 
 			     uint32_t device);
 
 struct page_options {
-	uint64_t id;             /* of the request */
+	uint64_t id; /* of the request */
 	enum wire_format format;
-	size_t max_bytes;        /* of the encoded items; the first item may exceed it */
-	uint64_t expiry_ms;      /* records that expired before this time lose their body */
+	size_t max_bytes;   /* of the encoded items; the first item may exceed it */
+	uint64_t expiry_ms; /* records that expired before this time lose their body */
 };
 /* Builds the page frame for the result of `q`.  The frame borrows from `items`, which is
  * cleared first.  Returns 0, or ERR_FORMAT if the result is malformed. */

@@ -23,8 +23,7 @@ struct query_window {
 	struct list waiting;
 };
 
-void route_init(struct route *r, struct node *node, struct clock *clock,
-		struct rand *rand)
+void route_init(struct route *r, struct node *node, struct clock *clock, struct rand *rand)
 {
 	memset(r, 0, sizeof *r);
 	r->node = node;
@@ -43,8 +42,7 @@ void route_release(struct route *r)
 	struct list *l;
 
 	while (!list_empty(&r->open))
-		route_cancel(r, container_of(r->open.next, struct route_call,
-					     link));
+		route_cancel(r, container_of(r->open.next, struct route_call, link));
 	while ((l = list_pop(&r->slabs)) != NULL) {
 		struct slab *s = container_of(l, struct slab, link);
 		unsigned i;
@@ -69,8 +67,7 @@ static void slab_add(struct route *r)
 		list_append(&r->free, &s->calls[i].link);
 }
 
-static void on_answer(struct node_call *nc, int status,
-		      const struct result *res);
+static void on_answer(struct node_call *nc, int status, const struct result *res);
 
 struct route_call *route_get(struct route *r)
 {
@@ -147,8 +144,8 @@ static void submit(struct route *r, struct route_call *c)
  * is charged again. Retries for lack of a leader are not the account's doing and are free. */
 static void charge_command(struct route *r, const struct route_call *c, uint64_t now_ms)
 {
-	uint32_t bytes = c->cmd.type == CMD_SEND ? c->cmd.send.headers_len + c->cmd.send.body_len
-						 : c->cmd.bytes_len;
+	uint32_t bytes = c->cmd.type == CMD_SEND ? c->cmd.send.headers_len + c->cmd.send.body_len :
+						   c->cmd.bytes_len;
 
 	if (c->payer)
 		usage_rate_charge(&r->writes, c->payer, WRITE_RATE_OVERHEAD + bytes, now_ms);
@@ -202,8 +199,7 @@ int route_propose(struct route *r, struct route_call *c)
 
 	AN(!c->at_node);
 	c->is_query = false;
-	if (c->cmd.type == CMD_SEND && s->body_len &&
-	    s->body != c->body.data) {
+	if (c->cmd.type == CMD_SEND && s->body_len && s->body != c->body.data) {
 		AN(c->body.len == 0);
 		if (route_keep(r, c, s->body, s->body_len))
 			return ERR_FULL;
@@ -297,8 +293,7 @@ static void deliver_result(struct route *r, struct route_call *c, int status,
 		sched_charge_quota(r->sched, client, start_us);
 }
 
-static void on_answer(struct node_call *nc, int status,
-		      const struct result *res)
+static void on_answer(struct node_call *nc, int status, const struct result *res)
 {
 	struct route_call *c = nc->arg;
 	struct route *r = c->route;
@@ -366,8 +361,7 @@ uint64_t route_deadline_us(const struct route *r)
 	uint64_t ms = r->next_ms;
 
 	if (!list_empty(&r->open)) {
-		const struct route_call *c = container_of(
-			r->open.next, struct route_call, link);
+		const struct route_call *c = container_of(r->open.next, struct route_call, link);
 
 		if (c->deadline_ms < ms)
 			ms = c->deadline_ms;
@@ -381,8 +375,7 @@ void route_tick(struct route *r)
 	struct list due;
 
 	while (!list_empty(&r->open)) {
-		struct route_call *c = container_of(r->open.next,
-						    struct route_call, link);
+		struct route_call *c = container_of(r->open.next, struct route_call, link);
 
 		if (c->deadline_ms > now_ms)
 			break;
@@ -401,8 +394,7 @@ void route_tick(struct route *r)
 	 * connection mostly keep theirs; new ones go to the list's end. */
 	list_init(&due);
 	r->next_ms = UINT64_MAX;
-	LIST_FOREACH_SAFE(l, &r->waiting)
-	{
+	LIST_FOREACH_SAFE(l, &r->waiting) {
 		struct route_call *c = container_of(l, struct route_call, retry);
 
 		if (c->retry_ms <= now_ms) {
@@ -413,6 +405,5 @@ void route_tick(struct route *r)
 		}
 	}
 	while (!list_empty(&due))
-		submit(r, container_of(list_pop(&due), struct route_call,
-				       retry));
+		submit(r, container_of(list_pop(&due), struct route_call, retry));
 }

@@ -24,11 +24,11 @@
 #include "gateway/usage_rate.h"
 
 #define WRITE_RATE_BUCKET "writes" /* the limit's name in responses and metrics */
-#define WRITE_RATE_OVERHEAD 512    /* bytes added to the size of each command */
+#define WRITE_RATE_OVERHEAD 512	   /* bytes added to the size of each command */
 
-#define ROUTE_OPEN_MAX 32768       /* calls of one gateway */
+#define ROUTE_OPEN_MAX 32768	     /* calls of one gateway */
 #define ROUTE_BYTES_MAX (128u << 20) /* their bodies */
-#define ROUTE_DEADLINE_MS 10000 /* of a route whose owner sets no other */
+#define ROUTE_DEADLINE_MS 10000	     /* of a route whose owner sets no other */
 #define ROUTE_BACKOFF_MIN_MS 10
 #define ROUTE_BACKOFF_MAX_MS 200
 #define ROUTE_PRIV 16
@@ -41,26 +41,25 @@ struct route_call;
  *   ERR_UNAVAILABLE      no leader answered in time; nothing was done
  *   ERR_UNKNOWN_OUTCOME  as before, but a try may have been carried out
  *   ERR_FORMAT           our encoding was refused (a bug) */
-typedef void route_cb(struct route_call *c, int status,
-		      const struct result *res);
+typedef void route_cb(struct route_call *c, int status, const struct result *res);
 
 struct route_call {
 	struct node_call call;
-	struct list link;          /* route->open, by deadline */
-	struct list retry;         /* route->waiting, or its client's query window */
+	struct list link;  /* route->open, by deadline */
+	struct list retry; /* route->waiting, or its client's query window */
 	uint64_t deadline_ms, retry_ms;
-	uint64_t id;               /* whose shard: account */
-	uint64_t payer;            /* key in route->writes that is charged; 0: none */
-	uint64_t client;           /* key of the client (scheduler.h); 0: no limit */
+	uint64_t id;	 /* whose shard: account */
+	uint64_t payer;	 /* key in route->writes that is charged; 0: none */
+	uint64_t client; /* key of the client (scheduler.h); 0: no limit */
 	struct cmd cmd;
 	struct query query;
-	struct buf body;           /* own copy of cmd.send's bytes */
+	struct buf body; /* own copy of cmd.send's bytes */
 	struct route *route;
 	route_cb *cb;
 	void *arg;
 	uint8_t tries, ceiling_retries;
 	bool is_query, at_node, unknown;
-	bool once;                 /* no dedupe would make two of it one: an unknown
+	bool once;		   /* no dedupe would make two of it one: an unknown
 				      outcome is the last word */
 	uint64_t priv[ROUTE_PRIV]; /* the caller's */
 };
@@ -70,18 +69,17 @@ struct route {
 	struct clock *clock;
 	struct rand *rand;
 	struct list open, waiting, free, slabs;
-	struct usage_rate writes;  /* no limit unless the owner initializes it */
-	struct scheduler *sched;   /* charged for the callbacks of queries; may be null */
-	struct map windows;        /* client -> its queries in flight */
-	uint64_t next_ms;          /* earliest retry_ms of `waiting`, or more */
-	uint32_t patience_ms;      /* of every call alike; set before the first */
+	struct usage_rate writes; /* no limit unless the owner initializes it */
+	struct scheduler *sched;  /* charged for the callbacks of queries; may be null */
+	struct map windows;	  /* client -> its queries in flight */
+	uint64_t next_ms;	  /* earliest retry_ms of `waiting`, or more */
+	uint32_t patience_ms;	  /* of every call alike; set before the first */
 	uint32_t n_open;
 	size_t bytes;
 	uint64_t calls, retries, timeouts, full;
 };
 
-void route_init(struct route *r, struct node *node, struct clock *clock,
-		struct rand *rand);
+void route_init(struct route *r, struct node *node, struct clock *clock, struct rand *rand);
 /* Cancels what is open: no more callbacks. */
 void route_release(struct route *r);
 

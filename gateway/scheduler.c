@@ -80,8 +80,7 @@ static void detach_conn(struct scheduler *s, struct sched_conn *c)
 	c->client = NULL;
 }
 
-void sched_add(struct scheduler *s, struct sched_conn *c, const struct sched_ops *ops,
-	       uint64_t key)
+void sched_add(struct scheduler *s, struct sched_conn *c, const struct sched_ops *ops, uint64_t key)
 {
 	*c = (struct sched_conn){ .ops = ops };
 	list_init(&c->wait);
@@ -209,8 +208,7 @@ static void serve_client(struct scheduler *s, struct sched_client *client)
 	if (!start_work(s, client))
 		return;
 	while (!list_empty(&client->waiting) && !sched_expired(s)) {
-		struct sched_conn *c =
-			container_of(client->waiting.next, struct sched_conn, wait);
+		struct sched_conn *c = container_of(client->waiting.next, struct sched_conn, wait);
 
 		sched_cancel(c);
 		c->ops->resume(c);
@@ -267,8 +265,7 @@ static void shed_memory(struct scheduler *s)
 
 	while (s->bytes > target) {
 		ceiling /= 2;
-		LIST_FOREACH_SAFE(l, &s->conns)
-		{
+		LIST_FOREACH_SAFE(l, &s->conns) {
 			struct sched_conn *c = container_of(l, struct sched_conn, link);
 
 			if (c->bytes && c->client->bytes > ceiling && s->bytes > target)
@@ -283,15 +280,13 @@ void sched_shed_connections(struct scheduler *s, uint32_t n)
 {
 	uint32_t ceiling = SCHED_CONNECTIONS_KEPT;
 
-	MAP_FOREACH(slot, &s->clients)
-	{
+	MAP_FOREACH(slot, &s->clients) {
 		const struct sched_client *client = slot->val;
 
 		if (client->connections / 2 > ceiling)
 			ceiling = client->connections / 2;
 	}
-	LIST_FOREACH_SAFE(l, &s->conns)
-	{
+	LIST_FOREACH_SAFE(l, &s->conns) {
 		struct sched_conn *c = container_of(l, struct sched_conn, link);
 
 		if (n && c->client->connections > ceiling) {

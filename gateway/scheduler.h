@@ -42,10 +42,10 @@ struct sched_client {
 	struct list waiting;  /* its connections that wait for time, oldest first */
 	uint64_t debt_us;     /* time used and not yet covered by quanta */
 	uint64_t iteration;   /* in which it last received a quantum */
-	uint64_t bytes;       /* buffered by all of its connections */
+	uint64_t bytes;	      /* buffered by all of its connections */
 	uint32_t references;  /* connections, including evicted ones that are still closing */
 	uint32_t connections; /* not evicted */
-	bool throttled;       /* it waits for its quota */
+	bool throttled;	      /* it waits for its quota */
 };
 
 struct sched_conn;
@@ -62,8 +62,8 @@ struct sched_ops {
 struct sched_conn {
 	const struct sched_ops *ops;
 	struct sched_client *client;
-	struct list link;     /* in scheduler.conns */
-	struct list wait;     /* in client->waiting */
+	struct list link; /* in scheduler.conns */
+	struct list wait; /* in client->waiting */
 	uint32_t bytes;
 	bool evicted;
 };
@@ -72,13 +72,13 @@ struct scheduler {
 	struct clock *clock;
 	uint64_t seed;
 	struct map clients;
-	struct list conns;    /* oldest first */
-	struct list queue;    /* clients with waiting connections */
-	uint64_t queue_us;    /* none of them can run before this time */
+	struct list conns; /* oldest first */
+	struct list queue; /* clients with waiting connections */
+	uint64_t queue_us; /* none of them can run before this time */
 	struct usage_rate quota;
 	struct sched_client *running;
-	uint64_t started_us;  /* of the running client's work */
-	uint64_t spent_us;    /* of the current budget */
+	uint64_t started_us; /* of the running client's work */
+	uint64_t spent_us;   /* of the current budget */
 	uint64_t iteration;
 	uint64_t bytes, bytes_max;
 	uint64_t ceiling, ceiling_until_us; /* bytes per client after the last shedding */

@@ -13,7 +13,7 @@
 #include <stdint.h>
 
 #define USAGE_RATE_SETS 8192
-#define USAGE_RATE_WAYS 4          /* a full set evicts the key that has used least */
+#define USAGE_RATE_WAYS 4 /* a full set evicts the key that has used least */
 
 struct usage_rate {
 	uint64_t units_per_s; /* 0: no limit. A zeroed struct is valid. */

@@ -17,8 +17,7 @@ void seal_end(uint8_t *p, uint32_t size)
 	put_u64(p + size - 8, xxh3(p, size - 8));
 }
 
-int seal_check(const struct seal *s, const uint8_t *p, size_t n, size_t size,
-	       struct err *e)
+int seal_check(const struct seal *s, const uint8_t *p, size_t n, size_t size, struct err *e)
 {
 	if (n < 16 || memcmp(p, s->magic, 8))
 		return err_set(e, ERR_FORMAT, "not a %s", s->what);
@@ -28,8 +27,7 @@ int seal_check(const struct seal *s, const uint8_t *p, size_t n, size_t size,
 			       "format version %u is newer than this program's "
 			       "(%u); nothing was changed",
 			       get_u32(p + 8), s->version);
-	if (n < 24 || n != size || get_u32(p + 12) != size ||
-	    get_u64(p + n - 8) != xxh3(p, n - 8))
+	if (n < 24 || n != size || get_u32(p + 12) != size || get_u64(p + n - 8) != xxh3(p, n - 8))
 		return err_set(e, ERR_CHECKSUM, "checksum mismatch");
 	if (!get_u32(p + 8))
 		return err_set(e, ERR_FORMAT, "format version 0");

@@ -21,7 +21,6 @@ void seal_begin(const struct seal *s, uint32_t version, uint8_t *p, uint32_t siz
 void seal_end(uint8_t *p, uint32_t size);
 /* The n bytes at p are of this kind, sound, and `size` long.  ERR_FORMAT: something
  * else; ERR_VERSION: newer, touch nothing; ERR_CHECKSUM. */
-int seal_check(const struct seal *s, const uint8_t *p, size_t n, size_t size,
-	       struct err *e);
+int seal_check(const struct seal *s, const uint8_t *p, size_t n, size_t size, struct err *e);
 
 #endif

@@ -22,9 +22,9 @@ struct disk_file; /* opaque, one per open file */
 
 enum disk_open_flags {
 	DISK_READ = 0,
-	DISK_WRITE = 1,  /* read and write */
+	DISK_WRITE = 1,	 /* read and write */
 	DISK_CREATE = 2, /* with DISK_WRITE: create if absent */
-	DISK_EXCL = 4,   /* with DISK_CREATE: fail with ERR_EXISTS if there */
+	DISK_EXCL = 4,	 /* with DISK_CREATE: fail with ERR_EXISTS if there */
 };
 
 /* One asynchronous pwritev + fdatasync, done by the disk's single writer thread
@@ -51,33 +51,30 @@ struct disk_work {
 };
 
 struct disk_ops {
-	int (*open)(struct disk *d, const char *path, int flags,
-		    struct disk_file **out, struct err *e);
+	int (*open)(struct disk *d, const char *path, int flags, struct disk_file **out,
+		    struct err *e);
 	void (*close)(struct disk_file *f);
 	int (*size)(struct disk_file *f, uint64_t *size, struct err *e);
 	/* All n bytes or ERR_; *got < n only at the end of the file. */
-	int (*pread)(struct disk_file *f, void *p, size_t n, uint64_t off,
-		     size_t *got, struct err *e);
+	int (*pread)(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *got,
+		     struct err *e);
 	/* Buffered: in the page cache on return, durable after fdatasync. */
-	int (*pwritev)(struct disk_file *f, const struct iovec *iov, int iovcnt,
-		       uint64_t off, struct err *e);
+	int (*pwritev)(struct disk_file *f, const struct iovec *iov, int iovcnt, uint64_t off,
+		       struct err *e);
 	int (*fdatasync)(struct disk_file *f, struct err *e);
 	int (*truncate)(struct disk_file *f, uint64_t size, struct err *e);
 	/* Drop cached pages of the file where the system can (benchmarks). */
 	void (*drop_cache)(struct disk_file *f);
 	/* Entries of a folder by callback, sorted by name; no "." and "..". */
 	int (*list)(struct disk *d, const char *dir,
-		    void (*cb)(void *arg, const char *name, bool is_dir),
-		    void *arg, struct err *e);
+		    void (*cb)(void *arg, const char *name, bool is_dir), void *arg, struct err *e);
 	int (*mkdir)(struct disk *d, const char *dir, struct err *e); /* ok if there */
 	int (*unlink)(struct disk *d, const char *path, struct err *e);
-	int (*rename)(struct disk *d, const char *from, const char *to,
-		      struct err *e);
+	int (*rename)(struct disk *d, const char *from, const char *to, struct err *e);
 	int (*fsync_dir)(struct disk *d, const char *dir, struct err *e);
 	/* Exclusive lock of the whole root; ERR_LOCKED names the holder's pid. */
 	int (*lock)(struct disk *d, const char *path, struct err *e);
-	int (*space)(struct disk *d, uint64_t *free_bytes, uint64_t *total_bytes,
-		     struct err *e);
+	int (*space)(struct disk *d, uint64_t *free_bytes, uint64_t *total_bytes, struct err *e);
 	void (*write_sync)(struct disk *d, struct disk_write *w);
 	void (*work)(struct disk *d, struct disk_work *w);
 };

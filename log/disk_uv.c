@@ -63,8 +63,7 @@ static struct disk_uv *uv_of(struct disk *d)
 }
 
 /* The path under the root; in a buffer of the caller. */
-static int full_path(struct disk *d, const char *path, char out[PATH_MAX],
-		     struct err *e)
+static int full_path(struct disk *d, const char *path, char out[PATH_MAX], struct err *e)
 {
 	int n = snprintf(out, PATH_MAX, "%s/%s", d->root, path);
 
@@ -75,8 +74,8 @@ static int full_path(struct disk *d, const char *path, char out[PATH_MAX],
 
 /* ---- files ------------------------------------------------------------------- */
 
-static int uv_open_file(struct disk *d, const char *path, int flags,
-			struct disk_file **out, struct err *e)
+static int uv_open_file(struct disk *d, const char *path, int flags, struct disk_file **out,
+			struct err *e)
 {
 	char full[PATH_MAX];
 	int fl = flags & DISK_WRITE ? O_RDWR : O_RDONLY, fd, rv;
@@ -116,15 +115,14 @@ static int uv_size(struct disk_file *f, uint64_t *size, struct err *e)
 	return 0;
 }
 
-static int uv_pread(struct disk_file *f, void *p, size_t n, uint64_t off,
-		    size_t *got, struct err *e)
+static int uv_pread(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *got,
+		    struct err *e)
 {
 	uint8_t *q = p;
 
 	*got = 0;
 	while (*got < n) {
-		ssize_t k = pread(f->fd, q + *got, n - *got,
-				  (off_t)(off + *got));
+		ssize_t k = pread(f->fd, q + *got, n - *got, (off_t)(off + *got));
 
 		if (k < 0 && errno == EINTR)
 			continue;
@@ -140,8 +138,8 @@ static int uv_pread(struct disk_file *f, void *p, size_t n, uint64_t off,
 
 /* Write all, however the kernel cuts it.  Copies the iov only when it must go on
  * in the middle of it. */
-static int write_all(struct disk_file *f, const struct iovec *iov, int iovcnt,
-		     uint64_t off, struct err *e)
+static int write_all(struct disk_file *f, const struct iovec *iov, int iovcnt, uint64_t off,
+		     struct err *e)
 {
 	struct iovec part;
 
@@ -165,8 +163,7 @@ static int write_all(struct disk_file *f, const struct iovec *iov, int iovcnt,
 		part.iov_base = (uint8_t *)iov->iov_base + k;
 		part.iov_len = iov->iov_len - (size_t)k;
 		while (part.iov_len) {
-			k = pwrite(f->fd, part.iov_base, part.iov_len,
-				   (off_t)off);
+			k = pwrite(f->fd, part.iov_base, part.iov_len, (off_t)off);
 			if (k < 0 && errno == EINTR)
 				continue;
 			if (k < 0)
@@ -181,8 +178,8 @@ static int write_all(struct disk_file *f, const struct iovec *iov, int iovcnt,
 	return 0;
 }
 
-static int uv_pwritev(struct disk_file *f, const struct iovec *iov, int iovcnt,
-		      uint64_t off, struct err *e)
+static int uv_pwritev(struct disk_file *f, const struct iovec *iov, int iovcnt, uint64_t off,
+		      struct err *e)
 {
 	return write_all(f, iov, iovcnt, off, e);
 }
@@ -214,8 +211,7 @@ static int by_name(const void *a, const void *b)
 }
 
 static int uv_list(struct disk *d, const char *dir,
-		   void (*cb)(void *arg, const char *name, bool is_dir),
-		   void *arg, struct err *e)
+		   void (*cb)(void *arg, const char *name, bool is_dir), void *arg, struct err *e)
 {
 	char full[PATH_MAX], **names = NULL;
 	size_t n = 0, cap = 0, i;
@@ -246,8 +242,8 @@ static int uv_list(struct disk *d, const char *dir,
 		struct stat st;
 
 		if (!rv)
-			cb(arg, names[i], !fstatat(dirfd(dp), names[i], &st, 0) &&
-					  S_ISDIR(st.st_mode));
+			cb(arg, names[i],
+			   !fstatat(dirfd(dp), names[i], &st, 0) && S_ISDIR(st.st_mode));
 		free(names[i]);
 	}
 	free(names);
@@ -299,8 +295,7 @@ static int uv_unlink_file(struct disk *d, const char *path, struct err *e)
 	return rv;
 }
 
-static int uv_rename_file(struct disk *d, const char *from, const char *to,
-			  struct err *e)
+static int uv_rename_file(struct disk *d, const char *from, const char *to, struct err *e)
 {
 	char a[PATH_MAX], b[PATH_MAX];
 	int rv = full_path(d, from, a, e);
@@ -340,8 +335,7 @@ static int uv_lock(struct disk *d, const char *path, struct err *e)
 	return 0;
 }
 
-static int uv_space(struct disk *d, uint64_t *free_bytes, uint64_t *total_bytes,
-		    struct err *e)
+static int uv_space(struct disk *d, uint64_t *free_bytes, uint64_t *total_bytes, struct err *e)
 {
 	struct statvfs st;
 
@@ -349,8 +343,7 @@ static int uv_space(struct disk *d, uint64_t *free_bytes, uint64_t *total_bytes,
 		return err_errno(e, errno, "statvfs %s", d->root);
 	*free_bytes = (uint64_t)st.f_bavail * st.f_frsize;
 	/* As df: what is reserved for root is not ours and not used either. */
-	*total_bytes = (uint64_t)(st.f_blocks - st.f_bfree + st.f_bavail) *
-		       st.f_frsize;
+	*total_bytes = (uint64_t)(st.f_blocks - st.f_bfree + st.f_bavail) * st.f_frsize;
 	return 0;
 }
 
@@ -362,8 +355,8 @@ static void job_run(struct job *j)
 		j->work->run(j->work);
 		return;
 	}
-	j->status = write_all(j->write->file, j->write->iov, j->write->iovcnt,
-			      j->write->offset, &j->err);
+	j->status = write_all(j->write->file, j->write->iov, j->write->iovcnt, j->write->offset,
+			      &j->err);
 	if (!j->status)
 		j->status = uv_fdatasync(j->write->file, &j->err);
 }
@@ -437,8 +430,7 @@ static void on_async(uv_async_t *a)
 		if (j->work)
 			j->work->done(j->work);
 		else
-			j->write->cb(j->write, j->status,
-				     j->status ? &j->err : NULL);
+			j->write->cb(j->write, j->status, j->status ? &j->err : NULL);
 		free(j);
 		j = next;
 	}

@@ -24,7 +24,7 @@ struct entry {
 	uint32_t refs; /* atomic */
 	uint32_t shard;
 	uint64_t term, index;
-	uint32_t len; /* payload bytes, type byte included; 1..ENTRY_PAYLOAD_MAX */
+	uint32_t len;	  /* payload bytes, type byte included; 1..ENTRY_PAYLOAD_MAX */
 	uint32_t rec_len; /* header + payload + padding */
 	uint8_t rec[];
 };

@@ -22,8 +22,8 @@ static int read_copy(struct twin *t, int i, uint64_t *seq, struct err *e)
 	return rv ? err_wrap(e, "%s", k->names[i]) : 0;
 }
 
-static int write_copy(const struct twin_kind *k, struct disk *d, int i,
-		      const uint8_t *bytes, struct err *e)
+static int write_copy(const struct twin_kind *k, struct disk *d, int i, const uint8_t *bytes,
+		      struct err *e)
 {
 	struct iovec iov = { (void *)(uintptr_t)bytes, k->size };
 	struct disk_file *f;
@@ -44,8 +44,7 @@ static int write_copy(const struct twin_kind *k, struct disk *d, int i,
 	return rv ? rv : d->ops->fsync_dir(d, "", e);
 }
 
-int twin_read(struct twin *t, const struct twin_kind *k, struct disk *d,
-	      struct err *e)
+int twin_read(struct twin *t, const struct twin_kind *k, struct disk *d, struct err *e)
 {
 	uint64_t seq[2] = { 0, 0 };
 	int i;
@@ -104,8 +103,7 @@ bool twin_whole(const struct twin_kind *k, struct disk *d, bool there, struct er
 	return true;
 }
 
-int twin_write(const struct twin_kind *k, struct disk *d, const uint8_t *bytes,
-	       struct err *e)
+int twin_write(const struct twin_kind *k, struct disk *d, const uint8_t *bytes, struct err *e)
 {
 	int rv = write_copy(k, d, 0, bytes, e);
 

@@ -13,7 +13,7 @@
 
 struct twin_kind {
 	const char *names[2];
-	size_t size;      /* of the file */
+	size_t size; /* of the file */
 	/* Are these bytes good?  Their sequence, or 0 where there is none. */
 	int (*look)(const uint8_t *p, size_t n, uint64_t *seq, struct err *e);
 };
@@ -21,15 +21,14 @@ struct twin_kind {
 struct twin {
 	const struct twin_kind *kind;
 	struct disk *disk;
-	int status[2];    /* of the copies: 0, ERR_NOT_FOUND, or what look() said */
-	int best;         /* the copy that counts; -1: neither is good */
+	int status[2]; /* of the copies: 0, ERR_NOT_FOUND, or what look() said */
+	int best;      /* the copy that counts; -1: neither is good */
 	uint8_t bytes[2][TWIN_SIZE_MAX + 1];
 };
 
 /* Reads both, changes nothing.  ERR_VERSION: one of them is newer than this program;
  * ERR_IO, ERR_PERM: one cannot be read, and may be good. */
-int twin_read(struct twin *t, const struct twin_kind *k, struct disk *d,
-	      struct err *e);
+int twin_read(struct twin *t, const struct twin_kind *k, struct disk *d, struct err *e);
 /* The copy that counts; there is one. */
 const uint8_t *twin_best(const struct twin *t);
 /* The other one anew, where it is bad or not the same; durable on return. */
@@ -38,7 +37,6 @@ int twin_mend(const struct twin *t, struct err *e);
  * For who reads while others write: what is not whole may be whole again in a moment. */
 bool twin_whole(const struct twin_kind *k, struct disk *d, bool there, struct err *why);
 /* Both copies, durable on return; the second only when the first is. */
-int twin_write(const struct twin_kind *k, struct disk *d, const uint8_t *bytes,
-	       struct err *e);
+int twin_write(const struct twin_kind *k, struct disk *d, const uint8_t *bytes, struct err *e);
 
 #endif

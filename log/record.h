@@ -6,23 +6,27 @@
 #include <stdint.h>
 
 enum record_kind {
-	RECORD_MESSAGE = 1, RECORD_RECEIPT = 2, RECORD_DIRECTORY = 3,
-	RECORD_ERASE = 4, RECORD_TRIM = 5, RECORD_CHECKPOINT = 6,
+	RECORD_MESSAGE = 1,
+	RECORD_RECEIPT = 2,
+	RECORD_DIRECTORY = 3,
+	RECORD_ERASE = 4,
+	RECORD_TRIM = 5,
+	RECORD_CHECKPOINT = 6,
 	RECORD_FEATURE = 7,
 };
 enum record_flags { RECORD_STUB = 1, RECORD_HAS_ORIGIN = 2 };
 
 struct record {
-	uint8_t kind, flags;   /* enum record_kind, record_flags */
-	uint8_t cls;           /* message class, protocol.md 9 */
-	uint32_t msg_flags;    /* protocol flags (own copy, request, urgent) */
-	uint32_t ttl;          /* seconds, 0: default */
-	uint64_t offset;       /* dense in the shard, from 0 */
-	uint64_t time_ms;      /* falls only when a clock step is corrected */
-	uint64_t lamport;      /* stamp: own Lamport in this shard */
-	uint64_t key;          /* account or group; 0: none */
-	uint64_t n;            /* inbox number, 1.. ; 0: not in the inbox */
-	uint64_t sender;       /* account */
+	uint8_t kind, flags; /* enum record_kind, record_flags */
+	uint8_t cls;	     /* message class, protocol.md 9 */
+	uint32_t msg_flags;  /* protocol flags (own copy, request, urgent) */
+	uint32_t ttl;	     /* seconds, 0: default */
+	uint64_t offset;     /* dense in the shard, from 0 */
+	uint64_t time_ms;    /* falls only when a clock step is corrected */
+	uint64_t lamport;    /* stamp: own Lamport in this shard */
+	uint64_t key;	     /* account or group; 0: none */
+	uint64_t n;	     /* inbox number, 1.. ; 0: not in the inbox */
+	uint64_t sender;     /* account */
 	uint32_t device;
 	uint64_t seq, after;
 	uint8_t part;

@@ -26,7 +26,7 @@ struct check {
 	uint32_t shards, failed; /* led by this node */
 	uint64_t objects, bytes; /* of their accounts, uploads on their way included */
 	uint64_t seen, missing, damaged;
-	struct buf bad;          /* CHECK_BAD_MAX names, MEDIA_NAME each */
+	struct buf bad; /* CHECK_BAD_MAX names, MEDIA_NAME each */
 	/* check.c's */
 	struct depot *depot;
 	struct node_call call;

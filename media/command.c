@@ -45,8 +45,7 @@ bool media_decode(struct media_cmd *x, const uint8_t *p, size_t n)
 	       epoch <= UINT32_MAX && objects <= UINT32_MAX && x->n && !(ids % MEDIA_ID) &&
 	       digest == (x->op == MEDIA_CREATE ? SHA256_LEN : 0) &&
 	       (x->n == 1 || (x->op >= MEDIA_SWEEP && x->op != MEDIA_STUCK)) &&
-	       x->size <= MEDIA_SIZE_MAX &&
-	       x->ttl_s <= MEDIA_TTL_MAX_S;
+	       x->size <= MEDIA_SIZE_MAX && x->ttl_s <= MEDIA_TTL_MAX_S;
 }
 
 bool media_adds(const uint8_t *p, size_t n)
@@ -89,7 +88,8 @@ void media_draw_by(uint8_t id[MEDIA_ID], uint64_t account, const char *key,
 		   const uint8_t digest[SHA256_LEN])
 {
 	uint8_t owner[8], hash[SHA256_LEN];
-	const struct hash_part parts[] = { { owner, 8 }, { digest, SHA256_LEN },
+	const struct hash_part parts[] = { { owner, 8 },
+					   { digest, SHA256_LEN },
 					   { key, strlen(key) } };
 
 	put_u64(owner, account);

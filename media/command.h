@@ -33,11 +33,11 @@
 #include <stdint.h>
 
 #define MEDIA_ID 16
-#define MEDIA_SIZE_MAX (1ull << 40)  /* bytes of an object */
-#define MEDIA_IDS_MAX 256            /* of one SWEEP or GONE, and of an answer */
-#define MEDIA_KNOWN_MAX 15           /* asked for at once */
+#define MEDIA_SIZE_MAX (1ull << 40) /* bytes of an object */
+#define MEDIA_IDS_MAX 256	    /* of one SWEEP or GONE, and of an answer */
+#define MEDIA_KNOWN_MAX 15	    /* asked for at once */
 #define MEDIA_TTL_MAX_S (400u * 86400)
-#define MEDIA_WHY_MAX 200            /* bytes that say why an object is stuck */
+#define MEDIA_WHY_MAX 200 /* bytes that say why an object is stuck */
 
 enum media_state {
 	MEDIA_NONE = 0,
@@ -50,11 +50,11 @@ enum media_state {
 enum media_op {
 	MEDIA_CREATE = 1, /* id, digest, size, ttl_s, quota, objects, epoch */
 	MEDIA_FINISH = 2, /* id, ttl_s; 0: a little longer than records live */
-	MEDIA_DROP = 3,   /* id, epoch */
+	MEDIA_DROP = 3,	  /* id, epoch */
 	MEDIA_SWEEP = 4,  /* ids -> a byte each: 1, its bytes may go */
-	MEDIA_GONE = 5,   /* ids */
+	MEDIA_GONE = 5,	  /* ids */
 	MEDIA_PLACED = 6, /* ids -> a byte each: 1, it is wanted there */
-	MEDIA_LEFT = 7,   /* ids */
+	MEDIA_LEFT = 7,	  /* ids */
 	MEDIA_STUCK = 8,  /* id, objects: tries, why */
 	MEDIA_AGAIN = 9,  /* ids -> result.n: how many are final */
 	MEDIA_OPS = 10,
@@ -62,11 +62,11 @@ enum media_op {
 
 struct media_cmd {
 	enum media_op op;
-	uint32_t epoch;        /* of the device that asks; ST_DEVICE_REMOVED */
-	uint32_t objects;      /* that the account may have; ST_MEDIA_QUOTA */
-	uint32_t n;            /* ids */
+	uint32_t epoch;	  /* of the device that asks; ST_DEVICE_REMOVED */
+	uint32_t objects; /* that the account may have; ST_MEDIA_QUOTA */
+	uint32_t n;	  /* ids */
 	uint64_t size, ttl_s;
-	uint64_t quota;        /* bytes of all of them; likewise */
+	uint64_t quota;	       /* bytes of all of them; likewise */
 	const uint8_t *digest; /* 32; borrowed, as the ids */
 	const uint8_t *ids;    /* 16 each */
 	const char *why;       /* borrowed too */
@@ -99,20 +99,20 @@ bool media_id(uint8_t id[MEDIA_ID], const char *name);
 
 /* What QUERY_MEDIA is asked for: the first byte of the key.  Answers, little endian: */
 enum media_ask {
-	MEDIA_ASK_ROW = 'r',   /* id; account and device of the query are the asker's ->
+	MEDIA_ASK_ROW = 'r',	/* id; account and device of the query are the asker's ->
 				  MEDIA_ROW bytes; ST_NOT_FOUND: none, or another's */
-	MEDIA_ASK_USE = 'u',   /* of the account -> bytes u64, objects u32, rows u32 */
-	MEDIA_ASK_ALL = 'a',   /* the same of the shard.  In this query and those below the
+	MEDIA_ASK_USE = 'u',	/* of the account -> bytes u64, objects u32, rows u32 */
+	MEDIA_ASK_ALL = 'a',	/* the same of the shard.  In this query and those below the
 				  account says nothing, and is not 0 */
-	MEDIA_ASK_DUE = 'd',   /* now u64 -> ids whose time is over, at most MEDIA_IDS_MAX */
-	MEDIA_ASK_KNOWN = 'k', /* ids, at most MEDIA_KNOWN_MAX -> enum media_state u8 each */
-	MEDIA_ASK_LIST = 'l',  /* id: those behind it -> id 16 and MEDIA_ROW each, at most
+	MEDIA_ASK_DUE = 'd',	/* now u64 -> ids whose time is over, at most MEDIA_IDS_MAX */
+	MEDIA_ASK_KNOWN = 'k',	/* ids, at most MEDIA_KNOWN_MAX -> enum media_state u8 each */
+	MEDIA_ASK_LIST = 'l',	/* id: those behind it -> id 16 and MEDIA_ROW each, at most
 				  MEDIA_IDS_MAX, ascending */
-	MEDIA_ASK_WHERE = 'w', /* ids, as KNOWN -> enum media_place u8 each */
-	MEDIA_ASK_TODO = 't',  /* enum media_todo u8, n u64: what has a later place in that
+	MEDIA_ASK_WHERE = 'w',	/* ids, as KNOWN -> enum media_place u8 each */
+	MEDIA_ASK_TODO = 't',	/* enum media_todo u8, n u64: what has a later place in that
 				  order -> where the order ends u64, then MEDIA_TODO each,
 				  ascending, at most MEDIA_IDS_MAX */
-	MEDIA_ASK_STUCK = 's', /* id: those behind it -> id 16, ms u64, tries u32, why lv
+	MEDIA_ASK_STUCK = 's',	/* id: those behind it -> id 16, ms u64, tries u32, why lv
 				  each, ascending, as many as fit an answer */
 	MEDIA_ASK_ORIGIN = 'o', /* -> three counts u64: to come, to leave, stuck; since when
 				   the first one waits to come, ms u64, 0: none does */
@@ -124,26 +124,26 @@ enum media_todo {
 	TODO_LEAVES = 2,
 };
 struct media_todos {
-	uint64_t last;         /* place in the order that was given last */
+	uint64_t last; /* place in the order that was given last */
 	uint64_t comes, leaves, stuck;
 };
 enum media_todo_entry {
-	TODO_N = 0,     /* u64, its place in the order */
+	TODO_N = 0,	/* u64, its place in the order */
 	TODO_SINCE = 8, /* u64, ms */
-	TODO_ID = 16,   /* 16 */
-	TODO_ROW = 32,  /* MEDIA_ROW */
+	TODO_ID = 16,	/* 16 */
+	TODO_ROW = 32,	/* MEDIA_ROW */
 };
 
 /* A row, in the state and in answers. */
 enum media_row {
-	MR_ACCOUNT = 0, /* u64 */
-	MR_SIZE = 8,    /* u64 */
+	MR_ACCOUNT = 0,	 /* u64 */
+	MR_SIZE = 8,	 /* u64 */
 	MR_CREATED = 16, /* u64, ms */
-	MR_DUE = 24,    /* u64, ms: its time is over then; 0: doomed */
-	MR_DIGEST = 32, /* 32 */
-	MR_STATE = 64,  /* u32, enum media_state */
-	MR_PLACE = 68,  /* u32, enum media_place */
-	MR_TODO = 72,   /* u64, its place in the order of the origin; 0: none */
+	MR_DUE = 24,	 /* u64, ms: its time is over then; 0: doomed */
+	MR_DIGEST = 32,	 /* 32 */
+	MR_STATE = 64,	 /* u32, enum media_state */
+	MR_PLACE = 68,	 /* u32, enum media_place */
+	MR_TODO = 72,	 /* u64, its place in the order of the origin; 0: none */
 	MEDIA_ROW = 80,
 };
 #define MEDIA_TODO (TODO_ROW + MEDIA_ROW)

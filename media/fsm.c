@@ -6,7 +6,7 @@
 #include "base/assert.h"
 
 #define HELD_MS 86400000ull /* an account under a hold is looked at again after this */
-#define LONGER 30           /* a final object outlives records by this part of their time */
+#define LONGER 30	    /* a final object outlives records by this part of their time */
 
 enum use_row {
 	U_BYTES = 0,   /* u64, of what is not doomed */
@@ -24,8 +24,7 @@ static uint8_t *use_row(struct machine *m, uint64_t account)
 }
 
 /* Of the account, and of the shard under 0. */
-static void use_change(struct machine *m, uint64_t account, int64_t bytes, int objects,
-		       int rows)
+static void use_change(struct machine *m, uint64_t account, int64_t bytes, int objects, int rows)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint8_t *row = use_row(m, account);
@@ -94,8 +93,7 @@ static uint32_t account_flags(struct machine *m, uint64_t account)
 	return row ? get_u32(row + A_FLAGS) : ACCOUNT_ERASED;
 }
 
-static bool device_is(struct machine *m, uint64_t account, uint32_t device,
-		      uint32_t epoch)
+static bool device_is(struct machine *m, uint64_t account, uint32_t device, uint32_t epoch)
 {
 	struct result r = { 0 };
 
@@ -145,9 +143,9 @@ static int create(struct machine *m, const struct cmd *c, const struct media_cmd
 		r->time_ms = get_u64(row + MR_DUE);
 		return get_u64(row + MR_ACCOUNT) == c->account &&
 				       get_u64(row + MR_SIZE) == x->size &&
-				       !memcmp(row + MR_DIGEST, x->digest, SHA256_LEN)
-			       ? ST_OK
-			       : ST_EXISTS;
+				       !memcmp(row + MR_DIGEST, x->digest, SHA256_LEN) ?
+			       ST_OK :
+			       ST_EXISTS;
 	}
 	row = use_row(m, c->account);
 	if (row) {
@@ -175,8 +173,7 @@ static int create(struct machine *m, const struct cmd *c, const struct media_cmd
 static int finish(struct machine *m, const struct cmd *c, const struct media_cmd *x,
 		  struct result *r)
 {
-	uint64_t ttl = x->ttl_s ? x->ttl_s * 1000
-				: machine_ttl_ms(m) + machine_ttl_ms(m) / LONGER;
+	uint64_t ttl = x->ttl_s ? x->ttl_s * 1000 : machine_ttl_ms(m) + machine_ttl_ms(m) / LONGER;
 	const uint8_t *row = machine_media_row(m, x->ids);
 
 	if (!row || get_u64(row + MR_ACCOUNT) != c->account)
@@ -331,13 +328,11 @@ int machine_apply_media(struct machine *m, const struct cmd *c, const uint8_t no
 
 /* ---- queries ---------------------------------------------------------------------------- */
 
-static int ask_row(struct machine *m, const struct query *q, struct result *r,
-		   struct buf *out)
+static int ask_row(struct machine *m, const struct query *q, struct result *r, struct buf *out)
 {
 	const uint8_t *row;
 
-	if (!machine_account(m, q->account) ||
-	    !machine_device(m, q->account, q->device, r))
+	if (!machine_account(m, q->account) || !machine_device(m, q->account, q->device, r))
 		return ST_DEVICE_REMOVED;
 	row = machine_media_row(m, q->key + 1);
 	if (!row || get_u64(row + MR_ACCOUNT) != q->account)
@@ -348,14 +343,13 @@ static int ask_row(struct machine *m, const struct query *q, struct result *r,
 
 struct listing {
 	struct buf *out;
-	const uint8_t *after; /* this key is not meant */
+	const uint8_t *after;	  /* this key is not meant */
 	uint64_t now_ms, account; /* a time and an account at which it ends; 0: none */
-	uint64_t erased;      /* a mark was met: of this account */
+	uint64_t erased;	  /* a mark was met: of this account */
 	unsigned n;
 };
 
-static bool on_row(void *arg, const void *key, unsigned klen, const void *val,
-		   uint32_t len)
+static bool on_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct listing *l = arg;
 
@@ -366,8 +360,7 @@ static bool on_row(void *arg, const void *key, unsigned klen, const void *val,
 	return ++l->n < MEDIA_IDS_MAX;
 }
 
-static bool on_due(void *arg, const void *key, unsigned klen, const void *val,
-		   uint32_t len)
+static bool on_due(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct listing *l = arg;
 	uint64_t due;
@@ -384,8 +377,7 @@ static bool on_due(void *arg, const void *key, unsigned klen, const void *val,
 	return ++l->n < MEDIA_IDS_MAX;
 }
 
-static bool on_owned(void *arg, const void *key, unsigned klen, const void *val,
-		     uint32_t len)
+static bool on_owned(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct listing *l = arg;
 	uint64_t account;
@@ -399,8 +391,7 @@ static bool on_owned(void *arg, const void *key, unsigned klen, const void *val,
 	return ++l->n < MEDIA_IDS_MAX;
 }
 
-static int ask_due(struct machine *m, const struct query *q, struct buf *out,
-		   struct err *e)
+static int ask_due(struct machine *m, const struct query *q, struct buf *out, struct err *e)
 {
 	struct listing l = { .out = out, .now_ms = get_u64(q->key + 1) };
 	uint64_t from;
@@ -413,9 +404,9 @@ static int ask_due(struct machine *m, const struct query *q, struct buf *out,
 		return rv;
 	l.account = l.erased;
 	from = __builtin_bswap64(l.account);
-	return l.n == MEDIA_IDS_MAX
-		       ? 0
-		       : row_walk_from(m->store, T_MEDIA_OF, &from, 8, on_owned, &l, e);
+	return l.n == MEDIA_IDS_MAX ?
+		       0 :
+		       row_walk_from(m->store, T_MEDIA_OF, &from, 8, on_owned, &l, e);
 }
 
 static int ask_known(struct machine *m, const struct query *q, struct buf *out)
@@ -432,14 +423,14 @@ static int ask_known(struct machine *m, const struct query *q, struct buf *out)
 		if (!where)
 			buf_u8(out, (uint8_t)state);
 		else
-			buf_u8(out, state == MEDIA_FINAL ? (uint8_t)get_u32(row + MR_PLACE)
-							 : PLACE_HERE);
+			buf_u8(out, state == MEDIA_FINAL ? (uint8_t)get_u32(row + MR_PLACE) :
+							   PLACE_HERE);
 	}
 	return ST_OK;
 }
 
-int machine_query_media(struct machine *m, const struct query *q, struct result *r,
-			struct buf *out, struct err *e)
+int machine_query_media(struct machine *m, const struct query *q, struct result *r, struct buf *out,
+			struct err *e)
 {
 	struct listing l = { .out = out, .after = q->key + 1 };
 	const uint8_t *row;
@@ -478,8 +469,7 @@ int machine_query_media(struct machine *m, const struct query *q, struct result 
 	case MEDIA_ASK_LIST:
 		if (q->key_len == 1 + MEDIA_ID) {
 			r->status = ST_OK;
-			rv = row_walk_from(m->store, T_MEDIA, q->key + 1, MEDIA_ID,
-					   on_row, &l, e);
+			rv = row_walk_from(m->store, T_MEDIA, q->key + 1, MEDIA_ID, on_row, &l, e);
 		}
 		break;
 	}

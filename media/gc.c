@@ -26,8 +26,8 @@ struct collector {
 	struct node_call call;
 	struct media_store_call store;
 	struct upload_list staged;
-	bool busy;               /* a pass is under way */
-	bool calling;            /* the node will call back, */
+	bool busy;		     /* a pass is under way */
+	bool calling;		     /* the node will call back, */
 	struct media_store *storing; /* or this one; NULL: none */
 	bool stopped;
 	bool names_wanted;
@@ -36,15 +36,15 @@ struct collector {
 	uint32_t shard;
 	uint8_t ids[MEDIA_IDS_MAX * MEDIA_ID];
 	unsigned n, i;
-	bool full;               /* the shard has more */
+	bool full; /* the shard has more */
 	/* Lost */
 	enum lies place;
-	struct buf names;        /* a page: MEDIA_NAME each, those done empty */
+	struct buf names; /* a page: MEDIA_NAME each, those done empty */
 	char last[MEDIA_NAME];
 	bool more;
 	unsigned group[MEDIA_KNOWN_MAX]; /* of the page, asked for together */
-	unsigned n_lost;         /* of the group, in ids */
-	struct buf old, fresh;   /* MARK_LEN each; old ones sorted */
+	unsigned n_lost;		 /* of the group, in ids */
+	struct buf old, fresh;		 /* MARK_LEN each; old ones sorted */
 	struct collector_info info;
 };
 
@@ -168,8 +168,7 @@ static void on_swept(struct node_call *call, int status, const struct result *r)
 	if (!status && !r->status && r->records_len == c->n)
 		for (i = 0; i < c->n; i++)
 			if (r->records[i])
-				memmove(c->ids + n++ * MEDIA_ID, c->ids + i * MEDIA_ID,
-					MEDIA_ID);
+				memmove(c->ids + n++ * MEDIA_ID, c->ids + i * MEDIA_ID, MEDIA_ID);
 	c->n = n;
 	c->i = 0;
 	if (n) {
@@ -258,8 +257,7 @@ static bool lost(struct collector *c, const uint8_t id[MEDIA_ID])
 	char name[MEDIA_NAME];
 
 	memcpy(mark + 1, id, MEDIA_ID);
-	if (!c->old.len || !bsearch(mark, c->old.data, c->old.len / MARK_LEN, MARK_LEN,
-				    by_mark)) {
+	if (!c->old.len || !bsearch(mark, c->old.data, c->old.len / MARK_LEN, MARK_LEN, by_mark)) {
 		if (c->fresh.len < COLLECT_SUSPECTS_MAX * MARK_LEN)
 			buf_put(&c->fresh, mark, MARK_LEN);
 		return false;
@@ -268,9 +266,9 @@ static bool lost(struct collector *c, const uint8_t id[MEDIA_ID])
 	c->info.lost++;
 	metric_add_label(M_MEDIA_COLLECTED, "lost", 1);
 	log_event(LOG_INFO, "media_lost", "name=%s place=%s", name,
-		  c->place == STAGED   ? "staging"
-		  : c->place == STORED ? "store"
-				       : "origin");
+		  c->place == STAGED ? "staging" :
+		  c->place == STORED ? "store" :
+				       "origin");
 	if (c->place == STAGED) {
 		upload_remove(c->depot->lanes, name);
 		return false;

@@ -23,10 +23,10 @@ struct depot;
 
 struct collector_info {
 	bool running;
-	uint64_t passes;         /* through all names, by this process */
-	uint64_t ended_ms;       /* the last one, wall clock; 0: none */
+	uint64_t passes;	  /* through all names, by this process */
+	uint64_t ended_ms;	  /* the last one, wall clock; 0: none */
 	uint64_t names, suspects; /* that it saw */
-	uint64_t due, lost;      /* objects and uploads removed since the start */
+	uint64_t due, lost;	  /* objects and uploads removed since the start */
 };
 
 struct collector *collector_new(struct depot *d);

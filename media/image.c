@@ -52,7 +52,8 @@ bool picture_read(struct picture *p, const uint8_t *answer, size_t n)
 {
 	const uint8_t *nl = n ? memchr(answer, '\n', n) : NULL;
 	json_t *o = nl ? json_loadb((const char *)answer, (size_t)(nl - answer),
-				    JSON_REJECT_DUPLICATES, NULL) : NULL;
+				    JSON_REJECT_DUPLICATES, NULL) :
+			 NULL;
 	uint32_t len, small;
 	bool good = o && text(p->made, sizeof p->made, json_object_get(o, "type")) &&
 		    text(p->blurhash, sizeof p->blurhash, json_object_get(o, "blurhash")) &&
@@ -110,9 +111,14 @@ int picture_run(struct children *cs, struct picture *p)
 		*a++ = "--require-sandbox";
 	*a = NULL;
 	AN(a < p->argv + PICTURE_ARGS);
-	p->child = (struct child){ .argv = p->argv, .fd = p->fd, .in = p->in,
-				   .in_len = p->in_len, .done = on_end, .arg = p,
-				   .timeout_ms = PICTURE_TIMEOUT_MS, .owner = p->owner,
+	p->child = (struct child){ .argv = p->argv,
+				   .fd = p->fd,
+				   .in = p->in,
+				   .in_len = p->in_len,
+				   .done = on_end,
+				   .arg = p,
+				   .timeout_ms = PICTURE_TIMEOUT_MS,
+				   .owner = p->owner,
 				   .out_max = PICTURE_OUT_MAX + PICTURE_THUMB_MAX + 1024 };
 	return children_run(cs, &p->child);
 }

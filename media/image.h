@@ -14,26 +14,26 @@
 
 #include <stdbool.h>
 
-#define PICTURE_IN_MAX (64u << 20)   /* bytes */
+#define PICTURE_IN_MAX (64u << 20) /* bytes */
 #define PICTURE_OUT_MAX (128u << 20)
-#define PICTURE_TIMEOUT_MS 120000  /* its own end is 20 s of work */
-#define PICTURE_AT_ONCE 2            /* a good number for children_open() */
+#define PICTURE_TIMEOUT_MS 120000 /* its own end is 20 s of work */
+#define PICTURE_AT_ONCE 2	  /* a good number for children_open() */
 #define PICTURE_THUMB_MAX 4096
 #define PICTURE_ARGS 16
 
 struct picture {
 	/* The caller's, borrowed until done() or picture_cancel() */
-	const char *program;     /* its path; NULL: beside the program that runs */
-	int fd;                  /* a file, read from where it stands ... */
-	const void *in;          /* ... or, where fd is -1, these bytes */
+	const char *program; /* its path; NULL: beside the program that runs */
+	int fd;		     /* a file, read from where it stands ... */
+	const void *in;	     /* ... or, where fd is -1, these bytes */
 	size_t in_len;
-	const char *type;        /* what it is said to be, "image/png"; NULL: whatever */
-	const char *format;      /* wanted: "keep" (or NULL), "jpeg", "png", "webp" */
-	uint32_t edge;           /* its longer side at most, pixels; 0: as large as it is */
-	bool thumb;              /* a small one too */
-	bool still;              /* of an animation the first picture only */
-	bool locked;             /* not where the kernel lacks a part of the sandbox */
-	uint64_t owner;          /* as in struct child */
+	const char *type;   /* what it is said to be, "image/png"; NULL: whatever */
+	const char *format; /* wanted: "keep" (or NULL), "jpeg", "png", "webp" */
+	uint32_t edge;	    /* its longer side at most, pixels; 0: as large as it is */
+	bool thumb;	    /* a small one too */
+	bool still;	    /* of an animation the first picture only */
+	bool locked;	    /* not where the kernel lacks a part of the sandbox */
+	uint64_t owner;	    /* as in struct child */
 	/* ERR_INVALID: no picture, not of a kind that is let through, or not what `type`
 	 * says.  ERR_FORMAT: a broken one.  ERR_TOO_LARGE, ERR_TIMEOUT, ERR_DAMAGED (it
 	 * crashed its decoder).  ERR_NOT_FOUND: no program; ERR_UNAVAILABLE: no sandbox.
@@ -42,11 +42,11 @@ struct picture {
 	void *arg;
 	/* There in done(), and until it returns; texts without quotes, backslashes and what
 	 * is not ASCII */
-	char made[32];           /* its type: "image/webp" */
+	char made[32]; /* its type: "image/webp" */
 	uint32_t width, height, frames;
 	char blurhash[65];
 	const uint8_t *bytes, *small;
-	size_t len, small_len;   /* small: a webp picture, <= PICTURE_THUMB_MAX; or 0 */
+	size_t len, small_len; /* small: a webp picture, <= PICTURE_THUMB_MAX; or 0 */
 	/* image.c's */
 	struct child child;
 	const char *argv[PICTURE_ARGS];

@@ -62,10 +62,9 @@ static void look_done(struct disk_work *w)
 	d->level = level_of(&c, was, d->left, d->total);
 	metric_set(M_MEDIA_DISK_FREE, d->left);
 	if (d->level != was)
-		log_event(d->level >= LEVEL_REFUSE ? LOG_ERROR : LOG_WARN,
-			  "media_disk_level",
-			  "level=%s was=%s free=%" PRIu64 " total=%" PRIu64,
-			  level_name(d->level), level_name(was), d->left, d->total);
+		log_event(d->level >= LEVEL_REFUSE ? LOG_ERROR : LOG_WARN, "media_disk_level",
+			  "level=%s was=%s free=%" PRIu64 " total=%" PRIu64, level_name(d->level),
+			  level_name(was), d->left, d->total);
 }
 
 bool depot_has_room(const struct depot *d)
@@ -101,8 +100,7 @@ int depot_reload(struct depot *d, struct err *e)
 	return d->site ? site_reload(d->site, e) : 0;
 }
 
-static struct depot *depot_new(struct node *node, struct clock *clock,
-			       const struct conf *conf)
+static struct depot *depot_new(struct node *node, struct clock *clock, const struct conf *conf)
 {
 	struct depot *d = xcalloc(1, sizeof *d);
 
@@ -143,8 +141,8 @@ void depot_part(struct depot *d, bool gone)
 	free(d);
 }
 
-static int open_bucket(struct depot *d, const char *place, void *loop,
-		       const uint8_t cluster_id[16], struct media_store **out, struct err *e)
+static int open_bucket(struct depot *d, const char *place, void *loop, const uint8_t cluster_id[16],
+		       struct media_store **out, struct err *e)
 {
 	return s3_open(out, place, loop, d->lanes, cluster_id, d->clock, &rand_real, e);
 }
@@ -160,15 +158,13 @@ static int open_store(struct depot *d, void *loop, const uint8_t cluster_id[16],
 		return 0;
 	}
 	d->bucket = s3_is_place(place);
-	rv = d->bucket ? open_bucket(d, place, loop, cluster_id, out, e)
-		       : err_set(e, ERR_CONFIG, "%s: s3://BUCKET/PREFIX?key=FILE is wanted",
-				 place);
+	rv = d->bucket ? open_bucket(d, place, loop, cluster_id, out, e) :
+			 err_set(e, ERR_CONFIG, "%s: s3://BUCKET/PREFIX?key=FILE is wanted", place);
 	return rv ? err_wrap(e, "media.store") : 0;
 }
 
 static int open_published(struct depot *d, const char *path, void *loop,
-			  const uint8_t cluster_id[16], struct media_store **out,
-			  struct err *e)
+			  const uint8_t cluster_id[16], struct media_store **out, struct err *e)
 {
 	int rv = lanes_open(&d->origin_lanes, loop, path, cluster_id, e);
 
@@ -188,13 +184,13 @@ static int open_origin(struct depot *d, void *loop, const uint8_t cluster_id[16]
 	if (!*place)
 		return 0;
 	d->origin_bucket = s3_is_place(place);
-	rv = d->origin_bucket ? open_bucket(d, place, loop, cluster_id, out, e)
-			      : open_published(d, place, loop, cluster_id, out, e);
+	rv = d->origin_bucket ? open_bucket(d, place, loop, cluster_id, out, e) :
+				open_published(d, place, loop, cluster_id, out, e);
 	if (rv)
 		return err_wrap(e, "media.origin");
 	return *url ? site_open(&d->site, url, d->conf->media.origin_key,
-				d->conf->media.origin_key_id, d->origin_bucket, e)
-		    : 0;
+				d->conf->media.origin_key_id, d->origin_bucket, e) :
+		      0;
 }
 
 int depot_open(struct depot **out, void *loop, struct node *node, struct clock *clock,
@@ -212,8 +208,8 @@ int depot_open(struct depot **out, void *loop, struct node *node, struct clock *
 	d = depot_new(node, clock, conf);
 	d->own_folder = !conf->media.path[0] && conf->n_peers > 1;
 	conf_cluster_id(conf, cluster_id);
-	path = conf->media.path[0] ? xstrdup(conf->media.path)
-				   : xasprintf("%s/media", conf->node.data);
+	path = conf->media.path[0] ? xstrdup(conf->media.path) :
+				     xasprintf("%s/media", conf->node.data);
 	rv = lanes_open(&d->lanes, loop, path, cluster_id, e);
 	free(path);
 	if (!rv) {

@@ -24,26 +24,26 @@ struct origin_config;
 struct site;
 
 struct depot {
-	struct lanes *lanes;     /* NULL: there are no uploads here (the simulator) */
+	struct lanes *lanes; /* NULL: there are no uploads here (the simulator) */
 	struct media_store *store;
-	bool bucket;             /* it is one (media/store/s3.h), else the folder's */
-	bool own_folder;         /* other nodes have other ones */
-	struct lanes *origin_lanes; /* of an origin that is a folder */
+	bool bucket;			  /* it is one (media/store/s3.h), else the folder's */
+	bool own_folder;		  /* other nodes have other ones */
+	struct lanes *origin_lanes;	  /* of an origin that is a folder */
 	struct media_store *origin_store; /* NULL: there is no origin */
 	bool origin_bucket;
-	struct origin *origin;   /* who brings objects there (media/cdn/origin.h) */
-	struct site *site;       /* who gives them there; NULL: at most the store itself */
+	struct origin *origin; /* who brings objects there (media/cdn/origin.h) */
+	struct site *site;     /* who gives them there; NULL: at most the store itself */
 	struct node *node;
 	struct clock *clock;
 	const struct conf *conf;
 	struct collector *collector;
-	unsigned open;           /* uploads and downloads; the gateway counts them */
-	enum level level;        /* of the disk that the folder is on */
-	uint64_t left, total;    /* bytes, at the last look */
-	uint64_t look_ms;        /* the next one */
+	unsigned open;	      /* uploads and downloads; the gateway counts them */
+	enum level level;     /* of the disk that the folder is on */
+	uint64_t left, total; /* bytes, at the last look */
+	uint64_t look_ms;     /* the next one */
 	bool looking;
-	bool readonly;           /* nothing can be written there */
-	uint64_t folder;         /* which one it is, for all nodes the same; 0: not known, or
+	bool readonly;	 /* nothing can be written there */
+	uint64_t folder; /* which one it is, for all nodes the same; 0: not known, or
 				    each may have its own */
 	struct disk_work look;
 };

@@ -20,10 +20,10 @@ bool tus_number(const char *s, uint64_t max, uint64_t *v)
 
 static int digit(uint8_t c)
 {
-	return c >= '0' && c <= '9'   ? c - '0'
-	       : c >= 'a' && c <= 'f' ? c - 'a' + 10
-	       : c >= 'A' && c <= 'F' ? c - 'A' + 10
-				      : -1;
+	return c >= '0' && c <= '9' ? c - '0' :
+	       c >= 'a' && c <= 'f' ? c - 'a' + 10 :
+	       c >= 'A' && c <= 'F' ? c - 'A' + 10 :
+				      -1;
 }
 
 static bool digest_of(const struct buf *b, uint8_t digest[SHA256_LEN])
@@ -63,7 +63,10 @@ static bool pair(const char *p, size_t n, uint8_t digest[SHA256_LEN], bool *has)
 
 bool tus_metadata(const char *s, uint8_t digest[SHA256_LEN], bool *has)
 {
-	struct { const char *p; size_t n; } seen[TUS_KEYS_MAX];
+	struct {
+		const char *p;
+		size_t n;
+	} seen[TUS_KEYS_MAX];
 	unsigned i, n = 0;
 
 	*has = false;
@@ -91,7 +94,11 @@ bool tus_metadata(const char *s, uint8_t digest[SHA256_LEN], bool *has)
 
 bool tus_checksum(const char *s, struct tus_checksum *c)
 {
-	static const struct { const char *name; enum digest_kind kind; size_t n; } kinds[] = {
+	static const struct {
+		const char *name;
+		enum digest_kind kind;
+		size_t n;
+	} kinds[] = {
 		{ "sha256 ", DIGEST_SHA256, SHA256_LEN },
 		{ "sha1 ", DIGEST_SHA1, SHA1_LEN },
 	};

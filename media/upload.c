@@ -25,8 +25,8 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#define BLOCK 4096u      /* of a file system */
-#define FLUSH (8u << 20) /* begin to write to the disk after so much: the sync is short */
+#define BLOCK 4096u	     /* of a file system */
+#define FLUSH (8u << 20)     /* begin to write to the disk after so much: the sync is short */
 #define PULL_BUF (64u << 10) /* of the lane, while it reads */
 
 enum op { NOTHING, OPEN, WRITE, PULL, SYNC, CUT, DIGEST, STORE, UNLOCK, CLOSE };
@@ -40,20 +40,20 @@ struct upload {
 	char name[MEDIA_NAME];
 	uint8_t digest[32];
 	uint64_t size;
-	uint64_t at;              /* written or being written */
+	uint64_t at; /* written or being written */
 	enum op running, asked;
-	bool ended, over, full;   /* full: somebody waits for room */
-	struct buf in, out;       /* being filled; being written */
+	bool ended, over, full; /* full: somebody waits for room */
+	struct buf in, out;	/* being filled; being written */
 	uint64_t cut;
-	int status;               /* of the first thing that failed */
+	int status; /* of the first thing that failed */
 	/* The lane's, while it works: */
 	int result;
 	struct err err;
 	int fd;
-	int from;                /* PULL: the socket, or -1 */
-	uint64_t want, pulled;   /* bytes of it */
+	int from;	       /* PULL: the socket, or -1 */
+	uint64_t want, pulled; /* bytes of it */
 	bool gone;
-	bool begun;              /* something was written since it was opened */
+	bool begun;		  /* something was written since it was opened */
 	uint64_t flushed, hashed; /* bytes that `hash` has seen */
 	struct digest *hash, *sum;
 };
@@ -81,10 +81,9 @@ static int run_open(struct upload *u)
 	if (u->fd < 0)
 		return fail(u, "open");
 	if (flock(u->fd, LOCK_EX | LOCK_NB))
-		return errno == EWOULDBLOCK
-			       ? err_set(&u->err, ERR_LOCKED, "upload %s is being written",
-					 u->name)
-			       : fail(u, "lock");
+		return errno == EWOULDBLOCK ?
+			       err_set(&u->err, ERR_LOCKED, "upload %s is being written", u->name) :
+			       fail(u, "lock");
 	if (fstat(u->fd, &st))
 		return fail(u, "look at");
 	if (!still_there(u, &st))
@@ -392,9 +391,8 @@ static void stored(struct media_store_call *c, int status, const struct err *e)
 	answer(u);
 }
 
-struct upload *upload_new(struct lanes *l, struct media_store *s, const char *name,
-			  uint64_t size, const uint8_t digest[32],
-			  const struct upload_user *user)
+struct upload *upload_new(struct lanes *l, struct media_store *s, const char *name, uint64_t size,
+			  const uint8_t digest[32], const struct upload_user *user)
 {
 	struct upload *u = xcalloc(1, sizeof *u);
 
@@ -553,8 +551,7 @@ static void list_run(struct disk_work *w)
 	while (x->names.len < UPLOAD_LIST_MAX * MEDIA_NAME && (de = readdir(d)))
 		if (strlen(de->d_name) != MEDIA_NAME - 1)
 			continue;
-		else if (!fstatat(x->lanes->staging, de->d_name, &st, 0) &&
-			 st.st_mtime < x->over_s)
+		else if (!fstatat(x->lanes->staging, de->d_name, &st, 0) && st.st_mtime < x->over_s)
 			unlinkat(x->lanes->staging, de->d_name, 0);
 		else
 			buf_put(&x->names, de->d_name, MEDIA_NAME);

@@ -33,9 +33,8 @@ struct upload_user {
 };
 
 /* An upload of `size` bytes with this digest.  Borrows lanes and store. */
-struct upload *upload_new(struct lanes *l, struct media_store *s, const char *name,
-			  uint64_t size, const uint8_t digest[32],
-			  const struct upload_user *user);
+struct upload *upload_new(struct lanes *l, struct media_store *s, const char *name, uint64_t size,
+			  const uint8_t digest[32], const struct upload_user *user);
 void upload_open(struct upload *u);
 /* Bytes that are there, put ones included. */
 uint64_t upload_at(const struct upload *u);
@@ -67,7 +66,7 @@ void upload_end(struct upload *u, bool over);
 #define UPLOAD_LIST_MAX 65536
 struct upload_list {
 	struct disk_work work;
-	int64_t over_s;          /* what was last written before that goes; Unix time, 0: none */
+	int64_t over_s; /* what was last written before that goes; Unix time, 0: none */
 	struct lanes *lanes;
 	struct buf names;
 	void (*done)(struct upload_list *l);

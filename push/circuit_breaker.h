@@ -17,15 +17,15 @@
 #include <stdbool.h>
 
 #define GATE_FAILURES 5
-#define GATE_FIRST_MS 1000       /* of the first rest; each next one is twice as long */
-#define GATE_REST_MS 300000      /* at most, by itself */
-#define GATE_SAID_MS 3600000     /* at most, as the server says */
+#define GATE_FIRST_MS 1000   /* of the first rest; each next one is twice as long */
+#define GATE_REST_MS 300000  /* at most, by itself */
+#define GATE_SAID_MS 3600000 /* at most, as the server says */
 
 struct gate {
-	unsigned failures;       /* in a row, while it is open */
-	unsigned rests;          /* in a row; 0: it is open */
-	uint64_t until_ms;       /* shut before it */
-	bool trial;              /* one request is under way to see */
+	unsigned failures; /* in a row, while it is open */
+	unsigned rests;	   /* in a row; 0: it is open */
+	uint64_t until_ms; /* shut before it */
+	bool trial;	   /* one request is under way to see */
 };
 
 /* 0: go; gate_well(), gate_ill() or gate_left() is due then.  Else so many ms later,

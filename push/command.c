@@ -9,8 +9,11 @@ _Static_assert(SLEEPER_TOLD_BYTES + 64 + SLEEPER_WHY_MAX < CMD_BYTES_MAX, "one m
 
 static struct cmd of(uint64_t account, uint32_t device, const struct buf *b)
 {
-	return (struct cmd){ .type = CMD_PUSH, .account = account, .device = device,
-			     .bytes = b->data, .bytes_len = (uint32_t)b->len };
+	return (struct cmd){ .type = CMD_PUSH,
+			     .account = account,
+			     .device = device,
+			     .bytes = b->data,
+			     .bytes_len = (uint32_t)b->len };
 }
 
 void sleeper_place_cmd(struct cmd *c, uint64_t account, uint32_t device, uint32_t epoch,
@@ -154,8 +157,7 @@ static bool needs_keys(const struct record *r)
 {
 	static const char kind[] = "prekeys-low";
 
-	return r->headers_len == sizeof kind - 1 &&
-	       memcmp(r->headers, kind, sizeof kind - 1) == 0;
+	return r->headers_len == sizeof kind - 1 && memcmp(r->headers, kind, sizeof kind - 1) == 0;
 }
 
 enum sleeper_call sleeper_call(const struct record *r)

@@ -28,8 +28,8 @@
 
 #define SLEEPER_PLACE_MAX 2560u
 #define SLEEPER_WHY_MAX 160u
-#define SLEEPER_DEAD_MAX 1000u /* dead letters of a shard: the newest ones */
-#define SLEEPER_ALL 1u         /* in RETRY: no account is called so */
+#define SLEEPER_DEAD_MAX 1000u	       /* dead letters of a shard: the newest ones */
+#define SLEEPER_ALL 1u		       /* in RETRY: no account is called so */
 #define SLEEPER_TOLD_BYTES (48u << 10) /* of one TOLD; the rest goes into the next */
 
 enum sleeper_op { SLEEPER_PLACE = 1, SLEEPER_TOLD = 2, SLEEPER_RETRY = 3 };
@@ -44,15 +44,15 @@ enum sleeper_outcome {
 
 struct sleeper_told {
 	uint64_t account, n;
-	uint64_t newest;       /* LATE: there is more by now, up to this one */
+	uint64_t newest; /* LATE: there is more by now, up to this one */
 	uint32_t device;
 	enum sleeper_outcome outcome;
-	uint32_t unread;       /* messages: WOKEN: as it was told; LATE: not told yet */
+	uint32_t unread; /* messages: WOKEN: as it was told; LATE: not told yet */
 	uint32_t tries;
-	uint64_t since_ms;     /* of the first try */
+	uint64_t since_ms;	/* of the first try */
 	uint64_t registered_ms; /* GONE: the place of then, no newer one */
-	const char *why;       /* not terminated when decoded */
-	uint32_t why_len;      /* <= SLEEPER_WHY_MAX */
+	const char *why;	/* not terminated when decoded */
+	uint32_t why_len;	/* <= SLEEPER_WHY_MAX */
 };
 
 /* These clear `out`, which the command borrows. */
@@ -69,7 +69,7 @@ struct sleeper_cmd {
 	enum sleeper_op op;
 	uint32_t epoch;
 	uint64_t mark;
-	const uint8_t *bytes;  /* the place; what was told */
+	const uint8_t *bytes; /* the place; what was told */
 	uint32_t len;
 };
 struct cursor;
@@ -81,9 +81,9 @@ bool sleeper_told_get(struct sleeper_told *t, struct cursor *c);
 enum sleeper_call {
 	SLEEPER_SLEEPS, /* receipts, keys, state, own copies, most events: it is there when
 			   the device comes */
-	SLEEPER_QUIET,  /* some time: reactions, edits, requests of strangers, few prekeys */
-	SLEEPER_LOUD,   /* a message, and what its writer calls urgent */
-	SLEEPER_RINGS,  /* a call: now, or never */
+	SLEEPER_QUIET,	/* some time: reactions, edits, requests of strangers, few prekeys */
+	SLEEPER_LOUD,	/* a message, and what its writer calls urgent */
+	SLEEPER_RINGS,	/* a call: now, or never */
 };
 enum sleeper_call sleeper_call(const struct record *r);
 
@@ -95,7 +95,7 @@ enum sleeper_ask {
 				     each; place.  ST_NOT_FOUND: it has none */
 	SLEEPER_ASK_STATUS = 's', /* any account of the shard: mark, end, late, dead: u64
 				     each */
-	SLEEPER_ASK_DEAD = 'd',   /* likewise; from: slot u32 BE -> next slot u32 (0: all
+	SLEEPER_ASK_DEAD = 'd',	  /* likewise; from: slot u32 BE -> next slot u32 (0: all
 				     were shown), then letters: account, n, since ms, given
 				     up ms: u64, device, tries u32, why lv */
 };

@@ -10,9 +10,9 @@
 #include <string.h>
 
 #define READ_RECORDS 256
-#define READ_TURN 1024   /* of all shards: after a start there may be millions */
-#define MARK_MS 1000     /* from a mark to the next one that has no other reason */
-#define TOLD_MIN_MS 20   /* a command that failed */
+#define READ_TURN 1024 /* of all shards: after a start there may be millions */
+#define MARK_MS 1000   /* from a mark to the next one that has no other reason */
+#define TOLD_MIN_MS 20 /* a command that failed */
 #define TOLD_MAX_MS 1000
 
 /* ---- its life ---------------------------------------------------------------------- */
@@ -162,8 +162,8 @@ static uint64_t settled_ms(const struct wakes *k)
 
 /* When a record wants its device woken.  Clocks of nodes differ: it is never longer from
  * now than it may be at most. */
-static uint64_t want_ms(const struct wakes *k, const struct record *r,
-			enum sleeper_call call, const struct machine_sleeper *who)
+static uint64_t want_ms(const struct wakes *k, const struct record *r, enum sleeper_call call,
+			const struct machine_sleeper *who)
 {
 	const struct wake_config *c = &k->node->waker->cfg;
 	struct clock *clock = k->node->env.clock;
@@ -255,8 +255,7 @@ static bool wake_read(struct wakes *k)
 	rv = store_read(s->store, k->next, (unsigned)min_u64(READ_RECORDS, end - k->next),
 			on_record, k, &e);
 	if (rv) {
-		log_event(LOG_ERROR, "wake_unreadable", "shard=%u why=%s", s->id,
-			  log_quote(e.msg));
+		log_event(LOG_ERROR, "wake_unreadable", "shard=%u why=%s", s->id, log_quote(e.msg));
 		k->more = false;
 		shard_read_failed(s, rv, &e);
 	}
@@ -339,11 +338,10 @@ static void sleeper_next(struct sleeper *s)
 		return;
 	}
 	/* There is more by now. */
-	wait = s->told.outcome != SLEEPER_WOKEN || s->rings > s->told.n ? 0
-	       : s->loud > s->told.n ? n->waker->cfg.again_ms
-				     : n->waker->cfg.quiet_ms;
-	sleeper_wait(s, s->want_ms == UINT64_MAX ? now + wait
-						 : max_u64(s->want_ms, now + wait));
+	wait = s->told.outcome != SLEEPER_WOKEN || s->rings > s->told.n ? 0 :
+	       s->loud > s->told.n					? n->waker->cfg.again_ms :
+									  n->waker->cfg.quiet_ms;
+	sleeper_wait(s, s->want_ms == UINT64_MAX ? now + wait : max_u64(s->want_ms, now + wait));
 }
 
 static void on_told(struct node_call *c, int status, const struct result *r)
@@ -387,8 +385,7 @@ static bool wake_tell(struct wakes *k)
 		return false;
 	k->mark = mark;
 	sleeper_told_begin(mark, &k->out);
-	while (!list_empty(&k->told) && n++ < WAKE_TOLD_MAX &&
-	       k->out.len < SLEEPER_TOLD_BYTES) {
+	while (!list_empty(&k->told) && n++ < WAKE_TOLD_MAX && k->out.len < SLEEPER_TOLD_BYTES) {
 		struct list *l = list_pop(&k->told);
 
 		sleeper_told_put(&k->out, &container_of(l, struct sleeper, link)->told);
@@ -460,13 +457,11 @@ void wake_tick(struct node *n, uint64_t now_ms)
 	wheel_turn(n->waker, now_ms);
 	if (!list_empty(&n->waker->due) && now_ms >= n->waker->full_ms)
 		n->woken = true;
-	LIST_FOREACH(l, &n->wakes)
-	{
+	LIST_FOREACH(l, &n->wakes) {
 		const struct wakes *k = container_of(l, struct wakes, link);
 
 		if (k->shard && !k->asking && now_ms >= k->ask_ms &&
-		    (!list_empty(&k->told) ||
-		     (now_ms >= k->mark_ms && span_mark(k) != k->marked)))
+		    (!list_empty(&k->told) || (now_ms >= k->mark_ms && span_mark(k) != k->marked)))
 			n->woken = true;
 	}
 }
@@ -476,14 +471,12 @@ void node_wake_info(struct node *n, struct wake_info *out)
 	uint64_t now = clock_ms(n->env.clock);
 
 	*out = (struct wake_info){ .flying = n->waker ? n->waker->flying : 0 };
-	LIST_FOREACH(l, &n->wakes)
-	{
+	LIST_FOREACH(l, &n->wakes) {
 		out->shards++;
 		out->sleepers += container_of(l, struct wakes, link)->n;
 	}
 	if (n->waker && !list_empty(&n->waker->due)) {
-		const struct sleeper *s =
-			container_of(n->waker->due.next, struct sleeper, link);
+		const struct sleeper *s = container_of(n->waker->due.next, struct sleeper, link);
 
 		out->lag_ms = now > s->due_ms ? now - s->due_ms : 0;
 	}

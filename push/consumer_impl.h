@@ -19,11 +19,11 @@ struct waker {
 	struct wake_config cfg;
 	struct list wheel[WHEEL_SLOTS]; /* sleepers; who is due later than it turns once
 					   is put back */
-	uint64_t slot;         /* absolute: the next to look at */
-	uint64_t next_ms;      /* the first with somebody; UINT64_MAX: none */
-	struct list due;       /* they leave as carriers take more */
+	uint64_t slot;			/* absolute: the next to look at */
+	uint64_t next_ms;		/* the first with somebody; UINT64_MAX: none */
+	struct list due;		/* they leave as carriers take more */
 	unsigned flying;
-	uint64_t full_ms;      /* carriers were full: not before */
+	uint64_t full_ms; /* carriers were full: not before */
 };
 
 /* ---- up to where all is settled ------------------------------------------------------ */
@@ -32,7 +32,7 @@ struct waker {
  * before the first that is held. */
 #define SPAN_RECORDS 1024
 struct span {
-	struct list link;      /* wakes->spans, by place */
+	struct list link; /* wakes->spans, by place */
 	uint64_t from;
 	unsigned held;
 };
@@ -47,8 +47,8 @@ enum sleep {
 
 struct flight;
 struct sleeper {
-	struct list link;      /* wheel, due, wakes->told or wakes->asked */
-	struct sleeper *next;  /* of the same account */
+	struct list link;     /* wheel, due, wakes->told or wakes->asked */
+	struct sleeper *next; /* of the same account */
 	struct wakes *of;
 	uint64_t account;
 	uint32_t device;
@@ -63,12 +63,12 @@ struct sleeper {
 	uint64_t cursor;       /* acknowledged, at the last look */
 	uint32_t unread, sent; /* messages since it was woken; of them, told now */
 	/* Of what is under way, or late */
-	uint64_t n;            /* it is woken for this number */
-	uint64_t since_ms;     /* wall: of the first try */
+	uint64_t n;	   /* it is woken for this number */
+	uint64_t since_ms; /* wall: of the first try */
 	uint32_t tries;
-	bool late;             /* the log has a row of it, */
-	uint64_t row_newest;   /* up to this number */
-	uint64_t edge;         /* `span` holds what is not above this number, */
+	bool late;		   /* the log has a row of it, */
+	uint64_t row_newest;	   /* up to this number */
+	uint64_t edge;		   /* `span` holds what is not above this number, */
 	struct span *span, *later; /* `later` the rest */
 	struct flight *flight;
 	struct sleeper_told told;
@@ -77,20 +77,20 @@ struct sleeper {
 
 /* Of a shard that this node leads. */
 struct wakes {
-	struct list link;      /* node->wakes */
+	struct list link; /* node->wakes */
 	struct node *node;
-	struct shard *shard;   /* NULL: it leads no more; waits for its call */
-	struct map sleepers;   /* account -> struct sleeper list */
+	struct shard *shard; /* NULL: it leads no more; waits for its call */
+	struct map sleepers; /* account -> struct sleeper list */
 	unsigned n;
 	struct list spans;
-	struct list told, asked; /* outcomes that wait; that were proposed */
-	uint64_t next;         /* first record that was not read */
-	uint64_t marked, mark; /* as the log says; as it was asked to */
+	struct list told, asked;  /* outcomes that wait; that were proposed */
+	uint64_t next;		  /* first record that was not read */
+	uint64_t marked, mark;	  /* as the log says; as it was asked to */
 	uint64_t ask_ms, mark_ms; /* no proposal before; no mark alone before */
 	unsigned fails;
 	struct node_call call;
-	bool asking, more;     /* more: there may be records behind `next` */
-	bool loaded;           /* it knows who was late under others */
+	bool asking, more; /* more: there may be records behind `next` */
+	bool loaded;	   /* it knows who was late under others */
 	struct buf out;
 };
 
@@ -117,10 +117,10 @@ void holds_move(struct sleeper *s);
 
 /* timers.c */
 void wheel_init(struct waker *w, uint64_t now_ms);
-void wheel_put(struct waker *w, struct sleeper *s); /* by s->due_ms */
-void wheel_turn(struct waker *w, uint64_t now_ms);  /* who is due goes to w->due */
+void wheel_put(struct waker *w, struct sleeper *s);	  /* by s->due_ms */
+void wheel_turn(struct waker *w, uint64_t now_ms);	  /* who is due goes to w->due */
 struct span *span_hold(struct wakes *k, uint64_t offset); /* rising */
-void span_release(struct wakes *k, struct span **p);      /* *p may be NULL; it is after */
+void span_release(struct wakes *k, struct span **p);	  /* *p may be NULL; it is after */
 uint64_t span_mark(const struct wakes *k);
 
 #endif

@@ -10,8 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define FULL_MS 50       /* carriers that take no more are asked again */
-#define LOOKS_MAX 1024   /* in one go */
+#define FULL_MS 50     /* carriers that take no more are asked again */
+#define LOOKS_MAX 1024 /* in one go */
 
 /* What a carrier has, with its own copy of the place. */
 struct flight {
@@ -63,8 +63,7 @@ void sleeper_tell(struct sleeper *s, enum sleeper_outcome o)
 					 .outcome = o,
 					 .n = s->n,
 					 .newest = s->newest,
-					 .unread = o == SLEEPER_LATE ? s->unread
-								     : s->sent,
+					 .unread = o == SLEEPER_LATE ? s->unread : s->sent,
 					 .tries = s->tries,
 					 .since_ms = s->since_ms };
 	list_remove(&s->link);
@@ -115,8 +114,8 @@ static void dead(struct sleeper *s, const char *why)
 	if (now < n->wake_dead_ms)
 		return;
 	n->wake_dead_ms = now + 10000;
-	log_event(LOG_WARN, "wake_dead", "shard=%u tries=%u why=%s", s->of->shard->id,
-		  s->tries, log_quote(why));
+	log_event(LOG_WARN, "wake_dead", "shard=%u tries=%u why=%s", s->of->shard->id, s->tries,
+		  log_quote(why));
 }
 
 /* Twice as long each time, and half of it by chance; a carrier's own word counts. */
@@ -148,8 +147,8 @@ static void later(struct sleeper *s, uint32_t retry_ms, const char *why)
 	sleeper_tell(s, SLEEPER_LATE);
 }
 
-static void on_sent(struct wake_job *j, enum wake_outcome o, uint32_t retry_ms,
-		    uint64_t gone_ms, const char *why)
+static void on_sent(struct wake_job *j, enum wake_outcome o, uint32_t retry_ms, uint64_t gone_ms,
+		    const char *why)
 {
 	static const char *const names[] = { "sent", "gone", "refused", "later" };
 	struct flight *f = container_of(j, struct flight, job);
@@ -187,8 +186,8 @@ static void on_sent(struct wake_job *j, enum wake_outcome o, uint32_t retry_ms,
 
 /* ---- sending ----------------------------------------------------------------------- */
 
-void wake_id(const uint8_t salt[16], uint32_t shard, uint64_t account, uint32_t device,
-	     uint64_t n, uint8_t id[16])
+void wake_id(const uint8_t salt[16], uint32_t shard, uint64_t account, uint32_t device, uint64_t n,
+	     uint8_t id[16])
 {
 	uint8_t b[40], hash[SHA256_LEN];
 
@@ -225,10 +224,9 @@ static int sleeper_send(struct sleeper *s, const struct machine_sleeper *who, bo
 	f->registered_ms = who->registered_ms;
 	f->begun_us = clock_us(n->env.clock);
 	f->unread = s->unread;
-	f->job = (struct wake_job){ .place = f->place,
-				    .place_len = len,
-				    .urgent = urgent,
-				    .done = on_sent };
+	f->job = (struct wake_job){
+		.place = f->place, .place_len = len, .urgent = urgent, .done = on_sent
+	};
 	wake_id(who->salt, s->of->shard->id, s->account, s->device, s->n, f->job.id);
 	s->sent = s->unread + (who->cursor < who->n ? who->unread : 0);
 	s->sent = (uint32_t)min_u64(s->sent, s->newest - who->cursor);
@@ -246,8 +244,7 @@ static int sleeper_send(struct sleeper *s, const struct machine_sleeper *who, bo
 		return rv == ERR_FULL ? rv : 0;
 	}
 	metric_observe_us(M_WAKE_WAIT_SECONDS,
-			  f->begun_us > s->due_ms * 1000 ? f->begun_us - s->due_ms * 1000
-							 : 0);
+			  f->begun_us > s->due_ms * 1000 ? f->begun_us - s->due_ms * 1000 : 0);
 	s->flight = f;
 	n->waker->flying++;
 	s->state = SLEEP_FLIES;

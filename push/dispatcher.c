@@ -23,8 +23,8 @@ _Static_assert((int)PUSH_SENT == WAKE_SENT && (int)PUSH_GONE == WAKE_GONE &&
 		       (int)PUSH_REFUSED == WAKE_REFUSED && (int)PUSH_LATER == WAKE_LATER,
 	       "the same outcomes in the same order");
 
-static void on_done(struct push_job *j, enum push_outcome o, uint32_t retry_ms,
-		    uint64_t gone_ms, const char *why)
+static void on_done(struct push_job *j, enum push_outcome o, uint32_t retry_ms, uint64_t gone_ms,
+		    const char *why)
 {
 	struct errand *e = container_of(j, struct errand, job);
 	struct wake_job *wake = e->wake;
@@ -47,9 +47,9 @@ static int on_send(struct wake_out *out, struct wake_job *j)
 	e->job.done = on_done;
 	memcpy(e->job.id, j->id, sizeof e->job.id);
 	/* Of a later version: nobody here knows the way. */
-	rv = push_place_get(&e->job.place, j->place, j->place_len, &why)
-		     ? ERR_NOT_FOUND
-		     : push_send(w->push, &e->job);
+	rv = push_place_get(&e->job.place, j->place, j->place_len, &why) ?
+		     ERR_NOT_FOUND :
+		     push_send(w->push, &e->job);
 	if (rv)
 		free(e);
 	else

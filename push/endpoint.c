@@ -15,12 +15,12 @@
 
 #define TOPIC_MAX 255
 #define TOKEN_MAX 2048
-#define APNS_TOKEN_MAX 200       /* letters; 64 today, and Apple says: it may change */
+#define APNS_TOKEN_MAX 200 /* letters; 64 today, and Apple says: it may change */
 #define P256DH_LEN 65
 #define AUTH_LEN 16
 
-_Static_assert(2 + 2 + TOPIC_MAX + 2 + TOKEN_MAX + P256DH_LEN + AUTH_LEN <=
-		       PUSH_PLACE_MAX, "every place that passes has room");
+_Static_assert(2 + 2 + TOPIC_MAX + 2 + TOKEN_MAX + P256DH_LEN + AUTH_LEN <= PUSH_PLACE_MAX,
+	       "every place that passes has room");
 
 /* ---- texts ------------------------------------------------------------------------ */
 
@@ -69,7 +69,8 @@ static size_t host_len(const char *s, size_t n)
 
 	if (n && s[0] == '[') {
 		for (i = 1; i < n && (is_digit(s[i]) || (s[i] >= 'a' && s[i] <= 'f') ||
-				      s[i] == ':' || s[i] == '.'); i++)
+				      s[i] == ':' || s[i] == '.');
+		     i++)
 			;
 		return i > 1 && i < n && s[i] == ']' ? i + 1 : 0;
 	}
@@ -144,8 +145,9 @@ int push_url_check(const struct push *p, const char *url, struct err *e)
 		https = xasprintf("https://%s", url + sizeof plain_http - 1);
 	good = push_url_origin(https ? https : url, strlen(https ? https : url)) != 0;
 	free(https);
-	return good ? 0 : err_set(e, ERR_CONFIG, "\"%s\" is not an https URL%s", url,
-				  p->conf->push.near ? "" : " (plain http is for push.near)");
+	return good ? 0 :
+		      err_set(e, ERR_CONFIG, "\"%s\" is not an https URL%s", url,
+			      p->conf->push.near ? "" : " (plain http is for push.near)");
 }
 
 char *push_server_name(const char *url)
@@ -160,31 +162,40 @@ char *push_server_name(const char *url)
 static int check_apns(const struct push_place *p, struct err *e)
 {
 	if (!hex(p->token, p->token_len))
-		return err_set(e, ERR_INVALID, "the token of APNs is an even number of hex "
-			       "digits, at most %d", APNS_TOKEN_MAX);
+		return err_set(e, ERR_INVALID,
+			       "the token of APNs is an even number of hex "
+			       "digits, at most %d",
+			       APNS_TOKEN_MAX);
 	if (!plain(p->topic, p->topic_len, TOPIC_MAX, "-."))
-		return err_set(e, ERR_INVALID, "the topic of APNs is the app's bundle id: "
-			       "letters, digits, dashes and dots, at most %d", TOPIC_MAX);
+		return err_set(e, ERR_INVALID,
+			       "the topic of APNs is the app's bundle id: "
+			       "letters, digits, dashes and dots, at most %d",
+			       TOPIC_MAX);
 	return 0;
 }
 
 static int check_fcm(const struct push_place *p, struct err *e)
 {
 	if (!plain(p->token, p->token_len, TOKEN_MAX, "-_:.%"))
-		return err_set(e, ERR_INVALID, "the token of FCM is of letters, digits and "
-			       "-_:.%%, at most %d", TOKEN_MAX);
+		return err_set(e, ERR_INVALID,
+			       "the token of FCM is of letters, digits and "
+			       "-_:.%%, at most %d",
+			       TOKEN_MAX);
 	return 0;
 }
 
 static int check_web(const struct push_place *p, struct err *e)
 {
 	if (p->token_len > TOKEN_MAX || !push_url_origin(p->token, p->token_len))
-		return err_set(e, ERR_INVALID, "the endpoint of Web Push is an https URL "
-			       "without user and fragment, at most %d bytes", TOKEN_MAX);
+		return err_set(e, ERR_INVALID,
+			       "the endpoint of Web Push is an https URL "
+			       "without user and fragment, at most %d bytes",
+			       TOKEN_MAX);
 	if (!p->p256dh || !p->auth)
 		return err_set(e, ERR_INVALID, "Web Push needs the keys p256dh and auth");
 	if (!web_point_ok(p->p256dh))
-		return err_set(e, ERR_INVALID, "p256dh is not a public key on P-256 "
+		return err_set(e, ERR_INVALID,
+			       "p256dh is not a public key on P-256 "
 			       "(65 bytes, uncompressed)");
 	return 0;
 }

@@ -6,23 +6,23 @@
 #include "services/chat/chat_impl.h"
 #include "push/command.h"
 
-enum sleeper_row { /* each of T_SLEEPER */
-	S_DEVICE = 0,      /* u32 */
-	S_UNREAD = 4,      /* u32, as it was told when it was woken last */
-	S_DEAD = 8,        /* u32, slot of its dead letter + 1; 0: none */
-	S_REGISTERED = 16, /* u64, ms */
-	S_N = 24,          /* u64, woken for, or given up */
-	S_WOKEN = 32,      /* u64, ms */
-	S_SALT = 40,       /* 16: nobody who knows the account knows its wake-ups' ids */
-	SLEEPER_SIZE = 56,
+enum sleeper_row {		      /* each of T_SLEEPER */
+		   S_DEVICE = 0,      /* u32 */
+		   S_UNREAD = 4,      /* u32, as it was told when it was woken last */
+		   S_DEAD = 8,	      /* u32, slot of its dead letter + 1; 0: none */
+		   S_REGISTERED = 16, /* u64, ms */
+		   S_N = 24,	      /* u64, woken for, or given up */
+		   S_WOKEN = 32,      /* u64, ms */
+		   S_SALT = 40,	      /* 16: nobody who knows the account knows its wake-ups' ids */
+		   SLEEPER_SIZE = 56,
 };
 
-enum wake_row { /* T_WAKE, "mark" */
-	W_MARK = 0,  /* u64, what lies before it was looked at */
-	W_END = 8,   /* u64, behind the last that has to; W_MARK: nothing waits */
-	W_LATE = 16, /* u64, rows of those */
-	W_DEAD = 24, /* u64, dead letters ever: the next one's slot */
-	WAKE_ROW = 32,
+enum wake_row {		     /* T_WAKE, "mark" */
+		W_MARK = 0,  /* u64, what lies before it was looked at */
+		W_END = 8,   /* u64, behind the last that has to; W_MARK: nothing waits */
+		W_LATE = 16, /* u64, rows of those */
+		W_DEAD = 24, /* u64, dead letters ever: the next one's slot */
+		WAKE_ROW = 32,
 };
 
 enum late_row {
@@ -37,8 +37,8 @@ enum late_row {
 enum dead_row {
 	DL_ACCOUNT = 0, /* u64s */
 	DL_N = 8,
-	DL_SINCE = 16,  /* ms, the first try */
-	DL_AT = 24,     /* ms, given up */
+	DL_SINCE = 16,	/* ms, the first try */
+	DL_AT = 24,	/* ms, given up */
 	DL_DEVICE = 32, /* u32s */
 	DL_TRIES = 36,
 	DEAD_ROW = 40, /* then why */
@@ -142,13 +142,11 @@ unsigned machine_sleepers(struct machine *m, uint64_t account,
 	return n;
 }
 
-const uint8_t *machine_place(struct machine *m, uint64_t account, uint32_t device,
-			     uint32_t *len)
+const uint8_t *machine_place(struct machine *m, uint64_t account, uint32_t device, uint32_t *len)
 {
 	uint8_t key[12];
 
-	return row_get(m->store, T_PLACE, key, machine_device_key(key, account, device),
-		       len);
+	return row_get(m->store, T_PLACE, key, machine_device_key(key, account, device), len);
 }
 
 /* ---- late and dead --------------------------------------------------------------------- */
@@ -222,8 +220,7 @@ static void dead_drop(struct machine *m, uint64_t account, uint32_t device, uint
 	uint32_t len, key = __builtin_bswap32(dead - 1);
 	const uint8_t *row = dead ? dead_row(m, dead - 1, &len) : NULL;
 
-	if (row && get_u64(row + DL_ACCOUNT) == account &&
-	    get_u32(row + DL_DEVICE) == device)
+	if (row && get_u64(row + DL_ACCOUNT) == account && get_u32(row + DL_DEVICE) == device)
 		row_del(m->store, T_DEAD, &key, 4);
 }
 
@@ -285,15 +282,15 @@ static int place(struct machine *m, const struct cmd *c, const struct sleeper_cm
 	uint8_t full[12], *s;
 	uint32_t len;
 
-	if (!machine_account(m, c->account) ||
-	    !machine_device(m, c->account, c->device, r) || r->epoch != x->epoch)
+	if (!machine_account(m, c->account) || !machine_device(m, c->account, c->device, r) ||
+	    r->epoch != x->epoch)
 		return ST_DEVICE_REMOVED;
 	if (!x->len) {
 		machine_push_removed(m, c->account, c->device);
 		return ST_OK;
 	}
-	s = row_put(m->store, T_PLACE, full,
-		    machine_device_key(full, c->account, c->device), x->len);
+	s = row_put(m->store, T_PLACE, full, machine_device_key(full, c->account, c->device),
+		    x->len);
 	memcpy(s, x->bytes, x->len);
 	s = sleeper(m, c->account, c->device);
 	if (!s) {
@@ -399,8 +396,7 @@ static int retry(struct machine *m, uint64_t account, struct result *r)
 	for (slot = 0; slot < SLEEPER_DEAD_MAX; slot++) {
 		const uint8_t *row = dead_row(m, slot, &len);
 
-		if (!row ||
-		    (account != SLEEPER_ALL && get_u64(row + DL_ACCOUNT) != account))
+		if (!row || (account != SLEEPER_ALL && get_u64(row + DL_ACCOUNT) != account))
 			continue;
 		retry_one(m, slot, row);
 		r->n++;
@@ -439,8 +435,7 @@ struct late_walk {
 	void *arg;
 };
 
-static bool late_one(void *arg, const void *key, unsigned klen, const void *val,
-		     uint32_t len)
+static bool late_one(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	const struct late_walk *w = arg;
 	const uint8_t *k = key, *v = val;
@@ -463,8 +458,8 @@ static bool late_one(void *arg, const void *key, unsigned klen, const void *val,
 	return true;
 }
 
-int machine_late(struct machine *m, void (*cb)(void *arg, const struct machine_late *l),
-		 void *arg, struct err *e)
+int machine_late(struct machine *m, void (*cb)(void *arg, const struct machine_late *l), void *arg,
+		 struct err *e)
 {
 	struct late_walk w = { cb, arg };
 
@@ -473,14 +468,12 @@ int machine_late(struct machine *m, void (*cb)(void *arg, const struct machine_l
 
 /* ---- queries ----------------------------------------------------------------------------- */
 
-static int ask_place(struct machine *m, const struct query *q, struct result *r,
-		     struct buf *out)
+static int ask_place(struct machine *m, const struct query *q, struct result *r, struct buf *out)
 {
 	const uint8_t *s, *p;
 	uint32_t len;
 
-	if (!machine_account(m, q->account) ||
-	    !machine_device(m, q->account, q->device, r))
+	if (!machine_account(m, q->account) || !machine_device(m, q->account, q->device, r))
 		return ST_DEVICE_REMOVED;
 	s = sleeper(m, q->account, q->device);
 	if (!s)
@@ -524,8 +517,8 @@ static void ask_dead(struct machine *m, uint32_t slot, struct buf *out)
 	put_u32(out->data, slot < SLEEPER_DEAD_MAX ? slot : 0);
 }
 
-int machine_query_push(struct machine *m, const struct query *q, struct result *r,
-		       struct buf *out, struct err *e)
+int machine_query_push(struct machine *m, const struct query *q, struct result *r, struct buf *out,
+		       struct err *e)
 {
 	uint8_t ask = q->key_len ? q->key[0] : 0;
 

@@ -13,7 +13,7 @@
 #include <string.h>
 #include <uv.h>
 
-#define DEVICE_REST_MS 60000     /* a device that got too many, where nobody says more */
+#define DEVICE_REST_MS 60000 /* a device that got too many, where nobody says more */
 
 static const struct carrier *const carriers[PUSH_KINDS] = {
 	[PUSH_APNS] = &push_apns,
@@ -28,8 +28,7 @@ static uint64_t now_ms(const struct push *p)
 
 /* ---- requests --------------------------------------------------------------------- */
 
-__attribute__((format(printf, 1, 0)))
-static char *vformat(const char *fmt, va_list ap)
+__attribute__((format(printf, 1, 0))) static char *vformat(const char *fmt, va_list ap)
 {
 	va_list again;
 	char *s;
@@ -150,9 +149,8 @@ static void finish(struct trip *t, enum push_outcome o, const struct verdict *v)
 	/* The id is what a device can name; nothing else says whose it is. */
 	log_event(LOG_DEBUG, "push_carried", "id=%08x%08x%08x%08x outcome=%s why=%s",
 		  __builtin_bswap32(get_u32(j->id)), __builtin_bswap32(get_u32(j->id + 4)),
-		  __builtin_bswap32(get_u32(j->id + 8)),
-		  __builtin_bswap32(get_u32(j->id + 12)), label,
-		  log_quote(o == PUSH_SENT ? "" : v->why));
+		  __builtin_bswap32(get_u32(j->id + 8)), __builtin_bswap32(get_u32(j->id + 12)),
+		  label, log_quote(o == PUSH_SENT ? "" : v->why));
 	trip_free(t);
 	j->done(j, o, o == PUSH_LATER ? v->retry_ms : 0, o == PUSH_GONE ? v->gone_ms : 0,
 		o == PUSH_SENT ? "" : v->why);
@@ -230,10 +228,12 @@ static void settle(struct trip *t, struct verdict *v)
 		server_ill(t, v);
 	else
 		server_well(t);
-	finish(t, v->is == V_SENT    ? PUSH_SENT :
-		  v->is == V_GONE    ? PUSH_GONE :
-		  v->is == V_REFUSED ? PUSH_REFUSED :
-				       PUSH_LATER, v);
+	finish(t,
+	       v->is == V_SENT	  ? PUSH_SENT :
+	       v->is == V_GONE	  ? PUSH_GONE :
+	       v->is == V_REFUSED ? PUSH_REFUSED :
+				    PUSH_LATER,
+	       v);
 }
 
 /* There was no answer. */
@@ -242,14 +242,13 @@ static void silent(struct trip *t, const char *why, struct verdict *v)
 	const struct fetch_req *r = &t->req;
 
 	if (r->refused)
-		verdict_why(v, t->carrier == &push_web ? V_REFUSED : V_LOCKED,
-			    "inside address");
+		verdict_why(v, t->carrier == &push_web ? V_REFUSED : V_LOCKED, "inside address");
 	else if (r->broken)
 		verdict_why(v, V_AGAIN, "connection broke");
 	else
 		verdict_why(v, V_ILL, "no answer");
-	log_event(LOG_DEBUG, "push_silent", "carrier=%s server=%s why=%s",
-		  t->carrier->name, log_quote(t->server->name), log_quote(why));
+	log_event(LOG_DEBUG, "push_silent", "carrier=%s server=%s why=%s", t->carrier->name,
+		  log_quote(t->server->name), log_quote(why));
 }
 
 static void on_answer(struct fetch_req *r, unsigned status, const struct buf *answer,
@@ -257,7 +256,8 @@ static void on_answer(struct fetch_req *r, unsigned status, const struct buf *an
 {
 	struct trip *t = r->arg;
 	struct verdict v = { .said_ms = r->retry_after_s < UINT32_MAX / 1000 ?
-						r->retry_after_s * 1000 : UINT32_MAX };
+						r->retry_after_s * 1000 :
+						UINT32_MAX };
 
 	if (status) {
 		metric_observe_us(M_PUSH_SECONDS, clock_us(t->push->clock) - t->sent_us);
@@ -304,8 +304,8 @@ static void go(struct trip *t)
 static void begin(struct trip *t)
 {
 	struct push *p = t->push;
-	struct server *s = p->keys[t->job->place.kind] ?
-				   t->carrier->server(p, &t->job->place) : NULL;
+	struct server *s = p->keys[t->job->place.kind] ? t->carrier->server(p, &t->job->place) :
+							 NULL;
 	uint32_t wait;
 
 	if (!s) {

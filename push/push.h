@@ -32,23 +32,23 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define PUSH_PLACE_MAX 2560      /* bytes of a place */
-#define PUSH_JOBS_MAX 4096       /* given to carriers and not done; then ERR_FULL */
+#define PUSH_PLACE_MAX 2560 /* bytes of a place */
+#define PUSH_JOBS_MAX 4096  /* given to carriers and not done; then ERR_FULL */
 
 enum push_kind { PUSH_APNS = 1, PUSH_FCM = 2, PUSH_WEB = 3 };
-#define PUSH_SANDBOX 1u          /* apns: of a development build */
+#define PUSH_SANDBOX 1u /* apns: of a development build */
 
 /* Where a device can be woken, as it registered (PUT /v1/push) and as it stands in the
  * log: kind u8, flags u8, topic lv, token lv, and of PUSH_WEB p256dh 65, auth 16. */
 struct push_place {
 	enum push_kind kind;
 	uint8_t flags;
-	const char *topic;       /* apns: the app's bundle id; else empty */
-	const char *token;       /* apns: hex; fcm: its own; web: the endpoint, https
+	const char *topic;	       /* apns: the app's bundle id; else empty */
+	const char *token;	       /* apns: hex; fcm: its own; web: the endpoint, https
 				    (http on loopback: for tests, with push.near) */
 	uint32_t topic_len, token_len; /* <= 255, <= 2048; no NUL behind them */
-	const uint8_t *p256dh;   /* 65: a point on P-256, uncompressed */
-	const uint8_t *auth;     /* 16 */
+	const uint8_t *p256dh;	       /* 65: a point on P-256, uncompressed */
+	const uint8_t *auth;	       /* 16 */
 };
 /* ERR_INVALID, with a sentence for who registered, when something is wrong with it. */
 int push_place_check(const struct push_place *p, struct err *e);
@@ -68,13 +68,13 @@ enum push_outcome {
 struct push_job {
 	/* The caller's, borrowed until done() or push_cancel(). */
 	struct push_place place;
-	uint8_t id[16];          /* stable: repeats have the same */
-	bool urgent;             /* shown at once; else when it suits the device */
-	uint32_t badge;          /* unread messages; UINT32_MAX: not known */
-	uint32_t ttl_s;          /* carriers drop it after that */
+	uint8_t id[16]; /* stable: repeats have the same */
+	bool urgent;	/* shown at once; else when it suits the device */
+	uint32_t badge; /* unread messages; UINT32_MAX: not known */
+	uint32_t ttl_s; /* carriers drop it after that */
 	/* `why`: for people and metrics, without the token; empty with PUSH_SENT. */
-	void (*done)(struct push_job *j, enum push_outcome o, uint32_t retry_ms,
-		     uint64_t gone_ms, const char *why);
+	void (*done)(struct push_job *j, enum push_outcome o, uint32_t retry_ms, uint64_t gone_ms,
+		     const char *why);
 	void *arg;
 	/* push's */
 	struct list link;
@@ -88,8 +88,8 @@ struct rand;
 
 /* `loop`: uv_loop_t.  Which carriers there are, and with which credentials, says [push]
  * of `conf`, borrowed until push_close().  Every failure names the setting or file. */
-int push_open(struct push **out, void *loop, const struct conf *conf,
-	      struct clock *clock, struct rand *rand, struct err *e);
+int push_open(struct push **out, void *loop, const struct conf *conf, struct clock *clock,
+	      struct rand *rand, struct err *e);
 /* Credentials from their files again: all of them, or an error and none. */
 int push_reload(struct push *p, struct err *e);
 bool push_has(const struct push *p, enum push_kind kind);

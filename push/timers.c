@@ -70,9 +70,8 @@ void wheel_turn(struct waker *w, uint64_t now_ms)
 
 struct span *span_hold(struct wakes *k, uint64_t offset)
 {
-	struct span *s = list_empty(&k->spans)
-				 ? NULL
-				 : container_of(k->spans.prev, struct span, link);
+	struct span *s = list_empty(&k->spans) ? NULL :
+						 container_of(k->spans.prev, struct span, link);
 
 	if (!s || offset - s->from >= SPAN_RECORDS) {
 		s = xcalloc(1, sizeof *s);
@@ -97,7 +96,6 @@ void span_release(struct wakes *k, struct span **p)
 
 uint64_t span_mark(const struct wakes *k)
 {
-	return list_empty(&k->spans)
-		       ? k->next
-		       : container_of(k->spans.next, struct span, link)->from;
+	return list_empty(&k->spans) ? k->next :
+				       container_of(k->spans.next, struct span, link)->from;
 }

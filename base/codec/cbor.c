@@ -31,8 +31,7 @@ uint64_t cbor_want(struct cursor *c, enum cbor_major major)
 	return c->bad ? 0 : v;
 }
 
-const uint8_t *cbor_string(struct cursor *c, enum cbor_major major, size_t max,
-			   size_t *n)
+const uint8_t *cbor_string(struct cursor *c, enum cbor_major major, size_t max, size_t *n)
 {
 	uint64_t v = cbor_want(c, major);
 	const uint8_t *p;
@@ -101,8 +100,7 @@ static bool above(const uint8_t *a, size_t a_len, const uint8_t *b, size_t b_len
 	return rv > 0 || (rv == 0 && a_len > b_len);
 }
 
-static void skip_map(struct cursor *c, uint64_t n, enum cbor_kind kind,
-		     unsigned depth)
+static void skip_map(struct cursor *c, uint64_t n, enum cbor_kind kind, unsigned depth)
 {
 	const uint8_t *last = NULL, *key;
 	size_t last_len = 0, len;

@@ -9,8 +9,13 @@
 #include "base/cursor.h"
 
 enum cbor_major {
-	CBOR_UINT = 0, CBOR_NINT = 1, CBOR_BYTES = 2, CBOR_TEXT = 3,
-	CBOR_ARRAY = 4, CBOR_MAP = 5, CBOR_SIMPLE = 7
+	CBOR_UINT = 0,
+	CBOR_NINT = 1,
+	CBOR_BYTES = 2,
+	CBOR_TEXT = 3,
+	CBOR_ARRAY = 4,
+	CBOR_MAP = 5,
+	CBOR_SIMPLE = 7
 };
 enum { CBOR_FALSE = 20, CBOR_TRUE = 21, CBOR_NULL = 22 };
 #define CBOR_HEAD_MAX 9
@@ -53,8 +58,7 @@ static inline enum cbor_major cbor_head(struct cursor *c, uint64_t *v)
 			c->bad = true;
 	} else if (info >= 24) {
 		static const uint64_t least[] = { 24, 1u << 8, 1u << 16, 1ull << 32 };
-		const uint8_t *p = info > 27 ? NULL
-					     : cursor_bytes(c, 1u << (info - 24));
+		const uint8_t *p = info > 27 ? NULL : cursor_bytes(c, 1u << (info - 24));
 		unsigned i;
 
 		*v = 0;
@@ -69,8 +73,7 @@ static inline enum cbor_major cbor_head(struct cursor *c, uint64_t *v)
  * than the bytes left could hold. */
 uint64_t cbor_want(struct cursor *c, enum cbor_major major);
 /* Bytes or text (checked to be UTF-8) of at most `max`; NULL and bad else. */
-const uint8_t *cbor_string(struct cursor *c, enum cbor_major major, size_t max,
-			   size_t *n);
+const uint8_t *cbor_string(struct cursor *c, enum cbor_major major, size_t max, size_t *n);
 
 /* Members of maps whose keys are small numbers in a fixed order: written, and wanted
  * where they have to be.  Anything else there makes the cursor bad. */

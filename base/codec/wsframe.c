@@ -36,8 +36,8 @@ static uint64_t big_endian(const uint8_t *p, unsigned n)
 	return v;
 }
 
-static int refuse(struct ws_reader *r, unsigned *code, const char **why,
-		  unsigned c, const char *text)
+static int refuse(struct ws_reader *r, unsigned *code, const char **why, unsigned c,
+		  const char *text)
 {
 	r->closed = true;
 	*code = c;
@@ -47,8 +47,8 @@ static int refuse(struct ws_reader *r, unsigned *code, const char **why,
 
 /* What the first two bytes say is checked before the rest is waited for.  1: whole,
  * 0: more bytes are wanted, -1: refused. */
-static int header_parse(struct ws_reader *r, const uint8_t *p, size_t n,
-			struct header *h, unsigned *code, const char **why)
+static int header_parse(struct ws_reader *r, const uint8_t *p, size_t n, struct header *h,
+			unsigned *code, const char **why)
 {
 	if (n < 2)
 		return 0;
@@ -99,8 +99,7 @@ static int header_parse(struct ws_reader *r, const uint8_t *p, size_t n,
 }
 
 /* Eight bytes at a time: the compiler makes vectors of it. */
-static void mask_copy(uint8_t *to, const uint8_t *from, size_t n,
-		      const uint8_t mask[4])
+static void mask_copy(uint8_t *to, const uint8_t *from, size_t n, const uint8_t mask[4])
 {
 	uint64_t m = get_u32(mask) * 0x100000001ull;
 	size_t i;
@@ -127,12 +126,10 @@ void ws_reader_release(struct ws_reader *r)
 /* Codes that may stand in a close frame (7.4.2 and the IANA registry). */
 static bool close_code_ok(unsigned c)
 {
-	return (c >= 1000 && c <= 1003) || (c >= 1007 && c <= 1014) ||
-	       (c >= 3000 && c <= 4999);
+	return (c >= 1000 && c <= 1003) || (c >= 1007 && c <= 1014) || (c >= 3000 && c <= 4999);
 }
 
-static int control(struct ws_reader *r, struct ws_message *m, unsigned *code,
-		   const char **why)
+static int control(struct ws_reader *r, struct ws_message *m, unsigned *code, const char **why)
 {
 	if (m->op != WS_CLOSE)
 		return 1;
@@ -153,8 +150,8 @@ static int control(struct ws_reader *r, struct ws_message *m, unsigned *code,
 }
 
 /* A whole frame, unmasked, in m->p and m->n.  0: part of a message. */
-static int frame(struct ws_reader *r, const struct header *h,
-		 struct ws_message *m, unsigned *code, const char **why)
+static int frame(struct ws_reader *r, const struct header *h, struct ws_message *m, unsigned *code,
+		 const char **why)
 {
 	enum ws_op op = h->op == WS_CONT ? (enum ws_op)r->op : h->op;
 
@@ -193,8 +190,8 @@ static void part_fill(struct ws_reader *r, uint8_t **p, size_t *n, size_t want)
 	*n -= take;
 }
 
-int ws_read(struct ws_reader *r, uint8_t **p, size_t *n, struct ws_message *m,
-	    unsigned *code, const char **why)
+int ws_read(struct ws_reader *r, uint8_t **p, size_t *n, struct ws_message *m, unsigned *code,
+	    const char **why)
 {
 	struct header h;
 	uint8_t *at;
@@ -221,8 +218,7 @@ int ws_read(struct ws_reader *r, uint8_t **p, size_t *n, struct ws_message *m,
 			part_fill(r, p, n, 2);
 			if (r->part.len >= 2)
 				part_fill(r, p, n, header_size(r->part.data[1]));
-			rv = header_parse(r, r->part.data, r->part.len, &h, code,
-					  why);
+			rv = header_parse(r, r->part.data, r->part.len, &h, code, why);
 			if (rv < 0)
 				return rv;
 			if (rv == 0)
@@ -283,8 +279,7 @@ void ws_end(struct buf *out, size_t at, enum ws_op op)
 	out->len = at + size + n;
 }
 
-void ws_frame(struct buf *out, enum ws_op op, const void *p, size_t n,
-	      const uint8_t mask[4])
+void ws_frame(struct buf *out, enum ws_op op, const void *p, size_t n, const uint8_t mask[4])
 {
 	uint8_t *o = buf_reserve(out, WS_HEADER_MAX + n);
 	unsigned size = header_put(o, op, n, mask ? MASKED : 0);
@@ -300,8 +295,7 @@ void ws_frame(struct buf *out, enum ws_op op, const void *p, size_t n,
 	out->len += size + n;
 }
 
-void ws_close_frame(struct buf *out, unsigned code, const char *reason,
-		    const uint8_t mask[4])
+void ws_close_frame(struct buf *out, unsigned code, const char *reason, const uint8_t mask[4])
 {
 	uint8_t p[WS_CONTROL_MAX];
 	size_t n = reason ? strlen(reason) : 0;

@@ -46,8 +46,7 @@ static void sha_fetch(void)
 	AN(sha_md);
 }
 
-void sha256_parts(const struct hash_part *parts, size_t n,
-		  uint8_t out[SHA256_LEN])
+void sha256_parts(const struct hash_part *parts, size_t n, uint8_t out[SHA256_LEN])
 {
 	size_t i;
 
@@ -127,9 +126,9 @@ struct digest *digest_new(enum digest_kind kind)
 	d->ctx = EVP_MD_CTX_new();
 	AN(d->ctx);
 	AN(EVP_DigestInit_ex(d->ctx,
-			     kind == DIGEST_SHA1  ? EVP_sha1()
-			     : kind == DIGEST_MD5 ? EVP_md5()
-						  : EVP_sha256(),
+			     kind == DIGEST_SHA1 ? EVP_sha1() :
+			     kind == DIGEST_MD5	 ? EVP_md5() :
+						   EVP_sha256(),
 			     NULL));
 	return d;
 }

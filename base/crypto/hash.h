@@ -16,8 +16,7 @@ struct hash_part {
 uint64_t xxh3_parts(const struct hash_part *parts, size_t n);
 /* SHA-256 of the concatenation.  Not for signal handlers; one reused context
  * per thread. */
-void sha256_parts(const struct hash_part *parts, size_t n,
-		  uint8_t out[SHA256_LEN]);
+void sha256_parts(const struct hash_part *parts, size_t n, uint8_t out[SHA256_LEN]);
 void sha256(const void *p, size_t n, uint8_t out[SHA256_LEN]);
 /* HMAC-SHA-256 (RFC 2104) with a key of any length over the concatenation of 1 to
  * HMAC_PARTS_MAX parts. */

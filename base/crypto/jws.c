@@ -37,8 +37,7 @@ static bool on_p256(const EVP_PKEY *pkey)
 	       strcmp(group, "prime256v1") == 0;
 }
 
-int jws_key_read(struct jws_key **out, enum jws_alg alg, const void *pem, size_t n,
-		 struct err *e)
+int jws_key_read(struct jws_key **out, enum jws_alg alg, const void *pem, size_t n, struct err *e)
 {
 	BIO *bio = BIO_new_mem_buf(pem, (int)n);
 	EVP_PKEY *pkey = bio ? PEM_read_bio_PrivateKey(bio, NULL, no_password, NULL) : NULL;
@@ -47,14 +46,15 @@ int jws_key_read(struct jws_key **out, enum jws_alg alg, const void *pem, size_t
 	BIO_free(bio);
 	ERR_clear_error();
 	if (!pkey)
-		return err_set(e, ERR_FORMAT, "no private key in PEM, or one behind a "
+		return err_set(e, ERR_FORMAT,
+			       "no private key in PEM, or one behind a "
 			       "password");
-	if (alg == JWS_ES256 ? !on_p256(pkey)
-			     : !EVP_PKEY_is_a(pkey, "RSA") || bits < 2048 || bits > 8192) {
+	if (alg == JWS_ES256 ? !on_p256(pkey) :
+			       !EVP_PKEY_is_a(pkey, "RSA") || bits < 2048 || bits > 8192) {
 		EVP_PKEY_free(pkey);
-		return err_set(e, ERR_FORMAT, alg == JWS_ES256 ?
-			       "the key is not on the curve P-256 (prime256v1)" :
-			       "the key is not RSA of 2048 to 8192 bits");
+		return err_set(e, ERR_FORMAT,
+			       alg == JWS_ES256 ? "the key is not on the curve P-256 (prime256v1)" :
+						  "the key is not RSA of 2048 to 8192 bits");
 	}
 	*out = xcalloc(1, sizeof **out);
 	(*out)->alg = alg;
@@ -114,8 +114,7 @@ void jws_sign(struct buf *out, const struct jws_key *k, const void *p, size_t n)
 	buf_put(out, sig, len);
 }
 
-void jws_put(struct buf *out, const struct jws_key *k, const char *header,
-	     const char *claims)
+void jws_put(struct buf *out, const struct jws_key *k, const char *header, const char *claims)
 {
 	uint8_t sig[SIG_MAX];
 	size_t start = out->len, n;

@@ -5,8 +5,9 @@
 #include <string.h>
 
 _Static_assert(OPRF_KEY == crypto_core_ristretto255_SCALARBYTES &&
-	       OPRF_ELEMENT == crypto_core_ristretto255_BYTES &&
-	       OPRF_OUTPUT == crypto_hash_sha512_BYTES, "libsodium's sizes");
+		       OPRF_ELEMENT == crypto_core_ristretto255_BYTES &&
+		       OPRF_OUTPUT == crypto_hash_sha512_BYTES,
+	       "libsodium's sizes");
 
 /* RFC 9497 3.1: "OPRFV1-", the mode as a byte (0: OPRF), "-", the suite. */
 #define CONTEXT "OPRFV1-\0-ristretto255-SHA512"
@@ -24,8 +25,7 @@ static void add_length(crypto_hash_sha512_state *st, size_t n)
 }
 
 /* expand_message_xmd of RFC 9380 5.3.1 to 64 bytes: one block of SHA-512. */
-static void expand(uint8_t out[64], const void *msg, size_t n, const char *dst,
-		   size_t dst_len)
+static void expand(uint8_t out[64], const void *msg, size_t n, const char *dst, size_t dst_len)
 {
 	static const uint8_t block[128], length[3] = { 0, 64, 0 }, one = 1;
 	uint8_t b0[64], dst_len1 = (uint8_t)dst_len;
@@ -116,8 +116,7 @@ bool oprf_evaluate(const uint8_t key[OPRF_KEY], const uint8_t element[OPRF_ELEME
 }
 
 /* Finalize, RFC 9497 3.3.1 */
-static void finalize(const void *input, size_t n, const uint8_t point[32],
-		     uint8_t out[OPRF_OUTPUT])
+static void finalize(const void *input, size_t n, const uint8_t point[32], uint8_t out[OPRF_OUTPUT])
 {
 	crypto_hash_sha512_state st;
 

@@ -20,7 +20,7 @@
 #include <stdint.h>
 
 enum {
-	OPRF_KEY = 32,     /* a scalar, not 0 */
+	OPRF_KEY = 32,	   /* a scalar, not 0 */
 	OPRF_ELEMENT = 32, /* a point of ristretto255, not the identity */
 	OPRF_OUTPUT = 64,
 	OPRF_INPUT_MAX = 65535
@@ -42,7 +42,6 @@ bool oprf_evaluate(const uint8_t key[OPRF_KEY], const uint8_t element[OPRF_ELEME
 bool oprf_finish(const void *input, size_t n, const uint8_t blind[OPRF_KEY],
 		 const uint8_t answer[OPRF_ELEMENT], uint8_t out[OPRF_OUTPUT]);
 /* What the client ends with, for who has the key and the input. */
-bool oprf(const uint8_t key[OPRF_KEY], const void *input, size_t n,
-	  uint8_t out[OPRF_OUTPUT]);
+bool oprf(const uint8_t key[OPRF_KEY], const void *input, size_t n, uint8_t out[OPRF_OUTPUT]);
 
 #endif

@@ -18,8 +18,7 @@ void secret_release(struct buf *b)
 	buf_release(b);
 }
 
-static int write_all(int fd, const void *p, size_t n, const char *path,
-		     struct err *e)
+static int write_all(int fd, const void *p, size_t n, const char *path, struct err *e)
 {
 	while (n) {
 		ssize_t w = write(fd, p, n);
@@ -122,19 +121,18 @@ int secret_read(const char *path, struct buf *out, struct err *e)
 	struct stat st;
 
 	if (fd < 0)
-		return errno == ENOENT ?
-			       err_set(e, ERR_NOT_FOUND, "%s: no such file", path) :
-			       err_errno(e, errno, "open %s", path);
+		return errno == ENOENT ? err_set(e, ERR_NOT_FOUND, "%s: no such file", path) :
+					 err_errno(e, errno, "open %s", path);
 	if (fstat(fd, &st))
 		rv = err_errno(e, errno, "stat %s", path);
 	else if (!S_ISREG(st.st_mode) || (st.st_mode & 077))
-		rv = err_set(e, ERR_PERM, "%s: must be a file of mode 0600, for "
-			     "secrets are in it", path);
+		rv = err_set(e, ERR_PERM,
+			     "%s: must be a file of mode 0600, for "
+			     "secrets are in it",
+			     path);
 	else if (st.st_size <= 0 || st.st_size > SECRET_FILE_MAX)
-		rv = err_set(e, ERR_FORMAT, "%s: empty or over %d bytes", path,
-			     SECRET_FILE_MAX);
-	else if (read(fd, buf_extend(out, (size_t)st.st_size),
-		      (size_t)st.st_size) != st.st_size)
+		rv = err_set(e, ERR_FORMAT, "%s: empty or over %d bytes", path, SECRET_FILE_MAX);
+	else if (read(fd, buf_extend(out, (size_t)st.st_size), (size_t)st.st_size) != st.st_size)
 		rv = err_set(e, ERR_IO, "%s: read cut short", path);
 	close(fd);
 	return rv;
@@ -155,8 +153,7 @@ static int key_make(const char *path, struct rand *rand, struct err *e)
 	return rv;
 }
 
-int secret_key(const char *path, uint8_t out[32], bool create, struct rand *rand,
-	       struct err *e)
+int secret_key(const char *path, uint8_t out[32], bool create, struct rand *rand, struct err *e)
 {
 	struct buf text = BUF_INIT, key = BUF_INIT;
 	int rv = secret_read(path, &text, e);
@@ -168,8 +165,7 @@ int secret_key(const char *path, uint8_t out[32], bool create, struct rand *rand
 	}
 	while (!rv && text.len && strchr(" \r\n", text.data[text.len - 1]))
 		text.len--;
-	if (!rv && (!base64url_get(&key, (const char *)text.data, text.len) ||
-		    key.len != 32))
+	if (!rv && (!base64url_get(&key, (const char *)text.data, text.len) || key.len != 32))
 		rv = err_set(e, ERR_FORMAT, "%s: not 32 bytes in base64url", path);
 	if (!rv)
 		memcpy(out, key.data, 32);

@@ -21,8 +21,7 @@ int secret_make(const char *path, const void *p, size_t n, struct err *e);
 int secret_replace(const char *path, const void *p, size_t n, struct err *e);
 /* A secret of 32 bytes, which stands in its file in base64url; with `create` it is made
  * where there is none. */
-int secret_key(const char *path, uint8_t out[32], bool create, struct rand *rand,
-	       struct err *e);
+int secret_key(const char *path, uint8_t out[32], bool create, struct rand *rand, struct err *e);
 /* Wipe, then release. */
 void secret_release(struct buf *b);
 

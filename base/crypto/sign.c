@@ -5,9 +5,8 @@
 #include <string.h>
 
 _Static_assert(crypto_sign_PUBLICKEYBYTES == SIGN_PUBLIC_LEN &&
-	       crypto_sign_SEEDBYTES == SIGN_SEED_LEN &&
-	       crypto_sign_BYTES == SIGN_LEN &&
-	       crypto_sign_SECRETKEYBYTES == SIGN_SEED_LEN + SIGN_PUBLIC_LEN,
+		       crypto_sign_SEEDBYTES == SIGN_SEED_LEN && crypto_sign_BYTES == SIGN_LEN &&
+		       crypto_sign_SECRETKEYBYTES == SIGN_SEED_LEN + SIGN_PUBLIC_LEN,
 	       "sizes of RFC 8032");
 
 void sign_key_from_seed(struct sign_key *k, const uint8_t seed[SIGN_SEED_LEN])
@@ -60,21 +59,19 @@ void sign_make(uint8_t sig[SIGN_LEN], const char *label, const void *body, size_
 	forget(&m);
 }
 
-bool sign_ok(const uint8_t sig[SIGN_LEN], const char *label, const void *body,
-	     size_t n, const uint8_t public[SIGN_PUBLIC_LEN])
+bool sign_ok(const uint8_t sig[SIGN_LEN], const char *label, const void *body, size_t n,
+	     const uint8_t public[SIGN_PUBLIC_LEN])
 {
 	struct buf m;
 	bool ok;
 
 	labelled(&m, label, body, n);
-	ok = m.len != 32 &&
-	     crypto_sign_verify_detached(sig, m.data, m.len, public) == 0;
+	ok = m.len != 32 && crypto_sign_verify_detached(sig, m.data, m.len, public) == 0;
 	forget(&m);
 	return ok;
 }
 
-void sign_key32_make(uint8_t sig[SIGN_LEN], const uint8_t key[32],
-		     const struct sign_key *k)
+void sign_key32_make(uint8_t sig[SIGN_LEN], const uint8_t key[32], const struct sign_key *k)
 {
 	AZ(crypto_sign_detached(sig, NULL, key, 32, k->secret));
 }
@@ -85,8 +82,7 @@ bool sign_key32_ok(const uint8_t sig[SIGN_LEN], const uint8_t key[32],
 	return crypto_sign_verify_detached(sig, key, 32, public) == 0;
 }
 
-void sign_text_make(uint8_t sig[SIGN_LEN], const void *text, size_t n,
-		    const struct sign_key *k)
+void sign_text_make(uint8_t sig[SIGN_LEN], const void *text, size_t n, const struct sign_key *k)
 {
 	AN(n != 32 && !memchr(text, 0, n));
 	AZ(crypto_sign_detached(sig, NULL, text, n, k->secret));

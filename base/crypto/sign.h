@@ -21,15 +21,15 @@
 #define SIGN_SEED_LEN 32
 #define SIGN_LEN 64
 
-#define SIGN_DEVICE_LIST  "quipu/1 device-list"
-#define SIGN_DEVICE       "quipu/1 device"
-#define SIGN_SUCCESSION   "quipu/1 succession"
-#define SIGN_SPK          "quipu/1 spk"
-#define SIGN_KEM_PREKEY   "quipu/1 kem-prekey"
-#define SIGN_GROUP_MSG    "quipu/1 group-msg"
+#define SIGN_DEVICE_LIST "quipu/1 device-list"
+#define SIGN_DEVICE "quipu/1 device"
+#define SIGN_SUCCESSION "quipu/1 succession"
+#define SIGN_SPK "quipu/1 spk"
+#define SIGN_KEM_PREKEY "quipu/1 kem-prekey"
+#define SIGN_GROUP_MSG "quipu/1 group-msg"
 #define SIGN_GROUP_CHANGE "quipu/1 group-change"
-#define SIGN_REFRESH      "quipu/1 refresh"
-#define SIGN_REQUEST      "quipu/1 request"
+#define SIGN_REFRESH "quipu/1 refresh"
+#define SIGN_REQUEST "quipu/1 request"
 
 struct sign_key {
 	uint8_t secret[SIGN_SEED_LEN + SIGN_PUBLIC_LEN]; /* seed, then public key */
@@ -46,18 +46,16 @@ bool sign_public_ok(const uint8_t public[SIGN_PUBLIC_LEN]);
 
 void sign_make(uint8_t sig[SIGN_LEN], const char *label, const void *body, size_t n,
 	       const struct sign_key *k);
-bool sign_ok(const uint8_t sig[SIGN_LEN], const char *label, const void *body,
-	     size_t n, const uint8_t public[SIGN_PUBLIC_LEN]);
+bool sign_ok(const uint8_t sig[SIGN_LEN], const char *label, const void *body, size_t n,
+	     const uint8_t public[SIGN_PUBLIC_LEN]);
 /* The signature over 32 bare bytes (suite 1, XEP-0384 5.2). */
-void sign_key32_make(uint8_t sig[SIGN_LEN], const uint8_t key[32],
-		     const struct sign_key *k);
+void sign_key32_make(uint8_t sig[SIGN_LEN], const uint8_t key[32], const struct sign_key *k);
 bool sign_key32_ok(const uint8_t sig[SIGN_LEN], const uint8_t key[32],
 		   const uint8_t public[SIGN_PUBLIC_LEN]);
 
 /* A text whose first line says what it is for, where another specification has the bytes
  * (heads of the key log, base/proto/keylog.h). */
-void sign_text_make(uint8_t sig[SIGN_LEN], const void *text, size_t n,
-		    const struct sign_key *k);
+void sign_text_make(uint8_t sig[SIGN_LEN], const void *text, size_t n, const struct sign_key *k);
 bool sign_text_ok(const uint8_t sig[SIGN_LEN], const void *text, size_t n,
 		  const uint8_t public[SIGN_PUBLIC_LEN]);
 

@@ -139,8 +139,8 @@ static bool from_left(struct climb *c)
 }
 
 /* RFC 9162 2.1.3.2 */
-bool tlog_included(const tlog_hash leaf, uint64_t index, uint64_t size,
-		   const tlog_hash root, const tlog_hash *proof, unsigned n)
+bool tlog_included(const tlog_hash leaf, uint64_t index, uint64_t size, const tlog_hash root,
+		   const tlog_hash *proof, unsigned n)
 {
 	struct climb c = { index, size - 1 };
 	tlog_hash r;
@@ -162,8 +162,8 @@ bool tlog_included(const tlog_hash leaf, uint64_t index, uint64_t size,
 }
 
 /* RFC 9162 2.1.4.2 */
-bool tlog_extends(uint64_t from, const tlog_hash from_root, uint64_t size,
-		  const tlog_hash root, const tlog_hash *proof, unsigned n)
+bool tlog_extends(uint64_t from, const tlog_hash from_root, uint64_t size, const tlog_hash root,
+		  const tlog_hash *proof, unsigned n)
 {
 	struct climb c = { from - 1, size - 1 };
 	tlog_hash old, now;

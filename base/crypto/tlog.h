@@ -34,11 +34,11 @@ unsigned tlog_prove_extends(uint64_t from, uint64_t size, tlog_read *read, void 
 
 /* ---- who checks */
 
-bool tlog_included(const tlog_hash leaf, uint64_t index, uint64_t size,
-		   const tlog_hash root, const tlog_hash *proof, unsigned n);
+bool tlog_included(const tlog_hash leaf, uint64_t index, uint64_t size, const tlog_hash root,
+		   const tlog_hash *proof, unsigned n);
 /* The tree of `size` leaves begins with that of `from`.  An empty one is the beginning of
  * all. */
-bool tlog_extends(uint64_t from, const tlog_hash from_root, uint64_t size,
-		  const tlog_hash root, const tlog_hash *proof, unsigned n);
+bool tlog_extends(uint64_t from, const tlog_hash from_root, uint64_t size, const tlog_hash root,
+		  const tlog_hash *proof, unsigned n);
 
 #endif

@@ -22,7 +22,7 @@ struct tls {
 	const uint8_t *in; /* lent by tls_feed() */
 	size_t in_len;
 	size_t received; /* bytes passed to tls_feed() in total */
-	struct buf *out;   /* lent by every call */
+	struct buf *out; /* lent by every call */
 	bool client, failed;
 	bool closed; /* their close_notify has come: nothing more to read */
 };
@@ -100,8 +100,7 @@ static BIO_METHOD *method;
 
 static void method_make(void)
 {
-	method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK,
-			      "lent bytes");
+	method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "lent bytes");
 	AN(method);
 	BIO_meth_set_read(method, bio_read);
 	BIO_meth_set_write(method, bio_write);
@@ -137,8 +136,7 @@ static int check_file(const char *what, const char *path, struct err *e)
 		return err_set(e, ERR_CONFIG, "no %s file is given", what);
 	f = fopen(path, "r");
 	if (!f)
-		return err_errno(e, errno, "cannot open %s file %s", what,
-				 path);
+		return err_errno(e, errno, "cannot open %s file %s", what, path);
 	fclose(f);
 	return 0;
 }
@@ -155,29 +153,28 @@ static int load_own(SSL_CTX *c, const struct tls_files *f, struct err *e)
 	SSL_CTX_set_default_passwd_cb(c, no_password);
 	SSL_CTX_set_default_passwd_cb_userdata(c, &asked);
 	if (SSL_CTX_use_certificate_chain_file(c, f->cert) != 1)
-		rv = err_set(e, ERR_TLS, "certificate file %s: %s", f->cert,
-			     reason());
+		rv = err_set(e, ERR_TLS, "certificate file %s: %s", f->cert, reason());
 	else if (SSL_CTX_use_PrivateKey_file(c, f->key, SSL_FILETYPE_PEM) != 1)
 		rv = err_set(e, ERR_TLS, "key file %s: %s", f->key,
 			     asked ? "it has a password" : reason());
 	else if (SSL_CTX_check_private_key(c) != 1)
-		rv = err_set(e, ERR_TLS, "key file %s does not belong to the "
-			     "certificate %s", f->key, f->cert);
+		rv = err_set(e, ERR_TLS,
+			     "key file %s does not belong to the "
+			     "certificate %s",
+			     f->key, f->cert);
 	ERR_clear_error();
 	SSL_CTX_set_default_passwd_cb_userdata(c, NULL);
 	SSL_CTX_set_default_passwd_cb(c, NULL);
 	return rv;
 }
 
-static int load_ca(SSL_CTX *c, const struct tls_files *f, bool required,
-		   struct err *e)
+static int load_ca(SSL_CTX *c, const struct tls_files *f, bool required, struct err *e)
 {
 	int rv;
 
 	if (!f->ca && !required) {
 		if (SSL_CTX_set_default_verify_paths(c) != 1)
-			return err_set(e, ERR_TLS, "the system's CAs: %s",
-				       reason());
+			return err_set(e, ERR_TLS, "the system's CAs: %s", reason());
 		return 0;
 	}
 	rv = check_file("CA", f->ca, e);
@@ -190,8 +187,8 @@ static int load_ca(SSL_CTX *c, const struct tls_files *f, bool required,
 	return 0;
 }
 
-int tls_ctx_new(struct tls_ctx **out, enum tls_role role,
-		const struct tls_files *files, struct err *e)
+int tls_ctx_new(struct tls_ctx **out, enum tls_role role, const struct tls_files *files,
+		struct err *e)
 {
 	struct tls_ctx *ctx = xcalloc(1, sizeof *ctx);
 	SSL_CTX *c;
@@ -207,11 +204,9 @@ int tls_ctx_new(struct tls_ctx **out, enum tls_role role,
 	AN(SSL_CTX_set_ciphersuites(c, "TLS_AES_128_GCM_SHA256:"
 				       "TLS_CHACHA20_POLY1305_SHA256:"
 				       "TLS_AES_256_GCM_SHA384"));
-	SSL_CTX_set_options(c, SSL_OP_CIPHER_SERVER_PREFERENCE |
-				       SSL_OP_NO_RENEGOTIATION |
+	SSL_CTX_set_options(c, SSL_OP_CIPHER_SERVER_PREFERENCE | SSL_OP_NO_RENEGOTIATION |
 				       SSL_OP_NO_COMPRESSION);
-	SSL_CTX_set_mode(c, SSL_MODE_RELEASE_BUFFERS |
-				    SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+	SSL_CTX_set_mode(c, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
 	SSL_CTX_set_session_cache_mode(c, SSL_SESS_CACHE_OFF);
 	/* Links live long: tickets would be bytes for nothing. */
 	SSL_CTX_set_num_tickets(c, role == TLS_SERVER ? 1 : 0);
@@ -223,8 +218,10 @@ int tls_ctx_new(struct tls_ctx **out, enum tls_role role,
 		tls_ctx_free(ctx);
 		return rv;
 	}
-	SSL_CTX_set_verify(c, role == TLS_SERVER ? SSL_VERIFY_NONE :
-		SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+	SSL_CTX_set_verify(c,
+			   role == TLS_SERVER ? SSL_VERIFY_NONE :
+						SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
+			   NULL);
 	*out = ctx;
 	return 0;
 }
@@ -251,16 +248,16 @@ static int cert_name(X509 *x, char name[TLS_NAME_MAX], struct err *e)
 		return err_set(e, ERR_TLS, "the certificate has no CN");
 	if (X509_NAME_get_index_by_NID(subject, NID_commonName, at) >= 0)
 		return err_set(e, ERR_TLS, "the certificate has two CNs");
-	n = X509_NAME_get_text_by_NID(subject, NID_commonName, name,
-				      TLS_NAME_MAX);
+	n = X509_NAME_get_text_by_NID(subject, NID_commonName, name, TLS_NAME_MAX);
 	/* It is cut when too long and may hold zeros or wildcards. */
-	if (n <= 0 || n >= TLS_NAME_MAX - 1 || strlen(name) != (size_t)n ||
-	    strchr(name, '*'))
-		return err_set(e, ERR_TLS, "the certificate's CN is no plain "
+	if (n <= 0 || n >= TLS_NAME_MAX - 1 || strlen(name) != (size_t)n || strchr(name, '*'))
+		return err_set(e, ERR_TLS,
+			       "the certificate's CN is no plain "
 			       "host name");
 	for (i = 0; i < n; i++)
 		if (name[i] <= ' ' || name[i] > '~')
-			return err_set(e, ERR_TLS, "the certificate's CN is no "
+			return err_set(e, ERR_TLS,
+				       "the certificate's CN is no "
 				       "plain host name");
 	alts = X509_get_ext_d2i(x, NID_subject_alt_name, NULL, NULL);
 	for (i = 0; i < sk_GENERAL_NAME_num(alts); i++) {
@@ -276,8 +273,10 @@ static int cert_name(X509 *x, char name[TLS_NAME_MAX], struct err *e)
 	}
 	GENERAL_NAMES_free(alts);
 	if (!found)
-		return err_set(e, ERR_TLS, "the certificate's CN %s is not one "
-			       "of its dNSNames", name);
+		return err_set(e, ERR_TLS,
+			       "the certificate's CN %s is not one "
+			       "of its dNSNames",
+			       name);
 	return 0;
 }
 
@@ -294,8 +293,8 @@ int tls_peer_name(struct tls *t, char name[TLS_NAME_MAX], struct err *e)
 }
 
 /* One time as every peer of a link will: by the store, for this purpose. */
-static int verify_own(const struct tls_ctx *ctx, X509 *x, const char *purpose,
-		      const char *own, struct err *e)
+static int verify_own(const struct tls_ctx *ctx, X509 *x, const char *purpose, const char *own,
+		      struct err *e)
 {
 	STACK_OF(X509) *chain = NULL;
 	X509_STORE_CTX *sc = X509_STORE_CTX_new();
@@ -307,15 +306,13 @@ static int verify_own(const struct tls_ctx *ctx, X509 *x, const char *purpose,
 	AN(X509_STORE_CTX_set_default(sc, purpose));
 	if (X509_verify_cert(sc) != 1)
 		rv = err_set(e, ERR_TLS, "the certificate of %s: %s", own,
-			     X509_verify_cert_error_string(
-				     X509_STORE_CTX_get_error(sc)));
+			     X509_verify_cert_error_string(X509_STORE_CTX_get_error(sc)));
 	X509_STORE_CTX_free(sc);
 	ERR_clear_error();
 	return rv;
 }
 
-int tls_ctx_check_own(const struct tls_ctx *ctx, const char *name,
-		      struct err *e)
+int tls_ctx_check_own(const struct tls_ctx *ctx, const char *name, struct err *e)
 {
 	X509 *x = SSL_CTX_get0_certificate(ctx->ssl);
 	char own[TLS_NAME_MAX];
@@ -326,16 +323,17 @@ int tls_ctx_check_own(const struct tls_ctx *ctx, const char *name,
 	if (rv)
 		return rv;
 	if (strcmp(own, name) != 0)
-		return err_set(e, ERR_TLS, "the certificate is for %s, not for "
-			       "%s", own, name);
+		return err_set(e, ERR_TLS,
+			       "the certificate is for %s, not for "
+			       "%s",
+			       own, name);
 	if (is_mutual(ctx->role)) {
 		/* A node is the server of some links and the client of others. */
 		rv = verify_own(ctx, x, "ssl_server", own, e);
 		return rv ? rv : verify_own(ctx, x, "ssl_client", own, e);
 	}
 	if (X509_cmp_current_time(X509_get0_notAfter(x)) < 0)
-		return err_set(e, ERR_TLS, "the certificate of %s has expired",
-			       own);
+		return err_set(e, ERR_TLS, "the certificate of %s has expired", own);
 	return 0;
 }
 
@@ -374,15 +372,12 @@ static int expect_host(SSL *s, const char *host, struct err *e)
 		return 0;
 	ERR_clear_error();
 	SSL_set_hostflags(s, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
-	if (SSL_set1_host(s, host) != 1 ||
-	    SSL_set_tlsext_host_name(s, host) != 1)
-		return err_set(e, ERR_TLS, "host name \"%s\": %s", host,
-			       reason());
+	if (SSL_set1_host(s, host) != 1 || SSL_set_tlsext_host_name(s, host) != 1)
+		return err_set(e, ERR_TLS, "host name \"%s\": %s", host, reason());
 	return 0;
 }
 
-int tls_new(struct tls **out, struct tls_ctx *ctx, const char *host,
-	    struct err *e)
+int tls_new(struct tls **out, struct tls_ctx *ctx, const char *host, struct err *e)
 {
 	struct tls *t = xcalloc(1, sizeof *t);
 	BIO *b;
@@ -498,8 +493,8 @@ static int feed(struct tls *t, struct buf *plain, struct err *e)
 	}
 }
 
-int tls_feed(struct tls *t, const void *p, size_t n, struct buf *plain,
-	     struct buf *out, struct err *e)
+int tls_feed(struct tls *t, const void *p, size_t n, struct buf *plain, struct buf *out,
+	     struct err *e)
 {
 	int rv;
 
@@ -525,8 +520,7 @@ size_t tls_handshake_bytes(const struct tls *t)
 	return t->received + (SSL_get_state(t->ssl) == TLS_ST_SR_CLNT_HELLO ? client_hello_max : 0);
 }
 
-int tls_write(struct tls *t, const void *p, size_t n, struct buf *out,
-	      struct err *e)
+int tls_write(struct tls *t, const void *p, size_t n, struct buf *out, struct err *e)
 {
 	const uint8_t *q = p;
 	int rv = 0;

@@ -22,36 +22,34 @@ struct tls_ctx;
 struct tls;
 
 enum tls_role {
-	TLS_CLIENT,        /* checks the server by `ca` and its host name */
-	TLS_SERVER,        /* shows its certificate, asks for none */
+	TLS_CLIENT,	   /* checks the server by `ca` and its host name */
+	TLS_SERVER,	   /* shows its certificate, asks for none */
 	TLS_MUTUAL_CLIENT, /* both show a certificate of `ca`; the caller */
 	TLS_MUTUAL_SERVER, /* checks the peer's name (tls_peer_name) */
 };
 
 struct tls_files {
-	const char *ca;   /* PEM; clients: NULL for the system's */
+	const char *ca;	  /* PEM; clients: NULL for the system's */
 	const char *cert; /* PEM chain; not for TLS_CLIENT */
 	const char *key;  /* PEM */
-	bool system;      /* clients: the system's beside `ca` */
+	bool system;	  /* clients: the system's beside `ca` */
 };
 
 /* ERR_TLS, or what opening a file gave; the message names the file and the
  * reason.  Paths are not kept. */
-int tls_ctx_new(struct tls_ctx **out, enum tls_role role,
-		const struct tls_files *files, struct err *e);
+int tls_ctx_new(struct tls_ctx **out, enum tls_role role, const struct tls_files *files,
+		struct err *e);
 /* Connections keep what they need; NULL is fine. */
 void tls_ctx_free(struct tls_ctx *ctx);
 /* Is the context's own certificate named `name` (CN and dNSName), in date and,
  * with a mutual role, of its own CA and good for both ends of a link? */
-int tls_ctx_check_own(const struct tls_ctx *ctx, const char *name,
-		      struct err *e);
+int tls_ctx_check_own(const struct tls_ctx *ctx, const char *name, struct err *e);
 /* Unix time in seconds at which the first certificate of the context's own chain
  * expires; not for TLS_CLIENT. */
 int64_t tls_ctx_expires(const struct tls_ctx *ctx);
 
 /* `host` is what a TLS_CLIENT expects: a DNS name or an address; else NULL. */
-int tls_new(struct tls **out, struct tls_ctx *ctx, const char *host,
-	    struct err *e);
+int tls_new(struct tls **out, struct tls_ctx *ctx, const char *host, struct err *e);
 void tls_free(struct tls *t); /* NULL is fine */
 /* Clients begin: the first bytes to send. */
 int tls_start(struct tls *t, struct buf *out, struct err *e);
@@ -59,15 +57,14 @@ int tls_start(struct tls *t, struct buf *out, struct err *e);
  * what an unfinished record held, TLS_RECORD_MAX), answers to `out`.  0;
  * ERR_CLOSED after the peer's close_notify, which ends one direction only: writing
  * goes on; ERR_TLS with the reason, after which the connection is of no more use. */
-int tls_feed(struct tls *t, const void *p, size_t n, struct buf *plain,
-	     struct buf *out, struct err *e);
+int tls_feed(struct tls *t, const void *p, size_t n, struct buf *plain, struct buf *out,
+	     struct err *e);
 /* The handshake is over; writing is allowed. */
 bool tls_is_up(const struct tls *t);
 /* Estimates the memory that the peer's handshake messages occupy; 0 after the handshake. */
 size_t tls_handshake_bytes(const struct tls *t);
 /* Encrypt.  Full records of TLS_RECORD_MAX are cheapest. */
-int tls_write(struct tls *t, const void *p, size_t n, struct buf *out,
-	      struct err *e);
+int tls_write(struct tls *t, const void *p, size_t n, struct buf *out, struct err *e);
 /* close_notify */
 void tls_close(struct tls *t, struct buf *out);
 

@@ -24,16 +24,16 @@ struct children {
 
 struct run {
 	struct children *of;
-	struct child *child;     /* NULL: cancelled */
+	struct child *child; /* NULL: cancelled */
 	struct list link;
 	uint64_t owner;
 	uv_process_t process;
 	uv_pipe_t in, out, err;
 	uv_timer_t deadline;
 	uv_write_t write;
-	struct err why;          /* code 0: nothing went wrong */
-	unsigned handles;        /* not closed yet */
-	unsigned reading;        /* of out and err, those not at their end */
+	struct err why;	  /* code 0: nothing went wrong */
+	unsigned handles; /* not closed yet */
+	unsigned reading; /* of out and err, those not at their end */
 	size_t said;
 	int64_t code;
 	int signal;
@@ -219,9 +219,13 @@ static int spawn(struct run *r)
 		{ .flags = UV_CREATE_PIPE | UV_WRITABLE_PIPE,
 		  .data.stream = (uv_stream_t *)&r->err },
 	};
-	uv_process_options_t o = { .exit_cb = on_exit_of, .file = c->argv[0],
-				   .args = (char **)c->argv, .env = env, .cwd = "/",
-				   .stdio_count = 3, .stdio = io };
+	uv_process_options_t o = { .exit_cb = on_exit_of,
+				   .file = c->argv[0],
+				   .args = (char **)c->argv,
+				   .env = env,
+				   .cwd = "/",
+				   .stdio_count = 3,
+				   .stdio = io };
 
 	if (c->fd >= 0)
 		io[0] = (uv_stdio_container_t){ .flags = UV_INHERIT_FD, .data.fd = c->fd };

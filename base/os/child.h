@@ -18,7 +18,7 @@
 #include <stdint.h>
 
 #define CHILD_WAIT_MAX 256
-#define CHILD_SAID_MAX 400       /* of its standard error */
+#define CHILD_SAID_MAX 400 /* of its standard error */
 #define CHILD_TIMEOUT_MS 30000
 
 struct children;
@@ -26,21 +26,21 @@ struct children;
 struct child {
 	/* The caller's, borrowed until done() or child_cancel() */
 	const char *const *argv; /* argv[0] is the program's path; ends with NULL */
-	int fd;                  /* its input: a file, read from where it stands ... */
-	const void *in;          /* ... or, where fd is -1, these bytes */
+	int fd;			 /* its input: a file, read from where it stands ... */
+	const void *in;		 /* ... or, where fd is -1, these bytes */
 	size_t in_len;
-	int out_fd;              /* its output goes into this file; 0: into `out` */
-	size_t out_max;          /* bytes that `out` may have */
-	uint32_t timeout_ms;     /* from its start; CHILD_TIMEOUT_MS where 0 */
-	uint64_t owner;          /* owners take turns, with one job at a time each; 0: none */
+	int out_fd;	     /* its output goes into this file; 0: into `out` */
+	size_t out_max;	     /* bytes that `out` may have */
+	uint32_t timeout_ms; /* from its start; CHILD_TIMEOUT_MS where 0 */
+	uint64_t owner;	     /* owners take turns, with one job at a time each; 0: none */
 	/* status 0: it ran to its end, whatever it says of that in `code`.  Else
 	 * ERR_TIMEOUT, ERR_TOO_LARGE (it said more than out_max), ERR_DAMAGED (it crashed
 	 * or was killed), ERR_NOT_FOUND and others: it did not start. */
 	void (*done)(struct child *c, int status, const struct err *e);
 	void *arg;
 	/* There in done() */
-	struct buf out;          /* the caller's to release, when the status is 0 */
-	int code;                /* exit status */
+	struct buf out;		       /* the caller's to release, when the status is 0 */
+	int code;		       /* exit status */
 	char said[CHILD_SAID_MAX + 1]; /* its standard error, without the last newline */
 	/* child.c's */
 	struct list link;

@@ -18,10 +18,10 @@
 #include <uv.h>
 
 #define TIMEOUT_MS 10000
-#define CONNECTIONS_MAX 256      /* of each pool */
-#define DESCRIPTOR_SHARE 16      /* and at most 1/16 of the limit on open files */
+#define CONNECTIONS_MAX 256 /* of each pool */
+#define DESCRIPTOR_SHARE 16 /* and at most 1/16 of the limit on open files */
 #define HOST_CONNECTIONS_MAX 16
-#define STREAMS_MAX 100          /* on one connection: curl wakes all of them at once */
+#define STREAMS_MAX 100 /* on one connection: curl wakes all of them at once */
 
 /* Connections that requests may share.  Near ones have their own: their addresses were
  * not judged, and no other request may come to have one. */
@@ -36,7 +36,7 @@ struct fetch {
 	uv_loop_t *loop;
 	struct pool *far, *near;
 	struct list waiting, open;
-	struct list resuming;    /* those that fetch_go() woke */
+	struct list resuming; /* those that fetch_go() woke */
 	unsigned n_waiting, n_open;
 };
 
@@ -55,13 +55,13 @@ static bool near4(uint32_t a) /* host order */
 		uint32_t net;
 		unsigned bits;
 	} nets[] = {
-		{ 0x00000000, 8 },  { 0x0a000000, 8 },	 /* this, private */
-		{ 0x64400000, 10 }, { 0x7f000000, 8 },	 /* shared, loopback */
-		{ 0xa9fe0000, 16 }, { 0xac100000, 12 },	 /* link-local, private */
-		{ 0xc0000000, 24 }, { 0xc0000200, 24 },	 /* protocols, examples */
-		{ 0xc0a80000, 16 }, { 0xc6120000, 15 },	 /* private, benchmarks */
-		{ 0xc6336400, 24 }, { 0xcb007100, 24 },	 /* examples */
-		{ 0xe0000000, 3 },			 /* multicast, reserved */
+		{ 0x00000000, 8 },  { 0x0a000000, 8 },	/* this, private */
+		{ 0x64400000, 10 }, { 0x7f000000, 8 },	/* shared, loopback */
+		{ 0xa9fe0000, 16 }, { 0xac100000, 12 }, /* link-local, private */
+		{ 0xc0000000, 24 }, { 0xc0000200, 24 }, /* protocols, examples */
+		{ 0xc0a80000, 16 }, { 0xc6120000, 15 }, /* private, benchmarks */
+		{ 0xc6336400, 24 }, { 0xcb007100, 24 }, /* examples */
+		{ 0xe0000000, 3 },			/* multicast, reserved */
 	};
 	unsigned i;
 
@@ -96,8 +96,7 @@ bool fetch_is_near(const struct sockaddr *sa)
 	       (a[0] == 0x20 && a[1] == 0x01 && a[2] == 0x0d && a[3] == 0xb8);
 }
 
-static curl_socket_t on_socket_open(void *arg, curlsocktype purpose,
-				    struct curl_sockaddr *a)
+static curl_socket_t on_socket_open(void *arg, curlsocktype purpose, struct curl_sockaddr *a)
 {
 	struct fetch_req *r = arg;
 
@@ -285,15 +284,14 @@ const char *fetch_field(const struct fetch_req *r, const char *name)
 {
 	struct curl_header *h;
 
-	return r->curl && !curl_easy_header(r->curl, name, 0, CURLH_HEADER, -1, &h) ?
-		       h->value : NULL;
+	return r->curl && !curl_easy_header(r->curl, name, 0, CURLH_HEADER, -1, &h) ? h->value :
+										      NULL;
 }
 
 static void begin_next(struct fetch *f)
 {
 	while (f->n_open < FETCH_OPEN_MAX && !list_empty(&f->waiting)) {
-		struct fetch_req *r = container_of(list_pop(&f->waiting),
-						   struct fetch_req, link);
+		struct fetch_req *r = container_of(list_pop(&f->waiting), struct fetch_req, link);
 
 		f->n_waiting--;
 		f->n_open++;
@@ -340,9 +338,9 @@ static void tell(struct fetch_req *r, CURLcode rv)
 	/* done() may free `r`, or send it again. */
 	AZ(curl_easy_setopt(c, CURLOPT_ERRORBUFFER, NULL));
 	r->done(r, (unsigned)status, &answer,
-		status	     ? NULL
-		: r->refused ? "an address of this machine or its neighbours"
-			     : r->error);
+		status	   ? NULL :
+		r->refused ? "an address of this machine or its neighbours" :
+			     r->error);
 	buf_release(&answer);
 	curl_easy_cleanup(c);
 }
@@ -350,8 +348,8 @@ static void tell(struct fetch_req *r, CURLcode rv)
 static void resume_all(struct fetch *f)
 {
 	while (!list_empty(&f->resuming)) {
-		struct fetch_req *r = container_of(list_pop(&f->resuming),
-						   struct fetch_req, resume);
+		struct fetch_req *r = container_of(list_pop(&f->resuming), struct fetch_req,
+						   resume);
 		CURLcode rv = curl_easy_pause(r->curl, CURLPAUSE_CONT);
 
 		if (rv) /* part() said stop in there, and the multi handle was not told */

@@ -26,7 +26,7 @@
 #include <stdint.h>
 #include <sys/socket.h>
 
-#define FETCH_OPEN_MAX 1000      /* requests under way */
+#define FETCH_OPEN_MAX 1000 /* requests under way */
 #define FETCH_WAIT_MAX 8192
 #define FETCH_ANSWER_MAX (64u << 10)
 #define FETCH_HEADERS_MAX 12
@@ -43,9 +43,9 @@ struct fetch_req {
 	/* The caller's, borrowed until done() or fetch_cancel() */
 	const char *url;
 	const char *headers[FETCH_HEADERS_MAX]; /* "Name: value", then NULL */
-	const char *user;        /* "name:password", or NULL */
-	const char *method;      /* NULL: POST with a body, GET without */
-	const char *ca;          /* PEM file of authorities besides the system's, or NULL */
+	const char *user;			/* "name:password", or NULL */
+	const char *method;			/* NULL: POST with a body, GET without */
+	const char *ca; /* PEM file of authorities besides the system's, or NULL */
 	const void *body;
 	size_t body_len;
 	/* Without `body`: write up to `n` of its next bytes, body_len in all; 0: none yet. */
@@ -53,7 +53,7 @@ struct fetch_req {
 	/* Instead of `answer`, when the status is 200 to 299; fields can be read.  Neither
 	 * may cancel a request. */
 	enum fetch_part (*part)(struct fetch_req *r, const void *p, size_t n);
-	size_t answer_max;       /* FETCH_ANSWER_MAX where 0 */
+	size_t answer_max; /* FETCH_ANSWER_MAX where 0 */
 	/* 10 s where 0; with give() or part() not for the whole, but of silence */
 	uint32_t timeout_ms;
 	bool near;
@@ -63,17 +63,17 @@ struct fetch_req {
 		     const char *why);
 	void *arg;
 	/* For done() */
-	uint32_t retry_after_s;  /* Retry-After of the answer, either form; 0: none */
-	bool refused;            /* no answer: an address of this machine or its neighbours */
-	bool broken;             /* no answer: the connection ended; the same may help */
+	uint32_t retry_after_s; /* Retry-After of the answer, either form; 0: none */
+	bool refused;		/* no answer: an address of this machine or its neighbours */
+	bool broken;		/* no answer: the connection ended; the same may help */
 	/* fetch.c's */
 	struct list link;
 	struct fetch *fetch;
 	void *curl, *fields;
 	struct buf answer;
 	struct list resume;
-	bool held, paused;       /* no part() wanted; curl waits for fetch_go() */
-	bool over;               /* answer_max */
+	bool held, paused; /* no part() wanted; curl waits for fetch_go() */
+	bool over;	   /* answer_max */
 	char error[256];
 };
 

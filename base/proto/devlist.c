@@ -163,8 +163,7 @@ int devlist_decode(struct devlist *l, const void *p, size_t n, struct err *e)
 
 /* ---- making one ---------------------------------------------------------------------- */
 
-static void proof_body(struct buf *b, uint64_t account, const uint8_t *aik,
-		       const uint8_t *auth)
+static void proof_body(struct buf *b, uint64_t account, const uint8_t *aik, const uint8_t *auth)
 {
 	buf_init(b);
 	sign_u64(b, account);
@@ -172,8 +171,7 @@ static void proof_body(struct buf *b, uint64_t account, const uint8_t *aik,
 	buf_put(b, auth, SIGN_PUBLIC_LEN);
 }
 
-void devlist_prove(uint8_t proof[SIGN_LEN], uint64_t account,
-		   const uint8_t aik[SIGN_PUBLIC_LEN],
+void devlist_prove(uint8_t proof[SIGN_LEN], uint64_t account, const uint8_t aik[SIGN_PUBLIC_LEN],
 		   const uint8_t auth[SIGN_PUBLIC_LEN], const struct sign_key *identity)
 {
 	struct buf b;
@@ -184,8 +182,7 @@ void devlist_prove(uint8_t proof[SIGN_LEN], uint64_t account,
 }
 
 /* The previous list is in it: a succession cannot be brought up again later. */
-static void succession_body(struct buf *b, const struct devlist *l,
-			    const uint8_t *old_aik)
+static void succession_body(struct buf *b, const struct devlist *l, const uint8_t *old_aik)
 {
 	buf_init(b);
 	sign_u64(b, l->account);
@@ -269,8 +266,7 @@ enum devlist_step devlist_follows(const struct devlist *old, const struct devlis
 	if (l->account != old->account)
 		return DEVLIST_FOREIGN;
 	if (l->epoch == old->epoch)
-		return memcmp(l->hash, old->hash, SHA256_LEN) ? DEVLIST_FORKED
-							      : DEVLIST_SAME;
+		return memcmp(l->hash, old->hash, SHA256_LEN) ? DEVLIST_FORKED : DEVLIST_SAME;
 	if (l->epoch < old->epoch)
 		return DEVLIST_OLDER;
 	if (l->epoch - old->epoch > 1)
@@ -287,17 +283,16 @@ enum devlist_step devlist_follows(const struct devlist *old, const struct devlis
 			    memcmp(was->auth, d->auth, SIGN_PUBLIC_LEN)))
 			return DEVLIST_REUSED;
 	}
-	return same_aik ? DEVLIST_NEXT
-	       : l->succeeds ? DEVLIST_SUCCEEDED : DEVLIST_REPLACED;
+	return same_aik ? DEVLIST_NEXT : l->succeeds ? DEVLIST_SUCCEEDED : DEVLIST_REPLACED;
 }
 
 const char *devlist_step_name(enum devlist_step s)
 {
 	static const char *const names[] = {
-		[DEVLIST_SAME] = "same", [DEVLIST_NEXT] = "next",
+		[DEVLIST_SAME] = "same",	   [DEVLIST_NEXT] = "next",
 		[DEVLIST_SUCCEEDED] = "succeeded", [DEVLIST_REPLACED] = "replaced",
-		[DEVLIST_OLDER] = "older", [DEVLIST_GAP] = "gap",
-		[DEVLIST_FORKED] = "forked", [DEVLIST_REUSED] = "reused",
+		[DEVLIST_OLDER] = "older",	   [DEVLIST_GAP] = "gap",
+		[DEVLIST_FORKED] = "forked",	   [DEVLIST_REUSED] = "reused",
 		[DEVLIST_FOREIGN] = "foreign"
 	};
 

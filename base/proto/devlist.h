@@ -43,7 +43,7 @@ struct devlist {
 	uint64_t account; /* not 0, top bit clear */
 	uint32_t epoch;
 	uint32_t day;
-	uint32_t n; /* of devices, 1 to 6 */
+	uint32_t n;    /* of devices, 1 to 6 */
 	bool succeeds; /* `succession` is there */
 	uint8_t previous[SHA256_LEN];
 	uint8_t aik[SIGN_PUBLIC_LEN];
@@ -60,8 +60,7 @@ void devlist_encode(struct buf *out, const struct devlist *l);
 
 /* ---- making one: fill in, let each device prove, succeed if AIK is new, sign */
 
-void devlist_prove(uint8_t proof[SIGN_LEN], uint64_t account,
-		   const uint8_t aik[SIGN_PUBLIC_LEN],
+void devlist_prove(uint8_t proof[SIGN_LEN], uint64_t account, const uint8_t aik[SIGN_PUBLIC_LEN],
 		   const uint8_t auth[SIGN_PUBLIC_LEN], const struct sign_key *identity);
 /* `l` has account, aik and previous. */
 void devlist_succeed(struct devlist *l, const struct sign_key *old_aik);
@@ -74,16 +73,16 @@ void devlist_sign(struct devlist *l, const struct sign_key *aik);
 int devlist_verify(const struct devlist *l, struct err *e);
 
 enum devlist_step {
-	DEVLIST_SAME,      /* the very same bytes */
-	DEVLIST_NEXT,      /* the next one, by the same AIK */
+	DEVLIST_SAME,	   /* the very same bytes */
+	DEVLIST_NEXT,	   /* the next one, by the same AIK */
 	DEVLIST_SUCCEEDED, /* the next one, by a new AIK that the old one signed */
 	DEVLIST_REPLACED,  /* the next one, by a new AIK that nobody vouches for */
-	DEVLIST_OLDER,     /* an epoch that is over */
-	DEVLIST_GAP,       /* lists between the two are missing */
-	DEVLIST_FORKED,    /* equal epoch with other bytes, or the next one on top of
+	DEVLIST_OLDER,	   /* an epoch that is over */
+	DEVLIST_GAP,	   /* lists between the two are missing */
+	DEVLIST_FORKED,	   /* equal epoch with other bytes, or the next one on top of
 			    * another history: proof of a lying server; keep both */
-	DEVLIST_REUSED,    /* a device's number with other keys */
-	DEVLIST_FOREIGN    /* another account's, or a succession that is not signed */
+	DEVLIST_REUSED,	   /* a device's number with other keys */
+	DEVLIST_FOREIGN	   /* another account's, or a succession that is not signed */
 };
 /* What `l` is after `old`.  Both have passed devlist_verify(). */
 enum devlist_step devlist_follows(const struct devlist *old, const struct devlist *l);

@@ -7,31 +7,27 @@
 static const struct shape {
 	uint16_t targets_min, targets_max, data_max;
 	bool role, number;
-} shapes[] = {
-	[GROUPCHANGE_CREATE] = { .targets_max = GROUPCHANGE_TARGETS_MAX,
-				 .data_max = GROUPCHANGE_DATA_MAX },
-	[GROUPCHANGE_ADD] = { .targets_min = 1, .targets_max = GROUPCHANGE_TARGETS_MAX },
-	[GROUPCHANGE_REMOVE] = { .targets_min = 1,
-				 .targets_max = GROUPCHANGE_TARGETS_MAX },
-	[GROUPCHANGE_LEAVE] = { 0 },
-	[GROUPCHANGE_ROLE] = { .targets_min = 1, .targets_max = 1, .role = true },
-	[GROUPCHANGE_TITLE] = { .data_max = GROUPCHANGE_DATA_MAX },
-	[GROUPCHANGE_TIMER] = { .number = true },
-	[GROUPCHANGE_RULES] = { .number = true },
-	[GROUPCHANGE_LINK] = { .data_max = SIGN_PUBLIC_LEN },
-	[GROUPCHANGE_JOIN] = { 0 },
-	[GROUPCHANGE_DEVICE] = { .number = true },
-	[GROUPCHANGE_GONE] = { 0 },
-	[GROUPCHANGE_REREGISTERED] = { .number = true },
-	[GROUPCHANGE_APPROVE] = { .targets_min = 1, .targets_max = 1 }
-};
+} shapes[] = { [GROUPCHANGE_CREATE] = { .targets_max = GROUPCHANGE_TARGETS_MAX,
+					.data_max = GROUPCHANGE_DATA_MAX },
+	       [GROUPCHANGE_ADD] = { .targets_min = 1, .targets_max = GROUPCHANGE_TARGETS_MAX },
+	       [GROUPCHANGE_REMOVE] = { .targets_min = 1, .targets_max = GROUPCHANGE_TARGETS_MAX },
+	       [GROUPCHANGE_LEAVE] = { 0 },
+	       [GROUPCHANGE_ROLE] = { .targets_min = 1, .targets_max = 1, .role = true },
+	       [GROUPCHANGE_TITLE] = { .data_max = GROUPCHANGE_DATA_MAX },
+	       [GROUPCHANGE_TIMER] = { .number = true },
+	       [GROUPCHANGE_RULES] = { .number = true },
+	       [GROUPCHANGE_LINK] = { .data_max = SIGN_PUBLIC_LEN },
+	       [GROUPCHANGE_JOIN] = { 0 },
+	       [GROUPCHANGE_DEVICE] = { .number = true },
+	       [GROUPCHANGE_GONE] = { 0 },
+	       [GROUPCHANGE_REREGISTERED] = { .number = true },
+	       [GROUPCHANGE_APPROVE] = { .targets_min = 1, .targets_max = 1 } };
 
 /* ---- bytes --------------------------------------------------------------------------- */
 
 static void put_body(struct buf *b, const struct groupchange *c)
 {
-	unsigned fields = 6u + (c->n != 0) + (c->role != 0) + (c->data_len != 0) +
-			  (c->number != 0);
+	unsigned fields = 6u + (c->n != 0) + (c->role != 0) + (c->data_len != 0) + (c->number != 0);
 	uint32_t i;
 
 	AN(c->n <= GROUPCHANGE_TARGETS_MAX && c->data_len <= GROUPCHANGE_DATA_MAX);
@@ -86,8 +82,7 @@ static void get_targets(struct cursor *c, struct groupchange *g)
 		c->bad = true;
 	for (i = 0; i < n && !c->bad; i++) {
 		g->targets[i] = cbor_want(c, CBOR_UINT);
-		if (g->targets[i] <= (i ? g->targets[i - 1] : 0) ||
-		    g->targets[i] >> 63)
+		if (g->targets[i] <= (i ? g->targets[i - 1] : 0) || g->targets[i] >> 63)
 			c->bad = true;
 	}
 	g->n = c->bad ? 0 : (uint32_t)n;
@@ -152,8 +147,7 @@ static const char *complaint(const struct groupchange *g)
 		return "no group's or no account's number";
 	if ((g->device == 0) != groupchange_is_statement(g))
 		return "a device's change without one, or a statement with one";
-	if (g->epoch == 0 || first != (g->epoch == 1) ||
-	    first != (g->action == GROUPCHANGE_CREATE))
+	if (g->epoch == 0 || first != (g->epoch == 1) || first != (g->action == GROUPCHANGE_CREATE))
 		return "create, and nothing else, is the first change";
 	if (g->n < s->targets_min || g->n > s->targets_max)
 		return "targets";
@@ -222,8 +216,8 @@ static bool signed_by(const struct groupchange *c, const uint8_t *sig, const uin
 	return ok;
 }
 
-int groupchange_verify(const struct groupchange *c,
-		       const uint8_t identity[SIGN_PUBLIC_LEN], struct err *e)
+int groupchange_verify(const struct groupchange *c, const uint8_t identity[SIGN_PUBLIC_LEN],
+		       struct err *e)
 {
 	if (groupchange_is_statement(c) || signed_by(c, c->signature, identity))
 		return 0;

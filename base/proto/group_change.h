@@ -56,14 +56,27 @@ static inline bool group_is(uint64_t id)
 }
 
 enum groupchange_action {
-	GROUPCHANGE_CREATE = 1, GROUPCHANGE_ADD, GROUPCHANGE_REMOVE, GROUPCHANGE_LEAVE,
-	GROUPCHANGE_ROLE, GROUPCHANGE_TITLE, GROUPCHANGE_TIMER, GROUPCHANGE_RULES,
-	GROUPCHANGE_LINK, GROUPCHANGE_JOIN, GROUPCHANGE_DEVICE, GROUPCHANGE_GONE,
-	GROUPCHANGE_REREGISTERED, GROUPCHANGE_APPROVE
+	GROUPCHANGE_CREATE = 1,
+	GROUPCHANGE_ADD,
+	GROUPCHANGE_REMOVE,
+	GROUPCHANGE_LEAVE,
+	GROUPCHANGE_ROLE,
+	GROUPCHANGE_TITLE,
+	GROUPCHANGE_TIMER,
+	GROUPCHANGE_RULES,
+	GROUPCHANGE_LINK,
+	GROUPCHANGE_JOIN,
+	GROUPCHANGE_DEVICE,
+	GROUPCHANGE_GONE,
+	GROUPCHANGE_REREGISTERED,
+	GROUPCHANGE_APPROVE
 };
 
 enum group_standing { /* of an account in a group; higher ones may more */
-	GROUP_NOBODY = 0, GROUP_PLAIN = 1, GROUP_ADMIN = 2, GROUP_OWNER = 3
+		      GROUP_NOBODY = 0,
+		      GROUP_PLAIN = 1,
+		      GROUP_ADMIN = 2,
+		      GROUP_OWNER = 3
 };
 
 struct groupchange {
@@ -73,7 +86,7 @@ struct groupchange {
 	uint8_t role; /* enum group_standing */
 	uint16_t data_len;
 	uint32_t number;
-	uint32_t n; /* of targets */
+	uint32_t n;	 /* of targets */
 	uint32_t device; /* 0: the home shard's statement */
 	uint64_t actor;
 	uint8_t previous[SHA256_LEN];
@@ -95,10 +108,9 @@ void groupchange_seal(struct groupchange *c, const struct sign_key *identity,
 /* The actor device's signature, by the IK that its account's list has for it:
  * ERR_SIGNATURE.  Statements have none, and pass.  The link's is group_rules()'s to
  * check, which knows the key. */
-int groupchange_verify(const struct groupchange *c,
-		       const uint8_t identity[SIGN_PUBLIC_LEN], struct err *e);
-bool groupchange_link_ok(const struct groupchange *c,
-			 const uint8_t link[SIGN_PUBLIC_LEN]);
+int groupchange_verify(const struct groupchange *c, const uint8_t identity[SIGN_PUBLIC_LEN],
+		       struct err *e);
+bool groupchange_link_ok(const struct groupchange *c, const uint8_t link[SIGN_PUBLIC_LEN]);
 /* Made by the home shard, not by a device. */
 static inline bool groupchange_is_statement(const struct groupchange *c)
 {

@@ -28,8 +28,8 @@ enum group_standing groupstate_standing(const struct groupstate *s, uint64_t acc
 {
 	uint32_t i = place(s, account);
 
-	return i < s->n && s->members[i] == account
-		       ? (enum group_standing)s->standing[i] : GROUP_NOBODY;
+	return i < s->n && s->members[i] == account ? (enum group_standing)s->standing[i] :
+						      GROUP_NOBODY;
 }
 
 bool groupstate_unapproved(const struct groupstate *s, uint64_t account)
@@ -137,8 +137,7 @@ static enum group_verdict are_below(const struct groupstate *s, const struct gro
 	return GROUP_ACCEPTED;
 }
 
-static enum group_verdict may_give_role(const struct groupstate *s,
-					const struct groupchange *c,
+static enum group_verdict may_give_role(const struct groupstate *s, const struct groupchange *c,
 					enum group_standing actor)
 {
 	if (c->targets[0] == c->actor) /* the owner hands over instead */
@@ -217,8 +216,7 @@ static enum group_verdict judge(const struct groupstate *s, const struct groupch
 	case GROUPCHANGE_ROLE:
 		return may_give_role(s, c, actor);
 	case GROUPCHANGE_RULES:
-		return c->number & ~(uint32_t)GROUPRULES_ALL ? GROUP_BAD_RULES
-							     : GROUP_ACCEPTED;
+		return c->number & ~(uint32_t)GROUPRULES_ALL ? GROUP_BAD_RULES : GROUP_ACCEPTED;
 	default:
 		return GROUP_ACCEPTED;
 	}
@@ -362,9 +360,8 @@ static void get_members(struct cursor *c, struct groupstate *s)
 				   s->standing[i] == (GROUP_PLAIN | UNAPPROVED_BIT);
 		if (s->unapproved[i])
 			s->standing[i] = GROUP_PLAIN;
-		if (s->members[i] <= (i ? s->members[i - 1] : 0) ||
-		    s->members[i] >> 63 || s->standing[i] < GROUP_PLAIN ||
-		    s->standing[i] > GROUP_OWNER)
+		if (s->members[i] <= (i ? s->members[i - 1] : 0) || s->members[i] >> 63 ||
+		    s->standing[i] < GROUP_PLAIN || s->standing[i] > GROUP_OWNER)
 			c->bad = true;
 		owners += s->standing[i] == GROUP_OWNER;
 	}

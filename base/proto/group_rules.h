@@ -35,7 +35,9 @@
 
 /* Bits of `rules`: only admins may. */
 enum {
-	GROUPRULES_ADD = 1, GROUPRULES_INFO = 2, GROUPRULES_SEND = 4,
+	GROUPRULES_ADD = 1,
+	GROUPRULES_INFO = 2,
+	GROUPRULES_SEND = 4,
 	GROUPRULES_APPROVAL = 8, /* readmit a re-registered member */
 	GROUPRULES_ALL = 15
 };
@@ -47,28 +49,28 @@ struct groupstate {
 	uint32_t rules;
 	uint32_t timer; /* seconds until messages disappear; 0: they stay */
 	uint16_t title_len;
-	uint8_t title[GROUPCHANGE_DATA_MAX]; /* sealed */
-	uint8_t hash[SHA256_LEN]; /* of the last change */
-	uint8_t link[SIGN_PUBLIC_LEN]; /* zeros: nobody can join by one */
+	uint8_t title[GROUPCHANGE_DATA_MAX];	  /* sealed */
+	uint8_t hash[SHA256_LEN];		  /* of the last change */
+	uint8_t link[SIGN_PUBLIC_LEN];		  /* zeros: nobody can join by one */
 	uint64_t members[GROUPSTATE_MEMBERS_MAX]; /* ascending */
 	uint8_t standing[GROUPSTATE_MEMBERS_MAX]; /* enum group_standing of each */
 	bool unapproved[GROUPSTATE_MEMBERS_MAX];  /* only plain members can be */
 };
 
 /* Verdicts, and the problem that a client is told. */
-#define GROUP_VERDICTS(X)                                                             \
-	X(GROUP_ACCEPTED, "ok")                                                       \
-	X(GROUP_STALE, "group-epoch")      /* made for another epoch */               \
-	X(GROUP_FORKED, "group-history")   /* this epoch, another history */          \
-	X(GROUP_EXISTS, "exists")          /* create: it does */                      \
-	X(GROUP_UNKNOWN, "not-found")      /* another group, or none yet */           \
-	X(GROUP_NOT_MEMBER, "not-member")  /* the actor */                            \
-	X(GROUP_LOW, "role")               /* the actor's standing */                 \
-	X(GROUP_NO_TARGET, "no-target")    /* a target is no member */                \
-	X(GROUP_MEMBER, "member")          /* who is to come in is in */              \
-	X(GROUP_FULL, "group-full")                                                   \
-	X(GROUP_NO_LINK, "link")           /* no link, or not signed by it */         \
-	X(GROUP_BAD_RULES, "rules")        /* unknown bits */
+#define GROUP_VERDICTS(X)                                                   \
+	X(GROUP_ACCEPTED, "ok")                                             \
+	X(GROUP_STALE, "group-epoch")	  /* made for another epoch */      \
+	X(GROUP_FORKED, "group-history")  /* this epoch, another history */ \
+	X(GROUP_EXISTS, "exists")	  /* create: it does */             \
+	X(GROUP_UNKNOWN, "not-found")	  /* another group, or none yet */  \
+	X(GROUP_NOT_MEMBER, "not-member") /* the actor */                   \
+	X(GROUP_LOW, "role")		  /* the actor's standing */        \
+	X(GROUP_NO_TARGET, "no-target")	  /* a target is no member */       \
+	X(GROUP_MEMBER, "member")	  /* who is to come in is in */     \
+	X(GROUP_FULL, "group-full")                                         \
+	X(GROUP_NO_LINK, "link")    /* no link, or not signed by it */      \
+	X(GROUP_BAD_RULES, "rules") /* unknown bits */
 
 enum group_verdict {
 #define X(name, problem) name,

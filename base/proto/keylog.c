@@ -59,8 +59,8 @@ static int origin_put(char out[ORIGIN_MAX], const struct keylog_head *h)
 
 	for (i = 0; i < 16; i++)
 		n += snprintf(out + n, (size_t)(ORIGIN_MAX - n), "%02x", h->cluster[i]);
-	return n + snprintf(out + n, (size_t)(ORIGIN_MAX - n), "/keys/%u-of-%u", h->shard,
-			    h->shards);
+	return n +
+	       snprintf(out + n, (size_t)(ORIGIN_MAX - n), "/keys/%u-of-%u", h->shard, h->shards);
 }
 
 static void key_id(uint8_t id[SHA256_LEN], const char *name, const uint8_t *public)
@@ -81,8 +81,7 @@ static void signed_text(struct buf *b, uint64_t time_s, const void *text, size_t
 	buf_put(b, text, n);
 }
 
-void keylog_head_sign(struct buf *out, const struct keylog_head *h,
-		      const struct sign_key *k)
+void keylog_head_sign(struct buf *out, const struct keylog_head *h, const struct sign_key *k)
 {
 	char origin[ORIGIN_MAX];
 	struct buf text = BUF_INIT, b;
@@ -151,16 +150,17 @@ static bool origin_get(struct keylog_head *h, const char *s, const char *end)
 	if (!word(&s, end, "quipu/") || end - s < 32)
 		return false;
 	for (i = 0; i < 32; i++, s++) {
-		unsigned v = *s >= '0' && *s <= '9' ? (unsigned)(*s - '0')
-			     : *s >= 'a' && *s <= 'f' ? (unsigned)(*s - 'a' + 10) : 16;
+		unsigned v = *s >= '0' && *s <= '9' ? (unsigned)(*s - '0') :
+			     *s >= 'a' && *s <= 'f' ? (unsigned)(*s - 'a' + 10) :
+						      16;
 
 		if (v == 16)
 			return false;
 		h->cluster[i / 2] = (uint8_t)(h->cluster[i / 2] << 4 | v);
 	}
 	if (!word(&s, end, "/keys/") || !number(&s, end, KEYLOG_SHARDS_MAX, &shard) ||
-	    !word(&s, end, "-of-") || !number(&s, end, KEYLOG_SHARDS_MAX, &shards) ||
-	    s != end || shard >= shards)
+	    !word(&s, end, "-of-") || !number(&s, end, KEYLOG_SHARDS_MAX, &shards) || s != end ||
+	    shard >= shards)
 		return false;
 	h->shard = (uint32_t)shard;
 	h->shards = (uint32_t)shards;
@@ -181,8 +181,10 @@ static bool bytes_get(const char *s, size_t len, void *out, size_t n)
 		bare--;
 	url = (char *)buf_extend(&again, bare);
 	for (i = 0; i < bare; i++)
-		url[i] = s[i] == '+' ? '-' : s[i] == '/' ? '_' : s[i] == '-' ||
-			 s[i] == '_' ? '=' : s[i];
+		url[i] = s[i] == '+'		    ? '-' :
+			 s[i] == '/'		    ? '_' :
+			 s[i] == '-' || s[i] == '_' ? '=' :
+						      s[i];
 	good = base64url_get(&b, url, bare) && b.len == n;
 	if (good)
 		memcpy(out, b.data, n);
@@ -192,8 +194,8 @@ static bool bytes_get(const char *s, size_t len, void *out, size_t n)
 }
 
 /* Of the signatures only ours matters; those of witnesses may stand beside it. */
-static bool signed_by(struct keylog_head *h, struct cursor *c, const char *text,
-		      size_t text_len, const char *origin, const uint8_t *key)
+static bool signed_by(struct keylog_head *h, struct cursor *c, const char *text, size_t text_len,
+		      const char *origin, const uint8_t *key)
 {
 	uint8_t id[SHA256_LEN], sig[4 + 8 + SIGN_LEN];
 	const char *s, *end;
@@ -205,8 +207,8 @@ static bool signed_by(struct keylog_head *h, struct cursor *c, const char *text,
 	while (line(c, &s, &n)) {
 		end = s + n;
 		if (!word(&s, end, "\xe2\x80\x94 ") || !word(&s, end, origin) ||
-		    !word(&s, end, " ") ||
-		    !bytes_get(s, (size_t)(end - s), sig, sizeof sig) || memcmp(sig, id, 4))
+		    !word(&s, end, " ") || !bytes_get(s, (size_t)(end - s), sig, sizeof sig) ||
+		    memcmp(sig, id, 4))
 			continue;
 		h->time_s = be64(sig + 4);
 		signed_text(&b, h->time_s, text, text_len);
@@ -363,8 +365,8 @@ static int same_log(const struct keylog_head *head, const struct keylog_head *kn
 }
 
 int keylog_check(const struct keylog_proof *p, const struct keylog_head *head,
-		 const struct keylog_head *known, uint64_t account,
-		 struct keymap_leaf *out, struct err *e)
+		 const struct keylog_head *known, uint64_t account, struct keymap_leaf *out,
+		 struct err *e)
 {
 	uint64_t from = known ? known->size : 0;
 	uint8_t path[SHA256_LEN];
@@ -378,9 +380,8 @@ int keylog_check(const struct keylog_proof *p, const struct keylog_head *head,
 		return refuse(e, "the proof is for another head of the key log");
 	if (head->size < from)
 		return refuse(e, "the key log is shorter than it was");
-	if (p->from != from || !tlog_extends(from, known ? known->root : head->root,
-					     head->size, head->root, p->extends,
-					     p->n_extends))
+	if (p->from != from || !tlog_extends(from, known ? known->root : head->root, head->size,
+					     head->root, p->extends, p->n_extends))
 		return refuse(e, "the key log is not the one that was seen before");
 	if (!head->size)
 		return 0;

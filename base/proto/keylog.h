@@ -54,11 +54,10 @@ struct keylog_head {
 	uint8_t cluster[16];
 	uint32_t shard, shards;
 	uint64_t size;
-	tlog_hash root;         /* size 0: SHA-256 of nothing, as the RFC has it */
-	uint64_t time_s;        /* when it was signed */
+	tlog_hash root;	 /* size 0: SHA-256 of nothing, as the RFC has it */
+	uint64_t time_s; /* when it was signed */
 };
-void keylog_head_sign(struct buf *out, const struct keylog_head *h,
-		      const struct sign_key *k);
+void keylog_head_sign(struct buf *out, const struct keylog_head *h, const struct sign_key *k);
 /* ERR_FORMAT; ERR_SIGNATURE: not signed by `key`. */
 int keylog_head_open(struct keylog_head *h, const void *p, size_t n,
 		     const uint8_t key[SIGN_PUBLIC_LEN], struct err *e);
@@ -93,7 +92,7 @@ int keylog_growth_get(struct keylog_proof *p, const void *in, size_t n, struct e
  * epoch 0: the log has nothing of it.  ERR_SIGNATURE: the server has proved nothing, and
  * `e` says in what. */
 int keylog_check(const struct keylog_proof *p, const struct keylog_head *head,
-		 const struct keylog_head *known, uint64_t account,
-		 struct keymap_leaf *out, struct err *e);
+		 const struct keylog_head *known, uint64_t account, struct keymap_leaf *out,
+		 struct err *e);
 
 #endif

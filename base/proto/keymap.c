@@ -52,8 +52,8 @@ static bool same_way(const uint8_t *a, const uint8_t *b, unsigned bits)
 	return true;
 }
 
-enum keymap_answer keymap_check(const struct keymap_proof *p,
-				const uint8_t path[SHA256_LEN], const tlog_hash root)
+enum keymap_answer keymap_check(const struct keymap_proof *p, const uint8_t path[SHA256_LEN],
+				const tlog_hash root)
 {
 	tlog_hash at = { 0 };
 	unsigned i;
@@ -73,7 +73,6 @@ enum keymap_answer keymap_check(const struct keymap_proof *p,
 	}
 	if (memcmp(at, root, sizeof at))
 		return KEYMAP_WRONG;
-	return p->has_leaf && memcmp(p->leaf.path, path, SHA256_LEN) == 0
-		       ? KEYMAP_THERE
-		       : KEYMAP_ABSENT;
+	return p->has_leaf && memcmp(p->leaf.path, path, SHA256_LEN) == 0 ? KEYMAP_THERE :
+									    KEYMAP_ABSENT;
 }

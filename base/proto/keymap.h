@@ -18,15 +18,16 @@
 
 struct keymap_leaf {
 	uint8_t path[SHA256_LEN];
-	uint64_t index;         /* of the log's entry that made it */
-	uint32_t epoch;         /* of the newest list */
-	uint8_t list[SHA256_LEN]; /* its hash (base/proto/devlist.h); zeros: the account is erased */
+	uint64_t index; /* of the log's entry that made it */
+	uint32_t epoch; /* of the newest list */
+	uint8_t list
+		[SHA256_LEN]; /* its hash (base/proto/devlist.h); zeros: the account is erased */
 };
 
 struct keymap_proof {
-	unsigned n;             /* hashes beside the way, from the root down */
+	unsigned n; /* hashes beside the way, from the root down */
 	const tlog_hash *beside;
-	bool has_leaf;          /* the way ends at a leaf; else at nothing */
+	bool has_leaf; /* the way ends at a leaf; else at nothing */
 	struct keymap_leaf leaf;
 };
 
@@ -40,11 +41,11 @@ static inline unsigned keymap_bit(const uint8_t path[SHA256_LEN], unsigned i)
 }
 
 enum keymap_answer {
-	KEYMAP_WRONG,  /* it does not lead to this root */
+	KEYMAP_WRONG, /* it does not lead to this root */
 	KEYMAP_ABSENT,
-	KEYMAP_THERE,  /* p->leaf is the account's */
+	KEYMAP_THERE, /* p->leaf is the account's */
 };
-enum keymap_answer keymap_check(const struct keymap_proof *p,
-				const uint8_t path[SHA256_LEN], const tlog_hash root);
+enum keymap_answer keymap_check(const struct keymap_proof *p, const uint8_t path[SHA256_LEN],
+				const tlog_hash root);
 
 #endif

@@ -238,8 +238,7 @@ void prekey_signed_sign(struct prekey_signed *k, const struct sign_key *identity
 	buf_release(&b);
 }
 
-bool prekey_signed_ok(const struct prekey_signed *k,
-		      const uint8_t identity[SIGN_PUBLIC_LEN])
+bool prekey_signed_ok(const struct prekey_signed *k, const uint8_t identity[SIGN_PUBLIC_LEN])
 {
 	struct buf b;
 	bool ok;
@@ -272,8 +271,7 @@ bool prekey_kem_ok(const struct prekey_kem *k, const uint8_t identity[SIGN_PUBLI
 	return ok;
 }
 
-int prekeys_verify(const struct prekeys *k, const uint8_t identity[SIGN_PUBLIC_LEN],
-		   struct err *e)
+int prekeys_verify(const struct prekeys *k, const uint8_t identity[SIGN_PUBLIC_LEN], struct err *e)
 {
 	unsigned i;
 
@@ -302,7 +300,6 @@ int prekey_bundle_verify(const struct prekey_bundle *b, const struct devlist *l,
 	if (memcmp(d->identity, b->identity, SIGN_PUBLIC_LEN) ||
 	    !prekey_signed_ok(&b->sign, d->identity) ||
 	    (b->has_kem && !prekey_kem_ok(&b->kem, d->identity)))
-		return err_set(e, ERR_SIGNATURE, "prekey bundle: not device %u's",
-			       b->device);
+		return err_set(e, ERR_SIGNATURE, "prekey bundle: not device %u's", b->device);
 	return 0;
 }

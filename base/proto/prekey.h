@@ -39,11 +39,10 @@
 #define PREKEY_SIGNED_BYTES 101
 #define PREKEY_ONE_BYTES 36
 #define PREKEY_KEM_BYTES 1253
-#define PREKEYS_BYTES_MAX                                                             \
-	(3 + PREKEYS_SIGNED_MAX * PREKEY_SIGNED_BYTES +                               \
-	 PREKEYS_KEM_MAX * PREKEY_KEM_BYTES + PREKEYS_ONE_MAX * PREKEY_ONE_BYTES)
-#define PREKEY_BUNDLE_BYTES_MAX                                                       \
-	(41 + PREKEY_SIGNED_BYTES + PREKEY_ONE_BYTES + PREKEY_KEM_BYTES)
+#define PREKEYS_BYTES_MAX                                                                    \
+	(3 + PREKEYS_SIGNED_MAX * PREKEY_SIGNED_BYTES + PREKEYS_KEM_MAX * PREKEY_KEM_BYTES + \
+	 PREKEYS_ONE_MAX * PREKEY_ONE_BYTES)
+#define PREKEY_BUNDLE_BYTES_MAX (41 + PREKEY_SIGNED_BYTES + PREKEY_ONE_BYTES + PREKEY_KEM_BYTES)
 
 enum prekey_kind { PREKEY_ONE_TIME = 1, PREKEY_LAST_RESORT = 2 };
 
@@ -108,12 +107,10 @@ void prekey_bundle_encode(struct buf *out, const struct prekey_bundle *b);
 /* Fill in `signature`. */
 void prekey_signed_sign(struct prekey_signed *k, const struct sign_key *identity);
 void prekey_kem_sign(struct prekey_kem *k, const struct sign_key *identity);
-bool prekey_signed_ok(const struct prekey_signed *k,
-		      const uint8_t identity[SIGN_PUBLIC_LEN]);
+bool prekey_signed_ok(const struct prekey_signed *k, const uint8_t identity[SIGN_PUBLIC_LEN]);
 bool prekey_kem_ok(const struct prekey_kem *k, const uint8_t identity[SIGN_PUBLIC_LEN]);
 /* All of them: ERR_SIGNATURE. */
-int prekeys_verify(const struct prekeys *k, const uint8_t identity[SIGN_PUBLIC_LEN],
-		   struct err *e);
+int prekeys_verify(const struct prekeys *k, const uint8_t identity[SIGN_PUBLIC_LEN], struct err *e);
 /* For whoever writes to the device: the identity is the one that the verified list has
  * for it and the suite the one that both sides must speak (`mine`: the own entry), so
  * that neither is the server's choice; then the signatures.  ERR_NOT_FOUND: the list

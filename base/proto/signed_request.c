@@ -21,8 +21,7 @@ void signed_request_sign(uint8_t signature[SIGN_LEN], const struct signed_reques
 	buf_release(&b);
 }
 
-bool signed_request_verify(const uint8_t signature[SIGN_LEN],
-			   const struct signed_request *request,
+bool signed_request_verify(const uint8_t signature[SIGN_LEN], const struct signed_request *request,
 			   const uint8_t key[SIGN_PUBLIC_LEN])
 {
 	struct buf b = BUF_INIT;

@@ -18,8 +18,8 @@ struct signed_request {
 	uint32_t device;
 	const uint8_t *challenge; /* CHALLENGE_LEN bytes */
 	const char *method;
-	const char *target;       /* path and query, exactly as in the request line */
-	const void *body;         /* may be NULL if body_len is 0 */
+	const char *target; /* path and query, exactly as in the request line */
+	const void *body;   /* may be NULL if body_len is 0 */
 	size_t body_len;
 };
 
@@ -27,8 +27,7 @@ struct signed_request {
 void signed_request_sign(uint8_t signature[SIGN_LEN], const struct signed_request *request,
 			 const struct sign_key *key);
 /* Returns whether `key` signed `request`. The caller checks that the challenge is fresh. */
-bool signed_request_verify(const uint8_t signature[SIGN_LEN],
-			   const struct signed_request *request,
+bool signed_request_verify(const uint8_t signature[SIGN_LEN], const struct signed_request *request,
 			   const uint8_t key[SIGN_PUBLIC_LEN]);
 
 #endif

@@ -13,7 +13,7 @@ const struct wire_field_row wire_fields[WIRE_FIELDS] = {
 
 #define F(NAME) +BIT(W_##NAME)
 const struct wire_frame_row wire_frames[WIRE_FRAMES] = {
-#define FRAME(num, NAME, name, side, needed, optional)                         \
+#define FRAME(num, NAME, name, side, needed, optional) \
 	[num] = { #name, WIRE_##side, needed, optional },
 #include "base/proto/wire.tbl"
 };
@@ -73,8 +73,7 @@ static uint8_t *field_at(uint8_t *p, const struct wire *w, unsigned k)
 	case WT_ID:
 		return cbor_head_at(p, CBOR_UINT, w->u[k]);
 	case WT_T:
-		return cbor_head_at(p, CBOR_SIMPLE,
-				    w->u[k] ? CBOR_TRUE : CBOR_FALSE);
+		return cbor_head_at(p, CBOR_SIMPLE, w->u[k] ? CBOR_TRUE : CBOR_FALSE);
 	case WT_S:
 		p = cbor_head_at(p, CBOR_TEXT, w->b[k].n);
 		return bytes_at(p, &w->b[k]);
@@ -101,8 +100,8 @@ void wire_fields_put(const struct wire *w, struct buf *out, bool t)
 	uint8_t *start = buf_reserve(out, size_max(w)), *p = start;
 	uint64_t has = t ? w->has : w->has & ~BIT(W_T);
 
-	for (p = cbor_head_at(p, CBOR_MAP, (unsigned)__builtin_popcountll(has));
-	     has; has &= has - 1) {
+	for (p = cbor_head_at(p, CBOR_MAP, (unsigned)__builtin_popcountll(has)); has;
+	     has &= has - 1) {
 		unsigned k = (unsigned)__builtin_ctzll(has);
 
 		p = cbor_head_at(p, CBOR_UINT, k);
@@ -209,8 +208,8 @@ static void map_of_text_check(struct cursor *c, uint64_t max)
 }
 
 /* A composite; `depth` levels are allowed for it. */
-static void composite_check(struct cursor *c, const struct wire_field_row *f,
-			    unsigned depth, struct err *e)
+static void composite_check(struct cursor *c, const struct wire_field_row *f, unsigned depth,
+			    struct err *e)
 {
 	uint64_t n = 1;
 	struct wire item;
@@ -244,8 +243,7 @@ static void composite_check(struct cursor *c, const struct wire_field_row *f,
 }
 
 /* The value of field k, checked by its row.  `depth` as above. */
-static void value_get(struct wire *w, unsigned k, struct cursor *c,
-		      unsigned depth, struct err *e)
+static void value_get(struct wire *w, unsigned k, struct cursor *c, unsigned depth, struct err *e)
 {
 	const struct wire_field_row *f = &wire_fields[k];
 	const uint8_t *p = c->p;
@@ -268,8 +266,7 @@ static void value_get(struct wire *w, unsigned k, struct cursor *c,
 	case WT_S:
 	case WT_B:
 	case WT_B16:
-		p = cbor_string(c, f->type == WT_S ? CBOR_TEXT : CBOR_BYTES,
-				f->max, &n);
+		p = cbor_string(c, f->type == WT_S ? CBOR_TEXT : CBOR_BYTES, f->max, &n);
 		if (f->type == WT_B16 && n != f->max)
 			c->bad = true;
 		w->b[k].p = p;
@@ -286,8 +283,8 @@ static void value_get(struct wire *w, unsigned k, struct cursor *c,
 
 /* `n` members, of which those in `allowed` are kept and the rest is skipped; keys
  * ascend from above `last`. */
-static void fields_get(struct wire *w, struct cursor *c, uint64_t n, int64_t last,
-		       uint64_t allowed, unsigned depth, struct err *e)
+static void fields_get(struct wire *w, struct cursor *c, uint64_t n, int64_t last, uint64_t allowed,
+		       unsigned depth, struct err *e)
 {
 	for (; n; n--) {
 		uint64_t k = cbor_want(c, CBOR_UINT);
@@ -307,13 +304,14 @@ static void fields_get(struct wire *w, struct cursor *c, uint64_t n, int64_t las
 		else
 			cbor_skip(c, CBOR_ANY, depth);
 		if (c->bad) {
-			const char *name = wire_field_name((unsigned)(
-				k < WIRE_FIELDS ? k : WIRE_FIELDS));
+			const char *name =
+				wire_field_name((unsigned)(k < WIRE_FIELDS ? k : WIRE_FIELDS));
 
 			if (e->code)
 				err_wrap(e, "%s", name);
 			else
-				err_set(e, ERR_FORMAT, "%s: malformed, of another "
+				err_set(e, ERR_FORMAT,
+					"%s: malformed, of another "
 					"type or out of range",
 					name ? name : "unknown field");
 			return;
@@ -328,8 +326,7 @@ static void needed_check(const struct wire *w, struct cursor *c, struct err *e)
 	if (c->bad || !missing)
 		return;
 	c->bad = true;
-	err_set(e, ERR_FORMAT, "%s: missing",
-		wire_field_name((unsigned)__builtin_ctzll(missing)));
+	err_set(e, ERR_FORMAT, "%s: missing", wire_field_name((unsigned)__builtin_ctzll(missing)));
 }
 
 void wire_item_get(struct wire *w, struct cursor *c, struct err *e)
@@ -344,8 +341,7 @@ void wire_item_get(struct wire *w, struct cursor *c, struct err *e)
 	needed_check(w, c, e);
 }
 
-static int decode(struct wire *w, enum wire_side from, const void *p, size_t n,
-		  struct err *e)
+static int decode(struct wire *w, enum wire_side from, const void *p, size_t n, struct err *e)
 {
 	const struct wire_frame_row *f;
 	struct cursor c = cursor_of(p, n);
@@ -370,13 +366,12 @@ static int decode(struct wire *w, enum wire_side from, const void *p, size_t n,
 	if (e->code)
 		return e->code;
 	if (!known)
-		return err_set(e, ERR_NOT_FOUND, "unknown frame %u",
-			       (unsigned)w->u[W_T]);
+		return err_set(e, ERR_NOT_FOUND, "unknown frame %u", (unsigned)w->u[W_T]);
 	return 0;
 }
 
-int wire_decode(struct wire *w, enum wire_format f, enum wire_side from,
-		const void *p, size_t n, struct buf *scratch, struct err *e)
+int wire_decode(struct wire *w, enum wire_format f, enum wire_side from, const void *p, size_t n,
+		struct buf *scratch, struct err *e)
 {
 	struct err own;
 	int rv;

@@ -44,8 +44,8 @@ struct wire_bytes {
 };
 
 struct wire {
-	uint64_t has;                    /* bit per field */
-	uint64_t u[WIRE_FIELDS];         /* U, T, ID */
+	uint64_t has;			  /* bit per field */
+	uint64_t u[WIRE_FIELDS];	  /* U, T, ID */
 	struct wire_bytes b[WIRE_FIELDS]; /* S, B; composites as CBOR */
 };
 
@@ -69,8 +69,7 @@ static inline void wire_set(struct wire *w, enum wire_field k, uint64_t v)
 	w->u[k] = v;
 }
 /* Borrowed until the frame was encoded. */
-static inline void wire_put(struct wire *w, enum wire_field k, const void *p,
-			    size_t n)
+static inline void wire_put(struct wire *w, enum wire_field k, const void *p, size_t n)
 {
 	w->has |= 1ull << k;
 	w->b[k].p = (const uint8_t *)p;
@@ -93,10 +92,10 @@ void wire_encode(const struct wire *w, enum wire_format f, struct buf *out);
  * Errors: ERR_FORMAT, with the field or place in e->msg: not well formed, wrong
  * type, out of range, missing field; ERR_NOT_FOUND: a frame number that `from`
  * does not send (`w` has its t and, if there, id). */
-int wire_decode(struct wire *w, enum wire_format f, enum wire_side from,
-		const void *p, size_t n, struct buf *scratch, struct err *e);
+int wire_decode(struct wire *w, enum wire_format f, enum wire_side from, const void *p, size_t n,
+		struct buf *scratch, struct err *e);
 
-const char *wire_frame_name(unsigned t);  /* "hello"; NULL: unknown */
+const char *wire_frame_name(unsigned t); /* "hello"; NULL: unknown */
 const char *wire_field_name(unsigned k);
 /* Bytes that a deliver frame with so many bytes of body and of key has at most, in
  * either format. */
@@ -106,7 +105,7 @@ size_t wire_deliver_max(size_t body, size_t keys);
 
 struct wire_key {
 	uint32_t device;
-	uint8_t kind;            /* 1 key exchange, 2 ratchet message */
+	uint8_t kind;		 /* 1 key exchange, 2 ratchet message */
 	struct wire_bytes bytes; /* <= WIRE_KEY_BYTES_MAX */
 };
 struct wire_iter {
@@ -114,8 +113,7 @@ struct wire_iter {
 	uint32_t left;
 };
 /* Over KEYS, KEY (one), IDS, ITEMS, WORDS of a decoded frame. */
-void wire_iter_init(struct wire_iter *it, const struct wire *w,
-		    enum wire_field k);
+void wire_iter_init(struct wire_iter *it, const struct wire *w, enum wire_field k);
 bool wire_iter_key(struct wire_iter *it, struct wire_key *key);
 bool wire_iter_id(struct wire_iter *it, uint64_t *id);
 bool wire_iter_word(struct wire_iter *it, struct wire_bytes *word);
@@ -139,32 +137,30 @@ void wire_make_limits(struct buf *b, const struct wire_limit *l, unsigned n);
  * `outcome`, `instance`, `detail` may be NULL. */
 struct wire_numbers {
 	const uint32_t *v;
-	uint32_t n;              /* 0: the member is not there */
+	uint32_t n; /* 0: the member is not there */
 };
 struct wire_problem {
 	const char *type, *title, *detail, *instance, *outcome;
 	unsigned status;
 	/* How a send can be mended (docs/protocol.md): */
-	bool own;                /* it is about the own copy's keys */
-	uint32_t list;           /* epoch of the newest device list; 0: not said */
+	bool own;      /* it is about the own copy's keys */
+	uint32_t list; /* epoch of the newest device list; 0: not said */
 	struct wire_numbers missing, extra, stale; /* devices */
-	uint32_t gepoch; /* the group's present one; 0: not said */
-	const char *bucket; /* of `rate`: which limit */
+	uint32_t gepoch;			   /* the group's present one; 0: not said */
+	const char *bucket;			   /* of `rate`: which limit */
 };
 void wire_make_problem(struct buf *b, const struct wire_problem *p);
 /* The same as JSON, as it stands in REST answers. */
 void wire_problem_json(struct buf *out, const struct wire_problem *p);
 /* Name without the prefix, copied with its zero, cut to size; "internal" when it
  * has none.  `status` may be NULL. */
-void wire_problem_name(const struct wire *w, char *name, size_t size,
-		       unsigned *status);
+void wire_problem_name(const struct wire *w, char *name, size_t size, unsigned *status);
 /* An extra text member ("outcome", "detail"); empty when absent. */
 struct wire_bytes wire_problem_member(const struct wire *w, const char *name);
 /* A number ("list"), 0 when absent; a list of them ("missing"): how many, at most
  * `max`. */
 uint64_t wire_problem_number(const struct wire *w, const char *name);
-uint32_t wire_problem_numbers(const struct wire *w, const char *name, uint32_t *v,
-			      uint32_t max);
+uint32_t wire_problem_numbers(const struct wire *w, const char *name, uint32_t *v, uint32_t max);
 /* Is the member there, and true ("own")? */
 bool wire_problem_flag(const struct wire *w, const char *name);
 

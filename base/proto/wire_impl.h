@@ -6,8 +6,20 @@
 #include "base/proto/wire.h"
 
 enum wire_type {
-	WT_NONE, WT_U, WT_T, WT_ID, WT_S, WT_B, WT_B16, WT_IDS, WT_KEY, WT_KEYS,
-	WT_ITEMS, WT_PROBLEM, WT_LIMITS, WT_WORDS
+	WT_NONE,
+	WT_U,
+	WT_T,
+	WT_ID,
+	WT_S,
+	WT_B,
+	WT_B16,
+	WT_IDS,
+	WT_KEY,
+	WT_KEYS,
+	WT_ITEMS,
+	WT_PROBLEM,
+	WT_LIMITS,
+	WT_WORDS
 };
 struct wire_field_row {
 	const char *name;

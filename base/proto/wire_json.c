@@ -40,8 +40,7 @@ static int bad(struct json *j, const char *why)
 
 static void space(struct json *j)
 {
-	while (j->p < j->end && (*j->p == ' ' || *j->p == '\t' ||
-				 *j->p == '\n' || *j->p == '\r'))
+	while (j->p < j->end && (*j->p == ' ' || *j->p == '\t' || *j->p == '\n' || *j->p == '\r'))
 		j->p++;
 }
 
@@ -155,8 +154,7 @@ static int characters(struct json *j)
 		return bad(j, "a string was expected");
 	for (;;) {
 		run = j->p;
-		while (j->p < j->end && *j->p != '"' && *j->p != '\\' &&
-		       (uint8_t)*j->p >= 0x20)
+		while (j->p < j->end && *j->p != '"' && *j->p != '\\' && (uint8_t)*j->p >= 0x20)
 			j->p++;
 		if (!utf8_valid(run, (size_t)(j->p - run)))
 			return bad(j, "text is not UTF-8");
@@ -175,8 +173,7 @@ static int characters(struct json *j)
 }
 
 /* Put a head in front of what was written since `at`. */
-static void head_before(struct buf *out, size_t at, enum cbor_major major,
-			uint64_t v)
+static void head_before(struct buf *out, size_t at, enum cbor_major major, uint64_t v)
 {
 	uint8_t head[CBOR_HEAD_MAX];
 	size_t size = (size_t)(cbor_head_at(head, major, v) - head);
@@ -231,8 +228,8 @@ static int id(struct json *j)
 	if (j->p == j->end || *j->p++ != '"')
 		return bad(j, "an id has 16 hex digits");
 	cbor_put_head(j->out, CBOR_UINT,
-		      (uint64_t)part[0] << 48 | (uint64_t)part[1] << 32 |
-			      (uint64_t)part[2] << 16 | part[3]);
+		      (uint64_t)part[0] << 48 | (uint64_t)part[1] << 32 | (uint64_t)part[2] << 16 |
+			      part[3]);
 	return 0;
 }
 
@@ -366,8 +363,7 @@ static int field(struct json *j, enum wire_type type, unsigned depth)
 }
 
 /* The number of a name, -1 for an unknown one, and the type of its value. */
-static int64_t name_lookup(enum object kind, const void *name, size_t n,
-			   enum wire_type *type)
+static int64_t name_lookup(enum object kind, const void *name, size_t n, enum wire_type *type)
 {
 	static const struct {
 		const char *name;
@@ -393,8 +389,7 @@ static int64_t name_lookup(enum object kind, const void *name, size_t n,
 	return -1;
 }
 
-static int member(struct json *j, enum object kind, struct member *m,
-		  unsigned depth)
+static int member(struct json *j, enum object kind, struct member *m, unsigned depth)
 {
 	struct buf *out = j->out;
 	enum wire_type type = WT_NONE;
@@ -423,15 +418,13 @@ static int member(struct json *j, enum object kind, struct member *m,
 		return bad(j, "a colon was expected");
 	rv = k >= 0 ? field(j, type, depth) : value(j, depth);
 	if (rv && k >= 0)
-		return err_wrap(j->e, "%s", kind == O_KEY ? "key"
-							  : wire_fields[k].name);
+		return err_wrap(j->e, "%s", kind == O_KEY ? "key" : wire_fields[k].name);
 	m->len = (uint32_t)(out->len - at);
 	return rv;
 }
 
 /* Bytewise, as base/codec/cbor.h wants map keys; 0: the same name twice. */
-static int order(const uint8_t *base, const struct member *a,
-		 const struct member *b)
+static int order(const uint8_t *base, const struct member *a, const struct member *b)
 {
 	uint32_t n = a->key_len < b->key_len ? a->key_len : b->key_len;
 	int rv = memcmp(base + a->at, base + b->at, n);
@@ -439,8 +432,7 @@ static int order(const uint8_t *base, const struct member *a,
 	return rv ? rv : (a->key_len > b->key_len) - (a->key_len < b->key_len);
 }
 
-static int members(struct json *j, enum object kind, struct member *m,
-		   unsigned *n, unsigned depth)
+static int members(struct json *j, enum object kind, struct member *m, unsigned *n, unsigned depth)
 {
 	*n = 0;
 	if (take(j, '}'))

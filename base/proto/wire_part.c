@@ -57,8 +57,7 @@ bool wire_iter_key(struct wire_iter *it, struct wire_key *key)
 		} else if (k == 1) {
 			key->kind = (uint8_t)cbor_want(&c, CBOR_UINT);
 		} else if (k == 2) {
-			key->bytes.p = cbor_string(&c, CBOR_BYTES,
-						   WIRE_KEY_BYTES_MAX, &len);
+			key->bytes.p = cbor_string(&c, CBOR_BYTES, WIRE_KEY_BYTES_MAX, &len);
 			key->bytes.n = (uint32_t)len;
 		} else {
 			cbor_skip(&c, CBOR_ANY, WIRE_DEPTH_MAX);
@@ -204,9 +203,9 @@ static void numbers_put(struct buf *b, const char *name, const struct wire_numbe
 void wire_make_problem(struct buf *b, const struct wire_problem *p)
 {
 	cbor_put_head(b, CBOR_MAP,
-		      2u + p->own + !!p->list + !!p->extra.n + !!p->stale.n +
-			      !!p->title + !!p->bucket + !!p->detail + !!p->gepoch +
-			      !!p->missing.n + !!p->outcome + !!p->instance);
+		      2u + p->own + !!p->list + !!p->extra.n + !!p->stale.n + !!p->title +
+			      !!p->bucket + !!p->detail + !!p->gepoch + !!p->missing.n +
+			      !!p->outcome + !!p->instance);
 	if (p->own) {
 		cbor_put_text(b, "own");
 		cbor_put_head(b, CBOR_SIMPLE, CBOR_TRUE);
@@ -274,8 +273,7 @@ uint64_t wire_problem_number(const struct wire *w, const char *name)
 	return c.bad ? 0 : v;
 }
 
-uint32_t wire_problem_numbers(const struct wire *w, const char *name, uint32_t *v,
-			      uint32_t max)
+uint32_t wire_problem_numbers(const struct wire *w, const char *name, uint32_t *v, uint32_t max)
 {
 	struct cursor c;
 	uint64_t n, one;
@@ -297,8 +295,7 @@ bool wire_problem_flag(const struct wire *w, const char *name)
 {
 	struct cursor c;
 
-	return member_find(w, name, &c) && cbor_want(&c, CBOR_SIMPLE) == CBOR_TRUE &&
-	       !c.bad;
+	return member_find(w, name, &c) && cbor_want(&c, CBOR_SIMPLE) == CBOR_TRUE && !c.bad;
 }
 
 /* Names are shown to people and end in logs: nothing but what ours are made of. */
@@ -307,14 +304,12 @@ static bool is_name(const uint8_t *p, size_t n)
 	size_t i;
 
 	for (i = 0; i < n; i++)
-		if (!((p[i] >= 'a' && p[i] <= 'z') ||
-		      (p[i] >= '0' && p[i] <= '9') || p[i] == '-'))
+		if (!((p[i] >= 'a' && p[i] <= 'z') || (p[i] >= '0' && p[i] <= '9') || p[i] == '-'))
 			return false;
 	return n > 0;
 }
 
-void wire_problem_name(const struct wire *w, char *name, size_t size,
-		       unsigned *status)
+void wire_problem_name(const struct wire *w, char *name, size_t size, unsigned *status)
 {
 	const size_t skip = strlen(PROBLEM_PREFIX);
 	struct wire_bytes type = wire_problem_member(w, "type");
@@ -327,8 +322,7 @@ void wire_problem_name(const struct wire *w, char *name, size_t size,
 	}
 	if (type.n > skip && memcmp(type.p, PROBLEM_PREFIX, skip) == 0 &&
 	    is_name(type.p + skip, type.n - skip))
-		snprintf(name, size, "%.*s", (int)(type.n - skip),
-			 (const char *)type.p + skip);
+		snprintf(name, size, "%.*s", (int)(type.n - skip), (const char *)type.p + skip);
 	else
 		snprintf(name, size, "internal");
 }

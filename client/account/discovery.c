@@ -18,7 +18,8 @@ int discovery_begin(struct discovery *d, const char *number, struct rand *r, str
 		else if (n && digit && (n > 1 || *number != '0') && n < sizeof d->number - 1)
 			d->number[n++] = *number;
 		else if (digit || !strchr(" -.()", *number))
-			return err_set(e, ERR_FORMAT, "a number is + and up to 15 digits, the "
+			return err_set(e, ERR_FORMAT,
+				       "a number is + and up to 15 digits, the "
 				       "country's code first");
 	}
 	if (n < 3)
@@ -41,8 +42,7 @@ int discovery_tag(struct discovery *d, const uint8_t answer[OPRF_ELEMENT], struc
 	return 0;
 }
 
-void discovery_prefix(const struct discovery *d, unsigned bits,
-		      char out[DISCOVERY_BITS_MAX + 1])
+void discovery_prefix(const struct discovery *d, unsigned bits, char out[DISCOVERY_BITS_MAX + 1])
 {
 	unsigned i;
 
@@ -51,8 +51,7 @@ void discovery_prefix(const struct discovery *d, unsigned bits,
 	out[i] = 0;
 }
 
-int discovery_look(const struct discovery *d, const void *entries, size_t n,
-		   uint64_t *account)
+int discovery_look(const struct discovery *d, const void *entries, size_t n, uint64_t *account)
 {
 	const uint8_t *p = entries;
 	size_t at;

@@ -14,8 +14,8 @@
 #include "base/err.h"
 #include "base/crypto/oprf.h"
 
-#define DISCOVERY_MAX 200       /* numbers in one evaluation */
-#define DISCOVERY_BITS_MIN 4    /* what to ask for first */
+#define DISCOVERY_MAX 200    /* numbers in one evaluation */
+#define DISCOVERY_BITS_MIN 4 /* what to ask for first */
 #define DISCOVERY_BITS_MAX 32
 
 struct discovery {
@@ -26,14 +26,11 @@ struct discovery {
 
 /* Blanks, dashes, dots and brackets are passed over.  ERR_FORMAT: no international
  * number. */
-int discovery_begin(struct discovery *d, const char *number, struct rand *r,
-		    struct err *e);
+int discovery_begin(struct discovery *d, const char *number, struct rand *r, struct err *e);
 /* ERR_FORMAT: the server's answer is none. */
 int discovery_tag(struct discovery *d, const uint8_t answer[OPRF_ELEMENT], struct err *e);
-void discovery_prefix(const struct discovery *d, unsigned bits,
-		      char out[DISCOVERY_BITS_MAX + 1]);
+void discovery_prefix(const struct discovery *d, unsigned bits, char out[DISCOVERY_BITS_MAX + 1]);
 /* Is the number in this bucket?  ERR_NOT_FOUND; ERR_FORMAT: that is no bucket. */
-int discovery_look(const struct discovery *d, const void *entries, size_t n,
-		   uint64_t *account);
+int discovery_look(const struct discovery *d, const void *entries, size_t n, uint64_t *account);
 
 #endif

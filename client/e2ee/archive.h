@@ -14,8 +14,8 @@
 #include "client/e2ee/content.h"
 
 enum {
-	ARCHIVE_PIECE_MAX = 60000,       /* bytes; sealed it fits a body */
-	ARCHIVE_PIECES_MAX = 2048,       /* 117 MiB; older messages stay behind */
+	ARCHIVE_PIECE_MAX = 60000,		      /* bytes; sealed it fits a body */
+	ARCHIVE_PIECES_MAX = 2048,		      /* 117 MiB; older messages stay behind */
 	ARCHIVE_CONTENT_MAX = ARCHIVE_PIECE_MAX - 256 /* a longer one stays behind */
 };
 enum { ARCHIVE_PLAIN = 1, ARCHIVE_DELIVERED = 2, ARCHIVE_READ = 4 };

@@ -44,9 +44,9 @@ int attachment_check(const struct attachment *a, struct err *e)
 void attachment_put(struct buf *b, const struct attachment *a)
 {
 	AZ(fault_of(a));
-	cbor_put_head(b, CBOR_MAP, 5u + (a->name.n > 0) + (a->width > 0) +
-				   (a->height > 0) + (a->duration_ms > 0) +
-				   (a->blurhash.n > 0) + (a->thumb.n > 0));
+	cbor_put_head(b, CBOR_MAP,
+		      5u + (a->name.n > 0) + (a->width > 0) + (a->height > 0) +
+			      (a->duration_ms > 0) + (a->blurhash.n > 0) + (a->thumb.n > 0));
 	fields_put_bytes(b, 1, a->object, sizeof a->object);
 	fields_put_bytes(b, 2, a->key, sizeof a->key);
 	fields_put_uint(b, 3, a->len);
@@ -154,9 +154,9 @@ int attachment_place(uint64_t len, uint32_t chunk, struct attachment_place *at)
 	at->last = chunk == chunks_of(padded) - 1;
 	at->at = (uint64_t)chunk * ATTACHMENT_BOX;
 	at->n = (uint32_t)(at->last ? padded - from : ATTACHMENT_CHUNK) + PRIM_AEAD_TAG;
-	at->text = (uint32_t)(len <= from ? 0 :
+	at->text = (uint32_t)(len <= from		    ? 0 :
 			      len - from < ATTACHMENT_CHUNK ? len - from :
-			      ATTACHMENT_CHUNK);
+							      ATTACHMENT_CHUNK);
 	return 0;
 }
 
@@ -181,8 +181,8 @@ static void nonce_of(uint8_t nonce[PRIM_AEAD_NONCE], const struct attachment_key
 	nonce[PRIM_AEAD_NONCE - 1] = last;
 }
 
-void attachment_chunk_seal(const struct attachment_keys *k, uint32_t chunk, bool last,
-			   uint8_t *out, const void *in, size_t n)
+void attachment_chunk_seal(const struct attachment_keys *k, uint32_t chunk, bool last, uint8_t *out,
+			   const void *in, size_t n)
 {
 	uint8_t nonce[PRIM_AEAD_NONCE];
 
@@ -191,8 +191,8 @@ void attachment_chunk_seal(const struct attachment_keys *k, uint32_t chunk, bool
 	prim_aead_seal(out, k->key, nonce, NULL, 0, in, n);
 }
 
-int attachment_chunk_open(const struct attachment_keys *k, uint32_t chunk, bool last,
-			  uint8_t *out, const void *in, size_t n)
+int attachment_chunk_open(const struct attachment_keys *k, uint32_t chunk, bool last, uint8_t *out,
+			  const void *in, size_t n)
 {
 	uint8_t nonce[PRIM_AEAD_NONCE];
 
@@ -207,8 +207,7 @@ int attachment_chunk_open(const struct attachment_keys *k, uint32_t chunk, bool 
  * Whether a chunk is the last is known when the file has ended, so a full one waits
  * in `text` until there is more. */
 
-void attachment_seal_start(struct attachment_sealer *s, struct attachment *a,
-			   struct rand *r)
+void attachment_seal_start(struct attachment_sealer *s, struct attachment *a, struct rand *r)
 {
 	memset(s, 0, offsetof(struct attachment_sealer, text));
 	s->a = a;
@@ -230,8 +229,8 @@ static size_t seal_out(struct attachment_sealer *s, bool last, uint8_t *out)
 	return n + PRIM_AEAD_TAG;
 }
 
-size_t attachment_seal_feed(struct attachment_sealer *s, const void *in, size_t n,
-			    size_t *taken, uint8_t out[ATTACHMENT_BOX])
+size_t attachment_seal_feed(struct attachment_sealer *s, const void *in, size_t n, size_t *taken,
+			    uint8_t out[ATTACHMENT_BOX])
 {
 	size_t given = 0, room;
 
@@ -285,8 +284,8 @@ void attachment_open_start(struct attachment_opener *o, const struct attachment 
 	prim_sha256_start(&o->digest);
 }
 
-int attachment_open_feed(struct attachment_opener *o, const void *in, size_t n,
-			 size_t *taken, uint8_t out[ATTACHMENT_CHUNK], size_t *out_len)
+int attachment_open_feed(struct attachment_opener *o, const void *in, size_t n, size_t *taken,
+			 uint8_t out[ATTACHMENT_CHUNK], size_t *out_len)
 {
 	struct attachment_place at;
 	size_t want;

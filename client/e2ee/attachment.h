@@ -21,7 +21,7 @@
 enum {
 	ATTACHMENT_CHUNK = 65536,
 	ATTACHMENT_BOX = ATTACHMENT_CHUNK + PRIM_AEAD_TAG, /* a full chunk, sealed */
-	ATTACHMENT_TYPE_MAX = 127, /* RFC 6838 4.2 */
+	ATTACHMENT_TYPE_MAX = 127,			   /* RFC 6838 4.2 */
 	ATTACHMENT_NAME_MAX = 255,
 	ATTACHMENT_BLURHASH_MAX = 64,
 	ATTACHMENT_THUMB_MAX = 4096
@@ -34,12 +34,12 @@ enum {
  * 7 width u, 8 height u, 9 duration u ms, 10 blurhash s, 11 thumbnail b}; those from 6
  * on are absent when they are zero or empty. */
 struct attachment {
-	uint8_t object[16];         /* random; stands in the URL */
+	uint8_t object[16]; /* random; stands in the URL */
 	uint8_t key[PRIM_KEY];
 	uint8_t digest[SHA256_LEN]; /* of the sealed object */
-	uint64_t len;               /* of the content, without padding */
-	struct span type, name;     /* text; a name has no slash and no control byte */
-	uint32_t width, height;     /* pixels */
+	uint64_t len;		    /* of the content, without padding */
+	struct span type, name;	    /* text; a name has no slash and no control byte */
+	uint32_t width, height;	    /* pixels */
 	uint32_t duration_ms;
 	struct span blurhash, thumb;
 };
@@ -78,11 +78,11 @@ struct attachment_keys {
 };
 void attachment_keys(struct attachment_keys *k, const uint8_t key[PRIM_KEY]);
 /* `out` has n + 16 bytes, n <= ATTACHMENT_CHUNK; `out` may be `in`. */
-void attachment_chunk_seal(const struct attachment_keys *k, uint32_t chunk, bool last,
-			   uint8_t *out, const void *in, size_t n);
+void attachment_chunk_seal(const struct attachment_keys *k, uint32_t chunk, bool last, uint8_t *out,
+			   const void *in, size_t n);
 /* `out` has n - 16 bytes.  ERR_CHECKSUM when it is not this chunk of this file. */
-int attachment_chunk_open(const struct attachment_keys *k, uint32_t chunk, bool last,
-			  uint8_t *out, const void *in, size_t n);
+int attachment_chunk_open(const struct attachment_keys *k, uint32_t chunk, bool last, uint8_t *out,
+			  const void *in, size_t n);
 
 /* ---- whole files, in a stream of constant memory
  *
@@ -94,19 +94,18 @@ struct attachment_sealer {
 	struct attachment *a;
 	struct attachment_keys keys;
 	struct prim_sha256 digest;
-	uint64_t padded, done;       /* bytes of the padded file, and how many are out */
+	uint64_t padded, done; /* bytes of the padded file, and how many are out */
 	uint32_t chunk;
 	bool ended;
 	size_t fill;
 	uint8_t text[ATTACHMENT_CHUNK];
 };
-void attachment_seal_start(struct attachment_sealer *s, struct attachment *a,
-			   struct rand *r);
+void attachment_seal_start(struct attachment_sealer *s, struct attachment *a, struct rand *r);
 /* Takes up to n bytes of the file and says how many in *taken; gives 0 or one sealed
  * chunk of ATTACHMENT_BOX bytes in `out`.  Call again until all are taken.  The file
  * ends at ATTACHMENT_LEN_MAX: then *taken is 0 and so is the answer. */
-size_t attachment_seal_feed(struct attachment_sealer *s, const void *in, size_t n,
-			    size_t *taken, uint8_t out[ATTACHMENT_BOX]);
+size_t attachment_seal_feed(struct attachment_sealer *s, const void *in, size_t n, size_t *taken,
+			    uint8_t out[ATTACHMENT_BOX]);
 /* The next sealed chunk after the file's end; 0 when the last one is out. */
 size_t attachment_seal_end(struct attachment_sealer *s, uint8_t out[ATTACHMENT_BOX]);
 
@@ -125,8 +124,8 @@ void attachment_open_start(struct attachment_opener *o, const struct attachment 
  * ATTACHMENT_CHUNK.  Each is authentic, but see above: believe the whole only after
  * attachment_open_end().  ERR_CHECKSUM for a foreign chunk, ERR_FORMAT for padding that
  * is not zeros or bytes after the end. */
-int attachment_open_feed(struct attachment_opener *o, const void *in, size_t n,
-			 size_t *taken, uint8_t out[ATTACHMENT_CHUNK], size_t *out_len);
+int attachment_open_feed(struct attachment_opener *o, const void *in, size_t n, size_t *taken,
+			 uint8_t out[ATTACHMENT_CHUNK], size_t *out_len);
 /* Instead of the next chunk of the object: its content, which was opened before and is
  * still there.  Only for whole ones; it is never the last. */
 void attachment_open_had(struct attachment_opener *o, const uint8_t text[ATTACHMENT_CHUNK]);

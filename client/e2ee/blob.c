@@ -7,8 +7,7 @@
 
 enum { AD_LEN = sizeof AD_LABEL + 8 };
 
-void blob_key(uint8_t key[PRIM_KEY], enum blob_kind kind,
-	      const uint8_t state_key[PRIM_KEY])
+void blob_key(uint8_t key[PRIM_KEY], enum blob_kind kind, const uint8_t state_key[PRIM_KEY])
 {
 	prim_derive(key, PRIM_KEY, state_key, PRIM_KEY,
 		    kind == BLOB_STATE ? "quipu/1 state-blob" : "quipu/1 profile-blob");

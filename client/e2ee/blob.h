@@ -22,8 +22,7 @@ enum {
 
 enum blob_kind { BLOB_STATE, BLOB_PROFILE };
 
-void blob_key(uint8_t key[PRIM_KEY], enum blob_kind kind,
-	      const uint8_t state_key[PRIM_KEY]);
+void blob_key(uint8_t key[PRIM_KEY], enum blob_kind kind, const uint8_t state_key[PRIM_KEY]);
 /* Appends.  n <= BLOB_MAX. */
 void blob_seal(const uint8_t key[PRIM_KEY], uint64_t account, const void *p, size_t n,
 	       struct rand *r, struct buf *out);

@@ -39,15 +39,16 @@ static uint32_t filled(const struct content *c)
 	return (c->text.n ? F(TEXT) : 0) | (c->ref.sender ? F(REF) : 0) |
 	       (c->attachments_n ? F(ATTACHMENTS) : 0) | (c->timer_s ? F(TIMER) : 0) |
 	       (c->mentions.n ? F(MENTIONS) : 0) | (c->messages.n ? F(MESSAGES) : 0) |
-	       (c->data.n ? F(DATA) : 0) | (c->reason ? F(REASON) : 0) |
-	       (c->flags ? F(FLAGS) : 0) | (c->forwarded ? F(FORWARDED) : 0) |
-	       (c->resent ? F(RESEND) : 0) | (c->head_size ? F(HEAD) : 0);
+	       (c->data.n ? F(DATA) : 0) | (c->reason ? F(REASON) : 0) | (c->flags ? F(FLAGS) : 0) |
+	       (c->forwarded ? F(FORWARDED) : 0) | (c->resent ? F(RESEND) : 0) |
+	       (c->head_size ? F(HEAD) : 0);
 }
 
 static size_t text_max(enum content_kind kind)
 {
 	return kind == CONTENT_REACTION ? CONTENT_REACTION_MAX :
-	       kind == CONTENT_GROUP ? CONTENT_TITLE_MAX : CONTENT_TEXT_MAX;
+	       kind == CONTENT_GROUP	? CONTENT_TITLE_MAX :
+					  CONTENT_TEXT_MAX;
 }
 
 /* What is wrong with it; NULL when nothing is.  Limits of single attachments are
@@ -148,8 +149,7 @@ int content_encode(const struct content *c, struct buf *out, struct err *e)
 	if (out->len - start > CONTENT_MAX) {
 		prim_wipe(out->data + start, out->len - start);
 		out->len = start;
-		return err_set(e, ERR_INVALID, "a message of more than %d bytes",
-			       CONTENT_MAX);
+		return err_set(e, ERR_INVALID, "a message of more than %d bytes", CONTENT_MAX);
 	}
 	return 0;
 }

@@ -10,8 +10,7 @@ static const struct rule {
 	bool known;
 	uint8_t type, key, deleted;
 } rules[CRDT_STATES_MAX] = {
-#define X(num, NAME, type, key, deleted) \
-	[num] = { true, CRDT_TYPE_##type, key, deleted },
+#define X(num, NAME, type, key, deleted) [num] = { true, CRDT_TYPE_##type, key, deleted },
 #include "client/e2ee/crdt.tbl"
 };
 
@@ -87,8 +86,7 @@ size_t crdt_first(const struct crdt *d, enum crdt_state state)
 	return place_of(d, state, span_of(NULL, 0));
 }
 
-const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_state state,
-				   struct span key)
+const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_state state, struct span key)
 {
 	size_t i = place_of(d, state, key);
 
@@ -231,8 +229,7 @@ void crdt_raise(struct crdt *d, enum crdt_state state, struct span key, uint64_t
 	join(d, &en);
 }
 
-void crdt_write(struct crdt *d, enum crdt_state state, struct span key,
-		struct span value)
+void crdt_write(struct crdt *d, enum crdt_state state, struct span key, struct span value)
 {
 	struct crdt_entry en = entry_of(state, key);
 
@@ -250,8 +247,7 @@ void crdt_add(struct crdt *d, enum crdt_state state, struct span key)
 	join(d, &en);
 }
 
-void crdt_remove(struct crdt *d, enum crdt_state state, struct span key,
-		 const struct crdt *seen)
+void crdt_remove(struct crdt *d, enum crdt_state state, struct span key, const struct crdt *seen)
 {
 	struct crdt_entry en = entry_of(state, key);
 	size_t i;
@@ -324,8 +320,7 @@ void crdt_put(const struct crdt *d, struct buf *out)
 		cbor_put_head(out, CBOR_MAP, count);
 		for (k = i; k < end; k = next) {
 			next = run(d, k, true);
-			cbor_put_bytes(out, CBOR_BYTES, d->entries[k]->key.p,
-				       d->entries[k]->key.n);
+			cbor_put_bytes(out, CBOR_BYTES, d->entries[k]->key.p, d->entries[k]->key.n);
 			put_value(d, k, next, out);
 		}
 	}
@@ -403,7 +398,8 @@ static void get_value(struct reader *r, struct crdt_entry *en)
 
 	en->type = major == CBOR_UINT  ? CRDT_TYPE_MAX :
 		   major == CBOR_ARRAY ? CRDT_TYPE_LAST :
-		   major == CBOR_MAP   ? CRDT_TYPE_SET : CRDT_TYPE_GROW;
+		   major == CBOR_MAP   ? CRDT_TYPE_SET :
+					 CRDT_TYPE_GROW;
 	if (rules[en->state].known && rules[en->state].type != en->type)
 		r->c.bad = true;
 	if (r->c.bad)
@@ -467,8 +463,9 @@ static int read_all(struct reader *r, const void *p, size_t n, struct err *e)
 		if (fields_take(&f, state))
 			get_state(r, state);
 	fields_end(&f);
-	return cursor_done(&r->c) && r->count == r->d->n ? 0 :
-	       err_set(e, ERR_FORMAT, "device state that is damaged");
+	return cursor_done(&r->c) && r->count == r->d->n ?
+		       0 :
+		       err_set(e, ERR_FORMAT, "device state that is damaged");
 }
 
 int crdt_get(struct crdt *d, const void *p, size_t n, struct err *e)
@@ -483,12 +480,13 @@ int crdt_get(struct crdt *d, const void *p, size_t n, struct err *e)
 	return rv;
 }
 
-int crdt_apply(struct crdt *d, const void *change, size_t n, uint64_t lamport,
-	       uint32_t device, const uint8_t mid[CRDT_TAG], struct err *e)
+int crdt_apply(struct crdt *d, const void *change, size_t n, uint64_t lamport, uint32_t device,
+	       const uint8_t mid[CRDT_TAG], struct err *e)
 {
 	struct crdt one;
-	struct reader r = { .d = &one, .change = true, .lamport = lamport,
-			    .device = device, .mid = mid };
+	struct reader r = {
+		.d = &one, .change = true, .lamport = lamport, .device = device, .mid = mid
+	};
 	int rv;
 
 	crdt_init(&one);

@@ -35,20 +35,20 @@ enum {
 	CRDT_KEY_MAX = 128,
 	CRDT_VALUE_MAX = 32768, /* a draft */
 	CRDT_STATES_MAX = 24,
-	CRDT_MAX = BLOB_MAX     /* of a document, encoded: the server keeps it sealed */
+	CRDT_MAX = BLOB_MAX /* of a document, encoded: the server keeps it sealed */
 };
 
 enum crdt_type { CRDT_TYPE_MAX, CRDT_TYPE_LAST, CRDT_TYPE_SET, CRDT_TYPE_GROW };
 enum crdt_state { /* CRDT_READ = 1 ... */
 #define X(num, NAME, type, key, deleted) CRDT_##NAME = num,
 #include "client/e2ee/crdt.tbl"
-	CRDT_STATES
+		  CRDT_STATES
 };
 
 /* One entry; of a set, one tag of an element.  Spans are the document's. */
 struct crdt_entry {
 	uint8_t state, type;
-	bool removed;          /* SET */
+	bool removed;	       /* SET */
 	uint32_t device;       /* LAST */
 	uint64_t number;       /* MAX: the value; LAST: lamport */
 	uint8_t tag[CRDT_TAG]; /* SET */
@@ -82,8 +82,7 @@ static inline struct span crdt_message(uint8_t key[24], uint64_t sender,
 /* ---- reading */
 
 /* The value of MAX, LAST and GROW; NULL when there is none. */
-const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_state state,
-				   struct span key);
+const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_state state, struct span key);
 /* Is this in the set, SET or GROW? */
 bool crdt_has(const struct crdt *d, enum crdt_state state, struct span key);
 /* The first entry of a state, or where it would stand: for walking over
@@ -95,20 +94,18 @@ uint64_t crdt_clock(const struct crdt *d);
 /* ---- changes: `d` is a document that starts empty and will be sent */
 
 void crdt_raise(struct crdt *d, enum crdt_state state, struct span key, uint64_t number);
-void crdt_write(struct crdt *d, enum crdt_state state, struct span key,
-		struct span value);
+void crdt_write(struct crdt *d, enum crdt_state state, struct span key, struct span value);
 void crdt_add(struct crdt *d, enum crdt_state state, struct span key); /* SET, GROW */
 /* Take an element out of a SET: as `seen`, the account's document, has it now. */
-void crdt_remove(struct crdt *d, enum crdt_state state, struct span key,
-		 const struct crdt *seen);
+void crdt_remove(struct crdt *d, enum crdt_state state, struct span key, const struct crdt *seen);
 
 /* ---- merging */
 
 void crdt_merge(struct crdt *d, const struct crdt *other);
 /* Merge a change that was sent as this message; the document is as before when it is
  * ERR_FORMAT or ERR_VERSION. */
-int crdt_apply(struct crdt *d, const void *change, size_t n, uint64_t lamport,
-	       uint32_t device, const uint8_t mid[CRDT_TAG], struct err *e);
+int crdt_apply(struct crdt *d, const void *change, size_t n, uint64_t lamport, uint32_t device,
+	       const uint8_t mid[CRDT_TAG], struct err *e);
 
 /* ---- bytes */
 

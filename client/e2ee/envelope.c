@@ -11,8 +11,7 @@ static int make_ready(const struct identity *self, struct letter_to *to, unsigne
 		      uint64_t now_ms, struct rand *rand, unsigned *at)
 {
 	for (*at = 0; *at < n; ++*at)
-		if (sessions_need(to[*at].sessions, self, to[*at].peer, now_ms) ==
-		    SESSIONS_NONE)
+		if (sessions_need(to[*at].sessions, self, to[*at].peer, now_ms) == SESSIONS_NONE)
 			return ERR_NO_SESSION;
 	for (*at = 0; *at < n; ++*at)
 		if (ratchet_turn(&to[*at].sessions->list[0]->ratchet, rand))
@@ -20,9 +19,9 @@ static int make_ready(const struct identity *self, struct letter_to *to, unsigne
 	return 0;
 }
 
-int letter_seal(const struct identity *self, struct letter_to *to, unsigned n,
-		const void *content, size_t len, uint64_t now_ms, struct rand *rand,
-		struct buf *body, unsigned *failed, struct err *e)
+int letter_seal(const struct identity *self, struct letter_to *to, unsigned n, const void *content,
+		size_t len, uint64_t now_ms, struct rand *rand, struct buf *body, unsigned *failed,
+		struct err *e)
 {
 	uint8_t key[PAYLOAD_KEY] = { 0 };
 	size_t before = body->len;
@@ -42,12 +41,12 @@ int letter_seal(const struct identity *self, struct letter_to *to, unsigned n,
 		return 0;
 	body->len = before;
 	return err_set(e, rv, "letter to device %u of account %016llx: %s",
-		       to[*failed].peer->device,
-		       (unsigned long long)to[*failed].peer->account, err_text(rv));
+		       to[*failed].peer->device, (unsigned long long)to[*failed].peer->account,
+		       err_text(rv));
 }
 
-static int open_payload(const uint8_t *key, size_t key_len, const void *body,
-			size_t body_len, struct letter_opened *opened, struct err *e)
+static int open_payload(const uint8_t *key, size_t key_len, const void *body, size_t body_len,
+			struct letter_opened *opened, struct err *e)
 {
 	int rv;
 
@@ -63,11 +62,10 @@ static int open_payload(const uint8_t *key, size_t key_len, const void *body,
 	return rv;
 }
 
-int letter_open(const struct identity *self, struct keyring *keyring,
-		const struct peer *from, struct sessions *sessions,
-		enum session_kind kind, const void *key, size_t key_len,
-		const void *body, size_t body_len, uint64_t now_ms,
-		struct letter_opened *opened, struct err *e)
+int letter_open(const struct identity *self, struct keyring *keyring, const struct peer *from,
+		struct sessions *sessions, enum session_kind kind, const void *key, size_t key_len,
+		const void *body, size_t body_len, uint64_t now_ms, struct letter_opened *opened,
+		struct err *e)
 {
 	uint8_t text[RATCHET_TEXT_MAX + PRIM_AES_BLOCK];
 	struct sessions_step step;
@@ -75,8 +73,8 @@ int letter_open(const struct identity *self, struct keyring *keyring,
 	int rv;
 
 	memset(opened, 0, sizeof *opened);
-	rv = sessions_try(sessions, self, keyring, from, kind, key, key_len, now_ms, text,
-			  &len, &step, e);
+	rv = sessions_try(sessions, self, keyring, from, kind, key, key_len, now_ms, text, &len,
+			  &step, e);
 	if (rv)
 		return rv;
 	rv = open_payload(text, len, body, body_len, opened, e);

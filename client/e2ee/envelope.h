@@ -26,8 +26,8 @@
 struct letter_to {
 	const struct peer *peer;
 	struct sessions *sessions; /* changes; none twice */
-	enum session_kind kind;    /* out: `kind` and `bytes` of its key (protocol.md) */
-	struct buf key;            /* out: initialised by letter_seal(), the caller releases */
+	enum session_kind kind;	   /* out: `kind` and `bytes` of its key (protocol.md) */
+	struct buf key;		   /* out: initialised by letter_seal(), the caller releases */
 };
 
 /* Close `content` for all n devices; with NULL an empty message: keys without a body,
@@ -36,25 +36,24 @@ struct letter_to {
  *   ERR_NO_SESSION  sessions_need() says SESSIONS_NONE: take a bundle, sessions_begin()
  *   ERR_DAMAGED     its row holds no fit key
  * Draws 32 bytes for the payload, then 32 for each device whose ratchet turns. */
-int letter_seal(const struct identity *self, struct letter_to *to, unsigned n,
-		const void *content, size_t len, uint64_t now_ms, struct rand *rand,
-		struct buf *body, unsigned *failed, struct err *e);
+int letter_seal(const struct identity *self, struct letter_to *to, unsigned n, const void *content,
+		size_t len, uint64_t now_ms, struct rand *rand, struct buf *body, unsigned *failed,
+		struct err *e);
 
 struct letter_opened {
-	struct buf content;     /* the caller wipes it (prim_wipe_buf) */
-	bool empty;             /* an empty message: no content */
-	bool keyring_changed;   /* a new session: the keyring has changed too */
-	bool heartbeat;         /* answer with an empty message, so that the ratchet turns */
+	struct buf content;   /* the caller wipes it (prim_wipe_buf) */
+	bool empty;	      /* an empty message: no content */
+	bool keyring_changed; /* a new session: the keyring has changed too */
+	bool heartbeat;	      /* answer with an empty message, so that the ratchet turns */
 };
 
 /* Open what came from `from`, a device of its account's checked list.  When it fails,
  * nothing has changed; the errors are those of sessions_try(), and ERR_CHECKSUM also
  * when the body is not the one that the key belongs to.  docs/e2ee.md says what each
  * asks for. */
-int letter_open(const struct identity *self, struct keyring *keyring,
-		const struct peer *from, struct sessions *sessions,
-		enum session_kind kind, const void *key, size_t key_len,
-		const void *body, size_t body_len, uint64_t now_ms,
-		struct letter_opened *opened, struct err *e);
+int letter_open(const struct identity *self, struct keyring *keyring, const struct peer *from,
+		struct sessions *sessions, enum session_kind kind, const void *key, size_t key_len,
+		const void *body, size_t body_len, uint64_t now_ms, struct letter_opened *opened,
+		struct err *e);
 
 #endif

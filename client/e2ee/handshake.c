@@ -30,8 +30,8 @@ static int derive(struct handshake *h, enum suite suite, struct input *in)
 		handshake_release(h);
 	else
 		prim_derive(h->secret, PRIM_KEY, in->bytes, in->len,
-			    suite == SUITE_HYBRID ? "Quipu_CURVE25519_SHA-256_ML-KEM-768"
-						  : "OMEMO X3DH");
+			    suite == SUITE_HYBRID ? "Quipu_CURVE25519_SHA-256_ML-KEM-768" :
+						    "OMEMO X3DH");
 	prim_wipe(in, sizeof *in);
 	return failed;
 }
@@ -77,8 +77,7 @@ static struct end peer_end(const struct peer *peer)
 }
 
 int handshake_start(struct handshake *h, enum suite suite, const struct identity *self,
-		    const struct peer *peer, const struct handshake_public *keys,
-		    struct rand *rand)
+		    const struct peer *peer, const struct handshake_public *keys, struct rand *rand)
 {
 	struct end a = self_end(self), b = peer_end(peer);
 	uint8_t ek_sk[PRIM_KEY], ik_b[PRIM_KEY];
@@ -96,8 +95,7 @@ int handshake_start(struct handshake *h, enum suite suite, const struct identity
 	if (keys->opk)
 		input_dh(&in, ek_sk, keys->opk);
 	if (suite == SUITE_HYBRID) {
-		if (prim_kem_enc(h->kem_ct, in.bytes + in.len, keys->kem, PRIM_KEM_PK,
-				 rand))
+		if (prim_kem_enc(h->kem_ct, in.bytes + in.len, keys->kem, PRIM_KEM_PK, rand))
 			in.failed = ERR_INVALID;
 		in.len += PRIM_KEY;
 	}
@@ -129,8 +127,7 @@ int handshake_answer(struct handshake *h, enum suite suite, const struct identit
 	if (suite == SUITE_HYBRID) {
 		prim_kem_from_seed(kem, kem_sk, keys->kem_seed);
 		prim_wipe(kem_sk, sizeof kem_sk);
-		if (prim_kem_dec(in.bytes + in.len, keys->kem_ct, PRIM_KEM_CT,
-				 keys->kem_seed))
+		if (prim_kem_dec(in.bytes + in.len, keys->kem_ct, PRIM_KEM_CT, keys->kem_seed))
 			in.failed = ERR_INVALID;
 		in.len += PRIM_KEY;
 	}

@@ -27,8 +27,8 @@ enum {
 struct handshake {
 	uint8_t secret[PRIM_KEY];
 	uint8_t ad[HANDSHAKE_AD_MAX];
-	uint8_t ek[PRIM_KEY];           /* initiator: to be sent */
-	uint8_t kem_ct[PRIM_KEM_CT];    /* the same; suite 2 */
+	uint8_t ek[PRIM_KEY];	     /* initiator: to be sent */
+	uint8_t kem_ct[PRIM_KEM_CT]; /* the same; suite 2 */
 };
 
 static inline size_t handshake_ad_len(enum suite suite)

@@ -74,6 +74,7 @@ enum suite suite_between(unsigned ours, unsigned theirs)
 {
 	unsigned both = ours & theirs;
 
-	return both & 1u << SUITE_HYBRID ? SUITE_HYBRID :
-	       both & 1u << SUITE_CLASSIC ? SUITE_CLASSIC : 0;
+	return both & 1u << SUITE_HYBRID  ? SUITE_HYBRID :
+	       both & 1u << SUITE_CLASSIC ? SUITE_CLASSIC :
+					    0;
 }

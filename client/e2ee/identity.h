@@ -24,10 +24,10 @@ enum suite {
 
 struct identity {
 	uint64_t account;
-	uint32_t device;           /* both 0 until the account has listed it */
-	unsigned suites;           /* bit n: suite n; as the device list says */
+	uint32_t device; /* both 0 until the account has listed it */
+	unsigned suites; /* bit n: suite n; as the device list says */
 	struct sign_key ik, auth;
-	uint8_t dh_sk[PRIM_KEY];   /* IK's secret for X25519 */
+	uint8_t dh_sk[PRIM_KEY]; /* IK's secret for X25519 */
 };
 
 /* Another device, of anybody's account, from a device list that was checked. */

@@ -58,8 +58,8 @@ static int other_version(const char *text, size_t n)
 		return ERR_FORMAT;
 	while (end < n && text[end] >= '0' && text[end] <= '9')
 		end++;
-	return end == from || (end == from + 1 && text[from] == *VERSION) ? ERR_FORMAT
-									   : ERR_VERSION;
+	return end == from || (end == from + 1 && text[from] == *VERSION) ? ERR_FORMAT :
+									    ERR_VERSION;
 }
 
 int invitation_read(struct invitation *i, const char *text, size_t n)

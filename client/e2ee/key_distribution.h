@@ -27,9 +27,9 @@ struct handout {
 	size_t n, cap;
 	struct handout_given {
 		uint64_t account;
-		uint32_t list;  /* epoch of the device list that it went by */
+		uint32_t list; /* epoch of the device list that it went by */
 		uint8_t mark;
-	} *given;               /* ascending */
+	} *given; /* ascending */
 };
 
 void handout_make(struct handout *h, uint64_t now_ms, struct rand *r);

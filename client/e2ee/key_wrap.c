@@ -6,23 +6,19 @@
 enum { VERSION = 1, SALT = 16 };
 _Static_assert(SALT == crypto_pwhash_SALTBYTES, "Argon2's salt");
 
-const struct passbox_cost passbox_interactive = {
-	crypto_pwhash_OPSLIMIT_INTERACTIVE, crypto_pwhash_MEMLIMIT_INTERACTIVE / 1024
-};
-const struct passbox_cost passbox_moderate = {
-	crypto_pwhash_OPSLIMIT_MODERATE, crypto_pwhash_MEMLIMIT_MODERATE / 1024
-};
-const struct passbox_cost passbox_sensitive = {
-	crypto_pwhash_OPSLIMIT_SENSITIVE, crypto_pwhash_MEMLIMIT_SENSITIVE / 1024
-};
+const struct passbox_cost passbox_interactive = { crypto_pwhash_OPSLIMIT_INTERACTIVE,
+						  crypto_pwhash_MEMLIMIT_INTERACTIVE / 1024 };
+const struct passbox_cost passbox_moderate = { crypto_pwhash_OPSLIMIT_MODERATE,
+					       crypto_pwhash_MEMLIMIT_MODERATE / 1024 };
+const struct passbox_cost passbox_sensitive = { crypto_pwhash_OPSLIMIT_SENSITIVE,
+						crypto_pwhash_MEMLIMIT_SENSITIVE / 1024 };
 
 static int key_of(uint8_t key[PRIM_KEY], struct span pass, struct passbox_cost cost,
 		  const uint8_t salt[SALT], struct err *e)
 {
 	if (crypto_pwhash(key, PRIM_KEY, (const char *)pass.p, pass.n, salt, cost.passes,
 			  (size_t)cost.memory_kib * 1024, crypto_pwhash_ALG_ARGON2ID13))
-		return err_set(e, ERR_NOMEM, "%u MiB for the passphrase",
-			       cost.memory_kib / 1024);
+		return err_set(e, ERR_NOMEM, "%u MiB for the passphrase", cost.memory_kib / 1024);
 	return 0;
 }
 
@@ -52,8 +48,8 @@ int passbox_seal(struct buf *out, const char *purpose, struct span passphrase,
 	return 0;
 }
 
-int passbox_open(struct cursor *c, const char *purpose, struct span passphrase,
-		 void *secret, size_t max, size_t *n, struct err *e)
+int passbox_open(struct cursor *c, const char *purpose, struct span passphrase, void *secret,
+		 size_t max, size_t *n, struct err *e)
 {
 	uint8_t key[PRIM_KEY], salt[SALT], nonce[PRIM_AEAD_NONCE];
 	struct fields f = fields_of(c);
@@ -97,8 +93,7 @@ int passbox_open(struct cursor *c, const char *purpose, struct span passphrase,
 	return 0;
 }
 
-int passbox_lock(uint8_t lock[PRIM_KEY], struct span pin, const uint8_t salt[16],
-		 struct err *e)
+int passbox_lock(uint8_t lock[PRIM_KEY], struct span pin, const uint8_t salt[16], struct err *e)
 {
 	return key_of(lock, pin, (struct passbox_cost){ 3, 64 * 1024 }, salt, e);
 }

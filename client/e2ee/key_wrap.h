@@ -30,11 +30,10 @@ int passbox_seal(struct buf *out, const char *purpose, struct span passphrase,
 /* Reads one map; the secret has `max` bytes at most.  ERR_PERM: another passphrase or
  * purpose, or damaged.  ERR_TOO_LARGE: it wants more than passbox_sensitive, which
  * nobody should be made to compute.  ERR_FORMAT, ERR_VERSION, ERR_NOMEM. */
-int passbox_open(struct cursor *c, const char *purpose, struct span passphrase,
-		 void *secret, size_t max, size_t *n, struct err *e);
+int passbox_open(struct cursor *c, const char *purpose, struct span passphrase, void *secret,
+		 size_t max, size_t *n, struct err *e);
 /* What the server knows of the PIN that an account's number is locked with (protocol.md,
  * "Registration"): Argon2id, 3 passes over 64 MiB.  ERR_NOMEM. */
-int passbox_lock(uint8_t lock[PRIM_KEY], struct span pin, const uint8_t salt[16],
-		 struct err *e);
+int passbox_lock(uint8_t lock[PRIM_KEY], struct span pin, const uint8_t salt[16], struct err *e);
 
 #endif

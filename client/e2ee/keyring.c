@@ -66,8 +66,7 @@ static struct keyring_seen *add_seen(struct keyring *p)
 	return &p->seen[p->n_seen++];
 }
 
-const struct keyring_key *keyring_find(const struct keyring *p, enum keyring_kind kind,
-				  uint32_t id)
+const struct keyring_key *keyring_find(const struct keyring *p, enum keyring_kind kind, uint32_t id)
 {
 	unsigned i;
 
@@ -97,8 +96,7 @@ static void forget_seen(struct keyring *p)
 }
 
 /* Drop the keys that `over` picks; true when there were any. */
-static bool drop(struct keyring *p, bool (*over)(const struct keyring_key *k, void *arg),
-		 void *arg)
+static bool drop(struct keyring *p, bool (*over)(const struct keyring_key *k, void *arg), void *arg)
 {
 	unsigned i, left = 0, had = p->n;
 
@@ -140,8 +138,7 @@ static bool over_age(const struct keyring_key *k, void *arg)
 		       a->now_ms - k->retired_ms > KEYRING_RETIRED_DAYS * KEYRING_DAY_MS;
 	if (k->id < a->first_kept[k->kind])
 		return true;
-	return k->published && k->id < a->first_left[k->kind] &&
-	       a->now_ms > k->made_ms &&
+	return k->published && k->id < a->first_left[k->kind] && a->now_ms > k->made_ms &&
 	       a->now_ms - k->made_ms > KEYRING_TAKEN_DAYS * KEYRING_DAY_MS;
 }
 
@@ -188,15 +185,14 @@ static bool renew(struct keyring *p, unsigned kind, uint64_t now_ms, struct rand
 {
 	const struct keyring_key *k = newest(p, kind);
 
-	if (k && (now_ms < k->made_ms ||
-		  now_ms - k->made_ms < KEYRING_FRESH_DAYS * KEYRING_DAY_MS))
+	if (k && (now_ms < k->made_ms || now_ms - k->made_ms < KEYRING_FRESH_DAYS * KEYRING_DAY_MS))
 		return false;
 	make_key(p, kind, now_ms, rand);
 	return true;
 }
 
-static bool refill(struct keyring *p, unsigned kind, unsigned left, unsigned low,
-		   unsigned full, uint64_t now_ms, struct rand *rand)
+static bool refill(struct keyring *p, unsigned kind, unsigned left, unsigned low, unsigned full,
+		   uint64_t now_ms, struct rand *rand)
 {
 	unsigned i, have = left;
 
@@ -225,14 +221,13 @@ bool keyring_tend(struct keyring *p, unsigned suites, const struct keyring_left 
 	}
 	changed |= refill(p, KEYRING_ONE_TIME, left->one_time, KEYRING_ONE_TIME_LOW,
 			  KEYRING_ONE_TIME_FULL, now_ms, rand);
-	age.first_left[KEYRING_ONE_TIME] =
-		nth_newest(p, KEYRING_ONE_TIME, left->one_time, false);
-	age.first_left[KEYRING_KEM_ONE_TIME] =
-		nth_newest(p, KEYRING_KEM_ONE_TIME, left->kem, false);
-	age.first_kept[KEYRING_ONE_TIME] =
-		nth_newest(p, KEYRING_ONE_TIME, KEYRING_ONE_TIME_MAX, true);
-	age.first_kept[KEYRING_KEM_ONE_TIME] =
-		nth_newest(p, KEYRING_KEM_ONE_TIME, KEYRING_KEM_MAX, true);
+	age.first_left[KEYRING_ONE_TIME] = nth_newest(p, KEYRING_ONE_TIME, left->one_time, false);
+	age.first_left[KEYRING_KEM_ONE_TIME] = nth_newest(p, KEYRING_KEM_ONE_TIME, left->kem,
+							  false);
+	age.first_kept[KEYRING_ONE_TIME] = nth_newest(p, KEYRING_ONE_TIME, KEYRING_ONE_TIME_MAX,
+						      true);
+	age.first_kept[KEYRING_KEM_ONE_TIME] = nth_newest(p, KEYRING_KEM_ONE_TIME, KEYRING_KEM_MAX,
+							  true);
 	return drop(p, over_age, &age) || changed;
 }
 
@@ -264,8 +259,7 @@ static void publish_kem(const struct keyring_key *k, const struct identity *self
 
 /* base/proto/prekey.h wants them by suite, by kind and id, and by id; ids ascend here.  Room
  * is enough: keyring_tend() counts those on their way as if they were there. */
-uint32_t keyring_publish(const struct keyring *p, const struct identity *self,
-			 struct prekeys *out)
+uint32_t keyring_publish(const struct keyring *p, const struct identity *self, struct prekeys *out)
 {
 	uint32_t last_id = 0;
 	unsigned kind, i;
@@ -349,7 +343,7 @@ void keyring_encode(const struct keyring *p, struct buf *out)
 
 	/* Room for all at once: growing leaves copies of secrets behind. */
 	buf_reserve(out, 32 + p->n * (2 + 5 + 10 + 10 + (size_t)PRIM_KEM_SEED) +
-			 p->n_seen * (PRIM_KEY + 1 + 3 * 5));
+				 p->n_seen * (PRIM_KEY + 1 + 3 * 5));
 	buf_u8(out, VERSION);
 	buf_varint(out, p->next_id);
 	buf_varint(out, p->n);
@@ -357,8 +351,7 @@ void keyring_encode(const struct keyring *p, struct buf *out)
 		const struct keyring_key *k = &p->keys[i];
 
 		buf_u8(out, k->kind);
-		buf_u8(out, (uint8_t)((k->published ? PUBLISHED : 0) |
-				      (k->used ? USED : 0) |
+		buf_u8(out, (uint8_t)((k->published ? PUBLISHED : 0) | (k->used ? USED : 0) |
 				      (k->retired_ms ? RETIRED : 0)));
 		buf_varint(out, k->id);
 		buf_varint(out, k->made_ms);
@@ -405,9 +398,8 @@ static void get_key(struct keyring *p, struct cursor *c)
 	if (secret)
 		memcpy(k->secret, secret, secret_len(k->kind));
 	if (k->kind < KEYRING_SIGNED_CLASSIC || k->kind > KEYRING_KEM_LAST ||
-	    flags & ~(PUBLISHED | USED | RETIRED) ||
-	    !(flags & RETIRED) != !k->retired_ms || k->id >= p->next_id ||
-	    k->id <= (p->n > 1 ? k[-1].id : 0))
+	    flags & ~(PUBLISHED | USED | RETIRED) || !(flags & RETIRED) != !k->retired_ms ||
+	    k->id >= p->next_id || k->id <= (p->n > 1 ? k[-1].id : 0))
 		c->bad = true;
 }
 

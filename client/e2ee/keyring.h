@@ -33,27 +33,32 @@
 #define KEYRING_DAY_MS 86400000ull
 
 enum {
-	KEYRING_ONE_TIME_FULL = 100, KEYRING_ONE_TIME_LOW = 25, /* on the server */
-	KEYRING_KEM_FULL = 20, KEYRING_KEM_LOW = 6,
-	KEYRING_FRESH_DAYS = 7,     /* then a signed one gets a successor */
-	KEYRING_RETIRED_DAYS = 30,  /* what a message may wait in the inbox */
+	KEYRING_ONE_TIME_FULL = 100,
+	KEYRING_ONE_TIME_LOW = 25, /* on the server */
+	KEYRING_KEM_FULL = 20,
+	KEYRING_KEM_LOW = 6,
+	KEYRING_FRESH_DAYS = 7,	   /* then a signed one gets a successor */
+	KEYRING_RETIRED_DAYS = 30, /* what a message may wait in the inbox */
 	KEYRING_TAKEN_DAYS = 90,
-	KEYRING_ONE_TIME_MAX = 1000, KEYRING_KEM_MAX = 250, /* private; oldest out first */
-	KEYRING_SEEN_MAX = 2000     /* the same */
+	KEYRING_ONE_TIME_MAX = 1000,
+	KEYRING_KEM_MAX = 250,	/* private; oldest out first */
+	KEYRING_SEEN_MAX = 2000 /* the same */
 };
 
 enum keyring_kind {
-	KEYRING_SIGNED_CLASSIC = 1, KEYRING_SIGNED_HYBRID = 2, /* the suite's number */
+	KEYRING_SIGNED_CLASSIC = 1,
+	KEYRING_SIGNED_HYBRID = 2, /* the suite's number */
 	KEYRING_ONE_TIME = 3,
-	KEYRING_KEM_ONE_TIME = 4, KEYRING_KEM_LAST = 5
+	KEYRING_KEM_ONE_TIME = 4,
+	KEYRING_KEM_LAST = 5
 };
 
 struct keyring_key {
 	uint8_t kind;
 	bool published, used;
-	uint32_t id;            /* of one count for all kinds; ascending */
+	uint32_t id; /* of one count for all kinds; ascending */
 	uint64_t made_ms;
-	uint64_t retired_ms;    /* its successor was published; 0: it is the newest */
+	uint64_t retired_ms;	       /* its successor was published; 0: it is the newest */
 	uint8_t secret[PRIM_KEM_SEED]; /* X25519: the first 32 bytes */
 };
 
@@ -68,7 +73,7 @@ struct keyring_seen {
 struct keyring {
 	uint32_t next_id;
 	unsigned n, cap, n_seen, cap_seen;
-	struct keyring_key *keys;      /* by ascending id */
+	struct keyring_key *keys;  /* by ascending id */
 	struct keyring_seen *seen; /* oldest first */
 };
 
@@ -88,8 +93,7 @@ bool keyring_tend(struct keyring *p, unsigned suites, const struct keyring_left 
 		  uint64_t now_ms, struct rand *rand);
 /* The public halves of all that the server may not have, signed, for PUT /v1/keys.
  * Returns the last id for keyring_published(); 0: there is nothing to publish. */
-uint32_t keyring_publish(const struct keyring *p, const struct identity *self,
-			 struct prekeys *out);
+uint32_t keyring_publish(const struct keyring *p, const struct identity *self, struct prekeys *out);
 /* The server has all keys up to this id. */
 void keyring_published(struct keyring *p, uint32_t last_id, uint64_t now_ms);
 bool keyring_settle(struct keyring *p); /* true when the row has changed */
@@ -97,7 +101,7 @@ bool keyring_settle(struct keyring *p); /* true when the row has changed */
 /* ---- for session_set.c */
 
 const struct keyring_key *keyring_find(const struct keyring *p, enum keyring_kind kind,
-				  uint32_t id);
+				       uint32_t id);
 bool keyring_seen(const struct keyring *p, const uint8_t ek[PRIM_KEY]);
 void keyring_use(struct keyring *p, const struct keyring_seen *handshake);
 

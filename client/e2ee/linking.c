@@ -17,8 +17,7 @@ SIZE(PRIM_KEY, crypto_kem_xwing_SHAREDSECRETBYTES);
 
 /* ---- the offer */
 
-void linking_start(struct linking_offer *o, uint8_t seed[LINKING_KEM_SEED],
-		   struct rand *r)
+void linking_start(struct linking_offer *o, uint8_t seed[LINKING_KEM_SEED], struct rand *r)
 {
 	uint8_t sk[crypto_kem_xwing_SECRETKEYBYTES];
 
@@ -122,8 +121,7 @@ int linking_qr_read(struct linking_code *c, const char *text, size_t n)
 	if (version && (version != strlen(QR_VERSION) || cur.p[-1] != *QR_VERSION))
 		return ERR_VERSION;
 	if (version == 0 || !take_text(&cur, QR_ID) ||
-	    !take_base64(&cur, ID_CHARS, c->id, sizeof c->id) ||
-	    !take_text(&cur, QR_HASH) ||
+	    !take_base64(&cur, ID_CHARS, c->id, sizeof c->id) || !take_text(&cur, QR_HASH) ||
 	    !take_base64(&cur, HASH_CHARS, c->h, sizeof c->h) || !cursor_done(&cur))
 		return ERR_FORMAT;
 	return 0;
@@ -195,16 +193,16 @@ int linking_seal(const struct linking_offer *o, const struct linking_code *scann
 		return err_set(e, ERR_CHECKSUM,
 			       "the keys are not those of the device that was scanned");
 	rand_fill(r, dice, sizeof dice);
-	rv = crypto_kem_xwing_enc_deterministic(buf_reserve(out, LINKING_KEM_CT), secret,
-						o->kem, dice);
+	rv = crypto_kem_xwing_enc_deterministic(buf_reserve(out, LINKING_KEM_CT), secret, o->kem,
+						dice);
 	prim_wipe(dice, sizeof dice);
 	if (rv)
 		return err_set(e, ERR_INVALID, "the new device's key is none");
 	out->len += LINKING_KEM_CT;
 	derive(key, digits, secret);
 	grant_put(g, &clear);
-	prim_aead_seal(buf_extend(out, clear.len + PRIM_AEAD_TAG), key, nonce, &code,
-		       sizeof code, clear.data, clear.len);
+	prim_aead_seal(buf_extend(out, clear.len + PRIM_AEAD_TAG), key, nonce, &code, sizeof code,
+		       clear.data, clear.len);
 	prim_wipe_buf(&clear);
 	prim_wipe(secret, sizeof secret);
 	prim_wipe(key, sizeof key);

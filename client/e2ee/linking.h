@@ -39,8 +39,7 @@ struct linking_offer {
 	uint8_t ik[PRIM_KEY], auth[PRIM_KEY];
 };
 /* Draws the KEM key; the rest is the caller's to set. */
-void linking_start(struct linking_offer *o, uint8_t seed[LINKING_KEM_SEED],
-		   struct rand *r);
+void linking_start(struct linking_offer *o, uint8_t seed[LINKING_KEM_SEED], struct rand *r);
 void linking_offer_put(const struct linking_offer *o, struct buf *out);
 int linking_offer_get(struct linking_offer *o, const void *p, size_t n, struct err *e);
 

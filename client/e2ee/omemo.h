@@ -24,28 +24,28 @@
 #define OMEMO_CIPHERTEXT_MAX 1024
 
 struct omemo_message {
-	uint32_t n;              /* number in its chain, from 0 */
-	uint32_t pn;             /* messages of the sender's previous chain */
-	const uint8_t *dh;       /* the sender's ratchet key, PRIM_KEY bytes */
-	const uint8_t *text;     /* ciphertext */
+	uint32_t n;	     /* number in its chain, from 0 */
+	uint32_t pn;	     /* messages of the sender's previous chain */
+	const uint8_t *dh;   /* the sender's ratchet key, PRIM_KEY bytes */
+	const uint8_t *text; /* ciphertext */
 	size_t text_len;
 };
 
 struct omemo_sealed {
-	const uint8_t *mac;      /* PRIM_MAC bytes */
+	const uint8_t *mac; /* PRIM_MAC bytes */
 	const uint8_t *message;
 	size_t message_len;
 };
 
 struct omemo_exchange {
-	uint32_t pk_id;          /* one-time prekey; 0: none (suite 2 only) */
+	uint32_t pk_id; /* one-time prekey; 0: none (suite 2 only) */
 	uint32_t spk_id;
-	const uint8_t *ik;       /* the initiator's identity key, Ed25519 form */
-	const uint8_t *ek;       /* its ephemeral X25519 key */
-	const uint8_t *sealed;   /* an OMEMOAuthenticatedMessage */
+	const uint8_t *ik;     /* the initiator's identity key, Ed25519 form */
+	const uint8_t *ek;     /* its ephemeral X25519 key */
+	const uint8_t *sealed; /* an OMEMOAuthenticatedMessage */
 	size_t sealed_len;
-	uint32_t kem_id;         /* 0 in suite 1 */
-	const uint8_t *kem_ct;   /* PRIM_KEM_CT bytes; NULL in suite 1 */
+	uint32_t kem_id;       /* 0 in suite 1 */
+	const uint8_t *kem_ct; /* PRIM_KEM_CT bytes; NULL in suite 1 */
 };
 
 void omemo_put_message(struct buf *out, const struct omemo_message *m);

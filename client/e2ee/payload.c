@@ -23,8 +23,7 @@ void payload_seal(const void *content, size_t len, struct rand *rand, struct buf
 	prim_derive((uint8_t *)&keys, sizeof keys, key, PRIM_KEY, "OMEMO Payload");
 	out = buf_extend(body, prim_cbc_len(padded));
 	prim_cbc_seal(out, keys.cipher, keys.iv, p, padded);
-	prim_mac(key + PRIM_KEY, keys.mac,
-		 &(struct hash_part){ out, prim_cbc_len(padded) }, 1);
+	prim_mac(key + PRIM_KEY, keys.mac, &(struct hash_part){ out, prim_cbc_len(padded) }, 1);
 	prim_wipe(&keys, sizeof keys);
 	prim_wipe_buf(&plain);
 }
@@ -39,12 +38,10 @@ static long unpadded(const uint8_t *p, size_t len)
 		return -1;
 	while (n > 0 && p[n - 1] == 0)
 		n--;
-	return n == 0 || p[n - 1] != 0x80 || len - n >= PAYLOAD_PAD ? -1
-								     : (long)n - 1;
+	return n == 0 || p[n - 1] != 0x80 || len - n >= PAYLOAD_PAD ? -1 : (long)n - 1;
 }
 
-int payload_open(const void *body, size_t len, const uint8_t key[PAYLOAD_KEY],
-		 struct buf *content)
+int payload_open(const void *body, size_t len, const uint8_t key[PAYLOAD_KEY], struct buf *content)
 {
 	uint8_t mac[PRIM_MAC], *out;
 	struct material keys;

@@ -21,7 +21,6 @@ void payload_seal(const void *content, size_t len, struct rand *rand, struct buf
 		  uint8_t key[PAYLOAD_KEY]);
 /* Appends to `content` (wipe it after use).  ERR_CHECKSUM when key and body do not
  * belong together, ERR_FORMAT when the padding is no padding. */
-int payload_open(const void *body, size_t len, const uint8_t key[PAYLOAD_KEY],
-		 struct buf *content);
+int payload_open(const void *body, size_t len, const uint8_t key[PAYLOAD_KEY], struct buf *content);
 
 #endif

@@ -57,8 +57,8 @@ void prim_hmac(uint8_t out[PRIM_HMAC], const void *key, size_t key_len,
 	hmac_sha256(out, key, key_len, parts, n);
 }
 
-int prim_hkdf(uint8_t *out, size_t out_len, const void *salt, size_t salt_len,
-	      const void *ikm, size_t ikm_len, const void *info, size_t info_len)
+int prim_hkdf(uint8_t *out, size_t out_len, const void *salt, size_t salt_len, const void *ikm,
+	      size_t ikm_len, const void *info, size_t info_len)
 {
 	uint8_t prk[PRIM_HMAC], block[PRIM_HMAC], counter = 0;
 	struct hash_part parts[] = { { block, 0 }, { info, info_len }, { &counter, 1 } };
@@ -79,14 +79,13 @@ int prim_hkdf(uint8_t *out, size_t out_len, const void *salt, size_t salt_len,
 	return 0;
 }
 
-void prim_derive(uint8_t *out, size_t out_len, const void *ikm, size_t ikm_len,
-		 const char *label)
+void prim_derive(uint8_t *out, size_t out_len, const void *ikm, size_t ikm_len, const char *label)
 {
 	AZ(prim_hkdf(out, out_len, NULL, 0, ikm, ikm_len, label, strlen(label)));
 }
 
-void prim_mac(uint8_t out[PRIM_MAC], const uint8_t key[PRIM_KEY],
-	      const struct hash_part *parts, size_t n)
+void prim_mac(uint8_t out[PRIM_MAC], const uint8_t key[PRIM_KEY], const struct hash_part *parts,
+	      size_t n)
 {
 	uint8_t full[PRIM_HMAC];
 
@@ -170,22 +169,20 @@ int prim_cbc_open(uint8_t *out, size_t *out_len, const uint8_t key[PRIM_KEY],
 
 /* ---- XChaCha20-Poly1305 */
 
-void prim_aead_seal(uint8_t *out, const uint8_t key[PRIM_KEY],
-		    const uint8_t nonce[PRIM_AEAD_NONCE], const void *ad, size_t ad_len,
-		    const void *in, size_t len)
+void prim_aead_seal(uint8_t *out, const uint8_t key[PRIM_KEY], const uint8_t nonce[PRIM_AEAD_NONCE],
+		    const void *ad, size_t ad_len, const void *in, size_t len)
 {
-	AZ(crypto_aead_xchacha20poly1305_ietf_encrypt(out, NULL, in, len, ad, ad_len,
-						      NULL, nonce, key));
+	AZ(crypto_aead_xchacha20poly1305_ietf_encrypt(out, NULL, in, len, ad, ad_len, NULL, nonce,
+						      key));
 }
 
-int prim_aead_open(uint8_t *out, const uint8_t key[PRIM_KEY],
-		   const uint8_t nonce[PRIM_AEAD_NONCE], const void *ad, size_t ad_len,
-		   const void *in, size_t len)
+int prim_aead_open(uint8_t *out, const uint8_t key[PRIM_KEY], const uint8_t nonce[PRIM_AEAD_NONCE],
+		   const void *ad, size_t ad_len, const void *in, size_t len)
 {
 	if (len < PRIM_AEAD_TAG)
 		return ERR_CHECKSUM;
-	if (crypto_aead_xchacha20poly1305_ietf_decrypt(out, NULL, NULL, in, len, ad,
-						       ad_len, nonce, key) == 0)
+	if (crypto_aead_xchacha20poly1305_ietf_decrypt(out, NULL, NULL, in, len, ad, ad_len, nonce,
+						       key) == 0)
 		return 0;
 	prim_wipe(out, len - PRIM_AEAD_TAG);
 	return ERR_CHECKSUM;
@@ -217,8 +214,7 @@ bool prim_dh_canonical(const uint8_t pk[PRIM_KEY])
 	return pk[0] < 0xed;
 }
 
-int prim_dh(uint8_t out[PRIM_KEY], const uint8_t sk[PRIM_KEY],
-	    const uint8_t pk[PRIM_KEY])
+int prim_dh(uint8_t out[PRIM_KEY], const uint8_t sk[PRIM_KEY], const uint8_t pk[PRIM_KEY])
 {
 	if (prim_dh_canonical(pk) && crypto_scalarmult(out, sk, pk) == 0 &&
 	    !sodium_is_zero(out, PRIM_KEY))
@@ -250,8 +246,7 @@ void prim_kem_from_seed(uint8_t pk[PRIM_KEM_PK], uint8_t sk[PRIM_KEM_SK],
 	AZ(crypto_kem_mlkem768_seed_keypair(pk, sk, seed));
 }
 
-void prim_kem_keypair(uint8_t pk[PRIM_KEM_PK], uint8_t seed[PRIM_KEM_SEED],
-		      struct rand *r)
+void prim_kem_keypair(uint8_t pk[PRIM_KEM_PK], uint8_t seed[PRIM_KEM_SEED], struct rand *r)
 {
 	uint8_t sk[PRIM_KEM_SK];
 
@@ -260,19 +255,18 @@ void prim_kem_keypair(uint8_t pk[PRIM_KEM_PK], uint8_t seed[PRIM_KEM_SEED],
 	sodium_memzero(sk, sizeof sk);
 }
 
-int prim_kem_enc_with(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY],
-		      const void *pk, size_t pk_len, const uint8_t m[PRIM_KEY])
+int prim_kem_enc_with(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const void *pk,
+		      size_t pk_len, const uint8_t m[PRIM_KEY])
 {
-	if (pk_len == PRIM_KEM_PK &&
-	    crypto_kem_mlkem768_enc_deterministic(ct, secret, pk, m) == 0)
+	if (pk_len == PRIM_KEM_PK && crypto_kem_mlkem768_enc_deterministic(ct, secret, pk, m) == 0)
 		return 0;
 	sodium_memzero(ct, PRIM_KEM_CT);
 	sodium_memzero(secret, PRIM_KEY);
 	return ERR_INVALID;
 }
 
-int prim_kem_enc(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const void *pk,
-		 size_t pk_len, struct rand *r)
+int prim_kem_enc(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const void *pk, size_t pk_len,
+		 struct rand *r)
 {
 	uint8_t m[PRIM_KEY];
 	int rv;

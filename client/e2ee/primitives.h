@@ -72,17 +72,16 @@ bool prim_is_zero(const void *p, size_t n);
 
 /* HKDF-SHA-256, RFC 5869: extract, then expand.  No salt (NULL, 0) is the same as 32
  * zero bytes.  ERR_INVALID when more than PRIM_HKDF_MAX bytes are wanted. */
-int prim_hkdf(uint8_t *out, size_t out_len, const void *salt, size_t salt_len,
-	      const void *ikm, size_t ikm_len, const void *info, size_t info_len);
+int prim_hkdf(uint8_t *out, size_t out_len, const void *salt, size_t salt_len, const void *ikm,
+	      size_t ikm_len, const void *info, size_t info_len);
 /* The same as the profile uses it: no salt, a label as info. */
-void prim_derive(uint8_t *out, size_t out_len, const void *ikm, size_t ikm_len,
-		 const char *label);
+void prim_derive(uint8_t *out, size_t out_len, const void *ikm, size_t ikm_len, const char *label);
 /* HMAC-SHA-256 with a key of any length over the concatenation of 1 to 4 parts. */
 void prim_hmac(uint8_t out[PRIM_HMAC], const void *key, size_t key_len,
 	       const struct hash_part *parts, size_t n);
 /* The same, cut to PRIM_MAC. */
-void prim_mac(uint8_t out[PRIM_MAC], const uint8_t key[PRIM_KEY],
-	      const struct hash_part *parts, size_t n);
+void prim_mac(uint8_t out[PRIM_MAC], const uint8_t key[PRIM_KEY], const struct hash_part *parts,
+	      size_t n);
 
 /* SHA-256 of what comes in pieces; base/crypto/hash.h has it for what is there at once. */
 struct prim_sha256 {
@@ -111,14 +110,12 @@ int prim_cbc_open(uint8_t *out, size_t *out_len, const uint8_t key[PRIM_KEY],
 /* ---- XChaCha20-Poly1305 */
 
 /* `out` has len + PRIM_AEAD_TAG bytes; may be `in`. */
-void prim_aead_seal(uint8_t *out, const uint8_t key[PRIM_KEY],
-		    const uint8_t nonce[PRIM_AEAD_NONCE], const void *ad, size_t ad_len,
-		    const void *in, size_t len);
+void prim_aead_seal(uint8_t *out, const uint8_t key[PRIM_KEY], const uint8_t nonce[PRIM_AEAD_NONCE],
+		    const void *ad, size_t ad_len, const void *in, size_t len);
 /* `out` has len - PRIM_AEAD_TAG bytes; may be `in`.  ERR_CHECKSUM when key, nonce, ad
  * or a byte is another. */
-int prim_aead_open(uint8_t *out, const uint8_t key[PRIM_KEY],
-		   const uint8_t nonce[PRIM_AEAD_NONCE], const void *ad, size_t ad_len,
-		   const void *in, size_t len);
+int prim_aead_open(uint8_t *out, const uint8_t key[PRIM_KEY], const uint8_t nonce[PRIM_AEAD_NONCE],
+		   const void *ad, size_t ad_len, const void *in, size_t len);
 
 /* ---- X25519 (RFC 7748) */
 
@@ -128,8 +125,7 @@ void prim_dh_public(uint8_t pk[PRIM_KEY], const uint8_t sk[PRIM_KEY]);
 bool prim_dh_canonical(const uint8_t pk[PRIM_KEY]);
 /* ERR_INVALID when `pk` is not canonical or the result is zero (a point of low
  * order): the handshake ends there. */
-int prim_dh(uint8_t out[PRIM_KEY], const uint8_t sk[PRIM_KEY],
-	    const uint8_t pk[PRIM_KEY]);
+int prim_dh(uint8_t out[PRIM_KEY], const uint8_t sk[PRIM_KEY], const uint8_t pk[PRIM_KEY]);
 
 /* ---- Ed25519 keys (base/crypto/sign.h) for X25519 */
 
@@ -143,15 +139,14 @@ void prim_dh_from_sign_sk(uint8_t dh[PRIM_KEY], const uint8_t ed[2 * PRIM_KEY]);
 /* The private key is 2,400 bytes made from its seed when it is needed. */
 void prim_kem_from_seed(uint8_t pk[PRIM_KEM_PK], uint8_t sk[PRIM_KEM_SK],
 			const uint8_t seed[PRIM_KEM_SEED]);
-void prim_kem_keypair(uint8_t pk[PRIM_KEM_PK], uint8_t seed[PRIM_KEM_SEED],
-		      struct rand *r);
+void prim_kem_keypair(uint8_t pk[PRIM_KEM_PK], uint8_t seed[PRIM_KEM_SEED], struct rand *r);
 /* Lengths are those of bytes that a peer sent.  ERR_INVALID when one is wrong or the
  * public key is not made of reduced numbers. */
-int prim_kem_enc(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const void *pk,
-		 size_t pk_len, struct rand *r);
+int prim_kem_enc(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const void *pk, size_t pk_len,
+		 struct rand *r);
 /* The same with the 32 random bytes given, for test vectors. */
-int prim_kem_enc_with(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY],
-		      const void *pk, size_t pk_len, const uint8_t m[PRIM_KEY]);
+int prim_kem_enc_with(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const void *pk,
+		      size_t pk_len, const uint8_t m[PRIM_KEY]);
 /* A ciphertext for another key gives an unrelated secret, not an error: the first
  * MAC finds it out. */
 int prim_kem_dec(uint8_t secret[PRIM_KEY], const void *ct, size_t ct_len,

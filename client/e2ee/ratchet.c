@@ -38,14 +38,13 @@ void ratchet_release(struct ratchet *r)
 /* ---- the three derivations */
 
 /* KDF_RK: root and DH result become the next root and a chain key. */
-static void root_step(uint8_t next[PRIM_KEY], uint8_t chain[PRIM_KEY],
-		      const uint8_t root[PRIM_KEY], const uint8_t dh[PRIM_KEY])
+static void root_step(uint8_t next[PRIM_KEY], uint8_t chain[PRIM_KEY], const uint8_t root[PRIM_KEY],
+		      const uint8_t dh[PRIM_KEY])
 {
 	static const char info[] = "OMEMO Root Chain";
 	uint8_t out[2 * PRIM_KEY];
 
-	AZ(prim_hkdf(out, sizeof out, root, PRIM_KEY, dh, PRIM_KEY, info,
-		     sizeof info - 1));
+	AZ(prim_hkdf(out, sizeof out, root, PRIM_KEY, dh, PRIM_KEY, info, sizeof info - 1));
 	memcpy(next, out, PRIM_KEY);
 	memcpy(chain, out + PRIM_KEY, PRIM_KEY);
 	prim_wipe(out, sizeof out);
@@ -97,8 +96,8 @@ int ratchet_turn(struct ratchet *r, struct rand *rand)
 	return rv ? ERR_DAMAGED : 0;
 }
 
-void ratchet_seal(struct ratchet *r, const void *ad, size_t ad_len, const void *in,
-		  size_t len, struct buf *out)
+void ratchet_seal(struct ratchet *r, const void *ad, size_t ad_len, const void *in, size_t len,
+		  struct buf *out)
 {
 	uint8_t key[PRIM_KEY], text[RATCHET_TEXT_MAX + PRIM_AES_BLOCK], mac[PRIM_MAC];
 	struct omemo_message m = { r->send_n, r->pn, r->pk, text, prim_cbc_len(len) };
@@ -112,8 +111,8 @@ void ratchet_seal(struct ratchet *r, const void *ad, size_t ad_len, const void *
 	material_of(&keys, key);
 	prim_cbc_seal(text, keys.cipher, keys.iv, in, len);
 	omemo_put_message(&message, &m);
-	prim_mac(mac, keys.mac, (struct hash_part[]){ { ad, ad_len },
-		 { message.data, message.len } }, 2);
+	prim_mac(mac, keys.mac,
+		 (struct hash_part[]){ { ad, ad_len }, { message.data, message.len } }, 2);
 	omemo_put_sealed(out, &(struct omemo_sealed){ mac, message.data, message.len });
 	buf_release(&message);
 	prim_wipe(key, sizeof key);
@@ -189,8 +188,7 @@ static int key_of_new(const struct ratchet *r, const struct omemo_message *m,
 	 * turn there is none. */
 	if (r->turn)
 		return ERR_CHECKSUM;
-	if (r->n_chains && m->pn > r->chains[0].n &&
-	    m->pn - r->chains[0].n > RATCHET_JUMP)
+	if (r->n_chains && m->pn > r->chains[0].n && m->pn - r->chains[0].n > RATCHET_JUMP)
 		return ERR_TOO_LARGE;
 	if (prim_dh(dh, r->sk, m->dh))
 		return ERR_FORMAT;
@@ -201,25 +199,24 @@ static int key_of_new(const struct ratchet *r, const struct omemo_message *m,
 }
 
 static int open_with(const uint8_t key[PRIM_KEY], const void *ad, size_t ad_len,
-		     const struct omemo_sealed *s, const struct omemo_message *m,
-		     uint8_t *out, size_t *out_len)
+		     const struct omemo_sealed *s, const struct omemo_message *m, uint8_t *out,
+		     size_t *out_len)
 {
 	uint8_t mac[PRIM_MAC];
 	struct material keys;
 	int rv = ERR_CHECKSUM;
 
 	material_of(&keys, key);
-	prim_mac(mac, keys.mac, (struct hash_part[]){ { ad, ad_len },
-		 { s->message, s->message_len } }, 2);
+	prim_mac(mac, keys.mac,
+		 (struct hash_part[]){ { ad, ad_len }, { s->message, s->message_len } }, 2);
 	if (prim_equal(mac, s->mac, PRIM_MAC))
-		rv = prim_cbc_open(out, out_len, keys.cipher, keys.iv, m->text,
-				   m->text_len);
+		rv = prim_cbc_open(out, out_len, keys.cipher, keys.iv, m->text, m->text_len);
 	prim_wipe(&keys, sizeof keys);
 	return rv;
 }
 
-int ratchet_try(const struct ratchet *r, const void *ad, size_t ad_len, const void *in,
-		size_t len, uint8_t *out, size_t *out_len, struct ratchet_step *step)
+int ratchet_try(const struct ratchet *r, const void *ad, size_t ad_len, const void *in, size_t len,
+		uint8_t *out, size_t *out_len, struct ratchet_step *step)
 {
 	uint8_t key[PRIM_KEY];
 	struct omemo_sealed s;
@@ -229,16 +226,14 @@ int ratchet_try(const struct ratchet *r, const void *ad, size_t ad_len, const vo
 	*out_len = 0;
 	memset(step, 0, sizeof *step);
 	step->kept = -1;
-	if (omemo_get_sealed(&s, in, len) ||
-	    omemo_get_message(&m, s.message, s.message_len) ||
+	if (omemo_get_sealed(&s, in, len) || omemo_get_message(&m, s.message, s.message_len) ||
 	    m.text_len > RATCHET_TEXT_MAX + PRIM_AES_BLOCK)
 		return ERR_FORMAT;
 	memcpy(step->pk, m.dh, PRIM_KEY);
 	step->n = m.n;
 	step->pn = m.pn;
 	step->chain = chain_of(r, m.dh);
-	rv = step->chain < 0 ? key_of_new(r, &m, step, key)
-			     : key_of_known(r, &m, step, key);
+	rv = step->chain < 0 ? key_of_new(r, &m, step, key) : key_of_known(r, &m, step, key);
 	if (rv == 0)
 		rv = open_with(key, ad, ad_len, &s, &m, out, out_len);
 	prim_wipe(key, sizeof key);

@@ -32,38 +32,38 @@ enum {
 struct ratchet_chain {
 	uint8_t pk[PRIM_KEY];
 	uint8_t key[PRIM_KEY]; /* of message n; zeros once closed */
-	uint32_t n;            /* all below were opened, passed over or given up */
-	bool closed;           /* the peer has begun another: n is its end */
+	uint32_t n;	       /* all below were opened, passed over or given up */
+	bool closed;	       /* the peer has begun another: n is its end */
 };
 
 /* The key of a message that was passed over. */
 struct ratchet_kept {
-	uint8_t pk[PRIM_KEY];  /* of its chain */
+	uint8_t pk[PRIM_KEY]; /* of its chain */
 	uint8_t key[PRIM_KEY];
 	uint32_t n;
 };
 
 struct ratchet {
 	uint8_t root[PRIM_KEY];
-	uint8_t peer[PRIM_KEY];  /* its newest ratchet key, or its signed prekey */
+	uint8_t peer[PRIM_KEY];		    /* its newest ratchet key, or its signed prekey */
 	uint8_t pk[PRIM_KEY], sk[PRIM_KEY]; /* ours; zeros while `turn` */
-	uint8_t send[PRIM_KEY];  /* sending chain; zeros while `turn` */
+	uint8_t send[PRIM_KEY];		    /* sending chain; zeros while `turn` */
 	uint32_t send_n, pn;
-	bool turn;               /* the next message sent makes a root step first */
+	bool turn; /* the next message sent makes a root step first */
 	unsigned n_chains;
 	struct ratchet_chain chains[RATCHET_CHAINS]; /* newest first */
 	unsigned n_kept, cap_kept;
-	struct ratchet_kept *kept;                   /* oldest first */
+	struct ratchet_kept *kept; /* oldest first */
 };
 
 /* What one received message would change. */
 struct ratchet_step {
-	uint8_t pk[PRIM_KEY];    /* the message's chain */
-	uint8_t root[PRIM_KEY];  /* new chain: the root after it */
-	uint8_t from[PRIM_KEY];  /* new chain: its first key */
+	uint8_t pk[PRIM_KEY];	/* the message's chain */
+	uint8_t root[PRIM_KEY]; /* new chain: the root after it */
+	uint8_t from[PRIM_KEY]; /* new chain: its first key */
 	uint32_t n, pn;
-	int chain;               /* in chains[]; -1: a new one */
-	int kept;                /* in kept[]; -1: none */
+	int chain; /* in chains[]; -1: a new one */
+	int kept;  /* in kept[]; -1: none */
 };
 
 /* After a handshake: `secret` is what both derived, the prekey is the responder's. */
@@ -77,16 +77,16 @@ void ratchet_release(struct ratchet *r); /* wipes */
  * when nothing is sent after all.  ERR_DAMAGED when the state holds no fit key. */
 int ratchet_turn(struct ratchet *r, struct rand *rand);
 /* Append an OMEMOAuthenticatedMessage.  After ratchet_turn(); len <= RATCHET_TEXT_MAX. */
-void ratchet_seal(struct ratchet *r, const void *ad, size_t ad_len, const void *in,
-		  size_t len, struct buf *out);
+void ratchet_seal(struct ratchet *r, const void *ad, size_t ad_len, const void *in, size_t len,
+		  struct buf *out);
 
 /* Open an OMEMOAuthenticatedMessage into `out` (RATCHET_TEXT_MAX + 16 bytes).
  *   ERR_FORMAT     no such message
  *   ERR_REPEATED   its key was used, or given up
  *   ERR_TOO_LARGE  it passes over more than RATCHET_JUMP messages
  *   ERR_CHECKSUM   it does not authenticate: another session, or a forgery */
-int ratchet_try(const struct ratchet *r, const void *ad, size_t ad_len, const void *in,
-		size_t len, uint8_t *out, size_t *out_len, struct ratchet_step *step);
+int ratchet_try(const struct ratchet *r, const void *ad, size_t ad_len, const void *in, size_t len,
+		uint8_t *out, size_t *out_len, struct ratchet_step *step);
 /* The state moves on.  `step` is of the last ratchet_try(), with no change between;
  * it is wiped. */
 void ratchet_take(struct ratchet *r, struct ratchet_step *step);

@@ -4,9 +4,8 @@
 
 enum { CLEAR_MAX = 1 + 10 + 2 * (1 + 2 + PRIM_KEY) };
 
-int recovery_seal(const struct recovery *s, struct span passphrase,
-		  struct passbox_cost cost, struct rand *r, struct buf *out,
-		  struct err *e)
+int recovery_seal(const struct recovery *s, struct span passphrase, struct passbox_cost cost,
+		  struct rand *r, struct buf *out, struct err *e)
 {
 	struct buf clear = BUF_INIT;
 	int rv;

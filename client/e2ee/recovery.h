@@ -14,9 +14,8 @@ struct recovery {
 };
 
 /* Appends.  `cost` is passbox_sensitive but in tests.  Errors: key_wrap.h's. */
-int recovery_seal(const struct recovery *s, struct span passphrase,
-		  struct passbox_cost cost, struct rand *r, struct buf *out,
-		  struct err *e);
+int recovery_seal(const struct recovery *s, struct span passphrase, struct passbox_cost cost,
+		  struct rand *r, struct buf *out, struct err *e);
 int recovery_open(struct recovery *s, const void *p, size_t n, struct span passphrase,
 		  struct err *e);
 

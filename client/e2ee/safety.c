@@ -9,8 +9,8 @@
 
 enum { ITERATIONS = 5200, VERSION = 1 };
 
-void safety_side_of(uint8_t side[SAFETY_HASH], const void *key, size_t key_len,
-		    const void *id, size_t id_len)
+void safety_side_of(uint8_t side[SAFETY_HASH], const void *key, size_t key_len, const void *id,
+		    size_t id_len)
 {
 	uint8_t h[crypto_hash_sha512_BYTES], first[2 + 256] = { 0, 0 };
 	crypto_hash_sha512_state st;
@@ -31,8 +31,7 @@ void safety_side_of(uint8_t side[SAFETY_HASH], const void *key, size_t key_len,
 	memcpy(side, h, SAFETY_HASH);
 }
 
-void safety_side(uint8_t side[SAFETY_HASH], const uint8_t aik[PRIM_KEY],
-		 uint64_t account)
+void safety_side(uint8_t side[SAFETY_HASH], const uint8_t aik[PRIM_KEY], uint64_t account)
 {
 	uint8_t id[8];
 
@@ -68,7 +67,7 @@ void safety_digits(char out[SAFETY_DIGITS + 1], const uint8_t a[SAFETY_HASH],
 
 /* The whole code but its hashes is fixed: tags and lengths. */
 static const uint8_t frame[] = { 0x08, VERSION, 0x12, 34, 0x0a, 32, /* own */
-				 0x1a, 34, 0x0a, 32 /* peer */ };
+				 0x1a, 34,	0x0a, 32 /* peer */ };
 
 void safety_qr(uint8_t out[SAFETY_QR], const uint8_t own[SAFETY_HASH],
 	       const uint8_t peer[SAFETY_HASH])

@@ -15,18 +15,17 @@
 #include "client/e2ee/primitives.h"
 
 enum {
-	SAFETY_HASH = 32,   /* what of h is used */
+	SAFETY_HASH = 32, /* what of h is used */
 	SAFETY_DIGITS = 60,
-	SAFETY_QR = 74,     /* bytes of the code */
-	SAFETY_TEXT = 114   /* characters of the same as a text */
+	SAFETY_QR = 74,	  /* bytes of the code */
+	SAFETY_TEXT = 114 /* characters of the same as a text */
 };
 
 /* Takes 5,200 hashes, a few ms: keep the result while a screen is shown. */
-void safety_side(uint8_t side[SAFETY_HASH], const uint8_t aik[PRIM_KEY],
-		 uint64_t account);
+void safety_side(uint8_t side[SAFETY_HASH], const uint8_t aik[PRIM_KEY], uint64_t account);
 /* The same for keys and ids of any form; 0 < key_len + id_len <= 256. */
-void safety_side_of(uint8_t side[SAFETY_HASH], const void *key, size_t key_len,
-		    const void *id, size_t id_len);
+void safety_side_of(uint8_t side[SAFETY_HASH], const void *key, size_t key_len, const void *id,
+		    size_t id_len);
 
 /* The same text on both screens, whichever side is whose. */
 void safety_digits(char out[SAFETY_DIGITS + 1], const uint8_t a[SAFETY_HASH],

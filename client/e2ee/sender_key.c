@@ -12,7 +12,7 @@ enum {
 	TAIL = PRIM_MAC + SIGN_LEN,
 	KEPT = 4 + PRIM_KEY,
 	ITERATION_MAX = 1 << 30, /* far from where a number could turn over */
-	MESSAGE_MAX = 65536      /* a body (protocol.md 3) */
+	MESSAGE_MAX = 65536	 /* a body (protocol.md 3) */
 };
 _Static_assert(SENDERKEY_JUMP_MAX <= SENDERKEY_KEPT_MAX, "a jump's seeds are all kept");
 
@@ -57,8 +57,7 @@ static void mac_of(uint8_t mac[PRIM_MAC], const struct keys *k, const uint8_t ad
 }
 
 /* What is signed, behind its label: everything up to the signature. */
-static void signed_of(struct buf *b, const uint8_t ad[AD_LEN], const uint8_t *msg,
-		      size_t n)
+static void signed_of(struct buf *b, const uint8_t ad[AD_LEN], const uint8_t *msg, size_t n)
 {
 	buf_put(b, ad, AD_LEN);
 	buf_put(b, msg, n);
@@ -102,8 +101,8 @@ void senderkey_offer(const struct senderkey *k, uint64_t group, struct buf *out)
 	fields_put_bytes(out, 5, k->sign.public, SIGN_PUBLIC_LEN);
 }
 
-int senderkey_seal(struct senderkey *k, const struct senderkey_from *from,
-		   const void *content, size_t n, uint64_t now_ms, struct buf *out)
+int senderkey_seal(struct senderkey *k, const struct senderkey_from *from, const void *content,
+		   size_t n, uint64_t now_ms, struct buf *out)
 {
 	uint8_t seed[PRIM_KEY], ad[AD_LEN];
 	struct buf to_sign = BUF_INIT, clear = BUF_INIT;
@@ -125,16 +124,15 @@ int senderkey_seal(struct senderkey *k, const struct senderkey_from *from,
 	buf_put(&clear, content, n);
 	AZ(sodium_pad(&len, clear.data, n, SENDERKEY_PAD, padded));
 	AN(len == padded);
-	prim_cbc_seal(buf_extend(out, prim_cbc_len(padded)), keys.cipher, keys.iv,
-		      clear.data, padded);
+	prim_cbc_seal(buf_extend(out, prim_cbc_len(padded)), keys.cipher, keys.iv, clear.data,
+		      padded);
 	prim_wipe_buf(&clear);
 
 	len = out->len - start;
 	buf_reserve(out, TAIL);
 	mac_of(buf_extend(out, PRIM_MAC), &keys, ad, out->data + start, len);
 	signed_of(&to_sign, ad, out->data + start, len + PRIM_MAC);
-	sign_make(buf_extend(out, SIGN_LEN), SIGN_GROUP_MSG, to_sign.data, to_sign.len,
-		  &k->sign);
+	sign_make(buf_extend(out, SIGN_LEN), SIGN_GROUP_MSG, to_sign.data, to_sign.len, &k->sign);
 	buf_release(&to_sign);
 	prim_wipe(seed, sizeof seed);
 	prim_wipe(&keys, sizeof keys);
@@ -171,8 +169,7 @@ static int get_version(struct fields *f, struct err *e)
 	fields_need(f, 1);
 	v = fields_uint(f, UINT64_MAX);
 	if (!f->c->bad && v != VERSION)
-		return err_set(e, ERR_VERSION, "sender key of version %llu",
-			       (unsigned long long)v);
+		return err_set(e, ERR_VERSION, "sender key of version %llu", (unsigned long long)v);
 	return 0;
 }
 
@@ -210,8 +207,7 @@ int senderkey_get(struct senderkey *k, const void *p, size_t n, struct err *e)
 
 /* ---- the keys of another device */
 
-int senderkey_offered(struct senderkey_offered *o, const void *p, size_t n,
-		      struct err *e)
+int senderkey_offered(struct senderkey_offered *o, const void *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
 	struct fields f = fields_of(&c);
@@ -371,8 +367,8 @@ static int advance_to(struct advance *a, const struct senderkey_chain *c, uint32
 }
 
 /* Check the MAC, decrypt, take the padding off. */
-static int open_with(const uint8_t seed[PRIM_KEY], const uint8_t ad[AD_LEN],
-		     const uint8_t *msg, size_t n, size_t header, struct buf *out)
+static int open_with(const uint8_t seed[PRIM_KEY], const uint8_t ad[AD_LEN], const uint8_t *msg,
+		     size_t n, size_t header, struct buf *out)
 {
 	uint8_t mac[PRIM_MAC], *clear;
 	size_t len, text = n - TAIL - header;
@@ -396,8 +392,8 @@ end:
 	return rv;
 }
 
-int senderkeys_open(struct senderkeys *s, const struct senderkey_from *from,
-		    const void *msg, size_t n, struct buf *out)
+int senderkeys_open(struct senderkeys *s, const struct senderkey_from *from, const void *msg,
+		    size_t n, struct buf *out)
 {
 	struct senderkey_chain *c;
 	struct buf was_signed = BUF_INIT;
@@ -415,8 +411,8 @@ int senderkeys_open(struct senderkeys *s, const struct senderkey_from *from,
 		return ERR_NO_SESSION;
 	ad_of(ad, from);
 	signed_of(&was_signed, ad, m, n - SIGN_LEN);
-	genuine = sign_ok(m + n - SIGN_LEN, SIGN_GROUP_MSG, was_signed.data,
-			  was_signed.len, c->sign_pk);
+	genuine = sign_ok(m + n - SIGN_LEN, SIGN_GROUP_MSG, was_signed.data, was_signed.len,
+			  c->sign_pk);
 	buf_release(&was_signed);
 	if (!genuine || h.gepoch != from->gepoch)
 		return ERR_SIGNATURE;

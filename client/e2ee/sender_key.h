@@ -27,10 +27,10 @@
 #include "client/e2ee/primitives.h"
 
 enum {
-	SENDERKEY_MESSAGES = 1000,  /* then a new key */
-	SENDERKEY_JUMP_MAX = 2000,  /* messages that may be missing in front of one */
-	SENDERKEY_KEPT_MAX = 2000,  /* seeds of missing ones per chain, oldest out first */
-	SENDERKEY_CHAINS_MAX = 5,   /* per sending device, oldest out first */
+	SENDERKEY_MESSAGES = 1000, /* then a new key */
+	SENDERKEY_JUMP_MAX = 2000, /* messages that may be missing in front of one */
+	SENDERKEY_KEPT_MAX = 2000, /* seeds of missing ones per chain, oldest out first */
+	SENDERKEY_CHAINS_MAX = 5,  /* per sending device, oldest out first */
 	SENDERKEY_PAD = 128
 };
 #define SENDERKEY_LIFE_MS (7 * 86400000ull) /* then a new key */
@@ -46,7 +46,7 @@ struct senderkey_from {
 /* ---- the own key */
 
 struct senderkey {
-	uint32_t id;        /* random, not 0 */
+	uint32_t id;	    /* random, not 0 */
 	uint32_t iteration; /* of the next message */
 	uint8_t chain[PRIM_KEY];
 	struct sign_key sign;
@@ -69,8 +69,8 @@ bool senderkey_due(const struct senderkey *k, uint64_t now_ms);
 void senderkey_offer(const struct senderkey *k, uint64_t group, struct buf *out);
 /* Appends a message; the chain moves.  ERR_CLOSED, and nothing changed, when a new key
  * is due. */
-int senderkey_seal(struct senderkey *k, const struct senderkey_from *from,
-		   const void *content, size_t n, uint64_t now_ms, struct buf *out);
+int senderkey_seal(struct senderkey *k, const struct senderkey_from *from, const void *content,
+		   size_t n, uint64_t now_ms, struct buf *out);
 /* The row, version 1: CBOR {1 version u, 2 key id u, 3 iteration u, 4 chain b32, 5 seed
  * of the pair b32, 6 born u ms, 7 retired u 0 or 1}. */
 void senderkey_put(const struct senderkey *k, struct buf *out);
@@ -97,8 +97,7 @@ struct senderkey_offered {
 	uint32_t id, iteration;
 	uint8_t chain[PRIM_KEY], sign_pk[SIGN_PUBLIC_LEN];
 };
-int senderkey_offered(struct senderkey_offered *o, const void *p, size_t n,
-		      struct err *e);
+int senderkey_offered(struct senderkey_offered *o, const void *p, size_t n, struct err *e);
 
 void senderkeys_init(struct senderkeys *s);
 void senderkeys_release(struct senderkeys *s); /* wipes */
@@ -112,8 +111,8 @@ int senderkeys_add(struct senderkeys *s, const struct senderkey_offered *o);
  *	ERR_CHECKSUM    written by it, but not under this key
  *	ERR_REPEATED    opened before, or older than what is kept
  *	ERR_TOO_LARGE   too many are missing in front of it */
-int senderkeys_open(struct senderkeys *s, const struct senderkey_from *from,
-		    const void *msg, size_t n, struct buf *out);
+int senderkeys_open(struct senderkeys *s, const struct senderkey_from *from, const void *msg,
+		    size_t n, struct buf *out);
 /* The version of the group that a message says it was encrypted for; 0: no such message. */
 uint32_t senderkeys_gepoch(const void *msg, size_t n);
 /* The row, version 1: CBOR {1 version u, 2 [{1 key id u, 2 iteration u, 3 chain b32,

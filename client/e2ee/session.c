@@ -4,8 +4,7 @@
 
 #include <stdlib.h>
 
-static struct session *session_of(const struct handshake *h, enum suite suite,
-				  uint64_t now_ms)
+static struct session *session_of(const struct handshake *h, enum suite suite, uint64_t now_ms)
 {
 	struct session *s = xcalloc(1, sizeof *s);
 
@@ -17,8 +16,7 @@ static struct session *session_of(const struct handshake *h, enum suite suite,
 }
 
 struct session *session_begin(const struct identity *self, const struct peer *peer,
-			      const struct prekey_bundle *b, uint64_t now_ms,
-			      struct rand *rand)
+			      const struct prekey_bundle *b, uint64_t now_ms, struct rand *rand)
 {
 	struct handshake_public keys = { b->sign.key, b->has_one ? b->one.key : NULL,
 					 b->has_kem ? b->kem.key : NULL };
@@ -39,18 +37,16 @@ struct session *session_begin(const struct identity *self, const struct peer *pe
 }
 
 /* The private half of a key that the initiator named. */
-static const uint8_t *secret_of(const struct keyring *p, enum keyring_kind kind,
-				uint32_t id)
+static const uint8_t *secret_of(const struct keyring *p, enum keyring_kind kind, uint32_t id)
 {
 	const struct keyring_key *k = id ? keyring_find(p, kind, id) : NULL;
 
 	return k ? k->secret : NULL;
 }
 
-int session_answer(struct session **session, enum suite suite,
-		   const struct identity *self, const struct peer *peer,
-		   const struct keyring *keyring, const struct omemo_exchange *x,
-		   uint64_t now_ms)
+int session_answer(struct session **session, enum suite suite, const struct identity *self,
+		   const struct peer *peer, const struct keyring *keyring,
+		   const struct omemo_exchange *x, uint64_t now_ms)
 {
 	struct handshake_secret keys = { .ek = x->ek, .kem_ct = x->kem_ct };
 	uint8_t spk[PRIM_KEY];
@@ -100,11 +96,10 @@ bool session_is_with(const struct session *s, const struct peer *peer)
 	return memcmp(ad_ik(s, !s->initiator), peer->ik, PRIM_KEY) == 0;
 }
 
-enum session_kind session_seal(struct session *s, const void *in, size_t len,
-			       struct buf *out)
+enum session_kind session_seal(struct session *s, const void *in, size_t len, struct buf *out)
 {
-	struct omemo_exchange x = { s->opk_id, s->spk_id, ad_ik(s, true), s->ek, NULL, 0,
-				    s->kem_id, NULL };
+	struct omemo_exchange x = { s->opk_id, s->spk_id, ad_ik(s, true), s->ek,
+				    NULL,      0,	  s->kem_id,	  NULL };
 	struct buf sealed = BUF_INIT;
 
 	buf_u8(out, (uint8_t)s->suite);
@@ -136,8 +131,7 @@ size_t session_size_max(const struct session *s)
 void session_encode(const struct session *s, struct buf *out)
 {
 	buf_u8(out, (uint8_t)s->suite);
-	buf_u8(out, (uint8_t)((s->initiator ? INITIATOR : 0) |
-			      (s->answered ? ANSWERED : 0)));
+	buf_u8(out, (uint8_t)((s->initiator ? INITIATOR : 0) | (s->answered ? ANSWERED : 0)));
 	buf_varint(out, s->made_ms);
 	buf_varint(out, s->sent);
 	buf_put(out, s->ek, PRIM_KEY);

@@ -51,8 +51,7 @@ enum sessions_need sessions_need(const struct sessions *s, const struct identity
 	    a->suite < suite_between(self->suites, peer->suites) ||
 	    (!a->answered && older(a->made_ms, now_ms, SESSIONS_UNANSWERED_DAYS)))
 		return SESSIONS_NONE;
-	if (older(a->made_ms, now_ms, SESSIONS_RENEW_DAYS) ||
-	    a->sent >= SESSIONS_RENEW_MESSAGES)
+	if (older(a->made_ms, now_ms, SESSIONS_RENEW_DAYS) || a->sent >= SESSIONS_RENEW_MESSAGES)
 		return SESSIONS_STALE;
 	return SESSIONS_READY;
 }
@@ -72,16 +71,15 @@ static int check_bundle(const struct identity *self, const struct peer *peer,
 	return b->has_kem == (suite == SUITE_HYBRID) ? 0 : ERR_INVALID;
 }
 
-int sessions_begin(struct sessions *s, const struct identity *self,
-		   const struct peer *peer, const struct prekey_bundle *b,
-		   uint64_t now_ms, struct rand *rand, struct err *e)
+int sessions_begin(struct sessions *s, const struct identity *self, const struct peer *peer,
+		   const struct prekey_bundle *b, uint64_t now_ms, struct rand *rand, struct err *e)
 {
 	int rv = check_bundle(self, peer, b);
 	struct session *fresh = rv ? NULL : session_begin(self, peer, b, now_ms, rand);
 
 	if (!fresh)
-		return err_set(e, rv ? rv : ERR_INVALID, "prekeys of device %u: %s",
-			       peer->device, err_text(rv ? rv : ERR_INVALID));
+		return err_set(e, rv ? rv : ERR_INVALID, "prekeys of device %u: %s", peer->device,
+			       err_text(rv ? rv : ERR_INVALID));
 	add_active(s, fresh);
 	return 0;
 }
@@ -99,8 +97,8 @@ struct attempt {
 
 static int try_one(const struct session *s, const struct attempt *a)
 {
-	return ratchet_try(&s->ratchet, s->ad, handshake_ad_len(s->suite), a->in, a->len,
-			   a->out, a->out_len, &a->step->ratchet);
+	return ratchet_try(&s->ratchet, s->ad, handshake_ad_len(s->suite), a->in, a->len, a->out,
+			   a->out_len, &a->step->ratchet);
 }
 
 /* An OMEMOAuthenticatedMessage does not say which session it belongs to.  A chain that
@@ -135,9 +133,8 @@ static int try_all(const struct sessions *s, enum suite suite, const struct peer
 	return worst;
 }
 
-static int answer(enum suite suite, const struct identity *self,
-		  const struct keyring *keyring, const struct peer *peer,
-		  const struct omemo_exchange *x, uint64_t now_ms,
+static int answer(enum suite suite, const struct identity *self, const struct keyring *keyring,
+		  const struct peer *peer, const struct omemo_exchange *x, uint64_t now_ms,
 		  const struct attempt *a)
 {
 	struct sessions_step *step = a->step;
@@ -159,9 +156,9 @@ static int answer(enum suite suite, const struct identity *self,
 	return try_one(step->fresh, a);
 }
 
-static int try_exchange(const struct sessions *s, enum suite suite,
-			const struct identity *self, const struct keyring *keyring,
-			const struct peer *peer, uint64_t now_ms, struct attempt *a)
+static int try_exchange(const struct sessions *s, enum suite suite, const struct identity *self,
+			const struct keyring *keyring, const struct peer *peer, uint64_t now_ms,
+			struct attempt *a)
 {
 	struct omemo_exchange x;
 	unsigned i;
@@ -176,8 +173,8 @@ static int try_exchange(const struct sessions *s, enum suite suite,
 	for (i = 0; i < s->n; i++) { /* repeated: no new session */
 		const struct session *have = s->list[i];
 
-		if (have->suite == suite && !have->initiator &&
-		    session_is_with(have, peer) && memcmp(have->ek, x.ek, PRIM_KEY) == 0) {
+		if (have->suite == suite && !have->initiator && session_is_with(have, peer) &&
+		    memcmp(have->ek, x.ek, PRIM_KEY) == 0) {
 			a->step->at = i;
 			return try_one(have, a);
 		}
@@ -198,10 +195,9 @@ static bool wants_heartbeat(const struct ratchet *r, const struct ratchet_step *
 }
 
 int sessions_try(const struct sessions *s, const struct identity *self,
-		 const struct keyring *keyring, const struct peer *peer,
-		 enum session_kind kind, const void *in, size_t len, uint64_t now_ms,
-		 uint8_t *out, size_t *out_len, struct sessions_step *step,
-		 struct err *e)
+		 const struct keyring *keyring, const struct peer *peer, enum session_kind kind,
+		 const void *in, size_t len, uint64_t now_ms, uint8_t *out, size_t *out_len,
+		 struct sessions_step *step, struct err *e)
 {
 	struct attempt a = { NULL, 0, out, out_len, step };
 	enum suite suite = len ? *(const uint8_t *)in : 0;
@@ -233,8 +229,7 @@ int sessions_try(const struct sessions *s, const struct identity *self,
 	return 0;
 }
 
-bool sessions_take(struct sessions *s, struct keyring *keyring,
-		   struct sessions_step *step)
+bool sessions_take(struct sessions *s, struct keyring *keyring, struct sessions_step *step)
 {
 	bool fresh = step->fresh != NULL;
 

@@ -30,10 +30,10 @@
 
 enum {
 	SESSIONS_ARCHIVED = 8,
-	SESSIONS_RENEW_DAYS = 30,       /* then a new handshake, also for new KEM secrets */
+	SESSIONS_RENEW_DAYS = 30, /* then a new handshake, also for new KEM secrets */
 	SESSIONS_RENEW_MESSAGES = 10000,
-	SESSIONS_UNANSWERED_DAYS = 30,  /* an offered session sends no longer than that */
-	SESSIONS_HEARTBEAT = 53         /* messages without an answer, as in OMEMO 2 */
+	SESSIONS_UNANSWERED_DAYS = 30, /* an offered session sends no longer than that */
+	SESSIONS_HEARTBEAT = 53	       /* messages without an answer, as in OMEMO 2 */
 };
 
 struct sessions {
@@ -47,9 +47,9 @@ void sessions_encode(const struct sessions *s, struct buf *out);
 int sessions_decode(struct sessions *s, const void *in, size_t len, struct err *e);
 
 enum sessions_need {
-	SESSIONS_READY,  /* sends */
-	SESSIONS_STALE,  /* sends, but a new handshake is due: take a bundle when you can */
-	SESSIONS_NONE    /* does not send before sessions_begin() */
+	SESSIONS_READY, /* sends */
+	SESSIONS_STALE, /* sends, but a new handshake is due: take a bundle when you can */
+	SESSIONS_NONE	/* does not send before sessions_begin() */
 };
 enum sessions_need sessions_need(const struct sessions *s, const struct identity *self,
 				 const struct peer *peer, uint64_t now_ms);
@@ -59,17 +59,17 @@ enum sessions_need sessions_need(const struct sessions *s, const struct identity
  *   ERR_DOWNGRADE  not of the suite that the two must speak (suite_between)
  *   ERR_SIGNATURE  a key is not signed by the device
  *   ERR_INVALID    a key is missing or no good */
-int sessions_begin(struct sessions *s, const struct identity *self,
-		   const struct peer *peer, const struct prekey_bundle *b,
-		   uint64_t now_ms, struct rand *rand, struct err *e);
+int sessions_begin(struct sessions *s, const struct identity *self, const struct peer *peer,
+		   const struct prekey_bundle *b, uint64_t now_ms, struct rand *rand,
+		   struct err *e);
 
 /* What one received key would change; sessions_take() or sessions_drop() ends it. */
 struct sessions_step {
-	unsigned at;                   /* in list[] */
-	struct session *fresh;         /* or one that the peer has just begun */
-	struct keyring_seen handshake;  /* of it */
+	unsigned at;		       /* in list[] */
+	struct session *fresh;	       /* or one that the peer has just begun */
+	struct keyring_seen handshake; /* of it */
 	struct ratchet_step ratchet;
-	bool heartbeat;                /* to be answered by an empty message */
+	bool heartbeat; /* to be answered by an empty message */
 };
 
 /* Open the bytes of a `key`; nothing changes.  `out` has RATCHET_TEXT_MAX + 16 bytes.
@@ -83,14 +83,12 @@ struct sessions_step {
  *   ERR_TOO_LARGE   passes over too many messages
  *   ERR_CHECKSUM    does not authenticate */
 int sessions_try(const struct sessions *s, const struct identity *self,
-		 const struct keyring *keyring, const struct peer *peer,
-		 enum session_kind kind, const void *in, size_t len, uint64_t now_ms,
-		 uint8_t *out, size_t *out_len, struct sessions_step *step,
-		 struct err *e);
+		 const struct keyring *keyring, const struct peer *peer, enum session_kind kind,
+		 const void *in, size_t len, uint64_t now_ms, uint8_t *out, size_t *out_len,
+		 struct sessions_step *step, struct err *e);
 /* The session that opened it is the active one now.  True when `keyring` has changed
  * too. */
-bool sessions_take(struct sessions *s, struct keyring *keyring,
-		   struct sessions_step *step);
+bool sessions_take(struct sessions *s, struct keyring *keyring, struct sessions_step *step);
 void sessions_drop(struct sessions_step *step);
 
 #endif

@@ -10,8 +10,7 @@ enum { STEP = 64, AD_LEN = sizeof AD_LABEL + 8 };
 _Static_assert(CONTENT_TITLE_MAX / STEP * STEP + STEP + PRIM_AEAD_TAG <= GROUPCHANGE_DATA_MAX,
 	       "a sealed title fits a change");
 
-void title_seal(const uint8_t key[PRIM_KEY], uint64_t group, struct span text,
-		struct buf *out)
+void title_seal(const uint8_t key[PRIM_KEY], uint64_t group, struct span text, struct buf *out)
 {
 	static const uint8_t nonce[PRIM_AEAD_NONCE];
 	size_t padded = text.n / STEP * STEP + STEP;

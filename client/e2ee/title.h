@@ -14,8 +14,7 @@
 #include "client/e2ee/primitives.h"
 
 /* Appends at most GROUPCHANGE_DATA_MAX bytes for a text of CONTENT_TITLE_MAX. */
-void title_seal(const uint8_t key[PRIM_KEY], uint64_t group, struct span text,
-		struct buf *out);
+void title_seal(const uint8_t key[PRIM_KEY], uint64_t group, struct span text, struct buf *out);
 bool title_is(const void *sealed, size_t n, const struct span *key, uint64_t group,
 	      struct span text);
 

@@ -58,8 +58,8 @@ static void ad_of(struct ad *ad, const struct vault_place *at)
 	ad->n = (size_t)(p + 8 - ad->bytes);
 }
 
-void vault_seal(const struct vault *v, const struct vault_place *at, const void *data,
-		size_t n, struct rand *r, struct buf *out)
+void vault_seal(const struct vault *v, const struct vault_place *at, const void *data, size_t n,
+		struct rand *r, struct buf *out)
 {
 	uint8_t *p = buf_extend(out, n + VAULT_OVERHEAD);
 	struct ad ad;
@@ -69,8 +69,8 @@ void vault_seal(const struct vault *v, const struct vault_place *at, const void 
 	prim_aead_seal(p + PRIM_AEAD_NONCE, v->key, p, ad.bytes, ad.n, data, n);
 }
 
-int vault_open(const struct vault *v, const struct vault_place *at, const void *sealed,
-	       size_t n, struct buf *out)
+int vault_open(const struct vault *v, const struct vault_place *at, const void *sealed, size_t n,
+	       struct buf *out)
 {
 	const uint8_t *p = sealed;
 	struct ad ad;
@@ -87,9 +87,8 @@ int vault_open(const struct vault *v, const struct vault_place *at, const void *
 
 /* ---- the key file */
 
-int vault_key_put(const struct vault *v, const struct span *passphrase,
-		  struct passbox_cost cost, struct rand *r, struct buf *out,
-		  struct err *e)
+int vault_key_put(const struct vault *v, const struct span *passphrase, struct passbox_cost cost,
+		  struct rand *r, struct buf *out, struct err *e)
 {
 	uint8_t sum[SHA256_LEN];
 	size_t start = out->len;
@@ -101,8 +100,7 @@ int vault_key_put(const struct vault *v, const struct span *passphrase,
 		int rv;
 
 		cbor_put_head(out, CBOR_UINT, 4);
-		rv = passbox_seal(out, PURPOSE, *passphrase, cost, v->key, sizeof v->key,
-				  r, e);
+		rv = passbox_seal(out, PURPOSE, *passphrase, cost, v->key, sizeof v->key, r, e);
 		if (rv)
 			out->len = start;
 		return rv;
@@ -138,8 +136,8 @@ static int key_get(struct fields *f, uint8_t key[PRIM_KEY], const struct span *p
 	return 0;
 }
 
-int vault_key_get(struct vault **out, const void *file, size_t n,
-		  const struct span *passphrase, struct err *e)
+int vault_key_get(struct vault **out, const void *file, size_t n, const struct span *passphrase,
+		  struct err *e)
 {
 	struct cursor c = cursor_of(file, n);
 	struct fields f = fields_of(&c);

@@ -30,21 +30,20 @@ struct vault_place {
 	uint64_t version;
 };
 /* Appends n + VAULT_OVERHEAD bytes. */
-void vault_seal(const struct vault *v, const struct vault_place *at, const void *data,
-		size_t n, struct rand *r, struct buf *out);
+void vault_seal(const struct vault *v, const struct vault_place *at, const void *data, size_t n,
+		struct rand *r, struct buf *out);
 /* Appends the row's bytes (secret).  ERR_CHECKSUM: damaged, of another place or version,
  * or sealed under another key. */
-int vault_open(const struct vault *v, const struct vault_place *at, const void *sealed,
-	       size_t n, struct buf *out);
+int vault_open(const struct vault *v, const struct vault_place *at, const void *sealed, size_t n,
+	       struct buf *out);
 
 /* The key file: CBOR {1 version u 1, 2 key b32, 3 check b8} as it is, the check being the
  * start of the key's SHA-256; or {1 version u 1, 4 key_wrap.h's map} behind a passphrase.
  * Appends; without a passphrase the bytes are the secret. */
-int vault_key_put(const struct vault *v, const struct span *passphrase,
-		  struct passbox_cost cost, struct rand *r, struct buf *out,
-		  struct err *e);
+int vault_key_put(const struct vault *v, const struct span *passphrase, struct passbox_cost cost,
+		  struct rand *r, struct buf *out, struct err *e);
 /* ERR_PERM: this passphrase does not open it, or it wants one and there is none. */
-int vault_key_get(struct vault **out, const void *file, size_t n,
-		  const struct span *passphrase, struct err *e);
+int vault_key_get(struct vault **out, const void *file, size_t n, const struct span *passphrase,
+		  struct err *e);
 
 #endif

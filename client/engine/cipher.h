@@ -26,29 +26,29 @@ struct client_cipher;
 /* An encrypted record as it came.  Borrowed. */
 struct client_letter {
 	struct client_record record; /* body: the ciphertext */
-	uint64_t offset;    /* a pointer (flag 32): where the body is; 0: here */
-	uint32_t list;      /* epoch of our device list that the sender knew */
-	uint8_t kind;       /* 1 key exchange, 2 ratchet message; 0: no key for us */
+	uint64_t offset;	     /* a pointer (flag 32): where the body is; 0: here */
+	uint32_t list;		     /* epoch of our device list that the sender knew */
+	uint8_t kind;		     /* 1 key exchange, 2 ratchet message; 0: no key for us */
 	const uint8_t *key;
 	uint32_t key_len;
 };
 
 enum client_packed {
-	CLIENT_PACKED,       /* *out is filled, borrowed until the next call */
+	CLIENT_PACKED,	     /* *out is filled, borrowed until the next call */
 	CLIENT_PACK_LATER,   /* keys are missing: client_keys_ready() will come */
 	CLIENT_PACK_REFUSED, /* it must not go out; *problem says why, a constant */
 };
 
 enum client_opened {
-	CLIENT_OPENED,       /* content and sealed are filled */
-	CLIENT_OPEN_LATER,   /* kept in a row; client_open_late() will come */
-	CLIENT_OPEN_SILENT,  /* nothing for people in it, or had before */
-	CLIENT_OPEN_FAILED,  /* it cannot be read: shown as such */
+	CLIENT_OPENED,	    /* content and sealed are filled */
+	CLIENT_OPEN_LATER,  /* kept in a row; client_open_late() will come */
+	CLIENT_OPEN_SILENT, /* nothing for people in it, or had before */
+	CLIENT_OPEN_FAILED, /* it cannot be read: shown as such */
 };
 
 /* What the server has against a parcel (409, 410). */
 struct client_misfit {
-	bool own;         /* it is about the copy for our own devices */
+	bool own;	  /* it is about the copy for our own devices */
 	unsigned n_stale; /* removed devices that the parcel has keys for; else none */
 	uint32_t stale[DEVLIST_DEVICES_MAX];
 };

@@ -15,8 +15,7 @@
 
 const char *client_state_name(enum client_state st)
 {
-	static const char *const name[] = { "idle", "dial", "hello", "catchup",
-					    "live", "stopped" };
+	static const char *const name[] = { "idle", "dial", "hello", "catchup", "live", "stopped" };
 
 	return (unsigned)st < sizeof name / sizeof name[0] ? name[st] : "?";
 }
@@ -121,24 +120,25 @@ static bool entry_is_encodable(const struct client_entry *en)
 }
 
 /* Stored values go into frames unchanged, and the encoder asserts their ranges. */
-static int check_loaded_state(const struct client *c, const struct client_meta *m,
-			      struct err *e)
+static int check_loaded_state(const struct client *c, const struct client_meta *m, struct err *e)
 {
 	if (m->cursor > WIRE_U_MAX || m->lamport > WIRE_U_MAX)
-		return err_set(e, ERR_DAMAGED, "cannot load the device store: its inbox cursor "
+		return err_set(e, ERR_DAMAGED,
+			       "cannot load the device store: its inbox cursor "
 			       "or Lamport clock is out of range");
 	LIST_FOREACH(l, &c->outbox.all) {
 		const struct client_entry *en = &container_of(l, struct send, link)->e;
 
 		if (!entry_is_encodable(en))
-			return err_set(e, ERR_DAMAGED, "cannot load the device store: outbox entry "
-				       "%" PRIu64 " has a field that is out of range", en->seq);
+			return err_set(e, ERR_DAMAGED,
+				       "cannot load the device store: outbox entry "
+				       "%" PRIu64 " has a field that is out of range",
+				       en->seq);
 	}
 	return 0;
 }
 
-int client_open(struct client **out, const struct client_config *cfg,
-		struct err *e)
+int client_open(struct client **out, const struct client_config *cfg, struct err *e)
 {
 	struct client_meta m;
 	struct client *c;
@@ -147,10 +147,10 @@ int client_open(struct client **out, const struct client_config *cfg,
 
 	if (!cfg->token || !cfg->agent || strlen(cfg->agent) > 64 ||
 	    strlen(cfg->token) > CLIENT_TOKEN_MAX)
-		return err_set(e, ERR_INVALID, "a device needs a token of at most "
+		return err_set(e, ERR_INVALID,
+			       "a device needs a token of at most "
 			       "2048 bytes and an agent of at most 64");
-	if (cfg->n_gateways > CLIENT_GATEWAYS_MAX ||
-	    (cfg->n_gateways == 0 && !cfg->message_mode))
+	if (cfg->n_gateways > CLIENT_GATEWAYS_MAX || (cfg->n_gateways == 0 && !cfg->message_mode))
 		return err_set(e, ERR_INVALID, "a device needs 1 to %u gateways",
 			       CLIENT_GATEWAYS_MAX);
 	rv = gateway_urls_check(cfg->gateways, cfg->n_gateways, e);
@@ -338,8 +338,7 @@ void client_close_code(struct client *c, unsigned code)
 /* random(0, min(60 s, 0.5 s x 2^k)); retry_ms wins. */
 static uint64_t backoff_ms(struct client *c)
 {
-	uint64_t cap = (uint64_t)CLIENT_BACKOFF_MIN_MS
-		       << (c->attempt < 16 ? c->attempt : 16);
+	uint64_t cap = (uint64_t)CLIENT_BACKOFF_MIN_MS << (c->attempt < 16 ? c->attempt : 16);
 	uint64_t wait;
 
 	if (cap > CLIENT_BACKOFF_MAX_MS)
@@ -349,8 +348,7 @@ static uint64_t backoff_ms(struct client *c)
 	if (c->angry)
 		wait += CLIENT_ANGRY_MS;
 	if (c->has_retry)
-		wait = c->retry_ms < CLIENT_BACKOFF_MAX_MS ? c->retry_ms
-							   : CLIENT_BACKOFF_MAX_MS;
+		wait = c->retry_ms < CLIENT_BACKOFF_MAX_MS ? c->retry_ms : CLIENT_BACKOFF_MAX_MS;
 	c->has_retry = c->angry = false;
 	return wait;
 }
@@ -361,8 +359,7 @@ void client_on_closed(struct client *c, unsigned code)
 	char why[sizeof c->reason];
 
 	AN(c->linked);
-	if (c->state == CLIENT_LIVE &&
-	    now - c->since_us >= CLIENT_LIVE_RESET_MS * MS)
+	if (c->state == CLIENT_LIVE && now - c->since_us >= CLIENT_LIVE_RESET_MS * MS)
 		c->attempt = 0;
 	if (code && !c->code)
 		client_close_code(c, code);
@@ -410,8 +407,7 @@ static void on_goodbye(struct client *c, const struct wire *w)
 	c->drain_us = client_now(c) + CLIENT_DRAIN_MS * MS;
 	c->has_retry = wire_has(w, W_RETRY_MS);
 	c->retry_ms = wire_u(w, W_RETRY_MS);
-	snprintf(c->reason, sizeof c->reason, "goodbye %u",
-		 (unsigned)wire_u(w, W_CODE));
+	snprintf(c->reason, sizeof c->reason, "goodbye %u", (unsigned)wire_u(w, W_CODE));
 }
 
 /* Of the session, as nobody's request has the id. */
@@ -598,8 +594,7 @@ uint64_t client_deadline_us(const struct client *c)
 		return UINT64_MAX;
 	if (c->state < CLIENT_CATCHUP)
 		return c->since_us + CLIENT_DIAL_MS * MS;
-	at = c->ping_us ? c->ping_us + CLIENT_PONG_MS * MS
-			: ping_at(c);
+	at = c->ping_us ? c->ping_us + CLIENT_PONG_MS * MS : ping_at(c);
 	if (c->draining)
 		at = at_most(at, c->drain_us);
 	if (c->inbox.recv_us)
@@ -615,9 +610,10 @@ void client_tick(struct client *c)
 		return;
 	if (c->state < CLIENT_CATCHUP) {
 		if (now >= c->since_us + CLIENT_DIAL_MS * MS)
-			client_drop(c, 1000, c->state == CLIENT_HELLO ? "no welcome"
-				       : c->connected ? "no upgrade"
-						      : "no connection");
+			client_drop(c, 1000,
+				    c->state == CLIENT_HELLO ? "no welcome" :
+				    c->connected	     ? "no upgrade" :
+							       "no connection");
 		return;
 	}
 	if (c->draining && now >= c->drain_us)

@@ -20,8 +20,8 @@
 #include "client/quipu.h"
 #include "client/engine/upgrade.h"
 
-#define CLIENT_OPEN_BYTES (960u << 10)       /* on the wire; the gateway allows 1 MiB */
-#define CLIENT_MESSAGE_MAX (256u << 10)      /* from the gateway */
+#define CLIENT_OPEN_BYTES (960u << 10)	/* on the wire; the gateway allows 1 MiB */
+#define CLIENT_MESSAGE_MAX (256u << 10) /* from the gateway */
 
 _Static_assert(CLIENT_RETRY_MIN_MS < CLIENT_RETRY_MAX_MS, "backoff of sends");
 _Static_assert(CLIENT_OPEN_BYTES > 2 * CLIENT_BODY_MAX, "two sends fit");
@@ -35,26 +35,26 @@ enum send_state {
 };
 
 struct send {
-	struct list link;        /* outbox.all, in order of seq */
+	struct list link;	  /* outbox.all, in order of seq */
 	struct send *prev, *next; /* open sends to the same destination */
-	struct client_entry e;   /* body and parcel: owned */
-	size_t wire_bytes;       /* WIRE: what it counts for */
+	struct client_entry e;	  /* body and parcel: owned */
+	size_t wire_bytes;	  /* WIRE: what it counts for */
 	enum send_state st;
-	uint64_t at_us;          /* WIRE: sent; WAIT: due */
-	uint64_t id;             /* of its request on this connection */
-	uint64_t gen;            /* of its last put; durable when below c->gen */
+	uint64_t at_us; /* WIRE: sent; WAIT: due */
+	uint64_t id;	/* of its request on this connection */
+	uint64_t gen;	/* of its last put; durable when below c->gen */
 	unsigned tries, void_tries, mends;
-	bool loaded;             /* from the store: earlier tries are unknown */
-	char problem[32];        /* why it became a void */
+	bool loaded;	  /* from the store: earlier tries are unknown */
+	char problem[32]; /* why it became a void */
 };
 
 struct outbox {
 	struct list all;
 	struct map by_seq, tails; /* seq -> send; destination -> its newest */
-	size_t n, bytes;          /* bodies */
+	size_t n, bytes;	  /* bodies */
 	size_t wire_bytes;
-	uint64_t seq;             /* highest given */
-	uint64_t low_synced;      /* lowest unsettled as the store has it */
+	uint64_t seq;	     /* highest given */
+	uint64_t low_synced; /* lowest unsettled as the store has it */
 };
 
 struct fetch {
@@ -64,10 +64,10 @@ struct fetch {
 };
 
 struct inbox {
-	uint64_t cursor;   /* given to owner and store */
-	uint64_t acked;    /* told to the gateway, on this connection */
+	uint64_t cursor; /* given to owner and store */
+	uint64_t acked;	 /* told to the gateway, on this connection */
 	uint64_t end;
-	uint64_t recv_us;  /* when the ack is due; 0: nothing to acknowledge */
+	uint64_t recv_us; /* when the ack is due; 0: nothing to acknowledge */
 	uint32_t epoch, window;
 	bool known, open_start; /* the first record tells where it begins */
 	struct fetch fetch[CLIENT_FETCHES_MAX];
@@ -78,10 +78,10 @@ struct hints {
 	uint64_t watch[CLIENT_WATCH_MAX];
 	unsigned n_watch;
 	bool watch_due, front, front_due;
-	uint64_t to;            /* of the signal that waits; 0: none */
+	uint64_t to; /* of the signal that waits; 0: none */
 	char kind[33];
 	uint32_t ttl_s;
-	struct buf list;        /* of the watch frame in hand */
+	struct buf list; /* of the watch frame in hand */
 };
 
 struct client {
@@ -92,14 +92,14 @@ struct client {
 	struct err err;
 
 	/* the connection */
-	bool linked;        /* from wants_dial() to on_closed() */
+	bool linked;	    /* from wants_dial() to on_closed() */
 	bool connected, up; /* bytes may flow; messages may flow */
 	bool want_close, close_sent, closing, resuming;
 	unsigned gateway, attempt;
 	unsigned code, drop_code; /* of their close frame, of ours */
-	uint64_t dial_us;   /* IDLE: when */
-	uint64_t since_us;  /* of this state */
-	uint64_t retry_ms;  /* goodbye's; wins over the backoff */
+	uint64_t dial_us;	  /* IDLE: when */
+	uint64_t since_us;	  /* of this state */
+	uint64_t retry_ms;	  /* goodbye's; wins over the backoff */
 	bool has_retry, angry;
 
 	/* the session */
@@ -113,14 +113,14 @@ struct client {
 	struct inbox inbox;
 	struct hints hints;
 	uint64_t lamport;
-	uint64_t gen;       /* syncs of the store so far, + 1 */
-	bool dirty;         /* calls of the store that sync() has not covered */
+	uint64_t gen; /* syncs of the store so far, + 1 */
+	bool dirty;   /* calls of the store that sync() has not covered */
 
 	/* bytes */
 	struct upgrade upgrade;
 	struct ws_reader ws;
 	struct buf out, msg;
-	struct wire w;      /* the message in hand */
+	struct wire w; /* the message in hand */
 };
 
 static inline uint64_t client_now(const struct client *c)

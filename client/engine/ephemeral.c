@@ -79,8 +79,7 @@ bool hints_next(struct client *c)
 
 void hints_heard(struct client *c, const struct wire *w)
 {
-	struct client_hint hint = { .account = wire_u(w, W_FROM),
-				    .group = wire_u(w, W_GROUP) };
+	struct client_hint hint = { .account = wire_u(w, W_FROM), .group = wire_u(w, W_GROUP) };
 	struct client_event ev = { .type = CLIENT_EV_HINT, .hint = &hint };
 
 	if (w->u[W_T] == WIRE_PRESENCE) {

@@ -57,8 +57,10 @@ static bool encrypted(const struct wire *w)
 
 static bool keep_meta(struct client *c)
 {
-	struct client_meta m = { .cursor = c->inbox.cursor, .lamport = c->lamport,
-				 .seq = c->outbox.seq, .epoch = c->inbox.epoch,
+	struct client_meta m = { .cursor = c->inbox.cursor,
+				 .lamport = c->lamport,
+				 .seq = c->outbox.seq,
+				 .epoch = c->inbox.epoch,
 				 .known = c->inbox.known };
 	struct err e;
 
@@ -102,13 +104,11 @@ void inbox_on_welcome(struct client *c, const struct wire *w)
 	in->end = wire_u(w, W_N);
 	if (wire_u(w, W_WINDOW))
 		in->window = (uint32_t)w->u[W_WINDOW];
-	if (!resumed && wire_has(w, W_REASON) && why.n == 8 &&
-	    memcmp(why.p, "rollback", 8) == 0) {
+	if (!resumed && wire_has(w, W_REASON) && why.n == 8 && memcmp(why.p, "rollback", 8) == 0) {
 		client_stop(c, "rollback");
 		return;
 	}
-	if (!resumed && wire_has(w, W_REASON) && why.n == 5 &&
-	    memcmp(why.p, "ahead", 5) == 0) {
+	if (!resumed && wire_has(w, W_REASON) && why.n == 5 && memcmp(why.p, "ahead", 5) == 0) {
 		client_stop(c, "ahead");
 		return;
 	}
@@ -132,8 +132,7 @@ void inbox_on_welcome(struct client *c, const struct wire *w)
 
 /* ---- encrypted ones ------------------------------------------------------- */
 
-static void letter_of(const struct wire *w, const struct client_record *r,
-		      struct client_letter *l)
+static void letter_of(const struct wire *w, const struct client_record *r, struct client_letter *l)
 {
 	struct wire_iter it;
 	struct wire_key key;
@@ -291,8 +290,7 @@ bool inbox_next(struct client *c)
 		wire_start(w, WIRE_SYNC);
 		wire_set(w, W_ID, f->id);
 		wire_set(w, W_LIMIT, f->limit);
-		wire_set(w, f->before ? W_BEFORE : W_CURSOR,
-			 f->before ? f->before : f->cursor);
+		wire_set(w, f->before ? W_BEFORE : W_CURSOR, f->before ? f->before : f->cursor);
 		return true;
 	}
 	return false;
@@ -300,8 +298,7 @@ bool inbox_next(struct client *c)
 
 /* ---- pages ---------------------------------------------------------------- */
 
-int client_fetch(struct client *c, uint64_t cursor, uint64_t before,
-		 uint32_t limit, struct err *e)
+int client_fetch(struct client *c, uint64_t cursor, uint64_t before, uint32_t limit, struct err *e)
 {
 	struct inbox *in = &c->inbox;
 	struct fetch *f;
@@ -311,8 +308,7 @@ int client_fetch(struct client *c, uint64_t cursor, uint64_t before,
 	if (limit < 1 || limit > 500 || cursor > WIRE_U_MAX || before > WIRE_U_MAX)
 		return err_set(e, ERR_INVALID, "a page has 1 to 500 records");
 	if (in->n_fetch == CLIENT_FETCHES_MAX)
-		return err_set(e, ERR_FULL, "%u pages are being read",
-			       CLIENT_FETCHES_MAX);
+		return err_set(e, ERR_FULL, "%u pages are being read", CLIENT_FETCHES_MAX);
 	f = &in->fetch[in->n_fetch++];
 	memset(f, 0, sizeof *f);
 	f->cursor = cursor;
@@ -330,8 +326,7 @@ static bool take_fetch(struct client *c, uint64_t id)
 		if (!in->fetch[i].sent || in->fetch[i].id != id)
 			continue;
 		in->n_fetch--;
-		memmove(&in->fetch[i], &in->fetch[i + 1],
-			(in->n_fetch - i) * sizeof in->fetch[0]);
+		memmove(&in->fetch[i], &in->fetch[i + 1], (in->n_fetch - i) * sizeof in->fetch[0]);
 		return true;
 	}
 	return false;

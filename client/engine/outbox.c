@@ -50,8 +50,7 @@ void outbox_release(struct outbox *o)
 
 static struct send *first(const struct outbox *o)
 {
-	return list_empty(&o->all) ? NULL
-				   : container_of(o->all.next, struct send, link);
+	return list_empty(&o->all) ? NULL : container_of(o->all.next, struct send, link);
 }
 
 /* Lowest number that is not settled; the next one to be given when all are. */
@@ -124,28 +123,26 @@ static void drop(struct client *c, struct send *s)
 
 /* ---- composing ------------------------------------------------------------ */
 
-static int check(const struct client *c, const struct client_draft *d,
-		 struct err *e)
+static int check(const struct client *c, const struct client_draft *d, struct err *e)
 {
 	const struct outbox *o = &c->outbox;
 
 	if (d->to == 0 || d->cls < 1 || d->cls > 6)
-		return err_set(e, ERR_INVALID, "a send needs a destination and a "
+		return err_set(e, ERR_INVALID,
+			       "a send needs a destination and a "
 			       "class of 1 to 6");
 	if (d->body_len > (d->sealed ? CLIENT_SEALED_MAX : CLIENT_BODY_MAX))
-		return err_set(e, ERR_TOO_LARGE, "body of %zu bytes is over %u",
-			       d->body_len, CLIENT_BODY_MAX);
+		return err_set(e, ERR_TOO_LARGE, "body of %zu bytes is over %u", d->body_len,
+			       CLIENT_BODY_MAX);
 	AN(!d->sealed || (c->cfg.cipher && d->mid));
-	if (o->n >= CLIENT_OUTBOX_MAX ||
-	    o->bytes + d->body_len > CLIENT_OUTBOX_BYTES_MAX)
+	if (o->n >= CLIENT_OUTBOX_MAX || o->bytes + d->body_len > CLIENT_OUTBOX_BYTES_MAX)
 		return err_set(e, ERR_FULL, "%zu messages wait to be sent", o->n);
 	if (o->seq >= WIRE_U_MAX)
 		return err_set(e, ERR_FULL, "the device's numbers are used up");
 	return 0;
 }
 
-int client_send(struct client *c, const struct client_draft *d, uint64_t *seq,
-		struct err *e)
+int client_send(struct client *c, const struct client_draft *d, uint64_t *seq, struct err *e)
 {
 	struct outbox *o = &c->outbox;
 	struct client_entry en;
@@ -318,8 +315,7 @@ static void pack_ahead(struct client *c, struct send *s)
 		s = container_of(l, struct send, link);
 		if (s->e.seq - low >= CLIENT_SPAN)
 			break;
-		if (s->st == SEND_QUEUED && unpacked(s) &&
-		    (!s->prev || !unpacked(s->prev)))
+		if (s->st == SEND_QUEUED && unpacked(s) && (!s->prev || !unpacked(s->prev)))
 			pack(c, s);
 	}
 }
@@ -337,13 +333,11 @@ bool outbox_next(struct client *c)
 			return false;
 	if (!s)
 		return false;
-	n = s->e.cls == 0 ? 0 : s->e.sealed ? client_parcel_size(&s->e.parcel)
-					    : s->e.body_len;
+	n = s->e.cls == 0 ? 0 : s->e.sealed ? client_parcel_size(&s->e.parcel) : s->e.body_len;
 	if (o->wire_bytes && o->wire_bytes + n > CLIENT_OPEN_BYTES)
 		return false;
 	/* The span counts from what a crash would leave unsettled. */
-	if ((s->gen >= c->gen || s->e.seq - o->low_synced >= CLIENT_SPAN) &&
-	    !client_sync(c))
+	if ((s->gen >= c->gen || s->e.seq - o->low_synced >= CLIENT_SPAN) && !client_sync(c))
 		return false;
 	AN(s->gen < c->gen && s->e.seq - o->low_synced < CLIENT_SPAN);
 	s->st = SEND_WIRE;
@@ -370,8 +364,8 @@ void client_keys_ready(struct client *c, uint64_t to)
 /* ---- how it ends ---------------------------------------------------------- */
 
 /* For the store: with what the cipher makes of it. */
-static int keep_settled(struct client *c, const struct send *s,
-			const struct client_settled *d, struct err *e)
+static int keep_settled(struct client *c, const struct send *s, const struct client_settled *d,
+			struct err *e)
 {
 	const struct client_store_ops *store = c->cfg.store->ops;
 	struct client_cipher *x = c->cfg.cipher;
@@ -441,8 +435,7 @@ static void again_later(struct client *c, struct send *s)
 	if (ms > CLIENT_RETRY_MAX_MS)
 		ms = CLIENT_RETRY_MAX_MS;
 	leave_wire(c, s, SEND_WAIT);
-	s->at_us = client_now(c) + ms * 500 +
-		   rand_below(c->cfg.rand, ms * 500 + 1);
+	s->at_us = client_now(c) + ms * 500 + rand_below(c->cfg.rand, ms * 500 + 1);
 }
 
 /* The server knows better when it is of use, within reason. */
@@ -539,21 +532,19 @@ bool outbox_on_error(struct client *c, const struct wire *w)
 		return true;
 	wire_problem_name(w, name, sizeof name, &status);
 	if (status == 404) {
-		struct client_settled d = { .outcome = CLIENT_REFUSED,
-					    .problem = name };
+		struct client_settled d = { .outcome = CLIENT_REFUSED, .problem = name };
 
 		settle(c, s, &d);
-	} else if (strcmp(name, "seq-conflict") == 0 ||
-		   strcmp(name, "settled") == 0) {
+	} else if (strcmp(name, "seq-conflict") == 0 || strcmp(name, "settled") == 0) {
 		/* A number that was used before: our storage is older than
 		 * what we did (protocol.md 7). */
 		leave_wire(c, s, SEND_QUEUED);
 		client_stop(c, "rollback");
 	} else if (strcmp(name, "gap") == 0) {
 		gap(c, s);
-	} else if ((strcmp(name, "device-mismatch") == 0 ||
-		    strcmp(name, "device-stale") == 0 ||
-		    strcmp(name, "group-epoch") == 0) && repack(c, s, w)) {
+	} else if ((strcmp(name, "device-mismatch") == 0 || strcmp(name, "device-stale") == 0 ||
+		    strcmp(name, "group-epoch") == 0) &&
+		   repack(c, s, w)) {
 		;
 	} else if (status == 429 && is_unanswered(w)) {
 		make_void(c, s, "unanswered");
@@ -561,8 +552,7 @@ bool outbox_on_error(struct client *c, const struct wire *w)
 		again_later(c, s);
 		not_before(c, s, wire_u(w, W_RETRY_MS));
 	} else if (s->e.cls == 0) {
-		struct client_settled d = { .outcome = CLIENT_REFUSED,
-					    .problem = s->problem };
+		struct client_settled d = { .outcome = CLIENT_REFUSED, .problem = s->problem };
 
 		settle(c, s, &d);
 	} else {
@@ -606,8 +596,8 @@ uint64_t outbox_deadline(const struct client *c)
 	LIST_FOREACH(l, &c->outbox.all) {
 		const struct send *s = container_of(l, struct send, link);
 		uint64_t t = s->st == SEND_WAIT ? s->at_us :
-			     s->st == SEND_WIRE ?
-			     s->at_us + CLIENT_RESEND_MS * 1000ull : UINT64_MAX;
+			     s->st == SEND_WIRE ? s->at_us + CLIENT_RESEND_MS * 1000ull :
+						  UINT64_MAX;
 
 		if (s->e.seq - low >= CLIENT_SPAN)
 			break;
@@ -628,8 +618,7 @@ void outbox_tick(struct client *c)
 			break;
 		if (s->st == SEND_WAIT && now >= s->at_us)
 			s->st = SEND_QUEUED;
-		else if (s->st == SEND_WIRE &&
-			 now >= s->at_us + CLIENT_RESEND_MS * 1000ull)
+		else if (s->st == SEND_WIRE && now >= s->at_us + CLIENT_RESEND_MS * 1000ull)
 			leave_wire(c, s, SEND_QUEUED);
 	}
 }

@@ -14,8 +14,7 @@ void link_start(struct client *c)
 	AZ(gateway_url_parse(&u, c->gateways[c->gateway], NULL));
 	upgrade_init(&c->upgrade);
 	ws_reader_init(&c->ws, false, CLIENT_MESSAGE_MAX);
-	upgrade_request(&c->upgrade, u.authority, WIRE_SUBPROTOCOL_CBOR,
-			c->cfg.rand, &c->out);
+	upgrade_request(&c->upgrade, u.authority, WIRE_SUBPROTOCOL_CBOR, c->cfg.rand, &c->out);
 }
 
 /* Also of one that never started. */

@@ -19,8 +19,8 @@ void upgrade_release(struct upgrade *u)
 	buf_release(&u->head);
 }
 
-void upgrade_request(struct upgrade *u, const char *host, const char *protocol,
-		     struct rand *rand, struct buf *out)
+void upgrade_request(struct upgrade *u, const char *host, const char *protocol, struct rand *rand,
+		     struct buf *out)
 {
 	struct buf key = BUF_INIT;
 	uint8_t nonce[16];
@@ -112,16 +112,14 @@ static bool status_line(struct upgrade *u, struct line l)
 {
 	uint64_t status;
 
-	if (l.n < 12 || memcmp(l.p, "HTTP/1.1 ", 9) != 0 ||
-	    (l.n > 12 && l.p[12] != ' ') ||
+	if (l.n < 12 || memcmp(l.p, "HTTP/1.1 ", 9) != 0 || (l.n > 12 && l.p[12] != ' ') ||
 	    !number((struct line){ l.p + 9, 3 }, 599, &status) || status < 100)
 		return false;
 	u->status = (unsigned)status;
 	return true;
 }
 
-static int head_parse(struct upgrade *u, size_t size, const char *protocol,
-		      struct err *e)
+static int head_parse(struct upgrade *u, size_t size, const char *protocol, struct err *e)
 {
 	const char *p = (const char *)u->head.data, *end = p + size;
 	bool upgrade = false, connection = false, accept = false, proto = false;
@@ -158,15 +156,15 @@ static int head_parse(struct upgrade *u, size_t size, const char *protocol,
 		return err_set(e, ERR_UNAVAILABLE, "HTTP status %u", u->status);
 	if (!upgrade || !connection || !accept || !proto)
 		return err_set(e, ERR_PROTOCOL, "upgrade answer without %s",
-			       !upgrade ? "Upgrade" :
+			       !upgrade	   ? "Upgrade" :
 			       !connection ? "Connection" :
-			       !accept ? "the right Sec-WebSocket-Accept"
-				       : "the right Sec-WebSocket-Protocol");
+			       !accept	   ? "the right Sec-WebSocket-Accept" :
+					     "the right Sec-WebSocket-Protocol");
 	return 1;
 }
 
-int upgrade_feed(struct upgrade *u, const void *p, size_t n, size_t *used,
-		 const char *protocol, struct err *e)
+int upgrade_feed(struct upgrade *u, const void *p, size_t n, size_t *used, const char *protocol,
+		 struct err *e)
 {
 	size_t before = u->head.len, take = n, size;
 	const uint8_t *end;
@@ -178,8 +176,10 @@ int upgrade_feed(struct upgrade *u, const void *p, size_t n, size_t *used,
 	end = u->head.len ? memmem(u->head.data, u->head.len, "\r\n\r\n", 4) : NULL;
 	if (!end) {
 		if (u->head.len == UPGRADE_HEAD_MAX)
-			return err_set(e, ERR_PROTOCOL, "HTTP answer's head is over "
-				       "%u bytes", UPGRADE_HEAD_MAX);
+			return err_set(e, ERR_PROTOCOL,
+				       "HTTP answer's head is over "
+				       "%u bytes",
+				       UPGRADE_HEAD_MAX);
 		return 0;
 	}
 	size = (size_t)(end - u->head.data) + 4;
@@ -226,8 +226,10 @@ int gateway_url_parse(struct gateway_url *u, const char *text, struct err *e)
 	if (skip_prefix(&p, "wss://") || skip_prefix(&p, "https://"))
 		u->tls = true;
 	else if (!skip_prefix(&p, "ws://") && !skip_prefix(&p, "http://"))
-		return err_set(e, ERR_CONFIG, "\"%.200s\": a gateway is ws://HOST:PORT "
-			       "or wss://HOST:PORT", text);
+		return err_set(e, ERR_CONFIG,
+			       "\"%.200s\": a gateway is ws://HOST:PORT "
+			       "or wss://HOST:PORT",
+			       text);
 	end = p + strcspn(p, "/?#");
 	if (strcmp(end, "") != 0 && strcmp(end, "/") != 0)
 		return err_set(e, ERR_CONFIG, "\"%.200s\": a gateway has no path", text);
@@ -248,12 +250,10 @@ int gateway_url_parse(struct gateway_url *u, const char *text, struct err *e)
 		if (colon)
 			port = colon + 1;
 	}
-	if (!host_ok(host, n) || n >= sizeof u->host ||
-	    (size_t)(end - p) >= sizeof u->authority)
+	if (!host_ok(host, n) || n >= sizeof u->host || (size_t)(end - p) >= sizeof u->authority)
 		return err_set(e, ERR_CONFIG, "\"%.200s\": not a host", text);
 	v = u->tls ? 443 : 80;
-	if (port && (!number((struct line){ port, (size_t)(end - port) }, 65535, &v) ||
-		     v == 0))
+	if (port && (!number((struct line){ port, (size_t)(end - port) }, 65535, &v) || v == 0))
 		return err_set(e, ERR_CONFIG, "\"%.200s\": not a port", text);
 	memcpy(u->host, host, n);
 	memcpy(u->authority, p, (size_t)(end - p));

@@ -15,25 +15,25 @@
 #define UPGRADE_PATH "/v1/stream"
 
 struct upgrade {
-	char key[25];    /* base64 of 16 random bytes */
-	struct buf head; /* of an answer that has not all come */
-	unsigned status; /* HTTP's, once the status line was read */
+	char key[25];	  /* base64 of 16 random bytes */
+	struct buf head;  /* of an answer that has not all come */
+	unsigned status;  /* HTTP's, once the status line was read */
 	uint64_t retry_s; /* Retry-After in seconds; 0: none */
 };
 
 void upgrade_init(struct upgrade *u);
 void upgrade_release(struct upgrade *u);
 /* Append the request for `host` ("name:port", as it stands in the URL). */
-void upgrade_request(struct upgrade *u, const char *host, const char *protocol,
-		     struct rand *rand, struct buf *out);
+void upgrade_request(struct upgrade *u, const char *host, const char *protocol, struct rand *rand,
+		     struct buf *out);
 /* Take bytes.  1: upgraded, *used of them belonged to the answer; 0: more are
  * needed, all were taken; ERR_PROTOCOL: not an HTTP answer, or one that does not
  * fit the request; ERR_UNAVAILABLE: another status than 101 (u->status). */
-int upgrade_feed(struct upgrade *u, const void *p, size_t n, size_t *used,
-		 const char *protocol, struct err *e);
+int upgrade_feed(struct upgrade *u, const void *p, size_t n, size_t *used, const char *protocol,
+		 struct err *e);
 
 struct gateway_url {
-	char host[256];   /* without brackets */
+	char host[256];	     /* without brackets */
 	char authority[272]; /* as it stands in the URL */
 	uint16_t port;
 	bool tls;

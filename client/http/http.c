@@ -8,9 +8,8 @@
 
 void request_put(struct buf *out, const struct request *r, const char *authority)
 {
-	buf_printf(out, "%s %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n%s",
-		   r->method, r->path, authority,
-		   r->fields ? r->fields : "Accept: application/json\r\n");
+	buf_printf(out, "%s %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n%s", r->method, r->path,
+		   authority, r->fields ? r->fields : "Accept: application/json\r\n");
 	if (r->token)
 		buf_printf(out, "Authorization: Bearer %s\r\n", r->token);
 	if (r->signature)
@@ -72,8 +71,7 @@ static bool in_parts(const struct answer *a)
 	return a->part && (a->status == 200 || a->status == 206);
 }
 
-static int header(struct answer *a, const char *p, size_t n, bool *has_length,
-		  struct err *e)
+static int header(struct answer *a, const char *p, size_t n, bool *has_length, struct err *e)
 {
 	if (named(p, n, "Transfer-Encoding"))
 		return err_set(e, ERR_PROTOCOL, "an answer in chunks was not asked for");
@@ -83,8 +81,10 @@ static int header(struct answer *a, const char *p, size_t n, bool *has_length,
 		if (!number(p + 15, n - 15, &v) || (*has_length && v != a->length))
 			return err_set(e, ERR_PROTOCOL, "malformed Content-Length");
 		if (v > ANSWER_BODY_MAX && !a->bodyless && !in_parts(a))
-			return err_set(e, ERR_PROTOCOL, "an answer of %llu bytes is over "
-				       "%u", (unsigned long long)v, ANSWER_BODY_MAX);
+			return err_set(e, ERR_PROTOCOL,
+				       "an answer of %llu bytes is over "
+				       "%u",
+				       (unsigned long long)v, ANSWER_BODY_MAX);
 		a->length = v;
 		*has_length = true;
 	} else if (named(p, n, "Retry-After") && !number(p + 12, n - 12, &a->retry_s)) {
@@ -168,12 +168,13 @@ int answer_feed(struct answer *a, const void *p, size_t n, struct err *e)
 		return err_set(e, ERR_PROTOCOL, "the answer has no end");
 	buf_put(&a->in, p, n);
 	if (!a->head) {
-		end = a->in.len ? memmem(a->in.data + from, a->in.len - from, "\r\n\r\n", 4)
-				: NULL;
+		end = a->in.len ? memmem(a->in.data + from, a->in.len - from, "\r\n\r\n", 4) : NULL;
 		if (!end)
-			return a->in.len <= ANSWER_HEAD_MAX
-				       ? 0 : err_set(e, ERR_PROTOCOL, "HTTP answer's head "
-						     "is over %u bytes", ANSWER_HEAD_MAX);
+			return a->in.len <= ANSWER_HEAD_MAX ? 0 :
+							      err_set(e, ERR_PROTOCOL,
+								      "HTTP answer's head "
+								      "is over %u bytes",
+								      ANSWER_HEAD_MAX);
 		a->head = (size_t)(end - a->in.data) + 4;
 		rv = parse_head(a, e);
 		if (rv)

@@ -6,7 +6,7 @@
 #include <string.h>
 
 enum { PIECE = 256 << 10, PIECES = 4 }; /* a row holds 512 KiB */
-_Static_assert(PIECE * PIECES >= CRDT_MAX, "a document fits its rows");
+_Static_assert(PIECE *PIECES >= CRDT_MAX, "a document fits its rows");
 
 #define DAY_MS 86400000ull
 
@@ -83,10 +83,9 @@ static void add_open(struct crdt *d, const struct keyrows *rows, const struct va
 	for (i = 0; i < s.n; i++) {
 		struct buf b = BUF_INIT;
 
-		if (crypt_row_open(rows, v, CRYPT_CHANGE, s.seq[i], 0, &b) == 0 &&
-		    b.len > CRDT_TAG)
-			crdt_apply(d, b.data + CRDT_TAG, b.len - CRDT_TAG,
-				   ON_ITS_WAY + s.seq[i], 0, b.data, NULL);
+		if (crypt_row_open(rows, v, CRYPT_CHANGE, s.seq[i], 0, &b) == 0 && b.len > CRDT_TAG)
+			crdt_apply(d, b.data + CRDT_TAG, b.len - CRDT_TAG, ON_ITS_WAY + s.seq[i], 0,
+				   b.data, NULL);
 		prim_wipe_buf(&b);
 	}
 	free(s.seq);
@@ -97,8 +96,7 @@ bool shared_row(uint8_t table)
 	return table == CRYPT_SHARED || table == CRYPT_CHANGE;
 }
 
-int shared_read(struct crdt *d, const struct keyrows *rows, const struct vault *v,
-		struct err *e)
+int shared_read(struct crdt *d, const struct keyrows *rows, const struct vault *v, struct err *e)
 {
 	int rv = read_settled(d, rows, v, e);
 
@@ -179,8 +177,7 @@ void crypt_shared_merge(struct crypt *x, struct span change, const struct client
 	merge(x, change, r->lamport, r->device, r->mid, NULL);
 }
 
-void crypt_shared_heard(struct crypt *x, const struct client_record *r,
-			const struct content *c)
+void crypt_shared_heard(struct crypt *x, const struct client_record *r, const struct content *c)
 {
 	crypt_shared_merge(x, c->data, r);
 	crypt_fading_read(x, crypt_said_ms(x, r->time_ms, c->sent_ms));
@@ -319,8 +316,7 @@ static void clamp_timestamps(const struct crypt *x, struct crdt *snapshot)
 	}
 }
 
-int crypt_snapshot_take(struct crypt *x, const void *sealed, size_t n, bool *more,
-			struct err *e)
+int crypt_snapshot_take(struct crypt *x, const void *sealed, size_t n, bool *more, struct err *e)
 {
 	struct client_store *store = x->cfg.store;
 	struct buf b = BUF_INIT;
@@ -333,7 +329,8 @@ int crypt_snapshot_take(struct crypt *x, const void *sealed, size_t n, bool *mor
 	buf_reserve(&b, n);
 	rv = blob_open(key, x->cfg.account, sealed, n, &b);
 	if (rv)
-		err_set(e, rv, "what the server keeps for the devices of this account is not "
+		err_set(e, rv,
+			"what the server keeps for the devices of this account is not "
 			"theirs");
 	else
 		rv = crdt_get(&other, b.data, b.len, e);

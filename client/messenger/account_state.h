@@ -25,8 +25,7 @@ const struct crdt *crypt_shared(struct crypt *x);
 /* The snapshot for /v1/state: appends it, sealed; or merges one, and tells whether this
  * device knows more than that.  ERR_CHECKSUM, ERR_FORMAT, ERR_VERSION */
 void crypt_snapshot_put(struct crypt *x, struct buf *out);
-int crypt_snapshot_take(struct crypt *x, const void *sealed, size_t n, bool *more,
-			struct err *e);
+int crypt_snapshot_take(struct crypt *x, const void *sealed, size_t n, bool *more, struct err *e);
 /* Where there are other devices it is looked at once a day, and first when this device is
  * new. */
 bool crypt_snapshot_due(const struct crypt *x);
@@ -35,7 +34,6 @@ void crypt_snapshot_seen(struct crypt *x);
 /* For who only reads the store: is a row of this table a part of it?  Then, with all such
  * rows, the same document as crypt_shared()'s into an empty one. */
 bool shared_row(uint8_t table);
-int shared_read(struct crdt *d, const struct keyrows *rows, const struct vault *v,
-		struct err *e);
+int shared_read(struct crdt *d, const struct keyrows *rows, const struct vault *v, struct err *e);
 
 #endif

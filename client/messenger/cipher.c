@@ -79,7 +79,8 @@ static void put_keys(struct buf *b, const struct letter_to *to, unsigned n)
 	wire_make_array(b, n);
 	for (i = 0; i < n; i++) {
 		const struct wire_key key = {
-			.device = to[i].peer->device, .kind = (uint8_t)to[i].kind,
+			.device = to[i].peer->device,
+			.kind = (uint8_t)to[i].kind,
 			.bytes = { to[i].key.data, (uint32_t)to[i].key.len },
 		};
 
@@ -95,17 +96,15 @@ static int seal(struct crypt *x, struct targets *t, const struct client_entry *e
 
 	buf_clear(&x->parcel);
 	if (!rv)
-		rv = letter_seal(&x->self, t->to, t->n, plain.len ? plain.data : NULL,
-				 plain.len, crypt_now_ms(x), x->cfg.rand, &x->parcel,
-				 &failed, NULL);
+		rv = letter_seal(&x->self, t->to, t->n, plain.len ? plain.data : NULL, plain.len,
+				 crypt_now_ms(x), x->cfg.rand, &x->parcel, &failed, NULL);
 	prim_wipe_buf(&plain);
 	if (rv)
 		return rv;
 	put_keys(&x->keys, t->to, t->n_theirs);
 	put_keys(&x->own, t->to + t->n_theirs, t->n - t->n_theirs);
 	for (i = 0; i < t->n; i++) {
-		crypt_sessions_put(x, t->peer[i].account, t->peer[i].device,
-				   &t->sessions[i]);
+		crypt_sessions_put(x, t->peer[i].account, t->peer[i].device, &t->sessions[i]);
 		buf_release(&t->to[i].key);
 	}
 	return 0;
@@ -254,8 +253,9 @@ void crypt_keep_letter(struct crypt *x, const struct client_letter *l)
 static uint32_t reason_of(int rv)
 {
 	return rv == ERR_NO_SESSION ? CONTENT_NO_SESSION :
-	       rv == ERR_PREKEY ? CONTENT_NO_PREKEY :
-	       rv == ERR_CHECKSUM ? CONTENT_BAD_MAC : CONTENT_DAMAGED;
+	       rv == ERR_PREKEY	    ? CONTENT_NO_PREKEY :
+	       rv == ERR_CHECKSUM   ? CONTENT_BAD_MAC :
+				      CONTENT_DAMAGED;
 }
 
 static void renew_session(struct person *p, uint32_t device)
@@ -268,8 +268,7 @@ static void renew_session(struct person *p, uint32_t device)
 static enum client_opened unreadable(struct crypt *x, const struct client_letter *l,
 				     struct person *p, int rv)
 {
-	struct todo t = { .what = TODO_RETRY, .account = l->record.from,
-			  .reason = reason_of(rv) };
+	struct todo t = { .what = TODO_RETRY, .account = l->record.from, .reason = reason_of(rv) };
 
 	x->counts.unreadable++;
 	if (l->record.cls != 1 && l->record.cls != 3 && l->record.cls != 4)
@@ -338,16 +337,15 @@ static bool housekeeping(struct crypt *x, struct person *p, const struct client_
 
 /* Does the content say what the envelope says?  An own copy names whom it was sent to,
  * which the envelope does not. */
-static bool fits(const struct crypt *x, const struct client_letter *l,
-		 const struct content *c)
+static bool fits(const struct crypt *x, const struct client_letter *l, const struct content *c)
 {
 	if (l->record.from == x->cfg.account)
 		return memcmp(c->mid, l->record.mid, 16) == 0;
 	return content_fits(c, x->cfg.account, l->record.mid);
 }
 
-static enum client_opened judge(struct crypt *x, struct person *p,
-				const struct client_letter *l, struct buf *content)
+static enum client_opened judge(struct crypt *x, struct person *p, const struct client_letter *l,
+				struct buf *content)
 {
 	struct content c;
 	int rv = content_decode(&c, content->data, content->len, NULL);
@@ -365,9 +363,8 @@ static enum client_opened judge(struct crypt *x, struct person *p,
 }
 
 static enum client_opened open_from(struct crypt *x, struct person *p,
-				    const struct devlist_device *d,
-				    const struct client_letter *l, struct buf *content,
-				    struct buf *sealed)
+				    const struct devlist_device *d, const struct client_letter *l,
+				    struct buf *content, struct buf *sealed)
 {
 	const struct client_record *r = &l->record;
 	struct letter_opened o;
@@ -380,8 +377,8 @@ static enum client_opened open_from(struct crypt *x, struct person *p,
 	crypt_peer(&peer, p->account, d);
 	if (crypt_sessions_get(x, p->account, d->device, &s))
 		sessions_init(&s);
-	rv = letter_open(&x->self, &x->keyring, &peer, &s, (enum session_kind)l->kind,
-			 l->key, l->key_len, r->body, r->body_len, crypt_now_ms(x), &o, &e);
+	rv = letter_open(&x->self, &x->keyring, &peer, &s, (enum session_kind)l->kind, l->key,
+			 l->key_len, r->body, r->body_len, crypt_now_ms(x), &o, &e);
 	if (rv) {
 		sessions_release(&s);
 		if (rv != ERR_REPEATED)
@@ -570,5 +567,8 @@ static void on_settled(struct client_cipher *c, const struct client_settled *d)
 }
 
 const struct client_cipher_ops crypt_ops = {
-	.pack = on_pack, .outdated = on_outdated, .open = on_open, .settled = on_settled,
+	.pack = on_pack,
+	.outdated = on_outdated,
+	.open = on_open,
+	.settled = on_settled,
 };

@@ -83,9 +83,9 @@ int crypt_take_list(struct crypt *x, struct person *p, const void *bytes, size_t
 	struct err e;
 	enum devlist_step step;
 
-	if (devlist_decode(&l, bytes, n, &e) || devlist_verify(&l, &e) ||
-	    l.account != p->account) {
-		crypt_tell(x, CRYPT_EV_ALARM, p->account, "a device list that its account "
+	if (devlist_decode(&l, bytes, n, &e) || devlist_verify(&l, &e) || l.account != p->account) {
+		crypt_tell(x, CRYPT_EV_ALARM, p->account,
+			   "a device list that its account "
 			   "did not sign");
 		return ERR_SIGNATURE;
 	}
@@ -125,7 +125,8 @@ int crypt_take_list(struct crypt *x, struct person *p, const void *bytes, size_t
 	case DEVLIST_NEXT:
 		taken(x, p, &l);
 		if (p->account == x->cfg.account && x->primary)
-			crypt_tell(x, CRYPT_EV_ALARM, p->account, "a device list of your own "
+			crypt_tell(x, CRYPT_EV_ALARM, p->account,
+				   "a device list of your own "
 				   "account that this device did not make: somebody else has "
 				   "its identity key");
 		else
@@ -155,8 +156,7 @@ int crypt_take_list(struct crypt *x, struct person *p, const void *bytes, size_t
 
 unsigned crypt_bit(const struct person *p, uint32_t device)
 {
-	const struct devlist_device *d = p->has_list ? devlist_device(&p->list, device)
-						     : NULL;
+	const struct devlist_device *d = p->has_list ? devlist_device(&p->list, device) : NULL;
 
 	return d ? 1u << (d - p->list.devices) : 0;
 }
@@ -185,8 +185,7 @@ void crypt_peer(struct peer *out, uint64_t account, const struct devlist_device 
 
 /* ---- sessions ------------------------------------------------------------- */
 
-int crypt_sessions_get(const struct crypt *x, uint64_t account, uint32_t device,
-		       struct sessions *s)
+int crypt_sessions_get(const struct crypt *x, uint64_t account, uint32_t device, struct sessions *s)
 {
 	struct buf b = BUF_INIT;
 	int rv = crypt_row_get(x, CRYPT_SESSIONS, account, device, &b);
@@ -255,7 +254,8 @@ int crypt_accept(struct crypt *x, uint64_t account, bool verified, struct err *e
 	struct person *p = crypt_find(x, account);
 
 	if (!p || !p->has_list)
-		return err_set(e, ERR_NOT_FOUND, "the identity of that account was never "
+		return err_set(e, ERR_NOT_FOUND,
+			       "the identity of that account was never "
 			       "seen");
 	p->flags = (uint8_t)((p->flags & PERSON_UNPROVEN) | (verified ? PERSON_VERIFIED : 0));
 	crypt_keep_person(x, p);

@@ -51,14 +51,14 @@ int directory_body(const void *json, size_t n, struct buf *body)
 	return good ? 0 : ERR_FORMAT;
 }
 
-int directory_change(const void *json, size_t n,
-		     void (*item)(void *arg, const void *p, size_t n), void *arg)
+int directory_change(const void *json, size_t n, void (*item)(void *arg, const void *p, size_t n),
+		     void *arg)
 {
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
 	const json_t *v = json_object_get(o, "change");
 	struct buf b = BUF_INIT;
-	bool good = json_is_string(v) && base64url_get(&b, json_string_value(v),
-						       json_string_length(v));
+	bool good = json_is_string(v) &&
+		    base64url_get(&b, json_string_value(v), json_string_length(v));
 
 	if (good)
 		item(arg, b.data, b.len);
@@ -93,26 +93,24 @@ static int each(const char *json, size_t n, const char *name,
 	return rv;
 }
 
-int directory_lists(const char *json, size_t n,
-		    void (*item)(void *arg, const void *p, size_t n), void *arg)
+int directory_lists(const char *json, size_t n, void (*item)(void *arg, const void *p, size_t n),
+		    void *arg)
 {
 	return each(json, n, "lists", item, arg);
 }
 
 static bool bytes_of(const json_t *v, struct buf *out)
 {
-	return json_is_string(v) &&
-	       base64url_get(out, json_string_value(v), json_string_length(v));
+	return json_is_string(v) && base64url_get(out, json_string_value(v), json_string_length(v));
 }
 
-int directory_last_change(const char *json, size_t n, uint32_t *epoch,
-			  uint8_t hash[SHA256_LEN])
+int directory_last_change(const char *json, size_t n, uint32_t *epoch, uint8_t hash[SHA256_LEN])
 {
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
 	json_int_t number = json_integer_value(json_object_get(o, "gepoch"));
 	struct buf b = BUF_INIT;
-	bool good = number > 0 && number < UINT32_MAX &&
-		    bytes_of(json_object_get(o, "hash"), &b) && b.len == SHA256_LEN;
+	bool good = number > 0 && number < UINT32_MAX && bytes_of(json_object_get(o, "hash"), &b) &&
+		    b.len == SHA256_LEN;
 
 	if (good) {
 		*epoch = (uint32_t)number;
@@ -132,8 +130,8 @@ int directory_search(const char *json, size_t n, struct directory_search *s)
 		    bytes_of(json_object_get(o, "key"), &key) && key.len == sizeof s->key &&
 		    bytes_of(json_object_get(o, "proof"), &s->proof) &&
 		    (json_array_size(lists) == 0 ||
-		     (json_array_size(lists) == 1 &&
-		      bytes_of(json_array_get(lists, 0), &s->list) && s->list.len));
+		     (json_array_size(lists) == 1 && bytes_of(json_array_get(lists, 0), &s->list) &&
+		      s->list.len));
 
 	if (good) {
 		buf_put(&s->head, json_string_value(head), json_string_length(head));
@@ -176,14 +174,14 @@ void directory_search_release(struct directory_search *s)
 	buf_release(&s->list);
 }
 
-int directory_changes(const char *json, size_t n,
-		      void (*item)(void *arg, const void *p, size_t n), void *arg)
+int directory_changes(const char *json, size_t n, void (*item)(void *arg, const void *p, size_t n),
+		      void *arg)
 {
 	return each(json, n, "changes", item, arg);
 }
 
-int directory_bundles(const char *json, size_t n,
-		      void (*item)(void *arg, const void *p, size_t n), void *arg)
+int directory_bundles(const char *json, size_t n, void (*item)(void *arg, const void *p, size_t n),
+		      void *arg)
 {
 	return each(json, n, "bundles", item, arg);
 }
@@ -196,8 +194,7 @@ static bool number_of(const json_t *v, uint32_t *out)
 	return i > 0 && i <= UINT32_MAX;
 }
 
-int directory_empty(const char *json, size_t n, uint32_t *epoch, uint32_t *devices,
-		    unsigned *count)
+int directory_empty(const char *json, size_t n, uint32_t *epoch, uint32_t *devices, unsigned *count)
 {
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL), *v;
 	const json_t *list = json_object_get(o, "empty");
@@ -216,9 +213,9 @@ int directory_count(const char *json, size_t n, unsigned *one_time, unsigned *ke
 {
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
 	const json_t *a = json_object_get(o, "onetime"), *b = json_object_get(o, "kem");
-	bool good = json_is_integer(a) && json_is_integer(b) &&
-		    json_integer_value(a) >= 0 && json_integer_value(a) < 100000 &&
-		    json_integer_value(b) >= 0 && json_integer_value(b) < 100000;
+	bool good = json_is_integer(a) && json_is_integer(b) && json_integer_value(a) >= 0 &&
+		    json_integer_value(a) < 100000 && json_integer_value(b) >= 0 &&
+		    json_integer_value(b) < 100000;
 
 	if (good) {
 		*one_time = (unsigned)json_integer_value(a);

@@ -135,8 +135,7 @@ void crypt_fade(struct crypt *x)
 		const struct fading *f = &x->fading.of[i];
 
 		if (is_over(f, now)) {
-			store->ops->forget(store, f->sent ? 0 : f->id, f->sent ? f->id : 0,
-					   NULL);
+			store->ops->forget(store, f->sent ? 0 : f->id, f->sent ? f->id : 0, NULL);
 			crypt_row_put(x, CRYPT_FADING, f->id, f->sent, NULL, 0);
 			if (++gone % STEP_MAX == 0) {
 				store->ops->commit(store, NULL);
@@ -226,8 +225,8 @@ void crypt_fading_sent(struct crypt *x, uint64_t to, uint64_t seq, const struct 
 
 void crypt_fading_settled(struct crypt *x, const struct client_settled *d)
 {
-	uint64_t at = d->outcome == CLIENT_ACKED
-			      ? crypt_said_ms(x, d->time_ms, d->composed_ms) : crypt_now_ms(x);
+	uint64_t at = d->outcome == CLIENT_ACKED ? crypt_said_ms(x, d->time_ms, d->composed_ms) :
+						   crypt_now_ms(x);
 	size_t i;
 
 	for (i = 0; i < x->fading.n; i++) {
@@ -268,8 +267,7 @@ static void came(struct crypt *x, const struct client_record *r, const struct co
 
 static void timer_heard(struct crypt *x, const struct client_record *r, const struct content *c);
 
-void crypt_fading_opened(struct crypt *x, const struct client_record *r,
-			 const struct buf *content)
+void crypt_fading_opened(struct crypt *x, const struct client_record *r, const struct buf *content)
 {
 	struct content *c;
 

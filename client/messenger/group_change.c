@@ -187,8 +187,7 @@ enum call room_wish_due(struct crypt *x, struct room *r)
 	const char *problem = NULL;
 	bool so = !r->wish->misled && is_so(x, r);
 	/* By somebody else: it would end. */
-	bool theirs = !so && r->wish->first &&
-		      !prim_is_zero(r->state.link, sizeof r->state.link);
+	bool theirs = !so && r->wish->first && !prim_is_zero(r->state.link, sizeof r->state.link);
 
 	bool join = r->wish->change.action == GROUPCHANGE_JOIN;
 	bool inside = groupstate_standing(&r->state, x->cfg.account) != GROUP_NOBODY;
@@ -206,8 +205,7 @@ enum call room_wish_due(struct crypt *x, struct room *r)
 	if (r->wish->change.action == GROUPCHANGE_CREATE)
 		snprintf(x->path, sizeof x->path, "/v1/groups");
 	else
-		snprintf(x->path, sizeof x->path, "/v1/groups/%016" PRIx64 "/changes",
-			 r->group);
+		snprintf(x->path, sizeof x->path, "/v1/groups/%016" PRIx64 "/changes", r->group);
 	return CALL_CHANGE;
 }
 
@@ -217,8 +215,8 @@ enum call room_wish_due(struct crypt *x, struct room *r)
 static const char *problem_of(const char *body, size_t n)
 {
 	static const char *const known[] = {
-		"not-member", "role", "no-target", "member", "group-full", "exists", "link",
-		"unknown-recipient", /* no such account, or it blocks us */
+		"not-member", "role", "no-target",	   "member", "group-full",
+		"exists",     "link", "unknown-recipient", /* no such account, or it blocks us */
 	};
 	char type[40];
 	size_t i;
@@ -245,8 +243,7 @@ static bool go_again(struct room *r, const char *problem, const char *body, size
 	return true;
 }
 
-void room_wish_answer(struct crypt *x, struct room *r, unsigned status, const char *body,
-		      size_t n)
+void room_wish_answer(struct crypt *x, struct room *r, unsigned status, const char *body, size_t n)
 {
 	const char *problem = problem_of(body, n);
 	bool join = r->wish->change.action == GROUPCHANGE_JOIN;
@@ -259,8 +256,8 @@ void room_wish_answer(struct crypt *x, struct room *r, unsigned status, const ch
 	} else if (status != 409 || r->tries++ >= CRYPT_TRIES_MAX ||
 		   !go_again(r, problem, body, n)) {
 		/* To who is no member, and has no good link, there is no such group. */
-		room_wish_ends(x, r, join && status == 404 ? group_verdict_name(GROUP_NO_LINK)
-							   : problem);
+		room_wish_ends(x, r,
+			       join && status == 404 ? group_verdict_name(GROUP_NO_LINK) : problem);
 	}
 }
 

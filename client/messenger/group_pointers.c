@@ -46,8 +46,7 @@ bool room_body_due(struct crypt *x, const struct room *r)
 	return true;
 }
 
-void room_body_answer(struct crypt *x, struct room *r, unsigned status, const char *json,
-		      size_t n)
+void room_body_answer(struct crypt *x, struct room *r, unsigned status, const char *json, size_t n)
 {
 	struct pointers *p = &r->pointers;
 	uint64_t letter = p->of[p->next++].n;

@@ -135,8 +135,7 @@ static bool ends_reading(const struct groupchange *c)
 static const uint8_t *key_of(const struct room *r, const struct person *p, uint32_t device)
 {
 	uint32_t from = (uint32_t)(uintptr_t)map_get(&r->lists, p->account);
-	const struct devlist_device *d = p->has_list ? devlist_device(&p->list, device)
-						     : NULL;
+	const struct devlist_device *d = p->has_list ? devlist_device(&p->list, device) : NULL;
 
 	return d ? d->identity : crypt_past_device(p, device, from);
 }
@@ -196,8 +195,7 @@ static void other_devices(struct crypt *x, struct room *r, const struct groupcha
 
 static void tell_change(struct crypt *x, const struct groupchange *c)
 {
-	const struct crypt_event ev = { .type = CRYPT_EV_CHANGE, .account = c->group,
-					.change = c };
+	const struct crypt_event ev = { .type = CRYPT_EV_CHANGE, .account = c->group, .change = c };
 
 	if (x->cfg.event)
 		x->cfg.event(x->cfg.arg, &ev);
@@ -275,7 +273,8 @@ static void give_up(struct crypt *x, struct room *r)
 		load_state(x, r);
 		r->unvouched = false;
 	}
-	crypt_tell(x, CRYPT_EV_ALARM, r->group, "a change of the group that no member's "
+	crypt_tell(x, CRYPT_EV_ALARM, r->group,
+		   "a change of the group that no member's "
 		   "device can have made");
 	if (r->wish)
 		room_wish_ends(x, r, "group-history");
@@ -320,8 +319,8 @@ static void on_change(void *arg, const void *p, size_t n)
 		a->step = take_change(a->x, a->r, p, n);
 }
 
-static void answer_changes(struct crypt *x, struct room *r, unsigned status,
-			   const char *body, size_t n)
+static void answer_changes(struct crypt *x, struct room *r, unsigned status, const char *body,
+			   size_t n)
 {
 	struct changes a = { .x = x, .r = r, .step = STEP_DONE };
 
@@ -359,8 +358,8 @@ void room_wish_made(struct crypt *x, struct room *r)
 		room_want_changes(r);
 }
 
-void room_answer(struct crypt *x, enum call call, struct room *r, unsigned status,
-		 const char *body, size_t n)
+void room_answer(struct crypt *x, enum call call, struct room *r, unsigned status, const char *body,
+		 size_t n)
 {
 	r->retry_us = 0;
 	if (call == CALL_BODY) {

@@ -26,9 +26,8 @@
 
 static struct keylog_head *known(const struct crypt *x, uint64_t account)
 {
-	return x->log.shards ? map_get(&x->log.heads,
-				       1 + keylog_shard(account, x->log.shards))
-			     : NULL;
+	return x->log.shards ? map_get(&x->log.heads, 1 + keylog_shard(account, x->log.shards)) :
+			       NULL;
 }
 
 /* Of the day on which the own account was last looked at. */
@@ -143,8 +142,7 @@ void crypt_log_path(const struct crypt *x, uint64_t account, char *path, size_t 
 	if (x->log.none)
 		snprintf(path, size, "/v1/keys/%016" PRIx64, account);
 	else
-		snprintf(path, size,
-			 "/v1/transparency/search?account=%016" PRIx64 "&from=%" PRIu64,
+		snprintf(path, size, "/v1/transparency/search?account=%016" PRIx64 "&from=%" PRIu64,
 			 account, h ? h->size : 0);
 }
 
@@ -158,15 +156,14 @@ static int open_head(const struct crypt *x, const struct directory_search *s,
 
 	MAP_FOREACH(slot, &x->log.heads)
 		any = slot->val;
-	if (!rv && any && (head->shards != any->shards ||
-			   memcmp(head->cluster, any->cluster, sizeof any->cluster)))
-		rv = err_set(e, ERR_SIGNATURE,
-			     "the server shows the key log of another cluster");
+	if (!rv && any &&
+	    (head->shards != any->shards ||
+	     memcmp(head->cluster, any->cluster, sizeof any->cluster)))
+		rv = err_set(e, ERR_SIGNATURE, "the server shows the key log of another cluster");
 	return rv;
 }
 
-static int judge(struct crypt *x, uint64_t account, const struct directory_search *s,
-		 struct err *e)
+static int judge(struct crypt *x, uint64_t account, const struct directory_search *s, struct err *e)
 {
 	static const uint8_t erased[SHA256_LEN];
 	struct keylog_proof proof;
@@ -184,8 +181,7 @@ static int judge(struct crypt *x, uint64_t account, const struct directory_searc
 	if (s->list.len)
 		sha256(s->list.data, s->list.len, hash);
 	if (memcmp(hash, leaf.epoch ? leaf.list : erased, sizeof hash))
-		return err_set(e, ERR_SIGNATURE,
-			       "the device list is not the one in the key log");
+		return err_set(e, ERR_SIGNATURE, "the device list is not the one in the key log");
 	if (!x->log.shards)
 		memcpy(x->log.key, s->key, sizeof x->log.key);
 	pin(x, &head);
@@ -259,9 +255,10 @@ static void compared(struct crypt *x, struct person *p, bool one)
 {
 	p->want_growth = false;
 	if (!one)
-		unproven(x, p, x->log.none
-			 ? "the server shows them a key log, and says here that it has none"
-			 : "the server shows them another key log than this device");
+		unproven(x, p,
+			 x->log.none ?
+				 "the server shows them a key log, and says here that it has none" :
+				 "the server shows them another key log than this device");
 	/* Who has caught up waits for this too. */
 	crypt_tell(x, CRYPT_EV_OPENED, p->account, NULL);
 }
@@ -300,19 +297,16 @@ bool crypt_log_due(struct crypt *x, struct person *p)
 	return false;
 }
 
-void crypt_log_growth_path(const struct crypt *x, const struct person *p, char *path,
-			   size_t size)
+void crypt_log_growth_path(const struct crypt *x, const struct person *p, char *path, size_t size)
 {
 	const struct keylog_head *h = known(x, x->cfg.account);
 	bool newer = p->heard_size > h->size;
 
-	snprintf(path, size,
-		 "/v1/transparency/consistency?shard=%u&from=%" PRIu64 "&to=%" PRIu64,
+	snprintf(path, size, "/v1/transparency/consistency?shard=%u&from=%" PRIu64 "&to=%" PRIu64,
 		 h->shard, newer ? h->size : p->heard_size, newer ? p->heard_size : h->size);
 }
 
-void crypt_log_grown(struct crypt *x, struct person *p, unsigned status, const char *body,
-		     size_t n)
+void crypt_log_grown(struct crypt *x, struct person *p, unsigned status, const char *body, size_t n)
 {
 	const struct keylog_head *h = known(x, x->cfg.account);
 	tlog_hash hashes[TLOG_PROOF_MAX];
@@ -325,11 +319,9 @@ void crypt_log_grown(struct crypt *x, struct person *p, unsigned status, const c
 	} else if (status == 404 || directory_growth(body, n, hashes, &count)) {
 		one = false;
 	} else if (p->heard_size > h->size) {
-		one = tlog_extends(h->size, h->root, p->heard_size, p->heard_root, hashes,
-				   count);
+		one = tlog_extends(h->size, h->root, p->heard_size, p->heard_root, hashes, count);
 	} else {
-		one = tlog_extends(p->heard_size, p->heard_root, h->size, h->root, hashes,
-				   count);
+		one = tlog_extends(p->heard_size, p->heard_root, h->size, h->root, hashes, count);
 	}
 	compared(x, p, one);
 }

@@ -10,16 +10,15 @@
 
 /* ---- rows ----------------------------------------------------------------- */
 
-static struct vault_place place(uint8_t key[12], enum crypt_table t, uint64_t id,
-				uint32_t sub)
+static struct vault_place place(uint8_t key[12], enum crypt_table t, uint64_t id, uint32_t sub)
 {
 	put_be64(key, id);
 	put_be32(key + 8, sub);
 	return (struct vault_place){ .table = t, .row = span_of(key, 12) };
 }
 
-int crypt_row_put(struct crypt *x, enum crypt_table t, uint64_t id, uint32_t sub,
-		  const void *p, size_t n)
+int crypt_row_put(struct crypt *x, enum crypt_table t, uint64_t id, uint32_t sub, const void *p,
+		  size_t n)
 {
 	struct client_row row = { .table = (uint8_t)t, .id = id, .sub = sub };
 	struct buf sealed = BUF_INIT;
@@ -40,8 +39,8 @@ int crypt_row_put(struct crypt *x, enum crypt_table t, uint64_t id, uint32_t sub
 	return rv;
 }
 
-static int decrypt_row(const struct vault *v, const struct client_row *row,
-		       enum crypt_table table, struct buf *out)
+static int decrypt_row(const struct vault *v, const struct client_row *row, enum crypt_table table,
+		       struct buf *out)
 {
 	struct vault_place at;
 	uint8_t key[12];
@@ -67,8 +66,7 @@ int crypt_row_get(const struct crypt *x, enum crypt_table t, uint64_t id, uint32
 	return crypt_row_open(&x->rows, x->cfg.vault, t, id, sub, out);
 }
 
-int crypt_read_group(const struct vault *v, const struct client_row *row,
-		     struct groupstate *s)
+int crypt_read_group(const struct vault *v, const struct client_row *row, struct groupstate *s)
 {
 	struct buf b = BUF_INIT;
 	int rv = decrypt_row(v, row, CRYPT_ROOM, &b);
@@ -79,8 +77,7 @@ int crypt_read_group(const struct vault *v, const struct client_row *row,
 	return rv;
 }
 
-int crypt_read_identity(const struct vault *v, const struct client_row *row,
-			struct identity *id)
+int crypt_read_identity(const struct vault *v, const struct client_row *row, struct identity *id)
 {
 	struct buf b = BUF_INIT;
 	int rv = decrypt_row(v, row, CRYPT_IDENTITY, &b);
@@ -113,8 +110,7 @@ int crypt_unseal(const struct vault *v, const uint8_t mid[16], const void *seale
 	return vault_open(v, &at, sealed, n, content);
 }
 
-void crypt_tell(struct crypt *x, enum crypt_event_type type, uint64_t account,
-		const char *why)
+void crypt_tell(struct crypt *x, enum crypt_event_type type, uint64_t account, const char *why)
 {
 	const struct crypt_event ev = { .type = type, .account = account, .why = why };
 
@@ -249,8 +245,7 @@ static int put_in_outbox(struct crypt *x, uint64_t to, uint8_t cls, uint32_t ttl
 			 const uint8_t mid[16], const void *p, size_t n, uint64_t *seq,
 			 struct err *e)
 {
-	struct client_draft d = { .to = to, .cls = cls, .ttl = ttl, .sealed = true,
-				  .mid = mid };
+	struct client_draft d = { .to = to, .cls = cls, .ttl = ttl, .sealed = true, .mid = mid };
 	struct buf sealed = BUF_INIT;
 	int rv;
 
@@ -262,8 +257,8 @@ static int put_in_outbox(struct crypt *x, uint64_t to, uint8_t cls, uint32_t ttl
 	return rv;
 }
 
-int crypt_send_part(struct crypt *x, uint64_t to, struct content *c, uint32_t ttl,
-		    uint64_t *seq, struct err *e)
+int crypt_send_part(struct crypt *x, uint64_t to, struct content *c, uint32_t ttl, uint64_t *seq,
+		    struct err *e)
 {
 	struct buf b = BUF_INIT;
 	int rv;
@@ -280,16 +275,16 @@ int crypt_send_part(struct crypt *x, uint64_t to, struct content *c, uint32_t tt
 		rv = err_set(e, ERR_TOO_LARGE, "a content of %zu bytes is over %u", b.len,
 			     CLIENT_BODY_MAX - 256);
 	if (!rv)
-		rv = put_in_outbox(x, to, (uint8_t)content_class(c->kind), ttl, c->mid,
-				   b.data, b.len, seq, e);
+		rv = put_in_outbox(x, to, (uint8_t)content_class(c->kind), ttl, c->mid, b.data,
+				   b.len, seq, e);
 	if (!rv)
 		crypt_fading_sent(x, to, *seq, c);
 	prim_wipe_buf(&b);
 	return rv;
 }
 
-int crypt_send(struct crypt *x, uint64_t to, struct content *c, uint32_t ttl,
-	       uint64_t *seq, struct err *e)
+int crypt_send(struct crypt *x, uint64_t to, struct content *c, uint32_t ttl, uint64_t *seq,
+	       struct err *e)
 {
 	struct client_store *store = x->cfg.store;
 	int rv, done;
@@ -355,8 +350,7 @@ static void send_again(struct crypt *x, const struct todo *t)
 
 	if (x->cfg.sent && x->cfg.sent(x->cfg.arg, t->mid, t->account, &sealed, &cls) &&
 	    crypt_unseal(x->cfg.vault, t->mid, sealed.data, sealed.len, &plain) == 0 &&
-	    content_decode(&c, plain.data, plain.len, NULL) == 0 &&
-	    c.conversation == t->account) {
+	    content_decode(&c, plain.data, plain.len, NULL) == 0 && c.conversation == t->account) {
 		if (!c.resent)
 			memcpy(c.resend, c.mid, sizeof c.resend);
 		c.resent = true;

@@ -32,28 +32,28 @@
 #include "client/e2ee/vault.h"
 #include "client/quipu.h"
 
-#define CRYPT_RESETS_MAX 10       /* new sessions forced by one account, a day */
-#define CRYPT_RETRY_MIN_MS 500    /* the directory did not answer: again after this, */
-#define CRYPT_RETRY_MAX_MS 30000  /* doubled each time */
-#define CRYPT_TRIES_MAX 20        /* then what waits for it is refused */
+#define CRYPT_RESETS_MAX 10	 /* new sessions forced by one account, a day */
+#define CRYPT_RETRY_MIN_MS 500	 /* the directory did not answer: again after this, */
+#define CRYPT_RETRY_MAX_MS 30000 /* doubled each time */
+#define CRYPT_TRIES_MAX 20	 /* then what waits for it is refused */
 
 struct crypt;
 
 enum crypt_event_type {
-	CRYPT_EV_NEW,       /* first sight of an account's identity: pinned */
-	CRYPT_EV_DEVICES,   /* it has other devices now */
+	CRYPT_EV_NEW,	  /* first sight of an account's identity: pinned */
+	CRYPT_EV_DEVICES, /* it has other devices now */
 	/* Its identity is another: registered anew, or somebody is in between.  Compare
 	 * safety numbers. */
 	CRYPT_EV_IDENTITY,
-	CRYPT_EV_ALARM,     /* the server showed a list that cannot be: `why` */
-	CRYPT_EV_READY,     /* own list and keys are published */
+	CRYPT_EV_ALARM, /* the server showed a list that cannot be: `why` */
+	CRYPT_EV_READY, /* own list and keys are published */
 	/* The account has a device list, and this device is not on it: it is to be linked. */
 	CRYPT_EV_UNLISTED,
 	/* The directory has answered for an account, with or without a list. */
 	CRYPT_EV_LOOKED_UP,
-	CRYPT_EV_OPENED,    /* no letter waits for its sender's list any more */
-	CRYPT_EV_UNREADABLE, /* a message could not be read: `why`; it is asked for again */
-	CRYPT_EV_GROUP,     /* `account` is a group: our change of it was made, */
+	CRYPT_EV_OPENED,	/* no letter waits for its sender's list any more */
+	CRYPT_EV_UNREADABLE,	/* a message could not be read: `why`; it is asked for again */
+	CRYPT_EV_GROUP,		/* `account` is a group: our change of it was made, */
 	CRYPT_EV_GROUP_REFUSED, /* or not: `why`, a problem's name */
 	/* `account` is a group that we are in, or were: `change` was judged, whoever made it. */
 	CRYPT_EV_CHANGE,
@@ -96,12 +96,12 @@ void crypt_attach(struct crypt *x, struct client *c);
 
 /* Fill in conversation, mid and time, and put it into the outbox.  `c->mid` may be given
  * (not zeros).  The errors of content_encode() and client_send(). */
-int crypt_send(struct crypt *x, uint64_t to, struct content *c, uint32_t ttl,
-	       uint64_t *seq, struct err *e);
+int crypt_send(struct crypt *x, uint64_t to, struct content *c, uint32_t ttl, uint64_t *seq,
+	       struct err *e);
 
 /* What a linked device was given by one that makes the account's lists. */
 struct crypt_grant {
-	const void *list;       /* signed, and this device is on it */
+	const void *list; /* signed, and this device is on it */
 	size_t list_len;
 	const uint8_t *state_key; /* 32 bytes */
 };
@@ -112,14 +112,13 @@ int crypt_adopt(const struct crypt_config *cfg, const struct identity *id,
 		const struct crypt_grant *g, struct err *e);
 /* Signed by the device's auth key, for POST /v1/tokens/refresh (docs/protocol.md): the
  * present secret, and the SHA-256 of the next one. */
-void crypt_sign_refresh(const struct crypt *x, const uint8_t present[32],
-			const uint8_t next[32], uint8_t signature[64]);
+void crypt_sign_refresh(const struct crypt *x, const uint8_t present[32], const uint8_t next[32],
+			uint8_t signature[64]);
 /* Returns this device's keys, for request.signer. Valid until crypt_free(). */
 const struct identity *crypt_identity(const struct crypt *x);
 /* Decodes the same keys from a row of a store that is only being read. The caller wipes *id.
  * Returns 0, ERR_NOT_FOUND if the row holds something else, or a decryption or format error. */
-int crypt_read_identity(const struct vault *v, const struct client_row *row,
-			struct identity *id);
+int crypt_read_identity(const struct vault *v, const struct client_row *row, struct identity *id);
 
 /* A sealed body of the history, of an entry or a record; appends (secret). */
 int crypt_unseal(const struct vault *v, const uint8_t mid[16], const void *sealed, size_t n,
@@ -131,8 +130,7 @@ int crypt_unseal(const struct vault *v, const uint8_t mid[16], const void *seale
  * until then; the caller adds the token. */
 bool crypt_wants(struct crypt *x, struct request *r);
 /* status 0: nobody answered. */
-void crypt_answer(struct crypt *x, unsigned status, const char *body, size_t n,
-		  uint64_t retry_s);
+void crypt_answer(struct crypt *x, unsigned status, const char *body, size_t n, uint64_t retry_s);
 /* Once in each turn of the owner's loop, outside of the engine's calls and events: what
  * is owed to others goes into the outbox.  True: something did. */
 bool crypt_turn(struct crypt *x);
@@ -171,7 +169,7 @@ struct crypt_wish {
 	unsigned n;
 	enum group_standing role;
 	uint32_t number;
-	uint32_t keep;    /* rules: these bits stay what they are; `number` has none of them */
+	uint32_t keep;	  /* rules: these bits stay what they are; `number` has none of them */
 	struct span data; /* create, title: client/e2ee/title.h */
 	/* link: with a new random seed; NULL: the group is to have none.  join: what one was
 	 * given. */
@@ -195,20 +193,23 @@ void crypt_group_changed(struct crypt *x, uint64_t group, const void *change, si
 const struct groupstate *crypt_group(const struct crypt *x, uint64_t group);
 /* The same for who only reads the store, out of a row.  ERR_NOT_FOUND: it is of something
  * else. */
-int crypt_read_group(const struct vault *v, const struct client_row *row,
-		     struct groupstate *s);
+int crypt_read_group(const struct vault *v, const struct client_row *row, struct groupstate *s);
 
 /* ---- people --------------------------------------------------------------- */
 
 struct crypt_person {
-	bool known;             /* a list was seen and pinned */
-	bool verified;          /* their safety number was compared */
-	bool changed;           /* another identity since; not accepted yet */
-	bool unproven;          /* the server did not prove the list that it showed last */
+	bool known;    /* a list was seen and pinned */
+	bool verified; /* their safety number was compared */
+	bool changed;  /* another identity since; not accepted yet */
+	bool unproven; /* the server did not prove the list that it showed last */
 	uint8_t aik[32];
 	uint32_t epoch;
 	unsigned devices;
-	struct { uint32_t device; uint8_t ik[32]; bool primary; } device[6];
+	struct {
+		uint32_t device;
+		uint8_t ik[32];
+		bool primary;
+	} device[6];
 };
 /* Also of the own account. */
 void crypt_person(const struct crypt *x, uint64_t account, struct crypt_person *p);
@@ -229,7 +230,7 @@ int crypt_has_keys(const struct crypt *x, uint64_t account);
 size_t crypt_waiting(const struct crypt *x);
 /* The server says that our devices or prekeys are others than we think (class 7). */
 void crypt_refresh(struct crypt *x);
-bool crypt_ready(const struct crypt *x); /* all own keys are published */
+bool crypt_ready(const struct crypt *x);    /* all own keys are published */
 bool crypt_unlisted(const struct crypt *x); /* see CRYPT_EV_UNLISTED */
 const struct crypt_counts *crypt_counts(const struct crypt *x);
 

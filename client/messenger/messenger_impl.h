@@ -26,27 +26,27 @@
 /* Tables of the key store.  The row's id and sub: */
 enum crypt_table {
 	CRYPT_IDENTITY = 1, /* 0, 0: identity.h */
-	CRYPT_ACCOUNT,      /* 0, 0: seed of the account identity; primary devices only */
-	CRYPT_KEYRING,      /* 0, 0: keyring.h */
-	CRYPT_SESSIONS,     /* account, device: client/e2ee/session_set.h */
+	CRYPT_ACCOUNT,	    /* 0, 0: seed of the account identity; primary devices only */
+	CRYPT_KEYRING,	    /* 0, 0: keyring.h */
+	CRYPT_SESSIONS,	    /* account, device: client/e2ee/session_set.h */
 	/* account, 0: u8 version 1, u8 flags, u32 day and u8 number of resets, the device
 	 * list (base/proto/devlist.h) */
 	CRYPT_PERSON,
-	CRYPT_LETTER,       /* n, 0: a record that waits for its sender's list */
-	CRYPT_PUBLISHED,    /* 0, 0: u32 epoch of the own list that the server has */
-	CRYPT_STATE_KEY,    /* 0, 0 */
-	CRYPT_ROOM,         /* group, 0: its state (base/proto/group_rules.h) */
-	CRYPT_SENDER_KEY,   /* group, 0: our key of it, 1 to 3: those before (client/e2ee/key_distribution.h) */
-	CRYPT_SENDER_KEYS,  /* hash of group and account, device: client/e2ee/sender_key.h */
-	CRYPT_ROOM_LISTS,   /* group, 0: which lists were in force (groups.c);
+	CRYPT_LETTER,	 /* n, 0: a record that waits for its sender's list */
+	CRYPT_PUBLISHED, /* 0, 0: u32 epoch of the own list that the server has */
+	CRYPT_STATE_KEY, /* 0, 0 */
+	CRYPT_ROOM,	 /* group, 0: its state (base/proto/group_rules.h) */
+	CRYPT_SENDER_KEY, /* group, 0: our key of it, 1 to 3: those before (client/e2ee/key_distribution.h) */
+	CRYPT_SENDER_KEYS, /* hash of group and account, device: client/e2ee/sender_key.h */
+	CRYPT_ROOM_LISTS,  /* group, 0: which lists were in force (groups.c);
 			       group, 1: room.readable_from */
-	CRYPT_LOG,          /* shard, 0: what is pinned of its key log (key_log.c) */
-	CRYPT_SHIPMENT,     /* id, 0: a message that waits for its files (client/transfer/upload.h) */
-	CRYPT_INVITATION,   /* group, 0: the one that we made or came by (invitation.h) */
+	CRYPT_LOG,	   /* shard, 0: what is pinned of its key log (key_log.c) */
+	CRYPT_SHIPMENT,	  /* id, 0: a message that waits for its files (client/transfer/upload.h) */
+	CRYPT_INVITATION, /* group, 0: the one that we made or came by (invitation.h) */
 	/* 0, 0 to 3: pieces of the shared document (e2ee/crdt.h); 1, 0: u64 day on which its
 	 * snapshot was last looked at */
 	CRYPT_SHARED,
-	CRYPT_CHANGE,       /* seq, 0: mid 16, then the change of it that this send tells */
+	CRYPT_CHANGE, /* seq, 0: mid 16, then the change of it that this send tells */
 	/* n of a record, 0, or seq of a send, 1: a message that vanishes (expiry.c) */
 	CRYPT_FADING,
 	CRYPT_CONTENT = 64, /* seals of bodies; no rows */
@@ -64,22 +64,22 @@ struct person {
 	uint8_t resets;
 	/* of this run */
 	bool want_list, want_keys; /* the directory is to be asked */
-	bool absent;               /* it said that there is no list */
-	bool barren;               /* a listed device has no prekeys to give */
-	bool refused;              /* UNPROVEN: who wrote was told; the next one asks anew */
+	bool absent;		   /* it said that there is no list */
+	bool barren;		   /* a listed device has no prekeys to give */
+	bool refused;		   /* UNPROVEN: who wrote was told; the next one asks anew */
 	/* What it says of our log, in a message; to be proved to be a part of ours, or ours a
 	 * part of that. */
 	bool want_growth;
 	uint64_t heard_day, heard_size;
 	tlog_hash heard_root;
-	unsigned renew;            /* bit i: list.devices[i] is to get a new session */
+	unsigned renew; /* bit i: list.devices[i] is to get a new session */
 	/* Likewise: it was removed, and the account has signed no list without it yet.  By
 	 * the server's word alone, which can keep a message from a device anyway. */
 	unsigned gone;
 	uint64_t retry_us;
 	unsigned tries;
-	uint8_t token[8];          /* names a take, for its repetition */
-	struct past *past;         /* removed_devices.c; NULL: nobody asked */
+	uint8_t token[8];  /* names a take, for its repetition */
+	struct past *past; /* removed_devices.c; NULL: nobody asked */
 	bool want_past;
 };
 
@@ -93,64 +93,72 @@ struct todo {
 #define CRYPT_TODO_MAX 256 /* what is beyond is asked for by the next message */
 
 enum call {
-	CALL_NONE, CALL_LIST, CALL_TAKE, CALL_PUT_LIST, CALL_PUT_KEYS, CALL_COUNT,
-	CALL_CHANGES, CALL_CHANGE, /* of groups */
-	CALL_BODY, CALL_PAST, CALL_GROWTH
+	CALL_NONE,
+	CALL_LIST,
+	CALL_TAKE,
+	CALL_PUT_LIST,
+	CALL_PUT_KEYS,
+	CALL_COUNT,
+	CALL_CHANGES,
+	CALL_CHANGE, /* of groups */
+	CALL_BODY,
+	CALL_PAST,
+	CALL_GROWTH
 };
 
 struct crypt_logs {
-	uint32_t shards;           /* of the cluster; 0: no log was seen yet */
+	uint32_t shards;	      /* of the cluster; 0: no log was seen yet */
 	uint8_t key[SIGN_PUBLIC_LEN]; /* signs all heads */
-	struct map heads;          /* 1 + shard -> struct keylog_head, the newest seen */
-	bool none;                 /* of this run: the server has no log */
-	uint64_t watched_day;      /* the own account was last looked at, since 1970 */
+	struct map heads;	      /* 1 + shard -> struct keylog_head, the newest seen */
+	bool none;		      /* of this run: the server has no log */
+	uint64_t watched_day;	      /* the own account was last looked at, since 1970 */
 };
 
 struct fading {
-	uint64_t id;               /* n; seq, when: */
-	bool sent, open;           /* by this device; and it is not settled yet */
+	uint64_t id;	 /* n; seq, when: */
+	bool sent, open; /* by this device; and it is not settled yet */
 	/* Of an edit or a reaction: that which it is about has. */
 	uint64_t conversation, author, lamport;
-	uint64_t end_ms;           /* 0: its time has not begun */
+	uint64_t end_ms; /* 0: its time has not begun */
 	uint32_t timer_s;
 	uint8_t mid[16];
 };
 struct fadings {
 	struct fading *of;
 	size_t n, cap;
-	uint64_t next_ms;          /* the first end; UINT64_MAX: none */
+	uint64_t next_ms; /* the first end; UINT64_MAX: none */
 };
 
 struct crypt {
 	struct client_cipher cipher; /* first */
 	struct crypt_config cfg;
 	struct client *client;
-	struct keyrows rows;            /* as in the store: sealed */
+	struct keyrows rows; /* as in the store: sealed */
 	struct identity self;
-	struct sign_key aik;         /* of a primary device */
+	struct sign_key aik; /* of a primary device */
 	bool primary;
 	struct keyring keyring;
-	struct map people;           /* account -> struct person */
-	struct map rooms;            /* group -> struct room (groups.h) */
+	struct map people; /* account -> struct person */
+	struct map rooms;  /* group -> struct room (groups.h) */
 	struct crypt_logs log;
-	struct crdt shared;          /* as told by what is settled */
-	struct crdt shared_now;      /* with what is on its way; see shared_stale */
+	struct crdt shared;	/* as told by what is settled */
+	struct crdt shared_now; /* with what is on its way; see shared_stale */
 	bool shared_stale;
 	struct fadings fading;
-	uint32_t published;          /* epoch of the own list there */
+	uint32_t published; /* epoch of the own list there */
 	bool counted, ready;
-	bool succeeding;             /* our list is to follow those of devices that are gone */
-	bool unlisted;               /* this device is not on the account's list */
-	bool publish_due;            /* own keys may be unknown to the server */
-	bool late;                   /* a letter is opened that has waited */
-	uint64_t tend_us;            /* when own keys are next looked after */
+	bool succeeding;  /* our list is to follow those of devices that are gone */
+	bool unlisted;	  /* this device is not on the account's list */
+	bool publish_due; /* own keys may be unknown to the server */
+	bool late;	  /* a letter is opened that has waited */
+	uint64_t tend_us; /* when own keys are next looked after */
 	struct keyring_left left;
 
 	/* the call that runs */
 	enum call call;
 	uint64_t call_account;
-	uint32_t call_last;          /* CALL_PUT_KEYS: id; CALL_PUT_LIST: epoch */
-	unsigned call_devices;       /* CALL_TAKE: of whom, bits as in person.gone */
+	uint32_t call_last;    /* CALL_PUT_KEYS: id; CALL_PUT_LIST: epoch */
+	unsigned call_devices; /* CALL_TAKE: of whom, bits as in person.gone */
 	char path[96], key[40];
 	struct buf body;
 	uint64_t own_retry_us;
@@ -159,24 +167,23 @@ struct crypt {
 	struct buf parcel, keys, own; /* what pack() lent */
 	struct todo todo[CRYPT_TODO_MAX];
 	unsigned n_todo;
-	size_t waiting;              /* rows of letters */
+	size_t waiting; /* rows of letters */
 	struct crypt_counts counts;
 };
 
 /* messenger.c */
-int crypt_row_put(struct crypt *x, enum crypt_table t, uint64_t id, uint32_t sub,
-		  const void *p, size_t n);
+int crypt_row_put(struct crypt *x, enum crypt_table t, uint64_t id, uint32_t sub, const void *p,
+		  size_t n);
 /* crypt_send() between the store's begin() and commit(). */
-int crypt_send_part(struct crypt *x, uint64_t to, struct content *c, uint32_t ttl,
-		    uint64_t *seq, struct err *e);
+int crypt_send_part(struct crypt *x, uint64_t to, struct content *c, uint32_t ttl, uint64_t *seq,
+		    struct err *e);
 /* The row's bytes, appended (secret).  ERR_NOT_FOUND, ERR_CHECKSUM */
 int crypt_row_get(const struct crypt *x, enum crypt_table t, uint64_t id, uint32_t sub,
 		  struct buf *out);
 /* The same of rows that are somewhere else. */
 int crypt_row_open(const struct keyrows *rows, const struct vault *v, enum crypt_table t,
 		   uint64_t id, uint32_t sub, struct buf *out);
-void crypt_tell(struct crypt *x, enum crypt_event_type type, uint64_t account,
-		const char *why);
+void crypt_tell(struct crypt *x, enum crypt_event_type type, uint64_t account, const char *why);
 void crypt_seal_content(struct crypt *x, const uint8_t mid[16], const void *p, size_t n,
 			struct buf *out);
 void crypt_owe(struct crypt *x, const struct todo *t);
@@ -236,8 +243,7 @@ void crypt_log_watch(struct crypt *x);
 void crypt_log_tell(const struct crypt *x, uint64_t to, struct content *c);
 void crypt_log_heard(struct crypt *x, struct person *p, const struct content *c);
 bool crypt_log_due(struct crypt *x, struct person *p);
-void crypt_log_growth_path(const struct crypt *x, const struct person *p, char *path,
-			   size_t size);
+void crypt_log_growth_path(const struct crypt *x, const struct person *p, char *path, size_t size);
 void crypt_log_grown(struct crypt *x, struct person *p, unsigned status, const char *body,
 		     size_t n);
 
@@ -245,8 +251,7 @@ void crypt_log_grown(struct crypt *x, struct person *p, unsigned status, const c
 int crypt_shared_load(struct crypt *x, struct err *e);
 void crypt_shared_free(struct crypt *x);
 /* The change that a message tells, in the same step as its record. */
-void crypt_shared_heard(struct crypt *x, const struct client_record *r,
-			const struct content *c);
+void crypt_shared_heard(struct crypt *x, const struct client_record *r, const struct content *c);
 void crypt_shared_settled(struct crypt *x, const struct client_settled *d);
 /* A message, and a row with the change that it tells. */
 int crypt_send_change(struct crypt *x, uint64_t to, struct content *c, struct span change,
@@ -259,8 +264,7 @@ void crypt_fading_free(struct crypt *x);
 /* In the step in which it is sent, settled, or came. */
 void crypt_fading_sent(struct crypt *x, uint64_t to, uint64_t seq, const struct content *c);
 void crypt_fading_settled(struct crypt *x, const struct client_settled *d);
-void crypt_fading_opened(struct crypt *x, const struct client_record *r,
-			 const struct buf *content);
+void crypt_fading_opened(struct crypt *x, const struct client_record *r, const struct buf *content);
 /* Read markers may be others now, since that time. */
 void crypt_fading_read(struct crypt *x, uint64_t at_ms);
 /* What is over by now is forgotten. */

@@ -114,8 +114,8 @@ int crypt_adopt(const struct crypt_config *cfg, const struct identity *id,
 	return rv;
 }
 
-void crypt_sign_refresh(const struct crypt *x, const uint8_t present[32],
-			const uint8_t next[32], uint8_t signature[64])
+void crypt_sign_refresh(const struct crypt *x, const uint8_t present[32], const uint8_t next[32],
+			uint8_t signature[64])
 {
 	struct buf b = BUF_INIT;
 
@@ -148,8 +148,7 @@ int crypt_load_own(struct crypt *x, struct err *e)
 	else
 		err_set(e, rv, "the key store is sealed with another key than this one");
 	prim_wipe_buf(&b);
-	if (!rv && crypt_row_get(x, CRYPT_ACCOUNT, 0, 0, &b) == 0 &&
-	    b.len == SIGN_SEED_LEN) {
+	if (!rv && crypt_row_get(x, CRYPT_ACCOUNT, 0, 0, &b) == 0 && b.len == SIGN_SEED_LEN) {
 		sign_key_from_seed(&x->aik, b.data);
 		x->primary = true;
 	}
@@ -248,7 +247,8 @@ int crypt_unlist_device(struct crypt *x, uint32_t device, struct err *e)
 	struct devlist l = me->list;
 
 	if (!x->primary || !me->has_list || device == x->cfg.device)
-		return err_set(e, ERR_PERM, "this device cannot take that one off the account's "
+		return err_set(e, ERR_PERM,
+			       "this device cannot take that one off the account's "
 			       "list");
 	if (!devlist_device(&l, device))
 		return 0;

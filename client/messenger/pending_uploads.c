@@ -25,8 +25,8 @@ static void on_row(void *arg, const struct client_row *r)
 	prim_wipe_buf(&b);
 }
 
-void crypt_ship_each(const struct crypt *x,
-		     void (*each)(void *arg, uint64_t id, struct buf *bytes), void *arg)
+void crypt_ship_each(const struct crypt *x, void (*each)(void *arg, uint64_t id, struct buf *bytes),
+		     void *arg)
 {
 	struct each e = { x, each, arg };
 
@@ -43,7 +43,8 @@ static int check(const struct shipment *s, struct err *e)
 	shipment_content(c, s);
 	rv = content_encode(c, &b, e);
 	if (!rv && b.len > CLIENT_BODY_MAX - 256 - LOG_HEAD)
-		rv = err_set(e, ERR_TOO_LARGE, "text and previews together are too long for "
+		rv = err_set(e, ERR_TOO_LARGE,
+			     "text and previews together are too long for "
 			     "one message");
 	prim_wipe_buf(&b);
 	free(c);

@@ -13,8 +13,8 @@
 #define PAST_DEVICES_MAX 256 /* as many have left; then a later one is unknown */
 
 struct past {
-	bool whole;             /* it leads to the pinned list */
-	uint32_t next;          /* epoch of the list that is to come */
+	bool whole;		  /* it leads to the pinned list */
+	uint32_t next;		  /* epoch of the list that is to come */
 	uint8_t hash[SHA256_LEN]; /* of the one before */
 	unsigned n;
 	struct {
@@ -87,10 +87,9 @@ bool crypt_past_take(struct person *p, const void *bytes, size_t n)
 		return true; /* newer than the pinned one: it has its own way */
 	/* Its signature says no more than the hash: whoever signed the newest list vouches
 	 * for all before it. */
-	if (devlist_decode(&l, bytes, n, NULL) || l.account != p->account ||
-	    l.epoch != a->next || memcmp(l.previous, a->hash, sizeof a->hash) != 0 ||
-	    (l.epoch == p->list.epoch &&
-	     memcmp(l.hash, p->list.hash, sizeof l.hash) != 0)) {
+	if (devlist_decode(&l, bytes, n, NULL) || l.account != p->account || l.epoch != a->next ||
+	    memcmp(l.previous, a->hash, sizeof a->hash) != 0 ||
+	    (l.epoch == p->list.epoch && memcmp(l.hash, p->list.hash, sizeof l.hash) != 0)) {
 		p->want_past = false;
 		return false;
 	}

@@ -86,8 +86,7 @@ static enum call due_of(struct crypt *x, struct person *p)
 		/* A letter of theirs brought the session meanwhile: who waits may go. */
 		p->want_keys = false;
 		if (x->client)
-			client_keys_ready(x->client, p->account == x->cfg.account
-							     ? 0 : p->account);
+			client_keys_ready(x->client, p->account == x->cfg.account ? 0 : p->account);
 		return CALL_NONE;
 	}
 	buf_clear(&x->body);
@@ -165,8 +164,8 @@ static enum call own_due(struct crypt *x)
 
 bool crypt_wants(struct crypt *x, struct request *r)
 {
-	static const char *const method[] = { "", "GET", "POST", "PUT", "PUT", "GET",
-					      "GET", "POST", "GET", "GET", "GET" };
+	static const char *const method[] = { "",    "GET",  "POST", "PUT", "PUT", "GET",
+					      "GET", "POST", "GET",  "GET", "GET" };
 
 	if (x->call != CALL_NONE)
 		return false;
@@ -218,12 +217,10 @@ bool crypt_wants(struct crypt *x, struct request *r)
 		break;
 	case CALL_PAST:
 		snprintf(x->path, sizeof x->path, "/v1/keys/%016" PRIx64 "?from=%u",
-			 x->call_account,
-			 crypt_past_next(crypt_find(x, x->call_account)));
+			 x->call_account, crypt_past_next(crypt_find(x, x->call_account)));
 		break;
 	case CALL_GROWTH:
-		crypt_log_growth_path(x, crypt_find(x, x->call_account), x->path,
-				      sizeof x->path);
+		crypt_log_growth_path(x, crypt_find(x, x->call_account), x->path, sizeof x->path);
 		break;
 	case CALL_TAKE: {
 		struct person *p = crypt_find(x, x->call_account);
@@ -232,8 +229,7 @@ bool crypt_wants(struct crypt *x, struct request *r)
 			rand_fill(x->cfg.rand, p->token, sizeof p->token);
 		snprintf(x->key, sizeof x->key, "%016" PRIx64, get_be64(p->token));
 		r->idempotency_key = x->key;
-		snprintf(x->path, sizeof x->path, "/v1/keys/%016" PRIx64 "/take",
-			 x->call_account);
+		snprintf(x->path, sizeof x->path, "/v1/keys/%016" PRIx64 "/take", x->call_account);
 		break;
 	}
 	default:
@@ -282,8 +278,7 @@ static void on_bundle(void *arg, const void *bytes, size_t n)
 		crypt_peer(&peer, a->p->account, d);
 		if (crypt_sessions_get(x, a->p->account, d->device, &s))
 			sessions_init(&s);
-		if (sessions_begin(&s, &x->self, &peer, b, crypt_now_ms(x), x->cfg.rand,
-				   &e) == 0) {
+		if (sessions_begin(&s, &x->self, &peer, b, crypt_now_ms(x), x->cfg.rand, &e) == 0) {
 			crypt_sessions_put(x, a->p->account, d->device, &s);
 			a->p->renew &= ~crypt_bit(a->p, b->device);
 			a->n++;
@@ -323,8 +318,8 @@ static void later(struct crypt *x, struct person *p, unsigned status, uint64_t r
 	go_on(x, p);
 }
 
-static void answer_list(struct crypt *x, struct person *p, unsigned status,
-			const char *body, size_t n)
+static void answer_list(struct crypt *x, struct person *p, unsigned status, const char *body,
+			size_t n)
 {
 	struct answered a = { .x = x, .p = p };
 
@@ -353,7 +348,8 @@ static void on_past(void *arg, const void *bytes, size_t n)
 	a->n++;
 	if (a->rv == 0 && !crypt_past_take(a->p, bytes, n)) {
 		a->rv = ERR_SIGNATURE;
-		crypt_tell(a->x, CRYPT_EV_ALARM, a->p->account, "older device lists that are "
+		crypt_tell(a->x, CRYPT_EV_ALARM, a->p->account,
+			   "older device lists that are "
 			   "not of its history");
 	}
 }
@@ -407,8 +403,8 @@ static void answer_take(struct crypt *x, struct person *p, const char *body, siz
 	later(x, p, 409, 0);
 }
 
-static void answer_own(struct crypt *x, enum call call, unsigned status, const char *body,
-		       size_t n, uint64_t retry_s)
+static void answer_own(struct crypt *x, enum call call, unsigned status, const char *body, size_t n,
+		       uint64_t retry_s)
 {
 	struct person *me = crypt_meet(x, x->cfg.account);
 
@@ -462,8 +458,7 @@ static void answer_room(struct crypt *x, enum call call, unsigned status, const 
 	}
 }
 
-void crypt_answer(struct crypt *x, unsigned status, const char *body, size_t n,
-		  uint64_t retry_s)
+void crypt_answer(struct crypt *x, unsigned status, const char *body, size_t n, uint64_t retry_s)
 {
 	struct person *p = crypt_find(x, x->call_account);
 	enum call call = x->call;

@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-#define OLD_KEYS 3 /* rows of those before the present one */
+#define OLD_KEYS 3		       /* rows of those before the present one */
 #define OLD_KEYS_MS (37 * 86400000ull) /* a week in use, and 30 days at the server */
 
 /* ---- rows ----------------------------------------------------------------- */
@@ -70,8 +70,8 @@ static uint64_t row_of(uint64_t group, uint64_t account)
 	return get_be64(hash);
 }
 
-static void load_theirs(const struct crypt *x, uint64_t group, uint64_t account,
-			uint32_t device, struct senderkeys *s)
+static void load_theirs(const struct crypt *x, uint64_t group, uint64_t account, uint32_t device,
+			struct senderkeys *s)
 {
 	struct buf b = BUF_INIT;
 
@@ -238,8 +238,8 @@ static enum client_packed may_send(struct crypt *x, struct room *r, uint8_t cls,
 	*problem = NULL;
 	if (r->broken)
 		*problem = "group-history";
-	else if (r->absent || (r->state.epoch && groupstate_standing(&r->state,
-			       x->cfg.account) == GROUP_NOBODY))
+	else if (r->absent ||
+		 (r->state.epoch && groupstate_standing(&r->state, x->cfg.account) == GROUP_NOBODY))
 		*problem = "not-member";
 	else if (cls == 1 && r->state.epoch && !groupstate_may_send(&r->state, x->cfg.account))
 		*problem = "role";
@@ -255,8 +255,10 @@ enum client_packed room_pack(struct crypt *x, const struct client_entry *e,
 			     struct client_parcel *out, const char **problem)
 {
 	struct room *r = room_meet(x, e->to);
-	struct senderkey_from from = { .group = e->to, .gepoch = r->state.epoch,
-				       .account = x->cfg.account, .device = x->cfg.device };
+	struct senderkey_from from = { .group = e->to,
+				       .gepoch = r->state.epoch,
+				       .account = x->cfg.account,
+				       .device = x->cfg.device };
 	enum client_packed how = may_send(x, r, e->cls, problem);
 	struct buf plain = BUF_INIT;
 	int rv;
@@ -298,14 +300,14 @@ static bool ask_is_due(const struct crypt *x, const struct room *r)
 
 static void ask_later(const struct crypt *x, struct room *r)
 {
-	r->ask_us = r->asks == KEY_ASKS_MAX
-			    ? 0 : clock_us(x->cfg.clock) + (KEY_DELAY_US << 6 * r->asks);
+	r->ask_us = r->asks == KEY_ASKS_MAX ?
+			    0 :
+			    clock_us(x->cfg.clock) + (KEY_DELAY_US << 6 * r->asks);
 }
 
 /* ---- opening -------------------------------------------------------------- */
 
-void room_take_key(struct crypt *x, uint64_t account, uint32_t device,
-		   const struct span *data)
+void room_take_key(struct crypt *x, uint64_t account, uint32_t device, const struct span *data)
 {
 	struct senderkey_offered o;
 	struct senderkeys s;
@@ -330,17 +332,16 @@ static bool for_devices(uint8_t cls)
 	return cls == 4 || cls == 6;
 }
 
-static enum client_opened judge(struct crypt *x, const struct client_letter *l,
-				struct buf *content, struct buf *sealed)
+static enum client_opened judge(struct crypt *x, const struct client_letter *l, struct buf *content,
+				struct buf *sealed)
 {
 	struct content c;
 	int rv = content_decode(&c, content->data, content->len, NULL);
 
 	if (for_devices(l->record.cls) ||
-	    (rv != ERR_VERSION &&
-	     (rv || !content_fits(&c, l->record.group, l->record.mid) ||
-	      content_class(c.kind) != l->record.cls || c.kind == CONTENT_RETRY ||
-	      c.kind == CONTENT_RESET))) {
+	    (rv != ERR_VERSION && (rv || !content_fits(&c, l->record.group, l->record.mid) ||
+				   content_class(c.kind) != l->record.cls ||
+				   c.kind == CONTENT_RETRY || c.kind == CONTENT_RESET))) {
 		x->counts.misfits++;
 		prim_wipe_buf(content);
 		return CLIENT_OPEN_SILENT;
@@ -365,12 +366,13 @@ static bool too_late(const struct crypt *x, const struct client_letter *l)
 	return crypt_now_ms(x) > l->record.time_ms + 30ull * 86400000;
 }
 
-enum client_opened room_open(struct crypt *x, const struct client_letter *l,
-			     struct buf *content, struct buf *sealed)
+enum client_opened room_open(struct crypt *x, const struct client_letter *l, struct buf *content,
+			     struct buf *sealed)
 {
 	const struct client_record *rec = &l->record;
 	struct room *r = room_meet(x, rec->group);
-	struct senderkey_from from = { .group = rec->group, .account = rec->from,
+	struct senderkey_from from = { .group = rec->group,
+				       .account = rec->from,
 				       .device = rec->device };
 	struct senderkeys s;
 	int rv;
@@ -406,15 +408,14 @@ enum client_opened room_open(struct crypt *x, const struct client_letter *l,
 	if (!rv)
 		return judge(x, l, content, sealed);
 	/* The key was withheld on purpose, so do not wait for it or request it. */
-	if (rec->from != x->cfg.account && (from.gepoch < r->readable_from ||
-					    groupstate_unapproved(&r->state, x->cfg.account)))
+	if (rec->from != x->cfg.account &&
+	    (from.gepoch < r->readable_from || groupstate_unapproved(&r->state, x->cfg.account)))
 		return rec->cls == 1 ? CLIENT_OPEN_FAILED : CLIENT_OPEN_SILENT;
 	if (rv == ERR_NO_SESSION && !too_late(x, l)) {
 		const struct todo t = { .what = TODO_ASK_KEY, .account = rec->from };
 
 		/* It waited longer than that already, before this start. */
-		if (x->late && !r->asks &&
-		    crypt_now_ms(x) > rec->time_ms + KEY_DELAY_US / 1000)
+		if (x->late && !r->asks && crypt_now_ms(x) > rec->time_ms + KEY_DELAY_US / 1000)
 			r->asking = true;
 		if (r->asking)
 			crypt_owe(x, &t);

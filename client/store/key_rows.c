@@ -44,7 +44,7 @@ void keyrows_release(struct keyrows *r)
 }
 
 const struct client_row *keyrows_get(const struct keyrows *r, uint8_t table, uint64_t id,
-				  uint32_t sub)
+				     uint32_t sub)
 {
 	struct row *x = map_get(&r->map, hash(table, id, sub));
 
@@ -99,7 +99,7 @@ size_t keyrows_put(struct keyrows *r, const struct client_row *row)
 }
 
 void keyrows_each(const struct keyrows *r, void (*row)(void *arg, const struct client_row *r),
-	       void *arg)
+		  void *arg)
 {
 	MAP_FOREACH(slot, &r->map)
 		for (const struct row *x = slot->val; x; x = x->next)

@@ -17,9 +17,9 @@ void keyrows_release(struct keyrows *r);
 size_t keyrows_put(struct keyrows *r, const struct client_row *row);
 /* Borrowed until the row is put again; NULL: none. */
 const struct client_row *keyrows_get(const struct keyrows *r, uint8_t table, uint64_t id,
-				  uint32_t sub);
+				     uint32_t sub);
 /* In no order.  `row` must not put. */
 void keyrows_each(const struct keyrows *r, void (*row)(void *arg, const struct client_row *r),
-	       void *arg);
+		  void *arg);
 
 #endif

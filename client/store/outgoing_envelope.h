@@ -11,7 +11,7 @@ struct client_parcel {
 	/* Epochs of the device lists it was made for; to a group: list is its gepoch, and
 	 * there are no keys. */
 	uint32_t list, ownlist;
-	const uint8_t *body;      /* NULL: no parcel */
+	const uint8_t *body;	   /* NULL: no parcel */
 	const uint8_t *keys, *own; /* fields of base/proto/wire.tbl, as CBOR */
 	uint32_t body_len, keys_len, own_len;
 };

@@ -127,8 +127,7 @@ static int file_sync(struct client_store *s, struct err *e)
 	return 0;
 }
 
-static int file_put(struct client_store *s, const struct client_entry *entry,
-		    struct err *e)
+static int file_put(struct client_store *s, const struct client_entry *entry, struct err *e)
 {
 	size_t at = begin(file(s));
 
@@ -136,8 +135,7 @@ static int file_put(struct client_store *s, const struct client_entry *entry,
 	return end(file(s), at, e);
 }
 
-static int file_settle(struct client_store *s, const struct client_settled *d,
-		       struct err *e)
+static int file_settle(struct client_store *s, const struct client_settled *d, struct err *e)
 {
 	size_t at = begin(file(s));
 
@@ -145,8 +143,7 @@ static int file_settle(struct client_store *s, const struct client_settled *d,
 	return end(file(s), at, e);
 }
 
-static int file_record(struct client_store *s, const struct client_record *r,
-		       struct err *e)
+static int file_record(struct client_store *s, const struct client_record *r, struct err *e)
 {
 	size_t at = begin(file(s));
 
@@ -154,8 +151,7 @@ static int file_record(struct client_store *s, const struct client_record *r,
 	return end(file(s), at, e);
 }
 
-static int file_meta(struct client_store *s, const struct client_meta *m,
-		     struct err *e)
+static int file_meta(struct client_store *s, const struct client_meta *m, struct err *e)
 {
 	size_t at = begin(file(s));
 
@@ -163,8 +159,8 @@ static int file_meta(struct client_store *s, const struct client_meta *m,
 	return end(file(s), at, e);
 }
 
-static int file_parcel(struct client_store *s, uint64_t seq,
-		       const struct client_parcel *p, struct err *e)
+static int file_parcel(struct client_store *s, uint64_t seq, const struct client_parcel *p,
+		       struct err *e)
 {
 	size_t at = begin(file(s));
 
@@ -191,8 +187,8 @@ static int file_forget(struct client_store *s, uint64_t n, uint64_t seq, struct 
 }
 
 /* Once, as load. */
-static void file_rows(struct client_store *s,
-		      void (*row)(void *arg, const struct client_row *r), void *arg)
+static void file_rows(struct client_store *s, void (*row)(void *arg, const struct client_row *r),
+		      void *arg)
 {
 	keyrows_each(&file(s)->state.rows, row, arg);
 	keyrows_release(&file(s)->state.rows);
@@ -201,8 +197,8 @@ static void file_rows(struct client_store *s,
 
 /* The state as it was read; the engine loads once, before it writes. */
 static int file_load(struct client_store *s, struct client_meta *m,
-		     void (*entry)(void *arg, const struct client_entry *e),
-		     void *arg, struct err *e)
+		     void (*entry)(void *arg, const struct client_entry *e), void *arg,
+		     struct err *e)
 {
 	struct store_file *f = file(s);
 
@@ -213,10 +209,18 @@ static int file_load(struct client_store *s, struct client_meta *m,
 }
 
 const struct client_store_ops store_file_ops = {
-	.load = file_load, .put = file_put, .settle = file_settle,
-	.record = file_record, .meta = file_meta, .sync = file_sync,
-	.parcel = file_parcel, .row = file_row, .rows = file_rows, .forget = file_forget,
-	.begin = file_begin, .commit = file_commit,
+	.load = file_load,
+	.put = file_put,
+	.settle = file_settle,
+	.record = file_record,
+	.meta = file_meta,
+	.sync = file_sync,
+	.parcel = file_parcel,
+	.row = file_row,
+	.rows = file_rows,
+	.forget = file_forget,
+	.begin = file_begin,
+	.commit = file_commit,
 };
 
 /* ---- opening -------------------------------------------------------------- */
@@ -239,8 +243,8 @@ int store_file_sync_folder(const char *path, struct err *e)
 	return rv;
 }
 
-int store_file_make(struct store_file *f, uint64_t account, uint32_t device,
-		    uint64_t made_ms, struct err *e)
+int store_file_make(struct store_file *f, uint64_t account, uint32_t device, uint64_t made_ms,
+		    struct err *e)
 {
 	uint8_t h[STORE_FILE_HEADER] = "quipudev";
 	int rv;
@@ -305,27 +309,27 @@ static bool unfinished(const uint8_t *p, size_t n)
 	return n < STORE_FILE_HEADER && memcmp(p, "quipudev", n < 8 ? n : 8) == 0;
 }
 
-static int read_back(struct store_file *f, uint64_t account, uint32_t device,
-		     const uint8_t *p, size_t n, struct err *e)
+static int read_back(struct store_file *f, uint64_t account, uint32_t device, const uint8_t *p,
+		     size_t n, struct err *e)
 {
 	uint64_t of_account;
 	uint32_t of_device;
 	size_t good;
-	int rv = store_file_parse(p, n, &of_account, &of_device, sum, &f->state,
-				  &good, e);
+	int rv = store_file_parse(p, n, &of_account, &of_device, sum, &f->state, &good, e);
 
 	if (rv) {
 		err_wrap(e, "%s", f->path);
 		return rv;
 	}
 	if (of_account != account || of_device != device)
-		return err_set(e, ERR_INVALID, "%s: belongs to device %u of account "
-			       "%016" PRIx64, f->path, of_device, of_account);
+		return err_set(e, ERR_INVALID,
+			       "%s: belongs to device %u of account "
+			       "%016" PRIx64,
+			       f->path, of_device, of_account);
 	f->cut = n - good;
 	/* A record whose padding was cut off: the next one starts aligned. */
 	f->size = (good + 7) & ~(size_t)7;
-	if (f->size != n &&
-	    (ftruncate(f->fd, (off_t)good) || ftruncate(f->fd, (off_t)f->size)))
+	if (f->size != n && (ftruncate(f->fd, (off_t)good) || ftruncate(f->fd, (off_t)f->size)))
 		return err_errno(e, errno, "%s: cut", f->path);
 	/* Whatever was written last may still be on its way to the disk. */
 	if (fsync(f->fd))
@@ -358,16 +362,17 @@ static int open_locked(struct store_file *f, struct err *e)
 		if (f->fd < 0)
 			return err_errno(e, errno, "%s", f->path);
 		if (flock(f->fd, LOCK_EX | LOCK_NB))
-			return errno == EWOULDBLOCK
-				       ? err_set(e, ERR_LOCKED, "%s: another program uses "
-						 "this device", f->path)
-				       : err_errno(e, errno, "%s: lock", f->path);
+			return errno == EWOULDBLOCK ? err_set(e, ERR_LOCKED,
+							      "%s: another program uses "
+							      "this device",
+							      f->path) :
+						      err_errno(e, errno, "%s: lock", f->path);
 	} while (!still_there(f));
 	return 0;
 }
 
-int store_file_open(struct store_file **out, const char *path, uint64_t account,
-		    uint32_t device, struct err *e)
+int store_file_open(struct store_file **out, const char *path, uint64_t account, uint32_t device,
+		    struct err *e)
 {
 	struct store_file *f = xcalloc(1, sizeof *f);
 	uint8_t *p;
@@ -384,9 +389,8 @@ int store_file_open(struct store_file **out, const char *path, uint64_t account,
 	rv = read_file(f->fd, path, &p, &n, e);
 	if (rv)
 		goto failed;
-	rv = unfinished(p, n) ? store_file_make(f, account, device,
-						clock_wall_ms(&clock_real), e)
-			      : read_back(f, account, device, p, n, e);
+	rv = unfinished(p, n) ? store_file_make(f, account, device, clock_wall_ms(&clock_real), e) :
+				read_back(f, account, device, p, n, e);
 	free(p);
 	if (rv)
 		goto failed;
@@ -463,8 +467,8 @@ int store_file_close(struct store_file *f, struct err *e)
 	return rv;
 }
 
-int store_file_scan(const char *path, bool (*op)(void *arg, const struct store_op *op),
-		    void *arg, struct err *e)
+int store_file_scan(const char *path, bool (*op)(void *arg, const struct store_op *op), void *arg,
+		    struct err *e)
 {
 	int fd = open(path, O_RDONLY | O_CLOEXEC), rv;
 	uint64_t account;

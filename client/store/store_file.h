@@ -38,15 +38,15 @@
 #define STORE_FILE_VERSION 3u
 #define STORE_FILE_HEADER 64u
 #define STORE_FILE_RECORD 24u
-#define STORE_FILE_DEAD_MIN (1u << 20)    /* less is not worth a new file */
+#define STORE_FILE_DEAD_MIN (1u << 20)	  /* less is not worth a new file */
 #define STORE_FILE_PENDING_MAX (1u << 20) /* bytes that wait for a write */
 
 struct store_file;
 
 /* Open or make the file (0600) and lock it.  ERR_LOCKED: another process has it;
  * ERR_VERSION: a newer format; ERR_DAMAGED; ERR_INVALID: another device's. */
-int store_file_open(struct store_file **out, const char *path, uint64_t account,
-		    uint32_t device, struct err *e);
+int store_file_open(struct store_file **out, const char *path, uint64_t account, uint32_t device,
+		    struct err *e);
 struct client_store *store_file_store(struct store_file *f);
 /* Bytes of a torn tail that opening cut off. */
 uint64_t store_file_cut(const struct store_file *f);
@@ -58,13 +58,12 @@ int store_file_close(struct store_file *f, struct err *e);
 
 /* Read a file from its begin without a lock and change nothing: every op in order.
  * Ends at a torn tail.  `op` returns false to stop. */
-int store_file_scan(const char *path, bool (*op)(void *arg, const struct store_op *op),
-		    void *arg, struct err *e);
+int store_file_scan(const char *path, bool (*op)(void *arg, const struct store_op *op), void *arg,
+		    struct err *e);
 /* The same over bytes in memory; *end: where the good part ends.  ERR_DAMAGED,
  * ERR_VERSION, ERR_FORMAT (no header).  For tests and fuzzing too. */
-int store_file_parse(const uint8_t *p, size_t n, uint64_t *account,
-		     uint32_t *device,
-		     bool (*op)(void *arg, const struct store_op *op), void *arg,
-		     size_t *end, struct err *e);
+int store_file_parse(const uint8_t *p, size_t n, uint64_t *account, uint32_t *device,
+		     bool (*op)(void *arg, const struct store_op *op), void *arg, size_t *end,
+		     struct err *e);
 
 #endif

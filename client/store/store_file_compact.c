@@ -27,9 +27,10 @@ struct copy {
 
 static bool is_gone(const struct store_state *s, const struct store_op *op)
 {
-	return op->kind == STORE_PUT ? map_get(&s->gone_seq, op->put.seq) != NULL :
+	return op->kind == STORE_PUT	? map_get(&s->gone_seq, op->put.seq) != NULL :
 	       op->kind == STORE_SETTLE ? map_get(&s->gone_seq, op->settle.seq) != NULL :
-	       op->kind == STORE_RECORD && map_get(&s->gone_n, op->record.n);
+					  op->kind == STORE_RECORD &&
+						  map_get(&s->gone_n, op->record.n);
 }
 
 static bool copy_op(void *arg, const struct store_op *op)
@@ -76,8 +77,8 @@ static void copy_parcel(void *arg, const struct client_entry *entry)
 		c->rv = c->to->ops->parcel(c->to, entry->seq, &entry->parcel, c->e);
 }
 
-static int copy_all(struct store_file *to, const struct store_state *sum,
-		    const uint8_t *p, size_t n, struct err *e)
+static int copy_all(struct store_file *to, const struct store_state *sum, const uint8_t *p,
+		    size_t n, struct err *e)
 {
 	struct copy c = { .to = &to->store, .sum = sum, .e = e };
 	struct client_meta m;
@@ -107,8 +108,7 @@ int store_file_tidy(struct store_file *f, const uint8_t *p, size_t n, struct err
 	if (to.fd < 0 || flock(to.fd, LOCK_EX | LOCK_NB))
 		rv = err_errno(e, errno, "%s", to.path);
 	else
-		rv = store_file_make(&to, get_u64(p + 16), get_u32(p + 24),
-				     get_u64(p + 32), e);
+		rv = store_file_make(&to, get_u64(p + 16), get_u32(p + 24), get_u64(p + 32), e);
 	if (!rv)
 		rv = copy_all(&to, &f->state, p, n, e);
 	if (!rv && rename(to.path, f->path))

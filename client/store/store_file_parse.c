@@ -6,11 +6,9 @@
 #include <inttypes.h>
 #include <string.h>
 
-uint64_t store_file_checksum(uint64_t offset, const uint8_t *head,
-			     const uint8_t *payload, size_t n)
+uint64_t store_file_checksum(uint64_t offset, const uint8_t *head, const uint8_t *payload, size_t n)
 {
-	const struct hash_part part[] = { { &offset, 8 }, { head, 16 },
-					  { payload, n } };
+	const struct hash_part part[] = { { &offset, 8 }, { head, 16 }, { payload, n } };
 
 	return xxh3_parts(part, 3);
 }
@@ -23,8 +21,7 @@ static size_t record_at(const uint8_t *p, size_t n, size_t at)
 	if (n - at < STORE_FILE_RECORD || get_u32(p + at) != STORE_FILE_MAGIC)
 		return 0;
 	len = get_u32(p + at + 4);
-	if (len == 0 || len > STORE_OP_MAX ||
-	    len > n - at - STORE_FILE_RECORD ||
+	if (len == 0 || len > STORE_OP_MAX || len > n - at - STORE_FILE_RECORD ||
 	    get_u64(p + at + 8) > at ||
 	    get_u64(p + at + 16) !=
 		    store_file_checksum(at, p + at, p + at + STORE_FILE_RECORD, len))
@@ -48,8 +45,7 @@ static size_t witness(const uint8_t *p, size_t n, size_t bad)
 	return 0;
 }
 
-static int header(const uint8_t *p, size_t n, uint64_t *account, uint32_t *device,
-		  struct err *e)
+static int header(const uint8_t *p, size_t n, uint64_t *account, uint32_t *device, struct err *e)
 {
 	if (n < STORE_FILE_HEADER || memcmp(p, "quipudev", 8) != 0)
 		return err_set(e, ERR_FORMAT, "not a device's file");
@@ -57,17 +53,18 @@ static int header(const uint8_t *p, size_t n, uint64_t *account, uint32_t *devic
 		return err_set(e, ERR_DAMAGED, "the header is damaged");
 	if (get_u32(p + 8) < 1 || get_u32(p + 8) > STORE_FILE_VERSION ||
 	    get_u32(p + 12) != STORE_FILE_HEADER)
-		return err_set(e, ERR_VERSION, "format version %u; this program "
-			       "knows %u", get_u32(p + 8), STORE_FILE_VERSION);
+		return err_set(e, ERR_VERSION,
+			       "format version %u; this program "
+			       "knows %u",
+			       get_u32(p + 8), STORE_FILE_VERSION);
 	*account = get_u64(p + 16);
 	*device = get_u32(p + 24);
 	return 0;
 }
 
-int store_file_parse(const uint8_t *p, size_t n, uint64_t *account,
-		     uint32_t *device,
-		     bool (*op)(void *arg, const struct store_op *op), void *arg,
-		     size_t *end, struct err *e)
+int store_file_parse(const uint8_t *p, size_t n, uint64_t *account, uint32_t *device,
+		     bool (*op)(void *arg, const struct store_op *op), void *arg, size_t *end,
+		     struct err *e)
 {
 	int rv = header(p, n, account, device, e);
 	size_t at = STORE_FILE_HEADER, size, later;
@@ -87,8 +84,10 @@ int store_file_parse(const uint8_t *p, size_t n, uint64_t *account,
 			/* The checksum is right: we wrote it, or a later
 			 * version did.  Never to be cut. */
 			*end = at;
-			return err_set(e, ERR_DAMAGED, "the record at byte %zu is "
-				       "not known to this program", at);
+			return err_set(e, ERR_DAMAGED,
+				       "the record at byte %zu is "
+				       "not known to this program",
+				       at);
 		}
 		if (rv) {
 			*end = at + size;
@@ -99,8 +98,10 @@ int store_file_parse(const uint8_t *p, size_t n, uint64_t *account,
 	*end = at < n ? at : n;
 	later = at < n ? witness(p, n, at) : 0;
 	if (later)
-		return err_set(e, ERR_DAMAGED, "the record at byte %zu is damaged: "
+		return err_set(e, ERR_DAMAGED,
+			       "the record at byte %zu is damaged: "
 			       "the one at byte %zu was written after it had been "
-			       "synced", at, later);
+			       "synced",
+			       at, later);
 	return 0;
 }

@@ -47,8 +47,8 @@ static int mem_commit(struct client_store *s, struct err *e)
 }
 
 static int mem_load(struct client_store *s, struct client_meta *m,
-		    void (*entry)(void *arg, const struct client_entry *e),
-		    void *arg, struct err *e)
+		    void (*entry)(void *arg, const struct client_entry *e), void *arg,
+		    struct err *e)
 {
 	(void)e;
 	AZ(mem(s)->n_pending);
@@ -56,8 +56,7 @@ static int mem_load(struct client_store *s, struct client_meta *m,
 	return 0;
 }
 
-static int mem_put(struct client_store *s, const struct client_entry *entry,
-		   struct err *e)
+static int mem_put(struct client_store *s, const struct client_entry *entry, struct err *e)
 {
 	size_t at = begin(mem(s));
 
@@ -66,8 +65,7 @@ static int mem_put(struct client_store *s, const struct client_entry *entry,
 	return end(mem(s), at);
 }
 
-static int mem_settle(struct client_store *s, const struct client_settled *d,
-		      struct err *e)
+static int mem_settle(struct client_store *s, const struct client_settled *d, struct err *e)
 {
 	size_t at = begin(mem(s));
 
@@ -76,8 +74,7 @@ static int mem_settle(struct client_store *s, const struct client_settled *d,
 	return end(mem(s), at);
 }
 
-static int mem_record(struct client_store *s, const struct client_record *r,
-		      struct err *e)
+static int mem_record(struct client_store *s, const struct client_record *r, struct err *e)
 {
 	size_t at = begin(mem(s));
 
@@ -86,8 +83,7 @@ static int mem_record(struct client_store *s, const struct client_record *r,
 	return end(mem(s), at);
 }
 
-static int mem_meta(struct client_store *s, const struct client_meta *m,
-		    struct err *e)
+static int mem_meta(struct client_store *s, const struct client_meta *m, struct err *e)
 {
 	size_t at = begin(mem(s));
 
@@ -96,8 +92,8 @@ static int mem_meta(struct client_store *s, const struct client_meta *m,
 	return end(mem(s), at);
 }
 
-static int mem_parcel(struct client_store *s, uint64_t seq,
-		      const struct client_parcel *p, struct err *e)
+static int mem_parcel(struct client_store *s, uint64_t seq, const struct client_parcel *p,
+		      struct err *e)
 {
 	size_t at = begin(mem(s));
 
@@ -124,8 +120,8 @@ static int mem_forget(struct client_store *s, uint64_t n, uint64_t seq, struct e
 	return end(mem(s), at);
 }
 
-static void mem_rows(struct client_store *s,
-		     void (*row)(void *arg, const struct client_row *r), void *arg)
+static void mem_rows(struct client_store *s, void (*row)(void *arg, const struct client_row *r),
+		     void *arg)
 {
 	keyrows_each(&mem(s)->state.rows, row, arg);
 }
@@ -169,10 +165,18 @@ static int mem_sync(struct client_store *s, struct err *e)
 }
 
 static const struct client_store_ops mem_ops = {
-	.load = mem_load, .put = mem_put, .settle = mem_settle,
-	.record = mem_record, .meta = mem_meta, .sync = mem_sync,
-	.parcel = mem_parcel, .row = mem_row, .rows = mem_rows, .forget = mem_forget,
-	.begin = mem_begin, .commit = mem_commit,
+	.load = mem_load,
+	.put = mem_put,
+	.settle = mem_settle,
+	.record = mem_record,
+	.meta = mem_meta,
+	.sync = mem_sync,
+	.parcel = mem_parcel,
+	.row = mem_row,
+	.rows = mem_rows,
+	.forget = mem_forget,
+	.begin = mem_begin,
+	.commit = mem_commit,
 };
 
 void store_mem_init(struct store_mem *s)

@@ -9,12 +9,12 @@
 struct store_mem {
 	struct client_store store; /* first */
 	struct store_state state;  /* durable */
-	struct buf pending;        /* u32 length, op: since the last sync */
-	size_t n_pending;          /* a batch is one */
+	struct buf pending;	   /* u32 length, op: since the last sync */
+	size_t n_pending;	   /* a batch is one */
 	bool batch;
 	size_t batch_at;
 	uint64_t syncs;
-	int fail_sync;             /* an error code: the next sync fails with it */
+	int fail_sync; /* an error code: the next sync fails with it */
 	/* Called for each op when it becomes durable; may be NULL. */
 	void (*durable)(void *arg, const struct store_op *op);
 	void *arg;

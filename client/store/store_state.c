@@ -45,8 +45,9 @@ void store_encode_settle(struct buf *b, const struct client_settled *d)
 
 void store_encode_record(struct buf *b, const struct client_record *r)
 {
-	buf_u8(b, r->form == CLIENT_SEALED ? STORE_RECORD_SEALED :
-		  r->form == CLIENT_UNREADABLE ? STORE_RECORD_UNREADABLE : STORE_RECORD);
+	buf_u8(b, r->form == CLIENT_SEALED     ? STORE_RECORD_SEALED :
+		  r->form == CLIENT_UNREADABLE ? STORE_RECORD_UNREADABLE :
+						 STORE_RECORD);
 	buf_varint(b, r->n);
 	buf_varint(b, r->from);
 	buf_varint(b, r->seq);
@@ -247,9 +248,9 @@ static int decode(struct store_op *op, struct cursor c, struct err *e)
 	case STORE_RECORD_SEALED:
 	case STORE_RECORD_UNREADABLE:
 		op->kind = STORE_RECORD;
-		op->record.form = kind == STORE_RECORD ? CLIENT_PLAIN :
-				  kind == STORE_RECORD_SEALED ? CLIENT_SEALED
-							      : CLIENT_UNREADABLE;
+		op->record.form = kind == STORE_RECORD	      ? CLIENT_PLAIN :
+				  kind == STORE_RECORD_SEALED ? CLIENT_SEALED :
+								CLIENT_UNREADABLE;
 		decode_record(&c, &op->record);
 		break;
 	case STORE_META:
@@ -299,8 +300,8 @@ static int each_of_batch(struct cursor c, bool (*op)(void *arg, const struct sto
 	return rv;
 }
 
-int store_each(const void *p, size_t n, bool (*op)(void *arg, const struct store_op *op),
-	       void *arg, uint64_t at, struct err *e)
+int store_each(const void *p, size_t n, bool (*op)(void *arg, const struct store_op *op), void *arg,
+	       uint64_t at, struct err *e)
 {
 	struct store_op o;
 	int rv;
@@ -435,13 +436,11 @@ void store_state_apply(struct store_state *s, const struct store_op *op)
 }
 
 void store_state_load(const struct store_state *s, struct client_meta *m,
-		      void (*entry)(void *arg, const struct client_entry *e),
-		      void *arg)
+		      void (*entry)(void *arg, const struct client_entry *e), void *arg)
 {
 	*m = s->meta;
 	LIST_FOREACH(l, &s->order) {
-		const struct store_entry *n =
-			container_of(l, struct store_entry, link);
+		const struct store_entry *n = container_of(l, struct store_entry, link);
 
 		entry(arg, &n->e);
 	}

@@ -31,10 +31,16 @@
 #include <stddef.h>
 
 enum store_op_kind {
-	STORE_PUT = 1, STORE_SETTLE, STORE_RECORD, STORE_META,
+	STORE_PUT = 1,
+	STORE_SETTLE,
+	STORE_RECORD,
+	STORE_META,
 	/* In the file only; a struct store_op says PUT and RECORD, and what they are: */
-	STORE_PUT_SEALED = 6, STORE_RECORD_SEALED, STORE_RECORD_UNREADABLE,
-	STORE_PARCEL, STORE_ROW,
+	STORE_PUT_SEALED = 6,
+	STORE_RECORD_SEALED,
+	STORE_RECORD_UNREADABLE,
+	STORE_PARCEL,
+	STORE_ROW,
 	STORE_BATCH, /* store_each() takes it apart */
 	STORE_FORGET,
 };
@@ -60,7 +66,7 @@ struct store_op {
 		} forget;
 	};
 	char problem[STORE_PROBLEM_MAX]; /* what settle.problem points to */
-	uint64_t at; /* of its record in a file */
+	uint64_t at;			 /* of its record in a file */
 };
 
 void store_encode_put(struct buf *b, const struct client_entry *e);
@@ -72,13 +78,13 @@ void store_encode_row(struct buf *b, const struct client_row *r);
 void store_encode_forget(struct buf *b, uint64_t n, uint64_t seq);
 /* The begin of a batch, then ops, each between these two. */
 void store_batch_open(struct buf *b);
-size_t store_batch_op(struct buf *b);            /* before each encode */
+size_t store_batch_op(struct buf *b);		    /* before each encode */
 void store_batch_op_done(struct buf *b, size_t at); /* after it */
 
 /* All n bytes are one op, or a batch of them: `op` is called for each and returns false
  * to stop.  Borrows bodies.  1: stopped; ERR_FORMAT */
-int store_each(const void *p, size_t n, bool (*op)(void *arg, const struct store_op *op),
-	       void *arg, uint64_t at, struct err *e);
+int store_each(const void *p, size_t n, bool (*op)(void *arg, const struct store_op *op), void *arg,
+	       uint64_t at, struct err *e);
 
 /* The sum of ops: meta and the entries that are not settled. */
 struct store_state {
@@ -86,7 +92,7 @@ struct store_state {
 	struct map entries; /* seq -> struct store_entry */
 	struct list order;  /* as they were first put */
 	struct keyrows rows;
-	uint64_t dead;      /* bytes of ops that later ones took the place of */
+	uint64_t dead;		     /* bytes of ops that later ones took the place of */
 	struct map gone_n, gone_seq; /* what was forgotten, as keys */
 };
 /* Is there something that was forgotten, and is written somewhere still? */
@@ -106,7 +112,6 @@ void store_state_apply(struct store_state *s, const struct store_op *op);
 void store_state_forget(struct store_state *s);
 /* The `load` of client/store/store.h. */
 void store_state_load(const struct store_state *s, struct client_meta *m,
-		      void (*entry)(void *arg, const struct client_entry *e),
-		      void *arg);
+		      void (*entry)(void *arg, const struct client_entry *e), void *arg);
 
 #endif

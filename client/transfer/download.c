@@ -29,8 +29,7 @@ static unsigned deceit(const uint8_t *p, size_t n)
 	if (n > 1 && p[0] == 0xc2 && p[1] < 0xa0)
 		return 2;
 	if (n > 2 && p[0] == 0xe2 && p[1] == 0x80 &&
-	    (p[2] == 0x8b || p[2] == 0x8e || p[2] == 0x8f ||
-	     (p[2] >= 0xa8 && p[2] <= 0xae)))
+	    (p[2] == 0x8b || p[2] == 0x8e || p[2] == 0x8f || (p[2] >= 0xa8 && p[2] <= 0xae)))
 		return 3;
 	if (n > 2 && p[0] == 0xe2 && p[1] == 0x81 && p[2] >= 0xa0 && p[2] <= 0xaf)
 		return 3;
@@ -69,8 +68,7 @@ void landing_name(char out[LANDING_NAME_MAX + 1], struct span name)
 
 		if (bad)
 			i += bad - 1;
-		all[n++] = (char)(bad || c < 0x20 || c == 0x7f || c == '/' || c == '\\' ? '_'
-											 : c);
+		all[n++] = (char)(bad || c < 0x20 || c == 0x7f || c == '/' || c == '\\' ? '_' : c);
 	}
 	while (n && (all[n - 1] == ' ' || all[n - 1] == '.'))
 		n--;
@@ -110,8 +108,7 @@ static bool read_chunk(struct landing *l)
 	size_t n = 0;
 
 	while (n < sizeof l->text) {
-		ssize_t r = pread(l->fd, l->text + n, sizeof l->text - n,
-				  (off_t)(l->at + n));
+		ssize_t r = pread(l->fd, l->text + n, sizeof l->text - n, (off_t)(l->at + n));
 
 		if (r < 0 && errno == EINTR)
 			continue;
@@ -153,15 +150,14 @@ static int open_part(struct landing *l, const uint8_t object[16], struct err *e)
 	if (l->fd < 0)
 		return err_errno(e, errno, "%s/%s", l->folder, l->part);
 	if (flock(l->fd, LOCK_EX | LOCK_NB))
-		return errno == EWOULDBLOCK
-			       ? err_set(e, ERR_LOCKED, "%s/%s: another program fetches it",
-					 l->folder, l->part)
-			       : err_errno(e, errno, "%s/%s: lock", l->folder, l->part);
+		return errno == EWOULDBLOCK ?
+			       err_set(e, ERR_LOCKED, "%s/%s: another program fetches it",
+				       l->folder, l->part) :
+			       err_errno(e, errno, "%s/%s: lock", l->folder, l->part);
 	return 0;
 }
 
-int landing_open(struct landing **out, const char *dir, const struct attachment *a,
-		 struct err *e)
+int landing_open(struct landing **out, const char *dir, const struct attachment *a, struct err *e)
 {
 	struct landing *l = xcalloc(1, sizeof *l);
 	int rv;
@@ -251,8 +247,7 @@ int landing_end(struct landing *l, char **path, struct err *e)
 
 	if (rv)
 		return err_set(e, rv, "%s: %s", l->name,
-			       rv == ERR_AGAIN ? "not all of it came"
-					       : "it is not what was sent");
+			       rv == ERR_AGAIN ? "not all of it came" : "it is not what was sent");
 	AN(l->at == l->len);
 	if (fsync(l->fd))
 		return err_errno(e, errno, "%s/%s: sync", l->folder, l->part);

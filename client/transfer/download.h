@@ -16,8 +16,7 @@ struct landing;
 
 /* Begin, or go on: what is there of an earlier try is read and counts again.  ERR_LOCKED:
  * somebody else fetches it. */
-int landing_open(struct landing **out, const char *dir, const struct attachment *a,
-		 struct err *e);
+int landing_open(struct landing **out, const char *dir, const struct attachment *a, struct err *e);
 /* The byte of the object that is wanted next; attachment_sealed_len(): none. */
 uint64_t landing_next(const struct landing *l);
 /* Bytes of the object in their order.  ERR_CHECKSUM, ERR_FORMAT: they are not of it. */

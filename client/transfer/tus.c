@@ -24,8 +24,8 @@ void tus_object_path(char path[64], const uint8_t object[16])
 	snprintf(path, 64, TUS_PATH "/%s", id);
 }
 
-void tus_init(struct tus *t, uint64_t len, const uint8_t digest[SHA256_LEN],
-	      const uint8_t *object, struct rand *r)
+void tus_init(struct tus *t, uint64_t len, const uint8_t digest[SHA256_LEN], const uint8_t *object,
+	      struct rand *r)
 {
 	memset(t, 0, sizeof *t);
 	t->len = len;
@@ -44,13 +44,16 @@ static void create(struct tus *t, struct request *q)
 
 	base64_put(&digest, t->digest, sizeof t->digest);
 	snprintf(t->fields, sizeof t->fields,
-		 VERSION "Upload-Length: %" PRIu64 "\r\nUpload-Metadata: digest %.*s\r\n",
-		 t->len, (int)digest.len, (const char *)digest.data);
+		 VERSION "Upload-Length: %" PRIu64 "\r\nUpload-Metadata: digest %.*s\r\n", t->len,
+		 (int)digest.len, (const char *)digest.data);
 	buf_release(&digest);
 	/* It counts together with the digest.  What was given up is not asked for again. */
 	snprintf(t->key, sizeof t->key, "upload-%u", t->anew);
-	*q = (struct request){ .method = "POST", .path = TUS_PATH, .fields = t->fields,
-			       .idempotency_key = t->key, .body = "" };
+	*q = (struct request){ .method = "POST",
+			       .path = TUS_PATH,
+			       .fields = t->fields,
+			       .idempotency_key = t->key,
+			       .body = "" };
 }
 
 void tus_next(struct tus *t, struct request *q)
@@ -71,7 +74,8 @@ void tus_next(struct tus *t, struct request *q)
 	q->body_len = t->len - t->offset;
 	snprintf(t->fields, sizeof t->fields,
 		 VERSION "Upload-Offset: %" PRIu64 "\r\n"
-		 "Content-Type: application/offset+octet-stream\r\n", t->offset);
+			 "Content-Type: application/offset+octet-stream\r\n",
+		 t->offset);
 }
 
 /* ---- what came of it -------------------------------------------------------- */
@@ -177,8 +181,8 @@ static void begin_anew(struct tus *t, const struct answer *a)
  * somebody else's turn, a server that is full or ill. */
 static bool may_pass(unsigned status)
 {
-	return status == 401 || status == 408 || status == 423 || status == 425 ||
-	       status == 429 || (status >= 500 && status != 501 && status != 505);
+	return status == 401 || status == 408 || status == 423 || status == 425 || status == 429 ||
+	       (status >= 500 && status != 501 && status != 505);
 }
 
 void tus_answer(struct tus *t, const struct answer *a)
@@ -198,8 +202,7 @@ void tus_answer(struct tus *t, const struct answer *a)
 		if (t->state == TUS_SEND)
 			t->state = TUS_ASK;
 		later(t, a ? a->retry_s : 0);
-	} else if (status == 410 ||
-		   ((status == 404 || status == 422) && t->state != TUS_CREATE)) {
+	} else if (status == 410 || ((status == 404 || status == 422) && t->state != TUS_CREATE)) {
 		begin_anew(t, a);
 	} else {
 		tus_problem(t->problem, sizeof t->problem, a);

@@ -26,26 +26,26 @@
 #define TUS_PATH "/v1/media"
 #define TUS_RETRY_MIN_MS 500   /* after a call that came to nothing; doubled each time, */
 #define TUS_RETRY_MAX_MS 30000 /* as long as not a byte more gets there */
-#define TUS_ANEW_MAX 3         /* so often one is begun anew that was given up */
+#define TUS_ANEW_MAX 3	       /* so often one is begun anew that was given up */
 
 enum tus_state { TUS_CREATE, TUS_ASK, TUS_SEND, TUS_DONE, TUS_REFUSED };
 
 struct tus {
 	enum tus_state state;
-	uint64_t len;               /* bytes of the object */
+	uint64_t len;		    /* bytes of the object */
 	uint8_t digest[SHA256_LEN]; /* and theirs */
-	uint8_t object[16];         /* the server's id of it, from ASK on */
-	uint64_t offset;            /* bytes that the server has, as far as we know */
-	uint64_t wait_ms;           /* before the next call */
-	char problem[48];           /* REFUSED: its name, else of what is waited for */
+	uint8_t object[16];	    /* the server's id of it, from ASK on */
+	uint64_t offset;	    /* bytes that the server has, as far as we know */
+	uint64_t wait_ms;	    /* before the next call */
+	char problem[48];	    /* REFUSED: its name, else of what is waited for */
 	struct rand *rand;
 	unsigned tries, anew;
 	char path[64], fields[320], key[24];
 };
 
 /* `object` NULL: it is to be created. */
-void tus_init(struct tus *t, uint64_t len, const uint8_t digest[SHA256_LEN],
-	      const uint8_t *object, struct rand *r);
+void tus_init(struct tus *t, uint64_t len, const uint8_t digest[SHA256_LEN], const uint8_t *object,
+	      struct rand *r);
 /* The next call, without a token; borrowed until the answer.  In SEND the body is
  * body_len bytes of the object, from t->offset on.  Not in DONE and REFUSED. */
 void tus_next(struct tus *t, struct request *q);

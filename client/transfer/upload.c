@@ -127,8 +127,7 @@ static int feed(struct sealing *s, struct work *w, int to, bool *end, struct err
 		return err_errno(e, errno, "read");
 	*end = got == 0;
 	while (!rv && at < (size_t)got) {
-		n = attachment_seal_feed(&w->sealer, w->in + at, (size_t)got - at, &taken,
-					 w->out);
+		n = attachment_seal_feed(&w->sealer, w->in + at, (size_t)got - at, &taken, w->out);
 		if (taken == 0 && n == 0)
 			return err_set(e, ERR_TOO_LARGE, "a file of more than %llu bytes",
 				       ATTACHMENT_LEN_MAX);

@@ -23,17 +23,17 @@
 
 struct shipment_file {
 	struct attachment a;
-	bool made;             /* a.object is what the server calls it */
-	struct span source;    /* where it was, and as what: to know it again */
+	bool made;	    /* a.object is what the server calls it */
+	struct span source; /* where it was, and as what: to know it again */
 	uint64_t size, mtime_ns;
 };
 
 struct shipment {
-	uint64_t id;           /* of the row, from 1 on; the older the smaller */
+	uint64_t id; /* of the row, from 1 on; the older the smaller */
 	uint64_t to;
 	uint8_t mid[CONTENT_MID];
 	struct span text;
-	unsigned n;            /* files, 1 to CONTENT_ATTACHMENTS_MAX */
+	unsigned n; /* files, 1 to CONTENT_ATTACHMENTS_MAX */
 	struct shipment_file file[CONTENT_ATTACHMENTS_MAX];
 };
 
@@ -63,8 +63,8 @@ int sealing_run(struct sealing *s, struct err *e);
 /* ---- rows (client/messenger/pending_uploads.c) */
 
 /* All that there are, in no order; `bytes` belongs to who is called (secret). */
-void crypt_ship_each(const struct crypt *x,
-		     void (*each)(void *arg, uint64_t id, struct buf *bytes), void *arg);
+void crypt_ship_each(const struct crypt *x, void (*each)(void *arg, uint64_t id, struct buf *bytes),
+		     void *arg);
 /* Put or replace, synced.  ERR_INVALID, ERR_TOO_LARGE: there can be no such message, and
  * nothing is kept. */
 int crypt_ship_keep(struct crypt *x, const struct shipment *s, struct err *e);

@@ -258,8 +258,7 @@ static void on_connected(uv_connect_t *req, int status)
 	uv_read_start((uv_stream_t *)&c->tcp, on_alloc, on_read);
 	if (!c->url.tls)
 		went_up(c);
-	else if (tls_new(&c->tls, c->ctx, c->url.host, &e) ||
-		 tls_start(c->tls, &c->out, &e))
+	else if (tls_new(&c->tls, c->ctx, c->url.host, &e) || tls_start(c->tls, &c->out, &e))
 		os_conn_fail(c, "TLS", e.msg);
 	else
 		flush(c);
@@ -317,8 +316,8 @@ static void on_found(uv_getaddrinfo_t *req, int status, struct addrinfo *res)
 		connect_next(c);
 }
 
-void os_conn_open(struct os_conn *c, uv_loop_t *loop, struct tls_ctx *ctx,
-		  const char *gateway, const struct os_conn_events *on)
+void os_conn_open(struct os_conn *c, uv_loop_t *loop, struct tls_ctx *ctx, const char *gateway,
+		  const struct os_conn_events *on)
 {
 	const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
 	char port[8];

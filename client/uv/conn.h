@@ -20,15 +20,15 @@ struct tls_ctx;
 struct os_conn_events {
 	void (*up)(struct os_conn *c);
 	void (*heard)(struct os_conn *c, const void *p, size_t n);
-	void (*wrote)(struct os_conn *c); /* there is room again; NULL: no matter */
+	void (*wrote)(struct os_conn *c);  /* there is room again; NULL: no matter */
 	void (*closed)(struct os_conn *c); /* the struct is its owner's again */
 };
 
 struct os_conn {
 	const struct os_conn_events *on;
 	struct gateway_url url;
-	char why[200];    /* what went wrong, for people; "": they or we have closed it */
-	bool hears_on;    /* set by the owner, after os_conn_open(): a write that fails is
+	char why[200]; /* what went wrong, for people; "": they or we have closed it */
+	bool hears_on; /* set by the owner, after os_conn_open(): a write that fails is
 			     no fault, for who wants no more may have said so */
 
 	/* its own */
@@ -42,18 +42,18 @@ struct os_conn {
 	uv_shutdown_t shutdown;
 	struct addrinfo *found, *next; /* addresses left to try */
 	struct tls *tls;
-	struct buf out;   /* for the socket */
+	struct buf out;	  /* for the socket */
 	struct buf sent;  /* that libuv is writing */
 	struct buf clear; /* out of TLS */
 	char *read;
-	size_t answers;   /* of TLS itself, since all was written */
+	size_t answers;	  /* of TLS itself, since all was written */
 	unsigned handles; /* tcp, limit, lookup: not closed yet */
 	bool looking, tcp_open, up, writing, mute, ending, dead;
 };
 
 /* Starts connecting. A malformed URL fails like an unreachable host. `ctx` is borrowed. */
-void os_conn_open(struct os_conn *c, uv_loop_t *loop, struct tls_ctx *ctx,
-		  const char *gateway, const struct os_conn_events *on);
+void os_conn_open(struct os_conn *c, uv_loop_t *loop, struct tls_ctx *ctx, const char *gateway,
+		  const struct os_conn_events *on);
 /* It is a fault when it is not closed by then. */
 void os_conn_limit(struct os_conn *c, uint64_t ms);
 /* Are bytes taken that will go out? */

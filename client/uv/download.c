@@ -15,7 +15,7 @@
 struct land {
 	struct land_config cfg;
 	char *token, *dir;
-	struct attachment file;  /* its name points to `name`; no other text is used */
+	struct attachment file; /* its name points to `name`; no other text is used */
 	uint8_t name[ATTACHMENT_NAME_MAX];
 	uint64_t total;
 	struct landing *part;
@@ -23,12 +23,12 @@ struct land {
 	uv_timer_t wait;
 	uv_work_t work;
 	bool anew, closing, over;
-	int rv;                  /* of the thread, or of bytes that came */
+	int rv; /* of the thread, or of bytes that came */
 	struct err e;
 	char *path;
 	unsigned tries;
 	char range[64];
-	unsigned open;           /* rest, timer, thread */
+	unsigned open; /* rest, timer, thread */
 	void (*closed)(void *arg);
 	void *arg;
 };
@@ -146,7 +146,8 @@ static bool take(void *arg, const struct answer *a, const void *p, size_t n)
 	struct land *l = arg;
 
 	if (!fits(l, a, n)) {
-		l->rv = err_set(&l->e, ERR_PROTOCOL, "the server sends another part of the "
+		l->rv = err_set(&l->e, ERR_PROTOCOL,
+				"the server sends another part of the "
 				"file than was asked for");
 		return false;
 	}
@@ -173,8 +174,7 @@ static void on_answer(void *arg, const struct answer *a, const char *why)
 		over(l, NULL);
 	} else {
 		tus_problem(problem, sizeof problem, a);
-		if (a->status >= 500 || a->status == 401 || a->status == 408 ||
-		    a->status == 429) {
+		if (a->status >= 500 || a->status == 401 || a->status == 408 || a->status == 429) {
 			later(l, problem, a->retry_s);
 			return;
 		}
@@ -195,8 +195,7 @@ static void ask(struct land *l)
 	}
 	tus_object_path(path, l->file.object);
 	q.path = path;
-	snprintf(l->range, sizeof l->range, "Range: bytes=%" PRIu64 "-\r\n",
-		 landing_next(l->part));
+	snprintf(l->range, sizeof l->range, "Range: bytes=%" PRIu64 "-\r\n", landing_next(l->part));
 	AN(client_rest_flow(l->rest, &q, &flow, on_answer, l));
 }
 
@@ -212,8 +211,7 @@ void land_token(struct land *l, const char *token)
 int land_open(struct land **out, const struct land_config *cfg, struct err *e)
 {
 	struct land *l = xcalloc(1, sizeof *l);
-	int rv = client_rest_open(&l->rest, cfg->loop, cfg->gateways, cfg->n_gateways, cfg->ca,
-				  e);
+	int rv = client_rest_open(&l->rest, cfg->loop, cfg->gateways, cfg->n_gateways, cfg->ca, e);
 
 	if (rv) {
 		free(l);

@@ -13,8 +13,8 @@ struct land_config {
 	uv_loop_t *loop;
 	const char *const *gateways; /* borrowed */
 	unsigned n_gateways;
-	const char *ca;              /* borrowed */
-	const char *token;           /* copied, as the next two */
+	const char *ca;	   /* borrowed */
+	const char *token; /* copied, as the next two */
 	const char *dir;
 	const struct attachment *file;
 	/* `total` is that of the sealed object. */

@@ -21,7 +21,7 @@ struct client_os {
 	uv_timer_t timer;
 	struct os_conn conn;
 	char why[sizeof((struct os_conn *)0)->why];
-	bool linked;       /* conn is open */
+	bool linked; /* conn is open */
 	bool timer_open, closing, inside, again;
 	void (*closed)(void *arg);
 	void *arg;
@@ -180,8 +180,8 @@ void client_os_kick(struct client_os *os)
 	look_after(os);
 }
 
-int client_os_open(struct client_os **out, uv_loop_t *loop, struct client *c,
-		   const char *ca, struct err *e)
+int client_os_open(struct client_os **out, uv_loop_t *loop, struct client *c, const char *ca,
+		   struct err *e)
 {
 	const struct tls_files files = { .ca = ca };
 	struct client_os *os = xcalloc(1, sizeof *os);

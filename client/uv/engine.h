@@ -20,8 +20,8 @@ struct client_os;
 
 /* Begin to connect in the next turn of the loop.  Borrows the engine until the
  * close callback.  `ca`: PEM file for wss://, NULL: the system's.  ERR_TLS. */
-int client_os_open(struct client_os **out, uv_loop_t *loop, struct client *c,
-		   const char *ca, struct err *e);
+int client_os_open(struct client_os **out, uv_loop_t *loop, struct client *c, const char *ca,
+		   struct err *e);
 /* Something was asked of the engine: look after it. */
 void client_os_kick(struct client_os *os);
 /* Close the socket as it is and free; `closed` runs in a later turn of the loop,

@@ -14,8 +14,8 @@ struct crypt_os {
 	uv_timer_t timer;
 	bool ready;
 	bool list_conflicted; /* the server has returned list-epoch before */
-	bool change;          /* of a group, is asked for */
-	unsigned open;        /* rest, prepare, timer */
+	bool change;	      /* of a group, is asked for */
+	unsigned open;	      /* rest, prepare, timer */
 	void (*closed)(void *arg);
 	void *arg;
 };
@@ -113,8 +113,7 @@ static void on_prepare(uv_prepare_t *h)
 int crypt_os_open(struct crypt_os **out, const struct crypt_os_config *cfg, struct err *e)
 {
 	struct crypt_os *o = xcalloc(1, sizeof *o);
-	int rv = client_rest_open(&o->rest, cfg->loop, cfg->gateways, cfg->n_gateways,
-				  cfg->ca, e);
+	int rv = client_rest_open(&o->rest, cfg->loop, cfg->gateways, cfg->n_gateways, cfg->ca, e);
 
 	if (rv) {
 		free(o);

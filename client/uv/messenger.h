@@ -12,10 +12,10 @@ struct crypt_os;
 struct crypt_os_config {
 	uv_loop_t *loop;
 	struct crypt *crypt;
-	struct client_os *os;          /* NULL: no engine */
-	const char *const *gateways;   /* borrowed */
+	struct client_os *os;	     /* NULL: no engine */
+	const char *const *gateways; /* borrowed */
 	unsigned n_gateways;
-	const char *ca, *token;        /* copied */
+	const char *ca, *token; /* copied */
 	/* A call that was refused or had no answer, for people; may be NULL. */
 	void (*trouble)(void *arg, const char *why);
 	void *arg;

@@ -32,17 +32,17 @@ struct client_rest {
 struct call {
 	struct client_rest *r;
 	struct os_conn conn;
-	struct request ask;  /* copies */
+	struct request ask; /* copies */
 	struct answer answer;
 	bool flows;
 	struct client_flow flow;
-	uint64_t left;       /* of the body, to be had from the flow */
+	uint64_t left; /* of the body, to be had from the flow */
 	unsigned tried;
 	unsigned challenges;  /* signed so far */
 	struct buf signature; /* backs ask.signature */
 	bool whole;
 	char *there, *there_path; /* it was sent to this server; NULL: it was not */
-	bool here;           /* to no avail */
+	bool here;		  /* to no avail */
 	void (*done)(void *arg, const struct answer *a, const char *why);
 	void *arg;
 };
@@ -168,9 +168,9 @@ static bool is_sent(struct call *c)
 	    c->answer.status < 301 || c->answer.status > 308)
 		return false;
 	to = answer_field(&c->answer, "Location", &n);
-	host = to && n > 8 && !strncmp(to, "https://", 8)			? 8
-	       : to && n > 7 && !strncmp(to, "http://", 7) && !c->conn.url.tls ? 7
-									       : 0;
+	host = to && n > 8 && !strncmp(to, "https://", 8)		     ? 8 :
+	       to && n > 7 && !strncmp(to, "http://", 7) && !c->conn.url.tls ? 7 :
+									       0;
 	for (i = 0; i < n && host; i++)
 		if (to[i] <= ' ' || to[i] > '~' || to[i] == '#')
 			return false;
@@ -215,9 +215,13 @@ static bool sign_challenge(struct call *c)
 	if (valid) {
 		uint8_t *signature = buf_extend(&raw, SIGN_LEN);
 		const struct signed_request request = {
-			.account = signer->account, .device = signer->device,
-			.challenge = raw.data, .method = c->ask.method, .target = c->ask.path,
-			.body = c->ask.body, .body_len = c->ask.body_len,
+			.account = signer->account,
+			.device = signer->device,
+			.challenge = raw.data,
+			.method = c->ask.method,
+			.target = c->ask.path,
+			.body = c->ask.body,
+			.body_len = c->ask.body_len,
 		};
 
 		signed_request_sign(signature, &request, &signer->auth);
@@ -261,7 +265,10 @@ static void on_closed(struct os_conn *conn)
 }
 
 static const struct os_conn_events events = {
-	.up = on_up, .heard = on_heard, .wrote = on_wrote, .closed = on_closed,
+	.up = on_up,
+	.heard = on_heard,
+	.wrote = on_wrote,
+	.closed = on_closed,
 };
 
 static void start(struct call *c)
@@ -319,8 +326,7 @@ static struct call *make(struct client_rest *r, const struct request *q,
 }
 
 bool client_rest_call(struct client_rest *r, const struct request *q,
-		      void (*done)(void *arg, const struct answer *a, const char *why),
-		      void *arg)
+		      void (*done)(void *arg, const struct answer *a, const char *why), void *arg)
 {
 	struct call *c = make(r, q, done, arg);
 
@@ -329,10 +335,8 @@ bool client_rest_call(struct client_rest *r, const struct request *q,
 	return c;
 }
 
-bool client_rest_flow(struct client_rest *r, const struct request *q,
-		      const struct client_flow *f,
-		      void (*done)(void *arg, const struct answer *a, const char *why),
-		      void *arg)
+bool client_rest_flow(struct client_rest *r, const struct request *q, const struct client_flow *f,
+		      void (*done)(void *arg, const struct answer *a, const char *why), void *arg)
 {
 	struct call *c = make(r, q, done, arg);
 

@@ -11,8 +11,8 @@
 
 #include <uv.h>
 
-#define REST_CALL_MS 10000 /* for one gateway */
-#define REST_IDLE_MS 30000 /* a flow: so long without a byte either way */
+#define REST_CALL_MS 10000	/* for one gateway */
+#define REST_IDLE_MS 30000	/* a flow: so long without a byte either way */
 #define REST_PIECE (128u << 10) /* of a flow, in memory */
 
 struct client_rest;
@@ -23,8 +23,7 @@ int client_rest_open(struct client_rest **out, uv_loop_t *loop, const char *cons
 /* Begin; false while another call runs.  `done` runs once in a later turn of the loop:
  * `a` is NULL when no gateway answered, then `why` says it. */
 bool client_rest_call(struct client_rest *r, const struct request *q,
-		      void (*done)(void *arg, const struct answer *a, const char *why),
-		      void *arg);
+		      void (*done)(void *arg, const struct answer *a, const char *why), void *arg);
 /* What is too long for memory, or for REST_CALL_MS. */
 struct client_flow {
 	/* The next n bytes (1 to REST_PIECE) of the request's body, whose body_len says how
@@ -36,10 +35,8 @@ struct client_flow {
 };
 /* As client_rest_call(), with one gateway only: what had begun there goes on at the next
  * one by another call, which goes there by itself. */
-bool client_rest_flow(struct client_rest *r, const struct request *q,
-		      const struct client_flow *f,
-		      void (*done)(void *arg, const struct answer *a, const char *why),
-		      void *arg);
+bool client_rest_flow(struct client_rest *r, const struct request *q, const struct client_flow *f,
+		      void (*done)(void *arg, const struct answer *a, const char *why), void *arg);
 bool client_rest_busy(const struct client_rest *r);
 /* A call that runs is given up, its `done` does not come. `closed` runs when the memory
  * is free. */

@@ -23,17 +23,17 @@
 #define TELL_MS 100 /* how far a thread is */
 
 struct load {
-	struct list link;        /* ship.loads, the oldest first */
+	struct list link; /* ship.loads, the oldest first */
 	struct ship *ship;
 	struct shipment s;
-	struct buf bytes;        /* what its spans point to */
+	struct buf bytes; /* what its spans point to */
 	bool sealed, sealing;
-	unsigned there;          /* files that the server has, from the first on */
+	unsigned there; /* files that the server has, from the first on */
 	/* while it is sealed */
 	uv_work_t work;
 	int fd[CONTENT_ATTACHMENTS_MAX];
 	struct sealing run;
-	uint64_t total;          /* bytes of all files */
+	uint64_t total; /* bytes of all files */
 	int rv;
 	struct err e;
 };
@@ -43,16 +43,16 @@ struct ship {
 	char *token, *folder;
 	struct list loads;
 	unsigned n;
-	uint64_t last;           /* highest id */
+	uint64_t last; /* highest id */
 	struct client_rest *rest;
 	uv_timer_t wait, tell;
 	struct load *now;
-	bool uploading;          /* its file number `there`: */
+	bool uploading; /* its file number `there`: */
 	struct tus tus;
-	int fd;                  /* the sealed file */
-	uint64_t at;             /* and where it is read next */
+	int fd;	     /* the sealed file */
+	uint64_t at; /* and where it is read next */
 	bool closing;
-	unsigned open;           /* rest, timers, threads */
+	unsigned open; /* rest, timers, threads */
 	void (*closed)(void *arg);
 	void *arg;
 };
@@ -64,8 +64,12 @@ static void step(struct ship *x);
 static void tell(struct ship *x, enum ship_event_type type, struct load *l, uint64_t done,
 		 uint64_t total, const char *why)
 {
-	const struct ship_event ev = { .type = type, .shipment = &l->s, .file = l->there,
-				       .done = done, .total = total, .why = why };
+	const struct ship_event ev = { .type = type,
+				       .shipment = &l->s,
+				       .file = l->there,
+				       .done = done,
+				       .total = total,
+				       .why = why };
 
 	if (x->cfg.event && !x->closing)
 		x->cfg.event(x->cfg.arg, &ev);
@@ -207,23 +211,25 @@ static void on_tell(uv_timer_t *t)
 		if (!l->sealing)
 			continue;
 		some = true;
-		tell(x, SHIP_SEALING, l, __atomic_load_n(&l->run.done, __ATOMIC_RELAXED),
-		     l->total, NULL);
+		tell(x, SHIP_SEALING, l, __atomic_load_n(&l->run.done, __ATOMIC_RELAXED), l->total,
+		     NULL);
 	}
 	if (!some)
 		uv_timer_stop(t);
 }
 
-static int check(const struct ship *x, struct span text, const struct ship_source *src,
-		 unsigned n, struct err *e)
+static int check(const struct ship *x, struct span text, const struct ship_source *src, unsigned n,
+		 struct err *e)
 {
 	unsigned i;
 
 	if (x->n == SHIP_MAX)
 		return err_set(e, ERR_FULL, "%d messages wait for their files", SHIP_MAX);
 	if (n == 0 || n > CONTENT_ATTACHMENTS_MAX || text.n > CONTENT_TEXT_MAX)
-		return err_set(e, ERR_INVALID, "a message has at most %d files and %d bytes of "
-			       "text", CONTENT_ATTACHMENTS_MAX, CONTENT_TEXT_MAX);
+		return err_set(e, ERR_INVALID,
+			       "a message has at most %d files and %d bytes of "
+			       "text",
+			       CONTENT_ATTACHMENTS_MAX, CONTENT_TEXT_MAX);
 	if (!utf8_valid(text.p, text.n))
 		return err_set(e, ERR_INVALID, "a text that is not UTF-8");
 	for (i = 0; i < n; i++) {
@@ -475,8 +481,8 @@ int ship_open(struct ship **out, const struct ship_config *cfg, struct err *e)
 	crypt_ship_each(cfg->crypt, on_row, x);
 	rv = tidy(x, e);
 	if (!rv)
-		rv = client_rest_open(&x->rest, cfg->loop, cfg->gateways, cfg->n_gateways,
-				      cfg->ca, e);
+		rv = client_rest_open(&x->rest, cfg->loop, cfg->gateways, cfg->n_gateways, cfg->ca,
+				      e);
 	if (rv) {
 		x->closing = true;
 		x->open = 1;
@@ -517,8 +523,8 @@ uint64_t ship_find(const struct ship *x, uint64_t to, const uint8_t *mid, struct
 	LIST_FOREACH(at, &x->loads) {
 		const struct load *l = container_of(at, struct load, link);
 
-		if (l->s.to == to && (mid ? memcmp(l->s.mid, mid, sizeof l->s.mid) == 0
-					  : same(&l->s, text, src, n)))
+		if (l->s.to == to &&
+		    (mid ? memcmp(l->s.mid, mid, sizeof l->s.mid) == 0 : same(&l->s, text, src, n)))
 			return l->s.id;
 	}
 	return 0;

@@ -12,12 +12,12 @@
 struct ship;
 
 enum ship_event_type {
-	SHIP_SEALING,  /* `done` of `total` bytes of the message's files */
-	SHIP_KEPT,     /* all are sealed: from here on no kill loses it */
-	SHIP_UPLOAD,   /* `done` of `total` bytes of the sealed file number `file` */
-	SHIP_WAITS,    /* the server is not there, or cannot: `why`; it is tried again */
-	SHIP_SENT,     /* the message is in the outbox, as `seq` */
-	SHIP_FAILED,   /* it will not be sent: `why` */
+	SHIP_SEALING, /* `done` of `total` bytes of the message's files */
+	SHIP_KEPT,    /* all are sealed: from here on no kill loses it */
+	SHIP_UPLOAD,  /* `done` of `total` bytes of the sealed file number `file` */
+	SHIP_WAITS,   /* the server is not there, or cannot: `why`; it is tried again */
+	SHIP_SENT,    /* the message is in the outbox, as `seq` */
+	SHIP_FAILED,  /* it will not be sent: `why` */
 };
 struct ship_event {
 	enum ship_event_type type;
@@ -29,12 +29,12 @@ struct ship_event {
 
 struct ship_config {
 	uv_loop_t *loop;
-	struct crypt *crypt;         /* attached to an engine */
+	struct crypt *crypt;	     /* attached to an engine */
 	const char *const *gateways; /* borrowed, as the next one */
 	unsigned n_gateways;
 	const char *ca;
-	const char *token;           /* copied, as the next one */
-	const char *folder;          /* of sealed files; it is made when there is none */
+	const char *token;  /* copied, as the next one */
+	const char *folder; /* of sealed files; it is made when there is none */
 	/* May call ship_send() and nothing else of this. */
 	void (*event)(void *arg, const struct ship_event *ev);
 	void *arg;
@@ -42,9 +42,9 @@ struct ship_config {
 int ship_open(struct ship **out, const struct ship_config *cfg, struct err *e);
 
 struct ship_source {
-	int fd;                      /* taken, whatever comes of it */
-	struct attachment about;     /* type and name; size, thumbnail ... where known */
-	const char *path;            /* with the next two: to know it again, ship_find() */
+	int fd;			 /* taken, whatever comes of it */
+	struct attachment about; /* type and name; size, thumbnail ... where known */
+	const char *path;	 /* with the next two: to know it again, ship_find() */
 	uint64_t size, mtime_ns;
 };
 /* Seal, upload, send; *id names it in events.  `mid` NULL: made here. */
@@ -54,7 +54,7 @@ int ship_send(struct ship *s, uint64_t to, const uint8_t *mid, struct span text,
  * since an earlier run: its id; 0: it is not. */
 uint64_t ship_find(const struct ship *s, uint64_t to, const uint8_t *mid, struct span text,
 		   const struct ship_source *src, unsigned n);
-unsigned ship_waiting(const struct ship *s); /* messages that are not in the outbox yet; */
+unsigned ship_waiting(const struct ship *s);  /* messages that are not in the outbox yet; */
 unsigned ship_unsealed(const struct ship *s); /* of them, those that ship_close() forgets */
 void ship_token(struct ship *s, const char *token);
 /* What is under way stays kept, if it was sealed.  `closed` runs in a later turn. */

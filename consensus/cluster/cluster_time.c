@@ -4,7 +4,7 @@
 
 #define SLEW_DIVISOR 1000 /* twice the 500 ppm that NTP corrects (RFC 5905, MAXFREQ) */
 #define FLOOR_DELAY_MS 86400000
-#define JITTER_MS 2       /* rounding error of an offset */
+#define JITTER_MS 2 /* rounding error of an offset */
 
 int64_t cluster_time_system_offset(const struct cluster_time *t)
 {
@@ -76,8 +76,7 @@ void cluster_time_update(struct cluster_time *t)
 	t->slewed_ms += slew * SLEW_DIVISOR;
 	if (t->confirmed)
 		return;
-	if (t->max_downtime_ms && skew >= -CLOCK_STEP_MS &&
-	    skew <= (int64_t)t->max_downtime_ms) {
+	if (t->max_downtime_ms && skew >= -CLOCK_STEP_MS && skew <= (int64_t)t->max_downtime_ms) {
 		t->reference += skew;
 		t->max_downtime_ms = 0;
 	} else if (llabs(skew) <= (int64_t)slew) {
@@ -111,8 +110,7 @@ static int compare_offsets(const void *a, const void *b)
 	return (x > y) - (x < y);
 }
 
-void cluster_time_vote(struct cluster_time *t, int64_t *offsets, unsigned count,
-		       unsigned quorum)
+void cluster_time_vote(struct cluster_time *t, int64_t *offsets, unsigned count, unsigned quorum)
 {
 	unsigned first = 0, last, largest = 0, median = 0;
 

@@ -27,19 +27,19 @@
 
 /* Offsets are Unix time minus this node's monotonic time. */
 struct cluster_time {
-	struct clock clock;       /* the derived times; must be the first member */
+	struct clock clock; /* the derived times; must be the first member */
 	struct clock *system;
-	int64_t reference;        /* an offset */
+	int64_t reference; /* an offset */
 	/* Votes for an offset well below the floor are rejected, because backdated records
 	 * would expire early. The floor follows a forward step only after a day, so that the
 	 * step can be undone. 0: no floor yet. */
 	int64_t floor;
-	uint64_t floor_ms;        /* monotonic time at which the floor was set */
+	uint64_t floor_ms;	  /* monotonic time at which the floor was set */
 	uint64_t max_downtime_ms; /* 0 once the downtime has been accounted for */
-	uint64_t slewed_ms;       /* monotonic time of the last slew */
-	bool needs_majority;      /* set by the owner: the node has peers to poll */
-	bool confirmed;           /* a majority or the operator has set the reference */
-	bool has_majority;        /* the latest vote succeeded */
+	uint64_t slewed_ms;	  /* monotonic time of the last slew */
+	bool needs_majority;	  /* set by the owner: the node has peers to poll */
+	bool confirmed;		  /* a majority or the operator has set the reference */
+	bool has_majority;	  /* the latest vote succeeded */
 };
 
 /* Starts with the reference at the system time. `system` must outlive `t`. */
@@ -57,8 +57,7 @@ void cluster_time_update(struct cluster_time *t);
  * place. If it has at least `quorum` (1 or more) members, its median becomes the reference,
  * unless it is below the floor. This is Marzullo's algorithm with intervals of equal width.
  * Sets t->has_majority. */
-void cluster_time_vote(struct cluster_time *t, int64_t *offsets, unsigned count,
-		       unsigned quorum);
+void cluster_time_vote(struct cluster_time *t, int64_t *offsets, unsigned count, unsigned quorum);
 
 /* Sets the reference to an offset that a peer or the operator has confirmed. */
 void cluster_time_confirm(struct cluster_time *t, int64_t offset);

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define UP_MS 3000 /* as for every hand-over */
+#define UP_MS 3000			/* as for every hand-over */
 #define STEPS_MAX (3 * PLACE_STEPS_MAX) /* also those whose outcome nobody awaits */
 
 struct asked {
@@ -39,10 +39,9 @@ uint64_t node_unfit(const struct node *n)
 	for (id = 1; id < NET_NODE_MAX; id++) {
 		uint64_t up = n->up_since_ms[id];
 
-		if (id == n->cfg.id ? n->going || n->level >= LEVEL_REFUSE
-				    : n->leaving[id] ||
-				      n->peer_level[id] >= LEVEL_REFUSE ||
-				      (up && now_ms - up < UP_MS))
+		if (id == n->cfg.id ? n->going || n->level >= LEVEL_REFUSE :
+				      n->leaving[id] || n->peer_level[id] >= LEVEL_REFUSE ||
+					      (up && now_ms - up < UP_MS))
 			unfit |= 1ull << id;
 	}
 	return unfit;
@@ -60,8 +59,7 @@ static void looked(struct node_look *l)
 
 	sw->looking = false;
 	for (i = 0; i < sw->n->n_shards; i++)
-		reconcile_viewed(&sw->r, sw->look_round, i,
-				 node_picture(sw->n, i));
+		reconcile_viewed(&sw->r, sw->look_round, i, node_picture(sw->n, i));
 }
 
 /* One look answers for all shards. */
@@ -101,19 +99,16 @@ static void step(void *arg, const struct place_step *s, bool to_one)
 	for (i = 0; i < STEPS_MAX && sw->asked[i].used; i++)
 		;
 	if (i == STEPS_MAX) {
-		reconcile_stepped(&sw->r, sw->r.round, s, ERR_BUSY,
-				  "too many steps are under way");
+		reconcile_stepped(&sw->r, sw->r.round, s, ERR_BUSY, "too many steps are under way");
 		return;
 	}
 	a = &sw->asked[i];
-	*a = (struct asked){ .sw = sw, .round = sw->r.round, .used = true,
-			     .step = *s };
+	*a = (struct asked){ .sw = sw, .round = sw->r.round, .used = true, .step = *s };
 	a->call = (struct node_change_call){ .cb = stepped, .arg = a };
 	if (s->op == PLACE_TRANSFER)
 		node_transfer_to(sw->n, s->shard, s->node, &a->call);
 	else
-		node_change(sw->n, s->shard, change[s->op], s->node, to_one,
-			    &a->call);
+		node_change(sw->n, s->shard, change[s->op], s->node, to_one, &a->call);
 }
 
 static bool lacks(void *arg, uint8_t id, uint32_t shard)
@@ -137,19 +132,18 @@ static int may_order(const struct node *n, struct err *e)
 	if (!is_steward(n))
 		return err_set(e, ERR_NOT_LEADER, "the node asked leads shard 0 no more");
 	if (!node_is_kept(n))
-		return err_set(e, ERR_INVALID, "the nodes are the founders, all of them "
+		return err_set(e, ERR_INVALID,
+			       "the nodes are the founders, all of them "
 			       "active: each shard is where its number says");
 	return 0;
 }
 
-int steward_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to,
-		 struct err *e)
+int steward_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to, struct err *e)
 {
 	int rv = may_order(n, e);
 
 	if (!rv)
-		rv = reconcile_move(&n->steward->r, clock_ms(n->env.clock), shard,
-				    from, to, e);
+		rv = reconcile_move(&n->steward->r, clock_ms(n->env.clock), shard, from, to, e);
 	return rv;
 }
 
@@ -166,16 +160,14 @@ void steward_tick(struct node *n, uint64_t now_ms)
 {
 	bool lead = is_steward(n);
 
-	reconcile_tick(&n->steward->r, now_ms, lead, node_members(n),
-		       node_reach(n), node_unfit(n));
+	reconcile_tick(&n->steward->r, now_ms, lead, node_members(n), node_reach(n), node_unfit(n));
 }
 
 void steward_open(struct node *n)
 {
 	n->steward = xcalloc(1, sizeof *n->steward);
 	n->steward->n = n;
-	reconcile_init(&n->steward->r, n->n_shards, &n->cfg.placement, &ops,
-		       n->steward);
+	reconcile_init(&n->steward->r, n->n_shards, &n->cfg.placement, &ops, n->steward);
 }
 
 void steward_close(struct node *n)

@@ -17,8 +17,7 @@ const struct place_plan *node_plan(const struct node *n);
 
 /* Orders of operators, on the node that leads the meta shard (node.h, node_move());
  * others: ERR_NOT_LEADER.  ERR_INVALID: where nothing is kept, nothing moves. */
-int steward_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to,
-		 struct err *e);
+int steward_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to, struct err *e);
 int steward_balance(struct node *n, struct err *e);
 
 void steward_open(struct node *n);

@@ -53,8 +53,7 @@ static void keep(struct node *n)
 	struct err e = { 0 };
 
 	if (!m->node_id ||
-	    (m->feature_level == n->feature.level &&
-	     m->history_epoch == n->feature.epoch))
+	    (m->feature_level == n->feature.level && m->history_epoch == n->feature.epoch))
 		return;
 	m->feature_level = n->feature.level;
 	m->history_epoch = n->feature.epoch;
@@ -80,8 +79,7 @@ static void learn(struct node *n, uint32_t level, uint32_t epoch)
 		f->epoch = epoch;
 		memset(f->told, 0, sizeof f->told);
 	}
-	log_event(LOG_INFO, "feature_level", "level=%u epoch=%u", f->level,
-		  f->epoch);
+	log_event(LOG_INFO, "feature_level", "level=%u epoch=%u", f->level, f->epoch);
 	metric_set(M_FEATURE_LEVEL, f->level);
 	keep(n);
 }
@@ -106,9 +104,8 @@ int feature_open(struct node *n, struct err *e)
 	struct feature_node *f = &n->feature;
 	const struct nodemeta *m = &n->cfg.meta;
 
-	f->max = n->cfg.feature_max && n->cfg.feature_max < FEATURE_MAX
-			 ? n->cfg.feature_max
-			 : FEATURE_MAX;
+	f->max = n->cfg.feature_max && n->cfg.feature_max < FEATURE_MAX ? n->cfg.feature_max :
+									  FEATURE_MAX;
 	f->level = m->node_id && m->feature_level > 1 ? m->feature_level : 1;
 	f->epoch = m->history_epoch ? (uint32_t)m->history_epoch : !m->joined;
 	if (f->level > f->max) {
@@ -139,8 +136,7 @@ static void tell(struct node *n, uint64_t peer)
 	buf_u32(&n->scratch, f->max);
 	buf_u32(&n->scratch, f->level);
 	buf_u32(&n->scratch, f->epoch);
-	if (!n->env.net->ops->send(n->env.net, peer, n->scratch.data,
-				   n->scratch.len, NULL, 0))
+	if (!n->env.net->ops->send(n->env.net, peer, n->scratch.data, n->scratch.len, NULL, 0))
 		f->told[peer] = f->level;
 }
 
@@ -166,17 +162,15 @@ void feature_on_about(struct node *n, uint64_t peer, struct cursor *c)
 
 	if (c->bad || !min || max < min || level > max) {
 		log_event(LOG_WARN, "peer_message_refused",
-			  "peer=%" PRIu64 " type=%u why=\"levels out of range\"",
-			  peer, MSG_ABOUT);
+			  "peer=%" PRIu64 " type=%u why=\"levels out of range\"", peer, MSG_ABOUT);
 		return;
 	}
 	/* A node of before the cluster was restored, or the other way round: what it
 	 * says of entries and terms is of other ones. */
 	if (epoch && n->feature.epoch && epoch != n->feature.epoch) {
 		n->feature.foreign |= 1ull << peer;
-		log_event(LOG_ERROR, "peer_of_another_history",
-			  "peer=%" PRIu64 " epoch=%u own=%u", peer, epoch,
-			  n->feature.epoch);
+		log_event(LOG_ERROR, "peer_of_another_history", "peer=%" PRIu64 " epoch=%u own=%u",
+			  peer, epoch, n->feature.epoch);
 		return;
 	}
 	n->feature.foreign &= ~(1ull << peer);
@@ -196,8 +190,7 @@ uint64_t feature_other_members(struct node *n)
 
 	if (t->epoch)
 		for (i = 1; i < PLACE_NODES; i++)
-			if (t->m[i].state != PLACE_NONE &&
-			    t->m[i].state != PLACE_GONE)
+			if (t->m[i].state != PLACE_NONE && t->m[i].state != PLACE_GONE)
 				bits |= 1ull << i;
 	if (!bits)
 		for (i = 0; i < n->cfg.n_members; i++)

@@ -40,11 +40,11 @@ struct node;
 struct cursor;
 
 struct feature_node {
-	uint32_t level;          /* in force, as far as known; at least 1 */
-	uint32_t epoch;          /* of the history; 0: this node joined and has not
+	uint32_t level;	  /* in force, as far as known; at least 1 */
+	uint32_t epoch;	  /* of the history; 0: this node joined and has not
 				    heard of it yet */
-	uint64_t foreign;        /* bits of peers of another history: not heard */
-	uint32_t max;            /* of this node: FEATURE_MAX, or what it is held at */
+	uint64_t foreign; /* bits of peers of another history: not heard */
+	uint32_t max;	  /* of this node: FEATURE_MAX, or what it is held at */
 	uint64_t opened_ms;
 	bool raising;
 	struct node_call *call;

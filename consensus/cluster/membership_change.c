@@ -10,17 +10,17 @@
 #include <string.h>
 
 #define OP_TRANSFER 16
-#define OP_MOVE 17    /* this and the next are orders to the meta shard's leader */
+#define OP_MOVE 17 /* this and the next are orders to the meta shard's leader */
 #define OP_BALANCE 18
 #define WHY_MAX 200
 
 struct change {
-	struct list link;      /* node->changes */
-	struct shard *shard;   /* whose leader is asked */
-	uint32_t about;        /* shard that is moved, if it is an order; else the same */
+	struct list link;	       /* node->changes */
+	struct shard *shard;	       /* whose leader is asked */
+	uint32_t about;		       /* shard that is moved, if it is an order; else the same */
 	struct node_change_call *call; /* of this node; NULL: of a peer */
-	uint64_t peer, id;     /* who asked, and by which number; or who was asked */
-	uint32_t asked_on;     /* node->links[peer] at that time */
+	uint64_t peer, id;	       /* who asked, and by which number; or who was asked */
+	uint32_t asked_on;	       /* node->links[peer] at that time */
 	bool sent, done, in_group;
 	struct group_change gc;
 	uint8_t op;
@@ -87,12 +87,12 @@ static int want_replica(struct shard *s, uint64_t id, struct err *e)
 	struct node *n = s->node;
 
 	if (!n->up_since_ms[id])
-		return err_set(e, ERR_BUSY, "node %" PRIu64 " is not connected",
-			       id);
+		return err_set(e, ERR_BUSY, "node %" PRIu64 " is not connected", id);
 	replica_ask(n, s->id, id);
 	return err_set(e, ERR_BUSY,
 		       "node %" PRIu64 " was told to make an empty replica of "
-		       "shard %u", id, s->id);
+		       "shard %u",
+		       id, s->id);
 }
 
 static int transfer(struct shard *s, uint64_t to, struct err *e)
@@ -100,8 +100,7 @@ static int transfer(struct shard *s, uint64_t to, struct err *e)
 	int rv = group_transfer(s->group, to);
 
 	if (rv)
-		return err_set(e, rv, "shard %u to node %" PRIu64 ": %s", s->id,
-			       to, err_text(rv));
+		return err_set(e, rv, "shard %u to node %" PRIu64 ": %s", s->id, to, err_text(rv));
 	return 0;
 }
 
@@ -114,8 +113,7 @@ static int order(struct node *n, const struct change *x, struct err *e)
 {
 	if (x->op == OP_BALANCE)
 		return steward_balance(n, e);
-	return steward_move(n, x->about, (uint8_t)x->gc.id,
-			    (uint8_t)(x->gc.id >> 8), e);
+	return steward_move(n, x->about, (uint8_t)x->gc.id, (uint8_t)(x->gc.id >> 8), e);
 }
 
 static void run_here(struct node *n, struct change *x)
@@ -168,11 +166,9 @@ static void on_change(struct node *n, uint64_t peer, struct cursor *c)
 
 	node = cursor_u64(c);
 	to_one = cursor_u8(c);
-	if (!cursor_done(c) || shard >= n->n_shards || to_one > 1 ||
-	    !is_change(op, node)) {
+	if (!cursor_done(c) || shard >= n->n_shards || to_one > 1 || !is_change(op, node)) {
 		log_event(LOG_WARN, "peer_message_refused",
-			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer,
-			  MSG_CHANGE);
+			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_CHANGE);
 		return;
 	}
 	x = change_new(n, &n->shards[is_order(op) ? 0 : shard]);
@@ -207,16 +203,15 @@ static void send_to(struct node *n, struct change *x, uint64_t peer)
 		finish(n, x, ERR_UNAVAILABLE, "no way to the leader");
 }
 
-static void ask(struct node *n, uint32_t shard, uint8_t op, uint64_t id,
-		bool to_one, struct node_change_call *call)
+static void ask(struct node *n, uint32_t shard, uint8_t op, uint64_t id, bool to_one,
+		struct node_change_call *call)
 {
 	struct change *x;
 	uint64_t peer;
 
 	if (shard >= n->n_shards)
 		shard = n->n_shards; /* no such one: answered all the same */
-	x = change_new(n, shard < n->n_shards ? &n->shards[is_order(op) ? 0 : shard]
-					      : NULL);
+	x = change_new(n, shard < n->n_shards ? &n->shards[is_order(op) ? 0 : shard] : NULL);
 	x->about = shard;
 	x->call = call;
 	x->op = op;
@@ -224,8 +219,7 @@ static void ask(struct node *n, uint32_t shard, uint8_t op, uint64_t id,
 	x->gc.to_one = to_one;
 	n->woken = true;
 	if (!x->shard || !is_change(op, id)) {
-		finish(n, x, ERR_INVALID, x->shard ? "no such node"
-						   : "no such shard");
+		finish(n, x, ERR_INVALID, x->shard ? "no such node" : "no such shard");
 		return;
 	}
 	if (x->shard->role == GROUP_LEADER) {
@@ -239,20 +233,18 @@ static void ask(struct node *n, uint32_t shard, uint8_t op, uint64_t id,
 		finish(n, x, ERR_NOT_LEADER, "no leader is known");
 }
 
-void node_change(struct node *n, uint32_t shard, enum group_change_op op,
-		 uint64_t id, bool to_one, struct node_change_call *c)
+void node_change(struct node *n, uint32_t shard, enum group_change_op op, uint64_t id, bool to_one,
+		 struct node_change_call *c)
 {
 	ask(n, shard, (uint8_t)op, id, to_one, c);
 }
 
-void node_transfer_to(struct node *n, uint32_t shard, uint64_t to,
-		      struct node_change_call *c)
+void node_transfer_to(struct node *n, uint32_t shard, uint64_t to, struct node_change_call *c)
 {
 	ask(n, shard, OP_TRANSFER, to, false, c);
 }
 
-void node_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to,
-	       struct node_change_call *c)
+void node_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to, struct node_change_call *c)
 {
 	ask(n, shard, OP_MOVE, from | (uint64_t)to << 8, false, c);
 }
@@ -275,8 +267,7 @@ static void on_answer(struct node *n, uint64_t peer, struct cursor *c)
 		len = sizeof why - 1;
 	memcpy(why, c->p, len);
 	why[len] = 0;
-	LIST_FOREACH(it, &n->changes)
-	{
+	LIST_FOREACH(it, &n->changes) {
 		struct change *x = container_of(it, struct change, link);
 
 		if (!x->sent || x->peer != peer || x->id != id)
@@ -287,8 +278,7 @@ static void on_answer(struct node *n, uint64_t peer, struct cursor *c)
 	}
 }
 
-bool change_on_message(struct node *n, uint64_t peer, uint8_t type,
-		       struct cursor *c)
+bool change_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c)
 {
 	switch (type) {
 	case MSG_MAKE:
@@ -348,15 +338,13 @@ bool changes_done(struct node *n)
 }
 
 /* The group of `s` is closed, or where that is NULL the link to `peer` is. */
-static void gone(struct node *n, const struct shard *s, uint64_t peer,
-		 const char *why)
+static void gone(struct node *n, const struct shard *s, uint64_t peer, const char *why)
 {
 	unsigned left = count(n);
 	struct change *x;
 
 	while (left-- && (x = take(n)) != NULL) {
-		bool is = s ? x->in_group && x->shard == s
-			    : x->sent && x->peer == peer;
+		bool is = s ? x->in_group && x->shard == s : x->sent && x->peer == peer;
 
 		if (is && answer(n, x, ERR_UNKNOWN_OUTCOME, why))
 			free(x);

@@ -59,8 +59,7 @@ static bool disk_allowed(const struct cmd_node *c, const uint8_t *row)
 	const uint8_t *disk = row ? row + N_DISK : none;
 
 	if (c->op == NODE_REPLACE)
-		return row && !is_zero(c->disk_id) &&
-		       memcmp(c->disk_id, disk, 16) &&
+		return row && !is_zero(c->disk_id) && memcmp(c->disk_id, disk, 16) &&
 		       memcmp(c->disk_id, row + N_FORMER, 16);
 	return is_zero(disk) || memcmp(c->disk_id, disk, 16) == 0;
 }
@@ -69,8 +68,7 @@ static bool successor_allowed(struct machine *m, const struct cmd_node *c)
 {
 	if (!c->successor)
 		return true;
-	return (c->state == PLACE_LEAVING || c->state == PLACE_GONE) &&
-	       c->successor != c->id &&
+	return (c->state == PLACE_LEAVING || c->state == PLACE_GONE) && c->successor != c->id &&
 	       state_of(m, c->successor) == PLACE_ACTIVE;
 }
 
@@ -86,8 +84,7 @@ static uint64_t raise_epoch(struct machine *m, uint64_t founder)
 	epoch = get_u64(head + NS_EPOCH) + 1;
 	put_u64(head + NS_EPOCH, epoch);
 	if (founder)
-		put_u64(head + NS_FOUNDERS,
-			get_u64(head + NS_FOUNDERS) | 1ull << founder);
+		put_u64(head + NS_FOUNDERS, get_u64(head + NS_FOUNDERS) | 1ull << founder);
 	row_dirty(m->store, head);
 	return epoch;
 }
@@ -118,8 +115,7 @@ static void fill(struct machine *m, const struct cmd_node *c, uint64_t version)
 	row_dirty(m->store, row);
 }
 
-int machine_apply_node(struct machine *m, const struct cmd_node *c,
-		       struct result *r)
+int machine_apply_node(struct machine *m, const struct cmd_node *c, struct result *r)
 {
 	uint8_t *row;
 	enum place_state was;

@@ -16,8 +16,8 @@ bool member_address_ok(const char *p, size_t n)
 
 static bool is_letter(char c)
 {
-	return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') ||
-	       (c >= '0' && c <= '9') || c == '.' || c == '_' || c == '-';
+	return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
+	       c == '.' || c == '_' || c == '-';
 }
 
 bool member_rack_ok(const char *p, size_t n)
@@ -45,23 +45,18 @@ bool member_may_become(enum place_state from, enum place_state to)
 	 * never vote again.  One that leaves may be kept after all. */
 	static const uint8_t may[PLACE_STATES] = {
 		[PLACE_NONE] = 1 << PLACE_ACTIVE | 1 << PLACE_CORDONED,
-		[PLACE_ACTIVE] = 1 << PLACE_ACTIVE | 1 << PLACE_CORDONED |
-				 1 << PLACE_DRAINING | 1 << PLACE_LEAVING |
-				 1 << PLACE_GONE,
-		[PLACE_CORDONED] = 1 << PLACE_ACTIVE | 1 << PLACE_CORDONED |
-				   1 << PLACE_DRAINING | 1 << PLACE_LEAVING |
-				   1 << PLACE_GONE,
-		[PLACE_DRAINING] = 1 << PLACE_ACTIVE | 1 << PLACE_CORDONED |
-				   1 << PLACE_DRAINING | 1 << PLACE_LEAVING |
-				   1 << PLACE_GONE,
-		[PLACE_LEAVING] = 1 << PLACE_ACTIVE | 1 << PLACE_CORDONED |
-				  1 << PLACE_DRAINING | 1 << PLACE_LEAVING |
-				  1 << PLACE_GONE | 1 << PLACE_NONE,
+		[PLACE_ACTIVE] = 1 << PLACE_ACTIVE | 1 << PLACE_CORDONED | 1 << PLACE_DRAINING |
+				 1 << PLACE_LEAVING | 1 << PLACE_GONE,
+		[PLACE_CORDONED] = 1 << PLACE_ACTIVE | 1 << PLACE_CORDONED | 1 << PLACE_DRAINING |
+				   1 << PLACE_LEAVING | 1 << PLACE_GONE,
+		[PLACE_DRAINING] = 1 << PLACE_ACTIVE | 1 << PLACE_CORDONED | 1 << PLACE_DRAINING |
+				   1 << PLACE_LEAVING | 1 << PLACE_GONE,
+		[PLACE_LEAVING] = 1 << PLACE_ACTIVE | 1 << PLACE_CORDONED | 1 << PLACE_DRAINING |
+				  1 << PLACE_LEAVING | 1 << PLACE_GONE | 1 << PLACE_NONE,
 		[PLACE_GONE] = 1 << PLACE_GONE | 1 << PLACE_NONE,
 	};
 
-	return (unsigned)from < PLACE_STATES && (unsigned)to < PLACE_STATES &&
-	       may[from] >> to & 1;
+	return (unsigned)from < PLACE_STATES && (unsigned)to < PLACE_STATES && may[from] >> to & 1;
 }
 
 void member_put(struct buf *out, const struct member *m)
@@ -103,7 +98,7 @@ int member_get(struct member *m, struct cursor *c)
 	if (n && !c->bad)
 		memcpy(m->rack, p, n);
 	c->bad |= !m->id || m->id > MEMBER_ID_MAX || m->state == PLACE_NONE ||
-		  (unsigned)m->state >= PLACE_STATES ||
-		  m->successor > MEMBER_ID_MAX || replaced > 1 || !m->version;
+		  (unsigned)m->state >= PLACE_STATES || m->successor > MEMBER_ID_MAX ||
+		  replaced > 1 || !m->version;
 	return c->bad ? ERR_FORMAT : 0;
 }

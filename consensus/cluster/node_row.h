@@ -14,21 +14,21 @@
 
 /* What CMD_NODE_SET does. */
 enum node_op {
-	NODE_SET = 1,     /* make or change a row, or (PLACE_NONE) end it */
+	NODE_SET = 1,	  /* make or change a row, or (PLACE_NONE) end it */
 	NODE_FOUNDER = 2, /* a node of the configuration file, once for each */
 	NODE_REPLACE = 3, /* the node goes on with another, empty disk */
 };
 
 struct member {
-	uint8_t id;            /* 1..63 */
+	uint8_t id; /* 1..63 */
 	enum place_state state;
-	uint8_t successor;     /* of a leaving or gone one; 0: whoever is best */
-	uint8_t disk_id[16];   /* log/meta/node_meta.h; zeros: it has not said it yet */
-	uint64_t version;      /* of the row; no two changes of the table have one */
-	uint64_t since_ms;     /* wall clock: in this state since */
-	bool replaced;         /* it has another disk than it began with */
+	uint8_t successor;   /* of a leaving or gone one; 0: whoever is best */
+	uint8_t disk_id[16]; /* log/meta/node_meta.h; zeros: it has not said it yet */
+	uint64_t version;    /* of the row; no two changes of the table have one */
+	uint64_t since_ms;   /* wall clock: in this state since */
+	bool replaced;	     /* it has another disk than it began with */
 	char address[MEMBER_ADDRESS_MAX + 1]; /* host:port; "": not known */
-	char rack[PLACE_RACK_MAX + 1];        /* "": a rack of its own */
+	char rack[PLACE_RACK_MAX + 1];	      /* "": a rack of its own */
 };
 
 /* Printable ASCII without spaces, quotes and backslashes; a rack: letters, digits,

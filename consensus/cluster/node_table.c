@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define SOON_MS 2000      /* from one question to the next while things change */
+#define SOON_MS 2000	  /* from one question to the next while things change */
 #define CHANGING_MS 30000 /* so long after a change */
 #define QUIET_MS 30000
 #define SAVE_RETRY_MS 10000
@@ -27,16 +27,16 @@ struct save {
 struct members_node {
 	struct node *n;
 	struct members now;
-	uint64_t saved;          /* epoch of the file */
-	uint64_t heard;          /* newest epoch that somebody spoke of */
+	uint64_t saved; /* epoch of the file */
+	uint64_t heard; /* newest epoch that somebody spoke of */
 	uint64_t due_ms, changed_ms;
 	char *address[GROUP_VOTERS_MAX]; /* of the founders; NULL: enter none */
-	struct node_call ask;    /* for the rows */
-	struct node_call enter;  /* of a founder, or of this node's disk */
+	struct node_call ask;		 /* for the rows */
+	struct node_call enter;		 /* of a founder, or of this node's disk */
 	bool asking, entering;
 	struct save save;
 	uint8_t knocked[PLACE_NODES][16];
-	uint64_t knocks;         /* bits by id */
+	uint64_t knocks; /* bits by id */
 	void (*cb)(void *arg);
 	void *arg;
 };
@@ -66,8 +66,7 @@ const uint8_t *node_knocked(const struct node *n, uint64_t id)
 	return n->members->knocked[id];
 }
 
-int node_admit(struct node *n, uint64_t id, const uint8_t disk_id[16],
-	       struct err *e)
+int node_admit(struct node *n, uint64_t id, const uint8_t disk_id[16], struct err *e)
 {
 	struct members_node *mn = n->members;
 	const struct member *m;
@@ -80,19 +79,22 @@ int node_admit(struct node *n, uint64_t id, const uint8_t disk_id[16],
 	if (m->state == PLACE_NONE)
 		return err_set(e, ERR_PERM,
 			       "node %" PRIu64 " is not in the cluster "
-			       "(quipuctl node add)", id);
+			       "(quipuctl node add)",
+			       id);
 	if (member_has_disk(m) && memcmp(m->disk_id, disk_id, 16)) {
 		memcpy(mn->knocked[id], disk_id, 16);
 		mn->knocks |= 1ull << id;
 		return err_set(e, ERR_PERM,
 			       "node %" PRIu64 " comes with another disk than it "
-			       "had (quipuctl node replace)", id);
+			       "had (quipuctl node replace)",
+			       id);
 	}
 	mn->knocks &= ~(1ull << id);
 	if (m->state == PLACE_GONE)
 		return err_set(e, ERR_PERM,
 			       "node %" PRIu64 " was given up (quipuctl node "
-			       "replace)", id);
+			       "replace)",
+			       id);
 	return 0;
 }
 
@@ -104,8 +106,7 @@ static void tell(struct node *n, uint64_t peer)
 	buf_u8(&n->scratch, MSG_MEMBERS);
 	buf_u64(&n->scratch, n->members->now.epoch);
 	/* Full: they ask by themselves, if later. */
-	n->env.net->ops->send(n->env.net, peer, n->scratch.data, n->scratch.len,
-			      NULL, 0);
+	n->env.net->ops->send(n->env.net, peer, n->scratch.data, n->scratch.len, NULL, 0);
 }
 
 static void tell_all(struct node *n)
@@ -142,8 +143,7 @@ static void take(struct members_node *mn, const struct members *t)
 	}
 	mn->now = *t;
 	mn->changed_ms = clock_ms(n->env.clock);
-	log_event(LOG_INFO, "members_changed", "epoch=%" PRIu64 " nodes=%u",
-		  t->epoch, rows);
+	log_event(LOG_INFO, "members_changed", "epoch=%" PRIu64 " nodes=%u", t->epoch, rows);
 	tell_all(n);
 	if (mn->cb)
 		mn->cb(mn->arg);
@@ -191,8 +191,7 @@ static void on_members_are(struct node *n, uint64_t peer, struct cursor *c)
 	free(t);
 }
 
-bool members_on_message(struct node *n, uint64_t peer, uint8_t type,
-			struct cursor *c)
+bool members_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c)
 {
 	switch (type) {
 	case MSG_MEMBERS:
@@ -235,8 +234,7 @@ static void asked(struct node_call *call, int status, const struct result *r)
 	}
 	if (cursor_done(&c)) {
 		take(mn, t);
-		if (mn->heard <= mn->now.epoch &&
-		    now_ms - mn->changed_ms >= CHANGING_MS)
+		if (mn->heard <= mn->now.epoch && now_ms - mn->changed_ms >= CHANGING_MS)
 			mn->due_ms = now_ms + QUIET_MS;
 	}
 	free(t);
@@ -266,8 +264,7 @@ static void entered(struct node_call *call, int status, const struct result *r)
 	mn->due_ms = 0;
 }
 
-static void enter(struct members_node *mn, enum node_op op,
-		  const struct member *m)
+static void enter(struct members_node *mn, enum node_op op, const struct member *m)
 {
 	struct cmd c = cmd_node_of(op, m);
 
@@ -284,9 +281,8 @@ static void enter_founders(struct members_node *mn)
 	uint64_t founders;
 	unsigned i;
 
-	if (mn->entering || !s->store || s->faulty || s->role != GROUP_LEADER ||
-	    !mn->address[0] || !n->slots_epoch ||
-	    n->feature.level < feature_of_cmd(CMD_NODE_SET))
+	if (mn->entering || !s->store || s->faulty || s->role != GROUP_LEADER || !mn->address[0] ||
+	    !n->slots_epoch || n->feature.level < feature_of_cmd(CMD_NODE_SET))
 		return;
 	machine_nodes(&s->machine, &founders);
 	for (i = 0; i < n->cfg.n_members; i++)
@@ -307,8 +303,7 @@ static void enter_disk(struct members_node *mn)
 	static const uint8_t none[16];
 
 	if (mn->entering || m.state == PLACE_NONE || member_has_disk(&m) ||
-	    memcmp(mn->n->cfg.disk_id, none, 16) == 0 ||
-	    !member_may_become(m.state, m.state))
+	    memcmp(mn->n->cfg.disk_id, none, 16) == 0 || !member_may_become(m.state, m.state))
 		return;
 	memcpy(m.disk_id, mn->n->cfg.disk_id, 16);
 	enter(mn, NODE_SET, &m);
@@ -354,8 +349,7 @@ static void save(struct members_node *mn, uint64_t now_ms)
 	s->epoch = mn->now.epoch;
 	buf_clear(&s->bytes);
 	members_encode(&s->bytes, &mn->now, n->cfg.cluster_id);
-	s->work = (struct disk_work){ .run = save_run, .done = save_done,
-				      .arg = s };
+	s->work = (struct disk_work){ .run = save_run, .done = save_done, .arg = s };
 	n->snap.works++;
 	n->env.disk->ops->work(n->env.disk, &s->work);
 }

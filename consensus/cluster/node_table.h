@@ -30,20 +30,18 @@ enum members_message {
 };
 
 struct members {
-	uint64_t epoch; /* of the newest change; 0: no table is known */
-	uint64_t founders; /* entered as such, bits by id; also who has left since */
+	uint64_t epoch;		      /* of the newest change; 0: no table is known */
+	uint64_t founders;	      /* entered as such, bits by id; also who has left since */
 	struct member m[PLACE_NODES]; /* by id; PLACE_NONE: no row */
 };
 
-void members_encode(struct buf *out, const struct members *t,
-		    const uint8_t cluster_id[16]);
+void members_encode(struct buf *out, const struct members *t, const uint8_t cluster_id[16]);
 /* ERR_FORMAT, ERR_CHECKSUM, ERR_CONFIG (another cluster's), ERR_VERSION (newer). */
-int members_decode(struct members *t, const uint8_t cluster_id[16],
-		   const uint8_t *p, size_t n, struct err *e);
+int members_decode(struct members *t, const uint8_t cluster_id[16], const uint8_t *p, size_t n,
+		   struct err *e);
 /* The file of a data folder.  None: an empty table.  ERR_VERSION and errors of the
  * disk; damage is logged and gives an empty table, for the cluster has it too. */
-int members_load(struct members *t, struct disk *disk,
-		 const uint8_t cluster_id[16], struct err *e);
+int members_load(struct members *t, struct disk *disk, const uint8_t cluster_id[16], struct err *e);
 
 /* The newest table this node has; it stays where it is. */
 const struct members *node_members(const struct node *n);
@@ -51,8 +49,7 @@ const struct members *node_members(const struct node *n);
 void node_members_watch(struct node *n, void (*cb)(void *arg), void *arg);
 /* May a peer that says it is `id`, with that disk, take part?  0, or ERR_PERM with the
  * reason in words.  As long as no table is known, everybody may. */
-int node_admit(struct node *n, uint64_t id, const uint8_t disk_id[16],
-	       struct err *e);
+int node_admit(struct node *n, uint64_t id, const uint8_t disk_id[16], struct err *e);
 /* The disk with which `id` was last turned away since this node started, because
  * another one is in its row; NULL: none. */
 const uint8_t *node_knocked(const struct node *n, uint64_t id);
@@ -65,7 +62,6 @@ void members_close(struct node *n);
 void members_tick(struct node *n, uint64_t now_ms);
 void members_on_up(struct node *n, uint64_t peer);
 /* True: the message was one of these. */
-bool members_on_message(struct node *n, uint64_t peer, uint8_t type,
-			struct cursor *c);
+bool members_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c);
 
 #endif

@@ -16,8 +16,7 @@
 
 static const struct seal form = { "QUIPUMB1", "members file", MEMBERS_VERSION };
 
-void members_encode(struct buf *out, const struct members *t,
-		    const uint8_t cluster_id[16])
+void members_encode(struct buf *out, const struct members *t, const uint8_t cluster_id[16])
 {
 	size_t start = out->len;
 	uint32_t rows = 0;
@@ -42,8 +41,8 @@ void members_encode(struct buf *out, const struct members *t,
 	seal_end(out->data + start, (uint32_t)(out->len - start));
 }
 
-int members_decode(struct members *t, const uint8_t cluster_id[16],
-		   const uint8_t *p, size_t n, struct err *e)
+int members_decode(struct members *t, const uint8_t cluster_id[16], const uint8_t *p, size_t n,
+		   struct err *e)
 {
 	struct cursor c;
 	uint32_t rows;
@@ -76,8 +75,7 @@ int members_decode(struct members *t, const uint8_t cluster_id[16],
 	return 0;
 }
 
-int members_load(struct members *t, struct disk *disk,
-		 const uint8_t cluster_id[16], struct err *e)
+int members_load(struct members *t, struct disk *disk, const uint8_t cluster_id[16], struct err *e)
 {
 	struct disk_file *f;
 	uint8_t *p;
@@ -95,8 +93,7 @@ int members_load(struct members *t, struct disk *disk,
 		rv = members_decode(t, cluster_id, p, got, e);
 	free(p);
 	if (rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_CONFIG) {
-		log_event(LOG_WARN, "members_damaged", "why=%s",
-			  log_quote(e->msg));
+		log_event(LOG_WARN, "members_damaged", "why=%s", log_quote(e->msg));
 		return 0;
 	}
 	return rv ? err_wrap(e, "members") : 0;

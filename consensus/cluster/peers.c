@@ -9,8 +9,7 @@
 
 /* That a node is not in the table, or not any more, is no word against its disk.  The
  * meta shard enters the founders one after the other: till then they need no row. */
-static int by_table(struct peers *p, uint64_t id, const uint8_t disk_id[16],
-		    struct err *e)
+static int by_table(struct peers *p, uint64_t id, const uint8_t disk_id[16], struct err *e)
 {
 	const struct member *m = &node_members(p->node)->m[id];
 	bool other = member_has_disk(m) && memcmp(m->disk_id, disk_id, 16);
@@ -27,8 +26,7 @@ static int by_table(struct peers *p, uint64_t id, const uint8_t disk_id[16],
 /* What this node has seen, then what the cluster has agreed on; written down only
  * where both agree.  A founder without its disk is no candidate for a replacement,
  * so the table does not get to hear of it. */
-static int admit(void *arg, uint64_t id, const uint8_t disk_id[16], bool joined,
-		 struct err *e)
+static int admit(void *arg, uint64_t id, const uint8_t disk_id[16], bool joined, struct err *e)
 {
 	struct peers *p = arg;
 	struct err table = { 0 };
@@ -102,8 +100,8 @@ static void look(void *arg)
 			continue;
 		learn(p, t, m);
 		if (m->address[0] && link_peer_set(p->net, id, m->address, &e))
-			log_event(LOG_WARN, "peer_address_bad", "peer=%u why=%s",
-				  id, log_quote(e.msg));
+			log_event(LOG_WARN, "peer_address_bad", "peer=%u why=%s", id,
+				  log_quote(e.msg));
 	}
 }
 

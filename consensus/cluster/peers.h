@@ -9,9 +9,9 @@
 
 struct peers {
 	struct known *known;
-	struct net *net;      /* NULL: no links, nothing to do */
-	struct node *node;    /* NULL: not open yet */
-	uint64_t configured;  /* bits by id: rows of [peers], dialled without a table */
+	struct net *net;     /* NULL: no links, nothing to do */
+	struct node *node;   /* NULL: not open yet */
+	uint64_t configured; /* bits by id: rows of [peers], dialled without a table */
 };
 
 /* For link_config; `p` stays where it is. */

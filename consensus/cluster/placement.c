@@ -14,9 +14,9 @@
 #include <stdio.h>
 #include <string.h>
 
-const struct place_limits place_usual = { .moves_max = 4, .transfers_max = 4,
-					  .replica_slack = 2,
-					  .leader_slack = 2 };
+const struct place_limits place_usual = {
+	.moves_max = 4, .transfers_max = 4, .replica_slack = 2, .leader_slack = 2
+};
 
 const char *place_state_name(enum place_state s)
 {
@@ -29,8 +29,7 @@ const char *place_state_name(enum place_state s)
 
 const char *place_op_name(enum place_op op)
 {
-	static const char *const names[] = { "add", "promote", "remove",
-					     "transfer" };
+	static const char *const names[] = { "add", "promote", "remove", "transfer" };
 
 	return (unsigned)op < 4 ? names[op] : "?";
 }
@@ -41,13 +40,13 @@ struct planner {
 	const struct place_world *w;
 	const struct place_limits *l;
 	struct place_plan *out;
-	uint8_t rack[PLACE_NODES];     /* number of its rack: the least id in it */
-	int load[PLACE_NODES];         /* replicas, when all moves have ended */
-	int leads[PLACE_NODES];        /* shards led, after the steps so far */
+	uint8_t rack[PLACE_NODES]; /* number of its rack: the least id in it */
+	int load[PLACE_NODES];	   /* replicas, when all moves have ended */
+	int leads[PLACE_NODES];	   /* shards led, after the steps so far */
 	/* Of a shard with too many replicas: who leaves first, and who at all. */
 	uint8_t victim[PLACE_SHARDS_MAX];
 	uint64_t leaves[PLACE_SHARDS_MAX]; /* bits by id */
-	unsigned moves, transfers;     /* under way and planned */
+	unsigned moves, transfers;	   /* under way and planned */
 };
 
 /* ---- the picture ------------------------------------------------------------- */
@@ -118,8 +117,7 @@ static void number_racks(struct planner *p)
 
 /* Replicas in the rack of `id` on other nodes than `id` and `but`.  Those that go
  * anyhow do not count: their place is free. */
-static int in_rack(const struct planner *p, const struct place_shard *s,
-		   uint8_t id, uint8_t but)
+static int in_rack(const struct planner *p, const struct place_shard *s, uint8_t id, uint8_t but)
 {
 	unsigned i;
 	int n = 0;
@@ -127,8 +125,7 @@ static int in_rack(const struct planner *p, const struct place_shard *s,
 	for (i = 0; i < s->n; i++) {
 		uint8_t k = s->replica[i].node;
 
-		n += k != id && k != but && !goes(p, k) &&
-		     p->rack[k] == p->rack[id];
+		n += k != id && k != but && !goes(p, k) && p->rack[k] == p->rack[id];
 	}
 	return n;
 }
@@ -150,11 +147,10 @@ static bool has_step(const struct planner *p, uint32_t shard)
 	return false;
 }
 
-static void step(struct planner *p, enum place_op op, uint32_t shard,
-		 uint8_t node, const char *fmt, ...)
-	__attribute__((format(printf, 5, 6)));
-static void step(struct planner *p, enum place_op op, uint32_t shard,
-		 uint8_t node, const char *fmt, ...)
+static void step(struct planner *p, enum place_op op, uint32_t shard, uint8_t node, const char *fmt,
+		 ...) __attribute__((format(printf, 5, 6)));
+static void step(struct planner *p, enum place_op op, uint32_t shard, uint8_t node, const char *fmt,
+		 ...)
 {
 	struct place_step *s = &p->out->step[p->out->n];
 	va_list ap;
@@ -180,8 +176,7 @@ static void stuck(struct planner *p, uint32_t shard, const char *fmt, ...)
 	if (p->out->n_stuck < max) {
 		p->out->stuck[p->out->n_stuck].shard = shard;
 		va_start(ap, fmt);
-		vsnprintf(p->out->stuck[p->out->n_stuck].why, PLACE_WHY_MAX, fmt,
-			  ap);
+		vsnprintf(p->out->stuck[p->out->n_stuck].why, PLACE_WHY_MAX, fmt, ap);
 		va_end(ap);
 	}
 	p->out->n_stuck++;
@@ -196,8 +191,7 @@ static bool gives_way(const struct place_shard *s, uint8_t id)
 }
 
 /* Enough of the others are up to commit the removal and what follows. */
-static bool may_remove(const struct planner *p, const struct place_shard *s,
-		       uint8_t id)
+static bool may_remove(const struct planner *p, const struct place_shard *s, uint8_t id)
 {
 	unsigned i, n = 0, up = 0;
 
@@ -213,8 +207,7 @@ static bool may_remove(const struct planner *p, const struct place_shard *s,
 }
 
 /* Is `a` rather to be removed than `b`? */
-static bool worse(const struct planner *p, const struct place_shard *s, uint8_t a,
-		  uint8_t b)
+static bool worse(const struct planner *p, const struct place_shard *s, uint8_t a, uint8_t b)
 {
 	const int gone_a = node_of(p, a)->state == PLACE_GONE ? 2 : goes(p, a);
 	const int gone_b = node_of(p, b)->state == PLACE_GONE ? 2 : goes(p, b);
@@ -246,8 +239,7 @@ static uint8_t victim_at_last(const struct planner *p, const struct place_shard 
 }
 
 /* Of the voters that may be removed now, but for one; 0: none. */
-static uint8_t victim_of(const struct planner *p, const struct place_shard *s,
-			 uint8_t but)
+static uint8_t victim_of(const struct planner *p, const struct place_shard *s, uint8_t but)
 {
 	uint8_t best = 0;
 	unsigned i;
@@ -269,8 +261,7 @@ static void drop(struct place_shard *s, uint8_t id)
 
 	AN(i >= 0);
 	s->n--;
-	memmove(&s->replica[i], &s->replica[i + 1],
-		(s->n - (unsigned)i) * sizeof s->replica[0]);
+	memmove(&s->replica[i], &s->replica[i + 1], (s->n - (unsigned)i) * sizeof s->replica[0]);
 }
 
 /* Who leaves shard i in the end; true: others than were thought before. */
@@ -323,8 +314,7 @@ static void count(struct planner *p)
 
 /* ---- leaderships -------------------------------------------------------------- */
 
-static uint8_t heir_in(const struct planner *p, const struct place_shard *s,
-		       bool draining)
+static uint8_t heir_in(const struct planner *p, const struct place_shard *s, bool draining)
 {
 	uint8_t best = 0;
 	unsigned i;
@@ -334,8 +324,7 @@ static uint8_t heir_in(const struct planner *p, const struct place_shard *s,
 		const struct place_node *n = node_of(p, r->node);
 
 		if (r->node == s->leader || !r->voter || !r->ready || !n->up ||
-		    !(draining ? n->state == PLACE_DRAINING
-			       : may_lead(p, r->node)))
+		    !(draining ? n->state == PLACE_DRAINING : may_lead(p, r->node)))
 			continue;
 		if (!best || p->leads[r->node] < p->leads[best])
 			best = r->node;
@@ -378,15 +367,16 @@ static void leaders_leave(struct planner *p)
 			continue;
 		to = heir_of(p, s);
 		if (!to) {
-			stuck(p, i, "node %u is %s and leads it, and no other voter "
-			      "is up, caught up and free to lead", s->leader,
-			      place_state_name(node_of(p, s->leader)->state));
+			stuck(p, i,
+			      "node %u is %s and leads it, and no other voter "
+			      "is up, caught up and free to lead",
+			      s->leader, place_state_name(node_of(p, s->leader)->state));
 			continue;
 		}
 		if (p->transfers >= p->l->transfers_max)
 			continue;
-		step(p, PLACE_TRANSFER, i, to, "node %u is %s and leads it",
-		     s->leader, place_state_name(node_of(p, s->leader)->state));
+		step(p, PLACE_TRANSFER, i, to, "node %u is %s and leads it", s->leader,
+		     place_state_name(node_of(p, s->leader)->state));
 		transfer(p, i, to);
 	}
 }
@@ -413,16 +403,14 @@ static bool even_leaders_once(struct planner *p)
 	if (!to || most < (int)p->l->leader_slack)
 		return false;
 	step(p, PLACE_TRANSFER, at, to, "node %u leads %d shards, node %u %d",
-	     p->w->shard[at].leader, p->leads[p->w->shard[at].leader], to,
-	     p->leads[to]);
+	     p->w->shard[at].leader, p->leads[p->w->shard[at].leader], to, p->leads[to]);
 	transfer(p, at, to);
 	return true;
 }
 
 static void even_leaders(struct planner *p)
 {
-	while (p->transfers < p->l->transfers_max && !is_full(p) &&
-	       even_leaders_once(p))
+	while (p->transfers < p->l->transfers_max && !is_full(p) && even_leaders_once(p))
 		;
 }
 
@@ -438,34 +426,35 @@ static void remove_surplus(struct planner *p, uint32_t i)
 	if (k < 0 || !s->replica[k].voter || !may_remove(p, s, id))
 		id = gives_way(s, id) ? 0 : victim_of(p, s, 0);
 	/* Nobody else may lead: rather another one leaves, unless it is the one that goes. */
-	if (id && id == s->leader && !heir_of(p, s) && !goes(p, id) &&
-	    !gives_way(s, id) && victim_of(p, s, id))
+	if (id && id == s->leader && !heir_of(p, s) && !goes(p, id) && !gives_way(s, id) &&
+	    victim_of(p, s, id))
 		id = victim_of(p, s, id);
 	if (!id) {
-		stuck(p, i, "too few of its voters are up and caught up to remove "
+		stuck(p, i,
+		      "too few of its voters are up and caught up to remove "
 		      "one");
 		return;
 	}
 	if (id != s->leader) {
-		step(p, PLACE_REMOVE, i, id, goes(p, id) ?
-		     "%u voters, %u wanted, and node %u is %s" :
+		step(p, PLACE_REMOVE, i, id,
+		     goes(p, id) ? "%u voters, %u wanted, and node %u is %s" :
 		     gives_way(s, id) ?
-		     "%u voters, %u wanted; asked for: off node %u (%s)" :
-		     "%u voters, %u wanted; node %u (%s) is in the fullest place",
-		     voters(s), p->w->factor, id,
-		     place_state_name(node_of(p, id)->state));
+				   "%u voters, %u wanted; asked for: off node %u (%s)" :
+				   "%u voters, %u wanted; node %u (%s) is in the fullest place",
+		     voters(s), p->w->factor, id, place_state_name(node_of(p, id)->state));
 		return;
 	}
 	to = heir_of(p, s);
 	if (!to) {
-		stuck(p, i, "node %u is to lose its replica and leads, and no other "
-		      "voter can", id);
+		stuck(p, i,
+		      "node %u is to lose its replica and leads, and no other "
+		      "voter can",
+		      id);
 		return;
 	}
 	if (p->transfers >= p->l->transfers_max)
 		return;
-	step(p, PLACE_TRANSFER, i, to,
-	     "the replica on node %u, which leads, is to be removed", id);
+	step(p, PLACE_TRANSFER, i, to, "the replica on node %u, which leads, is to be removed", id);
 	transfer(p, i, to);
 }
 
@@ -480,18 +469,15 @@ static void finish_standby(struct planner *p, uint32_t i)
 		if (r->voter)
 			continue;
 		if (voters(s) > p->w->factor) /* fewer are wanted than then */
-			step(p, PLACE_REMOVE, i, r->node,
-			     "%u voters, %u wanted, and no standby", voters(s),
-			     p->w->factor);
+			step(p, PLACE_REMOVE, i, r->node, "%u voters, %u wanted, and no standby",
+			     voters(s), p->w->factor);
 		else if (goes(p, r->node) || !node_of(p, r->node)->up)
-			step(p, PLACE_REMOVE, i, r->node,
-			     "the standby's node %u is %s", r->node,
-			     goes(p, r->node) ?
-			     place_state_name(node_of(p, r->node)->state) :
-			     "down");
+			step(p, PLACE_REMOVE, i, r->node, "the standby's node %u is %s", r->node,
+			     goes(p, r->node) ? place_state_name(node_of(p, r->node)->state) :
+						"down");
 		else if (r->ready)
-			step(p, PLACE_PROMOTE, i, r->node,
-			     "the standby on node %u has caught up", r->node);
+			step(p, PLACE_PROMOTE, i, r->node, "the standby on node %u has caught up",
+			     r->node);
 		else
 			continue;
 		return;
@@ -517,16 +503,13 @@ static void finish(struct planner *p)
 /* ---- new places ---------------------------------------------------------------- */
 
 /* Where a replica of `s` would best be, `instead` of one (0: one more); 0: nowhere. */
-static uint8_t place_for(const struct planner *p, const struct place_shard *s,
-			 uint8_t instead)
+static uint8_t place_for(const struct planner *p, const struct place_shard *s, uint8_t instead)
 {
 	uint8_t id, best = 0, heir = instead ? node_of(p, instead)->successor : 0;
 
-	if (instead && s->from == instead && takes_replicas(p, s->to) &&
-	    find(s, s->to) < 0)
+	if (instead && s->from == instead && takes_replicas(p, s->to) && find(s, s->to) < 0)
 		return s->to;
-	if (heir && heir < PLACE_NODES && takes_replicas(p, heir) &&
-	    find(s, heir) < 0)
+	if (heir && heir < PLACE_NODES && takes_replicas(p, heir) && find(s, heir) < 0)
 		return heir;
 	for (id = 1; id < PLACE_NODES; id++) {
 		int a, b;
@@ -600,23 +583,23 @@ static void repair(struct planner *p)
 				continue;
 			to = place_for(p, s, who);
 			if (!to) {
-				stuck(p, i, who ? "its replica on node %u, which is "
-				      "%s, has nowhere to go" :
-				      "%u voters, and no node for another (%s)",
-				      who ? who : n, who ?
-				      place_state_name(node_of(p, who)->state) :
-				      "active, up, not yet in use by it");
+				stuck(p, i,
+				      who ? "its replica on node %u, which is "
+					    "%s, has nowhere to go" :
+					    "%u voters, and no node for another (%s)",
+				      who ? who : n,
+				      who ? place_state_name(node_of(p, who)->state) :
+					    "active, up, not yet in use by it");
 				continue;
 			}
 			if (p->moves >= p->l->moves_max)
 				continue;
 			if (who)
 				step(p, PLACE_ADD, i, to,
-				     "replaces the replica on node %u, which is %s",
-				     who, place_state_name(node_of(p, who)->state));
+				     "replaces the replica on node %u, which is %s", who,
+				     place_state_name(node_of(p, who)->state));
 			else
-				step(p, PLACE_ADD, i, to, "%u of %u voters", n,
-				     p->w->factor);
+				step(p, PLACE_ADD, i, to, "%u of %u voters", n, p->w->factor);
 			/* One of several may be missing too: who goes is replaced,
 			 * and the count of voters is made up later. */
 			move_counts(p, to, n >= p->w->factor ? who : 0);
@@ -633,20 +616,17 @@ static void as_asked(struct planner *p)
 	for (i = 0; i < p->w->n_shards; i++) {
 		const struct place_shard *s = &p->w->shard[i];
 
-		if (!s->from || find(s, s->from) < 0 || find(s, s->to) >= 0 ||
-		    !is_quiet(p, i))
+		if (!s->from || find(s, s->from) < 0 || find(s, s->to) >= 0 || !is_quiet(p, i))
 			continue;
 		if (!takes_replicas(p, s->to)) {
 			stuck(p, i, "asked for on node %u, which is %s", s->to,
-			      node_of(p, s->to)->up ?
-			      place_state_name(node_of(p, s->to)->state) :
-			      "down");
+			      node_of(p, s->to)->up ? place_state_name(node_of(p, s->to)->state) :
+						      "down");
 			continue;
 		}
 		if (p->moves >= p->l->moves_max)
 			continue;
-		step(p, PLACE_ADD, i, s->to, "asked for: instead of node %u",
-		     s->from);
+		step(p, PLACE_ADD, i, s->to, "asked for: instead of node %u", s->from);
 		move_counts(p, s->to, s->from);
 	}
 }
@@ -654,7 +634,7 @@ static void as_asked(struct planner *p)
 struct move {
 	uint32_t shard;
 	uint8_t from, to;
-	int racks, loads;   /* how much better */
+	int racks, loads; /* how much better */
 };
 
 static bool better(const struct move *a, const struct move *b)
@@ -682,8 +662,7 @@ static void best_of_shard(const struct planner *p, uint32_t i, struct move *best
 			m.racks = was - in_rack(p, s, id, m.from);
 			m.loads = p->load[m.from] - p->load[id];
 			if ((m.racks > 0 ||
-			     (m.racks == 0 &&
-			      m.loads >= (int)p->l->replica_slack)) &&
+			     (m.racks == 0 && m.loads >= (int)p->l->replica_slack)) &&
 			    (!best->to || better(&m, best)))
 				*best = m;
 		}
@@ -705,19 +684,19 @@ static void even_replicas(struct planner *p)
 		if (best.racks)
 			step(p, PLACE_ADD, best.shard, best.to,
 			     "its replica on node %u shares a rack, node %u's is "
-			     "free of it", best.from, best.to);
+			     "free of it",
+			     best.from, best.to);
 		else
 			step(p, PLACE_ADD, best.shard, best.to,
-			     "node %u has %d replicas, node %u %d", best.from,
-			     p->load[best.from], best.to, p->load[best.to]);
+			     "node %u has %d replicas, node %u %d", best.from, p->load[best.from],
+			     best.to, p->load[best.to]);
 		move_counts(p, best.to, best.from);
 	}
 }
 
 /* ---- the plan ------------------------------------------------------------------- */
 
-void place_plan(const struct place_world *w, const struct place_limits *l,
-		struct place_plan *out)
+void place_plan(const struct place_world *w, const struct place_limits *l, struct place_plan *out)
 {
 	struct planner p = { .w = w, .l = l, .out = out };
 

@@ -27,69 +27,69 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define PLACE_NODES 64        /* ids 1..63 */
+#define PLACE_NODES 64 /* ids 1..63 */
 #define PLACE_SHARDS_MAX 256
-#define PLACE_REPLICAS_MAX 9  /* of a shard */
-#define PLACE_RACK_MAX 32     /* bytes of a rack's label */
-#define PLACE_STEPS_MAX 32    /* of one plan */
+#define PLACE_REPLICAS_MAX 9 /* of a shard */
+#define PLACE_RACK_MAX 32    /* bytes of a rack's label */
+#define PLACE_STEPS_MAX 32   /* of one plan */
 #define PLACE_WHY_MAX 120
 
 enum place_state {
-	PLACE_NONE,     /* no such node */
+	PLACE_NONE, /* no such node */
 	PLACE_ACTIVE,
 	PLACE_CORDONED, /* keeps what it has, gets no new replicas */
 	PLACE_DRAINING, /* the same, and leads nothing */
-	PLACE_LEAVING,  /* all it has goes elsewhere: decommissioned, or replaced */
-	PLACE_GONE,     /* it will not come back: nothing is asked of it */
+	PLACE_LEAVING,	/* all it has goes elsewhere: decommissioned, or replaced */
+	PLACE_GONE,	/* it will not come back: nothing is asked of it */
 	PLACE_STATES
 };
 const char *place_state_name(enum place_state s); /* "draining"; "?" */
 
 struct place_node {
 	enum place_state state;
-	bool up;            /* can be reached; the caller waits out short breaks */
-	uint8_t successor;  /* of a leaving or gone one: node that gets its replicas
+	bool up;		       /* can be reached; the caller waits out short breaks */
+	uint8_t successor;	       /* of a leaving or gone one: node that gets its replicas
 			       as far as it can take them; 0: whoever is best */
 	char rack[PLACE_RACK_MAX + 1]; /* "": a rack of its own */
 };
 
 struct place_replica {
 	uint8_t node;
-	bool voter;         /* else a standby */
-	bool ready;         /* near the end of the leader's log */
+	bool voter; /* else a standby */
+	bool ready; /* near the end of the leader's log */
 };
 
 struct place_shard {
 	struct place_replica replica[PLACE_REPLICAS_MAX];
 	unsigned n;
-	uint8_t leader;     /* 0: not known, nothing can be done */
-	bool busy;          /* a change or hand-over is under way */
+	uint8_t leader; /* 0: not known, nothing can be done */
+	bool busy;	/* a change or hand-over is under way */
 	/* An operator's wish: its replica on `from` is to be on `to`; 0: none.  Once
 	 * it is so it asks for nothing more. */
 	uint8_t from, to;
-	bool held;          /* nothing of it moves for racks or loads */
+	bool held; /* nothing of it moves for racks or loads */
 };
 
 struct place_world {
 	struct place_node node[PLACE_NODES]; /* by id */
-	struct place_shard *shard;           /* by number; borrowed */
+	struct place_shard *shard;	     /* by number; borrowed */
 	uint32_t n_shards;
-	unsigned factor;    /* voters wanted, 1..PLACE_REPLICAS_MAX - 1 */
+	unsigned factor; /* voters wanted, 1..PLACE_REPLICAS_MAX - 1 */
 };
 
 struct place_limits {
-	unsigned moves_max;     /* shards with a standby: data on its way */
+	unsigned moves_max;	/* shards with a standby: data on its way */
 	unsigned transfers_max; /* hand-overs in one plan */
 	unsigned replica_slack; /* a replica moves from a node that has so many more;
 				   2 or more */
-	unsigned leader_slack;  /* the same of leaderships */
+	unsigned leader_slack;	/* the same of leaderships */
 };
 extern const struct place_limits place_usual; /* 4, 4, 2, 2 */
 
 enum place_op {
-	PLACE_ADD,      /* a standby of `shard` on `node` */
-	PLACE_PROMOTE,  /* the standby on `node` to a voter */
-	PLACE_REMOVE,   /* the replica on `node` */
+	PLACE_ADD,	/* a standby of `shard` on `node` */
+	PLACE_PROMOTE,	/* the standby on `node` to a voter */
+	PLACE_REMOVE,	/* the replica on `node` */
 	PLACE_TRANSFER, /* the leadership from `from` to `node` */
 };
 const char *place_op_name(enum place_op op); /* "add" */
@@ -112,8 +112,7 @@ struct place_plan {
 	unsigned n_stuck;
 };
 
-void place_plan(const struct place_world *w, const struct place_limits *l,
-		struct place_plan *out);
+void place_plan(const struct place_world *w, const struct place_limits *l, struct place_plan *out);
 
 /* Carry a step out in the picture: for dry runs and tests.  A new standby is not
  * ready. */

@@ -27,8 +27,7 @@ bool reconcile_needed(const struct members *t)
 
 /* May shards of founders that are as they began be looked after?  Not before all of them
  * are in the table: it would take the others for surplus. */
-static bool all_entered(const struct members *t, const struct shard_picture *p,
-			uint32_t n)
+static bool all_entered(const struct members *t, const struct shard_picture *p, uint32_t n)
 {
 	unsigned k;
 
@@ -51,8 +50,7 @@ static bool is_whole(const struct members *t, const struct shard_picture *p)
 
 static bool stays(const struct member *m)
 {
-	return m->state == PLACE_ACTIVE || m->state == PLACE_CORDONED ||
-	       m->state == PLACE_DRAINING;
+	return m->state == PLACE_ACTIVE || m->state == PLACE_CORDONED || m->state == PLACE_DRAINING;
 }
 
 unsigned reconcile_factor(const struct members *t, unsigned replicas)
@@ -71,8 +69,8 @@ unsigned reconcile_factor(const struct members *t, unsigned replicas)
 	return replicas ? replicas : 1;
 }
 
-void reconcile_nodes(struct place_world *w, const struct members *t, uint64_t up,
-		     uint64_t unfit, unsigned replicas)
+void reconcile_nodes(struct place_world *w, const struct members *t, uint64_t up, uint64_t unfit,
+		     unsigned replicas)
 {
 	unsigned id;
 
@@ -100,8 +98,7 @@ bool reconcile_shard(struct place_shard *out, const struct shard_picture *p)
 	out->busy = p->busy;
 	out->n = p->n;
 	for (i = 0; i < p->n; i++)
-		out->replica[i] = (struct place_replica){ p->member[i].id,
-							  p->member[i].voter,
+		out->replica[i] = (struct place_replica){ p->member[i].id, p->member[i].voter,
 							  p->member[i].ready };
 	return true;
 }
@@ -131,8 +128,8 @@ static void all_ready(struct place_world *w, uint32_t shard)
 }
 
 unsigned reconcile_foresee(struct place_world *w, enum reconcile_mode mode,
-			   void (*cb)(void *arg, const struct place_step *s),
-			   void *arg, struct place_plan *last)
+			   void (*cb)(void *arg, const struct place_step *s), void *arg,
+			   struct place_plan *last)
 {
 	struct place_limits l = reconcile_limits(w, mode);
 	unsigned n = 0, round, i;
@@ -184,52 +181,51 @@ static int check_node(const struct place_world *w, uint8_t id, struct err *e)
 
 	/* This is also what one looks like that is not fit now. */
 	if (n->state == PLACE_DRAINING)
-		return err_set(e, ERR_UNAVAILABLE, "node %u takes no replicas: it is "
+		return err_set(e, ERR_UNAVAILABLE,
+			       "node %u takes no replicas: it is "
 			       "drained, up for seconds only, about to stop, or its "
-			       "disk is full", id);
+			       "disk is full",
+			       id);
 	if (n->state != PLACE_ACTIVE)
-		return err_set(e, ERR_UNAVAILABLE, "node %u is %s: it takes no "
-			       "replicas", id, place_state_name(n->state));
+		return err_set(e, ERR_UNAVAILABLE,
+			       "node %u is %s: it takes no "
+			       "replicas",
+			       id, place_state_name(n->state));
 	if (!n->up)
 		return err_set(e, ERR_UNAVAILABLE, "node %u is down", id);
 	return 0;
 }
 
-static int check_shard(const struct place_world *w, uint32_t shard, uint8_t from,
-		       uint8_t to, struct err *e)
+static int check_shard(const struct place_world *w, uint32_t shard, uint8_t from, uint8_t to,
+		       struct err *e)
 {
 	const struct place_shard *s = &w->shard[shard];
 	unsigned i, voters = 0, up = 0;
 
 	if (!s->leader)
-		return err_set(e, ERR_UNAVAILABLE,
-			       "shard %u has no leader that answers", shard);
+		return err_set(e, ERR_UNAVAILABLE, "shard %u has no leader that answers", shard);
 	if (!replica_on(s, from))
-		return err_set(e, ERR_NOT_FOUND,
-			       "node %u has no replica of shard %u", from, shard);
+		return err_set(e, ERR_NOT_FOUND, "node %u has no replica of shard %u", from, shard);
 	if (replica_on(s, to))
-		return err_set(e, ERR_EXISTS, "node %u has a replica of shard %u",
-			       to, shard);
+		return err_set(e, ERR_EXISTS, "node %u has a replica of shard %u", to, shard);
 	for (i = 0; i < s->n; i++) {
 		voters += s->replica[i].voter;
-		up += s->replica[i].voter && s->replica[i].ready &&
-		      w->node[s->replica[i].node].up;
+		up += s->replica[i].voter && s->replica[i].ready && w->node[s->replica[i].node].up;
 	}
 	if (s->busy || voters < s->n || voters > w->factor)
-		return err_set(e, ERR_BUSY,
-			       "a change of shard %u is under way", shard);
+		return err_set(e, ERR_BUSY, "a change of shard %u is under way", shard);
 	/* Then so it is with one more, and at last without `from`. */
 	if (up < voters / 2 + 1)
-		return err_set(e, ERR_UNAVAILABLE, "%u of the %u voters of shard %u "
-			       "are up and caught up: that is no majority", up,
-			       voters, shard);
+		return err_set(e, ERR_UNAVAILABLE,
+			       "%u of the %u voters of shard %u "
+			       "are up and caught up: that is no majority",
+			       up, voters, shard);
 	return 0;
 }
 
-int reconcile_may_move(struct place_world *w, enum reconcile_mode mode,
-		       uint32_t shard, uint8_t from, uint8_t to,
-		       void (*cb)(void *arg, const struct place_step *s), void *arg,
-		       unsigned *n, struct err *e)
+int reconcile_may_move(struct place_world *w, enum reconcile_mode mode, uint32_t shard,
+		       uint8_t from, uint8_t to, void (*cb)(void *arg, const struct place_step *s),
+		       void *arg, unsigned *n, struct err *e)
 {
 	struct place_plan last;
 	struct place_limits l;
@@ -252,38 +248,37 @@ int reconcile_may_move(struct place_world *w, enum reconcile_mode mode,
 	w->shard[shard].held = false;
 	w->shard[shard].from = w->shard[shard].to = 0;
 	if (!replica_on(&w->shard[shard], to) || replica_on(&w->shard[shard], from))
-		return err_set(e, ERR_UNAVAILABLE, "shard %u would not get there: %s",
-			       shard, last.n_stuck ? last.stuck[0].why
-						   : "others come first");
+		return err_set(e, ERR_UNAVAILABLE, "shard %u would not get there: %s", shard,
+			       last.n_stuck ? last.stuck[0].why : "others come first");
 	l = reconcile_limits(w, mode);
 	place_plan(w, &l, &last);
 	if (last.n)
-		return err_set(e, ERR_INVALID, "it would not stay there: %s "
-			       "(placement.automatic)", last.step[0].why);
+		return err_set(e, ERR_INVALID,
+			       "it would not stay there: %s "
+			       "(placement.automatic)",
+			       last.step[0].why);
 	return 0;
 }
 
-int reconcile_move(struct reconcile *r, uint64_t now_ms, uint32_t shard,
-		   uint8_t from, uint8_t to, struct err *e)
+int reconcile_move(struct reconcile *r, uint64_t now_ms, uint32_t shard, uint8_t from, uint8_t to,
+		   struct err *e)
 {
 	struct reconcile_wish *x;
 
-	if (shard >= r->n_shards || !from || from >= PLACE_NODES || !to ||
-	    to >= PLACE_NODES || from == to)
+	if (shard >= r->n_shards || !from || from >= PLACE_NODES || !to || to >= PLACE_NODES ||
+	    from == to)
 		return err_set(e, ERR_INVALID, "no such shard, or no such nodes");
 	x = &r->wish[shard];
 	if (x->from && !x->done && (x->from != from || x->to != to))
-		return err_set(e, ERR_BUSY,
-			       "shard %u is on its way from node %u to node %u",
-			       shard, x->from, x->to);
+		return err_set(e, ERR_BUSY, "shard %u is on its way from node %u to node %u", shard,
+			       x->from, x->to);
 	if (x->from == from && x->to == to && !x->done)
 		return 0;
 	*x = (struct reconcile_wish){ from, to, false, now_ms };
 	r->wishes = true;
 	if (r->state == RECONCILE_IDLE)
 		r->due_ms = now_ms;
-	log_event(LOG_INFO, "placement_asked", "op=move shard=%u from=%u to=%u", shard,
-		  from, to);
+	log_event(LOG_INFO, "placement_asked", "op=move shard=%u from=%u to=%u", shard, from, to);
 	return 0;
 }
 
@@ -299,14 +294,13 @@ static void wish_ends(struct reconcile *r, uint32_t shard, const char *why)
 {
 	struct reconcile_wish *x = &r->wish[shard];
 
-	log_event(LOG_WARN, "placement_given_up", "shard=%u from=%u to=%u why=%s",
-		  shard, x->from, x->to, log_quote(why));
+	log_event(LOG_WARN, "placement_given_up", "shard=%u from=%u to=%u why=%s", shard, x->from,
+		  x->to, log_quote(why));
 	memset(x, 0, sizeof *x);
 }
 
 /* What has become of it, and what the planner is told. */
-static void wish_look(struct reconcile *r, uint32_t shard, uint64_t now_ms,
-		      const struct members *t)
+static void wish_look(struct reconcile *r, uint32_t shard, uint64_t now_ms, const struct members *t)
 {
 	struct reconcile_wish *x = &r->wish[shard];
 	struct place_shard *s = &r->places[shard];
@@ -328,8 +322,8 @@ static void wish_look(struct reconcile *r, uint32_t shard, uint64_t now_ms,
 		return;
 	if (to && to->voter && !replica_on(s, x->from)) {
 		*x = (struct reconcile_wish){ x->from, x->to, true, now_ms };
-		log_event(LOG_INFO, "placement_done", "shard=%u from=%u to=%u", shard,
-			  x->from, x->to);
+		log_event(LOG_INFO, "placement_done", "shard=%u from=%u to=%u", shard, x->from,
+			  x->to);
 	} else if (t->m[x->to].state != PLACE_ACTIVE) {
 		wish_ends(r, shard, "that node takes no replicas any more");
 	} else if (!to && !replica_on(s, x->from)) {
@@ -368,8 +362,7 @@ static void wishes_forget(struct reconcile *r)
 
 /* ---- the loop --------------------------------------------------------------------- */
 
-void reconcile_init(struct reconcile *r, uint32_t n_shards,
-		    const struct reconcile_config *cfg,
+void reconcile_init(struct reconcile *r, uint32_t n_shards, const struct reconcile_config *cfg,
 		    const struct reconcile_ops *ops, void *arg)
 {
 	memset(r, 0, sizeof *r);
@@ -405,8 +398,7 @@ static void look(struct reconcile *r, uint64_t now_ms)
 void reconcile_viewed(struct reconcile *r, uint32_t round, uint32_t shard,
 		      const struct shard_picture *p)
 {
-	if (r->state != RECONCILE_LOOK || round != r->round ||
-	    shard >= r->n_shards)
+	if (r->state != RECONCILE_LOOK || round != r->round || shard >= r->n_shards)
 		return;
 	r->shard[shard] = *p;
 	r->waiting--;
@@ -424,8 +416,8 @@ static bool stalls(struct reconcile *r, uint32_t i, uint64_t now_ms, uint8_t *wh
 	for (k = 0; k < p->n; k++) {
 		if (p->member[k].voter)
 			continue;
-		if (sb->id != p->member[k].id ||
-		    sb->match != p->member[k].match || p->member[k].ready) {
+		if (sb->id != p->member[k].id || sb->match != p->member[k].match ||
+		    p->member[k].ready) {
 			sb->id = p->member[k].id;
 			sb->match = p->member[k].match;
 			sb->since_ms = now_ms;
@@ -440,8 +432,7 @@ static bool stalls(struct reconcile *r, uint32_t i, uint64_t now_ms, uint8_t *wh
 /* What the planner cannot see: the replica of a disk that is no more, or whose journal
  * lost what it promised, and a standby to which nothing comes.  The shard is left
  * to this step then. */
-static bool own_step(struct reconcile *r, uint32_t i, uint64_t now_ms,
-		     struct place_step *out)
+static bool own_step(struct reconcile *r, uint32_t i, uint64_t now_ms, struct place_step *out)
 {
 	const struct shard_picture *p = &r->shard[i];
 	uint8_t who = 0;
@@ -450,9 +441,8 @@ static bool own_step(struct reconcile *r, uint32_t i, uint64_t now_ms,
 	*out = (struct place_step){ .op = PLACE_REMOVE, .shard = i };
 	if (stalls(r, i, now_ms, &who) && !p->busy) {
 		out->node = who;
-		snprintf(out->why, sizeof out->why,
-			 "the standby on node %u got nothing for %u min", who,
-			 RECONCILE_STALL_MS / 60000);
+		snprintf(out->why, sizeof out->why, "the standby on node %u got nothing for %u min",
+			 who, RECONCILE_STALL_MS / 60000);
 		return true;
 	}
 	if (!p->known || p->busy)
@@ -464,22 +454,20 @@ static bool own_step(struct reconcile *r, uint32_t i, uint64_t now_ms,
 		if (id == p->leader || !r->ops->lacks(r->arg, id, i))
 			continue;
 		out->node = id;
-		snprintf(out->why, sizeof out->why,
-			 "node %u has lost its replica", id);
+		snprintf(out->why, sizeof out->why, "node %u has lost its replica", id);
 		return true;
 	}
 	return false;
 }
 
-static void picture(struct reconcile *r, uint64_t now_ms,
-		    const struct members *t, uint64_t up, uint64_t unfit)
+static void picture(struct reconcile *r, uint64_t now_ms, const struct members *t, uint64_t up,
+		    uint64_t unfit)
 {
 	uint64_t seen = 0;
 	unsigned id;
 
 	for (id = 1; id < PLACE_NODES; id++)
-		if (up >> id & 1 ||
-		    (r->up_ms[id] && now_ms - r->up_ms[id] < RECONCILE_DOWN_MS))
+		if (up >> id & 1 || (r->up_ms[id] && now_ms - r->up_ms[id] < RECONCILE_DOWN_MS))
 			seen |= 1ull << id;
 	r->world.shard = r->places;
 	r->world.n_shards = r->n_shards;
@@ -491,9 +479,8 @@ static void carry_out(struct reconcile *r, const struct place_step *s, bool kept
 	r->steps++;
 	r->waiting++;
 	metric_add(M_PLACE_STEPS, 1);
-	log_event(LOG_INFO, "placement_step",
-		  "op=%s shard=%u node=%u from=%u why=%s", place_op_name(s->op),
-		  s->shard, s->node, s->from, log_quote(s->why));
+	log_event(LOG_INFO, "placement_step", "op=%s shard=%u node=%u from=%u why=%s",
+		  place_op_name(s->op), s->shard, s->node, s->from, log_quote(s->why));
 	r->ops->step(r->arg, s, r->world.factor == 1 && kept);
 }
 
@@ -508,8 +495,8 @@ static void only_more(struct place_plan *p)
 	p->n = n;
 }
 
-static void act(struct reconcile *r, uint64_t now_ms, const struct members *t,
-		uint64_t up, uint64_t unfit)
+static void act(struct reconcile *r, uint64_t now_ms, const struct members *t, uint64_t up,
+		uint64_t unfit)
 {
 	struct place_step own[PLACE_STEPS_MAX];
 	struct place_limits l;
@@ -529,8 +516,7 @@ static void act(struct reconcile *r, uint64_t now_ms, const struct members *t,
 		}
 	}
 	/* Founders that are as they began only have to be whole. */
-	if (!kept && ((!hurt && !n) ||
-		      !all_entered(t, r->shard, r->n_shards))) {
+	if (!kept && ((!hurt && !n) || !all_entered(t, r->shard, r->n_shards))) {
 		r->plan.n = r->plan.n_stuck = 0;
 		metric_set(M_PLACE_STUCK, 0);
 		rest(r, now_ms + RECONCILE_REST_MS);
@@ -539,7 +525,8 @@ static void act(struct reconcile *r, uint64_t now_ms, const struct members *t,
 	if (r->balance_ms && now_ms >= r->balance_ms)
 		r->balance_ms = 0;
 	l = reconcile_limits(&r->world, kept && r->cfg.automatic ? RECONCILE_ALL :
-			     r->balance_ms ? RECONCILE_LEADERS : RECONCILE_DEMANDED);
+					r->balance_ms		 ? RECONCILE_LEADERS :
+								   RECONCILE_DEMANDED);
 	if (r->balance_ms)
 		l.transfers_max = RECONCILE_BALANCE_AT_ONCE;
 	place_plan(&r->world, &l, &r->plan);
@@ -548,8 +535,7 @@ static void act(struct reconcile *r, uint64_t now_ms, const struct members *t,
 	metric_set(M_PLACE_STUCK, r->plan.n_stuck);
 	if (r->plan.n_stuck)
 		log_event(LOG_DEBUG, "placement_stuck", "shards=%u shard=%u why=%s",
-			  r->plan.n_stuck, r->plan.stuck[0].shard,
-			  log_quote(r->plan.stuck[0].why));
+			  r->plan.n_stuck, r->plan.stuck[0].shard, log_quote(r->plan.stuck[0].why));
 	if (!n && !r->plan.n) {
 		wishes_rest(r);
 		rest(r, now_ms + RECONCILE_REST_MS);
@@ -565,24 +551,22 @@ static void act(struct reconcile *r, uint64_t now_ms, const struct members *t,
 		carry_out(r, &r->plan.step[i], kept);
 }
 
-void reconcile_stepped(struct reconcile *r, uint32_t round,
-		       const struct place_step *s, int status, const char *why)
+void reconcile_stepped(struct reconcile *r, uint32_t round, const struct place_step *s, int status,
+		       const char *why)
 {
 	if (status) {
 		r->failed++;
 		/* Busy is how an empty replica says that it is being made. */
-		log_event(status == ERR_BUSY ? LOG_DEBUG : LOG_WARN,
-			  "placement_step_failed",
-			  "op=%s shard=%u node=%u code=%s why=%s",
-			  place_op_name(s->op), s->shard, s->node,
-			  err_name(status), log_quote(why));
+		log_event(status == ERR_BUSY ? LOG_DEBUG : LOG_WARN, "placement_step_failed",
+			  "op=%s shard=%u node=%u code=%s why=%s", place_op_name(s->op), s->shard,
+			  s->node, err_name(status), log_quote(why));
 	}
 	if (r->state == RECONCILE_ACT && round == r->round && r->waiting)
 		r->waiting--;
 }
 
-void reconcile_tick(struct reconcile *r, uint64_t now_ms, bool lead,
-		    const struct members *t, uint64_t up, uint64_t unfit)
+void reconcile_tick(struct reconcile *r, uint64_t now_ms, bool lead, const struct members *t,
+		    uint64_t up, uint64_t unfit)
 {
 	unsigned id;
 

@@ -51,8 +51,7 @@ static bool is_ready(const struct node *n, const struct group_info *gi, unsigned
 	uint64_t id = gi->conf.members[i].id;
 
 	return id == n->cfg.id ||
-	       (n->up_since_ms[id] &&
-		gi->member_match[i] + READY_BEHIND >= gi->last_index);
+	       (n->up_since_ms[id] && gi->member_match[i] + READY_BEHIND >= gi->last_index);
 }
 
 static void put_shard(struct node *n, const struct shard *s, struct buf *out)
@@ -63,8 +62,7 @@ static void put_shard(struct node *n, const struct shard *s, struct buf *out)
 	group_info(s->group, &gi);
 	buf_u16(out, (uint16_t)s->id);
 	buf_u64(out, gi.term);
-	buf_u8(out, gi.changing || gi.transferring || !gi.conf_committed
-			    ? SHARD_BUSY : 0);
+	buf_u8(out, gi.changing || gi.transferring || !gi.conf_committed ? SHARD_BUSY : 0);
 	buf_u8(out, (uint8_t)gi.conf.n);
 	for (i = 0; i < gi.conf.n; i++) {
 		const struct group_member *m = &gi.conf.members[i];
@@ -72,8 +70,7 @@ static void put_shard(struct node *n, const struct shard *s, struct buf *out)
 		buf_u8(out, (uint8_t)m->id);
 		buf_u8(out, (uint8_t)((m->voter ? MEMBER_VOTER : 0) |
 				      (is_ready(n, &gi, i) ? MEMBER_READY : 0)));
-		buf_u64(out, m->id == n->cfg.id ? gi.last_index
-						: gi.member_match[i]);
+		buf_u64(out, m->id == n->cfg.id ? gi.last_index : gi.member_match[i]);
 	}
 }
 
@@ -102,8 +99,7 @@ static void put_all(struct node *n, uint32_t round, struct buf *out)
 /* ---- what one says ------------------------------------------------------------------ */
 
 /* Of two that think they lead, the one of the later term does. */
-static bool take_shard(struct placing *pl, uint32_t n_shards, uint64_t from,
-		       struct cursor *c)
+static bool take_shard(struct placing *pl, uint32_t n_shards, uint64_t from, struct cursor *c)
 {
 	struct shard_picture p = { .known = true, .leader = (uint8_t)from };
 	uint32_t shard = cursor_u16(c);
@@ -137,8 +133,8 @@ static bool take_shard(struct placing *pl, uint32_t n_shards, uint64_t from,
 	return true;
 }
 
-bool placing_take(struct placing *pl, uint32_t n_shards, const struct member *m,
-		  uint64_t from, struct cursor *c)
+bool placing_take(struct placing *pl, uint32_t n_shards, const struct member *m, uint64_t from,
+		  struct cursor *c)
 {
 	static const uint8_t none[16];
 	struct placing_peer *p = &pl->peer[from];
@@ -153,8 +149,7 @@ bool placing_take(struct placing *pl, uint32_t n_shards, const struct member *m,
 	if (led || !cursor_done(c))
 		return false;
 	/* Of the disk that belongs to the node, or there is nothing to conclude. */
-	if (!memcmp(disk, none, 16) || !member_has_disk(m) ||
-	    !memcmp(disk, m->disk_id, 16)) {
+	if (!memcmp(disk, none, 16) || !member_has_disk(m) || !memcmp(disk, m->disk_id, 16)) {
 		memcpy(p->holds, holds, sizeof p->holds);
 		p->answered = true;
 	}
@@ -163,11 +158,9 @@ bool placing_take(struct placing *pl, uint32_t n_shards, const struct member *m,
 
 static void take_all(struct node *n, uint64_t from, struct cursor *c)
 {
-	if (!placing_take(n->placing, n->n_shards, &node_members(n)->m[from], from,
-			  c))
+	if (!placing_take(n->placing, n->n_shards, &node_members(n)->m[from], from, c))
 		log_event(LOG_WARN, "peer_message_refused",
-			  "peer=%" PRIu64 " type=%d why=\"malformed\"", from,
-			  MSG_PLACES_ARE);
+			  "peer=%" PRIu64 " type=%d why=\"malformed\"", from, MSG_PLACES_ARE);
 }
 
 static void on_ask(struct node *n, uint64_t peer, struct cursor *c)
@@ -179,12 +172,10 @@ static void on_ask(struct node *n, uint64_t peer, struct cursor *c)
 	buf_clear(&n->scratch);
 	buf_u8(&n->scratch, MSG_PLACES_ARE);
 	put_all(n, round, &n->scratch);
-	n->env.net->ops->send(n->env.net, peer, n->scratch.data, n->scratch.len,
-			      NULL, 0);
+	n->env.net->ops->send(n->env.net, peer, n->scratch.data, n->scratch.len, NULL, 0);
 }
 
-bool placing_on_message(struct node *n, uint64_t peer, uint8_t type,
-			struct cursor *c)
+bool placing_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c)
 {
 	struct placing *pl = n->placing;
 
@@ -195,8 +186,7 @@ bool placing_on_message(struct node *n, uint64_t peer, uint8_t type,
 	if (type != MSG_PLACES_ARE)
 		return false;
 	pl->silent &= ~(1ull << peer); /* late, but it talks */
-	if (cursor_u32(c) != pl->round || !pl->looking ||
-	    !(pl->asked >> peer & 1))
+	if (cursor_u32(c) != pl->round || !pl->looking || !(pl->asked >> peer & 1))
 		return true;
 	pl->asked &= ~(1ull << peer);
 	take_all(n, peer, c);
@@ -228,8 +218,7 @@ static void begin(struct node *n, uint64_t now_ms)
 		buf_clear(&n->scratch);
 		buf_u8(&n->scratch, MSG_PLACES_ASK);
 		buf_u32(&n->scratch, pl->round);
-		if (n->env.net->ops->send(n->env.net, id, n->scratch.data,
-					  n->scratch.len, NULL, 0))
+		if (n->env.net->ops->send(n->env.net, id, n->scratch.data, n->scratch.len, NULL, 0))
 			pl->asked &= ~(1ull << id);
 	}
 }
@@ -253,16 +242,14 @@ void placing_tick(struct node *n, uint64_t now_ms)
 	struct list *it;
 
 	pl->asked &= node_reach(n);
-	if (pl->looking &&
-	    (!(pl->asked & ~pl->silent) || now_ms >= pl->deadline_ms)) {
+	if (pl->looking && (!(pl->asked & ~pl->silent) || now_ms >= pl->deadline_ms)) {
 		pl->looking = false;
 		if (pl->asked & ~pl->silent)
 			log_event(LOG_INFO, "peer_silent", "peers=%016" PRIx64,
 				  pl->asked & ~pl->silent);
 		pl->silent |= pl->asked;
 		while ((it = list_pop(&pl->waiting))) {
-			struct node_look *l =
-				container_of(it, struct node_look, link);
+			struct node_look *l = container_of(it, struct node_look, link);
 
 			l->cb(l);
 		}

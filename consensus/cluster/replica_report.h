@@ -43,12 +43,12 @@ struct placing_peer {
 };
 
 struct placing {
-	struct list waiting;   /* looks that the one under way answers */
-	struct list late;      /* that came since */
+	struct list waiting; /* looks that the one under way answers */
+	struct list late;    /* that came since */
 	uint32_t round;
 	bool looking;
 	uint64_t asked, deadline_ms;
-	uint64_t silent;       /* bits by id: a look ended without their answer */
+	uint64_t silent; /* bits by id: a look ended without their answer */
 	struct placing_peer peer[PLACE_NODES];
 	struct shard_picture shard[PLACE_SHARDS_MAX];
 	uint64_t term[PLACE_SHARDS_MAX];
@@ -56,13 +56,12 @@ struct placing {
 
 /* What `from`, whose row is `m`, says (ARE, from behind the round on).  false:
  * malformed; what was good before that is taken. */
-bool placing_take(struct placing *pl, uint32_t n_shards, const struct member *m,
-		  uint64_t from, struct cursor *c);
+bool placing_take(struct placing *pl, uint32_t n_shards, const struct member *m, uint64_t from,
+		  struct cursor *c);
 void placing_open(struct node *n);
 void placing_close(struct node *n);
 void placing_tick(struct node *n, uint64_t now_ms);
 void placing_on_up(struct node *n, uint64_t peer);
-bool placing_on_message(struct node *n, uint64_t peer, uint8_t type,
-			struct cursor *c);
+bool placing_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c);
 
 #endif

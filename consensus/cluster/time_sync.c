@@ -16,8 +16,8 @@
 
 struct time_sync {
 	struct cluster_time time;
-	uint64_t ceiling, ceiling_ms; /* the Lamport ceiling at a monotonic time */
-	uint64_t peers;               /* the other members, one bit per node ID */
+	uint64_t ceiling, ceiling_ms;  /* the Lamport ceiling at a monotonic time */
+	uint64_t peers;		       /* the other members, one bit per node ID */
 	uint64_t opened_ms, skewed_ms; /* monotonic; skewed_ms is 0 if never skewed */
 	bool logged_skew, logged_suspension;
 	/* A vote uses samples of one round only. Otherwise two clocks that were wrong one
@@ -69,8 +69,7 @@ static void update_ceiling(struct node *n)
 	if (s->time.confirmed || !s->peers)
 		minimum = (ms < CEILING_TIME_MAX_MS ? ms : CEILING_TIME_MAX_MS) * LAMPORT_PER_MS;
 	for (i = 0; i < n->n_shards; i++)
-		if (shard_works(&n->shards[i]) &&
-		    store_meta(n->shards[i].store)->clock >= minimum)
+		if (shard_works(&n->shards[i]) && store_meta(n->shards[i].store)->clock >= minimum)
 			minimum = store_meta(n->shards[i].store)->clock + 1;
 	raise_ceiling(s, minimum);
 }
@@ -244,8 +243,7 @@ static uint64_t newest_record_ms(const struct node *n)
 	uint32_t i;
 
 	for (i = 0; i < n->n_shards; i++)
-		if (shard_works(&n->shards[i]) &&
-		    store_meta(n->shards[i].store)->last_time_ms > ms)
+		if (shard_works(&n->shards[i]) && store_meta(n->shards[i].store)->last_time_ms > ms)
 			ms = store_meta(n->shards[i].store)->last_time_ms;
 	return ms;
 }
@@ -265,8 +263,7 @@ void time_sync_load(struct node *n)
 	if (file.floor_ms)
 		s->time.floor = (int64_t)(file.floor_ms - s->opened_ms);
 	if (saved_ms && saved_ms <= CLOCK_UNIX_MAX_MS)
-		cluster_time_restore(&s->time, saved_ms,
-				     n->cfg.max_downtime_ms + SAVE_INTERVAL_MS);
+		cluster_time_restore(&s->time, saved_ms, n->cfg.max_downtime_ms + SAVE_INTERVAL_MS);
 	start_round(n);
 }
 

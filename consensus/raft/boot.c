@@ -20,18 +20,15 @@ static int cmp_u64(const void *a, const void *b)
 
 /* The last applied one; of a new group the first, in ascending order of ids, so
  * that entry 1 is the same everywhere. */
-static void conf_build(struct raft_configuration *c,
-		       const struct group_boot *boot)
+static void conf_build(struct raft_configuration *c, const struct group_boot *boot)
 {
 	uint64_t v[GROUP_VOTERS_MAX];
 	char addr[24];
 	unsigned i;
 
 	if (boot->conf_len) {
-		struct raft_buffer buf = {
-			.base = (void *)(uintptr_t)boot->conf,
-			.len = boot->conf_len
-		};
+		struct raft_buffer buf = { .base = (void *)(uintptr_t)boot->conf,
+					   .len = boot->conf_len };
 
 		AZ(raft_configuration_decode(&buf, c));
 		return;
@@ -41,8 +38,7 @@ static void conf_build(struct raft_configuration *c,
 	qsort(v, boot->n_voters, sizeof *v, cmp_u64);
 	raft_configuration_init(c);
 	for (i = 0; i < boot->n_voters; i++)
-		AZ(raft_configuration_add(c, v[i], raft_addr(addr, v[i]),
-					  RAFT_VOTER));
+		AZ(raft_configuration_add(c, v[i], raft_addr(addr, v[i]), RAFT_VOTER));
 }
 
 void group_conf_founders(const uint64_t *ids, unsigned n, struct buf *out)
@@ -61,19 +57,16 @@ void group_conf_founders(const uint64_t *ids, unsigned n, struct buf *out)
 }
 
 /* The newest configuration that is here, committed or not, as raft wants it. */
-static int conf_newest(struct group *g, const struct group_boot *boot,
-		       const struct entry *last, struct group_conf *out,
-		       struct err *e)
+static int conf_newest(struct group *g, const struct group_boot *boot, const struct entry *last,
+		       struct group_conf *out, struct err *e)
 {
 	struct raft_configuration c;
 	int rv = 0;
 
 	if (boot->applied_index && boot->conf_len) {
-		rv = group_conf_decode(&g->conf, boot->conf_index, boot->conf,
-				       boot->conf_len);
+		rv = group_conf_decode(&g->conf, boot->conf_index, boot->conf, boot->conf_len);
 		if (rv)
-			return err_set(e, ERR_DAMAGED,
-				       "the applied configuration is malformed");
+			return err_set(e, ERR_DAMAGED, "the applied configuration is malformed");
 	} else if (boot->n_voters) {
 		conf_build(&c, boot);
 		conf_view(&g->conf, boot->applied_index ? 1 : 0, &c);
@@ -136,8 +129,8 @@ static void boot_log_release(struct boot_log *b)
 }
 
 /* Terms of what was applied, and the entries after it, from the journal. */
-static int boot_load(struct group *g, const struct group_boot *boot,
-		     struct boot_log *b, struct err *e)
+static int boot_load(struct group *g, const struct group_boot *boot, struct boot_log *b,
+		     struct err *e)
 {
 	static char batch;
 	uint64_t i;
@@ -153,9 +146,7 @@ static int boot_load(struct group *g, const struct group_boot *boot,
 		if (i <= boot->applied_index) {
 			re->term = journal_term(g->journal, g->cfg.shard, i);
 			if (!re->term)
-				return err_set(e, ERR_FAULTY,
-					       "journal has no term of %" PRIu64,
-					       i);
+				return err_set(e, ERR_FAULTY, "journal has no term of %" PRIu64, i);
 			continue;
 		}
 		if (journal_read(g->journal, g->cfg.shard, i, &en, e)) {
@@ -173,13 +164,10 @@ static int boot_load(struct group *g, const struct group_boot *boot,
 			if (!conf_valid(re->buf.base, re->buf.len)) {
 				entry_unref(en);
 				return err_set(e, ERR_FAULTY,
-					       "entry %" PRIu64
-					       " is no configuration",
-					       i);
+					       "entry %" PRIu64 " is no configuration", i);
 			}
 			changes_add(g, i);
-			b->held = xrealloc(b->held, (b->n_held + 1) *
-							    sizeof *b->held);
+			b->held = xrealloc(b->held, (b->n_held + 1) * sizeof *b->held);
 			b->held[b->n_held++] = entry_ref(en);
 		}
 		raft_cache_append(&g->cache, en);
@@ -200,8 +188,7 @@ static int boot_check(struct group *g, const struct group_boot *boot,
 		return err_set(e, ERR_FAULTY, "%s", sh->why);
 	/* What the mark says was durable and is not, with no entries left to make it
 	 * again: the state is at fault, not the journal. */
-	if (applied < sh->mark_index &&
-	    (!sh->first_index || sh->first_index > applied + 1))
+	if (applied < sh->mark_index && (!sh->first_index || sh->first_index > applied + 1))
 		return err_set(e, ERR_DAMAGED,
 			       "the state is of %" PRIu64 ", %" PRIu64
 			       " was durable and the journal starts at %" PRIu64,
@@ -209,39 +196,32 @@ static int boot_check(struct group *g, const struct group_boot *boot,
 	if (sh->last_index >= sh->first_index && sh->first_index) {
 		if (sh->first_index > applied + 1)
 			return err_set(e, ERR_FAULTY,
-				       "journal starts at %" PRIu64
-				       ", applied is %" PRIu64,
+				       "journal starts at %" PRIu64 ", applied is %" PRIu64,
 				       sh->first_index, applied);
 		if (sh->last_index < applied)
 			return err_set(e, ERR_FAULTY,
-				       "journal ends at %" PRIu64
-				       ", applied is %" PRIu64,
+				       "journal ends at %" PRIu64 ", applied is %" PRIu64,
 				       sh->last_index, applied);
 		term = journal_term(g->journal, g->cfg.shard, applied);
 		if (term && term != boot->applied_term)
 			return err_set(e, ERR_FAULTY,
 				       "entry %" PRIu64 " has term %" PRIu64
-				       " in the journal, %" PRIu64
-				       " was applied",
+				       " in the journal, %" PRIu64 " was applied",
 				       applied, term, boot->applied_term);
 	} else if (applied != sh->mark_index) {
 		return err_set(e, ERR_FAULTY,
-			       "journal has no entries, mark %" PRIu64
-			       ", applied is %" PRIu64,
+			       "journal has no entries, mark %" PRIu64 ", applied is %" PRIu64,
 			       sh->mark_index, applied);
 	}
 	if (sh->term < sh->last_term || sh->term < boot->applied_term)
-		return err_set(e, ERR_FAULTY,
-			       "term %" PRIu64 " is below that of an entry",
+		return err_set(e, ERR_FAULTY, "term %" PRIu64 " is below that of an entry",
 			       sh->term);
 	return 0;
 }
 
-static int boot_start(struct group *g, const struct group_boot *boot,
-		      struct err *e)
+static int boot_start(struct group *g, const struct group_boot *boot, struct err *e)
 {
-	const struct journal_shard *sh =
-		journal_shard(g->journal, g->cfg.shard);
+	const struct journal_shard *sh = journal_shard(g->journal, g->cfg.shard);
 	static const struct journal_shard none;
 	struct raft_snapshot_metadata meta = { 0 };
 	struct raft_event ev = { 0 };
@@ -277,8 +257,7 @@ static int boot_start(struct group *g, const struct group_boot *boot,
 		ev.start.n_entries = (unsigned)(b.last - b.first + 1);
 		if (!applied && b.re[0].type != RAFT_CHANGE) {
 			boot_log_release(&b);
-			return err_set(e, ERR_FAULTY,
-				       "entry 1 is no configuration");
+			return err_set(e, ERR_FAULTY, "entry 1 is no configuration");
 		}
 		g->durable = b.last;
 	} else if (applied) {
@@ -309,8 +288,7 @@ static int boot_start(struct group *g, const struct group_boot *boot,
 		g->cache.last = b.last;
 	}
 	g->trail_first = ev.start.start_index;
-	rv = conf_newest(g, boot, b.n_held ? b.held[b.n_held - 1] : NULL, &newest,
-			 e);
+	rv = conf_newest(g, boot, b.n_held ? b.held[b.n_held - 1] : NULL, &newest, e);
 	if (rv) {
 		boot_log_release(&b);
 		return rv;
@@ -319,8 +297,7 @@ static int boot_start(struct group *g, const struct group_boot *boot,
 		conf_build(&meta.configuration, boot);
 		meta.index = applied;
 		meta.term = boot->applied_term;
-		meta.configuration_index =
-			boot->conf_index ? boot->conf_index : 1;
+		meta.configuration_index = boot->conf_index ? boot->conf_index : 1;
 		ev.start.metadata = &meta;
 	}
 	if (!ev.start.term) {
@@ -347,8 +324,7 @@ static int boot_start(struct group *g, const struct group_boot *boot,
 		disk_write(g, true, 0, &e1, e1 ? 1 : 0);
 	g->heard_leader_ms = g->now_ms;
 	/* A founder has been one since entry 1. */
-	g->was_member = !g->cfg.life ||
-			conf_view_has(&g->conf, g->cfg.self, g->cfg.life);
+	g->was_member = !g->cfg.life || conf_view_has(&g->conf, g->cfg.self, g->cfg.life);
 	/* The core would let that one lead, by the id alone: for the step it has one
 	 * that no node has. */
 	if (lone && stranger)
@@ -358,15 +334,13 @@ static int boot_start(struct group *g, const struct group_boot *boot,
 	boot_log_release(&b);
 	entry_unref(e1);
 	if (rv)
-		return err_set(e, ERR_FAULTY, "raft does not start: %s",
-			       raft_strerror(rv));
+		return err_set(e, ERR_FAULTY, "raft does not start: %s", raft_strerror(rv));
 	update_role(g);
 	return 0;
 }
 
-int group_open(struct group **out, const struct group_config *cfg,
-	       const struct group_boot *boot, struct journal *journal,
-	       struct net *net, struct clock *clock, struct rand *rand,
+int group_open(struct group **out, const struct group_config *cfg, const struct group_boot *boot,
+	       struct journal *journal, struct net *net, struct clock *clock, struct rand *rand,
 	       const struct group_ops *ops, void *arg, struct err *e)
 {
 	struct group *g = xcalloc(1, sizeof *g);
@@ -393,8 +367,7 @@ int group_open(struct group **out, const struct group_config *cfg,
 	reads_init(&g->reads_ok);
 	reads_init(&g->reads_failed);
 	group_now(g);
-	AZ(raft_init(&g->raft, NULL, NULL, cfg->self,
-		     raft_addr(addr, cfg->self)));
+	AZ(raft_init(&g->raft, NULL, NULL, cfg->self, raft_addr(addr, cfg->self)));
 	g->raft.tracer = NULL; /* its buffer is static, its work not free */
 	g->raft.now = g->now_ms;
 	raft_seed(&g->raft, (unsigned)rand_u64(rand));

@@ -48,8 +48,8 @@ static bool addr_life(const char *addr, uint64_t id, uint64_t *life)
 	*life = 0;
 	if (p) {
 		for (p++; *p; p++) {
-			unsigned digit = *p <= '9' ? (unsigned)(*p - '0')
-						   : (unsigned)(*p - 'a' + 10);
+			unsigned digit = *p <= '9' ? (unsigned)(*p - '0') :
+						     (unsigned)(*p - 'a' + 10);
 
 			*life = *life << 4 | (digit & 15);
 		}
@@ -66,8 +66,7 @@ unsigned conf_voters(const struct raft_configuration *c)
 	return n;
 }
 
-static const struct raft_server *conf_server(const struct raft_configuration *c,
-					     uint64_t id)
+static const struct raft_server *conf_server(const struct raft_configuration *c, uint64_t id)
 {
 	unsigned i;
 
@@ -100,8 +99,7 @@ bool conf_lone(const struct group *g)
 	       conf_has(c, g->cfg.self, g->cfg.life);
 }
 
-void conf_view(struct group_conf *out, uint64_t index,
-	       const struct raft_configuration *c)
+void conf_view(struct group_conf *out, uint64_t index, const struct raft_configuration *c)
 {
 	unsigned i;
 
@@ -118,8 +116,7 @@ void conf_view(struct group_conf *out, uint64_t index,
 }
 
 /* The core's decoder trusts its input, so all of it is looked at here. */
-int group_conf_decode(struct group_conf *out, uint64_t index, const void *p,
-		      size_t n)
+int group_conf_decode(struct group_conf *out, uint64_t index, const void *p, size_t n)
 {
 	struct cursor c = cursor_of(p, n);
 	uint64_t seen = 0, count, i;
@@ -139,8 +136,7 @@ int group_conf_decode(struct group_conf *out, uint64_t index, const void *p,
 		uint8_t role;
 
 		m->id = cursor_u64(&c);
-		if (c.bad || m->id < 1 || m->id >= NET_NODE_MAX ||
-		    seen >> m->id & 1)
+		if (c.bad || m->id < 1 || m->id >= NET_NODE_MAX || seen >> m->id & 1)
 			return ERR_FORMAT;
 		seen |= 1ull << m->id;
 		do
@@ -174,10 +170,8 @@ void group_conf_encode(const struct group_conf *gc, struct buf *out)
 	raft_configuration_init(&c);
 	for (i = 0; i < gc->n; i++)
 		AZ(raft_configuration_add(&c, gc->members[i].id,
-					  conf_addr(addr, gc->members[i].id,
-						    gc->members[i].life),
-					  gc->members[i].voter ? RAFT_VOTER
-							       : RAFT_STANDBY));
+					  conf_addr(addr, gc->members[i].id, gc->members[i].life),
+					  gc->members[i].voter ? RAFT_VOTER : RAFT_STANDBY));
 	AZ(raft_configuration_encode(&c, &bytes));
 	buf_put(out, bytes.base, bytes.len);
 	raft_free(bytes.base);
@@ -191,15 +185,13 @@ bool conf_valid(const uint8_t *p, size_t n)
 	return !group_conf_decode(&c, 0, p, n);
 }
 
-void conf_copy(struct raft_configuration *out,
-	       const struct raft_configuration *c)
+void conf_copy(struct raft_configuration *out, const struct raft_configuration *c)
 {
 	unsigned i;
 
 	raft_configuration_init(out);
 	for (i = 0; i < c->n; i++)
-		AZ(raft_configuration_add(out, c->servers[i].id,
-					  c->servers[i].address,
+		AZ(raft_configuration_add(out, c->servers[i].id, c->servers[i].address,
 					  c->servers[i].role));
 }
 

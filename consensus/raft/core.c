@@ -13,8 +13,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-_Static_assert((int)GROUP_COMMAND == RAFT_COMMAND &&
-		       (int)GROUP_BARRIER == RAFT_BARRIER &&
+_Static_assert((int)GROUP_COMMAND == RAFT_COMMAND && (int)GROUP_BARRIER == RAFT_BARRIER &&
 		       (int)GROUP_CHANGE == RAFT_CHANGE,
 	       "entry types are the core's");
 
@@ -39,8 +38,7 @@ void group_break(struct group *g, const char *why)
 {
 	if (g->broken)
 		return;
-	log_event(LOG_ERROR, "group_stopped", "shard=%u why=%s", g->cfg.shard,
-		  log_quote(why));
+	log_event(LOG_ERROR, "group_stopped", "shard=%u why=%s", g->cfg.shard, log_quote(why));
 	serve_no_more(g);
 }
 
@@ -57,8 +55,7 @@ void changes_add(struct group *g, uint64_t index)
 {
 	if (g->n_changes == g->cap_changes) {
 		g->cap_changes = g->cap_changes ? 2 * g->cap_changes : 4;
-		g->changes = xrealloc(g->changes, g->cap_changes *
-							  sizeof *g->changes);
+		g->changes = xrealloc(g->changes, g->cap_changes * sizeof *g->changes);
 	}
 	g->changes[g->n_changes++] = index;
 }
@@ -76,8 +73,7 @@ static struct entry *barrier_new(struct group *g, const struct raft_entry *re)
 }
 
 /* Entries of an update into the cache; their request to the journal. */
-static void update_entries(struct group *g, const struct raft_update *u,
-			   bool vote)
+static void update_entries(struct group *g, const struct raft_update *u, bool vote)
 {
 	uint64_t index = u->entries.index, truncate = 0;
 	const struct raft_entry *re = u->entries.batch;
@@ -110,8 +106,7 @@ static void update_entries(struct group *g, const struct raft_update *u,
 	/* A change of ours is on our disk before it is on any other: were it only
 	 * with the voter that it demotes, nobody could be elected, that one by its
 	 * own log and we by ours.  With a vote in its request all messages wait. */
-	if (n && re[0].type == RAFT_CHANGE && !g->in_batch && !own &&
-	    g->raft.state == RAFT_LEADER)
+	if (n && re[0].type == RAFT_CHANGE && !g->in_batch && !own && g->raft.state == RAFT_LEADER)
 		vote = true;
 	disk_write(g, vote, truncate, es, n);
 	entry_unref(own);
@@ -153,8 +148,7 @@ static void configurations_commit(struct group *g)
 			return;
 		}
 		g->n_changes--;
-		memmove(g->changes, g->changes + 1,
-			g->n_changes * sizeof *g->changes);
+		memmove(g->changes, g->changes + 1, g->n_changes * sizeof *g->changes);
 		buf.base = entry_payload(e) + 1;
 		buf.len = e->len - 1;
 		ev.type = RAFT_CONFIGURATION;
@@ -187,11 +181,9 @@ int core_step(struct group *g, struct raft_event *ev)
 	}
 	/* The core flags a repeated vote as a change too; writing it again would
 	 * be harmless, but is not needed. */
-	voted = (u.flags & (RAFT_UPDATE_CURRENT_TERM)) |
-		(u.flags & (RAFT_UPDATE_VOTED_FOR));
+	voted = (u.flags & (RAFT_UPDATE_CURRENT_TERM)) | (u.flags & (RAFT_UPDATE_VOTED_FOR));
 	if (voted && ev->type != RAFT_START)
-		voted = term != raft_current_term(&g->raft) ||
-			vote != raft_voted_for(&g->raft);
+		voted = term != raft_current_term(&g->raft) || vote != raft_voted_for(&g->raft);
 	if (u.flags & (RAFT_UPDATE_ENTRIES))
 		update_entries(g, &u, voted);
 	else if (voted)
@@ -215,15 +207,13 @@ unsigned group_room(const struct group *g)
 {
 	uint64_t out;
 
-	if (!group_leads(g) || g->xfer_to || g->raft.leader_state.transferee ||
-	    g->n_waiting || journal_crowded(g->journal))
+	if (!group_leads(g) || g->xfer_to || g->raft.leader_state.transferee || g->n_waiting ||
+	    journal_crowded(g->journal))
 		return 0;
 	/* Outstanding entries stay below the window, or followers get nothing
 	 * but empty messages (B15). */
 	out = g->cache.last - g->commit;
-	return out < GROUP_INFLIGHT_MAX - 1
-		       ? (unsigned)(GROUP_INFLIGHT_MAX - 1 - out)
-		       : 0;
+	return out < GROUP_INFLIGHT_MAX - 1 ? (unsigned)(GROUP_INFLIGHT_MAX - 1 - out) : 0;
 }
 
 int group_submit(struct group *g, struct entry **entries, unsigned n)
@@ -347,8 +337,7 @@ void group_timeout(struct group *g)
 	}
 	disk_retry(g);
 	transfer_poll(g);
-	if (g->reads_probing.head && group_leads(g) &&
-	    now - g->probe_ms >= g->cfg.heartbeat_ms)
+	if (g->reads_probing.head && group_leads(g) && now - g->probe_ms >= g->cfg.heartbeat_ms)
 		reads_resend(g, 0);
 }
 
@@ -384,15 +373,14 @@ static uint64_t apply_end(const struct group *g)
 
 static bool state_changed(const struct group *g)
 {
-	return g->told_role != role_of(g) ||
-	       g->told_term != raft_current_term(&g->raft) ||
+	return g->told_role != role_of(g) || g->told_term != raft_current_term(&g->raft) ||
 	       g->told_leader != leader_of(g);
 }
 
 bool group_wants_run(const struct group *g)
 {
-	return (!g->broken && g->applied < apply_end(g)) || state_changed(g) ||
-	       reads_want_run(g) || change_wants_run(g);
+	return (!g->broken && g->applied < apply_end(g)) || state_changed(g) || reads_want_run(g) ||
+	       change_wants_run(g);
 }
 
 /* Applied entries are durable here too, not only on a majority, so that the
@@ -401,8 +389,7 @@ static void run_apply(struct group *g)
 {
 	unsigned n = 0;
 
-	while (!g->broken && g->applied < apply_end(g) &&
-	       n++ < GROUP_RUN_APPLY_MAX) {
+	while (!g->broken && g->applied < apply_end(g) && n++ < GROUP_RUN_APPLY_MAX) {
 		struct entry *e = log_get(g, g->applied + 1);
 
 		if (!e) {
@@ -452,8 +439,7 @@ void group_run(struct group *g)
  * journal can still send to a lagging follower. */
 static unsigned trailing(const struct group *g, uint64_t index)
 {
-	const struct journal_shard *sh =
-		journal_shard(g->journal, g->cfg.shard);
+	const struct journal_shard *sh = journal_shard(g->journal, g->cfg.shard);
 	uint64_t n = GROUP_TRAILING_MIN;
 
 	if (sh && sh->present && sh->first_index && sh->first_index < index &&
@@ -469,9 +455,8 @@ void group_durable(struct group *g, uint64_t index, uint64_t term)
 	const struct raft_configuration *c = &g->raft.configuration_committed;
 
 	/* Twice the same index, or an install under way, would abort (B8). */
-	if (g->broken || index <= g->snap_index || index > apply_end(g) ||
-	    index > g->applied || g->raft.snapshot.installing ||
-	    g->raft.configuration_committed_index > index)
+	if (g->broken || index <= g->snap_index || index > apply_end(g) || index > g->applied ||
+	    g->raft.snapshot.installing || g->raft.configuration_committed_index > index)
 		return;
 	AN(log_term(g, index) == term);
 	conf_copy(&m->configuration, c);
@@ -482,8 +467,7 @@ void group_durable(struct group *g, uint64_t index, uint64_t term)
 	ev.snapshot.trailing = trailing(g, index);
 	g->snap_index = index;
 	g->snap_term = term;
-	if (index > ev.snapshot.trailing &&
-	    index - ev.snapshot.trailing >= g->trail_first)
+	if (index > ev.snapshot.trailing && index - ev.snapshot.trailing >= g->trail_first)
 		g->trail_first = index - ev.snapshot.trailing + 1;
 	core_step(g, &ev);
 	log_evict(g);
@@ -503,8 +487,7 @@ void group_info(const struct group *g, struct group_info *out)
 	out->last_index = g->cache.last;
 	out->commit_index = g->commit;
 	out->applied_index = g->applied;
-	out->transferring = g->xfer_to || (group_leads(g) &&
-					   raft_transferee(&g->raft));
+	out->transferring = g->xfer_to || (group_leads(g) && raft_transferee(&g->raft));
 	conf_view(&out->conf, conf_newest_index(g), c);
 	for (i = 0; i < c->n; i++) {
 		raft_index match = 0;

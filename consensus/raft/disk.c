@@ -61,8 +61,7 @@ static void on_disk(struct journal_req *r)
 	transfer_poll(g);
 }
 
-static struct disk_req *req_new(struct group *g, struct entry *const *entries,
-				unsigned n)
+static struct disk_req *req_new(struct group *g, struct entry *const *entries, unsigned n)
 {
 	struct disk_req *d = xcalloc(1, sizeof *d + n * sizeof(struct entry *));
 	unsigned i;
@@ -117,8 +116,7 @@ void disk_retry(struct group *g)
 	while (g->n_waiting && !g->frozen) {
 		struct disk_req *d = NULL;
 
-		LIST_FOREACH(it, &g->reqs)
-		{
+		LIST_FOREACH(it, &g->reqs) {
 			d = container_of(it, struct disk_req, link);
 			if (!d->submitted)
 				break;
@@ -138,8 +136,7 @@ void disk_retry(struct group *g)
 }
 
 /* How many of these make one request. */
-static unsigned req_fit(const struct group *g, struct entry *const *entries,
-			unsigned n)
+static unsigned req_fit(const struct group *g, struct entry *const *entries, unsigned n)
 {
 	uint64_t max = journal_request_max(g->journal), bytes = 0;
 	unsigned i;
@@ -152,21 +149,19 @@ static unsigned req_fit(const struct group *g, struct entry *const *entries,
 	return i;
 }
 
-void disk_write(struct group *g, bool vote, uint64_t truncate_from,
-		struct entry *const *entries, unsigned n)
+void disk_write(struct group *g, bool vote, uint64_t truncate_from, struct entry *const *entries,
+		unsigned n)
 {
 	struct disk_req *d;
 	unsigned at, k;
 
 	if (truncate_from) {
-		LIST_FOREACH(it, &g->reqs)
-		{
+		LIST_FOREACH(it, &g->reqs) {
 			d = container_of(it, struct disk_req, link);
 			if (d->count && d->first + d->count > truncate_from)
-				d->count = d->first >= truncate_from
-						   ? 0
-						   : (unsigned)(truncate_from -
-								d->first);
+				d->count = d->first >= truncate_from ?
+						   0 :
+						   (unsigned)(truncate_from - d->first);
 		}
 		if (g->durable >= truncate_from)
 			g->durable = truncate_from - 1;

@@ -10,16 +10,14 @@
 /* [VOTE] B17: whoever asks counts its own voters only, so this replica is one by
  * a log that is newer than ours, and the election may hang on it.  For the step
  * the core sees a configuration in which it votes. */
-static void vote_as_stranger(struct group *g, uint64_t from,
-			     struct raft_message *m)
+static void vote_as_stranger(struct group *g, uint64_t from, struct raft_message *m)
 {
 	struct raft_configuration own = g->raft.configuration, self;
 	char addr[24];
 
 	leader_forget(g);
 	raft_configuration_init(&self);
-	AZ(raft_configuration_add(&self, g->cfg.self,
-				  raft_addr(addr, g->cfg.self), RAFT_VOTER));
+	AZ(raft_configuration_add(&self, g->cfg.self, raft_addr(addr, g->cfg.self), RAFT_VOTER));
 	g->raft.configuration = self;
 	msg_receive(g, from, m);
 	self = g->raft.configuration;
@@ -27,8 +25,7 @@ static void vote_as_stranger(struct group *g, uint64_t from,
 	raft_configuration_close(&self);
 }
 
-int on_vote(struct group *g, uint64_t from, struct cursor *c,
-	    struct err *e)
+int on_vote(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	struct raft_message m = { .type = RAFT_REQUEST_VOTE };
 	struct raft_request_vote *v = &m.request_vote;
@@ -58,8 +55,7 @@ int on_vote(struct group *g, uint64_t from, struct cursor *c,
 	return 0;
 }
 
-int on_vote_result(struct group *g, uint64_t from, struct cursor *c,
-		   struct err *e)
+int on_vote_result(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	struct raft_message m = { .type = RAFT_REQUEST_VOTE_RESULT };
 	struct raft_request_vote_result *r = &m.request_vote_result;
@@ -87,8 +83,7 @@ int on_vote_result(struct group *g, uint64_t from, struct cursor *c,
 	return 0;
 }
 
-int on_timeout_now(struct group *g, uint64_t from, struct cursor *c,
-		   struct err *e)
+int on_timeout_now(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	struct raft_message m = { .type = RAFT_TIMEOUT_NOW };
 
@@ -112,8 +107,8 @@ int on_timeout_now(struct group *g, uint64_t from, struct cursor *c,
 static void hurry_up(struct group *g)
 {
 	unsigned spread = g->cfg.election_ms / 4;
-	uint64_t at = group_now(g) - g->raft.election_timer_start +
-		      g->cfg.election_ms / 20 + rand_below(g->rand, spread + 1);
+	uint64_t at = group_now(g) - g->raft.election_timer_start + g->cfg.election_ms / 20 +
+		      rand_below(g->rand, spread + 1);
 
 	if (at >= g->raft.follower_state.randomized_election_timeout)
 		return;
@@ -129,8 +124,7 @@ void calm_down(struct group *g)
 	g->hurried = false;
 	if (g->raft.state == RAFT_FOLLOWER)
 		g->raft.follower_state.randomized_election_timeout =
-			g->cfg.election_ms +
-			(unsigned)rand_below(g->rand, g->cfg.election_ms);
+			g->cfg.election_ms + (unsigned)rand_below(g->rand, g->cfg.election_ms);
 }
 
 /* ---- links ----------------------------------------------------------------------- */

@@ -69,8 +69,7 @@ void raft_cache_truncate(struct raft_cache *c, uint64_t from)
 
 void raft_cache_evict(struct raft_cache *c, uint64_t upto)
 {
-	while (c->bytes > c->max_bytes && c->first <= c->last &&
-	       c->first <= upto) {
+	while (c->bytes > c->max_bytes && c->first <= c->last && c->first <= upto) {
 		struct entry *e = c->ring[c->first & (c->cap - 1)];
 
 		c->bytes -= e->rec_len;
@@ -98,9 +97,8 @@ struct entry *log_get(struct group *g, uint64_t index)
 	if (!rv)
 		return e;
 	if (rv != ERR_NOT_FOUND)
-		log_event(LOG_ERROR, "entry_unreadable",
-			  "shard=%u index=%" PRIu64 " why=%s", g->cfg.shard,
-			  index, log_quote(err.msg));
+		log_event(LOG_ERROR, "entry_unreadable", "shard=%u index=%" PRIu64 " why=%s",
+			  g->cfg.shard, index, log_quote(err.msg));
 	return NULL;
 }
 

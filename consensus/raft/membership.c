@@ -25,13 +25,11 @@ static const char *const op_names[] = { "add", "promote", "demote", "remove" };
 static bool heard(const struct group *g, uint64_t id)
 {
 	return id == g->cfg.self ||
-	       (g->peers[id].heard_ms &&
-		g->now_ms - g->peers[id].heard_ms < g->cfg.election_ms);
+	       (g->peers[id].heard_ms && g->now_ms - g->peers[id].heard_ms < g->cfg.election_ms);
 }
 
 /* The group as it would be must be able to commit with who is heard of now. */
-static int check_alive(const struct group *g, const struct group_conf *next,
-		       struct err *e)
+static int check_alive(const struct group *g, const struct group_conf *next, struct err *e)
 {
 	unsigned i, voters = 0, alive = 0;
 
@@ -44,60 +42,56 @@ static int check_alive(const struct group *g, const struct group_conf *next,
 	if (alive <= voters / 2)
 		return err_set(e, ERR_BUSY,
 			       "only %u of the %u voters that it would leave are "
-			       "heard of", alive, voters);
+			       "heard of",
+			       alive, voters);
 	return 0;
 }
 
-static int check_add(const struct group *g, const struct group_change *c,
-		     struct group_conf *next, struct err *e)
+static int check_add(const struct group *g, const struct group_change *c, struct group_conf *next,
+		     struct err *e)
 {
 	if (next->n == GROUP_MEMBERS_MAX)
-		return err_set(e, ERR_INVALID, "a group has at most %d members",
-			       GROUP_MEMBERS_MAX);
+		return err_set(e, ERR_INVALID, "a group has at most %d members", GROUP_MEMBERS_MAX);
 	if (!g->peers[c->id].joining)
 		return err_set(e, ERR_NOT_FOUND,
-			       "no empty replica of shard %u on node %" PRIu64
-			       " has asked to join", g->cfg.shard, c->id);
-	next->members[next->n++] = (struct group_member){
-		.id = c->id, .life = g->peers[c->id].joining
-	};
+			       "no empty replica of shard %u on node %" PRIu64 " has asked to join",
+			       g->cfg.shard, c->id);
+	next->members[next->n++] = (struct group_member){ .id = c->id,
+							  .life = g->peers[c->id].joining };
 	return 0;
 }
 
 static int check_promote(const struct group *g, const struct group_change *c,
-			 struct group_conf *next, unsigned at, unsigned voters,
-			 struct err *e)
+			 struct group_conf *next, unsigned at, unsigned voters, struct err *e)
 {
 	raft_index match = 0;
 
 	if (voters == GROUP_VOTERS_MAX)
-		return err_set(e, ERR_INVALID, "a group has at most %d voters",
-			       GROUP_VOTERS_MAX);
+		return err_set(e, ERR_INVALID, "a group has at most %d voters", GROUP_VOTERS_MAX);
 	if (!heard(g, c->id))
 		return err_set(e, ERR_BUSY, "node %" PRIu64 " is silent", c->id);
 	raft_match_index(&g->raft, c->id, &match);
 	if (match + GROUP_CHANGE_LAG_MAX < g->cache.last || !match)
 		return err_set(e, ERR_BUSY,
-			       "node %" PRIu64 " has the log up to %" PRIu64
-			       " of %" PRIu64, c->id, (uint64_t)match,
-			       g->cache.last);
+			       "node %" PRIu64 " has the log up to %" PRIu64 " of %" PRIu64, c->id,
+			       (uint64_t)match, g->cache.last);
 	/* One that was added and removed before anything had reached it is added again by
 	 * the same life.  Until its log has that, too, it holds itself for removed, and
 	 * may go. */
 	if (match < g->raft.configuration_committed_index)
-		return err_set(e, ERR_BUSY, "node %" PRIu64 " does not know yet that it "
-			       "is a member", c->id);
+		return err_set(e, ERR_BUSY,
+			       "node %" PRIu64 " does not know yet that it "
+			       "is a member",
+			       c->id);
 	next->members[at].voter = true;
 	return 0;
 }
 
-static int check_less(const struct group *g, const struct group_change *c,
-		      struct group_conf *next, unsigned at, unsigned voters,
-		      struct err *e)
+static int check_less(const struct group *g, const struct group_change *c, struct group_conf *next,
+		      unsigned at, unsigned voters, struct err *e)
 {
 	if (c->id == g->cfg.self)
-		return err_set(e, ERR_INVALID,
-			       "node %" PRIu64 " leads: hand leadership over first",
+		return err_set(e, ERR_INVALID, "node %" PRIu64 " leads: hand leadership over first",
 			       c->id);
 	if (next->members[at].voter && voters == 2 && !c->to_one)
 		return err_set(e, ERR_INVALID,
@@ -108,14 +102,13 @@ static int check_less(const struct group *g, const struct group_change *c,
 		return 0;
 	}
 	next->n--;
-	memmove(next->members + at, next->members + at + 1,
-		(next->n - at) * sizeof *next->members);
+	memmove(next->members + at, next->members + at + 1, (next->n - at) * sizeof *next->members);
 	return 0;
 }
 
 /* The configuration that the change would make of the newest one. */
-static int change_plan(const struct group *g, const struct group_change *c,
-		       struct group_conf *next, struct err *e)
+static int change_plan(const struct group *g, const struct group_change *c, struct group_conf *next,
+		       struct err *e)
 {
 	unsigned at, voters = conf_voters(&g->raft.configuration);
 	bool voter;
@@ -123,24 +116,21 @@ static int change_plan(const struct group *g, const struct group_change *c,
 
 	conf_view(next, 0, &g->raft.configuration);
 	if (c->id < 1 || c->id >= NET_NODE_MAX || c->op > GROUP_REMOVE)
-		return err_set(e, ERR_INVALID, "no node has the id %" PRIu64,
-			       c->id);
+		return err_set(e, ERR_INVALID, "no node has the id %" PRIu64, c->id);
 	for (at = 0; at < next->n && next->members[at].id != c->id; at++)
 		;
 	if (c->op == GROUP_ADD) {
 		if (at < next->n)
-			return err_set(e, ERR_EXISTS,
-				       "node %" PRIu64 " is a member", c->id);
+			return err_set(e, ERR_EXISTS, "node %" PRIu64 " is a member", c->id);
 		rv = check_add(g, c, next, e);
 		return rv ? rv : check_alive(g, next, e);
 	}
 	if (at == next->n)
-		return err_set(e, ERR_NOT_FOUND, "node %" PRIu64 " is no member",
-			       c->id);
+		return err_set(e, ERR_NOT_FOUND, "node %" PRIu64 " is no member", c->id);
 	voter = next->members[at].voter;
 	if (c->op == GROUP_PROMOTE ? voter : c->op == GROUP_DEMOTE && !voter)
-		return err_set(e, ERR_EXISTS, "node %" PRIu64 " is a %s",
-			       c->id, voter ? "voter" : "standby");
+		return err_set(e, ERR_EXISTS, "node %" PRIu64 " is a %s", c->id,
+			       voter ? "voter" : "standby");
 	if (c->op == GROUP_PROMOTE)
 		rv = check_promote(g, c, next, at, voters, e);
 	else
@@ -187,8 +177,7 @@ static int conf_submit(struct group *g, const struct group_conf *next)
 	for (i = 0; i < next->n; i++) {
 		const struct group_member *m = &next->members[i];
 
-		AZ(raft_configuration_add(&c, m->id,
-					  conf_addr(addr, m->id, m->life),
+		AZ(raft_configuration_add(&c, m->id, conf_addr(addr, m->id, m->life),
 					  m->voter ? RAFT_VOTER : RAFT_STANDBY));
 	}
 	e = conf_entry(g->cfg.shard, &c);
@@ -234,8 +223,7 @@ static void change_submit(struct group *g)
 		change_end(g, rv == RAFT_NOTLEADER ? ERR_NOT_LEADER : ERR_BUSY);
 		return;
 	}
-	log_event(LOG_INFO, "member_change",
-		  "shard=%u op=%s node=%" PRIu64 " index=%" PRIu64,
+	log_event(LOG_INFO, "member_change", "shard=%u op=%s node=%" PRIu64 " index=%" PRIu64,
 		  g->cfg.shard, op_names[c->op], c->id, g->chg_index);
 }
 
@@ -246,17 +234,14 @@ int group_change(struct group *g, struct group_change *c, struct err *e)
 
 	group_now(g);
 	if (!group_leads(g))
-		return err_set(e, ERR_NOT_LEADER, "this node does not lead shard %u",
-			       g->cfg.shard);
+		return err_set(e, ERR_NOT_LEADER, "this node does not lead shard %u", g->cfg.shard);
 	/* A voter that was promoted and never heard of may go again. */
-	if (g->chg && !(g->chg_applied && g->chg->id == c->id &&
-			c->op >= GROUP_DEMOTE))
-		return err_set(e, ERR_BUSY, "node %" PRIu64 " is being %s",
-			       g->chg->id,
-			       g->chg->op == GROUP_ADD	     ? "added"
-			       : g->chg->op == GROUP_PROMOTE ? "promoted"
-			       : g->chg->op == GROUP_DEMOTE  ? "demoted"
-							     : "removed");
+	if (g->chg && !(g->chg_applied && g->chg->id == c->id && c->op >= GROUP_DEMOTE))
+		return err_set(e, ERR_BUSY, "node %" PRIu64 " is being %s", g->chg->id,
+			       g->chg->op == GROUP_ADD	   ? "added" :
+			       g->chg->op == GROUP_PROMOTE ? "promoted" :
+			       g->chg->op == GROUP_DEMOTE  ? "demoted" :
+							     "removed");
 	if (g->chg_ended)
 		return err_set(e, ERR_BUSY, "a change is ending");
 	if (g->raft.configuration_uncommitted_index)
@@ -266,8 +251,7 @@ int group_change(struct group *g, struct group_change *c, struct err *e)
 		return rv;
 	if (!group_room(g))
 		return err_set(e, ERR_BUSY, "the group takes no entries now");
-	if (!own_term_committed(g) &&
-	    log_term(g, g->cache.last) != raft_current_term(&g->raft) &&
+	if (!own_term_committed(g) && log_term(g, g->cache.last) != raft_current_term(&g->raft) &&
 	    barrier_submit(g))
 		return err_set(e, ERR_BUSY, "the group takes no entries now");
 	if (g->chg) {
@@ -295,8 +279,7 @@ static enum change_step change_next(const struct group *g)
 	if (!group_leads(g) || raft_current_term(&g->raft) != g->chg_term)
 		return CHG_LOST;
 	if (!g->chg_index)
-		return own_term_committed(g) && group_room(g) ? CHG_SUBMIT
-							      : CHG_REST;
+		return own_term_committed(g) && group_room(g) ? CHG_SUBMIT : CHG_REST;
 	if (g->applied < g->chg_index)
 		return CHG_REST;
 	if (g->chg->op != GROUP_PROMOTE)
@@ -342,9 +325,9 @@ void change_run(struct group *g)
 		change_tell(g, g->chg_ended ? g->chg_status : 0);
 		break;
 	case CHG_LOST:
-		change_tell(g, g->broken	? ERR_UNAVAILABLE
-			       : g->chg_index	? ERR_UNKNOWN_OUTCOME
-						: ERR_NOT_LEADER);
+		change_tell(g, g->broken    ? ERR_UNAVAILABLE :
+			       g->chg_index ? ERR_UNKNOWN_OUTCOME :
+					      ERR_NOT_LEADER);
 		break;
 	}
 }
@@ -363,8 +346,7 @@ bool self_is_member(const struct group *g)
 
 bool self_votes(const struct group *g)
 {
-	return self_is_member(g) &&
-	       conf_has_voter(&g->raft.configuration, g->cfg.self);
+	return self_is_member(g) && conf_has_voter(&g->raft.configuration, g->cfg.self);
 }
 
 /* ---- joining and leaving --------------------------------------------------------------- */
@@ -382,8 +364,7 @@ const struct group_conf *group_conf(const struct group *g)
 static struct group_since member_since(const struct group *g)
 {
 	uint64_t index = g->raft.configuration_committed_index;
-	bool in = conf_has(&g->raft.configuration_committed, g->cfg.self,
-			   g->cfg.life);
+	bool in = conf_has(&g->raft.configuration_committed, g->cfg.self, g->cfg.life);
 	struct group_conf c;
 	unsigned i;
 
@@ -394,8 +375,7 @@ static struct group_since member_since(const struct group *g)
 		if (g->changes[i] <= g->raft.configuration_committed_index)
 			continue;
 		e = log_get((struct group *)(uintptr_t)g, g->changes[i]);
-		has = e && !group_conf_decode(&c, 0, entry_payload(e) + 1,
-					      e->len - 1) &&
+		has = e && !group_conf_decode(&c, 0, entry_payload(e) + 1, e->len - 1) &&
 		      conf_view_has(&c, g->cfg.self, g->cfg.life);
 		entry_unref(e);
 		if (has && !in)
@@ -413,8 +393,7 @@ static struct group_since member_since(const struct group *g)
  * one since which it is a member.  So that one is gone, whatever else its log ends
  * with, when it is behind: by the index it would be among what was applied; by the
  * term it cannot be committed any more, as terms never fall. */
-static bool since_is_over(const struct group_since *s, uint64_t index,
-			  uint64_t term)
+static bool since_is_over(const struct group_since *s, uint64_t index, uint64_t term)
 {
 	return index > s->index || (s->term && term > s->term);
 }
@@ -465,8 +444,7 @@ void group_tell_joining(struct group *g)
 	struct group_since since;
 	uint64_t id;
 
-	if (g->broken || g->frozen || group_removed(g) || !g->net ||
-	    g->raft.state == RAFT_LEADER)
+	if (g->broken || g->frozen || group_removed(g) || !g->net || g->raft.state == RAFT_LEADER)
 		return;
 	if (!joins && group_now(g) - g->heard_leader_ms < 2 * g->cfg.election_ms)
 		return;
@@ -487,24 +465,22 @@ void on_joining_heard(struct group *g, uint64_t from, uint64_t life,
 		msg_send_removed(g, from, life);
 }
 
-void on_removed_heard(struct group *g, uint64_t life, uint64_t index,
-		      uint64_t term)
+void on_removed_heard(struct group *g, uint64_t life, uint64_t index, uint64_t term)
 {
 	struct group_since since = member_since(g);
 
-	if (life != g->cfg.life || !self_is_member(g) ||
-	    !since_is_over(&since, index, term) || group_leads(g))
+	if (life != g->cfg.life || !self_is_member(g) || !since_is_over(&since, index, term) ||
+	    group_leads(g))
 		return;
 	if (!group_removed(g))
-		log_event(LOG_INFO, "removed_from_group",
-			  "shard=%u index=%" PRIu64, g->cfg.shard, index);
+		log_event(LOG_INFO, "removed_from_group", "shard=%u index=%" PRIu64, g->cfg.shard,
+			  index);
 	g->removed_at = index;
 	g->removed_term = term;
 }
 
 uint64_t conf_newest_index(const struct group *g)
 {
-	return g->raft.configuration_uncommitted_index
-		       ? g->raft.configuration_uncommitted_index
-		       : g->raft.configuration_committed_index;
+	return g->raft.configuration_uncommitted_index ? g->raft.configuration_uncommitted_index :
+							 g->raft.configuration_committed_index;
 }

@@ -42,8 +42,7 @@ void msg_begin(struct group *g, enum group_msg kind)
 
 /* Nothing leaves while a term or vote of ours is not durable.  A message that is
  * lost for want of room is one that the link lost: raft sends again. */
-bool msg_post(struct group *g, uint64_t peer, struct entry *const *es,
-		      unsigned n)
+bool msg_post(struct group *g, uint64_t peer, struct entry *const *es, unsigned n)
 {
 	struct held_msg *h;
 	unsigned i;
@@ -51,8 +50,7 @@ bool msg_post(struct group *g, uint64_t peer, struct entry *const *es,
 	if (!g->net)
 		return false;
 	if (!g->votes_pending)
-		return !g->net->ops->send(g->net, peer, g->out.data, g->out.len,
-					  es, n);
+		return !g->net->ops->send(g->net, peer, g->out.data, g->out.len, es, n);
 	if (g->n_held >= GROUP_HELD_MAX)
 		return false;
 	h = xcalloc(1, sizeof *h + n * sizeof(struct entry *));
@@ -84,8 +82,8 @@ void msg_held_flush(struct group *g)
 		struct held_msg *h = container_of(it, struct held_msg, link);
 
 		if (!g->broken)
-			g->net->ops->send(g->net, h->peer, h->head.data,
-					  h->head.len, h->entries, h->n);
+			g->net->ops->send(g->net, h->peer, h->head.data, h->head.len, h->entries,
+					  h->n);
 		held_free(h);
 	}
 	g->n_held = 0;
@@ -101,8 +99,7 @@ void msg_release(struct group *g)
 }
 
 /* Entries of one message, up to the limits; references in es[]. */
-static unsigned append_gather(struct group *g, uint64_t index, unsigned n,
-			      struct entry **es)
+static unsigned append_gather(struct group *g, uint64_t index, unsigned n, struct entry **es)
 {
 	size_t bytes = 0;
 	unsigned k = 0;
@@ -124,8 +121,7 @@ static unsigned append_gather(struct group *g, uint64_t index, unsigned n,
 	return k;
 }
 
-static bool append_one(struct group *g, uint64_t peer,
-		       const struct raft_append_entries *a,
+static bool append_one(struct group *g, uint64_t peer, const struct raft_append_entries *a,
 		       struct entry *const *es, unsigned n)
 {
 	unsigned i;
@@ -149,16 +145,14 @@ static void lag_report(struct group *g, uint64_t peer, uint64_t index)
 	if (g->peers[peer].lag_reported)
 		return;
 	g->peers[peer].lag_reported = true;
-	log_event(LOG_WARN, "follower_behind_journal",
-		  "shard=%u peer=%" PRIu64 " needs=%" PRIu64, g->cfg.shard,
-		  peer, index);
+	log_event(LOG_WARN, "follower_behind_journal", "shard=%u peer=%" PRIu64 " needs=%" PRIu64,
+		  g->cfg.shard, peer, index);
 }
 
 /* A link delivers in order or breaks, so what went out in this term on this link
  * need not go again: not when the follower has been slow for a heartbeat (B22).
  * It may have had no room for it, though, hence once per election timeout. */
-static void append_skip_sent(struct group *g, uint64_t peer,
-			     struct raft_append_entries *a)
+static void append_skip_sent(struct group *g, uint64_t peer, struct raft_append_entries *a)
 {
 	struct group_peer *p = &g->peers[peer];
 	uint64_t end = a->prev_log_index + a->n_entries, term;
@@ -180,8 +174,7 @@ static void append_skip_sent(struct group *g, uint64_t peer,
 	a->prev_log_term = term;
 }
 
-static void append_send(struct group *g, uint64_t peer,
-			const struct raft_append_entries *msg)
+static void append_send(struct group *g, uint64_t peer, const struct raft_append_entries *msg)
 {
 	struct group_peer *p = &g->peers[peer];
 	struct raft_append_entries a = *msg;
@@ -195,9 +188,8 @@ static void append_send(struct group *g, uint64_t peer,
 		append_skip_sent(g, peer, &a);
 	left = a.n_entries;
 	/* With a full window each submit makes an empty message (B15). */
-	if (!left && p->ae_any && p->ae_ms == g->now_ms &&
-	    p->ae_term == a.term && p->ae_prev == a.prev_log_index &&
-	    p->ae_commit == a.leader_commit)
+	if (!left && p->ae_any && p->ae_ms == g->now_ms && p->ae_term == a.term &&
+	    p->ae_prev == a.prev_log_index && p->ae_commit == a.leader_commit)
 		return;
 	do {
 		n = left ? append_gather(g, a.prev_log_index + 1, left, es) : 0;
@@ -267,19 +259,16 @@ void msg_send(struct group *g, const struct raft_message *m)
 		buf_u64(&g->out, m->request_vote.last_log_index);
 		buf_u64(&g->out, m->request_vote.last_log_term);
 		buf_u8(&g->out,
-		       (uint8_t)(m->request_vote.pre_vote |
-				 m->request_vote.disrupt_leader << 1));
+		       (uint8_t)(m->request_vote.pre_vote | m->request_vote.disrupt_leader << 1));
 		break;
 	case RAFT_REQUEST_VOTE_RESULT:
 		msg_begin(g, GM_VOTE_RESULT);
 		/* A pre-vote's answer repeats the asker's term and so never
 		 * teaches a higher one (B18). */
-		buf_u64(&g->out, g->prevote_from == peer
-					 ? raft_current_term(&g->raft)
-					 : m->request_vote_result.term);
-		buf_u8(&g->out,
-		       (uint8_t)(m->request_vote_result.pre_vote |
-				 m->request_vote_result.vote_granted << 1));
+		buf_u64(&g->out, g->prevote_from == peer ? raft_current_term(&g->raft) :
+							   m->request_vote_result.term);
+		buf_u8(&g->out, (uint8_t)(m->request_vote_result.pre_vote |
+					  m->request_vote_result.vote_granted << 1));
 		msg_life_put(g);
 		break;
 	case RAFT_TIMEOUT_NOW:
@@ -306,8 +295,7 @@ void msg_send_probe(struct group *g, uint64_t peer)
 	msg_post(g, peer, NULL, 0);
 }
 
-void msg_send_joining(struct group *g, uint64_t peer,
-		      const struct group_since *since, bool joins)
+void msg_send_joining(struct group *g, uint64_t peer, const struct group_since *since, bool joins)
 {
 	msg_begin(g, GM_JOINING);
 	buf_u64(&g->out, g->cfg.life);
@@ -438,8 +426,8 @@ static void append_trim(struct group *g, struct append *a)
  * only then.  The core goes back to the last configuration that it knows to be
  * committed when a tail is cut, and must know of it (B4); entry 1 is committed by
  * agreement. */
-static void append_commit_change(struct group *g, uint64_t from, uint64_t term,
-				 uint64_t prev, uint64_t prev_term)
+static void append_commit_change(struct group *g, uint64_t from, uint64_t term, uint64_t prev,
+				 uint64_t prev_term)
 {
 	struct raft_message m = { .type = RAFT_APPEND_ENTRIES };
 	struct raft_append_entries *ae = &m.append_entries;
@@ -457,8 +445,7 @@ static void append_commit_change(struct group *g, uint64_t from, uint64_t term,
 
 /* One step per piece, so that each change is the first entry of its step: the
  * core gives a change the index of the first (B4). */
-static void append_pieces(struct group *g, uint64_t from,
-			  const struct append *a, struct entry **es,
+static void append_pieces(struct group *g, uint64_t from, const struct append *a, struct entry **es,
 			  struct raft_entry *re)
 {
 	uint64_t prev_term = a->prev_term;
@@ -479,8 +466,7 @@ static void append_pieces(struct group *g, uint64_t from,
 		ae->prev_log_term = prev_term;
 		ae->leader_commit = a->commit;
 		if (end > at && re[at].type == RAFT_CHANGE) {
-			append_commit_change(g, from, a->term, a->prev + at,
-					     prev_term);
+			append_commit_change(g, from, a->term, a->prev + at, prev_term);
 			if (g->broken)
 				break;
 		}
@@ -489,8 +475,7 @@ static void append_pieces(struct group *g, uint64_t from,
 		ae->n_entries = end - at;
 		/* B3: a low probe would move the core's commit index back, and
 		 * with it what it defends against conflicts. */
-		if (ae->prev_log_index + ae->n_entries <
-		    raft_commit_index(&g->raft))
+		if (ae->prev_log_index + ae->n_entries < raft_commit_index(&g->raft))
 			ae->leader_commit = 0;
 		ae->entries = re + at;
 		if (end > at) {
@@ -513,8 +498,7 @@ static void append_pieces(struct group *g, uint64_t from,
 	} while (at < a->n && !g->broken && g->cache.last >= a->prev + at);
 }
 
-static int on_append(struct group *g, uint64_t from, struct cursor *c,
-		     struct err *e)
+static int on_append(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	struct entry *small[16], **es = small;
 	struct raft_entry small_re[16], *re = small_re;
@@ -529,8 +513,7 @@ static int on_append(struct group *g, uint64_t from, struct cursor *c,
 		return 0;
 	}
 	if (a.term == raft_current_term(&g->raft) && group_leads(g)) {
-		log_event(LOG_ERROR, "two_leaders",
-			  "shard=%u term=%" PRIu64 " peer=%" PRIu64,
+		log_event(LOG_ERROR, "two_leaders", "shard=%u term=%" PRIu64 " peer=%" PRIu64,
 			  g->cfg.shard, a.term, from);
 		return msg_refuse(e, from, "append of our own term");
 	}
@@ -582,8 +565,8 @@ static uint64_t follower_best(const struct group *g)
 		raft_index match = 0;
 
 		if (id == g->cfg.self || c->servers[i].role != RAFT_VOTER ||
-		    !g->net->ops->is_up(g->net, id) || p->short_ms ||
-		    !p->heard_ms || g->now_ms - p->heard_ms >= g->cfg.election_ms)
+		    !g->net->ops->is_up(g->net, id) || p->short_ms || !p->heard_ms ||
+		    g->now_ms - p->heard_ms >= g->cfg.election_ms)
 			continue;
 		raft_match_index(&g->raft, id, &match);
 		if (match > most) {
@@ -597,8 +580,7 @@ static uint64_t follower_best(const struct group *g)
 /* It says again and again that it lacks what it had acked: its disk has lost it, with
  * nothing left to see that by.  The core's match index never falls, so under this
  * leader it would stay behind for good; the next one begins without an opinion. */
-static void follower_short(struct group *g, uint64_t from, uint64_t last,
-			   uint64_t match)
+static void follower_short(struct group *g, uint64_t from, uint64_t last, uint64_t match)
 {
 	struct group_peer *p = &g->peers[from];
 	uint64_t now = group_now(g), to;
@@ -610,15 +592,14 @@ static void follower_short(struct group *g, uint64_t from, uint64_t last,
 		return;
 	p->short_ms = now;
 	log_event(LOG_ERROR, "follower_lost_entries",
-		  "shard=%u peer=%" PRIu64 " acked=%" PRIu64 " has=%" PRIu64,
-		  g->cfg.shard, from, match, last);
+		  "shard=%u peer=%" PRIu64 " acked=%" PRIu64 " has=%" PRIu64, g->cfg.shard, from,
+		  match, last);
 	to = follower_best(g);
 	if (to)
 		group_transfer(g, to);
 }
 
-static int on_append_result(struct group *g, uint64_t from, struct cursor *c,
-			    struct err *e)
+static int on_append_result(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	struct raft_message m = { .type = RAFT_APPEND_ENTRIES_RESULT };
 	struct raft_append_entries_result *r = &m.append_entries_result;
@@ -659,8 +640,7 @@ static int on_append_result(struct group *g, uint64_t from, struct cursor *c,
 	return 0;
 }
 
-static int on_probe(struct group *g, uint64_t from, struct cursor *c,
-		    struct err *e)
+static int on_probe(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	uint64_t seq = cursor_u64(c);
 
@@ -687,13 +667,11 @@ void group_tell_needed(struct group *g)
 	buf_u64(&g->out, raft_current_term(&g->raft));
 	buf_u64(&g->out, group_needed_index(g));
 	for (i = 0; i < c->n; i++)
-		if (c->servers[i].id != g->cfg.self &&
-		    g->net->ops->is_up(g->net, c->servers[i].id))
+		if (c->servers[i].id != g->cfg.self && g->net->ops->is_up(g->net, c->servers[i].id))
 			msg_post(g, c->servers[i].id, NULL, 0);
 }
 
-static int on_needed(struct group *g, uint64_t from, struct cursor *c,
-		     struct err *e)
+static int on_needed(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	uint64_t term = cursor_u64(c), index = cursor_u64(c);
 
@@ -705,8 +683,7 @@ static int on_needed(struct group *g, uint64_t from, struct cursor *c,
 	return 0;
 }
 
-static int on_probe_result(struct group *g, uint64_t from, struct cursor *c,
-			   struct err *e)
+static int on_probe_result(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	uint64_t term = cursor_u64(c), seq = cursor_u64(c), life = msg_life_get(c);
 
@@ -719,8 +696,7 @@ static int on_probe_result(struct group *g, uint64_t from, struct cursor *c,
 	return 0;
 }
 
-static int on_joining(struct group *g, uint64_t from, struct cursor *c,
-		      struct err *e)
+static int on_joining(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	uint64_t life = cursor_u64(c);
 	struct group_since since = { .index = cursor_u64(c) };
@@ -735,8 +711,7 @@ static int on_joining(struct group *g, uint64_t from, struct cursor *c,
 	return 0;
 }
 
-static int on_removed(struct group *g, uint64_t from, struct cursor *c,
-		      struct err *e)
+static int on_removed(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	uint64_t life = cursor_u64(c), index = cursor_u64(c), term = cursor_u64(c);
 
@@ -746,8 +721,7 @@ static int on_removed(struct group *g, uint64_t from, struct cursor *c,
 	return 0;
 }
 
-int group_receive(struct group *g, uint64_t from, const uint8_t *p, size_t n,
-		  struct err *e)
+int group_receive(struct group *g, uint64_t from, const uint8_t *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
 

@@ -20,7 +20,7 @@
 #include <stdbool.h>
 
 #define GROUP_VOTERS_MAX 9
-#define GROUP_MEMBERS_MAX 18     /* voters and standbys */
+#define GROUP_MEMBERS_MAX 18   /* voters and standbys */
 #define GROUP_INFLIGHT_MAX 256 /* raft entries un-acked per follower */
 
 enum group_role { GROUP_FOLLOWER, GROUP_CANDIDATE, GROUP_LEADER };
@@ -46,7 +46,7 @@ struct group_conf {
 struct group_config {
 	uint32_t shard;
 	uint64_t self;
-	uint64_t life;         /* 0: a founder.  Else the group is born empty and
+	uint64_t life;	       /* 0: a founder.  Else the group is born empty and
 				  asks the others to be added */
 	unsigned election_ms;  /* default 1000, the same on every node */
 	unsigned heartbeat_ms; /* default 100 */
@@ -75,8 +75,7 @@ struct group_ops {
 	/* Role, term or leader changed.  leader 0: unknown.  When role becomes
 	 * GROUP_LEADER, entries proposed in older terms may still commit; when
 	 * it ceases, outcomes of own uncommitted entries are unknown. */
-	void (*state)(void *arg, enum group_role role, uint64_t term,
-		      uint64_t leader);
+	void (*state)(void *arg, enum group_role role, uint64_t term, uint64_t leader);
 	/* NULL, or told right after apply() of a change: the configuration that
 	 * is in force from there on. */
 	void (*conf)(void *arg, const struct group_conf *c);
@@ -86,17 +85,15 @@ struct group_ops {
  * one voter (itself) leads at once.  ERR_FAULTY: the journal says rot, or it
  * lacks what was applied or promised.  ERR_DAMAGED: the state lacks what was durable,
  * and the journal starts behind applied_index + 1. */
-int group_open(struct group **out, const struct group_config *cfg,
-	       const struct group_boot *boot, struct journal *journal,
-	       struct net *net, struct clock *clock, struct rand *rand,
+int group_open(struct group **out, const struct group_config *cfg, const struct group_boot *boot,
+	       struct journal *journal, struct net *net, struct clock *clock, struct rand *rand,
 	       const struct group_ops *ops, void *arg, struct err *e);
 /* Journal requests in flight must have come back (journal_idle). */
 void group_close(struct group *g);
 
 /* A message of this group from `from`: the bytes after the node's message header
  * (see GROUP_MSG_HEAD).  Malformed bytes: ERR_PROTOCOL, the link is closed. */
-int group_receive(struct group *g, uint64_t from, const uint8_t *p, size_t n,
-		  struct err *e);
+int group_receive(struct group *g, uint64_t from, const uint8_t *p, size_t n, struct err *e);
 /* A new link to `peer`: messages of the old one no longer count. */
 void group_peer_up(struct group *g, uint64_t peer);
 void group_peer_down(struct group *g, uint64_t peer);
@@ -187,8 +184,7 @@ void group_conf_founders(const uint64_t *ids, unsigned n, struct buf *out);
 void group_conf_encode(const struct group_conf *c, struct buf *out);
 /* A configuration as an entry or a store's meta row has it (behind the type byte).
  * ERR_FORMAT. */
-int group_conf_decode(struct group_conf *out, uint64_t index, const void *p,
-		      size_t n);
+int group_conf_decode(struct group_conf *out, uint64_t index, const void *p, size_t n);
 
 /* The applied state up to `index` is durable: entries below may be dropped from
  * memory and, at the journal's pace, from disk (raft SNAPSHOT with trailing). */
@@ -226,12 +222,12 @@ struct group_info {
 	enum group_role role;
 	uint64_t term, leader, last_index, commit_index, applied_index;
 	uint64_t match[GROUP_VOTERS_MAX], voters[GROUP_VOTERS_MAX];
-	unsigned n_voters; /* voters of the newest configuration, also uncommitted */
+	unsigned n_voters;	/* voters of the newest configuration, also uncommitted */
 	struct group_conf conf; /* the newest, also uncommitted */
 	uint64_t member_match[GROUP_MEMBERS_MAX]; /* as known to the leader */
 	bool conf_committed;
 	uint64_t joiners; /* bits of ids: empty replicas that ask to be added */
-	bool changing;    /* a change is under way */
+	bool changing;	  /* a change is under way */
 	bool removed;
 	bool transferring;
 	uint64_t elections, terms_led, dropped_stale, dropped_rej, resent;

@@ -28,12 +28,12 @@
 
 #define GROUP_AE_BYTES_MAX (1u << 20) /* payload of one message, save one entry */
 #define GROUP_AE_ENTRIES_MAX 1024     /* entries of one message */
-#define GROUP_HELD_MAX 1024           /* messages waiting for a vote's fsync */
-#define GROUP_SUBMIT_MAX 64           /* entries of one group_submit() */
-#define GROUP_RUN_APPLY_MAX 16        /* entries applied per group_run(); 2 MiB */
+#define GROUP_HELD_MAX 1024	      /* messages waiting for a vote's fsync */
+#define GROUP_SUBMIT_MAX 64	      /* entries of one group_submit() */
+#define GROUP_RUN_APPLY_MAX 16	      /* entries applied per group_run(); 2 MiB */
 #define GROUP_TRAILING_MIN (2 * GROUP_INFLIGHT_MAX)
-#define GROUP_DISK_RETRY_MS 10        /* the journal was full */
-#define GROUP_CHANGE_LAG_MAX 64       /* entries that a new voter may be behind */
+#define GROUP_DISK_RETRY_MS 10	/* the journal was full */
+#define GROUP_CHANGE_LAG_MAX 64 /* entries that a new voter may be behind */
 
 /* Message kinds, the byte after the group's message head */
 enum group_msg {
@@ -63,8 +63,8 @@ struct disk_req {
 	struct journal_req jr;
 	struct group *g;
 	bool submitted;
-	uint64_t first;   /* index of entries[0] */
-	unsigned count;   /* entries still valid: truncation shortens it */
+	uint64_t first; /* index of entries[0] */
+	unsigned count; /* entries still valid: truncation shortens it */
 	unsigned n;
 	struct entry *entries[];
 };
@@ -84,7 +84,7 @@ struct group_peer {
 	uint64_t ae_ms, ae_term, ae_prev, ae_commit;
 	bool ae_any;
 	bool lag_reported;
-	uint64_t offered; /* index of the snapshot that it was offered */
+	uint64_t offered;   /* index of the snapshot that it was offered */
 	uint64_t probe_seq; /* newest round answered in our term */
 	uint64_t heard_ms;  /* the member there answered an append; 0: not yet */
 	uint64_t short_ms;  /* since when it says that it lacks what it had acked */
@@ -104,22 +104,22 @@ struct group {
 	struct rand *rand;
 	const struct group_ops *ops;
 	void *arg;
-	char addr[24];   /* of the sender of the message in the core */
+	char addr[24];	  /* of the sender of the message in the core */
 	uint64_t lagging; /* bits of peers behind our log */
-	bool tell;       /* the next leader how far we match */
+	bool tell;	  /* the next leader how far we match */
 	bool frozen, voided;
-	bool broken;     /* a step failed: the group does nothing any more */
+	bool broken;	 /* a step failed: the group does nothing any more */
 	uint64_t now_ms; /* never goes back */
 	uint64_t hold_until_ms;
 	uint64_t last_timeout_ms;
-	bool hurried;    /* the leader's link broke: an early timeout is set */
+	bool hurried; /* the leader's link broke: an early timeout is set */
 	uint64_t heard_leader_ms;
 
 	/* Entries */
 	struct raft_cache cache;
 	uint64_t trail_first; /* lowest index whose term the core knows */
 	uint64_t snap_index, snap_term;
-	uint64_t *changes;    /* indexes of changes above the commit index */
+	uint64_t *changes; /* indexes of changes above the commit index */
 	unsigned n_changes, cap_changes;
 	/* What the running event brings: update.entries points into in_raft. */
 	const struct raft_entry *in_raft;
@@ -130,8 +130,8 @@ struct group {
 	/* Disk */
 	struct list reqs;
 	unsigned votes_pending, n_waiting;
-	uint64_t retry_ms;     /* when those that wait are offered again */
-	uint64_t durable; /* all entries up to here are in our journal */
+	uint64_t retry_ms; /* when those that wait are offered again */
+	uint64_t durable;  /* all entries up to here are in our journal */
 	struct list held;
 	unsigned n_held;
 
@@ -159,7 +159,7 @@ struct group {
 
 	/* Membership */
 	struct group_conf conf; /* the last applied one */
-	bool was_member;     /* a configuration had this replica in it */
+	bool was_member;	/* a configuration had this replica in it */
 	/* Up to where somebody had applied all, and was left with one that has
 	 * not got it. */
 	uint64_t removed_at, removed_term;
@@ -192,17 +192,15 @@ bool conf_has_voter(const struct raft_configuration *c, uint64_t id);
 bool conf_has(const struct raft_configuration *c, uint64_t id, uint64_t life);
 /* By the newest configuration this very replica is the only voter. */
 bool conf_lone(const struct group *g);
-void conf_view(struct group_conf *out, uint64_t index,
-	       const struct raft_configuration *c);
+void conf_view(struct group_conf *out, uint64_t index, const struct raft_configuration *c);
 bool conf_view_has(const struct group_conf *c, uint64_t id, uint64_t life);
 /* Is this the core's encoding of a configuration that we can live with? */
 bool conf_valid(const uint8_t *p, size_t n);
-void conf_copy(struct raft_configuration *out,
-	       const struct raft_configuration *c);
+void conf_copy(struct raft_configuration *out, const struct raft_configuration *c);
 struct entry *conf_entry(uint32_t shard, const struct raft_configuration *c);
 
 /* membership.c */
-struct group_since { /* the entry that made a replica a member */
+struct group_since {	      /* the entry that made a replica a member */
 	uint64_t index, term; /* term 0: unknown */
 };
 uint64_t conf_newest_index(const struct group *g);
@@ -214,12 +212,11 @@ bool self_votes(const struct group *g); /* by the newest configuration here */
 void conf_applied(struct group *g, const struct entry *e);
 void on_joining_heard(struct group *g, uint64_t from, uint64_t life,
 		      const struct group_since *since, bool joins);
-void on_removed_heard(struct group *g, uint64_t life, uint64_t index,
-		      uint64_t term);
+void on_removed_heard(struct group *g, uint64_t life, uint64_t index, uint64_t term);
 
 /* disk.c */
-void disk_write(struct group *g, bool vote, uint64_t truncate_from,
-		struct entry *const *entries, unsigned n);
+void disk_write(struct group *g, bool vote, uint64_t truncate_from, struct entry *const *entries,
+		unsigned n);
 void disk_retry(struct group *g);
 void disk_release(struct group *g);
 
@@ -229,22 +226,18 @@ void msg_send_probe(struct group *g, uint64_t peer);
 void msg_held_flush(struct group *g);
 void msg_release(struct group *g);
 void msg_begin(struct group *g, enum group_msg kind);
-bool msg_post(struct group *g, uint64_t peer, struct entry *const *es,
-	       unsigned n);
+bool msg_post(struct group *g, uint64_t peer, struct entry *const *es, unsigned n);
 void msg_life_put(struct group *g);
 uint64_t msg_life_get(struct cursor *c);
 int msg_refuse(struct err *e, uint64_t from, const char *what);
 int msg_receive(struct group *g, uint64_t from, struct raft_message *m);
-void msg_send_joining(struct group *g, uint64_t peer,
-		      const struct group_since *since, bool joins);
+void msg_send_joining(struct group *g, uint64_t peer, const struct group_since *since, bool joins);
 void msg_send_removed(struct group *g, uint64_t peer, uint64_t life);
 
 /* election.c */
 int on_vote(struct group *g, uint64_t from, struct cursor *c, struct err *e);
-int on_vote_result(struct group *g, uint64_t from, struct cursor *c,
-		   struct err *e);
-int on_timeout_now(struct group *g, uint64_t from, struct cursor *c,
-		   struct err *e);
+int on_vote_result(struct group *g, uint64_t from, struct cursor *c, struct err *e);
+int on_timeout_now(struct group *g, uint64_t from, struct cursor *c, struct err *e);
 void calm_down(struct group *g);
 
 /* log.c */
@@ -262,8 +255,7 @@ void log_evict(struct group *g);
 /* read.c */
 void reads_init(struct group_reads *q);
 void reads_fail(struct group *g, struct group_reads *q, int status);
-void reads_on_probe_result(struct group *g, uint64_t from, uint64_t term,
-			   uint64_t seq);
+void reads_on_probe_result(struct group *g, uint64_t from, uint64_t term, uint64_t seq);
 bool reads_want_run(const struct group *g);
 void reads_run(struct group *g);
 void reads_resend(struct group *g, uint64_t peer); /* 0: all */

@@ -81,8 +81,7 @@ static void round_check(struct group *g)
 
 		if (c->servers[i].role != RAFT_VOTER)
 			continue;
-		have += id == g->cfg.self ||
-			g->peers[id].probe_seq == g->probe_seq;
+		have += id == g->cfg.self || g->peers[id].probe_seq == g->probe_seq;
 	}
 	if (have <= conf_voters(c) / 2)
 		return;
@@ -103,15 +102,13 @@ void reads_resend(struct group *g, uint64_t peer)
 		uint64_t id = c->servers[i].id;
 
 		if (c->servers[i].role == RAFT_VOTER && id != g->cfg.self &&
-		    (!peer || peer == id) &&
-		    g->peers[id].probe_seq != g->probe_seq)
+		    (!peer || peer == id) && g->peers[id].probe_seq != g->probe_seq)
 			msg_send_probe(g, id);
 	}
 	g->probe_ms = g->now_ms;
 }
 
-void reads_on_probe_result(struct group *g, uint64_t from, uint64_t term,
-			   uint64_t seq)
+void reads_on_probe_result(struct group *g, uint64_t from, uint64_t term, uint64_t seq)
 {
 	if (!group_leads(g) || seq != g->probe_seq)
 		return;
@@ -158,8 +155,7 @@ void transfer_poll(struct group *g)
 		g->xfer_to = 0;
 		return;
 	}
-	if (g->xfer_sent ||
-	    raft_match_index(&g->raft, g->xfer_to, &match) ||
+	if (g->xfer_sent || raft_match_index(&g->raft, g->xfer_to, &match) ||
 	    match != raft_last_index(&g->raft))
 		return;
 	g->xfer_sent = true;
@@ -174,8 +170,7 @@ int group_transfer(struct group *g, uint64_t to)
 	if (!group_leads(g))
 		return ERR_NOT_LEADER;
 	/* A change that is under way would lose its outcome. */
-	if (g->xfer_to || raft_transferee(&g->raft) ||
-	    (g->chg && !g->chg_applied))
+	if (g->xfer_to || raft_transferee(&g->raft) || (g->chg && !g->chg_applied))
 		return ERR_BUSY;
 	if (to == g->cfg.self || !conf_has_voter(&g->raft.configuration, to))
 		return ERR_NOT_FOUND;

@@ -13,20 +13,20 @@
 #define VERIFY_WAIT_MS 15000 /* for the leader's answer, all tries together */
 
 struct compare_asker {
-	uint64_t peer, id;     /* peer 0: of this node */
+	uint64_t peer, id; /* peer 0: of this node */
 	uint32_t link;
 };
 struct compare_run {
 	uint64_t id, index, term, begun_ms;
 	unsigned tries, n_askers;
-	bool again;            /* somebody was past it */
+	bool again; /* somebody was past it */
 	struct compare_poll poll;
 	struct compare_asker askers[COMPARE_ASKERS_MAX];
 };
 
 /* A call of this node. */
 struct verify {
-	struct list link;      /* node->compare.verifies */
+	struct list link;	  /* node->compare.verifies */
 	struct node_verify *call; /* NULL: given up */
 	uint64_t id, peer, due_ms;
 	bool done;
@@ -92,8 +92,7 @@ static void on_ask(struct node *n, uint64_t peer, struct cursor *c)
 
 	if (!cursor_done(c) || shard >= n->n_shards || !index) {
 		log_event(LOG_WARN, "peer_message_refused",
-			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer,
-			  MSG_COMPARE_ASK);
+			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_COMPARE_ASK);
 		return;
 	}
 	/* Who cannot say is silent, and not judged. */
@@ -106,8 +105,7 @@ static void stop(struct shard *s, enum compare_verdict verdict)
 	struct err why = { 0 };
 
 	if (verdict == COMPARE_DIFFERS)
-		err_set(&why, ERR_DAMAGED,
-			"a majority of the replicas holds something else");
+		err_set(&why, ERR_DAMAGED, "a majority of the replicas holds something else");
 	else
 		err_set(&why, ERR_DAMAGED,
 			"no majority of the replicas holds the same: say which "
@@ -125,8 +123,7 @@ static void on_verdict(struct node *n, uint64_t peer, struct cursor *c)
 	if (!cursor_done(c) || shard >= n->n_shards ||
 	    (verdict != COMPARE_DIFFERS && verdict != COMPARE_SPLIT)) {
 		log_event(LOG_WARN, "peer_message_refused",
-			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer,
-			  MSG_COMPARE_VERDICT);
+			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_COMPARE_VERDICT);
 		return;
 	}
 	s = &n->shards[shard];
@@ -142,8 +139,7 @@ static void verified(struct node *n, const struct compare_asker *a, int status,
 		     const struct compare_result *res)
 {
 	if (!a->peer) {
-		LIST_FOREACH(it, &n->compare.verifies)
-		{
+		LIST_FOREACH(it, &n->compare.verifies) {
 			struct verify *v = container_of(it, struct verify, link);
 
 			if (v->id != a->id || v->peer)
@@ -193,8 +189,7 @@ static void ids(uint64_t bits, char out[128])
 	out[1] = 0;
 	for (i = 1; i < NET_NODE_MAX && at < 120; i++)
 		if (bits >> i & 1)
-			at += (size_t)snprintf(out + at, 128 - at, "%s%u",
-					       at ? "," : "", i);
+			at += (size_t)snprintf(out + at, 128 - at, "%s%u", at ? "," : "", i);
 }
 
 static void say(struct shard *s, uint64_t peer, uint64_t run, enum compare_verdict v)
@@ -225,8 +220,8 @@ static void act(struct shard *s, uint64_t run, const struct compare_result *res)
 	ids(res->differ, differ);
 	ids(res->silent, silent);
 	log_event(LOG_ERROR, res->split ? "replicas_split" : "replicas_differ",
-		  "shard=%u index=%" PRIu64 " same=%s differ=%s silent=%s", s->id,
-		  res->index, same, differ, silent);
+		  "shard=%u index=%" PRIu64 " same=%s differ=%s silent=%s", s->id, res->index, same,
+		  differ, silent);
 	for (peer = 1; peer < NET_NODE_MAX; peer++)
 		if (who >> peer & 1 && peer != n->cfg.id)
 			say(s, peer, run, v);
@@ -295,8 +290,8 @@ static bool all_told(const struct node *n, const struct compare_run *r)
 	unsigned i;
 
 	for (i = 0; i < r->poll.n; i++)
-		if (!r->poll.of[i].told && (r->poll.of[i].id == n->cfg.id ||
-					    n->up_since_ms[r->poll.of[i].id]))
+		if (!r->poll.of[i].told &&
+		    (r->poll.of[i].id == n->cfg.id || n->up_since_ms[r->poll.of[i].id]))
 			return false;
 	return true;
 }
@@ -311,8 +306,7 @@ static void look(struct shard *s, uint64_t now_ms)
 		run_end(s, ERR_NOT_LEADER, NULL);
 		return;
 	}
-	if (!r->again && !all_told(s->node, r) &&
-	    now_ms - r->begun_ms < COMPARE_WAIT_MS)
+	if (!r->again && !all_told(s->node, r) && now_ms - r->begun_ms < COMPARE_WAIT_MS)
 		return;
 	if (r->again && ++r->tries < COMPARE_TRIES) {
 		r->begun_ms = now_ms;
@@ -350,8 +344,7 @@ static void on_roots(struct node *n, uint64_t peer, struct cursor *c)
 
 	if (!compare_roots_get(&r, c) || r.shard >= n->n_shards) {
 		log_event(LOG_WARN, "peer_message_refused",
-			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer,
-			  MSG_COMPARE_ROOTS);
+			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_COMPARE_ROOTS);
 		return;
 	}
 	told(&n->shards[r.shard], peer, &r);
@@ -370,8 +363,7 @@ static void on_verify(struct node *n, uint64_t peer, struct cursor *c)
 	shard = cursor_u32(c);
 	if (!cursor_done(c) || shard >= n->n_shards) {
 		log_event(LOG_WARN, "peer_message_refused",
-			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer,
-			  MSG_VERIFY);
+			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_VERIFY);
 		return;
 	}
 	rv = begin(&n->shards[shard], &a, clock_ms(n->env.clock));
@@ -389,12 +381,10 @@ static void on_verified(struct node *n, uint64_t peer, struct cursor *c)
 
 	if (!compare_result_get(&res, c) || status > 0) {
 		log_event(LOG_WARN, "peer_message_refused",
-			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer,
-			  MSG_VERIFIED);
+			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_VERIFIED);
 		return;
 	}
-	LIST_FOREACH(it, &n->compare.verifies)
-	{
+	LIST_FOREACH(it, &n->compare.verifies) {
 		struct verify *v = container_of(it, struct verify, link);
 
 		if (v->id != id || v->peer != peer || v->done)
@@ -429,9 +419,7 @@ void node_verify(struct node *n, uint32_t shard, struct node_verify *call)
 		buf_u8(&n->scratch, MSG_VERIFY);
 		buf_u64(&n->scratch, v->id);
 		buf_u32(&n->scratch, shard);
-		v->status = !v->peer		     ? ERR_NOT_LEADER
-			    : rpc_post(n, v->peer) ? ERR_UNAVAILABLE
-						   : 0;
+		v->status = !v->peer ? ERR_NOT_LEADER : rpc_post(n, v->peer) ? ERR_UNAVAILABLE : 0;
 	}
 	v->done |= v->status != 0;
 }
@@ -449,8 +437,7 @@ bool compare_done(struct node *n)
 {
 	bool did = false;
 
-	LIST_FOREACH_SAFE(it, &n->compare.verifies)
-	{
+	LIST_FOREACH_SAFE(it, &n->compare.verifies) {
 		struct verify *v = container_of(it, struct verify, link);
 
 		if (!v->done)
@@ -491,8 +478,7 @@ bool compare_on_message(struct node *n, uint64_t peer, uint8_t type, struct curs
 
 void compare_on_down(struct node *n, uint64_t peer)
 {
-	LIST_FOREACH(it, &n->compare.verifies)
-	{
+	LIST_FOREACH(it, &n->compare.verifies) {
 		struct verify *v = container_of(it, struct verify, link);
 
 		if (v->peer != peer || v->done)
@@ -522,8 +508,7 @@ void compare_tick(struct node *n, uint64_t now_ms)
 {
 	uint32_t i;
 
-	LIST_FOREACH(it, &n->compare.verifies)
-	{
+	LIST_FOREACH(it, &n->compare.verifies) {
 		struct verify *v = container_of(it, struct verify, link);
 
 		if (v->done || now_ms < v->due_ms)

@@ -24,8 +24,8 @@
 #include "log/store/store.h"
 
 #define COMPARE_WAIT_MS 5000
-#define COMPARE_TRIES 4        /* somebody was past the index: another one */
-#define COMPARE_ASKERS_MAX 8   /* of one run; more: busy */
+#define COMPARE_TRIES 4	     /* somebody was past the index: another one */
+#define COMPARE_ASKERS_MAX 8 /* of one run; more: busy */
 
 /* After the type, little endian:
  *   ASK      shard u32, run u64, index u64
@@ -84,18 +84,18 @@ struct node_verify;
 /* In struct shard. */
 struct compare_shard {
 	struct compare_run *run; /* of the leader; NULL: none */
-	uint64_t next_ms;        /* by itself, not before */
+	uint64_t next_ms;	 /* by itself, not before */
 	/* As a member: to be told when it is applied. */
 	uint64_t want_index, want_run, want_peer;
 	/* What was told last, to whom, in which run. */
 	uint64_t told_run, told_peer;
-	uint64_t done;           /* runs that came to a result, on this leader */
+	uint64_t done; /* runs that came to a result, on this leader */
 };
 /* In struct node. */
 struct compare_node {
-	uint64_t every_ms;       /* 0: only when asked */
+	uint64_t every_ms; /* 0: only when asked */
 	uint64_t next_run, next_id;
-	struct list verifies;    /* node_verify calls that wait */
+	struct list verifies; /* node_verify calls that wait */
 };
 
 void compare_init(struct node *n, uint64_t every_ms);

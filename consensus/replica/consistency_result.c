@@ -23,8 +23,7 @@ static bool other_rows(const struct store_roots *a, const struct store_roots *b)
 }
 
 /* The member whose log, and rows where `rows`, most voters have; *votes of them. */
-static unsigned most(const struct compare_poll *p, const struct store_roots *log,
-		     unsigned *votes)
+static unsigned most(const struct compare_poll *p, const struct store_roots *log, unsigned *votes)
 {
 	unsigned best = p->n, i, k, n;
 
@@ -35,8 +34,7 @@ static unsigned most(const struct compare_poll *p, const struct store_roots *log
 		if (!p->of[i].told || !p->of[i].voter || (log && !same_log(a, log)))
 			continue;
 		for (k = n = 0; k < p->n; k++)
-			n += p->of[k].told && p->of[k].voter &&
-			     same_log(&p->of[k].roots, a) &&
+			n += p->of[k].told && p->of[k].voter && same_log(&p->of[k].roots, a) &&
 			     (!log || same_rows(&p->of[k].roots, a));
 		if (n > *votes) {
 			*votes = n;
@@ -53,9 +51,8 @@ static bool rows_differ(const struct compare_poll *p, const struct store_roots *
 
 	for (i = 0; i < p->n; i++)
 		for (k = 0; k < i; k++)
-			if (p->of[i].told && p->of[k].told && p->of[i].voter &&
-			    p->of[k].voter && same_log(&p->of[i].roots, log) &&
-			    same_log(&p->of[k].roots, log) &&
+			if (p->of[i].told && p->of[k].told && p->of[i].voter && p->of[k].voter &&
+			    same_log(&p->of[i].roots, log) && same_log(&p->of[k].roots, log) &&
 			    other_rows(&p->of[i].roots, &p->of[k].roots))
 				return true;
 	return false;

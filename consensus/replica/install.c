@@ -23,10 +23,10 @@
 
 #define TICK_MS 100
 #define FREEZE_TICK_MS 20
-#define ASK_AGAIN_MS 2000   /* nothing came: what was asked for is lost */
-#define GIVE_UP_MS 20000    /* nothing came at all: another may offer */
-#define RETRY_MS 5000       /* after a full disk */
-#define BAD_RETRY_MS 500    /* after damage: what was bad comes again */
+#define ASK_AGAIN_MS 2000 /* nothing came: what was asked for is lost */
+#define GIVE_UP_MS 20000  /* nothing came at all: another may offer */
+#define RETRY_MS 5000	  /* after a full disk */
+#define BAD_RETRY_MS 500  /* after damage: what was bad comes again */
 
 bool install_holds(const struct shard *s)
 {
@@ -35,9 +35,8 @@ bool install_holds(const struct shard *s)
 
 const char *install_state(const struct shard *s)
 {
-	static const char *const names[] = { "prepare", "fetch", "check",
-					     "freeze", "record", "swap",
-					     "keep" };
+	static const char *const names[] = { "prepare", "fetch", "check", "freeze",
+					     "record",	"swap",	 "keep" };
 
 	return s->install ? names[s->install->state] : NULL;
 }
@@ -86,13 +85,11 @@ static void install_failed(struct install *in, int status, const char *why)
 
 	if (status == ERR_DAMAGED && in->shard->install_bad)
 		tell_source(in);
-	log_event(LOG_WARN, "install_failed",
-		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " why=%s",
+	log_event(LOG_WARN, "install_failed", "shard=%u index=%" PRIu64 " peer=%" PRIu64 " why=%s",
 		  in->shard->id, in->m.index, in->peer, log_quote(why));
 	in->shard->install_bad |= status == ERR_DAMAGED;
 	in->shard->install_retry_ms = clock_ms(n->env.clock) +
-				      (status == ERR_DAMAGED ? BAD_RETRY_MS
-							     : RETRY_MS);
+				      (status == ERR_DAMAGED ? BAD_RETRY_MS : RETRY_MS);
 	install_end(in);
 }
 
@@ -100,9 +97,8 @@ static void install_failed(struct install *in, int status, const char *why)
  * end this install. */
 void install_error(struct install *in, int status, const struct err *e)
 {
-	if (status == ERR_NOSPACE || status == ERR_DAMAGED ||
-	    status == ERR_NOT_FOUND || status == ERR_FORMAT ||
-	    status == ERR_CHECKSUM || status == ERR_VERSION)
+	if (status == ERR_NOSPACE || status == ERR_DAMAGED || status == ERR_NOT_FOUND ||
+	    status == ERR_FORMAT || status == ERR_CHECKSUM || status == ERR_VERSION)
 		install_failed(in, status, e->msg);
 	else
 		node_fatal(in->node, e);
@@ -168,8 +164,7 @@ void install_check(struct install *in)
 	struct node *n = in->node;
 
 	in->state = CHECK;
-	in->check = snap_check_new(n->env.disk, n->env.kv, n->env.kv_arg, &in->m,
-				   in->incarnation);
+	in->check = snap_check_new(n->env.disk, n->env.kv, n->env.kv_arg, &in->m, in->incarnation);
 	install_work(in, check_run, check_done);
 }
 
@@ -211,8 +206,7 @@ static void freeze(struct install *in)
 			record(in);
 		return;
 	}
-	if (n->stopping ||
-	    !group_wants_snapshot(s->group, in->m.index, in->m.term)) {
+	if (n->stopping || !group_wants_snapshot(s->group, in->m.index, in->m.term)) {
 		group_freeze(s->group, false);
 		shard_refresh_deadline(s);
 		install_end(in);
@@ -247,8 +241,8 @@ static void keep_run(struct disk_work *w)
 {
 	struct install *in = w->arg;
 
-	in->status = repair_keep(in->node->env.disk, in->shard->id,
-				 in->incarnation - 1, &in->kept, &in->err);
+	in->status = repair_keep(in->node->env.disk, in->shard->id, in->incarnation - 1, &in->kept,
+				 &in->err);
 }
 
 static void repaired(struct install *in)
@@ -257,13 +251,12 @@ static void repaired(struct install *in)
 	uint64_t now_ms = clock_ms(in->node->env.clock);
 
 	log_event(LOG_INFO, "shard_repaired",
-		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " bytes=%" PRIu64
-		  " ms=%" PRIu64 " log=%s quarantine=%06u", s->id, in->m.index,
-		  in->peer, in->fetched, now_ms - s->repair.found_ms,
+		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " bytes=%" PRIu64 " ms=%" PRIu64
+		  " log=%s quarantine=%06u",
+		  s->id, in->m.index, in->peer, in->fetched, now_ms - s->repair.found_ms,
 		  in->req.install_keeps ? "kept" : "replaced", in->kept);
 	metric_add(M_REPAIRS, 1);
-	metric_observe_us(M_REPAIR_SECONDS,
-			  (now_ms - s->repair.found_ms) * 1000);
+	metric_observe_us(M_REPAIR_SECONDS, (now_ms - s->repair.found_ms) * 1000);
 	in_force(in);
 }
 
@@ -273,8 +266,8 @@ static void keep_done(struct disk_work *w)
 
 	/* What could not be moved is removed like any folder of the past. */
 	if (in->status) {
-		log_event(LOG_WARN, "quarantine_failed", "shard=%u why=%s",
-			  in->shard->id, log_quote(in->err.msg));
+		log_event(LOG_WARN, "quarantine_failed", "shard=%u why=%s", in->shard->id,
+			  log_quote(in->err.msg));
 		in->status = 0;
 		in->kept = 0;
 	}
@@ -303,9 +296,8 @@ static void swap(struct install *in)
 	    !group_quiet(s->group) || s->role == GROUP_LEADER)
 		return;
 	log_event(LOG_INFO, "snapshot_installed",
-		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " bytes=%" PRIu64
-		  " ms=%" PRIu64, s->id, in->m.index, in->peer, in->fetched,
-		  clock_ms(n->env.clock) - in->begun_ms);
+		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " bytes=%" PRIu64 " ms=%" PRIu64,
+		  s->id, in->m.index, in->peer, in->fetched, clock_ms(n->env.clock) - in->begun_ms);
 	n->snap.installed++;
 	metric_add(M_SNAP_INSTALLED, 1);
 	in_force(in);
@@ -346,11 +338,9 @@ static void on_offer(struct node *n, uint64_t peer, struct cursor *c)
 	uint64_t now_ms = clock_ms(n->env.clock);
 	const struct journal_shard *js;
 
-	if (snap_decode(&m, c->p, cursor_left(c), &e) ||
-	    m.shard >= n->n_shards ||
+	if (snap_decode(&m, c->p, cursor_left(c), &e) || m.shard >= n->n_shards ||
 	    memcmp(m.cluster_id, n->cfg.cluster_id, 16)) {
-		log_event(LOG_WARN, "peer_message_refused",
-			  "peer=%" PRIu64 " why=%s", peer,
+		log_event(LOG_WARN, "peer_message_refused", "peer=%" PRIu64 " why=%s", peer,
 			  log_quote(e.code ? e.msg : "foreign snapshot"));
 		if (!e.code)
 			snap_release(&m);
@@ -387,7 +377,8 @@ static void on_offer(struct node *n, uint64_t peer, struct cursor *c)
 	in->begun_ms = in->heard_ms = now_ms;
 	log_event(LOG_INFO, in->repair ? "repair_begins" : "install_begins",
 		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " segments=%u"
-		  " id=%016" PRIx64, s->id, m.index, peer, m.n_segments, m.id);
+		  " id=%016" PRIx64,
+		  s->id, m.index, peer, m.n_segments, m.id);
 	install_prepare(in);
 	return;
 no:
@@ -396,8 +387,7 @@ no:
 
 /* ---- for the node ----------------------------------------------------------------------- */
 
-bool snap_on_message(struct node *n, uint64_t peer, uint8_t type,
-		     struct cursor *c)
+bool snap_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c)
 {
 	switch (type) {
 	case MSG_SNAP_OFFER:
@@ -482,9 +472,7 @@ void snap_tick(struct node *n, uint64_t now_ms)
 
 uint64_t snap_deadline_ms(const struct node *n)
 {
-	return n->snap.installs || n->snap.sources || n->snap.gets_n
-		       ? n->snap.due_ms
-		       : UINT64_MAX;
+	return n->snap.installs || n->snap.sources || n->snap.gets_n ? n->snap.due_ms : UINT64_MAX;
 }
 
 bool snap_gone(struct shard *s)

@@ -22,12 +22,12 @@
 
 #include "consensus/shard/shard.h"
 
-#define SNAP_CHUNK (256u << 10)      /* bytes of one message */
+#define SNAP_CHUNK (256u << 10)	     /* bytes of one message */
 #define SNAP_WINDOW (8 * SNAP_CHUNK) /* asked for and not here, per install */
-#define SNAP_INSTALLS_MAX 4          /* of one node at a time */
-#define SNAP_SOURCES_MAX 8           /* row streams that a node keeps */
-#define SNAP_ASKS_MAX 32             /* questions without an answer, per install */
-#define SNAP_GETS_MAX 1024           /* questions that wait for the rate */
+#define SNAP_INSTALLS_MAX 4	     /* of one node at a time */
+#define SNAP_SOURCES_MAX 8	     /* row streams that a node keeps */
+#define SNAP_ASKS_MAX 32	     /* questions without an answer, per install */
+#define SNAP_GETS_MAX 1024	     /* questions that wait for the rate */
 
 /* Types of messages between nodes; after it, little endian:
  *   OFFER  manifest
@@ -51,10 +51,10 @@ struct snap_get {
 /* What a node has of both sides. */
 struct snap_node {
 	unsigned installs, sources;
-	unsigned works;          /* on the helper thread */
+	unsigned works;			     /* on the helper thread */
 	struct snap_get gets[SNAP_GETS_MAX]; /* ring */
 	unsigned gets_head, gets_n;
-	uint64_t due_ms;         /* snap_tick() */
+	uint64_t due_ms;		  /* snap_tick() */
 	uint64_t rate, tokens, tokens_us; /* rate 0: no limit */
 	uint64_t installed, served_bytes;
 	struct buf out;
@@ -64,8 +64,7 @@ struct node;
 struct cursor;
 
 /* True: the message was one of these. */
-bool snap_on_message(struct node *n, uint64_t peer, uint8_t type,
-		     struct cursor *c);
+bool snap_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c);
 void snap_on_up(struct node *n, uint64_t peer);
 void snap_tick(struct node *n, uint64_t now_ms);
 /* When node_tick() is due for this, ms; UINT64_MAX: at its own pace. */

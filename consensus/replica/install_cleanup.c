@@ -23,9 +23,8 @@ static void old_folder(void *arg, const char *name, bool is_dir)
 	unsigned shard, inc;
 	int end = 0;
 
-	if (!is_dir || r->status ||
-	    sscanf(name, "%4u-%u%n", &shard, &inc, &end) != 2 || name[end] ||
-	    shard != r->shard_no || inc >= r->below)
+	if (!is_dir || r->status || sscanf(name, "%4u-%u%n", &shard, &inc, &end) != 2 ||
+	    name[end] || shard != r->shard_no || inc >= r->below)
 		return;
 	r->status = snap_folder_clear(r->disk, shard, inc, false, &r->err);
 }
@@ -45,8 +44,8 @@ static void removal_done(struct disk_work *w)
 
 	n->snap.works--;
 	if (r->status)
-		log_event(LOG_WARN, "old_folder_stays", "shard=%u why=%s",
-			  r->shard_no, log_quote(r->err.msg));
+		log_event(LOG_WARN, "old_folder_stays", "shard=%u why=%s", r->shard_no,
+			  log_quote(r->err.msg));
 	if (n->dead)
 		return;
 	r->shard->removal = NULL;
@@ -66,9 +65,7 @@ void snap_clean(struct shard *s, uint32_t incarnation)
 	r->disk = n->env.disk;
 	r->shard_no = s->id;
 	r->below = incarnation;
-	r->work = (struct disk_work){ .run = removal_run,
-				      .done = removal_done,
-				      .arg = r };
+	r->work = (struct disk_work){ .run = removal_run, .done = removal_done, .arg = r };
 	n->snap.works++;
 	n->env.disk->ops->work(n->env.disk, &r->work);
 }

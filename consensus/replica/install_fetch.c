@@ -43,8 +43,7 @@ static bool ask_on(struct install *in)
 	uint32_t file;
 
 	in->ask_size = in->asked = 0;
-	while (in->ask_nth < snap_files(&in->m) &&
-	       ++in->ask_nth < snap_files(&in->m)) {
+	while (in->ask_nth < snap_files(&in->m) && ++in->ask_nth < snap_files(&in->m)) {
 		file = file_no(in, in->ask_nth);
 		in->ask_size = snap_file_bytes(&in->m, file);
 		in->asked = bytes_here(in, file, in->ask_size);
@@ -74,8 +73,7 @@ static void ask(struct install *in)
 		buf_u32(b, file_no(in, in->ask_nth));
 		buf_u32(b, (uint32_t)len);
 		buf_u64(b, in->asked);
-		if (n->env.net->ops->send(n->env.net, in->peer, b->data,
-					  b->len, NULL, 0))
+		if (n->env.net->ops->send(n->env.net, in->peer, b->data, b->len, NULL, 0))
 			return;
 		in->asked += len;
 		in->ahead += len;
@@ -112,8 +110,7 @@ static void next_file(struct install *in)
 			continue;
 		}
 		snap_file_path(&in->m, file, in->incarnation, path, sizeof path);
-		rv = ops->open(in->node->env.disk, path,
-			       DISK_WRITE | DISK_CREATE, &in->out, &e);
+		rv = ops->open(in->node->env.disk, path, DISK_WRITE | DISK_CREATE, &in->out, &e);
 		if (!rv)
 			rv = ops->size(in->out, &in->got, &e);
 		if (!rv && (in->got > in->size || !file)) {
@@ -138,8 +135,7 @@ static void next_file(struct install *in)
 	install_check(in);
 }
 
-static struct install *install_of(struct node *n, uint64_t peer,
-				  struct cursor *c)
+static struct install *install_of(struct node *n, uint64_t peer, struct cursor *c)
 {
 	uint32_t shard = cursor_u32(c);
 	uint64_t id = cursor_u64(c);
@@ -148,10 +144,9 @@ static struct install *install_of(struct node *n, uint64_t peer,
 	if (c->bad || shard >= n->n_shards)
 		return NULL;
 	in = n->shards[shard].install;
-	return in && in->state == FETCH && !in->dropped && in->peer == peer &&
-			       in->m.id == id
-		       ? in
-		       : NULL;
+	return in && in->state == FETCH && !in->dropped && in->peer == peer && in->m.id == id ?
+		       in :
+		       NULL;
 }
 
 void install_on_data(struct node *n, uint64_t peer, struct cursor *c)
@@ -165,8 +160,8 @@ void install_on_data(struct node *n, uint64_t peer, struct cursor *c)
 	int rv;
 
 	/* Not in order: an answer to a question that was given up. */
-	if (!in || c->bad || !len || !in->out || file != file_no(in, in->nth) ||
-	    off != in->got || len > in->size - in->got)
+	if (!in || c->bad || !len || !in->out || file != file_no(in, in->nth) || off != in->got ||
+	    len > in->size - in->got)
 		return;
 	rv = n->env.disk->ops->pwritev(in->out, &iov, 1, off, &e);
 	if (rv) {
@@ -198,8 +193,8 @@ void install_on_gone(struct node *n, uint64_t peer, struct cursor *c)
 
 /* ---- prepare -------------------------------------------------------------------- */
 
-static int copy_file(struct install *in, const char *from, const char *to,
-		     uint64_t size, uint64_t *copied)
+static int copy_file(struct install *in, const char *from, const char *to, uint64_t size,
+		     uint64_t *copied)
 {
 	struct disk *d = in->node->env.disk;
 	struct disk_file *a, *b = NULL;
@@ -212,8 +207,7 @@ static int copy_file(struct install *in, const char *from, const char *to,
 	if (rv)
 		return 0;
 	if (!d->ops->size(a, &have, NULL) && have == size)
-		rv = d->ops->open(d, to, DISK_WRITE | DISK_CREATE, &b,
-				  &in->err);
+		rv = d->ops->open(d, to, DISK_WRITE | DISK_CREATE, &b, &in->err);
 	have = 0;
 	if (b && !rv)
 		rv = d->ops->size(b, &have, &in->err);
@@ -247,26 +241,21 @@ static void prepare_run(struct disk_work *w)
 	memset(&in->err, 0, sizeof in->err);
 	if (!in->step) {
 		in->step = 1;
-		in->status = snap_folder_make(d, shard, in->incarnation,
-					      &in->err);
+		in->status = snap_folder_make(d, shard, in->incarnation, &in->err);
 		if (!in->status)
-			in->status = snap_folder_clear(d, shard, in->incarnation,
-						       true, &in->err);
+			in->status = snap_folder_clear(d, shard, in->incarnation, true, &in->err);
 		return;
 	}
 	/* Sealed segments come first in the manifest. */
-	for (; in->step <= in->m.n_segments && copied < SLICE && !in->status;
-	     in->step++) {
+	for (; in->step <= in->m.n_segments && copied < SLICE && !in->status; in->step++) {
 		for (f = 1; f <= 2 && !in->status; f++) {
 			uint32_t file = 2 * (in->step - 1) + f;
 			uint64_t size = snap_file_bytes(&in->m, file);
 
 			if (!size || !in->m.segments[in->step - 1].sealed)
 				continue;
-			snap_file_path(&in->m, file, in->incarnation - 1, from,
-				       sizeof from);
-			snap_file_path(&in->m, file, in->incarnation, to,
-				       sizeof to);
+			snap_file_path(&in->m, file, in->incarnation - 1, from, sizeof from);
+			snap_file_path(&in->m, file, in->incarnation, to, sizeof to);
 			in->status = copy_file(in, from, to, size, &copied);
 		}
 	}

@@ -16,12 +16,12 @@ struct install {
 	struct snap_manifest m;
 	uint32_t incarnation;
 	/* FETCH: files 1, 2, ..., then 0 */
-	uint32_t nth, ask_nth;   /* being written; asked for last */
+	uint32_t nth, ask_nth; /* being written; asked for last */
 	struct disk_file *out;
 	uint64_t size, got;
 	uint64_t ask_size, asked;
-	uint64_t ahead;          /* bytes asked for and not here */
-	unsigned asks;           /* the same in questions */
+	uint64_t ahead; /* bytes asked for and not here */
+	unsigned asks;	/* the same in questions */
 	uint64_t begun_ms, heard_ms, fetched;
 	/* work of PREPARE and CHECK */
 	struct disk_work work;
@@ -31,7 +31,7 @@ struct install {
 	struct err err;
 	struct snap_check *check;
 	struct journal_req req;
-	unsigned kept;           /* number in quarantine; 0: nowhere */
+	unsigned kept; /* number in quarantine; 0: nowhere */
 };
 
 /* install.c.  The end of it: freed now, or when the work that runs is over. */

@@ -20,9 +20,8 @@ int recovered_begin(struct node *n, struct err *e)
 	n->recovered = *r;
 	if (r->phase == RECOVERED_DONE)
 		log_event(LOG_WARN, "unsafe_recovered",
-			  "epoch=%u dead=%" PRIx64 " shards=%u yielded=%u", r->epoch,
-			  r->dead, recovered_count(r->takes),
-			  recovered_count(r->yields));
+			  "epoch=%u dead=%" PRIx64 " shards=%u yielded=%u", r->epoch, r->dead,
+			  recovered_count(r->takes), recovered_count(r->yields));
 	return 0;
 }
 
@@ -103,8 +102,9 @@ int node_recovered_noted(struct node *n, struct err *e)
 	int rv;
 
 	if (r.phase != RECOVERED_DONE)
-		return err_set(e, ERR_NOT_FOUND, r.phase ? "it has been noted before" :
-			       "this node was not recovered without a majority");
+		return err_set(e, ERR_NOT_FOUND,
+			       r.phase ? "it has been noted before" :
+					 "this node was not recovered without a majority");
 	r.phase = RECOVERED_NOTED;
 	rv = recovered_save(n->env.disk, &r, e);
 	if (!rv)

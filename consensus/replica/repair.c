@@ -36,8 +36,7 @@ static uint64_t next_peer(const struct node *n, uint64_t after)
 
 	for (k = 1; k <= NET_NODE_MAX; k++) {
 		peer = (after + k) % NET_NODE_MAX;
-		if (peer && peer != n->cfg.id &&
-		    n->env.net->ops->is_up(n->env.net, peer))
+		if (peer && peer != n->cfg.id && n->env.net->ops->is_up(n->env.net, peer))
 			return peer;
 	}
 	return 0;
@@ -64,14 +63,14 @@ void repair_tick(struct shard *s, uint64_t now_ms)
 {
 	struct node *n = s->node;
 
-	if (s->repair.believed && s->fault == FAULT_UNSURE && !s->going &&
-	    !n->stopping && !s->install && shut(s)) {
+	if (s->repair.believed && s->fault == FAULT_UNSURE && !s->going && !n->stopping &&
+	    !s->install && shut(s)) {
 		s->repair.believed = false;
 		shard_reopen(s);
 		return;
 	}
-	if (s->fault != FAULT_STATE || s->going || !n->env.net ||
-	    n->stopping || s->install || !shut(s))
+	if (s->fault != FAULT_STATE || s->going || !n->env.net || n->stopping || s->install ||
+	    !shut(s))
 		return;
 	if (now_ms >= s->repair.ask_ms && now_ms >= s->install_retry_ms)
 		ask(s, now_ms);
@@ -83,8 +82,8 @@ bool repair_takes(const struct shard *s, const struct snap_manifest *m)
 	       m->index >= journal_shard(s->node->journal, s->id)->mark_index;
 }
 
-void repair_record(const struct shard *s, const struct snap_manifest *m,
-		   uint32_t incarnation, struct journal_req *r)
+void repair_record(const struct shard *s, const struct snap_manifest *m, uint32_t incarnation,
+		   struct journal_req *r)
 {
 	const struct journal *j = s->node->journal;
 	const struct journal_shard *js = journal_shard(j, s->id);
@@ -110,9 +109,10 @@ const char *repair_state(const struct shard *s)
 		return "split";
 	if (s->fault != FAULT_STATE)
 		return s->forgot ? "replace" : "";
-	return s->install	     ? install_state(s)
-	       : s->group || s->store ? "close"
-	       : s->node->env.net && next_peer(s->node, 0) ? "ask" : "alone";
+	return s->install				 ? install_state(s) :
+	       s->group || s->store			 ? "close" :
+	       s->node->env.net && next_peer(s->node, 0) ? "ask" :
+							   "alone";
 }
 
 int node_repair(struct node *n, uint32_t shard, struct err *e)
@@ -122,8 +122,7 @@ int node_repair(struct node *n, uint32_t shard, struct err *e)
 	uint64_t peer;
 
 	if (shard >= n->n_shards || n->shards[shard].absent)
-		return err_set(e, ERR_NOT_FOUND,
-			       "no replica of shard %u is here", shard);
+		return err_set(e, ERR_NOT_FOUND, "no replica of shard %u is here", shard);
 	s = &n->shards[shard];
 	if (s->fault == FAULT_STATE)
 		return 0;
@@ -143,12 +142,10 @@ int node_repair(struct node *n, uint32_t shard, struct err *e)
 	}
 	if (s->role == GROUP_LEADER) {
 		for (peer = 1; peer < NET_NODE_MAX; peer++)
-			if (node_peer_fit(n, s, peer, clock_ms(n->env.clock),
-					  0) &&
+			if (node_peer_fit(n, s, peer, clock_ms(n->env.clock), 0) &&
 			    !group_transfer(s->group, peer))
 				break;
-		return err_set(e, ERR_BUSY,
-			       "this replica leads; it hands leadership over");
+		return err_set(e, ERR_BUSY, "this replica leads; it hands leadership over");
 	}
 	err_set(&why, ERR_DAMAGED, "a repair was asked for");
 	shard_leave(s, FAULT_STATE, &why);
@@ -160,8 +157,7 @@ int node_believe(struct node *n, uint32_t shard, struct err *e)
 	struct shard *s;
 
 	if (shard >= n->n_shards || n->shards[shard].absent)
-		return err_set(e, ERR_NOT_FOUND,
-			       "no replica of shard %u is here", shard);
+		return err_set(e, ERR_NOT_FOUND, "no replica of shard %u is here", shard);
 	s = &n->shards[shard];
 	if (s->fault != FAULT_UNSURE)
 		return err_set(e, ERR_INVALID,
@@ -176,9 +172,9 @@ int node_believe(struct node *n, uint32_t shard, struct err *e)
 struct keeping {
 	struct disk *disk;
 	uint32_t shard, incarnation;
-	const char *dir;      /* being moved */
+	const char *dir;				/* being moved */
 	unsigned numbers[2 * REPAIR_KEPT_MAX], n, last; /* kept; the newest */
-	unsigned drop;        /* this number and those below go */
+	unsigned drop;					/* this number and those below go */
 	int rv;
 	struct err *e;
 };
@@ -198,8 +194,7 @@ static void see_kept(void *arg, const char *name, bool is_dir)
 	/* Sorted by name, so by number. */
 	k->last = number;
 	if (k->n == 2 * REPAIR_KEPT_MAX)
-		memmove(k->numbers, k->numbers + 1,
-			--k->n * sizeof k->numbers[0]);
+		memmove(k->numbers, k->numbers + 1, --k->n * sizeof k->numbers[0]);
 	k->numbers[k->n++] = number;
 }
 
@@ -224,17 +219,15 @@ static void move_one(void *arg, const char *name, bool is_dir)
 	if (is_dir || k->rv)
 		return;
 	snprintf(from, sizeof from, "%s/%s", k->dir, name);
-	snprintf(to, sizeof to, QUARANTINE "/%06u-%04u-%u-%s", k->last, k->shard,
-		 k->incarnation, name);
+	snprintf(to, sizeof to, QUARANTINE "/%06u-%04u-%u-%s", k->last, k->shard, k->incarnation,
+		 name);
 	k->rv = k->disk->ops->rename(k->disk, from, to, k->e);
 }
 
-int repair_keep(struct disk *d, uint32_t shard, uint32_t incarnation,
-		unsigned *n, struct err *e)
+int repair_keep(struct disk *d, uint32_t shard, uint32_t incarnation, unsigned *n, struct err *e)
 {
 	static const char *const dirs[] = { "", "/seg" };
-	struct keeping k = { .disk = d, .shard = shard,
-			     .incarnation = incarnation, .e = e };
+	struct keeping k = { .disk = d, .shard = shard, .incarnation = incarnation, .e = e };
 	char dir[64];
 	unsigned i;
 
@@ -247,8 +240,7 @@ int repair_keep(struct disk *d, uint32_t shard, uint32_t incarnation,
 	}
 	*n = ++k.last;
 	for (i = 0; i < 2 && !k.rv; i++) {
-		snprintf(dir, sizeof dir, "shards/%04u-%u%s", shard, incarnation,
-			 dirs[i]);
+		snprintf(dir, sizeof dir, "shards/%04u-%u%s", shard, incarnation, dirs[i]);
 		k.dir = dir;
 		d->ops->list(d, dir, move_one, &k, NULL);
 		if (!k.rv)
@@ -274,8 +266,7 @@ void repair_on_ask(struct node *n, uint64_t peer, struct cursor *c)
 	}
 	s = &n->shards[shard];
 	/* Another will be asked next. */
-	if (!shard_works(s) || n->stopping ||
-	    store_meta(s->store)->applied_index < min)
+	if (!shard_works(s) || n->stopping || store_meta(s->store)->applied_index < min)
 		return;
 	if (!s->repair.askers || min > s->repair.min)
 		s->repair.min = min;
@@ -286,8 +277,7 @@ void repair_on_ask(struct node *n, uint64_t peer, struct cursor *c)
 bool repair_wants_checkpoint(const struct shard *s)
 {
 	/* Also the first one: there is nothing to be shipped before. */
-	return s->repair.askers &&
-	       (!s->durable_index || s->durable_index < s->repair.min);
+	return s->repair.askers && (!s->durable_index || s->durable_index < s->repair.min);
 }
 
 uint64_t repair_askers(struct shard *s, uint64_t now_ms)

@@ -29,9 +29,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define REPAIR_ASK_MS 1000      /* from one peer to the next */
-#define REPAIR_ASKED_MS 10000   /* an asker that falls silent is forgotten */
-#define REPAIR_KEPT_MAX 4       /* damaged folders in quarantine/ of a node */
+#define REPAIR_ASK_MS 1000    /* from one peer to the next */
+#define REPAIR_ASKED_MS 10000 /* an asker that falls silent is forgotten */
+#define REPAIR_KEPT_MAX 4     /* damaged folders in quarantine/ of a node */
 
 /* After the type, little endian: shard u32, lowest index u64 */
 enum { MSG_REPAIR_ASK = 52 };
@@ -39,15 +39,15 @@ enum { MSG_REPAIR_ASK = 52 };
 /* What is wrong with a faulty replica. */
 enum shard_fault {
 	FAULT_NONE,
-	FAULT_STATE, /* its folder: rows, segments; its journal is intact */
-	FAULT_LOG,   /* its journal: what it promised may be lost */
+	FAULT_STATE,  /* its folder: rows, segments; its journal is intact */
+	FAULT_LOG,    /* its journal: what it promised may be lost */
 	FAULT_UNSURE, /* none that is known: no majority holds the same (consistency.h) */
 };
 
 struct repair_shard {
 	uint64_t found_ms, ask_ms; /* damage seen; not before: next question */
-	uint64_t asked;            /* the peer asked last */
-	bool believed;             /* of FAULT_UNSURE: an operator says it is right */
+	uint64_t asked;		   /* the peer asked last */
+	bool believed;		   /* of FAULT_UNSURE: an operator says it is right */
 	/* Of others that ask this replica: bits by id, what they need. */
 	uint64_t askers, min, asked_ms;
 };
@@ -64,12 +64,11 @@ void repair_tick(struct shard *s, uint64_t now_ms);
 bool repair_takes(const struct shard *s, const struct snap_manifest *m);
 /* The journal's record that puts the folder of `incarnation` in force; the rest of
  * the request is the caller's. */
-void repair_record(const struct shard *s, const struct snap_manifest *m,
-		   uint32_t incarnation, struct journal_req *r);
+void repair_record(const struct shard *s, const struct snap_manifest *m, uint32_t incarnation,
+		   struct journal_req *r);
 /* Files of the folder go to quarantine/N-SSSS-I-NAME, where those of the last
  * REPAIR_KEPT_MAX folders are kept.  For the helper thread.  *n: the number given. */
-int repair_keep(struct disk *d, uint32_t shard, uint32_t incarnation,
-		unsigned *n, struct err *e);
+int repair_keep(struct disk *d, uint32_t shard, uint32_t incarnation, unsigned *n, struct err *e);
 
 /* How far it is, for people; empty: it is none. */
 const char *repair_state(const struct shard *s);

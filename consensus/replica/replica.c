@@ -77,8 +77,7 @@ static void save(struct node *n, uint64_t now_ms)
 	r->writing = true;
 	r->out = r->m;
 	r->disk = n->env.disk;
-	r->work = (struct disk_work){ .run = save_run, .done = save_done,
-				      .arg = r };
+	r->work = (struct disk_work){ .run = save_run, .done = save_done, .arg = r };
 	n->snap.works++;
 	n->env.disk->ops->work(n->env.disk, &r->work);
 }
@@ -105,10 +104,9 @@ static void forget(struct shard *s)
 		was = s->folders;
 
 	s->going = SHARD_FORGETS;
-	s->forget = (struct journal_req){ .shard = s->id,
-					  .install = (was ? was : 1) + 2,
-					  .cb = on_forgotten,
-					  .arg = s };
+	s->forget = (struct journal_req){
+		.shard = s->id, .install = (was ? was : 1) + 2, .cb = on_forgotten, .arg = s
+	};
 	if (journal_submit(n->journal, &s->forget)) {
 		err_set(&e, ERR_IO, "the journal takes no install");
 		node_fatal(n, &e);
@@ -121,8 +119,7 @@ static void freeze(struct shard *s)
 		group_freeze(s->group, true);
 		shard_refresh_deadline(s);
 	}
-	if (!snap_gone(s) || s->marking ||
-	    (s->store && store_checkpoint_running(s->store)))
+	if (!snap_gone(s) || s->marking || (s->store && store_checkpoint_running(s->store)))
 		return;
 	s->going = SHARD_SAVES;
 	meta_set(s, REPLICA_ABSENT, 0);
@@ -178,8 +175,7 @@ static void make(struct node *n, struct shard *s)
 {
 	uint64_t life = 0;
 
-	if (!s->absent || s->going || s->making || n->stopping ||
-	    n->level >= LEVEL_REFUSE ||
+	if (!s->absent || s->going || s->making || n->stopping || n->level >= LEVEL_REFUSE ||
 	    journal_shard(n->journal, s->id)->faulty)
 		return; /* it is asked again */
 	while (!life)
@@ -197,8 +193,7 @@ static void made(struct shard *s)
 		return;
 	s->making = false;
 	s->life = m->shard[s->id].life;
-	log_event(LOG_INFO, "replica_made", "shard=%u life=%016" PRIx64, s->id,
-		  s->life);
+	log_event(LOG_INFO, "replica_made", "shard=%u life=%016" PRIx64, s->id, s->life);
 	shard_begin(s);
 }
 
@@ -210,8 +205,7 @@ static bool has_others(const struct shard *s)
 	struct group_conf c;
 	unsigned i;
 
-	if (!m || !m->conf_len ||
-	    group_conf_decode(&c, m->conf_index, m->conf, m->conf_len))
+	if (!m || !m->conf_len || group_conf_decode(&c, m->conf_index, m->conf, m->conf_len))
 		return s->node->cfg.n_members > 1 || s->life;
 	for (i = 0; i < c.n; i++)
 		if (c.members[i].id != s->node->cfg.id)
@@ -226,8 +220,7 @@ void replica_forgets(struct shard *s)
 		return;
 	s->forgot = true;
 	meta_set(s, REPLICA_FORGOT, s->life);
-	log_event(LOG_ERROR, "replica_forgot", "shard=%u life=%016" PRIx64, s->id,
-		  s->life);
+	log_event(LOG_ERROR, "replica_forgot", "shard=%u life=%016" PRIx64, s->id, s->life);
 }
 
 bool replica_is_lost(const struct shard *s)
@@ -288,8 +281,7 @@ void replica_on_make(struct node *n, uint64_t peer, struct cursor *c)
 
 	if (!cursor_done(c) || shard >= n->n_shards) {
 		log_event(LOG_WARN, "peer_message_refused",
-			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer,
-			  MSG_MAKE);
+			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_MAKE);
 		return;
 	}
 	s = &n->shards[shard];
@@ -319,8 +311,7 @@ void replicas_tick(struct node *n, uint64_t now_ms)
 	for (i = 0; i < n->n_shards && !n->dead; i++) {
 		struct shard *s = &n->shards[i];
 
-		if (!s->going && shard_works(s) && !n->stopping &&
-		    group_removed(s->group))
+		if (!s->going && shard_works(s) && !n->stopping && group_removed(s->group))
 			s->going = SHARD_FREEZES;
 		/* A node that stops goes on with it when it starts again. */
 		if (s->going && (!n->stopping || s->going >= SHARD_FORGETS))
@@ -338,8 +329,8 @@ static void see_folder(void *arg, const char *name, bool is_dir)
 	unsigned shard, inc;
 	int end = 0;
 
-	if (!is_dir || sscanf(name, "%4u-%u%n", &shard, &inc, &end) != 2 ||
-	    name[end] || shard >= n->n_shards)
+	if (!is_dir || sscanf(name, "%4u-%u%n", &shard, &inc, &end) != 2 || name[end] ||
+	    shard >= n->n_shards)
 		return;
 	if (inc > n->shards[shard].folders)
 		n->shards[shard].folders = inc;
@@ -367,14 +358,13 @@ int replicas_open(struct node *n, struct err *e)
 
 		/* Made or retired at run time: there was a file about it. */
 		if (state == REPLICA_UNTOLD &&
-		    (n->cfg.joined ? remembers
-				   : js->incarnation > 1 && !remembers))
+		    (n->cfg.joined ? remembers : js->incarnation > 1 && !remembers))
 			return err_set(e, ERR_DAMAGED,
 				       "replicas.meta is missing: nobody knows "
 				       "which replica of shard %u this node has; "
-				       "nothing was changed", i);
-		s->absent = state == REPLICA_ABSENT ||
-			    (state == REPLICA_UNTOLD && n->cfg.joined);
+				       "nothing was changed",
+				       i);
+		s->absent = state == REPLICA_ABSENT || (state == REPLICA_UNTOLD && n->cfg.joined);
 		s->forgot = state == REPLICA_FORGOT;
 		s->life = r->m.shard[i].life;
 		/* Damage may have hit what says that it is gone. */

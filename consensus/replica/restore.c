@@ -23,8 +23,7 @@ static bool drop(unsigned table, const void *key, unsigned klen)
 }
 
 int restore_shard(struct disk *disk, const struct kv_ops *kv, void *kv_arg,
-		  const struct restore_config *rc, struct snap_manifest *m,
-		  struct err *e)
+		  const struct restore_config *rc, struct snap_manifest *m, struct err *e)
 {
 	uint8_t history[8] = { 0 };
 	struct snap_put put = { T_META, 7, 8, "history", history };

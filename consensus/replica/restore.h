@@ -24,7 +24,7 @@
 struct restore_config {
 	const uint64_t *founders; /* ids, 1..GROUP_VOTERS_MAX of them */
 	unsigned n_founders;
-	uint32_t epoch;           /* greater than the backup's */
+	uint32_t epoch; /* greater than the backup's */
 };
 
 /* The epoch that follows `old`: its count in the upper half, and 16 bits of the sum in
@@ -33,8 +33,7 @@ uint32_t restore_epoch(uint32_t old, const void *salt, size_t n);
 /* Make the folder whole, durable and ready for store_open(): everything is read.
  * Changes `m` to what the folder is.  ERR_DAMAGED: the files are not what it said. */
 int restore_shard(struct disk *disk, const struct kv_ops *kv, void *kv_arg,
-		  const struct restore_config *rc, struct snap_manifest *m,
-		  struct err *e);
+		  const struct restore_config *rc, struct snap_manifest *m, struct err *e);
 /* The requests of one shard; submit both in this order, they stay put until their cb. */
 void restore_requests(const struct snap_manifest *m, struct journal_req *vote,
 		      struct journal_req *install);

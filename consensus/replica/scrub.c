@@ -10,9 +10,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define TICKS 10               /* a second */
+#define TICKS 10 /* a second */
 #define SLICE_MIN (64u << 10)
-#define SLICE_MAX (8u << 20)   /* what a checkpoint may have to wait for */
+#define SLICE_MAX (8u << 20) /* what a checkpoint may have to wait for */
 
 struct scrub_pass {
 	struct node *node;
@@ -23,8 +23,8 @@ struct scrub_pass {
 	int status;
 	struct err err;
 	uint64_t begun_ms;
-	uint64_t counted;      /* bytes, in the metric */
-	uint64_t left;         /* bytes that may be read until the next tick */
+	uint64_t counted; /* bytes, in the metric */
+	uint64_t left;	  /* bytes that may be read until the next tick */
 };
 
 void scrub_init(struct node *n, const struct scrub_config *cfg)
@@ -91,13 +91,10 @@ static void over(struct scrub_pass *p, bool found)
 	metric_set(M_SCRUB_LAST, s->scrub.ended_wall_ms / 1000);
 	if (at.indexes) {
 		metric_add(M_SCRUB_FOUND, at.indexes);
-		log_event(LOG_WARN, "scrub_index", "shard=%u removed=%u", s->id,
-			  at.indexes);
+		log_event(LOG_WARN, "scrub_index", "shard=%u removed=%u", s->id, at.indexes);
 	}
-	log_event(LOG_INFO, "scrubbed",
-		  "shard=%u bytes=%" PRIu64 " ms=%" PRIu64 " damage=%s", s->id,
-		  at.bytes, clock_ms(n->env.clock) - p->begun_ms,
-		  found ? "yes" : "no");
+	log_event(LOG_INFO, "scrubbed", "shard=%u bytes=%" PRIu64 " ms=%" PRIu64 " damage=%s",
+		  s->id, at.bytes, clock_ms(n->env.clock) - p->begun_ms, found ? "yes" : "no");
 }
 
 static void found(struct scrub_pass *p)
@@ -106,8 +103,7 @@ static void found(struct scrub_pass *p)
 	struct err why = p->err;
 
 	metric_add(M_SCRUB_FOUND, 1);
-	log_event(LOG_ERROR, "scrub_damage", "shard=%u why=%s", s->id,
-		  log_quote(why.msg));
+	log_event(LOG_ERROR, "scrub_damage", "shard=%u why=%s", s->id, log_quote(why.msg));
 	over(p, true);
 	pass_end(p);
 	if (shard_works(s) && shard_has_peers(s))
@@ -153,8 +149,7 @@ static void step_done(struct disk_work *w)
 /* While it ships its files the others' turn comes. */
 static bool may_read(const struct shard *s)
 {
-	return shard_works(s) && !s->going && !s->install && !s->source &&
-	       !s->node->stopping;
+	return shard_works(s) && !s->going && !s->install && !s->source && !s->node->stopping;
 }
 
 static void pass_step(struct scrub_pass *p)
@@ -201,9 +196,7 @@ static uint64_t slice(const struct node *n)
 {
 	uint64_t bytes = n->scrub.cfg.rate / TICKS;
 
-	return !bytes || bytes > SLICE_MAX ? SLICE_MAX
-	       : bytes < SLICE_MIN	   ? SLICE_MIN
-					   : bytes;
+	return !bytes || bytes > SLICE_MAX ? SLICE_MAX : bytes < SLICE_MIN ? SLICE_MIN : bytes;
 }
 
 void scrub_tick(struct node *n, uint64_t now_ms)
@@ -237,11 +230,10 @@ void scrub_tick(struct node *n, uint64_t now_ms)
 int node_scrub(struct node *n, uint32_t shard, struct err *e)
 {
 	if (shard >= n->n_shards || n->shards[shard].absent)
-		return err_set(e, ERR_NOT_FOUND,
-			       "no replica of shard %u is here", shard);
+		return err_set(e, ERR_NOT_FOUND, "no replica of shard %u is here", shard);
 	if (n->shards[shard].faulty)
-		return err_set(e, ERR_INVALID,
-			       "this replica of shard %u is damaged already", shard);
+		return err_set(e, ERR_INVALID, "this replica of shard %u is damaged already",
+			       shard);
 	n->shards[shard].scrub.wanted = true;
 	return 0;
 }

@@ -24,15 +24,15 @@ struct shard;
 struct scrub_pass;
 
 struct scrub_config {
-	uint64_t every_ms;     /* 0: only when asked */
-	uint64_t rate;         /* bytes a second; 0: as fast as slices go */
+	uint64_t every_ms; /* 0: only when asked */
+	uint64_t rate;	   /* bytes a second; 0: as fast as slices go */
 };
 
 /* In struct shard. */
 struct scrub_shard {
-	uint64_t next_ms;      /* by itself, not before; 0: not drawn yet */
-	bool wanted;           /* somebody asked for it */
-	bool suspect;          /* a peer that fetched from it did: no file of it goes out
+	uint64_t next_ms; /* by itself, not before; 0: not drawn yet */
+	bool wanted;	  /* somebody asked for it */
+	bool suspect;	  /* a peer that fetched from it did: no file of it goes out
 				  before it was read */
 	/* Of the last pass that came to its end, or found something. */
 	uint64_t ended_wall_ms, bytes;
@@ -41,19 +41,19 @@ struct scrub_shard {
 /* What is no shard's (scrub_node.c): it has its turn as they have. */
 #define SCRUB_TWINS 4
 struct scrub_own {
-	uint64_t next_ms;      /* as in scrub_shard */
-	bool wanted, again;    /* again: asked for while it was being read */
-	bool runs, reading;    /* a pass; a piece of it, on the helper thread */
-	bool renews;           /* damage of the journal is not gone yet, */
-	uint64_t renews_ms;    /* since then */
+	uint64_t next_ms;   /* as in scrub_shard */
+	bool wanted, again; /* again: asked for while it was being read */
+	bool runs, reading; /* a pass; a piece of it, on the helper thread */
+	bool renews;	    /* damage of the journal is not gone yet, */
+	uint64_t renews_ms; /* since then */
 	struct disk_work work;
-	bool twins_done;       /* they come first */
+	bool twins_done; /* they come first */
 	bool twin_bad[SCRUB_TWINS];
 	struct err twin_why[SCRUB_TWINS];
 	struct journal_check check;
 	uint64_t begun_ms, bytes, left;
-	unsigned damage;       /* found in this pass, or the last one */
-	char why[200];         /* the last of it */
+	unsigned damage; /* found in this pass, or the last one */
+	char why[200];	 /* the last of it */
 	uint64_t ended_wall_ms;
 	bool found;
 };

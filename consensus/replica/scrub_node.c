@@ -74,8 +74,7 @@ static int cure(struct node *n, unsigned i, struct err *e)
 {
 	struct twin t;
 
-	if (!twins[i].helper && !twin_read(&t, twins[i].kind, n->env.disk, e) &&
-	    t.best >= 0)
+	if (!twins[i].helper && !twin_read(&t, twins[i].kind, n->env.disk, e) && t.best >= 0)
 		return twin_mend(&t, e);
 	return twins[i].save(n, e);
 }
@@ -96,12 +95,11 @@ static void twins_judge(struct node *n)
 
 	for (i = 0; i < SCRUB_TWINS && !n->dead; i++) {
 		/* Now that nobody writes it: was it damage? */
-		if (!o->twin_bad[i] ||
-		    (!twins[i].helper && is_whole(n, i, &o->twin_why[i])))
+		if (!o->twin_bad[i] || (!twins[i].helper && is_whole(n, i, &o->twin_why[i])))
 			continue;
 		found(o, o->twin_why[i].msg);
-		log_event(LOG_ERROR, "scrub_copy", "file=%s why=%s",
-			  twins[i].kind->names[0], log_quote(o->why));
+		log_event(LOG_ERROR, "scrub_copy", "file=%s why=%s", twins[i].kind->names[0],
+			  log_quote(o->why));
 		rv = cure(n, i, &e);
 		if (rv == ERR_NOSPACE)
 			o->next_ms = 0; /* the next pass may find some */
@@ -167,8 +165,8 @@ static void over(struct node *n)
 	o->ended_wall_ms = clock_wall_ms(n->env.clock);
 	o->found = o->damage != 0;
 	metric_set(M_SCRUB_LAST, o->ended_wall_ms / 1000);
-	log_event(LOG_INFO, "scrubbed_node", "bytes=%" PRIu64 " ms=%" PRIu64 " damage=%u",
-		  o->bytes, clock_ms(n->env.clock) - o->begun_ms, o->damage);
+	log_event(LOG_INFO, "scrubbed_node", "bytes=%" PRIu64 " ms=%" PRIu64 " damage=%u", o->bytes,
+		  clock_ms(n->env.clock) - o->begun_ms, o->damage);
 }
 
 static void step(struct node *n)
@@ -227,8 +225,7 @@ static void renew(struct node *n, uint64_t now_ms)
 	if (waits)
 		o->renews_ms = now_ms;
 	else
-		log_event(LOG_INFO, "journal_renewed", "ms=%" PRIu64,
-			  now_ms - o->renews_ms);
+		log_event(LOG_INFO, "journal_renewed", "ms=%" PRIu64, now_ms - o->renews_ms);
 }
 
 bool scrub_own_tick(struct node *n, uint64_t now_ms, uint64_t slice)

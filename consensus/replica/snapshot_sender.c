@@ -16,10 +16,11 @@
 #include <stdlib.h>
 
 #define SOURCE_IDLE_MS 30000
-#define YIELD_MS 2000  /* idle for so long, and others wait: a lagging peer is offered
+#define YIELD_MS \
+	2000		       /* idle for so long, and others wait: a lagging peer is offered
 			* it again every OFFER_MS */
-#define OFFER_MS 1000  /* not more often to one peer */
-#define RETRY_MS 1000  /* after an export that failed */
+#define OFFER_MS 1000	       /* not more often to one peer */
+#define RETRY_MS 1000	       /* after an export that failed */
 #define BACKLOG_MAX (2u << 20) /* bytes queued to a peer: data waits */
 
 struct snap_source {
@@ -27,15 +28,15 @@ struct snap_source {
 	struct node *node;
 	struct disk_work work;
 	bool running, ready, dropped;
-	bool pinned;             /* somebody on this machine copies its files */
+	bool pinned; /* somebody on this machine copies its files */
 	int status;
 	struct err err;
 	struct snap_manifest m;
-	struct buf bytes;        /* the offer */
+	struct buf bytes; /* the offer */
 	uint32_t incarnation;
 	uint64_t used_ms;
 	uint64_t offered_ms[NET_NODE_MAX];
-	struct disk_file *file;  /* the one asked for last */
+	struct disk_file *file; /* the one asked for last */
 	uint32_t file_no;
 };
 
@@ -95,8 +96,7 @@ static void export_done(struct disk_work *w)
 		struct err why = src->err;
 
 		if (status && status != ERR_NOT_FOUND)
-			log_event(LOG_WARN, "snapshot_failed",
-				  "shard=%u why=%s", s->id,
+			log_event(LOG_WARN, "snapshot_failed", "shard=%u why=%s", s->id,
 				  log_quote(why.msg));
 		s->source_retry_ms = clock_ms(n->env.clock) + RETRY_MS;
 		source_drop(s);
@@ -110,9 +110,8 @@ static void export_done(struct disk_work *w)
 	src->ready = true;
 	src->used_ms = clock_ms(n->env.clock);
 	log_event(LOG_INFO, "snapshot_made",
-		  "shard=%u index=%" PRIu64 " segments=%u rows=%" PRIu64
-		  " id=%016" PRIx64, s->id, src->m.index, src->m.n_segments,
-		  src->m.rows, src->m.id);
+		  "shard=%u index=%" PRIu64 " segments=%u rows=%" PRIu64 " id=%016" PRIx64, s->id,
+		  src->m.index, src->m.n_segments, src->m.rows, src->m.id);
 }
 
 static void source_start(struct shard *s)
@@ -125,9 +124,7 @@ static void source_start(struct shard *s)
 	src->node = n;
 	src->incarnation = js->incarnation ? js->incarnation : 1;
 	src->running = true;
-	src->work = (struct disk_work){ .run = export_run,
-					.done = export_done,
-					.arg = src };
+	src->work = (struct disk_work){ .run = export_run, .done = export_done, .arg = src };
 	s->source = src;
 	store_hold(s->store, true); /* what it names must stay */
 	n->snap.sources++;
@@ -138,8 +135,7 @@ static void source_start(struct shard *s)
 /* Its entries are in the journal no more: it leads nowhere. */
 static bool stale(const struct snap_source *src)
 {
-	const struct journal_shard *js =
-		journal_shard(src->node->journal, src->shard->id);
+	const struct journal_shard *js = journal_shard(src->node->journal, src->shard->id);
 
 	return src->m.index + 1 < js->first_index ||
 	       !group_leads_on(src->shard->group, src->m.index);
@@ -156,8 +152,7 @@ static bool have_room(struct node *n, uint64_t now_ms)
 	for (i = 0; i < n->n_shards; i++) {
 		const struct snap_source *src = n->shards[i].source;
 
-		if (src && src->ready && !src->pinned &&
-		    now_ms - src->used_ms >= YIELD_MS &&
+		if (src && src->ready && !src->pinned && now_ms - src->used_ms >= YIELD_MS &&
 		    (!idle || src->used_ms < idle->source->used_ms))
 			idle = &n->shards[i];
 	}
@@ -187,9 +182,8 @@ void source_tick(struct shard *s, uint64_t now_ms)
 		src = NULL;
 	}
 	if (!src) {
-		if (s->durable_index && now_ms >= s->source_retry_ms &&
-		    n->level < LEVEL_READONLY && !install_holds(s) &&
-		    have_room(n, now_ms))
+		if (s->durable_index && now_ms >= s->source_retry_ms && n->level < LEVEL_READONLY &&
+		    !install_holds(s) && have_room(n, now_ms))
 			source_start(s);
 		return;
 	}
@@ -197,10 +191,9 @@ void source_tick(struct shard *s, uint64_t now_ms)
 		return;
 	for (peer = 1; peer < NET_NODE_MAX; peer++) {
 		if (!((lagging | asked) >> peer & 1) ||
-		    (src->offered_ms[peer] &&
-		     now_ms - src->offered_ms[peer] < OFFER_MS) ||
-		    n->env.net->ops->send(n->env.net, peer, src->bytes.data,
-					  src->bytes.len, NULL, 0))
+		    (src->offered_ms[peer] && now_ms - src->offered_ms[peer] < OFFER_MS) ||
+		    n->env.net->ops->send(n->env.net, peer, src->bytes.data, src->bytes.len, NULL,
+					  0))
 			continue;
 		src->offered_ms[peer] = now_ms;
 		src->used_ms = now_ms;
@@ -212,16 +205,16 @@ void source_tick(struct shard *s, uint64_t now_ms)
 
 /* ---- a backup ----------------------------------------------------------------- */
 
-int node_backup(struct node *n, uint32_t shard, uint64_t index,
-		struct node_backup_info *out, struct err *e)
+int node_backup(struct node *n, uint32_t shard, uint64_t index, struct node_backup_info *out,
+		struct err *e)
 {
 	struct shard *s = &n->shards[shard];
 	struct snap_source *src = s->source;
 	uint64_t now_ms = clock_ms(n->env.clock);
 
 	if (!shard_works(s))
-		return err_set(e, ERR_NOT_FOUND,
-			       "this node has no sound replica of shard %u", shard);
+		return err_set(e, ERR_NOT_FOUND, "this node has no sound replica of shard %u",
+			       shard);
 	if (n->stopping)
 		return err_set(e, ERR_UNAVAILABLE, "the node stops");
 	if (src && src->ready && src->m.index >= index) {
@@ -264,8 +257,7 @@ static void gone(struct node *n, const struct snap_get *g)
 	buf_u8(&n->snap.out, MSG_SNAP_GONE);
 	buf_u32(&n->snap.out, g->shard);
 	buf_u64(&n->snap.out, g->id);
-	n->env.net->ops->send(n->env.net, g->peer, n->snap.out.data,
-			      n->snap.out.len, NULL, 0);
+	n->env.net->ops->send(n->env.net, g->peer, n->snap.out.data, n->snap.out.len, NULL, 0);
 }
 
 static int source_file(struct snap_source *src, uint32_t file, struct err *e)
@@ -300,12 +292,10 @@ static void serve_one(struct node *n, const struct snap_get *g)
 		return;
 	}
 	src->used_ms = clock_ms(n->env.clock);
-	size = g->file < snap_files(&src->m) ? snap_file_bytes(&src->m, g->file)
-					     : 0;
+	size = g->file < snap_files(&src->m) ? snap_file_bytes(&src->m, g->file) : 0;
 	if (g->off >= size || g->len > size - g->off) {
 		log_event(LOG_WARN, "peer_message_refused",
-			  "peer=%" PRIu64 " shard=%u why=\"snapshot place\"",
-			  g->peer, g->shard);
+			  "peer=%" PRIu64 " shard=%u why=\"snapshot place\"", g->peer, g->shard);
 		return;
 	}
 	buf_clear(out);
@@ -316,12 +306,11 @@ static void serve_one(struct node *n, const struct snap_get *g)
 	buf_u64(out, g->off);
 	rv = source_file(src, g->file, &e);
 	if (!rv)
-		rv = n->env.disk->ops->pread(src->file, buf_extend(out, g->len),
-					     g->len, g->off, &got, &e);
+		rv = n->env.disk->ops->pread(src->file, buf_extend(out, g->len), g->len, g->off,
+					     &got, &e);
 	if (rv || got != g->len) {
-		log_event(LOG_WARN, "snapshot_unreadable",
-			  "shard=%u file=%u why=%s", g->shard, g->file,
-			  log_quote(rv ? e.msg : "too short"));
+		log_event(LOG_WARN, "snapshot_unreadable", "shard=%u file=%u why=%s", g->shard,
+			  g->file, log_quote(rv ? e.msg : "too short"));
 		source_drop(&n->shards[g->shard]);
 		gone(n, g);
 		return;
@@ -329,8 +318,7 @@ static void serve_one(struct node *n, const struct snap_get *g)
 	n->snap.tokens -= g->len < n->snap.tokens ? g->len : n->snap.tokens;
 	n->snap.served_bytes += g->len;
 	metric_add(M_SNAP_SERVED, g->len);
-	n->env.net->ops->send(n->env.net, g->peer, out->data, out->len, NULL,
-			      0);
+	n->env.net->ops->send(n->env.net, g->peer, out->data, out->len, NULL, 0);
 }
 
 /* A tenth of a second's worth at most is saved up. */
@@ -361,8 +349,7 @@ void source_serve(struct node *n)
 		if (!n->env.net->ops->is_up(n->env.net, g.peer))
 			continue;
 		if (n->env.net->ops->queued(n->env.net, g.peer) > BACKLOG_MAX)
-			sn->gets[(sn->gets_head + sn->gets_n++) %
-				 SNAP_GETS_MAX] = g;
+			sn->gets[(sn->gets_head + sn->gets_n++) % SNAP_GETS_MAX] = g;
 		else
 			serve_one(n, &g);
 	}
@@ -377,8 +364,8 @@ void source_on_bad(struct node *n, uint64_t peer, struct cursor *c)
 	if (!cursor_done(c) || shard >= n->n_shards)
 		return;
 	s = &n->shards[shard];
-	if (!s->source || !s->source->ready || s->source->pinned ||
-	    s->source->m.id != id || !shard_works(s))
+	if (!s->source || !s->source->ready || s->source->pinned || s->source->m.id != id ||
+	    !shard_works(s))
 		return;
 	log_event(LOG_WARN, "snapshot_doubted", "shard=%u peer=%" PRIu64, shard, peer);
 	source_drop(s);
@@ -396,8 +383,8 @@ void source_on_get(struct node *n, uint64_t peer, struct cursor *c)
 	g.len = cursor_u32(c);
 	g.off = cursor_u64(c);
 	/* One that finds no room is asked again. */
-	if (!cursor_done(c) || g.shard >= n->n_shards || !g.len ||
-	    g.len > SNAP_CHUNK || sn->gets_n == SNAP_GETS_MAX)
+	if (!cursor_done(c) || g.shard >= n->n_shards || !g.len || g.len > SNAP_CHUNK ||
+	    sn->gets_n == SNAP_GETS_MAX)
 		return;
 	sn->gets[(sn->gets_head + sn->gets_n++) % SNAP_GETS_MAX] = g;
 	source_serve(n);

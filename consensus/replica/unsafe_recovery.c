@@ -29,9 +29,8 @@ static int first_conf(const struct nodemeta *m, struct group_conf *out)
 	return rv;
 }
 
-static int state(const struct recover_env *env, uint32_t shard,
-		 const struct journal_shard *js, struct recover_replica *r,
-		 struct err *e)
+static int state(const struct recover_env *env, uint32_t shard, const struct journal_shard *js,
+		 struct recover_replica *r, struct err *e)
 {
 	struct store_config sc = env->store;
 	const struct store_meta *m;
@@ -49,8 +48,7 @@ static int state(const struct recover_env *env, uint32_t shard,
 	r->last_term = m->applied_term;
 	if (m->conf_len) {
 		if (group_conf_decode(&r->conf, m->conf_index, m->conf, m->conf_len))
-			rv = err_set(e, ERR_DAMAGED,
-				     "the applied configuration is malformed");
+			rv = err_set(e, ERR_DAMAGED, "the applied configuration is malformed");
 	} else if (!r->life && first_conf(env->meta, &r->conf)) {
 		cannot(r, "it has no configuration");
 	}
@@ -59,8 +57,8 @@ static int state(const struct recover_env *env, uint32_t shard,
 }
 
 /* All that follows is read: what is taken for the truth must be readable. */
-static int newest_conf(const struct recover_env *env, uint32_t shard,
-		       struct recover_replica *r, struct err *e)
+static int newest_conf(const struct recover_env *env, uint32_t shard, struct recover_replica *r,
+		       struct err *e)
 {
 	uint64_t i;
 
@@ -71,12 +69,10 @@ static int newest_conf(const struct recover_env *env, uint32_t shard,
 		if (rv)
 			return err_wrap(e, "entry %" PRIu64, i);
 		if (entry_payload(en)[0] == GROUP_CHANGE)
-			rv = group_conf_decode(&r->conf, i, entry_payload(en) + 1,
-					       en->len - 1);
+			rv = group_conf_decode(&r->conf, i, entry_payload(en) + 1, en->len - 1);
 		entry_unref(en);
 		if (rv)
-			return err_set(e, ERR_DAMAGED, "entry %" PRIu64
-				       " is no configuration", i);
+			return err_set(e, ERR_DAMAGED, "entry %" PRIu64 " is no configuration", i);
 	}
 	return 0;
 }
@@ -86,8 +82,7 @@ static void check_member(struct recover_replica *r, uint64_t self)
 	unsigned i;
 
 	for (i = 0; i < r->conf.n; i++)
-		if (r->conf.members[i].id == self &&
-		    r->conf.members[i].life == r->life)
+		if (r->conf.members[i].id == self && r->conf.members[i].life == r->life)
 			break;
 	if (!r->conf.n)
 		cannot(r, "it was empty and waited to be added");
@@ -99,8 +94,8 @@ static void check_member(struct recover_replica *r, uint64_t self)
 			  "what was acknowledged");
 }
 
-int recover_look(const struct recover_env *env, uint32_t shard,
-		 struct recover_replica *r, struct err *e)
+int recover_look(const struct recover_env *env, uint32_t shard, struct recover_replica *r,
+		 struct err *e)
 {
 	const struct journal_shard *js = journal_shard(env->journal, shard);
 	enum replica_state told = env->replicas->shard[shard].state;
@@ -130,8 +125,7 @@ int recover_look(const struct recover_env *env, uint32_t shard,
 		r->term = js->term;
 		r->last_index = r->applied;
 		if (js->first_index && js->last_index >= js->first_index) {
-			if (js->first_index > r->applied + 1 ||
-			    js->last_index < r->applied)
+			if (js->first_index > r->applied + 1 || js->last_index < r->applied)
 				cannot(r, "its journal and its state do not fit "
 					  "together");
 			r->last_index = js->last_index;
@@ -142,8 +136,7 @@ int recover_look(const struct recover_env *env, uint32_t shard,
 		if (!r->why[0])
 			rv = newest_conf(env, shard, r, e);
 	}
-	if (rv == ERR_DAMAGED || rv == ERR_CHECKSUM || rv == ERR_FAULTY ||
-	    rv == ERR_NOT_FOUND) {
+	if (rv == ERR_DAMAGED || rv == ERR_CHECKSUM || rv == ERR_FAULTY || rv == ERR_NOT_FOUND) {
 		cannot(r, e->msg);
 		rv = 0;
 	}
@@ -169,8 +162,8 @@ int recover_compare(const struct recover_replica *a, const struct recover_replic
 	return 0;
 }
 
-void recover_request(const struct recover_replica *r, uint32_t shard, uint64_t self,
-		     uint64_t term, struct journal_req *req, struct entry **entry)
+void recover_request(const struct recover_replica *r, uint32_t shard, uint64_t self, uint64_t term,
+		     struct journal_req *req, struct entry **entry)
 {
 	struct group_conf c = { .n = 1, .members = { { self, r->life, true } } };
 	struct buf b = BUF_INIT;

@@ -20,11 +20,11 @@
 #include "log/store/store.h"
 
 struct recover_replica {
-	bool here;             /* there is one */
-	char why[160];         /* it cannot be taken: why; "" it can */
-	bool unsure;           /* nor can it be told how long its log was */
+	bool here;     /* there is one */
+	char why[160]; /* it cannot be taken: why; "" it can */
+	bool unsure;   /* nor can it be told how long its log was */
 	uint64_t life;
-	uint64_t term;         /* of its last vote */
+	uint64_t term; /* of its last vote */
 	uint64_t last_index, last_term, applied;
 	struct group_conf conf; /* the newest in its log, committed or not */
 };
@@ -41,8 +41,8 @@ struct recover_env {
 
 /* Reads as a start does.  0, also where the replica cannot be taken; else ERR_VERSION,
  * ERR_IO... */
-int recover_look(const struct recover_env *env, uint32_t shard,
-		 struct recover_replica *out, struct err *e);
+int recover_look(const struct recover_env *env, uint32_t shard, struct recover_replica *out,
+		 struct err *e);
 /* Is it alone in its newest configuration, as a voter? */
 bool recover_alone(const struct recover_replica *r, uint64_t self);
 /* Has `a` the longer log, or the same one of a later term?  < 0, 0, > 0. */
@@ -50,7 +50,7 @@ int recover_compare(const struct recover_replica *a, const struct recover_replic
 
 /* The request that makes it so, in a term above `term` and all that the replica knows.
  * `entry` is the caller's to unref, after the request's cb. */
-void recover_request(const struct recover_replica *r, uint32_t shard, uint64_t self,
-		     uint64_t term, struct journal_req *req, struct entry **entry);
+void recover_request(const struct recover_replica *r, uint32_t shard, uint64_t self, uint64_t term,
+		     struct journal_req *req, struct entry **entry);
 
 #endif

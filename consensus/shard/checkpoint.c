@@ -6,8 +6,8 @@
 
 #include <string.h>
 
-#define CKPT_RETRY_MS 1000 /* after one that found a full disk */
-#define CKPT_DOOMED_MS 2000 /* one that frees space, after the one before */
+#define CKPT_RETRY_MS 1000   /* after one that found a full disk */
+#define CKPT_DOOMED_MS 2000  /* one that frees space, after the one before */
 #define CKPT_STUCK_MS 600000 /* at most, where the disk does not let files go */
 
 /* Each replica has its own interval, between half and all of checkpoint.age_s. Otherwise nodes
@@ -30,8 +30,7 @@ bool shard_checkpoint_due(const struct shard *s, uint64_t now_ms)
 	if (s->ckpt_retry_ms && now_ms < s->ckpt_retry_ms)
 		return false;
 	/* Files wait for it to be removed. */
-	if (store_doomed(s->store) &&
-	    now_ms - s->ckpt_ms >= CKPT_DOOMED_MS + s->doomed_wait_ms)
+	if (store_doomed(s->store) && now_ms - s->ckpt_ms >= CKPT_DOOMED_MS + s->doomed_wait_ms)
 		return true;
 	if (store_meta(s->store)->applied_index <= s->durable_index)
 		return false;
@@ -39,10 +38,8 @@ bool shard_checkpoint_due(const struct shard *s, uint64_t now_ms)
 		return true;
 	return s->bytes_since_ckpt >= n->cfg.checkpoint_bytes ||
 	       now_ms - s->ckpt_ms >= checkpoint_interval_ms(s) ||
-	       store_dirty_bytes(s->store) >
-		       n->cfg.store.dirty_max_bytes / 4 * 3 ||
-	       journal_pinned_by(n->journal) == s->id ||
-	       s->stop_index > s->durable_index ||
+	       store_dirty_bytes(s->store) > n->cfg.store.dirty_max_bytes / 4 * 3 ||
+	       journal_pinned_by(n->journal) == s->id || s->stop_index > s->durable_index ||
 	       (s->wanted_index > s->durable_index &&
 		store_meta(s->store)->applied_index >= s->wanted_index);
 }
@@ -95,8 +92,7 @@ static void freed(struct shard *s)
 	s->retain.freed = st.freed_bytes;
 }
 
-static void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term,
-			  const struct err *e)
+static void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term, const struct err *e)
 {
 	struct shard *s = arg;
 	struct node *n = s->node;
@@ -107,8 +103,8 @@ static void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term,
 		return;
 	if (status == ERR_NOSPACE) {
 		s->ckpt_retry_ms = s->ckpt_ms + CKPT_RETRY_MS;
-		log_event(LOG_WARN, "checkpoint_nospace", "shard=%u why=%s",
-			  s->id, log_quote(e->msg));
+		log_event(LOG_WARN, "checkpoint_nospace", "shard=%u why=%s", s->id,
+			  log_quote(e->msg));
 		return;
 	}
 	if (status) {

@@ -12,7 +12,7 @@
 
 struct retain_rewrite {
 	struct node *node;
-	struct shard *shard;   /* NULL: its store has gone */
+	struct shard *shard; /* NULL: its store has gone */
 	struct rewrite *job;
 	struct disk_work work;
 	bool running, done;
@@ -44,15 +44,14 @@ static void rewrite_failed(struct retain_rewrite *r)
 	struct node *n = r->node;
 	struct err e = r->err;
 
-	if (r->status != ERR_NOSPACE && r->status != ERR_DAMAGED &&
-	    r->status != ERR_FULL) {
+	if (r->status != ERR_NOSPACE && r->status != ERR_DAMAGED && r->status != ERR_FULL) {
 		node_fatal(n, &e);
 		return;
 	}
 	n->retain.rewrites_failed++;
 	n->retain.rewrite_retry_ms = clock_ms(n->env.clock) + REWRITE_RETRY_MS;
-	log_event(LOG_WARN, "rewrite_failed", "shard=%u base=%" PRIu64 " why=%s",
-		  r->shard->id, rewrite_plan(r->job)->base, log_quote(e.msg));
+	log_event(LOG_WARN, "rewrite_failed", "shard=%u base=%" PRIu64 " why=%s", r->shard->id,
+		  rewrite_plan(r->job)->base, log_quote(e.msg));
 	/* Bad bytes do not get better; the scrubber finds them too. */
 	if (r->status != ERR_NOSPACE)
 		store_rewrite_refuse(r->shard->store, r->job);
@@ -86,10 +85,10 @@ static void rewrite_done(struct disk_work *w)
 		n->retain.rewrites++;
 		metric_add(M_RETAIN_REWRITES, 1);
 		log_event(LOG_INFO, "rewritten",
-			  "shard=%u base=%" PRIu64 " generation=%u was=%" PRIu64
-			  " bytes=%" PRIu64 " stubs=%" PRIu64 " ms=%" PRIu64,
-			  r->shard->id, p->base, p->to, p->bytes, res.bytes,
-			  res.stubs, clock_ms(n->env.clock) - r->begun_ms);
+			  "shard=%u base=%" PRIu64 " generation=%u was=%" PRIu64 " bytes=%" PRIu64
+			  " stubs=%" PRIu64 " ms=%" PRIu64,
+			  r->shard->id, p->base, p->to, p->bytes, res.bytes, res.stubs,
+			  clock_ms(n->env.clock) - r->begun_ms);
 	}
 	rewrite_end(r, false);
 }
@@ -99,17 +98,14 @@ static void rewrite_next(struct node *n, uint64_t now_ms)
 	struct retain_node *rn = &n->retain;
 	uint32_t i;
 
-	if (now_ms < rn->rewrite_retry_ms || n->stopping ||
-	    n->level >= LEVEL_READONLY)
+	if (now_ms < rn->rewrite_retry_ms || n->stopping || n->level >= LEVEL_READONLY)
 		return;
 	for (i = 0; i < n->n_shards && !rn->rewrite; i++) {
 		struct shard *s = &n->shards[i];
 		struct retain_rewrite *r;
 		struct rewrite *job;
 
-		job = !shard_works(s) || install_holds(s)
-			      ? NULL
-			      : store_rewrite_begin(s->store);
+		job = !shard_works(s) || install_holds(s) ? NULL : store_rewrite_begin(s->store);
 		if (!job)
 			continue;
 		r = rn->rewrite = xcalloc(1, sizeof *r);
@@ -139,9 +135,7 @@ void retain_rewrite_tick(struct node *n, uint64_t now_ms)
 		return;
 	r->running = true;
 	n->snap.works++;
-	r->work = (struct disk_work){ .run = rewrite_run,
-				      .done = rewrite_done,
-				      .arg = r };
+	r->work = (struct disk_work){ .run = rewrite_run, .done = rewrite_done, .arg = r };
 	n->env.disk->ops->work(n->env.disk, &r->work);
 }
 

@@ -53,9 +53,8 @@ static int apply_meta_init(struct machine *m, const struct cmd *c)
 	return ST_OK;
 }
 
-static int apply_one(struct machine *m, const uint8_t nonce[16],
-		     const uint8_t *p, size_t len, struct result *r,
-		     struct err *e)
+static int apply_one(struct machine *m, const uint8_t nonce[16], const uint8_t *p, size_t len,
+		     struct result *r, struct err *e)
 {
 	struct cmd c;
 	uint32_t level;
@@ -102,10 +101,10 @@ static int apply_one(struct machine *m, const uint8_t nonce[16],
 	case CMD_RETAIN:
 		st = machine_apply_retain(m, &c, nonce);
 		break;
-#define X(NAME, number, name, level)                              \
-	case CMD_##NAME:                                          \
-		rv = machine_apply_##name(m, &c, nonce, r, e);    \
-		st = r->status;                                   \
+#define X(NAME, number, name, level)                           \
+	case CMD_##NAME:                                       \
+		rv = machine_apply_##name(m, &c, nonce, r, e); \
+		st = r->status;                                \
 		break;
 #include "consensus/shard/service.tbl"
 #undef X
@@ -193,8 +192,7 @@ static void set_batch_time(struct machine *m, const struct batch_header *h)
 	m->expiry_ms = m->level >= FEATURE_ISOLATION ? h->expiry_ms : m->time_ms;
 }
 
-int machine_apply(struct machine *m, struct entry *e, unsigned *n,
-		  struct err *err)
+int machine_apply(struct machine *m, struct entry *e, unsigned *n, struct err *err)
 {
 	struct cursor in = cursor_of(entry_payload(e), e->len);
 	struct batch_header h;
@@ -230,9 +228,8 @@ int machine_apply(struct machine *m, struct entry *e, unsigned *n,
 				       (unsigned long long)e->index);
 		rv = apply_one(m, nonce, p, len, &m->results[i], err);
 		if (rv)
-			return err_wrap(err, "shard %u index %llu command %u",
-					m->shard, (unsigned long long)e->index,
-					i);
+			return err_wrap(err, "shard %u index %llu command %u", m->shard,
+					(unsigned long long)e->index, i);
 	}
 	if (!cursor_done(&in))
 		return err_set(err, ERR_FORMAT, "batch %llu: trailing bytes",

@@ -42,37 +42,37 @@ struct machine {
 	struct store *store;
 	uint32_t shard;
 	/* Scratch, shared by all machines of a thread: */
-	struct record *recs;    /* MACHINE_RECORDS_MAX */
-	struct result *results; /* BATCH_RECORDS_MAX */
-	struct buf *reply;      /* likewise: what families answer to a batch */
-	uint64_t time_ms;       /* of the batch being applied */
-	uint32_t level;         /* its feature level; 0 below FEATURE_ISOLATION */
-	struct quota_config quota; /* its limits; none below FEATURE_ISOLATION */
+	struct record *recs;		     /* MACHINE_RECORDS_MAX */
+	struct result *results;		     /* BATCH_RECORDS_MAX */
+	struct buf *reply;		     /* likewise: what families answer to a batch */
+	uint64_t time_ms;		     /* of the batch being applied */
+	uint32_t level;			     /* its feature level; 0 below FEATURE_ISOLATION */
+	struct quota_config quota;	     /* its limits; none below FEATURE_ISOLATION */
 	uint64_t expiry_ms, lamport_ceiling; /* see struct batch_header */
 	unsigned n_recs;
 	uint64_t duplicates, refused;
-	bool devices_removed;   /* by a batch; the reader clears it */
-	bool nodes_changed;     /* the same of T_NODE */
-	uint64_t erased;        /* accounts, since the machine was made */
-	bool roll;              /* the batch seals the segment */
-	bool fanout;            /* it has records for members elsewhere; the reader
+	bool devices_removed; /* by a batch; the reader clears it */
+	bool nodes_changed;   /* the same of T_NODE */
+	uint64_t erased;      /* accounts, since the machine was made */
+	bool roll;	      /* the batch seals the segment */
+	bool fanout;	      /* it has records for members elsewhere; the reader
 				   clears it */
-	bool wake;              /* it has records for who may sleep; the reader clears it */
-	bool wake_late;         /* dead letters are late again; likewise */
+	bool wake;	      /* it has records for who may sleep; the reader clears it */
+	bool wake_late;	      /* dead letters are late again; likewise */
 	/* Highest level of this program (consensus/cluster/feature.h); 0: all that it knows.  It stops
 	 * at commands of a later one. */
 	uint32_t feature_max;
-	bool feature_raised;    /* by a batch; the reader clears it */
-	uint64_t kept;          /* T_RECEIPT has no rows of records from here on */
+	bool feature_raised; /* by a batch; the reader clears it */
+	uint64_t kept;	     /* T_RECEIPT has no rows of records from here on */
 };
 
 struct batch_header {
-	uint64_t time_ms;         /* the leader's clock_wall_ms() */
-	uint64_t expiry_ms;       /* its clock_expiry_ms(), for irreversible decisions */
+	uint64_t time_ms;	  /* the leader's clock_wall_ms() */
+	uint64_t expiry_ms;	  /* its clock_expiry_ms(), for irreversible decisions */
 	uint64_t lamport_ceiling; /* highest `seen` value that a client may send */
 	struct quota_config quota;
 	uint32_t level;
-	unsigned count;           /* of commands */
+	unsigned count; /* of commands */
 };
 
 /* Appends a batch header to `out`, in the format of feature level h->level. time_ms is
@@ -85,13 +85,12 @@ void batch_header_decode(struct batch_header *h, struct cursor *in);
  * outcomes in the order of the commands and stay valid until the next apply;
  * records n_recs in recs (borrowing from the entry).  ERR_FORMAT (unknown or
  * malformed command: the replica must stop) or a store error (fatal). */
-int machine_apply(struct machine *m, struct entry *e, unsigned *n,
-		  struct err *err);
+int machine_apply(struct machine *m, struct entry *e, unsigned *n, struct err *err);
 
 /* Answer a query from the applied state.  Records of a page are encoded into
  * `records` (cleared first), which the result borrows. */
-int machine_query(struct machine *m, const struct query *q, struct result *r,
-		  struct buf *records, struct err *e);
+int machine_query(struct machine *m, const struct query *q, struct result *r, struct buf *records,
+		  struct err *e);
 
 /* The epoch of the nodes' table (0: there is none), and the founders it was entered
  * with (bits by id).  Shard 0. */
@@ -103,21 +102,21 @@ bool machine_node(struct machine *m, uint8_t id, struct member *out);
 
 enum retain_verdict {
 	VERDICT_LIVE,
-	VERDICT_HELD,   /* by an audit hold */
-	VERDICT_DEAD,   /* every device acknowledged it, or its time is over */
+	VERDICT_HELD,	/* by an audit hold */
+	VERDICT_DEAD,	/* every device acknowledged it, or its time is over */
 	VERDICT_ERASED, /* its account is */
 };
 /* A record of this shard, as of what is applied. `ttl_ms`: machine_ttl_ms(). */
-enum retain_verdict machine_judge(struct machine *m, const struct survey_fact *f,
-				  uint64_t now_ms, uint64_t ttl_ms);
+enum retain_verdict machine_judge(struct machine *m, const struct survey_fact *f, uint64_t now_ms,
+				  uint64_t ttl_ms);
 uint64_t machine_ttl_ms(struct machine *m);
 /* How long this one lives: its own time when that is the shorter one. */
 uint64_t machine_ttl_of(const struct survey_fact *f, uint64_t ttl_ms);
 /* Raised whenever less may go than before; commands name it. */
 uint64_t machine_retain_epoch(struct machine *m);
 /* A repeat of this send would still be answered with this record's ack. */
-bool machine_remembers(struct machine *m, uint64_t account, uint32_t device,
-		       uint64_t id, uint64_t offset);
+bool machine_remembers(struct machine *m, uint64_t account, uint32_t device, uint64_t id,
+		       uint64_t offset);
 
 /* ---- for the leader's fan-out (services/chat/fanout.c) --------------------------------------- */
 
@@ -133,8 +132,8 @@ unsigned machine_group_members(struct machine *m, uint64_t group, uint64_t offse
 unsigned machine_groups_of(struct machine *m, uint64_t account, uint64_t *groups);
 /* How an account stands to another one: CONTACT_* (services/account/contact.h), its settings, and when its
  * last device left the screen (ms; 0: never, or not told). */
-uint32_t machine_contact(struct machine *m, uint64_t account, uint64_t other,
-			 uint32_t *settings, uint64_t *seen_ms);
+uint32_t machine_contact(struct machine *m, uint64_t account, uint64_t other, uint32_t *settings,
+			 uint64_t *seen_ms);
 
 /* ---- for the leader's wake-ups (push/consumer.c) ----------------------------------------- */
 
@@ -144,23 +143,22 @@ bool machine_wake(struct machine *m, uint64_t *mark, uint64_t *end, uint64_t *la
 struct machine_sleeper {
 	uint32_t device, unread; /* unread: as it was told when it was woken last */
 	uint64_t registered_ms, woken_ms;
-	uint64_t n;            /* woken for, or given up, up to this number */
-	uint64_t cursor;       /* acknowledged */
-	uint8_t salt[16];      /* for the ids of its wake-ups */
+	uint64_t n;	  /* woken for, or given up, up to this number */
+	uint64_t cursor;  /* acknowledged */
+	uint8_t salt[16]; /* for the ids of its wake-ups */
 };
 /* Devices of an account that can be woken; how many. */
 unsigned machine_sleepers(struct machine *m, uint64_t account,
 			  struct machine_sleeper out[DEVICES_MAX]);
 /* NULL: nowhere.  Good until the next look at a row. */
-const uint8_t *machine_place(struct machine *m, uint64_t account, uint32_t device,
-			     uint32_t *len);
+const uint8_t *machine_place(struct machine *m, uint64_t account, uint32_t device, uint32_t *len);
 struct machine_late {
 	uint64_t account, n, newest, since_ms; /* as in sleeper_told */
 	uint32_t device, tries, unread;
 };
 /* All of them; cb looks at no row. */
-int machine_late(struct machine *m, void (*cb)(void *arg, const struct machine_late *l),
-		 void *arg, struct err *e);
+int machine_late(struct machine *m, void (*cb)(void *arg, const struct machine_late *l), void *arg,
+		 struct err *e);
 
 /* ---- for the leader's way to the origin of media (media/cdn/origin.h) ------------------ */
 
@@ -170,7 +168,6 @@ bool machine_media_waits(struct machine *m, enum media_todo what, uint64_t place
 /* Last inbox number of an account, 0 when there is none or no account. */
 uint64_t machine_inbox_end(struct machine *m, uint64_t account);
 /* Highest inbox number a device has acknowledged. */
-bool machine_device(struct machine *m, uint64_t account, uint32_t device,
-		    struct result *r);
+bool machine_device(struct machine *m, uint64_t account, uint32_t device, struct result *r);
 
 #endif

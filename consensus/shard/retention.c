@@ -13,13 +13,13 @@
 
 #define TICK_MS 100
 #define RETRY_MS 1000
-#define BACKOFF_MAX 64         /* periods between two looks at one segment */
-#define ROLL_SHARE 4           /* of the records' time: the age of an open segment */
+#define BACKOFF_MAX 64 /* periods between two looks at one segment */
+#define ROLL_SHARE 4   /* of the records' time: the age of an open segment */
 
 struct retain_memo {
 	uint64_t base, next_ms;
-	uint32_t backoff;      /* periods */
-	bool dead;             /* all of it, when it was judged last */
+	uint32_t backoff; /* periods */
+	bool dead;	  /* all of it, when it was judged last */
 };
 
 struct retain_look {
@@ -27,7 +27,7 @@ struct retain_look {
 	struct shard *shard;
 	bool running, dropped; /* its work is out; give up when it is back */
 	struct store_segment seg;
-	bool first;            /* nothing lies before it: it may be trimmed */
+	bool first; /* nothing lies before it: it may be trimmed */
 	uint64_t epoch, ttl_ms, term, expiry_ms;
 	struct survey *survey;
 	const struct survey_fact *facts;
@@ -35,19 +35,19 @@ struct retain_look {
 	struct disk_work work;
 	int status;
 	struct err err;
-	bool over;             /* the survey is */
+	bool over; /* the survey is */
 	/* what was found */
 	uint8_t *bits;
 	uint64_t content, live, held, gain, latest_ms;
 	uint64_t alive, fresh; /* records: not dead; dead and no stub yet */
-	bool erased;           /* some of them */
+	bool erased;	       /* some of them */
 	uint64_t erasures;     /* ROLL: machine.erased by then */
 	struct buf receipts;
 	/* what is proposed */
 	uint32_t block;
 	struct cmd cmd;
 	struct node_call call;
-	size_t chunk;          /* of receipts, on its way */
+	size_t chunk; /* of receipts, on its way */
 	bool asked, answered, bits_done;
 	int answer;
 };
@@ -95,8 +95,7 @@ static struct retain_memo *memo_of(struct retain_shard *rs, uint64_t base)
 	if (lo < rs->n_memos && rs->memos[lo].base == base)
 		return &rs->memos[lo];
 	rs->memos = xrealloc(rs->memos, (rs->n_memos + 1) * sizeof *rs->memos);
-	memmove(rs->memos + lo + 1, rs->memos + lo,
-		(rs->n_memos++ - lo) * sizeof *rs->memos);
+	memmove(rs->memos + lo + 1, rs->memos + lo, (rs->n_memos++ - lo) * sizeof *rs->memos);
 	rs->memos[lo] = (struct retain_memo){ .base = base };
 	return &rs->memos[lo];
 }
@@ -160,8 +159,7 @@ static void look_later(struct retain_look *l, uint64_t now_ms)
 	wait = m->backoff * l->node->retain.cfg.period_ms;
 	/* When all of it is over by then it is found in time. */
 	if (l->latest_ms && l->latest_ms < l->expiry_ms + wait)
-		wait = l->latest_ms > l->expiry_ms ? l->latest_ms - l->expiry_ms
-						 : 0;
+		wait = l->latest_ms > l->expiry_ms ? l->latest_ms - l->expiry_ms : 0;
 	if (wait < l->node->retain.cfg.period_ms)
 		wait = l->node->retain.cfg.period_ms;
 	m->next_ms = now_ms + wait;
@@ -218,8 +216,7 @@ static void propose_receipts(struct retain_look *l)
 
 static void propose_bits(struct retain_look *l)
 {
-	uint64_t n = l->seg.end - l->seg.base,
-		 at = (uint64_t)l->block * DEAD_BLOCK,
+	uint64_t n = l->seg.end - l->seg.base, at = (uint64_t)l->block * DEAD_BLOCK,
 		 here = n - at < DEAD_BLOCK ? n - at : DEAD_BLOCK;
 
 	l->cmd.retain.gen = l->seg.generation + 1;
@@ -302,16 +299,14 @@ static void look_answered(struct retain_look *l, uint64_t now_ms)
 		n->retain.trims++;
 		metric_add(M_RETAIN_TRIMS, 1);
 		own_record(l->shard);
-		log_event(LOG_INFO, "retain_trim",
-			  "shard=%u base=%" PRIu64 " end=%" PRIu64, l->shard->id,
-			  l->seg.base, l->seg.end);
+		log_event(LOG_INFO, "retain_trim", "shard=%u base=%" PRIu64 " end=%" PRIu64,
+			  l->shard->id, l->seg.base, l->seg.end);
 		look_end(l, 0);
 		return;
 	case RETAIN_WANT:
 		log_event(LOG_INFO, "retain_rewrite_wanted",
-			  "shard=%u base=%" PRIu64 " generation=%u stubs=%" PRIu64,
-			  l->shard->id, l->seg.base, l->seg.generation + 1,
-			  l->fresh);
+			  "shard=%u base=%" PRIu64 " generation=%u stubs=%" PRIu64, l->shard->id,
+			  l->seg.base, l->seg.generation + 1, l->fresh);
 		memo_of(&l->shard->retain, l->seg.base)->backoff = 0;
 		look_later(l, now_ms);
 		return;
@@ -385,8 +380,7 @@ static void judge(struct retain_look *l, const struct survey_fact *f)
 	}
 	/* A repeat of the send must still find its ack when the record is gone. */
 	if (l->first && !l->alive && f->seq &&
-	    machine_remembers(m, f->sender, f->device, f->seq << 1 | f->part,
-			      f->offset))
+	    machine_remembers(m, f->sender, f->device, f->seq << 1 | f->part, f->offset))
 		keep_receipt(l, f);
 }
 
@@ -424,9 +418,8 @@ static void look_done(struct disk_work *w)
 	}
 	if (l->status) {
 		/* The scrubber's business; nothing is made of it here. */
-		log_event(LOG_WARN, "retain_unreadable",
-			  "shard=%u base=%" PRIu64 " why=%s", l->shard->id,
-			  l->seg.base, log_quote(l->err.msg));
+		log_event(LOG_WARN, "retain_unreadable", "shard=%u base=%" PRIu64 " why=%s",
+			  l->shard->id, l->seg.base, log_quote(l->err.msg));
 		look_later(l, clock_ms(n->env.clock));
 		return;
 	}
@@ -471,9 +464,7 @@ static void look_step(struct retain_look *l, uint64_t now_ms)
 		return;
 	l->running = true;
 	n->snap.works++;
-	l->work = (struct disk_work){ .run = look_run,
-				      .done = look_done,
-				      .arg = l };
+	l->work = (struct disk_work){ .run = look_run, .done = look_done, .arg = l };
 	n->env.disk->ops->work(n->env.disk, &l->work);
 }
 
@@ -512,9 +503,8 @@ static void look_begin(struct node *n, struct shard *s, uint32_t i)
 	n->retain.looks++;
 	if (!rv)
 		return;
-	log_event(LOG_WARN, "retain_unreadable",
-		  "shard=%u base=%" PRIu64 " why=%s", s->id, seg.base,
-		  log_quote(e.msg));
+	log_event(LOG_WARN, "retain_unreadable", "shard=%u base=%" PRIu64 " why=%s", s->id,
+		  seg.base, log_quote(e.msg));
 	look_later(l, clock_ms(n->env.clock));
 }
 
@@ -568,8 +558,7 @@ static bool look_due(struct retain_shard *rs, const struct store_segment *seg, b
 {
 	const struct retain_memo *m = memo_of(rs, seg->base);
 
-	return (first && m->dead) ||
-	       (seg->wanted <= seg->generation && m->next_ms <= now_ms);
+	return (first && m->dead) || (seg->wanted <= seg->generation && m->next_ms <= now_ms);
 }
 
 /* The first segment of the shard whose time it is.  false: none for now. */
@@ -607,16 +596,15 @@ static void look_next(struct node *n, uint64_t now_ms)
 	struct retain_node *rn = &n->retain;
 	uint32_t k;
 
-	if (!rn->cfg.enabled || n->feature.level < feature_of_cmd(CMD_RETAIN) ||
-	    n->stopping || n->level >= LEVEL_READONLY)
+	if (!rn->cfg.enabled || n->feature.level < feature_of_cmd(CMD_RETAIN) || n->stopping ||
+	    n->level >= LEVEL_READONLY)
 		return;
 	for (k = 0; k < n->n_shards; k++) {
 		struct shard *s = &n->shards[rn->next_shard % n->n_shards];
 
 		rn->next_shard++;
-		if (shard_works(s) && s->role == GROUP_LEADER &&
-		    now_ms >= s->retain.next_ms && s->level < LEVEL_READONLY &&
-		    shard_look(n, s, now_ms))
+		if (shard_works(s) && s->role == GROUP_LEADER && now_ms >= s->retain.next_ms &&
+		    s->level < LEVEL_READONLY && shard_look(n, s, now_ms))
 			return;
 	}
 }
@@ -647,8 +635,7 @@ uint64_t retain_deadline_ms(const struct node *n)
 	const struct retain_look *l = rn->look;
 
 	/* Whoever waits for its work or its answer is woken by it. */
-	if ((l && !l->running && (!l->asked || l->answered)) ||
-	    retain_rewrite_wants(n))
+	if ((l && !l->running && (!l->asked || l->answered)) || retain_rewrite_wants(n))
 		return rn->due_ms;
 	return UINT64_MAX;
 }
@@ -678,8 +665,7 @@ void retain_close(struct node *n)
 		memos_forget(&n->shards[i].retain);
 }
 
-void node_retain_info(struct node *n, uint32_t shard,
-		      struct node_retain_info *out)
+void node_retain_info(struct node *n, uint32_t shard, struct node_retain_info *out)
 {
 	struct shard *s = &n->shards[shard];
 	struct store_stats st;

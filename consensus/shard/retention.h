@@ -20,11 +20,11 @@ struct node;
 struct shard;
 
 struct retain_config {
-	bool enabled;       /* look and propose; rewriting is never off */
+	bool enabled;	    /* look and propose; rewriting is never off */
 	uint64_t period_ms; /* from a look to the next */
-	uint64_t rate;      /* bytes a second, read and written */
+	uint64_t rate;	    /* bytes a second, read and written */
 	uint64_t roll_ms;   /* an open segment is sealed at this age */
-	uint32_t live;      /* percent: rewritten when less is alive */
+	uint32_t live;	    /* percent: rewritten when less is alive */
 };
 
 struct retain_look;
@@ -35,24 +35,24 @@ struct retain_memo;
 struct retain_shard {
 	struct retain_memo *memos; /* by base, ascending */
 	uint32_t n_memos;
-	uint64_t next_ms;          /* not before */
+	uint64_t next_ms;	     /* not before */
 	uint64_t open_base, open_ms; /* the open segment, since when */
-	uint64_t own_base, own;    /* a segment, and how many trims it tells of */
-	uint64_t erased;           /* machine.erased when it was looked at last */
-	uint64_t term;             /* of the leader that knows this */
+	uint64_t own_base, own;	     /* a segment, and how many trims it tells of */
+	uint64_t erased;	     /* machine.erased when it was looked at last */
+	uint64_t term;		     /* of the leader that knows this */
 	/* Of the last look, for operators: bytes of content. */
 	uint64_t content, live, held;
-	uint64_t freed;            /* store_stats, as counted already */
+	uint64_t freed; /* store_stats, as counted already */
 };
 
 /* In struct node. */
 struct retain_node {
 	struct retain_config cfg;
-	struct retain_look *look;       /* NULL: none */
+	struct retain_look *look; /* NULL: none */
 	struct retain_rewrite *rewrite;
-	uint32_t next_shard;            /* whose turn it is */
+	uint32_t next_shard; /* whose turn it is */
 	uint64_t due_ms;
-	uint64_t tokens, tokens_ms;     /* bytes */
+	uint64_t tokens, tokens_ms; /* bytes */
 	uint64_t rewrite_retry_ms;
 	uint64_t looks, trims, rewrites, rewrites_failed;
 };

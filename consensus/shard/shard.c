@@ -38,17 +38,15 @@ static void batch_fail(struct shard *s, struct batch *b, int status)
 	batch_clear(b);
 }
 
-static bool batch_has_room(const struct shard *s, size_t len, unsigned records,
-			   uint32_t raw)
+static bool batch_has_room(const struct shard *s, size_t len, unsigned records, uint32_t raw)
 {
 	const struct node_config *c = &s->node->cfg;
 	const struct batch *b = &s->forming;
 
 	/* A command larger than a batch travels alone. */
-	return b->n == 0 || (b->n < c->batch_records &&
-			     b->bytes.len + len + 24 <= c->batch_bytes &&
-			     b->records + records <= MACHINE_RECORDS_MAX &&
-			     b->raw + raw <= CHAT_RAW_MAX);
+	return b->n == 0 ||
+	       (b->n < c->batch_records && b->bytes.len + len + 24 <= c->batch_bytes &&
+		b->records + records <= MACHINE_RECORDS_MAX && b->raw + raw <= CHAT_RAW_MAX);
 }
 
 /* Turn the forming batch into an entry and hand it to the group. */
@@ -64,12 +62,12 @@ static bool batch_submit(struct shard *s)
 	if (!b->n || s->fly_n >= c->batch_inflight || !group_room(s->group))
 		return false;
 	batch_header_encode(&head, &(struct batch_header){
-		.time_ms = clock_wall_ms(s->node->env.clock),
-		.expiry_ms = clock_expiry_ms(s->node->env.clock),
-		.lamport_ceiling = time_sync_lamport_ceiling(s->node),
-		.quota = c->quota,
-		.level = s->node->feature.level,
-		.count = b->n });
+					   .time_ms = clock_wall_ms(s->node->env.clock),
+					   .expiry_ms = clock_expiry_ms(s->node->env.clock),
+					   .lamport_ceiling = time_sync_lamport_ceiling(s->node),
+					   .quota = c->quota,
+					   .level = s->node->feature.level,
+					   .count = b->n });
 	e = entry_new(s->id, (uint32_t)(head.len + b->bytes.len));
 	p = entry_payload(e);
 	memcpy(p, head.data, head.len);
@@ -97,8 +95,7 @@ static bool batch_submit(struct shard *s)
 	return true;
 }
 
-int shard_propose(struct shard *s, const void *cmd, size_t len,
-		  const struct waiter *w)
+int shard_propose(struct shard *s, const void *cmd, size_t len, const struct waiter *w)
 {
 	struct batch *b = &s->forming;
 	struct cmd decoded;
@@ -173,12 +170,11 @@ static void drop_all(struct shard *s)
 	shard_followers_end(s);
 }
 
-static void shard_faulty(struct shard *s, enum shard_fault fault,
-			 const struct err *why)
+static void shard_faulty(struct shard *s, enum shard_fault fault, const struct err *why)
 {
-	const char *what = fault == FAULT_LOG	  ? "journal"
-			   : fault == FAULT_UNSURE ? "split"
-						  : "state";
+	const char *what = fault == FAULT_LOG	 ? "journal" :
+			   fault == FAULT_UNSURE ? "split" :
+						   "state";
 
 	s->faulty = true;
 	s->fault = fault;
@@ -186,8 +182,8 @@ static void shard_faulty(struct shard *s, enum shard_fault fault,
 	metric_add_label(M_DAMAGE_FOUND, what, 1);
 	s->deadline_ms = UINT64_MAX;
 	snprintf(s->why, sizeof s->why, "%.*s", (int)sizeof s->why - 1, why->msg);
-	log_event(LOG_ERROR, "shard_faulty", "shard=%u what=%s why=%s", s->id,
-		  what, log_quote(why->msg));
+	log_event(LOG_ERROR, "shard_faulty", "shard=%u what=%s why=%s", s->id, what,
+		  log_quote(why->msg));
 }
 
 /* The same while it runs: the others elect a leader without it. */
@@ -228,16 +224,14 @@ static void on_apply(void *arg, struct entry *e)
 		rv = machine_apply(&s->machine, e, &count, &err);
 		break;
 	case GROUP_CHANGE:
-		store_set_conf(s->store, e->index, entry_payload(e) + 1,
-			       e->len - 1);
+		store_set_conf(s->store, e->index, entry_payload(e) + 1, e->len - 1);
 		rv = store_append(s->store, e->term, e->index, NULL, 0, &err);
 		break;
 	case GROUP_BARRIER:
 		rv = store_append(s->store, e->term, e->index, NULL, 0, &err);
 		break;
 	default:
-		rv = err_set(&err, ERR_FORMAT,
-			     "shard %u index %" PRIu64 ": unknown entry type %d",
+		rv = err_set(&err, ERR_FORMAT, "shard %u index %" PRIu64 ": unknown entry type %d",
 			     s->id, e->index, entry_payload(e)[0]);
 		break;
 	}
@@ -264,11 +258,9 @@ static void on_apply(void *arg, struct entry *e)
 	}
 	if (b) {
 		AN(b->n == count);
-		metric_observe_us(M_COMMIT_SECONDS,
-				  clock_us(n->env.clock) - b->formed_us);
+		metric_observe_us(M_COMMIT_SECONDS, clock_us(n->env.clock) - b->formed_us);
 		for (i = 0; i < count; i++)
-			waiter_answer(n, &b->waiters[i], 0,
-				      &s->machine.results[i]);
+			waiter_answer(n, &b->waiters[i], 0, &s->machine.results[i]);
 		batch_clear(b);
 		s->fly_head = (s->fly_head + 1) % SHARD_INFLIGHT_MAX;
 		s->fly_n--;
@@ -289,8 +281,7 @@ static void on_apply(void *arg, struct entry *e)
 	}
 }
 
-static void on_state(void *arg, enum group_role role, uint64_t term,
-		     uint64_t leader)
+static void on_state(void *arg, enum group_role role, uint64_t term, uint64_t leader)
 {
 	struct shard *s = arg;
 	bool led = s->role == GROUP_LEADER;
@@ -299,11 +290,10 @@ static void on_state(void *arg, enum group_role role, uint64_t term,
 		return;
 	if (s->leader != leader || s->role != role)
 		log_event(LOG_INFO, "shard_state",
-			  "shard=%u role=%s term=%" PRIu64 " leader=%" PRIu64,
-			  s->id,
-			  role == GROUP_LEADER	    ? "leader"
-			  : role == GROUP_CANDIDATE ? "candidate"
-						    : "follower",
+			  "shard=%u role=%s term=%" PRIu64 " leader=%" PRIu64, s->id,
+			  role == GROUP_LEADER	  ? "leader" :
+			  role == GROUP_CANDIDATE ? "candidate" :
+						    "follower",
 			  term, leader);
 	if (leader && leader != s->leader)
 		metric_add(M_LEADER_CHANGES, 1);
@@ -344,8 +334,7 @@ static uint64_t finish_query(struct read_wait *w, int status)
 		cost += store_read_cost(s->store) - before + n->page.len;
 	}
 	if (rv) {
-		log_event(LOG_ERROR, "query_failed", "shard=%u why=%s", s->id,
-			  log_quote(err.msg));
+		log_event(LOG_ERROR, "query_failed", "shard=%u why=%s", s->id, log_quote(err.msg));
 		status = ERR_UNAVAILABLE;
 	}
 	waiter_answer(n, &w->waiter, status, status ? NULL : &res);
@@ -405,8 +394,7 @@ int shard_query(struct shard *s, const struct query *q, const struct waiter *w)
 
 void shard_refresh_deadline(struct shard *s)
 {
-	s->deadline_ms = shard_works(s) ? group_deadline_ms(s->group)
-					: UINT64_MAX;
+	s->deadline_ms = shard_works(s) ? group_deadline_ms(s->group) : UINT64_MAX;
 }
 
 bool shard_turn(struct shard *s)
@@ -460,8 +448,8 @@ static int open_group(struct shard *s, struct err *e)
 	};
 
 	memcpy(boot.voters, n->cfg.members, sizeof boot.voters);
-	return group_open(&s->group, &gc, &boot, n->journal, n->env.net,
-			  n->env.clock, n->env.rand, &shard_group_ops, s, e);
+	return group_open(&s->group, &gc, &boot, n->journal, n->env.net, n->env.clock, n->env.rand,
+			  &shard_group_ops, s, e);
 }
 
 /* Store and group, as journal and folder have them. */
@@ -482,16 +470,14 @@ static int open_replica(struct shard *s, struct err *e)
 		return 0;
 	}
 	if (replica_was_damaged(s)) {
-		err_set(&why, ERR_DAMAGED,
-			"damage was found in its folder before the last start");
+		err_set(&why, ERR_DAMAGED, "damage was found in its folder before the last start");
 		shard_faulty(s, FAULT_STATE, &why);
 		return 0;
 	}
 	sc.shard = id;
 	sc.incarnation = journal_shard(n->journal, id)->incarnation;
 	memcpy(sc.cluster_id, n->cfg.cluster_id, 16);
-	rv = store_open(&s->store, n->env.disk, n->env.kv, n->env.kv_arg, &sc,
-			&why);
+	rv = store_open(&s->store, n->env.disk, n->env.kv, n->env.kv_arg, &sc, &why);
 	if (!rv) {
 		s->machine = (struct machine){ .store = s->store,
 					       .shard = id,
@@ -512,8 +498,7 @@ static int open_replica(struct shard *s, struct err *e)
 		/* Of both the journal is what counts. */
 		if (js->faulty)
 			rv = err_set(&why, ERR_FAULTY, "%s", js->why);
-		shard_faulty(s, rv == ERR_FAULTY ? FAULT_LOG : FAULT_STATE,
-			     &why);
+		shard_faulty(s, rv == ERR_FAULTY ? FAULT_LOG : FAULT_STATE, &why);
 		if (rv == ERR_FAULTY)
 			replica_forgets(s);
 		return 0;

@@ -30,17 +30,17 @@
 struct waiter {
 	struct node_call *call; /* NULL: remote */
 	uint64_t peer, id;
-	uint32_t link;          /* node->links[peer] when it asked */
+	uint32_t link; /* node->links[peer] when it asked */
 };
 
 struct batch {
-	struct buf bytes;      /* nonce + command, repeated */
+	struct buf bytes; /* nonce + command, repeated */
 	struct waiter *waiters;
 	unsigned n, cap;
-	unsigned records;      /* that they make, and bytes of these beyond their own */
+	unsigned records; /* that they make, and bytes of these beyond their own */
 	uint32_t raw;
-	struct entry *entry;   /* once submitted */
-	uint64_t formed_us;    /* and when */
+	struct entry *entry; /* once submitted */
+	uint64_t formed_us;  /* and when */
 };
 
 /* A device that follows its inbox, at the shard's leader. */
@@ -49,23 +49,23 @@ struct follower {
 	struct follower *next; /* of the same account */
 	uint64_t account;
 	uint64_t next_n, acked, end_known;
-	uint64_t peer, id;     /* peer 0: a local sub */
+	uint64_t peer, id; /* peer 0: a local sub */
 	struct node_sub *local;
-	struct shard *shard;   /* of remote ones */
+	struct shard *shard; /* of remote ones */
 	uint64_t born_ms;
 	uint32_t device, window;
-	bool again;            /* born_ms, again: as in node_sub */
+	bool again; /* born_ms, again: as in node_sub */
 	bool started, paused, closed;
-	bool here;             /* its app is in front (services/chat/ephemeral.h) */
-	bool serving;          /* inside one of its callbacks */
+	bool here;    /* its app is in front (services/chat/ephemeral.h) */
+	bool serving; /* inside one of its callbacks */
 };
 
 struct read_wait {
 	struct group_read read;
-	struct list link;          /* shard->reads */
-	struct list confirmed;     /* shard->queries */
+	struct list link;      /* shard->reads */
+	struct list confirmed; /* shard->queries */
 	struct shard *shard;
-	struct waiter waiter;      /* a query, or */
+	struct waiter waiter;	   /* a query, or */
 	struct follower *follower; /* the start of a follower */
 	struct query query;
 };
@@ -94,48 +94,48 @@ struct shard {
 	uint64_t leader, term;
 	/* As leaders tell all peers (consensus/leader_cache.c): who led it, in which term. */
 	uint64_t heard_leader, heard_term;
-	uint64_t guessed;      /* where nobody told: the peer asked last */
+	uint64_t guessed; /* where nobody told: the peer asked last */
 	bool faulty;
-	bool absent;           /* no replica of it is here: no group, no store */
-	bool forgot;           /* and what it promised may be lost (consensus/replica/replica.c) */
-	uint64_t life;         /* of the replica (consensus/raft/raft_group.h) */
-	uint32_t folders;      /* highest incarnation of a folder at the start */
+	bool absent;	  /* no replica of it is here: no group, no store */
+	bool forgot;	  /* and what it promised may be lost (consensus/replica/replica.c) */
+	uint64_t life;	  /* of the replica (consensus/raft/raft_group.h) */
+	uint32_t folders; /* highest incarnation of a folder at the start */
 	enum shard_going going;
-	bool making;           /* an empty one, when replicas.meta has its life */
+	bool making;		  /* an empty one, when replicas.meta has its life */
 	uint64_t meta_generation; /* of replicas.meta: that which says so */
 	struct journal_req forget;
 	enum shard_fault fault; /* in which way */
-	enum level level;      /* of a majority of its voters' disks */
+	enum level level;	/* of a majority of its voters' disks */
 	char why[160];
 
 	struct batch forming;
 	struct batch inflight[SHARD_INFLIGHT_MAX]; /* ring */
 	unsigned fly_head, fly_n;
 
-	struct map followers;  /* account -> struct follower list */
+	struct map followers; /* account -> struct follower list */
 	struct list ready;
 	unsigned n_followers;
-	struct list reads;     /* all open read_waits */
-	struct list queries;   /* those that Raft has confirmed, waiting to be executed */
+	struct list reads;   /* all open read_waits */
+	struct list queries; /* those that Raft has confirmed, waiting to be executed */
 
-	uint64_t deadline_ms;  /* the group's, cached */
+	uint64_t deadline_ms; /* the group's, cached */
 	uint64_t durable_index, durable_term;
 	uint64_t bytes_since_ckpt, ckpt_ms;
-	uint64_t ckpt_retry_ms; /* the last one found a full disk: not before */
+	uint64_t ckpt_retry_ms;	 /* the last one found a full disk: not before */
 	uint64_t doomed_wait_ms; /* before one only for files that it is to remove */
-	uint64_t stop_index;   /* applied when the node began to stop */
-	uint64_t wanted_index; /* a backup waits for a checkpoint of it */
+	uint64_t stop_index;	 /* applied when the node began to stop */
+	uint64_t wanted_index;	 /* a backup waits for a checkpoint of it */
 	struct journal_req mark;
 	bool marking;
-	struct install *install;    /* NULL: none, as nearly always */
-	struct snap_source *source; /* what it ships to others */
-	struct snap_removal *removal; /* of the folders before this one */
+	struct install *install;		    /* NULL: none, as nearly always */
+	struct snap_source *source;		    /* what it ships to others */
+	struct snap_removal *removal;		    /* of the folders before this one */
 	uint64_t install_retry_ms, source_retry_ms; /* not before */
-	bool install_bad;      /* the last one was damaged: copy nothing of ours */
-	uint64_t handover_ms;  /* not before: next try to hand leadership on */
-	struct fan *fan;       /* NULL: no group's record has to go anywhere */
-	struct wakes *wakes;   /* NULL: nobody has to be woken */
-	uint64_t led_ms;       /* since when this node leads it */
+	bool install_bad;     /* the last one was damaged: copy nothing of ours */
+	uint64_t handover_ms; /* not before: next try to hand leadership on */
+	struct fan *fan;      /* NULL: no group's record has to go anywhere */
+	struct wakes *wakes;  /* NULL: nobody has to be woken */
+	uint64_t led_ms;      /* since when this node leads it */
 	struct retain_shard retain;
 	struct repair_shard repair;
 	struct compare_shard compare;
@@ -163,8 +163,7 @@ void shard_close(struct shard *s);
 
 /* The command goes into the forming batch; the waiter gets the result.  Returns 0
  * or ERR_ with the waiter not taken; ERR_FORMAT: not a command that apply takes. */
-int shard_propose(struct shard *s, const void *cmd, size_t len,
-		  const struct waiter *w);
+int shard_propose(struct shard *s, const void *cmd, size_t len, const struct waiter *w);
 int shard_query(struct shard *s, const struct query *q, const struct waiter *w);
 /* f->account, device, next_n, window and target are set; start() or end() is
  * told later.  The shard owns f from here on. */

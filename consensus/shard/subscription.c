@@ -168,8 +168,7 @@ static bool follow_record(void *arg, const struct record *r)
 
 static bool peer_backlogged(struct node *n, uint64_t peer)
 {
-	return peer && n->env.net->ops->queued(n->env.net, peer) >
-			       SUB_NET_BACKLOG_MAX;
+	return peer && n->env.net->ops->queued(n->env.net, peer) > SUB_NET_BACKLOG_MAX;
 }
 
 /* One page for one follower; true when there may be more to send now. */
@@ -193,8 +192,8 @@ static bool follower_serve(struct shard *s, struct follower *f)
 	if (room < limit)
 		limit = (unsigned)room;
 	f->serving = true;
-	rv = store_read_key(s->store, f->account, f->next_n, limit,
-			    SUB_PAGE_BYTES, follow_record, arg, &oldest, &err);
+	rv = store_read_key(s->store, f->account, f->next_n, limit, SUB_PAGE_BYTES, follow_record,
+			    arg, &oldest, &err);
 	if (!f->closed && follower_flush(s->node, f) == ERR_FULL) {
 		/* None of the page went out: later, all of it. */
 		f->next_n = first;
@@ -214,9 +213,8 @@ static bool follower_serve(struct shard *s, struct follower *f)
 		return false;
 	}
 	if (rv) {
-		log_event(LOG_ERROR, "follow_failed",
-			  "shard=%u account=%016" PRIx64 " why=%s", s->id,
-			  f->account, log_quote(err.msg));
+		log_event(LOG_ERROR, "follow_failed", "shard=%u account=%016" PRIx64 " why=%s",
+			  s->id, f->account, log_quote(err.msg));
 		follower_end(s->node, f, rv);
 		follower_drop(s, f);
 		shard_read_failed(s, rv, &err);
@@ -252,16 +250,13 @@ bool shard_followers_serve(struct shard *s)
 
 static struct follower *follower_removed(struct shard *s)
 {
-	MAP_FOREACH(slot, &s->followers)
-	{
+	MAP_FOREACH(slot, &s->followers) {
 		struct follower *f;
 
 		for (f = slot->val; f; f = f->next) {
 			struct result r = { 0 };
 
-			if (f->started &&
-			    !machine_device(&s->machine, f->account, f->device,
-					    &r))
+			if (f->started && !machine_device(&s->machine, f->account, f->device, &r))
 				return f;
 		}
 	}
@@ -291,8 +286,7 @@ void shard_followers_end(struct shard *s)
 
 void shard_followers_release(struct shard *s)
 {
-	MAP_FOREACH(slot, &s->followers)
-	{
+	MAP_FOREACH(slot, &s->followers) {
 		struct follower *f = slot->val, *next;
 
 		for (; f; f = next) {

@@ -87,11 +87,9 @@ void link_net_put(struct link_net *l)
 	}
 }
 
-void link_node_name(const struct link_net *l, uint64_t id,
-		      char out[TLS_NAME_MAX])
+void link_node_name(const struct link_net *l, uint64_t id, char out[TLS_NAME_MAX])
 {
-	snprintf(out, TLS_NAME_MAX, "node-%" PRIu64 ".%s.quipu", id,
-		 l->cluster);
+	snprintf(out, TLS_NAME_MAX, "node-%" PRIu64 ".%s.quipu", id, l->cluster);
 }
 
 /* ---- dialling and accepting ---------------------------------------------- */
@@ -126,8 +124,7 @@ static void on_connection(uv_stream_t *server, int status)
 	if (l->closing)
 		return;
 	if (status < 0) {
-		log_event(LOG_WARN, "link_accept_failed", "why=%s",
-			  log_quote(uv_strerror(status)));
+		log_event(LOG_WARN, "link_accept_failed", "why=%s", log_quote(uv_strerror(status)));
 		return;
 	}
 	c = link_conn_new(l, false);
@@ -143,8 +140,10 @@ static void on_connection(uv_stream_t *server, int status)
 	if (l->n_accepting > LINK_ACCEPTING_MAX) {
 		struct err e;
 
-		err_set(&e, ERR_FULL, "%d connections are shaking hands "
-			"already", LINK_ACCEPTING_MAX);
+		err_set(&e, ERR_FULL,
+			"%d connections are shaking hands "
+			"already",
+			LINK_ACCEPTING_MAX);
 		link_conn_fail(c, &e);
 		return;
 	}
@@ -160,8 +159,7 @@ static void on_connect(uv_connect_t *req, int status)
 	if (status < 0) {
 		struct err e;
 
-		err_set(&e, ERR_UNAVAILABLE, "connect: %s",
-			uv_strerror(status));
+		err_set(&e, ERR_UNAVAILABLE, "connect: %s", uv_strerror(status));
 		link_conn_fail(c, &e);
 		return;
 	}
@@ -185,8 +183,7 @@ static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *ai)
 	for (it = ai; it; it = it->ai_next)
 		n++;
 	if (status < 0 || n == 0) {
-		err_set(&e, ERR_UNAVAILABLE, "cannot resolve %s: %s",
-			c->peer->addr.host,
+		err_set(&e, ERR_UNAVAILABLE, "cannot resolve %s: %s", c->peer->addr.host,
 			status < 0 ? uv_strerror(status) : "no address");
 		uv_freeaddrinfo(ai);
 		link_conn_fail(c, &e);
@@ -209,8 +206,7 @@ static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *ai)
 
 static void dial(struct link_net *l, struct link_peer *p)
 {
-	struct addrinfo hints = { .ai_socktype = SOCK_STREAM,
-				  .ai_flags = AI_NUMERICSERV };
+	struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV };
 	struct link_conn *c = link_conn_new(l, true);
 	char port[8];
 	int rv;
@@ -218,17 +214,15 @@ static void dial(struct link_net *l, struct link_peer *p)
 	c->peer = p;
 	p->dial = c;
 	c->state = RESOLVE;
-	snprintf(c->from, sizeof c->from, "%.50s:%u", p->addr.host,
-		 p->addr.port);
+	snprintf(c->from, sizeof c->from, "%.50s:%u", p->addr.host, p->addr.port);
 	snprintf(port, sizeof port, "%u", p->addr.port);
 	c->gai.data = c;
-	rv = uv_getaddrinfo(l->loop, &c->gai, on_resolved, p->addr.host, port,
-			    &hints);
+	rv = uv_getaddrinfo(l->loop, &c->gai, on_resolved, p->addr.host, port, &hints);
 	if (rv < 0) {
 		struct err e;
 
-		err_set(&e, ERR_UNAVAILABLE, "cannot resolve %s: %s",
-			p->addr.host, uv_strerror(rv));
+		err_set(&e, ERR_UNAVAILABLE, "cannot resolve %s: %s", p->addr.host,
+			uv_strerror(rv));
 		link_conn_fail(c, &e);
 		return;
 	}
@@ -243,16 +237,14 @@ static void conn_tick(struct link_conn *c, uint64_t now)
 	struct err e;
 
 	if (c->state == UP && now >= c->rx_ms + l->dead_ms) {
-		err_set(&e, ERR_TIMEOUT, "silent for %" PRIu64 " ms",
-			now - c->rx_ms);
+		err_set(&e, ERR_TIMEOUT, "silent for %" PRIu64 " ms", now - c->rx_ms);
 		link_conn_fail(c, &e);
-	} else if (c->state == UP && now >= c->tx_ms + l->keepalive_ms &&
-		   !c->writing && c->peer->queue.queued == 0) {
+	} else if (c->state == UP && now >= c->tx_ms + l->keepalive_ms && !c->writing &&
+		   c->peer->queue.queued == 0) {
 		link_queue_put_empty(&c->peer->queue);
 		link_conn_flush(c);
 	} else if (now >= c->deadline_ms) {
-		err_set(&e, ERR_TIMEOUT, "no hello within %d ms",
-			LINK_HANDSHAKE_MS);
+		err_set(&e, ERR_TIMEOUT, "no hello within %d ms", LINK_HANDSHAKE_MS);
 		link_conn_fail(c, &e);
 	}
 }
@@ -279,8 +271,7 @@ static void on_timer(uv_timer_t *h)
 	for (i = 1; i < NET_NODE_MAX; i++) {
 		struct link_peer *p = &l->peers[i];
 
-		if (p->id > l->self && !p->dropped && !p->dial &&
-		    now >= p->dial_at_ms)
+		if (p->id > l->self && !p->dropped && !p->dial && now >= p->dial_at_ms)
 			dial(l, p);
 	}
 }
@@ -316,8 +307,7 @@ static int net_send(struct net *n, uint64_t peer, const void *head, size_t len,
 	p->stats.messages_out++;
 	p->stats.bytes_out += p->queue.queued - before - LINK_FRAME_HEADER;
 	metric_add(M_LINK_MESSAGES_OUT, 1);
-	metric_add(M_LINK_BYTES_OUT,
-		   p->queue.queued - before - LINK_FRAME_HEADER);
+	metric_add(M_LINK_BYTES_OUT, p->queue.queued - before - LINK_FRAME_HEADER);
 	return 0;
 }
 
@@ -347,18 +337,16 @@ static size_t net_queued(struct net *n, uint64_t peer)
 
 	if (!p || !p->conn)
 		return 0;
-	return p->queue.queued + p->conn->out.len - p->conn->out_at +
-	       p->conn->fly.len - p->conn->fly_at;
+	return p->queue.queued + p->conn->out.len - p->conn->out_at + p->conn->fly.len -
+	       p->conn->fly_at;
 }
 
-static const struct net_ops link_ops = { net_send, net_flush, net_is_up,
-					 net_queued };
+static const struct net_ops link_ops = { net_send, net_flush, net_is_up, net_queued };
 
 /* ---- open and close ------------------------------------------------------- */
 
 /* Both contexts of the links, or none. */
-static int load_tls(struct link_net *l, const struct tls_files *files,
-		    struct err *e)
+static int load_tls(struct link_net *l, const struct tls_files *files, struct err *e)
 {
 	struct tls_ctx *server, *client = NULL;
 	char name[TLS_NAME_MAX];
@@ -396,14 +384,12 @@ int64_t link_cert_expires(const struct net *n)
 	return l->server ? tls_ctx_expires(l->server) : 0;
 }
 
-static int open_tls(struct link_net *l, const struct link_config *cfg,
-		    struct err *e)
+static int open_tls(struct link_net *l, const struct link_config *cfg, struct err *e)
 {
 	struct tls_files files = { .ca = cfg->ca, .cert = cfg->cert, .key = cfg->key };
 
 	if (!cfg->ca && !cfg->cert && !cfg->key) {
-		log_event(LOG_WARN, "link_plain", "node=%" PRIu64 " why=%s",
-			  l->self,
+		log_event(LOG_WARN, "link_plain", "node=%" PRIu64 " why=%s", l->self,
 			  log_quote("links are not encrypted: for tests on "
 				    "loopback only"));
 		return 0;
@@ -412,25 +398,26 @@ static int open_tls(struct link_net *l, const struct link_config *cfg,
 }
 
 /* Not yet `id`: the caller decides whether it may be there already. */
-static int parse_peer(const struct link_net *l, uint64_t id, const char *text,
-		      struct addr *a, struct err *e)
+static int parse_peer(const struct link_net *l, uint64_t id, const char *text, struct addr *a,
+		      struct err *e)
 {
 	int rv;
 
 	if (id == 0 || id >= NET_NODE_MAX)
-		return err_set(e, ERR_CONFIG, "node id %" PRIu64
-			       " is not 1 to %d", id, NET_NODE_MAX - 1);
+		return err_set(e, ERR_CONFIG, "node id %" PRIu64 " is not 1 to %d", id,
+			       NET_NODE_MAX - 1);
 	rv = addr_parse(a, text, e);
 	if (rv)
 		return err_wrap(e, "address of node %" PRIu64, id);
 	if (!l->server && !addr_is_loopback(a))
-		return err_set(e, ERR_CONFIG, "a plain link to node %" PRIu64
-			       " at %s: only TLS may leave loopback", id, text);
+		return err_set(e, ERR_CONFIG,
+			       "a plain link to node %" PRIu64
+			       " at %s: only TLS may leave loopback",
+			       id, text);
 	return 0;
 }
 
-static int set_peers(struct link_net *l, const struct link_config *cfg,
-		     struct err *e)
+static int set_peers(struct link_net *l, const struct link_config *cfg, struct err *e)
 {
 	unsigned i;
 
@@ -444,8 +431,7 @@ static int set_peers(struct link_net *l, const struct link_config *cfg,
 		if (id == l->self)
 			continue;
 		if (l->peers[id].id)
-			return err_set(e, ERR_CONFIG, "node %" PRIu64
-				       " is given twice", id);
+			return err_set(e, ERR_CONFIG, "node %" PRIu64 " is given twice", id);
 		l->peers[id].addr = a;
 		l->peers[id].id = id;
 	}
@@ -462,14 +448,11 @@ int link_peer_set(struct net *n, uint64_t id, const char *addr, struct err *e)
 	if (rv)
 		return rv;
 	if (id == l->self)
-		return err_set(e, ERR_CONFIG, "node %" PRIu64 " is this node",
-			       id);
+		return err_set(e, ERR_CONFIG, "node %" PRIu64 " is this node", id);
 	p = &l->peers[id];
-	if (p->id && !p->dropped && p->addr.port == a.port &&
-	    !strcmp(p->addr.host, a.host))
+	if (p->id && !p->dropped && p->addr.port == a.port && !strcmp(p->addr.host, a.host))
 		return 0;
-	log_event(LOG_INFO, "link_peer_set", "peer=%" PRIu64 " addr=%s", id,
-		  addr);
+	log_event(LOG_INFO, "link_peer_set", "peer=%" PRIu64 " addr=%s", id, addr);
 	p->id = id;
 	p->dropped = false;
 	p->addr = a;
@@ -504,8 +487,7 @@ void link_peer_drop(struct net *n, uint64_t id)
 
 /* A socket that is bound and listens.  By hand, so that an error is told before
  * libuv holds anything. */
-static int open_socket(const char *text, bool plain, uint16_t *port, int *out,
-		       struct err *e)
+static int open_socket(const char *text, bool plain, uint16_t *port, int *out, struct err *e)
 {
 	struct addrinfo hints = { .ai_socktype = SOCK_STREAM,
 				  .ai_flags = AI_PASSIVE | AI_NUMERICSERV };
@@ -523,20 +505,19 @@ static int open_socket(const char *text, bool plain, uint16_t *port, int *out,
 	if (rv)
 		return err_wrap(e, "address to listen at");
 	if (plain && !addr_is_loopback(&a))
-		return err_set(e, ERR_CONFIG, "plain links at %s: only TLS may "
-			       "leave loopback", text);
+		return err_set(e, ERR_CONFIG,
+			       "plain links at %s: only TLS may "
+			       "leave loopback",
+			       text);
 	snprintf(service, sizeof service, "%u", a.port);
 	rv = getaddrinfo(a.host, service, &hints, &ai);
 	if (rv)
-		return err_set(e, ERR_CONFIG, "cannot resolve %s: %s", a.host,
-			       gai_strerror(rv));
-	fd = socket(ai->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK,
-		    0);
+		return err_set(e, ERR_CONFIG, "cannot resolve %s: %s", a.host, gai_strerror(rv));
+	fd = socket(ai->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	if (fd < 0) {
 		rv = err_errno(e, errno, "socket");
 	} else if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one) ||
-		   bind(fd, ai->ai_addr, ai->ai_addrlen) ||
-		   listen(fd, BACKLOG)) {
+		   bind(fd, ai->ai_addr, ai->ai_addrlen) || listen(fd, BACKLOG)) {
 		rv = err_errno(e, errno, "cannot listen for peers at %s", text);
 	} else if (getsockname(fd, &bound.sa, &len)) {
 		rv = err_errno(e, errno, "getsockname");
@@ -547,8 +528,7 @@ static int open_socket(const char *text, bool plain, uint16_t *port, int *out,
 			close(fd);
 		return rv;
 	}
-	*port = ntohs(bound.sa.sa_family == AF_INET6 ? bound.v6.sin6_port :
-						       bound.v4.sin_port);
+	*port = ntohs(bound.sa.sa_family == AF_INET6 ? bound.v6.sin6_port : bound.v4.sin_port);
 	*out = fd;
 	return 0;
 }
@@ -565,19 +545,21 @@ static void open_handles(struct link_net *l, int fd)
 	AZ(uv_timer_start(&l->timer, on_timer, 0, l->tick_ms));
 }
 
-int link_open(struct net **out, void *loop, const struct link_config *cfg,
-	      struct rand *rand, struct err *e)
+int link_open(struct net **out, void *loop, const struct link_config *cfg, struct rand *rand,
+	      struct err *e)
 {
 	struct link_net *l;
 	int fd = -1, rv;
 
 	*out = NULL;
 	if (cfg->self == 0 || cfg->self >= NET_NODE_MAX)
-		return err_set(e, ERR_CONFIG, "node id %" PRIu64
-			       " is not 1 to %d", cfg->self, NET_NODE_MAX - 1);
+		return err_set(e, ERR_CONFIG, "node id %" PRIu64 " is not 1 to %d", cfg->self,
+			       NET_NODE_MAX - 1);
 	if (strlen(cfg->cluster_name) > LINK_CLUSTER_NAME_MAX)
-		return err_set(e, ERR_CONFIG, "the cluster's name is longer "
-			       "than %d bytes", LINK_CLUSTER_NAME_MAX);
+		return err_set(e, ERR_CONFIG,
+			       "the cluster's name is longer "
+			       "than %d bytes",
+			       LINK_CLUSTER_NAME_MAX);
 	if (!cfg->listen)
 		return err_set(e, ERR_CONFIG, "no address to listen at");
 	l = xcalloc(1, sizeof *l);
@@ -593,8 +575,7 @@ int link_open(struct net **out, void *loop, const struct link_config *cfg,
 	l->shards = cfg->shards;
 	l->admit = cfg->admit;
 	snprintf(l->cluster, sizeof l->cluster, "%s", cfg->cluster_name);
-	l->keepalive_ms = cfg->keepalive_ms ? cfg->keepalive_ms :
-					      LINK_KEEPALIVE_MS;
+	l->keepalive_ms = cfg->keepalive_ms ? cfg->keepalive_ms : LINK_KEEPALIVE_MS;
 	l->dead_ms = cfg->dead_ms ? cfg->dead_ms : LINK_DEAD_MS;
 	l->tick_ms = l->keepalive_ms / 4 + 1;
 	if (l->tick_ms > TICK_MAX_MS)
@@ -612,9 +593,10 @@ int link_open(struct net **out, void *loop, const struct link_config *cfg,
 	l->in = xmalloc(LINK_READ_BYTES);
 	l->stage = xmalloc(TLS_RECORD_MAX);
 	open_handles(l, fd);
-	log_event(LOG_INFO, "link_open", "node=%" PRIu64 " listen=%s port=%u "
-		  "tls=%s", l->self, cfg->listen, l->port,
-		  l->server ? "yes" : "no");
+	log_event(LOG_INFO, "link_open",
+		  "node=%" PRIu64 " listen=%s port=%u "
+		  "tls=%s",
+		  l->self, cfg->listen, l->port, l->server ? "yes" : "no");
 	*out = &l->net;
 	return 0;
 }

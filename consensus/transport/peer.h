@@ -41,8 +41,7 @@ struct link_admit {
 	/* 0, or the peer is turned away: ERR_PERM for its disk, which it is told
 	 * apart from all other reasons; ERR_FAULTY because nobody may hear this
 	 * node.  `disk_id` NULL: a version that says none. */
-	int (*admit)(void *arg, uint64_t id, const uint8_t disk_id[16],
-		     bool joined, struct err *e);
+	int (*admit)(void *arg, uint64_t id, const uint8_t disk_id[16], bool joined, struct err *e);
 	/* A peer has turned this node away for its disk.  true: then nobody may
 	 * hear it, all links end. */
 	bool (*refused)(void *arg, uint64_t id, const char *why);
@@ -52,16 +51,16 @@ struct link_admit {
 struct link_config {
 	uint64_t self;
 	uint8_t disk_id[16];
-	bool joined;        /* not a founder; said in hello, as the next two */
-	uint64_t founders;  /* bits by id; two that differ do not talk.  0: not known */
-	uint32_t shards;    /* of the cluster; 0: not known */
+	bool joined;		 /* not a founder; said in hello, as the next two */
+	uint64_t founders;	 /* bits by id; two that differ do not talk.  0: not known */
+	uint32_t shards;	 /* of the cluster; 0: not known */
 	struct link_admit admit; /* of NULLs: all may come */
 	uint8_t cluster_id[16];
-	const char *cluster_name; /* part of the certificates' names */
-	const char *listen;       /* host:port; port 0: see link_port() */
+	const char *cluster_name;	      /* part of the certificates' names */
+	const char *listen;		      /* host:port; port 0: see link_port() */
 	const struct link_peer_config *peers; /* may include self */
 	unsigned n_peers;
-	const char *ca, *cert, *key; /* PEM files; all NULL: plain */
+	const char *ca, *cert, *key;	/* PEM files; all NULL: plain */
 	unsigned keepalive_ms, dead_ms; /* 0: the defaults above */
 };
 
@@ -71,7 +70,7 @@ struct link_stats {
 	bool refused_there;   /* it turned this node's disk away */
 	uint32_t shards;      /* as it said last; 0: not known */
 	uint64_t up_since_ms; /* of the loop's clock */
-	uint64_t ups;         /* times it came up; reconnects are ups - 1 */
+	uint64_t ups;	      /* times it came up; reconnects are ups - 1 */
 	uint64_t bytes_in, bytes_out, messages_in, messages_out;
 	uint64_t writes;      /* to the socket */
 	char last_error[160]; /* why it is not up, or broke last */
@@ -81,8 +80,8 @@ struct link_stats {
  * the configuration.  The message of an error names the file, the address or
  * the value that is wrong.  Callbacks of struct net come from the loop, never
  * from inside send(), flush() or these calls. */
-int link_open(struct net **out, void *loop, const struct link_config *cfg,
-	      struct rand *rand, struct err *e);
+int link_open(struct net **out, void *loop, const struct link_config *cfg, struct rand *rand,
+	      struct err *e);
 /* From now on no callback but closed(), once the loop let go of everything. */
 void link_close(struct net *n, void (*closed)(void *arg), void *arg);
 

@@ -23,9 +23,9 @@
 
 struct known_peer {
 	uint8_t disk_id[16];
-	bool seen;       /* disk_id and joined are of the disk that may come */
+	bool seen; /* disk_id and joined are of the disk that may come */
 	bool joined;
-	bool any;        /* approved: the next disk that joins takes its place */
+	bool any;	 /* approved: the next disk that joins takes its place */
 	uint64_t serial; /* of the last approval */
 };
 
@@ -33,8 +33,8 @@ struct known {
 	struct disk *disk;
 	uint64_t self, founders; /* bits; 0: this node joined and does not know */
 	uint8_t cluster_id[16];
-	uint64_t seq;            /* of the copies: the higher one is newer */
-	uint64_t refused_by;     /* a peer that turned this disk away; 0: none */
+	uint64_t seq;	     /* of the copies: the higher one is newer */
+	uint64_t refused_by; /* a peer that turned this disk away; 0: none */
 	struct known_peer peers[NET_NODE_MAX];
 };
 
@@ -43,16 +43,15 @@ struct known {
  * in one of node.meta version 1, whose program knew nobody.  ERR_DAMAGED: both copies
  * are bad or gone, and the disks of the others cannot be told from the ones they had;
  * nothing was changed. */
-int known_open(struct known *k, struct disk *disk, const struct nodemeta *m,
-	       struct err *e);
+int known_open(struct known *k, struct disk *disk, const struct nodemeta *m, struct err *e);
 
 /* May a peer come with this disk?  0: yes; known_admit() also writes it down.  ERR_PERM: another
  * one is known.  ERR_FAULTY: this node's own disk was refused.  Or the disk's error.
  * disk_id NULL: it says none (an older version), good for one that never said one. */
-int known_check(const struct known *k, uint64_t id, const uint8_t disk_id[16],
-		bool joined, struct err *e);
-int known_admit(struct known *k, uint64_t id, const uint8_t disk_id[16],
-		bool joined, struct err *e);
+int known_check(const struct known *k, uint64_t id, const uint8_t disk_id[16], bool joined,
+		struct err *e);
+int known_admit(struct known *k, uint64_t id, const uint8_t disk_id[16], bool joined,
+		struct err *e);
 /* A peer refused this node's disk: true where that ends all talk, durably. */
 bool known_refused(struct known *k, uint64_t by);
 
@@ -60,8 +59,8 @@ bool known_refused(struct known *k, uint64_t by);
  * with NULL the next one that does; only as one that joins, for nothing else makes up
  * for what was lost.  Approvals are numbered by who gives them, from 1 on: one that is
  * not above the last is an old one and changes nothing.  0, or the disk's error. */
-int known_approve(struct known *k, uint64_t id, const uint8_t disk_id[16],
-		  uint64_t serial, struct err *e);
+int known_approve(struct known *k, uint64_t id, const uint8_t disk_id[16], uint64_t serial,
+		  struct err *e);
 
 /* The cluster says which disk node `id` has: written down where this node has not met
  * it yet, so that it need not be believed at first sight.  0, or the disk's error. */

@@ -7,8 +7,8 @@
 
 #define FLAG_JOINED 1u
 
-static const char magic_hello[4] = "QPLK", magic_refusal[4] = "QPNO",
-		  magic_disk[4] = "QPND", magic_welcome[4] = "QPOK";
+static const char magic_hello[4] = "QPLK", magic_refusal[4] = "QPNO", magic_disk[4] = "QPND",
+		  magic_welcome[4] = "QPOK";
 
 void link_hello_put(struct buf *out, const struct link_hello *h)
 {
@@ -35,8 +35,7 @@ void link_refusal_put(struct buf *out, bool for_disk, const char *why)
 	size_t n = strnlen(why, LINK_REFUSAL_MAX);
 
 	buf_u32(out, (uint32_t)(sizeof magic_refusal + n));
-	buf_put(out, for_disk ? magic_disk : magic_refusal,
-		sizeof magic_refusal);
+	buf_put(out, for_disk ? magic_disk : magic_refusal, sizeof magic_refusal);
 	buf_put(out, why, n);
 }
 
@@ -58,9 +57,8 @@ unsigned link_refusal_version(const char *why)
 	const char *at = strstr(why, "the peer speaks version ");
 	unsigned ours, theirs;
 
-	if (!at || sscanf(at, "the peer speaks " WRONG_VERSION, &ours,
-			  &theirs) != 2 || theirs < LINK_VERSION_OLD ||
-	    theirs >= ours)
+	if (!at || sscanf(at, "the peer speaks " WRONG_VERSION, &ours, &theirs) != 2 ||
+	    theirs < LINK_VERSION_OLD || theirs >= ours)
 		return 0;
 	return theirs;
 }
@@ -81,8 +79,7 @@ static int get_refusal(struct cursor *c, struct err *e)
 	return err_set(e, ERR_PERM, "refused by the peer: %s", text);
 }
 
-int link_hello_get(struct link_hello *h, const uint8_t *p, size_t n,
-		   struct err *e)
+int link_hello_get(struct link_hello *h, const uint8_t *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
 	const uint8_t *magic = cursor_bytes(&c, 4), *id, *disk = NULL;
@@ -94,14 +91,14 @@ int link_hello_get(struct link_hello *h, const uint8_t *p, size_t n,
 	if (magic && (h->disk_refused || memcmp(magic, magic_refusal, 4) == 0))
 		return get_refusal(&c, e);
 	if (!magic || memcmp(magic, magic_hello, 4) != 0)
-		return err_set(e, ERR_PROTOCOL, "the first bytes are no hello "
+		return err_set(e, ERR_PROTOCOL,
+			       "the first bytes are no hello "
 			       "of a node");
 	h->version = cursor_u16(&c);
 	/* The rest of another version's hello may look different. */
-	if (!c.bad && (h->version < LINK_VERSION_OLD ||
-		       h->version > LINK_VERSION))
-		return err_set(e, ERR_VERSION, "the peer speaks " WRONG_VERSION,
-			       h->version, LINK_VERSION);
+	if (!c.bad && (h->version < LINK_VERSION_OLD || h->version > LINK_VERSION))
+		return err_set(e, ERR_VERSION, "the peer speaks " WRONG_VERSION, h->version,
+			       LINK_VERSION);
 	flags = cursor_u16(&c);
 	id = cursor_bytes(&c, sizeof h->cluster_id);
 	h->from = cursor_u64(&c);
@@ -123,8 +120,8 @@ int link_hello_get(struct link_hello *h, const uint8_t *p, size_t n,
 	return 0;
 }
 
-int link_frame_next(const uint8_t *p, size_t n, size_t max,
-		    const uint8_t **msg, size_t *len, size_t *used)
+int link_frame_next(const uint8_t *p, size_t n, size_t max, const uint8_t **msg, size_t *len,
+		    size_t *used)
 {
 	uint32_t l;
 

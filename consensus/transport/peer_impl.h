@@ -44,13 +44,12 @@ bool link_is_welcome(const uint8_t *p, size_t n);
 unsigned link_refusal_version(const char *why);
 /* ERR_PERM: a refusal, its (cleaned) text is the message; ERR_VERSION: only
  * h->version is set; ERR_PROTOCOL. */
-int link_hello_get(struct link_hello *h, const uint8_t *p, size_t n,
-		   struct err *e);
+int link_hello_get(struct link_hello *h, const uint8_t *p, size_t n, struct err *e);
 
 /* The next frame of n bytes: its message, borrowed, and how many bytes it took.
  * ERR_AGAIN: not all here yet; ERR_TOO_LARGE: longer than max. */
-int link_frame_next(const uint8_t *p, size_t n, size_t max,
-		    const uint8_t **msg, size_t *len, size_t *used);
+int link_frame_next(const uint8_t *p, size_t n, size_t max, const uint8_t **msg, size_t *len,
+		    size_t *used);
 
 /* What waits to be sent to a peer: framed messages, in pieces that lie where
  * they lie.  One batch fills while the other drains. */
@@ -72,8 +71,8 @@ struct link_queue {
 };
 
 /* ERR_TOO_LARGE, ERR_FULL */
-int link_queue_put(struct link_queue *q, const void *head, size_t len,
-		   struct entry *const *entries, unsigned n_entries);
+int link_queue_put(struct link_queue *q, const void *head, size_t len, struct entry *const *entries,
+		   unsigned n_entries);
 /* A sign of life. */
 void link_queue_put_empty(struct link_queue *q);
 /* The next bytes to send, borrowed until taken; false: none. */

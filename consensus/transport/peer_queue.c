@@ -35,8 +35,8 @@ static void batch_clear(struct link_batch *b)
 		buf_release(&b->bytes);
 }
 
-int link_queue_put(struct link_queue *q, const void *head, size_t len,
-		   struct entry *const *entries, unsigned n_entries)
+int link_queue_put(struct link_queue *q, const void *head, size_t len, struct entry *const *entries,
+		   unsigned n_entries)
 {
 	struct link_batch *b = &q->fill;
 	size_t max = NET_QUEUE_MAX - (n_entries ? NET_QUEUE_RESERVE : 0);
@@ -82,8 +82,7 @@ bool link_queue_peek(struct link_queue *q, const uint8_t **p, size_t *n)
 		*b = full;
 	}
 	piece = &b->pieces[b->at];
-	*p = (piece->entry ? entry_payload(piece->entry) :
-			     b->bytes.data + b->at_byte) + b->at_off;
+	*p = (piece->entry ? entry_payload(piece->entry) : b->bytes.data + b->at_byte) + b->at_off;
 	*n = piece->len - b->at_off;
 	return true;
 }

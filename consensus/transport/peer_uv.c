@@ -87,22 +87,20 @@ void link_conn_close(struct link_conn *c)
 		link_peer_gone(p);
 }
 
-static void log_failure(const struct link_conn *c, const struct link_peer *p,
-			const struct err *e, bool again)
+static void log_failure(const struct link_conn *c, const struct link_peer *p, const struct err *e,
+			bool again)
 {
 	if (c->disk == REFUSED_HERE)
 		log_event(again ? LOG_DEBUG : LOG_WARN, "peer_disk_refused",
-			  "peer=%" PRIu64 " addr=%s why=%s", p->id, c->from,
-			  log_quote(e->msg));
+			  "peer=%" PRIu64 " addr=%s why=%s", p->id, c->from, log_quote(e->msg));
 	else if (c->disk == REFUSED_THERE)
 		log_event(again ? LOG_DEBUG : LOG_ERROR, "disk_refused",
-			  "peer=%" PRIu64 " addr=%s why=%s", p->id, c->from,
-			  log_quote(e->msg));
+			  "peer=%" PRIu64 " addr=%s why=%s", p->id, c->from, log_quote(e->msg));
 	else
 		log_event(again ? LOG_DEBUG : LOG_WARN,
 			  c->state == UP ? "link_down" : "link_failed",
-			  "peer=%" PRIu64 " addr=%s err=%s why=%s", p->id,
-			  c->from, err_name(e->code), log_quote(e->msg));
+			  "peer=%" PRIu64 " addr=%s err=%s why=%s", p->id, c->from,
+			  err_name(e->code), log_quote(e->msg));
 }
 
 /* Close and say why.  The same trouble of a peer is a warning once, then only
@@ -121,15 +119,13 @@ void link_conn_fail(struct link_conn *c, const struct err *e)
 		l->refusals++;
 		if (l->refusals == 1 || now - l->refusal_log_ms >= 1000) {
 			log_event(LOG_WARN, "link_refused",
-				  "from=%s refused=%" PRIu64 " err=%s why=%s",
-				  c->from, l->refusals, err_name(e->code),
-				  log_quote(e->msg));
+				  "from=%s refused=%" PRIu64 " err=%s why=%s", c->from, l->refusals,
+				  err_name(e->code), log_quote(e->msg));
 			l->refusal_log_ms = now;
 		}
 	} else {
-		bool again = c->state < UP &&
-			     strncmp(p->stats.last_error, e->msg,
-				     sizeof p->stats.last_error - 1) == 0;
+		bool again = c->state < UP && strncmp(p->stats.last_error, e->msg,
+						      sizeof p->stats.last_error - 1) == 0;
 
 		log_failure(c, p, e, again);
 		p->stats.refused_here = c->disk == REFUSED_HERE;
@@ -137,8 +133,7 @@ void link_conn_fail(struct link_conn *c, const struct err *e)
 		if (c->disk == REFUSED_THERE || c->state >= HELLO)
 			p->stats.refused_there = c->disk == REFUSED_THERE;
 		if (!p->stats.refused_there || c->disk == REFUSED_THERE)
-			snprintf(p->stats.last_error,
-				 sizeof p->stats.last_error, "%.159s", e->msg);
+			snprintf(p->stats.last_error, sizeof p->stats.last_error, "%.159s", e->msg);
 	}
 	link_conn_close(c);
 }
@@ -166,8 +161,7 @@ static int gather(struct link_conn *c, struct err *e)
 	const uint8_t *p;
 	int rv = 0;
 
-	while (!rv && c->out.len - start < BURST &&
-	       link_queue_peek(q, &p, &n)) {
+	while (!rv && c->out.len - start < BURST && link_queue_peek(q, &p, &n)) {
 		if (!c->tls) {
 			k = n < BURST ? n : BURST;
 			buf_put(&c->out, p, k);
@@ -180,8 +174,7 @@ static int gather(struct link_conn *c, struct err *e)
 			memcpy(stage + staged, p, k);
 			staged += k;
 			if (staged == TLS_RECORD_MAX) {
-				rv = tls_write(c->tls, stage, staged, &c->out,
-					       e);
+				rv = tls_write(c->tls, stage, staged, &c->out, e);
 				staged = 0;
 			}
 		}
@@ -223,8 +216,7 @@ static void conn_write_rest(struct link_conn *c)
 	buf_clear(&taken);
 	c->out = taken;
 	c->out_at = 0;
-	b = uv_buf_init((char *)c->fly.data + c->fly_at,
-			(unsigned)(c->fly.len - c->fly_at));
+	b = uv_buf_init((char *)c->fly.data + c->fly_at, (unsigned)(c->fly.len - c->fly_at));
 	c->wreq.data = c;
 	rv = uv_write(&c->wreq, (uv_stream_t *)&c->tcp, &b, 1, on_written);
 	if (rv < 0) {
@@ -289,8 +281,10 @@ static int check_name(const struct link_conn *c, uint64_t id, struct err *e)
 		return 0;
 	link_node_name(c->net, id, expected);
 	if (strcmp(c->name, expected) != 0)
-		return err_set(e, ERR_TLS, "the peer's certificate is for %s, "
-			       "not for %s", c->name, expected);
+		return err_set(e, ERR_TLS,
+			       "the peer's certificate is for %s, "
+			       "not for %s",
+			       c->name, expected);
 	return 0;
 }
 
@@ -341,8 +335,8 @@ static void say_no(struct link_conn *c, const struct err *why)
 	struct buf frame = BUF_INIT;
 	struct err drop;
 
-	link_refusal_put(&frame, c->disk == REFUSED_HERE &&
-				 c->version > LINK_VERSION_OLD, why->msg);
+	link_refusal_put(&frame, c->disk == REFUSED_HERE && c->version > LINK_VERSION_OLD,
+			 why->msg);
 	if (put_frame(c, &frame, &drop) == 0)
 		link_conn_flush(c);
 	buf_release(&frame);
@@ -379,49 +373,56 @@ static void conn_up(struct link_conn *c, struct link_peer *p, uint64_t boot)
 	p->stats.last_error[0] = 0;
 	l->refusals = 0;
 	metric_add(M_LINK_UPS, 1);
-	log_event(LOG_INFO, "link_up", "peer=%" PRIu64 " addr=%s tls=%s", p->id,
-		  c->from, c->tls ? "yes" : "no");
+	log_event(LOG_INFO, "link_up", "peer=%" PRIu64 " addr=%s tls=%s", p->id, c->from,
+		  c->tls ? "yes" : "no");
 	if (l->net.on_up)
 		l->net.on_up(l->net.arg, p->id);
 }
 
-static int check_hello(struct link_conn *c, const struct link_hello *h,
-		       struct link_peer **peer, struct err *e)
+static int check_hello(struct link_conn *c, const struct link_hello *h, struct link_peer **peer,
+		       struct err *e)
 {
 	struct link_net *l = c->net;
 	struct link_peer *p = link_peer_of(l, h->from);
 
 	if (memcmp(h->cluster_id, l->cluster_id, sizeof h->cluster_id) != 0)
-		return err_set(e, ERR_PERM, "node %" PRIu64 " belongs to "
-			       "another cluster, this is %s", h->from,
-			       l->cluster);
+		return err_set(e, ERR_PERM,
+			       "node %" PRIu64 " belongs to "
+			       "another cluster, this is %s",
+			       h->from, l->cluster);
 	if (h->to != l->self)
-		return err_set(e, ERR_PERM, "node %" PRIu64 " wants node %"
-			       PRIu64 ", this is node %" PRIu64, h->from,
-			       h->to, l->self);
+		return err_set(e, ERR_PERM,
+			       "node %" PRIu64 " wants node %" PRIu64 ", this is node %" PRIu64,
+			       h->from, h->to, l->self);
 	if (!p)
-		return err_set(e, ERR_PERM, "node %" PRIu64 " is not one of "
-			       "the peers of node %" PRIu64, h->from, l->self);
+		return err_set(e, ERR_PERM,
+			       "node %" PRIu64 " is not one of "
+			       "the peers of node %" PRIu64,
+			       h->from, l->self);
 	if (c->dialed && p != c->peer)
-		return err_set(e, ERR_PERM, "node %" PRIu64 " answers at the "
-			       "address of node %" PRIu64, h->from,
-			       c->peer->id);
+		return err_set(e, ERR_PERM,
+			       "node %" PRIu64 " answers at the "
+			       "address of node %" PRIu64,
+			       h->from, c->peer->id);
 	if (!c->dialed && h->from > l->self)
-		return err_set(e, ERR_PERM, "node %" PRIu64 " dialled, but the "
-			       "lower id dials", h->from);
+		return err_set(e, ERR_PERM,
+			       "node %" PRIu64 " dialled, but the "
+			       "lower id dials",
+			       h->from);
 	if (h->founders && l->founders && h->founders != l->founders)
-		return err_set(e, ERR_PERM, "node %" PRIu64 " says that nodes "
+		return err_set(e, ERR_PERM,
+			       "node %" PRIu64 " says that nodes "
 			       "%" PRIx64 " (bits) made the cluster, here it "
 			       "is %" PRIx64 ": [peers] of one of them was "
-			       "wrong at its first start", h->from, h->founders,
-			       l->founders);
+			       "wrong at its first start",
+			       h->from, h->founders, l->founders);
 	*peer = p;
 	return check_name(c, h->from, e);
 }
 
 /* The last question, for the answer may be remembered for ever. */
-static int admit(struct link_conn *c, const struct link_hello *h,
-		 struct link_peer *p, struct err *e)
+static int admit(struct link_conn *c, const struct link_hello *h, struct link_peer *p,
+		 struct err *e)
 {
 	const struct link_admit *a = &c->net->admit;
 	bool old = h->version == LINK_VERSION_OLD;
@@ -441,8 +442,7 @@ static int admit(struct link_conn *c, const struct link_hello *h,
 }
 
 /* A peer said no.  For the disk: perhaps nobody may hear this node any more. */
-static void on_refusal(struct link_conn *c, const struct link_hello *h,
-		       struct err *e)
+static void on_refusal(struct link_conn *c, const struct link_hello *h, struct err *e)
 {
 	struct link_net *l = c->net;
 	struct link_peer *p = c->peer ? c->peer : c->from_peer;
@@ -454,11 +454,9 @@ static void on_refusal(struct link_conn *c, const struct link_hello *h,
 	if (h->disk_refused)
 		c->disk = REFUSED_THERE;
 	link_conn_fail(c, e);
-	if (!h->disk_refused || !l->admit.refused ||
-	    !l->admit.refused(l->admit.arg, id, why.msg))
+	if (!h->disk_refused || !l->admit.refused || !l->admit.refused(l->admit.arg, id, why.msg))
 		return;
-	err_set(&why, ERR_PERM, "this node's disk was refused by node %" PRIu64,
-		id);
+	err_set(&why, ERR_PERM, "this node's disk was refused by node %" PRIu64, id);
 	LIST_FOREACH(it, &l->conns) {
 		struct link_conn *other = container_of(it, struct link_conn, link);
 
@@ -483,8 +481,7 @@ static void on_hello(struct link_conn *c, const uint8_t *msg, size_t n)
 	if (!rv)
 		rv = admit(c, &h, p, &e);
 	if (!c->dialed)
-		c->version = h.version == LINK_VERSION_OLD ? h.version :
-							     LINK_VERSION;
+		c->version = h.version == LINK_VERSION_OLD ? h.version : LINK_VERSION;
 	/* Nobody may hear this node; what the dialer thinks of it is still of
 	 * interest, and said in answer to its hello. */
 	if (rv == ERR_FAULTY && !c->dialed && c->version > LINK_VERSION_OLD) {
@@ -540,8 +537,7 @@ static void on_alloc(uv_handle_t *h, size_t hint, uv_buf_t *b)
 	if (c->tls)
 		*b = uv_buf_init((char *)c->net->in, LINK_READ_BYTES);
 	else
-		*b = uv_buf_init((char *)buf_reserve(&c->plain, LINK_READ_BYTES),
-				 LINK_READ_BYTES);
+		*b = uv_buf_init((char *)buf_reserve(&c->plain, LINK_READ_BYTES), LINK_READ_BYTES);
 }
 
 /* Hand out the whole frames in c->plain.  Any callback may close anything. */
@@ -556,13 +552,14 @@ static void deliver(struct link_conn *c)
 	while (c->state == HELLO || c->state == ADMIT || c->state == UP) {
 		size_t max = c->state == UP ? NET_MESSAGE_MAX : LINK_HELLO_MAX;
 
-		rv = link_frame_next(c->plain.data + at, c->plain.len - at, max,
-				     &msg, &len, &used);
+		rv = link_frame_next(c->plain.data + at, c->plain.len - at, max, &msg, &len, &used);
 		if (rv == ERR_AGAIN)
 			break;
 		if (rv) {
-			err_set(&e, rv, "a frame of %u bytes, at most %zu are "
-				"allowed", get_u32(c->plain.data + at), max);
+			err_set(&e, rv,
+				"a frame of %u bytes, at most %zu are "
+				"allowed",
+				get_u32(c->plain.data + at), max);
 			link_conn_fail(c, &e);
 			return;
 		}
@@ -577,8 +574,7 @@ static void deliver(struct link_conn *c)
 			metric_add(M_LINK_MESSAGES_IN, 1);
 			metric_add(M_LINK_BYTES_IN, len);
 			if (l->net.on_message)
-				l->net.on_message(l->net.arg, c->peer->id, msg,
-						  len);
+				l->net.on_message(l->net.arg, c->peer->id, msg, len);
 		}
 	}
 	if (c->state == CLOSED)
@@ -613,15 +609,13 @@ static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 		return;
 	if (n < 0) {
 		err_set(&e, ERR_CLOSED, "%s",
-			n == UV_EOF ? "closed by the peer" :
-				      uv_strerror((int)n));
+			n == UV_EOF ? "closed by the peer" : uv_strerror((int)n));
 		link_conn_fail(c, &e);
 		return;
 	}
 	c->rx_ms = uv_now(c->net->loop);
 	if (c->tls)
-		rv = tls_feed(c->tls, b->base, (size_t)n, &c->plain, &c->out,
-			      &e);
+		rv = tls_feed(c->tls, b->base, (size_t)n, &c->plain, &c->out, &e);
 	else
 		c->plain.len += (size_t)n;
 	if (!rv && c->state == SHAKE && tls_is_up(c->tls))
@@ -668,8 +662,7 @@ void link_conn_start(struct link_conn *c)
 	}
 	if (l->server) {
 		c->state = SHAKE;
-		rv = tls_new(&c->tls, c->dialed ? l->client : l->server, NULL,
-			     &e);
+		rv = tls_new(&c->tls, c->dialed ? l->client : l->server, NULL, &e);
 		if (!rv && c->dialed)
 			rv = tls_start(c->tls, &c->out, &e);
 	} else {
@@ -678,8 +671,7 @@ void link_conn_start(struct link_conn *c)
 			rv = say_hello(c, c->peer->id, &e);
 	}
 	if (!rv) {
-		int s = uv_read_start((uv_stream_t *)&c->tcp, on_alloc,
-				      on_read);
+		int s = uv_read_start((uv_stream_t *)&c->tcp, on_alloc, on_read);
 		if (s < 0)
 			rv = err_set(&e, ERR_IO, "read: %s", uv_strerror(s));
 	}
@@ -689,4 +681,3 @@ void link_conn_start(struct link_conn *c)
 	}
 	link_conn_flush(c);
 }
-

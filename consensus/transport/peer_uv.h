@@ -21,7 +21,7 @@ struct link_conn {
 	/* Of an accepted one: who it says it is, and the certificate agrees. */
 	struct link_peer *from_peer;
 	enum { REFUSED_NOT, REFUSED_HERE, REFUSED_THERE } disk; /* was turned away */
-	unsigned version; /* of its hello */
+	unsigned version;					/* of its hello */
 	uint64_t boot;
 	enum state state;
 	bool dialed, writing, tcp_open, resolving, broken;
@@ -29,19 +29,19 @@ struct link_conn {
 	uv_getaddrinfo_t gai;
 	uv_connect_t creq;
 	uv_write_t wreq;
-	struct tls *tls; /* NULL: plain */
+	struct tls *tls;	 /* NULL: plain */
 	char name[TLS_NAME_MAX]; /* of the peer's certificate */
-	char from[64]; /* address, for the log */
-	struct buf plain; /* read, not yet handed out */
-	struct buf out;   /* to be written; TLS may add to it at any time */
-	struct buf fly;   /* with libuv while `writing` */
-	size_t out_at, fly_at; /* of them written */
+	char from[64];		 /* address, for the log */
+	struct buf plain;	 /* read, not yet handed out */
+	struct buf out;		 /* to be written; TLS may add to it at any time */
+	struct buf fly;		 /* with libuv while `writing` */
+	size_t out_at, fly_at;	 /* of them written */
 	uint64_t deadline_ms, rx_ms, tx_ms;
 	struct err why; /* of `broken`, or in ADMIT of a refusal to come */
 };
 
 struct link_peer {
-	uint64_t id; /* 0: none */
+	uint64_t id;  /* 0: none */
 	bool dropped; /* goes when its connections are closed */
 	struct addr addr;
 	struct link_conn *conn; /* UP */
@@ -87,8 +87,7 @@ void link_peer_gone(struct link_peer *p);
 /* NULL: none, or dropped. */
 struct link_peer *link_peer_of(struct link_net *l, uint64_t id);
 /* node-N.CLUSTER.quipu */
-void link_node_name(const struct link_net *l, uint64_t id,
-		    char out[TLS_NAME_MAX]);
+void link_node_name(const struct link_net *l, uint64_t id, char out[TLS_NAME_MAX]);
 
 /* peer_uv.c */
 struct link_conn *link_conn_new(struct link_net *l, bool dialed);

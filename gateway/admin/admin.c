@@ -78,8 +78,7 @@ static void on_written(uv_write_t *req, int status)
 static void answers_write(struct admin_conn *c)
 {
 	while (!list_empty(&c->reqs)) {
-		struct admin_req *r = container_of(c->reqs.next,
-						   struct admin_req, link);
+		struct admin_req *r = container_of(c->reqs.next, struct admin_req, link);
 		struct write *w;
 		uv_buf_t b;
 
@@ -92,8 +91,7 @@ static void answers_write(struct admin_conn *c)
 		r->out = NULL;
 		req_free(r);
 		c->n_writes++;
-		if (uv_write(&w->req, (uv_stream_t *)&c->pipe, &b, 1,
-			     on_written)) {
+		if (uv_write(&w->req, (uv_stream_t *)&c->pipe, &b, 1, on_written)) {
 			c->n_writes--;
 			free(w->bytes);
 			free(w);
@@ -141,17 +139,15 @@ void admin_fail(struct admin_req *r, const char *error, const char *fmt, ...)
 	va_end(ap);
 	o = json_pack("{s:b,s:s,s:s}", "ok", 0, "error", error, "detail", text);
 	if (!o) /* the text was cut inside a character, or never was UTF-8 */
-		o = json_pack("{s:b,s:s,s:s}", "ok", 0, "error", error,
-			      "detail", "not to be shown");
+		o = json_pack("{s:b,s:s,s:s}", "ok", 0, "error", error, "detail",
+			      "not to be shown");
 	answer(r, o);
 }
 
-void admin_fail_later(struct admin_req *r, const char *error, unsigned retry_ms,
-		      const char *detail)
+void admin_fail_later(struct admin_req *r, const char *error, unsigned retry_ms, const char *detail)
 {
 	answer(r, json_pack("{s:b,s:s,s:o,s:I}", "ok", 0, "error", error, "detail",
-			    json_sprintf("%s; try again in %u s", detail,
-					 retry_ms / 1000),
+			    json_sprintf("%s; try again in %u s", detail, retry_ms / 1000),
 			    "retry_ms", (json_int_t)retry_ms));
 }
 
@@ -194,13 +190,12 @@ static void lines(struct admin_conn *c)
 
 	while (!c->closing && !c->ended && !is_full(c)) {
 		const char *p = (const char *)c->in.data + at;
-		const char *nl = c->in.len > at ?
-					 memchr(p, '\n', c->in.len - at) : NULL;
+		const char *nl = c->in.len > at ? memchr(p, '\n', c->in.len - at) : NULL;
 
 		if ((nl ? (size_t)(nl - p) : c->in.len - at) > ADMIN_LINE_MAX) {
 			c->ended = true;
-			admin_fail(req_new(c), "bad-request",
-				   "a line is at most %d bytes", ADMIN_LINE_MAX);
+			admin_fail(req_new(c), "bad-request", "a line is at most %d bytes",
+				   ADMIN_LINE_MAX);
 			break;
 		}
 		if (!nl)
@@ -295,8 +290,7 @@ static void on_connection(uv_stream_t *s, int status)
 	c->pipe.data = c;
 	list_append(&a->conns, &c->link);
 	a->n_conns++;
-	if (uv_accept(s, (uv_stream_t *)&c->pipe) ||
-	    a->n_conns > ADMIN_CONNS_MAX) {
+	if (uv_accept(s, (uv_stream_t *)&c->pipe) || a->n_conns > ADMIN_CONNS_MAX) {
 		conn_close_admin(c);
 		return;
 	}
@@ -307,8 +301,7 @@ static void on_connection(uv_stream_t *s, int status)
 
 /* A socket's address holds 107 bytes, a data folder's path may hold more: the way
  * through an open folder is always short. */
-static int address(struct sockaddr_un *sa, const char *path, int *dir,
-		   struct err *e)
+static int address(struct sockaddr_un *sa, const char *path, int *dir, struct err *e)
 {
 	const char *slash = strrchr(path, '/');
 	char *folder;
@@ -326,8 +319,7 @@ static int address(struct sockaddr_un *sa, const char *path, int *dir,
 	free(folder);
 	if (*dir < 0)
 		return err_errno(e, errno, "admin socket %s", path);
-	snprintf(sa->sun_path, sizeof sa->sun_path, "/proc/self/fd/%d/%.60s",
-		 *dir, slash + 1);
+	snprintf(sa->sun_path, sizeof sa->sun_path, "/proc/self/fd/%d/%.60s", *dir, slash + 1);
 	return 0;
 }
 
@@ -342,22 +334,20 @@ static int bind_socket(int fd, const char *path, struct err *e)
 		return rv;
 	if (lstat(path, &st) == 0 && S_ISSOCK(st.st_mode)) {
 		int probe = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-		bool served = probe >= 0 &&
-			      connect(probe, (struct sockaddr *)&sa,
-				      sizeof sa) == 0;
+		bool served = probe >= 0 && connect(probe, (struct sockaddr *)&sa, sizeof sa) == 0;
 
 		if (probe >= 0)
 			close(probe);
 		if (served)
 			rv = err_set(e, ERR_EXISTS,
 				     "admin socket %s: another process "
-				     "serves it", path);
+				     "serves it",
+				     path);
 		else
 			unlink(path);
 	}
 	mask = umask(0177);
-	if (!rv && (bind(fd, (struct sockaddr *)&sa, sizeof sa) ||
-		    listen(fd, ADMIN_CONNS_MAX)))
+	if (!rv && (bind(fd, (struct sockaddr *)&sa, sizeof sa) || listen(fd, ADMIN_CONNS_MAX)))
 		rv = err_errno(e, errno, "admin socket %s", path);
 	umask(mask);
 	if (dir >= 0)
@@ -365,8 +355,7 @@ static int bind_socket(int fd, const char *path, struct err *e)
 	return rv;
 }
 
-int admin_open(struct admin **out, struct gateway *g, const char *path,
-	       struct err *e)
+int admin_open(struct admin **out, struct gateway *g, const char *path, struct err *e)
 {
 	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 	struct admin *a;
@@ -386,8 +375,7 @@ int admin_open(struct admin **out, struct gateway *g, const char *path,
 	AZ(uv_pipe_init(g->loop, &a->listener, 0));
 	a->listener.data = a;
 	AZ(uv_pipe_open(&a->listener, fd));
-	AZ(uv_listen((uv_stream_t *)&a->listener, ADMIN_CONNS_MAX,
-		     on_connection));
+	AZ(uv_listen((uv_stream_t *)&a->listener, ADMIN_CONNS_MAX, on_connection));
 	*out = a;
 	return 0;
 }
@@ -405,8 +393,7 @@ void admin_close(struct admin *a)
 	if (!a)
 		return;
 	while (!list_empty(&a->conns))
-		conn_close_admin(container_of(a->conns.next, struct admin_conn,
-					      link));
+		conn_close_admin(container_of(a->conns.next, struct admin_conn, link));
 	unlink(a->path);
 	uv_close((uv_handle_t *)&a->listener, on_listener_closed);
 }

@@ -116,15 +116,15 @@
 
 #define ADMIN_LINE_MAX 4096
 #define ADMIN_CONNS_MAX 16
-#define ADMIN_PIPELINE_MAX 64 /* requests of a connection whose answers are not
+#define ADMIN_PIPELINE_MAX \
+	64 /* requests of a connection whose answers are not
 				 yet written */
 
 struct gateway;
 struct admin;
 
 /* Listen on `path`, replacing a socket that nobody serves. */
-int admin_open(struct admin **out, struct gateway *g, const char *path,
-	       struct err *e);
+int admin_open(struct admin **out, struct gateway *g, const char *path, struct err *e);
 void admin_close(struct admin *a);
 
 #endif

@@ -12,17 +12,17 @@ struct admin_conn;
 /* One request, until its answer has been written; answers leave in the order of
  * the requests. */
 struct admin_req {
-	struct list link;        /* admin_conn->reqs */
+	struct list link; /* admin_conn->reqs */
 	struct admin_conn *conn;
 	struct gateway *g;
-	json_t *in;              /* the request, an object */
-	char *out;               /* the answer's line, allocated; NULL: not yet */
+	json_t *in; /* the request, an object */
+	char *out;  /* the answer's line, allocated; NULL: not yet */
 	size_t out_len;
 	struct route_call *call; /* what it waits for */
 	uint64_t account;
 	uint32_t device;
-	bool chosen;             /* we drew the account's id */
-	void *aside;             /* of a verb that waits for the node: gone with the */
+	bool chosen;			   /* we drew the account's id */
+	void *aside;			   /* of a verb that waits for the node: gone with the */
 	void (*drop)(struct admin_req *r); /* request by this */
 };
 
@@ -107,8 +107,7 @@ void admin_shard_move(struct admin_req *r);
 void admin_leaders_balance(struct admin_req *r);
 
 /* A number of the request; false: answered. */
-bool admin_want_num(struct admin_req *r, const char *name, uint64_t min,
-		    uint64_t max, uint64_t *n);
+bool admin_want_num(struct admin_req *r, const char *name, uint64_t min, uint64_t max, uint64_t *n);
 /* commands.c, for verbs elsewhere.  "account" into r->account; false: answered. */
 bool admin_want_account(struct admin_req *r);
 /* A call for that account's shard; NULL: answered. */

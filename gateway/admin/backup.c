@@ -46,8 +46,7 @@ void admin_backup(struct admin_req *r)
 	put(o, "level", fi.level);
 	put(o, "epoch", fi.epoch);
 	for (i = 0; i < ni.n_members; i++)
-		json_array_append_new(nodes,
-				      json_integer((json_int_t)ni.members[i]));
+		json_array_append_new(nodes, json_integer((json_int_t)ni.members[i]));
 	json_object_set_new(o, "nodes", nodes);
 	admin_ok(r, o);
 }
@@ -61,8 +60,8 @@ static void marked(struct route_call *c, int err, const struct result *res)
 	if (res->status)
 		admin_refused(r, res->status);
 	else
-		admin_ok(r, json_pack("{s:I,s:I}", "index", (json_int_t)res->n,
-				      "clock", (json_int_t)res->lamport));
+		admin_ok(r, json_pack("{s:I,s:I}", "index", (json_int_t)res->n, "clock",
+				      (json_int_t)res->lamport));
 }
 
 void admin_backup_mark(struct admin_req *r)
@@ -76,7 +75,8 @@ void admin_backup_mark(struct admin_req *r)
 	if (!want_shard(r, &shard))
 		return;
 	if (fi.level < 2) {
-		admin_fail(r, "feature-level", "a backup needs feature level 2: "
+		admin_fail(r, "feature-level",
+			   "a backup needs feature level 2: "
 			   "quipuctl feature status");
 		return;
 	}
@@ -108,22 +108,21 @@ void admin_backup_shard(struct admin_req *r)
 		admin_fail(r, "bad-request", "\"index\" must be what backup-mark said");
 		return;
 	}
-	rv = node_backup(r->g->node, shard, (uint64_t)json_integer_value(v), &bi,
-			 &e);
+	rv = node_backup(r->g->node, shard, (uint64_t)json_integer_value(v), &bi, &e);
 	if (rv == ERR_AGAIN) {
 		admin_ok(r, json_pack("{s:b}", "ready", 0));
 		return;
 	}
 	if (rv) {
-		admin_fail(r, rv == ERR_NOT_FOUND     ? "not-found"
-			      : rv == ERR_UNAVAILABLE ? "unavailable"
-						      : "refused",
+		admin_fail(r,
+			   rv == ERR_NOT_FOUND	 ? "not-found" :
+			   rv == ERR_UNAVAILABLE ? "unavailable" :
+						   "refused",
 			   "%s", e.msg);
 		return;
 	}
 	base64url_put(&text, bi.bytes, bi.len);
-	o = json_pack("{s:b,s:s#}", "ready", 1, "manifest", (char *)text.data,
-		      (int)text.len);
+	o = json_pack("{s:b,s:s#}", "ready", 1, "manifest", (char *)text.data, (int)text.len);
 	put(o, "incarnation", bi.incarnation);
 	buf_release(&text);
 	admin_ok(r, o);

@@ -7,15 +7,14 @@ json_t *admin_clock_status(struct node *node)
 	struct node_time_info t;
 
 	node_time_info(node, &t);
-	return json_pack("{s:I,s:I,s:I,s:I,s:s,s:b,s:s}",
-			 "system_ms", (json_int_t)t.system_ms,
-			 "cluster_ms", (json_int_t)t.cluster_ms,
-			 "expiry_ms", (json_int_t)t.expiry_ms,
-			 "skew_ms", (json_int_t)t.skew_ms,
-			 "source", t.has_majority ? "majority" :
-				   t.has_peers ? "no-majority" : "single-node",
-			 "suspended", t.suspension != NULL,
-			 "reason", t.suspension ? t.suspension : "");
+	return json_pack("{s:I,s:I,s:I,s:I,s:s,s:b,s:s}", "system_ms", (json_int_t)t.system_ms,
+			 "cluster_ms", (json_int_t)t.cluster_ms, "expiry_ms",
+			 (json_int_t)t.expiry_ms, "skew_ms", (json_int_t)t.skew_ms, "source",
+			 t.has_majority ? "majority" :
+			 t.has_peers	? "no-majority" :
+					  "single-node",
+			 "suspended", t.suspension != NULL, "reason",
+			 t.suspension ? t.suspension : "");
 }
 
 void admin_clock(struct admin_req *r)

@@ -48,19 +48,16 @@ static bool want_id(struct admin_req *r, const char *name, uint64_t *id)
 	return false;
 }
 
-static bool want_num(struct admin_req *r, const char *name, uint64_t min,
-		     uint64_t max, uint64_t *n)
+static bool want_num(struct admin_req *r, const char *name, uint64_t min, uint64_t max, uint64_t *n)
 {
 	const json_t *v = json_object_get(r->in, name);
 	json_int_t i = json_integer_value(v);
 
-	if (json_is_integer(v) && i >= 0 && (uint64_t)i >= min &&
-	    (uint64_t)i <= max) {
+	if (json_is_integer(v) && i >= 0 && (uint64_t)i >= min && (uint64_t)i <= max) {
 		*n = (uint64_t)i;
 		return true;
 	}
-	admin_fail(r, "bad-request",
-		   "\"%s\" must be a number from %" PRIu64 " to %" PRIu64, name,
+	admin_fail(r, "bad-request", "\"%s\" must be a number from %" PRIu64 " to %" PRIu64, name,
 		   min, max);
 	return false;
 }
@@ -104,16 +101,15 @@ static void recovered(const struct gateway *g, json_t *o)
 		return;
 	for (id = 1; id < NET_NODE_MAX; id++)
 		if (rec->dead >> id & 1)
-			snprintf(dead + strlen(dead), sizeof dead - strlen(dead),
-				 "%s%u", *dead ? "," : "", id);
+			snprintf(dead + strlen(dead), sizeof dead - strlen(dead), "%s%u",
+				 *dead ? "," : "", id);
 	it = json_object();
 	set_num(it, "epoch", rec->epoch);
 	json_object_set_new(it, "dead", json_string(dead));
 	set_num(it, "shards", recovered_count(rec->takes));
 	set_num(it, "yielded", recovered_count(rec->yields));
 	set_num(it, "time_ms", rec->time_ms);
-	json_object_set_new(it, "noted",
-			    json_boolean(rec->phase == RECOVERED_NOTED));
+	json_object_set_new(it, "noted", json_boolean(rec->phase == RECOVERED_NOTED));
 	json_object_set_new(o, "recovered", it);
 }
 
@@ -122,8 +118,7 @@ static void recovered_noted(struct admin_req *r)
 	struct err e = { 0 };
 
 	if (node_recovered_noted(r->g->node, &e))
-		admin_fail(r, e.code == ERR_NOT_FOUND ? "not-found" : "unavailable",
-			   "%s", e.msg);
+		admin_fail(r, e.code == ERR_NOT_FOUND ? "not-found" : "unavailable", "%s", e.msg);
 	else
 		admin_ok(r, NULL);
 }
@@ -188,11 +183,9 @@ static void nodes(struct admin_req *r)
 		json_t *o = json_object();
 
 		set_num(o, "id", ni.members[i]);
-		json_object_set_new(o, "self",
-				    json_boolean(ni.members[i] == ni.id));
+		json_object_set_new(o, "self", json_boolean(ni.members[i] == ni.id));
 		json_object_set_new(o, "up", json_boolean(ni.member_up[i]));
-		json_object_set_new(o, "disk",
-				    json_string(level_name(ni.member_level[i])));
+		json_object_set_new(o, "disk", json_string(level_name(ni.member_level[i])));
 		json_array_append_new(list, o);
 	}
 	admin_ok(r, json_pack("{s:o}", "nodes", list));
@@ -220,8 +213,7 @@ static json_t *shard_json(struct node *n, uint32_t shard)
 	node_shard_info(n, shard, &si);
 	set_num(o, "shard", shard);
 	json_object_set_new(o, "role",
-			    json_string(si.present ? role_name(si.raft.role)
-						   : "absent"));
+			    json_string(si.present ? role_name(si.raft.role) : "absent"));
 	set_num(o, "term", si.raft.term);
 	set_num(o, "leader", si.raft.leader);
 	set_num(o, "commit", si.raft.commit_index);
@@ -258,8 +250,7 @@ static void shards(struct admin_req *r)
 		if (!want_num(r, "shard", 0, n - 1, &one))
 			return;
 		list = json_array();
-		json_array_append_new(list,
-				      shard_json(r->g->node, (uint32_t)one));
+		json_array_append_new(list, shard_json(r->g->node, (uint32_t)one));
 	} else {
 		list = json_array();
 		for (i = 0; i < n; i++)
@@ -299,17 +290,16 @@ static void transfer(struct admin_req *r)
 		admin_ok(r, NULL);
 		break;
 	case ERR_NOT_LEADER:
-		admin_fail(r, "no-leader", "this node does not lead shard %"
-			   PRIu64, shard);
+		admin_fail(r, "no-leader", "this node does not lead shard %" PRIu64, shard);
 		break;
 	case ERR_NOT_FOUND:
-		admin_fail(r, "not-found", "node %" PRIu64 " is no other voter of "
-			   "shard %" PRIu64 ", or the replica is faulty", to,
-			   shard);
+		admin_fail(r, "not-found",
+			   "node %" PRIu64 " is no other voter of "
+			   "shard %" PRIu64 ", or the replica is faulty",
+			   to, shard);
 		break;
 	case ERR_BUSY:
-		admin_fail(r, "busy", "a transfer of shard %" PRIu64
-			   " is going on", shard);
+		admin_fail(r, "busy", "a transfer of shard %" PRIu64 " is going on", shard);
 		break;
 	default:
 		admin_fail(r, "internal", "%s", err_text(rv));
@@ -347,7 +337,7 @@ static void config(struct admin_req *r)
 #define VALUE_U64(v) json_integer((json_int_t)(v))
 #define VALUE_BOOL(v) json_boolean(v)
 #define VALUE_LEVEL(v) level(v)
-#define X(section, key, type, def, min, max, unit, doc)                        \
+#define X(section, key, type, def, min, max, unit, doc) \
 	json_object_set_new(o, #section "." #key, VALUE_##type(c->section.key));
 #include "base/conf.tbl"
 #undef SECTION
@@ -360,25 +350,22 @@ static void config(struct admin_req *r)
 	admin_ok(r, json_pack("{s:o}", "config", o));
 }
 
-static void stat_COUNTER(json_t *o, const char *name, enum metric m,
-			 const char *label)
+static void stat_COUNTER(json_t *o, const char *name, enum metric m, const char *label)
 {
 	if (!label[0])
 		set_num(o, name, metric_get(m));
 }
 
-static void stat_HISTOGRAM(json_t *o, const char *name, enum metric m,
-			   const char *label)
+static void stat_HISTOGRAM(json_t *o, const char *name, enum metric m, const char *label)
 {
 	const struct hist *h = metric_hist(m);
 
 	(void)label;
-	json_object_set_new(
-		o, name,
-		json_pack("{s:I,s:I,s:I,s:I}", "count", (json_int_t)h->count,
-			  "p50_us", (json_int_t)hist_percentile(h, 0.5),
-			  "p99_us", (json_int_t)hist_percentile(h, 0.99),
-			  "max_us", (json_int_t)h->max));
+	json_object_set_new(o, name,
+			    json_pack("{s:I,s:I,s:I,s:I}", "count", (json_int_t)h->count, "p50_us",
+				      (json_int_t)hist_percentile(h, 0.5), "p99_us",
+				      (json_int_t)hist_percentile(h, 0.99), "max_us",
+				      (json_int_t)h->max));
 }
 #define stat_GAUGE stat_COUNTER
 
@@ -431,8 +418,7 @@ static void refused(struct admin_req *r, int st)
 		error = "wrong-state";
 		break;
 	case ST_DISK_FULL:
-		admin_fail_later(r, status_problem(st), DISK_FULL_RETRY_MS,
-				 status_title(st));
+		admin_fail_later(r, status_problem(st), DISK_FULL_RETRY_MS, status_title(st));
 		return;
 	default:
 		break;
@@ -492,8 +478,7 @@ static void ask_account(struct admin_req *r, route_cb *cb)
 	route_query(&r->g->route, c);
 }
 
-static void account_added(struct route_call *c, int err,
-			  const struct result *res)
+static void account_added(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 	/* An earlier try of ours may have made it: then it is there, and nobody
@@ -514,8 +499,7 @@ static void account_add(struct admin_req *r)
 		if (!want_id(r, "id", &r->account))
 			return;
 		if (r->account >> 63) {
-			admin_fail(r, "bad-request",
-				   "ids with the top bit are those of groups");
+			admin_fail(r, "bad-request", "ids with the top bit are those of groups");
 			return;
 		}
 	} else {
@@ -536,10 +520,8 @@ static void device_added(struct route_call *c, int err, const struct result *res
 	if (res->status)
 		refused(r, res->status);
 	else
-		admin_ok(r, json_pack("{s:o,s:I,s:I}", "account",
-				      id_json(r->account), "device",
-				      (json_int_t)res->device, "epoch",
-				      (json_int_t)res->epoch));
+		admin_ok(r, json_pack("{s:o,s:I,s:I}", "account", id_json(r->account), "device",
+				      (json_int_t)res->device, "epoch", (json_int_t)res->epoch));
 }
 
 static void device_add(struct admin_req *r)
@@ -548,8 +530,7 @@ static void device_add(struct admin_req *r)
 		propose(r, CMD_DEVICE_ADD, device_added);
 }
 
-static void device_removed(struct route_call *c, int err,
-			   const struct result *res)
+static void device_removed(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 
@@ -558,8 +539,7 @@ static void device_removed(struct route_call *c, int err,
 	if (res->status)
 		refused(r, res->status);
 	else
-		admin_ok(r, json_pack("{s:o,s:I}", "account",
-				      id_json(r->account), "device",
+		admin_ok(r, json_pack("{s:o,s:I}", "account", id_json(r->account), "device",
 				      (json_int_t)r->device));
 }
 
@@ -567,8 +547,7 @@ static bool want_device(struct admin_req *r)
 {
 	uint64_t device;
 
-	if (!want_id(r, "account", &r->account) ||
-	    !want_num(r, "device", 1, UINT32_MAX, &device))
+	if (!want_id(r, "account", &r->account) || !want_num(r, "device", 1, UINT32_MAX, &device))
 		return false;
 	r->device = (uint32_t)device;
 	return true;
@@ -617,15 +596,14 @@ static void token_answer(struct admin_req *r, uint32_t epoch)
 {
 	const json_t *ttl = json_object_get(r->in, "ttl");
 	uint64_t seconds = ttl ? (uint64_t)json_integer_value(ttl) : TOKEN_TTL_S;
-	struct token_claims c = { .account = r->account, .device = r->device,
-				  .epoch = epoch };
+	struct token_claims c = { .account = r->account, .device = r->device, .epoch = epoch };
 	struct buf b = BUF_INIT;
 
 	c.issued_s = clock_wall_ms(r->g->clock) / 1000;
 	c.expires_s = c.issued_s + seconds;
 	token_make(r->g->keys, &c, r->g->rand, &b);
-	admin_ok(r, json_pack("{s:s%,s:I}", "token", (const char *)b.data, b.len,
-			      "expires_s", (json_int_t)c.expires_s));
+	admin_ok(r, json_pack("{s:s%,s:I}", "token", (const char *)b.data, b.len, "expires_s",
+			      (json_int_t)c.expires_s));
 	buf_release(&b);
 }
 
@@ -647,8 +625,7 @@ static void token(struct admin_req *r)
 
 	if (!want_device(r))
 		return;
-	if (json_object_get(r->in, "ttl") &&
-	    !want_num(r, "ttl", 1, TOKEN_TTL_MAX_S, &n))
+	if (json_object_get(r->in, "ttl") && !want_num(r, "ttl", 1, TOKEN_TTL_MAX_S, &n))
 		return;
 	if (!json_object_get(r->in, "epoch"))
 		ask_account(r, token_asked);
@@ -658,8 +635,7 @@ static void token(struct admin_req *r)
 
 /* ---- for verbs elsewhere ------------------------------------------------------ */
 
-bool admin_want_num(struct admin_req *r, const char *name, uint64_t min,
-		    uint64_t max, uint64_t *n)
+bool admin_want_num(struct admin_req *r, const char *name, uint64_t min, uint64_t max, uint64_t *n)
 {
 	return want_num(r, name, min, max, n);
 }

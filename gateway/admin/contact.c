@@ -36,8 +36,10 @@ void admin_account_protect(struct admin_req *r)
 	if (route_keep(c->route, c, bytes.data, bytes.len)) {
 		admin_came_through(r, ERR_UNAVAILABLE, NULL);
 	} else {
-		c->cmd = (struct cmd){ .type = CMD_CONTACT, .account = r->account,
-				       .device = (uint32_t)device, .bytes = c->body.data,
+		c->cmd = (struct cmd){ .type = CMD_CONTACT,
+				       .account = r->account,
+				       .device = (uint32_t)device,
+				       .bytes = c->body.data,
 				       .bytes_len = (uint32_t)c->body.len };
 		AZ(route_propose(c->route, c));
 	}

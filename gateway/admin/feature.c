@@ -34,8 +34,7 @@ void admin_feature(struct admin_req *r)
 		n = json_object();
 		put(n, "id", id);
 		put(n, "max", max);
-		json_object_set_new(n, "lacking",
-				    json_boolean(fi.lacking >> id & 1));
+		json_object_set_new(n, "lacking", json_boolean(fi.lacking >> id & 1));
 		json_array_append_new(list, n);
 	}
 	json_object_set_new(o, "nodes", list);
@@ -77,7 +76,8 @@ void admin_feature_raise(struct admin_req *r)
 	if (want > fi.possible) {
 		admin_fail(r, "feature-level",
 			   "level %" PRIu64 " is not known to all members: all that "
-			   "are up and said so know %u", (uint64_t)want, fi.possible);
+			   "are up and said so know %u",
+			   (uint64_t)want, fi.possible);
 		return;
 	}
 	c = admin_call(r, raised);

@@ -75,8 +75,7 @@ static void checked(struct check *c)
 		put(o, "missing", c->missing);
 		put(o, "damaged", c->damaged);
 		for (i = 0; i < c->bad.len; i += MEDIA_NAME)
-			json_array_append_new(names,
-					      json_string((char *)c->bad.data + i));
+			json_array_append_new(names, json_string((char *)c->bad.data + i));
 		json_object_set(o, "bad", names);
 	}
 	json_decref(names);

@@ -16,7 +16,7 @@
 
 struct order {
 	struct node_change_call call;
-	struct admin_req *r;   /* NULL: it has gone */
+	struct admin_req *r; /* NULL: it has gone */
 };
 
 static void order_drop(struct admin_req *r)
@@ -89,10 +89,12 @@ static bool is_kept(struct admin_req *r)
 	const struct members *t = node_members(r->g->node);
 
 	if (!t->epoch)
-		admin_fail(r, "unavailable", "the cluster has no table of nodes yet: "
+		admin_fail(r, "unavailable",
+			   "the cluster has no table of nodes yet: "
 			   "see `quipuctl feature`, then try again in a second");
 	else if (!reconcile_needed(t))
-		admin_fail(r, "refused", "the nodes are the founders, all of them "
+		admin_fail(r, "refused",
+			   "the nodes are the founders, all of them "
 			   "active: each shard is, and is led, where its number says");
 	else
 		return true;
@@ -101,9 +103,9 @@ static bool is_kept(struct admin_req *r)
 
 static void foreseen(struct admin_req *r, struct admin_steps *sh, uint64_t unknown)
 {
-	admin_ok(r, json_pack("{s:I,s:I,s:I,s:o,s:[]}", "total",
-			      (json_int_t)sh->seen, "stuck", (json_int_t)0,
-			      "unknown", (json_int_t)unknown, "steps", sh->list, "why"));
+	admin_ok(r, json_pack("{s:I,s:I,s:I,s:o,s:[]}", "total", (json_int_t)sh->seen, "stuck",
+			      (json_int_t)0, "unknown", (json_int_t)unknown, "steps", sh->list,
+			      "why"));
 }
 
 /* ---- a move ------------------------------------------------------------------------------ */
@@ -131,8 +133,7 @@ static uint64_t num(const struct admin_req *r, const char *name)
 
 /* Whoever waits asks again, lest a new leader of shard 0 does not know of it: half of it
  * may be done, or all. */
-static void move_again(struct admin_req *r, const struct move *m,
-		       const struct shard_picture *p)
+static void move_again(struct admin_req *r, const struct move *m, const struct shard_picture *p)
 {
 	if (has(p, m->to, true) && !has(p, m->from, false))
 		admin_ok(r, json_pack("{s:b}", "there", 1));
@@ -144,8 +145,7 @@ static void move_seen(struct admin_req *r)
 {
 	struct node *n = r->g->node;
 	const struct move m = { (uint32_t)num(r, "shard"), (uint8_t)num(r, "from"),
-				(uint8_t)num(r, "to"), wants(r, "dry_run"),
-				wants(r, "again") };
+				(uint8_t)num(r, "to"), wants(r, "dry_run"), wants(r, "again") };
 	const struct shard_picture *p = node_picture(n, m.shard);
 	struct admin_steps sh = { .max = STEPS_SHOWN };
 	struct place_world w;
@@ -160,8 +160,7 @@ static void move_seen(struct admin_req *r)
 	}
 	sh.list = json_array();
 	unknown = admin_world(r, node_members(n), node_reach(n), &w);
-	rv = reconcile_may_move(&w, mode_of(r), m.shard, m.from, m.to, admin_step,
-				&sh, &steps, &e);
+	rv = reconcile_may_move(&w, mode_of(r), m.shard, m.from, m.to, admin_step, &sh, &steps, &e);
 	free(w.shard);
 	if (!rv && m.dry_run && reconcile_needed(node_members(n))) {
 		foreseen(r, &sh, unknown);
@@ -206,8 +205,7 @@ static void balance_seen(struct admin_req *r)
 	}
 	sh.list = json_array();
 	unknown = admin_world(r, node_members(n), node_reach(n), &w);
-	reconcile_foresee(&w, mode_of(r) == RECONCILE_ALL ? RECONCILE_ALL
-							  : RECONCILE_LEADERS,
+	reconcile_foresee(&w, mode_of(r) == RECONCILE_ALL ? RECONCILE_ALL : RECONCILE_LEADERS,
 			  admin_step, &sh, &last);
 	free(w.shard);
 	foreseen(r, &sh, unknown);

@@ -7,9 +7,8 @@
 
 static json_t *untils(const struct gateway *g)
 {
-	return json_pack("{s:I,s:I}", "links_until",
-			 (json_int_t)certs_links_until(g), "gateway_until",
-			 (json_int_t)certs_gateway_until(g));
+	return json_pack("{s:I,s:I}", "links_until", (json_int_t)certs_links_until(g),
+			 "gateway_until", (json_int_t)certs_gateway_until(g));
 }
 
 void admin_certs(struct admin_req *r)
@@ -17,8 +16,7 @@ void admin_certs(struct admin_req *r)
 	json_t *o = untils(r->g);
 
 	json_object_set_new(o, "now",
-			    json_integer((json_int_t)(clock_wall_ms(r->g->clock) /
-						      1000)));
+			    json_integer((json_int_t)(clock_wall_ms(r->g->clock) / 1000)));
 	admin_ok(r, o);
 }
 
@@ -39,8 +37,8 @@ static json_t *cells(const struct hist *h)
 
 	for (i = 0; i < HIST_CELLS; i++)
 		if (h->cells[i])
-			json_array_append_new(list, json_pack(
-				"[i,I]", (int)i, (json_int_t)h->cells[i]));
+			json_array_append_new(list,
+					      json_pack("[i,I]", (int)i, (json_int_t)h->cells[i]));
 	return list;
 }
 
@@ -58,9 +56,8 @@ static void hist_HISTOGRAM(json_t *o, const char *name, enum metric m)
 	struct hist *h = xcalloc(1, sizeof *h);
 
 	hist_merge(h, metric_hist(m));
-	json_object_set_new(o, name, json_pack("{s:I,s:o}", "count",
-					       (json_int_t)h->count, "cells",
-					       cells(h)));
+	json_object_set_new(
+		o, name, json_pack("{s:I,s:o}", "count", (json_int_t)h->count, "cells", cells(h)));
 	free(h);
 }
 

@@ -50,11 +50,11 @@ static bool enabled(struct admin_req *r)
 
 struct round {
 	uint32_t shard;
-	uint64_t id;               /* some id there */
-	uint8_t last[MEDIA_ID];    /* object that was seen last */
+	uint64_t id;		/* some id there */
+	uint8_t last[MEDIA_ID]; /* object that was seen last */
 	uint8_t ids[MEDIA_IDS_MAX * MEDIA_ID];
 	uint32_t n;
-	bool all;                  /* retry: not only what is stuck */
+	bool all; /* retry: not only what is stuck */
 	json_t *list;
 	uint64_t retried;
 };
@@ -291,7 +291,8 @@ void admin_media_retry(struct admin_req *r)
 	if ((all && !json_is_boolean(all)) ||
 	    (object && (!name || strlen(name) != 2 * MEDIA_ID || !media_id(a->ids, name)))) {
 		round_drop(r);
-		admin_fail(r, "bad-request", "\"all\" is true or false, \"object\" 32 hex "
+		admin_fail(r, "bad-request",
+			   "\"all\" is true or false, \"object\" 32 hex "
 			   "digits");
 	} else if (object) {
 		again(r, retried_one);

@@ -149,8 +149,7 @@ static unsigned thin_shards(const struct node *n, unsigned factor)
 			voters += p->member[k].voter;
 			ready += p->member[k].voter && p->member[k].ready;
 		}
-		thin += p->known && (voters < factor || ready < voters) &&
-			ready < voters / 2 + 2;
+		thin += p->known && (voters < factor || ready < voters) && ready < voters / 2 + 2;
 	}
 	return thin;
 }
@@ -194,8 +193,7 @@ static bool hex_read(const char *s, uint8_t *out, size_t n)
 	for (i = 0; i < n; i++) {
 		unsigned v;
 
-		if (strspn(s + 2 * i, "0123456789abcdef") < 2 ||
-		    sscanf(s + 2 * i, "%2x", &v) != 1)
+		if (strspn(s + 2 * i, "0123456789abcdef") < 2 || sscanf(s + 2 * i, "%2x", &v) != 1)
 			return false;
 		out[i] = (uint8_t)v;
 	}
@@ -212,8 +210,10 @@ static bool set_text(struct admin_req *r, const char *name, char *out, size_t si
 	if (!v)
 		return true;
 	if (!s || n >= size || !ok(s, n)) {
-		admin_fail(r, "bad-request", "\"%s\" is too long, or has a "
-			   "character that it must not have", name);
+		admin_fail(r, "bad-request",
+			   "\"%s\" is too long, or has a "
+			   "character that it must not have",
+			   name);
 		return false;
 	}
 	memset(out, 0, size);
@@ -239,8 +239,10 @@ static bool set_disk(struct admin_req *r, struct member *m, bool replace)
 		memcpy(m->disk_id, waits, 16);
 		return true;
 	}
-	admin_fail(r, "not-found", "node %u has not asked to come in with another "
-		   "disk: start it with the new, empty one first", m->id);
+	admin_fail(r, "not-found",
+		   "node %u has not asked to come in with another "
+		   "disk: start it with the new, empty one first",
+		   m->id);
 	return false;
 }
 
@@ -269,8 +271,7 @@ static bool change(struct admin_req *r, struct member *m, enum node_op *op)
 			return false;
 		if (n != m->version) {
 			admin_fail(r, "changed-meanwhile",
-				   "somebody else has changed node %u meanwhile",
-				   m->id);
+				   "somebody else has changed node %u meanwhile", m->id);
 			return false;
 		}
 	}
@@ -284,12 +285,10 @@ static bool change(struct admin_req *r, struct member *m, enum node_op *op)
 	if (json_object_get(r->in, "successor") &&
 	    !admin_want_num(r, "successor", 0, MEMBER_ID_MAX, &n))
 		return false;
-	m->successor = m->state == PLACE_LEAVING || m->state == PLACE_GONE
-			       ? (uint8_t)n : 0;
+	m->successor = m->state == PLACE_LEAVING || m->state == PLACE_GONE ? (uint8_t)n : 0;
 	if (replace)
 		m->state = PLACE_ACTIVE;
-	return set_text(r, "address", m->address, sizeof m->address,
-			member_address_ok) &&
+	return set_text(r, "address", m->address, sizeof m->address, member_address_ok) &&
 	       set_text(r, "rack", m->rack, sizeof m->rack, member_rack_ok) &&
 	       set_disk(r, m, replace);
 }
@@ -302,7 +301,8 @@ static void row_written(struct route_call *c, int err, const struct result *res)
 		return;
 	node_members_refresh(r->g->node);
 	if (res->status == ST_WRONG_STATE)
-		admin_fail(r, "wrong-state", "node %" PRIu64 " cannot get there from "
+		admin_fail(r, "wrong-state",
+			   "node %" PRIu64 " cannot get there from "
 			   "the state, or with the disk, that it has",
 			   (uint64_t)json_integer_value(json_object_get(r->in, "id")));
 	else if (res->status)
@@ -344,7 +344,8 @@ static void row_read(struct route_call *c, int err, const struct result *res)
 		return;
 	}
 	if (!res->n) {
-		admin_fail(r, "unavailable", "the cluster has no table of nodes yet: "
+		admin_fail(r, "unavailable",
+			   "the cluster has no table of nodes yet: "
 			   "see `quipuctl feature`, then try again in a second");
 		return;
 	}
@@ -392,11 +393,15 @@ static void end_seen(struct admin_req *r)
 	for (i = 0; i < node_shards(n); i++)
 		unknown += !node_picture(n, i)->known;
 	if (have)
-		admin_fail(r, "in-use", "node %" PRIu64 " still has %u replicas: wait "
-			   "until they are elsewhere", id, have);
+		admin_fail(r, "in-use",
+			   "node %" PRIu64 " still has %u replicas: wait "
+			   "until they are elsewhere",
+			   id, have);
 	else if (unknown)
-		admin_fail(r, "unavailable", "%u shards have no leader that answers, "
-			   "and may have a replica there", unknown);
+		admin_fail(r, "unavailable",
+			   "%u shards have no leader that answers, "
+			   "and may have a replica there",
+			   unknown);
 	else
 		node_set(r, id);
 }
@@ -444,11 +449,9 @@ static void places_seen(struct admin_req *r)
 	uint64_t first = 0, last = node_shards(n) - 1, i;
 
 	if (json_object_get(r->in, "shard"))
-		first = last = (uint64_t)json_integer_value(
-			json_object_get(r->in, "shard"));
+		first = last = (uint64_t)json_integer_value(json_object_get(r->in, "shard"));
 	for (i = first; i <= last; i++)
-		json_array_append_new(list, place_json((uint32_t)i,
-						       node_picture(n, (uint32_t)i)));
+		json_array_append_new(list, place_json((uint32_t)i, node_picture(n, (uint32_t)i)));
 	admin_ok(r, json_pack("{s:o}", "shards", list));
 }
 
@@ -531,9 +534,9 @@ static json_t *stuck_json(const struct place_plan *p)
 	unsigned i;
 
 	for (i = 0; i < p->n_stuck && i < max; i++)
-		json_array_append_new(list, json_pack("{s:I,s:s}", "shard",
-						      (json_int_t)p->stuck[i].shard,
-						      "why", p->stuck[i].why));
+		json_array_append_new(list,
+				      json_pack("{s:I,s:s}", "shard", (json_int_t)p->stuck[i].shard,
+						"why", p->stuck[i].why));
 	return list;
 }
 
@@ -557,10 +560,9 @@ static void plan_seen(struct admin_req *r)
 	sh.list = json_array();
 	unknown = admin_world(r, t, up, &w);
 	if (t->epoch && reconcile_needed(t))
-		total = reconcile_foresee(&w, admin_placement(r->g)->automatic
-						      ? RECONCILE_ALL
-						      : RECONCILE_DEMANDED,
-					  admin_step, &sh, &last);
+		total = reconcile_foresee(
+			&w, admin_placement(r->g)->automatic ? RECONCILE_ALL : RECONCILE_DEMANDED,
+			admin_step, &sh, &last);
 	o = json_object();
 	put(o, "total", total);
 	put(o, "stuck", last.n_stuck);

@@ -20,7 +20,7 @@
 /* Of a request that goes around: r->aside. */
 struct round {
 	uint32_t shard, slot;
-	uint64_t id;           /* some account there */
+	uint64_t id; /* some account there */
 	json_t *list;
 	uint64_t retried;
 };
@@ -314,8 +314,8 @@ static void trial_drop(struct admin_req *r)
 	free(t);
 }
 
-static void tried(struct push_job *j, enum push_outcome o, uint32_t retry_ms,
-		  uint64_t gone_ms, const char *why)
+static void tried(struct push_job *j, enum push_outcome o, uint32_t retry_ms, uint64_t gone_ms,
+		  const char *why)
 {
 	static const char *const names[] = { "sent", "gone", "refused", "later" };
 	struct trial *t = container_of(j, struct trial, job);
@@ -343,8 +343,9 @@ static void trial_begin(struct admin_req *r, const uint8_t *place, size_t len)
 	t->req = r;
 	t->begun_us = clock_us(r->g->clock);
 	buf_put(&t->place, place, len);
-	t->job = (struct push_job){ .urgent = true, .badge = UINT32_MAX,
-				    .ttl_s = TEST_TTL_S, .done = tried };
+	t->job = (struct push_job){
+		.urgent = true, .badge = UINT32_MAX, .ttl_s = TEST_TTL_S, .done = tried
+	};
 	rand_fill(r->g->rand, t->job.id, sizeof t->job.id);
 	rv = push_place_get(&t->job.place, t->place.data, t->place.len, &e);
 	if (!rv)
@@ -359,8 +360,7 @@ static void trial_begin(struct admin_req *r, const uint8_t *place, size_t len)
 	if (rv == ERR_FULL)
 		admin_fail(r, "busy", "carriers have as much as they take");
 	else
-		admin_fail(r, "not-enabled",
-			   "there is no carrier for this device's place: [push]");
+		admin_fail(r, "not-enabled", "there is no carrier for this device's place: [push]");
 }
 
 static void place_seen(struct route_call *c, int err, const struct result *res)
@@ -370,7 +370,8 @@ static void place_seen(struct route_call *c, int err, const struct result *res)
 	if (!admin_came_through(r, err, res))
 		return;
 	if (res->status == ST_NOT_FOUND)
-		admin_fail(r, "not-found", "the device has not said where it can be woken "
+		admin_fail(r, "not-found",
+			   "the device has not said where it can be woken "
 			   "(PUT /v1/push)");
 	else if (res->status || res->records_len < SLEEPER_PLACE_HEAD)
 		admin_refused(r, res->status ? res->status : ST_BAD_REQUEST);

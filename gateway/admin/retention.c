@@ -17,8 +17,7 @@ static bool enabled(struct admin_req *r)
 	node_retain_info(r->g->node, 0, &ri);
 	node_feature_info(r->g->node, &fi);
 	if (!ri.enabled)
-		admin_fail(r, "not-enabled",
-			   "retain.enabled is off: set it on all nodes first");
+		admin_fail(r, "not-enabled", "retain.enabled is off: set it on all nodes first");
 	else if (fi.level < feature_of_cmd(CMD_RETAIN))
 		admin_fail(r, "feature-level",
 			   "the cluster is at feature level %u, retention is of "
@@ -62,8 +61,8 @@ void admin_retention(struct admin_req *r)
 	admin_ok(r, o);
 }
 
-static void propose(struct admin_req *r, enum retain_op op, bool on, uint64_t ttl_s,
-		    uint64_t id, route_cb *cb)
+static void propose(struct admin_req *r, enum retain_op op, bool on, uint64_t ttl_s, uint64_t id,
+		    route_cb *cb)
 {
 	struct route_call *c = admin_call(r, cb);
 
@@ -131,8 +130,7 @@ static void ttl_answered(struct route_call *c, int err, const struct result *res
 
 static void ttl_next(struct admin_req *r)
 {
-	uint64_t id = 1, ttl = (uint64_t)json_integer_value(
-					json_object_get(r->in, "seconds"));
+	uint64_t id = 1, ttl = (uint64_t)json_integer_value(json_object_get(r->in, "seconds"));
 
 	if (r->device >= node_shards(r->g->node)) {
 		admin_ok(r, NULL);
@@ -152,8 +150,7 @@ void admin_retention_ttl(struct admin_req *r)
 	if (!enabled(r))
 		return;
 	if (!json_is_integer(v) || s < 1 || s > TTL_MAX_ADMIN_S) {
-		admin_fail(r, "bad-request",
-			   "\"seconds\" must be a number from 1 to %d",
+		admin_fail(r, "bad-request", "\"seconds\" must be a number from 1 to %d",
 			   TTL_MAX_ADMIN_S);
 		return;
 	}

@@ -19,17 +19,17 @@ static void answer(struct admin_req *r, int rv, const char *why)
 	if (!rv)
 		admin_ok(r, NULL);
 	else
-		admin_fail(r, rv == ERR_NOT_FOUND ? "not-found"
-			      : rv == ERR_BUSY	  ? "busy"
-						  : "refused",
+		admin_fail(r,
+			   rv == ERR_NOT_FOUND ? "not-found" :
+			   rv == ERR_BUSY      ? "busy" :
+						 "refused",
 			   "%s", why);
 }
 
 static json_t *info_json(const struct node_scrub_info *si)
 {
-	json_t *o = json_pack("{s:b,s:b,s:I,s:I}", "waits", si->waits, "runs", si->runs,
-			      "bytes", (json_int_t)si->bytes, "ms",
-			      (json_int_t)si->ms);
+	json_t *o = json_pack("{s:b,s:b,s:I,s:I}", "waits", si->waits, "runs", si->runs, "bytes",
+			      (json_int_t)si->bytes, "ms", (json_int_t)si->ms);
 
 	json_object_set_new(o, "ended_s", json_integer((json_int_t)si->ended_s));
 	json_object_set_new(o, "found", json_boolean(si->found));
@@ -109,8 +109,9 @@ void admin_repair(struct admin_req *r)
 	if (force && !json_is_boolean(force))
 		admin_fail(r, "bad-request", "\"force\" must be true or false");
 	else
-		answer(r, json_is_true(force) ? node_believe(r->g->node, shard, &e)
-					      : node_repair(r->g->node, shard, &e),
+		answer(r,
+		       json_is_true(force) ? node_believe(r->g->node, shard, &e) :
+					     node_repair(r->g->node, shard, &e),
 		       e.msg);
 }
 
@@ -136,12 +137,14 @@ static void verified(struct node_verify *v, int status, const struct compare_res
 	r->aside = NULL;
 	free(v);
 	if (status) {
-		admin_fail(r, status == ERR_NOT_LEADER ? "no-leader"
-			      : status == ERR_BUSY     ? "busy"
-						       : "unavailable",
-			   "%s", status == ERR_TIMEOUT ?
-			   "the leader gives no answer, or is of an older version" :
-			   err_text(status));
+		admin_fail(r,
+			   status == ERR_NOT_LEADER ? "no-leader" :
+			   status == ERR_BUSY	    ? "busy" :
+						      "unavailable",
+			   "%s",
+			   status == ERR_TIMEOUT ?
+				   "the leader gives no answer, or is of an older version" :
+				   err_text(status));
 		return;
 	}
 	o = json_object();

@@ -2,8 +2,7 @@
 
 #include <string.h>
 
-static const struct sms_provider *const providers[] = { &sms_log, &sms_webhook,
-							&sms_twilio };
+static const struct sms_provider *const providers[] = { &sms_log, &sms_webhook, &sms_twilio };
 
 const struct sms_provider *sms_provider(const char *name)
 {

@@ -30,16 +30,16 @@ enum sms_outcome {
 };
 
 struct sms {
-	char to[PHONE_MAX];      /* "+46..." */
-	char locale[16];         /* "en", "pt-BR"; empty: not known */
+	char to[PHONE_MAX]; /* "+46..." */
+	char locale[16];    /* "en", "pt-BR"; empty: not known */
 	char code[8];
 	char text[120];
-	char ref[33];            /* of the verification: the same for its repeats */
+	char ref[33];			 /* of the verification: the same for its repeats */
 	char answer[SMS_ANSWER_MAX + 1]; /* to a challenge: no blanks, quotes, backslashes */
-	const struct buf *said;  /* borrowed by done() */
+	const struct buf *said;		 /* borrowed by done() */
 	void (*done)(struct sms *m, enum sms_outcome outcome);
 	void *arg;
-	void *sending;           /* the provider's */
+	void *sending; /* the provider's */
 };
 
 struct gateway;

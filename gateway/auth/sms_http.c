@@ -47,8 +47,7 @@ static enum sms_outcome outcome_of(unsigned status)
 	}
 }
 
-static void on_done(struct fetch_req *r, unsigned status, const struct buf *answer,
-		    const char *why)
+static void on_done(struct fetch_req *r, unsigned status, const struct buf *answer, const char *why)
 {
 	static const char *const names[] = { "accepted", "refused", "later", "challenge" };
 	enum sms_outcome outcome = outcome_of(status);
@@ -144,7 +143,8 @@ static int webhook_open(struct gateway *g, void **state, struct err *e)
 	int rv;
 
 	if (!*g->conf->registration.url)
-		return err_set(e, ERR_CONFIG, "registration.provider = webhook needs "
+		return err_set(e, ERR_CONFIG,
+			       "registration.provider = webhook needs "
 			       "registration.url");
 	rv = http_open_sms(g, &p, e);
 	if (rv)
@@ -162,9 +162,10 @@ static void webhook_send(void *state, struct sms *m)
 	struct sms_http *p = state;
 	struct sending *s = xcalloc(1, sizeof *s);
 
-	buf_printf(&s->body, "{\"to\":\"%s\",\"text\":\"%s\",\"code\":\"%s\","
-		   "\"locale\":\"%s\",\"ref\":\"%s\"", m->to, m->text, m->code,
-		   m->locale, m->ref);
+	buf_printf(&s->body,
+		   "{\"to\":\"%s\",\"text\":\"%s\",\"code\":\"%s\","
+		   "\"locale\":\"%s\",\"ref\":\"%s\"",
+		   m->to, m->text, m->code, m->locale, m->ref);
 	if (*m->answer)
 		buf_printf(&s->body, ",\"answer\":\"%s\"", m->answer);
 	buf_u8(&s->body, '}');
@@ -182,29 +183,28 @@ const struct sms_provider sms_webhook = {
 static int twilio_open(struct gateway *g, void **state, struct err *e)
 {
 	const struct conf *c = g->conf;
-	const char *base = *c->registration.url ? c->registration.url
-						: "https://api.twilio.com";
+	const char *base = *c->registration.url ? c->registration.url : "https://api.twilio.com";
 	struct sms_http *p;
 	size_t sid;
 	int rv;
 
 	if (!*c->registration.from || !*c->registration.secret)
-		return err_set(e, ERR_CONFIG, "registration.provider = twilio needs "
+		return err_set(e, ERR_CONFIG,
+			       "registration.provider = twilio needs "
 			       "registration.secret and registration.from");
 	rv = http_open_sms(g, &p, e);
 	if (rv)
 		return rv;
 	sid = p->secret ? strspn(p->secret, "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
-					    "abcdefghijklmnopqrstuvwxyz0123456789")
-			: 0;
+					    "abcdefghijklmnopqrstuvwxyz0123456789") :
+			  0;
 	if (!sid || p->secret[sid] != ':') {
 		http_close_sms(p);
-		return err_set(e, ERR_CONFIG, "%s: not ACCOUNT:TOKEN",
-			       c->registration.secret);
+		return err_set(e, ERR_CONFIG, "%s: not ACCOUNT:TOKEN", c->registration.secret);
 	}
 	p->url = xasprintf("%.*s/2010-04-01/Accounts/%.*s/Messages.json",
-			   (int)strlen(base) - (base[strlen(base) - 1] == '/'), base,
-			   (int)sid, p->secret);
+			   (int)strlen(base) - (base[strlen(base) - 1] == '/'), base, (int)sid,
+			   p->secret);
 	*state = p;
 	return 0;
 }
@@ -229,8 +229,7 @@ static void twilio_send(void *state, struct sms *m)
 	const char *from = p->conf->registration.from;
 
 	put_form(&s->body, "To", m->to);
-	put_form(&s->body, strncmp(from, "MG", 2) ? "From" : "MessagingServiceSid",
-		 from);
+	put_form(&s->body, strncmp(from, "MG", 2) ? "From" : "MessagingServiceSid", from);
 	put_form(&s->body, "Body", m->text);
 	s->req.headers[0] = "Content-Type: application/x-www-form-urlencoded";
 	s->req.user = p->secret;

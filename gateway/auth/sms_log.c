@@ -27,14 +27,14 @@ static int log_open(struct gateway *g, void **state, struct err *e)
 
 	if (!c->registration.log_anywhere &&
 	    (addr_parse(&a, c->gateway.listen, e) || !addr_is_loopback(&a)))
-		return err_set(e, ERR_CONFIG, "registration.provider = log gives "
+		return err_set(e, ERR_CONFIG,
+			       "registration.provider = log gives "
 			       "every number to who reads the log, and "
 			       "gateway.listen = %s is open to others: choose "
 			       "another, or registration.log_anywhere = yes",
 			       c->gateway.listen);
 	path = xasprintf("%s/sms.log", c->node.data);
-	fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW,
-		  0600);
+	fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0600);
 	if (fd < 0) {
 		err_errno(e, errno, "open %s", path);
 		free(path);
@@ -55,8 +55,8 @@ static void log_send(void *state, struct sms *m)
 	ssize_t n;
 
 	log_event(LOG_INFO, "sms", "to=%s code=%s", m->to, m->code);
-	buf_printf(&b, "{\"to\":\"%s\",\"code\":\"%s\",\"text\":\"%s\",\"time\":%"
-		   PRIu64 "}\n", m->to, m->code, m->text, clock_wall_ms(f->clock));
+	buf_printf(&b, "{\"to\":\"%s\",\"code\":\"%s\",\"text\":\"%s\",\"time\":%" PRIu64 "}\n",
+		   m->to, m->code, m->text, clock_wall_ms(f->clock));
 	n = write(f->fd, b.data, b.len);
 	m->done(m, n == (ssize_t)b.len ? SMS_ACCEPTED : SMS_LATER);
 	buf_release(&b);

@@ -15,7 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define KID_LEN 43           /* SHA-256 in base64url */
+#define KID_LEN 43 /* SHA-256 in base64url */
 #define MEMBERS_MAX 16
 
 struct token_key {
@@ -61,8 +61,7 @@ struct reader {
 
 static void blanks(struct reader *r)
 {
-	while (r->p < r->end && (*r->p == ' ' || *r->p == '\t' ||
-				 *r->p == '\n' || *r->p == '\r'))
+	while (r->p < r->end && (*r->p == ' ' || *r->p == '\t' || *r->p == '\n' || *r->p == '\r'))
 		r->p++;
 }
 
@@ -129,8 +128,7 @@ static bool flat_read(struct flat *f, struct reader *r)
 		struct member *m = &f->m[f->n];
 		unsigned i;
 
-		if (f->n == MEMBERS_MAX || !text(r, &m->name, &m->name_len) ||
-		    !take(r, ':'))
+		if (f->n == MEMBERS_MAX || !text(r, &m->name, &m->name_len) || !take(r, ':'))
 			return false;
 		for (i = 0; i < f->n; i++)
 			if (f->m[i].name_len == m->name_len &&
@@ -138,9 +136,8 @@ static bool flat_read(struct flat *f, struct reader *r)
 				return false;
 		m->text = NULL;
 		blanks(r);
-		if (r->p < r->end && *r->p == '"' ?
-			    !text(r, &m->text, &m->text_len) :
-			    !number(r, &m->num))
+		if (r->p < r->end && *r->p == '"' ? !text(r, &m->text, &m->text_len) :
+						    !number(r, &m->num))
 			return false;
 		f->n++;
 	} while (take(r, ','));
@@ -166,8 +163,7 @@ static void thumbprint(struct token_key *k)
 	char json[128];
 	uint8_t hash[SHA256_LEN];
 	struct buf b = BUF_INIT;
-	int n = snprintf(json, sizeof json,
-			 "{\"crv\":\"Ed25519\",\"kty\":\"OKP\",\"x\":\"%s\"}",
+	int n = snprintf(json, sizeof json, "{\"crv\":\"Ed25519\",\"kty\":\"OKP\",\"x\":\"%s\"}",
 			 k->x);
 
 	sha256(json, (size_t)n, hash);
@@ -198,16 +194,12 @@ static int key_read(struct token_keys *k, struct reader *r, struct err *e)
 	int rv = 0;
 
 	if (!flat_read(&f, r))
-		return err_set(e, ERR_FORMAT, "key %u is not a flat object",
-			       k->n + 1);
+		return err_set(e, ERR_FORMAT, "key %u is not a flat object", k->n + 1);
 	d = member(&f, "d");
-	if (!is_text(member(&f, "kty"), "OKP") ||
-	    !is_text(member(&f, "crv"), "Ed25519") || !d || !d->text ||
-	    d->text_len != KID_LEN ||
-	    !base64url_get(&seed, d->text, d->text_len) ||
+	if (!is_text(member(&f, "kty"), "OKP") || !is_text(member(&f, "crv"), "Ed25519") || !d ||
+	    !d->text || d->text_len != KID_LEN || !base64url_get(&seed, d->text, d->text_len) ||
 	    seed.len != SIGN_SEED_LEN)
-		rv = err_set(e, ERR_FORMAT,
-			     "key %u is not a private Ed25519 JWK", k->n + 1);
+		rv = err_set(e, ERR_FORMAT, "key %u is not a private Ed25519 JWK", k->n + 1);
 	else
 		sign_key_from_seed(&key->pair, seed.data);
 	secret_release(&seed);
@@ -219,25 +211,24 @@ static int key_read(struct token_keys *k, struct reader *r, struct err *e)
 	if (!is_text(member(&f, "x"), key->x) || (kid && !is_text(kid, key->kid)))
 		return err_set(e, ERR_FORMAT,
 			       "key %u: public key or kid do not belong to the "
-			       "private one", k->n);
+			       "private one",
+			       k->n);
 	return 0;
 }
 
-static int keys_read(struct token_keys *k, const char *p, size_t n,
-		     struct err *e)
+static int keys_read(struct token_keys *k, const char *p, size_t n, struct err *e)
 {
 	struct reader r = { p, p + n };
 	const char *name;
 	size_t len;
 	int rv;
 
-	if (!take(&r, '{') || !text(&r, &name, &len) || len != 4 ||
-	    memcmp(name, "keys", 4) != 0 || !take(&r, ':') || !take(&r, '['))
+	if (!take(&r, '{') || !text(&r, &name, &len) || len != 4 || memcmp(name, "keys", 4) != 0 ||
+	    !take(&r, ':') || !take(&r, '['))
 		return err_set(e, ERR_FORMAT, "not a JWK Set");
 	do {
 		if (k->n == TOKEN_KEYS_MAX)
-			return err_set(e, ERR_TOO_LARGE, "more than %d keys",
-				       TOKEN_KEYS_MAX);
+			return err_set(e, ERR_TOO_LARGE, "more than %d keys", TOKEN_KEYS_MAX);
 		rv = key_read(k, &r, e);
 		if (rv)
 			return rv;
@@ -261,9 +252,10 @@ static void key_put(struct buf *out, const struct token_key *key, const char *co
 	struct buf d = BUF_INIT;
 
 	base64url_put(&d, key->pair.secret, SIGN_SEED_LEN);
-	buf_printf(out, "%s{\"kty\":\"OKP\",\"crv\":\"Ed25519\",\"kid\":\"%s\","
-		   "\"x\":\"%s\",\"d\":\"%.*s\"}", comma, key->kid, key->x,
-		   (int)d.len, (const char *)d.data);
+	buf_printf(out,
+		   "%s{\"kty\":\"OKP\",\"crv\":\"Ed25519\",\"kid\":\"%s\","
+		   "\"x\":\"%s\",\"d\":\"%.*s\"}",
+		   comma, key->kid, key->x, (int)d.len, (const char *)d.data);
 	secret_release(&d);
 }
 
@@ -284,8 +276,8 @@ static int key_file_make(const char *path, struct rand *rand, struct err *e)
 	return rv;
 }
 
-int token_keys_open(struct token_keys **out, const char *path, bool create,
-		    struct rand *rand, struct err *e)
+int token_keys_open(struct token_keys **out, const char *path, bool create, struct rand *rand,
+		    struct err *e)
 {
 	struct token_keys *k;
 	struct buf text = BUF_INIT;
@@ -333,8 +325,7 @@ unsigned token_keys_count(const struct token_keys *k)
 	return k->n;
 }
 
-int token_keys_change(const char *path, enum token_step step, struct rand *rand,
-		      struct err *e)
+int token_keys_change(const char *path, enum token_step step, struct rand *rand, struct err *e)
 {
 	struct token_keys *k;
 	struct token_key last;
@@ -347,14 +338,16 @@ int token_keys_change(const char *path, enum token_step step, struct rand *rand,
 	n = k->n;
 	if (step == TOKEN_KEYS_ADD) {
 		if (n == TOKEN_KEYS_MAX)
-			rv = err_set(e, ERR_TOO_LARGE, "%s has %d keys: retire some",
-				     path, TOKEN_KEYS_MAX);
+			rv = err_set(e, ERR_TOO_LARGE, "%s has %d keys: retire some", path,
+				     TOKEN_KEYS_MAX);
 		else
 			key_new(&k->key[k->n++], rand);
 		n = k->n;
 	} else if (n == 1) {
-		rv = err_set(e, ERR_INVALID, "%s has one key, which signs: add "
-			     "another first", path);
+		rv = err_set(e, ERR_INVALID,
+			     "%s has one key, which signs: add "
+			     "another first",
+			     path);
 	} else if (step == TOKEN_KEYS_SWITCH) {
 		last = k->key[n - 1];
 		memmove(&k->key[1], &k->key[0], (n - 1) * sizeof last);
@@ -387,13 +380,13 @@ static bool name_fits(const char *s)
 	return n > 0 && n <= TOKEN_NAME_MAX;
 }
 
-int token_keys_names(struct token_keys *k, const char *issuer,
-		     const char *audience, struct err *e)
+int token_keys_names(struct token_keys *k, const char *issuer, const char *audience, struct err *e)
 {
 	if (!name_fits(issuer) || !name_fits(audience))
 		return err_set(e, ERR_INVALID,
 			       "issuer and audience of tokens are 1 to %d plain "
-			       "ASCII characters", TOKEN_NAME_MAX);
+			       "ASCII characters",
+			       TOKEN_NAME_MAX);
 	snprintf(k->issuer, sizeof k->issuer, "%s", issuer);
 	snprintf(k->audience, sizeof k->audience, "%s", audience);
 	return 0;
@@ -414,27 +407,29 @@ void token_keys_jwks(const struct token_keys *k, struct buf *out)
 
 /* ---- tokens ----------------------------------------------------------------- */
 
-void token_make(const struct token_keys *k, const struct token_claims *c,
-		struct rand *rand, struct buf *out)
+void token_make(const struct token_keys *k, const struct token_claims *c, struct rand *rand,
+		struct buf *out)
 {
 	const struct token_key *key = &k->key[0];
 	struct buf part = BUF_INIT;
 	uint8_t jti[12], sig[SIGN_LEN];
 	size_t start = out->len;
 
-	buf_printf(&part, "{\"alg\":\"EdDSA\",\"kid\":\"%s\","
-		   "\"typ\":\"quipu-at+jwt\"}", key->kid);
+	buf_printf(&part,
+		   "{\"alg\":\"EdDSA\",\"kid\":\"%s\","
+		   "\"typ\":\"quipu-at+jwt\"}",
+		   key->kid);
 	base64url_put(out, part.data, part.len);
 	buf_u8(out, '.');
 	buf_clear(&part);
 	rand_fill(rand, jti, sizeof jti);
-	buf_printf(&part, "{\"aud\":\"%s\",\"dep\":%u,\"did\":%u,"
+	buf_printf(&part,
+		   "{\"aud\":\"%s\",\"dep\":%u,\"did\":%u,"
 		   "\"exp\":%" PRIu64 ",\"iat\":%" PRIu64 ",\"iss\":\"%s\","
-		   "\"jti\":\"", k->audience, c->epoch, c->device,
-		   c->expires_s, c->issued_s, k->issuer);
+		   "\"jti\":\"",
+		   k->audience, c->epoch, c->device, c->expires_s, c->issued_s, k->issuer);
 	base64url_put(&part, jti, sizeof jti);
-	buf_printf(&part, "\",\"scope\":\"device\",\"sub\":\"%016" PRIx64 "\"}",
-		   c->account);
+	buf_printf(&part, "\",\"scope\":\"device\",\"sub\":\"%016" PRIx64 "\"}", c->account);
 	base64url_put(out, part.data, part.len);
 	buf_release(&part);
 	sign_text_make(sig, out->data + start, out->len - start, &k->key[0].pair);
@@ -442,8 +437,7 @@ void token_make(const struct token_keys *k, const struct token_claims *c,
 	base64url_put(out, sig, sizeof sig);
 }
 
-void token_sign_text(const struct token_keys *k, const void *p, size_t n,
-		     struct buf *out)
+void token_sign_text(const struct token_keys *k, const void *p, size_t n, struct buf *out)
 {
 	uint8_t sig[SIGN_LEN];
 
@@ -452,8 +446,7 @@ void token_sign_text(const struct token_keys *k, const void *p, size_t n,
 	base64url_put(out, sig, sizeof sig);
 }
 
-bool token_text_ok(const struct token_keys *k, const void *p, size_t n,
-		   const char *sig)
+bool token_text_ok(const struct token_keys *k, const void *p, size_t n, const char *sig)
 {
 	const char *dot = strchr(sig, '.');
 	struct buf raw = BUF_INIT;
@@ -493,8 +486,7 @@ static bool hex64(const struct member *m, uint64_t *v)
 }
 
 /* One part: base64url to a flat object, which borrows from `space`. */
-static bool part_read(const char *p, size_t n, struct buf *space,
-		      struct flat *f)
+static bool part_read(const char *p, size_t n, struct buf *space, struct flat *f)
 {
 	struct reader r;
 
@@ -507,11 +499,10 @@ static bool part_read(const char *p, size_t n, struct buf *space,
 }
 
 /* alg is the key's or nothing; the kid chooses among our own keys. */
-static const struct token_key *header_key(const struct token_keys *k,
-					  const struct flat *f,
+static const struct token_key *header_key(const struct token_keys *k, const struct flat *f,
 					  const char **why)
 {
-	static const char *const foreign[] = { "jwk", "jku", "x5u", "x5c",
+	static const char *const foreign[] = { "jwk",  "jku", "x5u", "x5c",
 					       "crit", "b64", "zip", "enc" };
 	const struct member *kid = member(f, "kid");
 	unsigned i;
@@ -536,17 +527,15 @@ static const struct token_key *header_key(const struct token_keys *k,
 	return NULL;
 }
 
-static enum token_verdict claims_read(const struct token_keys *k,
-				      const struct flat *f, uint64_t now_s,
-				      struct token_claims *c, const char **why)
+static enum token_verdict claims_read(const struct token_keys *k, const struct flat *f,
+				      uint64_t now_s, struct token_claims *c, const char **why)
 {
 	const struct member *exp = member(f, "exp"), *iat = member(f, "iat");
 	const struct member *nbf = member(f, "nbf");
 	const struct member *did = member(f, "did"), *dep = member(f, "dep");
 	uint64_t sub;
 
-	if (!is_text(member(f, "iss"), k->issuer) ||
-	    !is_text(member(f, "aud"), k->audience)) {
+	if (!is_text(member(f, "iss"), k->issuer) || !is_text(member(f, "aud"), k->audience)) {
 		*why = "issued by or for somebody else (iss, aud)";
 		return TOKEN_INVALID;
 	}
@@ -554,15 +543,13 @@ static enum token_verdict claims_read(const struct token_keys *k,
 		*why = "not for a device (scope)";
 		return TOKEN_INVALID;
 	}
-	if (!hex64(member(f, "sub"), &sub) || !sub || !is_num(did, UINT32_MAX) ||
-	    !did->num || !is_num(dep, UINT32_MAX) ||
-	    !is_num(exp, UINT64_MAX) || !is_num(iat, UINT64_MAX) ||
+	if (!hex64(member(f, "sub"), &sub) || !sub || !is_num(did, UINT32_MAX) || !did->num ||
+	    !is_num(dep, UINT32_MAX) || !is_num(exp, UINT64_MAX) || !is_num(iat, UINT64_MAX) ||
 	    (nbf && !is_num(nbf, UINT64_MAX))) {
 		*why = "a claim is missing or malformed";
 		return TOKEN_INVALID;
 	}
-	if (iat->num > now_s + TOKEN_SKEW_S ||
-	    (nbf && nbf->num > now_s + TOKEN_SKEW_S) ||
+	if (iat->num > now_s + TOKEN_SKEW_S || (nbf && nbf->num > now_s + TOKEN_SKEW_S) ||
 	    exp->num < iat->num || exp->num - iat->num > TOKEN_TTL_MAX_S) {
 		*why = "not valid yet, or for too long (iat, nbf, exp)";
 		return TOKEN_INVALID;
@@ -580,17 +567,16 @@ static enum token_verdict claims_read(const struct token_keys *k,
 	return TOKEN_OK;
 }
 
-static enum token_verdict verify(const struct token_keys *k, const char *token,
-				 size_t len, uint64_t now_s, struct buf *space,
-				 struct token_claims *claims, const char **why)
+static enum token_verdict verify(const struct token_keys *k, const char *token, size_t len,
+				 uint64_t now_s, struct buf *space, struct token_claims *claims,
+				 const char **why)
 {
 	const struct token_key *key;
 	const char *dot1, *dot2;
 	struct flat f;
 
 	dot1 = memchr(token, '.', len);
-	dot2 = dot1 ? memchr(dot1 + 1, '.', len - (size_t)(dot1 + 1 - token)) :
-		      NULL;
+	dot2 = dot1 ? memchr(dot1 + 1, '.', len - (size_t)(dot1 + 1 - token)) : NULL;
 	if (!dot2) {
 		*why = "not three parts";
 		return TOKEN_INVALID;
@@ -619,9 +605,8 @@ static enum token_verdict verify(const struct token_keys *k, const char *token,
 	return claims_read(k, &f, now_s, claims, why);
 }
 
-enum token_verdict token_verify(const struct token_keys *k, const char *token,
-				size_t len, uint64_t now_s,
-				struct token_claims *claims, const char **why)
+enum token_verdict token_verify(const struct token_keys *k, const char *token, size_t len,
+				uint64_t now_s, struct token_claims *claims, const char **why)
 {
 	struct buf space = BUF_INIT;
 	enum token_verdict v;
@@ -639,8 +624,8 @@ enum token_verdict token_verify(const struct token_keys *k, const char *token,
 	return v;
 }
 
-char *token_issue(const char *key_file, uint64_t account, uint32_t device,
-		  uint32_t device_epoch, uint32_t ttl_s, struct err *e)
+char *token_issue(const char *key_file, uint64_t account, uint32_t device, uint32_t device_epoch,
+		  uint32_t ttl_s, struct err *e)
 {
 	struct token_keys *k;
 	struct token_claims c = { 0 };
@@ -648,8 +633,10 @@ char *token_issue(const char *key_file, uint64_t account, uint32_t device,
 	size_t len;
 
 	if (!account || !device || !ttl_s || ttl_s > TOKEN_TTL_MAX_S) {
-		err_set(e, ERR_INVALID, "account and device are not 0, lifetime "
-			"is 1 to %d s", TOKEN_TTL_MAX_S);
+		err_set(e, ERR_INVALID,
+			"account and device are not 0, lifetime "
+			"is 1 to %d s",
+			TOKEN_TTL_MAX_S);
 		return NULL;
 	}
 	if (token_keys_open(&k, key_file, false, &rand_real, e))

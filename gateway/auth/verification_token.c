@@ -27,8 +27,8 @@ static void derive(uint8_t out[32], const uint8_t key[32], const char *use)
 	crypto_generichash(out, 32, (const uint8_t *)use, strlen(use), key, 32);
 }
 
-int ticket_key_open(struct ticket_key **out, const char *path, bool create,
-		    struct rand *rand, struct err *e)
+int ticket_key_open(struct ticket_key **out, const char *path, bool create, struct rand *rand,
+		    struct err *e)
 {
 	uint8_t key[32];
 	struct ticket_key *k;
@@ -70,8 +70,8 @@ static void number(const struct ticket_key *k, struct ticket *t)
 	sodium_memzero(out, sizeof out);
 }
 
-void ticket_make(const struct ticket_key *k, uint64_t digits, uint64_t now_s,
-		 struct rand *rand, char out[TICKET_LEN + 1])
+void ticket_make(const struct ticket_key *k, uint64_t digits, uint64_t now_s, struct rand *rand,
+		 char out[TICKET_LEN + 1])
 {
 	uint8_t whole[WHOLE], in[INSIDE];
 	struct buf b = BUF_INIT;
@@ -79,27 +79,25 @@ void ticket_make(const struct ticket_key *k, uint64_t digits, uint64_t now_s,
 	rand_fill(rand, whole, NONCE);
 	put_u64(in, digits);
 	put_u32(in + 8, (uint32_t)now_s);
-	crypto_aead_chacha20poly1305_ietf_encrypt(whole + NONCE, NULL, in, INSIDE,
-						  NULL, 0, NULL, whole, k->seal);
+	crypto_aead_chacha20poly1305_ietf_encrypt(whole + NONCE, NULL, in, INSIDE, NULL, 0, NULL,
+						  whole, k->seal);
 	base64url_put(&b, whole, WHOLE);
 	memcpy(out, b.data, TICKET_LEN);
 	out[TICKET_LEN] = 0;
 	buf_release(&b);
 }
 
-bool ticket_open(const struct ticket_key *k, const char *text, uint64_t now_s,
-		 struct ticket *t)
+bool ticket_open(const struct ticket_key *k, const char *text, uint64_t now_s, struct ticket *t)
 {
 	struct buf b = BUF_INIT;
 	uint8_t in[INSIDE];
 	uint64_t made;
 	bool good;
 
-	good = strlen(text) == TICKET_LEN &&
-	       base64url_get(&b, text, TICKET_LEN) && b.len == WHOLE &&
-	       !crypto_aead_chacha20poly1305_ietf_decrypt(
-		       in, NULL, NULL, b.data + NONCE, WHOLE - NONCE, NULL, 0,
-		       b.data, k->seal);
+	good = strlen(text) == TICKET_LEN && base64url_get(&b, text, TICKET_LEN) &&
+	       b.len == WHOLE &&
+	       !crypto_aead_chacha20poly1305_ietf_decrypt(in, NULL, NULL, b.data + NONCE,
+							  WHOLE - NONCE, NULL, 0, b.data, k->seal);
 	if (good) {
 		made = get_u32(in + 8);
 		good = made <= now_s + 60 && made + TICKET_MAX_S > now_s;

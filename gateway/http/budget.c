@@ -72,8 +72,8 @@ static void on_device_checked(struct route_call *c, int err, const struct result
 	struct gateway *g = c->arg;
 
 	if (!err && res->status == ST_DEVICE_REMOVED)
-		limits_take(&g->limits, &removed_devices, device, sizeof device,
-			    clock_ms(g->clock), NULL);
+		limits_take(&g->limits, &removed_devices, device, sizeof device, clock_ms(g->clock),
+			    NULL);
 	route_put(&g->route, c);
 }
 
@@ -94,7 +94,8 @@ static bool device_is_known_removed(struct gateway *g, const struct token_claims
 		c->id = claims->account;
 		c->cb = on_device_checked;
 		c->arg = g;
-		c->query = (struct query){ .type = QUERY_ACCOUNT, .account = claims->account,
+		c->query = (struct query){ .type = QUERY_ACCOUNT,
+					   .account = claims->account,
 					   .device = claims->device };
 		route_query(&g->route, c);
 	}

@@ -9,9 +9,8 @@
 #include <string.h>
 #include <strings.h>
 
-static enum MHD_Result on_field(void *cls, enum MHD_ValueKind kind,
-				const char *name, size_t name_len,
-				const char *value, size_t value_len)
+static enum MHD_Result on_field(void *cls, enum MHD_ValueKind kind, const char *name,
+				size_t name_len, const char *value, size_t value_len)
 {
 	(void)kind;
 	head_field(cls, name, name_len, value, value_len);
@@ -40,14 +39,12 @@ static bool path_matches(const char *path, const char *want, char *param)
 }
 
 static const struct http_route *const tables[] = {
-	rest_system, rest_messages, rest_account, rest_register,
-	rest_tokens, rest_link, rest_devices, rest_keys, rest_groups, rest_people,
-	rest_transparency, rest_discovery, rest_media, rest_pictures,
-	rest_push,
+	rest_system,	   rest_messages,  rest_account, rest_register, rest_tokens,
+	rest_link,	   rest_devices,   rest_keys,	 rest_groups,	rest_people,
+	rest_transparency, rest_discovery, rest_media,	 rest_pictures, rest_push,
 };
 
-static const struct http_route *look_up(struct http_req *r, const char *method,
-					const char *path)
+static const struct http_route *look_up(struct http_req *r, const char *method, const char *path)
 {
 	unsigned i;
 
@@ -55,16 +52,14 @@ static const struct http_route *look_up(struct http_req *r, const char *method,
 		const struct http_route *t;
 
 		for (t = tables[i]; t->method; t++)
-			if (strcmp(method, t->method) == 0 &&
-			    path_matches(path, t->path, r->param))
+			if (strcmp(method, t->method) == 0 && path_matches(path, t->path, r->param))
 				return t;
 	}
 	return NULL;
 }
 
 /* HEAD is a GET whose content stays here, where it is nothing of its own. */
-static const struct http_route *find_route(struct http_req *r, const char *method,
-					   const char *path)
+static const struct http_route *find_route(struct http_req *r, const char *method, const char *path)
 {
 	const struct http_route *t = look_up(r, method, path);
 
@@ -82,17 +77,14 @@ static void no_route(struct http_req *r, const char *path)
 		const struct http_route *t;
 
 		for (t = tables[i]; t->method; t++)
-			if (strcmp(t->method, "HEAD") != 0 &&
-			    path_matches(path, t->path, r->param))
+			if (strcmp(t->method, "HEAD") != 0 && path_matches(path, t->path, r->param))
 				buf_printf(&can, "%s%s", can.len ? ", " : "",
-					   strcmp(t->method, "GET") ? t->method
-								    : "GET, HEAD");
+					   strcmp(t->method, "GET") ? t->method : "GET, HEAD");
 	}
 	if (can.len) {
 		buf_u8(&can, 0);
 		http_say(r, "Allow", "%s", (char *)can.data);
-		http_problem(r, 405, "method-not-allowed",
-			     "The resource has no such method", NULL);
+		http_problem(r, 405, "method-not-allowed", "The resource has no such method", NULL);
 	} else {
 		http_problem(r, 404, "not-found", "No such resource", NULL);
 	}
@@ -116,8 +108,7 @@ bool http_bearer(struct http_req *r)
 
 	if (auth && strncasecmp(auth, "Bearer ", 7) == 0)
 		v = token_verify(r->g->keys, auth + 7, strlen(auth + 7),
-				 clock_wall_ms(r->g->clock) / 1000, &r->claims,
-				 &why);
+				 clock_wall_ms(r->g->clock) / 1000, &r->claims, &why);
 	if (v == TOKEN_OK)
 		return http_admit_device(r);
 	metric_add_label(M_TOKENS_REFUSED, token_problem(v), 1);
@@ -151,10 +142,8 @@ static bool body_good(struct http_req *r)
 	bool stream = r->route->body == HTTP_STREAM;
 
 	r->length = length ? strtoull(length, NULL, 10) : 0;
-	if (http_field(r, "Transfer-Encoding") ||
-	    (r->route->body && !stream && !length))
-		http_problem(r, 411, "length-required",
-			     "A body needs a Content-Length", NULL);
+	if (http_field(r, "Transfer-Encoding") || (r->route->body && !stream && !length))
+		http_problem(r, 411, "length-required", "A body needs a Content-Length", NULL);
 	else if (r->length > http_body_max(r->route))
 		reject_large_body(r);
 	else if (r->route->body && !stream && !is_json(http_field(r, "Content-Type")))
@@ -171,8 +160,7 @@ static bool head_too_large(const struct http_req *r)
 	return info && info->header_size > HEAD_MAX;
 }
 
-void http_head(struct http_req *r, const char *url, const char *method,
-	       const char *version)
+void http_head(struct http_req *r, const char *url, const char *method, const char *version)
 {
 	const char *why;
 	struct head h;
@@ -189,8 +177,7 @@ void http_head(struct http_req *r, const char *url, const char *method,
 	}
 	if (why) {
 		r->close = true;
-		http_problem(r, 400, "bad-request", "Malformed request head",
-			     why);
+		http_problem(r, 400, "bad-request", "Malformed request head", why);
 		return;
 	}
 	if (!http_admit_proxied(r, url))

@@ -9,8 +9,7 @@ static bool is_tchar(char ch)
 {
 	unsigned char c = (unsigned char)ch;
 
-	return (c >= '0' && c <= '9') || (c >= 'A' && c <= 'Z') ||
-	       (c >= 'a' && c <= 'z') ||
+	return (c >= '0' && c <= '9') || (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') ||
 	       (c != 0 && strchr("!#$%&'*+-.^_`|~", c) != NULL);
 }
 
@@ -83,12 +82,11 @@ static const char *target_check(const char *p, size_t n)
 		}
 		dots = c == '.' && dots < 3 ? dots + 1 : UINT32_MAX;
 	}
-	return !query && dot_segment(dots) ? "a dot segment in the target"
-					   : NULL;
+	return !query && dot_segment(dots) ? "a dot segment in the target" : NULL;
 }
 
-void head_begin(struct head *h, const char *method, const char *version,
-		const char *target, size_t target_len)
+void head_begin(struct head *h, const char *method, const char *version, const char *target,
+		size_t target_len)
 {
 	memset(h, 0, sizeof *h);
 	if (!is_token(method, strlen(method)) || strlen(method) > 16)
@@ -103,15 +101,32 @@ void head_begin(struct head *h, const char *method, const char *version,
 		h->why = target_check(target, target_len);
 }
 
-enum single { HOST, LENGTH, ENCODING, AUTH, ORIGIN, KEY, VERSION, PROTOCOL,
-	      UPGRADE, TYPE, EXPECT, SINGLES };
+enum single {
+	HOST,
+	LENGTH,
+	ENCODING,
+	AUTH,
+	ORIGIN,
+	KEY,
+	VERSION,
+	PROTOCOL,
+	UPGRADE,
+	TYPE,
+	EXPECT,
+	SINGLES
+};
 static const char *const singles[SINGLES] = {
-	[HOST] = "host", [LENGTH] = "content-length",
-	[ENCODING] = "transfer-encoding", [AUTH] = "authorization",
-	[ORIGIN] = "origin", [KEY] = "sec-websocket-key",
+	[HOST] = "host",
+	[LENGTH] = "content-length",
+	[ENCODING] = "transfer-encoding",
+	[AUTH] = "authorization",
+	[ORIGIN] = "origin",
+	[KEY] = "sec-websocket-key",
 	[VERSION] = "sec-websocket-version",
-	[PROTOCOL] = "sec-websocket-protocol", [UPGRADE] = "upgrade",
-	[TYPE] = "content-type", [EXPECT] = "expect",
+	[PROTOCOL] = "sec-websocket-protocol",
+	[UPGRADE] = "upgrade",
+	[TYPE] = "content-type",
+	[EXPECT] = "expect",
 };
 
 static bool host_fits(const char *p, size_t n)
@@ -119,8 +134,7 @@ static bool host_fits(const char *p, size_t n)
 	size_t i;
 
 	for (i = 0; i < n; i++)
-		if (!((p[i] >= '0' && p[i] <= '9') ||
-		      ((p[i] | 32) >= 'a' && (p[i] | 32) <= 'z') ||
+		if (!((p[i] >= '0' && p[i] <= '9') || ((p[i] | 32) >= 'a' && (p[i] | 32) <= 'z') ||
 		      memchr(".-_:[]%~", p[i], 8)))
 			return false;
 	return n > 0 && n <= 262;
@@ -137,18 +151,17 @@ static const char *single_check(enum single s, const char *p, size_t n)
 		for (i = 0; i < n; i++)
 			if (p[i] < '0' || p[i] > '9')
 				return "a malformed Content-Length";
-		return n > 0 && n <= HEAD_LENGTH_DIGITS_MAX ?
-			       NULL : "a malformed Content-Length";
+		return n > 0 && n <= HEAD_LENGTH_DIGITS_MAX ? NULL : "a malformed Content-Length";
 	case ENCODING:
-		return n == 7 && strncasecmp(p, "chunked", 7) == 0 ?
-			       NULL : "an unknown Transfer-Encoding";
+		return n == 7 && strncasecmp(p, "chunked", 7) == 0 ? NULL :
+								     "an unknown Transfer-Encoding";
 	default:
 		return NULL;
 	}
 }
 
-void head_field(struct head *h, const char *name, size_t name_len,
-		const char *value, size_t value_len)
+void head_field(struct head *h, const char *name, size_t name_len, const char *value,
+		size_t value_len)
 {
 	size_t i;
 	unsigned s;
@@ -172,8 +185,7 @@ void head_field(struct head *h, const char *name, size_t name_len,
 		}
 	}
 	for (s = 0; s < SINGLES; s++) {
-		if (strlen(singles[s]) != name_len ||
-		    strncasecmp(singles[s], name, name_len) != 0)
+		if (strlen(singles[s]) != name_len || strncasecmp(singles[s], name, name_len) != 0)
 			continue;
 		if (h->seen & 1u << s) {
 			h->why = "a field that may come once came twice";
@@ -216,8 +228,7 @@ static size_t end_of(const char *p, size_t at, size_t n)
 }
 
 /* One line without its CRLF; false: it ends in a line feed alone. */
-static bool next_line(const char **p, const char *end, const char **line,
-		      size_t *len)
+static bool next_line(const char **p, const char *end, const char **line, size_t *len)
 {
 	const char *nl = memchr(*p, '\n', (size_t)(end - *p));
 
@@ -240,8 +251,7 @@ static bool word(char out[24], const char *p, size_t n)
 	return true;
 }
 
-static const char *request_line(struct head *h, const char *p, size_t n,
-				unsigned *status)
+static const char *request_line(struct head *h, const char *p, size_t n, unsigned *status)
 {
 	const char *first = memchr(p, ' ', n), *second = NULL;
 	char method[24], version[24];
@@ -256,8 +266,8 @@ static const char *request_line(struct head *h, const char *p, size_t n,
 		return "an illegal method";
 	if (!word(version, second + 1, n - (size_t)(second + 1 - p)))
 		return "an unknown HTTP version";
-	if (strlen(version) == 8 && strncmp(version, "HTTP/", 5) == 0 &&
-	    version[5] >= '2' && version[5] <= '9' && version[6] == '.') {
+	if (strlen(version) == 8 && strncmp(version, "HTTP/", 5) == 0 && version[5] >= '2' &&
+	    version[5] <= '9' && version[6] == '.') {
 		*status = 505;
 		return "HTTP/1.1 only";
 	}
@@ -302,8 +312,7 @@ static const char *lines(const char *p, const char *end, unsigned *status)
 	return why;
 }
 
-enum head_state head_look(const char *p, size_t n, unsigned *status,
-			  const char **why)
+enum head_state head_look(const char *p, size_t n, unsigned *status, const char **why)
 {
 	/* One empty line in front is none (RFC 9112 2.2). */
 	size_t start = n >= 2 && p[0] == '\r' && p[1] == '\n' ? 2 : 0, end;

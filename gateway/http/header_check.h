@@ -27,21 +27,20 @@ struct head {
 };
 
 /* `target` is the request target as it came, before any unescaping. */
-void head_begin(struct head *h, const char *method, const char *version,
-		const char *target, size_t target_len);
-void head_field(struct head *h, const char *name, size_t name_len,
-		const char *value, size_t value_len);
+void head_begin(struct head *h, const char *method, const char *version, const char *target,
+		size_t target_len);
+void head_field(struct head *h, const char *name, size_t name_len, const char *value,
+		size_t value_len);
 const char *head_end(const struct head *h);
 
 enum head_state {
 	HEAD_PART, /* its end is not here yet */
 	HEAD_GOOD,
-	HEAD_BAD,  /* *status and *why say what to answer */
+	HEAD_BAD, /* *status and *why say what to answer */
 };
 
 /* The first n bytes of a connection: RFC 9112's grammar without its allowances for
  * old peers, and the rules above. */
-enum head_state head_look(const char *p, size_t n, unsigned *status,
-			  const char **why);
+enum head_state head_look(const char *p, size_t n, unsigned *status, const char **why);
 
 #endif

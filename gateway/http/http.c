@@ -43,8 +43,8 @@
 #define MHD_IDLE_S 60
 #define HEAP_BODY_MAX (32u << 10)
 #define LOOK_MS 1000
-#define RUN_MAX_US 500          /* after this, no further round of the library starts */
-#define STEP_COST_US 20         /* estimated time in the library per step of a request */
+#define RUN_MAX_US 500	/* after this, no further round of the library starts */
+#define STEP_COST_US 20 /* estimated time in the library per step of a request */
 
 static void on_resume(struct sched_conn *sc);
 
@@ -83,8 +83,7 @@ static void on_connection(void *cls, struct MHD_Connection *mc, void **ctx,
 		p->address = sched_sockaddr_key(&h->g->sched, from->client_addr);
 		sched_add(&h->g->sched, &p->sched, &http_sched_ops, p->address);
 		p->h = h;
-		p->fd = MHD_get_connection_info(
-				mc, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+		p->fd = MHD_get_connection_info(mc, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
 		p->deadline_ms = clock_ms(h->g->clock) + GATEWAY_HEAD_MS;
 		list_append(&h->peers, &p->link);
 		h->n_peers++;
@@ -126,7 +125,8 @@ static bool allocate_body(struct http_req *r)
 {
 	size_t size = r->reserved + 1;
 	void *p = size <= HEAP_BODY_MAX ? xmalloc(size) :
-		  mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+					  mmap(NULL, size, PROT_READ | PROT_WRITE,
+					       MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 
 	if (p == MAP_FAILED)
 		return false;
@@ -279,9 +279,8 @@ static bool schedule_step(struct http_req *r, struct peer *p)
 	return true;
 }
 
-static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc,
-				  const char *url, const char *method,
-				  const char *version, const char *data,
+static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc, const char *url,
+				  const char *method, const char *version, const char *data,
 				  size_t *size, void **con_cls)
 {
 	struct http_req *r = *con_cls;
@@ -337,9 +336,8 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc,
 
 /* ---- WebSocket -------------------------------------------------------------- */
 
-static void on_upgraded(void *cls, struct MHD_Connection *mc, void *con_cls,
-			const char *extra, size_t extra_len, MHD_socket sock,
-			struct MHD_UpgradeResponseHandle *urh)
+static void on_upgraded(void *cls, struct MHD_Connection *mc, void *con_cls, const char *extra,
+			size_t extra_len, MHD_socket sock, struct MHD_UpgradeResponseHandle *urh)
 {
 	struct gateway *g = cls;
 	struct http_req *r = con_cls;
@@ -355,8 +353,8 @@ static void on_upgraded(void *cls, struct MHD_Connection *mc, void *con_cls,
 		fd = fcntl(sock, F_DUPFD_CLOEXEC, 3);
 	if (fd >= 0) {
 		fcntl(fd, F_SETFL, O_NONBLOCK | fcntl(fd, F_GETFL));
-		conn_open(g, fd, tls, peer_of(mc)->address, (enum wire_format)r->limit,
-			  in.data, in.len);
+		conn_open(g, fd, tls, peer_of(mc)->address, (enum wire_format)r->limit, in.data,
+			  in.len);
 	} else {
 		metric_add(M_CONNECTS_REFUSED, 1);
 	}
@@ -368,8 +366,7 @@ static void on_upgraded(void *cls, struct MHD_Connection *mc, void *con_cls,
 
 void http_upgrade(struct http_req *r, const char *accept, const char *protocol)
 {
-	struct MHD_Response *resp =
-		MHD_create_response_for_upgrade(on_upgraded, r->g);
+	struct MHD_Response *resp = MHD_create_response_for_upgrade(on_upgraded, r->g);
 
 	AN(resp);
 	http_add(resp, MHD_HTTP_HEADER_UPGRADE, "websocket");
@@ -377,8 +374,7 @@ void http_upgrade(struct http_req *r, const char *accept, const char *protocol)
 	http_add(resp, "Sec-WebSocket-Protocol", protocol);
 	metric_add_label(M_HTTP_REQUESTS, "101", 1);
 	r->queued = r->upgrade = true;
-	AN(MHD_queue_response(r->mc, MHD_HTTP_SWITCHING_PROTOCOLS, resp) ==
-	   MHD_YES);
+	AN(MHD_queue_response(r->mc, MHD_HTTP_SWITCHING_PROTOCOLS, resp) == MHD_YES);
 	MHD_destroy_response(resp);
 }
 
@@ -422,16 +418,12 @@ int http_open(struct gateway *g, struct err *e)
 	h->daemon = MHD_start_daemon(
 		MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_UPGRADE |
 			MHD_ALLOW_SUSPEND_RESUME | MHD_USE_ERROR_LOG,
-		0, NULL, NULL, on_request, h,
-		MHD_OPTION_EXTERNAL_LOGGER, on_log, h,
-		MHD_OPTION_CLIENT_DISCIPLINE_LVL, 1,
-		MHD_OPTION_URI_LOG_CALLBACK, on_target, h,
-		MHD_OPTION_NOTIFY_COMPLETED, on_completed, h,
-		MHD_OPTION_NOTIFY_CONNECTION, on_connection, h,
-		MHD_OPTION_CONNECTION_LIMIT,
-		(unsigned)g->conf->gateway.max_connections,
-		MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)MHD_IDLE_S,
-		MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)MHD_MEMORY,
+		0, NULL, NULL, on_request, h, MHD_OPTION_EXTERNAL_LOGGER, on_log, h,
+		MHD_OPTION_CLIENT_DISCIPLINE_LVL, 1, MHD_OPTION_URI_LOG_CALLBACK, on_target, h,
+		MHD_OPTION_NOTIFY_COMPLETED, on_completed, h, MHD_OPTION_NOTIFY_CONNECTION,
+		on_connection, h, MHD_OPTION_CONNECTION_LIMIT,
+		(unsigned)g->conf->gateway.max_connections, MHD_OPTION_CONNECTION_TIMEOUT,
+		(unsigned)MHD_IDLE_S, MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)MHD_MEMORY,
 		MHD_OPTION_END);
 	if (!h->daemon) {
 		free(h);
@@ -446,8 +438,7 @@ int http_open(struct gateway *g, struct err *e)
 	return 0;
 }
 
-void http_take(struct gateway *g, int fd, const struct sockaddr *addr,
-	       socklen_t len)
+void http_take(struct gateway *g, int fd, const struct sockaddr *addr, socklen_t len)
 {
 	/* Closes the socket where it fails. */
 	if (MHD_add_connection(g->http->daemon, fd, addr, len) != MHD_YES)
@@ -500,8 +491,7 @@ bool http_gone(const struct http_req *r)
 static void laters(struct http *h, uint64_t now_ms)
 {
 	h->later_ms = UINT64_MAX;
-	LIST_FOREACH(l, &h->reqs)
-	{
+	LIST_FOREACH(l, &h->reqs) {
 		struct http_req *r = container_of(l, struct http_req, link);
 
 		if (!r->later_ms)
@@ -524,12 +514,10 @@ void http_tick(struct gateway *g, uint64_t now_ms)
 	/* Absolute deadlines to the second: cheap, and near enough. */
 	if (h->look_ms <= now_ms || g->draining) {
 		h->look_ms = now_ms + LOOK_MS;
-		LIST_FOREACH(l, &h->peers)
-		{
+		LIST_FOREACH(l, &h->peers) {
 			struct peer *p = container_of(l, struct peer, link);
 
-			if (p->deadline_ms > now_ms &&
-			    (p->req || !g->draining))
+			if (p->deadline_ms > now_ms && (p->req || !g->draining))
 				continue;
 			p->deadline_ms = UINT64_MAX;
 			shutdown(p->fd, SHUT_RDWR);
@@ -554,8 +542,7 @@ void http_close(struct gateway *g)
 		return;
 	/* The library ends the process when it is stopped with suspended
 	 * connections: answer them first. */
-	LIST_FOREACH(l, &h->reqs)
-	{
+	LIST_FOREACH(l, &h->reqs) {
 		struct http_req *r = container_of(l, struct http_req, link);
 
 		if (!r->suspended)
@@ -569,8 +556,7 @@ void http_close(struct gateway *g)
 			http_wake(r);
 			continue;
 		}
-		http_problem(r, 503, "draining", "The server is going away",
-			     NULL);
+		http_problem(r, 503, "draining", "The server is going away", NULL);
 	}
 	h->closing = true; /* this last round must not suspend a connection again */
 	MHD_run(h->daemon);

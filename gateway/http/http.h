@@ -12,10 +12,10 @@
 #define HTTP_BODY_KEYS (96u << 10)     /* batches of keys, and small encrypted objects */
 #define HTTP_BODY_MESSAGE (192u << 10) /* a message and its keys in base64url */
 #define HTTP_PARAM_MAX 64
-#define HTTP_SAY_MAX 512           /* value of a field of the answer */
-#define HTTP_STREAM UINT32_MAX     /* http_route.body: see http_body() */
-#define HTTP_BLOCK (128u << 10)    /* of an answer that comes in parts */
-#define HTTP_PAST_MIN (8u << 20)   /* still to come of a body, or in an answer: direct_io.c */
+#define HTTP_SAY_MAX 512	 /* value of a field of the answer */
+#define HTTP_STREAM UINT32_MAX	 /* http_route.body: see http_body() */
+#define HTTP_BLOCK (128u << 10)	 /* of an answer that comes in parts */
+#define HTTP_PAST_MIN (8u << 20) /* still to come of a body, or in an answer: direct_io.c */
 
 struct MHD_Connection;
 struct http_req;
@@ -26,75 +26,74 @@ struct http_req;
 
 struct http_route {
 	const char *method;
-	const char *path;        /* one "{}" matches one segment */
+	const char *path; /* one "{}" matches one segment */
 	/* Answers with http_reply() or http_problem(), now or later. */
 	void (*handle)(struct http_req *r);
-	uint8_t bearer;          /* true or HTTP_SIGNED: needs an access token, r->claims */
-	uint32_t body;           /* needs a JSON body, of so many bytes at most; true:
+	uint8_t bearer; /* true or HTTP_SIGNED: needs an access token, r->claims */
+	uint32_t body;	/* needs a JSON body, of so many bytes at most; true:
 				    HTTP_BODY_SMALL; HTTP_STREAM: any body, in parts */
 };
-extern const struct http_route rest_system[], rest_messages[], rest_account[],
-	rest_register[], rest_tokens[], rest_link[], rest_devices[], rest_keys[],
-	rest_groups[], rest_people[], rest_transparency[], rest_discovery[], rest_media[],
-	rest_pictures[], rest_push[];
+extern const struct http_route rest_system[], rest_messages[], rest_account[], rest_register[],
+	rest_tokens[], rest_link[], rest_devices[], rest_keys[], rest_groups[], rest_people[],
+	rest_transparency[], rest_discovery[], rest_media[], rest_pictures[], rest_push[];
 
 #define HTTP_REQ_MAGIC 0x68747270u
 
 struct http_req {
 	uint32_t magic;
-	struct list link;        /* all requests of the gateway */
+	struct list link; /* all requests of the gateway */
 	struct gateway *g;
 	struct MHD_Connection *mc;
 	const struct http_route *route;
-	char *target;            /* raw */
+	char *target; /* raw */
 	size_t target_len;
 	struct buf body, reply;
-	struct buf keep;         /* a handler's, for what it waits for */
-	struct buf fields;       /* http_say() */
-	uint64_t length;         /* of the body, as the head has it */
-	unsigned status;         /* 0: not answered yet */
-	const char *type;        /* of the reply */
-	unsigned retry_s;        /* Retry-After, 0: none */
-	char etag[24];           /* ETag; empty: none */
-	struct limit limit_of;   /* RateLimit: the one with the fewest permits left; no
+	struct buf keep;       /* a handler's, for what it waits for */
+	struct buf fields;     /* http_say() */
+	uint64_t length;       /* of the body, as the head has it */
+	unsigned status;       /* 0: not answered yet */
+	const char *type;      /* of the reply */
+	unsigned retry_s;      /* Retry-After, 0: none */
+	char etag[24];	       /* ETag; empty: none */
+	struct limit limit_of; /* RateLimit: the one with the fewest permits left; no
 				    name: none was asked */
 	struct limit_left limit_left;
 	bool checked, delayed, begun, close, suspended, queued, upgrade, v10;
-	bool head;               /* HEAD: a GET whose content stays here */
+	bool head;			    /* HEAD: a GET whose content stays here */
 	const char *url, *method, *version; /* borrowed from the library */
 	/* budget.c */
-	struct http_usage *usage; /* of the authenticated device, or NULL */
+	struct http_usage *usage;     /* of the authenticated device, or NULL */
 	struct http_usage *transfers; /* of the client, if this is a media transfer */
-	uint64_t reserved;       /* bytes reserved for the body */
+	uint64_t reserved;	      /* bytes reserved for the body */
 	/* stream.c */
 	uint8_t stream;
-	bool broken;             /* its answer must not look like a whole one */
-	uint64_t left_ms;        /* of its time, while it waits */
-	uint64_t got;            /* of the body, by part() */
+	bool broken;	  /* its answer must not look like a whole one */
+	uint64_t left_ms; /* of its time, while it waits */
+	uint64_t got;	  /* of the body, by part() */
 	size_t (*part)(struct http_req *r, const void *p, size_t n);
 	void (*end)(struct http_req *r);
 	ssize_t (*fill)(struct http_req *r, uint64_t at, void *to, size_t n);
 	uint64_t fill_len;
 	/* direct_io.c */
 	void (*pass)(struct http_req *r);
-	uint64_t left;           /* bytes that are still to pass */
-	void *poll;              /* uv_poll_t */
+	uint64_t left; /* bytes that are still to pass */
+	void *poll;    /* uv_poll_t */
 	bool past;
 	char param[HTTP_PARAM_MAX];
-	char id[17];             /* request id: instance of problems */
+	char id[17]; /* request id: instance of problems */
 	struct token_claims claims;
 	uint64_t start_us;
 	/* What a handler waits for; cancelled with the request. */
 	struct route_call *call;
-	bool write_admitted;       /* passed the byte rate check in rest_submit() */
-	void *aside;             /* of a handler, gone with the request by `drop` */
+	bool write_admitted; /* passed the byte rate check in rest_submit() */
+	void *aside;	     /* of a handler, gone with the request by `drop` */
 	void (*drop)(struct http_req *r);
 	struct result ack;
 	uint64_t account, from, to;
 	uint32_t n_devices, limit;
 	bool back;
-	uint64_t until_ms;       /* long poll: answer by then */
-	uint64_t later_ms;       /* call `later` then; 0: not */
+	uint64_t until_ms; /* long poll: answer by then */
+	uint64_t later_ms; /* call `later` then; 0: not */
 	void (*later)(struct http_req *r);
 };
 
@@ -106,8 +105,8 @@ void http_say(struct http_req *r, const char *name, const char *fmt, ...)
 /* The same of any length. */
 void http_say_text(struct http_req *r, const char *name, const char *value);
 /* problem+json; detail may be NULL and say anything */
-void http_problem(struct http_req *r, unsigned status, const char *name,
-		  const char *title, const char *detail);
+void http_problem(struct http_req *r, unsigned status, const char *name, const char *title,
+		  const char *detail);
 /* The same for an outcome of a shard (status.tbl). */
 void http_problem_status(struct http_req *r, int status);
 /* And with what the shard said of how to mend it. */
@@ -118,8 +117,7 @@ void http_problem_route(struct http_req *r, int err);
 const char *http_arg(struct http_req *r, const char *name);
 /* Whole decimal number <= max; false: absent (then *v is untouched) or bad
  * (*bad is set). */
-bool http_arg_u64(struct http_req *r, const char *name, uint64_t max,
-		  uint64_t *v, bool *bad);
+bool http_arg_u64(struct http_req *r, const char *name, uint64_t max, uint64_t *v, bool *bad);
 const char *http_field(struct http_req *r, const char *name);
 /* For a route that takes other permission too: r->claims of its token; false: answered. */
 bool http_bearer(struct http_req *r);
@@ -146,8 +144,7 @@ void http_release_body(struct http_req *r);
  * An answer out of part() or between two: the rest is thrown away, or, where it is long,
  * the connection ends without one.  Who sends nothing for GATEWAY_BODY_MS, or less than
  * GATEWAY_RATE_MIN bytes a second for longer, is cut off; r->drop hears of it. */
-void http_body(struct http_req *r,
-	       size_t (*part)(struct http_req *r, const void *p, size_t n),
+void http_body(struct http_req *r, size_t (*part)(struct http_req *r, const void *p, size_t n),
 	       void (*end)(struct http_req *r));
 /* The same for who can read a socket: of a body that is HTTP_PAST_MIN longer than its first
  * part the rest comes by pass(), which has up to r->left bytes read from http_socket(), on
@@ -161,8 +158,7 @@ void http_passed(struct http_req *r, uint64_t n, bool gone);
  * says how many; 0: there are none until http_more(); -1: it cannot go on, which ends the
  * connection. */
 void http_reply_parts(struct http_req *r, unsigned status, const char *type, uint64_t len,
-		      ssize_t (*fill)(struct http_req *r, uint64_t at, void *to,
-				      size_t n));
+		      ssize_t (*fill)(struct http_req *r, uint64_t at, void *to, size_t n));
 void http_more(struct http_req *r);
 /* The same for who can write to a socket, for answers of HTTP_PAST_MIN and more: pass() has
  * up to r->left bytes written to http_socket(), and as above http_passed() called.  The
@@ -178,8 +174,7 @@ bool http_address(const struct http_req *r, uint8_t out[8]);
 bool http_client_is_private(struct http_req *r);
 
 /* Have `later` called after `ms`, when the gateway drains at once. */
-void http_later(struct http_req *r, uint64_t ms,
-		void (*later)(struct http_req *r));
+void http_later(struct http_req *r, uint64_t ms, void (*later)(struct http_req *r));
 
 /* The client has left, or at least ended its side: the library does not look while
  * a request waits. */

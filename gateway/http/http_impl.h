@@ -7,18 +7,18 @@
 #include <microhttpd.h>
 #include <uv.h>
 
-#define MHD_MEMORY (16u << 10)  /* per connection: head and reply head */
+#define MHD_MEMORY (16u << 10) /* per connection: head and reply head */
 
 struct http {
 	struct gateway *g;
 	struct MHD_Daemon *daemon;
 	uv_poll_t poll;
 	struct list peers, reqs;
-	struct map usage;       /* hash of a device -> struct http_usage */
+	struct map usage; /* hash of a device -> struct http_usage */
 	uint32_t n_peers;
-	uint64_t deadline_ms;   /* the library's */
-	uint64_t later_ms;      /* earliest of all requests' */
-	uint64_t look_ms;       /* next look at the peers' deadlines */
+	uint64_t deadline_ms; /* the library's */
+	uint64_t later_ms;    /* earliest of all requests' */
+	uint64_t look_ms;     /* next look at the peers' deadlines */
 	bool run_again, closing;
 };
 
@@ -27,11 +27,11 @@ struct peer {
 	struct list link;
 	struct http *h;
 	int fd;
-	bool charged;           /* by http_admit_proxied() */
+	bool charged; /* by http_admit_proxied() */
 	uint64_t deadline_ms;
-	struct http_req *req;   /* the open request, or NULL */
+	struct http_req *req; /* the open request, or NULL */
 	struct sched_conn sched;
-	uint64_t address;       /* scheduler key of the latest request's client address */
+	uint64_t address; /* scheduler key of the latest request's client address */
 };
 
 /* http.c */
@@ -41,8 +41,7 @@ enum MHD_Result http_wait(struct http_req *r);
 void http_wake(struct http_req *r);
 
 /* dispatch.c: all that can be refused without the body; else r->route is set. */
-void http_head(struct http_req *r, const char *url, const char *method,
-	       const char *version);
+void http_head(struct http_req *r, const char *url, const char *method, const char *version);
 size_t http_body_max(const struct http_route *t);
 
 /* address.c: charges a proxy's connection to the client of its first request

@@ -51,11 +51,12 @@ static void put_date(struct buf *out, uint64_t wall_ms)
 static const char *phrase(unsigned status)
 {
 	return status == 431 ? "Request Header Fields Too Large" :
-	       status == 505 ? "HTTP Version Not Supported" : "Bad Request";
+	       status == 505 ? "HTTP Version Not Supported" :
+			       "Bad Request";
 }
 
-static void put_refusal(struct gateway *g, const char *p, size_t n,
-			unsigned status, const char *why, struct buf *out)
+static void put_refusal(struct gateway *g, const char *p, size_t n, unsigned status,
+			const char *why, struct buf *out)
 {
 	struct buf body = BUF_INIT;
 	uint64_t id = rand_u64(g->rand);
@@ -66,15 +67,16 @@ static void put_refusal(struct gateway *g, const char *p, size_t n,
 	buf_printf(&body,
 		   "{\"type\":\"/problems/bad-request\",\"title\":\"Malformed "
 		   "request head\",\"status\":%u,\"detail\":\"%s\","
-		   "\"instance\":\"%016" PRIx64 "\"}", status, why, id);
-	buf_printf(out, "HTTP/1.1 %u %s\r\nConnection: close\r\n", status,
-		   phrase(status));
+		   "\"instance\":\"%016" PRIx64 "\"}",
+		   status, why, id);
+	buf_printf(out, "HTTP/1.1 %u %s\r\nConnection: close\r\n", status, phrase(status));
 	put_date(out, clock_wall_ms(g->clock));
 	buf_printf(out,
 		   "Content-Type: application/problem+json\r\n"
 		   "Content-Length: %zu\r\nCache-Control: no-store\r\n"
 		   "X-Content-Type-Options: nosniff\r\n"
-		   "X-Request-Id: %016" PRIx64 "\r\n", body.len, id);
+		   "X-Request-Id: %016" PRIx64 "\r\n",
+		   body.len, id);
 	if (g->tls)
 		buf_puts(out, "Strict-Transport-Security: max-age=31536000\r\n");
 	buf_puts(out, "\r\n");
@@ -129,8 +131,7 @@ static void refuse(struct peek *k, const struct buf *answer)
 	k->refused = true;
 	k->deadline_ms = clock_ms(k->g->clock) + PEEK_LINGER_MS;
 	/* An empty socket takes so little whole. */
-	if (send(k->fd, answer->data, answer->len, MSG_NOSIGNAL) < 0 ||
-	    shutdown(k->fd, SHUT_WR))
+	if (send(k->fd, answer->data, answer->len, MSG_NOSIGNAL) < 0 || shutdown(k->fd, SHUT_WR))
 		peek_end(k);
 }
 
@@ -177,8 +178,7 @@ static void on_evict(struct sched_conn *sc)
 
 static const struct sched_ops peek_sched_ops = { .evict = on_evict };
 
-void peek_open(struct gateway *g, int fd, const struct sockaddr *addr,
-	       socklen_t len)
+void peek_open(struct gateway *g, int fd, const struct sockaddr *addr, socklen_t len)
 {
 	struct peek *k = xcalloc(1, sizeof *k);
 
@@ -198,8 +198,7 @@ void peek_open(struct gateway *g, int fd, const struct sockaddr *addr,
 
 void peek_tick(struct gateway *g, uint64_t now_ms)
 {
-	LIST_FOREACH_SAFE(l, &g->peeks)
-	{
+	LIST_FOREACH_SAFE(l, &g->peeks) {
 		struct peek *k = container_of(l, struct peek, link);
 
 		if (k->deadline_ms <= now_ms || (g->draining && !k->refused))

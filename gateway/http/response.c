@@ -97,7 +97,7 @@ static void add_common(struct MHD_Response *resp, const struct http_req *r)
 	http_add(resp, "X-Content-Type-Options", "nosniff");
 	http_add(resp, "X-Request-Id", r->id);
 	http_add(resp, "Content-Security-Policy",
-	    "default-src 'none'; frame-ancestors 'none'; sandbox");
+		 "default-src 'none'; frame-ancestors 'none'; sandbox");
 	http_add(resp, "Referrer-Policy", "no-referrer");
 	http_add(resp, "Cross-Origin-Resource-Policy", "same-origin");
 	if (r->g->tls)
@@ -211,12 +211,14 @@ static void put_quoted(struct buf *b, const char *s)
 	buf_u8(b, '"');
 }
 
-void http_problem(struct http_req *r, unsigned status, const char *name,
-		  const char *title, const char *detail)
+void http_problem(struct http_req *r, unsigned status, const char *name, const char *title,
+		  const char *detail)
 {
 	buf_clear(&r->reply);
-	buf_printf(&r->reply, "{\"type\":\"/problems/%s\",\"title\":\"%s\","
-		   "\"status\":%u,", name, title, status);
+	buf_printf(&r->reply,
+		   "{\"type\":\"/problems/%s\",\"title\":\"%s\","
+		   "\"status\":%u,",
+		   name, title, status);
 	if (detail) {
 		buf_puts(&r->reply, "\"detail\":");
 		put_quoted(&r->reply, detail);
@@ -255,7 +257,8 @@ void http_problem_route(struct http_req *r, int err)
 		return;
 	}
 	buf_clear(&r->reply);
-	buf_printf(&r->reply, "{\"type\":\"/problems/unavailable\",\"title\":"
+	buf_printf(&r->reply,
+		   "{\"type\":\"/problems/unavailable\",\"title\":"
 		   "\"The shard has no leader to answer\",\"status\":503,"
 		   "\"outcome\":\"%s\",\"instance\":\"%s\"}",
 		   unknown ? "unknown" : "none", r->id);
@@ -273,8 +276,7 @@ const char *http_arg(struct http_req *r, const char *name)
 	return MHD_lookup_connection_value(r->mc, MHD_GET_ARGUMENT_KIND, name);
 }
 
-bool http_arg_u64(struct http_req *r, const char *name, uint64_t max,
-		  uint64_t *v, bool *bad)
+bool http_arg_u64(struct http_req *r, const char *name, uint64_t max, uint64_t *v, bool *bad)
 {
 	const char *s = http_arg(r, name);
 	uint64_t n = 0;
@@ -296,4 +298,3 @@ bool http_arg_u64(struct http_req *r, const char *name, uint64_t max,
 	*v = n;
 	return true;
 }
-

@@ -32,12 +32,10 @@ static void send_challenge(struct http_req *r, uint64_t counter, const char *rea
 	base64url_put(&text, challenge, sizeof challenge);
 	http_say(r, CHALLENGE_HEADER, "%.*s", (int)text.len, (const char *)text.data);
 	buf_release(&text);
-	http_problem(r, 403, "signature-required", "The request needs a device signature",
-		     reason);
+	http_problem(r, 403, "signature-required", "The request needs a device signature", reason);
 }
 
-static bool challenge_is_fresh(const struct http_req *r, const uint8_t *challenge,
-			       uint64_t counter)
+static bool challenge_is_fresh(const struct http_req *r, const uint8_t *challenge, uint64_t counter)
 {
 	uint64_t now = clock_wall_ms(r->g->clock), issued = get_u64(challenge + 8);
 
@@ -80,8 +78,7 @@ static void advance_counter(struct http_req *r, uint64_t counter)
 		return;
 	}
 	auth_encode(&b, &a);
-	rest_propose(r, CMD_AUTH, r->claims.account, r->claims.device, &b,
-		     on_counter_advanced);
+	rest_propose(r, CMD_AUTH, r->claims.account, r->claims.device, &b, on_counter_advanced);
 	buf_release(&b);
 }
 
@@ -90,9 +87,13 @@ static bool signature_is_valid(const struct http_req *r, const uint8_t *header,
 			       const uint8_t key[SIGN_PUBLIC_LEN])
 {
 	const struct signed_request request = {
-		.account = r->claims.account, .device = r->claims.device,
-		.challenge = header, .method = r->route->method, .target = r->target,
-		.body = r->body.data, .body_len = r->body.len,
+		.account = r->claims.account,
+		.device = r->claims.device,
+		.challenge = header,
+		.method = r->route->method,
+		.target = r->target,
+		.body = r->body.data,
+		.body_len = r->body.len,
 	};
 
 	return signed_request_verify(header + CHALLENGE_LEN, &request, key);
@@ -130,6 +131,5 @@ void http_handle_signed(struct http_req *r)
 {
 	static const uint8_t query = AUTH_ASK_SIGNER;
 
-	rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &query, 1,
-		   on_signer_loaded);
+	rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &query, 1, on_signer_loaded);
 }

@@ -29,8 +29,7 @@ static void moved(struct http_req *r, size_t n)
 
 /* ---- bodies ------------------------------------------------------------------- */
 
-void http_body(struct http_req *r,
-	       size_t (*part)(struct http_req *r, const void *p, size_t n),
+void http_body(struct http_req *r, size_t (*part)(struct http_req *r, const void *p, size_t n),
 	       void (*end)(struct http_req *r))
 {
 	AN(r->stream == ASKED && !r->part && !r->status);
@@ -107,8 +106,7 @@ void http_stream_look(struct http_req *r)
 /* ---- answers ------------------------------------------------------------------ */
 
 void http_reply_parts(struct http_req *r, unsigned status, const char *type, uint64_t len,
-		      ssize_t (*fill)(struct http_req *r, uint64_t at, void *to,
-				      size_t n))
+		      ssize_t (*fill)(struct http_req *r, uint64_t at, void *to, size_t n))
 {
 	r->fill = fill;
 	r->fill_len = len;

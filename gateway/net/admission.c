@@ -48,8 +48,7 @@ bool admit_connect(struct admit *a, const struct in6_addr *client, uint64_t now_
 	}
 	more = (now_ms - b->at_ms) * a->burst / (ADMIT_REFILL_S * 1000);
 	if (more) {
-		b->permits = more + b->permits > a->burst ? a->burst
-							  : b->permits + (uint32_t)more;
+		b->permits = more + b->permits > a->burst ? a->burst : b->permits + (uint32_t)more;
 		b->at_ms += more * ADMIT_REFILL_S * 1000 / a->burst;
 	}
 	if (!b->permits)

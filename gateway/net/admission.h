@@ -7,19 +7,19 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define ADMIT_BUCKETS 4096      /* addresses remembered; older ones start anew */
-#define ADMIT_REFILL_S 200      /* an empty bucket is full again */
+#define ADMIT_BUCKETS 4096 /* addresses remembered; older ones start anew */
+#define ADMIT_REFILL_S 200 /* an empty bucket is full again */
 
 struct admit_bucket {
-	uint64_t key;           /* hash of the address, 0: free */
-	uint64_t at_ms;         /* when `permits` was right */
+	uint64_t key;	/* hash of the address, 0: free */
+	uint64_t at_ms; /* when `permits` was right */
 	uint32_t permits;
 };
 
 struct admit {
 	struct admit_bucket *buckets;
 	uint64_t seed;
-	uint32_t burst;         /* 0: no limit */
+	uint32_t burst; /* 0: no limit */
 };
 
 void admit_init(struct admit *a, uint32_t burst, uint64_t seed);

@@ -72,15 +72,13 @@ static void on_listener(uv_poll_t *p, int status, int events)
 			on_accepted(g, fd, (struct sockaddr *)&ss);
 			continue;
 		}
-		if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS ||
-		    errno == ENOMEM) {
+		if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
 			/* The backlog stays readable: look away for a while
 			 * instead of spinning. */
 			log_event(LOG_WARN, "accept", "error=%s", strerror(errno));
 			metric_add(M_CONNECTS_REFUSED, 1);
 			uv_poll_stop(&g->listener);
-			g->accept_again_ms = clock_ms(g->clock) +
-					     ACCEPT_PAUSE_MS;
+			g->accept_again_ms = clock_ms(g->clock) + ACCEPT_PAUSE_MS;
 		}
 		if (errno != EINTR && errno != ECONNABORTED)
 			break;
@@ -88,8 +86,7 @@ static void on_listener(uv_poll_t *p, int status, int events)
 	http_turn(g);
 }
 
-static int bind_one(struct gateway *g, const struct addrinfo *ai,
-		    const char *text, struct err *e)
+static int bind_one(struct gateway *g, const struct addrinfo *ai, const char *text, struct err *e)
 {
 	union {
 		struct sockaddr sa;
@@ -98,8 +95,7 @@ static int bind_one(struct gateway *g, const struct addrinfo *ai,
 	} bound = { 0 };
 	socklen_t len = sizeof bound;
 	int one = 1, rv;
-	int fd = socket(ai->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC,
-			0);
+	int fd = socket(ai->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 
 	if (fd < 0)
 		return err_errno(e, errno, "gateway.listen %s", text);
@@ -112,8 +108,7 @@ static int bind_one(struct gateway *g, const struct addrinfo *ai,
 		close(fd);
 		return rv;
 	}
-	g->port = ntohs(bound.sa.sa_family == AF_INET6 ? bound.v6.sin6_port :
-							 bound.v4.sin_port);
+	g->port = ntohs(bound.sa.sa_family == AF_INET6 ? bound.v6.sin6_port : bound.v4.sin_port);
 	g->listen_fd = fd;
 	return 0;
 }
@@ -137,12 +132,12 @@ int listen_open(struct gateway *g, struct err *e)
 		return err_set(e, ERR_CONFIG,
 			       "gateway.listen %s: plain HTTP only on loopback; "
 			       "set gateway.tls_cert and tls_key, or "
-			       "gateway.insecure behind a TLS proxy", text);
+			       "gateway.insecure behind a TLS proxy",
+			       text);
 	snprintf(port, sizeof port, "%u", a.port);
 	rv = getaddrinfo(a.host, port, &hints, &list);
 	if (rv)
-		return err_set(e, ERR_CONFIG, "gateway.listen %s: %s", text,
-			       gai_strerror(rv));
+		return err_set(e, ERR_CONFIG, "gateway.listen %s: %s", text, gai_strerror(rv));
 	rv = bind_one(g, list, text, e);
 	freeaddrinfo(list);
 	if (rv)
@@ -160,8 +155,7 @@ char *gateway_address(const struct gateway *g)
 	const char *text = g->conf->gateway.listen;
 	const char *colon = strrchr(text, ':');
 
-	return xasprintf("%.*s:%u", colon ? (int)(colon - text) : 0, text,
-			 g->port);
+	return xasprintf("%.*s:%u", colon ? (int)(colon - text) : 0, text, g->port);
 }
 
 void listen_tick(struct gateway *g, uint64_t now_ms)

@@ -12,7 +12,7 @@ struct gateway;
 
 struct proxy {
 	struct cidr_list trusted; /* empty if the gateway is not behind a proxy */
-	struct list pending;      /* connections with an incomplete header, oldest first */
+	struct list pending;	  /* connections with an incomplete header, oldest first */
 	uint64_t next_log_ms;
 };
 

@@ -5,8 +5,8 @@
 enum { V2_LOCAL = 0x20, V2_PROXY = 0x21 }; /* version and command */
 enum { V2_TCP4 = 0x11, V2_TCP6 = 0x21 };   /* address family and transport */
 
-static void add_entry(struct forwarded_chain *chain, const struct cidr_list *trusted,
-		      const char *p, const char *end)
+static void add_entry(struct forwarded_chain *chain, const struct cidr_list *trusted, const char *p,
+		      const char *end)
 {
 	struct in6_addr a;
 	bool valid;

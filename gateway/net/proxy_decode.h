@@ -6,7 +6,7 @@
 
 #include "base/ipaddr.h"
 
-#define PROXY_V2_MIN 16   /* bytes: signature, command, family and length */
+#define PROXY_V2_MIN 16	  /* bytes: signature, command, family and length */
 #define PROXY_V2_MAX 4096 /* bytes of a whole header, including its TLVs */
 
 /* The result of reading X-Forwarded-For. Start with `client` set to the proxy's address

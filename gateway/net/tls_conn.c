@@ -72,8 +72,7 @@ static ssize_t put_waiting(struct tlsconn *t, int fd)
 	return took;
 }
 
-ssize_t tlsconn_write(struct tlsconn *t, int fd, const void *p, size_t n,
-		      struct buf *scratch)
+ssize_t tlsconn_write(struct tlsconn *t, int fd, const void *p, size_t n, struct buf *scratch)
 {
 	struct err e = { 0 };
 	ssize_t took;
@@ -92,8 +91,7 @@ ssize_t tlsconn_write(struct tlsconn *t, int fd, const void *p, size_t n,
 		return -1;
 	took = put(fd, scratch->data, scratch->len);
 	if (took >= 0 && (size_t)took < scratch->len)
-		buf_put(&t->out, scratch->data + took,
-			scratch->len - (size_t)took);
+		buf_put(&t->out, scratch->data + took, scratch->len - (size_t)took);
 	return took;
 }
 

@@ -13,10 +13,10 @@
 
 struct tlsconn {
 	struct tls *tls;
-	struct buf out;  /* sealed, not yet taken by the socket from `sent` on */
+	struct buf out; /* sealed, not yet taken by the socket from `sent` on */
 	size_t sent;
-	bool eof;        /* nothing more comes: close_notify or the socket's end */
-	bool shut;       /* our close_notify is in `out` or on its way */
+	bool eof;  /* nothing more comes: close_notify or the socket's end */
+	bool shut; /* our close_notify is in `out` or on its way */
 };
 
 /* Both are taken over: the state, and sealed bytes that go out before all else. */
@@ -33,8 +33,7 @@ static inline size_t tlsconn_unsent(const struct tlsconn *t)
  * their direction only sets `eof`. */
 bool tlsconn_open(struct tlsconn *t, const void *p, size_t n, struct buf *plain);
 /* Seal n bytes and write, what waits first.  Bytes that the socket took, or -1. */
-ssize_t tlsconn_write(struct tlsconn *t, int fd, const void *p, size_t n,
-		      struct buf *scratch);
+ssize_t tlsconn_write(struct tlsconn *t, int fd, const void *p, size_t n, struct buf *scratch);
 /* The last that we say: close_notify, as far as the socket takes it now. */
 void tlsconn_end(struct tlsconn *t, int fd, struct buf *scratch);
 

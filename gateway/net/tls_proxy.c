@@ -29,9 +29,9 @@
 struct side {
 	uv_poll_t poll;
 	struct bridge *b;
-	int fd;                  /* -1: not there */
-	struct buf out;          /* waits to be written here */
-	bool eof;                /* nothing more to read */
+	int fd;		/* -1: not there */
+	struct buf out; /* waits to be written here */
+	bool eof;	/* nothing more to read */
 	int events;
 };
 
@@ -41,13 +41,13 @@ struct bridge {
 	struct tls *tls;
 	struct side net, app;
 	struct sched_conn sched;
-	int http_fd;             /* the parser's end; -1: none yet */
+	int http_fd; /* the parser's end; -1: none yet */
 	struct sockaddr_storage addr;
 	socklen_t addr_len;
-	uint64_t deadline_ms;    /* UINT64_MAX: none */
+	uint64_t deadline_ms; /* UINT64_MAX: none */
 	unsigned handles;
 	bool counted, failed, shut, closing;
-	bool refused;            /* their head; what comes yet is dropped */
+	bool refused; /* their head; what comes yet is dropped */
 };
 
 static void on_net(uv_poll_t *p, int status, int events);
@@ -101,8 +101,7 @@ static void bridge_close(struct bridge *b)
 	list_remove(&b->link);
 	sched_remove(&b->g->sched, &b->sched);
 	/* The number may be another one's by now. */
-	if (b->http_fd >= 0 &&
-	    map_get(&b->g->bridge_of, (uint64_t)b->http_fd) == b)
+	if (b->http_fd >= 0 && map_get(&b->g->bridge_of, (uint64_t)b->http_fd) == b)
 		map_del(&b->g->bridge_of, (uint64_t)b->http_fd);
 	tls_free(b->tls);
 	b->tls = NULL;
@@ -129,8 +128,7 @@ static bool side_write(struct side *s)
 	size_t at = 0;
 
 	while (at < s->out.len) {
-		ssize_t n = send(s->fd, s->out.data + at, s->out.len - at,
-				 MSG_NOSIGNAL);
+		ssize_t n = send(s->fd, s->out.data + at, s->out.len - at, MSG_NOSIGNAL);
 
 		if (n < 0 && errno == EINTR)
 			continue;
@@ -203,22 +201,19 @@ static void pump(struct bridge *b)
 		shutdown(b->app.fd, SHUT_WR);
 	sched_set_buffered(&b->g->sched, &b->sched,
 			   b->net.out.cap + b->app.out.cap + tls_handshake_bytes(b->tls));
-	side_poll(&b->net, !sched_is_waiting(&b->sched) &&
-			   b->app.out.len < BRIDGE_QUEUE_MAX &&
-			   b->net.out.len < BRIDGE_ANSWERS_MAX && !b->failed,
+	side_poll(&b->net,
+		  !sched_is_waiting(&b->sched) && b->app.out.len < BRIDGE_QUEUE_MAX &&
+			  b->net.out.len < BRIDGE_ANSWERS_MAX && !b->failed,
 		  on_net);
-	side_poll(&b->app, b->net.out.len < BRIDGE_QUEUE_MAX && !b->failed,
-		  on_app);
+	side_poll(&b->app, b->net.out.len < BRIDGE_QUEUE_MAX && !b->failed, on_app);
 }
 
 static bool hand_over(struct bridge *b)
 {
 	int pair[2];
 
-	if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0,
-		       pair)) {
-		log_event(LOG_WARN, "accept", "error=%s",
-			  log_quote(strerror(errno)));
+	if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, pair)) {
+		log_event(LOG_WARN, "accept", "error=%s", log_quote(strerror(errno)));
 		return false;
 	}
 	side_open(&b->app, b, pair[0]);
@@ -261,8 +256,7 @@ static void read_client(struct sched_conn *sc)
 	if (n == 0)
 		rv = ERR_CLOSED;
 	else if (n > 0 && !b->failed)
-		rv = tls_feed(b->tls, b->g->read_buf, (size_t)n, &b->app.out, &b->net.out,
-			      &e);
+		rv = tls_feed(b->tls, b->g->read_buf, (size_t)n, &b->app.out, &b->net.out, &e);
 	if (rv == ERR_CLOSED) {
 		b->net.eof = true;
 	} else if (rv) {
@@ -271,8 +265,7 @@ static void read_client(struct sched_conn *sc)
 	}
 	if (b->refused)
 		buf_release(&b->app.out);
-	else if (!b->failed && b->app.fd < 0 &&
-		 (b->app.out.len ? !on_first(b) : b->net.eof)) {
+	else if (!b->failed && b->app.fd < 0 && (b->app.out.len ? !on_first(b) : b->net.eof)) {
 		bridge_close(b);
 		return;
 	}
@@ -318,8 +311,7 @@ static void on_app(uv_poll_t *p, int status, int events)
 		n = recv(b->app.fd, b->g->read_buf, GATEWAY_READ_MAX, 0);
 		if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR))
 			b->app.eof = true;
-		else if (n > 0 && tls_write(b->tls, b->g->read_buf, (size_t)n,
-					    &b->net.out, &e))
+		else if (n > 0 && tls_write(b->tls, b->g->read_buf, (size_t)n, &b->net.out, &e))
 			b->failed = true;
 	}
 	pump(b);
@@ -327,8 +319,7 @@ static void on_app(uv_poll_t *p, int status, int events)
 
 /* ---- for the other files ---------------------------------------------------- */
 
-void bridge_open(struct gateway *g, int fd, const struct sockaddr *addr,
-		 socklen_t len)
+void bridge_open(struct gateway *g, int fd, const struct sockaddr *addr, socklen_t len)
 {
 	struct bridge *b = xcalloc(1, sizeof *b);
 	struct err e = { 0 };
@@ -361,8 +352,7 @@ static bool seal_rest(struct bridge *b)
 	ssize_t n;
 
 	while ((n = recv(b->app.fd, b->g->read_buf, GATEWAY_READ_MAX, 0)) > 0)
-		if (tls_write(b->tls, b->g->read_buf, (size_t)n, &b->net.out,
-			      &e))
+		if (tls_write(b->tls, b->g->read_buf, (size_t)n, &b->net.out, &e))
 			return false;
 	return true;
 }
@@ -372,14 +362,13 @@ static void take_back(struct bridge *b, struct buf *in)
 {
 	ssize_t n;
 
-	while ((n = recv(b->http_fd, buf_reserve(in, GATEWAY_READ_MAX),
-			 GATEWAY_READ_MAX, MSG_DONTWAIT)) > 0)
+	while ((n = recv(b->http_fd, buf_reserve(in, GATEWAY_READ_MAX), GATEWAY_READ_MAX,
+			 MSG_DONTWAIT)) > 0)
 		in->len += (size_t)n;
 	buf_put(in, b->app.out.data, b->app.out.len);
 }
 
-int bridge_leave(struct gateway *g, int http_fd, struct tlsconn **tls,
-		 struct buf *in)
+int bridge_leave(struct gateway *g, int http_fd, struct tlsconn **tls, struct buf *in)
 {
 	struct bridge *b = map_get(&g->bridge_of, (uint64_t)http_fd);
 	int fd;
@@ -414,8 +403,7 @@ void bridge_parser_closed(struct gateway *g, int http_fd)
 
 void bridge_tick(struct gateway *g, uint64_t now_ms)
 {
-	LIST_FOREACH_SAFE(l, &g->bridges)
-	{
+	LIST_FOREACH_SAFE(l, &g->bridges) {
 		struct bridge *b = container_of(l, struct bridge, link);
 
 		if (b->deadline_ms <= now_ms)

@@ -23,8 +23,7 @@ static bool device_lives(struct http_req *r, const struct result *res)
 {
 	if (!res->status && res->epoch == r->claims.epoch)
 		return true;
-	if (res->status && res->status != ST_DEVICE_REMOVED &&
-	    res->status != ST_NOT_FOUND)
+	if (res->status && res->status != ST_DEVICE_REMOVED && res->status != ST_NOT_FOUND)
 		http_problem_status(r, res->status);
 	else
 		http_problem_status(r, ST_DEVICE_REMOVED);
@@ -47,11 +46,10 @@ static void account_seen(struct route_call *c, int err, const struct result *res
 		return;
 	buf_printf(&r->reply,
 		   "{\"account\":\"%016" PRIx64 "\",\"device\":%u,"
-		   "\"epoch\":%u,\"shard\":%u,\"n\":%" PRIu64
-		   ",\"oldest\":%" PRIu64 ",\"cursor\":%" PRIu64
-		   ",\"devices\":[",
-		   r->claims.account, r->claims.device, res->epoch, res->shard,
-		   res->inbox_end, res->inbox_oldest, res->cursor);
+		   "\"epoch\":%u,\"shard\":%u,\"n\":%" PRIu64 ",\"oldest\":%" PRIu64
+		   ",\"cursor\":%" PRIu64 ",\"devices\":[",
+		   r->claims.account, r->claims.device, res->epoch, res->shard, res->inbox_end,
+		   res->inbox_oldest, res->cursor);
 	for (i = 0; i < DEVICES_MAX && res->devices[i]; i++) {
 		buf_printf(&r->reply, "%s%u", comma, res->devices[i]);
 		comma = ",";
@@ -137,8 +135,7 @@ static void put_lock(struct http_req *r)
 
 /* ---- another number --------------------------------------------------------- */
 
-static void auth(struct http_req *r, uint64_t account, const struct auth *a,
-		 route_cb *cb)
+static void auth(struct http_req *r, uint64_t account, const struct auth *a, route_cb *cb)
 {
 	struct buf b = BUF_INIT;
 
@@ -225,8 +222,7 @@ static void to_move(struct route_call *c, int err, const struct result *res)
 	if (!rest_came(r, err) || !may_end(r, res))
 		return;
 	memcpy(m->old, res->records + AA_TAG, 16);
-	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, &ask, 1,
-		   settings_came);
+	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, &ask, 1, settings_came);
 }
 
 static void put_number(struct http_req *r)
@@ -240,8 +236,7 @@ static void put_number(struct http_req *r)
 	m = (struct moving *)(void *)buf_extend(&r->keep, sizeof *m);
 	memset(m, 0, sizeof *m);
 	if (text && r->g->ticket_key &&
-	    ticket_open(r->g->ticket_key, text, clock_wall_ms(r->g->clock) / 1000,
-			&m->t))
+	    ticket_open(r->g->ticket_key, text, clock_wall_ms(r->g->clock) / 1000, &m->t))
 		ask_me(r, to_move);
 	else if (text)
 		http_problem_status(r, ST_NOT_FOUND);

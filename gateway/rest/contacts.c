@@ -26,7 +26,7 @@
 #include <string.h>
 
 #define STATE_BODY_MAX (CONTACT_STATE_MAX / 3 * 4 + 64) /* in base64url, in JSON */
-#define READS_MAX 3 /* of a state that changes under our eyes */
+#define READS_MAX 3					/* of a state that changes under our eyes */
 
 static const struct limit states = { "states", 12, 300000 };
 static const struct limit profiles = { "profiles", 300, 200 };
@@ -162,8 +162,7 @@ static void contacts_seen(struct route_call *c, int err, const struct result *re
 			   "%s{\"account\":\"%016" PRIx64 "\",\"accepted\":%s,"
 			   "\"blocked\":%s}",
 			   at > 8 ? "," : "", get_u64(res->records + at),
-			   truth(flags & CONTACT_ACCEPTED),
-			   truth(flags & CONTACT_BLOCKED));
+			   truth(flags & CONTACT_ACCEPTED), truth(flags & CONTACT_BLOCKED));
 	}
 	buf_puts(&r->reply, "]}");
 	http_reply(r, 200, "application/json");
@@ -198,8 +197,8 @@ static void put_contact(struct http_req *r)
 		return;
 	if (flag(r, o, "accepted", &accepted) && flag(r, o, "blocked", &blocked)) {
 		if (accepted || blocked)
-			relate(r, (accepted ? CONTACT_ACCEPTED : 0) |
-					  (blocked ? CONTACT_BLOCKED : 0));
+			relate(r,
+			       (accepted ? CONTACT_ACCEPTED : 0) | (blocked ? CONTACT_BLOCKED : 0));
 		else
 			rest_bad(r, "accepted or blocked; DELETE forgets them");
 	}
@@ -276,10 +275,11 @@ static void settings_seen(struct route_call *c, int err, const struct result *re
 	if (unchanged(r))
 		return;
 	flags = get_u32(res->records + 8);
-	buf_printf(&r->reply, "{\"receipts\":%s,\"presence\":%s,\"requests\":%s,"
-		   "\"discovery\":%s}", truth(!(flags & SETTING_NO_RECEIPTS)),
-		   truth(!(flags & SETTING_HIDDEN)), truth(!(flags & SETTING_OPEN)),
-		   truth(!(flags & SETTING_UNFOUND)));
+	buf_printf(&r->reply,
+		   "{\"receipts\":%s,\"presence\":%s,\"requests\":%s,"
+		   "\"discovery\":%s}",
+		   truth(!(flags & SETTING_NO_RECEIPTS)), truth(!(flags & SETTING_HIDDEN)),
+		   truth(!(flags & SETTING_OPEN)), truth(!(flags & SETTING_UNFOUND)));
 	http_reply(r, 200, "application/json");
 }
 
@@ -314,10 +314,8 @@ static void put_settings(struct http_req *r)
 	if (flag(r, o, "receipts", &receipts) && flag(r, o, "presence", &presence) &&
 	    flag(r, o, "requests", &requests) && flag(r, o, "discovery", &discovery) &&
 	    expected(r, &x.expect)) {
-		x.flags = (receipts ? 0u : SETTING_NO_RECEIPTS) |
-			  (presence ? 0u : SETTING_HIDDEN) |
-			  (requests ? 0u : SETTING_OPEN) |
-			  (discovery ? 0u : SETTING_UNFOUND);
+		x.flags = (receipts ? 0u : SETTING_NO_RECEIPTS) | (presence ? 0u : SETTING_HIDDEN) |
+			  (requests ? 0u : SETTING_OPEN) | (discovery ? 0u : SETTING_UNFOUND);
 		if (r->g->env.met)
 			met_forget(r->g->env.met, r->claims.account, 0);
 		r->limit = x.flags;
@@ -355,8 +353,7 @@ static void profile_own(struct route_call *c, int err, const struct result *res)
 
 	memcpy(key + 1, &who, 8);
 	if (rest_is_own(r, err, res))
-		rest_query(r, QUERY_CONTACT, r->account, 0, key, sizeof key,
-			   profile_seen);
+		rest_query(r, QUERY_CONTACT, r->account, 0, key, sizeof key, profile_seen);
 }
 
 static void ask_profile(struct http_req *r, uint64_t account)
@@ -418,8 +415,8 @@ static void put_profile(struct http_req *r)
 /* At the beginning of r->keep, the sealed bytes behind it. */
 struct stating {
 	uint64_t upload, expect, version;
-	uint64_t at;     /* bytes that came or went */
-	uint64_t bytes;  /* of the state that is read */
+	uint64_t at;	/* bytes that came or went */
+	uint64_t bytes; /* of the state that is read */
 	unsigned reads;
 };
 
@@ -435,8 +432,9 @@ static void state_go_on(struct http_req *r)
 	struct stating *s = stating(r);
 	const uint8_t *bytes = r->keep.data + sizeof *s;
 	size_t n = r->keep.len - sizeof *s;
-	struct contact x = { .op = CONTACT_STATE, .upload = s->upload, .n = n,
-			     .expect = s->expect };
+	struct contact x = {
+		.op = CONTACT_STATE, .upload = s->upload, .n = n, .expect = s->expect
+	};
 
 	if (s->at == n) {
 		propose(r, &x, changed);
@@ -445,8 +443,7 @@ static void state_go_on(struct http_req *r)
 	x.op = CONTACT_PART;
 	x.n = s->at / CONTACT_PART_MAX;
 	x.bytes = bytes + s->at;
-	x.bytes_len = n - s->at < CONTACT_PART_MAX ? (uint32_t)(n - s->at)
-						   : CONTACT_PART_MAX;
+	x.bytes_len = n - s->at < CONTACT_PART_MAX ? (uint32_t)(n - s->at) : CONTACT_PART_MAX;
 	s->at += x.bytes_len;
 	propose(r, &x, part_went);
 }
@@ -474,8 +471,7 @@ static void put_state(struct http_req *r)
 	http_release_body(r);
 	s = stating(r);
 	s->upload = rand_u64(r->g->rand) | 1;
-	if (expected(r, &s->expect) &&
-	    rest_limit(r, &states, &r->claims.account, 8))
+	if (expected(r, &s->expect) && rest_limit(r, &states, &r->claims.account, 8))
 		state_go_on(r);
 }
 
@@ -523,11 +519,9 @@ _Static_assert(CONTACT_PART_MAX % 3 == 0, "texts of parts are joined");
 
 static void state_ask(struct http_req *r)
 {
-	uint8_t key[2] = { CONTACT_ASK_STATE,
-			   (uint8_t)(stating(r)->at / CONTACT_PART_MAX) };
+	uint8_t key[2] = { CONTACT_ASK_STATE, (uint8_t)(stating(r)->at / CONTACT_PART_MAX) };
 
-	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, key, 2,
-		   part_came);
+	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, key, 2, part_came);
 }
 
 static void get_state(struct http_req *r)

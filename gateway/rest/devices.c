@@ -24,8 +24,7 @@
 #define LIST_RETRY_MS 100
 #define LIST_WAIT_MS 3000
 
-static void ask(struct http_req *r, uint64_t account, uint8_t what, uint32_t arg,
-		route_cb *cb)
+static void ask(struct http_req *r, uint64_t account, uint8_t what, uint32_t arg, route_cb *cb)
 {
 	uint8_t key[KEYS_QUERY_LEN];
 
@@ -65,9 +64,9 @@ static void devices_came(struct route_call *rc, int err, const struct result *re
 	}
 	buf_puts(&r->reply, "\"devices\":[");
 	while (cursor_left(&c) && keys_device_get(&d, &c)) {
-		buf_printf(&r->reply, "%s{\"device\":%u,\"listed\":%s,\"cursor\":%" PRIu64
-			   ",\"created\":", comma, d.device, d.listed ? "true" : "false",
-			   d.cursor);
+		buf_printf(&r->reply,
+			   "%s{\"device\":%u,\"listed\":%s,\"cursor\":%" PRIu64 ",\"created\":",
+			   comma, d.device, d.listed ? "true" : "false", d.cursor);
 		put_time(&r->reply, d.created_ms);
 		buf_u8(&r->reply, '}');
 		comma = ",";
@@ -165,8 +164,8 @@ static void put_list(struct http_req *r)
 	/* Per device, so that a stolen one cannot block the list that revokes it. */
 	const uint64_t device[] = { r->claims.account, r->claims.device };
 	static const struct limit limit = { "device-lists", 20, 600000 };
-	uint64_t wait_ms =
-		usage_rate_wait_ms(&r->g->statements, r->claims.account, clock_ms(r->g->clock));
+	uint64_t wait_ms = usage_rate_wait_ms(&r->g->statements, r->claims.account,
+					      clock_ms(r->g->clock));
 	json_t *o = rest_body(r);
 	struct devlist l;
 	struct err e = { 0 };

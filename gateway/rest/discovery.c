@@ -212,7 +212,8 @@ static void number_came(struct route_call *c, int err, const struct result *res)
 {
 	static const uint8_t none[16];
 	struct http_req *r = c->arg;
-	struct auth a = { .op = AUTH_SHOW, .n = r->claims.account,
+	struct auth a = { .op = AUTH_SHOW,
+			  .n = r->claims.account,
 			  .m = !(r->limit & SETTING_UNFOUND) };
 	struct buf b = BUF_INIT;
 

@@ -33,13 +33,13 @@ static const struct limit views = { "views", 600, 50 };
 struct reading {
 	struct media_store_call call;
 	char etag[2 * SHA256_LEN + 3];
-	int fd;                  /* of the object; -1: the store alone can read it */
+	int fd; /* of the object; -1: the store alone can read it */
 	uint64_t from;
-	struct buf part;         /* what has come and was not sent, from `sent` on */
+	struct buf part; /* what has come and was not sent, from `sent` on */
 	size_t sent;
 	struct outflow *outflow; /* of a long answer out of `fd` */
 	bool calling, failed;
-	bool shown;              /* a picture of images.c */
+	bool shown; /* a picture of images.c */
 };
 
 static struct reading *reading(struct http_req *r)
@@ -184,8 +184,7 @@ static bool tagged(const char *list, const char *etag)
 	return false;
 }
 
-static enum range wanted(struct http_req *r, const struct reading *x, uint64_t *from,
-			 uint64_t *len)
+static enum range wanted(struct http_req *r, const struct reading *x, uint64_t *from, uint64_t *len)
 {
 	const char *since = http_field(r, "If-Range");
 
@@ -217,8 +216,7 @@ static bool sent_on(struct http_req *r)
 static void found(struct http_req *r)
 {
 	struct reading *x = reading(r);
-	const char *none = http_field(r, "If-None-Match"),
-		   *match = http_field(r, "If-Match");
+	const char *none = http_field(r, "If-None-Match"), *match = http_field(r, "If-Match");
 	const char *type = x->shown ? "image/webp" : "application/octet-stream";
 	uint64_t from, len, size = x->call.size;
 	unsigned status = 200;
@@ -242,8 +240,8 @@ static void found(struct http_req *r)
 		http_problem(r, 416, "range", "The object has no such bytes", NULL);
 		return;
 	case RANGE_PART:
-		http_say(r, "Content-Range", "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64,
-			 from, from + len - 1, size);
+		http_say(r, "Content-Range", "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64, from,
+			 from + len - 1, size);
 		status = 206;
 		break;
 	case RANGE_ALL:
@@ -424,8 +422,7 @@ void rest_object(struct http_req *r)
 	if (http_arg(r, "sig")) {
 		if (named(r) && rest_url_signed(r, "url"))
 			give(r, false);
-	} else if (http_bearer(r) && named(r) &&
-		   rest_limit(r, &downloads, &r->claims.account, 8)) {
+	} else if (http_bearer(r) && named(r) && rest_limit(r, &downloads, &r->claims.account, 8)) {
 		rest_own(r, own);
 	}
 }
@@ -445,8 +442,7 @@ void rest_shown(struct http_req *r)
 
 static void say_url(struct http_req *r, bool there)
 {
-	uint64_t ttl_s = r->g->conf->media.url_s,
-		 until = clock_wall_ms(r->g->clock) / 1000 + ttl_s;
+	uint64_t ttl_s = r->g->conf->media.url_s, until = clock_wall_ms(r->g->clock) / 1000 + ttl_s;
 	struct media_store *s = r->g->depot->store;
 
 	buf_puts(&r->reply, "{\"url\":\"");

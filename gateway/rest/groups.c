@@ -54,14 +54,14 @@ static void changed(struct route_call *c, int err, const struct result *res)
 		struct buf hash = BUF_INIT;
 
 		base64url_put(&hash, res->records, res->records_len);
-		rest_problem(r, res->status, "\"gepoch\":%u,\"hash\":\"%.*s\"",
-			     res->epoch, (int)hash.len, (const char *)hash.data);
+		rest_problem(r, res->status, "\"gepoch\":%u,\"hash\":\"%.*s\"", res->epoch,
+			     (int)hash.len, (const char *)hash.data);
 		buf_release(&hash);
 	} else if (res->status) {
 		http_problem_status(r, res->status);
 	} else {
-		buf_printf(&r->reply, "{\"group\":\"%016" PRIx64 "\",\"gepoch\":%u}",
-			   r->account, res->epoch);
+		buf_printf(&r->reply, "{\"group\":\"%016" PRIx64 "\",\"gepoch\":%u}", r->account,
+			   res->epoch);
 		http_reply(r, res->epoch == 1 ? 201 : 200, "application/json");
 	}
 }
@@ -70,8 +70,7 @@ static void changed(struct route_call *c, int err, const struct result *res)
 static void list_seen(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct chat_change ch = { .seen = r->from, .bytes = r->keep.data,
-				  .len = r->keep.len };
+	struct chat_change ch = { .seen = r->from, .bytes = r->keep.data, .len = r->keep.len };
 	const struct devlist_device *d = NULL;
 	struct buf b = BUF_INIT;
 	struct devlist l;
@@ -110,8 +109,7 @@ static void targets_ask(struct http_req *r)
 	struct err e;
 
 	AZ(groupchange_decode(&gc, r->keep.data, r->keep.len, &e));
-	if ((gc.action == GROUPCHANGE_CREATE || gc.action == GROUPCHANGE_ADD) &&
-	    r->limit < gc.n) {
+	if ((gc.action == GROUPCHANGE_CREATE || gc.action == GROUPCHANGE_ADD) && r->limit < gc.n) {
 		memcpy(key + 1, &who, 8);
 		r->to = gc.targets[r->limit++];
 		rest_query(r, QUERY_CONTACT, r->to, 0, key, sizeof key, target_seen);
@@ -130,8 +128,7 @@ static void target_seen(struct route_call *c, int err, const struct result *res)
 	if (!rest_came(r, err))
 		return;
 	if (res->status)
-		rest_problem(r, ST_UNKNOWN_RECIPIENT, "\"account\":\"%016" PRIx64 "\"",
-			     r->to);
+		rest_problem(r, ST_UNKNOWN_RECIPIENT, "\"account\":\"%016" PRIx64 "\"", r->to);
 	else
 		targets_ask(r);
 }
@@ -161,8 +158,7 @@ static void take_change(struct http_req *r, uint64_t group)
 	if (!text) {
 		/* answered */
 	} else if (!base64url_get(&r->keep, text, strlen(text)) ||
-		   groupchange_decode(&gc, r->keep.data, r->keep.len, &e) ||
-		   r->from > WIRE_U_MAX) {
+		   groupchange_decode(&gc, r->keep.data, r->keep.len, &e) || r->from > WIRE_U_MAX) {
 		rest_bad(r, "change is a signed group change in base64url, seen a number");
 	} else if (gc.actor != r->claims.account || gc.device != r->claims.device) {
 		http_problem_status(r, ST_FORBIDDEN);
@@ -213,8 +209,7 @@ static void ask_own(struct route_call *c, int err, const struct result *res)
 	route_query(&r->g->route, c);
 }
 
-static void ask(struct http_req *r, const struct question *q, uint64_t from,
-		uint32_t limit)
+static void ask(struct http_req *r, const struct question *q, uint64_t from, uint32_t limit)
 {
 	if (!group_of(r, &r->account))
 		return;
@@ -238,16 +233,18 @@ static void state_seen(struct route_call *c, int err, const struct result *res)
 		http_problem_status(r, res->status ? res->status : -1);
 		return;
 	}
-	buf_printf(&r->reply, "{\"group\":\"%016" PRIx64 "\",\"gepoch\":%u,\"rules\":%u,"
-		   "\"timer\":%u,", gs.group, gs.epoch, gs.rules, gs.timer);
+	buf_printf(&r->reply,
+		   "{\"group\":\"%016" PRIx64 "\",\"gepoch\":%u,\"rules\":%u,"
+		   "\"timer\":%u,",
+		   gs.group, gs.epoch, gs.rules, gs.timer);
 	put_text(&r->reply, "hash", gs.hash, sizeof gs.hash);
 	buf_u8(&r->reply, ',');
 	put_text(&r->reply, "title", gs.title, gs.title_len);
 	buf_puts(&r->reply, ",\"members\":[");
 	for (i = 0; i < gs.n; i++)
-		buf_printf(&r->reply, "%s{\"account\":\"%016" PRIx64
-			   "\",\"role\":\"%s\"%s}", i ? "," : "", gs.members[i],
-			   roles[gs.standing[i]], gs.unapproved[i] ? ",\"unapproved\":true" : "");
+		buf_printf(&r->reply, "%s{\"account\":\"%016" PRIx64 "\",\"role\":\"%s\"%s}",
+			   i ? "," : "", gs.members[i], roles[gs.standing[i]],
+			   gs.unapproved[i] ? ",\"unapproved\":true" : "");
 	buf_puts(&r->reply, "]}");
 	http_reply(r, 200, "application/json");
 }

@@ -17,7 +17,7 @@
 #include <strings.h>
 
 #define PICTURE_BODY (16u << 20)
-#define EDGE 1024     /* pixels of the longer side */
+#define EDGE 1024 /* pixels of the longer side */
 
 static const struct limit pictures = { "pictures", 10, 60000 };
 
@@ -76,8 +76,10 @@ static void made(struct picture *p, int status, const struct err *e)
 	}
 	media_show(id);
 	media_name(name, id);
-	buf_printf(&r->reply, "{\"id\":\"%s\",\"width\":%u,\"height\":%u,\"blurhash\":\"%s\","
-		   "\"thumbnail\":", name, p->width, p->height, p->blurhash);
+	buf_printf(&r->reply,
+		   "{\"id\":\"%s\",\"width\":%u,\"height\":%u,\"blurhash\":\"%s\","
+		   "\"thumbnail\":",
+		   name, p->width, p->height, p->blurhash);
 	rest_put_bytes(r, p->small, p->small_len);
 	buf_u8(&r->reply, '}');
 	http_say(r, "Location", "/v1/pictures/%s", name);
@@ -119,13 +121,19 @@ static void post_picture(struct http_req *r)
 		http_problem(r, 413, "too-large", "A picture has 1 byte to 16 MiB", NULL);
 	else if (!depot_has_room(r->g->depot))
 		http_problem_status(r, ST_DISK_FULL);
-	if (r->status || !http_reserve_body(r) ||
-	    !rest_limit(r, &pictures, &r->claims.account, 8))
+	if (r->status || !http_reserve_body(r) || !rest_limit(r, &pictures, &r->claims.account, 8))
 		return;
 	x = xcalloc(1, sizeof *x);
-	x->p = (struct picture){ .fd = -1, .type = type, .format = "webp", .edge = EDGE,
-				 .thumb = true, .still = true, .locked = true,
-				 .owner = r->claims.account, .done = made, .arg = r };
+	x->p = (struct picture){ .fd = -1,
+				 .type = type,
+				 .format = "webp",
+				 .edge = EDGE,
+				 .thumb = true,
+				 .still = true,
+				 .locked = true,
+				 .owner = r->claims.account,
+				 .done = made,
+				 .arg = r };
 	r->aside = x;
 	r->drop = let_go;
 	http_body(r, part, end);

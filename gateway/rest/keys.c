@@ -23,8 +23,7 @@
 #define CHECK_MAX 1000
 #define SUITES (1u << PREKEY_SUITE_CLASSIC | 1u << PREKEY_SUITE_HYBRID)
 
-static void ask(struct http_req *r, uint64_t account, uint8_t what, uint32_t arg,
-		route_cb *cb)
+static void ask(struct http_req *r, uint64_t account, uint8_t what, uint32_t arg, route_cb *cb)
 {
 	uint8_t key[KEYS_QUERY_LEN];
 
@@ -101,8 +100,7 @@ static void identity_came(struct route_call *rc, int err, const struct result *r
 	keys_publish_put(&out, &p);
 	buf_release(&r->keep);
 	r->keep = out;
-	rest_propose(r, CMD_KEYS, r->claims.account, r->claims.device, &r->keep,
-		     counts_came);
+	rest_propose(r, CMD_KEYS, r->claims.account, r->claims.device, &r->keep, counts_came);
 }
 
 static void prekeys_own(struct route_call *c, int err, const struct result *res)
@@ -233,8 +231,7 @@ static const char *contacts_get(struct http_req *r, json_t *all)
 
 		buf_clear(&hash);
 		good = rest_id(name, &id) && json_is_string(v) &&
-		       base64url_get(&hash, json_string_value(v),
-				     json_string_length(v)) &&
+		       base64url_get(&hash, json_string_value(v), json_string_length(v)) &&
 		       hash.len == SHA256_LEN;
 		if (good) {
 			c.shard = node_shard_of(r->g->node, id);
@@ -249,8 +246,8 @@ static const char *contacts_get(struct http_req *r, json_t *all)
 	}
 	buf_release(&hash);
 	if (r->keep.len)
-		qsort(r->keep.data, r->keep.len / sizeof(struct contact),
-		      sizeof(struct contact), by_shard);
+		qsort(r->keep.data, r->keep.len / sizeof(struct contact), sizeof(struct contact),
+		      by_shard);
 	return NULL;
 }
 
@@ -397,12 +394,10 @@ static void take_own(struct route_call *c, int err, const struct result *res)
 /* {"devices": [1, 3], "suites": [2]}, both left out for all. */
 static const char *take_form(struct keys_take *t, json_t *o)
 {
-	json_t *devices = json_object_get(o, "devices"),
-	       *suites = json_object_get(o, "suites"), *v;
+	json_t *devices = json_object_get(o, "devices"), *suites = json_object_get(o, "suites"), *v;
 	size_t i;
 
-	if ((devices && !json_is_array(devices)) ||
-	    json_array_size(devices) > DEVICES_MAX)
+	if ((devices && !json_is_array(devices)) || json_array_size(devices) > DEVICES_MAX)
 		return "devices are at most 6 numbers";
 	json_array_foreach(devices, i, v) {
 		json_int_t d = json_integer_value(v);
@@ -446,8 +441,7 @@ static void post_take(struct http_req *r)
 		.from_device = r->claims.device,
 		.each = { (uint32_t)conf->prekeys.takes_each,
 			  (uint32_t)conf->prekeys.takes_each_ms },
-		.all = { (uint32_t)conf->prekeys.takes_all,
-			 (uint32_t)conf->prekeys.takes_all_ms },
+		.all = { (uint32_t)conf->prekeys.takes_all, (uint32_t)conf->prekeys.takes_all_ms },
 	};
 	json_t *o;
 

@@ -31,8 +31,13 @@ static const struct limit looks = { "device-offers-read", 60, 1000 };
 static const struct limit links = { "device-links", 6, 120000 };
 
 /* The offer's bytes. */
-enum { O_XWING = 0, O_IDENTITY = XWING_LEN, O_AUTH = O_IDENTITY + 32,
-       O_REFRESH = O_AUTH + 32, OFFER_LEN = O_REFRESH + 32 };
+enum {
+	O_XWING = 0,
+	O_IDENTITY = XWING_LEN,
+	O_AUTH = O_IDENTITY + 32,
+	O_REFRESH = O_AUTH + 32,
+	OFFER_LEN = O_REFRESH + 32
+};
 _Static_assert(OFFER_LEN <= AUTH_OFFER_MAX, "an offer fits");
 
 static void put_text(struct buf *out, const char *name, const uint8_t *p, size_t n)
@@ -42,8 +47,7 @@ static void put_text(struct buf *out, const char *name, const uint8_t *p, size_t
 	buf_u8(out, '"');
 }
 
-static void auth(struct http_req *r, uint64_t account, const struct auth *a,
-		 route_cb *cb)
+static void auth(struct http_req *r, uint64_t account, const struct auth *a, route_cb *cb)
 {
 	struct buf b = BUF_INIT;
 
@@ -127,8 +131,7 @@ static void link_seen(struct route_call *c, int err, const struct result *res)
 	p = res->records;
 	o = p + AUTH_OFFER_ANSWER;
 	sealed = res->records_len - AUTH_OFFER_ANSWER - OFFER_LEN;
-	if (!sealed && clock_ms(r->g->clock) < r->until_ms && !r->g->draining &&
-	    !http_gone(r)) {
+	if (!sealed && clock_ms(r->g->clock) < r->until_ms && !r->g->draining && !http_gone(r)) {
 		http_later(r, LOOK_MS, look);
 		return;
 	}

@@ -38,14 +38,14 @@ struct uploading {
 	uint8_t id[MEDIA_ID], digest[SHA256_LEN];
 	char name[MEDIA_NAME];
 	uint64_t size, due_ms;
-	uint64_t offset;         /* from which on the body is */
+	uint64_t offset; /* from which on the body is */
 	struct tus_checksum sum;
 	bool summed;
-	unsigned good;           /* the status when all goes well */
-	bool asks;               /* where the upload is, and brings nothing */
+	unsigned good; /* the status when all goes well */
+	bool asks;     /* where the upload is, and brings nothing */
 	enum { OPENING, PULLING, SYNCING, CUTTING, FINISHING, LEAVING } step;
 	struct upload *u;
-	struct buf made;         /* rest_keep(): all of it, and no body comes; put so far */
+	struct buf made; /* rest_keep(): all of it, and no body comes; put so far */
 	size_t put;
 };
 
@@ -146,11 +146,13 @@ static void propose(struct http_req *r, const struct media_cmd *x, route_cb *cb)
 static void stored(struct http_req *r)
 {
 	r->write_admitted = true; /* the upload was admitted when it was created */
-	propose(r, &(struct media_cmd){ .op = MEDIA_FINISH, .ids = up(r)->id, .n = 1,
-					/* made here: no message's attachment */
-					.ttl_s = up(r)->made.len
-							 ? MEDIA_TTL_MAX_S
-							 : r->g->conf->media.keep_s },
+	propose(r,
+		&(struct media_cmd){ .op = MEDIA_FINISH,
+				     .ids = up(r)->id,
+				     .n = 1,
+				     /* made here: no message's attachment */
+				     .ttl_s = up(r)->made.len ? MEDIA_TTL_MAX_S :
+								r->g->conf->media.keep_s },
 		final);
 }
 
@@ -313,8 +315,8 @@ static void open_file(struct http_req *r)
 
 	if (!http_admit_transfer(r))
 		return;
-	x->u = upload_new(r->g->depot->lanes, r->g->depot->store, x->name, x->size,
-			  x->digest, &user);
+	x->u = upload_new(r->g->depot->lanes, r->g->depot->store, x->name, x->size, x->digest,
+			  &user);
 	x->step = OPENING;
 	upload_open(x->u);
 }
@@ -341,10 +343,9 @@ static bool begin(struct http_req *r)
 /* Those of a request with bytes in it. */
 static bool body_fields(struct http_req *r)
 {
-	const char *type = http_field(r, "Content-Type"),
-		   *sum = http_field(r, "Upload-Checksum");
-	uint64_t wait_ms =
-		usage_rate_wait_ms(&r->g->uploads, r->claims.account, clock_ms(r->g->clock));
+	const char *type = http_field(r, "Content-Type"), *sum = http_field(r, "Upload-Checksum");
+	uint64_t wait_ms = usage_rate_wait_ms(&r->g->uploads, r->claims.account,
+					      clock_ms(r->g->clock));
 	struct uploading *x = up(r);
 
 	if (!type || strcasecmp(type, "application/offset+octet-stream"))
@@ -374,8 +375,7 @@ static void say_location(struct http_req *r)
 		/* As long as the upload may take; of a finished one the row says more. */
 		if (until_s > up(r)->due_ms / 1000)
 			until_s = up(r)->due_ms / 1000;
-		snprintf(use, sizeof use, "upload " TICKET_BY, c->account, c->device,
-			 c->epoch);
+		snprintf(use, sizeof use, "upload " TICKET_BY, c->account, c->device, c->epoch);
 		buf_printf(&url, "?by=%s&", use + strlen("upload "));
 		rest_sign_url(r, use, up(r)->name, until_s, &url);
 	}
@@ -396,8 +396,7 @@ static bool comes_from(struct http_req *r)
 	snprintf(use, sizeof use, "upload %s", by);
 	if (!rest_url_signed(r, use))
 		return false;
-	if (sscanf(by, "%" SCNx64 ".%" SCNu32 ".%" SCNu32, &c->account, &c->device,
-		   &c->epoch) != 3)
+	if (sscanf(by, "%" SCNx64 ".%" SCNu32 ".%" SCNu32, &c->account, &c->device, &c->epoch) != 3)
 		rest_bad(r, "by must have the form ACCOUNT.DEVICE.EPOCH");
 	return !r->status;
 }
@@ -434,12 +433,16 @@ static void create(struct http_req *r)
 	struct uploading *x = up(r);
 
 	media_name(x->name, x->id);
-	propose(r, &(struct media_cmd){ .op = MEDIA_CREATE, .ids = x->id, .n = 1,
-					.digest = x->digest, .size = x->size,
-					.ttl_s = conf->media.upload_s,
-					.quota = conf->media.quota,
-					.objects = (uint32_t)conf->media.objects,
-					.epoch = r->claims.epoch },
+	propose(r,
+		&(struct media_cmd){ .op = MEDIA_CREATE,
+				     .ids = x->id,
+				     .n = 1,
+				     .digest = x->digest,
+				     .size = x->size,
+				     .ttl_s = conf->media.upload_s,
+				     .quota = conf->media.quota,
+				     .objects = (uint32_t)conf->media.objects,
+				     .epoch = r->claims.epoch },
 		created);
 }
 
@@ -514,8 +517,7 @@ static void looked_up(struct route_call *c, int err, const struct result *res)
 		open_file(r);
 		break;
 	case MEDIA_FINAL:
-		if (x->asks || x->made.len ||
-		    (x->offset == x->size && !r->length)) {
+		if (x->asks || x->made.len || (x->offset == x->size && !r->length)) {
 			reply(r, x->size);
 			break;
 		}
@@ -533,8 +535,7 @@ static void look_up(struct http_req *r)
 	uint8_t key[1 + MEDIA_ID] = { MEDIA_ASK_ROW };
 
 	memcpy(key + 1, x->id, MEDIA_ID);
-	rest_query(r, QUERY_MEDIA, r->claims.account, r->claims.device, key, sizeof key,
-		   looked_up);
+	rest_query(r, QUERY_MEDIA, r->claims.account, r->claims.device, key, sizeof key, looked_up);
 }
 
 /* An id that is none names nothing. */
@@ -600,8 +601,9 @@ static void delete_media(struct http_req *r)
 	else if (strlen(r->param) != MEDIA_NAME - 1 || !media_id(id, r->param))
 		http_problem_status(r, ST_NOT_FOUND);
 	else
-		propose(r, &(struct media_cmd){ .op = MEDIA_DROP, .ids = id, .n = 1,
-						.epoch = r->claims.epoch },
+		propose(r,
+			&(struct media_cmd){
+				.op = MEDIA_DROP, .ids = id, .n = 1, .epoch = r->claims.epoch },
 			dropped);
 }
 

@@ -21,9 +21,9 @@
 #include <string.h>
 
 #define SYNC_WAIT_MAX_S 25
-#define SYNC_LOOK_MS 250     /* of a long poll */
+#define SYNC_LOOK_MS 250 /* of a long poll */
 #define SYNC_LIMIT 100
-#define PRIV_GAPS 0          /* index in route_call.priv: ST_GAP results of a send */
+#define PRIV_GAPS 0 /* index in route_call.priv: ST_GAP results of a send */
 
 /* ---- what they share -------------------------------------------------------- */
 
@@ -43,8 +43,7 @@ static void call_done(struct http_req *r)
 
 /* The body as a frame: what the path and the method say is put in front, so that a
  * body which says it too has a member twice and is refused. */
-static bool body_frame(struct http_req *r, const char *front, struct wire *w,
-		       struct buf *scratch)
+static bool body_frame(struct http_req *r, const char *front, struct wire *w, struct buf *scratch)
 {
 	const char *p = (const char *)r->body.data;
 	size_t n = r->body.len, i = 0;
@@ -62,8 +61,7 @@ static bool body_frame(struct http_req *r, const char *front, struct wire *w,
 		if (i < n && p[i] != '}')
 			buf_u8(&text, ',');
 		buf_put(&text, p + i, n - i);
-		rv = wire_decode(w, WIRE_JSON, WIRE_CLIENT, text.data, text.len,
-				 scratch, &e);
+		rv = wire_decode(w, WIRE_JSON, WIRE_CLIENT, text.data, text.len, scratch, &e);
 	} else {
 		err_set(&e, ERR_FORMAT, "not a JSON object");
 	}
@@ -80,8 +78,8 @@ static bool send_decode(struct http_req *r, struct wire *w, struct buf *scratch)
 {
 	char front[64];
 
-	snprintf(front, sizeof front, "{\"t\":%d,\"id\":0,\"to\":\"%016" PRIx64
-		 "\"", WIRE_SEND, r->account);
+	snprintf(front, sizeof front, "{\"t\":%d,\"id\":0,\"to\":\"%016" PRIx64 "\"", WIRE_SEND,
+		 r->account);
 	return body_frame(r, front, w, scratch);
 }
 
@@ -103,8 +101,7 @@ static void propose_send(struct http_req *r)
 	rv = send_build_command(c, &w, r->claims.account, r->claims.device);
 	if (rv == ERR_TOO_LARGE) {
 		call_done(r);
-		http_problem(r, 413, "too-large", "Too large",
-			     "the keys are too many bytes");
+		http_problem(r, 413, "too-large", "Too large", "the keys are too many bytes");
 	} else if (rv) {
 		call_done(r);
 		r->retry_s = 1;
@@ -114,8 +111,8 @@ static void propose_send(struct http_req *r)
 		c->priv[PRIV_GAPS] = 0;
 		if (rest_submit(r) && r->g->env.met && !chat_is(r->account) &&
 		    (cls == 1 || cls == 3 || cls == 5))
-			met_send(r->g->env.met, &r->g->route, r->claims.account,
-				 r->claims.device, r->claims.epoch, r->account);
+			met_send(r->g->env.met, &r->g->route, r->claims.account, r->claims.device,
+				 r->claims.epoch, r->account);
 	}
 out:
 	buf_release(&scratch);
@@ -129,8 +126,7 @@ static void send_answer(struct http_req *r, uint64_t seq, uint64_t own_n)
 	metric_add(M_ACKS, 1);
 	if (at.dup)
 		metric_add(M_DUP_ACKS, 1);
-	metric_observe_us(M_ACK_SECONDS,
-			  clock_us(r->g->clock) - r->start_us);
+	metric_observe_us(M_ACK_SECONDS, clock_us(r->g->clock) - r->start_us);
 	send_build_ack(&w, 0, seq, &at, own_n);
 	rest_reply_frame(r, &w);
 }
@@ -202,8 +198,7 @@ static void handle_send(struct http_req *r, bool to_group)
 	metric_add(M_SENDS, 1);
 	if (r->g->draining) {
 		r->retry_s = 1;
-		http_problem(r, 503, "draining", "The server is going away",
-			     NULL);
+		http_problem(r, 503, "draining", "The server is going away", NULL);
 	} else if (!rest_id(r->param, &r->account)) {
 		http_problem(r, 400, "bad-request", "Malformed request",
 			     "an account is 16 hex digits, not 0");
@@ -213,8 +208,7 @@ static void handle_send(struct http_req *r, bool to_group)
 	} else if (send_decode(r, &w, &scratch)) {
 		wrong = send_form(&w, r->claims.account);
 		if (wrong)
-			http_problem(r, 400, "bad-request", "Malformed request",
-				     wrong);
+			http_problem(r, 400, "bad-request", "Malformed request", wrong);
 		else
 			ask_sender(r);
 	}
@@ -237,7 +231,8 @@ static void ask_page(struct http_req *r);
 
 static void page_answer(struct http_req *r, const struct result *res)
 {
-	const struct page_options o = { .format = WIRE_JSON, .max_bytes = SIZE_MAX,
+	const struct page_options o = { .format = WIRE_JSON,
+					.max_bytes = SIZE_MAX,
 					.expiry_ms = clock_expiry_ms(r->g->clock) };
 	struct buf items = BUF_INIT;
 	struct wire w;
@@ -254,9 +249,8 @@ static void page_seen(struct route_call *c, int err, const struct result *res)
 	struct http_req *r = c->arg;
 	uint64_t now_ms = clock_ms(r->g->clock);
 
-	if (!err && !res->status && !res->n_records && now_ms < r->until_ms &&
-	    !r->g->draining && res->epoch == r->claims.epoch &&
-	    !http_gone(r)) {
+	if (!err && !res->status && !res->n_records && now_ms < r->until_ms && !r->g->draining &&
+	    res->epoch == r->claims.epoch && !http_gone(r)) {
 		call_done(r);
 		http_later(r, SYNC_LOOK_MS, ask_page);
 		return;

@@ -23,8 +23,7 @@ static const struct limit places = { "push-places", 60, 60000 };
 
 _Static_assert(SLEEPER_PLACE_MAX >= PUSH_PLACE_MAX, "the shard takes every place");
 
-static const char *const kinds[] = { [PUSH_APNS] = "apns", [PUSH_FCM] = "fcm",
-				     [PUSH_WEB] = "web" };
+static const char *const kinds[] = { [PUSH_APNS] = "apns", [PUSH_FCM] = "fcm", [PUSH_WEB] = "web" };
 
 static void no_carrier(struct http_req *r)
 {
@@ -68,8 +67,8 @@ static bool kind_of(struct http_req *r, json_t *o, enum push_kind *kind)
 }
 
 /* A text into the place; false: answered. */
-static bool text(struct http_req *r, json_t *o, const char *name, size_t max,
-		 const char **p, uint32_t *len)
+static bool text(struct http_req *r, json_t *o, const char *name, size_t max, const char **p,
+		 uint32_t *len)
 {
 	*p = rest_text(r, o, name, max, true);
 	*len = *p ? (uint32_t)strlen(*p) : 0;
@@ -100,8 +99,7 @@ static bool place_of(struct http_req *r, json_t *o, struct push_place *p, uint8_
 		return text(r, o, "endpoint", 2048, &p->token, &p->token_len) &&
 		       web_keys(r, o, keys, keys + 65);
 	}
-	if (p->kind == PUSH_APNS &&
-	    !text(r, o, "topic", 255, &p->topic, &p->topic_len))
+	if (p->kind == PUSH_APNS && !text(r, o, "topic", 255, &p->topic, &p->topic_len))
 		return false;
 	if (sandbox && !json_is_boolean(sandbox)) {
 		rest_bad(r, "sandbox is true or false");

@@ -35,8 +35,7 @@ static bool admit_check(struct http_req *r, const struct ticket *t)
 	return rest_limit_address(r, &address_checks) && rest_limit(r, &checks, t->id, 16);
 }
 
-static void auth(struct http_req *r, uint64_t account, const struct auth *a,
-		 route_cb *cb)
+static void auth(struct http_req *r, uint64_t account, const struct auth *a, route_cb *cb)
 {
 	struct buf b = BUF_INIT;
 
@@ -82,10 +81,12 @@ static void post_verification(struct http_req *r)
 	if (text && !phone_parse(&p, text, &why)) {
 		rest_bad(r, why);
 	} else if (text) {
-		ticket_make(r->g->ticket_key, p.digits,
-			    clock_wall_ms(r->g->clock) / 1000, r->g->rand, id);
-		buf_printf(&r->reply, "{\"id\":\"%s\",\"country\":\"%s\","
-			   "\"expires_in\":%d}", id, p.country, TICKET_MAX_S);
+		ticket_make(r->g->ticket_key, p.digits, clock_wall_ms(r->g->clock) / 1000,
+			    r->g->rand, id);
+		buf_printf(&r->reply,
+			   "{\"id\":\"%s\",\"country\":\"%s\","
+			   "\"expires_in\":%d}",
+			   id, p.country, TICKET_MAX_S);
 		http_reply(r, 201, "application/json");
 	}
 	json_decref(o);
@@ -113,11 +114,11 @@ static void no_sms(struct http_req *r)
  * and the client: nothing of it is known or kept here. */
 static void challenge(struct http_req *r, const struct buf *said)
 {
-	json_t *o = json_loadb((const char *)said->data, said->len, JSON_REJECT_DUPLICATES,
-			       NULL);
+	json_t *o = json_loadb((const char *)said->data, said->len, JSON_REJECT_DUPLICATES, NULL);
 	const json_t *token = json_object_get(o, "token"), *kinds = json_object_get(o, "kinds");
-	json_t *more = json_is_string(token) && json_is_array(kinds)
-			       ? json_pack("{s:O,s:O}", "token", token, "kinds", kinds) : NULL;
+	json_t *more = json_is_string(token) && json_is_array(kinds) ?
+			       json_pack("{s:O,s:O}", "token", token, "kinds", kinds) :
+			       NULL;
 	char *text = json_dumps(more, JSON_COMPACT);
 
 	if (text) {
@@ -140,13 +141,12 @@ static void sms_done(struct sms *m, enum sms_outcome outcome)
 	m->sending = NULL;
 	switch (outcome) {
 	case SMS_ACCEPTED:
-		buf_printf(&r->reply, "{\"expires_in\":%u,\"length\":%d}",
-			   AUTH_CODE_MS / 1000, TICKET_CODE_LEN);
+		buf_printf(&r->reply, "{\"expires_in\":%u,\"length\":%d}", AUTH_CODE_MS / 1000,
+			   TICKET_CODE_LEN);
 		http_reply(r, 202, "application/json");
 		break;
 	case SMS_REFUSED:
-		http_problem(r, 422, "not-reachable", "The number gets no messages",
-			     NULL);
+		http_problem(r, 422, "not-reachable", "The number gets no messages", NULL);
 		break;
 	case SMS_LATER:
 		no_sms(r);
@@ -195,8 +195,7 @@ static void locale_copy(char *out, size_t size, const char *in)
 	size_t n = 0;
 
 	for (; in && *in && n < size - 1; in++) {
-		bool letter = (*in >= 'a' && *in <= 'z') ||
-			      (*in >= 'A' && *in <= 'Z') ||
+		bool letter = (*in >= 'a' && *in <= 'z') || (*in >= 'A' && *in <= 'Z') ||
 			      (*in >= '0' && *in <= '9');
 
 		if (!letter && *in != '-')
@@ -223,8 +222,7 @@ static bool answer_copy(struct http_req *r, json_t *o, char out[SMS_ANSWER_MAX +
 static void post_code(struct http_req *r)
 {
 	const struct conf *conf = r->g->conf;
-	struct limit limit = { "codes-address",
-			       (uint32_t)conf->registration.address_codes,
+	struct limit limit = { "codes-address", (uint32_t)conf->registration.address_codes,
 			       conf->registration.address_every_s * 1000 };
 	struct auth a = { .op = AUTH_CODE };
 	const char *locale;
@@ -256,10 +254,8 @@ static void post_code(struct http_req *r)
 	json_decref(o);
 	if (!good)
 		return;
-	snprintf(m->code, sizeof m->code, "%06" PRIu64,
-		 rand_below(r->g->rand, 1000000));
-	snprintf(m->text, sizeof m->text, "%s is your Quipu code. Tell it nobody.",
-		 m->code);
+	snprintf(m->code, sizeof m->code, "%06" PRIu64, rand_below(r->g->rand, 1000000));
+	snprintf(m->text, sizeof m->text, "%s is your Quipu code. Tell it nobody.", m->code);
 	for (i = 0; i < 16; i++)
 		snprintf(m->ref + 2 * i, 3, "%02x", t.id[i]);
 	memcpy(a.tag, t.tag, 16);
@@ -281,8 +277,7 @@ static void code_checked(struct route_call *c, int err, const struct result *res
 	} else if (res->status) {
 		http_problem_status(r, res->status);
 	} else {
-		buf_printf(&r->reply, "{\"verified\":true,\"expires_in\":%u}",
-			   AUTH_CODE_MS / 1000);
+		buf_printf(&r->reply, "{\"verified\":true,\"expires_in\":%u}", AUTH_CODE_MS / 1000);
 		http_reply(r, 200, "application/json");
 	}
 }
@@ -357,17 +352,16 @@ static void registered(struct route_call *c, int err, const struct result *res)
 	}
 	if (res->status == ST_LOCKED) {
 		base64url_put(&salt, res->records, res->records_len);
-		rest_problem(r, res->status, "\"salt\":\"%.*s\",\"wait\":%" PRIu64,
-			     (int)salt.len, (const char *)salt.data,
-			     (res->n + 999) / 1000);
+		rest_problem(r, res->status, "\"salt\":\"%.*s\",\"wait\":%" PRIu64, (int)salt.len,
+			     (const char *)salt.data, (res->n + 999) / 1000);
 		buf_release(&salt);
 	} else if (res->status == ST_RATE) {
 		rest_rate(r, "lock-tries", res->n);
 	} else if (res->status) {
 		http_problem_status(r, res->status);
 	} else {
-		buf_printf(&r->reply, "{\"account\":\"%016" PRIx64 "\",\"device\":%u,",
-			   j->account, res->device);
+		buf_printf(&r->reply, "{\"account\":\"%016" PRIx64 "\",\"device\":%u,", j->account,
+			   res->device);
 		rest_put_token(r, j->account, res->device, res->epoch);
 		buf_u8(&r->reply, '}');
 		http_reply(r, 201, "application/json");

@@ -46,8 +46,7 @@ json_t *rest_body(struct http_req *r)
 	return NULL;
 }
 
-const char *rest_text(struct http_req *r, json_t *o, const char *name, size_t max,
-		      bool needed)
+const char *rest_text(struct http_req *r, json_t *o, const char *name, size_t max, bool needed)
 {
 	json_t *v = json_object_get(o, name);
 	char why[96];
@@ -61,15 +60,13 @@ const char *rest_text(struct http_req *r, json_t *o, const char *name, size_t ma
 	return NULL;
 }
 
-bool rest_fixed(struct http_req *r, json_t *o, const char *name, uint8_t *out,
-		size_t n)
+bool rest_fixed(struct http_req *r, json_t *o, const char *name, uint8_t *out, size_t n)
 {
 	json_t *v = json_object_get(o, name);
 	struct buf b = BUF_INIT;
 	char why[96];
 	bool good = json_is_string(v) &&
-		    base64url_get(&b, json_string_value(v), json_string_length(v)) &&
-		    b.len == n;
+		    base64url_get(&b, json_string_value(v), json_string_length(v)) && b.len == n;
 
 	if (good) {
 		memcpy(out, b.data, n);
@@ -225,8 +222,8 @@ bool rest_submit(struct http_req *r)
 	return false;
 }
 
-void rest_propose(struct http_req *r, enum cmd_type type, uint64_t account,
-		  uint32_t device, const struct buf *bytes, route_cb *cb)
+void rest_propose(struct http_req *r, enum cmd_type type, uint64_t account, uint32_t device,
+		  const struct buf *bytes, route_cb *cb)
 {
 	struct route_call *c = rest_call(r, account, cb);
 
@@ -244,8 +241,8 @@ void rest_propose(struct http_req *r, enum cmd_type type, uint64_t account,
 	rest_submit(r);
 }
 
-void rest_query(struct http_req *r, enum query_type type, uint64_t account,
-		uint32_t device, const void *key, size_t key_len, route_cb *cb)
+void rest_query(struct http_req *r, enum query_type type, uint64_t account, uint32_t device,
+		const void *key, size_t key_len, route_cb *cb)
 {
 	struct route_call *c = rest_call(r, account, cb);
 
@@ -312,11 +309,9 @@ bool rest_limit_address(struct http_req *r, const struct limit *b)
 	return !http_address(r, address) || rest_limit(r, b, address, 8);
 }
 
-void rest_put_token(struct http_req *r, uint64_t account, uint32_t device,
-		    uint32_t epoch)
+void rest_put_token(struct http_req *r, uint64_t account, uint32_t device, uint32_t epoch)
 {
-	struct token_claims c = { .account = account, .device = device,
-				  .epoch = epoch };
+	struct token_claims c = { .account = account, .device = device, .epoch = epoch };
 
 	c.issued_s = clock_wall_ms(r->g->clock) / 1000;
 	c.expires_s = c.issued_s + TOKEN_TTL_S;

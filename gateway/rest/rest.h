@@ -11,11 +11,9 @@
 /* The body, an object without double members (json_decref()); NULL: answered. */
 json_t *rest_body(struct http_req *r);
 /* Text of at most `max` bytes; NULL: answered where `needed`, or absent. */
-const char *rest_text(struct http_req *r, json_t *o, const char *name, size_t max,
-		      bool needed);
+const char *rest_text(struct http_req *r, json_t *o, const char *name, size_t max, bool needed);
 /* Exactly n bytes from a member in base64url; false: answered. */
-bool rest_fixed(struct http_req *r, json_t *o, const char *name, uint8_t *out,
-		size_t n);
+bool rest_fixed(struct http_req *r, json_t *o, const char *name, uint8_t *out, size_t n);
 /* The same of any length, appended to r->keep. */
 bool rest_bytes(struct http_req *r, json_t *o, const char *name);
 /* Bytes as a value of the answer, in quotes. */
@@ -44,11 +42,11 @@ bool rest_is_own(struct http_req *r, int err, const struct result *res);
 bool rest_submit(struct http_req *r);
 /* Propose a command of a family (consensus/shard/service.tbl) to the shard of `account`;
  * `bytes` are copied. */
-void rest_propose(struct http_req *r, enum cmd_type type, uint64_t account,
-		  uint32_t device, const struct buf *bytes, route_cb *cb);
+void rest_propose(struct http_req *r, enum cmd_type type, uint64_t account, uint32_t device,
+		  const struct buf *bytes, route_cb *cb);
 /* Ask a family; key_len <= QUERY_KEY_MAX. */
-void rest_query(struct http_req *r, enum query_type type, uint64_t account,
-		uint32_t device, const void *key, size_t key_len, route_cb *cb);
+void rest_query(struct http_req *r, enum query_type type, uint64_t account, uint32_t device,
+		const void *key, size_t key_len, route_cb *cb);
 
 /* Take a permit of a limit (limits.h) for a key, or for the client's address; false:
  * answered with 429 `rate` {bucket} and Retry-After.  http_address() defines the address
@@ -72,7 +70,6 @@ void rest_show_number(struct http_req *r, uint32_t settings);
 
 /* Access token of a device, as members of the answer: "token" and "expires_in", which
  * is in seconds. */
-void rest_put_token(struct http_req *r, uint64_t account, uint32_t device,
-		    uint32_t epoch);
+void rest_put_token(struct http_req *r, uint64_t account, uint32_t device, uint32_t epoch);
 
 #endif

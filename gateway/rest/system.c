@@ -25,15 +25,15 @@ static void readyz(struct http_req *r)
 	}
 	r->retry_s = 1;
 	if (r->g->leaving)
-		http_problem(r, 503, "draining", "The server is going away",
-			     NULL);
+		http_problem(r, 503, "draining", "The server is going away", NULL);
 	else if (r->g->links && link_refused(r->g->links, why))
-		http_problem(r, 503, "disk-refused", "Peers know another disk "
-			     "of this node", why);
+		http_problem(r, 503, "disk-refused",
+			     "Peers know another disk "
+			     "of this node",
+			     why);
 	else
 		http_problem(r, 503, "no-leader",
-			     "Some shard has no leader, or a replica is faulty",
-			     NULL);
+			     "Some shard has no leader, or a replica is faulty", NULL);
 }
 
 static void gauges(struct gateway *g)

@@ -99,9 +99,9 @@ static void post_refresh(struct http_req *r)
 	buf_clear(&r->keep);
 	f = (struct refreshing *)(void *)buf_extend(&r->keep, sizeof *f);
 	account = rest_text(r, o, "account", 16, true);
-	if (account && (!rest_id(account, &f->account) || !json_is_integer(device) ||
-			json_integer_value(device) < 1 ||
-			json_integer_value(device) > UINT32_MAX)) {
+	if (account &&
+	    (!rest_id(account, &f->account) || !json_is_integer(device) ||
+	     json_integer_value(device) < 1 || json_integer_value(device) > UINT32_MAX)) {
 		rest_bad(r, "account is 16 hex digits, device a number");
 	} else if (account && rest_fixed(r, o, "present", f->present, 32) &&
 		   rest_fixed(r, o, "next", f->next, 32) &&

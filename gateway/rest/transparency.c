@@ -37,8 +37,8 @@ int transparency_open(struct gateway *g, struct err *e)
 		log_event(LOG_WARN, "key_log_unsigned", "why=\"no transparency.key\"");
 		return 0;
 	}
-	path = *c->transparency.key ? xstrdup(c->transparency.key)
-				    : xasprintf("%s/log.key", c->node.data);
+	path = *c->transparency.key ? xstrdup(c->transparency.key) :
+				      xasprintf("%s/log.key", c->node.data);
 	rv = secret_key(path, seed, true, g->rand, e);
 	free(path);
 	if (rv)
@@ -77,8 +77,7 @@ static void ask(struct http_req *r, uint64_t account, uint8_t what, uint64_t a, 
 /* Members "head" and "key"; a JSON text has no line ends. */
 static void put_head(struct http_req *r, uint32_t shard, uint64_t size, const uint8_t *root)
 {
-	struct keylog_head h = { .shard = shard, .shards = node_shards(r->g->node),
-				 .size = size };
+	struct keylog_head h = { .shard = shard, .shards = node_shards(r->g->node), .size = size };
 	struct buf text = BUF_INIT;
 	size_t i;
 

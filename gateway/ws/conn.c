@@ -29,9 +29,9 @@
 #include <unistd.h>
 
 #define CONN_MAGIC 0x636f6e6eu
-#define OUT_KEEP (16u << 10)  /* a spare buffer is at most so large, */
-#define OUT_LARGE_KEPT 16     /* but for so many */
-#define DRAIN_RETRY_MS 100    /* a client that was said goodbye comes back within */
+#define OUT_KEEP (16u << 10) /* a spare buffer is at most so large, */
+#define OUT_LARGE_KEPT 16    /* but for so many */
+#define DRAIN_RETRY_MS 100   /* a client that was said goodbye comes back within */
 
 struct out {
 	struct list link;
@@ -43,16 +43,16 @@ struct conn {
 	int fd;
 	struct gateway *g;
 	struct list link, dirty, timer;
-	struct tlsconn *tls;   /* NULL: plain */
-	struct out *out;       /* NULL when all is written, or sealed */
-	uint32_t sent;         /* bytes of it */
-	uint32_t at;           /* where the open frame begins */
-	uint64_t slot;         /* of the wheel, absolute; UINT64_MAX: none */
+	struct tlsconn *tls; /* NULL: plain */
+	struct out *out;     /* NULL when all is written, or sealed */
+	uint32_t sent;	     /* bytes of it */
+	uint32_t at;	     /* where the open frame begins */
+	uint64_t slot;	     /* of the wheel, absolute; UINT64_MAX: none */
 	uint64_t linger_ms;
 	bool text, closing, got_close, broken, paused;
-	bool failed;           /* their frames cannot be read any more */
-	uint8_t events;        /* that the poll asks for */
-	struct buf pending;    /* plaintext that was read but not processed */
+	bool failed;	    /* their frames cannot be read any more */
+	uint8_t events;	    /* that the poll asks for */
+	struct buf pending; /* plaintext that was read but not processed */
 	struct sched_conn sched;
 	uint64_t address; /* the scheduler's key for the client's address */
 	struct ws_reader reader;
@@ -264,8 +264,7 @@ static ssize_t write_plain(struct conn *c)
 static ssize_t write_sealed(struct conn *c)
 {
 	struct buf *b = c->out ? &c->out->b : NULL;
-	ssize_t n = tlsconn_write(c->tls, c->fd, b ? b->data : NULL,
-				  b ? b->len : 0, &c->g->sealed);
+	ssize_t n = tlsconn_write(c->tls, c->fd, b ? b->data : NULL, b ? b->len : 0, &c->g->sealed);
 
 	if (b) {
 		metric_add(M_WS_BYTES_OUT, b->len);
@@ -366,8 +365,7 @@ static void on_ws_message(struct conn *c, const struct ws_message *m)
 			break; /* sent before they saw our close frame */
 		if ((m->op == WS_TEXT) != c->text)
 			session_abort(&c->session, 4400,
-				      c->text ? "text messages only" :
-						"binary messages only");
+				      c->text ? "text messages only" : "binary messages only");
 		else
 			session_message(&c->session, m->p, m->n);
 		break;
@@ -560,8 +558,7 @@ void conn_tick(struct gateway *g, uint64_t now_ms)
 		g->wheel_slot++;
 	}
 	while (!list_empty(&due)) {
-		struct conn *c = container_of(list_pop(&due), struct conn,
-					      timer);
+		struct conn *c = container_of(list_pop(&due), struct conn, timer);
 
 		c->slot = UINT64_MAX;
 		if (due_ms(c) <= now_ms) {

@@ -9,7 +9,7 @@
 
 #define CONN_QUEUE_MAX (256u << 10) /* unsent bytes: the log is read no further */
 #define CONN_QUEUE_LOW (64u << 10)  /* and goes on below these */
-#define CONN_LINGER_MS 5000         /* our close frame waits so long for theirs */
+#define CONN_LINGER_MS 5000	    /* our close frame waits so long for theirs */
 
 struct tlsconn;
 

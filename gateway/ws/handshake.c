@@ -44,8 +44,8 @@ static bool key_good(const char *key)
 	for (i = 0; i < KEY_LEN - 2; i++) {
 		char c = key[i];
 
-		if (!((c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') ||
-		      (c >= '0' && c <= '9') || c == '+' || c == '/'))
+		if (!((c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') ||
+		      c == '+' || c == '/'))
 			return false;
 	}
 	return true;
@@ -108,8 +108,7 @@ void ws_open(struct http_req *r)
 	char accept[29];
 
 	if (r->v10 || r->head || !asks_for_websocket(r)) {
-		http_problem(r, 426, "upgrade-required",
-			     "This is a WebSocket of version 13", NULL);
+		http_problem(r, 426, "upgrade-required", "This is a WebSocket of version 13", NULL);
 		return;
 	}
 	if (!key_good(key)) {
@@ -118,21 +117,18 @@ void ws_open(struct http_req *r)
 		return;
 	}
 	if (!origin_good(r)) {
-		http_problem(r, 403, "forbidden",
-			     "This origin may not open a stream", NULL);
+		http_problem(r, 403, "forbidden", "This origin may not open a stream", NULL);
 		return;
 	}
 	protocol = protocol_of(http_field(r, "Sec-WebSocket-Protocol"), &format);
 	if (!protocol) {
 		http_problem(r, 400, "subprotocol", "No subprotocol in common",
-			     "known: " WIRE_SUBPROTOCOL_CBOR
-			     ", " WIRE_SUBPROTOCOL_JSON);
+			     "known: " WIRE_SUBPROTOCOL_CBOR ", " WIRE_SUBPROTOCOL_JSON);
 		return;
 	}
 	if (r->g->draining) {
 		r->retry_s = 1;
-		http_problem(r, 503, "draining", "The server is going away",
-			     NULL);
+		http_problem(r, 503, "draining", "The server is going away", NULL);
 		return;
 	}
 	ws_accept(key, KEY_LEN, accept);

@@ -36,8 +36,8 @@ static const struct {
 	[P_DRAINING] = { "draining", "The server is going away", 503 },
 };
 
-void session_init(struct session *s, struct session_env *env,
-		  enum wire_format format, const struct session_io *io, void *arg)
+void session_init(struct session *s, struct session_env *env, enum wire_format format,
+		  const struct session_io *io, void *arg)
 {
 	uint64_t now_ms = clock_ms(env->clock);
 
@@ -61,8 +61,8 @@ void session_sooner(struct session *s, uint64_t deadline_ms)
 	s->io->arm(s->arg, deadline_ms);
 }
 
-static struct wire_problem problem_of(enum session_problem p,
-				      const char *detail, const char *outcome)
+static struct wire_problem problem_of(enum session_problem p, const char *detail,
+				      const char *outcome)
 {
 	return (struct wire_problem){ .type = problems[p].name,
 				      .title = problems[p].title,
@@ -73,15 +73,14 @@ static struct wire_problem problem_of(enum session_problem p,
 
 /* Writes a final error frame in place of `failed`.  Later frames are dropped, because the
  * client must not acknowledge past a record that it did not receive. */
-static void report_encode_failure(struct session *s, const struct wire *failed,
-				  struct buf *out)
+static void report_encode_failure(struct session *s, const struct wire *failed, struct buf *out)
 {
 	const struct wire_problem p = problem_of(P_INTERNAL, NULL, NULL);
 	struct buf problem = BUF_INIT;
 	struct wire w;
 
-	log_event(LOG_ERROR, "encode_failed", "account=%016" PRIx64 " frame=%s",
-		  s->account, wire_frame_name((unsigned)failed->u[W_T]));
+	log_event(LOG_ERROR, "encode_failed", "account=%016" PRIx64 " frame=%s", s->account,
+		  wire_frame_name((unsigned)failed->u[W_T]));
 	wire_make_problem(&problem, &p);
 	wire_start(&w, WIRE_ERROR);
 	wire_put(&w, W_PROBLEM, problem.data, problem.len);
@@ -104,9 +103,8 @@ void session_put(struct session *s, const struct wire *w)
 	s->io->end(s->arg);
 }
 
-static void put_problem(struct session *s, const struct wire_problem *p,
-			uint64_t id, uint64_t seq, unsigned code,
-			uint64_t retry_ms)
+static void put_problem(struct session *s, const struct wire_problem *p, uint64_t id, uint64_t seq,
+			unsigned code, uint64_t retry_ms)
 {
 	struct buf *scratch = &s->env->scratch;
 	struct wire w;
@@ -126,8 +124,8 @@ static void put_problem(struct session *s, const struct wire_problem *p,
 	session_put(s, &w);
 }
 
-void session_error(struct session *s, enum session_problem p, uint64_t id,
-		   uint64_t seq, const char *detail, const char *outcome)
+void session_error(struct session *s, enum session_problem p, uint64_t id, uint64_t seq,
+		   const char *detail, const char *outcome)
 {
 	struct wire_problem wp = problem_of(p, detail, outcome);
 
@@ -136,8 +134,7 @@ void session_error(struct session *s, enum session_problem p, uint64_t id,
 	put_problem(s, &wp, id, seq, 0, 0);
 }
 
-void session_error_result(struct session *s, const struct result *res, uint64_t id,
-			  uint64_t seq)
+void session_error_result(struct session *s, const struct result *res, uint64_t id, uint64_t seq)
 {
 	struct refusal f;
 
@@ -148,21 +145,21 @@ void session_error_result(struct session *s, const struct result *res, uint64_t 
 		    res->status == ST_DISK_FULL ? DISK_FULL_RETRY_MS : 0);
 }
 
-void session_error_rate(struct session *s, const char *bucket, uint64_t wait_ms,
-			uint64_t id, uint64_t seq)
+void session_error_rate(struct session *s, const char *bucket, uint64_t wait_ms, uint64_t id,
+			uint64_t seq)
 {
 	const struct wire_problem p = { .type = status_problem(ST_RATE),
 					.title = status_title(ST_RATE),
 					.status = (unsigned)status_http(ST_RATE),
-					.bucket = bucket, .outcome = "none" };
+					.bucket = bucket,
+					.outcome = "none" };
 
 	metric_add_label(M_REFUSED, p.type, 1);
 	metric_add_label(M_RATE_LIMITED, bucket, 1);
 	put_problem(s, &p, id, seq, 0, wait_ms);
 }
 
-void session_error_status(struct session *s, int status, uint64_t id,
-			  uint64_t seq)
+void session_error_status(struct session *s, int status, uint64_t id, uint64_t seq)
 {
 	session_error_result(s, &(struct result){ .status = status }, id, seq);
 }
@@ -217,8 +214,8 @@ void session_close(struct session *s, unsigned code, const char *reason)
 	s->io->close(s->arg, code, reason);
 }
 
-void session_refuse(struct session *s, enum session_problem p, uint64_t id,
-		    unsigned code, const char *detail)
+void session_refuse(struct session *s, enum session_problem p, uint64_t id, unsigned code,
+		    const char *detail)
 {
 	struct wire_problem wp = problem_of(p, detail, NULL);
 
@@ -268,8 +265,7 @@ void session_drain(struct session *s, uint64_t retry_ms)
 
 /* ---- tokens -------------------------------------------------------------------------- */
 
-static bool token_good(struct session *s, const struct wire *w,
-		       struct token_claims *claims)
+static bool token_good(struct session *s, const struct wire *w, struct token_claims *claims)
 {
 	static const enum session_problem names[] = {
 		[TOKEN_MISSING] = P_TOKEN_MISSING,
@@ -279,8 +275,7 @@ static bool token_good(struct session *s, const struct wire *w,
 	const char *why = NULL;
 	enum token_verdict v;
 
-	v = s->env->verify(s->env->verify_arg, (const char *)w->b[W_TOKEN].p,
-			   w->b[W_TOKEN].n,
+	v = s->env->verify(s->env->verify_arg, (const char *)w->b[W_TOKEN].p, w->b[W_TOKEN].n,
 			   clock_wall_ms(s->env->clock) / 1000, claims, &why);
 	if (v == TOKEN_OK)
 		return true;
@@ -295,11 +290,11 @@ static void token_until(struct session *s, const struct token_claims *claims)
 	uint64_t wall_s = clock_wall_ms(s->env->clock) / 1000;
 	uint64_t until_s = claims->expires_s + SESSION_TOKEN_GRACE_S;
 
-	s->token_ms = session_now(s) +
-		      (until_s > wall_s ? (until_s - wall_s) * 1000 : 0);
+	s->token_ms = session_now(s) + (until_s > wall_s ? (until_s - wall_s) * 1000 : 0);
 	s->notice_ms = claims->expires_s > wall_s + SESSION_TOKEN_NOTICE_S ?
-			       session_now(s) + (claims->expires_s - wall_s -
-						 SESSION_TOKEN_NOTICE_S) * 1000 :
+			       session_now(s) +
+				       (claims->expires_s - wall_s - SESSION_TOKEN_NOTICE_S) *
+					       1000 :
 			       0;
 	session_sooner(s, s->notice_ms ? s->notice_ms : s->token_ms);
 }
@@ -322,8 +317,7 @@ static void notice_tick(struct session *s, uint64_t now_ms)
 bool session_check_device(struct session *s, const struct result *r)
 {
 	if (r->status || r->epoch > s->epoch) {
-		session_refuse(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED,
-			       NULL);
+		session_refuse(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED, NULL);
 		return false;
 	}
 	if (r->epoch < s->epoch) {
@@ -343,8 +337,7 @@ static void on_hello(struct session *s, const struct wire *w)
 	uint64_t now_ms = session_now(s);
 
 	if (!wire_u(w, W_WINDOW)) {
-		session_refuse(s, P_BAD_FRAME, w->u[W_ID], CLOSE_BAD_FRAME,
-			       "window is 0");
+		session_refuse(s, P_BAD_FRAME, w->u[W_ID], CLOSE_BAD_FRAME, "window is 0");
 		return;
 	}
 	if (!token_good(s, w, &claims))
@@ -418,8 +411,7 @@ static void on_frame(struct session *s, const struct wire *w)
 		break;
 	case WIRE_SYNC:
 		if (draining)
-			session_error(s, P_DRAINING, w->u[W_ID], SESSION_NO_ID,
-				      NULL, NULL);
+			session_error(s, P_DRAINING, w->u[W_ID], SESSION_NO_ID, NULL, NULL);
 		else
 			sync_on_frame(s, w);
 		break;
@@ -431,8 +423,7 @@ static void on_frame(struct session *s, const struct wire *w)
 		on_auth(s, w);
 		break;
 	case WIRE_HELLO:
-		session_refuse(s, P_BAD_FRAME, w->u[W_ID], CLOSE_BAD_FRAME,
-			       "hello was said");
+		session_refuse(s, P_BAD_FRAME, w->u[W_ID], CLOSE_BAD_FRAME, "hello was said");
 		break;
 	case WIRE_SIGNAL:
 		if (!draining)
@@ -444,8 +435,7 @@ static void on_frame(struct session *s, const struct wire *w)
 		break;
 	case WIRE_WATCH:
 		if (draining)
-			session_error(s, P_DRAINING, w->u[W_ID], SESSION_NO_ID,
-				      NULL, NULL);
+			session_error(s, P_DRAINING, w->u[W_ID], SESSION_NO_ID, NULL, NULL);
 		else
 			people_on_watch(s, w);
 		break;
@@ -465,19 +455,15 @@ void session_message(struct session *s, const uint8_t *p, size_t n)
 		return;
 	s->env->now_us = clock_us(s->env->clock);
 	s->heard_ms = s->env->now_us / 1000;
-	rv = wire_decode(&w, (enum wire_format)s->format, WIRE_CLIENT, p, n,
-			 &s->env->scratch, &e);
+	rv = wire_decode(&w, (enum wire_format)s->format, WIRE_CLIENT, p, n, &s->env->scratch, &e);
 	if (rv && rv != ERR_NOT_FOUND)
-		session_refuse(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME,
-			       e.msg);
-	else if (s->state == SESSION_OPEN &&
-		 (rv || s->said_hello || w.u[W_T] != WIRE_HELLO))
+		session_refuse(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME, e.msg);
+	else if (s->state == SESSION_OPEN && (rv || s->said_hello || w.u[W_T] != WIRE_HELLO))
 		session_refuse(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME,
 			       s->said_hello ? "welcome has not come yet" :
 					       "the first frame is hello");
 	else if (rv)
-		session_error(s, P_UNKNOWN_FRAME, id_of(&w), SESSION_NO_ID,
-			      NULL, NULL);
+		session_error(s, P_UNKNOWN_FRAME, id_of(&w), SESSION_NO_ID, NULL, NULL);
 	else if (s->state == SESSION_OPEN)
 		on_hello(s, &w);
 	else
@@ -545,8 +531,7 @@ void session_tick(struct session *s)
 	}
 	if (s->state == SESSION_OPEN && now_ms >= s->state_ms) {
 		if (s->said_hello)
-			session_refuse(s, P_NO_LEADER, s->hello_id,
-				       CLOSE_OVERLOADED, NULL);
+			session_refuse(s, P_NO_LEADER, s->hello_id, CLOSE_OVERLOADED, NULL);
 		else
 			session_close(s, CLOSE_NO_HELLO, "no hello");
 		return;
@@ -556,8 +541,7 @@ void session_tick(struct session *s)
 		return;
 	}
 	if (now_ms >= s->token_ms) {
-		session_refuse(s, P_TOKEN_EXPIRED, SESSION_NO_ID, CLOSE_TOKEN,
-			       NULL);
+		session_refuse(s, P_TOKEN_EXPIRED, SESSION_NO_ID, CLOSE_TOKEN, NULL);
 		return;
 	}
 	if (s->state != SESSION_OPEN && now_ms >= silence_ms(s)) {

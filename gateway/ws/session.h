@@ -21,22 +21,26 @@
 #include "gateway/route.h"
 #include "gateway/auth/token.h"
 
-#define SESSION_SENDS_MAX 32            /* open at one time */
+#define SESSION_SENDS_MAX 32 /* open at one time */
 #define SESSION_SEND_BYTES_MAX (1u << 20)
-#define SESSION_WINDOW 256              /* of a hello without one */
-#define SESSION_STALL_MS 30000          /* no progress: 1013 */
+#define SESSION_WINDOW 256     /* of a hello without one */
+#define SESSION_STALL_MS 30000 /* no progress: 1013 */
 #define SESSION_DRAIN_MS 10000
-#define SESSION_TOKEN_GRACE_S 30        /* after expiry: 4401 */
-#define SESSION_TOKEN_NOTICE_S 60       /* before expiry: it is told */
-#define SESSION_CURSOR_MS 1000          /* recv waits so long for company */
-#define SESSION_CURSOR_RECORDS 1000     /* or for so many records */
-#define SESSION_INFO_MS 5000            /* device count and epoch at most so old */
-#define SESSION_PAGES_MAX 4             /* sync calls open */
+#define SESSION_TOKEN_GRACE_S 30	 /* after expiry: 4401 */
+#define SESSION_TOKEN_NOTICE_S 60	 /* before expiry: it is told */
+#define SESSION_CURSOR_MS 1000		 /* recv waits so long for company */
+#define SESSION_CURSOR_RECORDS 1000	 /* or for so many records */
+#define SESSION_INFO_MS 5000		 /* device count and epoch at most so old */
+#define SESSION_PAGES_MAX 4		 /* sync calls open */
 #define SESSION_MESSAGE_MAX (128u << 10) /* from the client */
 
 enum session_state {
-	SESSION_OPEN, SESSION_CATCHING_UP, SESSION_LIVE, SESSION_DRAINING,
-	SESSION_CLOSED, SESSION_STATES
+	SESSION_OPEN,
+	SESSION_CATCHING_UP,
+	SESSION_LIVE,
+	SESSION_DRAINING,
+	SESSION_CLOSED,
+	SESSION_STATES
 };
 const char *session_state_name(enum session_state st);
 
@@ -48,17 +52,15 @@ struct session_env {
 	struct route *route;
 	struct clock *clock;
 	struct rand *rand;
-	enum token_verdict (*verify)(void *arg, const char *token, size_t len,
-				     uint64_t now_s,
-				     struct token_claims *claims,
-				     const char **why);
+	enum token_verdict (*verify)(void *arg, const char *token, size_t len, uint64_t now_s,
+				     struct token_claims *claims, const char **why);
 	void *verify_arg;
 	uint32_t hello_ms, heartbeat_s, window_max;
-	uint32_t history_epoch;  /* 1 unless history was lost and restored */
-	struct buf scratch;      /* pages; owner releases it */
-	struct met *met;         /* whom writing to somebody accepts; NULL: nobody */
-	uint64_t now_us;         /* when the message under way came in */
-	uint64_t live;           /* sessions between hello and close */
+	uint32_t history_epoch; /* 1 unless history was lost and restored */
+	struct buf scratch;	/* pages; owner releases it */
+	struct met *met;	/* whom writing to somebody accepts; NULL: nobody */
+	uint64_t now_us;	/* when the message under way came in */
+	uint64_t live;		/* sessions between hello and close */
 };
 
 struct session_io {
@@ -79,42 +81,41 @@ struct session {
 	const struct session_io *io;
 	void *arg;
 	struct node_sub sub;
-	struct list sends;       /* open ones, oldest first */
+	struct list sends; /* open ones, oldest first */
 	struct list pages;
 	struct route_call *cursor_call, *info_call;
 	uint64_t account, hello_id, hello_cursor;
-	uint64_t next_n;         /* next number to deliver */
-	uint64_t base;           /* sub: what it takes as received at its start */
-	uint64_t heard;          /* of hello and recv; the shard is told */
-	uint64_t acked;          /* that, and what is gone behind it; the sub is told */
+	uint64_t next_n; /* next number to deliver */
+	uint64_t base;	 /* sub: what it takes as received at its start */
+	uint64_t heard;	 /* of hello and recv; the shard is told */
+	uint64_t acked;	 /* that, and what is gone behind it; the sub is told */
 	uint64_t credited, proposed;
 	uint64_t welcome_n, end; /* inbox end at welcome; highest number known */
 	uint64_t heard_ms;
-	uint64_t state_ms;       /* OPEN, DRAINING: over by then */
-	uint64_t token_ms;       /* expiry and grace */
+	uint64_t state_ms; /* OPEN, DRAINING: over by then */
+	uint64_t token_ms; /* expiry and grace */
 	/* 0: not running */
 	uint64_t cursor_ms, stall_ms, resub_ms, watch_ms;
-	uint64_t notice_ms;      /* its token will expire soon */
-	uint64_t info_ms;        /* when n_devices was right */
-	uint32_t device, epoch;  /* epoch: the device's, of its token */
+	uint64_t notice_ms;	/* its token will expire soon */
+	uint64_t info_ms;	/* when n_devices was right */
+	uint32_t device, epoch; /* epoch: the device's, of its token */
 	uint32_t n_devices, hello_epoch, window, send_bytes;
-	struct watch *watch;     /* whom the client watches; NULL: nobody */
-	uint64_t signals_ms;     /* when all permits for signals are back */
+	struct watch *watch; /* whom the client watches; NULL: nobody */
+	uint64_t signals_ms; /* when all permits for signals are back */
 	uint16_t drain_code;
 	uint8_t state, format, n_sends, n_aside, n_pages, sub_tries;
 	bool said_hello, subscribed_once, has_cursor, has_epoch;
 	bool subscribed, started; /* started: start() came */
-	bool barren;             /* its cursor was refused: it follows, but gets no
+	bool barren;		  /* its cursor was refused: it follows, but gets no
 				    records */
 	bool paused;
-	bool encode_failed;      /* no frames pass any more; the next tick closes */
-	bool here;               /* its app is in front */
+	bool encode_failed; /* no frames pass any more; the next tick closes */
+	bool here;	    /* its app is in front */
 };
 
 /* `format` is the negotiated subprotocol's. */
-void session_init(struct session *s, struct session_env *env,
-		  enum wire_format format, const struct session_io *io,
-		  void *arg);
+void session_init(struct session *s, struct session_env *env, enum wire_format format,
+		  const struct session_io *io, void *arg);
 /* The transport is gone, or is being closed by its owner: everything is given
  * back, received records are reported to the shard.  No calls to io.  Idempotent;
  * the session's memory is the owner's. */

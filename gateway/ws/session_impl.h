@@ -19,16 +19,32 @@
 #define SESSION_PAGE_BYTES (240u << 10) /* of a page frame; clients allow 256 KiB */
 
 enum session_close {
-	CLOSE_GOING_AWAY = 1001, CLOSE_INTERNAL = 1011, CLOSE_RESTART = 1012,
-	CLOSE_OVERLOADED = 1013, CLOSE_BAD_FRAME = 4400, CLOSE_TOKEN = 4401,
-	CLOSE_REMOVED = 4403, CLOSE_NO_HELLO = 4408, CLOSE_ELSEWHERE = 4409,
+	CLOSE_GOING_AWAY = 1001,
+	CLOSE_INTERNAL = 1011,
+	CLOSE_RESTART = 1012,
+	CLOSE_OVERLOADED = 1013,
+	CLOSE_BAD_FRAME = 4400,
+	CLOSE_TOKEN = 4401,
+	CLOSE_REMOVED = 4403,
+	CLOSE_NO_HELLO = 4408,
+	CLOSE_ELSEWHERE = 4409,
 };
 
 /* Problems that the gateway itself has; the shard's are in status.tbl. */
 enum session_problem {
-	P_BAD_FRAME, P_UNKNOWN_FRAME, P_BAD_REQUEST, P_TOKEN_MISSING,
-	P_TOKEN_EXPIRED, P_TOKEN_INVALID, P_DEVICE_REMOVED, P_TOO_LARGE,
-	P_TOO_MANY_OPEN, P_INTERNAL, P_NO_LEADER, P_UNAVAILABLE, P_BUSY,
+	P_BAD_FRAME,
+	P_UNKNOWN_FRAME,
+	P_BAD_REQUEST,
+	P_TOKEN_MISSING,
+	P_TOKEN_EXPIRED,
+	P_TOKEN_INVALID,
+	P_DEVICE_REMOVED,
+	P_TOO_LARGE,
+	P_TOO_MANY_OPEN,
+	P_INTERNAL,
+	P_NO_LEADER,
+	P_UNAVAILABLE,
+	P_BUSY,
 	P_DRAINING,
 };
 
@@ -43,20 +59,18 @@ void session_sooner(struct session *s, uint64_t deadline_ms);
 void session_put(struct session *s, const struct wire *w);
 /* An error frame about a request (SESSION_NO_ID: about the session); `detail`,
  * `outcome` may be NULL.  Uses env->scratch: a decoded JSON frame is gone. */
-void session_error(struct session *s, enum session_problem p, uint64_t id,
-		   uint64_t seq, const char *detail, const char *outcome);
+void session_error(struct session *s, enum session_problem p, uint64_t id, uint64_t seq,
+		   const char *detail, const char *outcome);
 /* The same for a shard's refusal. */
-void session_error_status(struct session *s, int status, uint64_t id,
-			  uint64_t seq);
+void session_error_status(struct session *s, int status, uint64_t id, uint64_t seq);
 /* A limit (limits.h) says to come again in so long. */
-void session_error_rate(struct session *s, const char *bucket, uint64_t wait_ms,
-			uint64_t id, uint64_t seq);
+void session_error_rate(struct session *s, const char *bucket, uint64_t wait_ms, uint64_t id,
+			uint64_t seq);
 /* And with what the shard said of how to mend it. */
-void session_error_result(struct session *s, const struct result *res, uint64_t id,
-			  uint64_t seq);
+void session_error_result(struct session *s, const struct result *res, uint64_t id, uint64_t seq);
 /* Error frame with the close code, then the end. */
-void session_refuse(struct session *s, enum session_problem p, uint64_t id,
-		    unsigned code, const char *detail);
+void session_refuse(struct session *s, enum session_problem p, uint64_t id, unsigned code,
+		    const char *detail);
 void session_close(struct session *s, unsigned code, const char *reason);
 /* A send was answered: a draining session may be done. */
 void session_answered(struct session *s);
@@ -64,8 +78,8 @@ void session_answered(struct session *s);
 bool session_check_device(struct session *s, const struct result *r);
 
 /* session_inbox.c */
-void sub_begin(struct session *s);  /* after hello */
-void sub_again(struct session *s);  /* at resub_ms */
+void sub_begin(struct session *s); /* after hello */
+void sub_again(struct session *s); /* at resub_ms */
 void sub_stop(struct session *s);
 void sub_on_recv(struct session *s, const struct wire *w);
 void sub_on_credit(struct session *s, const struct wire *w);

@@ -50,14 +50,12 @@ static void subscribe(struct session *s, uint64_t from, uint32_t window)
 	s->subscribed = true;
 	s->started = false;
 	s->resub_ms = 0;
-	node_subscribe(s->env->node, node_shard_of(s->env->node, s->account),
-		       &s->sub);
+	node_subscribe(s->env->node, node_shard_of(s->env->node, s->account), &s->sub);
 }
 
 static bool same_epoch(const struct session *s)
 {
-	return s->has_cursor && s->has_epoch &&
-	       s->hello_epoch == s->env->history_epoch;
+	return s->has_cursor && s->has_epoch && s->hello_epoch == s->env->history_epoch;
 }
 
 void sub_begin(struct session *s)
@@ -97,8 +95,8 @@ static void credit(struct session *s)
  * `progress`: it just took something. */
 void sub_stall(struct session *s, bool progress)
 {
-	bool blocked = s->paused || (s->subscribed && s->started &&
-				     s->next_n > s->acked + s->window);
+	bool blocked = s->paused ||
+		       (s->subscribed && s->started && s->next_n > s->acked + s->window);
 
 	if (!blocked || s->state == SESSION_CLOSED) {
 		s->stall_ms = 0;
@@ -114,8 +112,7 @@ static void look_caught_up(struct session *s)
 {
 	struct wire w;
 
-	if (s->state != SESSION_CATCHING_UP || s->barren ||
-	    s->next_n <= s->welcome_n)
+	if (s->state != SESSION_CATCHING_UP || s->barren || s->next_n <= s->welcome_n)
 		return;
 	s->state = SESSION_LIVE;
 	wire_start(&w, WIRE_CAUGHT_UP);
@@ -154,8 +151,7 @@ static void put_limits(struct wire *w, struct buf *scratch)
 {
 	static const struct wire_limit limits[] = {
 		{ "message", SESSION_MESSAGE_MAX }, { "body", BODY_MAX },
-		{ "sends", SESSION_SENDS_MAX },
-		{ "send_bytes", SESSION_SEND_BYTES_MAX },
+		{ "sends", SESSION_SENDS_MAX },	    { "send_bytes", SESSION_SEND_BYTES_MAX },
 		{ "pages", SESSION_PAGES_MAX },
 	};
 
@@ -202,10 +198,9 @@ static void welcome(struct session *s, const struct result *r)
 		/* Never clamped: the client registers as a new device, and an
 		 * operator looks where the records went. */
 		log_event(LOG_ERROR, "cursor_refused",
-			  "account=%016" PRIx64 " device=%u why=%s cursor=%"
-			  PRIu64 " kept=%" PRIu64 " end=%" PRIu64,
-			  s->account, s->device, reason, s->hello_cursor,
-			  r->cursor, r->inbox_end);
+			  "account=%016" PRIx64 " device=%u why=%s cursor=%" PRIu64 " kept=%" PRIu64
+			  " end=%" PRIu64,
+			  s->account, s->device, reason, s->hello_cursor, r->cursor, r->inbox_end);
 		/* It still follows: how else would it end when the device is
 		 * removed or connects elsewhere? */
 		node_sub_credit(s->env->node, &s->sub, 0, 0);
@@ -264,8 +259,8 @@ static void on_record(struct node_sub *sub, const struct record *r)
 		/* A device must never be given silence for a record: its next
 		 * recv would acknowledge what it has not seen. */
 		log_event(LOG_ERROR, "inbox_gap",
-			  "account=%016" PRIx64 " wanted=%" PRIu64 " got=%" PRIu64,
-			  s->account, s->next_n, r->n);
+			  "account=%016" PRIx64 " wanted=%" PRIu64 " got=%" PRIu64, s->account,
+			  s->next_n, r->n);
 		sub_stop(s);
 		on_end(sub, ERR_UNAVAILABLE);
 		return;
@@ -275,8 +270,7 @@ static void on_record(struct node_sub *sub, const struct record *r)
 		s->end = r->n;
 	/* What it fetched by pages and acknowledged is not sent again. */
 	if (r->n > s->acked) {
-		deliver_fill(&w, r, s->device,
-			     r->ttl ? clock_expiry_ms(s->env->clock) : 0,
+		deliver_fill(&w, r, s->device, r->ttl ? clock_expiry_ms(s->env->clock) : 0,
 			     &s->env->scratch);
 		session_put(s, &w);
 		metric_add(M_DELIVERIES, 1);
@@ -303,17 +297,15 @@ static void on_end(struct node_sub *sub, int why)
 		return;
 	case ERR_PERM:
 	case ERR_NOT_FOUND:
-		session_refuse(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED,
-			       NULL);
+		session_refuse(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED, NULL);
 		return;
 	case ERR_NOT_LEADER:
 	case ERR_UNAVAILABLE:
 	case ERR_TRUNCATED:
 		break;
 	default: /* a replica that cannot read its log; others may */
-		log_event(LOG_WARN, "subscription_ended",
-			  "account=%016" PRIx64 " why=%s", s->account,
-			  err_name(why));
+		log_event(LOG_WARN, "subscription_ended", "account=%016" PRIx64 " why=%s",
+			  s->account, err_name(why));
 	}
 	ms = (uint64_t)RESUB_MIN_MS << (s->sub_tries < 5 ? s->sub_tries : 5);
 	if (ms > RESUB_MAX_MS)
@@ -345,8 +337,7 @@ void sub_on_recv(struct session *s, const struct wire *w)
 		s->acked = cursor;
 	/* Told in good time, not with every record. */
 	if (s->subscribed && s->started &&
-	    (s->acked - s->credited >= s->window / 4 + 1 ||
-	     s->next_n > s->credited + s->window))
+	    (s->acked - s->credited >= s->window / 4 + 1 || s->next_n > s->credited + s->window))
 		credit(s);
 	sub_stall(s, true);
 	if (!s->cursor_ms) {
@@ -362,12 +353,10 @@ void sub_on_credit(struct session *s, const struct wire *w)
 	uint64_t window = w->u[W_WINDOW];
 
 	if (window == 0) {
-		session_refuse(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME,
-			       "window is 0");
+		session_refuse(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME, "window is 0");
 		return;
 	}
-	s->window = (uint32_t)(window > s->env->window_max ? s->env->window_max :
-							      window);
+	s->window = (uint32_t)(window > s->env->window_max ? s->env->window_max : window);
 	if (s->subscribed && s->started && !s->barren)
 		credit(s);
 	sub_stall(s, true);
@@ -385,27 +374,21 @@ static void on_cursor(struct route_call *c, int status, const struct result *res
 	if (status == 0 && res->status == ST_OK) {
 		s->proposed = told;
 	} else if (status == 0 && res->status != ST_DISK_FULL) {
-		if (res->status == ST_DEVICE_REMOVED ||
-		    res->status == ST_NOT_FOUND) {
-			session_refuse(s, P_DEVICE_REMOVED, SESSION_NO_ID,
-				       CLOSE_REMOVED, NULL);
+		if (res->status == ST_DEVICE_REMOVED || res->status == ST_NOT_FOUND) {
+			session_refuse(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED, NULL);
 			return;
 		}
 		log_event(LOG_ERROR, "cursor_refused",
-			  "account=%016" PRIx64 " device=%u why=%s cursor=%"
-			  PRIu64, s->account, s->device,
-			  status_problem(res->status), told);
+			  "account=%016" PRIx64 " device=%u why=%s cursor=%" PRIu64, s->account,
+			  s->device, status_problem(res->status), told);
 		s->proposed = told; /* the next one may fare better */
 	}
-	s->cursor_ms = s->heard > s->proposed ?
-			       session_now(s) + SESSION_CURSOR_MS :
-			       0;
+	s->cursor_ms = s->heard > s->proposed ? session_now(s) + SESSION_CURSOR_MS : 0;
 	if (s->cursor_ms)
 		session_sooner(s, s->cursor_ms);
 }
 
-static void on_cursor_orphan(struct route_call *c, int status,
-			     const struct result *res)
+static void on_cursor_orphan(struct route_call *c, int status, const struct result *res)
 {
 	(void)status; /* told again after the next hello, by its cursor */
 	(void)res;

@@ -15,17 +15,17 @@
 #include <string.h>
 
 #define WATCH_MS 10000
-#define WATCH_MAX 200          /* the frame's */
-#define WATCH_MISSES 3         /* rounds without an answer */
-#define SIGNAL_MAX 1024        /* bytes of a body */
+#define WATCH_MAX 200	/* the frame's */
+#define WATCH_MISSES 3	/* rounds without an answer */
+#define SIGNAL_MAX 1024 /* bytes of a body */
 #define SIGNAL_TTL_MAX_S 60
 #define SIGNAL_BURST 60
 #define SIGNAL_EACH_MS 1000
 
 struct watched {
 	uint64_t account;
-	uint32_t last;         /* as the client was told */
-	bool known, here;      /* told at all, and that it is here */
+	uint32_t last;	  /* as the client was told */
+	bool known, here; /* told at all, and that it is here */
 	uint8_t misses;
 };
 
@@ -55,8 +55,7 @@ static bool is_name(const uint8_t *p, size_t n)
 	size_t i;
 
 	for (i = 0; i < n; i++)
-		if ((p[i] < 'a' || p[i] > 'z') && (p[i] < '0' || p[i] > '9') &&
-		    p[i] != '-')
+		if ((p[i] < 'a' || p[i] > 'z') && (p[i] < '0' || p[i] > '9') && p[i] != '-')
 			return false;
 	return n > 0;
 }
@@ -65,16 +64,17 @@ static bool is_name(const uint8_t *p, size_t n)
 
 void people_on_signal(struct session *s, const struct wire *w)
 {
-	struct whisper x = { .kind = WHISPER_SIGNAL, .to = w->u[W_TO],
+	struct whisper x = { .kind = WHISPER_SIGNAL,
+			     .to = w->u[W_TO],
 			     .to_device = (uint32_t)wire_u(w, W_DEV),
-			     .from = s->account, .from_device = s->device };
+			     .from = s->account,
+			     .from_device = s->device };
 	struct buf b = BUF_INIT;
 
 	if (w->b[W_BODY].n > SIGNAL_MAX || w->u[W_TTL] > SIGNAL_TTL_MAX_S || !x.to ||
 	    !is_name(w->b[W_KIND].p, w->b[W_KIND].n)) {
 		session_error(s, P_BAD_REQUEST, SESSION_NO_ID, SESSION_NO_ID,
-			      "a signal has a name, at most 1,024 bytes, and lives 60 s",
-			      NULL);
+			      "a signal has a name, at most 1,024 bytes, and lives 60 s", NULL);
 		return;
 	}
 	if (!permit(s))
@@ -170,8 +170,10 @@ static void ask(struct session *s)
 
 	for (i = 0; i < s->watch->n; i++) {
 		struct watched *p = &s->watch->at[i];
-		struct whisper x = { .kind = WHISPER_ASK, .to = p->account,
-				     .from = s->account, .from_device = s->device };
+		struct whisper x = { .kind = WHISPER_ASK,
+				     .to = p->account,
+				     .from = s->account,
+				     .from_device = s->device };
 
 		if (p->here && p->misses++ == WATCH_MISSES) {
 			p->here = false;
@@ -211,8 +213,7 @@ void people_on_watch(struct session *s, const struct wire *w)
 		free(list);
 		return;
 	}
-	s->watch = xrealloc(list, offsetof(struct watch, at) +
-					  list->n * sizeof list->at[0]);
+	s->watch = xrealloc(list, offsetof(struct watch, at) + list->n * sizeof list->at[0]);
 	ask(s);
 }
 

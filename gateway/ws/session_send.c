@@ -26,13 +26,13 @@
 
 /* In route_call.priv. */
 struct send {
-	struct list link;      /* session->sends */
+	struct list link; /* session->sends */
 	uint64_t id, start_us;
 	struct send_position at; /* of part 0 */
-	uint32_t bytes;        /* counted in session->send_bytes */
+	uint32_t bytes;		 /* counted in session->send_bytes */
 	uint8_t part, gaps;
-	bool own, waits;       /* waits: for on_info() */
-	bool aside;            /* for its predecessor */
+	bool own, waits; /* waits: for on_info() */
+	bool aside;	 /* for its predecessor */
 };
 _Static_assert(sizeof(struct send) <= sizeof(((struct route_call *)0)->priv),
 	       "a send fits into its call");
@@ -46,8 +46,7 @@ static struct route_call *call_of(struct list *l)
 {
 	struct send *x = container_of(l, struct send, link);
 
-	return (struct route_call *)(void *)((char *)x -
-					     offsetof(struct route_call, priv));
+	return (struct route_call *)(void *)((char *)x - offsetof(struct route_call, priv));
 }
 
 /* ---- ends ---------------------------------------------------------------------------- */
@@ -89,8 +88,7 @@ static void ack(struct session *s, struct route_call *c, uint64_t n)
 	metric_add(M_ACKS, 1);
 	if (x->at.dup)
 		metric_add(M_DUP_ACKS, 1);
-	metric_observe_us(M_ACK_SECONDS,
-			  clock_us(s->env->clock) - x->start_us);
+	metric_observe_us(M_ACK_SECONDS, clock_us(s->env->clock) - x->start_us);
 	done(s, c);
 }
 
@@ -99,8 +97,7 @@ static void call_back(struct session *s, uint64_t to)
 {
 	if (!s->n_aside)
 		return;
-	LIST_FOREACH(l, &s->sends)
-	{
+	LIST_FOREACH(l, &s->sends) {
 		struct route_call *c = call_of(l);
 
 		if (!send_of(c)->aside || c->cmd.send.to != to)
@@ -111,8 +108,7 @@ static void call_back(struct session *s, uint64_t to)
 	}
 }
 
-static void refuse(struct session *s, struct route_call *c,
-		   const struct result *res)
+static void refuse(struct session *s, struct route_call *c, const struct result *res)
 {
 	uint64_t to = c->cmd.send.to;
 
@@ -179,8 +175,7 @@ static void on_info(struct route_call *c, int status, const struct result *res)
 		s->info_ms = session_now(s);
 	}
 	route_put(c->route, c);
-	LIST_FOREACH_SAFE(l, &s->sends)
-	{
+	LIST_FOREACH_SAFE(l, &s->sends) {
 		struct route_call *x = call_of(l);
 
 		if (!send_of(x)->waits)
@@ -218,8 +213,7 @@ static void ask_info(struct session *s)
 
 static bool predecessor_open(struct session *s, const struct cmd_send *m)
 {
-	LIST_FOREACH(l, &s->sends)
-	{
+	LIST_FOREACH(l, &s->sends) {
 		const struct cmd_send *o = &call_of(l)->cmd.send;
 
 		if (o->seq == m->after && o->to == m->to && o->part == 0)
@@ -298,8 +292,7 @@ static int start(struct session *s, const struct wire *w)
 	s->send_bytes += x->bytes;
 	AZ(route_propose(s->env->route, c));
 	if (s->env->met && (cls == 1 || cls == 3 || cls == 5) && !chat_is(w->u[W_TO]))
-		met_send(s->env->met, s->env->route, s->account, s->device, s->epoch,
-			 w->u[W_TO]);
+		met_send(s->env->met, s->env->route, s->account, s->device, s->epoch, w->u[W_TO]);
 	if (x->own && info_is_old(s, x->start_us))
 		ask_info(s);
 	return 0;
@@ -321,8 +314,7 @@ void send_on_frame(struct session *s, const struct wire *w)
 		session_error(s, P_BAD_REQUEST, id, seq, wrong, NULL);
 		return;
 	}
-	if (s->n_sends >= SESSION_SENDS_MAX ||
-	    s->send_bytes + n > SESSION_SEND_BYTES_MAX) {
+	if (s->n_sends >= SESSION_SENDS_MAX || s->send_bytes + n > SESSION_SEND_BYTES_MAX) {
 		session_error(s, P_TOO_MANY_OPEN, id, seq, NULL, "none");
 		return;
 	}

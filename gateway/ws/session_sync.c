@@ -18,8 +18,7 @@ static struct route_call *call_of(struct list *l)
 {
 	struct page *x = container_of(l, struct page, link);
 
-	return (struct route_call *)(void *)((char *)x -
-					     offsetof(struct route_call, priv));
+	return (struct route_call *)(void *)((char *)x - offsetof(struct route_call, priv));
 }
 
 static void forget(struct session *s, struct route_call *c)
@@ -41,7 +40,8 @@ void sync_cancel_all(struct session *s)
 static void put_page(struct session *s, const struct route_call *c, uint64_t id,
 		     const struct result *res)
 {
-	const struct page_options o = { .id = id, .format = (enum wire_format)s->format,
+	const struct page_options o = { .id = id,
+					.format = (enum wire_format)s->format,
 					.max_bytes = SESSION_PAGE_BYTES,
 					.expiry_ms = clock_expiry_ms(s->env->clock) };
 	struct wire w;

@@ -49,12 +49,11 @@ bool journal_check_next(const struct journal *j, struct journal_check *c)
 
 static int damaged(struct journal_check *c, uint64_t off, const char *what)
 {
-	return err_set(&c->bad, ERR_DAMAGED, "journal file %08u at %" PRIu64 ": %s",
-		       c->number, off, what);
+	return err_set(&c->bad, ERR_DAMAGED, "journal file %08u at %" PRIu64 ": %s", c->number, off,
+		       what);
 }
 
-static int read_at(struct journal_check *c, const struct disk *disk, uint8_t *p,
-		   uint64_t n)
+static int read_at(struct journal_check *c, const struct disk *disk, uint8_t *p, uint64_t n)
 {
 	struct err e = { 0 };
 	size_t got = 0;
@@ -76,8 +75,8 @@ static int check_header(struct journal_check *c, const uint8_t *p)
 	return 0;
 }
 
-static int check_group(struct journal_check *c, const uint8_t *p, uint64_t avail,
-		       uint64_t off, uint32_t *length)
+static int check_group(struct journal_check *c, const uint8_t *p, uint64_t avail, uint64_t off,
+		       uint32_t *length)
 {
 	struct jg_header g;
 	uint32_t at;
@@ -125,8 +124,7 @@ static int check_piece(struct journal_check *c, const uint8_t *p, uint64_t n)
 	return 0;
 }
 
-void journal_check_read(struct journal_check *c, const struct disk *disk,
-			uint64_t budget)
+void journal_check_read(struct journal_check *c, const struct disk *disk, uint64_t budget)
 {
 	uint64_t n = jf_round(budget < PIECE_MIN ? PIECE_MIN : budget);
 	uint8_t head[JG_HEADER];

@@ -66,10 +66,9 @@ void jg_put(uint8_t *p, const struct jg_header *h)
 
 uint32_t jg_length(const uint8_t *p)
 {
-	return !memcmp(p, "QJG1", 4) &&
-			       get_u32(p + 4) == (uint32_t)xxh3(p + 8, JG_HEADER - 8)
-		       ? get_u32(p + 24)
-		       : 0;
+	return !memcmp(p, "QJG1", 4) && get_u32(p + 4) == (uint32_t)xxh3(p + 8, JG_HEADER - 8) ?
+		       get_u32(p + 24) :
+		       0;
 }
 
 int jg_get(struct jg_header *h, const uint8_t *p, size_t avail)
@@ -83,8 +82,7 @@ int jg_get(struct jg_header *h, const uint8_t *p, size_t avail)
 	h->length = get_u32(p + 24);
 	h->records = get_u16(p + 28);
 	h->rows = get_u16(p + 30);
-	if (h->length > avail ||
-	    h->length < JG_HEADER + (uint32_t)h->rows * JG_ROW ||
+	if (h->length > avail || h->length < JG_HEADER + (uint32_t)h->rows * JG_ROW ||
 	    h->rows > JOURNAL_SHARDS_MAX)
 		return ERR_CHECKSUM;
 	if (get_u64(p + 32) != xxh3(p + JG_HEADER, (size_t)h->rows * JG_ROW))
@@ -92,8 +90,8 @@ int jg_get(struct jg_header *h, const uint8_t *p, size_t avail)
 	return 0;
 }
 
-void jr_put(uint8_t *p, uint8_t type, uint64_t use, uint32_t shard,
-	    uint64_t term, uint64_t index, const void *payload, uint32_t len)
+void jr_put(uint8_t *p, uint8_t type, uint64_t use, uint32_t shard, uint64_t term, uint64_t index,
+	    const void *payload, uint32_t len)
 {
 	memcpy(p, "QJR1", 4);
 	put_u32(p + 8, len);
@@ -113,8 +111,7 @@ int jr_get(struct jr *r, const uint8_t *p, size_t avail)
 {
 	if (avail < JOURNAL_RECORD_HEADER || memcmp(p, "QJR1", 4))
 		return ERR_FORMAT;
-	if (get_u32(p + 4) !=
-	    (uint32_t)xxh3(p + 8, JOURNAL_RECORD_HEADER - 8))
+	if (get_u32(p + 4) != (uint32_t)xxh3(p + 8, JOURNAL_RECORD_HEADER - 8))
 		return ERR_CHECKSUM;
 	r->len = get_u32(p + 8);
 	r->type = p[12];

@@ -72,8 +72,8 @@ uint32_t jg_length(const uint8_t *p);
 /* Header and rows; `avail` bytes lie at p.  0, ERR_FORMAT, ERR_CHECKSUM. */
 int jg_get(struct jg_header *h, const uint8_t *p, size_t avail);
 
-void jr_put(uint8_t *p, uint8_t type, uint64_t use, uint32_t shard,
-	    uint64_t term, uint64_t index, const void *payload, uint32_t len);
+void jr_put(uint8_t *p, uint8_t type, uint64_t use, uint32_t shard, uint64_t term, uint64_t index,
+	    const void *payload, uint32_t len);
 struct jr {
 	uint8_t type;
 	uint32_t shard, len, total; /* total with header and padding */

@@ -85,21 +85,19 @@ static void put_file_header(struct journal *j, uint8_t *p)
 }
 
 /* One small record into the scratch buffer; its bytes stay put. */
-static void put_small(struct journal *j, unsigned *n, uint8_t type,
-		      uint32_t shard, uint64_t term, uint64_t index,
-		      const void *payload, uint32_t len)
+static void put_small(struct journal *j, unsigned *n, uint8_t type, uint32_t shard, uint64_t term,
+		      uint64_t index, const void *payload, uint32_t len)
 {
 	uint8_t *p = buf_extend(&j->scratch, JOURNAL_RECORD_HEADER + len);
 
 	if (len)
 		memcpy(p + JOURNAL_RECORD_HEADER, payload, len);
-	jr_put(p, type, j->files[j->cur].use, shard, term, index,
-	       p + JOURNAL_RECORD_HEADER, len);
+	jr_put(p, type, j->files[j->cur].use, shard, term, index, p + JOURNAL_RECORD_HEADER, len);
 	iov_add(j, n, p, JOURNAL_RECORD_HEADER + len);
 }
 
-static void put_request(struct journal *j, struct journal_req *r, unsigned *n,
-			uint64_t *off, struct rows *rows, uint8_t *base)
+static void put_request(struct journal *j, struct journal_req *r, unsigned *n, uint64_t *off,
+			struct rows *rows, uint8_t *base)
 {
 	struct jreq_priv *rp = jreq_priv(r);
 	uint8_t *row = row_of(rows, base, r->shard, &j->shards[r->shard].s);
@@ -112,21 +110,19 @@ static void put_request(struct journal *j, struct journal_req *r, unsigned *n,
 		*off += 64;
 	}
 	if (r->truncate_from) {
-		put_small(j, n, JR_TRUNCATE, r->shard, 0, r->truncate_from,
-			  NULL, 0);
+		put_small(j, n, JR_TRUNCATE, r->shard, 0, r->truncate_from, NULL, 0);
 		*off += 56;
 		put_u64(row + 8, r->truncate_from - 1);
 	}
 	for (i = 0; i < r->n_entries; i++) {
 		struct entry *e = rp->entries[i];
 
-		jr_put(e->rec, JR_ENTRY, j->files[j->cur].use, r->shard,
-		       e->term, e->index, entry_payload(e), e->len);
+		jr_put(e->rec, JR_ENTRY, j->files[j->cur].use, r->shard, e->term, e->index,
+		       entry_payload(e), e->len);
 		iov_add(j, n, e->rec, e->rec_len);
 		if (j->held_n == j->held_cap) {
 			j->held_cap = j->held_cap ? 2 * j->held_cap : 256;
-			j->held_off = xrealloc(j->held_off,
-					       j->held_cap * sizeof(uint64_t));
+			j->held_off = xrealloc(j->held_off, j->held_cap * sizeof(uint64_t));
 		}
 		j->held_off[j->held_n++] = *off;
 		*off += e->rec_len;
@@ -136,8 +132,8 @@ static void put_request(struct journal *j, struct journal_req *r, unsigned *n,
 	}
 	if (r->install) {
 		put_u64(vote, r->install);
-		put_small(j, n, r->install_keeps ? JR_REPAIR : JR_INSTALL,
-			  r->shard, r->install_term, r->install_index, vote, 8);
+		put_small(j, n, r->install_keeps ? JR_REPAIR : JR_INSTALL, r->shard,
+			  r->install_term, r->install_index, vote, 8);
 		*off += 64;
 		if (!r->install_keeps) {
 			put_u64(row + 8, r->install_index);
@@ -145,8 +141,7 @@ static void put_request(struct journal *j, struct journal_req *r, unsigned *n,
 		}
 	}
 	if (r->has_mark) {
-		put_small(j, n, JR_MARK, r->shard, r->mark_term, r->mark_index,
-			  NULL, 0);
+		put_small(j, n, JR_MARK, r->shard, r->mark_term, r->mark_index, NULL, 0);
 		*off += 56;
 	}
 }
@@ -173,8 +168,7 @@ static void group_write(struct journal *j, unsigned records, unsigned small)
 	}
 	/* Reserved at once, since the iov points into it. */
 	buf_clear(&j->scratch);
-	buf_reserve(&j->scratch,
-		    head + JG_HEADER + (size_t)n_rows * JG_ROW + small * 64u);
+	buf_reserve(&j->scratch, head + JG_HEADER + (size_t)n_rows * JG_ROW + small * 64u);
 	base = buf_extend(&j->scratch, head + JG_HEADER + n_rows * JG_ROW);
 	if (first)
 		put_file_header(j, base);
@@ -230,8 +224,8 @@ static bool make_room(struct journal *j, uint64_t bytes)
 
 	if (j->cur != NONE && j->cur_off + need <= j->cfg.file_size) {
 		/* The last quarter of the last file is for marks and votes. */
-		return j->cur_off + need <= j->cfg.file_size / 4 * 3 ||
-		       jring_may_grow(j) || jring_next(j) != NONE;
+		return j->cur_off + need <= j->cfg.file_size / 4 * 3 || jring_may_grow(j) ||
+		       jring_next(j) != NONE;
 	}
 	next = jring_next(j);
 	if (next == NONE) {
@@ -297,8 +291,7 @@ static void durable(struct journal *j, struct journal_req *r, unsigned *at)
 	}
 	for (i = 0; i < r->n_entries; i++) {
 		struct entry *e = rp->entries[i];
-		struct jplace p = { e->term, j->held_off[(*at)++], j->cur,
-				    e->len };
+		struct jplace p = { e->term, j->held_off[(*at)++], j->cur, e->len };
 
 		jindex_append(x, e->index, &p);
 		if (e->index > j->files[j->cur].last[r->shard])
@@ -310,8 +303,7 @@ static void durable(struct journal *j, struct journal_req *r, unsigned *at)
 	j->stats.entries += r->n_entries;
 	if (r->install) {
 		(r->install_keeps ? journal_repaired : journal_installed)(
-			j, r->shard, r->install, r->install_index,
-			r->install_term);
+			j, r->shard, r->install, r->install_index, r->install_term);
 		/* The replica is gone, and with it what the damage may have hit. */
 		if (!r->install_keeps && !r->install_index) {
 			x->s.faulty = false;
@@ -368,8 +360,7 @@ static bool ring_full(const struct journal *j)
 {
 	if (j->cur == NONE || jring_may_grow(j) || jring_next(j) != NONE)
 		return false;
-	return j->cur_off + j->q_bytes + j->cfg.file_size / 4 >
-	       j->cfg.file_size;
+	return j->cur_off + j->q_bytes + j->cfg.file_size / 4 > j->cfg.file_size;
 }
 
 int journal_submit(struct journal *j, struct journal_req *r)
@@ -424,8 +415,7 @@ uint64_t journal_tick(struct journal *j, uint64_t now_us)
 	if (j->full_us && !j->writing)
 		return now_us + STALLED_US;
 	if (j->writing || j->q_head || j->idle_at_us == UINT64_MAX)
-		return j->q_head && !j->writing ? now_us + STALLED_US
-						: UINT64_MAX;
+		return j->q_head && !j->writing ? now_us + STALLED_US : UINT64_MAX;
 	if (now_us < j->idle_at_us)
 		return j->idle_at_us;
 	/* Something valid follows all that was acknowledged.  In a full ring
@@ -457,8 +447,7 @@ bool journal_stalled(const struct journal *j)
 	return !j->writing && !j->growing && !j->shrinking && j->q_head;
 }
 
-const struct journal_shard *journal_shard(const struct journal *j,
-					  uint32_t shard)
+const struct journal_shard *journal_shard(const struct journal *j, uint32_t shard)
 {
 	AN(shard < JOURNAL_SHARDS_MAX);
 	return &j->shards[shard].s;
@@ -471,8 +460,8 @@ uint64_t journal_term(const struct journal *j, uint32_t shard, uint64_t index)
 	return p ? p->term : 0;
 }
 
-int journal_read(struct journal *j, uint32_t shard, uint64_t index,
-		 struct entry **out, struct err *e)
+int journal_read(struct journal *j, uint32_t shard, uint64_t index, struct entry **out,
+		 struct err *e)
 {
 	const struct jplace *p = jindex_place(&j->shards[shard], index);
 	struct entry *en;
@@ -486,14 +475,12 @@ int journal_read(struct journal *j, uint32_t shard, uint64_t index,
 			       "journal",
 			       shard, index);
 	en = entry_new(shard, p->len);
-	rv = j->disk->ops->pread(j->files[p->file].file, en->rec, en->rec_len,
-				 p->off, &got, e);
-	if (!rv && (got != en->rec_len || jr_get(&r, en->rec, got) ||
-		    r.shard != shard || r.index != index ||
-		    r.term != p->term || r.len != p->len))
+	rv = j->disk->ops->pread(j->files[p->file].file, en->rec, en->rec_len, p->off, &got, e);
+	if (!rv && (got != en->rec_len || jr_get(&r, en->rec, got) || r.shard != shard ||
+		    r.index != index || r.term != p->term || r.len != p->len))
 		rv = err_set(e, ERR_DAMAGED,
-			     "journal file %08u at %" PRIu64
-			     ": entry %" PRIu64 " of shard %u is damaged",
+			     "journal file %08u at %" PRIu64 ": entry %" PRIu64
+			     " of shard %u is damaged",
 			     j->files[p->file].number, p->off, index, shard);
 	if (rv) {
 		entry_unref(en);
@@ -523,8 +510,8 @@ void journal_stats(const struct journal *j, struct journal_stats *out)
 }
 
 int journal_open(struct journal **out, struct disk *disk, struct clock *clock,
-		 const struct journal_config *cfg, journal_fatal_cb fatal_cb,
-		 void *fatal_arg, struct err *e)
+		 const struct journal_config *cfg, journal_fatal_cb fatal_cb, void *fatal_arg,
+		 struct err *e)
 {
 	struct journal *j = xcalloc(1, sizeof *j);
 	uint32_t s;

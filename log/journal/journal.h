@@ -19,7 +19,7 @@
 
 #include <stdbool.h>
 
-#define JOURNAL_SHARDS_MAX 256   /* shard numbers are < this */
+#define JOURNAL_SHARDS_MAX 256	     /* shard numbers are < this */
 #define JOURNAL_REQ_ENTRIES_MAX 1024 /* entries in one request */
 
 struct journal;
@@ -39,14 +39,14 @@ struct journal_config {
  * [first_index, last_index] are readable by journal_read(); last_index ==
  * first_index - 1 means none. */
 struct journal_shard {
-	bool present;         /* the journal has heard of the shard */
-	bool faulty;          /* rot: must not vote, ack or lead; see `why` */
+	bool present; /* the journal has heard of the shard */
+	bool faulty;  /* rot: must not vote, ack or lead; see `why` */
 	char why[160];
-	uint64_t term, vote;  /* last durable VOTE; 0, 0 if none */
+	uint64_t term, vote; /* last durable VOTE; 0, 0 if none */
 	uint64_t first_index, last_index;
-	uint64_t last_term;   /* of last_index */
+	uint64_t last_term;		/* of last_index */
 	uint64_t mark_index, mark_term; /* last MARK: durable applied index */
-	uint32_t incarnation; /* of its folder; 0: none was ever installed */
+	uint32_t incarnation;		/* of its folder; 0: none was ever installed */
 };
 
 /* One request: any of a vote, a truncation, entries, a mark, or an install with no
@@ -58,7 +58,7 @@ struct journal_req {
 	uint32_t shard;
 	bool has_vote;
 	uint64_t term, vote;
-	uint64_t truncate_from; /* entries from this index on are void; 0: none */
+	uint64_t truncate_from;	      /* entries from this index on are void; 0: none */
 	struct entry *const *entries; /* ascending, consecutive indexes */
 	unsigned n_entries;
 	bool has_mark;
@@ -84,18 +84,17 @@ typedef void (*journal_fatal_cb)(void *arg, const struct err *e);
  * (newer format: nothing is changed), ERR_DAMAGED (file headers of this node all
  * bad), ERR_CONFIG (other cluster or node id), ERR_NOSPACE, ERR_IO. */
 int journal_open(struct journal **out, struct disk *disk, struct clock *clock,
-		 const struct journal_config *cfg, journal_fatal_cb fatal,
-		 void *fatal_arg, struct err *e);
+		 const struct journal_config *cfg, journal_fatal_cb fatal, void *fatal_arg,
+		 struct err *e);
 /* Nothing may be being written, save after a simulated crash.  Requests that still
  * wait (journal_stalled) are given up: no callback. */
 void journal_close(struct journal *j);
 
-const struct journal_shard *journal_shard(const struct journal *j,
-					  uint32_t shard);
+const struct journal_shard *journal_shard(const struct journal *j, uint32_t shard);
 /* Read an entry back (recovery, lagging followers): new reference, checksum
  * verified.  ERR_NOT_FOUND outside [first, last]; ERR_DAMAGED on rot. */
-int journal_read(struct journal *j, uint32_t shard, uint64_t index,
-		 struct entry **out, struct err *e);
+int journal_read(struct journal *j, uint32_t shard, uint64_t index, struct entry **out,
+		 struct err *e);
 /* Term of an entry in range without reading it; 0 if out of range. */
 uint64_t journal_term(const struct journal *j, uint32_t shard, uint64_t index);
 
@@ -156,16 +155,15 @@ struct journal_check {
 	struct disk_file *file;
 	uint32_t number;       /* of the file's name */
 	uint64_t use, at, end; /* of the file; read up to; what of it is durable */
-	uint64_t group;        /* the next one's number; 0: the header tells */
+	uint64_t group;	       /* the next one's number; 0: the header tells */
 	uint64_t last_use;     /* the pass ends with it */
-	uint64_t bytes;        /* read so far, of all files */
-	struct err bad;        /* code 0: all was good */
+	uint64_t bytes;	       /* read so far, of all files */
+	struct err bad;	       /* code 0: all was good */
 };
 void journal_check_begin(const struct journal *j, struct journal_check *c);
 /* false: the pass is over. */
 bool journal_check_next(const struct journal *j, struct journal_check *c);
-void journal_check_read(struct journal_check *c, const struct disk *disk,
-			uint64_t budget);
+void journal_check_read(struct journal_check *c, const struct disk *disk, uint64_t budget);
 /* true: `bad` names it.  What the journal knows is in memory, and better than that file:
  * it is used anew as soon as no shard needs it, and so are those written before it. */
 bool journal_check_judge(struct journal *j, struct journal_check *c);
@@ -190,12 +188,17 @@ struct journal_walk_event {
 	const char *damage;
 };
 int journal_walk(struct disk *disk, const char *dir,
-		 void (*cb)(void *arg, const struct journal_walk_event *ev),
-		 void *arg, struct err *e);
+		 void (*cb)(void *arg, const struct journal_walk_event *ev), void *arg,
+		 struct err *e);
 
 enum journal_record_type {
-	JR_ENTRY = 1, JR_VOTE = 2, JR_TRUNCATE = 3, JR_MARK = 4,
-	JR_INSTALL = 5, JR_SIGNED = 6, JR_REPAIR = 7,
+	JR_ENTRY = 1,
+	JR_VOTE = 2,
+	JR_TRUNCATE = 3,
+	JR_MARK = 4,
+	JR_INSTALL = 5,
+	JR_SIGNED = 6,
+	JR_REPAIR = 7,
 };
 
 #endif

@@ -27,10 +27,10 @@ struct jindex {
 
 struct jfile {
 	struct disk_file *file;
-	uint32_t number;       /* of its name */
-	uint64_t use;          /* 0: never used, or free again */
-	uint64_t end;          /* of what is durable in this use */
-	uint64_t *last;        /* per shard: highest entry index in it */
+	uint32_t number; /* of its name */
+	uint64_t use;	 /* 0: never used, or free again */
+	uint64_t end;	 /* of what is durable in this use */
+	uint64_t *last;	 /* per shard: highest entry index in it */
 };
 
 struct journal {
@@ -43,10 +43,10 @@ struct journal {
 
 	struct jfile files[JOURNAL_FILES_MAX];
 	uint32_t n_files;
-	uint32_t n_free;       /* of them, that could be written next */
+	uint32_t n_free; /* of them, that could be written next */
 	uint32_t next_number;
 	uint64_t next_use, next_group;
-	uint32_t cur;          /* file being written; UINT32_MAX before the first */
+	uint32_t cur; /* file being written; UINT32_MAX before the first */
 	uint64_t cur_off;
 
 	/* queue of requests, then the group being written */
@@ -57,14 +57,14 @@ struct journal {
 	struct disk_write write;
 	struct iovec *iov;
 	unsigned iov_cap;
-	struct buf scratch;    /* headers, rows, small records of the group */
+	struct buf scratch; /* headers, rows, small records of the group */
 	uint64_t write_start_us;
-	uint64_t *held_off;    /* places of the entries of the group being written */
+	uint64_t *held_off; /* places of the entries of the group being written */
 	unsigned held_n, held_cap;
-	uint64_t idle_at_us;   /* due time of the empty group, UINT64_MAX none */
-	uint64_t full_us;      /* no room for what waits or was refused, since; 0: no */
-	uint64_t refused_us;   /* when entries last found a full ring */
-	uint64_t outgrown;     /* bytes that the ring may have above max_bytes */
+	uint64_t idle_at_us; /* due time of the empty group, UINT64_MAX none */
+	uint64_t full_us;    /* no room for what waits or was refused, since; 0: no */
+	uint64_t refused_us; /* when entries last found a full ring */
+	uint64_t outgrown;   /* bytes that the ring may have above max_bytes */
 
 	struct disk_work grow;
 	bool growing;
@@ -75,11 +75,11 @@ struct journal {
 	struct disk_file *grown;
 	uint64_t grow_retry_us;
 
-	uint64_t renew;        /* files up to this use are to be used anew; 0: none */
+	uint64_t renew; /* files up to this use are to be used anew; 0: none */
 
 	struct disk_work shrink;
 	bool shrinking, marked; /* marked: since the last look at what is too much */
-	struct jfile gone;     /* the file that is being removed */
+	struct jfile gone;	/* the file that is being removed */
 	int shrink_status;
 	bool unlinked;
 	struct err shrink_err;
@@ -93,8 +93,7 @@ struct jreq_priv {
 	struct entry **entries; /* own copy of the array, with references */
 	uint64_t bytes;
 };
-_Static_assert(sizeof(struct jreq_priv) <=
-		       sizeof(((struct journal_req *)0)->priv),
+_Static_assert(sizeof(struct jreq_priv) <= sizeof(((struct journal_req *)0)->priv),
 	       "jreq_priv fits");
 static inline struct jreq_priv *jreq_priv(struct journal_req *r)
 {
@@ -118,11 +117,11 @@ void journal_fail(struct journal *j, const struct err *e);
 /* Entries from `from` on are void, and what is void pins no file. */
 void journal_truncated(struct journal *j, uint32_t shard, uint64_t from);
 /* A snapshot at `index` takes the place of all entries of the shard. */
-void journal_installed(struct journal *j, uint32_t shard, uint32_t incarnation,
-		       uint64_t index, uint64_t term);
+void journal_installed(struct journal *j, uint32_t shard, uint32_t incarnation, uint64_t index,
+		       uint64_t term);
 /* Another folder with the state at `index`; entries stay. */
-void journal_repaired(struct journal *j, uint32_t shard, uint32_t incarnation,
-		      uint64_t index, uint64_t term);
+void journal_repaired(struct journal *j, uint32_t shard, uint32_t incarnation, uint64_t index,
+		      uint64_t term);
 
 /* The file that is used again next, or was never used; JOURNAL_NO_FILE: there is one
  * file.  A never used one pins nothing. */
@@ -156,8 +155,7 @@ bool jqueue_is_barrier(struct entry *const *entries, unsigned n);
 /* Bytes of the group that may be made now; the queue is not empty. */
 uint64_t jqueue_group(const struct journal *j);
 /* In order until the group is full, or so many bytes; at least one. */
-uint64_t jqueue_take(struct journal *j, uint64_t room, unsigned *records,
-		     unsigned *small);
+uint64_t jqueue_take(struct journal *j, uint64_t room, unsigned *records, unsigned *small);
 /* There is no room for what is first.  Votes and marks pass it, as far as the
  * current file has room: a mark may be what frees the next file, and neither
  * depends on entries in front of it.  So do barriers and truncations alone, unless
@@ -165,8 +163,7 @@ uint64_t jqueue_take(struct journal *j, uint64_t room, unsigned *records,
  * fills the ring, and a truncation voids it.  So do, in the same way, entries of the
  * shard that pins the oldest file: what pins it may be committed only with them, here
  * or by a leader elsewhere that counts on this node. */
-uint64_t jqueue_take_small(struct journal *j, unsigned *records,
-			   unsigned *small);
+uint64_t jqueue_take_small(struct journal *j, unsigned *records, unsigned *small);
 /* Entries of that shard wait. */
 bool jqueue_pinned_waits(const struct journal *j);
 /* These are such, and jqueue_take_small() has room for them now. */

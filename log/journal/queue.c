@@ -8,8 +8,7 @@
 /* Small records of a request: vote, truncation, mark. */
 static unsigned small_records(const struct journal_req *r)
 {
-	return r->has_vote + (r->truncate_from != 0) + r->has_mark +
-	       (r->install != 0);
+	return r->has_vote + (r->truncate_from != 0) + r->has_mark + (r->install != 0);
 }
 
 uint64_t jqueue_bytes(struct journal_req *r)
@@ -70,8 +69,7 @@ struct taking {
 	uint64_t bytes;
 };
 
-static struct taking take_begin(struct journal *j, unsigned *records,
-				unsigned *small)
+static struct taking take_begin(struct journal *j, unsigned *records, unsigned *small)
 {
 	*records = *small = 0;
 	j->w_head = NULL;
@@ -79,8 +77,7 @@ static struct taking take_begin(struct journal *j, unsigned *records,
 }
 
 /* Out of the queue at *pp, into the group. */
-static void take_one(struct journal *j, struct taking *t,
-		     struct journal_req **pp)
+static void take_one(struct journal *j, struct taking *t, struct journal_req **pp)
 {
 	struct journal_req *r = *pp;
 	struct jreq_priv *rp = jreq_priv(r);
@@ -96,8 +93,7 @@ static void take_one(struct journal *j, struct taking *t,
 	*t->small += small_records(r);
 }
 
-uint64_t jqueue_take(struct journal *j, uint64_t room, unsigned *records,
-		     unsigned *small)
+uint64_t jqueue_take(struct journal *j, uint64_t room, unsigned *records, unsigned *small)
 {
 	struct taking t = take_begin(j, records, small);
 	uint64_t max = group_max(j);
@@ -110,8 +106,7 @@ uint64_t jqueue_take(struct journal *j, uint64_t room, unsigned *records,
 		unsigned n = r->n_entries + small_records(r);
 
 		if (j->w_head &&
-		    (t.bytes + jreq_priv(j->q_head)->bytes > max ||
-		     *records + n > JG_RECORDS_MAX))
+		    (t.bytes + jreq_priv(j->q_head)->bytes > max || *records + n > JG_RECORDS_MAX))
 			break;
 		take_one(j, &t, &j->q_head);
 	}
@@ -121,8 +116,7 @@ uint64_t jqueue_take(struct journal *j, uint64_t room, unsigned *records,
 /* It waits for this shard: what it holds of it is above its mark. */
 static bool pins(const struct journal *j, uint32_t old, uint32_t shard)
 {
-	return old != JOURNAL_NO_FILE &&
-	       j->files[old].last[shard] > j->shards[shard].s.mark_index;
+	return old != JOURNAL_NO_FILE && j->files[old].last[shard] > j->shards[shard].s.mark_index;
 }
 
 /* How much of the last file a request may take.  Each is a page at the worst, and
@@ -132,8 +126,8 @@ static bool pins(const struct journal *j, uint32_t old, uint32_t shard)
  * installs the last sixteenth.  Its votes are of more use than others': with one
  * that waits it answers nobody, and is not even offered the snapshot that would make
  * room. */
-static uint64_t small_room(const struct journal *j, uint32_t old,
-			   const struct journal_req *r, bool entries)
+static uint64_t small_room(const struct journal *j, uint32_t old, const struct journal_req *r,
+			   bool entries)
 {
 	uint64_t room, keep;
 
@@ -145,8 +139,7 @@ static uint64_t small_room(const struct journal *j, uint32_t old,
 	else if (r->has_mark || r->install || r->truncate_from)
 		keep = pins(j, old, r->shard) ? 0 : j->cfg.file_size / 16;
 	else
-		keep = pins(j, old, r->shard) ? j->cfg.file_size / 16
-					      : j->cfg.file_size / 8;
+		keep = pins(j, old, r->shard) ? j->cfg.file_size / 16 : j->cfg.file_size / 8;
 	return room > keep ? room - keep : 0;
 }
 
@@ -178,8 +171,7 @@ bool jqueue_pinned_waits(const struct journal *j)
 	return false;
 }
 
-uint64_t jqueue_take_small(struct journal *j, unsigned *records,
-			   unsigned *small)
+uint64_t jqueue_take_small(struct journal *j, unsigned *records, unsigned *small)
 {
 	struct taking t = take_begin(j, records, small);
 	struct journal_req **pp = &j->q_head;
@@ -190,19 +182,15 @@ uint64_t jqueue_take_small(struct journal *j, unsigned *records,
 	while (*pp) {
 		const struct journal_req *r = *pp;
 		uint64_t bit = 1ull << (r->shard & 63);
-		bool barrier = jqueue_is_barrier(jreq_priv(*pp)->entries,
-						 r->n_entries);
+		bool barrier = jqueue_is_barrier(jreq_priv(*pp)->entries, r->n_entries);
 		bool entries = r->n_entries && (!barrier || r->truncate_from);
 		bool waits = (entries && !pins(j, old, r->shard)) ||
-			     ((r->n_entries || r->truncate_from) &&
-			      behind[r->shard / 64] & bit);
+			     ((r->n_entries || r->truncate_from) && behind[r->shard / 64] & bit);
 
 		/* Each with a row of its own, at the worst. */
-		if (waits ||
-		    *records + r->n_entries + small_records(r) > JG_RECORDS_MAX ||
-		    JG_HEADER + t.bytes + jreq_priv(*pp)->bytes +
-					     rows * JG_ROW >
-				     small_room(j, old, r, entries)) {
+		if (waits || *records + r->n_entries + small_records(r) > JG_RECORDS_MAX ||
+		    JG_HEADER + t.bytes + jreq_priv(*pp)->bytes + rows * JG_ROW >
+			    small_room(j, old, r, entries)) {
 			behind[r->shard / 64] |= bit;
 			pp = &jreq_priv(*pp)->next;
 		} else {

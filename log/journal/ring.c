@@ -27,8 +27,8 @@
 
 /* ---- which file ----------------------------------------------------------------- */
 
-void journal_installed(struct journal *j, uint32_t shard, uint32_t incarnation,
-		       uint64_t index, uint64_t term)
+void journal_installed(struct journal *j, uint32_t shard, uint32_t incarnation, uint64_t index,
+		       uint64_t term)
 {
 	struct jindex *x = &j->shards[shard];
 	uint32_t i;
@@ -48,8 +48,8 @@ void journal_installed(struct journal *j, uint32_t shard, uint32_t incarnation,
 }
 
 /* The log is what it was, and replay begins behind the new folder's state. */
-void journal_repaired(struct journal *j, uint32_t shard, uint32_t incarnation,
-		      uint64_t index, uint64_t term)
+void journal_repaired(struct journal *j, uint32_t shard, uint32_t incarnation, uint64_t index,
+		      uint64_t term)
 {
 	struct journal_shard *s = &j->shards[shard].s;
 
@@ -79,8 +79,7 @@ static bool file_free(const struct journal *j, const struct jfile *f, bool force
 	for (s = 0; s < JOURNAL_SHARDS_MAX; s++) {
 		const struct jindex *x = &j->shards[s];
 
-		if (f->last[s] > x->s.mark_index ||
-		    (!force && f->last[s] >= x->hold && f->last[s]))
+		if (f->last[s] > x->s.mark_index || (!force && f->last[s] >= x->hold && f->last[s]))
 			return false;
 	}
 	return true;
@@ -94,8 +93,7 @@ static uint64_t ring_bytes(const struct journal *j)
 static bool below_max(const struct journal *j)
 {
 	return j->n_files < JOURNAL_FILES_MAX &&
-	       ring_bytes(j) + j->cfg.file_size <=
-		       j->cfg.max_bytes + j->outgrown;
+	       ring_bytes(j) + j->cfg.file_size <= j->cfg.max_bytes + j->outgrown;
 }
 
 /* Below two there is no ring: the file that is written is never the next one. */
@@ -121,8 +119,7 @@ uint32_t jring_oldest(const struct journal *j)
 	uint32_t i, old = NONE;
 
 	for (i = 0; i < j->n_files; i++)
-		if (i != j->cur &&
-		    (old == NONE || j->files[i].use < j->files[old].use))
+		if (i != j->cur && (old == NONE || j->files[i].use < j->files[old].use))
 			old = i;
 	return old;
 }
@@ -134,9 +131,7 @@ uint32_t jring_next(const struct journal *j)
 	 * for a full disk, which may have room again before it is too late. */
 	bool force = !below_max(j) || ring_bytes(j) * 4 > j->cfg.max_bytes * 3;
 
-	return old != NONE && !j->shrinking && file_free(j, &j->files[old], force)
-		       ? old
-		       : NONE;
+	return old != NONE && !j->shrinking && file_free(j, &j->files[old], force) ? old : NONE;
 }
 
 /* After whatever may free a file or take one.  Files are used again in the order
@@ -218,8 +213,7 @@ bool jring_renew(struct journal *j)
 			jring_grow(j);
 		return false;
 	}
-	if (j->n_free + 1 < j->n_files &&
-	    ring_room(j) < j->cfg.file_size + ring_max(j) / 4)
+	if (j->n_free + 1 < j->n_files && ring_room(j) < j->cfg.file_size + ring_max(j) / 4)
 		return false;
 	jring_begin(j, old);
 	return true;
@@ -245,9 +239,8 @@ uint32_t journal_pinned_by(const struct journal *j)
 		if (old == NONE || j->files[i].use < j->files[old].use)
 			old = i;
 	}
-	if (old == NONE ||
-	    (j->files[old].use > j->renew &&
-	     (uint64_t)(used + 1) * j->cfg.file_size * 4 < ring_max(j) * 3))
+	if (old == NONE || (j->files[old].use > j->renew &&
+			    (uint64_t)(used + 1) * j->cfg.file_size * 4 < ring_max(j) * 3))
 		return NONE;
 	for (s = 0; s < JOURNAL_SHARDS_MAX; s++)
 		if (j->files[old].last[s] > j->shards[s].s.mark_index)
@@ -285,14 +278,12 @@ static void grow_run(struct disk_work *w)
 	memset(&j->grow_err, 0, sizeof j->grow_err);
 	snprintf(path, sizeof path, JOURNAL_DIR "/%08u.jnl", j->next_number);
 	j->grown = NULL;
-	j->grow_status = j->disk->ops->open(j->disk, path,
-					    DISK_WRITE | DISK_CREATE,
-					    &j->grown, &j->grow_err);
+	j->grow_status = j->disk->ops->open(j->disk, path, DISK_WRITE | DISK_CREATE, &j->grown,
+					    &j->grow_err);
 	if (!j->grow_status)
 		j->grow_status = file_fill(j, j->grown, &j->grow_err);
 	if (!j->grow_status)
-		j->grow_status = j->disk->ops->fsync_dir(j->disk, JOURNAL_DIR,
-							 &j->grow_err);
+		j->grow_status = j->disk->ops->fsync_dir(j->disk, JOURNAL_DIR, &j->grow_err);
 	if (j->grow_status && j->grown) {
 		j->disk->ops->close(j->grown);
 		j->grown = NULL;
@@ -321,8 +312,7 @@ static void grow_done(struct disk_work *w)
 		return;
 	if (j->grow_status == ERR_NOSPACE) {
 		/* An answer, not an end: the ring stays as it is. */
-		log_event(LOG_WARN, "journal_nospace", "why=%s",
-			  log_quote(j->grow_err.msg));
+		log_event(LOG_WARN, "journal_nospace", "why=%s", log_quote(j->grow_err.msg));
 		j->grow_retry_us = clock_us(j->clock) + GROW_RETRY_US;
 		return;
 	}
@@ -341,11 +331,8 @@ void jring_grow(struct journal *j)
 		return;
 	j->growing = true;
 	j->grown_bytes += j->cfg.file_size;
-	j->grow_left -= j->grow_left < j->cfg.file_size ? j->grow_left
-							: j->cfg.file_size;
-	j->grow = (struct disk_work){ .run = grow_run,
-				      .done = grow_done,
-				      .arg = j };
+	j->grow_left -= j->grow_left < j->cfg.file_size ? j->grow_left : j->cfg.file_size;
+	j->grow = (struct disk_work){ .run = grow_run, .done = grow_done, .arg = j };
 	j->disk->ops->work(j->disk, &j->grow);
 }
 
@@ -359,8 +346,7 @@ static void shrink_run(struct disk_work *w)
 	j->shrink_status = j->disk->ops->unlink(j->disk, path, &j->shrink_err);
 	j->unlinked = !j->shrink_status;
 	if (j->unlinked)
-		j->shrink_status = j->disk->ops->fsync_dir(j->disk, JOURNAL_DIR,
-							   &j->shrink_err);
+		j->shrink_status = j->disk->ops->fsync_dir(j->disk, JOURNAL_DIR, &j->shrink_err);
 }
 
 static void shrink_done(struct disk_work *w)
@@ -375,15 +361,13 @@ static void shrink_done(struct disk_work *w)
 		return;
 	}
 	if (j->unlinked) {
-		log_event(LOG_INFO, "journal_shrinks",
-			  "bytes=%" PRIu64 " max=%" PRIu64, ring_bytes(j),
-			  j->cfg.max_bytes);
+		log_event(LOG_INFO, "journal_shrinks", "bytes=%" PRIu64 " max=%" PRIu64,
+			  ring_bytes(j), j->cfg.max_bytes);
 		j->disk->ops->close(j->gone.file);
 		free(j->gone.last);
 	} else {
 		/* It is a part of the log still, and the oldest one. */
-		log_event(LOG_WARN, "journal_stays", "why=%s",
-			  log_quote(j->shrink_err.msg));
+		log_event(LOG_WARN, "journal_stays", "why=%s", log_quote(j->shrink_err.msg));
 		j->shrink_retry_us = clock_us(j->clock) + SHRINK_RETRY_US;
 		j->files[j->n_files++] = j->gone;
 		jring_count_free(j);
@@ -420,10 +404,9 @@ void jring_shrink(struct journal *j)
 	uint32_t i = jring_oldest(j);
 
 	/* What waits finds room meanwhile in the file that is being written. */
-	if (!j->marked || j->shrinking || j->growing || j->failed || j->closing ||
-	    i == NONE || left < j->cfg.max_bytes || j->n_files < 3 ||
-	    j->n_free * 2 < j->n_files || j->cur_off * 2 > j->cfg.file_size ||
-	    clock_us(j->clock) < j->shrink_retry_us)
+	if (!j->marked || j->shrinking || j->growing || j->failed || j->closing || i == NONE ||
+	    left < j->cfg.max_bytes || j->n_files < 3 || j->n_free * 2 < j->n_files ||
+	    j->cur_off * 2 > j->cfg.file_size || clock_us(j->clock) < j->shrink_retry_us)
 		return;
 	j->marked = false;
 	if (jring_next(j) != i)
@@ -431,9 +414,7 @@ void jring_shrink(struct journal *j)
 	j->outgrown = left - j->cfg.max_bytes;
 	file_take(j, i);
 	j->shrinking = true;
-	j->shrink = (struct disk_work){ .run = shrink_run,
-					.done = shrink_done,
-					.arg = j };
+	j->shrink = (struct disk_work){ .run = shrink_run, .done = shrink_done, .arg = j };
 	j->disk->ops->work(j->disk, &j->shrink);
 }
 
@@ -451,12 +432,11 @@ void jring_outgrow(struct journal *j, uint64_t now_us)
 	} else if (!j->full_us) {
 		j->full_us = now_us;
 	} else if (now_us - j->full_us >= FULL_US && !below_max(j) &&
-		   ring_bytes(j) < 2 * j->cfg.max_bytes + j->cfg.queue_bytes &&
-		   j->cur != NONE && jring_next(j) == NONE) {
+		   ring_bytes(j) < 2 * j->cfg.max_bytes + j->cfg.queue_bytes && j->cur != NONE &&
+		   jring_next(j) == NONE) {
 		j->outgrown = ring_bytes(j) + j->cfg.file_size - j->cfg.max_bytes;
 		j->full_us = 0;
-		log_event(LOG_WARN, "journal_outgrows",
-			  "bytes=%" PRIu64 " max=%" PRIu64,
+		log_event(LOG_WARN, "journal_outgrows", "bytes=%" PRIu64 " max=%" PRIu64,
 			  ring_bytes(j) + j->cfg.file_size, j->cfg.max_bytes);
 		jring_grow(j);
 	}
@@ -466,8 +446,7 @@ void journal_limit(struct journal *j, uint64_t grow_bytes, bool entries)
 {
 	/* The one that is being filled is not all on the disk yet. */
 	if (j->growing)
-		grow_bytes -= grow_bytes < j->cfg.file_size ? grow_bytes
-							    : j->cfg.file_size;
+		grow_bytes -= grow_bytes < j->cfg.file_size ? grow_bytes : j->cfg.file_size;
 	j->grow_left = grow_bytes;
 	j->grown_bytes = 0;
 	j->no_entries = !entries;

@@ -24,10 +24,10 @@
 struct found {
 	uint64_t group, use, off;
 	uint32_t file, length;
-	bool bad;              /* header and rows are good, a record is not */
-	bool unknown;          /* not even the header */
-	bool weak;             /* good, but the file's header is not */
-	size_t rec, n_recs;    /* in scan->recs, when it is good */
+	bool bad;	    /* header and rows are good, a record is not */
+	bool unknown;	    /* not even the header */
+	bool weak;	    /* good, but the file's header is not */
+	size_t rec, n_recs; /* in scan->recs, when it is good */
 };
 
 /* What replay needs of a record, so that no byte is read twice. */
@@ -42,8 +42,8 @@ struct scan {
 	struct found *found;
 	struct srec *recs;
 	size_t n, cap, n_recs, cap_recs;
-	struct buf file;       /* the one being looked at */
-	uint32_t bad_headers;  /* of files that hold groups */
+	struct buf file;      /* the one being looked at */
+	uint32_t bad_headers; /* of files that hold groups */
 	/* The newest file header's last indexes, moved by what follows it. */
 	uint64_t newest_use, ends[JOURNAL_SHARDS_MAX];
 	/* Group of the last record that a shard's replica is gone: what lies before
@@ -71,19 +71,17 @@ static void rec_add(struct scan *sc, const struct jr *r, uint64_t off)
 		.term = r->term,
 		.index = r->index,
 		.off = off,
-		.vote = (r->type == JR_VOTE || r->type == JR_INSTALL ||
-			 r->type == JR_REPAIR) &&
-					r->len == 8
-				? get_u64(r->payload)
-				: 0,
+		.vote = (r->type == JR_VOTE || r->type == JR_INSTALL || r->type == JR_REPAIR) &&
+					r->len == 8 ?
+				get_u64(r->payload) :
+				0,
 		.shard = r->shard,
 		.len = r->len,
 		.type = r->type,
 	};
 }
 
-static bool records_good(struct scan *sc, const uint8_t *p,
-			 const struct jg_header *g, uint64_t off)
+static bool records_good(struct scan *sc, const uint8_t *p, const struct jg_header *g, uint64_t off)
 {
 	uint32_t at = JG_HEADER + (uint32_t)g->rows * JG_ROW;
 	size_t before = sc->n_recs;
@@ -103,8 +101,8 @@ static bool records_good(struct scan *sc, const uint8_t *p,
 }
 
 /* All groups of one file's image. */
-static void scan_groups(struct scan *sc, uint32_t file, const uint8_t *p,
-			uint64_t size, uint64_t use)
+static void scan_groups(struct scan *sc, uint32_t file, const uint8_t *p, uint64_t size,
+			uint64_t use)
 {
 	uint64_t off = JF_HEADER;
 	bool gap = false;
@@ -161,8 +159,7 @@ static void header_shards(struct journal *j, const uint8_t *p, uint32_t n)
 		s = &j->shards[id].s;
 		s->present = true;
 		/* The newest statement wins; terms and marks only rise. */
-		if (get_u64(q + 8) > s->term ||
-		    (get_u64(q + 8) == s->term && get_u64(q + 16))) {
+		if (get_u64(q + 8) > s->term || (get_u64(q + 8) == s->term && get_u64(q + 16))) {
 			s->term = get_u64(q + 8);
 			s->vote = get_u64(q + 16);
 		}
@@ -170,8 +167,7 @@ static void header_shards(struct journal *j, const uint8_t *p, uint32_t n)
 		 * lower ones. */
 		if (get_u32(q + 4) < s->incarnation)
 			continue;
-		if (get_u32(q + 4) > s->incarnation ||
-		    get_u64(q + 40) > s->mark_index) {
+		if (get_u32(q + 4) > s->incarnation || get_u64(q + 40) > s->mark_index) {
 			s->incarnation = get_u32(q + 4);
 			s->mark_index = get_u64(q + 40);
 			s->mark_term = get_u64(q + 48);
@@ -221,8 +217,7 @@ static int scan_file(struct scan *sc, uint32_t i)
 			       f->number, version, JF_VERSION);
 	}
 	if (!rv) {
-		if (memcmp(h.cluster_id, j->cfg.cluster_id, 16) ||
-		    h.node_id != j->cfg.node_id) {
+		if (memcmp(h.cluster_id, j->cfg.cluster_id, 16) || h.node_id != j->cfg.node_id) {
 			return err_set(sc->e, ERR_CONFIG,
 				       "journal file %08u belongs to node %" PRIu64
 				       " of another cluster or node",
@@ -263,8 +258,7 @@ static int by_group(const void *a, const void *b)
 
 /* ---- damage --------------------------------------------------------------------- */
 
-static void faulty(struct scan *sc, uint32_t shard, uint64_t last,
-		   const char *what, uint64_t group)
+static void faulty(struct scan *sc, uint32_t shard, uint64_t last, const char *what, uint64_t group)
 {
 	struct journal_shard *s = &sc->j->shards[shard].s;
 
@@ -272,17 +266,14 @@ static void faulty(struct scan *sc, uint32_t shard, uint64_t last,
 		return;
 	if (last && last <= s->mark_index) {
 		log_event(LOG_WARN, "journal_rot_harmless",
-			  "shard=%u group=%" PRIu64 " mark=%" PRIu64, shard,
-			  group, s->mark_index);
+			  "shard=%u group=%" PRIu64 " mark=%" PRIu64, shard, group, s->mark_index);
 		return;
 	}
 	if (s->faulty)
 		return;
 	s->faulty = true;
-	snprintf(s->why, sizeof s->why, "journal: %s in group %" PRIu64, what,
-		 group);
-	log_event(LOG_ERROR, "journal_rot", "shard=%u why=%s", shard,
-		  log_quote(s->why));
+	snprintf(s->why, sizeof s->why, "journal: %s in group %" PRIu64, what, group);
+	log_event(LOG_ERROR, "journal_rot", "shard=%u why=%s", shard, log_quote(s->why));
 }
 
 static void faulty_all(struct scan *sc, const char *what, uint64_t group)
@@ -294,8 +285,7 @@ static void faulty_all(struct scan *sc, const char *what, uint64_t group)
 }
 
 /* A group whose rows are good tells whom its damage may hit. */
-static void faulty_rows(struct scan *sc, const uint8_t *p,
-			const struct jg_header *g)
+static void faulty_rows(struct scan *sc, const uint8_t *p, const struct jg_header *g)
 {
 	unsigned i;
 
@@ -303,16 +293,14 @@ static void faulty_rows(struct scan *sc, const uint8_t *p,
 		const uint8_t *row = p + JG_HEADER + i * JG_ROW;
 
 		if (get_u32(row) < JOURNAL_SHARDS_MAX)
-			faulty(sc, get_u32(row),
-			       get_u32(row + 4) ? get_u64(row + 8) : 0,
+			faulty(sc, get_u32(row), get_u32(row + 4) ? get_u64(row + 8) : 0,
 			       "damaged record", g->group);
 	}
 }
 
 /* ---- replay ---------------------------------------------------------------------- */
 
-static void replay_record(struct scan *sc, const struct srec *r,
-			  const struct found *f)
+static void replay_record(struct scan *sc, const struct srec *r, const struct found *f)
 {
 	struct journal *j = sc->j;
 	struct jindex *x = &j->shards[r->shard];
@@ -347,35 +335,29 @@ static void replay_record(struct scan *sc, const struct srec *r,
 		if (!r->index && f->group > sc->forgotten[r->shard])
 			sc->forgotten[r->shard] = f->group;
 		/* One that a later file's header has left behind is history. */
-		if (r->len != 8 || r->vote < x->s.incarnation ||
-		    r->vote > UINT32_MAX)
+		if (r->len != 8 || r->vote < x->s.incarnation || r->vote > UINT32_MAX)
 			break;
-		journal_installed(j, r->shard, (uint32_t)r->vote, r->index,
-				  r->term);
+		journal_installed(j, r->shard, (uint32_t)r->vote, r->index, r->term);
 		if (newest)
 			sc->ends[r->shard] = r->index;
 		break;
 	case JR_REPAIR:
-		if (r->len == 8 && r->vote >= x->s.incarnation &&
-		    r->vote <= UINT32_MAX)
-			journal_repaired(j, r->shard, (uint32_t)r->vote,
-					 r->index, r->term);
+		if (r->len == 8 && r->vote >= x->s.incarnation && r->vote <= UINT32_MAX)
+			journal_repaired(j, r->shard, (uint32_t)r->vote, r->index, r->term);
 		break;
 	default:
 		break;
 	}
 }
 
-static int group_read(struct journal *j, const struct found *f, struct buf *b,
-		      struct err *e)
+static int group_read(struct journal *j, const struct found *f, struct buf *b, struct err *e)
 {
 	size_t got;
 	int rv;
 
 	buf_clear(b);
-	rv = j->disk->ops->pread(j->files[f->file].file,
-				 buf_extend(b, f->length), f->length, f->off,
-				 &got, e);
+	rv = j->disk->ops->pread(j->files[f->file].file, buf_extend(b, f->length), f->length,
+				 f->off, &got, e);
 	if (!rv && got != f->length)
 		rv = err_set(e, ERR_IO, "short read");
 	return rv;
@@ -459,8 +441,7 @@ static void free_torn(struct scan *sc, size_t end)
 }
 
 /* Do all entries that a group's rows tell of lie at or below the marks? */
-static bool below_marks(const struct scan *sc, const uint8_t *p,
-			const struct jg_header *g)
+static bool below_marks(const struct scan *sc, const uint8_t *p, const struct jg_header *g)
 {
 	const struct journal *j = sc->j;
 	unsigned i;
@@ -522,8 +503,7 @@ static int oldest_is_torn(struct scan *sc, size_t end, bool *torn)
 		if (f->unknown || !below)
 			continue;
 		rv = group_read(j, f, &b, sc->e);
-		below = !rv && !jg_get(&g, b.data, b.len) &&
-			below_marks(sc, b.data, &g);
+		below = !rv && !jg_get(&g, b.data, b.len) && below_marks(sc, b.data, &g);
 	}
 	buf_release(&b);
 	*torn = !rv && damage && (below || !any_good);
@@ -541,8 +521,7 @@ static int drop_reused(struct scan *sc, size_t *end)
 			return rv;
 		if (!torn)
 			break;
-		log_event(LOG_WARN, "journal_torn_reuse", "file=%08u",
-			  sc->j->files[file].number);
+		log_event(LOG_WARN, "journal_torn_reuse", "file=%08u", sc->j->files[file].number);
 		drop_file(sc, file, end);
 	}
 	return 0;
@@ -562,10 +541,8 @@ static int judge(struct scan *sc)
 		free_torn(sc, end);
 		j->stats.torn_tails++;
 		log_event(LOG_WARN, "journal_torn_tail",
-			  "group=%" PRIu64 " file=%08u offset=%" PRIu64,
-			  sc->found[end].group,
-			  j->files[sc->found[end].file].number,
-			  sc->found[end].off);
+			  "group=%" PRIu64 " file=%08u offset=%" PRIu64, sc->found[end].group,
+			  j->files[sc->found[end].file].number, sc->found[end].off);
 	}
 	rv = replay(sc, end, true);
 	if (!rv)
@@ -575,10 +552,8 @@ static int judge(struct scan *sc)
 	for (i = 1; i < end; i++) {
 		if (sc->found[i].unknown)
 			continue;
-		if (sc->found[i].group > sc->found[i - 1].group + 1 ||
-		    sc->found[i - 1].unknown)
-			faulty_all(sc, "a group is missing",
-				   sc->found[i].group - 1);
+		if (sc->found[i].group > sc->found[i - 1].group + 1 || sc->found[i - 1].unknown)
+			faulty_all(sc, "a group is missing", sc->found[i].group - 1);
 	}
 	rv = replay(sc, end, false);
 	if (rv)
@@ -615,10 +590,10 @@ static void check_ends(struct scan *sc)
 	for (i = 0; i < JOURNAL_SHARDS_MAX; i++) {
 		struct journal_shard *s = &j->shards[i].s;
 
-		if (sc->ends[i] > s->last_index &&
-		    sc->ends[i] > s->mark_index)
-			faulty(sc, i, 0, "entries end below a file header's "
-					"last index",
+		if (sc->ends[i] > s->last_index && sc->ends[i] > s->mark_index)
+			faulty(sc, i, 0,
+			       "entries end below a file header's "
+			       "last index",
 			       0);
 	}
 }
@@ -640,10 +615,9 @@ static void on_name(void *arg, const char *name, bool is_dir)
 
 	if (l->rv)
 		return;
-	if (is_dir || sscanf(name, "%8u.jnl%n", &number, &end) != 1 ||
-	    name[end] || j->n_files == JOURNAL_FILES_MAX) {
-		log_event(LOG_WARN, "journal_unknown_file", "name=%s",
-			  log_quote(name));
+	if (is_dir || sscanf(name, "%8u.jnl%n", &number, &end) != 1 || name[end] ||
+	    j->n_files == JOURNAL_FILES_MAX) {
+		log_event(LOG_WARN, "journal_unknown_file", "name=%s", log_quote(name));
 		return;
 	}
 	f = &j->files[j->n_files++];
@@ -667,15 +641,13 @@ static int newest_ends(struct scan *sc)
 	int rv = 0;
 
 	for (i = 0; i < j->n_files; i++)
-		if (j->files[i].use &&
-		    (best == UINT32_MAX || j->files[i].use > j->files[best].use))
+		if (j->files[i].use && (best == UINT32_MAX || j->files[i].use > j->files[best].use))
 			best = i;
 	if (best == UINT32_MAX)
 		return 0;
 	sc->newest_use = j->files[best].use;
 	p = xmalloc(JF_HEADER);
-	rv = j->disk->ops->pread(j->files[best].file, p, JF_HEADER, 0, &got,
-				 sc->e);
+	rv = j->disk->ops->pread(j->files[best].file, p, JF_HEADER, 0, &got, sc->e);
 	if (!rv && got == JF_HEADER && !jf_get_header(&h, p))
 		for (i = 0; i < h.n_shards; i++) {
 			const uint8_t *q = p + JF_SHARDS_AT + i * JF_SHARD;
@@ -706,8 +678,7 @@ int journal_scan(struct journal *j, struct err *e)
 			j->next_use = j->files[i].use + 1;
 	}
 	if (!rv && sc.bad_headers && sc.bad_headers == j->n_files)
-		rv = err_set(e, ERR_DAMAGED,
-			     "all %u journal file headers are damaged",
+		rv = err_set(e, ERR_DAMAGED, "all %u journal file headers are damaged",
 			     sc.bad_headers);
 	if (!rv)
 		rv = newest_ends(&sc);

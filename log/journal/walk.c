@@ -19,8 +19,8 @@ struct walk {
 	int rv;
 };
 
-static void walk_records(struct walk *w, struct journal_walk_event *ev,
-			 const uint8_t *p, const struct jg_header *g)
+static void walk_records(struct walk *w, struct journal_walk_event *ev, const uint8_t *p,
+			 const struct jg_header *g)
 {
 	uint32_t at = JG_HEADER + (uint32_t)g->rows * JG_ROW;
 	uint64_t start = ev->offset;
@@ -39,8 +39,7 @@ static void walk_records(struct walk *w, struct journal_walk_event *ev,
 			break;
 		}
 		ev->what = JW_RECORD;
-		ev->damage = r.use == g->use ? NULL
-					     : "the record is of another use";
+		ev->damage = r.use == g->use ? NULL : "the record is of another use";
 		ev->shard = r.shard;
 		ev->type = r.type;
 		ev->term = r.term;
@@ -52,14 +51,13 @@ static void walk_records(struct walk *w, struct journal_walk_event *ev,
 	}
 }
 
-static void walk_groups(struct walk *w, const char *name, const uint8_t *p,
-			uint64_t size, uint64_t use)
+static void walk_groups(struct walk *w, const char *name, const uint8_t *p, uint64_t size,
+			uint64_t use)
 {
 	uint64_t off = JF_HEADER, gap = 0;
 
 	while (off + JG_HEADER <= size) {
-		struct journal_walk_event ev = { .file = name, .use = use,
-						 .offset = off };
+		struct journal_walk_event ev = { .file = name, .use = use, .offset = off };
 		struct jg_header g;
 		int rv = jg_get(&g, p + off, size - off);
 
@@ -106,8 +104,7 @@ static void walk_file(struct walk *w, const char *name)
 		return;
 	w->rv = w->disk->ops->size(f, &size, w->e);
 	if (!w->rv && size > WALK_FILE_MAX)
-		w->rv = err_set(w->e, ERR_TOO_LARGE, "%s: %" PRIu64 " bytes",
-				path, size);
+		w->rv = err_set(w->e, ERR_TOO_LARGE, "%s: %" PRIu64 " bytes", path, size);
 	p = w->rv ? NULL : xcalloc(1, size + JF_HEADER);
 	if (!w->rv)
 		w->rv = w->disk->ops->pread(f, p, size, 0, &got, w->e);
@@ -117,11 +114,9 @@ static void walk_file(struct walk *w, const char *name)
 		ev.use = h.use;
 		ev.group = h.last_group;
 		if (rv)
-			ev.damage = rv == ERR_VERSION
-					    ? "format is newer than this program"
-				    : rv == ERR_FORMAT
-					    ? "no header: never used"
-					    : "the header's checksum does not match";
+			ev.damage = rv == ERR_VERSION ? "format is newer than this program" :
+				    rv == ERR_FORMAT  ? "no header: never used" :
+							"the header's checksum does not match";
 		w->cb(w->arg, &ev);
 		if (rv != ERR_VERSION)
 			walk_groups(w, name, p, size, h.use);
@@ -135,14 +130,13 @@ static void on_name(void *arg, const char *name, bool is_dir)
 	unsigned number;
 	int end = 0;
 
-	if (!w->rv && !is_dir && sscanf(name, "%8u.jnl%n", &number, &end) == 1 &&
-	    end && !name[end])
+	if (!w->rv && !is_dir && sscanf(name, "%8u.jnl%n", &number, &end) == 1 && end && !name[end])
 		walk_file(w, name);
 }
 
 int journal_walk(struct disk *disk, const char *dir,
-		 void (*cb)(void *arg, const struct journal_walk_event *ev),
-		 void *arg, struct err *e)
+		 void (*cb)(void *arg, const struct journal_walk_event *ev), void *arg,
+		 struct err *e)
 {
 	struct walk w = { disk, dir, cb, arg, e, 0 };
 	int rv = disk->ops->list(disk, dir, on_name, &w, e);

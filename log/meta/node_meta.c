@@ -16,8 +16,7 @@
 
 #define JOINED 1u
 
-static const struct seal form = { "QUIPUNM1", "node.meta file",
-				  NODEMETA_VERSION };
+static const struct seal form = { "QUIPUNM1", "node.meta file", NODEMETA_VERSION };
 
 void nodemeta_encode(const struct nodemeta *m, uint8_t out[NODEMETA_SIZE])
 {
@@ -37,8 +36,7 @@ void nodemeta_encode(const struct nodemeta *m, uint8_t out[NODEMETA_SIZE])
 	seal_end(out, NODEMETA_SIZE);
 }
 
-int nodemeta_decode(struct nodemeta *m, const uint8_t *p, size_t n,
-		    struct err *e)
+int nodemeta_decode(struct nodemeta *m, const uint8_t *p, size_t n, struct err *e)
 {
 	int rv = seal_check(&form, p, n, NODEMETA_SIZE, e);
 
@@ -52,8 +50,7 @@ int nodemeta_decode(struct nodemeta *m, const uint8_t *p, size_t n,
 	if (m->version < 2)
 		return 0;
 	if (get_u32(p + 56) & ~JOINED)
-		return err_set(e, ERR_FORMAT, "unknown flags %x",
-			       get_u32(p + 56));
+		return err_set(e, ERR_FORMAT, "unknown flags %x", get_u32(p + 56));
 	m->joined = get_u32(p + 56) & JOINED;
 	m->feature_level = get_u32(p + 60);
 	m->history_epoch = get_u64(p + 64);
@@ -70,8 +67,7 @@ static int look(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 	return nodemeta_decode(&m, p, n, e);
 }
 
-const struct twin_kind nodemeta_twin = { { "node.meta", "node.meta.2" },
-				       NODEMETA_SIZE, look };
+const struct twin_kind nodemeta_twin = { { "node.meta", "node.meta.2" }, NODEMETA_SIZE, look };
 
 static void see_name(void *arg, const char *name, bool is_dir)
 {
@@ -104,15 +100,15 @@ int nodemeta_read(struct disk *disk, struct nodemeta *m, struct err *e)
 	if (rv)
 		return rv;
 	if (t.best < 0)
-		return t.status[0] == ERR_NOT_FOUND && t.status[1] == ERR_NOT_FOUND
-			       ? err_set(e, ERR_NOT_FOUND, "there is no node.meta")
-			       : err_set(e, ERR_DAMAGED, "no copy of node.meta is good");
+		return t.status[0] == ERR_NOT_FOUND && t.status[1] == ERR_NOT_FOUND ?
+			       err_set(e, ERR_NOT_FOUND, "there is no node.meta") :
+			       err_set(e, ERR_DAMAGED, "no copy of node.meta is good");
 	AZ(nodemeta_decode(m, twin_best(&t), NODEMETA_SIZE, e));
 	return 0;
 }
 
-int nodemeta_open(struct disk *disk, struct nodemeta *m, struct rand *rand,
-		  bool *made, struct err *e)
+int nodemeta_open(struct disk *disk, struct nodemeta *m, struct rand *rand, bool *made,
+		  struct err *e)
 {
 	struct nodemeta it;
 	struct twin t;
@@ -133,9 +129,7 @@ int nodemeta_open(struct disk *disk, struct nodemeta *m, struct rand *rand,
 			return err_set(e, ERR_DAMAGED,
 				       "node.meta is %s, but the folder is not "
 				       "new; nothing was changed",
-				       t.status[0] == ERR_NOT_FOUND
-					       ? "missing"
-					       : "damaged");
+				       t.status[0] == ERR_NOT_FOUND ? "missing" : "damaged");
 		rand_fill(rand, m->disk_id, sizeof m->disk_id);
 		*made = true;
 		return nodemeta_save(disk, m, e);

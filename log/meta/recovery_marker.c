@@ -16,8 +16,7 @@
 #define TAKES_AT 96
 #define YIELDS_AT 128
 
-static const struct seal form = { "QUIPURC1", "recovered file",
-				  RECOVERED_VERSION };
+static const struct seal form = { "QUIPURC1", "recovered file", RECOVERED_VERSION };
 
 unsigned recovered_count(const uint8_t *bits)
 {
@@ -67,9 +66,8 @@ int recovered_decode(struct recovered *r, const uint8_t *p, size_t n, struct err
 	r->time_ms = get_u64(p + 80);
 	memcpy(r->takes, p + TAKES_AT, RECOVERED_BITS);
 	memcpy(r->yields, p + YIELDS_AT, RECOVERED_BITS);
-	if (!r->seq || r->epoch < 2 || !r->dead || r->dead & r->survivors ||
-	    r->marked & ~r->dead || r->node_id < 1 || r->node_id > 63 ||
-	    !(r->survivors >> r->node_id & 1))
+	if (!r->seq || r->epoch < 2 || !r->dead || r->dead & r->survivors || r->marked & ~r->dead ||
+	    r->node_id < 1 || r->node_id > 63 || !(r->survivors >> r->node_id & 1))
 		return err_set(e, ERR_FORMAT, "sequence, epoch or nodes make no sense");
 	for (i = 0; i < RECOVERED_BITS; i++)
 		if (r->takes[i] & r->yields[i])
@@ -86,8 +84,7 @@ static int look(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 	return rv;
 }
 
-const struct twin_kind recovered_twin = { { "recovered", "recovered.2" },
-				       RECOVERED_SIZE, look };
+const struct twin_kind recovered_twin = { { "recovered", "recovered.2" }, RECOVERED_SIZE, look };
 
 int recovered_save(struct disk *disk, struct recovered *r, struct err *e)
 {
@@ -120,8 +117,9 @@ int recovered_open(struct disk *disk, struct recovered *r, struct err *e)
 	}
 	AZ(recovered_decode(&got, twin_best(&t), RECOVERED_SIZE, e));
 	if (got.node_id != r->node_id || memcmp(got.cluster_id, r->cluster_id, 16))
-		return err_set(e, ERR_CONFIG, "the file `recovered` is of node %" PRIu64
-			       " or of another cluster", got.node_id);
+		return err_set(e, ERR_CONFIG,
+			       "the file `recovered` is of node %" PRIu64 " or of another cluster",
+			       got.node_id);
 	*r = got;
 	return twin_mend(&t, e);
 }

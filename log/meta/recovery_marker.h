@@ -18,10 +18,10 @@
 #define RECOVERED_BITS (JOURNAL_SHARDS_MAX / 8) /* bytes */
 
 enum recovered_phase {
-	RECOVERED_NONE = 0,   /* never: no file */
-	RECOVERED_BEGUN = 1,  /* what follows is to be done; nobody starts on it */
-	RECOVERED_DONE = 2,   /* it is */
-	RECOVERED_NOTED = 3,  /* and an operator has taken note of it */
+	RECOVERED_NONE = 0,  /* never: no file */
+	RECOVERED_BEGUN = 1, /* what follows is to be done; nobody starts on it */
+	RECOVERED_DONE = 2,  /* it is */
+	RECOVERED_NOTED = 3, /* and an operator has taken note of it */
 };
 
 struct recovered {
@@ -29,11 +29,11 @@ struct recovered {
 	uint64_t node_id;
 	uint8_t cluster_id[16];
 	enum recovered_phase phase;
-	uint32_t epoch;        /* of the history from here on */
-	uint64_t dead;         /* nodes that were given up, bits by id */
-	uint64_t survivors;    /* whose folders were given, bits by id */
-	uint64_t marked;       /* of the dead: the table of nodes says so */
-	uint64_t time_ms;      /* wall clock */
+	uint32_t epoch;	    /* of the history from here on */
+	uint64_t dead;	    /* nodes that were given up, bits by id */
+	uint64_t survivors; /* whose folders were given, bits by id */
+	uint64_t marked;    /* of the dead: the table of nodes says so */
+	uint64_t time_ms;   /* wall clock */
 	/* Bits by shard: this node's replica is the group's only one from here on;
 	 * this node's gives way to a longer log of another survivor. */
 	uint8_t takes[RECOVERED_BITS], yields[RECOVERED_BITS];

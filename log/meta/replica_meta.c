@@ -19,11 +19,9 @@ _Static_assert(SHARDS_AT + JOURNAL_SHARDS_MAX * ROW <= SUM_AT, "all shards fit")
 
 _Static_assert(REPLICAMETA_SIZE <= TWIN_SIZE_MAX, "twin.c reads it");
 
-static const struct seal form = { "QUIPURP1", "replicas.meta file",
-				  REPLICAMETA_VERSION };
+static const struct seal form = { "QUIPURP1", "replicas.meta file", REPLICAMETA_VERSION };
 
-void replicameta_encode(const struct replicameta *m,
-			uint8_t out[REPLICAMETA_SIZE])
+void replicameta_encode(const struct replicameta *m, uint8_t out[REPLICAMETA_SIZE])
 {
 	uint32_t i;
 
@@ -42,8 +40,7 @@ void replicameta_encode(const struct replicameta *m,
 	seal_end(out, REPLICAMETA_SIZE);
 }
 
-int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n,
-		       struct err *e)
+int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n, struct err *e)
 {
 	uint32_t i;
 	int rv = seal_check(&form, p, n, REPLICAMETA_SIZE, e);
@@ -60,13 +57,10 @@ int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n,
 		uint8_t state = p[SHARDS_AT + i * ROW];
 		uint64_t life = get_u64(p + SHARDS_AT + i * ROW + 8);
 
-		if (state > REPLICA_FORGOT ||
-		    (state == REPLICA_FORGOT && get_u32(p + 8) < 2) ||
-		    (state != REPLICA_FORGOT &&
-		     (state == REPLICA_HERE) != (life != 0)))
-			return err_set(e, ERR_FORMAT,
-				       "shard %u: state %u with life %016" PRIx64,
-				       i, state, life);
+		if (state > REPLICA_FORGOT || (state == REPLICA_FORGOT && get_u32(p + 8) < 2) ||
+		    (state != REPLICA_FORGOT && (state == REPLICA_HERE) != (life != 0)))
+			return err_set(e, ERR_FORMAT, "shard %u: state %u with life %016" PRIx64, i,
+				       state, life);
 		m->shard[i].state = (enum replica_state)state;
 		m->shard[i].life = life;
 		m->shard[i].damaged = get_u32(p + SHARDS_AT + i * ROW + 4);
@@ -84,10 +78,10 @@ static int look(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 }
 
 const struct twin_kind replicameta_twin = { { "replicas.meta", "replicas.meta.2" },
-				       REPLICAMETA_SIZE, look };
+					    REPLICAMETA_SIZE,
+					    look };
 
-int replicameta_save(struct disk *disk, const struct replicameta *m,
-		     struct err *e)
+int replicameta_save(struct disk *disk, const struct replicameta *m, struct err *e)
 {
 	uint8_t bytes[REPLICAMETA_SIZE];
 
@@ -116,11 +110,10 @@ int replicameta_open(struct disk *disk, struct replicameta *m, struct err *e)
 		return 0;
 	}
 	AZ(replicameta_decode(&got, twin_best(&t), REPLICAMETA_SIZE, e));
-	if (got.node_id != m->node_id ||
-	    memcmp(got.cluster_id, m->cluster_id, 16))
+	if (got.node_id != m->node_id || memcmp(got.cluster_id, m->cluster_id, 16))
 		return err_set(e, ERR_CONFIG,
-			       "replicas.meta is of node %" PRIu64
-			       " or of another cluster", got.node_id);
+			       "replicas.meta is of node %" PRIu64 " or of another cluster",
+			       got.node_id);
 	*m = got;
 	return twin_mend(&t, e);
 }

@@ -34,17 +34,14 @@ struct replicameta {
 
 extern const struct twin_kind replicameta_twin;
 
-void replicameta_encode(const struct replicameta *m,
-			uint8_t out[REPLICAMETA_SIZE]);
+void replicameta_encode(const struct replicameta *m, uint8_t out[REPLICAMETA_SIZE]);
 /* ERR_FORMAT, ERR_CHECKSUM, ERR_VERSION (newer: touch nothing) */
-int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n,
-		       struct err *e);
+int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n, struct err *e);
 /* node_id and cluster_id are the caller's, the rest is filled; a bad or older copy is
  * written anew.  ERR_CONFIG: another node's; ERR_VERSION; ERR_DAMAGED: no copy is
  * good; ERR_NOSPACE, ERR_IO. */
 int replicameta_open(struct disk *disk, struct replicameta *m, struct err *e);
 /* Both copies, durable on return; for the helper thread. */
-int replicameta_save(struct disk *disk, const struct replicameta *m,
-		     struct err *e);
+int replicameta_save(struct disk *disk, const struct replicameta *m, struct err *e);
 
 #endif

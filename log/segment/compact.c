@@ -25,10 +25,10 @@ static bool bit(const uint8_t *dead, uint64_t i)
 	return dead[i / 8] >> i % 8 & 1;
 }
 
-int frame_rewrite(struct frame_rewriter *fr, struct buf *out,
-		  const struct frame *f, const uint8_t head[FRAME_HEADER],
-		  const struct buf *raw, const uint8_t before[SHA256_LEN],
-		  const uint8_t *dead, uint64_t first, struct frame *made)
+int frame_rewrite(struct frame_rewriter *fr, struct buf *out, const struct frame *f,
+		  const uint8_t head[FRAME_HEADER], const struct buf *raw,
+		  const uint8_t before[SHA256_LEN], const uint8_t *dead, uint64_t first,
+		  struct frame *made)
 {
 	struct frame_iter it;
 	size_t start = out->len;
@@ -60,10 +60,8 @@ int frame_rewrite(struct frame_rewriter *fr, struct buf *out,
 	}
 	/* Leaves are taken from the records, so a root and a chain that come out
 	 * as they were prove them. */
-	*made = (struct frame){ .term = f->term, .index = f->index,
-				.base = f->base };
-	if (frame_next(&it, fr->recs) ||
-	    fr->recs[0].lamport != f->lamport_first ||
+	*made = (struct frame){ .term = f->term, .index = f->index, .base = f->base };
+	if (frame_next(&it, fr->recs) || fr->recs[0].lamport != f->lamport_first ||
 	    fr->recs[0].time_ms != f->time_ms)
 		return ERR_DAMAGED;
 	frame_body(&fr->raw, fr->recs, f->count, fr->leaves);
@@ -94,9 +92,9 @@ struct rewrite {
 	struct segment_head head;
 	struct segment_foot foot; /* the old one's, then the new one's */
 	uint8_t chain[SHA256_LEN];
-	uint64_t next;           /* record */
+	uint64_t next; /* record */
 	uint32_t frames;
-	struct place *places;    /* of the new file */
+	struct place *places; /* of the new file */
 	uint32_t n_places, cap_places;
 	struct buf out;
 	struct rewrite_result res;
@@ -150,11 +148,10 @@ void rewrite_result(const struct rewrite *r, struct rewrite_result *out)
 	*out = r->res;
 }
 
-static void path_of(const struct rewrite *r, uint32_t generation, const char *ext,
-		    char path[96])
+static void path_of(const struct rewrite *r, uint32_t generation, const char *ext, char path[96])
 {
-	snprintf(path, 96, "%s/seg/%016" PRIx64 ".%u.%s", r->plan.dir,
-		 r->plan.base, generation, ext);
+	snprintf(path, 96, "%s/seg/%016" PRIx64 ".%u.%s", r->plan.dir, r->plan.base, generation,
+		 ext);
 }
 
 void rewrite_drop(struct rewrite *r)
@@ -168,25 +165,22 @@ void rewrite_drop(struct rewrite *r)
 	r->disk->ops->unlink(r->disk, path, NULL);
 }
 
-static int damaged(const struct rewrite *r, uint32_t generation, uint64_t at,
-		   struct err *e)
+static int damaged(const struct rewrite *r, uint32_t generation, uint64_t at, struct err *e)
 {
 	return err_set(e, ERR_DAMAGED,
-		       "shard %u: segment %016" PRIx64
-		       ".%u is damaged at byte %" PRIu64,
+		       "shard %u: segment %016" PRIx64 ".%u is damaged at byte %" PRIu64,
 		       r->plan.shard, r->plan.base, generation, at);
 }
 
-static int put(struct rewrite *r, const void *p, size_t n, uint64_t off,
-	       struct err *e)
+static int put(struct rewrite *r, const void *p, size_t n, uint64_t off, struct err *e)
 {
 	struct iovec iov = { (void *)(uintptr_t)p, n };
 
 	return r->disk->ops->pwritev(r->file, &iov, 1, off, e);
 }
 
-static int read_page(struct rewrite *r, struct disk_file *f, uint64_t off,
-		     uint8_t page[4096], struct err *e)
+static int read_page(struct rewrite *r, struct disk_file *f, uint64_t off, uint8_t page[4096],
+		     struct err *e)
 {
 	size_t got;
 	int rv = r->disk->ops->pread(f, page, 4096, off, &got, e);
@@ -195,9 +189,8 @@ static int read_page(struct rewrite *r, struct disk_file *f, uint64_t off,
 }
 
 /* Header and footer of one generation against the plan. */
-static int ends(struct rewrite *r, struct disk_file *f, uint32_t generation,
-		uint64_t bytes, struct segment_head *h, struct segment_foot *foot,
-		struct err *e)
+static int ends(struct rewrite *r, struct disk_file *f, uint32_t generation, uint64_t bytes,
+		struct segment_head *h, struct segment_foot *foot, struct err *e)
 {
 	uint8_t page[4096];
 	int rv = read_page(r, f, 0, page, e);
@@ -208,11 +201,11 @@ static int ends(struct rewrite *r, struct disk_file *f, uint32_t generation,
 		rv = read_page(r, f, bytes, page, e);
 	if (!rv && segment_foot_decode(foot, page, NULL))
 		rv = ERR_DAMAGED;
-	if (!rv && (h->generation != generation || foot->generation != generation ||
-		    h->shard != r->plan.shard || foot->shard != r->plan.shard ||
-		    h->base != r->plan.base || foot->base != r->plan.base ||
-		    foot->end != r->plan.end || foot->bytes != bytes ||
-		    memcmp(h->cluster_id, r->plan.cluster_id, 16)))
+	if (!rv &&
+	    (h->generation != generation || foot->generation != generation ||
+	     h->shard != r->plan.shard || foot->shard != r->plan.shard || h->base != r->plan.base ||
+	     foot->base != r->plan.base || foot->end != r->plan.end || foot->bytes != bytes ||
+	     memcmp(h->cluster_id, r->plan.cluster_id, 16)))
 		rv = ERR_DAMAGED;
 	return rv == ERR_DAMAGED ? damaged(r, generation, 0, e) : rv;
 }
@@ -230,8 +223,7 @@ static int open_old(struct rewrite *r, struct err *e)
 	if (rv == ERR_NOT_FOUND)
 		return damaged(r, r->plan.from, 0, e);
 	if (!rv)
-		rv = ends(r, r->old, r->plan.from, r->plan.bytes, &r->head,
-			  &r->foot, e);
+		rv = ends(r, r->old, r->plan.from, r->plan.bytes, &r->head, &r->foot, e);
 	if (rv)
 		return rv;
 	path_of(r, r->plan.to, "seg", path);
@@ -256,11 +248,9 @@ static void place_add(struct rewrite *r, const struct frame *f)
 {
 	if (r->n_places == r->cap_places) {
 		r->cap_places = r->cap_places ? 2 * r->cap_places : 256;
-		r->places = xrealloc(r->places,
-				     r->cap_places * sizeof *r->places);
+		r->places = xrealloc(r->places, r->cap_places * sizeof *r->places);
 	}
-	r->places[r->n_places++] = (struct place){ f->base, (uint32_t)r->res.bytes,
-						   f->count };
+	r->places[r->n_places++] = (struct place){ f->base, (uint32_t)r->res.bytes, f->count };
 }
 
 static int copy_some(struct rewrite *r, uint64_t budget, struct err *e)
@@ -275,17 +265,16 @@ static int copy_some(struct rewrite *r, uint64_t budget, struct err *e)
 		const uint8_t *head;
 
 		rv = segment_walk_next(&r->walk, &f, &head, e);
-		if (rv == 1 && (f.base != r->next ||
-				f.count > r->plan.end - f.base))
+		if (rv == 1 && (f.base != r->next || f.count > r->plan.end - f.base))
 			rv = ERR_DAMAGED;
 		if (rv == 1) {
-			rv = frame_rewrite(&r->fr, &r->out, &f, head,
-					   &r->walk.raw, r->chain, r->dead,
-					   f.base - r->plan.base, &made);
+			rv = frame_rewrite(&r->fr, &r->out, &f, head, &r->walk.raw, r->chain,
+					   r->dead, f.base - r->plan.base, &made);
 			if (rv == ERR_FULL)
 				return err_set(e, ERR_FULL,
 					       "a frame at byte %" PRIu64
-					       " has no room for its stubs", at);
+					       " has no room for its stubs",
+					       at);
 			rv = rv ? rv : 1;
 		}
 		if (rv == ERR_DAMAGED)
@@ -332,12 +321,10 @@ static int index_some(struct rewrite *r, struct err *e)
 		return 0;
 	rv = ops->size(f, &size, e);
 	if (!rv && size <= 1u << 30)
-		rv = ops->pread(f, buf_extend(&in, (size_t)size), (size_t)size, 0,
-				&got, e);
+		rv = ops->pread(f, buf_extend(&in, (size_t)size), (size_t)size, 0, &got, e);
 	ops->close(f);
-	if (rv || got != size || index_open(&ir, in.data, got, NULL) ||
-	    ir.base != r->plan.base || ir.end != r->plan.end ||
-	    ir.shard != r->plan.shard || ir.n_places != r->n_places)
+	if (rv || got != size || index_open(&ir, in.data, got, NULL) || ir.base != r->plan.base ||
+	    ir.end != r->plan.end || ir.shard != r->plan.shard || ir.n_places != r->n_places)
 		goto out;
 	index_head_put(&out, ir.shard, ir.base, ir.end, ir.n_places, ir.n_keys);
 	for (i = 0; i < r->n_places; i++)
@@ -396,8 +383,7 @@ static int seal(struct rewrite *r, struct err *e)
 
 /* Nothing of what is in memory is believed: bits, root of each frame and chain are
  * taken from what was read back. */
-static int verify_frame(struct rewrite *r, const struct frame *f,
-			const uint8_t *head)
+static int verify_frame(struct rewrite *r, const struct frame *f, const uint8_t *head)
 {
 	struct frame_iter it;
 	uint8_t root[32];
@@ -447,8 +433,7 @@ static int verify_some(struct rewrite *r, uint64_t budget, struct err *e)
 	if (rv)
 		return rv;
 	if (r->next != r->plan.end || memcmp(r->chain, r->foot.chain, 32) ||
-	    memcmp(f.chain, r->foot.chain, 32) ||
-	    memcmp(f.root, r->foot.root, 32) ||
+	    memcmp(f.chain, r->foot.chain, 32) || memcmp(f.root, r->foot.root, 32) ||
 	    memcmp(h.chain, r->head.chain, 32) || h.clock != r->head.clock)
 		return damaged(r, r->plan.to, r->walk.off, e);
 	files_close(r);

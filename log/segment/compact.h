@@ -14,11 +14,11 @@
 #include "log/segment/segment.h"
 
 struct rewrite_plan {
-	char dir[32];            /* the shard's folder */
+	char dir[32]; /* the shard's folder */
 	uint8_t cluster_id[16];
 	uint32_t shard, from, to; /* generations */
-	uint64_t base, end;      /* records [base, end) */
-	uint64_t bytes;          /* of header and frames of the old file */
+	uint64_t base, end;	  /* records [base, end) */
+	uint64_t bytes;		  /* of header and frames of the old file */
 	/* Bit i of byte i / 8: record base + i becomes a stub.  Those that are stubs
 	 * stay stubs. */
 	const uint8_t *dead;
@@ -26,7 +26,7 @@ struct rewrite_plan {
 
 struct rewrite_result {
 	uint64_t bytes, logical; /* header and frames; frame headers and bodies */
-	uint64_t stubs;          /* records that are stubs in it */
+	uint64_t stubs;		 /* records that are stubs in it */
 };
 
 /* A frame with the same chained bytes, appended to `out`: records whose bit is set
@@ -38,12 +38,12 @@ struct frame_rewriter {
 	uint8_t *leaves, *content;
 	uint32_t cap;
 	struct buf raw;
-	uint64_t stubs;          /* counted up */
+	uint64_t stubs; /* counted up */
 };
-int frame_rewrite(struct frame_rewriter *fr, struct buf *out,
-		  const struct frame *f, const uint8_t head[FRAME_HEADER],
-		  const struct buf *raw, const uint8_t before[SHA256_LEN],
-		  const uint8_t *dead, uint64_t first, struct frame *made);
+int frame_rewrite(struct frame_rewriter *fr, struct buf *out, const struct frame *f,
+		  const uint8_t head[FRAME_HEADER], const struct buf *raw,
+		  const uint8_t before[SHA256_LEN], const uint8_t *dead, uint64_t first,
+		  struct frame *made);
 void frame_rewriter_release(struct frame_rewriter *fr);
 
 struct rewrite;

@@ -14,8 +14,7 @@
  * Leaf = SHA-256(0x00, canonical part without the stub flag, SHA-256(nonce,
  * payload)): it outlives the content. */
 
-static void put_canonical(struct buf *b, const struct record *r,
-			  uint64_t time_ms, uint64_t lamport)
+static void put_canonical(struct buf *b, const struct record *r, uint64_t time_ms, uint64_t lamport)
 {
 	uint8_t *p = buf_extend(b, 4);
 
@@ -44,8 +43,7 @@ static void put_canonical(struct buf *b, const struct record *r,
 
 void record_content(const struct record *r, uint8_t out[SHA256_LEN])
 {
-	struct hash_part content[] = { { r->nonce, 16 },
-				       { r->payload, r->payload_len } };
+	struct hash_part content[] = { { r->nonce, 16 }, { r->payload, r->payload_len } };
 
 	if (r->flags & RECORD_STUB)
 		memcpy(out, r->content, SHA256_LEN);
@@ -53,12 +51,11 @@ void record_content(const struct record *r, uint8_t out[SHA256_LEN])
 		sha256_parts(content, 2, out);
 }
 
-static void leaf_hash(const uint8_t *canonical, size_t n,
-		      const uint8_t content[SHA256_LEN], uint8_t out[32])
+static void leaf_hash(const uint8_t *canonical, size_t n, const uint8_t content[SHA256_LEN],
+		      uint8_t out[32])
 {
 	static const uint8_t zero = 0;
-	struct hash_part leaf[] = { { &zero, 1 }, { canonical, n },
-				    { content, SHA256_LEN } };
+	struct hash_part leaf[] = { { &zero, 1 }, { canonical, n }, { content, SHA256_LEN } };
 
 	sha256_parts(leaf, 3, out);
 }
@@ -68,12 +65,10 @@ static bool content_again(const struct record *r, const struct record *before)
 {
 	return r->payload && r->payload == before->payload &&
 	       r->payload_len == before->payload_len &&
-	       !((r->flags | before->flags) & RECORD_STUB) &&
-	       !memcmp(r->nonce, before->nonce, 16);
+	       !((r->flags | before->flags) & RECORD_STUB) && !memcmp(r->nonce, before->nonce, 16);
 }
 
-void frame_body(struct buf *raw, const struct record *recs, unsigned n,
-		uint8_t *leaves)
+void frame_body(struct buf *raw, const struct record *recs, unsigned n, uint8_t *leaves)
 {
 	uint64_t lamport = n ? recs[0].lamport : 0;
 	uint8_t content[SHA256_LEN];
@@ -90,8 +85,7 @@ void frame_body(struct buf *raw, const struct record *recs, unsigned n,
 		put_canonical(raw, r, recs[0].time_ms, lamport);
 		if (!i || !content_again(r, &recs[i - 1]))
 			record_content(r, content);
-		leaf_hash(raw->data + head, raw->len - head, content,
-			  leaves + 32 * (size_t)i);
+		leaf_hash(raw->data + head, raw->len - head, content, leaves + 32 * (size_t)i);
 		if (r->flags & RECORD_STUB) {
 			raw->data[head + 1] |= RECORD_STUB;
 			buf_put(raw, r->content, SHA256_LEN);
@@ -105,8 +99,7 @@ void frame_body(struct buf *raw, const struct record *recs, unsigned n,
 	}
 }
 
-void frame_iter_init(struct frame_iter *it, const struct frame *f,
-		     const struct buf *raw)
+void frame_iter_init(struct frame_iter *it, const struct frame *f, const struct buf *raw)
 {
 	it->f = f;
 	it->p = raw->data;
@@ -224,10 +217,9 @@ void frame_encode(struct buf *out, struct frame *f, const struct buf *raw,
 	if (raw->len >= 128) {
 		int max = (int)(raw->len - raw->len / 8);
 
-		packed = LZ4_compress_default(
-			(const char *)raw->data,
-			(char *)buf_reserve(out, (size_t)max),
-			(int)raw->len, max);
+		packed = LZ4_compress_default((const char *)raw->data,
+					      (char *)buf_reserve(out, (size_t)max), (int)raw->len,
+					      max);
 	}
 	if (packed > 0) {
 		f->flags |= FRAME_LZ4;
@@ -301,10 +293,8 @@ int frame_unpack(const struct frame *f, const uint8_t *p, struct buf *raw)
 		buf_put(raw, body, f->raw_len);
 		return 0;
 	}
-	if (LZ4_decompress_safe((const char *)body,
-				(char *)buf_extend(raw, f->raw_len),
-				(int)f->stored_len,
-				(int)f->raw_len) != (int)f->raw_len)
+	if (LZ4_decompress_safe((const char *)body, (char *)buf_extend(raw, f->raw_len),
+				(int)f->stored_len, (int)f->raw_len) != (int)f->raw_len)
 		return ERR_CHECKSUM;
 	return 0;
 }
@@ -346,8 +336,7 @@ void frontier_add(struct frontier *t, const uint8_t leaf[32])
 	/* Each one bit of the old size is a subtree that this leaf completes. */
 	for (; bits & 1; bits >>= 1) {
 		t->n--;
-		merkle_node(t->peak[t->n - 1], t->peak[t->n],
-			    t->peak[t->n - 1]);
+		merkle_node(t->peak[t->n - 1], t->peak[t->n], t->peak[t->n - 1]);
 	}
 }
 

@@ -15,7 +15,7 @@
 #define FRAME_STUBS 2u /* some records have lost nonce and payload */
 
 struct frame {
-	uint32_t length;     /* stored: header, body, padding to 8 */
+	uint32_t length; /* stored: header, body, padding to 8 */
 	uint32_t raw_len, stored_len, count;
 	uint16_t flags;
 	uint64_t term, index, base; /* base: offset of the first record */
@@ -29,8 +29,7 @@ void record_content(const struct record *r, uint8_t out[SHA256_LEN]);
 
 /* Encode records as a raw body, their leaf hashes into `leaves` (n x 32).  time_ms
  * and lamport_first of the frame are its first record's. */
-void frame_body(struct buf *raw, const struct record *recs, unsigned n,
-		uint8_t *leaves);
+void frame_body(struct buf *raw, const struct record *recs, unsigned n, uint8_t *leaves);
 /* Header and stored body appended to `out`.  `f` has term, index, base, and gets
  * the rest; `chain` is the chain before it. */
 void frame_encode(struct buf *out, struct frame *f, const struct buf *raw,
@@ -50,8 +49,7 @@ struct frame_iter {
 	uint64_t lamport;
 	uint32_t i;
 };
-void frame_iter_init(struct frame_iter *it, const struct frame *f,
-		     const struct buf *raw);
+void frame_iter_init(struct frame_iter *it, const struct frame *f, const struct buf *raw);
 /* 1: a record; 0: the end; ERR_DAMAGED. */
 int frame_next(struct frame_iter *it, struct record *r);
 

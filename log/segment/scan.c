@@ -14,8 +14,8 @@ struct survey {
 	unsigned n, cap;
 };
 
-int survey_open(struct survey **out, struct disk *disk, const char *path,
-		uint64_t bytes, struct err *e)
+int survey_open(struct survey **out, struct disk *disk, const char *path, uint64_t bytes,
+		struct err *e)
 {
 	struct survey *s = xcalloc(1, sizeof *s);
 	int rv = disk->ops->open(disk, path, DISK_READ, &s->file, e);
@@ -56,8 +56,7 @@ static void fact(struct survey *s, const struct record *r)
 		.time_ms = r->time_ms,
 		.sender = r->sender,
 		.seq = r->seq,
-		.lamport = r->flags & RECORD_HAS_ORIGIN ? r->origin_lamport
-							: r->lamport,
+		.lamport = r->flags & RECORD_HAS_ORIGIN ? r->origin_lamport : r->lamport,
 		.stamp = r->lamport,
 		.device = r->device,
 		.ttl = r->ttl,
@@ -71,8 +70,8 @@ static void fact(struct survey *s, const struct record *r)
 		f->content = 0;
 }
 
-int survey_step(struct survey *s, uint64_t budget,
-		const struct survey_fact **facts, unsigned *n, struct err *e)
+int survey_step(struct survey *s, uint64_t budget, const struct survey_fact **facts, unsigned *n,
+		struct err *e)
 {
 	uint64_t until = s->walk.off + budget, at;
 	int rv;
@@ -99,7 +98,6 @@ int survey_step(struct survey *s, uint64_t budget,
 	*facts = s->facts;
 	*n = s->n;
 	if (rv == ERR_DAMAGED)
-		return err_set(e, ERR_DAMAGED,
-			       "a segment is damaged at byte %" PRIu64, at);
+		return err_set(e, ERR_DAMAGED, "a segment is damaged at byte %" PRIu64, at);
 	return rv < 0 ? rv : 0;
 }

@@ -10,26 +10,21 @@ static void seal(uint8_t *p)
 	put_u64(p + 4088, xxh3(p, 4088));
 }
 
-static int check(const uint8_t *p, const char *magic, const char *what,
-		 struct err *e)
+static int check(const uint8_t *p, const char *magic, const char *what, struct err *e)
 {
 	if (memcmp(p, magic, 8))
 		return err_set(e, ERR_FORMAT, "not a segment %s", what);
 	if (get_u32(p + 8) != SEGMENT_VERSION)
-		return err_set(e, ERR_VERSION,
-			       "segment format %u is not this program's (%d)",
+		return err_set(e, ERR_VERSION, "segment format %u is not this program's (%d)",
 			       get_u32(p + 8), SEGMENT_VERSION);
-	if (get_u64(p + 4088) != xxh3(p, 4088) ||
-	    get_u32(p + 12) != 4096)
-		return err_set(e, ERR_CHECKSUM, "checksum mismatch in the %s",
-			       what);
+	if (get_u64(p + 4088) != xxh3(p, 4088) || get_u32(p + 12) != 4096)
+		return err_set(e, ERR_CHECKSUM, "checksum mismatch in the %s", what);
 	return 0;
 }
 
 #define HEAD_TREE 136u /* behind the room for an at-rest key */
 
-void segment_head_encode(const struct segment_head *h,
-			 uint8_t out[SEGMENT_HEADER])
+void segment_head_encode(const struct segment_head *h, uint8_t out[SEGMENT_HEADER])
 {
 	memset(out, 0, SEGMENT_HEADER);
 	memcpy(out, "QUIPUSG1", 8);
@@ -50,8 +45,7 @@ void segment_head_encode(const struct segment_head *h,
 	seal(out);
 }
 
-int segment_head_decode(struct segment_head *h, const uint8_t p[SEGMENT_HEADER],
-			struct err *e)
+int segment_head_decode(struct segment_head *h, const uint8_t p[SEGMENT_HEADER], struct err *e)
 {
 	int rv = check(p, "QUIPUSG1", "header", e);
 
@@ -73,8 +67,7 @@ int segment_head_decode(struct segment_head *h, const uint8_t p[SEGMENT_HEADER],
 	return 0;
 }
 
-void segment_foot_encode(const struct segment_foot *f,
-			 uint8_t out[SEGMENT_FOOTER])
+void segment_foot_encode(const struct segment_foot *f, uint8_t out[SEGMENT_FOOTER])
 {
 	memset(out, 0, SEGMENT_FOOTER);
 	memcpy(out, "QUIPUSF1", 8);
@@ -96,8 +89,7 @@ void segment_foot_encode(const struct segment_foot *f,
 	seal(out);
 }
 
-int segment_foot_decode(struct segment_foot *f, const uint8_t p[SEGMENT_FOOTER],
-			struct err *e)
+int segment_foot_decode(struct segment_foot *f, const uint8_t p[SEGMENT_FOOTER], struct err *e)
 {
 	int rv = check(p, "QUIPUSF1", "footer", e);
 
@@ -126,8 +118,8 @@ int segment_foot_decode(struct segment_foot *f, const uint8_t p[SEGMENT_FOOTER],
 #define INDEX_KEY 40u
 #define INDEX_FRAME 12u
 
-void index_head_put(struct buf *b, uint32_t shard, uint64_t base, uint64_t end,
-		    uint32_t places, uint32_t keys)
+void index_head_put(struct buf *b, uint32_t shard, uint64_t base, uint64_t end, uint32_t places,
+		    uint32_t keys)
 {
 	buf_put(b, "QUIPUIX1", 8);
 	buf_u32(b, INDEX_VERSION);
@@ -169,16 +161,14 @@ uint64_t index_end_put(struct buf *b)
 	return sum;
 }
 
-int index_open(struct index_reader *r, const uint8_t *p, size_t n,
-	       struct err *e)
+int index_open(struct index_reader *r, const uint8_t *p, size_t n, struct err *e)
 {
 	uint64_t left;
 
 	if (n < INDEX_HEAD + 8 || memcmp(p, "QUIPUIX1", 8))
 		return err_set(e, ERR_FORMAT, "not an index file");
 	if (get_u32(p + 8) > INDEX_VERSION)
-		return err_set(e, ERR_VERSION,
-			       "index format %u is newer than this program's",
+		return err_set(e, ERR_VERSION, "index format %u is newer than this program's",
 			       get_u32(p + 8));
 	r->sum = get_u64(p + n - 8);
 	if (r->sum != xxh3(p, n - 8))

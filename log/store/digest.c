@@ -9,8 +9,7 @@ static uint64_t digest_now(const struct store *s)
 {
 	uint64_t digest = s->meta.digest;
 
-	LIST_FOREACH(it, &s->dirty)
-	{
+	LIST_FOREACH(it, &s->dirty) {
 		const struct row *r = container_of(it, struct row, dirty);
 
 		if (row_is_local(r->table))

@@ -33,8 +33,7 @@ void sindex_free(struct sindex *x)
 {
 	if (!x)
 		return;
-	MAP_FOREACH(slot, &x->keys)
-	{
+	MAP_FOREACH(slot, &x->keys) {
 		struct kidx *k = slot->val;
 
 		free(k->frames);
@@ -46,20 +45,17 @@ void sindex_free(struct sindex *x)
 	free(x);
 }
 
-static uint32_t place_add(struct sindex *x, uint64_t base, uint32_t off,
-			  uint32_t count)
+static uint32_t place_add(struct sindex *x, uint64_t base, uint32_t off, uint32_t count)
 {
 	if (x->n_places == x->cap_places) {
 		x->cap_places = x->cap_places ? 2 * x->cap_places : 64;
-		x->places = xrealloc(x->places,
-				     x->cap_places * sizeof *x->places);
+		x->places = xrealloc(x->places, x->cap_places * sizeof *x->places);
 	}
 	x->places[x->n_places] = (struct place){ base, off, count };
 	return x->n_places++;
 }
 
-static struct kidx *key_add(struct sindex *x, uint64_t key, uint64_t first,
-			    uint64_t prev)
+static struct kidx *key_add(struct sindex *x, uint64_t key, uint64_t first, uint64_t prev)
 {
 	struct kidx *k = xcalloc(1, sizeof *k);
 
@@ -120,9 +116,8 @@ static uint64_t row_prev(struct store *s, uint64_t seg, uint64_t key)
 	return get_u64(row + 24);
 }
 
-void sindex_add(struct store *s, struct sindex *x, uint64_t seg,
-		const struct frame *f, uint32_t off, const struct record *recs,
-		unsigned n, bool rebuild)
+void sindex_add(struct store *s, struct sindex *x, uint64_t seg, const struct frame *f,
+		uint32_t off, const struct record *recs, unsigned n, bool rebuild)
 {
 	uint32_t frame = place_add(x, f->base, off, f->count);
 	unsigned i;
@@ -138,8 +133,7 @@ void sindex_add(struct store *s, struct sindex *x, uint64_t seg,
 			prev = row_note(s, seg, r);
 		k = map_get(&x->keys, r->key);
 		if (!k)
-			k = key_add(x, r->key, r->n,
-				    rebuild ? row_prev(s, seg, r->key) : prev);
+			k = key_add(x, r->key, r->n, rebuild ? row_prev(s, seg, r->key) : prev);
 		k->last_n = r->n;
 		if (!k->n || k->frames[k->n - 1] != frame)
 			key_frame(k, frame, r->n);
@@ -150,14 +144,12 @@ void sindex_add(struct store *s, struct sindex *x, uint64_t seg,
 
 static int by_key(const void *a, const void *b)
 {
-	const struct kidx *x = *(struct kidx *const *)a,
-			  *y = *(struct kidx *const *)b;
+	const struct kidx *x = *(struct kidx *const *)a, *y = *(struct kidx *const *)b;
 
 	return x->key < y->key ? -1 : x->key > y->key;
 }
 
-int sindex_write(struct store *s, struct segment *g, uint64_t *sum,
-		 struct err *e)
+int sindex_write(struct store *s, struct segment *g, uint64_t *sum, struct err *e)
 {
 	struct sindex *x = g->index;
 	struct kidx **keys = xmalloc((x->keys.len + 1) * sizeof(void *));
@@ -179,8 +171,7 @@ int sindex_write(struct store *s, struct segment *g, uint64_t *sum,
 	free(keys);
 	*sum = index_end_put(&b);
 	segment_path(s, g, "idx", path, sizeof path);
-	rv = s->disk->ops->open(s->disk, path, DISK_WRITE | DISK_CREATE, &file,
-				e);
+	rv = s->disk->ops->open(s->disk, path, DISK_WRITE | DISK_CREATE, &file, e);
 	if (!rv) {
 		iov = (struct iovec){ b.data, b.len };
 		rv = s->disk->ops->pwritev(file, &iov, 1, 0, e);
@@ -210,15 +201,13 @@ static int index_fill(struct sindex *x, struct index_reader *r)
 
 		to->last_n = k.last_n;
 		for (i = 0; i < k.n; i++)
-			key_frame(to, get_u32(p + 12 * (size_t)i + 8),
-				  get_u64(p + 12 * (size_t)i));
+			key_frame(to, get_u32(p + 12 * (size_t)i + 8), get_u64(p + 12 * (size_t)i));
 	}
 	return rv;
 }
 
 /* ERR_* when the file is missing or damaged: it can be made again. */
-static int index_load(struct store *s, const struct segment *g,
-		      struct sindex **out)
+static int index_load(struct store *s, const struct segment *g, struct sindex **out)
 {
 	struct index_reader r;
 	struct sindex *x;
@@ -242,8 +231,7 @@ static int index_load(struct store *s, const struct segment *g,
 	s->disk->ops->close(file);
 	if (!rv)
 		rv = index_open(&r, p, got, NULL);
-	if (!rv && (r.base != g->base || r.end != g->end ||
-		    r.shard != s->cfg.shard))
+	if (!rv && (r.base != g->base || r.end != g->end || r.shard != s->cfg.shard))
 		rv = ERR_DAMAGED;
 	if (!rv) {
 		x = sindex_new();
@@ -264,11 +252,11 @@ struct rebuild {
 	struct record *recs;
 	uint32_t cap;
 	uint64_t clock;
-	bool open;             /* the rows know it as the last segment */
+	bool open; /* the rows know it as the last segment */
 };
 
-static int rebuild_frame(void *arg, const struct frame *f, uint32_t off,
-			 const struct buf *raw, struct err *e)
+static int rebuild_frame(void *arg, const struct frame *f, uint32_t off, const struct buf *raw,
+			 struct err *e)
 {
 	struct rebuild *b = arg;
 	struct frame_iter it;
@@ -284,13 +272,12 @@ static int rebuild_frame(void *arg, const struct frame *f, uint32_t off,
 	for (i = 0; i < f->count; i++)
 		if (frame_next(&it, &b->recs[i]) != 1)
 			goto damaged;
-	sindex_add(b->s, b->x, b->open ? b->g->base : UINT64_MAX - 1, f, off,
-		   b->recs, f->count, true);
+	sindex_add(b->s, b->x, b->open ? b->g->base : UINT64_MAX - 1, f, off, b->recs, f->count,
+		   true);
 	return 0;
 damaged:
 	return err_set(e, ERR_DAMAGED,
-		       "shard %u: segment %016" PRIx64
-		       " has a damaged record at byte %u",
+		       "shard %u: segment %016" PRIx64 " has a damaged record at byte %u",
 		       b->s->cfg.shard, b->g->base, off);
 }
 
@@ -305,8 +292,7 @@ int sindex_recover(struct store *s, struct segment *g, struct err *e)
 	if (!rv)
 		rv = segment_head_decode(&h, bytes, e);
 	if (!rv)
-		rv = segment_scan(s, g, g->bytes, h.chain, rebuild_frame, &b,
-				  e);
+		rv = segment_scan(s, g, g->bytes, h.chain, rebuild_frame, &b, e);
 	free(b.recs);
 	if (!rv && memcmp(h.chain, s->meta.chain, 32))
 		rv = err_set(e, ERR_DAMAGED,
@@ -323,8 +309,7 @@ int sindex_recover(struct store *s, struct segment *g, struct err *e)
 
 /* A sealed segment's index from its frames.  Which segment was before is not known
  * any more: the reader tries the one in front. */
-static int index_rebuild(struct store *s, struct segment *g,
-			 struct sindex **out, struct err *e)
+static int index_rebuild(struct store *s, struct segment *g, struct sindex **out, struct err *e)
 {
 	struct rebuild b = { .s = s, .g = g, .x = sindex_new() };
 	uint64_t prev = g > s->segs ? g[-1].base : KIDX_NO_PREV;
@@ -341,8 +326,7 @@ static int index_rebuild(struct store *s, struct segment *g,
 	return 0;
 }
 
-int segment_index(struct store *s, struct segment *g, struct sindex **out,
-		  struct err *e)
+int segment_index(struct store *s, struct segment *g, struct sindex **out, struct err *e)
 {
 	struct segment *old = NULL;
 	unsigned loaded = 0;

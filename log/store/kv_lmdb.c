@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 #define MAP_BYTES (16ull << 30) /* address space only */
-#define FREE_LIST_DBI 0         /* LMDB's own database of free pages */
+#define FREE_LIST_DBI 0		/* LMDB's own database of free pages */
 
 struct kv {
 	MDB_env *env;
@@ -25,17 +25,16 @@ struct kv {
 	char path[PATH_MAX];
 };
 
-static int lmdb_err(const struct kv *kv, int rc, const char *what,
-		    struct err *e)
+static int lmdb_err(const struct kv *kv, int rc, const char *what, struct err *e)
 {
-	int code = rc == ENOSPC		    ? ERR_NOSPACE
-		   : rc == MDB_MAP_FULL	    ? ERR_NOSPACE
-		   : rc == MDB_NOTFOUND	    ? ERR_NOT_FOUND
-		   : rc == MDB_CORRUPTED    ? ERR_DAMAGED
-		   : rc == MDB_PAGE_NOTFOUND ? ERR_DAMAGED
-		   : rc == MDB_INVALID	    ? ERR_DAMAGED
-		   : rc == MDB_VERSION_MISMATCH ? ERR_VERSION
-					       : ERR_IO;
+	int code = rc == ENOSPC		      ? ERR_NOSPACE :
+		   rc == MDB_MAP_FULL	      ? ERR_NOSPACE :
+		   rc == MDB_NOTFOUND	      ? ERR_NOT_FOUND :
+		   rc == MDB_CORRUPTED	      ? ERR_DAMAGED :
+		   rc == MDB_PAGE_NOTFOUND    ? ERR_DAMAGED :
+		   rc == MDB_INVALID	      ? ERR_DAMAGED :
+		   rc == MDB_VERSION_MISMATCH ? ERR_VERSION :
+						ERR_IO;
 
 	err_set(e, code, "%s: %s: %s", kv->path, what, mdb_strerror(rc));
 	if (e && rc > 0)
@@ -95,8 +94,8 @@ static int check_truncation(struct kv *kv, uint64_t file_bytes)
 	return status ? MDB_PAGE_NOTFOUND : 0;
 }
 
-static int kv_open_env(void *arg, struct disk *disk, const char *path,
-		       struct kv **out, struct err *e)
+static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv **out,
+		       struct err *e)
 {
 	struct kv *kv = xcalloc(1, sizeof *kv);
 	size_t map = getenv("QUIPU_SMALL_MAPS") ? 256u << 20 : MAP_BYTES;
@@ -112,8 +111,7 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path,
 	if (!rc)
 		rc = mdb_env_set_mapsize(kv->env, map);
 	if (!rc)
-		rc = mdb_env_open(kv->env, kv->path, MDB_NOSUBDIR | MDB_NOTLS,
-				  0600);
+		rc = mdb_env_open(kv->env, kv->path, MDB_NOSUBDIR | MDB_NOTLS, 0600);
 	if (!rc)
 		rc = mdb_txn_begin(kv->env, NULL, 0, &txn);
 	if (!rc)
@@ -142,8 +140,8 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path,
 	return 0;
 }
 
-static int kv_get_row(struct kv *kv, const void *key, size_t klen,
-		      const void **val, size_t *vlen, struct err *e)
+static int kv_get_row(struct kv *kv, const void *key, size_t klen, const void **val, size_t *vlen,
+		      struct err *e)
 {
 	MDB_val k = { klen, (void *)(uintptr_t)key }, v;
 	int rc = mdb_get(kv->read, kv->dbi, &k, &v);
@@ -158,8 +156,8 @@ static int kv_get_row(struct kv *kv, const void *key, size_t klen,
 }
 
 static int kv_walk_rows(struct kv *kv, const void *key, size_t klen,
-			bool (*cb)(void *arg, const void *key, size_t klen,
-				   const void *val, size_t vlen),
+			bool (*cb)(void *arg, const void *key, size_t klen, const void *val,
+				   size_t vlen),
 			void *arg, struct err *e)
 {
 	MDB_val k = { klen, (void *)(uintptr_t)key }, v;
@@ -176,8 +174,8 @@ static int kv_walk_rows(struct kv *kv, const void *key, size_t klen,
 }
 
 static int kv_walk_all(struct kv *kv,
-		       bool (*cb)(void *arg, const void *key, size_t klen,
-				  const void *val, size_t vlen),
+		       bool (*cb)(void *arg, const void *key, size_t klen, const void *val,
+				  size_t vlen),
 		       void *arg, struct err *e)
 {
 	MDB_val k = { 0, NULL }, v;
@@ -205,8 +203,8 @@ static int kv_begin(struct kv *kv, struct err *e)
 	return rc ? lmdb_err(kv, rc, "begin", e) : 0;
 }
 
-static int kv_put_row(struct kv *kv, const void *key, size_t klen,
-		      const void *val, size_t vlen, struct err *e)
+static int kv_put_row(struct kv *kv, const void *key, size_t klen, const void *val, size_t vlen,
+		      struct err *e)
 {
 	MDB_val k = { klen, (void *)(uintptr_t)key };
 	MDB_val v = { vlen, (void *)(uintptr_t)val };
@@ -215,8 +213,7 @@ static int kv_put_row(struct kv *kv, const void *key, size_t klen,
 	return rc ? lmdb_err(kv, rc, "put", e) : 0;
 }
 
-static int kv_del_row(struct kv *kv, const void *key, size_t klen,
-		      struct err *e)
+static int kv_del_row(struct kv *kv, const void *key, size_t klen, struct err *e)
 {
 	MDB_val k = { klen, (void *)(uintptr_t)key };
 	int rc = mdb_del(kv->write, kv->dbi, &k, NULL);

@@ -15,15 +15,13 @@ uint64_t store_read_cost(const struct store *s)
 	return s->stats.read_cost;
 }
 
-static uint64_t place_end(const struct segment *g, const struct sindex *x,
-			  uint32_t i)
+static uint64_t place_end(const struct segment *g, const struct sindex *x, uint32_t i)
 {
 	return i + 1 < x->n_places ? x->places[i + 1].off : g->bytes;
 }
 
 /* Record i of a decoded frame. */
-static void slot_record(const struct cached_frame *c, uint32_t i,
-			struct record *r)
+static void slot_record(const struct cached_frame *c, uint32_t i, struct record *r)
 {
 	struct frame_iter it = { .f = &c->f,
 				 .p = c->raw.data + c->slots[i].off,
@@ -36,24 +34,19 @@ static void slot_record(const struct cached_frame *c, uint32_t i,
 }
 
 int store_read(struct store *s, uint64_t from_offset, unsigned limit,
-	       bool (*cb)(void *arg, const struct record *r), void *arg,
-	       struct err *e)
+	       bool (*cb)(void *arg, const struct record *r), void *arg, struct err *e)
 {
 	const struct cached_frame *c;
 	struct sindex *x;
 	struct record r;
 
 	while (limit && from_offset < s->meta.next_offset) {
-		struct segment *g = from_offset < s->trim
-					    ? NULL
-					    : segment_of(s, from_offset);
+		struct segment *g = from_offset < s->trim ? NULL : segment_of(s, from_offset);
 		uint32_t lo = 0, hi, i;
 		int rv;
 
 		if (!g)
-			return err_set(e, ERR_TRUNCATED,
-				       "record %" PRIu64 " is gone",
-				       from_offset);
+			return err_set(e, ERR_TRUNCATED, "record %" PRIu64 " is gone", from_offset);
 		rv = segment_index(s, g, &x, e);
 		if (rv)
 			return rv;
@@ -71,14 +64,13 @@ int store_read(struct store *s, uint64_t from_offset, unsigned limit,
 			rv = segment_frame(s, g, p, place_end(g, x, lo), &c, e);
 			if (rv)
 				return rv;
-			if (from_offset < p->base ||
-			    from_offset >= p->base + p->count)
+			if (from_offset < p->base || from_offset >= p->base + p->count)
 				return err_set(e, ERR_DAMAGED,
 					       "shard %u: the index of segment "
 					       "%016" PRIx64 " has a gap",
 					       s->cfg.shard, g->base);
-			for (i = (uint32_t)(from_offset - p->base);
-			     i < p->count && limit; i++, limit--) {
+			for (i = (uint32_t)(from_offset - p->base); i < p->count && limit;
+			     i++, limit--) {
 				slot_record(c, i, &r);
 				from_offset++;
 				if (!cb(arg, &r))
@@ -131,20 +123,17 @@ static void emit_record(struct store *s, struct key_read *k, const struct record
 		  s->stats.read_cost - k->cost_before >= STORE_READ_COST_MAX;
 }
 
-static int damaged(struct store *s, struct segment *g, uint64_t n,
-		   struct err *e)
+static int damaged(struct store *s, struct segment *g, uint64_t n, struct err *e)
 {
 	return err_set(e, ERR_DAMAGED,
-		       "shard %u: number %" PRIu64
-		       " of an inbox is not where segment %016" PRIx64
+		       "shard %u: number %" PRIu64 " of an inbox is not where segment %016" PRIx64
 		       " says",
 		       s->cfg.shard, n, g->base);
 }
 
 /* The records of one segment from k->from on. */
-static int read_segment(struct store *s, struct segment *g,
-			const struct sindex *x, const struct kidx *ki,
-			struct key_read *k, struct err *e)
+static int read_segment(struct store *s, struct segment *g, const struct sindex *x,
+			const struct kidx *ki, struct key_read *k, struct err *e)
 {
 	const struct cached_frame *c;
 	uint32_t lo = 0, hi, i;
@@ -160,8 +149,7 @@ static int read_segment(struct store *s, struct segment *g,
 	}
 	for (; lo < ki->n && !k->stop; lo++) {
 		uint32_t at = ki->frames[lo];
-		int rv = segment_frame(s, g, &x->places[at],
-				       place_end(g, x, at), &c, e);
+		int rv = segment_frame(s, g, &x->places[at], place_end(g, x, at), &c, e);
 
 		if (rv)
 			return rv;
@@ -182,8 +170,8 @@ static int read_segment(struct store *s, struct segment *g,
 
 /* The first number of a key in a segment that is not trimmed; 0: none.  Trim points
  * are between frames. */
-static uint64_t first_kept(const struct store *s, const struct segment *g,
-			   const struct sindex *x, const struct kidx *ki)
+static uint64_t first_kept(const struct store *s, const struct segment *g, const struct sindex *x,
+			   const struct kidx *ki)
 {
 	uint32_t i;
 
@@ -196,9 +184,8 @@ static uint64_t first_kept(const struct store *s, const struct segment *g,
 }
 
 /* The segment with number n of a key, from the row's back along the links. */
-static int find_segment(struct store *s, uint64_t key, uint64_t n,
-			struct segment **out, struct sindex **x,
-			struct kidx **ki, struct err *e)
+static int find_segment(struct store *s, uint64_t key, uint64_t n, struct segment **out,
+			struct sindex **x, struct kidx **ki, struct err *e)
 {
 	const uint8_t *row = key_row(s, key);
 	uint64_t base = row ? get_u64(row + 16) : KIDX_NO_PREV;
@@ -229,8 +216,7 @@ static int find_segment(struct store *s, uint64_t key, uint64_t n,
 	}
 }
 
-int store_key_oldest(struct store *s, uint64_t key, uint64_t from,
-		     uint64_t *oldest, struct err *e)
+int store_key_oldest(struct store *s, uint64_t key, uint64_t from, uint64_t *oldest, struct err *e)
 {
 	const uint8_t *row = s->trim ? key_row(s, key) : NULL;
 	uint64_t base;
@@ -266,28 +252,28 @@ int store_key_oldest(struct store *s, uint64_t key, uint64_t from,
 	return 0;
 }
 
-static int truncated(struct store *s, uint64_t key, uint64_t from,
-		     uint64_t *oldest, struct err *e)
+static int truncated(struct store *s, uint64_t key, uint64_t from, uint64_t *oldest, struct err *e)
 {
 	int rv = store_key_oldest(s, key, from, oldest, e);
 
 	if (!rv && *oldest <= from) /* no trim explains the hole */
 		return err_set(e, ERR_DAMAGED,
-			       "shard %u: number %" PRIu64
-			       " of an inbox is missing",
-			       s->cfg.shard, from);
-	return rv ? rv : err_set(e, ERR_TRUNCATED,
-				 "numbers below %" PRIu64 " are gone", *oldest);
+			       "shard %u: number %" PRIu64 " of an inbox is missing", s->cfg.shard,
+			       from);
+	return rv ? rv : err_set(e, ERR_TRUNCATED, "numbers below %" PRIu64 " are gone", *oldest);
 }
 
-int store_read_key(struct store *s, uint64_t key, uint64_t from,
-		   unsigned limit, size_t max_bytes,
-		   bool (*cb)(void *arg, const struct record *r), void *arg,
-		   uint64_t *oldest, struct err *e)
+int store_read_key(struct store *s, uint64_t key, uint64_t from, unsigned limit, size_t max_bytes,
+		   bool (*cb)(void *arg, const struct record *r), void *arg, uint64_t *oldest,
+		   struct err *e)
 {
-	struct key_read k = { .key = key, .from = from ? from : 1,
-			      .limit = limit, .left = max_bytes, .cb = cb,
-			      .arg = arg, .cost_before = store_read_cost(s) };
+	struct key_read k = { .key = key,
+			      .from = from ? from : 1,
+			      .limit = limit,
+			      .left = max_bytes,
+			      .cb = cb,
+			      .arg = arg,
+			      .cost_before = store_read_cost(s) };
 	uint64_t last = store_key_last(s, key);
 
 	*oldest = 1;
@@ -311,15 +297,13 @@ int store_read_key(struct store *s, uint64_t key, uint64_t from,
 }
 
 /* Places of a key's records in a frame, so that they can be given newest first. */
-static int back_frame(struct store *s, struct segment *g,
-		      const struct sindex *x, uint32_t at, struct key_read *k,
-		      struct err *e)
+static int back_frame(struct store *s, struct segment *g, const struct sindex *x, uint32_t at,
+		      struct key_read *k, struct err *e)
 {
 	const struct cached_frame *c;
 	struct record r;
 	uint32_t i;
-	int rv = segment_frame(s, g, &x->places[at], place_end(g, x, at), &c,
-			       e);
+	int rv = segment_frame(s, g, &x->places[at], place_end(g, x, at), &c, e);
 
 	if (rv)
 		return rv;
@@ -337,14 +321,17 @@ static int back_frame(struct store *s, struct segment *g,
 	return 0;
 }
 
-int store_read_key_back(struct store *s, uint64_t key, uint64_t before,
-			unsigned limit, size_t max_bytes,
-			bool (*cb)(void *arg, const struct record *r),
-			void *arg, uint64_t *oldest, struct err *e)
+int store_read_key_back(struct store *s, uint64_t key, uint64_t before, unsigned limit,
+			size_t max_bytes, bool (*cb)(void *arg, const struct record *r), void *arg,
+			uint64_t *oldest, struct err *e)
 {
 	uint64_t last = store_key_last(s, key);
-	struct key_read k = { .key = key, .limit = limit, .left = max_bytes,
-			      .cb = cb, .arg = arg, .cost_before = store_read_cost(s) };
+	struct key_read k = { .key = key,
+			      .limit = limit,
+			      .left = max_bytes,
+			      .cb = cb,
+			      .arg = arg,
+			      .cost_before = store_read_cost(s) };
 
 	*oldest = 1;
 	k.before = before && before <= last ? before : last + 1;

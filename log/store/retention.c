@@ -38,8 +38,7 @@ static unsigned key_gen(uint8_t key[16], uint64_t base, uint32_t gen)
 	return 12;
 }
 
-static unsigned key_block(uint8_t key[16], uint64_t base, uint32_t gen,
-			  uint32_t block)
+static unsigned key_block(uint8_t key[16], uint64_t base, uint32_t gen, uint32_t block)
 {
 	key_gen(key, base, gen);
 	block = __builtin_bswap32(block);
@@ -53,8 +52,7 @@ static void doom_add(struct store *s, uint64_t base, uint32_t gen, uint64_t byte
 {
 	if (s->n_doomed == s->cap_doomed) {
 		s->cap_doomed = s->cap_doomed ? 2 * s->cap_doomed : 8;
-		s->doomed = xrealloc(s->doomed,
-				     s->cap_doomed * sizeof *s->doomed);
+		s->doomed = xrealloc(s->doomed, s->cap_doomed * sizeof *s->doomed);
 	}
 	s->doomed[s->n_doomed++] = (struct doomed){ base, bytes, gen };
 }
@@ -87,8 +85,7 @@ void doomed_gone(struct store *s, uint64_t base, uint32_t gen)
 static void file_close(struct store *s, struct segment *g)
 {
 	if (g->file && s->ckpt) {
-		s->closing = xrealloc(s->closing, (s->n_closing + 1) *
-							  sizeof *s->closing);
+		s->closing = xrealloc(s->closing, (s->n_closing + 1) * sizeof *s->closing);
 		s->closing[s->n_closing++] = g->file;
 	} else if (g->file) {
 		s->disk->ops->close(g->file);
@@ -148,8 +145,7 @@ static void dead_forget(struct store *s, uint64_t base, uint64_t end, uint32_t g
 	uint8_t key[16];
 
 	for (i = 0; i < blocks; i++)
-		row_del(s, T_STORE_DEAD, key,
-			key_block(key, base, gen, (uint32_t)i));
+		row_del(s, T_STORE_DEAD, key, key_block(key, base, gen, (uint32_t)i));
 }
 
 static void drop_first(struct store *s)
@@ -176,8 +172,7 @@ void store_trim(struct store *s, uint64_t base, uint64_t end, uint64_t offset)
 	uint8_t key[16], *row;
 	uint32_t gen;
 
-	AN(base <= end && end <= s->meta.next_offset &&
-	   offset <= s->meta.next_offset);
+	AN(base <= end && end <= s->meta.next_offset && offset <= s->meta.next_offset);
 	gen = store_wanted(s, base);
 	dead_forget(s, base, end, gen);
 	dead_forget(s, base, end, gen + 1);
@@ -206,14 +201,13 @@ uint32_t store_wanted(struct store *s, uint64_t base)
 {
 	uint8_t key[16];
 	uint32_t len;
-	const uint8_t *row = row_get(s, T_STORE_DEAD, key, key_base(key, base),
-				     &len);
+	const uint8_t *row = row_get(s, T_STORE_DEAD, key, key_base(key, base), &len);
 
 	return row && len == WANT_ROW ? get_u32(row) : 0;
 }
 
-void store_dead(struct store *s, uint64_t base, uint32_t gen, uint32_t block,
-		const uint8_t *bits, uint32_t len)
+void store_dead(struct store *s, uint64_t base, uint32_t gen, uint32_t block, const uint8_t *bits,
+		uint32_t len)
 {
 	uint8_t key[16], *row;
 
@@ -248,8 +242,7 @@ static struct segment *next_rewrite(struct store *s)
 	for (i = 0; i < s->n_segs; i++) {
 		struct segment *g = &s->segs[i];
 
-		if (g->sealed && g->synced && g->wanted > g->generation &&
-		    !g->refused)
+		if (g->sealed && g->synced && g->wanted > g->generation && !g->refused)
 			return g;
 	}
 	return NULL;
@@ -276,13 +269,10 @@ struct rewrite *store_rewrite_begin(struct store *s)
 	dead = xcalloc(1, n / 8 + 1);
 	for (i = 0; i < n; i += DEAD_BLOCK) {
 		uint8_t key[16];
-		uint32_t len, room = (uint32_t)((n - i < DEAD_BLOCK
-							 ? n - i
-							 : DEAD_BLOCK) + 7) / 8;
-		const uint8_t *row = row_get(
-			s, T_STORE_DEAD, key,
-			key_block(key, p.base, p.to, (uint32_t)(i / DEAD_BLOCK)),
-			&len);
+		uint32_t len, room = (uint32_t)((n - i < DEAD_BLOCK ? n - i : DEAD_BLOCK) + 7) / 8;
+		const uint8_t *row =
+			row_get(s, T_STORE_DEAD, key,
+				key_block(key, p.base, p.to, (uint32_t)(i / DEAD_BLOCK)), &len);
 
 		if (row)
 			memcpy(dead + i / 8, row, len < room ? len : room);
@@ -298,10 +288,7 @@ static struct segment *rewrite_of(struct store *s, const struct rewrite *r)
 	const struct rewrite_plan *p = rewrite_plan(r);
 	struct segment *g = segment_by_base(s, p->base);
 
-	return g && g->generation == p->from && g->wanted == p->to &&
-			       g->end == p->end
-		       ? g
-		       : NULL;
+	return g && g->generation == p->from && g->wanted == p->to && g->end == p->end ? g : NULL;
 }
 
 bool store_rewrite_commit(struct store *s, struct rewrite *r)
@@ -311,14 +298,12 @@ bool store_rewrite_commit(struct store *s, struct rewrite *r)
 
 	if (!g) { /* trimmed meanwhile, which doomed this file too, or out of date */
 		if (!segment_by_base(s, rewrite_plan(r)->base) ||
-		    segment_by_base(s, rewrite_plan(r)->base)->generation !=
-			    rewrite_plan(r)->to)
+		    segment_by_base(s, rewrite_plan(r)->base)->generation != rewrite_plan(r)->to)
 			rewrite_drop(r);
 		return false;
 	}
 	rewrite_result(r, &res);
-	doom(s, g->base, g->generation,
-	     g->bytes > res.bytes ? g->bytes - res.bytes : 0);
+	doom(s, g->base, g->generation, g->bytes > res.bytes ? g->bytes - res.bytes : 0);
 	s->stats.rewritten_segments++;
 	forget(s, g);
 	g->generation = rewrite_plan(r)->to;
@@ -343,8 +328,7 @@ uint32_t store_segments(const struct store *s)
 	return s->n_segs;
 }
 
-void store_segment_info(const struct store *s, uint32_t i,
-			struct store_segment *out)
+void store_segment_info(const struct store *s, uint32_t i, struct store_segment *out)
 {
 	const struct segment *g = &s->segs[i];
 
@@ -355,8 +339,7 @@ void store_segment_info(const struct store *s, uint32_t i,
 				       .generation = g->generation,
 				       .wanted = g->wanted,
 				       .sealed = g->sealed,
-				       .durable = g->sealed && g->synced &&
-						  !s->ckpt };
+				       .durable = g->sealed && g->synced && !s->ckpt };
 }
 
 void store_segment_path(const struct store *s, uint32_t i, char *path, size_t size)
@@ -372,8 +355,7 @@ struct load {
 	bool bad;
 };
 
-static bool load_want(void *arg, const void *key, unsigned klen, const void *val,
-		      uint32_t len)
+static bool load_want(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct load *l = arg;
 	struct segment *g;
@@ -390,8 +372,7 @@ static bool load_want(void *arg, const void *key, unsigned klen, const void *val
 	return true;
 }
 
-static bool load_doomed(void *arg, const void *key, unsigned klen,
-			const void *val, uint32_t len)
+static bool load_doomed(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct load *l = arg;
 	uint64_t base;
@@ -405,8 +386,7 @@ static bool load_doomed(void *arg, const void *key, unsigned klen,
 	}
 	memcpy(&base, key, 8);
 	memcpy(&gen, (const uint8_t *)key + 8, 4);
-	doom_add(l->s, __builtin_bswap64(base), __builtin_bswap32(gen),
-		 get_u64(val));
+	doom_add(l->s, __builtin_bswap64(base), __builtin_bswap32(gen), get_u64(val));
 	return true;
 }
 
@@ -431,8 +411,7 @@ int retain_load(struct store *s, struct err *e)
 	if (!rv)
 		rv = row_walk(s, T_STORE_DOOMED, load_doomed, &l, e);
 	if (!rv && l.bad)
-		rv = err_set(e, ERR_DAMAGED,
-			     "shard %u: a row of what is to go is damaged",
+		rv = err_set(e, ERR_DAMAGED, "shard %u: a row of what is to go is damaged",
 			     s->cfg.shard);
 	return rv;
 }

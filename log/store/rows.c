@@ -16,8 +16,7 @@
 #define ROW_OVERHEAD 128u
 #define EVICT_SCAN_MAX 64
 
-uint64_t row_sum(uint8_t table, const void *key, unsigned klen,
-		 const void *val, uint32_t len)
+uint64_t row_sum(uint8_t table, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	uint8_t head[1 + ROW_KEY_MAX];
 	struct hash_part parts[] = { { head, 1 + klen }, { val, len } };
@@ -38,13 +37,12 @@ static uint64_t row_hash(unsigned table, const void *key, unsigned klen)
 	return xxh3(head, 1 + klen);
 }
 
-static struct row *row_find(const struct store *s, uint64_t hash,
-			    unsigned table, const void *key, unsigned klen)
+static struct row *row_find(const struct store *s, uint64_t hash, unsigned table, const void *key,
+			    unsigned klen)
 {
 	struct row *r = map_get(&s->rows, hash);
 
-	while (r && (r->table != table || r->klen != klen ||
-		     memcmp(r->key, key, klen)))
+	while (r && (r->table != table || r->klen != klen || memcmp(r->key, key, klen)))
 		r = r->next;
 	return r;
 }
@@ -96,8 +94,8 @@ static void evict(struct store *s)
 	}
 }
 
-static struct row *row_new(struct store *s, uint64_t hash, unsigned table,
-			   const void *key, unsigned klen, uint32_t len)
+static struct row *row_new(struct store *s, uint64_t hash, unsigned table, const void *key,
+			   unsigned klen, uint32_t len)
 {
 	struct row *r = xcalloc(1, sizeof *r + len);
 
@@ -114,8 +112,8 @@ static struct row *row_new(struct store *s, uint64_t hash, unsigned table,
 /* From kv into memory; NULL when kv has none.  Apply has no way to refuse a damaged
  * row: it goes on without it, store_append() and store_check() say so before
  * anybody is told, and no checkpoint makes it durable. */
-static struct row *row_load(struct store *s, uint64_t hash, unsigned table,
-			    const void *key, unsigned klen)
+static struct row *row_load(struct store *s, uint64_t hash, unsigned table, const void *key,
+			    unsigned klen)
 {
 	uint8_t full[1 + ROW_KEY_MAX];
 	const void *val;
@@ -133,10 +131,8 @@ static struct row *row_load(struct store *s, uint64_t hash, unsigned table,
 	    get_u64((const uint8_t *)val + len - 8) !=
 		    row_sum((uint8_t)table, key, klen, val, (uint32_t)len - 8)) {
 		if (!s->bad.code)
-			err_set(&s->bad, ERR_DAMAGED,
-				"shard %u: a row of table %u is damaged%s%s",
-				s->cfg.shard, table, rv ? ": " : "",
-				rv ? e.msg : "");
+			err_set(&s->bad, ERR_DAMAGED, "shard %u: a row of table %u is damaged%s%s",
+				s->cfg.shard, table, rv ? ": " : "", rv ? e.msg : "");
 		return NULL;
 	}
 	r = row_new(s, hash, table, key, klen, (uint32_t)len - 8);
@@ -145,8 +141,7 @@ static struct row *row_load(struct store *s, uint64_t hash, unsigned table,
 	return r;
 }
 
-static struct row *row_fetch(struct store *s, unsigned table, const void *key,
-			     unsigned klen)
+static struct row *row_fetch(struct store *s, unsigned table, const void *key, unsigned klen)
 {
 	uint64_t hash = row_hash(table, key, klen);
 	struct row *r = row_find(s, hash, table, key, klen);
@@ -161,8 +156,7 @@ static struct row *row_fetch(struct store *s, unsigned table, const void *key,
 	return r;
 }
 
-void *row_get(struct store *s, unsigned table, const void *key, unsigned klen,
-	      uint32_t *len)
+void *row_get(struct store *s, unsigned table, const void *key, unsigned klen, uint32_t *len)
 {
 	struct row *r = row_fetch(s, table, key, klen);
 
@@ -181,14 +175,12 @@ static void mark_dirty(struct store *s, struct row *r)
 	s->dirty_bytes += r->len + ROW_OVERHEAD;
 }
 
-void *row_put(struct store *s, unsigned table, const void *key, unsigned klen,
-	      uint32_t len)
+void *row_put(struct store *s, unsigned table, const void *key, unsigned klen, uint32_t len)
 {
 	struct row *r = row_fetch(s, table, key, klen);
 
 	if (!r) {
-		r = row_new(s, row_hash(table, key, klen), table, key, klen,
-			    len);
+		r = row_new(s, row_hash(table, key, klen), table, key, klen, len);
 	} else if (r->absent) {
 		r->absent = false;
 		memset(r->val, 0, r->cap);
@@ -264,18 +256,16 @@ bool store_checkpoint_running(const struct store *s)
 struct walk {
 	struct store *s;
 	unsigned table;
-	bool (*cb)(void *arg, const void *key, unsigned klen, const void *val,
-		   uint32_t len);
+	bool (*cb)(void *arg, const void *key, unsigned klen, const void *val, uint32_t len);
 	void *arg;
-	struct row **mem;      /* rows in memory of the table, in key order */
+	struct row **mem; /* rows in memory of the table, in key order */
 	size_t n, i;
 	bool stopped, damaged;
 };
 
 static int by_key(const void *a, const void *b)
 {
-	const struct row *x = *(struct row *const *)a,
-			 *y = *(struct row *const *)b;
+	const struct row *x = *(struct row *const *)a, *y = *(struct row *const *)b;
 	unsigned n = x->klen < y->klen ? x->klen : y->klen;
 	int c = memcmp(x->key, y->key, n);
 
@@ -297,8 +287,7 @@ static bool give_mem(struct walk *w)
 	return r->absent || w->cb(w->arg, r->key, r->klen, r->val, r->len);
 }
 
-static bool walk_kv(void *arg, const void *key, size_t klen, const void *val,
-		    size_t vlen)
+static bool walk_kv(void *arg, const void *key, size_t klen, const void *val, size_t vlen)
 {
 	struct walk *w = arg;
 	const uint8_t *k = key;
@@ -314,8 +303,7 @@ static bool walk_kv(void *arg, const void *key, size_t klen, const void *val,
 		return true;
 	}
 	if (vlen < 8 || get_u64((const uint8_t *)val + vlen - 8) !=
-				row_sum((uint8_t)w->table, k + 1,
-					(unsigned)klen - 1, val,
+				row_sum((uint8_t)w->table, k + 1, (unsigned)klen - 1, val,
 					(uint32_t)vlen - 8)) {
 		w->damaged = true;
 		return false;
@@ -338,8 +326,7 @@ int row_walk_from(struct store *s, unsigned table, const void *from, unsigned fl
 	if (flen)
 		memcpy(first + 1, from, flen);
 	w.mem = xmalloc((s->n_rows + 1) * sizeof *w.mem);
-	LIST_FOREACH(it, &s->all)
-	{
+	LIST_FOREACH(it, &s->all) {
 		struct row *r = container_of(it, struct row, all);
 
 		if (r->table == table && mem_against(r, first + 1, flen) >= 0)
@@ -352,15 +339,15 @@ int row_walk_from(struct store *s, unsigned table, const void *from, unsigned fl
 			break;
 	free(w.mem);
 	if (!rv && w.damaged)
-		rv = err_set(e, ERR_DAMAGED, "shard %u: a row of table %u is "
-					     "damaged",
+		rv = err_set(e, ERR_DAMAGED,
+			     "shard %u: a row of table %u is "
+			     "damaged",
 			     s->cfg.shard, table);
 	return rv;
 }
 
 int row_walk(struct store *s, unsigned table,
-	     bool (*cb)(void *arg, const void *key, unsigned klen,
-			const void *val, uint32_t len),
+	     bool (*cb)(void *arg, const void *key, unsigned klen, const void *val, uint32_t len),
 	     void *arg, struct err *e)
 {
 	return row_walk_from(s, table, NULL, 0, cb, arg, e);
@@ -372,9 +359,7 @@ int row_walk(struct store *s, unsigned table,
 static void ckpt_add(struct store *s, struct checkpoint *c, struct row *r)
 {
 	uint8_t *p = buf_extend(&c->rows, 8);
-	uint64_t sum = r->absent ? 0
-				 : row_sum(r->table, r->key, r->klen, r->val,
-					   r->len);
+	uint64_t sum = r->absent ? 0 : row_sum(r->table, r->key, r->klen, r->val, r->len);
 
 	p[0] = r->table;
 	p[1] = r->klen;
@@ -409,8 +394,7 @@ static int ckpt_rows(struct store *s, struct checkpoint *c)
 		if (h[2])
 			rv = s->kv_ops->del(s->kv, key, 1u + h[1], &c->err);
 		else
-			rv = s->kv_ops->put(s->kv, key, 1u + h[1], v, len + 8,
-					    &c->err);
+			rv = s->kv_ops->put(s->kv, key, 1u + h[1], v, len + 8, &c->err);
 	}
 	if (rv) {
 		s->kv_ops->abort(s->kv);
@@ -428,8 +412,7 @@ static void ckpt_unlink(struct store *s, struct checkpoint *c)
 	uint32_t i, k, n = 0;
 
 	for (i = 0; i < c->n_gone; i++) {
-		struct segment g = { .base = c->gone[i].base,
-				     .generation = c->gone[i].gen };
+		struct segment g = { .base = c->gone[i].base, .generation = c->gone[i].gen };
 		int rv = 0;
 
 		for (k = 0; k < 2 && !rv; k++) {
@@ -495,8 +478,7 @@ static void ckpt_done(struct disk_work *w)
 		s->kv_ops->renew(s->kv);
 		s->stats.checkpoints++;
 	}
-	LIST_FOREACH_SAFE(it, &s->all)
-	{
+	LIST_FOREACH_SAFE(it, &s->all) {
 		struct row *r = container_of(it, struct row, all);
 
 		if (r->pinned != c->gen)
@@ -519,8 +501,7 @@ static void ckpt_done(struct disk_work *w)
 	s->pinned_bytes = 0;
 	s->ckpt = NULL;
 	closing_close(s);
-	c->done(c->arg, c->status, c->index, c->term,
-		c->status ? &c->err : NULL);
+	c->done(c->arg, c->status, c->index, c->term, c->status ? &c->err : NULL);
 	ckpt_free(c);
 }
 
@@ -531,8 +512,8 @@ static void ckpt_sync(struct checkpoint *c, struct disk_file *f)
 }
 
 int store_checkpoint(struct store *s,
-		     void (*done)(void *arg, int status, uint64_t index,
-				  uint64_t term, const struct err *e),
+		     void (*done)(void *arg, int status, uint64_t index, uint64_t term,
+				  const struct err *e),
 		     void *arg)
 {
 	struct checkpoint *c;
@@ -568,8 +549,7 @@ int store_checkpoint(struct store *s,
 	put_u32(p + 4, (uint32_t)meta.len);
 	buf_put(&c->rows, "meta", 4);
 	buf_put(&c->rows, meta.data, meta.len);
-	buf_u64(&c->rows, row_sum(T_STORE_META, "meta", 4, meta.data,
-				  (uint32_t)meta.len));
+	buf_u64(&c->rows, row_sum(T_STORE_META, "meta", 4, meta.data, (uint32_t)meta.len));
 	buf_release(&meta);
 	for (i = 0; i < s->n_segs; i++) {
 		struct segment *g = &s->segs[i];
@@ -586,9 +566,7 @@ int store_checkpoint(struct store *s,
 		c->gone = xmalloc(c->n_gone * sizeof *c->gone);
 		memcpy(c->gone, s->doomed, c->n_gone * sizeof *c->gone);
 	}
-	c->work = (struct disk_work){ .run = ckpt_run,
-				      .done = ckpt_done,
-				      .arg = s };
+	c->work = (struct disk_work){ .run = ckpt_run, .done = ckpt_done, .arg = s };
 	s->disk->ops->work(s->disk, &c->work);
 	return 0;
 }
@@ -627,10 +605,8 @@ int rows_open(struct store *s, void *kv_arg, struct buf *meta, struct err *e)
 	if (rv)
 		return rv;
 	if (len < 8 || get_u64((const uint8_t *)val + len - 8) !=
-			       row_sum(T_STORE_META, "meta", 4, val,
-				       (uint32_t)len - 8))
-		return err_set(e, ERR_DAMAGED, "%s: the meta row is damaged",
-			       path);
+			       row_sum(T_STORE_META, "meta", 4, val, (uint32_t)len - 8))
+		return err_set(e, ERR_DAMAGED, "%s: the meta row is damaged", path);
 	buf_put(meta, val, len - 8);
 	return 0;
 }

@@ -11,26 +11,26 @@
 #include <string.h>
 
 struct scrub {
-	struct store *store;   /* the loop's */
+	struct store *store; /* the loop's */
 	struct disk *disk;
 	const struct kv_ops *kv_ops;
 	struct kv *kv;
 	char dir[32];
-	struct store *meta;    /* what the durable meta row says */
+	struct store *meta; /* what the durable meta row says */
 	struct open_segment open;
 	bool rows_done, any, held;
 	uint64_t digest;
 	struct scrub_progress p;
 
 	struct frontier tree;
-	uint64_t next;         /* record */
+	uint64_t next; /* record */
 	uint8_t chain[32];
-	bool chained;          /* `chain` and `tree` are those before `next` */
+	bool chained; /* `chain` and `tree` are those before `next` */
 
 	bool in_segment;
 	struct store_segment seg;
-	bool sealed;           /* it is checked with its footer */
-	uint64_t until;        /* its end, as far as it is checked */
+	bool sealed;	/* it is checked with its footer */
+	uint64_t until; /* its end, as far as it is checked */
 	char path[96];
 	struct disk_file *file;
 	struct segment_walk walk;
@@ -84,11 +84,10 @@ void scrub_progress(const struct scrub *x, struct scrub_progress *out)
 	out->of = x->meta->meta.next_offset;
 }
 
-static int bad(const struct scrub *x, const char *path, uint64_t at, const char *why,
-	       struct err *e)
+static int bad(const struct scrub *x, const char *path, uint64_t at, const char *why, struct err *e)
 {
-	return err_set(e, ERR_DAMAGED, "shard %u: %s at byte %" PRIu64 ": %s",
-		       x->meta->cfg.shard, path, at, why);
+	return err_set(e, ERR_DAMAGED, "shard %u: %s at byte %" PRIu64 ": %s", x->meta->cfg.shard,
+		       path, at, why);
 }
 
 /* A sector that cannot be read is damage like any other. */
@@ -97,10 +96,9 @@ static int unreadable(const struct scrub *x, const char *path, int rv, struct er
 	struct err why = *e;
 
 	if (rv == ERR_NOT_FOUND)
-		return err_set(e, ERR_DAMAGED, "shard %u: %s is missing",
-			       x->meta->cfg.shard, path);
-	return err_set(e, ERR_DAMAGED, "shard %u: %s cannot be read: %s",
-		       x->meta->cfg.shard, path, why.msg);
+		return err_set(e, ERR_DAMAGED, "shard %u: %s is missing", x->meta->cfg.shard, path);
+	return err_set(e, ERR_DAMAGED, "shard %u: %s cannot be read: %s", x->meta->cfg.shard, path,
+		       why.msg);
 }
 
 /* ---- rows --------------------------------------------------------------------------- */
@@ -172,9 +170,8 @@ static int segment_begin(struct scrub *x, struct err *e)
 	if (rv)
 		return unreadable(x, x->path, rv, e);
 	if (got != sizeof page || segment_head_decode(&h, page, NULL) ||
-	    memcmp(h.cluster_id, x->meta->cfg.cluster_id, 16) ||
-	    h.shard != x->meta->cfg.shard || h.base != x->seg.base ||
-	    h.generation != x->seg.generation ||
+	    memcmp(h.cluster_id, x->meta->cfg.cluster_id, 16) || h.shard != x->meta->cfg.shard ||
+	    h.base != x->seg.base || h.generation != x->seg.generation ||
 	    (x->chained && (memcmp(h.chain, x->chain, 32) ||
 			    memcmp(h.tree.peak, x->tree.peak, 32 * (size_t)h.tree.n))))
 		return bad(x, x->path, 0, "the header is damaged", e);
@@ -186,8 +183,8 @@ static int segment_begin(struct scrub *x, struct err *e)
 	return 0;
 }
 
-static int frame_check(struct scrub *x, const struct frame *f, const uint8_t *head,
-		       uint64_t off, struct err *e)
+static int frame_check(struct scrub *x, const struct frame *f, const uint8_t *head, uint64_t off,
+		       struct err *e)
 {
 	struct frame_iter it;
 	uint8_t root[32];
@@ -239,8 +236,8 @@ static int index_check(struct scrub *x, struct err *e)
 	good = !ops->size(f, &size, NULL) && size <= 1u << 30;
 	p = good ? xmalloc((size_t)size + 1) : NULL;
 	good = good && !ops->pread(f, p, (size_t)size, 0, &got, NULL) && got == size &&
-	       !index_open(&r, p, got, NULL) && r.base == x->seg.base &&
-	       r.end == x->seg.end && r.shard == x->meta->cfg.shard;
+	       !index_open(&r, p, got, NULL) && r.base == x->seg.base && r.end == x->seg.end &&
+	       r.shard == x->meta->cfg.shard;
 	ops->close(f);
 	free(p);
 	x->p.bytes += got;
@@ -263,17 +260,15 @@ static int segment_end(struct scrub *x, struct err *e)
 		return bad(x, x->path, x->seg.bytes, "records are missing", e);
 	if (x->next == m->next_offset &&
 	    (memcmp(root, m->root, 32) || memcmp(x->chain, m->chain, 32)))
-		return bad(x, x->path, x->seg.bytes,
-			   "chain or root are not those of the state", e);
+		return bad(x, x->path, x->seg.bytes, "chain or root are not those of the state", e);
 	if (!x->sealed)
 		return 0;
 	rv = x->disk->ops->pread(x->file, page, sizeof page, x->seg.bytes, &got, e);
 	if (rv)
 		return unreadable(x, x->path, rv, e);
 	if (got != sizeof page || segment_foot_decode(&f, page, NULL) ||
-	    f.shard != x->meta->cfg.shard || f.base != x->seg.base ||
-	    f.end != x->seg.end || f.bytes != x->seg.bytes ||
-	    memcmp(f.chain, x->chain, 32) || memcmp(f.root, root, 32))
+	    f.shard != x->meta->cfg.shard || f.base != x->seg.base || f.end != x->seg.end ||
+	    f.bytes != x->seg.bytes || memcmp(f.chain, x->chain, 32) || memcmp(f.root, root, 32))
 		return bad(x, x->path, x->seg.bytes, "the footer is damaged", e);
 	x->p.bytes += got;
 	return index_check(x, e);

@@ -25,9 +25,9 @@ int scrub_step(struct scrub *x, uint64_t budget, struct err *e);
 void scrub_free(struct scrub *x);
 
 struct scrub_progress {
-	uint64_t bytes;        /* read so far */
-	uint64_t records, of;  /* checked, and how many there are; of 0: not known yet */
-	unsigned indexes;      /* bad ones, removed */
+	uint64_t bytes;	      /* read so far */
+	uint64_t records, of; /* checked, and how many there are; of 0: not known yet */
+	unsigned indexes;     /* bad ones, removed */
 };
 void scrub_progress(const struct scrub *x, struct scrub_progress *out);
 

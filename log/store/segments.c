@@ -18,11 +18,10 @@ static void base_key(uint8_t key[8], uint64_t base)
 	memcpy(key, &base, 8);
 }
 
-void segment_path(const struct store *s, const struct segment *g,
-		  const char *ext, char *path, size_t size)
+void segment_path(const struct store *s, const struct segment *g, const char *ext, char *path,
+		  size_t size)
 {
-	snprintf(path, size, "%s/seg/%016" PRIx64 ".%u.%s", s->dir, g->base,
-		 g->generation, ext);
+	snprintf(path, size, "%s/seg/%016" PRIx64 ".%u.%s", s->dir, g->base, g->generation, ext);
 }
 
 /* ---- list ---------------------------------------------------------------------- */
@@ -39,8 +38,7 @@ struct segment *segment_of(struct store *s, uint64_t offset)
 		else
 			hi = mid;
 	}
-	return lo < s->n_segs && s->segs[lo].base <= offset ? &s->segs[lo]
-							    : NULL;
+	return lo < s->n_segs && s->segs[lo].base <= offset ? &s->segs[lo] : NULL;
 }
 
 struct segment *segment_by_base(struct store *s, uint64_t base)
@@ -128,8 +126,8 @@ int segment_file(struct store *s, struct segment *g, struct err *e)
 	return rv;
 }
 
-struct segment *segment_new(struct store *s, uint64_t term, uint64_t index,
-			    uint64_t time_ms, struct err *e)
+struct segment *segment_new(struct store *s, uint64_t term, uint64_t index, uint64_t time_ms,
+			    struct err *e)
 {
 	struct segment_head h = { .shard = s->cfg.shard };
 	struct segment *g = list_add(s);
@@ -138,8 +136,7 @@ struct segment *segment_new(struct store *s, uint64_t term, uint64_t index,
 	char path[96];
 
 	memcpy(h.cluster_id, s->cfg.cluster_id, 16);
-	h.number = g->number = s->n_segs > 1 ? g[-1].number + 1
-					      : s->next_number;
+	h.number = g->number = s->n_segs > 1 ? g[-1].number + 1 : s->next_number;
 	h.base = g->base = g->end = s->meta.next_offset;
 	h.clock = s->meta.clock;
 	h.time_ms = time_ms;
@@ -152,8 +149,7 @@ struct segment *segment_new(struct store *s, uint64_t term, uint64_t index,
 	g->index = sindex_new();
 	s->new_files = true;
 	segment_path(s, g, "seg", path, sizeof path);
-	if (s->disk->ops->open(s->disk, path, DISK_WRITE | DISK_CREATE,
-			       &g->file, e) ||
+	if (s->disk->ops->open(s->disk, path, DISK_WRITE | DISK_CREATE, &g->file, e) ||
 	    s->disk->ops->pwritev(g->file, &iov, 1, 0, e))
 		return NULL;
 	segment_row(s, g);
@@ -187,8 +183,7 @@ int segment_seal(struct store *s, struct segment *g, struct err *e)
 	rv = s->disk->ops->pwritev(g->file, &iov, 1, g->bytes, e);
 	/* What replay after a crash overwrote may have been longer. */
 	if (!rv)
-		rv = s->disk->ops->truncate(g->file, g->bytes + SEGMENT_FOOTER,
-					    e);
+		rv = s->disk->ops->truncate(g->file, g->bytes + SEGMENT_FOOTER, e);
 	if (rv)
 		return rv;
 	g->sealed = true;
@@ -202,8 +197,7 @@ struct list_arg {
 	bool bad;
 };
 
-static bool list_row(void *arg, const void *key, unsigned klen,
-		     const void *val, uint32_t len)
+static bool list_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct list_arg *a = arg;
 	const uint8_t *p = val;
@@ -238,22 +232,19 @@ static int check_ends(struct store *s, struct segment *g, struct err *e)
 	if (rv)
 		return rv;
 	segment_path(s, g, "seg", path, sizeof path);
-	rv = s->disk->ops->pread(g->file, bytes, sizeof bytes,
-				 g->sealed ? g->bytes : 0, &got, e);
+	rv = s->disk->ops->pread(g->file, bytes, sizeof bytes, g->sealed ? g->bytes : 0, &got, e);
 	if (!rv && got != sizeof bytes)
 		rv = err_set(e, ERR_DAMAGED, "the file is too short");
 	if (!rv && g->sealed) {
 		rv = segment_foot_decode(&f, bytes, e);
-		if (!rv && (f.shard != s->cfg.shard || f.base != g->base ||
-			    f.end != g->end || f.bytes != g->bytes))
-			rv = err_set(e, ERR_DAMAGED,
-				     "the footer is another segment's");
+		if (!rv && (f.shard != s->cfg.shard || f.base != g->base || f.end != g->end ||
+			    f.bytes != g->bytes))
+			rv = err_set(e, ERR_DAMAGED, "the footer is another segment's");
 	} else if (!rv) {
 		rv = segment_head_decode(&h, bytes, e);
 		if (!rv && (h.shard != s->cfg.shard || h.base != g->base ||
 			    memcmp(h.cluster_id, s->cfg.cluster_id, 16)))
-			rv = err_set(e, ERR_DAMAGED,
-				     "the header is another segment's");
+			rv = err_set(e, ERR_DAMAGED, "the header is another segment's");
 	}
 	/* A program that writes newer segments gives the state a newer version, which
 	 * was seen before this. */
@@ -264,8 +255,8 @@ static int check_ends(struct store *s, struct segment *g, struct err *e)
 	return rv;
 }
 
-int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes,
-		  uint64_t open_logical, struct err *e)
+int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint64_t open_logical,
+		  struct err *e)
 {
 	struct list_arg a = { .s = s };
 	struct segment *g;
@@ -274,14 +265,12 @@ int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes,
 	int rv = row_walk(s, T_STORE_SEGMENT, list_row, &a, e);
 
 	if (!rv && trim_load(s))
-		rv = err_set(e, ERR_DAMAGED,
-			     "shard %u: the row of the trim point is damaged",
+		rv = err_set(e, ERR_DAMAGED, "shard %u: the row of the trim point is damaged",
 			     s->cfg.shard);
 	if (rv)
 		return rv;
 	/* What was trimmed has left the list from the front. */
-	next = s->n_segs && s->segs[0].base <= s->trim ? s->segs[0].base
-						       : s->trim;
+	next = s->n_segs && s->segs[0].base <= s->trim ? s->segs[0].base : s->trim;
 	for (i = 0; i < s->n_segs && !a.bad; i++) {
 		g = &s->segs[i];
 		if (g->base != next || (!g->sealed && i + 1 < s->n_segs))
@@ -334,8 +323,7 @@ void segments_close(struct store *s)
 
 /* ---- frames ------------------------------------------------------------------------ */
 
-static struct cached_frame *cache_slot(struct store *s, uint64_t seg,
-				       uint32_t off)
+static struct cached_frame *cache_slot(struct store *s, uint64_t seg, uint32_t off)
 {
 	uint64_t h = (seg + 1) * 0x9e3779b97f4a7c15u + off / 8;
 
@@ -379,9 +367,8 @@ static bool fill_slots(struct cached_frame *c)
 	return frame_next(&it, &r) == 0;
 }
 
-static struct cached_frame *cache_fill(struct store *s, uint64_t seg,
-				       uint32_t off, const struct frame *f,
-				       struct buf *raw)
+static struct cached_frame *cache_fill(struct store *s, uint64_t seg, uint32_t off,
+				       const struct frame *f, struct buf *raw)
 {
 	struct cached_frame *c = cache_slot(s, seg, off);
 	struct buf old = c->raw;
@@ -401,13 +388,11 @@ static struct cached_frame *cache_fill(struct store *s, uint64_t seg,
 	c->seg = seg + 1;
 	s->cache_bytes += c->raw.cap + c->cap_slots * sizeof *c->slots;
 	while (s->cache_bytes > s->cfg.tail_cache_bytes) {
-		struct cached_frame *v =
-			&s->cache[s->cache_hand++ % FRAME_CACHE_SLOTS];
+		struct cached_frame *v = &s->cache[s->cache_hand++ % FRAME_CACHE_SLOTS];
 
 		if (v != c && (v->raw.cap || v->cap_slots))
 			cache_drop(s, v);
-		else if (s->cache_bytes ==
-			 c->raw.cap + c->cap_slots * sizeof *c->slots)
+		else if (s->cache_bytes == c->raw.cap + c->cap_slots * sizeof *c->slots)
 			break; /* nothing else is left */
 	}
 	return c;
@@ -422,15 +407,14 @@ void frame_cache_forget(struct store *s, uint64_t seg)
 			cache_drop(s, &s->cache[i]);
 }
 
-void frame_cache_put(struct store *s, uint64_t seg, uint32_t off,
-		     const struct frame *f, struct buf *raw)
+void frame_cache_put(struct store *s, uint64_t seg, uint32_t off, const struct frame *f,
+		     struct buf *raw)
 {
 	AN(cache_fill(s, seg, off, f, raw));
 }
 
-int segment_frame(struct store *s, struct segment *g, const struct place *pl,
-		  uint64_t next, const struct cached_frame **out,
-		  struct err *e)
+int segment_frame(struct store *s, struct segment *g, const struct place *pl, uint64_t next,
+		  const struct cached_frame **out, struct err *e)
 {
 	struct cached_frame *c = cache_slot(s, g->base, pl->off);
 	struct frame f;
@@ -449,8 +433,7 @@ int segment_frame(struct store *s, struct segment *g, const struct place *pl,
 		return rv;
 	if (next <= pl->off || next > g->bytes || next - pl->off > 2u << 20)
 		return err_set(e, ERR_DAMAGED,
-			       "shard %u: the index of segment %016" PRIx64
-			       " is damaged",
+			       "shard %u: the index of segment %016" PRIx64 " is damaged",
 			       s->cfg.shard, g->base);
 	n = next - pl->off;
 	buf_clear(&s->io);
@@ -459,8 +442,7 @@ int segment_frame(struct store *s, struct segment *g, const struct place *pl,
 	if (rv)
 		return rv;
 	rv = got == n ? frame_header(&f, p, n) : ERR_CHECKSUM;
-	if (!rv && (f.length != n || f.base != pl->base ||
-		    f.count != pl->count))
+	if (!rv && (f.length != n || f.base != pl->base || f.count != pl->count))
 		rv = ERR_CHECKSUM;
 	if (!rv)
 		rv = frame_unpack(&f, p, &s->raw);
@@ -468,18 +450,16 @@ int segment_frame(struct store *s, struct segment *g, const struct place *pl,
 	if (!c)
 		return err_set(e, ERR_DAMAGED,
 			       "shard %u: segment %016" PRIx64
-			       " is damaged at byte %u (records from %" PRIu64
-			       " on)",
+			       " is damaged at byte %u (records from %" PRIu64 " on)",
 			       s->cfg.shard, g->base, pl->off, pl->base);
 	s->stats.read_cost += c->raw.len;
 	*out = c;
 	return 0;
 }
 
-int segment_scan(struct store *s, struct segment *g, uint64_t end,
-		 uint8_t *chain,
-		 int (*cb)(void *arg, const struct frame *f, uint32_t off,
-			   const struct buf *raw, struct err *e),
+int segment_scan(struct store *s, struct segment *g, uint64_t end, uint8_t *chain,
+		 int (*cb)(void *arg, const struct frame *f, uint32_t off, const struct buf *raw,
+			   struct err *e),
 		 void *arg, struct err *e)
 {
 	struct segment_walk w;
@@ -498,8 +478,7 @@ int segment_scan(struct store *s, struct segment *g, uint64_t end,
 			rv = ERR_DAMAGED;
 		if (rv == ERR_DAMAGED)
 			err_set(e, ERR_DAMAGED,
-				"shard %u: segment %016" PRIx64
-				" is damaged at byte %" PRIu64,
+				"shard %u: segment %016" PRIx64 " is damaged at byte %" PRIu64,
 				s->cfg.shard, g->base, off);
 		if (rv != 1)
 			break;

@@ -13,7 +13,7 @@
 
 static const uint8_t magic[8] = { 'Q', 'U', 'I', 'P', 'U', 'S', 'M', '1' };
 
-#define SNAP_VERSION 3   /* 1 and 2 shipped leaves: never released */
+#define SNAP_VERSION 3	 /* 1 and 2 shipped leaves: never released */
 #define SNAP_SEGMENT 72u /* bytes of one in the manifest */
 #define EXPORT_CHUNK (256u << 10)
 
@@ -70,18 +70,15 @@ static bool consistent(const struct snap_manifest *m)
 	for (i = 0; i < m->n_segments; i++) {
 		const struct snap_segment *g = &m->segments[i];
 
-		if (g->base != next || g->end < g->base ||
-		    g->bytes < SEGMENT_HEADER || g->bytes >= UINT32_MAX ||
-		    g->idx_bytes > 1u << 30 ||
+		if (g->base != next || g->end < g->base || g->bytes < SEGMENT_HEADER ||
+		    g->bytes >= UINT32_MAX || g->idx_bytes > 1u << 30 ||
 		    (!g->sealed && (g->idx_bytes || i + 1 < m->n_segments)))
 			return false;
 		next = g->end;
 	}
-	return next == m->leaves && m->index && m->term &&
-	       m->rows_bytes >= SNAP_ROWS_HEAD &&
+	return next == m->leaves && m->index && m->term && m->rows_bytes >= SNAP_ROWS_HEAD &&
 	       m->rows_bytes <= SNAP_ROWS_MAX && m->rows &&
-	       (!m->n_segments ||
-		!memcmp(m->segments[m->n_segments - 1].chain, m->chain, 32));
+	       (!m->n_segments || !memcmp(m->segments[m->n_segments - 1].chain, m->chain, 32));
 }
 
 static void copy(struct cursor *c, uint8_t *to, size_t n)
@@ -92,8 +89,7 @@ static void copy(struct cursor *c, uint8_t *to, size_t n)
 		memcpy(to, p, n);
 }
 
-int snap_decode(struct snap_manifest *m, const void *p, size_t n,
-		struct err *e)
+int snap_decode(struct snap_manifest *m, const void *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
 	const uint8_t *q = cursor_bytes(&c, 8);
@@ -104,8 +100,7 @@ int snap_decode(struct snap_manifest *m, const void *p, size_t n,
 		return err_set(e, ERR_FORMAT, "no manifest of a snapshot");
 	version = cursor_u32(&c);
 	if (version != SNAP_VERSION)
-		return err_set(e, ERR_VERSION, "manifest format %u is unknown",
-			       version);
+		return err_set(e, ERR_VERSION, "manifest format %u is unknown", version);
 	if (n < 16 || get_u64((const uint8_t *)p + n - 8) != xxh3(p, n - 8))
 		return err_set(e, ERR_CHECKSUM, "the manifest is damaged");
 	m->shard = cursor_u32(&c);
@@ -121,10 +116,8 @@ int snap_decode(struct snap_manifest *m, const void *p, size_t n,
 	m->rows_bytes = cursor_u64(&c);
 	m->conf_len = cursor_u32(&c);
 	m->n_segments = cursor_u32(&c);
-	if (c.bad || m->conf_len > sizeof m->conf ||
-	    m->n_segments > SNAP_SEGMENTS_MAX ||
-	    cursor_left(&c) != m->conf_len + 8 +
-				       (size_t)m->n_segments * SNAP_SEGMENT + 8)
+	if (c.bad || m->conf_len > sizeof m->conf || m->n_segments > SNAP_SEGMENTS_MAX ||
+	    cursor_left(&c) != m->conf_len + 8 + (size_t)m->n_segments * SNAP_SEGMENT + 8)
 		return err_set(e, ERR_FORMAT, "the manifest's sizes differ");
 	copy(&c, m->conf, m->conf_len);
 	m->base = cursor_u64(&c);
@@ -146,8 +139,7 @@ int snap_decode(struct snap_manifest *m, const void *p, size_t n,
 	m->id = cursor_u64(&c);
 	if (!cursor_done(&c) || !consistent(m)) {
 		snap_release(m);
-		return err_set(e, ERR_FORMAT,
-			       "the manifest contradicts itself");
+		return err_set(e, ERR_FORMAT, "the manifest contradicts itself");
 	}
 	return 0;
 }
@@ -171,8 +163,8 @@ uint64_t snap_file_bytes(const struct snap_manifest *m, uint32_t file)
 	return g->idx_bytes;
 }
 
-void snap_file_path(const struct snap_manifest *m, uint32_t file,
-		    uint32_t incarnation, char *path, size_t size)
+void snap_file_path(const struct snap_manifest *m, uint32_t file, uint32_t incarnation, char *path,
+		    size_t size)
 {
 	const struct snap_segment *g;
 	char dir[32];
@@ -183,18 +175,19 @@ void snap_file_path(const struct snap_manifest *m, uint32_t file,
 		return;
 	}
 	g = &m->segments[(file - 1) / 2];
-	snprintf(path, size, "%s/seg/%016" PRIx64 ".%u.%s", dir, g->base,
-		 g->generation, file % 2 ? "seg" : "idx");
+	snprintf(path, size, "%s/seg/%016" PRIx64 ".%u.%s", dir, g->base, g->generation,
+		 file % 2 ? "seg" : "idx");
 }
 
 /* ---- export -------------------------------------------------------------------------
  * Rows: magic QUIPURS1, then per row key length u32, value length u32, key, value as
  * in the state (its checksum included), in key order, the meta row first. */
 
-struct export {
+struct export
+{
 	struct store *s;
 	struct snap_manifest *m;
-	struct store *meta;    /* for what the meta row says */
+	struct store *meta; /* for what the meta row says */
 	struct open_segment open;
 	struct disk_file *file;
 	struct buf out;
@@ -207,15 +200,13 @@ static int export_flush(struct export *x)
 {
 	struct iovec iov = { x->out.data, x->out.len };
 
-	x->rv = x->s->disk->ops->pwritev(x->file, &iov, 1, x->m->rows_bytes,
-					 x->e);
+	x->rv = x->s->disk->ops->pwritev(x->file, &iov, 1, x->m->rows_bytes, x->e);
 	x->m->rows_bytes += x->out.len;
 	buf_clear(&x->out);
 	return x->rv;
 }
 
-static void export_segment(struct export *x, const uint8_t *key,
-			   const uint8_t *val)
+static void export_segment(struct export *x, const uint8_t *key, const uint8_t *val)
 {
 	struct snap_manifest *m = x->m;
 	struct snap_segment *g;
@@ -223,8 +214,7 @@ static void export_segment(struct export *x, const uint8_t *key,
 
 	if (!(m->n_segments & (m->n_segments + 1)))
 		m->segments = xrealloc(m->segments,
-				       (2 * (size_t)m->n_segments + 2) *
-					       sizeof *m->segments);
+				       (2 * (size_t)m->n_segments + 2) * sizeof *m->segments);
 	g = &m->segments[m->n_segments++];
 	memset(g, 0, sizeof *g);
 	memcpy(&base, key + 1, 8);
@@ -235,15 +225,14 @@ static void export_segment(struct export *x, const uint8_t *key,
 	g->sealed = get_u32(val + 36) & 1;
 }
 
-static bool export_row(void *arg, const void *key, size_t klen, const void *val,
-		       size_t vlen)
+static bool export_row(void *arg, const void *key, size_t klen, const void *val, size_t vlen)
 {
 	struct export *x = arg;
 	const uint8_t *k = key, *v = val;
 
 	if (klen < 1 || klen > 1 + ROW_KEY_MAX || vlen < 8 ||
-	    get_u64(v + vlen - 8) != row_sum(k[0], k + 1, (unsigned)klen - 1, v,
-					     (uint32_t)vlen - 8)) {
+	    get_u64(v + vlen - 8) !=
+		    row_sum(k[0], k + 1, (unsigned)klen - 1, v, (uint32_t)vlen - 8)) {
 		x->rv = err_set(x->e, ERR_DAMAGED, "a row is damaged");
 		return false;
 	}
@@ -292,8 +281,7 @@ static int export_chains(struct export *x, uint32_t incarnation)
 		rv = ops->open(x->s->disk, path, DISK_READ, &file, x->e);
 		if (rv)
 			break;
-		rv = ops->pread(file, bytes, sizeof bytes, g->bytes, &got,
-				x->e);
+		rv = ops->pread(file, bytes, sizeof bytes, g->bytes, &got, x->e);
 		ops->close(file);
 		if (!rv && got != sizeof bytes)
 			rv = err_set(x->e, ERR_DAMAGED, "%s is too short", path);
@@ -326,8 +314,7 @@ int snap_export(struct store *s, struct snap_manifest *m, struct err *e)
 	x.meta = xcalloc(1, sizeof *x.meta);
 	x.meta->cfg = s->cfg;
 	snap_file_path(m, 0, inc, path, sizeof path);
-	rv = s->disk->ops->open(s->disk, path, DISK_WRITE | DISK_CREATE, &x.file,
-				e);
+	rv = s->disk->ops->open(s->disk, path, DISK_WRITE | DISK_CREATE, &x.file, e);
 	if (!rv)
 		rv = s->disk->ops->truncate(x.file, 0, e);
 	if (!rv) {

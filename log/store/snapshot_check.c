@@ -25,13 +25,13 @@ struct snap_check {
 	const struct kv_ops *kv_ops;
 	void *kv_arg;
 	const struct snap_manifest *m;
-	struct store *s;       /* the tree, as far as segments were read */
-	struct store *meta;    /* what the meta row says */
+	struct store *s;    /* the tree, as far as segments were read */
+	struct store *meta; /* what the meta row says */
 	struct open_segment open;
-	uint32_t segment;      /* next to be read */
-	struct err bad;        /* the first that was not as it should be */
+	uint32_t segment; /* next to be read */
+	struct err bad;	  /* the first that was not as it should be */
 	uint8_t chain[32];
-	uint64_t next;         /* record */
+	uint64_t next; /* record */
 	struct record *recs;
 	uint8_t *leaves;
 	uint32_t cap;
@@ -40,14 +40,13 @@ struct snap_check {
 	struct kv *kv;
 	struct disk_file *rows;
 	struct buf in;
-	uint64_t rows_at;      /* bytes read of the stream */
+	uint64_t rows_at; /* bytes read of the stream */
 	uint64_t n_rows, digest;
 	bool meta_seen;
 };
 
-struct snap_check *snap_check_new(struct disk *disk, const struct kv_ops *kv,
-				  void *kv_arg, const struct snap_manifest *m,
-				  uint32_t incarnation)
+struct snap_check *snap_check_new(struct disk *disk, const struct kv_ops *kv, void *kv_arg,
+				  const struct snap_manifest *m, uint32_t incarnation)
 {
 	struct snap_check *c = xcalloc(1, sizeof *c);
 	uint8_t shard[4];
@@ -93,8 +92,8 @@ void snap_check_free(struct snap_check *c)
 /* ---- segments --------------------------------------------------------------------- */
 
 /* Encoding the records again gives the leaves. */
-static int check_frame(void *arg, const struct frame *f, uint32_t off,
-		       const struct buf *raw, struct err *e)
+static int check_frame(void *arg, const struct frame *f, uint32_t off, const struct buf *raw,
+		       struct err *e)
 {
 	struct snap_check *c = arg;
 	struct frame_iter it;
@@ -121,13 +120,12 @@ static int check_frame(void *arg, const struct frame *f, uint32_t off,
 	c->next += f->count;
 	return 0;
 damaged:
-	return err_set(e, ERR_DAMAGED, "a frame at byte %u has other records",
-		       off);
+	return err_set(e, ERR_DAMAGED, "a frame at byte %u has other records", off);
 }
 
 /* Derived: a bad one is made again by whoever needs it. */
-static int check_index(struct snap_check *c, uint32_t k,
-		       uint64_t sum, const char *path, struct err *e)
+static int check_index(struct snap_check *c, uint32_t k, uint64_t sum, const char *path,
+		       struct err *e)
 {
 	const struct snap_segment *g = &c->m->segments[k];
 	struct index_reader r;
@@ -143,8 +141,8 @@ static int check_index(struct snap_check *c, uint32_t k,
 		return rv;
 	p = xmalloc(g->idx_bytes);
 	rv = c->disk->ops->pread(f, p, g->idx_bytes, 0, &got, e);
-	good = !rv && got == g->idx_bytes && !index_open(&r, p, got, NULL) &&
-	       r.sum == sum && r.base == g->base && r.end == g->end;
+	good = !rv && got == g->idx_bytes && !index_open(&r, p, got, NULL) && r.sum == sum &&
+	       r.base == g->base && r.end == g->end;
 	free(p);
 	if (!rv && good)
 		rv = c->disk->ops->fdatasync(f, e);
@@ -158,7 +156,9 @@ static int check_segment(struct snap_check *c, uint32_t k, struct err *e)
 {
 	const struct snap_segment *g = &c->m->segments[k];
 	const struct disk_ops *ops = c->disk->ops;
-	struct segment seg = { .number = k, .base = g->base, .end = g->end,
+	struct segment seg = { .number = k,
+			       .base = g->base,
+			       .end = g->end,
 			       .bytes = g->bytes,
 			       .generation = g->generation };
 	uint8_t bytes[SEGMENT_HEADER], root[32];
@@ -185,39 +185,31 @@ static int check_segment(struct snap_check *c, uint32_t k, struct err *e)
 		memcpy(c->chain, h.chain, 32);
 		c->s->tree = h.tree;
 	}
-	if (!rv && (memcmp(h.cluster_id, c->m->cluster_id, 16) ||
-		    h.shard != c->m->shard || h.base != g->base ||
-		    h.generation != g->generation ||
-		    memcmp(h.chain, c->chain, 32) ||
-		    (!c->bad.code && memcmp(h.tree.peak, c->s->tree.peak,
-					    32 * (size_t)h.tree.n))))
+	if (!rv &&
+	    (memcmp(h.cluster_id, c->m->cluster_id, 16) || h.shard != c->m->shard ||
+	     h.base != g->base || h.generation != g->generation || memcmp(h.chain, c->chain, 32) ||
+	     (!c->bad.code && memcmp(h.tree.peak, c->s->tree.peak, 32 * (size_t)h.tree.n))))
 		rv = ERR_DAMAGED;
 	if (!rv)
-		rv = segment_scan(c->s, &seg, g->bytes, c->chain, check_frame, c,
-				  e);
+		rv = segment_scan(c->s, &seg, g->bytes, c->chain, check_frame, c, e);
 	if (!rv && (c->next != g->end || memcmp(c->chain, g->chain, 32)))
 		rv = ERR_DAMAGED;
 	if (!rv && g->sealed) {
-		rv = ops->pread(seg.file, bytes, sizeof bytes, g->bytes, &got,
-				e);
+		rv = ops->pread(seg.file, bytes, sizeof bytes, g->bytes, &got, e);
 		frontier_root(&c->s->tree, root);
-		if (!rv && (got != sizeof bytes ||
-			    segment_foot_decode(&f, bytes, NULL) ||
-			    f.shard != c->m->shard || f.base != g->base ||
-			    f.end != g->end || f.bytes != g->bytes ||
-			    memcmp(f.chain, g->chain, 32) ||
+		if (!rv && (got != sizeof bytes || segment_foot_decode(&f, bytes, NULL) ||
+			    f.shard != c->m->shard || f.base != g->base || f.end != g->end ||
+			    f.bytes != g->bytes || memcmp(f.chain, g->chain, 32) ||
 			    (!c->bad.code && memcmp(f.root, root, 32))))
 			rv = ERR_DAMAGED;
 	}
 	if (!rv)
 		rv = ops->fdatasync(seg.file, e);
 	ops->close(seg.file);
-	if (rv == ERR_DAMAGED || rv == ERR_FORMAT || rv == ERR_CHECKSUM ||
-	    rv == ERR_VERSION) {
+	if (rv == ERR_DAMAGED || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION) {
 		/* It comes again, the others need not. */
 		ops->unlink(c->disk, path, NULL);
-		return err_set(e, ERR_DAMAGED, "%s is not what the manifest says",
-			       path);
+		return err_set(e, ERR_DAMAGED, "%s is not what the manifest says", path);
 	}
 	if (rv || !g->sealed)
 		return rv;
@@ -255,8 +247,7 @@ static int rows_begin(struct snap_check *c, struct err *e)
 }
 
 /* One row of what is in memory.  0: *used bytes; ERR_AGAIN: it needs more. */
-static int row_import(struct snap_check *c, const uint8_t *p, size_t n,
-		      size_t *used, struct err *e)
+static int row_import(struct snap_check *c, const uint8_t *p, size_t n, size_t *used, struct err *e)
 {
 	uint32_t klen, vlen;
 	const uint8_t *k, *v;
@@ -266,8 +257,7 @@ static int row_import(struct snap_check *c, const uint8_t *p, size_t n,
 		return ERR_AGAIN;
 	klen = get_u32(p);
 	vlen = get_u32(p + 4);
-	if (klen < 1 || klen > 1 + ROW_KEY_MAX || vlen < 8 ||
-	    vlen > (64u << 10))
+	if (klen < 1 || klen > 1 + ROW_KEY_MAX || vlen < 8 || vlen > (64u << 10))
 		goto damaged;
 	if (n < 8 + (size_t)klen + vlen)
 		return ERR_AGAIN;
@@ -288,8 +278,7 @@ static int row_import(struct snap_check *c, const uint8_t *p, size_t n,
 	*used = 8 + (size_t)klen + vlen;
 	return c->kv_ops->put(c->kv, k, klen, v, vlen, e);
 damaged:
-	return err_set(e, ERR_DAMAGED, "row %" PRIu64 " of the stream is damaged",
-		       c->n_rows);
+	return err_set(e, ERR_DAMAGED, "row %" PRIu64 " of the stream is damaged", c->n_rows);
 }
 
 static int rows_more(struct snap_check *c, size_t *at, struct err *e)
@@ -302,8 +291,7 @@ static int rows_more(struct snap_check *c, size_t *at, struct err *e)
 	*at = 0;
 	if (!want)
 		return err_set(e, ERR_DAMAGED, "the stream of rows ends early");
-	rv = c->disk->ops->pread(c->rows, buf_reserve(&c->in, want), want,
-				 c->rows_at, &got, e);
+	rv = c->disk->ops->pread(c->rows, buf_reserve(&c->in, want), want, c->rows_at, &got, e);
 	if (!rv && got != want)
 		rv = err_set(e, ERR_DAMAGED, "the stream of rows is too short");
 	c->in.len += got;
@@ -359,16 +347,13 @@ static int finish(struct snap_check *c, struct err *e)
 	int rv;
 
 	frontier_root(m->n_segments ? &c->s->tree : &c->meta->tree, root);
-	if (!c->meta_seen || c->n_rows != m->rows ||
-	    sm->applied_index != m->index || sm->applied_term != m->term ||
-	    sm->next_offset != m->leaves || sm->digest != m->digest ||
-	    c->digest != m->digest || sm->conf_index != m->conf_index ||
-	    sm->conf_len != m->conf_len ||
-	    memcmp(sm->conf, m->conf, m->conf_len) ||
+	if (!c->meta_seen || c->n_rows != m->rows || sm->applied_index != m->index ||
+	    sm->applied_term != m->term || sm->next_offset != m->leaves ||
+	    sm->digest != m->digest || c->digest != m->digest || sm->conf_index != m->conf_index ||
+	    sm->conf_len != m->conf_len || memcmp(sm->conf, m->conf, m->conf_len) ||
 	    memcmp(sm->chain, m->chain, 32) || memcmp(sm->root, m->root, 32) ||
 	    memcmp(c->chain, m->chain, 32) || memcmp(root, m->root, 32))
-		return err_set(e, ERR_DAMAGED,
-			       "rows, records and manifest disagree");
+		return err_set(e, ERR_DAMAGED, "rows, records and manifest disagree");
 	c->kv_ops->close(c->kv);
 	c->kv = NULL;
 	c->disk->ops->close(c->rows);
@@ -434,8 +419,8 @@ static void clear_one(void *arg, const char *name, bool is_dir)
 	x->rv = x->disk->ops->unlink(x->disk, path, x->e);
 }
 
-int snap_folder_clear(struct disk *disk, uint32_t shard, uint32_t incarnation,
-		      bool keep, struct err *e)
+int snap_folder_clear(struct disk *disk, uint32_t shard, uint32_t incarnation, bool keep,
+		      struct err *e)
 {
 	static const char *const dirs[] = { "", "/seg" };
 	char dir[32], path[48];
@@ -456,8 +441,7 @@ int snap_folder_clear(struct disk *disk, uint32_t shard, uint32_t incarnation,
 	return x.rv;
 }
 
-int snap_folder_make(struct disk *disk, uint32_t shard, uint32_t incarnation,
-		     struct err *e)
+int snap_folder_make(struct disk *disk, uint32_t shard, uint32_t incarnation, struct err *e)
 {
 	static const char *const dirs[] = { "", "/seg" };
 	char dir[32], path[48];

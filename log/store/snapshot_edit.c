@@ -20,7 +20,7 @@ struct edit {
 	struct disk_file *in, *out_file;
 	uint64_t in_at, in_size, out_at;
 	struct buf in_buf, out;
-	uint8_t *meta;         /* the first row as it will be; its sum is behind */
+	uint8_t *meta; /* the first row as it will be; its sum is behind */
 	uint32_t meta_len;
 	uint64_t digest, rows;
 };
@@ -35,8 +35,8 @@ static int flush(struct edit *x, struct err *e)
 	return rv;
 }
 
-static void put_row(struct edit *x, const uint8_t *key, uint32_t klen,
-		    const uint8_t *val, uint32_t vlen, uint64_t sum)
+static void put_row(struct edit *x, const uint8_t *key, uint32_t klen, const uint8_t *val,
+		    uint32_t vlen, uint64_t sum)
 {
 	buf_u32(&x->out, klen);
 	buf_u32(&x->out, vlen + 8);
@@ -49,28 +49,24 @@ static void put_row(struct edit *x, const uint8_t *key, uint32_t klen,
 /* Those of which replicas have their own are not in the digest. */
 static bool counted(uint8_t table)
 {
-	return table != T_STORE_META && table != T_STORE_SEGMENT &&
-	       table != T_STORE_DOOMED;
+	return table != T_STORE_META && table != T_STORE_SEGMENT && table != T_STORE_DOOMED;
 }
 
-static const struct snap_put *put_of(const struct edit *x, const uint8_t *key,
-				     uint32_t klen)
+static const struct snap_put *put_of(const struct edit *x, const uint8_t *key, uint32_t klen)
 {
 	unsigned i;
 
 	for (i = 0; i < x->how->n_puts; i++) {
 		const struct snap_put *p = &x->how->puts[i];
 
-		if (p->table == key[0] && p->klen == klen - 1 &&
-		    !memcmp(p->key, key + 1, p->klen))
+		if (p->table == key[0] && p->klen == klen - 1 && !memcmp(p->key, key + 1, p->klen))
 			return p;
 	}
 	return NULL;
 }
 
 /* The configuration is the last thing in it. */
-static int edit_meta(struct edit *x, const uint8_t *val, uint32_t vlen,
-		     struct err *e)
+static int edit_meta(struct edit *x, const uint8_t *val, uint32_t vlen, struct err *e)
 {
 	const struct snap_edit *how = x->how;
 	uint32_t old = vlen >= META_DIGEST + 8 ? get_u32(val + 4) : UINT32_MAX, head;
@@ -87,8 +83,8 @@ static int edit_meta(struct edit *x, const uint8_t *val, uint32_t vlen,
 	return 0;
 }
 
-static int edit_row(struct edit *x, const uint8_t *key, uint32_t klen,
-		    const uint8_t *val, uint32_t vlen, struct err *e)
+static int edit_row(struct edit *x, const uint8_t *key, uint32_t klen, const uint8_t *val,
+		    uint32_t vlen, struct err *e)
 {
 	uint64_t sum = row_sum(key[0], key + 1, klen - 1, val, vlen);
 
@@ -98,8 +94,7 @@ static int edit_row(struct edit *x, const uint8_t *key, uint32_t klen,
 		return edit_meta(x, val, vlen, e);
 	if (!x->meta)
 		return err_set(e, ERR_DAMAGED, "the meta row is not the first");
-	if (put_of(x, key, klen) ||
-	    (x->how->drop && x->how->drop(key[0], key + 1, klen - 1)))
+	if (put_of(x, key, klen) || (x->how->drop && x->how->drop(key[0], key + 1, klen - 1)))
 		return 0;
 	if (counted(key[0]))
 		x->digest += sum;
@@ -115,8 +110,7 @@ static int more(struct edit *x, struct err *e)
 
 	if (!want)
 		return err_set(e, ERR_DAMAGED, "the stream of rows ends early");
-	rv = x->disk->ops->pread(x->in, buf_reserve(&x->in_buf, want), want, x->in_at,
-				 &got, e);
+	rv = x->disk->ops->pread(x->in, buf_reserve(&x->in_buf, want), want, x->in_at, &got, e);
 	x->in_buf.len += got;
 	x->in_at += got;
 	return rv ? rv : got == want ? 0 : err_set(e, ERR_DAMAGED, "too short");
@@ -134,11 +128,9 @@ static int edit_all(struct edit *x, struct err *e)
 	while (!rv && (at < x->in_buf.len || x->in_at < x->in_size)) {
 		const uint8_t *p = x->in_buf.data + at;
 		size_t n = x->in_buf.len - at;
-		uint32_t klen = n >= 8 ? get_u32(p) : 1,
-			 vlen = n >= 8 ? get_u32(p + 4) : 8;
+		uint32_t klen = n >= 8 ? get_u32(p) : 1, vlen = n >= 8 ? get_u32(p + 4) : 8;
 
-		if (klen < 1 || klen > 1 + ROW_KEY_MAX || vlen < 8 ||
-		    vlen > (64u << 10))
+		if (klen < 1 || klen > 1 + ROW_KEY_MAX || vlen < 8 || vlen > (64u << 10))
 			return err_set(e, ERR_DAMAGED, "a row's lengths are damaged");
 		if (n < 8 || n < 8 + (size_t)klen + vlen) {
 			buf_consume(&x->in_buf, at);
@@ -208,8 +200,7 @@ int snap_edit_rows(struct disk *disk, struct snap_manifest *m, uint32_t incarnat
 	if (!rv && x.in_size != m->rows_bytes)
 		rv = err_set(e, ERR_DAMAGED, "%s: not as long as the manifest says", in);
 	if (!rv)
-		rv = disk->ops->open(disk, out, DISK_WRITE | DISK_CREATE,
-				     &x.out_file, e);
+		rv = disk->ops->open(disk, out, DISK_WRITE | DISK_CREATE, &x.out_file, e);
 	if (!rv)
 		rv = disk->ops->truncate(x.out_file, 0, e);
 	if (!rv)

@@ -19,10 +19,9 @@
 void meta_encode(const struct store *s, struct buf *b)
 {
 	const struct store_meta *m = &s->meta;
-	const struct segment *g =
-		s->n_segs && !s->segs[s->n_segs - 1].sealed
-			? &s->segs[s->n_segs - 1]
-			: NULL;
+	const struct segment *g = s->n_segs && !s->segs[s->n_segs - 1].sealed ?
+					  &s->segs[s->n_segs - 1] :
+					  NULL;
 	uint8_t root[32];
 	unsigned i;
 
@@ -47,8 +46,7 @@ void meta_encode(const struct store *s, struct buf *b)
 	buf_put(b, m->conf, m->conf_len);
 }
 
-int meta_decode(struct store *s, const void *p, size_t n,
-		struct open_segment *open, struct err *e)
+int meta_decode(struct store *s, const void *p, size_t n, struct open_segment *open, struct err *e)
 {
 	struct store_meta *m = &s->meta;
 	struct cursor c = cursor_of(p, n);
@@ -58,8 +56,8 @@ int meta_decode(struct store *s, const void *p, size_t n,
 
 	if (version != STATE_VERSION)
 		return err_set(e, ERR_VERSION,
-			       "shard %u: state format %u is not this program's (%d)",
-			       s->cfg.shard, version, STATE_VERSION);
+			       "shard %u: state format %u is not this program's (%d)", s->cfg.shard,
+			       version, STATE_VERSION);
 	m->conf_len = cursor_u32(&c);
 	m->applied_index = cursor_u64(&c);
 	m->applied_term = cursor_u64(&c);
@@ -91,13 +89,11 @@ int meta_decode(struct store *s, const void *p, size_t n,
 		goto damaged;
 	memcpy(m->conf, q, m->conf_len);
 	frontier_root(&s->tree, root);
-	if (peaks != (unsigned)__builtin_popcountll(m->next_offset) ||
-	    memcmp(root, m->root, 32))
+	if (peaks != (unsigned)__builtin_popcountll(m->next_offset) || memcmp(root, m->root, 32))
 		goto damaged;
 	return 0;
 damaged:
-	return err_set(e, ERR_DAMAGED, "shard %u: the meta row is damaged",
-		       s->cfg.shard);
+	return err_set(e, ERR_DAMAGED, "shard %u: the meta row is damaged", s->cfg.shard);
 }
 
 /* ---- open ------------------------------------------------------------------------- */
@@ -136,8 +132,8 @@ static int make_folders(struct store *s, struct err *e)
 	return rv;
 }
 
-int store_open(struct store **out, struct disk *disk, const struct kv_ops *kv,
-	       void *kv_arg, const struct store_config *cfg, struct err *e)
+int store_open(struct store **out, struct disk *disk, const struct kv_ops *kv, void *kv_arg,
+	       const struct store_config *cfg, struct err *e)
 {
 	struct store *s = xcalloc(1, sizeof *s);
 	struct open_segment open = { UINT64_MAX, 0, 0 };
@@ -162,8 +158,8 @@ int store_open(struct store **out, struct disk *disk, const struct kv_ops *kv,
 	}
 	buf_release(&meta);
 	if (!rv)
-		rv = unreadable_is_damage(segments_open(s, open.base, open.bytes,
-							open.logical, e), e);
+		rv = unreadable_is_damage(segments_open(s, open.base, open.bytes, open.logical, e),
+					  e);
 	if (rv) {
 		store_close(s);
 		return rv;
@@ -211,8 +207,7 @@ void store_raise_clock(struct store *s, uint64_t lamport)
 		s->meta.clock = lamport;
 }
 
-void store_set_conf(struct store *s, uint64_t index, const void *conf,
-		    uint32_t len)
+void store_set_conf(struct store *s, uint64_t index, const void *conf, uint32_t len)
 {
 	AN(len <= sizeof s->meta.conf);
 	s->meta.conf_index = index;
@@ -222,12 +217,11 @@ void store_set_conf(struct store *s, uint64_t index, const void *conf,
 
 /* ---- append ------------------------------------------------------------------------- */
 
-int store_append(struct store *s, uint64_t term, uint64_t index,
-		 struct record *recs, unsigned n, struct err *e)
+int store_append(struct store *s, uint64_t term, uint64_t index, struct record *recs, unsigned n,
+		 struct err *e)
 {
 	struct store_meta *m = &s->meta;
-	struct frame f = { .term = term, .index = index,
-			   .base = m->next_offset };
+	struct frame f = { .term = term, .index = index, .base = m->next_offset };
 	struct segment *g = s->n_segs ? &s->segs[s->n_segs - 1] : NULL;
 	struct iovec iov;
 	uint32_t off;

@@ -27,33 +27,33 @@ struct store;
 struct store_config {
 	uint8_t cluster_id[16];
 	uint32_t shard;
-	uint32_t incarnation;     /* of the folder; 0 is 1 */
-	uint64_t segment_bytes;   /* logical; default 64 MiB */
-	uint64_t dirty_max_bytes; /* default 8 MiB: then store_full() */
+	uint32_t incarnation;	   /* of the folder; 0 is 1 */
+	uint64_t segment_bytes;	   /* logical; default 64 MiB */
+	uint64_t dirty_max_bytes;  /* default 8 MiB: then store_full() */
 	uint64_t tail_cache_bytes; /* recent frames kept decoded; default 4 MiB */
-	uint32_t row_cache_max;   /* clean rows kept; default 65,536 */
+	uint32_t row_cache_max;	   /* clean rows kept; default 65,536 */
 };
 
 /* Durable facts, as of the last append in memory (store_meta) or as of the last
  * checkpoint (after open). */
 struct store_meta {
 	uint64_t applied_index, applied_term;
-	uint64_t clock;       /* highest Lamport given */
+	uint64_t clock;	      /* highest Lamport given */
 	uint64_t next_offset; /* records so far = tree size */
 	uint64_t last_time_ms;
 	uint8_t chain[32];
-	uint8_t root[32];     /* RFC 6962 root, as of the last open: store_root() */
-	uint64_t digest;      /* sum of row checksums, as of the last checkpoint */
-	uint64_t conf_index;  /* last applied configuration change */
-	uint8_t conf[4096];   /* opaque bytes of it */
+	uint8_t root[32];    /* RFC 6962 root, as of the last open: store_root() */
+	uint64_t digest;     /* sum of row checksums, as of the last checkpoint */
+	uint64_t conf_index; /* last applied configuration change */
+	uint8_t conf[4096];  /* opaque bytes of it */
 	uint32_t conf_len;
 };
 
 /* `kv_open` makes the row store of the folder: kv_lmdb_open or the simulator's
  * twin.  Errors: ERR_VERSION, ERR_DAMAGED (named: row, segment frame, digest, or
  * what the medium cannot read any more), ERR_IO (a write failed, or too few descriptors). */
-int store_open(struct store **out, struct disk *disk, const struct kv_ops *kv,
-	       void *kv_arg, const struct store_config *cfg, struct err *e);
+int store_open(struct store **out, struct disk *disk, const struct kv_ops *kv, void *kv_arg,
+	       const struct store_config *cfg, struct err *e);
 /* No checkpoint may be running, unless its disk never will (a simulated crash).
  * Nothing is written. */
 void store_close(struct store *s);
@@ -68,12 +68,11 @@ void store_root(const struct store *s, uint8_t out[32]);
  * for all).  n == 0 only moves the applied index.  A frame's raw body must stay
  * within FRAME_RAW_MAX.  A write error is fatal: ERR_ is returned and the caller
  * ends the process. */
-int store_append(struct store *s, uint64_t term, uint64_t index,
-		 struct record *recs, unsigned n, struct err *e);
+int store_append(struct store *s, uint64_t term, uint64_t index, struct record *recs, unsigned n,
+		 struct err *e);
 /* Raise the shard clock without a record. */
 void store_raise_clock(struct store *s, uint64_t lamport);
-void store_set_conf(struct store *s, uint64_t index, const void *conf,
-		    uint32_t len);
+void store_set_conf(struct store *s, uint64_t index, const void *conf, uint32_t len);
 
 /* ERR_DAMAGED once a damaged row was met: what row_get() said since then may be
  * wrong, and nothing is appended or made durable any more. */
@@ -97,8 +96,8 @@ int store_roll(struct store *s, struct err *e);
 /* What may go of segment [base, end) in its generation `gen`: bits of one block, and
  * when all are there the wish.  Generations follow each other: the next one is
  * store_wanted() + 1.  A replica writes it when it gets to it. */
-void store_dead(struct store *s, uint64_t base, uint32_t gen, uint32_t block,
-		const uint8_t *bits, uint32_t len);
+void store_dead(struct store *s, uint64_t base, uint32_t gen, uint32_t block, const uint8_t *bits,
+		uint32_t len);
 void store_want(struct store *s, uint64_t base, uint64_t end, uint32_t gen);
 uint32_t store_wanted(struct store *s, uint64_t base); /* 0: never rewritten */
 
@@ -125,10 +124,8 @@ struct store_segment {
 	bool sealed, durable;
 };
 uint32_t store_segments(const struct store *s);
-void store_segment_info(const struct store *s, uint32_t i,
-			struct store_segment *out);
-void store_segment_path(const struct store *s, uint32_t i, char *path,
-			size_t size);
+void store_segment_info(const struct store *s, uint32_t i, struct store_segment *out);
+void store_segment_path(const struct store *s, uint32_t i, char *path, size_t size);
 
 /* Rows.  `table` < ROW_TABLES.  The value is a flat byte string, mutable in place: the
  * pointer stays valid until the next store_* call that may evict (any row_get or
@@ -142,8 +139,7 @@ void row_del(struct store *s, unsigned table, const void *key, unsigned klen);
 /* All rows of a table, memory and kv merged, in key order; cb returns false to
  * stop.  For admin verbs and tests, not for apply. */
 int row_walk(struct store *s, unsigned table,
-	     bool (*cb)(void *arg, const void *key, unsigned klen,
-			const void *val, uint32_t len),
+	     bool (*cb)(void *arg, const void *key, unsigned klen, const void *val, uint32_t len),
 	     void *arg, struct err *e);
 /* The same from the first key that is not before `from`; for queries, not for apply. */
 int row_walk_from(struct store *s, unsigned table, const void *from, unsigned flen,
@@ -161,8 +157,8 @@ uint64_t store_dirty_bytes(const struct store *s);
  * and index are durable (status 0), or ERR_NOSPACE: kept in memory, try again.
  * Any other failure is fatal for the caller. ERR_BUSY if one runs. */
 int store_checkpoint(struct store *s,
-		     void (*done)(void *arg, int status, uint64_t index,
-				  uint64_t term, const struct err *e),
+		     void (*done)(void *arg, int status, uint64_t index, uint64_t term,
+				  const struct err *e),
 		     void *arg);
 
 /* ---- reading ----------------------------------------------------------- */
@@ -179,29 +175,25 @@ uint64_t store_read_cost(const struct store *s);
  * cb gets borrowed bytes, valid only inside it, and returns false to
  * stop.  Returns 0, ERR_TRUNCATED (nothing given: *oldest is the first number that is
  * kept, the one after the last when none is) or ERR_DAMAGED. */
-int store_read_key(struct store *s, uint64_t key, uint64_t from,
-		   unsigned limit, size_t max_bytes,
-		   bool (*cb)(void *arg, const struct record *r), void *arg,
-		   uint64_t *oldest, struct err *e);
+int store_read_key(struct store *s, uint64_t key, uint64_t from, unsigned limit, size_t max_bytes,
+		   bool (*cb)(void *arg, const struct record *r), void *arg, uint64_t *oldest,
+		   struct err *e);
 /* The same newest first, from `before` - 1 down (0: from the end).  ERR_TRUNCATED also
  * after records were given: *oldest was the last that is kept. */
-int store_read_key_back(struct store *s, uint64_t key, uint64_t before,
-			unsigned limit, size_t max_bytes,
-			bool (*cb)(void *arg, const struct record *r),
-			void *arg, uint64_t *oldest, struct err *e);
+int store_read_key_back(struct store *s, uint64_t key, uint64_t before, unsigned limit,
+			size_t max_bytes, bool (*cb)(void *arg, const struct record *r), void *arg,
+			uint64_t *oldest, struct err *e);
 /* Records by offset: what auditors, consumers and tests use. Follows: returns at
  * the applied end. */
 int store_read(struct store *s, uint64_t from_offset, unsigned limit,
-	       bool (*cb)(void *arg, const struct record *r), void *arg,
-	       struct err *e);
+	       bool (*cb)(void *arg, const struct record *r), void *arg, struct err *e);
 /* Last inbox number of a key, 0 if none.  From memory or one row; no I/O on
  * segments. */
 uint64_t store_key_last(struct store *s, uint64_t key);
 /* The first number of a key that is kept, as far as somebody who wants `from` cares:
  * when it is not above `from`, any number not above `from` may be said.  1 when
  * nothing was ever trimmed. */
-int store_key_oldest(struct store *s, uint64_t key, uint64_t from,
-		     uint64_t *oldest, struct err *e);
+int store_key_oldest(struct store *s, uint64_t key, uint64_t from, uint64_t *oldest, struct err *e);
 
 struct store_stats {
 	uint64_t segments, frames, records, raw_bytes, stored_bytes;
@@ -218,8 +210,8 @@ void store_stats(const struct store *s, struct store_stats *out);
 struct store_roots {
 	uint64_t index, leaves;
 	uint8_t root[32], chain[32];
-	uint64_t digest;       /* sum of row checksums */
-	uint64_t layout;       /* where segments begin */
+	uint64_t digest; /* sum of row checksums */
+	uint64_t layout; /* where segments begin */
 };
 void store_roots(const struct store *s, struct store_roots *out);
 

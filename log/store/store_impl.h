@@ -26,10 +26,10 @@ enum {
 };
 
 struct row {
-	struct row *next;      /* same hash */
+	struct row *next; /* same hash */
 	struct list all, dirty;
-	uint64_t hash, sum;    /* sum: as counted in the digest, 0: not */
-	uint64_t pinned;       /* checkpoint that carries it */
+	uint64_t hash, sum; /* sum: as counted in the digest, 0: not */
+	uint64_t pinned;    /* checkpoint that carries it */
 	uint32_t len, cap;
 	uint8_t table, klen, key[ROW_KEY_MAX];
 	bool is_dirty, absent, referenced;
@@ -40,24 +40,24 @@ struct row {
 struct sindex {
 	struct place *places;
 	uint32_t n_places, cap_places;
-	struct map keys;       /* key -> struct kidx */
+	struct map keys; /* key -> struct kidx */
 };
 
 struct segment {
-	uint64_t number;       /* ordinal in the shard */
-	uint64_t base, end;    /* records [base, end) */
-	uint64_t bytes;        /* of frames, header included, footer not */
+	uint64_t number;    /* ordinal in the shard */
+	uint64_t base, end; /* records [base, end) */
+	uint64_t bytes;	    /* of frames, header included, footer not */
 	uint64_t logical;
 	uint32_t generation;
-	uint32_t wanted;       /* generation; not above: nothing is to be done */
+	uint32_t wanted; /* generation; not above: nothing is to be done */
 	bool sealed, synced;
-	bool refused;          /* to be rewritten: it cannot */
+	bool refused; /* to be rewritten: it cannot */
 	struct disk_file *file;
-	struct sindex *index;  /* open segment: always; sealed: when loaded */
-	uint64_t used;         /* for dropping loaded indexes */
+	struct sindex *index; /* open segment: always; sealed: when loaded */
+	uint64_t used;	      /* for dropping loaded indexes */
 };
 #define SEALED_INDEXES_MAX 8
-#define SEALED_FILES_MAX 16    /* open descriptors of sealed segments */
+#define SEALED_FILES_MAX 16 /* open descriptors of sealed segments */
 
 /* A record of a decoded frame: found by key without decoding its neighbours. */
 struct rec_slot {
@@ -66,7 +66,7 @@ struct rec_slot {
 };
 
 struct cached_frame {
-	uint64_t seg;          /* base + 1; 0: empty */
+	uint64_t seg; /* base + 1; 0: empty */
 	uint32_t off, cap_slots;
 	struct frame f;
 	struct buf raw;
@@ -74,7 +74,7 @@ struct cached_frame {
 };
 
 struct doomed {
-	uint64_t base, bytes;  /* of the file */
+	uint64_t base, bytes; /* of the file */
 	uint32_t gen;
 };
 
@@ -84,13 +84,12 @@ struct checkpoint {
 	struct disk_file **sync;
 	unsigned n_sync;
 	bool new_files;
-	struct doomed *gone;   /* to be removed after the commit, then removed */
+	struct doomed *gone; /* to be removed after the commit, then removed */
 	uint32_t n_gone, n_stuck;
 	uint64_t gen, index, term;
 	int status;
 	struct err err;
-	void (*done)(void *arg, int status, uint64_t index, uint64_t term,
-		     const struct err *e);
+	void (*done)(void *arg, int status, uint64_t index, uint64_t term, const struct err *e);
 	void *arg;
 };
 
@@ -103,23 +102,23 @@ struct store {
 	struct store_meta meta;
 	struct frontier tree;
 
-	struct segment *segs;  /* ascending; the last one may be open */
+	struct segment *segs; /* ascending; the last one may be open */
 	uint32_t n_segs, cap_segs;
 	bool new_files;
 
-	struct map rows;       /* hash -> struct row chain */
+	struct map rows; /* hash -> struct row chain */
 	struct list all, dirty;
 	uint64_t n_rows, dirty_bytes, pinned_bytes, gen;
-	struct row *keep;      /* handed out last: not evicted */
+	struct row *keep; /* handed out last: not evicted */
 	struct checkpoint *ckpt;
-	struct err bad;        /* a damaged row was met */
+	struct err bad; /* a damaged row was met */
 
-	uint64_t trim;         /* first record that is kept */
-	uint64_t next_number;  /* of the next segment, when there is none */
+	uint64_t trim;	      /* first record that is kept */
+	uint64_t next_number; /* of the next segment, when there is none */
 	struct doomed *doomed;
 	uint32_t n_doomed, cap_doomed;
-	uint32_t n_stuck;      /* of the last checkpoint */
-	unsigned hold;         /* who ships files */
+	uint32_t n_stuck;	    /* of the last checkpoint */
+	unsigned hold;		    /* who ships files */
 	struct disk_file **closing; /* when the checkpoint is through */
 	unsigned n_closing;
 
@@ -139,8 +138,7 @@ struct open_segment {
 	uint64_t base, bytes, logical; /* base UINT64_MAX: none is open */
 };
 /* The meta row into s->meta and s->tree. */
-int meta_decode(struct store *s, const void *p, size_t n,
-		struct open_segment *open, struct err *e);
+int meta_decode(struct store *s, const void *p, size_t n, struct open_segment *open, struct err *e);
 
 /* rows.c */
 void rows_init(struct store *s);
@@ -155,8 +153,7 @@ static inline int unreadable_is_damage(int rv, struct err *e)
 }
 /* A simulated crash: the disk has forgotten the work, so nobody will run it. */
 void ckpt_abandon(struct store *s);
-uint64_t row_sum(uint8_t table, const void *key, unsigned klen,
-		 const void *val, uint32_t len);
+uint64_t row_sum(uint8_t table, const void *key, unsigned klen, const void *val, uint32_t len);
 void meta_encode(const struct store *s, struct buf *b);
 /* Of this node alone: not in the digest. */
 static inline bool row_is_local(uint8_t table)
@@ -165,7 +162,7 @@ static inline bool row_is_local(uint8_t table)
 }
 
 /* retention.c */
-int trim_load(struct store *s);  /* before the segments */
+int trim_load(struct store *s);			 /* before the segments */
 int retain_load(struct store *s, struct err *e); /* after them */
 /* A doomed file was removed. */
 void doomed_gone(struct store *s, uint64_t base, uint32_t gen);
@@ -175,15 +172,12 @@ void closing_close(struct store *s);
 struct sindex *sindex_new(void);
 void sindex_free(struct sindex *x);
 /* Note a frame and its records.  `rebuild`: the rows of the keys have it already. */
-void sindex_add(struct store *s, struct sindex *x, uint64_t seg,
-		const struct frame *f, uint32_t off, const struct record *recs,
-		unsigned n, bool rebuild);
+void sindex_add(struct store *s, struct sindex *x, uint64_t seg, const struct frame *f,
+		uint32_t off, const struct record *recs, unsigned n, bool rebuild);
 /* The .idx file of a segment that is being sealed. */
-int sindex_write(struct store *s, struct segment *g, uint64_t *sum,
-		 struct err *e);
+int sindex_write(struct store *s, struct segment *g, uint64_t *sum, struct err *e);
 /* The index of a segment, from memory, its file, or by a scan. */
-int segment_index(struct store *s, struct segment *g, struct sindex **out,
-		  struct err *e);
+int segment_index(struct store *s, struct segment *g, struct sindex **out, struct err *e);
 /* Rebuild the open segment's index up to its durable end; checks its frames and
  * the chain. */
 int sindex_recover(struct store *s, struct segment *g, struct err *e);
@@ -192,32 +186,30 @@ int sindex_recover(struct store *s, struct segment *g, struct err *e);
 /* NULL: no such record, no such segment */
 struct segment *segment_of(struct store *s, uint64_t offset);
 struct segment *segment_by_base(struct store *s, uint64_t base);
-void segment_path(const struct store *s, const struct segment *g,
-		  const char *ext, char *path, size_t size);
+void segment_path(const struct store *s, const struct segment *g, const char *ext, char *path,
+		  size_t size);
 int segment_file(struct store *s, struct segment *g, struct err *e);
-struct segment *segment_new(struct store *s, uint64_t term, uint64_t index,
-			    uint64_t time_ms, struct err *e);
+struct segment *segment_new(struct store *s, uint64_t term, uint64_t index, uint64_t time_ms,
+			    struct err *e);
 int segment_seal(struct store *s, struct segment *g, struct err *e);
 /* The segment list's row. */
 void segment_row(struct store *s, const struct segment *g);
-int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes,
-		  uint64_t open_logical, struct err *e);
+int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint64_t open_logical,
+		  struct err *e);
 void segments_close(struct store *s);
 /* A frame of a segment, decoded; borrowed until the next call. `next`: where the
  * following frame starts, or the end. */
-int segment_frame(struct store *s, struct segment *g, const struct place *pl,
-		  uint64_t next, const struct cached_frame **out,
-		  struct err *e);
+int segment_frame(struct store *s, struct segment *g, const struct place *pl, uint64_t next,
+		  const struct cached_frame **out, struct err *e);
 void frame_cache_forget(struct store *s, uint64_t seg);
 /* Takes raw's memory; gives back some other. */
-void frame_cache_put(struct store *s, uint64_t seg, uint32_t off,
-		     const struct frame *f, struct buf *raw);
+void frame_cache_put(struct store *s, uint64_t seg, uint32_t off, const struct frame *f,
+		     struct buf *raw);
 /* Every frame up to `end` bytes into the file: cb(frame, off, raw).  `chain`: the one
  * before the first frame, checked and moved on; NULL: not checked. */
-int segment_scan(struct store *s, struct segment *g, uint64_t end,
-		 uint8_t *chain,
-		 int (*cb)(void *arg, const struct frame *f, uint32_t off,
-			   const struct buf *raw, struct err *e),
+int segment_scan(struct store *s, struct segment *g, uint64_t end, uint8_t *chain,
+		 int (*cb)(void *arg, const struct frame *f, uint32_t off, const struct buf *raw,
+			   struct err *e),
 		 void *arg, struct err *e);
 
 #endif

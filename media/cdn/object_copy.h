@@ -23,8 +23,8 @@ struct carry {
 	struct media_store *asked; /* NULL: nobody */
 	int fd;
 	struct upload *down;
-	struct buf rest;         /* of a part */
-	bool read;               /* all has come */
+	struct buf rest; /* of a part */
+	bool read;	 /* all has come */
 };
 
 /* Its bytes are compared with the digest on their way, by the store that takes them. */

@@ -21,22 +21,22 @@
 #include <string.h>
 
 #define LOOK_MS 1000
-#define REST_AFTER 5     /* failures in a row, of the origin */
-#define REST_MS 1000     /* the first rest; then twice as long each time */
+#define REST_AFTER 5 /* failures in a row, of the origin */
+#define REST_MS 1000 /* the first rest; then twice as long each time */
 
 struct flight;
 
 struct errand {
-	struct list link;      /* ready, late, told or asked; of none while it flies */
+	struct list link; /* ready, late, told or asked; of none while it flies */
 	struct lane *of;
 	enum media_todo what;
-	bool back;             /* it came too late: the log knows nothing of it any more */
+	bool back; /* it came too late: the log knows nothing of it any more */
 	uint64_t n, size;
-	uint64_t since_ms;     /* wall */
+	uint64_t since_ms;	    /* wall */
 	uint64_t due_ms, failed_ms; /* the next try; the first failure */
 	uint32_t tries;
 	uint8_t id[MEDIA_ID], digest[32];
-	enum media_op told;    /* what became of it */
+	enum media_op told; /* what became of it */
 	char *why;
 	struct flight *flight;
 };
@@ -50,7 +50,7 @@ struct lane {
 	struct list told, asked;
 	struct node_call call;
 	bool calling;
-	uint64_t call_ms;      /* not before */
+	uint64_t call_ms; /* not before */
 };
 
 struct flight {
@@ -68,7 +68,7 @@ struct origin {
 	enum media_todo what;
 	uint64_t look_ms, late_ms; /* the first of `late` */
 	unsigned kept, n_late, n_flying;
-	unsigned fails;        /* in a row */
+	unsigned fails;		   /* in a row */
 	uint64_t rest_ms, good_ms; /* no flight before; the last success */
 	struct origin_info info;
 };
@@ -132,8 +132,7 @@ static void late_turn(struct origin *o, uint64_t now_ms)
 	if (now_ms < o->late_ms)
 		return;
 	o->late_ms = UINT64_MAX;
-	LIST_FOREACH_SAFE(l, &o->late)
-	{
+	LIST_FOREACH_SAFE(l, &o->late) {
 		struct errand *x = container_of(l, struct errand, link);
 
 		if (x->due_ms <= now_ms) {
@@ -149,8 +148,7 @@ static void late_turn(struct origin *o, uint64_t now_ms)
 
 static void lane_free_all(struct list *all, const struct lane *k)
 {
-	LIST_FOREACH_SAFE(l, all)
-	{
+	LIST_FOREACH_SAFE(l, all) {
 		struct errand *x = container_of(l, struct errand, link);
 
 		if (x->of == k)
@@ -183,8 +181,7 @@ static void lane_free(struct lane *k, bool gone)
 
 static struct lane *lane_of(struct origin *o, uint32_t shard)
 {
-	LIST_FOREACH(l, &o->lanes)
-	{
+	LIST_FOREACH(l, &o->lanes) {
 		struct lane *k = container_of(l, struct lane, link);
 
 		if (k->shard == shard)
@@ -261,10 +258,9 @@ static void on_read(struct node_call *call, int status, const struct result *r)
 		n = (r->records_len - 8) / MEDIA_TODO;
 		for (i = 0; i < n; i++)
 			errand_add(k, o->what, r->records + 8 + i * MEDIA_TODO);
-		k->read[o->what] =
-			n == MEDIA_IDS_MAX
-				? get_u64(r->records + 8 + (n - 1) * MEDIA_TODO + TODO_N)
-				: get_u64(r->records);
+		k->read[o->what] = n == MEDIA_IDS_MAX ?
+					   get_u64(r->records + 8 + (n - 1) * MEDIA_TODO + TODO_N) :
+					   get_u64(r->records);
 	}
 	turn(o);
 }
@@ -294,8 +290,7 @@ static void read_next(struct origin *o)
 
 	if (o->reading || o->kept + MEDIA_IDS_MAX > ORIGIN_KEPT_MAX)
 		return;
-	LIST_FOREACH(l, &o->lanes)
-	{
+	LIST_FOREACH(l, &o->lanes) {
 		struct lane *k = container_of(l, struct lane, link);
 
 		if (!node_media_todo(o->cfg.node, k->shard, &all) ||
@@ -430,8 +425,7 @@ static void go(struct origin *o, uint64_t now_ms)
 			continue;
 		}
 		/* It is over, or another leader has done it. */
-		if (!x->back &&
-		    !node_media_waits(o->cfg.node, x->of->shard, x->what, x->n)) {
+		if (!x->back && !node_media_waits(o->cfg.node, x->of->shard, x->what, x->n)) {
 			errand_free(x);
 		} else if (collides(o, x)) {
 			later(x, now_ms + LOOK_MS);
@@ -454,9 +448,9 @@ static void take_back(struct errand *x)
 
 static void on_told(struct node_call *call, int status, const struct result *r)
 {
-	static const char *const names[MEDIA_OPS] = { [MEDIA_PLACED] = "placed",
-						      [MEDIA_GONE] = "removed",
-						      [MEDIA_STUCK] = "stuck" };
+	static const char *const names[MEDIA_OPS] = {
+		[MEDIA_PLACED] = "placed", [MEDIA_GONE] = "removed", [MEDIA_STUCK] = "stuck"
+	};
 	struct lane *k = call->arg;
 	struct origin *o = k->o;
 	struct list *l;
@@ -509,8 +503,8 @@ static void tell_lane(struct lane *k, uint64_t now_ms)
 		list_append(&k->asked, &e->link);
 	}
 	if (x.op == MEDIA_STUCK)
-		log_event(LOG_WARN, "origin_stuck", "shard=%u tries=%u why=%s", k->shard,
-			  x.objects, log_quote(x.why));
+		log_event(LOG_WARN, "origin_stuck", "shard=%u tries=%u why=%s", k->shard, x.objects,
+			  log_quote(x.why));
 	media_encode(&b, &x);
 	cmd.account = media_home(ids);
 	cmd.bytes = b.data;
@@ -573,9 +567,9 @@ uint64_t origin_deadline_ms(const struct origin *o)
 {
 	uint64_t ms = o->look_ms < o->late_ms ? o->look_ms : o->late_ms;
 
-	return o->rest_ms && o->rest_ms < ms && !list_empty(&o->ready) && !o->n_flying
-		       ? o->rest_ms
-		       : ms;
+	return o->rest_ms && o->rest_ms < ms && !list_empty(&o->ready) && !o->n_flying ?
+		       o->rest_ms :
+		       ms;
 }
 
 void origin_ask(struct origin *o)
@@ -585,8 +579,7 @@ void origin_ask(struct origin *o)
 
 static void oldest(const struct list *all, uint64_t *since_ms)
 {
-	LIST_FOREACH(l, all)
-	{
+	LIST_FOREACH(l, all) {
 		const struct errand *x = container_of(l, struct errand, link);
 
 		if (x->what == TODO_COMES && x->since_ms < *since_ms)

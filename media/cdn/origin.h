@@ -23,9 +23,9 @@
 #include "base/rand.h"
 #include "media/store/store.h"
 
-#define ORIGIN_KEPT_MAX 4096  /* objects that a node has in mind; the rest waits in the log */
-#define ORIGIN_FLYING_MAX 8   /* on their way at one time */
-#define ORIGIN_RETRY_MS 5000  /* the first; then twice as long each time */
+#define ORIGIN_KEPT_MAX 4096 /* objects that a node has in mind; the rest waits in the log */
+#define ORIGIN_FLYING_MAX 8  /* on their way at one time */
+#define ORIGIN_RETRY_MS 5000 /* the first; then twice as long each time */
 #define ORIGIN_RETRY_MAX_MS 300000
 
 struct lanes;
@@ -37,7 +37,7 @@ struct origin_config {
 	struct clock *clock;
 	struct rand *rand;
 	struct media_store *from;
-	struct lanes *lanes;     /* object_copy.h */
+	struct lanes *lanes; /* object_copy.h */
 	/* NULL: there is no origin any more, and what had to leave it is forgotten. */
 	struct media_store *to;
 	unsigned tries;
@@ -46,11 +46,11 @@ struct origin_config {
 
 struct origin_info {
 	uint64_t comes, leaves, stuck; /* in the shards that this node leads */
-	uint64_t lag_ms;         /* since the first that has to come is final */
-	unsigned kept, late, flying; /* in memory; of them: to be tried again */
-	bool rests;              /* nothing gets through */
-	uint64_t placed, removed; /* since the start */
-	char why[160];           /* the last failure; empty: none since all went well */
+	uint64_t lag_ms;	       /* since the first that has to come is final */
+	unsigned kept, late, flying;   /* in memory; of them: to be tried again */
+	bool rests;		       /* nothing gets through */
+	uint64_t placed, removed;      /* since the start */
+	char why[160];		       /* the last failure; empty: none since all went well */
 };
 
 struct origin *origin_new(const struct origin_config *cfg);

@@ -7,11 +7,11 @@
 #include "media/command.h"
 
 enum order_row { O_ID = 0, O_SINCE = 16, ORDER_ROW = 24 };
-enum todos_row { /* under a zero; u64 each */
-	TS_LAST = 0,    /* place that was given */
-	TS_COUNT = 0,   /* + 8 * enum media_todo */
-	TS_STUCK = 24,
-	TODOS_ROW = 32,
+enum todos_row {	       /* under a zero; u64 each */
+		 TS_LAST = 0,  /* place that was given */
+		 TS_COUNT = 0, /* + 8 * enum media_todo */
+		 TS_STUCK = 24,
+		 TODOS_ROW = 32,
 };
 enum stuck_row { MS_AT = 0 /* u64 */, MS_TRIES = 8 /* u32 */, MS_WHY = 12 };
 
@@ -164,12 +164,11 @@ void machine_origin_apply(struct machine *m, const struct media_cmd *x, struct r
 
 struct listing {
 	struct buf *out;
-	const uint8_t *key;    /* of the query */
+	const uint8_t *key; /* of the query */
 	unsigned n;
 };
 
-static bool on_todo(void *arg, const void *key, unsigned klen, const void *val,
-		    uint32_t len)
+static bool on_todo(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct listing *l = arg;
 	uint64_t n;
@@ -184,8 +183,7 @@ static bool on_todo(void *arg, const void *key, unsigned klen, const void *val,
 	return ++l->n < MEDIA_IDS_MAX;
 }
 
-static int ask_todo(struct machine *m, const struct query *q, struct buf *out,
-		    struct err *e)
+static int ask_todo(struct machine *m, const struct query *q, struct buf *out, struct err *e)
 {
 	struct listing l = { .out = out, .key = q->key };
 	struct media_todos all;
@@ -208,8 +206,7 @@ static int ask_todo(struct machine *m, const struct query *q, struct buf *out,
 	return rv;
 }
 
-static bool on_first(void *arg, const void *key, unsigned klen, const void *val,
-		     uint32_t len)
+static bool on_first(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	if (klen == 9 && len == ORDER_ROW && *(const uint8_t *)key == TODO_COMES)
 		*(uint64_t *)arg = get_u64((const uint8_t *)val + O_SINCE);
@@ -233,8 +230,7 @@ static int ask_origin(struct machine *m, struct buf *out, struct err *e)
 	return rv;
 }
 
-static bool on_stuck(void *arg, const void *key, unsigned klen, const void *val,
-		     uint32_t len)
+static bool on_stuck(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct listing *l = arg;
 
@@ -257,8 +253,8 @@ int machine_origin_query(struct machine *m, const struct query *q, struct result
 	if (q->key[0] == MEDIA_ASK_TODO && q->key_len == 10)
 		return ask_todo(m, q, out, e);
 	if (q->key[0] == MEDIA_ASK_STUCK && q->key_len == 1 + MEDIA_ID)
-		return row_walk_from(m->store, T_MEDIA_STUCK, q->key + 1, MEDIA_ID, on_stuck,
-				     &l, e);
+		return row_walk_from(m->store, T_MEDIA_STUCK, q->key + 1, MEDIA_ID, on_stuck, &l,
+				     e);
 	r->status = ST_BAD_REQUEST;
 	return 0;
 }

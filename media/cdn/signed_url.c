@@ -15,11 +15,11 @@
 
 struct site {
 	char *url;
-	const char *path;      /* of it; may be empty */
-	char *key;             /* file */
-	char *key_id;          /* CloudFront's; may be empty */
+	const char *path; /* of it; may be empty */
+	char *key;	  /* file */
+	char *key_id;	  /* CloudFront's; may be empty */
 	struct buf secret;
-	struct jws_key *rsa;   /* CloudFront's */
+	struct jws_key *rsa; /* CloudFront's */
 	bool flat;
 };
 
@@ -41,8 +41,10 @@ static int line_of(struct site *s, struct buf *b, struct err *e)
 	buf_u8(b, 0);
 	if (b->len <= SECRET_MIN || b->len > SECRET_MAX + 1 ||
 	    strlen((char *)b->data) != b->len - 1 || !is_plain((char *)b->data, ""))
-		return err_set(e, ERR_CONFIG, "%s: a line of %u to %u letters, digits, - and _ "
-			       "is wanted", s->key, SECRET_MIN, SECRET_MAX);
+		return err_set(e, ERR_CONFIG,
+			       "%s: a line of %u to %u letters, digits, - and _ "
+			       "is wanted",
+			       s->key, SECRET_MIN, SECRET_MAX);
 	return 0;
 }
 
@@ -72,12 +74,12 @@ int site_reload(struct site *s, struct err *e)
 	return rv ? err_wrap(e, "media.origin_key") : 0;
 }
 
-int site_open(struct site **out, const char *url, const char *key, const char *key_id,
-	      bool flat, struct err *e)
+int site_open(struct site **out, const char *url, const char *key, const char *key_id, bool flat,
+	      struct err *e)
 {
-	const char *host = !strncmp(url, "https://", 8)	 ? url + 8
-			   : !strncmp(url, "http://", 7) ? url + 7
-							 : "";
+	const char *host = !strncmp(url, "https://", 8) ? url + 8 :
+			   !strncmp(url, "http://", 7)	? url + 7 :
+							  "";
 	struct site *s;
 	size_t n;
 	int rv;
@@ -87,7 +89,8 @@ int site_open(struct site **out, const char *url, const char *key, const char *k
 			       "media.origin_url: http://HOST/PATH or https://HOST/PATH is "
 			       "wanted, without anything that needs quotes");
 	if (!is_plain(key_id, "") || (*key_id && !*key))
-		return err_set(e, ERR_CONFIG, "media.origin_key_id: letters and digits are "
+		return err_set(e, ERR_CONFIG,
+			       "media.origin_key_id: letters and digits are "
 			       "wanted, and the private key's file in media.origin_key");
 	s = xcalloc(1, sizeof *s);
 	s->url = xstrdup(url);
@@ -121,8 +124,7 @@ void site_free(struct site *s)
 }
 
 /* What nginx wants. */
-static void put_md5(const struct site *s, const struct buf *path, uint64_t until_s,
-		    struct buf *out)
+static void put_md5(const struct site *s, const struct buf *path, uint64_t until_s, struct buf *out)
 {
 	struct digest *d = digest_new(DIGEST_MD5);
 	uint8_t sum[DIGEST_LEN];
@@ -147,17 +149,18 @@ static void put_cloudfront(const struct site *s, uint64_t until_s, size_t url, s
 
 	buf_puts(&policy, "{\"Statement\":[{\"Resource\":\"");
 	buf_put(&policy, out->data + url, out->len - url);
-	buf_printf(&policy, "\",\"Condition\":{\"DateLessThan\":{\"AWS:EpochTime\":%" PRIu64
-		   "}}}]}", until_s);
+	buf_printf(&policy,
+		   "\",\"Condition\":{\"DateLessThan\":{\"AWS:EpochTime\":%" PRIu64 "}}}]}",
+		   until_s);
 	jws_sign(&sig, s->rsa, policy.data, policy.len);
 	buf_printf(out, "?Expires=%" PRIu64 "&Key-Pair-Id=%s&Signature=", until_s, s->key_id);
 	at = out->len;
 	base64_put(out, sig.data, sig.len);
 	for (; at < out->len; at++)
-		out->data[at] = out->data[at] == '+'   ? '-'
-				: out->data[at] == '/' ? '~'
-				: out->data[at] == '=' ? '_'
-						       : out->data[at];
+		out->data[at] = out->data[at] == '+' ? '-' :
+				out->data[at] == '/' ? '~' :
+				out->data[at] == '=' ? '_' :
+						       out->data[at];
 	buf_puts(out, "&Hash-Algorithm=SHA256");
 	buf_release(&sig);
 	buf_release(&policy);

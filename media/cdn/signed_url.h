@@ -25,8 +25,8 @@ struct site;
  * letters, digits, '-' and '_'; empty: URLs are not signed.  `key_id`: what CloudFront calls
  * the public key whose private one (RSA, in PEM) is in that file; empty: it is no CloudFront.
  * `flat`: objects are URL/NAME.  ERR_CONFIG; secret_read()'s. */
-int site_open(struct site **out, const char *url, const char *key, const char *key_id,
-	      bool flat, struct err *e);
+int site_open(struct site **out, const char *url, const char *key, const char *key_id, bool flat,
+	      struct err *e);
 void site_free(struct site *s);
 /* The secret, from its file; what is in force stays if that is no good. */
 int site_reload(struct site *s, struct err *e);

@@ -90,10 +90,9 @@ static int id_check(struct lanes *l, const uint8_t cluster_id[16], struct err *e
 		close(fd);
 		if (n < 0)
 			return err_errno(e, errno, "read " ID_FILE);
-		return strcmp(have, want) == 0
-			       ? 0
-			       : err_set(e, ERR_CONFIG,
-					 "it holds the media of another cluster");
+		return strcmp(have, want) == 0 ?
+			       0 :
+			       err_set(e, ERR_CONFIG, "it holds the media of another cluster");
 	}
 	if (errno != ENOENT)
 		return err_errno(e, errno, "open " ID_FILE);
@@ -130,8 +129,8 @@ static int folders(struct lanes *l, struct err *e)
 	return rv ? rv : sync_fd(l->root, "the folder", e);
 }
 
-int lanes_open(struct lanes **out, void *loop, const char *path,
-	       const uint8_t cluster_id[16], struct err *e)
+int lanes_open(struct lanes **out, void *loop, const char *path, const uint8_t cluster_id[16],
+	       struct err *e)
 {
 	struct lanes *l = xcalloc(1, sizeof *l);
 	unsigned i;

@@ -16,8 +16,8 @@ struct lanes {
 };
 
 /* `path` is made when it is not there.  ERR_CONFIG: it is no folder of this cluster's. */
-int lanes_open(struct lanes **out, void *loop, const char *path,
-	       const uint8_t cluster_id[16], struct err *e);
+int lanes_open(struct lanes **out, void *loop, const char *path, const uint8_t cluster_id[16],
+	       struct err *e);
 /* Everybody on this machine may read objects/: a web server does (store_fs.h). */
 int lanes_publish(struct lanes *l, struct err *e);
 /* Waits for what runs, and for what its done() begins. */

@@ -111,7 +111,8 @@ static void on_mark(struct trip *t, unsigned status, const struct buf *answer)
 		t->s3->ours = true;
 		t->first(t);
 	} else if (status == 200) {
-		s3_finish(t, err_set(&t->err, ERR_UNAVAILABLE, "%s%s of bucket %s says that "
+		s3_finish(t, err_set(&t->err, ERR_UNAVAILABLE,
+				     "%s%s of bucket %s says that "
 				     "another cluster's files lie there: take another prefix",
 				     t->s3->place.prefix, MARK, t->s3->place.bucket));
 	} else if (status == 404 && !strcmp(f.code, "NoSuchKey")) {
@@ -137,7 +138,7 @@ static void on_full(struct trip *t, unsigned status, const struct buf *answer)
 }
 
 static void begin(struct media_store *store, struct media_store_call *c,
-			  void (*first)(struct trip *t))
+		  void (*first)(struct trip *t))
 {
 	struct trip *t = xcalloc(1, sizeof *t);
 	struct s3 *s = of(store);
@@ -234,8 +235,9 @@ static bool range_good(struct trip *t)
 	uint64_t from, to, size;
 	char end;
 
-	if (!s || sscanf(s, "bytes %" SCNu64 "-%" SCNu64 "/%" SCNu64 "%c", &from, &to, &size,
-			 &end) != 3 ||
+	if (!s ||
+	    sscanf(s, "bytes %" SCNu64 "-%" SCNu64 "/%" SCNu64 "%c", &from, &to, &size, &end) !=
+		    3 ||
 	    from != t->at || to != t->end - 1 || size <= to)
 		return false;
 	t->c->size = size;
@@ -528,14 +530,17 @@ static void s3_cancel(struct media_store *s, struct media_store_call *c)
 		trip_free(t);
 }
 
-static bool s3_url(struct media_store *store, const char *name, uint32_t seconds,
-		   struct buf *out)
+static bool s3_url(struct media_store *store, const char *name, uint32_t seconds, struct buf *out)
 {
 	const struct s3 *s = of(store);
-	struct sigv4 q = { .id = s->key.id, .secret = s->key.secret,
-			   .region = s->place.region, .service = "s3",
-			   .time_s = clock_wall_ms(s->clock) / 1000, .method = "GET",
-			   .fields = { { "host", s->place.host } }, .n_fields = 1 };
+	struct sigv4 q = { .id = s->key.id,
+			   .secret = s->key.secret,
+			   .region = s->place.region,
+			   .service = "s3",
+			   .time_s = clock_wall_ms(s->clock) / 1000,
+			   .method = "GET",
+			   .fields = { { "host", s->place.host } },
+			   .n_fields = 1 };
 	struct buf path = BUF_INIT;
 
 	if (!s->place.direct)
@@ -609,16 +614,18 @@ void s3_info(const struct media_store *store, struct s3_info *out)
 {
 	const struct s3 *s = of(store);
 
-	*out = (struct s3_info){ .place = &s->place, .calls = s->n_trips,
-				 .requests = s->requests, .failed = s->failed,
-				 .again = s->again, .why = s->why };
+	*out = (struct s3_info){ .place = &s->place,
+				 .calls = s->n_trips,
+				 .requests = s->requests,
+				 .failed = s->failed,
+				 .again = s->again,
+				 .why = s->why };
 	if (s->down)
 		out->down_ms = clock_ms(s->clock) - s->down_since_ms + 1;
 }
 
 int s3_open(struct media_store **out, const char *place, void *loop, struct lanes *l,
-	    const uint8_t cluster_id[16], struct clock *clock, struct rand *rand,
-	    struct err *e)
+	    const uint8_t cluster_id[16], struct clock *clock, struct rand *rand, struct err *e)
 {
 	struct s3 *s = xcalloc(1, sizeof *s);
 	unsigned i;

@@ -15,19 +15,18 @@
 #include "media/store/s3_config.h"
 #include "media/store/store.h"
 
-#define S3_CALLS_MAX 1000         /* at one time; more are ERR_UNAVAILABLE */
-#define S3_TRIES 6                /* of one request without any progress */
+#define S3_CALLS_MAX 1000 /* at one time; more are ERR_UNAVAILABLE */
+#define S3_TRIES 6	  /* of one request without any progress */
 #define S3_PATIENCE_MS 20000
-#define S3_WAIT_MS 100            /* at most, before the second try; then twice as long */
+#define S3_WAIT_MS 100 /* at most, before the second try; then twice as long */
 #define S3_WAIT_MAX_MS 5000
-#define S3_PARTS_MAX 10000        /* the service's own limit; parts grow with the object */
-#define S3_COMPLETE_MS 300000     /* putting the parts together may take minutes */
+#define S3_PARTS_MAX 10000    /* the service's own limit; parts grow with the object */
+#define S3_COMPLETE_MS 300000 /* putting the parts together may take minutes */
 
 /* `place`: s3_config.h.  `loop`: uv_loop_t.  The lanes read what is put, and are borrowed
  * with all else.  ERR_CONFIG, or what is wrong with the file of the key. */
 int s3_open(struct media_store **out, const char *place, void *loop, struct lanes *l,
-	    const uint8_t cluster_id[16], struct clock *clock, struct rand *rand,
-	    struct err *e);
+	    const uint8_t cluster_id[16], struct clock *clock, struct rand *rand, struct err *e);
 /* Ends all calls with ERR_CLOSED, at once; before the lanes end, and then the store. */
 void s3_stop(struct media_store *s);
 /* The key, from its file; what is in force stays if that is no good. */
@@ -35,11 +34,11 @@ int s3_reload(struct media_store *s, struct err *e);
 
 struct s3_info {
 	const struct s3_place *place;
-	unsigned calls;          /* open */
+	unsigned calls;			  /* open */
 	uint64_t requests, failed, again; /* since the start: sent, without success, repeated */
-	uint64_t down_ms;        /* a call was given up, and for so long none got an
+	uint64_t down_ms;		  /* a call was given up, and for so long none got an
 				    answer; 0: it answers */
-	const char *why;         /* the last failure, "" */
+	const char *why;		  /* the last failure, "" */
 };
 void s3_info(const struct media_store *s, struct s3_info *out);
 

@@ -43,8 +43,7 @@ static bool take_choice(bool *to, const char *s, size_t n, const char *yes, cons
 	return *to || (n == strlen(no) && !memcmp(s, no, n));
 }
 
-static bool setting(struct s3_place *p, const char *name, size_t name_len, const char *s,
-		    size_t n)
+static bool setting(struct s3_place *p, const char *name, size_t name_len, const char *s, size_t n)
 {
 	uint64_t v = 0;
 	bool good;
@@ -86,8 +85,10 @@ static int settings(struct s3_place *p, const char *s, struct err *e)
 		n = strcspn(s, "&");
 		name = strcspn(s, "=&");
 		if (name == n || !setting(p, s, name, s + name + 1, n - name - 1))
-			return err_set(e, ERR_CONFIG, "%.*s: no such setting of a bucket, or no "
-				       "such value", (int)(n < 100 ? n : 100), s);
+			return err_set(e, ERR_CONFIG,
+				       "%.*s: no such setting of a bucket, or no "
+				       "such value",
+				       (int)(n < 100 ? n : 100), s);
 	}
 	return 0;
 }
@@ -119,8 +120,8 @@ static int server(struct s3_place *p, struct err *e)
 	if (!*host || strchr(host, '/'))
 		return err_set(e, ERR_CONFIG, "server=%s: a name alone is wanted", given);
 	if (snprintf(p->server, sizeof p->server, "%s%s%s%s", plain ? "http://" : "https://",
-		     p->in_host ? p->bucket : "", p->in_host ? "." : "", host) >=
-	    (int)sizeof p->server)
+		     p->in_host ? p->bucket : "", p->in_host ? "." : "",
+		     host) >= (int)sizeof p->server)
 		return err_set(e, ERR_CONFIG, "server=%s: too long", given);
 	p->host = p->server + (plain ? 7 : 8);
 	return 0;
@@ -138,15 +139,19 @@ int s3_place(struct s3_place *p, const char *text, struct err *e)
 	p->part = 16u << 20;
 	p->silent_ms = 10000;
 	if (n < 3 || !take(p->bucket, sizeof p->bucket, s, n, PLAIN))
-		return err_set(e, ERR_CONFIG, "%.100s: s3://BUCKET/PREFIX?key=FILE is wanted, "
-			       "a bucket of 3 to 63 letters, digits, dots and dashes", text);
+		return err_set(e, ERR_CONFIG,
+			       "%.100s: s3://BUCKET/PREFIX?key=FILE is wanted, "
+			       "a bucket of 3 to 63 letters, digits, dots and dashes",
+			       text);
 	s += n;
 	s += *s == '/';
 	n = strcspn(s, "?");
 	more = n && s[n - 1] != '/';
 	if (n + more >= sizeof p->prefix || strspn(s, PLAIN "/") < n || *s == '/')
-		return err_set(e, ERR_CONFIG, "%.100s: a prefix is letters, digits, dots, dashes "
-			       "and slashes", text);
+		return err_set(e, ERR_CONFIG,
+			       "%.100s: a prefix is letters, digits, dots, dashes "
+			       "and slashes",
+			       text);
 	memcpy(p->prefix, s, n);
 	if (more)
 		p->prefix[n] = '/';
@@ -219,7 +224,8 @@ int s3_key_parse(struct s3_key *k, const char *text, size_t n, struct err *e)
 	if (good && *k->id && *k->secret)
 		return 0;
 	explicit_bzero(k, sizeof *k);
-	return err_set(e, ERR_FORMAT, "one aws_access_key_id = ID and one aws_secret_access_key = "
+	return err_set(e, ERR_FORMAT,
+		       "one aws_access_key_id = ID and one aws_secret_access_key = "
 		       "SECRET are wanted");
 }
 

@@ -22,16 +22,16 @@
 #include <stdint.h>
 
 #define S3_PATH_MAX 400
-#define S3_PART_MIN_MIB 5    /* the service's own rule, but for the last part */
+#define S3_PART_MIN_MIB 5 /* the service's own rule, but for the last part */
 #define S3_PART_MAX_MIB 5120
 
 struct s3_place {
 	char bucket[64], prefix[256], region[40]; /* prefix: with the slash behind it */
-	char server[256];        /* "https://s3.example.org:8080", the bucket's own name in it */
-	const char *host;        /* of it, as a request names it */
+	char server[256]; /* "https://s3.example.org:8080", the bucket's own name in it */
+	const char *host; /* of it, as a request names it */
 	char key[S3_PATH_MAX], ca[S3_PATH_MAX];
 	bool near, in_host, direct;
-	uint64_t part;           /* bytes */
+	uint64_t part; /* bytes */
 	uint32_t silent_ms;
 };
 

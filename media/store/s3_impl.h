@@ -13,8 +13,8 @@
 #define S3_HEX (2 * SHA256_LEN + 1)
 #define S3_EMPTY "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 #define S3_META "x-amz-meta-sha256"
-#define S3_LIST_BYTES (2u << 20)  /* of a page: 1,000 keys of 1,024 bytes, written as URLs */
-#define S3_CHUNK (128u << 10)     /* read of a file at once, kept of an answer */
+#define S3_LIST_BYTES (2u << 20) /* of a page: 1,000 keys of 1,024 bytes, written as URLs */
+#define S3_CHUNK (128u << 10)	 /* read of a file at once, kept of an answer */
 
 struct s3 {
 	struct media_store store; /* first */
@@ -24,15 +24,15 @@ struct s3 {
 	struct lanes *lanes;
 	struct clock *clock;
 	struct rand *rand;
-	char cluster[33];        /* its id in hex */
-	bool ours;               /* PREFIX/media.id was seen */
-	struct list trips;       /* calls that are open, and what still cleans up behind one */
-	struct list resting;     /* requests that wait for their next try */
-	void *timer;             /* uv_timer_t */
+	char cluster[33];    /* its id in hex */
+	bool ours;	     /* PREFIX/media.id was seen */
+	struct list trips;   /* calls that are open, and what still cleans up behind one */
+	struct list resting; /* requests that wait for their next try */
+	void *timer;	     /* uv_timer_t */
 	unsigned n_trips;
 	uint64_t requests, failed, again;
 	uint64_t down_since_ms, failed_ms; /* 0: it answers; the last failure */
-	bool down;               /* a call was given up, and the log has it */
+	bool down;			   /* a call was given up, and the log has it */
 	char why[ERR_MSG_MAX];
 };
 
@@ -41,16 +41,16 @@ struct trip;
 /* One request.  Texts are borrowed until done(). */
 struct ask {
 	const char *method;
-	const char *name;        /* behind the prefix; NULL: the bucket itself */
+	const char *name; /* behind the prefix; NULL: the bucket itself */
 	struct sigv4_pair query[6], fields[6];
 	unsigned n_query, n_fields;
-	const char *payload;     /* SHA-256 in hex; NULL: that of nothing */
+	const char *payload; /* SHA-256 in hex; NULL: that of nothing */
 	const void *body;
 	uint64_t len;
 	size_t (*give)(struct fetch_req *r, void *to, size_t n);
 	enum fetch_part (*part)(struct fetch_req *r, const void *p, size_t n);
 	size_t answer_max;
-	uint32_t timeout_ms;     /* 0: as the place says; else it may say 200 at once, to keep
+	uint32_t timeout_ms; /* 0: as the place says; else it may say 200 at once, to keep
 				    the connection, and an error after minutes */
 	/* Before each try: begin again. */
 	void (*before)(struct trip *t);
@@ -62,20 +62,20 @@ struct ask {
 struct trip {
 	struct list link, rest;
 	struct s3 *s3;
-	struct media_store_call *c; /* NULL: nobody waits for it */
+	struct media_store_call *c;    /* NULL: nobody waits for it */
 	void (*first)(struct trip *t); /* when the bucket is known to be ours */
 	char name[MEDIA_NAME];
 	struct err err;
 	/* The request */
 	struct ask ask;
 	struct fetch_req req;
-	struct buf line, text;   /* URL; fields, each with its NUL */
+	struct buf line, text; /* URL; fields, each with its NUL */
 	uint64_t again_ms, until_ms;
 	unsigned tries;
-	bool moved;              /* some of the object came since the last try */
-	bool given_up;           /* part() has said why, and no other try would help */
+	bool moved;    /* some of the object came since the last try */
+	bool given_up; /* part() has said why, and no other try would help */
 	/* GET: what came and was not given yet */
-	uint64_t at, end;        /* next byte from the server; behind the last one */
+	uint64_t at, end; /* next byte from the server; behind the last one */
 	struct buf ahead;
 	bool go, inside, whole;
 	char range[64];
@@ -87,18 +87,18 @@ struct trip {
 	void (*tidied)(struct trip *t);
 	/* PUT */
 	struct disk_work work;
-	bool working, over;      /* a lane has it; nothing else does */
+	bool working, over; /* a lane has it; nothing else does */
 	int fd;
 	uint64_t size, part_at, part_len, read_at;
-	uint64_t job_at;         /* what the lane reads, whatever begins anew meanwhile */
+	uint64_t job_at; /* what the lane reads, whatever begins anew meanwhile */
 	size_t job_len;
 	uint8_t digest[32];
 	uint8_t *chunk;
-	size_t have, sent;       /* of the chunk */
-	bool stale;              /* the chunk that is being read is of another try */
-	int result;              /* the lane's, and why */
+	size_t have, sent; /* of the chunk */
+	bool stale;	   /* the chunk that is being read is of another try */
+	int result;	   /* the lane's, and why */
 	struct err lane_err;
-	bool leaving;            /* given up, with this status: the upload is being ended */
+	bool leaving; /* given up, with this status: the upload is being ended */
 	int status;
 	struct err left_err;
 	struct digest *hash, *part_hash; /* of all parts so far; of this one */

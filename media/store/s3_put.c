@@ -121,8 +121,8 @@ static int read_all(struct trip *t, uint64_t at, size_t n)
 		if (x < 0 && errno == EINTR)
 			continue;
 		if (x <= 0)
-			return x ? err_errno(&t->lane_err, errno, "read %s", t->name)
-				 : err_set(&t->lane_err, ERR_IO, "%s is shorter than it was",
+			return x ? err_errno(&t->lane_err, errno, "read %s", t->name) :
+				   err_set(&t->lane_err, ERR_IO, "%s is shorter than it was",
 					   t->name);
 		got += (size_t)x;
 	}
@@ -236,13 +236,14 @@ static void describe(struct trip *t, struct ask *a)
 	uint8_t id[MEDIA_ID];
 	bool shown = media_id(id, t->name) && media_is_shown(id);
 
-	a->fields[a->n_fields++] = (struct sigv4_pair){
-		"content-type", shown ? "image/webp" : "application/octet-stream" };
+	a->fields[a->n_fields++] = (struct sigv4_pair){ "content-type",
+							shown ? "image/webp" :
+								"application/octet-stream" };
 	if (!shown)
 		a->fields[a->n_fields++] = (struct sigv4_pair){ "content-disposition",
 								"attachment" };
-	a->fields[a->n_fields++] = (struct sigv4_pair){
-		"cache-control", "public, max-age=31536000, immutable" };
+	a->fields[a->n_fields++] = (struct sigv4_pair){ "cache-control",
+							"public, max-age=31536000, immutable" };
 	a->fields[a->n_fields++] = (struct sigv4_pair){ S3_META, t->digest_hex };
 }
 

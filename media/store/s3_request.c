@@ -34,9 +34,12 @@ static void put_request(struct trip *t)
 {
 	struct s3 *s3 = t->s3;
 	const struct ask *a = &t->ask;
-	struct sigv4 s = { .id = s3->key.id, .secret = s3->key.secret,
-			   .region = s3->place.region, .service = "s3",
-			   .time_s = clock_wall_ms(s3->clock) / 1000, .method = a->method,
+	struct sigv4 s = { .id = s3->key.id,
+			   .secret = s3->key.secret,
+			   .region = s3->place.region,
+			   .service = "s3",
+			   .time_s = clock_wall_ms(s3->clock) / 1000,
+			   .method = a->method,
 			   .n_query = a->n_query,
 			   .payload = a->payload ? a->payload : S3_EMPTY };
 	struct buf path = BUF_INIT;
@@ -83,11 +86,18 @@ static void send_now(struct trip *t)
 		a->before(t);
 	put_request(t);
 	t->req = (struct fetch_req){
-		.url = (char *)t->line.data, .method = a->method, .body = a->body,
-		.body_len = a->len, .give = a->give, .part = a->part,
-		.answer_max = a->answer_max, .near = p->near, .ca = *p->ca ? p->ca : NULL,
+		.url = (char *)t->line.data,
+		.method = a->method,
+		.body = a->body,
+		.body_len = a->len,
+		.give = a->give,
+		.part = a->part,
+		.answer_max = a->answer_max,
+		.near = p->near,
+		.ca = *p->ca ? p->ca : NULL,
 		.timeout_ms = a->timeout_ms ? a->timeout_ms : p->silent_ms,
-		.done = on_done, .arg = t,
+		.done = on_done,
+		.arg = t,
 	};
 	field = (char *)t->text.data;
 	for (i = 0; field < (char *)t->text.data + t->text.len; i++) {
@@ -280,8 +290,7 @@ int s3_refused(struct trip *t, unsigned status, const struct buf *answer, const 
 	return ERR_UNAVAILABLE;
 }
 
-static void on_done(struct fetch_req *r, unsigned status, const struct buf *answer,
-		    const char *why)
+static void on_done(struct fetch_req *r, unsigned status, const struct buf *answer, const char *why)
 {
 	struct trip *t = r->arg;
 	struct s3_fault f = { "", "" };

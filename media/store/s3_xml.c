@@ -14,7 +14,7 @@ struct reader {
 	void (*f)(void *arg, const char *way, const char *text);
 	void *arg;
 	char way[WAY_MAX];
-	size_t at[S3_DEPTH_MAX];     /* lengths of `way` before each element */
+	size_t at[S3_DEPTH_MAX]; /* lengths of `way` before each element */
 	unsigned depth;
 	struct buf text;
 	const char *why;
@@ -156,8 +156,7 @@ static void on_entry(void *arg, const char *way, const char *text)
 		buf_put(&page->ids, text, strlen(text) + 1);
 	else if (last && !strcmp(last, "/IsTruncated"))
 		page->more = !strcmp(text, "true");
-	else if (!strcmp(way, "ListBucketResult") ||
-		 !strcmp(way, "ListMultipartUploadsResult"))
+	else if (!strcmp(way, "ListBucketResult") || !strcmp(way, "ListMultipartUploadsResult"))
 		page->whole = true;
 }
 

@@ -10,7 +10,7 @@
 #include <stdbool.h>
 
 #define S3_DEPTH_MAX 8
-#define S3_TEXT_MAX 4096   /* keys have 1024 bytes, each may be written as three */
+#define S3_TEXT_MAX 4096 /* keys have 1024 bytes, each may be written as three */
 #define S3_CODE_MAX 64
 #define S3_MESSAGE_MAX 200
 
@@ -27,9 +27,9 @@ void s3_fault(const void *p, size_t n, struct s3_fault *f);
 
 /* A page of ListObjectsV2 or ListMultipartUploads, asked for with encoding-type=url. */
 struct s3_page {
-	struct buf keys;         /* decoded, one behind the other with their NULs */
-	struct buf ids;          /* of uploads, likewise, one for each key */
-	bool more, whole;        /* whole: it was such a page */
+	struct buf keys;  /* decoded, one behind the other with their NULs */
+	struct buf ids;	  /* of uploads, likewise, one for each key */
+	bool more, whole; /* whole: it was such a page */
 };
 int s3_page(const void *p, size_t n, struct s3_page *page, struct err *e);
 void s3_page_release(struct s3_page *page);

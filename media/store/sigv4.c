@@ -123,8 +123,8 @@ static void derive(uint8_t key[SHA256_LEN], const char *text, size_t n)
 	hmac_sha256(key, key, SHA256_LEN, &(struct hash_part){ text, n }, 1);
 }
 
-static void signature(struct buf *out, const struct sigv4 *s,
-		      const struct sigv4_pair *fields, const char *date)
+static void signature(struct buf *out, const struct sigv4 *s, const struct sigv4_pair *fields,
+		      const char *date)
 {
 	uint8_t key[SHA256_LEN], hash[SHA256_LEN];
 	struct buf text = BUF_INIT, first = BUF_INIT;
@@ -168,8 +168,7 @@ static void add(struct sigv4 *s, const char *name, const char *value)
 	s->query[s->n_query++] = (struct sigv4_pair){ name, value };
 }
 
-void sigv4_presign(struct buf *out, const struct sigv4 *from, uint32_t seconds,
-		   const char *token)
+void sigv4_presign(struct buf *out, const struct sigv4 *from, uint32_t seconds, const char *token)
 {
 	struct buf credential = BUF_INIT, names = BUF_INIT;
 	char date[SIGV4_DATE], expires[12];

@@ -11,7 +11,7 @@
 #include <stdint.h>
 
 #define SIGV4_PAIRS_MAX 16 /* of a query, or fields */
-#define SIGV4_DATE 17      /* "20130524T000000Z" and its NUL */
+#define SIGV4_DATE 17	   /* "20130524T000000Z" and its NUL */
 #define SIGV4_UNSIGNED "UNSIGNED-PAYLOAD"
 
 struct sigv4_pair {
@@ -21,15 +21,15 @@ struct sigv4_pair {
 struct sigv4 {
 	const char *id, *secret; /* of the access key */
 	const char *region, *service;
-	uint64_t time_s;         /* Unix; servers allow 15 minutes */
+	uint64_t time_s; /* Unix; servers allow 15 minutes */
 	const char *method;
-	const char *path;        /* "/bucket/key", not encoded */
+	const char *path; /* "/bucket/key", not encoded */
 	/* In any order, not encoded; no value is "". */
 	struct sigv4_pair query[SIGV4_PAIRS_MAX];
 	/* To be signed, names in lower case: host, and of x-amz-… all. */
 	struct sigv4_pair fields[SIGV4_PAIRS_MAX];
 	unsigned n_query, n_fields;
-	const char *payload;     /* SHA-256 of the body in hex, or SIGV4_UNSIGNED */
+	const char *payload; /* SHA-256 of the body in hex, or SIGV4_UNSIGNED */
 };
 
 void sigv4_date(char out[SIGV4_DATE], uint64_t time_s);
@@ -40,7 +40,6 @@ void sigv4_authorization(struct buf *out, const struct sigv4 *s);
 /* The same as sigv4_target(), with all in the query that lets whoever has it make the
  * request for so many seconds (a week at most).  `token` is that of temporary keys, or
  * NULL. */
-void sigv4_presign(struct buf *out, const struct sigv4 *s, uint32_t seconds,
-		   const char *token);
+void sigv4_presign(struct buf *out, const struct sigv4 *s, uint32_t seconds, const char *token);
 
 #endif

@@ -12,12 +12,12 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define MEDIA_NAME 33            /* with its NUL */
+#define MEDIA_NAME 33 /* with its NUL */
 #define MEDIA_LIST_MAX 1000
 #define MEDIA_PART_MAX (128u << 10) /* bytes of a part */
 
 struct media_store_call {
-	char name[MEDIA_NAME];   /* of the object; LIST: after which one, may be empty */
+	char name[MEDIA_NAME]; /* of the object; LIST: after which one, may be empty */
 	/* PUT: what is in this file, `len` bytes with this SHA-256.  A store on the same disk
 	 * may take the caller's word for that.  In force once done() says so, also after a
 	 * power cut.  The same object again is no error.  `file` is its name among the
@@ -27,8 +27,8 @@ struct media_store_call {
 	/* HEAD: and say in `fd` where it can be read, the object's first byte first; the
 	 * caller's to close.  -1: the store has no file of it here. */
 	bool open;
-	uint8_t digest[32];      /* HEAD and GET: answered, before the first part */
-	uint64_t from, len;      /* GET: the range that is wanted, within the object */
+	uint8_t digest[32]; /* HEAD and GET: answered, before the first part */
+	uint64_t from, len; /* GET: the range that is wanted, within the object */
 	/* GET: each part; false: no more until ops->go(), which may give the next one at
 	 * once.  done() comes behind the last one. */
 	bool (*part)(struct media_store_call *c, const void *p, size_t n);
@@ -42,7 +42,7 @@ struct media_store_call {
 	uint64_t size;
 	struct buf names;
 	bool more;
-	void *priv[8];           /* the store's */
+	void *priv[8]; /* the store's */
 };
 
 struct media_store;
@@ -56,8 +56,7 @@ struct media_store_ops {
 	void (*cancel)(struct media_store *s, struct media_store_call *c);
 	/* A URL by which whoever has it reads the object for so long; false: the store has no
 	 * such thing, and the gateway gives the bytes itself. */
-	bool (*url)(struct media_store *s, const char *name, uint32_t seconds,
-		    struct buf *out);
+	bool (*url)(struct media_store *s, const char *name, uint32_t seconds, struct buf *out);
 	/* No call is open. */
 	void (*close)(struct media_store *s);
 };

@@ -37,9 +37,9 @@ struct job {
 	enum folder_op op;
 	bool running;
 	char name[MEDIA_NAME], file[MEDIA_NAME];
-	int fd;                  /* PUT: the caller's, borrowed; else its own */
+	int fd; /* PUT: the caller's, borrowed; else its own */
 	uint8_t digest[32];
-	uint64_t size, at, end;  /* GET: next byte to be read, behind the last */
+	uint64_t size, at, end; /* GET: next byte to be read, behind the last */
 	struct buf names;
 	bool more;
 	int status;
@@ -144,8 +144,7 @@ static int put(struct job *j)
 	int rv;
 
 	folder_tail_put(tail, j->size, j->digest);
-	if (pwrite(j->fd, tail, sizeof tail, (off_t)j->size) != FOLDER_TAIL ||
-	    fdatasync(j->fd))
+	if (pwrite(j->fd, tail, sizeof tail, (off_t)j->size) != FOLDER_TAIL || fdatasync(j->fd))
 		return err_errno(&j->err, errno, "object %s", j->name);
 	snprintf(path, sizeof path, "%.2s/%s", j->name, j->name);
 	if (linkat(l->staging, j->file, l->objects, path, 0)) {
@@ -157,8 +156,7 @@ static int put(struct job *j)
 			return rv;
 		close(j->fd);
 		if (memcmp(want, j->digest, 32))
-			return err_set(&j->err, ERR_EXISTS, "object %s is another",
-				       j->name);
+			return err_set(&j->err, ERR_EXISTS, "object %s is another", j->name);
 	}
 	return sync_folder(j);
 }
@@ -180,8 +178,7 @@ static int copy_some(struct job *j)
 	int rv = 0;
 
 	while (!rv && j->at < end) {
-		size_t most = end - j->at < MEDIA_PART_MAX ? (size_t)(end - j->at)
-							   : MEDIA_PART_MAX;
+		size_t most = end - j->at < MEDIA_PART_MAX ? (size_t)(end - j->at) : MEDIA_PART_MAX;
 		ssize_t n = pread(j->fd, p, most, (off_t)j->at), put = 0;
 
 		if (n > 0)
@@ -251,9 +248,8 @@ static int get(struct job *j)
 	n = j->end - j->at < MEDIA_PART_MAX ? (size_t)(j->end - j->at) : MEDIA_PART_MAX;
 	got = n ? pread(j->fd, j->part, n, (off_t)j->at) : 0;
 	if (got < 0 || (size_t)got != n)
-		return got < 0 ? err_errno(&j->err, errno, "object %s", j->name)
-			       : err_set(&j->err, ERR_DAMAGED, "object %s is cut",
-					 j->name);
+		return got < 0 ? err_errno(&j->err, errno, "object %s", j->name) :
+				 err_set(&j->err, ERR_DAMAGED, "object %s is cut", j->name);
 	j->at += n;
 	j->n = n;
 	return 0;
@@ -302,8 +298,7 @@ static int list_one(struct job *j, const char *dir, struct buf *out)
 		rv = err_errno(&j->err, errno, "list objects/%s", dir);
 	closedir(d);
 	if (out->len > from)
-		qsort(out->data + from, (out->len - from) / MEDIA_NAME, MEDIA_NAME,
-		      by_name);
+		qsort(out->data + from, (out->len - from) / MEDIA_NAME, MEDIA_NAME, by_name);
 	return rv;
 }
 
@@ -329,9 +324,9 @@ static void remove_copies(struct lanes *l)
 
 static int list(struct job *j)
 {
-	unsigned i = j->name[0] ? (unsigned)strtoul((char[]){ j->name[0], j->name[1], 0 },
-						    NULL, 16)
-				: 0;
+	unsigned i = j->name[0] ?
+			     (unsigned)strtoul((char[]){ j->name[0], j->name[1], 0 }, NULL, 16) :
+			     0;
 	char dir[12];
 	int rv = 0;
 
@@ -456,8 +451,7 @@ static void done(struct disk_work *w)
 		give(j);
 }
 
-static struct job *begin(struct media_store *s, struct media_store_call *c,
-			 enum folder_op op)
+static struct job *begin(struct media_store *s, struct media_store_call *c, enum folder_op op)
 {
 	struct job *j = xcalloc(1, sizeof *j);
 
@@ -538,8 +532,7 @@ static void folder_cancel(struct media_store *s, struct media_store_call *c)
 		job_free(j);
 }
 
-static bool folder_url(struct media_store *s, const char *name, uint32_t seconds,
-		       struct buf *out)
+static bool folder_url(struct media_store *s, const char *name, uint32_t seconds, struct buf *out)
 {
 	(void)s;
 	(void)name;

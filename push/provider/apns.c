@@ -15,21 +15,22 @@
 
 #define TOKEN_MS (40 * 60000u)
 #define TOKEN_LEAST_MS (20 * 60000u) /* a newer one is refused as too soon */
-#define ID_LEN 10                    /* of keys and teams */
+#define ID_LEN 10		     /* of keys and teams */
 
 struct keys {
 	struct jws_key *key;
-	uint8_t file[SHA256_LEN];    /* its hash */
-	struct credential cred;      /* for both servers */
+	uint8_t file[SHA256_LEN]; /* its hash */
+	struct credential cred;	  /* for both servers */
 };
 
 static int check_id(const char *setting, const char *id, struct err *e)
 {
-	if (strlen(id) == ID_LEN &&
-	    strspn(id, "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789") == ID_LEN)
+	if (strlen(id) == ID_LEN && strspn(id, "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789") == ID_LEN)
 		return 0;
-	return err_set(e, ERR_CONFIG, "%s: %d letters and digits are expected, as Apple "
-		       "shows them", setting, ID_LEN);
+	return err_set(e, ERR_CONFIG,
+		       "%s: %d letters and digits are expected, as Apple "
+		       "shows them",
+		       setting, ID_LEN);
 }
 
 static void name_servers(struct push *p)
@@ -39,8 +40,7 @@ static void name_servers(struct push *p)
 	free(p->apple[0].name);
 	free(p->apple[1].name);
 	p->apple[0].name = push_server_name(*url ? url : "https://api.push.apple.com");
-	p->apple[1].name = push_server_name(*url ? url :
-						    "https://api.sandbox.push.apple.com");
+	p->apple[1].name = push_server_name(*url ? url : "https://api.sandbox.push.apple.com");
 }
 
 static void apns_unload(struct push *p, void *state)
@@ -113,8 +113,7 @@ static const struct credential *apns_ready(struct trip *t)
 
 	if (credential_good(&k->cred, now))
 		return &k->cred;
-	snprintf(header, sizeof header, ",\"kid\":\"%.*s\"", ID_LEN,
-		 p->conf->push.apns_key_id);
+	snprintf(header, sizeof header, ",\"kid\":\"%.*s\"", ID_LEN, p->conf->push.apns_key_id);
 	snprintf(claims, sizeof claims, "{\"iss\":\"%.*s\",\"iat\":%" PRIu64 "}", ID_LEN,
 		 p->conf->push.apns_team, now / 1000);
 	buf_puts(&b, "authorization: bearer ");
@@ -134,7 +133,7 @@ static void put_payload(struct trip *t)
 	trip_id(t, id);
 	if (j->urgent) {
 		buf_puts(&t->body, "{\"aps\":{\"alert\":{\"loc-key\":\"QUIPU_INBOX\"},"
-			 "\"sound\":\"default\",\"mutable-content\":1");
+				   "\"sound\":\"default\",\"mutable-content\":1");
 		if (j->badge != UINT32_MAX)
 			buf_printf(&t->body, ",\"badge\":%" PRIu32, j->badge);
 	} else {
@@ -152,8 +151,7 @@ static void apns_write(struct trip *t)
 
 	trip_id(t, id);
 	trip_url(t, "%s/3/device/%.*s", t->server->name, (int)to->token_len, to->token);
-	trip_field(t, "apns-id: %.8s-%.4s-%.4s-%.4s-%.12s", id, id + 8, id + 12, id + 16,
-		   id + 20);
+	trip_field(t, "apns-id: %.8s-%.4s-%.4s-%.4s-%.12s", id, id + 8, id + 12, id + 16, id + 20);
 	trip_field(t, "apns-topic: %.*s", (int)to->topic_len, to->topic);
 	trip_field(t, "apns-push-type: %s", j->urgent ? "alert" : "background");
 	trip_field(t, "apns-priority: %d", j->urgent ? 10 : 5);
@@ -168,8 +166,8 @@ static const struct {
 	const char *reason;
 	int is;
 } reasons[] = {
-	{ "IdleTimeout", V_AGAIN },           /* 400: the connection was closing */
-	{ "ExpiredProviderToken", V_KEY },    /* 403, as the next two */
+	{ "IdleTimeout", V_AGAIN },	   /* 400: the connection was closing */
+	{ "ExpiredProviderToken", V_KEY }, /* 403, as the next two */
 	{ "InvalidProviderToken", V_KEY },
 	{ "MissingProviderToken", V_KEY },
 	{ "TooManyProviderTokenUpdates", V_LOCKED }, /* 429 */
@@ -201,11 +199,10 @@ static int meaning(unsigned status, const char *reason)
 	}
 }
 
-static void apns_read(struct trip *t, unsigned status, const struct buf *answer,
-		      struct verdict *v)
+static void apns_read(struct trip *t, unsigned status, const struct buf *answer, struct verdict *v)
 {
-	json_t *doc = json_loadb((const char *)answer->data, answer->len,
-				 JSON_REJECT_DUPLICATES, NULL);
+	json_t *doc = json_loadb((const char *)answer->data, answer->len, JSON_REJECT_DUPLICATES,
+				 NULL);
 	const char *reason = json_string_value(json_object_get(doc, "reason"));
 	json_int_t at = json_integer_value(json_object_get(doc, "timestamp"));
 

@@ -13,7 +13,7 @@
 #include <string.h>
 
 #define ASSERTION_S 3600
-#define EARLY_S 300              /* a token is not used in its last minutes */
+#define EARLY_S 300 /* a token is not used in its last minutes */
 #define ACCESS_MAX 4096
 #define SCOPE "https://www.googleapis.com/auth/firebase.messaging"
 #define GRANT "urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer"
@@ -56,8 +56,8 @@ static int read_key(struct keys *k, const json_t *doc, struct err *e)
 
 	if (!pem)
 		return err_set(e, ERR_FORMAT, "no text \"private_key\"");
-	return jws_key_read(&k->key, JWS_RS256, pem, strlen(pem), e) ?
-		       err_wrap(e, "private_key") : 0;
+	return jws_key_read(&k->key, JWS_RS256, pem, strlen(pem), e) ? err_wrap(e, "private_key") :
+								       0;
 }
 
 static int read_token_url(struct keys *k, const json_t *doc, struct err *e)
@@ -75,8 +75,7 @@ static int read_token_url(struct keys *k, const json_t *doc, struct err *e)
 static int read_account(struct keys *k, const struct buf *text, struct err *e)
 {
 	json_error_t je;
-	json_t *doc = json_loadb((const char *)text->data, text->len,
-				 JSON_REJECT_DUPLICATES, &je);
+	json_t *doc = json_loadb((const char *)text->data, text->len, JSON_REJECT_DUPLICATES, &je);
 	int rv = doc ? 0 : err_set(e, ERR_FORMAT, "no JSON: line %d", je.line);
 
 	if (!rv)
@@ -190,8 +189,8 @@ static void ask(struct keys *k)
 	uint64_t now_s = clock_wall_ms(p->clock) / 1000;
 	char *header = xasprintf(",\"kid\":\"%s\"", k->key_id);
 	char *claims = xasprintf("{\"iss\":\"%s\",\"scope\":\"" SCOPE "\",\"aud\":\"%s\","
-				 "\"iat\":%" PRIu64 ",\"exp\":%" PRIu64 "}", k->email,
-				 k->token_url, now_s, now_s + ASSERTION_S);
+				 "\"iat\":%" PRIu64 ",\"exp\":%" PRIu64 "}",
+				 k->email, k->token_url, now_s, now_s + ASSERTION_S);
 
 	buf_puts(&k->form, "grant_type=" GRANT "&assertion=");
 	jws_put(&k->form, k->key, header, claims);
@@ -253,7 +252,8 @@ static void fcm_write(struct trip *t)
 		   (int)j->place.token_len, j->place.token, id);
 	if (j->badge != UINT32_MAX)
 		buf_printf(&t->body, ",\"badge\":\"%" PRIu32 "\"", j->badge);
-	buf_printf(&t->body, "},\"android\":{\"priority\":\"%s\",\"ttl\":\"%" PRIu32 "s\","
+	buf_printf(&t->body,
+		   "},\"android\":{\"priority\":\"%s\",\"ttl\":\"%" PRIu32 "s\","
 		   "\"collapse_key\":\"" PUSH_COLLAPSE "\"}}}",
 		   j->urgent ? "HIGH" : "NORMAL", j->ttl_s);
 }
@@ -279,13 +279,13 @@ static const struct {
 	const char *code;
 	int is;
 } codes[] = {
-	{ "UNREGISTERED", V_GONE },            /* 404 */
+	{ "UNREGISTERED", V_GONE },	       /* 404 */
 	{ "SENDER_ID_MISMATCH", V_REFUSED },   /* 403: registered with another project */
 	{ "INVALID_ARGUMENT", V_REFUSED },     /* 400 */
 	{ "THIRD_PARTY_AUTH_ERROR", V_LATER }, /* 401: the project lacks a key for this kind */
-	{ "QUOTA_EXCEEDED", V_ILL },           /* 429 */
-	{ "UNAVAILABLE", V_ILL },              /* 503 */
-	{ "INTERNAL", V_ILL },                 /* 500 */
+	{ "QUOTA_EXCEEDED", V_ILL },	       /* 429 */
+	{ "UNAVAILABLE", V_ILL },	       /* 503 */
+	{ "INTERNAL", V_ILL },		       /* 500 */
 };
 
 static int meaning(unsigned status, const char *code)
@@ -311,8 +311,7 @@ static int meaning(unsigned status, const char *code)
 	}
 }
 
-static void fcm_read(struct trip *t, unsigned status, const struct buf *answer,
-		     struct verdict *v)
+static void fcm_read(struct trip *t, unsigned status, const struct buf *answer, struct verdict *v)
 {
 	json_t *doc = json_loadb((const char *)answer->data, answer->len, 0, NULL);
 	const char *code = code_of(doc);

@@ -20,39 +20,39 @@
 #include "push/provider/webpush_crypto.h"
 
 #define PUSH_HOST_MAX 253
-#define PUSH_KINDS 4                 /* enum push_kind, and 0 */
-#define PUSH_LOCKED_MS 300000        /* rest after "we do not know you" */
-#define PUSH_COLLAPSE "inbox"        /* a device shows one alert, the newest */
+#define PUSH_KINDS 4	      /* enum push_kind, and 0 */
+#define PUSH_LOCKED_MS 300000 /* rest after "we do not know you" */
+#define PUSH_COLLAPSE "inbox" /* a device shows one alert, the newest */
 
 /* What stands in a request to say who we are. */
 struct credential {
-	char *field;                 /* "Authorization: ..."; NULL: none yet */
-	uint64_t made_ms, until_ms;  /* Unix time; a new one is made after that */
-	unsigned no;                 /* of this process, to know it again */
+	char *field;		    /* "Authorization: ..."; NULL: none yet */
+	uint64_t made_ms, until_ms; /* Unix time; a new one is made after that */
+	unsigned no;		    /* of this process, to know it again */
 };
 
 struct server {
-	char *name;                  /* for people: the origin */
+	char *name; /* for people: the origin */
 	struct gate gate;
-	struct credential cred;      /* web: for this server alone */
-	unsigned open;               /* trips to it */
-	bool proven;                 /* it has answered once */
-	uint64_t used_ms;            /* web: who was used last stays longest */
+	struct credential cred; /* web: for this server alone */
+	unsigned open;		/* trips to it */
+	bool proven;		/* it has answered once */
+	uint64_t used_ms;	/* web: who was used last stays longest */
 };
 
 struct push {
 	const struct conf *conf;
 	struct clock *clock;
 	struct rand *rand;
-	struct fetch *fetch;         /* to Apple and Google */
-	struct fetch *fetch_web;     /* its own: who names servers can fill it */
-	void *timer;                 /* uv_timer_t; it closes after us */
-	void *keys[PUSH_KINDS];      /* each carrier's; NULL: it is not there */
+	struct fetch *fetch;	 /* to Apple and Google */
+	struct fetch *fetch_web; /* its own: who names servers can fill it */
+	void *timer;		 /* uv_timer_t; it closes after us */
+	void *keys[PUSH_KINDS];	 /* each carrier's; NULL: it is not there */
 	struct list fresh, parked, sent;
 	unsigned n_jobs;
 	struct server apple[2], google; /* apple: production, sandbox */
-	struct map web;              /* struct server by hash of the origin */
-	unsigned n_strangers;        /* trips to servers of it that are not proven */
+	struct map web;			/* struct server by hash of the origin */
+	unsigned n_strangers;		/* trips to servers of it that are not proven */
 	unsigned last_credential;
 };
 
@@ -61,13 +61,13 @@ struct trip {
 	struct push *push;
 	struct push_job *job;
 	const struct carrier *carrier;
-	struct server *server;       /* whose gate it has passed */
+	struct server *server; /* whose gate it has passed */
 	struct fetch_req req;
 	char *url, *field[FETCH_HEADERS_MAX];
 	unsigned n_fields;
 	struct buf body;
-	unsigned credential;         /* no of the one it went with */
-	bool renewed, again;         /* had its second try: new credential, connection */
+	unsigned credential; /* no of the one it went with */
+	bool renewed, again; /* had its second try: new credential, connection */
 	uint64_t sent_us;
 };
 
@@ -76,16 +76,16 @@ struct verdict {
 		V_SENT,
 		V_GONE,
 		V_REFUSED,
-		V_LATER,             /* this device; the server is well */
-		V_ILL,               /* the server is not */
-		V_AGAIN,             /* at once, on another connection */
-		V_KEY,               /* the credential is no good: a new one */
-		V_LOCKED,            /* we are not welcome, until somebody sees to it */
+		V_LATER,  /* this device; the server is well */
+		V_ILL,	  /* the server is not */
+		V_AGAIN,  /* at once, on another connection */
+		V_KEY,	  /* the credential is no good: a new one */
+		V_LOCKED, /* we are not welcome, until somebody sees to it */
 	} is;
-	uint32_t retry_ms;           /* of the job, at least */
-	uint32_t said_ms;            /* Retry-After, for the server; 0: none */
+	uint32_t retry_ms; /* of the job, at least */
+	uint32_t said_ms;  /* Retry-After, for the server; 0: none */
 	uint64_t gone_ms;
-	char why[64];                /* of few different texts: it labels metrics */
+	char why[64]; /* of few different texts: it labels metrics */
 };
 
 struct carrier {
@@ -100,20 +100,18 @@ struct carrier {
 	 * comes. */
 	const struct credential *(*ready)(struct trip *t);
 	void (*write)(struct trip *t);
-	void (*read)(struct trip *t, unsigned status, const struct buf *answer,
-		     struct verdict *v);
+	void (*read)(struct trip *t, unsigned status, const struct buf *answer, struct verdict *v);
 	/* Forget the credential of the trip, if it is still in use; false: another one
 	 * would be no better. */
 	bool (*renew)(struct trip *t);
-	int stale;                   /* V_LOCKED, V_REFUSED: when a new one did not help */
+	int stale; /* V_LOCKED, V_REFUSED: when a new one did not help */
 };
 extern const struct carrier push_apns, push_fcm, push_web;
 
 /* ---- for carriers (push.c) ----------------------------------------------------------- */
 
 void trip_url(struct trip *t, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-void trip_field(struct trip *t, const char *fmt, ...)
-	__attribute__((format(printf, 2, 3)));
+void trip_field(struct trip *t, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 /* "5f0c...", 32 digits, for payloads. */
 void trip_id(const struct trip *t, char out[33]);
 /* Is there one whose time has not come? */

@@ -13,17 +13,17 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define SERVERS_MAX 256          /* known at one time */
-#define OPEN_MAX 256             /* trips to one that has answered */
-#define NEW_OPEN_MAX 4           /* to one that has not */
+#define SERVERS_MAX 256			      /* known at one time */
+#define OPEN_MAX 256			      /* trips to one that has answered */
+#define NEW_OPEN_MAX 4			      /* to one that has not */
 #define STRANGERS_MAX (fetch_pool_size() / 2) /* to all of those together */
-#define TOKEN_MS (12 * 3600000u) /* RFC 8292, 2: at most 24 h */
-#define BODY_LEN 96              /* of all bodies: their length says nothing */
+#define TOKEN_MS (12 * 3600000u)	      /* RFC 8292, 2: at most 24 h */
+#define BODY_LEN 96			      /* of all bodies: their length says nothing */
 
 struct keys {
 	struct jws_key *key;
 	uint8_t point[WEB_POINT_LEN];
-	char *k;                 /* the same in base64url */
+	char *k; /* the same in base64url */
 };
 
 /* ---- credentials ----------------------------------------------------------------------- */
@@ -31,7 +31,8 @@ struct keys {
 static int check_contact(const char *s, struct err *e)
 {
 	if ((strncmp(s, "mailto:", 7) && strncmp(s, "https://", 8)) || strpbrk(s, "\"\\ <>"))
-		return err_set(e, ERR_CONFIG, "push.web_contact: mailto:ADDRESS or an https "
+		return err_set(e, ERR_CONFIG,
+			       "push.web_contact: mailto:ADDRESS or an https "
 			       "URL, by which push services find who runs this");
 	return 0;
 }
@@ -98,9 +99,8 @@ static const struct credential *web_ready(struct trip *t)
 	if (credential_good(c, now))
 		return c;
 	/* It is renewed when half of its time is left. */
-	claims = xasprintf("{\"aud\":\"%s\",\"exp\":%" PRIu64 ",\"sub\":\"%s\"}",
-			   t->server->name, (now + TOKEN_MS) / 1000,
-			   p->conf->push.web_contact);
+	claims = xasprintf("{\"aud\":\"%s\",\"exp\":%" PRIu64 ",\"sub\":\"%s\"}", t->server->name,
+			   (now + TOKEN_MS) / 1000, p->conf->push.web_contact);
 	buf_puts(&b, "authorization: vapid t=");
 	jws_put(&b, k->key, "", claims);
 	free(claims);
@@ -178,13 +178,13 @@ static void put_body(struct trip *t)
 	trip_id(t, id);
 	n = j->badge == UINT32_MAX ?
 		    snprintf(text, sizeof text, "{\"quipu\":\"%s\"}", id) :
-		    snprintf(text, sizeof text, "{\"quipu\":\"%s\",\"badge\":%" PRIu32 "}",
-			     id, j->badge);
+		    snprintf(text, sizeof text, "{\"quipu\":\"%s\",\"badge\":%" PRIu32 "}", id,
+			     j->badge);
 	rand_fill(rand, salt, sizeof salt);
 	do
 		rand_fill(rand, scalar, sizeof scalar);
-	while (!web_seal(&t->body, j->place.p256dh, j->place.auth, scalar, salt, text,
-			 (size_t)n, sizeof text - (size_t)n));
+	while (!web_seal(&t->body, j->place.p256dh, j->place.auth, scalar, salt, text, (size_t)n,
+			 sizeof text - (size_t)n));
 	explicit_bzero(scalar, sizeof scalar);
 }
 
@@ -223,8 +223,7 @@ static int meaning(unsigned status)
 	}
 }
 
-static void web_read(struct trip *t, unsigned status, const struct buf *answer,
-		     struct verdict *v)
+static void web_read(struct trip *t, unsigned status, const struct buf *answer, struct verdict *v)
 {
 	(void)t;
 	(void)answer;

@@ -62,8 +62,8 @@ static bool agree(const uint8_t point[WEB_POINT_LEN], const uint8_t scalar[32],
 	good = !BN_is_zero(k) && BN_cmp(k, EC_GROUP_get0_order(p256())) < 0;
 	if (good) {
 		AN(EC_POINT_mul(p256(), r, k, NULL, NULL, ctx) == 1);
-		AN(EC_POINT_point2oct(p256(), r, POINT_CONVERSION_UNCOMPRESSED, ours,
-				      WEB_POINT_LEN, ctx) == WEB_POINT_LEN);
+		AN(EC_POINT_point2oct(p256(), r, POINT_CONVERSION_UNCOMPRESSED, ours, WEB_POINT_LEN,
+				      ctx) == WEB_POINT_LEN);
 		AN(EC_POINT_mul(p256(), r, NULL, theirs, k, ctx) == 1);
 		AN(EC_POINT_get_affine_coordinates(p256(), r, x, NULL, ctx) == 1);
 		AN(BN_bn2binpad(x, shared, 32) == 32);
@@ -78,8 +78,7 @@ static bool agree(const uint8_t point[WEB_POINT_LEN], const uint8_t scalar[32],
 
 /* ---- keys ----------------------------------------------------------------------------- */
 
-static void hmac(const void *key, size_t key_len, const void *p, size_t n,
-		 uint8_t out[HASH_LEN])
+static void hmac(const void *key, size_t key_len, const void *p, size_t n, uint8_t out[HASH_LEN])
 {
 	unsigned len;
 
@@ -112,8 +111,8 @@ static void seal(uint8_t *p, size_t n, const uint8_t key[16], const uint8_t nonc
 }
 
 void web_record_put(struct buf *out, const void *ikm, size_t ikm_len,
-		    const uint8_t salt[WEB_SALT_LEN], const void *id, size_t id_len,
-		    const void *p, size_t n, size_t pad)
+		    const uint8_t salt[WEB_SALT_LEN], const void *id, size_t id_len, const void *p,
+		    size_t n, size_t pad)
 {
 	static const char for_key[] = "Content-Encoding: aes128gcm\0\1";
 	static const char for_nonce[] = "Content-Encoding: nonce\0\1";
@@ -138,9 +137,9 @@ void web_record_put(struct buf *out, const void *ikm, size_t ikm_len,
 	OPENSSL_cleanse(key, sizeof key);
 }
 
-bool web_seal(struct buf *out, const uint8_t point[WEB_POINT_LEN],
-	      const uint8_t auth[WEB_AUTH_LEN], const uint8_t scalar[32],
-	      const uint8_t salt[WEB_SALT_LEN], const void *p, size_t n, size_t pad)
+bool web_seal(struct buf *out, const uint8_t point[WEB_POINT_LEN], const uint8_t auth[WEB_AUTH_LEN],
+	      const uint8_t scalar[32], const uint8_t salt[WEB_SALT_LEN], const void *p, size_t n,
+	      size_t pad)
 {
 	static const char what[] = "WebPush: info"; /* with its zero */
 	uint8_t info[sizeof what + 2 * WEB_POINT_LEN + 1];

@@ -22,8 +22,7 @@ uint8_t *machine_account(struct machine *m, uint64_t account)
 	return row_get(m->store, T_ACCOUNT, &key, 8, &len);
 }
 
-uint8_t *machine_device_row(struct machine *m, uint64_t account,
-			    uint32_t device)
+uint8_t *machine_device_row(struct machine *m, uint64_t account, uint32_t device)
 {
 	bool has_account = machine_account(m, account) != NULL;
 	uint8_t key[12], *row;
@@ -105,8 +104,8 @@ int machine_add_device(struct machine *m, uint64_t account, struct result *r)
 	put_u32(row + A_N_DEVICES, get_u32(row + A_N_DEVICES) + 1);
 	put_u32(row + A_LIST, get_u32(row + A_LIST) + 1);
 	row_dirty(m->store, row);
-	row = row_put(m->store, T_DEVICE, key,
-		      machine_device_key(key, account, number), DEVICE_ROW);
+	row = row_put(m->store, T_DEVICE, key, machine_device_key(key, account, number),
+		      DEVICE_ROW);
 	put_u64(row + D_CURSOR, start);
 	put_u64(row + D_CREATED, m->time_ms);
 	put_u32(row + D_EPOCH, 1);

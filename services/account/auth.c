@@ -6,8 +6,16 @@
 #include "base/cursor.h"
 
 enum {
-	TAG = 1, ID = 2, IDENTITY = 4, KEY = 8, REFRESH = 16, PROOF = 32, N = 64,
-	M = 128, BYTES = 256, COVER = 512,
+	TAG = 1,
+	ID = 2,
+	IDENTITY = 4,
+	KEY = 8,
+	REFRESH = 16,
+	PROOF = 32,
+	N = 64,
+	M = 128,
+	BYTES = 256,
+	COVER = 512,
 };
 
 static const uint16_t fields[AUTH_OPS] = {

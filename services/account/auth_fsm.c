@@ -34,8 +34,8 @@ static uint8_t *device_row(struct machine *m, uint64_t account, uint32_t device)
 	return row_get(m->store, T_AUTH_DEVICE, key, 12, &len);
 }
 
-static void device_put(struct machine *m, uint64_t account, uint32_t device,
-		       const struct auth *a, const uint8_t offer[16])
+static void device_put(struct machine *m, uint64_t account, uint32_t device, const struct auth *a,
+		       const uint8_t offer[16])
 {
 	uint8_t key[12], *row;
 
@@ -109,8 +109,7 @@ static uint64_t account_idle_ms(struct machine *m, uint8_t *row)
 }
 
 /* May the number's new owner have the account? */
-static int lock_opens(struct machine *m, uint8_t *row, const struct auth *a,
-		      struct result *r)
+static int lock_opens(struct machine *m, uint8_t *row, const struct auth *a, struct result *r)
 {
 	uint64_t tat, idle = account_idle_ms(m, row);
 
@@ -119,8 +118,7 @@ static int lock_opens(struct machine *m, uint8_t *row, const struct auth *a,
 	r->n = AUTH_LOCK_IDLE_MS - idle;
 	if (!auth_is_zero(a->proof, 32)) {
 		tat = machine_deadline(m, get_u64(row + AR_LOCK_TAT), DAY_MS);
-		idle = auth_permit(&tat, m->time_ms, AUTH_LOCK_TRIES,
-				   DAY_MS / AUTH_LOCK_TRIES);
+		idle = auth_permit(&tat, m->time_ms, AUTH_LOCK_TRIES, DAY_MS / AUTH_LOCK_TRIES);
 		if (idle) {
 			r->n = idle;
 			return ST_RATE;
@@ -137,8 +135,8 @@ static int lock_opens(struct machine *m, uint8_t *row, const struct auth *a,
 }
 
 /* The same registration again: its device, whatever became of its tokens. */
-static int registered(struct machine *m, uint64_t account, const uint8_t *row,
-		      const struct auth *a, struct result *r)
+static int registered(struct machine *m, uint64_t account, const uint8_t *row, const struct auth *a,
+		      struct result *r)
 {
 	uint32_t device = get_u32(row + AR_DEVICE);
 	bool same = auth_same(row + AR_IDENTITY, a->identity, 32);
@@ -298,8 +296,7 @@ static int auth_move(struct machine *m, const struct cmd *c, const struct auth *
 }
 
 /* Whoever has numbers evaluated without end has a list of all that there are. */
-static int auth_seek(struct machine *m, const struct cmd *c, const struct auth *a,
-		     struct result *r)
+static int auth_seek(struct machine *m, const struct cmd *c, const struct auth *a, struct result *r)
 {
 	uint64_t key = __builtin_bswap64(c->account), tat;
 	uint32_t len;
@@ -355,8 +352,7 @@ static int auth_refresh(struct machine *m, const struct cmd *c, const struct aut
 	return ST_OK;
 }
 
-static int auth_link(struct machine *m, const struct cmd *c, const struct auth *a,
-		     struct result *r)
+static int auth_link(struct machine *m, const struct cmd *c, const struct auth *a, struct result *r)
 {
 	int st = primary(m, c, a);
 	unsigned i;
@@ -398,8 +394,8 @@ static uint64_t signing_field(struct machine *m, uint64_t account, uint32_t devi
 }
 
 /* Compare and increment. The id distinguishes a gateway's retry from a replayed request. */
-static int count_signed_request(struct machine *m, const struct cmd *c,
-				const struct auth *a, struct result *r)
+static int count_signed_request(struct machine *m, const struct cmd *c, const struct auth *a,
+				struct result *r)
 {
 	uint8_t key[12], *row;
 
@@ -534,8 +530,7 @@ int machine_apply_auth(struct machine *m, const struct cmd *c, const uint8_t non
 	return 0;
 }
 
-static void ask_device(struct machine *m, const struct query *q, struct result *r,
-		       struct buf *out)
+static void ask_device(struct machine *m, const struct query *q, struct result *r, struct buf *out)
 {
 	const uint8_t *d = device_row(m, q->account, q->device);
 	uint32_t linked;
@@ -550,8 +545,7 @@ static void ask_device(struct machine *m, const struct query *q, struct result *
 	buf_u32(out, linked);
 }
 
-static void ask_account(struct machine *m, const struct query *q, struct result *r,
-			struct buf *out)
+static void ask_account(struct machine *m, const struct query *q, struct result *r, struct buf *out)
 {
 	uint8_t *p = buf_extend(out, AUTH_ACCOUNT_ANSWER);
 	const uint8_t *row = machine_account(m, q->account);
@@ -573,8 +567,8 @@ static void ask_account(struct machine *m, const struct query *q, struct result 
 	}
 }
 
-int machine_query_auth(struct machine *m, const struct query *q, struct result *r,
-		       struct buf *out, struct err *e)
+int machine_query_auth(struct machine *m, const struct query *q, struct result *r, struct buf *out,
+		       struct err *e)
 {
 	const uint8_t *row;
 	uint32_t len;
@@ -591,9 +585,7 @@ int machine_query_auth(struct machine *m, const struct query *q, struct result *
 		query_signer(m, q, r, out);
 		break;
 	case AUTH_ASK_OFFER:
-		row = q->key_len == 17
-			      ? row_get(m->store, T_OFFER, q->key + 1, 16, &len)
-			      : NULL;
+		row = q->key_len == 17 ? row_get(m->store, T_OFFER, q->key + 1, 16, &len) : NULL;
 		if (row)
 			buf_put(out, row, len);
 		else

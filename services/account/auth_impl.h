@@ -8,36 +8,36 @@
 
 enum number_row {
 	NR_ACCOUNT = 0, /* u64 */
-	NR_GEN = 8,     /* u64, registrations so far */
-	NR_COVER = 16,  /* 8, of the account in the directory */
+	NR_GEN = 8,	/* u64, registrations so far */
+	NR_COVER = 16,	/* 8, of the account in the directory */
 	NUMBER_ROW = 24,
 };
 
 enum verify_row {
-	V_TAT = 0,      /* u64, ms: when all permits for codes are back */
-	V_SET = 8,      /* AUTH_SESSIONS verifications */
+	V_TAT = 0, /* u64, ms: when all permits for codes are back */
+	V_SET = 8, /* AUTH_SESSIONS verifications */
 	/* of each */
-	VS_ID = 0,      /* 16 */
-	VS_PROOF = 16,  /* 32, hash of the code */
+	VS_ID = 0,	 /* 16 */
+	VS_PROOF = 16,	 /* 32, hash of the code */
 	VS_EXPIRES = 48, /* u64, ms; what is over is free */
-	VS_TRY = 56,    /* u64, the last one */
+	VS_TRY = 56,	 /* u64, the last one */
 	VS_ACCOUNT = 64, /* u64, claimed; 0: not yet */
-	VS_GEN = 72,    /* u64 */
-	VS_TRIES = 80,  /* u32, left */
-	VS_GOOD = 84,   /* u32, 1: verified */
+	VS_GEN = 72,	 /* u64 */
+	VS_TRIES = 80,	 /* u32, left */
+	VS_GOOD = 84,	 /* u32, 1: verified */
 	VERIFY_SLOT = 88,
 	VERIFY_ROW = V_SET + AUTH_SESSIONS * VERIFY_SLOT,
 };
 
 enum auth_row {
-	AR_TAG = 0,       /* 16, of its number */
-	AR_IDENTITY = 16, /* 32 */
-	AR_SALT = 48,     /* 16, of the lock */
-	AR_LOCK = 64,     /* 32, what opens it; zeros: no lock */
-	AR_GEN = 96,      /* u64, the registration's */
-	AR_SEEN = 104,    /* u64, ms: last refresh of a token */
+	AR_TAG = 0,	   /* 16, of its number */
+	AR_IDENTITY = 16,  /* 32 */
+	AR_SALT = 48,	   /* 16, of the lock */
+	AR_LOCK = 64,	   /* 32, what opens it; zeros: no lock */
+	AR_GEN = 96,	   /* u64, the registration's */
+	AR_SEEN = 104,	   /* u64, ms: last refresh of a token */
 	AR_LOCK_TAT = 112, /* u64, as V_TAT, of tries to open it */
-	AR_DEVICE = 120,  /* u32, given to AR_GEN */
+	AR_DEVICE = 120,   /* u32, given to AR_GEN */
 	AUTH_ROW = 128,
 	/* Appended when a member of groups is re-registered without its PIN: */
 	AR_DEMOTION = 128, /* u64, offset of the record that notifies the groups */
@@ -45,9 +45,9 @@ enum auth_row {
 };
 
 enum auth_device_row {
-	DR_KEY = 0,      /* 32 */
+	DR_KEY = 0,	 /* 32 */
 	DR_REFRESH = 32, /* 32, hash of the one refresh token that is good */
-	DR_OFFER = 64,   /* 16; zeros: it registered the number */
+	DR_OFFER = 64,	 /* 16; zeros: it registered the number */
 	AUTH_DEVICE_ROW = 80,
 };
 
@@ -85,10 +85,8 @@ static inline bool auth_is_zero(const uint8_t *a, size_t n)
 
 /* `burst` permits at once, one more each `ms`: `tat` is when all are back.  0 and the
  * new tat, or how long until there are `n`. */
-uint64_t auth_permits(uint64_t *tat, uint64_t now_ms, uint64_t burst, uint64_t ms,
-		      uint64_t n);
-static inline uint64_t auth_permit(uint64_t *tat, uint64_t now_ms, uint64_t burst,
-				   uint64_t ms)
+uint64_t auth_permits(uint64_t *tat, uint64_t now_ms, uint64_t burst, uint64_t ms, uint64_t n);
+static inline uint64_t auth_permit(uint64_t *tat, uint64_t now_ms, uint64_t burst, uint64_t ms)
 {
 	return auth_permits(tat, now_ms, burst, ms, 1);
 }
@@ -112,7 +110,6 @@ void auth_take(struct machine *m, const struct auth *a, struct result *r);
 void auth_seal(struct machine *m, const struct auth *a, struct result *r);
 /* Have the row of a new key looked at when it is over; each such call looks at the two
  * that have waited longest. */
-void auth_due(struct machine *m, uint32_t table, const uint8_t key[16],
-	      uint64_t time_ms);
+void auth_due(struct machine *m, uint32_t table, const uint8_t key[16], uint64_t time_ms);
 
 #endif

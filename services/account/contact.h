@@ -21,8 +21,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define CONTACTS_MAX 5000            /* of an account */
-#define CONTACTS_ACCEPTED_MAX 4500   /* there is always room to block somebody */
+#define CONTACTS_MAX 5000	   /* of an account */
+#define CONTACTS_ACCEPTED_MAX 4500 /* there is always room to block somebody */
 #define CONTACT_PROFILE_MAX (16u << 10)
 #define CONTACT_STATE_MAX (1u << 20)
 #define CONTACT_PART_MAX (54u << 10) /* bytes of each part but the last */
@@ -33,32 +33,32 @@
 
 enum contact_setting {
 	SETTING_NO_RECEIPTS = 1, /* none come in; its devices send none */
-	SETTING_HIDDEN = 2,      /* nobody sees when it is here, and it sees nobody */
-	SETTING_OPEN = 4,        /* strangers write to it as if they were accepted */
-	SETTING_UNFOUND = 8,     /* who has its number does not find it (auth.h) */
+	SETTING_HIDDEN = 2,	 /* nobody sees when it is here, and it sees nobody */
+	SETTING_OPEN = 4,	 /* strangers write to it as if they were accepted */
+	SETTING_UNFOUND = 8,	 /* who has its number does not find it (auth.h) */
 	SETTINGS_ALL = 15,
 };
 
 enum contact_op {
-	CONTACT_MET = 1,      /* other: something is being sent to them.  ST_NOT_FOUND:
+	CONTACT_MET = 1,	/* other: something is being sent to them.  ST_NOT_FOUND:
 				 no rules are in force here */
-	CONTACT_SET = 2,      /* other, flags; 0: forget them */
-	CONTACT_SETTINGS = 3, /* flags */
-	CONTACT_PROFILE = 4,  /* bytes; none: no profile */
-	CONTACT_PART = 5,     /* upload, n: which, bytes */
-	CONTACT_STATE = 6,    /* upload, n: bytes in all; 0: no state */
-	CONTACT_SEEN = 7,     /* its last device has left the screen */
+	CONTACT_SET = 2,	/* other, flags; 0: forget them */
+	CONTACT_SETTINGS = 3,	/* flags */
+	CONTACT_PROFILE = 4,	/* bytes; none: no profile */
+	CONTACT_PART = 5,	/* upload, n: which, bytes */
+	CONTACT_STATE = 6,	/* upload, n: bytes in all; 0: no state */
+	CONTACT_SEEN = 7,	/* its last device has left the screen */
 	CONTACT_INVITATION = 8, /* other: a group; flags: CONTACT_ACCEPTED, or 0 to decline */
 	CONTACT_OPS = 9,
 };
 
 struct contact {
 	enum contact_op op;
-	uint32_t epoch;       /* of the device that asks; ST_DEVICE_REMOVED */
+	uint32_t epoch; /* of the device that asks; ST_DEVICE_REMOVED */
 	uint32_t flags;
 	uint64_t other;
-	uint64_t expect;      /* version + 1 that it was made from; 0: any */
-	uint64_t upload;      /* random, not 0: one device's parts are not another's */
+	uint64_t expect; /* version + 1 that it was made from; 0: any */
+	uint64_t upload; /* random, not 0: one device's parts are not another's */
 	uint64_t n;
 	const uint8_t *bytes; /* borrowed */
 	uint32_t bytes_len;
@@ -76,12 +76,12 @@ bool contact_adds(const uint8_t *p, size_t n);
 
 /* What QUERY_CONTACT is asked for: the first byte of the key.  Answers, little endian: */
 enum contact_ask {
-	CONTACT_ASK_ALL = 'c',      /* version u64, n x (account u64, flags u32) */
-	CONTACT_ASK_SETTINGS = 's', /* version u64, flags u32 */
-	CONTACT_ASK_PROFILE = 'p',  /* who asks u64 BE -> version u64, bytes */
-	CONTACT_ASK_ADD = 'g',      /* who asks u64 BE: may he put it into a group?  Nothing,
+	CONTACT_ASK_ALL = 'c',	       /* version u64, n x (account u64, flags u32) */
+	CONTACT_ASK_SETTINGS = 's',    /* version u64, flags u32 */
+	CONTACT_ASK_PROFILE = 'p',     /* who asks u64 BE -> version u64, bytes */
+	CONTACT_ASK_ADD = 'g',	       /* who asks u64 BE: may he put it into a group?  Nothing,
 				       or ST_NOT_FOUND */
-	CONTACT_ASK_STATE = 't',    /* part u8 -> version u64, bytes in all u32, part */
+	CONTACT_ASK_STATE = 't',       /* part u8 -> version u64, bytes in all u32, part */
 	CONTACT_ASK_INVITATIONS = 'i', /* n x (group u64, inviter u64), oldest first */
 };
 #define CONTACT_SIZE 12 /* of one in the answer and in the row */

@@ -53,8 +53,8 @@ bool machine_contact_blocks(struct machine *m, uint64_t account, uint64_t other)
 	return row && flags_of(row, other) & CONTACT_BLOCKED;
 }
 
-uint32_t machine_contact(struct machine *m, uint64_t account, uint64_t other,
-			 uint32_t *settings, uint64_t *seen_ms)
+uint32_t machine_contact(struct machine *m, uint64_t account, uint64_t other, uint32_t *settings,
+			 uint64_t *seen_ms)
 {
 	uint32_t len;
 	const uint8_t *row = people_row(m, account, &len);
@@ -84,8 +84,7 @@ static uint8_t *people_begin(struct machine *m, uint64_t account, uint32_t *len)
 }
 
 /* Make the flags of `other` these; 0 takes it out. */
-static int contact_put(struct machine *m, uint64_t account, uint64_t other,
-		       uint32_t flags)
+static int contact_put(struct machine *m, uint64_t account, uint64_t other, uint32_t flags)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len, count, accepted, i;
@@ -106,8 +105,7 @@ static int contact_put(struct machine *m, uint64_t account, uint64_t other,
 	if (!found && flags) {
 		if (PEOPLE_ROW + (count + 1) * CONTACT_SIZE > len) {
 			len = count * 2 < CONTACTS_MAX ? count * 2 : CONTACTS_MAX;
-			row = row_put(m->store, T_PEOPLE, &key, 8,
-				      PEOPLE_ROW + len * CONTACT_SIZE);
+			row = row_put(m->store, T_PEOPLE, &key, 8, PEOPLE_ROW + len * CONTACT_SIZE);
 			at = row + PEOPLE_ROW + i * CONTACT_SIZE;
 		}
 		memmove(at + CONTACT_SIZE, at, (count - i) * CONTACT_SIZE);
@@ -138,10 +136,8 @@ void machine_contact_registered(struct machine *m, uint64_t account)
 		uint8_t *at = row + PEOPLE_ROW + i * CONTACT_SIZE;
 
 		if (get_u32(at + 8) & CONTACT_BLOCKED) {
-			memmove(row + PEOPLE_ROW + kept * CONTACT_SIZE, at,
-				CONTACT_SIZE);
-			put_u32(row + PEOPLE_ROW + kept++ * CONTACT_SIZE + 8,
-				CONTACT_BLOCKED);
+			memmove(row + PEOPLE_ROW + kept * CONTACT_SIZE, at, CONTACT_SIZE);
+			put_u32(row + PEOPLE_ROW + kept++ * CONTACT_SIZE + 8, CONTACT_BLOCKED);
 		}
 	}
 	put_u32(row + PE_COUNT, kept);
@@ -167,8 +163,7 @@ void machine_contact_erased(struct machine *m, uint64_t account)
 
 /* ---- the commands ------------------------------------------------------------------------ */
 
-static int met(struct machine *m, const struct cmd *c, const struct contact *x,
-	       struct result *r)
+static int met(struct machine *m, const struct cmd *c, const struct contact *x, struct result *r)
 {
 	uint32_t len;
 	const uint8_t *row = people_row(m, c->account, &len);
@@ -182,8 +177,7 @@ static int met(struct machine *m, const struct cmd *c, const struct contact *x,
 	return contact_put(m, c->account, x->other, CONTACT_ACCEPTED);
 }
 
-static int set(struct machine *m, const struct cmd *c, const struct contact *x,
-	       struct result *r)
+static int set(struct machine *m, const struct cmd *c, const struct contact *x, struct result *r)
 {
 	uint32_t len;
 	const uint8_t *row = people_row(m, c->account, &len);
@@ -232,14 +226,12 @@ static int seen(struct machine *m, const struct cmd *c)
 
 	if (!row)
 		return ST_NOT_FOUND;
-	put_u64(row + PE_SEEN, get_u32(row + PE_SETTINGS) & SETTING_HIDDEN ? 0
-									   : m->time_ms);
+	put_u64(row + PE_SEEN, get_u32(row + PE_SETTINGS) & SETTING_HIDDEN ? 0 : m->time_ms);
 	row_dirty(m->store, row);
 	return ST_OK;
 }
 
-static int device_is(struct machine *m, uint64_t account, uint32_t device,
-		     uint32_t epoch)
+static int device_is(struct machine *m, uint64_t account, uint32_t device, uint32_t epoch)
 {
 	struct result r = { 0 };
 
@@ -333,8 +325,7 @@ int machine_query_contact(struct machine *m, const struct query *q, struct resul
 			r->status = machine_sealed_profile(m, q->account, out);
 	} else if (!machine_device(m, q->account, q->device, r)) {
 		r->status = ST_DEVICE_REMOVED;
-	} else if ((ask == CONTACT_ASK_ALL || ask == CONTACT_ASK_SETTINGS) &&
-		   q->key_len == 1) {
+	} else if ((ask == CONTACT_ASK_ALL || ask == CONTACT_ASK_SETTINGS) && q->key_len == 1) {
 		ask_people(m, q, out);
 	} else if (ask == CONTACT_ASK_INVITATIONS && q->key_len == 1) {
 		invitation_list(m, q->account, out);

@@ -32,8 +32,7 @@ static bool is_split(const struct node_of_tree *t)
 }
 
 /* The bucket of a tag that begins like this, not below so many bits. */
-static void descend(struct machine *m, const uint8_t *first, unsigned most,
-		    struct node_of_tree *t)
+static void descend(struct machine *m, const uint8_t *first, unsigned most, struct node_of_tree *t)
 {
 	unsigned bits = AUTH_FIND_BITS;
 

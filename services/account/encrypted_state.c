@@ -60,8 +60,8 @@ static void part_key(uint8_t key[10], uint64_t account, uint32_t place, uint64_t
 	key[9] = (uint8_t)part;
 }
 
-static uint8_t *part_row(struct machine *m, uint64_t account, uint32_t place,
-			 uint64_t part, uint32_t *len)
+static uint8_t *part_row(struct machine *m, uint64_t account, uint32_t place, uint64_t part,
+			 uint32_t *len)
 {
 	uint8_t key[10];
 
@@ -126,8 +126,7 @@ static bool parts_whole(struct machine *m, uint64_t account, uint32_t place, uin
 	return true;
 }
 
-static int state_put(struct machine *m, uint64_t account, const struct contact *x,
-		     struct result *r)
+static int state_put(struct machine *m, uint64_t account, const struct contact *x, struct result *r)
 {
 	uint64_t id = __builtin_bswap64(account);
 	uint32_t len, place;
@@ -152,8 +151,7 @@ static int state_put(struct machine *m, uint64_t account, const struct contact *
 	if (!parts_whole(m, account, !place, x->n))
 		return ST_BAD_REQUEST;
 	parts_drop(m, account, place, 0);
-	parts_drop(m, account, !place,
-		   (x->n + CONTACT_PART_MAX - 1) / CONTACT_PART_MAX);
+	parts_drop(m, account, !place, (x->n + CONTACT_PART_MAX - 1) / CONTACT_PART_MAX);
 	row = row_of(m, T_STATE, account, &len);
 	put_u64(row + SR_VERSION, ++r->n);
 	put_u64(row + SR_UPLOAD, x->upload);
@@ -164,8 +162,7 @@ static int state_put(struct machine *m, uint64_t account, const struct contact *
 	return ST_OK;
 }
 
-int machine_sealed_state(struct machine *m, uint64_t account, uint8_t part,
-			 struct buf *out)
+int machine_sealed_state(struct machine *m, uint64_t account, uint8_t part, struct buf *out)
 {
 	uint32_t len, bytes, place;
 	const uint8_t *row = row_of(m, T_STATE, account, &len);

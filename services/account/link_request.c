@@ -26,8 +26,8 @@ static bool is_over(struct machine *m, uint32_t table, const uint8_t key[16])
 	return true;
 }
 
-static void due_put(struct machine *m, uint64_t at, uint32_t table,
-		    const uint8_t key[16], uint64_t time_ms)
+static void due_put(struct machine *m, uint64_t at, uint32_t table, const uint8_t key[16],
+		    uint64_t time_ms)
 {
 	uint64_t k = __builtin_bswap64(at);
 	uint8_t *row = row_put(m->store, T_DUE, &k, 8, DUE_ROW);
@@ -39,8 +39,7 @@ static void due_put(struct machine *m, uint64_t at, uint32_t table,
 
 /* All wait equally long or are looked at too late by one such time, so that the order
  * of their coming will do. */
-void auth_due(struct machine *m, uint32_t table, const uint8_t key[16],
-	      uint64_t time_ms)
+void auth_due(struct machine *m, uint32_t table, const uint8_t key[16], uint64_t time_ms)
 {
 	uint64_t zero = 0, first, end;
 	uint8_t *head, old[16];
@@ -56,8 +55,7 @@ void auth_due(struct machine *m, uint32_t table, const uint8_t key[16],
 		uint8_t *row = row_get(m->store, T_DUE, &k, 8, &len);
 
 		/* Not there: damaged, which store_append() will say. */
-		if (!row ||
-		    machine_deadline(m, get_u64(row + DU_TIME), AUTH_CODE_MS) > m->time_ms)
+		if (!row || machine_deadline(m, get_u64(row + DU_TIME), AUTH_CODE_MS) > m->time_ms)
 			break;
 		t = get_u32(row + DU_TABLE);
 		memcpy(old, row + DU_KEY, 16);
@@ -97,8 +95,7 @@ void auth_offer(struct machine *m, const struct auth *a, struct result *r)
 			r->status = ST_EXISTS;
 	} else {
 		auth_due(m, T_OFFER, a->id, m->time_ms + AUTH_LINK_MS);
-		row = row_put(m->store, T_OFFER, a->id, 16,
-			      AUTH_OFFER_ANSWER + a->bytes_len);
+		row = row_put(m->store, T_OFFER, a->id, 16, AUTH_OFFER_ANSWER + a->bytes_len);
 		put_u64(row + AL_EXPIRES, m->time_ms + AUTH_LINK_MS);
 		put_u32(row + AL_OFFER, a->bytes_len);
 		memcpy(row + AUTH_OFFER_ANSWER, a->bytes, a->bytes_len);
@@ -111,8 +108,7 @@ void auth_take(struct machine *m, const struct auth *a, struct result *r)
 	uint8_t *row = offer_row(m, a, &len);
 
 	/* Another account's is like one that never was. */
-	if (!row || !a->n ||
-	    (get_u64(row + AL_ACCOUNT) && get_u64(row + AL_ACCOUNT) != a->n)) {
+	if (!row || !a->n || (get_u64(row + AL_ACCOUNT) && get_u64(row + AL_ACCOUNT) != a->n)) {
 		r->status = ST_NOT_FOUND;
 		return;
 	}
@@ -126,15 +122,13 @@ void auth_seal(struct machine *m, const struct auth *a, struct result *r)
 	uint32_t len, head;
 	uint8_t *row = offer_row(m, a, &len);
 
-	if (!row || !a->n || get_u64(row + AL_ACCOUNT) != a->n || !a->m ||
-	    a->m > UINT32_MAX) {
+	if (!row || !a->n || get_u64(row + AL_ACCOUNT) != a->n || !a->m || a->m > UINT32_MAX) {
 		r->status = ST_NOT_FOUND;
 		return;
 	}
 	head = AUTH_OFFER_ANSWER + get_u32(row + AL_OFFER);
 	if (len > head) {
-		if (len - head != a->bytes_len ||
-		    memcmp(row + head, a->bytes, a->bytes_len))
+		if (len - head != a->bytes_len || memcmp(row + head, a->bytes, a->bytes_len))
 			r->status = ST_EXISTS;
 		return;
 	}

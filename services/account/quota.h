@@ -16,22 +16,22 @@
 #define QUOTA_RECORD_OVERHEAD 256 /* bytes charged per record, besides its keys and body */
 
 /* What non-contacts together may hold, unacknowledged, in one mailbox. */
-#define MAILBOX_REQUESTS_MAX 10000         /* messages, controls and calls */
-#define MAILBOX_QUIET_MAX 50000            /* receipts, group keys and group events */
+#define MAILBOX_REQUESTS_MAX 10000	   /* messages, controls and calls */
+#define MAILBOX_QUIET_MAX 50000		   /* receipts, group keys and group events */
 #define MAILBOX_POOL_BYTES_MAX (64u << 20) /* for each of these two */
 /* Above this many unacknowledged bytes from groups, a mailbox receives pointers. */
 #define MAILBOX_GROUP_BYTES_MAX (256u << 20)
 
 /* A token bucket of messages. Either field being 0 means no limit. */
 struct quota_rate {
-	uint32_t burst;       /* <= QUOTA_BURST_MAX */
+	uint32_t burst;	      /* <= QUOTA_BURST_MAX */
 	uint32_t interval_ms; /* refill time of one token; <= QUOTA_INTERVAL_MAX_MS */
 };
 
 struct quota_config {
 	struct quota_rate sends;       /* from one account to a contact or a group */
 	struct quota_rate non_contact; /* from one account to any other recipient */
-	uint64_t storage_bytes;        /* per account and shard; <= QUOTA_STORAGE_MAX; 0: none */
+	uint64_t storage_bytes;	       /* per account and shard; <= QUOTA_STORAGE_MAX; 0: none */
 };
 
 /* The limit that refused a send with ST_RATE. It is returned in result.device, and the
@@ -40,8 +40,8 @@ enum send_limit {
 	SEND_LIMIT_CONTACT = 1,
 	SEND_LIMIT_REQUEST = 2,
 	SEND_LIMIT_QUIET = 3,
-	SEND_LIMIT_POOL = 4,             /* all non-contacts together */
-	SEND_LIMIT_INVITATION = 5,       /* these two drop copies and refuse no send */
+	SEND_LIMIT_POOL = 4,	   /* all non-contacts together */
+	SEND_LIMIT_INVITATION = 5, /* these two drop copies and refuse no send */
 	SEND_LIMIT_INVITATION_QUIET = 6,
 };
 

@@ -91,8 +91,8 @@ static uint8_t *find_bucket(struct machine *m, const uint8_t key[9], uint64_t se
 		if (get_u64(row + at + BUCKET_FULL_MS) < get_u64(slot + BUCKET_FULL_MS))
 			slot = row + at;
 	}
-	if (!slot || (get_u64(slot + BUCKET_FULL_MS) > m->time_ms &&
-		      len < SENDERS_MAX * BUCKET_SIZE))
+	if (!slot ||
+	    (get_u64(slot + BUCKET_FULL_MS) > m->time_ms && len < SENDERS_MAX * BUCKET_SIZE))
 		slot = (uint8_t *)row_put(m->store, T_SEND_LIMIT, key, 9, len + BUCKET_SIZE) + len;
 	put_u64(slot + BUCKET_SENDER, sender);
 	put_u64(slot + BUCKET_FULL_MS, 0);
@@ -102,8 +102,8 @@ static uint8_t *find_bucket(struct machine *m, const uint8_t key[9], uint64_t se
 uint64_t send_limit_take(struct machine *m, enum send_limit limit, uint64_t recipient,
 			 uint64_t sender, uint32_t bytes)
 {
-	struct quota_rate rate = limit == SEND_LIMIT_CONTACT ? m->quota.sends
-							     : m->quota.non_contact;
+	struct quota_rate rate = limit == SEND_LIMIT_CONTACT ? m->quota.sends :
+							       m->quota.non_contact;
 	uint64_t tokens = 1, full_ms, empty_ms, next_ms;
 	uint8_t key[9], *bucket;
 

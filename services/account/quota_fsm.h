@@ -38,7 +38,7 @@ void machine_quota_erased(struct machine *m, uint64_t account);
 enum mailbox_pool {
 	POOL_CONTACTS = 0, /* from contacts, the account itself and the server */
 	POOL_REQUESTS = 1, /* from non-contacts and invitations: visible classes */
-	POOL_QUIET = 2,    /* from non-contacts and invitations: other classes */
+	POOL_QUIET = 2,	   /* from non-contacts and invitations: other classes */
 	POOL_GROUPS = 3,   /* from accepted groups */
 	MAILBOX_POOLS = 4,
 };
@@ -72,7 +72,7 @@ struct group_delivery {
 	uint64_t group, account;
 	const struct chat_copy *copy;
 	const struct groupchange *change; /* NULL unless the record is a group change */
-	bool leaves;                      /* it is the member's last record */
+	bool leaves;			  /* it is the member's last record */
 };
 
 /* Updates the member's groups and invitations, and decides whether the record is delivered.

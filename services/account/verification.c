@@ -6,8 +6,7 @@
  * carries the gateway's). */
 #define CODES_MAX 1000
 
-uint64_t auth_permits(uint64_t *tat, uint64_t now_ms, uint64_t burst, uint64_t ms,
-		      uint64_t n)
+uint64_t auth_permits(uint64_t *tat, uint64_t now_ms, uint64_t burst, uint64_t ms, uint64_t n)
 {
 	uint64_t at = *tat > now_ms ? *tat : now_ms, ahead = at - now_ms;
 
@@ -29,8 +28,7 @@ static uint8_t *verify_slot(const struct machine *m, uint8_t *row, const uint8_t
 	for (i = 0; row && i < AUTH_SESSIONS; i++) {
 		uint8_t *s = row + V_SET + i * VERIFY_SLOT;
 
-		if (slot_expiry_ms(m, s) > m->time_ms &&
-		    auth_same(s + VS_ID, id, 16))
+		if (slot_expiry_ms(m, s) > m->time_ms && auth_same(s + VS_ID, id, 16))
 			return s;
 	}
 	return NULL;
@@ -139,8 +137,7 @@ void auth_claim(struct machine *m, const struct auth *a, struct result *r)
 
 	s = verify_slot(m, row, a->id);
 	if (!s || !get_u32(s + VS_GOOD) || !a->n) {
-		r->status = !a->n ? ST_BAD_REQUEST
-				  : s ? ST_NOT_VERIFIED : ST_NOT_FOUND;
+		r->status = !a->n ? ST_BAD_REQUEST : s ? ST_NOT_VERIFIED : ST_NOT_FOUND;
 		return;
 	}
 	account = get_u64(s + VS_ACCOUNT);

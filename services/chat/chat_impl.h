@@ -6,23 +6,23 @@
 #include "consensus/shard/fsm.h"
 
 enum account_row {
-	A_NEXT_DEVICE = 0,  /* u32, next number to give */
-	A_N_DEVICES = 4,    /* u32 */
-	A_LAST_N = 8,       /* u64, last inbox number */
-	A_FLOOR = 16,       /* u64, lowest cursor of its devices, or what is gone */
-	A_CREATED = 24,     /* u64, ms */
-	A_LIST = 32,        /* u32, device list epoch */
-	A_FLAGS = 36,       /* u32, ACCOUNT_*; from ACCOUNT_TRIMS on P_TRIMS when
+	A_NEXT_DEVICE = 0, /* u32, next number to give */
+	A_N_DEVICES = 4,   /* u32 */
+	A_LAST_N = 8,	   /* u64, last inbox number */
+	A_FLOOR = 16,	   /* u64, lowest cursor of its devices, or what is gone */
+	A_CREATED = 24,	   /* u64, ms */
+	A_LIST = 32,	   /* u32, device list epoch */
+	A_FLAGS = 36,	   /* u32, ACCOUNT_*; from ACCOUNT_TRIMS on P_TRIMS when
 			       somebody last looked what is gone of it */
-	A_DEVICES = 40,     /* DEVICES_MAX x u32, numbers, 0: free */
+	A_DEVICES = 40,	   /* DEVICES_MAX x u32, numbers, 0: free */
 	ACCOUNT_ROW = 64,
 };
-#define ACCOUNT_HELD 1u   /* audit hold: nothing of it goes */
+#define ACCOUNT_HELD 1u	  /* audit hold: nothing of it goes */
 #define ACCOUNT_ERASED 2u /* for good */
 #define ACCOUNT_LISTED 4u /* has a signed device list */
 #define ACCOUNT_PEOPLE 8u /* has a row that says whom it knows */
 #define ACCOUNT_PUSH 16u  /* some device has a place where it can be woken */
-#define ACCOUNT_TRIMS 8   /* bits to shift */
+#define ACCOUNT_TRIMS 8	  /* bits to shift */
 
 enum device_row {
 	D_CURSOR = 0,  /* u64, highest number acknowledged */
@@ -44,7 +44,7 @@ enum policy_row {
 };
 
 enum receipt_row {
-	R_MID = 0,      /* 16 */
+	R_MID = 0,	/* 16 */
 	R_LAMPORT = 16, /* u64s */
 	R_STAMP = 24,
 	R_TIME = 32,
@@ -53,9 +53,9 @@ enum receipt_row {
 };
 
 enum group_row {
-	G_EPOCH = 0,    /* u32, gepoch */
-	G_RULES = 4,    /* u32, GROUPRULES_* */
-	G_LAST_N = 8,   /* u64, of the group's records */
+	G_EPOCH = 0,	/* u32, gepoch */
+	G_RULES = 4,	/* u32, GROUPRULES_* */
+	G_LAST_N = 8,	/* u64, of the group's records */
 	G_CREATED = 16, /* u64, ms */
 	GROUP_ROW = 24,
 };
@@ -64,8 +64,8 @@ enum group_row {
  * it was appended, however late it is fanned out.  Who left is kept until then. */
 enum {
 	GM_ACCOUNT = 0, /* u64 */
-	GM_SINCE = 8,   /* u64, first offset that it gets << 8 | role */
-	GM_UNTIL = 16,  /* u64, first that it does not; 0: a member */
+	GM_SINCE = 8,	/* u64, first offset that it gets << 8 | role */
+	GM_UNTIL = 16,	/* u64, first that it does not; 0: a member */
 	MEMBER_SIZE = 24,
 };
 
@@ -83,22 +83,22 @@ enum fanin_row {
 };
 
 enum node_row {
-	N_VERSION = 0,   /* u64 */
-	N_SINCE = 8,     /* u64, ms: in this state since */
-	N_DISK = 16,     /* 16; zeros: not known yet */
-	N_FORMER = 32,   /* 16, the disk before it, which is never taken back */
-	N_STATE = 48,    /* u8, enum place_state */
+	N_VERSION = 0,	  /* u64 */
+	N_SINCE = 8,	  /* u64, ms: in this state since */
+	N_DISK = 16,	  /* 16; zeros: not known yet */
+	N_FORMER = 32,	  /* 16, the disk before it, which is never taken back */
+	N_STATE = 48,	  /* u8, enum place_state */
 	N_SUCCESSOR = 49, /* u8 */
-	N_REPLACED = 50, /* u8, 1: by NODE_REPLACE, ever */
-	N_RACK = 56,     /* 32, zeros behind it */
-	N_ADDRESS = 88,  /* 304, zeros behind it */
+	N_REPLACED = 50,  /* u8, 1: by NODE_REPLACE, ever */
+	N_RACK = 56,	  /* 32, zeros behind it */
+	N_ADDRESS = 88,	  /* 304, zeros behind it */
 	NODE_ROW = 392,
 };
 _Static_assert(N_ADDRESS - N_RACK >= PLACE_RACK_MAX, "a rack fits");
 _Static_assert(NODE_ROW - N_ADDRESS >= MEMBER_ADDRESS_MAX, "an address fits");
 
 enum nodes_row {
-	NS_EPOCH = 0,    /* u64 */
+	NS_EPOCH = 0,	 /* u64 */
 	NS_FOUNDERS = 8, /* u64, bits by id */
 	NODES_ROW = 16,
 };
@@ -107,8 +107,7 @@ enum nodes_row {
 /* Keys are big endian, so that rows of one account are neighbours in order.  12 */
 unsigned machine_device_key(uint8_t key[12], uint64_t account, uint32_t device);
 uint8_t *machine_account(struct machine *m, uint64_t account);
-uint8_t *machine_device_row(struct machine *m, uint64_t account,
-			    uint32_t device);
+uint8_t *machine_device_row(struct machine *m, uint64_t account, uint32_t device);
 /* As the commands of these names do: ST_. */
 int machine_add_account(struct machine *m, uint64_t account);
 int machine_add_device(struct machine *m, uint64_t account, struct result *r);
@@ -124,12 +123,11 @@ void machine_reply(struct machine *m, struct result *r, const void *p, size_t n)
 /* Families (consensus/shard/service.tbl).  apply sets r->status; malformed bytes are ST_BAD_REQUEST.
  * An error ends the replica: of the store, or ERR_VERSION.  query sets r->status,
  * appends what it answers to `out` and sets r->n_records to 1 where it did. */
-#define X(NAME, number, name, level)                                              \
-	int machine_apply_##name(struct machine *m, const struct cmd *c,          \
-				 const uint8_t nonce[16], struct result *r,       \
-				 struct err *e);                                  \
-	int machine_query_##name(struct machine *m, const struct query *q,        \
-				 struct result *r, struct buf *out, struct err *e);
+#define X(NAME, number, name, level)                                                              \
+	int machine_apply_##name(struct machine *m, const struct cmd *c, const uint8_t nonce[16], \
+				 struct result *r, struct err *e);                                \
+	int machine_query_##name(struct machine *m, const struct query *q, struct result *r,      \
+				 struct buf *out, struct err *e);
 #include "consensus/shard/service.tbl"
 #undef X
 
@@ -210,29 +208,24 @@ int machine_origin_query(struct machine *m, const struct query *q, struct result
 			 struct buf *out, struct err *e);
 
 /* consensus/cluster/node_fsm.c */
-int machine_apply_node(struct machine *m, const struct cmd_node *c,
-		       struct result *r);
+int machine_apply_node(struct machine *m, const struct cmd_node *c, struct result *r);
 void machine_query_nodes(struct machine *m, struct result *r, struct buf *out);
 
 /* retention.c */
-int machine_apply_retain(struct machine *m, const struct cmd *c,
-			 const uint8_t nonce[16]);
+int machine_apply_retain(struct machine *m, const struct cmd *c, const uint8_t nonce[16]);
 /* Value of a field of the policy row; 0: no row. */
 uint64_t machine_policy(struct machine *m, enum policy_row field);
 /* The answer to a repeated send whose record was trimmed; NULL: nothing is kept. */
-const uint8_t *machine_receipt(struct machine *m, uint64_t account,
-			       uint32_t device, uint64_t id);
-void machine_receipt_drop(struct machine *m, uint64_t account, uint32_t device,
-			  uint64_t id);
+const uint8_t *machine_receipt(struct machine *m, uint64_t account, uint32_t device, uint64_t id);
+void machine_receipt_drop(struct machine *m, uint64_t account, uint32_t device, uint64_t id);
 /* A mailbox that is full may be full of what is gone.  Raises A_FLOOR. */
 int machine_floor_by_trim(struct machine *m, uint64_t account, struct err *e);
 
 /* event.c: an event by the server in an account's inbox (class 7), about a device
  * or 0.  Its kind (a literal) stands where messages have their keys; `payload` is the
  * entry's or a literal.  No command makes more than COMMAND_RECORDS_MAX. */
-void machine_event(struct machine *m, uint64_t account, uint32_t device,
-		   const char *kind, const uint8_t nonce[16], const uint8_t *payload,
-		   uint32_t len);
+void machine_event(struct machine *m, uint64_t account, uint32_t device, const char *kind,
+		   const uint8_t nonce[16], const uint8_t *payload, uint32_t len);
 
 /* services/keys/device_list.c: a device, or an account whose devices are gone, is no more. */
 void machine_keys_removed(struct machine *m, uint64_t account, uint32_t device);

@@ -111,12 +111,12 @@ static void tell(struct node *n, struct shard *s, const struct whisper *w)
 	}
 }
 
-static void answer(struct node *n, struct shard *s, const struct whisper *w,
-		   uint64_t seen_ms)
+static void answer(struct node *n, struct shard *s, const struct whisper *w, uint64_t seen_ms)
 {
 	const struct follower *f = map_get(&s->followers, w->to);
-	struct whisper a = { .kind = WHISPER_PRESENCE, .to = w->from, .from = w->to,
-			     .to_device = w->from_device };
+	struct whisper a = {
+		.kind = WHISPER_PRESENCE, .to = w->from, .from = w->to, .to_device = w->from_device
+	};
 	uint8_t bytes[5];
 
 	while (f && !(f->started && f->here))

@@ -26,10 +26,10 @@ enum whisper_kind {
 struct whisper {
 	enum whisper_kind kind;
 	uint64_t to, from;
-	uint32_t to_device;   /* 0: all of them */
+	uint32_t to_device; /* 0: all of them */
 	uint32_t from_device;
 	const uint8_t *bytes; /* borrowed */
-	uint32_t len;         /* <= WHISPER_BYTES_MAX */
+	uint32_t len;	      /* <= WHISPER_BYTES_MAX */
 };
 
 /* Messages between nodes, from feature level 3 on; after the type, little endian:

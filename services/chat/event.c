@@ -3,9 +3,8 @@
 #include "base/crypto/hash.h"
 #include "services/chat/chat_impl.h"
 
-void machine_event(struct machine *m, uint64_t account, uint32_t device,
-		   const char *kind, const uint8_t nonce[16], const uint8_t *payload,
-		   uint32_t len)
+void machine_event(struct machine *m, uint64_t account, uint32_t device, const char *kind,
+		   const uint8_t nonce[16], const uint8_t *payload, uint32_t len)
 {
 	struct record *rec = &m->recs[m->n_recs];
 	uint8_t *row = machine_account(m, account), id[SHA256_LEN];

@@ -12,58 +12,58 @@
 
 #define RETRY_MIN_MS 20
 #define RETRY_MAX_MS 1000
-#define WAITS_TRIES 10     /* some 6 s: an election is over by then */
+#define WAITS_TRIES 10	   /* some 6 s: an election is over by then */
 #define SAY_EVERY_MS 10000 /* a line of each kind in the log, from one node */
-#define MARK_EVERY 256 /* records: while there are more, the mark is in no hurry */
+#define MARK_EVERY 256	   /* records: while there are more, the mark is in no hurry */
 
 /* A record, for as long as somebody has to be told of it. */
 struct fan_item {
-	struct list link;       /* fan->items, by offset */
-	unsigned left;          /* jobs */
-	bool lost;              /* an account's groups are told, not a group's members */
-	uint64_t key;           /* group; account */
-	struct chat_copy copy;  /* its bytes are in `bytes` */
+	struct list link;      /* fan->items, by offset */
+	unsigned left;	       /* jobs */
+	bool lost;	       /* an account's groups are told, not a group's members */
+	uint64_t key;	       /* group; account */
+	struct chat_copy copy; /* its bytes are in `bytes` */
 	struct buf bytes;
 	uint8_t headers[CHAT_HEADERS];
 };
 
 /* One command. */
 struct fan_job {
-	struct list link;       /* target->jobs, by place */
+	struct list link; /* target->jobs, by place */
 	struct fan *fan;
 	struct fan_item *item;
 	struct fan_target *target;
 	struct node_call call;
 	uint32_t n, raw;
 	bool sent;
-	uint8_t members[];      /* 8 x n */
+	uint8_t members[]; /* 8 x n */
 };
 
 struct fan_target {
 	struct list jobs;
-	struct list ready;      /* fan->ready: may have something to send */
+	struct list ready; /* fan->ready: may have something to send */
 	uint32_t shard;
 	uint32_t flying, flying_raw;
-	bool broken;            /* one failed: first all come back */
-	unsigned tries;         /* rounds that failed since one went well */
+	bool broken;	/* one failed: first all come back */
+	unsigned tries; /* rounds that failed since one went well */
 	uint64_t retry_ms;
 };
 
 struct fan {
-	struct list link;       /* node->fans */
+	struct list link; /* node->fans */
 	struct node *node;
-	struct shard *shard;    /* NULL: it leads no more; waits for its calls */
+	struct shard *shard; /* NULL: it leads no more; waits for its calls */
 	struct list items, ready;
 	struct fan_target *targets; /* one for each shard */
-	uint64_t next;          /* first record that was not read */
-	uint64_t done, marked;  /* what lies before it has arrived; and the log says so */
-	uint64_t asked, ask_ms; /* on its way there; not before */
+	uint64_t next;		    /* first record that was not read */
+	uint64_t done, marked;	    /* what lies before it has arrived; and the log says so */
+	uint64_t asked, ask_ms;	    /* on its way there; not before */
 	unsigned mark_tries;
 	unsigned n_items, n_jobs, flying;
 	uint64_t raw;
-	uint64_t retry_ms;      /* the earliest of its targets'; UINT64_MAX: none */
+	uint64_t retry_ms; /* the earliest of its targets'; UINT64_MAX: none */
 	struct node_call mark;
-	bool marking, more;     /* more: there may be records behind `next` */
+	bool marking, more; /* more: there may be records behind `next` */
 	struct buf out;
 };
 
@@ -157,12 +157,10 @@ static void job_new(struct fan *f, struct fan_item *it, struct fan_target *t,
 }
 
 /* Members ascend, so those of each shard do too. */
-static void item_split(struct fan *f, struct fan_item *it, const uint64_t *members,
-		       unsigned n)
+static void item_split(struct fan *f, struct fan_item *it, const uint64_t *members, unsigned n)
 {
 	struct node *node = f->node;
-	uint32_t most = CHAT_RAW_MAX / (it->copy.body_len + CHAT_HEADERS +
-					CHAT_RECORD_OVERHEAD);
+	uint32_t most = CHAT_RAW_MAX / (it->copy.body_len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD);
 	uint64_t sorted[CHAT_TOLD_MAX], mask = it->lost ? UINT64_MAX : ~CHAT_LEAVES;
 	uint16_t shard[CHAT_TOLD_MAX];
 	uint32_t first[SHARDS_MAX + 1] = { 0 }, at[SHARDS_MAX], i, k;
@@ -235,8 +233,8 @@ static bool on_record(void *arg, const struct record *r)
 	struct fan *f = arg;
 
 	f->next = r->offset + 1;
-	if (chat_is(r->key) ? r->n != 0
-			    : r->kind == RECORD_DIRECTORY && r->msg_flags & CHAT_FLAG_LOST)
+	if (chat_is(r->key) ? r->n != 0 :
+			      r->kind == RECORD_DIRECTORY && r->msg_flags & CHAT_FLAG_LOST)
 		item_new(f, r);
 	return has_room(f) && !store_check(f->shard->store, NULL);
 }
@@ -244,8 +242,7 @@ static bool on_record(void *arg, const struct record *r)
 /* All before the first item with a job have arrived. */
 static void items_done(struct fan *f)
 {
-	LIST_FOREACH_SAFE(l, &f->items)
-	{
+	LIST_FOREACH_SAFE(l, &f->items) {
 		struct fan_item *it = container_of(l, struct fan_item, link);
 
 		if (it->left)
@@ -307,8 +304,7 @@ static void again(struct fan *f, uint64_t *at_ms, unsigned *tries)
 	uint64_t ms = *tries < 6 ? RETRY_MIN_MS << *tries : RETRY_MAX_MS;
 
 	++*tries;
-	*at_ms = clock_ms(f->node->env.clock) + ms / 2 +
-		 rand_below(f->node->env.rand, ms / 2 + 1);
+	*at_ms = clock_ms(f->node->env.clock) + ms / 2 + rand_below(f->node->env.rand, ms / 2 + 1);
 	if (*at_ms < f->retry_ms)
 		f->retry_ms = *at_ms;
 }
@@ -331,10 +327,10 @@ static void job_drop(struct fan *f, const struct fan_job *j, int status)
 	metric_add(M_FANOUT_DROPPED, j->n);
 	if (may_say(f, &f->node->fan_dropped_ms))
 		log_event(LOG_ERROR, "fanout_dropped",
-			  "shard=%u to=%u key=%016" PRIx64
-			  " offset=%" PRIu64 " members=%u status=%d",
-			  f->shard->id, j->target->shard, j->item->key,
-			  j->item->copy.offset, j->n, status);
+			  "shard=%u to=%u key=%016" PRIx64 " offset=%" PRIu64
+			  " members=%u status=%d",
+			  f->shard->id, j->target->shard, j->item->key, j->item->copy.offset, j->n,
+			  status);
 }
 
 static void job_done(struct fan *f, struct fan_job *j)
@@ -382,9 +378,8 @@ static void on_copied(struct node_call *c, int status, const struct result *r)
 		j->sent = false;
 		t->broken = true;
 		if (t->tries > WAITS_TRIES && may_say(f, &f->node->fan_waits_ms))
-			log_event(LOG_WARN, "fanout_waits",
-				  "shard=%u to=%u tries=%u status=%d", f->shard->id,
-				  t->shard, t->tries, status);
+			log_event(LOG_WARN, "fanout_waits", "shard=%u to=%u tries=%u status=%d",
+				  f->shard->id, t->shard, t->tries, status);
 	}
 	if (t->broken && !t->flying)
 		target_again(f, t);
@@ -426,8 +421,7 @@ static bool target_send(struct fan *f, struct fan_target *t)
 
 	if (t->broken || t->retry_ms)
 		return false;
-	LIST_FOREACH(l, &t->jobs)
-	{
+	LIST_FOREACH(l, &t->jobs) {
 		struct fan_job *j = container_of(l, struct fan_job, link);
 
 		if (!j->sent) {
@@ -506,8 +500,7 @@ bool fanout_turn(struct shard *s)
 	if (!s->fan) /* what it read was damaged */
 		return true;
 	while (!list_empty(&f->ready)) {
-		struct fan_target *t = container_of(list_pop(&f->ready),
-						    struct fan_target, ready);
+		struct fan_target *t = container_of(list_pop(&f->ready), struct fan_target, ready);
 
 		did |= target_send(f, t);
 	}
@@ -523,8 +516,7 @@ uint64_t fanout_deadline_ms(const struct node *n)
 {
 	uint64_t ms = UINT64_MAX;
 
-	LIST_FOREACH(l, &n->fans)
-	{
+	LIST_FOREACH(l, &n->fans) {
 		const struct fan *f = container_of(l, struct fan, link);
 
 		if (f->shard && f->retry_ms < ms)
@@ -535,8 +527,7 @@ uint64_t fanout_deadline_ms(const struct node *n)
 
 void fanout_tick(struct node *n, uint64_t now_ms)
 {
-	LIST_FOREACH(l, &n->fans)
-	{
+	LIST_FOREACH(l, &n->fans) {
 		struct fan *f = container_of(l, struct fan, link);
 		uint32_t i;
 

@@ -15,7 +15,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define FANOUT_RAW_MAX (8u << 20)      /* bytes of copies to be made, a source shard */
+#define FANOUT_RAW_MAX (8u << 20) /* bytes of copies to be made, a source shard */
 #define FANOUT_JOBS_MAX 4096
 #define FANOUT_FLIGHT_RAW (512u << 10) /* the same, sent to one shard */
 #define FANOUT_FLIGHT_JOBS 64

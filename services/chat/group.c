@@ -7,13 +7,14 @@
 
 static struct cmd of(uint64_t account, uint32_t device, const struct buf *b)
 {
-	return (struct cmd){ .type = CMD_GROUP, .account = account,
-			     .device = device, .bytes = b->data,
+	return (struct cmd){ .type = CMD_GROUP,
+			     .account = account,
+			     .device = device,
+			     .bytes = b->data,
 			     .bytes_len = (uint32_t)b->len };
 }
 
-void chat_send_cmd(struct cmd *c, const struct cmd_send *s, uint32_t gepoch,
-		   struct buf *out)
+void chat_send_cmd(struct cmd *c, const struct cmd_send *s, uint32_t gepoch, struct buf *out)
 {
 	buf_clear(out);
 	buf_u8(out, CHAT_SEND);
@@ -30,8 +31,8 @@ void chat_send_cmd(struct cmd *c, const struct cmd_send *s, uint32_t gepoch,
 	*c = of(s->to, s->device, out);
 }
 
-void chat_change_cmd(struct cmd *c, uint64_t group, uint32_t device,
-		     const struct chat_change *ch, struct buf *out)
+void chat_change_cmd(struct cmd *c, uint64_t group, uint32_t device, const struct chat_change *ch,
+		     struct buf *out)
 {
 	buf_clear(out);
 	buf_u8(out, CHAT_CHANGE);
@@ -51,8 +52,7 @@ static void place_put(struct buf *out, const struct chat_copy *k)
 	buf_u64(out, k->prev.member);
 }
 
-void chat_copy_cmd(struct cmd *c, uint64_t group, const struct chat_copy *k,
-		   struct buf *out)
+void chat_copy_cmd(struct cmd *c, uint64_t group, const struct chat_copy *k, struct buf *out)
 {
 	buf_clear(out);
 	buf_u8(out, CHAT_COPY);
@@ -72,8 +72,7 @@ void chat_copy_cmd(struct cmd *c, uint64_t group, const struct chat_copy *k,
 	*c = of(group, 0, out);
 }
 
-void chat_lost_cmd(struct cmd *c, uint64_t account, const struct chat_copy *k,
-		   struct buf *out)
+void chat_lost_cmd(struct cmd *c, uint64_t account, const struct chat_copy *k, struct buf *out)
 {
 	buf_clear(out);
 	buf_u8(out, CHAT_LOST);
@@ -93,8 +92,7 @@ void chat_mark_cmd(struct cmd *c, uint64_t offset, struct buf *out)
 	*c = of(CHAT_ID, 0, out);
 }
 
-void chat_query(struct query *q, enum chat_question what, uint64_t group,
-		uint64_t account)
+void chat_query(struct query *q, enum chat_question what, uint64_t group, uint64_t account)
 {
 	memset(q, 0, sizeof *q);
 	q->type = QUERY_GROUP;
@@ -154,8 +152,8 @@ bool chat_send_get(struct cmd_send *s, uint32_t *gepoch, const struct cmd *c)
 	mid_get(s->mid, &in);
 	s->body = cursor_lv(&in, BODY_MAX, &n);
 	s->body_len = (uint32_t)n;
-	return cursor_done(&in) && chat_is(s->to) && s->from && !chat_is(s->from) &&
-	       s->device && s->seq && s->after < s->seq && s->cls < 6;
+	return cursor_done(&in) && chat_is(s->to) && s->from && !chat_is(s->from) && s->device &&
+	       s->seq && s->after < s->seq && s->cls < 6;
 }
 
 bool chat_change_get(struct chat_change *ch, const struct cmd *c)
@@ -244,8 +242,7 @@ void chat_weight(const struct cmd *c, unsigned *records, uint32_t *bytes)
 	*bytes = 0;
 	if (chat_op(c) == CHAT_COPY && chat_copy_get(&k, c)) {
 		*records = k.n_members;
-		*bytes = k.n_members * (k.headers_len + k.body_len +
-				       CHAT_RECORD_OVERHEAD);
+		*bytes = k.n_members * (k.headers_len + k.body_len + CHAT_RECORD_OVERHEAD);
 	} else if (chat_op(c) == CHAT_LOST && chat_copy_get(&k, c)) {
 		*records = k.n_members;
 		*bytes = k.n_members * CHAT_RECORD_OVERHEAD;

@@ -28,13 +28,13 @@
 
 #include "consensus/cmd.h"
 
-#define CHAT_ID (1ull << 63)      /* group ids have it, accounts have not */
-#define CHAT_LEAVES (1ull << 63)  /* in COPY: this is the member's last record */
+#define CHAT_ID (1ull << 63)	 /* group ids have it, accounts have not */
+#define CHAT_LEAVES (1ull << 63) /* in COPY: this is the member's last record */
 #define CHAT_MEMBERS_MAX 1024
-#define CHAT_GROUPS_MAX 4096      /* of an account, that hear of its lost devices */
-#define CHAT_IGNORED_MAX 256      /* of those, groups whose records the account drops */
+#define CHAT_GROUPS_MAX 4096	      /* of an account, that hear of its lost devices */
+#define CHAT_IGNORED_MAX 256	      /* of those, groups whose records the account drops */
 #define CHAT_TOLD_MAX CHAT_GROUPS_MAX /* by one record; members, old and new, are fewer */
-#define CHAT_CLASS_EVENT 7        /* protocol.md 9: by the server */
+#define CHAT_CLASS_EVENT 7	      /* protocol.md 9: by the server */
 /* Flags of deliveries that only apply can know (gateway/deliver.h). */
 #define CHAT_FLAG_OWN 1u
 #define CHAT_FLAG_POINTER 32u
@@ -47,7 +47,7 @@
 #define CHAT_FLAG_ONE_GROUP (1u << 21)
 /* Bytes of records that one command may make, and one batch. */
 #define CHAT_RAW_MAX (384u << 10)
-#define CHAT_RECORD_OVERHEAD 160  /* of a copy, beside its body */
+#define CHAT_RECORD_OVERHEAD 160 /* of a copy, beside its body */
 
 enum chat_op {
 	CHAT_SEND = 1,
@@ -78,7 +78,7 @@ struct chat_copy {
 	uint64_t sender, seq, after;
 	uint32_t device, flags, ttl;
 	uint8_t cls, kind, mid[16];
-	uint32_t list;         /* LOST: list epoch without the device; 0: erased */
+	uint32_t list; /* LOST: list epoch without the device; 0: erased */
 	/* u64 each, ascending without CHAT_LEAVES; LOST: groups */
 	const uint8_t *members;
 	uint32_t n_members;
@@ -87,33 +87,29 @@ struct chat_copy {
 };
 
 /* All of them clear `out`, which the command borrows. */
-void chat_send_cmd(struct cmd *c, const struct cmd_send *s, uint32_t gepoch,
-		   struct buf *out);
+void chat_send_cmd(struct cmd *c, const struct cmd_send *s, uint32_t gepoch, struct buf *out);
 struct chat_change {
 	uint64_t seen;
-	const uint8_t *key;    /* 32, of the device that signed it */
+	const uint8_t *key; /* 32, of the device that signed it */
 	const uint8_t *bytes;
 	size_t len;
 };
-void chat_change_cmd(struct cmd *c, uint64_t group, uint32_t device,
-		     const struct chat_change *ch, struct buf *out);
-void chat_copy_cmd(struct cmd *c, uint64_t group, const struct chat_copy *k,
-		   struct buf *out);
-void chat_lost_cmd(struct cmd *c, uint64_t account, const struct chat_copy *k,
-		   struct buf *out);
+void chat_change_cmd(struct cmd *c, uint64_t group, uint32_t device, const struct chat_change *ch,
+		     struct buf *out);
+void chat_copy_cmd(struct cmd *c, uint64_t group, const struct chat_copy *k, struct buf *out);
+void chat_lost_cmd(struct cmd *c, uint64_t account, const struct chat_copy *k, struct buf *out);
 void chat_mark_cmd(struct cmd *c, uint64_t offset, struct buf *out);
 
 /* What a member may ask the home shard for. */
 enum chat_question {
-	CHAT_STATE = 1,   /* epoch: gepoch, n: records, time_ms: since; records: the
+	CHAT_STATE = 1,	  /* epoch: gepoch, n: records, time_ms: since; records: the
 			     state (base/proto/group_rules.h) */
 	CHAT_CHANGES = 2, /* `from`: gepoch; records: lv of each signed change; empty: a
 			     member's devices changed */
 	CHAT_RECORD = 3,  /* `from`: offset, as a pointer has it; record_get_wire() */
 };
 #define CHAT_KEY 9
-void chat_query(struct query *q, enum chat_question what, uint64_t group,
-		uint64_t account);
+void chat_query(struct query *q, enum chat_question what, uint64_t group, uint64_t account);
 
 enum chat_op chat_op(const struct cmd *c);
 /* false: malformed. `s->to` is the group. */

@@ -91,12 +91,12 @@ unsigned machine_groups_of(struct machine *m, uint64_t account, uint64_t *groups
 
 /* Appends one member's copy. A mailbox never stops a group. If it is full, an accepted group's
  * record becomes a pointer to the first append, and a pending invitation's is dropped. */
-static int copy_one(struct machine *m, const struct group_delivery *d,
-		    const uint8_t nonce[16], struct err *e)
+static int copy_one(struct machine *m, const struct group_delivery *d, const uint8_t nonce[16],
+		    struct err *e)
 {
 	const struct chat_copy *k = d->copy;
-	enum send_limit limit = class_is_visible(k->cls) ? SEND_LIMIT_INVITATION
-							 : SEND_LIMIT_INVITATION_QUIET;
+	enum send_limit limit = class_is_visible(k->cls) ? SEND_LIMIT_INVITATION :
+							   SEND_LIMIT_INVITATION_QUIET;
 	uint64_t account = d->account, inviter;
 	uint64_t clock = machine_clock(m), n;
 	enum mailbox_pool pool;
@@ -158,8 +158,7 @@ static bool fanin(struct machine *m, const struct chat_copy *k, struct chat_plac
 
 	*at = (struct chat_place){ 0, 0 };
 	if (row && get_u64(row + FI_EPOCH) == k->epoch)
-		*at = (struct chat_place){ get_u64(row + FI_OFFSET),
-					   get_u64(row + FI_MEMBER) };
+		*at = (struct chat_place){ get_u64(row + FI_OFFSET), get_u64(row + FI_MEMBER) };
 	return !row || get_u64(row + FI_EPOCH) <= k->epoch;
 }
 
@@ -194,8 +193,7 @@ int machine_apply_copy(struct machine *m, const struct cmd *c, const uint8_t non
 		return 0;
 	*st = ST_OK;
 	if (m->n_recs + k.n_members > MACHINE_RECORDS_MAX)
-		return err_set(e, ERR_FORMAT, "copies for %u members do not fit",
-			       k.n_members);
+		return err_set(e, ERR_FORMAT, "copies for %u members do not fit", k.n_members);
 	if (k.cls == CHAT_CLASS_EVENT && !groupchange_decode(&change, k.body, k.body_len, NULL))
 		d.change = &change;
 	place.offset = k.offset;

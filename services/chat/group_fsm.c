@@ -122,8 +122,7 @@ unsigned machine_group_members(struct machine *m, uint64_t group, uint64_t offse
 		if (get_u64(p + GM_SINCE) >> 8 > offset || (until && until <= offset))
 			continue;
 		AN(k < 2 * CHAT_MEMBERS_MAX);
-		members[k++] = get_u64(p + GM_ACCOUNT) |
-			       (until == offset + 1 ? CHAT_LEAVES : 0);
+		members[k++] = get_u64(p + GM_ACCOUNT) | (until == offset + 1 ? CHAT_LEAVES : 0);
 	}
 	return k;
 }
@@ -147,8 +146,7 @@ static void entry_put(struct buf *b, uint64_t account, uint64_t since, uint64_t 
 
 /* The members are those of `s` from the record at `offset` on; who was one before gets
  * that record as the last.  false: too many have left that are still to be told. */
-static bool members_change(struct machine *m, const struct groupstate *s,
-			   uint64_t offset)
+static bool members_change(struct machine *m, const struct groupstate *s, uint64_t offset)
 {
 	uint64_t key = __builtin_bswap64(s->group), done = told(m);
 	struct buf b = BUF_INIT;
@@ -182,8 +180,7 @@ static bool members_change(struct machine *m, const struct groupstate *s,
 	}
 	fits = b.len <= 2 * CHAT_MEMBERS_MAX * MEMBER_SIZE;
 	if (fits) {
-		uint8_t *row = row_put(m->store, T_GROUP_MEMBERS, &key, 8,
-				       (uint32_t)b.len);
+		uint8_t *row = row_put(m->store, T_GROUP_MEMBERS, &key, 8, (uint32_t)b.len);
 
 		if (b.len)
 			memcpy(row, b.data, b.len);
@@ -203,13 +200,11 @@ static unsigned change_key(uint8_t key[12], uint64_t group, uint32_t gepoch)
 	return 12;
 }
 
-static const uint8_t *change_row(struct machine *m, uint64_t group, uint32_t gepoch,
-				 uint32_t *len)
+static const uint8_t *change_row(struct machine *m, uint64_t group, uint32_t gepoch, uint32_t *len)
 {
 	uint8_t key[12];
 
-	return row_get(m->store, T_GROUP_CHANGE, key, change_key(key, group, gepoch),
-		       len);
+	return row_get(m->store, T_GROUP_CHANGE, key, change_key(key, group, gepoch), len);
 }
 
 /* The event of a change, which goes to all members, old and new. */
@@ -253,17 +248,16 @@ static const int statuses[] = {
 };
 
 /* The state as of now; all zeros when there is no such group. */
-static int state_get(struct machine *m, uint64_t group, struct groupstate *s,
-		     struct err *e)
+static int state_get(struct machine *m, uint64_t group, struct groupstate *s, struct err *e)
 {
 	uint64_t key = __builtin_bswap64(group);
 	uint32_t len;
 	const uint8_t *row = row_get(m->store, T_GROUP, &key, 8, &len);
 
 	memset(s, 0, sizeof *s);
-	return row && groupstate_decode(s, row + GROUP_ROW, len - GROUP_ROW, e)
-		       ? err_wrap(e, "shard %u", m->shard)
-		       : 0;
+	return row && groupstate_decode(s, row + GROUP_ROW, len - GROUP_ROW, e) ?
+		       err_wrap(e, "shard %u", m->shard) :
+		       0;
 }
 
 static void state_put(struct machine *m, const struct groupstate *s)
@@ -286,9 +280,9 @@ static void state_put(struct machine *m, const struct groupstate *s)
 
 /* A change that the rules have accepted: rows, and the event.  `bytes` are kept in a row,
  * which does not move before it is durable: the event borrows them from there. */
-static int change_take(struct machine *m, const struct groupstate *s,
-		       const struct groupchange *c, const uint8_t *bytes, size_t len,
-		       uint64_t stamp, const uint8_t nonce[16], struct result *r)
+static int change_take(struct machine *m, const struct groupstate *s, const struct groupchange *c,
+		       const uint8_t *bytes, size_t len, uint64_t stamp, const uint8_t nonce[16],
+		       struct result *r)
 {
 	uint64_t offset = store_meta(m->store)->next_offset + m->n_recs;
 	uint8_t key[12], *row;
@@ -312,13 +306,13 @@ static int change_take(struct machine *m, const struct groupstate *s,
 }
 
 /* Was this very change made before?  Its answer was lost. */
-static bool made_before(struct machine *m, const struct groupstate *s,
-			const struct groupchange *c, const struct chat_change *ch)
+static bool made_before(struct machine *m, const struct groupstate *s, const struct groupchange *c,
+			const struct chat_change *ch)
 {
 	uint32_t len = 0;
-	const uint8_t *was = s->group && c->epoch <= s->epoch
-				     ? change_row(m, s->group, c->epoch, &len)
-				     : NULL;
+	const uint8_t *was = s->group && c->epoch <= s->epoch ?
+				     change_row(m, s->group, c->epoch, &len) :
+				     NULL;
 
 	return was && len == ch->len && !memcmp(was, ch->bytes, len);
 }
@@ -400,8 +394,7 @@ int machine_group_lost(struct machine *m, uint64_t group, uint64_t account,
 	gc.number = lost->list;
 	groupchange_seal(&gc, NULL, NULL);
 	groupchange_encode(&b, &gc);
-	if (group_rules(&gs, &gc) == GROUP_ACCEPTED &&
-	    !machine_stamp(m, 0, 0, &stamp, &none))
+	if (group_rules(&gs, &gc) == GROUP_ACCEPTED && !machine_stamp(m, 0, 0, &stamp, &none))
 		change_take(m, &gs, &gc, b.data, b.len, stamp, nonce, &none);
 	buf_release(&b);
 	return 0;
@@ -416,9 +409,9 @@ int machine_apply_group(struct machine *m, const struct cmd *c, const uint8_t no
 	r->status = ST_BAD_REQUEST;
 	switch (chat_op(c)) {
 	case CHAT_SEND:
-		return chat_send_get(&s, &gepoch, c)
-			       ? machine_send(m, &s, &gepoch, nonce, r, e, &r->status)
-			       : 0;
+		return chat_send_get(&s, &gepoch, c) ?
+			       machine_send(m, &s, &gepoch, nonce, r, e, &r->status) :
+			       0;
 	case CHAT_CHANGE:
 		return apply_change(m, c, nonce, r, e);
 	case CHAT_COPY:
@@ -433,8 +426,7 @@ int machine_apply_group(struct machine *m, const struct cmd *c, const uint8_t no
 
 /* ---- queries ---------------------------------------------------------------------- */
 
-static void query_state(struct machine *m, uint64_t group, struct result *r,
-			struct buf *out)
+static void query_state(struct machine *m, uint64_t group, struct result *r, struct buf *out)
 {
 	uint64_t key = __builtin_bswap64(group);
 	uint32_t len;
@@ -485,9 +477,8 @@ static bool one_record(void *arg, const struct record *rec)
 }
 
 /* The record that a pointer names: for those who had a right to it then. */
-static int query_record(struct machine *m, uint64_t group, uint64_t account,
-			const struct query *q, struct result *r, struct buf *out,
-			struct err *e)
+static int query_record(struct machine *m, uint64_t group, uint64_t account, const struct query *q,
+			struct result *r, struct buf *out, struct err *e)
 {
 	struct one o = { group, r, out };
 	uint32_t n, i;
@@ -511,8 +502,8 @@ static int query_record(struct machine *m, uint64_t group, uint64_t account,
 	return rv;
 }
 
-int machine_query_group(struct machine *m, const struct query *q, struct result *r,
-			struct buf *out, struct err *e)
+int machine_query_group(struct machine *m, const struct query *q, struct result *r, struct buf *out,
+			struct err *e)
 {
 	uint64_t account = q->key_len == CHAT_KEY ? get_u64(q->key + 1) : 0;
 

@@ -12,7 +12,7 @@
 #include "services/account/quota_fsm.h"
 
 #define RUNS_PER_LIMIT 16 /* a run ends at this fraction of a limit */
-#define RUNS_MAX 64       /* only POOL_GROUPS gets here, by pointers; its last run then grows */
+#define RUNS_MAX 64	  /* only POOL_GROUPS gets here, by pointers; its last run then grows */
 
 enum run_entry { RUN_LAST_N = 0, RUN_RECORDS = 8, RUN_BYTES = 16, RUN_SIZE = 24 };
 
@@ -101,8 +101,7 @@ static uint8_t *current_run(struct machine *m, uint64_t account, enum mailbox_po
 	return memset(row + len, 0, RUN_SIZE);
 }
 
-uint64_t mailbox_append(struct machine *m, uint64_t account, enum mailbox_pool pool,
-			uint32_t bytes)
+uint64_t mailbox_append(struct machine *m, uint64_t account, enum mailbox_pool pool, uint32_t bytes)
 {
 	uint8_t *row = machine_account(m, account), *run;
 	uint64_t n = get_u64(row + A_LAST_N) + 1, floor = get_u64(row + A_FLOOR);

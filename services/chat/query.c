@@ -9,8 +9,7 @@ uint64_t machine_inbox_end(struct machine *m, uint64_t account)
 	return row ? get_u64(row + A_LAST_N) : 0;
 }
 
-bool machine_device(struct machine *m, uint64_t account, uint32_t device,
-		    struct result *r)
+bool machine_device(struct machine *m, uint64_t account, uint32_t device, struct result *r)
 {
 	uint8_t *d = machine_device_row(m, account, device);
 
@@ -21,8 +20,7 @@ bool machine_device(struct machine *m, uint64_t account, uint32_t device,
 	return !(get_u32(d + D_FLAGS) & DEVICE_REMOVED);
 }
 
-static void query_account(struct machine *m, const struct query *q,
-			  struct result *r)
+static void query_account(struct machine *m, const struct query *q, struct result *r)
 {
 	uint8_t *row = machine_account(m, q->account);
 	unsigned i, at, n = 0;
@@ -70,18 +68,15 @@ static bool page_record(void *arg, const struct record *rec)
 
 /* The oldest number that is kept, exactly when the device (or who asks for `from`)
  * has not got there yet. */
-static int query_oldest(struct machine *m, const struct query *q,
-			struct result *r, struct err *e)
+static int query_oldest(struct machine *m, const struct query *q, struct result *r, struct err *e)
 {
 	uint64_t from = q->from ? q->from : q->device ? r->cursor + 1 : 0;
 
-	return r->status ? 0
-			 : store_key_oldest(m->store, q->account, from,
-					    &r->inbox_oldest, e);
+	return r->status ? 0 : store_key_oldest(m->store, q->account, from, &r->inbox_oldest, e);
 }
 
-int machine_query(struct machine *m, const struct query *q, struct result *r,
-		  struct buf *records, struct err *e)
+int machine_query(struct machine *m, const struct query *q, struct result *r, struct buf *records,
+		  struct err *e)
 {
 	struct page pg = { .r = r, .out = records };
 	uint32_t limit = q->limit ? q->limit : 100;
@@ -103,11 +98,11 @@ int machine_query(struct machine *m, const struct query *q, struct result *r,
 		return store_check(m->store, e);
 	}
 	switch ((int)q->type) {
-#define X(NAME, number, name, level)                                \
-	case QUERY_##NAME:                                          \
-		rv = machine_query_##name(m, q, r, records, e);     \
-		r->records = records->data;                         \
-		r->records_len = records->len;                      \
+#define X(NAME, number, name, level)                            \
+	case QUERY_##NAME:                                      \
+		rv = machine_query_##name(m, q, r, records, e); \
+		r->records = records->data;                     \
+		r->records_len = records->len;                  \
 		return rv ? rv : store_check(m->store, e);
 #include "consensus/shard/service.tbl"
 #undef X
@@ -125,23 +120,22 @@ int machine_query(struct machine *m, const struct query *q, struct result *r,
 
 		/* What is gone is told, and the page starts behind it. */
 		if (from <= r->inbox_end)
-			rv = store_read_key(m->store, q->account, from, limit,
-					    bytes, page_record, &pg, &oldest, e);
+			rv = store_read_key(m->store, q->account, from, limit, bytes, page_record,
+					    &pg, &oldest, e);
 		if (rv == ERR_TRUNCATED) {
 			r->inbox_oldest = from = oldest;
-			rv = from <= r->inbox_end
-				     ? store_read_key(m->store, q->account, from,
-						      limit, bytes, page_record,
-						      &pg, &oldest, e)
-				     : 0;
+			rv = from <= r->inbox_end ?
+				     store_read_key(m->store, q->account, from, limit, bytes,
+						    page_record, &pg, &oldest, e) :
+				     0;
 		}
 		if (!r->n_records)
 			r->next = from - 1;
 		r->next++;
 		r->complete = r->next > r->inbox_end;
 	} else {
-		rv = store_read_key_back(m->store, q->account, q->from, limit,
-					 bytes, page_record, &pg, &oldest, e);
+		rv = store_read_key_back(m->store, q->account, q->from, limit, bytes, page_record,
+					 &pg, &oldest, e);
 		if (rv == ERR_TRUNCATED) {
 			r->inbox_oldest = oldest;
 			rv = 0;

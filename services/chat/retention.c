@@ -44,8 +44,7 @@ uint64_t machine_retain_epoch(struct machine *m)
 
 /* ---- receipts ------------------------------------------------------------------- */
 
-static void receipt_key(uint8_t key[20], uint64_t account, uint32_t device,
-			uint64_t id)
+static void receipt_key(uint8_t key[20], uint64_t account, uint32_t device, uint64_t id)
 {
 	account = __builtin_bswap64(account);
 	device = __builtin_bswap32(device);
@@ -55,8 +54,7 @@ static void receipt_key(uint8_t key[20], uint64_t account, uint32_t device,
 	memcpy(key + 12, &id, 8);
 }
 
-const uint8_t *machine_receipt(struct machine *m, uint64_t account,
-			       uint32_t device, uint64_t id)
+const uint8_t *machine_receipt(struct machine *m, uint64_t account, uint32_t device, uint64_t id)
 {
 	uint8_t key[20];
 	uint32_t len;
@@ -65,8 +63,7 @@ const uint8_t *machine_receipt(struct machine *m, uint64_t account,
 	return row_get(m->store, T_RECEIPT, key, 20, &len);
 }
 
-void machine_receipt_drop(struct machine *m, uint64_t account, uint32_t device,
-			  uint64_t id)
+void machine_receipt_drop(struct machine *m, uint64_t account, uint32_t device, uint64_t id)
 {
 	uint8_t key[20];
 
@@ -74,8 +71,8 @@ void machine_receipt_drop(struct machine *m, uint64_t account, uint32_t device,
 	row_del(m->store, T_RECEIPT, key, 20);
 }
 
-bool machine_remembers(struct machine *m, uint64_t account, uint32_t device,
-		       uint64_t id, uint64_t offset)
+bool machine_remembers(struct machine *m, uint64_t account, uint32_t device, uint64_t id,
+		       uint64_t offset)
 {
 	uint8_t key[12];
 	uint64_t at, a = __builtin_bswap64(account);
@@ -118,8 +115,8 @@ static int apply_receipts(struct machine *m, const struct cmd_retain *c)
 
 /* ---- records of what went -------------------------------------------------------- */
 
-static void event(struct machine *m, uint8_t kind, uint64_t account,
-		  const uint8_t nonce[16], const uint8_t *payload, uint32_t len)
+static void event(struct machine *m, uint8_t kind, uint64_t account, const uint8_t nonce[16],
+		  const uint8_t *payload, uint32_t len)
 {
 	struct record *rec = &m->recs[m->n_recs];
 
@@ -137,8 +134,7 @@ static void event(struct machine *m, uint8_t kind, uint64_t account,
 
 /* ---- trim and rewrite --------------------------------------------------------------- */
 
-static int apply_trim(struct machine *m, const struct cmd_retain *c,
-		      const uint8_t nonce[16])
+static int apply_trim(struct machine *m, const struct cmd_retain *c, const uint8_t nonce[16])
 {
 	uint64_t mark, end;
 
@@ -164,8 +160,7 @@ static bool next_generation(struct machine *m, const struct cmd_retain *c)
 
 static int apply_dead(struct machine *m, const struct cmd_retain *c)
 {
-	if (!next_generation(m, c) ||
-	    (uint64_t)c->block * DEAD_BLOCK >= c->end - c->base)
+	if (!next_generation(m, c) || (uint64_t)c->block * DEAD_BLOCK >= c->end - c->base)
 		return ST_BAD_REQUEST;
 	store_dead(m->store, c->base, c->gen, c->block, c->bytes, c->bytes_len);
 	return ST_OK;
@@ -195,8 +190,7 @@ static int apply_hold(struct machine *m, uint64_t account, bool on)
 	return ST_OK;
 }
 
-static int apply_erase(struct machine *m, uint64_t account,
-		       const uint8_t nonce[16])
+static int apply_erase(struct machine *m, uint64_t account, const uint8_t nonce[16])
 {
 	uint8_t *row = machine_account(m, account);
 	uint32_t devices[DEVICES_MAX];
@@ -217,9 +211,7 @@ static int apply_erase(struct machine *m, uint64_t account,
 	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) | ACCOUNT_ERASED);
 	row_dirty(m->store, row);
 	for (i = 0; i < DEVICES_MAX; i++) {
-		uint8_t *d = devices[i] ? machine_device_row(m, account,
-							     devices[i])
-					: NULL;
+		uint8_t *d = devices[i] ? machine_device_row(m, account, devices[i]) : NULL;
 
 		if (!d)
 			continue;
@@ -242,8 +234,7 @@ static int apply_erase(struct machine *m, uint64_t account,
 	return ST_OK;
 }
 
-int machine_apply_retain(struct machine *m, const struct cmd *c,
-			 const uint8_t nonce[16])
+int machine_apply_retain(struct machine *m, const struct cmd *c, const uint8_t nonce[16])
 {
 	const struct cmd_retain *r = &c->retain;
 
@@ -254,9 +245,9 @@ int machine_apply_retain(struct machine *m, const struct cmd *c,
 		/* Found under rules that have changed meanwhile. */
 		if (r->epoch != machine_policy(m, P_EPOCH))
 			return ST_SETTLED;
-		return r->op == RETAIN_TRIM   ? apply_trim(m, r, nonce)
-		       : r->op == RETAIN_DEAD ? apply_dead(m, r)
-					      : apply_want(m, r);
+		return r->op == RETAIN_TRIM ? apply_trim(m, r, nonce) :
+		       r->op == RETAIN_DEAD ? apply_dead(m, r) :
+					      apply_want(m, r);
 	case RETAIN_RECEIPTS:
 		return apply_receipts(m, r);
 	case RETAIN_ROLL:
@@ -276,8 +267,7 @@ int machine_apply_retain(struct machine *m, const struct cmd *c,
 
 int machine_floor_by_trim(struct machine *m, uint64_t account, struct err *e)
 {
-	uint32_t trims = (uint32_t)machine_policy(m, P_TRIMS) << ACCOUNT_TRIMS,
-		 flags;
+	uint32_t trims = (uint32_t)machine_policy(m, P_TRIMS) << ACCOUNT_TRIMS, flags;
 	uint64_t oldest, floor;
 	uint8_t *row;
 	int rv;
@@ -307,8 +297,8 @@ uint64_t machine_ttl_of(const struct survey_fact *f, uint64_t ttl_ms)
 	return own && own < ttl_ms ? own : ttl_ms;
 }
 
-enum retain_verdict machine_judge(struct machine *m, const struct survey_fact *f,
-				  uint64_t now_ms, uint64_t ttl_ms)
+enum retain_verdict machine_judge(struct machine *m, const struct survey_fact *f, uint64_t now_ms,
+				  uint64_t ttl_ms)
 {
 	uint64_t mark, end;
 	const uint8_t *row;
@@ -319,8 +309,7 @@ enum retain_verdict machine_judge(struct machine *m, const struct survey_fact *f
 	/* What the log says of itself goes with what it is about. */
 	if (!f->n)
 		return VERDICT_DEAD;
-	over = now_ms > f->time_ms &&
-	       now_ms - f->time_ms >= machine_ttl_of(f, ttl_ms);
+	over = now_ms > f->time_ms && now_ms - f->time_ms >= machine_ttl_of(f, ttl_ms);
 	row = machine_account(m, f->key);
 	if (!row) {
 		/* Normally a group. If the key has a device, a corrupt row may hide a hold. */
@@ -331,6 +320,5 @@ enum retain_verdict machine_judge(struct machine *m, const struct survey_fact *f
 		return VERDICT_HELD;
 	if (get_u32(row + A_FLAGS) & ACCOUNT_ERASED)
 		return VERDICT_ERASED;
-	return over || f->n <= get_u64(row + A_FLOOR) ? VERDICT_DEAD
-						      : VERDICT_LIVE;
+	return over || f->n <= get_u64(row + A_FLOOR) ? VERDICT_DEAD : VERDICT_LIVE;
 }

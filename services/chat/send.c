@@ -18,8 +18,7 @@ static void dup_result(struct dup_search *d, const struct record *rec)
 {
 	d->found = true;
 	d->same = memcmp(rec->mid, d->s->mid, 16) == 0;
-	d->r->lamport = rec->flags & RECORD_HAS_ORIGIN ? rec->origin_lamport
-						      : rec->lamport;
+	d->r->lamport = rec->flags & RECORD_HAS_ORIGIN ? rec->origin_lamport : rec->lamport;
 	d->r->stamp = rec->lamport;
 	d->r->offset = rec->offset;
 	d->r->time_ms = rec->time_ms;
@@ -35,9 +34,8 @@ static bool dup_record(void *arg, const struct record *rec)
 
 /* The first one's ack again; another message under the same number is an error.
  * The first record may still be in this batch. */
-static int answer_duplicate(struct machine *m, const struct cmd_send *s,
-			    uint64_t offset, struct result *r, struct err *e,
-			    int *st)
+static int answer_duplicate(struct machine *m, const struct cmd_send *s, uint64_t offset,
+			    struct result *r, struct err *e, int *st)
 {
 	struct dup_search d = { r, s, false, false };
 	uint64_t base = store_meta(m->store)->next_offset;
@@ -45,8 +43,7 @@ static int answer_duplicate(struct machine *m, const struct cmd_send *s,
 
 	m->duplicates++;
 	if (offset < store_trimmed(m->store)) {
-		const uint8_t *kept = machine_receipt(m, s->from, s->device,
-						      s->seq << 1 | s->part);
+		const uint8_t *kept = machine_receipt(m, s->from, s->device, s->seq << 1 | s->part);
 
 		if (!kept) {
 			*st = ST_SETTLED;
@@ -67,8 +64,7 @@ static int answer_duplicate(struct machine *m, const struct cmd_send *s,
 		if (rv)
 			return rv;
 		if (!d.found)
-			return err_set(e, ERR_DAMAGED,
-				       "record %llu of a dedupe row is missing",
+			return err_set(e, ERR_DAMAGED, "record %llu of a dedupe row is missing",
 				       (unsigned long long)offset);
 	}
 	*st = d.same ? ST_OK : ST_SEQ_CONFLICT;
@@ -100,9 +96,8 @@ bool machine_set_has(const uint8_t *row, uint64_t id, uint64_t *offset)
 
 /* Put (id, offset) in; when full the smallest leaves and raises the floor.  The
  * row grows in powers of two up to DEDUPE_SET_MAX slots. */
-static void set_insert(struct machine *m, const struct cmd_send *s,
-		       uint8_t *row, uint32_t len, const uint8_t key[12],
-		       uint64_t id, uint64_t offset)
+static void set_insert(struct machine *m, const struct cmd_send *s, uint8_t *row, uint32_t len,
+		       const uint8_t key[12], uint64_t id, uint64_t offset)
 {
 	uint32_t count = get_u32(row + U_COUNT), i;
 	uint64_t gone = 0;
@@ -115,17 +110,14 @@ static void set_insert(struct machine *m, const struct cmd_send *s,
 			gone = get_u64(row + U_SET);
 		if (seq > get_u64(row + U_FLOOR))
 			put_u64(row + U_FLOOR, seq);
-		memmove(row + U_SET, row + U_SET + DEDUPE_SLOT,
-			(count - 1) * DEDUPE_SLOT);
+		memmove(row + U_SET, row + U_SET + DEDUPE_SLOT, (count - 1) * DEDUPE_SLOT);
 		count--;
 	} else if (U_SET + (count + 1) * DEDUPE_SLOT > len) {
-		row = row_put(m->store, T_DEDUPE, key, 12,
-			      U_SET + 2 * count * DEDUPE_SLOT);
+		row = row_put(m->store, T_DEDUPE, key, 12, U_SET + 2 * count * DEDUPE_SLOT);
 	}
 	set = row + U_SET;
 	i = set_place(set, count, id);
-	memmove(set + (i + 1) * DEDUPE_SLOT, set + i * DEDUPE_SLOT,
-		(count - i) * DEDUPE_SLOT);
+	memmove(set + (i + 1) * DEDUPE_SLOT, set + i * DEDUPE_SLOT, (count - i) * DEDUPE_SLOT);
 	put_u64(set + i * DEDUPE_SLOT, id);
 	put_u64(set + i * DEDUPE_SLOT + 8, offset);
 	put_u32(row + U_COUNT, count + 1);
@@ -141,8 +133,7 @@ static uint64_t max_u64(uint64_t a, uint64_t b)
 
 /* The event of an accepted send. */
 static struct record *record_add(struct machine *m, const struct cmd_send *s,
-				 const uint8_t nonce[16], uint64_t n,
-				 uint64_t stamp)
+				 const uint8_t nonce[16], uint64_t n, uint64_t stamp)
 {
 	struct record *rec = &m->recs[m->n_recs];
 
@@ -179,16 +170,14 @@ static struct record *record_add(struct machine *m, const struct cmd_send *s,
 
 uint64_t machine_clock(const struct machine *m)
 {
-	return m->n_recs ? m->recs[m->n_recs - 1].lamport
-			 : store_meta(m->store)->clock;
+	return m->n_recs ? m->recs[m->n_recs - 1].lamport : store_meta(m->store)->clock;
 }
 
 /* The highest `seen` value below FEATURE_ISOLATION. */
 static uint64_t legacy_lamport_limit(const struct machine *m, uint64_t clock)
 {
-	uint64_t by_time = m->time_ms < LAMPORT_MAX / LAMPORT_PER_MS
-				   ? m->time_ms * LAMPORT_PER_MS
-				   : LAMPORT_MAX;
+	uint64_t by_time = m->time_ms < LAMPORT_MAX / LAMPORT_PER_MS ? m->time_ms * LAMPORT_PER_MS :
+								       LAMPORT_MAX;
 	uint64_t limit = max_u64(by_time, CLOCK_SKEW_MAX);
 
 	if (limit > clock + CLOCK_SKEW_MAX)
@@ -253,8 +242,8 @@ static int check_send_limit(struct machine *m, const struct cmd_send *s, enum se
 	return wait_ms ? refuse_rate(r, limit, wait_ms) : ST_OK;
 }
 
-static int place_in_group(struct machine *m, const struct cmd_send *s, uint32_t gepoch,
-			  uint64_t *n, struct result *r)
+static int place_in_group(struct machine *m, const struct cmd_send *s, uint32_t gepoch, uint64_t *n,
+			  struct result *r)
 {
 	int st = machine_group_admit(m, s, gepoch, r);
 
@@ -269,9 +258,8 @@ static int place_in_group(struct machine *m, const struct cmd_send *s, uint32_t 
 
 /* Runs checks 5a to 8. *n is the inbox number, or 0 for a void or a dropped message. *flags
  * are added to the message's flags. */
-static int mailbox_place(struct machine *m, const struct cmd_send *s,
-			 const uint32_t *gepoch, uint64_t *n, uint32_t *flags,
-			 struct result *r, struct err *e, int *st)
+static int mailbox_place(struct machine *m, const struct cmd_send *s, const uint32_t *gepoch,
+			 uint64_t *n, uint32_t *flags, struct result *r, struct err *e, int *st)
 {
 	struct treatment t = { POOL_CONTACTS, SEND_LIMIT_CONTACT, false };
 	uint32_t account_flags;

@@ -36,8 +36,7 @@ const uint8_t *machine_listed(struct machine *m, uint64_t account)
 	return listed_row(m, account);
 }
 
-static const uint8_t *list_row(struct machine *m, uint64_t account, uint32_t epoch,
-			       uint32_t *len)
+static const uint8_t *list_row(struct machine *m, uint64_t account, uint32_t epoch, uint32_t *len)
 {
 	uint8_t key[12];
 
@@ -83,8 +82,7 @@ static bool abandoned(struct machine *m, const struct devlist *l)
  * registration and the first list could publish the thief's keys for the account. */
 static int check_new_identity(struct machine *m, const struct devlist *l)
 {
-	return m->level < FEATURE_ISOLATION || machine_auth_endorses(m, l) ? ST_OK
-									    : ST_IDENTITY;
+	return m->level < FEATURE_ISOLATION || machine_auth_endorses(m, l) ? ST_OK : ST_IDENTITY;
 }
 
 static int judge(struct machine *m, const struct devlist *l)
@@ -136,8 +134,7 @@ static int foreign(struct machine *m, const struct devlist *l, struct result *r)
 	return ST_DEVICE_MISMATCH;
 }
 
-static void list_keep(struct machine *m, const struct devlist *l, const uint8_t *p,
-		      uint32_t n)
+static void list_keep(struct machine *m, const struct devlist *l, const uint8_t *p, uint32_t n)
 {
 	uint64_t account = __builtin_bswap64(l->account);
 	uint8_t key[12], *row;
@@ -342,8 +339,8 @@ int machine_keys_admit(struct machine *m, const struct cmd_send *s, struct resul
 
 /* ---- what is asked ------------------------------------------------------------------------ */
 
-static void query_lists(struct machine *m, const struct query *q, uint32_t from,
-			struct result *r, struct buf *out)
+static void query_lists(struct machine *m, const struct query *q, uint32_t from, struct result *r,
+			struct buf *out)
 {
 	uint32_t len;
 	uint64_t at;
@@ -363,8 +360,7 @@ static void query_lists(struct machine *m, const struct query *q, uint32_t from,
 	r->next = at;
 }
 
-static void query_check(struct machine *m, const struct query *q, struct result *r,
-			struct buf *out)
+static void query_check(struct machine *m, const struct query *q, struct result *r, struct buf *out)
 {
 	struct cursor c = cursor_of(q->key + 1, q->key_len - 1u);
 
@@ -431,8 +427,8 @@ static void query_devices(struct machine *m, const struct query *q, struct resul
 	}
 }
 
-int machine_query_keys(struct machine *m, const struct query *q, struct result *r,
-		       struct buf *out, struct err *e)
+int machine_query_keys(struct machine *m, const struct query *q, struct result *r, struct buf *out,
+		       struct err *e)
 {
 	struct keys_counts counts;
 	uint8_t what = q->key_len ? q->key[0] : 0;

@@ -19,8 +19,7 @@ uint64_t machine_keylog_size(struct machine *m)
 }
 
 /* What is not there was damaged: the replica ends after this (store_check()). */
-static void slot_get(struct machine *m, unsigned level, uint64_t i, void *out,
-		     uint32_t size)
+static void slot_get(struct machine *m, unsigned level, uint64_t i, void *out, uint32_t size)
 {
 	uint32_t len, at = (uint32_t)(i % KEYLOG_FAN) * size;
 	const uint8_t *row;
@@ -33,14 +32,12 @@ static void slot_get(struct machine *m, unsigned level, uint64_t i, void *out,
 		memset(out, 0, size);
 }
 
-static void slot_put(struct machine *m, unsigned level, uint64_t i, const void *p,
-		     uint32_t size)
+static void slot_put(struct machine *m, unsigned level, uint64_t i, const void *p, uint32_t size)
 {
 	uint32_t at = (uint32_t)(i % KEYLOG_FAN) * size;
 	uint8_t key[9], *row;
 
-	row = row_put(m->store, T_KEYLOG, key, row_key(key, level, i / KEYLOG_FAN),
-		      at + size);
+	row = row_put(m->store, T_KEYLOG, key, row_key(key, level, i / KEYLOG_FAN), at + size);
 	memcpy(row + at, p, size);
 }
 
@@ -67,8 +64,7 @@ static void stored(struct machine *m, unsigned level, uint64_t i, tlog_hash out)
 }
 
 /* The tree over n neighbours of a level that has rows, n a power of two. */
-static void merged(struct machine *m, unsigned level, uint64_t i, unsigned n,
-		   tlog_hash out)
+static void merged(struct machine *m, unsigned level, uint64_t i, unsigned n, tlog_hash out)
 {
 	tlog_hash h[KEYLOG_FAN];
 	unsigned k;

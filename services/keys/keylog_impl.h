@@ -13,7 +13,7 @@
 #include "base/proto/keylog.h"
 #include "consensus/shard/fsm.h"
 
-#define KEYLOG_FAN 16u  /* 1 << KEYLOG_BITS */
+#define KEYLOG_FAN 16u /* 1 << KEYLOG_BITS */
 #define KEYLOG_BITS 4u
 
 enum keymap_row {
@@ -34,11 +34,10 @@ void machine_keylog_read(void *arg, unsigned level, uint64_t i, tlog_hash out);
 
 /* keymap.c.  Put a leaf in its place; its entry may follow.  Returns 1 + the index
  * of the account's entry until now, 0: none. */
-uint64_t machine_keymap_set(struct machine *m, const struct keymap_leaf *l,
-			    tlog_hash root);
+uint64_t machine_keymap_set(struct machine *m, const struct keymap_leaf *l, tlog_hash root);
 /* `beside` has room for KEYMAP_DEPTH_MAX. */
-void machine_keymap_prove(struct machine *m, const uint8_t path[SHA256_LEN],
-			  tlog_hash *beside, struct keymap_proof *p);
+void machine_keymap_prove(struct machine *m, const uint8_t path[SHA256_LEN], tlog_hash *beside,
+			  struct keymap_proof *p);
 
 /* proof.c */
 void machine_keylog_query(struct machine *m, const struct query *q, struct result *r,

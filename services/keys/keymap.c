@@ -142,8 +142,8 @@ uint64_t machine_keymap_set(struct machine *m, const struct keymap_leaf *l, tlog
 
 /* ---- a proof ----------------------------------------------------------------------------- */
 
-void machine_keymap_prove(struct machine *m, const uint8_t path[SHA256_LEN],
-			  tlog_hash *beside, struct keymap_proof *p)
+void machine_keymap_prove(struct machine *m, const uint8_t path[SHA256_LEN], tlog_hash *beside,
+			  struct keymap_proof *p)
 {
 	struct subtree t[2 * KEYLOG_FAN] = { 0 };
 	const uint8_t *row = row_at(m, path, 0);

@@ -25,8 +25,7 @@ void keys_query(uint8_t key[KEYS_QUERY_LEN], uint8_t what, uint32_t arg)
 	put_u32(key + 1, arg);
 }
 
-void keys_log_query(uint8_t key[KEYS_LOG_QUERY_LEN], uint8_t what, uint64_t a,
-		    uint64_t b)
+void keys_log_query(uint8_t key[KEYS_LOG_QUERY_LEN], uint8_t what, uint64_t a, uint64_t b)
 {
 	key[0] = what;
 	put_u64(key + 1, a);
@@ -46,8 +45,7 @@ void keys_publish_put(struct buf *out, const struct keys_publish *p)
 	buf_put(out, p->prekeys, p->prekeys_len);
 }
 
-int keys_publish_get(struct keys_publish *p, const uint8_t *in, size_t n,
-		     struct err *e)
+int keys_publish_get(struct keys_publish *p, const uint8_t *in, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(in, n);
 

@@ -17,18 +17,18 @@
 #include "consensus/cmd.h"
 
 #define KEYS_TOKEN_LEN 16
-#define KEYS_ONE_MAX 200        /* one-time keys kept for a device */
+#define KEYS_ONE_MAX 200 /* one-time keys kept for a device */
 #define KEYS_KEM_MAX 40
-#define KEYS_ONE_LOW 25         /* fewer: the device is told, once */
+#define KEYS_ONE_LOW 25 /* fewer: the device is told, once */
 #define KEYS_KEM_LOW 6
-#define KEYS_TAKES_KEPT 16      /* of a device, for retries */
-#define KEYS_NAMED_MAX 16       /* devices named by a send */
-#define KEYS_CHECK_MAX 15       /* accounts in one query */
+#define KEYS_TAKES_KEPT 16 /* of a device, for retries */
+#define KEYS_NAMED_MAX 16  /* devices named by a send */
+#define KEYS_CHECK_MAX 15  /* accounts in one query */
 
 enum keys_op {
-	KEYS_LIST = 1,    /* a signed device list (base/proto/devlist.h) */
+	KEYS_LIST = 1,	  /* a signed device list (base/proto/devlist.h) */
 	KEYS_PUBLISH = 2, /* prekeys of the commanding device */
-	KEYS_TAKE = 3,    /* bundles with one-time keys, of c->account */
+	KEYS_TAKE = 3,	  /* bundles with one-time keys, of c->account */
 };
 
 /* ---- commands -------------------------------------------------------------------- */
@@ -39,27 +39,26 @@ void keys_list_put(struct buf *out, const void *list, size_t n);
  * whether the device is still listed by that key. */
 struct keys_publish {
 	const uint8_t *identity; /* IK, 32 */
-	const uint8_t *prekeys;  /* base/proto/prekey.h */
+	const uint8_t *prekeys;	 /* base/proto/prekey.h */
 	uint32_t prekeys_len;
 };
 void keys_publish_put(struct buf *out, const struct keys_publish *p);
-int keys_publish_get(struct keys_publish *p, const uint8_t *in, size_t n,
-		     struct err *e);
+int keys_publish_get(struct keys_publish *p, const uint8_t *in, size_t n, struct err *e);
 
 /* A bucket of `burst` permits, one of which comes back every `refill_ms`. */
 struct keys_limit {
-	uint32_t burst;   /* 0: no limit */
+	uint32_t burst; /* 0: no limit */
 	uint32_t refill_ms;
 };
 struct keys_take {
-	uint64_t from;            /* who asks */
+	uint64_t from; /* who asks */
 	uint32_t from_device;
 	uint8_t token[KEYS_TOKEN_LEN]; /* equal ones are the same take */
-	uint8_t suites;           /* that the asking device speaks: 1 << suite */
-	uint32_t n;               /* devices wanted; 0: all that are listed */
+	uint8_t suites;		       /* that the asking device speaks: 1 << suite */
+	uint32_t n;		       /* devices wanted; 0: all that are listed */
 	uint32_t devices[DEVICES_MAX]; /* ascending */
-	struct keys_limit each;   /* of this account towards the target */
-	struct keys_limit all;    /* of everybody towards the target */
+	struct keys_limit each;	       /* of this account towards the target */
+	struct keys_limit all;	       /* of everybody towards the target */
 };
 void keys_take_put(struct buf *out, const struct keys_take *t);
 int keys_take_get(struct keys_take *t, const uint8_t *in, size_t n, struct err *e);
@@ -68,12 +67,12 @@ int keys_take_get(struct keys_take *t, const uint8_t *in, size_t n, struct err *
 
 /* To TAKE and KEYS_Q_BUNDLES: what sessions with the devices begin from. */
 struct keys_bundles {
-	uint32_t epoch;          /* of the list that names them */
+	uint32_t epoch; /* of the list that names them */
 	uint32_t n;
 	struct {
 		uint32_t device;
 		const uint8_t *bytes; /* a bundle of base/proto/prekey.h */
-		size_t len;           /* 0: no key to give, or no common suite */
+		size_t len;	      /* 0: no key to give, or no common suite */
 	} of[DEVICES_MAX];
 };
 int keys_bundles_get(struct keys_bundles *b, const uint8_t *in, size_t n);
@@ -81,8 +80,8 @@ int keys_bundles_get(struct keys_bundles *b, const uint8_t *in, size_t n);
 /* To a send whose keys name other devices than the list (ST_DEVICE_MISMATCH,
  * ST_DEVICE_STALE), and to a list that names devices which are not there. */
 struct keys_mismatch {
-	uint32_t list;           /* epoch of the present one */
-	bool own;                /* they were the own copy's */
+	uint32_t list; /* epoch of the present one */
+	bool own;      /* they were the own copy's */
 	uint32_t n_missing, n_extra;
 	uint32_t missing[DEVICES_MAX];
 	uint32_t extra[KEYS_NAMED_MAX]; /* with ST_DEVICE_STALE: those that were removed */
@@ -128,25 +127,24 @@ enum keys_query {
 	KEYS_Q_LOG_HISTORY = 19,
 };
 #define KEYS_LOG_QUERY_LEN 17
-void keys_log_query(uint8_t key[KEYS_LOG_QUERY_LEN], uint8_t what, uint64_t a,
-		    uint64_t b);
+void keys_log_query(uint8_t key[KEYS_LOG_QUERY_LEN], uint8_t what, uint64_t a, uint64_t b);
 
 struct keys_counts {
-	uint32_t one, kem;       /* that can be handed out */
-	uint32_t one_id, kem_id; /* highest ever published */
+	uint32_t one, kem;		/* that can be handed out */
+	uint32_t one_id, kem_id;	/* highest ever published */
 	uint32_t classic, hybrid, last; /* ids of the signed keys of suites 1 and 2 and
 				    of the last-resort KEM key; 0: none */
 };
 void keys_counts_put(struct buf *out, const struct keys_counts *c);
 int keys_counts_get(struct keys_counts *c, const uint8_t *in, size_t n);
 
-#define KEYS_KNOWN_LEN 16  /* account u64, first 8 bytes of the list's hash */
+#define KEYS_KNOWN_LEN 16 /* account u64, first 8 bytes of the list's hash */
 #define KEYS_CHANGED_LEN 44
 _Static_assert(1 + KEYS_CHECK_MAX * KEYS_KNOWN_LEN <= QUERY_KEY_MAX, "they fit");
 
 struct keys_device {
 	uint32_t device;
-	bool listed;             /* by the newest signed list */
+	bool listed; /* by the newest signed list */
 	uint64_t created_ms, cursor;
 };
 void keys_device_put(struct buf *out, const struct keys_device *d);

@@ -41,8 +41,7 @@ static unsigned chest_key(uint8_t key[12], const struct chest *c)
 	return 12;
 }
 
-static void chest_open(struct chest *c, struct machine *m, uint64_t account,
-		       uint32_t device)
+static void chest_open(struct chest *c, struct machine *m, uint64_t account, uint32_t device)
 {
 	uint8_t key[12];
 	const uint8_t *row;
@@ -63,8 +62,8 @@ static void chest_keep(struct chest *c)
 {
 	uint8_t key[12];
 
-	memcpy(row_put(c->m->store, T_PREKEY, key, chest_key(key, c), PREKEY_ROW),
-	       c->row, PREKEY_ROW);
+	memcpy(row_put(c->m->store, T_PREKEY, key, chest_key(key, c), PREKEY_ROW), c->row,
+	       PREKEY_ROW);
 	c->found = true;
 }
 
@@ -87,8 +86,7 @@ static uint32_t pool_left(const struct chest *c, unsigned pool)
 
 #define POOL_KEY 21
 
-static void pool_key(uint8_t key[POOL_KEY], const struct chest *c, unsigned pool,
-		     uint64_t row)
+static void pool_key(uint8_t key[POOL_KEY], const struct chest *c, unsigned pool, uint64_t row)
 {
 	chest_key(key, c);
 	key[12] = (uint8_t)pool;
@@ -111,8 +109,7 @@ static const uint8_t *pool_at(const struct chest *c, unsigned pool, uint64_t pla
 }
 
 /* `more` keys will follow this one: rows are made in their size. */
-static void pool_add(struct chest *c, unsigned pool, const struct buf *bytes,
-		     uint32_t more)
+static void pool_add(struct chest *c, unsigned pool, const struct buf *bytes, uint32_t more)
 {
 	unsigned per = pools[pool].per, len = pools[pool].len;
 	uint64_t place = place_of(c, K_END, pool);
@@ -121,8 +118,8 @@ static void pool_add(struct chest *c, unsigned pool, const struct buf *bytes,
 
 	pool_key(key, c, pool, place / per);
 	more = at + more < per ? at + more : per - 1;
-	memcpy((uint8_t *)row_put(c->m->store, T_ONETIME, key, POOL_KEY,
-				  (more + 1) * len) + at * len,
+	memcpy((uint8_t *)row_put(c->m->store, T_ONETIME, key, POOL_KEY, (more + 1) * len) +
+		       at * len,
 	       bytes->data, len);
 	place_set(c, K_END, pool, place + 1);
 }
@@ -160,8 +157,7 @@ void machine_keys_drop(struct machine *m, uint64_t account, uint32_t device)
 
 /* ---- publish ------------------------------------------------------------------------- */
 
-static const uint8_t *listed_device(struct machine *m, uint64_t account,
-				    uint32_t device)
+static const uint8_t *listed_device(struct machine *m, uint64_t account, uint32_t device)
 {
 	const uint8_t *row = machine_listed(m, account);
 	uint32_t i;
@@ -179,8 +175,7 @@ static const uint8_t *listed_device(struct machine *m, uint64_t account,
 static bool is_low(const struct chest *c, uint8_t suites)
 {
 	return pool_left(c, POOL_ONE) < KEYS_ONE_LOW ||
-	       (suites >> PREKEY_SUITE_HYBRID & 1 &&
-		pool_left(c, POOL_KEM) < KEYS_KEM_LOW);
+	       (suites >> PREKEY_SUITE_HYBRID & 1 && pool_left(c, POOL_KEM) < KEYS_KEM_LOW);
 }
 
 /* Keys of a pool whose ids were never there; those that were are a repetition. */
@@ -210,19 +205,17 @@ static void last_keep(struct chest *c, uint32_t id, const struct buf *bytes)
 	if (old && id < get_u32(old + 1))
 		return;
 	pool_key(key, c, POOL_LAST, 0);
-	memcpy(row_put(c->m->store, T_ONETIME, key, POOL_KEY, PREKEY_KEM_BYTES),
-	       bytes->data, PREKEY_KEM_BYTES);
+	memcpy(row_put(c->m->store, T_ONETIME, key, POOL_KEY, PREKEY_KEM_BYTES), bytes->data,
+	       PREKEY_KEM_BYTES);
 }
 
-static void keep_all(struct chest *c, const struct prekeys *k, uint32_t ones,
-		     uint32_t kems)
+static void keep_all(struct chest *c, const struct prekeys *k, uint32_t ones, uint32_t kems)
 {
 	struct buf b = BUF_INIT;
 	uint32_t i;
 
 	for (i = 0; i < k->n_signed; i++) {
-		uint8_t *to = c->row + K_SIGNED +
-			      (k->sign[i].suite - 1u) * PREKEY_SIGNED_BYTES;
+		uint8_t *to = c->row + K_SIGNED + (k->sign[i].suite - 1u) * PREKEY_SIGNED_BYTES;
 
 		if (k->sign[i].id < get_u32(to + 1))
 			continue; /* a late repetition */
@@ -293,8 +286,7 @@ static bool bucket_has(uint64_t full, const struct keys_limit *l, uint64_t now_m
 {
 	uint64_t from = full > now_ms ? full : now_ms;
 
-	return !l->burst || from + l->refill_ms <=
-				    now_ms + (uint64_t)l->burst * l->refill_ms;
+	return !l->burst || from + l->refill_ms <= now_ms + (uint64_t)l->burst * l->refill_ms;
 }
 
 static uint64_t bucket_spend(uint64_t full, const struct keys_limit *l, uint64_t now_ms)
@@ -327,8 +319,8 @@ static bool permitted(struct machine *m, uint64_t account, const struct keys_tak
 			n += TAKER_SIZE;
 		}
 	}
-	if (!bucket_has(mine, &t->each, m->time_ms) ||
-	    !bucket_has(all, &t->all, m->time_ms) || n == sizeof row)
+	if (!bucket_has(mine, &t->each, m->time_ms) || !bucket_has(all, &t->all, m->time_ms) ||
+	    n == sizeof row)
 		return false;
 	put_u64(row, bucket_spend(all, &t->all, m->time_ms));
 	if (t->each.burst) {
@@ -345,12 +337,11 @@ static bool permitted(struct machine *m, uint64_t account, const struct keys_tak
 struct taking {
 	const struct keys_take *t;
 	enum { NOT_ASKED, GRANTED, DENIED } permit;
-	uint32_t low;          /* a device that is to be told; 0: none */
+	uint32_t low; /* a device that is to be told; 0: none */
 };
 
 /* The places that this take got before. */
-static bool remembered(const struct chest *c, const struct keys_take *t,
-		       uint64_t place[POOLS])
+static bool remembered(const struct chest *c, const struct keys_take *t, uint64_t place[POOLS])
 {
 	uint64_t n = get_u64(c->row + K_TAKES), i;
 
@@ -367,8 +358,7 @@ static bool remembered(const struct chest *c, const struct keys_take *t,
 }
 
 /* In the place of the oldest, whose keys nobody will ask for again. */
-static void remember(struct chest *c, const struct keys_take *t,
-		     const uint64_t place[POOLS])
+static void remember(struct chest *c, const struct keys_take *t, const uint64_t place[POOLS])
 {
 	uint64_t n = get_u64(c->row + K_TAKES), old;
 	uint8_t *x = c->row + K_TAKEN + n % KEYS_TAKES_KEPT * TAKEN_SIZE;
@@ -415,15 +405,15 @@ static void take_new(struct chest *c, struct taking *k, uint8_t suites, unsigned
 
 static unsigned common_suite(uint8_t a, uint8_t b)
 {
-	return (a & b) >> PREKEY_SUITE_HYBRID & 1	 ? PREKEY_SUITE_HYBRID
-	       : (a & b) >> PREKEY_SUITE_CLASSIC & 1 ? PREKEY_SUITE_CLASSIC
-						      : 0;
+	return (a & b) >> PREKEY_SUITE_HYBRID & 1  ? PREKEY_SUITE_HYBRID :
+	       (a & b) >> PREKEY_SUITE_CLASSIC & 1 ? PREKEY_SUITE_CLASSIC :
+						     0;
 }
 
 /* A device's bundle as base/proto/prekey.h has it, or nothing.  `listed` is a copy. */
 static void bundle(struct machine *m, uint64_t account, uint32_t epoch,
-		   const uint8_t listed[LISTED_DEVICE], uint8_t suites,
-		   struct taking *k, struct buf *out)
+		   const uint8_t listed[LISTED_DEVICE], uint8_t suites, struct taking *k,
+		   struct buf *out)
 {
 	unsigned suite = common_suite(listed[LD_SUITES], suites);
 	uint64_t place[POOLS] = { PLACE_NONE, PLACE_NONE };
@@ -435,8 +425,7 @@ static void bundle(struct machine *m, uint64_t account, uint32_t epoch,
 		return;
 	chest_open(&c, m, account, get_u32(listed + LD_NUMBER));
 	sign = c.row + K_SIGNED + (suite - 1) * PREKEY_SIGNED_BYTES;
-	if (!sign[0] ||
-	    (suite == PREKEY_SUITE_HYBRID && !pool_at(&c, POOL_LAST, 0)))
+	if (!sign[0] || (suite == PREKEY_SUITE_HYBRID && !pool_at(&c, POOL_LAST, 0)))
 		return;
 	if (k && !remembered(&c, k->t, place))
 		take_new(&c, k, listed[LD_SUITES], suite, place);
@@ -455,8 +444,8 @@ static void bundle(struct machine *m, uint64_t account, uint32_t epoch,
 	}
 	if (suite == PREKEY_SUITE_CLASSIC)
 		return;
-	kem = place[POOL_KEM] == PLACE_NONE ? pool_at(&c, POOL_LAST, 0)
-					    : pool_at(&c, POOL_KEM, place[POOL_KEM]);
+	kem = place[POOL_KEM] == PLACE_NONE ? pool_at(&c, POOL_LAST, 0) :
+					      pool_at(&c, POOL_KEM, place[POOL_KEM]);
 	if (kem) {
 		out->data[has] |= 2;
 		buf_put(out, kem, PREKEY_KEM_BYTES);
@@ -478,8 +467,8 @@ static bool wanted(const struct keys_take *t, uint64_t account, uint32_t device)
 }
 
 /* false: devices were asked for, and none has a key to give. */
-static bool bundles(struct machine *m, uint64_t account, uint8_t suites,
-			struct taking *k, struct buf *out)
+static bool bundles(struct machine *m, uint64_t account, uint8_t suites, struct taking *k,
+		    struct buf *out)
 {
 	const uint8_t *row = machine_listed(m, account);
 	uint8_t listed[LISTED_ROW];
@@ -494,8 +483,7 @@ static bool bundles(struct machine *m, uint64_t account, uint8_t suites,
 	for (i = 0; i < get_u32(listed + L_N); i++) {
 		const uint8_t *d = listed + L_DEVICES + i * LISTED_DEVICE;
 
-		if (d[LD_REMOVED] ||
-		    !wanted(k ? k->t : NULL, account, get_u32(d + LD_NUMBER)))
+		if (d[LD_REMOVED] || !wanted(k ? k->t : NULL, account, get_u32(d + LD_NUMBER)))
 			continue;
 		buf_clear(&one);
 		bundle(m, account, get_u32(listed + L_EPOCH), d, suites, k, &one);
@@ -519,8 +507,7 @@ int machine_keys_take(struct machine *m, const struct cmd *c, const uint8_t nonc
 
 	if (keys_take_get(&t, c->bytes, c->bytes_len, &e))
 		return ST_BAD_REQUEST;
-	if (!machine_listed(m, c->account) ||
-	    machine_contact_blocks(m, c->account, t.from))
+	if (!machine_listed(m, c->account) || machine_contact_blocks(m, c->account, t.from))
 		return ST_UNKNOWN_RECIPIENT;
 	if (bundles(m, c->account, t.suites, &k, &out))
 		machine_reply(m, r, out.data, out.len);
@@ -532,8 +519,7 @@ int machine_keys_take(struct machine *m, const struct cmd *c, const uint8_t nonc
 	return st;
 }
 
-void machine_keys_bundles(struct machine *m, uint64_t account, uint8_t suites,
-			  struct buf *out)
+void machine_keys_bundles(struct machine *m, uint64_t account, uint8_t suites, struct buf *out)
 {
 	bundles(m, account, suites, NULL, out);
 }
@@ -549,8 +535,10 @@ bool machine_keys_counts(struct machine *m, uint64_t account, uint32_t device,
 	chest_open(&c, m, account, device);
 	last = pool_at(&c, POOL_LAST, 0);
 	*k = (struct keys_counts){
-		.one = pool_left(&c, POOL_ONE), .kem = pool_left(&c, POOL_KEM),
-		.one_id = get_u32(c.row + K_ID), .kem_id = get_u32(c.row + K_ID + 4),
+		.one = pool_left(&c, POOL_ONE),
+		.kem = pool_left(&c, POOL_KEM),
+		.one_id = get_u32(c.row + K_ID),
+		.kem_id = get_u32(c.row + K_ID + 4),
 		.classic = get_u32(c.row + K_SIGNED + 1),
 		.hybrid = get_u32(c.row + K_SIGNED + PREKEY_SIGNED_BYTES + 1),
 		.last = last ? get_u32(last + 1) : 0,

@@ -14,22 +14,18 @@ static void root_of(struct machine *m, uint64_t size, tlog_hash out)
 
 /* That the log of p->size begins with what somebody has seen.  Who claims more than there
  * is gets the proof of nothing, and sees that the log is shorter. */
-static void grown(struct machine *m, uint64_t from, struct keylog_proof *p,
-		  tlog_hash *hashes)
+static void grown(struct machine *m, uint64_t from, struct keylog_proof *p, tlog_hash *hashes)
 {
 	if (from && from <= p->size) {
 		p->from = from;
-		p->n_extends = tlog_prove_extends(from, p->size, machine_keylog_read, m,
-						  hashes);
+		p->n_extends = tlog_prove_extends(from, p->size, machine_keylog_read, m, hashes);
 	}
 	p->extends = hashes;
 }
 
-static void query_account(struct machine *m, const struct query *q, uint64_t from,
-			  struct buf *out)
+static void query_account(struct machine *m, const struct query *q, uint64_t from, struct buf *out)
 {
-	tlog_hash root, extends[TLOG_PROOF_MAX], included[TLOG_PROOF_MAX],
-		beside[KEYMAP_DEPTH_MAX];
+	tlog_hash root, extends[TLOG_PROOF_MAX], included[TLOG_PROOF_MAX], beside[KEYMAP_DEPTH_MAX];
 	struct keylog_proof p = { .size = machine_keylog_size(m), .root = root };
 	uint8_t entry[KEYLOG_ENTRY_LEN], path[SHA256_LEN];
 	struct keylog_entry newest;
@@ -44,8 +40,8 @@ static void query_account(struct machine *m, const struct query *q, uint64_t fro
 		keylog_entry_put(entry, &newest);
 		p.entry = entry;
 		p.included = included;
-		p.n_included = tlog_prove_included(p.size - 1, p.size,
-						   machine_keylog_read, m, included);
+		p.n_included = tlog_prove_included(p.size - 1, p.size, machine_keylog_read, m,
+						   included);
 		keymap_path(q->account, path);
 		machine_keymap_prove(m, path, beside, &p.map);
 	}
@@ -70,8 +66,7 @@ static int query_growth(struct machine *m, uint64_t from, uint64_t to, struct bu
 	return ST_OK;
 }
 
-static void query_entries(struct machine *m, uint64_t from, struct result *r,
-			  struct buf *out)
+static void query_entries(struct machine *m, uint64_t from, struct result *r, struct buf *out)
 {
 	uint64_t i;
 
@@ -85,11 +80,10 @@ static void query_entries(struct machine *m, uint64_t from, struct result *r,
 	r->next = i;
 }
 
-static int query_history(struct machine *m, const struct query *q, uint64_t from,
-			 uint64_t size, struct result *r, struct buf *out)
+static int query_history(struct machine *m, const struct query *q, uint64_t from, uint64_t size,
+			 struct result *r, struct buf *out)
 {
-	tlog_hash hashes[TLOG_PROOF_MAX > KEYMAP_DEPTH_MAX ? TLOG_PROOF_MAX
-							   : KEYMAP_DEPTH_MAX];
+	tlog_hash hashes[TLOG_PROOF_MAX > KEYMAP_DEPTH_MAX ? TLOG_PROOF_MAX : KEYMAP_DEPTH_MAX];
 	uint8_t path[SHA256_LEN];
 	struct keymap_proof map;
 	struct keylog_entry e;
@@ -110,8 +104,7 @@ static int query_history(struct machine *m, const struct query *q, uint64_t from
 		if (memcmp(e.path, path, sizeof path))
 			return ST_NOT_FOUND;
 		if (from <= size) {
-			n = tlog_prove_included(from - 1, size, machine_keylog_read, m,
-						hashes);
+			n = tlog_prove_included(from - 1, size, machine_keylog_read, m, hashes);
 			buf_u64(out, from - 1);
 			keylog_entry_put(buf_extend(out, KEYLOG_ENTRY_LEN), &e);
 			buf_u8(out, (uint8_t)n);

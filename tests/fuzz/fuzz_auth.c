@@ -61,8 +61,7 @@ static void settle(struct replica *r)
 		;
 }
 
-static void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term,
-			  const struct err *e)
+static void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term, const struct err *e)
 {
 	(void)index;
 	(void)term;
@@ -168,11 +167,14 @@ static struct cmd step(struct cursor *in, struct auth *a, struct buf *bytes)
 	return c;
 }
 
-static struct result ask(struct replica *r, struct buf *out, enum query_type type,
-			 uint64_t account, uint32_t device)
+static struct result ask(struct replica *r, struct buf *out, enum query_type type, uint64_t account,
+			 uint32_t device)
 {
-	struct query q = { .type = type, .account = account, .device = device,
-			   .key_len = type == QUERY_AUTH, .key = { AUTH_ASK_DEVICE } };
+	struct query q = { .type = type,
+			   .account = account,
+			   .device = device,
+			   .key_len = type == QUERY_AUTH,
+			   .key = { AUTH_ASK_DEVICE } };
 	struct result res;
 	struct err e;
 

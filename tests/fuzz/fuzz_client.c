@@ -23,7 +23,7 @@ struct play {
 	uint8_t mid[SEQS][16];
 	bool used[SEQS], settled[SEQS];
 	uint64_t last_n;  /* given to the owner */
-	bool restarted;   /* the cursor was set by the gateway */
+	bool restarted;	  /* the cursor was set by the gateway */
 	struct wire send; /* the last one taken */
 	bool has_send;
 };
@@ -163,15 +163,15 @@ static void raw(struct play *p)
 
 static void error(struct play *p)
 {
-	static const char *const name[] = { "unavailable", "gap", "seq-conflict",
+	static const char *const name[] = { "unavailable",	 "gap",	      "seq-conflict",
 					    "unknown-recipient", "forbidden", "rate",
-					    "settled", "internal" };
+					    "settled",		 "internal" };
 	static const unsigned status[] = { 503, 409, 409, 404, 403, 429, 409, 500 };
 	uint8_t how = cursor_u8(&p->in);
 
 	if (p->has_send)
-		say_error(&p->d, how & 128 ? NULL : &p->send, name[how & 7],
-			  status[how & 7], how & 64 ? 4401 : 0);
+		say_error(&p->d, how & 128 ? NULL : &p->send, name[how & 7], status[how & 7],
+			  how & 64 ? 4401 : 0);
 }
 
 static void step(struct play *p)

@@ -71,9 +71,9 @@ static void try_records(const uint8_t *p, size_t n, struct buf *out)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static void (*const tries[])(const uint8_t *, size_t, struct buf *) = {
-		try_cmd, try_query, try_result, try_records
-	};
+	static void (*const tries[])(const uint8_t *, size_t, struct buf *) = { try_cmd, try_query,
+										try_result,
+										try_records };
 	struct buf out = BUF_INIT;
 
 	if (size < 1)

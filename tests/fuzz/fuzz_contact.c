@@ -29,8 +29,7 @@ static void tell(struct model *m, const struct contact *x, const struct result *
 
 	if (r->status)
 		return;
-	if (x->op != CONTACT_MET && x->op != CONTACT_SEEN &&
-	    !(x->op == CONTACT_SET && r->dup))
+	if (x->op != CONTACT_MET && x->op != CONTACT_SEEN && !(x->op == CONTACT_SET && r->dup))
 		m->rules = true;
 	if (x->op == CONTACT_SETTINGS)
 		m->settings = x->flags;
@@ -65,8 +64,11 @@ static void command(struct model *m, struct cursor *in, bool raw)
 		x.bytes_len = (uint32_t)x.n;
 		contact_encode(&b, &x);
 	}
-	r = one((struct cmd){ .type = CMD_CONTACT, .account = BOB, .device = 1,
-			      .bytes = b.data, .bytes_len = (uint32_t)b.len });
+	r = one((struct cmd){ .type = CMD_CONTACT,
+			      .account = BOB,
+			      .device = 1,
+			      .bytes = b.data,
+			      .bytes_len = (uint32_t)b.len });
 	if (contact_decode(&x, b.data, b.len)) {
 		contact_encode(&again, &x);
 		/* Numbers may have been longer than they had to be. */
@@ -91,19 +93,21 @@ static void send(struct model *m, uint8_t who, uint8_t cls)
 	r = one(c);
 	assert_int_equal(r.status, ST_OK);
 	m->seq[who]++;
-	unseen = !cls || flags & CONTACT_BLOCKED ||
-		 (cls == 2 && m->settings & SETTING_NO_RECEIPTS);
+	unseen = !cls || flags & CONTACT_BLOCKED || (cls == 2 && m->settings & SETTING_NO_RECEIPTS);
 	assert_int_equal(r.n, unseen ? 0 : ++m->n);
-	if (m->rules && !unseen && !(flags & CONTACT_ACCEPTED) &&
-	    !(m->settings & SETTING_OPEN) && (cls == 1 || cls == 3 || cls == 5))
+	if (m->rules && !unseen && !(flags & CONTACT_ACCEPTED) && !(m->settings & SETTING_OPEN) &&
+	    (cls == 1 || cls == 3 || cls == 5))
 		want = 2;
 	assert_int_equal(record_at(r.offset).msg_flags, want);
 }
 
 static void look(const struct model *m)
 {
-	struct query q = { .type = QUERY_CONTACT, .account = BOB, .device = 1,
-			   .key_len = 1, .key = { CONTACT_ASK_ALL } };
+	struct query q = { .type = QUERY_CONTACT,
+			   .account = BOB,
+			   .device = 1,
+			   .key_len = 1,
+			   .key = { CONTACT_ASK_ALL } };
 	struct buf out = BUF_INIT;
 	struct result r;
 	struct err e;
@@ -118,8 +122,7 @@ static void look(const struct model *m)
 		assert_true(who > last);
 		last = who;
 		if (who >= FIRST && who < FIRST + OTHERS)
-			assert_int_equal(get_u32(r.records + at + 8),
-					 m->flags[who - FIRST]);
+			assert_int_equal(get_u32(r.records + at + 8), m->flags[who - FIRST]);
 	}
 	buf_release(&out);
 }

@@ -56,12 +56,11 @@ static void work_with(struct sessions *s, struct rand *rand)
 	identity_make(&self, SUITES_ALL, rand);
 	keyring_init(&none);
 	if (s->n > 0) /* as if it were with this peer */
-		memcpy(peer.ik, s->list[0]->ad + 1 + (s->list[0]->initiator ? 44 : 0),
-		       PRIM_KEY);
+		memcpy(peer.ik, s->list[0]->ad + 1 + (s->list[0]->initiator ? 44 : 0), PRIM_KEY);
 	rv = letter_seal(&self, &to, 1, "x", 1, 0, rand, &body, &failed, &e);
 	AN(rv == 0 || rv == ERR_NO_SESSION || rv == ERR_DAMAGED);
-	AN(letter_open(&self, &none, &peer, s, SESSION_MESSAGE, key, sizeof key, NULL, 0,
-		       0, &opened, &e) < 0);
+	AN(letter_open(&self, &none, &peer, s, SESSION_MESSAGE, key, sizeof key, NULL, 0, 0,
+		       &opened, &e) < 0);
 	buf_release(&to.key);
 	buf_release(&body);
 	identity_release(&self);

@@ -25,9 +25,8 @@ static int try_key(unsigned from, enum session_kind kind, const void *key, size_
 	struct pal *bob = &pals[BOB];
 	struct sessions_step step;
 	struct err e;
-	int rv = sessions_try(&bob->sessions[from], &bob->self, &bob->keyring,
-			      &pals[from].peer, kind, key, len, bob->now_ms, text,
-			      text_len, &step, &e);
+	int rv = sessions_try(&bob->sessions[from], &bob->self, &bob->keyring, &pals[from].peer,
+			      kind, key, len, bob->now_ms, text, text_len, &step, &e);
 
 	if (rv == 0)
 		sessions_drop(&step);

@@ -77,10 +77,9 @@ static struct m_sent *sent_add(struct m_sender *s, uint64_t id)
 /* More than 2^32 beyond the clock, or than the shard's time allows. */
 static bool is_ahead(const struct model *m, uint64_t lamport)
 {
-	return lamport > m->clock &&
-	       (lamport - m->clock > 1ull << 32 ||
-		(lamport > 1ull << 32 && lamport / 2048 >= m->time_ms &&
-		 lamport > m->time_ms * 2048));
+	return lamport > m->clock && (lamport - m->clock > 1ull << 32 ||
+				      (lamport > 1ull << 32 && lamport / 2048 >= m->time_ms &&
+				       lamport > m->time_ms * 2048));
 }
 
 static int model_send(struct model *m, const struct cmd_send *c, struct result *r)
@@ -264,8 +263,7 @@ static void apply_batch(struct script *s)
 	buf_u8(&b, GROUP_COMMAND);
 	buf_u64(&b, s->time_ms);
 	buf_varint(&b, s->n);
-	s->model.time_ms = s->time_ms > s->model.last_ms ? s->time_ms
-							 : s->model.last_ms;
+	s->model.time_ms = s->time_ms > s->model.last_ms ? s->time_ms : s->model.last_ms;
 	for (i = 0; i < s->n; i++) {
 		memset(buf_extend(&b, 16), ++s->nonce, 16);
 		buf_clear(&one);
@@ -336,8 +334,9 @@ static void add_node(struct script *s, uint8_t arg)
 	struct cmd *c = next_cmd(s);
 
 	c->type = CMD_NODE_SET;
-	c->node = (struct cmd_node){ .op = NODE_SET, .id = 1 + arg % 63,
-				     .state = PLACE_ACTIVE, .disk_id = disk };
+	c->node = (struct cmd_node){
+		.op = NODE_SET, .id = 1 + arg % 63, .state = PLACE_ACTIVE, .disk_id = disk
+	};
 }
 
 static void add_other(struct script *s, uint8_t what, uint8_t arg)
@@ -367,8 +366,8 @@ static void add_other(struct script *s, uint8_t what, uint8_t arg)
 	default:
 		c->type = CMD_CURSOR;
 		c->device = arg >> 2 & 7;
-		c->cursor = arg >> 5 ? s->model.account[account].last_n - (arg >> 5) + 2
-				     : (uint64_t)arg;
+		c->cursor = arg >> 5 ? s->model.account[account].last_n - (arg >> 5) + 2 :
+				       (uint64_t)arg;
 		if (c->cursor >> 53)
 			c->cursor = 0;
 	}
@@ -377,8 +376,11 @@ static void add_other(struct script *s, uint8_t what, uint8_t arg)
 static void look(struct script *s, uint8_t what, uint8_t arg)
 {
 	struct query q = { .type = what & 1 ? QUERY_PAGE : QUERY_ACCOUNT,
-			   .account = 1 + arg % ACCOUNTS, .device = what >> 5,
-			   .from = arg >> 2, .back = what & 2, .limit = 1 + (arg & 15),
+			   .account = 1 + arg % ACCOUNTS,
+			   .device = what >> 5,
+			   .from = arg >> 2,
+			   .back = what & 2,
+			   .limit = 1 + (arg & 15),
 			   .max_bytes = what & 4 ? 1 : 4096 };
 	struct m_account *a = &s->model.account[q.account];
 	struct buf rec[2] = { BUF_INIT, BUF_INIT }, out[2] = { BUF_INIT, BUF_INIT };

@@ -15,8 +15,15 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-enum { BOB = 1, ALICE = 2, BATCH_MAX = 64, ENTRIES_MAX = 200, STEPS_MAX = 300,
-       IDS_MAX = 4000, DEVICES = 16 };
+enum {
+	BOB = 1,
+	ALICE = 2,
+	BATCH_MAX = 64,
+	ENTRIES_MAX = 200,
+	STEPS_MAX = 300,
+	IDS_MAX = 4000,
+	DEVICES = 16
+};
 
 static struct script {
 	struct replica r[2];
@@ -27,7 +34,7 @@ static struct script {
 	struct keychain bob;
 	uint8_t one[DEVICES][IDS_MAX], kem[DEVICES][IDS_MAX]; /* whose token */
 	uint8_t takes[BATCH_MAX]; /* token of each command; 0: no take */
-	uint32_t next; /* number of BOB's next device */
+	uint32_t next;		  /* number of BOB's next device */
 } *s;
 
 /* ---- commands ---------------------------------------------------------------------- */
@@ -113,8 +120,11 @@ out:
 
 static void add_keys(uint64_t account, uint32_t device, const struct buf *b)
 {
-	add(&(struct cmd){ .type = CMD_KEYS, .account = account, .device = device,
-			   .bytes = b->data, .bytes_len = (uint32_t)b->len });
+	add(&(struct cmd){ .type = CMD_KEYS,
+			   .account = account,
+			   .device = device,
+			   .bytes = b->data,
+			   .bytes_len = (uint32_t)b->len });
 }
 
 static void list(uint8_t a, struct buf *b)
@@ -156,7 +166,8 @@ static void publish(uint8_t a, uint8_t c, struct buf *b)
 
 static void take(uint8_t a, uint8_t c, struct buf *b)
 {
-	struct keys_take t = { .from = a & 1 ? ALICE : BOB, .from_device = 1 + (a >> 1 & 1),
+	struct keys_take t = { .from = a & 1 ? ALICE : BOB,
+			       .from_device = 1 + (a >> 1 & 1),
 			       .suites = a & 4 ? 1 << 1 : 1 << 2 | 1 << 1 };
 
 	c = c ? c : 1;
@@ -178,8 +189,12 @@ static void send(uint8_t a, uint8_t c)
 	const uint8_t headers[] = { 1, 2, a & 7, 1, 0, a >> 3 & 7, 1, 0 };
 	struct cmd x = { .type = CMD_SEND };
 
-	x.send = (struct cmd_send){ .to = BOB, .from = a & 64 ? BOB : ALICE, .device = 1,
-				    .cls = 1, .seq = 1u + c, .headers = headers,
+	x.send = (struct cmd_send){ .to = BOB,
+				    .from = a & 64 ? BOB : ALICE,
+				    .device = 1,
+				    .cls = 1,
+				    .seq = 1u + c,
+				    .headers = headers,
 				    .headers_len = a & 128 ? 4 : sizeof headers };
 	x.send.mid[0] = c;
 	add(&x);
@@ -229,8 +244,7 @@ static void step(struct cursor *c)
 		list(a, &b);
 		break;
 	case 4:
-		add(&(struct cmd){ .type = CMD_DEVICE_REMOVE, .account = BOB,
-				   .device = a & 15 });
+		add(&(struct cmd){ .type = CMD_DEVICE_REMOVE, .account = BOB, .device = a & 15 });
 		if (!(x & 1) || s->next == DEVICES || s->bob.n == DEVLIST_DEVICES_MAX)
 			break;
 		add(&(struct cmd){ .type = CMD_DEVICE_ADD, .account = BOB });

@@ -102,8 +102,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	method = copy(p, a);
 	target = copy(a < line ? a + 1 : a, b);
 	version = copy(b < line ? b + 1 : b, line);
-	head_begin(&h, method, version, target,
-		   (size_t)(b - (a < line ? a + 1 : a)));
+	head_begin(&h, method, version, target, (size_t)(b - (a < line ? a + 1 : a)));
 	while (line < end) {
 		p = line + 1;
 		line = until(p, end, '\n');

@@ -85,8 +85,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	AN(feed(&b, data + 1, size - 1, 1 + data[0] % 64u, NULL) == rv || rv < 0);
 	feed(&c, data + 1, size - 1, 1 + data[0] % 64u, &parts);
 	if (rv == 1) {
-		AN(answer_number(&a, "Content-Length", &v) == answer_number(&c, "content-length",
-									   &v));
+		AN(answer_number(&a, "Content-Length", &v) ==
+		   answer_number(&c, "content-length", &v));
 		if (a.status == 200 || a.status == 206)
 			AN(parts.len == a.length &&
 			   (!parts.len || !memcmp(parts.data, answer_body(&a), parts.len)));

@@ -83,9 +83,9 @@ static void try_devices(const uint8_t *p, size_t n, struct buf *out)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static void (*const tries[])(const uint8_t *, size_t, struct buf *) = {
-		try_publish, try_take, try_bundles, try_mismatch, try_counts, try_devices
-	};
+	static void (*const tries[])(const uint8_t *, size_t,
+				     struct buf *) = { try_publish,  try_take,	 try_bundles,
+						       try_mismatch, try_counts, try_devices };
 	struct buf out = BUF_INIT;
 
 	if (size < 1)

@@ -36,8 +36,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	int rv;
 
 	do {
-		rv = link_frame_next(data + at, size - at, LINK_HELLO_MAX, &msg,
-				     &len, &used);
+		rv = link_frame_next(data + at, size - at, LINK_HELLO_MAX, &msg, &len, &used);
 		AN(rv == 0 || rv == ERR_AGAIN || rv == ERR_TOO_LARGE);
 		if (rv == 0) {
 			AN(used == len + LINK_FRAME_HEADER && used <= size - at);

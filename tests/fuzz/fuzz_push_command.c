@@ -43,9 +43,12 @@ static void place(struct model *m, uint32_t device, uint8_t len)
 static void tell(struct model *m, struct cursor *in)
 {
 	uint64_t mark = cursor_u8(in), end, was, late;
-	struct sleeper_told t = { .account = BOB, .device = 1 + cursor_u8(in) % DEVICES,
+	struct sleeper_told t = { .account = BOB,
+				  .device = 1 + cursor_u8(in) % DEVICES,
 				  .outcome = (enum sleeper_outcome)(1 + cursor_u8(in) % 5),
-				  .n = cursor_u8(in), .why = "as it was said", .why_len = 14 };
+				  .n = cursor_u8(in),
+				  .why = "as it was said",
+				  .why_len = 14 };
 	struct buf b = BUF_INIT;
 	struct cmd c;
 	int st;
@@ -60,8 +63,7 @@ static void tell(struct model *m, struct cursor *in)
 	assert_int_equal(st, mark > end ? ST_BAD_REQUEST : ST_OK);
 	if (st || !m->place[t.device])
 		return;
-	if ((t.outcome == SLEEPER_WOKEN || t.outcome == SLEEPER_DEAD) &&
-	    t.n > m->n[t.device])
+	if ((t.outcome == SLEEPER_WOKEN || t.outcome == SLEEPER_DEAD) && t.n > m->n[t.device])
 		m->n[t.device] = t.n;
 	if (t.outcome == SLEEPER_GONE && t.registered_ms)
 		m->place[t.device] = false;
@@ -72,7 +74,10 @@ static void raw(struct cursor *in)
 {
 	size_t len;
 	const uint8_t *p = cursor_lv(in, 300, &len);
-	struct cmd c = { .type = CMD_PUSH, .account = ALICE, .device = 1, .bytes = p,
+	struct cmd c = { .type = CMD_PUSH,
+			 .account = ALICE,
+			 .device = 1,
+			 .bytes = p,
 			 .bytes_len = (uint32_t)len };
 	struct sleeper_cmd s;
 

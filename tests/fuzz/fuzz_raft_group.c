@@ -56,8 +56,7 @@ static void check(struct script *s)
 			voted(s, m->term, s->rig.self);
 		if (m->kind == GM_APPEND_RESULT && !m->rejected) {
 			AN(m->term <= term);
-			AN(m->last <= g->durable ||
-			   m->last <= s->durable_in[m->term]);
+			AN(m->last <= g->durable || m->last <= s->durable_in[m->term]);
 		}
 	}
 	rig_forget(&s->rig);
@@ -114,8 +113,7 @@ static void append(struct script *s, struct cursor *c, uint64_t from)
 		prev_term = near(c, s->term);
 	for (i = 0; i < n % 5; i++)
 		terms[i] = n & 0x40 ? prev_term : term;
-	rig_append(&s->rig, from, term, prev, prev_term, commit, n % 5, terms,
-		   NULL);
+	rig_append(&s->rig, from, term, prev, prev_term, commit, n % 5, terms, NULL);
 }
 
 static void step(struct script *s, struct cursor *c)
@@ -149,8 +147,7 @@ static void step(struct script *s, struct cursor *c)
 		break;
 	case 8:
 		term = near(c, s->term);
-		rig_timeout_now(r, from, term, r->g->cache.last,
-				near(c, s->term));
+		rig_timeout_now(r, from, term, r->g->cache.last, near(c, s->term));
 		break;
 	case 9:
 		rig_timeout(r);
@@ -164,8 +161,7 @@ static void step(struct script *s, struct cursor *c)
 		break;
 	case 12:
 		if (!r->g->broken)
-			group_durable(r->g, r->applied,
-				      log_term(r->g, r->applied));
+			group_durable(r->g, r->applied, log_term(r->g, r->applied));
 		break;
 	case 13:
 		group_peer_down(r->g, from);

@@ -32,11 +32,9 @@ static void look_equal(const struct shard_picture *a, const struct shard_picture
 {
 	unsigned k;
 
-	AN(a->known == b->known && a->leader == b->leader && a->busy == b->busy &&
-	   a->n == b->n);
+	AN(a->known == b->known && a->leader == b->leader && a->busy == b->busy && a->n == b->n);
 	for (k = 0; k < a->n; k++)
-		AN(a->member[k].id == b->member[k].id &&
-		   a->member[k].voter == b->member[k].voter &&
+		AN(a->member[k].id == b->member[k].id && a->member[k].voter == b->member[k].voter &&
 		   a->member[k].ready == b->member[k].ready &&
 		   a->member[k].match == b->member[k].match);
 }

@@ -162,13 +162,14 @@ static void ask(struct script *s, struct cursor *c)
 	n = s->world.nodes[x->node].node;
 	if (how & 2) {
 		struct query q = { .type = how & 4 ? QUERY_PAGE : QUERY_ACCOUNT,
-				   .account = 7, .from = 1, .limit = 10,
+				   .account = 7,
+				   .from = 1,
+				   .limit = 10,
 				   .max_bytes = 1000 };
 
 		node_query(n, 0, &q, &x->call);
 	} else {
-		struct cmd cmd = { .type = how & 4 ? CMD_DEVICE_ADD
-						   : CMD_ACCOUNT_ADD,
+		struct cmd cmd = { .type = how & 4 ? CMD_DEVICE_ADD : CMD_ACCOUNT_ADD,
 				   .account = 7 };
 
 		node_propose(n, 0, &cmd, &x->call);
@@ -199,8 +200,8 @@ static void change(struct script *s, struct cursor *c)
 	if (how & 2)
 		node_transfer_to(n, 0, how >> 4, &x->call);
 	else
-		node_change(n, how & 4, (enum group_change_op)(how >> 6),
-			    how >> 3 & 7, false, &x->call);
+		node_change(n, how & 4, (enum group_change_op)(how >> 6), how >> 3 & 7, false,
+			    &x->call);
 }
 
 static void on_verified(struct node_verify *v, int status, const struct compare_result *r)
@@ -244,9 +245,14 @@ static void subscribe(struct script *s, struct cursor *c)
 	x = &s->subs[s->n_subs++];
 	x->node = node_of(s, how);
 	x->on = true;
-	x->sub = (struct node_sub){ .account = 7, .device = 1, .window = 8,
-				    .start = on_start, .record = on_record,
-				    .flush = on_flush, .end = on_end, .arg = x };
+	x->sub = (struct node_sub){ .account = 7,
+				    .device = 1,
+				    .window = 8,
+				    .start = on_start,
+				    .record = on_record,
+				    .flush = on_flush,
+				    .end = on_end,
+				    .arg = x };
 	node_subscribe(s->world.nodes[x->node].node, 0, &x->sub);
 	if (sub_priv(&x->sub)->remote)
 		s->ids[x->node] = sub_priv(&x->sub)->id;
@@ -289,24 +295,23 @@ static void message(struct script *s, struct cursor *c, bool changes)
 		if (len >= 12 && get_u32(m.data + 9) > FEATURE_MAX)
 			put_u32(m.data + 9, FEATURE_MAX);
 		if (from != to)
-			rpc_on_message(s->world.nodes[to].node, from, m.data,
-				       m.len);
+			rpc_on_message(s->world.nodes[to].node, from, m.data, m.len);
 		buf_release(&m);
 		return;
 	}
-	if (type >= 244 && type < 250) { /* consensus/replica/repair.h, consensus/replica/consistency.h */
+	if (type >= 244 &&
+	    type < 250) { /* consensus/replica/repair.h, consensus/replica/consistency.h */
 		const struct shard *at = &s->world.nodes[to].node->shards[0];
 
 		buf_u8(&m, (uint8_t)(MSG_REPAIR_ASK + type - 244));
 		if (how & 8)
 			buf_u32(&m, 0); /* shard */
 		if (how & 4)
-			buf_u64(&m, how & 16 ? s->world.nodes[to].node->compare.next_run
-					     : at->compare.told_run);
+			buf_u64(&m, how & 16 ? s->world.nodes[to].node->compare.next_run :
+					       at->compare.told_run);
 		buf_put(&m, p, len);
 		if (from != to)
-			rpc_on_message(s->world.nodes[to].node, from, m.data,
-				       m.len);
+			rpc_on_message(s->world.nodes[to].node, from, m.data, m.len);
 		buf_release(&m);
 		return;
 	}
@@ -318,25 +323,22 @@ static void message(struct script *s, struct cursor *c, bool changes)
 			buf_u32(&m, 0); /* shard */
 		buf_put(&m, p, len);
 		if (from != to)
-			rpc_on_message(s->world.nodes[to].node, from, m.data,
-				       m.len);
+			rpc_on_message(s->world.nodes[to].node, from, m.data, m.len);
 		buf_release(&m);
 		return;
 	}
-	if (type >= 238) { /* consensus/cluster/time_sync.h; from 250: consensus/cluster/node_table.h, consensus/cluster/replica_report.h */
-		buf_u8(&m, (uint8_t)(type < 240 ? MSG_TIME_REQUEST + type % 2
-						: MSG_MEMBERS + type % 5));
+	if (type >=
+	    238) { /* consensus/cluster/time_sync.h; from 250: consensus/cluster/node_table.h, consensus/cluster/replica_report.h */
+		buf_u8(&m, (uint8_t)(type < 240 ? MSG_TIME_REQUEST + type % 2 :
+						  MSG_MEMBERS + type % 5));
 		buf_put(&m, p, len);
 		if (from != to)
-			rpc_on_message(s->world.nodes[to].node, from, m.data,
-				       m.len);
+			rpc_on_message(s->world.nodes[to].node, from, m.data, m.len);
 		buf_release(&m);
 		return;
 	}
-	buf_u8(&m, changes ? (uint8_t)(CHANGES_FIRST +
-				       type % (CHANGES_LAST - CHANGES_FIRST + 1))
-			   : (uint8_t)(MSG_FIRST +
-				       type % (MSG_LAST - MSG_FIRST + 2)));
+	buf_u8(&m, changes ? (uint8_t)(CHANGES_FIRST + type % (CHANGES_LAST - CHANGES_FIRST + 1)) :
+			     (uint8_t)(MSG_FIRST + type % (MSG_LAST - MSG_FIRST + 2)));
 	if (!(how & 16))
 		buf_u64(&m, how & 4 ? s->ids[to] : how >> 5);
 	if (how & 8)
@@ -371,8 +373,7 @@ static void finish(struct script *s)
 		AN(s->verifies[i].answers == 1);
 	for (i = 0; i < s->n_subs; i++)
 		if (s->subs[i].on)
-			node_unsubscribe(s->world.nodes[s->subs[i].node].node,
-					 &s->subs[i].sub);
+			node_unsubscribe(s->world.nodes[s->subs[i].node].node, &s->subs[i].sub);
 	world_release(&s->world);
 }
 

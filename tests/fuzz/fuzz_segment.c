@@ -37,9 +37,8 @@ static void try_head(const uint8_t *p, size_t n, bool fix)
 	if (segment_head_decode(&h, b, &e) == 0) {
 		segment_head_encode(&h, out);
 		AZ(segment_head_decode(&again, out, &e));
-		AN(h.number == again.number && h.base == again.base &&
-		   h.clock == again.clock && h.index == again.index &&
-		   memcmp(h.chain, again.chain, sizeof h.chain) == 0);
+		AN(h.number == again.number && h.base == again.base && h.clock == again.clock &&
+		   h.index == again.index && memcmp(h.chain, again.chain, sizeof h.chain) == 0);
 	}
 	free(b);
 }
@@ -53,8 +52,8 @@ static void try_foot(const uint8_t *p, size_t n, bool fix)
 	if (segment_foot_decode(&f, b, &e) == 0) {
 		segment_foot_encode(&f, out);
 		AZ(segment_foot_decode(&again, out, &e));
-		AN(f.base == again.base && f.end == again.end &&
-		   f.bytes == again.bytes && f.index_sum == again.index_sum &&
+		AN(f.base == again.base && f.end == again.end && f.bytes == again.bytes &&
+		   f.index_sum == again.index_sum &&
 		   memcmp(f.root, again.root, sizeof f.root) == 0);
 	}
 	free(b);
@@ -76,8 +75,7 @@ static void try_index(const uint8_t *p, size_t n, bool fix)
 			index_place(&r, i, &place);
 		while ((rv = index_key(&r, &k, &frames)) == 1)
 			for (i = 0; i < k.n; i++)
-				AN(get_u32(frames + (size_t)i * 12 + 8) <
-				   r.n_places);
+				AN(get_u32(frames + (size_t)i * 12 + 8) < r.n_places);
 		AN(rv == 0 || rv == ERR_DAMAGED);
 	}
 	free(b);
@@ -105,9 +103,8 @@ static void try_meta(const uint8_t *p, size_t n, bool fix)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static void (*const tries[])(const uint8_t *, size_t, bool) = {
-		try_head, try_foot, try_index, try_meta
-	};
+	static void (*const tries[])(const uint8_t *, size_t, bool) = { try_head, try_foot,
+									try_index, try_meta };
 
 	if (size < 1)
 		return 0;

@@ -19,8 +19,7 @@ static const int outcomes[] = {
 	0, ERR_NOT_LEADER, ERR_UNKNOWN_OUTCOME, ERR_UNAVAILABLE, ERR_FORMAT,
 };
 static const int ends[] = {
-	ERR_NOT_LEADER, ERR_UNAVAILABLE, ERR_TRUNCATED, ERR_DAMAGED,
-	ERR_EXISTS, ERR_PERM,
+	ERR_NOT_LEADER, ERR_UNAVAILABLE, ERR_TRUNCATED, ERR_DAMAGED, ERR_EXISTS, ERR_PERM,
 };
 
 static void open_world(struct world *d, uint8_t how)
@@ -34,9 +33,14 @@ static void open_world(struct world *d, uint8_t how)
 	rand_seeded(&d->rand, how);
 	route_init(&d->route, NULL, &d->clock, &d->rand);
 	d->env = (struct session_env){
-		.route = &d->route, .clock = &d->clock, .rand = &d->rand,
-		.verify = world_verify, .hello_ms = 5000, .heartbeat_s = 60,
-		.window_max = 1024, .history_epoch = 1,
+		.route = &d->route,
+		.clock = &d->clock,
+		.rand = &d->rand,
+		.verify = world_verify,
+		.hello_ms = 5000,
+		.heartbeat_s = 60,
+		.window_max = 1024,
+		.history_epoch = 1,
 	};
 	session_init(&d->s, &d->env, d->format, &world_io, d);
 	d->armed_ms = session_deadline_ms(&d->s);
@@ -49,8 +53,7 @@ static void check_frames(struct world *d, uint64_t *last_n)
 		struct buf *b = &d->frames[d->frame];
 		struct err e;
 
-		AZ(wire_decode(&d->w, d->format, WIRE_SERVER, b->data, b->len,
-			       &d->scratch, &e));
+		AZ(wire_decode(&d->w, d->format, WIRE_SERVER, b->data, b->len, &d->scratch, &e));
 		if (d->w.u[W_T] == WIRE_DELIVER) {
 			AN(d->w.u[W_N] > *last_n);
 			*last_n = d->w.u[W_N];
@@ -125,8 +128,11 @@ static void some_frame(struct world *d, struct cursor *in)
 static void some_answer(struct world *d, struct cursor *in)
 {
 	uint8_t which = cursor_u8(in), how = cursor_u8(in);
-	struct result r = { .inbox_end = cursor_u8(in), .inbox_oldest = 1,
-			    .epoch = 1, .n_devices = how >> 6, .n = 5,
+	struct result r = { .inbox_end = cursor_u8(in),
+			    .inbox_oldest = 1,
+			    .epoch = 1,
+			    .n_devices = how >> 6,
+			    .n = 5,
 			    .dup = how & 32 };
 	int status = outcomes[how % 5];
 
@@ -140,8 +146,11 @@ static void some_answer(struct world *d, struct cursor *in)
 static void some_of_the_inbox(struct world *d, struct cursor *in)
 {
 	uint8_t how = cursor_u8(in), n = cursor_u8(in);
-	struct result r = { .inbox_end = n, .inbox_oldest = 1 + (how & 3),
-			    .cursor = how >> 4, .epoch = 1, .n_devices = 2 };
+	struct result r = { .inbox_end = n,
+			    .inbox_oldest = 1 + (how & 3),
+			    .cursor = how >> 4,
+			    .epoch = 1,
+			    .n_devices = 2 };
 
 	if (!d->sub)
 		return;
@@ -162,7 +171,8 @@ static void some_of_the_inbox(struct world *d, struct cursor *in)
 /* Past the log: gateways of any version may have made the bytes. */
 static void some_whisper(struct world *d, struct cursor *in)
 {
-	struct whisper w = { .kind = 1 + cursor_u8(in) % 3, .to = ANN,
+	struct whisper w = { .kind = 1 + cursor_u8(in) % 3,
+			     .to = ANN,
 			     .from = cursor_u8(in) & 1 ? BOB : 5 };
 	size_t n;
 

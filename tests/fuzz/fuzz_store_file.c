@@ -25,8 +25,7 @@ static void mend(uint8_t *p, size_t n)
 			return;
 		put_u32(p + at, STORE_FILE_MAGIC);
 		put_u64(p + at + 16,
-			store_file_checksum(at, p + at,
-					    p + at + STORE_FILE_RECORD, len));
+			store_file_checksum(at, p + at, p + at + STORE_FILE_RECORD, len));
 		at += STORE_FILE_RECORD + ((len + 7) & ~7u);
 		if (at > n)
 			return;

@@ -33,8 +33,7 @@ static int feed(const struct buf *in, size_t piece, unsigned *status, size_t *ta
 	while (rv == 0 && at < in->len) {
 		n = in->len - at < piece ? in->len - at : piece;
 		used = n;
-		rv = upgrade_feed(&u, in->data + at, n, &used,
-				  WIRE_SUBPROTOCOL_CBOR, &e);
+		rv = upgrade_feed(&u, in->data + at, n, &used, WIRE_SUBPROTOCOL_CBOR, &e);
 		AN(used <= n);
 		AN(u.head.len <= UPGRADE_HEAD_MAX);
 		at += rv == 1 ? used : n;
@@ -65,8 +64,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 			buf_u8(&in, data[i]);
 		}
 	if (in.len) {
-		AN(feed(&in, in.len, &status[0], &taken[0]) ==
-		   feed(&in, 1, &status[1], &taken[1]));
+		AN(feed(&in, in.len, &status[0], &taken[0]) == feed(&in, 1, &status[1], &taken[1]));
 		AN(status[0] == status[1] && taken[0] == taken[1]);
 	}
 	buf_release(&in);

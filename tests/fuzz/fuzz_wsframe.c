@@ -11,8 +11,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 enum { MESSAGE_MAX = 4096 };
 
-static void feed(const uint8_t *data, size_t size, bool server, size_t piece,
-		 struct buf *log)
+static void feed(const uint8_t *data, size_t size, bool server, size_t piece, struct buf *log)
 {
 	struct ws_message m;
 	struct ws_reader r;

@@ -64,8 +64,7 @@ static int replay_folder(const char *path)
 		char inner[4096];
 
 		if (rv == 0 && names[i]->d_name[0] != '.') {
-			snprintf(inner, sizeof(inner), "%s/%s", path,
-				 names[i]->d_name);
+			snprintf(inner, sizeof(inner), "%s/%s", path, names[i]->d_name);
 			rv = replay(inner);
 		}
 		free(names[i]);

@@ -40,8 +40,7 @@ static inline void replica_start(struct replica *r)
 {
 	struct err e;
 
-	AZ(store_open(&r->m.store, disk_sim_start(r->medium), &kv_mem, NULL, &r->cfg,
-		      &e));
+	AZ(store_open(&r->m.store, disk_sim_start(r->medium), &kv_mem, NULL, &r->cfg, &e));
 	r->m.shard = r->cfg.shard;
 	r->m.recs = recs;
 	r->m.results = results;
@@ -109,8 +108,7 @@ static inline void on_checkpoint(void *arg, int status, uint64_t index, uint64_t
 /* There is one to make, and none under way. */
 static inline void replica_checkpoint(struct replica *r, uint64_t last, bool wait)
 {
-	if (last && !r->checkpoint &&
-	    store_checkpoint(r->m.store, on_checkpoint, r) == 0)
+	if (last && !r->checkpoint && store_checkpoint(r->m.store, on_checkpoint, r) == 0)
 		r->checkpoint = true;
 	if (wait) {
 		settle(r);

@@ -127,8 +127,7 @@ static int do_begin(struct device *d, struct cursor *c, struct buf *out)
 	int rv = prekey_bundle_decode(&b, p, n, NULL);
 
 	(void)out;
-	return rv ? rv : sessions_begin(&d->sessions, &d->self, &d->peer, &b, NOW,
-					&d->rand, NULL);
+	return rv ? rv : sessions_begin(&d->sessions, &d->self, &d->peer, &b, NOW, &d->rand, NULL);
 }
 
 static int do_seal(struct device *d, struct cursor *c, struct buf *out)
@@ -140,8 +139,8 @@ static int do_seal(struct device *d, struct cursor *c, struct buf *out)
 	int rv;
 
 	get_bytes(c, &content);
-	rv = letter_seal(&d->self, &to, 1, empty ? NULL : content.data, content.len, NOW,
-			 &d->rand, &body, &failed, NULL);
+	rv = letter_seal(&d->self, &to, 1, empty ? NULL : content.data, content.len, NOW, &d->rand,
+			 &body, &failed, NULL);
 	if (rv == 0) {
 		buf_u8(out, (uint8_t)to.kind);
 		buf_lv(out, to.key.data, to.key.len);
@@ -162,8 +161,8 @@ static int do_open(struct device *d, struct cursor *c, struct buf *out)
 
 	get_bytes(c, &key);
 	get_bytes(c, &body);
-	rv = letter_open(&d->self, &d->keyring, &d->peer, &d->sessions, kind, key.data,
-			 key.len, body.data, body.len, NOW, &opened, NULL);
+	rv = letter_open(&d->self, &d->keyring, &d->peer, &d->sessions, kind, key.data, key.len,
+			 body.data, body.len, NOW, &opened, NULL);
 	if (rv == 0) {
 		buf_u8(out, opened.empty);
 		buf_u8(out, opened.heartbeat);
@@ -204,10 +203,9 @@ static int do_decapsulate(struct device *d, struct cursor *c, struct buf *out)
 static const struct {
 	char what;
 	int (*answer)(struct device *d, struct cursor *c, struct buf *out);
-} requests[] = {
-	{ 'I', do_identity }, { 'K', do_keys }, { 'P', do_peer }, { 'B', do_begin },
-	{ 'S', do_seal }, { 'O', do_open }, { 'C', do_caught_up }, { 'D', do_decapsulate }
-};
+} requests[] = { { 'I', do_identity },	{ 'K', do_keys },	{ 'P', do_peer },
+		 { 'B', do_begin },	{ 'S', do_seal },	{ 'O', do_open },
+		 { 'C', do_caught_up }, { 'D', do_decapsulate } };
 
 static void answer(struct device *d, struct cursor *c, struct buf *out)
 {

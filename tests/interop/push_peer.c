@@ -23,7 +23,7 @@
 struct job {
 	struct push_job push;
 	unsigned n;
-	json_t *doc;             /* its texts are borrowed */
+	json_t *doc; /* its texts are borrowed */
 	struct buf keys;
 };
 
@@ -65,8 +65,7 @@ static struct job *job_read(const char *line, unsigned n)
 	j->doc = json_loads(line, 0, NULL);
 	AN(j->doc);
 	kind = text(j->doc, "kind", &len);
-	to->kind = !strcmp(kind, "apns") ? PUSH_APNS : !strcmp(kind, "fcm") ? PUSH_FCM :
-									      PUSH_WEB;
+	to->kind = !strcmp(kind, "apns") ? PUSH_APNS : !strcmp(kind, "fcm") ? PUSH_FCM : PUSH_WEB;
 	to->topic = text(j->doc, "topic", &to->topic_len);
 	to->token = text(j->doc, "token", &to->token_len);
 	if (to->kind == PUSH_WEB)
@@ -89,14 +88,14 @@ static void job_free(struct job *j)
 	free(j);
 }
 
-static void on_done(struct push_job *p, enum push_outcome o, uint32_t retry_ms,
-		    uint64_t gone_ms, const char *why)
+static void on_done(struct push_job *p, enum push_outcome o, uint32_t retry_ms, uint64_t gone_ms,
+		    const char *why)
 {
 	struct job *j = container_of(p, struct job, push);
 
 	printf("{\"n\":%u,\"outcome\":\"%s\",\"retry_ms\":%u,\"gone_ms\":%llu,"
-	       "\"why\":\"%s\"}\n", j->n, outcomes[o], retry_ms,
-	       (unsigned long long)gone_ms, why);
+	       "\"why\":\"%s\"}\n",
+	       j->n, outcomes[o], retry_ms, (unsigned long long)gone_ms, why);
 	job_free(j);
 	n_open--;
 	uv_stop(&loop); /* a timer may say so, and then nothing else wakes the loop */
@@ -123,8 +122,8 @@ static void run_jobs(void)
 
 /* ---- a rate ------------------------------------------------------------------------------- */
 
-static void on_again(struct push_job *p, enum push_outcome o, uint32_t retry_ms,
-		     uint64_t gone_ms, const char *why)
+static void on_again(struct push_job *p, enum push_outcome o, uint32_t retry_ms, uint64_t gone_ms,
+		     const char *why)
 {
 	(void)retry_ms;
 	(void)gone_ms;
@@ -169,8 +168,8 @@ static void run_rate(unsigned seconds, unsigned many)
 		uv_run(&loop, UV_RUN_ONCE);
 	s = (double)(clock_us(&clock_real) - begun) / 1e6;
 	cpu = cpu_s() - cpu;
-	printf("{\"sent\":%u,\"seconds\":%.2f,\"a_second\":%.0f,\"cpu_us_each\":%.1f}\n", n_sent,
-	       s, n_sent / s, cpu * 1e6 / n_sent);
+	printf("{\"sent\":%u,\"seconds\":%.2f,\"a_second\":%.0f,\"cpu_us_each\":%.1f}\n", n_sent, s,
+	       n_sent / s, cpu * 1e6 / n_sent);
 	for (i = 0; i < many; i++)
 		job_free(jobs[i]);
 	free(jobs);

@@ -12,8 +12,7 @@
 
 static long serial = 1;
 
-static FILE *open_in(const char *dir, const char *name, const char *ext,
-		     const char *mode)
+static FILE *open_in(const char *dir, const char *name, const char *ext, const char *mode)
 {
 	char path[512];
 	FILE *f;
@@ -60,8 +59,8 @@ static X509 *new_cert(const char *cn, EVP_PKEY *k, int days)
 	AN(X509_gmtime_adj(X509_getm_notAfter(x), 86400L * days));
 	AN(X509_set_pubkey(x, k));
 	name = X509_get_subject_name(x);
-	AN(X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_ASC,
-				      (const unsigned char *)cn, -1, -1, 0));
+	AN(X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_ASC, (const unsigned char *)cn, -1, -1,
+				      0));
 	return x;
 }
 
@@ -79,8 +78,8 @@ void certs_ca(const char *dir, const char *name)
 	EVP_PKEY_free(k);
 }
 
-static void leaf(const char *dir, const char *ca, const char *name,
-		 const char *cn, const char *san, int days, const char *usage)
+static void leaf(const char *dir, const char *ca, const char *name, const char *cn, const char *san,
+		 int days, const char *usage)
 {
 	EVP_PKEY *k = EVP_EC_gen("P-256"), *ca_key;
 	X509 *x = new_cert(cn, k, days), *ca_cert;
@@ -108,14 +107,14 @@ static void leaf(const char *dir, const char *ca, const char *name,
 	EVP_PKEY_free(ca_key);
 }
 
-void certs_leaf(const char *dir, const char *ca, const char *name,
-		const char *cn, const char *san, int days)
+void certs_leaf(const char *dir, const char *ca, const char *name, const char *cn, const char *san,
+		int days)
 {
 	leaf(dir, ca, name, cn, san, days, "serverAuth,clientAuth");
 }
 
-void certs_leaf_for(const char *dir, const char *ca, const char *name,
-		    const char *cn, const char *usage)
+void certs_leaf_for(const char *dir, const char *ca, const char *name, const char *cn,
+		    const char *usage)
 {
 	leaf(dir, ca, name, cn, NULL, 10, usage);
 }

@@ -37,8 +37,7 @@ uint8_t *disk_world_read(struct disk_world *w, const char *path, size_t *n)
 	uint64_t size;
 	uint8_t *p;
 
-	assert_int_equal(w->disk->ops->open(w->disk, path, DISK_READ, &f, &e),
-			 0);
+	assert_int_equal(w->disk->ops->open(w->disk, path, DISK_READ, &f, &e), 0);
 	assert_int_equal(w->disk->ops->size(f, &size, &e), 0);
 	p = xmalloc(size + 1);
 	assert_int_equal(w->disk->ops->pread(f, p, size, 0, n, &e), 0);
@@ -46,15 +45,13 @@ uint8_t *disk_world_read(struct disk_world *w, const char *path, size_t *n)
 	return p;
 }
 
-void disk_world_write(struct disk_world *w, const char *path, const void *p,
-		      size_t n)
+void disk_world_write(struct disk_world *w, const char *path, const void *p, size_t n)
 {
 	struct iovec iov = { (void *)(uintptr_t)p, n };
 	struct disk_file *f;
 	struct err e;
 
-	assert_int_equal(w->disk->ops->open(w->disk, path,
-					    DISK_WRITE | DISK_CREATE, &f, &e), 0);
+	assert_int_equal(w->disk->ops->open(w->disk, path, DISK_WRITE | DISK_CREATE, &f, &e), 0);
 	assert_int_equal(w->disk->ops->pwritev(f, &iov, 1, 0, &e), 0);
 	assert_int_equal(w->disk->ops->fdatasync(f, &e), 0);
 	w->disk->ops->close(f);

@@ -8,7 +8,7 @@ struct disk_world {
 	struct sim sim;
 	struct disk_sim *ds;
 	struct disk *disk; /* of the process that runs */
-	unsigned done;     /* the test's: callbacks that came */
+	unsigned done;	   /* the test's: callbacks that came */
 };
 
 void disk_world_init(struct disk_world *w);
@@ -19,7 +19,6 @@ void disk_world_free(struct disk_world *w);
 /* All of a file, to be freed; the test fails where it cannot be read. */
 uint8_t *disk_world_read(struct disk_world *w, const char *path, size_t *n);
 /* Over what is there; durable with its name. */
-void disk_world_write(struct disk_world *w, const char *path, const void *p,
-		      size_t n);
+void disk_world_write(struct disk_world *w, const char *path, const void *p, size_t n);
 
 #endif

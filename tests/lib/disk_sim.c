@@ -72,8 +72,7 @@ static struct page *page_touch(struct inode *i, size_t k)
 		size_t n = k + 1 > 2 * i->n_pages ? k + 1 : 2 * i->n_pages;
 
 		i->pages = xrealloc(i->pages, n * sizeof *i->pages);
-		memset(i->pages + i->n_pages, 0,
-		       (n - i->n_pages) * sizeof *i->pages);
+		memset(i->pages + i->n_pages, 0, (n - i->n_pages) * sizeof *i->pages);
 		i->n_pages = n;
 	}
 	p = &i->pages[k];
@@ -81,8 +80,7 @@ static struct page *page_touch(struct inode *i, size_t k)
 		p->dirty = true;
 		if (i->n_dirty == i->cap_dirty) {
 			i->cap_dirty = i->cap_dirty ? 2 * i->cap_dirty : 16;
-			i->dirty = xrealloc(i->dirty,
-					    i->cap_dirty * sizeof *i->dirty);
+			i->dirty = xrealloc(i->dirty, i->cap_dirty * sizeof *i->dirty);
 		}
 		i->dirty[i->n_dirty++] = (uint32_t)k;
 	}
@@ -190,8 +188,7 @@ struct name *names_find(struct names *ns, const char *path)
 	return found ? &ns->v[k] : NULL;
 }
 
-void names_set(struct disk_sim *ds, struct names *ns, const char *path,
-	       struct inode *i)
+void names_set(struct disk_sim *ds, struct names *ns, const char *path, struct inode *i)
 {
 	bool found;
 	size_t k = names_at(ns, path, &found);
@@ -236,8 +233,7 @@ static void names_clear(struct disk_sim *ds, struct names *ns)
 	ns->n = 0;
 }
 
-static void names_apply(struct disk_sim *ds, struct names *ns,
-			const struct change *c)
+static void names_apply(struct disk_sim *ds, struct names *ns, const struct change *c)
 {
 	struct name *n = names_find(ns, c->path);
 
@@ -264,15 +260,14 @@ static void change_free(struct disk_sim *ds, struct change *c)
 	free(c->to);
 }
 
-void names_change(struct disk_sim *ds, enum change_kind kind, const char *path,
-		  const char *to, struct inode *i)
+void names_change(struct disk_sim *ds, enum change_kind kind, const char *path, const char *to,
+		  struct inode *i)
 {
 	struct change *c;
 
 	if (ds->n_changes == ds->cap_changes) {
 		ds->cap_changes = ds->cap_changes ? 2 * ds->cap_changes : 16;
-		ds->changes = xrealloc(ds->changes,
-				       ds->cap_changes * sizeof *ds->changes);
+		ds->changes = xrealloc(ds->changes, ds->cap_changes * sizeof *ds->changes);
 	}
 	c = &ds->changes[ds->n_changes++];
 	*c = (struct change){ kind, xstrdup(path), to ? xstrdup(to) : NULL, i };
@@ -323,7 +318,7 @@ struct mood {
 static struct mood mood_draw(struct rand *r)
 {
 	static const struct mood moods[] = {
-		{ 0, 1000 }, { 1000, 0 }, { 500, 500 }, { 450, 450 },
+		{ 0, 1000 },  { 1000, 0 },  { 500, 500 }, { 450, 450 },
 		{ 100, 850 }, { 850, 100 }, { 0, 0 },
 	};
 
@@ -350,8 +345,7 @@ static void page_crash(struct disk_sim *ds, struct page *p, struct mood m)
 	}
 	torn = xcalloc(1, PAGE);
 	for (s = 0; s < PAGE; s += SECTOR) {
-		const uint8_t *src = rand_below(&ds->rand, 2) ? p->now
-							       : p->durable;
+		const uint8_t *src = rand_below(&ds->rand, 2) ? p->now : p->durable;
 
 		if (src)
 			memcpy(torn + s, src + s, SECTOR);
@@ -371,10 +365,9 @@ static void inode_crash(struct disk_sim *ds, struct inode *i, struct mood m)
 		undone = rand_below(&ds->rand, 2);
 		size = undone ? lo : hi;
 	} else {
-		size = rand_permille(&ds->rand, m.keep) ? hi
-		       : rand_permille(&ds->rand, m.lose)
-			       ? lo
-			       : lo + rand_below(&ds->rand, hi - lo + 1);
+		size = rand_permille(&ds->rand, m.keep) ? hi :
+		       rand_permille(&ds->rand, m.lose) ? lo :
+							  lo + rand_below(&ds->rand, hi - lo + 1);
 	}
 	for (d = 0; d < i->n_dirty; d++) {
 		struct page *p = &i->pages[i->dirty[d]];
@@ -393,10 +386,8 @@ static void inode_crash(struct disk_sim *ds, struct inode *i, struct mood m)
 		page_free(&i->pages[d]);
 		memset(&i->pages[d], 0, sizeof i->pages[d]);
 	}
-	if (size % PAGE && size / PAGE < i->n_pages &&
-	    i->pages[size / PAGE].now)
-		memset(i->pages[size / PAGE].now + size % PAGE, 0,
-		       PAGE - size % PAGE);
+	if (size % PAGE && size / PAGE < i->n_pages && i->pages[size / PAGE].now)
+		memset(i->pages[size / PAGE].now + size % PAGE, 0, PAGE - size % PAGE);
 }
 
 static void names_crash(struct disk_sim *ds, struct mood m)
@@ -415,8 +406,7 @@ static void names_crash(struct disk_sim *ds, struct mood m)
 	ds->n_changes = 0;
 	names_clear(ds, &ds->now);
 	for (k = 0; k < ds->durable.n; k++)
-		names_set(ds, &ds->now, ds->durable.v[k].path,
-			  ds->durable.v[k].inode);
+		names_set(ds, &ds->now, ds->durable.v[k].path, ds->durable.v[k].inode);
 }
 
 static void process_end(struct process *p)
@@ -537,8 +527,7 @@ uint64_t disk_sim_ops_done(const struct disk_sim *ds)
 	return ds->ops_done;
 }
 
-void disk_sim_crash_at(struct disk_sim *ds, uint64_t n, void (*fn)(void *arg),
-		       void *arg)
+void disk_sim_crash_at(struct disk_sim *ds, uint64_t n, void (*fn)(void *arg), void *arg)
 {
 	ds->crash_at = n;
 	ds->crash_fn = fn;
@@ -572,8 +561,7 @@ void disk_sim_stall(struct disk_sim *ds, uint64_t us)
 	ds->stall_us = us;
 }
 
-static struct inode *inode_at(struct disk_sim *ds, const char *path,
-			      uint64_t off)
+static struct inode *inode_at(struct disk_sim *ds, const char *path, uint64_t off)
 {
 	struct name *n = names_find(&ds->now, path);
 
@@ -594,8 +582,7 @@ static void damage(struct inode *i, uint64_t off, uint8_t flip, bool zero)
 	}
 }
 
-bool disk_sim_flip(struct disk_sim *ds, const char *path, uint64_t off,
-		   unsigned bit)
+bool disk_sim_flip(struct disk_sim *ds, const char *path, uint64_t off, unsigned bit)
 {
 	struct inode *i = inode_at(ds, path, off);
 
@@ -604,8 +591,7 @@ bool disk_sim_flip(struct disk_sim *ds, const char *path, uint64_t off,
 	return i;
 }
 
-bool disk_sim_zero(struct disk_sim *ds, const char *path, uint64_t off,
-		   uint64_t len)
+bool disk_sim_zero(struct disk_sim *ds, const char *path, uint64_t off, uint64_t len)
 {
 	struct inode *i = inode_at(ds, path, off);
 
@@ -623,20 +609,17 @@ const char *disk_sim_rot(struct disk_sim *ds, const char *below)
 		struct inode *i = n->inode;
 		uint64_t off;
 
-		if (!i || i->extra || !i->size ||
-		    strncmp(n->path, below, strlen(below)))
+		if (!i || i->extra || !i->size || strncmp(n->path, below, strlen(below)))
 			continue;
 		off = rand_below(&ds->rand, i->size);
 		/* Nobody could tell it from a write that was torn. */
-		if (off / PAGE * PAGE < i->last_end &&
-		    off / PAGE * PAGE + PAGE > i->last_off)
+		if (off / PAGE * PAGE < i->last_end && off / PAGE * PAGE + PAGE > i->last_off)
 			continue;
 		/* Zeros that were never written are no loss to anybody. */
 		if (off / PAGE >= i->n_pages || !i->pages[off / PAGE].durable)
 			continue;
 		if (rand_below(&ds->rand, 2))
-			disk_sim_flip(ds, n->path, off,
-				      (unsigned)rand_below(&ds->rand, 8));
+			disk_sim_flip(ds, n->path, off, (unsigned)rand_below(&ds->rand, 8));
 		else
 			disk_sim_zero(ds, n->path, off / SECTOR * SECTOR, SECTOR);
 		return n->path;

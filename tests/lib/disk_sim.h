@@ -21,10 +21,10 @@ struct disk_sim;
 
 struct disk_sim_config {
 	uint64_t write_min_us, write_max_us; /* of a write + fdatasync */
-	unsigned slow_permille;              /* writes that take slow_us more */
+	unsigned slow_permille;		     /* writes that take slow_us more */
 	uint64_t slow_us;
-	uint64_t work_min_us, work_max_us;   /* until run(), and until done() */
-	uint64_t total_bytes;                /* 0: 1 TiB */
+	uint64_t work_min_us, work_max_us; /* until run(), and until done() */
+	uint64_t total_bytes;		   /* 0: 1 TiB */
 };
 
 extern const struct disk_sim_config disk_sim_fast;
@@ -49,8 +49,7 @@ uint64_t disk_sim_ops_done(const struct disk_sim *ds);
 /* The power goes just before the n-th such operation from now (n >= 1): from
  * there on the medium is frozen, and fn(arg) is called at once; the caller then
  * crashes the disk when the code under test has returned.  n = 0 disarms. */
-void disk_sim_crash_at(struct disk_sim *ds, uint64_t n, void (*fn)(void *arg),
-		       void *arg);
+void disk_sim_crash_at(struct disk_sim *ds, uint64_t n, void (*fn)(void *arg), void *arg);
 /* The n-th operation from now fails with `code` (ERR_IO, ERR_NOSPACE) without
  * effect; 0 disarms. */
 void disk_sim_fail_at(struct disk_sim *ds, uint64_t n, int code);
@@ -64,10 +63,8 @@ void disk_sim_set_total(struct disk_sim *ds, uint64_t bytes);
 void disk_sim_stall(struct disk_sim *ds, uint64_t us);
 /* Damage durable and cached bytes of a file: flip one bit, or zero a sector.
  * false: no such byte. */
-bool disk_sim_flip(struct disk_sim *ds, const char *path, uint64_t off,
-		   unsigned bit);
-bool disk_sim_zero(struct disk_sim *ds, const char *path, uint64_t off,
-		   uint64_t len);
+bool disk_sim_flip(struct disk_sim *ds, const char *path, uint64_t off, unsigned bit);
+bool disk_sim_zero(struct disk_sim *ds, const char *path, uint64_t off, uint64_t len);
 
 /* Rot: one bit or one sector of some file's durable bytes, by the seed; files of
  * rows and the newest write of each file are left alone.  The path, or NULL:

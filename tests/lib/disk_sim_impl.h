@@ -21,7 +21,7 @@ struct inode {
 	size_t n_dirty, cap_dirty;
 	uint64_t size, durable_size;
 	uint64_t last_off, last_end; /* of the newest write */
-	unsigned refs;   /* names in either image, pending changes, open files */
+	unsigned refs;		     /* names in either image, pending changes, open files */
 	struct disk_sim_extra *extra;
 };
 
@@ -107,12 +107,11 @@ void inode_sync(struct inode *i);
 void inode_resize(struct disk_sim *ds, struct inode *i, uint64_t size);
 /* NULL: absent.  A folder's name has no inode. */
 struct name *names_find(struct names *ns, const char *path);
-void names_set(struct disk_sim *ds, struct names *ns, const char *path,
-	       struct inode *i);
+void names_set(struct disk_sim *ds, struct names *ns, const char *path, struct inode *i);
 void names_remove(struct disk_sim *ds, struct names *ns, const char *path);
 /* Make a change of names that only a folder sync makes durable. */
-void names_change(struct disk_sim *ds, enum change_kind kind, const char *path,
-		  const char *to, struct inode *i);
+void names_change(struct disk_sim *ds, enum change_kind kind, const char *path, const char *to,
+		  struct inode *i);
 void names_sync(struct disk_sim *ds, const char *dir);
 /* Length of the folder part of a path; 0: the root. */
 size_t dir_len(const char *path);

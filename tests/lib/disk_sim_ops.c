@@ -38,8 +38,7 @@ static int step(struct process *p, const char *path, struct err *e)
 
 static int reading(struct disk_sim *ds, const char *path, struct err *e)
 {
-	if (!ds->read_fail_at ||
-	    strncmp(path, ds->read_fail_below, strlen(ds->read_fail_below)) ||
+	if (!ds->read_fail_at || strncmp(path, ds->read_fail_below, strlen(ds->read_fail_below)) ||
 	    --ds->read_fail_at)
 		return 0;
 	return err_errno(e, EIO, "read %s (injected)", path);
@@ -76,8 +75,8 @@ static bool dir_there(struct disk_sim *ds, const char *path, size_t len)
 	return n && !n->inode;
 }
 
-static int ds_open(struct disk *d, const char *path, int flags,
-		   struct disk_file **out, struct err *e)
+static int ds_open(struct disk *d, const char *path, int flags, struct disk_file **out,
+		   struct err *e)
 {
 	struct process *p = process_of(d);
 	struct disk_sim *ds = p->ds;
@@ -91,8 +90,7 @@ static int ds_open(struct disk *d, const char *path, int flags,
 	if (n && (flags & DISK_EXCL))
 		return err_errno(e, EEXIST, "open %s", path);
 	if (!n) {
-		if (!(flags & DISK_CREATE) ||
-		    !dir_there(ds, path, dir_len(path)))
+		if (!(flags & DISK_CREATE) || !dir_there(ds, path, dir_len(path)))
 			return err_errno(e, ENOENT, "open %s", path);
 		rv = step(p, path, e);
 		if (rv < 0)
@@ -132,8 +130,8 @@ static int ds_size(struct disk_file *f, uint64_t *size, struct err *e)
 	return rv;
 }
 
-static int ds_pread(struct disk_file *f, void *p, size_t n, uint64_t off,
-		    size_t *got, struct err *e)
+static int ds_pread(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *got,
+		    struct err *e)
 {
 	uint64_t size = f->inode->size;
 	int rv = disk_sim_read(f, e);
@@ -157,8 +155,8 @@ static size_t iov_bytes(const struct iovec *iov, int iovcnt)
 }
 
 /* Into the page cache, growing the file. */
-static int write_all(struct disk_file *f, const struct iovec *iov, int iovcnt,
-		     uint64_t off, struct err *e)
+static int write_all(struct disk_file *f, const struct iovec *iov, int iovcnt, uint64_t off,
+		     struct err *e)
 {
 	struct disk_sim *ds = f->process->ds;
 	uint64_t end = off + iov_bytes(iov, iovcnt);
@@ -168,8 +166,7 @@ static int write_all(struct disk_file *f, const struct iovec *iov, int iovcnt,
 	f->inode->last_off = off;
 	f->inode->last_end = end;
 	if (end > f->inode->size) {
-		if (ds->used_bytes + (end - f->inode->size) >
-		    ds->cfg.total_bytes)
+		if (ds->used_bytes + (end - f->inode->size) > ds->cfg.total_bytes)
 			return err_errno(e, ENOSPC, "write %s", f->path);
 		inode_resize(ds, f->inode, end);
 	}
@@ -180,8 +177,8 @@ static int write_all(struct disk_file *f, const struct iovec *iov, int iovcnt,
 	return 0;
 }
 
-static int ds_pwritev(struct disk_file *f, const struct iovec *iov, int iovcnt,
-		      uint64_t off, struct err *e)
+static int ds_pwritev(struct disk_file *f, const struct iovec *iov, int iovcnt, uint64_t off,
+		      struct err *e)
 {
 	int rv = step(f->process, f->path, e);
 
@@ -220,8 +217,7 @@ static void ds_drop_cache(struct disk_file *f)
 /* ---- folders ------------------------------------------------------------------------ */
 
 static int ds_list(struct disk *d, const char *dir,
-		   void (*cb)(void *arg, const char *name, bool is_dir),
-		   void *arg, struct err *e)
+		   void (*cb)(void *arg, const char *name, bool is_dir), void *arg, struct err *e)
 {
 	struct disk_sim *ds = process_of(d)->ds;
 	size_t len = strcmp(dir, ".") ? strlen(dir) : 0, k, n = 0;
@@ -235,8 +231,7 @@ static int ds_list(struct disk *d, const char *dir,
 	for (k = 0; k < ds->now.n; k++) {
 		const char *path = ds->now.v[k].path;
 
-		if (dir_len(path) != len || memcmp(path, dir, len) ||
-		    strlen(path) == len)
+		if (dir_len(path) != len || memcmp(path, dir, len) || strlen(path) == len)
 			continue;
 		names[n] = xstrdup(path + (len ? len + 1 : 0));
 		dirs[n++] = !ds->now.v[k].inode;
@@ -259,8 +254,7 @@ static int ds_mkdir(struct disk *d, const char *dir, struct err *e)
 	int rv;
 
 	if (n)
-		return n->inode ? err_errno(e, EEXIST, "make folder %s", dir)
-				: 0;
+		return n->inode ? err_errno(e, EEXIST, "make folder %s", dir) : 0;
 	if (!dir_there(p->ds, dir, dir_len(dir)))
 		return err_errno(e, ENOENT, "make folder %s", dir);
 	rv = step(p, dir, e);
@@ -285,17 +279,14 @@ static int ds_unlink(struct disk *d, const char *path, struct err *e)
 	return rv < 0 ? rv : 0;
 }
 
-static int ds_rename(struct disk *d, const char *from, const char *to,
-		     struct err *e)
+static int ds_rename(struct disk *d, const char *from, const char *to, struct err *e)
 {
 	struct process *p = process_of(d);
 	struct name *n = names_find(&p->ds->now, from);
 	int rv;
 
 	if (!n || !n->inode || !dir_there(p->ds, to, dir_len(to)))
-		return off(p) ? 0
-			      : err_errno(e, ENOENT, "rename %s to %s", from,
-					   to);
+		return off(p) ? 0 : err_errno(e, ENOENT, "rename %s to %s", from, to);
 	rv = step(p, from, e);
 	if (!rv && strcmp(from, to))
 		names_change(p->ds, RENAME, from, to, n->inode);
@@ -326,16 +317,14 @@ static int ds_lock(struct disk *d, const char *path, struct err *e)
 	return 0;
 }
 
-static int ds_space(struct disk *d, uint64_t *free_bytes, uint64_t *total_bytes,
-		    struct err *e)
+static int ds_space(struct disk *d, uint64_t *free_bytes, uint64_t *total_bytes, struct err *e)
 {
 	struct disk_sim *ds = process_of(d)->ds;
 
 	(void)e;
 	*total_bytes = ds->cfg.total_bytes;
-	*free_bytes = ds->used_bytes < ds->cfg.total_bytes
-			      ? ds->cfg.total_bytes - ds->used_bytes
-			      : 0;
+	*free_bytes = ds->used_bytes < ds->cfg.total_bytes ? ds->cfg.total_bytes - ds->used_bytes :
+							     0;
 	return 0;
 }
 
@@ -386,8 +375,8 @@ static void on_written(void *arg)
 }
 
 /* Each in its turn: a slow one holds up those behind it. */
-static void schedule(struct process *p, struct queue *q, struct job *j,
-		     uint64_t us, void (*fn)(void *))
+static void schedule(struct process *p, struct queue *q, struct job *j, uint64_t us,
+		     void (*fn)(void *))
 {
 	uint64_t now = p->ds->sim->now_us;
 	uint64_t at = (q->busy_until_us > now ? q->busy_until_us : now) + us;
@@ -405,8 +394,7 @@ static void ds_write_sync(struct disk *d, struct disk_write *w)
 {
 	struct process *p = process_of(d);
 	struct disk_sim *ds = p->ds;
-	uint64_t us = between(&ds->rand, ds->cfg.write_min_us,
-			      ds->cfg.write_max_us) + ds->stall_us;
+	uint64_t us = between(&ds->rand, ds->cfg.write_min_us, ds->cfg.write_max_us) + ds->stall_us;
 	struct job *j;
 
 	if (p->gone)
@@ -428,8 +416,7 @@ void writes_at_crash(struct disk_sim *ds, struct process *p)
 		bool done = !rand_below(&ds->rand, 4);
 		struct disk_file *f = j->write->file;
 
-		if (write_all(f, j->write->iov, j->write->iovcnt,
-			      j->write->offset, NULL))
+		if (write_all(f, j->write->iov, j->write->iovcnt, j->write->offset, NULL))
 			break;
 		if (!done)
 			break;
@@ -471,8 +458,7 @@ static void work_go(struct process *p, struct job *j)
 	struct disk_sim *ds = p->ds;
 
 	j->armed = true;
-	sim_after(ds->sim, ds->node,
-		  between(&ds->rand, ds->cfg.work_min_us, ds->cfg.work_max_us),
+	sim_after(ds->sim, ds->node, between(&ds->rand, ds->cfg.work_min_us, ds->cfg.work_max_us),
 		  on_work, j);
 }
 

@@ -134,14 +134,14 @@ int pal_begin(struct pal *p, struct pal *of, struct err *e)
 	rv = prekey_bundle_decode(&read, bytes.data, bytes.len, e);
 	buf_release(&bytes);
 	if (rv == 0)
-		rv = sessions_begin(&p->sessions[of->number], &p->self, &of->peer, &read,
-				    p->now_ms, p->rand, e);
+		rv = sessions_begin(&p->sessions[of->number], &p->self, &of->peer, &read, p->now_ms,
+				    p->rand, e);
 	stored(p, of->number);
 	return rv;
 }
 
-int pal_write(struct pal *p, struct pal *const *to, unsigned n, const char *text,
-	      struct mail *out, struct err *e)
+int pal_write(struct pal *p, struct pal *const *to, unsigned n, const char *text, struct mail *out,
+	      struct err *e)
 {
 	struct letter_to each[PALS_MAX];
 	struct buf body = BUF_INIT;
@@ -153,8 +153,8 @@ int pal_write(struct pal *p, struct pal *const *to, unsigned n, const char *text
 		each[i].peer = &to[i]->peer;
 		each[i].sessions = &p->sessions[to[i]->number];
 	}
-	rv = letter_seal(&p->self, each, n, text, text ? strlen(text) : 0, p->now_ms,
-			 p->rand, &body, &failed, e);
+	rv = letter_seal(&p->self, each, n, text, text ? strlen(text) : 0, p->now_ms, p->rand,
+			 &body, &failed, e);
 	for (i = 0; rv == 0 && i < n; i++) {
 		out[i].from = p->number;
 		out[i].to = to[i]->number;
@@ -171,9 +171,9 @@ int pal_write(struct pal *p, struct pal *const *to, unsigned n, const char *text
 int pal_read(struct pal *p, const struct pal *from, const struct mail *m,
 	     struct letter_opened *opened, struct err *e)
 {
-	int rv = letter_open(&p->self, &p->keyring, &from->peer,
-			     &p->sessions[from->number], m->kind, m->key.data, m->key.len,
-			     m->body.data, m->body.len, p->now_ms, opened, e);
+	int rv = letter_open(&p->self, &p->keyring, &from->peer, &p->sessions[from->number],
+			     m->kind, m->key.data, m->key.len, m->body.data, m->body.len, p->now_ms,
+			     opened, e);
 
 	stored(p, from->number);
 	return rv;

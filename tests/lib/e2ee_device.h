@@ -10,13 +10,13 @@ enum { PALS_MAX = 4 };
 #define PAL_NOW 1800000000000ull /* some day in 2027 */
 
 struct pal {
-	unsigned number;                     /* in the world, from 0 */
+	unsigned number; /* in the world, from 0 */
 	struct identity self;
-	struct peer peer;                    /* as the others see it */
+	struct peer peer; /* as the others see it */
 	struct keyring keyring;
-	struct prekeys shard;                /* what the shard hands out */
+	struct prekeys shard; /* what the shard hands out */
 	unsigned next_one, next_kem;
-	struct sessions sessions[PALS_MAX];  /* with pal n */
+	struct sessions sessions[PALS_MAX]; /* with pal n */
 	struct rand *rand, own_rand;
 	uint64_t now_ms;
 	bool lazy;
@@ -40,8 +40,8 @@ void pal_hand_out(struct pal *of, enum suite suite, struct prekey_bundle *b);
 /* Take prekeys of `of` as the shard hands them out, and begin a session. */
 int pal_begin(struct pal *p, struct pal *of, struct err *e);
 /* Close a content for one or more pals; out[i] is for to[i].  NULL: an empty message. */
-int pal_write(struct pal *p, struct pal *const *to, unsigned n, const char *text,
-	      struct mail *out, struct err *e);
+int pal_write(struct pal *p, struct pal *const *to, unsigned n, const char *text, struct mail *out,
+	      struct err *e);
 int pal_read(struct pal *p, const struct pal *from, const struct mail *m,
 	     struct letter_opened *opened, struct err *e);
 void mail_release(struct mail *m);

@@ -45,8 +45,7 @@ static void on_event(void *arg, const struct client_event *ev)
 		o->dup = ev->settled->dup;
 		memcpy(o->mid, ev->settled->mid, 16);
 		if (ev->settled->problem)
-			snprintf(o->reason, sizeof o->reason, "%s",
-				 ev->settled->problem);
+			snprintf(o->reason, sizeof o->reason, "%s", ev->settled->problem);
 	}
 }
 
@@ -72,10 +71,18 @@ void device_open(struct device_world *d)
 {
 	static const char *const gateways[] = { "ws://a.example:1", "ws://b.example:2" };
 	struct client_config cfg = {
-		.account = DEVICE_ACCOUNT, .device = 1, .token = "token", .agent = "test/1",
-		.message_mode = !d->bytes, .clock = &d->clock, .rand = &d->rand,
-		.store = &d->mem.store, .event = on_event, .arg = d,
-		.gateways = gateways, .n_gateways = d->bytes ? 2 : 0,
+		.account = DEVICE_ACCOUNT,
+		.device = 1,
+		.token = "token",
+		.agent = "test/1",
+		.message_mode = !d->bytes,
+		.clock = &d->clock,
+		.rand = &d->rand,
+		.store = &d->mem.store,
+		.event = on_event,
+		.arg = d,
+		.gateways = gateways,
+		.n_gateways = d->bytes ? 2 : 0,
 	};
 
 	AZ(client_open(&d->client, &cfg, NULL));
@@ -127,8 +134,7 @@ bool device_take(struct device_world *d)
 	buf_clear(&d->message);
 	if (!client_next_message(d->client, &d->message))
 		return false;
-	AZ(wire_decode(&d->w, WIRE_CBOR, WIRE_CLIENT, d->message.data,
-		       d->message.len, NULL, &e));
+	AZ(wire_decode(&d->w, WIRE_CBOR, WIRE_CLIENT, d->message.data, d->message.len, NULL, &e));
 	return true;
 }
 
@@ -145,16 +151,14 @@ void device_expect(struct device_world *d, enum wire_frame t)
 void device_expect_nothing(struct device_world *d)
 {
 	if (device_take(d)) {
-		fprintf(stderr, "came %s\n",
-			wire_frame_name((unsigned)d->w.u[W_T]));
+		fprintf(stderr, "came %s\n", wire_frame_name((unsigned)d->w.u[W_T]));
 		WRONG("a frame");
 	}
 }
 
 uint64_t device_send(struct device_world *d, uint64_t to, const char *text)
 {
-	struct client_draft draft = { .to = to, .cls = 1, .body = text,
-				      .body_len = strlen(text) };
+	struct client_draft draft = { .to = to, .cls = 1, .body = text, .body_len = strlen(text) };
 	uint64_t seq = 0;
 
 	AZ(client_send(d->client, &draft, &seq, NULL));
@@ -172,8 +176,7 @@ void say(struct device_world *d, struct wire *w)
 	buf_release(&b);
 }
 
-void say_welcome(struct device_world *d, bool resumed, const char *reason,
-		 uint64_t n)
+void say_welcome(struct device_world *d, bool resumed, const char *reason, uint64_t n)
 {
 	struct buf limits = BUF_INIT;
 	struct wire w;
@@ -241,23 +244,22 @@ void say_deliver_as(struct device_world *d, uint64_t n, uint64_t lamport, uint64
 	say(d, &w);
 }
 
-void say_error(struct device_world *d, const struct wire *send, const char *name,
-	       unsigned status, unsigned code)
+void say_error(struct device_world *d, const struct wire *send, const char *name, unsigned status,
+	       unsigned code)
 {
 	say_error_retry(d, send, name, status, code, 0);
 }
 
-void say_error_retry(struct device_world *d, const struct wire *send,
-		     const char *name, unsigned status, unsigned code,
-		     uint64_t retry_ms)
+void say_error_retry(struct device_world *d, const struct wire *send, const char *name,
+		     unsigned status, unsigned code, uint64_t retry_ms)
 {
 	const struct wire_problem p = { .type = name, .title = "t", .status = status };
 
 	say_problem(d, send, &p, code, retry_ms);
 }
 
-void say_problem(struct device_world *d, const struct wire *send,
-		 const struct wire_problem *p, unsigned code, uint64_t retry_ms)
+void say_problem(struct device_world *d, const struct wire *send, const struct wire_problem *p,
+		 unsigned code, uint64_t retry_ms)
 {
 	struct buf b = BUF_INIT;
 	struct wire w;
@@ -299,8 +301,7 @@ void say_id(struct device_world *d, enum wire_frame t, uint64_t id)
 
 /* ---- what the owner heard ------------------------------------------------- */
 
-const struct device_event *device_last(const struct device_world *d,
-				       enum client_event_type type)
+const struct device_event *device_last(const struct device_world *d, enum client_event_type type)
 {
 	size_t i;
 

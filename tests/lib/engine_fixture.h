@@ -28,8 +28,8 @@ struct device_world {
 	struct rand rand;
 	struct store_mem mem;
 	struct client *client;
-	bool bytes; /* not message mode */
-	struct wire w;      /* last message taken */
+	bool bytes;	    /* not message mode */
+	struct wire w;	    /* last message taken */
 	struct buf message; /* that it borrows from */
 	struct device_event *events;
 	size_t n_events, cap_events;
@@ -57,26 +57,23 @@ uint64_t device_send(struct device_world *d, uint64_t to, const char *text);
 
 /* The gateway says: */
 void say(struct device_world *d, struct wire *w);
-void say_welcome(struct device_world *d, bool resumed, const char *reason,
-		 uint64_t n);
+void say_welcome(struct device_world *d, bool resumed, const char *reason, uint64_t n);
 void say_ack(struct device_world *d, uint64_t seq, uint64_t lamport, bool dup);
 void say_deliver(struct device_world *d, uint64_t n, uint64_t lamport);
 void say_deliver_as(struct device_world *d, uint64_t n, uint64_t lamport, uint64_t from,
 		    uint32_t flags);
 /* About d->w's request when it is a send (id and seq), else the session. */
-void say_error(struct device_world *d, const struct wire *send, const char *name,
-	       unsigned status, unsigned code);
-void say_error_retry(struct device_world *d, const struct wire *send,
-		     const char *name, unsigned status, unsigned code,
-		     uint64_t retry_ms);
-void say_problem(struct device_world *d, const struct wire *send,
-		 const struct wire_problem *p, unsigned code, uint64_t retry_ms);
+void say_error(struct device_world *d, const struct wire *send, const char *name, unsigned status,
+	       unsigned code);
+void say_error_retry(struct device_world *d, const struct wire *send, const char *name,
+		     unsigned status, unsigned code, uint64_t retry_ms);
+void say_problem(struct device_world *d, const struct wire *send, const struct wire_problem *p,
+		 unsigned code, uint64_t retry_ms);
 void say_goodbye(struct device_world *d, unsigned code, uint64_t retry_ms);
 void say_id(struct device_world *d, enum wire_frame t, uint64_t id);
 
 /* The last event of a type; NULL: none. */
-const struct device_event *device_last(const struct device_world *d,
-				       enum client_event_type type);
+const struct device_event *device_last(const struct device_world *d, enum client_event_type type);
 size_t device_count(const struct device_world *d, enum client_event_type type);
 
 #endif

@@ -60,8 +60,7 @@ void keychain_list(struct keychain *k, struct buf *out)
 		memcpy(d->identity, k->of[i].identity.public, SIGN_PUBLIC_LEN);
 		memcpy(d->auth, k->of[i].auth.public, SIGN_PUBLIC_LEN);
 		memcpy(d->suites, k->of[i].suites, DEVLIST_SUITES_MAX);
-		devlist_prove(d->proof, k->account, l->aik, d->auth,
-			      &k->of[i].identity);
+		devlist_prove(d->proof, k->account, l->aik, d->auth, &k->of[i].identity);
 	}
 	devlist_sign(l, &k->aik);
 	devlist_encode(out, l);
@@ -90,7 +89,7 @@ static void kem_key(struct keychain *k, struct prekey_kem *x, uint8_t kind,
 }
 
 void keychain_prekeys(struct keychain *k, uint32_t number, unsigned ones, unsigned kems,
-		     struct buf *out)
+		      struct buf *out)
 {
 	unsigned at = place(k, number), i;
 	const struct sign_key *identity = &k->of[at].identity;

@@ -16,7 +16,7 @@ struct keychain {
 		struct sign_key identity, auth;
 	} of[DEVLIST_DEVICES_MAX];
 	unsigned n;
-	struct devlist list;     /* the newest that was made */
+	struct devlist list;		    /* the newest that was made */
 	uint32_t one_id, kem_id, signed_id; /* of the last keys that were made */
 };
 
@@ -29,7 +29,7 @@ void keychain_list(struct keychain *k, struct buf *out);
 /* Appends a publication of one device: signed keys of its suites and the last resort,
  * `ones` one-time keys and `kems` KEM keys with the next ids. */
 void keychain_prekeys(struct keychain *k, uint32_t number, unsigned ones, unsigned kems,
-		     struct buf *out);
+		      struct buf *out);
 const uint8_t *keychain_identity(const struct keychain *k, uint32_t number);
 
 #endif

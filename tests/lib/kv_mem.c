@@ -96,8 +96,7 @@ static size_t version_at(const struct version *v, const void *key, size_t klen)
 	while (lo < hi) {
 		size_t mid = (lo + hi) / 2;
 
-		if (key_cmp(v->rows[mid]->bytes, v->rows[mid]->klen, key,
-			    klen) < 0)
+		if (key_cmp(v->rows[mid]->bytes, v->rows[mid]->klen, key, klen) < 0)
 			lo = mid + 1;
 		else
 			hi = mid;
@@ -105,8 +104,7 @@ static size_t version_at(const struct version *v, const void *key, size_t klen)
 	return lo;
 }
 
-static int km_open(void *arg, struct disk *disk, const char *path,
-		   struct kv **out, struct err *e)
+static int km_open(void *arg, struct disk *disk, const char *path, struct kv **out, struct err *e)
 {
 	struct disk_sim_extra **x;
 	struct disk_file *f;
@@ -157,8 +155,8 @@ static void km_close(struct kv *kv)
 	free(kv);
 }
 
-static int km_get(struct kv *kv, const void *key, size_t klen, const void **val,
-		  size_t *vlen, struct err *e)
+static int km_get(struct kv *kv, const void *key, size_t klen, const void **val, size_t *vlen,
+		  struct err *e)
 {
 	size_t k = version_at(kv->read, key, klen);
 	const struct row *r = k < kv->read->n ? kv->read->rows[k] : NULL;
@@ -174,8 +172,8 @@ static int km_get(struct kv *kv, const void *key, size_t klen, const void **val,
 }
 
 static int km_walk(struct kv *kv, const void *key, size_t klen,
-		   bool (*cb)(void *arg, const void *key, size_t klen,
-			      const void *val, size_t vlen),
+		   bool (*cb)(void *arg, const void *key, size_t klen, const void *val,
+			      size_t vlen),
 		   void *arg, struct err *e)
 {
 	int rv = disk_sim_read(kv->file, e);
@@ -193,8 +191,8 @@ static int km_walk(struct kv *kv, const void *key, size_t klen,
 }
 
 static int km_walk_all(struct kv *kv,
-		       bool (*cb)(void *arg, const void *key, size_t klen,
-				  const void *val, size_t vlen),
+		       bool (*cb)(void *arg, const void *key, size_t klen, const void *val,
+				  size_t vlen),
 		       void *arg, struct err *e)
 {
 	const struct version *v = kv->image->version;
@@ -220,8 +218,8 @@ static int km_begin(struct kv *kv, struct err *e)
 	return 0;
 }
 
-static void add(struct kv *kv, const void *key, size_t klen, const void *val,
-		size_t vlen, bool deleted)
+static void add(struct kv *kv, const void *key, size_t klen, const void *val, size_t vlen,
+		bool deleted)
 {
 	struct row *r = xmalloc(sizeof *r + klen + vlen);
 
@@ -238,8 +236,8 @@ static void add(struct kv *kv, const void *key, size_t klen, const void *val,
 	kv->puts[kv->n++] = r;
 }
 
-static int km_put(struct kv *kv, const void *key, size_t klen, const void *val,
-		  size_t vlen, struct err *e)
+static int km_put(struct kv *kv, const void *key, size_t klen, const void *val, size_t vlen,
+		  struct err *e)
 {
 	(void)e;
 	add(kv, key, klen, val, vlen, false);
@@ -271,16 +269,13 @@ static void sort(struct row **v, struct row **tmp, size_t n)
 	memcpy(v, tmp, n * sizeof *v);
 }
 
-static struct version *merge(const struct version *old, struct row **puts,
-			     size_t n)
+static struct version *merge(const struct version *old, struct row **puts, size_t n)
 {
 	struct version *v = version_new(old->n + n);
 	size_t a = 0, b = 0;
 
 	while (a < old->n || b < n) {
-		int c = a == old->n ? 1
-			: b == n    ? -1
-				    : row_cmp(old->rows[a], puts[b]);
+		int c = a == old->n ? 1 : b == n ? -1 : row_cmp(old->rows[a], puts[b]);
 
 		if (b + 1 < n && c >= 0 && !row_cmp(puts[b], puts[b + 1])) {
 			b++; /* overwritten in the same transaction */

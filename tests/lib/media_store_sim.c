@@ -33,8 +33,7 @@ const struct store_sim_object *store_sim_find(const struct store_sim *s, const c
 	return i < s->n && !strcmp(s->all[i].name, name) ? &s->all[i] : NULL;
 }
 
-void store_sim_put(struct store_sim *s, const char *name, uint64_t size,
-		   const uint8_t digest[32])
+void store_sim_put(struct store_sim *s, const char *name, uint64_t size, const uint8_t digest[32])
 {
 	size_t i = place_of(s, name);
 
@@ -182,7 +181,11 @@ static void on_cancel(struct media_store *s, struct media_store_call *c)
 
 /* Nobody reads bytes of it. */
 static const struct media_store_ops ops = {
-	.put = on_put, .head = on_head, .del = on_del, .list = on_list, .cancel = on_cancel,
+	.put = on_put,
+	.head = on_head,
+	.del = on_del,
+	.list = on_list,
+	.cancel = on_cancel,
 };
 
 void store_sim_init(struct store_sim *s, struct sim *sim, uint64_t seed)

@@ -30,10 +30,10 @@ struct store_sim {
 	struct store_sim_object *all; /* by name */
 	size_t n, cap;
 	uint64_t delay_max_us;
-	unsigned fails, lost;  /* of a thousand calls */
-	unsigned poison;       /* of 16 objects, never taken while this is set */
-	bool down;             /* nothing gets through */
-	uint64_t puts, again;  /* that were done; of what was there */
+	unsigned fails, lost; /* of a thousand calls */
+	unsigned poison;      /* of 16 objects, never taken while this is set */
+	bool down;	      /* nothing gets through */
+	uint64_t puts, again; /* that were done; of what was there */
 };
 
 void store_sim_init(struct store_sim *s, struct sim *sim, uint64_t seed);
@@ -42,7 +42,6 @@ void store_sim_release(struct store_sim *s);
 struct media_store *store_sim_of(struct store_sim *s, unsigned node);
 const struct store_sim_object *store_sim_find(const struct store_sim *s, const char *name);
 /* At once, and for sure. */
-void store_sim_put(struct store_sim *s, const char *name, uint64_t size,
-		   const uint8_t digest[32]);
+void store_sim_put(struct store_sim *s, const char *name, uint64_t size, const uint8_t digest[32]);
 
 #endif

@@ -28,8 +28,7 @@ static void on_event(void *arg, const struct client_event *ev)
 		p->settled++;
 		if (ev->settled->outcome == CLIENT_REFUSED) {
 			p->refused++;
-			snprintf(p->problem, sizeof p->problem, "%s",
-				 ev->settled->problem);
+			snprintf(p->problem, sizeof p->problem, "%s", ev->settled->problem);
 		}
 	}
 	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_LIVE)
@@ -114,14 +113,27 @@ void phone_open(struct phones *w, unsigned i)
 {
 	struct phone *p = &w->phone[i];
 	struct crypt_config x = {
-		.account = p->account, .device = p->device, .vault = p->vault,
-		.store = &p->mem.store, .clock = &p->clock, .rand = &p->rand,
-		.event = on_crypt, .sent = find_sent, .arg = p,
+		.account = p->account,
+		.device = p->device,
+		.vault = p->vault,
+		.store = &p->mem.store,
+		.clock = &p->clock,
+		.rand = &p->rand,
+		.event = on_crypt,
+		.sent = find_sent,
+		.arg = p,
 	};
 	struct client_config c = {
-		.account = p->account, .device = p->device, .token = "token",
-		.agent = "test/1", .message_mode = true, .clock = &p->clock,
-		.rand = &p->rand, .store = &p->mem.store, .event = on_event, .arg = p,
+		.account = p->account,
+		.device = p->device,
+		.token = "token",
+		.agent = "test/1",
+		.message_mode = true,
+		.clock = &p->clock,
+		.rand = &p->rand,
+		.store = &p->mem.store,
+		.event = on_event,
+		.arg = p,
 	};
 	struct err e;
 
@@ -195,8 +207,10 @@ void phones_release(struct phones *w)
 void phone_link(struct phones *w, unsigned i, unsigned of)
 {
 	struct phone *a = &w->phone[of], *b = &w->phone[i];
-	struct crypt_config cfg = { .account = a->account, .vault = b->vault,
-				    .store = &b->mem.store, .clock = &b->clock,
+	struct crypt_config cfg = { .account = a->account,
+				    .vault = b->vault,
+				    .store = &b->mem.store,
+				    .clock = &b->clock,
 				    .rand = &b->rand };
 	uint8_t proof[64], key[32];
 	struct crypt_person me;
@@ -248,8 +262,8 @@ void phone_say(struct phones *w, unsigned from, unsigned to, const char *text)
 	AZ(crypt_send(w->phone[from].crypt, w->phone[to].account, &c, 0, &seq, NULL));
 }
 
-void phone_group(struct phones *w, unsigned from, uint64_t group,
-		 enum groupchange_action action, unsigned members)
+void phone_group(struct phones *w, unsigned from, uint64_t group, enum groupchange_action action,
+		 unsigned members)
 {
 	uint64_t accounts[PHONES_MAX];
 	struct crypt_wish wish = { .action = action, .accounts = accounts };
@@ -364,11 +378,12 @@ static void refuse(struct phones *w, struct phone *p, const struct wire *s,
 
 /* Do the keys name exactly the listed devices that are there, but for the sender's own?
  * Else the sender is told, as the shard would. */
-static bool keys_fit(struct phones *w, const struct wire *s, enum wire_field keys,
-		     uint64_t account, struct phone *sender)
+static bool keys_fit(struct phones *w, const struct wire *s, enum wire_field keys, uint64_t account,
+		     struct phone *sender)
 {
-	struct wire_problem problem = { .type = "device-mismatch", .title = "t",
-					.status = 409, .own = keys == W_OWN };
+	struct wire_problem problem = {
+		.type = "device-mismatch", .title = "t", .status = 409, .own = keys == W_OWN
+	};
 	uint32_t stale[DEVLIST_DEVICES_MAX];
 	unsigned i, want = 0, n = 0, n_stale = 0;
 	int at = phones_list_of(w, account);
@@ -418,8 +433,7 @@ struct piece *phones_piece_for(struct phones *w, uint64_t to)
 }
 
 /* Its lamport and time are those of all its copies, and of its ack. */
-static const struct piece *first_copy(const struct phones *w, const struct phone *p,
-				      uint64_t seq)
+static const struct piece *first_copy(const struct phones *w, const struct phone *p, uint64_t seq)
 {
 	size_t i;
 
@@ -468,12 +482,12 @@ static void on_send(struct phones *w, struct phone *p, const struct wire *s)
 	size_t i;
 
 	if (!dup && s->u[W_CLASS] && group_is(s->u[W_TO])) {
-		if (!groupstate_standing(&w->room, p->account) ||
-		    s->u[W_GEPOCH] != w->room.epoch) {
+		if (!groupstate_standing(&w->room, p->account) || s->u[W_GEPOCH] != w->room.epoch) {
 			const struct wire_problem problem = {
-				.type = groupstate_standing(&w->room, p->account)
-						? "group-epoch" : "not-member",
-				.title = "t", .status = 409,
+				.type = groupstate_standing(&w->room, p->account) ? "group-epoch" :
+										    "not-member",
+				.title = "t",
+				.status = 409,
 			};
 
 			refuse(w, p, s, &problem);
@@ -495,8 +509,7 @@ static void on_send(struct phones *w, struct phone *p, const struct wire *s)
 			w->pieces[w->n_pieces - 1].body.data[9] ^= 1;
 		}
 		if (wire_has(s, W_OWN) && (s->u[W_CLASS] == 1 || s->u[W_CLASS] == 3))
-			append(w, p, s, p->account, W_OWN, (uint32_t)wire_u(s, W_OWNLIST),
-			       1);
+			append(w, p, s, p->account, W_OWN, (uint32_t)wire_u(s, W_OWNLIST), 1);
 	}
 	if (w->lose_acks) {
 		w->lose_acks--;

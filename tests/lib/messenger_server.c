@@ -32,8 +32,8 @@ static void bytes_of(const char *body, const char *name, struct buf *out)
 	json_decref(o);
 }
 
-static void make_change(struct phones *w, const struct groupchange *c, const void *p,
-			size_t n, const struct groupstate *before)
+static void make_change(struct phones *w, const struct groupchange *c, const void *p, size_t n,
+			const struct groupstate *before)
 {
 	unsigned i, k;
 
@@ -149,8 +149,7 @@ static void put_keys(struct phones *w, const struct phone *p, const char *body)
 	free(k);
 }
 
-static void bundle(struct buf *out, struct shelf *s, const struct devlist_device *d,
-		   uint32_t epoch)
+static void bundle(struct buf *out, struct shelf *s, const struct devlist_device *d, uint32_t epoch)
 {
 	struct prekey_bundle *b = xcalloc(1, sizeof *b);
 	struct buf bytes = BUF_INIT;
@@ -234,8 +233,7 @@ static unsigned post_change(struct phones *w, const char *body, struct buf *out)
 	v = group_rules(&w->room, &c);
 	if (v == GROUP_ACCEPTED)
 		make_change(w, &c, b.data, b.len, &before);
-	else if (!groupstate_standing(&w->room, c.actor) &&
-		 !groupchange_link_ok(&c, w->room.link))
+	else if (!groupstate_standing(&w->room, c.actor) && !groupchange_link_ok(&c, w->room.link))
 		status = 404;
 	else
 		status = 409;
@@ -243,8 +241,7 @@ static unsigned post_change(struct phones *w, const char *body, struct buf *out)
 	base64url_put(&b, w->room.hash, sizeof w->room.hash);
 	if (v == GROUP_STALE || v == GROUP_FORKED)
 		buf_printf(out, "{\"type\":\"/problems/%s\",\"gepoch\":%u,\"hash\":\"%.*s\"}",
-			   group_verdict_name(v), w->room.epoch, (int)b.len,
-			   (const char *)b.data);
+			   group_verdict_name(v), w->room.epoch, (int)b.len, (const char *)b.data);
 	else if (status != 200)
 		buf_printf(out, "{\"type\":\"/problems/%s\"}", group_verdict_name(v));
 	buf_release(&b);
@@ -276,8 +273,8 @@ static unsigned get_changes(const struct phones *w, const struct phone *p, unsig
 	return 200;
 }
 
-unsigned phones_answer(struct phones *w, struct phone *p, const struct request *r,
-		       const char *body, struct buf *out)
+unsigned phones_answer(struct phones *w, struct phone *p, const struct request *r, const char *body,
+		       struct buf *out)
 {
 	uint64_t account;
 	unsigned from;

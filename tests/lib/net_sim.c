@@ -30,9 +30,9 @@ struct message {
 
 /* One direction. */
 struct pipe {
-	uint64_t last_us;      /* arrival of the newest message */
+	uint64_t last_us; /* arrival of the newest message */
 	uint64_t far_us;
-	size_t queued;         /* bytes under way */
+	size_t queued; /* bytes under way */
 	bool cut;
 	struct message **held; /* arrived at the cut, in order */
 	size_t n_held, cap_held;
@@ -41,9 +41,9 @@ struct pipe {
 /* One pair; a < b. */
 struct pair {
 	bool up;
-	bool dying;            /* a death is scheduled */
+	bool dying; /* a death is scheduled */
 	bool dialling;
-	uint64_t epoch;        /* raised at each change */
+	uint64_t epoch; /* raised at each change */
 };
 
 struct net_sim {
@@ -54,8 +54,7 @@ struct net_sim {
 	struct pipe pipes[NET_SIM_NODES + 1][NET_SIM_NODES + 1];
 	struct pair pairs[NET_SIM_NODES + 1][NET_SIM_NODES + 1];
 	uint64_t messages;
-	void (*tap)(void *arg, unsigned from, unsigned to, const uint8_t *p,
-		    size_t n);
+	void (*tap)(void *arg, unsigned from, unsigned to, const uint8_t *p, size_t n);
 	void *tap_arg;
 };
 
@@ -91,8 +90,8 @@ static void pipe_clear(struct pipe *p)
 	p->queued = 0;
 }
 
-static void later(struct net_sim *ns, unsigned owner, unsigned a, unsigned b,
-		  uint64_t delay_us, void (*fn)(void *))
+static void later(struct net_sim *ns, unsigned owner, unsigned a, unsigned b, uint64_t delay_us,
+		  void (*fn)(void *))
 {
 	struct timer *t = xmalloc(sizeof *t);
 
@@ -206,9 +205,7 @@ static void pair_dial(struct net_sim *ns, unsigned a, unsigned b)
 	if (p->dialling || p->up)
 		return;
 	p->dialling = true;
-	later(ns, a, a, b,
-	      RETRY_MIN_US +
-		      rand_below(&ns->sim->rand, RETRY_MAX_US - RETRY_MIN_US),
+	later(ns, a, a, b, RETRY_MIN_US + rand_below(&ns->sim->rand, RETRY_MAX_US - RETRY_MIN_US),
 	      on_dial);
 }
 
@@ -221,8 +218,7 @@ static void on_dead(void *arg)
 	if (p->epoch != t.epoch || !p->dying)
 		return;
 	p->dying = false;
-	if (cut_between(t.ns, t.a, t.b) || !alive(t.ns, t.a) ||
-	    !alive(t.ns, t.b))
+	if (cut_between(t.ns, t.a, t.b) || !alive(t.ns, t.a) || !alive(t.ns, t.b))
 		pair_down(t.ns, t.a, t.b);
 }
 
@@ -264,8 +260,7 @@ static void on_arrival(void *arg)
 	struct net_sim *ns = m->ns;
 	struct pipe *p = &ns->pipes[m->from][m->to];
 
-	if (pair_of(ns, m->from, m->to)->epoch != m->epoch ||
-	    !alive(ns, m->to)) {
+	if (pair_of(ns, m->from, m->to)->epoch != m->epoch || !alive(ns, m->to)) {
 		free(m);
 		return;
 	}
@@ -288,8 +283,7 @@ static void on_release(void *arg)
 	p->held = NULL;
 	p->n_held = p->cap_held = 0;
 	for (i = 0; i < n; i++) {
-		if (alive(t.ns, t.b) &&
-		    held[i]->epoch == pair_of(t.ns, t.a, t.b)->epoch)
+		if (alive(t.ns, t.b) && held[i]->epoch == pair_of(t.ns, t.a, t.b)->epoch)
 			give(held[i]);
 		else
 			free(held[i]);
@@ -315,24 +309,20 @@ static int ns_send(struct net *net, uint64_t peer, const void *head, size_t len,
 	AN(total <= NET_MESSAGE_MAX);
 	if (!e->alive || !pair_of(ns, e->node, (unsigned)peer)->up)
 		return ERR_CLOSED;
-	if (p->queued + total >
-	    NET_QUEUE_MAX - (n_entries ? NET_QUEUE_RESERVE : 0))
+	if (p->queued + total > NET_QUEUE_MAX - (n_entries ? NET_QUEUE_RESERVE : 0))
 		return ERR_FULL;
 	m = xmalloc(sizeof *m + total);
 	*m = (struct message){ ns, e->node, (unsigned)peer,
-			       pair_of(ns, e->node, (unsigned)peer)->epoch,
-			       total };
+			       pair_of(ns, e->node, (unsigned)peer)->epoch, total };
 	memcpy(m->data, head, len);
 	for (i = 0; i < n_entries; i++) {
-		memcpy(m->data + at, entry_payload(entries[i]),
-		       entries[i]->len);
+		memcpy(m->data + at, entry_payload(entries[i]), entries[i]->len);
 		at += entries[i]->len;
 	}
 	if (ns->tap)
 		ns->tap(ns->tap_arg, e->node, (unsigned)peer, m->data, total);
 	us = c->delay_min_us + p->far_us +
-	     rand_below(&ns->sim->rand,
-			c->delay_max_us - c->delay_min_us + 1);
+	     rand_below(&ns->sim->rand, c->delay_max_us - c->delay_min_us + 1);
 	if (rand_permille(&ns->sim->rand, c->slow_permille))
 		us += rand_below(&ns->sim->rand, c->slow_us + 1);
 	us += ns->sim->now_us;
@@ -364,13 +354,11 @@ static size_t ns_queued(struct net *net, uint64_t peer)
 	return e->ns->pipes[e->node][peer].queued;
 }
 
-static const struct net_ops net_sim_ops = { ns_send, ns_flush, ns_is_up,
-					    ns_queued };
+static const struct net_ops net_sim_ops = { ns_send, ns_flush, ns_is_up, ns_queued };
 
 /* ---- world's side --------------------------------------------------------------- */
 
-struct net_sim *net_sim_new(struct sim *s, unsigned n,
-			    const struct net_sim_config *cfg)
+struct net_sim *net_sim_new(struct sim *s, unsigned n, const struct net_sim_config *cfg)
 {
 	struct net_sim *ns = xcalloc(1, sizeof *ns);
 	unsigned a, b;
@@ -382,8 +370,7 @@ struct net_sim *net_sim_new(struct sim *s, unsigned n,
 	for (a = 1; cfg->far_us && a <= n; a++)
 		for (b = 1; b <= n; b++)
 			if (rand_below(&s->rand, 2))
-				ns->pipes[a][b].far_us =
-					rand_below(&s->rand, cfg->far_us);
+				ns->pipes[a][b].far_us = rand_below(&s->rand, cfg->far_us);
 	return ns;
 }
 
@@ -485,8 +472,7 @@ bool net_sim_is_up(const struct net_sim *ns, unsigned a, unsigned b)
 }
 
 void net_sim_tap(struct net_sim *ns,
-		 void (*tap)(void *arg, unsigned from, unsigned to,
-			     const uint8_t *p, size_t n),
+		 void (*tap)(void *arg, unsigned from, unsigned to, const uint8_t *p, size_t n),
 		 void *arg)
 {
 	ns->tap = tap;

@@ -17,14 +17,13 @@ struct net_sim;
 
 struct net_sim_config {
 	uint64_t delay_min_us, delay_max_us;
-	unsigned slow_permille;     /* messages that take slow_us more */
+	unsigned slow_permille; /* messages that take slow_us more */
 	uint64_t slow_us;
-	uint64_t far_us;            /* at most, of each direction of each link */
+	uint64_t far_us; /* at most, of each direction of each link */
 };
 
 /* Nodes are 1..n.  `touched(arg, node)` is called before each callback. */
-struct net_sim *net_sim_new(struct sim *s, unsigned n,
-			    const struct net_sim_config *cfg);
+struct net_sim *net_sim_new(struct sim *s, unsigned n, const struct net_sim_config *cfg);
 void net_sim_free(struct net_sim *ns);
 /* The endpoint of a node that starts now: links to living peers come up soon. */
 struct net *net_sim_start(struct net_sim *ns, unsigned node);
@@ -44,8 +43,7 @@ void net_sim_heal_all(struct net_sim *ns);
 bool net_sim_is_up(const struct net_sim *ns, unsigned a, unsigned b);
 /* See every message as it is sent. */
 void net_sim_tap(struct net_sim *ns,
-		 void (*tap)(void *arg, unsigned from, unsigned to,
-			     const uint8_t *p, size_t n),
+		 void (*tap)(void *arg, unsigned from, unsigned to, const uint8_t *p, size_t n),
 		 void *arg);
 uint64_t net_sim_messages(const struct net_sim *ns);
 

@@ -6,7 +6,7 @@
 
 struct trip {
 	struct carrier *carrier;
-	struct wake_job *job;  /* NULL: nobody waits for it */
+	struct wake_job *job; /* NULL: nobody waits for it */
 	enum wake_outcome outcome;
 };
 
@@ -15,9 +15,9 @@ static void on_arrival(void *arg)
 	struct trip t = *(struct trip *)arg;
 	struct carrier *c = t.carrier;
 	struct wake_job *j = t.job;
-	uint64_t gone = t.outcome == WAKE_GONE && rand_below(&c->rand, 2)
-				? clock_wall_ms(&c->sim->clock)
-				: 0;
+	uint64_t gone = t.outcome == WAKE_GONE && rand_below(&c->rand, 2) ?
+				clock_wall_ms(&c->sim->clock) :
+				0;
 
 	free(arg);
 	if (!j)
@@ -57,8 +57,7 @@ static int on_send(struct wake_out *out, struct wake_job *j)
 	if (t->outcome == WAKE_SENT && rand_below(&c->rand, 1000) < c->lost)
 		t->outcome = WAKE_LATER;
 	j->priv = t;
-	sim_after(c->sim, (int)d->node, 1 + rand_below(&c->rand, c->delay_max_us),
-		  on_arrival, t);
+	sim_after(c->sim, (int)d->node, 1 + rand_below(&c->rand, c->delay_max_us), on_arrival, t);
 	return 0;
 }
 

@@ -12,7 +12,7 @@
 
 struct carrier;
 struct carrier_door {
-	struct wake_out out;   /* first */
+	struct wake_out out; /* first */
 	struct carrier *carrier;
 	unsigned node;
 };
@@ -24,7 +24,7 @@ struct carrier {
 	uint64_t delay_max_us;
 	/* Of a thousand; the rest is delivered and said to be. */
 	unsigned later, lost, refused, gone;
-	bool down;             /* all later */
+	bool down; /* all later */
 	/* For who looks on; NULL: nobody.  `j` is borrowed. */
 	void (*asked)(void *arg, unsigned node, const struct wake_job *j);
 	/* What became of it, whatever is answered: WAKE_SENT: the device has it. */

@@ -37,9 +37,7 @@ void chaos_clients(struct gw *w, unsigned most, unsigned bytes)
 		if (rand_below(&w->sim.rand, 3)) {
 			unsigned size = (unsigned)rand_below(&w->sim.rand, bytes);
 
-			gw_submit(w, i,
-				  1 + (unsigned)rand_below(&w->sim.rand, most),
-				  size);
+			gw_submit(w, i, 1 + (unsigned)rand_below(&w->sim.rand, most), size);
 		}
 		if (rand_below(&w->sim.rand, 2))
 			gw_read(w, i);
@@ -51,8 +49,7 @@ void chaos_restart_some(struct gw *w)
 	unsigned i;
 
 	for (i = 1; i <= w->cfg.nodes; i++)
-		if (w->n[i].holds && !w->n[i].alive &&
-		    rand_below(&w->sim.rand, 2))
+		if (w->n[i].holds && !w->n[i].alive && rand_below(&w->sim.rand, 2))
 			gw_start(w, i);
 }
 
@@ -76,8 +73,7 @@ void chaos_ends_well(struct gw *w, uint64_t calm_ms)
 	if (!gw_run_until(w, gw_has_leader, HEAL_MS))
 		gw_fail(w, "no leader %d s after all is healed", HEAL_MS / 1000);
 	if (!gw_run_until(w, gw_settled, HEAL_MS))
-		gw_fail(w, "logs are not equal %d s after all is healed",
-			HEAL_MS / 1000);
+		gw_fail(w, "logs are not equal %d s after all is healed", HEAL_MS / 1000);
 	gw_run_ms(w, calm_ms);
 	for (tries = 0; gw_submit(w, gw_leader(w), 1, 10); tries++) {
 		if (tries == HEAL_MS / 10)
@@ -95,8 +91,7 @@ static uint64_t env(const char *name, uint64_t def)
 	return s ? strtoull(s, NULL, 10) : def;
 }
 
-void chaos_seeds(unsigned usual,
-		 void (*run)(const void *kind, uint64_t seed, bool verbose),
+void chaos_seeds(unsigned usual, void (*run)(const void *kind, uint64_t seed, bool verbose),
 		 const void *kind)
 {
 	uint64_t one = env("GROUP_SEED", 0), from = env("GROUP_FROM", 1), seed,

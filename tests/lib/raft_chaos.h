@@ -18,8 +18,7 @@ void chaos_heal(struct gw *w);
 void chaos_ends_well(struct gw *w, uint64_t calm_ms);
 
 /* GROUP_SEED=n: this one, told; else GROUP_SEEDS (or `usual`) from GROUP_FROM or 1. */
-void chaos_seeds(unsigned usual,
-		 void (*run)(const void *kind, uint64_t seed, bool verbose),
+void chaos_seeds(unsigned usual, void (*run)(const void *kind, uint64_t seed, bool verbose),
 		 const void *kind);
 
 #endif

@@ -12,7 +12,8 @@
 #define CKPT_WRITE_US 5000
 
 const struct net_sim_config gw_net_calm = {
-	.delay_min_us = 50, .delay_max_us = 400,
+	.delay_min_us = 50,
+	.delay_max_us = 400,
 };
 
 /* ---- a node -------------------------------------------------------------------- */
@@ -80,10 +81,8 @@ static void on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len)
 
 	AN(len > GROUP_MSG_HEAD && p[0] == NODE_MSG_GROUP);
 	AN(get_u32(p + 1) == GW_SHARD);
-	if (group_receive(n->group, peer, p + GROUP_MSG_HEAD,
-			  len - GROUP_MSG_HEAD, &e))
-		gw_fail(n->w, "node %u refuses a message of %" PRIu64 ": %s",
-			n->id, peer, e.msg);
+	if (group_receive(n->group, peer, p + GROUP_MSG_HEAD, len - GROUP_MSG_HEAD, &e))
+		gw_fail(n->w, "node %u refuses a message of %" PRIu64 ": %s", n->id, peer, e.msg);
 }
 
 static void on_up(void *arg, uint64_t peer)
@@ -182,19 +181,16 @@ static void on_ckpt(void *arg)
 	/* As the product does: now and then, and when the journal fills up.  Also
 	 * without news: others may have moved the mark. */
 	if (n->applied &&
-	    (n->w->sim.now_us >= c->at_us ||
-	     journal_pinned_by(n->journal) == GW_SHARD)) {
+	    (n->w->sim.now_us >= c->at_us || journal_pinned_by(n->journal) == GW_SHARD)) {
 		struct ckpt *w = xmalloc(sizeof *w);
 
 		*w = (struct ckpt){ n, n->life, n->applied, n->applied_term, 0 };
-		sim_after(&n->w->sim, (int)n->id, CKPT_WRITE_US, ckpt_written,
-			  w);
+		sim_after(&n->w->sim, (int)n->id, CKPT_WRITE_US, ckpt_written, w);
 	}
 	if (n->w->sim.now_us >= c->at_us)
 		c->at_us = n->w->sim.now_us +
 			   1000 * (n->w->cfg.checkpoint_ms / 2 +
-				   rand_below(&n->rand,
-					      n->w->cfg.checkpoint_ms));
+				   rand_below(&n->rand, n->w->cfg.checkpoint_ms));
 	sim_after(&n->w->sim, (int)n->id, 50000, on_ckpt, c);
 }
 
@@ -237,8 +233,7 @@ static void install_reopen(void *arg)
 	n->ckpt_index = n->marked = c.index;
 	n->ckpt_term = c.term;
 	if (open_group(n->w, n, &e))
-		gw_fail(n->w, "node %u: group_open after an install: %s", n->id,
-			e.msg);
+		gw_fail(n->w, "node %u: group_open after an install: %s", n->id, e.msg);
 	group_tell_at_contact(n->group);
 	n->installing = false;
 	n->w->stats.installs++;
@@ -246,8 +241,8 @@ static void install_reopen(void *arg)
 
 static void install_recorded(struct journal_req *r)
 {
-	sim_after(&((struct ckpt *)r->arg)->n->w->sim,
-		  (int)((struct ckpt *)r->arg)->n->id, 1, install_reopen, r->arg);
+	sim_after(&((struct ckpt *)r->arg)->n->w->sim, (int)((struct ckpt *)r->arg)->n->id, 1,
+		  install_reopen, r->arg);
 }
 
 static void install_try(void *arg)
@@ -288,12 +283,11 @@ static void installs(struct gw_node *l)
 		struct gw_node *n = &l->w->n[i];
 		struct ckpt *c;
 
-		if (!(lagging >> i & 1) || !n->alive || n->installing ||
-		    !l->marked || !l->net->ops->is_up(l->net, i))
+		if (!(lagging >> i & 1) || !n->alive || n->installing || !l->marked ||
+		    !l->net->ops->is_up(l->net, i))
 			continue;
 		group_offered(l->group, i, l->marked);
-		if (!group_wants_snapshot(n->group, l->marked,
-					  l->w->history[l->marked].term))
+		if (!group_wants_snapshot(n->group, l->marked, l->w->history[l->marked].term))
 			continue;
 		c = xcalloc(1, sizeof *c);
 		c->n = n;
@@ -322,8 +316,7 @@ static void on_joining(void *arg)
 bool gw_is_member(const struct gw *w, unsigned node)
 {
 	return w->n[node].holds &&
-	       (!w->conf.index ||
-		conf_view_has(&w->conf, node, w->n[node].name));
+	       (!w->conf.index || conf_view_has(&w->conf, node, w->n[node].name));
 }
 
 void gw_join(struct gw *w, unsigned node)
@@ -334,8 +327,7 @@ void gw_join(struct gw *w, unsigned node)
 		gw_crash(w, node, false);
 	AN(w->n_old < GW_OLD_MEDIA_MAX);
 	w->old[w->n_old++] = n->medium;
-	n->medium = disk_sim_new(&w->sim, (int)node,
-				 rand_u64(&n->rand), &w->cfg.disk);
+	n->medium = disk_sim_new(&w->sim, (int)node, rand_u64(&n->rand), &w->cfg.disk);
 	n->name = rand_u64(&n->rand) | 1;
 	n->holds = true;
 	n->ckpt_index = n->ckpt_term = n->mark_index = n->mark_term = 0;
@@ -352,8 +344,7 @@ static int open_group(struct gw *w, struct gw_node *n, struct err *e)
 				   .election_ms = w->cfg.election_ms,
 				   .heartbeat_ms = w->cfg.heartbeat_ms,
 				   .cache_bytes = w->cfg.cache_bytes };
-	struct group_boot boot = { .applied_index = n->ckpt_index,
-				   .applied_term = n->ckpt_term };
+	struct group_boot boot = { .applied_index = n->ckpt_index, .applied_term = n->ckpt_term };
 	unsigned i;
 
 	if (!n->name)
@@ -368,21 +359,19 @@ static int open_group(struct gw *w, struct gw_node *n, struct err *e)
 	n->term = n->leader = 0;
 	n->applied = n->ckpt_index;
 	n->applied_term = n->ckpt_term;
-	return group_open(&n->group, &gc, &boot, n->journal, n->net,
-			  &w->sim.clock, &n->rand, &gw_ops, n, e);
+	return group_open(&n->group, &gc, &boot, n->journal, n->net, &w->sim.clock, &n->rand,
+			  &gw_ops, n, e);
 }
 
 void gw_start(struct gw *w, unsigned node)
 {
 	struct gw_node *n = &w->n[node];
-	struct journal_config jc = { .node_id = node,
-				     .file_size = w->cfg.ring_bytes
-							  ? w->cfg.ring_bytes / 4
-							  : FILE_BYTES,
-				     .max_bytes = w->cfg.ring_bytes
-							  ? w->cfg.ring_bytes
-							  : RING_BYTES,
-				     .queue_bytes = 8u << 20 };
+	struct journal_config jc = {
+		.node_id = node,
+		.file_size = w->cfg.ring_bytes ? w->cfg.ring_bytes / 4 : FILE_BYTES,
+		.max_bytes = w->cfg.ring_bytes ? w->cfg.ring_bytes : RING_BYTES,
+		.queue_bytes = 8u << 20
+	};
 	const struct journal_shard *js;
 	struct err e = { 0 };
 
@@ -392,8 +381,7 @@ void gw_start(struct gw *w, unsigned node)
 	n->timer_us = UINT64_MAX;
 	n->marking = n->installing = false;
 	n->disk = disk_sim_start(n->medium);
-	if (journal_open(&n->journal, n->disk, &w->sim.clock, &jc, on_fatal, n,
-			 &e))
+	if (journal_open(&n->journal, n->disk, &w->sim.clock, &jc, on_fatal, n, &e))
 		gw_fail(w, "node %u: journal_open: %s", node, e.msg);
 	js = journal_shard(n->journal, GW_SHARD);
 	n->marked = js->mark_index;
@@ -410,8 +398,7 @@ void gw_start(struct gw *w, unsigned node)
 	if (open_group(w, n, &e))
 		gw_fail(w, "node %u: group_open: %s", node, e.msg);
 	n->alive = true;
-	sim_trace(&w->sim, "node %u starts, applied %" PRIu64, node,
-		  n->ckpt_index);
+	sim_trace(&w->sim, "node %u starts, applied %" PRIu64, node, n->ckpt_index);
 	if (w->cfg.founders) {
 		struct ckpt *c = xcalloc(1, sizeof *c);
 
@@ -424,8 +411,7 @@ void gw_start(struct gw *w, unsigned node)
 
 		c->n = n;
 		c->life = n->life;
-		sim_after(&w->sim, (int)node, 1000 * w->cfg.checkpoint_ms,
-			  on_ckpt, c);
+		sim_after(&w->sim, (int)node, 1000 * w->cfg.checkpoint_ms, on_ckpt, c);
 	}
 	node_turn(n);
 }
@@ -462,12 +448,10 @@ void gw_crash(struct gw *w, unsigned node, bool power)
 	sim_trace(&w->sim, "node %u %s", node, power ? "loses power" : "dies");
 	w->stats.crashes++;
 	n->dead_last = n->group->durable;
-	n->dead_terms = xrealloc(n->dead_terms,
-				 (n->dead_last + 1) * sizeof(uint64_t));
+	n->dead_terms = xrealloc(n->dead_terms, (n->dead_last + 1) * sizeof(uint64_t));
 	for (i = 1; i <= n->dead_last; i++)
-		n->dead_terms[i] = i <= n->group->snap_index
-					   ? w->history[i].term
-					   : log_term(n->group, i);
+		n->dead_terms[i] = i <= n->group->snap_index ? w->history[i].term :
+							       log_term(n->group, i);
 	if (power)
 		disk_sim_crash(n->medium);
 	else
@@ -493,8 +477,7 @@ void gw_init(struct gw *w, const struct gw_config *cfg)
 		n->id = i;
 		n->holds = i <= founders(w);
 		rand_seeded(&n->rand, cfg->seed * 1000 + i);
-		n->medium = disk_sim_new(&w->sim, (int)i, cfg->seed * 77 + i,
-					 &cfg->disk);
+		n->medium = disk_sim_new(&w->sim, (int)i, cfg->seed * 77 + i, &cfg->disk);
 	}
 }
 
@@ -630,8 +613,7 @@ static void on_read(struct group_read *r, int status, uint64_t index)
 	} else {
 		rd->w->stats.reads_ok++;
 		if (index < rd->floor)
-			gw_fail(rd->w, "stale read: index %" PRIu64
-				", a client knew %" PRIu64,
+			gw_fail(rd->w, "stale read: index %" PRIu64 ", a client knew %" PRIu64,
 				index, rd->floor);
 	}
 	free(rd);

@@ -25,7 +25,7 @@ struct gw_config {
 	uint64_t seed;
 	unsigned election_ms, heartbeat_ms; /* 0: the group's defaults */
 	size_t cache_bytes;
-	uint64_t ring_bytes;    /* of the journal; 0: more than is ever needed */
+	uint64_t ring_bytes;	/* of the journal; 0: more than is ever needed */
 	uint64_t checkpoint_ms; /* 0: none; else now and then, and the journal
 				 * forgets what all nodes have */
 	struct net_sim_config net;
@@ -80,19 +80,19 @@ struct gw {
 	struct gw_node n[GW_NODES + 1]; /* 1.. */
 	struct gw_entry {
 		uint64_t term, hash;
-	} *history; /* by index */
+	} *history;		    /* by index */
 	uint64_t last, cap_history; /* last index applied anywhere */
-	uint64_t told;              /* highest index whose client has an answer */
+	uint64_t told;		    /* highest index whose client has an answer */
 	struct gw_conf {
 		uint64_t index;
 		uint8_t bytes[512];
 		uint32_t len;
-	} confs[GW_CONFS_MAX];      /* all that were applied anywhere */
+	} confs[GW_CONFS_MAX]; /* all that were applied anywhere */
 	unsigned n_confs;
-	struct group_conf conf;     /* the last of them */
+	struct group_conf conf; /* the last of them */
 	struct disk_sim *old[GW_OLD_MEDIA_MAX];
 	unsigned n_old;
-	unsigned *leader_of;        /* by term */
+	unsigned *leader_of; /* by term */
 	uint64_t cap_terms;
 	uint64_t next_id;
 	struct gw_stats stats;

@@ -13,8 +13,8 @@ static struct rig *rig_of(struct net *n)
 	return container_of(n, struct rig, net);
 }
 
-static int rig_send(struct net *net, uint64_t peer, const void *head,
-		    size_t len, struct entry *const *entries, unsigned n_entries)
+static int rig_send(struct net *net, uint64_t peer, const void *head, size_t len,
+		    struct entry *const *entries, unsigned n_entries)
 {
 	struct rig *r = rig_of(net);
 	struct cursor c = cursor_of(head, len);
@@ -70,8 +70,7 @@ static int rig_send(struct net *net, uint64_t peer, const void *head,
 	default:
 		WRONG("unknown message kind");
 	}
-	if (cursor_left(&c) && (m->kind == GM_APPEND_RESULT ||
-				m->kind == GM_VOTE_RESULT ||
+	if (cursor_left(&c) && (m->kind == GM_APPEND_RESULT || m->kind == GM_VOTE_RESULT ||
 				m->kind == GM_PROBE_RESULT))
 		m->life = cursor_u64(&c);
 	AN(cursor_done(&c));
@@ -95,8 +94,7 @@ static size_t rig_queued(struct net *net, uint64_t peer)
 	return 0;
 }
 
-static const struct net_ops rig_net = { rig_send, rig_flush, rig_is_up,
-					rig_queued };
+static const struct net_ops rig_net = { rig_send, rig_flush, rig_is_up, rig_queued };
 
 void rig_forget(struct rig *r)
 {
@@ -112,8 +110,7 @@ unsigned rig_count(const struct rig *r, enum group_msg kind, uint64_t peer)
 	return n;
 }
 
-const struct rig_msg *rig_last(const struct rig *r, enum group_msg kind,
-			       uint64_t peer)
+const struct rig_msg *rig_last(const struct rig *r, enum group_msg kind, uint64_t peer)
 {
 	unsigned i = r->n_sent;
 
@@ -133,8 +130,7 @@ static void on_apply(void *arg, struct entry *e)
 	r->applied = e->index;
 }
 
-static void on_state(void *arg, enum group_role role, uint64_t term,
-		     uint64_t leader)
+static void on_state(void *arg, enum group_role role, uint64_t term, uint64_t leader)
 {
 	struct rig *r = arg;
 
@@ -167,9 +163,7 @@ static void start(struct rig *r)
 				     .file_size = 256u << 10,
 				     .max_bytes = 64u << 20,
 				     .queue_bytes = 8u << 20 };
-	struct group_config gc = { .shard = RIG_SHARD,
-				   .self = r->self,
-				   .life = r->life };
+	struct group_config gc = { .shard = RIG_SHARD, .self = r->self, .life = r->life };
 	struct group_boot boot = { .n_voters = r->voters };
 	struct err e = { 0 };
 	unsigned i;
@@ -179,20 +173,17 @@ static void start(struct rig *r)
 	r->applied = 0;
 	r->role = GROUP_FOLLOWER;
 	r->disk = disk_sim_start(r->medium);
-	AZ(journal_open(&r->journal, r->disk, &r->sim.clock, &jc, on_fatal, r,
-			&e));
-	AZ(group_open(&r->g, &gc, &boot, r->journal, &r->net, &r->sim.clock,
-		      &r->rand, &ops, r, &e));
+	AZ(journal_open(&r->journal, r->disk, &r->sim.clock, &jc, on_fatal, r, &e));
+	AZ(group_open(&r->g, &gc, &boot, r->journal, &r->net, &r->sim.clock, &r->rand, &ops, r,
+		      &e));
 	rig_turn(r);
 }
 
-static void open_as(struct rig *r, uint64_t self, uint64_t life,
-		    unsigned voters)
+static void open_as(struct rig *r, uint64_t self, uint64_t life, unsigned voters)
 {
-	static const struct disk_sim_config disk = { .write_min_us = 1000,
-						     .write_max_us = 1000,
-						     .work_min_us = 1,
-						     .work_max_us = 1 };
+	static const struct disk_sim_config disk = {
+		.write_min_us = 1000, .write_max_us = 1000, .work_min_us = 1, .work_max_us = 1
+	};
 
 	memset(r, 0, sizeof *r);
 	sim_init(&r->sim, 5);
@@ -302,9 +293,8 @@ static int receive(struct rig *r, uint64_t from, struct buf *b)
 	return rv;
 }
 
-int rig_append(struct rig *r, uint64_t from, uint64_t term, uint64_t prev,
-	       uint64_t prev_term, uint64_t commit, unsigned n,
-	       const uint64_t *terms, struct entry *const *entries)
+int rig_append(struct rig *r, uint64_t from, uint64_t term, uint64_t prev, uint64_t prev_term,
+	       uint64_t commit, unsigned n, const uint64_t *terms, struct entry *const *entries)
 {
 	static const uint8_t command[] = { GROUP_COMMAND, 'x' };
 	struct buf b = BUF_INIT;
@@ -329,8 +319,7 @@ int rig_append(struct rig *r, uint64_t from, uint64_t term, uint64_t prev,
 	return receive(r, from, &b);
 }
 
-int rig_ack(struct rig *r, uint64_t from, uint64_t term, uint64_t rejected,
-	    uint64_t last)
+int rig_ack(struct rig *r, uint64_t from, uint64_t term, uint64_t rejected, uint64_t last)
 {
 	struct buf b = BUF_INIT;
 
@@ -348,8 +337,8 @@ void rig_life(struct rig *r, uint64_t life)
 	r->says_life = life;
 }
 
-int rig_joining(struct rig *r, uint64_t from, uint64_t life, uint64_t index,
-		uint64_t term, unsigned joins)
+int rig_joining(struct rig *r, uint64_t from, uint64_t life, uint64_t index, uint64_t term,
+		unsigned joins)
 {
 	struct buf b = BUF_INIT;
 
@@ -361,8 +350,7 @@ int rig_joining(struct rig *r, uint64_t from, uint64_t life, uint64_t index,
 	return receive(r, from, &b);
 }
 
-int rig_removed(struct rig *r, uint64_t from, uint64_t life, uint64_t index,
-		uint64_t term)
+int rig_removed(struct rig *r, uint64_t from, uint64_t life, uint64_t index, uint64_t term)
 {
 	struct buf b = BUF_INIT;
 
@@ -373,8 +361,8 @@ int rig_removed(struct rig *r, uint64_t from, uint64_t life, uint64_t index,
 	return receive(r, from, &b);
 }
 
-int rig_vote(struct rig *r, uint64_t from, uint64_t term, uint64_t last,
-	     uint64_t last_term, unsigned flags)
+int rig_vote(struct rig *r, uint64_t from, uint64_t term, uint64_t last, uint64_t last_term,
+	     unsigned flags)
 {
 	struct buf b = BUF_INIT;
 
@@ -398,8 +386,7 @@ int rig_vote_result(struct rig *r, uint64_t from, uint64_t term, unsigned flags)
 	return receive(r, from, &b);
 }
 
-int rig_timeout_now(struct rig *r, uint64_t from, uint64_t term, uint64_t last,
-		    uint64_t last_term)
+int rig_timeout_now(struct rig *r, uint64_t from, uint64_t term, uint64_t last, uint64_t last_term)
 {
 	struct buf b = BUF_INIT;
 
@@ -436,9 +423,9 @@ struct entry *rig_conf(const char *spec)
 		if (*end == '.')
 			life = strtoull(end + 1, &end, 16);
 		AZ(raft_configuration_add(&c, id, conf_addr(addr, id, life),
-					  role == 'v'	? RAFT_VOTER
-					  : role == 's' ? RAFT_STANDBY
-							: RAFT_SPARE));
+					  role == 'v' ? RAFT_VOTER :
+					  role == 's' ? RAFT_STANDBY :
+							RAFT_SPARE));
 		spec = end + (*end == ' ');
 	}
 	e = conf_entry(RIG_SHARD, &c);
@@ -481,9 +468,9 @@ struct entry *rig_change(const char *roles)
 	raft_configuration_init(&c);
 	for (i = 0; roles[i]; i++)
 		AZ(raft_configuration_add(&c, i + 1, raft_addr(addr, i + 1),
-					  roles[i] == 'v'   ? RAFT_VOTER
-					  : roles[i] == 's' ? RAFT_STANDBY
-							    : RAFT_SPARE));
+					  roles[i] == 'v' ? RAFT_VOTER :
+					  roles[i] == 's' ? RAFT_STANDBY :
+							    RAFT_SPARE));
 	AZ(raft_configuration_encode(&c, &buf));
 	raft_configuration_close(&c);
 	e = entry_new(RIG_SHARD, (uint32_t)buf.len + 1);

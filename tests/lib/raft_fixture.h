@@ -55,23 +55,18 @@ void rig_timeout(struct rig *r);
 void rig_turn(struct rig *r);
 
 /* Messages of peers.  0 or ERR_. */
-int rig_append(struct rig *r, uint64_t from, uint64_t term, uint64_t prev,
-	       uint64_t prev_term, uint64_t commit, unsigned n,
-	       const uint64_t *terms, struct entry *const *entries);
-int rig_ack(struct rig *r, uint64_t from, uint64_t term, uint64_t rejected,
-	    uint64_t last);
+int rig_append(struct rig *r, uint64_t from, uint64_t term, uint64_t prev, uint64_t prev_term,
+	       uint64_t commit, unsigned n, const uint64_t *terms, struct entry *const *entries);
+int rig_ack(struct rig *r, uint64_t from, uint64_t term, uint64_t rejected, uint64_t last);
 /* The next results are of the replica with this life (0: a founder). */
 void rig_life(struct rig *r, uint64_t life);
-int rig_joining(struct rig *r, uint64_t from, uint64_t life, uint64_t index,
-		uint64_t term, unsigned joins);
-int rig_removed(struct rig *r, uint64_t from, uint64_t life, uint64_t index,
-		uint64_t term);
-int rig_vote(struct rig *r, uint64_t from, uint64_t term, uint64_t last,
-	     uint64_t last_term, unsigned flags);
-int rig_vote_result(struct rig *r, uint64_t from, uint64_t term,
-		    unsigned flags);
-int rig_timeout_now(struct rig *r, uint64_t from, uint64_t term, uint64_t last,
-		    uint64_t last_term);
+int rig_joining(struct rig *r, uint64_t from, uint64_t life, uint64_t index, uint64_t term,
+		unsigned joins);
+int rig_removed(struct rig *r, uint64_t from, uint64_t life, uint64_t index, uint64_t term);
+int rig_vote(struct rig *r, uint64_t from, uint64_t term, uint64_t last, uint64_t last_term,
+	     unsigned flags);
+int rig_vote_result(struct rig *r, uint64_t from, uint64_t term, unsigned flags);
+int rig_timeout_now(struct rig *r, uint64_t from, uint64_t term, uint64_t last, uint64_t last_term);
 #define RIG_PRE 1u
 #define RIG_DISRUPT 2u
 #define RIG_GRANTED 2u
@@ -88,7 +83,6 @@ struct entry *rig_command(void);
 void rig_forget(struct rig *r); /* what was sent so far */
 unsigned rig_count(const struct rig *r, enum group_msg kind, uint64_t peer);
 /* The last such message; NULL: none. */
-const struct rig_msg *rig_last(const struct rig *r, enum group_msg kind,
-			       uint64_t peer);
+const struct rig_msg *rig_last(const struct rig *r, enum group_msg kind, uint64_t peer);
 
 #endif

@@ -24,15 +24,12 @@ static void dump(const struct gw *w)
 			continue;
 		}
 		fprintf(stderr,
-			"  %u: state %d term %" PRIu64 " trail %" PRIu64
-			" last %" PRIu64 " stored %" PRIu64 " durable %" PRIu64
-			" commit %" PRIu64 " applied %" PRIu64 " snap %" PRIu64
-			" waiting %u votes %u\n",
-			i, g->raft.state, (uint64_t)g->raft.current_term,
-			g->trail_first, g->cache.last,
-			(uint64_t)g->raft.last_stored, g->durable, g->commit,
-			g->applied, g->snap_index, g->n_waiting,
-			g->votes_pending);
+			"  %u: state %d term %" PRIu64 " trail %" PRIu64 " last %" PRIu64
+			" stored %" PRIu64 " durable %" PRIu64 " commit %" PRIu64
+			" applied %" PRIu64 " snap %" PRIu64 " waiting %u votes %u\n",
+			i, g->raft.state, (uint64_t)g->raft.current_term, g->trail_first,
+			g->cache.last, (uint64_t)g->raft.last_stored, g->durable, g->commit,
+			g->applied, g->snap_index, g->n_waiting, g->votes_pending);
 	}
 }
 
@@ -40,8 +37,7 @@ void gw_fail(const struct gw *w, const char *fmt, ...)
 {
 	va_list ap;
 
-	fprintf(stderr, "\nseed %" PRIu64 ", %.3f s: ", w->cfg.seed,
-		(double)w->sim.now_us / 1e6);
+	fprintf(stderr, "\nseed %" PRIu64 ", %.3f s: ", w->cfg.seed, (double)w->sim.now_us / 1e6);
 	va_start(ap, fmt);
 	vfprintf(stderr, fmt, ap);
 	va_end(ap);
@@ -59,13 +55,12 @@ static void check_leader(struct gw *w, const struct gw_node *n)
 		uint64_t cap = w->cap_terms ? 2 * w->cap_terms : 1024;
 
 		w->leader_of = xrealloc(w->leader_of, cap * sizeof(unsigned));
-		memset(w->leader_of + w->cap_terms, 0,
-		       (cap - w->cap_terms) * sizeof(unsigned));
+		memset(w->leader_of + w->cap_terms, 0, (cap - w->cap_terms) * sizeof(unsigned));
 		w->cap_terms = cap;
 	}
 	if (w->leader_of[n->term] && w->leader_of[n->term] != n->id)
-		gw_fail(w, "nodes %u and %u both lead in term %" PRIu64,
-			w->leader_of[n->term], n->id, n->term);
+		gw_fail(w, "nodes %u and %u both lead in term %" PRIu64, w->leader_of[n->term],
+			n->id, n->term);
 	if (!w->leader_of[n->term])
 		w->stats.leaders++;
 	w->leader_of[n->term] = n->id;
@@ -77,12 +72,11 @@ static bool has_durable(const struct gw_node *n, uint64_t index, uint64_t term)
 		return index <= n->dead_last && n->dead_terms[index] == term;
 	if (index <= n->group->snap_index)
 		return true;
-	return index <= n->group->durable &&
-	       log_term(n->group, index) == term;
+	return index <= n->group->durable && log_term(n->group, index) == term;
 }
 
-static bool majority_has(struct gw *w, const struct group_conf *c,
-			 uint64_t index, uint64_t term, unsigned *have)
+static bool majority_has(struct gw *w, const struct group_conf *c, uint64_t index, uint64_t term,
+			 unsigned *have)
 {
 	unsigned i, voters = 0;
 
@@ -117,7 +111,8 @@ static void check_durable(struct gw *w, uint64_t index, uint64_t term)
 		if (majority_has(w, &info.conf, index, term, &some))
 			return;
 	}
-	gw_fail(w, "entry %" PRIu64 " of term %" PRIu64
+	gw_fail(w,
+		"entry %" PRIu64 " of term %" PRIu64
 		" is committed but on %u disks of its voters only",
 		index, term, have);
 }
@@ -140,49 +135,44 @@ static void on_apply(void *arg, struct entry *e)
 	uint64_t hash = xxh3(entry_payload(e), e->len);
 
 	if (e->index != n->applied + 1)
-		gw_fail(w, "node %u applies %" PRIu64 " after %" PRIu64, n->id,
-			e->index, n->applied);
+		gw_fail(w, "node %u applies %" PRIu64 " after %" PRIu64, n->id, e->index,
+			n->applied);
 	n->applied = e->index;
 	n->applied_term = e->term;
 	if (e->index >= w->cap_history) {
 		w->cap_history = w->cap_history ? 2 * w->cap_history : 4096;
-		w->history = xrealloc(w->history,
-				      w->cap_history * sizeof *w->history);
+		w->history = xrealloc(w->history, w->cap_history * sizeof *w->history);
 	}
 	if (e->index > w->last) {
 		if (e->index != w->last + 1)
-			gw_fail(w, "node %u: hole before %" PRIu64, n->id,
-				e->index);
+			gw_fail(w, "node %u: hole before %" PRIu64, n->id, e->index);
 		check_durable(w, e->index, e->term);
 		w->last = e->index;
 		w->history[e->index] = (struct gw_entry){ e->term, hash };
 		if (entry_payload(e)[0] == GROUP_CHANGE)
 			conf_note(w, e);
 		w->stats.applied++;
-	} else if (w->history[e->index].term != e->term ||
-		   w->history[e->index].hash != hash) {
-		gw_fail(w, "node %u applies another entry %" PRIu64
-			" (term %" PRIu64 ", others %" PRIu64 ")",
+	} else if (w->history[e->index].term != e->term || w->history[e->index].hash != hash) {
+		gw_fail(w,
+			"node %u applies another entry %" PRIu64 " (term %" PRIu64
+			", others %" PRIu64 ")",
 			n->id, e->index, e->term, w->history[e->index].term);
 	}
 	if (n->role == GROUP_LEADER && e->index > w->told)
 		w->told = e->index;
 }
 
-static void on_state(void *arg, enum group_role role, uint64_t term,
-		     uint64_t leader)
+static void on_state(void *arg, enum group_role role, uint64_t term, uint64_t leader)
 {
 	struct gw_node *n = arg;
 
-	sim_trace(&n->w->sim, "node %u: %s term %" PRIu64 " leader %" PRIu64,
-		  n->id,
-		  role == GROUP_LEADER	    ? "leader"
-		  : role == GROUP_CANDIDATE ? "candidate"
-					    : "follower",
+	sim_trace(&n->w->sim, "node %u: %s term %" PRIu64 " leader %" PRIu64, n->id,
+		  role == GROUP_LEADER	  ? "leader" :
+		  role == GROUP_CANDIDATE ? "candidate" :
+					    "follower",
 		  term, leader);
 	if (term < n->term)
-		gw_fail(n->w, "node %u: term %" PRIu64 " after %" PRIu64, n->id,
-			term, n->term);
+		gw_fail(n->w, "node %u: term %" PRIu64 " after %" PRIu64, n->id, term, n->term);
 	n->role = role;
 	n->term = term;
 	n->leader = leader;
@@ -204,8 +194,7 @@ bool gw_left_behind(const struct gw *w, const struct gw_node *n)
 		return true;
 
 	return w->cfg.ring_bytes && l && l != n->id &&
-	       n->applied < journal_shard(w->n[l].journal, GW_SHARD)
-				    ->first_index;
+	       n->applied < journal_shard(w->n[l].journal, GW_SHARD)->first_index;
 }
 
 void gw_check_logs(struct gw *w)
@@ -219,19 +208,15 @@ void gw_check_logs(struct gw *w)
 		if (!n->alive || gw_left_behind(w, n))
 			continue;
 		if (n->group->cache.last != w->last)
-			gw_fail(w, "node %u's log ends at %" PRIu64, i,
-				n->group->cache.last);
+			gw_fail(w, "node %u's log ends at %" PRIu64, i, n->group->cache.last);
 		for (k = n->group->snap_index + 1; k <= w->last; k++) {
 			struct entry *e = log_get(n->group, k);
 
 			if (!e)
-				gw_fail(w, "node %u has lost entry %" PRIu64, i,
-					k);
+				gw_fail(w, "node %u has lost entry %" PRIu64, i, k);
 			if (e->term != w->history[k].term ||
-			    xxh3(entry_payload(e), e->len) !=
-				    w->history[k].hash)
-				gw_fail(w, "node %u has another entry %" PRIu64,
-					i, k);
+			    xxh3(entry_payload(e), e->len) != w->history[k].hash)
+				gw_fail(w, "node %u has another entry %" PRIu64, i, k);
 			entry_unref(e);
 		}
 	}

@@ -41,12 +41,10 @@ void sim_release(struct sim *s)
 
 static bool earlier(const struct sim_event *a, const struct sim_event *b)
 {
-	return a->at_us < b->at_us ||
-	       (a->at_us == b->at_us && a->order < b->order);
+	return a->at_us < b->at_us || (a->at_us == b->at_us && a->order < b->order);
 }
 
-void sim_after(struct sim *s, int owner, uint64_t delay_us, void (*fn)(void *),
-	       void *arg)
+void sim_after(struct sim *s, int owner, uint64_t delay_us, void (*fn)(void *), void *arg)
 {
 	struct sim_event e = { s->now_us + delay_us, s->order++, fn, arg, owner };
 	size_t i;
@@ -55,8 +53,7 @@ void sim_after(struct sim *s, int owner, uint64_t delay_us, void (*fn)(void *),
 		s->cap = s->cap ? 2 * s->cap : 1024;
 		s->heap = xrealloc(s->heap, s->cap * sizeof *s->heap);
 	}
-	for (i = s->n++; i && earlier(&e, &s->heap[(i - 1) / 2]);
-	     i = (i - 1) / 2)
+	for (i = s->n++; i && earlier(&e, &s->heap[(i - 1) / 2]); i = (i - 1) / 2)
 		s->heap[i] = s->heap[(i - 1) / 2];
 	s->heap[i] = e;
 }
@@ -88,8 +85,8 @@ bool sim_step(struct sim *s, int *owner)
 	return true;
 }
 
-static void owner_after(struct sim_sched *sched, uint64_t delay_us,
-			void (*fn)(void *arg), void *arg)
+static void owner_after(struct sim_sched *sched, uint64_t delay_us, void (*fn)(void *arg),
+			void *arg)
 {
 	struct sim_owner *o = (struct sim_owner *)(void *)sched;
 

@@ -13,8 +13,7 @@
 
 /* What simulated devices are given to come back later. */
 struct sim_sched {
-	void (*after)(struct sim_sched *s, uint64_t delay_us,
-		      void (*fn)(void *arg), void *arg);
+	void (*after)(struct sim_sched *s, uint64_t delay_us, void (*fn)(void *arg), void *arg);
 };
 
 struct sim_event {
@@ -28,7 +27,7 @@ struct sim {
 	struct clock clock; /* first: the vtable casts back */
 	uint64_t now_us;
 	uint64_t wall_base_ms;
-	struct rand rand;   /* of the world; nodes have their own */
+	struct rand rand; /* of the world; nodes have their own */
 	struct sim_event *heap;
 	size_t n, cap;
 	uint64_t order, events;
@@ -46,13 +45,11 @@ struct sim_owner {
 void sim_init(struct sim *s, uint64_t seed);
 void sim_release(struct sim *s);
 void sim_owner_init(struct sim_owner *o, struct sim *s, int node);
-void sim_after(struct sim *s, int owner, uint64_t delay_us, void (*fn)(void *),
-	       void *arg);
+void sim_after(struct sim *s, int owner, uint64_t delay_us, void (*fn)(void *), void *arg);
 /* Run the next event; its owner in *owner.  false: none left. */
 bool sim_step(struct sim *s, int *owner);
 /* Mix a line into the trace hash; printed when verbose. */
-void sim_trace(struct sim *s, const char *fmt, ...)
-	__attribute__((format(printf, 2, 3)));
+void sim_trace(struct sim *s, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 /* For test programs: no log on stderr, unless the environment has VERBOSE. */
 void sim_quiet(void);
 

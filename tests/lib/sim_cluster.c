@@ -68,8 +68,7 @@ static uint64_t node_mono_us(struct clock *c)
 {
 	const struct world_node *wn = (struct world_node *)(void *)c;
 
-	return wn->world->sim.now_us * (uint64_t)(1000000 + wn->drift_ppm) /
-	       1000000;
+	return wn->world->sim.now_us * (uint64_t)(1000000 + wn->drift_ppm) / 1000000;
 }
 
 /* From its time to all nodes' time; no less than asked for. */
@@ -86,8 +85,7 @@ static uint64_t node_wall_ms(struct clock *c)
 
 	return clock_wall_ms(&wn->world->sim.clock) +
 	       (uint64_t)(wn->wall_off_ms + wn->wall_leap_ms) +
-	       (uint64_t)((int64_t)(node_mono_us(c) - wn->world->sim.now_us) /
-			  1000);
+	       (uint64_t)((int64_t)(node_mono_us(c) - wn->world->sim.now_us) / 1000);
 }
 
 void world_init(struct world *w, const struct world_config *cfg)
@@ -115,12 +113,10 @@ void world_init(struct world *w, const struct world_config *cfg)
 		wn->clock.mono_us = node_mono_us;
 		wn->clock.wall_ms = node_wall_ms;
 		if (cfg->drift_ppm)
-			wn->drift_ppm = (int32_t)rand_below(&w->sim.rand,
-							    2 * cfg->drift_ppm) -
+			wn->drift_ppm = (int32_t)rand_below(&w->sim.rand, 2 * cfg->drift_ppm) -
 					(int32_t)cfg->drift_ppm;
 		list_init(&wn->conns);
-		wn->medium = disk_sim_new(&w->sim, (int)i,
-					  mix(cfg->seed, 'd', i), &cfg->disk);
+		wn->medium = disk_sim_new(&w->sim, (int)i, mix(cfg->seed, 'd', i), &cfg->disk);
 	}
 }
 
@@ -200,9 +196,8 @@ static void on_stopped(void *arg)
 	wn->stopped = true;
 }
 
-static enum token_verdict verify(void *arg, const char *token, size_t len,
-				 uint64_t now_s, struct token_claims *claims,
-				 const char **why)
+static enum token_verdict verify(void *arg, const char *token, size_t len, uint64_t now_s,
+				 struct token_claims *claims, const char **why)
 {
 	char copy[64];
 	uint64_t account;
@@ -215,18 +210,15 @@ static enum token_verdict verify(void *arg, const char *token, size_t len,
 	}
 	memcpy(copy, token, len);
 	copy[len] = 0;
-	if (sscanf(copy, "sim/%" SCNx64 "/%u/%u", &account, &device, &epoch) !=
-	    3) {
+	if (sscanf(copy, "sim/%" SCNx64 "/%u/%u", &account, &device, &epoch) != 3) {
 		*why = "not of the simulator";
 		return TOKEN_INVALID;
 	}
-	*claims = (struct token_claims){ account, device, epoch, now_s,
-					 now_s + 86400 };
+	*claims = (struct token_claims){ account, device, epoch, now_s, now_s + 86400 };
 	return TOKEN_OK;
 }
 
-void world_token(char out[64], uint64_t account, uint32_t device,
-		 uint32_t epoch)
+void world_token(char out[64], uint64_t account, uint32_t device, uint32_t epoch)
 {
 	snprintf(out, 64, "sim/%" PRIx64 "/%u/%u", account, device, epoch);
 }
@@ -237,8 +229,8 @@ bool world_up(const struct world *w, unsigned node)
 }
 
 /* What quipud does between its disk and its links. */
-static int guard(struct world_node *wn, struct node_config *cfg,
-		 const struct net *net, struct err *e)
+static int guard(struct world_node *wn, struct node_config *cfg, const struct net *net,
+		 struct err *e)
 {
 	struct net_sim_door door = { .joined = cfg->meta.joined };
 
@@ -325,8 +317,7 @@ void world_crash(struct world *w, unsigned node, enum world_crash how)
 	struct world_node *wn = &w->nodes[node];
 	bool reset = how == WORLD_KILL || rand_below(&w->sim.rand, 2);
 
-	sim_trace(&w->sim, "crash %u %s", node,
-		  how == WORLD_POWER ? "power" : "kill");
+	sim_trace(&w->sim, "crash %u %s", node, how == WORLD_POWER ? "power" : "kill");
 	world_decay_undo(w, node);
 	if (how == WORLD_POWER || wn->frozen) {
 		disk_sim_crash(wn->medium);
@@ -374,8 +365,7 @@ void world_stop(struct world *w, unsigned node)
 
 void world_crash_at(struct world *w, unsigned node, uint64_t n)
 {
-	disk_sim_crash_at(w->nodes[node].medium, n, on_frozen,
-			  &w->nodes[node]);
+	disk_sim_crash_at(w->nodes[node].medium, n, on_frozen, &w->nodes[node]);
 }
 
 void world_fail_disk_at(struct world *w, unsigned node, uint64_t n)
@@ -401,8 +391,7 @@ void world_rot(struct world *w, unsigned node, const char *below)
 	sim_trace(&w->sim, "rot on node %u: %s", node, path ? path : "none");
 	w->nodes[node].rotten = w->nodes[node].expect_end = true;
 	w->nodes[node].rotten_log |= journal;
-	w->nodes[node].rotten_meta |= path && !journal &&
-				      strncmp(path, "shards/", 7);
+	w->nodes[node].rotten_meta |= path && !journal && strncmp(path, "shards/", 7);
 }
 
 bool world_wipe(struct world *w, unsigned node)
@@ -423,8 +412,7 @@ bool world_wipe(struct world *w, unsigned node)
 	sim_trace(&w->sim, "wipe %u", node);
 	/* What is under way to the old one still comes back to it. */
 	wn->lost = wn->medium;
-	wn->medium = disk_sim_new(&w->sim, (int)node, mix(w->cfg.seed, 'w', node),
-				  &w->cfg.disk);
+	wn->medium = disk_sim_new(&w->sim, (int)node, mix(w->cfg.seed, 'w', node), &w->cfg.disk);
 	return true;
 }
 
@@ -434,11 +422,12 @@ static void nobody_hears(struct world *w)
 	unsigned a, b;
 
 	for (a = 1; w->wiped && a <= w->cfg.nodes; a++)
-		for (b = 1; w->nodes[a].wiped && w->nodes[a].node &&
-			    b <= w->cfg.nodes; b++)
+		for (b = 1; w->nodes[a].wiped && w->nodes[a].node && b <= w->cfg.nodes; b++)
 			if (b != a && net_sim_is_up(w->net, a, b))
-				world_fail(w, "node %u hears node %u, whose disk "
-					      "was wiped", b, a);
+				world_fail(w,
+					   "node %u hears node %u, whose disk "
+					   "was wiped",
+					   b, a);
 }
 
 void world_disk_free(struct world *w, unsigned node)

@@ -29,16 +29,16 @@ struct world_conn;
 struct world_config {
 	uint64_t seed;
 	unsigned nodes;
-	unsigned founders;           /* the first of them; 0: all.  The others join */
-	struct node_config node;     /* id and members are filled in */
+	unsigned founders;	 /* the first of them; 0: all.  The others join */
+	struct node_config node; /* id and members are filled in */
 	struct net_sim_config net;
 	struct disk_sim_config disk;
 	uint64_t conn_min_us, conn_max_us; /* delay of a client's message */
 	unsigned conn_refused_permille;
 	uint32_t heartbeat_s, window_max;
-	bool guard;                  /* nodes know the disks of their peers, and
+	bool guard;	    /* nodes know the disks of their peers, and
 					links go by that (consensus/transport/peer_disks.h) */
-	uint32_t drift_ppm;          /* of each node's clocks, at most, either way */
+	uint32_t drift_ppm; /* of each node's clocks, at most, either way */
 };
 
 /* One cluster's ids and sizes at which little is much; all else is the caller's. */
@@ -52,34 +52,34 @@ struct world_decay {
 };
 
 struct world_node {
-	struct clock clock;    /* first: a wall clock of its own */
+	struct clock clock; /* first: a wall clock of its own */
 	int64_t wall_off_ms;
-	int64_t wall_leap_ms;  /* a further offset of days or years */
-	int32_t drift_ppm;     /* its oscillator runs this much faster */
+	int64_t wall_leap_ms; /* a further offset of days or years */
+	int32_t drift_ppm;    /* its oscillator runs this much faster */
 	struct world *world;
 	unsigned id;
-	unsigned life;         /* raised at each start */
+	unsigned life;			/* raised at each start */
 	struct disk_sim *medium, *lost; /* lost: the one before world_wipe() */
 	struct known known;
 	struct world_decay decay;
 	struct disk *disk;
-	struct node *node;     /* NULL: down */
+	struct node *node; /* NULL: down */
 	struct rand rand;
 	struct route route;
 	struct session_env env;
-	struct list conns;     /* gateway sides */
+	struct list conns; /* gateway sides */
 	uint64_t armed_us;
-	bool frozen;           /* disk_sim_crash_at went off */
-	bool ended;            /* the node called fatal() */
-	bool expect_end;       /* a disk error was injected: fatal() is right */
-	bool full;             /* its disk is, so starts may fail too */
-	bool rotten;           /* so was it for good */
-	bool wiped;            /* its disk is another one, and nobody may hear it */
-	bool rotten_log;       /* its journal, too */
-	bool rotten_meta;      /* or another file that is not its shards' */
-	bool headless;         /* no header of its journal is good: it does not start */
+	bool frozen;	  /* disk_sim_crash_at went off */
+	bool ended;	  /* the node called fatal() */
+	bool expect_end;  /* a disk error was injected: fatal() is right */
+	bool full;	  /* its disk is, so starts may fail too */
+	bool rotten;	  /* so was it for good */
+	bool wiped;	  /* its disk is another one, and nobody may hear it */
+	bool rotten_log;  /* its journal, too */
+	bool rotten_meta; /* or another file that is not its shards' */
+	bool headless;	  /* no header of its journal is good: it does not start */
 	bool stopping, stopped;
-	unsigned feature_max;  /* of its program from the next start on; 0: the newest */
+	unsigned feature_max; /* of its program from the next start on; 0: the newest */
 };
 
 enum world_crash { WORLD_POWER, WORLD_KILL };
@@ -90,8 +90,8 @@ struct world {
 	struct net_sim *net;
 	struct world_node nodes[WORLD_NODES_MAX + 1]; /* from 1 */
 	struct list conns;
-	bool wiped;            /* some node was */
-	char failure[400];     /* the first; empty: none */
+	bool wiped;	   /* some node was */
+	char failure[400]; /* the first; empty: none */
 	uint64_t crashes, kills, starts, disk_deaths, breaks, refused;
 	/* A node has started, and had no turn yet. */
 	void (*started)(void *arg, unsigned node);
@@ -105,8 +105,7 @@ struct world {
 void world_init(struct world *w, const struct world_config *cfg);
 void world_release(struct world *w);
 /* Keep the first broken rule. */
-void world_fail(struct world *w, const char *fmt, ...)
-	__attribute__((format(printf, 2, 3)));
+void world_fail(struct world *w, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 /* false: the disk's power went during the start (it is down again). */
 bool world_start(struct world *w, unsigned node);
@@ -126,9 +125,9 @@ void world_rot(struct world *w, unsigned node, const char *below);
 /* One durable bit of its journal, or of a copy of a small file, turns and is to be found
  * and cured by its scrubber; of any number of nodes.  false: not now.  (sim_cluster_corrupt.c) */
 bool world_decay(struct world *w, unsigned node);
-bool world_whole(struct world *w, unsigned node); /* it was */
+bool world_whole(struct world *w, unsigned node);	 /* it was */
 bool world_decays(const struct world *w, unsigned node); /* its journal is not cured */
-void world_decay_undo(struct world *w, unsigned node); /* for sim_cluster.c: it goes down */
+void world_decay_undo(struct world *w, unsigned node);	 /* for sim_cluster.c: it goes down */
 /* Its disk is replaced by an empty one, once; it is down afterwards.  For worlds with
  * a guard; false and nothing is done: it is so already, or some node is down or has not
  * met it, so that it could not know better. */
@@ -144,15 +143,14 @@ void world_poke(struct world *w, unsigned node);
 
 struct world_client {
 	void (*opened)(void *arg, struct world_conn *c);
-	void (*message)(void *arg, struct world_conn *c, const uint8_t *p,
-			size_t n);
+	void (*message)(void *arg, struct world_conn *c, const uint8_t *p, size_t n);
 	/* Closed or never opened; the connection is gone. */
 	void (*closed)(void *arg, struct world_conn *c, unsigned code);
 };
 
 /* One of opened() or closed() follows, never inside. */
-struct world_conn *world_dial(struct world *w, unsigned node,
-			      const struct world_client *ops, void *arg);
+struct world_conn *world_dial(struct world *w, unsigned node, const struct world_client *ops,
+			      void *arg);
 void world_send(struct world_conn *c, const void *p, size_t n);
 /* The client leaves: no more callbacks, the pointer is dead.  `silent`: the
  * gateway hears nothing of it (a client that lost its power). */
@@ -166,8 +164,7 @@ void world_lag(struct world *w, struct world_conn *c, uint64_t us);
 unsigned world_conns(const struct world *w, unsigned node);
 
 /* A token of the simulator: account, device, device epoch. */
-void world_token(char out[64], uint64_t account, uint32_t device,
-		 uint32_t epoch);
+void world_token(char out[64], uint64_t account, uint32_t device, uint32_t epoch);
 
 /* sim_cluster_conn.c, for sim_cluster.c */
 bool conns_sweep(struct world_node *wn); /* true: sessions did something */

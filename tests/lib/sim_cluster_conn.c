@@ -14,20 +14,25 @@ struct world_conn {
 	unsigned node, life;
 	const struct world_client *ops;
 	void *arg;
-	bool client, gateway;  /* sides that are still there */
+	bool client, gateway; /* sides that are still there */
 	bool broken;
-	bool closing;          /* the session closed; released at the sweep */
+	bool closing; /* the session closed; released at the sweep */
 	bool paused;
-	unsigned refs;         /* client, gateway, parcels under way */
+	unsigned refs;			      /* client, gateway, parcels under way */
 	uint64_t to_gateway_us, to_client_us; /* arrival of the newest */
-	size_t queued;         /* bytes on their way to the client */
+	size_t queued;			      /* bytes on their way to the client */
 	struct buf out;
 	struct session session;
 };
 
 enum parcel_kind {
-	DIAL, TO_GATEWAY, LEFT, DRAINED,     /* at the gateway */
-	OPENED, TO_CLIENT, CLOSED,           /* at the client */
+	DIAL,
+	TO_GATEWAY,
+	LEFT,
+	DRAINED, /* at the gateway */
+	OPENED,
+	TO_CLIENT,
+	CLOSED, /* at the client */
 };
 
 struct parcel {
@@ -54,12 +59,11 @@ static void parcel_arrives(void *arg);
 static uint64_t conn_delay(struct world *w)
 {
 	return w->cfg.conn_min_us +
-	       rand_below(&w->sim.rand,
-			  w->cfg.conn_max_us - w->cfg.conn_min_us + 1);
+	       rand_below(&w->sim.rand, w->cfg.conn_max_us - w->cfg.conn_min_us + 1);
 }
 
-static struct parcel *parcel_new(struct world_conn *c, enum parcel_kind kind,
-				 const void *p, size_t n)
+static struct parcel *parcel_new(struct world_conn *c, enum parcel_kind kind, const void *p,
+				 size_t n)
 {
 	struct parcel *x = xcalloc(1, sizeof *x + n);
 
@@ -84,16 +88,14 @@ static void parcel_send(struct parcel *x)
 	if (at < *last)
 		at = *last;
 	*last = at;
-	sim_after(&w->sim, to_gateway ? (int)c->node : -1, at - w->sim.now_us,
-		  parcel_arrives, x);
+	sim_after(&w->sim, to_gateway ? (int)c->node : -1, at - w->sim.now_us, parcel_arrives, x);
 }
 
 /* Word from the operating system, whatever the network does. */
 static void parcel_tell(struct parcel *x, uint64_t delay_us)
 {
 	x->goes_through = true;
-	sim_after(&x->c->w->sim,
-		  x->kind <= DRAINED ? (int)x->c->node : -1, delay_us,
+	sim_after(&x->c->w->sim, x->kind <= DRAINED ? (int)x->c->node : -1, delay_us,
 		  parcel_arrives, x);
 }
 
@@ -136,8 +138,8 @@ static void io_close(void *arg, unsigned code, const char *reason)
 
 	AN(!c->closing);
 	c->closing = true;
-	sim_trace(&c->w->sim, "node %u closes a connection: %u %s", c->node,
-		  code, reason ? reason : "");
+	sim_trace(&c->w->sim, "node %u closes a connection: %u %s", c->node, code,
+		  reason ? reason : "");
 	x->code = code;
 	parcel_send(x);
 }
@@ -167,9 +169,7 @@ static void gateway_opens(struct world_conn *c)
 
 	if (!wn->node || !wn->env.node || wn->stopping) {
 		/* nobody listens there, or no machine that could say so */
-		tell_closed(c, rand_below(&s->rand, 2)
-				       ? 1000
-				       : rand_below(&s->rand, 5000000));
+		tell_closed(c, rand_below(&s->rand, 2) ? 1000 : rand_below(&s->rand, 5000000));
 		return;
 	}
 	if (rand_permille(&s->rand, c->w->cfg.conn_refused_permille)) {
@@ -189,10 +189,8 @@ bool conns_sweep(struct world_node *wn)
 {
 	bool did = false;
 
-	LIST_FOREACH_SAFE(it, &wn->conns)
-	{
-		struct world_conn *c =
-			container_of(it, struct world_conn, node_link);
+	LIST_FOREACH_SAFE(it, &wn->conns) {
+		struct world_conn *c = container_of(it, struct world_conn, node_link);
 
 		if (c->closing) {
 			gateway_leaves(c);
@@ -210,10 +208,8 @@ void conns_tick(struct world_node *wn)
 {
 	uint64_t now_ms = clock_ms(&wn->clock);
 
-	LIST_FOREACH_SAFE(it, &wn->conns)
-	{
-		struct world_conn *c =
-			container_of(it, struct world_conn, node_link);
+	LIST_FOREACH_SAFE(it, &wn->conns) {
+		struct world_conn *c = container_of(it, struct world_conn, node_link);
 
 		if (!c->closing && session_deadline_ms(&c->session) <= now_ms)
 			session_tick(&c->session);
@@ -222,10 +218,8 @@ void conns_tick(struct world_node *wn)
 
 void conns_drain(struct world_node *wn)
 {
-	LIST_FOREACH_SAFE(it, &wn->conns)
-	{
-		struct world_conn *c =
-			container_of(it, struct world_conn, node_link);
+	LIST_FOREACH_SAFE(it, &wn->conns) {
+		struct world_conn *c = container_of(it, struct world_conn, node_link);
 
 		if (!c->closing)
 			session_drain(&c->session, 500);
@@ -236,10 +230,8 @@ uint64_t conns_deadline_us(const struct world_node *wn)
 {
 	uint64_t ms = UINT64_MAX;
 
-	LIST_FOREACH(it, &wn->conns)
-	{
-		struct world_conn *c =
-			container_of(it, struct world_conn, node_link);
+	LIST_FOREACH(it, &wn->conns) {
+		struct world_conn *c = container_of(it, struct world_conn, node_link);
 		uint64_t at = session_deadline_ms(&c->session);
 
 		if (!c->closing && at < ms)
@@ -252,16 +244,13 @@ void conns_node_down(struct world_node *wn, bool reset)
 {
 	struct sim *s = &wn->world->sim;
 
-	LIST_FOREACH_SAFE(it, &wn->conns)
-	{
-		struct world_conn *c =
-			container_of(it, struct world_conn, node_link);
+	LIST_FOREACH_SAFE(it, &wn->conns) {
+		struct world_conn *c = container_of(it, struct world_conn, node_link);
 
 		c->broken = true;
 		if (c->client)
-			tell_closed(c, reset ? rand_below(&s->rand, 50000)
-					     : 2000000 + rand_below(&s->rand,
-								    8000000));
+			tell_closed(c, reset ? rand_below(&s->rand, 50000) :
+					       2000000 + rand_below(&s->rand, 8000000));
 		gateway_leaves(c);
 	}
 }
@@ -277,8 +266,8 @@ unsigned world_conns(const struct world *w, unsigned node)
 
 /* ---- the client's side ---------------------------------------------------------------- */
 
-struct world_conn *world_dial(struct world *w, unsigned node,
-			      const struct world_client *ops, void *arg)
+struct world_conn *world_dial(struct world *w, unsigned node, const struct world_client *ops,
+			      void *arg)
 {
 	struct world_conn *c = xcalloc(1, sizeof *c);
 
@@ -397,8 +386,7 @@ static void parcel_arrives(void *arg)
 
 void conns_release(struct world *w)
 {
-	LIST_FOREACH_SAFE(it, &w->conns)
-	{
+	LIST_FOREACH_SAFE(it, &w->conns) {
 		struct world_conn *c = container_of(it, struct world_conn, link);
 
 		c->broken = true;

@@ -9,8 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-static const struct twin_kind *const twins[] = { &nodemeta_twin, &replicameta_twin,
-						 &known_twin };
+static const struct twin_kind *const twins[] = { &nodemeta_twin, &replicameta_twin, &known_twin };
 
 static uint64_t dice(struct world_node *wn, uint64_t n)
 {
@@ -25,8 +24,7 @@ static const struct jfile *some_place(struct world_node *wn, uint64_t *off)
 	const struct jfile *f = &j->files[dice(wn, j->n_files)];
 
 	if (x->n && dice(wn, 2)) {
-		const struct jplace *p =
-			jindex_place(x, x->s.first_index + dice(wn, x->n));
+		const struct jplace *p = jindex_place(x, x->s.first_index + dice(wn, x->n));
 
 		*off = p->off + dice(wn, JOURNAL_RECORD_HEADER + p->len);
 		return &j->files[p->file];
@@ -67,8 +65,7 @@ static bool decay_copy(struct world_node *wn)
 	const char *path = k->names[dice(wn, 2)];
 
 	return all_whole(wn) &&
-	       disk_sim_flip(wn->medium, path, 16 + dice(wn, k->size - 16),
-			     (unsigned)dice(wn, 8));
+	       disk_sim_flip(wn->medium, path, 16 + dice(wn, k->size - 16), (unsigned)dice(wn, 8));
 }
 
 bool world_decays(const struct world *w, unsigned node)
@@ -91,8 +88,7 @@ bool world_decay(struct world *w, unsigned node)
 	bool copy, done = false;
 	unsigned tries;
 
-	if (!wn->node || wn->rotten || wn->frozen || wn->stopping ||
-	    world_decays(w, node))
+	if (!wn->node || wn->rotten || wn->frozen || wn->stopping || world_decays(w, node))
 		return false;
 	/* Not every file is there, or has something in it. */
 	for (tries = 0; tries < 8 && !done; tries++) {

@@ -10,11 +10,11 @@
 #define CONN_CALM_US 2000 /* a client's message at most, once all is healed */
 
 static const char *const names[FAULTS] = {
-	"power", "power-at", "power-all", "kill",     "stop",
-	"disk-error", "disk-slow", "split", "isolate", "one-way",
-	"bridge", "transfer", "conn", "device", "conn-all",
-	"disk-full", "clock", "rot", "power-some", "slow-reader",
-	"clock-step", "wipe", "member", "decay", "clock-leap",
+	"power",      "power-at",  "power-all", "kill",	      "stop",
+	"disk-error", "disk-slow", "split",	"isolate",    "one-way",
+	"bridge",     "transfer",  "conn",	"device",     "conn-all",
+	"disk-full",  "clock",	   "rot",	"power-some", "slow-reader",
+	"clock-step", "wipe",	   "member",	"decay",      "clock-leap",
 };
 
 const char *fault_name(enum fault f)
@@ -25,8 +25,7 @@ const char *fault_name(enum fault f)
 bool fault_needs_peers(enum fault f)
 {
 	return (f >= FAULT_SPLIT && f <= FAULT_TRANSFER) || f == FAULT_ROT ||
-	       f == FAULT_POWER_SOME || f == FAULT_WIPE ||
-	       f == FAULT_MEMBER;
+	       f == FAULT_POWER_SOME || f == FAULT_WIPE || f == FAULT_MEMBER;
 }
 
 struct job {
@@ -66,8 +65,8 @@ static void on_restart(void *arg)
 		j.run->world.nodes[j.node].feature_max = 0; /* upgraded */
 	world_start(&j.run->world, j.node);
 	/* The power may go again while it reads its files. */
-	if (!j.run->quiet && world_up(&j.run->world, j.node) &&
-	    j.run->p.weight[FAULT_POWER_AT] && !dice(j.run, 8))
+	if (!j.run->quiet && world_up(&j.run->world, j.node) && j.run->p.weight[FAULT_POWER_AT] &&
+	    !dice(j.run, 8))
 		world_crash_at(&j.run->world, j.node, 1 + dice(j.run, 20));
 }
 
@@ -82,11 +81,11 @@ void chaos_node_down(void *arg, unsigned node)
 	if (r->over)
 		return;
 	later(r, node,
-	      r->world.nodes[node].rotten ? 1000000
-	      : r->quiet		  ? 1000
-	      : r->p.far_behind && dice(r, 2) ? dice(r, 10000000)
-	      : dice(r, 4) ? dice(r, 300000)
-						    : dice(r, 5000000),
+	      r->world.nodes[node].rotten   ? 1000000 :
+	      r->quiet			    ? 1000 :
+	      r->p.far_behind && dice(r, 2) ? dice(r, 10000000) :
+	      dice(r, 4)		    ? dice(r, 300000) :
+					      dice(r, 5000000),
 	      on_restart);
 }
 
@@ -179,8 +178,7 @@ static void split(struct run *r, unsigned mask, unsigned shared)
 
 	for (a = 1; a <= n; a++)
 		for (b = a + 1; b <= n; b++)
-			if (a != shared && b != shared &&
-			    (mask >> a & 1) != (mask >> b & 1))
+			if (a != shared && b != shared && (mask >> a & 1) != (mask >> b & 1))
 				cut_both(r, a, b);
 	later(r, 0, dice(r, LASTS_US), on_heal);
 }
@@ -345,9 +343,7 @@ static void fault(struct run *r, enum fault f)
 		break;
 	case FAULT_ROT:
 		/* Most of a disk is no journal. */
-		world_rot(w, w->cfg.nodes, dice(r, 4)  ? "shards/"
-					   : dice(r, 4) ? "journal/"
-							: "");
+		world_rot(w, w->cfg.nodes, dice(r, 4) ? "shards/" : dice(r, 4) ? "journal/" : "");
 		break;
 	case FAULT_POWER_SOME:
 		power_some(r);
@@ -411,8 +407,7 @@ static void on_read(void *arg)
 	free(arg);
 	if (j.run->over)
 		return;
-	check_read(j.run, some_node(j.run),
-		   (unsigned)dice(j.run, j.run->p.accounts));
+	check_read(j.run, some_node(j.run), (unsigned)dice(j.run, j.run->p.accounts));
 	later(j.run, 0, dice(j.run, j.run->p.read_max_us), on_read);
 }
 

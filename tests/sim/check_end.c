@@ -33,19 +33,16 @@ static bool keep(void *arg, const struct record *rec)
 
 static bool log_read(struct log *l)
 {
-	struct store *st = l->run->world.nodes[l->node].node->shards[l->shard]
-				   .store;
+	struct store *st = l->run->world.nodes[l->node].node->shards[l->shard].store;
 	struct err e = { 0 };
 
 	if (store_read(st, store_trimmed(st), UINT32_MAX, keep, l, &e)) {
-		run_fail(l->run, "node %u shard %u cannot be read: %s", l->node,
-			 l->shard, e.msg);
+		run_fail(l->run, "node %u shard %u cannot be read: %s", l->node, l->shard, e.msg);
 		return false;
 	}
 	if (store_trimmed(st) + l->n != store_meta(st)->next_offset)
-		run_fail(l->run, "node %u shard %u has %zu records, not %" PRIu64,
-			 l->node, l->shard, l->n,
-			 store_meta(st)->next_offset - store_trimmed(st));
+		run_fail(l->run, "node %u shard %u has %zu records, not %" PRIu64, l->node,
+			 l->shard, l->n, store_meta(st)->next_offset - store_trimmed(st));
 	return true;
 }
 
@@ -53,14 +50,11 @@ static bool log_read(struct log *l)
 static bool same_kept(const struct kept *a, const struct kept *b)
 {
 	return !memcmp(a->mid, b->mid, 16) && a->n == b->n && a->key == b->key &&
-	       a->offset == b->offset && a->lamport == b->lamport &&
-	       a->sender == b->sender && a->seq == b->seq &&
-	       a->time_ms == b->time_ms &&
-	       a->origin_lamport == b->origin_lamport &&
-	       a->origin_offset == b->origin_offset &&
-	       (a->stub || a->body_hash == b->body_hash) &&
-	       a->device == b->device && a->shard == b->shard &&
-	       a->origin_shard == b->origin_shard && a->part == b->part &&
+	       a->offset == b->offset && a->lamport == b->lamport && a->sender == b->sender &&
+	       a->seq == b->seq && a->time_ms == b->time_ms &&
+	       a->origin_lamport == b->origin_lamport && a->origin_offset == b->origin_offset &&
+	       (a->stub || a->body_hash == b->body_hash) && a->device == b->device &&
+	       a->shard == b->shard && a->origin_shard == b->origin_shard && a->part == b->part &&
 	       a->cls == b->cls && a->kind == b->kind;
 }
 
@@ -73,9 +67,10 @@ static void same_log(const struct log *l, const struct history *h)
 		const struct kept *k = &l->v[i];
 
 		if (k->offset >= h->n || !same_kept(k, &h->v[k->offset])) {
-			run_fail(l->run, "shard %u: record %" PRIu64
-					 " of node %u is not the one that was "
-					 "applied", l->shard, k->offset, l->node);
+			run_fail(l->run,
+				 "shard %u: record %" PRIu64 " of node %u is not the one that was "
+				 "applied",
+				 l->shard, k->offset, l->node);
 			return;
 		}
 	}
@@ -110,14 +105,13 @@ static void check_one(struct check *c, const struct kept *k, struct map *fifo)
 		return; /* the log's own; chats_end()'s */
 	s = sent_of(c, k);
 	if (!s) {
-		run_fail(r, "shard %u offset %" PRIu64 " holds what nobody wrote",
-			 k->shard, k->offset);
+		run_fail(r, "shard %u offset %" PRIu64 " holds what nobody wrote", k->shard,
+			 k->offset);
 		return;
 	}
 	if (!k->cls) /* a void: it took its number, and there is no message */
 		return;
-	if (s->fate == FATE_FORGOTTEN || s->fate == FATE_REFUSED || s->to_nobody ||
-	    !s->durable)
+	if (s->fate == FATE_FORGOTTEN || s->fate == FATE_REFUSED || s->to_nobody || !s->durable)
 		run_fail(r, "%" PRIu64 " is in the log, though %s", s->number,
 			 s->durable ? "it was refused" : "it never left");
 	if (k->sender != s->from || k->device != s->device || k->seq != s->seq ||
@@ -127,28 +121,24 @@ static void check_one(struct check *c, const struct kept *k, struct map *fifo)
 	if (k->part) {
 		s->copies++;
 		if (s->fate == FATE_ACKED &&
-		    (k->origin_lamport != s->lamport ||
-		     k->origin_offset != s->offset ||
+		    (k->origin_lamport != s->lamport || k->origin_offset != s->offset ||
 		     k->origin_shard != s->shard))
-			run_fail(r, "the copy of %" PRIu64
-				    " names another origin", s->number);
+			run_fail(r, "the copy of %" PRIu64 " names another origin", s->number);
 		return;
 	}
 	s->found++;
 	if (s->fate == FATE_ACKED &&
-	    (k->lamport != s->lamport || k->offset != s->offset ||
-	     k->shard != s->shard))
+	    (k->lamport != s->lamport || k->offset != s->offset || k->shard != s->shard))
 		run_fail(r, "%" PRIu64 " is not where its ack said", s->number);
 	if (k->lamport <= s->seen) {
 		c->reordered++;
-		run_fail(r, "%" PRIu64 " has lamport %" PRIu64
-			    ", its writer had seen %" PRIu64, s->number,
-			 k->lamport, s->seen);
+		run_fail(r, "%" PRIu64 " has lamport %" PRIu64 ", its writer had seen %" PRIu64,
+			 s->number, k->lamport, s->seen);
 	}
 	if (s->seq <= *fifo_place(fifo, k)) {
 		c->reordered++;
-		run_fail(r, "%" PRIu64 " was overtaken by seq %" PRIu64,
-			 s->number, *fifo_place(fifo, k));
+		run_fail(r, "%" PRIu64 " was overtaken by seq %" PRIu64, s->number,
+			 *fifo_place(fifo, k));
 	}
 	*fifo_place(fifo, k) = s->seq;
 }
@@ -161,26 +151,22 @@ static void check_devices(struct check *c, const struct kept *k)
 
 	for (d = 0; i >= 0 && k->n && d < r->p.devices[i]; d++) {
 		struct device *dev = r->devices[i][d];
-		struct seen *seen = k->n < dev->inbox_cap ? &dev->inbox[k->n]
-							   : NULL;
+		struct seen *seen = k->n < dev->inbox_cap ? &dev->inbox[k->n] : NULL;
 
 		if (seen && seen->hole && !seen->from)
 			continue; /* it was told: history_hole() */
-		if (k->n > dev->last_n || !seen ||
-		    memcmp(seen->mid, k->mid, 16)) {
+		if (k->n > dev->last_n || !seen || memcmp(seen->mid, k->mid, 16)) {
 			c->lost++;
-			run_fail(r, "device %d.%u was not given number %" PRIu64,
-				 i, d + 1, k->n);
+			run_fail(r, "device %d.%u was not given number %" PRIu64, i, d + 1, k->n);
 			continue;
 		}
 		if (seen->lamport != (k->part ? k->origin_lamport : k->lamport))
-			run_fail(r, "device %d.%u was told another lamport of %"
-				    PRIu64, i, d + 1, k->n);
+			run_fail(r, "device %d.%u was told another lamport of %" PRIu64, i, d + 1,
+				 k->n);
 	}
 }
 
-static void check_shard(struct check *c, uint32_t shard,
-			uint64_t last[ACCOUNTS_MAX])
+static void check_shard(struct check *c, uint32_t shard, uint64_t last[ACCOUNTS_MAX])
 {
 	struct run *r = c->run;
 	struct history *h = &r->history[shard];
@@ -193,13 +179,11 @@ static void check_shard(struct check *c, uint32_t shard,
 		const struct kept *x = &h->v[k];
 		int i = account_index(r, x->key);
 
-		if (x->offset != k ||
-		    (k && x->lamport <= h->v[k - 1].lamport))
-			run_fail(r, "shard %u: offset or lamport of record %zu",
-				 shard, k);
+		if (x->offset != k || (k && x->lamport <= h->v[k - 1].lamport))
+			run_fail(r, "shard %u: offset or lamport of record %zu", shard, k);
 		if (x->cls && i >= 0 && x->n != ++last[i])
-			run_fail(r, "account %d: number %" PRIu64 " instead of %"
-				    PRIu64, i, x->n, last[i]);
+			run_fail(r, "account %d: number %" PRIu64 " instead of %" PRIu64, i, x->n,
+				 last[i]);
 		check_one(c, x, &fifo);
 		check_devices(c, x);
 	}
@@ -226,8 +210,7 @@ static void check_cursors(struct check *c)
 
 	for (i = 0; i < r->p.accounts; i++) {
 		uint32_t shard = node_shard_of(r->world.nodes[1].node, r->ids[i]);
-		struct machine *m =
-			&r->world.nodes[1].node->shards[shard].machine;
+		struct machine *m = &r->world.nodes[1].node->shards[shard].machine;
 
 		for (k = 0; k < r->p.devices[i]; k++) {
 			struct device *d = r->devices[i][k];
@@ -236,11 +219,10 @@ static void check_cursors(struct check *c)
 			machine_device(m, d->account, d->device, &res);
 			if (res.cursor != machine_inbox_end(m, d->account) ||
 			    res.cursor != d->store.state.meta.cursor)
-				run_fail(r, "device %u.%u: cursor %" PRIu64
-					    " in the shard, %" PRIu64
-					    " stored, inbox end %" PRIu64,
-					 i, k + 1, res.cursor,
-					 d->store.state.meta.cursor,
+				run_fail(r,
+					 "device %u.%u: cursor %" PRIu64 " in the shard, %" PRIu64
+					 " stored, inbox end %" PRIu64,
+					 i, k + 1, res.cursor, d->store.state.meta.cursor,
 					 machine_inbox_end(m, d->account));
 		}
 	}
@@ -255,25 +237,23 @@ void check_end(struct check *c)
 	for (shard = 0; shard < node_shards(r->world.nodes[1].node); shard++)
 		check_shard(c, shard, last);
 	check_cursors(c);
-	MAP_FOREACH(slot, &c->sends)
-	{
+	MAP_FOREACH(slot, &c->sends) {
 		struct sent *s = slot->val;
 		int from = account_index(r, s->from);
 		bool copied = (s->cls == 1 || s->cls == 3) && r->listed[from] > 1;
 
 		if (s->fate == FATE_ACKED && !s->found) {
 			c->lost++;
-			run_fail(r, "%" PRIu64 " was acked and is lost",
-				 s->number);
+			run_fail(r, "%" PRIu64 " was acked and is lost", s->number);
 		}
 		if (s->found > 1 || s->copies > 1) {
 			c->duplicated++;
-			run_fail(r, "%" PRIu64 " is there %u times, its copy %u",
-				 s->number, s->found, s->copies);
+			run_fail(r, "%" PRIu64 " is there %u times, its copy %u", s->number,
+				 s->found, s->copies);
 		}
 		if (s->fate == FATE_ACKED && s->copies != copied)
-			run_fail(r, "%" PRIu64 " was acked with %u own copies",
-				 s->number, s->copies);
+			run_fail(r, "%" PRIu64 " was acked with %u own copies", s->number,
+				 s->copies);
 		if (s->fate == FATE_OPEN)
 			run_fail(r, "%" PRIu64 " was never answered", s->number);
 	}

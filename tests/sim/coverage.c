@@ -95,8 +95,7 @@ static void row(struct table *t, const char *name, uint64_t n)
 		if (!t->col)
 			fputc('\n', t->f);
 	} else if (t->len < sizeof t->never) {
-		t->len += (size_t)snprintf(t->never + t->len,
-					   sizeof t->never - t->len, "%s%s",
+		t->len += (size_t)snprintf(t->never + t->len, sizeof t->never - t->len, "%s%s",
 					   t->len ? ", " : "", name);
 	}
 }

@@ -30,15 +30,17 @@ static void on_stopped(struct device *d, const char *reason)
 	if (!reason || !strcmp(reason, "closed"))
 		return;
 	if (strcmp(reason, "elsewhere")) {
-		run_fail(d->run, "device %" PRIx64 "/%u stopped: %s",
-			 d->account, d->device, reason);
+		run_fail(d->run, "device %" PRIx64 "/%u stopped: %s", d->account, d->device,
+			 reason);
 		return;
 	}
 	/* It has no other connection than dead ones of its own, and only clocks
 	 * that disagree by an hour may make one of these look newer. */
 	if (!d->run->p.weight[FAULT_CLOCK] && !d->run->p.weight[FAULT_CLOCK_LEAP])
-		run_fail(d->run, "device %u.%u lost its connection to an older "
-				 "one", d->account_i, d->number);
+		run_fail(d->run,
+			 "device %u.%u lost its connection to an older "
+			 "one",
+			 d->account_i, d->number);
 	d->elsewhere++;
 	d->run->elsewhere++;
 	w = xmalloc(sizeof *w);
@@ -53,9 +55,8 @@ static void on_event(void *arg, const struct client_event *ev)
 
 	switch (ev->type) {
 	case CLIENT_EV_STATE:
-		sim_trace(&r->world.sim, "device %u.%u %s %s", d->account_i,
-			  d->number, client_state_name(ev->state),
-			  ev->reason ? ev->reason : "");
+		sim_trace(&r->world.sim, "device %u.%u %s %s", d->account_i, d->number,
+			  client_state_name(ev->state), ev->reason ? ev->reason : "");
 		if (ev->state == CLIENT_STOPPED)
 			on_stopped(d, ev->reason);
 		break;
@@ -93,8 +94,7 @@ static void conn_opened(void *arg, struct world_conn *c)
 	device_pump(d);
 }
 
-static void conn_message(void *arg, struct world_conn *c, const uint8_t *p,
-			 size_t n)
+static void conn_message(void *arg, struct world_conn *c, const uint8_t *p, size_t n)
 {
 	struct device *d = arg;
 
@@ -114,8 +114,7 @@ static void conn_closed(void *arg, struct world_conn *c, unsigned code)
 	device_pump(d);
 }
 
-static const struct world_client conn_ops = { conn_opened, conn_message,
-					      conn_closed };
+static const struct world_client conn_ops = { conn_opened, conn_message, conn_closed };
 
 /* ---- time -------------------------------------------------------------------------------- */
 
@@ -184,10 +183,8 @@ void device_pump(struct device *d)
 		}
 		if (client_wants_dial(d->client)) {
 			AN(!d->conn);
-			d->conn = world_dial(
-				w,
-				1 + (unsigned)rand_below(&d->rand, w->cfg.nodes),
-				&conn_ops, d);
+			d->conn = world_dial(w, 1 + (unsigned)rand_below(&d->rand, w->cfg.nodes),
+					     &conn_ops, d);
 			continue;
 		}
 		buf_clear(&out);
@@ -245,8 +242,7 @@ void device_start(struct device *d)
 	d->seen_lamport = d->seen_durable;
 	d->last_n = d->store.state.meta.cursor;
 	if (client_open(&d->client, &cfg, &e)) {
-		run_fail(d->run, "device %u.%u does not open: %s", d->account_i,
-			 d->number, e.msg);
+		run_fail(d->run, "device %u.%u does not open: %s", d->account_i, d->number, e.msg);
 		return;
 	}
 	d->next_write_us = sim_of(d)->now_us +
@@ -280,8 +276,7 @@ void device_crash(struct device *d)
 	survive = rand_below(&d->run->rand, d->store.n_pending + 1);
 	store_mem_crash(&d->store, survive);
 	check_crashed(&d->run->check, d);
-	sim_after(sim_of(d), -1, rand_below(&d->run->rand, 2000000), on_restart,
-		  d);
+	sim_after(sim_of(d), -1, rand_below(&d->run->rand, 2000000), on_restart, d);
 }
 
 void device_free(struct device *d)
@@ -295,6 +290,5 @@ void device_free(struct device *d)
 
 bool device_settled(const struct device *d)
 {
-	return d->client && client_state(d->client) == CLIENT_LIVE &&
-	       !client_outbox_len(d->client);
+	return d->client && client_state(d->client) == CLIENT_LIVE && !client_outbox_len(d->client);
 }

@@ -60,11 +60,13 @@ static bool take(void *arg, const struct record *rec)
 		h->v = xrealloc(h->v, h->cap * sizeof *h->v);
 	}
 	if (rec->offset != h->n)
-		run_fail(g->run, "shard %u: record %" PRIu64 " instead of %zu",
-			 g->shard, rec->offset, h->n);
+		run_fail(g->run, "shard %u: record %" PRIu64 " instead of %zu", g->shard,
+			 rec->offset, h->n);
 	if (rec->time_ms + 86400000 < clock_wall_ms(&g->run->world.sim.clock))
-		run_fail(g->run, "shard %u: record %" PRIu64 " is backdated by more than a "
-				 "day and would expire early", g->shard, rec->offset);
+		run_fail(g->run,
+			 "shard %u: record %" PRIu64 " is backdated by more than a "
+			 "day and would expire early",
+			 g->shard, rec->offset);
 	kept_of(&h->v[h->n++], rec, g->shard);
 	return true;
 }
@@ -91,8 +93,7 @@ static bool all_stored(const struct run *r, unsigned account, uint64_t n)
 	return r->p.devices[account] > 0;
 }
 
-static void may_go(struct run *r, const struct kept *k, unsigned node,
-		   const char *how)
+static void may_go(struct run *r, const struct kept *k, unsigned node, const char *how)
 {
 	int i = account_index(r, k->key);
 
@@ -100,8 +101,10 @@ static void may_go(struct run *r, const struct kept *k, unsigned node,
 		return;
 	if (latest_wall_ms(r) >= k->time_ms + r->p.ttl_ms)
 		return;
-	run_fail(r, "node %u shard %u: number %" PRIu64 " of account %d was %s, "
-		    "and not all devices have it", node, k->shard, k->n, i, how);
+	run_fail(r,
+		 "node %u shard %u: number %" PRIu64 " of account %d was %s, "
+		 "and not all devices have it",
+		 node, k->shard, k->n, i, how);
 }
 
 static bool look_stub(void *arg, const struct record *rec)
@@ -134,8 +137,7 @@ void history_look(struct run *r, struct shard *s, unsigned node)
 		rv = store_read(s->store, h->n, UINT32_MAX, take, &g, &e);
 	if (rv) {
 		if (!r->world.nodes[node].rotten)
-			run_fail(r, "node %u shard %u cannot be read: %s", node,
-				 s->id, e.msg);
+			run_fail(r, "node %u shard %u cannot be read: %s", node, s->id, e.msg);
 		return;
 	}
 	for (; h->trim < trim; h->trim++)
@@ -149,8 +151,10 @@ void history_look(struct run *r, struct shard *s, unsigned node)
 		if (st.rewritten_segments &&
 		    store_read(s->store, trim, UINT32_MAX, look_stub, &g, &e) &&
 		    !r->world.nodes[node].rotten)
-			run_fail(r, "node %u shard %u cannot be read after a "
-				    "rewrite: %s", node, s->id, e.msg);
+			run_fail(r,
+				 "node %u shard %u cannot be read after a "
+				 "rewrite: %s",
+				 node, s->id, e.msg);
 	}
 }
 
@@ -166,15 +170,14 @@ void history_hole(struct run *r, struct device *d, uint64_t from, uint64_t to)
 		if (h->v[i].key != d->account || h->v[i].n != n)
 			continue;
 		if (h->v[i].offset >= h->trimmed && !h->v[i].stubbed)
-			run_fail(r, "device %u.%u was told that %" PRIu64
-				    " is gone, and it is there",
+			run_fail(r,
+				 "device %u.%u was told that %" PRIu64 " is gone, and it is there",
 				 d->account_i, d->number, n);
 		n++;
 	}
 	if (n <= to)
-		run_fail(r, "device %u.%u was told that %" PRIu64
-			    " is gone, which never was", d->account_i, d->number,
-			 n);
+		run_fail(r, "device %u.%u was told that %" PRIu64 " is gone, which never was",
+			 d->account_i, d->number, n);
 }
 
 void history_release(struct run *r)

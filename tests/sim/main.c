@@ -70,15 +70,13 @@ static void describe(uint64_t seed)
 	params_print(&p, "  ", stdout);
 }
 
-static void print_seed(uint64_t seed, const struct run_result *x,
-		       const char *program)
+static void print_seed(uint64_t seed, const struct run_result *x, const char *program)
 {
 	if (x->ok) {
-		printf("seed %" PRIu64 ": ok  trace %016" PRIx64
-		       "  %" PRIu64 " acked, %" PRIu64 " delivered, %" PRIu64
-		       " faults, %" PRIu64 " crashes, %" PRIu64 " events\n",
-		       seed, x->trace_hash, x->acked, x->delivered, x->faults,
-		       x->crashes, x->events);
+		printf("seed %" PRIu64 ": ok  trace %016" PRIx64 "  %" PRIu64 " acked, %" PRIu64
+		       " delivered, %" PRIu64 " faults, %" PRIu64 " crashes, %" PRIu64 " events\n",
+		       seed, x->trace_hash, x->acked, x->delivered, x->faults, x->crashes,
+		       x->events);
 	} else {
 		printf("seed %" PRIu64 ": FAILED  trace %016" PRIx64 "\n  %s\n"
 		       "  again: %s --seed %" PRIu64 "\n",
@@ -104,12 +102,11 @@ static bool repeats(uint64_t seed, const struct run_result *first)
 	struct run_result second;
 
 	run_seed(seed, false, &second);
-	if (second.trace_hash == first->trace_hash &&
-	    second.events == first->events)
+	if (second.trace_hash == first->trace_hash && second.events == first->events)
 		return true;
-	printf("seed %" PRIu64 ": FAILED  not repeatable: trace %016" PRIx64
-	       " and %016" PRIx64 "\n", seed, first->trace_hash,
-	       second.trace_hash);
+	printf("seed %" PRIu64 ": FAILED  not repeatable: trace %016" PRIx64 " and %016" PRIx64
+	       "\n",
+	       seed, first->trace_hash, second.trace_hash);
 	return false;
 }
 
@@ -121,8 +118,8 @@ static void on_abort(int sig)
 {
 	fflush(stdout);
 	printf("seed %" PRIu64 ": FAILED  signal %d\n  the program ended\n"
-	       "  again: %s --seed %" PRIu64 "\n", current_seed, sig,
-	       current_program, current_seed);
+	       "  again: %s --seed %" PRIu64 "\n",
+	       current_seed, sig, current_program, current_seed);
 	describe(current_seed);
 	fflush(stdout);
 	signal(sig, SIG_DFL);
@@ -138,12 +135,12 @@ static void run(uint64_t seed, bool verbose, struct run_result *x)
 /* What the workers share: each has every `jobs`th seed. */
 struct shared {
 	volatile sig_atomic_t stop; /* one of them has met a failure */
-	_Atomic uint64_t next;      /* whoever is free takes it: if one ends, the others go on */
+	_Atomic uint64_t next;	    /* whoever is free takes it: if one ends, the others go on */
 	struct totals by[JOBS_MAX];
 };
 
-static void work(struct shared *s, unsigned me, uint64_t first, uint64_t n,
-		 bool until_failure, const char *program)
+static void work(struct shared *s, unsigned me, uint64_t first, uint64_t n, bool until_failure,
+		 const char *program)
 {
 	struct totals *t = &s->by[me];
 	uint64_t i;
@@ -190,8 +187,8 @@ static void fork_workers(struct shared *s, unsigned jobs, uint64_t first, uint64
 static int run_many(uint64_t first, uint64_t n, unsigned jobs, bool until_failure,
 		    const char *program)
 {
-	struct shared *s = mmap(NULL, sizeof *s, PROT_READ | PROT_WRITE,
-				MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	struct shared *s = mmap(NULL, sizeof *s, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS,
+				-1, 0);
 	struct totals t;
 	unsigned i;
 
@@ -209,17 +206,16 @@ static int run_many(uint64_t first, uint64_t n, unsigned jobs, bool until_failur
 	munmap(s, sizeof *s);
 	printf("%" PRIu64 " seeds, %.0f s simulated, %" PRIu64 " events, %" PRIu64
 	       " faults, %" PRIu64 " crashes, %.1f s of CPU\n",
-	       t.passed + t.failed, (double)t.sim_us / 1e6, t.events, t.faults, t.crashes,
-	       cpu_s());
-	printf("%" PRIu64 " sent, %" PRIu64 " acked, %" PRIu64
-	       " delivered, %" PRIu64 " pages, %" PRIu64
-	       " linearizable reads\n",
+	       t.passed + t.failed, (double)t.sim_us / 1e6, t.events, t.faults, t.crashes, cpu_s());
+	printf("%" PRIu64 " sent, %" PRIu64 " acked, %" PRIu64 " delivered, %" PRIu64
+	       " pages, %" PRIu64 " linearizable reads\n",
 	       t.sends, t.acked, t.delivered, t.pages, t.reads);
-	printf("%" PRIu64 " records trimmed, %" PRIu64 " segments rewritten, %"
-	       PRIu64 " holes told\n", t.trimmed, t.rewrites, t.holes);
+	printf("%" PRIu64 " records trimmed, %" PRIu64 " segments rewritten, %" PRIu64
+	       " holes told\n",
+	       t.trimmed, t.rewrites, t.holes);
 	coverage_print(&t.coverage, stdout);
-	printf("%" PRIu64 " lost, %" PRIu64 " duplicated, %" PRIu64
-	       " reordered\n", t.lost, t.duplicated, t.reordered);
+	printf("%" PRIu64 " lost, %" PRIu64 " duplicated, %" PRIu64 " reordered\n", t.lost,
+	       t.duplicated, t.reordered);
 	printf("%" PRIu64 " passed, %" PRIu64 " failed\n", t.passed, t.failed);
 	return t.failed != 0;
 }

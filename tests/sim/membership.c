@@ -25,8 +25,7 @@ static void on_changed(struct node_change_call *c, int status, const char *why)
 	*changing = false;
 }
 
-static void ask(struct run *r, uint32_t shard, enum group_change_op op,
-		uint64_t id, bool to_one)
+static void ask(struct run *r, uint32_t shard, enum group_change_op op, uint64_t id, bool to_one)
 {
 	unsigned first = (unsigned)rand_below(&r->rand, r->world.cfg.nodes), i;
 
@@ -37,9 +36,8 @@ static void ask(struct run *r, uint32_t shard, enum group_change_op op,
 		if (!wn->node || wn->stopping || r->changing[at])
 			continue;
 		r->changing[at] = true;
-		r->change[at] = (struct node_change_call){
-			.cb = on_changed, .arg = &r->changing[at]
-		};
+		r->change[at] = (struct node_change_call){ .cb = on_changed,
+							   .arg = &r->changing[at] };
 		node_change(wn->node, shard, op, id, to_one, &r->change[at]);
 		world_poke(&r->world, at);
 		return;
@@ -78,8 +76,7 @@ static bool grow(struct run *r, uint32_t shard)
 			;
 		if (i < gi.conf.n && gi.conf.members[i].voter)
 			continue;
-		ask(r, shard, i < gi.conf.n ? GROUP_PROMOTE : GROUP_ADD, id,
-		    false);
+		ask(r, shard, i < gi.conf.n ? GROUP_PROMOTE : GROUP_ADD, id, false);
 		return true;
 	}
 	return false;
@@ -98,8 +95,7 @@ static void on_step(void *arg)
 		grow(r, s->shard);
 	else
 		ask(r, s->shard, rand_below(&r->rand, 3) ? GROUP_REMOVE : GROUP_DEMOTE,
-		    1 + rand_below(&r->rand, r->world.cfg.nodes),
-		    !rand_below(&r->rand, 4));
+		    1 + rand_below(&r->rand, r->world.cfg.nodes), !rand_below(&r->rand, 4));
 	sim_after(&r->world.sim, -1, rand_below(&r->rand, 2 * STEP_US), on_step, s);
 }
 
@@ -107,9 +103,7 @@ void members_change(struct run *r)
 {
 	struct steps *s = xmalloc(sizeof *s);
 
-	*s = (struct steps){ r, (uint32_t)rand_below(&r->rand,
-						     r->world.cfg.node.shards),
-			     STEPS };
+	*s = (struct steps){ r, (uint32_t)rand_below(&r->rand, r->world.cfg.node.shards), STEPS };
 	sim_after(&r->world.sim, -1, 0, on_step, s);
 }
 

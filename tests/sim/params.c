@@ -11,8 +11,8 @@ static uint64_t pick(struct rand *r, const uint64_t *v, size_t n)
 {
 	return v[rand_below(r, n)];
 }
-#define PICK(r, ...)                                                           \
-	pick(r, (const uint64_t[]){ __VA_ARGS__ },                             \
+#define PICK(r, ...)                               \
+	pick(r, (const uint64_t[]){ __VA_ARGS__ }, \
 	     sizeof((const uint64_t[]){ __VA_ARGS__ }) / sizeof(uint64_t))
 
 static void draw_node(struct node_config *n, struct rand *r, bool cluster)
@@ -39,7 +39,8 @@ static void draw_node(struct node_config *n, struct rand *r, bool cluster)
 	n->batch_inflight = (uint32_t)PICK(r, 1, 2, 8);
 	n->snapshot_rate = 64u << 20;
 	n->feature_auto = true;
-	n->quota = (struct quota_config){ .sends = { 32, 10 }, .non_contact = { 2, 2000 },
+	n->quota = (struct quota_config){ .sends = { 32, 10 },
+					  .non_contact = { 2, 2000 },
 					  .storage_bytes = QUOTA_STORAGE_MAX };
 	/* Without levels a full disk ends a node; with them it mostly does not. */
 	n->level = (struct level_config){
@@ -94,9 +95,7 @@ void params_draw(struct params *p, uint64_t seed)
 	/* Most kinds together, or a few that show better alone. */
 	kinds = (unsigned)PICK(&r, 2, 4, 7, 7, 7, 10);
 	for (i = 0; i < FAULT_WIPE; i++)
-		p->weight[i] = rand_below(&r, 10) < kinds
-				       ? (unsigned)rand_below(&r, 10) + 1
-				       : 0;
+		p->weight[i] = rand_below(&r, 10) < kinds ? (unsigned)rand_below(&r, 10) + 1 : 0;
 	if (p->world.nodes == 1)
 		for (i = 0; i < FAULTS; i++)
 			if (fault_needs_peers((enum fault)i))
@@ -167,8 +166,8 @@ void params_draw(struct params *p, uint64_t seed)
 		p->old_nodes = 0;
 	}
 	/* A damaged replica stays, and a wiped node is let in by nobody. */
-	if (p->world.nodes > 2 && !p->weight[FAULT_ROT] &&
-	    !p->weight[FAULT_WIPE] && rand_below(&r, 3))
+	if (p->world.nodes > 2 && !p->weight[FAULT_ROT] && !p->weight[FAULT_WIPE] &&
+	    rand_below(&r, 3))
 		p->weight[FAULT_MEMBER] = 4 + (unsigned)rand_below(&r, 9);
 	/* There it finds nothing, and once is enough to show that. */
 	if (!p->weight[FAULT_ROT])
@@ -200,32 +199,36 @@ void params_print(const struct params *p, const char *indent, FILE *f)
 
 	for (i = 0; i < p->accounts; i++)
 		devices += p->devices[i];
-	PRINT(f, indent, "%u nodes, %u shards, %u accounts, %u devices, %"
-	      PRIu64 " s of faults, one in %" PRIu64 " ms%s",
+	PRINT(f, indent,
+	      "%u nodes, %u shards, %u accounts, %u devices, %" PRIu64
+	      " s of faults, one in %" PRIu64 " ms%s",
 	      w->nodes, n->shards, p->accounts, devices, p->chaos_us / 1000000,
 	      p->fault_mean_us / 1000, p->far_behind ? ", far behind" : "");
-	PRINT(f, indent, "a message in %" PRIu64 " ms, %u in 1000 big, %u to nobody, "
+	PRINT(f, indent,
+	      "a message in %" PRIu64 " ms, %u in 1000 big, %u to nobody, "
 	      "window %u of %u, a read in %" PRIu64 " us",
-	      p->write_mean_us / 1000, p->big_permille, p->lost_permille,
-	      p->window, w->window_max, p->read_max_us / 2);
-	PRINT(f, indent, "election %u ms, heartbeat %u ms, clocks off by %u ppm, "
-	      "links %" PRIu64 " us, %u in 1000 + %" PRIu64 " us, far %" PRIu64
-	      " us", n->election_ms, n->heartbeat_ms, w->drift_ppm,
-	      w->net.delay_max_us, w->net.slow_permille, w->net.slow_us,
-	      w->net.far_us);
-	PRINT(f, indent, "disk %" PRIu64 " us, %u in 1000 + %" PRIu64
-	      " us, work %" PRIu64 " us, levels %u/%u, reserve %" PRIu64 " KiB",
-	      w->disk.write_max_us, w->disk.slow_permille, w->disk.slow_us,
-	      w->disk.work_max_us, n->level.refuse, n->level.readonly,
-	      n->level.reserve >> 10);
-	PRINT(f, indent, "journal %" PRIu64 " of %" PRIu64 " KiB, queue %" PRIu64
+	      p->write_mean_us / 1000, p->big_permille, p->lost_permille, p->window, w->window_max,
+	      p->read_max_us / 2);
+	PRINT(f, indent,
+	      "election %u ms, heartbeat %u ms, clocks off by %u ppm, "
+	      "links %" PRIu64 " us, %u in 1000 + %" PRIu64 " us, far %" PRIu64 " us",
+	      n->election_ms, n->heartbeat_ms, w->drift_ppm, w->net.delay_max_us,
+	      w->net.slow_permille, w->net.slow_us, w->net.far_us);
+	PRINT(f, indent,
+	      "disk %" PRIu64 " us, %u in 1000 + %" PRIu64 " us, work %" PRIu64
+	      " us, levels %u/%u, reserve %" PRIu64 " KiB",
+	      w->disk.write_max_us, w->disk.slow_permille, w->disk.slow_us, w->disk.work_max_us,
+	      n->level.refuse, n->level.readonly, n->level.reserve >> 10);
+	PRINT(f, indent,
+	      "journal %" PRIu64 " of %" PRIu64 " KiB, queue %" PRIu64
 	      " KiB, batch %u KiB or %u, %u in flight",
-	      n->journal.max_bytes / n->journal.file_size,
-	      n->journal.file_size >> 10, n->journal.queue_bytes >> 10,
-	      n->batch_bytes >> 10, n->batch_records, n->batch_inflight);
-	PRINT(f, indent, "segments %" PRIu64 " KiB, checkpoint %" PRIu64
-	      " KiB or %" PRIu64 " ms, dirty %" PRIu64 " KiB, tail %" PRIu64
-	      " KiB, %u rows, snapshots %" PRIu64 " KiB/s",
+	      n->journal.max_bytes / n->journal.file_size, n->journal.file_size >> 10,
+	      n->journal.queue_bytes >> 10, n->batch_bytes >> 10, n->batch_records,
+	      n->batch_inflight);
+	PRINT(f, indent,
+	      "segments %" PRIu64 " KiB, checkpoint %" PRIu64 " KiB or %" PRIu64
+	      " ms, dirty %" PRIu64 " KiB, tail %" PRIu64 " KiB, %u rows, snapshots %" PRIu64
+	      " KiB/s",
 	      n->store.segment_bytes >> 10, n->checkpoint_bytes >> 10,
 	      (uint64_t)n->checkpoint_age_ms, n->store.dirty_max_bytes >> 10,
 	      n->store.tail_cache_bytes >> 10, n->store.row_cache_max,
@@ -238,13 +241,11 @@ void params_print(const struct params *p, const char *indent, FILE *f)
 	if (w->guard)
 		PRINT(f, indent, "%s", "nodes know the disks of their peers");
 	if (p->old_nodes)
-		PRINT(f, indent, "older programs on nodes %#x (bits)",
-		      p->old_nodes);
+		PRINT(f, indent, "older programs on nodes %#x (bits)", p->old_nodes);
 	fprintf(f, "%sfaults", indent);
 	for (i = 0; i < FAULTS; i++) {
 		if (p->weight[i])
-			fprintf(f, " %s:%u", fault_name((enum fault)i),
-				p->weight[i]);
+			fprintf(f, " %s:%u", fault_name((enum fault)i), p->weight[i]);
 		off += !p->weight[i];
 	}
 	fprintf(f, ", %u kinds off\n", off);

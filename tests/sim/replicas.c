@@ -18,8 +18,7 @@ struct point {
 	unsigned node;
 };
 
-static uint64_t stored_in(struct run *r, const struct group_info *gi, unsigned node,
-			  uint32_t shard)
+static uint64_t stored_in(struct run *r, const struct group_info *gi, unsigned node, uint32_t shard)
 {
 	unsigned i;
 
@@ -45,8 +44,8 @@ enum { VOTE_PRE = 1, VOTE_GRANTED = 2 };
 
 /* An answer to entries says what its sender has: nothing more counts as stored
  * than is, and no refusal invents a place to go on from (raft.md B1). */
-static void look_append_result(struct run *r, unsigned from, unsigned to,
-			       uint32_t shard, const uint8_t *body)
+static void look_append_result(struct run *r, unsigned from, unsigned to, uint32_t shard,
+			       const uint8_t *body)
 {
 	uint64_t rejected = get_u64(body), last = get_u64(body + 8);
 
@@ -55,31 +54,29 @@ static void look_append_result(struct run *r, unsigned from, unsigned to,
 	/* An empty replica refuses what does not begin with the first entry. */
 	if (!r->world.nodes[from].node->shards[shard].group)
 		return; /* it spoke before it went */
-	if (rejected ? !last && stored_of(r, from, shard)
-		     : last > stored_of(r, from, shard))
-		run_fail(r, "node %u tells node %u that its log of shard %u "
-			    "ends at %" PRIu64 " (%s), and has %" PRIu64,
-			 from, to, shard, last,
-			 rejected ? "refused" : "stored",
+	if (rejected ? !last && stored_of(r, from, shard) : last > stored_of(r, from, shard))
+		run_fail(r,
+			 "node %u tells node %u that its log of shard %u "
+			 "ends at %" PRIu64 " (%s), and has %" PRIu64,
+			 from, to, shard, last, rejected ? "refused" : "stored",
 			 stored_of(r, from, shard));
 }
 
 /* Nobody hears of a vote or a term that a power cut could still take back. */
-static void look_vote(struct run *r, unsigned from, unsigned to, uint32_t shard,
-		      uint64_t term, uint64_t vote)
+static void look_vote(struct run *r, unsigned from, unsigned to, uint32_t shard, uint64_t term,
+		      uint64_t vote)
 {
-	const struct journal_shard *js = journal_shard(
-		r->world.nodes[from].node->journal, shard);
+	const struct journal_shard *js = journal_shard(r->world.nodes[from].node->journal, shard);
 
 	if (js->term < term || (vote && js->term == term && js->vote != vote))
-		run_fail(r, "node %u speaks to node %u of term %" PRIu64
-			    " of shard %u and a vote for %" PRIu64
-			    ", and has term %" PRIu64 " and a vote for %" PRIu64,
+		run_fail(r,
+			 "node %u speaks to node %u of term %" PRIu64
+			 " of shard %u and a vote for %" PRIu64 ", and has term %" PRIu64
+			 " and a vote for %" PRIu64,
 			 from, to, term, shard, vote, js->term, js->vote);
 }
 
-static void on_message(void *arg, unsigned from, unsigned to, const uint8_t *p,
-		       size_t n)
+static void on_message(void *arg, unsigned from, unsigned to, const uint8_t *p, size_t n)
 {
 	struct run *r = arg;
 	const uint8_t *body = p + MSG_BODY;
@@ -101,8 +98,7 @@ static void on_message(void *arg, unsigned from, unsigned to, const uint8_t *p,
 		break;
 	case VOTE_RESULT:
 		if (!(body[0] & VOTE_PRE))
-			look_vote(r, from, to, shard, term,
-				  body[0] & VOTE_GRANTED ? to : 0);
+			look_vote(r, from, to, shard, term, body[0] & VOTE_GRANTED ? to : 0);
 		break;
 	default:
 		break;
@@ -134,8 +130,7 @@ static void look_leader(struct run *r, const struct shard *s, unsigned node)
 		return;
 	was = map_put(&r->leaders, key, &r->world.nodes[node]);
 	if (was && was != &r->world.nodes[node])
-		run_fail(r, "shard %u has two leaders in term %" PRIu64, s->id,
-			 s->term);
+		run_fail(r, "shard %u has two leaders in term %" PRIu64, s->id, s->term);
 	for (i = 1; i <= r->world.cfg.nodes; i++)
 		if (i != node && chaos_leads(r, i, s->id)) {
 			chaos_two_leaders(r, s->id);
@@ -165,24 +160,21 @@ static void look_stored(struct run *r, const struct shard *s, unsigned node)
 		uint64_t *stored = &r->stored[peer][s->id];
 
 		if (peer != node && gi.role == GROUP_LEADER && gi.match[i] > *stored &&
-		    gi.match[i] > r->retired[peer][s->id] &&
-		    r->term[peer][s->id] <= gi.term)
-			run_fail(r, "shard %u: leader %u counts %" PRIu64
-				    " entries at node %u, which has %" PRIu64,
+		    gi.match[i] > r->retired[peer][s->id] && r->term[peer][s->id] <= gi.term)
+			run_fail(r,
+				 "shard %u: leader %u counts %" PRIu64
+				 " entries at node %u, which has %" PRIu64,
 				 s->id, node, gi.match[i], peer, *stored);
-		have += *stored >= gi.commit_index ||
-			r->retired[peer][s->id] >= gi.commit_index;
+		have += *stored >= gi.commit_index || r->retired[peer][s->id] >= gi.commit_index;
 	}
 	/* A follower may have the configuration before the one that its leader counts
 	 * by, of which this entry needs no majority. */
-	if (gi.role != GROUP_LEADER &&
-	    (r->p.weight[FAULT_MEMBER] || r->p.weight[FAULT_ROT]))
+	if (gi.role != GROUP_LEADER && (r->p.weight[FAULT_MEMBER] || r->p.weight[FAULT_ROT]))
 		return;
 	/* Entry 1 is the first configuration, the same everywhere from birth. */
 	if (gi.commit_index > 1 && gi.conf_committed && have <= gi.n_voters / 2)
-		run_fail(r, "shard %u: node %u commits %" PRIu64
-			    ", which %u of %u nodes have", s->id, node,
-			 gi.commit_index, have, gi.n_voters);
+		run_fail(r, "shard %u: node %u commits %" PRIu64 ", which %u of %u nodes have",
+			 s->id, node, gi.commit_index, have, gi.n_voters);
 }
 
 static void look_state(struct run *r, const struct shard *s, unsigned node)
@@ -202,8 +194,8 @@ static void look_state(struct run *r, const struct shard *s, unsigned node)
 	}
 	if (memcmp(p->chain, m->chain, 32) || p->next_offset != m->next_offset ||
 	    p->clock != m->clock)
-		run_fail(r, "shard %u at index %" PRIu64
-			    ": node %u has another history than node %u",
+		run_fail(r,
+			 "shard %u at index %" PRIu64 ": node %u has another history than node %u",
 			 s->id, m->applied_index, node, p->node);
 }
 
@@ -220,14 +212,13 @@ static void look_cursors(struct run *r, struct shard *s, unsigned node)
 			struct result res = { 0 };
 
 			if (!d || !d->device ||
-			    !machine_device(&s->machine, d->account, d->device,
-					    &res))
+			    !machine_device(&s->machine, d->account, d->device, &res))
 				continue;
 			if (res.cursor > d->store.state.meta.cursor)
-				run_fail(r, "node %u has cursor %" PRIu64
-					    " of device %u.%u, which stored %"
-					    PRIu64, node, res.cursor, i, k + 1,
-					 d->store.state.meta.cursor);
+				run_fail(r,
+					 "node %u has cursor %" PRIu64
+					 " of device %u.%u, which stored %" PRIu64,
+					 node, res.cursor, i, k + 1, d->store.state.meta.cursor);
 		}
 	}
 }
@@ -239,16 +230,15 @@ static void look_journal(struct run *r, const struct shard *s, unsigned node)
 	uint64_t *mark = &r->mark[node][s->id];
 	uint32_t *inc = &r->incarnation[node][s->id];
 
-	r->coverage.seen[COVER_INSTALLED] += js->incarnation > *inc &&
-					     js->mark_index;
+	r->coverage.seen[COVER_INSTALLED] += js->incarnation > *inc && js->mark_index;
 	/* A replica that is gone leaves no mark. */
 	if (((js->mark_index < *mark && (js->mark_index || js->incarnation == *inc)) ||
 	     js->incarnation < *inc) &&
 	    !r->world.nodes[node].rotten)
-		run_fail(r, "node %u shard %u: the mark went from %" PRIu64
-			    " to %" PRIu64 ", the incarnation from %u to %u",
-			 node, s->id, *mark, js->mark_index, *inc,
-			 js->incarnation);
+		run_fail(r,
+			 "node %u shard %u: the mark went from %" PRIu64 " to %" PRIu64
+			 ", the incarnation from %u to %u",
+			 node, s->id, *mark, js->mark_index, *inc, js->incarnation);
 	*mark = js->mark_index;
 	*inc = js->incarnation;
 }
@@ -299,8 +289,7 @@ void replicas_look(struct run *r, unsigned node)
 			continue;
 		}
 		if (s->faulty) {
-			run_fail(r, "node %u shard %u is faulty: %s", node, i,
-				 s->why);
+			run_fail(r, "node %u shard %u is faulty: %s", node, i, s->why);
 			continue;
 		}
 		look_leader(r, s, node);
@@ -342,8 +331,7 @@ bool replicas_level(struct run *r)
 			 * deposed one left it: till the next entry, which a
 			 * quiet shard has not. */
 			if ((node > 1 && gi.commit_index != applied) ||
-			    (s->role == GROUP_LEADER &&
-			     gi.last_index != gi.commit_index))
+			    (s->role == GROUP_LEADER && gi.last_index != gi.commit_index))
 				return false;
 			applied = gi.commit_index;
 			if (store_meta(s->store)->applied_index != applied)
@@ -368,10 +356,9 @@ void replicas_trace(struct run *r)
 			continue;
 		journal_stats(n->journal, &js);
 		sim_trace(&r->world.sim,
-			  "node %u journal: %" PRIu64 " files, %" PRIu64
-			  " used, %" PRIu64 " bytes queued, idle %d", node,
-			  js.files, js.files_used, js.queued_bytes,
-			  journal_idle(n->journal));
+			  "node %u journal: %" PRIu64 " files, %" PRIu64 " used, %" PRIu64
+			  " bytes queued, idle %d",
+			  node, js.files, js.files_used, js.queued_bytes, journal_idle(n->journal));
 		for (i = 0; i < n->n_shards; i++) {
 			struct group_info gi;
 
@@ -379,19 +366,16 @@ void replicas_trace(struct run *r)
 				continue;
 			group_info(n->shards[i].group, &gi);
 			sim_trace(&r->world.sim,
-				  "node %u shard %u role %d term %" PRIu64
-				  " last %" PRIu64 " commit %" PRIu64
-				  " applied %" PRIu64 " durable %" PRIu64
-				  " journal from %" PRIu64 " mark %" PRIu64
-				  " install %s",
-				  node, i, gi.role, gi.term, gi.last_index,
-				  gi.commit_index,
+				  "node %u shard %u role %d term %" PRIu64 " last %" PRIu64
+				  " commit %" PRIu64 " applied %" PRIu64 " durable %" PRIu64
+				  " journal from %" PRIu64 " mark %" PRIu64 " install %s",
+				  node, i, gi.role, gi.term, gi.last_index, gi.commit_index,
 				  store_meta(n->shards[i].store)->applied_index,
 				  n->shards[i].durable_index,
 				  journal_shard(n->journal, i)->first_index,
 				  journal_shard(n->journal, i)->mark_index,
-				  install_state(&n->shards[i]) ?
-					  install_state(&n->shards[i]) : "-");
+				  install_state(&n->shards[i]) ? install_state(&n->shards[i]) :
+								 "-");
 		}
 	}
 }
@@ -400,8 +384,7 @@ struct rows {
 	uint64_t hash, n;
 };
 
-static bool add_row(void *arg, const void *key, unsigned klen, const void *val,
-		    uint32_t len)
+static bool add_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct rows *w = arg;
 	uint64_t v[4] = { w->hash, xxh3(key, klen), xxh3(val, len), w->n++ };
@@ -413,9 +396,8 @@ static bool add_row(void *arg, const void *key, unsigned klen, const void *val,
 void replicas_end(struct run *r)
 {
 	/* 28 and 29: what the store was told to rewrite and to trim. */
-	static const unsigned tables[] = { T_ACCOUNT, T_DEVICE,	 T_DEDUPE, T_META,
-					   T_NODE,    T_RETAIN,	 T_RECEIPT, 28,
-					   29 };
+	static const unsigned tables[] = { T_ACCOUNT, T_DEVICE,	 T_DEDUPE, T_META, T_NODE,
+					   T_RETAIN,  T_RECEIPT, 28,	   29 };
 	struct node_shard_info first, info;
 	uint64_t rows[9] = { 0 };
 	unsigned node, t;
@@ -432,23 +414,23 @@ void replicas_end(struct run *r)
 			if (node == 1)
 				first = info;
 			else if (memcmp(info.root, first.root, 32) ||
-				 info.records != first.records ||
-				 info.clock != first.clock)
-				run_fail(r, "shard %u: nodes 1 and %u end with "
-					    "different roots", i, node);
+				 info.records != first.records || info.clock != first.clock)
+				run_fail(r,
+					 "shard %u: nodes 1 and %u end with "
+					 "different roots",
+					 i, node);
 			for (t = 0; t < 9; t++) {
 				struct rows w = { 0 };
 
-				if (row_walk(n->shards[i].store, tables[t],
-					     add_row, &w, &e))
-					run_fail(r, "node %u shard %u: %s",
-						 node, i, e.msg);
+				if (row_walk(n->shards[i].store, tables[t], add_row, &w, &e))
+					run_fail(r, "node %u shard %u: %s", node, i, e.msg);
 				if (node == 1)
 					rows[t] = w.hash;
 				else if (rows[t] != w.hash)
-					run_fail(r, "shard %u table %u differs "
-						    "on node %u", i, tables[t],
-						 node);
+					run_fail(r,
+						 "shard %u table %u differs "
+						 "on node %u",
+						 i, tables[t], node);
 			}
 		}
 	}

@@ -47,8 +47,7 @@ static bool all_up(const struct run *r)
 
 	for (i = 1; i <= r->world.cfg.nodes; i++)
 		if (!r->world.nodes[i].rotten &&
-		    (!world_up(&r->world, i) ||
-		     !node_ready(r->world.nodes[i].node)))
+		    (!world_up(&r->world, i) || !node_ready(r->world.nodes[i].node)))
 			return false;
 	return true;
 }
@@ -84,8 +83,7 @@ static bool device_level(struct run *r, const struct device *d)
 		return false;
 	end = machine_inbox_end(m, d->account);
 	machine_device(m, d->account, d->device, &res);
-	return device_settled(d) && d->store.state.meta.cursor == end &&
-	       res.cursor == end;
+	return device_settled(d) && d->store.state.meta.cursor == end && res.cursor == end;
 }
 
 /* All programs are the newest in the end: then so is the level, everywhere. */
@@ -162,8 +160,8 @@ static bool quiesce(struct run *r)
 		was = now;
 		if (step_until(r, level, STUCK_US))
 			return true;
-		now = r->check.acked + r->check.refused + r->check.delivered +
-		      r->check.chats + sleepers_woken(r) + installs(r) + 1;
+		now = r->check.acked + r->check.refused + r->check.delivered + r->check.chats +
+		      sleepers_woken(r) + installs(r) + 1;
 	} while (now != was && !failed(r));
 	return false;
 }
@@ -175,8 +173,7 @@ static void say_what_hangs(struct run *r)
 	replicas_trace(r);
 	for (i = 1; i <= r->world.cfg.nodes; i++)
 		if (!r->world.nodes[i].rotten &&
-		    (!world_up(&r->world, i) ||
-		     !node_ready(r->world.nodes[i].node))) {
+		    (!world_up(&r->world, i) || !node_ready(r->world.nodes[i].node))) {
 			run_fail(r, "node %u is not ready", i);
 			return;
 		}
@@ -186,12 +183,11 @@ static void say_what_hangs(struct run *r)
 
 			if (d->client && device_level(r, d))
 				continue;
-			run_fail(r, "device %u.%u does not settle: %s (%s), %zu "
-				    "open, cursor %" PRIu64 " of %" PRIu64,
+			run_fail(r,
+				 "device %u.%u does not settle: %s (%s), %zu "
+				 "open, cursor %" PRIu64 " of %" PRIu64,
 				 i, k + 1,
-				 d->client ? client_state_name(
-						     client_state(d->client))
-					   : "crashed",
+				 d->client ? client_state_name(client_state(d->client)) : "crashed",
 				 d->client ? client_reason(d->client) : "",
 				 d->client ? client_outbox_len(d->client) : 0,
 				 d->store.state.meta.cursor,
@@ -261,8 +257,7 @@ static bool all_vote(const struct run *r)
 			if (!chaos_leads(r, node, i))
 				continue;
 			group_info(r->world.nodes[node].node->shards[i].group, &gi);
-			led += gi.conf_committed &&
-			       gi.n_voters == r->world.cfg.nodes;
+			led += gi.conf_committed && gi.n_voters == r->world.cfg.nodes;
 			break;
 		}
 	return led == r->p.world.node.shards;
@@ -281,8 +276,7 @@ static bool cure(struct run *r)
 	struct world_node *wn = &r->world.nodes[r->world.cfg.nodes];
 	uint32_t i;
 
-	if (!wn->rotten || wn->rotten_meta || wn->wiped ||
-	    r->world.cfg.nodes < 3)
+	if (!wn->rotten || wn->rotten_meta || wn->wiped || r->world.cfg.nodes < 3)
 		return true;
 	/* A journal is read when its node starts. */
 	if (wn->rotten_log && wn->node)

@@ -34,22 +34,22 @@ struct run;
 struct params {
 	struct world_config world;
 	unsigned accounts, devices[ACCOUNTS_MAX];
-	uint64_t chaos_us;          /* length of the phase with faults */
-	uint64_t write_mean_us;     /* per device, between two messages */
-	uint32_t window;            /* of clients */
-	uint32_t big_permille;      /* bodies of up to 60 KiB */
-	uint32_t lost_permille;     /* messages to an account that is none */
+	uint64_t chaos_us;	/* length of the phase with faults */
+	uint64_t write_mean_us; /* per device, between two messages */
+	uint32_t window;	/* of clients */
+	uint32_t big_permille;	/* bodies of up to 60 KiB */
+	uint32_t lost_permille; /* messages to an account that is none */
 	uint64_t fault_mean_us;
-	unsigned weight[FAULTS];       /* enum fault -> share */
+	unsigned weight[FAULTS]; /* enum fault -> share */
 	unsigned full_restart_permille;
-	bool far_behind;            /* followers outrun by the journals */
-	uint64_t read_max_us;       /* between two linearizable reads */
-	uint64_t ttl_ms;            /* of records */
-	unsigned old_nodes;         /* bits: programs of feature level 1 at first */
-	uint64_t erase_us;          /* after the start of chaos; 0: nobody is erased */
-	bool chats;                 /* there are groups */
-	bool sleepers;              /* devices are woken, */
-	uint64_t carrier_us;        /* in this time at most */
+	bool far_behind;      /* followers outrun by the journals */
+	uint64_t read_max_us; /* between two linearizable reads */
+	uint64_t ttl_ms;      /* of records */
+	unsigned old_nodes;   /* bits: programs of feature level 1 at first */
+	uint64_t erase_us;    /* after the start of chaos; 0: nobody is erased */
+	bool chats;	      /* there are groups */
+	bool sleepers;	      /* devices are woken, */
+	uint64_t carrier_us;  /* in this time at most */
 };
 void params_draw(struct params *p, uint64_t seed);
 /* What it drew, a few lines with `indent` in front. */
@@ -58,16 +58,45 @@ void params_print(const struct params *p, const char *indent, FILE *f);
 /* ---- what a run came to see ----------------------------------------------------- */
 
 enum cover {
-	COVER_POWER, COVER_KILL, COVER_DISK_END, COVER_RESTART, COVER_TRUNCATED,
-	COVER_TWO_LEADERS, COVER_READ_REFUSED, COVER_CROWDED, COVER_DIRTY_FULL,
-	COVER_DISK_LEVEL, COVER_FAULTY, COVER_INSTALLING, COVER_INSTALLED,
-	COVER_ELSEWHERE, COVER_UPGRADED, COVER_WIPED, COVER_REPAIRED,
-	COVER_MADE, COVER_RETIRED, COVER_LONE, COVER_FORGOT,
-	COVER_DUP_ACK, COVER_PAGE, COVER_REFUSED, COVER_CONN_BROKEN,
-	COVER_DEMOTED, COVER_REPLAY,
-	COVER_CONN_REFUSED, COVER_LIST, COVER_TOLD, COVER_KEY, COVER_FILE,
-	COVER_WOKEN, COVER_WOKEN_AGAIN, COVER_ASLEEP,
-	COVER_PLACED, COVER_PLACED_AGAIN, COVER_STUCK, COVER_DECAYED,
+	COVER_POWER,
+	COVER_KILL,
+	COVER_DISK_END,
+	COVER_RESTART,
+	COVER_TRUNCATED,
+	COVER_TWO_LEADERS,
+	COVER_READ_REFUSED,
+	COVER_CROWDED,
+	COVER_DIRTY_FULL,
+	COVER_DISK_LEVEL,
+	COVER_FAULTY,
+	COVER_INSTALLING,
+	COVER_INSTALLED,
+	COVER_ELSEWHERE,
+	COVER_UPGRADED,
+	COVER_WIPED,
+	COVER_REPAIRED,
+	COVER_MADE,
+	COVER_RETIRED,
+	COVER_LONE,
+	COVER_FORGOT,
+	COVER_DUP_ACK,
+	COVER_PAGE,
+	COVER_REFUSED,
+	COVER_CONN_BROKEN,
+	COVER_DEMOTED,
+	COVER_REPLAY,
+	COVER_CONN_REFUSED,
+	COVER_LIST,
+	COVER_TOLD,
+	COVER_KEY,
+	COVER_FILE,
+	COVER_WOKEN,
+	COVER_WOKEN_AGAIN,
+	COVER_ASLEEP,
+	COVER_PLACED,
+	COVER_PLACED_AGAIN,
+	COVER_STUCK,
+	COVER_DECAYED,
 	COVER_INVITATION_DROP,
 	COVER_END
 };
@@ -89,7 +118,7 @@ enum send_fate { FATE_OPEN, FATE_ACKED, FATE_REFUSED, FATE_FORGOTTEN };
 
 /* One message as its writer knows it. */
 struct sent {
-	uint64_t number;        /* in the run, from 1; starts its mid */
+	uint64_t number; /* in the run, from 1; starts its mid */
 	uint64_t from, to, seq, seen, body_hash;
 	uint32_t device, body_len;
 	uint8_t mid[16], cls;
@@ -104,21 +133,21 @@ struct sent {
 struct seen {
 	uint8_t mid[16];
 	uint64_t lamport, from, seq, body_hash;
-	bool hole;              /* it was told that there is none */
+	bool hole; /* it was told that there is none */
 };
 
 /* A record, without its body. */
 struct kept {
 	uint8_t mid[16];
-	uint64_t n, key, offset, lamport, sender, seq, time_ms, origin_lamport,
-		origin_offset, body_hash;
+	uint64_t n, key, offset, lamport, sender, seq, time_ms, origin_lamport, origin_offset,
+		body_hash;
 	uint32_t device, shard, origin_shard;
 	uint8_t part, cls, kind;
-	bool stub, stubbed;     /* as read; somewhere a stub by now */
+	bool stub, stubbed; /* as read; somewhere a stub by now */
 };
 
 struct history {
-	struct kept *v;         /* by offset */
+	struct kept *v; /* by offset */
 	size_t n, cap;
 	uint64_t trim, trimmed; /* judged up to; the highest seen */
 	uint64_t rewrites;
@@ -126,10 +155,10 @@ struct history {
 
 struct check {
 	struct run *run;
-	struct map sends;       /* number -> struct sent */
+	struct map sends; /* number -> struct sent */
 	uint64_t n_sends, acked, refused, delivered, resolved_dup;
 	uint64_t lost, duplicated, reordered, holes;
-	uint64_t chats;         /* answers of groups */
+	uint64_t chats;			 /* answers of groups */
 	uint64_t acked_to[ACCOUNTS_MAX]; /* with an inbox number */
 	uint64_t reads, reads_done, pages;
 	uint64_t read_end[ACCOUNTS_MAX]; /* inbox of it that any read has seen */
@@ -144,19 +173,19 @@ struct device {
 	uint64_t account;
 	uint32_t device, epoch;
 	struct store_mem store;
-	struct client *client;  /* NULL: crashed */
+	struct client *client; /* NULL: crashed */
 	struct world_conn *conn;
-	bool open;              /* conn may carry messages */
+	bool open; /* conn may carry messages */
 	struct rand rand;
 	uint64_t armed_us;
 	unsigned life;
 	/* what its owner saw; the durable half survives a crash */
 	uint64_t seen_lamport, seen_durable;
-	uint64_t last_n;        /* newest record given by this engine */
-	struct seen *inbox;     /* by number */
+	uint64_t last_n;    /* newest record given by this engine */
+	struct seen *inbox; /* by number */
 	size_t inbox_cap;
 	uint64_t next_write_us;
-	uint64_t cursor_read;   /* that any read has seen */
+	uint64_t cursor_read; /* that any read has seen */
 	unsigned crashes, elsewhere;
 };
 
@@ -166,28 +195,28 @@ struct run {
 	struct world world;
 	struct params p;
 	struct check check;
-	struct chats *chats;    /* NULL: none */
-	struct holders *holders; /* NULL: none */
+	struct chats *chats;	   /* NULL: none */
+	struct holders *holders;   /* NULL: none */
 	struct sleepers *sleepers; /* NULL: nobody is woken */
 	struct files *files;
-	struct rand rand;       /* of people and faults */
+	struct rand rand; /* of people and faults */
 	uint64_t ids[ACCOUNTS_MAX];
 	struct device *devices[ACCOUNTS_MAX][DEVICES_RUN_MAX];
 	unsigned n_devices;
-	unsigned made;          /* accounts of ids[] that are there */
+	unsigned made; /* accounts of ids[] that are there */
 	/* Devices of each, with those that were added twice for want of an answer. */
 	unsigned listed[ACCOUNTS_MAX];
-	bool quiet;             /* no new messages, no faults */
+	bool quiet; /* no new messages, no faults */
 	bool over;
 	uint64_t faults, restarts, elsewhere;
 	bool upgraded;
-	uint64_t erased;        /* account: asked for; 0: not yet */
-	bool erased_for_good;   /* and answered */
-	uint64_t readonly_us;   /* a node last took a majority's disks for full; 0: never */
+	uint64_t erased;	  /* account: asked for; 0: not yet */
+	bool erased_for_good;	  /* and answered */
+	uint64_t readonly_us;	  /* a node last took a majority's disks for full; 0: never */
 	uint64_t read_leaders_us; /* not before */
 	struct coverage coverage;
-	struct map chains;      /* shard, applied index -> chain */
-	struct map leaders;     /* shard, term -> node */
+	struct map chains;  /* shard, applied index -> chain */
+	struct map leaders; /* shard, term -> node */
 	uint64_t applied[WORLD_NODES_MAX + 1][SHARDS_MAX];
 	struct history history[SHARDS_MAX];
 	uint64_t rewritten[WORLD_NODES_MAX + 1][SHARDS_MAX];
@@ -216,18 +245,17 @@ struct run_result {
 	struct coverage coverage;
 };
 void run_seed(uint64_t seed, bool verbose, struct run_result *out);
-void run_fail(struct run *r, const char *fmt, ...)
-	__attribute__((format(printf, 2, 3)));
+void run_fail(struct run *r, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 /* The replica is there and does not say that it is damaged. */
 bool run_sound(const struct run *r, unsigned node, uint32_t shard);
 
 /* workload_messages.c */
-bool people_set_up(struct run *r);  /* accounts and devices, without faults */
+bool people_set_up(struct run *r); /* accounts and devices, without faults */
 void people_start(struct run *r);
 void people_release(struct run *r);
 void people_write(struct device *d); /* at its next_write_us */
-void people_erase(struct run *r);     /* the last account, until it is done */
+void people_erase(struct run *r);    /* the last account, until it is done */
 int account_index(const struct run *r, uint64_t id);
 struct device *device_of(struct run *r, uint64_t account, uint32_t device);
 
@@ -236,14 +264,14 @@ void chats_init(struct run *r);
 void chats_start(struct run *r);
 void chats_release(struct run *r);
 uint64_t chats_account(const struct run *r, unsigned i); /* 0: that were all */
-#define CHATS_INVITEE 5 /* the writer for which the owner of the groups is a non-contact */
-bool chats_level(struct run *r);  /* all has arrived */
+#define CHATS_INVITEE 5		 /* the writer for which the owner of the groups is a non-contact */
+bool chats_level(struct run *r); /* all has arrived */
 bool chats_own(const struct run *r, const struct kept *k);
 void chats_end(struct run *r);
 
 /* workload_keys.c */
-#define HOLDER_DEVICES 3       /* numbers 1 to 3; not all are listed */
-void holders_init(struct run *r);  /* after chats_init() */
+#define HOLDER_DEVICES 3	  /* numbers 1 to 3; not all are listed */
+void holders_init(struct run *r); /* after chats_init() */
 void holders_start(struct run *r);
 void holders_release(struct run *r);
 uint64_t holders_account(const struct run *r, unsigned i); /* 0: that were all */
@@ -261,11 +289,11 @@ bool sleepers_level(struct run *r);
 void sleepers_end(struct run *r);
 void sleepers_release(struct run *r);
 /* workload_media.c */
-void files_start(struct run *r);   /* after holders_init() */
-void files_node(struct run *r, unsigned node); /* one has started, */
+void files_start(struct run *r);		    /* after holders_init() */
+void files_node(struct run *r, unsigned node);	    /* one has started, */
 void files_node_down(struct run *r, unsigned node); /* or is gone */
 void files_heal(struct run *r);
-void files_stop(struct run *r);    /* before the world ends */
+void files_stop(struct run *r); /* before the world ends */
 void files_release(struct run *r);
 bool files_answered(const struct run *r);
 bool files_level(const struct run *r);
@@ -295,16 +323,13 @@ void chaos_two_leaders(struct run *r, uint32_t shard);
 void check_init(struct check *c, struct run *r);
 void check_release(struct check *c);
 /* Before client_send(): the draft's mid and body are made here. */
-struct sent *check_compose(struct check *c, struct device *d, uint64_t to,
-			   uint8_t cls, uint32_t len, struct buf *body);
+struct sent *check_compose(struct check *c, struct device *d, uint64_t to, uint8_t cls,
+			   uint32_t len, struct buf *body);
 void check_composed(struct check *c, struct sent *s, uint64_t seq);
-void check_record(struct check *c, struct device *d,
-		  const struct client_record *rec);
-void check_page(struct check *c, struct device *d,
-		const struct client_event *ev);
+void check_record(struct check *c, struct device *d, const struct client_record *rec);
+void check_page(struct check *c, struct device *d, const struct client_event *ev);
 void check_hole(struct check *c, struct device *d, uint64_t from, uint64_t to);
-void check_settled(struct check *c, struct device *d,
-		   const struct client_settled *st);
+void check_settled(struct check *c, struct device *d, const struct client_settled *st);
 /* An op of the device's store became durable. */
 void check_durable(struct device *d, const struct store_op *op);
 void check_crashed(struct check *c, struct device *d);
@@ -323,7 +348,7 @@ void history_release(struct run *r);
 void replicas_init(struct run *r);
 void replicas_release(struct run *r);
 void replicas_look(struct run *r, unsigned node); /* after its turn */
-bool replicas_level(struct run *r);               /* all applied the same */
+bool replicas_level(struct run *r);		  /* all applied the same */
 void replicas_trace(struct run *r);
 void replicas_end(struct run *r);
 

@@ -33,7 +33,7 @@ struct writer {
 	uint64_t id, seq, after[GROUPS];
 	unsigned number, group, node, life;
 	enum doing doing, then; /* LOOKS: and goes on with it */
-	bool asked;            /* and no answer yet, unless that node died */
+	bool asked;		/* and no answer yet, unless that node died */
 	uint8_t mid[16], cls;
 	struct groupstate next; /* CHANGES: what the group will be */
 	struct buf bytes;
@@ -44,7 +44,7 @@ struct writer {
 struct said {
 	uint8_t mid[16];
 	unsigned writer, group, members; /* members: bits; of a change: who hears of it */
-	unsigned after;                  /* of a change: who is in it then */
+	unsigned after;			 /* of a change: who is in it then */
 	bool change, acked, found;
 	uint64_t offset, lamport;
 };
@@ -53,7 +53,7 @@ struct chats {
 	struct writer writers[WRITERS];
 	struct groupstate groups[GROUPS];
 	unsigned lists[GROUPS][WRITERS]; /* that the group was told of */
-	unsigned auth_steps;             /* completed by REGISTRANT */
+	unsigned auth_steps;		 /* completed by REGISTRANT */
 	bool promoted[GROUPS], must_be_demoted[GROUPS];
 	struct sign_key key;
 	struct map said;
@@ -111,16 +111,17 @@ static void begin_change(struct chats *c, struct writer *w)
 {
 	struct run *r = w->run;
 	struct groupstate *s = &c->groups[w->group];
-	unsigned who = s->group && !c->promoted[w->group] && rand_below(&r->rand, 2)
-			       ? REGISTRANT : 1 + (unsigned)rand_below(&r->rand, REGISTRANT - 1);
+	unsigned who = s->group && !c->promoted[w->group] && rand_below(&r->rand, 2) ?
+			       REGISTRANT :
+			       1 + (unsigned)rand_below(&r->rand, REGISTRANT - 1);
 	uint64_t target = c->writers[who].id;
 	struct groupchange gc;
 	struct said *said;
 
 	groupstate_next(s, &gc,
-			!s->group			   ? GROUPCHANGE_CREATE
-			: groupstate_standing(s, target) ? GROUPCHANGE_REMOVE
-							   : GROUPCHANGE_ADD,
+			!s->group		       ? GROUPCHANGE_CREATE :
+			groupstate_standing(s, target) ? GROUPCHANGE_REMOVE :
+							 GROUPCHANGE_ADD,
 			w->id, 1);
 	if (who == REGISTRANT && gc.action == GROUPCHANGE_REMOVE) {
 		gc.action = GROUPCHANGE_ROLE;
@@ -164,7 +165,9 @@ static void begin_auth(struct chats *c, struct writer *w)
 	unsigned g;
 
 	if (c->auth_steps % AUTH_STEPS == STEP_REGISTER)
-		a = (struct auth){ .op = AUTH_REGISTER, .key = { 1 }, .refresh = { 1 },
+		a = (struct auth){ .op = AUTH_REGISTER,
+				   .key = { 1 },
+				   .refresh = { 1 },
 				   .n = c->auth_steps / AUTH_STEPS + 1 };
 	for (g = 0; a.n > 1 && g < GROUPS; g++)
 		if (c->promoted[g] && membership_has_arrived(w->run, w->id, group_id(w->run, g)))
@@ -291,10 +294,15 @@ static void ask(struct chats *c, struct writer *w, struct world_node *wn)
 {
 	static const uint8_t body[700] = "to all";
 	uint64_t group = group_id(w->run, w->group);
-	struct chat_change ch = { .key = c->key.public, .bytes = w->bytes.data,
+	struct chat_change ch = { .key = c->key.public,
+				  .bytes = w->bytes.data,
 				  .len = w->bytes.len };
-	struct cmd_send s = { .to = group, .from = w->id, .device = 1, .cls = w->cls,
-			      .seq = w->seq, .after = w->after[w->group] };
+	struct cmd_send s = { .to = group,
+			      .from = w->id,
+			      .device = 1,
+			      .cls = w->cls,
+			      .seq = w->seq,
+			      .after = w->after[w->group] };
 	struct route_call *call = route_get(&wn->route);
 	struct buf b = BUF_INIT;
 
@@ -318,7 +326,8 @@ static void ask(struct chats *c, struct writer *w, struct world_node *wn)
 	if (w->doing == AUTHENTICATES) {
 		buf_put(&b, w->bytes.data, w->bytes.len);
 		call->id = w->id;
-		call->cmd = (struct cmd){ .type = CMD_AUTH, .account = w->id,
+		call->cmd = (struct cmd){ .type = CMD_AUTH,
+					  .account = w->id,
 					  .device = c->auth_steps / AUTH_STEPS + 1,
 					  .bytes_len = (uint32_t)b.len };
 	} else if (w->doing == CHANGES) {
@@ -349,8 +358,7 @@ static void on_tick(void *arg)
 		if (w->asked && wn->node && wn->life == w->life)
 			continue;
 		w->asked = false;
-		if (w->doing == IDLE && !r->quiet &&
-		    r->world.sim.now_us >= w->idle_until_us)
+		if (w->doing == IDLE && !r->quiet && r->world.sim.now_us >= w->idle_until_us)
 			begin(c, w);
 		wn = &r->world.nodes[1 + rand_below(&r->rand, r->world.cfg.nodes)];
 		if (w->doing != IDLE && wn->node && !wn->stopping)
@@ -439,8 +447,8 @@ static bool check_list(struct run *r, const struct kept *k)
 			break;
 	r->coverage.seen[COVER_TOLD]++;
 	/* A re-registration makes two statements: the removed device and the demotion. */
-	if (i < WRITERS && ++c->lists[g][i] <= (i == REGISTRANT ? c->auth_steps / AUTH_STEPS * 2
-								 : holders_lists(r, k->sender)))
+	if (i < WRITERS && ++c->lists[g][i] <= (i == REGISTRANT ? c->auth_steps / AUTH_STEPS * 2 :
+								  holders_lists(r, k->sender)))
 		return true;
 	run_fail(r, "shard %u offset %" PRIu64 ": nobody has such a device list", k->shard,
 		 k->offset);
@@ -455,19 +463,18 @@ static unsigned check_home(struct run *r, const struct kept *k, unsigned *member
 	/* The home's own word for it: a member has another device list. */
 	if (!s && k->kind == RECORD_DIRECTORY && !k->device)
 		return check_list(r, k) ? *members : 0;
-	if (!s || k->sender != r->chats->writers[s->writer].id ||
-	    k->key != group_id(r, s->group)) {
-		run_fail(r, "shard %u offset %" PRIu64 ": nobody said that to the group",
-			 k->shard, k->offset);
+	if (!s || k->sender != r->chats->writers[s->writer].id || k->key != group_id(r, s->group)) {
+		run_fail(r, "shard %u offset %" PRIu64 ": nobody said that to the group", k->shard,
+			 k->offset);
 		return 0;
 	}
 	if (s->found)
-		run_fail(r, "shard %u offset %" PRIu64 ": said once, there twice",
-			 k->shard, k->offset);
+		run_fail(r, "shard %u offset %" PRIu64 ": said once, there twice", k->shard,
+			 k->offset);
 	s->found = true;
 	if (s->acked && !s->change && (s->offset != k->offset || s->lamport != k->lamport))
-		run_fail(r, "shard %u offset %" PRIu64 " is not where its ack said",
-			 k->shard, k->offset);
+		run_fail(r, "shard %u offset %" PRIu64 " is not where its ack said", k->shard,
+			 k->offset);
 	if (!s->change)
 		return *members;
 	*members = s->after;
@@ -477,8 +484,8 @@ static unsigned check_home(struct run *r, const struct kept *k, unsigned *member
 /* What an inbox has of a group, up to the record at `offset` of its home: the next one is
  * that record, or not, if he was not in the group.  While his invitation is `pending`, the
  * record may have been dropped. */
-static void check_inbox(struct run *r, unsigned i, const struct kept *home, bool in,
-			bool pending, size_t at[WRITERS])
+static void check_inbox(struct run *r, unsigned i, const struct kept *home, bool in, bool pending,
+			size_t at[WRITERS])
 {
 	uint64_t id = r->chats->writers[i].id;
 	struct history *h = &r->history[xxh3(&id, 8) % SLOTS % r->p.world.node.shards];
@@ -495,17 +502,17 @@ static void check_inbox(struct run *r, unsigned i, const struct kept *home, bool
 		return;
 	}
 	if (in && (k == h->n || h->v[k].origin_offset != home->offset ||
-		   h->v[k].origin_lamport != home->lamport ||
-		   memcmp(h->v[k].mid, home->mid, 16))) {
+		   h->v[k].origin_lamport != home->lamport || memcmp(h->v[k].mid, home->mid, 16))) {
 		r->check.lost++;
-		run_fail(r, "member %u was not given offset %" PRIu64
-			    " of shard %u in its turn", i, home->offset, home->shard);
+		run_fail(r, "member %u was not given offset %" PRIu64 " of shard %u in its turn", i,
+			 home->offset, home->shard);
 	} else if (in) {
 		at[i] = k + 1;
 	} else if (k < h->n && h->v[k].origin_offset <= home->offset) {
-		run_fail(r, "member %u was given offset %" PRIu64
-			    " of shard %u, and was not in the group", i,
-			 h->v[k].origin_offset, home->shard);
+		run_fail(r,
+			 "member %u was given offset %" PRIu64
+			 " of shard %u, and was not in the group",
+			 i, h->v[k].origin_offset, home->shard);
 	}
 }
 
@@ -522,8 +529,8 @@ static void check_group(struct run *r, unsigned g)
 		if (h->v[k].key != id || !h->v[k].n)
 			continue;
 		if (h->v[k].n != ++n)
-			run_fail(r, "group %u has number %" PRIu64 " instead of %" PRIu64,
-				 g, h->v[k].n, n);
+			run_fail(r, "group %u has number %" PRIu64 " instead of %" PRIu64, g,
+				 h->v[k].n, n);
 		told = check_home(r, &h->v[k], &members);
 		accepted |= h->v[k].sender == chats_account(r, CHATS_INVITEE);
 		for (i = 0; i < WRITERS; i++)
@@ -532,7 +539,8 @@ static void check_group(struct run *r, unsigned g)
 		accepted = accepted && members >> CHATS_INVITEE & 1;
 	}
 	for (i = 0; i < WRITERS; i++) {
-		struct kept none = { .key = id, .shard = (uint32_t)(h - r->history),
+		struct kept none = { .key = id,
+				     .shard = (uint32_t)(h - r->history),
 				     .offset = UINT64_MAX };
 
 		check_inbox(r, i, &none, false, false, at);
@@ -571,8 +579,7 @@ void chats_end(struct run *r)
 		check_group(r, g);
 		check_demotion(r, g);
 	}
-	MAP_FOREACH(slot, &r->chats->said)
-	{
+	MAP_FOREACH(slot, &r->chats->said) {
 		struct said *s = slot->val;
 
 		if (s->acked && !s->found) {

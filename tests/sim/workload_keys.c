@@ -23,10 +23,10 @@ enum doing { IDLE, LISTS, PUBLISHES, TAKES };
 
 struct holder {
 	struct run *run;
-	struct keychain keys;  /* of[]: those that are listed */
-	struct keychain all;   /* of[]: every device */
-	uint8_t *masks;        /* devices of each list, by epoch */
-	uint32_t acked;        /* epoch of the newest list that was acknowledged */
+	struct keychain keys; /* of[]: those that are listed */
+	struct keychain all;  /* of[]: every device */
+	uint8_t *masks;	      /* devices of each list, by epoch */
+	uint32_t acked;	      /* epoch of the newest list that was acknowledged */
 	enum doing doing;
 	bool asked;
 	unsigned node, life;
@@ -77,7 +77,8 @@ static void publish_some(struct holder *h)
 
 static void take_some(struct holders *all, struct holder *h)
 {
-	struct keys_take t = { .from = h->keys.account, .from_device = 1,
+	struct keys_take t = { .from = h->keys.account,
+			       .from_device = 1,
 			       .suites = 1 << 1 | 1 << 2 };
 
 	h->of = &all->of[rand_below(&h->run->rand, HOLDERS)];
@@ -150,8 +151,8 @@ static void taken(struct holder *h, const struct result *res)
 	}
 	if (all.epoch < h->since || all.epoch > h->of->keys.list.epoch ||
 	    mask != h->of->masks[all.epoch])
-		run_fail(h->run, "a take shows devices %#x by list %u, asked since %u",
-			 mask, all.epoch, h->since);
+		run_fail(h->run, "a take shows devices %#x by list %u, asked since %u", mask,
+			 all.epoch, h->since);
 }
 
 static void on_answer(struct route_call *call, int status, const struct result *res)
@@ -186,7 +187,8 @@ static void ask(struct holder *h, struct world_node *wn)
 		return;
 	AZ(route_keep(&wn->route, call, h->bytes.data, h->bytes.len));
 	call->id = h->doing == TAKES ? h->of->keys.account : h->keys.account;
-	call->cmd = (struct cmd){ .type = CMD_KEYS, .account = call->id,
+	call->cmd = (struct cmd){ .type = CMD_KEYS,
+				  .account = call->id,
 				  .device = h->doing == PUBLISHES ? h->token : 1,
 				  .bytes = call->body.data,
 				  .bytes_len = (uint32_t)call->body.len };
@@ -291,8 +293,10 @@ void holders_end(struct run *r)
 		if (run_sound(r, 1, shard) &&
 		    (machine_query(&n->shards[shard].machine, &q, &res, &out, &e) ||
 		     (h->acked && res.epoch != h->acked)))
-			run_fail(r, "list %u of account %016" PRIx64 " was acknowledged, "
-				    "the newest is %u", h->acked, h->keys.account, res.epoch);
+			run_fail(r,
+				 "list %u of account %016" PRIx64 " was acknowledged, "
+				 "the newest is %u",
+				 h->acked, h->keys.account, res.epoch);
 		buf_release(&out);
 	}
 }

@@ -21,8 +21,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { UPLOADERS = 3, FILES = 12, TICK_US = 50000, QUOTA = 1000, OBJECTS = 4,
-       DEPOT_US = 100000 };
+enum { UPLOADERS = 3, FILES = 12, TICK_US = 50000, QUOTA = 1000, OBJECTS = 4, DEPOT_US = 100000 };
 
 struct file {
 	uint8_t id[MEDIA_ID];
@@ -34,16 +33,16 @@ struct uploader {
 	struct run *run;
 	uint64_t account;
 	struct file files[FILES];
-	struct file *on;        /* what is being done to it; NULL: nothing */
+	struct file *on; /* what is being done to it; NULL: nothing */
 	enum media_op op;
 	bool asked;
 	unsigned node, life;
 };
 
 struct files {
-	struct rand rand;       /* its own: other draws stay as they were */
+	struct rand rand; /* its own: other draws stay as they were */
 	struct uploader of[UPLOADERS];
-	struct conf conf;       /* of depots */
+	struct conf conf; /* of depots */
 	struct depot *depots[WORLD_NODES_MAX + 1];
 	struct store_sim store, origin;
 };
@@ -56,8 +55,7 @@ static void sum(const struct uploader *u, uint64_t *bytes, uint32_t *objects)
 
 	*bytes = *objects = 0;
 	for (i = 0; i < FILES; i++)
-		if (u->files[i].state == MEDIA_PENDING ||
-		    u->files[i].state == MEDIA_FINAL) {
+		if (u->files[i].state == MEDIA_PENDING || u->files[i].state == MEDIA_FINAL) {
 			*bytes += u->files[i].size;
 			++*objects;
 		}
@@ -89,9 +87,9 @@ static void begin(struct files *all, struct uploader *u)
 			bring(all, f);
 		break;
 	case MEDIA_FINAL:
-		u->op = rand_below(&all->rand, 4)   ? MEDIA_SWEEP
-			: rand_below(&all->rand, 8) ? MEDIA_DROP
-						    : MEDIA_AGAIN;
+		u->op = rand_below(&all->rand, 4) ? MEDIA_SWEEP :
+			rand_below(&all->rand, 8) ? MEDIA_DROP :
+						    MEDIA_AGAIN;
 		break;
 	case MEDIA_DOOMED: /* the collectors see to it */
 	case MEDIA_LEAVING:
@@ -150,7 +148,10 @@ static void on_answer(struct route_call *call, int status, const struct result *
 static void ask(struct uploader *u, struct world_node *wn)
 {
 	struct route_call *call = route_get(&wn->route);
-	struct media_cmd x = { .op = u->op, .epoch = 1, .n = 1, .size = u->on->size,
+	struct media_cmd x = { .op = u->op,
+			       .epoch = 1,
+			       .n = 1,
+			       .size = u->on->size,
 			       .ttl_s = u->op <= MEDIA_FINISH ? MEDIA_TTL_MAX_S : 0,
 			       .ids = u->on->id };
 	struct buf b = BUF_INIT;
@@ -167,7 +168,9 @@ static void ask(struct uploader *u, struct world_node *wn)
 	buf_release(&b);
 	/* The collector knows nothing but names. */
 	call->id = u->op >= MEDIA_SWEEP ? media_home(u->on->id) : u->account;
-	call->cmd = (struct cmd){ .type = CMD_MEDIA, .account = u->account, .device = 1,
+	call->cmd = (struct cmd){ .type = CMD_MEDIA,
+				  .account = u->account,
+				  .device = 1,
 				  .bytes = call->body.data,
 				  .bytes_len = (uint32_t)call->body.len };
 	call->cb = on_answer;
@@ -409,8 +412,7 @@ bool files_level(const struct run *r)
 			return false;
 		n++;
 	}
-	return files_answered(r) && all->store.n == n && all->origin.n == n &&
-	       !any_leaves(r);
+	return files_answered(r) && all->store.n == n && all->origin.n == n && !any_leaves(r);
 }
 
 static void uploader_end(struct uploader *u, struct machine *m)
@@ -457,8 +459,7 @@ void files_end(struct run *r)
 				continue;
 			shard = node_shard_of(node, r->files->of[i].account);
 			if (run_sound(r, n, shard))
-				uploader_end(&r->files->of[i],
-					     &node->shards[shard].machine);
+				uploader_end(&r->files->of[i], &node->shards[shard].machine);
 		}
 }
 

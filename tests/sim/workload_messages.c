@@ -29,8 +29,7 @@ static void on_set_up(struct route_call *c, int status, const struct result *res
 }
 
 /* One command by way of node 1, without faults, to its answer. */
-static bool command(struct run *r, const struct cmd *cmd, uint64_t account,
-		    struct result *res)
+static bool command(struct run *r, const struct cmd *cmd, uint64_t account, struct result *res)
 {
 	struct world *w = &r->world;
 	uint64_t end = w->sim.now_us + SET_UP_US;
@@ -66,8 +65,11 @@ static bool protect_account(struct run *r, uint64_t account)
 	if (!command(r, &cmd, account, &res) || res.status)
 		return false;
 	contact_encode(&bytes, &(struct contact){ .op = CONTACT_SETTINGS, .epoch = res.epoch });
-	cmd = (struct cmd){ .type = CMD_CONTACT, .account = account, .device = res.device,
-			    .bytes = bytes.data, .bytes_len = (uint32_t)bytes.len };
+	cmd = (struct cmd){ .type = CMD_CONTACT,
+			    .account = account,
+			    .device = res.device,
+			    .bytes = bytes.data,
+			    .bytes_len = (uint32_t)bytes.len };
 	ok = command(r, &cmd, account, &res) && !res.status;
 	buf_release(&bytes);
 	return ok;
@@ -85,8 +87,7 @@ bool people_set_up(struct run *r)
 			r->ids[i] = rand_u64(&r->rand) >> 1;
 		while (account_index(r, r->ids[i]) != (int)i);
 		cmd.account = r->ids[i];
-		if (!command(r, &cmd, r->ids[i], &res) ||
-		    (res.status && res.status != ST_EXISTS))
+		if (!command(r, &cmd, r->ids[i], &res) || (res.status && res.status != ST_EXISTS))
 			return false;
 		r->made = i + 1;
 		for (k = 0; k < r->p.devices[i]; k++) {
@@ -109,8 +110,7 @@ bool people_set_up(struct run *r)
 		struct result res;
 
 		cmd.account = chats_account(r, i);
-		if (!command(r, &cmd, cmd.account, &res) ||
-		    (res.status && res.status != ST_EXISTS))
+		if (!command(r, &cmd, cmd.account, &res) || (res.status && res.status != ST_EXISTS))
 			return false;
 	}
 	if (r->chats && !protect_account(r, chats_account(r, CHATS_INVITEE)))
@@ -128,8 +128,7 @@ bool people_set_up(struct run *r)
 				return false;
 	}
 	/* Not at a level of older programs. */
-	for (i = 0; i < r->p.accounts && r->p.world.node.retain.enabled &&
-		    !r->p.old_nodes; i++) {
+	for (i = 0; i < r->p.accounts && r->p.world.node.retain.enabled && !r->p.old_nodes; i++) {
 		struct cmd cmd = { .type = CMD_RETAIN };
 		struct result res;
 
@@ -259,8 +258,7 @@ static void read_page(struct device *d)
 			      1 + (uint32_t)rand_below(&r->rand, 100), &e);
 
 	if (rv && rv != ERR_UNAVAILABLE && rv != ERR_FULL)
-		run_fail(r, "device %u.%u may not read a page: %s",
-			 d->account_i, d->number, e.msg);
+		run_fail(r, "device %u.%u may not read a page: %s", d->account_i, d->number, e.msg);
 }
 
 void people_write(struct device *d)
@@ -283,8 +281,7 @@ void people_write(struct device *d)
 			to = r->ids[(d->account_i + 1) % r->p.accounts];
 		if (rand_permille(&r->rand, r->p.lost_permille))
 			to = 1 + rand_below(&r->rand, 1000); /* nobody */
-		s = check_compose(&r->check, d, to, class_of(r), body_size(r),
-				  &body);
+		s = check_compose(&r->check, d, to, class_of(r), body_size(r), &body);
 		dr.to = to;
 		dr.cls = s->cls;
 		dr.mid = s->mid;
@@ -293,12 +290,11 @@ void people_write(struct device *d)
 		rv = client_send(d->client, &dr, &seq, &e);
 		buf_release(&body);
 		if (rv) {
-			run_fail(r, "device %u.%u may not send: %s",
-				 d->account_i, d->number, e.msg);
+			run_fail(r, "device %u.%u may not send: %s", d->account_i, d->number,
+				 e.msg);
 			return;
 		}
 		check_composed(&r->check, s, seq);
 	}
-	d->next_write_us = r->world.sim.now_us + mean / 2 +
-			   rand_below(&r->rand, mean);
+	d->next_write_us = r->world.sim.now_us + mean / 2 + rand_below(&r->rand, mean);
 }

@@ -17,8 +17,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { NAPPERS_MAX = ACCOUNTS_MAX * DEVICES_RUN_MAX + 3 * HOLDER_DEVICES, TICK_US = 50000,
-       PLACE = 12 };
+enum {
+	NAPPERS_MAX = ACCOUNTS_MAX * DEVICES_RUN_MAX + 3 * HOLDER_DEVICES,
+	TICK_US = 50000,
+	PLACE = 12
+};
 
 enum doing { RESTS, REGISTERS, LOOKS, COMES };
 
@@ -26,11 +29,11 @@ struct napper {
 	struct run *run;
 	uint64_t account;
 	uint32_t device, epoch;
-	bool connects;         /* it has a client */
+	bool connects; /* it has a client */
 	bool placed;
-	uint64_t since;        /* numbers above it are the carriers' */
-	uint64_t told_gone;    /* how often, since it was placed */
-	uint64_t cursor;       /* COMES */
+	uint64_t since;	    /* numbers above it are the carriers' */
+	uint64_t told_gone; /* how often, since it was placed */
+	uint64_t cursor;    /* COMES */
 	enum doing doing;
 	bool asked;
 	unsigned node, life;
@@ -44,7 +47,7 @@ struct sleepers {
 	struct carrier carrier;
 	struct napper of[NAPPERS_MAX];
 	unsigned n;
-	struct map ids;        /* of wake-ups: what became of them */
+	struct map ids; /* of wake-ups: what became of them */
 };
 
 /* ---- carriers ----------------------------------------------------------------------- */
@@ -60,8 +63,7 @@ static struct napper *napper_of(struct sleepers *all, const struct wake_job *j)
 	return NULL;
 }
 
-static bool sleeper_find(struct machine *m, const struct napper *a,
-			 struct machine_sleeper *out)
+static bool sleeper_find(struct machine *m, const struct napper *a, struct machine_sleeper *out)
 {
 	struct machine_sleeper all[DEVICES_MAX];
 	unsigned n = machine_sleepers(m, a->account, all);
@@ -102,8 +104,9 @@ static void on_asked(void *arg, unsigned node, const struct wake_job *j)
 		if (!memcmp(id, j->id, 16))
 			return;
 	}
-	run_fail(r, "device %016" PRIx64 ".%u is woken for what it got, or was woken for: "
-		    "acknowledged %" PRIu64 ", woken %" PRIu64 ", end %" PRIu64,
+	run_fail(r,
+		 "device %016" PRIx64 ".%u is woken for what it got, or was woken for: "
+		 "acknowledged %" PRIu64 ", woken %" PRIu64 ", end %" PRIu64,
 		 a->account, a->device, s.cursor, s.n, end);
 }
 
@@ -125,15 +128,19 @@ static void on_outcome(void *arg, const struct wake_job *j, enum wake_outcome o)
 
 void sleepers_node(void *arg, unsigned node)
 {
-	static const struct wake_config cfg = { .grace_ms = 1000, .again_ms = 2000,
-						.quiet_ms = 4000, .tries = 100000,
-						.settle_ms = 1000, .deaf_ms = 10000,
-						.retry_ms = 100, .retry_max_ms = 2000 };
+	static const struct wake_config cfg = { .grace_ms = 1000,
+						.again_ms = 2000,
+						.quiet_ms = 4000,
+						.tries = 100000,
+						.settle_ms = 1000,
+						.deaf_ms = 10000,
+						.retry_ms = 100,
+						.retry_max_ms = 2000 };
 	struct run *r = arg;
 
 	if (r->sleepers)
-		node_wake_by(r->world.nodes[node].node,
-			     carrier_out(&r->sleepers->carrier, node), &cfg);
+		node_wake_by(r->world.nodes[node].node, carrier_out(&r->sleepers->carrier, node),
+			     &cfg);
 }
 
 /* ---- what they do -------------------------------------------------------------------- */
@@ -181,8 +188,10 @@ static void ask(struct napper *a, struct world_node *wn)
 		call->query.account = a->account;
 		route_query(&wn->route, call);
 	} else if (a->doing == COMES) {
-		call->cmd = (struct cmd){ .type = CMD_CURSOR, .account = a->account,
-					  .device = a->device, .cursor = a->cursor };
+		call->cmd = (struct cmd){ .type = CMD_CURSOR,
+					  .account = a->account,
+					  .device = a->device,
+					  .cursor = a->cursor };
 		AZ(route_propose(&wn->route, call));
 	} else {
 		put_u64(place, a->account);
@@ -238,8 +247,12 @@ static void napper_add(struct run *r, uint64_t account, uint32_t device, uint32_
 	struct napper *a = &r->sleepers->of[r->sleepers->n++];
 
 	AN(r->sleepers->n <= NAPPERS_MAX);
-	*a = (struct napper){ .run = r, .account = account, .device = device,
-			      .epoch = epoch, .connects = connects, .node = 1 };
+	*a = (struct napper){ .run = r,
+			      .account = account,
+			      .device = device,
+			      .epoch = epoch,
+			      .connects = connects,
+			      .node = 1 };
 }
 
 void sleepers_start(struct run *r)
@@ -262,8 +275,8 @@ void sleepers_start(struct run *r)
 	all->carrier.arg = r;
 	for (i = 0; i < r->p.accounts; i++)
 		for (k = 0; k < r->p.devices[i]; k++)
-			napper_add(r, r->ids[i], r->devices[i][k]->device,
-				   r->devices[i][k]->epoch, true);
+			napper_add(r, r->ids[i], r->devices[i][k]->device, r->devices[i][k]->epoch,
+				   true);
 	for (i = 0; holders_account(r, i); i++)
 		for (k = 1; k <= HOLDER_DEVICES; k++)
 			napper_add(r, holders_account(r, i), k, 1, false);
@@ -298,8 +311,7 @@ bool sleepers_level(struct run *r)
 		if (r->sleepers->of[k].doing != RESTS)
 			return false;
 	for (i = 0; r->sleepers && i < n->n_shards; i++)
-		if (run_sound(r, 1, i) &&
-		    machine_wake(&n->shards[i].machine, &mark, &end, &late))
+		if (run_sound(r, 1, i) && machine_wake(&n->shards[i].machine, &mark, &end, &late))
 			return false;
 	return true;
 }
@@ -343,11 +355,12 @@ static void napper_end(struct run *r, const struct napper *a, uint64_t newest)
 		return;
 	wake_id(s.salt, shard, a->account, a->device, s.n, id);
 	if (s.n < newest || !map_get(&r->sleepers->ids, get_u64(id)))
-		run_fail(r, "device %016" PRIx64 ".%u sleeps: woken for %" PRIu64
-			    " (%s), acknowledged %" PRIu64 ", newest %" PRIu64,
+		run_fail(r,
+			 "device %016" PRIx64 ".%u sleeps: woken for %" PRIu64
+			 " (%s), acknowledged %" PRIu64 ", newest %" PRIu64,
 			 a->account, a->device, s.n,
-			 map_get(&r->sleepers->ids, get_u64(id)) ? "true" : "never",
-			 res.cursor, newest);
+			 map_get(&r->sleepers->ids, get_u64(id)) ? "true" : "never", res.cursor,
+			 newest);
 	r->coverage.seen[COVER_ASLEEP]++;
 }
 
@@ -362,8 +375,8 @@ void sleepers_end(struct run *r)
 		return;
 	for (i = 0; i < n->n_shards; i++)
 		if (run_sound(r, 1, i) &&
-		    store_read(n->shards[i].store, store_trimmed(n->shards[i].store),
-			       UINT32_MAX, look, &newest, &e))
+		    store_read(n->shards[i].store, store_trimmed(n->shards[i].store), UINT32_MAX,
+			       look, &newest, &e))
 			run_fail(r, "shard %u cannot be read: %s", i, e.msg);
 	for (i = 0; i < r->sleepers->n; i++)
 		napper_end(r, &r->sleepers->of[i], newest.of[i]);

@@ -20,14 +20,14 @@
 #include <unistd.h>
 
 struct control {
-	_Atomic uint32_t no_sync;       /* 1: syncs are said to be done, and are not */
+	_Atomic uint32_t no_sync;	/* 1: syncs are said to be done, and are not */
 	_Atomic uint32_t sync_delay_ms; /* before each sync */
-	_Atomic uint32_t fail_sync;     /* n: the n-th sync from now is EIO; 0: none */
-	_Atomic uint32_t fail_write;    /* the same for writes to files */
-	_Atomic int64_t clock_ms;       /* the wall clock is this much ahead */
-	_Atomic uint64_t syncs;         /* counted by the process */
-	_Atomic uint64_t failed;        /* calls that were made to fail */
-	_Atomic uint32_t fail_store;    /* writes and syncs of QUIPU_STORE; not the above */
+	_Atomic uint32_t fail_sync;	/* n: the n-th sync from now is EIO; 0: none */
+	_Atomic uint32_t fail_write;	/* the same for writes to files */
+	_Atomic int64_t clock_ms;	/* the wall clock is this much ahead */
+	_Atomic uint64_t syncs;		/* counted by the process */
+	_Atomic uint64_t failed;	/* calls that were made to fail */
+	_Atomic uint32_t fail_store;	/* writes and syncs of QUIPU_STORE; not the above */
 };
 
 static struct control none;
@@ -90,8 +90,7 @@ static int write_fails(int fd)
 		return 0;
 	if (fstat(fd, &st) || !S_ISREG(st.st_mode))
 		return 0;
-	return due(store && st.st_dev == store ? &control->fail_store
-					       : &control->fail_write);
+	return due(store && st.st_dev == store ? &control->fail_store : &control->fail_write);
 }
 
 /* ---- syncs ------------------------------------------------------------------------ */
@@ -113,11 +112,14 @@ static enum sync before_sync(int fd)
 	return atomic_load(&control->no_sync) ? SKIP : GO;
 }
 
-#define SYNC(fd, call)                                                              \
-	switch (before_sync(fd)) {                                                  \
-	case FAIL: return -1;                                                       \
-	case SKIP: return 0;                                                        \
-	default: return (call);                                                     \
+#define SYNC(fd, call)             \
+	switch (before_sync(fd)) { \
+	case FAIL:                 \
+		return -1;         \
+	case SKIP:                 \
+		return 0;          \
+	default:                   \
+		return (call);     \
 	}
 
 int fdatasync(int fd)
@@ -168,9 +170,9 @@ int open(const char *path, int flags, ...)
 
 /* ---- writes ----------------------------------------------------------------------- */
 
-#define WRITE(fd, call)                                                             \
-	if (write_fails(fd))                                                        \
-		return -1;                                                          \
+#define WRITE(fd, call)      \
+	if (write_fails(fd)) \
+		return -1;   \
 	return (call);
 
 ssize_t pwrite(int fd, const void *p, size_t n, off_t at)

@@ -77,8 +77,8 @@ int main(void)
 	frame_encode(&frame, &f, &raw, &r, 1, leaf, chain);
 	printf("\n");
 	hex("frame header", frame.data, FRAME_HEADER);
-	printf("\ncommand %zu bytes, entry %zu, record %zu, frame %zu\n", cmd.len,
-	       batch.len, raw.len, frame.len);
+	printf("\ncommand %zu bytes, entry %zu, record %zu, frame %zu\n", cmd.len, batch.len,
+	       raw.len, frame.len);
 	buf_release(&cmd);
 	buf_release(&batch);
 	buf_release(&raw);

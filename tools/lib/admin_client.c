@@ -25,8 +25,10 @@ int admin_client_open(struct admin_client **out, const char *path, struct err *e
 	int fd;
 
 	if (strlen(path) >= sizeof sa.sun_path)
-		return err_set(e, ERR_CONFIG, "%s: a socket's path has at most %zu "
-			       "bytes", path, sizeof sa.sun_path - 1);
+		return err_set(e, ERR_CONFIG,
+			       "%s: a socket's path has at most %zu "
+			       "bytes",
+			       path, sizeof sa.sun_path - 1);
 	memcpy(sa.sun_path, path, strlen(path));
 	fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	if (fd < 0)
@@ -36,8 +38,7 @@ int admin_client_open(struct admin_client **out, const char *path, struct err *e
 
 		close(fd);
 		if (no == ENOENT || no == ECONNREFUSED)
-			return err_set(e, ERR_UNAVAILABLE, "%s: no server: %s", path,
-				       strerror(no));
+			return err_set(e, ERR_UNAVAILABLE, "%s: no server: %s", path, strerror(no));
 		return err_errno(e, no, "%s", path);
 	}
 	a = xcalloc(1, sizeof *a);
@@ -100,8 +101,10 @@ static int read_line(struct admin_client *a, struct err *e)
 		if (r < 0)
 			return err_errno(e, errno, "%s", a->path);
 		if (r == 0)
-			return err_set(e, ERR_CLOSED, "%s: the server closed the "
-				       "connection before it answered", a->path);
+			return err_set(e, ERR_CLOSED,
+				       "%s: the server closed the "
+				       "connection before it answered",
+				       a->path);
 		a->in.len += (size_t)r;
 		if (a->in.data[a->in.len - 1] == '\n') {
 			a->in.len--;
@@ -131,12 +134,13 @@ int admin_client_call(struct admin_client *a, json_t *request, json_t **answer,
 		rv = read_line(a, e);
 	if (rv)
 		return rv;
-	o = json_loadb((const char *)a->in.data, a->in.len, JSON_REJECT_DUPLICATES,
-		       NULL);
+	o = json_loadb((const char *)a->in.data, a->in.len, JSON_REJECT_DUPLICATES, NULL);
 	if (!json_is_boolean(json_object_get(o, "ok"))) {
 		json_decref(o);
-		return err_set(e, ERR_PROTOCOL, "%s: the answer is not one of a Quipu "
-			       "server", a->path);
+		return err_set(e, ERR_PROTOCOL,
+			       "%s: the answer is not one of a Quipu "
+			       "server",
+			       a->path);
 	}
 	if (json_is_true(json_object_get(o, "ok"))) {
 		*answer = o;

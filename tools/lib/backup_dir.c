@@ -19,24 +19,20 @@
 
 void backup_manifest_name(const struct snap_manifest *m, char out[BACKUP_PATH_MAX])
 {
-	snprintf(out, BACKUP_PATH_MAX, "%04u/manifest-%016" PRIx64 ".snap", m->shard,
-		 m->id);
+	snprintf(out, BACKUP_PATH_MAX, "%04u/manifest-%016" PRIx64 ".snap", m->shard, m->id);
 }
 
-void backup_name(const struct snap_manifest *m, uint32_t file,
-		 char out[BACKUP_PATH_MAX])
+void backup_name(const struct snap_manifest *m, uint32_t file, char out[BACKUP_PATH_MAX])
 {
 	const struct snap_segment *g;
 
 	if (!file) {
-		snprintf(out, BACKUP_PATH_MAX, "%04u/rows-%016" PRIx64 ".snap",
-			 m->shard, m->id);
+		snprintf(out, BACKUP_PATH_MAX, "%04u/rows-%016" PRIx64 ".snap", m->shard, m->id);
 		return;
 	}
 	g = &m->segments[(file - 1) / 2];
-	snprintf(out, BACKUP_PATH_MAX,
-		 "%04u/seg/%016" PRIx64 ".%u.%" PRIu64 "%s.%s", m->shard, g->base,
-		 g->generation, g->end, g->sealed ? "" : ".open",
+	snprintf(out, BACKUP_PATH_MAX, "%04u/seg/%016" PRIx64 ".%u.%" PRIu64 "%s.%s", m->shard,
+		 g->base, g->generation, g->end, g->sealed ? "" : ".open",
 		 file % 2 ? "seg" : "idx");
 }
 
@@ -145,8 +141,7 @@ static int pump_run(struct pump *x, uint64_t bytes, struct err *e)
 	return rv;
 }
 
-static int digest(struct pump *x, uint64_t bytes, char sha[BACKUP_SHA],
-		  struct err *e)
+static int digest(struct pump *x, uint64_t bytes, char sha[BACKUP_SHA], struct err *e)
 {
 	uint8_t sum[EVP_MAX_MD_SIZE];
 	int rv;
@@ -178,8 +173,8 @@ static int finish(int fd, const char *part, const char *to, struct err *e)
 	return rv ? rv : sync_parent(to, e);
 }
 
-int backup_copy(const char *from, const char *to, uint64_t bytes,
-		char sha[BACKUP_SHA], struct progress *p, struct err *e)
+int backup_copy(const char *from, const char *to, uint64_t bytes, char sha[BACKUP_SHA],
+		struct progress *p, struct err *e)
 {
 	char *part = xasprintf("%s.part", to);
 	struct pump x = { .from = from, .to = part, .out = -1, .p = p };
@@ -190,8 +185,7 @@ int backup_copy(const char *from, const char *to, uint64_t bytes,
 		rv = err_errno(e, errno, "%s", from);
 	} else {
 		x.out = open(part, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-		rv = x.out < 0 ? err_errno(e, errno, "%s", part)
-			       : digest(&x, bytes, sha, e);
+		rv = x.out < 0 ? err_errno(e, errno, "%s", part) : digest(&x, bytes, sha, e);
 	}
 	if (x.in >= 0)
 		close(x.in);
@@ -203,8 +197,7 @@ int backup_copy(const char *from, const char *to, uint64_t bytes,
 	return rv;
 }
 
-int backup_put(const char *to, const void *p, size_t n, char sha[BACKUP_SHA],
-	       struct err *e)
+int backup_put(const char *to, const void *p, size_t n, char sha[BACKUP_SHA], struct err *e)
 {
 	char *part = xasprintf("%s.part", to);
 	uint8_t sum[EVP_MAX_MD_SIZE];
@@ -227,8 +220,8 @@ int backup_put(const char *to, const void *p, size_t n, char sha[BACKUP_SHA],
 	return rv;
 }
 
-int backup_sha(const char *path, uint64_t bytes, char sha[BACKUP_SHA],
-	       struct progress *p, struct err *e)
+int backup_sha(const char *path, uint64_t bytes, char sha[BACKUP_SHA], struct progress *p,
+	       struct err *e)
 {
 	struct pump x = { .from = path, .out = -1, .p = p };
 	struct stat st;
@@ -236,13 +229,13 @@ int backup_sha(const char *path, uint64_t bytes, char sha[BACKUP_SHA],
 
 	x.in = open(path, O_RDONLY | O_CLOEXEC);
 	if (x.in < 0)
-		return errno == ENOENT ? err_set(e, ERR_NOT_FOUND, "%s is missing", path)
-				       : err_errno(e, errno, "%s", path);
+		return errno == ENOENT ? err_set(e, ERR_NOT_FOUND, "%s is missing", path) :
+					 err_errno(e, errno, "%s", path);
 	if (fstat(x.in, &st))
 		rv = err_errno(e, errno, "%s", path);
 	else if ((uint64_t)st.st_size != bytes)
-		rv = err_set(e, ERR_DAMAGED, "%s has %" PRIu64 " bytes and not %" PRIu64,
-			     path, (uint64_t)st.st_size, bytes);
+		rv = err_set(e, ERR_DAMAGED, "%s has %" PRIu64 " bytes and not %" PRIu64, path,
+			     (uint64_t)st.st_size, bytes);
 	else
 		rv = digest(&x, bytes, sha, e);
 	close(x.in);
@@ -256,9 +249,7 @@ static const char *name_of(const json_t *f)
 {
 	const char *s = json_string_value(json_object_get(f, "path"));
 
-	return s && *s && *s != '/' && !strstr(s, "..") && strlen(s) < BACKUP_PATH_MAX
-		       ? s
-		       : NULL;
+	return s && *s && *s != '/' && !strstr(s, "..") && strlen(s) < BACKUP_PATH_MAX ? s : NULL;
 }
 
 static bool file_fits(const json_t *f, json_int_t *last)
@@ -276,8 +267,7 @@ static bool file_fits(const json_t *f, json_int_t *last)
 
 static const char *shard_fits(const json_t *s, bool seen[SHARDS_MAX], json_int_t shards)
 {
-	const json_t *n = json_object_get(s, "shard"), *list = json_object_get(s, "files"),
-		     *f;
+	const json_t *n = json_object_get(s, "shard"), *list = json_object_get(s, "files"), *f;
 	json_int_t id = json_integer_value(n), last = -2;
 	size_t i;
 
@@ -335,9 +325,9 @@ int backup_parse(const void *p, size_t n, json_t **out, struct err *e)
 	else if (!json_is_integer(format) || !json_is_array(json_object_get(o, "shard")))
 		rv = err_set(e, ERR_FORMAT, "no backup's");
 	else if (json_integer_value(format) != BACKUP_FORMAT)
-		rv = err_set(e, ERR_VERSION, "of format %" JSON_INTEGER_FORMAT
-			     ", this program knows %d", json_integer_value(format),
-			     BACKUP_FORMAT);
+		rv = err_set(e, ERR_VERSION,
+			     "of format %" JSON_INTEGER_FORMAT ", this program knows %d",
+			     json_integer_value(format), BACKUP_FORMAT);
 	else if ((rule = shape(o)))
 		rv = err_set(e, ERR_FORMAT, "not so: %s", rule);
 	if (rv)
@@ -357,8 +347,8 @@ static int read_whole(const char *path, uint8_t **p, size_t *n, struct err *e)
 	*p = NULL;
 	*n = 0;
 	if (fd < 0)
-		return errno == ENOENT ? err_set(e, ERR_NOT_FOUND, "%s is missing", path)
-				       : err_errno(e, errno, "%s", path);
+		return errno == ENOENT ? err_set(e, ERR_NOT_FOUND, "%s is missing", path) :
+					 err_errno(e, errno, "%s", path);
 	if (fstat(fd, &st))
 		rv = err_errno(e, errno, "%s", path);
 	else if (!S_ISREG(st.st_mode) || st.st_size > FILE_MAX)
@@ -424,13 +414,12 @@ const json_t *backup_file(const json_t *shard, uint32_t file)
 	return NULL;
 }
 
-static int check_file(const char *dir, const json_t *f, struct progress *p,
-		      struct err *e)
+static int check_file(const char *dir, const json_t *f, struct progress *p, struct err *e)
 {
 	const char *want = json_string_value(json_object_get(f, "sha256"));
 	char *path = xasprintf("%s/%s", dir, name_of(f)), sha[BACKUP_SHA];
-	int rv = backup_sha(path, (uint64_t)json_integer_value(json_object_get(f, "bytes")),
-			    sha, p, e);
+	int rv = backup_sha(path, (uint64_t)json_integer_value(json_object_get(f, "bytes")), sha, p,
+			    e);
 
 	if (!rv && strcmp(sha, want))
 		rv = err_set(e, ERR_DAMAGED, "%s has other bytes", path);
@@ -450,8 +439,8 @@ static int check_shard(const char *dir, const json_t *shard, struct err *e)
 	if (rv)
 		return rv;
 	if (m.shard != (uint64_t)id)
-		rv = err_set(e, ERR_DAMAGED, "the manifest of shard %" JSON_INTEGER_FORMAT
-			     " is another's", id);
+		rv = err_set(e, ERR_DAMAGED,
+			     "the manifest of shard %" JSON_INTEGER_FORMAT " is another's", id);
 	for (i = 0; !rv && i < snap_files(&m); i++) {
 		const json_t *f = backup_file(shard, i);
 		uint64_t bytes = snap_file_bytes(&m, i);
@@ -487,8 +476,7 @@ int backup_verify(const char *dir, const json_t *o, struct progress *p, unsigned
 	return *bad ? ERR_DAMAGED : 0;
 }
 
-int backup_manifest(const char *dir, const json_t *shard, struct snap_manifest *m,
-		    struct err *e)
+int backup_manifest(const char *dir, const json_t *shard, struct snap_manifest *m, struct err *e)
 {
 	const json_t *f = json_array_get(json_object_get(shard, "files"), 0);
 	uint8_t *p;

@@ -81,11 +81,13 @@ void blurhash(char out[BLURHASH_MAX], const uint8_t *rgb, unsigned width, unsign
 
 	out = digits(out, nx - 1 + (ny - 1) * 9, 1);
 	out = digits(out, quantum, 1);
-	out = digits(out, srgb_of(all[0].c[0]) << 16 | srgb_of(all[0].c[1]) << 8 |
-			  srgb_of(all[0].c[2]), 4);
+	out = digits(out,
+		     srgb_of(all[0].c[0]) << 16 | srgb_of(all[0].c[1]) << 8 | srgb_of(all[0].c[2]),
+		     4);
 	for (i = 1; i < n; i++)
-		out = digits(out, quantised(all[i].c[0], max) * 361 +
-				  quantised(all[i].c[1], max) * 19 +
-				  quantised(all[i].c[2], max), 2);
+		out = digits(out,
+			     quantised(all[i].c[0], max) * 361 + quantised(all[i].c[1], max) * 19 +
+				     quantised(all[i].c[2], max),
+			     2);
 	*out = 0;
 }

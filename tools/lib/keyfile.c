@@ -28,29 +28,30 @@ static int read_key(struct vault **out, const char *path, struct err *e)
 	ssize_t n;
 
 	if (fd < 0)
-		return errno == ENOENT ? err_set(e, ERR_NOT_FOUND, "%s is not there", path)
-				       : err_errno(e, errno, "%s", path);
+		return errno == ENOENT ? err_set(e, ERR_NOT_FOUND, "%s is not there", path) :
+					 err_errno(e, errno, "%s", path);
 	n = read(fd, p, sizeof p);
-	rv = n < 0 ? err_errno(e, errno, "%s", path)
-		   : vault_key_get(out, p, (size_t)n, passphrase(&phrase), e);
+	rv = n < 0 ? err_errno(e, errno, "%s", path) :
+		     vault_key_get(out, p, (size_t)n, passphrase(&phrase), e);
 	close(fd);
 	explicit_bzero(p, sizeof p);
 	if (rv == ERR_PERM)
-		return err_set(e, rv, "%s: QUIPU_PASSPHRASE is missing, or not the one that "
-			       "it was closed with", path);
+		return err_set(e, rv,
+			       "%s: QUIPU_PASSPHRASE is missing, or not the one that "
+			       "it was closed with",
+			       path);
 	return rv;
 }
 
 /* The name appears when the bytes are on the disk: what is sealed with a key that a
  * crash took is lost. */
-static int write_key(const struct vault *v, const char *home, const char *path,
-		     struct err *e)
+static int write_key(const struct vault *v, const char *home, const char *path, struct err *e)
 {
 	char *tmp = xasprintf("%s.new", path);
 	struct buf b = BUF_INIT;
 	struct span phrase;
-	int fd = -1, dir, rv = vault_key_put(v, passphrase(&phrase), passbox_moderate,
-					     &rand_real, &b, e);
+	int fd = -1, dir,
+	    rv = vault_key_put(v, passphrase(&phrase), passbox_moderate, &rand_real, &b, e);
 
 	if (!rv) {
 		unlink(tmp);

@@ -10,7 +10,7 @@ struct place;
 
 struct replay {
 	uint64_t size, accounts, time_ms;
-	tlog_hash peak[64];  /* of the perfect tree of 2^i leaves, where size has bit i */
+	tlog_hash peak[64]; /* of the perfect tree of 2^i leaves, where size has bit i */
 	struct place *map;
 };
 

@@ -4,15 +4,14 @@
 
 #include <string.h>
 
-void plain_receipt(struct buf *b, enum receipt_kind kind, const uint8_t *mids,
-		     unsigned n)
+void plain_receipt(struct buf *b, enum receipt_kind kind, const uint8_t *mids, unsigned n)
 {
 	buf_u8(b, (uint8_t)kind);
 	buf_put(b, mids, 16u * n);
 }
 
-bool plain_receipt_parse(const uint8_t *p, size_t n, enum receipt_kind *kind,
-			   const uint8_t **mids, unsigned *count)
+bool plain_receipt_parse(const uint8_t *p, size_t n, enum receipt_kind *kind, const uint8_t **mids,
+			 unsigned *count)
 {
 	if (n < 17 || (n - 1) % 16 || (n - 1) / 16 > PLAIN_RECEIPT_MAX ||
 	    (p[0] != RECEIPT_DELIVERED && p[0] != RECEIPT_READ))
@@ -26,8 +25,13 @@ bool plain_receipt_parse(const uint8_t *p, size_t n, enum receipt_kind *kind,
 /* Length of the well-formed character at p (Unicode 3.9, table 3-7); 0: none. */
 static unsigned character(const uint8_t *p, size_t n)
 {
-	unsigned len = p[0] < 0x80 ? 1 : p[0] < 0xc2 ? 0 : p[0] < 0xe0 ? 2 :
-		       p[0] < 0xf0 ? 3 : p[0] < 0xf5 ? 4 : 0, i;
+	unsigned len = p[0] < 0x80 ? 1 :
+		       p[0] < 0xc2 ? 0 :
+		       p[0] < 0xe0 ? 2 :
+		       p[0] < 0xf0 ? 3 :
+		       p[0] < 0xf5 ? 4 :
+				     0,
+		 i;
 
 	if (len == 0 || len > n)
 		return 0;
@@ -77,11 +81,11 @@ void plain_printable(struct buf *b, const void *text, size_t n, bool lines)
 	b->len--;
 }
 
-void plain_mid(uint8_t mid[16], uint64_t from, uint64_t to, const char *name,
-		 uint64_t line)
+void plain_mid(uint8_t mid[16], uint64_t from, uint64_t to, const char *name, uint64_t line)
 {
-	const struct hash_part part[] = { { "quipu-send", 10 }, { &from, 8 }, { &to, 8 },
-					  { &line, 8 }, { name, strlen(name) } };
+	const struct hash_part part[] = {
+		{ "quipu-send", 10 }, { &from, 8 }, { &to, 8 }, { &line, 8 }, { name, strlen(name) }
+	};
 	uint8_t h[SHA256_LEN];
 
 	sha256_parts(part, 5, h);

@@ -21,7 +21,8 @@ bool account_parse(const char *s, uint64_t *id)
 	for (i = 0; i < 16; i++) {
 		char ch = s[i];
 		unsigned v = ch >= '0' && ch <= '9' ? (unsigned)(ch - '0') :
-			     ch >= 'a' && ch <= 'f' ? (unsigned)(ch - 'a') + 10 : 16;
+			     ch >= 'a' && ch <= 'f' ? (unsigned)(ch - 'a') + 10 :
+						      16;
 
 		if (v == 16)
 			return false;
@@ -35,14 +36,13 @@ bool person_name_ok(const char *s)
 	size_t i, n = strlen(s);
 	uint64_t id;
 
-	if (n == 0 || n >= PROFILE_NAME_MAX || s[0] == '.' || s[0] == '-' ||
-	    account_parse(s, &id))
+	if (n == 0 || n >= PROFILE_NAME_MAX || s[0] == '.' || s[0] == '-' || account_parse(s, &id))
 		return false;
 	for (i = 0; i < n; i++) {
 		unsigned char c = (unsigned char)s[i];
 
-		if (!((c >= '0' && c <= '9') || ((c | 32) >= 'a' && (c | 32) <= 'z') ||
-		      c == '-' || c == '_' || c == '.' || c >= 0x80))
+		if (!((c >= '0' && c <= '9') || ((c | 32) >= 'a' && (c | 32) <= 'z') || c == '-' ||
+		      c == '_' || c == '.' || c >= 0x80))
 			return false;
 	}
 	return true;
@@ -50,8 +50,7 @@ bool person_name_ok(const char *s)
 
 /* ---- members -------------------------------------------------------------- */
 
-static int wrong(const struct profile *p, const char *member, const char *why,
-		 struct err *e)
+static int wrong(const struct profile *p, const char *member, const char *why, struct err *e)
 {
 	return err_set(e, ERR_FORMAT, "%s: \"%s\" %s", p->path, member, why);
 }
@@ -93,8 +92,7 @@ static int contacts(struct profile *p, struct err *e)
 	json_object_foreach(o, name, v)
 		if (!person_name_ok(name) || !json_string_value(v) ||
 		    !account_parse(json_string_value(v), &id))
-			return wrong(p, "contacts", "must be names with 16 hex digits",
-				     e);
+			return wrong(p, "contacts", "must be names with 16 hex digits", e);
 	return 0;
 }
 
@@ -148,10 +146,12 @@ int profile_load(struct profile *p, const char *home, struct err *e)
 
 	memset(p, 0, sizeof *p);
 	if (!f || fstat(fileno(f), &st))
-		rv = errno == ENOENT ? err_set(e, ERR_NOT_FOUND, "%s: no profile; "
+		rv = errno == ENOENT ? err_set(e, ERR_NOT_FOUND,
+					       "%s: no profile; "
 					       "`quipuctl invite` makes one, `quipu "
-					       "login` imports one", path)
-				     : err_errno(e, errno, "%s", path);
+					       "login` imports one",
+					       path) :
+				       err_errno(e, errno, "%s", path);
 	else if (!S_ISREG(st.st_mode) || st.st_size > FILE_MAX)
 		rv = err_set(e, ERR_FORMAT, "%s: not a profile", path);
 	if (!rv) {
@@ -159,8 +159,8 @@ int profile_load(struct profile *p, const char *home, struct err *e)
 		if (json)
 			rv = profile_make(p, home, json, e);
 		else
-			rv = err_set(e, ERR_FORMAT, "%s:%d:%d: %s", path, je.line,
-				     je.column, je.text);
+			rv = err_set(e, ERR_FORMAT, "%s:%d:%d: %s", path, je.line, je.column,
+				     je.text);
 	}
 	if (f)
 		fclose(f);
@@ -205,10 +205,9 @@ int profile_save(struct profile *p, struct err *e)
 	tmp = xasprintf("%s.new", p->path);
 	n = strlen(text);
 	text[n++] = '\n'; /* in the place of its zero */
-	unlink(tmp); /* of a crash: its mode, or where it points, may be anything */
+	unlink(tmp);	  /* of a crash: its mode, or where it points, may be anything */
 	fd = open(tmp, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	if (fd < 0 || write(fd, text, n) != (ssize_t)n || fsync(fd) ||
-	    rename(tmp, p->path))
+	if (fd < 0 || write(fd, text, n) != (ssize_t)n || fsync(fd) || rename(tmp, p->path))
 		rv = err_errno(e, errno, "%s", tmp);
 	if (fd >= 0)
 		close(fd);
@@ -243,15 +242,15 @@ void profile_release(struct profile *p)
 
 /* ---- contacts ------------------------------------------------------------- */
 
-int profile_contact(const struct profile *p, const char *who, uint64_t *account,
-		    struct err *e)
+int profile_contact(const struct profile *p, const char *who, uint64_t *account, struct err *e)
 {
-	const char *s = json_string_value(
-		json_object_get(json_object_get(p->json, "contacts"), who));
+	const char *s =
+		json_string_value(json_object_get(json_object_get(p->json, "contacts"), who));
 
 	if (account_parse(s ? s : who, account))
 		return 0;
-	return err_set(e, ERR_NOT_FOUND, "%s knows no \"%s\": `quipu --home %s contacts "
+	return err_set(e, ERR_NOT_FOUND,
+		       "%s knows no \"%s\": `quipu --home %s contacts "
 		       "add %s ACCOUNT`, or give the account's 16 hex digits",
 		       p->name, who, p->home, who);
 }
@@ -289,16 +288,16 @@ const char *profile_who(const struct profile *p, uint64_t account)
 	return name ? name : id;
 }
 
-int profile_add_contact(struct profile *p, const char *name, uint64_t account,
-			struct err *e)
+int profile_add_contact(struct profile *p, const char *name, uint64_t account, struct err *e)
 {
 	char id[17];
 
 	if (!person_name_ok(name))
-		return err_set(e, ERR_INVALID, "\"%s\": a name has letters, digits, "
-			       "dashes, dots, and is not an account's id", name);
+		return err_set(e, ERR_INVALID,
+			       "\"%s\": a name has letters, digits, "
+			       "dashes, dots, and is not an account's id",
+			       name);
 	snprintf(id, sizeof id, "%016" PRIx64, account);
-	json_object_set_new(json_object_get(p->json, "contacts"), name,
-			    json_string(id));
+	json_object_set_new(json_object_get(p->json, "contacts"), name, json_string(id));
 	return 0;
 }

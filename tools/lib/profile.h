@@ -21,9 +21,9 @@
 
 struct profile {
 	char *home, *path;
-	json_t *json; /* the whole file; owned */
+	json_t *json;		  /* the whole file; owned */
 	const char *name, *token; /* borrowed from it */
-	char *ca;     /* absolute or from the working folder; NULL */
+	char *ca;		  /* absolute or from the working folder; NULL */
 	uint64_t account;
 	uint32_t device;
 	const char *gateways[PROFILE_GATEWAYS_MAX];
@@ -44,16 +44,14 @@ void profile_reread(struct profile *p);
 void profile_release(struct profile *p);
 
 /* Of a contact's name, or 16 hex digits; ERR_NOT_FOUND. */
-int profile_contact(const struct profile *p, const char *who, uint64_t *account,
-		    struct err *e);
+int profile_contact(const struct profile *p, const char *who, uint64_t *account, struct err *e);
 /* Name of an account: a contact's, "me" for one's own, or its 16 digits; one of four
  * static buffers. */
 const char *profile_who(const struct profile *p, uint64_t account);
 /* Is the account a contact? */
 bool profile_knows(const struct profile *p, uint64_t account);
 /* Add or replace; profile_save() keeps it.  ERR_INVALID: not a name. */
-int profile_add_contact(struct profile *p, const char *name, uint64_t account,
-			struct err *e);
+int profile_add_contact(struct profile *p, const char *name, uint64_t account, struct err *e);
 
 /* 16 lower-case hex digits, not all zero. */
 bool account_parse(const char *s, uint64_t *id);

@@ -35,9 +35,10 @@ static void show(struct progress *p, uint64_t now)
 		bar[i] = i < (unsigned)(share * BAR) ? '#' : '.';
 	bar[BAR] = 0;
 	left = rate > 1 ? (uint64_t)((double)(total - p->done) / rate) : 0;
-	fprintf(stderr, "\r%s [%s] %3.0f %%  %.1f of %.1f MiB  %.1f MiB/s  %" PRIu64
-		":%02" PRIu64 " left \033[K", p->what, bar, share * 100,
-		(double)p->done / (1 << 20), (double)total / (1 << 20),
+	fprintf(stderr,
+		"\r%s [%s] %3.0f %%  %.1f of %.1f MiB  %.1f MiB/s  %" PRIu64 ":%02" PRIu64
+		" left \033[K",
+		p->what, bar, share * 100, (double)p->done / (1 << 20), (double)total / (1 << 20),
 		rate / (1 << 20), left / 60, left % 60);
 	fflush(stderr);
 	p->shown = true;
@@ -51,8 +52,7 @@ void progress_add(struct progress *p, uint64_t bytes, bool moved)
 	p->done += bytes;
 	if (moved && p->rate) {
 		p->limited += bytes;
-		due = p->begun_us +
-		      (uint64_t)((double)p->limited / (double)p->rate * 1e6);
+		due = p->begun_us + (uint64_t)((double)p->limited / (double)p->rate * 1e6);
 		if (due > now) {
 			struct timespec t = { (time_t)((due - now) / 1000000),
 					      (long)((due - now) % 1000000 * 1000) };
@@ -61,8 +61,8 @@ void progress_add(struct progress *p, uint64_t bytes, bool moved)
 			now = clock_us(&clock_real);
 		} else if (now - due > 1000000) {
 			/* No more than a second's worth is saved up. */
-			p->limited = (uint64_t)((double)(now - 1000000 - p->begun_us) /
-						1e6 * (double)p->rate);
+			p->limited = (uint64_t)((double)(now - 1000000 - p->begun_us) / 1e6 *
+						(double)p->rate);
 		}
 	}
 	if (!p->quiet && now - p->shown_us >= SHOW_US)

@@ -8,9 +8,9 @@
 
 struct progress {
 	const char *what;
-	uint64_t total, done;  /* bytes; the total may be a guess that is bettered */
-	uint64_t rate;         /* bytes a second at most; 0: as fast as it goes */
-	uint64_t limited;      /* bytes that the rate counts */
+	uint64_t total, done; /* bytes; the total may be a guess that is bettered */
+	uint64_t rate;	      /* bytes a second at most; 0: as fast as it goes */
+	uint64_t limited;     /* bytes that the rate counts */
 	uint64_t begun_us, shown_us;
 	bool quiet, shown;
 };

@@ -42,8 +42,7 @@ static int refused(const struct waiting *w, struct err *e)
 	const char *name = type ? strrchr(type, '/') : NULL;
 
 	return err_set(e, ERR_INVALID, "%s: %s%s%s", name ? name + 1 : "refused",
-		       title ? title : "no reason given", detail ? ": " : "",
-		       detail ? detail : "");
+		       title ? title : "no reason given", detail ? ": " : "", detail ? detail : "");
 }
 
 /* The account's byte rate refills within seconds, unlike the other rate limits. */
@@ -103,8 +102,8 @@ static int ask(const struct once *o, const struct request *r, unsigned *status, 
 	return rv;
 }
 
-int once_call_tag(const struct once *o, const struct request *r, unsigned *status,
-		  json_t **answer, char tag[24], struct err *e)
+int once_call_tag(const struct once *o, const struct request *r, unsigned *status, json_t **answer,
+		  char tag[24], struct err *e)
 {
 	int rv = ask(o, r, status, answer, tag, e);
 

@@ -19,8 +19,8 @@ struct once {
 int once_call(const struct once *o, const struct request *r, unsigned *status, json_t **answer,
 	      struct err *e);
 /* The same, with the answer's ETag; empty: it has none. */
-int once_call_tag(const struct once *o, const struct request *r, unsigned *status,
-		  json_t **answer, char tag[24], struct err *e);
+int once_call_tag(const struct once *o, const struct request *r, unsigned *status, json_t **answer,
+		  char tag[24], struct err *e);
 /* The same, and *answer is there for a refusal, too. */
 int once_ask(const struct once *o, const struct request *r, unsigned *status, json_t **answer,
 	     struct err *e);

@@ -115,8 +115,8 @@ const char *sniff(const void *p, size_t n)
 bool sniff_same(const char *said, const char *type)
 {
 	static const char *const others[][2] = {
-		{ "image/jpg", "image/jpeg" },	 { "image/pjpeg", "image/jpeg" },
-		{ "image/x-png", "image/png" },	 { "image/heif", "image/heic" },
+		{ "image/jpg", "image/jpeg" },	{ "image/pjpeg", "image/jpeg" },
+		{ "image/x-png", "image/png" }, { "image/heif", "image/heic" },
 		{ "image/heif", "image/avif" },
 	};
 	size_t n = strcspn(said, "; "), i;

@@ -15,8 +15,7 @@ struct table {
 /* Names in one text, with blanks between. */
 void table_init(struct table *t, const char *heads);
 /* The next cell, row by row. */
-void table_cell(struct table *t, const char *fmt, ...)
-	__attribute__((format(printf, 2, 3)));
+void table_cell(struct table *t, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 /* Print and release. */
 void table_print(struct table *t, FILE *f);
 /* Release: nobody wants to see it. */

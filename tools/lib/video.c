@@ -40,7 +40,8 @@ bool clip_read(struct clip *c, const uint8_t *answer, size_t n)
 {
 	const uint8_t *nl = n ? memchr(answer, '\n', n) : NULL;
 	json_t *o = nl ? json_loadb((const char *)answer, (size_t)(nl - answer),
-				    JSON_REJECT_DUPLICATES, NULL) : NULL;
+				    JSON_REJECT_DUPLICATES, NULL) :
+			 NULL;
 	uint32_t len;
 	bool good = o && number(&c->width, json_object_get(o, "width"), INT32_MAX) &&
 		    number(&c->height, json_object_get(o, "height"), INT32_MAX) &&
@@ -84,8 +85,12 @@ int clip_run(struct children *cs, struct clip *c)
 	c->argv[0] = c->program ? c->program : c->path;
 	c->argv[1] = c->clean_fd ? "--clean" : NULL;
 	c->argv[2] = NULL;
-	c->child = (struct child){ .argv = c->argv, .fd = c->fd, .out_fd = c->clean_fd,
-				   .done = on_end, .arg = c, .out_max = CLIP_FRAME_MAX + 1024,
+	c->child = (struct child){ .argv = c->argv,
+				   .fd = c->fd,
+				   .out_fd = c->clean_fd,
+				   .done = on_end,
+				   .arg = c,
+				   .out_max = CLIP_FRAME_MAX + 1024,
 				   .timeout_ms = ms < UINT32_MAX ? (uint32_t)ms : UINT32_MAX };
 	rv = children_run(cs, &c->child);
 	if (rv) {

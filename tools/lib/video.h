@@ -13,13 +13,13 @@
 #include <stdbool.h>
 
 #define CLIP_FRAME_MAX (4u << 20) /* bytes of the PNG: 640 pixels each way have less */
-#define CLIP_LOOK_MS 60000       /* its own end is 20 s of work */
+#define CLIP_LOOK_MS 60000	  /* its own end is 20 s of work */
 
 struct clip {
 	/* The caller's, borrowed until done() or clip_cancel() */
-	const char *program;     /* its path; NULL: beside the program that runs */
-	int fd;                  /* a file, read from its start */
-	int clean_fd;            /* 0: look at it.  Else an empty file, which gets the same
+	const char *program; /* its path; NULL: beside the program that runs */
+	int fd;		     /* a file, read from its start */
+	int clean_fd;	     /* 0: look at it.  Else an empty file, which gets the same
 				  * film without a word of where, when and with what it was
 				  * made */
 	/* ERR_INVALID: no film, or not of a kind that is let through.  ERR_FORMAT: a broken
@@ -28,10 +28,10 @@ struct clip {
 	void (*done)(struct clip *c, int status, const struct err *e);
 	void *arg;
 	/* There in done(), and until it returns, when it was looked at */
-	uint32_t width, height;  /* upright, in square pixels */
-	uint32_t duration_ms;    /* 0: unknown */
-	const uint8_t *frame;    /* PNG */
-	size_t frame_len;        /* 0: none, and `why`, in ASCII */
+	uint32_t width, height; /* upright, in square pixels */
+	uint32_t duration_ms;	/* 0: unknown */
+	const uint8_t *frame;	/* PNG */
+	size_t frame_len;	/* 0: none, and `why`, in ASCII */
 	char why[200];
 	/* video.c's */
 	struct child child;

@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#define NAME 7  /* of the packet: its kind, "vorbis" or "theora" */
+#define NAME 7 /* of the packet: its kind, "vorbis" or "theora" */
 
 static size_t laced(struct cursor *c)
 {

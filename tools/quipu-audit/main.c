@@ -66,8 +66,7 @@ static bool fixed(const json_t *v, void *out, size_t n)
 {
 	struct buf b = BUF_INIT;
 	bool good = json_is_string(v) &&
-		    base64url_get(&b, json_string_value(v), json_string_length(v)) &&
-		    b.len == n;
+		    base64url_get(&b, json_string_value(v), json_string_length(v)) && b.len == n;
 
 	if (good)
 		memcpy(out, b.data, n);
@@ -101,9 +100,9 @@ static int key_is(struct audit *a, const json_t *o, struct err *e)
 		memcpy(a->key, key, sizeof key);
 	a->has_key = true;
 	json_object_set_new(a->now, "key", text_of(a->key, sizeof a->key));
-	return memcmp(a->key, key, sizeof key)
-		       ? err_set(e, ERR_SIGNATURE, "the log is signed by another key")
-		       : 0;
+	return memcmp(a->key, key, sizeof key) ?
+		       err_set(e, ERR_SIGNATURE, "the log is signed by another key") :
+		       0;
 }
 
 static int head_of(struct audit *a, uint32_t shard, struct keylog_head *h, struct err *e)
@@ -122,8 +121,8 @@ static int head_of(struct audit *a, uint32_t shard, struct keylog_head *h, struc
 	if (!rv && !json_is_string(text))
 		rv = err_set(e, ERR_FORMAT, "no head");
 	if (!rv)
-		rv = keylog_head_open(h, json_string_value(text), json_string_length(text),
-				      a->key, e);
+		rv = keylog_head_open(h, json_string_value(text), json_string_length(text), a->key,
+				      e);
 	if (!rv && (h->shard != shard || (a->shards && h->shards != a->shards)))
 		rv = err_set(e, ERR_SIGNATURE, "the head of another shard's log");
 	if (!rv)
@@ -142,11 +141,12 @@ static int as_before(const struct replay *r, const json_t *last, struct err *e)
 	if (!last || (uint64_t)json_integer_value(json_array_get(last, 0)) != r->size)
 		return 0;
 	replay_root(r, root);
-	if (fixed(json_array_get(last, 1), was, sizeof was) &&
-	    memcmp(root, was, sizeof was) == 0)
+	if (fixed(json_array_get(last, 1), was, sizeof was) && memcmp(root, was, sizeof was) == 0)
 		return 0;
-	return err_set(e, ERR_DAMAGED, "the first %" PRIu64 " entries are others than those of "
-		       "the last run", r->size);
+	return err_set(e, ERR_DAMAGED,
+		       "the first %" PRIu64 " entries are others than those of "
+		       "the last run",
+		       r->size);
 }
 
 static int read_page(struct audit *a, const struct keylog_head *h, struct replay *r,
@@ -187,11 +187,13 @@ static void report(struct audit *a, const struct keylog_head *h, const struct re
 
 	a->entries += r->size;
 	snprintf(name, sizeof name, "%u", h->shard);
-	json_object_set_new(a->now, name, json_pack("[I,o]", (json_int_t)h->size,
-						    text_of(h->root, sizeof h->root)));
+	json_object_set_new(
+		a->now, name,
+		json_pack("[I,o]", (json_int_t)h->size, text_of(h->root, sizeof h->root)));
 	if (a->json)
 		printf("{\"shard\":%u,\"good\":true,\"entries\":%" PRIu64 ",\"accounts\":%" PRIu64
-		       "}\n", h->shard, r->size, r->accounts);
+		       "}\n",
+		       h->shard, r->size, r->accounts);
 }
 
 static int audit_shard(struct audit *a, uint32_t shard)
@@ -219,8 +221,8 @@ static int audit_shard(struct audit *a, uint32_t shard)
 	replay_release(&r);
 	if (!rv)
 		return GOOD;
-	return complain(a, shard,
-			rv == ERR_UNAVAILABLE || rv == ERR_INVALID ? NO_ANSWER : BAD, e.msg);
+	return complain(a, shard, rv == ERR_UNAVAILABLE || rv == ERR_INVALID ? NO_ANSWER : BAD,
+			e.msg);
 }
 
 /* ---- the program ---------------------------------------------------------------------------- */
@@ -278,11 +280,21 @@ int main(int argc, char **argv)
 	stdfd_reserve();
 	while ((c = getopt_long(argc, argv, "h", longs, NULL)) != -1) {
 		switch (c) {
-		case 's': a.state = optarg; break;
-		case 'c': a.once.ca = optarg; break;
-		case 'j': a.json = true; break;
-		case 'h': fputs(usage, stdout); return GOOD;
-		default: fputs(usage, stderr); return USAGE;
+		case 's':
+			a.state = optarg;
+			break;
+		case 'c':
+			a.once.ca = optarg;
+			break;
+		case 'j':
+			a.json = true;
+			break;
+		case 'h':
+			fputs(usage, stdout);
+			return GOOD;
+		default:
+			fputs(usage, stderr);
+			return USAGE;
 		}
 	}
 	if (optind == argc) {

@@ -65,8 +65,7 @@ json_t *admin_call(const char *path, const char *request, struct err *e)
 
 	if (fd < 0)
 		return NULL;
-	if (write_all(fd, request, strlen(request), e) ||
-	    write_all(fd, "\n", 1, e))
+	if (write_all(fd, request, strlen(request), e) || write_all(fd, "\n", 1, e))
 		goto out;
 	for (;;) {
 		struct pollfd pf = { fd, POLLIN, 0 };
@@ -109,7 +108,7 @@ struct door {
 	int fd;
 	const char *path;
 	struct buf in;
-	size_t asked[DEPTH];     /* user * 2 + (device-add) */
+	size_t asked[DEPTH]; /* user * 2 + (device-add) */
 	unsigned first, n;
 };
 
@@ -118,10 +117,9 @@ static int ask(struct maker *m, struct door *d, size_t what)
 	const struct user *u = &m->u[what / 2];
 	char line[128];
 	int n = snprintf(line, sizeof line,
-			 what & 1 ? "{\"verb\":\"device-add\",\"account\":\"%016"
-				    PRIx64 "\"}\n" :
-				    "{\"verb\":\"account-add\",\"id\":\"%016"
-				    PRIx64 "\"}\n", u->account);
+			 what & 1 ? "{\"verb\":\"device-add\",\"account\":\"%016" PRIx64 "\"}\n" :
+				    "{\"verb\":\"account-add\",\"id\":\"%016" PRIx64 "\"}\n",
+			 u->account);
 
 	d->asked[(d->first + d->n++) % DEPTH] = what;
 	return write_all(d->fd, line, (size_t)n, m->e);
@@ -155,20 +153,16 @@ static int answer(struct maker *m, struct door *d, json_t *j)
 	d->n--;
 	if (json_is_true(json_object_get(j, "ok"))) {
 		if (what & 1) {
-			m->u[i].device = (uint32_t)json_integer_value(
-				json_object_get(j, "device"));
-			m->u[i].epoch = (uint32_t)json_integer_value(
-				json_object_get(j, "epoch"));
+			m->u[i].device = (uint32_t)json_integer_value(json_object_get(j, "device"));
+			m->u[i].epoch = (uint32_t)json_integer_value(json_object_get(j, "epoch"));
 			m->done++;
 		} else {
 			m->ready[m->n_ready++] = i;
 		}
 		return 0;
 	}
-	if (!error || strcmp(error, "bad-request") == 0 ||
-	    ++m->tries[i] > TRIES_MAX) {
-		const char *detail =
-			json_string_value(json_object_get(j, "detail"));
+	if (!error || strcmp(error, "bad-request") == 0 || ++m->tries[i] > TRIES_MAX) {
+		const char *detail = json_string_value(json_object_get(j, "detail"));
 
 		return err_set(m->e, ERR_UNAVAILABLE, "%s at %s: %s: %s",
 			       what & 1 ? "device-add" : "account-add", d->path,
@@ -187,8 +181,7 @@ static int hear(struct maker *m, struct door *d)
 	int rv = 0;
 
 	if (n <= 0)
-		return err_set(m->e, ERR_CLOSED, "admin socket %s: closed",
-			       d->path);
+		return err_set(m->e, ERR_CLOSED, "admin socket %s: closed", d->path);
 	d->in.len += (size_t)n;
 	while (!rv) {
 		char *line = (char *)d->in.data + at;
@@ -199,12 +192,13 @@ static int hear(struct maker *m, struct door *d)
 		if (!end)
 			break;
 		if (!d->n)
-			return err_set(m->e, ERR_PROTOCOL, "admin socket %s: an "
-				       "answer to nothing", d->path);
+			return err_set(m->e, ERR_PROTOCOL,
+				       "admin socket %s: an "
+				       "answer to nothing",
+				       d->path);
 		j = json_loadb(line, (size_t)(end - line), 0, &je);
 		if (!j)
-			return err_set(m->e, ERR_FORMAT, "admin socket %s: %s",
-				       d->path, je.text);
+			return err_set(m->e, ERR_FORMAT, "admin socket %s: %s", d->path, je.text);
 		rv = answer(m, d, j);
 		json_decref(j);
 		at += (size_t)(end - line) + 1;
@@ -227,7 +221,8 @@ static int make_all(struct maker *m, struct door *d, unsigned n_doors)
 		if (rv)
 			break;
 		if (poll(pf, n_doors, WAIT_MS) <= 0)
-			return err_set(m->e, ERR_TIMEOUT, "no answer of the admin "
+			return err_set(m->e, ERR_TIMEOUT,
+				       "no answer of the admin "
 				       "sockets");
 		for (i = 0; i < n_doors && !rv; i++)
 			if (pf[i].revents)
@@ -236,8 +231,7 @@ static int make_all(struct maker *m, struct door *d, unsigned n_doors)
 	return rv;
 }
 
-static int make_tokens(const struct options *o, struct user *u, size_t n,
-		       struct err *e)
+static int make_tokens(const struct options *o, struct user *u, size_t n, struct err *e)
 {
 	uint64_t now = clock_wall_ms(&clock_real) / 1000;
 	struct token_keys *k;
@@ -246,14 +240,15 @@ static int make_tokens(const struct options *o, struct user *u, size_t n,
 	int rv;
 
 	if (!o->token_key)
-		return err_set(e, ERR_CONFIG, "--token-key FILE is needed: the "
+		return err_set(e, ERR_CONFIG,
+			       "--token-key FILE is needed: the "
 			       "cluster's token.key");
 	rv = token_keys_open(&k, o->token_key, false, &rand_real, e);
 	if (rv)
 		return rv;
 	for (i = 0; i < n; i++) {
-		struct token_claims c = { u[i].account, u[i].device, u[i].epoch,
-					  now, now + TOKEN_TTL_BENCH_S };
+		struct token_claims c = { u[i].account, u[i].device, u[i].epoch, now,
+					  now + TOKEN_TTL_BENCH_S };
 		size_t len;
 
 		buf_clear(&b);
@@ -292,8 +287,7 @@ int users_make(const struct options *o, struct user *u, size_t n, struct err *e)
 	m.ready = xcalloc(n, sizeof *m.ready);
 	m.again = xcalloc(n, sizeof *m.again);
 	if (!n_doors)
-		rv = e->code ? e->code :
-			       err_set(e, ERR_CONFIG, "--admin SOCKET is needed");
+		rv = e->code ? e->code : err_set(e, ERR_CONFIG, "--admin SOCKET is needed");
 	if (!rv)
 		rv = make_all(&m, doors, n_doors);
 	if (!rv)

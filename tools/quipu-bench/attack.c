@@ -33,22 +33,21 @@ struct flood {
 	const char *request;  /* method and target */
 	unsigned connections; /* per gateway */
 	unsigned accounts;    /* whose tokens are used in turn; 0: no token */
-	bool forge;           /* corrupt the token's signature */
-	bool stall;           /* withhold the last byte; otherwise repeat the request */
+	bool forge;	      /* corrupt the token's signature */
+	bool stall;	      /* withhold the last byte; otherwise repeat the request */
 	struct buf body;
-	int epoll, file;      /* set by run_flood() */
+	int epoll, file; /* set by run_flood() */
 };
 
 /* The attacker shares the machine with the servers, so its own cost would be measured as
  * theirs. It therefore uses epoll, and sends from a file in memory without copying. */
 struct flood_conn {
-	int fd;               /* -1: closed */
+	int fd;		      /* -1: closed */
 	off_t start, at, end; /* its request in the file, and the next byte to send */
 	uint64_t connect_us;  /* earliest time of the next connection */
 };
 
-static void build_header(const struct attacker *a, const struct flood *f, size_t i,
-			 struct buf *out)
+static void build_header(const struct attacker *a, const struct flood *f, size_t i, struct buf *out)
 {
 	buf_printf(out, "%s HTTP/1.1\r\nHost: quipu\r\n", f->request);
 	if (f->accounts) {
@@ -65,8 +64,7 @@ static void build_header(const struct attacker *a, const struct flood *f, size_t
 }
 
 /* Appends the request of connection `i` to the file. */
-static int store_request(struct attacker *a, const struct flood *f, size_t i,
-			 struct flood_conn *c)
+static int store_request(struct attacker *a, const struct flood *f, size_t i, struct flood_conn *c)
 {
 	struct buf request = BUF_INIT;
 	unsigned k;
@@ -202,8 +200,7 @@ static int json_values(struct attacker *a)
 	return run_flood(a, &f);
 }
 
-static int stall_bodies(struct attacker *a, const char *request, unsigned accounts,
-			size_t bytes)
+static int stall_bodies(struct attacker *a, const char *request, unsigned accounts, size_t bytes)
 {
 	struct flood f = { request, SLOW_CONNECTIONS, accounts, .stall = true };
 
@@ -231,10 +228,10 @@ static int stalled_many_accounts(struct attacker *a)
 struct sends {
 	const uint64_t *targets; /* used in turn */
 	unsigned n_targets;
-	uint32_t gepoch;         /* of the targets, if they are groups */
-	uint32_t bytes;          /* of a body */
-	unsigned voids;          /* so many of every four sends are voids with 16 KB of keys */
-	uint64_t count;          /* of a preparation; 0: the sends are the attack */
+	uint32_t gepoch; /* of the targets, if they are groups */
+	uint32_t bytes;	 /* of a body */
+	unsigned voids;	 /* so many of every four sends are voids with 16 KB of keys */
+	uint64_t count;	 /* of a preparation; 0: the sends are the attack */
 	struct buf keys;
 };
 
@@ -259,8 +256,8 @@ static int run_sends(struct attacker *a, struct sends *s)
 
 	wire_make_array(&s->keys, 8);
 	for (i = 1; i <= 8; i++)
-		wire_make_key(&s->keys, &(struct wire_key){ (uint32_t)i, 2,
-							    { bench_body(pool, i), 2000 } });
+		wire_make_key(&s->keys,
+			      &(struct wire_key){ (uint32_t)i, 2, { bench_body(pool, i), 2000 } });
 	peer_init(&p, &a->fleet, u->account, u->device, xstrdup(u->token), 0);
 	p.arg = s;
 	p.gepoch = s->gepoch;
@@ -284,8 +281,7 @@ static int run_sends(struct attacker *a, struct sends *s)
 	return rv;
 }
 
-static int fill_inbox_and_sync(struct attacker *a, uint32_t bytes, unsigned voids,
-			       uint64_t count)
+static int fill_inbox_and_sync(struct attacker *a, uint32_t bytes, unsigned voids, uint64_t count)
 {
 	struct sends s = { &a->accounts->account, 1, .bytes = bytes, .voids = voids,
 			   .count = count };

@@ -10,9 +10,9 @@ struct attacker {
 	struct fleet fleet;
 	const struct user *accounts; /* ATTACK_ACCOUNTS; most attacks use only the first */
 	const struct user *victim;   /* offline; a bystander also sends to this account */
-	atomic_bool started;         /* set by the attack when its preparation is complete */
-	atomic_bool stop;            /* set by the caller */
-	uint64_t http_bytes;         /* written to the gateways */
+	atomic_bool started;	     /* set by the attack when its preparation is complete */
+	atomic_bool stop;	     /* set by the caller */
+	uint64_t http_bytes;	     /* written to the gateways */
 	struct err err;
 };
 

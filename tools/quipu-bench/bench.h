@@ -19,29 +19,29 @@
 #define TOKEN_TTL_BENCH_S (7 * 86400)
 
 struct options {
-	const char *gateways;    /* comma list */
-	const char *admins;      /* comma list of admin sockets */
-	const char *pids;        /* comma list; NULL: who serves the admin sockets */
+	const char *gateways; /* comma list */
+	const char *admins;   /* comma list of admin sockets */
+	const char *pids;     /* comma list; NULL: who serves the admin sockets */
 	const char *token_key;
-	const char *data;        /* folder whose disk is measured */
-	const char *file;        /* the corpus */
-	const char *users;       /* file: users and their tokens kept, or read */
-	const char *only;        /* a part of the command */
-	const char *label;       /* printed with the result */
-	const char *begun;       /* corpus: a file made when sending begins */
-	const char *in;          /* search: files and folders, comma list; push: keys */
-	const char *restart;     /* failover: starts the node whose number follows */
-	const char *plot, *csv;  /* soak: files */
+	const char *data;	 /* folder whose disk is measured */
+	const char *file;	 /* the corpus */
+	const char *users;	 /* file: users and their tokens kept, or read */
+	const char *only;	 /* a part of the command */
+	const char *label;	 /* printed with the result */
+	const char *begun;	 /* corpus: a file made when sending begins */
+	const char *in;		 /* search: files and folders, comma list; push: keys */
+	const char *restart;	 /* failover: starts the node whose number follows */
+	const char *plot, *csv;	 /* soak: files */
 	unsigned minutes, ttl_s; /* soak; 0: --seconds; as it is */
 	unsigned port, grace_ms; /* push: where the carrier is; the servers' setting */
 	unsigned seconds, inflight, bytes, connections, messages, window, seed;
-	unsigned stall_s;        /* no progress for so long: the run failed */
-	unsigned rate;           /* messages a second; 0: as fast as acks come */
+	unsigned stall_s; /* no progress for so long: the run failed */
+	unsigned rate;	  /* messages a second; 0: as fast as acks come */
 	unsigned procs;
 	bool json, progress;
-	bool encrypted;          /* corpus */
-	unsigned groups;         /* corpus --encrypted */
-	unsigned every;          /* corpus: one message of so many */
+	bool encrypted;	 /* corpus */
+	unsigned groups; /* corpus --encrypted */
+	unsigned every;	 /* corpus: one message of so many */
 };
 
 /* ---- users: accounts with one device ------------------------------------------ */
@@ -49,7 +49,7 @@ struct options {
 struct user {
 	uint64_t account;
 	uint32_t device, epoch;
-	char *token;             /* taken by peer_init() */
+	char *token; /* taken by peer_init() */
 };
 /* Make n accounts with a device and a token each, over all admin sockets. */
 int users_make(const struct options *o, struct user *u, size_t n, struct err *e);
@@ -58,18 +58,18 @@ void users_free(struct user *u, size_t n);
 /* ---- the machine and the servers ------------------------------------------------- */
 
 struct server {
-	char path[108];          /* admin socket; empty: only a pid */
+	char path[108]; /* admin socket; empty: only a pid */
 	pid_t pid;
-	uint64_t start;          /* of the process, so that a reused pid is seen */
-	uint64_t cpu_us, last_us; /* accumulated; at the last sample */
+	uint64_t start;		    /* of the process, so that a reused pid is seen */
+	uint64_t cpu_us, last_us;   /* accumulated; at the last sample */
 	uint64_t syncs, last_syncs; /* of its journal */
-	json_t *status;          /* its last answer, may be NULL */
+	json_t *status;		    /* its last answer, may be NULL */
 };
 struct servers {
 	struct server s[SERVERS_MAX];
 	unsigned n, replicas, shards;
-	unsigned deaths;         /* processes that were there and are gone */
-	struct hist disk;        /* us of 4 KiB pwrite + fdatasync, between loads */
+	unsigned deaths;  /* processes that were there and are gone */
+	struct hist disk; /* us of 4 KiB pwrite + fdatasync, between loads */
 	char disk_error[160];
 	bool open;
 	int disk_fd;
@@ -111,12 +111,10 @@ void report_text(struct report *r, const char *name, const char *v);
 void report_hist(struct report *r, const char *name, const struct hist *h);
 /* What the figures stand on: fsync, replicas, disk latency, CPU per message. */
 void report_ground(struct report *r, const struct servers *v, uint64_t messages);
-void report_fail(struct report *r, const char *fmt, ...)
-	__attribute__((format(printf, 2, 3)));
+void report_fail(struct report *r, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 /* Print; returns the exit code. */
 int report_end(struct report *r);
-void progress(const struct options *o, const char *fmt, ...)
-	__attribute__((format(printf, 2, 3)));
+void progress(const struct options *o, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 /* Random bytes, the same for one seed; the body of a message begins anywhere in it,
  * which its tag decides, so that a reader can compare. */

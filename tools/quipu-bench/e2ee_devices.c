@@ -17,7 +17,7 @@
 
 #define LINES 128
 #define TEND_MS 20
-#define LOOK_MS 250 /* at one of whom nothing was heard */
+#define LOOK_MS 250	  /* at one of whom nothing was heard */
 #define CLASS_OF_SERVER 7 /* docs/protocol.md: events of the own account */
 
 struct phone {
@@ -28,7 +28,7 @@ struct phone {
 	struct client *client;
 	struct client_os *os;
 	bool calling, live, was_live;
-	uint64_t look_us;         /* when it is looked at next */
+	uint64_t look_us; /* when it is looked at next */
 };
 
 struct line {
@@ -44,7 +44,7 @@ struct phones {
 	unsigned n_gateways;
 	struct phone *phone;
 	struct line lines[LINES];
-	size_t next;              /* who is asked first */
+	size_t next; /* who is asked first */
 	size_t open, live;
 	uint64_t plain, lost, reconnects, calls;
 	char trouble[160];
@@ -69,12 +69,16 @@ static void on_record(struct phone *p, const struct client_record *r)
 	if (r->form != CLIENT_SEALED)
 		return;
 	c = xmalloc(sizeof *c);
-	if (content_decode(c, r->body, r->body_len, NULL) == 0 &&
-	    c->kind == CONTENT_TEXT) {
+	if (content_decode(c, r->body, r->body_len, NULL) == 0 && c->kind == CONTENT_TEXT) {
 		const struct phone_text t = {
-			.from = r->from, .group = r->group, .n = r->n,
-			.lamport = r->lamport, .device = r->device, .mid = r->mid,
-			.text = c->text.p, .len = c->text.n,
+			.from = r->from,
+			.group = r->group,
+			.n = r->n,
+			.lamport = r->lamport,
+			.device = r->device,
+			.mid = r->mid,
+			.text = c->text.p,
+			.len = c->text.n,
 		};
 
 		w->cfg.text(w->cfg.arg, p->i, &t);
@@ -112,7 +116,8 @@ static void on_event(void *arg, const struct client_event *ev)
 	else if (ev->type == CLIENT_EV_SETTLED)
 		w->cfg.settled(w->cfg.arg, p->i, ev->settled->mid,
 			       ev->settled->outcome == CLIENT_ACKED ? NULL :
-			       ev->settled->problem ? ev->settled->problem : "?");
+			       ev->settled->problem		    ? ev->settled->problem :
+								      "?");
 }
 
 static void on_crypt(void *arg, const struct crypt_event *ev)
@@ -140,8 +145,7 @@ static void on_answer(void *arg, const struct answer *a, const char *why)
 	if (!a)
 		snprintf(w->trouble, sizeof w->trouble, "keys: %s", why);
 	else if (a->status >= 400)
-		snprintf(w->trouble, sizeof w->trouble, "keys: HTTP status %u",
-			 a->status);
+		snprintf(w->trouble, sizeof w->trouble, "keys: HTTP status %u", a->status);
 	if (a)
 		crypt_answer(p->crypt, a->status, answer_body(a), a->length, a->retry_s);
 	else
@@ -196,15 +200,27 @@ int phone_add(struct phones *w, size_t i, struct home *home, struct err *e)
 {
 	struct phone *p = &w->phone[i];
 	struct crypt_config x = {
-		.account = home->account, .device = home->device, .vault = w->cfg.vault,
-		.store = &home->mem.store, .clock = &clock_real, .rand = &rand_real,
-		.event = on_crypt, .arg = p,
+		.account = home->account,
+		.device = home->device,
+		.vault = w->cfg.vault,
+		.store = &home->mem.store,
+		.clock = &clock_real,
+		.rand = &rand_real,
+		.event = on_crypt,
+		.arg = p,
 	};
 	struct client_config c = {
-		.account = home->account, .device = home->device, .token = home->token,
-		.agent = "quipu-bench/1", .gateways = (const char *const *)w->gateways,
-		.n_gateways = w->n_gateways, .clock = &clock_real, .rand = &rand_real,
-		.store = &home->mem.store, .event = on_event, .arg = p,
+		.account = home->account,
+		.device = home->device,
+		.token = home->token,
+		.agent = "quipu-bench/1",
+		.gateways = (const char *const *)w->gateways,
+		.n_gateways = w->n_gateways,
+		.clock = &clock_real,
+		.rand = &rand_real,
+		.store = &home->mem.store,
+		.event = on_event,
+		.arg = p,
 	};
 	int rv;
 
@@ -225,18 +241,19 @@ int phone_add(struct phones *w, size_t i, struct home *home, struct err *e)
 	return rv;
 }
 
-int phone_group(struct phones *w, size_t i, uint64_t group, const uint64_t *accounts,
-		unsigned n, struct err *e)
+int phone_group(struct phones *w, size_t i, uint64_t group, const uint64_t *accounts, unsigned n,
+		struct err *e)
 {
-	const struct crypt_wish wish = { .action = GROUPCHANGE_CREATE, .accounts = accounts,
+	const struct crypt_wish wish = { .action = GROUPCHANGE_CREATE,
+					 .accounts = accounts,
 					 .n = n };
 
 	w->phone[i].look_us = 0;
 	return crypt_group_change(w->phone[i].crypt, group, &wish, e);
 }
 
-int phone_say(struct phones *w, size_t i, uint64_t to, const uint8_t mid[16],
-	      const void *text, size_t len, struct err *e)
+int phone_say(struct phones *w, size_t i, uint64_t to, const uint8_t mid[16], const void *text,
+	      size_t len, struct err *e)
 {
 	struct phone *p = &w->phone[i];
 	struct content *c = xcalloc(1, sizeof *c);
@@ -300,8 +317,8 @@ static void split_gateways(struct phones *w, const char *list)
 
 	for (t = strtok_r(copy, ",", &save); t && w->n_gateways < CLIENT_GATEWAYS_MAX;
 	     t = strtok_r(NULL, ",", &save))
-		w->gateways[w->n_gateways++] =
-			xasprintf("%s%s", strncmp(t, "ws://", 5) ? "ws://" : "", t);
+		w->gateways[w->n_gateways++] = xasprintf("%s%s",
+							 strncmp(t, "ws://", 5) ? "ws://" : "", t);
 	free(copy);
 }
 
@@ -320,9 +337,8 @@ int phones_open(struct phones **out, const struct phones_config *cfg, struct err
 	w->tend.data = w;
 	uv_timer_start(&w->tend, tend, TEND_MS, TEND_MS);
 	for (i = 0; i < LINES && !rv; i++)
-		rv = client_rest_open(&w->lines[i].rest, &w->loop,
-				      (const char *const *)w->gateways, w->n_gateways,
-				      NULL, e);
+		rv = client_rest_open(&w->lines[i].rest, &w->loop, (const char *const *)w->gateways,
+				      w->n_gateways, NULL, e);
 	*out = w;
 	return rv;
 }

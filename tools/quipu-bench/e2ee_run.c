@@ -11,8 +11,8 @@
 struct device {
 	struct identity self;
 	struct keyring keyring;
-	struct peer peer;       /* as the other one sees it */
-	struct buf row;         /* sessions with the other one */
+	struct peer peer; /* as the other one sees it */
+	struct buf row;	  /* sessions with the other one */
 };
 
 static uint64_t cpu_ns(void)
@@ -74,8 +74,7 @@ static void pass(struct device *from, struct device *to, const void *text, size_
 	uint64_t t0 = cpu_ns(), t1;
 
 	AZ(sessions_decode(&s, from->row.data, from->row.len, &e));
-	AZ(letter_seal(&from->self, &one, 1, text, len, NOW_MS, &rand_real, &body, &failed,
-		       &e));
+	AZ(letter_seal(&from->self, &one, 1, text, len, NOW_MS, &rand_real, &body, &failed, &e));
 	buf_clear(&from->row);
 	sessions_encode(&s, &from->row);
 	sessions_release(&s);
@@ -97,8 +96,7 @@ static void pass(struct device *from, struct device *to, const void *text, size_
 	buf_release(&body);
 }
 
-static void begin(struct device *by, const struct device *with,
-		  const struct prekey_bundle *b)
+static void begin(struct device *by, const struct device *with, const struct prekey_bundle *b)
 {
 	struct sessions s;
 	struct err e;

@@ -56,8 +56,8 @@ static struct busy *find_busy(const struct posts *p, const uint32_t *person)
 		struct busy *s = &b[person[p->t->texts[i].from] - 1];
 
 		if ((s->n & (s->n - 1)) == 0)
-			s->texts = xrealloc(s->texts, (s->n ? 2 * (size_t)s->n : 1) *
-							      sizeof *s->texts);
+			s->texts = xrealloc(s->texts,
+					    (s->n ? 2 * (size_t)s->n : 1) * sizeof *s->texts);
 		s->texts[s->n++] = i;
 	}
 	qsort(b, p->people, sizeof *b, by_texts);
@@ -94,8 +94,8 @@ static uint32_t device_for(const struct posts *p, uint32_t from, uint32_t to)
 	return (uint32_t)(xxh3(pair, sizeof pair) % p->devices[from]);
 }
 
-static void say_in_circle(struct posts *p, uint32_t i, const struct busy *busy,
-			  uint32_t n_busy, struct rand *r, struct map *chains)
+static void say_in_circle(struct posts *p, uint32_t i, const struct busy *busy, uint32_t n_busy,
+			  struct rand *r, struct map *chains)
 {
 	const struct circle *c = &p->circles[i % p->n_circles];
 	struct post x = { .circle = true, .to = i % p->n_circles };
@@ -109,8 +109,7 @@ static void say_in_circle(struct posts *p, uint32_t i, const struct busy *busy,
 	add(p, &x, chains);
 }
 
-static void make_circles(struct posts *p, const struct busy *busy, uint32_t n_busy,
-			 struct rand *r)
+static void make_circles(struct posts *p, const struct busy *busy, uint32_t n_busy, struct rand *r)
 {
 	uint32_t i, k, m;
 
@@ -130,8 +129,7 @@ static void make_circles(struct posts *p, const struct busy *busy, uint32_t n_bu
 	}
 }
 
-void posts_make(struct posts *p, const struct traffic *t, uint32_t circles,
-		uint64_t seed)
+void posts_make(struct posts *p, const struct traffic *t, uint32_t circles, uint64_t seed)
 {
 	uint32_t *person, i, said = 0, n_busy, place = 0;
 	struct map chains;
@@ -145,8 +143,7 @@ void posts_make(struct posts *p, const struct traffic *t, uint32_t circles,
 	person = find_people(p, &r);
 	AN(p->people); /* traffic has messages */
 	busy = find_busy(p, person);
-	for (n_busy = 0; n_busy < BUSIEST_MAX && n_busy < p->people && busy[n_busy].n;
-	     n_busy++)
+	for (n_busy = 0; n_busy < BUSIEST_MAX && n_busy < p->people && busy[n_busy].n; n_busy++)
 		;
 	p->n_circles = n_busy > 1 ? circles : 0;
 	p->circles = xcalloc(p->n_circles + 1, sizeof *p->circles);
@@ -164,8 +161,7 @@ void posts_make(struct posts *p, const struct traffic *t, uint32_t circles,
 		x.device = device_for(p, x.from, x.to);
 		add(p, &x, &chains);
 		/* Groups talk all the time. */
-		while ((uint64_t)said * t->n <
-		       (uint64_t)p->n_circles * CIRCLE_POSTS * (i + 1))
+		while ((uint64_t)said * t->n < (uint64_t)p->n_circles * CIRCLE_POSTS * (i + 1))
 			say_in_circle(p, said++, busy, n_busy, &r, &chains);
 	}
 	for (i = 0; i < p->n; i++) {
@@ -195,8 +191,7 @@ void posts_release(struct posts *p)
 /* The place of post x on a device; NULL: it has nothing to do there. */
 static uint64_t *place_of(const struct posts *p, const struct post *x, uint32_t phone)
 {
-	uint32_t owner = p->owner[phone], device = phone - p->first[owner],
-		 at = x->place, i;
+	uint32_t owner = p->owner[phone], device = phone - p->first[owner], at = x->place, i;
 	const struct circle *c = &p->circles[x->to];
 
 	if (phone == post_phone(p, x))
@@ -204,8 +199,7 @@ static uint64_t *place_of(const struct posts *p, const struct post *x, uint32_t 
 	if (!x->circle && owner != x->to && owner != x->from)
 		return NULL;
 	if (!x->circle)
-		return &p->places[at + device +
-				  (owner == x->to ? 0 : p->devices[x->to])];
+		return &p->places[at + device + (owner == x->to ? 0 : p->devices[x->to])];
 	for (i = 0; i < c->n && c->member[i] != owner; i++)
 		at += p->devices[c->member[i]];
 	return i < c->n ? &p->places[at + device] : NULL;

@@ -22,9 +22,8 @@ struct post {
 	uint32_t from, to; /* people; to: a circle */
 	uint32_t device;   /* the sender's: 0, 1 ... */
 	bool circle;
-	uint32_t prev; /* index + 1 of this device's earlier one to there, or 0 */
-	uint32_t place,
-		n; /* where its places are, one for each device it could reach */
+	uint32_t prev;	   /* index + 1 of this device's earlier one to there, or 0 */
+	uint32_t place, n; /* where its places are, one for each device it could reach */
 	uint32_t want, got;
 	bool settled;
 	uint64_t start_us;
@@ -44,8 +43,7 @@ struct posts {
 	uint64_t want, got, doubled, changed, astray;
 };
 
-void posts_make(struct posts *p, const struct traffic *t, uint32_t circles,
-		uint64_t seed);
+void posts_make(struct posts *p, const struct traffic *t, uint32_t circles, uint64_t seed);
 void posts_release(struct posts *p);
 static inline uint32_t post_phone(const struct posts *p, const struct post *x)
 {

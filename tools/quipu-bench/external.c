@@ -57,7 +57,8 @@ static int ready(struct beside *b, const char *name, struct err *e)
 			b->pid = 0;
 			return err_set(e, ERR_UNAVAILABLE, "%s did not start%s", name,
 				       WIFEXITED(status) && WEXITSTATUS(status) == 127 ?
-					       ": it is not installed" : "");
+					       ": it is not installed" :
+					       "");
 		}
 		if (bench_now_us() > end)
 			return err_set(e, ERR_TIMEOUT, "%s does not listen", name);
@@ -75,8 +76,7 @@ static unsigned port_free(void)
 	socklen_t len = sizeof sa;
 	int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
 
-	if (bind(fd, (struct sockaddr *)&sa, len) ||
-	    getsockname(fd, (struct sockaddr *)&sa, &len))
+	if (bind(fd, (struct sockaddr *)&sa, len) || getsockname(fd, (struct sockaddr *)&sa, &len))
 		sa.sin_port = 0;
 	close(fd);
 	return ntohs(sa.sin_port);
@@ -88,10 +88,12 @@ static void nginx_conf(struct buf *b, const struct beside *n)
 	static const char *const temps[] = { "proxy", "fastcgi", "uwsgi", "scgi" };
 	size_t i;
 
-	buf_printf(b, "daemon off; master_process off; pid %s/pid; error_log %s/error;\n"
+	buf_printf(b,
+		   "daemon off; master_process off; pid %s/pid; error_log %s/error;\n"
 		   "events { }\nhttp {\naccess_log off; sendfile on; tcp_nopush on;\n"
 		   "client_max_body_size 0; client_body_buffer_size 128k;\n"
-		   "client_body_temp_path %s/body;\n", n->dir, n->dir, n->dir);
+		   "client_body_temp_path %s/body;\n",
+		   n->dir, n->dir, n->dir);
 	for (i = 0; i < sizeof temps / sizeof *temps; i++)
 		buf_printf(b, "%s_temp_path %s/%s;\n", temps[i], n->dir, temps[i]);
 	buf_printf(b, "server { listen %s; root %s/files; dav_methods PUT DELETE; }\n}\n",
@@ -132,11 +134,12 @@ int nginx_start(struct beside *b, const char *where, struct err *e)
 	return start(b, argv, 0, e) ? e->code : ready(b, "nginx", e);
 }
 
-int nghttpd_start(struct beside *b, unsigned port, const char *key, const char *cert,
-		  int says, struct err *e)
+int nghttpd_start(struct beside *b, unsigned port, const char *key, const char *cert, int says,
+		  struct err *e)
 {
-	char number[12], *argv[] = { "nghttpd", "--echo-upload", "-a", "127.0.0.1", number,
-				     (char *)key, (char *)cert, says ? "-v" : NULL, NULL };
+	char number[12], *argv[] = { "nghttpd", "--echo-upload", "-a",	       "127.0.0.1",
+				     number,	(char *)key,	 (char *)cert, says ? "-v" : NULL,
+				     NULL };
 
 	*b = (struct beside){ .out = -1 };
 	snprintf(number, sizeof number, "%u", port);

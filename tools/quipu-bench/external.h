@@ -9,9 +9,9 @@
 
 struct beside {
 	pid_t pid;
-	int out;                 /* what it says, or -1 */
+	int out; /* what it says, or -1 */
 	char address[64];
-	char dir[400];           /* its own folder, which goes with it */
+	char dir[400]; /* its own folder, which goes with it */
 };
 
 /* nginx with one process: PUT by its dav module, GET by sendfile; files are in DIR/files.
@@ -19,8 +19,8 @@ struct beside {
 int nginx_start(struct beside *b, const char *where, struct err *e);
 /* nghttpd, HTTP/2 with TLS, at a port of 127.0.0.1: answers 200 to each POST.  `says`: a
  * line for each field of each request in b->out.  The certificate has no folder. */
-int nghttpd_start(struct beside *b, unsigned port, const char *key, const char *cert,
-		  int says, struct err *e);
+int nghttpd_start(struct beside *b, unsigned port, const char *key, const char *cert, int says,
+		  struct err *e);
 void beside_end(struct beside *b);
 
 #endif

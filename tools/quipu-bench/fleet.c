@@ -35,8 +35,7 @@ uint64_t bench_now_us(void)
 
 static int add_gateway(struct fleet *f, const char *text, struct err *e)
 {
-	struct addrinfo hints = { .ai_family = AF_INET,
-				  .ai_socktype = SOCK_STREAM };
+	struct addrinfo hints = { .ai_family = AF_INET, .ai_socktype = SOCK_STREAM };
 	struct addrinfo *ai;
 	struct addr a;
 	int rv = addr_parse(&a, text, e);
@@ -44,14 +43,11 @@ static int add_gateway(struct fleet *f, const char *text, struct err *e)
 	if (rv)
 		return rv;
 	if (f->n_gateways == FLEET_GATEWAYS_MAX)
-		return err_set(e, ERR_CONFIG, "more than %d gateways",
-			       FLEET_GATEWAYS_MAX);
+		return err_set(e, ERR_CONFIG, "more than %d gateways", FLEET_GATEWAYS_MAX);
 	rv = getaddrinfo(a.host, NULL, &hints, &ai);
 	if (rv)
-		return err_set(e, ERR_CONFIG, "cannot resolve %s: %s", a.host,
-			       gai_strerror(rv));
-	memcpy(&f->gateways[f->n_gateways], ai->ai_addr,
-	       sizeof f->gateways[0]);
+		return err_set(e, ERR_CONFIG, "cannot resolve %s: %s", a.host, gai_strerror(rv));
+	memcpy(&f->gateways[f->n_gateways], ai->ai_addr, sizeof f->gateways[0]);
 	f->gateways[f->n_gateways].sin_port = htons(a.port);
 	freeaddrinfo(ai);
 	snprintf(f->names[f->n_gateways], sizeof f->names[0], "%.62s", text);
@@ -59,8 +55,7 @@ static int add_gateway(struct fleet *f, const char *text, struct err *e)
 	return 0;
 }
 
-int fleet_init(struct fleet *f, const char *gateways, unsigned window,
-	       struct err *e)
+int fleet_init(struct fleet *f, const char *gateways, unsigned window, struct err *e)
 {
 	char *copy = xstrdup(gateways), *save, *t;
 	int rv = 0;
@@ -72,8 +67,7 @@ int fleet_init(struct fleet *f, const char *gateways, unsigned window,
 	list_init(&f->dialq);
 	f->window = window;
 	f->epoll = -1;
-	for (t = strtok_r(copy, ",", &save); t && !rv;
-	     t = strtok_r(NULL, ",", &save)) {
+	for (t = strtok_r(copy, ",", &save); t && !rv; t = strtok_r(NULL, ",", &save)) {
 		if (strncmp(t, "ws://", 5) == 0)
 			t += 5;
 		rv = add_gateway(f, t, e);
@@ -102,8 +96,8 @@ void fleet_release(struct fleet *f)
 	buf_release(&f->scratch);
 }
 
-void peer_init(struct peer *p, struct fleet *f, uint64_t account, uint32_t device,
-	       char *token, unsigned gateway)
+void peer_init(struct peer *p, struct fleet *f, uint64_t account, uint32_t device, char *token,
+	       unsigned gateway)
 {
 	memset(p, 0, sizeof *p);
 	p->fleet = f;
@@ -172,8 +166,8 @@ void peer_lost(struct peer *p, const char *why)
 	unsigned shift = p->attempts < 6 ? p->attempts : 6;
 	uint64_t ms = (uint64_t)FLEET_BACKOFF_MIN_MS << shift;
 
-	snprintf(f->stats.last_error, sizeof f->stats.last_error, "%s: %s",
-		 f->names[p->gateway], why);
+	snprintf(f->stats.last_error, sizeof f->stats.last_error, "%s: %s", f->names[p->gateway],
+		 why);
 	drop(p);
 	if (ms > FLEET_BACKOFF_MAX_MS)
 		ms = FLEET_BACKOFF_MAX_MS;
@@ -211,12 +205,12 @@ static void say_upgrade(struct peer *p)
 	rand_fill(&p->fleet->rand, key, sizeof key);
 	base64_put(&text, key, sizeof key);
 	ws_accept((const char *)text.data, text.len, p->accept);
-	buf_printf(&p->out, "GET /v1/stream HTTP/1.1\r\nHost: %s\r\n"
+	buf_printf(&p->out,
+		   "GET /v1/stream HTTP/1.1\r\nHost: %s\r\n"
 		   "Upgrade: websocket\r\nConnection: Upgrade\r\n"
 		   "Sec-WebSocket-Key: %.*s\r\nSec-WebSocket-Version: 13\r\n"
 		   "Sec-WebSocket-Protocol: " WIRE_SUBPROTOCOL_CBOR "\r\n\r\n",
-		   p->fleet->names[p->gateway], (int)text.len,
-		   (const char *)text.data);
+		   p->fleet->names[p->gateway], (int)text.len, (const char *)text.data);
 	buf_release(&text);
 	fleet_dirty(p);
 }
@@ -225,17 +219,15 @@ static void dial(struct peer *p)
 {
 	struct fleet *f = p->fleet;
 	struct epoll_event ev = { .events = EPOLLIN, .data.ptr = p };
-	int one = 1, fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK |
-				 SOCK_CLOEXEC, 0);
+	int one = 1, fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 
 	p->state = PEER_DIAL;
 	f->dialing++;
 	p->tried_us = f->now_us;
 	p->fd = fd;
-	if (fd < 0 ||
-	    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one) ||
-	    (connect(fd, (struct sockaddr *)&f->gateways[p->gateway],
-		     sizeof f->gateways[0]) && errno != EINPROGRESS) ||
+	if (fd < 0 || setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one) ||
+	    (connect(fd, (struct sockaddr *)&f->gateways[p->gateway], sizeof f->gateways[0]) &&
+	     errno != EINPROGRESS) ||
 	    epoll_ctl(f->epoll, EPOLL_CTL_ADD, fd, &ev)) {
 		peer_lost(p, strerror(errno));
 		return;
@@ -263,12 +255,10 @@ static size_t upgrade(struct peer *p, const uint8_t *in, size_t n)
 	}
 	used = (size_t)(end + 4 - text) - before;
 	field = strcasestr(text, "\r\nSec-WebSocket-Accept:");
-	if (strncmp(text, "HTTP/1.1 101 ", 13) != 0 || !field ||
-	    !strstr(field, p->accept)) {
+	if (strncmp(text, "HTTP/1.1 101 ", 13) != 0 || !field || !strstr(field, p->accept)) {
 		int line = (int)strcspn(text, "\r\n");
 
-		snprintf(why, sizeof why, "no upgrade: %.*s",
-			 line < 60 ? line : 60, text);
+		snprintf(why, sizeof why, "no upgrade: %.*s", line < 60 ? line : 60, text);
 		peer_lost(p, why);
 		return 0;
 	}
@@ -368,8 +358,7 @@ static void each_second(struct fleet *f)
 		if ((p->state == PEER_DIAL || p->state == PEER_HELLO) &&
 		    f->now_us - p->tried_us > DIAL_US)
 			peer_lost(p, "no welcome within 10 s");
-		else if (p->state >= PEER_CATCHUP && p->n_open && s->open &&
-			 !s->retry_us &&
+		else if (p->state >= PEER_CATCHUP && p->n_open && s->open && !s->retry_us &&
 			 f->now_us - s->sent_us > FLEET_ANSWER_MS * 1000ull)
 			peer_lost(p, "no answer to a send");
 		else if (p->state >= PEER_CATCHUP &&

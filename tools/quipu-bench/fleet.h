@@ -23,26 +23,25 @@
 #include <netinet/in.h>
 #include <stdbool.h>
 
-#define PEER_SPAN 32              /* protocol.md 7 */
+#define PEER_SPAN 32 /* protocol.md 7 */
 #define FLEET_GATEWAYS_MAX 16
-#define FLEET_DIALS_MAX 128       /* on their way to LIVE at one time */
+#define FLEET_DIALS_MAX 128 /* on their way to LIVE at one time */
 #define FLEET_READ_BYTES (256u << 10)
-#define FLEET_PING_S 45           /* a gateway closes who is silent for 150 s */
-#define FLEET_RETRY_MS 50         /* after an answer that asks to come again */
-#define FLEET_ANSWER_MS 25000     /* a gateway answers within 10 s */
+#define FLEET_PING_S 45	      /* a gateway closes who is silent for 150 s */
+#define FLEET_RETRY_MS 50     /* after an answer that asks to come again */
+#define FLEET_ANSWER_MS 25000 /* a gateway answers within 10 s */
 #define FLEET_BACKOFF_MIN_MS 20
 #define FLEET_BACKOFF_MAX_MS 1000
 
-enum peer_state { PEER_OFF, PEER_WAIT, PEER_DIAL, PEER_HELLO, PEER_CATCHUP,
-		  PEER_LIVE };
+enum peer_state { PEER_OFF, PEER_WAIT, PEER_DIAL, PEER_HELLO, PEER_CATCHUP, PEER_LIVE };
 
 /* A send that is not settled.  `body` is the caller's until on_ack(). */
 struct peer_send {
 	uint64_t seq, after, to, seen;
-	uint64_t start_us;        /* of the first try */
-	uint64_t retry_us;        /* 0: on the wire */
-	uint64_t sent_us;         /* of the last try */
-	uint64_t tag;             /* the caller's; the low half of mid */
+	uint64_t start_us; /* of the first try */
+	uint64_t retry_us; /* 0: on the wire */
+	uint64_t sent_us;  /* of the last try */
+	uint64_t tag;	   /* the caller's; the low half of mid */
 	const void *body;
 	uint32_t len, tries;
 	bool open;
@@ -51,43 +50,43 @@ struct peer_send {
 struct peer {
 	struct fleet *fleet;
 	struct list all;
-	struct list dirty;        /* has output */
-	struct list wait;         /* timed: dial, retries, a recv to be said */
+	struct list dirty; /* has output */
+	struct list wait;  /* timed: dial, retries, a recv to be said */
 	int fd;
 	enum peer_state state;
 	unsigned gateway, attempts;
 	uint64_t account;
 	uint32_t device;
 	char *token;
-	uint64_t wake_us;         /* when `wait` wants to be looked at */
-	uint64_t tried_us;        /* of the last dial */
-	uint64_t said_us;         /* of the last write */
-	bool writable;            /* EPOLLOUT is asked for */
+	uint64_t wake_us;  /* when `wait` wants to be looked at */
+	uint64_t tried_us; /* of the last dial */
+	uint64_t said_us;  /* of the last write */
+	bool writable;	   /* EPOLLOUT is asked for */
 	bool was_live;
 	/* sending */
 	struct peer_send ring[PEER_SPAN]; /* by seq % PEER_SPAN */
-	uint64_t next_seq, low_seq; /* the lowest unsettled, next_seq if none */
-	uint64_t clock;           /* highest lamport and stamp heard */
-	uint64_t last_to, last_to_seq; /* of the caller with one destination */
-	uint32_t gepoch;          /* of the group that it writes to; 0: to accounts */
+	uint64_t next_seq, low_seq;	  /* the lowest unsettled, next_seq if none */
+	uint64_t clock;			  /* highest lamport and stamp heard */
+	uint64_t last_to, last_to_seq;	  /* of the caller with one destination */
+	uint32_t gepoch;		  /* of the group that it writes to; 0: to accounts */
 	unsigned n_open;
 	/* receiving */
-	uint64_t cursor, told;    /* received; said so */
-	bool no_recv;             /* the inbox is read, not emptied */
+	uint64_t cursor, told; /* received; said so */
+	bool no_recv;	       /* the inbox is read, not emptied */
 	struct ws_reader ws;
 	struct buf out;
 	size_t out_at;
-	struct buf head;          /* of the HTTP answer */
+	struct buf head; /* of the HTTP answer */
 	char accept[29];
 	void *arg;
 };
 
 struct fleet_stats {
 	uint64_t acks, dups, retries, reconnects, delivered, redelivered;
-	uint64_t refused;         /* sends that no retry can help: a failure */
-	uint64_t holes;           /* deliver with a number that was not next */
+	uint64_t refused; /* sends that no retry can help: a failure */
+	uint64_t holes;	  /* deliver with a number that was not next */
 	uint64_t bytes_in, bytes_out, reads, writes;
-	char last_error[200];     /* the most recent refusal or break */
+	char last_error[200]; /* the most recent refusal or break */
 };
 
 struct fleet {
@@ -101,8 +100,8 @@ struct fleet {
 	uint64_t now_us, tick_us, second_us;
 	uint8_t *in;
 	struct buf scratch;
-	struct rand rand;         /* seeded: masks, waits */
-	uint8_t nonce[8];         /* the high half of every mid of this run */
+	struct rand rand; /* seeded: masks, waits */
+	uint8_t nonce[8]; /* the high half of every mid of this run */
 	struct fleet_stats stats;
 	/* Each may be NULL. */
 	void (*edit_send)(struct peer *p, struct wire *w); /* before it is encoded */
@@ -116,8 +115,7 @@ struct fleet {
 uint64_t bench_now_us(void);
 
 /* `gateways` is a comma list of host:port. */
-int fleet_init(struct fleet *f, const char *gateways, unsigned window,
-	       struct err *e);
+int fleet_init(struct fleet *f, const char *gateways, unsigned window, struct err *e);
 void fleet_release(struct fleet *f);
 /* One turn: wait at most `ms`, read, call back, flush. */
 void fleet_turn(struct fleet *f, int ms);
@@ -125,8 +123,8 @@ void fleet_turn(struct fleet *f, int ms);
 bool fleet_wait_live(struct fleet *f, unsigned n, unsigned ms);
 
 /* `token` is taken.  Dials as soon as there is a place. */
-void peer_init(struct peer *p, struct fleet *f, uint64_t account, uint32_t device,
-	       char *token, unsigned gateway);
+void peer_init(struct peer *p, struct fleet *f, uint64_t account, uint32_t device, char *token,
+	       unsigned gateway);
 void peer_dial(struct peer *p);
 /* Close the socket; no more dialling until peer_dial(). */
 void peer_off(struct peer *p);
@@ -138,8 +136,8 @@ static inline bool peer_can_send(const struct peer *p)
 }
 /* Begin a send; after: the seq of the previous one to `to`, 0: none.  Returns its
  * seq.  peer_can_send() must hold. */
-uint64_t peer_send(struct peer *p, uint64_t to, uint64_t after, const void *body,
-		   uint32_t len, uint64_t tag);
+uint64_t peer_send(struct peer *p, uint64_t to, uint64_t after, const void *body, uint32_t len,
+		   uint64_t tag);
 void peer_sync(struct peer *p, uint64_t id, uint64_t cursor, unsigned limit);
 /* The tag of a message of this run; false: foreign. */
 bool fleet_tag(const struct fleet *f, struct wire_bytes mid, uint64_t *tag);

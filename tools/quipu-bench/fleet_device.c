@@ -104,8 +104,8 @@ bool fleet_tag(const struct fleet *f, struct wire_bytes mid, uint64_t *tag)
 	return true;
 }
 
-uint64_t peer_send(struct peer *p, uint64_t to, uint64_t after, const void *body,
-		   uint32_t len, uint64_t tag)
+uint64_t peer_send(struct peer *p, uint64_t to, uint64_t after, const void *body, uint32_t len,
+		   uint64_t tag)
 {
 	struct peer_send *s = &p->ring[p->next_seq % PEER_SPAN];
 
@@ -140,8 +140,7 @@ static void settle(struct peer *p, struct peer_send *s)
 {
 	s->open = false;
 	p->n_open--;
-	while (p->low_seq < p->next_seq &&
-	       !p->ring[p->low_seq % PEER_SPAN].open)
+	while (p->low_seq < p->next_seq && !p->ring[p->low_seq % PEER_SPAN].open)
 		p->low_seq++;
 }
 
@@ -171,8 +170,8 @@ static void on_ack(struct peer *p, const struct wire *w)
 static void on_error(struct peer *p, const struct wire *w)
 {
 	static const char *const passing[] = {
-		"no-leader", "unavailable", "busy", "mailbox-full", "disk-full",
-		"draining", "rate", "too-many-open", "gap", "internal",
+		"no-leader", "unavailable", "busy",	     "mailbox-full", "disk-full",
+		"draining",  "rate",	    "too-many-open", "gap",	     "internal",
 	};
 	struct fleet *f = p->fleet;
 	uint64_t seq = wire_has(w, W_SEQ) ? w->u[W_SEQ] : wire_u(w, W_ID);
@@ -182,8 +181,7 @@ static void on_error(struct peer *p, const struct wire *w)
 
 	wire_problem_name(w, name, sizeof name, &status);
 	snprintf(f->stats.last_error, sizeof f->stats.last_error,
-		 "%s (%u) to seq %" PRIu64 " of %016" PRIx64, name, status, seq,
-		 p->account);
+		 "%s (%u) to seq %" PRIu64 " of %016" PRIx64, name, status, seq, p->account);
 	if (!s)
 		return; /* of the session; a close follows */
 	for (i = 0; i < sizeof passing / sizeof *passing; i++)
@@ -277,9 +275,8 @@ void peer_message(struct peer *p, const struct ws_message *m)
 		fleet_dirty(p);
 		return;
 	case WS_CLOSE:
-		snprintf(why, sizeof why, "closed by the gateway: %u %.*s",
-			 m->code, m->n > 2 && m->n < 120 ? (int)m->n - 2 : 0,
-			 m->p + 2);
+		snprintf(why, sizeof why, "closed by the gateway: %u %.*s", m->code,
+			 m->n > 2 && m->n < 120 ? (int)m->n - 2 : 0, m->p + 2);
 		peer_lost(p, why);
 		return;
 	case WS_BINARY:

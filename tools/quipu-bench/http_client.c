@@ -29,8 +29,7 @@ int ask_open(struct ask *a, const char *address, struct err *e)
 	if (colon && (size_t)(colon - address) < sizeof ip)
 		memcpy(ip, address, (size_t)(colon - address));
 	if (!colon || inet_pton(AF_INET, ip, &to.sin_addr) != 1)
-		return err_set(e, ERR_CONFIG, "%s: an address and its port are expected",
-			       address);
+		return err_set(e, ERR_CONFIG, "%s: an address and its port are expected", address);
 	to.sin_port = htons((uint16_t)strtoul(colon + 1, NULL, 10));
 	snprintf(a->host, sizeof a->host, "%s", address);
 	a->fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -68,15 +67,15 @@ int ask_put(struct ask *a, const void *p, size_t n, struct err *e)
 	return 0;
 }
 
-static void head_put(struct buf *b, const struct ask *a, const char *method,
-		     const char *path, const char *fields, uint64_t len)
+static void head_put(struct buf *b, const struct ask *a, const char *method, const char *path,
+		     const char *fields, uint64_t len)
 {
-	buf_printf(b, "%s %s HTTP/1.1\r\nHost: %s\r\n%sContent-Length: %llu\r\n\r\n", method,
-		   path, a->host, fields, (unsigned long long)len);
+	buf_printf(b, "%s %s HTTP/1.1\r\nHost: %s\r\n%sContent-Length: %llu\r\n\r\n", method, path,
+		   a->host, fields, (unsigned long long)len);
 }
 
-int ask_head(struct ask *a, const char *method, const char *path, const char *fields,
-	     uint64_t len, struct err *e)
+int ask_head(struct ask *a, const char *method, const char *path, const char *fields, uint64_t len,
+	     struct err *e)
 {
 	struct buf b = BUF_INIT;
 	int rv;
@@ -115,9 +114,8 @@ int ask_answer(struct ask *a, struct err *e)
 		if (n < 0 && errno == EINTR)
 			continue;
 		if (n <= 0)
-			return n ? err_errno(e, errno, "read from %s", a->host)
-				 : err_set(e, ERR_CLOSED, "%s closed the connection",
-					   a->host);
+			return n ? err_errno(e, errno, "read from %s", a->host) :
+				   err_set(e, ERR_CLOSED, "%s closed the connection", a->host);
 		a->in_len += (size_t)n;
 		a->in[a->in_len] = 0;
 		end = strstr(a->in, "\r\n\r\n");
@@ -149,8 +147,8 @@ int ask_skip(struct ask *a, struct err *e)
 	return rv;
 }
 
-int ask(struct ask *a, const char *method, const char *path, const char *fields,
-	const void *body, size_t len, struct err *e)
+int ask(struct ask *a, const char *method, const char *path, const char *fields, const void *body,
+	size_t len, struct err *e)
 {
 	struct buf b = BUF_INIT;
 	int rv;

@@ -15,7 +15,7 @@ struct ask {
 	char host[64];
 	/* Of the last answer */
 	int status;
-	uint64_t length;         /* of its content */
+	uint64_t length;	 /* of its content */
 	size_t head_len, in_len; /* `in` has the head and what came with it */
 	char in[ASK_HEAD_MAX + 1];
 };
@@ -24,15 +24,15 @@ struct ask {
 int ask_open(struct ask *a, const char *address, struct err *e);
 void ask_close(struct ask *a);
 /* `fields` are whole lines, each with its CRLF.  `len` bytes of a body go to a->fd next. */
-int ask_head(struct ask *a, const char *method, const char *path, const char *fields,
-	     uint64_t len, struct err *e);
+int ask_head(struct ask *a, const char *method, const char *path, const char *fields, uint64_t len,
+	     struct err *e);
 int ask_put(struct ask *a, const void *p, size_t n, struct err *e);
 /* The head of the answer.  Its content is read next: by ask_skip(), or in parts. */
 int ask_answer(struct ask *a, struct err *e);
 int ask_skip(struct ask *a, struct err *e);
 /* All of it; an error too when the status is none of 2xx. */
-int ask(struct ask *a, const char *method, const char *path, const char *fields,
-	const void *body, size_t len, struct err *e);
+int ask(struct ask *a, const char *method, const char *path, const char *fields, const void *body,
+	size_t len, struct err *e);
 /* A field of the answer; empty: there is none. */
 void ask_field(const struct ask *a, const char *name, char *out, size_t size);
 

@@ -16,39 +16,29 @@ static const struct command {
 	int (*run)(const struct options *o);
 	const char *doc;
 } commands[] = {
-	{ "publish", bench_publish,
-	  "durable acks: 1 and 1,024 in flight, 256 B and 1 KiB" },
+	{ "publish", bench_publish, "durable acks: 1 and 1,024 in flight, 256 B and 1 KiB" },
 	{ "delivery", bench_delivery,
 	  "from a send to its arrival at another device: 1 and 100 pairs" },
 	{ "chat", bench_chat, "1,000 users, each waits for its ack" },
-	{ "sync", bench_sync,
-	  "an inbox of 100,000 messages, by stream and by pages" },
-	{ "groups", bench_groups,
-	  "one group of 1,024 members: from a send to the last of them" },
+	{ "sync", bench_sync, "an inbox of 100,000 messages, by stream and by pages" },
+	{ "groups", bench_groups, "one group of 1,024 members: from a send to the last of them" },
 	{ "idle", bench_idle, "memory of 15,000 idle connections" },
-	{ "abuse", bench_abuse,
-	  "attack the servers and check that other accounts are unaffected" },
-	{ "soak", bench_soak,
-	  "disk and memory under a steady load, as a table and a plot" },
-	{ "failover", bench_failover,
-	  "nodes that get SIGKILL, then SIGTERM, under load" },
+	{ "abuse", bench_abuse, "attack the servers and check that other accounts are unaffected" },
+	{ "soak", bench_soak, "disk and memory under a steady load, as a table and a plot" },
+	{ "failover", bench_failover, "nodes that get SIGKILL, then SIGTERM, under load" },
 	{ "catchup", bench_catchup,
 	  "a node that was away while the others went on, and acks meanwhile" },
-	{ "letters", bench_letters,
-	  "end-to-end encryption in this process: handshakes, letters" },
+	{ "letters", bench_letters, "end-to-end encryption in this process: handshakes, letters" },
 	{ "keys", bench_keys,
 	  "200 people register, publish keys and begin sessions with each other" },
-	{ "media", bench_media,
-	  "files up and down, in turn with a real nginx" },
-	{ "push", bench_push,
-	  "devices that sleep are woken, by an nghttpd in Apple's place" },
+	{ "media", bench_media, "files up and down, in turn with a real nginx" },
+	{ "push", bench_push, "devices that sleep are woken, by an nghttpd in Apple's place" },
 	{ "corpus", bench_corpus,
 	  "real messages: all there, once, in order (FILE.tsv.gz; without one,\n"
 	  "           traffic of the same shape)" },
 	{ "search", bench_search,
 	  "is anything of these messages in --in FOLDER,... or the memory of --pids?" },
-	{ "tap", bench_tap,
-	  "or on the wire, to and from --gateway, until SIGTERM?" },
+	{ "tap", bench_tap, "or on the wire, to and from --gateway, until SIGTERM?" },
 };
 
 static void usage(FILE *f)
@@ -109,12 +99,32 @@ static void usage(FILE *f)
 	      "(60)\n"
 	      "      --procs N          idle: processes (by itself)\n"
 	      "  -j, --json             one JSON object for each result\n"
-	      "  -q, --quiet            no progress\n", f);
+	      "  -q, --quiet            no progress\n",
+	      f);
 }
 
-enum { O_PIDS = 256, O_ONLY, O_USERS, O_SEED, O_STALL, O_PROCS, O_RATE, O_LABEL,
-       O_BEGUN, O_MINUTES, O_TTL, O_CSV, O_PLOT,
-       O_RESTART, O_ENCRYPTED, O_IN, O_GROUPS, O_EVERY, O_PORT, O_GRACE };
+enum {
+	O_PIDS = 256,
+	O_ONLY,
+	O_USERS,
+	O_SEED,
+	O_STALL,
+	O_PROCS,
+	O_RATE,
+	O_LABEL,
+	O_BEGUN,
+	O_MINUTES,
+	O_TTL,
+	O_CSV,
+	O_PLOT,
+	O_RESTART,
+	O_ENCRYPTED,
+	O_IN,
+	O_GROUPS,
+	O_EVERY,
+	O_PORT,
+	O_GRACE
+};
 
 static const struct option longs[] = {
 	{ "gateway", required_argument, NULL, 'g' },
@@ -159,8 +169,10 @@ static unsigned number(const char *name, const char *text, unsigned max)
 	unsigned long v = strtoul(text, &end, 10);
 
 	if (*end || end == text || *text == '-' || v > max) {
-		fprintf(stderr, "quipu-bench: %s %s: a number up to %u is "
-			"expected\n", name, text, max);
+		fprintf(stderr,
+			"quipu-bench: %s %s: a number up to %u is "
+			"expected\n",
+			name, text, max);
 		exit(2);
 	}
 	return (unsigned)v;
@@ -170,45 +182,109 @@ static void parse(struct options *o, int argc, char **argv)
 {
 	int c;
 
-	while ((c = getopt_long(argc, argv, "g:a:k:d:t:n:b:c:m:w:jqh", longs,
-				NULL)) != -1) {
+	while ((c = getopt_long(argc, argv, "g:a:k:d:t:n:b:c:m:w:jqh", longs, NULL)) != -1) {
 		switch (c) {
-		case 'g': o->gateways = optarg; break;
-		case 'a': o->admins = optarg; break;
-		case 'k': o->token_key = optarg; break;
-		case 'd': o->data = optarg; break;
-		case O_PIDS: o->pids = optarg; break;
-		case 't': o->seconds = number("--seconds", optarg, 86400); break;
-		case 'n': o->inflight = number("--inflight", optarg, 65536); break;
-		case 'b': o->bytes = number("--bytes", optarg, 61440); break;
-		case 'c': o->connections = number("--connections", optarg, 200000);
+		case 'g':
+			o->gateways = optarg;
 			break;
-		case 'm': o->messages = number("--messages", optarg, BENCH_MESSAGES_MAX);
+		case 'a':
+			o->admins = optarg;
 			break;
-		case 'w': o->window = number("--window", optarg, 1024); break;
-		case O_ONLY: o->only = optarg; break;
-		case O_USERS: o->users = optarg; break;
-		case O_SEED: o->seed = number("--seed", optarg, UINT32_MAX); break;
-		case O_STALL: o->stall_s = number("--stall", optarg, 86400); break;
-		case O_LABEL: o->label = optarg; break;
-		case O_BEGUN: o->begun = optarg; break;
-		case O_RATE: o->rate = number("--rate", optarg, 10000000); break;
-		case O_MINUTES: o->minutes = number("--minutes", optarg, 100000); break;
-		case O_TTL: o->ttl_s = number("--ttl", optarg, 30 * 86400); break;
-		case O_RESTART: o->restart = optarg; break;
-		case O_CSV: o->csv = optarg; break;
-		case O_PLOT: o->plot = optarg; break;
-		case O_PROCS: o->procs = number("--procs", optarg, 64); break;
-		case O_ENCRYPTED: o->encrypted = true; break;
-		case O_GROUPS: o->groups = number("--groups", optarg, 10000); break;
-		case O_EVERY: o->every = number("--every", optarg, 1000000); break;
-		case O_IN: o->in = optarg; break;
-		case O_PORT: o->port = number("--port", optarg, 65535); break;
-		case O_GRACE: o->grace_ms = number("--grace", optarg, 600000); break;
-		case 'j': o->json = true; break;
-		case 'q': o->progress = false; break;
-		case 'h': usage(stdout); exit(0);
-		default: exit(2);
+		case 'k':
+			o->token_key = optarg;
+			break;
+		case 'd':
+			o->data = optarg;
+			break;
+		case O_PIDS:
+			o->pids = optarg;
+			break;
+		case 't':
+			o->seconds = number("--seconds", optarg, 86400);
+			break;
+		case 'n':
+			o->inflight = number("--inflight", optarg, 65536);
+			break;
+		case 'b':
+			o->bytes = number("--bytes", optarg, 61440);
+			break;
+		case 'c':
+			o->connections = number("--connections", optarg, 200000);
+			break;
+		case 'm':
+			o->messages = number("--messages", optarg, BENCH_MESSAGES_MAX);
+			break;
+		case 'w':
+			o->window = number("--window", optarg, 1024);
+			break;
+		case O_ONLY:
+			o->only = optarg;
+			break;
+		case O_USERS:
+			o->users = optarg;
+			break;
+		case O_SEED:
+			o->seed = number("--seed", optarg, UINT32_MAX);
+			break;
+		case O_STALL:
+			o->stall_s = number("--stall", optarg, 86400);
+			break;
+		case O_LABEL:
+			o->label = optarg;
+			break;
+		case O_BEGUN:
+			o->begun = optarg;
+			break;
+		case O_RATE:
+			o->rate = number("--rate", optarg, 10000000);
+			break;
+		case O_MINUTES:
+			o->minutes = number("--minutes", optarg, 100000);
+			break;
+		case O_TTL:
+			o->ttl_s = number("--ttl", optarg, 30 * 86400);
+			break;
+		case O_RESTART:
+			o->restart = optarg;
+			break;
+		case O_CSV:
+			o->csv = optarg;
+			break;
+		case O_PLOT:
+			o->plot = optarg;
+			break;
+		case O_PROCS:
+			o->procs = number("--procs", optarg, 64);
+			break;
+		case O_ENCRYPTED:
+			o->encrypted = true;
+			break;
+		case O_GROUPS:
+			o->groups = number("--groups", optarg, 10000);
+			break;
+		case O_EVERY:
+			o->every = number("--every", optarg, 1000000);
+			break;
+		case O_IN:
+			o->in = optarg;
+			break;
+		case O_PORT:
+			o->port = number("--port", optarg, 65535);
+			break;
+		case O_GRACE:
+			o->grace_ms = number("--grace", optarg, 600000);
+			break;
+		case 'j':
+			o->json = true;
+			break;
+		case 'q':
+			o->progress = false;
+			break;
+		case 'h':
+			usage(stdout);
+			exit(0);
+		default:
+			exit(2);
 		}
 	}
 	if (optind < argc)
@@ -262,8 +338,7 @@ int main(int argc, char **argv)
 	size_t i;
 
 	stdfd_reserve();
-	if (argc < 2 || strcmp(argv[1], "--help") == 0 ||
-	    strcmp(argv[1], "-h") == 0) {
+	if (argc < 2 || strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0) {
 		usage(argc < 2 ? stderr : stdout);
 		return argc < 2 ? 2 : 0;
 	}
@@ -280,7 +355,6 @@ int main(int argc, char **argv)
 		}
 		return commands[i].run(&o);
 	}
-	fprintf(stderr, "quipu-bench: no command \"%s\"; --help lists them\n",
-		argv[1]);
+	fprintf(stderr, "quipu-bench: no command \"%s\"; --help lists them\n", argv[1]);
 	return 2;
 }

@@ -73,19 +73,15 @@ static void grow(struct phrases *f)
 		uint64_t h;
 
 		memcpy(&h, f->phrase[i].diff, sizeof h);
-		for (at = (uint32_t)(mix(h) >> 20) & f->mask; f->table[at];
-		     at = (at + 1) & f->mask)
+		for (at = (uint32_t)(mix(h) >> 20) & f->mask; f->table[at]; at = (at + 1) & f->mask)
 			;
 		f->table[at] = i + 1;
 	}
 }
 
-static void add(struct phrases *f, const uint8_t *p, size_t n, enum phrase_form form,
-		uint32_t text)
+static void add(struct phrases *f, const uint8_t *p, size_t n, enum phrase_form form, uint32_t text)
 {
-	struct phrase x = { .n = (uint8_t)(n - 4),
-			    .form = (uint8_t)form,
-			    .text = text };
+	struct phrase x = { .n = (uint8_t)(n - 4), .form = (uint8_t)form, .text = text };
 	uint64_t h = head(p);
 	uint32_t at;
 
@@ -94,8 +90,7 @@ static void add(struct phrases *f, const uint8_t *p, size_t n, enum phrase_form 
 		return;
 	if (f->n == (f->mask + 1) / 2)
 		grow(f);
-	for (at = (uint32_t)(mix(h) >> 20) & f->mask; f->table[at];
-	     at = (at + 1) & f->mask) {
+	for (at = (uint32_t)(mix(h) >> 20) & f->mask; f->table[at]; at = (at + 1) & f->mask) {
 		const struct phrase *y = &f->phrase[f->table[at] - 1];
 
 		if (y->n == x.n && memcmp(y->diff, x.diff, x.n) == 0)
@@ -120,9 +115,7 @@ static void add_base64(struct phrases *f, const uint8_t *p, uint32_t text)
 		AN(b.len == PHRASE_BYTES);
 		add(f, b.data, b.len, PHRASE_BASE64, text);
 		for (i = 0; i < b.len; i++)
-			b.data[i] = b.data[i] == '-' ? '+' :
-				    b.data[i] == '_' ? '/' :
-						       b.data[i];
+			b.data[i] = b.data[i] == '-' ? '+' : b.data[i] == '_' ? '/' : b.data[i];
 		add(f, b.data, b.len, PHRASE_BASE64, text);
 		buf_release(&b);
 	}
@@ -191,13 +184,11 @@ static bool is_at(const struct phrase *x, const uint8_t *p, size_t left)
 	return true;
 }
 
-static const struct phrase *look(const struct phrases *f, uint64_t h, const uint8_t *p,
-				 size_t left)
+static const struct phrase *look(const struct phrases *f, uint64_t h, const uint8_t *p, size_t left)
 {
 	uint32_t at;
 
-	for (at = (uint32_t)(mix(h) >> 20) & f->mask; f->table[at];
-	     at = (at + 1) & f->mask)
+	for (at = (uint32_t)(mix(h) >> 20) & f->mask; f->table[at]; at = (at + 1) & f->mask)
 		if (is_at(&f->phrase[f->table[at] - 1], p, left))
 			return &f->phrase[f->table[at] - 1];
 	return NULL;
@@ -220,8 +211,7 @@ void phrases_find(const struct phrases *f, const void *bytes, size_t n,
 			continue;
 		x = look(f, h, p + i, n - i);
 		if (x) {
-			const struct phrase_found it = { i, x->text,
-							 (enum phrase_form)x->form };
+			const struct phrase_found it = { i, x->text, (enum phrase_form)x->form };
 
 			if (!found(arg, &it))
 				return;

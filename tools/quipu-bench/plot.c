@@ -8,8 +8,8 @@
 #define LEFT 80
 #define RIGHT 150 /* the legend's */
 #define TOP 40
-#define HIGH 170  /* of a panel's field */
-#define GAP 62    /* from one field to the next: title, numbers */
+#define HIGH 170 /* of a panel's field */
+#define GAP 62	 /* from one field to the next: title, numbers */
 #define TICKS 5
 
 static const char *const colours[PLOT_LINES_MAX] = {
@@ -40,14 +40,16 @@ static double most_of(const struct plot_panel *p, size_t n)
 
 static void put_text(FILE *f, double x, double y, const char *anchor, const char *text)
 {
-	fprintf(f, "<text x=\"%.1f\" y=\"%.1f\" text-anchor=\"%s\">%s</text>\n", x, y,
-		anchor, text);
+	fprintf(f, "<text x=\"%.1f\" y=\"%.1f\" text-anchor=\"%s\">%s</text>\n", x, y, anchor,
+		text);
 }
 
 static void put_line(FILE *f, double x1, double y1, double x2, double y2)
 {
-	fprintf(f, "<line x1=\"%.1f\" y1=\"%.1f\" x2=\"%.1f\" y2=\"%.1f\" "
-		"stroke=\"#ddd\"/>\n", x1, y1, x2, y2);
+	fprintf(f,
+		"<line x1=\"%.1f\" y1=\"%.1f\" x2=\"%.1f\" y2=\"%.1f\" "
+		"stroke=\"#ddd\"/>\n",
+		x1, y1, x2, y2);
 }
 
 static void put_panel(FILE *f, const struct plot_panel *p, const double *minutes, size_t n,
@@ -79,20 +81,23 @@ static void put_panel(FILE *f, const struct plot_panel *p, const double *minutes
 	}
 	put_text(f, LEFT + wide, top + HIGH + 30, "end", "minutes");
 	put_text(f, LEFT - 60, top - 9, "start", p->unit);
-	fprintf(f, "<text x=\"%d\" y=\"%.1f\" font-weight=\"bold\">%s</text>\n", LEFT,
-		top - 9, p->title);
+	fprintf(f, "<text x=\"%d\" y=\"%.1f\" font-weight=\"bold\">%s</text>\n", LEFT, top - 9,
+		p->title);
 	for (k = 0; k < p->n_lines; k++) {
 		double y = top + 12 + 17 * k;
 
-		fprintf(f, "<polyline fill=\"none\" stroke=\"%s\" stroke-width=\"1.5\" "
-			"points=\"", colours[k]);
+		fprintf(f,
+			"<polyline fill=\"none\" stroke=\"%s\" stroke-width=\"1.5\" "
+			"points=\"",
+			colours[k]);
 		for (i = 0; i < n; i++)
-			fprintf(f, "%.1f,%.1f ",
-				LEFT + wide * minutes[i] / long_,
+			fprintf(f, "%.1f,%.1f ", LEFT + wide * minutes[i] / long_,
 				top + HIGH * (1 - p->values[k][i] / high));
 		fputs("\"/>\n", f);
-		fprintf(f, "<rect x=\"%.1f\" y=\"%.1f\" width=\"14\" height=\"4\" "
-			"fill=\"%s\"/>\n", LEFT + wide + 12, y - 6, colours[k]);
+		fprintf(f,
+			"<rect x=\"%.1f\" y=\"%.1f\" width=\"14\" height=\"4\" "
+			"fill=\"%s\"/>\n",
+			LEFT + wide + 12, y - 6, colours[k]);
 		put_text(f, LEFT + wide + 32, y, "start", p->names[k]);
 	}
 }
@@ -109,9 +114,11 @@ int plot_write(const char *path, const char *title, const double *minutes, size_
 	f = fopen(path, "we");
 	if (!f)
 		return err_errno(e, errno, "%s", path);
-	fprintf(f, "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 %d %.0f\" "
+	fprintf(f,
+		"<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 %d %.0f\" "
 		"font-family=\"sans-serif\" font-size=\"12\">\n"
-		"<rect width=\"100%%\" height=\"100%%\" fill=\"#fff\"/>\n", WIDTH, high);
+		"<rect width=\"100%%\" height=\"100%%\" fill=\"#fff\"/>\n",
+		WIDTH, high);
 	fprintf(f, "<text x=\"%d\" y=\"22\" font-size=\"15\">%s</text>\n", LEFT, title);
 	for (i = 0; i < n_panels; i++)
 		put_panel(f, &panels[i], minutes, n, TOP + 30 + i * (HIGH + GAP));

@@ -51,8 +51,8 @@ static void on_bundle(void *arg, const void *p, size_t n)
 	/* A client has it from the account's signed list. */
 	memcpy(peer.ik, b.identity, sizeof peer.ik);
 	sessions_init(&s);
-	k->rv = sessions_begin(&s, &a->self[k->h->number], &peer, &b,
-			       clock_wall_ms(&clock_real), &rand_real, &k->h->err);
+	k->rv = sessions_begin(&s, &a->self[k->h->number], &peer, &b, clock_wall_ms(&clock_real),
+			       &rand_real, &k->h->err);
 	sessions_release(&s);
 	atomic_fetch_add(&a->ns, thread_ns() - t0);
 	atomic_fetch_add(&a->without_one, !b.has_one);
@@ -77,12 +77,10 @@ static int take_one(struct hand *h, size_t i)
 	hand_call(h, &r);
 	buf_release(&body);
 	if (h->status == 200)
-		directory_bundles((const char *)h->body.data, h->body.len, on_bundle,
-				  &k);
+		directory_bundles((const char *)h->body.data, h->body.len, on_bundle, &k);
 	if (k.rv || k.n == 1)
 		return k.rv;
-	return err_set(&h->err, ERR_INVALID, "%s: status %u, %u bundles", path,
-		       h->status, k.n);
+	return err_set(&h->err, ERR_INVALID, "%s: status %u, %u bundles", path, h->status, k.n);
 }
 
 int takes_run(const char *gateways, const struct home *homes, size_t n, size_t each,

@@ -7,9 +7,8 @@
 
 struct takes_figures {
 	double seconds;
-	uint64_t takes,
-		without_one; /* without: the server had no one-time key to give */
-	uint64_t session_ns; /* CPU time of all sessions, the bundle's checks too */
+	uint64_t takes, without_one; /* without: the server had no one-time key to give */
+	uint64_t session_ns;	     /* CPU time of all sessions, the bundle's checks too */
 };
 
 /* Each of n homes, an account each, takes the keys of `each` others. */

@@ -262,8 +262,8 @@ static int run(struct making *m, struct err *e)
 	return 0;
 }
 
-int sleepers_make(const char *conf, size_t n, void (*progress)(void *arg, size_t made),
-		  void *arg, struct err *e)
+int sleepers_make(const char *conf, size_t n, void (*progress)(void *arg, size_t made), void *arg,
+		  struct err *e)
 {
 	struct making *m = xcalloc(1, sizeof *m);
 	int rv;

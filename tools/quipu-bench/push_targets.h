@@ -11,8 +11,8 @@
 
 /* `conf`: the file of that node, which is alone.  Device i wakes by Apple under the token
  * sleeper_token(i).  progress() says how many there are, now and then. */
-int sleepers_make(const char *conf, size_t n, void (*progress)(void *arg, size_t made),
-		  void *arg, struct err *e);
+int sleepers_make(const char *conf, size_t n, void (*progress)(void *arg, size_t made), void *arg,
+		  struct err *e);
 
 #define SLEEPER_TOKEN 65 /* with its NUL */
 void sleeper_token(char out[SLEEPER_TOKEN], uint64_t i);

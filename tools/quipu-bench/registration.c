@@ -47,8 +47,7 @@ static void carrier_read(struct carrier *c, unsigned i)
 		return; /* that node has sent none */
 	fseek(f, c->at[i], SEEK_SET);
 	while (fgets(line, sizeof line, f) && strchr(line, '\n')) {
-		if (sscanf(line, "{\"to\":\"+%" SCNu64 "\",\"code\":\"%u\"", &number,
-			   &code) == 2)
+		if (sscanf(line, "{\"to\":\"+%" SCNu64 "\",\"code\":\"%u\"", &number, &code) == 2)
 			map_put(&c->codes, number, (void *)(uintptr_t)(code + 1));
 		c->at[i] = ftell(f);
 	}
@@ -109,9 +108,8 @@ static int operator_token(struct hand *w, struct home *h)
 	snprintf(id, sizeof id, "%016" PRIx64, h->account);
 	pthread_mutex_lock(&d->lock);
 	rv = admin_client_call(d->admin,
-			       json_pack("{s:s,s:s,s:i,s:i}", "verb", "token",
-					 "account", id, "device", (int)h->device, "ttl",
-					 TOKEN_S),
+			       json_pack("{s:s,s:s,s:i,s:i}", "verb", "token", "account", id,
+					 "device", (int)h->device, "ttl", TOKEN_S),
 			       &o, name, &w->err);
 	pthread_mutex_unlock(&d->lock);
 	if (!rv) {
@@ -133,8 +131,7 @@ static int register_one(struct hand *w, size_t account)
 	int rv = -1;
 
 	snprintf(text, sizeof text, "+%" PRIu64, number);
-	start = hand_ask(w, "POST", "/v1/verification", NULL,
-			 json_pack("{s:s}", "number", text));
+	start = hand_ask(w, "POST", "/v1/verification", NULL, json_pack("{s:s}", "number", text));
 	if (!start)
 		return -1;
 	snprintf(path, sizeof path, "/v1/verification/%s/code", json_text(start, "id"));
@@ -150,9 +147,8 @@ static int register_one(struct hand *w, size_t account)
 	rand_fill(&rand_real, refresh, sizeof refresh);
 	sha256(refresh, sizeof refresh, hash);
 	o = hand_ask(w, "POST", "/v1/accounts", NULL,
-		     json_pack("{s:s,s:o,s:o,s:o}", "verification",
-			       json_text(start, "id"), "identity",
-			       json_bytes(id->ik.public, PRIM_KEY), "auth_key",
+		     json_pack("{s:s,s:o,s:o,s:o}", "verification", json_text(start, "id"),
+			       "identity", json_bytes(id->ik.public, PRIM_KEY), "auth_key",
 			       json_bytes(id->auth.public, PRIM_KEY), "refresh",
 			       json_bytes(hash, sizeof hash)));
 	if (!o)
@@ -190,8 +186,8 @@ static int publish(struct hand *w, struct crypt *x, const struct home *h)
 		if (crypt_wants(x, &r)) {
 			r.token = h->token;
 			hand_call(w, &r);
-			crypt_answer(x, w->status, (const char *)w->body.data,
-				     w->body.len, w->retry_s);
+			crypt_answer(x, w->status, (const char *)w->body.data, w->body.len,
+				     w->retry_s);
 		} else if (crypt_ready(x)) {
 			return 0;
 		} else {
@@ -229,10 +225,10 @@ static int offer(struct hand *w, struct newcomer *n)
 	sha256(refresh, sizeof refresh, hash);
 	o = hand_ask(w, "POST", "/v1/devices/link", NULL,
 		     json_pack("{s:o,s:o,s:o,s:o}", "xwing",
-			       json_bytes(n->offer.kem, sizeof n->offer.kem),
-			       "identity", json_bytes(n->offer.ik, PRIM_KEY),
-			       "auth_key", json_bytes(n->offer.auth, PRIM_KEY),
-			       "refresh", json_bytes(hash, sizeof hash)));
+			       json_bytes(n->offer.kem, sizeof n->offer.kem), "identity",
+			       json_bytes(n->offer.ik, PRIM_KEY), "auth_key",
+			       json_bytes(n->offer.auth, PRIM_KEY), "refresh",
+			       json_bytes(hash, sizeof hash)));
 	s = json_text(o, "id");
 	good = o && base64url_get(&id, s, strlen(s)) && id.len == LINKING_ID;
 	if (good) {
@@ -282,12 +278,10 @@ static int let_in(struct hand *w, struct crypt *x, const struct home *first,
 	g.list = span_of(list.data, list.len);
 	crypt_state_key(x, g.state_key);
 	if (!rv)
-		rv = linking_seal(&n->offer, &n->code, &g, &rand_real, &sealed, digits,
-				  &w->err);
+		rv = linking_seal(&n->offer, &n->code, &g, &rand_real, &sealed, digits, &w->err);
 	if (!rv) {
 		o = put_signed(w, x, n->path, first->token,
-			       json_pack("{s:o}", "sealed",
-					 json_bytes(sealed.data, sealed.len)));
+			       json_pack("{s:o}", "sealed", json_bytes(sealed.data, sealed.len)));
 		rv = o ? 0 : -1;
 		json_decref(o);
 	}
@@ -310,8 +304,8 @@ static int move_in(struct hand *w, struct newcomer *n, struct home *h)
 	if (!rv && !base64url_get(&sealed, s, strlen(s)))
 		rv = err_set(&w->err, ERR_FORMAT, "a grant that is none");
 	if (!rv)
-		rv = linking_open(&n->offer, n->seed, sealed.data, sealed.len, &clear,
-				  &g, digits, &w->err);
+		rv = linking_open(&n->offer, n->seed, sealed.data, sealed.len, &clear, &g, digits,
+				  &w->err);
 	if (!rv) {
 		const struct crypt_grant grant = { .list = g.list.p,
 						   .list_len = g.list.n,
@@ -326,8 +320,7 @@ static int move_in(struct hand *w, struct newcomer *n, struct home *h)
 	return rv;
 }
 
-static int link_one(struct hand *w, struct crypt *x, const struct home *first,
-		    struct home *h)
+static int link_one(struct hand *w, struct crypt *x, const struct home *first, struct home *h)
 {
 	struct newcomer *n = xcalloc(1, sizeof *n);
 	struct crypt_config cfg;
@@ -398,8 +391,8 @@ static int open_servers(struct all *a, struct err *e)
 		const char *slash = strrchr(t, '/');
 		struct desk *d = &a->desks[a->n_desks++];
 
-		a->carrier.path[a->carrier.n++] =
-			xasprintf("%.*ssms.log", slash ? (int)(slash + 1 - t) : 0, t);
+		a->carrier.path[a->carrier.n++] = xasprintf("%.*ssms.log",
+							    slash ? (int)(slash + 1 - t) : 0, t);
 		pthread_mutex_init(&d->lock, NULL);
 		rv = admin_client_open(&d->admin, t, e);
 	}
@@ -407,8 +400,8 @@ static int open_servers(struct all *a, struct err *e)
 	return rv;
 }
 
-int join_people(const struct join_config *cfg, struct home *homes,
-		struct join_figures *f, struct err *e)
+int join_people(const struct join_config *cfg, struct home *homes, struct join_figures *f,
+		struct err *e)
 {
 	struct all *a = xcalloc(1, sizeof *a);
 	struct crew *crew = NULL;
@@ -434,11 +427,9 @@ int join_people(const struct join_config *cfg, struct home *homes,
 	if (!rv)
 		rv = crew_open(&crew, cfg->gateways, a, e);
 	if (!rv)
-		rv = crew_run(crew, cfg->accounts, register_one, on_turn,
-			      &f->register_s, e);
+		rv = crew_run(crew, cfg->accounts, register_one, on_turn, &f->register_s, e);
 	if (!rv)
-		rv = crew_run(crew, cfg->accounts, equip_one, on_turn, &f->devices_s,
-			      e);
+		rv = crew_run(crew, cfg->accounts, equip_one, on_turn, &f->devices_s, e);
 	f->accounts = cfg->accounts;
 	f->linked = n - cfg->accounts;
 	crew_close(crew);

@@ -21,7 +21,7 @@ struct vault;
 struct home {
 	uint64_t account;
 	uint32_t device;
-	char *token; /* the operator's, good for days: a run may last for hours */
+	char *token;	      /* the operator's, good for days: a run may last for hours */
 	struct store_mem mem; /* must not move */
 };
 
@@ -43,8 +43,8 @@ struct join_figures {
 
 /* `homes` has a place for each device, those of one account in a row; the caller releases
  * them, also after an error. */
-int join_people(const struct join_config *cfg, struct home *homes,
-		struct join_figures *f, struct err *e);
+int join_people(const struct join_config *cfg, struct home *homes, struct join_figures *f,
+		struct err *e);
 void home_release(struct home *h);
 
 #endif

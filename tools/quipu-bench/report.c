@@ -35,8 +35,7 @@ void report_hist(struct report *r, const char *name, const struct hist *h)
 	static const struct {
 		const char *name;
 		double p;
-	} ps[] = { { "p50", .5 }, { "p90", .9 }, { "p99", .99 },
-		   { "p999", .999 } };
+	} ps[] = { { "p50", .5 }, { "p90", .9 }, { "p99", .99 }, { "p999", .999 } };
 	char key[80];
 	unsigned i;
 
@@ -91,12 +90,10 @@ int report_end(struct report *r)
 				break;
 			case JSON_ARRAY:
 				json_array_foreach(v, i, line)
-					printf("FAILED: %s\n",
-					       json_string_value(line));
+					printf("FAILED: %s\n", json_string_value(line));
 				break;
 			default:
-				printf("%-28s %s\n", key,
-				       json_is_true(v) ? "yes" : "no");
+				printf("%-28s %s\n", key, json_is_true(v) ? "yes" : "no");
 			}
 		}
 		putchar('\n');

@@ -34,7 +34,8 @@ static bool proc_stat(pid_t pid, uint64_t *cpu_us, uint64_t *start)
 	fclose(f);
 	text[n] = 0;
 	at = strrchr(text, ')'); /* the name may hold anything */
-	if (!at || sscanf(at + 1, " %*c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u "
+	if (!at || sscanf(at + 1,
+			  " %*c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u "
 			  "%llu %llu %*d %*d %*d %*d %*d %*d %llu",
 			  &utime, &stime, &began) != 3)
 		return false;
@@ -139,8 +140,7 @@ void servers_memory(const struct servers *v, uint64_t *rss, uint64_t *anon)
 		unsigned long long kb;
 		FILE *f;
 
-		snprintf(path, sizeof path, "/proc/%d/smaps_rollup",
-			 (int)v->s[i].pid);
+		snprintf(path, sizeof path, "/proc/%d/smaps_rollup", (int)v->s[i].pid);
 		f = fopen(path, "re");
 		if (!f)
 			continue;
@@ -164,8 +164,8 @@ static void ask_shape(struct servers *v, const char *path)
 	j = admin_call(path, "{\"verb\":\"shards\"}", &e);
 	shards = json_object_get(j, "shards");
 	v->shards = (unsigned)json_array_size(shards);
-	v->replicas = (unsigned)json_array_size(
-		json_object_get(json_array_get(shards, 0), "voters"));
+	v->replicas =
+		(unsigned)json_array_size(json_object_get(json_array_get(shards, 0), "voters"));
 	json_decref(j);
 	if (v->replicas)
 		return;
@@ -199,8 +199,10 @@ int servers_open(struct servers *v, const struct options *o, struct err *e)
 			s->pid = (pid_t)strtol(t, NULL, 10);
 			if (!proc_stat(s->pid, &cpu, &s->start)) {
 				free(copy);
-				return err_set(e, ERR_CONFIG, "--pids: no "
-					       "process %s", t);
+				return err_set(e, ERR_CONFIG,
+					       "--pids: no "
+					       "process %s",
+					       t);
 			}
 			s->last_us = cpu;
 		}
@@ -246,8 +248,7 @@ static int probe_open(struct servers *v, const char *dir)
 	rv = fsync(v->disk_fd);
 out:
 	if (rv)
-		snprintf(v->disk_error, sizeof v->disk_error, "%.100s: %s", path,
-			 strerror(errno));
+		snprintf(v->disk_error, sizeof v->disk_error, "%.100s: %s", path, strerror(errno));
 	free(path);
 	return rv;
 }
@@ -263,10 +264,8 @@ void disk_measure(struct servers *v, unsigned n)
 		off_t at = (off_t)(v->disk.count % DISK_PAGES) * PAGE;
 
 		memcpy(v->page, &t0, sizeof t0);
-		if (pwrite(v->disk_fd, v->page, PAGE, at) != PAGE ||
-		    fdatasync(v->disk_fd)) {
-			snprintf(v->disk_error, sizeof v->disk_error, "%s",
-				 strerror(errno));
+		if (pwrite(v->disk_fd, v->page, PAGE, at) != PAGE || fdatasync(v->disk_fd)) {
+			snprintf(v->disk_error, sizeof v->disk_error, "%s", strerror(errno));
 			return;
 		}
 		hist_add(&v->disk, bench_now_us() - t0);
@@ -319,29 +318,27 @@ void report_ground(struct report *r, const struct servers *v, uint64_t messages)
 		if (!v->s[i].path[0])
 			continue;
 		st = admin_call(v->s[i].path, "{\"verb\":\"status\"}", &e);
-		now = (uint64_t)json_integer_value(json_object_get(
-			json_object_get(st, "journal"), "syncs"));
+		now = (uint64_t)json_integer_value(
+			json_object_get(json_object_get(st, "journal"), "syncs"));
 		if (now > v->s[i].last_syncs)
 			syncs += now - v->s[i].last_syncs;
 		json_decref(st);
 	}
-	report_text(r, "fsync", syncs ? "every ack after fdatasync on a quorum" :
-					"no fdatasync was seen in the run");
+	report_text(r, "fsync",
+		    syncs ? "every ack after fdatasync on a quorum" :
+			    "no fdatasync was seen in the run");
 	report_u64(r, "fdatasyncs_of_servers", syncs);
 	if (v->disk.count) {
-		report_u64(r, "fdatasync_4k_p50_us",
-			   hist_percentile(&v->disk, 0.5));
-		report_u64(r, "fdatasync_4k_p99_us",
-			   hist_percentile(&v->disk, 0.99));
+		report_u64(r, "fdatasync_4k_p50_us", hist_percentile(&v->disk, 0.5));
+		report_u64(r, "fdatasync_4k_p99_us", hist_percentile(&v->disk, 0.99));
 	} else {
-		report_text(r, "fdatasync_4k", v->disk_error[0] ?
-			    v->disk_error : "not measured: no --data");
+		report_text(r, "fdatasync_4k",
+			    v->disk_error[0] ? v->disk_error : "not measured: no --data");
 	}
 	if (v->n) {
 		report_u64(r, "server_processes", v->n);
 		report_real(r, "server_cpu_s", (double)cpu / 1e6);
 		if (messages)
-			report_real(r, "server_cpu_us_per_message",
-				    (double)cpu / (double)messages);
+			report_real(r, "server_cpu_us_per_message", (double)cpu / (double)messages);
 	}
 }

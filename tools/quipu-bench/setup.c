@@ -11,8 +11,8 @@
 static int send_json(const char *gateway, const struct user *u, const char *method,
 		     const char *path, const void *body, size_t len, struct err *e)
 {
-	char *headers = xasprintf(
-		"Authorization: Bearer %s\r\nContent-Type: application/json\r\n", u->token);
+	char *headers = xasprintf("Authorization: Bearer %s\r\nContent-Type: application/json\r\n",
+				  u->token);
 	struct ask a;
 	int rv = ask_open(&a, gateway, e);
 
@@ -25,8 +25,7 @@ static int send_json(const char *gateway, const struct user *u, const char *meth
 
 /* Sends an object whose only field holds `bytes` in base64url. */
 static int send_bytes(const char *gateway, const struct user *u, const char *method,
-		      const char *path, const char *field, const struct buf *bytes,
-		      struct err *e)
+		      const char *path, const char *field, const struct buf *bytes, struct err *e)
 {
 	struct buf body = BUF_INIT;
 	int rv;
@@ -39,8 +38,8 @@ static int send_bytes(const char *gateway, const struct user *u, const char *met
 	return rv;
 }
 
-int setup_contact(const char *gateway, const struct user *owner, uint64_t other,
-		  bool blocked, struct err *e)
+int setup_contact(const char *gateway, const struct user *owner, uint64_t other, bool blocked,
+		  struct err *e)
 {
 	const char *body = blocked ? "{\"blocked\":true}" : "{\"accepted\":true}";
 	char path[64];
@@ -49,8 +48,8 @@ int setup_contact(const char *gateway, const struct user *owner, uint64_t other,
 	return send_json(gateway, owner, "PUT", path, body, strlen(body), e);
 }
 
-int setup_identity(const char *gateway, const struct user *owner,
-		   struct sign_key *identity, struct err *e)
+int setup_identity(const char *gateway, const struct user *owner, struct sign_key *identity,
+		   struct err *e)
 {
 	struct devlist *d = xcalloc(1, sizeof *d);
 	struct sign_key aik, auth;
@@ -86,9 +85,8 @@ static int by_account(const void *a, const void *b)
 }
 
 /* A change names at most GROUPCHANGE_TARGETS_MAX members. */
-int setup_group(const char *gateway, const struct user *owner,
-		const struct sign_key *identity, const struct user *members, unsigned n,
-		struct groupstate *state, struct err *e)
+int setup_group(const char *gateway, const struct user *owner, const struct sign_key *identity,
+		const struct user *members, unsigned n, struct groupstate *state, struct err *e)
 {
 	uint64_t id = rand_u64(&rand_real) | 1ull << 63;
 	struct groupchange *c = xcalloc(1, sizeof *c);
@@ -109,8 +107,8 @@ int setup_group(const char *gateway, const struct user *owner,
 		buf_clear(&b);
 		groupchange_encode(&b, c);
 		snprintf(path, sizeof path, "/v1/groups/%016" PRIx64 "/changes", id);
-		rv = send_bytes(gateway, owner, "POST", at == 0 ? "/v1/groups" : path,
-				"change", &b, e);
+		rv = send_bytes(gateway, owner, "POST", at == 0 ? "/v1/groups" : path, "change", &b,
+				e);
 		if (!rv && group_rules(state, c))
 			rv = err_set(e, ERR_INVALID, "cannot apply the group change locally");
 	}

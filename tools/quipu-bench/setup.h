@@ -8,14 +8,13 @@
 #include "tools/quipu-bench/bench.h"
 
 /* Makes `owner` accept `other` as a contact, or block it. */
-int setup_contact(const char *gateway, const struct user *owner, uint64_t other,
-		  bool blocked, struct err *e);
+int setup_contact(const char *gateway, const struct user *owner, uint64_t other, bool blocked,
+		  struct err *e);
 /* Generates an identity key and publishes the account's first device list with it. */
-int setup_identity(const char *gateway, const struct user *owner,
-		   struct sign_key *identity, struct err *e);
+int setup_identity(const char *gateway, const struct user *owner, struct sign_key *identity,
+		   struct err *e);
 /* Creates a group of `owner` and n > 0 other members. Its state is written to `state`. */
-int setup_group(const char *gateway, const struct user *owner,
-		const struct sign_key *identity, const struct user *members, unsigned n,
-		struct groupstate *state, struct err *e);
+int setup_group(const char *gateway, const struct user *owner, const struct sign_key *identity,
+		const struct user *members, unsigned n, struct groupstate *state, struct err *e);
 
 #endif

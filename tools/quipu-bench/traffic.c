@@ -19,11 +19,10 @@
 static void add(struct traffic *t, uint32_t from, uint32_t to, size_t at)
 {
 	if ((t->n & (t->n - 1)) == 0)
-		t->texts = xrealloc(t->texts, (t->n ? 2 * (size_t)t->n : 1) *
-						      sizeof *t->texts);
-	t->texts[t->n++] = (struct text){ .from = from, .to = to,
-					  .at = (uint32_t)at,
-					  .len = (uint32_t)(t->bytes.len - at) };
+		t->texts = xrealloc(t->texts, (t->n ? 2 * (size_t)t->n : 1) * sizeof *t->texts);
+	t->texts[t->n++] = (struct text){
+		.from = from, .to = to, .at = (uint32_t)at, .len = (uint32_t)(t->bytes.len - at)
+	};
 }
 
 /* Ranks and chains, once all messages are there. */
@@ -63,8 +62,7 @@ static void link_up(struct traffic *t)
 
 /* ---- from a file ---------------------------------------------------------------------- */
 
-static uint32_t user_of(struct traffic *t, struct map *names, const char *s,
-			size_t n)
+static uint32_t user_of(struct traffic *t, struct map *names, const char *s, size_t n)
 {
 	uint64_t key = xxh3(s, n);
 	void *v = map_get(names, key);
@@ -87,11 +85,20 @@ static bool unescape(struct buf *out, const char *s, size_t n)
 			if (++i == n)
 				return false;
 			switch (s[i]) {
-			case '\\': c = '\\'; break;
-			case 't': c = '\t'; break;
-			case 'n': c = '\n'; break;
-			case 'r': c = '\r'; break;
-			default: return false;
+			case '\\':
+				c = '\\';
+				break;
+			case 't':
+				c = '\t';
+				break;
+			case 'n':
+				c = '\n';
+				break;
+			case 'r':
+				c = '\r';
+				break;
+			default:
+				return false;
 			}
 		}
 		buf_u8(out, (uint8_t)c);
@@ -99,8 +106,7 @@ static bool unescape(struct buf *out, const char *s, size_t n)
 	return true;
 }
 
-static bool take_line(struct traffic *t, struct map *names, const char *line,
-		      size_t n)
+static bool take_line(struct traffic *t, struct map *names, const char *line, size_t n)
 {
 	const char *col[COLUMNS], *end = line + n;
 	size_t len[COLUMNS], at = t->bytes.len;
@@ -117,13 +123,11 @@ static bool take_line(struct traffic *t, struct map *names, const char *line,
 	}
 	if (!unescape(&t->bytes, col[4], len[4]))
 		return false;
-	add(t, user_of(t, names, col[1], len[1]),
-	    user_of(t, names, col[2], len[2]), at);
+	add(t, user_of(t, names, col[1], len[1]), user_of(t, names, col[2], len[2]), at);
 	return true;
 }
 
-int traffic_load(struct traffic *t, const char *path, uint32_t max, uint32_t every,
-		 struct err *e)
+int traffic_load(struct traffic *t, const char *path, uint32_t max, uint32_t every, struct err *e)
 {
 	char *line = xmalloc(LINE_BYTES_MAX);
 	gzFile f = gzopen(path, "rb");
@@ -149,11 +153,15 @@ int traffic_load(struct traffic *t, const char *path, uint32_t max, uint32_t eve
 		if (max && t->n == max)
 			break;
 		if (!take_line(t, &names, line, n))
-			rv = err_set(e, ERR_FORMAT, "%s: line %u is not id, from, "
-				     "to, time, text", path, number);
+			rv = err_set(e, ERR_FORMAT,
+				     "%s: line %u is not id, from, "
+				     "to, time, text",
+				     path, number);
 		else if (t->texts[t->n - 1].len > CLIENT_BODY_MAX)
-			rv = err_set(e, ERR_FORMAT, "cannot load %s: the text on line %u is longer "
-				     "than %u bytes", path, number, CLIENT_BODY_MAX);
+			rv = err_set(e, ERR_FORMAT,
+				     "cannot load %s: the text on line %u is longer "
+				     "than %u bytes",
+				     path, number, CLIENT_BODY_MAX);
 	}
 	if (!rv && gzerror(f, &z) && z != Z_OK && z != Z_STREAM_END)
 		rv = err_set(e, ERR_FORMAT, "%s: %s", path, gzerror(f, &z));
@@ -189,12 +197,14 @@ static size_t size_of(struct rand *r)
 
 static void put_text(struct buf *out, size_t n, struct rand *r)
 {
+	/* clang-format off */
 	static const char *const words[] = {
 		"ok ", "see ", "you ", "later ", "haha ", "where ", "are ", "we ",
 		"eating ", "tonight? ", "the bus is late ", "call me ", "\xf0\x9f"
 		"\x98\x80 ", "\xe5\xa5\xbd ", "lah ", "can't, sorry\n", "1830 ",
 		"\\o/ ", "what\ttime ", "home already ",
 	};
+	/* clang-format on */
 	size_t at = out->len, end = at + n;
 
 	while (out->len - at < n)

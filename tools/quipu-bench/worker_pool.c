@@ -63,8 +63,8 @@ void hand_call(struct hand *h, const struct request *r)
 		uv_run(&w->loop, UV_RUN_ONCE);
 }
 
-json_t *hand_ask(struct hand *h, const char *method, const char *path,
-		 const char *token, json_t *body)
+json_t *hand_ask(struct hand *h, const char *method, const char *path, const char *token,
+		 json_t *body)
 {
 	char *text = body ? json_dumps(body, JSON_COMPACT) : NULL;
 	const struct request r = { .method = method,
@@ -83,12 +83,11 @@ json_t *hand_ask(struct hand *h, const char *method, const char *path,
 		usleep(50000);
 	}
 	if (h->status >= 200 && h->status < 300)
-		o = h->body.len ? json_loadb((const char *)h->body.data, h->body.len, 0,
-					     NULL) :
+		o = h->body.len ? json_loadb((const char *)h->body.data, h->body.len, 0, NULL) :
 				  json_object();
 	if (!o)
-		err_set(&h->err, ERR_INVALID, "%s %s: status %u: %.*s", method, path,
-			h->status, (int)(h->body.len < 200 ? h->body.len : 200),
+		err_set(&h->err, ERR_INVALID, "%s %s: status %u: %.*s", method, path, h->status,
+			(int)(h->body.len < 200 ? h->body.len : 200),
 			h->body.data ? (const char *)h->body.data : "");
 	json_decref(body);
 	free(text);
@@ -168,8 +167,8 @@ int crew_open(struct crew **out, const char *gateways, void *arg, struct err *e)
 
 	for (t = strtok_r(copy, ",", &save); t && c->n_gateways < GATEWAYS_MAX;
 	     t = strtok_r(NULL, ",", &save))
-		c->gateways[c->n_gateways++] =
-			xasprintf("%s%s", strncmp(t, "ws://", 5) ? "ws://" : "", t);
+		c->gateways[c->n_gateways++] = xasprintf("%s%s",
+							 strncmp(t, "ws://", 5) ? "ws://" : "", t);
 	free(copy);
 	c->arg = arg;
 	pthread_mutex_init(&c->lock, NULL);
@@ -180,9 +179,8 @@ int crew_open(struct crew **out, const char *gateways, void *arg, struct err *e)
 		w->hand.arg = arg;
 		w->hand.number = i;
 		AZ(uv_loop_init(&w->loop));
-		rv = client_rest_open(&w->rest, &w->loop,
-				      (const char *const *)c->gateways, c->n_gateways,
-				      NULL, e);
+		rv = client_rest_open(&w->rest, &w->loop, (const char *const *)c->gateways,
+				      c->n_gateways, NULL, e);
 	}
 	*out = c;
 	return rv;

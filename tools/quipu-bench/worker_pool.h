@@ -11,9 +11,9 @@
 #define CREW_HANDS 64
 
 struct hand {
-	void *arg;	 /* as given to crew_open() */
-	unsigned number; /* 0 .. CREW_HANDS - 1 */
-	struct err err;	 /* why a step failed */
+	void *arg;		       /* as given to crew_open() */
+	unsigned number;	       /* 0 .. CREW_HANDS - 1 */
+	struct err err;		       /* why a step failed */
 	const struct identity *signer; /* signs the requests of hand_ask(); may be NULL */
 	/* the last answer; status 0: there was none, and the body says why */
 	unsigned status;
@@ -34,8 +34,8 @@ int crew_run(struct crew *c, size_t n, int (*step)(struct hand *h, size_t i),
 void hand_call(struct hand *h, const struct request *r);
 /* Takes `body`, and asks until it is answered for good.  The answer's JSON is the caller's;
  * NULL: refused, see h->err. */
-json_t *hand_ask(struct hand *h, const char *method, const char *path,
-		 const char *token, json_t *body);
+json_t *hand_ask(struct hand *h, const char *method, const char *path, const char *token,
+		 json_t *body);
 json_t *json_bytes(const void *p, size_t n); /* as base64url */
 /* A member that is a text; "" when there is none. */
 const char *json_text(const json_t *o, const char *name);

@@ -46,8 +46,7 @@ static void one(struct walk *w, const struct store_op *op)
 		out_u(d, "seq", op->settle.seq);
 		out_id(d, "to", op->settle.to);
 		out_hex(d, "mid", op->settle.mid, 16);
-		out_s(d, "outcome", op->settle.outcome == CLIENT_ACKED ? "acked"
-								       : "refused");
+		out_s(d, "outcome", op->settle.outcome == CLIENT_ACKED ? "acked" : "refused");
 		out_u(d, "dup", op->settle.dup);
 		out_u(d, "lamport", op->settle.lamport);
 		out_u(d, "stamp", op->settle.stamp);

@@ -71,10 +71,10 @@ int dump_replicameta(struct dump *d, const char *path, struct err *e)
 			out_begin(d, "replica", path, 64 + 16 * i);
 			out_u(d, "shard", i);
 			out_s(d, "state",
-			      m->shard[i].state == REPLICA_HERE	    ? "here"
-			      : m->shard[i].state == REPLICA_FORGOT ? "forgot"
-			      : m->shard[i].state == REPLICA_ABSENT ? "absent"
-								    : "untold");
+			      m->shard[i].state == REPLICA_HERE	  ? "here" :
+			      m->shard[i].state == REPLICA_FORGOT ? "forgot" :
+			      m->shard[i].state == REPLICA_ABSENT ? "absent" :
+								    "untold");
 			out_id(d, "life", m->shard[i].life);
 			if (m->shard[i].damaged)
 				out_u(d, "damaged", m->shard[i].damaged);
@@ -94,8 +94,8 @@ static void out_shards(struct dump *d, const char *name, const uint8_t *bits)
 
 	for (i = 0; i < JOURNAL_SHARDS_MAX; i++)
 		if (recovered_bit(bits, i))
-			at += (size_t)snprintf(list + at, sizeof list - at, "%s%u",
-					       at ? "," : "", i);
+			at += (size_t)snprintf(list + at, sizeof list - at, "%s%u", at ? "," : "",
+					       i);
 	if (at)
 		out_s(d, name, list);
 }
@@ -218,10 +218,8 @@ int dump_known(struct dump *d, const char *path, struct err *e)
 
 static const char *cmd_name(enum cmd_type t)
 {
-	static const char *const names[] = { "?",      "account-add",
-					     "device-add", "device-remove",
-					     "send",   "cursor",
-					     "meta-init", "feature" };
+	static const char *const names[] = { "?",    "account-add", "device-add", "device-remove",
+					     "send", "cursor",	    "meta-init",  "feature" };
 
 	if (t == CMD_NODE_SET)
 		return "node-set";
@@ -230,8 +228,7 @@ static const char *cmd_name(enum cmd_type t)
 	return t < sizeof names / sizeof *names ? names[t] : "?";
 }
 
-static void dump_command(struct dump *d, const char *file, uint64_t at,
-			 const uint8_t *p, size_t n)
+static void dump_command(struct dump *d, const char *file, uint64_t at, const uint8_t *p, size_t n)
 {
 	struct cmd c = { 0 };
 	struct err e;
@@ -255,8 +252,7 @@ static void dump_command(struct dump *d, const char *file, uint64_t at,
 		if (d->payload)
 			out_hex(d, "body", c.send.body, c.send.body_len);
 	} else if (c.type == CMD_NODE_SET) {
-		static const char *const ops[] = { "?", "set", "founder",
-						   "replace" };
+		static const char *const ops[] = { "?", "set", "founder", "replace" };
 
 		out_s(d, "op", ops[c.node.op]);
 		out_u(d, "node", c.node.id);
@@ -265,9 +261,8 @@ static void dump_command(struct dump *d, const char *file, uint64_t at,
 		out_u(d, "successor", c.node.successor);
 		out_hex(d, "disk", c.node.disk_id, 16);
 	} else if (c.type == CMD_RETAIN) {
-		static const char *const ops[] = { "?", "trim", "dead", "want",
-						   "roll", "receipts", "policy",
-						   "hold", "erase" };
+		static const char *const ops[] = { "?",	       "trim",	 "dead", "want", "roll",
+						   "receipts", "policy", "hold", "erase" };
 
 		out_s(d, "op", ops[c.retain.op]);
 		if (c.account)
@@ -286,8 +281,7 @@ static void dump_command(struct dump *d, const char *file, uint64_t at,
 	out_end(d);
 }
 
-static void dump_batch(struct dump *d, const char *file, uint64_t at,
-		       const uint8_t *p, size_t n)
+static void dump_batch(struct dump *d, const char *file, uint64_t at, const uint8_t *p, size_t n)
 {
 	struct cursor c = cursor_of(p, n);
 	struct batch_header h;
@@ -310,8 +304,7 @@ static void dump_batch(struct dump *d, const char *file, uint64_t at,
 		cursor_bytes(&c, 16);
 		cmd = cursor_lv(&c, CMD_MAX, &len);
 		if (cmd)
-			dump_command(d, file, at + (uint64_t)(cmd - p), cmd,
-				     len);
+			dump_command(d, file, at + (uint64_t)(cmd - p), cmd, len);
 	}
 	if (!cursor_done(&c))
 		out_damage(d, file, at, "the batch does not end where it should");
@@ -327,12 +320,10 @@ struct jdump {
 
 static void on_record(struct dump *d, const struct journal_walk_event *ev)
 {
-	static const char *const names[] = { "?",    "entry",   "vote",
-					     "truncate", "mark", "install",
-					     "signed", "repair" };
+	static const char *const names[] = { "?",    "entry",	"vote",	  "truncate",
+					     "mark", "install", "signed", "repair" };
 
-	out_begin(d, ev->type < 8 ? names[ev->type] : "?", ev->file,
-		  ev->offset);
+	out_begin(d, ev->type < 8 ? names[ev->type] : "?", ev->file, ev->offset);
 	out_u(d, "shard", ev->shard);
 	out_u(d, "term", ev->term);
 	if (ev->type == JR_VOTE && ev->len == 8)
@@ -343,10 +334,10 @@ static void on_record(struct dump *d, const struct journal_walk_event *ev)
 		out_u(d, "len", ev->len);
 		if (ev->len)
 			out_s(d, "kind",
-			      ev->payload[0] == GROUP_COMMAND   ? "command"
-			      : ev->payload[0] == GROUP_BARRIER ? "barrier"
-			      : ev->payload[0] == GROUP_CHANGE  ? "change"
-								: "?");
+			      ev->payload[0] == GROUP_COMMAND ? "command" :
+			      ev->payload[0] == GROUP_BARRIER ? "barrier" :
+			      ev->payload[0] == GROUP_CHANGE  ? "change" :
+								"?");
 	}
 	out_end(d);
 	if (ev->type == JR_ENTRY && ev->len && ev->payload[0] == GROUP_COMMAND)
@@ -399,8 +390,7 @@ static void on_event(void *arg, const struct journal_walk_event *ev)
 	}
 }
 
-int dump_journal(struct dump *d, const char *dir, const char *only,
-		 struct err *e)
+int dump_journal(struct dump *d, const char *dir, const char *only, struct err *e)
 {
 	struct jdump j = { .d = d, .only = only };
 	int rv = journal_walk(d->disk, dir, on_event, &j, e);

@@ -49,8 +49,7 @@ static void on_name(void *arg, const char *name, bool is_dir)
 	f->names[f->n++] = xasprintf("%c%s", is_dir ? 'd' : 'f', name);
 }
 
-static int dump_file(struct dump *d, const char *path, const char *name,
-		     struct err *e)
+static int dump_file(struct dump *d, const char *path, const char *name, struct err *e)
 {
 	if (!strncmp(name, "node.meta", 9))
 		return dump_nodemeta(d, path, e);
@@ -80,19 +79,16 @@ static int dump_file(struct dump *d, const char *path, const char *name,
 		free(dir);
 		return rv;
 	}
-	return err_set(e, ERR_FORMAT, "%s: not a file that quipu-dump knows",
-		       name);
+	return err_set(e, ERR_FORMAT, "%s: not a file that quipu-dump knows", name);
 }
 
 static bool known(const char *name)
 {
 	return !strncmp(name, "node.meta", 9) || !strcmp(name, "members") ||
-	       !strncmp(name, "replicas.meta", 13) ||
-	       !strcmp(name, "recovered") || !strcmp(name, "recovered.2") ||
-	       !strcmp(name, "known") || !strcmp(name, "known.2") ||
-	       ends(name, ".seg") ||
-	       ends(name, ".idx") || ends(name, ".hash") || ends(name, ".mdb") ||
-	       ends(name, "device.log");
+	       !strncmp(name, "replicas.meta", 13) || !strcmp(name, "recovered") ||
+	       !strcmp(name, "recovered.2") || !strcmp(name, "known") || !strcmp(name, "known.2") ||
+	       ends(name, ".seg") || ends(name, ".idx") || ends(name, ".hash") ||
+	       ends(name, ".mdb") || ends(name, "device.log");
 }
 
 static int dump_folder(struct dump *d, const char *dir, struct err *e)
@@ -104,8 +100,7 @@ static int dump_folder(struct dump *d, const char *dir, struct err *e)
 
 	for (i = 0; i < f.n; i++) {
 		const char *name = f.names[i] + 1;
-		char *path = *dir ? xasprintf("%s/%s", dir, name)
-				  : xstrdup(name);
+		char *path = *dir ? xasprintf("%s/%s", dir, name) : xstrdup(name);
 
 		if (rv == 0 && f.names[i][0] == 'd') {
 			rv = dump_folder(d, path, e);
@@ -130,8 +125,7 @@ static int dump_folder(struct dump *d, const char *dir, struct err *e)
 	return rv ? rv : worst;
 }
 
-static int dump_path(struct dump *d, const char *arg, uv_loop_t *loop,
-		     struct err *e)
+static int dump_path(struct dump *d, const char *arg, uv_loop_t *loop, struct err *e)
 {
 	char path[PATH_MAX], *slash;
 	struct stat st;
@@ -142,8 +136,7 @@ static int dump_path(struct dump *d, const char *arg, uv_loop_t *loop,
 	slash = strrchr(path, '/');
 	if (!S_ISDIR(st.st_mode))
 		*slash = 0;
-	rv = disk_uv_open(&d->disk, loop,
-			  S_ISDIR(st.st_mode) || slash != path ? path : "/", e);
+	rv = disk_uv_open(&d->disk, loop, S_ISDIR(st.st_mode) || slash != path ? path : "/", e);
 	if (rv)
 		return rv;
 	if (S_ISDIR(st.st_mode))

@@ -22,8 +22,7 @@ static void quoted(const char *s)
 	putchar('"');
 }
 
-void out_begin(struct dump *d, const char *what, const char *file,
-	       uint64_t offset)
+void out_begin(struct dump *d, const char *what, const char *file, uint64_t offset)
 {
 	if (d->json) {
 		printf("{\"what\":\"%s\",\"file\":", what);
@@ -77,8 +76,7 @@ void out_end(struct dump *d)
 	puts(d->json ? "}" : "");
 }
 
-void out_damage(struct dump *d, const char *file, uint64_t offset,
-		const char *why)
+void out_damage(struct dump *d, const char *file, uint64_t offset, const char *why)
 {
 	out_begin(d, "DAMAGE", file, offset);
 	out_s(d, "why", why);
@@ -86,8 +84,8 @@ void out_damage(struct dump *d, const char *file, uint64_t offset,
 	d->damaged++;
 }
 
-int dump_read(struct dump *d, const char *path, uint64_t max, uint8_t **out,
-	      size_t *n, struct err *e)
+int dump_read(struct dump *d, const char *path, uint64_t max, uint8_t **out, size_t *n,
+	      struct err *e)
 {
 	struct disk_file *f;
 	uint64_t size = 0;
@@ -99,9 +97,8 @@ int dump_read(struct dump *d, const char *path, uint64_t max, uint8_t **out,
 	rv = d->disk->ops->size(f, &size, e);
 	if (!rv && size > max)
 		rv = err_set(e, ERR_TOO_LARGE,
-			     "%s: %" PRIu64 " bytes, at most %" PRIu64
-			     " are read",
-			     path, size, max);
+			     "%s: %" PRIu64 " bytes, at most %" PRIu64 " are read", path, size,
+			     max);
 	if (!rv) {
 		*out = xmalloc(size + 1);
 		rv = d->disk->ops->pread(f, *out, size, 0, n, e);

@@ -13,15 +13,13 @@
 
 static const char *kind_name(uint8_t kind)
 {
-	static const char *const names[] = { "?",     "message", "receipt",
-					     "directory", "erase", "trim",
-					     "checkpoint", "feature" };
+	static const char *const names[] = { "?",     "message", "receipt",    "directory",
+					     "erase", "trim",	 "checkpoint", "feature" };
 
 	return kind < sizeof names / sizeof *names ? names[kind] : "?";
 }
 
-static void out_record(struct dump *d, const char *file, uint64_t at,
-		       const struct record *r)
+static void out_record(struct dump *d, const char *file, uint64_t at, const struct record *r)
 {
 	out_begin(d, "record", file, at);
 	out_u(d, "offset", r->offset);
@@ -60,14 +58,13 @@ struct walk {
 	struct dump *d;
 	const char *path;
 	uint8_t chain[32];
-	bool chained;          /* `chain` is known */
+	bool chained; /* `chain` is known */
 	uint64_t next, frames, records;
 	struct buf raw;
 };
 
 /* The frame's own fields and records; `p` has all its bytes. */
-static void one_frame(struct walk *w, uint64_t at, const uint8_t *p,
-		      const struct frame *f)
+static void one_frame(struct walk *w, uint64_t at, const uint8_t *p, const struct frame *f)
 {
 	struct dump *d = w->d;
 	struct frame_iter it;
@@ -91,11 +88,11 @@ static void one_frame(struct walk *w, uint64_t at, const uint8_t *p,
 		out_end(d);
 	}
 	if (w->chained && !frame_follows(p, w->chain))
-		out_damage(d, w->path, at,
-			   "the chain does not lead to this frame");
+		out_damage(d, w->path, at, "the chain does not lead to this frame");
 	if (f->base != w->next)
-		out_damage(d, w->path, at, "records are missing before this "
-					   "frame");
+		out_damage(d, w->path, at,
+			   "records are missing before this "
+			   "frame");
 	memcpy(w->chain, f->chain, 32);
 	w->chained = true;
 	w->next = f->base + f->count;
@@ -136,11 +133,11 @@ static void footer(struct walk *w, uint64_t at, const uint8_t *p)
 		out_end(w->d);
 	}
 	if (f.bytes != at || f.end != w->next)
-		out_damage(w->d, w->path, at, "the footer does not fit what is "
-					      "in front of it");
-	if (w->chained && memcmp(f.chain, w->chain, 32))
 		out_damage(w->d, w->path, at,
-			   "the chain does not lead to the footer");
+			   "the footer does not fit what is "
+			   "in front of it");
+	if (w->chained && memcmp(f.chain, w->chain, 32))
+		out_damage(w->d, w->path, at, "the chain does not lead to the footer");
 }
 
 /* Frames start at multiples of 8: after damage the next good header is searched. */
@@ -172,8 +169,7 @@ static void frames(struct walk *w, const uint8_t *p, size_t n)
 					break;
 			if (k + FRAME_HEADER > n)
 				return;
-			out_damage(w->d, w->path, at,
-				   "no frame can be read here, but one follows");
+			out_damage(w->d, w->path, at, "no frame can be read here, but one follows");
 			w->chained = false;
 		}
 		lost = true;

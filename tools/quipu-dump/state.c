@@ -42,14 +42,13 @@ static const char *table_name(unsigned t)
 	}
 }
 
-static bool one_row(struct dump *d, const char *path, const uint8_t *k,
-		    size_t klen, const uint8_t *v, size_t vlen)
+static bool one_row(struct dump *d, const char *path, const uint8_t *k, size_t klen,
+		    const uint8_t *v, size_t vlen)
 {
 	uint32_t len = (uint32_t)vlen - 8;
 
 	if (klen < 1 || klen > 1 + ROW_KEY_MAX || vlen < 8 ||
-	    row_sum(k[0], k + 1, (unsigned)klen - 1, v, len) !=
-		    get_u64(v + len)) {
+	    row_sum(k[0], k + 1, (unsigned)klen - 1, v, len) != get_u64(v + len)) {
 		out_damage(d, path, 0, "a row's checksum does not match");
 		return false;
 	}
@@ -89,13 +88,10 @@ static int read_rows(struct dump *d, const char *path)
 	int rc;
 
 	snprintf(full, sizeof full, "%s/%s", d->disk->root, path);
-	if ((rc = mdb_env_create(&env)) ||
-	    (rc = mdb_env_set_mapsize(env, 16ull << 30)) ||
-	    (rc = mdb_env_open(env, full, MDB_NOSUBDIR | MDB_RDONLY | MDB_NOTLS,
-			       0)) ||
+	if ((rc = mdb_env_create(&env)) || (rc = mdb_env_set_mapsize(env, 16ull << 30)) ||
+	    (rc = mdb_env_open(env, full, MDB_NOSUBDIR | MDB_RDONLY | MDB_NOTLS, 0)) ||
 	    (rc = mdb_txn_begin(env, NULL, MDB_RDONLY, &txn)) ||
-	    (rc = mdb_dbi_open(txn, NULL, 0, &dbi)) ||
-	    (rc = mdb_cursor_open(txn, dbi, &c))) {
+	    (rc = mdb_dbi_open(txn, NULL, 0, &dbi)) || (rc = mdb_cursor_open(txn, dbi, &c))) {
 		out_damage(d, path, 0, mdb_strerror(rc));
 		return 1;
 	}

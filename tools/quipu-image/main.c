@@ -88,9 +88,9 @@ static int answer(const struct remade *r, const struct sandbox *s, struct err *e
 			 "{\"type\":\"%s\",\"width\":%u,\"height\":%u,\"frames\":%u,"
 			 "\"length\":%zu,\"thumbnail\":%zu,\"blurhash\":\"%s\",\"was\":\"%s\","
 			 "\"limits\":%s,\"landlock\":%d,\"seccomp\":%s}\n",
-			 r->type, r->width, r->height, r->frames, r->len, r->thumb_len,
-			 r->blurhash, r->was, s->parts & SANDBOX_LIMITS ? "true" : "false",
-			 s->landlock, s->parts & SANDBOX_SECCOMP ? "true" : "false");
+			 r->type, r->width, r->height, r->frames, r->len, r->thumb_len, r->blurhash,
+			 r->was, s->parts & SANDBOX_LIMITS ? "true" : "false", s->landlock,
+			 s->parts & SANDBOX_SECCOMP ? "true" : "false");
 	int rv = write_all(line, (size_t)n, e);
 
 	if (!rv)
@@ -191,8 +191,7 @@ int main(int argc, char **argv)
 			return sandbox_prove() ? 0 : HELPER_NO_SANDBOX;
 		if (!option(&o, c, optarg)) {
 			if (c != '?')
-				fprintf(stderr, "quipu-image: not an option's value: %s\n",
-					optarg);
+				fprintf(stderr, "quipu-image: not an option's value: %s\n", optarg);
 			return HELPER_USAGE;
 		}
 	}

@@ -23,9 +23,9 @@ static int limit(unsigned what, rlim_t n, rlim_t hard, struct err *e)
 {
 	const struct rlimit l = { n, hard };
 
-	return setrlimit((__rlimit_resource_t)what, &l)
-		       ? err_errno(e, errno, "limit %u of resources", what)
-		       : 0;
+	return setrlimit((__rlimit_resource_t)what, &l) ?
+		       err_errno(e, errno, "limit %u of resources", what) :
+		       0;
 }
 
 static int limits(const struct sandbox_limits *l, struct err *e)
@@ -58,7 +58,7 @@ static struct ruleset everything(int version)
 	unsigned v = (unsigned)version < last ? (unsigned)version : last;
 
 	return (struct ruleset){ .fs = (1u << fs_rights[v - 1]) - 1,
-				 .net = version >= 4 ? 3 : 0,     /* bind, connect */
+				 .net = version >= 4 ? 3 : 0,	   /* bind, connect */
 				 .scoped = version >= 6 ? 3 : 0 }; /* sockets, signals */
 }
 
@@ -84,13 +84,16 @@ static int landlock(int *version, struct err *e)
 
 /* Memory, threads, clocks, what is open already: and the end. */
 static const int allowed[] = {
-	CALL(read), CALL(write), CALL(writev), CALL(lseek), CALL(fstat), CALL(close),
-	CALL(munmap), CALL(mremap), CALL(madvise), CALL(brk),
-	CALL(futex), CALL(set_robust_list), CALL(rseq), CALL(sched_yield),
-	CALL(sched_getaffinity), CALL(gettid), CALL(getpid), CALL(getrandom),
-	CALL(clock_gettime), CALL(clock_getres), CALL(clock_nanosleep), CALL(gettimeofday),
-	CALL(getrusage), CALL(sysinfo), CALL(rt_sigaction), CALL(rt_sigprocmask),
-	CALL(rt_sigreturn), CALL(sigaltstack), CALL(exit), CALL(exit_group),
+	CALL(read),	     CALL(write),	   CALL(writev),
+	CALL(lseek),	     CALL(fstat),	   CALL(close),
+	CALL(munmap),	     CALL(mremap),	   CALL(madvise),
+	CALL(brk),	     CALL(futex),	   CALL(set_robust_list),
+	CALL(rseq),	     CALL(sched_yield),	   CALL(sched_getaffinity),
+	CALL(gettid),	     CALL(getpid),	   CALL(getrandom),
+	CALL(clock_gettime), CALL(clock_getres),   CALL(clock_nanosleep),
+	CALL(gettimeofday),  CALL(getrusage),	   CALL(sysinfo),
+	CALL(rt_sigaction),  CALL(rt_sigprocmask), CALL(rt_sigreturn),
+	CALL(sigaltstack),   CALL(exit),	   CALL(exit_group),
 };
 
 static int rules(scmp_filter_ctx f)
@@ -122,8 +125,9 @@ static int rules(scmp_filter_ctx f)
 		rv = seccomp_rule_add(f, SCMP_ACT_ALLOW, CALL(prlimit64), 1,
 				      SCMP_A2(SCMP_CMP_EQ, 0));
 	/* abort() */
-	return rv ? rv : seccomp_rule_add(f, SCMP_ACT_ALLOW, CALL(tgkill), 1,
-					  SCMP_A0(SCMP_CMP_EQ, (scmp_datum_t)getpid()));
+	return rv ? rv :
+		    seccomp_rule_add(f, SCMP_ACT_ALLOW, CALL(tgkill), 1,
+				     SCMP_A0(SCMP_CMP_EQ, (scmp_datum_t)getpid()));
 }
 
 static int seccomp(struct err *e)
@@ -134,8 +138,7 @@ static int seccomp(struct err *e)
 	if (!rv)
 		rv = seccomp_load(f);
 	seccomp_release(f);
-	return rv ? err_set(e, ERR_UNAVAILABLE, "the kernel has no seccomp filters (%d)", rv)
-		  : 0;
+	return rv ? err_set(e, ERR_UNAVAILABLE, "the kernel has no seccomp filters (%d)", rv) : 0;
 }
 
 /* ---- all ----------------------------------------------------------------------------------- */
@@ -153,8 +156,7 @@ static bool alone(void)
 	return n == 3; /* with . and .. */
 }
 
-int sandbox_enter(struct sandbox *s, unsigned parts, const struct sandbox_limits *l,
-		  struct err *e)
+int sandbox_enter(struct sandbox *s, unsigned parts, const struct sandbox_limits *l, struct err *e)
 {
 	struct err why;
 	int rv = 0;

@@ -18,23 +18,22 @@
 
 enum { SANDBOX_LIMITS = 1, SANDBOX_LANDLOCK = 2, SANDBOX_SECCOMP = 4, SANDBOX_ALL = 7 };
 
-#define SANDBOX_MEMORY (1u << 30)  /* bytes of address space */
+#define SANDBOX_MEMORY (1u << 30) /* bytes of address space */
 
 struct sandbox_limits {
 	unsigned cpu_s;
-	uint64_t file;   /* bytes, where stdout is a file */
+	uint64_t file; /* bytes, where stdout is a file */
 };
 #define SANDBOX_LIMITS_PICTURE { .cpu_s = 20, .file = 256u << 20 }
 
 struct sandbox {
-	unsigned parts;  /* in force */
-	int landlock;    /* its version; 0: the kernel has none */
+	unsigned parts; /* in force */
+	int landlock;	/* its version; 0: the kernel has none */
 };
 
 /* Enters the parts that are asked for and that the kernel has.  ERR_UNAVAILABLE, in
  * words, when one is lacking; the others are in force then. */
-int sandbox_enter(struct sandbox *s, unsigned parts, const struct sandbox_limits *l,
-		  struct err *e);
+int sandbox_enter(struct sandbox *s, unsigned parts, const struct sandbox_limits *l, struct err *e);
 
 /* Tries what a burglar would, against each part by itself, in processes of their own, and
  * prints one line of JSON: which parts refuse each deed.  False: one is refused by none. */

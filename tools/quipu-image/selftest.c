@@ -40,7 +40,8 @@ static bool make_a_socket(void)
 
 static bool connect_to_a_port(void)
 {
-	const struct sockaddr_in to = { .sin_family = AF_INET, .sin_port = htons(9),
+	const struct sockaddr_in to = { .sin_family = AF_INET,
+					.sin_port = htons(9),
 					.sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
 
 	return !connect(before, (const struct sockaddr *)&to, sizeof to) ||

@@ -14,21 +14,21 @@
 #include <vips/vips.h>
 #include <vips/vector.h>
 
-#define THUMB_EDGE 160  /* tried first, then smaller ones */
+#define THUMB_EDGE 160 /* tried first, then smaller ones */
 #define HASH_EDGE 32
 #define QUALITY 85
 
 struct format {
 	const char *name, *type;
-	int edge_max;      /* of the format, or of its encoder */
+	int edge_max; /* of the format, or of its encoder */
 	bool alpha, moves;
 	int (*save)(VipsImage *im, void **bytes, size_t *len);
 };
 
 static int save_jpeg(VipsImage *im, void **bytes, size_t *len)
 {
-	return vips_jpegsave_buffer(im, bytes, len, "Q", QUALITY, "strip", TRUE,
-				    "optimize_coding", TRUE, NULL);
+	return vips_jpegsave_buffer(im, bytes, len, "Q", QUALITY, "strip", TRUE, "optimize_coding",
+				    TRUE, NULL);
 }
 
 static int save_png(VipsImage *im, void **bytes, size_t *len)
@@ -89,8 +89,8 @@ static const struct format formats[] = {
 static const struct {
 	const char *type, *format;
 } kinds[] = {
-	{ "image/jpeg", "jpeg" }, { "image/png", "png" },   { "image/gif", "gif" },
-	{ "image/webp", "webp" }, { "image/tiff", "png" },  { "image/heic", "jpeg" },
+	{ "image/jpeg", "jpeg" }, { "image/png", "png" },  { "image/gif", "gif" },
+	{ "image/webp", "webp" }, { "image/tiff", "png" }, { "image/heic", "jpeg" },
 	{ "image/avif", "jpeg" },
 };
 #define LET_THROUGH "jpeg, png, gif, webp, tiff, heic and avif are"
@@ -117,8 +117,7 @@ static int broken(struct err *e, const char *type)
 	int n = (int)strcspn(why, "\n");
 
 	if (strstr(why, "out of memory"))
-		return err_set(e, ERR_TOO_LARGE, "%s: it needs more memory than it may have",
-			       type);
+		return err_set(e, ERR_TOO_LARGE, "%s: it needs more memory than it may have", type);
 	return err_set(e, ERR_FORMAT, "%s, but broken: %.*s", type, n < 200 ? n : 200, why);
 }
 
@@ -130,7 +129,8 @@ static void quiet(const char *domain, GLogLevelFlags level, const char *text, vo
 
 int remake_start(struct err *e)
 {
-	static const char heic[] = "\0\0\0\x18" "ftypheic\0\0\0\0mif1heic";
+	static const char heic[] = "\0\0\0\x18"
+				   "ftypheic\0\0\0\0mif1heic";
 	VipsImage *im;
 
 	g_log_set_default_handler(quiet, NULL);
@@ -177,8 +177,8 @@ struct header {
 static int judge_header(const struct wish *w, const void *in, size_t n, const char *type,
 			bool moves, struct header *h, struct err *e)
 {
-	VipsImage *im = vips_image_new_from_buffer(in, n, "", "access",
-						   VIPS_ACCESS_SEQUENTIAL, NULL);
+	VipsImage *im = vips_image_new_from_buffer(in, n, "", "access", VIPS_ACCESS_SEQUENTIAL,
+						   NULL);
 	int pages, width, height;
 	uint64_t pixels;
 
@@ -191,13 +191,12 @@ static int judge_header(const struct wish *w, const void *in, size_t n, const ch
 	h->alpha = vips_image_hasalpha(im);
 	g_object_unref(im);
 	h->frames = moves && !w->still && pages > 1 &&
-				    (!strcmp(type, "image/gif") || !strcmp(type, "image/webp"))
-			    ? pages
-			    : 1;
+				    (!strcmp(type, "image/gif") || !strcmp(type, "image/webp")) ?
+			    pages :
+			    1;
 	pixels = (uint64_t)width * (uint64_t)height * (uint64_t)h->frames;
 	if (h->frames > REMAKE_FRAMES_MAX)
-		return err_set(e, ERR_TOO_LARGE, "%d frames, over %d", pages,
-			       REMAKE_FRAMES_MAX);
+		return err_set(e, ERR_TOO_LARGE, "%d frames, over %d", pages, REMAKE_FRAMES_MAX);
 	if (pixels > w->max_pixels)
 		return err_set(e, ERR_TOO_LARGE, "%d x %d pixels in %d frame%s, over %llu", width,
 			       height, h->frames, h->frames > 1 ? "s" : "",
@@ -246,15 +245,13 @@ static void forget(VipsImage *im)
 static VipsImage *decoded(const void *in, size_t n, int edge, const struct header *h)
 {
 	/* This way it is told to the decoder itself: a picture that ends early is none. */
-	const char *options = h->frames > 1 ? "[n=-1,fail-on=truncated]"
-					    : "[fail-on=truncated]";
+	const char *options = h->frames > 1 ? "[n=-1,fail-on=truncated]" : "[fail-on=truncated]";
 	VipsImage *im = NULL, *out;
-	int rv = h->icc ? vips_thumbnail_buffer((void *)in, n, &im, edge, "height", edge,
-						"size", VIPS_SIZE_DOWN, "option_string", options,
-						"export_profile", "srgb", NULL)
-			: vips_thumbnail_buffer((void *)in, n, &im, edge, "height", edge,
-						"size", VIPS_SIZE_DOWN, "option_string", options,
-						NULL);
+	int rv = h->icc ? vips_thumbnail_buffer((void *)in, n, &im, edge, "height", edge, "size",
+						VIPS_SIZE_DOWN, "option_string", options,
+						"export_profile", "srgb", NULL) :
+			  vips_thumbnail_buffer((void *)in, n, &im, edge, "height", edge, "size",
+						VIPS_SIZE_DOWN, "option_string", options, NULL);
 
 	if (rv)
 		return NULL;
@@ -314,8 +311,7 @@ static int make_hash(VipsImage *first, struct remade *out)
 		pixels = vips_image_write_to_memory(rgb, &len);
 		if (pixels && vips_image_get_bands(rgb) == 3)
 			blurhash(out->blurhash, pixels, (unsigned)vips_image_get_width(rgb),
-				 (unsigned)vips_image_get_height(rgb), wide ? 4 : 3,
-				 wide ? 3 : 4);
+				 (unsigned)vips_image_get_height(rgb), wide ? 4 : 3, wide ? 3 : 4);
 		g_object_unref(rgb);
 	}
 	g_free(pixels);
@@ -324,8 +320,7 @@ static int make_hash(VipsImage *first, struct remade *out)
 	return out->blurhash[0] ? 0 : -1;
 }
 
-static int make_all(VipsImage *im, const struct wish *w, const struct format *f,
-		    struct remade *out)
+static int make_all(VipsImage *im, const struct wish *w, const struct format *f, struct remade *out)
 {
 	int height = vips_image_get_page_height(im);
 	VipsImage *first;

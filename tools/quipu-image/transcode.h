@@ -9,20 +9,20 @@
 #include <stdbool.h>
 
 #define REMAKE_FRAMES_MAX 1000
-#define REMAKE_THUMB_MAX 4096   /* bytes: client/e2ee/attachment.h */
+#define REMAKE_THUMB_MAX 4096 /* bytes: client/e2ee/attachment.h */
 
 struct wish {
-	const char *type;       /* what it is said to be; NULL: whatever */
-	const char *format;     /* "keep", "jpeg", "png", "webp" */
-	unsigned edge;          /* longer side at most; 0: as it is */
-	uint64_t max_pixels;    /* of all frames */
+	const char *type;    /* what it is said to be; NULL: whatever */
+	const char *format;  /* "keep", "jpeg", "png", "webp" */
+	unsigned edge;	     /* longer side at most; 0: as it is */
+	uint64_t max_pixels; /* of all frames */
 	bool thumb, still;
 };
 
 struct remade {
 	const char *was, *type; /* media types */
 	unsigned width, height, frames;
-	void *bytes, *thumb;    /* libvips' memory: until the process ends */
+	void *bytes, *thumb; /* libvips' memory: until the process ends */
 	size_t len, thumb_len;
 	char blurhash[BLURHASH_MAX];
 };

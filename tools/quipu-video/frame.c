@@ -10,15 +10,15 @@
 #include <math.h>
 #include <stdlib.h>
 
-#define PACKETS_MAX 5000     /* read for one frame */
-#define ENOUGH 12            /* mean distance from the mean, of 255: no black, no fog */
+#define PACKETS_MAX 5000 /* read for one frame */
+#define ENOUGH 12	 /* mean distance from the mean, of 255: no black, no fog */
 
 struct look {
 	AVFormatContext *f;
 	AVStream *film;
 	AVCodecContext *decoder;
-	unsigned turns;              /* of 90 degrees, clockwise, until it is upright */
-	unsigned width, height;      /* of the poster, before it is turned */
+	unsigned turns;		/* of 90 degrees, clockwise, until it is upright */
+	unsigned width, height; /* of the poster, before it is turned */
 	AVFrame *best;
 	unsigned contrast;
 };
@@ -43,9 +43,9 @@ static unsigned turns_of(const AVStream *st)
 	double degrees;
 
 #if CLIP_SIDE_IN_CODECPAR
-	const AVPacketSideData *side = av_packet_side_data_get(
-		st->codecpar->coded_side_data, st->codecpar->nb_coded_side_data,
-		AV_PKT_DATA_DISPLAYMATRIX);
+	const AVPacketSideData *side = av_packet_side_data_get(st->codecpar->coded_side_data,
+							       st->codecpar->nb_coded_side_data,
+							       AV_PKT_DATA_DISPLAYMATRIX);
 
 	if (side && side->size >= 9 * sizeof *matrix)
 		matrix = (const int32_t *)side->data;
@@ -141,8 +141,8 @@ static AVFrame *small_rgb(const struct look *l, const AVFrame *in)
 					      (int)l->height, AV_PIX_FMT_RGB24, SWS_AREA, NULL,
 					      NULL, NULL);
 	const int *coefficients = sws_getCoefficients(
-		in->colorspace == AVCOL_SPC_UNSPECIFIED && in->height >= 720 ? SWS_CS_ITU709
-									     : in->colorspace);
+		in->colorspace == AVCOL_SPC_UNSPECIFIED && in->height >= 720 ? SWS_CS_ITU709 :
+									       in->colorspace);
 
 	out->format = AV_PIX_FMT_RGB24;
 	out->width = (int)l->width;
@@ -225,9 +225,9 @@ static int choose(struct look *l, struct err *e)
 	av_frame_free(&frame);
 	if (l->best)
 		return 0;
-	return rv == AVERROR_EOF || rv == AVERROR(EAGAIN)
-		       ? err_set(e, ERR_FORMAT, "there is no whole frame in it")
-		       : input_broken("no frame", rv, e);
+	return rv == AVERROR_EOF || rv == AVERROR(EAGAIN) ?
+		       err_set(e, ERR_FORMAT, "there is no whole frame in it") :
+		       input_broken("no frame", rv, e);
 }
 
 /* ---- the picture ------------------------------------------------------------------- */
@@ -246,8 +246,10 @@ static AVFrame *upright(const AVFrame *in, unsigned turns)
 	}
 	for (y = 0; y < h; y++)
 		for (x = 0; x < w; x++) {
-			const int to[4][2] = { { x, y }, { h - 1 - y, x },
-					       { w - 1 - x, h - 1 - y }, { y, w - 1 - x } };
+			const int to[4][2] = { { x, y },
+					       { h - 1 - y, x },
+					       { w - 1 - x, h - 1 - y },
+					       { y, w - 1 - x } };
 
 			memcpy(out->data[0] + to[turns][1] * out->linesize[0] + 3 * to[turns][0],
 			       in->data[0] + y * in->linesize[0] + 3 * x, 3);

@@ -12,7 +12,7 @@ struct poster {
 	/* PNG, in ffmpeg's memory until the process ends; NULL: no frame could be had */
 	const uint8_t *png;
 	size_t len;
-	struct err why;  /* then */
+	struct err why; /* then */
 };
 
 /* What is said of the film is there even when no frame is. */

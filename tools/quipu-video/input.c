@@ -30,8 +30,7 @@ int input_broken(const char *what, int av, struct err *e)
 	char text[AV_ERROR_MAX_STRING_SIZE] = "";
 
 	if (av == AVERROR(ENOMEM))
-		return err_set(e, ERR_TOO_LARGE, "%s: it needs more memory than it may have",
-			       what);
+		return err_set(e, ERR_TOO_LARGE, "%s: it needs more memory than it may have", what);
 	av_strerror(av, text, sizeof text);
 	last[strcspn(last, "\n")] = 0;
 	return err_set(e, ERR_FORMAT, "%s: %s%s%s", what, text, *last ? ": " : "", last);
@@ -100,9 +99,9 @@ static const char *kind(struct input *in)
 	if (in->head_len < sizeof in->head)
 		return NULL;
 	if (is_box(h + 4)) {
-		in->muxer = memcmp(h + 4, "ftyp", 4) || !memcmp(h + 8, "qt  ", 4) ? "mov"
-			    : !memcmp(h + 8, "3g", 2)				  ? "3gp"
-										  : "mp4";
+		in->muxer = memcmp(h + 4, "ftyp", 4) || !memcmp(h + 8, "qt  ", 4) ? "mov" :
+			    !memcmp(h + 8, "3g", 2)				  ? "3gp" :
+										    "mp4";
 		return "mov";
 	}
 	if (!memcmp(h, "\x1a\x45\xdf\xa3", 4)) {
@@ -144,8 +143,9 @@ int input_open(struct input *in, int fd, struct err *e)
 	in->head_len = rv > 0 ? (size_t)rv : 0;
 	name = kind(in);
 	if (!name)
-		return err_set(e, ERR_INVALID, "not a clip that is let through; mp4, mov, 3gp, "
-					       "mkv, webm and ogv are");
+		return err_set(e, ERR_INVALID,
+			       "not a clip that is let through; mp4, mov, 3gp, "
+			       "mkv, webm and ogv are");
 	if (avio_seek(in->f->pb, 0, SEEK_SET) < 0)
 		return err_set(e, ERR_FORMAT, "it cannot be read from its start");
 	demuxer = av_find_input_format(name);

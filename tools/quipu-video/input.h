@@ -19,7 +19,7 @@
 
 struct input {
 	AVFormatContext *f;
-	const char *muxer;      /* that writes such a file */
+	const char *muxer; /* that writes such a file */
 	uint8_t head[64];
 	size_t head_len;
 };

@@ -10,7 +10,7 @@
 
 struct output {
 	AVFormatContext *f;
-	int of[CLIP_STREAMS_MAX];  /* a stream's number there; -1: it stays behind */
+	int of[CLIP_STREAMS_MAX]; /* a stream's number there; -1: it stays behind */
 };
 
 /* The prototype has got a const with ffmpeg 7. */
@@ -79,9 +79,9 @@ static int forget_tags(AVCodecParameters *par)
 		par->extradata_size = 34; /* STREAMINFO (RFC 9639, 8.2) comes first */
 	if (par->codec_id != AV_CODEC_ID_VORBIS && par->codec_id != AV_CODEC_ID_THEORA)
 		return 0;
-	return par->extradata && xiph_forget(par->extradata, (size_t)par->extradata_size)
-		       ? 0
-		       : AVERROR_INVALIDDATA;
+	return par->extradata && xiph_forget(par->extradata, (size_t)par->extradata_size) ?
+		       0 :
+		       AVERROR_INVALIDDATA;
 }
 
 static int add_stream(struct output *out, const AVStream *from)

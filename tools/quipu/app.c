@@ -160,8 +160,8 @@ static void on_event(void *arg, const struct client_event *ev)
 {
 	struct app *a = arg;
 
-	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_STOPPED &&
-	    !a->leaving && !renew_rejected_token(a, ev->reason))
+	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_STOPPED && !a->leaving &&
+	    !renew_rejected_token(a, ev->reason))
 		app_leave(a, stopped(a, ev->reason ? ev->reason : "?"));
 	/* Once is enough to know why nothing happens. */
 	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_IDLE && !a->leaving &&
@@ -170,7 +170,9 @@ static void on_event(void *arg, const struct client_event *ev)
 
 		a->told_offline = true;
 		tell(a, "not connected (%s); trying again",
-		     *why ? why : ev->reason ? ev->reason : "?");
+		     *why	? why :
+		     ev->reason ? ev->reason :
+				  "?");
 	}
 	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_LIVE) {
 		a->told_offline = a->token_rejected = false;
@@ -185,8 +187,7 @@ static void on_event(void *arg, const struct client_event *ev)
 		else
 			crypt_refresh(a->crypt);
 	}
-	if (ev->type == CLIENT_EV_RECORD && ev->record->group &&
-	    ev->record->form == CLIENT_SEALED)
+	if (ev->type == CLIENT_EV_RECORD && ev->record->group && ev->record->form == CLIENT_SEALED)
 		group_learn(a, ev->record);
 	if (ev->type == CLIENT_EV_RECORD && ev->record->cls == 6)
 		old_learn(a, ev->record);
@@ -204,8 +205,9 @@ static void report_pending_approval(struct app *a, const struct groupchange *c)
 
 	if (a->opt->quiet || !s || !groupstate_unapproved(s, c->actor))
 		return;
-	tell(a, "%s: %s re-registered, and reading new messages requires an admin's approval; "
-		"`quipu group members` shows whether it is still pending",
+	tell(a,
+	     "%s: %s re-registered, and reading new messages requires an admin's approval; "
+	     "`quipu group members` shows whether it is still pending",
 	     profile_who(&a->profile, c->group),
 	     c->actor == a->profile.account ? "you" : "a member");
 }
@@ -216,13 +218,15 @@ static void on_crypt(void *arg, const struct crypt_event *ev)
 		const char *name, *text;
 	} known[] = {
 		[CRYPT_EV_DEVICES] = { "devices-changed", "has other devices now" },
-		[CRYPT_EV_IDENTITY] = { "identity-changed", "has another identity: registered "
-				"anew, or somebody is in between.  Compare safety numbers" },
+		[CRYPT_EV_IDENTITY] = { "identity-changed",
+					"has another identity: registered "
+					"anew, or somebody is in between.  Compare safety numbers" },
 		[CRYPT_EV_ALARM] = { "alarm", "the server showed keys that cannot be right" },
-		[CRYPT_EV_UNLISTED] = { "not-linked", "this device is not linked to its account: "
-				"it can neither read nor write what is encrypted" },
+		[CRYPT_EV_UNLISTED] = { "not-linked",
+					"this device is not linked to its account: "
+					"it can neither read nor write what is encrypted" },
 		[CRYPT_EV_UNREADABLE] = { "unreadable", "a message could not be read; it is asked "
-				"for again" },
+							"for again" },
 	};
 	struct app *a = arg;
 	const char *who = profile_who(&a->profile, ev->account);
@@ -233,8 +237,8 @@ static void on_crypt(void *arg, const struct crypt_event *ev)
 		a->ready(a);
 	if (ev->type == CRYPT_EV_LOOKED_UP && a->looked_up && !a->leaving)
 		a->looked_up(a, ev->account);
-	if ((ev->type == CRYPT_EV_GROUP || ev->type == CRYPT_EV_GROUP_REFUSED) &&
-	    a->group_made && !a->leaving)
+	if ((ev->type == CRYPT_EV_GROUP || ev->type == CRYPT_EV_GROUP_REFUSED) && a->group_made &&
+	    !a->leaving)
 		a->group_made(a, ev->account, ev->why);
 	if (ev->type == CRYPT_EV_CHANGE && ev->change->action == GROUPCHANGE_REREGISTERED)
 		report_pending_approval(a, ev->change);
@@ -271,8 +275,8 @@ static bool is_it(void *arg, const struct store_op *op)
 {
 	struct search *s = arg;
 
-	if (op->kind != STORE_PUT || !op->put.sealed || op->put.cls == 0 ||
-	    op->put.to != s->to || memcmp(op->put.mid, s->mid, 16) != 0)
+	if (op->kind != STORE_PUT || !op->put.sealed || op->put.cls == 0 || op->put.to != s->to ||
+	    memcmp(op->put.mid, s->mid, 16) != 0)
 		return true;
 	buf_put(s->sealed, op->put.body, op->put.body_len);
 	*s->cls = op->put.cls;
@@ -295,8 +299,9 @@ static bool find_sent(void *arg, const uint8_t mid[16], uint64_t to, struct buf 
 int app_say(struct app *a, uint64_t to, const char *text, size_t n, const uint8_t *mid,
 	    uint64_t *seq, struct err *e)
 {
-	struct client_draft d = { .to = to, .cls = CLASS_MESSAGE, .body = text,
-				  .body_len = n, .mid = mid };
+	struct client_draft d = {
+		.to = to, .cls = CLASS_MESSAGE, .body = text, .body_len = n, .mid = mid
+	};
 	struct content *c;
 	int rv;
 
@@ -364,9 +369,14 @@ static bool knows(void *arg, uint64_t account)
 static int open_store(struct app *a, struct err *e)
 {
 	struct crypt_config x = {
-		.account = a->profile.account, .device = a->profile.device,
-		.clock = &clock_real, .rand = &rand_real, .event = on_crypt,
-		.sent = find_sent, .knows = knows, .arg = a,
+		.account = a->profile.account,
+		.device = a->profile.device,
+		.clock = &clock_real,
+		.rand = &rand_real,
+		.event = on_crypt,
+		.sent = find_sent,
+		.knows = knows,
+		.arg = a,
 	};
 	char *path = app_log_path(&a->profile);
 	int rv = store_file_open(&a->store, path, x.account, x.device, e);
@@ -418,8 +428,9 @@ int app_fresh_token(struct app *a, struct err *e)
 int app_keep_identity(const struct profile *p, const struct identity *id,
 		      const struct crypt_grant *g, struct err *e)
 {
-	struct crypt_config x = { .account = p->account, .device = p->device,
-				  .clock = &clock_real, .rand = &rand_real };
+	struct crypt_config x = {
+		.account = p->account, .device = p->device, .clock = &clock_real, .rand = &rand_real
+	};
 	struct store_file *store = NULL;
 	struct vault *vault = NULL;
 	char *path = app_log_path(p);
@@ -443,12 +454,18 @@ int app_keep_identity(const struct profile *p, const struct identity *id,
 static int open_client(struct app *a)
 {
 	struct client_config cfg = {
-		.account = a->profile.account, .device = a->profile.device,
-		.token = a->profile.token, .agent = "quipu-terminal/1",
-		.gateways = a->profile.gateways, .n_gateways = a->profile.n_gateways,
-		.clock = &clock_real, .rand = &rand_real,
-		.store = store_file_store(a->store), .cipher = crypt_cipher(a->crypt),
-		.event = on_event, .arg = a,
+		.account = a->profile.account,
+		.device = a->profile.device,
+		.token = a->profile.token,
+		.agent = "quipu-terminal/1",
+		.gateways = a->profile.gateways,
+		.n_gateways = a->profile.n_gateways,
+		.clock = &clock_real,
+		.rand = &rand_real,
+		.store = store_file_store(a->store),
+		.cipher = crypt_cipher(a->crypt),
+		.event = on_event,
+		.arg = a,
 	};
 	struct err e;
 
@@ -476,9 +493,14 @@ void app_closed(void *app)
 static int open_loop(struct app *a)
 {
 	struct crypt_os_config keys = {
-		.loop = &a->loop, .crypt = a->crypt, .gateways = a->profile.gateways,
-		.n_gateways = a->profile.n_gateways, .ca = a->profile.ca,
-		.token = a->profile.token, .trouble = on_trouble, .arg = a,
+		.loop = &a->loop,
+		.crypt = a->crypt,
+		.gateways = a->profile.gateways,
+		.n_gateways = a->profile.n_gateways,
+		.ca = a->profile.ca,
+		.token = a->profile.token,
+		.trouble = on_trouble,
+		.arg = a,
 	};
 	struct err e;
 
@@ -593,8 +615,7 @@ int app_run(struct app *a)
 	uv_signal_start(&a->sigint, on_signal, SIGINT);
 	uv_signal_start(&a->sigterm, on_signal, SIGTERM);
 	if (a->opt->timeout_s >= 0)
-		uv_timer_start(&a->deadline, on_deadline,
-			       (uint64_t)(a->opt->timeout_s * 1000), 0);
+		uv_timer_start(&a->deadline, on_deadline, (uint64_t)(a->opt->timeout_s * 1000), 0);
 	while (!a->leaving)
 		uv_run(&a->loop, UV_RUN_ONCE);
 	client_close(a->client);

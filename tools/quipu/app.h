@@ -15,9 +15,9 @@
 /* Exit status: */
 enum {
 	APP_OK = 0,
-	APP_FAILED = 1,  /* refused, or a file is wrong; the message says why */
+	APP_FAILED = 1, /* refused, or a file is wrong; the message says why */
 	APP_USAGE = 2,
-	APP_TIME = 3,    /* not in time; what was to be sent stays in the outbox */
+	APP_TIME = 3, /* not in time; what was to be sent stays in the outbox */
 };
 
 #define APP_CLEAN_MS 600000
@@ -28,7 +28,7 @@ enum {
 struct options {
 	const char *home;
 	bool json, quiet, qr;
-	double timeout_s;     /* negative: none */
+	double timeout_s; /* negative: none */
 	/* login */
 	const char *token, *name;
 	const char *gateway[PROFILE_GATEWAYS_MAX];
@@ -37,10 +37,10 @@ struct options {
 	/* send */
 	const char *id;
 	bool whole, plain;
-	uint32_t ttl_s;       /* it vanishes; 0: as the conversation has it */
+	uint32_t ttl_s;			     /* it vanishes; 0: as the conversation has it */
 	const char *file[OPTIONS_FILES_MAX]; /* with it */
 	unsigned n_files;
-	bool original;        /* as they are */
+	bool original;	      /* as they are */
 	const char *output;   /* get: folder */
 	const char *pin_file; /* lock, register */
 	const char *message;  /* reply, edit, react, delete: begin of its id, in hex */
@@ -52,21 +52,21 @@ struct options {
 struct app {
 	const struct options *opt;
 	struct profile profile;
-	struct vault *vault;  /* NULL: app_profile() found no key */
+	struct vault *vault; /* NULL: app_profile() found no key */
 	struct store_file *store;
 	struct crypt *crypt;
 	struct client *client;
 	struct client_os *os;
 	struct crypt_os *keys;
-	struct ship *ship;    /* tools/quipu/files.h; NULL: nobody sends files */
+	struct ship *ship; /* tools/quipu/files.h; NULL: nobody sends files */
 	uv_loop_t loop;
 	uv_timer_t deadline, leave, renew, clean;
 	uv_signal_t sigint, sigterm;
 	bool leaving;
-	unsigned open;        /* what app_close() waits for: os, keys, ship ... */
+	unsigned open; /* what app_close() waits for: os, keys, ship ... */
 	int status;
 	bool told_offline, told_trouble, was_live;
-	bool token_rejected;  /* since the last successful connection */
+	bool token_rejected; /* since the last successful connection */
 	void (*event)(struct app *a, const struct client_event *ev);
 	/* All that there was is here and was read; may be called again.  NULL: none. */
 	void (*caught_up)(struct app *a);
@@ -80,7 +80,7 @@ struct app {
 	void (*group_changed)(struct app *a, const struct groupchange *c);
 	/* Something to know that nobody has asked for, one line; NULL: on stderr. */
 	void (*tell)(struct app *a, const char *text);
-	void *arg;            /* of the command */
+	void *arg; /* of the command */
 };
 
 /* Print "quipu: ..." (and as JSON with --json) and return APP_FAILED. */

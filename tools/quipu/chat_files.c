@@ -69,8 +69,8 @@ static void look_later(void *arg)
 static void send_file(struct exchange *x, const char *path, bool original)
 {
 	const char *home = getenv("HOME");
-	char *full = path[0] == '~' && path[1] == '/' && home ? xasprintf("%s%s", home, path + 1)
-							      : xstrdup(path);
+	char *full = path[0] == '~' && path[1] == '/' && home ? xasprintf("%s%s", home, path + 1) :
+								xstrdup(path);
 	const char *one = full;
 
 	files_send(&x->files, x->peer, NULL, span_of(NULL, 0), &one, 1,
@@ -139,9 +139,17 @@ static void get_file(struct exchange *x, const char *which)
 	const struct profile *p = &a->profile;
 	const struct attachment *file = choose(x, which);
 	struct land_config cfg = {
-		.loop = &a->loop, .gateways = p->gateways, .n_gateways = p->n_gateways,
-		.ca = p->ca, .token = p->token, .dir = ".", .file = file,
-		.progress = on_progress, .waits = on_waits, .done = on_done, .arg = x,
+		.loop = &a->loop,
+		.gateways = p->gateways,
+		.n_gateways = p->n_gateways,
+		.ca = p->ca,
+		.token = p->token,
+		.dir = ".",
+		.file = file,
+		.progress = on_progress,
+		.waits = on_waits,
+		.done = on_done,
+		.arg = x,
 	};
 	struct buf name = BUF_INIT;
 	struct err e;

@@ -10,7 +10,7 @@ static const struct {
 	uint64_t seconds;
 } units[] = {
 	{ 'w', "week", 7 * 86400 }, { 'd', "day", 86400 }, { 'h', "hour", 3600 },
-	{ 'm', "minute", 60 }, { 's', "second", 1 },
+	{ 'm', "minute", 60 },	    { 's', "second", 1 },
 };
 #define N_UNITS (sizeof units / sizeof units[0])
 

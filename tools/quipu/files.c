@@ -55,13 +55,13 @@ static void show(struct files *f, const struct ship_event *ev)
 	memcpy(before, f->what, sizeof before);
 	name_it(f, sealing ? "sealing " : "sending ", ev->shipment, sealing ? 0 : ev->file);
 	if (f->progress) {
-		f->progress(f->arg, f->what, (unsigned)(ev->total ? ev->done * 100 / ev->total
-								   : 100));
+		f->progress(f->arg, f->what,
+			    (unsigned)(ev->total ? ev->done * 100 / ev->total : 100));
 	} else if (o->json && (now - f->shown_us > SHOW_US || ev->done == ev->total)) {
 		f->shown_us = now;
-		view_print_json(stdout, json_pack("{s:s,s:s,s:I,s:I}", "event", "progress",
-						  "what", f->what, "done", (json_int_t)ev->done,
-						  "total", (json_int_t)ev->total));
+		view_print_json(stdout, json_pack("{s:s,s:s,s:I,s:I}", "event", "progress", "what",
+						  f->what, "done", (json_int_t)ev->done, "total",
+						  (json_int_t)ev->total));
 	} else if (!o->json) {
 		if (strcmp(before, f->what)) {
 			progress_end(&f->bar);
@@ -91,8 +91,10 @@ static void on_event(void *arg, const struct ship_event *ev)
 							  (json_int_t)ev->shipment->n));
 		break;
 	case SHIP_WAITS:
-		snprintf(text, sizeof text, "the server does not take the file now (%s); trying "
-			 "again", ev->why);
+		snprintf(text, sizeof text,
+			 "the server does not take the file now (%s); trying "
+			 "again",
+			 ev->why);
 		if (!f->told && !f->app->told_offline)
 			say(f, text);
 		f->told = true;
@@ -150,7 +152,7 @@ struct batch {
 	struct source own[CONTENT_ATTACHMENTS_MAX];
 	struct cleaner cleaner;
 	bool original;
-	bool asked;              /* the cleaner's done() will come */
+	bool asked; /* the cleaner's done() will come */
 	struct batch *next;
 };
 
@@ -186,8 +188,10 @@ static int refuse(const struct batch *b, struct err *e)
 	char why[sizeof e->msg];
 
 	memcpy(why, e->msg, sizeof why);
-	return err_set(e, e->code, "%.100s: %.180s; --original sends it as it is, with whatever "
-		       "it says of place and time", b->own[b->at].name, why);
+	return err_set(e, e->code,
+		       "%.100s: %.180s; --original sends it as it is, with whatever "
+		       "it says of place and time",
+		       b->own[b->at].name, why);
 }
 
 static void on_clean(struct cleaner *c, int status, const struct err *e)
@@ -218,9 +222,13 @@ static int clean(struct batch *b, struct err *e)
 		return 0;
 	if (!f->children)
 		f->children = children_open(&f->app->loop, PICTURE_AT_ONCE);
-	b->cleaner = (struct cleaner){ .children = f->children, .folder = f->folder,
-				       .src = &b->src[b->at], .own = &b->own[b->at],
-				       .done = on_clean, .notice = on_notice, .arg = b };
+	b->cleaner = (struct cleaner){ .children = f->children,
+				       .folder = f->folder,
+				       .src = &b->src[b->at],
+				       .own = &b->own[b->at],
+				       .done = on_clean,
+				       .notice = on_notice,
+				       .arg = b };
 	rv = cleaner_start(&b->cleaner, e);
 	b->asked = rv == CLEANER_ASKED;
 	return rv < 0 ? refuse(b, e) : rv;
@@ -228,8 +236,7 @@ static int clean(struct batch *b, struct err *e)
 
 /* ---- a message ----------------------------------------------------------------------------- */
 
-static int open_one(struct ship_source *src, struct source *own, const char *path,
-		    struct err *e)
+static int open_one(struct ship_source *src, struct source *own, const char *path, struct err *e)
 {
 	struct stat st;
 
@@ -243,8 +250,7 @@ static int open_one(struct ship_source *src, struct source *own, const char *pat
 		own->path = xstrdup(path);
 	src->path = own->path;
 	src->size = (uint64_t)st.st_size;
-	src->mtime_ns = (uint64_t)st.st_mtim.tv_sec * 1000000000 +
-			(uint64_t)st.st_mtim.tv_nsec;
+	src->mtime_ns = (uint64_t)st.st_mtim.tv_sec * 1000000000 + (uint64_t)st.st_mtim.tv_nsec;
 	src->about.name = name_of(path, own->name);
 	src->about.type = span_text(source_type(own->name));
 	return 0;
@@ -324,9 +330,15 @@ int files_open(struct files *f, struct app *a)
 	const struct profile *p = &a->profile;
 	char *folder = xasprintf("%s/sending", p->home);
 	struct ship_config cfg = {
-		.loop = &a->loop, .crypt = a->crypt, .gateways = p->gateways,
-		.n_gateways = p->n_gateways, .ca = p->ca, .token = p->token, .folder = folder,
-		.event = on_event, .arg = f,
+		.loop = &a->loop,
+		.crypt = a->crypt,
+		.gateways = p->gateways,
+		.n_gateways = p->n_gateways,
+		.ca = p->ca,
+		.token = p->token,
+		.folder = folder,
+		.event = on_event,
+		.arg = f,
 	};
 	struct err e;
 	int rv;

@@ -23,11 +23,11 @@ struct files {
 	void *arg;
 	/* its own */
 	struct children *children;
-	struct batch *batches;  /* messages whose files are cleaned */
-	char *folder;           /* of sealed files */
+	struct batch *batches; /* messages whose files are cleaned */
+	char *folder;	       /* of sealed files */
 	struct progress bar;
 	char what[300];
-	bool told;          /* why it waits */
+	bool told; /* why it waits */
 	uint64_t shown_us;
 };
 

@@ -43,17 +43,17 @@ static void forget_names(struct profile *p, uint64_t group)
 	uint64_t id;
 	void *next;
 
-	json_object_foreach_safe(contacts, next, name, v)
-		if (account_parse(json_string_value(v), &id) && id == group)
-			json_object_del(contacts, name);
+	json_object_foreach_safe(contacts, next, name,
+				 v) if (account_parse(json_string_value(v), &id) && id == group)
+		json_object_del(contacts, name);
 }
 
 #define SUFFIX "-group"
 
 /* "carol", "carol-group", "carol-group-2" ...: what is free, or the group's already.  False: a
  * hundred are taken. */
-static bool free_name(struct buf *name, const struct profile *p, uint64_t group,
-		      const char *title, size_t n, bool trusted)
+static bool free_name(struct buf *name, const struct profile *p, uint64_t group, const char *title,
+		      size_t n, bool trusted)
 {
 	const size_t end = sizeof SUFFIX - 1;
 	uint64_t taken;
@@ -71,8 +71,7 @@ static bool free_name(struct buf *name, const struct profile *p, uint64_t group,
 			buf_printf(name, "-%u", i);
 		buf_u8(name, 0);
 		if (person_name_ok((const char *)name->data) &&
-		    (profile_contact(p, (const char *)name->data, &taken, NULL) ||
-		     taken == group))
+		    (profile_contact(p, (const char *)name->data, &taken, NULL) || taken == group))
 			return true;
 	}
 	return false;
@@ -116,8 +115,8 @@ void group_learn(struct app *a, const struct client_record *r)
 		return;
 	/* Another name than the known one is believed if it is the one that the signed changes
 	 * have, sealed: who gave it was allowed to.  An old message has no state with it. */
-	if (said.data.n ? !s || title_is(s->title, s->title_len, &said.data, r->group, said.text)
-			: !profile_knows(&a->profile, r->group))
+	if (said.data.n ? !s || title_is(s->title, s->title_len, &said.data, r->group, said.text) :
+			  !profile_knows(&a->profile, r->group))
 		rooms_name(&a->profile, r->group, (const char *)said.text.p, said.text.n,
 			   r->from == a->profile.account || profile_knows(&a->profile, r->from));
 }
@@ -137,16 +136,18 @@ static void show_json(const struct app *a, const struct groupstate *s)
 	uint32_t i;
 
 	for (i = 0; i < s->n; i++)
-		json_array_append_new(members, json_pack(
-			"{s:o,s:s,s:s,s:b}", "account", view_id(s->members[i]), "name",
-			profile_who(&a->profile, s->members[i]), "role",
-			role_name(s->standing[i]), "unapproved", s->unapproved[i]));
+		json_array_append_new(members, json_pack("{s:o,s:s,s:s,s:b}", "account",
+							 view_id(s->members[i]), "name",
+							 profile_who(&a->profile, s->members[i]),
+							 "role", role_name(s->standing[i]),
+							 "unapproved", s->unapproved[i]));
 	for (i = 0; i < ROOMS_RULES; i++)
-		json_object_set_new(rules, rooms_rules[i].name, json_string(
-			s->rules & rooms_rules[i].bit ? "admins" : "everybody"));
-	o = json_pack("{s:s,s:o,s:s,s:I,s:o,s:o,s:b}", "event", "group", "group",
-		      view_id(s->group), "name", profile_who(&a->profile, s->group), "gepoch",
-		      (json_int_t)s->epoch, "members", members, "rules", rules, "invitation",
+		json_object_set_new(
+			rules, rooms_rules[i].name,
+			json_string(s->rules & rooms_rules[i].bit ? "admins" : "everybody"));
+	o = json_pack("{s:s,s:o,s:s,s:I,s:o,s:o,s:b}", "event", "group", "group", view_id(s->group),
+		      "name", profile_who(&a->profile, s->group), "gepoch", (json_int_t)s->epoch,
+		      "members", members, "rules", rules, "invitation",
 		      !prim_is_zero(s->link, sizeof s->link));
 	json_object_set_new(o, "approval", json_boolean(s->rules & GROUPRULES_APPROVAL));
 	view_print_json(stdout, o);
@@ -250,7 +251,10 @@ static void put_targets(struct buf *b, const struct profile *p, const struct gro
 	uint32_t i;
 
 	for (i = 0; i < c->n; i++)
-		buf_printf(b, "%s%s", i == 0 ? "" : i + 1 < c->n ? ", " : " and ",
+		buf_printf(b, "%s%s",
+			   i == 0	? "" :
+			   i + 1 < c->n ? ", " :
+					  " and ",
 			   person(p, c->targets[i]));
 }
 
@@ -272,8 +276,7 @@ static void put_rules(struct buf *b, uint32_t bits)
 
 void rooms_change(struct buf *b, const struct profile *p, const struct groupchange *c)
 {
-	static const char *const role[] = { "", "a member like others", "an admin",
-					    "the owner" };
+	static const char *const role[] = { "", "a member like others", "an admin", "the owner" };
 	const char *who = person(p, c->actor);
 	char time[80];
 
@@ -304,8 +307,8 @@ void rooms_change(struct buf *b, const struct profile *p, const struct groupchan
 		put_rules(b, c->number);
 		break;
 	case GROUPCHANGE_LINK:
-		buf_printf(b, "%s %s", who, c->data_len ? "made an invitation"
-							: "ended the invitation");
+		buf_printf(b, "%s %s", who,
+			   c->data_len ? "made an invitation" : "ended the invitation");
 		break;
 	case GROUPCHANGE_JOIN:
 		buf_printf(b, "%s joined by the invitation", who);

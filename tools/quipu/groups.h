@@ -9,7 +9,7 @@
 /* Who may do something: everybody, or only admins. */
 struct rooms_rule {
 	const char *name, *text; /* of the rule; "only admins write" */
-	uint32_t bit;            /* GROUPRULES_* */
+	uint32_t bit;		 /* GROUPRULES_* */
 };
 #define ROOMS_RULES 3
 extern const struct rooms_rule rooms_rules[ROOMS_RULES];

@@ -10,7 +10,7 @@
 /* ---- what there is -------------------------------------------------------- */
 
 struct item {
-	struct archived m;  /* content: at this place of `bodies`, until it is opened */
+	struct archived m; /* content: at this place of `bodies`, until it is opened */
 	size_t at;
 	bool sealed, there; /* there: the server has it */
 };
@@ -20,7 +20,7 @@ struct gathering {
 	uint64_t self;
 	struct item *item;
 	size_t n, cap;
-	struct map by_seq;  /* own sends -> their place, from 1 on */
+	struct map by_seq; /* own sends -> their place, from 1 on */
 	struct buf bodies;
 };
 
@@ -68,8 +68,7 @@ static void on_settle(struct gathering *g, const struct client_settled *d)
 
 static void on_record(struct gathering *g, const struct client_record *r)
 {
-	struct item *i = add(g, r->mid, r->cls, r->form == CLIENT_SEALED, r->body,
-			     r->body_len);
+	struct item *i = add(g, r->mid, r->cls, r->form == CLIENT_SEALED, r->body, r->body_len);
 
 	/* An own copy says itself where it went. */
 	i->m.conversation = r->group ? r->group : r->flags & RECORD_OWN_COPY ? 0 : r->from;
@@ -86,8 +85,9 @@ static bool vanishes(const struct gathering *g, const struct store_op *op)
 {
 	uint64_t end_ms;
 
-	return op->kind == STORE_PUT ? book_fades(g->book, 0, op->put.seq, &end_ms) :
-	       op->kind == STORE_RECORD && book_fades(g->book, op->record.n, 0, &end_ms);
+	return op->kind == STORE_PUT ?
+		       book_fades(g->book, 0, op->put.seq, &end_ms) :
+		       op->kind == STORE_RECORD && book_fades(g->book, op->record.n, 0, &end_ms);
 }
 
 static bool on_op(void *arg, const struct store_op *op)
@@ -169,11 +169,11 @@ static void cut(struct app *a, struct gathering *g, const struct book *b, struct
 		const struct msg *known = book_own(b, i->m.mid);
 
 		buf_clear(&clear);
-		if (!i->there || (i->sealed && crypt_unseal(a->vault, i->m.mid, body,
-							    i->m.content.n, &clear)))
+		if (!i->there ||
+		    (i->sealed && crypt_unseal(a->vault, i->m.mid, body, i->m.content.n, &clear)))
 			continue;
-		i->m.content = i->sealed ? span_of(clear.data, clear.len)
-					 : span_of(body, i->m.content.n);
+		i->m.content = i->sealed ? span_of(clear.data, clear.len) :
+					   span_of(body, i->m.content.n);
 		if (!is_said(i, c))
 			continue;
 		if (!i->m.conversation)
@@ -218,7 +218,7 @@ static int gather(struct app *a, struct pieces *p, struct err *e)
 /* ---- sending -------------------------------------------------------------- */
 
 struct sending {
-	uv_timer_t now;  /* outside of the engine's calls */
+	uv_timer_t now; /* outside of the engine's calls */
 	uint32_t device;
 	bool begun;
 };
@@ -230,9 +230,11 @@ static void on_sent(struct app *a, const struct client_event *ev)
 	if (ev->type != CLIENT_EV_SETTLED || !s->begun)
 		return;
 	if (ev->settled->outcome == CLIENT_REFUSED && ev->settled->to == a->profile.account)
-		app_leave(a, app_fail(a->opt, ev->settled->problem, "the new device did not "
+		app_leave(a, app_fail(a->opt, ev->settled->problem,
+				      "the new device did not "
 				      "get the history: %s; `quipu link history %u` sends it "
-				      "again", app_problem(ev->settled->problem), s->device));
+				      "again",
+				      app_problem(ev->settled->problem), s->device));
 	if (client_outbox_len(a->client) == 0)
 		app_leave(a, APP_OK);
 }
@@ -276,12 +278,13 @@ static void on_now(uv_timer_t *t)
 		return;
 	}
 	if (a->opt->json)
-		view_print_json(stdout, json_pack("{s:s,s:I,s:I}", "event", "history",
-						  "messages", (json_int_t)p.messages, "pieces",
-						  (json_int_t)p.n));
+		view_print_json(stdout,
+				json_pack("{s:s,s:I,s:I}", "event", "history", "messages",
+					  (json_int_t)p.messages, "pieces", (json_int_t)p.n));
 	else if (p.messages && !a->opt->quiet)
 		printf("Sending %" PRIu64 " old messages; what is interrupted goes on with the "
-		       "next command.\n", p.messages);
+		       "next command.\n",
+		       p.messages);
 	fflush(stdout);
 	app_kick(a);
 }
@@ -334,8 +337,8 @@ static bool piece_of(const struct client_record *r, struct content *c, struct cu
 		     struct archive_head *h)
 {
 	return r->cls == 6 && r->form == CLIENT_SEALED &&
-	       content_decode(c, r->body, r->body_len, NULL) == 0 &&
-	       c->kind == CONTENT_HISTORY && archive_open(at, h, c->data.p, c->data.n) == 0;
+	       content_decode(c, r->body, r->body_len, NULL) == 0 && c->kind == CONTENT_HISTORY &&
+	       archive_open(at, h, c->data.p, c->data.n) == 0;
 }
 
 static void on_piece(struct app *a, const struct client_event *ev)
@@ -378,9 +381,8 @@ int old_receive(const struct options *o)
 	app_run(&r->app);
 	whole = r->pieces && r->have == r->pieces;
 	if (o->json)
-		view_print_json(stdout, json_pack("{s:s,s:I,s:b}", "event", "history",
-						  "messages", (json_int_t)r->messages, "whole",
-						  whole));
+		view_print_json(stdout, json_pack("{s:s,s:I,s:b}", "event", "history", "messages",
+						  (json_int_t)r->messages, "whole", whole));
 	else if (!o->quiet && (r->messages || !whole))
 		printf("%" PRIu64 " old messages came%s\n", r->messages,
 		       whole ? "." : "; the others come when both devices are there.");
@@ -401,9 +403,12 @@ void old_learn(struct app *a, const struct client_record *r)
 	if (piece_of(r, c, &at, &h))
 		while (archive_next(&at, &m)) {
 			const struct client_record old = {
-				.from = m.author, .group = m.conversation, .cls = m.cls,
+				.from = m.author,
+				.group = m.conversation,
+				.cls = m.cls,
 				.form = CLIENT_SEALED,
-				.body = m.content.p, .body_len = (uint32_t)m.content.n,
+				.body = m.content.p,
+				.body_len = (uint32_t)m.content.n,
 			};
 
 			if (group_is(m.conversation) && !(m.flags & ARCHIVE_PLAIN))

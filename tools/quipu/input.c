@@ -32,8 +32,9 @@ static void cut_lines(struct input *in)
 	size_t at = 0;
 
 	while (!in->whole && !in->paused) {
-		uint8_t *nl = in->line.len > at
-			? memchr(in->line.data + at, '\n', in->line.len - at) : NULL;
+		uint8_t *nl = in->line.len > at ?
+				      memchr(in->line.data + at, '\n', in->line.len - at) :
+				      NULL;
 		size_t n;
 
 		if (!nl)

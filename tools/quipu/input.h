@@ -12,8 +12,8 @@
 
 struct input {
 	uv_loop_t *loop;
-	uv_poll_t poll;   /* terminals and pipes */
-	uv_idle_t idle;   /* files are always ready, which polling cannot say */
+	uv_poll_t poll; /* terminals and pipes */
+	uv_idle_t idle; /* files are always ready, which polling cannot say */
 	bool is_file, whole, paused, ended;
 	struct buf line;
 	/* A line without its newline, zero-terminated; NULL: the end. */

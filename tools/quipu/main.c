@@ -18,32 +18,36 @@ static const struct command {
 	int (*run)(const struct options *o, int argc, char **argv);
 } commands[] = {
 	{ "chat", "WHO", "talk with somebody, line by line", cmd_chat },
-	{ "send", "WHO [TEXT...]", "send a text, or each line of stdin; ends when all is\n"
-	  "                       acknowledged; files with --file", cmd_send },
-	{ "get", "[WHO|NUMBER...]", "files that came or were sent: what there is, or fetch those\n"
-	  "                       (--output)", cmd_get },
+	{ "send", "WHO [TEXT...]",
+	  "send a text, or each line of stdin; ends when all is\n"
+	  "                       acknowledged; files with --file",
+	  cmd_send },
+	{ "get", "[WHO|NUMBER...]",
+	  "files that came or were sent: what there is, or fetch those\n"
+	  "                       (--output)",
+	  cmd_get },
 	{ "flush", "", "send what earlier runs left in the outbox", cmd_flush },
 	{ "follow", "", "print messages as they arrive", cmd_follow },
-	{ "chats", "", "conversations: pinned ones first, then the latest; archived ones\n"
-	  "                       with --all", cmd_list },
+	{ "chats", "",
+	  "conversations: pinned ones first, then the latest; archived ones\n"
+	  "                       with --all",
+	  cmd_list },
 	{ "list", "", "the same", cmd_list },
 	{ "history", "[WHO]", "what was said, in its order", cmd_history },
 	{ "search", "TEXT", "find it in what was said", cmd_search },
 	{ "reply", "WHO TEXT...", "to the last message of WHO (--message)", cmd_reply },
-	{ "edit", "WHO TEXT...", "your last message to WHO says this now (--message)",
-	  cmd_edit },
+	{ "edit", "WHO TEXT...", "your last message to WHO says this now (--message)", cmd_edit },
 	{ "react", "WHO [EMOJI]", "to the last message of WHO (--message)", cmd_react },
-	{ "delete", "WHO", "your last message to WHO is gone for both (--message)",
-	  cmd_delete },
+	{ "delete", "WHO", "your last message to WHO is gone for both (--message)", cmd_delete },
 	{ "timer", "WHO [1w|off]", "what you two write vanishes so long after it was read",
 	  cmd_timer },
-	{ "read", "WHO", "all that WHO wrote counts as read, on your other devices too",
-	  cmd_read },
+	{ "read", "WHO", "all that WHO wrote counts as read, on your other devices too", cmd_read },
 	{ "mute", "WHO [8h|off]", "chats say nothing of it, for so long", cmd_mute },
 	{ "pin", "WHO [off]", "on top of your chats", cmd_pin },
 	{ "archive", "WHO [off]", "out of sight", cmd_archive },
 	{ "label", "WHO [LABEL] [off]", "a word of yours, as many as you like", cmd_label },
-	{ "group", "create NAME WHO...", "a group, which is a WHO from then on; also\n"
+	{ "group", "create NAME WHO...",
+	  "a group, which is a WHO from then on; also\n"
 	  "                       group add|remove GROUP WHO..., leave GROUP,\n"
 	  "                       members GROUP, list; promote|demote|owner GROUP WHO,\n"
 	  "                       rules GROUP write|add|name everybody|admins,\n"
@@ -56,39 +60,52 @@ static const struct command {
 	  "                       to; accept|decline GROUP responds to one. Until you\n"
 	  "                       accept, you miss all but the first messages",
 	  cmd_group },
-	{ "safety", "WHO", "the number that both of you must see; also\n"
+	{ "safety", "WHO",
+	  "the number that both of you must see; also\n"
 	  "                       safety WHO same, once you have compared it, or\n"
 	  "                       safety WHO CODE, what a camera read from WHO's screen",
 	  cmd_safety },
-	{ "devices", "", "the devices of this account; also\n"
-	  "                       devices remove NUMBER, for one that is lost", cmd_devices },
-	{ "monitor", "", "all device lists that were ever published for this account; also\n"
+	{ "devices", "",
+	  "the devices of this account; also\n"
+	  "                       devices remove NUMBER, for one that is lost",
+	  cmd_devices },
+	{ "monitor", "",
+	  "all device lists that were ever published for this account; also\n"
 	  "                       monitor anew, once the operator has told that a backup was\n"
 	  "                       restored",
 	  cmd_monitor },
 	{ "register", "+NUMBER", "a new account for a phone number (--name, --gateway)",
 	  cmd_register },
-	{ "lock", "[off]", "a PIN that whoever registers your number anew must know; asked for\n"
-	  "                       here, or read from --pin-file", cmd_lock },
-	{ "link", "[INVITATION]", "this account on one device more: without INVITATION on a\n"
+	{ "lock", "[off]",
+	  "a PIN that whoever registers your number anew must know; asked for\n"
+	  "                       here, or read from --pin-file",
+	  cmd_lock },
+	{ "link", "[INVITATION]",
+	  "this account on one device more: without INVITATION on a\n"
 	  "                       device that has it; also\n"
 	  "                       link history N, old messages once more for device N",
 	  cmd_link },
-	{ "login", "[FILE]", "make this profile from another one, or from --token",
-	  cmd_login },
+	{ "login", "[FILE]", "make this profile from another one, or from --token", cmd_login },
 	{ "whoami", "", "name, account and device of this profile", cmd_whoami },
-	{ "contacts", "", "names that this profile knows; also\n"
+	{ "contacts", "",
+	  "names that this profile knows; also\n"
 	  "                       contacts add NAME ACCOUNT|+NUMBER, contacts remove NAME",
 	  cmd_contacts },
-	{ "accept", "WHO [NAME]", "a stranger who has written to you may; NAME is how you call\n"
-	  "                       him", cmd_accept },
-	{ "block", "[WHO]", "nothing that WHO writes is shown to you, and nobody tells him;\n"
-	  "                       without WHO: who is blocked", cmd_block },
+	{ "accept", "WHO [NAME]",
+	  "a stranger who has written to you may; NAME is how you call\n"
+	  "                       him",
+	  cmd_accept },
+	{ "block", "[WHO]",
+	  "nothing that WHO writes is shown to you, and nobody tells him;\n"
+	  "                       without WHO: who is blocked",
+	  cmd_block },
 	{ "unblock", "WHO", "WHO may write to you again", cmd_unblock },
 	{ "find", "+NUMBER...", "who of them is here; the server does not learn the numbers",
 	  cmd_find },
-	{ "settings", "[NAME on|off]", "receipts, presence, requests (strangers are asked\n"
-	  "                       about), discovery (by your number)", cmd_settings },
+	{ "settings", "[NAME on|off]",
+	  "receipts, presence, requests (strangers are asked\n"
+	  "                       about), discovery (by your number)",
+	  cmd_settings },
 };
 #define N_COMMANDS (sizeof commands / sizeof commands[0])
 
@@ -100,8 +117,7 @@ static void usage(FILE *f)
 	for (i = 0; i < N_COMMANDS; i++) {
 		char left[64];
 
-		snprintf(left, sizeof left, "%s %s", commands[i].name,
-			 commands[i].args);
+		snprintf(left, sizeof left, "%s %s", commands[i].name, commands[i].args);
 		fprintf(f, "  %-19s  %s\n", left, commands[i].doc);
 	}
 	fputs("\nWHO is the name of a contact, or 16 hex digits of an account.\n"
@@ -141,7 +157,8 @@ static void usage(FILE *f)
 	      "      --ca FILE        login --token: CA of wss:// gateways\n"
 	      "  -h, --help\n"
 	      "\nexit status: 0 done; 1 refused, the message says why; 2 wrong usage;\n"
-	      "3 not in time, or interrupted while something was not acknowledged\n", f);
+	      "3 not in time, or interrupted while something was not acknowledged\n",
+	      f);
 }
 
 static bool number(const char *what, const char *s, uint64_t *v)
@@ -217,32 +234,51 @@ static int parse(struct options *o, int argc, char **argv)
 {
 	int c;
 
-	while ((c = getopt_long(argc, argv, "H:jqT:i:wF:o:pm:n:f:srat:N:g:h", longs, NULL)) !=
-	       -1) {
+	while ((c = getopt_long(argc, argv, "H:jqT:i:wF:o:pm:n:f:srat:N:g:h", longs, NULL)) != -1) {
 		switch (c) {
-		case 'H': o->home = optarg; break;
-		case 'j': o->json = true; break;
-		case 'q': o->quiet = true; break;
+		case 'H':
+			o->home = optarg;
+			break;
+		case 'j':
+			o->json = true;
+			break;
+		case 'q':
+			o->quiet = true;
+			break;
 		case 'T':
 			if (!seconds(optarg, &o->timeout_s))
 				return APP_USAGE + 1;
 			break;
-		case 'i': o->id = optarg; break;
-		case 'w': o->whole = true; break;
+		case 'i':
+			o->id = optarg;
+			break;
+		case 'w':
+			o->whole = true;
+			break;
 		case 'F':
 			if (o->n_files == OPTIONS_FILES_MAX)
 				return app_usage("at most %d files", OPTIONS_FILES_MAX) + 1;
 			o->file[o->n_files++] = optarg;
 			break;
-		case O_ORIGINAL: o->original = true; break;
+		case O_ORIGINAL:
+			o->original = true;
+			break;
 		case O_TTL:
 			if (!life(optarg, &o->ttl_s))
 				return APP_USAGE + 1;
 			break;
-		case 'o': o->output = optarg; break;
-		case 'p': o->plain = true; break;
-		case O_PIN_FILE: o->pin_file = optarg; break;
-		case 'm': o->message = optarg; break;
+		case 'o':
+			o->output = optarg;
+			break;
+		case 'p':
+			o->plain = true;
+			break;
+		case O_PIN_FILE:
+			o->pin_file = optarg;
+			break;
+		case 'm':
+			o->message = optarg;
+			break;
 		case 'n':
 			if (!number("--count", optarg, &o->count))
 				return APP_USAGE + 1;
@@ -252,22 +288,43 @@ static int parse(struct options *o, int argc, char **argv)
 				return APP_USAGE + 1;
 			o->has_from = true;
 			break;
-		case 's': o->sync = true; break;
-		case 'r': o->remote = true; break;
-		case 'a': o->all = true; break;
-		case O_RECEIPTS: o->receipts = true; break;
-		case O_NO_RECEIPTS: o->no_receipts = true; break;
-		case O_QR: o->qr = true; break;
-		case 't': o->token = optarg; break;
-		case 'N': o->name = optarg; break;
+		case 's':
+			o->sync = true;
+			break;
+		case 'r':
+			o->remote = true;
+			break;
+		case 'a':
+			o->all = true;
+			break;
+		case O_RECEIPTS:
+			o->receipts = true;
+			break;
+		case O_NO_RECEIPTS:
+			o->no_receipts = true;
+			break;
+		case O_QR:
+			o->qr = true;
+			break;
+		case 't':
+			o->token = optarg;
+			break;
+		case 'N':
+			o->name = optarg;
+			break;
 		case 'g':
 			if (o->n_gateways == PROFILE_GATEWAYS_MAX)
 				return app_usage("at most 8 gateways") + 1;
 			o->gateway[o->n_gateways++] = optarg;
 			break;
-		case O_CA: o->ca = optarg; break;
-		case 'h': usage(stdout); return APP_OK + 1;
-		default: return APP_USAGE + 1;
+		case O_CA:
+			o->ca = optarg;
+			break;
+		case 'h':
+			usage(stdout);
+			return APP_OK + 1;
+		default:
+			return APP_USAGE + 1;
 		}
 	}
 	return 0;

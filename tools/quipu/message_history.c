@@ -83,8 +83,7 @@ static void read_plain(struct said *out, uint8_t cls, const void *body, size_t n
 	if (cls == CLASS_MESSAGE) {
 		out->kind = CONTENT_TEXT;
 		out->text = span_of(body, n);
-	} else if (cls == CLASS_RECEIPT &&
-		   plain_receipt_parse(body, n, &kind, &mids, &count)) {
+	} else if (cls == CLASS_RECEIPT && plain_receipt_parse(body, n, &kind, &mids, &count)) {
 		out->kind = kind == RECEIPT_READ ? CONTENT_READ : CONTENT_DELIVERED;
 		out->mids = span_of(mids, 16u * count);
 	} else if (cls == CLASS_EVENT) {
@@ -132,8 +131,7 @@ static struct attachment *copy_files(const struct said *said)
 	if (!said->n_files)
 		return NULL;
 	for (i = 0; i < said->n_files; i++)
-		texts += said->files[i].type.n + said->files[i].name.n +
-			 said->files[i].blurhash.n;
+		texts += said->files[i].type.n + said->files[i].name.n + said->files[i].blurhash.n;
 	a = xmalloc(said->n_files * sizeof *a + texts);
 	memcpy(a, said->files, said->n_files * sizeof *a);
 	p = (uint8_t *)(a + said->n_files);
@@ -169,7 +167,8 @@ static void set_said(struct msg *m, const struct said *said)
 
 void msg_say(struct msg *m, const struct msg *as)
 {
-	struct said said = { .kind = as->kind, .text = span_of(as->body, as->len),
+	struct said said = { .kind = as->kind,
+			     .text = span_of(as->body, as->len),
 			     .n_files = as->n_files };
 
 	if (as->n_files)
@@ -197,8 +196,7 @@ bool book_wrote(const struct book *b, uint64_t peer)
 	size_t i;
 
 	for (i = b->n; i--;)
-		if (b->msg[i]->mine && b->msg[i]->peer == peer &&
-		    b->msg[i]->cls == CLASS_MESSAGE)
+		if (b->msg[i]->mine && b->msg[i]->peer == peer && b->msg[i]->cls == CLASS_MESSAGE)
 			return true;
 	return false;
 }
@@ -296,8 +294,7 @@ static void add_reader(struct msg *m, uint64_t account, bool read)
 	m->readers[i].read |= read;
 }
 
-static void on_receipt(struct book *b, const struct client_record *r,
-		       const struct said *said)
+static void on_receipt(struct book *b, const struct client_record *r, const struct said *said)
 {
 	size_t i;
 
@@ -322,8 +319,7 @@ static bool mend(struct book *b, const struct client_record *r, const struct sai
 	for (i = b->n; said->resent && i--;) {
 		struct msg *m = b->msg[i];
 
-		if (!m->unreadable || m->from != r->from ||
-		    memcmp(m->mid, said->resend, 16) != 0)
+		if (!m->unreadable || m->from != r->from || memcmp(m->mid, said->resend, 16) != 0)
 			continue;
 		set_said(m, said);
 		m->again = r->n;
@@ -383,8 +379,7 @@ static void on_record(struct book *b, const struct client_record *r)
 	struct buf body = BUF_INIT;
 
 	if (r->form == CLIENT_SEALED) {
-		if (!b->vault ||
-		    crypt_unseal(b->vault, r->mid, r->body, r->body_len, &body))
+		if (!b->vault || crypt_unseal(b->vault, r->mid, r->body, r->body_len, &body))
 			opened.form = CLIENT_UNREADABLE;
 		opened.body = body.data;
 		opened.body_len = (uint32_t)body.len;
@@ -464,8 +459,9 @@ void book_add(struct book *b, const struct store_op *op)
 static bool on_op(void *arg, const struct store_op *op)
 {
 	const struct book *b = arg;
-	const uint8_t *mid = op->kind == STORE_PUT ? op->put.mid :
-			     op->kind == STORE_RECORD ? op->record.mid : NULL;
+	const uint8_t *mid = op->kind == STORE_PUT    ? op->put.mid :
+			     op->kind == STORE_RECORD ? op->record.mid :
+							NULL;
 
 	if (!b->only || !mid || memcmp(mid, b->only, 16) == 0)
 		book_add(arg, op);
@@ -607,8 +603,7 @@ int book_load(struct book *b, const struct profile *p, struct err *e)
 	return rv;
 }
 
-const struct attachment *book_file(const struct book *b, unsigned number,
-				   const struct msg **of)
+const struct attachment *book_file(const struct book *b, unsigned number, const struct msg **of)
 {
 	size_t i;
 
@@ -651,6 +646,7 @@ const char *msg_ticks(const struct msg *m)
 				 msg_read_by(m));
 		return group;
 	}
-	return m->read ? "\xe2\x9c\x93\xe2\x9c\x93 read" :
-	       m->delivered ? "\xe2\x9c\x93\xe2\x9c\x93" : "\xe2\x9c\x93";
+	return m->read	    ? "\xe2\x9c\x93\xe2\x9c\x93 read" :
+	       m->delivered ? "\xe2\x9c\x93\xe2\x9c\x93" :
+			      "\xe2\x9c\x93";
 }

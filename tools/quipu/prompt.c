@@ -70,8 +70,7 @@ void prompt_show(struct prompt *p)
 			break;
 		at = next;
 	}
-	fwrite(p->line.data ? p->line.data + at : (const uint8_t *)"", 1, p->line.len - at,
-	       stdout);
+	fwrite(p->line.data ? p->line.data + at : (const uint8_t *)"", 1, p->line.len - at, stdout);
 	fflush(stdout);
 	p->shown = true;
 }
@@ -176,9 +175,8 @@ static void on_poll(uv_poll_t *poll, int status, int events)
 
 /* ---- the terminal --------------------------------------------------------- */
 
-bool prompt_open(struct prompt *p, uv_loop_t *loop,
-		 void (*cb)(void *arg, char *line, size_t n), void (*typing)(void *arg),
-		 void *arg)
+bool prompt_open(struct prompt *p, uv_loop_t *loop, void (*cb)(void *arg, char *line, size_t n),
+		 void (*typing)(void *arg), void *arg)
 {
 	struct termios raw;
 

@@ -18,10 +18,10 @@
 struct prompt {
 	uv_poll_t poll;
 	struct termios before;
-	struct buf line;     /* UTF-8 as typed */
+	struct buf line; /* UTF-8 as typed */
 	char status[96];
 	bool open, shown;
-	unsigned escape;     /* inside of a key's escape sequence */
+	unsigned escape; /* inside of a key's escape sequence */
 	/* A line without its newline, zero-terminated; NULL: the end. */
 	void (*cb)(void *arg, char *line, size_t n);
 	void (*typing)(void *arg);
@@ -29,9 +29,8 @@ struct prompt {
 };
 
 /* Of standard input and output, both a terminal; false: it does not let us. */
-bool prompt_open(struct prompt *p, uv_loop_t *loop,
-		 void (*cb)(void *arg, char *line, size_t n), void (*typing)(void *arg),
-		 void *arg);
+bool prompt_open(struct prompt *p, uv_loop_t *loop, void (*cb)(void *arg, char *line, size_t n),
+		 void (*typing)(void *arg), void *arg);
 void prompt_hide(struct prompt *p);
 void prompt_show(struct prompt *p);
 void prompt_status(struct prompt *p, const char *text);

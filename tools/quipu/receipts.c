@@ -16,8 +16,7 @@ static void send_some(struct receipts *r)
 	for (i = 0; i < r->n; i++) {
 		const struct receipt *o = &r->owed[i];
 
-		if (o->to == to && o->kind == kind && o->plain == plain &&
-		    n < PLAIN_RECEIPT_MAX)
+		if (o->to == to && o->kind == kind && o->plain == plain && n < PLAIN_RECEIPT_MAX)
 			memcpy(mids + 16 * n++, o->mid, 16);
 		else
 			r->owed[kept++] = r->owed[i];
@@ -25,7 +24,8 @@ static void send_some(struct receipts *r)
 	r->n = kept;
 	/* A full outbox loses a tick, nothing else. */
 	if (plain) {
-		struct client_draft d = { .to = to, .cls = CLASS_RECEIPT,
+		struct client_draft d = { .to = to,
+					  .cls = CLASS_RECEIPT,
 					  .ttl = PLAIN_RECEIPT_TTL_S };
 		struct buf body = BUF_INIT;
 
@@ -98,8 +98,8 @@ static bool at_home(struct receipts *r, uint64_t group)
 	for (; r->book && r->seen < r->book->n; r->seen++) {
 		const struct msg *m = r->book->msg[r->seen];
 
-		if (group_is(m->peer) && ((m->mine && m->cls == CLASS_MESSAGE) ||
-					  let_in(&r->app->profile, m)))
+		if (group_is(m->peer) &&
+		    ((m->mine && m->cls == CLASS_MESSAGE) || let_in(&r->app->profile, m)))
 			map_put(&r->homes, m->peer, r);
 	}
 	return !r->book || map_get(&r->homes, group);

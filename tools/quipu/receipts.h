@@ -25,8 +25,8 @@ struct receipts {
 	unsigned n;
 	bool waiting;
 	const struct book *book; /* NULL: it does not matter who put us into a group */
-	size_t seen;             /* messages of the book that were looked at for: */
-	struct map homes;        /* groups where we wrote, or into which a contact put us */
+	size_t seen;		 /* messages of the book that were looked at for: */
+	struct map homes;	 /* groups where we wrote, or into which a contact put us */
 };
 
 /* The book is sorted, and grows while messages come; or NULL. */

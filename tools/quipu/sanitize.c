@@ -178,8 +178,9 @@ static void on_picture(struct picture *p, int status, const struct err *e)
 
 static int ask_picture(struct cleaner *c, struct err *e)
 {
-	c->picture = (struct picture){ .fd = c->src->fd, .edge = PICTURE_EDGE, .thumb = true,
-				       .done = on_picture, .arg = c };
+	c->picture = (struct picture){
+		.fd = c->src->fd, .edge = PICTURE_EDGE, .thumb = true, .done = on_picture, .arg = c
+	};
 	if (picture_run(c->children, &c->picture))
 		return err_set(e, ERR_FULL, "too many at once");
 	c->runs = CLEANER_PICTURE;
@@ -228,8 +229,12 @@ static void on_look(struct clip *clip, int status, const struct err *e)
 		return;
 	}
 	buf_put(&c->frame, clip->frame, clip->frame_len);
-	c->picture = (struct picture){ .fd = -1, .in = c->frame.data, .in_len = c->frame.len,
-				       .thumb = true, .done = on_poster, .arg = c };
+	c->picture = (struct picture){ .fd = -1,
+				       .in = c->frame.data,
+				       .in_len = c->frame.len,
+				       .thumb = true,
+				       .done = on_poster,
+				       .arg = c };
 	c->runs = CLEANER_PICTURE;
 	if (picture_run(c->children, &c->picture)) {
 		c->runs = CLEANER_IDLE;
@@ -238,8 +243,8 @@ static void on_look(struct clip *clip, int status, const struct err *e)
 	}
 }
 
-static int run_clip(struct cleaner *c, int copy, void (*done)(struct clip *c, int status,
-							      const struct err *e))
+static int run_clip(struct cleaner *c, int copy,
+		    void (*done)(struct clip *c, int status, const struct err *e))
 {
 	c->clip = (struct clip){ .fd = c->src->fd, .clean_fd = copy, .done = done, .arg = c };
 	c->runs = clip_run(c->children, &c->clip) ? CLEANER_IDLE : CLEANER_CLIP;
@@ -306,8 +311,8 @@ int cleaner_start(struct cleaner *c, struct err *e)
 		return 0;
 	if (film ? !clip_there() : !picture_there()) {
 		say(c, "goes as it is, with whatever it says of place and time",
-		    film ? "quipu-video is not there, nor is a poster"
-			 : "quipu-image is not there");
+		    film ? "quipu-video is not there, nor is a poster" :
+			   "quipu-image is not there");
 		return 0;
 	}
 	if (lseek(c->src->fd, 0, SEEK_CUR) < 0)

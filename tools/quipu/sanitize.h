@@ -25,7 +25,7 @@ const char *source_type(const char *name);
 struct cleaner {
 	/* The caller's, borrowed until done() or cleaner_cancel() */
 	struct children *children;
-	const char *folder;      /* copies of films lie there, without a name */
+	const char *folder;	 /* copies of films lie there, without a name */
 	struct ship_source *src; /* gets what is to be sent instead: file, type, size ... */
 	struct source *own;
 	/* status 0: send it.  Else it must not be, and the message says why. */
@@ -36,8 +36,8 @@ struct cleaner {
 	/* sanitize.c's */
 	struct picture picture;
 	struct clip clip;
-	int copy;                /* of a film; 0: none */
-	struct buf frame;        /* of it, PNG */
+	int copy;	  /* of a film; 0: none */
+	struct buf frame; /* of it, PNG */
 	enum { CLEANER_IDLE, CLEANER_PICTURE, CLEANER_CLIP } runs;
 };
 

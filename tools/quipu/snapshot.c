@@ -14,8 +14,11 @@ static int call(struct app *a, const char *method, const char *fields, const cha
 		unsigned *status, json_t **o, char tag[24], struct err *e)
 {
 	const struct once once = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
-	const struct request r = { .method = method, .path = "/v1/state",
-				   .token = a->profile.token, .fields = fields, .body = body,
+	const struct request r = { .method = method,
+				   .path = "/v1/state",
+				   .token = a->profile.token,
+				   .fields = fields,
+				   .body = body,
 				   .body_len = body ? strlen(body) : 0 };
 
 	return once_call_tag(&once, &r, status, o, tag, e);
@@ -27,8 +30,7 @@ static int take(struct app *a, const json_t *o, bool *more, struct err *e)
 	struct buf b = BUF_INIT;
 	int rv;
 
-	if (!json_is_string(v) ||
-	    !base64url_get(&b, json_string_value(v), json_string_length(v)))
+	if (!json_is_string(v) || !base64url_get(&b, json_string_value(v), json_string_length(v)))
 		rv = err_set(e, ERR_FORMAT, "the server's answer is not one");
 	else
 		rv = crypt_snapshot_take(a->crypt, b.data, b.len, more, e);

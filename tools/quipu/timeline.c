@@ -63,8 +63,7 @@ static void amend(struct msg *m, const struct msg *by)
 		m->deleted = true;
 		m->len = 0;
 		m->body[0] = 0;
-	} else if (by->kind == CONTENT_EDIT && author &&
-		   by->time_ms < m->time_ms + EDIT_MS) {
+	} else if (by->kind == CONTENT_EDIT && author && by->time_ms < m->time_ms + EDIT_MS) {
 		replace_text(m, by);
 		m->edited = true;
 	}
@@ -101,8 +100,9 @@ static void amend_all(struct book *b, uint64_t self)
 			map_put(&by_mid, get_u64(m->mid), m);
 			continue;
 		}
-		if (m->state == MSG_REFUSED || (m->kind != CONTENT_EDIT &&
-		    m->kind != CONTENT_REACTION && m->kind != CONTENT_DELETE))
+		if (m->state == MSG_REFUSED ||
+		    (m->kind != CONTENT_EDIT && m->kind != CONTENT_REACTION &&
+		     m->kind != CONTENT_DELETE))
 			continue;
 		of = map_get(&by_mid, get_u64(m->ref));
 		if (refers(m, of, self))

@@ -9,7 +9,7 @@
 
 #include <string.h>
 
-#define EARLY_S 90 /* before it is over */
+#define EARLY_S 90	   /* before it is over */
 #define LIFETIME_MS 600000 /* of a renewable token */
 
 static uint64_t expires_s(const char *token)

@@ -115,8 +115,7 @@ static void view_files(FILE *f, const struct msg *m)
 	buf_release(&b);
 }
 
-void view_change(FILE *f, const struct profile *p, const struct groupchange *c,
-		 uint64_t time_ms)
+void view_change(FILE *f, const struct profile *p, const struct groupchange *c, uint64_t time_ms)
 {
 	struct buf text = BUF_INIT;
 	char at[24];
@@ -130,9 +129,10 @@ void view_change(FILE *f, const struct profile *p, const struct groupchange *c,
 void view_change_json(FILE *f, const struct profile *p, const struct groupchange *c,
 		      uint64_t time_ms)
 {
-	static const char *const action[] = { "", "create", "add", "remove", "leave", "role",
-					      "title", "timer", "rules", "link", "join",
-					      "device", "gone", "reregistered", "approve" };
+	static const char *const action[] = {
+		"",	 "create", "add",  "remove", "leave", "role",	      "title",	"timer",
+		"rules", "link",   "join", "device", "gone",  "reregistered", "approve"
+	};
 	struct buf text = BUF_INIT;
 	json_t *whom = json_array();
 	uint32_t i;
@@ -140,19 +140,19 @@ void view_change_json(FILE *f, const struct profile *p, const struct groupchange
 	for (i = 0; i < c->n; i++)
 		json_array_append_new(whom, view_id(c->targets[i]));
 	rooms_change(&text, p, c);
-	view_print_json(f, json_pack("{s:s,s:o,s:s,s:s,s:o,s:o,s:I,s:I,s:s}", "event", "change",
-				     "group", view_id(c->group), "group_name",
-				     profile_who(p, c->group), "action", action[c->action],
-				     "by", view_id(c->actor), "whom", whom, "gepoch",
-				     (json_int_t)c->epoch, "time", (json_int_t)time_ms, "text",
-				     (const char *)text.data));
+	view_print_json(f,
+			json_pack("{s:s,s:o,s:s,s:s,s:o,s:o,s:I,s:I,s:s}", "event", "change",
+				  "group", view_id(c->group), "group_name",
+				  profile_who(p, c->group), "action", action[c->action], "by",
+				  view_id(c->actor), "whom", whom, "gepoch", (json_int_t)c->epoch,
+				  "time", (json_int_t)time_ms, "text", (const char *)text.data));
 	buf_release(&text);
 }
 
 /* False: it is a message, or nothing that can be told. */
 static bool view_news(FILE *f, const struct profile *p, const struct msg *m,
-		      void (*view)(FILE *f, const struct profile *p,
-				   const struct groupchange *c, uint64_t time_ms))
+		      void (*view)(FILE *f, const struct profile *p, const struct groupchange *c,
+				   uint64_t time_ms))
 {
 	struct groupchange c;
 
@@ -169,8 +169,8 @@ bool view_asks(const struct profile *p, const struct msg *m)
 
 void view_line(FILE *f, const struct profile *p, const struct msg *m)
 {
-	static const char *const cls[] = { "void", "message", "receipt", "control",
-					   "group key", "call", "state", "event" };
+	static const char *const cls[] = { "void",	"message", "receipt", "control",
+					   "group key", "call",	   "state",   "event" };
 	struct buf text = BUF_INIT;
 	char at[24];
 
@@ -191,8 +191,7 @@ void view_line(FILE *f, const struct profile *p, const struct msg *m)
 	else if (m->kind == CONTENT_TEXT || m->kind == CONTENT_REPLY) {
 		fputs((const char *)text.data, f);
 		view_files(f, m);
-	}
-	else if (m->kind == 0)
+	} else if (m->kind == 0)
 		fprintf(f, "[%s of %u bytes]", cls[m->cls & 7], m->len);
 	else
 		fprintf(f, "[%s %s]", cls[m->cls & 7], (const char *)text.data);
@@ -207,8 +206,7 @@ void view_line(FILE *f, const struct profile *p, const struct msg *m)
 	if (m->mine)
 		fprintf(f, "  %s", msg_ticks(m));
 	if (m->state == MSG_REFUSED)
-		fprintf(f, " not sent: %s",
-			m->problem[0] ? app_problem(m->problem) : "refused");
+		fprintf(f, " not sent: %s", m->problem[0] ? app_problem(m->problem) : "refused");
 	fputc('\n', f);
 	buf_release(&text);
 }
@@ -291,8 +289,8 @@ static json_t *files_json(const struct msg *m)
 	for (i = 0; i < m->n_files; i++) {
 		const struct attachment *a = &m->files[i];
 		json_t *o = json_pack("{s:s%,s:s%,s:I}", "name",
-				      a->name.n ? (const char *)a->name.p : "", a->name.n,
-				      "type", (const char *)a->type.p, a->type.n, "size",
+				      a->name.n ? (const char *)a->name.p : "", a->name.n, "type",
+				      (const char *)a->type.p, a->type.n, "size",
 				      (json_int_t)a->len);
 
 		view_mid(object, a->object);
@@ -306,13 +304,14 @@ static json_t *files_json(const struct msg *m)
 		if (a->duration_ms)
 			json_object_set_new(o, "duration", json_integer(a->duration_ms));
 		if (a->blurhash.n)
-			json_object_set_new(o, "blurhash", json_stringn(
-				(const char *)a->blurhash.p, a->blurhash.n));
+			json_object_set_new(
+				o, "blurhash",
+				json_stringn((const char *)a->blurhash.p, a->blurhash.n));
 		if (a->thumb.n) { /* webp, as quipu-image makes it */
 			buf_clear(&thumb);
 			base64url_put(&thumb, a->thumb.p, a->thumb.n);
-			json_object_set_new(o, "thumbnail", json_stringn(
-				(const char *)thumb.data, thumb.len));
+			json_object_set_new(o, "thumbnail",
+					    json_stringn((const char *)thumb.data, thumb.len));
 		}
 		json_array_append_new(all, o);
 	}
@@ -334,8 +333,7 @@ static void set_readers(json_t *o, const struct msg *m)
 	json_object_set_new(o, "read_by", read);
 }
 
-void view_json(FILE *f, const struct profile *p, const char *event,
-	       const struct msg *m)
+void view_json(FILE *f, const struct profile *p, const char *event, const struct msg *m)
 {
 	static const char *const state[] = { "open", "acked", "refused" };
 	json_t *o;
@@ -347,8 +345,7 @@ void view_json(FILE *f, const struct profile *p, const char *event,
 	view_mid(mid, m->mid);
 	json_object_set_new(o, "event", json_string(event));
 	json_object_set_new(o, m->mine ? "to" : "from", view_id(m->mine ? m->peer : m->from));
-	json_object_set_new(o, "name", json_string(profile_who(p, m->mine ? m->peer
-									   : m->from)));
+	json_object_set_new(o, "name", json_string(profile_who(p, m->mine ? m->peer : m->from)));
 	if (group_is(m->peer)) {
 		json_object_set_new(o, "group", view_id(m->peer));
 		json_object_set_new(o, "group_name", json_string(profile_who(p, m->peer)));

@@ -14,8 +14,7 @@ bool view_asks(const struct profile *p, const struct msg *m);
 /* "14:03 bob: hello", one line, without control characters. */
 void view_line(FILE *f, const struct profile *p, const struct msg *m);
 /* "14:03 in trip: ann made bob an admin" */
-void view_change(FILE *f, const struct profile *p, const struct groupchange *c,
-		 uint64_t time_ms);
+void view_change(FILE *f, const struct profile *p, const struct groupchange *c, uint64_t time_ms);
 void view_change_json(FILE *f, const struct profile *p, const struct groupchange *c,
 		      uint64_t time_ms);
 /* "2.3 MiB" */
@@ -25,8 +24,7 @@ void view_file_name(struct buf *b, const struct attachment *a);
 /* The begin of what it says, in one line, printable; with a zero that is not counted. */
 void view_excerpt(struct buf *b, const struct msg *m);
 /* One JSON object in one line.  A body that is not UTF-8 stands in "body64". */
-void view_json(FILE *f, const struct profile *p, const char *event,
-	       const struct msg *m);
+void view_json(FILE *f, const struct profile *p, const char *event, const struct msg *m);
 /* Members for a body: "text" or "body64". */
 void view_body(json_t *o, const void *p, size_t n);
 json_t *view_id(uint64_t account);

@@ -15,7 +15,7 @@
 #include <unistd.h>
 
 #define INVITE_TTL_S (365 * 86400)
-#define TRIES_MAX 60      /* of a step whose outcome is unknown */
+#define TRIES_MAX 60 /* of a step whose outcome is unknown */
 #define TRY_PAUSE_US 500000
 
 bool ctl_account(const char *s, uint64_t *id)
@@ -33,8 +33,7 @@ static int account_show(struct ctl *c, uint64_t id)
 	struct table t;
 	json_t *o, *d;
 	size_t i;
-	int rv = ctl_call(c, json_pack("{s:s,s:o}", "verb", "account", "account",
-				       ctl_id(id)), &o);
+	int rv = ctl_call(c, json_pack("{s:s,s:o}", "verb", "account", "account", ctl_id(id)), &o);
 
 	if (rv)
 		return rv;
@@ -50,9 +49,8 @@ static int account_show(struct ctl *c, uint64_t id)
 		size_t n = 0;
 
 		json_array_foreach(json_object_get(o, "devices"), i, d)
-			n += (size_t)snprintf(list + n, sizeof list - n, "%s%"
-					      JSON_INTEGER_FORMAT, n ? "," : "",
-					      json_integer_value(d));
+			n += (size_t)snprintf(list + n, sizeof list - n, "%s%" JSON_INTEGER_FORMAT,
+					      n ? "," : "", json_integer_value(d));
 		table_cell(&t, "%s", n ? list : "none");
 	}
 	table_print(&t, stdout);
@@ -101,11 +99,10 @@ int ctl_device(struct ctl *c, int argc, char **argv)
 	if (!ctl_account(argv[2], &id) ||
 	    (!add && !ctl_number("DEVICE", argv[3], 1, UINT32_MAX, &device)))
 		return CTL_USAGE;
-	request = json_pack("{s:s,s:o}", "verb", add ? "device-add" : "device-remove",
-			    "account", ctl_id(id));
+	request = json_pack("{s:s,s:o}", "verb", add ? "device-add" : "device-remove", "account",
+			    ctl_id(id));
 	if (!add)
-		json_object_set_new(request, "device",
-				    json_integer((json_int_t)device));
+		json_object_set_new(request, "device", json_integer((json_int_t)device));
 	rv = ctl_call(c, request, &o);
 	if (rv)
 		return rv;
@@ -121,8 +118,8 @@ int ctl_device(struct ctl *c, int argc, char **argv)
 
 static json_t *token_request(uint64_t account, uint64_t device, uint64_t ttl_s)
 {
-	json_t *request = json_pack("{s:s,s:o,s:I}", "verb", "token", "account",
-				    ctl_id(account), "device", (json_int_t)device);
+	json_t *request = json_pack("{s:s,s:o,s:I}", "verb", "token", "account", ctl_id(account),
+				    "device", (json_int_t)device);
 
 	if (ttl_s)
 		json_object_set_new(request, "ttl", json_integer((json_int_t)ttl_s));
@@ -173,8 +170,7 @@ int ctl_token_keys(struct ctl *c, int argc, char **argv)
 	if (c->json)
 		return ctl_print(json_pack("{s:b,s:s}", "ok", 1, "step", names[i]));
 	printf("%s\ncopy it to all nodes, `quipuctl reload` on each%s\n", next[i],
-	       i == 1 ? "; before you retire them, wait for the longest life of a token"
-		      : "");
+	       i == 1 ? "; before you retire them, wait for the longest life of a token" : "");
 	return CTL_OK;
 }
 
@@ -195,8 +191,8 @@ static int add_account(struct ctl *c, uint64_t id)
 	int rv, i;
 
 	for (i = 0;; i++) {
-		rv = ctl_try(c, json_pack("{s:s,s:o}", "verb", "account-add", "id",
-					  ctl_id(id)), &o, name, &e);
+		rv = ctl_try(c, json_pack("{s:s,s:o}", "verb", "account-add", "id", ctl_id(id)), &o,
+			     name, &e);
 		if (!rv) {
 			json_decref(o);
 			return CTL_OK;
@@ -218,8 +214,8 @@ static uint64_t device_of(struct ctl *c, uint64_t id)
 	json_t *o, *d;
 	size_t i;
 
-	if (ctl_try(c, json_pack("{s:s,s:o}", "verb", "account", "account", ctl_id(id)),
-		    &o, name, &e))
+	if (ctl_try(c, json_pack("{s:s,s:o}", "verb", "account", "account", ctl_id(id)), &o, name,
+		    &e))
 		return 0;
 	json_array_foreach(json_object_get(o, "devices"), i, d)
 		device = (uint64_t)json_integer_value(d);
@@ -237,8 +233,8 @@ static int add_device(struct ctl *c, uint64_t id, uint64_t *device)
 	for (i = 0;; i++) {
 		if (i && (*device = device_of(c, id)) != 0)
 			return CTL_OK;
-		rv = ctl_try(c, json_pack("{s:s,s:o}", "verb", "device-add", "account",
-					  ctl_id(id)), &o, name, &e);
+		rv = ctl_try(c, json_pack("{s:s,s:o}", "verb", "device-add", "account", ctl_id(id)),
+			     &o, name, &e);
 		if (!rv) {
 			*device = ctl_u(o, "device");
 			json_decref(o);
@@ -271,9 +267,10 @@ static int call_with_retries(struct ctl *c, json_t *request, json_t **response)
 static int protect_account(struct ctl *c, uint64_t id, uint64_t device)
 {
 	json_t *response;
-	int rv = call_with_retries(c, json_pack("{s:s,s:o,s:I}", "verb", "account-protect",
-						"account", ctl_id(id), "device",
-						(json_int_t)device), &response);
+	int rv = call_with_retries(c,
+				   json_pack("{s:s,s:o,s:I}", "verb", "account-protect", "account",
+					     ctl_id(id), "device", (json_int_t)device),
+				   &response);
 
 	if (rv == CTL_OK)
 		json_decref(response);
@@ -317,12 +314,11 @@ static int write_profile(struct ctl *c, const char *home, json_t *json)
 		fprintf(stderr, "quipuctl: %s can be written to after the first connection: %s\n",
 			p.name, e.msg);
 	if (c->json)
-		ctl_print(json_pack("{s:b,s:s,s:s,s:o,s:I}", "ok", 1, "name", p.name,
-					 "home", home, "account", ctl_id(p.account),
-					 "device", (json_int_t)p.device));
+		ctl_print(json_pack("{s:b,s:s,s:s,s:o,s:I}", "ok", 1, "name", p.name, "home", home,
+				    "account", ctl_id(p.account), "device", (json_int_t)p.device));
 	else
-		printf("%s is account %016" PRIx64 ", device %u; profile in %s\n",
-		       p.name, p.account, p.device, p.path);
+		printf("%s is account %016" PRIx64 ", device %u; profile in %s\n", p.name,
+		       p.account, p.device, p.path);
 	profile_release(&p);
 	return CTL_OK;
 }
@@ -370,10 +366,9 @@ int ctl_invite(struct ctl *c, int argc, char **argv)
 		rv = call_with_retries(
 			c, token_request(id, device, c->ttl_s ? c->ttl_s : INVITE_TTL_S), &token);
 	if (rv == CTL_OK) {
-		json = json_pack("{s:i,s:s,s:o,s:I,s:s,s:O,s:{}}", "version", 1, "name",
-				 argv[1], "account", ctl_id(id), "device",
-				 (json_int_t)device, "token", ctl_s(token, "token"),
-				 "gateways", gateways, "contacts");
+		json = json_pack("{s:i,s:s,s:o,s:I,s:s,s:O,s:{}}", "version", 1, "name", argv[1],
+				 "account", ctl_id(id), "device", (json_int_t)device, "token",
+				 ctl_s(token, "token"), "gateways", gateways, "contacts");
 		if (ca)
 			json_object_set_new(json, "ca", json_string(ca));
 		rv = write_profile(c, home, json);
@@ -392,8 +387,11 @@ static int accept_contact(const struct profile *p, const struct profile *other, 
 	static const char body[] = "{\"accepted\":true}";
 	const struct once once = { p->gateways, p->n_gateways, p->ca };
 	char path[40];
-	const struct request r = { .method = "PUT", .path = path, .token = p->token,
-				   .body = body, .body_len = sizeof body - 1 };
+	const struct request r = { .method = "PUT",
+				   .path = path,
+				   .token = p->token,
+				   .body = body,
+				   .body_len = sizeof body - 1 };
 	unsigned status;
 	json_t *response;
 
@@ -439,8 +437,7 @@ int ctl_introduce(struct ctl *c, int argc, char **argv)
 	free(home_a);
 	free(home_b);
 	if (rv)
-		return ctl_fail(c, ERR_CONFIG, rv == ERR_NOT_FOUND ? "not-found" : "profile",
-				&e);
+		return ctl_fail(c, ERR_CONFIG, rv == ERR_NOT_FOUND ? "not-found" : "profile", &e);
 	if (c->json)
 		return ctl_print(json_pack("{s:b}", "ok", 1));
 	printf("%s and %s know each other\n", argv[1], argv[2]);

@@ -27,19 +27,19 @@
 #include <time.h>
 #include <unistd.h>
 
-#define TRIES_MAX 5           /* of a shard, when its replica changed meanwhile */
-#define WAIT_US 120000000ull  /* for one snapshot */
+#define TRIES_MAX 5	     /* of a shard, when its replica changed meanwhile */
+#define WAIT_US 120000000ull /* for one snapshot */
 #define KEEP_US 5000000ull
 
 struct run {
 	struct ctl *c;
 	struct admin_client *nodes[CTL_NODES_MAX];
-	char *folders[CTL_NODES_MAX]; /* of data */
+	char *folders[CTL_NODES_MAX];	 /* of data */
 	json_t *about, *shards, *before; /* before: path -> entry of the last backup */
-	json_t *named;                   /* path -> true, of this one */
+	json_t *named;			 /* path -> true, of this one */
 	struct progress progress;
 	uint64_t cut, bytes, copied, kept;
-	unsigned node;                   /* that answered last */
+	unsigned node; /* that answered last */
 };
 
 /* ---- asking ------------------------------------------------------------------------- */
@@ -94,8 +94,10 @@ static int snapshot(struct run *r, uint32_t shard, uint64_t index, json_t **answ
 			return 0;
 		json_decref(*answer);
 		if (clock_us(&clock_real) > end)
-			return err_set(e, ERR_TIMEOUT, "shard %u: no snapshot within "
-				       "%llu s", shard, WAIT_US / 1000000);
+			return err_set(e, ERR_TIMEOUT,
+				       "shard %u: no snapshot within "
+				       "%llu s",
+				       shard, WAIT_US / 1000000);
 		nap();
 	}
 }
@@ -154,9 +156,9 @@ static int copy_one(struct source *s, uint32_t file, json_t *files, struct err *
 	}
 	if (!rv) {
 		r->bytes += bytes;
-		json_array_append_new(files, json_pack(
-			"{s:I,s:s,s:I,s:s}", "file", (json_int_t)file, "path", name,
-			"bytes", (json_int_t)bytes, "sha256", sha));
+		json_array_append_new(files, json_pack("{s:I,s:s,s:I,s:s}", "file",
+						       (json_int_t)file, "path", name, "bytes",
+						       (json_int_t)bytes, "sha256", sha));
 		json_object_set_new(r->named, name, json_true());
 	}
 	free(to);
@@ -164,8 +166,7 @@ static int copy_one(struct source *s, uint32_t file, json_t *files, struct err *
 	return rv;
 }
 
-static int copy_manifest(struct source *s, const struct buf *bytes, json_t *files,
-			 struct err *e)
+static int copy_manifest(struct source *s, const struct buf *bytes, json_t *files, struct err *e)
 {
 	char name[BACKUP_PATH_MAX], sha[BACKUP_SHA], *to;
 	int rv;
@@ -176,9 +177,9 @@ static int copy_manifest(struct source *s, const struct buf *bytes, json_t *file
 	if (!rv)
 		rv = backup_put(to, bytes->data, bytes->len, sha, e);
 	if (!rv) {
-		json_array_append_new(files, json_pack(
-			"{s:I,s:s,s:I,s:s}", "file", (json_int_t)-1, "path", name,
-			"bytes", (json_int_t)bytes->len, "sha256", sha));
+		json_array_append_new(files, json_pack("{s:I,s:s,s:I,s:s}", "file", (json_int_t)-1,
+						       "path", name, "bytes",
+						       (json_int_t)bytes->len, "sha256", sha));
 		json_object_set_new(s->r->named, name, json_true());
 	}
 	free(to);
@@ -218,12 +219,12 @@ static int copy_shard(struct source *s, const json_t *mark, const json_t *answer
 	}
 	if (!rv) {
 		root_hex(s->m.root, root);
-		json_array_append_new(s->r->shards, json_pack(
-			"{s:I,s:I,s:I,s:I,s:I,s:s,s:O}", "shard", (json_int_t)s->shard,
-			"index", (json_int_t)s->m.index, "term", (json_int_t)s->m.term,
-			"records", (json_int_t)s->m.leaves, "clock",
-			(json_int_t)ctl_u(mark, "clock"), "root", root, "files",
-			files));
+		json_array_append_new(
+			s->r->shards,
+			json_pack("{s:I,s:I,s:I,s:I,s:I,s:s,s:O}", "shard", (json_int_t)s->shard,
+				  "index", (json_int_t)s->m.index, "term", (json_int_t)s->m.term,
+				  "records", (json_int_t)s->m.leaves, "clock",
+				  (json_int_t)ctl_u(mark, "clock"), "root", root, "files", files));
 		if (ctl_u(mark, "clock") < s->r->cut)
 			s->r->cut = ctl_u(mark, "clock");
 	}
@@ -233,8 +234,7 @@ static int copy_shard(struct source *s, const json_t *mark, const json_t *answer
 	return rv;
 }
 
-static int shard_try(struct run *r, uint32_t shard, char name[ADMIN_NAME_MAX],
-		     struct err *e)
+static int shard_try(struct run *r, uint32_t shard, char name[ADMIN_NAME_MAX], struct err *e)
 {
 	struct source s = { .r = r, .shard = shard };
 	json_t *mark, *answer;
@@ -251,8 +251,7 @@ static int shard_try(struct run *r, uint32_t shard, char name[ADMIN_NAME_MAX],
 
 		rv = copy_shard(&s, mark, answer, name, e);
 		json_decref(answer);
-		if (!ask(r, r->node, shard_request("backup-end", shard), &end, other,
-			 &ignored))
+		if (!ask(r, r->node, shard_request("backup-end", shard), &end, other, &ignored))
 			json_decref(end);
 	}
 	json_decref(mark);
@@ -273,8 +272,7 @@ static int shard(struct run *r, uint32_t i)
 			r->node = (r->node + 1) % r->c->n_sockets;
 		}
 		rv = shard_try(r, i, name, &e);
-	} while (rv && rv != ERR_NOSPACE && strcmp(name, "feature-level") &&
-		 ++tries < TRIES_MAX);
+	} while (rv && rv != ERR_NOSPACE && strcmp(name, "feature-level") && ++tries < TRIES_MAX);
 	return rv ? ctl_fail(r->c, rv, name, &e) : CTL_OK;
 }
 
@@ -309,17 +307,14 @@ static void sweep(struct run *r, const char *folder, unsigned depth)
 	struct dirent *de;
 
 	while (d && (de = readdir(d))) {
-		char *name = *folder ? xasprintf("%s/%s", folder, de->d_name)
-				     : xstrdup(de->d_name);
+		char *name = *folder ? xasprintf("%s/%s", folder, de->d_name) : xstrdup(de->d_name);
 		char *full = xasprintf("%s/%s", r->c->to, name);
 		struct stat st;
 
-		if (!lstat(full, &st) &&
-		    may_be_ours(de->d_name, S_ISDIR(st.st_mode), depth)) {
+		if (!lstat(full, &st) && may_be_ours(de->d_name, S_ISDIR(st.st_mode), depth)) {
 			if (S_ISDIR(st.st_mode))
 				sweep(r, name, depth + 1);
-			else if (S_ISREG(st.st_mode) && depth &&
-				 !json_object_get(r->named, name))
+			else if (S_ISREG(st.st_mode) && depth && !json_object_get(r->named, name))
 				unlink(full);
 		}
 		free(full);
@@ -345,11 +340,11 @@ static int folder_is_free(const char *to, struct err *e)
 		struct stat st;
 
 		if (de->d_name[0] != '.' && strcmp(de->d_name, "lost+found") &&
-		    (lstat(full, &st) ||
-		     !may_be_ours(de->d_name, S_ISDIR(st.st_mode), 0)))
-			rv = err_set(e, ERR_EXISTS, "%s has something else in it (%s): a "
-				     "backup begins with an empty folder", to,
-				     de->d_name);
+		    (lstat(full, &st) || !may_be_ours(de->d_name, S_ISDIR(st.st_mode), 0)))
+			rv = err_set(e, ERR_EXISTS,
+				     "%s has something else in it (%s): a "
+				     "backup begins with an empty folder",
+				     to, de->d_name);
 		free(full);
 	}
 	closedir(d);
@@ -422,13 +417,12 @@ static int save(struct run *r, uint64_t begun_ms, struct err *e)
 {
 	json_t *o = json_pack(
 		"{s:I,s:s,s:s,s:I,s:I,s:I,s:I,s:I,s:I,s:I,s:O}", "format",
-		(json_int_t)BACKUP_FORMAT, "cluster", ctl_s(r->about, "cluster"),
-		"cluster_id", ctl_s(r->about, "cluster_id"), "shards",
-		(json_int_t)ctl_u(r->about, "shards"), "level",
-		(json_int_t)ctl_u(r->about, "level"), "epoch",
-		(json_int_t)ctl_u(r->about, "epoch"), "begun_ms", (json_int_t)begun_ms,
-		"ended_ms", (json_int_t)clock_wall_ms(&clock_real), "cut",
-		(json_int_t)r->cut, "bytes", (json_int_t)r->bytes, "shard", r->shards);
+		(json_int_t)BACKUP_FORMAT, "cluster", ctl_s(r->about, "cluster"), "cluster_id",
+		ctl_s(r->about, "cluster_id"), "shards", (json_int_t)ctl_u(r->about, "shards"),
+		"level", (json_int_t)ctl_u(r->about, "level"), "epoch",
+		(json_int_t)ctl_u(r->about, "epoch"), "begun_ms", (json_int_t)begun_ms, "ended_ms",
+		(json_int_t)clock_wall_ms(&clock_real), "cut", (json_int_t)r->cut, "bytes",
+		(json_int_t)r->bytes, "shard", r->shards);
 	int rv = backup_save(r->c->to, o, e);
 
 	json_decref(o);
@@ -439,13 +433,14 @@ static int told(struct run *r)
 {
 	progress_end(&r->progress);
 	if (r->c->json)
-		return ctl_print(json_pack(
-			"{s:b,s:s,s:I,s:I,s:I,s:I,s:I}", "ok", 1, "to", r->c->to,
-			"shards", (json_int_t)json_array_size(r->shards), "bytes",
-			(json_int_t)r->bytes, "copied", (json_int_t)r->copied, "kept",
-			(json_int_t)r->kept, "cut", (json_int_t)r->cut));
+		return ctl_print(json_pack("{s:b,s:s,s:I,s:I,s:I,s:I,s:I}", "ok", 1, "to", r->c->to,
+					   "shards", (json_int_t)json_array_size(r->shards),
+					   "bytes", (json_int_t)r->bytes, "copied",
+					   (json_int_t)r->copied, "kept", (json_int_t)r->kept,
+					   "cut", (json_int_t)r->cut));
 	printf("%zu shards, %.1f MiB, of them %.1f MiB new; everything up to Lamport %" PRIu64
-	       " is in it\n", json_array_size(r->shards), (double)r->bytes / (1 << 20),
+	       " is in it\n",
+	       json_array_size(r->shards), (double)r->bytes / (1 << 20),
 	       (double)r->copied / (1 << 20), r->cut);
 	return CTL_OK;
 }
@@ -507,9 +502,9 @@ static int verify(struct ctl *c, const char *dir)
 		return ctl_print(o);
 	} else {
 		printf("%s: cluster %s, %" PRIu64 " shards, %.1f MiB, whole; everything "
-		       "up to Lamport %" PRIu64 " is in it\n", dir, ctl_s(o, "cluster"),
-		       ctl_u(o, "shards"), (double)ctl_u(o, "bytes") / (1 << 20),
-		       ctl_u(o, "cut"));
+		       "up to Lamport %" PRIu64 " is in it\n",
+		       dir, ctl_s(o, "cluster"), ctl_u(o, "shards"),
+		       (double)ctl_u(o, "bytes") / (1 << 20), ctl_u(o, "cut"));
 	}
 	json_decref(o);
 	return rv;
@@ -529,8 +524,8 @@ int ctl_backup(struct ctl *c, int argc, char **argv)
 		const char *slash = strrchr(c->sockets[i], '/');
 
 		r.folders[i] = slash ? xasprintf("%.*s", (int)(slash - c->sockets[i]),
-						 c->sockets[i])
-				     : xstrdup(".");
+						 c->sockets[i]) :
+				       xstrdup(".");
 	}
 	r.shards = json_array();
 	r.before = json_object();

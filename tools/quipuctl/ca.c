@@ -47,8 +47,11 @@ static bool there(const struct ctl *c, const char *name)
 
 static int failed(const struct ctl *c, int rv, const struct err *e)
 {
-	ctl_fail(c, ERR_CONFIG, rv == ERR_EXISTS ? "exists" :
-				rv == ERR_NOT_FOUND ? "not-found" : "ca", e);
+	ctl_fail(c, ERR_CONFIG,
+		 rv == ERR_EXISTS    ? "exists" :
+		 rv == ERR_NOT_FOUND ? "not-found" :
+				       "ca",
+		 e);
 	return CTL_REFUSED;
 }
 
@@ -67,8 +70,7 @@ static int read_ca(const struct ctl *c, struct pki_pair *ca, struct err *e)
 	if (!rv)
 		rv = pki_read_key(place(c, path, "ca.key"), &ca->key, e);
 	if (!rv && X509_check_private_key(ca->cert, ca->key) != 1)
-		rv = err_set(e, ERR_CONFIG, "%s/ca.key does not belong to ca.crt",
-			     c->dir);
+		rv = err_set(e, ERR_CONFIG, "%s/ca.key does not belong to ca.crt", c->dir);
 	if (!rv && pki_check_issuer(ca, e))
 		rv = err_wrap(e, "cannot sign with %s/ca.crt", c->dir);
 	if (rv)
@@ -77,8 +79,8 @@ static int read_ca(const struct ctl *c, struct pki_pair *ca, struct err *e)
 }
 
 /* The key first: a certificate without its key is what no later try repairs. */
-static int write_pair(const struct ctl *c, const char *name, const struct pki_pair *p,
-		      bool force, struct err *e)
+static int write_pair(const struct ctl *c, const char *name, const struct pki_pair *p, bool force,
+		      struct err *e)
 {
 	char crt[PKI_PATH_MAX], key[PKI_PATH_MAX], file[128];
 	int rv;
@@ -88,8 +90,10 @@ static int write_pair(const struct ctl *c, const char *name, const struct pki_pa
 	snprintf(file, sizeof file, "%.100s.key", name);
 	place(c, key, file);
 	if (!force && access(crt, F_OK) == 0)
-		return err_set(e, ERR_EXISTS, "%s is there already; --force writes it "
-			       "anew", crt);
+		return err_set(e, ERR_EXISTS,
+			       "%s is there already; --force writes it "
+			       "anew",
+			       crt);
 	rv = pki_write_key(key, p->key, force, e);
 	return rv ? rv : pki_write_cert(crt, &p->cert, 1, force, e);
 }
@@ -98,8 +102,7 @@ static void new_ca(struct pki_pair *out, const char *cluster, unsigned days)
 {
 	char cn[PKI_CLUSTER_MAX + 16];
 
-	snprintf(cn, sizeof cn, "%.40s CA %08x", cluster,
-		 (unsigned)rand_u64(&rand_real));
+	snprintf(cn, sizeof cn, "%.40s CA %08x", cluster, (unsigned)rand_u64(&rand_real));
 	pki_make(out, PKI_CA, cluster, cn, NULL, days, NULL);
 }
 
@@ -112,8 +115,7 @@ static int write_bundle(const struct ctl *c, const char *other, struct err *e)
 	if (!rv && other)
 		rv = pki_read_cert(place(c, path, other), &certs[1], e);
 	if (!rv)
-		rv = pki_write_cert(place(c, path, "bundle.crt"), certs,
-				    other ? 2 : 1, true, e);
+		rv = pki_write_cert(place(c, path, "bundle.crt"), certs, other ? 2 : 1, true, e);
 	X509_free(certs[0]);
 	X509_free(certs[1]);
 	return rv;
@@ -136,8 +138,10 @@ static int init(struct ctl *c, int argc, char **argv)
 		return refuse(c, &e);
 	}
 	if (there(c, "next.crt") || there(c, "old.crt")) {
-		err_set(&e, ERR_EXISTS, "%s: a rotation is under way; nothing was "
-			"written (quipuctl ca show)", c->dir);
+		err_set(&e, ERR_EXISTS,
+			"%s: a rotation is under way; nothing was "
+			"written (quipuctl ca show)",
+			c->dir);
 		return refuse(c, &e);
 	}
 	new_ca(&ca, argv[2], c->days ? c->days : CA_DAYS);
@@ -150,13 +154,14 @@ static int init(struct ctl *c, int argc, char **argv)
 	if (c->json)
 		return ctl_print(json_pack("{s:b,s:s}", "ok", 1, "dir", c->dir));
 	printf("%s/ca.key signs for cluster %s: keep it where no node is\n"
-	       "%s/bundle.crt goes to every node as tls.ca\n", c->dir, argv[2], c->dir);
+	       "%s/bundle.crt goes to every node as tls.ca\n",
+	       c->dir, argv[2], c->dir);
 	return CTL_OK;
 }
 
 /* CN and SAN of what is asked for; the file's name without its end. */
-static int leaf_names(int argc, char **argv, const char *cluster, char name[128],
-		      char cn[128], char san[2048])
+static int leaf_names(int argc, char **argv, const char *cluster, char name[128], char cn[128],
+		      char san[2048])
 {
 	uint64_t id;
 	int i;
@@ -169,12 +174,14 @@ static int leaf_names(int argc, char **argv, const char *cluster, char name[128]
 		snprintf(cn, 128, "node-%" PRIu64 ".%.40s.quipu", id, cluster);
 		if (!pki_san_add(san, 2048, cn))
 			return ctl_usage("cannot issue %s: the CA's organization \"%s\" is not a "
-					 "cluster name", name, cluster);
+					 "cluster name",
+					 name, cluster);
 		return CTL_OK;
 	}
 	if (argc < 4 || argc > 3 + PKI_NAMES_MAX || strcmp(argv[2], "gateway") != 0)
 		return ctl_usage("ca issue takes node NODE, or gateway HOST... (at most "
-				 "%d)", PKI_NAMES_MAX);
+				 "%d)",
+				 PKI_NAMES_MAX);
 	snprintf(name, 128, "gateway");
 	snprintf(cn, 128, "%.64s", argv[3]);
 	for (i = 3; i < argc; i++) {
@@ -182,10 +189,10 @@ static int leaf_names(int argc, char **argv, const char *cluster, char name[128]
 
 		if (n >= 6 && strcmp(argv[i] + n - 6, ".quipu") == 0)
 			return ctl_usage("\"%s\": names that end in .quipu are those of "
-					 "nodes", argv[i]);
-		if (!pki_san_add(san, 2048, argv[i]))
-			return ctl_usage("\"%s\" is neither a host name nor an address",
+					 "nodes",
 					 argv[i]);
+		if (!pki_san_add(san, 2048, argv[i]))
+			return ctl_usage("\"%s\" is neither a host name nor an address", argv[i]);
 	}
 	return CTL_OK;
 }
@@ -211,7 +218,8 @@ static int issue(struct ctl *c, int argc, char **argv)
 	ca_days = (pki_until(ca.cert) - (int64_t)time(NULL)) / 86400;
 	if ((int64_t)days > ca_days) {
 		pki_release(&ca);
-		err_set(&e, ERR_CONFIG, "the CA itself ends in %" PRId64 " days: rotate "
+		err_set(&e, ERR_CONFIG,
+			"the CA itself ends in %" PRId64 " days: rotate "
 			"it (quipuctl ca rotate begin), or ask for less with --days",
 			ca_days);
 		return refuse(c, &e);
@@ -224,10 +232,8 @@ static int issue(struct ctl *c, int argc, char **argv)
 	if (rv)
 		return failed(c, rv, &e);
 	if (c->json)
-		return ctl_print(json_pack("{s:b,s:s,s:s}", "ok", 1, "name", cn, "file",
-					   name));
-	printf("%s/%s.crt and .key are for %s, good for %u days\n", c->dir, name, cn,
-	       days);
+		return ctl_print(json_pack("{s:b,s:s,s:s}", "ok", 1, "name", cn, "file", name));
+	printf("%s/%s.crt and .key are for %s, good for %u days\n", c->dir, name, cn, days);
 	return CTL_OK;
 }
 
@@ -253,7 +259,8 @@ static int rotate_begin(struct ctl *c)
 	pki_name(ca.cert, NID_organizationName, cluster, sizeof cluster);
 	pki_release(&ca);
 	if (there(c, "old.crt")) {
-		err_set(&e, ERR_EXISTS, "the last rotation is not finished: quipuctl ca "
+		err_set(&e, ERR_EXISTS,
+			"the last rotation is not finished: quipuctl ca "
 			"rotate finish");
 		return refuse(c, &e);
 	}
@@ -266,7 +273,8 @@ static int rotate_begin(struct ctl *c)
 		rv = write_bundle(c, "next.crt", &e);
 	if (rv)
 		return failed(c, rv, &e);
-	return told(c, "begin", "bundle.crt trusts both CAs: copy it to every node (tls.ca), "
+	return told(c, "begin",
+		    "bundle.crt trusts both CAs: copy it to every node (tls.ca), "
 		    "`quipuctl reload` on each,\nthen `quipuctl ca rotate switch`");
 }
 
@@ -294,7 +302,8 @@ static int rotate_switch(struct ctl *c)
 	int rv;
 
 	if (!there(c, "next.crt") && !there(c, "old.crt")) {
-		err_set(&e, ERR_NOT_FOUND, "no rotation is under way: quipuctl ca rotate "
+		err_set(&e, ERR_NOT_FOUND,
+			"no rotation is under way: quipuctl ca rotate "
 			"begin");
 		return refuse(c, &e);
 	}
@@ -306,15 +315,16 @@ static int rotate_switch(struct ctl *c)
 		rv = write_bundle(c, "old.crt", &e);
 	if (rv)
 		return failed(c, rv, &e);
-	return told(c, "switch", "the new CA signs: `quipuctl ca issue node N --force` for "
+	return told(c, "switch",
+		    "the new CA signs: `quipuctl ca issue node N --force` for "
 		    "every node, copy, `quipuctl reload`\non each, then `quipuctl ca "
 		    "rotate finish`");
 }
 
 struct seen {
-	char name[64];   /* of the file */
+	char name[64]; /* of the file */
 	X509 *cert;
-	char key[24];    /* what is to be said of its key */
+	char key[24]; /* what is to be said of its key */
 };
 
 static int by_name(const void *a, const void *b)
@@ -357,8 +367,7 @@ static int look(const struct ctl *c, struct seen *list, unsigned *n, struct err 
 		struct seen *s = &list[*n];
 		struct err drop;
 
-		if (k < 5 || k >= sizeof s->name ||
-		    strcmp(de->d_name + k - 4, ".crt") != 0 ||
+		if (k < 5 || k >= sizeof s->name || strcmp(de->d_name + k - 4, ".crt") != 0 ||
 		    strcmp(de->d_name, "bundle.crt") == 0)
 			continue;
 		snprintf(s->name, sizeof s->name, "%.63s", de->d_name);
@@ -382,17 +391,19 @@ static int rotate_finish(struct ctl *c)
 	int rv = 0;
 
 	if (!there(c, "old.crt") || there(c, "next.crt"))
-		rv = err_set(&e, ERR_NOT_FOUND, "nothing is to be finished: the steps "
+		rv = err_set(&e, ERR_NOT_FOUND,
+			     "nothing is to be finished: the steps "
 			     "are begin, switch, finish");
 	if (!rv)
 		rv = pki_read_cert(place(c, path, "ca.crt"), &ca, &e);
 	if (!rv)
 		rv = look(c, list, &n, &e);
 	for (i = 0; i < n; i++) {
-		if (!rv && strcmp(list[i].name, "old.crt") != 0 &&
-		    !pki_signed_by(list[i].cert, ca))
-			rv = err_set(&e, ERR_CONFIG, "%s is still of the old CA: issue it "
-				     "anew with --force, copy it and reload", list[i].name);
+		if (!rv && strcmp(list[i].name, "old.crt") != 0 && !pki_signed_by(list[i].cert, ca))
+			rv = err_set(&e, ERR_CONFIG,
+				     "%s is still of the old CA: issue it "
+				     "anew with --force, copy it and reload",
+				     list[i].name);
 		X509_free(list[i].cert);
 	}
 	X509_free(ca);
@@ -405,7 +416,8 @@ static int rotate_finish(struct ctl *c)
 		rv = err_errno(&e, errno, "%s", path);
 	if (rv)
 		return failed(c, rv, &e);
-	return told(c, "finish", "bundle.crt trusts the new CA alone: copy it to every node, "
+	return told(c, "finish",
+		    "bundle.crt trusts the new CA alone: copy it to every node, "
 		    "`quipuctl reload` on each");
 }
 
@@ -462,10 +474,10 @@ static int show(struct ctl *c)
 
 		pki_name(s->cert, NID_commonName, cn, sizeof cn);
 		strftime(date, sizeof date, "%F", gmtime_r(&at, &tm));
-		json_array_append_new(all, json_pack(
-			"{s:s,s:s,s:s,s:s,s:I,s:I,s:s}", "file", s->name, "name", cn,
-			"kind", kind, "signed_by", issuer, "until", (json_int_t)until,
-			"days", (json_int_t)days, "key", s->key));
+		json_array_append_new(all, json_pack("{s:s,s:s,s:s,s:s,s:I,s:I,s:s}", "file",
+						     s->name, "name", cn, "kind", kind, "signed_by",
+						     issuer, "until", (json_int_t)until, "days",
+						     (json_int_t)days, "key", s->key));
 		if (c->json)
 			continue;
 		table_cell(&t, "%s", s->name);

@@ -36,7 +36,8 @@ int ctl_clock(struct ctl *c, int argc, char **argv)
 	printf("%-14s%s\n", "source", ctl_s(o, "source"));
 	if (json_is_true(json_object_get(o, "suspended")))
 		printf("Expiry is suspended: %s.\nCorrect the system clock or, if it is right, "
-		       "run `quipuctl clock accept`.\n", ctl_s(o, "reason"));
+		       "run `quipuctl clock accept`.\n",
+		       ctl_s(o, "reason"));
 	json_decref(o);
 	return CTL_OK;
 }

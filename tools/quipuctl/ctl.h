@@ -12,7 +12,7 @@
 /* Exit status: */
 enum {
 	CTL_OK = 0,
-	CTL_REFUSED = 1,     /* the server said no, or a file is wrong */
+	CTL_REFUSED = 1, /* the server said no, or a file is wrong */
 	CTL_USAGE = 2,
 	CTL_UNREACHABLE = 3, /* no server, or it went away */
 	CTL_WARNINGS = 4,    /* doctor: the worst that it found */
@@ -22,25 +22,25 @@ enum {
 #define CTL_NODES_MAX 63 /* ids are 1..63 */
 
 struct ctl {
-	const char *socket;  /* path of the admin socket */
+	const char *socket;		    /* path of the admin socket */
 	const char *sockets[CTL_NODES_MAX]; /* doctor, top: of all nodes; [0] is it */
 	unsigned n_sockets;
 	bool json;
 	const char *gateway[8], *home, *ca;
 	unsigned n_gateways;
-	const char *dir;     /* ca: folder of the CA */
-	bool once;           /* top: one picture, then the end */
-	bool force;          /* ca: write over what is there; repair: believe it */
+	const char *dir;       /* ca: folder of the CA */
+	bool once;	       /* top: one picture, then the end */
+	bool force;	       /* ca: write over what is there; repair: believe it */
 	const char *to, *from; /* backup, restore: the backup's folder */
-	const char *config;  /* restore: the node's; NULL: a single one's defaults */
-	uint64_t rate;       /* backup, restore: bytes a second; 0: no limit */
-	uint32_t epoch;      /* restore: of the history; 0: made from the backup */
+	const char *config;    /* restore: the node's; NULL: a single one's defaults */
+	uint64_t rate;	       /* backup, restore: bytes a second; 0: no limit */
+	uint32_t epoch;	       /* restore: of the history; 0: made from the backup */
 	const char *addr, *rack, *with, *disk; /* node; NULL: not given */
-	const char *dead, *confirm; /* unsafe-recover */
-	bool dry_run, wait;  /* node, shard move, leaders balance */
-	unsigned days;       /* ca: 0: the default of each kind */
-	uint64_t ttl_s;      /* of tokens; 0: the default of each command */
-	struct admin_client *admin; /* opened at the first call */
+	const char *dead, *confirm;	       /* unsafe-recover */
+	bool dry_run, wait;		       /* node, shard move, leaders balance */
+	unsigned days;			       /* ca: 0: the default of each kind */
+	uint64_t ttl_s;			       /* of tokens; 0: the default of each command */
+	struct admin_client *admin;	       /* opened at the first call */
 };
 
 /* Print "quipuctl: ..." and return the exit status that fits. */
@@ -49,8 +49,8 @@ int ctl_usage(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 /* Takes `request`.  CTL_OK and *answer, or what ctl_fail() returned. */
 int ctl_call(struct ctl *c, json_t *request, json_t **answer);
 /* The same without a message: 0 or the error, `name` the server's word. */
-int ctl_try(struct ctl *c, json_t *request, json_t **answer,
-	    char name[ADMIN_NAME_MAX], struct err *e);
+int ctl_try(struct ctl *c, json_t *request, json_t **answer, char name[ADMIN_NAME_MAX],
+	    struct err *e);
 /* A call whose answer is said in one line (with --json: is printed). */
 int ctl_done(struct ctl *c, json_t *request, const char *text);
 /* The same, and show() says it. */
@@ -59,8 +59,7 @@ int ctl_show(struct ctl *c, json_t *request, void (*show)(const json_t *o));
 int ctl_print(json_t *o);
 /* Parse arguments; on failure the message was printed. */
 bool ctl_account(const char *s, uint64_t *id);
-bool ctl_number(const char *what, const char *s, uint64_t min, uint64_t max,
-		uint64_t *v);
+bool ctl_number(const char *what, const char *s, uint64_t min, uint64_t max, uint64_t *v);
 json_t *ctl_id(uint64_t account);
 uint64_t ctl_u(const json_t *o, const char *name);
 const char *ctl_s(const json_t *o, const char *name);

@@ -32,12 +32,12 @@ void doctor_find(struct doctor *d, enum doctor_check check, enum doctor_grade gr
 	va_start(ap, fmt);
 	vsnprintf(what, sizeof what, fmt, ap);
 	va_end(ap);
-	o = json_pack("{s:s,s:s,s:s,s:s,s:s,s:s}", "id", checks[check].name, "grade",
-		      grades[grade], "where", where, "what", what, "means",
-		      checks[check].means, "do", checks[check].what);
+	o = json_pack("{s:s,s:s,s:s,s:s,s:s,s:s}", "id", checks[check].name, "grade", grades[grade],
+		      "where", where, "what", what, "means", checks[check].means, "do",
+		      checks[check].what);
 	if (!o) /* a path or a reason that is not UTF-8 */
-		o = json_pack("{s:s,s:s,s:s,s:s,s:s,s:s}", "id", checks[check].name,
-			      "grade", grades[grade], "where", "?", "what", "?", "means",
+		o = json_pack("{s:s,s:s,s:s,s:s,s:s,s:s}", "id", checks[check].name, "grade",
+			      grades[grade], "where", "?", "what", "?", "means",
 			      checks[check].means, "do", checks[check].what);
 	json_array_append_new(d->findings, o);
 	if (grade > d->worst)
@@ -74,8 +74,7 @@ static bool ask_for(struct admin_client *a, struct doctor_node *nd, json_t *requ
 	return false;
 }
 
-static bool ask(struct admin_client *a, struct doctor_node *nd, const char *verb,
-		json_t **answer)
+static bool ask(struct admin_client *a, struct doctor_node *nd, const char *verb, json_t **answer)
 {
 	return ask_for(a, nd, json_pack("{s:s}", "verb", verb), answer);
 }
@@ -147,16 +146,15 @@ static void print(const struct doctor *d)
 	size_t i;
 
 	json_array_foreach(d->findings, i, f) {
-		printf("%s  %s  %s: %s\n", ctl_s(f, "grade"), ctl_s(f, "id"),
-		       ctl_s(f, "where"), ctl_s(f, "what"));
+		printf("%s  %s  %s: %s\n", ctl_s(f, "grade"), ctl_s(f, "id"), ctl_s(f, "where"),
+		       ctl_s(f, "what"));
 		/* Findings of one check stand together; said once. */
 		if (strcmp(last, ctl_s(f, "id")) != 0)
-			printf("    means: %s\n    do:    %s\n", ctl_s(f, "means"),
-			       ctl_s(f, "do"));
+			printf("    means: %s\n    do:    %s\n", ctl_s(f, "means"), ctl_s(f, "do"));
 		last = ctl_s(f, "id");
 	}
-	printf("%s%zu finding%s, %u node%s asked, %d checks\n", i ? "\n" : "", i,
-	       i == 1 ? "" : "s", d->n, d->n == 1 ? "" : "s", DOCTOR_CHECKS);
+	printf("%s%zu finding%s, %u node%s asked, %d checks\n", i ? "\n" : "", i, i == 1 ? "" : "s",
+	       d->n, d->n == 1 ? "" : "s", DOCTOR_CHECKS);
 }
 
 /* Worst first; within a grade as they were found. */
@@ -193,9 +191,8 @@ int ctl_doctor(struct ctl *c, int argc, char **argv)
 	sort(d);
 	rv = status[d->worst];
 	if (c->json)
-		ctl_print(json_pack("{s:b,s:s,s:i,s:O}", "ok", 1, "worst",
-				    grades[d->worst], "asked", (int)d->n, "findings",
-				    d->findings));
+		ctl_print(json_pack("{s:b,s:s,s:i,s:O}", "ok", 1, "worst", grades[d->worst],
+				    "asked", (int)d->n, "findings", d->findings));
 	else
 		print(d);
 	for (i = 0; i < d->n; i++)

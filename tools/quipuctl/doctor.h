@@ -20,22 +20,21 @@ enum doctor_grade { DOCTOR_GOOD, DOCTOR_WARN, DOCTOR_ERROR };
 
 /* One node, as its admin socket answered. */
 struct doctor_node {
-	const char *where;   /* its data folder or socket, as it was given */
-	char why[256];       /* it gave no answer; empty: the rest is there */
+	const char *where; /* its data folder or socket, as it was given */
+	char why[256];	   /* it gave no answer; empty: the rest is there */
 	json_t *status, *nodes, *shards, *stats, *config, *certs, *scrub, *push, *media;
-	int64_t skew_ms;     /* its clock minus ours; the way there is not in it */
+	int64_t skew_ms; /* its clock minus ours; the way there is not in it */
 };
 
 struct doctor {
 	struct doctor_node node[DOCTOR_NODES_MAX];
 	unsigned n;
-	json_t *findings;    /* [{id, grade, where, what}] */
+	json_t *findings; /* [{id, grade, where, what}] */
 	enum doctor_grade worst;
 };
 
 void doctor_find(struct doctor *d, enum doctor_check check, enum doctor_grade grade,
-		 const char *where, const char *fmt, ...)
-	__attribute__((format(printf, 5, 6)));
+		 const char *where, const char *fmt, ...) __attribute__((format(printf, 5, 6)));
 /* doctor_services.c: wake-ups and files. */
 void doctor_push(struct doctor *d);
 void doctor_media(struct doctor *d);

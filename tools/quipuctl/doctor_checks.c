@@ -16,15 +16,15 @@
 #define CERT_WARN_S (30 * DAY_S)
 #define CERT_ERROR_S (7 * DAY_S)
 #define CLOCK_WARN_MS 500
-#define CLOCK_ERROR_MS 30000  /* a token is made for minutes */
-#define LAG_WARN 2000         /* entries; what is in flight is at most 256 */
+#define CLOCK_ERROR_MS 30000 /* a token is made for minutes */
+#define LAG_WARN 2000	     /* entries; what is in flight is at most 256 */
 #define ORIGIN_WARN_S 600
-#define NEAR_PERCENT 80       /* of a limit */
+#define NEAR_PERCENT 80 /* of a limit */
 #define PINNED_PERCENT 75
-#define SETTLED_S 90          /* after a start leaderships move by themselves */
-#define FSYNC_MIN_COUNT 50    /* writes; few say nothing */
+#define SETTLED_S 90	   /* after a start leaderships move by themselves */
+#define FSYNC_MIN_COUNT 50 /* writes; few say nothing */
 
-#define EACH(d, nd)                                                            \
+#define EACH(d, nd)                                                             \
 	for (struct doctor_node *nd = (d)->node; nd < (d)->node + (d)->n; nd++) \
 		if (!nd->why[0])
 
@@ -73,7 +73,8 @@ struct people {
 static void meet(struct doctor *d, struct people *p)
 {
 	memset(p, 0, sizeof *p);
-	EACH(d, nd) {
+	EACH(d, nd)
+	{
 		json_t *n;
 		size_t i;
 
@@ -99,13 +100,14 @@ static void check_nodes(struct doctor *d, const struct people *p)
 
 	for (i = 0; i < d->n; i++)
 		if (d->node[i].why[0])
-			doctor_find(d, DOCTOR_UNREACHABLE, DOCTOR_ERROR,
-				    d->node[i].where, "%s", d->node[i].why);
+			doctor_find(d, DOCTOR_UNREACHABLE, DOCTOR_ERROR, d->node[i].where, "%s",
+				    d->node[i].why);
 	for (i = 1; i < NET_NODE_MAX; i++)
 		if (p->member[i] && !p->up[i])
-			doctor_find(d, DOCTOR_NODE_DOWN, DOCTOR_ERROR,
-				    id_name(i, name), "no node has a link to it");
-	EACH(d, nd) {
+			doctor_find(d, DOCTOR_NODE_DOWN, DOCTOR_ERROR, id_name(i, name),
+				    "no node has a link to it");
+	EACH(d, nd)
+	{
 		json_t *n;
 		size_t k;
 
@@ -114,14 +116,15 @@ static void check_nodes(struct doctor *d, const struct people *p)
 
 			if (id < NET_NODE_MAX && p->up[id] &&
 			    !json_is_true(json_object_get(n, "up")))
-				doctor_find(d, DOCTOR_NODE_DOWN, DOCTOR_WARN,
-					    node_name(nd, name), "it has no link to "
-					    "node %" PRIu64 ", others have", id);
+				doctor_find(d, DOCTOR_NODE_DOWN, DOCTOR_WARN, node_name(nd, name),
+					    "it has no link to "
+					    "node %" PRIu64 ", others have",
+					    id);
 		}
 	}
 	if (p->members && p->ups <= p->members / 2)
-		doctor_find(d, DOCTOR_NO_QUORUM, DOCTOR_ERROR, "cluster",
-			    "%u of %u nodes are up", p->ups, p->members);
+		doctor_find(d, DOCTOR_NO_QUORUM, DOCTOR_ERROR, "cluster", "%u of %u nodes are up",
+			    p->ups, p->members);
 }
 
 /* Each node once, by its own word or by that of one that turns it away. */
@@ -130,19 +133,20 @@ static void check_refused(struct doctor *d)
 	bool said[NET_NODE_MAX] = { false };
 	char name[24];
 
-	EACH(d, nd) {
-		const char *why = json_string_value(in(nd->status, "disk_refused",
-						       "why"));
+	EACH(d, nd)
+	{
+		const char *why = json_string_value(in(nd->status, "disk_refused", "why"));
 		uint64_t id = ctl_u(nd->status, "id");
 
 		if (!number(nd->status, "disk_refused", "by"))
 			continue;
 		if (id < NET_NODE_MAX)
 			said[id] = true;
-		doctor_find(d, DOCTOR_DISK_REFUSED, DOCTOR_ERROR,
-			    node_name(nd, name), "%s", why ? why : "?");
+		doctor_find(d, DOCTOR_DISK_REFUSED, DOCTOR_ERROR, node_name(nd, name), "%s",
+			    why ? why : "?");
 	}
-	EACH(d, nd) {
+	EACH(d, nd)
+	{
 		json_t *id;
 		size_t i;
 
@@ -152,9 +156,8 @@ static void check_refused(struct doctor *d)
 			if (peer == 0 || peer >= NET_NODE_MAX || said[peer])
 				continue;
 			said[peer] = true;
-			doctor_find(d, DOCTOR_DISK_REFUSED, DOCTOR_ERROR,
-				    id_name(peer, name), "node %" PRIu64
-				    " does not let its disk in",
+			doctor_find(d, DOCTOR_DISK_REFUSED, DOCTOR_ERROR, id_name(peer, name),
+				    "node %" PRIu64 " does not let its disk in",
 				    ctl_u(nd->status, "id"));
 		}
 	}
@@ -164,14 +167,15 @@ static void check_recovered(struct doctor *d)
 {
 	char name[24];
 
-	EACH(d, nd) {
+	EACH(d, nd)
+	{
 		const json_t *r = json_object_get(nd->status, "recovered");
 
 		if (r && !json_is_true(json_object_get(r, "noted")))
 			doctor_find(d, DOCTOR_RECOVERED, DOCTOR_WARN, node_name(nd, name),
-				    "%" PRIu64 " shards go on without nodes %s, history epoch %"
-				    PRIu64, ctl_u(r, "shards"), ctl_s(r, "dead"),
-				    ctl_u(r, "epoch"));
+				    "%" PRIu64
+				    " shards go on without nodes %s, history epoch %" PRIu64,
+				    ctl_u(r, "shards"), ctl_s(r, "dead"), ctl_u(r, "epoch"));
 	}
 }
 
@@ -179,11 +183,14 @@ static void check_recovered(struct doctor *d)
 
 static void check_leaders(struct doctor *d)
 {
-	struct { bool seen, led; } shard[JOURNAL_SHARDS_MAX] = { { false, false } };
+	struct {
+		bool seen, led;
+	} shard[JOURNAL_SHARDS_MAX] = { { false, false } };
 	unsigned without = 0, i;
 	char list[128] = "";
 
-	EACH(d, nd) {
+	EACH(d, nd)
+	{
 		json_t *s;
 		size_t k;
 
@@ -205,16 +212,16 @@ static void check_leaders(struct doctor *d)
 			snprintf(list + at, sizeof list - at, "%s%u", at ? " " : "", i);
 	}
 	if (without)
-		doctor_find(d, DOCTOR_NO_LEADER, DOCTOR_ERROR, "cluster",
-			    "%u shard%s: %s%s", without, without == 1 ? "" : "s", list,
-			    without > 8 ? " ..." : "");
+		doctor_find(d, DOCTOR_NO_LEADER, DOCTOR_ERROR, "cluster", "%u shard%s: %s%s",
+			    without, without == 1 ? "" : "s", list, without > 8 ? " ..." : "");
 }
 
 static void check_damage(struct doctor *d, const struct people *p)
 {
 	char name[24];
 
-	EACH(d, nd) {
+	EACH(d, nd)
+	{
 		json_t *s;
 		size_t i;
 
@@ -222,25 +229,24 @@ static void check_damage(struct doctor *d, const struct people *p)
 			bool split = json_is_true(json_object_get(s, "split"));
 
 			if (json_is_true(json_object_get(s, "faulty")))
-				doctor_find(d, split ? DOCTOR_SPLIT : DOCTOR_FAULTY,
-					    DOCTOR_ERROR, node_name(nd, name),
-					    "shard %" PRIu64 ": %s", ctl_u(s, "shard"),
-					    ctl_s(s, "why"));
+				doctor_find(d, split ? DOCTOR_SPLIT : DOCTOR_FAULTY, DOCTOR_ERROR,
+					    node_name(nd, name), "shard %" PRIu64 ": %s",
+					    ctl_u(s, "shard"), ctl_s(s, "why"));
 		}
 		json_array_foreach(json_object_get(nd->scrub, "shards"), i, s)
 			if (json_is_true(json_object_get(s, "found")))
-				doctor_find(d, DOCTOR_SCRUB, p->members > 1 ?
-					    DOCTOR_WARN : DOCTOR_ERROR,
-					    node_name(nd, name), "shard %" PRIu64
-					    ": the last reading found damage",
+				doctor_find(d, DOCTOR_SCRUB,
+					    p->members > 1 ? DOCTOR_WARN : DOCTOR_ERROR,
+					    node_name(nd, name),
+					    "shard %" PRIu64 ": the last reading found damage",
 					    ctl_u(s, "shard"));
 		s = json_object_get(nd->scrub, "node");
 		if (json_is_true(json_object_get(s, "found")))
-			doctor_find(d, DOCTOR_SCRUB, DOCTOR_WARN, node_name(nd, name),
-				    "%s%s", ctl_s(s, "why"),
+			doctor_find(d, DOCTOR_SCRUB, DOCTOR_WARN, node_name(nd, name), "%s%s",
+				    ctl_s(s, "why"),
 				    json_is_true(json_object_get(s, "renews")) ?
-				    "; it must not stop before that is written anew" :
-				    "; it was written anew");
+					    "; it must not stop before that is written anew" :
+					    "; it was written anew");
 	}
 }
 
@@ -248,7 +254,8 @@ static void check_replicas(struct doctor *d, const struct people *p)
 {
 	char name[24];
 
-	EACH(d, nd) {
+	EACH(d, nd)
+	{
 		uint64_t behind[NET_NODE_MAX] = { 0 };
 		json_t *s, *v;
 		size_t i, k;
@@ -260,16 +267,16 @@ static void check_replicas(struct doctor *d, const struct people *p)
 				uint64_t id = ctl_u(v, "id");
 				uint64_t last = ctl_u(s, "last"), at = ctl_u(v, "match");
 
-				if (id < NET_NODE_MAX && p->up[id] &&
-				    last > at + LAG_WARN && last - at > behind[id])
+				if (id < NET_NODE_MAX && p->up[id] && last > at + LAG_WARN &&
+				    last - at > behind[id])
 					behind[id] = last - at;
 			}
 		}
 		for (k = 1; k < NET_NODE_MAX; k++)
 			if (behind[k])
 				doctor_find(d, DOCTOR_LAG, DOCTOR_WARN, id_name(k, name),
-					    "%" PRIu64 " entries behind node %" PRIu64,
-					    behind[k], ctl_u(nd->status, "id"));
+					    "%" PRIu64 " entries behind node %" PRIu64, behind[k],
+					    ctl_u(nd->status, "id"));
 	}
 }
 
@@ -280,7 +287,8 @@ static void check_evenness(struct doctor *d, const struct people *p)
 	unsigned asked = 0;
 	char name[24];
 
-	EACH(d, nd) {
+	EACH(d, nd)
+	{
 		if (ctl_u(nd->status, "uptime_s") < SETTLED_S)
 			return;
 		led = ctl_u(nd->status, "led");
@@ -298,8 +306,8 @@ static void check_evenness(struct doctor *d, const struct people *p)
 	fair = (shards + asked - 1) / asked;
 	if (most > 2 * fair || (least == 0 && shards >= 2 * asked))
 		doctor_find(d, DOCTOR_UNEVEN, DOCTOR_WARN, node_name(top, name),
-			    "leads %" PRIu64 " of %" PRIu64 " shards, another node %"
-			    PRIu64, most, shards, least);
+			    "leads %" PRIu64 " of %" PRIu64 " shards, another node %" PRIu64, most,
+			    shards, least);
 }
 
 /* ---- each node -------------------------------------------------------------- */
@@ -318,7 +326,8 @@ static void check_disks(struct doctor *d)
 	enum doctor_grade grade;
 	char name[24];
 
-	EACH(d, nd) {
+	EACH(d, nd)
+	{
 		const char *level = json_string_value(in(nd->status, "disk", "level"));
 		uint64_t id = ctl_u(nd->status, "id");
 
@@ -331,7 +340,8 @@ static void check_disks(struct doctor *d)
 				    number(nd->status, "disk", "free_bytes") >> 20,
 				    number(nd->status, "disk", "size_bytes") >> 20);
 	}
-	EACH(d, nd) {
+	EACH(d, nd)
+	{
 		json_t *n;
 		size_t i;
 
@@ -345,27 +355,27 @@ static void check_disks(struct doctor *d)
 			grade = disk_grade(ctl_s(n, "disk"));
 			if (grade)
 				doctor_find(d, DOCTOR_DISK, grade, id_name(id, name),
-					    "level %s, as the others heard",
-					    ctl_s(n, "disk"));
+					    "level %s, as the others heard", ctl_s(n, "disk"));
 		}
 	}
 }
 
 static void check_journal(struct doctor *d, struct doctor_node *nd, const char *name)
 {
-	uint64_t p99 = (uint64_t)json_integer_value(json_object_get(
-		in(nd->stats, "stats", "journal_fsync_seconds"), "p99_us"));
-	uint64_t count = (uint64_t)json_integer_value(json_object_get(
-		in(nd->stats, "stats", "journal_fsync_seconds"), "count"));
+	uint64_t p99 = (uint64_t)json_integer_value(
+		json_object_get(in(nd->stats, "stats", "journal_fsync_seconds"), "p99_us"));
+	uint64_t count = (uint64_t)json_integer_value(
+		json_object_get(in(nd->stats, "stats", "journal_fsync_seconds"), "count"));
 	uint64_t election_us = setting(nd, "raft.election_ms") * 1000;
 	uint64_t used = number(nd->status, "journal", "files_used") *
 			setting(nd, "journal.file_size");
 	uint64_t max = setting(nd, "journal.max");
 
 	if (count >= FSYNC_MIN_COUNT && p99 > election_us / 4)
-		doctor_find(d, DOCTOR_FSYNC, p99 > election_us ? DOCTOR_ERROR : DOCTOR_WARN,
-			    name, "p99 is %" PRIu64 " ms since the start, raft.election_ms "
-			    "is %" PRIu64, p99 / 1000, election_us / 1000);
+		doctor_find(d, DOCTOR_FSYNC, p99 > election_us ? DOCTOR_ERROR : DOCTOR_WARN, name,
+			    "p99 is %" PRIu64 " ms since the start, raft.election_ms "
+			    "is %" PRIu64,
+			    p99 / 1000, election_us / 1000);
 	if (max && used > max / 100 * PINNED_PERCENT)
 		doctor_find(d, DOCTOR_PINNED, DOCTOR_WARN, name,
 			    "%" PRIu64 " of at most %" PRIu64 " MiB are in use", used >> 20,
@@ -378,17 +388,15 @@ static void check_cert(struct doctor *d, struct doctor_node *nd, const char *nam
 	uint64_t until = ctl_u(nd->certs, member), now = ctl_u(nd->certs, "now");
 
 	if (until && until <= now)
-		doctor_find(d, DOCTOR_CERT, DOCTOR_ERROR, name,
-			    "the certificate of %s has expired", what);
+		doctor_find(d, DOCTOR_CERT, DOCTOR_ERROR, name, "the certificate of %s has expired",
+			    what);
 	else if (until && until - now < CERT_WARN_S)
-		doctor_find(d, DOCTOR_CERT, until - now < CERT_ERROR_S ? DOCTOR_ERROR :
-									 DOCTOR_WARN,
+		doctor_find(d, DOCTOR_CERT, until - now < CERT_ERROR_S ? DOCTOR_ERROR : DOCTOR_WARN,
 			    name, "the certificate of %s ends in %" PRIu64 " days", what,
 			    (until - now) / DAY_S);
 }
 
-static void near(struct doctor *d, const char *name, const char *what, uint64_t is,
-		 uint64_t most)
+static void near(struct doctor *d, const char *name, const char *what, uint64_t is, uint64_t most)
 {
 	if (most && is * 100 >= most * NEAR_PERCENT)
 		doctor_find(d, DOCTOR_LIMITS, DOCTOR_WARN, name,
@@ -398,8 +406,7 @@ static void near(struct doctor *d, const char *name, const char *what, uint64_t 
 static void check_limits(struct doctor *d, struct doctor_node *nd, const char *name)
 {
 	near(d, name, "clients' sockets (gateway.max_connections)",
-	     number(nd->stats, "stats", "connections"),
-	     setting(nd, "gateway.max_connections"));
+	     number(nd->stats, "stats", "connections"), setting(nd, "gateway.max_connections"));
 	near(d, name, "open sends and queries of clients", ctl_u(nd->status, "sends_open"),
 	     ROUTE_OPEN_MAX);
 	near(d, name, "open calls", ctl_u(nd->status, "calls"), NODE_CALLS_MAX);
@@ -418,8 +425,8 @@ static void key_is_private(struct doctor *d, struct doctor_node *nd, const char 
 
 	if (*path && stat(path, &st) == 0 && (st.st_mode & 077))
 		doctor_find(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
-			    "%s %s can be read by others (mode %04o): chmod 600", member,
-			    path, st.st_mode & 07777);
+			    "%s %s can be read by others (mode %04o): chmod 600", member, path,
+			    st.st_mode & 07777);
 }
 
 static void check_config(struct doctor *d, struct doctor_node *nd, const char *name)
@@ -430,8 +437,7 @@ static void check_config(struct doctor *d, struct doctor_node *nd, const char *n
 	key_is_private(d, nd, name, "gateway.tls_key");
 	if (members > 1 && members % 2 == 0)
 		doctor_find(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
-			    "%zu nodes survive no more failures than %zu", members,
-			    members - 1);
+			    "%zu nodes survive no more failures than %zu", members, members - 1);
 	if (members > 1 && !*text_setting(nd, "tls.ca"))
 		doctor_find(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
 			    "links to peers are not encrypted (tls.ca)");
@@ -493,38 +499,36 @@ static void check_origin(struct doctor *d, const struct doctor_node *nd, const c
 			    "%" PRIu64 " objects of its shards are stuck", stuck);
 	if (json_is_true(json_object_get(o, "rests")) || lag_s > ORIGIN_WARN_S)
 		doctor_find(d, DOCTOR_ORIGIN, DOCTOR_WARN, name,
-			    "%" PRIu64 " objects wait, %" PRIu64 " s behind%s%s",
-			    ctl_u(o, "comes"), lag_s, *ctl_s(o, "why") ? ": " : "",
-			    ctl_s(o, "why"));
+			    "%" PRIu64 " objects wait, %" PRIu64 " s behind%s%s", ctl_u(o, "comes"),
+			    lag_s, *ctl_s(o, "why") ? ": " : "", ctl_s(o, "why"));
 }
 
 static void check_sameness(struct doctor *d)
 {
-	static const char *const same[] = { "raft.election_ms", "raft.heartbeat_ms",
-					    "node.cluster", "shards.count" };
+	static const char *const same[] = { "raft.election_ms", "raft.heartbeat_ms", "node.cluster",
+					    "shards.count" };
 	const struct doctor_node *first = NULL;
 	char name[24];
 	unsigned i;
 
-	EACH(d, nd) {
+	EACH(d, nd)
+	{
 		if (!first) {
 			first = nd;
 			continue;
 		}
-		if (strcmp(ctl_s(nd->status, "version"),
-			   ctl_s(first->status, "version")) != 0)
+		if (strcmp(ctl_s(nd->status, "version"), ctl_s(first->status, "version")) != 0)
 			doctor_find(d, DOCTOR_VERSION, DOCTOR_WARN, node_name(nd, name),
 				    "version %s, node %" PRIu64 " has %s",
-				    ctl_s(nd->status, "version"),
-				    ctl_u(first->status, "id"),
+				    ctl_s(nd->status, "version"), ctl_u(first->status, "id"),
 				    ctl_s(first->status, "version"));
 		for (i = 0; i < sizeof same / sizeof same[0]; i++)
 			if (!json_equal(in(nd->config, "config", same[i]),
 					in(first->config, "config", same[i])))
-				doctor_find(d, DOCTOR_CONFIG, DOCTOR_ERROR,
-					    node_name(nd, name), "%s is not that of node "
-					    "%" PRIu64, same[i],
-					    ctl_u(first->status, "id"));
+				doctor_find(d, DOCTOR_CONFIG, DOCTOR_ERROR, node_name(nd, name),
+					    "%s is not that of node "
+					    "%" PRIu64,
+					    same[i], ctl_u(first->status, "id"));
 	}
 }
 
@@ -541,7 +545,8 @@ void doctor_checks(struct doctor *d)
 	check_damage(d, &p);
 	check_replicas(d, &p);
 	check_disks(d);
-	EACH(d, nd) {
+	EACH(d, nd)
+	{
 		node_name(nd, name);
 		check_journal(d, nd, name);
 		check_clock(d, nd, name);

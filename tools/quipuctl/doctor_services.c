@@ -6,9 +6,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#define LATE_MS 60000   /* a device is due and no carrier takes it */
-#define DEAD_MANY 100   /* of all shards; single ones are people who left */
-#define COLLECT_LATE 3  /* times media.lost_s without a whole pass */
+#define LATE_MS 60000  /* a device is due and no carrier takes it */
+#define DEAD_MANY 100  /* of all shards; single ones are people who left */
+#define COLLECT_LATE 3 /* times media.lost_s without a whole pass */
 
 static const char *node_name(const struct doctor_node *nd, char out[24])
 {
@@ -45,14 +45,15 @@ void doctor_push(struct doctor *d)
 			if (json_is_string(c))
 				doctor_find(d, DOCTOR_PUSH, DOCTOR_WARN, name,
 					    "%s failed again and again, and is left alone "
-					    "for a while", json_string_value(c));
+					    "for a while",
+					    json_string_value(c));
 		if (ctl_u(nd->push, "lag_ms") > LATE_MS)
 			doctor_find(d, DOCTOR_PUSH, DOCTOR_WARN, name,
 				    "a device is %" PRIu64 " s late",
 				    ctl_u(nd->push, "lag_ms") / 1000);
 		if (first) {
-			if (strcmp(ctl_s(first->push, "settings"),
-				   ctl_s(nd->push, "settings")) != 0)
+			if (strcmp(ctl_s(first->push, "settings"), ctl_s(nd->push, "settings")) !=
+			    0)
 				doctor_find(d, DOCTOR_PUSH_DIFFERS, DOCTOR_ERROR, name,
 					    "[push] is not that of node %" PRIu64,
 					    ctl_u(first->status, "id"));
@@ -65,19 +66,18 @@ void doctor_push(struct doctor *d)
 	}
 }
 
-static void check_collector(struct doctor *d, const struct doctor_node *nd,
-			    const char *name)
+static void check_collector(struct doctor *d, const struct doctor_node *nd, const char *name)
 {
 	uint64_t every = ctl_u(json_object_get(nd->config, "config"), "media.lost_s");
 	uint64_t up = ctl_u(nd->status, "uptime_s"), now = ctl_u(nd->status, "now_ms") / 1000;
 	uint64_t ended = ctl_u(json_object_get(nd->media, "collector"), "ended_s");
-	uint64_t since = ended && now > ended && now - ended < up ? now - ended :
-			 ended ? 0 : up;
+	uint64_t since = ended && now > ended && now - ended < up ? now - ended : ended ? 0 : up;
 
 	if (every && since > COLLECT_LATE * every)
 		doctor_find(d, DOCTOR_MEDIA, DOCTOR_WARN, name,
 			    "the collector has ended no pass for %" PRIu64 " h, media.lost_s "
-			    "is %" PRIu64 " s", since / 3600, every);
+			    "is %" PRIu64 " s",
+			    since / 3600, every);
 }
 
 void doctor_media(struct doctor *d)
@@ -103,10 +103,10 @@ void doctor_media(struct doctor *d)
 			doctor_find(d, DOCTOR_MEDIA, DOCTOR_ERROR, name,
 				    "the folder of files cannot be written");
 		if (*level && strcmp(level, "ok") != 0)
-			doctor_find(d, DOCTOR_MEDIA, strcmp(level, "warn") ? DOCTOR_ERROR :
-									     DOCTOR_WARN,
-				    name, "level %s, %" PRIu64 " of %" PRIu64 " MiB free",
-				    level, ctl_u(nd->media, "free_bytes") >> 20,
+			doctor_find(d, DOCTOR_MEDIA,
+				    strcmp(level, "warn") ? DOCTOR_ERROR : DOCTOR_WARN, name,
+				    "level %s, %" PRIu64 " of %" PRIu64 " MiB free", level,
+				    ctl_u(nd->media, "free_bytes") >> 20,
 				    ctl_u(nd->media, "size_bytes") >> 20);
 		check_collector(d, nd, name);
 		if (!ctl_u(nd->media, "folder"))

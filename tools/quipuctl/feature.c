@@ -21,8 +21,8 @@ static int status(struct ctl *c)
 		return ctl_print(o);
 	level = ctl_u(o, "level");
 	possible = ctl_u(o, "possible");
-	printf("level %" PRIu64 " is in force, all members know %" PRIu64
-	       ", history epoch %" PRIu64 "\n",
+	printf("level %" PRIu64 " is in force, all members know %" PRIu64 ", history epoch %" PRIu64
+	       "\n",
 	       level, possible, ctl_u(o, "epoch"));
 	if (level < ctl_u(o, "max") && level >= possible)
 		puts("a newer level waits for the nodes that lack it: start or upgrade "
@@ -37,8 +37,7 @@ static int status(struct ctl *c)
 			table_cell(&t, "%" PRIu64, ctl_u(n, "max"));
 		else
 			table_cell(&t, "-");
-		table_cell(&t, "%s", json_is_true(json_object_get(n, "lacking")) ?
-					     "yes" : "no");
+		table_cell(&t, "%s", json_is_true(json_object_get(n, "lacking")) ? "yes" : "no");
 	}
 	table_print(&t, stdout);
 	json_decref(o);
@@ -65,8 +64,8 @@ int ctl_feature(struct ctl *c, int argc, char **argv)
 		level = ctl_u(o, "possible");
 		json_decref(o);
 	}
-	rv = ctl_call(c, json_pack("{s:s,s:I}", "verb", "feature-raise", "level",
-				   (json_int_t)level), &o);
+	rv = ctl_call(
+		c, json_pack("{s:s,s:I}", "verb", "feature-raise", "level", (json_int_t)level), &o);
 	if (rv)
 		return rv;
 	if (c->json)

@@ -9,8 +9,8 @@
 struct pump {
 	uv_loop_t *loop;
 	struct journal *journal;
-	const int *failed;  /* set by the journal's fatal callback: it ends */
-	unsigned waiting;   /* requests without their callback */
+	const int *failed; /* set by the journal's fatal callback: it ends */
+	unsigned waiting;  /* requests without their callback */
 };
 
 /* The request stays put until pump_run() is over; its cb and arg are the pump's. */

@@ -46,8 +46,13 @@ static int publish(const struct profile *person, struct crypt *x, struct err *e)
 {
 	struct publishing p = { .why = "no answer in time" };
 	struct crypt_os_config cfg = {
-		.crypt = x, .gateways = person->gateways, .n_gateways = person->n_gateways,
-		.ca = person->ca, .token = person->token, .trouble = on_trouble, .arg = &p,
+		.crypt = x,
+		.gateways = person->gateways,
+		.n_gateways = person->n_gateways,
+		.ca = person->ca,
+		.token = person->token,
+		.trouble = on_trouble,
+		.arg = &p,
 	};
 	struct crypt_os *os;
 	uv_timer_t limit;
@@ -78,8 +83,10 @@ static int publish(const struct profile *person, struct crypt *x, struct err *e)
 
 int ctl_settle(const struct profile *person, struct err *e)
 {
-	struct crypt_config cfg = { .account = person->account, .device = person->device,
-				    .clock = &clock_real, .rand = &rand_real };
+	struct crypt_config cfg = { .account = person->account,
+				    .device = person->device,
+				    .clock = &clock_real,
+				    .rand = &rand_real };
 	char *path = xasprintf("%s/device.log", person->home);
 	struct store_file *store = NULL;
 	struct vault *vault = NULL;

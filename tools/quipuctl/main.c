@@ -23,8 +23,7 @@ static const struct command {
 	{ "node", "list", "who is in the cluster, in which state, with how much", ctl_node },
 	{ "node", "add NODE", "it may join (--addr, --rack)", ctl_node },
 	{ "node", "cordon|uncordon NODE", "no new replicas there; again", ctl_node },
-	{ "node", "drain|undrain NODE", "nor leaderships: before a restart; after it",
-	  ctl_node },
+	{ "node", "drain|undrain NODE", "nor leaderships: before a restart; after it", ctl_node },
 	{ "node", "decommission NODE", "all that it has goes elsewhere", ctl_node },
 	{ "node", "replace NODE", "with the new disk that it waits with, or --with NODE",
 	  ctl_node },
@@ -37,21 +36,23 @@ static const struct command {
 	{ "account", "hold ACCOUNT on|off", "audit hold: nothing of it goes", ctl_account_cmd },
 	{ "account", "erase ACCOUNT for-good", "its devices are removed, its inbox destroyed",
 	  ctl_account_cmd },
-	{ "backup", "", "the cluster into a folder while it serves (--to, --rate;\n"
+	{ "backup", "",
+	  "the cluster into a folder while it serves (--to, --rate;\n"
 	  "                            --data for each node here); again: what is new",
 	  ctl_backup },
 	{ "backup", "verify DIR", "is everything there, byte for byte?  Asks no server",
 	  ctl_backup },
-	{ "restore", "", "a new node's folder from a backup (--from, --config); asks no\n"
+	{ "restore", "",
+	  "a new node's folder from a backup (--from, --config); asks no\n"
 	  "                            server.  All founders alike, then start them",
 	  ctl_restore },
-	{ "unsafe-recover", "", "a lost majority is given up (--data of each survivor, --dead,\n"
+	{ "unsafe-recover", "",
+	  "a lost majority is given up (--data of each survivor, --dead,\n"
 	  "                            --confirm); data may be lost.  Asks no server",
 	  ctl_unsafe_recover },
 	{ "unsafe-recover", "noted", "whoever has to know of it does: no more warnings",
 	  ctl_unsafe_recover },
-	{ "clock", "status", "show the system clock, the cluster time and their skew",
-	  ctl_clock },
+	{ "clock", "status", "show the system clock, the cluster time and their skew", ctl_clock },
 	{ "clock", "accept", "trust this node's system clock and resume expiry", ctl_clock },
 	{ "feature", "status", "the cluster's feature level, and what each node knows",
 	  ctl_feature },
@@ -69,15 +70,13 @@ static const struct command {
 	  ctl_media },
 	{ "device", "add ACCOUNT", "a new device", ctl_device },
 	{ "device", "remove ACCOUNT DEVICE", "its sockets close at once", ctl_device },
-	{ "token", "ACCOUNT DEVICE", "an access token (--ttl, default 10 min)",
-	  ctl_token },
-	{ "invite", "NAME", "account, device and token of a new person, as\n"
+	{ "token", "ACCOUNT DEVICE", "an access token (--ttl, default 10 min)", ctl_token },
+	{ "invite", "NAME",
+	  "account, device and token of a new person, as\n"
 	  "                            HOME/NAME/profile.json (--gateway, --home)",
 	  ctl_invite },
-	{ "introduce", "NAME NAME", "each becomes the other's contact (--home)",
-	  ctl_introduce },
-	{ "transfer", "SHARD NODE", "the shard's leadership to another node",
-	  ctl_transfer },
+	{ "introduce", "NAME NAME", "each becomes the other's contact (--home)", ctl_introduce },
+	{ "transfer", "SHARD NODE", "the shard's leadership to another node", ctl_transfer },
 	{ "push", "status", "waking devices: how far each shard is, who is late", ctl_push },
 	{ "push", "dead", "devices that were given up, and why", ctl_push },
 	{ "push", "retry [ACCOUNT]", "try those again, or those of one account", ctl_push },
@@ -85,27 +84,30 @@ static const struct command {
 	{ "scrub", "SHARD|node|all|status", "read and check its files now (--wait)", ctl_scrub },
 	{ "verify", "SHARD|all", "compare the replicas now: 0 equal, 4 some silent, 5 not",
 	  ctl_verify },
-	{ "repair", "SHARD", "this node's replica is made anew from another one; --force:\n"
-	  "                            no majority agrees, and this one is right", ctl_repair },
+	{ "repair", "SHARD",
+	  "this node's replica is made anew from another one; --force:\n"
+	  "                            no majority agrees, and this one is right",
+	  ctl_repair },
 	{ "drain", "", "say goodbye to all clients and stop, as SIGTERM", ctl_drain },
 	{ "reload", "", "read certificates and token keys again, as SIGHUP", ctl_reload },
-	{ "token-keys", "STEP FILE", "to a new key of tokens without a logout: add, switch,\n"
+	{ "token-keys", "STEP FILE",
+	  "to a new key of tokens without a logout: add, switch,\n"
 	  "                            retire; reload each node after each.  Asks no server",
 	  ctl_token_keys },
-	{ "ca", "init CLUSTER", "a private CA in a folder of its own (--dir, --days,\n"
-	  "                            --force); asks no server, as all of ca", ctl_ca },
+	{ "ca", "init CLUSTER",
+	  "a private CA in a folder of its own (--dir, --days,\n"
+	  "                            --force); asks no server, as all of ca",
+	  ctl_ca },
 	{ "ca", "issue node NODE", "a node's certificate and key, or with --force new ones",
 	  ctl_ca },
 	{ "ca", "issue gateway HOST...", "the same for what clients see", ctl_ca },
 	{ "ca", "rotate STEP", "to a new CA without a stop: begin, switch, finish", ctl_ca },
-	{ "ca", "show", "certificates, until when, and what a rotation waits for",
-	  ctl_ca },
+	{ "ca", "show", "certificates, until when, and what a rotation waits for", ctl_ca },
 	{ "doctor", "", "what is wrong, what it means, what to do", ctl_doctor },
 	{ "top", "", "what the nodes do now, every 2 s (--once: one picture)", ctl_top },
 	{ "stats", "", "the counters of /metrics", ctl_stats },
 	{ "config", "", "the settings of the running server", ctl_config },
-	{ "config", "check FILE", "is this configuration file good?  Asks no server",
-	  ctl_config },
+	{ "config", "check FILE", "is this configuration file good?  Asks no server", ctl_config },
 };
 #define N_COMMANDS (sizeof commands / sizeof commands[0])
 
@@ -117,8 +119,7 @@ static void usage(FILE *f)
 	for (i = 0; i < N_COMMANDS; i++) {
 		char left[64];
 
-		snprintf(left, sizeof left, "%s %s", commands[i].name,
-			 commands[i].args);
+		snprintf(left, sizeof left, "%s %s", commands[i].name, commands[i].args);
 		fprintf(f, "  %-24s  %s\n", left, commands[i].doc);
 	}
 	fputs("\noptions:\n"
@@ -182,16 +183,16 @@ int ctl_usage(const char *fmt, ...)
 int ctl_fail(const struct ctl *c, int rv, const char *name, const struct err *e)
 {
 	if (c->json)
-		ctl_print(json_pack("{s:b,s:s,s:s}", "ok", 0, "error",
-				    *name ? name : err_name(rv), "detail", e->msg));
+		ctl_print(json_pack("{s:b,s:s,s:s}", "ok", 0, "error", *name ? name : err_name(rv),
+				    "detail", e->msg));
 	fprintf(stderr, "quipuctl: %s%s%s\n", name, *name ? ": " : "", e->msg);
 	if (*name || rv == ERR_CONFIG || rv == ERR_FORMAT || rv == ERR_INVALID)
 		return CTL_REFUSED;
 	return CTL_UNREACHABLE;
 }
 
-int ctl_try(struct ctl *c, json_t *request, json_t **answer,
-	    char name[ADMIN_NAME_MAX], struct err *e)
+int ctl_try(struct ctl *c, json_t *request, json_t **answer, char name[ADMIN_NAME_MAX],
+	    struct err *e)
 {
 	int rv = 0;
 
@@ -270,15 +271,14 @@ const char *ctl_s(const json_t *o, const char *name)
 	return s ? s : "";
 }
 
-bool ctl_number(const char *what, const char *s, uint64_t min, uint64_t max,
-		uint64_t *v)
+bool ctl_number(const char *what, const char *s, uint64_t min, uint64_t max, uint64_t *v)
 {
 	char *end;
 	unsigned long long n = strtoull(s, &end, 10);
 
 	if (*s < '0' || *s > '9' || *end || n < min || n > max) {
-		ctl_usage("%s \"%s\": a number from %" PRIu64 " to %" PRIu64
-			  " is expected", what, s, min, max);
+		ctl_usage("%s \"%s\": a number from %" PRIu64 " to %" PRIu64 " is expected", what,
+			  s, min, max);
 		return false;
 	}
 	*v = n;
@@ -305,9 +305,24 @@ static int run(struct ctl *c, int argc, char **argv)
 }
 
 enum {
-	O_CA = 256, O_DIR, O_DAYS, O_FORCE, O_ONCE, O_TO, O_RATE, O_ADDR, O_RACK,
-	O_WITH, O_DISK, O_DRY, O_WAIT, O_FROM, O_CONFIG, O_EPOCH,
-	O_DEAD, O_CONFIRM,
+	O_CA = 256,
+	O_DIR,
+	O_DAYS,
+	O_FORCE,
+	O_ONCE,
+	O_TO,
+	O_RATE,
+	O_ADDR,
+	O_RACK,
+	O_WITH,
+	O_DISK,
+	O_DRY,
+	O_WAIT,
+	O_FROM,
+	O_CONFIG,
+	O_EPOCH,
+	O_DEAD,
+	O_CONFIRM,
 };
 
 static const struct option longs[] = {

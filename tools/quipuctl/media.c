@@ -16,8 +16,8 @@ static void show_collector(const json_t *c)
 {
 	uint64_t ended = ctl_u(c, "ended_s");
 
-	printf("collected since the start: %" PRIu64 " due, %" PRIu64 " lost\n",
-	       ctl_u(c, "due"), ctl_u(c, "lost"));
+	printf("collected since the start: %" PRIu64 " due, %" PRIu64 " lost\n", ctl_u(c, "due"),
+	       ctl_u(c, "lost"));
 	if (ended)
 		printf("names last looked through: %" PRIu64 ", %" PRIu64
 		       " of nobody go when they are found again\n",
@@ -46,9 +46,9 @@ static void show_origin(const json_t *o)
 	       ctl_u(o, "comes"), (double)ctl_u(o, "lag_ms") / 1000, ctl_u(o, "leaves"),
 	       ctl_u(o, "late"), ctl_u(o, "stuck"));
 	if (*ctl_s(o, "why"))
-		printf("%s%s\n", json_is_true(json_object_get(o, "rests"))
-					 ? "nothing gets there: "
-					 : "the last failure: ",
+		printf("%s%s\n",
+		       json_is_true(json_object_get(o, "rests")) ? "nothing gets there: " :
+								   "the last failure: ",
 		       ctl_s(o, "why"));
 }
 
@@ -77,10 +77,8 @@ static void show_status(const json_t *o)
 	printf("%" PRIu64 " objects and uploads, %.1f MiB, in the %" PRIu64
 	       " shards that this node leads\n",
 	       ctl_u(o, "objects"), mib(o, "bytes"), ctl_u(o, "shards"));
-	printf("folder: %.0f of %.0f MiB free, level %s; %" PRIu64
-	       " up- and downloads here now\n",
-	       mib(o, "free_bytes"), mib(o, "size_bytes"), ctl_s(o, "level"),
-	       ctl_u(o, "open"));
+	printf("folder: %.0f of %.0f MiB free, level %s; %" PRIu64 " up- and downloads here now\n",
+	       mib(o, "free_bytes"), mib(o, "size_bytes"), ctl_s(o, "level"), ctl_u(o, "open"));
 	if (json_object_get(o, "bucket"))
 		show_bucket(json_object_get(o, "bucket"));
 	show_collector(json_object_get(o, "collector"));
@@ -97,8 +95,7 @@ static int verify(struct ctl *c, bool bytes)
 {
 	json_t *o, *name;
 	size_t i;
-	int rv = ctl_call(c, json_pack("{s:s,s:b}", "verb", "media-verify", "bytes", bytes),
-			  &o);
+	int rv = ctl_call(c, json_pack("{s:s,s:b}", "verb", "media-verify", "bytes", bytes), &o);
 	bool bad, silent;
 
 	if (rv)
@@ -111,8 +108,7 @@ static int verify(struct ctl *c, bool bytes)
 	}
 	printf("%" PRIu64 " objects of %" PRIu64 " shards: %" PRIu64 " missing, %" PRIu64
 	       " damaged\n",
-	       ctl_u(o, "seen"), ctl_u(o, "shards"), ctl_u(o, "missing"),
-	       ctl_u(o, "damaged"));
+	       ctl_u(o, "seen"), ctl_u(o, "shards"), ctl_u(o, "missing"), ctl_u(o, "damaged"));
 	json_array_foreach(json_object_get(o, "bad"), i, name)
 		printf("  %s\n", json_string_value(name));
 	if (silent)

@@ -19,16 +19,15 @@ static json_t *verb(const char *name)
 struct move {
 	uint64_t shard, from, to;
 	uint64_t begun_ms, asked_ms;
-	uint64_t first;        /* entries that the new replica had when it was seen first */
-	uint64_t first_ms;     /* 0: not seen */
-	const char *stage;     /* said last */
+	uint64_t first;	   /* entries that the new replica had when it was seen first */
+	uint64_t first_ms; /* 0: not seen */
+	const char *stage; /* said last */
 };
 
 static json_t *request(const struct move *m)
 {
-	return json_pack("{s:s,s:I,s:I,s:I}", "verb", "shard-move", "shard",
-			 (json_int_t)m->shard, "from", (json_int_t)m->from, "to",
-			 (json_int_t)m->to);
+	return json_pack("{s:s,s:I,s:I,s:I}", "verb", "shard-move", "shard", (json_int_t)m->shard,
+			 "from", (json_int_t)m->from, "to", (json_int_t)m->to);
 }
 
 static const json_t *member(const json_t *s, uint64_t id)
@@ -68,8 +67,8 @@ static bool look(const struct ctl *c, struct move *m, const json_t *s, uint64_t 
 	} else if (!to) {
 		say(m, "an empty replica is made");
 	} else if (voter) {
-		say(m, ctl_u(s, "leader") == m->from ? "the leadership is handed over"
-						     : "the old replica is removed");
+		say(m, ctl_u(s, "leader") == m->from ? "the leadership is handed over" :
+						       "the old replica is removed");
 	} else {
 		say(m, "the new replica gets the log");
 		if (!m->first_ms) {
@@ -116,9 +115,9 @@ static int move_wait(struct ctl *c, struct move *m)
 		if (done) {
 			if (m->stage)
 				ctl_bar_end();
-			printf("shard %" PRIu64 " is on node %" PRIu64 " instead of node %"
-			       PRIu64 ", after %.1f s\n", m->shard, m->to, m->from,
-			       (double)(now_ms - m->begun_ms) / 1000);
+			printf("shard %" PRIu64 " is on node %" PRIu64 " instead of node %" PRIu64
+			       ", after %.1f s\n",
+			       m->shard, m->to, m->from, (double)(now_ms - m->begun_ms) / 1000);
 			return CTL_OK;
 		}
 		if (now_ms - m->asked_ms >= AGAIN_MS)
@@ -156,8 +155,7 @@ int ctl_shard_move(struct ctl *c, char **argv)
 	if (c->json)
 		return ctl_print(o);
 	json_decref(o);
-	printf("asked; `quipuctl shard replicas %" PRIu64 "` shows how far it is\n",
-	       m.shard);
+	printf("asked; `quipuctl shard replicas %" PRIu64 "` shows how far it is\n", m.shard);
 	return CTL_OK;
 }
 
@@ -188,8 +186,7 @@ static int balance_wait(struct ctl *c)
 		if (left > all)
 			all = left;
 		if (!c->json)
-			ctl_bar("hand-overs", all - left, all, 0,
-				clock_ms(&clock_real) - begun);
+			ctl_bar("hand-overs", all - left, all, 0, clock_ms(&clock_real) - begun);
 		if (clock_ms(&clock_real) - asked >= AGAIN_MS && left) {
 			json_decref(o);
 			o = NULL;

@@ -35,8 +35,8 @@ static void add_ext(X509 *x, X509 *issuer, int nid, const char *value)
 
 static void add_name(X509_NAME *name, const char *field, const char *value)
 {
-	AN(X509_NAME_add_entry_by_txt(name, field, MBSTRING_ASC,
-				      (const unsigned char *)value, -1, -1, 0));
+	AN(X509_NAME_add_entry_by_txt(name, field, MBSTRING_ASC, (const unsigned char *)value, -1,
+				      -1, 0));
 }
 
 /* 127 bits by chance: no two certificates share one, whoever keeps no count. */
@@ -53,9 +53,8 @@ static void set_serial(X509 *x)
 	BN_free(n);
 }
 
-void pki_make(struct pki_pair *out, enum pki_kind kind, const char *cluster,
-	      const char *cn, const char *san, unsigned days,
-	      const struct pki_pair *by)
+void pki_make(struct pki_pair *out, enum pki_kind kind, const char *cluster, const char *cn,
+	      const char *san, unsigned days, const struct pki_pair *by)
 {
 	EVP_PKEY *key = EVP_EC_gen("P-256");
 	X509 *x = X509_new(), *issuer = by ? by->cert : x;
@@ -153,8 +152,7 @@ int pki_read_key(const char *path, EVP_PKEY **out, struct err *e)
 	*out = PEM_read_PrivateKey(f, NULL, no_password, NULL);
 	fclose(f);
 	if (!*out)
-		return err_set(e, ERR_CONFIG, "%s: no key in PEM without a password",
-			       path);
+		return err_set(e, ERR_CONFIG, "%s: no key in PEM without a password", path);
 	return 0;
 }
 
@@ -175,8 +173,7 @@ static int sync_folder(const char *path, struct err *e)
 }
 
 /* From a memory BIO to a file that is either as before or whole. */
-static int write_file(const char *path, BIO *b, mode_t mode, bool force,
-		      struct err *e)
+static int write_file(const char *path, BIO *b, mode_t mode, bool force, struct err *e)
 {
 	char *temp = xasprintf("%s.new", path), *bytes;
 	long n = BIO_get_mem_data(b, &bytes);
@@ -190,10 +187,11 @@ static int write_file(const char *path, BIO *b, mode_t mode, bool force,
 		close(fd);
 	/* A link fails where a file is, a rename does not. */
 	if (!rv && !force && link(temp, path))
-		rv = errno == EEXIST ?
-			     err_set(e, ERR_EXISTS, "%s is there already; --force "
-				     "writes it anew", path) :
-			     err_errno(e, errno, "%s", path);
+		rv = errno == EEXIST ? err_set(e, ERR_EXISTS,
+					       "%s is there already; --force "
+					       "writes it anew",
+					       path) :
+				       err_errno(e, errno, "%s", path);
 	if (!rv && force && rename(temp, path))
 		rv = err_errno(e, errno, "%s", path);
 	unlink(temp);
@@ -201,8 +199,7 @@ static int write_file(const char *path, BIO *b, mode_t mode, bool force,
 	return rv ? rv : sync_folder(path, e);
 }
 
-int pki_write_cert(const char *path, X509 *const *certs, unsigned n, bool force,
-		   struct err *e)
+int pki_write_cert(const char *path, X509 *const *certs, unsigned n, bool force, struct err *e)
 {
 	BIO *b = BIO_new(BIO_s_mem());
 	unsigned i;
@@ -245,8 +242,7 @@ int64_t pki_until(const X509 *x)
 
 bool pki_signed_by(X509 *x, X509 *ca)
 {
-	return X509_check_issued(ca, x) == X509_V_OK &&
-	       X509_verify(x, X509_get0_pubkey(ca)) == 1;
+	return X509_check_issued(ca, x) == X509_V_OK && X509_verify(x, X509_get0_pubkey(ca)) == 1;
 }
 
 enum pki_kind pki_kind_of(X509 *x)
@@ -281,8 +277,7 @@ bool pki_san_add(char *san, size_t n, const char *s)
 {
 	uint8_t address[16];
 	size_t at = strlen(san);
-	bool ip = inet_pton(AF_INET, s, address) == 1 ||
-		  inet_pton(AF_INET6, s, address) == 1;
+	bool ip = inet_pton(AF_INET, s, address) == 1 || inet_pton(AF_INET6, s, address) == 1;
 	int k;
 
 	/* A CN has at most 64 bytes. */

@@ -9,12 +9,12 @@
 #include <stdint.h>
 
 #define PKI_PATH_MAX 512
-#define PKI_NAMES_MAX 16     /* of a gateway's certificate */
-#define PKI_CLUSTER_MAX 40   /* bytes of a cluster's name */
-#define PKI_BACK_S 3600      /* a new certificate is good since then: clocks differ */
+#define PKI_NAMES_MAX 16   /* of a gateway's certificate */
+#define PKI_CLUSTER_MAX 40 /* bytes of a cluster's name */
+#define PKI_BACK_S 3600	   /* a new certificate is good since then: clocks differ */
 
 enum pki_kind {
-	PKI_CA,      /* signs, and nothing else */
+	PKI_CA,	     /* signs, and nothing else */
 	PKI_NODE,    /* both ends of a link: serverAuth and clientAuth */
 	PKI_GATEWAY, /* what clients see: serverAuth alone */
 };
@@ -27,9 +27,8 @@ struct pki_pair {
 /* A new key and its certificate, signed by `by` (NULL: by itself).  cluster is the
  * subject's O, cn its CN; san as OpenSSL writes it ("DNS:a,IP:::1"), of checked
  * names, NULL: none. */
-void pki_make(struct pki_pair *out, enum pki_kind kind, const char *cluster,
-	      const char *cn, const char *san, unsigned days,
-	      const struct pki_pair *by);
+void pki_make(struct pki_pair *out, enum pki_kind kind, const char *cluster, const char *cn,
+	      const char *san, unsigned days, const struct pki_pair *by);
 /* Returns 0 if pki_make() can sign with `ca`, or ERR_CONFIG with the reason. */
 int pki_check_issuer(const struct pki_pair *ca, struct err *e);
 void pki_release(struct pki_pair *p);
@@ -39,8 +38,7 @@ int pki_read_cert(const char *path, X509 **out, struct err *e);
 int pki_read_key(const char *path, EVP_PKEY **out, struct err *e);
 /* Through a temporary file, synced.  Keys are of mode 0600.  ERR_EXISTS without
  * `force` when the file is there. */
-int pki_write_cert(const char *path, X509 *const *certs, unsigned n, bool force,
-		   struct err *e);
+int pki_write_cert(const char *path, X509 *const *certs, unsigned n, bool force, struct err *e);
 int pki_write_key(const char *path, EVP_PKEY *key, bool force, struct err *e);
 
 /* A part of the subject (NID_commonName, NID_organizationName); "": none. */

@@ -32,8 +32,8 @@ static void list_hints(const json_t *o)
 			printf("node %" PRIu64 " waits with another disk (%s): "
 			       "`quipuctl node replace %" PRIu64 "` lets it in\n",
 			       ctl_u(n, "id"), ctl_s(n, "waits"), ctl_u(n, "id"));
-		if (!ctl_u(n, "replicas") && (!strcmp(ctl_s(n, "state"), "leaving") ||
-					      !strcmp(ctl_s(n, "state"), "gone")))
+		if (!ctl_u(n, "replicas") &&
+		    (!strcmp(ctl_s(n, "state"), "leaving") || !strcmp(ctl_s(n, "state"), "gone")))
 			printf("node %" PRIu64 " has nothing any more: stop it, then "
 			       "`quipuctl node forget %" PRIu64 "`\n",
 			       ctl_u(n, "id"), ctl_u(n, "id"));
@@ -41,7 +41,8 @@ static void list_hints(const json_t *o)
 	if (ctl_u(o, "thin"))
 		printf("%" PRIu64 " shards are not whole, and would have no majority "
 		       "without one node more: stop, wipe or replace no other node "
-		       "before they are\n", ctl_u(o, "thin"));
+		       "before they are\n",
+		       ctl_u(o, "thin"));
 }
 
 static int list(struct ctl *c)
@@ -115,8 +116,7 @@ static int wait_done(struct ctl *c)
 		if (left > all)
 			all = left;
 		if (!c->json)
-			ctl_bar("steps", all - left, all, 0,
-				clock_ms(&clock_real) - begun);
+			ctl_bar("steps", all - left, all, 0, clock_ms(&clock_real) - begun);
 		if (quiet == 2)
 			break;
 		json_decref(o);
@@ -160,8 +160,7 @@ static int act(struct ctl *c, json_t *request, const char *said, uint64_t id)
 
 static json_t *about(const char *name, uint64_t id, const char *state)
 {
-	return json_pack("{s:s,s:I,s:s}", "verb", name, "id", (json_int_t)id, "state",
-			 state);
+	return json_pack("{s:s,s:I,s:s}", "verb", name, "id", (json_int_t)id, "state", state);
 }
 
 static int add(struct ctl *c, uint64_t id)
@@ -221,11 +220,10 @@ static int replace(struct ctl *c, uint64_t id)
 		if (rv)
 			return rv;
 		return to_state(c, id, up ? "leaving" : "gone", with,
-				up ? "leaves, and the other takes over"
-				   : "is given up, and the other takes over");
+				up ? "leaves, and the other takes over" :
+				     "is given up, and the other takes over");
 	}
-	o = json_pack("{s:s,s:I,s:s}", "verb", "node-set", "id", (json_int_t)id, "op",
-		      "replace");
+	o = json_pack("{s:s,s:I,s:s}", "verb", "node-set", "id", (json_int_t)id, "op", "replace");
 	if (c->disk)
 		json_object_set_new(o, "disk", json_string(c->disk));
 	if (c->dry_run) {
@@ -286,11 +284,9 @@ static void members_cell(struct table *t, const json_t *s)
 
 	json_array_foreach(json_object_get(s, "members"), i, m)
 		if (n < sizeof text - 8)
-			n += (size_t)snprintf(text + n, sizeof text - n,
-					      "%s%" PRIu64 "%s", i ? "," : "",
-					      ctl_u(m, "id"),
-					      json_is_true(json_object_get(
-						      m, "voter")) ? "" : "+");
+			n += (size_t)snprintf(text + n, sizeof text - n, "%s%" PRIu64 "%s",
+					      i ? "," : "", ctl_u(m, "id"),
+					      json_is_true(json_object_get(m, "voter")) ? "" : "+");
 	table_cell(t, "%s", n ? text : "-");
 }
 
@@ -335,9 +331,10 @@ static int shard_replicas(struct ctl *c, uint64_t shard)
 	table_init(&t, "node role caught_up match");
 	json_array_foreach(json_object_get(s, "members"), i, m) {
 		table_cell(&t, "%" PRIu64, ctl_u(m, "id"));
-		table_cell(&t, "%s", ctl_u(m, "id") == ctl_u(s, "leader") ? "leader"
-				     : json_is_true(json_object_get(m, "voter"))
-					     ? "voter" : "standby");
+		table_cell(&t, "%s",
+			   ctl_u(m, "id") == ctl_u(s, "leader")	     ? "leader" :
+			   json_is_true(json_object_get(m, "voter")) ? "voter" :
+								       "standby");
 		table_cell(&t, "%s", yes(m, "ready"));
 		table_cell(&t, "%" PRIu64, ctl_u(m, "match"));
 	}

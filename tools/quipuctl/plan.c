@@ -36,7 +36,8 @@ void ctl_print_plan(const json_t *o)
 	printf("%" PRIu64 " steps\n", ctl_u(o, "total"));
 	if (ctl_u(o, "unknown"))
 		printf("%" PRIu64 " shards have no leader that answers, and are not in "
-		       "this\n", ctl_u(o, "unknown"));
+		       "this\n",
+		       ctl_u(o, "unknown"));
 	json_array_foreach(json_object_get(o, "why"), i, s)
 		printf("cannot be done: shard %" PRIu64 ": %s\n", ctl_u(s, "shard"),
 		       ctl_s(s, "why"));

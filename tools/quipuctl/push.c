@@ -24,14 +24,13 @@ static void show_status(const json_t *o)
 		printf(" %s", json_string_value(s));
 	puts(json_array_size(carriers) ? "" : " none ([push]): nobody is woken by this node");
 	printf("this node's leaders: %" PRIu64 " devices may have to be woken, %" PRIu64
-	       " with carriers, %" PRIu64 " ms behind\n", ctl_u(o, "waiting"),
-	       ctl_u(o, "flying"), ctl_u(o, "lag_ms"));
+	       " with carriers, %" PRIu64 " ms behind\n",
+	       ctl_u(o, "waiting"), ctl_u(o, "flying"), ctl_u(o, "lag_ms"));
 	table_init(&t, "shard records late dead");
 	json_array_foreach(json_object_get(o, "shards"), i, s) {
 		late += ctl_u(s, "late");
 		dead += ctl_u(s, "dead");
-		if (ctl_u(s, "mark") == ctl_u(s, "end") && !ctl_u(s, "late") &&
-		    !ctl_u(s, "dead"))
+		if (ctl_u(s, "mark") == ctl_u(s, "end") && !ctl_u(s, "late") && !ctl_u(s, "dead"))
 			continue;
 		table_cell(&t, "%" PRIu64, ctl_u(s, "shard"));
 		table_cell(&t, "%" PRIu64, ctl_u(s, "end") - ctl_u(s, "mark"));

@@ -33,9 +33,9 @@ struct run {
 	uint64_t founders[CONF_PEERS_MAX];
 	struct nodemeta meta;
 	struct known known;
-	struct snap_manifest *m;     /* by shard; released but for index and term */
+	struct snap_manifest *m; /* by shard; released but for index and term */
 	uint32_t shards;
-	struct journal_req *reqs;    /* two of each shard */
+	struct journal_req *reqs; /* two of each shard */
 	struct progress progress;
 	int failed;
 	struct err err;
@@ -81,17 +81,20 @@ static int suits(struct run *r, struct err *e)
 		snprintf(hex + 2 * i, 3, "%02x", id[i]);
 	r->shards = (uint32_t)ctl_u(b, "shards");
 	if (strcmp(hex, ctl_s(b, "cluster_id")))
-		return err_set(e, ERR_CONFIG, "the backup is of cluster %s, the "
+		return err_set(e, ERR_CONFIG,
+			       "the backup is of cluster %s, the "
 			       "configuration says %s (node.cluster): a restored cluster "
-			       "keeps its name", ctl_s(b, "cluster"),
-			       r->conf.node.cluster);
+			       "keeps its name",
+			       ctl_s(b, "cluster"), r->conf.node.cluster);
 	if (ctl_u(b, "level") > FEATURE_MAX)
-		return err_set(e, ERR_VERSION, "the backup is of feature level %" PRIu64
-			       "; this program knows %u", ctl_u(b, "level"), FEATURE_MAX);
+		return err_set(e, ERR_VERSION,
+			       "the backup is of feature level %" PRIu64 "; this program knows %u",
+			       ctl_u(b, "level"), FEATURE_MAX);
 	if (r->conf.shards.count && r->conf.shards.count != r->shards)
-		return err_set(e, ERR_CONFIG, "the backup has %u shards, the configuration "
-			       "(shards.count) says %" PRIu64, r->shards,
-			       r->conf.shards.count);
+		return err_set(e, ERR_CONFIG,
+			       "the backup has %u shards, the configuration "
+			       "(shards.count) says %" PRIu64,
+			       r->shards, r->conf.shards.count);
 	return 0;
 }
 
@@ -111,12 +114,10 @@ static int choose_epoch(struct run *r, struct err *e)
 	}
 	for (i = 0; i < r->rc.n_founders; i++)
 		buf_u64(&salt, r->founders[i]);
-	r->rc.epoch = r->c->epoch ? r->c->epoch
-				  : restore_epoch(old, salt.data, salt.len);
+	r->rc.epoch = r->c->epoch ? r->c->epoch : restore_epoch(old, salt.data, salt.len);
 	buf_release(&salt);
 	if (r->rc.epoch <= old)
-		return err_set(e, ERR_INVALID, "--epoch must be above the backup's, %u",
-			       old);
+		return err_set(e, ERR_INVALID, "--epoch must be above the backup's, %u", old);
 	return 0;
 }
 
@@ -131,8 +132,10 @@ static int folder_is_new(const char *path, struct err *e)
 		return errno == ENOENT ? 0 : err_errno(e, errno, "%s", path);
 	while (!rv && (de = readdir(d)))
 		if (strcmp(de->d_name, ".") && strcmp(de->d_name, ".."))
-			rv = err_set(e, ERR_EXISTS, "%s is not empty (%s): a restore begins "
-				     "with an empty folder", path, de->d_name);
+			rv = err_set(e, ERR_EXISTS,
+				     "%s is not empty (%s): a restore begins "
+				     "with an empty folder",
+				     path, de->d_name);
 	closedir(d);
 	return rv;
 }
@@ -159,8 +162,7 @@ static int lay_file(struct run *r, const json_t *shard, const struct snap_manife
 	path = xasprintf("%s/%s", r->conf.node.data, to);
 	rv = backup_copy(from, path, bytes, sha, &r->progress, e);
 	if (!rv && strcmp(sha, ctl_s(f, "sha256")))
-		rv = err_set(e, ERR_DAMAGED, "%s has other bytes than backup.json says",
-			     from);
+		rv = err_set(e, ERR_DAMAGED, "%s has other bytes than backup.json says", from);
 	free(from);
 	free(path);
 	return rv;
@@ -177,8 +179,8 @@ static int lay_shard(struct run *r, const json_t *shard, struct err *e)
 	id = m.shard;
 	if (id != ctl_u(shard, "shard") || id >= r->shards || r->m[id].index ||
 	    memcmp(m.cluster_id, r->meta.cluster_id, 16))
-		rv = err_set(e, ERR_DAMAGED, "the manifest of shard %" PRIu64
-			     " is another's", ctl_u(shard, "shard"));
+		rv = err_set(e, ERR_DAMAGED, "the manifest of shard %" PRIu64 " is another's",
+			     ctl_u(shard, "shard"));
 	if (!rv)
 		rv = r->disk->ops->mkdir(r->disk, "shards", e);
 	if (!rv)
@@ -315,15 +317,14 @@ int ctl_restore(struct ctl *c, int argc, char **argv)
 	if (rv) {
 		rv = ctl_fail(c, ERR_INVALID, "", &e);
 	} else if (c->json) {
-		rv = ctl_print(json_pack("{s:b,s:I,s:s,s:I,s:I,s:I}", "ok", 1, "node",
-					 (json_int_t)r.conf.node.id, "data",
-					 r.conf.node.data, "shards", (json_int_t)r.shards,
-					 "epoch", (json_int_t)r.rc.epoch, "cut",
-					 (json_int_t)ctl_u(r.backup, "cut")));
+		rv = ctl_print(json_pack(
+			"{s:b,s:I,s:s,s:I,s:I,s:I}", "ok", 1, "node", (json_int_t)r.conf.node.id,
+			"data", r.conf.node.data, "shards", (json_int_t)r.shards, "epoch",
+			(json_int_t)r.rc.epoch, "cut", (json_int_t)ctl_u(r.backup, "cut")));
 	} else {
 		printf("%s is the folder of node %" PRIu64 ", one of %u: %u shards, history "
-		       "epoch %u\n", r.conf.node.data, r.conf.node.id, r.rc.n_founders,
-		       r.shards, r.rc.epoch);
+		       "epoch %u\n",
+		       r.conf.node.data, r.conf.node.id, r.rc.n_founders, r.shards, r.rc.epoch);
 		if (r.rc.n_founders > 1)
 			puts("make the others of the same backup before any of them starts");
 	}

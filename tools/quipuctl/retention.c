@@ -30,8 +30,7 @@ static int status(struct ctl *c)
 		uint64_t content = ctl_u(s, "content");
 
 		table_cell(&t, "%" PRIu64, ctl_u(s, "shard"));
-		table_cell(&t, "%s", json_is_true(json_object_get(s, "leader")) ?
-					     "yes" : "no");
+		table_cell(&t, "%s", json_is_true(json_object_get(s, "leader")) ? "yes" : "no");
 		table_cell(&t, "%" PRIu64, ctl_u(s, "oldest"));
 		table_cell(&t, "%" PRIu64, ctl_u(s, "records"));
 		table_cell(&t, "%" PRIu64, ctl_u(s, "segments"));
@@ -61,8 +60,8 @@ int ctl_retention(struct ctl *c, int argc, char **argv)
 		return ctl_usage("retention status, or retention ttl SECONDS");
 	if (!ctl_number("SECONDS", argv[2], 1, 2592000, &s))
 		return CTL_USAGE;
-	return ctl_done(c, json_pack("{s:s,s:I}", "verb", "retention-ttl", "seconds",
-				     (json_int_t)s),
+	return ctl_done(c,
+			json_pack("{s:s,s:I}", "verb", "retention-ttl", "seconds", (json_int_t)s),
 			"all shards keep records for that time");
 }
 
@@ -77,16 +76,17 @@ int ctl_account_retain(struct ctl *c, int argc, char **argv)
 					 "removed and its inbox is destroyed");
 		if (!ctl_account(argv[2], &id))
 			return CTL_USAGE;
-		return ctl_done(c, json_pack("{s:s,s:o}", "verb", "account-erase",
-					     "account", ctl_id(id)),
-				"the account is erased; its records follow");
+		return ctl_done(
+			c, json_pack("{s:s,s:o}", "verb", "account-erase", "account", ctl_id(id)),
+			"the account is erased; its records follow");
 	}
 	if (argc != 4 || (strcmp(argv[3], "on") && strcmp(argv[3], "off")))
 		return ctl_usage("account hold ACCOUNT on|off");
 	if (!ctl_account(argv[2], &id))
 		return CTL_USAGE;
 	on = !strcmp(argv[3], "on");
-	return ctl_done(c, json_pack("{s:s,s:o,s:b}", "verb", "account-hold", "account",
-				     ctl_id(id), "on", on),
-			on ? "nothing of it goes any more" : "the hold is over");
+	return ctl_done(
+		c,
+		json_pack("{s:s,s:o,s:b}", "verb", "account-hold", "account", ctl_id(id), "on", on),
+		on ? "nothing of it goes any more" : "the hold is over");
 }

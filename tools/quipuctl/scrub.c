@@ -7,7 +7,7 @@
 #include <string.h>
 #include <time.h>
 
-#define TRIES 20 /* while a shard has no leader, or is asked by others */
+#define TRIES 20       /* while a shard has no leader, or is asked by others */
 #define RENEW_TRIES 50 /* a damaged file of the journal may be needed for longer */
 
 static void pause_ms(unsigned ms)
@@ -46,9 +46,8 @@ static void ids_cell(struct table *t, const json_t *list)
 	size_t i, at = 0;
 
 	for (i = 0; i < json_array_size(list) && at < sizeof text - 8; i++)
-		at += (size_t)snprintf(text + at, sizeof text - at,
-				       "%s%" JSON_INTEGER_FORMAT, i ? "," : "",
-				       json_integer_value(json_array_get(list, i)));
+		at += (size_t)snprintf(text + at, sizeof text - at, "%s%" JSON_INTEGER_FORMAT,
+				       i ? "," : "", json_integer_value(json_array_get(list, i)));
 	table_cell(t, "%s", text);
 }
 
@@ -60,8 +59,9 @@ static int verify_one(struct ctl *c, uint64_t shard, json_t **o)
 	int rv = 0;
 
 	for (tries = 0; tries < TRIES; tries++) {
-		rv = ctl_try(c, json_pack("{s:s,s:I}", "verb", "verify", "shard",
-					  (json_int_t)shard), o, name, &e);
+		rv = ctl_try(c,
+			     json_pack("{s:s,s:I}", "verb", "verify", "shard", (json_int_t)shard),
+			     o, name, &e);
 		if (!rv)
 			return CTL_OK;
 		if (strcmp(name, "busy") && strcmp(name, "no-leader"))
@@ -105,9 +105,7 @@ int ctl_verify(struct ctl *c, int argc, char **argv)
 		ids_cell(&t, json_object_get(o, "same"));
 		ids_cell(&t, json_object_get(o, "differ"));
 		ids_cell(&t, json_object_get(o, "silent"));
-		table_cell(&t, "%s", split    ? "no-majority"
-				     : differ ? "differs"
-					      : "equal");
+		table_cell(&t, "%s", split ? "no-majority" : differ ? "differs" : "equal");
 		json_object_set_new(o, "shard", json_integer((json_int_t)i));
 		json_object_del(o, "ok");
 		json_array_append_new(all, o);
@@ -136,8 +134,10 @@ static void scrub_row(struct table *t, const json_t *s)
 		table_cell(t, "%" PRIu64, ctl_u(s, "shard"));
 	else
 		table_cell(t, "node");
-	table_cell(t, "%s", runs ? "reads"
-			    : json_is_true(json_object_get(s, "waits")) ? "waits" : "-");
+	table_cell(t, "%s",
+		   runs					     ? "reads" :
+		   json_is_true(json_object_get(s, "waits")) ? "waits" :
+							       "-");
 	table_cell(t, "%.1f", (double)ctl_u(s, "bytes") / (1 << 20));
 	if (runs && ms)
 		table_cell(t, "%.1f", (double)ctl_u(s, "bytes") / 1048.576 / (double)ms);
@@ -168,8 +168,8 @@ static int scrub_print(struct ctl *c, json_t *o)
 	if (node && *ctl_s(node, "why"))
 		printf("node: %s: %s\n", ctl_s(node, "why"),
 		       json_is_true(json_object_get(node, "renews")) ?
-		       "do not stop this node before it is written anew" :
-		       "it has been written anew");
+			       "do not stop this node before it is written anew" :
+			       "it has been written anew");
 	json_decref(o);
 	return CTL_OK;
 }
@@ -190,18 +190,15 @@ int ctl_scrub(struct ctl *c, int argc, char **argv)
 	if (!all && !ctl_number("SHARD", argv[1], 0, 65535, &shard))
 		return CTL_USAGE;
 	for (;;) {
-		request = json_pack("{s:s,s:b,s:b}", "verb", "scrub", "status", look,
-				    "node", own);
+		request = json_pack("{s:s,s:b,s:b}", "verb", "scrub", "status", look, "node", own);
 		if (!all)
-			json_object_set_new(request, "shard",
-					    json_integer((json_int_t)shard));
+			json_object_set_new(request, "shard", json_integer((json_int_t)shard));
 		rv = ctl_call(c, request, &o);
 		if (rv)
 			return rv;
 		node = json_object_get(o, "node"); /* older servers have none */
 		more = json_is_true(json_object_get(node, "waits")) ||
-		       (json_is_true(json_object_get(node, "renews")) &&
-			tries++ < RENEW_TRIES);
+		       (json_is_true(json_object_get(node, "renews")) && tries++ < RENEW_TRIES);
 		found = json_is_true(json_object_get(node, "found"));
 		json_array_foreach(json_object_get(o, "shards"), i, s) {
 			more |= json_is_true(json_object_get(s, "waits"));
@@ -227,9 +224,10 @@ int ctl_repair(struct ctl *c, int argc, char **argv)
 		return ctl_usage("repair SHARD: this node's replica of it");
 	if (!ctl_number("SHARD", argv[1], 0, 65535, &shard))
 		return CTL_USAGE;
-	return ctl_done(c, json_pack("{s:s,s:I,s:b}", "verb", "repair", "shard",
-				     (json_int_t)shard, "force", c->force),
-			c->force ? "this replica is believed, and goes on"
-				 : "this replica is made anew from another one: "
+	return ctl_done(c,
+			json_pack("{s:s,s:I,s:b}", "verb", "repair", "shard", (json_int_t)shard,
+				  "force", c->force),
+			c->force ? "this replica is believed, and goes on" :
+				   "this replica is made anew from another one: "
 				   "quipuctl shards says how far it is");
 }

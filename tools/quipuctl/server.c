@@ -135,8 +135,7 @@ static void shard_row(struct table *t, const json_t *s)
 	table_cell(t, "%" PRIu64, ctl_u(s, "durable"));
 	table_cell(t, "%" PRIu64, ctl_u(s, "records"));
 	table_cell(t, "%" PRIu64, ctl_u(s, "subs"));
-	table_cell(t, "%s", json_is_true(json_object_get(s, "faulty"))
-				    ? ctl_s(s, "why") : "ok");
+	table_cell(t, "%s", json_is_true(json_object_get(s, "faulty")) ? ctl_s(s, "why") : "ok");
 }
 
 /* One shard: also its voters, and the Merkle root that proves its records. */
@@ -220,17 +219,17 @@ int ctl_transfer(struct ctl *c, int argc, char **argv)
 	if (!ctl_number("SHARD", argv[1], 0, 65535, &shard) ||
 	    !ctl_number("NODE", argv[2], 1, CONF_NODE_MAX, &to))
 		return CTL_USAGE;
-	return ctl_done(c, json_pack("{s:s,s:I,s:I}", "verb", "transfer", "shard",
-				 (json_int_t)shard, "to", (json_int_t)to),
-		    "asked; `quipuctl leaders` shows who leads");
+	return ctl_done(c,
+			json_pack("{s:s,s:I,s:I}", "verb", "transfer", "shard", (json_int_t)shard,
+				  "to", (json_int_t)to),
+			"asked; `quipuctl leaders` shows who leads");
 }
 
 int ctl_drain(struct ctl *c, int argc, char **argv)
 {
 	if (!no_args(argc, argv))
 		return CTL_USAGE;
-	return ctl_done(c, verb("drain"),
-			"draining; the server stops when its clients left");
+	return ctl_done(c, verb("drain"), "draining; the server stops when its clients left");
 }
 
 /* ---- configuration -------------------------------------------------------- */

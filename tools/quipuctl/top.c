@@ -19,7 +19,7 @@
 
 /* What one node said at one time. */
 struct sample {
-	uint64_t at_us;    /* 0: it gave no answer */
+	uint64_t at_us; /* 0: it gave no answer */
 	json_t *status, *stats, *histograms;
 };
 
@@ -27,7 +27,7 @@ struct node_row {
 	const char *socket;
 	struct admin_client *admin;
 	struct sample then, now;
-	uint64_t id;       /* as it said once; 0: never */
+	uint64_t id; /* as it said once; 0: never */
 };
 
 struct top {
@@ -56,8 +56,7 @@ static bool ask(struct node_row *r, const char *verb, json_t **answer)
 			return false;
 		admin_client_patience(r->admin, PATIENCE_MS);
 	}
-	if (!admin_client_call(r->admin, json_pack("{s:s}", "verb", verb), answer, name,
-			       &e))
+	if (!admin_client_call(r->admin, json_pack("{s:s}", "verb", verb), answer, name, &e))
 		return true;
 	if (!name[0]) { /* the connection's end; a refusal is none */
 		admin_client_free(r->admin);
@@ -79,8 +78,7 @@ static void look_behind(struct top *t, const json_t *shards)
 			uint64_t id = ctl_u(v, "id"), last = ctl_u(s, "last");
 			uint64_t match = ctl_u(v, "match");
 
-			if (id < IDS_MAX && last > match &&
-			    last - match > t->behind[id])
+			if (id < IDS_MAX && last > match && last - match > t->behind[id])
 				t->behind[id] = last - match;
 		}
 	}
@@ -131,8 +129,7 @@ static double rate(const struct node_row *r, const char *name)
 
 static const json_t *cells_of(const struct sample *s, const char *name)
 {
-	return json_object_get(json_object_get(json_object_get(s->histograms,
-							       "histograms"), name),
+	return json_object_get(json_object_get(json_object_get(s->histograms, "histograms"), name),
 			       "cells");
 }
 
@@ -176,8 +173,7 @@ static const char *state(const struct node_row *r)
 		return "down";
 	if (json_is_true(json_object_get(r->now.status, "draining")))
 		return "draining";
-	return json_is_true(json_object_get(r->now.status, "ready")) ? "ready" :
-								       "not ready";
+	return json_is_true(json_object_get(r->now.status, "ready")) ? "ready" : "not ready";
 }
 
 static uint64_t disk_percent(const struct node_row *r)
@@ -234,7 +230,7 @@ static void show(struct top *t, FILE *f, const char *hint)
 	unsigned i;
 
 	table_init(&out, "node state acks/s sends/s deliv/s ack_p99_ms fsync_p99_ms conns led "
-		   "disk faulty behind");
+			 "disk faulty behind");
 	for (i = 0; i < t->n; i++) {
 		double a = rate(&t->node[i], "acks");
 
@@ -257,8 +253,7 @@ static int show_json(struct top *t)
 
 	for (i = 0; i < t->n; i++) {
 		struct node_row *r = &t->node[i];
-		json_t *o = json_pack("{s:I,s:s}", "id", (json_int_t)r->id, "state",
-				      state(r));
+		json_t *o = json_pack("{s:I,s:s}", "id", (json_int_t)r->id, "state", state(r));
 
 		set_figure(o, "acks_s", rate(r, "acks"));
 		set_figure(o, "sends_s", rate(r, "sends"));
@@ -266,16 +261,17 @@ static int show_json(struct top *t)
 		set_figure(o, "ack_p99_ms", p99(r, "ack_seconds"));
 		set_figure(o, "fsync_p99_ms", p99(r, "journal_fsync_seconds"));
 		if (r->now.at_us) {
-			json_object_set_new(o, "connections", json_integer(
-				(json_int_t)stat_of(&r->now, "connections")));
+			json_object_set_new(
+				o, "connections",
+				json_integer((json_int_t)stat_of(&r->now, "connections")));
 			json_object_set(o, "led", json_object_get(r->now.status, "led"));
-			json_object_set(o, "faulty", json_object_get(r->now.status,
-								     "faulty"));
-			json_object_set_new(o, "disk_percent", json_integer(
-				(json_int_t)disk_percent(r)));
+			json_object_set(o, "faulty", json_object_get(r->now.status, "faulty"));
+			json_object_set_new(o, "disk_percent",
+					    json_integer((json_int_t)disk_percent(r)));
 		}
-		json_object_set_new(o, "behind", json_integer(
-			(json_int_t)(r->id < IDS_MAX ? t->behind[r->id] : 0)));
+		json_object_set_new(
+			o, "behind",
+			json_integer((json_int_t)(r->id < IDS_MAX ? t->behind[r->id] : 0)));
 		json_array_append_new(rows, o);
 	}
 	ctl_print(json_pack("{s:b,s:o}", "ok", 1, "nodes", rows));

@@ -47,8 +47,8 @@ struct run {
 	uint64_t here, dead;
 	bool resumes;
 	uint32_t epoch, shards, lost;
-	int *taker;           /* per shard: the folder that is taken; -1: a majority is here */
-	uint64_t *term;       /* per shard: the highest that is known */
+	int *taker;	/* per shard: the folder that is taken; -1: a majority is here */
+	uint64_t *term; /* per shard: the highest that is known */
 	int failed;
 	struct err err;
 };
@@ -63,8 +63,7 @@ static const char *ids(uint64_t bits, char out[256])
 	out[0] = 0;
 	for (id = 1; id < NET_NODE_MAX; id++)
 		if (bits >> id & 1)
-			snprintf(out + strlen(out), 256 - strlen(out), "%s%u",
-				 *out ? "," : "", id);
+			snprintf(out + strlen(out), 256 - strlen(out), "%s%u", *out ? "," : "", id);
 	return out;
 }
 
@@ -121,15 +120,19 @@ static int whose(struct run *r, struct folder *f, struct err *e)
 	id = f->meta.node_id;
 	conf_cluster_id(&r->conf, cluster);
 	if (memcmp(cluster, f->meta.cluster_id, 16))
-		return err_set(e, ERR_CONFIG, "it is of another cluster than \"%s\"; "
-			       "--config FILE says which", r->conf.node.cluster);
+		return err_set(e, ERR_CONFIG,
+			       "it is of another cluster than \"%s\"; "
+			       "--config FILE says which",
+			       r->conf.node.cluster);
 	if (id < 1 || id >= NET_NODE_MAX || r->here >> id & 1)
 		return err_set(e, ERR_INVALID, "node %" PRIu64 " is given twice", id);
 	if (r->dead >> id & 1)
-		return err_set(e, ERR_INVALID, "it is the folder of node %" PRIu64
-			       ", which --dead says is lost", id);
+		return err_set(e, ERR_INVALID,
+			       "it is the folder of node %" PRIu64 ", which --dead says is lost",
+			       id);
 	if (!f->meta.shards || f->meta.shards > JOURNAL_SHARDS_MAX)
-		return err_set(e, ERR_INVALID, "it does not know how many shards the "
+		return err_set(e, ERR_INVALID,
+			       "it does not know how many shards the "
 			       "cluster has: a server of this version has not begun on "
 			       "it");
 	if (r->shards && r->shards != f->meta.shards)
@@ -215,17 +218,18 @@ static int resume(struct run *r, struct err *e)
 	if (!first)
 		return 0;
 	if (first->survivors != r->here)
-		return err_set(e, ERR_INVALID, "a recovery has begun on these folders that "
+		return err_set(e, ERR_INVALID,
+			       "a recovery has begun on these folders that "
 			       "is of the survivors %s, and the folders of %s are given: "
 			       "give those of all of them",
 			       ids(first->survivors, a), ids(r->here, b));
 	for (i = 0; i < r->n; i++)
-		same += r->f[i].rec.phase != RECOVERED_NONE &&
-			r->f[i].rec.epoch == first->epoch;
+		same += r->f[i].rec.phase != RECOVERED_NONE && r->f[i].rec.epoch == first->epoch;
 	if (same < r->n)
 		return 0; /* not in all of them: nothing has been done, it begins anew */
 	if (first->dead != r->dead)
-		return err_set(e, ERR_INVALID, "a recovery has begun on these folders that "
+		return err_set(e, ERR_INVALID,
+			       "a recovery has begun on these folders that "
 			       "gives up nodes %s: end that one first",
 			       ids(first->dead, a));
 	r->resumes = true;
@@ -264,10 +268,12 @@ static int check_nodes(struct run *r, struct err *e)
 		return err_set(e, ERR_INVALID, "--dead: no node %s is known here",
 			       ids(r->dead & ~known, a));
 	if (known_here & ~r->dead & ~r->here)
-		return err_set(e, ERR_INVALID, "node %s is neither named dead nor given with "
+		return err_set(e, ERR_INVALID,
+			       "node %s is neither named dead nor given with "
 			       "--data. If it lives: give its folder too, or, where that is on "
 			       "another machine, name it dead, and let it join with an empty "
-			       "one afterwards", ids(known_here & ~r->dead & ~r->here, a));
+			       "one afterwards",
+			       ids(known_here & ~r->dead & ~r->here, a));
 	return 0;
 }
 
@@ -289,10 +295,13 @@ static int longest(const struct run *r, uint32_t s)
 
 static int cannot_take(const struct run *r, unsigned i, uint32_t s, struct err *e)
 {
-	return err_set(e, ERR_FAULTY, "shard %u: the replica of node %" PRIu64 " cannot be "
-		       "taken: %s%s", s, r->f[i].meta.node_id, r->f[i].shard[s].why,
+	return err_set(e, ERR_FAULTY,
+		       "shard %u: the replica of node %" PRIu64 " cannot be "
+		       "taken: %s%s",
+		       s, r->f[i].meta.node_id, r->f[i].shard[s].why,
 		       r->n > 1 ? ". To go on without it, name that node dead and leave its "
-				  "folder out" : "");
+				  "folder out" :
+				  "");
 }
 
 static int choose(struct run *r, uint32_t s, struct err *e)
@@ -306,9 +315,11 @@ static int choose(struct run *r, uint32_t s, struct err *e)
 		for (i = 0; i < r->n; i++)
 			if (r->f[i].shard[s].here)
 				return cannot_take(r, i, s, e);
-		return err_set(e, ERR_NOT_FOUND, "shard %u has no replica in the folders "
+		return err_set(e, ERR_NOT_FOUND,
+			       "shard %u has no replica in the folders "
 			       "given: what was in it is lost with the dead nodes, and only "
-			       "a backup has it (quipuctl restore)", s);
+			       "a backup has it (quipuctl restore)",
+			       s);
 	}
 	c = &r->f[best].shard[s].conf;
 	for (i = 0; i < c->n; i++) {
@@ -335,8 +346,10 @@ static int plan(struct run *r, struct err *e)
 	for (s = 0; s < r->shards && !rv; s++)
 		rv = choose(r, s, e);
 	if (!rv && !r->lost)
-		rv = err_set(e, ERR_INVALID, "no shard has lost its majority with node %s: "
-			     "there is nothing to do; start the servers", ids(r->dead, a));
+		rv = err_set(e, ERR_INVALID,
+			     "no shard has lost its majority with node %s: "
+			     "there is nothing to do; start the servers",
+			     ids(r->dead, a));
 	return rv;
 }
 
@@ -410,15 +423,13 @@ static int take_replicas(struct run *r, struct folder *f, struct err *e)
 {
 	struct journal_req *reqs = xcalloc(r->shards, sizeof *reqs);
 	struct entry **entries = xcalloc(r->shards, sizeof *entries);
-	struct pump p = { .loop = &r->loop, .journal = f->journal,
-			  .failed = &r->failed };
+	struct pump p = { .loop = &r->loop, .journal = f->journal, .failed = &r->failed };
 	uint32_t s;
 	int rv = 0;
 
 	for (s = 0; s < r->shards && !rv; s++) {
 		/* So it is already, where a run was broken off behind it. */
-		if (!recovered_bit(f->rec.takes, s) ||
-		    recover_alone(&f->shard[s], f->meta.node_id))
+		if (!recovered_bit(f->rec.takes, s) || recover_alone(&f->shard[s], f->meta.node_id))
 			continue;
 		if (f->shard[s].why[0] || !f->shard[s].here) {
 			rv = err_set(e, ERR_FAULTY, "shard %u: %s", s, f->shard[s].why);
@@ -428,7 +439,8 @@ static int take_replicas(struct run *r, struct folder *f, struct err *e)
 				&entries[s]);
 		rv = pump_submit(&p, &reqs[s]);
 		if (rv)
-			err_set(e, rv, "the journal has no room: a larger journal.max, with "
+			err_set(e, rv,
+				"the journal has no room: a larger journal.max, with "
 				"--config");
 	}
 	pump_run(&p);
@@ -485,19 +497,19 @@ static json_t *shard_json(const struct run *r, uint32_t s)
 	for (i = 0; i < r->n; i++) {
 		x = &r->f[i].shard[s];
 		if (x->here)
-			json_array_append_new(replicas, json_pack(
-				"{s:I,s:I,s:I,s:I,s:s}", "node",
-				(json_int_t)r->f[i].meta.node_id, "last",
-				(json_int_t)x->last_index, "term",
-				(json_int_t)x->last_term, "applied",
-				(json_int_t)x->applied, "why", x->why));
+			json_array_append_new(replicas,
+					      json_pack("{s:I,s:I,s:I,s:I,s:s}", "node",
+							(json_int_t)r->f[i].meta.node_id, "last",
+							(json_int_t)x->last_index, "term",
+							(json_int_t)x->last_term, "applied",
+							(json_int_t)x->applied, "why", x->why));
 	}
 	for (i = 0; t >= 0 && i < r->f[t].shard[s].conf.n; i++) {
 		const struct group_member *m = &r->f[t].shard[s].conf.members[i];
 
-		json_array_append_new(members, json_pack(
-			"{s:I,s:b,s:b}", "node", (json_int_t)m->id, "voter", m->voter,
-			"dead", (int)(r->dead >> m->id & 1)));
+		json_array_append_new(members,
+				      json_pack("{s:I,s:b,s:b}", "node", (json_int_t)m->id, "voter",
+						m->voter, "dead", (int)(r->dead >> m->id & 1)));
 	}
 	return json_pack("{s:I,s:o,s:o,s:I}", "shard", (json_int_t)s, "replicas", replicas,
 			 "members", members, "taken",
@@ -516,8 +528,8 @@ static void print_shard(const struct run *r, uint32_t s)
 	}
 	x = &r->f[t].shard[s];
 	printf("shard %u: node %" PRIu64 " goes on alone from index %" PRIu64 " of term %" PRIu64
-	       " (applied %" PRIu64 "); members were", s, r->f[t].meta.node_id,
-	       x->last_index, x->last_term, x->applied);
+	       " (applied %" PRIu64 "); members were",
+	       s, r->f[t].meta.node_id, x->last_index, x->last_term, x->applied);
 	for (i = 0; i < x->conf.n; i++)
 		printf(" %" PRIu64 "%s%s", x->conf.members[i].id,
 		       x->conf.members[i].voter ? "" : " (standby)",
@@ -632,16 +644,17 @@ static int report(struct run *r, bool done)
 	if (r->c->json) {
 		for (s = 0; s < r->shards && !r->resumes; s++)
 			json_array_append_new(list, shard_json(r, s));
-		return ctl_print(json_pack("{s:b,s:b,s:s,s:s,s:I,s:o}", "ok", 1, "done",
-					   (int)done, "cluster", r->conf.node.cluster,
-					   "dead", ids(r->dead, a), "epoch",
-					   (json_int_t)(done ? r->epoch : 0), "shard", list));
+		return ctl_print(json_pack("{s:b,s:b,s:s,s:s,s:I,s:o}", "ok", 1, "done", (int)done,
+					   "cluster", r->conf.node.cluster, "dead", ids(r->dead, a),
+					   "epoch", (json_int_t)(done ? r->epoch : 0), "shard",
+					   list));
 	}
 	json_decref(list);
 	if (done)
 		printf("done: history epoch %u. Start the server; then `quipuctl node add` or "
 		       "`node replace` for new nodes, and\n`quipuctl unsafe-recover noted` when "
-		       "whoever has to know of the loss does\n", r->epoch);
+		       "whoever has to know of the loss does\n",
+		       r->epoch);
 	return CTL_OK;
 }
 

@@ -28,10 +28,9 @@ static int load_web(const struct gateway *g, struct tls_ctx **out, struct err *e
  * step by step, and somebody waits for each (operations.md). */
 static uint64_t files_stamp(const struct conf *c)
 {
-	const char *const paths[] = { c->tls.ca, c->tls.cert, c->tls.key,
-				      c->gateway.tls_cert, c->gateway.tls_key,
-				      c->push.apns_key, c->push.fcm_account,
-				      c->push.web_key, c->push.ca };
+	const char *const paths[] = { c->tls.ca,	   c->tls.cert,	       c->tls.key,
+				      c->gateway.tls_cert, c->gateway.tls_key, c->push.apns_key,
+				      c->push.fcm_account, c->push.web_key,    c->push.ca };
 	uint64_t all[sizeof paths / sizeof paths[0]][4] = { 0 };
 	struct stat st;
 	size_t i;
@@ -111,8 +110,7 @@ int gateway_reload(struct gateway *g, struct err *e)
 	certs_look(g);
 	log_event(LOG_INFO, "certs_reloaded",
 		  "links_until=%" PRIu64 " gateway_until=%" PRIu64 " token_keys=%u",
-		  certs_links_until(g), certs_gateway_until(g),
-		  token_keys_count(keys));
+		  certs_links_until(g), certs_gateway_until(g), token_keys_count(keys));
 	return 0;
 }
 

@@ -64,12 +64,9 @@ static void notify(const char *state)
 	fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
 	if (fd < 0)
 		return;
-	if (sendto(fd, state, strlen(state), MSG_NOSIGNAL,
-		   (struct sockaddr *)&sa,
-		   (socklen_t)(offsetof(struct sockaddr_un, sun_path) +
-			       strlen(path))) < 0)
-		log_event(LOG_WARN, "notify_failed", "why=%s",
-			  log_quote(strerror(errno)));
+	if (sendto(fd, state, strlen(state), MSG_NOSIGNAL, (struct sockaddr *)&sa,
+		   (socklen_t)(offsetof(struct sockaddr_un, sun_path) + strlen(path))) < 0)
+		log_event(LOG_WARN, "notify_failed", "why=%s", log_quote(strerror(errno)));
 	close(fd);
 }
 
@@ -115,8 +112,8 @@ static void turn(struct quipud *q)
 		char *address = gateway_address(q->gateway);
 
 		q->ready = true;
-		log_event(LOG_INFO, "ready", "node=%" PRIu64 " gateway=%s",
-			  q->conf.node.id, address);
+		log_event(LOG_INFO, "ready", "node=%" PRIu64 " gateway=%s", q->conf.node.id,
+			  address);
 		free(address);
 		notify("READY=1");
 	}
@@ -255,8 +252,8 @@ static int open_disk(struct quipud *q, struct err *e)
 	if (rv)
 		return err_wrap(e, "data folder %s", q->conf.node.data);
 	if (made)
-		log_event(LOG_INFO, "folder_made", "node=%" PRIu64 " joins=%s",
-			  m->node_id, m->joined ? "yes" : "no");
+		log_event(LOG_INFO, "folder_made", "node=%" PRIu64 " joins=%s", m->node_id,
+			  m->joined ? "yes" : "no");
 	else if (q->conf.node.join && !m->joined)
 		log_event(LOG_WARN, "join_ignored", "node=%" PRIu64, m->node_id);
 	if (q->conf.shards.count)
@@ -293,8 +290,7 @@ static int open_links(struct quipud *q, struct err *e)
 	memcpy(lc.disk_id, q->meta.disk_id, sizeof lc.disk_id);
 	q->peers.known = &q->known;
 	for (i = 0; i < c->n_peers; i++) {
-		peers[i] = (struct link_peer_config){ c->peer[i].id,
-						      c->peer[i].addr };
+		peers[i] = (struct link_peer_config){ c->peer[i].id, c->peer[i].addr };
 		q->peers.configured |= 1ull << c->peer[i].id;
 	}
 	return link_open(&q->net, &q->loop, &lc, &rand_real, e);
@@ -308,8 +304,7 @@ static void on_asked_up(void *arg, uint64_t peer)
 	if (link_stats(q->net, peer, &st) || !st.shards || q->meta.shards)
 		return;
 	q->meta.shards = st.shards;
-	log_event(LOG_INFO, "join_told", "peer=%" PRIu64 " shards=%u", peer,
-		  st.shards);
+	log_event(LOG_INFO, "join_told", "peer=%" PRIu64 " shards=%u", peer, st.shards);
 	uv_stop(&q->loop);
 }
 
@@ -378,8 +373,7 @@ static int open_node(struct quipud *q, struct err *e)
 			    .roll_ms = c->retain.roll_s * 1000,
 			    .live = (uint32_t)c->retain.live },
 		.max_downtime_ms = c->clock.max_downtime_s * 1000,
-		.scrub = { .every_ms = c->scrub.every_s * 1000,
-			   .rate = c->scrub.rate },
+		.scrub = { .every_ms = c->scrub.every_s * 1000, .rate = c->scrub.rate },
 		.compare_ms = c->scrub.compare_s * 1000,
 		.placement = { .replicas = (unsigned)c->placement.replicas,
 			       .automatic = c->placement.automatic },
@@ -450,8 +444,8 @@ static void catch_signals(struct quipud *q)
 
 /* ---- descriptors ------------------------------------------------------------- */
 
-#define FDS_PER_SHARD 24 /* rows, segments, tree, a folder being synced */
-#define FDS_OTHER 96     /* peers, admin, threads, listening, in passing */
+#define FDS_PER_SHARD 24     /* rows, segments, tree, a folder being synced */
+#define FDS_OTHER 96	     /* peers, admin, threads, listening, in passing */
 #define FDS_PER_TLS_CLIENT 3 /* its socket and the pair behind it */
 
 /* Once a process has threads, Linux waits for an RCU grace period whenever its descriptor table
@@ -468,10 +462,8 @@ static void preallocate_descriptors(uint64_t n)
  * failed checkpoint is the process's end.  Clients share what is left. */
 static void share_descriptors(struct conf *c)
 {
-	uint64_t shards = c->shards.count ? c->shards.count :
-					    shards_default(c->n_peers);
-	uint64_t own = shards * FDS_PER_SHARD + c->journal.max / c->journal.file_size +
-		       FDS_OTHER;
+	uint64_t shards = c->shards.count ? c->shards.count : shards_default(c->n_peers);
+	uint64_t own = shards * FDS_PER_SHARD + c->journal.max / c->journal.file_size + FDS_OTHER;
 	uint64_t needed = own + c->gateway.max_connections * FDS_PER_TLS_CLIENT;
 	struct rlimit rl;
 	uint64_t clients;
@@ -535,8 +527,7 @@ static int serve(struct quipud *q)
 	uv_run(&q->loop, UV_RUN_DEFAULT);
 	uv_loop_close(&q->loop);
 	if (!rv)
-		log_event(LOG_INFO, "stopped", "node=%" PRIu64,
-			  q->conf.node.id);
+		log_event(LOG_INFO, "stopped", "node=%" PRIu64, q->conf.node.id);
 	return rv ? 1 : 0;
 }
 
@@ -573,8 +564,8 @@ struct setting {
 
 #define SETTINGS_MAX 64
 
-static int load(struct quipud *q, const char *config, struct setting *set,
-		unsigned n, struct err *e)
+static int load(struct quipud *q, const char *config, struct setting *set, unsigned n,
+		struct err *e)
 {
 	unsigned i;
 	int rv = conf_load(&q->conf, config, e);
@@ -610,8 +601,7 @@ int main(int argc, char **argv)
 	stdfd_reserve();
 	while ((c = getopt_long(argc, argv, "c:d:l:s:h", options, NULL)) != -1) {
 		if (n == SETTINGS_MAX) {
-			fprintf(stderr, "quipud: more than %d settings\n",
-				SETTINGS_MAX);
+			fprintf(stderr, "quipud: more than %d settings\n", SETTINGS_MAX);
 			return 2;
 		}
 		switch (c) {
@@ -627,8 +617,7 @@ int main(int argc, char **argv)
 		case 's':
 			eq = strchr(optarg, '=');
 			if (!eq) {
-				fprintf(stderr, "quipud: --set %s: no '='\n",
-					optarg);
+				fprintf(stderr, "quipud: --set %s: no '='\n", optarg);
 				return 2;
 			}
 			*eq = 0;
@@ -655,8 +644,7 @@ int main(int argc, char **argv)
 		}
 	}
 	if (optind < argc) {
-		fprintf(stderr, "quipud: unexpected argument %s\n",
-			argv[optind]);
+		fprintf(stderr, "quipud: unexpected argument %s\n", argv[optind]);
 		return 2;
 	}
 	q = xcalloc(1, sizeof *q);

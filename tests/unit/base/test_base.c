@@ -19,9 +19,8 @@
 
 static void varints_survive_the_round_trip(void **state)
 {
-	static const uint64_t v[] = { 0,	 1,	      127,
-				      128,	 16383,	      16384,
-				      UINT32_MAX, 1ull << 53, UINT64_MAX };
+	static const uint64_t v[] = { 0,     1,		 127,	     128,	16383,
+				      16384, UINT32_MAX, 1ull << 53, UINT64_MAX };
 	struct buf b = BUF_INIT;
 	struct cursor c;
 	size_t i;
@@ -39,8 +38,9 @@ static void varints_survive_the_round_trip(void **state)
 static void cursor_refuses_long_and_cut_varints(void **state)
 {
 	static const uint8_t longer[] = { 0x80, 0x00 };
-	static const uint8_t over[] = { 0xff, 0xff, 0xff, 0xff, 0xff,
-					0xff, 0xff, 0xff, 0xff, 0x02 };
+	static const uint8_t over[] = {
+		0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x02
+	};
 	static const uint8_t cut[] = { 0x80 };
 	struct cursor c;
 
@@ -68,10 +68,14 @@ static void cursor_stays_bad_and_yields_zeros(void **state)
 	assert_true(c.bad);
 	assert_int_equal(cursor_u8(&c), 0);
 	assert_false(cursor_done(&c));
-	c = cursor_of("\x05" "abc", 4);
+	c = cursor_of("\x05"
+		      "abc",
+		      4);
 	assert_null(cursor_lv(&c, 100, &n));
 	assert_true(c.bad);
-	c = cursor_of("\x03" "abc", 4);
+	c = cursor_of("\x03"
+		      "abc",
+		      4);
 	assert_null(cursor_lv(&c, 2, &n)); /* over the caller's limit */
 }
 
@@ -91,14 +95,11 @@ static void map_agrees_with_a_plain_array(void **state)
 		uint64_t k = rand_below(&r, KEYS);
 
 		if (rand_permille(&r, 500)) {
-			assert_int_equal(map_put(&m, k * 16384, &there[k]) !=
-						 NULL,
-					 there[k]);
+			assert_int_equal(map_put(&m, k * 16384, &there[k]) != NULL, there[k]);
 			len += !there[k];
 			there[k] = 1;
 		} else {
-			assert_int_equal(map_del(&m, k * 16384) != NULL,
-					 there[k]);
+			assert_int_equal(map_del(&m, k * 16384) != NULL, there[k]);
 			len -= there[k];
 			there[k] = 0;
 		}
@@ -129,11 +130,9 @@ static void errors_gather_words_on_the_way_up(void **state)
 	struct err e = { 0 };
 
 	(void)state;
-	assert_int_equal(err_errno(&e, ENOSPC, "write %s", "x.jnl"),
-			 ERR_NOSPACE);
+	assert_int_equal(err_errno(&e, ENOSPC, "write %s", "x.jnl"), ERR_NOSPACE);
 	assert_int_equal(err_wrap(&e, "journal"), ERR_NOSPACE);
-	assert_string_equal(e.msg,
-			    "journal: write x.jnl: No space left on device");
+	assert_string_equal(e.msg, "journal: write x.jnl: No space left on device");
 	assert_string_equal(err_name(ERR_NOSPACE), "ERR_NOSPACE");
 	assert_string_equal(err_name(12345), "?");
 }
@@ -141,11 +140,10 @@ static void errors_gather_words_on_the_way_up(void **state)
 static void sha256_of_parts_is_that_of_the_whole(void **state)
 {
 	/* FIPS 180-4 example "abc" */
-	static const uint8_t want[32] = {
-		0xba, 0x78, 0x16, 0xbf, 0x8f, 0x01, 0xcf, 0xea, 0x41, 0x41, 0x40,
-		0xde, 0x5d, 0xae, 0x22, 0x23, 0xb0, 0x03, 0x61, 0xa3, 0x96, 0x17,
-		0x7a, 0x9c, 0xb4, 0x10, 0xff, 0x61, 0xf2, 0x00, 0x15, 0xad
-	};
+	static const uint8_t want[32] = { 0xba, 0x78, 0x16, 0xbf, 0x8f, 0x01, 0xcf, 0xea,
+					  0x41, 0x41, 0x40, 0xde, 0x5d, 0xae, 0x22, 0x23,
+					  0xb0, 0x03, 0x61, 0xa3, 0x96, 0x17, 0x7a, 0x9c,
+					  0xb4, 0x10, 0xff, 0x61, 0xf2, 0x00, 0x15, 0xad };
 	struct hash_part parts[] = { { "a", 1 }, { "", 0 }, { "bc", 2 } };
 	uint8_t got[32];
 

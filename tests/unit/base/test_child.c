@@ -57,7 +57,11 @@ static void on_end(struct child *c, int status, const struct err *e)
 	j->why = *e;
 }
 
-#define SHELL(text) (const char *const[]){ "/bin/sh", "-c", text, NULL }
+#define SHELL(text)                         \
+	(const char *const[])               \
+	{                                   \
+		"/bin/sh", "-c", text, NULL \
+	}
 
 static void begin(struct job *j, const char *const *argv)
 {
@@ -157,8 +161,9 @@ static void a_file_is_read_from_where_it_stands(void **state)
 	fputs("skipped, read", f);
 	fflush(f);
 	lseek(fileno(f), 9, SEEK_SET);
-	j.child = (struct child){ .argv = SHELL("exec cat"), .fd = fileno(f), .out_max = 9,
-				  .done = on_end, .arg = &j };
+	j.child = (struct child){
+		.argv = SHELL("exec cat"), .fd = fileno(f), .out_max = 9, .done = on_end, .arg = &j
+	};
 	assert_int_equal(children_run(all, &j.child), 0);
 	answers(&j, "read");
 	fclose(f);

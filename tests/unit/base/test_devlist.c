@@ -53,11 +53,9 @@ static struct devlist first(unsigned aik)
 }
 
 /* The one after `l` by key `aik` with the first n devices of 1, 3, 4, 5, 6, 7. */
-static struct devlist after(const struct devlist *l, unsigned aik, unsigned old,
-			    unsigned n)
+static struct devlist after(const struct devlist *l, unsigned aik, unsigned old, unsigned n)
 {
-	struct devlist next = { .account = l->account, .epoch = l->epoch + 1,
-				.day = l->day + 1 };
+	struct devlist next = { .account = l->account, .epoch = l->epoch + 1, .day = l->day + 1 };
 	struct sign_key k = key(aik), was = key(old ? old : 1);
 	uint32_t i;
 
@@ -86,19 +84,18 @@ static json_t *described(const char *name, const struct devlist *l, unsigned aik
 		suites = json_array();
 		for (k = 0; k < DEVLIST_SUITES_MAX && d->suites[k]; k++)
 			json_array_append_new(suites, json_integer(d->suites[k]));
-		json_array_append_new(devices, json_pack(
-			"{s:I,s:I,s:I,s:o,s:I}", "device", (json_int_t)d->device,
-			"identity_seed", (json_int_t)(16 * d->device), "auth_seed",
-			(json_int_t)(16 * d->device + 1), "suites", suites, "flags",
-			(json_int_t)d->flags));
+		json_array_append_new(devices, json_pack("{s:I,s:I,s:I,s:o,s:I}", "device",
+							 (json_int_t)d->device, "identity_seed",
+							 (json_int_t)(16 * d->device), "auth_seed",
+							 (json_int_t)(16 * d->device + 1), "suites",
+							 suites, "flags", (json_int_t)d->flags));
 	}
 	devlist_encode(&b, l);
-	v = json_pack("{s:s,s:o,s:I,s:I,s:o,s:i,s:o,s:b,s:o,s:o}", "name", name,
-		      "account", golden_id(l->account), "epoch", (json_int_t)l->epoch,
-		      "day", (json_int_t)l->day, "previous", golden_hex(l->previous, 32),
-		      "aik_seed", (int)aik, "devices", devices, "succeeds",
-		      (int)l->succeeds, "bytes", golden_hex(b.data, b.len), "hash",
-		      golden_hex(l->hash, 32));
+	v = json_pack("{s:s,s:o,s:I,s:I,s:o,s:i,s:o,s:b,s:o,s:o}", "name", name, "account",
+		      golden_id(l->account), "epoch", (json_int_t)l->epoch, "day",
+		      (json_int_t)l->day, "previous", golden_hex(l->previous, 32), "aik_seed",
+		      (int)aik, "devices", devices, "succeeds", (int)l->succeeds, "bytes",
+		      golden_hex(b.data, b.len), "hash", golden_hex(l->hash, 32));
 	buf_release(&b);
 	return v;
 }
@@ -122,15 +119,17 @@ static void test_golden(void **state)
 	for (i = 0; i < 4; i++) {
 		assert_int_equal(devlist_verify(&l[i], &e), 0);
 		for (k = 0; k < 4; k++)
-			json_array_append_new(steps, json_pack(
-				"{s:i,s:i,s:s}", "old", i, "new", k, "step",
-				devlist_step_name(devlist_follows(&l[i], &l[k]))));
+			json_array_append_new(
+				steps, json_pack("{s:i,s:i,s:s}", "old", i, "new", k, "step",
+						 devlist_step_name(devlist_follows(&l[i], &l[k]))));
 	}
-	assert_true(golden_same(GOLDEN, json_pack(
-		"{s:s,s:o,s:o}", "about",
-		"Signed device lists (docs/protocol.md). Seed k is 32 bytes of the number k. "
-		"steps: what list `new` is to one who knows `old`.",
-		"lists", lists, "steps", steps)));
+	assert_true(golden_same(
+		GOLDEN,
+		json_pack(
+			"{s:s,s:o,s:o}", "about",
+			"Signed device lists (docs/protocol.md). Seed k is 32 bytes of the number k. "
+			"steps: what list `new` is to one who knows `old`.",
+			"lists", lists, "steps", steps)));
 }
 
 /* Read from the file, not from what was just made. */
@@ -226,7 +225,8 @@ static void test_steps(void **state)
 static void test_suite_is_never_talked_down(void **state)
 {
 	static const struct devlist_device both = { .suites = { 1, 2 } },
-		classic = { .suites = { 1 } }, hybrid = { .suites = { 2 } };
+					   classic = { .suites = { 1 } },
+					   hybrid = { .suites = { 2 } };
 
 	(void)state;
 	assert_int_equal(devlist_suite(&both, &both), 2);
@@ -265,8 +265,12 @@ static void test_forged(void **state)
 	struct devlist_device d;
 
 	(void)state;
-#define FORGED(want, ...) do { x = good; __VA_ARGS__; \
-		assert_int_equal(judged(&x), want); } while (0)
+#define FORGED(want, ...)                           \
+	do {                                        \
+		x = good;                           \
+		__VA_ARGS__;                        \
+		assert_int_equal(judged(&x), want); \
+	} while (0)
 	FORGED(0, (void)0);
 	FORGED(ERR_FORMAT, x.account = 0);
 	FORGED(ERR_FORMAT, x.account |= 1ull << 63);
@@ -277,8 +281,7 @@ static void test_forged(void **state)
 	FORGED(ERR_FORMAT, x.devices[0].flags = 0);
 	FORGED(ERR_FORMAT, x.devices[0].device = 0);
 	FORGED(ERR_FORMAT, x.devices[2].device = x.devices[1].device);
-	FORGED(ERR_FORMAT, d = x.devices[2]; x.devices[2] = x.devices[3];
-	       x.devices[3] = d);
+	FORGED(ERR_FORMAT, d = x.devices[2]; x.devices[2] = x.devices[3]; x.devices[3] = d);
 	FORGED(ERR_FORMAT, x.devices[1].suites[0] = 0);
 	FORGED(ERR_FORMAT, memcpy(x.devices[1].suites, "\1\2\1", 3));
 	/* One device twice, under two numbers. */
@@ -332,8 +335,10 @@ static void test_one_spelling(void **state)
 /* The longest list there can be. */
 static void test_largest(void **state)
 {
-	struct devlist l = { .account = UINT64_MAX >> 1, .epoch = UINT32_MAX,
-			     .day = UINT32_MAX, .succeeds = true,
+	struct devlist l = { .account = UINT64_MAX >> 1,
+			     .epoch = UINT32_MAX,
+			     .day = UINT32_MAX,
+			     .succeeds = true,
 			     .n = DEVLIST_DEVICES_MAX };
 	struct buf b = BUF_INIT;
 	uint32_t i;
@@ -351,12 +356,9 @@ static void test_largest(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_golden),
-		cmocka_unit_test(test_golden_is_read),
-		cmocka_unit_test(test_steps),
-		cmocka_unit_test(test_suite_is_never_talked_down),
-		cmocka_unit_test(test_forged),
-		cmocka_unit_test(test_one_spelling),
+		cmocka_unit_test(test_golden),	cmocka_unit_test(test_golden_is_read),
+		cmocka_unit_test(test_steps),	cmocka_unit_test(test_suite_is_never_talked_down),
+		cmocka_unit_test(test_forged),	cmocka_unit_test(test_one_spelling),
 		cmocka_unit_test(test_largest),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -41,10 +41,11 @@ static int answer(SSL *ssl)
 		*blank = ' ';
 		memmove(blank + 1, blank + 3, strlen(blank + 3) + 1);
 	}
-	snprintf(text, sizeof text, "HTTP/1.1 200 OK\r\nContent-Length: %s\r\n%s%s%s"
-		 "X-Who: a, b\r\n\r\n%s", strncmp(last, "HEAD", 4) ? "2" : "1000",
-		 *after ? "Retry-After: " : "", after, *after ? "\r\n" : "",
-		 strncmp(last, "HEAD", 4) ? "ok" : "");
+	snprintf(text, sizeof text,
+		 "HTTP/1.1 200 OK\r\nContent-Length: %s\r\n%s%s%s"
+		 "X-Who: a, b\r\n\r\n%s",
+		 strncmp(last, "HEAD", 4) ? "2" : "1000", *after ? "Retry-After: " : "", after,
+		 *after ? "\r\n" : "", strncmp(last, "HEAD", 4) ? "ok" : "");
 	atomic_fetch_add(&requests, 1);
 	return SSL_write(ssl, text, (int)strlen(text));
 }
@@ -91,8 +92,7 @@ static pthread_t server;
 
 static int set_up(void **state)
 {
-	struct sockaddr_in a = { .sin_family = AF_INET,
-				 .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+	struct sockaddr_in a = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
 	socklen_t n = sizeof a;
 	char cert[300], key[300];
 
@@ -257,8 +257,9 @@ static void test_connections_follow_the_descriptor_limit(void **state)
 	assert_int_equal(setrlimit(RLIMIT_NOFILE, &limit), 0);
 	for (i = 0; i < 6; i++) {
 		results[i].status = UINT32_MAX;
-		reqs[i] = (struct fetch_req){ .url = url, .ca = ca, .near = true, .done = on_done,
-					      .arg = &results[i] };
+		reqs[i] = (struct fetch_req){
+			.url = url, .ca = ca, .near = true, .done = on_done, .arg = &results[i]
+		};
 		assert_int_equal(fetch_send(f, &reqs[i]), 0);
 	}
 	for (i = 0; i < 6; i++) {
@@ -273,8 +274,10 @@ static void test_connections_follow_the_descriptor_limit(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_whose_connection), cmocka_unit_test(test_methods),
-		cmocka_unit_test(test_retry_after),	 cmocka_unit_test(test_certificates),
+		cmocka_unit_test(test_whose_connection),
+		cmocka_unit_test(test_methods),
+		cmocka_unit_test(test_retry_after),
+		cmocka_unit_test(test_certificates),
 		cmocka_unit_test(test_connections_follow_the_descriptor_limit),
 	};
 

@@ -47,8 +47,7 @@ static const struct part {
 	uint64_t targets[4];
 } story[] = {
 	{ "to an empty shard", GROUPCHANGE_ADD, 1, .want = GROUP_UNKNOWN, .targets = { 2 } },
-	{ "create with oneself", GROUPCHANGE_CREATE, 1, .want = GROUP_MEMBER,
-	  .targets = { 1, 2 } },
+	{ "create with oneself", GROUPCHANGE_CREATE, 1, .want = GROUP_MEMBER, .targets = { 1, 2 } },
 	{ "create", GROUPCHANGE_CREATE, 1, .data = "sealed", .targets = { 2, 3, 4 } },
 	{ "create again", GROUPCHANGE_CREATE, 2, .want = GROUP_EXISTS },
 	{ "a member adds", GROUPCHANGE_ADD, 2, .targets = { 5, 6 } },
@@ -56,14 +55,13 @@ static const struct part {
 	{ "a stranger adds himself", GROUPCHANGE_ADD, 9, .want = GROUP_NOT_MEMBER,
 	  .targets = { 9 } },
 	{ "a member removes", GROUPCHANGE_REMOVE, 2, .want = GROUP_LOW, .targets = { 3 } },
-	{ "a member makes himself admin", GROUPCHANGE_ROLE, 2, GROUP_ADMIN,
-	  .want = GROUP_LOW, .targets = { 2 } },
+	{ "a member makes himself admin", GROUPCHANGE_ROLE, 2, GROUP_ADMIN, .want = GROUP_LOW,
+	  .targets = { 2 } },
 	{ "the owner makes an admin", GROUPCHANGE_ROLE, 1, GROUP_ADMIN, .targets = { 2 } },
 	{ "an admin makes an admin", GROUPCHANGE_ROLE, 2, GROUP_ADMIN, .targets = { 3 } },
 	{ "an admin makes an owner", GROUPCHANGE_ROLE, 2, GROUP_OWNER, .want = GROUP_LOW,
 	  .targets = { 4 } },
-	{ "an admin removes an admin", GROUPCHANGE_REMOVE, 3, .want = GROUP_LOW,
-	  .targets = { 2 } },
+	{ "an admin removes an admin", GROUPCHANGE_REMOVE, 3, .want = GROUP_LOW, .targets = { 2 } },
 	{ "an admin demotes an admin", GROUPCHANGE_ROLE, 3, GROUP_PLAIN, .want = GROUP_LOW,
 	  .targets = { 2 } },
 	{ "an admin removes the owner", GROUPCHANGE_REMOVE, 3, .want = GROUP_LOW,
@@ -87,11 +85,9 @@ static const struct part {
 	{ "join", GROUPCHANGE_JOIN, 7, .link = 50 },
 	{ "join again", GROUPCHANGE_JOIN, 7, .link = 50, .want = GROUP_MEMBER },
 	{ "a device is lost", GROUPCHANGE_DEVICE, 7, .number = 12 },
-	{ "a stranger's device", GROUPCHANGE_DEVICE, 8, .number = 12,
-	  .want = GROUP_NOT_MEMBER },
+	{ "a stranger's device", GROUPCHANGE_DEVICE, 8, .number = 12, .want = GROUP_NOT_MEMBER },
 	{ "remove, and the link ends", GROUPCHANGE_REMOVE, 2, .targets = { 5, 7 } },
-	{ "the removed one comes back", GROUPCHANGE_JOIN, 7, .link = 50,
-	  .want = GROUP_NO_LINK },
+	{ "the removed one comes back", GROUPCHANGE_JOIN, 7, .link = 50, .want = GROUP_NO_LINK },
 	{ "the owner hands over", GROUPCHANGE_ROLE, 1, GROUP_OWNER, .targets = { 4 } },
 	{ "the owner that was", GROUPCHANGE_REMOVE, 1, .want = GROUP_LOW, .targets = { 4 } },
 	{ "the owner leaves, the first admin follows", GROUPCHANGE_LEAVE, 4,
@@ -166,14 +162,13 @@ static json_t *described(const struct part *p, const struct groupchange *c,
 	for (i = 0; i < c->n; i++)
 		json_array_append_new(targets, golden_id(c->targets[i]));
 	groupstate_encode(&b, s);
-	v = json_pack("{s:s,s:i,s:I,s:o,s:I,s:o,s:i,s:o,s:I,s:i,s:o,s:s,s:o}", "what",
-		      p->what, "action", c->action, "epoch", (json_int_t)c->epoch,
-		      "actor", golden_id(c->actor), "device", (json_int_t)c->device,
-		      "targets", targets, "role", c->role, "data",
-		      golden_hex(c->data, c->data_len), "number", (json_int_t)c->number,
-		      "link_seed", p->link, "bytes", golden_hex(bytes->data, bytes->len),
-		      "verdict", group_verdict_name(p->want), "state",
-		      s->group ? golden_hex(b.data, b.len) : json_null());
+	v = json_pack("{s:s,s:i,s:I,s:o,s:I,s:o,s:i,s:o,s:I,s:i,s:o,s:s,s:o}", "what", p->what,
+		      "action", c->action, "epoch", (json_int_t)c->epoch, "actor",
+		      golden_id(c->actor), "device", (json_int_t)c->device, "targets", targets,
+		      "role", c->role, "data", golden_hex(c->data, c->data_len), "number",
+		      (json_int_t)c->number, "link_seed", p->link, "bytes",
+		      golden_hex(bytes->data, bytes->len), "verdict", group_verdict_name(p->want),
+		      "state", s->group ? golden_hex(b.data, b.len) : json_null());
 	buf_release(&b);
 	return v;
 }
@@ -200,8 +195,7 @@ static void test_story(void **state)
 		assert_int_equal(groupchange_verify(got, ik.public, &e), 0);
 		memcpy(was, s, sizeof *s);
 		if (group_rules(s, got) != story[i].want)
-			fail_msg("%s: not %s", story[i].what,
-				 group_verdict_name(story[i].want));
+			fail_msg("%s: not %s", story[i].what, group_verdict_name(story[i].want));
 		if (story[i].want == GROUP_ACCEPTED) {
 			assert_int_equal(s->epoch, was->epoch + 1);
 			assert_memory_equal(s->hash, c->hash, 32);
@@ -211,12 +205,14 @@ static void test_story(void **state)
 		json_array_append_new(steps, described(&story[i], c, s, &b));
 	}
 	assert_int_equal(s->n, 0);
-	assert_true(golden_same(GOLDEN, json_pack(
-		"{s:s,s:o,s:o}", "about",
-		"Signed group changes in order (docs/protocol.md), the verdict on each, and the "
-		"state after it. An account's device signs with a key from 32 bytes of the "
-		"account's number; link keys are made of link_seed in the same way.",
-		"group", golden_id(GROUP), "steps", steps)));
+	assert_true(golden_same(
+		GOLDEN,
+		json_pack(
+			"{s:s,s:o,s:o}", "about",
+			"Signed group changes in order (docs/protocol.md), the verdict on each, and the "
+			"state after it. An account's device signs with a key from 32 bytes of the "
+			"account's number; link keys are made of link_seed in the same way.",
+			"group", golden_id(GROUP), "steps", steps)));
 	buf_release(&b);
 	free(s);
 	free(was);
@@ -261,8 +257,12 @@ static void test_forms(void **state)
 
 	(void)state;
 	play(&add, s, good);
-#define FORM(want, ...) do { memcpy(x, good, sizeof *x); __VA_ARGS__; \
-		assert_int_equal(decoded(x), want); } while (0)
+#define FORM(want, ...)                             \
+	do {                                        \
+		memcpy(x, good, sizeof *x);         \
+		__VA_ARGS__;                        \
+		assert_int_equal(decoded(x), want); \
+	} while (0)
 	FORM(0, (void)0);
 	FORM(ERR_FORMAT, x->group &= ~(1ull << 63));
 	FORM(ERR_FORMAT, x->epoch = 0);
@@ -371,8 +371,7 @@ static void test_full(void **state)
 	(void)state;
 	while (s->n < GROUPSTATE_MEMBERS_MAX) {
 		groupstate_next(s, c, GROUPCHANGE_ADD, 2, 1);
-		while (c->n < GROUPCHANGE_TARGETS_MAX &&
-		       s->n + c->n < GROUPSTATE_MEMBERS_MAX)
+		while (c->n < GROUPCHANGE_TARGETS_MAX && s->n + c->n < GROUPSTATE_MEMBERS_MAX)
 			c->targets[c->n++] = next++ << 40;
 		seal(c, 0);
 		assert_int_equal(decoded(c), 0);
@@ -406,8 +405,8 @@ static void test_full(void **state)
 /* A change by dice; mostly by a member, and mostly about members. */
 static void roll(struct rand *r, const struct groupstate *s, struct groupchange *c)
 {
-	uint64_t who = s->n && rand_below(r, 4) ? s->members[rand_below(r, s->n)]
-						: 1 + rand_below(r, 30);
+	uint64_t who = s->n && rand_below(r, 4) ? s->members[rand_below(r, s->n)] :
+						  1 + rand_below(r, 30);
 	uint64_t at = 1 + rand_below(r, 20);
 
 	groupstate_next(s, c, (enum groupchange_action)(2 + rand_below(r, 13)), who, 1);
@@ -450,8 +449,7 @@ static void test_dice(void **state)
 			uint64_t a = was->members[k];
 
 			if (a != c->actor && groupstate_standing(s, a) < was->standing[k])
-				assert_true(groupstate_standing(was, c->actor) >
-					    was->standing[k]);
+				assert_true(groupstate_standing(was, c->actor) > was->standing[k]);
 		}
 		buf_clear(&b);
 		groupstate_encode(&b, s);
@@ -482,8 +480,12 @@ static void test_state_forms(void **state)
 	groupstate_encode(&b, good);
 	for (i = 0; i < b.len; i++)
 		assert_int_equal(groupstate_decode(got, b.data, i, NULL), ERR_FORMAT);
-#define FORM(want, ...) do { memcpy(x, good, sizeof *x); __VA_ARGS__; buf_clear(&b); \
-		groupstate_encode(&b, x); \
+#define FORM(want, ...)                                                              \
+	do {                                                                         \
+		memcpy(x, good, sizeof *x);                                          \
+		__VA_ARGS__;                                                         \
+		buf_clear(&b);                                                       \
+		groupstate_encode(&b, x);                                            \
 		assert_int_equal(groupstate_decode(got, b.data, b.len, NULL), want); \
 	} while (0)
 	FORM(0, (void)0);
@@ -522,14 +524,10 @@ static void test_who_may_send(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_story),
-		cmocka_unit_test(test_forms),
-		cmocka_unit_test(test_signatures),
-		cmocka_unit_test(test_chain),
-		cmocka_unit_test(test_full),
-		cmocka_unit_test(test_dice),
-		cmocka_unit_test(test_state_forms),
-		cmocka_unit_test(test_who_may_send),
+		cmocka_unit_test(test_story),	    cmocka_unit_test(test_forms),
+		cmocka_unit_test(test_signatures),  cmocka_unit_test(test_chain),
+		cmocka_unit_test(test_full),	    cmocka_unit_test(test_dice),
+		cmocka_unit_test(test_state_forms), cmocka_unit_test(test_who_may_send),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -40,8 +40,9 @@ static void published_vectors(void **state)
 
 	(void)state;
 	key_of_the_rfc(key);
-	assert_true(hex_is(key, sizeof key, "5ebcea5ee37023ccb9fc2d2019f9d7737be85591ae8652ff"
-					    "a9ef0f4d37063b0e"));
+	assert_true(hex_is(key, sizeof key,
+			   "5ebcea5ee37023ccb9fc2d2019f9d7737be85591ae8652ff"
+			   "a9ef0f4d37063b0e"));
 	hex_read(blind, sizeof blind, BLIND);
 	for (i = 0; i < sizeof published / sizeof published[0]; i++) {
 		struct buf in = BUF_INIT;
@@ -62,8 +63,8 @@ static void published_vectors(void **state)
 
 static void two_blinds_of_one_input_look_different_and_end_the_same(void **state)
 {
-	uint8_t key[OPRF_KEY], blind[2][OPRF_KEY], element[2][OPRF_ELEMENT],
-		answer[OPRF_ELEMENT], out[2][OPRF_OUTPUT];
+	uint8_t key[OPRF_KEY], blind[2][OPRF_KEY], element[2][OPRF_ELEMENT], answer[OPRF_ELEMENT],
+		out[2][OPRF_OUTPUT];
 	struct rand r;
 	int i;
 

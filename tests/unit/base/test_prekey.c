@@ -66,8 +66,11 @@ static struct prekey_kem kem_of(uint8_t kind, uint32_t id, const struct sign_key
 static struct prekey_bundle bundle(uint8_t suite, bool one, uint8_t kind)
 {
 	struct sign_key ik = key(1);
-	struct prekey_bundle b = { .device = 3, .list = 7, .has_one = one,
-				   .has_kem = kind, .sign = sign_of(suite, 21, &ik) };
+	struct prekey_bundle b = { .device = 3,
+				   .list = 7,
+				   .has_one = one,
+				   .has_kem = kind,
+				   .sign = sign_of(suite, 21, &ik) };
 
 	memcpy(b.identity, ik.public, 32);
 	if (one)
@@ -113,10 +116,9 @@ static json_t *described(const struct prekey_bundle *b)
 	assert_memory_equal(again.data, out.data, out.len);
 	for (i = 0; i < out.len; i++)
 		assert_int_equal(prekey_bundle_decode(got, out.data, i, &e), ERR_FORMAT);
-	v = json_pack("{s:i,s:i,s:i,s:i,s:i,s:i,s:i,s:o}", "device", (int)b->device,
-		      "list", (int)b->list, "suite", b->sign.suite, "signed",
-		      (int)b->sign.id, "one_time", (int)b->one.id, "kem",
-		      (int)b->kem.id, "kem_kind", b->kem.kind, "bytes",
+	v = json_pack("{s:i,s:i,s:i,s:i,s:i,s:i,s:i,s:o}", "device", (int)b->device, "list",
+		      (int)b->list, "suite", b->sign.suite, "signed", (int)b->sign.id, "one_time",
+		      (int)b->one.id, "kem", (int)b->kem.id, "kem_kind", b->kem.kind, "bytes",
 		      golden_hex(out.data, out.len));
 	buf_release(&out);
 	buf_release(&again);
@@ -142,9 +144,9 @@ static void test_golden(void **state)
 		      "`identity_seed`; X25519 secrets are 32 and ML-KEM seeds 64 bytes of "
 		      "the key's id. id 0: there is none. In `published`, signed is "
 		      "[suite, id], kem [kind, id].",
-		      "identity_seed", 1, "bundles", bundles, "published", "signed",
-		      1, 21, 2, 22, "kem", 1, 41, 1, 42, 2, 5, "one_time", 31, 32,
-		      "bytes", golden_hex(out.data, out.len));
+		      "identity_seed", 1, "bundles", bundles, "published", "signed", 1, 21, 2, 22,
+		      "kem", 1, 41, 1, 42, 2, 5, "one_time", 31, 32, "bytes",
+		      golden_hex(out.data, out.len));
 	assert_true(golden_same(GOLDEN, o));
 	buf_release(&out);
 	free(k);
@@ -186,8 +188,12 @@ static void test_published(void **state)
 
 	(void)state;
 	assert_int_equal(judged(x), 0); /* nothing of anything */
-#define HOSTILE(want, ...) do { memcpy(x, good, sizeof *x); __VA_ARGS__; \
-		assert_int_equal(judged(x), want); } while (0)
+#define HOSTILE(want, ...)                         \
+	do {                                       \
+		memcpy(x, good, sizeof *x);        \
+		__VA_ARGS__;                       \
+		assert_int_equal(judged(x), want); \
+	} while (0)
 	HOSTILE(0, (void)0);
 	HOSTILE(ERR_FORMAT, x->sign[1] = x->sign[0]);
 	HOSTILE(ERR_FORMAT, x->sign[0].suite = 3);
@@ -206,8 +212,7 @@ static void test_published(void **state)
 	HOSTILE(ERR_SIGNATURE, x->kem[1].kind = 2; x->n_kem = 2);
 	HOSTILE(ERR_SIGNATURE, x->sign[1].id++);
 	HOSTILE(ERR_SIGNATURE, x->sign[0].suite = 2; x->n_signed = 1);
-	HOSTILE(ERR_SIGNATURE, x->sign[1].suite = 1; x->sign[0] = x->sign[1];
-		x->n_signed = 1);
+	HOSTILE(ERR_SIGNATURE, x->sign[1].suite = 1; x->sign[0] = x->sign[1]; x->n_signed = 1);
 	HOSTILE(ERR_SIGNATURE, prekey_signed_sign(&x->sign[0], &other));
 	HOSTILE(ERR_SIGNATURE, prekey_kem_sign(&x->kem[2], &other));
 #undef HOSTILE
@@ -286,8 +291,9 @@ static void test_bundle(void **state)
 {
 	struct prekey_bundle good = bundle(2, true, PREKEY_ONE_TIME), x;
 	struct prekey_bundle classic = bundle(1, true, 0);
-	struct devlist l = { .n = 2, .devices = { { .device = 1, .suites = { 1 } },
-						  { .device = 3, .suites = { 2, 1 } } } };
+	struct devlist l = { .n = 2,
+			     .devices = { { .device = 1, .suites = { 1 } },
+					  { .device = 3, .suites = { 2, 1 } } } };
 	struct devlist_device both = { .suites = { 2, 1 } }, old = { .suites = { 1 } };
 	struct sign_key ik = key(1), other = key(2);
 	struct buf out = BUF_INIT;
@@ -319,10 +325,14 @@ static void test_bundle(void **state)
 	assert_int_equal(prekey_bundle_verify(&x, &l, &both, NULL), ERR_SIGNATURE);
 
 	/* Parts that must be there, and must not. */
-#define SHAPE(from, ...) do { x = from; __VA_ARGS__; buf_clear(&out); \
-		prekey_bundle_encode(&out, &x); \
-		assert_int_equal(prekey_bundle_decode(&x, out.data, out.len, NULL), \
-				 ERR_FORMAT); } while (0)
+#define SHAPE(from, ...)                                                                         \
+	do {                                                                                     \
+		x = from;                                                                        \
+		__VA_ARGS__;                                                                     \
+		buf_clear(&out);                                                                 \
+		prekey_bundle_encode(&out, &x);                                                  \
+		assert_int_equal(prekey_bundle_decode(&x, out.data, out.len, NULL), ERR_FORMAT); \
+	} while (0)
 	SHAPE(good, x.has_kem = false);
 	SHAPE(good, x.device = 0);
 	SHAPE(good, x.list = 0);
@@ -335,10 +345,8 @@ static void test_bundle(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_golden),
-		cmocka_unit_test(test_published),
-		cmocka_unit_test(test_limits),
-		cmocka_unit_test(test_dh_keys),
+		cmocka_unit_test(test_golden), cmocka_unit_test(test_published),
+		cmocka_unit_test(test_limits), cmocka_unit_test(test_dh_keys),
 		cmocka_unit_test(test_bundle),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -21,13 +21,13 @@ static void test_rfc8032(void **state)
 {
 	/* 7.1, tests 1 and SHA(abc): seed and public key; the second one's message is
 	 * 64 bytes.  The 32-byte signature is checked through its own verifier. */
-	static const char *const seeds[] = {
-		"9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60",
-		"833fe62409237b9d62ec77587520911e9a759cec1d19755b7da901b96dca3d42"
-	}, *const publics[] = {
-		"d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a",
-		"ec172b93ad5e563bf4932c70e1245034c35467ef2efd4d64ebf819683467e2bf"
-	};
+	static const char *const
+		seeds[] = { "9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60",
+			    "833fe62409237b9d62ec77587520911e9a759cec1d19755b7da901b96dca3d42" },
+		*const publics[] = {
+			"d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a",
+			"ec172b93ad5e563bf4932c70e1245034c35467ef2efd4d64ebf819683467e2bf"
+		};
 	uint8_t seed[32], public[32], sig[64];
 	struct sign_key k;
 	int i;
@@ -74,8 +74,7 @@ static void test_labels(void **state)
 	n = sizeof SIGN_DEVICE;
 	memcpy(msg, SIGN_DEVICE, n);
 	memcpy(msg + n, body, sizeof body);
-	assert_int_equal(crypto_sign_verify_detached(sig, msg, n + sizeof body,
-						     a.public), 0);
+	assert_int_equal(crypto_sign_verify_detached(sig, msg, n + sizeof body, a.public), 0);
 
 	/* A labelled message of 32 bytes would be a key of suite 1. */
 	memcpy(msg, SIGN_DEVICE, n);
@@ -86,10 +85,9 @@ static void test_labels(void **state)
 }
 
 /* The group's order, little endian. */
-static const uint8_t order[32] = {
-	0xed, 0xd3, 0xf5, 0x5c, 0x1a, 0x63, 0x12, 0x58, 0xd6, 0x9c, 0xf7, 0xa2,
-	0xde, 0xf9, 0xde, 0x14, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x10
-};
+static const uint8_t order[32] = { 0xed, 0xd3, 0xf5, 0x5c, 0x1a, 0x63, 0x12, 0x58, 0xd6, 0x9c, 0xf7,
+				   0xa2, 0xde, 0xf9, 0xde, 0x14, 0,    0,    0,	   0,	 0,    0,
+				   0,	 0,    0,    0,	   0,	 0,    0,    0,	   0,	 0x10 };
 
 static void test_strict(void **state)
 {

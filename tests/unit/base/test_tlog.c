@@ -87,10 +87,12 @@ static void read_leaf(void *arg, unsigned level, uint64_t i, tlog_hash out)
 
 /* ---- the published tree ------------------------------------------------------------------ */
 
+/* clang-format off */
 static const char *const known_leaves[] = {
 	"", "00", "10", "2021", "3031", "40414243", "5051525354555657",
 	"606162636465666768696a6b6c6d6e6f",
 };
+/* clang-format on */
 static const char *const known_roots[] = {
 	"6e340b9cffb37a989ca544e6bb780a2c78901d3fb33738768511a30617afa01d",
 	"fac54203e7cc696cf0dfcb42c92a1d9dbaf70ad9e621f4bd8d98662f00e3c125",
@@ -149,15 +151,15 @@ static void test_published_tree(void **state)
 	}
 	buf_release(&b);
 	for (i = 0; i < sizeof known_paths / sizeof *known_paths; i++) {
-		n = tlog_prove_included(known_paths[i].index, known_paths[i].size,
-					read_leaf, NULL, proof);
+		n = tlog_prove_included(known_paths[i].index, known_paths[i].size, read_leaf, NULL,
+					proof);
 		assert_int_equal(n, known_paths[i].n);
 		for (k = 0; k < n; k++)
 			same(known_paths[i].hash[k], proof[k]);
 	}
 	for (i = 0; i < sizeof known_growths / sizeof *known_growths; i++) {
-		n = tlog_prove_extends(known_growths[i].index, known_growths[i].size,
-				       read_leaf, NULL, proof);
+		n = tlog_prove_extends(known_growths[i].index, known_growths[i].size, read_leaf,
+				       NULL, proof);
 		assert_int_equal(n, known_growths[i].n);
 		for (k = 0; k < n; k++)
 			same(known_growths[i].hash[k], proof[k]);
@@ -193,13 +195,12 @@ static void test_every_inclusion(void **state)
 			assert_true(tlog_included(leaves[i], i, size, root, proof, n));
 			/* For this place and this size alone. */
 			for (other = 0; other < size; other++)
-				assert_int_equal(tlog_included(leaves[i], other, size, root,
-							       proof, n),
-						 other == i);
+				assert_int_equal(
+					tlog_included(leaves[i], other, size, root, proof, n),
+					other == i);
 			assert_false(tlog_included(leaves[i], i, size, root, proof, n + 1));
 			if (n)
-				assert_false(tlog_included(leaves[i], i, size, root, proof,
-							   n - 1));
+				assert_false(tlog_included(leaves[i], i, size, root, proof, n - 1));
 		}
 		assert_false(tlog_included(leaves[0], size, size, root, proof, 0));
 	}
@@ -225,8 +226,7 @@ static void test_every_growth(void **state)
 				     from > 1);
 			assert_false(tlog_extends(from, old, size, root, proof, n + 1));
 			if (n)
-				assert_false(tlog_extends(from, old, size, root, proof,
-							  n - 1));
+				assert_false(tlog_extends(from, old, size, root, proof, n - 1));
 		}
 		assert_true(tlog_extends(0, root, size, root, NULL, 0));
 		assert_false(tlog_extends(size + 1, root, size, root, NULL, 0));

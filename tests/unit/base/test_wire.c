@@ -31,13 +31,12 @@ static void file_read(const char *name, const char *ext, struct buf *out)
 	fclose(f);
 }
 
-static void expect_bytes(const char *name, const struct buf *got,
-			 const struct buf *want)
+static void expect_bytes(const char *name, const struct buf *got, const struct buf *want)
 {
 	if (got->len != want->len || memcmp(got->data, want->data, got->len))
-		fail_msg("%s: %zu bytes %.*s differ from the %zu of the golden file",
-			 name, got->len, got->len < 2000 ? (int)got->len : 2000,
-			 (const char *)got->data, want->len);
+		fail_msg("%s: %zu bytes %.*s differ from the %zu of the golden file", name,
+			 got->len, got->len < 2000 ? (int)got->len : 2000, (const char *)got->data,
+			 want->len);
 }
 
 /* The side that sends this frame, by trying: a golden frame has one at least. */
@@ -46,8 +45,8 @@ static enum wire_side side_of(const struct buf *cbor)
 	struct wire w;
 	struct err e;
 
-	if (wire_decode(&w, WIRE_CBOR, WIRE_CLIENT, cbor->data, cbor->len, NULL,
-			&e) == ERR_NOT_FOUND)
+	if (wire_decode(&w, WIRE_CBOR, WIRE_CLIENT, cbor->data, cbor->len, NULL, &e) ==
+	    ERR_NOT_FOUND)
 		return WIRE_SERVER;
 	return WIRE_CLIENT;
 }
@@ -135,16 +134,13 @@ static void damage_one(const char *name)
 		uint8_t keep = cbor.data[i];
 		unsigned v;
 
-		assert_int_equal(wire_decode(&w, WIRE_CBOR, side, cbor.data, i,
-					     NULL, &e),
+		assert_int_equal(wire_decode(&w, WIRE_CBOR, side, cbor.data, i, NULL, &e),
 				 ERR_FORMAT);
 		for (v = 0; v < 10; v++) {
 			struct buf all = BUF_INIT;
 
-			cbor.data[i] = (uint8_t)(v < 8 ? keep ^ 1u << v
-						 : v < 9 ? 0 : UINT8_MAX);
-			if (wire_decode(&w, WIRE_CBOR, side, cbor.data, cbor.len,
-					NULL, &e))
+			cbor.data[i] = (uint8_t)(v < 8 ? keep ^ 1u << v : v < 9 ? 0 : UINT8_MAX);
+			if (wire_decode(&w, WIRE_CBOR, side, cbor.data, cbor.len, NULL, &e))
 				continue;
 			buf_clear(&out);
 			wire_encode(&w, WIRE_CBOR, &out);
@@ -198,16 +194,14 @@ static void expect(int rv, const struct err *e, const struct refusal *r)
 	if (!rv)
 		fail_msg("%s: accepted", r->input);
 	if (!strstr(e->msg, r->why))
-		fail_msg("%s: refused by \"%s\", not by \"%s\"", r->input, e->msg,
-			 r->why);
-	assert_int_equal(rv, strstr(r->why, "unknown frame") ? ERR_NOT_FOUND
-							     : ERR_FORMAT);
+		fail_msg("%s: refused by \"%s\", not by \"%s\"", r->input, e->msg, r->why);
+	assert_int_equal(rv, strstr(r->why, "unknown frame") ? ERR_NOT_FOUND : ERR_FORMAT);
 }
 
 static void cbor_is_strict(void **state)
 {
 	static const struct refusal table[] = {
-		{ "a2 00 11 01 05", NULL },			/* ping */
+		{ "a2 00 11 01 05", NULL }, /* ping */
 		{ "", "starts with t" },
 		{ "a0", "starts with t" },
 		{ "80", "starts with t" },
@@ -216,29 +210,29 @@ static void cbor_is_strict(void **state)
 		{ "a1 00 19 0100", "t: out of range" },
 		{ "a1 00 00", "unknown frame 0" },
 		{ "a1 00 18 ff", "unknown frame 255" },
-		{ "a1 00 02", "unknown frame 2" },		/* the server's */
+		{ "a1 00 02", "unknown frame 2" }, /* the server's */
 		{ "a2 00 18 63 01 05", "unknown frame 99" },
 		{ "a2 00 11 01 05 00", "after the frame" },
-		{ "a2 00 11 01", "starts with t" },		/* count too high */
+		{ "a2 00 11 01", "starts with t" }, /* count too high */
 		{ "a2 00 11 01 18", "id" },
-		{ "a3 00 11 01 1a 00010000", "field key" },		/* count too high */
-		{ "b8 02 00 11 01 05", "starts with t" },	/* long count */
-		{ "bf 00 11 01 05 ff", "starts with t" },	/* open length */
-		{ "a2 18 00 11 01 05", "starts with t" },	/* long key */
-		{ "a2 00 18 11 01 05", "t: out of range" },	/* long number */
+		{ "a3 00 11 01 1a 00010000", "field key" }, /* count too high */
+		{ "b8 02 00 11 01 05", "starts with t" },   /* long count */
+		{ "bf 00 11 01 05 ff", "starts with t" },   /* open length */
+		{ "a2 18 00 11 01 05", "starts with t" },   /* long key */
+		{ "a2 00 18 11 01 05", "t: out of range" }, /* long number */
 		{ "a2 00 11 01 18 17", "id" },
 		{ "a2 00 11 01 19 00ff", "id" },
 		{ "a2 00 11 01 1a 0000ffff", "id" },
 		{ "a2 00 11 01 1b 00000000ffffffff", "id" },
-		{ "a2 00 11 01 1b 001fffffffffffff", NULL },	/* 2^53 - 1 */
+		{ "a2 00 11 01 1b 001fffffffffffff", NULL }, /* 2^53 - 1 */
 		{ "a2 00 11 01 1b 0020000000000000", "id" },
-		{ "a2 00 11 01 20", "id" },			/* -1 */
-		{ "a2 00 11 01 f9 0000", "id" },		/* a float */
-		{ "a2 00 11 01 c1 05", "id" },			/* a tag */
+		{ "a2 00 11 01 20", "id" },	 /* -1 */
+		{ "a2 00 11 01 f9 0000", "id" }, /* a float */
+		{ "a2 00 11 01 c1 05", "id" },	 /* a tag */
 		{ "a2 00 11 01 f6", "id" },
 		{ "a2 00 11 01 61 35", "id" },
-		{ "a3 00 11 01 05 01 05", "field key" },	/* twice */
-		{ "a3 00 11 09 05 01 05", "field key" },	/* descending */
+		{ "a3 00 11 01 05 01 05", "field key" }, /* twice */
+		{ "a3 00 11 09 05 01 05", "field key" }, /* descending */
 		{ "a2 00 11 20 05", "field key" },
 		{ "a3 00 11 01 05 61 78 05", "field key" },
 		{ "a3 00 11 01 05 1b ffffffffffffffff 00", "field key" },
@@ -261,11 +255,11 @@ static void cbor_is_strict(void **state)
 		{ "a3 00 11 01 05 18 63 9b 7fffffffffffffff", "unknown field" },
 		{ "a3 00 11 01 05 18 63 bb 7fffffffffffffff", "unknown field" },
 		{ "a3 00 11 01 05 18 63 5b 7fffffffffffffff", "unknown field" },
-		{ "a3 00 11 01 05 18 63 81818181818180", NULL },   /* 8 levels */
+		{ "a3 00 11 01 05 18 63 81818181818180", NULL }, /* 8 levels */
 		{ "a3 00 11 01 05 18 63 8181818181818180", "unknown field" },
 		/* a field that this frame does not have is no matter */
 		{ "a3 00 11 01 05 0c 18 63", NULL },
-		{ "a3 00 0f 06 19 0400 18 63 80", NULL },	/* credit 1,024 */
+		{ "a3 00 0f 06 19 0400 18 63 80", NULL }, /* credit 1,024 */
 		{ "a2 00 0f 06 19 0401", "window" },
 		/* watch: ids */
 		{ "a3 00 0d 01 05 18 24 80", NULL },
@@ -286,13 +280,13 @@ static void cbor_is_strict(void **state)
 	(void)state;
 	for (i = 0; i < sizeof table / sizeof table[0]; i++) {
 		n = unhex(table[i].input, bytes);
-		expect(wire_decode(&w, WIRE_CBOR, WIRE_CLIENT, bytes, n, NULL, &e),
-		       &e, &table[i]);
+		expect(wire_decode(&w, WIRE_CBOR, WIRE_CLIENT, bytes, n, NULL, &e), &e, &table[i]);
 	}
 }
 
-#define SEND "{\"t\":5,\"id\":1,\"seq\":2,\"after\":0,\"mid\":\"YHzq1mVBTK2c0y1vS1n3Xw\"," \
-	     "\"seen\":0,\"class\":1,"
+#define SEND                                                                          \
+	"{\"t\":5,\"id\":1,\"seq\":2,\"after\":0,\"mid\":\"YHzq1mVBTK2c0y1vS1n3Xw\"," \
+	"\"seen\":0,\"class\":1,"
 #define TO "\"to\":\"4f0c9a1be2d37715\""
 
 static void json_is_strict(void **state)
@@ -357,7 +351,7 @@ static void json_is_strict(void **state)
 		{ SEND TO ",\"body\":\"\"}", NULL },
 		{ SEND TO ",\"body\":\"AA\"}", NULL },
 		{ SEND TO ",\"body\":\"A\"}", "base64url" },
-		{ SEND TO ",\"body\":\"AB\"}", "base64url" },	/* left-over bits */
+		{ SEND TO ",\"body\":\"AB\"}", "base64url" }, /* left-over bits */
 		{ SEND TO ",\"body\":\"AA==\"}", "base64url" },
 		{ SEND TO ",\"body\":\"A+/A\"}", "base64url" },
 		{ SEND TO ",\"body\":\"AA\\n\"}", "base64url" },
@@ -369,15 +363,16 @@ static void json_is_strict(void **state)
 		{ SEND TO ",\"keys\":[{\"kind\":3,\"device\":1,\"bytes\":\"\"}]}", "keys" },
 		{ SEND TO ",\"keys\":[{\"kind\":1,\"device\":4294967296,\"bytes\":\"\"}]}",
 		  "keys" },
-		{ SEND TO ",\"keys\":[{\"kind\":1,\"device\":1,\"bytes\":\"\",\"new\":1}]}",
-		  NULL },
+		{ SEND TO ",\"keys\":[{\"kind\":1,\"device\":1,\"bytes\":\"\",\"new\":1}]}", NULL },
 		{ SEND TO ",\"keys\":[{\"kind\":1,\"device\":1,\"bytes\":\"\",\"kind\":1}]}",
 		  "stands twice" },
 		{ SEND TO ",\"class\":1}", "stands twice" },
 		{ "{\"t\":5,\"id\":1,\"seq\":2,\"after\":0,\"seen\":0,\"class\":8," TO
-		  ",\"mid\":\"YHzq1mVBTK2c0y1vS1n3Xw\"}", "class" },
+		  ",\"mid\":\"YHzq1mVBTK2c0y1vS1n3Xw\"}",
+		  "class" },
 		{ "{\"t\":5,\"id\":1,\"seq\":2,\"after\":0,\"seen\":0,\"class\":1," TO
-		  ",\"mid\":\"YHzq1mVBTK2c0y1vS1n3\"}", "mid" },
+		  ",\"mid\":\"YHzq1mVBTK2c0y1vS1n3\"}",
+		  "mid" },
 	};
 	struct buf scratch = BUF_INIT;
 	struct wire w;
@@ -387,9 +382,8 @@ static void json_is_strict(void **state)
 	(void)state;
 	for (i = 0; i < sizeof table / sizeof table[0]; i++) {
 		n = strlen(table[i].input);
-		expect(wire_decode(&w, WIRE_JSON, WIRE_CLIENT, table[i].input, n,
-				   &scratch, &e),
-		       &e, &table[i]);
+		expect(wire_decode(&w, WIRE_JSON, WIRE_CLIENT, table[i].input, n, &scratch, &e), &e,
+		       &table[i]);
 	}
 	buf_release(&scratch);
 }
@@ -410,8 +404,8 @@ static void send_start(struct wire *w)
 	wire_set(w, W_CLASS, 1);
 }
 
-static int reread(struct wire *w, enum wire_side from, const struct wire *sent,
-		  struct buf *bytes, struct err *e)
+static int reread(struct wire *w, enum wire_side from, const struct wire *sent, struct buf *bytes,
+		  struct err *e)
 {
 	buf_clear(bytes);
 	wire_encode(sent, WIRE_CBOR, bytes);
@@ -425,9 +419,8 @@ static void composites_hold_their_limits(void **state)
 		uint32_t n;
 		bool ok;
 	} table[] = {
-		{ W_KEYS, 0, true },	{ W_KEYS, 8, true },
-		{ W_KEYS, 9, false },	{ W_OWN, 9, false },
-		{ W_ACCOUNTS, 200, true }, { W_ACCOUNTS, 201, false },
+		{ W_KEYS, 0, true },	  { W_KEYS, 8, true },	     { W_KEYS, 9, false },
+		{ W_OWN, 9, false },	  { W_ACCOUNTS, 200, true }, { W_ACCOUNTS, 201, false },
 		{ W_FEATURES, 32, true }, { W_FEATURES, 33, false },
 	};
 	struct buf part = BUF_INIT, bytes = BUF_INIT;
@@ -504,11 +497,10 @@ static void strings_hold_their_limits(void **state)
 			cbor_put_head(&b, CBOR_UINT, 0);
 			cbor_put_head(&b, CBOR_UINT, table[i].t);
 			cbor_put_head(&b, CBOR_UINT, table[i].k);
-			cbor_put_bytes(&b, table[i].major, text.data,
-				       table[i].max + over);
-			assert_int_equal(wire_decode(&w, WIRE_CBOR, WIRE_CLIENT,
-						     b.data, b.len, NULL, &e),
-					 ERR_FORMAT);
+			cbor_put_bytes(&b, table[i].major, text.data, table[i].max + over);
+			assert_int_equal(
+				wire_decode(&w, WIRE_CBOR, WIRE_CLIENT, b.data, b.len, NULL, &e),
+				ERR_FORMAT);
 			if (over)
 				assert_non_null(strstr(e.msg, "out of range"));
 			else
@@ -538,8 +530,7 @@ static void iterators_give_what_makers_made(void **state)
 	send_start(&w);
 	wire_put(&w, W_KEYS, part.data, part.len);
 	wire_encode(&w, WIRE_JSON, &json);
-	AZ(wire_decode(&in, WIRE_JSON, WIRE_CLIENT, json.data, json.len, &scratch,
-		       &e));
+	AZ(wire_decode(&in, WIRE_JSON, WIRE_CLIENT, json.data, json.len, &scratch, &e));
 	assert_true(wire_u(&in, W_TO) == UINT64_MAX);
 	assert_true(wire_u(&in, W_SEEN) == WIRE_U_MAX);
 	wire_iter_init(&it, &in, W_KEYS);
@@ -549,8 +540,7 @@ static void iterators_give_what_makers_made(void **state)
 		assert_int_equal(key.kind, keys[i].kind);
 		assert_int_equal(key.bytes.n, keys[i].bytes.n);
 		if (key.bytes.n)
-			assert_memory_equal(key.bytes.p, keys[i].bytes.p,
-					    key.bytes.n);
+			assert_memory_equal(key.bytes.p, keys[i].bytes.p, key.bytes.n);
 	}
 	assert_int_equal(i, 3);
 	wire_iter_init(&it, &in, W_OWN); /* absent: nothing */
@@ -583,8 +573,7 @@ static void items_are_deliver_frames(void **state)
 		wire_put(&w, W_ITEMS, part.data, part.len);
 		wire_set(&w, W_NEXT, 7);
 		wire_set(&w, W_COMPLETE, 1);
-		assert_int_equal(reread(&in, WIRE_SERVER, &w, &bytes, &e),
-				 i ? ERR_FORMAT : 0);
+		assert_int_equal(reread(&in, WIRE_SERVER, &w, &bytes, &e), i ? ERR_FORMAT : 0);
 		if (i) {
 			assert_non_null(strstr(e.msg, "items: seq: missing"));
 			break;
@@ -605,8 +594,10 @@ static void items_are_deliver_frames(void **state)
 
 static void problems_are_rfc_9457(void **state)
 {
-	struct wire_problem p = { .type = "seq-conflict", .title = "Another message",
-				  .instance = "r-17", .outcome = "unknown",
+	struct wire_problem p = { .type = "seq-conflict",
+				  .title = "Another message",
+				  .instance = "r-17",
+				  .outcome = "unknown",
 				  .status = 409 };
 	struct buf part = BUF_INIT, bytes = BUF_INIT;
 	struct wire w, in;
@@ -634,11 +625,10 @@ static void problems_are_rfc_9457(void **state)
 	buf_clear(&bytes);
 	wire_encode(&w, WIRE_JSON, &bytes);
 	buf_u8(&bytes, 0);
-	assert_string_equal((char *)bytes.data,
-			    "{\"t\":19,\"problem\":{"
-			    "\"type\":\"/problems/seq-conflict\","
-			    "\"title\":\"Another message\",\"status\":409,"
-			    "\"outcome\":\"unknown\",\"instance\":\"r-17\"}}");
+	assert_string_equal((char *)bytes.data, "{\"t\":19,\"problem\":{"
+						"\"type\":\"/problems/seq-conflict\","
+						"\"title\":\"Another message\",\"status\":409,"
+						"\"outcome\":\"unknown\",\"instance\":\"r-17\"}}");
 
 	/* a foreign one */
 	part.len = 0;
@@ -665,11 +655,17 @@ static void problems_are_rfc_9457(void **state)
 static void problems_say_what_mends_them(void **state)
 {
 	static const uint32_t missing[] = { 2, 70000 }, extra[] = { 5 };
-	const struct wire_problem p = {
-		.type = "device-mismatch", .title = "T", .detail = "d", .outcome = "o",
-		.instance = "i", .status = 409, .own = true, .list = 7,
-		.missing = { missing, 2 }, .extra = { extra, 1 }, .stale = { extra, 1 }
-	};
+	const struct wire_problem p = { .type = "device-mismatch",
+					.title = "T",
+					.detail = "d",
+					.outcome = "o",
+					.instance = "i",
+					.status = 409,
+					.own = true,
+					.list = 7,
+					.missing = { missing, 2 },
+					.extra = { extra, 1 },
+					.stale = { extra, 1 } };
 	struct buf part = BUF_INIT, bytes = BUF_INIT;
 	struct wire w, in;
 	uint32_t got[2];
@@ -704,11 +700,18 @@ static void problems_say_what_mends_them(void **state)
 
 static void limits_are_sorted_by_their_encoding(void **state)
 {
-	struct wire_limit l[] = { { "sends", 32 }, { "window", 1024 },
-				  { "body", 61440 }, { "frame", 131072 } };
-	static const char want[] = "\xa4\x64" "body" "\x19\xf0\x00\x65" "frame"
-				   "\x1a\x00\x02\x00\x00\x65" "sends" "\x18\x20\x66"
-				   "window" "\x19\x04\x00";
+	struct wire_limit l[] = {
+		{ "sends", 32 }, { "window", 1024 }, { "body", 61440 }, { "frame", 131072 }
+	};
+	static const char want[] = "\xa4\x64"
+				   "body"
+				   "\x19\xf0\x00\x65"
+				   "frame"
+				   "\x1a\x00\x02\x00\x00\x65"
+				   "sends"
+				   "\x18\x20\x66"
+				   "window"
+				   "\x19\x04\x00";
 	struct buf part = BUF_INIT;
 
 	(void)state;
@@ -727,14 +730,13 @@ static void unknown_frames_keep_their_id(void **state)
 	struct err e;
 
 	(void)state;
-	assert_int_equal(wire_decode(&w, WIRE_CBOR, WIRE_CLIENT, in, sizeof in,
-				     NULL, &e),
+	assert_int_equal(wire_decode(&w, WIRE_CBOR, WIRE_CLIENT, in, sizeof in, NULL, &e),
 			 ERR_NOT_FOUND);
 	assert_true(wire_u(&w, W_T) == 99 && wire_u(&w, W_ID) == 5);
 	assert_false(wire_has(&w, W_SEQ));
-	assert_int_equal(wire_decode(&w, WIRE_JSON, WIRE_CLIENT, json,
-				     sizeof json - 1, &scratch, &e),
-			 ERR_NOT_FOUND);
+	assert_int_equal(
+		wire_decode(&w, WIRE_JSON, WIRE_CLIENT, json, sizeof json - 1, &scratch, &e),
+		ERR_NOT_FOUND);
 	assert_true(wire_u(&w, W_T) == 99 && wire_u(&w, W_ID) == 5);
 	assert_null(wire_frame_name(99));
 	assert_string_equal(wire_frame_name(WIRE_CAUGHT_UP), "caught_up");
@@ -753,11 +755,10 @@ static void the_largest_deliver_fits_its_bound(void **state)
 	(void)state;
 	wire_start(&w, WIRE_DELIVER);
 	for (k = 1; k < WIRE_FIELDS; k++)
-		if ((wire_frames[WIRE_DELIVER].needed |
-		     wire_frames[WIRE_DELIVER].optional) & BIT(k))
+		if ((wire_frames[WIRE_DELIVER].needed | wire_frames[WIRE_DELIVER].optional) &
+		    BIT(k))
 			wire_set(&w, (enum wire_field)k,
-				 wire_fields[k].max ? wire_fields[k].max
-						    : UINT64_MAX);
+				 wire_fields[k].max ? wire_fields[k].max : UINT64_MAX);
 	memset(kind, 1, sizeof kind);
 	wire_put(&w, W_KIND, kind, 32);
 	wire_put(&w, W_MID, bytes, 16);

@@ -83,8 +83,7 @@ struct got {
 };
 
 /* Feed in pieces of at most `piece` bytes, each an allocation of its own. */
-static int feed(struct ws_reader *r, const uint8_t *in, size_t n, size_t piece,
-		struct got *g)
+static int feed(struct ws_reader *r, const uint8_t *in, size_t n, size_t piece, struct got *g)
 {
 	size_t at, take;
 	int rv = 0;
@@ -101,8 +100,7 @@ static int feed(struct ws_reader *r, const uint8_t *in, size_t n, size_t piece,
 		assert_non_null(copy);
 		memcpy(copy, in + at, take);
 		left = take;
-		while ((rv = ws_read(r, &p, &left, &g->last, &g->code,
-				     &g->why)) > 0) {
+		while ((rv = ws_read(r, &p, &left, &g->last, &g->code, &g->why)) > 0) {
 			g->n++;
 			buf_u8(&g->log, (uint8_t)g->last.op);
 			buf_u32(&g->log, g->last.code);
@@ -119,8 +117,7 @@ static int feed(struct ws_reader *r, const uint8_t *in, size_t n, size_t piece,
 
 static void every_split_gives_the_same_messages(void **state)
 {
-	static const size_t sizes[] = { 0, 1, 7, 8, 9, 125, 126, 127, 65535, 65536,
-					70001 };
+	static const size_t sizes[] = { 0, 1, 7, 8, 9, 125, 126, 127, 65535, 65536, 70001 };
 	struct buf in = BUF_INIT, want = BUF_INIT;
 	struct got g = { .log = BUF_INIT };
 	struct ws_reader r;
@@ -224,6 +221,7 @@ struct refused {
 
 static void wrong_frames_are_refused_by_their_code(void **state)
 {
+	/* clang-format off */
 	static const struct refused table[] = {
 		{ "8200", 0 },
 		{ "c200", 1002 }, { "a200", 1002 }, { "9200", 1002 }, /* RSV */
@@ -255,6 +253,7 @@ static void wrong_frames_are_refused_by_their_code(void **state)
 		{ "880403e8c3a9", 0 }, { "880403e8c328", 1007 },
 		{ "8800 ffff", 0 },				/* after it */
 	};
+	/* clang-format on */
 	struct got g = { .log = BUF_INIT };
 	struct ws_reader r;
 	uint8_t bytes[64];
@@ -276,11 +275,9 @@ static void wrong_frames_are_refused_by_their_code(void **state)
 			ws_reader_init(&r, false, 1000);
 			g.code = 0;
 			rv = feed(&r, bytes, n, piece, &g);
-			if (rv != (table[i].code ? -1 : 0) ||
-			    g.code != table[i].code)
-				fail_msg("%s by %zu: %d, code %u, not %u",
-					 table[i].bytes, piece, rv, g.code,
-					 table[i].code);
+			if (rv != (table[i].code ? -1 : 0) || g.code != table[i].code)
+				fail_msg("%s by %zu: %d, code %u, not %u", table[i].bytes, piece,
+					 rv, g.code, table[i].code);
 			ws_reader_release(&r);
 		}
 	}
@@ -307,8 +304,7 @@ static void a_server_wants_masks(void **state)
 /* A peer that announces much and sends little costs what it sent. */
 static void announced_lengths_reserve_nothing(void **state)
 {
-	static const uint8_t in[] = { 0x82, 0xff, 0, 0, 0, 0, 0, 0x0f, 0, 0,
-				      1,    2,	  3, 4, 9 };
+	static const uint8_t in[] = { 0x82, 0xff, 0, 0, 0, 0, 0, 0x0f, 0, 0, 1, 2, 3, 4, 9 };
 	struct got g = { .log = BUF_INIT };
 	struct ws_reader r;
 
@@ -346,12 +342,14 @@ static void close_reasons_are_cut_between_characters(void **state)
 static void base64_is_strict(void **state)
 {
 	/* RFC 4648 10, without padding */
-	static const char *const vectors[] = { "", "Zg", "Zm8", "Zm9v", "Zm9vYg",
-					       "Zm9vYmE", "Zm9vYmFy" };
+	static const char *const vectors[] = { "",	 "Zg",	    "Zm8",     "Zm9v",
+					       "Zm9vYg", "Zm9vYmE", "Zm9vYmFy" };
+	/* clang-format off */
 	static const char *const refused[] = {
 		"A", "AAAAA", "AB", "AAB", "Zg==", "Zh", "Zm9=", "Zm 9", "Zm9\n",
 		"+AAA", "/AAA", "AA.A", "A{AA", "AA\x80" "A", "@AAA", "AA[A", "AA`A",
 	};
+	/* clang-format on */
 	struct buf b = BUF_INIT, text = BUF_INIT;
 	struct rand rnd;
 	size_t i, n;
@@ -413,8 +411,7 @@ static void utf8_agrees_with_its_definition(void **state)
 			struct utf8 st = { 0, 0, 0 };
 
 			assert_int_equal(utf8_feed(&st, s, cut) &&
-						 utf8_feed(&st, s + cut, n - cut) &&
-						 !st.need,
+						 utf8_feed(&st, s + cut, n - cut) && !st.need,
 					 ok);
 			if (cut)
 				assert_false(utf8_valid(s, cut));
@@ -424,15 +421,18 @@ static void utf8_agrees_with_its_definition(void **state)
 		uint8_t s[2] = { (uint8_t)(u >> 8), (uint8_t)u };
 		bool two = s[0] >= 0xc2 && s[0] <= 0xdf && (s[1] & 0xc0) == 0x80;
 
-		assert_int_equal(utf8_valid(s, 2),
-				 two || (s[0] < 0x80 && s[1] < 0x80));
+		assert_int_equal(utf8_valid(s, 2), two || (s[0] < 0x80 && s[1] < 0x80));
 	}
 	/* overlong forms */
 	assert_false(utf8_valid("\xe0\x9f\xbf", 3));
 	assert_false(utf8_valid("\xf0\x8f\xbf\xbf", 4));
 	/* in the middle of a run of eight */
-	assert_false(utf8_valid("aaaaaaaaaaa\xff" "aaaaaaaaaaaaaaa", 27));
-	assert_true(utf8_valid("aaaaaaaaaaa\xc3\xa9" "aaaaaaaaaaaaaaa", 28));
+	assert_false(utf8_valid("aaaaaaaaaaa\xff"
+				"aaaaaaaaaaaaaaa",
+				27));
+	assert_true(utf8_valid("aaaaaaaaaaa\xc3\xa9"
+			       "aaaaaaaaaaaaaaa",
+			       28));
 }
 
 int main(void)

@@ -76,8 +76,7 @@ static const char *get(struct phones *w, unsigned i, enum crdt_state state)
 {
 	static char text[32];
 	uint8_t key[8];
-	const struct crdt_entry *en = crdt_find(crypt_shared(w->phone[i].crypt), state,
-						bob(key));
+	const struct crdt_entry *en = crdt_find(crypt_shared(w->phone[i].crypt), state, bob(key));
 
 	snprintf(text, sizeof text, "%.*s", en ? (int)en->value.n : 1,
 		 en ? (const char *)en->value.p : "-");
@@ -146,11 +145,13 @@ static void one_device_needs_nobody(void **state)
 	phone_link(w, 3, 2);
 	phones_pass(w, 10000);
 	crypt_snapshot_put(w->phone[2].crypt, &snapshot);
-	assert_int_equal(crypt_snapshot_take(w->phone[0].crypt, snapshot.data, snapshot.len,
-					     &more, NULL), ERR_CHECKSUM);
+	assert_int_equal(
+		crypt_snapshot_take(w->phone[0].crypt, snapshot.data, snapshot.len, &more, NULL),
+		ERR_CHECKSUM);
 	assert_true(crypt_snapshot_due(w->phone[3].crypt));
-	assert_int_equal(crypt_snapshot_take(w->phone[3].crypt, snapshot.data, snapshot.len,
-					     &more, NULL), 0);
+	assert_int_equal(
+		crypt_snapshot_take(w->phone[3].crypt, snapshot.data, snapshot.len, &more, NULL),
+		0);
 	assert_false(more);
 	crypt_snapshot_seen(w->phone[3].crypt);
 	assert_false(crypt_snapshot_due(w->phone[3].crypt));
@@ -246,8 +247,9 @@ static void a_snapshot_cannot_exhaust_the_clock(void **state)
 	set(w, 2, CRDT_MUTE, "forged");
 	crypt_snapshot_put(w->phone[2].crypt, &snapshot);
 	phone_link(w, 3, 2);
-	assert_int_equal(crypt_snapshot_take(w->phone[3].crypt, snapshot.data, snapshot.len,
-					     &more, NULL), 0);
+	assert_int_equal(
+		crypt_snapshot_take(w->phone[3].crypt, snapshot.data, snapshot.len, &more, NULL),
+		0);
 	assert_string_equal(get(w, 3, CRDT_MUTE), "forged");
 	assert_true(client_lamport(w->phone[3].client) < 1ull << 52);
 	buf_release(&snapshot);
@@ -256,14 +258,13 @@ static void a_snapshot_cannot_exhaust_the_clock(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_setup_teardown(devices_that_were_apart_agree, setup,
-						teardown),
+		cmocka_unit_test_setup_teardown(devices_that_were_apart_agree, setup, teardown),
 		cmocka_unit_test_setup_teardown(one_device_needs_nobody, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_large_document_is_never_torn, setup, teardown),
 		cmocka_unit_test_setup_teardown(crashes_and_lost_answers_part_nobody, setup,
 						teardown),
-		cmocka_unit_test_setup_teardown(a_snapshot_cannot_exhaust_the_clock,
-						setup, teardown),
+		cmocka_unit_test_setup_teardown(a_snapshot_cannot_exhaust_the_clock, setup,
+						teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

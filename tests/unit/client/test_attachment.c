@@ -13,11 +13,13 @@
 
 static void test_sizes(void **state)
 {
+	/* clang-format off */
 	static const uint64_t padme[][2] = {
 		{ 0, 0 }, { 1, 1 }, { 2, 2 }, { 7, 7 }, { 8, 8 }, { 9, 10 }, { 100, 104 },
 		{ 1000, 1024 }, { 65535, 65536 }, { 65536, 65536 }, { 65537, 67584 },
 		{ 1000000, 1015808 }, { (1u << 30) + 1, 1107296256 },
 	};
+	/* clang-format on */
 	uint64_t len, padded;
 	size_t i;
 
@@ -58,8 +60,8 @@ static void seal(struct attachment *a, const uint8_t *file, size_t len, size_t p
 	free(s);
 }
 
-static int open_all(const struct attachment *a, const uint8_t *object, size_t len,
-		    size_t piece, struct buf *file)
+static int open_all(const struct attachment *a, const uint8_t *object, size_t len, size_t piece,
+		    struct buf *file)
 {
 	struct attachment_opener *o = malloc(sizeof *o);
 	size_t at = 0, taken, n, out;
@@ -106,8 +108,8 @@ static void test_whole_files(void **state)
 				buf_put(&first, object.data, object.len);
 			}
 			assert_memory_equal(object.data, first.data, first.len);
-			assert_int_equal(open_all(&a, object.data, object.len, pieces[k],
-						  &back), 0);
+			assert_int_equal(open_all(&a, object.data, object.len, pieces[k], &back),
+					 0);
 			assert_int_equal(back.len, edges[i]);
 			if (back.len)
 				assert_memory_equal(back.data, file, back.len);
@@ -133,21 +135,22 @@ static void test_one_chunk(void **state)
 	seal(&a, file, 200000, 4096, &object);
 	attachment_keys(&k, a.key);
 	for (chunk = 0; attachment_place(a.len, chunk, &at) == 0; chunk++) {
-		assert_int_equal(attachment_chunk_open(&k, chunk, at.last, out,
-						       object.data + at.at, at.n), 0);
+		assert_int_equal(
+			attachment_chunk_open(&k, chunk, at.last, out, object.data + at.at, at.n),
+			0);
 		assert_memory_equal(out, file + chunk * (size_t)ATTACHMENT_CHUNK, at.text);
 		/* Under another number, or with the other flag, it is nobody's. */
 		assert_int_equal(attachment_chunk_open(&k, chunk + 1, at.last, out,
 						       object.data + at.at, at.n),
 				 ERR_CHECKSUM);
-		assert_int_equal(attachment_chunk_open(&k, chunk, !at.last, out,
-						       object.data + at.at, at.n),
-				 ERR_CHECKSUM);
+		assert_int_equal(
+			attachment_chunk_open(&k, chunk, !at.last, out, object.data + at.at, at.n),
+			ERR_CHECKSUM);
 	}
 	assert_int_equal(chunk, 4);
 	assert_true(at.last && at.text == 200000 - 3 * 65536);
-	assert_int_equal(attachment_chunk_open(&k, 0, false, out, object.data,
-					       ATTACHMENT_BOX + 1), ERR_CHECKSUM);
+	assert_int_equal(attachment_chunk_open(&k, 0, false, out, object.data, ATTACHMENT_BOX + 1),
+			 ERR_CHECKSUM);
 	assert_int_equal(attachment_place(UINT64_MAX, 0, &at), ERR_INVALID);
 	free(file);
 	buf_release(&object);
@@ -196,8 +199,10 @@ static void test_damage(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_sizes), cmocka_unit_test(test_whole_files),
-		cmocka_unit_test(test_one_chunk), cmocka_unit_test(test_damage),
+		cmocka_unit_test(test_sizes),
+		cmocka_unit_test(test_whole_files),
+		cmocka_unit_test(test_one_chunk),
+		cmocka_unit_test(test_damage),
 	};
 
 	prim_init();

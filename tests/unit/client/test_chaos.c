@@ -49,20 +49,20 @@ struct flying {
 
 struct play {
 	struct device_world d;
-	struct flying *fly;         /* FLYING_MAX */
+	struct flying *fly; /* FLYING_MAX */
 	unsigned n_fly;
 	struct rand dice;
 	struct model shard[SHARDS];
-	uint64_t kept_cursor;       /* that the inbox's shard was told */
-	uint64_t end, sent_n;       /* of the inbox; delivered on this connection */
-	bool fresh;                 /* welcomed for the first time */
-	uint32_t said;              /* messages composed that a crash cannot undo */
+	uint64_t kept_cursor;	       /* that the inbox's shard was told */
+	uint64_t end, sent_n;	       /* of the inbox; delivered on this connection */
+	bool fresh;		       /* welcomed for the first time */
+	uint32_t said;		       /* messages composed that a crash cannot undo */
 	uint32_t stored[2 * MESSAGES]; /* seq -> number, once durable */
 	uint8_t outcome[MESSAGES + 1]; /* of a number, as the store has it */
-	uint64_t records;           /* durable, in order */
+	uint64_t records;	       /* durable, in order */
 	unsigned crashes, losses, refusals, voids;
-	bool quiet;                 /* no records come while it sends */
-	bool calm;                  /* the world is kind from now on */
+	bool quiet; /* no records come while it sends */
+	bool calm;  /* the world is kind from now on */
 };
 
 static bool dice(struct play *p, unsigned permille)
@@ -197,8 +197,7 @@ static void gone(struct play *p)
 		struct model *m = &p->shard[w->u[W_TO] % SHARDS];
 
 		if (!dice(p, 500) && !forbidden(w) && !find(m, w->u[W_SEQ]) &&
-		    w->u[W_SEQ] > m->floor &&
-		    (w->u[W_AFTER] <= m->floor || find(m, w->u[W_AFTER])))
+		    w->u[W_SEQ] > m->floor && (w->u[W_AFTER] <= m->floor || find(m, w->u[W_AFTER])))
 			append(m, w);
 	}
 	p->n_fly = 0;
@@ -269,8 +268,7 @@ static void durable(void *arg, const struct store_op *op)
 
 static void compose(struct play *p, uint32_t *next, uint64_t to)
 {
-	struct client_draft d = { .to = to, .cls = 1,
-				  .body = next, .body_len = sizeof *next };
+	struct client_draft d = { .to = to, .cls = 1, .body = next, .body_len = sizeof *next };
 	uint64_t seq;
 
 	if (*next > MESSAGES)
@@ -315,8 +313,7 @@ static void step(struct play *p, uint32_t *next)
 		compose(p, next, 10);
 	/* Acknowledging records syncs the store: half of the seeds do without
 	 * while they send. */
-	if (p->end < RECORDS && rand_permille(&p->dice, 300) &&
-	    (!p->quiet || *next > MESSAGES))
+	if (p->end < RECORDS && rand_permille(&p->dice, 300) && (!p->quiet || *next > MESSAGES))
 		p->end++;
 	while (client_state(c) == CLIENT_LIVE && p->sent_n < p->end &&
 	       p->sent_n < p->kept_cursor + 8) {
@@ -393,14 +390,13 @@ static void play(uint64_t seed, bool aloud)
 	p->d.mem.arg = p;
 	device_open(&p->d);
 	p->quiet = seed & 1;
-	while (next <= MESSAGES || client_outbox_len(p->d.client) ||
-	       p->kept_cursor < RECORDS) {
+	while (next <= MESSAGES || client_outbox_len(p->d.client) || p->kept_cursor < RECORDS) {
 		if (steps++ > STEPS_MAX) {
-			fprintf(stderr, "seed %" PRIu64 " comes to no end: %s, next %u, open "
-				"%zu, acknowledged %" PRIu64 ", stored %" PRIu64 "\n", seed,
-				client_state_name(client_state(p->d.client)), next,
-				client_outbox_len(p->d.client), p->kept_cursor,
-				p->records);
+			fprintf(stderr,
+				"seed %" PRIu64 " comes to no end: %s, next %u, open "
+				"%zu, acknowledged %" PRIu64 ", stored %" PRIu64 "\n",
+				seed, client_state_name(client_state(p->d.client)), next,
+				client_outbox_len(p->d.client), p->kept_cursor, p->records);
 			WRONG("no end");
 		}
 		p->calm = steps > 3000;
@@ -410,8 +406,8 @@ static void play(uint64_t seed, bool aloud)
 	check(p);
 	if (aloud)
 		printf("seed %" PRIu64 ": %u steps, %u crashes, %u losses, %u refusals, "
-		       "%u voids\n", seed, steps, p->crashes, p->losses, p->refusals,
-		       p->voids);
+		       "%u voids\n",
+		       seed, steps, p->crashes, p->losses, p->refusals, p->voids);
 	device_world_release(&p->d);
 	free(p->fly);
 	free(p);

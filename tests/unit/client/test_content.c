@@ -17,8 +17,10 @@ static const uint8_t two_accounts[16] = { 0x4f, 0x0c, [15] = 9 };
 /* A content of this kind with every field that it needs. */
 static struct content least(enum content_kind kind)
 {
-	struct content c = { .kind = kind, .conversation = 0x4f0c9a1be2d37715,
-			     .mid = { 0x60, 0x7c }, .sent_ms = 1765000000000 };
+	struct content c = { .kind = kind,
+			     .conversation = 0x4f0c9a1be2d37715,
+			     .mid = { 0x60, 0x7c },
+			     .sent_ms = 1765000000000 };
 
 	switch (kind) {
 	case CONTENT_TEXT:
@@ -54,8 +56,12 @@ static struct content least(enum content_kind kind)
 
 static struct attachment picture(void)
 {
-	struct attachment a = { .object = { 1 }, .key = { 2 }, .digest = { 3 },
-				.len = 123456, .width = 640, .height = 480 };
+	struct attachment a = { .object = { 1 },
+				.key = { 2 },
+				.digest = { 3 },
+				.len = 123456,
+				.width = 640,
+				.height = 480 };
 
 	a.type = span_text("image/jpeg");
 	a.name = span_text("Urlaub.jpg");
@@ -227,7 +233,9 @@ static int decode_hex(const char *hex)
 	return rv;
 }
 
-#define HEAD "0201035000000000000000000000000000000000" "0401"
+#define HEAD                                       \
+	"0201035000000000000000000000000000000000" \
+	"0401"
 
 static void test_refused_to_the_receiver(void **state)
 {
@@ -235,18 +243,40 @@ static void test_refused_to_the_receiver(void **state)
 	struct err e;
 
 	(void)state;
-	assert_int_equal(decode_hex("a5" "0101" HEAD "056141"), 0);
-	assert_int_equal(decode_hex("a5" "0101" HEAD "0561ff"), ERR_FORMAT); /* UTF-8 */
-	assert_int_equal(decode_hex("a5" "0101" HEAD "054141"), ERR_FORMAT); /* bytes */
-	assert_int_equal(decode_hex("a5" "0101" HEAD "05780141"), ERR_FORMAT); /* long */
-	assert_int_equal(decode_hex("a6" "0101" HEAD "0561410800"), ERR_FORMAT); /* empty */
-	assert_int_equal(decode_hex("a5" "0101" HEAD "0801"), ERR_FORMAT); /* no text */
-	assert_int_equal(decode_hex("a6" "0101" HEAD "05614111ff"), ERR_FORMAT); /* key 17 */
-	assert_int_equal(decode_hex("a6" "0101" HEAD "056141056141"), ERR_FORMAT); /* twice */
-	assert_int_equal(decode_hex("a4" "0100" HEAD), ERR_FORMAT);
+	assert_int_equal(decode_hex("a5"
+				    "0101" HEAD "056141"),
+			 0);
+	assert_int_equal(decode_hex("a5"
+				    "0101" HEAD "0561ff"),
+			 ERR_FORMAT); /* UTF-8 */
+	assert_int_equal(decode_hex("a5"
+				    "0101" HEAD "054141"),
+			 ERR_FORMAT); /* bytes */
+	assert_int_equal(decode_hex("a5"
+				    "0101" HEAD "05780141"),
+			 ERR_FORMAT); /* long */
+	assert_int_equal(decode_hex("a6"
+				    "0101" HEAD "0561410800"),
+			 ERR_FORMAT); /* empty */
+	assert_int_equal(decode_hex("a5"
+				    "0101" HEAD "0801"),
+			 ERR_FORMAT); /* no text */
+	assert_int_equal(decode_hex("a6"
+				    "0101" HEAD "05614111ff"),
+			 ERR_FORMAT); /* key 17 */
+	assert_int_equal(decode_hex("a6"
+				    "0101" HEAD "056141056141"),
+			 ERR_FORMAT); /* twice */
+	assert_int_equal(decode_hex("a4"
+				    "0100" HEAD),
+			 ERR_FORMAT);
 	/* From the future: well formed and unknown, or not even that. */
-	assert_int_equal(decode_hex("a5" "011863" HEAD "13f5"), ERR_VERSION);
-	assert_int_equal(decode_hex("a5" "011863" HEAD "13"), ERR_FORMAT);
+	assert_int_equal(decode_hex("a5"
+				    "011863" HEAD "13f5"),
+			 ERR_VERSION);
+	assert_int_equal(decode_hex("a5"
+				    "011863" HEAD "13"),
+			 ERR_FORMAT);
 	assert_int_equal(content_decode(&c, NULL, 0, &e), ERR_FORMAT);
 }
 
@@ -255,9 +285,16 @@ static void test_archive(void **state)
 {
 	const struct archive_head h = { 2, 3, 4 };
 	const struct archived in = {
-		.conversation = 1ull << 63, .author = 7, .seq = 8, .lamport = 9,
-		.time_ms = 1765000000000, .device = 1, .mid = { 5 }, .cls = 1,
-		.flags = ARCHIVE_READ, .content = span_text("abc"),
+		.conversation = 1ull << 63,
+		.author = 7,
+		.seq = 8,
+		.lamport = 9,
+		.time_ms = 1765000000000,
+		.device = 1,
+		.mid = { 5 },
+		.cls = 1,
+		.flags = ARCHIVE_READ,
+		.content = span_text("abc"),
 	};
 	struct buf b = BUF_INIT;
 	struct archive_head head;
@@ -290,10 +327,12 @@ static void test_archive(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_every_kind), cmocka_unit_test(test_all_fields),
+		cmocka_unit_test(test_every_kind),
+		cmocka_unit_test(test_all_fields),
 		cmocka_unit_test(test_bytes),
 		cmocka_unit_test(test_refused_to_the_sender),
-		cmocka_unit_test(test_refused_to_the_receiver), cmocka_unit_test(test_archive),
+		cmocka_unit_test(test_refused_to_the_receiver),
+		cmocka_unit_test(test_archive),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

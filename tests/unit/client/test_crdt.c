@@ -67,8 +67,7 @@ static bool is_grow(unsigned state)
 	return state == CRDT_HIDDEN || state == CRDT_ERASED;
 }
 
-static void act(struct crdt *change, const struct crdt *own, unsigned send,
-		struct rand *r)
+static void act(struct crdt *change, const struct crdt *own, unsigned send, struct rand *r)
 {
 	struct deed *d = &deeds[deeds_n++];
 	uint8_t room[24];
@@ -276,7 +275,11 @@ static void test_strict(void **state)
 	assert_int_equal(decode("a2000101a1" KEY "05", false), 0);
 	assert_int_equal(decode("a2000101a1" KEY "1805", false), ERR_FORMAT);
 	assert_int_equal(decode("a2000101a0", false), ERR_FORMAT);
-	assert_int_equal(decode("a2000101a1" "4101" "05", false), ERR_FORMAT); /* its key */
+	assert_int_equal(decode("a2000101a1"
+				"4101"
+				"05",
+				false),
+			 ERR_FORMAT); /* its key */
 	assert_int_equal(decode("a2000101a2" KEY "05" KEY "05", false), ERR_FORMAT);
 	assert_int_equal(decode("a2000101a1" KEY "f5", false), ERR_FORMAT); /* its type */
 	/* A change has no place yet, a document has nothing without. */
@@ -296,7 +299,11 @@ static void test_strict(void **state)
 /* A newer program's state is kept and merged by who does not know it. */
 static void test_the_future(void **state)
 {
-	static const char both[] = "a30001" "01a1" KEY "05" "14a1" "4101" "07";
+	static const char both[] = "a30001"
+				   "01a1" KEY "05"
+				   "14a1"
+				   "4101"
+				   "07";
 	struct buf b = BUF_INIT, out = BUF_INIT;
 	struct crdt d;
 	struct err e;
@@ -306,20 +313,34 @@ static void test_the_future(void **state)
 	hex_put(&b, both);
 	assert_int_equal(crdt_get(&d, b.data, b.len, &e), 0);
 	buf_clear(&b);
-	hex_put(&b, "a20001" "14a1" "4101" "06");
+	hex_put(&b, "a20001"
+		    "14a1"
+		    "4101"
+		    "06");
 	assert_int_equal(crdt_apply(&d, b.data, b.len, 1, 1, b.data, &e), 0);
 	crdt_put(&d, &out);
 	assert_true(hex_is(out.data, out.len, both));
 	/* It changed its mind about the type: the same one stays everywhere. */
 	buf_clear(&b);
-	hex_put(&b, "a20001" "14a1" "4101" "f5");
+	hex_put(&b, "a20001"
+		    "14a1"
+		    "4101"
+		    "f5");
 	assert_int_equal(crdt_apply(&d, b.data, b.len, 1, 1, b.data, &e), 0);
 	buf_clear(&b);
-	hex_put(&b, "a20001" "14a1" "4101" "08");
+	hex_put(&b, "a20001"
+		    "14a1"
+		    "4101"
+		    "08");
 	assert_int_equal(crdt_apply(&d, b.data, b.len, 1, 1, b.data, &e), 0);
 	buf_clear(&out);
 	crdt_put(&d, &out);
-	assert_true(hex_is(out.data, out.len, "a30001" "01a1" KEY "05" "14a1" "4101" "f5"));
+	assert_true(hex_is(out.data, out.len,
+			   "a30001"
+			   "01a1" KEY "05"
+			   "14a1"
+			   "4101"
+			   "f5"));
 	crdt_release(&d);
 	buf_release(&b);
 	buf_release(&out);
@@ -328,7 +349,8 @@ static void test_the_future(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_converge), cmocka_unit_test(test_strict),
+		cmocka_unit_test(test_converge),
+		cmocka_unit_test(test_strict),
 		cmocka_unit_test(test_the_future),
 	};
 

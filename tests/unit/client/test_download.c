@@ -139,8 +139,7 @@ static void what_has_come_is_not_fetched_again(void **state)
 			at = landing_next(l);
 			/* No more than the chunk that was under way. */
 			assert_true(at + ATTACHMENT_BOX > fetched || at == object.len);
-			n = kills++ < 8 ? rand_below(&dice, object.len - at + 1)
-					: object.len - at;
+			n = kills++ < 8 ? rand_below(&dice, object.len - at + 1) : object.len - at;
 			fetched = at + n;
 			while (n) {
 				size_t some = 1 + (size_t)rand_below(&dice, n);
@@ -171,8 +170,7 @@ static void what_has_come_is_not_fetched_again(void **state)
 
 static void no_file_takes_the_place_of_another(void **state)
 {
-	static const char *const want[] = { "trip.tar.gz", "trip.tar (2).gz",
-					    "trip.tar (3).gz" };
+	static const char *const want[] = { "trip.tar.gz", "trip.tar (2).gz", "trip.tar (3).gz" };
 	struct buf object = BUF_INIT;
 	struct attachment a;
 	struct landing *l;
@@ -228,8 +226,8 @@ static void only_what_was_sent_becomes_a_file(void **state)
 	close(fd);
 	assert_int_equal(landing_open(&l, dir, &a, &e), 0);
 	assert_int_equal(landing_next(l), ATTACHMENT_BOX);
-	assert_int_equal(landing_feed(l, object.data + ATTACHMENT_BOX,
-				      object.len - ATTACHMENT_BOX, &e), 0);
+	assert_int_equal(
+		landing_feed(l, object.data + ATTACHMENT_BOX, object.len - ATTACHMENT_BOX, &e), 0);
 	assert_int_equal(landing_end(l, &path, &e), ERR_CHECKSUM);
 	landing_close(l, true);
 	assert_int_equal(files_there(false), 0);
@@ -267,8 +265,9 @@ static void a_full_disk_is_an_answer(void **state)
 	/* With room again it goes on. */
 	sealed(&a, p, 300000, &object);
 	assert_int_equal(landing_open(&l, dir, &a, &e), 0);
-	assert_int_equal(landing_feed(l, object.data + landing_next(l),
-				      object.len - landing_next(l), &e), 0);
+	assert_int_equal(
+		landing_feed(l, object.data + landing_next(l), object.len - landing_next(l), &e),
+		0);
 	assert_int_equal(landing_end(l, &path, &e), 0);
 	landing_close(l, false);
 	files_there(true);
@@ -281,12 +280,14 @@ static void a_full_disk_is_an_answer(void **state)
 
 static void names_are_harmless(void **state)
 {
+	/* clang-format off */
 	static const char *const names[][2] = {
 		{ "photo.jpg", "photo.jpg" }, { "", "file" }, { ".", "file" }, { "..", "file" },
 		{ ".bashrc", "_bashrc" }, { "-rf", "_rf" }, { "a b.txt ", "a b.txt" },
 		{ "a\\b", "a_b" }, { "Füße.png", "Füße.png" },
 		{ "photo\xe2\x80\xaegpj.exe", "photo_gpj.exe" }, { "a\xc2\x9b" "b", "a_b" },
 	};
+	/* clang-format on */
 	char out[LANDING_NAME_MAX + 1], is_long[256];
 	size_t i;
 

@@ -153,8 +153,7 @@ static json_t *content_json(const struct content *c)
 	if (c->text.p)
 		SET(o, "text", text(c->text));
 	if (c->ref.sender)
-		SET(o, "reference", json_pack("[oo]", id(c->ref.sender),
-					      hex(c->ref.mid, 16)));
+		SET(o, "reference", json_pack("[oo]", id(c->ref.sender), hex(c->ref.mid, 16)));
 	if (c->attachments_n) {
 		SET(o, "attachments", list = json_array());
 		for (i = 0; i < c->attachments_n; i++)
@@ -216,12 +215,18 @@ static void test_content(void **state)
 			c.ref.sender = UINT64_MAX;
 			c.attachments_n = 1;
 			c.attachments[0] = (struct attachment){
-				.object = { 1 }, .key = { 2 }, .digest = { 3 },
-				.len = 4000000000, .type = span_text("video/mp4"),
-				.name = span_text("Ausflug.mp4"), .width = 1280,
-				.height = 720, .duration_ms = 61500,
+				.object = { 1 },
+				.key = { 2 },
+				.digest = { 3 },
+				.len = 4000000000,
+				.type = span_text("video/mp4"),
+				.name = span_text("Ausflug.mp4"),
+				.width = 1280,
+				.height = 720,
+				.duration_ms = 61500,
 				.blurhash = span_text("LEHV6nWB2yk8pyo0adR*.7kCMdnj"),
-				.thumb = span_text("thumbnail") };
+				.thumb = span_text("thumbnail")
+			};
 			break;
 		case CONTENT_EDIT:
 			c.text = span_text("Hallo!");
@@ -311,9 +316,9 @@ static void test_senderkey(void **state)
 
 	(void)state;
 	senderkey_make(&k, 1765000000000, &tape.r);
-	SET(o, "from", json_pack("{so si so si}", "group", id(from.group), "gepoch",
-				 from.gepoch, "account", id(from.account), "device",
-				 from.device));
+	SET(o, "from",
+	    json_pack("{so si so si}", "group", id(from.group), "gepoch", from.gepoch, "account",
+		      id(from.account), "device", from.device));
 	SET(o, "random", drawn()); /* id, chain, seed of the pair */
 	SET(o, "id", json_integer(k.id));
 	senderkey_offer(&k, from.group, &b);
@@ -325,11 +330,10 @@ static void test_senderkey(void **state)
 	for (i = 0; i < 3; i++) {
 		struct buf back = BUF_INIT;
 
-		assert_int_equal(senderkey_seal(&k, &from, said[i], strlen(said[i]),
-						1765000000000, &b), 0);
+		assert_int_equal(
+			senderkey_seal(&k, &from, said[i], strlen(said[i]), 1765000000000, &b), 0);
 		if (i != 1) /* the second is late, so that its seed is in the row */
-			assert_int_equal(senderkeys_open(&theirs, &from, b.data, b.len,
-							 &back), 0);
+			assert_int_equal(senderkeys_open(&theirs, &from, b.data, b.len, &back), 0);
 		buf_release(&back);
 		one = json_object();
 		SET(one, "content", hex(said[i], strlen(said[i])));
@@ -371,8 +375,10 @@ static void test_safety(void **state)
 
 static void test_linking(void **state)
 {
-	struct linking_grant g = { .account = 0x4f0c9a1be2d37715, .aik = { 1 },
-				   .list = span_text("signed list"), .state_key = { 2 } };
+	struct linking_grant g = { .account = 0x4f0c9a1be2d37715,
+				   .aik = { 1 },
+				   .list = span_text("signed list"),
+				   .state_key = { 2 } };
 	char qr[LINKING_QR + 1], digits[LINKING_DIGITS + 1];
 	uint8_t link[LINKING_ID], seed[LINKING_KEM_SEED];
 	json_t *o = json_object();
@@ -393,9 +399,9 @@ static void test_linking(void **state)
 	linking_code_of(&code, &offer);
 	linking_qr(qr, &code);
 	SET(o, "code", json_string(qr));
-	SET(o, "grant", json_pack("{so so so so}", "account", id(g.account), "aik",
-				  hex(g.aik, 32), "list", span(g.list), "stateKey",
-				  hex(g.state_key, 32)));
+	SET(o, "grant",
+	    json_pack("{so so so so}", "account", id(g.account), "aik", hex(g.aik, 32), "list",
+		      span(g.list), "stateKey", hex(g.state_key, 32)));
 	assert_int_equal(linking_seal(&offer, &code, &g, &tape.r, &b, digits, &e), 0);
 	SET(o, "grantRandom", drawn()); /* of X-Wing's encapsulation */
 	SET(o, "sealed", taken(&b));
@@ -406,8 +412,9 @@ static void test_linking(void **state)
 static void test_invitation(void **state)
 {
 	const uint64_t group = 0x8f0c9a1be2d37715;
-	struct invitation i = { .group = group, .seed = { 1 }, .made = { 2 },
-				.title = "Caf\xc3\xa9" };
+	struct invitation i = {
+		.group = group, .seed = { 1 }, .made = { 2 }, .title = "Caf\xc3\xa9"
+	};
 	struct span title = span_text(i.title);
 	json_t *o = json_object();
 	uint8_t key[32] = { 3 };
@@ -441,18 +448,18 @@ static void test_vault(void **state)
 	(void)state;
 	SET(o, "masterKey", drawn());
 	vault_seal(v, &at, "data", 4, &tape.r, &b);
-	SET(o, "row", json_pack("{si ss si ss so so}", "table", at.table, "row", "726f77",
-				"version", 7, "data", "64617461", "random", drawn(),
-				"sealed", taken(&b)));
+	SET(o, "row",
+	    json_pack("{si ss si ss so so}", "table", at.table, "row", "726f77", "version", 7,
+		      "data", "64617461", "random", drawn(), "sealed", taken(&b)));
 	assert_int_equal(vault_key_put(v, NULL, cheap, &tape.r, &b, &e), 0);
 	SET(o, "keyFile", taken(&b));
 	SET(o, "passphrase", text(pass));
 	assert_int_equal(vault_key_put(v, &pass, cheap, &tape.r, &b, &e), 0);
 	SET(o, "keyFileLocked", taken(&b));
 	assert_int_equal(recovery_seal(&r, pass, cheap, &tape.r, &b, &e), 0);
-	SET(o, "recovery", json_pack("{so so so so}", "account", id(r.account), "aikSeed",
-				     hex(r.aik_seed, 32), "stateKey", hex(r.state_key, 32),
-				     "box", taken(&b)));
+	SET(o, "recovery",
+	    json_pack("{so so so so}", "account", id(r.account), "aikSeed", hex(r.aik_seed, 32),
+		      "stateKey", hex(r.state_key, 32), "box", taken(&b)));
 	vault_free(v);
 	golden("vault", o);
 }
@@ -463,7 +470,9 @@ static void test_crdt(void **state)
 	uint8_t room[8], message[24], mid[CRDT_TAG] = { 5 };
 	struct span where = crdt_conversation(room, 0x4f0c9a1be2d37715);
 	struct span what = crdt_message(message, 7, mid);
-	struct span label = span_of("\x4f\x0c\x9a\x1b\xe2\xd3\x77\x15" "Familie", 15);
+	struct span label = span_of("\x4f\x0c\x9a\x1b\xe2\xd3\x77\x15"
+				    "Familie",
+				    15);
 	struct buf b = BUF_INIT;
 	struct crdt doc, change;
 	struct err e;
@@ -491,8 +500,7 @@ static void test_crdt(void **state)
 		}
 		mid[0] = (uint8_t)(0x10 + i);
 		crdt_put(&change, &b);
-		assert_int_equal(crdt_apply(&doc, b.data, b.len, 100 + i, 1 + i % 2, mid,
-					    &e), 0);
+		assert_int_equal(crdt_apply(&doc, b.data, b.len, 100 + i, 1 + i % 2, mid, &e), 0);
 		one = json_object();
 		SET(one, "lamport", json_integer(100 + i));
 		SET(one, "device", json_integer(1 + i % 2));

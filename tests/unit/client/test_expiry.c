@@ -45,8 +45,7 @@ static uint64_t account(const struct phones *w, unsigned i)
 
 static void timer(struct phones *w, unsigned from, unsigned to, uint32_t seconds)
 {
-	assert_int_equal(crypt_set_timer(w->phone[from].crypt, account(w, to), seconds, NULL),
-			 0);
+	assert_int_equal(crypt_set_timer(w->phone[from].crypt, account(w, to), seconds, NULL), 0);
 }
 
 /* What was forgotten of its inbox and of its sends. */
@@ -148,12 +147,13 @@ static void time_passes_while_nothing_runs(void **state)
 static void one_message_has_a_time_of_its_own(void **state)
 {
 	struct phones *w = *state;
-	struct content c = { .kind = CONTENT_TEXT, .text = span_text("until noon"),
+	struct content c = { .kind = CONTENT_TEXT,
+			     .text = span_text("until noon"),
 			     .timer_s = 600 };
 	uint64_t seq;
 
-	assert_int_equal(crypt_send(w->phone[BOB].crypt, account(w, ALICE), &c, 600, &seq,
-				    NULL), 0);
+	assert_int_equal(crypt_send(w->phone[BOB].crypt, account(w, ALICE), &c, 600, &seq, NULL),
+			 0);
 	phone_say(w, BOB, ALICE, "this stays");
 	phones_run(w);
 	phones_pass(w, 9 * MINUTE);
@@ -173,18 +173,17 @@ static void what_is_said_about_it_goes_with_it(void **state)
 	struct content smile = { .kind = CONTENT_REACTION, .text = span_text(":)") };
 	uint64_t seq;
 
-	assert_int_equal(crypt_send(w->phone[BOB].crypt, account(w, ALICE), &c, 0, &seq, NULL),
-			 0);
+	assert_int_equal(crypt_send(w->phone[BOB].crypt, account(w, ALICE), &c, 0, &seq, NULL), 0);
 	phones_run(w);
 	smile.ref.sender = edit.ref.sender = account(w, BOB);
 	memcpy(edit.ref.mid, c.mid, sizeof c.mid);
 	memcpy(smile.ref.mid, c.mid, sizeof c.mid);
-	assert_int_equal(crypt_send(w->phone[BOB].crypt, account(w, ALICE), &edit, 0, &seq,
-				    NULL), 0);
+	assert_int_equal(crypt_send(w->phone[BOB].crypt, account(w, ALICE), &edit, 0, &seq, NULL),
+			 0);
 	phones_run(w);
 	read_all(w, ALICE, BOB);
-	assert_int_equal(crypt_send(w->phone[ALICE].crypt, account(w, BOB), &smile, 0, &seq,
-				    NULL), 0);
+	assert_int_equal(crypt_send(w->phone[ALICE].crypt, account(w, BOB), &smile, 0, &seq, NULL),
+			 0);
 	phones_run(w);
 	phones_pass(w, 2 * MINUTE);
 	assert_int_equal(gone(w, BOB), 3);
@@ -255,10 +254,12 @@ static void a_flood_is_read_and_goes(void **state)
 {
 	struct phones *w = *state;
 	struct crypt *alice = w->phone[ALICE].crypt;
-	struct content c = { .kind = CONTENT_TEXT, .text = span_text("x"), .timer_s = 60,
-			     .conversation = account(w, ALICE), .sent_ms = 1 };
-	struct client_record r = { .from = account(w, BOB), .device = 1, .cls = 1,
-				   .lamport = 1 };
+	struct content c = { .kind = CONTENT_TEXT,
+			     .text = span_text("x"),
+			     .timer_s = 60,
+			     .conversation = account(w, ALICE),
+			     .sent_ms = 1 };
+	struct client_record r = { .from = account(w, BOB), .device = 1, .cls = 1, .lamport = 1 };
 	struct buf b = BUF_INIT;
 	unsigned i, n = 100000;
 

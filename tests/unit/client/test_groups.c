@@ -54,11 +54,11 @@ static const char *change(struct phones *w, unsigned who, const struct crypt_wis
 	return p->unchanged;
 }
 
-static const char *give_role(struct phones *w, unsigned who, unsigned to,
-			     enum group_standing role)
+static const char *give_role(struct phones *w, unsigned who, unsigned to, enum group_standing role)
 {
-	const struct crypt_wish wish = { .action = GROUPCHANGE_ROLE, .n = 1, .role = role,
-					 .accounts = &w->phone[to].account };
+	const struct crypt_wish wish = {
+		.action = GROUPCHANGE_ROLE, .n = 1, .role = role, .accounts = &w->phone[to].account
+	};
 
 	return change(w, who, &wish);
 }
@@ -86,14 +86,16 @@ static void roles_are_given_by_those_above(void **state)
 /* Two people change rules at the same time: neither undoes what the other one did. */
 static void rules_are_changed_one_by_one(void **state)
 {
-	struct crypt_wish wish = { .action = GROUPCHANGE_RULES, .number = GROUPRULES_SEND,
+	struct crypt_wish wish = { .action = GROUPCHANGE_RULES,
+				   .number = GROUPRULES_SEND,
 				   .keep = GROUPRULES_ALL & ~GROUPRULES_SEND };
 	struct phones *w = *state;
 
 	assert_string_equal(change(w, 1, &wish), "role");
 	assert_string_equal(give_role(w, 0, 1, GROUP_ADMIN), "");
 	assert_int_equal(crypt_group_change(w->phone[0].crypt, group, &wish, NULL), 0);
-	wish = (struct crypt_wish){ .action = GROUPCHANGE_RULES, .number = GROUPRULES_ADD,
+	wish = (struct crypt_wish){ .action = GROUPCHANGE_RULES,
+				    .number = GROUPRULES_ADD,
 				    .keep = GROUPRULES_ALL & ~GROUPRULES_ADD };
 	assert_string_equal(change(w, 1, &wish), "");
 	assert_int_equal(seen_by(w, 2)->rules, GROUPRULES_SEND | GROUPRULES_ADD);
@@ -134,7 +136,8 @@ static void a_title_is_sealed_and_can_be_checked(void **state)
 static void a_change_whose_answer_was_lost_is_made_once(void **state)
 {
 	struct phones *w = *state;
-	struct crypt_wish wish = { .action = GROUPCHANGE_ADD, .n = 1,
+	struct crypt_wish wish = { .action = GROUPCHANGE_ADD,
+				   .n = 1,
 				   .accounts = &w->phone[3].account };
 
 	w->lose_changes = 1;
@@ -172,7 +175,8 @@ static const char *invite(struct phones *w, unsigned who, struct invitation *out
 {
 	static uint8_t next;
 	struct invitation fresh = { .seed = { ++next } };
-	const struct crypt_wish wish = { .action = GROUPCHANGE_LINK, .link = &fresh,
+	const struct crypt_wish wish = { .action = GROUPCHANGE_LINK,
+					 .link = &fresh,
 					 .first = true };
 	const char *problem = change(w, who, &wish);
 
@@ -273,8 +277,11 @@ static void to_be_a_member_proves_no_invitation(void **state)
 
 static void an_invitation_has_one_spelling(void **state)
 {
-	struct invitation i = { .group = group, .seed = { 1 }, .made = { 2 },
-				.title = "caf\xc3\xa9" }, back;
+	struct invitation i = { .group = group,
+				.seed = { 1 },
+				.made = { 2 },
+				.title = "caf\xc3\xa9" },
+			  back;
 	struct buf b = BUF_INIT;
 	char *text;
 	size_t n;

@@ -19,8 +19,12 @@ static int answer(struct answer *a, const char *text)
 
 static void a_request_has_what_the_server_wants(void **state)
 {
-	struct request r = { .method = "POST", .path = "/v1/keys", .token = "t",
-			     .idempotency_key = "k", .body = "{}", .body_len = 2 };
+	struct request r = { .method = "POST",
+			     .path = "/v1/keys",
+			     .token = "t",
+			     .idempotency_key = "k",
+			     .body = "{}",
+			     .body_len = 2 };
 	struct buf b = BUF_INIT;
 
 	(void)state;
@@ -110,8 +114,8 @@ static void a_long_body_is_handed_on_in_parts(void **state)
 	/* A refusal is kept, as always. */
 	answer_init(&a);
 	a.part = on_part;
-	assert_int_equal(answer_feed(&a, "HTTP/1.1 404 No\r\nContent-Length: 2\r\n\r\n{}", 40,
-				     &e), 1);
+	assert_int_equal(answer_feed(&a, "HTTP/1.1 404 No\r\nContent-Length: 2\r\n\r\n{}", 40, &e),
+			 1);
 	assert_memory_equal(answer_body(&a), "{}", 2);
 	answer_release(&a);
 }

@@ -221,8 +221,7 @@ static void a_store_that_cannot_sync_stops_the_device(void **state)
 	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
 }
 
-static int full_put(struct client_store *s, const struct client_entry *entry,
-		    struct err *e)
+static int full_put(struct client_store *s, const struct client_entry *entry, struct err *e)
 {
 	(void)s;
 	(void)entry;
@@ -300,11 +299,11 @@ static void close_codes_do_what_the_table_says(void **state)
 		const char *stopped;
 		uint64_t min_ms, max_ms;
 	} row[] = {
-		{ 1000, NULL, 0, 500 },		  { 1001, NULL, 0, 500 },
-		{ 1012, NULL, 0, 500 },		  { 1013, NULL, 0, 500 },
-		{ 4400, NULL, 0, 500 },		  { 4408, NULL, 0, 500 },
-		{ 1008, NULL, 30000, 30500 },	  { 1011, NULL, 30000, 30500 },
-		{ 4401, "token", 0, 0 },	  { 4403, "device-removed", 0, 0 },
+		{ 1000, NULL, 0, 500 },	      { 1001, NULL, 0, 500 },
+		{ 1012, NULL, 0, 500 },	      { 1013, NULL, 0, 500 },
+		{ 4400, NULL, 0, 500 },	      { 4408, NULL, 0, 500 },
+		{ 1008, NULL, 30000, 30500 }, { 1011, NULL, 30000, 30500 },
+		{ 4401, "token", 0, 0 },      { 4403, "device-removed", 0, 0 },
 		{ 4409, "elsewhere", 0, 0 },
 	};
 	size_t i;
@@ -417,8 +416,7 @@ static void ten_seconds_of_live_start_the_waits_anew(void **state)
 	device_live(d);
 	device_pass(d, CLIENT_LIVE_RESET_MS);
 	device_lose(d);
-	assert_true(client_deadline_us(d->client) - d->now_us <=
-		    CLIENT_BACKOFF_MIN_MS * 1000);
+	assert_true(client_deadline_us(d->client) - d->now_us <= CLIENT_BACKOFF_MIN_MS * 1000);
 }
 
 static void goodbye_ends_open_sends_and_names_the_wait(void **state)
@@ -577,9 +575,10 @@ static void nonsense_closes_the_connection_and_nothing_else(void **state)
 
 /* ---- bytes ---------------------------------------------------------------- */
 
-#define ANSWER "HTTP/1.1 101 Switching Protocols\r\nupgrade: WebSocket\r\n" \
-	       "Connection: keep-alive, Upgrade\r\nSec-WebSocket-Accept: %s\r\n" \
-	       "Sec-WebSocket-Protocol: quipu.v1.cbor\r\n\r\n"
+#define ANSWER                                                            \
+	"HTTP/1.1 101 Switching Protocols\r\nupgrade: WebSocket\r\n"      \
+	"Connection: keep-alive, Upgrade\r\nSec-WebSocket-Accept: %s\r\n" \
+	"Sec-WebSocket-Protocol: quipu.v1.cbor\r\n\r\n"
 
 static void the_upgrade_is_checked(void **state)
 {
@@ -591,10 +590,12 @@ static void the_upgrade_is_checked(void **state)
 		{ "HTTP/1.1 503 Unavailable\r\nRetry-After: 7\r\n\r\n", ERR_UNAVAILABLE },
 		{ "SSH-2.0-x\r\n\r\n", ERR_PROTOCOL },
 		{ "HTTP/1.1 101 x\r\nConnection: upgrade\r\nSec-WebSocket-Accept: %s\r\n"
-		  "Sec-WebSocket-Protocol: quipu.v1.cbor\r\n\r\n", ERR_PROTOCOL },
+		  "Sec-WebSocket-Protocol: quipu.v1.cbor\r\n\r\n",
+		  ERR_PROTOCOL },
 		{ "HTTP/1.1 101 x\r\nUpgrade: websocket\r\nConnection: upgrade\r\n"
 		  "Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n"
-		  "Sec-WebSocket-Protocol: quipu.v1.cbor\r\n\r\n", ERR_PROTOCOL },
+		  "Sec-WebSocket-Protocol: quipu.v1.cbor\r\n\r\n",
+		  ERR_PROTOCOL },
 		{ "HTTP/1.1 101 x\r\nUpgrade: websocket\r\nConnection: upgrade\r\n"
 		  "Sec-WebSocket-Accept: %s\r\nSec-WebSocket-Protocol: chat\r\n\r\n",
 		  ERR_PROTOCOL },
@@ -717,8 +718,7 @@ static void bytes_wrap_the_same_messages(void **state)
 	n = out.len;
 	assert_int_equal(ws_read(&r, &p, &n, &m, &code, &why), 1);
 	assert_int_equal(m.op, WS_BINARY);
-	assert_int_equal(wire_decode(&d.w, WIRE_CBOR, WIRE_CLIENT, m.p, m.n, NULL,
-				     NULL), 0);
+	assert_int_equal(wire_decode(&d.w, WIRE_CBOR, WIRE_CLIENT, m.p, m.n, NULL, NULL), 0);
 	assert_int_equal(d.w.u[W_T], WIRE_HELLO);
 	/* Their close frame is answered, and its code is heard. */
 	buf_clear(&out);

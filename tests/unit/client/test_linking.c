@@ -73,8 +73,8 @@ static void test_the_grant(void **state)
 	g.archive.type = span_text("application/cbor");
 	g.archive.len = 1000;
 	assert_int_equal(linking_seal(&o, &scanned, &g, &dice, &sealed, digits[0], &e), 0);
-	assert_int_equal(linking_open(&o, seed, sealed.data, sealed.len, &clear, &got,
-				      digits[1], &e), 0);
+	assert_int_equal(
+		linking_open(&o, seed, sealed.data, sealed.len, &clear, &got, digits[1], &e), 0);
 	assert_string_equal(digits[0], digits[1]);
 	assert_int_equal(strlen(digits[0]), 6);
 	assert_true(got.account == 77 && got.has_archive && got.archive.len == 1000);
@@ -85,17 +85,21 @@ static void test_the_grant(void **state)
 
 	/* For another link, by another device's key, damaged, cut. */
 	o.id[0] ^= 1;
-	assert_int_equal(linking_open(&o, seed, sealed.data, sealed.len, &clear, &got,
-				      digits[1], &e), ERR_CHECKSUM);
+	assert_int_equal(
+		linking_open(&o, seed, sealed.data, sealed.len, &clear, &got, digits[1], &e),
+		ERR_CHECKSUM);
 	o.id[0] ^= 1;
 	start(&evil, evil_seed);
-	assert_int_equal(linking_open(&o, evil_seed, sealed.data, sealed.len, &clear, &got,
-				      digits[1], &e), ERR_CHECKSUM);
+	assert_int_equal(
+		linking_open(&o, evil_seed, sealed.data, sealed.len, &clear, &got, digits[1], &e),
+		ERR_CHECKSUM);
 	sealed.data[40] ^= 1;
-	assert_int_equal(linking_open(&o, seed, sealed.data, sealed.len, &clear, &got,
-				      digits[1], &e), ERR_CHECKSUM);
-	assert_int_equal(linking_open(&o, seed, sealed.data, LINKING_KEM_CT + 15, &clear,
-				      &got, digits[1], &e), ERR_FORMAT);
+	assert_int_equal(
+		linking_open(&o, seed, sealed.data, sealed.len, &clear, &got, digits[1], &e),
+		ERR_CHECKSUM);
+	assert_int_equal(linking_open(&o, seed, sealed.data, LINKING_KEM_CT + 15, &clear, &got,
+				      digits[1], &e),
+			 ERR_FORMAT);
 
 	/* The server puts its own keys into the offer. */
 	memcpy(evil.id, o.id, sizeof o.id);
@@ -114,7 +118,8 @@ static void test_the_grant(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_the_code), cmocka_unit_test(test_the_grant),
+		cmocka_unit_test(test_the_code),
+		cmocka_unit_test(test_the_grant),
 	};
 
 	prim_init();

@@ -78,8 +78,7 @@ static void crashes_lose_and_double_nothing(void **state)
 		snprintf(line, sizeof line, "line %u", i);
 		phone_say(w, 0, 1, line);
 		/* What the user typed is durable before he is told so. */
-		assert_int_equal(w->phone[0].mem.store.ops->sync(&w->phone[0].mem.store, NULL),
-				 0);
+		assert_int_equal(w->phone[0].mem.store.ops->sync(&w->phone[0].mem.store, NULL), 0);
 		w->lose_acks = (unsigned)rand_below(&dice, 3);
 		if (rand_below(&dice, 2))
 			phones_run(w);
@@ -174,8 +173,8 @@ static void list_one_more(struct phones *w, uint32_t device)
 	identity_make(&id, SUITES_ALL, &a->rand);
 	crypt_person(a->crypt, a->account, &me);
 	devlist_prove(proof, a->account, me.aik, id.auth.public, &id.ik);
-	assert_int_equal(crypt_list_device(a->crypt, device, id.ik.public, id.auth.public,
-					   proof, NULL), 0);
+	assert_int_equal(
+		crypt_list_device(a->crypt, device, id.ik.public, id.auth.public, proof, NULL), 0);
 	identity_release(&id);
 }
 

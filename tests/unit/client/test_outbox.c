@@ -216,8 +216,7 @@ static void an_unknown_recipient_ends_a_send_and_is_no_predecessor(void **state)
 	device_expect(d, WIRE_SEND);
 	say_error(d, &d->w, "unknown-recipient", 404, 0);
 	assert_int_equal(device_last(d, CLIENT_EV_SETTLED)->outcome, CLIENT_REFUSED);
-	assert_string_equal(device_last(d, CLIENT_EV_SETTLED)->reason,
-			    "unknown-recipient");
+	assert_string_equal(device_last(d, CLIENT_EV_SETTLED)->reason, "unknown-recipient");
 	device_expect(d, WIRE_SEND);
 	assert_int_equal(d->w.u[W_SEQ], 2);
 	assert_int_equal(d->w.u[W_AFTER], 0);
@@ -274,7 +273,8 @@ static void a_refused_send_becomes_a_void(void **state)
 static void who_is_not_answered_is_refused_and_not_made_to_wait(void **state)
 {
 	const struct wire_problem flood = { .type = "rate", .status = 429, .bucket = "sends" },
-				  stranger = { .type = "rate", .status = 429,
+				  stranger = { .type = "rate",
+					       .status = 429,
 					       .bucket = "strangers" };
 	struct device_world *d = *state;
 

@@ -18,35 +18,43 @@ static void test_x25519(void **state)
 {
 	static const char *alice[] = {
 		"77076d0a7318a57d3c16c17251b26645df4c2f87ebc0992ab177fba51db92c2a",
-		"8520f0098930a754748b7ddcb43ef75a0dbf3a0d26381af4eba4a98eaa9b4e6a" };
+		"8520f0098930a754748b7ddcb43ef75a0dbf3a0d26381af4eba4a98eaa9b4e6a"
+	};
 	static const char *bob[] = {
 		"5dab087e624a8a4b79e17f8b83800ee66f3bb1292618b6fd1c2f8b27ff88e0eb",
-		"de9edb7d7b7dc1b4d35b61c2ece435373f8343c85b78674dadfc7e146f882b4f" };
+		"de9edb7d7b7dc1b4d35b61c2ece435373f8343c85b78674dadfc7e146f882b4f"
+	};
 	static const char shared[] =
 		"4a5d9d5ba4ce2de1728e3bf480350f25e07e21c947d19e3376f09b3c1e161742";
 	uint8_t k[32], u[32], out[32];
 	int i;
 
 	(void)state;
-	hex_read(k, 32, "a546e36bf0527c9d3b16154b82465edd"
-			"62144c0ac1fc5a18506a2244ba449ac4");
-	hex_read(u, 32, "e6db6867583030db3594c1a424b15f7c"
-			"726624ec26b3353b10a903a6d0ab1c4c");
+	hex_read(k, 32,
+		 "a546e36bf0527c9d3b16154b82465edd"
+		 "62144c0ac1fc5a18506a2244ba449ac4");
+	hex_read(u, 32,
+		 "e6db6867583030db3594c1a424b15f7c"
+		 "726624ec26b3353b10a903a6d0ab1c4c");
 	assert_int_equal(prim_dh(out, k, u), 0);
-	assert_true(hex_is(out, 32, "c3da55379de9c6908e94ea4df28d084f"
-				    "32eccf03491c71f754b4075577a28552"));
+	assert_true(hex_is(out, 32,
+			   "c3da55379de9c6908e94ea4df28d084f"
+			   "32eccf03491c71f754b4075577a28552"));
 
 	/* The second vector's u has the top bit set.  The RFC masks it; a key with two
 	 * spellings is refused here. */
-	hex_read(k, 32, "4b66e9d4d1b4673c5ad22691957d6af5"
-			"c11b6421e0ea01d42ca4169e7918ba0d");
-	hex_read(u, 32, "e5210f12786811d3f4b7959d0538ae2c"
-			"31dbe7106fc03c3efc4cd549c715a493");
+	hex_read(k, 32,
+		 "4b66e9d4d1b4673c5ad22691957d6af5"
+		 "c11b6421e0ea01d42ca4169e7918ba0d");
+	hex_read(u, 32,
+		 "e5210f12786811d3f4b7959d0538ae2c"
+		 "31dbe7106fc03c3efc4cd549c715a493");
 	assert_int_equal(prim_dh(out, k, u), ERR_INVALID);
 	u[31] &= 0x7f;
 	assert_int_equal(prim_dh(out, k, u), 0);
-	assert_true(hex_is(out, 32, "95cbde9476e8907d7aade45cb4b873f8"
-				    "8b595a68799fa152e6f8f7647aac7957"));
+	assert_true(hex_is(out, 32,
+			   "95cbde9476e8907d7aade45cb4b873f8"
+			   "8b595a68799fa152e6f8f7647aac7957"));
 
 	memset(k, 0, 32);
 	k[0] = 9;
@@ -56,11 +64,13 @@ static void test_x25519(void **state)
 		memcpy(u, k, 32);
 		memcpy(k, out, 32);
 		if (i == 1)
-			assert_true(hex_is(k, 32, "422c8e7a6227d7bca1350b3e2bb7279f"
-						  "7897b87bb6854b783c60e80311ae3079"));
+			assert_true(hex_is(k, 32,
+					   "422c8e7a6227d7bca1350b3e2bb7279f"
+					   "7897b87bb6854b783c60e80311ae3079"));
 	}
-	assert_true(hex_is(k, 32, "684cf59ba83309552800ef566f2f4d3c"
-				  "1c3887c49360e3875f2eb94d99532c51"));
+	assert_true(hex_is(k, 32,
+			   "684cf59ba83309552800ef566f2f4d3c"
+			   "1c3887c49360e3875f2eb94d99532c51"));
 
 	hex_read(k, 32, alice[0]);
 	prim_dh_public(u, k);
@@ -80,8 +90,11 @@ static void test_x25519_refuses(void **state)
 	static const struct {
 		uint8_t first, last;
 		bool canonical;
-	} edge[] = { { 0xec, 0x7f, true }, { 0xed, 0x7f, false }, { 0xee, 0x7f, false },
-		     { 0xff, 0x7f, false }, { 0xec, 0xff, false } };
+	} edge[] = { { 0xec, 0x7f, true },
+		     { 0xed, 0x7f, false },
+		     { 0xee, 0x7f, false },
+		     { 0xff, 0x7f, false },
+		     { 0xec, 0xff, false } };
 	uint8_t k[32], u[32], out[32];
 	size_t i;
 
@@ -139,11 +152,13 @@ static void test_hkdf(void **state)
 		info[i] = (uint8_t)(0xf0 + i);
 	}
 	assert_int_equal(prim_hkdf(okm, 42, salt, 13, ikm, 22, info, 10), 0);
-	assert_true(hex_is(okm, 42, "3cb25f25faacd57a90434f64d0362f2a2d2d0a90cf1a5a4c"
-				    "5db02d56ecc4c5bf34007208d5b887185865"));
+	assert_true(hex_is(okm, 42,
+			   "3cb25f25faacd57a90434f64d0362f2a2d2d0a90cf1a5a4c"
+			   "5db02d56ecc4c5bf34007208d5b887185865"));
 	assert_int_equal(prim_hkdf(okm, 42, NULL, 0, ikm, 22, NULL, 0), 0);
-	assert_true(hex_is(okm, 42, "8da4e775a563c18f715f802a063c5a31b8a11f5c5ee1879e"
-				    "c3454e5f3c738d2d9d201395faa4b61a96c8"));
+	assert_true(hex_is(okm, 42,
+			   "8da4e775a563c18f715f802a063c5a31b8a11f5c5ee1879e"
+			   "c3454e5f3c738d2d9d201395faa4b61a96c8"));
 	/* What the profile calls "salt 32 zero bytes". */
 	assert_int_equal(prim_hkdf(same, 42, zeros, 32, ikm, 22, NULL, 0), 0);
 	assert_memory_equal(okm, same, 42);
@@ -161,32 +176,33 @@ static void test_hkdf(void **state)
 			   "59045a99cac7827271cb41c65e590e09da3275600c2f09b8367793a9aca3db71"
 			   "cc30c58179ec3e87c14c01d5c1f3434f1d87"));
 	assert_int_equal(prim_hkdf(okm, PRIM_HKDF_MAX, salt, 1, ikm, 1, NULL, 0), 0);
-	assert_int_equal(prim_hkdf(okm, PRIM_HKDF_MAX + 1, salt, 1, ikm, 1, NULL, 0),
-			 ERR_INVALID);
+	assert_int_equal(prim_hkdf(okm, PRIM_HKDF_MAX + 1, salt, 1, ikm, 1, NULL, 0), ERR_INVALID);
 }
 
 /* RFC 4231 4.2, 4.3, 4.7: a short key, a text key, one longer than a block */
 static void test_hmac(void **state)
 {
-	static const char long_text[] =
-		"Test Using Larger Than Block-Size Key - Hash Key First";
+	static const char long_text[] = "Test Using Larger Than Block-Size Key - Hash Key First";
 	uint8_t key[131], out[PRIM_HMAC], cut[PRIM_MAC];
 	struct hash_part parts[2] = { { "Hi", 2 }, { " There", 6 } };
 
 	(void)state;
 	memset(key, 0x0b, 20);
 	prim_hmac(out, key, 20, parts, 2);
-	assert_true(hex_is(out, 32, "b0344c61d8db38535ca8afceaf0bf12b"
-				    "881dc200c9833da726e9376c2e32cff7"));
+	assert_true(hex_is(out, 32,
+			   "b0344c61d8db38535ca8afceaf0bf12b"
+			   "881dc200c9833da726e9376c2e32cff7"));
 	parts[0] = (struct hash_part){ "what do ya want for nothing?", 28 };
 	prim_hmac(out, "Jefe", 4, parts, 1);
-	assert_true(hex_is(out, 32, "5bdcc146bf60754e6a042426089575c7"
-				    "5a003f089d2739839dec58b964ec3843"));
+	assert_true(hex_is(out, 32,
+			   "5bdcc146bf60754e6a042426089575c7"
+			   "5a003f089d2739839dec58b964ec3843"));
 	memset(key, 0xaa, 131);
 	parts[0] = (struct hash_part){ long_text, strlen(long_text) };
 	prim_hmac(out, key, 131, parts, 1);
-	assert_true(hex_is(out, 32, "60e431591ee0b67f0d8a26aacbf5b77f"
-				    "8e0bc6213728c5140546040f0ee37f54"));
+	assert_true(hex_is(out, 32,
+			   "60e431591ee0b67f0d8a26aacbf5b77f"
+			   "8e0bc6213728c5140546040f0ee37f54"));
 	prim_hmac(out, key, PRIM_KEY, parts, 1);
 	prim_mac(cut, key, parts, 1);
 	assert_memory_equal(cut, out, PRIM_MAC);
@@ -195,8 +211,7 @@ static void test_hmac(void **state)
 static void test_cbc(void **state)
 {
 	static const size_t lens[] = { 0, 1, 15, 16, 17, 65535, 65536, 65537 };
-	uint8_t key[32], iv[16], *in = malloc(65537), *out = malloc(65600),
-		*back = malloc(65600);
+	uint8_t key[32], iv[16], *in = malloc(65537), *out = malloc(65600), *back = malloc(65600);
 	size_t i, n;
 
 	(void)state;
@@ -212,8 +227,7 @@ static void test_cbc(void **state)
 		assert_int_equal(prim_cbc_open(back, &n, key, iv, out, sealed), 0);
 		assert_int_equal(n, lens[i]);
 		assert_memory_equal(back, in, n);
-		assert_int_equal(prim_cbc_open(back, &n, key, iv, out, sealed - 1),
-				 ERR_FORMAT);
+		assert_int_equal(prim_cbc_open(back, &n, key, iv, out, sealed - 1), ERR_FORMAT);
 	}
 	/* No padding where the last block was cut away. */
 	assert_int_equal(prim_cbc_open(back, &n, key, iv, out, 65536), ERR_FORMAT);
@@ -267,10 +281,10 @@ static void test_kem(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_x25519), cmocka_unit_test(test_x25519_refuses),
+		cmocka_unit_test(test_x25519),	   cmocka_unit_test(test_x25519_refuses),
 		cmocka_unit_test(test_conversion), cmocka_unit_test(test_hkdf),
-		cmocka_unit_test(test_hmac), cmocka_unit_test(test_cbc),
-		cmocka_unit_test(test_aead), cmocka_unit_test(test_kem),
+		cmocka_unit_test(test_hmac),	   cmocka_unit_test(test_cbc),
+		cmocka_unit_test(test_aead),	   cmocka_unit_test(test_kem),
 	};
 
 	prim_init();

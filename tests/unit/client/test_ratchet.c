@@ -278,8 +278,7 @@ static void payloads_hide_their_length(void **state)
 		if (got.len)
 			assert_memory_equal(got.data, text, got.len);
 		key[PRIM_KEY] ^= 1;
-		assert_int_equal(payload_open(body.data, body.len, key, &got),
-				 ERR_CHECKSUM);
+		assert_int_equal(payload_open(body.data, body.len, key, &got), ERR_CHECKSUM);
 		assert_int_equal(got.len, lens[i]);
 	}
 	free(text);

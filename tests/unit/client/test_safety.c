@@ -18,20 +18,20 @@ static void published(uint8_t alice[32], uint8_t bob[32])
 {
 	uint8_t key[33];
 
-	hex_read(key, 33, "0506863bc66d02b40d27b8d49ca7c09e92"
-			  "39236f9d7d25d6fcca5ce13c7064d868");
+	hex_read(key, 33,
+		 "0506863bc66d02b40d27b8d49ca7c09e92"
+		 "39236f9d7d25d6fcca5ce13c7064d868");
 	safety_side_of(alice, key, 33, "+14152222222", 12);
-	hex_read(key, 33, "05f781b6fb32fed9ba1cf2de978d4d5da2"
-			  "8dc34046ae814402b5c0dbd96fda907b");
+	hex_read(key, 33,
+		 "05f781b6fb32fed9ba1cf2de978d4d5da2"
+		 "8dc34046ae814402b5c0dbd96fda907b");
 	safety_side_of(bob, key, 33, "+14153333333", 12);
 }
 
 static void test_published(void **state)
 {
-	static const char a[] =
-		"1e301a0353dce3dbe7684cb8336e85136cdc0ee96219494ada305d62a7bd61df";
-	static const char b[] =
-		"d62cbf73a11592015b6b9f1682ac306fea3aaf3885b84d12bca631e9d4fb3a4d";
+	static const char a[] = "1e301a0353dce3dbe7684cb8336e85136cdc0ee96219494ada305d62a7bd61df";
+	static const char b[] = "d62cbf73a11592015b6b9f1682ac306fea3aaf3885b84d12bca631e9d4fb3a4d";
 	char digits[SAFETY_DIGITS + 1], hex[2 * SAFETY_QR + 1];
 	uint8_t alice[32], bob[32], qr[SAFETY_QR];
 
@@ -80,7 +80,8 @@ static void test_scanning(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_published), cmocka_unit_test(test_scanning),
+		cmocka_unit_test(test_published),
+		cmocka_unit_test(test_scanning),
 	};
 
 	prim_init();

@@ -417,10 +417,13 @@ static void test_given_again(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_sizes), cmocka_unit_test(test_any_order),
-		cmocka_unit_test(test_same_as_the_twin), cmocka_unit_test(test_jumps),
+		cmocka_unit_test(test_sizes),
+		cmocka_unit_test(test_any_order),
+		cmocka_unit_test(test_same_as_the_twin),
+		cmocka_unit_test(test_jumps),
 		cmocka_unit_test(test_rotation),
-		cmocka_unit_test(test_joining_and_chains), cmocka_unit_test(test_forged),
+		cmocka_unit_test(test_joining_and_chains),
+		cmocka_unit_test(test_forged),
 		cmocka_unit_test(test_given_again),
 	};
 

@@ -71,9 +71,8 @@ static void add_secret(json_t *to, const struct pal *of, unsigned kind, uint32_t
 	AN(k != NULL);
 	SET(o, "kind", json_integer(kind));
 	SET(o, "id", json_integer(id));
-	SET(o, "secret", golden_hex(k->secret, kind < KEYRING_KEM_ONE_TIME
-						       ? PRIM_KEY
-						       : PRIM_KEM_SEED));
+	SET(o, "secret",
+	    golden_hex(k->secret, kind < KEYRING_KEM_ONE_TIME ? PRIM_KEY : PRIM_KEM_SEED));
 	AZ(json_array_append_new(to, o));
 }
 
@@ -86,8 +85,9 @@ static void begin(unsigned by, unsigned with)
 	struct err e;
 
 	pal_hand_out(of, suite_between(p->self.suites, of->self.suites), &b);
-	assert_int_equal(sessions_begin(&p->sessions[with], &p->self, &of->peer, &b,
-					p->now_ms, p->rand, &e), 0);
+	assert_int_equal(
+		sessions_begin(&p->sessions[with], &p->self, &of->peer, &b, p->now_ms, p->rand, &e),
+		0);
 	prekey_bundle_encode(&bytes, &b);
 	SET(s, "with", json_string(names[with]));
 	SET(s, "bundle", golden_hex(bytes.data, bytes.len));
@@ -95,9 +95,10 @@ static void begin(unsigned by, unsigned with)
 	if (b.has_one)
 		add_secret(secrets, of, KEYRING_ONE_TIME, b.one.id);
 	if (b.has_kem)
-		add_secret(secrets, of, b.kem.kind == PREKEY_LAST_RESORT
-						? KEYRING_KEM_LAST
-						: KEYRING_KEM_ONE_TIME, b.kem.id);
+		add_secret(secrets, of,
+			   b.kem.kind == PREKEY_LAST_RESORT ? KEYRING_KEM_LAST :
+							      KEYRING_KEM_ONE_TIME,
+			   b.kem.id);
 	SET(s, "secrets", secrets);
 	SET(s, "random", drawn());
 	buf_release(&bytes);
@@ -142,8 +143,8 @@ static void read_letter(const struct mail *m, int want)
 		SET(s, "error", json_string(err_name(want)));
 		return;
 	}
-	SET(s, "content", o.empty ? json_null()
-				  : json_stringn((char *)o.content.data, o.content.len));
+	SET(s, "content",
+	    o.empty ? json_null() : json_stringn((char *)o.content.data, o.content.len));
 	prim_wipe_buf(&o.content);
 }
 
@@ -290,12 +291,10 @@ static void rows_of_version_1_are_read(void **state)
 	assert_int_equal(identity_decode(&identity, in.data, in.len, NULL), 0);
 	identity_encode(&identity, &out);
 	assert_true(golden_bytes(&in, json_object_get(doc, "keyring")));
-	assert_int_equal(keyring_decode(&keyring, in.data + out.len, in.len - out.len,
-					NULL), 0);
+	assert_int_equal(keyring_decode(&keyring, in.data + out.len, in.len - out.len, NULL), 0);
 	keyring_encode(&keyring, &out);
 	assert_true(golden_bytes(&in, json_object_get(doc, "sessions")));
-	assert_int_equal(sessions_decode(&sessions, in.data + out.len, in.len - out.len,
-					 NULL), 0);
+	assert_int_equal(sessions_decode(&sessions, in.data + out.len, in.len - out.len, NULL), 0);
 	assert_true(sessions.n > 1);
 	sessions_encode(&sessions, &out);
 	assert_int_equal(in.len, out.len);

@@ -144,8 +144,7 @@ static void crossed_handshakes_meet(void **state)
 	read_as(&bob, &ann, &a, "now on one");
 	b = write_to(&bob, &ann, "the same");
 	read_as(&ann, &bob, &b, "the same");
-	assert_memory_equal(ann.sessions[1].list[0]->ek, bob.sessions[0].list[0]->ek,
-			    PRIM_KEY);
+	assert_memory_equal(ann.sessions[1].list[0]->ek, bob.sessions[0].list[0]->ek, PRIM_KEY);
 	part();
 }
 
@@ -275,12 +274,14 @@ static void weaker_suites_are_refused(void **state)
 	meet(SUITES_ALL, SUITES_ALL);
 	/* The server hands out keys of suite 1 to a device that could do better. */
 	pal_hand_out(&bob, SUITE_CLASSIC, &b);
-	assert_int_equal(sessions_begin(&ann.sessions[1], &ann.self, &bob.peer, &b,
-					PAL_NOW, ann.rand, &e), ERR_DOWNGRADE);
+	assert_int_equal(
+		sessions_begin(&ann.sessions[1], &ann.self, &bob.peer, &b, PAL_NOW, ann.rand, &e),
+		ERR_DOWNGRADE);
 	/* Or it shows one side a list without suite 2. */
 	bob.peer.suites = 1u << SUITE_CLASSIC;
-	assert_int_equal(sessions_begin(&ann.sessions[1], &ann.self, &bob.peer, &b,
-					PAL_NOW, ann.rand, &e), 0);
+	assert_int_equal(
+		sessions_begin(&ann.sessions[1], &ann.self, &bob.peer, &b, PAL_NOW, ann.rand, &e),
+		0);
 	m = write_to(&ann, &bob, "talked down");
 	refused(&bob, &ann, &m, ERR_DOWNGRADE);
 	mail_release(&m);
@@ -455,8 +456,9 @@ static void one_body_for_all_or_none(void **state)
 	before = rows_of(&ann, &bob);
 	buf_puts(&body, "before");
 	/* There is no session with the second device. */
-	assert_int_equal(letter_seal(&ann.self, each, 2, "x", 1, PAL_NOW, ann.rand, &body,
-				     &failed, &e), ERR_NO_SESSION);
+	assert_int_equal(
+		letter_seal(&ann.self, each, 2, "x", 1, PAL_NOW, ann.rand, &body, &failed, &e),
+		ERR_NO_SESSION);
 	assert_int_equal(failed, 1);
 	assert_int_equal(body.len, 6);
 	assert_int_equal(each[0].key.len + each[1].key.len, 0);

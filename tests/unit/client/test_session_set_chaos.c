@@ -57,8 +57,7 @@ static void write_letter(unsigned from, const char *text)
 	for (i = 0; i < n; i++) {
 		struct pal *p = &pals[from];
 		struct sessions *s = &p->sessions[to[i]->number];
-		enum sessions_need need =
-			sessions_need(s, &p->self, &to[i]->peer, p->now_ms);
+		enum sessions_need need = sessions_need(s, &p->self, &to[i]->peer, p->now_ms);
 
 		if (need != SESSIONS_READY || rand_below(&dice, 100) == 0) {
 			if (pal_runs_low(to[i])) /* the shard tells it */

@@ -92,8 +92,12 @@ static void spill(const char *path, const uint8_t *p, size_t n)
 
 static void put(struct store_file *s, uint64_t seq, const char *body)
 {
-	struct client_entry e = { .seq = seq, .to = 9, .after = seq - 1, .seen = 4,
-				  .cls = 1, .ttl = 60,
+	struct client_entry e = { .seq = seq,
+				  .to = 9,
+				  .after = seq - 1,
+				  .seen = 4,
+				  .cls = 1,
+				  .ttl = 60,
 				  .body = (const uint8_t *)body,
 				  .body_len = (uint32_t)strlen(body) };
 	struct client_store *cs = store_file_store(s);
@@ -104,7 +108,9 @@ static void put(struct store_file *s, uint64_t seq, const char *body)
 
 static void settle(struct store_file *s, uint64_t seq, const char *problem)
 {
-	struct client_settled d = { .seq = seq, .to = 9, .problem = problem,
+	struct client_settled d = { .seq = seq,
+				    .to = 9,
+				    .problem = problem,
 				    .outcome = problem ? CLIENT_REFUSED : CLIENT_ACKED,
 				    .lamport = problem ? 0 : 50 + seq };
 	struct client_store *cs = store_file_store(s);
@@ -114,8 +120,13 @@ static void settle(struct store_file *s, uint64_t seq, const char *problem)
 
 static void record(struct store_file *s, uint64_t n, const char *body)
 {
-	struct client_record r = { .n = n, .from = 9, .device = 1, .seq = n,
-				   .lamport = 100 + n, .stamp = 100 + n, .cls = 1,
+	struct client_record r = { .n = n,
+				   .from = 9,
+				   .device = 1,
+				   .seq = n,
+				   .lamport = 100 + n,
+				   .stamp = 100 + n,
+				   .cls = 1,
 				   .body = (const uint8_t *)body,
 				   .body_len = (uint32_t)strlen(body) };
 	struct client_store *cs = store_file_store(s);
@@ -142,8 +153,8 @@ static void tell_entry(void *arg, const struct client_entry *e)
 	struct told *t = arg;
 	size_t n = strlen(t->text);
 
-	snprintf(t->text + n, sizeof t->text - n, " %" PRIu64 "/%u=%.*s", e->seq,
-		 e->cls, (int)e->body_len, (const char *)e->body);
+	snprintf(t->text + n, sizeof t->text - n, " %" PRIu64 "/%u=%.*s", e->seq, e->cls,
+		 (int)e->body_len, (const char *)e->body);
 }
 
 static void tell(struct store_file *s, struct told *t)
@@ -155,8 +166,8 @@ static void tell(struct store_file *s, struct told *t)
 	t->text[0] = 0;
 	assert_int_equal(cs->ops->load(cs, &m, tell_entry, t, NULL), 0);
 	n = strlen(t->text);
-	snprintf(t->text + n, sizeof t->text - n,
-		 " c=%" PRIu64 " l=%" PRIu64 " s=%" PRIu64, m.cursor, m.lamport, m.seq);
+	snprintf(t->text + n, sizeof t->text - n, " c=%" PRIu64 " l=%" PRIu64 " s=%" PRIu64,
+		 m.cursor, m.lamport, m.seq);
 }
 
 /* Nine ops in three synced batches; told[i]: the state after i ops.  Sizes of the
@@ -165,20 +176,37 @@ static void tell(struct store_file *s, struct told *t)
 static void do_op(struct store_file *s, int i)
 {
 	switch (i) {
-	case 0: put(s, 1, "one"); break;
-	case 1: put(s, 2, "two, which is longer"); break;
-	case 2: record(s, 1, "hello"); break;
-	case 3: settle(s, 1, NULL); break;
-	case 4: record(s, 2, ""); break;
-	case 5: put(s, 3, "three"); break;
-	case 6: settle(s, 3, "unknown-recipient"); break;
-	case 7: record(s, 3, "a body of some bytes, so that flips hit it"); break;
-	case 8: put(s, 4, "four"); break;
+	case 0:
+		put(s, 1, "one");
+		break;
+	case 1:
+		put(s, 2, "two, which is longer");
+		break;
+	case 2:
+		record(s, 1, "hello");
+		break;
+	case 3:
+		settle(s, 1, NULL);
+		break;
+	case 4:
+		record(s, 2, "");
+		break;
+	case 5:
+		put(s, 3, "three");
+		break;
+	case 6:
+		settle(s, 3, "unknown-recipient");
+		break;
+	case 7:
+		record(s, 3, "a body of some bytes, so that flips hit it");
+		break;
+	case 8:
+		put(s, 4, "four");
+		break;
 	}
 }
 
-static void history(const struct files *f, struct told told[OPS + 1],
-		    size_t at[OPS + 1])
+static void history(const struct files *f, struct told told[OPS + 1], size_t at[OPS + 1])
 {
 	struct store_file *s;
 	struct stat st;
@@ -220,10 +248,8 @@ static void what_is_closed_is_read_back(void **state)
 
 	history(f, told, at);
 	assert_string_equal(told[0].text, " c=0 l=0 s=0");
-	assert_string_equal(told[2].text,
-			    " 1/1=one 2/1=two, which is longer c=0 l=0 s=2");
-	assert_string_equal(told[OPS].text,
-			    " 2/1=two, which is longer 4/1=four c=3 l=104 s=4");
+	assert_string_equal(told[2].text, " 1/1=one 2/1=two, which is longer c=0 l=0 s=2");
+	assert_string_equal(told[OPS].text, " 2/1=two, which is longer 4/1=four c=3 l=104 s=4");
 }
 
 /* The prefix that is whole, and the file goes on from there. */
@@ -288,8 +314,7 @@ static void every_flipped_bit_is_seen(void **state)
 			assert_true(i == OPS || bit / 8 >= at[6]);
 			store_file_close(s, NULL);
 		} else {
-			assert_true(rv == ERR_DAMAGED || rv == ERR_VERSION ||
-				    rv == ERR_FORMAT);
+			assert_true(rv == ERR_DAMAGED || rv == ERR_VERSION || rv == ERR_FORMAT);
 			q = slurp(f->path, &after);
 			assert_int_equal(after, n);
 			assert_memory_equal(p, q, n);
@@ -380,10 +405,8 @@ static void foreign_files_are_left_alone(void **state)
 	uint8_t *p;
 
 	store_file_close(s, NULL);
-	assert_int_equal(store_file_open(&s, f->path, ACCOUNT + 1, DEVICE, &e),
-			 ERR_INVALID);
-	assert_int_equal(store_file_open(&s, f->path, ACCOUNT, DEVICE + 1, &e),
-			 ERR_INVALID);
+	assert_int_equal(store_file_open(&s, f->path, ACCOUNT + 1, DEVICE, &e), ERR_INVALID);
+	assert_int_equal(store_file_open(&s, f->path, ACCOUNT, DEVICE + 1, &e), ERR_INVALID);
 	spill(f->path, (const uint8_t *)"dear diary", 10);
 	assert_int_equal(open_rv(f, &e), ERR_FORMAT);
 	p = slurp(f->path, &n);
@@ -450,17 +473,33 @@ static void history_is_read_without_the_lock(void **state)
 static void sealed_ones(struct store_file *s)
 {
 	struct client_store *cs = store_file_store(s);
-	struct client_entry e = { .seq = 3, .after = 2, .to = 9, .seen = 5, .cls = 1,
-				  .sealed = true, .body = (const uint8_t *)"(sealed)",
+	struct client_entry e = { .seq = 3,
+				  .after = 2,
+				  .to = 9,
+				  .seen = 5,
+				  .cls = 1,
+				  .sealed = true,
+				  .body = (const uint8_t *)"(sealed)",
 				  .body_len = 8 };
-	struct client_parcel p = { .list = 4, .ownlist = 1, .body = (const uint8_t *)"body",
-				   .body_len = 4, .keys = (const uint8_t *)"keys",
+	struct client_parcel p = { .list = 4,
+				   .ownlist = 1,
+				   .body = (const uint8_t *)"body",
+				   .body_len = 4,
+				   .keys = (const uint8_t *)"keys",
 				   .keys_len = 4 };
-	struct client_row row = { .table = 4, .id = 9, .sub = 1,
-				  .value = (const uint8_t *)"(row)", .len = 5 };
-	struct client_record r = { .n = 2, .from = 9, .device = 1, .seq = 2, .lamport = 102,
-				   .stamp = 102, .cls = 1, .form = CLIENT_SEALED,
-				   .body = (const uint8_t *)"(sealed)", .body_len = 8 };
+	struct client_row row = {
+		.table = 4, .id = 9, .sub = 1, .value = (const uint8_t *)"(row)", .len = 5
+	};
+	struct client_record r = { .n = 2,
+				   .from = 9,
+				   .device = 1,
+				   .seq = 2,
+				   .lamport = 102,
+				   .stamp = 102,
+				   .cls = 1,
+				   .form = CLIENT_SEALED,
+				   .body = (const uint8_t *)"(sealed)",
+				   .body_len = 8 };
 
 	assert_int_equal(cs->ops->put(cs, &e, NULL), 0);
 	assert_int_equal(cs->ops->parcel(cs, 3, &p, NULL), 0);

@@ -59,16 +59,21 @@ static struct client_store *open_ok(struct files *f, struct store_file **s)
 
 static void row(struct client_store *cs, uint64_t id, const void *p, size_t n)
 {
-	struct client_row r = { .table = 4, .id = id, .sub = 1, .value = p,
-				.len = (uint32_t)n };
+	struct client_row r = { .table = 4, .id = id, .sub = 1, .value = p, .len = (uint32_t)n };
 
 	assert_int_equal(cs->ops->row(cs, &r, NULL), 0);
 }
 
 static void record(struct client_store *cs, uint64_t n, enum client_form form)
 {
-	struct client_record r = { .n = n, .from = 9, .device = 1, .seq = n, .lamport = n,
-				   .cls = 1, .form = form, .body = (const uint8_t *)"body",
+	struct client_record r = { .n = n,
+				   .from = 9,
+				   .device = 1,
+				   .seq = n,
+				   .lamport = n,
+				   .cls = 1,
+				   .form = form,
+				   .body = (const uint8_t *)"body",
 				   .body_len = 4 };
 
 	assert_int_equal(cs->ops->record(cs, &r, NULL), 0);
@@ -157,10 +162,18 @@ static bool count(void *arg, const struct store_op *op)
 static void what_is_over_goes_and_the_history_stays(void **state)
 {
 	struct files *f = *state;
-	struct client_entry e = { .seq = 1, .to = 9, .cls = 1, .sealed = true,
-				  .body = (const uint8_t *)"content", .body_len = 7 }, got;
-	struct client_parcel p = { .list = 2, .body = (const uint8_t *)"cipher",
-				   .body_len = 6, .keys = (const uint8_t *)"k", .keys_len = 1 };
+	struct client_entry e = { .seq = 1,
+				  .to = 9,
+				  .cls = 1,
+				  .sealed = true,
+				  .body = (const uint8_t *)"content",
+				  .body_len = 7 },
+			    got;
+	struct client_parcel p = { .list = 2,
+				   .body = (const uint8_t *)"cipher",
+				   .body_len = 6,
+				   .keys = (const uint8_t *)"k",
+				   .keys_len = 1 };
 	uint8_t *big = xcalloc(1, 100000);
 	unsigned i, n[STORE_FORGET + 1] = { 0 };
 	struct store_file *s;
@@ -182,8 +195,9 @@ static void what_is_over_goes_and_the_history_stays(void **state)
 	cs = open_ok(f, &s);
 	assert_true(size_of(f) < 110000);
 	/* Another program still finds the lock. */
-	assert_int_equal(store_file_open(&(struct store_file *){ NULL }, f->path, ACCOUNT,
-					 DEVICE, NULL), ERR_LOCKED);
+	assert_int_equal(
+		store_file_open(&(struct store_file *){ NULL }, f->path, ACCOUNT, DEVICE, NULL),
+		ERR_LOCKED);
 	record(cs, 31, CLIENT_PLAIN);
 	store_file_close(s, NULL);
 	assert_int_equal(store_file_scan(f->path, count, n, NULL), 0);
@@ -221,7 +235,10 @@ static bool holds(const struct files *f, const char *text)
 
 static void said(struct client_store *cs, uint64_t seq, const char *text)
 {
-	struct client_entry e = { .seq = seq, .to = 9, .cls = 1, .body = (const uint8_t *)text,
+	struct client_entry e = { .seq = seq,
+				  .to = 9,
+				  .cls = 1,
+				  .body = (const uint8_t *)text,
 				  .body_len = (uint32_t)strlen(text) };
 
 	assert_int_equal(cs->ops->put(cs, &e, NULL), 0);
@@ -233,8 +250,12 @@ static void what_is_forgotten_is_gone(void **state)
 {
 	struct files *f = *state;
 	struct client_settled d = { .seq = 2, .to = 9, .outcome = CLIENT_ACKED, .lamport = 70 };
-	struct client_record r = { .n = 8, .from = 9, .lamport = 90, .cls = 1,
-				   .body = (const uint8_t *)"their secret", .body_len = 12 };
+	struct client_record r = { .n = 8,
+				   .from = 9,
+				   .lamport = 90,
+				   .cls = 1,
+				   .body = (const uint8_t *)"their secret",
+				   .body_len = 12 };
 	unsigned n[STORE_FORGET + 1] = { 0 };
 	struct client_entry open;
 	struct client_meta m;

@@ -38,8 +38,8 @@ static void the_calls_are_those_of_the_protocol(void **state)
 	assert_string_equal(q.method, "POST");
 	assert_string_equal(q.path, "/v1/media");
 	assert_string_equal(q.fields, "Tus-Resumable: 1.0.0\r\nUpload-Length: 100\r\n"
-			    "Upload-Metadata: digest "
-			    "AQIDAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\r\n");
+				      "Upload-Metadata: digest "
+				      "AQIDAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\r\n");
 	assert_non_null(q.body);
 	answered(&t, "HTTP/1.1 201 Created\r\nContent-Length: 0\r\nLocation: "
 		     "http://a:1/v1/media/000102030405060708090a0b0c0d0e0f\r\n\r\n");
@@ -68,11 +68,13 @@ static void a_refusal_has_its_name(void **state)
 		const char *answer, *problem;
 	} all[] = {
 		{ "HTTP/1.1 413 Too large\r\nContent-Length: 27\r\n\r\n"
-		  "{\"type\":\"/problems/quota\" }", "quota" },
+		  "{\"type\":\"/problems/quota\" }",
+		  "quota" },
 		{ "HTTP/1.1 403 No\r\nContent-Length: 0\r\n\r\n", "http-403" },
 		{ "HTTP/1.1 201 Created\r\nContent-Length: 0\r\n\r\n", "no-location" },
 		{ "HTTP/1.1 201 Created\r\nContent-Length: 0\r\n"
-		  "Location: /v1/media/../../../0001020304050607080\r\n\r\n", "no-location" },
+		  "Location: /v1/media/../../../0001020304050607080\r\n\r\n",
+		  "no-location" },
 	};
 	struct rand r;
 	struct tus t;
@@ -115,8 +117,10 @@ static void serve(struct server *s, const struct tus *t, const struct request *q
 
 	if (strcmp(q->method, "POST") == 0) {
 		assert_true(s->n < 64);
-		snprintf(out, size, "HTTP/1.1 201 Created\r\nContent-Length: 0\r\n"
-			 "Location: /v1/media/%02x%030x\r\n\r\n", s->n++, 0);
+		snprintf(out, size,
+			 "HTTP/1.1 201 Created\r\nContent-Length: 0\r\n"
+			 "Location: /v1/media/%02x%030x\r\n\r\n",
+			 s->n++, 0);
 		return;
 	}
 	if (!u->gone && s->expired < 2 && u->have < t->len && rand_permille(&s->dice, 30)) {
@@ -132,13 +136,15 @@ static void serve(struct server *s, const struct tus *t, const struct request *q
 			snprintf(out, size, "HTTP/1.1 409 No\r\nContent-Length: 0\r\n\r\n");
 			return;
 		}
-		some = rand_permille(&s->dice, 300) ? q->body_len
-						    : rand_below(&s->dice, q->body_len + 1);
+		some = rand_permille(&s->dice, 300) ? q->body_len :
+						      rand_below(&s->dice, q->body_len + 1);
 		u->have += some;
 		s->finished += u->have == t->len;
 	}
-	snprintf(out, size, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\nUpload-Offset: %llu\r\n"
-		 "\r\n", (unsigned long long)u->have);
+	snprintf(out, size,
+		 "HTTP/1.1 200 OK\r\nContent-Length: 0\r\nUpload-Offset: %llu\r\n"
+		 "\r\n",
+		 (unsigned long long)u->have);
 }
 
 /* Whatever is lost, all of it gets there, once. */

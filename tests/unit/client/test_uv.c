@@ -71,9 +71,15 @@ static void a_gateway_that_reads_nothing_is_left(void **state)
 	const char *urls[] = { url };
 	struct store_mem mem;
 	struct client_config cfg = {
-		.account = 1, .device = 1, .token = "t", .agent = "test",
-		.gateways = urls, .n_gateways = 1, .clock = &still,
-		.rand = &rand_real, .store = &mem.store,
+		.account = 1,
+		.device = 1,
+		.token = "t",
+		.agent = "test",
+		.gateways = urls,
+		.n_gateways = 1,
+		.clock = &still,
+		.rand = &rand_real,
+		.store = &mem.store,
 	};
 	struct client_os *os;
 	struct client *c;
@@ -91,10 +97,8 @@ static void a_gateway_that_reads_nothing_is_left(void **state)
 	snprintf(ca, sizeof ca, "%s/ca.crt", dir);
 	snprintf(cert, sizeof cert, "%s/web.crt", dir);
 	snprintf(key, sizeof key, "%s/web.key", dir);
-	assert_int_equal(SSL_CTX_use_certificate_file(ctx, cert,
-						      SSL_FILETYPE_PEM), 1);
-	assert_int_equal(SSL_CTX_use_PrivateKey_file(ctx, key,
-						     SSL_FILETYPE_PEM), 1);
+	assert_int_equal(SSL_CTX_use_certificate_file(ctx, cert, SSL_FILETYPE_PEM), 1);
+	assert_int_equal(SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM), 1);
 	snprintf(url, sizeof url, "wss://localhost:%u", port);
 	uv_loop_init(&loop);
 	store_mem_init(&mem);
@@ -118,8 +122,7 @@ static void a_gateway_that_reads_nothing_is_left(void **state)
 	for (i = 0; i < 3000000 && !*client_os_error(os); i++) {
 		SSL_key_update(ssl, SSL_KEY_UPDATE_REQUESTED);
 		while ((rv = SSL_do_handshake(ssl)) != 1 &&
-		       SSL_get_error(ssl, rv) == SSL_ERROR_WANT_WRITE &&
-		       !*client_os_error(os))
+		       SSL_get_error(ssl, rv) == SSL_ERROR_WANT_WRITE && !*client_os_error(os))
 			uv_run(&loop, UV_RUN_NOWAIT);
 		if (rv != 1) /* gone: it says why in the next turn, or fails here */
 			break;

@@ -45,8 +45,7 @@ static void test_rows(void **state)
 			assert_memory_equal(back.data, data, back.len);
 	}
 	for (i = 0; i < 5; i++)
-		assert_int_equal(vault_open(v, &wrong[i], row.data, row.len, &back),
-				 ERR_CHECKSUM);
+		assert_int_equal(vault_open(v, &wrong[i], row.data, row.len, &back), ERR_CHECKSUM);
 	assert_int_equal(vault_open(other, &at, row.data, row.len, &back), ERR_CHECKSUM);
 	assert_int_equal(vault_open(v, &at, row.data, row.len - 1, &back), ERR_CHECKSUM);
 	assert_int_equal(vault_open(v, &at, row.data, 39, &back), ERR_CHECKSUM);
@@ -103,8 +102,7 @@ static void test_key_file(void **state)
 	vault_free(back);
 	assert_int_equal(vault_key_get(&back, locked.data, locked.len, &wrong, &e), ERR_PERM);
 	assert_int_equal(vault_key_get(&back, locked.data, locked.len, NULL, &e), ERR_PERM);
-	assert_int_equal(vault_key_get(&back, locked.data, locked.len - 1, &pass, &e),
-			 ERR_FORMAT);
+	assert_int_equal(vault_key_get(&back, locked.data, locked.len - 1, &pass, &e), ERR_FORMAT);
 	vault_free(v);
 	prim_wipe_buf(&plain);
 	buf_release(&locked);
@@ -124,8 +122,7 @@ static void test_recovery(void **state)
 	assert_int_equal(recovery_seal(&r, pass, cheap, &dice, &box, &e), 0);
 	assert_int_equal(recovery_open(&back, box.data, box.len, pass, &e), 0);
 	assert_memory_equal(&back, &r, sizeof r);
-	assert_int_equal(recovery_open(&back, box.data, box.len, span_text("t"), &e),
-			 ERR_PERM);
+	assert_int_equal(recovery_open(&back, box.data, box.len, span_text("t"), &e), ERR_PERM);
 	assert_true(prim_is_zero(&back, sizeof back));
 	buf_u8(&box, 0);
 	assert_int_equal(recovery_open(&back, box.data, box.len, pass, &e), ERR_FORMAT);
@@ -148,8 +145,7 @@ static void test_recovery(void **state)
 	fields_put_bytes(&greedy, 4, &r, 16);
 	fields_put_bytes(&greedy, 5, &r, 24);
 	fields_put_bytes(&greedy, 6, &r, 32);
-	assert_int_equal(recovery_open(&back, greedy.data, greedy.len, pass, &e),
-			 ERR_TOO_LARGE);
+	assert_int_equal(recovery_open(&back, greedy.data, greedy.len, pass, &e), ERR_TOO_LARGE);
 	buf_release(&greedy);
 	buf_release(&box);
 }
@@ -189,8 +185,10 @@ static void test_blob(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_rows), cmocka_unit_test(test_key_file),
-		cmocka_unit_test(test_recovery), cmocka_unit_test(test_blob),
+		cmocka_unit_test(test_rows),
+		cmocka_unit_test(test_key_file),
+		cmocka_unit_test(test_recovery),
+		cmocka_unit_test(test_blob),
 	};
 
 	prim_init();

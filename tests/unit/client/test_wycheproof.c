@@ -61,8 +61,7 @@ static void walk(const char *file, size_t count, bool (*check)(struct vector *v)
 	char path[512];
 	FILE *f;
 
-	snprintf(path, sizeof path, "%s/%s", dir ? dir : "../shared/data/wycheproof",
-		 file);
+	snprintf(path, sizeof path, "%s/%s", dir ? dir : "../shared/data/wycheproof", file);
 	f = fopen(path, "rb");
 	if (!f) {
 		print_message("%s: absent, skipped\n", path);
@@ -76,8 +75,7 @@ static void walk(const char *file, size_t count, bool (*check)(struct vector *v)
 	json_array_foreach(groups, i, group) {
 		json_array_foreach(json_object_get(group, "tests"), k, test) {
 			struct vector v = { .group = group, .test = test };
-			const char *result =
-				json_string_value(json_object_get(test, "result"));
+			const char *result = json_string_value(json_object_get(test, "result"));
 
 			v.valid = strcmp(result, "valid") == 0;
 			if (check(&v))
@@ -98,11 +96,11 @@ static void walk(const char *file, size_t count, bool (*check)(struct vector *v)
 }
 
 /* Names the vector where an expectation fails. */
-#define EXPECT(x)                                                                      \
-	do {                                                                           \
-		if (!(x))                                                              \
-			fail_msg("tcId %d: %s", (int)json_integer_value(               \
-				 json_object_get(v->test, "tcId")), #x);               \
+#define EXPECT(x)                                                                                \
+	do {                                                                                     \
+		if (!(x))                                                                        \
+			fail_msg("tcId %d: %s",                                                  \
+				 (int)json_integer_value(json_object_get(v->test, "tcId")), #x); \
 	} while (0)
 
 static bool same(const void *p, size_t n, const struct buf *want)
@@ -135,8 +133,7 @@ static bool ed25519(struct vector *v)
 	const struct buf *msg = HEX("msg"), *sig = HEX("sig");
 	/* The call behind base/crypto/sign.h, whose own always put a label in front. */
 	bool ok = sig->len == crypto_sign_BYTES &&
-		  crypto_sign_verify_detached(sig->data, msg->data, msg->len,
-					      pk->data) == 0;
+		  crypto_sign_verify_detached(sig->data, msg->data, msg->len, pk->data) == 0;
 
 	EXPECT(ok == v->valid);
 	return true;
@@ -151,8 +148,8 @@ static bool hkdf(struct vector *v)
 	int rv;
 
 	AN(out != NULL);
-	rv = prim_hkdf(out, size, salt->data, salt->len, ikm->data, ikm->len,
-		       info->data, info->len);
+	rv = prim_hkdf(out, size, salt->data, salt->len, ikm->data, ikm->len, info->data,
+		       info->len);
 	EXPECT((rv == 0) == v->valid);
 	EXPECT(rv || same(out, size, want));
 	free(out);
@@ -211,13 +208,11 @@ static bool xchacha(struct vector *v)
 	buf_put(&box, tag->data, tag->len);
 	out = malloc(box.len + PRIM_AEAD_TAG);
 	AN(out != NULL);
-	rv = prim_aead_open(out, key->data, iv->data, aad->data, aad->len, box.data,
-			    box.len);
+	rv = prim_aead_open(out, key->data, iv->data, aad->data, aad->len, box.data, box.len);
 	EXPECT((rv == 0) == v->valid);
 	if (rv == 0) {
 		EXPECT(same(out, ct->len, msg));
-		prim_aead_seal(out, key->data, iv->data, aad->data, aad->len, msg->data,
-			       msg->len);
+		prim_aead_seal(out, key->data, iv->data, aad->data, aad->len, msg->data, msg->len);
 		EXPECT(same(out, box.len, &box));
 	}
 	free(out);
@@ -251,31 +246,30 @@ static bool kem_decaps(struct vector *v)
 {
 	const struct buf *seed = HEX("seed"), *c = HEX("c"), *k = HEX("K");
 	uint8_t secret[32];
-	int rv = seed->len == PRIM_KEM_SEED
-			 ? prim_kem_dec(secret, c->data, c->len, seed->data)
-			 : ERR_INVALID;
+	int rv = seed->len == PRIM_KEM_SEED ? prim_kem_dec(secret, c->data, c->len, seed->data) :
+					      ERR_INVALID;
 
 	EXPECT((rv == 0) == v->valid);
 	EXPECT(rv || same(secret, 32, k));
 	return true;
 }
 
-#define FILES(X)                                                                       \
-	X(x25519, "x25519_test.json", 518)                                             \
-	X(ed25519, "ed25519_test.json", 151)                                           \
-	X(hkdf, "hkdf_sha256_test.json", 86)                                           \
-	X(hmac, "hmac_sha256_test.json", 174)                                          \
-	X(aes_cbc, "aes_cbc_pkcs5_test.json", 216)                                     \
-	X(xchacha, "xchacha20_poly1305_test.json", 315)                                \
-	X(kem_keygen, "mlkem_768_keygen_seed_test.json", 100)                          \
-	X(kem_encaps, "mlkem_768_encaps_test.json", 265)                               \
+#define FILES(X)                                              \
+	X(x25519, "x25519_test.json", 518)                    \
+	X(ed25519, "ed25519_test.json", 151)                  \
+	X(hkdf, "hkdf_sha256_test.json", 86)                  \
+	X(hmac, "hmac_sha256_test.json", 174)                 \
+	X(aes_cbc, "aes_cbc_pkcs5_test.json", 216)            \
+	X(xchacha, "xchacha20_poly1305_test.json", 315)       \
+	X(kem_keygen, "mlkem_768_keygen_seed_test.json", 100) \
+	X(kem_encaps, "mlkem_768_encaps_test.json", 265)      \
 	X(kem_decaps, "mlkem_768_test.json", 193)
 
-#define X(check, file, count)                                                          \
-	static void test_##check(void **state)                                         \
-	{                                                                              \
-		(void)state;                                                           \
-		walk(file, count, check);                                              \
+#define X(check, file, count)                  \
+	static void test_##check(void **state) \
+	{                                      \
+		(void)state;                   \
+		walk(file, count, check);      \
 	}
 FILES(X)
 #undef X

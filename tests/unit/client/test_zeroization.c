@@ -105,8 +105,9 @@ static void store(struct sessions *s, struct device *d)
 static void begin(struct device *by, struct device *with)
 {
 	struct prekeys keys;
-	struct prekey_bundle b = { .device = with->self.device, .list = 1, .has_one = true,
-				   .has_kem = true };
+	struct prekey_bundle b = {
+		.device = with->self.device, .list = 1, .has_one = true, .has_kem = true
+	};
 	struct sessions s;
 
 	keyring_publish(&with->keyring, &with->self, &keys);
@@ -129,14 +130,12 @@ static void pass(struct device *from, struct device *to, bool arrives)
 	unsigned failed;
 
 	load(&s, from);
-	AZ(letter_seal(&from->self, &one, 1, text, sizeof text, NOW, &dice, &body, &failed,
-		       NULL));
+	AZ(letter_seal(&from->self, &one, 1, text, sizeof text, NOW, &dice, &body, &failed, NULL));
 	store(&s, from);
 	if (arrives) {
 		load(&s, to);
-		AZ(letter_open(&to->self, &to->keyring, &from->peer, &s, one.kind,
-			       one.key.data, one.key.len, body.data, body.len, NOW, &opened,
-			       NULL));
+		AZ(letter_open(&to->self, &to->keyring, &from->peer, &s, one.kind, one.key.data,
+			       one.key.len, body.data, body.len, NOW, &opened, NULL));
 		store(&s, to);
 		prim_wipe_buf(&opened.content);
 	}
@@ -202,8 +201,7 @@ static unsigned search(int mem, uintptr_t from, uintptr_t to, const char *what)
 			const char *name = found_at(piece + i);
 
 			if (name && found++ < 10)
-				print_message("%s at %#" PRIxPTR " in %s\n", name, from + i,
-					      what);
+				print_message("%s at %#" PRIxPTR " in %s\n", name, from + i, what);
 		}
 	}
 	prim_wipe(piece, sizeof piece);

@@ -76,13 +76,12 @@ static inline void on_message(void *arg, uint64_t peer, const uint8_t *p, size_t
 	if (n > 4096)
 		node->last_hash = xxh3(p, n);
 	if (node->echo)
-		assert_int_equal(node->net->ops->send(node->net, peer, p, n,
-						      NULL, 0), 0);
+		assert_int_equal(node->net->ops->send(node->net, peer, p, n, NULL, 0), 0);
 }
 
 struct setup {
 	const char *cert; /* base name in the folder; NULL: plain */
-	const char *ca;   /* NULL: "ca" */
+	const char *ca;	  /* NULL: "ca" */
 	const char *cluster;
 	const char *listen;
 	uint64_t peer;
@@ -95,16 +94,16 @@ struct setup {
 
 /* Who may come, and what was heard of it. */
 struct door {
-	int verdict;     /* for all */
-	bool mute;       /* once refused elsewhere, for good */
+	int verdict; /* for all */
+	bool mute;   /* once refused elsewhere, for good */
 	unsigned asked, refused;
-	bool none;       /* the last one named no disk */
+	bool none; /* the last one named no disk */
 	uint8_t disk_id[16];
 	bool joined;
 };
 
-static inline int door_admit(void *arg, uint64_t id, const uint8_t disk_id[16],
-		      bool joined, struct err *e)
+static inline int door_admit(void *arg, uint64_t id, const uint8_t disk_id[16], bool joined,
+			     struct err *e)
 {
 	struct door *d = arg;
 
@@ -128,15 +127,13 @@ static inline bool door_refused(void *arg, uint64_t id, const char *why)
 	return d->mute;
 }
 
-static inline int node_try(struct node *n, uint64_t id, const struct setup *s,
-		    struct err *e)
+static inline int node_try(struct node *n, uint64_t id, const struct setup *s, struct err *e)
 {
 	static char ca[512], cert[512], key[512], addr[64];
 	struct link_peer_config peer = { s->peer, addr };
 	struct link_config c = { .self = id,
 				 .cluster_name = s->cluster ? s->cluster : "t",
-				 .listen = s->listen ? s->listen :
-						       "127.0.0.1:0",
+				 .listen = s->listen ? s->listen : "127.0.0.1:0",
 				 .peers = &peer,
 				 .n_peers = 1,
 				 .keepalive_ms = s->keepalive_ms,
@@ -151,8 +148,7 @@ static inline int node_try(struct node *n, uint64_t id, const struct setup *s,
 	memset(c.cluster_id, 7 + s->cluster_byte, sizeof c.cluster_id);
 	memset(c.disk_id, (int)(64 + id), sizeof c.disk_id);
 	if (s->door)
-		c.admit = (struct link_admit){ door_admit, door_refused,
-					       s->door };
+		c.admit = (struct link_admit){ door_admit, door_refused, s->door };
 	snprintf(addr, sizeof addr, "127.0.0.1:%u", s->peer_port);
 	if (s->cert) {
 		snprintf(ca, sizeof ca, "%s/%s.crt", dir, s->ca ? s->ca : "ca");
@@ -210,15 +206,14 @@ static inline void turn_both(struct node *a, struct node *b)
 }
 
 /* Turn both loops (b may be NULL) until the condition holds. */
-#define WAIT(a, b, cond)                                                       \
-	do {                                                                   \
-		uint64_t end_ = uv_hrtime() + WAIT_MS * 1000000ull;            \
-		while (!(cond)) {                                              \
-			turn_both(a, b);                                       \
-			if (uv_hrtime() > end_)                                \
-				fail_msg("waited in vain for %s\n%s", #cond,   \
-					 log_text);                            \
-		}                                                              \
+#define WAIT(a, b, cond)                                                                \
+	do {                                                                            \
+		uint64_t end_ = uv_hrtime() + WAIT_MS * 1000000ull;                     \
+		while (!(cond)) {                                                       \
+			turn_both(a, b);                                                \
+			if (uv_hrtime() > end_)                                         \
+				fail_msg("waited in vain for %s\n%s", #cond, log_text); \
+		}                                                                       \
 	} while (0)
 
 static inline bool is_up(struct node *n, uint64_t peer)

@@ -81,8 +81,13 @@ static void send_to(uint64_t to, uint32_t ttl_s)
 	struct cmd_send *s = &t->cmd.send;
 
 	t->cmd = (struct cmd){ .type = CMD_SEND, .account = to };
-	*s = (struct cmd_send){ .to = to, .from = ANNE, .device = 1, .cls = 1,
-				.ttl = ttl_s, .seq = ++t->seq, .body = body,
+	*s = (struct cmd_send){ .to = to,
+				.from = ANNE,
+				.device = 1,
+				.cls = 1,
+				.ttl = ttl_s,
+				.seq = ++t->seq,
+				.body = body,
 				.body_len = BODY };
 	put_u64(s->mid, t->seq);
 	rand_fill(&t->w.sim.rand, body, BODY);
@@ -99,14 +104,15 @@ static void begin(uint64_t ttl_ms)
 	cfg.node.heartbeat_ms = 50;
 	cfg.node.store.segment_bytes = SEGMENT;
 	cfg.node.checkpoint_age_ms = 2000;
-	cfg.node.retain = (struct retain_config){ .enabled = true, .period_ms = 1000,
-						  .rate = 64 << 20, .live = 30,
+	cfg.node.retain = (struct retain_config){ .enabled = true,
+						  .period_ms = 1000,
+						  .rate = 64 << 20,
+						  .live = 30,
 						  .roll_ms = 86400 * 1000 };
 	t = xcalloc(1, sizeof *t);
 	world_init(&t->w, &cfg);
 	assert_true(world_start(&t->w, 1));
-	while (node()->shards[SHARD].role != GROUP_LEADER ||
-	       node()->feature.level < FEATURE_MAX)
+	while (node()->shards[SHARD].role != GROUP_LEADER || node()->feature.level < FEATURE_MAX)
 		run(SECOND / 10);
 	policy(ttl_ms);
 	account(ANNE);

@@ -72,9 +72,14 @@ static void write_on(uint32_t shard, uint64_t seq)
 
 	rand_seeded(&r, (uint64_t)shard << 20 | seq); /* nothing for LZ4 */
 	rand_fill(&r, body, sizeof body);
-	c.send = (struct cmd_send){ .to = t->account[shard], .from = SENDER,
-				    .device = 1, .cls = 1, .seq = seq, .after = seq - 1,
-				    .body = body, .body_len = sizeof body };
+	c.send = (struct cmd_send){ .to = t->account[shard],
+				    .from = SENDER,
+				    .device = 1,
+				    .cls = 1,
+				    .seq = seq,
+				    .after = seq - 1,
+				    .body = body,
+				    .body_len = sizeof body };
 	put_u64(c.send.mid, seq);
 	propose(&c, shard);
 }

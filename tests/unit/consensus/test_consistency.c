@@ -88,17 +88,26 @@ static void test_judge(void **state)
 static void test_bytes(void **state)
 {
 	static const uint8_t roots_golden[] = {
-		5, 0, 0, 0, 2, 1, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0,
-		4, 0, 0, 0, 0, 0, 0, 0, 6, 0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0,
+		5, 0, 0, 0, 2, 1, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 4, 0,
+		0, 0, 0, 0, 0, 0, 6, 0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0,
 	};
 	static const uint8_t result_golden[] = {
-		9, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0,
-		4, 0, 0, 0, 0, 0, 0, 0, 8, 0, 0, 0, 0, 0, 0, 0, 1,
+		9, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 4,
+		0, 0, 0, 0, 0, 0, 0, 8, 0, 0, 0, 0, 0, 0, 0, 1,
 	};
-	struct compare_roots in = { .shard = 5, .run = 258, .roots = { .index = 3,
-				    .leaves = 4, .digest = 6, .layout = 7 } }, out;
-	struct compare_result rin = { .index = 9, .same = 2, .differ = 4, .silent = 8,
-				      .split = true }, rout;
+	struct compare_roots in = { .shard = 5,
+				    .run = 258,
+				    .roots = { .index = 3,
+					       .leaves = 4,
+					       .digest = 6,
+					       .layout = 7 } },
+			     out;
+	struct compare_result rin = { .index = 9,
+				      .same = 2,
+				      .differ = 4,
+				      .silent = 8,
+				      .split = true },
+			      rout;
 	struct buf b = BUF_INIT;
 	struct cursor c;
 	size_t n;
@@ -124,8 +133,8 @@ static void test_bytes(void **state)
 	assert_memory_equal(b.data, result_golden, b.len);
 	c = cursor_of(b.data, b.len);
 	assert_true(compare_result_get(&rout, &c));
-	assert_true(rout.index == 9 && rout.same == 2 && rout.differ == 4 &&
-		    rout.silent == 8 && rout.split);
+	assert_true(rout.index == 9 && rout.same == 2 && rout.differ == 4 && rout.silent == 8 &&
+		    rout.split);
 	b.data[b.len - 1] = 2;
 	c = cursor_of(b.data, b.len);
 	assert_false(compare_result_get(&rout, &c));
@@ -260,8 +269,8 @@ static void test_equal(void **state)
 	for (i = 1; i <= NODES; i++) {
 		verify(i);
 		assert_int_equal(t->status, 0);
-		assert_true(t->result.same == 14 && !t->result.differ &&
-			    !t->result.silent && t->result.index);
+		assert_true(t->result.same == 14 && !t->result.differ && !t->result.silent &&
+			    t->result.index);
 	}
 	run(10 * SECOND);
 	assert_true(metric_get(M_COMPARISONS) > runs + 10);
@@ -288,8 +297,7 @@ static void differs(bool lead, bool log)
 	assert_int_equal(t->result.differ, 1u << node);
 	assert_int_equal(t->result.same, 14 & ~(1u << node));
 	until(all_work, 30);
-	assert_true(journal_shard(t->w.nodes[node].node->journal, 1)->incarnation >
-		    incarnation);
+	assert_true(journal_shard(t->w.nodes[node].node->journal, 1)->incarnation > incarnation);
 	verify(node);
 	assert_int_equal(t->result.same, 14);
 	end();
@@ -394,14 +402,10 @@ static void test_silent(void **state)
 int main(void)
 {
 	static const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_judge),
-		cmocka_unit_test(test_bytes),
-		cmocka_unit_test(test_equal),
-		cmocka_unit_test(test_follower_differs),
-		cmocka_unit_test(test_leader_differs),
-		cmocka_unit_test(test_found_by_itself),
-		cmocka_unit_test(test_no_majority),
-		cmocka_unit_test(test_silent),
+		cmocka_unit_test(test_judge),	       cmocka_unit_test(test_bytes),
+		cmocka_unit_test(test_equal),	       cmocka_unit_test(test_follower_differs),
+		cmocka_unit_test(test_leader_differs), cmocka_unit_test(test_found_by_itself),
+		cmocka_unit_test(test_no_majority),    cmocka_unit_test(test_silent),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -40,8 +40,7 @@ static bool entered(void)
 
 	for (i = 1; i <= 3; i++)
 		for (k = 1; k <= 3; k++)
-			if (!member_has_disk(
-				    &node_members(w->nodes[i].node)->m[k]))
+			if (!member_has_disk(&node_members(w->nodes[i].node)->m[k]))
 				return false;
 	return spread();
 }
@@ -144,8 +143,7 @@ static void count_hand_overs(void)
 		for (id = 1; id <= 3; id++) {
 			struct node *n = w->nodes[id].node;
 
-			if (!n || n->shards[i].role != GROUP_LEADER ||
-			    leader_was[i] == id)
+			if (!n || n->shards[i].role != GROUP_LEADER || leader_was[i] == id)
 				continue;
 			hand_overs += leader_was[i] != 0;
 			leader_was[i] = id;

@@ -103,9 +103,14 @@ static void write_some(unsigned n)
 		struct cmd c = { .type = CMD_SEND };
 
 		t->seq++;
-		c.send = (struct cmd_send){ .to = t->account, .from = 1000, .device = 1,
-					    .cls = 1, .seq = t->seq, .after = t->seq - 1,
-					    .body = body, .body_len = sizeof body };
+		c.send = (struct cmd_send){ .to = t->account,
+					    .from = 1000,
+					    .device = 1,
+					    .cls = 1,
+					    .seq = t->seq,
+					    .after = t->seq - 1,
+					    .body = body,
+					    .body_len = sizeof body };
 		put_u64(c.send.mid + 8, t->seq);
 		put(&c);
 	}
@@ -212,8 +217,7 @@ struct found_row {
 	size_t klen, vlen;
 };
 
-static bool take_last(void *arg, const void *key, size_t klen, const void *val,
-		      size_t vlen)
+static bool take_last(void *arg, const void *key, size_t klen, const void *val, size_t vlen)
 {
 	struct found_row *r = arg;
 

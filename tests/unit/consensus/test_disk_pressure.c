@@ -17,27 +17,24 @@
 
 #define GIB (1ull << 30)
 
-static const struct level_config usual = { .warn = 85, .refuse = 92,
-					   .readonly = 97, .reserve = GIB / 2 };
+static const struct level_config usual = {
+	.warn = 85, .refuse = 92, .readonly = 97, .reserve = GIB / 2
+};
 
 static void test_a_level_begins_at_its_share(void **state)
 {
 	(void)state;
 	assert_int_equal(level_of(&usual, LEVEL_OK, 2600, 10000), LEVEL_OK);
-	assert_int_equal(level_of(&(struct level_config){ 85, 92, 97, 0 },
-				  LEVEL_OK, 1500, 10000), LEVEL_OK);
-	assert_int_equal(level_of(&(struct level_config){ 85, 92, 97, 0 },
-				  LEVEL_OK, 1499, 10000), LEVEL_WARN);
-	assert_int_equal(level_of(&usual, LEVEL_OK, 79 * GIB, 1000 * GIB),
-			 LEVEL_REFUSE);
-	assert_int_equal(level_of(&usual, LEVEL_OK, 29 * GIB, 1000 * GIB),
-			 LEVEL_READONLY);
+	assert_int_equal(level_of(&(struct level_config){ 85, 92, 97, 0 }, LEVEL_OK, 1500, 10000),
+			 LEVEL_OK);
+	assert_int_equal(level_of(&(struct level_config){ 85, 92, 97, 0 }, LEVEL_OK, 1499, 10000),
+			 LEVEL_WARN);
+	assert_int_equal(level_of(&usual, LEVEL_OK, 79 * GIB, 1000 * GIB), LEVEL_REFUSE);
+	assert_int_equal(level_of(&usual, LEVEL_OK, 29 * GIB, 1000 * GIB), LEVEL_READONLY);
 	assert_int_equal(level_of(&usual, LEVEL_OK, 0, 1000 * GIB), LEVEL_READONLY);
 	/* No product of bytes and points may overflow. */
-	assert_int_equal(level_of(&usual, LEVEL_OK, UINT64_MAX / 2, UINT64_MAX),
-			 LEVEL_OK);
-	assert_int_equal(level_of(&usual, LEVEL_OK, UINT64_MAX / 100, UINT64_MAX),
-			 LEVEL_READONLY);
+	assert_int_equal(level_of(&usual, LEVEL_OK, UINT64_MAX / 2, UINT64_MAX), LEVEL_OK);
+	assert_int_equal(level_of(&usual, LEVEL_OK, UINT64_MAX / 100, UINT64_MAX), LEVEL_READONLY);
 }
 
 static void test_a_level_is_left_three_points_lower(void **state)
@@ -49,8 +46,7 @@ static void test_a_level_is_left_three_points_lower(void **state)
 	assert_int_equal(level_of(&usual, LEVEL_REFUSE, 110 * GIB, all), LEVEL_WARN);
 	assert_int_equal(level_of(&usual, LEVEL_WARN, 179 * GIB, all), LEVEL_WARN);
 	assert_int_equal(level_of(&usual, LEVEL_WARN, 180 * GIB, all), LEVEL_OK);
-	assert_int_equal(level_of(&usual, LEVEL_READONLY, 59 * GIB, all),
-			 LEVEL_READONLY);
+	assert_int_equal(level_of(&usual, LEVEL_READONLY, 59 * GIB, all), LEVEL_READONLY);
 	/* Above it, the next one holds as long as it would have. */
 	assert_int_equal(level_of(&usual, LEVEL_READONLY, 60 * GIB, all), LEVEL_REFUSE);
 	assert_int_equal(level_of(&usual, LEVEL_READONLY, 109 * GIB, all), LEVEL_REFUSE);
@@ -78,8 +74,7 @@ static void test_a_majority_must_have_room(void **state)
 	enum level two[] = { LEVEL_OK, LEVEL_READONLY };
 	enum level three[] = { LEVEL_READONLY, LEVEL_OK, LEVEL_WARN };
 	enum level four[] = { LEVEL_OK, LEVEL_REFUSE, LEVEL_OK, LEVEL_REFUSE };
-	enum level five[] = { LEVEL_READONLY, LEVEL_OK, LEVEL_REFUSE, LEVEL_OK,
-			      LEVEL_REFUSE };
+	enum level five[] = { LEVEL_READONLY, LEVEL_OK, LEVEL_REFUSE, LEVEL_OK, LEVEL_REFUSE };
 
 	(void)state;
 	assert_int_equal(level_median(one, 1), LEVEL_REFUSE);
@@ -161,9 +156,14 @@ static int send_to(unsigned node, unsigned a)
 
 	rand_seeded(&r, a << 20 | seq); /* nothing for LZ4 */
 	rand_fill(&r, body, sizeof body);
-	c.send = (struct cmd_send){ .to = a + 1, .from = SENDER + a, .device = 1,
-				    .cls = 1, .seq = seq, .after = seq - 1,
-				    .body = body, .body_len = sizeof body };
+	c.send = (struct cmd_send){ .to = a + 1,
+				    .from = SENDER + a,
+				    .device = 1,
+				    .cls = 1,
+				    .seq = seq,
+				    .after = seq - 1,
+				    .body = body,
+				    .body_len = sizeof body };
 	put_u64(c.send.mid, seq);
 	rv = propose(node, &c);
 	if (!rv) {
@@ -176,8 +176,7 @@ static int send_to(unsigned node, unsigned a)
 
 static int cursor_of_one(unsigned node, unsigned a)
 {
-	struct cmd c = { .type = CMD_CURSOR, .account = a + 1, .device = 1,
-			 .cursor = t->sent[a] };
+	struct cmd c = { .type = CMD_CURSOR, .account = a + 1, .device = 1, .cursor = t->sent[a] };
 	int rv = propose(node, &c);
 
 	if (!rv)
@@ -231,8 +230,9 @@ static void begin(unsigned nodes)
 	n->checkpoint_age_ms = 1000;
 	n->batch_bytes = 32 << 10;
 	n->batch_records = 64;
-	n->level = (struct level_config){ .warn = 85, .refuse = 92, .readonly = 97,
-					  .reserve = 2u << 20 };
+	n->level = (struct level_config){
+		.warn = 85, .refuse = 92, .readonly = 97, .reserve = 2u << 20
+	};
 	t = xcalloc(1, sizeof *t);
 	t->nodes = nodes;
 	world_init(&t->world, &cfg);
@@ -263,8 +263,8 @@ static void same_everywhere(void)
 		for (tries = 0, i = 2; tries < 1000 && i <= t->nodes; tries++) {
 			node_shard_info(node_at(1), s, &a);
 			node_shard_info(node_at(i), s, &b);
-			if (a.store.records == b.store.records &&
-			    a.digest == b.digest && !memcmp(a.root, b.root, 32))
+			if (a.store.records == b.store.records && a.digest == b.digest &&
+			    !memcmp(a.root, b.root, 32))
 				i++;
 			else
 				run(20000);

@@ -17,7 +17,7 @@ enum { NODES = 3, SHARDS = 60, SECOND = 1000000 };
 static struct story {
 	struct world w;
 	uint64_t seed;
-	unsigned most;  /* transfers that were under way at one time */
+	unsigned most;	      /* transfers that were under way at one time */
 	unsigned led_at_stop; /* by node 1 when it began to stop taking sends */
 	uint64_t stop_us;     /* when that was; 0: not yet */
 	unsigned downs;
@@ -84,8 +84,7 @@ static bool settled(void)
 
 	for (s = 0; s < SHARDS; s++)
 		for (i = 1; i <= NODES; i++)
-			if (t->w.nodes[i].node &&
-			    !t->w.nodes[i].node->shards[s].leader)
+			if (t->w.nodes[i].node && !t->w.nodes[i].node->shards[s].leader)
 				return false;
 	return true;
 }
@@ -112,8 +111,8 @@ static void begin(uint64_t seed)
 	for (i = 1; i <= NODES; i++)
 		assert_true(world_start(&t->w, i));
 	/* Long enough for every shard to go home, so that node 1 leads a third. */
-	for (i = 0; i < 30 && (!settled() || leads(t->w.nodes[1].node, &moving) !=
-						     SHARDS / NODES); i++)
+	for (i = 0; i < 30 && (!settled() || leads(t->w.nodes[1].node, &moving) != SHARDS / NODES);
+	     i++)
 		run(SECOND);
 	assert_true(settled());
 	assert_int_equal(leads(t->w.nodes[1].node, &moving), SHARDS / NODES);
@@ -145,7 +144,8 @@ static void all_is_handed_over_before_sends_are_refused(void **state)
 		assert_in_range(t->most, 1, 8);
 		/* Nothing was given back, and nothing went on without a leader. */
 		assert_int_equal(leads(t->w.nodes[2].node, &moving) +
-				 leads(t->w.nodes[3].node, &moving), SHARDS);
+					 leads(t->w.nodes[3].node, &moving),
+				 SHARDS);
 		end();
 	}
 }

@@ -40,9 +40,9 @@ static void conf_of(struct raft_configuration *c, const char *roles)
 	raft_configuration_init(c);
 	for (i = 0; roles[i]; i++)
 		AZ(raft_configuration_add(c, i + 1, raft_addr(addr, i + 1),
-					  roles[i] == 'v'   ? RAFT_VOTER
-					  : roles[i] == 's' ? RAFT_STANDBY
-							    : RAFT_SPARE));
+					  roles[i] == 'v' ? RAFT_VOTER :
+					  roles[i] == 's' ? RAFT_STANDBY :
+							    RAFT_SPARE));
 }
 
 static void entry_of(struct raft_entry *e, raft_term term, const char *roles)
@@ -123,8 +123,7 @@ static int receive(raft_id from, struct raft_message *m)
 	return step(&ev);
 }
 
-static int ack(raft_id from, raft_term term, raft_index rejected,
-	       raft_index last)
+static int ack(raft_id from, raft_term term, raft_index rejected, raft_index last)
 {
 	struct raft_message m = { .type = RAFT_APPEND_ENTRIES_RESULT };
 
@@ -147,9 +146,8 @@ static int vote(raft_id from, raft_term term, bool pre)
 }
 
 /* n entries of `term`; the one at `change`, if any, is a configuration. */
-static int append(raft_id from, raft_term term, raft_index prev,
-		  raft_term prev_term, raft_index commit, unsigned n,
-		  unsigned change, const char *roles)
+static int append(raft_id from, raft_term term, raft_index prev, raft_term prev_term,
+		  raft_index commit, unsigned n, unsigned change, const char *roles)
 {
 	static struct raft_entry es[64];
 	struct raft_message m = { .type = RAFT_APPEND_ENTRIES };
@@ -180,8 +178,7 @@ static int submit(unsigned n, unsigned change, const char *roles)
 	unsigned i;
 
 	for (i = 0; i < n; i++)
-		entry_of(&es[i], raft_current_term(&A),
-			 i == change ? roles : NULL);
+		entry_of(&es[i], raft_current_term(&A), i == change ? roles : NULL);
 	ev.submit.entries = es;
 	ev.submit.n = n;
 	return step(&ev);
@@ -199,8 +196,7 @@ static struct raft_message *sent(raft_id to, int type)
 	unsigned i;
 
 	for (i = 0; i < u.messages.n; i++)
-		if (u.messages.batch[i].server_id == to &&
-		    (int)u.messages.batch[i].type == type)
+		if (u.messages.batch[i].server_id == to && (int)u.messages.batch[i].type == type)
 			return &u.messages.batch[i];
 	return NULL;
 }

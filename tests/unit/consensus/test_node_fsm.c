@@ -105,8 +105,9 @@ static void test_every_step(void **state)
 	(void)state;
 	for (from = PLACE_NONE; from < PLACE_STATES; from++) {
 		for (to = PLACE_NONE; to < PLACE_STATES; to++) {
-			int want = member_may_become(from, to) ? ST_OK
-				   : from ? ST_WRONG_STATE : ST_NOT_FOUND;
+			int want = member_may_become(from, to) ? ST_OK :
+				   from			       ? ST_WRONG_STATE :
+								 ST_NOT_FOUND;
 
 			/* A fresh row, in that state. */
 			if (row_of(3).state)
@@ -254,12 +255,13 @@ static void test_elsewhere(void **state)
 static void test_bytes(void **state)
 {
 	static const uint8_t want[] = {
-		16, 1, 4, 2, 0, 0xac, 2, /* set node 4 to cordoned, of version 300 */
-		'd', 'd', 'd', 'd', 'd', 'd', 'd', 'd', 'd', 'd', 'd', 'd', 'd',
-		'd', 'd', 'd', 4, 'n', '4', ':', '1', 2, 'r', '1',
+		16,  1,	  4,   2,   0,	 0xac, 2, /* set node 4 to cordoned, of version 300 */
+		'd', 'd', 'd', 'd', 'd', 'd',  'd', 'd', 'd', 'd', 'd', 'd',
+		'd', 'd', 'd', 'd', 4,	 'n',  '4', ':', '1', 2,   'r', '1',
 	};
-	struct member m = { .id = 4, .state = PLACE_CORDONED, .version = 300,
-			    .address = "n4:1", .rack = "r1" };
+	struct member m = {
+		.id = 4, .state = PLACE_CORDONED, .version = 300, .address = "n4:1", .rack = "r1"
+	};
 	struct cmd c = cmd_node_of(NODE_SET, &m), got;
 	struct buf b = BUF_INIT;
 	struct err e;

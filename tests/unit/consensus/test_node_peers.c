@@ -22,11 +22,11 @@ static struct test {
 	struct node *node;
 	struct net net;
 	size_t queued;
-	int refuse;            /* RECORDS get this answer */
+	int refuse; /* RECORDS get this answer */
 	unsigned refused, starts, ends, replies, asked;
-	uint64_t asked_id;     /* of the last call */
-	int reply;             /* status of the last */
-	uint64_t last_n;       /* of the records that came */
+	uint64_t asked_id; /* of the last call */
+	int reply;	   /* status of the last */
+	uint64_t last_n;   /* of the records that came */
 	struct node_call call;
 	unsigned answers;
 	int status;
@@ -128,9 +128,14 @@ static struct cmd a_send(uint64_t seq)
 
 	rand_seeded(&r, 1); /* nothing for LZ4 */
 	rand_fill(&r, body, sizeof body);
-	c.send = (struct cmd_send){ .to = ACCOUNT, .from = SENDER, .device = 1,
-				    .cls = 1, .seq = seq, .after = seq - 1,
-				    .body = body, .body_len = sizeof body };
+	c.send = (struct cmd_send){ .to = ACCOUNT,
+				    .from = SENDER,
+				    .device = 1,
+				    .cls = 1,
+				    .seq = seq,
+				    .after = seq - 1,
+				    .body = body,
+				    .body_len = sizeof body };
 	put_u64(c.send.mid, seq);
 	return c;
 }
@@ -163,7 +168,7 @@ static void subscribe(uint32_t window)
 	buf_u32(&b, window);
 	buf_u64(&b, 1);
 	buf_u64(&b, 0); /* born */
-	buf_u8(&b, 0);  /* again */
+	buf_u8(&b, 0);	/* again */
 	from_peer(&b);
 	assert_int_equal(t->starts, 1);
 }
@@ -312,8 +317,8 @@ static void test_a_malformed_command_is_not_proposed(void **state)
 
 static void test_a_disk_that_is_nearly_full_takes_no_sends(void **state)
 {
-	struct cmd c = a_send(2), cursor = { .type = CMD_CURSOR, .account = ACCOUNT,
-					     .device = 1, .cursor = 1 };
+	struct cmd c = a_send(2),
+		   cursor = { .type = CMD_CURSOR, .account = ACCOUNT, .device = 1, .cursor = 1 };
 	struct disk_sim *medium = t->world.nodes[1].medium;
 	struct disk_sim_stats st;
 
@@ -354,8 +359,7 @@ static void test_damage_met_by_apply_stops_the_shard_only(void **state)
 	/* Frames 30 to 50 or so of a sealed segment, which nobody has in memory. */
 	for (off = 100000; off < 160000; off += 1500)
 		assert_true(disk_sim_flip(t->world.nodes[1].medium,
-					  "shards/0000-1/seg/0000000000000000.0.seg",
-					  off, 3));
+					  "shards/0000-1/seg/0000000000000000.0.seg", off, 3));
 	c.send.body_len = 10;
 	assert_int_equal(propose(&c), ERR_UNKNOWN_OUTCOME);
 	assert_true(world_up(&t->world, 1));
@@ -404,8 +408,9 @@ static void test_a_full_journal_does_not_hold_up_the_end(void **state)
 		memset(entry_payload(e), 1, LEN);
 		e->term = 1;
 		e->index = n + 1;
-		reqs[n] = (struct journal_req){ .shard = SHARD, .entries = &e,
-						.n_entries = 1, .cb = on_written };
+		reqs[n] = (struct journal_req){
+			.shard = SHARD, .entries = &e, .n_entries = 1, .cb = on_written
+		};
 		rv = journal_submit(j, &reqs[n]);
 		entry_unref(e);
 		if (!rv) {

@@ -14,13 +14,19 @@ static struct members *two(void)
 
 	t->epoch = 300;
 	t->founders = 2;
-	t->m[1] = (struct member){ .id = 1, .state = PLACE_ACTIVE, .version = 1,
+	t->m[1] = (struct member){ .id = 1,
+				   .state = PLACE_ACTIVE,
+				   .version = 1,
 				   .since_ms = 1700000000000,
-				   .address = "10.0.0.1:7300", .rack = "a" };
+				   .address = "10.0.0.1:7300",
+				   .rack = "a" };
 	memset(t->m[1].disk_id, '1', 16);
-	t->m[4] = (struct member){ .id = 4, .state = PLACE_LEAVING,
-				   .version = 300, .since_ms = 1700000000500,
-				   .successor = 1, .address = "[::1]:7300" };
+	t->m[4] = (struct member){ .id = 4,
+				   .state = PLACE_LEAVING,
+				   .version = 300,
+				   .since_ms = 1700000000500,
+				   .successor = 1,
+				   .address = "[::1]:7300" };
 	return t;
 }
 
@@ -50,16 +56,15 @@ static void test_bytes(void **state)
 	assert_memory_equal(want, b.data, n);
 	assert_int_equal(members_decode(got, cluster, want, n, &e), 0);
 	assert_memory_equal(got, t, sizeof *t);
-	assert_int_equal(members_decode(got, (const uint8_t *)"another cluster!",
-					want, n, &e), ERR_CONFIG);
+	assert_int_equal(members_decode(got, (const uint8_t *)"another cluster!", want, n, &e),
+			 ERR_CONFIG);
 	for (i = 0; i < n; i++) {
 		int rv;
 
 		assert_true(members_decode(got, cluster, want, i, &e) < 0);
 		want[i] ^= 0x10;
 		rv = members_decode(got, cluster, want, n, &e);
-		assert_true(rv == ERR_CHECKSUM || rv == ERR_FORMAT ||
-			    rv == ERR_VERSION);
+		assert_true(rv == ERR_CHECKSUM || rv == ERR_FORMAT || rv == ERR_VERSION);
 		assert_int_equal(got->epoch, 0);
 		want[i] ^= 0x10;
 	}
@@ -90,8 +95,7 @@ static bool all_entered(void)
 		t = node_members(w->nodes[i].node);
 		for (k = 1; k <= 3; k++)
 			if (t->m[k].state != PLACE_ACTIVE ||
-			    strcmp(t->m[k].address, "simulated:1") ||
-			    t->m[k].disk_id[3] != k)
+			    strcmp(t->m[k].address, "simulated:1") || t->m[k].disk_id[3] != k)
 				return false;
 	}
 	return true;
@@ -124,8 +128,7 @@ static bool one_saved(void)
 	struct members t;
 	struct err e;
 
-	return !members_load(&t, w->nodes[1].disk, w->cfg.node.cluster_id, &e) &&
-	       t.epoch == 6;
+	return !members_load(&t, w->nodes[1].disk, w->cfg.node.cluster_id, &e) && t.epoch == 6;
 }
 
 static void test_a_restart_knows(void **state)
@@ -176,12 +179,9 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_bytes),
-		cmocka_unit_test_setup_teardown(test_founders_are_entered, setup,
-						teardown),
-		cmocka_unit_test_setup_teardown(test_a_restart_knows, setup,
-						teardown),
-		cmocka_unit_test_setup_teardown(test_who_is_let_in, setup,
-						teardown),
+		cmocka_unit_test_setup_teardown(test_founders_are_entered, setup, teardown),
+		cmocka_unit_test_setup_teardown(test_a_restart_knows, setup, teardown),
+		cmocka_unit_test_setup_teardown(test_who_is_let_in, setup, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -58,8 +58,7 @@ static void make_data(struct world *w)
 	assert_int_equal(w->d.disk->ops->fsync_dir(w->d.disk, "", &w->e), 0);
 }
 
-static int come(struct world *w, struct known *k, uint64_t id,
-		const uint8_t *disk, bool joined)
+static int come(struct world *w, struct known *k, uint64_t id, const uint8_t *disk, bool joined)
 {
 	return known_admit(k, id, disk, joined, &w->e);
 }
@@ -79,8 +78,7 @@ static void bytes_are_as_documented(void **state)
 	k.refused_by = 3;
 	k.peers[2].seen = true;
 	memcpy(k.peers[2].disk_id, disk_a, 16);
-	k.peers[5] = (struct known_peer){ .seen = true, .joined = true,
-					  .any = true, .serial = 9 };
+	k.peers[5] = (struct known_peer){ .seen = true, .joined = true, .any = true, .serial = 9 };
 	memcpy(k.peers[5].disk_id, disk_b, 16);
 	known_encode(&k, bytes);
 	if (getenv("QUIPU_GOLDEN")) {
@@ -101,8 +99,7 @@ static void bytes_are_as_documented(void **state)
 
 		bytes[i] ^= 0x10;
 		rv = known_decode(&got, bytes, sizeof bytes, &e);
-		assert_true(rv == ERR_CHECKSUM || rv == ERR_FORMAT ||
-			    rv == ERR_VERSION);
+		assert_true(rv == ERR_CHECKSUM || rv == ERR_FORMAT || rv == ERR_VERSION);
 		bytes[i] ^= 0x10;
 	}
 }
@@ -292,8 +289,7 @@ static void power_cuts(void **state)
 			disk_world_restart(&w.d);
 			open_good(&w, &k);
 			if (!frozen && round)
-				assert_int_equal(come(&w, &k, 2, disk_b, false),
-						 ERR_PERM);
+				assert_int_equal(come(&w, &k, 2, disk_b, false), ERR_PERM);
 			disk_world_free(&w.d);
 			if (!frozen)
 				break;

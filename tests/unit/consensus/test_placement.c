@@ -25,16 +25,15 @@ struct story {
 	unsigned steps, stuck; /* carried out; of the last plan */
 };
 
-#define CHECK(st, cond, ...)                                                   \
-	do {                                                                   \
-		if (!(cond)) {                                                 \
-			print_error("seed %llu step %u: ",                     \
-				    (unsigned long long)(st)->seed,            \
-				    (st)->steps);                              \
-			print_error(__VA_ARGS__);                              \
-			print_error("\n");                                     \
-			fail();                                                \
-		}                                                              \
+#define CHECK(st, cond, ...)                                                               \
+	do {                                                                               \
+		if (!(cond)) {                                                             \
+			print_error("seed %llu step %u: ", (unsigned long long)(st)->seed, \
+				    (st)->steps);                                          \
+			print_error(__VA_ARGS__);                                          \
+			print_error("\n");                                                 \
+			fail();                                                            \
+		}                                                                          \
 	} while (0)
 
 static struct place_replica *at(struct place_shard *s, uint8_t id)
@@ -47,21 +46,18 @@ static struct place_replica *at(struct place_shard *s, uint8_t id)
 	return NULL;
 }
 
-static unsigned n_voters(const struct place_shard *s, const struct place_world *w,
-			 bool up_only)
+static unsigned n_voters(const struct place_shard *s, const struct place_world *w, bool up_only)
 {
 	unsigned i, n = 0;
 
 	for (i = 0; i < s->n; i++)
-		n += s->replica[i].voter &&
-		     (!up_only || w->node[s->replica[i].node].up);
+		n += s->replica[i].voter && (!up_only || w->node[s->replica[i].node].up);
 	return n;
 }
 
 static bool is_leaving(const struct place_world *w, uint8_t id)
 {
-	return w->node[id].state == PLACE_LEAVING ||
-	       w->node[id].state == PLACE_GONE;
+	return w->node[id].state == PLACE_LEAVING || w->node[id].state == PLACE_GONE;
 }
 
 /* ---- what a step must obey ------------------------------------------------------ */
@@ -72,39 +68,35 @@ static void check_step(struct story *st, const struct place_step *p)
 	struct place_replica *r = at(s, p->node);
 	const struct place_node *n = &st->w.node[p->node];
 
-	CHECK(st, s->leader && !s->busy, "shard %u: busy or without a leader",
-	      p->shard);
+	CHECK(st, s->leader && !s->busy, "shard %u: busy or without a leader", p->shard);
 	CHECK(st, p->why[0], "shard %u: no reason", p->shard);
 	switch (p->op) {
 	case PLACE_ADD:
 		CHECK(st, !r, "shard %u: node %u twice", p->shard, p->node);
-		CHECK(st, n->state == PLACE_ACTIVE && n->up,
-		      "shard %u: added on node %u, %s", p->shard, p->node,
-		      place_state_name(n->state));
+		CHECK(st, n->state == PLACE_ACTIVE && n->up, "shard %u: added on node %u, %s",
+		      p->shard, p->node, place_state_name(n->state));
 		break;
 	case PLACE_PROMOTE:
-		CHECK(st, r && !r->voter && r->ready,
-		      "shard %u: promoted node %u before its time", p->shard,
-		      p->node);
+		CHECK(st, r && !r->voter && r->ready, "shard %u: promoted node %u before its time",
+		      p->shard, p->node);
 		break;
 	case PLACE_REMOVE:
-		CHECK(st, r && p->node != s->leader,
-		      "shard %u: removed node %u", p->shard, p->node);
+		CHECK(st, r && p->node != s->leader, "shard %u: removed node %u", p->shard,
+		      p->node);
 		if (r->voter) {
 			unsigned v = n_voters(s, &st->w, false) - 1;
 			unsigned up = n_voters(s, &st->w, true) - n->up;
 
-			CHECK(st, v >= st->w.factor, "shard %u: %u voters left",
-			      p->shard, v);
-			CHECK(st, up >= v / 2 + 1, "shard %u: %u of %u up",
-			      p->shard, up, v);
+			CHECK(st, v >= st->w.factor, "shard %u: %u voters left", p->shard, v);
+			CHECK(st, up >= v / 2 + 1, "shard %u: %u of %u up", p->shard, up, v);
 		}
 		break;
 	case PLACE_TRANSFER:
-		CHECK(st, r && r->voter && r->ready && n->up &&
-		      p->from == s->leader && p->node != p->from &&
-		      (n->state == PLACE_ACTIVE || n->state == PLACE_CORDONED ||
-		       (n->state == PLACE_DRAINING && is_leaving(&st->w, p->from))),
+		CHECK(st,
+		      r && r->voter && r->ready && n->up && p->from == s->leader &&
+			      p->node != p->from &&
+			      (n->state == PLACE_ACTIVE || n->state == PLACE_CORDONED ||
+			       (n->state == PLACE_DRAINING && is_leaving(&st->w, p->from))),
 		      "shard %u: led by node %u, %s", p->shard, p->node,
 		      place_state_name(n->state));
 		break;
@@ -137,20 +129,17 @@ static void check_plan(struct story *st, const struct place_plan *p)
 	}
 	CHECK(st, !adds || in_a_move(st) + adds <= place_usual.moves_max,
 	      "%u shards in a move and %u more", in_a_move(st), adds);
-	CHECK(st, transfers <= place_usual.transfers_max, "%u hand-overs",
-	      transfers);
+	CHECK(st, transfers <= place_usual.transfers_max, "%u hand-overs", transfers);
 }
 
 /* ---- what is to be seen at rest --------------------------------------------------- */
 
 static bool same_rack(const struct place_world *w, uint8_t a, uint8_t b)
 {
-	return a == b || (w->node[a].rack[0] &&
-			  strcmp(w->node[a].rack, w->node[b].rack) == 0);
+	return a == b || (w->node[a].rack[0] && strcmp(w->node[a].rack, w->node[b].rack) == 0);
 }
 
-static unsigned shares(const struct story *st, const struct place_shard *s,
-		       uint8_t id, uint8_t but)
+static unsigned shares(const struct story *st, const struct place_shard *s, uint8_t id, uint8_t but)
 {
 	unsigned i, n = 0;
 
@@ -163,8 +152,7 @@ static unsigned shares(const struct story *st, const struct place_shard *s,
 
 static bool is_place(const struct story *st, struct place_shard *s, uint8_t id)
 {
-	return st->w.node[id].state == PLACE_ACTIVE && st->w.node[id].up &&
-	       !at(s, id);
+	return st->w.node[id].state == PLACE_ACTIVE && st->w.node[id].up && !at(s, id);
 }
 
 static bool has_place(const struct story *st, struct place_shard *s)
@@ -203,7 +191,8 @@ static void check_shard_at_rest(struct story *st, uint32_t i)
 			if (is_place(st, s, id))
 				CHECK(st, shares(st, s, id, a) >= shares(st, s, a, 0),
 				      "shard %u: node %u shares a rack, node %u "
-				      "would not", i, a, id);
+				      "would not",
+				      i, a, id);
 	}
 }
 
@@ -223,9 +212,9 @@ static void check_leader_at_rest(struct story *st, uint32_t i)
 		    (h != PLACE_ACTIVE && h != PLACE_CORDONED))
 			continue;
 		CHECK(st, ls == PLACE_ACTIVE || ls == PLACE_CORDONED,
-		      "shard %u rests led by node %u, %s", i, s->leader,
-		      place_state_name(ls));
-		CHECK(st, place_leads(&st->w, s->leader) <
+		      "shard %u rests led by node %u, %s", i, s->leader, place_state_name(ls));
+		CHECK(st,
+		      place_leads(&st->w, s->leader) <
 			      place_leads(&st->w, id) + place_usual.leader_slack,
 		      "shard %u: node %u leads %u, node %u %u", i, s->leader,
 		      place_leads(&st->w, s->leader), id, place_leads(&st->w, id));
@@ -244,16 +233,14 @@ static void check_loads_at_rest(struct story *st, uint32_t i)
 		uint8_t a = s->replica[k].node;
 
 		for (id = 1; id < PLACE_NODES; id++) {
-			if (!is_place(st, s, id) ||
-			    st->w.node[a].state != PLACE_ACTIVE ||
+			if (!is_place(st, s, id) || st->w.node[a].state != PLACE_ACTIVE ||
 			    shares(st, s, id, a) > shares(st, s, a, 0))
 				continue;
-			CHECK(st, place_replicas(&st->w, a) <
-				      place_replicas(&st->w, id) +
-					      place_usual.replica_slack,
+			CHECK(st,
+			      place_replicas(&st->w, a) <
+				      place_replicas(&st->w, id) + place_usual.replica_slack,
 			      "shard %u: node %u has %u replicas, node %u %u", i, a,
-			      place_replicas(&st->w, a), id,
-			      place_replicas(&st->w, id));
+			      place_replicas(&st->w, a), id, place_replicas(&st->w, id));
 		}
 	}
 }
@@ -281,8 +268,7 @@ static void time_passes(struct story *st, bool all)
 		if (s->leader && st->w.node[s->leader].up)
 			continue;
 		s->leader = 0;
-		if (n_voters(s, &st->w, true) <
-		    n_voters(s, &st->w, false) / 2 + 1)
+		if (n_voters(s, &st->w, true) < n_voters(s, &st->w, false) / 2 + 1)
 			continue;
 		k = (unsigned)rand_below(&st->rand, s->n);
 		while (!s->replica[k].voter || !st->w.node[s->replica[k].node].up)
@@ -322,8 +308,8 @@ static unsigned nodes_in(const struct story *st, enum place_state state)
 static void label(struct story *st, uint8_t id)
 {
 	if (rand_below(&st->rand, 3))
-		snprintf(st->w.node[id].rack, sizeof st->w.node[id].rack,
-			 "rack-%u", (unsigned)rand_below(&st->rand, 4));
+		snprintf(st->w.node[id].rack, sizeof st->w.node[id].rack, "rack-%u",
+			 (unsigned)rand_below(&st->rand, 4));
 }
 
 /* An operator wants a replica elsewhere; where that is nonsense it is asked for all
@@ -376,12 +362,10 @@ static void trouble(struct story *st)
 		break;
 	case 2:
 		if (n->state != PLACE_NONE && n->state != PLACE_GONE)
-			n->state = (enum place_state)(PLACE_ACTIVE +
-						      rand_below(&st->rand, 3));
+			n->state = (enum place_state)(PLACE_ACTIVE + rand_below(&st->rand, 3));
 		break;
 	case 3:
-		if (n->state == PLACE_ACTIVE &&
-		    nodes_in(st, PLACE_ACTIVE) > st->w.factor)
+		if (n->state == PLACE_ACTIVE && nodes_in(st, PLACE_ACTIVE) > st->w.factor)
 			n->state = PLACE_LEAVING;
 		break;
 	case 4:
@@ -418,12 +402,9 @@ static void story_init(struct story *st, uint64_t seed)
 
 		/* Half of them all on the first nodes, as a cluster that grew. */
 		for (k = 0; s->n < st->w.factor; k++) {
-			uint8_t id = (uint8_t)(1 + (i % 2 ? rand_below(&st->rand,
-								      nodes)
-							   : k));
+			uint8_t id = (uint8_t)(1 + (i % 2 ? rand_below(&st->rand, nodes) : k));
 			if (!at(s, id))
-				s->replica[s->n++] = (struct place_replica){
-					id, true, true };
+				s->replica[s->n++] = (struct place_replica){ id, true, true };
 		}
 		s->leader = s->replica[0].node;
 	}
@@ -435,8 +416,7 @@ static void rest(struct story *st)
 
 	while (round_of(st, true)) {
 		rounds++;
-		CHECK(st, rounds < 60 * st->w.n_shards + 60, "no rest in %u rounds",
-		      rounds);
+		CHECK(st, rounds < 60 * st->w.n_shards + 60, "no rest in %u rounds", rounds);
 		wishes_end(st, false);
 	}
 }
@@ -450,8 +430,7 @@ static void to_rest(struct story *st)
 	wishes_end(st, true); /* what can never be */
 	rest(st);
 	for (i = 0; i < st->w.n_shards; i++)
-		settled &= st->shard[i].leader != 0 &&
-			   st->shard[i].n <= st->w.factor;
+		settled &= st->shard[i].leader != 0 && st->shard[i].n <= st->w.factor;
 	for (i = 0; i < st->w.n_shards; i++) {
 		check_shard_at_rest(st, i);
 		check_leader_at_rest(st, i);
@@ -503,12 +482,11 @@ static void three_nodes(struct story *st, uint32_t shards)
 	st->w.factor = 3;
 	st->w.n_shards = shards;
 	for (k = 1; k <= 3; k++)
-		st->w.node[k] = (struct place_node){ .state = PLACE_ACTIVE,
-						     .up = true };
+		st->w.node[k] = (struct place_node){ .state = PLACE_ACTIVE, .up = true };
 	for (i = 0; i < shards; i++) {
 		for (k = 1; k <= 3; k++)
-			st->shard[i].replica[st->shard[i].n++] =
-				(struct place_replica){ k, true, true };
+			st->shard[i].replica[st->shard[i].n++] = (struct place_replica){ k, true,
+											 true };
 		st->shard[i].leader = (uint8_t)(1 + i % 3);
 	}
 }
@@ -550,8 +528,8 @@ static void test_leaders_leave_a_draining_node_and_stay_away(void **state)
 
 static void test_a_replacement_comes_before_the_removal(void **state)
 {
-	static const enum place_op want[] = { PLACE_TRANSFER, PLACE_ADD,
-					      PLACE_PROMOTE, PLACE_REMOVE };
+	static const enum place_op want[] = { PLACE_TRANSFER, PLACE_ADD, PLACE_PROMOTE,
+					      PLACE_REMOVE };
 	struct story st;
 	struct place_plan p;
 	unsigned i;
@@ -589,7 +567,7 @@ static void test_who_has_nowhere_to_go_is_told(void **state)
 	assert_int_equal(p.n, 0);
 	assert_int_equal(p.n_stuck, 12);
 	assert_string_equal(p.stuck[0].why, "its replica on node 3, which is "
-			    "leaving, has nowhere to go");
+					    "leaving, has nowhere to go");
 	assert_int_equal(place_leads(&st.w, 3), 0);
 }
 
@@ -673,8 +651,7 @@ static void test_racks_come_before_loads(void **state)
 	for (k = 1; k <= 3; k++)
 		snprintf(st.w.node[k].rack, sizeof st.w.node[k].rack, "%s",
 			 k < 3 ? "north" : "south");
-	st.w.node[4] = (struct place_node){ .state = PLACE_ACTIVE, .up = true,
-					    .rack = "west" };
+	st.w.node[4] = (struct place_node){ .state = PLACE_ACTIVE, .up = true, .rack = "west" };
 	to_rest(&st);
 	/* One of each shard must be in the only rack that is left. */
 	assert_int_equal(place_replicas(&st.w, 4), 8);

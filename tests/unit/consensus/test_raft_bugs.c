@@ -74,8 +74,7 @@ static void test_snapshot_for_a_follower(void)
 	group_freeze(r.g, true);
 	r.n_sent = 0;
 	for (i = 0; i < 20; i++) {
-		assert_int_equal(rig_append(&r, 2, 5, 10, 5, 10, 0, NULL, NULL),
-				 0);
+		assert_int_equal(rig_append(&r, 2, 5, 10, 5, 10, 0, NULL, NULL), 0);
 		rig_run_ms(&r, 500);
 	}
 	assert_int_equal(r.n_sent, 0);
@@ -96,8 +95,7 @@ static void test_b02_no_install_snapshot(void **state)
 
 		if (i >= GM_APPEND && i <= GM_NEEDED)
 			continue;
-		assert_int_equal(group_receive(r.g, 2, kind, sizeof kind, &e),
-				 ERR_PROTOCOL);
+		assert_int_equal(group_receive(r.g, 2, kind, sizeof kind, &e), ERR_PROTOCOL);
 	}
 	rig_close(&r);
 	/* A follower behind all that the core knows gets heartbeats only. */
@@ -140,8 +138,7 @@ static void test_b03_commit_never_goes_back(void **state)
  * seen and a truncation behind it leaves it. */
 static void test_b04_change_inside_a_batch(void **state)
 {
-	struct entry *es[4] = { rig_command(), rig_command(),
-				rig_change("vvvs"), rig_command() };
+	struct entry *es[4] = { rig_command(), rig_command(), rig_change("vvvs"), rig_command() };
 	const uint64_t terms[4] = { 2, 2, 2, 2 };
 	unsigned i;
 
@@ -167,8 +164,7 @@ static void test_b04_change_inside_a_batch(void **state)
 /* ... and a truncation in front of it takes it back. */
 static void test_b04_change_is_rolled_back(void **state)
 {
-	struct entry *es[3] = { rig_command(), rig_change("vvvs"),
-				rig_command() };
+	struct entry *es[3] = { rig_command(), rig_change("vvvs"), rig_command() };
 	const uint64_t terms[3] = { 2, 2, 2 };
 	unsigned i;
 
@@ -200,8 +196,7 @@ static void test_b05_lone_voter_takes_a_new_term(void **state)
 	rig_open(&r, 3);
 	for (i = 0; i < 2; i++) {
 		e = rig_change(bad[i]);
-		assert_int_equal(rig_append(&r, 2, 2, 1, 1, 1, 1, terms, &e),
-				 ERR_PROTOCOL);
+		assert_int_equal(rig_append(&r, 2, 2, 1, 1, 1, 1, terms, &e), ERR_PROTOCOL);
 		entry_unref(e);
 	}
 	assert_int_equal(info().last_index, 1);
@@ -233,8 +228,7 @@ static void test_b06_no_spares_no_spinning(void **state)
 
 	(void)state;
 	rig_open(&r, 3);
-	assert_int_equal(rig_append(&r, 2, 2, 1, 1, 1, 1, terms, &e),
-			 ERR_PROTOCOL);
+	assert_int_equal(rig_append(&r, 2, 2, 1, 1, 1, 1, terms, &e), ERR_PROTOCOL);
 	entry_unref(e);
 	rig_elect(&r);
 	for (i = 0; i < 200; i++) {
@@ -290,9 +284,7 @@ static void test_b09_append_below_the_compaction_point(void **state)
 	}
 	rig_open(&r, 3);
 	for (i = 1; i < 2000; i += 50) {
-		assert_int_equal(rig_append(&r, 2, 2, i, i == 1 ? 1 : 2, i, 50,
-					    terms, es),
-				 0);
+		assert_int_equal(rig_append(&r, 2, 2, i, i == 1 ? 1 : 2, i, 50, terms, es), 0);
 		rig_run_ms(&r, 2);
 		/* The journal forgets the first thousand or so. */
 		if (i == 1501)
@@ -307,9 +299,10 @@ static void test_b09_append_below_the_compaction_point(void **state)
 	assert_int_equal(low, journal_shard(r.journal, RIG_SHARD)->first_index);
 	for (i = 0; i <= low; i++) {
 		rig_forget(&r);
-		assert_int_equal(rig_append(&r, 2, 2, i, i == 0 ? 0
-						       : i == 1 ? 1
-								: 2,
+		assert_int_equal(rig_append(&r, 2, 2, i,
+					    i == 0 ? 0 :
+					    i == 1 ? 1 :
+						     2,
 					    2001, i ? 20 : 0, NULL, NULL),
 				 0);
 		m = rig_last(&r, GM_APPEND_RESULT, 2);
@@ -392,8 +385,7 @@ static void test_b11_leadership_goes_to_the_best(void **state)
 	while (r.g->raft.state != RAFT_CANDIDATE)
 		rig_timeout(&r);
 	for (i = 2; i <= 3; i++)
-		assert_int_equal(rig_vote_result(&r, i, term() + 1,
-						 RIG_PRE | RIG_GRANTED), 0);
+		assert_int_equal(rig_vote_result(&r, i, term() + 1, RIG_PRE | RIG_GRANTED), 0);
 	rig_run_ms(&r, 5);
 	for (i = 2; i <= 3; i++)
 		assert_int_equal(rig_vote_result(&r, i, term(), RIG_GRANTED), 0);
@@ -441,9 +433,8 @@ static uint64_t highest_ack(uint64_t peer)
 	unsigned i;
 
 	for (i = 0; i < r.n_sent; i++)
-		if (r.sent[i].kind == GM_APPEND_RESULT &&
-		    r.sent[i].peer == peer && !r.sent[i].rejected &&
-		    r.sent[i].last > high)
+		if (r.sent[i].kind == GM_APPEND_RESULT && r.sent[i].peer == peer &&
+		    !r.sent[i].rejected && r.sent[i].last > high)
 			high = r.sent[i].last;
 	return high;
 }
@@ -539,8 +530,7 @@ static void test_b15_full_window(void **state)
 	assert_int_equal(empty, 1);
 	/* Nobody answers: no submits beyond the window. */
 	while (rig_submit(&r, 1) == 0)
-		assert_true(info().last_index - info().commit_index <
-			    GROUP_INFLIGHT_MAX);
+		assert_true(info().last_index - info().commit_index < GROUP_INFLIGHT_MAX);
 	assert_int_equal(group_room(r.g), 0);
 	rig_close(&r);
 }
@@ -680,9 +670,7 @@ static void test_b22_window_is_sent_once(void **state)
 	group_peer_down(r.g, 3);
 	group_peer_up(r.g, 3);
 	assert_int_equal(sent_to_3(3), 50);
-	assert_int_equal(rig_ack(&r, 3, term(), info().match[2],
-				 info().match[2] - 1),
-			 0);
+	assert_int_equal(rig_ack(&r, 3, term(), info().match[2], info().match[2] - 1), 0);
 	assert_int_equal(sent_to_3(3), 50);
 	assert_int_equal(sent_to_3(5), 0);
 	assert_int_equal(sent_to_3(10), 50);

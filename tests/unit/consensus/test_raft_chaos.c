@@ -149,11 +149,10 @@ static uint64_t chaos(unsigned nodes, uint64_t seed, bool verbose)
 	chaos_ends_well(&w, 2500);
 	gw_check_logs(&w);
 	hash = w.sim.trace_hash;
-	printf("  seed %-5" PRIu64 " nodes %u: %" PRIu64 " entries, %" PRIu64
-	       " leaders, %" PRIu64 " crashes, %" PRIu64 "+%" PRIu64
-	       " reads, %" PRIu64 " refused\n",
-	       seed, nodes, w.last, w.stats.leaders, w.stats.crashes,
-	       w.stats.reads_ok, w.stats.reads_failed, w.stats.refused);
+	printf("  seed %-5" PRIu64 " nodes %u: %" PRIu64 " entries, %" PRIu64 " leaders, %" PRIu64
+	       " crashes, %" PRIu64 "+%" PRIu64 " reads, %" PRIu64 " refused\n",
+	       seed, nodes, w.last, w.stats.leaders, w.stats.crashes, w.stats.reads_ok,
+	       w.stats.reads_failed, w.stats.refused);
 	gw_release(&w);
 	return hash;
 }

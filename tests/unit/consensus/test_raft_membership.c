@@ -84,8 +84,7 @@ static void test_down_to_one(void **state)
 	assert_int_equal(status, 0);
 	assert_int_equal(change(GROUP_REMOVE, 3), ERR_INVALID);
 	assert_int_equal(change(GROUP_DEMOTE, 3), ERR_INVALID);
-	chg = (struct group_change){ .op = GROUP_REMOVE, .id = 3, .to_one = true,
-				     .cb = on_change };
+	chg = (struct group_change){ .op = GROUP_REMOVE, .id = 3, .to_one = true, .cb = on_change };
 	assert_int_equal(group_change(r.g, &chg, &r.err), 0);
 	rig_turn(&r);
 	rig_run_ms(&r, 5);
@@ -160,8 +159,7 @@ static void test_own_term_first(void **state)
 /* One at a time, also while a barrier is awaited. */
 static void test_one_at_a_time(void **state)
 {
-	struct group_change second = { .op = GROUP_REMOVE, .id = 3,
-				       .cb = on_change };
+	struct group_change second = { .op = GROUP_REMOVE, .id = 3, .cb = on_change };
 
 	(void)state;
 	lead();
@@ -303,8 +301,7 @@ static void test_cut_back_to_the_change_before(void **state)
 	assert_int_equal(rig_append(&r, 2, 2, 1, 1, 1, 3, terms, es), 0);
 	rig_run_ms(&r, 5);
 	assert_int_equal(info().n_voters, 4);
-	assert_int_equal(rig_append(&r, 3, 3, 3, 2, 1, 1,
-				    (const uint64_t[]){ 3 }, es + 1), 0);
+	assert_int_equal(rig_append(&r, 3, 3, 3, 2, 1, 1, (const uint64_t[]){ 3 }, es + 1), 0);
 	rig_run_ms(&r, 5);
 	assert_int_equal(info().conf.n, 4);
 	assert_int_equal(info().n_voters, 3);
@@ -356,9 +353,9 @@ static void test_configurations_as_bytes(void **state)
 
 	(void)state;
 	for (k = 0; k < 3; k++) {
-		struct entry *e = rig_conf(k == 0 ? "1v 2s.1"
-					   : k == 1 ? "63v.ffffffffffffffff"
-						    : "9v 10v 11v 12s.10");
+		struct entry *e = rig_conf(k == 0 ? "1v 2s.1" :
+					   k == 1 ? "63v.ffffffffffffffff" :
+						    "9v 10v 11v 12s.10");
 		const uint8_t *b = entry_payload(e) + 1;
 		size_t n = e->len - 1;
 
@@ -366,8 +363,7 @@ static void test_configurations_as_bytes(void **state)
 		assert_int_equal(group_conf_decode(&c, 7, b, n), 0);
 		assert_int_equal(c.index, 7);
 		for (i = 0; i < n; i++)
-			assert_int_equal(group_conf_decode(&c, 7, b, i / 8 * 8),
-					 ERR_FORMAT);
+			assert_int_equal(group_conf_decode(&c, 7, b, i / 8 * 8), ERR_FORMAT);
 		memcpy(p, b, n);
 		for (i = 0; i < n * 8; i++) {
 			p[i / 8] ^= (uint8_t)(1 << i % 8);
@@ -383,20 +379,13 @@ static void test_configurations_as_bytes(void **state)
 
 #define T(name) cmocka_unit_test(name)
 static const struct CMUnitTest tests[] = {
-	T(test_replacement),
-	T(test_refusals),
-	T(test_leader_stays),
-	T(test_down_to_one),
-	T(test_up_from_one),
-	T(test_own_term_first),
-	T(test_one_at_a_time),
-	T(test_promote_waits_for_the_log),
-	T(test_promotion_is_heard),
-	T(test_enough_must_live),
-	T(test_outcome_unknown),
-	T(test_cut_back_to_the_change_before),
-	T(test_resends_are_taken),
-	T(test_configurations_as_bytes),
+	T(test_replacement),	    T(test_refusals),
+	T(test_leader_stays),	    T(test_down_to_one),
+	T(test_up_from_one),	    T(test_own_term_first),
+	T(test_one_at_a_time),	    T(test_promote_waits_for_the_log),
+	T(test_promotion_is_heard), T(test_enough_must_live),
+	T(test_outcome_unknown),    T(test_cut_back_to_the_change_before),
+	T(test_resends_are_taken),  T(test_configurations_as_bytes),
 };
 
 int main(void)

@@ -42,8 +42,7 @@ static unsigned some_node(void)
 static void on_change(struct group_change *c, int status)
 {
 	asked = false;
-	sim_trace(&w.sim, "change %d of node %" PRIu64 ": %d", c->op, c->id,
-		  status);
+	sim_trace(&w.sim, "change %d of node %" PRIu64 ": %d", c->op, c->id, status);
 	if (!status) {
 		done[c->op]++;
 	} else if (status == ERR_UNKNOWN_OUTCOME) {
@@ -92,8 +91,7 @@ static void some_change(void)
 		return;
 	}
 	if (!group_change(w.n[l].group, &change, &e)) {
-		sim_trace(&w.sim, "leader %u: change %d of node %u", l,
-			  change.op, id);
+		sim_trace(&w.sim, "leader %u: change %d of node %u", l, change.op, id);
 		asked = true;
 	}
 }
@@ -185,12 +183,9 @@ static bool outsiders_know(struct gw *gw)
 	return true;
 }
 
-static uint64_t chaos(unsigned nodes, unsigned founders, uint64_t seed,
-		      bool verbose)
+static uint64_t chaos(unsigned nodes, unsigned founders, uint64_t seed, bool verbose)
 {
-	struct gw_config cfg = { .nodes = nodes,
-				 .founders = founders,
-				 .verbose = verbose };
+	struct gw_config cfg = { .nodes = nodes, .founders = founders, .verbose = verbose };
 	uint64_t end, next, hash;
 
 	chaos_config(&cfg, seed);
@@ -220,12 +215,11 @@ static uint64_t chaos(unsigned nodes, unsigned founders, uint64_t seed,
 		gw_fail(&w, "a removed replica does not know it");
 	gw_check_logs(&w);
 	hash = w.sim.trace_hash;
-	printf("  seed %-5" PRIu64 " of %u: %" PRIu64 " entries, %" PRIu64
-	       " leaders, %" PRIu64 " crashes, %u+%u+%u+%u changes, %u unknown,"
+	printf("  seed %-5" PRIu64 " of %u: %" PRIu64 " entries, %" PRIu64 " leaders, %" PRIu64
+	       " crashes, %u+%u+%u+%u changes, %u unknown,"
 	       " up to %u voters, %u at the end, %" PRIu64 " installs\n",
-	       seed, nodes, w.last, w.stats.leaders, w.stats.crashes,
-	       done[GROUP_ADD], done[GROUP_PROMOTE], done[GROUP_DEMOTE],
-	       done[GROUP_REMOVE], unknown, peak, voters(),
+	       seed, nodes, w.last, w.stats.leaders, w.stats.crashes, done[GROUP_ADD],
+	       done[GROUP_PROMOTE], done[GROUP_DEMOTE], done[GROUP_REMOVE], unknown, peak, voters(),
 	       w.stats.installs);
 	gw_release(&w);
 	return hash;

@@ -111,8 +111,7 @@ static void test_joiner(void **state)
 	/* The tail is replaced by one that adds it. */
 	entry_unref(es[2]);
 	es[2] = rig_conf("1v 2v 3v 4s.1234567890abcdef");
-	assert_int_equal(rig_append(&r, 2, 3, 2, 2, 3, 1,
-				    (const uint64_t[]){ 3 }, es + 2), 0);
+	assert_int_equal(rig_append(&r, 2, 3, 2, 2, 3, 1, (const uint64_t[]){ 3 }, es + 2), 0);
 	rig_run_ms(&r, 5);
 	group_tell_joining(r.g);
 	assert_null(rig_last(&r, GM_JOINING, 1));
@@ -274,8 +273,7 @@ static void test_removed_behind_a_dead_end(void **state)
 	entry_unref(es[5]);
 	es[4] = rig_change("vvv");
 	es[5] = rig_conf("1v 2v 3v 4s.1234567890abcdef");
-	assert_int_equal(rig_append(&r, 2, 4, 4, 2, 4, 2,
-				    (const uint64_t[]){ 4, 4 }, es + 4), 0);
+	assert_int_equal(rig_append(&r, 2, 4, 4, 2, 4, 2, (const uint64_t[]){ 4, 4 }, es + 4), 0);
 	assert_int_equal(info().last_index, 6);
 	assert_false(info().removed);
 	assert_int_equal(rig_removed(&r, 3, LIFE, 5, 4), 0);
@@ -321,8 +319,7 @@ static void test_added_at_a_dead_end(void **state)
 	assert_int_equal(rig_removed(&r, 2, LIFE, 3, 3), 0);
 	assert_true(info().removed);
 	/* The next leader adds it. */
-	assert_int_equal(rig_append(&r, 2, 3, 3, 2, 3, 1,
-				    (const uint64_t[]){ 3 }, es + 3), 0);
+	assert_int_equal(rig_append(&r, 2, 3, 3, 2, 3, 1, (const uint64_t[]){ 3 }, es + 3), 0);
 	assert_false(info().removed);
 	for (i = 0; i < 4; i++)
 		entry_unref(es[i]);

@@ -59,16 +59,14 @@ static void test_candidate_cut_off_keeps_its_term(void **state)
 	while (r.g->raft.state != RAFT_CANDIDATE)
 		rig_timeout(&r);
 	t = term();
-	assert_int_equal(rig_vote_result(&r, 2, t + 1, RIG_PRE | RIG_GRANTED),
-			 0);
+	assert_int_equal(rig_vote_result(&r, 2, t + 1, RIG_PRE | RIG_GRANTED), 0);
 	assert_int_equal(term(), t + 1);
 	for (i = 0; i < 5; i++)
 		rig_timeout(&r);
 	assert_int_equal(term(), t + 1);
 	assert_int_equal(rig_last(&r, GM_VOTE, 2)->flags, RIG_PRE);
 	/* It still wins when somebody answers. */
-	assert_int_equal(rig_vote_result(&r, 2, t + 2, RIG_PRE | RIG_GRANTED),
-			 0);
+	assert_int_equal(rig_vote_result(&r, 2, t + 2, RIG_PRE | RIG_GRANTED), 0);
 	assert_int_equal(term(), t + 2);
 	rig_run_ms(&r, 5);
 	assert_int_equal(rig_vote_result(&r, 2, t + 2, RIG_GRANTED), 0);
@@ -124,8 +122,7 @@ static void test_read_needs_a_majority_in_our_term(void **state)
 	/* Leadership lost: the read fails. */
 	group_read_index(r.g, &rd);
 	rig_turn(&r);
-	assert_int_equal(rig_append(&r, 2, term() + 1, info().last_index,
-				    term(), 1, 0, NULL, NULL),
+	assert_int_equal(rig_append(&r, 2, term() + 1, info().last_index, term(), 1, 0, NULL, NULL),
 			 0);
 	assert_int_equal(read_status, ERR_NOT_LEADER);
 	group_read_index(r.g, &rd);
@@ -154,9 +151,7 @@ static void test_read_waits_for_the_first_commit(void **state)
 	assert_int_equal(rig_count(&r, GM_PROBE, 2), 0);
 	assert_int_equal(rig_ack(&r, 2, term(), 0, 4), 0);
 	assert_int_equal(rig_count(&r, GM_PROBE, 2), 1);
-	assert_int_equal(probe_result(2, term(),
-				      rig_last(&r, GM_PROBE, 2)->seq),
-			 0);
+	assert_int_equal(probe_result(2, term(), rig_last(&r, GM_PROBE, 2)->seq), 0);
 	assert_int_equal(read_status, 0);
 	assert_int_equal(read_index, 4);
 	rig_close(&r);
@@ -173,14 +168,10 @@ static void test_malformed_messages(void **state)
 	(void)state;
 	rig_open(&r, 3);
 	assert_int_equal(rig_append(&r, 2, 5, 1, 1, 1, 2, NULL, NULL), 0);
-	assert_int_equal(rig_append(&r, 2, 5, 3, 5, 1, 2, falling, NULL),
-			 ERR_PROTOCOL);
-	assert_int_equal(rig_append(&r, 2, 5, 3, 5, 1, 1, future, NULL),
-			 ERR_PROTOCOL);
-	assert_int_equal(rig_append(&r, 2, 5, 0, 3, 1, 0, NULL, NULL),
-			 ERR_PROTOCOL);
-	assert_int_equal(rig_append(&r, 2, 0, 0, 0, 0, 0, NULL, NULL),
-			 ERR_PROTOCOL);
+	assert_int_equal(rig_append(&r, 2, 5, 3, 5, 1, 2, falling, NULL), ERR_PROTOCOL);
+	assert_int_equal(rig_append(&r, 2, 5, 3, 5, 1, 1, future, NULL), ERR_PROTOCOL);
+	assert_int_equal(rig_append(&r, 2, 5, 0, 3, 1, 0, NULL, NULL), ERR_PROTOCOL);
+	assert_int_equal(rig_append(&r, 2, 0, 0, 0, 0, 0, NULL, NULL), ERR_PROTOCOL);
 	assert_int_equal(rig_append(&r, 1, 5, 3, 5, 1, 0, NULL, NULL),
 			 ERR_PROTOCOL); /* from ourselves */
 	assert_int_equal(rig_vote(&r, 2, 6, 1, 1, 4), ERR_PROTOCOL);
@@ -192,9 +183,7 @@ static void test_malformed_messages(void **state)
 			struct err e = { 0 };
 
 			if (n != whole[kind])
-				assert_int_equal(group_receive(r.g, 2, bytes,
-							       n, &e),
-						 ERR_PROTOCOL);
+				assert_int_equal(group_receive(r.g, 2, bytes, n, &e), ERR_PROTOCOL);
 		}
 	assert_int_equal(term(), 5);
 	assert_int_equal(info().last_index, 3);
@@ -211,8 +200,8 @@ static int reopen_at(uint64_t applied, uint64_t applied_term)
 				   .n_voters = 3 };
 	struct group *g;
 	struct err e = { 0 };
-	int rv = group_open(&g, &gc, &boot, r.journal, &r.net, &r.sim.clock,
-			    &r.rand, &none, NULL, &e);
+	int rv = group_open(&g, &gc, &boot, r.journal, &r.net, &r.sim.clock, &r.rand, &none, NULL,
+			    &e);
 
 	if (!rv)
 		group_close(g);

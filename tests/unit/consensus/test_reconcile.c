@@ -18,10 +18,10 @@ static struct cluster {
 	struct members t;
 	uint64_t up, unfit, now_ms;
 	struct shard_picture shard[SHARDS];
-	uint64_t lacks[SHARDS];   /* bits by id */
-	bool mute[SHARDS];        /* its leader does not answer */
-	bool lazy;                /* steps have no outcome */
-	bool frozen;              /* standbys get nothing */
+	uint64_t lacks[SHARDS]; /* bits by id */
+	bool mute[SHARDS];	/* its leader does not answer */
+	bool lazy;		/* steps have no outcome */
+	bool frozen;		/* standbys get nothing */
 	bool looked[SHARDS];
 	struct place_step asked[PLACE_STEPS_MAX + SHARDS];
 	bool to_one[PLACE_STEPS_MAX + SHARDS];
@@ -146,8 +146,9 @@ static void node(uint8_t id, enum place_state s)
 {
 	struct member *m = &c->t.m[id];
 
-	*m = (struct member){ .id = id, .state = s, .version = ++c->t.epoch,
-			      .replaced = m->replaced };
+	*m = (struct member){
+		.id = id, .state = s, .version = ++c->t.epoch, .replaced = m->replaced
+	};
 	if (s != PLACE_GONE)
 		c->up |= 1ull << id;
 	else
@@ -499,8 +500,7 @@ static void test_foresee_what_has_begun(void **state)
 	for (i = 0; i < SHARDS; i++) {
 		assert_true(reconcile_shard(&places[i], &c->shard[i]));
 		for (k = 0; k < places[i].n; k++)
-			standbys += !places[i].replica[k].voter &&
-				    !places[i].replica[k].ready;
+			standbys += !places[i].replica[k].voter && !places[i].replica[k].ready;
 	}
 	assert_true(standbys > 0);
 	/* Of the last one that moves, say. */
@@ -553,8 +553,7 @@ static int may_move(uint32_t shard, uint8_t from, uint8_t to, struct err *e)
 
 	world_of(&w, places);
 	memset(e, 0, sizeof *e);
-	return reconcile_may_move(&w, c->r.cfg.automatic ? RECONCILE_ALL
-							 : RECONCILE_DEMANDED,
+	return reconcile_may_move(&w, c->r.cfg.automatic ? RECONCILE_ALL : RECONCILE_DEMANDED,
 				  shard, from, to, NULL, NULL, &n, e);
 }
 
@@ -593,8 +592,7 @@ static void test_a_move(void **state)
 	assert_true(has(s, 4) && !has(s, 2));
 	assert_in_range(held_by(2), 8, 10);
 	assert_false(c->r.wishes);
-	assert_int_equal(reconcile_move(&c->r, c->now_ms, SHARDS, 2, 4, &e),
-			 ERR_INVALID);
+	assert_int_equal(reconcile_move(&c->r, c->now_ms, SHARDS, 2, 4, &e), ERR_INVALID);
 }
 
 /* Whoever led the meta shard forgets; what has begun comes to an end all the same. */

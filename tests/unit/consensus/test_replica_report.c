@@ -33,8 +33,7 @@ static void run(uint64_t us)
 
 static void test_all_shards_are_seen(void **state)
 {
-	struct node_look l[3] = { { .cb = on_look }, { .cb = on_look },
-				  { .cb = on_look } };
+	struct node_look l[3] = { { .cb = on_look }, { .cb = on_look }, { .cb = on_look } };
 	struct node *n = w->nodes[2].node;
 	unsigned leads = 0, k;
 	uint32_t i;

@@ -21,7 +21,7 @@ enum { SHARDS = 6, SECOND = 1000000, ACCOUNTS = 12 };
 struct writer {
 	struct node_call call;
 	uint64_t account, seq, acked, n;
-	unsigned at;           /* the node that was asked */
+	unsigned at; /* the node that was asked */
 	bool busy, made;
 };
 
@@ -92,8 +92,7 @@ static void down(void *arg, unsigned node);
 
 static void begin(uint64_t seed, unsigned founders, unsigned nodes)
 {
-	struct world_config cfg = { .seed = seed, .nodes = nodes,
-				    .founders = founders };
+	struct world_config cfg = { .seed = seed, .nodes = nodes, .founders = founders };
 	struct node_config *n = &cfg.node;
 	unsigned i;
 
@@ -163,10 +162,14 @@ static void write_next(struct writer *x)
 		return;
 	if (x->made) {
 		c = (struct cmd){ .type = CMD_SEND };
-		c.send = (struct cmd_send){ .to = x->account, .from = 1000 + x->account,
-					    .device = 1, .cls = 1,
-					    .seq = x->seq, .after = x->seq - 1,
-					    .body = body, .body_len = sizeof body };
+		c.send = (struct cmd_send){ .to = x->account,
+					    .from = 1000 + x->account,
+					    .device = 1,
+					    .cls = 1,
+					    .seq = x->seq,
+					    .after = x->seq - 1,
+					    .body = body,
+					    .body_len = sizeof body };
 		put_u64(c.send.mid, x->account);
 		put_u64(c.send.mid + 8, x->seq);
 	}
@@ -252,10 +255,14 @@ static void on_end(struct node_sub *s, int why)
 
 static void subscribe(struct node *n, uint64_t account)
 {
-	t->sub = (struct node_sub){ .account = account, .device = 1,
-				    .window = 10000, .from = t->sub_n + 1,
-				    .start = on_start, .record = on_record,
-				    .flush = on_flush, .end = on_end };
+	t->sub = (struct node_sub){ .account = account,
+				    .device = 1,
+				    .window = 10000,
+				    .from = t->sub_n + 1,
+				    .start = on_start,
+				    .record = on_record,
+				    .flush = on_flush,
+				    .end = on_end };
 	node_subscribe(n, node_shard_of(n, account), &t->sub);
 }
 
@@ -403,8 +410,8 @@ static bool shard_moved(uint32_t shard, unsigned from)
 		bool in = i >= from && i < from + 3;
 		const struct shard *s = node_at(i) ? &node_at(i)->shards[shard] : NULL;
 
-		if (!s || (member(&gi, i) != NULL) != in || s->absent == in ||
-		    s->going || s->making)
+		if (!s || (member(&gi, i) != NULL) != in || s->absent == in || s->going ||
+		    s->making)
 			return false;
 	}
 	return true;
@@ -427,8 +434,7 @@ static void move_next(struct mover *m, unsigned from)
 		if (x && x->voter)
 			continue;
 		m->busy = true;
-		node_change(n, m->shard, x ? GROUP_PROMOTE : GROUP_ADD, id, false,
-			    &m->call);
+		node_change(n, m->shard, x ? GROUP_PROMOTE : GROUP_ADD, id, false, &m->call);
 		return;
 	}
 	for (id = 1; id <= t->nodes; id++) {
@@ -436,11 +442,9 @@ static void move_next(struct mover *m, unsigned from)
 			continue;
 		m->busy = true;
 		if (gi.leader == id)
-			node_transfer_to(n, m->shard, from + rand_below(&t->rand, 3),
-					 &m->call);
+			node_transfer_to(n, m->shard, from + rand_below(&t->rand, 3), &m->call);
 		else
-			node_change(n, m->shard, GROUP_REMOVE, id, false,
-				    &m->call);
+			node_change(n, m->shard, GROUP_REMOVE, id, false, &m->call);
 		return;
 	}
 }
@@ -485,8 +489,7 @@ static void move_all(unsigned from, bool cuts)
 			world_start(&t->w, node);
 			/* And once more while it reads its files. */
 			if (cuts && node_at(node) && !rand_below(&t->rand, 4))
-				world_crash_at(&t->w, node,
-					       1 + rand_below(&t->rand, 30));
+				world_crash_at(&t->w, node, 1 + rand_below(&t->rand, 30));
 		}
 		for (i = 0; i < SHARDS; i++)
 			move_next(&movers[i], from);
@@ -551,7 +554,8 @@ static void nothing_is_lost(void)
 			struct node_call call = { .cb = on_page, .arg = next };
 			struct query q = { .type = QUERY_PAGE,
 					   .account = x->account,
-					   .from = next[0], .limit = 100,
+					   .from = next[0],
+					   .limit = 100,
 					   .max_bytes = 100000 };
 			struct node *n = node_at(some_node());
 			unsigned k;
@@ -588,8 +592,7 @@ static void nothing_is_left(unsigned node)
 	for (i = 0; i < SHARDS; i++)
 		for (inc = 1; inc < 20; inc++)
 			for (k = 0; k < 2; k++) {
-				snprintf(path, sizeof path, "shards/%04u-%u%s",
-					 i, inc, dirs[k]);
+				snprintf(path, sizeof path, "shards/%04u-%u%s", i, inc, dirs[k]);
 				d->ops->list(d, path, see_file, &i, NULL);
 			}
 }

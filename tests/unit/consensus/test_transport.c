@@ -47,8 +47,7 @@ static void in_order_plain(void **state)
 /* The greatest message, made of a head and entries, some small, some large. */
 static void big_messages(void **state)
 {
-	static const uint32_t lens[] = { 1, 100, 5000, 16384, 16385, 1 << 20,
-					 3 << 20 };
+	static const uint32_t lens[] = { 1, 100, 5000, 16384, 16385, 1 << 20, 3 << 20 };
 	struct entry *entries[8];
 	struct hash_part parts[9];
 	struct node a, b;
@@ -62,8 +61,7 @@ static void big_messages(void **state)
 		total = 0;
 		for (i = 0; i < 7; i++) {
 			entries[i] = entry_new(1, lens[i]);
-			rand_fill(&rand_real, entry_payload(entries[i]),
-				  lens[i]);
+			rand_fill(&rand_real, entry_payload(entries[i]), lens[i]);
 			total += lens[i];
 		}
 		left = NET_MESSAGE_MAX - total;
@@ -72,12 +70,10 @@ static void big_messages(void **state)
 		put_u64(head, 0);
 		parts[0] = (struct hash_part){ head, left };
 		for (i = 0; i < 7; i++)
-			parts[i + 1] = (struct hash_part){
-				entry_payload(entries[i]), lens[i] };
-		assert_int_equal(a.net->ops->send(a.net, 2, head, left + 1,
-						  entries, 7), ERR_TOO_LARGE);
-		assert_int_equal(a.net->ops->send(a.net, 2, head, left, entries,
-						  7), 0);
+			parts[i + 1] = (struct hash_part){ entry_payload(entries[i]), lens[i] };
+		assert_int_equal(a.net->ops->send(a.net, 2, head, left + 1, entries, 7),
+				 ERR_TOO_LARGE);
+		assert_int_equal(a.net->ops->send(a.net, 2, head, left, entries, 7), 0);
 		/* The link holds its own references. */
 		for (i = 0; i < 7; i++)
 			assert_int_equal(entries[i]->refs, 2);
@@ -123,8 +119,7 @@ static void full_queue_is_an_answer(void **state)
 	assert_int_equal(sent, 27);
 	assert_int_equal(a.net->ops->send(a.net, 2, msg, 1 << 20, NULL, 0), 0);
 	entry_unref(entry);
-	assert_int_equal(a.net->ops->send(a.net, 3, msg, 8, NULL, 0),
-			 ERR_CLOSED);
+	assert_int_equal(a.net->ops->send(a.net, 3, msg, 8, NULL, 0), ERR_CLOSED);
 	free(msg);
 	pair_close(&a, &b);
 }
@@ -312,8 +307,7 @@ static void throughput(bool tls, size_t len, unsigned total)
 	cpu = (uint64_t)clock() - cpu;
 	print_message("link %s: %u messages of %zu B: %.0f/s, %.0f MB/s, "
 		      "%.2f us of CPU each for both ends\n",
-		      tls ? "TLS" : "plain", total, len, total / s,
-		      total * (double)len / s / 1e6,
+		      tls ? "TLS" : "plain", total, len, total / s, total * (double)len / s / 1e6,
 		      (double)cpu * 1e6 / CLOCKS_PER_SEC / total);
 	assert_int_equal(b.bytes, (uint64_t)total * (len + 4));
 	entry_unref(e);

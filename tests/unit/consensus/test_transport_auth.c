@@ -13,8 +13,7 @@
 /* ---- refusals ------------------------------------------------------------- */
 
 /* Node 1 of the setup and a good node 2 never come up; the log says why. */
-static void expect_refused(struct setup s1, struct setup s2, const char *why1,
-			   const char *why2)
+static void expect_refused(struct setup s1, struct setup s2, const char *why1, const char *why2)
 {
 	struct node a, b;
 
@@ -22,8 +21,7 @@ static void expect_refused(struct setup s1, struct setup s2, const char *why1,
 	s1.peer = 2;
 	s1.peer_port = link_port(b.net);
 	node_open(&a, 1, &s1);
-	WAIT(&a, &b, (!why1 || strstr(log_text, why1)) &&
-		     (!why2 || strstr(log_text, why2)));
+	WAIT(&a, &b, (!why1 || strstr(log_text, why1)) && (!why2 || strstr(log_text, why2)));
 	assert_int_equal(b.ups[1], 0);
 	assert_int_equal(a.ups[2], 0);
 	pair_close(&a, &b);
@@ -34,8 +32,10 @@ static void other_ca(void **state)
 	struct setup s = { .cert = "x1", .ca = "xca" };
 
 	(void)state;
-	expect_refused(s, n2_tls, "self-signed certificate in certificate chain"
-		       "", NULL);
+	expect_refused(s, n2_tls,
+		       "self-signed certificate in certificate chain"
+		       "",
+		       NULL);
 }
 
 static void other_node_name(void **state)
@@ -56,8 +56,7 @@ static void other_node_name(void **state)
 	/* Of another cluster, but of the same CA. */
 	s1.cert = "o1";
 	s1.cluster = "o";
-	expect_refused(s1, s2, "is for node-2.t.quipu, not for node-2.o.quipu",
-		       NULL);
+	expect_refused(s1, s2, "is for node-2.t.quipu, not for node-2.o.quipu", NULL);
 }
 
 static void other_cluster(void **state)
@@ -65,8 +64,10 @@ static void other_cluster(void **state)
 	struct setup s1 = { .cert = "n1", .cluster_byte = 1 };
 
 	(void)state;
-	expect_refused(s1, n2_tls, "refused by the peer: node 1 belongs to "
-		       "another cluster", "link_refused");
+	expect_refused(s1, n2_tls,
+		       "refused by the peer: node 1 belongs to "
+		       "another cluster",
+		       "link_refused");
 }
 
 static void unknown_node(void **state)
@@ -75,8 +76,7 @@ static void unknown_node(void **state)
 
 	(void)state;
 	s2.peer = 3;
-	expect_refused(s1, s2, "node 1 is not one of the peers of node 2",
-		       NULL);
+	expect_refused(s1, s2, "node 1 is not one of the peers of node 2", NULL);
 }
 
 static void expect_error(struct setup s, int code, const char *what)
@@ -102,29 +102,23 @@ static void bad_configurations_are_named(void **state)
 	expect_error((struct setup){ .cert = "n1", .listen = listen }, ERR_IO,
 		     "Address already in use");
 	node_close(&b);
-	expect_error((struct setup){ .cert = "none" }, ERR_NOT_FOUND,
-		     "none.crt: No such file");
-	expect_error((struct setup){ .cert = "broken" }, ERR_TLS,
-		     "broken.crt: ");
-	expect_error((struct setup){ .cert = "mixed" }, ERR_TLS,
-		     "mixed.key: key values mismatch");
+	expect_error((struct setup){ .cert = "none" }, ERR_NOT_FOUND, "none.crt: No such file");
+	expect_error((struct setup){ .cert = "broken" }, ERR_TLS, "broken.crt: ");
+	expect_error((struct setup){ .cert = "mixed" }, ERR_TLS, "mixed.key: key values mismatch");
 	expect_error((struct setup){ .cert = "old1" }, ERR_TLS, "expired");
-	expect_error((struct setup){ .cert = "x1" }, ERR_TLS,
-		     "unable to get local issuer");
-	expect_error((struct setup){ .cert = "nosan" }, ERR_TLS,
-		     "not one of its dNSNames");
+	expect_error((struct setup){ .cert = "x1" }, ERR_TLS, "unable to get local issuer");
+	expect_error((struct setup){ .cert = "nosan" }, ERR_TLS, "not one of its dNSNames");
 	expect_error((struct setup){ .listen = "0.0.0.0:0" }, ERR_CONFIG,
 		     "only TLS may leave loopback");
-	expect_error((struct setup){ .cert = "n1", .listen = "127.0.0.1" },
-		     ERR_CONFIG, "expected host:port");
+	expect_error((struct setup){ .cert = "n1", .listen = "127.0.0.1" }, ERR_CONFIG,
+		     "expected host:port");
 }
 
 /* ---- strangers at the port ------------------------------------------------- */
 
 static int stranger(uint16_t port)
 {
-	struct sockaddr_in sa = { .sin_family = AF_INET,
-				  .sin_port = htons(port) };
+	struct sockaddr_in sa = { .sin_family = AF_INET, .sin_port = htons(port) };
 	int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
 
 	assert_true(fd >= 0);
@@ -370,8 +364,7 @@ static void the_version_before_is_understood(void **state)
 	node_close(&n);
 
 	/* It is dialled. */
-	at = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK,
-		    0);
+	at = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	sa.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
 	assert_int_equal(bind(at, (struct sockaddr *)&sa, sizeof sa), 0);
 	assert_int_equal(listen(at, 4), 0);
@@ -385,15 +378,14 @@ static void the_version_before_is_understood(void **state)
 	WAIT(&n, NULL, frame_is_here(fd, got, sizeof got));
 	assert_int_equal(get_u16(got + 8), LINK_VERSION);
 	buf_clear(&b);
-	link_refusal_put(&b, false, "the peer speaks version 2 of the link "
+	link_refusal_put(&b, false,
+			 "the peer speaks version 2 of the link "
 			 "protocol, this node version 1");
 	assert_int_equal(write(fd, b.data, b.len), (ssize_t)b.len);
 	close(fd);
-	WAIT(&n, NULL, (fd = accept(at, NULL, NULL)) >= 0 ||
-		       errno != EAGAIN);
+	WAIT(&n, NULL, (fd = accept(at, NULL, NULL)) >= 0 || errno != EAGAIN);
 	assert_true(fd >= 0);
-	WAIT(&n, NULL, frame_is_here(fd, got, LINK_FRAME_HEADER +
-					     LINK_HELLO_LEN_1));
+	WAIT(&n, NULL, frame_is_here(fd, got, LINK_FRAME_HEADER + LINK_HELLO_LEN_1));
 	assert_int_equal(get_u16(got + 8), LINK_VERSION_OLD);
 	buf_clear(&b);
 	h.from = 2;
@@ -430,8 +422,8 @@ static int reload(struct node *n, const char *ca, const char *cert, struct err *
  * by, while the link that is there stays. */
 static void certificates_are_read_again(void **state)
 {
-	static const char *const bad[] = { "mixed", "broken", "old1", "nosan", "n2",
-					   "x1", "none", "server1" };
+	static const char *const bad[] = { "mixed", "broken", "old1", "nosan",
+					   "n2",    "x1",     "none", "server1" };
 	struct setup s2 = n2_tls;
 	struct err e = { 0 };
 	struct node a, b;
@@ -466,8 +458,8 @@ static void certificates_are_read_again(void **state)
 	node_close(&b);
 	WAIT(&a, NULL, a.downs[2] == 2);
 	node_open(&b, 2, &s2);
-	WAIT(&a, &b, strstr(log_text, "event=link_failed peer=2") &&
-		     strstr(log_text, "certificate"));
+	WAIT(&a, &b,
+	     strstr(log_text, "event=link_failed peer=2") && strstr(log_text, "certificate"));
 	assert_int_equal(reload(&a, "ca", "n1", &e), 0);
 	WAIT(&a, &b, is_up(&a, 2) && is_up(&b, 1));
 	pair_close(&a, &b);

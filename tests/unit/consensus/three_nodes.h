@@ -25,9 +25,9 @@ static inline void no_log(void *arg, const char *line)
 
 static inline void three_start(uint64_t seed, unsigned shards, bool automatic)
 {
-	struct world_config cfg = { .seed = seed, .nodes = 3,
-				    .net = { .delay_min_us = 200,
-					     .delay_max_us = 2000 } };
+	struct world_config cfg = { .seed = seed,
+				    .nodes = 3,
+				    .net = { .delay_min_us = 200, .delay_max_us = 2000 } };
 	unsigned i;
 
 	log_set_sink(no_log, NULL);

@@ -17,9 +17,14 @@ static inline int setup_as(void **state, enum wire_format format)
 	rand_seeded(&d->rand, 7);
 	route_init(&d->route, NULL, &d->clock, &d->rand);
 	d->env = (struct session_env){
-		.route = &d->route, .clock = &d->clock, .rand = &d->rand,
-		.verify = world_verify, .hello_ms = 5000, .heartbeat_s = 60,
-		.window_max = 1024, .history_epoch = 1,
+		.route = &d->route,
+		.clock = &d->clock,
+		.rand = &d->rand,
+		.verify = world_verify,
+		.hello_ms = 5000,
+		.heartbeat_s = 60,
+		.window_max = 1024,
+		.history_epoch = 1,
 	};
 	session_init(&d->s, &d->env, format, &world_io, d);
 	d->armed_ms = session_deadline_ms(&d->s);
@@ -63,16 +68,15 @@ static inline int teardown(void **state)
 
 #define NONE UINT64_MAX
 
-static inline void token_text(char text[96], uint64_t account, uint32_t device,
-		       uint32_t epoch, uint64_t left_s)
+static inline void token_text(char text[96], uint64_t account, uint32_t device, uint32_t epoch,
+			      uint64_t left_s)
 {
-	snprintf(text, 96, "good %llx %x %x %llx", (unsigned long long)account,
-		 device, epoch,
+	snprintf(text, 96, "good %llx %x %x %llx", (unsigned long long)account, device, epoch,
 		 (unsigned long long)(the_world->wall_ms / 1000 + left_s));
 }
 
-static inline void hello_with(struct world *d, const char *token, uint64_t window,
-		       uint64_t cursor, uint64_t epoch)
+static inline void hello_with(struct world *d, const char *token, uint64_t window, uint64_t cursor,
+			      uint64_t epoch)
 {
 	struct wire w;
 
@@ -99,8 +103,11 @@ static inline void hello(struct world *d, uint64_t window, uint64_t cursor)
 /* The shard's word: an inbox of `end` records, `kept` of them acknowledged. */
 static inline void start(struct world *d, uint64_t end, uint64_t kept, uint32_t devices)
 {
-	struct result r = { .inbox_end = end, .inbox_oldest = 1, .cursor = kept,
-			    .epoch = 1, .n_devices = devices };
+	struct result r = { .inbox_end = end,
+			    .inbox_oldest = 1,
+			    .cursor = kept,
+			    .epoch = 1,
+			    .n_devices = devices };
 
 	assert_non_null(d->sub);
 	d->sub->start(d->sub, &r);
@@ -159,8 +166,11 @@ static inline void ping(struct world *d)
 
 static inline void appended(struct world *d, unsigned i, uint64_t offset, uint64_t n)
 {
-	struct result r = { .lamport = 1000 + offset, .stamp = 1001 + offset,
-			    .offset = offset, .time_ms = 123456, .n = n,
+	struct result r = { .lamport = 1000 + offset,
+			    .stamp = 1001 + offset,
+			    .offset = offset,
+			    .time_ms = 123456,
+			    .n = n,
 			    .shard = d->asked[i].shard };
 
 	answer(d, i, 0, &r);

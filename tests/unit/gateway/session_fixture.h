@@ -54,22 +54,22 @@ struct world {
 
 	struct asked asked[CALLS_MAX]; /* oldest first */
 	unsigned n_asked, cancelled;
-	struct node_sub *sub;          /* NULL: not subscribed */
+	struct node_sub *sub; /* NULL: not subscribed */
 	unsigned subs, unsubs;
 	uint64_t credit_acked;
 	uint32_t credit_window;
 	unsigned credits;
 	bool sub_paused, here;
 	unsigned whispers;
-	struct whisper whisper;        /* the last one */
+	struct whisper whisper; /* the last one */
 	uint8_t whispered[WHISPER_BYTES_MAX];
 
 	struct buf frames[FRAMES_MAX];
-	unsigned n_frames, frame;      /* of them read */
+	unsigned n_frames, frame; /* of them read */
 	bool in_frame;
-	struct wire w;                 /* the last one read */
-	struct buf scratch;            /* behind w */
-	unsigned code;                 /* of close, 0: open */
+	struct wire w;	    /* the last one read */
+	struct buf scratch; /* behind w */
+	unsigned code;	    /* of close, 0: open */
 	char reason[128];
 };
 static struct world *the_world;
@@ -89,8 +89,7 @@ static struct asked *ask(struct node_call *c, uint32_t shard)
 	return a;
 }
 
-void node_propose(struct node *n, uint32_t shard, const struct cmd *cmd,
-		  struct node_call *c)
+void node_propose(struct node *n, uint32_t shard, const struct cmd *cmd, struct node_call *c)
 {
 	struct asked *a = ask(c, shard);
 
@@ -104,8 +103,7 @@ void node_propose(struct node *n, uint32_t shard, const struct cmd *cmd,
 		memcpy(a->headers, cmd->send.headers, cmd->send.headers_len);
 }
 
-void node_query(struct node *n, uint32_t shard, const struct query *q,
-		struct node_call *c)
+void node_query(struct node *n, uint32_t shard, const struct query *q, struct node_call *c)
 {
 	struct asked *a = ask(c, shard);
 
@@ -117,8 +115,7 @@ void node_query(struct node *n, uint32_t shard, const struct query *q,
 static void asked_remove(struct world *d, unsigned i)
 {
 	d->n_asked--;
-	memmove(&d->asked[i], &d->asked[i + 1],
-		(d->n_asked - i) * sizeof d->asked[0]);
+	memmove(&d->asked[i], &d->asked[i + 1], (d->n_asked - i) * sizeof d->asked[0]);
 }
 
 void node_call_cancel(struct node *n, struct node_call *c)
@@ -151,8 +148,7 @@ void node_subscribe(struct node *n, uint32_t shard, struct node_sub *s)
 	the_world->sub_paused = false;
 }
 
-void node_sub_credit(struct node *n, struct node_sub *s, uint64_t acked,
-		     uint32_t window)
+void node_sub_credit(struct node *n, struct node_sub *s, uint64_t acked, uint32_t window)
 {
 	(void)n;
 	assert_ptr_equal(the_world->sub, s);
@@ -223,10 +219,18 @@ static inline void sub_end(struct world *d, int why)
 static struct record record_of(uint64_t n)
 {
 	return (struct record){
-		.kind = RECORD_MESSAGE, .cls = 1, .key = ANN, .n = n,
-		.offset = 100 + n, .time_ms = 5000 + n, .lamport = 10 * n,
-		.sender = BOB, .device = 1, .seq = n,
-		.payload = (const uint8_t *)"hello", .payload_len = 5,
+		.kind = RECORD_MESSAGE,
+		.cls = 1,
+		.key = ANN,
+		.n = n,
+		.offset = 100 + n,
+		.time_ms = 5000 + n,
+		.lamport = 10 * n,
+		.sender = BOB,
+		.device = 1,
+		.seq = n,
+		.payload = (const uint8_t *)"hello",
+		.payload_len = 5,
 	};
 }
 
@@ -257,9 +261,8 @@ static uint64_t world_wall(struct clock *c)
 }
 
 /* Tokens of this world: "good ACCOUNT DEVICE EPOCH EXPIRES_S", all hex. */
-static enum token_verdict world_verify(void *arg, const char *token, size_t len,
-				       uint64_t now_s, struct token_claims *claims,
-				       const char **why)
+static enum token_verdict world_verify(void *arg, const char *token, size_t len, uint64_t now_s,
+				       struct token_claims *claims, const char **why)
 {
 	char text[128] = { 0 };
 	unsigned long long account, device, epoch, expires;
@@ -270,8 +273,7 @@ static enum token_verdict world_verify(void *arg, const char *token, size_t len,
 		return TOKEN_MISSING;
 	assert_true(len < sizeof text);
 	memcpy(text, token, len);
-	if (sscanf(text, "good %llx %llx %llx %llx", &account, &device, &epoch,
-		   &expires) != 4)
+	if (sscanf(text, "good %llx %llx %llx %llx", &account, &device, &epoch, &expires) != 4)
 		return TOKEN_INVALID;
 	if (expires <= now_s)
 		return TOKEN_EXPIRED;
@@ -368,8 +370,7 @@ static struct wire *expect(struct world *d, unsigned t)
 
 	assert_true(d->frame < d->n_frames);
 	d->frame++;
-	rv = wire_decode(&d->w, d->format, WIRE_SERVER, b->data, b->len,
-			 &d->scratch, &e);
+	rv = wire_decode(&d->w, d->format, WIRE_SERVER, b->data, b->len, &d->scratch, &e);
 	if (rv)
 		print_message("%s\n", e.msg);
 	assert_int_equal(rv, 0);
@@ -382,8 +383,7 @@ static inline void expect_nothing(struct world *d)
 	assert_int_equal(d->frame, d->n_frames);
 }
 
-static inline void expect_error(struct world *d, const char *name, uint64_t id,
-			 unsigned code)
+static inline void expect_error(struct world *d, const char *name, uint64_t id, unsigned code)
 {
 	struct wire *w = expect(d, WIRE_ERROR);
 	char got[64];

@@ -21,8 +21,7 @@ static bool connect_from(struct admit *a, const char *text, uint64_t now_ms)
 	return admit_connect(a, &client, now_ms);
 }
 
-static void spend(struct admit *a, const char *text, uint64_t now_ms,
-		  unsigned n)
+static void spend(struct admit *a, const char *text, uint64_t now_ms, unsigned n)
 {
 	while (n--)
 		assert_true(connect_from(a, text, now_ms));

@@ -12,14 +12,14 @@
 #include <unistd.h>
 
 struct bench {
-	struct world w;        /* clock, fake node */
+	struct world w; /* clock, fake node */
 	uv_loop_t loop;
 	struct gateway g;
-	int fd;                /* the client's end */
+	int fd;		       /* the client's end */
 	bool secure, notified; /* TLS; their close_notify has come */
 	struct tls *tls;
 	struct ws_reader reader;
-	struct buf in;         /* read and not yet looked at */
+	struct buf in; /* read and not yet looked at */
 	size_t looked;
 	struct ws_message m;
 };
@@ -54,13 +54,11 @@ static struct tlsconn *shake(struct bench *b)
 	assert_int_equal(tls_start(b->tls, &up, &e), 0);
 	while (up.len) {
 		buf_clear(&down);
-		assert_int_equal(tls_feed(server, up.data, up.len, &none, &down,
-					  &e), 0);
+		assert_int_equal(tls_feed(server, up.data, up.len, &none, &down, &e), 0);
 		buf_clear(&up);
 		if (tls_is_up(b->tls))
 			break;
-		assert_int_equal(tls_feed(b->tls, down.data, down.len, &none,
-					  &up, &e), 0);
+		assert_int_equal(tls_feed(b->tls, down.data, down.len, &none, &up, &e), 0);
 	}
 	assert_true(tls_is_up(server) && tls_is_up(b->tls));
 	assert_int_equal(tls_write(server, "101", 3, &down, &e), 0);
@@ -105,8 +103,7 @@ static void open_with(struct bench *b, void *extra, size_t n)
 	int fds[2];
 
 	b->notified = false;
-	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds),
-			 0);
+	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds), 0);
 	b->fd = fds[0];
 	conn_open(&b->g, fds[1], t, 1, WIRE_CBOR, extra, n);
 	ws_reader_init(&b->reader, false, 1u << 20);
@@ -145,9 +142,14 @@ static int setup(void **state)
 	sched_init(&g->sched, g->clock, 64u << 20, 0, 1);
 	route_init(&g->route, NULL, g->clock, g->rand);
 	g->env = (struct session_env){
-		.route = &g->route, .clock = g->clock, .rand = g->rand,
-		.verify = world_verify, .hello_ms = 5000, .heartbeat_s = 60,
-		.window_max = 1024, .history_epoch = 1,
+		.route = &g->route,
+		.clock = g->clock,
+		.rand = g->rand,
+		.verify = world_verify,
+		.hello_ms = 5000,
+		.heartbeat_s = 60,
+		.window_max = 1024,
+		.history_epoch = 1,
 	};
 	*state = b;
 	return 0;
@@ -259,8 +261,7 @@ static void put_hello(struct bench *b)
 
 static void sub_start(struct bench *b, uint64_t end)
 {
-	struct result r = { .inbox_end = end, .inbox_oldest = 1, .epoch = 1,
-			    .n_devices = 1 };
+	struct result r = { .inbox_end = end, .inbox_oldest = 1, .epoch = 1, .n_devices = 1 };
 
 	assert_non_null(b->w.sub);
 	b->w.sub->start(b->w.sub, &r);
@@ -315,8 +316,7 @@ static void expect_wire(struct bench *b, unsigned t)
 	struct err e;
 
 	expect_frame_of(b, WS_BINARY);
-	assert_int_equal(wire_decode(&b->w.w, WIRE_CBOR, WIRE_SERVER, b->m.p,
-				     b->m.n, NULL, &e), 0);
+	assert_int_equal(wire_decode(&b->w.w, WIRE_CBOR, WIRE_SERVER, b->m.p, b->m.n, NULL, &e), 0);
 	assert_int_equal(b->w.w.u[W_T], t);
 }
 
@@ -391,14 +391,14 @@ static void framing_errors_close_with_their_code(void **state)
 		size_t n;
 		unsigned code;
 	} rows[] = {
-		{ "\x82\x01x", 3, 1002 },                     /* no mask */
-		{ "\xc2\x81\1\2\3\4x", 7, 1002 },             /* reserved bit */
-		{ "\x83\x81\1\2\3\4x", 7, 1002 },             /* opcode */
-		{ "\x80\x81\1\2\3\4x", 7, 1002 },             /* nothing to continue */
-		{ "\x81\x81\0\0\0\0\xff", 7, 1007 },          /* text not UTF-8 */
+		{ "\x82\x01x", 3, 1002 },			  /* no mask */
+		{ "\xc2\x81\1\2\3\4x", 7, 1002 },		  /* reserved bit */
+		{ "\x83\x81\1\2\3\4x", 7, 1002 },		  /* opcode */
+		{ "\x80\x81\1\2\3\4x", 7, 1002 },		  /* nothing to continue */
+		{ "\x81\x81\0\0\0\0\xff", 7, 1007 },		  /* text not UTF-8 */
 		{ "\x82\xff\0\0\0\0\0\2\0\1\0\0\0\0", 14, 1009 }, /* 128 KiB + 1 */
-		{ "\x81\x81\0\0\0\0x", 7, 4400 },             /* text to CBOR */
-		{ "\x82\x81\0\0\0\0\xff", 7, 4400 },          /* no frame */
+		{ "\x81\x81\0\0\0\0x", 7, 4400 },		  /* text to CBOR */
+		{ "\x82\x81\0\0\0\0\xff", 7, 4400 },		  /* no frame */
 	};
 	struct bench *b = *state;
 	unsigned i;
@@ -425,7 +425,10 @@ static void a_close_of_the_peer_is_echoed_and_over(void **state)
 	struct bench *b = *state;
 
 	live(b);
-	put_frame(b, WS_CLOSE, "\x0f\xa0" "bye", 5);
+	put_frame(b, WS_CLOSE,
+		  "\x0f\xa0"
+		  "bye",
+		  5);
 	expect_closed(b, 4000);
 	assert_null(b->w.sub);
 	expect_eof(b);
@@ -547,9 +550,9 @@ static void a_slow_reader_pauses_the_log_and_loses_nothing(void **state)
 		while (next(b)) {
 			struct err e;
 
-			assert_int_equal(wire_decode(&b->w.w, WIRE_CBOR,
-						     WIRE_SERVER, b->m.p,
-						     b->m.n, NULL, &e), 0);
+			assert_int_equal(wire_decode(&b->w.w, WIRE_CBOR, WIRE_SERVER, b->m.p,
+						     b->m.n, NULL, &e),
+					 0);
 			assert_int_equal(b->w.w.u[W_N], ++got);
 		}
 		assert_true(b->w.sub_paused || got);
@@ -596,8 +599,7 @@ static void noise_is_answered_with_an_alert(void **state)
 	assert_null(b->w.sub);
 	n = read(b->fd, raw, sizeof raw);
 	assert_true(n > 0);
-	assert_int_equal(tls_feed(b->tls, raw, (size_t)n, &b->in, &none, &e),
-			 ERR_TLS);
+	assert_int_equal(tls_feed(b->tls, raw, (size_t)n, &b->in, &none, &e), ERR_TLS);
 	buf_release(&none);
 }
 

@@ -15,16 +15,15 @@ struct field {
 	const char *name, *value;
 };
 
-static const char *check(const char *method, const char *version,
-			 const char *target, const struct field *f, size_t n)
+static const char *check(const char *method, const char *version, const char *target,
+			 const struct field *f, size_t n)
 {
 	struct head h;
 	size_t i;
 
 	head_begin(&h, method, version, target, strlen(target));
 	for (i = 0; i < n; i++)
-		head_field(&h, f[i].name, strlen(f[i].name), f[i].value,
-			   strlen(f[i].value));
+		head_field(&h, f[i].name, strlen(f[i].name), f[i].value, strlen(f[i].value));
 	return head_end(&h);
 }
 
@@ -39,10 +38,9 @@ static const char *fields(const struct field *f, size_t n)
 {
 	return check("GET", "HTTP/1.1", "/livez", f, n);
 }
-#define FIELDS(...)                                                            \
-	fields((const struct field[]){ __VA_ARGS__ },                          \
-	       sizeof((const struct field[]){ __VA_ARGS__ }) /                 \
-		       sizeof(struct field))
+#define FIELDS(...)                                   \
+	fields((const struct field[]){ __VA_ARGS__ }, \
+	       sizeof((const struct field[]){ __VA_ARGS__ }) / sizeof(struct field))
 #define H { "Host", "localhost" }
 
 static void good_heads_pass(void **state)
@@ -64,12 +62,25 @@ static void good_heads_pass(void **state)
 static void targets_that_could_mean_two_paths_are_refused(void **state)
 {
 	static const char *const bad[] = {
-		"", "*", "livez", "http://other/livez", "//..", "/.", "/..",
-		"/./livez", "/../livez", "/a/./b", "/a/../b", "/a/..", "/a/..?x",
-		"/%2e%2e/livez", "/%2E/livez", "/a/.%2e/b", "/a%2fb", "/a%5Cb",
-		"/a%00b", "/a%0d%0ab", "/a%7f", "/%", "/%4", "/%zz", "/a b",
-		"/a\\b", "/a<b", "/a\"b", "/a#b", "/a{b", "/a|b", "/a^b",
-		"/a`b", "/caf\xc3\xa9", "/a\x01", "/a\x7f", "/x?a b", "/x?%00",
+		"",	      "*",
+		"livez",      "http://other/livez",
+		"//..",	      "/.",
+		"/..",	      "/./livez",
+		"/../livez",  "/a/./b",
+		"/a/../b",    "/a/..",
+		"/a/..?x",    "/%2e%2e/livez",
+		"/%2E/livez", "/a/.%2e/b",
+		"/a%2fb",     "/a%5Cb",
+		"/a%00b",     "/a%0d%0ab",
+		"/a%7f",      "/%",
+		"/%4",	      "/%zz",
+		"/a b",	      "/a\\b",
+		"/a<b",	      "/a\"b",
+		"/a#b",	      "/a{b",
+		"/a|b",	      "/a^b",
+		"/a`b",	      "/caf\xc3\xa9",
+		"/a\x01",     "/a\x7f",
+		"/x?a b",     "/x?%00",
 	};
 	size_t i;
 
@@ -121,54 +132,56 @@ static void methods_and_versions_are_known(void **state)
 static void what_comes_once_comes_once(void **state)
 {
 	static const char *const once[] = {
-		"Host", "Content-Length", "Authorization", "Origin",
-		"Sec-WebSocket-Key", "Sec-WebSocket-Version",
-		"Sec-WebSocket-Protocol", "Upgrade", "Content-Type", "Expect",
+		"Host",
+		"Content-Length",
+		"Authorization",
+		"Origin",
+		"Sec-WebSocket-Key",
+		"Sec-WebSocket-Version",
+		"Sec-WebSocket-Protocol",
+		"Upgrade",
+		"Content-Type",
+		"Expect",
 	};
 	size_t i;
 
 	(void)state;
 	for (i = 0; i < sizeof once / sizeof once[0]; i++) {
-		struct field f[3] = { { "Host", "1" }, { once[i], "1" },
-				      { once[i], "1" } };
+		struct field f[3] = { { "Host", "1" }, { once[i], "1" }, { once[i], "1" } };
 
 		if (!(i ? fields(f, 3) : fields(f + 1, 2)))
 			fail_msg("%s passed twice", once[i]);
 		assert_null(i ? fields(f, 2) : fields(f, 1));
 	}
-	assert_non_null(FIELDS(H, { "Transfer-Encoding", "chunked" },
-			       { "transfer-encoding", "chunked" }));
+	assert_non_null(
+		FIELDS(H, { "Transfer-Encoding", "chunked" }, { "transfer-encoding", "chunked" }));
 }
 
 static void bodies_have_one_length(void **state)
 {
-	static const char *const lengths[] = { "", "+1", "-1", "1,1", "1 1",
-					       "0x10", "1234567890123456" };
-	static const char *const codings[] = { "", "gzip", "chunked, gzip",
-					       "chunked,chunked", "xchunked" };
+	static const char *const lengths[] = {
+		"", "+1", "-1", "1,1", "1 1", "0x10", "1234567890123456"
+	};
+	static const char *const codings[] = { "", "gzip", "chunked, gzip", "chunked,chunked",
+					       "xchunked" };
 	size_t i;
 
 	(void)state;
 	for (i = 0; i < sizeof lengths / sizeof lengths[0]; i++) {
-		struct field f[2] = { { "Host", "a" },
-				      { "Content-Length", lengths[i] } };
+		struct field f[2] = { { "Host", "a" }, { "Content-Length", lengths[i] } };
 
 		if (!fields(f, 2))
 			fail_msg("Content-Length \"%s\" passed", lengths[i]);
 	}
 	for (i = 0; i < sizeof codings / sizeof codings[0]; i++) {
-		struct field f[2] = { { "Host", "a" },
-				      { "Transfer-Encoding", codings[i] } };
+		struct field f[2] = { { "Host", "a" }, { "Transfer-Encoding", codings[i] } };
 
 		if (!fields(f, 2))
 			fail_msg("Transfer-Encoding \"%s\" passed", codings[i]);
 	}
-	assert_non_null(FIELDS(H, { "Content-Length", "3" },
-			       { "Transfer-Encoding", "chunked" }));
+	assert_non_null(FIELDS(H, { "Content-Length", "3" }, { "Transfer-Encoding", "chunked" }));
 	assert_non_null(check("GET", "HTTP/1.0", "/",
-			      (const struct field[]){
-				      { "Transfer-Encoding", "chunked" } },
-			      1));
+			      (const struct field[]){ { "Transfer-Encoding", "chunked" } }, 1));
 }
 
 static void hosts_are_there_and_are_hosts(void **state)
@@ -236,9 +249,8 @@ static void looks(enum head_state want, unsigned status, const char *p, size_t n
 
 static void a_whole_head_is_good_and_a_part_waits(void **state)
 {
-	static const char good[] =
-		"\r\nPOST /v1/sync/ack?a=b HTTP/1.1\r\nHost: a:1\r\nX:\r\n"
-		"Y: \t b c \t\r\nContent-Length: 3\r\n\r\nabc\n\nno head";
+	static const char good[] = "\r\nPOST /v1/sync/ack?a=b HTTP/1.1\r\nHost: a:1\r\nX:\r\n"
+				   "Y: \t b c \t\r\nContent-Length: 3\r\n\r\nabc\n\nno head";
 	size_t end = (size_t)(strstr(good, "abc") - good), n;
 
 	(void)state;

@@ -30,8 +30,10 @@ static void ranges_end_at_their_prefix_length(void **state)
 		{ "0.0.0.0/0", "255.255.255.255", "2001:db8::1" },
 		{ "::/0", "2001:db8::1", "10.0.0.1" },
 	};
-	static const char *const malformed[] = { "10.0.0.0/33", "::/129", "10.0.0.0/", "/8",
-		"10/8", "10.0.0.0/-1", "10.0.0.0/4294967304", "10.0.0.1:80", "localhost" };
+	static const char *const malformed[] = {
+		"10.0.0.0/33",	       "::/129",      "10.0.0.0/", "/8", "10/8", "10.0.0.0/-1",
+		"10.0.0.0/4294967304", "10.0.0.1:80", "localhost"
+	};
 	struct cidr_list list;
 	struct in6_addr a;
 	size_t i;
@@ -95,7 +97,9 @@ static size_t read_golden(const char *name, uint8_t out[PROXY_V2_MAX])
 static void golden_headers_decode_without_reading_past_their_end(void **state)
 {
 	static const char *const cases[][2] = { { "tcp4", "::ffff:192.0.2.1" },
-		{ "tcp4-tlv", "::ffff:192.0.2.1" }, { "tcp6", "2001:db8::1" }, { "local", "::" } };
+						{ "tcp4-tlv", "::ffff:192.0.2.1" },
+						{ "tcp6", "2001:db8::1" },
+						{ "local", "::" } };
 	uint8_t header[PROXY_V2_MAX];
 	size_t i, n;
 
@@ -114,8 +118,9 @@ static void golden_headers_decode_without_reading_past_their_end(void **state)
 static void malformed_headers_are_rejected(void **state)
 {
 	/* Offset and new value. */
-	static const uint8_t edits[][2] = { { 0, 'P' }, { 11, 0 }, { 12, 0x11 }, { 12, 0x22 },
-		{ 13, 0x41 }, { 13, 0x13 }, { 13, 0x21 }, { 14, 0x10 }, { 15, 11 } };
+	static const uint8_t edits[][2] = { { 0, 'P' },	  { 11, 0 },	{ 12, 0x11 },
+					    { 12, 0x22 }, { 13, 0x41 }, { 13, 0x13 },
+					    { 13, 0x21 }, { 14, 0x10 }, { 15, 11 } };
 	uint8_t header[PROXY_V2_MAX];
 	struct in6_addr source;
 	size_t i;

@@ -133,8 +133,7 @@ static void test_key_files(void **state)
 	assert_int_equal(truncate(path, 20), 0);
 	assert_int_equal(ticket_key_open(&k, path, true, &rand_real, &e), ERR_FORMAT);
 	snprintf(path, sizeof path, "%s/none", folder);
-	assert_int_equal(ticket_key_open(&k, path, false, &rand_real, &e),
-			 ERR_NOT_FOUND);
+	assert_int_equal(ticket_key_open(&k, path, false, &rand_real, &e), ERR_NOT_FOUND);
 	snprintf(cmd, sizeof cmd, "rm -r %s", folder);
 	assert_int_equal(system(cmd), 0);
 }
@@ -189,6 +188,7 @@ static bool near(const char *text)
 
 static void test_near(void **state)
 {
+	/* clang-format off */
 	static const char *const here[] = {
 		"127.0.0.1", "127.8.8.8", "10.1.2.3", "172.16.0.1", "172.31.255.255",
 		"192.168.1.1", "169.254.169.254", "100.64.0.1", "0.0.0.0", "224.0.0.1",
@@ -196,11 +196,14 @@ static void test_near(void **state)
 		"fd00::1", "ff02::1", "::ffff:127.0.0.1", "::ffff:10.0.0.1",
 		"64:ff9b::7f00:1", "2002:7f00:1::1", "2001::1", "2001:db8::1",
 	};
+	/* clang-format on */
+	/* clang-format off */
 	static const char *const there[] = {
 		"8.8.8.8", "172.32.0.1", "172.15.255.255", "100.128.0.1", "192.0.1.1",
 		"223.255.255.255", "2a00:1450:4001:80b::200e", "2606:4700::1111",
 		"::ffff:8.8.8.8", "2001:4860:4860::8888",
 	};
+	/* clang-format on */
 	unsigned i;
 
 	(void)state;
@@ -215,7 +218,7 @@ static void test_near(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_numbers), cmocka_unit_test(test_tickets),
+		cmocka_unit_test(test_numbers),	  cmocka_unit_test(test_tickets),
 		cmocka_unit_test(test_key_files), cmocka_unit_test(test_limits),
 		cmocka_unit_test(test_near),
 	};

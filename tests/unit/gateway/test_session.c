@@ -136,8 +136,8 @@ static void without_a_leader_hello_is_answered_after_10_s(void **state)
 
 /* ---- welcome, one row of protocol.md 11 each --------------------------- */
 
-static void expect_welcome(struct world *d, bool resumed, const char *reason,
-			   uint64_t n, uint64_t truncated)
+static void expect_welcome(struct world *d, bool resumed, const char *reason, uint64_t n,
+			   uint64_t truncated)
 {
 	struct wire *w = expect(d, WIRE_WELCOME);
 
@@ -194,8 +194,9 @@ static void the_same_epoch_resumes_after_its_cursor(void **state)
 static void a_trimmed_inbox_says_where_it_starts(void **state)
 {
 	struct world *d = *state;
-	struct result r = { .inbox_end = 5000, .inbox_oldest = 4000, .cursor = 3,
-			    .epoch = 1, .n_devices = 1 };
+	struct result r = {
+		.inbox_end = 5000, .inbox_oldest = 4000, .cursor = 3, .epoch = 1, .n_devices = 1
+	};
 
 	hello(d, 256, 10);
 	d->sub->start(d->sub, &r);
@@ -295,8 +296,7 @@ static void ping_is_answered_and_unknown_frames_are_named(void **state)
 	assert_int_equal(expect(d, WIRE_PONG)->u[W_ID], 9);
 	/* {0: 99, 1: 4} */
 	if (d->format == WIRE_CBOR)
-		session_message(&d->s, (const uint8_t *)"\xa2\x00\x18\x63\x01\x04",
-				6);
+		session_message(&d->s, (const uint8_t *)"\xa2\x00\x18\x63\x01\x04", 6);
 	else
 		session_message(&d->s, (const uint8_t *)"{\"t\":99,\"id\":4}", 15);
 	expect_error(d, "unknown-frame", 4, 0);

@@ -7,8 +7,7 @@
 static void a_record_becomes_a_deliver_frame(void **state)
 {
 	static const uint8_t headers[] = { 3, 2, /* list 3, two keys */
-					   2, 1, 3, 'f', 'o', 'o',
-					   1, 2, 2, 'm', 'e' };
+					   2, 1, 3, 'f', 'o', 'o', 1, 2, 2, 'm', 'e' };
 	struct world *d = *state;
 	struct record r = record_of(1);
 	struct wire_iter it;
@@ -317,8 +316,8 @@ static void a_pause_outlives_the_subscription(void **state)
 
 /* ---- pages ------------------------------------------------------------- */
 
-static void sync_call(struct world *d, uint64_t id, uint64_t cursor,
-		      uint64_t before, uint64_t limit)
+static void sync_call(struct world *d, uint64_t id, uint64_t cursor, uint64_t before,
+		      uint64_t limit)
 {
 	struct wire w;
 
@@ -332,13 +331,11 @@ static void sync_call(struct world *d, uint64_t id, uint64_t cursor,
 	say(d, &w);
 }
 
-static void answer_page(struct world *d, uint64_t from, uint64_t to,
-			uint32_t body_len, bool back)
+static void answer_page(struct world *d, uint64_t from, uint64_t to, uint32_t body_len, bool back)
 {
 	static uint8_t body[BODY_MAX];
 	struct buf b = BUF_INIT;
-	struct result r = { .inbox_end = 900, .inbox_oldest = 1,
-			    .complete = true, .next = to + 1 };
+	struct result r = { .inbox_end = 900, .inbox_oldest = 1, .complete = true, .next = to + 1 };
 
 	for (; back ? from >= to : from <= to; back ? from-- : from++) {
 		struct record rec = record_of(from);

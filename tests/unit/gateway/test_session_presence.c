@@ -112,8 +112,12 @@ static void watch(struct world *d, uint64_t id, const uint64_t *accounts, unsign
 static void answer_here(struct world *d, uint64_t who, bool here, uint32_t last)
 {
 	uint8_t bytes[5] = { here };
-	struct whisper x = { .kind = WHISPER_PRESENCE, .to = ANN, .to_device = 1,
-			     .from = who, .bytes = bytes, .len = sizeof bytes };
+	struct whisper x = { .kind = WHISPER_PRESENCE,
+			     .to = ANN,
+			     .to_device = 1,
+			     .from = who,
+			     .bytes = bytes,
+			     .len = sizeof bytes };
 
 	put_u32(bytes + 1, last);
 	d->sub->whisper(d->sub, &x);
@@ -258,11 +262,14 @@ static void writing_to_somebody_accepts_them(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(a_signal_comes_out_as_it_went_in), J(a_signal_comes_out_as_it_went_in),
-		T(signals_have_limits), T(a_new_leader_is_told_who_is_here),
+		T(a_signal_comes_out_as_it_went_in),
+		J(a_signal_comes_out_as_it_went_in),
+		T(signals_have_limits),
+		T(a_new_leader_is_told_who_is_here),
 		T(who_is_watched_is_told_when_it_changes),
 		J(who_is_watched_is_told_when_it_changes),
-		T(who_does_not_answer_is_away), T(writing_to_somebody_accepts_them),
+		T(who_does_not_answer_is_away),
+		T(writing_to_somebody_accepts_them),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -146,8 +146,7 @@ static void a_linked_device_is_noticed_within_5_s(void **state)
 static void a_repeated_send_gets_the_first_ack_again(void **state)
 {
 	struct world *d = *state;
-	struct result r = { .lamport = 5, .stamp = 5, .offset = 1, .time_ms = 9,
-			    .dup = true };
+	struct result r = { .lamport = 5, .stamp = 5, .offset = 1, .time_ms = 9, .dup = true };
 
 	live(d, 1);
 	send_one(d, 2, 1, 0);

@@ -71,8 +71,7 @@ static int setup(void **state)
 	b->g.read_buf = xcalloc(1, GATEWAY_READ_MAX);
 	list_init(&b->g.bridges);
 	sched_init(&b->g.sched, b->g.clock, 64u << 20, 0, 1);
-	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds),
-			 0);
+	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds), 0);
 	bridge_open(&b->g, fds[1], &addr, sizeof addr);
 	b->fd = fds[0];
 	b->ctx = SSL_CTX_new(TLS_client_method());
@@ -129,8 +128,7 @@ static void answers_that_nobody_reads_stop_the_reading(void **state)
 
 	shake(b);
 	for (i = 0; i < 60000 && idle < 100; i++) {
-		assert_int_equal(SSL_key_update(b->ssl, SSL_KEY_UPDATE_REQUESTED),
-				 1);
+		assert_int_equal(SSL_key_update(b->ssl, SSL_KEY_UPDATE_REQUESTED), 1);
 		for (idle = 0; idle < 100 && SSL_do_handshake(b->ssl) != 1; idle++)
 			run_loop(b);
 	}

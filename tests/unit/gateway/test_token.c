@@ -27,9 +27,7 @@
 #define RFC_D "nWGxne_9WmC6hEr0kuwsxERJxWl7MmkZcDusAxyuf2A"
 #define RFC_X "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"
 #define RFC_KID "kPrK_qmxVWaYVA9wwBF6Iuo3vVzz7TxHCTwXBygrS4k"
-#define RFC_KEY                                                                \
-	"{\"kty\":\"OKP\",\"crv\":\"Ed25519\",\"d\":\"" RFC_D                  \
-	"\",\"x\":\"" RFC_X "\"}"
+#define RFC_KEY "{\"kty\":\"OKP\",\"crv\":\"Ed25519\",\"d\":\"" RFC_D "\",\"x\":\"" RFC_X "\"}"
 
 static char dir[] = "/tmp/quipu-token-XXXXXX";
 static char path[64];
@@ -94,8 +92,7 @@ static char *sign(const char *seed64, const char *header, const char *payload)
 	EVP_PKEY *key;
 
 	assert_true(base64url_get(&seed, seed64, strlen(seed64)));
-	key = EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, NULL, seed.data,
-					   seed.len);
+	key = EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, NULL, seed.data, seed.len);
 	put64(&t, header);
 	buf_u8(&t, '.');
 	put64(&t, payload);
@@ -110,16 +107,13 @@ static char *sign(const char *seed64, const char *header, const char *payload)
 	return (char *)buf_take(&t, &n);
 }
 
-#define HEADER(more)                                                           \
-	"{\"alg\":\"EdDSA\",\"kid\":\"" RFC_KID                                \
-	"\",\"typ\":\"quipu-at+jwt\"" more "}"
-#define PAYLOAD                                                                \
-	"{\"aud\":\"quipu\",\"dep\":1,\"did\":2,\"exp\":1800000600,"           \
-	"\"iat\":1800000000,\"iss\":\"quipu\",\"jti\":\"abc\","                \
+#define HEADER(more) "{\"alg\":\"EdDSA\",\"kid\":\"" RFC_KID "\",\"typ\":\"quipu-at+jwt\"" more "}"
+#define PAYLOAD                                                      \
+	"{\"aud\":\"quipu\",\"dep\":1,\"did\":2,\"exp\":1800000600," \
+	"\"iat\":1800000000,\"iss\":\"quipu\",\"jti\":\"abc\","      \
 	"\"scope\":\"device\",\"sub\":\"4f0c9a1be2d37715\"}"
 
-static enum token_verdict verify(const struct token_keys *k, const char *t,
-				 uint64_t now_s)
+static enum token_verdict verify(const struct token_keys *k, const char *t, uint64_t now_s)
 {
 	struct token_claims c = { .account = 77 };
 	const char *why = NULL;
@@ -145,20 +139,21 @@ static enum token_verdict verdict(const char *header, const char *payload)
 
 static void what_is_made_is_taken(void **state)
 {
-	struct token_claims c = { .account = 0xfedcba9876543210, .device = 7,
-				  .epoch = 3, .issued_s = NOW,
-				  .expires_s = NOW + 600 }, got;
+	struct token_claims c = { .account = 0xfedcba9876543210,
+				  .device = 7,
+				  .epoch = 3,
+				  .issued_s = NOW,
+				  .expires_s = NOW + 600 },
+			    got;
 	struct token_keys *k = rfc_keys();
 	struct buf t = BUF_INIT;
 	const char *why;
 
 	(void)state;
 	token_make(k, &c, &rand_real, &t);
-	assert_int_equal(token_verify(k, (char *)t.data, t.len, NOW, &got, &why),
-			 TOKEN_OK);
-	assert_true(got.account == c.account && got.device == 7 &&
-		    got.epoch == 3 && got.issued_s == NOW &&
-		    got.expires_s == NOW + 600);
+	assert_int_equal(token_verify(k, (char *)t.data, t.len, NOW, &got, &why), TOKEN_OK);
+	assert_true(got.account == c.account && got.device == 7 && got.epoch == 3 &&
+		    got.issued_s == NOW && got.expires_s == NOW + 600);
 	buf_release(&t);
 	token_keys_free(k);
 }
@@ -170,7 +165,8 @@ static void a_token_by_other_hands_is_taken(void **state)
 	/* Members that we do not know, blanks, another order. */
 	assert_int_equal(verdict("{ \"typ\" : \"quipu-at+jwt\",\"x\":1,\n"
 				 "\"kid\":\"" RFC_KID "\",\"alg\":\"EdDSA\"}",
-				 PAYLOAD), TOKEN_OK);
+				 PAYLOAD),
+			 TOKEN_OK);
 }
 
 static void every_changed_bit_is_refused(void **state)
@@ -195,84 +191,73 @@ static void every_changed_bit_is_refused(void **state)
 
 static void the_key_fixes_the_algorithm(void **state)
 {
-	static const char *const algs[] = { "none", "None", "HS256", "ES256",
-					    "RS256", "EdDSA ", "eddsa",
-					    "Ed25519", "" };
+	static const char *const algs[] = { "none",   "None",  "HS256",	  "ES256", "RS256",
+					    "EdDSA ", "eddsa", "Ed25519", "" };
 	char header[200];
 	size_t i;
 
 	(void)state;
 	for (i = 0; i < sizeof algs / sizeof algs[0]; i++) {
-		snprintf(header, sizeof header, "{\"alg\":\"%s\",\"kid\":\""
-			 RFC_KID "\",\"typ\":\"quipu-at+jwt\"}", algs[i]);
+		snprintf(header, sizeof header,
+			 "{\"alg\":\"%s\",\"kid\":\"" RFC_KID "\",\"typ\":\"quipu-at+jwt\"}",
+			 algs[i]);
 		if (verdict(header, PAYLOAD) != TOKEN_INVALID)
 			fail_msg("alg %s passed", algs[i]);
 	}
-	assert_int_equal(verdict("{\"kid\":\"" RFC_KID
-				 "\",\"typ\":\"quipu-at+jwt\"}", PAYLOAD),
+	assert_int_equal(verdict("{\"kid\":\"" RFC_KID "\",\"typ\":\"quipu-at+jwt\"}", PAYLOAD),
 			 TOKEN_INVALID);
 }
 
 static void the_kid_is_one_of_ours(void **state)
 {
 	(void)state;
-	assert_int_equal(verdict("{\"alg\":\"EdDSA\",\"typ\":\"quipu-at+jwt\"}",
-				 PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(verdict("{\"alg\":\"EdDSA\",\"typ\":\"quipu-at+jwt\"}", PAYLOAD),
+			 TOKEN_INVALID);
 	assert_int_equal(verdict("{\"alg\":\"EdDSA\",\"kid\":\"../token.key\","
-				 "\"typ\":\"quipu-at+jwt\"}", PAYLOAD),
+				 "\"typ\":\"quipu-at+jwt\"}",
+				 PAYLOAD),
 			 TOKEN_INVALID);
 	assert_int_equal(verdict("{\"alg\":\"EdDSA\",\"kid\":1,"
-				 "\"typ\":\"quipu-at+jwt\"}", PAYLOAD),
+				 "\"typ\":\"quipu-at+jwt\"}",
+				 PAYLOAD),
 			 TOKEN_INVALID);
 }
 
 static void the_type_keeps_other_tokens_out(void **state)
 {
 	(void)state;
-	assert_int_equal(verdict("{\"alg\":\"EdDSA\",\"kid\":\"" RFC_KID "\"}",
-				 PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict("{\"alg\":\"EdDSA\",\"kid\":\"" RFC_KID
-				 "\",\"typ\":\"JWT\"}", PAYLOAD),
+	assert_int_equal(verdict("{\"alg\":\"EdDSA\",\"kid\":\"" RFC_KID "\"}", PAYLOAD),
 			 TOKEN_INVALID);
+	assert_int_equal(
+		verdict("{\"alg\":\"EdDSA\",\"kid\":\"" RFC_KID "\",\"typ\":\"JWT\"}", PAYLOAD),
+		TOKEN_INVALID);
 }
 
 static void headers_bring_no_keys_along(void **state)
 {
 	(void)state;
-	assert_int_equal(verdict(HEADER(",\"jku\":\"x\""), PAYLOAD),
-			 TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"jwk\":\"x\""), PAYLOAD),
-			 TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"jwk\":{\"kty\":\"OKP\"}"), PAYLOAD),
-			 TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"x5u\":\"x\""), PAYLOAD),
-			 TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"x5c\":[\"x\"]"), PAYLOAD),
-			 TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"crit\":[\"exp\"]"), PAYLOAD),
-			 TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"b64\":false"), PAYLOAD),
-			 TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"zip\":\"DEF\""), PAYLOAD),
-			 TOKEN_INVALID);
+	assert_int_equal(verdict(HEADER(",\"jku\":\"x\""), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(verdict(HEADER(",\"jwk\":\"x\""), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(verdict(HEADER(",\"jwk\":{\"kty\":\"OKP\"}"), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(verdict(HEADER(",\"x5u\":\"x\""), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(verdict(HEADER(",\"x5c\":[\"x\"]"), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(verdict(HEADER(",\"crit\":[\"exp\"]"), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(verdict(HEADER(",\"b64\":false"), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(verdict(HEADER(",\"zip\":\"DEF\""), PAYLOAD), TOKEN_INVALID);
 }
 
 static void members_come_once_and_without_escapes(void **state)
 {
 	(void)state;
-	assert_int_equal(verdict(HEADER(",\"alg\":\"none\""), PAYLOAD),
+	assert_int_equal(verdict(HEADER(",\"alg\":\"none\""), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(verdict(HEADER(""), "{\"aud\":\"quipu\",\"dep\":1,\"did\":2,"
+					     "\"exp\":1800000600,\"iat\":1800000000,"
+					     "\"iss\":\"quipu\",\"scope\":\"device\","
+					     "\"sub\":\"4f0c9a1be2d37715\","
+					     "\"sub\":\"4f0c9a1be2d37716\"}"),
 			 TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(""),
-				 "{\"aud\":\"quipu\",\"dep\":1,\"did\":2,"
-				 "\"exp\":1800000600,\"iat\":1800000000,"
-				 "\"iss\":\"quipu\",\"scope\":\"device\","
-				 "\"sub\":\"4f0c9a1be2d37715\","
-				 "\"sub\":\"4f0c9a1be2d37716\"}"),
-			 TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"x\":\"\\u0061\""), PAYLOAD),
-			 TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"x\":\"caf\xc3\xa9\""), PAYLOAD),
-			 TOKEN_INVALID);
+	assert_int_equal(verdict(HEADER(",\"x\":\"\\u0061\""), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(verdict(HEADER(",\"x\":\"caf\xc3\xa9\""), PAYLOAD), TOKEN_INVALID);
 	assert_int_equal(verdict(HEADER("") "x", PAYLOAD), TOKEN_INVALID);
 	assert_int_equal(verdict(HEADER(""), PAYLOAD "{}"), TOKEN_INVALID);
 	assert_int_equal(verdict("[]", PAYLOAD), TOKEN_INVALID);
@@ -291,15 +276,13 @@ static enum token_verdict with_claim(const char *name, const char *text)
 	end = at + strcspn(at, ",}");
 	if (!*text && *end == ',') /* left out, its comma too */
 		end++;
-	snprintf(p, sizeof p, "%.*s%s%s", (int)(at - PAYLOAD), PAYLOAD, text,
-		 end);
+	snprintf(p, sizeof p, "%.*s%s%s", (int)(at - PAYLOAD), PAYLOAD, text, end);
 	return verdict(HEADER(""), p);
 }
 
 static void claims_are_all_there_and_ours(void **state)
 {
-	static const char *const needed[] = { "aud", "dep", "did", "exp", "iat",
-					      "iss", "scope" };
+	static const char *const needed[] = { "aud", "dep", "did", "exp", "iat", "iss", "scope" };
 	size_t i;
 
 	(void)state;
@@ -308,11 +291,9 @@ static void claims_are_all_there_and_ours(void **state)
 			fail_msg("a token without %s passed", needed[i]);
 	assert_int_equal(with_claim("jti", "\"jti\":\"other\""), TOKEN_OK);
 	assert_int_equal(with_claim("aud", "\"aud\":\"other\""), TOKEN_INVALID);
-	assert_int_equal(with_claim("aud", "\"aud\":[\"quipu\"]"),
-			 TOKEN_INVALID);
+	assert_int_equal(with_claim("aud", "\"aud\":[\"quipu\"]"), TOKEN_INVALID);
 	assert_int_equal(with_claim("iss", "\"iss\":\"quip\""), TOKEN_INVALID);
-	assert_int_equal(with_claim("scope", "\"scope\":\"admin\""),
-			 TOKEN_INVALID);
+	assert_int_equal(with_claim("scope", "\"scope\":\"admin\""), TOKEN_INVALID);
 	assert_int_equal(with_claim("did", "\"did\":0"), TOKEN_INVALID);
 	assert_int_equal(with_claim("did", "\"did\":\"2\""), TOKEN_INVALID);
 	assert_int_equal(with_claim("did", "\"did\":4294967296"), TOKEN_INVALID);
@@ -321,14 +302,10 @@ static void claims_are_all_there_and_ours(void **state)
 	assert_int_equal(with_claim("did", "\"did\":02"), TOKEN_INVALID);
 	assert_int_equal(with_claim("dep", "\"dep\":true"), TOKEN_INVALID);
 	assert_int_equal(with_claim("exp", "\"exp\":1e10"), TOKEN_INVALID);
-	assert_int_equal(with_claim("exp", "\"exp\":99999999999999999999"),
-			 TOKEN_INVALID);
-	assert_int_equal(with_claim("sub", "\"sub\":\"4F0C9A1BE2D37715\""),
-			 TOKEN_INVALID);
-	assert_int_equal(with_claim("sub", "\"sub\":\"4f0c9a1be2d3771\""),
-			 TOKEN_INVALID);
-	assert_int_equal(with_claim("sub", "\"sub\":\"0000000000000000\""),
-			 TOKEN_INVALID);
+	assert_int_equal(with_claim("exp", "\"exp\":99999999999999999999"), TOKEN_INVALID);
+	assert_int_equal(with_claim("sub", "\"sub\":\"4F0C9A1BE2D37715\""), TOKEN_INVALID);
+	assert_int_equal(with_claim("sub", "\"sub\":\"4f0c9a1be2d3771\""), TOKEN_INVALID);
+	assert_int_equal(with_claim("sub", "\"sub\":\"0000000000000000\""), TOKEN_INVALID);
 }
 
 static void tokens_have_a_time(void **state)
@@ -386,8 +363,7 @@ static void only_strict_base64url_in_three_parts(void **state)
 static void another_signer_is_not_believed(void **state)
 {
 	struct token_keys *k = rfc_keys();
-	char *t = sign("AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA",
-		       HEADER(""), PAYLOAD);
+	char *t = sign("AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA", HEADER(""), PAYLOAD);
 
 	(void)state;
 	assert_int_equal(verify(k, t, NOW), TOKEN_INVALID);
@@ -397,8 +373,9 @@ static void another_signer_is_not_believed(void **state)
 
 static void names_of_issuer_and_audience_count(void **state)
 {
-	struct token_claims c = { .account = 1, .device = 1, .issued_s = NOW,
-				  .expires_s = NOW + 1 };
+	struct token_claims c = {
+		.account = 1, .device = 1, .issued_s = NOW, .expires_s = NOW + 1
+	};
 	struct token_keys *k = rfc_keys();
 	struct buf t = BUF_INIT;
 	struct err e = { 0 };
@@ -412,8 +389,7 @@ static void names_of_issuer_and_audience_count(void **state)
 	assert_int_equal(verify(k, (char *)t.data, NOW), TOKEN_INVALID);
 	assert_int_equal(token_keys_names(k, "", "b", &e), ERR_INVALID);
 	assert_int_equal(token_keys_names(k, "a\"b", "b", &e), ERR_INVALID);
-	assert_int_equal(token_keys_names(k, "a", "caf\xc3\xa9", &e),
-			 ERR_INVALID);
+	assert_int_equal(token_keys_names(k, "a", "caf\xc3\xa9", &e), ERR_INVALID);
 	buf_release(&t);
 	token_keys_free(k);
 }
@@ -428,10 +404,9 @@ static void the_thumbprint_is_that_of_the_rfc(void **state)
 	(void)state;
 	token_keys_jwks(k, &b);
 	buf_u8(&b, 0);
-	assert_string_equal((char *)b.data,
-			    "{\"keys\":[{\"kty\":\"OKP\",\"crv\":\"Ed25519\","
-			    "\"x\":\"" RFC_X "\",\"kid\":\"" RFC_KID
-			    "\",\"use\":\"sig\",\"alg\":\"EdDSA\"}]}");
+	assert_string_equal((char *)b.data, "{\"keys\":[{\"kty\":\"OKP\",\"crv\":\"Ed25519\","
+					    "\"x\":\"" RFC_X "\",\"kid\":\"" RFC_KID
+					    "\",\"use\":\"sig\",\"alg\":\"EdDSA\"}]}");
 	assert_null(strstr((char *)b.data, RFC_D));
 	buf_release(&b);
 	token_keys_free(k);
@@ -439,8 +414,9 @@ static void the_thumbprint_is_that_of_the_rfc(void **state)
 
 static void a_key_file_is_made_once(void **state)
 {
-	struct token_claims c = { .account = 1, .device = 1, .issued_s = NOW,
-				  .expires_s = NOW + 600 };
+	struct token_claims c = {
+		.account = 1, .device = 1, .issued_s = NOW, .expires_s = NOW + 600
+	};
 	struct token_keys *k;
 	struct buf t = BUF_INIT;
 	struct stat st;
@@ -448,8 +424,7 @@ static void a_key_file_is_made_once(void **state)
 
 	(void)state;
 	unlink(path);
-	assert_int_equal(token_keys_open(&k, path, false, &rand_real, &e),
-			 ERR_NOT_FOUND);
+	assert_int_equal(token_keys_open(&k, path, false, &rand_real, &e), ERR_NOT_FOUND);
 	assert_int_equal(token_keys_open(&k, path, true, &rand_real, &e), 0);
 	assert_int_equal(stat(path, &st), 0);
 	assert_int_equal(st.st_mode & 0777, 0600);
@@ -465,8 +440,9 @@ static void a_key_file_is_made_once(void **state)
 static void the_first_key_signs_and_all_verify(void **state)
 {
 	struct token_keys *one, *two;
-	struct token_claims c = { .account = 1, .device = 1, .issued_s = NOW,
-				  .expires_s = NOW + 600 };
+	struct token_claims c = {
+		.account = 1, .device = 1, .issued_s = NOW, .expires_s = NOW + 600
+	};
 	struct buf old = BUF_INIT, new = BUF_INIT;
 	char other[400], text[800];
 	struct err e = { 0 };
@@ -526,17 +502,19 @@ static void bad_key_files_are_refused(void **state)
 	assert_int_equal(open_text("", 0600), ERR_FORMAT);
 	assert_int_equal(open_text("{\"keys\":[]}", 0600), ERR_FORMAT);
 	assert_int_equal(open_text("{\"keys\":[" RFC_KEY "]", 0600), ERR_FORMAT);
-	assert_int_equal(open_text("{\"keys\":[" RFC_KEY "]}x", 0600),
-			 ERR_FORMAT);
+	assert_int_equal(open_text("{\"keys\":[" RFC_KEY "]}x", 0600), ERR_FORMAT);
 	/* The public half of one and the private half of another. */
 	assert_int_equal(open_text("{\"keys\":[{\"kty\":\"OKP\",\"crv\":"
-				   "\"Ed25519\",\"d\":\"" RFC_X "\",\"x\":\""
-				   RFC_X "\"}]}", 0600), ERR_FORMAT);
+				   "\"Ed25519\",\"d\":\"" RFC_X "\",\"x\":\"" RFC_X "\"}]}",
+				   0600),
+			 ERR_FORMAT);
 	assert_int_equal(open_text("{\"keys\":[{\"kty\":\"OKP\",\"crv\":"
-				   "\"X25519\",\"d\":\"" RFC_D "\",\"x\":\""
-				   RFC_X "\"}]}", 0600), ERR_FORMAT);
+				   "\"X25519\",\"d\":\"" RFC_D "\",\"x\":\"" RFC_X "\"}]}",
+				   0600),
+			 ERR_FORMAT);
 	assert_int_equal(open_text("{\"keys\":[{\"kty\":\"OKP\",\"crv\":"
-				   "\"Ed25519\",\"x\":\"" RFC_X "\"}]}", 0600),
+				   "\"Ed25519\",\"x\":\"" RFC_X "\"}]}",
+				   0600),
 			 ERR_FORMAT);
 	buf_puts(&many, "{\"keys\":[" RFC_KEY);
 	for (i = 0; i < TOKEN_KEYS_MAX; i++)
@@ -557,8 +535,7 @@ static void a_token_is_issued_from_the_file_alone(void **state)
 
 	(void)state;
 	assert_non_null(t);
-	assert_int_equal(token_verify(k, t, strlen(t), 0, &c, &why),
-			 TOKEN_INVALID);
+	assert_int_equal(token_verify(k, t, strlen(t), 0, &c, &why), TOKEN_INVALID);
 	assert_int_equal(verify(k, t, (uint64_t)time(NULL)), TOKEN_OK);
 	free(t);
 	assert_null(token_issue(path, 0, 2, 5, 60, &e));

@@ -25,7 +25,7 @@ struct shard_model {
 	uint64_t last, durable_last; /* submitted; called back */
 	uint64_t term, vote, durable_term, durable_vote;
 	uint64_t mark, durable_mark;
-	bool truncating;       /* a truncation is in flight */
+	bool truncating; /* a truncation is in flight */
 };
 
 struct world {
@@ -36,15 +36,15 @@ struct world {
 	struct journal_config cfg;
 	struct shard_model shard[SHARDS];
 	struct rand rand;
-	struct req *live[16];  /* in flight */
+	struct req *live[16]; /* in flight */
 	unsigned in_flight;
 	bool dead;
-	bool tight;            /* marks are many and near */
+	bool tight; /* marks are many and near */
 	uint64_t acked;
 };
 
 struct req {
-	struct journal_req r;  /* first */
+	struct journal_req r; /* first */
 	struct world *w;
 	uint64_t last, term, vote, mark;
 };
@@ -60,12 +60,11 @@ static inline void on_fatal(void *arg, const struct err *e)
 static inline int reopen(struct world *w, struct err *e)
 {
 	w->disk = disk_sim_start(w->ds);
-	return journal_open(&w->j, w->disk, &w->sim.clock, &w->cfg, on_fatal, w,
-			    e);
+	return journal_open(&w->j, w->disk, &w->sim.clock, &w->cfg, on_fatal, w, e);
 }
 
-static inline void world_sized(struct world *w, uint64_t seed, uint64_t file_size,
-			unsigned files, uint64_t queue_bytes)
+static inline void world_sized(struct world *w, uint64_t seed, uint64_t file_size, unsigned files,
+			       uint64_t queue_bytes)
 {
 	struct err e = { 0 };
 	int rv;

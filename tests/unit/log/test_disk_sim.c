@@ -57,8 +57,7 @@ static struct disk_file *open_file(struct bed *b, const char *path, int flags)
 	return f;
 }
 
-static void put(struct bed *b, struct disk_file *f, uint64_t off, int c,
-		size_t n)
+static void put(struct bed *b, struct disk_file *f, uint64_t off, int c, size_t n)
 {
 	uint8_t *p = malloc(n);
 	struct iovec iov = { p, n };
@@ -69,8 +68,7 @@ static void put(struct bed *b, struct disk_file *f, uint64_t off, int c,
 }
 
 /* Bytes equal to c in [off, off + n) that the file has. */
-static size_t count(struct bed *b, const char *path, uint64_t off, int c,
-		    size_t n)
+static size_t count(struct bed *b, const char *path, uint64_t off, int c, size_t n)
 {
 	struct disk_file *f;
 	uint8_t *p;
@@ -181,14 +179,14 @@ static void on_written(struct disk_write *w, int status, const struct err *e)
 	x->status = status;
 }
 
-static void write_sync(struct bed *b, struct written *x, struct disk_file *f,
-		       uint64_t off, int c)
+static void write_sync(struct bed *b, struct written *x, struct disk_file *f, uint64_t off, int c)
 {
 	memset(x, 0, sizeof *x);
 	memset(x->bytes, c, sizeof x->bytes);
 	x->iov = (struct iovec){ x->bytes, sizeof x->bytes };
-	x->w = (struct disk_write){ .file = f, .iov = &x->iov, .iovcnt = 1,
-				    .offset = off, .cb = on_written, .arg = x };
+	x->w = (struct disk_write){
+		.file = f, .iov = &x->iov, .iovcnt = 1, .offset = off, .cb = on_written, .arg = x
+	};
 	b->d->ops->write_sync(b->d, &x->w);
 	assert_int_equal(x->calls, 0);
 }
@@ -252,9 +250,9 @@ static void the_power_can_go_between_any_two_operations(void **state)
 		bed_open(&b, n);
 		disk_sim_crash_at(b.ds, n, went, &calls);
 		f = open_file(&b, "a", DISK_WRITE | DISK_CREATE); /* 1 */
-		b.d->ops->fsync_dir(b.d, ".", NULL);		     /* 2 */
-		put(&b, f, 0, 1, 512);				     /* 3 */
-		b.d->ops->fdatasync(f, NULL);			     /* 4 */
+		b.d->ops->fsync_dir(b.d, ".", NULL);		  /* 2 */
+		put(&b, f, 0, 1, 512);				  /* 3 */
+		b.d->ops->fdatasync(f, NULL);			  /* 4 */
 		assert_int_equal(calls, 1);
 		b.d->ops->close(f);
 		reboot(&b);
@@ -299,13 +297,12 @@ static void full_and_failing_disks_say_so(void **state)
 
 /* ---- rows -------------------------------------------------------------------------- */
 
-static bool one_row(void *arg, const void *key, size_t klen, const void *val,
-		    size_t vlen)
+static bool one_row(void *arg, const void *key, size_t klen, const void *val, size_t vlen)
 {
 	char *out = arg;
 
-	snprintf(out + strlen(out), 100 - strlen(out), "%.*s=%.*s ", (int)klen,
-		 (const char *)key, (int)vlen, (const char *)val);
+	snprintf(out + strlen(out), 100 - strlen(out), "%.*s=%.*s ", (int)klen, (const char *)key,
+		 (int)vlen, (const char *)val);
 	return true;
 }
 
@@ -314,8 +311,7 @@ static const char *rows(struct kv *kv, const char *from)
 	static char out[100];
 
 	out[0] = 0;
-	assert_int_equal(kv_mem.walk(kv, from, strlen(from), one_row, out, NULL),
-			 0);
+	assert_int_equal(kv_mem.walk(kv, from, strlen(from), one_row, out, NULL), 0);
 	return out;
 }
 

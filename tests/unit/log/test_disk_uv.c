@@ -41,8 +41,8 @@ static int setup(void **state)
 	assert_non_null(mkdtemp(w->dir));
 	assert_int_equal(uv_loop_init(&w->loop), 0);
 	assert_int_equal(disk_uv_open(&w->disk, &w->loop, w->dir, &e), 0);
-	assert_int_equal(w->disk->ops->open(w->disk, "file", DISK_WRITE | DISK_CREATE,
-					    &w->file, &e), 0);
+	assert_int_equal(
+		w->disk->ops->open(w->disk, "file", DISK_WRITE | DISK_CREATE, &w->file, &e), 0);
 	return 0;
 }
 
@@ -89,9 +89,12 @@ static void submit_all(void)
 		j->work = (struct disk_work){ .run = run_job, .done = job_back, .arg = j };
 		w->disk->ops->work(w->disk, &j->work);
 		j->iov = (struct iovec){ &w->byte, 1 };
-		j->write = (struct disk_write){ .file = w->file, .iov = &j->iov,
-						.iovcnt = 1, .offset = i,
-						.cb = job_written, .arg = j };
+		j->write = (struct disk_write){ .file = w->file,
+						.iov = &j->iov,
+						.iovcnt = 1,
+						.offset = i,
+						.cb = job_written,
+						.arg = j };
 		w->disk->ops->write_sync(w->disk, &j->write);
 	}
 }

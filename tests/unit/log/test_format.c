@@ -94,8 +94,7 @@ static void test_nodemeta(void **state)
 
 		bytes[i] ^= 0x10;
 		rv = nodemeta_decode(&got, bytes, sizeof bytes, &e);
-		assert_true(rv == ERR_CHECKSUM || rv == ERR_FORMAT ||
-			    rv == ERR_VERSION);
+		assert_true(rv == ERR_CHECKSUM || rv == ERR_FORMAT || rv == ERR_VERSION);
 		bytes[i] ^= 0x10;
 	}
 }
@@ -134,8 +133,7 @@ static void test_replicameta(void **state)
 
 		bytes[i] ^= 0x10;
 		rv = replicameta_decode(&got, bytes, sizeof bytes, &e);
-		assert_true(rv == ERR_CHECKSUM || rv == ERR_FORMAT ||
-			    rv == ERR_VERSION);
+		assert_true(rv == ERR_CHECKSUM || rv == ERR_FORMAT || rv == ERR_VERSION);
 		bytes[i] ^= 0x10;
 	}
 	for (i = 0; i < sizeof bytes; i++)
@@ -209,8 +207,7 @@ static void test_recovered(void **state)
 
 		bytes[i] ^= 0x10;
 		rv = recovered_decode(&got, bytes, sizeof bytes, &e);
-		assert_true(rv == ERR_CHECKSUM || rv == ERR_FORMAT ||
-			    rv == ERR_VERSION);
+		assert_true(rv == ERR_CHECKSUM || rv == ERR_FORMAT || rv == ERR_VERSION);
 		bytes[i] ^= 0x10;
 		assert_int_not_equal(recovered_decode(&got, bytes, i, &e), 0);
 	}
@@ -396,10 +393,9 @@ static void on_written(struct journal_req *r)
 
 static void test_journal(void **state)
 {
-	struct journal_config cfg = { .node_id = 2,
-				      .file_size = 1u << 20,
-				      .max_bytes = 8u << 20,
-				      .queue_bytes = 1u << 20 };
+	struct journal_config cfg = {
+		.node_id = 2, .file_size = 1u << 20, .max_bytes = 8u << 20, .queue_bytes = 1u << 20
+	};
 	struct journal_req r = { .shard = 5, .cb = on_written };
 	struct entry *en[2];
 	struct journal *j;
@@ -412,9 +408,7 @@ static void test_journal(void **state)
 	(void)state;
 	disk_world_init(&w);
 	cluster(cfg.cluster_id);
-	assert_int_equal(journal_open(&j, w.disk, &w.sim.clock, &cfg, on_fatal,
-				      &w, &e),
-			 0);
+	assert_int_equal(journal_open(&j, w.disk, &w.sim.clock, &cfg, on_fatal, &w, &e), 0);
 	for (i = 0; i < 2; i++) {
 		en[i] = entry_new(5, 6);
 		memcpy(entry_payload(en[i]), i ? "\2world" : "\2hello", 6);
@@ -445,8 +439,7 @@ static void test_journal(void **state)
 	disk_world_free(&w);
 }
 
-static void on_ckpt(void *arg, int status, uint64_t index, uint64_t term,
-		    const struct err *e)
+static void on_ckpt(void *arg, int status, uint64_t index, uint64_t term, const struct err *e)
 {
 	(void)e;
 	(void)term;
@@ -463,14 +456,29 @@ static void test_store(void **state)
 				    .tail_cache_bytes = 1u << 20,
 				    .row_cache_max = 100 };
 	struct record recs[2] = {
-		{ .kind = RECORD_MESSAGE, .cls = 1, .time_ms = 1700000000000,
-		  .lamport = 41, .key = 0x1111, .n = 1, .sender = 0x2222,
-		  .device = 1, .seq = 1, .payload = (const uint8_t *)"hello",
+		{ .kind = RECORD_MESSAGE,
+		  .cls = 1,
+		  .time_ms = 1700000000000,
+		  .lamport = 41,
+		  .key = 0x1111,
+		  .n = 1,
+		  .sender = 0x2222,
+		  .device = 1,
+		  .seq = 1,
+		  .payload = (const uint8_t *)"hello",
 		  .payload_len = 5 },
-		{ .kind = RECORD_MESSAGE, .cls = 1, .time_ms = 1700000000002,
-		  .lamport = 44, .key = 0x3333, .n = 1, .sender = 0x2222,
-		  .device = 1, .seq = 2, .after = 1,
-		  .payload = (const uint8_t *)"hi", .payload_len = 2 },
+		{ .kind = RECORD_MESSAGE,
+		  .cls = 1,
+		  .time_ms = 1700000000002,
+		  .lamport = 44,
+		  .key = 0x3333,
+		  .n = 1,
+		  .sender = 0x2222,
+		  .device = 1,
+		  .seq = 2,
+		  .after = 1,
+		  .payload = (const uint8_t *)"hi",
+		  .payload_len = 2 },
 	};
 	struct store *s;
 	struct rewrite *rw;
@@ -499,10 +507,8 @@ static void test_store(void **state)
 	assert_int_equal(store_checkpoint(s, on_ckpt, &w), 0);
 	while (!w.done)
 		sim_step(&w.sim, &(int){ 0 });
-	golden_file(&w, "segment.seg",
-		    "shards/0005-1/seg/0000000000000000.0.seg");
-	golden_file(&w, "segment.idx",
-		    "shards/0005-1/seg/0000000000000000.0.idx");
+	golden_file(&w, "segment.seg", "shards/0005-1/seg/0000000000000000.0.seg");
+	golden_file(&w, "segment.idx", "shards/0005-1/seg/0000000000000000.0.idx");
 	/* The first record's content is destroyed: same root, same chain. */
 	store_dead(s, 0, 1, 0, &(uint8_t){ 1 }, 1);
 	store_want(s, 0, 2, 1);
@@ -512,10 +518,8 @@ static void test_store(void **state)
 		assert_int_equal(rewrite_step(rw, 1, &done, &e), 0);
 	assert_true(store_rewrite_commit(s, rw));
 	rewrite_free(rw);
-	golden_file(&w, "segment-stub.seg",
-		    "shards/0005-1/seg/0000000000000000.1.seg");
-	golden_file(&w, "segment-stub.idx",
-		    "shards/0005-1/seg/0000000000000000.1.idx");
+	golden_file(&w, "segment-stub.seg", "shards/0005-1/seg/0000000000000000.1.seg");
+	golden_file(&w, "segment-stub.idx", "shards/0005-1/seg/0000000000000000.1.idx");
 	store_close(s);
 	disk_world_free(&w);
 }

@@ -34,8 +34,7 @@ static void submit(struct world *w)
 		q->vote = q->r.vote = rand_below(&w->rand, 4);
 		m->vote = q->vote;
 	}
-	if (rand_below(&w->rand, 12) == 0 && !m->truncating &&
-	    m->last > m->mark + 3) {
+	if (rand_below(&w->rand, 12) == 0 && !m->truncating && m->last > m->mark + 3) {
 		m->last -= 1 + rand_below(&w->rand, m->last - m->mark - 1);
 		q->r.truncate_from = m->last + 1;
 		m->truncating = true;
@@ -45,8 +44,7 @@ static void submit(struct world *w)
 		q->r.has_mark = true;
 		q->mark = q->r.mark_index =
 			w->tight ? m->durable_last :
-			m->mark + 1 +
-			rand_below(&w->rand, m->durable_last - m->mark);
+				   m->mark + 1 + rand_below(&w->rand, m->durable_last - m->mark);
 		q->r.mark_term = m->term_of[q->mark];
 		m->mark = q->mark;
 	}
@@ -91,17 +89,15 @@ static void check_shard(struct world *w, uint32_t s)
 	assert_true(js->mark_index <= m->mark);
 	/* A truncation in flight may or may not have happened. */
 	if (!m->truncating)
-		assert_true(js->last_index >= m->durable_last ||
-			    js->mark_index >= m->durable_last);
-	for (i = js->mark_index + 1; i <= m->durable_last && !m->truncating;
-	     i++) {
+		assert_true(js->last_index >= m->durable_last || js->mark_index >= m->durable_last);
+	for (i = js->mark_index + 1; i <= m->durable_last && !m->truncating; i++) {
 		struct entry *e;
 		struct err err = { 0 };
 		uint8_t want[2048];
 
 		if (journal_read(w->j, s, i, &e, &err)) {
-			print_message("shard %u index %llu: %s\n", s,
-				      (unsigned long long)i, err.msg);
+			print_message("shard %u index %llu: %s\n", s, (unsigned long long)i,
+				      err.msg);
 			fail();
 		}
 		assert_int_equal(e->term, m->term_of[i]);
@@ -128,8 +124,7 @@ static void adopt(struct world *w)
 		m->term = m->durable_term = js->term;
 		m->vote = m->durable_vote = js->vote;
 		m->mark = m->durable_mark = js->mark_index;
-		m->last = js->last_index > js->mark_index ? js->last_index
-							  : js->mark_index;
+		m->last = js->last_index > js->mark_index ? js->last_index : js->mark_index;
 		m->durable_last = m->last;
 		for (i = js->mark_index + 1; i <= m->last; i++) {
 			struct entry *e;
@@ -162,8 +157,7 @@ static unsigned run_seed(uint64_t seed, bool shrink)
 		journal_stats(w->j, &st);
 		files = st.files;
 
-		disk_sim_crash_at(w->ds, 1 + rand_below(&w->rand, shrink ? 400 : 120),
-				  on_crash, w);
+		disk_sim_crash_at(w->ds, 1 + rand_below(&w->rand, shrink ? 400 : 120), on_crash, w);
 		for (i = 0; i < (shrink ? 9000 : 3000) && !w->dead; i++) {
 			if (w->in_flight < 12)
 				submit(w);
@@ -185,8 +179,7 @@ static unsigned run_seed(uint64_t seed, bool shrink)
 			w->cfg.max_bytes = (w->tight ? 2 : 8) * w->cfg.file_size;
 		rv = reopen(w, &e);
 		if (rv)
-			print_message("seed %llu: %s\n",
-				      (unsigned long long)seed, e.msg);
+			print_message("seed %llu: %s\n", (unsigned long long)seed, e.msg);
 		assert_int_equal(rv, 0);
 		adopt(w);
 	}
@@ -301,8 +294,8 @@ static void test_rot_of_a_life_that_is_over(void **state)
 		world_init(w, 5);
 		fill(w, 12);
 		/* One record of shard 0, or a group that is as good as gone. */
-		assert_true(disk_sim_flip(w->ds, "journal/00000000.jnl",
-					  off + (whole ? 9 : 200), 3));
+		assert_true(
+			disk_sim_flip(w->ds, "journal/00000000.jnl", off + (whole ? 9 : 200), 3));
 		e = restart(w);
 		assert_int_equal(e.code, 0);
 		assert_true(journal_shard(w->j, 0)->faulty);
@@ -340,8 +333,8 @@ static void test_torn_tail(void **state)
 	world_init(w, 6);
 	fill(w, 5);
 	/* The last group, not followed by any: as after a cut in mid-write. */
-	assert_true(disk_sim_flip(w->ds, "journal/00000000.jnl",
-				  JF_HEADER + 4 * JF_BLOCK + 300, 1));
+	assert_true(
+		disk_sim_flip(w->ds, "journal/00000000.jnl", JF_HEADER + 4 * JF_BLOCK + 300, 1));
 	e = restart(w);
 	assert_int_equal(e.code, 0);
 	journal_stats(w->j, &st);
@@ -429,17 +422,15 @@ static void test_walk(void **state)
 	(void)state;
 	world_init(w, 8);
 	fill(w, 12);
-	assert_int_equal(journal_walk(w->disk, "journal", count_event, n, &e),
-			 0);
+	assert_int_equal(journal_walk(w->disk, "journal", count_event, n, &e), 0);
 	assert_int_equal(n[JW_FILE], 1);
 	assert_int_equal(n[JW_GROUP], 12);
 	assert_int_equal(n[JW_RECORD], 12);
 	assert_int_equal(n[JW_DAMAGE], 0);
-	assert_true(disk_sim_flip(w->ds, "journal/00000000.jnl",
-				  JF_HEADER + 4 * JF_BLOCK + 200, 3));
+	assert_true(
+		disk_sim_flip(w->ds, "journal/00000000.jnl", JF_HEADER + 4 * JF_BLOCK + 200, 3));
 	memset(n, 0, sizeof n);
-	assert_int_equal(journal_walk(w->disk, "journal", count_event, n, &e),
-			 0);
+	assert_int_equal(journal_walk(w->disk, "journal", count_event, n, &e), 0);
 	assert_int_equal(n[JW_RECORD], 11);
 	assert_int_equal(n[JW_DAMAGE], 1);
 	world_free(w);

@@ -31,8 +31,7 @@ static void fill(struct world *w)
 	uint32_t s, i;
 
 	for (s = 0; s < SHARDS; s++) {
-		r = (struct journal_req){ .shard = s, .has_vote = true, .term = 7,
-					  .vote = s + 1 };
+		r = (struct journal_req){ .shard = s, .has_vote = true, .term = 7, .vote = s + 1 };
 		submit(w, &r);
 	}
 	for (i = 0; i < ENTRIES; i++) {
@@ -41,8 +40,7 @@ static void fill(struct world *w)
 		payload_of(entry_payload(e), LEN, i);
 		e->term = 7;
 		e->index = 1 + i / SHARDS;
-		r = (struct journal_req){ .shard = i % SHARDS, .entries = &e,
-					  .n_entries = 1 };
+		r = (struct journal_req){ .shard = i % SHARDS, .entries = &e, .n_entries = 1 };
 		submit(w, &r);
 		entry_unref(e);
 	}
@@ -72,7 +70,9 @@ static void mark_all(struct world *w)
 
 	for (s = 0; s < SHARDS; s++) {
 		struct journal_req r = {
-			.shard = s, .has_mark = true, .mark_term = 7,
+			.shard = s,
+			.has_mark = true,
+			.mark_term = 7,
 			.mark_index = journal_shard(w->j, s)->last_index,
 		};
 
@@ -96,8 +96,7 @@ static void votes_are_kept(const struct world *w)
 	for (s = 0; s < SHARDS; s++) {
 		assert_int_equal(journal_shard(w->j, s)->term, 7);
 		assert_int_equal(journal_shard(w->j, s)->vote, s + 1);
-		assert_int_equal(journal_shard(w->j, s)->mark_index,
-				 ENTRIES / SHARDS);
+		assert_int_equal(journal_shard(w->j, s)->mark_index, ENTRIES / SHARDS);
 	}
 }
 
@@ -133,8 +132,7 @@ static uint64_t some_byte(struct world *w, const struct jfile **f)
 {
 	uint32_t s = (uint32_t)rand_below(&w->rand, SHARDS);
 	const struct jindex *x = &w->j->shards[s];
-	const struct jplace *p =
-		jindex_place(x, x->s.first_index + rand_below(&w->rand, x->n));
+	const struct jplace *p = jindex_place(x, x->s.first_index + rand_below(&w->rand, x->n));
 
 	*f = &w->j->files[p->file];
 	switch (rand_below(&w->rand, 4)) {

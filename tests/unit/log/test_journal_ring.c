@@ -36,10 +36,9 @@ static void test_a_full_ring_is_filled(void **state)
 			payload_of(entry_payload(e), len, n);
 			e->term = 1;
 			e->index = last[shard] + 1;
-			reqs[n] = (struct journal_req){ .shard = shard,
-							.entries = &e,
-							.n_entries = 1,
-							.cb = on_filled };
+			reqs[n] = (struct journal_req){
+				.shard = shard, .entries = &e, .n_entries = 1, .cb = on_filled
+			};
 			rv = journal_submit(w->j, &reqs[n]);
 			entry_unref(e);
 			n += !rv;
@@ -54,11 +53,10 @@ static void test_a_full_ring_is_filled(void **state)
 		}
 		assert_true(journal_stalled(w->j));
 		first = jreq_priv(w->j->q_head);
-		if (w->j->cur_off + jf_round(first->bytes + JG_HEADER + JG_ROW) <=
-		    end)
-			fail_msg("seed %" PRIu64 ": %" PRIu64 " bytes wait at %"
-				 PRIu64 " of %" PRIu64, seed, first->bytes,
-				 w->j->cur_off, end);
+		if (w->j->cur_off + jf_round(first->bytes + JG_HEADER + JG_ROW) <= end)
+			fail_msg("seed %" PRIu64 ": %" PRIu64 " bytes wait at %" PRIu64
+				 " of %" PRIu64,
+				 seed, first->bytes, w->j->cur_off, end);
 		world_free(w);
 		free(reqs);
 		free(w);
@@ -71,10 +69,8 @@ static void test_a_truncation_makes_room(void **state)
 {
 	enum { REQS = 2000, LEN = 3000 };
 	struct journal_req *reqs = xcalloc(REQS, sizeof *reqs);
-	struct journal_req cut[2] = { { .shard = 0, .truncate_from = 1,
-					.cb = on_filled },
-				      { .shard = 1, .truncate_from = 1,
-					.cb = on_filled } };
+	struct journal_req cut[2] = { { .shard = 0, .truncate_from = 1, .cb = on_filled },
+				      { .shard = 1, .truncate_from = 1, .cb = on_filled } };
 	struct world *w = xmalloc(sizeof *w);
 	uint64_t last[2] = { 0 };
 	unsigned n = 0, done = 0;
@@ -83,19 +79,18 @@ static void test_a_truncation_makes_room(void **state)
 	world_init(w, 3);
 	while (!w->j->q_head) {
 		struct entry *e;
-		uint32_t shard = w->j->n_files == 8 && w->j->cur == 7 &&
-						 w->j->cur_off > 150000
-					 ? 0
-					 : 1;
+		uint32_t shard = w->j->n_files == 8 && w->j->cur == 7 && w->j->cur_off > 150000 ?
+					 0 :
+					 1;
 
 		assert_true(n < REQS);
 		e = entry_new(shard, LEN);
 		payload_of(entry_payload(e), LEN, n);
 		e->term = 1;
 		e->index = ++last[shard];
-		reqs[n] = (struct journal_req){ .shard = shard, .entries = &e,
-						.n_entries = 1, .cb = on_filled,
-						.arg = &done };
+		reqs[n] = (struct journal_req){
+			.shard = shard, .entries = &e, .n_entries = 1, .cb = on_filled, .arg = &done
+		};
 		assert_int_equal(journal_submit(w->j, &reqs[n++]), 0);
 		entry_unref(e);
 		journal_flush(w->j);
@@ -129,8 +124,8 @@ static void settle(struct world *w)
 		;
 }
 
-static int submit_entry(struct world *w, struct journal_req *r, uint32_t shard,
-			uint64_t index, uint32_t len, unsigned *done)
+static int submit_entry(struct world *w, struct journal_req *r, uint32_t shard, uint64_t index,
+			uint32_t len, unsigned *done)
 {
 	struct entry *e = entry_new(shard, len);
 	int rv;
@@ -138,8 +133,9 @@ static int submit_entry(struct world *w, struct journal_req *r, uint32_t shard,
 	payload_of(entry_payload(e), len, (unsigned)index);
 	e->term = 1;
 	e->index = index;
-	*r = (struct journal_req){ .shard = shard, .entries = &e, .n_entries = 1,
-				   .cb = on_filled, .arg = done };
+	*r = (struct journal_req){
+		.shard = shard, .entries = &e, .n_entries = 1, .cb = on_filled, .arg = done
+	};
 	rv = journal_submit(w->j, r);
 	entry_unref(e);
 	return rv;
@@ -152,10 +148,11 @@ static void test_what_pins_goes_first(void **state)
 {
 	enum { REQS = 2000, LEN = 8000, BIG = 60000 };
 	struct journal_req *reqs = xcalloc(REQS, sizeof *reqs);
-	struct journal_req pinned[16], vote[16], mark[2] = {
-		{ .shard = 0, .has_mark = true, .mark_term = 1, .cb = on_filled },
-		{ .shard = 1, .has_mark = true, .mark_term = 1, .cb = on_filled },
-	};
+	struct journal_req pinned[16], vote[16],
+		mark[2] = {
+			{ .shard = 0, .has_mark = true, .mark_term = 1, .cb = on_filled },
+			{ .shard = 1, .has_mark = true, .mark_term = 1, .cb = on_filled },
+		};
 	struct world *w = xmalloc(sizeof *w);
 	unsigned n = 0, done = 0, freed = 0, votes = 0, own_votes = 0, k;
 	uint64_t last = 0;
@@ -169,9 +166,9 @@ static void test_what_pins_goes_first(void **state)
 	assert_int_equal(done, 1);
 	while (!w->j->q_head) {
 		assert_true(n < REQS);
-		assert_int_equal(submit_entry(w, &reqs[n++], 1, ++last,
-					      w->j->cur == 7 ? BIG : LEN, NULL),
-				 0);
+		assert_int_equal(
+			submit_entry(w, &reqs[n++], 1, ++last, w->j->cur == 7 ? BIG : LEN, NULL),
+			0);
 		settle(w);
 		if (w->j->cur != 7 || mark[1].mark_index)
 			continue;
@@ -181,8 +178,7 @@ static void test_what_pins_goes_first(void **state)
 	}
 	assert_true(journal_stalled(w->j));
 	assert_int_equal(journal_pinned_by(w->j), 0);
-	assert_int_equal(submit_entry(w, &reqs[n], 1, last + 1, LEN, NULL),
-			 ERR_FULL);
+	assert_int_equal(submit_entry(w, &reqs[n], 1, last + 1, LEN, NULL), ERR_FULL);
 	/* As many as there is room for; the next one is refused, not queued. */
 	for (k = 1; !submit_entry(w, &pinned[k], 0, k + 1, LEN, &done); k++) {
 		settle(w);
@@ -195,15 +191,21 @@ static void test_what_pins_goes_first(void **state)
 	assert_int_equal(journal_shard(w->j, 1)->last_index, last - 1);
 	/* Votes of the others end where one of its own still goes. */
 	for (k = 0; k < 15 && votes == k; k++) {
-		vote[k] = (struct journal_req){ .shard = 1, .has_vote = true,
-						.term = 2 + k, .vote = 1,
-						.cb = on_filled, .arg = &votes };
+		vote[k] = (struct journal_req){ .shard = 1,
+						.has_vote = true,
+						.term = 2 + k,
+						.vote = 1,
+						.cb = on_filled,
+						.arg = &votes };
 		assert_int_equal(journal_submit(w->j, &vote[k]), 0);
 		settle(w);
 	}
 	assert_true(votes > 1 && votes < 15);
-	vote[15] = (struct journal_req){ .shard = 0, .has_vote = true, .term = 2,
-					 .vote = 1, .cb = on_filled,
+	vote[15] = (struct journal_req){ .shard = 0,
+					 .has_vote = true,
+					 .term = 2,
+					 .vote = 1,
+					 .cb = on_filled,
 					 .arg = &own_votes };
 	assert_int_equal(journal_submit(w->j, &vote[15]), 0);
 	settle(w);
@@ -226,8 +228,7 @@ static void test_what_pins_comes_in_groups(void **state)
 {
 	enum { REQS = 70, EACH = 1000, MIB = 1 << 20 };
 	struct journal_req *reqs = xcalloc(REQS + 32, sizeof *reqs);
-	struct journal_req mark = { .shard = 1, .has_mark = true, .mark_term = 1,
-				    .cb = on_filled };
+	struct journal_req mark = { .shard = 1, .has_mark = true, .mark_term = 1, .cb = on_filled };
 	struct world *w = xmalloc(sizeof *w);
 	unsigned done = 0, n = REQS, i, k;
 	struct entry *e[EACH];
@@ -239,16 +240,14 @@ static void test_what_pins_comes_in_groups(void **state)
 	assert_int_equal(submit_entry(w, &reqs[n++], 0, 1, 9, NULL), 0);
 	settle(w);
 	while (w->j->cur != 1 || w->j->cur_off < 5 * MIB) {
-		assert_int_equal(submit_entry(w, &reqs[n++], 1, ++last, MIB, NULL),
-				 0);
+		assert_int_equal(submit_entry(w, &reqs[n++], 1, ++last, MIB, NULL), 0);
 		settle(w);
 	}
 	mark.mark_index = last;
 	assert_int_equal(journal_submit(w->j, &mark), 0);
 	settle(w);
 	for (i = 0; i < 5; i++)
-		assert_int_equal(submit_entry(w, &reqs[n++], 1, ++last, MIB, NULL),
-				 0);
+		assert_int_equal(submit_entry(w, &reqs[n++], 1, ++last, MIB, NULL), 0);
 	for (k = 0; k < REQS; k++) {
 		for (i = 0; i < EACH; i++) {
 			e[i] = entry_new(0, 1);
@@ -256,8 +255,9 @@ static void test_what_pins_comes_in_groups(void **state)
 			e[i]->term = 1;
 			e[i]->index = 2 + k * EACH + i;
 		}
-		reqs[k] = (struct journal_req){ .entries = e, .n_entries = EACH,
-						.cb = on_filled, .arg = &done };
+		reqs[k] = (struct journal_req){
+			.entries = e, .n_entries = EACH, .cb = on_filled, .arg = &done
+		};
 		assert_int_equal(journal_submit(w->j, &reqs[k]), 0);
 		for (i = 0; i < EACH; i++)
 			entry_unref(e[i]);
@@ -298,8 +298,7 @@ static void test_a_ring_that_stays_full_grows(void **state)
 	world_init(w, 11);
 	for (tries = 0; tries < 400 && n < REQS; tries++) {
 		t = w->sim.now_us;
-		while (n < REQS && !submit_entry(w, &reqs[n], 0, last + 1, LEN,
-						 NULL)) {
+		while (n < REQS && !submit_entry(w, &reqs[n], 0, last + 1, LEN, NULL)) {
 			n++;
 			last++;
 			settle(w);
@@ -329,7 +328,8 @@ static void test_a_ring_that_stays_full_grows(void **state)
 	for (tries = 1; tries <= 40; tries++) {
 		uint64_t files = st.files;
 
-		reqs[0] = (struct journal_req){ .has_mark = true, .mark_term = 1,
+		reqs[0] = (struct journal_req){ .has_mark = true,
+						.mark_term = 1,
 						.mark_index = last * tries / 40,
 						.cb = on_filled };
 		assert_int_equal(journal_submit(w->j, &reqs[0]), 0);

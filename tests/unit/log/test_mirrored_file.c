@@ -12,7 +12,7 @@
 
 #include <cmocka.h>
 
-#define SIZE 1600u /* over several sectors, so that a copy can be torn */
+#define SIZE 1600u    /* over several sectors, so that a copy can be torn */
 #define WRITE_STEPS 6 /* of two copies: write, sync, name */
 
 static const struct seal form = { "QUIPUTT1", "file of pairs", 3 };
@@ -52,8 +52,7 @@ static void save(struct disk_world *w, uint64_t seq)
 	assert_int_equal(twin_write(&counted, w->disk, pair(seq, 3), &e), 0);
 }
 
-static uint64_t read_good(struct disk_world *w, const struct twin_kind *k,
-			  struct twin *t)
+static uint64_t read_good(struct disk_world *w, const struct twin_kind *k, struct twin *t)
 {
 	struct err e = { 0 };
 
@@ -201,8 +200,7 @@ static void a_newer_version_is_not_touched(void **state)
 		save(&w, 7);
 		disk_world_write(&w, counted.names[i], pair(8, 4), SIZE);
 		ops = disk_sim_ops_done(w.ds);
-		assert_int_equal(twin_read(&t, &counted, w.disk, &e),
-				 ERR_VERSION);
+		assert_int_equal(twin_read(&t, &counted, w.disk, &e), ERR_VERSION);
 		assert_non_null(strstr(e.msg, counted.names[i]));
 		assert_non_null(strstr(e.msg, "format version 4 is newer"));
 		assert_int_equal(disk_sim_ops_done(w.ds), ops);
@@ -234,11 +232,9 @@ static void a_wrong_length_is_damage(void **state)
 		unsigned k;
 
 		for (k = 0; k < 4; k++) {
-			assert_int_equal(w.disk->ops->open(w.disk,
-							   counted.names[i],
-							   DISK_WRITE, &f, &e), 0);
-			assert_int_equal(w.disk->ops->truncate(f, sizes[k], &e),
-					 0);
+			assert_int_equal(
+				w.disk->ops->open(w.disk, counted.names[i], DISK_WRITE, &f, &e), 0);
+			assert_int_equal(w.disk->ops->truncate(f, sizes[k], &e), 0);
 			w.disk->ops->close(f);
 			assert_int_equal(read_good(&w, &counted, &t), 7);
 			assert_int_not_equal(t.status[i], 0);
@@ -248,8 +244,7 @@ static void a_wrong_length_is_damage(void **state)
 	disk_world_free(&w);
 }
 
-static int no_read(struct disk_file *f, void *p, size_t n, uint64_t off,
-		   size_t *got, struct err *e)
+static int no_read(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *got, struct err *e)
 {
 	(void)f;
 	(void)p;
@@ -339,12 +334,9 @@ static void failing_writes_leave_the_old_or_the_new(void **state)
 			disk_world_init(&w);
 			save(&w, 7);
 			disk_sim_fail_at(w.ds, n, codes[c]);
-			assert_int_equal(twin_write(&counted, w.disk,
-						    pair(8, 3), &e),
-					 codes[c]);
+			assert_int_equal(twin_write(&counted, w.disk, pair(8, 3), &e), codes[c]);
 			disk_sim_fail_at(w.ds, 0, 0);
-			assert_int_equal(read_good(&w, &counted, &t),
-					 n == 1 ? 7 : 8);
+			assert_int_equal(read_good(&w, &counted, &t), n == 1 ? 7 : 8);
 			/* The second is not begun before the first is durable. */
 			if (n <= WRITE_STEPS / 2)
 				assert_memory_equal(t.bytes[1], pair(7, 3), SIZE);
@@ -377,8 +369,7 @@ static void each_byte_is_sealed(void **state)
 	for (i = 0; i < SIZE; i++) {
 		p[i] ^= 0x10;
 		rv = seal_check(&form, p, SIZE, SIZE, &e);
-		assert_true(rv == ERR_FORMAT || rv == ERR_VERSION ||
-			    rv == ERR_CHECKSUM);
+		assert_true(rv == ERR_FORMAT || rv == ERR_VERSION || rv == ERR_CHECKSUM);
 		p[i] ^= 0x10;
 	}
 	for (i = 0; i < SIZE; i++) {

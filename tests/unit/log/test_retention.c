@@ -26,7 +26,7 @@ static struct {
 	int done, status;
 	bool frozen;
 	uint64_t dead_end, trim; /* what the story dropped */
-	uint64_t next, stubs;    /* of a read */
+	uint64_t next, stubs;	 /* of a read */
 } w;
 
 static void settle(void)
@@ -166,8 +166,7 @@ static void apply(void)
 		assert_int_equal(store_roll(w.store, &e), 0);
 }
 
-static void on_done(void *arg, int status, uint64_t index, uint64_t term,
-		    const struct err *e)
+static void on_done(void *arg, int status, uint64_t index, uint64_t term, const struct err *e)
 {
 	(void)arg;
 	(void)index;
@@ -232,8 +231,7 @@ static bool check_record(void *arg, const struct record *r)
 		w.stubs++;
 	} else {
 		assert_int_equal(r->payload_len, strlen(payload(r->offset)));
-		assert_memory_equal(r->payload, payload(r->offset),
-				    r->payload_len);
+		assert_memory_equal(r->payload, payload(r->offset), r->payload_len);
 	}
 	return true;
 }
@@ -260,39 +258,34 @@ static void check_reads(void)
 	w.next = w.trim;
 	w.stubs = 0;
 	assert_int_equal(store_trimmed(w.store), w.trim);
-	assert_int_equal(store_read(w.store, w.trim, UINT32_MAX, check_record,
-				    &one, &e),
-			 0);
+	assert_int_equal(store_read(w.store, w.trim, UINT32_MAX, check_record, &one, &e), 0);
 	assert_int_equal(w.next, LAST * BATCH);
 	if (w.trim)
-		assert_int_equal(store_read(w.store, w.trim - 1, 1, no_record,
-					    NULL, &e),
+		assert_int_equal(store_read(w.store, w.trim - 1, 1, no_record, NULL, &e),
 				 ERR_TRUNCATED);
 	for (k = 1; k <= KEYS; k++) {
 		/* The first of a key at or behind the trim point. */
 		n = w.trim / KEYS + (w.trim % KEYS > k - 1);
 		w.next = n * KEYS + k - 1;
 		if (n) {
-			assert_int_equal(store_read_key(w.store, k, 1, 100, 1 << 20,
-							no_record, NULL, &oldest, &e),
+			assert_int_equal(store_read_key(w.store, k, 1, 100, 1 << 20, no_record,
+							NULL, &oldest, &e),
 					 ERR_TRUNCATED);
 			assert_int_equal(oldest, n + 1);
-			assert_int_equal(store_read_key(w.store, k, n, 100, 1 << 20,
-							no_record, NULL, &oldest, &e),
+			assert_int_equal(store_read_key(w.store, k, n, 100, 1 << 20, no_record,
+							NULL, &oldest, &e),
 					 ERR_TRUNCATED);
 			assert_int_equal(oldest, n + 1);
 		}
 		assert_int_equal(store_key_oldest(w.store, k, 0, &oldest, &e), 0);
 		assert_int_equal(oldest, n + 1);
-		assert_int_equal(store_read_key(w.store, k, n + 1, UINT32_MAX,
-						1 << 20, check_record, &keys,
-						&oldest, &e),
+		assert_int_equal(store_read_key(w.store, k, n + 1, UINT32_MAX, 1 << 20,
+						check_record, &keys, &oldest, &e),
 				 0);
 		assert_true(w.next >= LAST * BATCH);
 		before = w.last[k] + 1;
-		assert_int_equal(store_read_key_back(w.store, k, 0, UINT32_MAX,
-						     1 << 20, count_back, &before,
-						     &oldest, &e),
+		assert_int_equal(store_read_key_back(w.store, k, 0, UINT32_MAX, 1 << 20, count_back,
+						     &before, &oldest, &e),
 				 n ? ERR_TRUNCATED : 0);
 		assert_int_equal(before, n + 1);
 		assert_int_equal(oldest, n + 1);
@@ -313,8 +306,7 @@ static void check_files(void)
 	struct store_segment g;
 	uint32_t i;
 
-	assert_int_equal(w.disk->ops->list(w.disk, "shards/0007-1/seg", count_file,
-					   &files, NULL),
+	assert_int_equal(w.disk->ops->list(w.disk, "shards/0007-1/seg", count_file, &files, NULL),
 			 0);
 	for (i = 0; i < store_segments(w.store); i++) {
 		store_segment_info(w.store, i, &g);
@@ -335,9 +327,7 @@ static void check_stubs(void)
 	struct err e;
 
 	w.next = w.stubs = 0;
-	assert_int_equal(store_read(w.store, 0, (unsigned)w.dead_end,
-				    check_record, &one, &e),
-			 0);
+	assert_int_equal(store_read(w.store, 0, (unsigned)w.dead_end, check_record, &one, &e), 0);
 	assert_int_equal(w.stubs, w.dead_end / 2);
 }
 
@@ -363,8 +353,9 @@ static void test_a_rewritten_segment(void **state)
 	assert_true(g.bytes < bytes);
 	check_stubs();
 	/* Also without its index. */
-	assert_int_equal(w.disk->ops->unlink(w.disk, "shards/0007-1/seg/"
-						     "0000000000000000.0.idx",
+	assert_int_equal(w.disk->ops->unlink(w.disk,
+					     "shards/0007-1/seg/"
+					     "0000000000000000.0.idx",
 					     NULL),
 			 0);
 	stop(false);
@@ -507,24 +498,19 @@ static void test_the_power_goes_at_every_operation(void **state)
 		check_reads();
 		check_files();
 	}
-	print_message("crashed at each of %llu operations\n",
-		      (unsigned long long)crashes);
+	print_message("crashed at each of %llu operations\n", (unsigned long long)crashes);
 	assert_true(crashes > 100);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_setup_teardown(test_a_rewritten_segment, setup,
+		cmocka_unit_test_setup_teardown(test_a_rewritten_segment, setup, teardown),
+		cmocka_unit_test_setup_teardown(test_what_is_trimmed_is_told, setup, teardown),
+		cmocka_unit_test_setup_teardown(test_all_is_trimmed, setup, teardown),
+		cmocka_unit_test_setup_teardown(test_a_file_that_stays, setup, teardown),
+		cmocka_unit_test_setup_teardown(test_the_power_goes_at_every_operation, setup,
 						teardown),
-		cmocka_unit_test_setup_teardown(test_what_is_trimmed_is_told,
-						setup, teardown),
-		cmocka_unit_test_setup_teardown(test_all_is_trimmed, setup,
-						teardown),
-		cmocka_unit_test_setup_teardown(test_a_file_that_stays, setup,
-						teardown),
-		cmocka_unit_test_setup_teardown(
-			test_the_power_goes_at_every_operation, setup, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -78,8 +78,7 @@ static void append(struct store *s, uint64_t index)
 	assert_int_equal(store_append(s, 3, index, recs, 2, &e), 0);
 }
 
-static void on_ckpt(void *arg, int status, uint64_t index, uint64_t term,
-		    const struct err *e)
+static void on_ckpt(void *arg, int status, uint64_t index, uint64_t term, const struct err *e)
 {
 	(void)e;
 	(void)term;
@@ -295,11 +294,9 @@ static void test_a_trimmed_shard_goes_on_from_its_first_header(void **state)
 	assert_int_equal(store_open(&s, w.d.disk, &kv_mem, NULL, &cfg, &e), 0);
 	assert_int_equal(store_trimmed(s), m.base);
 	assert_int_equal(store_doomed(s), 0);
-	assert_int_equal(store_read(s, m.base, UINT32_MAX, count_stub, &stubs, &e),
-			 0);
+	assert_int_equal(store_read(s, m.base, UINT32_MAX, count_stub, &stubs, &e), 0);
 	assert_true(stubs > 0);
-	assert_int_equal(store_read(s, m.base - 1, 1, count_stub, &stubs, &e),
-			 ERR_TRUNCATED);
+	assert_int_equal(store_read(s, m.base - 1, 1, count_stub, &stubs, &e), ERR_TRUNCATED);
 	append(s, 23);
 	append(w.s, 23);
 	store_root(s, a);
@@ -349,8 +346,7 @@ static void test_every_damage_is_seen(void **state)
 
 			ship(&w, &m);
 			snap_file_path(&m, f, 2, path, sizeof path);
-			assert_true(disk_sim_flip(w.d.ds, path, off,
-						  (unsigned)off % 8));
+			assert_true(disk_sim_flip(w.d.ds, path, off, (unsigned)off % 8));
 			if (f && f % 2 == 0) {
 				assert_int_equal(check(&w, &m), 0);
 				continue;
@@ -430,16 +426,28 @@ static void test_another_manifest(void **state)
 static void test_manifest(void **state)
 {
 	struct snap_segment segs[2] = {
-		{ .base = 0, .end = 30, .bytes = 5000, .idx_bytes = 200,
-		  .generation = 1, .sealed = true, .chain = { 7, 8 } },
+		{ .base = 0,
+		  .end = 30,
+		  .bytes = 5000,
+		  .idx_bytes = 200,
+		  .generation = 1,
+		  .sealed = true,
+		  .chain = { 7, 8 } },
 		{ .base = 30, .end = 40, .bytes = 4400, .chain = { 1, 2, 3 } },
 	};
-	struct snap_manifest m = { .shard = SHARD, .index = 21, .term = 3,
-				   .conf_index = 1, .conf_len = 10,
-				   .leaves = 40, .chain = { 1, 2, 3 },
-				   .root = { 4, 5, 6 }, .digest = 0x1234,
-				   .rows = 9, .rows_bytes = 1000,
-				   .n_segments = 2, .segments = segs };
+	struct snap_manifest m = { .shard = SHARD,
+				   .index = 21,
+				   .term = 3,
+				   .conf_index = 1,
+				   .conf_len = 10,
+				   .leaves = 40,
+				   .chain = { 1, 2, 3 },
+				   .root = { 4, 5, 6 },
+				   .digest = 0x1234,
+				   .rows = 9,
+				   .rows_bytes = 1000,
+				   .n_segments = 2,
+				   .segments = segs };
 	struct snap_manifest got;
 	struct buf b = BUF_INIT, again = BUF_INIT;
 	struct err e = { 0 };
@@ -523,8 +531,8 @@ static void submit(struct world *w, struct journal *j, struct journal_req *r)
 	}
 }
 
-static void entry_at(struct world *w, struct journal *j, uint64_t index,
-		     uint64_t term, uint32_t len)
+static void entry_at(struct world *w, struct journal *j, uint64_t index, uint64_t term,
+		     uint32_t len)
 {
 	struct entry *en = entry_new(SHARD, len);
 	struct journal_req r = { .entries = &en, .n_entries = 1 };
@@ -546,14 +554,12 @@ static struct journal *reopen(struct world *w, struct journal *j)
 
 	if (j)
 		journal_close(j);
-	assert_int_equal(journal_open(&j, w->d.disk, &w->d.sim.clock, &cfg, on_fatal,
-				      w, &e),
-			 0);
+	assert_int_equal(journal_open(&j, w->d.disk, &w->d.sim.clock, &cfg, on_fatal, w, &e), 0);
 	return j;
 }
 
-static void expect(const struct journal *j, uint32_t incarnation,
-		   uint64_t first, uint64_t last, uint64_t mark)
+static void expect(const struct journal *j, uint32_t incarnation, uint64_t first, uint64_t last,
+		   uint64_t mark)
 {
 	const struct journal_shard *s = journal_shard(j, SHARD);
 
@@ -571,9 +577,7 @@ static void expect(const struct journal *j, uint32_t incarnation,
 static void test_install_record(void **state)
 {
 	struct journal_req vote = { .has_vote = true, .term = 4, .vote = 2 };
-	struct journal_req install = { .install = 2,
-				       .install_index = 100,
-				       .install_term = 4 };
+	struct journal_req install = { .install = 2, .install_index = 100, .install_term = 4 };
 	struct journal *j;
 	struct world w;
 	uint64_t i;
@@ -596,9 +600,7 @@ static void test_install_record(void **state)
 	expect(j, 2, 101, 104, 100);
 	assert_int_equal(journal_term(j, SHARD, 103), 4);
 	for (i = 105; i <= 1200; i++) {
-		struct journal_req mark = { .has_mark = true,
-					    .mark_index = i,
-					    .mark_term = 4 };
+		struct journal_req mark = { .has_mark = true, .mark_index = i, .mark_term = 4 };
 
 		entry_at(&w, j, i, 4, 3000);
 		if (i % 20 == 0)
@@ -621,9 +623,7 @@ static void test_install_record(void **state)
 /* What was promised stays, whatever folder it is applied to. */
 static void test_repair_record(void **state)
 {
-	struct journal_req mark = { .has_mark = true,
-				    .mark_index = 50,
-				    .mark_term = 3 };
+	struct journal_req mark = { .has_mark = true, .mark_index = 50, .mark_term = 3 };
 	struct journal_req vote = { .has_vote = true, .term = 4, .vote = 2 };
 	struct journal_req repair = { .has_vote = true,
 				      .term = 4,
@@ -631,9 +631,7 @@ static void test_repair_record(void **state)
 				      .install_keeps = true,
 				      .install_index = 80,
 				      .install_term = 3 };
-	struct journal_req install = { .install = 1,
-				       .install_index = 20,
-				       .install_term = 3 };
+	struct journal_req install = { .install = 1, .install_index = 20, .install_term = 3 };
 	struct journal *j;
 	struct world w;
 	uint64_t i;
@@ -656,9 +654,7 @@ static void test_repair_record(void **state)
 	}
 	/* Not when headers of later files say it either. */
 	for (i = 111; i <= 1200; i++) {
-		struct journal_req more = { .has_mark = true,
-					    .mark_index = i,
-					    .mark_term = 4 };
+		struct journal_req more = { .has_mark = true, .mark_index = i, .mark_term = 4 };
 
 		entry_at(&w, j, i, 4, 3000);
 		if (i % 20 == 0)

@@ -134,9 +134,7 @@ static void append(uint64_t from, uint64_t to)
 		struct err e;
 
 		memcpy(copy, &w->recs[from], n * sizeof *copy);
-		assert_int_equal(store_append(w->store, 2, ++w->index, copy, n,
-					      &e),
-				 0);
+		assert_int_equal(store_append(w->store, 2, ++w->index, copy, n, &e), 0);
 		assert_int_equal(copy[0].offset, from);
 		from += n;
 	}
@@ -159,8 +157,7 @@ static void extend(uint64_t to)
 	append(from, to);
 }
 
-static void ckpt_done(void *arg, int status, uint64_t index, uint64_t term,
-		      const struct err *e)
+static void ckpt_done(void *arg, int status, uint64_t index, uint64_t term, const struct err *e)
 {
 	(void)arg;
 	(void)e;
@@ -221,31 +218,26 @@ static void check_all(void)
 		assert_int_equal(store_key_last(w->store, k), w->last[k]);
 		w->key = k;
 		w->back = false;
-		for (from = 1; from <= w->last[k];
-		     from += 1 + rand_below(&w->rand, 60)) {
+		for (from = 1; from <= w->last[k]; from += 1 + rand_below(&w->rand, 60)) {
 			w->next = from;
 			w->got = 0;
-			assert_int_equal(store_read_key(w->store, k, from, 17,
-							SIZE_MAX, same, NULL,
+			assert_int_equal(store_read_key(w->store, k, from, 17, SIZE_MAX, same, NULL,
 							&oldest, &e),
 					 0);
-			assert_int_equal(w->got, w->last[k] - from + 1 < 17
-							 ? w->last[k] - from + 1
-							 : 17);
+			assert_int_equal(w->got,
+					 w->last[k] - from + 1 < 17 ? w->last[k] - from + 1 : 17);
 		}
 		w->next = 1;
 		w->got = 0;
-		assert_int_equal(store_read_key(w->store, k, 0, UINT32_MAX,
-						SIZE_MAX, same, NULL, &oldest,
-						&e),
+		assert_int_equal(store_read_key(w->store, k, 0, UINT32_MAX, SIZE_MAX, same, NULL,
+						&oldest, &e),
 				 0);
 		assert_int_equal(w->got, w->last[k]);
 		w->back = true;
 		w->next = w->last[k];
 		w->got = 0;
-		assert_int_equal(store_read_key_back(w->store, k, 0, UINT32_MAX,
-						     SIZE_MAX, same, NULL,
-						     &oldest, &e),
+		assert_int_equal(store_read_key_back(w->store, k, 0, UINT32_MAX, SIZE_MAX, same,
+						     NULL, &oldest, &e),
 				 0);
 		assert_int_equal(w->got, w->last[k]);
 	}
@@ -333,8 +325,7 @@ static void test_damage_is_named(void **state)
 	extend(3000);
 	checkpoint();
 	store_close(w->store);
-	snprintf(path, sizeof path,
-		 "%s/shards/0007-1/seg/0000000000000000.0.seg", w->dir);
+	snprintf(path, sizeof path, "%s/shards/0007-1/seg/0000000000000000.0.seg", w->dir);
 	fd = open(path, O_RDWR);
 	assert_true(fd >= 0);
 	assert_int_equal(pread(fd, &byte, 1, 30000), 1);
@@ -342,8 +333,7 @@ static void test_damage_is_named(void **state)
 	assert_int_equal(pwrite(fd, &byte, 1, 30000), 1);
 	close(fd);
 	open_store();
-	assert_int_equal(store_read(w->store, 0, UINT32_MAX, ignore, &got, &e),
-			 ERR_DAMAGED);
+	assert_int_equal(store_read(w->store, 0, UINT32_MAX, ignore, &got, &e), ERR_DAMAGED);
 	assert_non_null(strstr(e.msg, "shard 7: segment 0000000000000000 is "
 				      "damaged at byte"));
 	assert_true(got > 0 && got < 300);
@@ -355,8 +345,7 @@ static void test_damage_is_named(void **state)
 	check_all();
 }
 
-static bool count_row(void *arg, const void *key, unsigned klen,
-		      const void *val, uint32_t len)
+static bool count_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	unsigned *n = arg;
 
@@ -381,9 +370,7 @@ static void test_rows(void **state)
 		row = row_put(w->store, 5, key, 2, 8);
 		memcpy(row, key, 2);
 		if (i % 50 == 0) {
-			assert_int_equal(store_append(w->store, 2, ++w->index,
-						      NULL, 0, &e),
-					 0);
+			assert_int_equal(store_append(w->store, 2, ++w->index, NULL, 0, &e), 0);
 			checkpoint();
 		}
 		if (i % 10 == 9)
@@ -439,26 +426,19 @@ static void test_damaged_row(void **state)
 	assert_null(row_get(w->store, 5, key + 1, 2, &len));
 	assert_int_equal(store_check(w->store, &e), ERR_DAMAGED);
 	assert_string_equal(e.msg, "shard 7: a row of table 5 is damaged");
-	assert_int_equal(store_append(w->store, 2, ++w->index, NULL, 0, &e),
-			 ERR_DAMAGED);
-	assert_int_equal(store_checkpoint(w->store, ckpt_done, NULL),
-			 ERR_DAMAGED);
+	assert_int_equal(store_append(w->store, 2, ++w->index, NULL, 0, &e), ERR_DAMAGED);
+	assert_int_equal(store_checkpoint(w->store, ckpt_done, NULL), ERR_DAMAGED);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_setup_teardown(test_append_and_read, setup,
-						teardown),
-		cmocka_unit_test_setup_teardown(test_reopen_replays, setup,
-						teardown),
-		cmocka_unit_test_setup_teardown(test_lost_index, setup,
-						teardown),
-		cmocka_unit_test_setup_teardown(test_damage_is_named, setup,
-						teardown),
+		cmocka_unit_test_setup_teardown(test_append_and_read, setup, teardown),
+		cmocka_unit_test_setup_teardown(test_reopen_replays, setup, teardown),
+		cmocka_unit_test_setup_teardown(test_lost_index, setup, teardown),
+		cmocka_unit_test_setup_teardown(test_damage_is_named, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_rows, setup, teardown),
-		cmocka_unit_test_setup_teardown(test_damaged_row, setup,
-						teardown),
+		cmocka_unit_test_setup_teardown(test_damaged_row, setup, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

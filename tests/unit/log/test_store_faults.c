@@ -36,9 +36,7 @@ static void start(void)
 {
 	struct err e;
 
-	assert_int_equal(store_open(&w.store, disk_sim_start(w.ds), &kv_mem, NULL,
-				    &w.cfg, &e),
-			 0);
+	assert_int_equal(store_open(&w.store, disk_sim_start(w.ds), &kv_mem, NULL, &w.cfg, &e), 0);
 	w.index = store_meta(w.store)->applied_index;
 }
 
@@ -111,8 +109,7 @@ static void append_to(uint64_t index)
 			fail_msg("%s", e.msg);
 }
 
-static void on_done(void *arg, int status, uint64_t index, uint64_t term,
-		    const struct err *e)
+static void on_done(void *arg, int status, uint64_t index, uint64_t term, const struct err *e)
 {
 	(void)arg;
 	assert_int_equal(index, w.index);
@@ -238,13 +235,12 @@ static void test_each_write_of_an_append_fails(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_setup_teardown(test_each_step_of_a_checkpoint_fails,
+		cmocka_unit_test_setup_teardown(test_each_step_of_a_checkpoint_fails, setup,
+						teardown),
+		cmocka_unit_test_setup_teardown(test_a_full_disk_is_survived_only_in_the_commit,
 						setup, teardown),
-		cmocka_unit_test_setup_teardown(
-			test_a_full_disk_is_survived_only_in_the_commit, setup,
-			teardown),
-		cmocka_unit_test_setup_teardown(test_each_write_of_an_append_fails,
-						setup, teardown),
+		cmocka_unit_test_setup_teardown(test_each_write_of_an_append_fails, setup,
+						teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

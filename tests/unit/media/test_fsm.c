@@ -17,8 +17,10 @@ static struct result by(uint64_t account, struct media_cmd x)
 	x.epoch = x.epoch ? x.epoch : 1;
 	media_encode(&b, &x);
 	r = one((struct cmd){ .type = CMD_MEDIA,
-			      .account = account ? account : media_home(x.ids), .device = 1,
-			      .bytes = b.data, .bytes_len = (uint32_t)b.len });
+			      .account = account ? account : media_home(x.ids),
+			      .device = 1,
+			      .bytes = b.data,
+			      .bytes_len = (uint32_t)b.len });
 	buf_release(&b);
 	return r;
 }
@@ -27,21 +29,25 @@ static uint8_t digest[32] = "digest of what will come later.";
 
 static struct result create(uint64_t account, const uint8_t id[16], uint64_t size)
 {
-	return by(account, (struct media_cmd){ .op = MEDIA_CREATE, .ids = id, .size = size,
-					       .digest = digest, .ttl_s = 60,
-					       .quota = 1000, .objects = 3 });
+	return by(account, (struct media_cmd){ .op = MEDIA_CREATE,
+					       .ids = id,
+					       .size = size,
+					       .digest = digest,
+					       .ttl_s = 60,
+					       .quota = 1000,
+					       .objects = 3 });
 }
 
-static struct result act(uint64_t account, enum media_op op, const uint8_t *ids,
-			 uint32_t n)
+static struct result act(uint64_t account, enum media_op op, const uint8_t *ids, uint32_t n)
 {
 	return by(account, (struct media_cmd){ .op = op, .ids = ids, .n = n });
 }
 
 static struct result ask(uint64_t account, const void *key, size_t n)
 {
-	struct query q = { .type = QUERY_MEDIA, .account = account, .device = 1,
-			   .key_len = (uint8_t)n };
+	struct query q = {
+		.type = QUERY_MEDIA, .account = account, .device = 1, .key_len = (uint8_t)n
+	};
 	struct result r;
 	struct err e;
 
@@ -379,8 +385,9 @@ static void test_stuck_and_again(void **state)
 {
 	static const char why[] = "another object has its name";
 	uint8_t ids[2 * 16], id[16], key[17] = { MEDIA_ASK_STUCK };
-	struct media_cmd x = { .op = MEDIA_STUCK, .ids = ids, .objects = 8, .why = why,
-			       .why_len = sizeof why - 1 };
+	struct media_cmd x = {
+		.op = MEDIA_STUCK, .ids = ids, .objects = 8, .why = why, .why_len = sizeof why - 1
+	};
 	uint64_t at = 0;
 	struct result r;
 
@@ -458,11 +465,13 @@ static void test_malformed(void **state)
 
 int main(void)
 {
+	/* clang-format off */
 	const struct CMUnitTest tests[] = {
 		T(ids_lie_with_their_owner), T(an_upload), T(to_the_origin_and_away),
 		T(stuck_and_again), T(quota),
 		T(what_is_late_is_swept), T(held), T(erased), T(listing), T(malformed),
 	};
+	/* clang-format on */
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -59,8 +59,8 @@ static void test_ranges(void **state)
 static void test_base64(void **state)
 {
 	static const char *const good[] = { "", "Zg==", "Zm8=", "Zm9v", "+/+/" };
-	static const char *const bad[] = { "Z", "Zg", "Zg=", "Zh==", "Zm9=", "====",
-					   "Zg==Zg==", "-_-_", "Zm9v=", "Zg= =" };
+	static const char *const bad[] = { "Z",	   "Zg",       "Zg=",  "Zh==",	"Zm9=",
+					   "====", "Zg==Zg==", "-_-_", "Zm9v=", "Zg= =" };
 	struct buf b = BUF_INIT;
 	unsigned i;
 
@@ -72,8 +72,7 @@ static void test_base64(void **state)
 		assert_true(base64_get(&b, good[i], strlen(good[i])));
 		base64_put(&again, b.data, b.len);
 		assert_int_equal(again.len, strlen(good[i]));
-		assert_memory_equal(again.data ? (char *)again.data : "", good[i],
-				    again.len);
+		assert_memory_equal(again.data ? (char *)again.data : "", good[i], again.len);
 		buf_release(&again);
 	}
 	for (i = 0; i < sizeof bad / sizeof *bad; i++)

@@ -90,10 +90,16 @@ static void kinds_by_their_first_bytes(void **state)
 		{ BYTES("\x89PNG\n\x1a\n"), "application/octet-stream" },
 		{ BYTES("RIFF\0\0\0\0WEBPVP8X"), "image/webp" },
 		{ BYTES("RIFF\0\0\0\0WAVEfmt "), "application/octet-stream" },
-		{ BYTES("\0\0\0\x18" "ftypmif1\0\0\0\0miafavif"), "image/avif" },
-		{ BYTES("\0\0\0\x18" "ftypheic\0\0\0\0mif1heic"), "image/heic" },
+		{ BYTES("\0\0\0\x18"
+			"ftypmif1\0\0\0\0miafavif"),
+		  "image/avif" },
+		{ BYTES("\0\0\0\x18"
+			"ftypheic\0\0\0\0mif1heic"),
+		  "image/heic" },
 		/* A brand behind the box is none of it. */
-		{ BYTES("\0\0\0\x14" "ftypisom\0\0\0\0mp41avif"), "video/mp4" },
+		{ BYTES("\0\0\0\x14"
+			"ftypisom\0\0\0\0mp41avif"),
+		  "video/mp4" },
 		{ BYTES("\xef\xbb\xbf \n<!-- <html> --><SVG>"), "text/html" },
 		{ BYTES("<?xml version='1.0'?><svg>"), "image/svg+xml" },
 		{ BYTES("<?xml version='1.0'?><a/>"), "text/xml" },
@@ -219,8 +225,12 @@ static const char gif[] = "GIF89a\2\0\1\0\x80\0\0\xff\0\0\0\0\xff,\0\0\0\0\2\0\1
 static void a_picture_is_made_anew(void **state)
 {
 	struct children *cs;
-	struct job good = { .p = { .thumb = true, .format = "png", .type = "image/gif",
-				   .edge = 1, .still = true, .locked = true } };
+	struct job good = { .p = { .thumb = true,
+				   .format = "png",
+				   .type = "image/gif",
+				   .edge = 1,
+				   .still = true,
+				   .locked = true } };
 	struct job lie = { .p.type = "image/png" }, broken = { 0 }, none = { 0 };
 	struct job foreign = { .p.program = "/bin/echo" };
 

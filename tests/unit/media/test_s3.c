@@ -34,7 +34,12 @@
 
 struct turn {
 	const char *wants, *status, *fields, *body;
-	enum { WHOLE, SILENT, CUT, HASTY } how; /* CUT: the last byte is missing; HASTY: before
+	enum {
+		WHOLE,
+		SILENT,
+		CUT,
+		HASTY
+	} how; /* CUT: the last byte is missing; HASTY: before
 						   the body was read */
 };
 
@@ -176,8 +181,7 @@ static int set_up(void **state)
 {
 	static const char key[] = "[default]\naws_access_key_id = me\n"
 				  "aws_secret_access_key = hidden\n";
-	struct sockaddr_in a = { .sin_family = AF_INET,
-				 .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+	struct sockaddr_in a = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
 	socklen_t n = sizeof a;
 	char path[100];
 
@@ -192,8 +196,10 @@ static int set_up(void **state)
 	assert_int_equal(listen(listener, 8), 0);
 	getsockname(listener, (struct sockaddr *)&a, &n);
 	pthread_create(&server, NULL, serve, NULL);
-	snprintf(place, sizeof place, "s3://bucket/q?key=%s&server=http://127.0.0.1:%d&near=yes"
-		 "&silent_s=1&part_mib=5", path, ntohs(a.sin_port));
+	snprintf(place, sizeof place,
+		 "s3://bucket/q?key=%s&server=http://127.0.0.1:%d&near=yes"
+		 "&silent_s=1&part_mib=5",
+		 path, ntohs(a.sin_port));
 	return uv_loop_init(&loop);
 }
 
@@ -238,8 +244,8 @@ struct told {
 	int status;
 	struct err err;
 	struct buf got;
-	bool slow, wants;    /* slow: takes a part when it asked for one */
-	bool leaves;         /* with the first part */
+	bool slow, wants; /* slow: takes a part when it asked for one */
+	bool leaves;	  /* with the first part */
 };
 
 static void on_done(struct media_store_call *c, int status, const struct err *e)
@@ -302,14 +308,18 @@ static struct told call(operation op, struct media_store_call *c, const struct t
 }
 
 #define OURS { "GET /bucket/q/media.id", "200 OK", NULL, mark, WHOLE }
-#define BUSY(request) { request, "503 Slow Down", XML, \
-			"<Error><Code>SlowDown</Code><Message>no</Message></Error>", WHOLE }
+#define BUSY(request)                    \
+	{ request, "503 Slow Down", XML, \
+	  "<Error><Code>SlowDown</Code><Message>no</Message></Error>", WHOLE }
 
 static void busy_silent_and_gone(void **state)
 {
 	const struct turn script[] = {
-		OURS, BUSY("HEAD" OBJECT), { "HEAD" OBJECT, NULL, NULL, NULL, SILENT },
-		{ "HEAD" OBJECT, "200 OK", "Content-Length: 5\r\n" META, NULL, WHOLE }, { 0 },
+		OURS,
+		BUSY("HEAD" OBJECT),
+		{ "HEAD" OBJECT, NULL, NULL, NULL, SILENT },
+		{ "HEAD" OBJECT, "200 OK", "Content-Length: 5\r\n" META, NULL, WHOLE },
+		{ 0 },
 	};
 	struct media_store_call c = { .open = true };
 	struct told t = call(store->ops->head, &c, script);
@@ -328,12 +338,15 @@ static void busy_silent_and_gone(void **state)
 /* A server that never gets better: few tries, then a clear word. */
 static void always_busy(void **state)
 {
+	/* clang-format off */
 	const struct turn script[] = {
 		OURS, BUSY("HEAD" OBJECT), BUSY("HEAD" OBJECT), BUSY("HEAD" OBJECT),
 		BUSY("HEAD" OBJECT), BUSY("HEAD" OBJECT), BUSY("HEAD" OBJECT), { 0 },
 	};
+	/* clang-format on */
 	const struct turn later[] = {
-		{ "HEAD" OBJECT, "503 Slow Down", "Retry-After: 60\r\n", NULL, WHOLE }, { 0 },
+		{ "HEAD" OBJECT, "503 Slow Down", "Retry-After: 60\r\n", NULL, WHOLE },
+		{ 0 },
 	};
 	struct media_store_call c = { .open = false };
 	struct told t = call(store->ops->head, &c, script);
@@ -354,8 +367,10 @@ static void always_busy(void **state)
 static void goes_on(void **state)
 {
 	const struct turn script[] = {
-		OURS, { "GET" OBJECT, "206 Partial Content", RANGE("0-4", ""), "hello", CUT },
-		{ "GET" OBJECT, "206 Partial Content", RANGE("4-4", ""), "o", WHOLE }, { 0 },
+		OURS,
+		{ "GET" OBJECT, "206 Partial Content", RANGE("0-4", ""), "hello", CUT },
+		{ "GET" OBJECT, "206 Partial Content", RANGE("4-4", ""), "o", WHOLE },
+		{ 0 },
 	};
 	struct media_store_call c = { .len = 5 };
 	struct told t = call(store->ops->get, &c, script);
@@ -376,8 +391,10 @@ static void waits(void **state)
 {
 	static char body[LONG + 1]; /* the server may still write it when we have left */
 	const struct turn script[] = {
-		OURS, { "GET" OBJECT, "206 Partial Content",
-			"Content-Range: bytes 0-2999999/3000000\r\n" META, body, WHOLE }, { 0 },
+		OURS,
+		{ "GET" OBJECT, "206 Partial Content",
+		  "Content-Range: bytes 0-2999999/3000000\r\n" META, body, WHOLE },
+		{ 0 },
 	};
 	struct media_store_call c = { .len = LONG };
 	struct told t;
@@ -404,7 +421,8 @@ static void lies(void **state)
 		{ "GET" OBJECT, "206 Partial Content", RANGE("0-4", ""), "hello, and more", WHOLE },
 		{ "GET" OBJECT, "206 Partial Content", RANGE("0-4", ""), "hell", WHOLE },
 	};
-	const struct turn ours[] = { OURS, { "HEAD" OBJECT, "404 Not Found", NULL, NULL, WHOLE },
+	const struct turn ours[] = { OURS,
+				     { "HEAD" OBJECT, "404 Not Found", NULL, NULL, WHOLE },
 				     { 0 } };
 	struct media_store_call c = { .open = false };
 	unsigned i;
@@ -426,9 +444,11 @@ static void lies(void **state)
 static void redirects_are_not_followed(void **state)
 {
 	const struct turn script[] = {
-		OURS, { "HEAD" OBJECT, "301 Moved Permanently",
-			"Location: http://127.0.0.1:1/\r\nx-amz-bucket-region: eu-west-1\r\n", NULL,
-			WHOLE }, { 0 },
+		OURS,
+		{ "HEAD" OBJECT, "301 Moved Permanently",
+		  "Location: http://127.0.0.1:1/\r\nx-amz-bucket-region: eu-west-1\r\n", NULL,
+		  WHOLE },
+		{ 0 },
 	};
 	struct media_store_call c = { .open = false };
 	struct told t = call(store->ops->head, &c, script);
@@ -443,7 +463,8 @@ static void another_ones_bucket(void **state)
 {
 	const struct turn script[] = {
 		{ "GET /bucket/q/media.id", "200 OK", NULL, "cd000000000000000000000000000000",
-		  WHOLE }, { 0 },
+		  WHOLE },
+		{ 0 },
 	};
 	struct media_store_call c = { .open = false };
 	struct told t = call(store->ops->list, &c, script);
@@ -455,17 +476,19 @@ static void another_ones_bucket(void **state)
 }
 
 #define KEY(name) "<Contents><Key>q/" name "</Key></Contents>"
-#define PAGE(more, keys) "<?xml version='1.0'?><ListBucketResult><IsTruncated>" more \
-			 "</IsTruncated>" keys "</ListBucketResult>"
+#define PAGE(more, keys)                                                                  \
+	"<?xml version='1.0'?><ListBucketResult><IsTruncated>" more "</IsTruncated>" keys \
+	"</ListBucketResult>"
 #define LIST "GET /bucket?encoding-type=url&list-type=2&max-keys=1000&prefix=q%2F"
 
 static void lists(void **state)
 {
 	const struct turn script[] = {
-		OURS, { LIST " ", "200 OK", XML, PAGE("true", KEY("media.id") KEY("a%20b")),
-			WHOLE },
+		OURS,
+		{ LIST " ", "200 OK", XML, PAGE("true", KEY("media.id") KEY("a%20b")), WHOLE },
 		{ LIST "&start-after=q%2Fa%20b ", "200 OK", XML,
-		  PAGE("true", KEY("b%2") KEY(NAME) KEY("zz")), WHOLE }, { 0 },
+		  PAGE("true", KEY("b%2") KEY(NAME) KEY("zz")), WHOLE },
+		{ 0 },
 	};
 	const struct turn circle[] = {
 		{ LIST "&start-after=q%2F" NAME " ", "200 OK", XML, PAGE("true", KEY("0")), WHOLE },
@@ -503,12 +526,19 @@ static void lists(void **state)
 /* ---- PUT ------------------------------------------------------------------------- */
 
 #define NONE { "HEAD" OBJECT, "404 Not Found", NULL, NULL, WHOLE }
-#define UPLOADS { "GET /bucket?encoding-type=url&prefix=q%2F" NAME "&uploads= ", "200 OK", XML, \
-		  "<ListMultipartUploadsResult><Upload><Key>q%2F" NAME "</Key><UploadId>old" \
-		  "</UploadId></Upload></ListMultipartUploadsResult>", WHOLE }, \
-		{ "DELETE" OBJECT "?uploadId=old ", "204 No Content", NULL, NULL, WHOLE }
-#define BEGUN { "POST" OBJECT "?uploads= ", "200 OK", XML, "<InitiateMultipartUploadResult>" \
-		"<UploadId>new</UploadId></InitiateMultipartUploadResult>", WHOLE }
+#define UPLOADS                                                                         \
+	{ "GET /bucket?encoding-type=url&prefix=q%2F" NAME "&uploads= ", "200 OK", XML, \
+	  "<ListMultipartUploadsResult><Upload><Key>q%2F" NAME "</Key><UploadId>old"    \
+	  "</UploadId></Upload></ListMultipartUploadsResult>",                          \
+	  WHOLE },                                                                      \
+	{                                                                               \
+		"DELETE" OBJECT "?uploadId=old ", "204 No Content", NULL, NULL, WHOLE   \
+	}
+#define BEGUN                                                         \
+	{ "POST" OBJECT "?uploads= ", "200 OK", XML,                  \
+	  "<InitiateMultipartUploadResult>"                           \
+	  "<UploadId>new</UploadId></InitiateMultipartUploadResult>", \
+	  WHOLE }
 #define PART(n) "PUT" OBJECT "?partNumber=" n "&uploadId=new "
 #define TAG "ETag: \"t\"\r\n"
 
@@ -533,21 +563,26 @@ static struct told put(size_t n, const struct turn *script, struct media_store_c
 }
 
 #define ZERO5 "8855508aade16ec573d21e6a485dfd0a7624085c1a14b5ecdd6485de0c6839a4"
-#define THERE5 { "HEAD" OBJECT, "200 OK", "Content-Length: 5\r\nx-amz-meta-sha256: " ZERO5 "\r\n", \
-		 NULL, WHOLE }
+#define THERE5                                                                                    \
+	{ "HEAD" OBJECT, "200 OK", "Content-Length: 5\r\nx-amz-meta-sha256: " ZERO5 "\r\n", NULL, \
+	  WHOLE }
 
 static void puts_small(void **state)
 {
 	const struct turn script[] = {
-		OURS, NONE, BUSY("PUT" OBJECT), { "PUT" OBJECT, "200 OK", NULL, NULL, WHOLE },
+		OURS,	NONE,  BUSY("PUT" OBJECT), { "PUT" OBJECT, "200 OK", NULL, NULL, WHOLE },
 		THERE5, { 0 },
 	};
 	const struct turn again[] = { THERE5, { 0 } };
 	const struct turn other[] = {
-		{ "HEAD" OBJECT, "200 OK", "Content-Length: 5\r\n" META, NULL, WHOLE }, { 0 },
+		{ "HEAD" OBJECT, "200 OK", "Content-Length: 5\r\n" META, NULL, WHOLE },
+		{ 0 },
 	};
 	const struct turn lost[] = {
-		NONE, { "PUT" OBJECT, "200 OK", NULL, NULL, WHOLE }, NONE, { 0 },
+		NONE,
+		{ "PUT" OBJECT, "200 OK", NULL, NULL, WHOLE },
+		NONE,
+		{ 0 },
 	};
 	struct media_store_call c;
 
@@ -564,8 +599,10 @@ static void puts_small(void **state)
 static void other_bytes(void **state)
 {
 	const struct turn script[] = {
-		OURS, NONE, { "PUT" OBJECT, "400 Bad Request", XML,
-			      "<Error><Code>XAmzContentSHA256Mismatch</Code></Error>", WHOLE },
+		OURS,
+		NONE,
+		{ "PUT" OBJECT, "400 Bad Request", XML,
+		  "<Error><Code>XAmzContentSHA256Mismatch</Code></Error>", WHOLE },
 		{ 0 },
 	};
 	const struct turn unsent[] = { NONE, { 0 } };
@@ -591,14 +628,20 @@ static void puts_parts(void **state)
 	static char there[200];
 	uint8_t *zeros = xcalloc(1, MIB6), digest[32];
 	const struct turn script[] = {
-		OURS, NONE, UPLOADS, BEGUN, { PART("1"), "200 OK", TAG, NULL, WHOLE },
-		BUSY(PART("2")), { PART("2"), "200 OK", TAG, NULL, WHOLE },
+		OURS,
+		NONE,
+		UPLOADS,
+		BEGUN,
+		{ PART("1"), "200 OK", TAG, NULL, WHOLE },
+		BUSY(PART("2")),
+		{ PART("2"), "200 OK", TAG, NULL, WHOLE },
 		/* Minutes may pass, and then it was in vain: the same once more. */
 		{ "POST" OBJECT "?uploadId=new ", "200 OK", XML,
 		  " \n<Error><Code>InternalError</Code></Error>", WHOLE },
-		{ "POST" OBJECT "?uploadId=new ", "200 OK", XML,
-		  "<CompleteMultipartUploadResult/>", WHOLE },
-		{ "HEAD" OBJECT, "200 OK", there, NULL, WHOLE }, { 0 },
+		{ "POST" OBJECT "?uploadId=new ", "200 OK", XML, "<CompleteMultipartUploadResult/>",
+		  WHOLE },
+		{ "HEAD" OBJECT, "200 OK", there, NULL, WHOLE },
+		{ 0 },
 	};
 	struct media_store_call c;
 	unsigned i;
@@ -617,14 +660,22 @@ static void puts_parts(void **state)
 static void gives_up(void **state)
 {
 	const struct turn script[] = {
-		OURS, NONE, UPLOADS, BEGUN,
+		OURS,
+		NONE,
+		UPLOADS,
+		BEGUN,
 		{ PART("1"), "403 Forbidden", XML, "<Error><Code>AccessDenied</Code></Error>",
 		  WHOLE },
-		{ "DELETE" OBJECT "?uploadId=new ", "204 No Content", NULL, NULL, WHOLE }, { 0 },
+		{ "DELETE" OBJECT "?uploadId=new ", "204 No Content", NULL, NULL, WHOLE },
+		{ 0 },
 	};
 	const struct turn hasty[] = {
-		NONE, UPLOADS, BEGUN, { PART("1"), "200 OK", TAG, NULL, HASTY },
-		{ "DELETE" OBJECT "?uploadId=new ", "204 No Content", NULL, NULL, WHOLE }, { 0 },
+		NONE,
+		UPLOADS,
+		BEGUN,
+		{ PART("1"), "200 OK", TAG, NULL, HASTY },
+		{ "DELETE" OBJECT "?uploadId=new ", "204 No Content", NULL, NULL, WHOLE },
+		{ 0 },
 	};
 	struct media_store_call c;
 	struct told t = put(MIB6, script, &c);
@@ -641,12 +692,14 @@ static void gives_up(void **state)
 
 static void places(void **state)
 {
+	/* clang-format off */
 	static const char *const bad[] = {
 		"s3://b?key=k", "s3://bucket", "s3://bucket/a b?key=k", "s3://bucket//a?key=k",
 		"s3://bucket?key=k&near=maybe", "s3://bucket?key=k&part_mib=4",
 		"s3://bucket?key=k&what=1", "s3://bucket?key=k&server=ftp://a",
 		"s3://bucket?key=k&server=http://a", "s3://bucket?key=k&server=https://a/b",
 	};
+	/* clang-format on */
 	struct s3_place p;
 	struct err e;
 	unsigned i;
@@ -667,6 +720,7 @@ static void places(void **state)
 
 int main(void)
 {
+	/* clang-format off */
 	const struct CMUnitTest tests[] = {
 		STORY(busy_silent_and_gone), STORY(always_busy),	 STORY(goes_on),
 		STORY(waits),
@@ -675,6 +729,7 @@ int main(void)
 		STORY(other_bytes),	     STORY(puts_parts),	 STORY(gives_up),
 		cmocka_unit_test(places),
 	};
+	/* clang-format on */
 
 	return cmocka_run_group_tests(tests, set_up, tear_down);
 }

@@ -61,12 +61,10 @@ static void test_nginx(void **state)
 	holds("a-secret-of-some-length\n");
 	assert_int_equal(site_open(&s, "https://x.example/a/", file, "", false, &e), 0);
 	/* printf '%s' '2147483647/a/3f/NAME a-secret-of-some-length' | md5sum */
-	url_is(s, "https://x.example/a/3f/" NAME
-		  "?expires=2147483647&md5=QpU_eHhtEx237Ybe9G1a3g");
+	url_is(s, "https://x.example/a/3f/" NAME "?expires=2147483647&md5=QpU_eHhtEx237Ybe9G1a3g");
 	holds("short");
 	assert_int_equal(site_reload(s, &e), ERR_CONFIG);
-	url_is(s, "https://x.example/a/3f/" NAME
-		  "?expires=2147483647&md5=QpU_eHhtEx237Ybe9G1a3g");
+	url_is(s, "https://x.example/a/3f/" NAME "?expires=2147483647&md5=QpU_eHhtEx237Ybe9G1a3g");
 	site_free(s);
 	assert_int_equal(site_open(&s, "http://x.example", "", "", true, &e), 0);
 	url_is(s, "http://x.example/" NAME);
@@ -76,12 +74,13 @@ static void test_nginx(void **state)
 /* The policy as the developer guide has it ("Create a signed URL using a canned policy"). */
 static void test_cloudfront(void **state)
 {
-	static const char head[] = "https://d.cloudfront.net/3f/" NAME
-				   "?Expires=2147483647&Key-Pair-Id=K2JCJMDEHXQW5F&Signature=",
-			  tail[] = "&Hash-Algorithm=SHA256",
-			  policy[] = "{\"Statement\":[{\"Resource\":\"https://d.cloudfront.net/3f/"
-				     NAME "\",\"Condition\":{\"DateLessThan\":{\"AWS:EpochTime\":"
-				     "2147483647}}}]}";
+	static const char
+		head[] = "https://d.cloudfront.net/3f/" NAME
+			 "?Expires=2147483647&Key-Pair-Id=K2JCJMDEHXQW5F&Signature=",
+		tail[] = "&Hash-Algorithm=SHA256",
+		policy[] = "{\"Statement\":[{\"Resource\":\"https://d.cloudfront.net/3f/" NAME
+			   "\",\"Condition\":{\"DateLessThan\":{\"AWS:EpochTime\":"
+			   "2147483647}}}]}";
 	EVP_PKEY *key = EVP_RSA_gen(2048);
 	EVP_MD_CTX *md = EVP_MD_CTX_new();
 	FILE *f = fopen(file, "w");
@@ -93,8 +92,8 @@ static void test_cloudfront(void **state)
 	(void)state;
 	assert_int_equal(PEM_write_PrivateKey(f, key, NULL, NULL, 0, NULL, NULL), 1);
 	assert_int_equal(fclose(f), 0);
-	assert_int_equal(site_open(&s, "https://d.cloudfront.net", file, "K2JCJMDEHXQW5F", false,
-				   &e), 0);
+	assert_int_equal(
+		site_open(&s, "https://d.cloudfront.net", file, "K2JCJMDEHXQW5F", false, &e), 0);
 	site_url(s, NAME, 2147483647, &url);
 	buf_u8(&url, 0);
 	from = (char *)url.data;
@@ -107,8 +106,9 @@ static void test_cloudfront(void **state)
 		*p = *p == '-' ? '+' : *p == '~' ? '/' : *p == '_' ? '=' : *p;
 	assert_true(base64_get(&sig, from, strlen(from)));
 	assert_int_equal(EVP_DigestVerifyInit(md, NULL, EVP_sha256(), NULL, key), 1);
-	assert_int_equal(EVP_DigestVerify(md, sig.data, sig.len, (const uint8_t *)policy,
-					  strlen(policy)), 1);
+	assert_int_equal(
+		EVP_DigestVerify(md, sig.data, sig.len, (const uint8_t *)policy, strlen(policy)),
+		1);
 	EVP_MD_CTX_free(md);
 	EVP_PKEY_free(key);
 	buf_release(&url);
@@ -118,8 +118,8 @@ static void test_cloudfront(void **state)
 
 static void test_what_cannot_be_a_site(void **state)
 {
-	static const char *const urls[] = { "", "ftp://x", "http://", "http:///a", "https://a b",
-					    "https://x?a" };
+	static const char *const urls[] = { "",		 "ftp://x",	"http://",
+					    "http:///a", "https://a b", "https://x?a" };
 	struct site *s;
 	struct err e;
 	unsigned i;

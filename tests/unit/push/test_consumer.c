@@ -44,8 +44,10 @@ static void on_outcome(void *arg, const struct wake_job *j, enum wake_outcome o)
 
 static void on_started(void *arg, unsigned node)
 {
-	static const struct wake_config cfg = { .grace_ms = 10000, .again_ms = 30000,
-						.quiet_ms = 900000, .tries = 300,
+	static const struct wake_config cfg = { .grace_ms = 10000,
+						.again_ms = 30000,
+						.quiet_ms = 900000,
+						.tries = 300,
 						.flying = FLYING };
 
 	(void)arg;
@@ -98,9 +100,14 @@ static uint64_t say_as(uint8_t cls, uint64_t seq)
 {
 	struct cmd c = { .type = CMD_SEND };
 
-	c.send = (struct cmd_send){ .to = BOB, .from = ALICE, .device = 1, .cls = cls,
-				    .seq = seq, .after = seq - 1,
-				    .body = (const uint8_t *)"x", .body_len = 1 };
+	c.send = (struct cmd_send){ .to = BOB,
+				    .from = ALICE,
+				    .device = 1,
+				    .cls = cls,
+				    .seq = seq,
+				    .after = seq - 1,
+				    .body = (const uint8_t *)"x",
+				    .body_len = 1 };
 	put_u64(c.send.mid, seq);
 	assert_int_equal(does(&c)->status, ST_OK);
 	return w->sim.now_us;
@@ -181,8 +188,8 @@ static void at_rest(void)
 
 		assert_true(!n || list_empty(&n->wakes));
 		if (n)
-			assert_false(machine_wake(&n->shards[node_shard_of(n, BOB)].machine,
-						  &mark, &end, &late));
+			assert_false(machine_wake(&n->shards[node_shard_of(n, BOB)].machine, &mark,
+						  &end, &late));
 	}
 }
 
@@ -310,8 +317,7 @@ static void test_late_ones_are_not_lost(void **state)
 	pass(600 * S);
 	assert_int_equal(n_got, 0);
 	n = w->nodes[leader()].node;
-	assert_true(machine_wake(&n->shards[node_shard_of(n, BOB)].machine, &mark, &end,
-				 &late));
+	assert_true(machine_wake(&n->shards[node_shard_of(n, BOB)].machine, &mark, &end, &late));
 	assert_int_equal(late, 1);
 	assert_int_equal(mark, end);
 	node_transfer(n, node_shard_of(n, BOB), 1 + leader() % 3);
@@ -423,8 +429,7 @@ static void crowd_one(unsigned i)
 	assert_int_equal(does_for(id, &c)->status, ST_OK);
 	buf_release(&b);
 	c = (struct cmd){ .type = CMD_SEND };
-	c.send = (struct cmd_send){ .to = id, .from = ALICE, .device = 1, .cls = 1,
-				    .seq = i + 1 };
+	c.send = (struct cmd_send){ .to = id, .from = ALICE, .device = 1, .cls = 1, .seq = i + 1 };
 	put_u64(c.send.mid, i + 1);
 	assert_int_equal(does_for(id, &c)->status, ST_OK);
 }
@@ -495,9 +500,13 @@ static void on_end(struct node_sub *s, int why)
 
 static void test_connected_devices(void **state)
 {
-	struct node_sub sub = { .account = BOB, .device = 1, .window = 100,
-				.start = on_start, .record = on_record,
-				.flush = on_flush, .end = on_end };
+	struct node_sub sub = { .account = BOB,
+				.device = 1,
+				.window = 100,
+				.start = on_start,
+				.record = on_record,
+				.flush = on_flush,
+				.end = on_end };
 	struct node *n;
 
 	(void)state;

@@ -34,8 +34,11 @@ static int told(struct sleeper_told t)
 
 static int dead_letter(uint32_t device, uint64_t n, const char *why)
 {
-	return told((struct sleeper_told){ .device = device, .n = n,
-					   .outcome = SLEEPER_DEAD, .tries = 9, .why = why,
+	return told((struct sleeper_told){ .device = device,
+					   .n = n,
+					   .outcome = SLEEPER_DEAD,
+					   .tries = 9,
+					   .why = why,
 					   .why_len = (uint32_t)strlen(why) });
 }
 
@@ -62,8 +65,7 @@ static void marks(uint64_t mark, uint64_t end, uint64_t late)
 
 static struct result ask(const void *key, uint8_t len)
 {
-	struct query q = { .type = QUERY_PUSH, .account = BOB, .device = 1,
-			   .key_len = len };
+	struct query q = { .type = QUERY_PUSH, .account = BOB, .device = 1, .key_len = len };
 	struct result r;
 	struct err e;
 
@@ -127,8 +129,9 @@ static void test_places_go_with_their_devices(void **state)
 	assert_int_equal(place(BOB, 1, "one").status, ST_OK);
 	assert_int_equal(place(BOB, 2, "two").status, ST_OK);
 	assert_int_equal(one(send_seq(1)).status, ST_OK);
-	assert_int_equal(told((struct sleeper_told){ .n = 1, .outcome = SLEEPER_LATE,
-						     .tries = 1, .newest = 1 }), ST_OK);
+	assert_int_equal(told((struct sleeper_told){
+				 .n = 1, .outcome = SLEEPER_LATE, .tries = 1, .newest = 1 }),
+			 ST_OK);
 	marks(0, 1, 1);
 	assert_int_equal(dead_letter(2, 1, "refused"), ST_OK);
 	assert_int_equal(one(device_remove(BOB, 1)).status, ST_OK);
@@ -142,8 +145,11 @@ static void test_places_go_with_their_devices(void **state)
 	assert_int_equal(one(send_seq(2)).status, ST_OK);
 	marks(1, 1, 0);
 	assert_int_equal(place(BOB, 2, "again").status, ST_OK);
-	assert_int_equal(one((struct cmd){ .type = CMD_RETAIN, .account = BOB,
-					   .retain = { .op = RETAIN_ERASE } }).status, ST_OK);
+	assert_int_equal(one((struct cmd){ .type = CMD_RETAIN,
+					   .account = BOB,
+					   .retain = { .op = RETAIN_ERASE } })
+				 .status,
+			 ST_OK);
 	assert_null(machine_place(&w->m, BOB, 2, &len));
 	assert_int_equal(sleeper(2).device, 0);
 }
@@ -158,15 +164,15 @@ static void test_woken_is_kept(void **state)
 	assert_int_equal(one(send_seq(1)).status, ST_OK);
 	assert_int_equal(one(send_seq(2)).status, ST_OK);
 	w->time_ms = 5000;
-	assert_int_equal(told((struct sleeper_told){ .n = 2, .outcome = SLEEPER_WOKEN,
-						     .unread = 2 }), ST_OK);
+	assert_int_equal(
+		told((struct sleeper_told){ .n = 2, .outcome = SLEEPER_WOKEN, .unread = 2 }),
+		ST_OK);
 	assert_int_equal(sleeper(1).n, 2);
 	assert_int_equal(sleeper(1).woken_ms, 5000);
 	assert_int_equal(sleeper(1).unread, 2);
 	assert_int_equal(sleeper(1).cursor, 0);
 	/* What a former leader says late takes nothing back. */
-	assert_int_equal(told((struct sleeper_told){ .n = 1, .outcome = SLEEPER_WOKEN }),
-			 ST_OK);
+	assert_int_equal(told((struct sleeper_told){ .n = 1, .outcome = SLEEPER_WOKEN }), ST_OK);
 	assert_int_equal(sleeper(1).n, 2);
 	checkpoint();
 	restart(true);
@@ -183,11 +189,13 @@ static void test_a_place_that_is_gone(void **state)
 	assert_int_equal(place(BOB, 1, "old").status, ST_OK);
 	w->time_ms = 3000;
 	assert_int_equal(place(BOB, 1, "new").status, ST_OK);
-	assert_int_equal(told((struct sleeper_told){ .n = 1, .outcome = SLEEPER_GONE,
-						     .registered_ms = 2000 }), ST_OK);
+	assert_int_equal(told((struct sleeper_told){
+				 .n = 1, .outcome = SLEEPER_GONE, .registered_ms = 2000 }),
+			 ST_OK);
 	assert_int_equal(sleeper(1).registered_ms, 3000);
-	assert_int_equal(told((struct sleeper_told){ .n = 1, .outcome = SLEEPER_GONE,
-						     .registered_ms = 3000 }), ST_OK);
+	assert_int_equal(told((struct sleeper_told){
+				 .n = 1, .outcome = SLEEPER_GONE, .registered_ms = 3000 }),
+			 ST_OK);
 	assert_int_equal(sleeper(1).device, 0);
 	/* Of somebody who is not there any more. */
 	assert_int_equal(dead_letter(1, 1, "late"), ST_OK);
@@ -220,8 +228,9 @@ static void test_dead_letters_are_bounded_and_come_back(void **state)
 		unsigned k;
 
 		for (k = 0; k < 8; k++)
-			t[k] = (struct sleeper_told){ .account = BOB, .device = 2, .n = 1,
-						      .outcome = SLEEPER_DEAD };
+			t[k] = (struct sleeper_told){
+				.account = BOB, .device = 2, .n = 1, .outcome = SLEEPER_DEAD
+			};
 		assert_int_equal(told_all(0, t, 8), ST_OK);
 	}
 	assert_int_equal(get_u64(ask("s", 1).records + 24), 1);
@@ -243,25 +252,29 @@ static void test_dead_letters_are_bounded_and_come_back(void **state)
 	assert_int_equal(l.device, 2);
 	assert_int_equal(l.n, 1);
 	assert_int_equal(told((struct sleeper_told){ .n = 1, .outcome = SLEEPER_CAME }), ST_OK);
-	assert_int_equal(told((struct sleeper_told){ .device = 2, .n = 1,
-						     .outcome = SLEEPER_WOKEN }), ST_OK);
+	assert_int_equal(
+		told((struct sleeper_told){ .device = 2, .n = 1, .outcome = SLEEPER_WOKEN }),
+		ST_OK);
 	marks(0, 1, 0);
 }
 
 static void test_malformed_commands(void **state)
 {
-	static const char *const bad[] = { "", "\4", "\1", "\2", "\3x", "\2\0x",
-					   "\2\0\1\0\0\0\0\0\0\0\1\11\1" };
+	static const char *const bad[] = {
+		"", "\4", "\1", "\2", "\3x", "\2\0x", "\2\0\1\0\0\0\0\0\0\0\1\11\1"
+	};
 	unsigned i;
 
 	(void)state;
 	people();
 	for (i = 0; i < sizeof bad / sizeof bad[0]; i++)
-		assert_int_equal(one((struct cmd){ .type = CMD_PUSH, .account = BOB,
+		assert_int_equal(one((struct cmd){ .type = CMD_PUSH,
+						   .account = BOB,
 						   .device = 1,
 						   .bytes = (const uint8_t *)bad[i],
 						   .bytes_len = (uint32_t)strlen(bad[i]) })
-					 .status, ST_BAD_REQUEST);
+					 .status,
+				 ST_BAD_REQUEST);
 }
 
 /* ---- what wakes ------------------------------------------------------------------------ */
@@ -269,7 +282,7 @@ static void test_malformed_commands(void **state)
 static void test_what_wakes(void **state)
 {
 	static const enum sleeper_call of[8] = {
-		SLEEPER_SLEEPS, SLEEPER_LOUD, SLEEPER_SLEEPS, SLEEPER_QUIET,
+		SLEEPER_SLEEPS, SLEEPER_LOUD,  SLEEPER_SLEEPS, SLEEPER_QUIET,
 		SLEEPER_SLEEPS, SLEEPER_RINGS, SLEEPER_SLEEPS, SLEEPER_SLEEPS,
 	};
 	struct record r = { .key = BOB, .sender = ALICE, .n = 1 };
@@ -298,14 +311,10 @@ static void test_what_wakes(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(a_place_makes_records_due),
-		T(only_the_device_itself_registers),
-		T(places_go_with_their_devices),
-		T(woken_is_kept),
-		T(a_place_that_is_gone),
-		T(dead_letters_are_bounded_and_come_back),
-		T(malformed_commands),
-		T(what_wakes),
+		T(a_place_makes_records_due),	 T(only_the_device_itself_registers),
+		T(places_go_with_their_devices), T(woken_is_kept),
+		T(a_place_that_is_gone),	 T(dead_letters_are_bounded_and_come_back),
+		T(malformed_commands),		 T(what_wakes),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -73,10 +73,10 @@ static void answer(struct visitor *v)
 		return;
 	w = xcalloc(1, sizeof *w);
 	w->data = xasprintf("HTTP/1.1 %.*s\r\nContent-Length: %zu\r\n"
-			    "Connection: close\r\n%.*s\r\n%s", head, what,
-			    body ? strlen(body) : 0,
-			    fields ? (int)strcspn(fields + 1, "{") : 0,
-			    fields ? fields + 1 : "", body ? body : "");
+			    "Connection: close\r\n%.*s\r\n%s",
+			    head, what, body ? strlen(body) : 0,
+			    fields ? (int)strcspn(fields + 1, "{") : 0, fields ? fields + 1 : "",
+			    body ? body : "");
 	b = uv_buf_init(w->data, (unsigned)strlen(w->data));
 	buf_clear(&v->in);
 	assert_int_equal(uv_write(w, (uv_stream_t *)&v->tcp, &b, 1, on_written), 0);
@@ -206,10 +206,11 @@ static void write_account(void)
 	struct buf b = BUF_INIT, key = BUF_INIT;
 
 	write_key("rsa", EVP_RSA_gen(2048), &key);
-	buf_printf(&b, "{\"type\":\"service_account\",\"project_id\":\"quipu-test\","
+	buf_printf(&b,
+		   "{\"type\":\"service_account\",\"project_id\":\"quipu-test\","
 		   "\"private_key_id\":\"0123\",\"client_email\":\"push@quipu-test.example\","
-		   "\"token_uri\":\"%s/token\",\"private_key\":\"%.*s\"}", here, (int)key.len,
-		   (char *)key.data);
+		   "\"token_uri\":\"%s/token\",\"private_key\":\"%.*s\"}",
+		   here, (int)key.len, (char *)key.data);
 	write_file("account", b.data, b.len);
 	buf_release(&b);
 	buf_release(&key);
@@ -218,7 +219,8 @@ static void write_account(void)
 static int set_up(void **state)
 {
 	static const char *const files[][2] = {
-		{ "push.apns_key", "ec" }, { "push.fcm_account", "account" },
+		{ "push.apns_key", "ec" },
+		{ "push.fcm_account", "account" },
 		{ "push.web_key", "ec" },
 	};
 	struct err e = { 0 };
@@ -275,8 +277,8 @@ struct told {
 
 static unsigned n_done;
 
-static void on_done(struct push_job *j, enum push_outcome o, uint32_t retry_ms,
-		    uint64_t gone_ms, const char *why)
+static void on_done(struct push_job *j, enum push_outcome o, uint32_t retry_ms, uint64_t gone_ms,
+		    const char *why)
 {
 	struct told *t = j->arg;
 
@@ -292,8 +294,9 @@ static uint8_t point[WEB_POINT_LEN], auth[WEB_AUTH_LEN];
 static struct push_job job_for(enum push_kind kind, struct told *t)
 {
 	static char endpoint[80];
-	struct push_job j = { .urgent = true, .badge = 3, .ttl_s = 3600, .done = on_done,
-			      .arg = t };
+	struct push_job j = {
+		.urgent = true, .badge = 3, .ttl_s = 3600, .done = on_done, .arg = t
+	};
 
 	memset(t, 0, sizeof *t);
 	memset(j.id, 0xa5, sizeof j.id);
@@ -392,18 +395,18 @@ static void test_requests(void **state)
 
 /* ---- answers ----------------------------------------------------------------------- */
 
-#define FCM_ERROR(status, code) \
+#define FCM_ERROR(status, code)                                                           \
 	status "{\"error\":{\"code\":1,\"message\":\"m\",\"status\":\"S\",\"details\":[{" \
-	       "\"@type\":\"type.googleapis.com/google.firebase.fcm.v1.FcmError\"," \
+	       "\"@type\":\"type.googleapis.com/google.firebase.fcm.v1.FcmError\","       \
 	       "\"errorCode\":\"" code "\"}]}}"
 
 static const struct {
 	enum push_kind kind;
 	const char *first, *second;
 	enum push_outcome outcome;
-	unsigned asked;          /* requests in all */
+	unsigned asked; /* requests in all */
 	uint32_t least_ms;
-	bool rests;              /* the next job does not go out */
+	bool rests; /* the next job does not go out */
 } answers[] = {
 #define APNS(status, reason) PUSH_APNS, status "{\"reason\":\"" reason "\"}"
 	{ APNS("400", "BadDeviceToken"), NULL, PUSH_REFUSED, 1, 0, false },
@@ -481,8 +484,8 @@ static void test_answers(void **state)
 		next = send_one(answers[i].kind);
 		if ((script.at == n) != answers[i].rests ||
 		    (next.outcome == PUSH_LATER) != answers[i].rests)
-			fail_msg("%s: and the next job: %d, \"%s\"", answers[i].first,
-				 next.outcome, next.why);
+			fail_msg("%s: and the next job: %d, \"%s\"", answers[i].first, next.outcome,
+				 next.why);
 	}
 }
 
@@ -762,10 +765,10 @@ static void keys_of_a_browser(void)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_requests),    cmocka_unit_test(test_answers),
-		cmocka_unit_test(test_renewal),	    cmocka_unit_test(test_access_tokens),
-		cmocka_unit_test(test_many_at_once), cmocka_unit_test(test_strangers),
-		cmocka_unit_test(test_full),	    cmocka_unit_test(test_far_only),
+		cmocka_unit_test(test_requests),      cmocka_unit_test(test_answers),
+		cmocka_unit_test(test_renewal),	      cmocka_unit_test(test_access_tokens),
+		cmocka_unit_test(test_many_at_once),  cmocka_unit_test(test_strangers),
+		cmocka_unit_test(test_full),	      cmocka_unit_test(test_far_only),
 		cmocka_unit_test(test_time_and_size), cmocka_unit_test(test_settings),
 	};
 

@@ -43,15 +43,18 @@ static void is_base64(const struct buf *b, const char *want)
 /* ---- places -------------------------------------------------------------------------- */
 
 /* RFC 8291, 5 */
-#define UA_POINT "BCVxsr7N_eNgVRqvHtD0zTZsEc6-VV-JvLexhqUzORcxaOzi6-AYWXvTBHm4bjyPjs7Vd8pZ" \
-		 "GH6SRpkNtoIAiw4"
+#define UA_POINT                                                                   \
+	"BCVxsr7N_eNgVRqvHtD0zTZsEc6-VV-JvLexhqUzORcxaOzi6-AYWXvTBHm4bjyPjs7Vd8pZ" \
+	"GH6SRpkNtoIAiw4"
 #define UA_AUTH "BTBZMqHH6r4Tts7J_aSIgg"
 
 static uint8_t point[WEB_POINT_LEN], auth[WEB_AUTH_LEN];
 
 static struct push_place place(enum push_kind kind, const char *topic, const char *token)
 {
-	struct push_place p = { .kind = kind, .topic = topic, .token = token,
+	struct push_place p = { .kind = kind,
+				.topic = topic,
+				.token = token,
 				.topic_len = (uint32_t)strlen(topic),
 				.token_len = (uint32_t)strlen(token) };
 
@@ -114,6 +117,7 @@ static void refused(struct push_place p, const char *why)
 
 static void test_what_is_no_place(void **state)
 {
+	/* clang-format off */
 	static const char *const urls[] = {
 		"", "https://", "http://push.example.net/a", "https:///a", "ftp://a/b",
 		"https://user@push.example.net/", "https://push.example.net@inside/",
@@ -125,6 +129,7 @@ static void test_what_is_no_place(void **state)
 		"https://p\xc3\xbcsh.example.net/", "http://127.0.0.1.example.net/",
 		" https://push.example.net/", "https://push.example.net/\"",
 	};
+	/* clang-format on */
 	struct push_place p;
 	char big[2100];
 	unsigned i;
@@ -261,8 +266,8 @@ static void verify(EVP_PKEY *key, const struct buf *token, bool ec)
 	assert_int_equal(sig.len, ec ? 64 : 256);
 	n = ec ? der_of(sig.data, &der) : sig.len;
 	assert_int_equal(EVP_DigestVerifyInit(md, NULL, EVP_sha256(), NULL, key), 1);
-	assert_int_equal(EVP_DigestVerify(md, ec ? der : sig.data, n, token->data,
-					  (size_t)(dot - text)), 1);
+	assert_int_equal(
+		EVP_DigestVerify(md, ec ? der : sig.data, n, token->data, (size_t)(dot - text)), 1);
 	OPENSSL_free(der);
 	EVP_MD_CTX_free(md);
 	buf_release(&sig);
@@ -285,8 +290,10 @@ static void test_tokens(void **state)
 	for (i = 0; i < 50; i++) { /* r and s have zeros in front at times */
 		buf_clear(&t);
 		jws_put(&t, k, ",\"kid\":\"K\"", "{\"iss\":\"T\"}");
-		assert_memory_equal(t.data, "eyJhbGciOiJFUzI1NiIsInR5cCI6IkpXVCIsImtpZCI6IksifQ."
-					    "eyJpc3MiOiJUIn0.", 67);
+		assert_memory_equal(t.data,
+				    "eyJhbGciOiJFUzI1NiIsInR5cCI6IkpXVCIsImtpZCI6IksifQ."
+				    "eyJpc3MiOiJUIn0.",
+				    67);
 		verify(ec, &t, true);
 	}
 	jws_key_point(k, pub);
@@ -365,8 +372,8 @@ static void test_gate(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_bytes),	 cmocka_unit_test(test_what_is_no_place),
-		cmocka_unit_test(test_origins),	 cmocka_unit_test(test_a_record),
+		cmocka_unit_test(test_bytes),	  cmocka_unit_test(test_what_is_no_place),
+		cmocka_unit_test(test_origins),	  cmocka_unit_test(test_a_record),
 		cmocka_unit_test(test_a_message), cmocka_unit_test(test_tokens),
 		cmocka_unit_test(test_gate),
 	};

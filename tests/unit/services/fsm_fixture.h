@@ -42,7 +42,7 @@ static struct world {
 	struct entry *entry[ENTRIES_MAX]; /* by index, from 1 */
 	uint64_t last, time_ms;
 	uint64_t expiry_lag_ms; /* time_ms minus the expiry time of the next batch */
-	uint32_t level;   /* feature level of the next batch */
+	uint32_t level;		/* feature level of the next batch */
 	struct quota_config quota;
 	struct buf batch; /* commands */
 	unsigned n_batch;
@@ -68,8 +68,7 @@ static inline void start(void)
 {
 	struct err e;
 
-	assert_int_equal(store_open(&w->m.store, disk_sim_start(w->ds), &w->kv, NULL,
-				    &w->cfg, &e),
+	assert_int_equal(store_open(&w->m.store, disk_sim_start(w->ds), &w->kv, NULL, &w->cfg, &e),
 			 0);
 	w->m.shard = w->cfg.shard;
 	w->m.recs = recs;
@@ -161,8 +160,7 @@ static inline bool fork_with_lost_rows(void)
 	return true;
 }
 
-static inline int run_query(const struct query *q, struct result *r, struct buf *out,
-			    struct err *e)
+static inline int run_query(const struct query *q, struct result *r, struct buf *out, struct err *e)
 {
 	if (fork_with_lost_rows()) {
 		machine_query(&w->m, q, r, out, e);
@@ -194,13 +192,13 @@ static inline void batch(void)
 	struct err e = { 0 };
 	unsigned n;
 
-	batch_header_encode(&b, &(struct batch_header){
-		.time_ms = w->time_ms,
-		.expiry_ms = w->time_ms - w->expiry_lag_ms,
-		.lamport_ceiling = w->time_ms * LAMPORT_PER_MS,
-		.quota = w->quota,
-		.level = w->level,
-		.count = w->n_batch });
+	batch_header_encode(&b,
+			    &(struct batch_header){ .time_ms = w->time_ms,
+						    .expiry_ms = w->time_ms - w->expiry_lag_ms,
+						    .lamport_ceiling = w->time_ms * LAMPORT_PER_MS,
+						    .quota = w->quota,
+						    .level = w->level,
+						    .count = w->n_batch });
 	buf_put(&b, w->batch.data, w->batch.len);
 	if (apply_bytes(&b, &n, &e))
 		fail_msg("%s", e.msg);
@@ -241,14 +239,14 @@ static inline struct cmd device_add(uint64_t account)
 
 static inline struct cmd device_remove(uint64_t account, uint32_t device)
 {
-	return (struct cmd){ .type = CMD_DEVICE_REMOVE, .account = account,
-			     .device = device };
+	return (struct cmd){ .type = CMD_DEVICE_REMOVE, .account = account, .device = device };
 }
 
 static inline struct cmd cursor_to(uint64_t account, uint32_t device, uint64_t n)
 {
-	return (struct cmd){ .type = CMD_CURSOR, .account = account, .device = device,
-			     .cursor = n };
+	return (struct cmd){
+		.type = CMD_CURSOR, .account = account, .device = device, .cursor = n
+	};
 }
 
 /* From ALICE's first device to BOB; the mid follows from the number. */
@@ -256,9 +254,15 @@ static inline struct cmd send_after(uint64_t seq, uint64_t after)
 {
 	struct cmd c = { .type = CMD_SEND };
 
-	c.send = (struct cmd_send){ .to = BOB, .from = ALICE, .device = 1, .cls = 1,
-				    .seq = seq, .after = after, .ttl = 60,
-				    .body = (const uint8_t *)"body", .body_len = 4 };
+	c.send = (struct cmd_send){ .to = BOB,
+				    .from = ALICE,
+				    .device = 1,
+				    .cls = 1,
+				    .seq = seq,
+				    .after = after,
+				    .ttl = 60,
+				    .body = (const uint8_t *)"body",
+				    .body_len = 4 };
 	memset(c.send.mid, 0x40, 16);
 	put_u64(c.send.mid, seq);
 	return c;
@@ -329,7 +333,7 @@ static inline void same_ack(const struct result *again, const struct result *fir
 }
 
 static inline void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term,
-			  const struct err *e)
+				 const struct err *e)
 {
 	(void)arg;
 	(void)index;

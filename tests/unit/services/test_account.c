@@ -482,8 +482,7 @@ static void test_replay_gives_equal_rows_and_root(void **state)
 	assert_int_equal(m.last_time_ms, m2.last_time_ms);
 	assert_int_equal(m.applied_index, m2.applied_index);
 	/* One cursor more on one of them, and the digests part: they do look. */
-	assert_int_equal(one(cursor_to(BOB, 1, account_of(BOB, 1).inbox_end)).status,
-			 ST_OK);
+	assert_int_equal(one(cursor_to(BOB, 1, account_of(BOB, 1).inbox_end)).status, ST_OK);
 	facts(root2, &m2);
 	assert_memory_equal(root, root2, 32);
 	assert_int_not_equal(m.digest, m2.digest);

@@ -11,8 +11,11 @@ static struct result auth_by(uint64_t account, uint32_t device, const struct aut
 	struct result r;
 
 	auth_encode(&b, a);
-	r = one((struct cmd){ .type = CMD_AUTH, .account = account, .device = device,
-			      .bytes = b.data, .bytes_len = (uint32_t)b.len });
+	r = one((struct cmd){ .type = CMD_AUTH,
+			      .account = account,
+			      .device = device,
+			      .bytes = b.data,
+			      .bytes_len = (uint32_t)b.len });
 	buf_release(&b);
 	if (r.records_len)
 		memcpy(reply_bytes, r.records, r.records_len);
@@ -79,8 +82,7 @@ static struct result enrol(uint64_t account, uint8_t key, uint64_t generation)
 	return auth_by(account, 0, &a);
 }
 
-static struct result refresh(uint64_t account, uint32_t device, uint8_t now,
-			     uint8_t next)
+static struct result refresh(uint64_t account, uint32_t device, uint8_t now, uint8_t next)
 {
 	struct auth a = { .op = AUTH_REFRESH };
 
@@ -158,8 +160,7 @@ static void test_codes_of_a_number(void **state)
 	assert_int_equal(code(1, 4, 9).status, ST_RATE);
 }
 
-static bool count(void *arg, const void *key, unsigned klen, const void *val,
-		  uint32_t len)
+static bool count(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	(void)key;
 	(void)klen;
@@ -394,7 +395,8 @@ static void test_link(void **state)
 
 static void test_erased(void **state)
 {
-	struct cmd erase = { .type = CMD_RETAIN, .account = ALICE,
+	struct cmd erase = { .type = CMD_RETAIN,
+			     .account = ALICE,
 			     .retain = { .op = RETAIN_ERASE } };
 	struct auth a = op(AUTH_RELEASE, 1, 0);
 	struct result r;
@@ -424,9 +426,9 @@ static void test_erased(void **state)
 /* With nearly full disks nobody comes, and all others go on and may leave. */
 static void test_full_disks(void **state)
 {
-	static const enum auth_op goes_on[] = { AUTH_CHECK, AUTH_RELEASE, AUTH_LOCK,
-						AUTH_REFRESH, AUTH_TAKE, AUTH_SEAL,
-						AUTH_MOVE, AUTH_SEEK, AUTH_SHOW, AUTH_SIGNED };
+	static const enum auth_op goes_on[] = { AUTH_CHECK, AUTH_RELEASE, AUTH_LOCK, AUTH_REFRESH,
+						AUTH_TAKE,  AUTH_SEAL,	  AUTH_MOVE, AUTH_SEEK,
+						AUTH_SHOW,  AUTH_SIGNED };
 	unsigned i, adds = 0;
 	uint8_t byte;
 
@@ -506,7 +508,7 @@ static void test_signed_request_counter_is_single_use(void **state)
 	assert_int_equal(use_counter(1, 0, 7), ST_OK);
 	checkpoint();
 	restart(true);
-	assert_int_equal(use_counter(1, 0, 7), ST_OK);      /* the gateway's retry */
+	assert_int_equal(use_counter(1, 0, 7), ST_OK);	    /* the gateway's retry */
 	assert_int_equal(use_counter(1, 0, 8), ST_CHANGED); /* a replay */
 	assert_int_equal(use_counter(1, 1, 9), ST_OK);
 	assert_int_equal(use_counter(1, 0, 7), ST_CHANGED);
@@ -546,6 +548,7 @@ static void test_codes_recover_from_a_clock_step(void **state)
 
 int main(void)
 {
+	/* clang-format off */
 	const struct CMUnitTest tests[] = {
 		T(code), T(tries_end), T(codes_of_a_number), T(rows_go), T(register),
 		T(registration_lock), T(refresh), T(offer), T(link), T(erased), T(move),
@@ -554,6 +557,7 @@ int main(void)
 		T(lock_ignores_an_untrusted_time),
 		T(codes_recover_from_a_clock_step),
 	};
+	/* clang-format on */
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -12,8 +12,11 @@ static struct result contact_by(uint64_t account, uint32_t device, struct contac
 
 	x.epoch = x.epoch ? x.epoch : 1;
 	contact_encode(&b, &x);
-	r = one((struct cmd){ .type = CMD_CONTACT, .account = account, .device = device,
-			      .bytes = b.data, .bytes_len = (uint32_t)b.len });
+	r = one((struct cmd){ .type = CMD_CONTACT,
+			      .account = account,
+			      .device = device,
+			      .bytes = b.data,
+			      .bytes_len = (uint32_t)b.len });
 	buf_release(&b);
 	return r;
 }
@@ -25,8 +28,7 @@ static struct result by_bob(struct contact x)
 
 static struct result relate(uint64_t other, uint32_t flags)
 {
-	return by_bob((struct contact){ .op = CONTACT_SET, .other = other,
-					.flags = flags });
+	return by_bob((struct contact){ .op = CONTACT_SET, .other = other, .flags = flags });
 }
 
 static struct result meet(uint64_t other)
@@ -36,8 +38,8 @@ static struct result meet(uint64_t other)
 
 static struct result choose(uint32_t settings, uint64_t expect)
 {
-	return by_bob((struct contact){ .op = CONTACT_SETTINGS, .flags = settings,
-					.expect = expect });
+	return by_bob(
+		(struct contact){ .op = CONTACT_SETTINGS, .flags = settings, .expect = expect });
 }
 
 /* The answer stays in `answer`. */
@@ -45,8 +47,9 @@ static struct buf answer;
 
 static struct result ask_as(uint64_t account, uint32_t device, const void *key, uint8_t n)
 {
-	struct query q = { .type = QUERY_CONTACT, .account = account, .device = device,
-			   .key_len = n };
+	struct query q = {
+		.type = QUERY_CONTACT, .account = account, .device = device, .key_len = n
+	};
 	struct result r;
 	struct err e;
 
@@ -166,13 +169,17 @@ static void test_many(void **state)
 	/* Neither ascending nor descending. */
 	for (i = 0; i < CONTACTS_ACCEPTED_MAX; i++) {
 		struct buf b = BUF_INIT;
-		struct contact x = { .op = CONTACT_SET, .epoch = 1,
+		struct contact x = { .op = CONTACT_SET,
+				     .epoch = 1,
 				     .flags = CONTACT_ACCEPTED,
 				     .other = 1000 + i * 7919 % 100003 };
 
 		contact_encode(&b, &x);
-		add(&(struct cmd){ .type = CMD_CONTACT, .account = BOB, .device = 1,
-				   .bytes = b.data, .bytes_len = (uint32_t)b.len });
+		add(&(struct cmd){ .type = CMD_CONTACT,
+				   .account = BOB,
+				   .device = 1,
+				   .bytes = b.data,
+				   .bytes_len = (uint32_t)b.len });
 		buf_release(&b);
 		if (w->n_batch == 500)
 			batch();
@@ -181,13 +188,11 @@ static void test_many(void **state)
 	assert_int_equal(relate(7, CONTACT_ACCEPTED).status, ST_CONTACTS_FULL);
 	for (i = 0; i < CONTACTS_MAX - CONTACTS_ACCEPTED_MAX; i++) {
 		if (i < 200) /* entries are few here */
-			assert_int_equal(relate(200000 + i, CONTACT_BLOCKED).status,
-					 ST_OK);
+			assert_int_equal(relate(200000 + i, CONTACT_BLOCKED).status, ST_OK);
 	}
 	r = ask("c", 1);
 	assert_int_equal(r.status, ST_OK);
-	assert_int_equal(r.records_len,
-			 8 + (CONTACTS_ACCEPTED_MAX + 200) * CONTACT_SIZE);
+	assert_int_equal(r.records_len, 8 + (CONTACTS_ACCEPTED_MAX + 200) * CONTACT_SIZE);
 	for (i = 8; i < r.records_len; i += CONTACT_SIZE) {
 		assert_true(get_u64(r.records + i) > last);
 		last = get_u64(r.records + i);
@@ -218,11 +223,11 @@ static void test_versions(void **state)
 	assert_int_equal(r.status, ST_IF_MATCH);
 	assert_int_equal(r.n, 2);
 	assert_int_equal(choose(0, 3).n, 3);
-	r = by_bob((struct contact){ .op = CONTACT_SET, .other = ALICE, .expect = 9,
-				     .flags = CONTACT_BLOCKED });
+	r = by_bob((struct contact){
+		.op = CONTACT_SET, .other = ALICE, .expect = 9, .flags = CONTACT_BLOCKED });
 	assert_int_equal(r.status, ST_IF_MATCH);
-	r = by_bob((struct contact){ .op = CONTACT_SET, .other = ALICE,
-				     .expect = r.n + 1, .flags = CONTACT_BLOCKED });
+	r = by_bob((struct contact){
+		.op = CONTACT_SET, .other = ALICE, .expect = r.n + 1, .flags = CONTACT_BLOCKED });
 	assert_int_equal(r.status, ST_OK);
 }
 
@@ -253,8 +258,7 @@ static void test_last_seen(void **state)
 	assert_int_equal(relate(ALICE, CONTACT_ACCEPTED).status, ST_OK);
 	w->time_ms = 77000;
 	assert_int_equal(by_bob((struct contact){ .op = CONTACT_SEEN }).status, ST_OK);
-	assert_int_equal(machine_contact(&w->m, BOB, ALICE, &settings, &seen),
-			 CONTACT_ACCEPTED);
+	assert_int_equal(machine_contact(&w->m, BOB, ALICE, &settings, &seen), CONTACT_ACCEPTED);
 	assert_int_equal(seen, 77000);
 	assert_int_equal(settings, 0);
 	assert_int_equal(choose(SETTING_HIDDEN, 0).status, ST_OK);
@@ -267,7 +271,8 @@ static void test_last_seen(void **state)
 
 static struct result profile(const char *text, uint64_t expect)
 {
-	return by_bob((struct contact){ .op = CONTACT_PROFILE, .expect = expect,
+	return by_bob((struct contact){ .op = CONTACT_PROFILE,
+					.expect = expect,
 					.bytes = (const uint8_t *)text,
 					.bytes_len = (uint32_t)strlen(text) });
 }
@@ -309,8 +314,11 @@ static struct result part(uint64_t upload, uint64_t i, size_t bytes, uint8_t sal
 
 	for (k = 0; k < n; k++)
 		blob[at + k] = (uint8_t)((at + k) * 31 >> 3 ^ salt);
-	return by_bob((struct contact){ .op = CONTACT_PART, .upload = upload, .n = i,
-					.bytes = blob + at, .bytes_len = (uint32_t)n });
+	return by_bob((struct contact){ .op = CONTACT_PART,
+					.upload = upload,
+					.n = i,
+					.bytes = blob + at,
+					.bytes_len = (uint32_t)n });
 }
 
 static struct result upload(uint64_t id, size_t bytes, uint64_t expect)
@@ -319,8 +327,8 @@ static struct result upload(uint64_t id, size_t bytes, uint64_t expect)
 
 	for (i = 0; i * CONTACT_PART_MAX < bytes; i++)
 		assert_int_equal(part(id, i, bytes, (uint8_t)id).status, ST_OK);
-	return by_bob((struct contact){ .op = CONTACT_STATE, .upload = id, .n = bytes,
-					.expect = expect });
+	return by_bob((struct contact){
+		.op = CONTACT_STATE, .upload = id, .n = bytes, .expect = expect });
 }
 
 static void holds(uint64_t version, size_t bytes)
@@ -370,8 +378,8 @@ static void test_state(void **state)
 	holds(1, CONTACT_STATE_MAX);
 	assert_int_equal(n_rows(T_STATE_PART), CONTACT_PARTS);
 	/* The commit whose answer was lost. */
-	r = by_bob((struct contact){ .op = CONTACT_STATE, .upload = 5, .expect = 1,
-				     .n = CONTACT_STATE_MAX });
+	r = by_bob((struct contact){
+		.op = CONTACT_STATE, .upload = 5, .expect = 1, .n = CONTACT_STATE_MAX });
 	assert_int_equal(r.status, ST_OK);
 	assert_int_equal(r.n, 1);
 	assert_int_equal(upload(6, 100, 1).status, ST_IF_MATCH);
@@ -383,8 +391,10 @@ static void test_state(void **state)
 	assert_int_equal(upload(8, 0, 0).n, 3);
 	assert_int_equal(n_rows(T_STATE_PART), 0);
 	assert_int_equal(ask("t\0", 2).status, ST_NOT_FOUND);
-	assert_int_equal(by_bob((struct contact){ .op = CONTACT_STATE, .upload = 9,
-						  .n = CONTACT_STATE_MAX + 1 }).status,
+	assert_int_equal(by_bob((struct contact){ .op = CONTACT_STATE,
+						  .upload = 9,
+						  .n = CONTACT_STATE_MAX + 1 })
+				 .status,
 			 ST_TOO_LARGE);
 }
 
@@ -396,19 +406,22 @@ static void test_two_uploads(void **state)
 	assert_int_equal(part(1, 0, 60000, 1).status, ST_OK);
 	assert_int_equal(part(2, 0, 60000, 2).status, ST_OK);
 	assert_int_equal(part(1, 1, 60000, 1).status, ST_CHANGED);
-	assert_int_equal(by_bob((struct contact){ .op = CONTACT_STATE, .upload = 1,
-						  .n = 60000 }).status,
-			 ST_CHANGED);
-	assert_int_equal(by_bob((struct contact){ .op = CONTACT_STATE, .upload = 2,
-						  .n = 60000 }).status,
-			 ST_BAD_REQUEST); /* its second part is not there */
+	assert_int_equal(
+		by_bob((struct contact){ .op = CONTACT_STATE, .upload = 1, .n = 60000 }).status,
+		ST_CHANGED);
+	assert_int_equal(
+		by_bob((struct contact){ .op = CONTACT_STATE, .upload = 2, .n = 60000 }).status,
+		ST_BAD_REQUEST); /* its second part is not there */
 	assert_int_equal(part(2, 1, 60000, 2).status, ST_OK);
-	assert_int_equal(by_bob((struct contact){ .op = CONTACT_STATE, .upload = 2,
-						  .n = 60000 }).n, 1);
+	assert_int_equal(by_bob((struct contact){ .op = CONTACT_STATE, .upload = 2, .n = 60000 }).n,
+			 1);
 	holds(1, 60000);
-	assert_int_equal(by_bob((struct contact){ .op = CONTACT_PART, .upload = 3,
-						  .n = CONTACT_PARTS, .bytes = blob,
-						  .bytes_len = 1 }).status,
+	assert_int_equal(by_bob((struct contact){ .op = CONTACT_PART,
+						  .upload = 3,
+						  .n = CONTACT_PARTS,
+						  .bytes = blob,
+						  .bytes_len = 1 })
+				 .status,
 			 ST_BAD_REQUEST);
 }
 
@@ -436,11 +449,13 @@ static void test_erased(void **state)
 
 int main(void)
 {
+	/* clang-format off */
 	const struct CMUnitTest tests[] = {
 		T(accounts_without_rules), T(requests), T(blocked), T(notes_to_self),
 		T(many), T(versions), T(only_its_devices), T(last_seen), T(profile),
 		T(state), T(two_uploads), T(erased),
 	};
+	/* clang-format on */
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -10,8 +10,11 @@ static void add_auth(uint64_t account, uint32_t device, const struct auth *a)
 	struct buf b = BUF_INIT;
 
 	auth_encode(&b, a);
-	add(&(struct cmd){ .type = CMD_AUTH, .account = account, .device = device,
-			   .bytes = b.data, .bytes_len = (uint32_t)b.len });
+	add(&(struct cmd){ .type = CMD_AUTH,
+			   .account = account,
+			   .device = device,
+			   .bytes = b.data,
+			   .bytes_len = (uint32_t)b.len });
 	buf_release(&b);
 }
 
@@ -81,7 +84,8 @@ static void show(uint64_t i, uint64_t account, uint64_t may, int status)
 
 static struct result ask(const uint8_t first[4], unsigned bits, struct buf *out)
 {
-	struct query q = { .type = QUERY_AUTH, .key_len = 6,
+	struct query q = { .type = QUERY_AUTH,
+			   .key_len = 6,
 			   .key = { AUTH_ASK_BUCKET, (uint8_t)bits } };
 	struct result r;
 	struct err e;

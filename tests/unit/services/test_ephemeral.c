@@ -39,8 +39,7 @@ static struct node *node_at(unsigned i)
 static void subscribe(struct reader *x)
 {
 	x->started = x->ended = false;
-	node_subscribe(node_at(x->node), node_shard_of(node_at(x->node), x->sub.account),
-		       &x->sub);
+	node_subscribe(node_at(x->node), node_shard_of(node_at(x->node), x->sub.account), &x->sub);
 }
 
 /* In steps shorter than a heartbeat: the world's own clock stands still between events. */
@@ -93,8 +92,7 @@ static void must(struct cmd c)
 	for (tries = 0; tries < 100; tries++) {
 		t->answered = false;
 		t->call = (struct node_call){ .cb = on_answer };
-		node_propose(node_at(1), node_shard_of(node_at(1), c.account), &c,
-			     &t->call);
+		node_propose(node_at(1), node_shard_of(node_at(1), c.account), &c, &t->call);
 		while (!t->answered)
 			run(5000);
 		if (t->status == ST_OK)
@@ -109,15 +107,17 @@ static void contact(uint64_t account, struct contact x)
 
 	x.epoch = 1;
 	contact_encode(&b, &x);
-	must((struct cmd){ .type = CMD_CONTACT, .account = account, .device = 1,
-			   .bytes = b.data, .bytes_len = (uint32_t)b.len });
+	must((struct cmd){ .type = CMD_CONTACT,
+			   .account = account,
+			   .device = 1,
+			   .bytes = b.data,
+			   .bytes_len = (uint32_t)b.len });
 	buf_release(&b);
 }
 
 static void relate(uint64_t account, uint64_t other, uint32_t flags)
 {
-	contact(account, (struct contact){ .op = CONTACT_SET, .other = other,
-					   .flags = flags });
+	contact(account, (struct contact){ .op = CONTACT_SET, .other = other, .flags = flags });
 }
 
 static void on_start(struct node_sub *s, const struct result *r)
@@ -178,21 +178,29 @@ static struct reader *follow(unsigned i, unsigned node, uint64_t account, uint32
 {
 	struct reader *x = &t->readers[i];
 
-	x->sub = (struct node_sub){ .account = account, .device = device, .window = 10,
-				    .start = on_start, .record = on_record,
-				    .flush = on_flush, .end = on_end,
-				    .whisper = on_whisper, .arg = x };
+	x->sub = (struct node_sub){ .account = account,
+				    .device = device,
+				    .window = 10,
+				    .start = on_start,
+				    .record = on_record,
+				    .flush = on_flush,
+				    .end = on_end,
+				    .whisper = on_whisper,
+				    .arg = x };
 	x->node = node;
 	subscribe(x);
 	settled();
 	return x;
 }
 
-static void say(unsigned node, enum whisper_kind kind, uint64_t from, uint64_t to,
-		uint32_t device)
+static void say(unsigned node, enum whisper_kind kind, uint64_t from, uint64_t to, uint32_t device)
 {
-	struct whisper w = { .kind = kind, .from = from, .from_device = 1, .to = to,
-			     .to_device = device, .bytes = (const uint8_t *)"typing",
+	struct whisper w = { .kind = kind,
+			     .from = from,
+			     .from_device = 1,
+			     .to = to,
+			     .to_device = device,
+			     .bytes = (const uint8_t *)"typing",
 			     .len = kind == WHISPER_SIGNAL ? 6 : 0 };
 
 	settled();
@@ -319,10 +327,8 @@ static void presence_is_for_who_was_accepted(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_setup_teardown(signals_pass_from_who_is_accepted, setup,
-						teardown),
-		cmocka_unit_test_setup_teardown(presence_is_for_who_was_accepted, setup,
-						teardown),
+		cmocka_unit_test_setup_teardown(signals_pass_from_who_is_accepted, setup, teardown),
+		cmocka_unit_test_setup_teardown(presence_is_for_who_was_accepted, setup, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

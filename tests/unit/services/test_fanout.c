@@ -82,8 +82,13 @@ static void change(enum groupchange_action action, const uint64_t *targets, unsi
 static void say(uint64_t seq)
 {
 	static uint8_t body[2000];
-	struct cmd_send s = { .to = GROUP, .from = FIRST, .device = 1, .cls = 1,
-			      .seq = seq, .after = seq - 1, .body = body,
+	struct cmd_send s = { .to = GROUP,
+			      .from = FIRST,
+			      .device = 1,
+			      .cls = 1,
+			      .seq = seq,
+			      .after = seq - 1,
+			      .body = body,
 			      .body_len = seq % 7 ? 20 : sizeof body };
 	struct cmd c;
 
@@ -207,8 +212,8 @@ static void test_nonsense_is_not_sent_for_ever(void **state)
 	change(GROUPCHANGE_CREATE, members, 2);
 	inbox_is(FIRST + 2, 1, 0);
 
-	row = row_get(w->nodes[leader(GROUP)].node->shards[0].store, T_GROUP_MEMBERS, &key,
-		      8, &len);
+	row = row_get(w->nodes[leader(GROUP)].node->shards[0].store, T_GROUP_MEMBERS, &key, 8,
+		      &len);
 	assert_non_null(row);
 	row += len / 3; /* the second of three; it begins with the account */
 	right = get_u64(row);
@@ -283,13 +288,11 @@ static void test_another_history_reaches_the_members(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_teardown(test_members_get_all_once_though_leaders_die,
-					  teardown),
+		cmocka_unit_test_teardown(test_members_get_all_once_though_leaders_die, teardown),
 		cmocka_unit_test_teardown(test_nonsense_is_not_sent_for_ever, teardown),
 		cmocka_unit_test_teardown(test_a_leader_that_lost_the_member_list_skips_no_message,
 					  teardown),
-		cmocka_unit_test_teardown(test_another_history_reaches_the_members,
-					  teardown),
+		cmocka_unit_test_teardown(test_another_history_reaches_the_members, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -62,9 +62,15 @@ static void create(void)
 
 static struct cmd say_as(uint64_t from, uint64_t seq, uint32_t gepoch)
 {
-	struct cmd_send s = { .to = GROUP, .from = from, .device = 1, .cls = 1,
-			      .seq = seq, .after = seq - 1, .ttl = 60,
-			      .body = (const uint8_t *)"hello all", .body_len = 9 };
+	struct cmd_send s = { .to = GROUP,
+			      .from = from,
+			      .device = 1,
+			      .cls = 1,
+			      .seq = seq,
+			      .after = seq - 1,
+			      .ttl = 60,
+			      .body = (const uint8_t *)"hello all",
+			      .body_len = 9 };
 	struct cmd c;
 
 	memset(s.mid, 0x50, 16);
@@ -95,8 +101,11 @@ static void test_a_group_is_what_its_changes_say(void **state)
 	assert_int_equal(told(0, who), 3);
 
 	/* The same again is the same; another on top of nothing is refused. */
-	r = one((struct cmd){ .type = CMD_GROUP, .account = GROUP, .device = 1,
-			      .bytes = bytes.data, .bytes_len = (uint32_t)bytes.len });
+	r = one((struct cmd){ .type = CMD_GROUP,
+			      .account = GROUP,
+			      .device = 1,
+			      .bytes = bytes.data,
+			      .bytes_len = (uint32_t)bytes.len });
 	assert_int_equal(r.status, ST_OK);
 	assert_true(r.dup);
 	assert_int_equal(n_records(), 1);
@@ -144,8 +153,7 @@ static void test_a_change_is_checked(void **state)
 	assert_memory_equal(r.records, was.hash, 32);
 	known = was;
 	known.hash[0] ^= 1;
-	assert_int_equal(one(change(GROUPCHANGE_ADD, &dave, 1, 0)).status,
-			 ST_GROUP_HISTORY);
+	assert_int_equal(one(change(GROUPCHANGE_ADD, &dave, 1, 0)).status, ST_GROUP_HISTORY);
 	known = was;
 	assert_int_equal(one(change(GROUPCHANGE_REMOVE, &dave, 1, 0)).status, ST_NO_TARGET);
 	assert_int_equal(n_records(), 1);
@@ -185,17 +193,26 @@ static void test_sends_pass_the_checks_in_order(void **state)
 
 static uint32_t history = 1; /* its epoch */
 
-static struct cmd copy(uint64_t offset, struct chat_place prev, const uint64_t *members,
-		       unsigned n, uint8_t cls)
+static struct cmd copy(uint64_t offset, struct chat_place prev, const uint64_t *members, unsigned n,
+		       uint8_t cls)
 {
 	static uint8_t list[8 * 16], headers[CHAT_HEADERS];
-	struct chat_copy k = { .source = 3, .epoch = history, .offset = offset,
-			       .lamport = 1000 + offset, .prev = prev,
-			       .sender = ALICE, .device = 1, .seq = offset,
-			       .cls = cls, .kind = RECORD_MESSAGE, .members = list,
-			       .n_members = n, .headers = headers,
+	struct chat_copy k = { .source = 3,
+			       .epoch = history,
+			       .offset = offset,
+			       .lamport = 1000 + offset,
+			       .prev = prev,
+			       .sender = ALICE,
+			       .device = 1,
+			       .seq = offset,
+			       .cls = cls,
+			       .kind = RECORD_MESSAGE,
+			       .members = list,
+			       .n_members = n,
+			       .headers = headers,
 			       .headers_len = CHAT_HEADERS,
-			       .body = (const uint8_t *)"hi", .body_len = 2 };
+			       .body = (const uint8_t *)"hi",
+			       .body_len = 2 };
 	struct cmd c;
 	unsigned i;
 
@@ -236,10 +253,8 @@ static void test_copies_come_exactly_once_and_in_order(void **state)
 	/* One that overtook another waits. */
 	assert_int_equal(one(copy(9, (struct chat_place){ 7, BOB }, both, 2, 1)).status,
 			 ST_COPY_GAP);
-	assert_int_equal(one(copy(7, (struct chat_place){ 5, CAROL }, both, 2, 1)).status,
-			 ST_OK);
-	assert_int_equal(one(copy(9, (struct chat_place){ 7, BOB }, both, 2, 1)).status,
-			 ST_OK);
+	assert_int_equal(one(copy(7, (struct chat_place){ 5, CAROL }, both, 2, 1)).status, ST_OK);
+	assert_int_equal(one(copy(9, (struct chat_place){ 7, BOB }, both, 2, 1)).status, ST_OK);
 	restart(true);
 	assert_int_equal(one(copy(7, none, both, 2, 1)).status, ST_OK);
 	assert_int_equal(n_records(), 6);
@@ -294,8 +309,9 @@ static void test_a_lost_device_raises_the_epoch(void **state)
 {
 	uint64_t leaves = ALICE | CHAT_LEAVES, alice = ALICE, mark, end;
 	uint8_t groups[8];
-	struct chat_copy k = { .source = 2, .offset = 70, .list = 4, .members = groups,
-			       .n_members = 1 };
+	struct chat_copy k = {
+		.source = 2, .offset = 70, .list = 4, .members = groups, .n_members = 1
+	};
 	struct result r;
 	struct cmd c;
 
@@ -330,8 +346,12 @@ static void test_a_lost_device_raises_the_epoch(void **state)
 /* Applies the command in `bytes` for ALICE. */
 static int apply_for_alice(enum cmd_type type, uint32_t device)
 {
-	return one((struct cmd){ .type = type, .account = ALICE, .device = device,
-				 .bytes = bytes.data, .bytes_len = (uint32_t)bytes.len }).status;
+	return one((struct cmd){ .type = type,
+				 .account = ALICE,
+				 .device = device,
+				 .bytes = bytes.data,
+				 .bytes_len = (uint32_t)bytes.len })
+		.status;
 }
 
 static void apply_auth(const struct auth *a, uint32_t device)
@@ -377,8 +397,7 @@ static void test_a_new_holder_cannot_publish_keys_before_the_demotion(void **sta
 
 /* ---- questions ----------------------------------------------------------------------- */
 
-static struct result ask(enum chat_question what, uint64_t account, uint64_t from,
-			 struct buf *out)
+static struct result ask(enum chat_question what, uint64_t account, uint64_t from, struct buf *out)
 {
 	struct query q;
 	struct result r;

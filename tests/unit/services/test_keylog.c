@@ -58,8 +58,8 @@ static unsigned n_leaves;
 
 static int by_path(const void *a, const void *b)
 {
-	return memcmp(((const struct keymap_leaf *)a)->path,
-		      ((const struct keymap_leaf *)b)->path, SHA256_LEN);
+	return memcmp(((const struct keymap_leaf *)a)->path, ((const struct keymap_leaf *)b)->path,
+		      SHA256_LEN);
 }
 
 /* The definition in base/proto/keymap.h, over sorted leaves. */
@@ -99,8 +99,7 @@ static void remember(uint64_t account, uint32_t epoch, const uint8_t *list, uint
 /* The proof's bytes; `head` is signed as a gateway signs it, and read again. */
 static void ask(uint64_t account, uint64_t from, struct buf *proof, struct buf *list)
 {
-	struct query q = { .type = QUERY_KEYS, .account = account,
-			   .key_len = KEYS_LOG_QUERY_LEN };
+	struct query q = { .type = QUERY_KEYS, .account = account, .key_len = KEYS_LOG_QUERY_LEN };
 	struct buf out = BUF_INIT, text = BUF_INIT;
 	struct keylog_proof p;
 	struct cursor c;
@@ -295,9 +294,12 @@ static void test_published_lists(void **state)
 		buf_clear(&b);
 		keychain_list(&bob, &list);
 		keys_list_put(&b, list.data, list.len);
-		assert_int_equal(one((struct cmd){ .type = CMD_KEYS, .account = BOB,
-						   .device = 1, .bytes = b.data,
-						   .bytes_len = (uint32_t)b.len }).status,
+		assert_int_equal(one((struct cmd){ .type = CMD_KEYS,
+						   .account = BOB,
+						   .device = 1,
+						   .bytes = b.data,
+						   .bytes_len = (uint32_t)b.len })
+					 .status,
 				 ST_OK);
 		assert_int_equal(machine_keylog_size(&w->m), i);
 		checkpoint();

@@ -12,7 +12,9 @@ static struct keychain bob;
 
 static struct result put(uint64_t account, uint32_t device, const struct buf *bytes)
 {
-	return one((struct cmd){ .type = CMD_KEYS, .account = account, .device = device,
+	return one((struct cmd){ .type = CMD_KEYS,
+				 .account = account,
+				 .device = device,
 				 .bytes = bytes->data,
 				 .bytes_len = (uint32_t)bytes->len });
 }
@@ -42,8 +44,7 @@ static int publish_list(struct keychain *k, uint32_t device)
 
 static int put_prekeys(struct keychain *k, uint32_t device, const struct buf *keys)
 {
-	struct keys_publish p = { keychain_identity(k, device), keys->data,
-				  (uint32_t)keys->len };
+	struct keys_publish p = { keychain_identity(k, device), keys->data, (uint32_t)keys->len };
 	struct buf b = BUF_INIT;
 	int st;
 
@@ -108,8 +109,11 @@ static void add_take(const struct keys_take *t)
 	struct buf b = BUF_INIT;
 
 	keys_take_put(&b, t);
-	add(&(struct cmd){ .type = CMD_KEYS, .account = BOB, .device = t->from_device,
-			   .bytes = b.data, .bytes_len = (uint32_t)b.len });
+	add(&(struct cmd){ .type = CMD_KEYS,
+			   .account = BOB,
+			   .device = t->from_device,
+			   .bytes = b.data,
+			   .bytes_len = (uint32_t)b.len });
 	buf_release(&b);
 }
 
@@ -125,8 +129,11 @@ static struct got take(struct keys_take t)
 
 static struct keys_counts counts(uint32_t device)
 {
-	struct query q = { .type = QUERY_KEYS, .account = BOB, .device = device,
-			   .key_len = KEYS_QUERY_LEN, .key = { KEYS_Q_COUNT } };
+	struct query q = { .type = QUERY_KEYS,
+			   .account = BOB,
+			   .device = device,
+			   .key_len = KEYS_QUERY_LEN,
+			   .key = { KEYS_Q_COUNT } };
 	struct buf out = BUF_INIT;
 	struct keys_counts k;
 	struct result r;
@@ -156,8 +163,10 @@ static void test_a_list_is_kept_when_it_follows(void **state)
 {
 	struct keychain thief;
 	struct buf list = BUF_INIT, again = BUF_INIT;
-	struct query q = { .type = QUERY_KEYS, .account = BOB,
-			   .key_len = KEYS_QUERY_LEN, .key = { KEYS_Q_LISTS, 1 } };
+	struct query q = { .type = QUERY_KEYS,
+			   .account = BOB,
+			   .key_len = KEYS_QUERY_LEN,
+			   .key = { KEYS_Q_LISTS, 1 } };
 	struct buf out = BUF_INIT;
 	struct keychain old;
 	struct result r;
@@ -217,8 +226,13 @@ static void test_a_new_list_comes_behind_many_copies(void **state)
 	uint64_t before;
 	uint8_t both[16];
 	struct buf b = BUF_INIT;
-	struct chat_copy k = { .source = 3, .sender = ALICE, .device = 1, .cls = 1,
-			       .kind = RECORD_MESSAGE, .members = both, .n_members = 2 };
+	struct chat_copy k = { .source = 3,
+			       .sender = ALICE,
+			       .device = 1,
+			       .cls = 1,
+			       .kind = RECORD_MESSAGE,
+			       .members = both,
+			       .n_members = 2 };
 	struct cmd c;
 
 	(void)state;
@@ -322,8 +336,7 @@ static void test_the_lowest_keys_go_first_and_once(void **state)
 		if (i <= 40)
 			assert_int_equal(g.of[0].one.id, i);
 		assert_true(g.of[0].has_kem);
-		assert_int_equal(g.of[0].kem.kind,
-				 i <= 3 ? PREKEY_ONE_TIME : PREKEY_LAST_RESORT);
+		assert_int_equal(g.of[0].kem.kind, i <= 3 ? PREKEY_ONE_TIME : PREKEY_LAST_RESORT);
 		if (i <= 3)
 			assert_int_equal(g.of[0].kem.id, i);
 	}
@@ -333,8 +346,9 @@ static void test_the_lowest_keys_go_first_and_once(void **state)
 
 static void test_who_is_blocked_gets_none(void **state)
 {
-	struct contact x = { .op = CONTACT_SET, .epoch = 1, .other = ALICE,
-			     .flags = CONTACT_BLOCKED };
+	struct contact x = {
+		.op = CONTACT_SET, .epoch = 1, .other = ALICE, .flags = CONTACT_BLOCKED
+	};
 	struct buf b = BUF_INIT;
 
 	(void)state;
@@ -342,9 +356,12 @@ static void test_who_is_blocked_gets_none(void **state)
 	assert_int_equal(publish(&bob, 1, 5, 1), ST_OK);
 	assert_int_equal(take(take_of(1)).n, 1);
 	contact_encode(&b, &x);
-	assert_int_equal(one((struct cmd){ .type = CMD_CONTACT, .account = BOB,
-					   .device = 1, .bytes = b.data,
-					   .bytes_len = (uint32_t)b.len }).status,
+	assert_int_equal(one((struct cmd){ .type = CMD_CONTACT,
+					   .account = BOB,
+					   .device = 1,
+					   .bytes = b.data,
+					   .bytes_len = (uint32_t)b.len })
+				 .status,
 			 ST_OK);
 	buf_release(&b);
 	assert_int_equal(take(take_of(2)).status, ST_UNKNOWN_RECIPIENT);
@@ -363,14 +380,13 @@ static void test_a_retry_gets_the_same_keys(void **state)
 	first = take(take_of(1));
 	assert_int_equal(first.n, 2);
 	/* In the same batch, in a later one, after a crash. */
-	add_take(&(struct keys_take){ .from = ALICE, .from_device = 1, .suites = 4,
-				      .token = { 2 } });
-	add_take(&(struct keys_take){ .from = ALICE, .from_device = 1, .suites = 4,
-				      .token = { 2 } });
+	add_take(&(struct keys_take){
+		.from = ALICE, .from_device = 1, .suites = 4, .token = { 2 } });
+	add_take(&(struct keys_take){
+		.from = ALICE, .from_device = 1, .suites = 4, .token = { 2 } });
 	batch();
 	assert_int_equal(results[0].records_len, results[1].records_len);
-	assert_memory_equal(results[0].records, results[1].records,
-			    results[0].records_len);
+	assert_memory_equal(results[0].records, results[1].records, results[0].records_len);
 	checkpoint();
 	restart(true);
 	for (i = 3; i <= KEYS_TAKES_KEPT; i++) {
@@ -420,8 +436,7 @@ static void test_only_a_listed_device_publishes_and_not_without_end(void **state
 	bob_listed();
 	assert_int_equal(one(device_add(BOB)).device, 3);
 	keychain_prekeys(&bob, 1, 10, 1, &keys);
-	p = (struct keys_publish){ keychain_identity(&bob, 2), keys.data,
-				   (uint32_t)keys.len };
+	p = (struct keys_publish){ keychain_identity(&bob, 2), keys.data, (uint32_t)keys.len };
 	{
 		struct buf b = BUF_INIT;
 
@@ -525,8 +540,7 @@ static void test_a_device_is_told_once_that_few_are_left(void **state)
 	assert_int_equal(account_of(BOB, 1).inbox_end, before + 3);
 }
 
-static bool count(void *arg, const void *key, unsigned klen, const void *val,
-		  uint32_t len)
+static bool count(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	(void)key;
 	(void)klen;
@@ -576,8 +590,7 @@ static void test_a_removed_device_takes_its_keys_along(void **state)
 
 /* ---- sends (check 6) -------------------------------------------------------------------- */
 
-static struct result send_to(uint64_t seq, uint64_t to, const uint32_t *devices,
-			     unsigned n)
+static struct result send_to(uint64_t seq, uint64_t to, const uint32_t *devices, unsigned n)
 {
 	struct cmd c = send_after(seq, 0);
 	struct buf h = BUF_INIT;
@@ -700,8 +713,7 @@ static void test_many_lists_are_compared_at_once(void **state)
 	assert_int_equal(run_query(&q, &r, &out, &e), 0);
 	assert_int_equal(r.records_len, 2 * KEYS_CHANGED_LEN);
 	assert_int_equal(get_u64(r.records), ALICE);
-	assert_memory_equal(r.records + 8, r.records + KEYS_CHANGED_LEN + 8,
-			    KEYS_CHANGED_LEN - 8);
+	assert_memory_equal(r.records + 8, r.records + KEYS_CHANGED_LEN + 8, KEYS_CHANGED_LEN - 8);
 	q.key[9] ^= 1;
 	assert_int_equal(run_query(&q, &r, &out, &e), 0);
 	assert_int_equal(r.records_len, 3 * KEYS_CHANGED_LEN);

@@ -25,11 +25,11 @@ enum { NODES = 3, SHARDS = 2, TARGETS = 16, TAKERS = 64, SECOND = 1000000 };
 struct target {
 	struct node_call call;
 	struct keychain keys;
-	struct buf bytes;      /* of the command under way, for its repetitions */
+	struct buf bytes; /* of the command under way, for its repetitions */
 	unsigned at;
 	bool busy, done;
-	uint32_t left;         /* keys that it thinks are left */
-	uint32_t *one, *kem;   /* whose they are, by id */
+	uint32_t left;	     /* keys that it thinks are left */
+	uint32_t *one, *kem; /* whose they are, by id */
 	uint32_t ids;
 };
 
@@ -39,7 +39,7 @@ struct taker {
 	struct target *of;
 	uint32_t token;
 	unsigned at;
-	bool busy, heard;      /* heard: it had its answer, and asks again */
+	bool busy, heard; /* heard: it had its answer, and asks again */
 };
 
 static struct test {
@@ -95,8 +95,7 @@ static unsigned some_node(void)
 	return 0;
 }
 
-static bool propose(uint64_t account, const struct cmd *c, struct node_call *call,
-		    unsigned *at)
+static bool propose(uint64_t account, const struct cmd *c, struct node_call *call, unsigned *at)
 {
 	struct node *n;
 
@@ -129,8 +128,11 @@ static void on_target(struct node_call *c, int status, const struct result *r)
 
 static void target_do(struct target *x, enum cmd_type type)
 {
-	struct cmd c = { .type = type, .account = x->keys.account, .device = 1,
-			 .bytes = x->bytes.data, .bytes_len = (uint32_t)x->bytes.len };
+	struct cmd c = { .type = type,
+			 .account = x->keys.account,
+			 .device = 1,
+			 .bytes = x->bytes.data,
+			 .bytes_len = (uint32_t)x->bytes.len };
 
 	if (x->busy || x->done)
 		return;

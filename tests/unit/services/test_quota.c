@@ -14,10 +14,14 @@ static void set_contact(uint64_t other, uint32_t flags)
 {
 	struct buf b = BUF_INIT;
 
-	contact_encode(&b, &(struct contact){ .op = CONTACT_SET, .epoch = 1, .other = other,
-					      .flags = flags });
-	assert_int_equal(one((struct cmd){ .type = CMD_CONTACT, .account = BOB, .device = 1,
-					   .bytes = b.data, .bytes_len = (uint32_t)b.len }).status,
+	contact_encode(&b, &(struct contact){
+				   .op = CONTACT_SET, .epoch = 1, .other = other, .flags = flags });
+	assert_int_equal(one((struct cmd){ .type = CMD_CONTACT,
+					   .account = BOB,
+					   .device = 1,
+					   .bytes = b.data,
+					   .bytes_len = (uint32_t)b.len })
+				 .status,
 			 ST_OK);
 	buf_release(&b);
 }
@@ -45,9 +49,15 @@ static struct cmd message(uint64_t from, uint8_t cls, uint32_t bytes)
 static void queue_copy(uint64_t group, uint64_t sender, uint8_t cls, const uint8_t *p, size_t n)
 {
 	static const uint8_t member[8] = { BOB };
-	struct chat_copy k = { .offset = ++serial, .sender = sender, .device = 1, .cls = cls,
-			       .kind = RECORD_MESSAGE, .members = member, .n_members = 1,
-			       .body = p, .body_len = (uint32_t)n };
+	struct chat_copy k = { .offset = ++serial,
+			       .sender = sender,
+			       .device = 1,
+			       .cls = cls,
+			       .kind = RECORD_MESSAGE,
+			       .members = member,
+			       .n_members = 1,
+			       .body = p,
+			       .body_len = (uint32_t)n };
 	struct buf b = BUF_INIT;
 	struct cmd c;
 
@@ -66,8 +76,13 @@ static bool group_send(uint64_t group, uint64_t sender, uint8_t cls)
 
 static bool group_add(uint64_t group, uint64_t actor)
 {
-	struct groupchange c = { .group = group, .epoch = 1, .action = GROUPCHANGE_CREATE,
-				 .actor = actor, .device = 1, .n = 1, .targets = { BOB } };
+	struct groupchange c = { .group = group,
+				 .epoch = 1,
+				 .action = GROUPCHANGE_CREATE,
+				 .actor = actor,
+				 .device = 1,
+				 .n = 1,
+				 .targets = { BOB } };
 	struct buf b = BUF_INIT;
 
 	groupchange_encode(&b, &c);

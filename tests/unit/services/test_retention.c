@@ -32,11 +32,17 @@ static struct cmd erase(uint64_t account)
 static struct survey_fact fact_at(uint64_t offset)
 {
 	struct record r = record_at(offset);
-	struct survey_fact f = { .offset = offset, .key = r.key, .n = r.n,
-				 .time_ms = r.time_ms, .sender = r.sender,
-				 .seq = r.seq, .lamport = r.lamport,
-				 .stamp = r.lamport, .device = r.device,
-				 .ttl = r.ttl, .content = 16 + r.payload_len };
+	struct survey_fact f = { .offset = offset,
+				 .key = r.key,
+				 .n = r.n,
+				 .time_ms = r.time_ms,
+				 .sender = r.sender,
+				 .seq = r.seq,
+				 .lamport = r.lamport,
+				 .stamp = r.lamport,
+				 .device = r.device,
+				 .ttl = r.ttl,
+				 .content = 16 + r.payload_len };
 
 	memcpy(f.mid, r.mid, 16);
 	return f;
@@ -127,8 +133,7 @@ static void test_a_retry_after_the_trim(void **state)
 	for (i = 0; i < 2; i++) {
 		struct survey_fact f = fact_at(first[i].offset);
 
-		assert_true(machine_remembers(&w->m, ALICE, 1, f.seq << 1,
-					      f.offset));
+		assert_true(machine_remembers(&w->m, ALICE, 1, f.seq << 1, f.offset));
 		rc.id = f.seq << 1;
 		rc.offset = f.offset;
 		rc.lamport = f.lamport;
@@ -206,8 +211,7 @@ static void test_a_roll_seals(void **state)
 
 static void test_what_a_page_says_after_a_trim(void **state)
 {
-	struct query q = { .type = QUERY_PAGE, .account = BOB, .from = 1,
-			   .limit = 10 };
+	struct query q = { .type = QUERY_PAGE, .account = BOB, .from = 1, .limit = 10 };
 	struct buf b = BUF_INIT;
 	struct result r;
 	struct err e;

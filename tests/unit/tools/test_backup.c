@@ -131,12 +131,17 @@ static void test_what_is_refused(void **state)
 static void test_names(void **state)
 {
 	struct snap_segment segs[2] = {
-		{ .base = 4096, .end = 5000, .bytes = 5000, .idx_bytes = 200,
-		  .generation = 7, .sealed = true },
+		{ .base = 4096,
+		  .end = 5000,
+		  .bytes = 5000,
+		  .idx_bytes = 200,
+		  .generation = 7,
+		  .sealed = true },
 		{ .base = 5000, .end = UINT64_MAX, .bytes = 4400, .generation = UINT32_MAX },
 	};
-	struct snap_manifest m = { .id = UINT64_MAX, .shard = 255, .base = 4096,
-				   .n_segments = 2, .segments = segs };
+	struct snap_manifest m = {
+		.id = UINT64_MAX, .shard = 255, .base = 4096, .n_segments = 2, .segments = segs
+	};
 	static const char *const names[] = {
 		"0255/rows-ffffffffffffffff.snap",
 		"0255/seg/0000000000001000.7.5000.seg",

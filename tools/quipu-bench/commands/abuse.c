@@ -15,12 +15,12 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#define BYSTANDERS 48     /* senders; each has a recipient of its own */
+#define BYSTANDERS 48 /* senders; each has a recipient of its own */
 #define USERS (2 * BYSTANDERS + ATTACK_ACCOUNTS)
 #define SEND_EVERY_US 5000
-#define SAMPLE_EVERY 20   /* sends between samples of the servers' memory */
+#define SAMPLE_EVERY 20 /* sends between samples of the servers' memory */
 #define WAIT_MS 15000
-#define SETTLE_S 6        /* without an election: initial leader balancing is over */
+#define SETTLE_S 6 /* without an election: initial leader balancing is over */
 #define SETTLE_MAX_S 90
 #define ACK_P99_MAX_US 100000
 #define GROWTH_MAX (128u << 20)
@@ -30,7 +30,7 @@ struct abuse {
 	const struct attack *attack;
 	struct servers *servers;
 	const uint64_t *rss_before; /* per server, before the first attack */
-	struct user *users;         /* senders, recipients, attackers */
+	struct user *users;	    /* senders, recipients, attackers */
 	struct fleet fleet;
 	struct peer senders[BYSTANDERS];
 	struct attacker attacker;
@@ -220,8 +220,8 @@ static int measure_attack(struct abuse *b, struct report *r, struct err *e)
 }
 
 /* Returns an exit status. */
-static int run_attack(const struct options *o, const struct attack *attack,
-		      struct servers *servers, const uint64_t *rss_before)
+static int run_attack(const struct options *o, const struct attack *attack, struct servers *servers,
+		      const uint64_t *rss_before)
 {
 	struct abuse *b = xcalloc(1, sizeof *b);
 	struct err e = { 0 };

@@ -23,14 +23,14 @@
 #include <unistd.h>
 
 #define LANES 64
-#define RATE 400         /* sends a second of those who write on */
+#define RATE 400 /* sends a second of those who write on */
 #define BODY 256
 #define FILL_BODY 16384
 #define FILL_MIB 1024
 #define LIVE_MS 30000
-#define IDLE_MS 8000     /* of the foreground alone */
+#define IDLE_MS 8000 /* of the foreground alone */
 #define START_MS 90000
-#define LOOK_US 100000   /* between two looks at the node that catches up */
+#define LOOK_US 100000 /* between two looks at the node that catches up */
 #define PROBE_BYTES (256u << 20)
 #define PIECE (1u << 20)
 
@@ -44,7 +44,7 @@ struct catchup {
 	size_t n, lane, shards;
 	uint8_t *pool;
 	uint64_t sent, acked, paced_us;
-	struct hist *into;       /* where acks are counted, NULL: nowhere */
+	struct hist *into; /* where acks are counted, NULL: nowhere */
 };
 
 static void on_ack(struct peer *p, struct peer_send *x, const struct wire *w)
@@ -58,9 +58,8 @@ static void on_ack(struct peer *p, struct peer_send *x, const struct wire *w)
 
 static void send_one(struct catchup *v, size_t i, uint32_t bytes)
 {
-	v->last_seq[i] = peer_send(&v->peers[i], v->users[v->n + i].account,
-				   v->last_seq[i], bench_body(v->pool, v->sent), bytes,
-				   v->sent);
+	v->last_seq[i] = peer_send(&v->peers[i], v->users[v->n + i].account, v->last_seq[i],
+				   bench_body(v->pool, v->sent), bytes, v->sent);
 	v->sent++;
 }
 
@@ -155,17 +154,15 @@ static void *drink(void *arg)
 
 static int probe_loopback(const struct catchup *v, double *out, struct err *e)
 {
-	struct sockaddr_in sa = { .sin_family = AF_INET,
-				  .sin_addr = { htonl(INADDR_LOOPBACK) } };
+	struct sockaddr_in sa = { .sin_family = AF_INET, .sin_addr = { htonl(INADDR_LOOPBACK) } };
 	socklen_t len = sizeof sa;
 	int l = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0),
 	    a = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), b = -1;
 	uint64_t t0, done = 0;
 	pthread_t reader;
-	bool ok = l >= 0 && a >= 0 && !bind(l, (struct sockaddr *)&sa, len) &&
-		  !listen(l, 1) && !getsockname(l, (struct sockaddr *)&sa, &len) &&
-		  !connect(a, (struct sockaddr *)&sa, len) &&
-		  (b = accept(l, NULL, NULL)) >= 0 &&
+	bool ok = l >= 0 && a >= 0 && !bind(l, (struct sockaddr *)&sa, len) && !listen(l, 1) &&
+		  !getsockname(l, (struct sockaddr *)&sa, &len) &&
+		  !connect(a, (struct sockaddr *)&sa, len) && (b = accept(l, NULL, NULL)) >= 0 &&
 		  !pthread_create(&reader, NULL, drink, &b);
 
 	t0 = bench_now_us();
@@ -290,8 +287,10 @@ static int catch_up(struct catchup *v, uint64_t *us, struct err *e)
 		if (there >= 0 && !begin)
 			begin = now;
 		if (now > end) {
-			err_set(e, ERR_TIMEOUT, "%d of %zu shards are level %u s after the "
-				"start", there, v->shards, START_MS / 1000);
+			err_set(e, ERR_TIMEOUT,
+				"%d of %zu shards are level %u s after the "
+				"start",
+				there, v->shards, START_MS / 1000);
 			break;
 		}
 	}
@@ -312,7 +311,8 @@ static int prepare(struct catchup *v, struct err *e)
 	if (rv)
 		return rv;
 	if (!v->o->restart || v->v.n < 3 || !v->v.s[0].path[0])
-		return err_set(e, ERR_CONFIG, "catchup: --admin of three servers or more, "
+		return err_set(e, ERR_CONFIG,
+			       "catchup: --admin of three servers or more, "
 			       "in the order of their numbers, and --restart COMMAND");
 	v->f.on_ack = on_ack;
 	v->f.arg = v;
@@ -334,8 +334,8 @@ static int prepare(struct catchup *v, struct err *e)
 		peer_dial(&v->peers[i]);
 	}
 	if (!fleet_wait_live(&v->f, (unsigned)v->n, LIVE_MS))
-		return err_set(e, ERR_TIMEOUT, "%u of %zu devices are live: %s", v->f.live,
-			       v->n, v->f.stats.last_error);
+		return err_set(e, ERR_TIMEOUT, "%u of %zu devices are live: %s", v->f.live, v->n,
+			       v->f.stats.last_error);
 	return 0;
 }
 
@@ -378,8 +378,8 @@ static int run(struct catchup *v, struct report *r, struct err *e)
 	report_u64(r, "sends_per_s", v->o->rate ? v->o->rate : RATE);
 	report_hist(r, "ack_before", before);
 	report_hist(r, "ack_during", during);
-	report_real(r, "p99_times", (double)hist_percentile(during, 0.99) /
-					    (double)hist_percentile(before, 0.99));
+	report_real(r, "p99_times",
+		    (double)hist_percentile(during, 0.99) / (double)hist_percentile(before, 0.99));
 out:
 	free(before);
 	free(during);

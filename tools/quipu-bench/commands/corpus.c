@@ -16,20 +16,20 @@
 
 #define LIVE_MS 120000
 #define SYNC_ID (1ull << 52) /* apart from the numbers of sends */
-#define SYNC_MS 3000         /* a page that did not come is asked for again */
+#define SYNC_MS 3000	     /* a page that did not come is asked for again */
 #define PAGE_ITEMS 500
-#define N_MESSAGES 55835     /* made up, when there is no file */
+#define N_MESSAGES 55835 /* made up, when there is no file */
 #define OPEN_DEFAULT 1024
 
-struct fate {                /* of a message */
+struct fate { /* of a message */
 	uint64_t start_us, seen, lamport, stamp, n, delivered_lamport;
 	bool sent, acked, delivered, read;
 };
 
 struct member {
 	struct peer peer;
-	uint32_t next;       /* index + 1 of the message to be sent next */
-	bool ready;          /* in run->ready */
+	uint32_t next; /* index + 1 of the message to be sent next */
+	bool ready;    /* in run->ready */
 	struct list link;
 	uint64_t last_stamp; /* of what was delivered */
 	/* reading back */
@@ -76,8 +76,8 @@ static void send_one(struct run *c, struct member *m)
 	d->seen = m->peer.clock;
 	d->sent = true;
 	m->next = x->next;
-	seq = peer_send(&m->peer, c->users[x->to].account, x->after,
-			c->t.bytes.data + x->at, x->len, i);
+	seq = peer_send(&m->peer, c->users[x->to].account, x->after, c->t.bytes.data + x->at,
+			x->len, i);
 	AN(seq == x->rank);
 	c->open++;
 	c->sent++;
@@ -107,8 +107,7 @@ static void pump(struct run *c)
 	uint32_t limit = due(c);
 
 	while (c->open < c->cap && c->sent < limit && !list_empty(&c->ready)) {
-		struct member *m = container_of(list_pop(&c->ready),
-						struct member, link);
+		struct member *m = container_of(list_pop(&c->ready), struct member, link);
 
 		m->ready = false;
 		send_one(c, m);
@@ -135,20 +134,22 @@ static void on_ack(struct peer *p, struct peer_send *s, const struct wire *w)
 		d->n = wire_u(w, W_N);
 		hist_add(&c->ack, c->f.now_us - d->start_us);
 		if (d->lamport <= d->seen)
-			report_fail(&c->r, "message %" PRIu64 ": Lamport number %"
-				    PRIu64 ", but its sender had seen %" PRIu64,
+			report_fail(&c->r,
+				    "message %" PRIu64 ": Lamport number %" PRIu64
+				    ", but its sender had seen %" PRIu64,
 				    s->tag, d->lamport, d->seen);
 		if (d->delivered && d->delivered_lamport != d->lamport)
-			report_fail(&c->r, "message %" PRIu64 " was delivered with "
-				    "Lamport number %" PRIu64 ", acked with %"
-				    PRIu64, s->tag, d->delivered_lamport,
-				    d->lamport);
+			report_fail(&c->r,
+				    "message %" PRIu64 " was delivered with "
+				    "Lamport number %" PRIu64 ", acked with %" PRIu64,
+				    s->tag, d->delivered_lamport, d->lamport);
 		if (x->prev && c->fates[x->prev - 1].acked &&
 		    c->fates[x->prev - 1].lamport >= d->lamport)
-			report_fail(&c->r, "messages %u and %" PRIu64 " of one "
-				    "sender to one recipient: Lamport numbers %"
-				    PRIu64 ", %" PRIu64, x->prev - 1, s->tag,
-				    c->fates[x->prev - 1].lamport, d->lamport);
+			report_fail(&c->r,
+				    "messages %u and %" PRIu64 " of one "
+				    "sender to one recipient: Lamport numbers %" PRIu64
+				    ", %" PRIu64,
+				    x->prev - 1, s->tag, c->fates[x->prev - 1].lamport, d->lamport);
 	}
 	get_ready(c, m);
 	pump(c);
@@ -157,38 +158,42 @@ static void on_ack(struct peer *p, struct peer_send *s, const struct wire *w)
 /* ---- comparing -------------------------------------------------------------------------- */
 
 /* What both the live stream and the inbox must hold; true: no complaint. */
-static bool compare(struct run *c, struct member *m, const struct wire *w,
-		    const char *where, uint64_t *tag)
+static bool compare(struct run *c, struct member *m, const struct wire *w, const char *where,
+		    uint64_t *tag)
 {
 	const struct text *x;
 	const struct fate *d;
 	uint32_t me = user_of(c, m);
 
-	if (!wire_has(w, W_MID) || !fleet_tag(&c->f, w->b[W_MID], tag) ||
-	    *tag >= c->t.n) {
-		report_fail(&c->r, "%s of user %u: number %" PRIu64 " is not of "
-			    "this run", where, me, w->u[W_N]);
+	if (!wire_has(w, W_MID) || !fleet_tag(&c->f, w->b[W_MID], tag) || *tag >= c->t.n) {
+		report_fail(&c->r,
+			    "%s of user %u: number %" PRIu64 " is not of "
+			    "this run",
+			    where, me, w->u[W_N]);
 		return false;
 	}
 	x = &c->t.texts[*tag];
 	d = &c->fates[*tag];
 	if (x->to != me || w->u[W_FROM] != c->users[x->from].account ||
 	    w->u[W_DEV] != c->users[x->from].device || w->u[W_SEQ] != x->rank) {
-		report_fail(&c->r, "%s of user %u: message %" PRIu64 " has another "
-			    "sender, recipient or number", where, me, *tag);
+		report_fail(&c->r,
+			    "%s of user %u: message %" PRIu64 " has another "
+			    "sender, recipient or number",
+			    where, me, *tag);
 		return false;
 	}
 	if (w->b[W_BODY].n != x->len || !wire_has(w, W_BODY) ||
 	    memcmp(w->b[W_BODY].p, c->t.bytes.data + x->at, x->len) != 0) {
-		report_fail(&c->r, "%s of user %u: the bytes of message %" PRIu64
-			    " differ", where, me, *tag);
+		report_fail(&c->r, "%s of user %u: the bytes of message %" PRIu64 " differ", where,
+			    me, *tag);
 		return false;
 	}
-	if (d->acked && (d->lamport != w->u[W_LAMPORT] ||
-			 d->stamp != w->u[W_STAMP] ||
+	if (d->acked && (d->lamport != w->u[W_LAMPORT] || d->stamp != w->u[W_STAMP] ||
 			 (d->n && d->n != w->u[W_N]))) {
-		report_fail(&c->r, "%s of user %u: message %" PRIu64 " is not where "
-			    "its ack said", where, me, *tag);
+		report_fail(&c->r,
+			    "%s of user %u: message %" PRIu64 " is not where "
+			    "its ack said",
+			    where, me, *tag);
 		return false;
 	}
 	return true;
@@ -209,12 +214,13 @@ static void on_deliver(struct peer *p, const struct wire *w)
 		return;
 	}
 	if (c->t.texts[tag].prev && !c->fates[c->t.texts[tag].prev - 1].delivered)
-		report_fail(&c->r, "message %" PRIu64 " was delivered before the "
-			    "sender's earlier one", tag);
+		report_fail(&c->r,
+			    "message %" PRIu64 " was delivered before the "
+			    "sender's earlier one",
+			    tag);
 	if (w->u[W_STAMP] <= m->last_stamp)
-		report_fail(&c->r, "delivery of user %u: stamp %" PRIu64 " after %"
-			    PRIu64, user_of(c, m), w->u[W_STAMP],
-			    m->last_stamp);
+		report_fail(&c->r, "delivery of user %u: stamp %" PRIu64 " after %" PRIu64,
+			    user_of(c, m), w->u[W_STAMP], m->last_stamp);
 	m->last_stamp = w->u[W_STAMP];
 	d->delivered = true;
 	d->delivered_lamport = w->u[W_LAMPORT];
@@ -259,32 +265,30 @@ static void on_page(struct peer *p, const struct wire *w)
 		uint64_t tag;
 
 		if (item.u[W_N] != m->got + 1)
-			report_fail(&c->r, "inbox of user %u: number %" PRIu64
-				    " after %" PRIu64, me, item.u[W_N], m->got);
+			report_fail(&c->r, "inbox of user %u: number %" PRIu64 " after %" PRIu64,
+				    me, item.u[W_N], m->got);
 		m->got = item.u[W_N];
 		c->read++;
 		if (!compare(c, m, &item, "inbox", &tag))
 			continue;
 		if (c->fates[tag].read)
-			report_fail(&c->r, "inbox of user %u: message %" PRIu64
-				    " is there twice", me, tag);
-		if (c->t.texts[tag].prev &&
-		    !c->fates[c->t.texts[tag].prev - 1].read)
-			report_fail(&c->r, "inbox of user %u: message %" PRIu64
+			report_fail(&c->r, "inbox of user %u: message %" PRIu64 " is there twice",
+				    me, tag);
+		if (c->t.texts[tag].prev && !c->fates[c->t.texts[tag].prev - 1].read)
+			report_fail(&c->r,
+				    "inbox of user %u: message %" PRIu64
 				    " stands before the sender's earlier one",
 				    me, tag);
 		if (item.u[W_STAMP] <= m->read_stamp)
-			report_fail(&c->r, "inbox of user %u: stamp %" PRIu64
-				    " after %" PRIu64, me, item.u[W_STAMP],
-				    m->read_stamp);
+			report_fail(&c->r, "inbox of user %u: stamp %" PRIu64 " after %" PRIu64, me,
+				    item.u[W_STAMP], m->read_stamp);
 		m->read_stamp = item.u[W_STAMP];
 		c->fates[tag].read = true;
 	}
 	if (wire_u(w, W_COMPLETE) || c->read == before) {
 		if (m->got != c->t.expected[me])
-			report_fail(&c->r, "inbox of user %u: %" PRIu64
-				    " messages, %u were sent", me, m->got,
-				    c->t.expected[me]);
+			report_fail(&c->r, "inbox of user %u: %" PRIu64 " messages, %u were sent",
+				    me, m->got, c->t.expected[me]);
 		end_reading(c, m);
 	} else {
 		ask_page(c, m);
@@ -314,8 +318,8 @@ static void read_back(struct run *c)
 		if (c->f.now_us < next)
 			continue;
 		next = c->f.now_us + 1000000;
-		progress(c->o, "read back: %u of %u, %u inboxes to go", c->read,
-			 c->t.n, c->n_reading);
+		progress(c->o, "read back: %u of %u, %u inboxes to go", c->read, c->t.n,
+			 c->n_reading);
 		for (i = 0; i < c->t.n_users; i++)
 			if (c->m[i].reading && c->m[i].peer.state == PEER_LIVE &&
 			    c->f.now_us - c->m[i].asked_us > SYNC_MS * 1000)
@@ -325,8 +329,8 @@ static void read_back(struct run *c)
 	report_real(&c->r, "read_back_per_s",
 		    (double)c->read * 1e6 / (double)(bench_now_us() - t0));
 	if (c->n_reading)
-		report_fail(&c->r, "%u inboxes could not be read: %s",
-			    c->n_reading, c->f.stats.last_error);
+		report_fail(&c->r, "%u inboxes could not be read: %s", c->n_reading,
+			    c->f.stats.last_error);
 }
 
 /* ---- the run ------------------------------------------------------------------------------ */
@@ -341,8 +345,8 @@ int traffic_of(struct traffic *t, const struct options *o, struct err *e)
 
 static void say_what(const struct run *c)
 {
-	progress(c->o, "%u messages (%zu bytes) of %u senders to %u recipients: %s",
-		 c->t.n, c->t.bytes.len, c->t.n_senders, c->t.n_recipients,
+	progress(c->o, "%u messages (%zu bytes) of %u senders to %u recipients: %s", c->t.n,
+		 c->t.bytes.len, c->t.n_senders, c->t.n_recipients,
 		 c->o->file ? c->o->file : "no file: made up in the same shape");
 }
 
@@ -372,8 +376,8 @@ static int prepare(struct run *c, struct err *e)
 	for (i = 0; i < c->t.n_users; i++) {
 		struct member *m = &c->m[i];
 
-		peer_init(&m->peer, &c->f, c->users[i].account,
-			  c->users[i].device, c->users[i].token, i);
+		peer_init(&m->peer, &c->f, c->users[i].account, c->users[i].device,
+			  c->users[i].token, i);
 		c->users[i].token = NULL;
 		list_init(&m->link);
 		m->next = c->t.first[i];
@@ -381,8 +385,8 @@ static int prepare(struct run *c, struct err *e)
 		peer_dial(&m->peer);
 	}
 	if (!fleet_wait_live(&c->f, c->t.n_users, LIVE_MS))
-		return err_set(e, ERR_TIMEOUT, "%u of %u devices are live: %s",
-			       c->f.live, c->t.n_users, c->f.stats.last_error);
+		return err_set(e, ERR_TIMEOUT, "%u of %u devices are live: %s", c->f.live,
+			       c->t.n_users, c->f.stats.last_error);
 	progress(c->o, "%u devices are live", c->f.live);
 	return 0;
 }
@@ -415,12 +419,11 @@ static void send_all(struct run *c)
 			continue;
 		next = c->f.now_us + 1000000;
 		servers_sample(&c->v);
-		progress(c->o, "%3.0f s: %u sent, %u acked, %u delivered; %u of %u "
-			 "devices live, %" PRIu64 " reconnects, %" PRIu64
-			 " retries", (double)(c->f.now_us - c->begin_us) / 1e6,
-			 c->sent, c->acked, c->delivered, c->f.live,
-			 c->t.n_users, c->f.stats.reconnects,
-			 c->f.stats.retries);
+		progress(c->o,
+			 "%3.0f s: %u sent, %u acked, %u delivered; %u of %u "
+			 "devices live, %" PRIu64 " reconnects, %" PRIu64 " retries",
+			 (double)(c->f.now_us - c->begin_us) / 1e6, c->sent, c->acked, c->delivered,
+			 c->f.live, c->t.n_users, c->f.stats.reconnects, c->f.stats.retries);
 	}
 	servers_sample(&c->v);
 }
@@ -435,23 +438,24 @@ static void judge(struct run *c)
 		unread += !c->fates[i].read;
 	}
 	if (unacked)
-		report_fail(&c->r, "%u of %u messages were not acked: %s", unacked,
-			    c->t.n, c->f.stats.last_error);
+		report_fail(&c->r, "%u of %u messages were not acked: %s", unacked, c->t.n,
+			    c->f.stats.last_error);
 	if (undelivered)
-		report_fail(&c->r, "%u of %u messages were not delivered",
-			    undelivered, c->t.n);
+		report_fail(&c->r, "%u of %u messages were not delivered", undelivered, c->t.n);
 	if (unread)
-		report_fail(&c->r, "%u of %u messages are in no inbox", unread,
-			    c->t.n);
+		report_fail(&c->r, "%u of %u messages are in no inbox", unread, c->t.n);
 	if (c->f.stats.holes)
-		report_fail(&c->r, "%" PRIu64 " holes in the numbers that were "
-			    "delivered", c->f.stats.holes);
+		report_fail(&c->r,
+			    "%" PRIu64 " holes in the numbers that were "
+			    "delivered",
+			    c->f.stats.holes);
 }
 
 static void figures(struct run *c, double s)
 {
-	report_text(&c->r, "traffic", c->o->file ? c->o->file :
-		    "made up in the shape of the NUS corpus (no file was given)");
+	report_text(&c->r, "traffic",
+		    c->o->file ? c->o->file :
+				 "made up in the shape of the NUS corpus (no file was given)");
 	report_u64(&c->r, "messages", c->t.n);
 	report_u64(&c->r, "senders", c->t.n_senders);
 	report_u64(&c->r, "recipients", c->t.n_recipients);
@@ -463,8 +467,7 @@ static void figures(struct run *c, double s)
 	report_u64(&c->r, "reconnects", c->f.stats.reconnects);
 	report_u64(&c->r, "retries", c->f.stats.retries);
 	report_u64(&c->r, "answered_as_duplicates", c->f.stats.dups);
-	report_u64(&c->r, "delivered_again_and_dropped",
-		   c->f.stats.redelivered);
+	report_u64(&c->r, "delivered_again_and_dropped", c->f.stats.redelivered);
 	report_ground(&c->r, &c->v, c->acked);
 }
 

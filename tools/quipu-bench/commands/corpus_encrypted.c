@@ -60,8 +60,7 @@ static void on_settled(void *arg, size_t me, const uint8_t mid[16], const char *
 		return;
 	x = &c->p.post[i];
 	if (problem)
-		report_fail(&c->r, "message %u of device %zu was refused: %s", i, me,
-			    problem);
+		report_fail(&c->r, "message %u of device %zu was refused: %s", i, me, problem);
 	x->settled = true;
 	c->settled++;
 	hist_add(&c->ack, bench_now_us() - x->start_us);
@@ -77,17 +76,15 @@ static void on_text(void *arg, size_t me, const struct phone_text *p)
 	uint32_t i;
 
 	if (!number_of(c, p->mid, &i)) {
-		report_fail(&c->r, "device %zu: number %" PRIu64 " is not of this run",
-			    me, p->n);
+		report_fail(&c->r, "device %zu: number %" PRIu64 " is not of this run", me, p->n);
 		return;
 	}
 	x = &c->p.post[i];
 	from = &c->homes[post_phone(&c->p, x)];
 	if (p->from != from->account || p->device != from->device ||
 	    p->group != (x->circle ? c->p.circles[x->to].id : 0))
-		report_fail(&c->r,
-			    "device %zu: message %u has another sender or conversation",
-			    me, i);
+		report_fail(&c->r, "device %zu: message %u has another sender or conversation", me,
+			    i);
 	problem = post_arrived(&c->p, i, (uint32_t)me, p->lamport, p->text, p->len);
 	if (problem) {
 		report_fail(&c->r, "device %zu: message %u %s", me, i, problem);
@@ -102,8 +99,8 @@ static void on_group(void *arg, size_t me, uint64_t group, const char *problem)
 	struct secrets *c = arg;
 
 	if (problem)
-		report_fail(&c->r, "device %zu cannot make group %016" PRIx64 ": %s",
-			    me, group, problem);
+		report_fail(&c->r, "device %zu cannot make group %016" PRIx64 ": %s", me, group,
+			    problem);
 	c->circles++;
 }
 
@@ -116,8 +113,8 @@ static void on_joined(void *arg, size_t accounts, size_t devices)
 	if (bench_now_us() - c->said_us < 1000000)
 		return;
 	c->said_us = bench_now_us();
-	progress(c->o, "%zu of %u people, %zu of %u devices", accounts, c->p.people,
-		 devices, c->p.phones);
+	progress(c->o, "%zu of %u people, %zu of %u devices", accounts, c->p.people, devices,
+		 c->p.phones);
 }
 
 /* Turn until `n` of something are there; false when nothing moves any more. */
@@ -148,8 +145,8 @@ static int meet(struct secrets *c, struct err *e)
 		}
 		phones_turn(c->phones, 10);
 		if (!rv && !goes_on(c, &p, n.live + n.ready))
-			rv = err_set(e, ERR_TIMEOUT, "%zu of %u devices are live: %s",
-				     n.live, c->p.phones, n.trouble);
+			rv = err_set(e, ERR_TIMEOUT, "%zu of %u devices are live: %s", n.live,
+				     c->p.phones, n.trouble);
 	} while (!rv && (n.live < c->p.phones || n.ready < c->p.phones));
 	progress(c->o, "%zu devices are live", n.live);
 	for (i = 0; !rv && i < c->p.n_circles; i++) {
@@ -158,14 +155,14 @@ static int meet(struct secrets *c, struct err *e)
 
 		for (k = 0; k < g->n; k++)
 			accounts[k] = c->homes[c->p.first[g->member[k]]].account;
-		rv = phone_group(c->phones, c->p.first[g->member[0]], g->id,
-				 accounts + 1, g->n - 1, e);
+		rv = phone_group(c->phones, c->p.first[g->member[0]], g->id, accounts + 1, g->n - 1,
+				 e);
 	}
 	while (!rv && c->circles < c->p.n_circles) {
 		phones_turn(c->phones, 10);
 		if (!goes_on(c, &p, c->circles))
-			rv = err_set(e, ERR_TIMEOUT, "%u of %u groups were made",
-				     c->circles, c->p.n_circles);
+			rv = err_set(e, ERR_TIMEOUT, "%u of %u groups were made", c->circles,
+				     c->p.n_circles);
 	}
 	return rv;
 }
@@ -184,16 +181,15 @@ static void send_next(struct secrets *c)
 	uint32_t i = c->sent++;
 	struct post *x = &c->p.post[i];
 	const struct text *t = &c->p.t->texts[x->text];
-	uint64_t to = x->circle ? c->p.circles[x->to].id :
-				  c->homes[c->p.first[x->to]].account;
+	uint64_t to = x->circle ? c->p.circles[x->to].id : c->homes[c->p.first[x->to]].account;
 	uint8_t mid[16];
 	struct err e;
 
 	put_u64(mid, c->run);
 	put_u64(mid + 8, i);
 	x->start_us = bench_now_us();
-	if (phone_say(c->phones, post_phone(&c->p, x), to, mid,
-		      c->p.t->bytes.data + t->at, t->len, &e))
+	if (phone_say(c->phones, post_phone(&c->p, x), to, mid, c->p.t->bytes.data + t->at, t->len,
+		      &e))
 		report_fail(&c->r, "message %u: %s", i, e.msg);
 }
 
@@ -224,10 +220,10 @@ static void send_all(struct secrets *c)
 		next = now + 1000000;
 		servers_sample(&c->v);
 		progress(c->o,
-			 "%3.0f s: %u sent, %u acked, %u everywhere; %" PRIu64
-			 " of %" PRIu64 " letters opened",
-			 (double)(now - c->begin_us) / 1e6, c->sent, c->settled,
-			 c->done, c->p.got, c->p.want);
+			 "%3.0f s: %u sent, %u acked, %u everywhere; %" PRIu64 " of %" PRIu64
+			 " letters opened",
+			 (double)(now - c->begin_us) / 1e6, c->sent, c->settled, c->done, c->p.got,
+			 c->p.want);
 	}
 	servers_sample(&c->v);
 }
@@ -252,8 +248,7 @@ static void say_who(struct secrets *c)
 	report_u64(&c->r, "devices", p->phones);
 	report_u64(&c->r, "groups", p->n_circles);
 	report_u64(&c->r, "members_of_groups", n);
-	report_real(&c->r, "registered_per_s",
-		    (double)c->joined.accounts / c->joined.register_s);
+	report_real(&c->r, "registered_per_s", (double)c->joined.accounts / c->joined.register_s);
 	report_real(&c->r, "devices_with_keys_per_s", p->phones / c->joined.devices_s);
 }
 
@@ -261,13 +256,11 @@ static void say_missing(struct secrets *c)
 {
 	uint32_t i = 0, phone = 0, said;
 
-	for (said = 0; said < MISSING_SAID && posts_missing(&c->p, &i, &phone);
-	     said++, phone++) {
+	for (said = 0; said < MISSING_SAID && posts_missing(&c->p, &i, &phone); said++, phone++) {
 		const struct post *x = &c->p.post[i];
 
 		report_fail(&c->r,
-			    "message %u of device %u of %016" PRIx64
-			    ", to %s, is not on "
+			    "message %u of device %u of %016" PRIx64 ", to %s, is not on "
 			    "device %u of %016" PRIx64,
 			    i, x->device + 1, c->homes[post_phone(&c->p, x)].account,
 			    x->circle ? "a group" : "somebody", c->homes[phone].device,
@@ -298,23 +291,20 @@ static void judge(struct secrets *c, double cpu)
 	report_real(&c->r, "seconds", s);
 	report_real(&c->r, "messages_per_s", c->done / s);
 	report_real(&c->r, "letters_per_s", (double)p->got / s);
-	report_real(&c->r, "device_cpu_us_per_letter",
-		    cpu * 1e6 / (double)(p->got ? p->got : 1));
+	report_real(&c->r, "device_cpu_us_per_letter", cpu * 1e6 / (double)(p->got ? p->got : 1));
 	report_hist(&c->r, "ack", &c->ack);
 	report_hist(&c->r, "delivery", &c->delivery);
 	report_u64(&c->r, "reconnects", n.reconnects);
 	report_u64(&c->r, "calls_to_the_key_directory", n.calls);
 	report_ground(&c->r, &c->v, c->settled);
 	if (c->done < p->n || lost)
-		report_fail(
-			&c->r,
-			"of %u messages %u were acked and %u read everywhere; %" PRIu64
-			" letters are missing, %zu wait for keys: %s",
-			p->n, c->settled, c->done, lost, n.waiting, n.trouble);
+		report_fail(&c->r,
+			    "of %u messages %u were acked and %u read everywhere; %" PRIu64
+			    " letters are missing, %zu wait for keys: %s",
+			    p->n, c->settled, c->done, lost, n.waiting, n.trouble);
 	say_missing(c);
 	if (reordered)
-		report_fail(&c->r,
-			    "%" PRIu64 " letters stand before the sender's earlier one",
+		report_fail(&c->r, "%" PRIu64 " letters stand before the sender's earlier one",
 			    reordered);
 	/* A key that is late is asked for, and that is well; nobody misses a message. */
 	if (n.unreadable || n.lost || n.misfits || n.plain)
@@ -368,8 +358,7 @@ int bench_secrets(const struct options *o, struct traffic *t)
 
 	c->o = o;
 	report_init(&c->r, o, "corpus --encrypted");
-	report_text(&c->r, "traffic",
-		    o->file ? o->file : "made up in the shape of the corpus");
+	report_text(&c->r, "traffic", o->file ? o->file : "made up in the shape of the corpus");
 	if (prepare(c, t, &e)) {
 		report_fail(&c->r, "%s", e.msg);
 	} else {

@@ -4,8 +4,7 @@
 #include <sodium.h>
 #include <stdlib.h>
 
-static void report_cost(struct report *r, int suite, const char *what,
-			const struct letters_cost *c)
+static void report_cost(struct report *r, int suite, const char *what, const struct letters_cost *c)
 {
 	char name[80];
 
@@ -31,8 +30,8 @@ int bench_letters(const struct options *o)
 	for (suite = 2; suite > 0; suite--) {
 		letters_measure(&f, suite, pool, len, o->seconds * 500000000ull);
 		snprintf(name, sizeof name, "suite%d_handshakes_per_s", suite);
-		report_real(&r, name, 1e9 * (double)f.first.n /
-			    (double)(f.first.seal_ns + f.first.open_ns));
+		report_real(&r, name,
+			    1e9 * (double)f.first.n / (double)(f.first.seal_ns + f.first.open_ns));
 		report_cost(&r, suite, "first", &f.first);
 		report_cost(&r, suite, "same_chain", &f.same);
 		report_cost(&r, suite, "new_chain", &f.turn);

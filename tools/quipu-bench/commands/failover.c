@@ -16,12 +16,12 @@
 #include <unistd.h>
 
 #define LANES 96
-#define RATE 1000        /* sends a second: some ten of each lane */
+#define RATE 1000 /* sends a second: some ten of each lane */
 #define BODY 256
 #define LIVE_MS 30000
-#define RESUME_MS 30000  /* that is no failover any more */
+#define RESUME_MS 30000 /* that is no failover any more */
 #define START_MS 90000
-#define SETTLE_MS 6000   /* leaderships go home */
+#define SETTLE_MS 6000 /* leaderships go home */
 #define AFTER_MS 1000
 
 struct failover {
@@ -31,7 +31,7 @@ struct failover {
 	struct user *users;
 	struct peer *peers;
 	uint64_t *last_seq;
-	bool *resumed;           /* by lane: a send begun after the event was acked */
+	bool *resumed; /* by lane: a send begun after the event was acked */
 	size_t n, lane, n_resumed;
 	uint8_t *pool;
 	uint64_t sent, acked, paced_us;
@@ -70,9 +70,8 @@ static void pump(struct failover *v)
 			due--;
 			continue;
 		}
-		v->last_seq[i] = peer_send(p, v->users[v->n + i].account,
-					   v->last_seq[i], bench_body(v->pool, v->sent),
-					   BODY, v->sent);
+		v->last_seq[i] = peer_send(p, v->users[v->n + i].account, v->last_seq[i],
+					   bench_body(v->pool, v->sent), BODY, v->sent);
 		v->sent++;
 	}
 }
@@ -112,8 +111,7 @@ static int start_again(struct failover *v, unsigned node, struct err *e)
 		execl("/bin/sh", "sh", "-c", command, (char *)NULL);
 		_exit(127);
 	}
-	while (pid > 0 && waitpid(pid, &status, WNOHANG) == 0 &&
-	       bench_now_us() < end)
+	while (pid > 0 && waitpid(pid, &status, WNOHANG) == 0 && bench_now_us() < end)
 		turn(v);
 	rv = pid < 0 || status ? err_set(e, ERR_UNAVAILABLE, "\"%s\" failed", command) : 0;
 	free(command);
@@ -157,13 +155,14 @@ static int once(struct failover *v, unsigned i, int sig, struct err *e)
 	while (sig != SIGKILL && runs(s->pid) && bench_now_us() < end)
 		turn(v);
 	if (!await_resumed(v))
-		return err_set(e, ERR_TIMEOUT, "%zu of %zu devices have no ack %u s after "
-			       "node %u went: %s", v->n - v->n_resumed, v->n,
-			       RESUME_MS / 1000, i + 1, v->f.stats.last_error);
+		return err_set(e, ERR_TIMEOUT,
+			       "%zu of %zu devices have no ack %u s after "
+			       "node %u went: %s",
+			       v->n - v->n_resumed, v->n, RESUME_MS / 1000, i + 1,
+			       v->f.stats.last_error);
 	if (sig == SIGKILL) {
 		hist_add(&v->resume, v->resume_us);
-		progress(v->o, "failover: node %u: %.0f ms", i + 1,
-			 (double)v->resume_us / 1e3);
+		progress(v->o, "failover: node %u: %.0f ms", i + 1, (double)v->resume_us / 1e3);
 	}
 	turn_for(v, AFTER_MS);
 	v->event_us = 0;
@@ -183,7 +182,8 @@ static int prepare(struct failover *v, struct err *e)
 	if (rv)
 		return rv;
 	if (!v->o->restart || v->v.n < 3 || !v->v.s[0].path[0])
-		return err_set(e, ERR_CONFIG, "failover: --admin of three servers or more, "
+		return err_set(e, ERR_CONFIG,
+			       "failover: --admin of three servers or more, "
 			       "in the order of their numbers, and --restart COMMAND");
 	v->f.on_ack = on_ack;
 	v->f.arg = v;
@@ -202,8 +202,8 @@ static int prepare(struct failover *v, struct err *e)
 		peer_dial(&v->peers[i]);
 	}
 	if (!fleet_wait_live(&v->f, (unsigned)v->n, LIVE_MS))
-		return err_set(e, ERR_TIMEOUT, "%u of %zu devices are live: %s", v->f.live,
-			       v->n, v->f.stats.last_error);
+		return err_set(e, ERR_TIMEOUT, "%u of %zu devices are live: %s", v->f.live, v->n,
+			       v->f.stats.last_error);
 	v->paced_us = bench_now_us();
 	turn_for(v, SETTLE_MS);
 	return 0;

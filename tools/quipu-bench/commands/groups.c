@@ -19,12 +19,12 @@
 #define SENDERS 8
 #define LIVE_MS 60000
 #define DRAIN_MS 30000
-#define OPEN_MAX 1024    /* messages whose copies are counted */
+#define OPEN_MAX 1024 /* messages whose copies are counted */
 
 /* One message, by its tag. */
 struct told {
 	uint64_t start_us, time_ms; /* time_ms: of the group's record; 0: no ack yet */
-	uint64_t last_ms;           /* latest copy so far */
+	uint64_t last_ms;	    /* latest copy so far */
 	unsigned copies;
 };
 
@@ -38,7 +38,7 @@ struct group_load {
 	uint32_t bytes;
 	uint64_t next_tag, sent, acked, copies, done;
 	struct groupstate state;
-	struct told *told;       /* by tag % OPEN_MAX */
+	struct told *told; /* by tag % OPEN_MAX */
 	uint8_t *pool;
 	bool stop, measure, late; /* late: those who were away read what they missed */
 	uint64_t window_copies, window_done;
@@ -53,8 +53,9 @@ static int group_make(struct group_load *l, struct err *e)
 
 	owner.token = l->peers[0].token;
 	rv = setup_identity(l->f.names[0], &owner, &identity, e);
-	return rv ? rv : setup_group(l->f.names[0], &owner, &identity, l->users + 1, l->n - 1,
-				     &l->state, e);
+	return rv ? rv :
+		    setup_group(l->f.names[0], &owner, &identity, l->users + 1, l->n - 1, &l->state,
+				e);
 }
 
 /* ---- messages --------------------------------------------------------------------- */
@@ -142,8 +143,8 @@ static int dial(struct group_load *l, struct err *e)
 		if (l->peers[i].state == PEER_OFF)
 			peer_dial(&l->peers[i]);
 	if (!fleet_wait_live(&l->f, l->here, LIVE_MS))
-		return err_set(e, ERR_TIMEOUT, "%u of %u members are live: %s", l->f.live,
-			       l->here, l->f.stats.last_error);
+		return err_set(e, ERR_TIMEOUT, "%u of %u members are live: %s", l->f.live, l->here,
+			       l->f.stats.last_error);
 	return 0;
 }
 
@@ -232,9 +233,10 @@ static int run(struct group_load *l, unsigned inflight)
 	report_hist(&r, "last_member", &l->all);
 	report_ground(&r, &l->v, l->window_copies);
 	if (l->done != l->sent || l->copies != l->sent * l->n || l->f.stats.refused)
-		report_fail(&r, "%" PRIu64 " sent, %" PRIu64 " with all, %" PRIu64
-			    " copies, %" PRIu64 " refused: %s", l->sent, l->done,
-			    l->copies, l->f.stats.refused, l->f.stats.last_error);
+		report_fail(&r,
+			    "%" PRIu64 " sent, %" PRIu64 " with all, %" PRIu64 " copies, %" PRIu64
+			    " refused: %s",
+			    l->sent, l->done, l->copies, l->f.stats.refused, l->f.stats.last_error);
 	if (l->f.stats.holes)
 		report_fail(&r, "%" PRIu64 " holes in inboxes", l->f.stats.holes);
 	return report_end(&r);

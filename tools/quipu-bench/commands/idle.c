@@ -16,7 +16,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define WARM 64           /* connections before the first look at the memory */
+#define WARM 64 /* connections before the first look at the memory */
 #define SPARE_FDS 64
 #define LIVE_MS 120000
 #define SETTLE_MS 3000
@@ -24,13 +24,12 @@
 
 struct holder {
 	pid_t pid;
-	int pipe;             /* its reports */
+	int pipe; /* its reports */
 	unsigned live;
 };
 
 /* A child: n devices, live, for as long as the parent lives. */
-static void hold(const struct options *o, struct user *u, size_t n,
-		 unsigned first, int out)
+static void hold(const struct options *o, struct user *u, size_t n, unsigned first, int out)
 {
 	struct fleet f;
 	struct err e = { 0 };
@@ -43,8 +42,7 @@ static void hold(const struct options *o, struct user *u, size_t n,
 		_exit(1);
 	}
 	for (i = 0; i < n; i++) {
-		peer_init(&p[i], &f, u[i].account, u[i].device, u[i].token,
-			  first + (unsigned)i);
+		peer_init(&p[i], &f, u[i].account, u[i].device, u[i].token, first + (unsigned)i);
 		peer_dial(&p[i]);
 	}
 	for (;;) {
@@ -61,8 +59,8 @@ static void hold(const struct options *o, struct user *u, size_t n,
 	}
 }
 
-static int start(const struct options *o, struct holder *h, struct user *u,
-		 size_t n, unsigned first, struct err *e)
+static int start(const struct options *o, struct holder *h, struct user *u, size_t n,
+		 unsigned first, struct err *e)
 {
 	int fds[2];
 
@@ -94,8 +92,7 @@ static unsigned count(struct holder *h, unsigned n)
 	return sum;
 }
 
-static bool await(const struct options *o, struct holder *h, unsigned n,
-		  unsigned live)
+static bool await(const struct options *o, struct holder *h, unsigned n, unsigned live)
 {
 	uint64_t end = bench_now_us() + LIVE_MS * 1000ull, next = 0;
 
@@ -104,8 +101,7 @@ static bool await(const struct options *o, struct holder *h, unsigned n,
 			return false;
 		if (bench_now_us() > next) {
 			next = bench_now_us() + 2000000;
-			progress(o, "idle: %u of %u are live", count(h, n),
-				 live);
+			progress(o, "idle: %u of %u are live", count(h, n), live);
 		}
 		usleep(50000);
 	}
@@ -119,9 +115,9 @@ struct look {
 };
 
 /* Start what is missing to `n` (of which `have` are there), wait, look. */
-static int grow(const struct options *o, struct user *u, unsigned have,
-		unsigned n, unsigned per, struct holder *h, unsigned *n_held,
-		struct servers *v, struct look *l, struct err *e)
+static int grow(const struct options *o, struct user *u, unsigned have, unsigned n, unsigned per,
+		struct holder *h, unsigned *n_held, struct servers *v, struct look *l,
+		struct err *e)
 {
 	unsigned step;
 	int rv;
@@ -129,16 +125,14 @@ static int grow(const struct options *o, struct user *u, unsigned have,
 	for (; have < n; have += step) {
 		step = n - have < per ? n - have : per;
 		if (*n_held == PROCS_MAX)
-			return err_set(e, ERR_CONFIG, "more than %d processes",
-				       PROCS_MAX);
+			return err_set(e, ERR_CONFIG, "more than %d processes", PROCS_MAX);
 		rv = start(o, &h[*n_held], u + have, step, have, e);
 		if (rv)
 			return rv;
 		(*n_held)++;
 	}
 	if (!await(o, h, *n_held, n))
-		return err_set(e, ERR_TIMEOUT, "%u of %u devices are live",
-			       count(h, *n_held), n);
+		return err_set(e, ERR_TIMEOUT, "%u of %u devices are live", count(h, *n_held), n);
 	servers_sample(v);
 	servers_memory(v, &l->rss, &l->anon);
 	l->live = n;
@@ -148,8 +142,8 @@ static int grow(const struct options *o, struct user *u, unsigned have,
 /* Twice: what servers had freed before is used up by the first half, so the second
  * half shows the price.  (Memory that earlier loads left free hides all of it: use
  * fresh servers.) */
-static int measure(const struct options *o, struct report *r, struct servers *v,
-		   struct holder *h, unsigned *n_held, struct err *e)
+static int measure(const struct options *o, struct report *r, struct servers *v, struct holder *h,
+		   unsigned *n_held, struct err *e)
 {
 	unsigned n = o->connections ? o->connections : 15000, per;
 	struct look l[3];
@@ -175,14 +169,11 @@ static int measure(const struct options *o, struct report *r, struct servers *v,
 	report_u64(r, "connections", n);
 	report_u64(r, "client_processes", *n_held);
 	report_real(r, "bytes_per_connection",
-		    ((double)l[2].anon - (double)l[1].anon) /
-			    (l[2].live - l[1].live));
+		    ((double)l[2].anon - (double)l[1].anon) / (l[2].live - l[1].live));
 	report_real(r, "rss_bytes_per_connection",
-		    ((double)l[2].rss - (double)l[1].rss) /
-			    (l[2].live - l[1].live));
+		    ((double)l[2].rss - (double)l[1].rss) / (l[2].live - l[1].live));
 	report_real(r, "bytes_per_connection_first_half",
-		    ((double)l[1].anon - (double)l[0].anon) /
-			    (l[1].live - l[0].live));
+		    ((double)l[1].anon - (double)l[0].anon) / (l[1].live - l[0].live));
 	report_u64(r, "anonymous_before", l[0].anon);
 	report_u64(r, "anonymous_after", l[2].anon);
 	/* Idle is also: no CPU. */
@@ -192,8 +183,7 @@ static int measure(const struct options *o, struct report *r, struct servers *v,
 	report_real(r, "server_cpu_permille_of_a_core",
 		    (double)servers_cpu_us(v) / 1000.0 / o->seconds);
 	if (count(h, *n_held) != n)
-		rv = err_set(e, ERR_CLOSED, "only %u of %u stayed live",
-			     count(h, *n_held), n);
+		rv = err_set(e, ERR_CLOSED, "only %u of %u stayed live", count(h, *n_held), n);
 out:
 	users_free(u, n);
 	return rv;

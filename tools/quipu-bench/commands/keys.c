@@ -18,8 +18,7 @@ struct keys {
 	size_t n;
 };
 
-static int run(struct keys *k, const struct options *o, struct vault *vault,
-	       struct err *e)
+static int run(struct keys *k, const struct options *o, struct vault *vault, struct err *e)
 {
 	uint8_t *devices = xmalloc(k->n);
 	const struct join_config cfg = { .gateways = o->gateways,
@@ -51,10 +50,8 @@ static int run(struct keys *k, const struct options *o, struct vault *vault,
 	report_u64(&k->r, "without_one_time_key", f.without_one);
 	report_real(&k->r, "prekeys_taken_per_s", (double)f.takes / f.seconds);
 	report_real(&k->r, "server_cpu_us_per_take", (double)cpu / (double)f.takes);
-	report_real(&k->r, "session_cpu_us",
-		    (double)f.session_ns / 1e3 / (double)f.takes);
-	report_real(&k->r, "sessions_per_s_and_core",
-		    1e9 * (double)f.takes / (double)f.session_ns);
+	report_real(&k->r, "session_cpu_us", (double)f.session_ns / 1e3 / (double)f.takes);
+	report_real(&k->r, "sessions_per_s_and_core", 1e9 * (double)f.takes / (double)f.session_ns);
 	report_ground(&k->r, &k->v, 0);
 	return 0;
 }

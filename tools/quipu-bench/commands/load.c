@@ -10,7 +10,8 @@
 #define WARM_MS 1000
 #define LIVE_MS 30000
 #define DRAIN_MS 15000
-#define PER_DEVICE 16     /* in flight: half the span, so that one late ack
+#define PER_DEVICE \
+	16		  /* in flight: half the span, so that one late ack
 			   * leaves the others room */
 #define STARTS (1u << 21) /* sends whose start is remembered for delivery */
 
@@ -26,14 +27,14 @@ struct load {
 	struct servers v;
 	struct user *users;
 	struct peer *peers;
-	struct lane *lanes;      /* one for each sender; peers[i] is lane i's */
+	struct lane *lanes; /* one for each sender; peers[i] is lane i's */
 	size_t n_users, n_peers, n_lanes;
-	unsigned depth;          /* in flight for each lane */
-	unsigned total;          /* in flight for all, <= lanes * depth */
-	bool await_delivery;     /* the next send waits for the last's arrival */
-	bool chat;               /* another destination for each send */
+	unsigned depth;	     /* in flight for each lane */
+	unsigned total;	     /* in flight for all, <= lanes * depth */
+	bool await_delivery; /* the next send waits for the last's arrival */
+	bool chat;	     /* another destination for each send */
 	bool stop, measure;
-	uint8_t *pool;           /* bodies begin anywhere in it */
+	uint8_t *pool; /* bodies begin anywhere in it */
 	uint32_t bytes;
 	uint64_t next_tag, sent, acked, delivered, wrong;
 	uint64_t *starts;
@@ -54,8 +55,7 @@ static void one_send(struct load *l, struct lane *lane)
 	}
 	l->starts[l->next_tag % STARTS] = bench_now_us();
 	lane->last_seq = peer_send(lane->peer, lane->to, lane->last_seq,
-				   bench_body(l->pool, l->next_tag), l->bytes,
-				   l->next_tag);
+				   bench_body(l->pool, l->next_tag), l->bytes, l->next_tag);
 	l->next_tag++;
 	l->sent++;
 }
@@ -87,8 +87,7 @@ static void on_deliver(struct peer *p, const struct wire *w)
 	struct load *l = p->fleet->arg;
 	uint64_t tag;
 
-	if (!fleet_tag(&l->f, w->b[W_MID], &tag) ||
-	    w->b[W_BODY].n != l->bytes ||
+	if (!fleet_tag(&l->f, w->b[W_MID], &tag) || w->b[W_BODY].n != l->bytes ||
 	    memcmp(w->b[W_BODY].p, bench_body(l->pool, tag), l->bytes) != 0) {
 		l->wrong++;
 		return;
@@ -128,23 +127,22 @@ static int prepare(struct load *l, struct err *e)
 	l->starts = xcalloc(STARTS, sizeof *l->starts);
 	l->pool = bench_pool(l->bytes, rand_u64(&l->f.rand));
 	for (i = 0; i < l->n_peers; i++) {
-		peer_init(&l->peers[i], &l->f, l->users[i].account,
-			  l->users[i].device, l->users[i].token, (unsigned)i);
+		peer_init(&l->peers[i], &l->f, l->users[i].account, l->users[i].device,
+			  l->users[i].token, (unsigned)i);
 		l->users[i].token = NULL;
 		peer_dial(&l->peers[i]);
 	}
 	for (i = 0; i < l->n_lanes; i++) {
-		size_t to = l->n_users > l->n_peers ?
-				    l->n_peers + i % (l->n_users - l->n_peers) :
-				    (i + n_peers / 2) % n_peers;
+		size_t to = l->n_users > l->n_peers ? l->n_peers + i % (l->n_users - l->n_peers) :
+						      (i + n_peers / 2) % n_peers;
 
 		l->lanes[i].peer = &l->peers[i];
 		l->lanes[i].to = l->users[to].account;
 		l->peers[i].arg = &l->lanes[i];
 	}
 	if (!fleet_wait_live(&l->f, (unsigned)l->n_peers, LIVE_MS))
-		return err_set(e, ERR_TIMEOUT, "%u of %zu devices are live: %s",
-			       l->f.live, l->n_peers, l->f.stats.last_error);
+		return err_set(e, ERR_TIMEOUT, "%u of %zu devices are live: %s", l->f.live,
+			       l->n_peers, l->f.stats.last_error);
 	return 0;
 }
 
@@ -238,8 +236,7 @@ static int go(struct load *l, const char *what)
 	report_real(&r, "acks_per_s", (double)l->window_acks / s);
 	report_hist(&r, "ack", &l->ack);
 	if (l->window_delivered) {
-		report_real(&r, "delivered_per_s",
-			    (double)l->window_delivered / s);
+		report_real(&r, "delivered_per_s", (double)l->window_delivered / s);
 		report_hist(&r, "delivery", &l->deliver);
 	}
 	report_ground(&r, &l->v, l->window_acks);
@@ -250,18 +247,14 @@ static int go(struct load *l, const char *what)
 	report_u64(&r, "retries", l->f.stats.retries);
 	report_u64(&r, "reconnects", l->f.stats.reconnects);
 	if (l->f.stats.refused || l->acked < l->sent)
-		report_fail(&r, "%" PRIu64 " sends, %" PRIu64 " answered, %" PRIu64
-			    " refused: %s", l->sent, l->acked,
-			    l->f.stats.refused, l->f.stats.last_error);
+		report_fail(&r, "%" PRIu64 " sends, %" PRIu64 " answered, %" PRIu64 " refused: %s",
+			    l->sent, l->acked, l->f.stats.refused, l->f.stats.last_error);
 	if ((l->chat || l->await_delivery) && l->delivered != l->sent)
-		report_fail(&r, "%" PRIu64 " sent, %" PRIu64 " delivered",
-			    l->sent, l->delivered);
+		report_fail(&r, "%" PRIu64 " sent, %" PRIu64 " delivered", l->sent, l->delivered);
 	if (l->wrong)
-		report_fail(&r, "%" PRIu64 " deliveries are not what was sent",
-			    l->wrong);
+		report_fail(&r, "%" PRIu64 " deliveries are not what was sent", l->wrong);
 	if (l->f.stats.holes)
-		report_fail(&r, "%" PRIu64 " holes in the numbers of inboxes",
-			    l->f.stats.holes);
+		report_fail(&r, "%" PRIu64 " holes in the numbers of inboxes", l->f.stats.holes);
 	finish(l);
 	return report_end(&r);
 }
@@ -314,8 +307,7 @@ int bench_publish(const struct options *o)
 	int rv = 0;
 
 	if (o->inflight || o->bytes)
-		return publish(o, o->inflight ? o->inflight : 1024,
-			       o->bytes ? o->bytes : 256);
+		return publish(o, o->inflight ? o->inflight : 1024, o->bytes ? o->bytes : 256);
 	for (i = 0; i < 2; i++)
 		for (k = 0; k < 2; k++)
 			rv |= publish(o, inflights[i], bytes[k]);
@@ -329,8 +321,7 @@ int bench_chat(const struct options *o)
 	int rv;
 
 	l->chat = true;
-	l->n_users = l->n_peers = l->n_lanes =
-		o->connections ? o->connections : 1000;
+	l->n_users = l->n_peers = l->n_lanes = o->connections ? o->connections : 1000;
 	l->depth = 1;
 	l->total = (unsigned)l->n_lanes;
 	rv = go(l, "chat");

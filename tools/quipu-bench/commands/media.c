@@ -35,13 +35,13 @@ enum what { UP_NGINX, UP, DOWN_NGINX, DOWN, KINDS };
 
 struct media {
 	const struct options *o;
-	struct servers v, n;     /* n: nginx, as if it were one */
+	struct servers v, n; /* n: nginx, as if it were one */
 	struct beside nginx;
 	char gateway[64];
 	struct user users[AT_ONCE];
 	uint8_t *pool;
-	uint64_t size;           /* of each file */
-	char digest[64];         /* as tus wants it */
+	uint64_t size;	 /* of each file */
+	char digest[64]; /* as tus wants it */
 };
 
 /* One file, in one direction. */
@@ -49,7 +49,7 @@ struct carry {
 	struct media *m;
 	enum what what;
 	unsigned no;
-	char path[100];          /* of the finished object */
+	char path[100]; /* of the finished object */
 	pthread_t thread;
 	struct err err;
 };
@@ -73,8 +73,7 @@ static void content(struct media *m, uint64_t size)
 		digest_put(d, m->pool + at % POOL_BYTES, piece(m, at));
 	digest_end(d, hash);
 	base64_put(&text, hash, SHA256_LEN);
-	snprintf(m->digest, sizeof m->digest, "%.*s", (int)text.len,
-		 (const char *)text.data);
+	snprintf(m->digest, sizeof m->digest, "%.*s", (int)text.len, (const char *)text.data);
 	buf_release(&text);
 }
 
@@ -90,15 +89,15 @@ static int body(const struct media *m, struct ask *a, struct err *e)
 
 static int want(const struct ask *a, int status, struct err *e)
 {
-	return a->status == status ? 0 :
-		       err_set(e, ERR_UNAVAILABLE, "%s: not %d but %.300s", a->host, status,
-			       a->in);
+	return a->status == status ?
+		       0 :
+		       err_set(e, ERR_UNAVAILABLE, "%s: not %d but %.300s", a->host, status, a->in);
 }
 
 static void fields(char *out, size_t size, const struct user *u, const char *more)
 {
-	snprintf(out, size, "Authorization: Bearer %s\r\nTus-Resumable: 1.0.0\r\n%s",
-		 u->token, more);
+	snprintf(out, size, "Authorization: Bearer %s\r\nTus-Resumable: 1.0.0\r\n%s", u->token,
+		 more);
 }
 
 /* Its row, and where it is. */
@@ -108,8 +107,10 @@ static int create(const struct media *m, struct ask *a, const struct user *u, ch
 	char own[200], head[1000];
 	int rv;
 
-	snprintf(own, sizeof own, "Upload-Length: %" PRIu64 "\r\n"
-		 "Upload-Metadata: digest %s\r\n", m->size, m->digest);
+	snprintf(own, sizeof own,
+		 "Upload-Length: %" PRIu64 "\r\n"
+		 "Upload-Metadata: digest %s\r\n",
+		 m->size, m->digest);
 	fields(head, sizeof head, u, own);
 	rv = ask(a, "POST", "/v1/media", head, NULL, 0, e);
 	if (!rv)
@@ -117,12 +118,13 @@ static int create(const struct media *m, struct ask *a, const struct user *u, ch
 	return rv;
 }
 
-static int patch(const struct media *m, struct ask *a, const struct user *u,
-		 const char *path, struct err *e)
+static int patch(const struct media *m, struct ask *a, const struct user *u, const char *path,
+		 struct err *e)
 {
 	char head[1000];
 
-	fields(head, sizeof head, u, "Upload-Offset: 0\r\n"
+	fields(head, sizeof head, u,
+	       "Upload-Offset: 0\r\n"
 	       "Content-Type: application/offset+octet-stream\r\n");
 	return ask_head(a, "PATCH", path, head, m->size, e);
 }
@@ -157,9 +159,9 @@ static int carry_one(struct carry *c, struct ask *a)
 		break;
 	}
 	rv = ask(a, "GET", c->path, head, NULL, 0, e);
-	return rv || a->length == m->size ? rv :
-		       err_set(e, ERR_DAMAGED, "%s gives %" PRIu64 " bytes", a->host,
-			       a->length);
+	return rv || a->length == m->size ?
+		       rv :
+		       err_set(e, ERR_DAMAGED, "%s gives %" PRIu64 " bytes", a->host, a->length);
 }
 
 static void *carry_run(void *arg)
@@ -194,8 +196,8 @@ static int sync_file(const struct media *m, const struct carry *c, struct err *e
 	return rv;
 }
 
-static int turn(struct media *m, enum what what, struct carry *c, unsigned n,
-		struct round *r, struct err *e)
+static int turn(struct media *m, enum what what, struct carry *c, unsigned n, struct round *r,
+		struct err *e)
 {
 	struct servers *v = what == UP || what == DOWN ? &m->v : &m->n;
 	double mib = (double)m->size * n / (1 << 20);
@@ -229,8 +231,8 @@ static int turn(struct media *m, enum what what, struct carry *c, unsigned n,
 	return rv;
 }
 
-static int forget(struct media *m, const struct carry *ours, const struct carry *theirs,
-		  unsigned n, struct err *e)
+static int forget(struct media *m, const struct carry *ours, const struct carry *theirs, unsigned n,
+		  struct err *e)
 {
 	char head[1000];
 	struct ask a;
@@ -281,8 +283,8 @@ static void tell(struct report *r, const struct round *all)
 		snprintf(key, sizeof key, "%s_mib_per_s", names[i]);
 		report_real(r, key, v[i]);
 		snprintf(key, sizeof key, "%s_cpu_ms_per_mib", names[i]);
-		report_real(r, key, median(all, offsetof(struct round, cpu_ms) +
-						i * sizeof(double)));
+		report_real(r, key,
+			    median(all, offsetof(struct round, cpu_ms) + i * sizeof(double)));
 	}
 	report_real(r, "nginx_up_synced_mib_per_s", synced);
 	report_real(r, "up_of_nginx", v[UP] / v[UP_NGINX]);
@@ -308,9 +310,8 @@ static int files(struct media *m, const char *name, unsigned n, unsigned mib)
 		progress(m->o, "media: %s, round %u of %u", name, i + 1, ROUNDS);
 		disk_measure(&m->v, DISK_SAMPLES);
 		for (what = 0; what < KINDS && !rv; what++)
-			rv = turn(m, (enum what)what,
-				  what == UP || what == DOWN ? ours : theirs, n, &rounds[i],
-				  &e);
+			rv = turn(m, (enum what)what, what == UP || what == DOWN ? ours : theirs, n,
+				  &rounds[i], &e);
 		if (!rv)
 			rv = forget(m, ours, theirs, n, &e);
 	}
@@ -377,8 +378,7 @@ static int memory(struct media *m)
 		ask_close(&a[i]);
 	free(a);
 	report_u64(&r, "uploads", n);
-	report_real(&r, "kib_per_upload",
-		    most > before ? (double)(most - before) / 1024 / n : 0);
+	report_real(&r, "kib_per_upload", most > before ? (double)(most - before) / 1024 / n : 0);
 	return report_end(&r);
 }
 

@@ -24,12 +24,12 @@
 
 #define LATE 500
 #define MANY 100000
-#define SETTLE_MS 6000   /* for so long a new leader wakes nobody */
+#define SETTLE_MS 6000 /* for so long a new leader wakes nobody */
 #define QUIET_MS 12000
 #define ID 36
 
 struct heard {
-	uint64_t at_us;          /* of the first request; 0: none */
+	uint64_t at_us; /* of the first request; 0: none */
 	char id[ID];
 };
 
@@ -83,8 +83,7 @@ static void *listen_on(void *arg)
 		line[strcspn(line, "\r\n")] = 0;
 		if ((at = after(line, ":path: /3/device/"))) {
 			no = sleeper_no(at);
-		} else if (no < w->n && (at = after(line, " apns-id: ")) &&
-			   strlen(at) == ID) {
+		} else if (no < w->n && (at = after(line, " apns-id: ")) && strlen(at) == ID) {
 			hear(w, no, at);
 			no = UINT64_MAX;
 		}
@@ -152,10 +151,14 @@ static int place(struct ask *a, const struct user *u, uint64_t no, struct err *e
 	int n;
 
 	sleeper_token(token, no);
-	n = snprintf(body, sizeof body, "{\"kind\":\"apns\",\"topic\":\"org.example.quipu\","
-		     "\"token\":\"%s\"}", token);
-	snprintf(head, sizeof head, "Authorization: Bearer %s\r\n"
-		 "Content-Type: application/json\r\n", u->token);
+	n = snprintf(body, sizeof body,
+		     "{\"kind\":\"apns\",\"topic\":\"org.example.quipu\","
+		     "\"token\":\"%s\"}",
+		     token);
+	snprintf(head, sizeof head,
+		 "Authorization: Bearer %s\r\n"
+		 "Content-Type: application/json\r\n",
+		 u->token);
 	return ask(a, "PUT", "/v1/push", head, body, (size_t)n, e);
 }
 
@@ -163,18 +166,20 @@ static int place(struct ask *a, const struct user *u, uint64_t no, struct err *e
 static int say(struct ask *a, const struct user *u, const struct user *to, struct err *e)
 {
 	char path[60], body[200], head[700];
-	int n = snprintf(body, sizeof body, "{\"seq\":1,\"after\":0,\"seen\":0,\"class\":1,"
+	int n = snprintf(body, sizeof body,
+			 "{\"seq\":1,\"after\":0,\"seen\":0,\"class\":1,"
 			 "\"mid\":\"%021" PRIu64 "A\",\"body\":\"aGVsbG8\"}",
 			 to->account);
 
 	snprintf(path, sizeof path, "/v1/messages/%016" PRIx64, to->account);
-	snprintf(head, sizeof head, "Authorization: Bearer %s\r\n"
-		 "Content-Type: application/json\r\n", u->token);
+	snprintf(head, sizeof head,
+		 "Authorization: Bearer %s\r\n"
+		 "Content-Type: application/json\r\n",
+		 u->token);
 	return ask(a, "PUT", path, head, body, (size_t)n, e);
 }
 
-static int run_late(struct wakes *w, struct user *u, size_t n, uint64_t *acked_us,
-		    struct err *e)
+static int run_late(struct wakes *w, struct user *u, size_t n, uint64_t *acked_us, struct err *e)
 {
 	const char *gateway = w->o->gateways;
 	char address[64];
@@ -318,8 +323,7 @@ static int run_many(struct wakes *w, size_t n, struct report *r, struct err *e)
 	rv = start(w, "woken", r, e);
 	usleep(QUIET_MS * 1000);
 	if (w->requests != before)
-		report_fail(r, "%" PRIu64 " wake-ups after all were woken",
-			    w->requests - before);
+		report_fail(r, "%" PRIu64 " wake-ups after all were woken", w->requests - before);
 	if (w->changed)
 		report_fail(r, "%" PRIu64 " wake-ups came again by another id",
 			    (uint64_t)w->changed);
@@ -353,9 +357,11 @@ int bench_push(const struct options *o)
 	w->apple.out = -1;
 	if (!o->in || !o->port || !o->file || !o->restart || servers_open(&w->v, o, &e)) {
 		report_init(&r, o, "push");
-		report_fail(&r, "%s", e.code ? e.msg :
-			    "it needs --in, --port, --restart and the node's file of settings "
-			    "(make bench ARGS=push)");
+		report_fail(
+			&r, "%s",
+			e.code ? e.msg :
+				 "it needs --in, --port, --restart and the node's file of settings "
+				 "(make bench ARGS=push)");
 		rv = report_end(&r);
 	} else {
 		if (!o->only || !strcmp(o->only, "late"))

@@ -54,9 +54,8 @@ static bool on_found(void *arg, const struct phrase_found *x)
 	const struct text *t = &s->t.texts[x->text];
 
 	if (s->said < 3)
-		report_fail(&s->r, "%s, at %zu: message %u %s: %.*s", s->where,
-			    s->at + x->at, x->text, phrase_forms[x->form],
-			    (int)(t->len < 40 ? t->len : 40),
+		report_fail(&s->r, "%s, at %zu: message %u %s: %.*s", s->where, s->at + x->at,
+			    x->text, phrase_forms[x->form], (int)(t->len < 40 ? t->len : 40),
 			    (const char *)s->t.bytes.data + t->at);
 	s->said++;
 	return ++s->found < FOUND_MAX;
@@ -209,8 +208,7 @@ static void search_files(struct search *s)
 /* ---- memory --------------------------------------------------------------- */
 
 /* Of a mapping, the pages that are there: most of it never was. */
-static uint64_t read_pages(struct search *s, int fd, int pagemap, uint64_t from,
-			   uint64_t to)
+static uint64_t read_pages(struct search *s, int fd, int pagemap, uint64_t from, uint64_t to)
 {
 	const uint64_t page = (uint64_t)sysconf(_SC_PAGESIZE);
 	uint64_t there[512], begin = 0, sum = 0, at;
@@ -251,10 +249,9 @@ static uint64_t one_process(struct search *s, const char *pid)
 	s->where = where;
 	s->said = 0;
 	while (maps && fd >= 0 && fgets(line, sizeof line, maps)) {
-		if (sscanf(line, "%" SCNx64 "-%" SCNx64 " %4s %*s %*s %" SCNu64, &from,
-			   &to, mode, &inode) == 4 &&
-		    mode[0] == 'r' &&
-		    (inode == 0 || (mode[1] == 'w' && mode[3] == 'p')))
+		if (sscanf(line, "%" SCNx64 "-%" SCNx64 " %4s %*s %*s %" SCNu64, &from, &to, mode,
+			   &inode) == 4 &&
+		    mode[0] == 'r' && (inode == 0 || (mode[1] == 'w' && mode[3] == 'p')))
 			sum += read_pages(s, fd, pagemap, from, to);
 	}
 	if (!sum)

@@ -33,11 +33,11 @@ struct soak {
 	struct user *users;
 	struct peer *peers;
 	size_t n_peers, n_users, pairs, lane;
-	uint64_t *last_seq;      /* by lane: of the one before, for `after` */
+	uint64_t *last_seq; /* by lane: of the one before, for `after` */
 	uint8_t *pool;
 	uint32_t bytes;
 	uint64_t sent, acked, begun_us, paced_us, late; /* paced_us: what is due counts from */
-	struct hist ack, all;    /* since the last sample; of the run */
+	struct hist ack, all;				/* since the last sample; of the run */
 	uint64_t acked_then, sampled_us;
 	double *col[COLUMNS];
 	size_t n, cap;
@@ -148,9 +148,11 @@ static void sample(struct soak *s)
 		fputc('\n', s->csv);
 		fflush(s->csv);
 	}
-	progress(s->o, "soak: %.1f min, journal %.0f, segments %.1f, state %.1f "
-		 "MiB, %.0f acks/s, p99 %.1f ms", *c[MINUTE], *c[DISK + JOURNAL],
-		 *c[DISK + SEGMENTS], *c[DISK + STATE], *c[ACKS], *c[P99]);
+	progress(s->o,
+		 "soak: %.1f min, journal %.0f, segments %.1f, state %.1f "
+		 "MiB, %.0f acks/s, p99 %.1f ms",
+		 *c[MINUTE], *c[DISK + JOURNAL], *c[DISK + SEGMENTS], *c[DISK + STATE], *c[ACKS],
+		 *c[P99]);
 }
 
 /* Least squares over the second half: what an hour would add. */
@@ -214,9 +216,8 @@ static void pump(struct soak *s, uint64_t rate)
 		if (!peer_can_send(p))
 			continue;
 		tries = 0;
-		s->last_seq[i] = peer_send(p, s->users[s->pairs + i].account,
-					   s->last_seq[i], bench_body(s->pool, s->sent),
-					   s->bytes, s->sent);
+		s->last_seq[i] = peer_send(p, s->users[s->pairs + i].account, s->last_seq[i],
+					   bench_body(s->pool, s->sent), s->bytes, s->sent);
 		s->sent++;
 	}
 	/* What nobody could send in time is not made up for. */
@@ -283,8 +284,7 @@ static int prepare(struct soak *s, struct err *e)
 static void run(struct soak *s)
 {
 	uint64_t rate = s->o->rate ? s->o->rate : RATE, every, next, end, now;
-	uint64_t us = s->o->minutes ? s->o->minutes * 60000000ull
-				    : s->o->seconds * 1000000ull;
+	uint64_t us = s->o->minutes ? s->o->minutes * 60000000ull : s->o->seconds * 1000000ull;
 
 	/* Some 700 points, but none within a second of another. */
 	every = us / 700 > 1000000 ? us / 700 : 1000000;
@@ -307,15 +307,21 @@ static void run(struct soak *s)
 
 static int draw(struct soak *s, const double *memory, struct err *e)
 {
-	static const char *const server[] = { "all", "node 1", "node 2", "node 3", "node 4",
+	static const char *const server[] = { "all",	"node 1", "node 2", "node 3", "node 4",
 					      "node 5", "node 6", "node 7", "node 8" };
 	struct plot_panel p[4] = {
 		{ .title = "Disk, all servers", .unit = "MiB" },
 		{ .title = "Resident memory", .unit = "MiB" },
-		{ .title = "Acknowledged sends", .unit = "1/s", .n_lines = 1,
-		  .names = { "acks" }, .values = { s->col[ACKS] } },
-		{ .title = "Time to the ack, p99", .unit = "ms", .n_lines = 1,
-		  .names = { "p99" }, .values = { s->col[P99] } },
+		{ .title = "Acknowledged sends",
+		  .unit = "1/s",
+		  .n_lines = 1,
+		  .names = { "acks" },
+		  .values = { s->col[ACKS] } },
+		{ .title = "Time to the ack, p99",
+		  .unit = "ms",
+		  .n_lines = 1,
+		  .names = { "p99" },
+		  .values = { s->col[P99] } },
 	};
 	char title[160];
 	unsigned i;
@@ -332,8 +338,10 @@ static int draw(struct soak *s, const double *memory, struct err *e)
 		p[1].values[i] = s->col[RSS + i - 1];
 	}
 	p[1].n_lines = i;
-	snprintf(title, sizeof title, "quipu-bench soak: %u servers, %u shards, records of "
-		 "%u bytes kept for %u s", s->v.n, s->v.shards, s->bytes, s->o->ttl_s);
+	snprintf(title, sizeof title,
+		 "quipu-bench soak: %u servers, %u shards, records of "
+		 "%u bytes kept for %u s",
+		 s->v.n, s->v.shards, s->bytes, s->o->ttl_s);
 	return plot_write(s->o->plot, title, s->col[MINUTE], s->n, p, 4, e);
 }
 
@@ -365,8 +373,7 @@ static void figures(struct soak *s, struct report *r)
 	report_real(r, "kept_percent_per_hour",
 		    mean(s, kept) > 0 ? 100 * slope_per_hour(s, kept) / mean(s, kept) : 0);
 	report_real(r, "memory_percent_per_hour",
-		    mean(s, memory) > 0
-			    ? 100 * slope_per_hour(s, memory) / mean(s, memory) : 0);
+		    mean(s, memory) > 0 ? 100 * slope_per_hour(s, memory) / mean(s, memory) : 0);
 	if (s->o->plot && draw(s, memory, &e))
 		report_fail(r, "%s", e.msg);
 	free(kept);
@@ -424,12 +431,10 @@ int bench_soak(const struct options *o)
 	report_ground(&r, &s->v, s->acked);
 	report_u64(&r, "reconnects", s->f.stats.reconnects);
 	if (s->f.stats.refused || s->acked < s->sent)
-		report_fail(&r, "%" PRIu64 " sends, %" PRIu64 " answered, %" PRIu64
-			    " refused: %s", s->sent, s->acked, s->f.stats.refused,
-			    s->f.stats.last_error);
+		report_fail(&r, "%" PRIu64 " sends, %" PRIu64 " answered, %" PRIu64 " refused: %s",
+			    s->sent, s->acked, s->f.stats.refused, s->f.stats.last_error);
 	if (s->f.stats.holes)
-		report_fail(&r, "%" PRIu64 " holes in the numbers of inboxes",
-			    s->f.stats.holes);
+		report_fail(&r, "%" PRIu64 " holes in the numbers of inboxes", s->f.stats.holes);
 	finish(s);
 	return report_end(&r);
 }

@@ -51,9 +51,8 @@ static int inbox_save(const struct inbox *b, const char *path, struct err *e)
 
 	if (!f)
 		return err_errno(e, errno, "%s", path);
-	fprintf(f, "%" PRIx64 " %" PRIu64 " %" PRIu64 " %" PRIx64 " %" PRIx64
-		" %u %u\n", b->account, b->messages, b->bytes, b->nonce,
-		b->seed, b->n, b->used);
+	fprintf(f, "%" PRIx64 " %" PRIu64 " %" PRIu64 " %" PRIx64 " %" PRIx64 " %u %u\n",
+		b->account, b->messages, b->bytes, b->nonce, b->seed, b->n, b->used);
 	for (i = 0; i < b->n; i++)
 		fprintf(f, "%u %u\n", b->devices[i], b->epochs[i]);
 	return fclose(f) ? err_errno(e, errno, "%s", path) : 0;
@@ -67,25 +66,23 @@ static int inbox_load(struct inbox *b, const char *path, struct err *e)
 
 	if (!f)
 		return err_errno(e, errno, "%s", path);
-	n = fscanf(f, "%" SCNx64 " %" SCNu64 " %" SCNu64 " %" SCNx64 " %" SCNx64
-		   " %u %u", &b->account, &b->messages, &b->bytes, &b->nonce,
-		   &b->seed, &b->n, &b->used);
+	n = fscanf(f, "%" SCNx64 " %" SCNu64 " %" SCNu64 " %" SCNx64 " %" SCNx64 " %u %u",
+		   &b->account, &b->messages, &b->bytes, &b->nonce, &b->seed, &b->n, &b->used);
 	if (n != 7 || !b->n || b->messages > BENCH_MESSAGES_MAX || b->bytes > CLIENT_BODY_MAX)
 		n = 0;
 	if (n && b->n <= DEVICES)
 		for (i = 0; i < b->n && n > 0; i++)
 			n = fscanf(f, "%u %u", &b->devices[i], &b->epochs[i]) - 1;
 	fclose(f);
-	return n > 0 && b->n <= DEVICES ? 0 :
-		err_set(e, ERR_FORMAT, "%s: not written by sync --only fill",
-			path);
+	return n > 0 && b->n <= DEVICES ?
+		       0 :
+		       err_set(e, ERR_FORMAT, "%s: not written by sync --only fill", path);
 }
 
-static char *token_for(const struct options *o, const struct inbox *b, unsigned i,
-		       struct err *e)
+static char *token_for(const struct options *o, const struct inbox *b, unsigned i, struct err *e)
 {
-	return token_issue(o->token_key, b->account, b->devices[i], b->epochs[i],
-			   TOKEN_TTL_BENCH_S, e);
+	return token_issue(o->token_key, b->account, b->devices[i], b->epochs[i], TOKEN_TTL_BENCH_S,
+			   e);
 }
 
 /* ---- filling ------------------------------------------------------------------------- */
@@ -95,11 +92,10 @@ static void fill_more(struct peer *p)
 	struct sync *s = p->fleet->arg;
 	size_t i = (size_t)p->arg;
 
-	while (p->n_open < DEPTH && peer_can_send(p) &&
-	       s->next_tag < s->box.messages) {
+	while (p->n_open < DEPTH && peer_can_send(p) && s->next_tag < s->box.messages) {
 		s->last_seq[i] = peer_send(p, s->box.account, s->last_seq[i],
-					   bench_body(s->pool, s->next_tag),
-					   (uint32_t)s->box.bytes, s->next_tag);
+					   bench_body(s->pool, s->next_tag), (uint32_t)s->box.bytes,
+					   s->next_tag);
 		s->next_tag++;
 	}
 }
@@ -121,20 +117,20 @@ static int add_devices(const struct options *o, struct inbox *b, struct err *e)
 	int rv = 0;
 
 	first[strcspn(first, ",")] = 0;
-	snprintf(line, sizeof line, "{\"verb\":\"device-add\",\"account\":\"%016"
-		 PRIx64 "\"}", b->account);
+	snprintf(line, sizeof line, "{\"verb\":\"device-add\",\"account\":\"%016" PRIx64 "\"}",
+		 b->account);
 	while (!rv && b->n < DEVICES) {
 		json_t *j = admin_call(first, line, e);
 
 		if (j && json_is_true(json_object_get(j, "ok"))) {
-			b->devices[b->n] = (uint32_t)json_integer_value(
-				json_object_get(j, "device"));
-			b->epochs[b->n++] = (uint32_t)json_integer_value(
-				json_object_get(j, "epoch"));
+			b->devices[b->n] =
+				(uint32_t)json_integer_value(json_object_get(j, "device"));
+			b->epochs[b->n++] =
+				(uint32_t)json_integer_value(json_object_get(j, "epoch"));
 		} else {
 			rv = j ? err_set(e, ERR_UNAVAILABLE, "device-add: %s",
-					 json_string_value(json_object_get(
-						 j, "error"))) : e->code;
+					 json_string_value(json_object_get(j, "error"))) :
+				 e->code;
 		}
 		json_decref(j);
 	}
@@ -165,8 +161,7 @@ static int fill(struct sync *s, struct err *e)
 	s->f.on_ack = fill_ack;
 	s->f.on_live = fill_more;
 	for (i = 0; i < SENDERS && !rv; i++) {
-		peer_init(&peers[i], &s->f, u[i].account, u[i].device,
-			  u[i].token, i);
+		peer_init(&peers[i], &s->f, u[i].account, u[i].device, u[i].token, i);
 		u[i].token = NULL;
 		peers[i].arg = (void *)(size_t)i;
 		peer_dial(&peers[i]);
@@ -176,13 +171,13 @@ static int fill(struct sync *s, struct err *e)
 		fleet_turn(&s->f, 10);
 		if (s->acked != last) {
 			if (s->acked / 20000 != last / 20000)
-				progress(s->o, "fill: %" PRIu64 " of %" PRIu64,
-					 s->acked, s->box.messages);
+				progress(s->o, "fill: %" PRIu64 " of %" PRIu64, s->acked,
+					 s->box.messages);
 			last = s->acked;
 			moved = s->f.now_us;
 		} else if (s->f.now_us - moved > s->o->stall_s * 1000000ull) {
-			rv = err_set(e, ERR_TIMEOUT, "fill stands at %" PRIu64
-				     " of %" PRIu64 ": %s", s->acked,
+			rv = err_set(e, ERR_TIMEOUT,
+				     "fill stands at %" PRIu64 " of %" PRIu64 ": %s", s->acked,
 				     s->box.messages, s->f.stats.last_error);
 		}
 	}
@@ -190,8 +185,8 @@ static int fill(struct sync *s, struct err *e)
 		rv = err_set(e, ERR_UNAVAILABLE, "fill: a send was refused: %s",
 			     s->f.stats.last_error);
 	if (!rv)
-		progress(s->o, "fill: %" PRIu64 " messages in %.1f s",
-			 s->box.messages, (double)(bench_now_us() - t0) / 1e6);
+		progress(s->o, "fill: %" PRIu64 " messages in %.1f s", s->box.messages,
+			 (double)(bench_now_us() - t0) / 1e6);
 	for (i = 0; i < SENDERS; i++)
 		if (peers[i].fleet)
 			peer_release(&peers[i]);
@@ -209,9 +204,8 @@ static void check(struct sync *s, const struct wire *w, uint64_t n)
 {
 	uint64_t tag;
 
-	if (w->u[W_N] == n && fleet_tag(&s->f, w->b[W_MID], &tag) &&
-	    tag < s->box.messages && !s->seen[tag] &&
-	    w->b[W_BODY].n == s->box.bytes &&
+	if (w->u[W_N] == n && fleet_tag(&s->f, w->b[W_MID], &tag) && tag < s->box.messages &&
+	    !s->seen[tag] && w->b[W_BODY].n == s->box.bytes &&
 	    memcmp(w->b[W_BODY].p, bench_body(s->pool, tag), s->box.bytes) == 0)
 		s->seen[tag] = true;
 	else
@@ -274,7 +268,8 @@ static int read_inbox(struct sync *s, bool pages, struct err *e)
 	char *token;
 
 	if (!pages && s->box.used >= s->box.n - 1)
-		return err_set(e, ERR_CONFIG, "all devices of this inbox were "
+		return err_set(e, ERR_CONFIG,
+			       "all devices of this inbox were "
 			       "used: fill another");
 	token = token_for(s->o, &s->box, device, e);
 	if (!token) {
@@ -316,13 +311,11 @@ static int read_inbox(struct sync *s, bool pages, struct err *e)
 	report_u64(&r, "inbox", s->box.messages);
 	report_u64(&r, "body_bytes", s->box.bytes);
 	report_real(&r, "seconds", (double)(t1 - t0) / 1e6);
-	report_real(&r, "messages_per_s",
-		    (double)s->got * 1e6 / (double)(t1 - t0));
+	report_real(&r, "messages_per_s", (double)s->got * 1e6 / (double)(t1 - t0));
 	report_ground(&r, &s->v, s->got);
 	if (s->got < s->box.messages || s->wrong)
-		report_fail(&r, "%" PRIu64 " of %" PRIu64 " messages, %" PRIu64
-			    " wrong: %s", s->got, s->box.messages, s->wrong,
-			    s->f.stats.last_error);
+		report_fail(&r, "%" PRIu64 " of %" PRIu64 " messages, %" PRIu64 " wrong: %s",
+			    s->got, s->box.messages, s->wrong, s->f.stats.last_error);
 	peer_release(p);
 	free(p);
 	s->failed |= report_end(&r);
@@ -345,7 +338,8 @@ int bench_sync(const struct options *o)
 		rv = fill(s, &e);
 	else if (!rv)
 		rv = o->users ? inbox_load(&s->box, o->users, &e) :
-				err_set(&e, ERR_CONFIG, "--users FILE, as --only "
+				err_set(&e, ERR_CONFIG,
+					"--users FILE, as --only "
 					"fill left it, is needed");
 	if (!rv && (!only || strcmp(only, "stream") == 0))
 		rv = read_inbox(s, false, &e);

@@ -21,8 +21,7 @@
 
 #define PORTS_MAX 32
 #define SEGMENT_MAX 65536
-#define BUFFER_BYTES \
-	(512 << 20) /* of the kernel: who is searched through waits there */
+#define BUFFER_BYTES (512 << 20) /* of the kernel: who is searched through waits there */
 
 struct flow {	       /* one direction of a connection */
 	uint32_t next; /* sequence number */
@@ -57,18 +56,14 @@ static int filter_ports(int fd, const char *list)
 	unsigned ports[PORTS_MAX], n = 0, i, way, at = 3;
 	char *copy = xstrdup(list), *save, *t;
 
-	for (t = strtok_r(copy, ",", &save); t && n < PORTS_MAX;
-	     t = strtok_r(NULL, ",", &save))
-		ports[n++] = (unsigned)strtoul(
-			strrchr(t, ':') ? strrchr(t, ':') + 1 : t, NULL, 10);
+	for (t = strtok_r(copy, ",", &save); t && n < PORTS_MAX; t = strtok_r(NULL, ",", &save))
+		ports[n++] = (unsigned)strtoul(strrchr(t, ':') ? strrchr(t, ':') + 1 : t, NULL, 10);
 	free(copy);
 	for (way = 0; way < 2; way++) {
-		f[at++] =
-			(struct sock_filter)BPF_STMT(BPF_LD | BPF_H | BPF_IND, 2 * way);
+		f[at++] = (struct sock_filter)BPF_STMT(BPF_LD | BPF_H | BPF_IND, 2 * way);
 		for (i = 0; i < n; i++, at++) /* to the last statement */
-			f[at] = (struct sock_filter)BPF_JUMP(
-				BPF_JMP | BPF_JEQ | BPF_K, ports[i],
-				(uint8_t)(2 * n + 5 - at), 0);
+			f[at] = (struct sock_filter)BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, ports[i],
+							     (uint8_t)(2 * n + 5 - at), 0);
 	}
 	f[1].jf = (uint8_t)(at - 2);
 	f[at++] = (struct sock_filter)BPF_STMT(BPF_RET | BPF_K, 0);
@@ -168,8 +163,7 @@ int bench_tap(const struct options *o)
 	if (search_begin(&w->s, o, "tap") == 0) {
 		w->s.where = "on the wire";
 		if (tap_open(w)) {
-			report_fail(&w->s.r,
-				    "listening on loopback needs CAP_NET_RAW: %s",
+			report_fail(&w->s.r, "listening on loopback needs CAP_NET_RAW: %s",
 				    strerror(errno));
 		} else {
 			FILE *begun = o->begun ? fopen(o->begun, "we") : NULL;

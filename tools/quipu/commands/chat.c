@@ -20,9 +20,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#define BACKLOG 20   /* messages shown at the start, unless --count says */
-#define SLOW_MS 1500 /* a message that waits longer is shown as waiting */
-#define TYPING_S 8   /* somebody who types is told to type so long; then it is said */
+#define BACKLOG 20	     /* messages shown at the start, unless --count says */
+#define SLOW_MS 1500	     /* a message that waits longer is shown as waiting */
+#define TYPING_S 8	     /* somebody who types is told to type so long; then it is said */
 #define TYPING_EVERY_MS 5000 /* again, if it is still so */
 
 struct chat {
@@ -32,9 +32,9 @@ struct chat {
 	struct prompt prompt;
 	struct client_rest *rest; /* for the settings */
 	struct request ask;
-	uv_timer_t typed;         /* the peer types until then */
-	uint64_t told_ms;         /* when we said that we type */
-	uint64_t last_ms;         /* when the peer was here */
+	uv_timer_t typed; /* the peer types until then */
+	uint64_t told_ms; /* when we said that we type */
+	uint64_t last_ms; /* when the peer was here */
 	bool here, typing, tell_typing;
 	struct exchange exchange;
 	struct people people;
@@ -43,8 +43,8 @@ struct chat {
 	struct book book;
 	uv_timer_t slow;
 	uint64_t peer;
-	bool asks;        /* the peer is a stranger who was not answered */
-	bool pretty;      /* a terminal that can move its cursor */
+	bool asks;	  /* the peer is a stranger who was not answered */
+	bool pretty;	  /* a terminal that can move its cursor */
 	bool typed_shown; /* the last typed line stands right above */
 	bool reading, told_live, refused;
 };
@@ -129,11 +129,12 @@ static void on_hint(struct chat *c, const struct client_hint *h)
 	bool typing = strcmp(h->kind, "typing") == 0 && !h->group;
 
 	if (c->opt->json && (typing || !*h->kind))
-		view_print_json(stdout, json_pack(
-			"{s:s,s:o,s:s,s:b,s:I}", "event", typing ? "typing" : "presence",
-			"account", view_id(h->account), "name",
-			profile_who(&c->app.profile, h->account), "here", typing || h->here,
-			"last", (json_int_t)h->last_ms));
+		view_print_json(stdout,
+				json_pack("{s:s,s:o,s:s,s:b,s:I}", "event",
+					  typing ? "typing" : "presence", "account",
+					  view_id(h->account), "name",
+					  profile_who(&c->app.profile, h->account), "here",
+					  typing || h->here, "last", (json_int_t)h->last_ms));
 	if (h->account != c->peer || (!typing && *h->kind))
 		return;
 	if (typing) {
@@ -163,8 +164,7 @@ static void on_typing(void *arg)
 static void on_settings(void *arg, const struct answer *a, const char *why)
 {
 	struct chat *c = arg;
-	json_t *o = a && a->status == 200
-			    ? json_loadb(answer_body(a), a->length, 0, NULL) : NULL;
+	json_t *o = a && a->status == 200 ? json_loadb(answer_body(a), a->length, 0, NULL) : NULL;
 
 	(void)why;
 	c->tell_typing = json_is_true(json_object_get(o, "presence"));
@@ -185,8 +185,7 @@ static void appear(struct chat *c)
 	if (!c->prompt.open || c->opt->no_receipts)
 		return;
 	client_front(c->app.client, true);
-	c->ask = (struct request){ .method = "GET", .path = "/v1/settings",
-				   .token = p->token };
+	c->ask = (struct request){ .method = "GET", .path = "/v1/settings", .token = p->token };
 	if (client_rest_open(&c->rest, &c->app.loop, p->gateways, p->n_gateways, p->ca, &e))
 		c->rest = NULL;
 	else
@@ -313,8 +312,8 @@ static void on_record(struct chat *c, const struct client_record *r)
 	if (memcmp(last->mid, m.mid, sizeof m.mid) == 0)
 		m.file_no = last->file_no;
 	if (!c->opt->no_receipts)
-		receipts_owe(&c->receipts, m.peer == c->peer ? RECEIPT_READ
-							     : RECEIPT_DELIVERED, &m);
+		receipts_owe(&c->receipts, m.peer == c->peer ? RECEIPT_READ : RECEIPT_DELIVERED,
+			     &m);
 	reading_saw(&c->read, &m);
 	plain(c);
 	if (m.peer == c->peer && c->typing) {
@@ -369,9 +368,9 @@ static void on_slow(uv_timer_t *t)
 	struct chat *c = t->data;
 
 	if (client_outbox_len(c->app.client) && !c->opt->json)
-		notice(c, client_state(c->app.client) < CLIENT_CATCHUP
-				  ? "not connected; kept, and sent later"
-				  : "waiting for the server");
+		notice(c, client_state(c->app.client) < CLIENT_CATCHUP ?
+				  "not connected; kept, and sent later" :
+				  "waiting for the server");
 }
 
 /* ---- files ------------------------------------------------------------------ */
@@ -429,8 +428,9 @@ static int open_exchange(struct chat *c)
 	x->sent = on_file_sent;
 	x->idle = on_file_idle;
 	x->arg = c;
-	c->people = (struct people){ .app = &c->app, .notice = on_file_notice,
-				     .done = on_people, .arg = c };
+	c->people = (struct people){
+		.app = &c->app, .notice = on_file_notice, .done = on_people, .arg = c
+	};
 	return exchange_open(x, &c->app);
 }
 
@@ -553,8 +553,7 @@ int cmd_chat(const struct options *o, int argc, char **argv)
 			       c.app.profile.name, who(&c));
 		fflush(stdout);
 		c.reading = true;
-		if (!c.pretty ||
-		    !prompt_open(&c.prompt, &c.app.loop, on_line, on_typing, &c))
+		if (!c.pretty || !prompt_open(&c.prompt, &c.app.loop, on_line, on_typing, &c))
 			input_open(&c.in, &c.app.loop, false, on_line, &c);
 		appear(&c);
 		app_run(&c.app);
@@ -566,8 +565,7 @@ int cmd_chat(const struct options *o, int argc, char **argv)
 	waiting = client_outbox_len(c.app.client) + files_waiting(&c.exchange.files) -
 		  files_unsealed(&c.exchange.files);
 	if (waiting && !o->quiet)
-		fprintf(stderr, "quipu: %zu not acknowledged yet; kept in the outbox\n",
-			waiting);
+		fprintf(stderr, "quipu: %zu not acknowledged yet; kept in the outbox\n", waiting);
 	if (c.read.app)
 		reading_tell(&c.read); /* it goes out with the next run */
 	exchange_close(&c.exchange);

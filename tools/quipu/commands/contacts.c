@@ -11,14 +11,15 @@
 #include <string.h>
 
 /* `path` has to live as long as the request. */
-static struct request ask(char path[40], const struct profile *p, uint64_t who,
-			  enum standing to)
+static struct request ask(char path[40], const struct profile *p, uint64_t who, enum standing to)
 {
 	static const char *const body[] = { NULL, "{\"accepted\":true}", "{\"blocked\":true}" };
 
 	snprintf(path, 40, "/v1/contacts/%016" PRIx64, who);
-	return (struct request){ .method = to ? "PUT" : "DELETE", .path = path,
-				 .token = p->token, .body = body[to],
+	return (struct request){ .method = to ? "PUT" : "DELETE",
+				 .path = path,
+				 .token = p->token,
+				 .body = body[to],
 				 .body_len = to ? strlen(body[to]) : 0 };
 }
 
@@ -51,8 +52,7 @@ bool people_blocked(const struct profile *p, uint64_t account)
 }
 
 /* With the name of a contact, if it is a new one. */
-static int keep(struct profile *p, uint64_t who, enum standing is, const char *name,
-		struct err *e)
+static int keep(struct profile *p, uint64_t who, enum standing is, const char *name, struct err *e)
 {
 	size_t at;
 	int rv = 0;
@@ -87,7 +87,8 @@ static int reload(struct app *a, struct err *e)
 int people_learn(struct app *a)
 {
 	const struct once once = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
-	const struct request r = { .method = "GET", .path = "/v1/contacts",
+	const struct request r = { .method = "GET",
+				   .path = "/v1/contacts",
 				   .token = a->profile.token };
 	json_t *o, *v, *list = json_array();
 	unsigned status;
@@ -131,9 +132,9 @@ static void tell(const struct app *a, uint64_t who, enum standing is, struct peo
 
 	snprintf(line, sizeof line, "%s %s", name, text[is]);
 	if (a->opt->json)
-		view_print_json(stdout, json_pack("{s:s,s:o,s:s,s:s}", "event", "standing",
-						  "account", view_id(who), "name", name, "is",
-						  standing[is]));
+		view_print_json(stdout,
+				json_pack("{s:s,s:o,s:s,s:s}", "event", "standing", "account",
+					  view_id(who), "name", name, "is", standing[is]));
 	else if (chat)
 		chat->notice(chat->arg, line);
 	else
@@ -309,8 +310,8 @@ static void call(struct people *p, uint64_t who, enum standing to)
 	const struct profile *me = &p->app->profile;
 	struct err e;
 
-	if (!p->rest && client_rest_open(&p->rest, &p->app->loop, me->gateways, me->n_gateways,
-					 me->ca, &e)) {
+	if (!p->rest &&
+	    client_rest_open(&p->rest, &p->app->loop, me->gateways, me->n_gateways, me->ca, &e)) {
 		p->rest = NULL;
 		app_fault(p->app, "contacts", "that did not work: %s", e.msg);
 		return;
@@ -352,8 +353,8 @@ bool people_command(struct people *p, uint64_t peer, const char *line)
 	else if (accept)
 		accept_as(p, peer, line + 7 + strspn(line + 7, " "));
 	else
-		call(p, peer, line[1] == 'b' ? STANDING_BLOCKED
-					     : unblocked(&p->app->profile, peer));
+		call(p, peer,
+		     line[1] == 'b' ? STANDING_BLOCKED : unblocked(&p->app->profile, peer));
 	return true;
 }
 

@@ -119,8 +119,8 @@ void marks_text(struct buf *b, const struct marks *m)
 
 bool marks_unread(const struct marks *m, const struct book *b, const struct msg *msg)
 {
-	return !msg->mine && msg->cls == CLASS_MESSAGE && !msg->deleted &&
-	       msg->lamport > m->read && !book_told(b, msg->mid);
+	return !msg->mine && msg->cls == CLASS_MESSAGE && !msg->deleted && msg->lamport > m->read &&
+	       !book_told(b, msg->mid);
 }
 
 /* ---- how far it was read --------------------------------------------------------------- */
@@ -218,8 +218,10 @@ static void show(struct marking *m)
 		view_print_json(stdout, o);
 	} else if (!m->app.opt->quiet) {
 		marks_text(&b, &is);
-		printf("%s: %s\n", name, m->done ? m->done :
-		       b.len ? (const char *)b.data : "no marks");
+		printf("%s: %s\n", name,
+		       m->done ? m->done :
+		       b.len   ? (const char *)b.data :
+				 "no marks");
 		fflush(stdout);
 	}
 	buf_release(&b);

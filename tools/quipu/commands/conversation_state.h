@@ -12,10 +12,10 @@
 
 struct marks {
 	bool pinned, archived;
-	uint64_t muted_ms;    /* until then; 0: it is not muted now */
-	uint32_t timer_s;     /* of two people: texts vanish so long after reading; 0: no */
-	uint64_t read;        /* greatest Lamport number that was read */
-	struct buf labels;    /* "#work #bike": printable, with a zero that is not counted */
+	uint64_t muted_ms; /* until then; 0: it is not muted now */
+	uint32_t timer_s;  /* of two people: texts vanish so long after reading; 0: no */
+	uint64_t read;	   /* greatest Lamport number that was read */
+	struct buf labels; /* "#work #bike": printable, with a zero that is not counted */
 };
 /* Release `labels`. */
 void marks_of(struct marks *m, const struct crdt *shared, uint64_t peer);

@@ -28,8 +28,7 @@ static void on_event(struct app *a, const struct client_event *ev)
 		app_leave(a, s->refused ? APP_FAILED : APP_OK);
 }
 
-static const struct msg *chosen(const struct book *b, uint64_t peer, const char *mid,
-				bool mine)
+static const struct msg *chosen(const struct book *b, uint64_t peer, const char *mid, bool mine)
 {
 	size_t i;
 
@@ -80,8 +79,7 @@ static int say(struct amending *s, uint64_t peer, enum content_kind kind, const 
 	return rv;
 }
 
-static int amend(const struct options *o, const char *who, enum content_kind kind,
-		 const char *text)
+static int amend(const struct options *o, const char *who, enum content_kind kind, const char *text)
 {
 	struct amending s = { .refused = false };
 	uint64_t peer;
@@ -115,21 +113,21 @@ static int with_text(const struct options *o, int argc, char **argv, enum conten
 
 int cmd_reply(const struct options *o, int argc, char **argv)
 {
-	return argc < 3 ? app_usage("reply takes WHO and your answer")
-			: with_text(o, argc, argv, CONTENT_REPLY);
+	return argc < 3 ? app_usage("reply takes WHO and your answer") :
+			  with_text(o, argc, argv, CONTENT_REPLY);
 }
 
 int cmd_edit(const struct options *o, int argc, char **argv)
 {
-	return argc < 3 ? app_usage("edit takes WHO and the new text")
-			: with_text(o, argc, argv, CONTENT_EDIT);
+	return argc < 3 ? app_usage("edit takes WHO and the new text") :
+			  with_text(o, argc, argv, CONTENT_EDIT);
 }
 
 int cmd_react(const struct options *o, int argc, char **argv)
 {
 	return argc > 3 || argc < 2 ? app_usage("react takes WHO and one emoji; without it "
-						"the reaction is taken back")
-				    : with_text(o, argc, argv, CONTENT_REACTION);
+						"the reaction is taken back") :
+				      with_text(o, argc, argv, CONTENT_REACTION);
 }
 
 int cmd_delete(const struct options *o, int argc, char **argv)

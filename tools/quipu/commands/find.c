@@ -12,12 +12,15 @@
 #include <stdlib.h>
 #include <string.h>
 
-static int call(struct app *a, const char *method, const char *path, const char *body,
-		json_t **o, struct err *e)
+static int call(struct app *a, const char *method, const char *path, const char *body, json_t **o,
+		struct err *e)
 {
 	const struct once once = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
-	const struct request r = { .method = method, .path = path, .token = a->profile.token,
-				   .body = body, .body_len = body ? strlen(body) : 0 };
+	const struct request r = { .method = method,
+				   .path = path,
+				   .token = a->profile.token,
+				   .body = body,
+				   .body_len = body ? strlen(body) : 0 };
 	unsigned status;
 
 	return once_call(&once, &r, &status, o, e);
@@ -49,8 +52,8 @@ static int evaluate(struct app *a, struct found *f, unsigned n, struct err *e)
 		const json_t *v = json_array_get(list, i);
 
 		buf_clear(&b);
-		if (!json_is_string(v) || !base64url_get(&b, json_string_value(v),
-							 json_string_length(v)) ||
+		if (!json_is_string(v) ||
+		    !base64url_get(&b, json_string_value(v), json_string_length(v)) ||
 		    b.len != OPRF_ELEMENT)
 			rv = wrong_answer(e);
 		else
@@ -71,8 +74,8 @@ struct bucket {
 };
 
 /* The bucket of a number; *bits is how deep they lie, as far as known. */
-static int fetch(struct app *a, const struct discovery *d, unsigned *bits,
-		 struct bucket *to, struct err *e)
+static int fetch(struct app *a, const struct discovery *d, unsigned *bits, struct bucket *to,
+		 struct err *e)
 {
 	char path[64];
 	json_t *o;
@@ -89,9 +92,9 @@ static int fetch(struct app *a, const struct discovery *d, unsigned *bits,
 			return rv;
 		n = json_integer_value(json_object_get(o, "bits"));
 		v = json_object_get(o, "entries");
-		if (v && (n < DISCOVERY_BITS_MIN || n > *bits || !json_is_string(v) ||
-			  !base64url_get(&to->entries, json_string_value(v),
-					 json_string_length(v))))
+		if (v &&
+		    (n < DISCOVERY_BITS_MIN || n > *bits || !json_is_string(v) ||
+		     !base64url_get(&to->entries, json_string_value(v), json_string_length(v))))
 			rv = wrong_answer(e);
 		else if (!v && (n <= *bits || n > DISCOVERY_BITS_MAX))
 			rv = wrong_answer(e);
@@ -156,15 +159,16 @@ static int begin(struct found *f, const char *number)
 {
 	struct err e;
 
-	return discovery_begin(&f->d, number, &rand_real, &e)
-		       ? app_usage("\"%s\": %s", number, e.msg) : APP_OK;
+	return discovery_begin(&f->d, number, &rand_real, &e) ?
+		       app_usage("\"%s\": %s", number, e.msg) :
+		       APP_OK;
 }
 
 static const char *name_of(const struct app *a, uint64_t account)
 {
-	return account && (profile_knows(&a->profile, account) ||
-			   account == a->profile.account)
-		       ? profile_who(&a->profile, account) : "";
+	return account && (profile_knows(&a->profile, account) || account == a->profile.account) ?
+		       profile_who(&a->profile, account) :
+		       "";
 }
 
 static void show(const struct app *a, const struct found *f, unsigned n)
@@ -173,11 +177,11 @@ static void show(const struct app *a, const struct found *f, unsigned n)
 	unsigned i;
 
 	for (i = 0; i < n && a->opt->json; i++)
-		view_print_json(stdout, json_pack("{s:s,s:s,s:o,s:s}", "event", "number",
-						  "number", f[i].d.number, "account",
-						  f[i].account ? view_id(f[i].account)
-							       : json_null(),
-						  "name", name_of(a, f[i].account)));
+		view_print_json(stdout,
+				json_pack("{s:s,s:s,s:o,s:s}", "event", "number", "number",
+					  f[i].d.number, "account",
+					  f[i].account ? view_id(f[i].account) : json_null(),
+					  "name", name_of(a, f[i].account)));
 	if (a->opt->json)
 		return;
 	table_init(&t, "number account name");

@@ -21,8 +21,10 @@ static void explain(struct following *f, const struct msg *m)
 	if (f->told || f->opt->json || f->opt->quiet || !view_asks(&f->app.profile, m))
 		return;
 	f->told = true;
-	fprintf(stderr, "quipu: `quipu accept %016" PRIx64 " NAME` lets a stranger in, `quipu "
-		"block` keeps him out; who is answered is let in, too\n", m->from);
+	fprintf(stderr,
+		"quipu: `quipu accept %016" PRIx64 " NAME` lets a stranger in, `quipu "
+		"block` keeps him out; who is answered is let in, too\n",
+		m->from);
 }
 
 /* What is answered is mostly in the file; what came just before may be there later. */
@@ -76,20 +78,19 @@ static void on_event(struct app *a, const struct client_event *ev)
 		break;
 	case CLIENT_EV_HOLE:
 		if (f->opt->json)
-			view_print_json(stdout, json_pack("{s:s,s:I,s:I}", "event", "hole",
-							  "from", (json_int_t)ev->from,
-							  "to", (json_int_t)ev->to));
+			view_print_json(stdout,
+					json_pack("{s:s,s:I,s:I}", "event", "hole", "from",
+						  (json_int_t)ev->from, "to", (json_int_t)ev->to));
 		else
-			printf("[messages %" PRIu64 " to %" PRIu64 " are gone]\n",
-			       ev->from, ev->to);
+			printf("[messages %" PRIu64 " to %" PRIu64 " are gone]\n", ev->from,
+			       ev->to);
 		break;
 	case CLIENT_EV_STATE:
 		if (f->opt->json)
-			view_print_json(stdout, json_pack("{s:s,s:s,s:I}", "event", "state",
-							  "state",
-							  client_state_name(ev->state),
-							  "cursor", (json_int_t)
-							  client_cursor(a->client)));
+			view_print_json(stdout,
+					json_pack("{s:s,s:s,s:I}", "event", "state", "state",
+						  client_state_name(ev->state), "cursor",
+						  (json_int_t)client_cursor(a->client)));
 		break;
 	default:
 		break;

@@ -92,12 +92,12 @@ static void on_done(void *arg, const char *path, const struct err *e)
 	g->done = true;
 	if (!path)
 		g->status = app_fail(o, e->code == ERR_NOT_FOUND ? "gone" : "file",
-				     "file %u, %s: %s", g->number,
-				     (const char *)g->name.data, e->msg);
+				     "file %u, %s: %s", g->number, (const char *)g->name.data,
+				     e->msg);
 	else if (o->json)
-		view_print_json(stdout, json_pack("{s:s,s:I,s:s,s:I}", "event", "file",
-						  "number", (json_int_t)g->number, "path", path,
-						  "size", (json_int_t)g->file->len));
+		view_print_json(stdout, json_pack("{s:s,s:I,s:s,s:I}", "event", "file", "number",
+						  (json_int_t)g->number, "path", path, "size",
+						  (json_int_t)g->file->len));
 	else if (!o->quiet)
 		printf("%s\n", path);
 }
@@ -124,9 +124,16 @@ static int fetch(struct getting *g)
 	const struct options *o = g->app.opt;
 	const struct profile *p = &g->app.profile;
 	struct land_config cfg = {
-		.loop = &g->app.loop, .gateways = p->gateways, .n_gateways = p->n_gateways,
-		.ca = p->ca, .token = p->token, .dir = o->output ? o->output : ".",
-		.file = g->file, .progress = on_progress, .waits = on_waits, .done = on_done,
+		.loop = &g->app.loop,
+		.gateways = p->gateways,
+		.n_gateways = p->n_gateways,
+		.ca = p->ca,
+		.token = p->token,
+		.dir = o->output ? o->output : ".",
+		.file = g->file,
+		.progress = on_progress,
+		.waits = on_waits,
+		.done = on_done,
 		.arg = g,
 	};
 	struct land *land;
@@ -167,8 +174,7 @@ static bool is_object(const char *s)
 	return strlen(s) == 32 && strspn(s, "0123456789abcdef") == 32;
 }
 
-static const struct attachment *choose(struct getting *g, const struct book *b,
-				       const char *which)
+static const struct attachment *choose(struct getting *g, const struct book *b, const char *which)
 {
 	const struct attachment *f;
 	const struct msg *m;
@@ -209,8 +215,10 @@ static int fetch_all(struct getting *g, const struct book *b, int argc, char **a
 	for (i = 1; i < argc && !g->stopped; i++) {
 		g->file = choose(g, b, argv[i]);
 		if (!g->file)
-			rv = app_fail(o, "not-found", "there is no file %s; `quipu get` says "
-				      "which there are", argv[i]);
+			rv = app_fail(o, "not-found",
+				      "there is no file %s; `quipu get` says "
+				      "which there are",
+				      argv[i]);
 		else if (app_fresh_token(&g->app, &e))
 			rv = app_fail(o, "token", "%s", e.msg);
 		else

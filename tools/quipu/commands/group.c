@@ -167,8 +167,9 @@ static int people(struct grouping *g, int n, char **argv)
 
 	if (!rv)
 		rv = run(g, g->wish.action == GROUPCHANGE_ADD ||
-				    g->wish.action == GROUPCHANGE_APPROVE
-				    ? profile_who(&g->app.profile, g->group) : NULL);
+					    g->wish.action == GROUPCHANGE_APPROVE ?
+				    profile_who(&g->app.profile, g->group) :
+				    NULL);
 	return rv ? rv : show(g);
 }
 
@@ -201,8 +202,10 @@ static int rename_to(struct grouping *g, int n, char **argv)
 	(void)n;
 	if (!person_name_ok(argv[0]) ||
 	    profile_contact(&g->app.profile, argv[0], &taken, NULL) == 0)
-		return app_fail(g->app.opt, "name", "\"%s\" is a contact already, or no name: "
-				"letters, digits, dashes and dots", argv[0]);
+		return app_fail(g->app.opt, "name",
+				"\"%s\" is a contact already, or no name: "
+				"letters, digits, dashes and dots",
+				argv[0]);
 	rand_fill(&rand_real, g->key, sizeof g->key);
 	title_seal(g->key, g->group, span_text(argv[0]), &g->title);
 	g->wish.data = span_of(g->title.data, g->title.len);
@@ -269,7 +272,8 @@ static int invite(struct grouping *g, int n, char **argv)
 	} else {
 		qr_show(g->app.opt, (const char *)text.data);
 		printf("whoever has this can join %s, until `quipu group invite %s off`:\n\n"
-		       "  quipu group join %s\n", name, name, (const char *)text.data);
+		       "  quipu group join %s\n",
+		       name, name, (const char *)text.data);
 	}
 	prim_wipe_buf(&text);
 	return APP_OK;
@@ -283,15 +287,15 @@ static int join(struct grouping *g, int n, char **argv)
 
 	(void)n;
 	if (rv)
-		return app_fail(g->app.opt, "invitation", rv == ERR_VERSION
-				? "that invitation needs a newer program"
-				: "that is no invitation: `quipu group invite` shows one");
+		return app_fail(g->app.opt, "invitation",
+				rv == ERR_VERSION ?
+					"that invitation needs a newer program" :
+					"that is no invitation: `quipu group invite` shows one");
 	g->group = g->link.group;
 	g->wish.link = &g->link;
 	rv = run(g, NULL);
 	if (g->made && !profile_knows(&g->app.profile, g->group))
-		rooms_name(&g->app.profile, g->group, g->link.title, strlen(g->link.title),
-			   false);
+		rooms_name(&g->app.profile, g->group, g->link.title, strlen(g->link.title), false);
 	/* Not always as whoever sent the invitation calls it. */
 	if (!rv && !g->app.opt->quiet && !g->app.opt->json)
 		printf("here the group is called %s\n", profile_who(&g->app.profile, g->group));

@@ -98,8 +98,7 @@ static void on_page(struct app *a, struct remote *r, const struct client_event *
 	size_t i;
 
 	if (ev->reason) {
-		app_leave(a, app_fail(a->opt, ev->reason, "the server says: %s",
-				      ev->reason));
+		app_leave(a, app_fail(a->opt, ev->reason, "the server says: %s", ev->reason));
 		return;
 	}
 	for (i = 0; i < ev->n_records; i++) {
@@ -195,8 +194,7 @@ struct talk {
 	bool asks, blocked;
 };
 
-static struct talk *talk_of(struct talk **t, size_t *n, const struct crdt *shared,
-			    uint64_t peer)
+static struct talk *talk_of(struct talk **t, size_t *n, const struct crdt *shared, uint64_t peer)
 {
 	size_t i;
 
@@ -223,15 +221,13 @@ static int latest_first(const void *a, const void *b)
 
 static json_t *talk_json(const struct app *a, const struct talk *t, const struct crdt *shared)
 {
-	json_t *o = json_pack("{s:s,s:o,s:s,s:I,s:I,s:I,s:I,s:I,s:b,s:b}", "event",
-			      "conversation",
+	json_t *o = json_pack("{s:s,s:o,s:s,s:I,s:I,s:I,s:I,s:I,s:b,s:b}", "event", "conversation",
 			      "account", view_id(t->peer), "name",
 			      profile_who(&a->profile, t->peer), "received",
-			      (json_int_t)t->received, "sent", (json_int_t)t->sent,
-			      "waiting", (json_int_t)t->waiting, "unread",
-			      (json_int_t)t->unread, "time",
-			      (json_int_t)(t->last ? t->last->time_ms : 0), "request",
-			      t->asks, "blocked", t->blocked);
+			      (json_int_t)t->received, "sent", (json_int_t)t->sent, "waiting",
+			      (json_int_t)t->waiting, "unread", (json_int_t)t->unread, "time",
+			      (json_int_t)(t->last ? t->last->time_ms : 0), "request", t->asks,
+			      "blocked", t->blocked);
 
 	marks_json(o, &t->marks, shared, t->peer);
 	return o;
@@ -258,8 +254,7 @@ static void talk_row(struct table *table, const struct app *a, const struct talk
 	table_cell(table, "%" PRIu64, t->unread);
 	table_cell(table, "%" PRIu64, t->waiting);
 	table_cell(table, "%s", at);
-	table_cell(table, "%s%s%s%s%s",
-		   t->last && t->last->mine && !t->blocked ? "me: " : "",
+	table_cell(table, "%s%s%s%s%s", t->last && t->last->mine && !t->blocked ? "me: " : "",
 		   text.len ? (const char *)text.data : "", marks.len ? "  (" : "",
 		   (const char *)marks.data, marks.len ? ")" : "");
 	buf_release(&text);
@@ -290,7 +285,8 @@ static void print_talks(const struct app *a, const struct talk *t, size_t n,
 		printf("%zu archived: quipu --all chats\n", hidden);
 	if (asked && !a->opt->quiet)
 		fputs("a stranger asks: `quipu history WHO` shows it, `quipu accept WHO NAME` "
-		      "lets him in, `quipu block WHO` keeps him out\n", stderr);
+		      "lets him in, `quipu block WHO` keeps him out\n",
+		      stderr);
 }
 
 int cmd_list(const struct options *o, int argc, char **argv)
@@ -346,8 +342,7 @@ int cmd_list(const struct options *o, int argc, char **argv)
 
 static bool is_shown(const struct options *o, uint64_t peer, const struct msg *m)
 {
-	return (peer == 0 || m->peer == peer) &&
-	       (m->cls == CLASS_MESSAGE || m->news || o->all);
+	return (peer == 0 || m->peer == peer) && (m->cls == CLASS_MESSAGE || m->news || o->all);
 }
 
 int cmd_history(const struct options *o, int argc, char **argv)

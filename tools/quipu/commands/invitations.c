@@ -42,9 +42,10 @@ int invitations_list(const struct app *a)
 		table_cell(&t, "%s", profile_who(&a->profile, group));
 		table_cell(&t, "%s", profile_who(&a->profile, inviter));
 		if (a->opt->json)
-			view_print_json(stdout, json_pack(
-				"{s:s,s:o,s:s,s:o}", "event", "invited", "group", view_id(group),
-				"name", profile_who(&a->profile, group), "by", view_id(inviter)));
+			view_print_json(stdout, json_pack("{s:s,s:o,s:s,s:o}", "event", "invited",
+							  "group", view_id(group), "name",
+							  profile_who(&a->profile, group), "by",
+							  view_id(inviter)));
 	}
 	if (!a->opt->json)
 		table_print(&t, stdout);

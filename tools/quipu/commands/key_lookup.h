@@ -10,7 +10,6 @@ struct looking {
 };
 
 /* The newest list of `who` (NULL: of this account).  APP_OK: l->app is to be closed. */
-int looking_at(struct looking *l, const struct options *o, const char *who,
-	       struct crypt_person *p);
+int looking_at(struct looking *l, const struct options *o, const char *who, struct crypt_person *p);
 
 #endif

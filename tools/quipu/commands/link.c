@@ -30,7 +30,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define PROOF "&p=" /* behind the code of linking.h */
+#define PROOF "&p="  /* behind the code of linking.h */
 #define WAITS_MAX 40 /* of 8 s: as long as the server keeps an offer */
 
 static json_t *text_of(const void *p, size_t n)
@@ -62,11 +62,12 @@ static bool member(const json_t *o, const char *name, void *out, size_t n)
 	return fixed(json_string_value(v), json_string_length(v), out, n);
 }
 
-static int call(const struct once *once, const char *method, const char *path,
-		const char *token, const void *body, size_t n, json_t **answer, struct err *e)
+static int call(const struct once *once, const char *method, const char *path, const char *token,
+		const void *body, size_t n, json_t **answer, struct err *e)
 {
-	const struct request r = { .method = method, .path = path, .token = token,
-				   .body = body, .body_len = n };
+	const struct request r = {
+		.method = method, .path = path, .token = token, .body = body, .body_len = n
+	};
 	unsigned status;
 
 	return once_call(once, &r, &status, answer, e);
@@ -77,10 +78,12 @@ static int call_json(const struct once *once, const char *method, const char *pa
 		     const struct app *a, json_t *body, json_t **answer, struct err *e)
 {
 	char *text = json_dumps(body, JSON_COMPACT);
-	const struct request r = { .method = method, .path = path,
+	const struct request r = { .method = method,
+				   .path = path,
 				   .token = a ? a->profile.token : NULL,
 				   .signer = a ? crypt_identity(a->crypt) : NULL,
-				   .body = text, .body_len = strlen(text) };
+				   .body = text,
+				   .body_len = strlen(text) };
 	unsigned status;
 	int rv = once_call(once, &r, &status, answer, e);
 
@@ -101,8 +104,8 @@ static void path_of(char out[64], const uint8_t id[LINKING_ID])
 static void told(const struct options *o, const char *digits, const char *what)
 {
 	if (o->json)
-		view_print_json(stdout, json_pack("{s:s,s:s}", "event", "linked", "digits",
-						  digits));
+		view_print_json(stdout,
+				json_pack("{s:s,s:s}", "event", "linked", "digits", digits));
 	else
 		printf("%s  The other screen shows the same digits: %.3s %.3s\n", what, digits,
 		       digits + 3);
@@ -145,8 +148,7 @@ static int see_devices(struct app *a, const struct once *once, struct err *e)
 
 	json_array_foreach(json_object_get(o, "devices"), i, v)
 		if (n < DEVLIST_DEVICES_MAX)
-			there[n++] = (uint32_t)json_integer_value(
-				json_object_get(v, "device"));
+			there[n++] = (uint32_t)json_integer_value(json_object_get(v, "device"));
 	if (!rv)
 		crypt_devices_are(a->crypt, there, n);
 	json_decref(o);
@@ -154,9 +156,8 @@ static int see_devices(struct app *a, const struct once *once, struct err *e)
 }
 
 /* Ask, list, seal: each may be repeated. */
-static int let_in(struct app *a, const struct linking_code *code,
-		  const uint8_t proof[SIGN_LEN], char digits[LINKING_DIGITS + 1],
-		  uint32_t *device, struct err *e)
+static int let_in(struct app *a, const struct linking_code *code, const uint8_t proof[SIGN_LEN],
+		  char digits[LINKING_DIGITS + 1], uint32_t *device, struct err *e)
 {
 	const struct once once = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
 	struct buf list = BUF_INIT, sealed = BUF_INIT;
@@ -181,7 +182,8 @@ static int let_in(struct app *a, const struct linking_code *code,
 
 		linking_code_of(&now, &offer);
 		if (!prim_equal(now.h, code->h, sizeof now.h))
-			rv = err_set(e, ERR_CHECKSUM, "the server shows other keys than the "
+			rv = err_set(e, ERR_CHECKSUM,
+				     "the server shows other keys than the "
 				     "new device: nothing was sent to them");
 	}
 	/* Who has just registered may not have a list there that another could follow. */
@@ -208,8 +210,8 @@ static int let_in(struct app *a, const struct linking_code *code,
 	}
 	if (!rv) {
 		rv = call_json(&once, "PUT", path, a,
-			       json_pack("{s:o}", "sealed", text_of(sealed.data, sealed.len)),
-			       &o, e);
+			       json_pack("{s:o}", "sealed", text_of(sealed.data, sealed.len)), &o,
+			       e);
 		json_decref(o);
 	}
 	prim_wipe(g.state_key, sizeof g.state_key);
@@ -238,12 +240,12 @@ static int invite(const struct options *o)
 	base64url_put(&b, both, sizeof both);
 	buf_u8(&b, 0);
 	if (o->json)
-		view_print_json(stdout, json_pack("{s:s,s:s}", "event", "invitation",
-						  "invitation", (const char *)b.data));
+		view_print_json(stdout, json_pack("{s:s,s:s}", "event", "invitation", "invitation",
+						  (const char *)b.data));
 	else
 		printf("on the new device:\n\n  quipu --name %s --gateway %s link %s\n\n"
-		       "the code that it shows: ", a.profile.name, a.profile.gateways[0],
-		       (const char *)b.data);
+		       "the code that it shows: ",
+		       a.profile.name, a.profile.gateways[0], (const char *)b.data);
 	fflush(stdout);
 	buf_release(&b);
 	if (!fgets(line, sizeof line, stdin) || !read_code(line, &code, proof))
@@ -309,8 +311,7 @@ int link_remove(const struct options *o, uint32_t device)
 		view_print_json(stdout, json_pack("{s:s,s:I}", "event", "removed", "device",
 						  (json_int_t)device));
 	else
-		printf("device %u is removed: it is logged out, and nobody writes to it\n",
-		       device);
+		printf("device %u is removed: it is logged out, and nobody writes to it\n", device);
 	a.status = rv;
 	app_close(&a);
 	return a.status;
@@ -338,12 +339,12 @@ static int make_offer(struct joining *j, struct err *e)
 	memcpy(j->offer.auth, j->id.auth.public, PRIM_KEY);
 	rand_fill(&rand_real, j->refresh, sizeof j->refresh);
 	sha256(j->refresh, sizeof j->refresh, hash);
-	rv = call_json(&j->once, "POST", "/v1/devices/link", NULL,
-		       json_pack("{s:o,s:o,s:o,s:o}", "xwing",
-				 text_of(j->offer.kem, sizeof j->offer.kem), "identity",
-				 text_of(j->offer.ik, PRIM_KEY), "auth_key",
-				 text_of(j->offer.auth, PRIM_KEY), "refresh",
-				 text_of(hash, sizeof hash)), &o, e);
+	rv = call_json(
+		&j->once, "POST", "/v1/devices/link", NULL,
+		json_pack("{s:o,s:o,s:o,s:o}", "xwing", text_of(j->offer.kem, sizeof j->offer.kem),
+			  "identity", text_of(j->offer.ik, PRIM_KEY), "auth_key",
+			  text_of(j->offer.auth, PRIM_KEY), "refresh", text_of(hash, sizeof hash)),
+		&o, e);
 	if (!rv && !member(o, "id", j->offer.id, sizeof j->offer.id))
 		rv = err_set(e, ERR_FORMAT, "the server's answer is not one");
 	json_decref(o);
@@ -394,10 +395,10 @@ static int await_grant(struct joining *j, json_t **o, struct err *e)
 	return rv ? rv : err_set(e, ERR_TIMEOUT, "nobody has let this device in");
 }
 
-static int keep(struct joining *j, uint32_t device, const struct linking_grant *g,
-		struct err *e)
+static int keep(struct joining *j, uint32_t device, const struct linking_grant *g, struct err *e)
 {
-	const struct crypt_grant grant = { .list = g->list.p, .list_len = g->list.n,
+	const struct crypt_grant grant = { .list = g->list.p,
+					   .list_len = g->list.n,
 					   .state_key = g->state_key };
 	const struct options *o = j->opt;
 	json_t *gateways = json_array(), *json;
@@ -409,9 +410,8 @@ static int keep(struct joining *j, uint32_t device, const struct linking_grant *
 		json_array_append_new(gateways, json_string(o->gateway[i]));
 	/* The token comes by the first renewal. */
 	json = json_pack("{s:i,s:s,s:o,s:I,s:s,s:o,s:o,s:{}}", "version", 1, "name", o->name,
-			 "account", view_id(j->account), "device", (json_int_t)device, "token",
-			 "-", "refresh", text_of(j->refresh, 32), "gateways", gateways,
-			 "contacts");
+			 "account", view_id(j->account), "device", (json_int_t)device, "token", "-",
+			 "refresh", text_of(j->refresh, 32), "gateways", gateways, "contacts");
 	if (o->ca) {
 		char *ca = realpath(o->ca, NULL);
 
@@ -444,8 +444,8 @@ static int join(struct joining *j, const uint8_t aik[PRIM_KEY], char *digits, st
 	if (!rv && (!s || !base64url_get(&sealed, s, strlen(s))))
 		rv = err_set(e, ERR_FORMAT, "the server's answer is not one");
 	if (!rv)
-		rv = linking_open(&j->offer, j->seed, sealed.data, sealed.len, &clear, &g,
-				  digits, e);
+		rv = linking_open(&j->offer, j->seed, sealed.data, sealed.len, &clear, &g, digits,
+				  e);
 	/* Both screens are the user's: what they said must be what was sealed. */
 	if (!rv && (g.account != j->account || memcmp(g.aik, aik, PRIM_KEY) != 0))
 		rv = err_set(e, ERR_IDENTITY, "the grant is for another account");

@@ -22,14 +22,12 @@ static int claims(const char *token, uint64_t *account, uint32_t *device)
 	bool good = false;
 
 	if (b && base64url_get(&json, a + 1, (size_t)(b - a - 1)))
-		o = json_loadb((const char *)json.data, json.len,
-			       JSON_REJECT_DUPLICATES, NULL);
+		o = json_loadb((const char *)json.data, json.len, JSON_REJECT_DUPLICATES, NULL);
 	if (o) {
 		const char *sub = json_string_value(json_object_get(o, "sub"));
 
 		did = json_integer_value(json_object_get(o, "did"));
-		good = sub && account_parse(sub, account) && did > 0 &&
-		       did <= UINT32_MAX;
+		good = sub && account_parse(sub, account) && did > 0 && did <= UINT32_MAX;
 		*device = (uint32_t)did;
 	}
 	json_decref(o);
@@ -45,9 +43,8 @@ static int keep(const struct options *o, json_t *json)
 	if (profile_make(&p, o->home, json, &e) || profile_save(&p, &e))
 		return app_fail(o, "profile", "%s", e.msg);
 	if (o->json)
-		view_print_json(stdout, json_pack("{s:s,s:s,s:o,s:I}", "event", "login",
-						  "name", p.name, "account",
-						  view_id(p.account), "device",
+		view_print_json(stdout, json_pack("{s:s,s:s,s:o,s:I}", "event", "login", "name",
+						  p.name, "account", view_id(p.account), "device",
 						  (json_int_t)p.device));
 	else
 		printf("%s is account %016" PRIx64 ", device %u; profile in %s\n", p.name,
@@ -65,9 +62,10 @@ static int renew(const struct options *o, uint64_t account, uint32_t device)
 	if (rv)
 		return rv;
 	if (a.profile.account != account || a.profile.device != device)
-		rv = app_fail(o, "token", "the token is for device %u of account %016"
-			      PRIx64 ", the profile %s is another's", device, account,
-			      a.profile.path);
+		rv = app_fail(o, "token",
+			      "the token is for device %u of account %016" PRIx64
+			      ", the profile %s is another's",
+			      device, account, a.profile.path);
 	else
 		json_object_set_new(a.profile.json, "token", json_string(o->token));
 	if (rv == APP_OK)
@@ -96,9 +94,9 @@ static int by_token(const struct options *o)
 	gateways = json_array();
 	for (i = 0; i < o->n_gateways; i++)
 		json_array_append_new(gateways, json_string(o->gateway[i]));
-	json = json_pack("{s:i,s:s,s:o,s:I,s:s,s:o,s:{}}", "version", 1, "name", o->name,
-			 "account", view_id(account), "device", (json_int_t)device,
-			 "token", o->token, "gateways", gateways, "contacts");
+	json = json_pack("{s:i,s:s,s:o,s:I,s:s,s:o,s:{}}", "version", 1, "name", o->name, "account",
+			 view_id(account), "device", (json_int_t)device, "token", o->token,
+			 "gateways", gateways, "contacts");
 	if (!json)
 		return app_usage("--name and --gateway must be UTF-8");
 	if (o->ca) {
@@ -132,9 +130,8 @@ int cmd_login(const struct options *o, int argc, char **argv)
 		return rv;
 	}
 	free(path);
-	json = strcmp(argv[1], "-") == 0
-		       ? json_loadf(stdin, JSON_REJECT_DUPLICATES, &je)
-		       : json_load_file(argv[1], JSON_REJECT_DUPLICATES, &je);
+	json = strcmp(argv[1], "-") == 0 ? json_loadf(stdin, JSON_REJECT_DUPLICATES, &je) :
+					   json_load_file(argv[1], JSON_REJECT_DUPLICATES, &je);
 	if (!json)
 		return app_fail(o, "profile", "%s:%d: %s", argv[1], je.line, je.text);
 	return keep(o, json);
@@ -150,10 +147,10 @@ int cmd_whoami(const struct options *o, int argc, char **argv)
 	if (rv)
 		return rv;
 	if (o->json)
-		view_print_json(stdout, json_pack("{s:s,s:s,s:o,s:I}", "event", "whoami",
-						  "name", a.profile.name, "account",
-						  view_id(a.profile.account), "device",
-						  (json_int_t)a.profile.device));
+		view_print_json(stdout,
+				json_pack("{s:s,s:s,s:o,s:I}", "event", "whoami", "name",
+					  a.profile.name, "account", view_id(a.profile.account),
+					  "device", (json_int_t)a.profile.device));
 	else
 		printf("%s, account %016" PRIx64 ", device %u, %s\n", a.profile.name,
 		       a.profile.account, a.profile.device, a.profile.gateways[0]);
@@ -198,7 +195,8 @@ int cmd_contacts(const struct options *o, int argc, char **argv)
 		rv = find_one(o, argv[3], &id);
 	else if (add && !account_parse(argv[3], &id))
 		rv = app_usage("ACCOUNT \"%s\": 16 hex digits or a phone number are "
-			       "expected", argv[3]);
+			       "expected",
+			       argv[3]);
 	if (!rv)
 		rv = app_profile(&a, o);
 	if (rv)
@@ -208,13 +206,14 @@ int cmd_contacts(const struct options *o, int argc, char **argv)
 	if (add && rooms_make_way(&a.profile, argv[2], id, &e))
 		rv = app_fail(o, "name", "%s", e.msg);
 	if (del && json_object_del(json_object_get(a.profile.json, "contacts"), argv[2]))
-		rv = app_fail(o, "not-found", "%s knows no \"%s\"", a.profile.name,
-			      argv[2]);
+		rv = app_fail(o, "not-found", "%s knows no \"%s\"", a.profile.name, argv[2]);
 	if (argc > 1 && rv == APP_OK && profile_save(&a.profile, &e))
 		rv = app_fail(o, "profile", "%s", e.msg);
 	app_release(&a);
 	if (add && !rv && !group_is(id) && people_accept_unless_blocked(o, id))
-		fprintf(stderr, "quipu: saved the name, but could not add the contact on the "
-			"server; run `quipu accept %s` later\n", argv[2]);
+		fprintf(stderr,
+			"quipu: saved the name, but could not add the contact on the "
+			"server; run `quipu accept %s` later\n",
+			argv[2]);
 	return rv;
 }

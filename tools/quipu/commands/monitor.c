@@ -17,8 +17,8 @@ struct monitor {
 	const struct keylog_head *head;
 	const uint8_t *key;
 	uint8_t path[SHA256_LEN], newest[SHA256_LEN]; /* hash of the list that we know */
-	uint32_t epoch;         /* of the entry before this one; 0: none yet */
-	uint64_t next;          /* 1 + index of the one that must follow */
+	uint32_t epoch; /* of the entry before this one; 0: none yet */
+	uint64_t next;	/* 1 + index of the one that must follow */
 	struct table table;
 };
 
@@ -26,8 +26,7 @@ static bool bytes_of(const json_t *v, void *out, size_t max, size_t *n)
 {
 	struct buf b = BUF_INIT;
 	bool good = json_is_string(v) &&
-		    base64url_get(&b, json_string_value(v), json_string_length(v)) &&
-		    b.len <= max;
+		    base64url_get(&b, json_string_value(v), json_string_length(v)) && b.len <= max;
 
 	if (good)
 		memcpy(out, b.data, b.len);
@@ -61,10 +60,10 @@ static void show(struct monitor *m, const struct keylog_entry *e, uint64_t index
 	for (i = 0; i < 8; i++)
 		snprintf(list + 2 * i, 3, "%02x", e->list[i]);
 	if (m->l.app.opt->json) {
-		view_print_json(stdout, json_pack(
-			"{s:s,s:I,s:I,s:I,s:s}", "event", "list", "epoch",
-			(json_int_t)e->epoch, "time", (json_int_t)e->time_ms, "index",
-			(json_int_t)index, "list", list));
+		view_print_json(stdout,
+				json_pack("{s:s,s:I,s:I,s:I,s:s}", "event", "list", "epoch",
+					  (json_int_t)e->epoch, "time", (json_int_t)e->time_ms,
+					  "index", (json_int_t)index, "list", list));
 		return;
 	}
 	view_time(at, e->time_ms);
@@ -84,15 +83,14 @@ static const char *take(struct monitor *m, const json_t *item)
 	size_t n;
 
 	if (!json_is_integer(at) ||
-	    !bytes_of(json_object_get(item, "entry"), bytes, sizeof bytes, &n) ||
-	    n != sizeof bytes)
+	    !bytes_of(json_object_get(item, "entry"), bytes, sizeof bytes, &n) || n != sizeof bytes)
 		return "malformed entries";
 	keylog_entry_get(&e, bytes);
 	if (!in_log(m, index, bytes, json_object_get(item, "hashes")) ||
 	    memcmp(e.path, m->path, sizeof e.path))
 		return "an entry that is not in the log";
-	if (m->epoch ? e.epoch != m->epoch - 1 || index + 1 != m->next
-		     : memcmp(e.list, m->newest, sizeof e.list) != 0)
+	if (m->epoch ? e.epoch != m->epoch - 1 || index + 1 != m->next :
+		       memcmp(e.list, m->newest, sizeof e.list) != 0)
 		return "not all entries of this account";
 	show(m, &e, index);
 	m->epoch = e.epoch;
@@ -109,8 +107,8 @@ static int ask(struct monitor *m, json_t **o, struct err *e)
 	unsigned status;
 
 	snprintf(path, sizeof path,
-		 "/v1/transparency/monitor?account=%016" PRIx64 "&size=%" PRIu64
-		 "&from=%" PRIu64, p->account, m->head->size, m->next);
+		 "/v1/transparency/monitor?account=%016" PRIx64 "&size=%" PRIu64 "&from=%" PRIu64,
+		 p->account, m->head->size, m->next);
 	return once_call(&once, &r, &status, o, e);
 }
 
@@ -134,9 +132,11 @@ static int history(struct monitor *m)
 	} while (!wrong && m->next);
 	if (!wrong && m->epoch != 1)
 		wrong = "not the first entry of this account";
-	return wrong ? app_fail(o, "alarm", "the server shows %s: it hides something, or its "
-				"log is damaged", wrong)
-		     : APP_OK;
+	return wrong ? app_fail(o, "alarm",
+				"the server shows %s: it hides something, or its "
+				"log is damaged",
+				wrong) :
+		       APP_OK;
 }
 
 static void summary(const struct monitor *m)
@@ -148,16 +148,16 @@ static void summary(const struct monitor *m)
 	for (i = 0; i < 8; i++)
 		snprintf(key + 2 * i, 3, "%02x", m->key[i]);
 	if (m->l.app.opt->json) {
-		view_print_json(stdout, json_pack(
-			"{s:s,s:I,s:I,s:I,s:s}", "event", "log", "shard",
-			(json_int_t)h->shard, "size", (json_int_t)h->size, "time",
-			(json_int_t)h->time_s, "key", key));
+		view_print_json(stdout, json_pack("{s:s,s:I,s:I,s:I,s:s}", "event", "log", "shard",
+						  (json_int_t)h->shard, "size", (json_int_t)h->size,
+						  "time", (json_int_t)h->time_s, "key", key));
 		return;
 	}
 	view_time(at, h->time_s * 1000);
 	printf("proved in the key log of shard %u: %" PRIu64 " entries, signed %s by %s.\n"
 	       "A list that you do not remember was made by somebody else who has the key of\n"
-	       "this account.\n", h->shard, h->size, at, key);
+	       "this account.\n",
+	       h->shard, h->size, at, key);
 }
 
 /* Offline: what is pinned goes, and nothing else. */
@@ -197,7 +197,8 @@ int cmd_monitor(const struct options *o, int argc, char **argv)
 	sha256(list.data, list.len, m.newest);
 	keymap_path(m.l.account, m.path);
 	if (p.unproven) {
-		rv = app_fail(o, "unproven", "the server does not prove what it says of this "
+		rv = app_fail(o, "unproven",
+			      "the server does not prove what it says of this "
 			      "account");
 	} else if (!m.head) {
 		rv = app_fail(o, "no-log", "this cluster keeps no key log");

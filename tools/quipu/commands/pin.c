@@ -54,8 +54,11 @@ int pin_read(const struct options *o, const char *question, char pin[PIN_MAX + 1
 		good = false;
 	}
 	prim_wipe(line, sizeof line);
-	return good ? APP_OK : app_fail(o, "pin", "a PIN has %d to %d digits, or letters without "
-					"accents", PIN_MIN, PIN_MAX);
+	return good ? APP_OK :
+		      app_fail(o, "pin",
+			       "a PIN has %d to %d digits, or letters without "
+			       "accents",
+			       PIN_MIN, PIN_MAX);
 }
 
 static json_t *text64(const void *p, size_t n)
@@ -117,9 +120,12 @@ static int tell_server(struct app *a, json_t *body)
 	const struct once once = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
 	char *text = json_dumps(body, JSON_COMPACT);
 	struct identity identity;
-	const struct request r = { .method = "PUT", .path = "/v1/accounts/me/lock",
-				   .token = a->profile.token, .body = text,
-				   .body_len = strlen(text), .signer = &identity };
+	const struct request r = { .method = "PUT",
+				   .path = "/v1/accounts/me/lock",
+				   .token = a->profile.token,
+				   .body = text,
+				   .body_len = strlen(text),
+				   .signer = &identity };
 	unsigned status = 0;
 	struct err e;
 	json_t *none = NULL;
@@ -133,7 +139,8 @@ static int tell_server(struct app *a, json_t *body)
 	if (!rv)
 		json_decref(none);
 	if (rv && status == 403)
-		return app_fail(a->opt, "forbidden", "only the device that registered the account "
+		return app_fail(a->opt, "forbidden",
+				"only the device that registered the account "
 				"can do that");
 	return rv ? app_fail(a->opt, "lock", "%s", e.msg) : APP_OK;
 }
@@ -190,8 +197,8 @@ int cmd_lock(const struct options *o, int argc, char **argv)
 	if (!rv && o->json)
 		view_print_json(stdout, json_pack("{s:s,s:b}", "event", "lock", "on", !off));
 	else if (!rv)
-		puts(off ? "your number has no lock any more"
-			 : "locked: who registers your number anew must know the PIN.  Keep it: "
+		puts(off ? "your number has no lock any more" :
+			   "locked: who registers your number anew must know the PIN.  Keep it: "
 			   "without it\nyou wait until no device of yours was used for 7 days");
 	app_release(&a);
 	return rv;

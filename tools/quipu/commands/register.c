@@ -29,8 +29,9 @@ static int try(struct joining *j, const char *method, const char *path, json_t *
 	       unsigned *status, json_t **answer, struct err *e)
 {
 	char *text = json_dumps(body, JSON_COMPACT);
-	struct request r = { .method = method, .path = path, .body = text,
-			     .body_len = text ? strlen(text) : 0 };
+	struct request r = {
+		.method = method, .path = path, .body = text, .body_len = text ? strlen(text) : 0
+	};
 	int rv = once_ask(&j->once, &r, status, answer, e);
 
 	json_decref(body);
@@ -125,8 +126,10 @@ static json_t *unlock(struct joining *j, const json_t *problem, bool again)
 	if (again)
 		fputs("that is not it\n", stderr);
 	else if (!o->json && !o->pin_file)
-		fprintf(stderr, "this number has a lock: its PIN, please.  Forgotten?  It ends in "
-			"%d days, if no\ndevice of the account is used until then\n", (int)days);
+		fprintf(stderr,
+			"this number has a lock: its PIN, please.  Forgotten?  It ends in "
+			"%d days, if no\ndevice of the account is used until then\n",
+			(int)days);
 	if (!salt || !base64url_get(&b, salt, strlen(salt)) || b.len != 16)
 		app_fail(o, "register", "the server's answer is not one");
 	else if (pin_read(o, "PIN: ", pin) == APP_OK && !(lock = pin_lock(pin, b.data, &e)))
@@ -200,8 +203,8 @@ static int settle(struct joining *j, const struct identity *id, const uint8_t re
 						  "name", p.name, "account", account, "device",
 						  (json_int_t)p.device));
 	else
-		printf("%s is account %s, device %u; profile in %s\n", p.name, account,
-		       p.device, p.path);
+		printf("%s is account %s, device %u; profile in %s\n", p.name, account, p.device,
+		       p.path);
 	profile_release(&p);
 	return rv;
 }
@@ -213,8 +216,7 @@ static int join(struct joining *j, const char *number)
 	struct identity id;
 	const char *ticket;
 	char code[8];
-	int rv = call(j, "POST", "/v1/verification", json_pack("{s:s}", "number", number),
-		      &start);
+	int rv = call(j, "POST", "/v1/verification", json_pack("{s:s}", "number", number), &start);
 
 	ticket = json_string_value(json_object_get(start, "id"));
 	if (!rv && !ticket)
@@ -233,10 +235,11 @@ static int join(struct joining *j, const char *number)
 		identity_make(&id, SUITES_ALL, &rand_real);
 		rand_fill(&rand_real, refresh, sizeof refresh);
 		sha256(refresh, sizeof refresh, hash);
-		rv = make_account(j, json_pack("{s:s,s:o,s:o,s:o}", "verification", ticket,
-					       "identity", bytes(id.ik.public, 32), "auth_key",
-					       bytes(id.auth.public, 32), "refresh",
-					       bytes(hash, 32)), &o);
+		rv = make_account(j,
+				  json_pack("{s:s,s:o,s:o,s:o}", "verification", ticket, "identity",
+					    bytes(id.ik.public, 32), "auth_key",
+					    bytes(id.auth.public, 32), "refresh", bytes(hash, 32)),
+				  &o);
 		if (!rv) {
 			rv = settle(j, &id, refresh, o, number);
 			json_decref(o);

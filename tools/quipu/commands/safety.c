@@ -17,8 +17,7 @@ static void on_looked_up(struct app *a, uint64_t account)
 		app_leave(a, APP_OK);
 }
 
-int looking_at(struct looking *l, const struct options *o, const char *who,
-	       struct crypt_person *p)
+int looking_at(struct looking *l, const struct options *o, const char *who, struct crypt_person *p)
 {
 	struct err e;
 	int rv = app_open(&l->app, o, NULL, l);
@@ -37,7 +36,8 @@ int looking_at(struct looking *l, const struct options *o, const char *who,
 		if (p->known && rv == APP_TIME)
 			rv = APP_OK;
 		else if (!p->known && rv == APP_OK)
-			rv = app_fail(o, "no-keys", "%s has no keys: nothing that is "
+			rv = app_fail(o, "no-keys",
+				      "%s has no keys: nothing that is "
 				      "sent there is encrypted",
 				      profile_who(&l->app.profile, l->account));
 	}
@@ -69,10 +69,10 @@ static void print_safety(const struct looking *l, const struct crypt_person *p,
 	safety_digits(digits, s->mine, s->theirs);
 	safety_text(code, s->mine, s->theirs);
 	if (l->app.opt->json) {
-		view_print_json(stdout, json_pack(
-			"{s:s,s:o,s:s,s:s,s:s,s:b,s:b}", "event", "safety", "account",
-			view_id(l->account), "name", who, "digits", digits, "code", code,
-			"verified", p->verified, "changed", p->changed));
+		view_print_json(stdout, json_pack("{s:s,s:o,s:s,s:s,s:s,s:b,s:b}", "event",
+						  "safety", "account", view_id(l->account), "name",
+						  who, "digits", digits, "code", code, "verified",
+						  p->verified, "changed", p->changed));
 		return;
 	}
 	qr_show(l->app.opt, code);
@@ -84,7 +84,8 @@ static void print_safety(const struct looking *l, const struct crypt_person *p,
 		printf("you have compared it with %s\n", who);
 	else
 		printf("the same on %s's side?  Then nobody sits in between: "
-		       "quipu safety %s same\n", who, who);
+		       "quipu safety %s same\n",
+		       who, who);
 }
 
 /* What the user says of the number: "same", or the text of the code on the other screen,
@@ -97,7 +98,8 @@ static int compared(struct looking *l, const struct sides *s, const char *word)
 	struct err e;
 
 	if (rv == ERR_CHECKSUM)
-		return app_fail(o, "differs", "that code is of other identities than the ones "
+		return app_fail(o, "differs",
+				"that code is of other identities than the ones "
 				"seen here: it is not %s's for you, or somebody sits in between",
 				who);
 	if (rv)
@@ -158,10 +160,11 @@ int cmd_devices(const struct options *o, int argc, char **argv)
 		for (k = 0; k < 8; k++)
 			snprintf(key + 2 * k, 3, "%02x", p.device[i].ik[k]);
 		if (o->json) {
-			view_print_json(stdout, json_pack(
-				"{s:s,s:I,s:b,s:b,s:s}", "event", "device", "device",
-				(json_int_t)p.device[i].device, "primary",
-				p.device[i].primary, "here", here, "key", key));
+			view_print_json(stdout,
+					json_pack("{s:s,s:I,s:b,s:b,s:s}", "event", "device",
+						  "device", (json_int_t)p.device[i].device,
+						  "primary", p.device[i].primary, "here", here,
+						  "key", key));
 			continue;
 		}
 		table_cell(&t, "%u", p.device[i].device);

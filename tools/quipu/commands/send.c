@@ -18,7 +18,7 @@ struct sending {
 	const struct options *opt;
 	struct input in;
 	struct files files;
-	struct book book;      /* with --id: what was sent before */
+	struct book book; /* with --id: what was sent before */
 	uv_timer_t look;
 	uint64_t to, line;
 	uint64_t acked, refused, before;
@@ -32,8 +32,7 @@ static struct sending *of(struct app *a)
 
 static void maybe_done(struct sending *s)
 {
-	if (!s->reading && client_outbox_len(s->app.client) == 0 &&
-	    files_waiting(&s->files) == 0)
+	if (!s->reading && client_outbox_len(s->app.client) == 0 && files_waiting(&s->files) == 0)
 		app_leave(&s->app, s->refused || s->failed ? APP_FAILED : APP_OK);
 }
 
@@ -55,12 +54,12 @@ static void tell(struct sending *s, const struct client_settled *d)
 		return;
 	}
 	view_mid(mid, d->mid);
-	o = json_pack("{s:s,s:o,s:s,s:I,s:s,s:s,s:b,s:I,s:I,s:I,s:I}", "event", "settled",
-		      "to", view_id(d->to), "name", profile_who(&s->app.profile, d->to),
-		      "seq", (json_int_t)d->seq, "mid", mid, "outcome",
-		      d->outcome == CLIENT_ACKED ? "acked" : "refused", "dup", d->dup,
-		      "lamport", (json_int_t)d->lamport, "time", (json_int_t)d->time_ms,
-		      "shard", (json_int_t)d->shard, "offset", (json_int_t)d->offset);
+	o = json_pack("{s:s,s:o,s:s,s:I,s:s,s:s,s:b,s:I,s:I,s:I,s:I}", "event", "settled", "to",
+		      view_id(d->to), "name", profile_who(&s->app.profile, d->to), "seq",
+		      (json_int_t)d->seq, "mid", mid, "outcome",
+		      d->outcome == CLIENT_ACKED ? "acked" : "refused", "dup", d->dup, "lamport",
+		      (json_int_t)d->lamport, "time", (json_int_t)d->time_ms, "shard",
+		      (json_int_t)d->shard, "offset", (json_int_t)d->offset);
 	if (d->problem)
 		json_object_set_new(o, "problem", json_string(d->problem));
 	view_print_json(stdout, o);
@@ -195,11 +194,13 @@ static int finish(struct sending *s)
 	int status = s->app.status;
 
 	if (open && !s->opt->quiet)
-		fprintf(stderr, "quipu: %zu not acknowledged yet; kept in the outbox "
-			"(quipu flush)\n", open);
+		fprintf(stderr,
+			"quipu: %zu not acknowledged yet; kept in the outbox "
+			"(quipu flush)\n",
+			open);
 	if (half)
 		fprintf(stderr, "quipu: interrupted before the files were kept: send them "
-			"again\n");
+				"again\n");
 	if ((open || half) && status == APP_OK)
 		status = APP_TIME; /* interrupted */
 	if (!s->opt->json && !s->opt->quiet && s->acked + s->before) {

@@ -11,8 +11,10 @@ static int call(struct app *a, const char *method, json_t *body, json_t **o)
 {
 	const struct once once = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
 	char *text = body ? json_dumps(body, JSON_COMPACT) : NULL;
-	const struct request r = { .method = method, .path = "/v1/settings",
-				   .token = a->profile.token, .body = text,
+	const struct request r = { .method = method,
+				   .path = "/v1/settings",
+				   .token = a->profile.token,
+				   .body = text,
 				   .body_len = text ? strlen(text) : 0 };
 	unsigned status;
 	struct err e;

@@ -35,9 +35,9 @@ int timer_show(struct app *a, uint64_t who)
 
 	timer_text(text, sizeof text, seconds);
 	if (a->opt->json)
-		view_print_json(stdout, json_pack("{s:s,s:o,s:s,s:I}", "event", "timer",
-						  "account", view_id(who), "name", name,
-						  "timer", (json_int_t)seconds));
+		view_print_json(stdout, json_pack("{s:s,s:o,s:s,s:I}", "event", "timer", "account",
+						  view_id(who), "name", name, "timer",
+						  (json_int_t)seconds));
 	else if (!a->opt->quiet)
 		printf("%s: %s\n", name, text);
 	fflush(stdout);
@@ -78,8 +78,9 @@ int cmd_timer(const struct options *o, int argc, char **argv)
 		app_close(&a);
 		return cmd_group(o, 4, change);
 	} else if (argc == 3) {
-		a.status = crypt_set_timer(a.crypt, who, (uint32_t)seconds, &e)
-				   ? app_fail(o, "timer", "%s", e.msg) : app_run(&a);
+		a.status = crypt_set_timer(a.crypt, who, (uint32_t)seconds, &e) ?
+				   app_fail(o, "timer", "%s", e.msg) :
+				   app_run(&a);
 	}
 	if (!a.status)
 		timer_show(&a, who);
