@@ -1,6 +1,6 @@
 /* Configuration of quipud: defaults, then an INI file, then the environment
  * (QUIPU_SECTION_KEY), then the command line (conf_set).  The parameters are the
- * rows of conf.tbl; docs/params.md is made from them.
+ * rows of conf.tbl; docs/reference/configuration.md is made from them.
  *
  *   struct conf c;
  *   if (conf_load(&c, path, &e) || conf_check(&c, &e)) ...
@@ -77,7 +77,7 @@ void conf_cluster_id(const struct conf *c, uint8_t out[16]);
 void conf_help(FILE *f);
 /* As an INI file that conf_load reads back. */
 void conf_print(const struct conf *c, FILE *f);
-/* One page of Markdown (docs/params.md). */
+/* One page of Markdown (docs/reference/configuration.md). */
 void conf_doc(FILE *f);
 
 #endif

@@ -45,7 +45,7 @@ const struct hist *metric_hist(enum metric m);
 /* All rows as text.  openmetrics: application/openmetrics-text; version=1.0.0
  * with # EOF, else text/plain; version=0.0.4. */
 void metric_render(struct buf *out, bool openmetrics);
-/* One page of Markdown (docs/metrics.md). */
+/* One page of Markdown (docs/reference/metrics.md). */
 void metric_doc(FILE *f);
 /* All to zero (tests). */
 void metric_reset(void);

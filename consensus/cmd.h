@@ -1,6 +1,6 @@
 /* Commands and queries of a shard, and their results: what gateways send to
  * shard leaders and what the state machine (consensus/shard/fsm.c) executes.  Encodings are
- * little endian with varints (docs/message.md); the same bytes go over links and
+ * little endian with varints (docs/reference/message-format.md); the same bytes go over links and
  * into raft entries.  Decoders borrow from their input and refuse anything that
  * is malformed or out of range with ERR_FORMAT. */
 #ifndef QUIPU_CONSENSUS_CMD_H

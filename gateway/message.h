@@ -2,7 +2,7 @@
  *
  * The WebSocket session and the REST handlers both turn a request into a `struct wire`
  * and then call these functions, so the two transports accept the same requests and
- * return the same responses (docs/protocol.md).  Call only from the event loop. */
+ * return the same responses (docs/reference/protocol.md).  Call only from the event loop. */
 #ifndef QUIPU_GATEWAY_MESSAGE_H
 #define QUIPU_GATEWAY_MESSAGE_H
 

@@ -1,5 +1,5 @@
 /* A record: one event in a shard's log, what apply made of a command.  The
- * in-memory form borrows all bytes.  Wire form: docs/format.md, log-engine 5. */
+ * in-memory form borrows all bytes.  Wire form: docs/reference/disk-format.md, log-engine 5. */
 #ifndef QUIPU_LOG_RECORD_H
 #define QUIPU_LOG_RECORD_H
 

@@ -1,5 +1,5 @@
 /* Frames of the client protocol, quipu.v1.cbor and quipu.v1.json, from one table
- * (base/proto/wire.tbl; docs/protocol.md).  CBOR is the deterministic subset of RFC 8949
+ * (base/proto/wire.tbl; docs/reference/protocol.md).  CBOR is the deterministic subset of RFC 8949
  * 4.2 with integer keys: no tags, floats, open lengths, double keys; depth <= 8.
  * JSON is RFC 8259 with the table's names: ids as 16 hex digits, bytes as base64url
  * without padding, double keys refused.
@@ -142,7 +142,7 @@ struct wire_numbers {
 struct wire_problem {
 	const char *type, *title, *detail, *instance, *outcome;
 	unsigned status;
-	/* How a send can be mended (docs/protocol.md): */
+	/* How a send can be mended (docs/reference/protocol.md): */
 	bool own;      /* it is about the own copy's keys */
 	uint32_t list; /* epoch of the newest device list; 0: not said */
 	struct wire_numbers missing, extra, stale; /* devices */

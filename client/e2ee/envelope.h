@@ -1,5 +1,5 @@
 /* One content, closed for many devices and opened by one: the front door of end-to-end
- * encryption between devices.  docs/e2ee.md tells the whole story.
+ * encryption between devices.  docs/internals/encryption.md tells the whole story.
  *
  * Pure: keys, state, time and dice come in; bytes and new state go out.  Nothing here
  * has a disk or a socket, so the order is the caller's, and it matters:
@@ -49,7 +49,7 @@ struct letter_opened {
 
 /* Open what came from `from`, a device of its account's checked list.  When it fails,
  * nothing has changed; the errors are those of sessions_try(), and ERR_CHECKSUM also
- * when the body is not the one that the key belongs to.  docs/e2ee.md says what each
+ * when the body is not the one that the key belongs to.  docs/internals/encryption.md says what each
  * asks for. */
 int letter_open(const struct identity *self, struct keyring *keyring, const struct peer *from,
 		struct sessions *sessions, enum session_kind kind, const void *key, size_t key_len,

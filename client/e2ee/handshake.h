@@ -1,4 +1,4 @@
-/* The key agreement that begins a session, for both suites; docs/e2ee.md, "Session
+/* The key agreement that begins a session, for both suites; docs/internals/encryption.md, "Session
  * set-up", has them side by side.
  *
  *   initiator A, with B's signed public keys     responder B, with the secret ones

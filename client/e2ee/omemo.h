@@ -20,7 +20,7 @@
 #include "client/e2ee/primitives.h"
 
 /* A key, a tag and padding need 64; what a peer sends is bounded by `key` in
- * docs/protocol.md. */
+ * docs/reference/protocol.md. */
 #define OMEMO_CIPHERTEXT_MAX 1024
 
 struct omemo_message {

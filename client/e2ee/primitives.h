@@ -1,4 +1,4 @@
-/* The primitives of the encryption profile (docs/e2ee.md), one call each:
+/* The primitives of the encryption profile (docs/internals/encryption.md), one call each:
  * libsodium's, and AES-256-CBC from OpenSSL, behind checks that no caller may forget.
  * Nothing here allocates for its caller, keeps state or reads a clock; randomness
  * comes in as a struct rand.

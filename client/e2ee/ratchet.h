@@ -1,5 +1,5 @@
 /* The Double Ratchet (Perrin, Marlinspike 2016) with OMEMO 2's parameters, for both
- * suites; docs/e2ee.md has the table.
+ * suites; docs/internals/encryption.md has the table.
  *
  *        root --DH--> root --DH--> root          a root step per change of direction
  *                |            |

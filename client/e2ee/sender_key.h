@@ -17,7 +17,7 @@
  *
  * Both structs are the caller's, as rows of its store: senderkey per own group,
  * senderkeys per group and sending device.  What changed is stored before the message
- * leaves, or together with the opened content (docs/e2ee.md). */
+ * leaves, or together with the opened content (docs/internals/encryption.md). */
 #ifndef QUIPU_CLIENT_E2EE_SENDER_KEY_H
 #define QUIPU_CLIENT_E2EE_SENDER_KEY_H
 

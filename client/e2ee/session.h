@@ -14,7 +14,7 @@
 #include "client/e2ee/keyring.h"
 #include "client/e2ee/ratchet.h"
 
-/* `kind` of a `key` in docs/protocol.md. */
+/* `kind` of a `key` in docs/reference/protocol.md. */
 enum session_kind { SESSION_KEY_EXCHANGE = 1, SESSION_MESSAGE = 2 };
 
 struct session {

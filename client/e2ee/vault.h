@@ -6,7 +6,7 @@
  *
  * The version is the caller's: a number that it knows from elsewhere makes an old copy of
  * the row fail; without one it is 0.  A whole store that went back in time shows at the
- * server (docs/protocol.md: rollback).
+ * server (docs/reference/protocol.md: rollback).
  *
  * The master key lies in a key file of mode 0600 that the caller reads and writes, either
  * behind a passphrase or, where the device itself is trusted, as it is. */

@@ -1,4 +1,4 @@
-/* What is past the log (docs/protocol.md, People): who is here, who is typing.  Nothing of
+/* What is past the log (docs/reference/protocol.md, People): who is here, who is typing.  Nothing of
  * it is kept or repeated by anybody but this: whom the user watches, and whether the app is
  * in front, are said again in each session. */
 #include "base/assert.h"

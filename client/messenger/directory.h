@@ -1,4 +1,4 @@
-/* JSON of the calls to the key directory (docs/protocol.md), and nothing else: bytes in
+/* JSON of the calls to the key directory (docs/reference/protocol.md), and nothing else: bytes in
  * it are base64url, and mean what base/proto/devlist.h and base/proto/prekey.h say. */
 #ifndef QUIPU_CLIENT_MESSENGER_DIRECTORY_H
 #define QUIPU_CLIENT_MESSENGER_DIRECTORY_H

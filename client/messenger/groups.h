@@ -1,5 +1,5 @@
 /* Groups as a device follows them: members by the signed changes alone, its own sender key
- * for each group, and who has it (docs/e2ee.md, Groups).  Inside of client/messenger/messenger.h.
+ * for each group, and who has it (docs/internals/encryption.md, Groups).  Inside of client/messenger/messenger.h.
  *
  *	groups.c       a group's state, its changes, calls to its shard
  *	group_change.c        changes that the user wants, and invitations

@@ -110,7 +110,7 @@ struct crypt_grant {
  * ERR_SIGNATURE: a list that is not signed, or without this device. */
 int crypt_adopt(const struct crypt_config *cfg, const struct identity *id,
 		const struct crypt_grant *g, struct err *e);
-/* Signed by the device's auth key, for POST /v1/tokens/refresh (docs/protocol.md): the
+/* Signed by the device's auth key, for POST /v1/tokens/refresh (docs/reference/protocol.md): the
  * present secret, and the SHA-256 of the next one. */
 void crypt_sign_refresh(const struct crypt *x, const uint8_t present[32], const uint8_t next[32],
 			uint8_t signature[64]);

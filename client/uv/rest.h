@@ -2,7 +2,7 @@
  * one gateway to the next when there is no answer.  Whoever asks decides what a status
  * means and asks again.
  *
- * A GET may be sent elsewhere, where files lie (docs/media.md): it goes there without the
+ * A GET may be sent elsewhere, where files lie (docs/internals/media.md): it goes there without the
  * token, and back to the gateway, with ?here=1, if that is of no use. */
 #ifndef QUIPU_CLIENT_UV_REST_H
 #define QUIPU_CLIENT_UV_REST_H

@@ -4,7 +4,7 @@
 //              sent again: those bytes, never a second seal()
 //   receiving  open() -> store content, record and prekeys together -> then `recv`
 //
-// What was refused has changed nothing.  docs/e2ee.md says what each refusal asks for.
+// What was refused has changed nothing.  docs/internals/encryption.md says what each refusal asks for.
 
 import { refuse } from './error.js';
 import * as payload from './payload.js';

@@ -15,7 +15,7 @@ import { canonical, randomBytes } from './primitives.js';
 import { HYBRID_KEY_EXCHANGE, KEY_EXCHANGE, read, write } from './protobuf.js';
 import * as ratchet from './ratchet.js';
 
-export const EXCHANGE = 1; // kinds of a `key` (docs/protocol.md)
+export const EXCHANGE = 1; // kinds of a `key` (docs/reference/protocol.md)
 export const MESSAGE = 2;
 
 const ARCHIVED_MAX = 8;

@@ -16,7 +16,7 @@
  * it has touched anything.  A new cluster is made at the newest level that its members
  * have.
  *
- * ABOUT carries the history's epoch too (docs/protocol.md, hello): 1 in a cluster that
+ * ABOUT carries the history's epoch too (docs/reference/protocol.md, hello): 1 in a cluster that
  * began empty, greater in one that was restored, 0 from who does not know it yet. Nodes
  * of two histories hear nothing of each other. */
 #ifndef QUIPU_CONSENSUS_CLUSTER_FEATURE_H

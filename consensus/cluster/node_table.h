@@ -1,6 +1,6 @@
 /* Who is in the cluster, as one node knows it: the rows of the meta shard, read again
  * now and then and at a peer's hint, and kept in the file `members` of the data folder
- * so that a restart finds its peers (docs/format.md).
+ * so that a restart finds its peers (docs/reference/disk-format.md).
  *
  * The meta shard's leader enters the founders once, when the feature level allows it.
  * Each node enters its own disk id while its row has none.

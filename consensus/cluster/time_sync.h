@@ -1,5 +1,5 @@
 /* Keeps a node's cluster time (cluster_time.h) and Lamport ceiling in step with its peers,
- * and stores both in the file `clock` (docs/format.md).
+ * and stores both in the file `clock` (docs/reference/disk-format.md).
  *
  * The Lamport ceiling is the highest `seen` value that a client may send. It never falls,
  * rises by LAMPORT_PER_MS, and is raised to the ceiling of every peer. A timestamp from any

@@ -2,7 +2,7 @@
  * results out.  Pure: it sees the entry and the store, no clock, dice, local
  * configuration or hash order, so every replica makes the same bytes.
  *
- * Batch entry payload (docs/message.md): type byte GROUP_COMMAND, then
+ * Batch entry payload (docs/reference/message-format.md): type byte GROUP_COMMAND, then
  *   time u56 (cluster time, Unix ms), feature level u8,
  *   from level 5: time minus expiry time varint, Lamport ceiling varint,
  *   count varint, from level 5: the leader's limits (services/account/quota.h), then per command

@@ -7,7 +7,7 @@
  * and no vote of it is ever heard.  When it learns that it is refused, it refuses all
  * others too, for good: two that lost their disks must not make a cluster of their own.
  *
- * `known` and `known.2` in the data folder: two equal copies (docs/format.md).  One
+ * `known` and `known.2` in the data folder: two equal copies (docs/reference/disk-format.md).  One
  * file of the node; one thread; writes wait for the disk, and are rare. */
 #ifndef QUIPU_CONSENSUS_TRANSPORT_PEER_DISKS_H
 #define QUIPU_CONSENSUS_TRANSPORT_PEER_DISKS_H

@@ -1,4 +1,4 @@
-/* Verbs about files (docs/media.md): what there is, what goes, whether it is all there. */
+/* Verbs about files (docs/internals/media.md): what there is, what goes, whether it is all there. */
 #include "base/alloc.h"
 #include "gateway/admin/admin_impl.h"
 #include "media/check.h"

@@ -1,4 +1,4 @@
-/* Where the device of the token can be woken when it is not connected (docs/push.md).
+/* Where the device of the token can be woken when it is not connected (docs/internals/push.md).
  *
  *   PUT /v1/push        {kind: "apns", topic, token, sandbox}, {kind: "fcm", token} or
  *                       {kind: "web", endpoint, keys: {p256dh, auth}}, as a browser's

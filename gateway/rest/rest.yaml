@@ -1,4 +1,4 @@
-# What the route tables of rest_*.c cannot say: docs/openapi.yaml is made of both
+# What the route tables of rest_*.c cannot say: docs/reference/openapi.yaml is made of both
 # (tools/dev/apidoc.py, `make docs`).  A route that stands in one of them only is an error.
 #
 # Shapes: u32, u53, bool, text, id (16 hex digits), bytes (base64url); [x] a list; a map of

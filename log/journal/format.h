@@ -1,4 +1,4 @@
-/* Bytes of the journal, internal to log/ (docs/format.md, journal).
+/* Bytes of the journal, internal to log/ (docs/reference/disk-format.md, journal).
  *
  * File header, JF_HEADER bytes:
  *    0   8  magic QUIPUJN1        8  4  version       12  4  header length

@@ -1,5 +1,5 @@
 /* The journal holds the commands of all shards of a node: one ring of files, one
- * writer, one fdatasync per group (docs/format.md, log-engine 4).
+ * writer, one fdatasync per group (docs/reference/disk-format.md, log-engine 4).
  *
  * Invariants
  *   synced <= written <= queued     group numbers

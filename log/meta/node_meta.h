@@ -1,4 +1,4 @@
-/* node.meta and node.meta.2: who this data folder belongs to (docs/format.md).  Two
+/* node.meta and node.meta.2: who this data folder belongs to (docs/reference/disk-format.md).  Two
  * equal copies of 512 bytes; one bad copy is written anew, two end the start. */
 #ifndef QUIPU_LOG_META_NODE_META_H
 #define QUIPU_LOG_META_NODE_META_H

@@ -1,5 +1,5 @@
 /* replicas.meta and replicas.meta.2: which shards have a replica in this data folder,
- * and under which life (docs/format.md, docs/decisions/0012).  There is none as long as
+ * and under which life (docs/reference/disk-format.md, docs/decisions/0012).  There is none as long as
  * the founders' replicas are the only ones.  Two copies, written one after the other;
  * the one of the higher generation counts. */
 #ifndef QUIPU_LOG_META_REPLICA_META_H

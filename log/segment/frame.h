@@ -1,4 +1,4 @@
-/* Frames and the records in them: bytes <-> struct record (docs/format.md).
+/* Frames and the records in them: bytes <-> struct record (docs/reference/disk-format.md).
  * XXH3 finds accidents, chain and leaves find tampering (RFC 6962). */
 #ifndef QUIPU_LOG_SEGMENT_FRAME_H
 #define QUIPU_LOG_SEGMENT_FRAME_H

@@ -1,5 +1,5 @@
 /* Bytes of segment files around their frames: header, footer, and the index file of
- * a sealed one (docs/format.md).  Files: seg/BASE.GEN.seg and .idx, BASE 16 hex
+ * a sealed one (docs/reference/disk-format.md).  Files: seg/BASE.GEN.seg and .idx, BASE 16 hex
  * digits.  Header and footer have 4,096 bytes and end in their XXH3-64. */
 #ifndef QUIPU_LOG_SEGMENT_SEGMENT_H
 #define QUIPU_LOG_SEGMENT_SEGMENT_H

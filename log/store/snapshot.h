@@ -1,5 +1,5 @@
 /* A shard's snapshot: its last checkpoint as a manifest and files (log-engine 9,
- * docs/format.md).  Segments are shipped as they lie; rows as a stream of their
+ * docs/reference/disk-format.md).  Segments are shipped as they lie; rows as a stream of their
  * own, walked on the helper thread.
  *
  * Nothing of a snapshot is believed before snap_check has read all of it: frames

@@ -1,5 +1,5 @@
 /* Where others give the objects of the origin: a web server over its folder, or a CDN.  Their
- * URLs are signed as nginx's secure_link checks it (docs/nginx-origin.conf), and other web
+ * URLs are signed as nginx's secure_link checks it (docs/operations/nginx-origin.conf), and other web
  * servers and CDNs:
  *
  *	URL/ab/NAME?expires=SECONDS&md5=...

@@ -381,7 +381,7 @@ static void tidy_next(struct trip *t)
 static void on_uploads(struct trip *t, unsigned status, const struct buf *answer)
 {
 	/* Some services know no such list, and some keys must not read it: then the
-	 * bucket's own rules have to end old uploads (docs/media.md). */
+	 * bucket's own rules have to end old uploads (docs/internals/media.md). */
 	if (!status) {
 		s3_finish(t, t->err.code);
 		return;

@@ -1,6 +1,6 @@
 """The operations to fuzz, each with a JSON Schema of its request.
 
-Frames come from base/proto/wire.tbl and REST routes from docs/openapi.yaml, so a new frame, route or
+Frames come from base/proto/wire.tbl and REST routes from docs/reference/openapi.yaml, so a new frame, route or
 field is fuzzed without a change here.
 """
 
@@ -77,7 +77,7 @@ def load_operations():
     for name, (_, side, schema) in apidoc.frames(table_rows).items():
         if side != "SERVER":
             yield Operation("frame", name, schema)
-    document = yaml.load((ROOT / "docs/openapi.yaml").read_text(), yaml.CSafeLoader)
+    document = yaml.load((ROOT / "docs/reference/openapi.yaml").read_text(), yaml.CSafeLoader)
     for path, methods in document["paths"].items():
         for method, spec in methods.items():
             schema, content_type = request_schema(spec, document["components"]["schemas"])

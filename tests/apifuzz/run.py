@@ -4,7 +4,7 @@ The sweep sends every field of every operation with each value at the edge of it
 The random phase then combines boundary values, repeats requests and disconnects in the middle.
 
 A run fails on a crash, a sanitizer report, a 500, a request without a response, a status that
-docs/openapi.yaml lacks, or a bystander that can no longer send and receive.  It continues after
+docs/reference/openapi.yaml lacks, or a bystander that can no longer send and receive.  It continues after
 a failure for as long as all nodes run.  QUIPU_BUILD selects the binaries.
 """
 
@@ -123,7 +123,7 @@ class Fuzzer:
         if status in (500, "timeout"):
             self.fail(f"{operation}: {status}", response.body)
         elif operation.statuses and isinstance(status, int) and status not in operation.statuses:
-            self.fail(f"{operation}: {status} is not in docs/openapi.yaml", response.body)
+            self.fail(f"{operation}: {status} is not in docs/reference/openapi.yaml", response.body)
         if response.ok:
             self.values.remember(response.body)
             if "ETag" in response.headers:

@@ -16,7 +16,7 @@ from lib.tus import Upload
 from lib.waiting import until
 
 KEY_ID = "K2JCJMDEHXQW5F"
-POLICY = ROOT / "docs/cloudfront-cache-policy.json"
+POLICY = ROOT / "docs/operations/cloudfront-cache-policy.json"
 
 
 @pytest.fixture

@@ -28,12 +28,12 @@ def said(folder, *args):
 
 def test_openapi(lint):
     found = said(lint, "node_modules/@redocly/cli/bin/cli.js", "lint",
-                 ROOT / "docs/openapi.yaml", "--extends=recommended-strict",
+                 ROOT / "docs/reference/openapi.yaml", "--extends=recommended-strict",
                  "--format=json")["problems"]
     assert {(p["ruleId"], p["location"][0]["pointer"]) for p in found} == set(STAYS), found
 
 
 def test_asyncapi(lint):
-    found = said(lint, "asyncapi.mjs", ROOT / "docs/asyncapi.yaml")
+    found = said(lint, "asyncapi.mjs", ROOT / "docs/reference/asyncapi.yaml")
     assert found["found"] == []
     assert found["messages"] > 15

@@ -1,4 +1,4 @@
-"""A real nginx with docs/nginx-media.conf before the gateway: uploads go through, downloads
+"""A real nginx with docs/operations/nginx-media.conf before the gateway: uploads go through, downloads
 come out of its cache, and only for those who may."""
 import os
 import re

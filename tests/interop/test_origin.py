@@ -1,4 +1,4 @@
-"""A real nginx with docs/nginx-origin.conf gives what lies at the origin, to who comes from a
+"""A real nginx with docs/operations/nginx-origin.conf gives what lies at the origin, to who comes from a
 gateway; `quipu get` and curl follow there, and do without it."""
 import os
 import re

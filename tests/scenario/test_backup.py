@@ -1,4 +1,4 @@
-"""A cluster is backed up while people write (docs/operations.md, "Backups")."""
+"""A cluster is backed up while people write (docs/operations/README.md, "Backups")."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""docs/asyncapi.yaml against a server: every example of a frame that clients send is sent,
+"""docs/reference/asyncapi.yaml against a server: every example of a frame that clients send is sent,
 and every frame that comes back is one of the document's, as the document has it."""
 
 import asyncio
@@ -14,7 +14,7 @@ from lib.keyring import rest
 from lib.server import Node
 from test_contracts import strict
 
-API = yaml.safe_load((ROOT / "docs/asyncapi.yaml").read_text())
+API = yaml.safe_load((ROOT / "docs/reference/asyncapi.yaml").read_text())
 COMPONENTS = {"schemas": strict(API["components"]["schemas"])}
 MESSAGES = API["components"]["messages"]
 NAMES = {m["payload"]["properties"]["t"]["const"]: name for name, m in MESSAGES.items()}

@@ -1,4 +1,4 @@
-"""docs/openapi.yaml against a server: every example is sent, in the order of the document,
+"""docs/reference/openapi.yaml against a server: every example is sent, in the order of the document,
 and the answer's status, type and members are the documented ones, no more and no fewer."""
 
 import hashlib
@@ -19,7 +19,7 @@ from lib.phones import Phone, codes_of, public, signer_of
 from lib.push_service import settings
 from lib.server import Node
 
-API = yaml.safe_load((ROOT / "docs/openapi.yaml").read_text())
+API = yaml.safe_load((ROOT / "docs/reference/openapi.yaml").read_text())
 SOURCE = yaml.safe_load((ROOT / "gateway/rest/rest.yaml").read_text())
 ROUTES = [(method.upper(), path, operation) for path, methods in API["paths"].items()
           for method, operation in methods.items()]

@@ -365,7 +365,7 @@ def is_durable(node, shard):
 
 
 def padding(data):
-    """Where a frame of a segment has some: docs/format.md."""
+    """Where a frame of a segment has some: docs/reference/disk-format.md."""
     for frame in re.finditer(b"QFR1", data):
         end = frame.start() + 152 + int.from_bytes(data[frame.start() + 20:][:4], "little")
         if end % 8:

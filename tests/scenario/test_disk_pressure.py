@@ -1,5 +1,5 @@
 """A disk that fills up under a running node: it says so, refuses, lives, and comes back
-by itself (docs/operations.md, "Full disks")."""
+by itself (docs/operations/README.md, "Full disks")."""
 
 import asyncio
 import base64

@@ -1,5 +1,5 @@
 """The feature level: what is new waits for the oldest program of the cluster, and an
-older program does not open what is newer (docs/operations.md, "Feature level").
+older program does not open what is newer (docs/operations/README.md, "Feature level").
 
 `feature.max` makes a node an older program in all that it says and takes."""
 

@@ -1,4 +1,4 @@
-"""The years of a cluster, as docs/operations.md has them: the block of commands there is
+"""The years of a cluster, as docs/operations/README.md has them: the block of commands there is
 what runs here, while people write as fast as they may and others read.  Every text is
 compared byte for byte; nothing is lost, doubled or out of order, and every send that was
 refused is taken when it is repeated."""
@@ -20,7 +20,7 @@ from test_cluster import TROUBLE, Sender
 SHARDS = 6
 SENDERS = 6
 READERS = 3
-WINDOW = 32         # sends of a device that may be open at one time (docs/protocol.md)
+WINDOW = 32         # sends of a device that may be open at one time (docs/reference/protocol.md)
 BACKOFF_S = 0.05
 # More than this much unread on average and senders wait: a mailbox has an end, and
 # what is measured is the story, not how far behind this process reads.
@@ -98,7 +98,7 @@ class Reader(Device):
 
     async def _on(self, name, frame):
         if name == "deliver":
-            # One that came before is dropped (docs/protocol.md), and is the same one.
+            # One that came before is dropped (docs/reference/protocol.md), and is the same one.
             had = self.inbox.get(frame["n"])
             if had and any(had.get(f) != frame.get(f)
                            for f in ("from", "mid", "lamport", "body")):
@@ -156,7 +156,7 @@ def assert_the_same(writers, reader):
 # ---- the story --------------------------------------------------------------------
 
 def commands():
-    """[(on node or None, command, what to wait for)] of docs/operations.md."""
+    """[(on node or None, command, what to wait for)] of docs/operations/README.md."""
     text = (ROOT / "docs" / "operations.md").read_text()
     block = text.split("### The years of a cluster\n", 1)[1].split("```")[1]
     for line in block.splitlines():

@@ -1,4 +1,4 @@
-"""Uploads that survive whatever dies, and what comes back: docs/media.md."""
+"""Uploads that survive whatever dies, and what comes back: docs/internals/media.md."""
 
 import hashlib
 import json

@@ -1,4 +1,4 @@
-"""What people upload comes to the origin of a CDN, and leaves it: docs/media.md."""
+"""What people upload comes to the origin of a CDN, and leaves it: docs/internals/media.md."""
 
 import base64
 import hashlib

@@ -206,7 +206,7 @@ def test_an_answer_names_what_it_answers(node, folder):
     assert "no such message" in refused.stderr
 
 
-# Argon2id of "2580" as docs/protocol.md has it, by python3-cryptography.
+# Argon2id of "2580" as docs/reference/protocol.md has it, by python3-cryptography.
 SALT = bytes(range(16))
 LOCK = bytes.fromhex("6cea9575ba69ea9a1f7df6c1989abdcc844c412eb1666473e3a62c7fa14b4e77")
 

@@ -1,5 +1,5 @@
 """What is acknowledged leaves the disk, who comes late is told, what is erased is gone
-from every segment (docs/operations.md, "Retention")."""
+from every segment (docs/operations/README.md, "Retention")."""
 
 import asyncio
 import os

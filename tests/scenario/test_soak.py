@@ -1,5 +1,5 @@
 """A short quipu-bench soak: its table and its plot are well-formed, and what the servers
-keep stays below what docs/operations.md ("How much is kept") computes."""
+keep stays below what docs/operations/README.md ("How much is kept") computes."""
 
 import csv
 import json

@@ -1,4 +1,4 @@
-"""A URL that uploads one object, for whoever has no access token (docs/media.md)."""
+"""A URL that uploads one object, for whoever has no access token (docs/internals/media.md)."""
 
 import os
 

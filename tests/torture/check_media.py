@@ -20,7 +20,7 @@ from node import AdminError, Silent
 
 LISTS = ("lost", "changed", "spoilt", "forgot", "orphan", "undead", "unowned")
 BLOCK = 4096
-TAIL = struct.Struct("<8sQ32s")     # docs/format.md: mark, size, digest
+TAIL = struct.Struct("<8sQ32s")     # docs/reference/disk-format.md: mark, size, digest
 TAIL_LEN = 64
 LATER_MS = 4 * 3600 * 1000          # beyond the end of every upload, whatever clocks did
 

@@ -1,4 +1,4 @@
-"""Judges a history: the guarantees that docs/testing.md lists, from nothing but what
+"""Judges a history: the guarantees that docs/internals/testing.md lists, from nothing but what
 the clients saw.  Every violation is a line of text under one of these names.
 
     lost        acked, and not in the recipient's inbox (or the sender's own)

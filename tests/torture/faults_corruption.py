@@ -42,7 +42,7 @@ def counts(run, name):
 
 
 def last_group(data):
-    """(path, begin, end) of the journal's newest group; docs/format.md."""
+    """(path, begin, end) of the journal's newest group; docs/reference/disk-format.md."""
     best = None
     for path in sorted((data / "journal").glob("*.jnl")):
         raw = path.read_bytes()

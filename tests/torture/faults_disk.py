@@ -9,7 +9,7 @@ from node import AdminError, Silent
 
 class DiskFull(Fault):
     """A file of somebody else's takes the disk, in two steps: between two looks of the
-    node at its disk the last of the reserve must not go (docs/operations.md)."""
+    node at its disk the last of the reserve must not go (docs/operations/README.md)."""
 
     kind = "disk full"
     hold = (3.0, 6.0)

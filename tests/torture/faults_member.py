@@ -44,7 +44,7 @@ def row_of(run, node):
 
 class WipedDisk(Fault):
     """A known node comes back with an empty disk: nobody lets it in before it was
-    replaced, then it gets everything anew (docs/operations.md, A lost disk)."""
+    replaced, then it gets everything anew (docs/operations/README.md, A lost disk)."""
 
     kind = "wiped disk"
     damage = True

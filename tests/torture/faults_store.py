@@ -44,7 +44,7 @@ class StoreEio(Fault):
 
 class StoreLost(Fault):
     """Its machine loses power: nodes go on without files, and have to be told when it is
-    there again (docs/media.md, What dies when)."""
+    there again (docs/internals/media.md, What dies when)."""
 
     kind = "files' power cut"
     weight = 0.5

@@ -1,7 +1,7 @@
 """A device that never gives up: it sends, follows its inbox, loses its connection, comes
 back by another gateway, and repeats with the same number until it has an answer.
 
-No code of the product is in it: python3-websockets, cbor2, and docs/protocol.md.  What
+No code of the product is in it: python3-websockets, cbor2, and docs/reference/protocol.md.  What
 it sees goes to the history before it draws any conclusion from it.
 """
 
@@ -20,7 +20,7 @@ from lib import wire  # noqa: E402
 from history import crc  # noqa: E402
 
 OPEN_MAX = 12           # sends without an answer
-SPAN_MAX = 31           # of seq: docs/protocol.md, Retries
+SPAN_MAX = 31           # of seq: docs/reference/protocol.md, Retries
 SILENCE_S = 5.0         # then the gateway is thought dead
 CONNECT_S = 5.0
 TRY_S = 15.0            # a send without an answer: the connection is given up

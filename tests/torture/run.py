@@ -280,10 +280,10 @@ class Run:
                 "ca": str(self.ground / "ca.crt"),
                 "gateways": [n.gateway for n in self.nodes],
                 "phones": phones, "talk": {a: talk[a] for a in names[i::self.args.crews]}}))
-        self.desk("clerk", postmen, pace=6, postmen=postmen,
+        self.desk("workload_accounts", postmen, pace=6, postmen=postmen,
                   admins=[str(n.data / "admin.sock") for n in self.nodes])
-        self.desk("porter", porters, pace=2, phones=porters)
-        self.desk("sleeper", writers, pace=6, writers=writers, accounts=sleepers, bells={
+        self.desk("workload_uploads", porters, pace=2, phones=porters)
+        self.desk("workload_push", writers, pace=6, writers=writers, accounts=sleepers, bells={
             "host": testbed.HARNESS, "cert": str(self.ground / "bells.crt"),
             "key": str(self.ground / "bells.key"), "n": 3})
         if not self.until(lambda: all(c.said.get("live") == c.said.get("phones", -1)

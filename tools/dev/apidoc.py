@@ -1,4 +1,4 @@
-"""docs/openapi.yaml and docs/asyncapi.yaml, made from the route tables of gateway/,
+"""docs/reference/openapi.yaml and docs/reference/asyncapi.yaml, made from the route tables of gateway/,
 gateway/rest/rest.yaml and base/proto/wire.tbl for tools/dev/gen-docs."""
 import json
 import re

@@ -1,4 +1,4 @@
-/* One send as bytes, for docs/message.md: compiled and run by tools/dev/gen-docs, so
+/* One send as bytes, for docs/reference/message-format.md: compiled and run by tools/dev/gen-docs, so
  * that the page shows what the code makes.  The values are those of protocol.md's
  * example where it has them. */
 #include "base/buf.h"

@@ -1,4 +1,4 @@
-/* A backup in a folder (docs/format.md, "Backup"): backup.json names every file with
+/* A backup in a folder (docs/reference/disk-format.md, "Backup"): backup.json names every file with
  * its length and SHA-256, and what is not named does not belong to it. */
 #ifndef QUIPU_TOOLS_LIB_BACKUP_DIR_H
 #define QUIPU_TOOLS_LIB_BACKUP_DIR_H
@@ -20,7 +20,7 @@ void backup_name(const struct snap_manifest *m, uint32_t file, char out[BACKUP_P
 void backup_manifest_name(const struct snap_manifest *m, char out[BACKUP_PATH_MAX]);
 
 /* backup.json: ERR_NOT_FOUND, ERR_FORMAT, ERR_VERSION.  The caller's.  What it gives is
- * of the form of docs/format.md as to shards and their files; other members are not
+ * of the form of docs/reference/disk-format.md as to shards and their files; other members are not
  * looked at. */
 int backup_load(const char *dir, json_t **out, struct err *e);
 int backup_parse(const void *p, size_t n, json_t **out, struct err *e);

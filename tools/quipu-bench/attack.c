@@ -1,5 +1,5 @@
 /* Attacks ignore every hint to slow down, and reconnect when a gateway closes the
- * connection. docs/threat-model.md describes each of them. */
+ * connection. docs/internals/threat-model.md describes each of them. */
 #include "tools/quipu-bench/attack.h"
 #include "base/alloc.h"
 #include "tools/quipu-bench/http_client.h"

@@ -18,7 +18,7 @@
 #define LINES 128
 #define TEND_MS 20
 #define LOOK_MS 250	  /* at one of whom nothing was heard */
-#define CLASS_OF_SERVER 7 /* docs/protocol.md: events of the own account */
+#define CLASS_OF_SERVER 7 /* docs/reference/protocol.md: events of the own account */
 
 struct phone {
 	struct phones *all;

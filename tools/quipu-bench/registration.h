@@ -1,5 +1,5 @@
 /* People who join by the front door, many at once: a phone number, the code that was sent
- * to it, an account; then one or two devices more, each let in by the first (docs/protocol.md,
+ * to it, an account; then one or two devices more, each let in by the first (docs/reference/protocol.md,
  * Registration and Linking).  What a device of theirs keeps is afterwards in its home.
  *
  * The servers have registration.provider = log: whoever reads their folders gets the codes.

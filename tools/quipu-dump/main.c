@@ -27,7 +27,7 @@ static const char usage[] =
 	"  -h, --help   this text\n"
 	"\n"
 	"Exit status: 0 all is well, 1 damage was found, 2 usage, 3 a file could not be\n"
-	"read.  The formats are in docs/format.md.\n";
+	"read.  The formats are in docs/reference/disk-format.md.\n";
 
 static bool ends(const char *s, const char *end)
 {

@@ -1,4 +1,4 @@
-/* Commands about files (docs/media.md).  Each node answers for the shards that it leads; of
+/* Commands about files (docs/internals/media.md).  Each node answers for the shards that it leads; of
  * what is stuck on its way to the origin, for all. */
 #include "tools/lib/table.h"
 #include "tools/quipuctl/ctl.h"

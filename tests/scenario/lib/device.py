@@ -1,6 +1,6 @@
 """A device over WebSocket by python3-websockets: no code of ours beneath it.
 
-It behaves as docs/protocol.md asks a client to: one counter of sends, `after` per
+It behaves as docs/reference/protocol.md asks a client to: one counter of sends, `after` per
 destination, the cursor moved only over what it has, and retries of the same seq.
 """
 

@@ -60,7 +60,7 @@ def call(address, method, path, body=None, token=None, **headers):
 
 
 class Signer:
-    """Signs the requests of one device (docs/protocol.md, Signed requests)."""
+    """Signs the requests of one device (docs/reference/protocol.md, Signed requests)."""
 
     def __init__(self, account, device, key):
         self.account, self.device, self.key = account, device, key

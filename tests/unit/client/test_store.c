@@ -509,7 +509,7 @@ static void sealed_ones(struct store_file *s)
 	assert_int_equal(cs->ops->commit(cs, NULL), 0);
 }
 
-/* The worked example of docs/format.md, but for the time at which it was made. */
+/* The worked example of docs/reference/disk-format.md, but for the time at which it was made. */
 static void the_layout_is_the_documented_one(void **state)
 {
 	static const char golden[] = "tests/golden/format/device.log";

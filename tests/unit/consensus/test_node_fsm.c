@@ -251,7 +251,7 @@ static void test_elsewhere(void **state)
 	buf_release(&bytes);
 }
 
-/* docs/message.md */
+/* docs/reference/message-format.md */
 static void test_bytes(void **state)
 {
 	static const uint8_t want[] = {

@@ -1,5 +1,5 @@
 /* Golden bytes of the disk formats: what the product writes for fixed input, made by
- * the real journal and store over the simulated disk.  docs/format.md walks through
+ * the real journal and store over the simulated disk.  docs/reference/disk-format.md walks through
  * these files.  QUIPU_GOLDEN=write makes them anew: only for a new format version. */
 #include "base/alloc.h"
 #include "base/bytes.h"

@@ -1,4 +1,4 @@
-/* backup.json (docs/format.md, "Backup"): its bytes, what of it is believed, names
+/* backup.json (docs/reference/disk-format.md, "Backup"): its bytes, what of it is believed, names
  * of files, and files that are not what it says. */
 #include "base/alloc.h"
 #include "base/buf.h"

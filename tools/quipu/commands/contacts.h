@@ -1,6 +1,6 @@
 /* Who may write to this account: whoever it has accepted or written to; strangers ask;
  * whoever is blocked is not heard.  The account's shard keeps it, for all its devices
- * (docs/protocol.md, "People").  The profile has a copy of who is blocked, for lists that
+ * (docs/reference/protocol.md, "People").  The profile has a copy of who is blocked, for lists that
  * are shown without a connection. */
 #ifndef QUIPU_TOOLS_QUIPU_COMMANDS_CONTACTS_H
 #define QUIPU_TOOLS_QUIPU_COMMANDS_CONTACTS_H

@@ -1,4 +1,4 @@
-/* Group invitations: groups that a non-contact added this account to (docs/protocol.md,
+/* Group invitations: groups that a non-contact added this account to (docs/reference/protocol.md,
  * "Group invitations"). Both functions block on one REST request, print any error, and return
  * an APP_* exit status. */
 #ifndef QUIPU_TOOLS_QUIPU_COMMANDS_INVITATIONS_H

@@ -1,5 +1,5 @@
 /* The PIN of the registration lock: whoever registers the account's number anew must know
- * it (docs/protocol.md, "Registration").  It never leaves this program. */
+ * it (docs/reference/protocol.md, "Registration").  It never leaves this program. */
 #ifndef QUIPU_TOOLS_QUIPU_COMMANDS_PIN_H
 #define QUIPU_TOOLS_QUIPU_COMMANDS_PIN_H
 
