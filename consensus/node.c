@@ -361,6 +361,8 @@ void node_turn(struct node *n)
 		did |= compare_done(n);
 		did |= whispers_done(n);
 		did |= wakes_go(n);
+		FOREACH_HANDLER(h, n, poll)
+			did |= h->ops->poll(h->arg);
 		did |= subs_ended(n);
 	}
 	if (n->dead)
@@ -403,6 +405,12 @@ uint64_t node_deadline_us(const struct node *n)
 		ms = fan;
 	if (wake < ms)
 		ms = wake;
+	FOREACH_HANDLER(h, n, deadline_ms) {
+		uint64_t due_ms = h->ops->deadline_ms(h->arg);
+
+		if (due_ms < ms)
+			ms = due_ms;
+	}
 	/* All shards' timers on one grid: one wake-up, one write per peer. */
 	ms = (ms + TICK_MS - 1) / TICK_MS * TICK_MS;
 	jus = journal_tick(n->journal, clock_us(n->env.clock));
@@ -482,6 +490,8 @@ void node_tick(struct node *n)
 		compare_tick(n, now_ms);
 		scrub_tick(n, now_ms);
 		lead_tick(n, now_ms);
+		FOREACH_HANDLER(h, n, tick)
+			h->ops->tick(h->arg, now_ms);
 		if (n->stopping)
 			node_give_up(n, now_ms, n->n_shards); /* who was behind */
 		if (n->left)
@@ -502,6 +512,8 @@ void node_tick(struct node *n)
 	source_serve(n);
 	fanout_tick(n, now_ms);
 	wake_tick(n, now_ms);
+	FOREACH_HANDLER(h, n, timer)
+		h->ops->timer(h->arg, now_ms);
 	if (now_ms >= n->retain.due_ms)
 		retain_tick(n, now_ms);
 	if (n->dead)
@@ -569,6 +581,7 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 	*out = NULL;
 	n->cfg = *cfg;
 	n->env = *env;
+	n->client.node = n;
 	time_sync_open(n);
 	n->n_shards = cfg->shards ? cfg->shards : cfg->n_members > 1 || cfg->joined ? 64 : 16;
 	AN(n->n_shards <= SHARDS_MAX && n->n_shards <= JOURNAL_SHARDS_MAX);
@@ -646,6 +659,8 @@ void node_close(struct node *n)
 		shard_close(&n->shards[i]);
 	fanout_close(n);
 	wake_close(n);
+	FOREACH_HANDLER(h, n, close)
+		h->ops->close(h->arg);
 	changes_close(n);
 	compare_close(n);
 	map_release(&n->peer_followers);

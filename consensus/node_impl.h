@@ -3,6 +3,8 @@
 #define QUIPU_CONSENSUS_NODE_IMPL_H
 
 #include "base/cursor.h"
+#include "consensus/node_admin.h"
+#include "consensus/subsystem.h"
 #include "services/chat/fanout.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/replica/install.h"
@@ -68,7 +70,31 @@ struct remotes {
 	uint32_t cap, used, free_head; /* UINT32_MAX: none */
 };
 
+struct shard_client {
+	struct node *node;
+};
+
+struct subsystem {
+	const struct subsystem_ops *ops;
+	void *arg;
+};
+
+struct message_handler {
+	peer_message_fn *fn;
+	void *arg;
+};
+
+/* Iterates over the subsystems of node `n` that have a handler for `event`. */
+#define FOREACH_HANDLER(it, n, event)                        \
+	for (const struct subsystem *it = (n)->subsystems;   \
+	     it < (n)->subsystems + (n)->n_subsystems; it++) \
+		if (it->ops->event)
+
 struct node {
+	struct subsystem subsystems[NODE_SUBSYSTEMS_MAX];
+	unsigned n_subsystems;
+	struct message_handler message_handlers[UINT8_MAX + 1];
+	struct shard_client client;
 	struct node_config cfg;
 	struct node_env env;
 	struct journal *journal;
@@ -181,6 +207,7 @@ void node_call_finish(struct node *n, struct node_call *c, int status);
 void node_sub_finish(struct node *n, struct node_sub *s, int why);
 /* Run the callback of a call with its result. */
 void node_call_result(struct node *n, struct node_call *c, const struct result *r);
+void node_notify_leadership(struct node *n, uint32_t shard, bool leading);
 void node_slots_load(struct node *n);
 void node_nonce(struct node *n, uint8_t out[16]);
 

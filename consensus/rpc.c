@@ -556,6 +556,10 @@ void rpc_on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len)
 		return;
 	if (n->feature.foreign >> peer & 1 && type != MSG_ABOUT)
 		return;
+	if (n->message_handlers[type].fn) {
+		n->message_handlers[type].fn(n->message_handlers[type].arg, peer, &c);
+		return;
+	}
 	switch (type) {
 	case NODE_MSG_GROUP:
 		on_group(n, peer, &c);
@@ -658,6 +662,8 @@ void rpc_on_up(void *arg, uint64_t peer)
 	}
 	snap_on_up(n, peer);
 	lead_on_up(n, peer);
+	FOREACH_HANDLER(h, n, peer_up)
+		h->ops->peer_up(h->arg, peer);
 }
 
 static void peer_followers_drop(struct node *n, uint64_t peer)
@@ -709,6 +715,8 @@ void rpc_on_down(void *arg, uint64_t peer)
 	lead_on_down(n, peer);
 	compare_on_down(n, peer);
 	changes_on_down(n, peer);
+	FOREACH_HANDLER(h, n, peer_down)
+		h->ops->peer_down(h->arg, peer);
 	for (i = 0; i < n->n_shards; i++) {
 		struct shard *s = &n->shards[i];
 

@@ -22,6 +22,7 @@
 
 #include "base/buf.h"
 #include "base/err.h"
+#include "consensus/node_admin.h"
 
 #include <stdbool.h>
 #include <stdint.h>

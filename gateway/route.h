@@ -21,6 +21,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "consensus/node.h"
+#include "consensus/node_admin.h"
 #include "gateway/usage_rate.h"
 
 #define WRITE_RATE_BUCKET "writes" /* the limit's name in responses and metrics */

@@ -1,6 +1,7 @@
 /* shard: its sums -> pages of rows, by id -> for each final one a look into the store. */
 #include "media/check.h"
 #include "base/bytes.h"
+#include "consensus/node_admin.h"
 #include "media/service.h"
 
 #include <string.h>

@@ -6,6 +6,7 @@
 #include "base/bytes.h"
 #include "base/logf.h"
 #include "base/metric.h"
+#include "consensus/node_admin.h"
 #include "media/command.h"
 #include "consensus/node.h"
 #include "consensus/cluster/time_sync.h"

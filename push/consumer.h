@@ -18,6 +18,8 @@
 #ifndef QUIPU_PUSH_CONSUMER_H
 #define QUIPU_PUSH_CONSUMER_H
 
+#include "consensus/node_admin.h"
+
 #include <stdbool.h>
 #include <stdint.h>
 

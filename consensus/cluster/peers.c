@@ -1,6 +1,7 @@
 #include "consensus/cluster/peers.h"
 #include "base/logf.h"
 #include "consensus/cluster/node_table.h"
+#include "consensus/node_admin.h"
 
 #include <inttypes.h>
 #include <string.h>

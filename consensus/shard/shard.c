@@ -167,6 +167,7 @@ static void drop_all(struct shard *s)
 		finish_query(container_of(l, struct read_wait, confirmed), ERR_NOT_LEADER);
 	fanout_end(s);
 	wake_end(s);
+	node_notify_leadership(s->node, s->id, false);
 	shard_followers_end(s);
 }
 
@@ -307,6 +308,7 @@ static void on_state(void *arg, enum group_role role, uint64_t term, uint64_t le
 	if (!led && role == GROUP_LEADER) {
 		s->led_ms = clock_ms(s->node->env.clock);
 		lead_begun(s);
+		node_notify_leadership(s->node, s->id, true);
 	}
 }
 

@@ -12,6 +12,7 @@
 
 #include "base/list.h"
 #include "base/map.h"
+#include "consensus/replica/consistency.h"
 #include "consensus/shard/fsm.h"
 #include "consensus/node.h"
 #include "consensus/replica/repair.h"

@@ -3,6 +3,7 @@
  * the socket lies in it too. */
 #include "base/codec/base64.h"
 #include "base/metric.h"
+#include "consensus/node_admin.h"
 #include "gateway/admin/admin_impl.h"
 
 #include <string.h>

@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/metric.h"
+#include "consensus/node_admin.h"
 #include "consensus/transport/peer.h"
 #include "gateway/admin/admin_impl.h"
 #include "gateway/ws/conn.h"

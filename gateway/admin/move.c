@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "consensus/cluster/replica_report.h"
 #include "consensus/cluster/controller.h"
+#include "consensus/node_admin.h"
 #include "gateway/admin/admin_impl.h"
 
 #include <inttypes.h>

@@ -1,6 +1,7 @@
 /* Verbs about retention: what stays, what goes, and for how long. */
 #include "base/assert.h"
 #include "consensus/cluster/feature.h"
+#include "consensus/node_admin.h"
 #include "gateway/admin/admin_impl.h"
 
 #include <inttypes.h>

@@ -1,5 +1,6 @@
 /* Verbs about damage: what looks for it, what compares, what cures. */
 #include "base/alloc.h"
+#include "consensus/node_admin.h"
 #include "gateway/admin/admin_impl.h"
 
 #include <stdlib.h>

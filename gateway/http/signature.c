@@ -10,6 +10,7 @@
 #include "base/codec/base64.h"
 #include "base/bytes.h"
 #include "base/proto/signed_request.h"
+#include "consensus/node_admin.h"
 #include "services/account/auth.h"
 #include "consensus/cluster/feature.h"
 #include "gateway/http/http_impl.h"

@@ -1,6 +1,7 @@
 /* What operators and their machines ask for: alive, ready, figures, public keys;
  * and the door to the stream. */
 #include "base/metric.h"
+#include "consensus/node_admin.h"
 #include "consensus/transport/peer.h"
 #include "gateway/http/http.h"
 

@@ -20,6 +20,7 @@
 #include "consensus/node.h"
 #include "gateway/route.h"
 #include "gateway/auth/token.h"
+#include "services/chat/ephemeral.h"
 
 #define SESSION_SENDS_MAX 32 /* open at one time */
 #define SESSION_SEND_BYTES_MAX (1u << 20)

@@ -11,6 +11,7 @@
 #include "base/list.h"
 #include "base/logf.h"
 #include "base/metric.h"
+#include "consensus/node_admin.h"
 #include "media/command.h"
 #include "consensus/node.h"
 #include "media/cdn/object_copy.h"

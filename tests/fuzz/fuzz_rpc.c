@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "base/logf.h"
+#include "consensus/node_admin.h"
 #include "consensus/node_impl.h"
 #include "tests/lib/sim_cluster.h"
 

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/crypto/hash.h"
 #include "consensus/cluster/time_sync.h"
+#include "consensus/node_admin.h"
 #include "tests/lib/kv_mem.h"
 
 #include <inttypes.h>

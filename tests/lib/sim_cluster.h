@@ -13,6 +13,7 @@
 #define QUIPU_TESTS_LIB_SIM_CLUSTER_H
 
 #include "base/list.h"
+#include "consensus/node_admin.h"
 #include "consensus/transport/peer_disks.h"
 #include "consensus/node.h"
 #include "gateway/ws/session.h"

@@ -1,6 +1,7 @@
 /* Bits that turn on a disk while nobody reads them, on any number of nodes: the scrubber
  * is asked, and has them right again before a start would read them.  Where a node goes
  * down first, its bit turns back, for then nobody could tell what was lost. */
+#include "consensus/node_admin.h"
 #include "log/journal/journal_impl.h"
 #include "consensus/node_impl.h"
 #include "tests/lib/sim_cluster.h"

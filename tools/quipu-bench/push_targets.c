@@ -5,6 +5,7 @@
 #include "base/conf.h"
 #include "base/logf.h"
 #include "consensus/node.h"
+#include "consensus/node_admin.h"
 #include "push/command.h"
 #include "log/meta/node_meta.h"
 #include "push/push.h"

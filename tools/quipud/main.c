@@ -10,6 +10,7 @@
 #include "base/os/fetch.h"
 #include "base/logf.h"
 #include "base/os/stdfd.h"
+#include "consensus/node_admin.h"
 #include "consensus/transport/peer.h"
 #include "consensus/node.h"
 #include "gateway/gateway.h"

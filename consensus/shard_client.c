@@ -1,0 +1,71 @@
+/* Implements shard_client.h on a local node. */
+#include "consensus/shard_client.h"
+#include "consensus/node_impl.h"
+
+struct shard_client *node_client(struct node *n)
+{
+	return &n->client;
+}
+
+uint32_t shard_client_shard_count(const struct shard_client *client)
+{
+	return node_shards(client->node);
+}
+
+uint32_t shard_client_shard_of(const struct shard_client *client, uint64_t key)
+{
+	return node_shard_of(client->node, key);
+}
+
+bool shard_client_ready(const struct shard_client *client)
+{
+	return node_ready(client->node);
+}
+
+uint32_t shard_client_epoch(const struct shard_client *client)
+{
+	return node_epoch(client->node);
+}
+
+uint32_t shard_client_feature_level(const struct shard_client *client)
+{
+	return client->node->feature.level;
+}
+
+void shard_client_propose(struct shard_client *client, uint32_t shard, const struct cmd *cmd,
+			  struct node_call *call)
+{
+	node_propose(client->node, shard, cmd, call);
+}
+
+void shard_client_query(struct shard_client *client, uint32_t shard, const struct query *query,
+			struct node_call *call)
+{
+	node_query(client->node, shard, query, call);
+}
+
+void shard_client_cancel(struct shard_client *client, struct node_call *call)
+{
+	node_call_cancel(client->node, call);
+}
+
+void shard_client_subscribe(struct shard_client *client, uint32_t shard, struct node_sub *sub)
+{
+	node_subscribe(client->node, shard, sub);
+}
+
+void shard_client_credit(struct shard_client *client, struct node_sub *sub, uint64_t acked,
+			 uint32_t window)
+{
+	node_sub_credit(client->node, sub, acked, window);
+}
+
+void shard_client_pause(struct shard_client *client, struct node_sub *sub, bool paused)
+{
+	node_sub_pause(client->node, sub, paused);
+}
+
+void shard_client_unsubscribe(struct shard_client *client, struct node_sub *sub)
+{
+	node_unsubscribe(client->node, sub);
+}

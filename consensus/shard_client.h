@@ -1,0 +1,106 @@
+/* Client interface of the replicated log: propose commands, run queries and subscribe to records.
+ *
+ * The client routes each request to the leader of its shard, on this node or on another one. It is
+ * the only part of consensus/ that the gateway's data path uses.
+ *
+ * A client belongs to one event loop. Callbacks run on that loop, and never from inside the
+ * function that started the request. */
+#ifndef QUIPU_CONSENSUS_SHARD_CLIENT_H
+#define QUIPU_CONSENSUS_SHARD_CLIENT_H
+
+#include "consensus/cmd.h"
+
+#define NODE_CALLS_MAX 65536 /* requests in flight per client */
+#define NODE_SUBS_MAX 262144 /* subscriptions per client */
+
+struct shard_client;
+struct whisper;
+
+/* Returns the number of shards in the cluster. */
+uint32_t shard_client_shard_count(const struct shard_client *client);
+
+/* Returns the shard that owns `key`, according to the slot table. */
+uint32_t shard_client_shard_of(const struct shard_client *client, uint64_t key);
+
+/* Returns true if the slot table and the leader of every shard are known, and no local replica
+ * is faulty. */
+bool shard_client_ready(const struct shard_client *client);
+
+/* Returns the cluster epoch. It starts at 1 and changes when acknowledged records may have been
+ * lost: after a restore from a backup or an unsafe recovery. */
+uint32_t shard_client_epoch(const struct shard_client *client);
+
+/* Returns the active feature level of the cluster (consensus/cluster/feature.h). */
+uint32_t shard_client_feature_level(const struct shard_client *client);
+
+/* One attempt at a command or query. The caller owns the struct, sets `cb` and `arg`, and keeps it
+ * at the same address until the callback runs or the request is cancelled.
+ *
+ * The callback runs exactly once. With status 0, `r` is valid during the callback. Errors:
+ *   ERR_UNKNOWN_OUTCOME  the command may have been applied; retry the identical command
+ *   ERR_NOT_LEADER       not applied: the leader is unknown or has changed; retry soon
+ *   ERR_BUSY, ERR_FULL   not applied: a queue is full; retry later
+ *   ERR_NOSPACE          not applied: a majority of the voters is short of disk space
+ *   ERR_UNAVAILABLE      not applied: the leader is unreachable
+ *   ERR_FORMAT           not applied: the request is malformed */
+struct node_call {
+	void (*cb)(struct node_call *c, int status, const struct result *r);
+	void *arg;
+	void *priv[8];
+};
+
+/* Proposes `cmd`, which is copied. Success means that the command is durable on a majority and
+ * applied. `shard` must be less than the shard count. */
+void shard_client_propose(struct shard_client *client, uint32_t shard, const struct cmd *cmd,
+			  struct node_call *call);
+
+/* Runs a linearizable query: it observes every command acknowledged before this call. */
+void shard_client_query(struct shard_client *client, uint32_t shard, const struct query *query,
+			struct node_call *call);
+
+/* Abandons a pending request. Its callback will not run, but a command may still be applied. */
+void shard_client_cancel(struct shard_client *client, struct node_call *call);
+
+/* A live device as a reader of its inbox at the shard's leader.  start() comes
+ * first (what the account and device look like, linearizable), then records in
+ * order of n from `from` on, as long as n <= acked + window; flush() ends each
+ * run of records (write them out then).  end() is the last callback:
+ *   ERR_NOT_LEADER, ERR_UNAVAILABLE  subscribe again from the next number
+ *   ERR_EXISTS     a newer session of the same device has taken over
+ *   ERR_PERM       the device was removed, or never existed
+ *   ERR_NOT_FOUND  no such account
+ *   ERR_TRUNCATED  history starts later: oldest in start()'s result next time */
+struct node_sub {
+	uint64_t account;
+	uint32_t device;
+	uint32_t window; /* records beyond `acked` that may be sent */
+	uint64_t from;	 /* first number wanted; 0: after the kept cursor */
+	/* When its session began (wall clock, ms), and whether it goes on after
+	 * its leader was lost.  A device has one live subscription: a new
+	 * session takes over always; one that goes on does not take over from a
+	 * session that began later, or a dead connection would end a live one. */
+	uint64_t born_ms;
+	bool again;
+	void (*start)(struct node_sub *s, const struct result *r);
+	void (*record)(struct node_sub *s, const struct record *r);
+	void (*flush)(struct node_sub *s);
+	void (*end)(struct node_sub *s, int why);
+	/* Something for this device, between start() and end(); may be NULL. */
+	void (*whisper)(struct node_sub *s, const struct whisper *w);
+	void *arg;
+	void *priv[8];
+};
+
+void shard_client_subscribe(struct shard_client *client, uint32_t shard, struct node_sub *sub);
+
+/* Acknowledges all records up to and including `acked`, and sets the flow-control window. */
+void shard_client_credit(struct shard_client *client, struct node_sub *sub, uint64_t acked,
+			 uint32_t window);
+
+/* Suspends or resumes delivery, for example while a socket buffer is full. */
+void shard_client_pause(struct shard_client *client, struct node_sub *sub, bool paused);
+
+/* Ends the subscription without any further callback. */
+void shard_client_unsubscribe(struct shard_client *client, struct node_sub *sub);
+
+#endif

@@ -1,0 +1,72 @@
+/* Interface between a node and the subsystems that run on its event loop.
+ *
+ * A subsystem keeps its own state and registers handlers, so the node does not need to know its
+ * type. Call every function here from the node's event loop. */
+#ifndef QUIPU_CONSENSUS_SUBSYSTEM_H
+#define QUIPU_CONSENSUS_SUBSYSTEM_H
+
+#include "base/buf.h"
+#include "base/cursor.h"
+#include "consensus/node.h"
+
+#define NODE_SUBSYSTEMS_MAX 32
+
+/* Event handlers of a subsystem. Any of them may be NULL. For each event, handlers run in the
+ * order of registration. All times are monotonic. */
+struct subsystem_ops {
+	/* Does a bounded amount of pending work, after the shards have applied their committed
+	 * entries. Returns true if it made progress; the node then polls again in the same loop
+	 * iteration. */
+	bool (*poll)(void *arg);
+	/* Periodic maintenance: runs every 100 ms, or every 20 ms while the node drains. */
+	void (*tick)(void *arg, uint64_t now_ms);
+	/* Returns the time at which timer() must run next, or UINT64_MAX. */
+	uint64_t (*deadline_ms)(void *arg);
+	/* Runs in every node_tick(), so possibly before the subsystem's own deadline. */
+	void (*timer)(void *arg, uint64_t now_ms);
+	/* This node became the leader of `shard`, or no longer leads it. The handler also runs with
+	 * `leading` false when a follower replica fails or is removed. */
+	void (*leadership)(void *arg, uint32_t shard, bool leading);
+	/* The connection to `peer` was established or lost. */
+	void (*peer_up)(void *arg, uint64_t peer);
+	void (*peer_down)(void *arg, uint64_t peer);
+	/* Frees the subsystem in node_close(). The shards are already closed, and pending requests
+	 * will never complete. */
+	void (*close)(void *arg);
+};
+
+/* Registers a subsystem. `ops` is not copied. `arg` is passed to every handler. */
+void node_register(struct node *n, const struct subsystem_ops *ops, void *arg);
+
+/* Returns the `arg` that was registered with `ops`, or NULL. */
+void *node_find_subsystem(const struct node *n, const struct subsystem_ops *ops);
+
+/* Removes the event and message handlers that were registered with `arg`, without calling close().
+ * Must not be called from a handler. */
+void node_unregister(struct node *n, void *arg);
+
+/* Handles a peer message. `body` starts after the type byte and is valid during the call. */
+typedef void peer_message_fn(void *arg, uint64_t peer, struct cursor *body);
+
+/* Registers the only handler for peer messages of `type`. */
+void node_register_message(struct node *n, uint8_t type, peer_message_fn *handler, void *arg);
+
+/* Starts a peer message in the node's shared buffer and returns the buffer, to which the caller
+ * appends the body. The next message overwrites it. */
+struct buf *node_message_begin(struct node *n, uint8_t type);
+
+/* Queues a copy of the current message for `peer`. Returns 0, ERR_CLOSED if the peer is not
+ * connected, or ERR_FULL if its send queue is full. */
+int node_message_send(struct node *n, uint64_t peer);
+
+/* Schedules another round of poll() handlers before the event loop blocks. */
+void node_request_poll(struct node *n);
+
+/* Return the node's copies of the arguments of node_open(). */
+const struct node_config *node_config(const struct node *n);
+const struct node_env *node_env(const struct node *n);
+
+/* Returns true once node_stop() has been called. */
+bool node_is_stopping(const struct node *n);
+
+#endif
