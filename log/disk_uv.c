@@ -7,6 +7,7 @@
  * condition variable. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/os/file.h"
 #include "log/disk.h"
 
 #include <dirent.h>
@@ -138,8 +139,8 @@ static int uv_pread(struct disk_file *f, void *p, size_t n, uint64_t off, size_t
 
 /* Write all, however the kernel cuts it.  Copies the iov only when it must go on
  * in the middle of it. */
-static int write_all(struct disk_file *f, const struct iovec *iov, int iovcnt, uint64_t off,
-		     struct err *e)
+static int write_vectored(struct disk_file *f, const struct iovec *iov, int iovcnt, uint64_t off,
+			  struct err *e)
 {
 	struct iovec part;
 
@@ -181,7 +182,7 @@ static int write_all(struct disk_file *f, const struct iovec *iov, int iovcnt, u
 static int uv_pwritev(struct disk_file *f, const struct iovec *iov, int iovcnt, uint64_t off,
 		      struct err *e)
 {
-	return write_all(f, iov, iovcnt, off, e);
+	return write_vectored(f, iov, iovcnt, off, e);
 }
 
 static int uv_fdatasync(struct disk_file *f, struct err *e)
@@ -254,17 +255,9 @@ static int uv_list(struct disk *d, const char *dir,
 static int uv_fsync_dir(struct disk *d, const char *dir, struct err *e)
 {
 	char full[PATH_MAX];
-	int fd, rv = full_path(d, dir, full, e);
+	int rv = full_path(d, dir, full, e);
 
-	if (rv)
-		return rv;
-	fd = open(full, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (fd < 0)
-		return err_errno(e, errno, "open folder %s", full);
-	if (fsync(fd) < 0)
-		rv = err_errno(e, errno, "fsync folder %s", full);
-	close(fd);
-	return rv;
+	return rv ? rv : file_sync_dir(AT_FDCWD, full, e);
 }
 
 static int uv_mkdir(struct disk *d, const char *dir, struct err *e)
@@ -355,8 +348,8 @@ static void job_run(struct job *j)
 		j->work->run(j->work);
 		return;
 	}
-	j->status = write_all(j->write->file, j->write->iov, j->write->iovcnt, j->write->offset,
-			      &j->err);
+	j->status = write_vectored(j->write->file, j->write->iov, j->write->iovcnt,
+				   j->write->offset, &j->err);
 	if (!j->status)
 		j->status = uv_fdatasync(j->write->file, &j->err);
 }

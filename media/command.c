@@ -1,5 +1,6 @@
 #include "media/command.h"
 #include "base/bytes.h"
+#include "base/codec/hex.h"
 #include "base/cursor.h"
 
 #define SLOTS 16384 /* consensus/node.h */
@@ -110,31 +111,10 @@ bool media_is_shown(const uint8_t id[MEDIA_ID])
 
 void media_name(char name[2 * MEDIA_ID + 1], const uint8_t id[MEDIA_ID])
 {
-	static const char hex[] = "0123456789abcdef";
-	unsigned i;
-
-	for (i = 0; i < MEDIA_ID; i++) {
-		name[2 * i] = hex[id[i] >> 4];
-		name[2 * i + 1] = hex[id[i] & 15];
-	}
-	name[2 * MEDIA_ID] = 0;
-}
-
-static int digit(char c)
-{
-	return c >= '0' && c <= '9' ? c - '0' : c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
+	hex_encode(name, id, MEDIA_ID);
 }
 
 bool media_id(uint8_t id[MEDIA_ID], const char *name)
 {
-	unsigned i;
-
-	for (i = 0; i < MEDIA_ID; i++) {
-		int hi = digit(name[2 * i]), lo = hi < 0 ? -1 : digit(name[2 * i + 1]);
-
-		if (lo < 0)
-			return false;
-		id[i] = (uint8_t)(hi << 4 | lo);
-	}
-	return !name[2 * MEDIA_ID];
+	return hex_decode(id, MEDIA_ID, name);
 }

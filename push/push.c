@@ -2,6 +2,7 @@
 #include "push/push.h"
 #include "base/alloc.h"
 #include "base/bytes.h"
+#include "base/codec/hex.h"
 #include "base/logf.h"
 #include "base/metric.h"
 #include "base/crypto/secret.h"
@@ -64,10 +65,7 @@ void trip_field(struct trip *t, const char *fmt, ...)
 
 void trip_id(const struct trip *t, char out[33])
 {
-	unsigned i;
-
-	for (i = 0; i < 16; i++)
-		snprintf(out + 2 * i, 3, "%02x", t->job->id[i]);
+	hex_encode(out, t->job->id, 16);
 }
 
 static void request_clear(struct trip *t)

@@ -1,6 +1,7 @@
 #include "base/crypto/secret.h"
 #include "base/alloc.h"
 #include "base/codec/base64.h"
+#include "base/os/file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -18,90 +19,22 @@ void secret_release(struct buf *b)
 	buf_release(b);
 }
 
-static int write_all(int fd, const void *p, size_t n, const char *path, struct err *e)
-{
-	while (n) {
-		ssize_t w = write(fd, p, n);
-
-		if (w < 0 && errno == EINTR)
-			continue;
-		if (w < 0)
-			return err_errno(e, errno, "write %s", path);
-		p = (const char *)p + w;
-		n -= (size_t)w;
-	}
-	return fsync(fd) ? err_errno(e, errno, "fsync %s", path) : 0;
-}
-
-/* The folder of a file, locked: two starts at once take turns (not on file systems that
- * lock no folders; there one of them may fail). */
-static int folder_open(int *fd, const char *path, struct err *e)
-{
-	char *dir = xstrdup(path), *slash = strrchr(dir, '/');
-	int rv = 0;
-
-	if (slash == dir)
-		slash++;
-	if (slash)
-		*slash = 0;
-	*fd = open(slash ? dir : ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (*fd < 0)
-		rv = err_errno(e, errno, "open the folder of %s", path);
-	else
-		flock(*fd, LOCK_EX);
-	free(dir);
-	return rv;
-}
-
-/* The server must be able to read what an operator replaced as root. */
-static int keep_owner(int fd, const char *path, struct err *e)
-{
-	struct stat st;
-
-	if (stat(path, &st))
-		return errno == ENOENT ? 0 : err_errno(e, errno, "stat %s", path);
-	if (fchown(fd, st.st_uid, st.st_gid) && st.st_uid != geteuid())
-		return err_errno(e, errno, "keep the owner of %s", path);
-	return 0;
-}
-
-/* Under a temporary name, synced, then in its place.  What a crash left under that name
- * goes first. */
-static int put_in(int folder, const char *path, const void *p, size_t n, bool replace,
-		  struct err *e)
-{
-	char *tmp = xasprintf("%s.tmp", path);
-	int fd, rv;
-
-	unlink(tmp);
-	fd = open(tmp, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	if (fd < 0) {
-		rv = err_errno(e, errno, "create %s", tmp);
-		free(tmp);
-		return rv;
-	}
-	rv = replace ? keep_owner(fd, path, e) : 0;
-	if (!rv)
-		rv = write_all(fd, p, n, tmp, e);
-	close(fd);
-	if (!rv && (replace ? rename(tmp, path) : link(tmp, path) && errno != EEXIST))
-		rv = err_errno(e, errno, "create %s", path);
-	if (rv || !replace)
-		unlink(tmp);
-	free(tmp);
-	if (!rv && fsync(folder))
-		rv = err_errno(e, errno, "fsync the folder of %s", path);
-	return rv;
-}
-
 static int put(const char *path, const void *p, size_t n, bool replace, struct err *e)
 {
-	int folder, rv = folder_open(&folder, path, e);
+	char *dir = file_parent_dir(path);
+	int rv, lock = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 
-	if (rv)
-		return rv;
-	rv = put_in(folder, path, p, n, replace, e);
-	close(folder);
+	free(dir);
+	if (lock < 0)
+		return err_errno(e, errno, "cannot open the directory of %s", path);
+	/* Serialise concurrent writers. Without directory locks, one of them may fail. */
+	flock(lock, LOCK_EX);
+	/* Keep the owner, so that the server can read a file that root has replaced. */
+	rv = file_write_atomic(path, ".tmp", p, n, 0600,
+			       replace ? FILE_KEEP_OWNER : FILE_NO_REPLACE, e);
+	if (rv == ERR_EXISTS && !replace && access(path, F_OK) == 0)
+		rv = file_sync_parent(path, e);
+	close(lock);
 	return rv;
 }
 

@@ -1,5 +1,6 @@
 #include "base/crypto/sign.h"
 #include "base/assert.h"
+#include "base/codec/big_endian.h"
 
 #include <sodium.h>
 #include <string.h>
@@ -98,12 +99,10 @@ bool sign_text_ok(const uint8_t sig[SIGN_LEN], const void *text, size_t n,
 
 void sign_u32(struct buf *body, uint32_t v)
 {
-	v = __builtin_bswap32(v);
-	buf_put(body, &v, sizeof v);
+	put_be32(buf_extend(body, 4), v);
 }
 
 void sign_u64(struct buf *body, uint64_t v)
 {
-	v = __builtin_bswap64(v);
-	buf_put(body, &v, sizeof v);
+	put_be64(buf_extend(body, 8), v);
 }

@@ -1,5 +1,7 @@
 #include "base/proto/keylog.h"
 #include "base/codec/base64.h"
+#include "base/codec/big_endian.h"
+#include "base/codec/hex.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -8,24 +10,14 @@
 #define ORIGIN_MAX 80
 #define COSIGNED 4 /* signature type of C2SP's tlog-cosignature */
 
-static uint64_t be64(const uint8_t *p)
-{
-	return __builtin_bswap64(get_u64(p));
-}
-
-static uint32_t be32(const uint8_t *p)
-{
-	return __builtin_bswap32(get_u32(p));
-}
-
 /* ---- entries ------------------------------------------------------------------------- */
 
 void keylog_entry_put(uint8_t out[KEYLOG_ENTRY_LEN], const struct keylog_entry *e)
 {
 	memcpy(out, e->path, 32);
-	put_u32(out + 32, __builtin_bswap32(e->epoch));
-	put_u64(out + 36, __builtin_bswap64(e->time_ms));
-	put_u64(out + 44, __builtin_bswap64(e->before));
+	put_be32(out + 32, e->epoch);
+	put_be64(out + 36, e->time_ms);
+	put_be64(out + 44, e->before);
 	memcpy(out + 52, e->list, 32);
 	memcpy(out + 84, e->map, 32);
 }
@@ -33,9 +25,9 @@ void keylog_entry_put(uint8_t out[KEYLOG_ENTRY_LEN], const struct keylog_entry *
 void keylog_entry_get(struct keylog_entry *e, const uint8_t in[KEYLOG_ENTRY_LEN])
 {
 	memcpy(e->path, in, 32);
-	e->epoch = be32(in + 32);
-	e->time_ms = be64(in + 36);
-	e->before = be64(in + 44);
+	e->epoch = get_be32(in + 32);
+	e->time_ms = get_be64(in + 36);
+	e->before = get_be64(in + 44);
 	memcpy(e->list, in + 52, 32);
 	memcpy(e->map, in + 84, 32);
 }
@@ -55,12 +47,10 @@ void keylog_no_root(tlog_hash out)
 
 static int origin_put(char out[ORIGIN_MAX], const struct keylog_head *h)
 {
-	int n = snprintf(out, ORIGIN_MAX, "quipu/"), i;
+	char cluster[33];
 
-	for (i = 0; i < 16; i++)
-		n += snprintf(out + n, (size_t)(ORIGIN_MAX - n), "%02x", h->cluster[i]);
-	return n +
-	       snprintf(out + n, (size_t)(ORIGIN_MAX - n), "/keys/%u-of-%u", h->shard, h->shards);
+	return snprintf(out, ORIGIN_MAX, "quipu/%s/keys/%u-of-%u",
+			hex_encode(cluster, h->cluster, 16), h->shard, h->shards);
 }
 
 static void key_id(uint8_t id[SHA256_LEN], const char *name, const uint8_t *public)
@@ -93,7 +83,7 @@ void keylog_head_sign(struct buf *out, const struct keylog_head *h, const struct
 	buf_u8(&text, '\n');
 	key_id(id, origin, k->public);
 	memcpy(sig, id, 4);
-	put_u64(sig + 4, __builtin_bswap64(h->time_s));
+	put_be64(sig + 4, h->time_s);
 	signed_text(&b, h->time_s, text.data, text.len);
 	sign_text_make(sig + 12, b.data, b.len, k);
 	buf_put(out, text.data, text.len);
@@ -210,7 +200,7 @@ static bool signed_by(struct keylog_head *h, struct cursor *c, const char *text,
 		    !word(&s, end, " ") || !bytes_get(s, (size_t)(end - s), sig, sizeof sig) ||
 		    memcmp(sig, id, 4))
 			continue;
-		h->time_s = be64(sig + 4);
+		h->time_s = get_be64(sig + 4);
 		signed_text(&b, h->time_s, text, text_len);
 		good = sign_text_ok(sig + 12, b.data, b.len, key);
 		buf_release(&b);
@@ -298,8 +288,8 @@ static void leaf_get(struct cursor *c, struct keymap_leaf *l)
 	if (!p)
 		return;
 	memcpy(l->path, p, SHA256_LEN);
-	l->index = be64(p + 32);
-	l->epoch = be32(p + 40);
+	l->index = get_be64(p + 32);
+	l->epoch = get_be32(p + 40);
 	memcpy(l->list, p + 44, SHA256_LEN);
 	if (!l->epoch)
 		c->bad = true;
@@ -312,9 +302,9 @@ static void growth_get(struct cursor *c, struct keylog_proof *p)
 	memset(p, 0, sizeof *p);
 	if (!head)
 		return;
-	p->size = be64(head);
+	p->size = get_be64(head);
 	p->root = head + 8;
-	p->from = be64(head + 8 + SHA256_LEN);
+	p->from = get_be64(head + 8 + SHA256_LEN);
 	p->extends = hashes_get(c, TLOG_PROOF_MAX, &p->n_extends);
 }
 

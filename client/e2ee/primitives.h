@@ -12,7 +12,7 @@
 #define QUIPU_CLIENT_E2EE_PRIMITIVES_H
 
 #include "base/buf.h"
-#include "base/bytes.h"
+#include "base/codec/big_endian.h"
 #include "base/crypto/hash.h"
 #include "base/rand.h"
 
@@ -38,25 +38,6 @@ enum {
 void prim_init(void);
 
 /* ---- big-endian numbers of signed data */
-
-static inline void put_be32(uint8_t *p, uint32_t v)
-{
-	v = __builtin_bswap32(v);
-	memcpy(p, &v, 4);
-}
-static inline void put_be64(uint8_t *p, uint64_t v)
-{
-	v = __builtin_bswap64(v);
-	memcpy(p, &v, 8);
-}
-static inline uint32_t get_be32(const uint8_t *p)
-{
-	return __builtin_bswap32(get_u32(p));
-}
-static inline uint64_t get_be64(const uint8_t *p)
-{
-	return __builtin_bswap64(get_u64(p));
-}
 
 /* ---- secrets in memory */
 

@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 #include "base/clock.h"
 #include "base/crypto/hash.h"
+#include "base/os/file.h"
 #include "client/store/store_file_impl.h"
 
 #include <errno.h>
@@ -28,19 +29,12 @@ static int fail(struct store_file *f, int err_no, const char *what, struct err *
 	return err_set(e, f->failed.code, "%s", f->failed.msg);
 }
 
-static int write_all(struct store_file *f, const uint8_t *p, size_t n, struct err *e)
+static int append_bytes(struct store_file *f, const uint8_t *p, size_t n, struct err *e)
 {
-	while (n) {
-		ssize_t w = pwrite(f->fd, p, n, (off_t)f->size);
+	struct err cause;
 
-		if (w < 0 && errno == EINTR)
-			continue;
-		if (w <= 0)
-			return fail(f, w < 0 ? errno : EIO, "write", e);
-		p += w;
-		n -= (size_t)w;
-		f->size += (uint64_t)w;
-	}
+	if (file_pwrite_all(f->fd, p, n, &f->size, f->path, &cause))
+		return fail(f, cause.sys, "write", e);
 	return 0;
 }
 
@@ -50,7 +44,7 @@ static int flush(struct store_file *f, struct err *e)
 
 	if (f->failed.code)
 		return err_set(e, f->failed.code, "%s", f->failed.msg);
-	rv = write_all(f, f->pending.data, f->pending.len, e);
+	rv = append_bytes(f, f->pending.data, f->pending.len, e);
 	buf_clear(&f->pending);
 	return rv;
 }
@@ -225,24 +219,6 @@ const struct client_store_ops store_file_ops = {
 
 /* ---- opening -------------------------------------------------------------- */
 
-int store_file_sync_folder(const char *path, struct err *e)
-{
-	char *dir = xstrdup(path), *slash = strrchr(dir, '/');
-	int fd, rv = 0;
-
-	if (slash == dir)
-		slash++;
-	if (slash)
-		*slash = 0;
-	fd = open(slash ? dir : ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (fd < 0 || fsync(fd))
-		rv = err_errno(e, errno, "%s: sync", slash ? dir : ".");
-	if (fd >= 0)
-		close(fd);
-	free(dir);
-	return rv;
-}
-
 int store_file_make(struct store_file *f, uint64_t account, uint32_t device, uint64_t made_ms,
 		    struct err *e)
 {
@@ -256,11 +232,11 @@ int store_file_make(struct store_file *f, uint64_t account, uint32_t device, uin
 	put_u64(h + 32, made_ms);
 	put_u64(h + 56, xxh3(h, 56));
 	f->size = 0;
-	rv = write_all(f, h, sizeof h, e);
+	rv = append_bytes(f, h, sizeof h, e);
 	if (rv == 0 && fsync(f->fd))
 		rv = fail(f, errno, "sync", e);
 	if (rv == 0)
-		rv = store_file_sync_folder(f->path, e);
+		rv = file_sync_parent(f->path, e);
 	f->durable = f->size;
 	return rv;
 }

@@ -8,6 +8,7 @@
  * one, the old one is as good as it was, and the next time tries again. */
 #include "base/alloc.h"
 #include "base/bytes.h"
+#include "base/os/file.h"
 #include "client/store/store_file_impl.h"
 
 #include <errno.h>
@@ -124,7 +125,7 @@ int store_file_tidy(struct store_file *f, const uint8_t *p, size_t n, struct err
 		f->unmarked = true;
 		/* The old one has no name any more, and may have it again after a power cut:
 		 * nothing goes on from here. */
-		rv = store_file_sync_folder(f->path, &f->failed);
+		rv = file_sync_parent(f->path, &f->failed);
 		if (rv)
 			err_set(e, rv, "%s", f->failed.msg);
 	}

@@ -27,7 +27,6 @@ extern const struct client_store_ops store_file_ops;
 /* Write the header; the folder is synced, as the name may be new. */
 int store_file_make(struct store_file *f, uint64_t account, uint32_t device, uint64_t made_ms,
 		    struct err *e);
-int store_file_sync_folder(const char *path, struct err *e);
 /* Write what counts of the file's n bytes at p into a new one that takes its place;
  * store_file_compact.c. */
 int store_file_tidy(struct store_file *f, const uint8_t *p, size_t n, struct err *e);

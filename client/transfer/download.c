@@ -1,6 +1,8 @@
 #include "client/transfer/download.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/codec/hex.h"
+#include "base/os/file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -89,18 +91,11 @@ void landing_name(char out[LANDING_NAME_MAX + 1], struct span name)
 
 static int write_at(struct landing *l, const uint8_t *p, size_t n, struct err *e)
 {
-	while (n) {
-		ssize_t w = pwrite(l->fd, p, n, (off_t)l->at);
+	int rv = file_pwrite_all(l->fd, p, n, &l->at, l->part, e);
 
-		if (w < 0 && errno == EINTR)
-			continue;
-		if (w <= 0)
-			return err_errno(e, w < 0 ? errno : EIO, "%s/%s", l->folder, l->part);
-		p += w;
-		n -= (size_t)w;
-		l->at += (uint64_t)w;
-	}
-	return 0;
+	if (rv)
+		err_wrap(e, "%s", l->folder);
+	return rv;
 }
 
 static bool read_chunk(struct landing *l)
@@ -137,12 +132,9 @@ static void go_on(struct landing *l)
 
 static int open_part(struct landing *l, const uint8_t object[16], struct err *e)
 {
-	size_t n = (size_t)snprintf(l->part, sizeof l->part, "quipu-");
-	unsigned i;
+	char id[33];
 
-	for (i = 0; i < 16; i++)
-		n += (size_t)snprintf(l->part + n, sizeof l->part - n, "%02x", object[i]);
-	snprintf(l->part + n, sizeof l->part - n, ".part");
+	snprintf(l->part, sizeof l->part, "quipu-%s.part", hex_encode(id, object, 16));
 	l->dir = open(l->folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (l->dir < 0)
 		return err_errno(e, errno, "%s", l->folder);

@@ -1,6 +1,7 @@
 #include "client/transfer/tus.h"
 #include "base/assert.h"
 #include "base/codec/base64.h"
+#include "base/codec/hex.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -8,19 +9,11 @@
 
 #define VERSION "Tus-Resumable: 1.0.0\r\n"
 
-static void hex(char *out, const uint8_t *p, unsigned n)
-{
-	unsigned i;
-
-	for (i = 0; i < n; i++)
-		snprintf(out + 2 * i, 3, "%02x", p[i]);
-}
-
 void tus_object_path(char path[64], const uint8_t object[16])
 {
 	char id[33];
 
-	hex(id, object, 16);
+	hex_encode(id, object, 16);
 	snprintf(path, 64, TUS_PATH "/%s", id);
 }
 

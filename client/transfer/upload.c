@@ -1,5 +1,6 @@
 #include "client/transfer/upload.h"
 #include "base/alloc.h"
+#include "base/os/file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -99,21 +100,6 @@ struct work {
 	uint8_t in[ATTACHMENT_CHUNK], out[ATTACHMENT_BOX];
 };
 
-static int write_all(int fd, const uint8_t *p, size_t n, const char *path, struct err *e)
-{
-	while (n) {
-		ssize_t w = write(fd, p, n);
-
-		if (w < 0 && errno == EINTR)
-			continue;
-		if (w <= 0)
-			return err_errno(e, w < 0 ? errno : EIO, "%s", path);
-		p += w;
-		n -= (size_t)w;
-	}
-	return 0;
-}
-
 /* One read's worth.  *end: there was nothing. */
 static int feed(struct sealing *s, struct work *w, int to, bool *end, struct err *e)
 {
@@ -132,7 +118,7 @@ static int feed(struct sealing *s, struct work *w, int to, bool *end, struct err
 			return err_set(e, ERR_TOO_LARGE, "a file of more than %llu bytes",
 				       ATTACHMENT_LEN_MAX);
 		at += taken;
-		rv = write_all(to, w->out, n, s->path, e);
+		rv = file_write_all(to, w->out, n, s->path, e);
 	}
 	__atomic_fetch_add(&s->done, (uint64_t)got, __ATOMIC_RELAXED);
 	return rv;
@@ -151,7 +137,7 @@ static int seal(struct sealing *s, struct work *w, int to, struct err *e)
 		rv = feed(s, w, to, &end, e);
 	}
 	while (!rv && (n = attachment_seal_end(&w->sealer, w->out)) > 0)
-		rv = write_all(to, w->out, n, s->path, e);
+		rv = file_write_all(to, w->out, n, s->path, e);
 	if (!rv && fsync(to))
 		rv = err_errno(e, errno, "%s: sync", s->path);
 	return rv;

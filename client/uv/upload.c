@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/list.h"
 #include "base/codec/utf8.h"
+#include "base/os/file.h"
 #include "client/store/store_file_impl.h"
 #include "client/transfer/tus.h"
 
@@ -165,7 +166,7 @@ static void seal_all(uv_work_t *work)
 	if (!l->rv) {
 		char *path = shipment_path(l->ship->folder, l->s.id, 0);
 
-		l->rv = store_file_sync_folder(path, &l->e);
+		l->rv = file_sync_parent(path, &l->e);
 		free(path);
 	}
 }
@@ -453,7 +454,7 @@ static int tidy(struct ship *x, struct err *e)
 	DIR *dir;
 
 	if (mkdir(x->folder, 0700) == 0) {
-		if (store_file_sync_folder(x->folder, e))
+		if (file_sync_parent(x->folder, e))
 			return e->code;
 	} else if (errno != EEXIST) {
 		return err_errno(e, errno, "%s", x->folder);

@@ -2,6 +2,7 @@
  * of a shard consists of and keeps them; who asks copies them from the data folder, as
  * the socket lies in it too. */
 #include "base/codec/base64.h"
+#include "base/codec/hex.h"
 #include "base/metric.h"
 #include "consensus/node_admin.h"
 #include "gateway/admin/admin_impl.h"
@@ -39,8 +40,7 @@ void admin_backup(struct admin_req *r)
 	node_feature_info(r->g->node, &fi);
 	node_info(r->g->node, &ni);
 	conf_cluster_id(r->g->conf, id);
-	for (i = 0; i < 16; i++)
-		snprintf(hex + 2 * i, 3, "%02x", id[i]);
+	hex_encode(hex, id, 16);
 	json_object_set_new(o, "cluster", json_string(r->g->conf->node.cluster));
 	json_object_set_new(o, "cluster_id", json_string(hex));
 	put(o, "shards", node_shards(r->g->node));

@@ -1,6 +1,7 @@
 /* What each verb of the admin socket does (the table is in admin.h). */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/codec/hex.h"
 #include "base/metric.h"
 #include "consensus/node_admin.h"
 #include "consensus/transport/peer.h"
@@ -222,8 +223,7 @@ static json_t *shard_json(struct node *n, uint32_t shard)
 	set_num(o, "last", si.raft.last_index);
 	set_num(o, "durable", si.durable_index);
 	set_num(o, "records", si.records);
-	for (i = 0; i < 32; i++)
-		snprintf(root + 2 * i, 3, "%02x", si.root[i]);
+	hex_encode(root, si.root, 32);
 	json_object_set_new(o, "root", json_string(root));
 	json_object_set_new(o, "digest", id_json(si.digest));
 	set_num(o, "subs", si.subs);

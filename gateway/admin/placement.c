@@ -3,6 +3,7 @@
  * changed, and plans shown. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/codec/hex.h"
 #include "consensus/cluster/replica_report.h"
 #include "consensus/cluster/controller.h"
 #include "consensus/node_admin.h"
@@ -28,10 +29,9 @@ static void put_bool(json_t *o, const char *name, bool b)
 static void put_hex(json_t *o, const char *name, const uint8_t *p, size_t n)
 {
 	char text[65] = "";
-	size_t i;
 
-	for (i = 0; p && i < n; i++)
-		snprintf(text + 2 * i, 3, "%02x", p[i]);
+	if (p)
+		hex_encode(text, p, n);
 	json_object_set_new(o, name, json_string(text));
 }
 
@@ -185,22 +185,6 @@ void admin_node_list(struct admin_req *r)
 
 /* ---- a row is changed: read it, change it, write it if it is the same still ---------- */
 
-static bool hex_read(const char *s, uint8_t *out, size_t n)
-{
-	size_t i;
-
-	if (strlen(s) != 2 * n)
-		return false;
-	for (i = 0; i < n; i++) {
-		unsigned v;
-
-		if (strspn(s + 2 * i, "0123456789abcdef") < 2 || sscanf(s + 2 * i, "%2x", &v) != 1)
-			return false;
-		out[i] = (uint8_t)v;
-	}
-	return true;
-}
-
 static bool set_text(struct admin_req *r, const char *name, char *out, size_t size,
 		     bool (*ok)(const char *p, size_t n))
 {
@@ -229,7 +213,7 @@ static bool set_disk(struct admin_req *r, struct member *m, bool replace)
 	const uint8_t *waits = node_knocked(r->g->node, m->id);
 
 	if (hex) {
-		if (hex_read(hex, m->disk_id, 16))
+		if (hex_decode(m->disk_id, 16, hex))
 			return true;
 		admin_fail(r, "bad-request", "\"disk\" must be 32 hex digits");
 		return false;

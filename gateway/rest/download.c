@@ -11,6 +11,7 @@
  * ever; its key is the path alone, without the signature.  Browsers are to save, never to
  * show them. */
 #include "base/alloc.h"
+#include "base/codec/hex.h"
 #include "base/metric.h"
 #include "media/command.h"
 #include "gateway/rest/rest.h"
@@ -260,7 +261,6 @@ static void on_head(struct media_store_call *c, int status, const struct err *e)
 {
 	struct http_req *r = c->arg;
 	struct reading *x = reading(r);
-	unsigned i, n = 1;
 
 	(void)e;
 	x->calling = false;
@@ -273,9 +273,8 @@ static void on_head(struct media_store_call *c, int status, const struct err *e)
 	}
 	x->fd = c->fd;
 	x->etag[0] = '"';
-	for (i = 0; i < SHA256_LEN; i++, n += 2)
-		snprintf(x->etag + n, sizeof x->etag - n, "%02x", c->digest[i]);
-	x->etag[n] = '"';
+	hex_encode(x->etag + 1, c->digest, SHA256_LEN);
+	x->etag[1 + 2 * SHA256_LEN] = '"';
 	found(r);
 }
 

@@ -13,6 +13,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/base64.h"
+#include "base/codec/hex.h"
 #include "base/crypto/hash.h"
 #include "base/crypto/sign.h"
 #include "services/account/auth.h"
@@ -228,7 +229,6 @@ static void post_code(struct http_req *r)
 	const char *locale;
 	struct ticket t;
 	struct sms *m;
-	unsigned i;
 	json_t *o;
 	bool good;
 
@@ -256,8 +256,7 @@ static void post_code(struct http_req *r)
 		return;
 	snprintf(m->code, sizeof m->code, "%06" PRIu64, rand_below(r->g->rand, 1000000));
 	snprintf(m->text, sizeof m->text, "%s is your Quipu code. Tell it nobody.", m->code);
-	for (i = 0; i < 16; i++)
-		snprintf(m->ref + 2 * i, 3, "%02x", t.id[i]);
+	hex_encode(m->ref, t.id, 16);
 	memcpy(a.tag, t.tag, 16);
 	memcpy(a.id, t.id, 16);
 	ticket_code(r->g->ticket_key, &t, m->code, a.proof);

@@ -9,6 +9,8 @@
  * taken for this one's: media.id says so, and only an empty folder gets a new one. */
 #include "media/store/io_workers.h"
 #include "base/alloc.h"
+#include "base/codec/hex.h"
+#include "base/os/file.h"
 #include "base/rand.h"
 
 #include <errno.h>
@@ -55,15 +57,13 @@ static int sync_fd(int fd, const char *what, struct err *e)
 static int id_make(int root, const char *line, struct err *e)
 {
 	char tmp[40];
-	int fd, rv = 0;
-	size_t n = strlen(line);
+	int fd, rv;
 
 	snprintf(tmp, sizeof tmp, ID_FILE ".%016" PRIx64, rand_u64(&rand_real));
 	fd = openat(root, tmp, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
 	if (fd < 0)
 		return err_errno(e, errno, "make %s", tmp);
-	if (write(fd, line, n) != (ssize_t)n)
-		rv = err_errno(e, errno, "write %s", tmp);
+	rv = file_write_all(fd, line, strlen(line), tmp, e);
 	if (!rv)
 		rv = sync_fd(fd, tmp, e);
 	close(fd);
@@ -76,13 +76,10 @@ static int id_check(struct lanes *l, const uint8_t cluster_id[16], struct err *e
 {
 	char want[96], have[96] = "";
 	struct names k = { 0 };
-	size_t at;
-	int i, fd, rv;
+	char id[33];
+	int fd, rv;
 
-	at = (size_t)snprintf(want, sizeof want, "quipu media 1 ");
-	for (i = 0; i < 16; i++, at += 2)
-		snprintf(want + at, sizeof want - at, "%02x", cluster_id[i]);
-	snprintf(want + at, sizeof want - at, "\n");
+	snprintf(want, sizeof want, "quipu media 1 %s\n", hex_encode(id, cluster_id, 16));
 	fd = openat(l->root, ID_FILE, O_RDONLY | O_CLOEXEC);
 	if (fd >= 0) {
 		ssize_t n = read(fd, have, sizeof have - 1);

@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/codec/hex.h"
 #include "media/command.h"
 #include "media/store/s3_impl.h"
 
@@ -23,14 +24,6 @@
 static struct s3 *of(const struct media_store *s)
 {
 	return (struct s3 *)(void *)s;
-}
-
-void s3_hex(char out[S3_HEX], const uint8_t digest[32])
-{
-	unsigned i;
-
-	for (i = 0; i < 32; i++)
-		snprintf(out + 2 * i, 3, "%02x", digest[i]);
 }
 
 /* ---- a trip's life --------------------------------------------------------------- */
@@ -117,7 +110,7 @@ static void on_mark(struct trip *t, unsigned status, const struct buf *answer)
 				     t->s3->place.prefix, MARK, t->s3->place.bucket));
 	} else if (status == 404 && !strcmp(f.code, "NoSuchKey")) {
 		sha256(cluster, 32, digest);
-		s3_hex(t->digest_hex, digest);
+		hex_encode(t->digest_hex, digest, 32);
 		a = s3_ask(t, "PUT", MARK, on_marked);
 		a->payload = t->digest_hex;
 		a->body = cluster;
@@ -177,15 +170,8 @@ static bool number(const char *s, uint64_t *v)
 static bool digest_of(const struct trip *t, uint8_t digest[32])
 {
 	const char *s = fetch_field(&t->req, S3_META);
-	unsigned i, v;
 
-	if (!s || strlen(s) != 64 || strspn(s, "0123456789abcdef") != 64)
-		return false;
-	for (i = 0; i < 32; i++) {
-		sscanf(s + 2 * i, "%2x", &v);
-		digest[i] = (uint8_t)v;
-	}
-	return true;
+	return s && hex_decode(digest, 32, s);
 }
 
 bool s3_object(struct trip *t, uint64_t *size, uint8_t digest[32])
@@ -628,7 +614,6 @@ int s3_open(struct media_store **out, const char *place, void *loop, struct lane
 	    const uint8_t cluster_id[16], struct clock *clock, struct rand *rand, struct err *e)
 {
 	struct s3 *s = xcalloc(1, sizeof *s);
-	unsigned i;
 	int rv;
 
 	s->store.ops = &s3_ops;
@@ -637,8 +622,7 @@ int s3_open(struct media_store **out, const char *place, void *loop, struct lane
 	s->rand = rand;
 	list_init(&s->trips);
 	list_init(&s->resting);
-	for (i = 0; i < 16; i++)
-		snprintf(s->cluster + 2 * i, 3, "%02x", cluster_id[i]);
+	hex_encode(s->cluster, cluster_id, 16);
 	rv = s3_place(&s->place, place, e);
 	if (!rv)
 		rv = s3_reload(&s->store, e);

@@ -107,7 +107,6 @@ struct trip {
 	unsigned part;
 };
 
-void s3_hex(char out[S3_HEX], const uint8_t digest[32]);
 /* s3_request.c: sends t->ask, and again.  Its done() comes later. */
 void s3_send(struct trip *t);
 /* t->ask.done() from the loop, without a request. */

@@ -15,6 +15,7 @@
  * read on a lane, a chunk at a time, and libcurl waits for that. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/codec/hex.h"
 #include "media/command.h"
 #include "media/store/s3_impl.h"
 
@@ -224,7 +225,7 @@ static void run_hash(struct disk_work *w)
 	}
 	digest_end(t->part_hash, digest);
 	t->part_hash = NULL;
-	s3_hex(t->part_hex, digest);
+	hex_encode(t->part_hex, digest, 32);
 }
 
 /* ---- requests -------------------------------------------------------------------- */
@@ -343,7 +344,7 @@ static void complete(struct trip *t)
 			   tag);
 	buf_puts(&t->list, "</CompleteMultipartUpload>");
 	sha256(t->list.data, t->list.len, digest);
-	s3_hex(t->part_hex, digest);
+	hex_encode(t->part_hex, digest, 32);
 	s3_query(t, "uploadId", (char *)t->id.data);
 	a->payload = t->part_hex;
 	a->body = t->list.data;
@@ -463,7 +464,7 @@ void s3_put(struct trip *t)
 	}
 	t->size = t->c->len;
 	memcpy(t->digest, t->c->digest, 32);
-	s3_hex(t->digest_hex, t->digest);
+	hex_encode(t->digest_hex, t->digest, 32);
 	s3_ask(t, "HEAD", t->name, on_looked);
 	s3_send(t);
 }

@@ -2,6 +2,7 @@
  * the day, the region and the service. */
 #include "media/store/sigv4.h"
 #include "base/assert.h"
+#include "base/codec/hex.h"
 #include "base/crypto/hash.h"
 
 #include <inttypes.h>
@@ -19,12 +20,6 @@ void sigv4_date(char out[SIGV4_DATE], uint64_t time_s)
 
 	gmtime_r(&t, &tm);
 	AN(strftime(out, SIGV4_DATE, "%Y%m%dT%H%M%SZ", &tm));
-}
-
-static void hex(struct buf *out, const uint8_t *p, size_t n)
-{
-	for (; n; p++, n--)
-		buf_printf(out, "%02x", *p);
 }
 
 /* All but the unreserved characters of RFC 3986; slashes stay in paths. */
@@ -133,14 +128,14 @@ static void signature(struct buf *out, const struct sigv4 *s, const struct sigv4
 	buf_printf(&text, ALGORITHM "\n%s\n", date);
 	put_scope(&text, s, date);
 	buf_u8(&text, '\n');
-	hex(&text, hash, sizeof hash);
+	hex_append(&text, hash, sizeof hash);
 	buf_printf(&first, "AWS4%s", s->secret);
 	hmac_sha256(key, first.data, first.len, &(struct hash_part){ date, 8 }, 1);
 	derive(key, s->region, strlen(s->region));
 	derive(key, s->service, strlen(s->service));
 	derive(key, "aws4_request", 12);
 	derive(key, (char *)text.data, text.len);
-	hex(out, key, sizeof key);
+	hex_append(out, key, sizeof key);
 	explicit_bzero(first.data, first.cap);
 	buf_release(&first);
 	buf_release(&text);

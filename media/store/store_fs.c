@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
+#include "base/os/file.h"
 #include "base/rand.h"
 
 #include <dirent.h>
@@ -125,13 +126,10 @@ static int open_object(struct job *j)
 static int sync_folder(struct job *j)
 {
 	char dir[3] = { j->name[0], j->name[1], 0 };
-	int fd = openat(j->f->lanes->objects, dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	struct err none;
-	int rv = fd < 0 || fsync(fd) ? err_errno(&none, errno, "sync") : 0;
 
-	if (fd >= 0)
-		close(fd);
-	return rv ? err_set(&j->err, rv, "the folder of object %s", j->name) : 0;
+	if (file_sync_dir(j->f->lanes->objects, dir, &j->err))
+		return err_wrap(&j->err, "object %s", j->name);
+	return 0;
 }
 
 /* The staged file gets its tail and a second name.  The first one goes when the log knows

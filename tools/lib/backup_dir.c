@@ -1,5 +1,7 @@
 #include "tools/lib/backup_dir.h"
 #include "base/alloc.h"
+#include "base/codec/hex.h"
+#include "base/os/file.h"
 #include "consensus/cmd.h"
 
 #include <errno.h>
@@ -38,37 +40,6 @@ void backup_name(const struct snap_manifest *m, uint32_t file, char out[BACKUP_P
 
 /* ---- files ------------------------------------------------------------------------ */
 
-static void hex(const uint8_t *p, char out[BACKUP_SHA])
-{
-	unsigned i;
-
-	for (i = 0; i < 32; i++)
-		snprintf(out + 2 * i, 3, "%02x", p[i]);
-}
-
-int backup_sync_dir(const char *path, struct err *e)
-{
-	int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), rv = 0;
-
-	if (fd < 0 || fsync(fd))
-		rv = err_errno(e, errno, "%s", path);
-	if (fd >= 0)
-		close(fd);
-	return rv;
-}
-
-static int sync_parent(const char *path, struct err *e)
-{
-	char *dir = xstrdup(path), *slash = strrchr(dir, '/');
-	int rv;
-
-	if (slash)
-		*slash = 0;
-	rv = backup_sync_dir(slash ? dir : ".", e);
-	free(dir);
-	return rv;
-}
-
 int backup_mkdirs(const char *dir, const char *name, struct err *e)
 {
 	char *path = xasprintf("%s/%s", dir, name), *p;
@@ -81,7 +52,7 @@ int backup_mkdirs(const char *dir, const char *name, struct err *e)
 		if (mkdir(path, 0700) && errno != EEXIST)
 			rv = err_errno(e, errno, "%s", path);
 		else if (strlen(path) >= strlen(dir))
-			rv = sync_parent(path, e);
+			rv = file_sync_parent(path, e);
 		*p = '/';
 	}
 	free(path);
@@ -96,21 +67,6 @@ struct pump {
 	struct progress *p;
 	bool moved;
 };
-
-static int write_all(int fd, const uint8_t *p, size_t n)
-{
-	while (n) {
-		ssize_t w = write(fd, p, n);
-
-		if (w < 0 && errno == EINTR)
-			continue;
-		if (w < 0)
-			return -1;
-		p += w;
-		n -= (size_t)w;
-	}
-	return 0;
-}
 
 static int pump_run(struct pump *x, uint64_t bytes, struct err *e)
 {
@@ -129,11 +85,11 @@ static int pump_run(struct pump *x, uint64_t bytes, struct err *e)
 			rv = err_set(e, ERR_DAMAGED, "%s is too short", x->from);
 		} else if (!EVP_DigestUpdate(x->md, buf, (size_t)got)) {
 			rv = err_set(e, ERR_INVALID, "SHA-256 failed");
-		} else if (x->out >= 0 && write_all(x->out, buf, (size_t)got)) {
-			rv = err_errno(e, errno, "%s", x->to);
 		} else {
+			if (x->out >= 0)
+				rv = file_write_all(x->out, buf, (size_t)got, x->to, e);
 			bytes -= (uint64_t)got;
-			if (x->p)
+			if (!rv && x->p)
 				progress_add(x->p, (uint64_t)got, x->out >= 0);
 		}
 	}
@@ -154,23 +110,9 @@ static int digest(struct pump *x, uint64_t bytes, char sha[BACKUP_SHA], struct e
 	if (!rv && !EVP_DigestFinal_ex(x->md, sum, NULL))
 		rv = err_set(e, ERR_INVALID, "SHA-256 failed");
 	if (!rv)
-		hex(sum, sha);
+		hex_encode(sha, sum, 32);
 	EVP_MD_CTX_free(x->md);
 	return rv;
-}
-
-/* What was written takes its name. */
-static int finish(int fd, const char *part, const char *to, struct err *e)
-{
-	int rv = 0;
-
-	if (fsync(fd))
-		rv = err_errno(e, errno, "%s", part);
-	if (close(fd) && !rv)
-		rv = err_errno(e, errno, "%s", part);
-	if (!rv && rename(part, to))
-		rv = err_errno(e, errno, "%s", to);
-	return rv ? rv : sync_parent(to, e);
 }
 
 int backup_copy(const char *from, const char *to, uint64_t bytes, char sha[BACKUP_SHA],
@@ -190,7 +132,7 @@ int backup_copy(const char *from, const char *to, uint64_t bytes, char sha[BACKU
 	if (x.in >= 0)
 		close(x.in);
 	if (!rv)
-		rv = finish(x.out, part, to, e);
+		rv = file_install(x.out, part, to, 0, e);
 	else if (x.out >= 0)
 		close(x.out);
 	free(part);
@@ -199,25 +141,15 @@ int backup_copy(const char *from, const char *to, uint64_t bytes, char sha[BACKU
 
 int backup_put(const char *to, const void *p, size_t n, char sha[BACKUP_SHA], struct err *e)
 {
-	char *part = xasprintf("%s.part", to);
 	uint8_t sum[EVP_MAX_MD_SIZE];
-	int fd = open(part, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600), rv = 0;
+	int rv = file_write_atomic(to, ".part", p, n, 0600, 0, e);
 
-	if (fd < 0 || write_all(fd, p, n)) {
-		rv = err_errno(e, errno, "%s", part);
-		if (fd >= 0)
-			close(fd);
-	} else {
-		rv = finish(fd, part, to, e);
-	}
-	if (!rv && sha) {
-		if (!EVP_Digest(p, n, sum, NULL, EVP_sha256(), NULL))
-			rv = err_set(e, ERR_INVALID, "SHA-256 failed");
-		else
-			hex(sum, sha);
-	}
-	free(part);
-	return rv;
+	if (rv || !sha)
+		return rv;
+	if (!EVP_Digest(p, n, sum, NULL, EVP_sha256(), NULL))
+		return err_set(e, ERR_INVALID, "SHA-256 failed");
+	hex_encode(sha, sum, 32);
+	return 0;
 }
 
 int backup_sha(const char *path, uint64_t bytes, char sha[BACKUP_SHA], struct progress *p,

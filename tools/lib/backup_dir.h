@@ -46,6 +46,5 @@ int backup_copy(const char *from, const char *to, uint64_t bytes, char sha[BACKU
 int backup_sha(const char *path, uint64_t bytes, char sha[BACKUP_SHA], struct progress *p,
 	       struct err *e);
 int backup_mkdirs(const char *dir, const char *name, struct err *e);
-int backup_sync_dir(const char *path, struct err *e);
 
 #endif

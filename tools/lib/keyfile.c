@@ -1,5 +1,6 @@
 #include "tools/lib/keyfile.h"
 #include "base/alloc.h"
+#include "base/os/file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -45,31 +46,15 @@ static int read_key(struct vault **out, const char *path, struct err *e)
 
 /* The name appears when the bytes are on the disk: what is sealed with a key that a
  * crash took is lost. */
-static int write_key(const struct vault *v, const char *home, const char *path, struct err *e)
+static int write_key(const struct vault *v, const char *path, struct err *e)
 {
-	char *tmp = xasprintf("%s.new", path);
 	struct buf b = BUF_INIT;
 	struct span phrase;
-	int fd = -1, dir,
-	    rv = vault_key_put(v, passphrase(&phrase), passbox_moderate, &rand_real, &b, e);
+	int rv = vault_key_put(v, passphrase(&phrase), passbox_moderate, &rand_real, &b, e);
 
-	if (!rv) {
-		unlink(tmp);
-		fd = open(tmp, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-		if (fd < 0 || write(fd, b.data, b.len) != (ssize_t)b.len || fsync(fd) ||
-		    rename(tmp, path))
-			rv = err_errno(e, errno, "%s", tmp);
-	}
-	if (fd >= 0)
-		close(fd);
-	dir = rv ? -1 : open(home, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (dir >= 0) {
-		if (fsync(dir))
-			rv = err_errno(e, errno, "%s", home);
-		close(dir);
-	}
+	if (!rv)
+		rv = file_write_atomic(path, ".new", b.data, b.len, 0600, 0, e);
 	prim_wipe_buf(&b);
-	free(tmp);
 	return rv;
 }
 
@@ -80,7 +65,7 @@ int keyfile_open(struct vault **out, const char *home, bool make, struct err *e)
 
 	if (rv == ERR_NOT_FOUND && make) {
 		*out = vault_new(&rand_real);
-		rv = write_key(*out, home, path, e);
+		rv = write_key(*out, path, e);
 		if (rv) {
 			vault_free(*out);
 			*out = NULL;

@@ -1,4 +1,5 @@
 #include "base/alloc.h"
+#include "base/os/file.h"
 #include "client/engine/upgrade.h"
 #include "tools/lib/profile.h"
 
@@ -193,8 +194,8 @@ int profile_make_home(const char *home, struct err *e)
 
 int profile_save(struct profile *p, struct err *e)
 {
-	char *text, *tmp;
-	int fd, rv = profile_make_home(p->home, e);
+	char *text;
+	int rv = profile_make_home(p->home, e);
 	size_t n;
 
 	if (rv)
@@ -202,17 +203,10 @@ int profile_save(struct profile *p, struct err *e)
 	text = json_dumps(p->json, JSON_INDENT(1) | JSON_SORT_KEYS);
 	if (!text)
 		return err_set(e, ERR_FORMAT, "%s: not UTF-8", p->path);
-	tmp = xasprintf("%s.new", p->path);
 	n = strlen(text);
 	text[n++] = '\n'; /* in the place of its zero */
-	unlink(tmp);	  /* of a crash: its mode, or where it points, may be anything */
-	fd = open(tmp, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	if (fd < 0 || write(fd, text, n) != (ssize_t)n || fsync(fd) || rename(tmp, p->path))
-		rv = err_errno(e, errno, "%s", tmp);
-	if (fd >= 0)
-		close(fd);
+	rv = file_write_atomic(p->path, ".new", text, n, 0600, FILE_NO_DIR_SYNC, e);
 	free(text);
-	free(tmp);
 	return rv;
 }
 

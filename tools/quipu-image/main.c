@@ -1,6 +1,7 @@
 /* quipu-image: one picture that nobody trusts, made anew by a process that can do
  * nothing else. */
 #include "base/buf.h"
+#include "base/os/file.h"
 #include "base/os/helper_program.h"
 #include "tools/quipu-image/transcode.h"
 #include "tools/quipu-image/sandbox.h"
@@ -67,19 +68,6 @@ static int read_all(struct buf *b, uint64_t max, struct err *e)
 	return 0;
 }
 
-static int write_all(const void *p, size_t n, struct err *e)
-{
-	while (n) {
-		ssize_t done = write(STDOUT_FILENO, p, n);
-
-		if (done < 0 && errno != EINTR)
-			return err_errno(e, errno, "standard output");
-		p = (const char *)p + (done > 0 ? done : 0);
-		n -= done > 0 ? (size_t)done : 0;
-	}
-	return 0;
-}
-
 /* All words in it are ours, and none needs an escape. */
 static int answer(const struct remade *r, const struct sandbox *s, struct err *e)
 {
@@ -91,11 +79,12 @@ static int answer(const struct remade *r, const struct sandbox *s, struct err *e
 			 r->type, r->width, r->height, r->frames, r->len, r->thumb_len, r->blurhash,
 			 r->was, s->parts & SANDBOX_LIMITS ? "true" : "false", s->landlock,
 			 s->parts & SANDBOX_SECCOMP ? "true" : "false");
-	int rv = write_all(line, (size_t)n, e);
+	int rv = file_write_all(STDOUT_FILENO, line, (size_t)n, "standard output", e);
 
 	if (!rv)
-		rv = write_all(r->bytes, r->len, e);
-	return rv ? rv : write_all(r->thumb, r->thumb_len, e);
+		rv = file_write_all(STDOUT_FILENO, r->bytes, r->len, "standard output", e);
+	return rv ? rv :
+		    file_write_all(STDOUT_FILENO, r->thumb, r->thumb_len, "standard output", e);
 }
 
 static int run(const struct options *o)

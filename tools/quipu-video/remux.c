@@ -1,4 +1,5 @@
 #include "tools/quipu-video/remux.h"
+#include "base/os/file.h"
 #include "tools/lib/xiph.h"
 
 #include <errno.h>
@@ -20,16 +21,10 @@ static int on_write(void *arg, const uint8_t *p, int n)
 static int on_write(void *arg, uint8_t *p, int n)
 #endif
 {
-	int left = n;
+	struct err e;
 
-	while (left) {
-		ssize_t done = write((int)(intptr_t)arg, p, (size_t)left);
-
-		if (done < 0 && errno != EINTR)
-			return AVERROR(errno);
-		p += done > 0 ? done : 0;
-		left -= done > 0 ? (int)done : 0;
-	}
+	if (file_write_all((int)(intptr_t)arg, p, (size_t)n, "the output video", &e))
+		return AVERROR(e.sys);
 	return n;
 }
 

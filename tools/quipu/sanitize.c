@@ -7,6 +7,7 @@
  * When the first fails it is not sent; when the others do, it goes without a poster. */
 #include "tools/quipu/sanitize.h"
 #include "base/alloc.h"
+#include "base/os/file.h"
 #include "tools/lib/sniff.h"
 
 #include <errno.h>
@@ -137,21 +138,12 @@ static int keep_bytes(struct cleaner *c, const uint8_t *p, size_t n, struct err 
 {
 	int fd = memfd_create("quipu-image", MFD_CLOEXEC);
 
-	while (fd >= 0 && n) {
-		ssize_t w = write(fd, p, n);
-
-		if (w < 0 && errno == EINTR)
-			continue;
-		if (w <= 0) {
-			err_errno(e, errno, "no room for the new picture");
-			close(fd);
-			return e->code;
-		}
-		p += w;
-		n -= (size_t)w;
-	}
 	if (fd < 0)
-		return err_errno(e, errno, "no room for the new picture");
+		return err_errno(e, errno, "cannot create a memory file for the sanitized image");
+	if (file_write_all(fd, p, n, "the sanitized image", e)) {
+		close(fd);
+		return e->code;
+	}
 	swap(c, fd);
 	return 0;
 }

@@ -1,6 +1,7 @@
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/clock.h"
+#include "base/codec/hex.h"
 #include "tools/quipu/groups.h"
 #include "tools/quipu/view.h"
 
@@ -221,10 +222,7 @@ json_t *view_id(uint64_t account)
 
 void view_mid(char out[33], const uint8_t mid[16])
 {
-	unsigned i;
-
-	for (i = 0; i < 16; i++)
-		snprintf(out + 2 * i, 3, "%02x", mid[i]);
+	hex_encode(out, mid, 16);
 }
 
 void view_body(json_t *o, const void *p, size_t n)

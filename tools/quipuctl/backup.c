@@ -12,6 +12,7 @@
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/clock.h"
+#include "base/codec/hex.h"
 #include "tools/lib/backup_dir.h"
 #include "tools/quipuctl/ctl.h"
 
@@ -186,14 +187,6 @@ static int copy_manifest(struct source *s, const struct buf *bytes, json_t *file
 	return rv;
 }
 
-static void root_hex(const uint8_t root[32], char out[65])
-{
-	unsigned i;
-
-	for (i = 0; i < 32; i++)
-		snprintf(out + 2 * i, 3, "%02x", root[i]);
-}
-
 static int copy_shard(struct source *s, const json_t *mark, const json_t *answer,
 		      char name[ADMIN_NAME_MAX], struct err *e)
 {
@@ -218,7 +211,7 @@ static int copy_shard(struct source *s, const json_t *mark, const json_t *answer
 			rv = keep(s, name, e);
 	}
 	if (!rv) {
-		root_hex(s->m.root, root);
+		hex_encode(root, s->m.root, 32);
 		json_array_append_new(
 			s->r->shards,
 			json_pack("{s:I,s:I,s:I,s:I,s:I,s:s,s:O}", "shard", (json_int_t)s->shard,

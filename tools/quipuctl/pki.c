@@ -1,6 +1,7 @@
 #include "tools/quipuctl/pki.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/os/file.h"
 #include "base/rand.h"
 
 #include <arpa/inet.h>
@@ -156,47 +157,17 @@ int pki_read_key(const char *path, EVP_PKEY **out, struct err *e)
 	return 0;
 }
 
-static int sync_folder(const char *path, struct err *e)
-{
-	char *folder = xstrdup(path), *slash = strrchr(folder, '/');
-	int fd, rv = 0;
-
-	if (slash)
-		slash[slash == folder] = 0;
-	fd = open(slash ? folder : ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (fd < 0 || fsync(fd))
-		rv = err_errno(e, errno, "%s", folder);
-	if (fd >= 0)
-		close(fd);
-	free(folder);
-	return rv;
-}
-
 /* From a memory BIO to a file that is either as before or whole. */
 static int write_file(const char *path, BIO *b, mode_t mode, bool force, struct err *e)
 {
-	char *temp = xasprintf("%s.new", path), *bytes;
+	char *bytes;
 	long n = BIO_get_mem_data(b, &bytes);
-	int fd, rv = 0;
+	int rv = file_write_atomic(path, ".new", bytes, (size_t)n, mode,
+				   FILE_EXACT_MODE | (force ? 0 : FILE_NO_REPLACE), e);
 
-	unlink(temp); /* of a run that was cut off */
-	fd = open(temp, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
-	if (fd < 0 || fchmod(fd, mode) || write(fd, bytes, (size_t)n) != n || fsync(fd))
-		rv = err_errno(e, errno ? errno : ENOSPC, "%s", temp);
-	if (fd >= 0)
-		close(fd);
-	/* A link fails where a file is, a rename does not. */
-	if (!rv && !force && link(temp, path))
-		rv = errno == EEXIST ? err_set(e, ERR_EXISTS,
-					       "%s is there already; --force "
-					       "writes it anew",
-					       path) :
-				       err_errno(e, errno, "%s", path);
-	if (!rv && force && rename(temp, path))
-		rv = err_errno(e, errno, "%s", path);
-	unlink(temp);
-	free(temp);
-	return rv ? rv : sync_folder(path, e);
+	if (rv == ERR_EXISTS && !force)
+		return err_set(e, rv, "%s is there already; --force writes it anew", path);
+	return rv;
 }
 
 int pki_write_cert(const char *path, X509 *const *certs, unsigned n, bool force, struct err *e)

@@ -1,6 +1,7 @@
 /* restore: the data folder of one founder of a cluster that goes on from a backup
  * (consensus/replica/restore.h).  Asks no server. */
 #include "base/alloc.h"
+#include "base/codec/hex.h"
 #include "base/conf.h"
 #include "base/crypto/hash.h"
 #include "consensus/cluster/feature.h"
@@ -74,11 +75,9 @@ static int suits(struct run *r, struct err *e)
 	const json_t *b = r->backup;
 	uint8_t id[16];
 	char hex[33];
-	unsigned i;
 
 	conf_cluster_id(&r->conf, id);
-	for (i = 0; i < 16; i++)
-		snprintf(hex + 2 * i, 3, "%02x", id[i]);
+	hex_encode(hex, id, 16);
 	r->shards = (uint32_t)ctl_u(b, "shards");
 	if (strcmp(hex, ctl_s(b, "cluster_id")))
 		return err_set(e, ERR_CONFIG,

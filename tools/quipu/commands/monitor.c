@@ -2,6 +2,7 @@
  * key log proves it (base/proto/keylog.h).  One that nobody here remembers was made by somebody
  * else who has the account's identity key. */
 #include "base/codec/base64.h"
+#include "base/codec/hex.h"
 #include "base/proto/keylog.h"
 #include "tools/lib/rest_sync.h"
 #include "tools/lib/table.h"
@@ -55,10 +56,8 @@ static bool in_log(const struct monitor *m, uint64_t index, const uint8_t *entry
 static void show(struct monitor *m, const struct keylog_entry *e, uint64_t index)
 {
 	char at[24], list[17];
-	unsigned i;
 
-	for (i = 0; i < 8; i++)
-		snprintf(list + 2 * i, 3, "%02x", e->list[i]);
+	hex_encode(list, e->list, 8);
 	if (m->l.app.opt->json) {
 		view_print_json(stdout,
 				json_pack("{s:s,s:I,s:I,s:I,s:s}", "event", "list", "epoch",
@@ -143,10 +142,8 @@ static void summary(const struct monitor *m)
 {
 	const struct keylog_head *h = m->head;
 	char at[24], key[17];
-	unsigned i;
 
-	for (i = 0; i < 8; i++)
-		snprintf(key + 2 * i, 3, "%02x", m->key[i]);
+	hex_encode(key, m->key, 8);
 	if (m->l.app.opt->json) {
 		view_print_json(stdout, json_pack("{s:s,s:I,s:I,s:I,s:s}", "event", "log", "shard",
 						  (json_int_t)h->shard, "size", (json_int_t)h->size,

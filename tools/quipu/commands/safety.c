@@ -1,4 +1,5 @@
 /* safety and devices: whose keys messages are encrypted for, for people to compare. */
+#include "base/codec/hex.h"
 #include "client/e2ee/safety.h"
 #include "tools/lib/table.h"
 #include "tools/quipu/qr.h"
@@ -137,7 +138,7 @@ int cmd_devices(const struct options *o, int argc, char **argv)
 	struct crypt_person p;
 	struct looking l;
 	struct table t;
-	unsigned i, k;
+	unsigned i;
 	int rv;
 
 	if (argc == 3 && strcmp(argv[1], "remove") == 0) {
@@ -157,8 +158,7 @@ int cmd_devices(const struct options *o, int argc, char **argv)
 		bool here = p.device[i].device == l.app.profile.device;
 		char key[17];
 
-		for (k = 0; k < 8; k++)
-			snprintf(key + 2 * k, 3, "%02x", p.device[i].ik[k]);
+		hex_encode(key, p.device[i].ik, 8);
 		if (o->json) {
 			view_print_json(stdout,
 					json_pack("{s:s,s:I,s:b,s:b,s:s}", "event", "device",
