@@ -27,8 +27,6 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define QUIPU_VERSION "0.1.0"
-
 struct conf;
 struct gateway;
 struct net;

@@ -1,4 +1,5 @@
 /* What each verb of the admin socket does (the table is in admin.h). */
+#include "base/version.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/hex.h"

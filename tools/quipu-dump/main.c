@@ -1,10 +1,10 @@
 /* quipu-dump: what is in the files of a node, damaged ones too. */
 #include "base/alloc.h"
 #include "base/os/stdfd.h"
+#include "tools/lib/cli.h"
 #include "tools/quipu-dump/dump.h"
 
 #include <errno.h>
-#include <getopt.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,22 +12,33 @@
 #include <sys/stat.h>
 #include <uv.h>
 
-static const char usage[] =
-	"usage: quipu-dump [options] FILE|FOLDER...\n"
-	"\n"
-	"Prints what the files of a node hold, one thing a line: node.meta, members, known,\n"
-	"replicas.meta, recovered, journal (*.jnl), segments (*.seg), their indexes (*.idx),\n"
-	"Merkle leaves (*.hash), rows (state.mdb); and a client's file (device.log).  A folder\n"
-	"is searched through.\n"
-	"Nothing is written.\n"
-	"\n"
-	"  --json       one JSON object a line\n"
-	"  --payload    message bodies too (ciphertext), as hex\n"
-	"  --quiet      only damage and totals\n"
-	"  -h, --help   this text\n"
-	"\n"
-	"Exit status: 0 all is well, 1 damage was found, 2 usage, 3 a file could not be\n"
-	"read.  The formats are in docs/reference/disk-format.md.\n";
+static const struct cli_option options[] = {
+	{ "json", 0, NULL, "Print one JSON object per line.", CLI_FLAG(struct dump, json) },
+	{ "payload", 0, NULL, "Include message bodies, in hexadecimal.",
+	  CLI_FLAG(struct dump, payload) },
+	{ "quiet", 0, NULL, "Print only corruption and totals.", CLI_FLAG(struct dump, quiet) },
+	{ 0 },
+};
+
+static const struct cli_program program = {
+	.name = "quipu-dump",
+	.summary = "Print and verify the contents of Quipu data files",
+	.args = "FILE|DIRECTORY...",
+	.description = "Prints one item per line and continues past corrupt data where "
+		       "possible. Directories are searched recursively. No file is modified.\n"
+		       "Supported files are node metadata (\"node.meta\", \"members\", "
+		       "\"known\", \"replicas.meta\", \"recovered\"), the journal (*.jnl), "
+		       "segments (*.seg), segment indexes (*.idx), the state store (state.mdb) "
+		       "and a client's store (device.log). See docs/reference/disk-format.md "
+		       "for the formats.",
+	.example = "quipu-dump --quiet ./data\n"
+		   "quipu-dump --json ./data/node.meta",
+	.exit_status = "0 All files are intact.\n"
+		       "1 Corruption was found.\n"
+		       "2 The command line is invalid.\n"
+		       "3 A file could not be read.",
+	.options = options,
+};
 
 static bool ends(const char *s, const char *end)
 {
@@ -150,41 +161,20 @@ static int dump_path(struct dump *d, const char *arg, uv_loop_t *loop, struct er
 
 int main(int argc, char **argv)
 {
-	static const struct option options[] = {
-		{ "json", no_argument, NULL, 'j' },
-		{ "payload", no_argument, NULL, 'p' },
-		{ "quiet", no_argument, NULL, 'q' },
-		{ "help", no_argument, NULL, 'h' },
-		{ NULL, 0, NULL, 0 },
-	};
+	struct cli_call call;
 	struct dump d = { 0 };
 	struct err e = { 0 };
 	uv_loop_t loop;
-	int c, i, bad = 0;
+	int i, bad = 0;
 
 	stdfd_reserve();
-	while ((c = getopt_long(argc, argv, "h", options, NULL)) != -1) {
-		if (c == 'j') {
-			d.json = true;
-		} else if (c == 'p') {
-			d.payload = true;
-		} else if (c == 'q') {
-			d.quiet = true;
-		} else {
-			fputs(usage, c == 'h' ? stdout : stderr);
-			return c == 'h' ? 0 : 2;
-		}
-	}
-	if (optind == argc) {
-		fputs(usage, stderr);
-		return 2;
-	}
+	call = cli_parse(&program, argc, argv, &d);
 	if (uv_loop_init(&loop)) {
 		fputs("quipu-dump: no event loop\n", stderr);
 		return 3;
 	}
-	for (i = optind; i < argc; i++) {
-		if (dump_path(&d, argv[i], &loop, &e)) {
+	for (i = 0; i < call.argc; i++) {
+		if (dump_path(&d, call.argv[i], &loop, &e)) {
 			fprintf(stderr, "quipu-dump: %s\n", e.msg);
 			bad = 1;
 		}

@@ -4,6 +4,7 @@
  *
  * One turn of the loop: events of sockets and disks, node_turn(),
  * gateway_flush(), block until the next event or timer. */
+#include "base/version.h"
 #include "base/os/addr.h"
 #include "base/alloc.h"
 #include "base/conf.h"
