@@ -123,7 +123,6 @@ int gateway_open(struct gateway **out, void *loop, struct node *node, const stru
 {
 	struct gateway *g = xcalloc(1, sizeof *g);
 	char *listen;
-	unsigned i;
 	int rv;
 
 	g->loop = loop;
@@ -139,9 +138,7 @@ int gateway_open(struct gateway **out, void *loop, struct node *node, const stru
 	list_init(&g->buffers);
 	list_init(&g->bridges);
 	list_init(&g->peeks);
-	for (i = 0; i < GATEWAY_WHEEL; i++)
-		list_init(&g->wheel[i]);
-	g->wheel_slot = g->started_ms / GATEWAY_WHEEL_MS;
+	timer_wheel_init(&g->wheel, GATEWAY_WHEEL_MS, g->started_ms);
 	admit_init(&g->admit, (uint32_t)g->conf->gateway.connects, rand_u64(g->rand));
 	limits_init(&g->limits, rand_u64(g->rand));
 	sched_init(&g->sched, g->clock, conf->gateway.buffer_max,

@@ -7,6 +7,7 @@
 #include "base/map.h"
 #include "base/crypto/sign.h"
 #include "base/crypto/tls.h"
+#include "base/timer_wheel.h"
 #include "gateway/admin/admin.h"
 #include "gateway/net/admission.h"
 #include "gateway/gateway.h"
@@ -26,8 +27,7 @@
 #define GATEWAY_DRAIN_MS 10000
 #define GATEWAY_ACCEPTS_MAX 16	 /* per readable event */
 #define GATEWAY_BUFFERS_MAX 1024 /* spare output buffers kept */
-#define GATEWAY_WHEEL 256	 /* slots of the timer wheel */
-#define GATEWAY_WHEEL_MS 128	 /* per slot */
+#define GATEWAY_WHEEL_MS 128	 /* resolution of connection timers */
 #define GATEWAY_ORIGINS_MAX 32
 #define GATEWAY_TRANSFER_FDS 3 /* of a media transfer, besides its connection */
 /* A device list adds a statement to each group of the account, with a copy for each member. */
@@ -92,8 +92,7 @@ struct gateway {
 	struct list dirty;   /* with output of this turn */
 	struct list buffers; /* spare output buffers */
 	unsigned n_buffers;
-	struct list wheel[GATEWAY_WHEEL];
-	uint64_t wheel_slot; /* absolute number of the next slot to look at */
+	struct timer_wheel wheel;
 	uint8_t *read_buf;
 	struct buf opened, sealed; /* of TLS, for the time of one read or write */
 

@@ -1,20 +1,15 @@
 #include "push/circuit_breaker.h"
-
-/* Half of it for sure, the other half by lot. */
-static uint32_t jitter(uint32_t ms, struct rand *rand)
-{
-	return ms / 2 + (uint32_t)rand_below(rand, ms / 2 + 1);
-}
+#include "base/backoff.h"
 
 uint32_t gate_enter(struct gate *g, uint64_t now_ms, struct rand *rand)
 {
 	if (now_ms < g->until_ms) {
 		uint32_t left = (uint32_t)(g->until_ms - now_ms);
 
-		return left + jitter(GATE_FIRST_MS + left / 4, rand);
+		return left + (uint32_t)backoff_jitter_down(GATE_FIRST_MS + left / 4, rand);
 	}
 	if (g->trial)
-		return GATE_FIRST_MS + jitter(2 * GATE_FIRST_MS, rand);
+		return GATE_FIRST_MS + (uint32_t)backoff_jitter_down(2 * GATE_FIRST_MS, rand);
 	g->trial = g->rests > 0;
 	return 0;
 }
@@ -38,7 +33,7 @@ static void shut(struct gate *g, uint64_t now_ms, uint32_t ms)
 bool gate_ill(struct gate *g, uint64_t now_ms, uint32_t said_ms, struct rand *rand)
 {
 	bool was_shut = now_ms < g->until_ms;
-	uint32_t ms = GATE_REST_MS;
+	uint32_t ms;
 
 	if (said_ms) {
 		g->rests += !was_shut;
@@ -47,10 +42,8 @@ bool gate_ill(struct gate *g, uint64_t now_ms, uint32_t said_ms, struct rand *ra
 	}
 	if (was_shut || (!g->trial && ++g->failures < GATE_FAILURES))
 		return false;
-	if (g->rests < 9)
-		ms = GATE_FIRST_MS << g->rests;
-	g->rests++;
-	shut(g, now_ms, jitter(ms < GATE_REST_MS ? ms : GATE_REST_MS, rand));
+	ms = (uint32_t)backoff_delay(GATE_FIRST_MS, GATE_REST_MS, g->rests++);
+	shut(g, now_ms, (uint32_t)backoff_jitter_down(ms, rand));
 	return true;
 }
 

@@ -2,6 +2,7 @@
  * engine_impl.h for who does what. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/backoff.h"
 #include "base/proto/group_change.h"
 #include "client/engine/engine_impl.h"
 
@@ -338,11 +339,9 @@ void client_close_code(struct client *c, unsigned code)
 /* random(0, min(60 s, 0.5 s x 2^k)); retry_ms wins. */
 static uint64_t backoff_ms(struct client *c)
 {
-	uint64_t cap = (uint64_t)CLIENT_BACKOFF_MIN_MS << (c->attempt < 16 ? c->attempt : 16);
+	uint64_t cap = backoff_delay(CLIENT_BACKOFF_MIN_MS, CLIENT_BACKOFF_MAX_MS, c->attempt);
 	uint64_t wait;
 
-	if (cap > CLIENT_BACKOFF_MAX_MS)
-		cap = CLIENT_BACKOFF_MAX_MS;
 	c->attempt++;
 	wait = rand_below(c->cfg.rand, cap + 1);
 	if (c->angry)

@@ -16,6 +16,7 @@
  * away from any late duplicate of the message. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/backoff.h"
 #include "base/proto/group_change.h"
 #include "client/engine/engine_impl.h"
 
@@ -429,13 +430,11 @@ void outbox_on_ack(struct client *c, const struct wire *w)
 
 static void again_later(struct client *c, struct send *s)
 {
-	unsigned k = s->tries < 8 ? s->tries : 8;
-	uint64_t ms = (uint64_t)CLIENT_RETRY_MIN_MS << (k ? k - 1 : 0);
+	unsigned retry = s->tries ? s->tries - 1 : 0;
+	uint64_t ms = backoff_delay(CLIENT_RETRY_MIN_MS, CLIENT_RETRY_MAX_MS, retry);
 
-	if (ms > CLIENT_RETRY_MAX_MS)
-		ms = CLIENT_RETRY_MAX_MS;
 	leave_wire(c, s, SEND_WAIT);
-	s->at_us = client_now(c) + ms * 500 + rand_below(c->cfg.rand, ms * 500 + 1);
+	s->at_us = client_now(c) + backoff_jitter_down(ms * 1000, c->cfg.rand);
 }
 
 /* The server knows better when it is of use, within reason. */

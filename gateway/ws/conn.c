@@ -42,12 +42,12 @@ struct conn {
 	uint32_t magic;
 	int fd;
 	struct gateway *g;
-	struct list link, dirty, timer;
+	struct list link, dirty;
+	struct wheel_timer timer;
 	struct tlsconn *tls; /* NULL: plain */
 	struct out *out;     /* NULL when all is written, or sealed */
 	uint32_t sent;	     /* bytes of it */
 	uint32_t at;	     /* where the open frame begins */
-	uint64_t slot;	     /* of the wheel, absolute; UINT64_MAX: none */
 	uint64_t linger_ms;
 	bool text, closing, got_close, broken, paused;
 	bool failed;	    /* their frames cannot be read any more */
@@ -120,23 +120,12 @@ static uint64_t due_ms(const struct conn *c)
 	return c->closing ? c->linger_ms : session_deadline_ms(&c->session);
 }
 
-/* Deadlines mostly move away (every message moves the one of silence), so a
- * connection stays in its slot until that comes and is then put in the right one;
- * only an earlier time moves it at once. */
+/* Every message postpones the idle deadline. To keep that cheap, an armed timer is moved only to
+ * an earlier time, and conn_tick() rechecks the deadline on expiry. */
 static void arm(struct conn *c, uint64_t deadline_ms)
 {
-	struct gateway *g = c->g;
-	uint64_t slot = deadline_ms / GATEWAY_WHEEL_MS + 1;
-
-	if (slot < g->wheel_slot)
-		slot = g->wheel_slot;
-	if (deadline_ms == UINT64_MAX || slot > g->wheel_slot + GATEWAY_WHEEL - 1)
-		slot = g->wheel_slot + GATEWAY_WHEEL - 1;
-	if (slot >= c->slot)
-		return;
-	list_remove(&c->timer);
-	c->slot = slot;
-	list_append(&g->wheel[slot % GATEWAY_WHEEL], &c->timer);
+	if (list_empty(&c->timer.link) || deadline_ms < c->timer.due_ms)
+		timer_wheel_arm(&c->g->wheel, &c->timer, deadline_ms);
 }
 
 /* ---- closing ------------------------------------------------------------------ */
@@ -158,7 +147,7 @@ static void conn_destroy(struct conn *c)
 	sched_remove(&g->sched, &c->sched);
 	list_remove(&c->link);
 	list_remove(&c->dirty);
-	list_remove(&c->timer);
+	list_remove(&c->timer.link);
 	if (c->out)
 		out_put(c);
 	if (c->tls && !c->broken)
@@ -523,10 +512,9 @@ void conn_open(struct gateway *g, int fd, struct tlsconn *tls, uint64_t client,
 	c->tls = tls;
 	c->address = client;
 	c->text = format == WIRE_JSON;
-	c->slot = UINT64_MAX;
 	list_append(&g->conns, &c->link);
 	list_init(&c->dirty);
-	list_init(&c->timer);
+	list_init(&c->timer.link);
 	gateway_socket_new(g);
 	sched_add(&g->sched, &c->sched, &conn_sched_ops, client);
 	ws_reader_init(&c->reader, true, SESSION_MESSAGE_MAX);
@@ -550,17 +538,10 @@ void conn_tick(struct gateway *g, uint64_t now_ms)
 	struct list due;
 
 	list_init(&due);
-	while (g->wheel_slot <= now_ms / GATEWAY_WHEEL_MS) {
-		struct list *slot = &g->wheel[g->wheel_slot % GATEWAY_WHEEL], *l;
-
-		while ((l = list_pop(slot)) != NULL)
-			list_append(&due, l);
-		g->wheel_slot++;
-	}
+	timer_wheel_advance(&g->wheel, now_ms, &due);
 	while (!list_empty(&due)) {
-		struct conn *c = container_of(list_pop(&due), struct conn, timer);
+		struct conn *c = container_of(list_pop(&due), struct conn, timer.link);
 
-		c->slot = UINT64_MAX;
 		if (due_ms(c) <= now_ms) {
 			if (c->closing)
 				c->broken = true;
@@ -576,15 +557,7 @@ void conn_tick(struct gateway *g, uint64_t now_ms)
 
 uint64_t conn_deadline_ms(const struct gateway *g)
 {
-	unsigned i;
-
-	for (i = 0; i < GATEWAY_WHEEL; i++) {
-		uint64_t slot = g->wheel_slot + i;
-
-		if (!list_empty(&g->wheel[slot % GATEWAY_WHEEL]))
-			return slot * GATEWAY_WHEEL_MS;
-	}
-	return UINT64_MAX;
+	return timer_wheel_deadline_ms(&g->wheel);
 }
 
 unsigned conn_count(const struct gateway *g)

@@ -5,6 +5,7 @@
  * server that says when to come back is obeyed, if that is soon. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/backoff.h"
 #include "base/logf.h"
 #include "base/metric.h"
 #include "media/store/s3_impl.h"
@@ -208,7 +209,7 @@ static bool rest(struct trip *t, uint32_t after_s)
 	if (++t->tries == S3_TRIES ||
 	    (s->down_since_ms && now_ms - s->down_since_ms > S3_PATIENCE_MS))
 		return false;
-	ms = ms << (t->tries - 1) < S3_WAIT_MAX_MS ? ms << (t->tries - 1) : S3_WAIT_MAX_MS;
+	ms = backoff_delay(ms, S3_WAIT_MAX_MS, t->tries - 1);
 	ms = 1 + rand_below(s->rand, ms) + after_s * 1000ull;
 	if (now_ms + ms > t->until_ms)
 		return false;

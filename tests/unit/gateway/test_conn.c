@@ -121,7 +121,6 @@ static int setup(void **state)
 {
 	struct bench *b = calloc(1, sizeof *b);
 	struct gateway *g = &b->g;
-	unsigned i;
 
 	the_world = &b->w;
 	b->w.clock = (struct clock){ world_mono, world_wall, NULL };
@@ -136,9 +135,7 @@ static int setup(void **state)
 	list_init(&g->conns);
 	list_init(&g->dirty);
 	list_init(&g->buffers);
-	for (i = 0; i < GATEWAY_WHEEL; i++)
-		list_init(&g->wheel[i]);
-	g->wheel_slot = 50000 / GATEWAY_WHEEL_MS;
+	timer_wheel_init(&g->wheel, GATEWAY_WHEEL_MS, 50000);
 	sched_init(&g->sched, g->clock, 64u << 20, 0, 1);
 	route_init(&g->route, NULL, g->clock, g->rand);
 	g->env = (struct session_env){
