@@ -547,9 +547,9 @@ static int check_peers(const struct conf *c, struct err *e)
 			       "node.id is %llu, but [peers] has"
 			       " no row for it",
 			       (unsigned long long)c->node.id);
-	if (c->peers.dead_ms < 2 * c->peers.keepalive_ms)
+	if (c->peers.timeout_ms < 2 * c->peers.keepalive_ms)
 		return err_set(e, ERR_CONFIG,
-			       "peers.dead_ms must be at least "
+			       "peers.timeout_ms must be at least "
 			       "twice peers.keepalive_ms");
 	if (n_tls)
 		return 0;

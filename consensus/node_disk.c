@@ -112,7 +112,7 @@ void node_disk_heard(struct node *n, uint64_t peer, unsigned l)
 		l = LEVEL_READONLY;
 	if (n->peer_level[peer] == l)
 		return;
-	log_event(LOG_INFO, "peer_disk_level", "peer=%" PRIu64 " level=%s was=%s", peer,
+	log_event(LOG_INFO, "peer_disk_pressure", "peer=%" PRIu64 " level=%s was=%s", peer,
 		  level_name((enum level)l), level_name(n->peer_level[peer]));
 	n->peer_level[peer] = (enum level)l;
 	node_disk_judge(n);
@@ -156,12 +156,12 @@ void node_disk_look(struct node *n)
 		log_event(l >= LEVEL_REFUSE ? LOG_ERROR :
 			  l == LEVEL_WARN   ? LOG_WARN :
 					      LOG_INFO,
-			  "disk_level", "level=%s was=%s free=%" PRIu64 " total=%" PRIu64,
+			  "disk_pressure", "level=%s was=%s free=%" PRIu64 " total=%" PRIu64,
 			  level_name(l), level_name(n->level), left, n->disk_total);
 	n->level = l;
 	n->disk_free = left;
 	n->disk_next = next_look(n);
-	metric_set(M_DISK_LEVEL, l);
+	metric_set(M_DISK_PRESSURE, l);
 	metric_set(M_DISK_FREE, left);
 	metric_set(M_DISK_SIZE, n->disk_total);
 	/* New journal files leave the disk above `readonly`: what is below that is

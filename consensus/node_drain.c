@@ -73,7 +73,7 @@ void node_leave_look(struct node *n, uint64_t now_ms)
 		return;
 	}
 	n->left = NULL;
-	log_event(rest ? LOG_WARN : LOG_INFO, "handed_over", "left=%u ms=%" PRIu64, rest,
+	log_event(rest ? LOG_WARN : LOG_INFO, "leadership_drained", "left=%u ms=%" PRIu64, rest,
 		  now_ms - n->left_begun_ms);
 	left(n->left_arg);
 }

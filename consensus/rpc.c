@@ -541,7 +541,7 @@ static void on_group(struct node *n, uint64_t peer, struct cursor *c)
 	if (!s || !shard_works(s) || c->bad)
 		return;
 	if (group_receive(s->group, peer, c->p, cursor_left(c), &e))
-		log_event(LOG_WARN, "peer_message_refused", "peer=%" PRIu64 " shard=%u why=%s",
+		log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " shard=%u why=%s",
 			  peer, s->id, log_quote(e.msg));
 	shard_refresh_deadline(s);
 }
@@ -610,7 +610,7 @@ void rpc_on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len)
 		    time_sync_on_message(n, peer, type, &c) ||
 		    whisper_on_message(n, peer, type, &c))
 			break;
-		log_event(LOG_WARN, "peer_message_refused",
+		log_event(LOG_WARN, "peer_message_invalid",
 			  "peer=%" PRIu64 " type=%u why=\"unknown type\"", peer, type);
 	}
 }

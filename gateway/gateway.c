@@ -86,7 +86,7 @@ static int open_depot(struct gateway *g, struct err *e)
 	int rv = depot_open(&g->depot, g->loop, g->node, g->clock, g->conf, e);
 
 	if (!rv && !g->depot)
-		log_event(LOG_WARN, "media_off", "why=\"no media.path\"");
+		log_event(LOG_WARN, "media_disabled", "why=\"no media.path\"");
 	return rv;
 }
 
@@ -110,7 +110,7 @@ static void env_init(struct gateway *g)
 	env->rand = g->rand;
 	env->verify = verify;
 	env->verify_arg = g;
-	env->hello_ms = (uint32_t)c->gateway.hello_ms;
+	env->hello_ms = (uint32_t)c->gateway.hello_timeout_ms;
 	env->heartbeat_s = (uint32_t)c->gateway.heartbeat_s;
 	env->window_max = (uint32_t)c->gateway.window_max;
 	env->history_epoch = node_epoch(g->node);
@@ -139,7 +139,7 @@ int gateway_open(struct gateway **out, void *loop, struct node *node, const stru
 	list_init(&g->bridges);
 	list_init(&g->peeks);
 	timer_wheel_init(&g->wheel, GATEWAY_WHEEL_MS, g->started_ms);
-	admit_init(&g->admit, (uint32_t)g->conf->gateway.connects, rand_u64(g->rand));
+	admit_init(&g->admit, (uint32_t)g->conf->gateway.connect_burst, rand_u64(g->rand));
 	limits_init(&g->limits, rand_u64(g->rand));
 	sched_init(&g->sched, g->clock, conf->gateway.buffer_max,
 		   (unsigned)conf->quota.request_percent, rand_u64(g->rand));

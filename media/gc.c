@@ -117,7 +117,7 @@ static void on_gone(struct node_call *call, int status, const struct result *r)
 	c->calling = false;
 	if (!status && !r->status) {
 		c->info.due += c->n;
-		metric_add_label(M_MEDIA_COLLECTED, "due", c->n);
+		metric_add_label(M_MEDIA_GC_DELETED, "due", c->n);
 	}
 	if (c->depot->origin_store)
 		origin_ask(c->depot->origin);
@@ -134,7 +134,7 @@ static void on_removed(struct media_store_call *sc, int status, const struct err
 
 	c->storing = NULL;
 	if (status) { /* the row stays, and so does its turn */
-		log_event(LOG_WARN, "media_not_removed", "name=%s why=%s", sc->name,
+		log_event(LOG_WARN, "media_delete_failed", "name=%s why=%s", sc->name,
 			  log_quote(e->msg));
 		c->shard++;
 		due_next(c);
@@ -246,7 +246,7 @@ static void on_lost_removed(struct media_store_call *sc, int status, const struc
 
 	c->storing = NULL;
 	if (status)
-		log_event(LOG_WARN, "media_not_removed", "name=%s why=%s", sc->name,
+		log_event(LOG_WARN, "media_delete_failed", "name=%s why=%s", sc->name,
 			  log_quote(e->msg));
 	lost_next(c);
 }
@@ -265,8 +265,8 @@ static bool lost(struct collector *c, const uint8_t id[MEDIA_ID])
 	}
 	media_name(name, id);
 	c->info.lost++;
-	metric_add_label(M_MEDIA_COLLECTED, "lost", 1);
-	log_event(LOG_INFO, "media_lost", "name=%s place=%s", name,
+	metric_add_label(M_MEDIA_GC_DELETED, "lost", 1);
+	log_event(LOG_INFO, "media_orphan_deleted", "name=%s place=%s", name,
 		  c->place == STAGED ? "staging" :
 		  c->place == STORED ? "store" :
 				       "origin");
@@ -371,7 +371,7 @@ static void on_page(struct media_store_call *sc, int status, const struct err *e
 
 	c->storing = NULL;
 	if (status) {
-		log_event(LOG_WARN, "media_unreadable", "why=%s", log_quote(e->msg));
+		log_event(LOG_WARN, "media_list_failed", "why=%s", log_quote(e->msg));
 		/* What was noted here counts also while the origin is away. */
 		names_end(c, c->place == AT_ORIGIN);
 		return;
@@ -406,7 +406,7 @@ static void names_next(struct collector *c)
 
 static void names_begin(struct collector *c)
 {
-	uint64_t age_ms = (c->depot->conf->media.upload_s + CLOCKS_DIFFER_S) * 1000;
+	uint64_t age_ms = (c->depot->conf->media.upload_ttl_s + CLOCKS_DIFFER_S) * 1000;
 
 	c->names_wanted = false;
 	c->info.names = 0;
@@ -434,8 +434,8 @@ struct collector *collector_new(struct depot *d)
 	uint64_t now_ms = clock_ms(d->clock);
 
 	c->depot = d;
-	c->due_ms = now_ms + d->conf->media.collect_s * 1000;
-	c->names_ms = now_ms + d->conf->media.lost_s * 1000;
+	c->due_ms = now_ms + d->conf->media.gc_interval_s * 1000;
+	c->names_ms = now_ms + d->conf->media.orphan_scan_interval_s * 1000;
 	return c;
 }
 
@@ -471,9 +471,9 @@ void collector_tick(struct collector *c, uint64_t now_ms)
 
 	if (c->busy || (c->due_ms > now_ms && c->names_ms > now_ms))
 		return;
-	c->due_ms = now_ms + conf->media.collect_s * 1000;
+	c->due_ms = now_ms + conf->media.gc_interval_s * 1000;
 	if (c->names_ms <= now_ms) {
-		c->names_ms = now_ms + conf->media.lost_s * 1000;
+		c->names_ms = now_ms + conf->media.orphan_scan_interval_s * 1000;
 		c->names_wanted = true;
 	}
 	c->busy = true;

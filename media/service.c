@@ -62,7 +62,7 @@ static void look_done(struct disk_work *w)
 	d->level = level_of(&c, was, d->left, d->total);
 	metric_set(M_MEDIA_DISK_FREE, d->left);
 	if (d->level != was)
-		log_event(d->level >= LEVEL_REFUSE ? LOG_ERROR : LOG_WARN, "media_disk_level",
+		log_event(d->level >= LEVEL_REFUSE ? LOG_ERROR : LOG_WARN, "media_disk_pressure",
 			  "level=%s was=%s free=%" PRIu64 " total=%" PRIu64, level_name(d->level),
 			  level_name(was), d->left, d->total);
 }
@@ -116,7 +116,7 @@ static void begin(struct depot *d, const struct origin_config *o)
 {
 	struct origin_config cfg = *o;
 
-	cfg.tries = (unsigned)d->conf->media.origin_tries;
+	cfg.tries = (unsigned)d->conf->media.origin_max_attempts;
 	d->store = o->from;
 	d->origin_store = o->to;
 	d->collector = collector_new(d);

@@ -50,7 +50,7 @@ void sleeper_free(struct sleeper *s)
 	span_release(k, &s->later);
 	list_remove(&s->link);
 	k->n--;
-	metric_set(M_WAKE_SLEEPERS, metric_get(M_WAKE_SLEEPERS) - 1);
+	metric_set(M_PUSH_TARGETS, metric_get(M_PUSH_TARGETS) - 1);
 	free(s->why);
 	free(s);
 }
@@ -148,7 +148,7 @@ static struct sleeper *sleeper_new(struct wakes *k, uint64_t account, uint32_t d
 	s->next = map_get(&k->sleepers, account);
 	map_put(&k->sleepers, account, s);
 	k->n++;
-	metric_set(M_WAKE_SLEEPERS, metric_get(M_WAKE_SLEEPERS) + 1);
+	metric_set(M_PUSH_TARGETS, metric_get(M_PUSH_TARGETS) + 1);
 	return s;
 }
 
@@ -255,7 +255,8 @@ static bool wake_read(struct wakes *k)
 	rv = store_read(s->store, k->next, (unsigned)min_u64(READ_RECORDS, end - k->next),
 			on_record, k, &e);
 	if (rv) {
-		log_event(LOG_ERROR, "wake_unreadable", "shard=%u why=%s", s->id, log_quote(e.msg));
+		log_event(LOG_ERROR, "push_read_failed", "shard=%u why=%s", s->id,
+			  log_quote(e.msg));
 		k->more = false;
 		shard_read_failed(s, rv, &e);
 	}
@@ -294,7 +295,7 @@ static void late_load(struct wakes *k)
 	int rv = machine_late(&k->shard->machine, on_late, k, &e);
 
 	if (rv) {
-		log_event(LOG_ERROR, "wake_unreadable", "shard=%u why=%s", k->shard->id,
+		log_event(LOG_ERROR, "push_read_failed", "shard=%u why=%s", k->shard->id,
 			  log_quote(e.msg));
 		shard_read_failed(k->shard, rv, &e);
 	}

@@ -114,8 +114,8 @@ static void dead(struct sleeper *s, const char *why)
 	if (now < n->wake_dead_ms)
 		return;
 	n->wake_dead_ms = now + 10000;
-	log_event(LOG_WARN, "wake_dead", "shard=%u tries=%u why=%s", s->of->shard->id, s->tries,
-		  log_quote(why));
+	log_event(LOG_WARN, "push_abandoned", "shard=%u tries=%u why=%s", s->of->shard->id,
+		  s->tries, log_quote(why));
 }
 
 /* Twice as long each time, and half of it by chance; a carrier's own word counts. */
@@ -159,8 +159,8 @@ static void on_sent(struct wake_job *j, enum wake_outcome o, uint32_t retry_ms, 
 	char text[SLEEPER_WHY_MAX + 1];
 
 	snprintf(text, sizeof text, "%s", why ? why : "");
-	metric_add_label(M_WAKES, names[o], 1);
-	metric_observe_us(M_WAKE_ANSWER_SECONDS, clock_us(n->env.clock) - f->begun_us);
+	metric_add_label(M_PUSH_ATTEMPTS, names[o], 1);
+	metric_observe_us(M_PUSH_DISPATCH_SECONDS, clock_us(n->env.clock) - f->begun_us);
 	flight_end(s->of, s, false);
 	n->woken = true;
 	/* It was registered after the carrier had given it up: it may not know yet. */
@@ -243,7 +243,7 @@ static int sleeper_send(struct sleeper *s, const struct machine_sleeper *who, bo
 			dead(s, "there is no carrier for such places ([push])");
 		return rv == ERR_FULL ? rv : 0;
 	}
-	metric_observe_us(M_WAKE_WAIT_SECONDS,
+	metric_observe_us(M_PUSH_QUEUE_SECONDS,
 			  f->begun_us > s->due_ms * 1000 ? f->begun_us - s->due_ms * 1000 : 0);
 	s->flight = f;
 	n->waker->flying++;

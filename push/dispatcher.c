@@ -70,9 +70,9 @@ int waker_open(struct gateway *g, struct err *e)
 {
 	const struct conf *c = g->conf;
 	struct wake_config cfg = { .grace_ms = c->push.grace_ms,
-				   .again_ms = c->push.again_s * 1000,
-				   .quiet_ms = c->push.quiet_s * 1000,
-				   .tries = (unsigned)c->push.tries };
+				   .again_ms = c->push.min_interval_s * 1000,
+				   .quiet_ms = c->push.low_priority_delay_s * 1000,
+				   .tries = (unsigned)c->push.max_attempts };
 	int rv = push_open(&g->push, g->loop, c, g->clock, g->rand, e);
 
 	if (rv)

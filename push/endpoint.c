@@ -92,7 +92,7 @@ static size_t port_len(const char *s, size_t n, uint32_t *port)
 }
 
 /* Where browsers take plain http for safe too (W3C Secure Contexts, 3.1): services of
- * tests.  Requests go there only with push.near. */
+ * tests.  Requests go there only with push.allow_private_hosts. */
 static bool is_here(const char *host, size_t n)
 {
 	static const char *const here[] = { "localhost", "127.0.0.1", "[::1]" };
@@ -141,13 +141,16 @@ int push_url_check(const struct push *p, const char *url, struct err *e)
 	char *https = NULL;
 	bool good;
 
-	if (p->conf->push.near && strncmp(url, plain_http, sizeof plain_http - 1) == 0)
+	if (p->conf->push.allow_private_hosts &&
+	    strncmp(url, plain_http, sizeof plain_http - 1) == 0)
 		https = xasprintf("https://%s", url + sizeof plain_http - 1);
 	good = push_url_origin(https ? https : url, strlen(https ? https : url)) != 0;
 	free(https);
 	return good ? 0 :
 		      err_set(e, ERR_CONFIG, "\"%s\" is not an https URL%s", url,
-			      p->conf->push.near ? "" : " (plain http is for push.near)");
+			      p->conf->push.allow_private_hosts ?
+				      "" :
+				      " (plain http is for push.allow_private_hosts)");
 }
 
 char *push_server_name(const char *url)

@@ -143,9 +143,9 @@ static void finish(struct trip *t, enum push_outcome o, const struct verdict *v)
 	char label[METRIC_LABEL_LEN];
 
 	snprintf(label, sizeof label, "%s_%s", t->carrier->name, names[o]);
-	metric_add_label(M_PUSH_CARRIED, label, 1);
+	metric_add_label(M_PUSH_COMPLETED, label, 1);
 	/* The id is what a device can name; nothing else says whose it is. */
-	log_event(LOG_DEBUG, "push_carried", "id=%08x%08x%08x%08x outcome=%s why=%s",
+	log_event(LOG_DEBUG, "push_completed", "id=%08x%08x%08x%08x outcome=%s why=%s",
 		  __builtin_bswap32(get_u32(j->id)), __builtin_bswap32(get_u32(j->id + 4)),
 		  __builtin_bswap32(get_u32(j->id + 8)), __builtin_bswap32(get_u32(j->id + 12)),
 		  label, log_quote(o == PUSH_SENT ? "" : v->why));
@@ -170,7 +170,7 @@ static void server_well(struct trip *t)
 	struct server *s = t->server;
 
 	if (s->gate.rests && now_ms(p) >= s->gate.until_ms)
-		log_event(LOG_INFO, "push_back", "carrier=%s server=%s", t->carrier->name,
+		log_event(LOG_INFO, "push_circuit_closed", "carrier=%s server=%s", t->carrier->name,
 			  log_quote(s->name));
 	gate_well(&s->gate, now_ms(p));
 	if (!s->proven && t->carrier == &push_web)
@@ -187,7 +187,7 @@ static void server_ill(struct trip *t, struct verdict *v)
 	uint32_t rest;
 
 	if (gate_ill(g, now, v->said_ms, p->rand))
-		log_event(LOG_WARN, "push_rests", "carrier=%s server=%s ms=%llu why=%s",
+		log_event(LOG_WARN, "push_circuit_opened", "carrier=%s server=%s ms=%llu why=%s",
 			  t->carrier->name, log_quote(t->server->name),
 			  (unsigned long long)(g->until_ms - now), log_quote(v->why));
 	rest = now < g->until_ms ? (uint32_t)(g->until_ms - now) : GATE_FIRST_MS;
@@ -245,7 +245,7 @@ static void silent(struct trip *t, const char *why, struct verdict *v)
 		verdict_why(v, V_AGAIN, "connection broke");
 	else
 		verdict_why(v, V_ILL, "no answer");
-	log_event(LOG_DEBUG, "push_silent", "carrier=%s server=%s why=%s", t->carrier->name,
+	log_event(LOG_DEBUG, "push_no_response", "carrier=%s server=%s why=%s", t->carrier->name,
 		  log_quote(t->server->name), log_quote(why));
 }
 
@@ -258,7 +258,7 @@ static void on_answer(struct fetch_req *r, unsigned status, const struct buf *an
 						UINT32_MAX };
 
 	if (status) {
-		metric_observe_us(M_PUSH_SECONDS, clock_us(t->push->clock) - t->sent_us);
+		metric_observe_us(M_PUSH_REQUEST_SECONDS, clock_us(t->push->clock) - t->sent_us);
 		t->carrier->read(t, status, answer, &v);
 	} else {
 		silent(t, why, &v);
@@ -289,7 +289,7 @@ static void go(struct trip *t)
 	t->req.body = t->body.data;
 	t->req.body_len = t->body.len;
 	t->req.timeout_ms = (uint32_t)p->conf->push.timeout_ms;
-	t->req.near = p->conf->push.near;
+	t->req.near = p->conf->push.allow_private_hosts;
 	t->req.ca = *p->conf->push.ca ? p->conf->push.ca : NULL;
 	t->req.done = on_answer;
 	t->req.arg = t;

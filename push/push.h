@@ -45,7 +45,7 @@ struct push_place {
 	uint8_t flags;
 	const char *topic;	       /* apns: the app's bundle id; else empty */
 	const char *token;	       /* apns: hex; fcm: its own; web: the endpoint, https
-				    (http on loopback: for tests, with push.near) */
+				    (http on loopback: for tests, with push.allow_private_hosts) */
 	uint32_t topic_len, token_len; /* <= 255, <= 2048; no NUL behind them */
 	const uint8_t *p256dh;	       /* 65: a point on P-256, uncompressed */
 	const uint8_t *auth;	       /* 16 */

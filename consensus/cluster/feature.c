@@ -161,7 +161,7 @@ void feature_on_about(struct node *n, uint64_t peer, struct cursor *c)
 		 epoch = cursor_u32(c);
 
 	if (c->bad || !min || max < min || level > max) {
-		log_event(LOG_WARN, "peer_message_refused",
+		log_event(LOG_WARN, "peer_message_invalid",
 			  "peer=%" PRIu64 " type=%u why=\"levels out of range\"", peer, MSG_ABOUT);
 		return;
 	}
@@ -169,7 +169,7 @@ void feature_on_about(struct node *n, uint64_t peer, struct cursor *c)
 	 * says of entries and terms is of other ones. */
 	if (epoch && n->feature.epoch && epoch != n->feature.epoch) {
 		n->feature.foreign |= 1ull << peer;
-		log_event(LOG_ERROR, "peer_of_another_history", "peer=%" PRIu64 " epoch=%u own=%u",
+		log_event(LOG_ERROR, "peer_epoch_mismatch", "peer=%" PRIu64 " epoch=%u own=%u",
 			  peer, epoch, n->feature.epoch);
 		return;
 	}

@@ -167,7 +167,7 @@ static void on_change(struct node *n, uint64_t peer, struct cursor *c)
 	node = cursor_u64(c);
 	to_one = cursor_u8(c);
 	if (!cursor_done(c) || shard >= n->n_shards || to_one > 1 || !is_change(op, node)) {
-		log_event(LOG_WARN, "peer_message_refused",
+		log_event(LOG_WARN, "peer_message_invalid",
 			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_CHANGE);
 		return;
 	}

@@ -143,7 +143,7 @@ static void take(struct members_node *mn, const struct members *t)
 	}
 	mn->now = *t;
 	mn->changed_ms = clock_ms(n->env.clock);
-	log_event(LOG_INFO, "members_changed", "epoch=%" PRIu64 " nodes=%u", t->epoch, rows);
+	log_event(LOG_INFO, "node_table_changed", "epoch=%" PRIu64 " nodes=%u", t->epoch, rows);
 	tell_all(n);
 	if (mn->cb)
 		mn->cb(mn->arg);
@@ -184,7 +184,7 @@ static void on_members_are(struct node *n, uint64_t peer, struct cursor *c)
 		return;
 	t = xcalloc(1, sizeof *t);
 	if (members_decode(t, n->cfg.cluster_id, cursor_bytes(c, len), len, &e))
-		log_event(LOG_WARN, "members_refused", "peer=%" PRIu64 " why=%s", peer,
+		log_event(LOG_WARN, "node_table_rejected", "peer=%" PRIu64 " why=%s", peer,
 			  log_quote(e.msg));
 	else if (t->epoch > n->members->now.epoch)
 		take(n->members, t);
@@ -332,7 +332,7 @@ static void save_done(struct disk_work *w)
 		return;
 	}
 	s->retry_ms = clock_ms(n->env.clock) + SAVE_RETRY_MS;
-	log_event(LOG_WARN, "members_not_saved", "why=%s", log_quote(s->err.msg));
+	log_event(LOG_WARN, "node_table_save_failed", "why=%s", log_quote(s->err.msg));
 }
 
 /* Nothing depends on it but where a restart looks for its peers. */

@@ -93,7 +93,7 @@ int members_load(struct members *t, struct disk *disk, const uint8_t cluster_id[
 		rv = members_decode(t, cluster_id, p, got, e);
 	free(p);
 	if (rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_CONFIG) {
-		log_event(LOG_WARN, "members_damaged", "why=%s", log_quote(e->msg));
+		log_event(LOG_WARN, "node_table_corrupt", "why=%s", log_quote(e->msg));
 		return 0;
 	}
 	return rv ? err_wrap(e, "members") : 0;

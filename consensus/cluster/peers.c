@@ -73,7 +73,7 @@ static void learn(struct peers *p, const struct members *t, const struct member 
 	else if (disk)
 		rv = known_learn(p->known, m->id, disk, joined, &e);
 	if (rv)
-		log_event(LOG_WARN, "known_not_saved", "why=%s", log_quote(e.msg));
+		log_event(LOG_WARN, "peer_disks_save_failed", "why=%s", log_quote(e.msg));
 }
 
 static void look(void *arg)
@@ -101,7 +101,7 @@ static void look(void *arg)
 			continue;
 		learn(p, t, m);
 		if (m->address[0] && link_peer_set(p->net, id, m->address, &e))
-			log_event(LOG_WARN, "peer_address_bad", "peer=%u why=%s", id,
+			log_event(LOG_WARN, "peer_address_invalid", "peer=%u why=%s", id,
 				  log_quote(e.msg));
 	}
 }

@@ -278,7 +278,8 @@ int reconcile_move(struct reconcile *r, uint64_t now_ms, uint32_t shard, uint8_t
 	r->wishes = true;
 	if (r->state == RECONCILE_IDLE)
 		r->due_ms = now_ms;
-	log_event(LOG_INFO, "placement_asked", "op=move shard=%u from=%u to=%u", shard, from, to);
+	log_event(LOG_INFO, "placement_requested", "op=move shard=%u from=%u to=%u", shard, from,
+		  to);
 	return 0;
 }
 
@@ -287,14 +288,14 @@ void reconcile_balance(struct reconcile *r, uint64_t now_ms)
 	r->balance_ms = now_ms + RECONCILE_BALANCE_MS;
 	if (r->state == RECONCILE_IDLE)
 		r->due_ms = now_ms;
-	log_event(LOG_INFO, "placement_asked", "op=balance shard=0 from=0 to=0");
+	log_event(LOG_INFO, "placement_requested", "op=balance shard=0 from=0 to=0");
 }
 
 static void wish_ends(struct reconcile *r, uint32_t shard, const char *why)
 {
 	struct reconcile_wish *x = &r->wish[shard];
 
-	log_event(LOG_WARN, "placement_given_up", "shard=%u from=%u to=%u why=%s", shard, x->from,
+	log_event(LOG_WARN, "placement_abandoned", "shard=%u from=%u to=%u why=%s", shard, x->from,
 		  x->to, log_quote(why));
 	memset(x, 0, sizeof *x);
 }

@@ -159,7 +159,7 @@ bool placing_take(struct placing *pl, uint32_t n_shards, const struct member *m,
 static void take_all(struct node *n, uint64_t from, struct cursor *c)
 {
 	if (!placing_take(n->placing, n->n_shards, &node_members(n)->m[from], from, c))
-		log_event(LOG_WARN, "peer_message_refused",
+		log_event(LOG_WARN, "peer_message_invalid",
 			  "peer=%" PRIu64 " type=%d why=\"malformed\"", from, MSG_PLACES_ARE);
 }
 
@@ -245,7 +245,7 @@ void placing_tick(struct node *n, uint64_t now_ms)
 	if (pl->looking && (!(pl->asked & ~pl->silent) || now_ms >= pl->deadline_ms)) {
 		pl->looking = false;
 		if (pl->asked & ~pl->silent)
-			log_event(LOG_INFO, "peer_silent", "peers=%016" PRIx64,
+			log_event(LOG_INFO, "replica_report_timeout", "peers=%016" PRIx64,
 				  pl->asked & ~pl->silent);
 		pl->silent |= pl->asked;
 		while ((it = list_pop(&pl->waiting))) {

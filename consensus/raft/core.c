@@ -38,7 +38,7 @@ void group_break(struct group *g, const char *why)
 {
 	if (g->broken)
 		return;
-	log_event(LOG_ERROR, "group_stopped", "shard=%u why=%s", g->cfg.shard, log_quote(why));
+	log_event(LOG_ERROR, "raft_stopped", "shard=%u why=%s", g->cfg.shard, log_quote(why));
 	serve_no_more(g);
 }
 

@@ -223,7 +223,7 @@ static void change_submit(struct group *g)
 		change_end(g, rv == RAFT_NOTLEADER ? ERR_NOT_LEADER : ERR_BUSY);
 		return;
 	}
-	log_event(LOG_INFO, "member_change", "shard=%u op=%s node=%" PRIu64 " index=%" PRIu64,
+	log_event(LOG_INFO, "membership_change", "shard=%u op=%s node=%" PRIu64 " index=%" PRIu64,
 		  g->cfg.shard, op_names[c->op], c->id, g->chg_index);
 }
 
@@ -473,7 +473,7 @@ void on_removed_heard(struct group *g, uint64_t life, uint64_t index, uint64_t t
 	    group_leads(g))
 		return;
 	if (!group_removed(g))
-		log_event(LOG_INFO, "removed_from_group", "shard=%u index=%" PRIu64, g->cfg.shard,
+		log_event(LOG_INFO, "replica_removed", "shard=%u index=%" PRIu64, g->cfg.shard,
 			  index);
 	g->removed_at = index;
 	g->removed_term = term;

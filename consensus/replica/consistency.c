@@ -91,7 +91,7 @@ static void on_ask(struct node *n, uint64_t peer, struct cursor *c)
 	uint64_t run = cursor_u64(c), index = cursor_u64(c);
 
 	if (!cursor_done(c) || shard >= n->n_shards || !index) {
-		log_event(LOG_WARN, "peer_message_refused",
+		log_event(LOG_WARN, "peer_message_invalid",
 			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_COMPARE_ASK);
 		return;
 	}
@@ -122,7 +122,7 @@ static void on_verdict(struct node *n, uint64_t peer, struct cursor *c)
 
 	if (!cursor_done(c) || shard >= n->n_shards ||
 	    (verdict != COMPARE_DIFFERS && verdict != COMPARE_SPLIT)) {
-		log_event(LOG_WARN, "peer_message_refused",
+		log_event(LOG_WARN, "peer_message_invalid",
 			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_COMPARE_VERDICT);
 		return;
 	}
@@ -211,15 +211,15 @@ static void act(struct shard *s, uint64_t run, const struct compare_result *res)
 	uint64_t who = res->split ? res->same | res->differ : res->differ, peer;
 	enum compare_verdict v = res->split ? COMPARE_SPLIT : COMPARE_DIFFERS;
 
-	metric_add(M_COMPARISONS, 1);
+	metric_add(M_CONSISTENCY_CHECKS, 1);
 	s->compare.done++;
 	if (!who)
 		return;
-	metric_add(M_COMPARE_DIFFERS, 1);
+	metric_add(M_CONSISTENCY_MISMATCHES, 1);
 	ids(res->same, same);
 	ids(res->differ, differ);
 	ids(res->silent, silent);
-	log_event(LOG_ERROR, res->split ? "replicas_split" : "replicas_differ",
+	log_event(LOG_ERROR, res->split ? "replicas_diverged" : "replicas_differ",
 		  "shard=%u index=%" PRIu64 " same=%s differ=%s silent=%s", s->id, res->index, same,
 		  differ, silent);
 	for (peer = 1; peer < NET_NODE_MAX; peer++)
@@ -343,7 +343,7 @@ static void on_roots(struct node *n, uint64_t peer, struct cursor *c)
 	struct compare_roots r;
 
 	if (!compare_roots_get(&r, c) || r.shard >= n->n_shards) {
-		log_event(LOG_WARN, "peer_message_refused",
+		log_event(LOG_WARN, "peer_message_invalid",
 			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_COMPARE_ROOTS);
 		return;
 	}
@@ -362,7 +362,7 @@ static void on_verify(struct node *n, uint64_t peer, struct cursor *c)
 	a.id = cursor_u64(c);
 	shard = cursor_u32(c);
 	if (!cursor_done(c) || shard >= n->n_shards) {
-		log_event(LOG_WARN, "peer_message_refused",
+		log_event(LOG_WARN, "peer_message_invalid",
 			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_VERIFY);
 		return;
 	}
@@ -380,7 +380,7 @@ static void on_verified(struct node *n, uint64_t peer, struct cursor *c)
 	struct compare_result res;
 
 	if (!compare_result_get(&res, c) || status > 0) {
-		log_event(LOG_WARN, "peer_message_refused",
+		log_event(LOG_WARN, "peer_message_invalid",
 			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_VERIFIED);
 		return;
 	}

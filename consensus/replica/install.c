@@ -340,7 +340,7 @@ static void on_offer(struct node *n, uint64_t peer, struct cursor *c)
 
 	if (snap_decode(&m, c->p, cursor_left(c), &e) || m.shard >= n->n_shards ||
 	    memcmp(m.cluster_id, n->cfg.cluster_id, 16)) {
-		log_event(LOG_WARN, "peer_message_refused", "peer=%" PRIu64 " why=%s", peer,
+		log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " why=%s", peer,
 			  log_quote(e.code ? e.msg : "foreign snapshot"));
 		if (!e.code)
 			snap_release(&m);
@@ -375,7 +375,7 @@ static void on_offer(struct node *n, uint64_t peer, struct cursor *c)
 	in->m = m;
 	in->incarnation = (js->incarnation ? js->incarnation : 1) + 1;
 	in->begun_ms = in->heard_ms = now_ms;
-	log_event(LOG_INFO, in->repair ? "repair_begins" : "install_begins",
+	log_event(LOG_INFO, in->repair ? "repair_started" : "install_started",
 		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " segments=%u"
 		  " id=%016" PRIx64,
 		  s->id, m.index, peer, m.n_segments, m.id);

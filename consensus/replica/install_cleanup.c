@@ -44,7 +44,7 @@ static void removal_done(struct disk_work *w)
 
 	n->snap.works--;
 	if (r->status)
-		log_event(LOG_WARN, "old_folder_stays", "shard=%u why=%s", r->shard_no,
+		log_event(LOG_WARN, "replica_cleanup_failed", "shard=%u why=%s", r->shard_no,
 			  log_quote(r->err.msg));
 	if (n->dead)
 		return;

@@ -61,7 +61,7 @@ static void marked(struct node *n, unsigned id)
 	struct err e = { 0 };
 
 	n->recovered.marked |= 1ull << id;
-	log_event(LOG_INFO, "node_given_up", "peer=%u", id);
+	log_event(LOG_INFO, "node_abandoned", "peer=%u", id);
 	if (recovered_save(n->env.disk, &n->recovered, &e))
 		node_fatal(n, &e);
 }

@@ -260,7 +260,7 @@ void repair_on_ask(struct node *n, uint64_t peer, struct cursor *c)
 	struct shard *s;
 
 	if (!cursor_done(c) || shard >= n->n_shards) {
-		log_event(LOG_WARN, "peer_message_refused",
+		log_event(LOG_WARN, "peer_message_invalid",
 			  "peer=%" PRIu64 " why=\"repair asked for\"", peer);
 		return;
 	}

@@ -193,7 +193,7 @@ static void made(struct shard *s)
 		return;
 	s->making = false;
 	s->life = m->shard[s->id].life;
-	log_event(LOG_INFO, "replica_made", "shard=%u life=%016" PRIx64, s->id, s->life);
+	log_event(LOG_INFO, "replica_created", "shard=%u life=%016" PRIx64, s->id, s->life);
 	shard_begin(s);
 }
 
@@ -220,7 +220,7 @@ void replica_forgets(struct shard *s)
 		return;
 	s->forgot = true;
 	meta_set(s, REPLICA_FORGOT, s->life);
-	log_event(LOG_ERROR, "replica_forgot", "shard=%u life=%016" PRIx64, s->id, s->life);
+	log_event(LOG_ERROR, "replica_state_lost", "shard=%u life=%016" PRIx64, s->id, s->life);
 }
 
 bool replica_is_lost(const struct shard *s)
@@ -280,7 +280,7 @@ void replica_on_make(struct node *n, uint64_t peer, struct cursor *c)
 	struct shard *s;
 
 	if (!cursor_done(c) || shard >= n->n_shards) {
-		log_event(LOG_WARN, "peer_message_refused",
+		log_event(LOG_WARN, "peer_message_invalid",
 			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_MAKE);
 		return;
 	}

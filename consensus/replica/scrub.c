@@ -90,8 +90,9 @@ static void over(struct scrub_pass *p, bool found)
 	metric_add(M_SCRUB_PASSES, 1);
 	metric_set(M_SCRUB_LAST, s->scrub.ended_wall_ms / 1000);
 	if (at.indexes) {
-		metric_add(M_SCRUB_FOUND, at.indexes);
-		log_event(LOG_WARN, "scrub_index", "shard=%u removed=%u", s->id, at.indexes);
+		metric_add(M_SCRUB_ERRORS, at.indexes);
+		log_event(LOG_WARN, "scrub_index_removed", "shard=%u removed=%u", s->id,
+			  at.indexes);
 	}
 	log_event(LOG_INFO, "scrubbed", "shard=%u bytes=%" PRIu64 " ms=%" PRIu64 " damage=%s",
 		  s->id, at.bytes, clock_ms(n->env.clock) - p->begun_ms, found ? "yes" : "no");
@@ -102,8 +103,8 @@ static void found(struct scrub_pass *p)
 	struct shard *s = p->shard;
 	struct err why = p->err;
 
-	metric_add(M_SCRUB_FOUND, 1);
-	log_event(LOG_ERROR, "scrub_damage", "shard=%u why=%s", s->id, log_quote(why.msg));
+	metric_add(M_SCRUB_ERRORS, 1);
+	log_event(LOG_ERROR, "scrub_corruption", "shard=%u why=%s", s->id, log_quote(why.msg));
 	over(p, true);
 	pass_end(p);
 	if (shard_works(s) && shard_has_peers(s))

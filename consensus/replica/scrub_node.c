@@ -81,7 +81,7 @@ static int cure(struct node *n, unsigned i, struct err *e)
 
 static void found(struct scrub_own *o, const char *why)
 {
-	metric_add(M_SCRUB_FOUND, 1);
+	metric_add(M_SCRUB_ERRORS, 1);
 	o->damage++;
 	snprintf(o->why, sizeof o->why, "%s", why);
 }
@@ -98,8 +98,8 @@ static void twins_judge(struct node *n)
 		if (!o->twin_bad[i] || (!twins[i].helper && is_whole(n, i, &o->twin_why[i])))
 			continue;
 		found(o, o->twin_why[i].msg);
-		log_event(LOG_ERROR, "scrub_copy", "file=%s why=%s", twins[i].kind->names[0],
-			  log_quote(o->why));
+		log_event(LOG_ERROR, "scrub_mirror_repaired", "file=%s why=%s",
+			  twins[i].kind->names[0], log_quote(o->why));
 		rv = cure(n, i, &e);
 		if (rv == ERR_NOSPACE)
 			o->next_ms = 0; /* the next pass may find some */
@@ -133,7 +133,7 @@ static void journal_judge(struct node *n)
 	if (!journal_check_judge(n->journal, &o->check))
 		return;
 	found(o, o->check.bad.msg);
-	log_event(LOG_ERROR, "scrub_journal", "why=%s", log_quote(o->why));
+	log_event(LOG_ERROR, "scrub_journal_corrupt", "why=%s", log_quote(o->why));
 }
 
 static void step(struct node *n);
@@ -221,11 +221,11 @@ static void renew(struct node *n, uint64_t now_ms)
 	if (waits == o->renews)
 		return;
 	o->renews = waits;
-	metric_set(M_JOURNAL_DAMAGED, waits);
+	metric_set(M_JOURNAL_CORRUPT, waits);
 	if (waits)
 		o->renews_ms = now_ms;
 	else
-		log_event(LOG_INFO, "journal_renewed", "ms=%" PRIu64, now_ms - o->renews_ms);
+		log_event(LOG_INFO, "journal_repaired", "ms=%" PRIu64, now_ms - o->renews_ms);
 }
 
 bool scrub_own_tick(struct node *n, uint64_t now_ms, uint64_t slice)

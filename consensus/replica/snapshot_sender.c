@@ -109,7 +109,7 @@ static void export_done(struct disk_work *w)
 	snap_encode(&src->m, &src->bytes);
 	src->ready = true;
 	src->used_ms = clock_ms(n->env.clock);
-	log_event(LOG_INFO, "snapshot_made",
+	log_event(LOG_INFO, "snapshot_created",
 		  "shard=%u index=%" PRIu64 " segments=%u rows=%" PRIu64 " id=%016" PRIx64, s->id,
 		  src->m.index, src->m.n_segments, src->m.rows, src->m.id);
 }
@@ -294,7 +294,7 @@ static void serve_one(struct node *n, const struct snap_get *g)
 	src->used_ms = clock_ms(n->env.clock);
 	size = g->file < snap_files(&src->m) ? snap_file_bytes(&src->m, g->file) : 0;
 	if (g->off >= size || g->len > size - g->off) {
-		log_event(LOG_WARN, "peer_message_refused",
+		log_event(LOG_WARN, "peer_message_invalid",
 			  "peer=%" PRIu64 " shard=%u why=\"snapshot place\"", g->peer, g->shard);
 		return;
 	}
@@ -367,7 +367,7 @@ void source_on_bad(struct node *n, uint64_t peer, struct cursor *c)
 	if (!s->source || !s->source->ready || s->source->pinned || s->source->m.id != id ||
 	    !shard_works(s))
 		return;
-	log_event(LOG_WARN, "snapshot_doubted", "shard=%u peer=%" PRIu64, shard, peer);
+	log_event(LOG_WARN, "snapshot_mismatch", "shard=%u peer=%" PRIu64, shard, peer);
 	source_drop(s);
 	s->scrub.wanted = s->scrub.suspect = true;
 }

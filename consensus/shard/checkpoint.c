@@ -85,10 +85,10 @@ static void freed(struct shard *s)
 	if (s->doomed_wait_ms > CKPT_STUCK_MS)
 		s->doomed_wait_ms = CKPT_STUCK_MS;
 	if (stuck && !was)
-		log_event(LOG_WARN, "doomed_stuck", "shard=%u files=%u", s->id, stuck);
+		log_event(LOG_WARN, "segment_delete_failed", "shard=%u files=%u", s->id, stuck);
 
 	store_stats(s->store, &st);
-	metric_add(M_RETAIN_FREED, st.freed_bytes - s->retain.freed);
+	metric_add(M_RETENTION_FREED_BYTES, st.freed_bytes - s->retain.freed);
 	s->retain.freed = st.freed_bytes;
 }
 

@@ -50,7 +50,7 @@ static void rewrite_failed(struct retain_rewrite *r)
 	}
 	n->retain.rewrites_failed++;
 	n->retain.rewrite_retry_ms = clock_ms(n->env.clock) + REWRITE_RETRY_MS;
-	log_event(LOG_WARN, "rewrite_failed", "shard=%u base=%" PRIu64 " why=%s", r->shard->id,
+	log_event(LOG_WARN, "compaction_failed", "shard=%u base=%" PRIu64 " why=%s", r->shard->id,
 		  rewrite_plan(r->job)->base, log_quote(e.msg));
 	/* Bad bytes do not get better; the scrubber finds them too. */
 	if (r->status != ERR_NOSPACE)
@@ -83,8 +83,8 @@ static void rewrite_done(struct disk_work *w)
 	rewrite_result(r->job, &res);
 	if (store_rewrite_commit(r->shard->store, r->job)) {
 		n->retain.rewrites++;
-		metric_add(M_RETAIN_REWRITES, 1);
-		log_event(LOG_INFO, "rewritten",
+		metric_add(M_COMPACTIONS, 1);
+		log_event(LOG_INFO, "compacted",
 			  "shard=%u base=%" PRIu64 " generation=%u was=%" PRIu64 " bytes=%" PRIu64
 			  " stubs=%" PRIu64 " ms=%" PRIu64,
 			  r->shard->id, p->base, p->to, p->bytes, res.bytes, res.stubs,

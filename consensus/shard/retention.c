@@ -297,14 +297,14 @@ static void look_answered(struct retain_look *l, uint64_t now_ms)
 	switch (op) {
 	case RETAIN_TRIM:
 		n->retain.trims++;
-		metric_add(M_RETAIN_TRIMS, 1);
+		metric_add(M_RETENTION_TRIMS, 1);
 		own_record(l->shard);
-		log_event(LOG_INFO, "retain_trim", "shard=%u base=%" PRIu64 " end=%" PRIu64,
+		log_event(LOG_INFO, "segment_trimmed", "shard=%u base=%" PRIu64 " end=%" PRIu64,
 			  l->shard->id, l->seg.base, l->seg.end);
 		look_end(l, 0);
 		return;
 	case RETAIN_WANT:
-		log_event(LOG_INFO, "retain_rewrite_wanted",
+		log_event(LOG_INFO, "compaction_requested",
 			  "shard=%u base=%" PRIu64 " generation=%u stubs=%" PRIu64, l->shard->id,
 			  l->seg.base, l->seg.generation + 1, l->fresh);
 		memo_of(&l->shard->retain, l->seg.base)->backoff = 0;
@@ -418,7 +418,7 @@ static void look_done(struct disk_work *w)
 	}
 	if (l->status) {
 		/* The scrubber's business; nothing is made of it here. */
-		log_event(LOG_WARN, "retain_unreadable", "shard=%u base=%" PRIu64 " why=%s",
+		log_event(LOG_WARN, "retention_scan_failed", "shard=%u base=%" PRIu64 " why=%s",
 			  l->shard->id, l->seg.base, log_quote(l->err.msg));
 		look_later(l, clock_ms(n->env.clock));
 		return;
@@ -503,7 +503,7 @@ static void look_begin(struct node *n, struct shard *s, uint32_t i)
 	n->retain.looks++;
 	if (!rv)
 		return;
-	log_event(LOG_WARN, "retain_unreadable", "shard=%u base=%" PRIu64 " why=%s", s->id,
+	log_event(LOG_WARN, "retention_scan_failed", "shard=%u base=%" PRIu64 " why=%s", s->id,
 		  seg.base, log_quote(e.msg));
 	look_later(l, clock_ms(n->env.clock));
 }

@@ -180,7 +180,7 @@ static void shard_faulty(struct shard *s, enum shard_fault fault, const struct e
 	s->faulty = true;
 	s->fault = fault;
 	s->repair.found_ms = clock_ms(s->node->env.clock);
-	metric_add_label(M_DAMAGE_FOUND, what, 1);
+	metric_add_label(M_CORRUPTIONS_DETECTED, what, 1);
 	s->deadline_ms = UINT64_MAX;
 	snprintf(s->why, sizeof s->why, "%.*s", (int)sizeof s->why - 1, why->msg);
 	log_event(LOG_ERROR, "shard_faulty", "shard=%u what=%s why=%s", s->id, what,

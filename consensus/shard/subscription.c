@@ -213,8 +213,9 @@ static bool follower_serve(struct shard *s, struct follower *f)
 		return false;
 	}
 	if (rv) {
-		log_event(LOG_ERROR, "follow_failed", "shard=%u account=%016" PRIx64 " why=%s",
-			  s->id, f->account, log_quote(err.msg));
+		log_event(LOG_ERROR, "subscription_read_failed",
+			  "shard=%u account=%016" PRIx64 " why=%s", s->id, f->account,
+			  log_quote(err.msg));
 		follower_end(s->node, f, rv);
 		follower_drop(s, f);
 		shard_read_failed(s, rv, &err);

@@ -124,7 +124,7 @@ static void on_connection(uv_stream_t *server, int status)
 	if (l->closing)
 		return;
 	if (status < 0) {
-		log_event(LOG_WARN, "link_accept_failed", "why=%s", log_quote(uv_strerror(status)));
+		log_event(LOG_WARN, "peer_accept_failed", "why=%s", log_quote(uv_strerror(status)));
 		return;
 	}
 	c = link_conn_new(l, false);
@@ -306,8 +306,8 @@ static int net_send(struct net *n, uint64_t peer, const void *head, size_t len,
 		return rv;
 	p->stats.messages_out++;
 	p->stats.bytes_out += p->queue.queued - before - LINK_FRAME_HEADER;
-	metric_add(M_LINK_MESSAGES_OUT, 1);
-	metric_add(M_LINK_BYTES_OUT, p->queue.queued - before - LINK_FRAME_HEADER);
+	metric_add(M_PEER_OUT_MESSAGES, 1);
+	metric_add(M_PEER_OUT_BYTES, p->queue.queued - before - LINK_FRAME_HEADER);
 	return 0;
 }
 
@@ -389,7 +389,7 @@ static int open_tls(struct link_net *l, const struct link_config *cfg, struct er
 	struct tls_files files = { .ca = cfg->ca, .cert = cfg->cert, .key = cfg->key };
 
 	if (!cfg->ca && !cfg->cert && !cfg->key) {
-		log_event(LOG_WARN, "link_plain", "node=%" PRIu64 " why=%s", l->self,
+		log_event(LOG_WARN, "peer_tls_disabled", "node=%" PRIu64 " why=%s", l->self,
 			  log_quote("links are not encrypted: for tests on "
 				    "loopback only"));
 		return 0;
@@ -452,7 +452,7 @@ int link_peer_set(struct net *n, uint64_t id, const char *addr, struct err *e)
 	p = &l->peers[id];
 	if (p->id && !p->dropped && p->addr.port == a.port && !strcmp(p->addr.host, a.host))
 		return 0;
-	log_event(LOG_INFO, "link_peer_set", "peer=%" PRIu64 " addr=%s", id, addr);
+	log_event(LOG_INFO, "peer_configured", "peer=%" PRIu64 " addr=%s", id, addr);
 	p->id = id;
 	p->dropped = false;
 	p->addr = a;
@@ -475,7 +475,7 @@ void link_peer_drop(struct net *n, uint64_t id)
 
 	if (!p)
 		return;
-	log_event(LOG_INFO, "link_peer_dropped", "peer=%" PRIu64, id);
+	log_event(LOG_INFO, "peer_removed", "peer=%" PRIu64, id);
 	p->dropped = true;
 	err_set(&why, ERR_CLOSED, "it is no peer any more");
 	if (p->conn)
@@ -593,7 +593,7 @@ int link_open(struct net **out, void *loop, const struct link_config *cfg, struc
 	l->in = xmalloc(LINK_READ_BYTES);
 	l->stage = xmalloc(TLS_RECORD_MAX);
 	open_handles(l, fd);
-	log_event(LOG_INFO, "link_open",
+	log_event(LOG_INFO, "peer_listening",
 		  "node=%" PRIu64 " listen=%s port=%u "
 		  "tls=%s",
 		  l->self, cfg->listen, l->port, l->server ? "yes" : "no");

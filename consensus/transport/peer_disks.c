@@ -219,7 +219,7 @@ int known_admit(struct known *k, uint64_t id, const uint8_t disk_id[16], bool jo
 	rv = save_peer(k, id, &now, e);
 	if (rv)
 		return err_wrap(e, "node %" PRIu64 " cannot be written down", id);
-	log_event(LOG_INFO, "peer_disk_known", "peer=%" PRIu64 " joined=%s", id,
+	log_event(LOG_INFO, "peer_disk_recorded", "peer=%" PRIu64 " joined=%s", id,
 		  joined ? "yes" : "no");
 	return 0;
 }
@@ -247,7 +247,7 @@ bool known_refused(struct known *k, uint64_t by)
 		return true;
 	k->refused_by = by;
 	if (known_save(k, &e))
-		log_event(LOG_ERROR, "known_not_saved", "why=%s", log_quote(e.msg));
+		log_event(LOG_ERROR, "peer_disks_save_failed", "why=%s", log_quote(e.msg));
 	return true;
 }
 

@@ -91,14 +91,14 @@ static void log_failure(const struct link_conn *c, const struct link_peer *p, co
 			bool again)
 {
 	if (c->disk == REFUSED_HERE)
-		log_event(again ? LOG_DEBUG : LOG_WARN, "peer_disk_refused",
+		log_event(again ? LOG_DEBUG : LOG_WARN, "peer_disk_rejected",
 			  "peer=%" PRIu64 " addr=%s why=%s", p->id, c->from, log_quote(e->msg));
 	else if (c->disk == REFUSED_THERE)
-		log_event(again ? LOG_DEBUG : LOG_ERROR, "disk_refused",
+		log_event(again ? LOG_DEBUG : LOG_ERROR, "disk_rejected",
 			  "peer=%" PRIu64 " addr=%s why=%s", p->id, c->from, log_quote(e->msg));
 	else
 		log_event(again ? LOG_DEBUG : LOG_WARN,
-			  c->state == UP ? "link_down" : "link_failed",
+			  c->state == UP ? "peer_disconnected" : "peer_connect_failed",
 			  "peer=%" PRIu64 " addr=%s err=%s why=%s", p->id, c->from,
 			  err_name(e->code), log_quote(e->msg));
 }
@@ -114,11 +114,11 @@ void link_conn_fail(struct link_conn *c, const struct err *e)
 	if (c->state == CLOSED || l->closing)
 		return;
 	if (!c->peer)
-		metric_add(M_LINK_REFUSED, 1);
+		metric_add(M_PEER_REJECTED, 1);
 	if (!p) {
 		l->refusals++;
 		if (l->refusals == 1 || now - l->refusal_log_ms >= 1000) {
-			log_event(LOG_WARN, "link_refused",
+			log_event(LOG_WARN, "peer_rejected",
 				  "from=%s refused=%" PRIu64 " err=%s why=%s", c->from, l->refusals,
 				  err_name(e->code), log_quote(e->msg));
 			l->refusal_log_ms = now;
@@ -253,7 +253,7 @@ void link_conn_flush(struct link_conn *c)
 			return;
 		}
 		c->tx_ms = uv_now(c->net->loop);
-		metric_add(M_LINK_WRITES, 1);
+		metric_add(M_PEER_WRITES, 1);
 		if (c->peer)
 			c->peer->stats.writes++;
 		if (n > 0)
@@ -372,8 +372,8 @@ static void conn_up(struct link_conn *c, struct link_peer *p, uint64_t boot)
 	p->stats.ups++;
 	p->stats.last_error[0] = 0;
 	l->refusals = 0;
-	metric_add(M_LINK_UPS, 1);
-	log_event(LOG_INFO, "link_up", "peer=%" PRIu64 " addr=%s tls=%s", p->id, c->from,
+	metric_add(M_PEER_CONNECTS, 1);
+	log_event(LOG_INFO, "peer_connected", "peer=%" PRIu64 " addr=%s tls=%s", p->id, c->from,
 		  c->tls ? "yes" : "no");
 	if (l->net.on_up)
 		l->net.on_up(l->net.arg, p->id);
@@ -436,7 +436,7 @@ static int admit(struct link_conn *c, const struct link_hello *h, struct link_pe
 	rv = a->admit(a->arg, p->id, old ? NULL : h->disk_id, h->joined, e);
 	if (rv == ERR_PERM) {
 		c->disk = REFUSED_HERE;
-		metric_add(M_LINK_DISKS_REFUSED, 1);
+		metric_add(M_PEER_DISKS_REJECTED, 1);
 	}
 	return rv;
 }
@@ -571,8 +571,8 @@ static void deliver(struct link_conn *c)
 		} else if (len) {
 			c->peer->stats.messages_in++;
 			c->peer->stats.bytes_in += len;
-			metric_add(M_LINK_MESSAGES_IN, 1);
-			metric_add(M_LINK_BYTES_IN, len);
+			metric_add(M_PEER_IN_MESSAGES, 1);
+			metric_add(M_PEER_IN_BYTES, len);
 			if (l->net.on_message)
 				l->net.on_message(l->net.arg, c->peer->id, msg, len);
 		}

@@ -100,7 +100,7 @@ static json_t *settings(const struct gateway *g)
 		   push_has(g->push, PUSH_FCM), c->push.apns_key_id, c->push.apns_team,
 		   c->push.apns_url, c->push.fcm_url, c->push.web_contact);
 	buf_printf(&b, "%" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64, c->push.grace_ms,
-		   c->push.again_s, c->push.quiet_s, c->push.tries);
+		   c->push.min_interval_s, c->push.low_priority_delay_s, c->push.max_attempts);
 	sha256(b.data, b.len, hash);
 	buf_release(&b);
 	o = json_sprintf("%02x%02x%02x%02x", hash[0], hash[1], hash[2], hash[3]);

@@ -71,7 +71,7 @@ static void send_body(struct sms_http *p, struct sms *m, struct sending *s)
 	s->req.body = s->body.data;
 	s->req.body_len = s->body.len;
 	s->req.timeout_ms = (uint32_t)p->conf->registration.timeout_ms;
-	s->req.near = p->conf->registration.near;
+	s->req.near = p->conf->registration.allow_private_hosts;
 	s->req.done = on_done;
 	s->req.arg = s;
 	m->sending = s;

@@ -25,13 +25,13 @@ static int log_open(struct gateway *g, void **state, struct err *e)
 	char *path;
 	int fd;
 
-	if (!c->registration.log_anywhere &&
+	if (!c->registration.allow_insecure_log &&
 	    (addr_parse(&a, c->gateway.listen, e) || !addr_is_loopback(&a)))
 		return err_set(e, ERR_CONFIG,
 			       "registration.provider = log gives "
 			       "every number to who reads the log, and "
 			       "gateway.listen = %s is open to others: choose "
-			       "another, or registration.log_anywhere = yes",
+			       "another, or registration.allow_insecure_log = yes",
 			       c->gateway.listen);
 	path = xasprintf("%s/sms.log", c->node.data);
 	fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0600);

@@ -85,7 +85,7 @@ bool http_admit_proxied(struct http_req *r, const char *path)
 	p->charged = admit_connect(&g->admit, &a, clock_ms(g->clock));
 	if (p->charged)
 		return true;
-	metric_add(M_CONNECTS_REFUSED, 1);
+	metric_add(M_CONNECTIONS_REJECTED, 1);
 	r->close = true;
 	rest_rate(r, "connections", (ADMIT_REFILL_S * 1000 + g->admit.burst - 1) / g->admit.burst);
 	return false;

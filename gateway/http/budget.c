@@ -195,7 +195,7 @@ bool http_delay_rejection(struct http_req *r)
 
 /* Only failures are limited. Valid credentials work even when the limit is exhausted, or
  * one client could lock out all others that share its address. Closing the connection
- * discards pipelined requests, and gateway.connects limits new connections. */
+ * discards pipelined requests, and gateway.connect_burst limits new connections. */
 void http_auth_failed(struct http_req *r, const char *detail)
 {
 	const struct limit failures = { "auth-failures",

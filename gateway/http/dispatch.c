@@ -111,7 +111,7 @@ bool http_bearer(struct http_req *r)
 				 clock_wall_ms(r->g->clock) / 1000, &r->claims, &why);
 	if (v == TOKEN_OK)
 		return http_admit_device(r);
-	metric_add_label(M_TOKENS_REFUSED, token_problem(v), 1);
+	metric_add_label(M_TOKENS_REJECTED, token_problem(v), 1);
 	if (v == TOKEN_INVALID)
 		http_auth_failed(r, why);
 	else

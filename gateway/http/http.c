@@ -356,7 +356,7 @@ static void on_upgraded(void *cls, struct MHD_Connection *mc, void *con_cls, con
 		conn_open(g, fd, tls, peer_of(mc)->address, (enum wire_format)r->limit, in.data,
 			  in.len);
 	} else {
-		metric_add(M_CONNECTS_REFUSED, 1);
+		metric_add(M_CONNECTIONS_REJECTED, 1);
 	}
 	buf_release(&in);
 	MHD_upgrade_action(urh, MHD_UPGRADE_ACTION_CLOSE);
@@ -442,7 +442,7 @@ void http_take(struct gateway *g, int fd, const struct sockaddr *addr, socklen_t
 {
 	/* Closes the socket where it fails. */
 	if (MHD_add_connection(g->http->daemon, fd, addr, len) != MHD_YES)
-		metric_add(M_CONNECTS_REFUSED, 1);
+		metric_add(M_CONNECTIONS_REJECTED, 1);
 	g->http->run_again = true;
 }
 

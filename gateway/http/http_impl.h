@@ -45,7 +45,7 @@ void http_head(struct http_req *r, const char *url, const char *method, const ch
 size_t http_body_max(const struct http_route *t);
 
 /* address.c: charges a proxy's connection to the client of its first request
- * (gateway.connects). Returns false after responding with 429. */
+ * (gateway.connect_burst). Returns false after responding with 429. */
 bool http_admit_proxied(struct http_req *r, const char *path);
 
 /* budget.c. Charges the request to the device in r->claims; false: it was rejected. */

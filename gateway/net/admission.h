@@ -1,5 +1,5 @@
 /* Who may connect, decided before any byte is read: a cap on all sockets and a
- * token bucket per address (gateway.connects). */
+ * token bucket per address (gateway.connect_burst). */
 #ifndef QUIPU_GATEWAY_NET_ADMISSION_H
 #define QUIPU_GATEWAY_NET_ADMISSION_H
 

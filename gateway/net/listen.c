@@ -19,7 +19,7 @@
 
 static void refuse_socket(int fd)
 {
-	metric_add(M_CONNECTS_REFUSED, 1);
+	metric_add(M_CONNECTIONS_REJECTED, 1);
 	close(fd);
 }
 
@@ -34,7 +34,7 @@ void listen_admit(struct gateway *g, int fd, const struct in6_addr *client)
 		refuse_socket(fd);
 		return;
 	}
-	metric_add(M_CONNECTS, 1);
+	metric_add(M_CONNECTIONS_ACCEPTED, 1);
 	setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
 	if (g->tls)
 		bridge_open(g, fd, (struct sockaddr *)&sa, sizeof sa);
@@ -75,8 +75,8 @@ static void on_listener(uv_poll_t *p, int status, int events)
 		if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
 			/* The backlog stays readable: look away for a while
 			 * instead of spinning. */
-			log_event(LOG_WARN, "accept", "error=%s", strerror(errno));
-			metric_add(M_CONNECTS_REFUSED, 1);
+			log_event(LOG_WARN, "accept_failed", "error=%s", strerror(errno));
+			metric_add(M_CONNECTIONS_REJECTED, 1);
 			uv_poll_stop(&g->listener);
 			g->accept_again_ms = clock_ms(g->clock) + ACCEPT_PAUSE_MS;
 		}

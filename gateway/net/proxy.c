@@ -56,7 +56,7 @@ static void report_invalid_header(struct gateway *g, const struct err *e)
 {
 	uint64_t now_ms = clock_ms(g->clock);
 
-	metric_add(M_CONNECTS_REFUSED, 1);
+	metric_add(M_CONNECTIONS_REJECTED, 1);
 	if (now_ms < g->proxy.next_log_ms)
 		return;
 	g->proxy.next_log_ms = now_ms + LOG_INTERVAL_MS;

@@ -36,7 +36,7 @@ bool tlsconn_open(struct tlsconn *t, const void *p, size_t n, struct buf *plain)
 	if (rv == ERR_CLOSED) {
 		t->eof = true;
 	} else if (rv) {
-		log_event(LOG_DEBUG, "tls_refused", "why=%s", log_quote(e.msg));
+		log_event(LOG_DEBUG, "tls_handshake_failed", "why=%s", log_quote(e.msg));
 		return false;
 	}
 	return true;

@@ -213,7 +213,7 @@ static bool hand_over(struct bridge *b)
 	int pair[2];
 
 	if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, pair)) {
-		log_event(LOG_WARN, "accept", "error=%s", log_quote(strerror(errno)));
+		log_event(LOG_WARN, "accept_failed", "error=%s", log_quote(strerror(errno)));
 		return false;
 	}
 	side_open(&b->app, b, pair[0]);
@@ -260,7 +260,7 @@ static void read_client(struct sched_conn *sc)
 	if (rv == ERR_CLOSED) {
 		b->net.eof = true;
 	} else if (rv) {
-		log_event(LOG_DEBUG, "tls_refused", "why=%s", log_quote(e.msg));
+		log_event(LOG_DEBUG, "tls_handshake_failed", "why=%s", log_quote(e.msg));
 		b->failed = true;
 	}
 	if (b->refused)
@@ -327,8 +327,8 @@ void bridge_open(struct gateway *g, int fd, const struct sockaddr *addr, socklen
 	b->g = g;
 	b->app.fd = b->http_fd = -1;
 	if (tls_new(&b->tls, g->tls, NULL, &e)) {
-		log_event(LOG_WARN, "accept", "error=%s", log_quote(e.msg));
-		metric_add(M_CONNECTS_REFUSED, 1);
+		log_event(LOG_WARN, "accept_failed", "error=%s", log_quote(e.msg));
+		metric_add(M_CONNECTIONS_REJECTED, 1);
 		close(fd);
 		free(b);
 		return;

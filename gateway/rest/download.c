@@ -202,7 +202,7 @@ static bool sent_on(struct http_req *r)
 	struct media_store *s = r->g->depot->store;
 	struct buf url = BUF_INIT;
 	bool sent = !reading(r)->shown && !r->head && !http_arg(r, "here") &&
-		    s->ops->url(s, r->param, (uint32_t)r->g->conf->media.url_s, &url);
+		    s->ops->url(s, r->param, (uint32_t)r->g->conf->media.url_ttl_s, &url);
 
 	if (sent) {
 		buf_u8(&url, 0);
@@ -303,7 +303,7 @@ static void look(struct http_req *r, bool shown)
 /* Does the origin have it?  What the log does not say now, we give.  The URL is in r->keep. */
 static bool is_there(struct http_req *r, int err, const struct result *res)
 {
-	uint32_t url_s = (uint32_t)r->g->conf->media.url_s;
+	uint32_t url_s = (uint32_t)r->g->conf->media.url_ttl_s;
 
 	route_put(&r->g->route, r->call);
 	r->call = NULL;
@@ -330,7 +330,7 @@ static bool ask_where(struct http_req *r, route_cb *cb)
 static void send_there(struct http_req *r)
 {
 	http_say_text(r, "Location", (char *)r->keep.data);
-	http_say(r, "Cache-Control", "private, max-age=%" PRIu64, r->g->conf->media.url_s / 2);
+	http_say(r, "Cache-Control", "private, max-age=%" PRIu64, r->g->conf->media.url_ttl_s / 2);
 	metric_add(M_MEDIA_REDIRECTS, 1);
 	http_reply(r, 302, NULL);
 }
@@ -441,7 +441,8 @@ void rest_shown(struct http_req *r)
 
 static void say_url(struct http_req *r, bool there)
 {
-	uint64_t ttl_s = r->g->conf->media.url_s, until = clock_wall_ms(r->g->clock) / 1000 + ttl_s;
+	uint64_t ttl_s = r->g->conf->media.url_ttl_s,
+		 until = clock_wall_ms(r->g->clock) / 1000 + ttl_s;
 	struct media_store *s = r->g->depot->store;
 
 	buf_puts(&r->reply, "{\"url\":\"");

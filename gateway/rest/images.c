@@ -48,7 +48,7 @@ static void refuse(struct http_req *r, int status, const struct err *e)
 		http_problem(r, 422, "picture", "No picture that is taken", e->msg);
 		break;
 	default:
-		log_event(LOG_WARN, "picture_failed", "why=%s", log_quote(e->msg));
+		log_event(LOG_WARN, "image_failed", "why=%s", log_quote(e->msg));
 		http_problem(r, 503, "busy", "Too much is under way", NULL);
 	}
 }

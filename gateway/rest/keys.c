@@ -368,7 +368,7 @@ static void count_taken(const struct result *res)
 		if (prekey_bundle_decode(&b, all.of[i].bytes, all.of[i].len, &e))
 			continue;
 		shared = !b.has_one && b.kem.kind == PREKEY_LAST_RESORT;
-		metric_add_label(M_PREKEYS_TAKEN, shared ? "shared" : "one_time", 1);
+		metric_add_label(M_PREKEYS_CLAIMED, shared ? "shared" : "one_time", 1);
 	}
 }
 
@@ -439,9 +439,10 @@ static void post_take(struct http_req *r)
 	struct keys_take t = {
 		.from = r->claims.account,
 		.from_device = r->claims.device,
-		.each = { (uint32_t)conf->prekeys.takes_each,
-			  (uint32_t)conf->prekeys.takes_each_ms },
-		.all = { (uint32_t)conf->prekeys.takes_all, (uint32_t)conf->prekeys.takes_all_ms },
+		.each = { (uint32_t)conf->prekeys.requester_burst,
+			  (uint32_t)conf->prekeys.requester_refill_ms },
+		.all = { (uint32_t)conf->prekeys.total_burst,
+			 (uint32_t)conf->prekeys.total_refill_ms },
 	};
 	json_t *o;
 

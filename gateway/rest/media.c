@@ -152,7 +152,7 @@ static void stored(struct http_req *r)
 				     .n = 1,
 				     /* made here: no message's attachment */
 				     .ttl_s = up(r)->made.len ? MEDIA_TTL_MAX_S :
-								r->g->conf->media.keep_s },
+								r->g->conf->media.object_ttl_s },
 		final);
 }
 
@@ -365,7 +365,7 @@ static bool body_fields(struct http_req *r)
 static void say_location(struct http_req *r)
 {
 	const struct conf *conf = r->g->conf;
-	uint64_t until_s = clock_wall_ms(r->g->clock) / 1000 + conf->media.upload_s;
+	uint64_t until_s = clock_wall_ms(r->g->clock) / 1000 + conf->media.upload_ttl_s;
 	const struct token_claims *c = &r->claims;
 	struct buf url = BUF_INIT;
 	char use[64];
@@ -439,7 +439,7 @@ static void create(struct http_req *r)
 				     .n = 1,
 				     .digest = x->digest,
 				     .size = x->size,
-				     .ttl_s = conf->media.upload_s,
+				     .ttl_s = conf->media.upload_ttl_s,
 				     .quota = conf->media.quota,
 				     .objects = (uint32_t)conf->media.objects,
 				     .epoch = r->claims.epoch },

@@ -142,7 +142,7 @@ static void part_done(struct route_call *c, int err, const struct result *res)
 	if (err) {
 		http_problem_route(r, err);
 	} else if (res->status) {
-		metric_add_label(M_REFUSED, status_problem(res->status), 1);
+		metric_add_label(M_SENDS_REJECTED, status_problem(res->status), 1);
 		if (res->status == ST_RATE)
 			rest_rate(r, send_limit_name(res->device), res->n);
 		else
@@ -333,7 +333,7 @@ static void post_ack(struct http_req *r)
 			c->cmd.device = r->claims.device;
 			c->cmd.cursor = w.u[W_CURSOR];
 			rest_submit(r);
-			metric_add(M_RECEIPTS, 1);
+			metric_add(M_DEVICE_ACKS, 1);
 		}
 	}
 	buf_release(&scratch);

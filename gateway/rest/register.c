@@ -162,7 +162,7 @@ static void sms_done(struct sms *m, enum sms_outcome outcome)
  * an hour has an end. */
 static bool country_allowed(struct http_req *r, const char *to)
 {
-	uint64_t an_hour = r->g->conf->registration.country_codes;
+	uint64_t an_hour = r->g->conf->registration.country_hourly_limit;
 	struct limit limit = { "codes-country", (uint32_t)an_hour,
 			       an_hour ? 3600000 / an_hour + 1 : 0 };
 	const char *why;
@@ -224,7 +224,7 @@ static void post_code(struct http_req *r)
 {
 	const struct conf *conf = r->g->conf;
 	struct limit limit = { "codes-address", (uint32_t)conf->registration.address_codes,
-			       conf->registration.address_every_s * 1000 };
+			       conf->registration.address_refill_s * 1000 };
 	struct auth a = { .op = AUTH_CODE };
 	const char *locale;
 	struct ticket t;
@@ -261,7 +261,7 @@ static void post_code(struct http_req *r)
 	memcpy(a.id, t.id, 16);
 	ticket_code(r->g->ticket_key, &t, m->code, a.proof);
 	a.n = conf->registration.number_codes;
-	a.m = conf->registration.number_every_s * 1000;
+	a.m = conf->registration.number_refill_s * 1000;
 	auth(r, auth_number_home(t.tag), &a, code_kept);
 }
 

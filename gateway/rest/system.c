@@ -43,7 +43,7 @@ static void gauges(struct gateway *g)
 	char why[160];
 
 	node_info(g->node, &ni);
-	metric_set(M_LINK_REFUSED_BY, g->links ? link_refused(g->links, why) : 0);
+	metric_set(M_PEER_REJECTED_BY, g->links ? link_refused(g->links, why) : 0);
 	metric_set(M_SHARDS_LED, ni.led);
 	metric_set(M_SHARDS_FAULTY, ni.faulty);
 	metric_set(M_DIRTY_BYTES, ni.dirty_bytes);

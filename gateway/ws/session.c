@@ -130,7 +130,7 @@ void session_error(struct session *s, enum session_problem p, uint64_t id, uint6
 	struct wire_problem wp = problem_of(p, detail, outcome);
 
 	if (seq != SESSION_NO_ID)
-		metric_add_label(M_REFUSED, wp.type, 1);
+		metric_add_label(M_SENDS_REJECTED, wp.type, 1);
 	put_problem(s, &wp, id, seq, 0, 0);
 }
 
@@ -140,7 +140,7 @@ void session_error_result(struct session *s, const struct result *res, uint64_t 
 
 	refusal_of(&f, res);
 	if (seq != SESSION_NO_ID)
-		metric_add_label(M_REFUSED, f.problem.type, 1);
+		metric_add_label(M_SENDS_REJECTED, f.problem.type, 1);
 	put_problem(s, &f.problem, id, seq, 0,
 		    res->status == ST_DISK_FULL ? DISK_FULL_RETRY_MS : 0);
 }
@@ -154,7 +154,7 @@ void session_error_rate(struct session *s, const char *bucket, uint64_t wait_ms,
 					.bucket = bucket,
 					.outcome = "none" };
 
-	metric_add_label(M_REFUSED, p.type, 1);
+	metric_add_label(M_SENDS_REJECTED, p.type, 1);
 	metric_add_label(M_RATE_LIMITED, bucket, 1);
 	put_problem(s, &p, id, seq, 0, wait_ms);
 }
@@ -279,7 +279,7 @@ static bool token_good(struct session *s, const struct wire *w, struct token_cla
 			   clock_wall_ms(s->env->clock) / 1000, claims, &why);
 	if (v == TOKEN_OK)
 		return true;
-	metric_add_label(M_TOKENS_REFUSED, token_problem(v), 1);
+	metric_add_label(M_TOKENS_REJECTED, token_problem(v), 1);
 	session_refuse(s, names[v], w->u[W_ID], CLOSE_TOKEN, why);
 	return false;
 }

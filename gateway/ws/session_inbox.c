@@ -197,7 +197,7 @@ static void welcome(struct session *s, const struct result *r)
 	if (s->barren) {
 		/* Never clamped: the client registers as a new device, and an
 		 * operator looks where the records went. */
-		log_event(LOG_ERROR, "cursor_refused",
+		log_event(LOG_ERROR, "cursor_rejected",
 			  "account=%016" PRIx64 " device=%u why=%s cursor=%" PRIu64 " kept=%" PRIu64
 			  " end=%" PRIu64,
 			  s->account, s->device, reason, s->hello_cursor, r->cursor, r->inbox_end);
@@ -331,7 +331,7 @@ void sub_on_recv(struct session *s, const struct wire *w)
 			       "cursor is beyond the inbox");
 		return;
 	}
-	metric_add(M_RECEIPTS, cursor - s->heard);
+	metric_add(M_DEVICE_ACKS, cursor - s->heard);
 	s->heard = cursor;
 	if (s->acked < cursor)
 		s->acked = cursor;
@@ -378,7 +378,7 @@ static void on_cursor(struct route_call *c, int status, const struct result *res
 			session_refuse(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED, NULL);
 			return;
 		}
-		log_event(LOG_ERROR, "cursor_refused",
+		log_event(LOG_ERROR, "cursor_rejected",
 			  "account=%016" PRIx64 " device=%u why=%s cursor=%" PRIu64, s->account,
 			  s->device, status_problem(res->status), told);
 		s->proposed = told; /* the next one may fare better */

@@ -197,7 +197,7 @@ static void group_write(struct journal *j, unsigned records, unsigned small)
 	j->write_start_us = clock_us(j->clock);
 	j->idle_at_us = UINT64_MAX;
 	j->stats.groups++;
-	metric_add(M_JOURNAL_GROUPS, 1);
+	metric_add(M_JOURNAL_BATCHES, 1);
 	j->stats.bytes += end - j->write.offset;
 	metric_add(M_JOURNAL_BYTES, end - j->write.offset);
 	j->disk->ops->write_sync(j->disk, &j->write);

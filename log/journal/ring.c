@@ -361,13 +361,14 @@ static void shrink_done(struct disk_work *w)
 		return;
 	}
 	if (j->unlinked) {
-		log_event(LOG_INFO, "journal_shrinks", "bytes=%" PRIu64 " max=%" PRIu64,
+		log_event(LOG_INFO, "journal_shrunk", "bytes=%" PRIu64 " max=%" PRIu64,
 			  ring_bytes(j), j->cfg.max_bytes);
 		j->disk->ops->close(j->gone.file);
 		free(j->gone.last);
 	} else {
 		/* It is a part of the log still, and the oldest one. */
-		log_event(LOG_WARN, "journal_stays", "why=%s", log_quote(j->shrink_err.msg));
+		log_event(LOG_WARN, "journal_shrink_failed", "why=%s",
+			  log_quote(j->shrink_err.msg));
 		j->shrink_retry_us = clock_us(j->clock) + SHRINK_RETRY_US;
 		j->files[j->n_files++] = j->gone;
 		jring_count_free(j);
@@ -436,7 +437,7 @@ void jring_outgrow(struct journal *j, uint64_t now_us)
 		   jring_next(j) == NONE) {
 		j->outgrown = ring_bytes(j) + j->cfg.file_size - j->cfg.max_bytes;
 		j->full_us = 0;
-		log_event(LOG_WARN, "journal_outgrows", "bytes=%" PRIu64 " max=%" PRIu64,
+		log_event(LOG_WARN, "journal_over_limit", "bytes=%" PRIu64 " max=%" PRIu64,
 			  ring_bytes(j) + j->cfg.file_size, j->cfg.max_bytes);
 		jring_grow(j);
 	}

@@ -235,7 +235,7 @@ static int scan_file(struct scan *sc, uint32_t i)
 		j->next_use = f->use + 1;
 	if (!rv || !f->use)
 		return 0;
-	log_event(LOG_WARN, "journal_header_bad", "file=%08u", f->number);
+	log_event(LOG_WARN, "journal_header_corrupt", "file=%08u", f->number);
 	sc->bad_headers += sc->n > before + 1;
 	for (; before < sc->n; before++)
 		sc->found[before].weak = true;
@@ -265,7 +265,7 @@ static void faulty(struct scan *sc, uint32_t shard, uint64_t last, const char *w
 	if (group && group < sc->forgotten[shard])
 		return;
 	if (last && last <= s->mark_index) {
-		log_event(LOG_WARN, "journal_rot_harmless",
+		log_event(LOG_WARN, "journal_corrupt_harmless",
 			  "shard=%u group=%" PRIu64 " mark=%" PRIu64, shard, group, s->mark_index);
 		return;
 	}
@@ -273,7 +273,7 @@ static void faulty(struct scan *sc, uint32_t shard, uint64_t last, const char *w
 		return;
 	s->faulty = true;
 	snprintf(s->why, sizeof s->why, "journal: %s in group %" PRIu64, what, group);
-	log_event(LOG_ERROR, "journal_rot", "shard=%u why=%s", shard, log_quote(s->why));
+	log_event(LOG_ERROR, "journal_corrupt", "shard=%u why=%s", shard, log_quote(s->why));
 }
 
 static void faulty_all(struct scan *sc, const char *what, uint64_t group)

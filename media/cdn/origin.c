@@ -318,7 +318,7 @@ static bool is_own(int status, bool source)
 static void came_through(struct origin *o, uint64_t now_ms)
 {
 	if (o->rest_ms)
-		log_event(LOG_INFO, "origin_back", "failed=%u", o->fails);
+		log_event(LOG_INFO, "origin_recovered", "failed=%u", o->fails);
 	o->fails = 0;
 	o->rest_ms = 0;
 	o->good_ms = now_ms;
@@ -329,7 +329,7 @@ static void fails(struct origin *o, uint64_t now_ms)
 	if (++o->fails < REST_AFTER)
 		return;
 	if (o->fails == REST_AFTER)
-		log_event(LOG_WARN, "origin_rests", "why=%s", log_quote(o->info.why));
+		log_event(LOG_WARN, "origin_backoff", "why=%s", log_quote(o->info.why));
 	o->rest_ms = now_ms + retry_in(o, o->fails - REST_AFTER + 1, REST_MS);
 }
 

@@ -225,7 +225,7 @@ static bool rest(struct trip *t, uint32_t after_s)
 static void up(struct s3 *s)
 {
 	if (s->down)
-		log_event(LOG_INFO, "media_bucket_back", "bucket=%s after_ms=%" PRIu64,
+		log_event(LOG_INFO, "media_bucket_up", "bucket=%s after_ms=%" PRIu64,
 			  s->place.bucket, clock_ms(s->clock) - s->down_since_ms);
 	s->down = false;
 	s->down_since_ms = 0;

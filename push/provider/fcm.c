@@ -178,7 +178,7 @@ static void on_access(struct fetch_req *r, unsigned status, const struct buf *an
 	/* RFC 6749, 5.2: 400 and 401 are about who we are. */
 	verdict_why(&v, status == 400 || status == 401 || status == 403 ? V_LOCKED : V_ILL,
 		    "no access token: %u", status);
-	log_event(LOG_WARN, "push_no_access", "status=%u why=%s", status,
+	log_event(LOG_WARN, "push_auth_failed", "status=%u why=%s", status,
 		  log_quote(why ? why : "refused"));
 	push_unpark(k->push, &push_fcm, &v);
 }
@@ -202,7 +202,7 @@ static void ask(struct keys *k)
 		.body = k->form.data,
 		.body_len = k->form.len,
 		.timeout_ms = (uint32_t)p->conf->push.timeout_ms,
-		.near = p->conf->push.near,
+		.near = p->conf->push.allow_private_hosts,
 		.ca = *p->conf->push.ca ? p->conf->push.ca : NULL,
 		.done = on_access,
 		.arg = k,

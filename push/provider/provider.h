@@ -130,7 +130,7 @@ void verdict_why(struct verdict *v, int is, const char *fmt, ...)
 /* Length of https://host[:port] in front of a URL, 0: it is none that a request can go
  * to.  The usual port is left out (RFC 6454, 6.2).  Plain http is for loopback. */
 size_t push_url_origin(const char *url, size_t n);
-/* A server of ours, by a setting: https, and with push.near plain http too. */
+/* A server of ours, by a setting: https, and with push.allow_private_hosts plain http too. */
 int push_url_check(const struct push *p, const char *url, struct err *e);
 /* The same without a slash at its end; the caller's. */
 char *push_server_name(const char *url);

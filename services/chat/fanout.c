@@ -378,7 +378,7 @@ static void on_copied(struct node_call *c, int status, const struct result *r)
 		j->sent = false;
 		t->broken = true;
 		if (t->tries > WAITS_TRIES && may_say(f, &f->node->fan_waits_ms))
-			log_event(LOG_WARN, "fanout_waits", "shard=%u to=%u tries=%u status=%d",
+			log_event(LOG_WARN, "fanout_stalled", "shard=%u to=%u tries=%u status=%d",
 				  f->shard->id, t->shard, t->tries, status);
 	}
 	if (t->broken && !t->flying)

@@ -35,21 +35,21 @@ from values import Values, fields  # noqa: E402
 
 SETTINGS = [
     # Rate limits stay enabled, but high enough for requests to reach the shards.
-    "sends.burst=1000000", "sends.stranger=1000000", "quota.write_rate=1GiB",
+    "sends.burst=1000000", "sends.non_contact_burst=1000000", "quota.write_rate=1GiB",
     "quota.storage=1024GiB", "quota.request_percent=50", "gateway.reject_delay_ms=5ms",
     "gateway.auth_failures=1000000", "registration.number_codes=1000",
-    "registration.country_codes=1000000",
+    "registration.country_hourly_limit=1000000",
     # Background work runs often, so that it reads what the fuzzer has stored.
-    "store.segment_size=1MiB", "checkpoint.age_s=5s", "retain.period_s=5s", "scrub.compare_s=20s",
-    "media.collect_s=5s", "push.grace_ms=100ms", "push.again_s=1s", "journal.file_size=8MiB"]
+    "store.segment_size=1MiB", "checkpoint.age_s=5s", "retain.period_s=5s", "scrub.consistency_interval_s=20s",
+    "media.gc_interval_s=5s", "push.grace_ms=100ms", "push.min_interval_s=1s", "journal.file_size=8MiB"]
 # Relative frequency in the random phase.  Accounts must live long enough to accumulate state.
 WEIGHTS = {"frame": 2, "rest": 1, "admin": 0.2, "frame send": 15, "PUT /v1/messages/{account}": 5,
            "POST /v1/groups/{group}/changes": 6, "PATCH /v1/media/{media}": 3,
            "DELETE /v1/accounts/me": 0.2, "DELETE /v1/tokens": 0.1, "POST /v1/accounts": 0.6,
            "DELETE /v1/devices/{device}": 0.3, "POST /v1/pictures": 0.1}
 FAULT_EVENTS = re.compile(
-    r"event=(encode_failed|inbox_gap|query_failed|follow_failed|fanout_dropped|shard_faulty"
-    r"|peer_message_refused)\b")
+    r"event=(encode_failed|inbox_gap|query_failed|subscription_read_failed|fanout_dropped|shard_faulty"
+    r"|peer_message_invalid)\b")
 # Request headers that any route may receive, although the OpenAPI document does not list them.
 HEADERS = [("Connection", "close"), ("Connection", "close, upgrade"), ("Expect", "100-continue"),
            ("Content-Type", ""), ("Transfer-Encoding", "chunked"), ("Authorization", "Bearer "),
@@ -296,9 +296,9 @@ def main():
         for service in sms, push:   # an abandoned request makes the node disconnect from them
             service.server.handle_error = lambda *_: None
         cluster = stack.enter_context(Cluster(args.nodes, [
-            *supported(SETTINGS), *push_service.settings(folder), "push.near=yes",
+            *supported(SETTINGS), *push_service.settings(folder), "push.allow_private_hosts=yes",
             "registration.provider=webhook", f"registration.url={sms.url}",
-            "registration.near=yes", f"registration.key={folder}/number.key", *args.set],
+            "registration.allow_private_hosts=yes", f"registration.key={folder}/number.key", *args.set],
             shards=4))
         fuzzer = Fuzzer(cluster.running(), args.seed, sms, push)
         fuzzer.run(args.steps, args.minutes * 60)

@@ -95,7 +95,7 @@ def test_buckets_at_either_end(service, tmp_path, stored_there):
     folder = tmp_path / "origin"
     settings = ([bucket.setting, f"media.origin={folder}"] if stored_there else
                 [f"media.origin={place}&direct=yes"])
-    node = Node(tmp_path / "data", [*settings, "media.collect_s=1"]).start()
+    node = Node(tmp_path / "data", [*settings, "media.gc_interval_s=1"]).start()
 
     def names():
         if stored_there:

@@ -15,7 +15,7 @@ from lib.tus import Upload, call
 from lib.waiting import until
 
 PART = 5 << 20
-SETTINGS = ["media.collect_s=1", "media.lost_s=1h"]
+SETTINGS = ["media.gc_interval_s=1", "media.orphan_scan_interval_s=1h"]
 
 
 class Bucket:
@@ -42,7 +42,7 @@ class Site(Bucket):
 
     def __init__(self, service, folder, more=""):
         super().__init__(service, folder)
-        self.node = Node(folder / "data", [*SETTINGS, "media.url_s=15",
+        self.node = Node(folder / "data", [*SETTINGS, "media.url_ttl_s=15",
                                            self.setting + more]).start()
         account, (device,) = self.node.account()
         self.token = self.node.token(account, device)
@@ -191,7 +191,7 @@ def test_a_bucket_that_is_down(site, service):
     assert late.patch(999).status == 204
     for x in (before, u, late):
         assert x.get().content == x.data
-    assert "event=media_bucket_back" in site.node.process.log
+    assert "event=media_bucket_up" in site.node.process.log
 
 
 def test_nodes_without_a_common_folder(service, tmp_path):

@@ -21,7 +21,7 @@ for variable in list(os.environ):
         del os.environ[variable]
 # Most tests write much, to accounts that never reply, so these limits are off. Regression
 # tests also run against older builds (QUIPU_BUILD), which reject unknown settings.
-UNLIMITED = ["sends.burst", "sends.stranger", "quota.write_rate", "quota.storage",
+UNLIMITED = ["sends.burst", "sends.non_contact_burst", "quota.write_rate", "quota.storage",
              "quota.upload_rate"]
 if QUIPUD.exists():
     for setting in UNLIMITED:

@@ -37,7 +37,7 @@ def node(carrier, tmp_path_factory):
     (folder / "secret").write_text("let me in\n")
     node = Node(folder / "data", [
         "registration.provider=webhook", f"registration.url={carrier.url}/sms",
-        f"registration.secret={folder}/secret", "registration.near=yes",
+        f"registration.secret={folder}/secret", "registration.allow_private_hosts=yes",
         "registration.timeout_ms=500", "gateway.auth_failures=0"]).start()
     yield node
     node.finish()
@@ -159,7 +159,7 @@ def test_twilio(carrier, folder):
     carrier.answer = 201
     node = Node(folder / "data", [
         "registration.provider=twilio", f"registration.url={carrier.url}",
-        f"registration.secret={folder}/secret", "registration.near=yes",
+        f"registration.secret={folder}/secret", "registration.allow_private_hosts=yes",
         "registration.from=+15005550006"]).start()
     try:
         assert Phone("+1 (650) 253-0000", None).begin(node.address).status == 202
@@ -466,7 +466,7 @@ def test_killed_in_the_middle(folder):
 
 def test_any_gateway_of_a_cluster(folder):
     settings = ["registration.provider=log", f"registration.key={folder}/number.key",
-                "registration.log_anywhere=yes"]
+                "registration.allow_insecure_log=yes"]
     with Cluster(3, settings) as cluster:
         one, two, three = cluster.nodes.values()
         phone = Phone("+46 70 111 22 33", codes_of(two))
@@ -485,6 +485,6 @@ def test_codes_in_a_log_are_for_this_machine(folder):
     node = Node(folder / "data", ["registration.provider=log", "gateway.insecure=yes",
                                   "gateway.listen=0.0.0.0:0"],
                 args=["--listen", "0.0.0.0:0"])
-    with pytest.raises(AssertionError, match="registration.log_anywhere"):
+    with pytest.raises(AssertionError, match="registration.allow_insecure_log"):
         node.start()
     node.kill()

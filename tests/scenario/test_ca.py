@@ -278,7 +278,7 @@ def test_bad_files_change_nothing():
             path.write_bytes(good[path])
         cert.unlink()
         node.process.process.send_signal(signal.SIGHUP)
-        node.process.wait_line(r"event=certs_kept why=.*node-1\.crt.*No such file")
+        node.process.wait_line(r"event=certs_reload_failed why=.*node-1\.crt.*No such file")
         assert metric(node, "cert_reloads_failed") == 6
         assert metric(node, "cert_reloads") == 0
         # Another node's certificate with its own key: good for TLS, but not for us.
@@ -291,7 +291,7 @@ def test_bad_files_change_nothing():
         node.process.process.send_signal(signal.SIGHUP)
         node.process.wait_line("event=certs_reloaded links_until=[1-9]")
         assert pki.shake(1, *as2) == load(cert).serial_number != serial
-        assert 19 * 86400 < metric(node, "link_cert_seconds") <= 20 * 86400
+        assert 19 * 86400 < metric(node, "peer_cert_seconds") <= 20 * 86400
         assert metric(node, "gateway_cert_seconds") == 0
         links_up(cluster)
 
@@ -315,7 +315,7 @@ def test_strangers_are_not_let_in():
         def refused(cert, why):
             """In the log too, which has a line a second for all strangers."""
             assert pki.shake(1, cert, trust) is None
-            return re.search(f"event=link_refused .*{why}", cluster.nodes[1].process.log)
+            return re.search(f"event=peer_rejected .*{why}", cluster.nodes[1].process.log)
         until(lambda: refused(other / "node-2", "issuer"), "another CA's is refused")
         until(lambda: refused(pki.dir / "gateway", "purpose"), "a gateway's is refused")
 

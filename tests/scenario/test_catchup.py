@@ -135,7 +135,7 @@ def test_kill_in_the_middle_of_an_install(small, victim):
         for _ in range(3):
             await in_thread(lambda: away.start(wait=False))
             found = await in_thread(away.process.wait_line,
-                                    r"event=install_begins shard=\d+ .*peer=(\d+)",
+                                    r"event=install_started shard=\d+ .*peer=(\d+)",
                                     4 * WAIT_S)
             if victim == "follower":
                 away.kill()
@@ -143,7 +143,7 @@ def test_kill_in_the_middle_of_an_install(small, victim):
             source = small.nodes[int(found.group(1))]
             source.kill()
             await in_thread(away.process.wait_line,
-                            rf"event=link_down peer={found.group(1)}\b")
+                            rf"event=peer_disconnected peer={found.group(1)}\b")
             await in_thread(lambda: source.start(wait=False))
             break
         if not away.up:

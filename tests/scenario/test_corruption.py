@@ -242,9 +242,9 @@ def test_a_replica_whose_journal_forgot_is_replaced(what):
         rot(journal, what)
         run(say(cluster.nodes[2], a, b, texts(COUNT, COUNT)))
         broken.start(wait=False)
-        broken.process.wait_line("event=replica_forgot")
+        broken.process.wait_line("event=replica_state_lost")
         gone = broken.process.wait_line("event=replica_retired shard=([0-9]+)").group(1)
-        broken.process.wait_line(f"event=replica_made shard={gone} ")
+        broken.process.wait_line(f"event=replica_created shard={gone} ")
         until(lambda: broken.admin("status")["ready"] and not faulty_shards(broken),
               "ready", 60)
         until(lambda: votes_everywhere(cluster), "a voter", 60)
@@ -409,7 +409,7 @@ def test_damage_that_nobody_reads_is_found_by_the_scrubber(what):
                 f.seek(at)
                 f.write(bytes([byte ^ 0x10]))
         status, answer = told(broken, "scrub", "all", "--wait")
-        broken.process.wait_line(f"event=scrub_damage shard={shard}")
+        broken.process.wait_line(f"event=scrub_corruption shard={shard}")
         assert status == 5 and answer["ok"]
         assert [s["shard"] for s in answer["shards"] if s["found"]] == [shard]
         assert all(s["ended_s"] and not s["waits"] for s in answer["shards"])
@@ -450,10 +450,10 @@ def test_damage_of_what_is_no_shards_is_cured():
                 f.write(bytes([byte ^ 0x10]))
         status, answer = told(broken, "scrub", "node", "--wait")
         assert status == 5 and journal.name[:8] in answer["node"]["why"]
-        broken.process.wait_line("event=scrub_copy file=node.meta ")
-        broken.process.wait_line("event=scrub_copy file=known ")
-        broken.process.wait_line(f"event=scrub_journal why=.*{journal.name[:8]}")
-        broken.process.wait_line("event=journal_renewed")
+        broken.process.wait_line("event=scrub_mirror_repaired file=node.meta ")
+        broken.process.wait_line("event=scrub_mirror_repaired file=known ")
+        broken.process.wait_line(f"event=scrub_journal_corrupt why=.*{journal.name[:8]}")
+        broken.process.wait_line("event=journal_repaired")
         assert [p.read_bytes() for p in metas] == whole
         status, answer = told(broken, "doctor")
         assert [f["where"] for f in answer["findings"] if f["id"] == "scrub-damage"] == [
@@ -465,7 +465,7 @@ def test_damage_of_what_is_no_shards_is_cured():
         assert metas[0].read_bytes() == whole[0]
         broken.kill()
         broken.start()
-        assert "journal_rot" not in broken.process.log and not faulty_shards(broken)
+        assert "journal_corrupt" not in broken.process.log and not faulty_shards(broken)
         status, answer = told(broken, "scrub", "node", "--wait")
         assert status == 0
         run(all_there(broken, b, texts()))

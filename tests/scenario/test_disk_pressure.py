@@ -129,10 +129,10 @@ def test_refused_then_read_only_then_back(small, node):
         assert rest(node, b, "POST", "/v1/sync/ack", {"cursor": 41})[0] == 204
         assert node.admin("status")["journal"]["entries"] > applied
         node.admin("device-remove", account="%016x" % node_third, device=1)
-        assert metric(node, "quipu_disk_level") == 2
+        assert metric(node, "quipu_disk_pressure") == 2
         assert metric(node, "quipu_disk_size_bytes") == SIZE
         assert 0 < metric(node, "quipu_disk_free_bytes") < SIZE / 8
-        assert metric(node, 'quipu_sends_refused_total{reason="disk-full"}') >= 2
+        assert metric(node, 'quipu_sends_rejected_total{reason="disk-full"}') >= 2
 
         # To the last byte: nothing is written that could fail.
         leave(small, 64 << 10)
@@ -161,7 +161,7 @@ def test_refused_then_read_only_then_back(small, node):
         run(story())
     log = node.process.log
     for level in ("warn", "refuse", "readonly", "ok"):
-        assert f"event=disk_level level={level} " in log
+        assert f"event=disk_pressure level={level} " in log
     assert "fatal" not in log
 
 

@@ -114,7 +114,7 @@ def healthy(n):
             "journal.queue": 1 << 20, "store.dirty_max": 8 << 20,
             "gateway.max_connections": 1000, "gateway.insecure": False,
             "disk.reserve": 1 << 29, "tls.ca": "x", "tls.key": "", "gateway.tls_key": "",
-            "media.lost_s": 21600}},
+            "media.orphan_scan_interval_s": 21600}},
         "certs": {"now": int(now), "links_until": int(now) + 90 * 86400,
                   "gateway_until": 0},
         "push-status": {"carriers": ["apns"], "resting": [], "settings": "0123abcd",

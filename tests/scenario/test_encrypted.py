@@ -26,7 +26,7 @@ PLAIN = ["--every", "5", "-m", "200"]
 def three(tmp_path_factory):
     key = tmp_path_factory.mktemp("registration") / "number.key"
     with Cluster(settings=["registration.provider=log", f"registration.key={key}",
-                           "registration.country_codes=0"]) as made:
+                           "registration.country_hourly_limit=0"]) as made:
         for node in made.nodes.values():
             node.args[node.args.index("127.0.0.1:0")] = node.address
         yield made

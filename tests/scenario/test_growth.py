@@ -157,7 +157,7 @@ def assert_the_same(writers, reader):
 
 def commands():
     """[(on node or None, command, what to wait for)] of docs/operations/README.md."""
-    text = (ROOT / "docs" / "operations.md").read_text()
+    text = (ROOT / "docs/operations/README.md").read_text()
     block = text.split("### The years of a cluster\n", 1)[1].split("```")[1]
     for line in block.splitlines():
         if not line or line.startswith("#"):

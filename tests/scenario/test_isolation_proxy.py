@@ -157,7 +157,7 @@ def test_an_untrusted_peer_cannot_report_an_address(start):
 
 
 def test_connections_count_against_the_forwarded_client(start):
-    node = start("gateway.forwarded=yes", f"gateway.connects={LIMIT}")
+    node = start("gateway.forwarded=yes", f"gateway.connect_burst={LIMIT}")
     for headers in forwarded("192.0.2.1"), forwarded("x"), []:
         assert [get(node, PUBLIC_PATH, headers) for _ in range(LIMIT + 1)] == [200] * LIMIT + [429]
     assert get(node, "/readyz") == 200
@@ -169,7 +169,7 @@ def test_connections_count_against_the_forwarded_client(start):
 
 
 def test_loopback_is_exempt_without_a_proxy(start):
-    node = start("gateway.connects=1")
+    node = start("gateway.connect_burst=1")
     assert [request_code(node) for _ in range(LIMIT + 1)] == [202] * (LIMIT + 1)
 
 
@@ -184,7 +184,7 @@ def test_metrics_are_served_only_to_private_clients(start):
 
 @pytest.mark.parametrize("tls", [False, True])
 def test_the_proxy_protocol_supplies_the_client_address(start, tls):
-    node = start("gateway.proxy_protocol=yes", f"gateway.connects={LIMIT + 1}", tls=tls)
+    node = start("gateway.proxy_protocol=yes", f"gateway.connect_burst={LIMIT + 1}", tls=tls)
     for prefix, refusal in ((proxy_header("192.0.2.1"), CLOSED),
                             (proxy_header("2001:db8::1", b"\x04\0\x02ab"), CLOSED), (LOCAL, 429)):
         got = [request_code(node, forwarded(f"8.8.8.{n}"), prefix=prefix) for n in range(LIMIT + 1)]

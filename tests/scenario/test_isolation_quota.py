@@ -178,7 +178,7 @@ def test_pipelining_does_not_exceed_the_non_contact_limit(start, blocked):
 
 
 def test_a_reply_replaces_the_non_contact_limit_with_the_contact_limit(start):
-    node = start("sends.stranger=1", "sends.burst=3", "sends.every_ms=1h")
+    node = start("sends.non_contact_burst=1", "sends.burst=3", "sends.refill_ms=1h")
     ann, bob = protected(node, 2)
     assert send_all(node, ann, messages(ann, bob.account, 2)) == ["ack", "strangers"]
     assert put_message(node, bob, ann)[0] == 200
@@ -236,7 +236,7 @@ def test_an_invitation_can_be_accepted_or_declined(start):
 
 
 def test_invited_accounts_are_non_contacts_until_they_are_introduced(start, folder):
-    node = start("sends.stranger=1")
+    node = start("sends.non_contact_burst=1")
     two = People(node, folder / "people", introduce=False)
     two.run("alice", "send", "bob", "hello")
     assert "has not answered yet" in two.run("alice", "send", "bob", "hello?", want=1).stderr
@@ -277,7 +277,7 @@ def test_an_invitee_that_missed_messages_reads_every_member_after_accepting(star
 
 
 def test_an_account_leaves_a_group_that_its_shard_cannot_record(start):
-    node = start("shards.count=1", "sends.stranger=1")
+    node = start("shards.count=1", "sends.non_contact_burst=1")
     bob, last, *inviters = protected(node, 2 + 8)   # one inviter would hit a rate limit
     for inviter in inviters:    # the first group of each is pending, and the rest are ignored
         recorded = create_groups(node, inviter, bob, 1 + IGNORED_GROUPS_MAX // len(inviters))
@@ -378,7 +378,7 @@ def test_group_copies_are_charged_when_the_sender_disconnects(start):
 
 
 def test_quipu_contacts_add_accepts_but_does_not_unblock(start, folder):
-    two = People(start("sends.stranger=1"), folder / "people", introduce=False)
+    two = People(start("sends.non_contact_burst=1"), folder / "people", introduce=False)
     alice = two.json("alice", "whoami")[0]["account"]
     two.run("bob", "contacts", "add", "alice", alice)
     two.run("alice", "send", "bob", stdin="one\ntwo\nthree\n")

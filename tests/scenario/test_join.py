@@ -38,28 +38,28 @@ def dumped(path):
 def test_who_is_not_let_in_waits(pair):
     founder, joiner, _ = pair
     process = begin(joiner)
-    process.wait_line("event=folder_made node=2 joins=yes")
-    process.wait_line("event=join_waits")
+    process.wait_line("event=data_dir_initialized node=2 joins=yes")
+    process.wait_line("event=join_waiting")
     assert not (joiner.data / "shards").exists()
     assert process.terminate() == 0
     joiner.process = None
     # The folder says what it is, also without the option.
     joiner.args.remove("--join")
-    begin(joiner).wait_line("event=join_waits")
+    begin(joiner).wait_line("event=join_waiting")
 
 
 def test_a_peer_says_how_many_shards_there_are(pair):
     founder, joiner, rows = pair
     process = begin(joiner)
-    process.wait_line("event=join_waits")
+    process.wait_line("event=join_waiting")
     # A row more makes a peer, not a founder.
     founder.stop()
     founder.args += ["--set", rows[1]]
     founder.start()
-    process.wait_line("event=join_told peer=1 shards=16")
+    process.wait_line("event=join_accepted peer=1 shards=16")
     until(lambda: "joined=1 level=0 epoch=0 founders=0 shards=16" in
           dumped(joiner.data / "node.meta"), "node.meta")
-    founder.process.wait_line("event=peer_disk_known peer=2 joined=yes")
+    founder.process.wait_line("event=peer_disk_recorded peer=2 joined=yes")
     assert "node=1" in dumped(joiner.data / "known")
 
 

@@ -256,7 +256,7 @@ def test_a_device_hears_of_lists_and_of_few_prekeys(node):
 
 def test_parallel_takes_over_a_change_of_leader_never_share_a_key():
     """Limits off; what a client does not hear of it asks again with the same key."""
-    with Cluster(settings=["prekeys.takes_each=0", "prekeys.takes_all=0",
+    with Cluster(settings=["prekeys.requester_burst=0", "prekeys.total_burst=0",
                            "gateway.send_timeout_ms=3s"]) as cluster:
         nodes = list(cluster.nodes.values())
         [alice], [bob] = people(nodes[0], 2)

@@ -17,7 +17,7 @@ from lib.space import Space
 from lib.tus import OCTETS, Upload, call, text
 from lib.waiting import until
 
-SETTINGS = ["media.max=32MiB", "media.quota=64MiB", "media.collect_s=1", "media.lost_s=1"]
+SETTINGS = ["media.max=32MiB", "media.quota=64MiB", "media.gc_interval_s=1", "media.orphan_scan_interval_s=1"]
 
 
 @pytest.fixture(scope="module")
@@ -405,7 +405,7 @@ def test_what_the_page_cache_has_not(node):
 # ---- what goes --------------------------------------------------------------------------
 
 def test_what_is_over_is_collected(tmp_path):
-    node = Node(tmp_path / "data", [*SETTINGS, "media.upload_s=1", "media.keep_s=2"]).start()
+    node = Node(tmp_path / "data", [*SETTINGS, "media.upload_ttl_s=1", "media.object_ttl_s=2"]).start()
     try:
         kept, late, deleted = (upload(node, 1000) for _ in range(3))
         late.create()

@@ -13,7 +13,7 @@ from lib.server import Cluster, Node
 from lib.tus import Upload, call
 from lib.waiting import until
 
-SETTINGS = ["media.collect_s=1", "media.lost_s=1"]
+SETTINGS = ["media.gc_interval_s=1", "media.orphan_scan_interval_s=1"]
 SECRET = "0123456789abcdefSECRET"
 
 
@@ -45,7 +45,7 @@ def node(tmp_path, origin):
     (tmp_path / "secret").write_text(SECRET + "\n")
     node = Node(tmp_path / "data", [
         *SETTINGS, f"media.origin={origin}", "media.origin_url=http://cdn.example/files/",
-        f"media.origin_key={tmp_path}/secret", "media.origin_tries=2"]).start()
+        f"media.origin_key={tmp_path}/secret", "media.origin_max_attempts=2"]).start()
     yield node
     node.finish()
 

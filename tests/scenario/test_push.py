@@ -25,7 +25,7 @@ def service():
 
 @pytest.fixture
 def node(tmp_path):
-    node = Node(tmp_path / "data", ["push.near=yes", "push.grace_ms=100", "push.again_s=1",
+    node = Node(tmp_path / "data", ["push.allow_private_hosts=yes", "push.grace_ms=100", "push.min_interval_s=1",
                                     *settings(tmp_path)]).start()
     yield node
     node.finish()

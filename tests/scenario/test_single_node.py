@@ -508,7 +508,7 @@ def test_asked_twice_it_stops_at_once(fresh_node):
 
 
 def test_a_stream_that_says_nothing_is_closed(folder):
-    node = Node(folder / "data", ["gateway.hello_ms=200"]).start()
+    node = Node(folder / "data", ["gateway.hello_timeout_ms=200"]).start()
 
     async def talk():
         stream = await Stream.open(node.address)

@@ -343,8 +343,8 @@ def test_a_stranger_with_another_ca_stays_out():
         # The lower number calls: it says why it hung up, the other what it was
         # told.
         cluster.nodes[1].process.wait_line(
-            r"event=link_failed peer=2 .*ERR_TLS.*certificate")
-        stranger.process.wait_line(r"event=link_refused .*ERR_TLS")
+            r"event=peer_connect_failed peer=2 .*ERR_TLS.*certificate")
+        stranger.process.wait_line(r"event=peer_rejected .*ERR_TLS")
         assert not cluster.nodes[1].admin("nodes")["nodes"][1]["up"]
 
 

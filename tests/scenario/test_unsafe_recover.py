@@ -87,7 +87,7 @@ def test_one_of_three_goes_on(three):
     run(talk(left, a, b, said))
     until(lambda: left.admin("node-list")["thin"] == 0, "nothing is missing")
     # What follows is of one place: all that was said is in the log of the survivor.
-    left.process.wait_line("event=members_changed")
+    left.process.wait_line("event=node_table_changed")
     for s in range(SHARDS):
         until(lambda s=s: left.admin("shards", shard=s)["shards"][0]["last"] ==
               max(n.admin("shards", shard=s)["shards"][0]["last"]
@@ -136,7 +136,7 @@ def test_one_of_three_goes_on(three):
     (three.folder / "lost-2").rename(two.data)
     terms = [s["term"] for s in left.admin("shards")["shards"]]
     two.start(wait=False)
-    left.process.wait_line("event=link_refused .*node 2 is not one of the peers")
+    left.process.wait_line("event=peer_rejected .*node 2 is not one of the peers")
     run(look(left, b, said + more))
     assert leads_all(left) and terms == [s["term"] for s in left.admin("shards")["shards"]]
     assert not any(s["role"] == "leader" for s in two.admin("shards")["shards"])
@@ -183,8 +183,8 @@ def test_the_dead_are_of_another_history():
         for node in (two, three_):
             node.start(wait=False)
         for peer in (2, 3):
-            one.process.wait_line(f"event=peer_of_another_history peer={peer}")
-        two.process.wait_line("event=peer_of_another_history peer=1")
+            one.process.wait_line(f"event=peer_epoch_mismatch peer={peer}")
+        two.process.wait_line("event=peer_epoch_mismatch peer=1")
         until(lambda: leads_all(one), "nobody deposes it")
         assert terms == [s["term"] for s in one.admin("shards")["shards"]]
         run(look(one, b, [b"before", b"after"]))

@@ -66,7 +66,7 @@ def test_a_changed_one_is_none(node):
 
 
 def test_it_ends_with_the_upload_and_with_the_device(folder):
-    node = Node(folder / "data", ["media.upload_s=2"]).start()
+    node = Node(folder / "data", ["media.upload_ttl_s=2"]).start()
     bare = ticket(Upload(node.address, person(node)[1], b"hello"))
     until(lambda: bare.call("HEAD").status == 403, "the end of its time")
     assert bare.patch().problem == "url-expired"

@@ -85,11 +85,11 @@ def test_a_wiped_disk_is_heard_by_nobody(three):
     until(lambda: one.admin("node-list")["thin"] == 0, "nothing is missing")
 
     wipe(three, 3).start(wait=False)
-    three_.process.wait_line("event=folder_made node=3 joins=no")
-    three_.process.wait_line("event=disk_refused peer=1 .*node 3 came with another disk")
+    three_.process.wait_line("event=data_dir_initialized node=3 joins=no")
+    three_.process.wait_line("event=disk_rejected peer=1 .*node 3 came with another disk")
     until(lambda: refused_by(three_) == 2, "both refuse it")
     until(lambda: refuses(one) == [3] and refuses(two) == [3], "both say so")
-    one.process.wait_line("event=peer_disk_refused peer=3 .*quipuctl node replace 3")
+    one.process.wait_line("event=peer_disk_rejected peer=3 .*quipuctl node replace 3")
     status, text = readyz(three_)
     assert status == 503 and "disk-refused" in text and "node replace 3" in text
     found = subprocess.run([BUILD / "quipuctl", "-d", one.data, "-d", three_.data, "--json",
@@ -101,7 +101,7 @@ def test_a_wiped_disk_is_heard_by_nobody(three):
     # The others go on, also after the wiped one started again.
     three_.stop()
     three_.start(wait=False)
-    three_.process.wait_line("event=disk_refused")
+    three_.process.wait_line("event=disk_rejected")
     more = [b"more %d" % i for i in range(20)]
     three.nodes = {1: one, 2: two}
     three.wait_ready()
@@ -137,7 +137,7 @@ def test_two_wiped_disks_are_no_cluster(three):
     for node in wipe(three, 2), wipe(three, 3):
         node.start(wait=False)
     for node in two, three_:
-        node.process.wait_line("event=disk_refused")
+        node.process.wait_line("event=disk_rejected")
     until(lambda: refuses(one) == [2, 3], "both are known")
     for node in two, three_:
         assert takes_nothing(node)

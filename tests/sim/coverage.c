@@ -55,10 +55,10 @@ static const struct {
 	{ M_LEADER_CHANGES, "changes of leaders seen" },
 	{ M_REPAIRS, "repairs" },
 	{ M_SCRUB_PASSES, "scrubs of replicas" },
-	{ M_SCRUB_FOUND, "damage found by scrubs" },
-	{ M_COMPARISONS, "comparisons of replicas" },
+	{ M_SCRUB_ERRORS, "damage found by scrubs" },
+	{ M_CONSISTENCY_CHECKS, "comparisons of replicas" },
 	{ M_CHECKPOINTS, "checkpoints" },
-	{ M_JOURNAL_GROUPS, "journal groups" },
+	{ M_JOURNAL_BATCHES, "journal groups" },
 	{ M_APPLIED, "entries applied" },
 };
 

@@ -317,8 +317,8 @@ void files_start(struct run *r)
 		return;
 	r->files = xcalloc(1, sizeof *r->files);
 	rand_seeded(&r->files->rand, r->p.world.seed ^ 0x66696c6573);
-	r->files->conf.media.collect_s = r->files->conf.media.lost_s = 1;
-	r->files->conf.media.origin_tries = 4;
+	r->files->conf.media.gc_interval_s = r->files->conf.media.orphan_scan_interval_s = 1;
+	r->files->conf.media.origin_max_attempts = 4;
 	store_sim_init(&r->files->store, &r->world.sim, r->p.world.seed * 5 + 1);
 	store_sim_init(&r->files->origin, &r->world.sim, r->p.world.seed * 5 + 2);
 	r->files->origin.delay_max_us = 1 + rand_below(&r->files->rand, 2000000);

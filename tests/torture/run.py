@@ -209,13 +209,13 @@ class Run:
             "journal.file_size": "2MiB", "journal.max": "24MiB",
             # What is on the disks in the end is held against what was acknowledged.
             "retain.enabled": "no",
-            "sends.burst": 0, "sends.stranger": 0, "quota.write_rate": 0,
+            "sends.burst": 0, "sends.non_contact_burst": 0, "quota.write_rate": 0,
             "quota.storage": "1024GiB",
             "store.segment_size": "1MiB", "checkpoint.age_s": 5,
-            "media.path": self.store.path / "media", "media.upload_s": "2h",
-            "media.collect_s": 3, "media.lost_s": 5,
-            "push.near": "yes", "push.ca": self.ground / "ca.crt", "push.timeout_ms": 5000,
-            "push.grace_ms": 1000, "push.again_s": 2, **self.push,
+            "media.path": self.store.path / "media", "media.upload_ttl_s": "2h",
+            "media.gc_interval_s": 3, "media.orphan_scan_interval_s": 5,
+            "push.allow_private_hosts": "yes", "push.ca": self.ground / "ca.crt", "push.timeout_ms": 5000,
+            "push.grace_ms": 1000, "push.min_interval_s": 2, **self.push,
             **self.peers, f"peers.{n}": f"{testbed.address(n)}:{PEER}"})
         return node
 

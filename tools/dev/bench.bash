@@ -28,7 +28,7 @@ lock() {
 
 # Nobody here waits for a stranger's answer.
 cluster_new() {
-	local unlimited="sends.burst=0 sends.stranger=0 quota.write_rate=0 quota.storage=0
+	local unlimited="sends.burst=0 sends.non_contact_burst=0 quota.write_rate=0 quota.storage=0
 		quota.request_percent=0 quota.upload_rate=0"
 	export QUIPU_CLUSTER_SET="$unlimited ${QUIPU_CLUSTER_SET:-}"
 	cluster_with_limits

@@ -15,7 +15,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define FLOOD_CONNECTIONS 190 /* per gateway; gateway.connects allows an address 200 */
+#define FLOOD_CONNECTIONS 190 /* per gateway; gateway.connect_burst allows an address 200 */
 #define SLOW_CONNECTIONS 1000 /* per gateway */
 #define RECONNECT_US 100000
 #define EVENTS_MAX 256

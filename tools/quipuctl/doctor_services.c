@@ -8,7 +8,7 @@
 
 #define LATE_MS 60000  /* a device is due and no carrier takes it */
 #define DEAD_MANY 100  /* of all shards; single ones are people who left */
-#define COLLECT_LATE 3 /* times media.lost_s without a whole pass */
+#define COLLECT_LATE 3 /* times media.orphan_scan_interval_s without a whole pass */
 
 static const char *node_name(const struct doctor_node *nd, char out[24])
 {
@@ -68,14 +68,16 @@ void doctor_push(struct doctor *d)
 
 static void check_collector(struct doctor *d, const struct doctor_node *nd, const char *name)
 {
-	uint64_t every = ctl_u(json_object_get(nd->config, "config"), "media.lost_s");
+	uint64_t every = ctl_u(json_object_get(nd->config, "config"),
+			       "media.orphan_scan_interval_s");
 	uint64_t up = ctl_u(nd->status, "uptime_s"), now = ctl_u(nd->status, "now_ms") / 1000;
 	uint64_t ended = ctl_u(json_object_get(nd->media, "collector"), "ended_s");
 	uint64_t since = ended && now > ended && now - ended < up ? now - ended : ended ? 0 : up;
 
 	if (every && since > COLLECT_LATE * every)
 		doctor_find(d, DOCTOR_MEDIA, DOCTOR_WARN, name,
-			    "the collector has ended no pass for %" PRIu64 " h, media.lost_s "
+			    "the collector has ended no pass for %" PRIu64
+			    " h, media.orphan_scan_interval_s "
 			    "is %" PRIu64 " s",
 			    since / 3600, every);
 }

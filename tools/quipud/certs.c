@@ -99,7 +99,7 @@ int gateway_reload(struct gateway *g, struct err *e)
 		tls_ctx_free(web);
 		token_keys_free(keys);
 		metric_add(M_CERT_RELOADS_FAILED, 1);
-		log_event(LOG_ERROR, "certs_kept", "why=%s", log_quote(e->msg));
+		log_event(LOG_ERROR, "certs_reload_failed", "why=%s", log_quote(e->msg));
 		return rv;
 	}
 	tls_ctx_free(g->tls); /* connections keep what they need */
@@ -142,6 +142,6 @@ void certs_look(struct gateway *g)
 {
 	uint64_t now_s = clock_wall_ms(g->clock) / 1000;
 
-	metric_set(M_LINK_CERT_SECONDS, left_s(certs_links_until(g), now_s));
+	metric_set(M_PEER_CERT_SECONDS, left_s(certs_links_until(g), now_s));
 	metric_set(M_GATEWAY_CERT_SECONDS, left_s(certs_gateway_until(g), now_s));
 }

@@ -174,7 +174,7 @@ static void stop(void *arg)
 	if (q->stopping) {
 		/* Writes are in flight and nobody waits for them: as after a kill,
 		 * the journal has what was acknowledged. */
-		log_event(LOG_WARN, "stop_now", "why=\"asked twice\"");
+		log_event(LOG_WARN, "shutdown_forced", "why=\"asked twice\"");
 		fflush(stderr);
 		_exit(4);
 	}
@@ -254,7 +254,7 @@ static int open_disk(struct quipud *q, struct err *e)
 	if (rv)
 		return err_wrap(e, "data folder %s", q->conf.node.data);
 	if (made)
-		log_event(LOG_INFO, "folder_made", "node=%" PRIu64 " joins=%s", m->node_id,
+		log_event(LOG_INFO, "data_dir_initialized", "node=%" PRIu64 " joins=%s", m->node_id,
 			  m->joined ? "yes" : "no");
 	else if (q->conf.node.join && !m->joined)
 		log_event(LOG_WARN, "join_ignored", "node=%" PRIu64, m->node_id);
@@ -281,7 +281,7 @@ static int open_links(struct quipud *q, struct err *e)
 		.shards = q->meta.shards,
 		.admit = peers_admit(&q->peers),
 		.keepalive_ms = (unsigned)c->peers.keepalive_ms,
-		.dead_ms = (unsigned)c->peers.dead_ms,
+		.dead_ms = (unsigned)c->peers.timeout_ms,
 	};
 	unsigned i;
 
@@ -306,7 +306,7 @@ static void on_asked_up(void *arg, uint64_t peer)
 	if (link_stats(q->net, peer, &st) || !st.shards || q->meta.shards)
 		return;
 	q->meta.shards = st.shards;
-	log_event(LOG_INFO, "join_told", "peer=%" PRIu64 " shards=%u", peer, st.shards);
+	log_event(LOG_INFO, "join_accepted", "peer=%" PRIu64 " shards=%u", peer, st.shards);
 	uv_stop(&q->loop);
 }
 
@@ -324,7 +324,7 @@ static int ask_shards(struct quipud *q, struct err *e)
 {
 	if (!q->meta.joined || q->meta.shards || !q->net)
 		return 0;
-	log_event(LOG_INFO, "join_waits", "node=%" PRIu64, q->conf.node.id);
+	log_event(LOG_INFO, "join_waiting", "node=%" PRIu64, q->conf.node.id);
 	q->net->on_up = on_asked_up;
 	q->net->arg = q;
 	uv_run(&q->loop, UV_RUN_DEFAULT);
@@ -360,9 +360,9 @@ static int open_node(struct quipud *q, struct err *e)
 		.batch_bytes = (uint32_t)c->batch.bytes,
 		.batch_records = (uint32_t)c->batch.records,
 		.batch_inflight = (uint32_t)c->batch.inflight,
-		.quota = { .sends = { (uint32_t)c->sends.burst, (uint32_t)c->sends.every_ms },
-			   .non_contact = { (uint32_t)c->sends.stranger,
-					    (uint32_t)c->sends.stranger_every_s * 1000 },
+		.quota = { .sends = { (uint32_t)c->sends.burst, (uint32_t)c->sends.refill_ms },
+			   .non_contact = { (uint32_t)c->sends.non_contact_burst,
+					    (uint32_t)c->sends.non_contact_refill_s * 1000 },
 			   .storage_bytes = c->quota.storage },
 		.level = { .warn = (unsigned)c->disk.warn,
 			   .refuse = (unsigned)c->disk.refuse,
@@ -373,10 +373,10 @@ static int open_node(struct quipud *q, struct err *e)
 			    .period_ms = c->retain.period_s * 1000,
 			    .rate = c->retain.rate,
 			    .roll_ms = c->retain.roll_s * 1000,
-			    .live = (uint32_t)c->retain.live },
+			    .live = (uint32_t)c->retain.min_live_percent },
 		.max_downtime_ms = c->clock.max_downtime_s * 1000,
-		.scrub = { .every_ms = c->scrub.every_s * 1000, .rate = c->scrub.rate },
-		.compare_ms = c->scrub.compare_s * 1000,
+		.scrub = { .every_ms = c->scrub.interval_s * 1000, .rate = c->scrub.rate },
+		.compare_ms = c->scrub.consistency_interval_s * 1000,
 		.placement = { .replicas = (unsigned)c->placement.replicas,
 			       .automatic = c->placement.automatic },
 		.meta = q->meta,
@@ -487,7 +487,7 @@ static void share_descriptors(struct conf *c)
 		clients /= FDS_PER_TLS_CLIENT;
 	if (clients >= c->gateway.max_connections)
 		return;
-	log_event(LOG_WARN, "few_descriptors",
+	log_event(LOG_WARN, "descriptor_limit_low",
 		  "limit=%" PRIu64 " max_connections=%" PRIu64 " now=%" PRIu64,
 		  (uint64_t)rl.rlim_cur, c->gateway.max_connections, clients);
 	c->gateway.max_connections = clients;

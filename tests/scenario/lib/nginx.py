@@ -20,7 +20,7 @@ def free_port():
 def nginx(folder, name, *changes):
     """docs/NAME with each (pattern, text) changed once; gives its address.  PORT is its port."""
     port = free_port()
-    conf = (ROOT / "docs" / name).read_text()
+    conf = (ROOT / "docs/operations" / name).read_text()
     for was, now in changes:
         conf, n = re.subn(was, now.replace("PORT", str(port)), conf)
         assert n == 1, was

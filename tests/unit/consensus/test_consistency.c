@@ -261,7 +261,7 @@ static bool one_faulty(void)
 
 static void test_equal(void **state)
 {
-	uint64_t runs = metric_get(M_COMPARISONS);
+	uint64_t runs = metric_get(M_CONSISTENCY_CHECKS);
 	unsigned i;
 
 	(void)state;
@@ -273,7 +273,7 @@ static void test_equal(void **state)
 			    t->result.index);
 	}
 	run(10 * SECOND);
-	assert_true(metric_get(M_COMPARISONS) > runs + 10);
+	assert_true(metric_get(M_CONSISTENCY_CHECKS) > runs + 10);
 	assert_true(all_work());
 	end();
 }

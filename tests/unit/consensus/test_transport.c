@@ -41,7 +41,7 @@ static void in_order_plain(void **state)
 {
 	(void)state;
 	both_ways_in_order(false);
-	assert_non_null(strstr(log_text, "event=link_plain"));
+	assert_non_null(strstr(log_text, "event=peer_tls_disabled"));
 }
 
 /* The greatest message, made of a head and entries, some small, some large. */

@@ -67,7 +67,7 @@ static void other_cluster(void **state)
 	expect_refused(s1, n2_tls,
 		       "refused by the peer: node 1 belongs to "
 		       "another cluster",
-		       "link_refused");
+		       "peer_rejected");
 }
 
 static void unknown_node(void **state)
@@ -256,8 +256,8 @@ static void another_disk_is_refused(void **state)
 		assert_true(st.refused_here && !st.refused_there && !st.up);
 		assert_int_equal(link_stats(yes->net, no->id, &st), 0);
 		assert_true(st.refused_there && !st.refused_here && !st.up);
-		assert_non_null(strstr(log_text, "event=peer_disk_refused"));
-		assert_non_null(strstr(log_text, "event=disk_refused"));
+		assert_non_null(strstr(log_text, "event=peer_disk_rejected"));
+		assert_non_null(strstr(log_text, "event=disk_rejected"));
 		/* An operator approves. */
 		here.verdict = 0;
 		WAIT(&a, &b, is_up(&a, 2) && is_up(&b, 1));
@@ -323,7 +323,7 @@ static void founders_must_agree(void **state)
 	(void)state;
 	s2.founders = 14;
 	expect_refused(s1, s2, "refused by the peer: node 1 says that nodes 6",
-		       "event=link_refused");
+		       "event=peer_rejected");
 }
 
 static bool frame_is_here(int fd, uint8_t *p, size_t n)
@@ -459,7 +459,8 @@ static void certificates_are_read_again(void **state)
 	WAIT(&a, NULL, a.downs[2] == 2);
 	node_open(&b, 2, &s2);
 	WAIT(&a, &b,
-	     strstr(log_text, "event=link_failed peer=2") && strstr(log_text, "certificate"));
+	     strstr(log_text, "event=peer_connect_failed peer=2") &&
+		     strstr(log_text, "certificate"));
 	assert_int_equal(reload(&a, "ca", "n1", &e), 0);
 	WAIT(&a, &b, is_up(&a, 2) && is_up(&b, 1));
 	pair_close(&a, &b);

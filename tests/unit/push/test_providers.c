@@ -241,7 +241,7 @@ static int set_up(void **state)
 	set("push.apns_key_id", "ABCDE12345");
 	set("push.apns_team", "TEAM123456");
 	set("push.web_contact", "mailto:ops@example.org");
-	set("push.near", "yes");
+	set("push.allow_private_hosts", "yes");
 	set("push.apns_url", here);
 	set("push.fcm_url", here);
 	if (push_open(&push, &loop, &conf, &clock_here, &dice, &e))
@@ -654,7 +654,7 @@ static void test_full(void **state)
 	assert_int_equal(script.at, 1);
 }
 
-/* Inside addresses are for push.near, whatever leads there. */
+/* Inside addresses are for push.allow_private_hosts, whatever leads there. */
 static void test_far_only(void **state)
 {
 	static const char *const urls[] = { "https://127.0.0.1/wp", "https://localhost/wp",
@@ -666,7 +666,7 @@ static void test_far_only(void **state)
 	(void)state;
 	anew();
 	say(NULL, NULL);
-	conf.push.near = false;
+	conf.push.allow_private_hosts = false;
 	for (i = 0; i < 3; i++) {
 		j = job_for(PUSH_WEB, &t);
 		j.place.token = urls[i];
@@ -677,7 +677,7 @@ static void test_far_only(void **state)
 		assert_int_equal(t.outcome, PUSH_REFUSED);
 		assert_string_equal(t.why, "inside address");
 	}
-	conf.push.near = true;
+	conf.push.allow_private_hosts = true;
 	assert_int_equal(script.at, 0);
 }
 
