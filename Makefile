@@ -1,30 +1,37 @@
-# make               set up, build everything into build/release
-# make run           a whole Quipu on 127.0.0.1:8080, ready to chat
-# make test          set up, build and run every test
-# make unit|sim|scenario|fuzz-smoke      one kind of them
-#     make unit ONLY=journal         only the programs with that in the name
-#     make sim SEEDS=300, make sim SEED=17, make scenario ONLY='leader'
-# make fuzz          every fuzz target FUZZ_SECONDS=120 (ONLY=frame for one)
-# make fuzz-api      boundary values against three nodes under ASan and UBSan,
-#                    MINUTES=30 (SEED=n)
-# make sanitize      unit, sim and scenario with ASan and UBSan, then with TSan
-# make torture       real nodes lose processes, power and net, MINUTES=30 (SEED=n;
-#                    as root; ARGS=--list: the kinds of faults, ARGS=--prove)
-# make upgrade FROM=COMMIT   a loaded cluster of that older build becomes one of this
-# make mutants       plants bugs, and the simulator must catch each
-# make interop       clients of other people: curl, ws, websockets, Chromium; push
-#     services and Firefox; and the encryption in C against that in JavaScript
-#     (E2EE_TALKS=10000, E2EE_SEED=1)
-# make cluster       three nodes on loopback, mutual TLS; make cluster-stop
-# make bench         figures;  make corpus: the real messages, end to end
-# make tidy          format, arrows, banned calls, clang-tidy, cppcheck
-# make fmt docs fresh install clean
+# Building and running:
+#   make                install dependencies and build everything into build/release
+#   make run            start a single node on 127.0.0.1:8080, with two users
+#   make cluster        start three nodes with mutual TLS (make cluster-stop stops them)
+#   make install        install programs, man pages and completions (PREFIX, DESTDIR)
 #
-# MODE=release|debug|asan|tsan picks the tree build/MODE (assertions are on in
-# all of them).  V=1 shows commands, WERROR=1 makes warnings fatal.
+# Testing:
+#   make check          fast: static checks, unit tests, simulator, one end-to-end test
+#   make test           everything that CI runs: the next four suites
+#   make unit           unit tests (ONLY=journal selects by name)
+#   make sim            deterministic simulator (SEEDS=300, or SEED=17 for one trace)
+#   make scenario       end-to-end tests with real processes (ONLY=leader)
+#   make fuzz-smoke     replay the fuzz corpora under ASan and UBSan
 #
-# Sources are found by wildcard: MODULE/*.c becomes libMODULE.a, tools/NAME.c a
-# program (with what is in tools/NAME/), tests/unit/*.c a cmocka program each.
+# Longer tests:
+#   make fuzz           run each fuzz target (FUZZ_SECONDS=120, ONLY=frame)
+#   make fuzz-api       send boundary values to a sanitized cluster (MINUTES=30, SEED=n)
+#   make sanitize       unit, sim and scenario under ASan and UBSan, then under TSan
+#   make torture        inject faults into real nodes; needs root (MINUTES=30, SEED=n)
+#   make upgrade        rolling upgrade from an older build (FROM=COMMIT)
+#   make mutants        check that the tests detect each bug in tests/mutants
+#   make interop        test against third-party clients and servers
+#   make fresh          check `make run` and `make test` on a minimal Debian; needs root
+#   make bench          benchmarks (ARGS=publish)
+#   make corpus         send a corpus of real messages through a cluster
+#
+# Maintenance:
+#   make fmt            format the C sources
+#   make tidy           all static checks, including clang-tidy and cppcheck
+#   make docs           regenerate the reference pages
+#   make clean          delete build outputs
+#
+# MODE=release|debug|asan|tsan selects the build directory build/MODE; assertions are always
+# enabled. V=1 prints commands, and WERROR=1 makes warnings fatal.
 
 MODE ?= release
 B := build/$(MODE)
@@ -40,7 +47,7 @@ SEEDS ?= 60
 FUZZ_SECONDS ?= 120
 CORPUS ?= ../shared/data/sms-en.tsv.gz
 
-# A make of a make has its processes from there.
+# Build in parallel by default. A recursive make uses its parent's job server.
 ifeq ($(MAKELEVEL)$(filter -j% --jobserver%,$(MAKEFLAGS)),0)
 MAKEFLAGS += -j$(shell nproc)
 endif
@@ -49,16 +56,19 @@ MAKEFLAGS += --no-builtin-rules
 .DELETE_ON_ERROR:
 .DEFAULT_GOAL := all
 
-# ---- what there is, in dependency order (tools/dev/include-rules: who may use whom)
+# ---- Sources -----------------------------------------------------------------------------
 
 MODULES := base log consensus services push media gateway client
-# libvips is large and has one user, a process of its own: without it that is left out,
-# and under TSan, which does not see the locks of that library.
-PICTURE := $(if $(and $(wildcard /usr/include/vips/vips.h),$(wildcard \
+# MODULE/ becomes libMODULE.a, tools/NAME/ becomes the program NAME, and each C file under
+# tests/unit/ becomes a test program.
+#
+# quipu-image is built only if libvips is installed, and not under TSan, which cannot see that
+# library's locks.
+IMAGE_TOOL := $(if $(and $(wildcard /usr/include/vips/vips.h),$(wildcard \
 	/usr/include/seccomp.h),$(filter-out tsan,$(MODE))),quipu-image)
-# The same with ffmpeg's libraries, for films.
-CLIP    := $(if $(and $(PICTURE),$(wildcard /usr/include/*/libavformat/avformat.h)),quipu-video)
-PROGRAMS := $(PICTURE) $(CLIP) $(filter-out quipu-image quipu-video, \
+# quipu-video also needs the FFmpeg libraries.
+VIDEO_TOOL    := $(if $(and $(IMAGE_TOOL),$(wildcard /usr/include/*/libavformat/avformat.h)),quipu-video)
+PROGRAMS := $(IMAGE_TOOL) $(VIDEO_TOOL) $(filter-out quipu-image quipu-video, \
 	$(patsubst tools/%/main.c,%,$(wildcard tools/*/main.c)))
 UNITS   := $(patsubst %.c,%,$(wildcard tests/unit/*/*.c))
 SIM     := $(wildcard tests/sim/*.c)
@@ -68,7 +78,7 @@ FUZZERS := $(patsubst tests/fuzz/fuzz_%.c,%,$(wildcard tests/fuzz/fuzz_*.c))
 sources = $(wildcard $(1)/*.c $(1)/*/*.c)
 objects = $(patsubst %.c,$(2)/obj/%.o,$(1))
 
-# ---- flags
+# ---- Flags -------------------------------------------------------------------------------
 
 WARN := -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes \
 	-Wpointer-arith -Wvla -Wformat=2 -Wconversion -Wno-sign-conversion \
@@ -97,9 +107,9 @@ DEPS_LIBS := $(patsubst %,build/deps/lib/lib%.a,raft microhttpd sodium)
 LIBS := $(DEPS_LIBS) -luv -llmdb -llz4 -lxxhash -lssl -lcrypto -ljansson \
 	-linih -lz -lcurl -lqrencode -lexpat -lpthread -lm
 
-# ---- modules, programs, tests
+# ---- Libraries, programs and tests -------------------------------------------------------
 
-# Users before the used.
+# In link order: each library precedes its dependencies.
 MODULE_LIBS := $(foreach m,client gateway push media services consensus log base,$(B)/lib$(m).a)
 
 .PHONY: all programs tests setup deps
@@ -107,7 +117,7 @@ all: setup deps $(MODULE_LIBS) programs
 programs: $(PROGRAMS:%=$(B)/%)
 tests: $(UNITS:%=$(B)/%) $(if $(SIM),$(B)/quipu-sim)
 
-define library # name, folder of sources, tree
+define library # name, source directory, build directory
 $(3)/lib$(1).a: $(call objects,$(call sources,$(2)),$(3))
 	$$(Q)rm -f $$@ && ar rcs $$@ $$^
 endef
@@ -138,23 +148,23 @@ $(B)/obj/tools/quipu-image/transcode.o: ALL_CFLAGS += \
 LIBS_quipu-video = $(shell pkg-config --libs libavformat libavcodec libswscale libavutil libseccomp)
 $(B)/quipu-video: $(B)/obj/tools/quipu-image/sandbox.o
 
-# `make test` installs what it needs; then it takes a make that sees it.
-.PHONY: picture
+# After installing the media libraries, a recursive make is needed to detect them.
+.PHONY: media-tools
 ifeq ($(MODE),tsan)
-picture:
-else ifeq ($(and $(PICTURE),$(CLIP)),)
-picture: setup-picture $(MODULE_LIBS) $(B)/libtools.a $(PICTURE:%=$(B)/%)
+media-tools:
+else ifeq ($(and $(IMAGE_TOOL),$(VIDEO_TOOL)),)
+media-tools: setup-media-tools $(MODULE_LIBS) $(B)/libtools.a $(IMAGE_TOOL:%=$(B)/%)
 	$(Q)$(MAKE) --no-print-directory $(B)/quipu-image $(B)/quipu-video
-programs: no-picture
-.PHONY: no-picture
-no-picture:
-	@echo "  No $(if $(PICTURE),,quipu-image, no )quipu-video: libvips or ffmpeg's libraries" \
-		"are not there; tools/dev/setup picture installs them"
+programs: no-media-tools
+.PHONY: no-media-tools
+no-media-tools:
+	@echo "  No $(if $(IMAGE_TOOL),,quipu-image, no )quipu-video: libvips or ffmpeg's libraries" \
+		"are missing; tools/dev/setup media-tools installs them"
 else
-picture: setup-picture $(B)/quipu-image $(B)/quipu-video
+media-tools: setup-media-tools $(B)/quipu-image $(B)/quipu-video
 endif
 
-# What programs of other languages talk with.
+# C programs that the interoperability tests drive.
 $(B)/tests/interop/%: $(B)/obj/tests/interop/%.o $(B)/libclient.a $(B)/libpush.a $(B)/libbase.a \
 		$(DEPS_LIBS)
 	@echo "  LINK    $@"
@@ -164,7 +174,8 @@ $(B)/quipu-sim: $(call objects,$(SIM),$(B)) $(B)/libtest.a $(MODULE_LIBS) $(DEPS
 	@echo "  LINK    $@"
 	$(LINK) -lcmocka
 
-# A fuzz target twice: with libFuzzer to search, with gcc to replay the corpus.
+# Each fuzz target is built twice: with libFuzzer for fuzzing, and with gcc to replay its
+# corpus.
 $(B)/replay/%: $(B)/obj/tests/fuzz/fuzz_%.o $(B)/obj/tests/fuzz/replay.o \
 		$(B)/libtest.a $(B)/libtools.a $(MODULE_LIBS) $(DEPS_LIBS)
 	@echo "  LINK    $@"
@@ -184,10 +195,10 @@ $(B)/torture-shim.so: tests/torture/shim.c
 	$(Q)mkdir -p $(@D) && $(CC) $(LANGUAGE) $(WARN) -g -O2 -fPIC -shared -MF $@.d \
 		-MT $@ -o $@ $<
 
-# Objects are kept although pattern rules chain through them.
+# Keep make from deleting objects as intermediate files.
 .PRECIOUS: $(B)/obj/%.o build/asan/obj/%.o build/fuzz/obj/%.o
 
-# ---- compiling; a change of flags compiles anew
+# ---- Compilation; changing the flags rebuilds everything ---------------------------------
 
 $(shell mkdir -p $(B)/obj)
 FLAGS_NOW := $(CC) $(filter-out -Werror,$(ALL_CFLAGS))
@@ -207,7 +218,7 @@ build/fuzz/obj/%.o: %.c | build/.setup build/deps/.done setup-fuzz
 
 -include $(shell find $(B)/obj $(if $(filter fuzz build/fuzz/%,$(MAKECMDGOALS)),build/fuzz/obj) -name '*.d' 2>/dev/null)
 
-# ---- setting up
+# ---- Dependencies ------------------------------------------------------------------------
 
 setup: build/.setup
 deps: build/deps/.done
@@ -220,15 +231,15 @@ build/deps/.done: tools/dev/deps | build/.setup
 	@touch $@
 $(DEPS_LIBS): build/deps/.done ;
 
-# A static pattern: make looks for no pattern rule of a phony target.
-SETUPS = setup-picture setup-fuzz setup-tidy setup-fresh setup-interop setup-torture
+# This must be a static pattern rule, because make skips implicit rules for phony targets.
+SETUPS = setup-media-tools setup-fuzz setup-format setup-tidy setup-fresh setup-interop setup-torture
 .PHONY: $(SETUPS)
 $(SETUPS): setup-%:
 	$(Q)tools/dev/setup $*
 
-# ---- tests (tools/dev/tests counts and reports)
+# ---- Test suites -------------------------------------------------------------------------
 
-.PHONY: test unit sim scenario sanitize fuzz fuzz-api fuzz-smoke mutants interop replays torture
+.PHONY: check test unit sim scenario sanitize fuzz fuzz-api fuzz-smoke mutants interop replays torture
 RUN_TESTS = $(Q)B=$(B) ONLY='$(ONLY)' SEEDS='$(SEEDS)' SEED='$(SEED)' \
 	PYTHON=$(PYTHON) tools/dev/tests
 
@@ -240,29 +251,33 @@ replays: | build/.setup build/deps/.done
 	$(Q)$(MAKE) --no-print-directory MODE=asan replays
 endif
 
-test: programs picture $(B)/torture-shim.so $(UNITS:%=$(B)/%) $(if $(SIM),$(B)/quipu-sim) replays
+test: programs media-tools $(B)/torture-shim.so $(UNITS:%=$(B)/%) $(if $(SIM),$(B)/quipu-sim) replays
 	$(RUN_TESTS) unit fuzz-smoke sim scenario
+check: SEEDS = 4
+check: programs tests setup-format
+	$(Q)B=$(B) tools/dev/tidy fast
+	$(RUN_TESTS) unit sim smoke
 unit: $(UNITS:%=$(B)/%)
 	$(RUN_TESTS) unit
 sim: $(B)/quipu-sim
 	$(RUN_TESTS) sim
-scenario: programs picture $(B)/torture-shim.so
+scenario: programs media-tools $(B)/torture-shim.so
 	$(RUN_TESTS) scenario
-# Both modes run, also when the first one finds something.
+# Runs both modes even if the first one fails.
 sanitize:
 	$(Q)rc=0; for mode in asan tsan; do \
 		echo "=== MODE=$$mode"; \
 		$(MAKE) --no-print-directory -k MODE=$$mode tested || rc=1; \
 	done; exit $$rc
 .PHONY: tested
-tested: programs picture $(UNITS:%=$(B)/%) $(B)/quipu-sim
+tested: programs media-tools $(UNITS:%=$(B)/%) $(B)/quipu-sim
 	$(RUN_TESTS) unit sim scenario
 fuzz-smoke: replays
 	$(RUN_TESTS) fuzz-smoke
 fuzz: $(FUZZERS:%=build/fuzz/fuzz_%)
 	$(Q)ONLY='$(ONLY)' FUZZ_SECONDS=$(FUZZ_SECONDS) tools/dev/fuzz
 fuzz-api: | build/.setup build/deps/.done
-	$(Q)$(MAKE) --no-print-directory MODE=asan build/asan/quipud $(PICTURE:%=build/asan/%)
+	$(Q)$(MAKE) --no-print-directory MODE=asan build/asan/quipud $(IMAGE_TOOL:%=build/asan/%)
 	$(Q)QUIPU_BUILD=$(CURDIR)/build/asan $(PYTHON) tests/apifuzz/run.py \
 		--minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
 mutants: $(B)/quipu-sim
@@ -274,7 +289,7 @@ torture: programs $(B)/torture-shim.so setup-torture
 	$(Q)B=$(B) PYTHON=$(PYTHON) tools/dev/torture --minutes $(MINUTES) \
 		$(if $(SEED),--seed $(SEED)) $(ARGS)
 
-# ---- running
+# ---- Running -----------------------------------------------------------------------------
 
 .PHONY: run cluster cluster-stop bench corpus fresh upgrade
 run: programs
@@ -292,13 +307,13 @@ upgrade: programs
 fresh: setup-fresh
 	$(Q)tools/dev/fresh
 
-# ---- care
+# ---- Maintenance -------------------------------------------------------------------------
 
 .PHONY: tidy fmt docs install clean help
-tidy: setup-tidy setup-picture | build/.setup build/deps/.done
+tidy: programs setup-format setup-tidy setup-media-tools | build/.setup build/deps/.done
 	$(Q)tools/dev/tidy
-fmt: setup-tidy
-	$(Q)git ls-files '*.[ch]' | xargs -P $$(nproc) -n 50 clang-format-19 -i
+fmt: setup-format
+	$(Q)tools/dev/format
 docs: programs
 	$(Q)B=$(B) tools/dev/gen-docs
 install: programs

@@ -34,7 +34,7 @@ class Run:
             self.process = subprocess.Popen(
                 [ROOT / "tools/dev/run"], cwd=ROOT, env=self.env, stdout=out, stderr=out,
                 stdin=subprocess.DEVNULL, start_new_session=True)
-        until(lambda: "Ctrl-C ends it" in self.text() or self.process.poll() is not None,
+        until(lambda: "Press Ctrl-C" in self.text() or self.process.poll() is not None,
               "run serves")
         assert self.process.poll() is None, self.text()
         return self
@@ -75,7 +75,7 @@ def test_run_keeps_people_whose_server_is_gone(folder):
     (folder / "people/alice").mkdir(parents=True)
     (folder / "people/alice/profile.json").write_text("{}")
     with Run(folder) as run:
-        assert "people of an earlier one are now in" in run.text()
+        assert "moved the previous profiles to" in run.text()
     [kept] = folder.glob("people.*")
     assert (kept / "alice/profile.json").read_text() == "{}"
 
@@ -108,7 +108,7 @@ def test_cluster_starts_loses_a_node_and_stops(dev_cluster, folder):
         assert key.stat().st_mode & 0o077 == 0, key
     assert "killed" in dev_cluster("kill", "2")
     assert "node 2   down" in dev_cluster("status", code=1)
-    assert "does not run" in dev_cluster("kill", "2", code=1)
+    assert "is not running" in dev_cluster("kill", "2", code=1)
     home = folder / "people"
     gateways = [f"--gateway=ws://{HOST}:{8090 + n}" for n in (1, 2, 3)]
     ctl = [BUILD / "quipuctl", "--data", folder / "cluster/1/data"]
@@ -123,7 +123,7 @@ def test_cluster_starts_loses_a_node_and_stops(dev_cluster, folder):
     out = subprocess.run([BUILD / "quipu", "--home", home / "bob", "follow", "--sync"],
                          check=True, timeout=2 * WAIT_S, capture_output=True, text=True)
     assert out.stdout.count("two of three") == 1
-    assert dev_cluster("start").count("runs already") == 3
+    assert dev_cluster("start").count("is already running") == 3
     assert dev_cluster("stop").count("stopped") == 3
-    assert "no node runs" in dev_cluster("stop")
+    assert "no node is running" in dev_cluster("stop")
     assert "no node '7'" in dev_cluster("kill", "7", code=1)

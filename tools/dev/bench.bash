@@ -1,5 +1,5 @@
-# Sourced by tools/dev/bench and tools/dev/corpus: a cluster of their own, with
-# nothing in it, and the options by which quipu-bench finds it.  NAME must be set.
+# Shared by tools/dev/bench and tools/dev/corpus: creates an empty cluster and runs quipu-bench
+# against it. The caller sets NAME, the prefix of its messages.
 
 B=${B:-build/release}
 DIR=${QUIPU_BENCH_DIR:-build/bench}
@@ -7,8 +7,8 @@ BASE=${QUIPU_BENCH_PORT:-8280}
 SIZE=${QUIPU_CLUSTER_SIZE:-3}
 export B QUIPU_CLUSTER_DIR=$DIR QUIPU_BASE_PORT=$BASE QUIPU_CLUSTER_SIZE=$SIZE
 
-# Its people write more than people do, and to who never answers.
-export QUIPU_SENDS_BURST=0 QUIPU_SENDS_STRANGER=0
+# Benchmark accounts exceed the send rate limits and write to non-contacts.
+export QUIPU_SENDS_BURST=0 QUIPU_SENDS_NON_CONTACT_BURST=0
 
 . tools/dev/serve.bash
 
@@ -20,13 +20,13 @@ lock() {
 	exec 9>"$DIR.lock"
 	flock -n 9 || die "another run uses $DIR: wait, or set QUIPU_BENCH_DIR and" \
 		"QUIPU_BENCH_PORT"
-	# Copies: whoever builds meanwhile does not take them away from a restart.
+	# Run copies of the programs, so that a concurrent build cannot affect node restarts.
 	mkdir -p "$DIR.bin"
-	cp "$B/quipud" "$B/quipuctl" "$B/quipu-bench" "$B/quipu" "$DIR.bin/" || die "not built: make"
+	cp "$B/quipud" "$B/quipuctl" "$B/quipu-bench" "$B/quipu" "$DIR.bin/" || die "cannot copy the programs from $B; run make first"
 	B=$DIR.bin
 }
 
-# Nobody here waits for a stranger's answer.
+# Starts a new cluster with rate limits and quotas disabled.
 cluster_new() {
 	local unlimited="sends.burst=0 sends.non_contact_burst=0 quota.write_rate=0 quota.storage=0
 		quota.request_percent=0 quota.upload_rate=0"
@@ -36,7 +36,7 @@ cluster_new() {
 
 cluster_with_limits() {
 	[ ! -e "$DIR/ca/ca.key" ] || cluster wipe
-	cluster start || die "the cluster does not start; logs are in $DIR"
+	cluster start || die "cannot start the cluster; see the logs in $DIR"
 	trap cluster_end EXIT
 }
 
@@ -47,29 +47,29 @@ cluster_end() {
 		cluster wipe || true
 	else
 		cluster stop || true
-		say "data and logs are left in $DIR"
+		log "data and logs are left in $DIR"
 	fi
 	exit $rc
 }
 
-list_of() { # a text with N in it: one for each node, by comma
+list_of() { # template; prints it once per node with NODE replaced, comma-separated
 	local n all=
 	for n in $(seq "$SIZE"); do all=$all${all:+,}${1//NODE/$n}; done
 	echo "$all"
 }
 
 bench() { # command, options
-	local gateways= n what=$1
+	local gateways= n command=$1
 	shift
 	for n in $(seq "$SIZE"); do
 		gateways=$gateways${gateways:+,}127.0.0.1:$((BASE + n))
 	done
-	"$B/quipu-bench" "$what" --gateway "$gateways" \
+	"$B/quipu-bench" "$command" --gateway "$gateways" \
 		--admin "$(list_of "$DIR/NODE/data/admin.sock")" \
 		--token-key "$DIR/token.key" --data "$DIR/1/data" "$@"
 }
 
-# One request to the admin socket of a node; its answer.
+# Sends one request to a node's admin socket and prints the response.
 admin() { # node, request
 	python3 - "$DIR/$1/data/admin.sock" "$2" <<-'END'
 	import socket, sys
@@ -87,7 +87,7 @@ admin() { # node, request
 	END
 }
 
-# The node that leads some shard; nothing when that is not known just now.
+# Prints the leader of a random shard, or nothing if no leader is known.
 random_leader() {
 	local n
 	for n in $(seq "$SIZE" | shuf); do

@@ -1,6 +1,5 @@
-/* One send as bytes, for docs/reference/message-format.md: compiled and run by tools/dev/gen-docs, so
- * that the page shows what the code makes.  The values are those of protocol.md's
- * example where it has them. */
+/* Prints the encodings of one example message. tools/dev/gen-docs compiles and runs this
+ * program and inserts its output into docs/reference/message-format.md. */
 #include "base/buf.h"
 #include "consensus/cmd.h"
 #include "consensus/raft/raft_group.h"
@@ -9,11 +8,11 @@
 #include <stdio.h>
 #include <string.h>
 
-static void hex(const char *what, const uint8_t *p, size_t n)
+static void print_hex(const char *label, const uint8_t *p, size_t n)
 {
 	size_t i;
 
-	printf("%-22s", what);
+	printf("%-22s", label);
 	for (i = 0; i < n; i++) {
 		if (i && i % 20 == 0)
 			printf("\n%-22s", "");
@@ -48,7 +47,7 @@ int main(void)
 	c.send.body = (const uint8_t *)body;
 	c.send.body_len = 5;
 	cmd_encode(&cmd, &c);
-	hex("command", cmd.data, cmd.len);
+	print_hex("command", cmd.data, cmd.len);
 
 	buf_u8(&batch, GROUP_COMMAND);
 	buf_u64(&batch, 1767225600000);
@@ -56,7 +55,7 @@ int main(void)
 	buf_put(&batch, nonce, 16);
 	buf_lv(&batch, cmd.data, cmd.len);
 	printf("\n");
-	hex("entry payload", batch.data, batch.len);
+	print_hex("entry payload", batch.data, batch.len);
 
 	r.time_ms = 1767225600000;
 	r.lamport = 88214;
@@ -72,11 +71,11 @@ int main(void)
 	r.payload_len = 5;
 	frame_body(&raw, &r, 1, leaf);
 	printf("\n");
-	hex("record", raw.data, raw.len);
-	hex("leaf", leaf, 32);
+	print_hex("record", raw.data, raw.len);
+	print_hex("leaf", leaf, 32);
 	frame_encode(&frame, &f, &raw, &r, 1, leaf, chain);
 	printf("\n");
-	hex("frame header", frame.data, FRAME_HEADER);
+	print_hex("frame header", frame.data, FRAME_HEADER);
 	printf("\ncommand %zu bytes, entry %zu, record %zu, frame %zu\n", cmd.len, batch.len,
 	       raw.len, frame.len);
 	buf_release(&cmd);

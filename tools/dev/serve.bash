@@ -1,15 +1,15 @@
-# Sourced by tools/dev/run and tools/dev/cluster: starting quipud and waiting for
-# it.  NAME must be the program's name for messages.
+# Shell functions for scripts that start quipud. The caller sets NAME, the prefix of its
+# messages.
 
-say() { echo "$NAME: $*" >&2; }
-die() { say "$*"; exit 1; }
+log() { echo "$NAME: $*" >&2; }
+die() { log "$*"; exit 1; }
 
-# Is somebody listening on HOST:PORT?
+# Succeeds if a process is listening on HOST:PORT.
 port_used() {
 	(exec 3<> "/dev/tcp/${1%:*}/${1##*:}") 2>/dev/null
 }
 
-# Who: "pid 123 (quipud)", or nothing where the system does not say.
+# Prints the process that listens on a port, as "pid 123 (quipud)", if it can be determined.
 port_holder() {
 	command -v ss >/dev/null || return 0
 	ss -Hltnp "sport = :${1##*:}" 2>/dev/null |
@@ -21,10 +21,10 @@ need_port() { # address, how to choose another
 	local holder
 	port_used "$1" || return 0
 	holder=$(port_holder "$1")
-	die "$1 is in use${holder:+ by $holder}; end that, or choose another: $2"
+	die "$1 is in use${holder:+ by $holder}; stop that process or choose another port: $2"
 }
 
-# 0: serves; 1: the process has ended; 2: not within the time.
+# Returns 0 when the server is ready, 1 if it exits first, and 2 on timeout.
 wait_ready() { # pid, address of the gateway, seconds
 	local end=$((SECONDS + $3))
 	until curl -fsS --noproxy '*' -o /dev/null --max-time 2 \
@@ -35,8 +35,8 @@ wait_ready() { # pid, address of the gateway, seconds
 	done
 }
 
-# 0 once the process has ended.
-wait_gone() { # pid, seconds
+# Returns 0 when the process has exited, and 1 on timeout.
+wait_exit() { # pid, seconds
 	local end=$((SECONDS + $2))
 	while kill -0 "$1" 2>/dev/null; do
 		[ "$SECONDS" -lt "$end" ] || return 1
@@ -44,13 +44,13 @@ wait_gone() { # pid, seconds
 	done
 }
 
-# What a log complains of.
-complaints() { # log
+# Prints the last warnings and errors of a log.
+print_log_errors() { # log
 	{ grep -v -e 'level=info' -e 'level=debug' "$1" || true; } | tail -n 12 >&2
 }
 
-# Settings of quipud in the environment would win over files.
-forget_settings() {
+# Unsets quipud's environment variables, which would override its configuration file.
+unset_settings() {
 	local section var
 	for section in $(sed -n 's/^SECTION(\([a-z]*\),.*/\1/p' base/conf.tbl); do
 		for var in $(compgen -v "QUIPU_${section^^}_"); do unset "$var"; done
