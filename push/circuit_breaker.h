@@ -1,14 +1,11 @@
-/* A server that fails is left alone for a while, so that it gets well and so that what
- * waits for it does not come all at once.
+/* A circuit breaker that suspends requests to a failing server so that it can recover.
  *
- *	        GATE_FAILURES in a row             time is over
- *	OPEN --------------------------> SHUT -------------------> TRIAL: one request
- *	 ^                                ^                          |      |
- *	 |                                +------- it failed --------+      |
- *	 +----------------------------- it was answered --------------------+
+ *   closed     Requests pass. BREAKER_FAILURES consecutive failures open the breaker.
+ *   open       Requests are deferred until the backoff ends.
+ *   half-open  One trial request passes. Success closes the breaker; failure reopens it.
  *
- * A server may say how long it wants to rest (Retry-After): then it is shut at once.
- * Times are of the clock that never goes back, in ms. */
+ * A failure with a Retry-After header opens the breaker immediately. A zeroed breaker is
+ * closed. Times are monotonic milliseconds. */
 #ifndef QUIPU_PUSH_CIRCUIT_BREAKER_H
 #define QUIPU_PUSH_CIRCUIT_BREAKER_H
 
@@ -17,26 +14,29 @@
 #include <stdbool.h>
 
 #define GATE_FAILURES 5
-#define GATE_FIRST_MS 1000   /* of the first rest; each next one is twice as long */
-#define GATE_REST_MS 300000  /* at most, by itself */
-#define GATE_SAID_MS 3600000 /* at most, as the server says */
+#define GATE_FIRST_MS 1000   /* first backoff; it doubles after each failed trial */
+#define GATE_REST_MS 300000  /* limit of the computed backoff */
+#define GATE_SAID_MS 3600000 /* limit of a server's Retry-After */
 
 struct gate {
-	unsigned failures; /* in a row, while it is open */
-	unsigned rests;	   /* in a row; 0: it is open */
-	uint64_t until_ms; /* shut before it */
-	bool trial;	   /* one request is under way to see */
+	unsigned failures; /* consecutive failures while closed */
+	unsigned rests;	   /* consecutive times opened; 0 while closed */
+	uint64_t until_ms; /* open until this time */
+	bool trial;	   /* the trial request is in flight */
 };
 
-/* 0: go; gate_well(), gate_ill() or gate_left() is due then.  Else so many ms later,
- * for everybody another time. */
-uint32_t gate_enter(struct gate *g, uint64_t now_ms, struct rand *rand);
-/* It answered, whatever it said of the one request. */
-void gate_well(struct gate *g, uint64_t now_ms);
-/* It did not, or said that it cannot.  said_ms: Retry-After, 0: none.  True: it is shut
- * by this. */
-bool gate_ill(struct gate *g, uint64_t now_ms, uint32_t said_ms, struct rand *rand);
-/* Nothing was learnt. */
-void gate_left(struct gate *g);
+/* Returns 0 if a request may be sent. The caller must then report its outcome with one of the
+ * functions below. Otherwise returns the time to wait, with jitter. */
+uint32_t gate_enter(struct gate *breaker, uint64_t now_ms, struct rand *rand);
+
+/* Records that the server is healthy, even if it rejected this particular request. */
+void gate_well(struct gate *breaker, uint64_t now_ms);
+
+/* Records a timeout or server error. retry_after_ms is 0 without a Retry-After header. Returns
+ * true if this failure opened the breaker. */
+bool gate_ill(struct gate *breaker, uint64_t now_ms, uint32_t retry_after_ms, struct rand *rand);
+
+/* Records that a request was cancelled before its outcome was known. */
+void gate_left(struct gate *breaker);
 
 #endif

@@ -1,11 +1,10 @@
-/* Where a device can be woken.  What is checked here goes into URLs, fields and JSON of
- * carriers as it is: so texts are of letters that mean nothing there.
+/* Validates and encodes push endpoints. Providers insert the strings into URLs, headers and
+ * JSON without escaping, so validation allows only characters that are safe there.
  *
- * Bytes, in the log for as long as the device is registered:
+ * The encoding is stored in the log. It is canonical, so endpoints can be compared as bytes
+ * ("lv" is a length-prefixed string):
  *
- *	kind u8, flags u8, topic lv, token lv [, p256dh 65, auth 16]
- *
- * A place has one spelling, so equal places are equal bytes. */
+ *   kind u8, flags u8, topic lv, token lv [, Web Push only: p256dh 65, auth 16] */
 #include "base/alloc.h"
 #include "base/cursor.h"
 #include "push/provider/provider.h"
@@ -15,14 +14,14 @@
 
 #define TOPIC_MAX 255
 #define TOKEN_MAX 2048
-#define APNS_TOKEN_MAX 200 /* letters; 64 today, and Apple says: it may change */
+#define APNS_TOKEN_MAX 200 /* hex digits; Apple uses 64 but documents the length as variable */
 #define P256DH_LEN 65
 #define AUTH_LEN 16
 
 _Static_assert(2 + 2 + TOPIC_MAX + 2 + TOKEN_MAX + P256DH_LEN + AUTH_LEN <= PUSH_PLACE_MAX,
-	       "every place that passes has room");
+	       "every valid endpoint fits");
 
-/* ---- texts ------------------------------------------------------------------------ */
+/* ---- Strings ----------------------------------------------------------------------------- */
 
 static bool is_digit(char c)
 {
@@ -34,23 +33,23 @@ static bool is_lower(char c)
 	return c >= 'a' && c <= 'z';
 }
 
-static bool is_word(char c)
+static bool is_alnum(char c)
 {
 	return is_digit(c) || is_lower(c) || (c >= 'A' && c <= 'Z');
 }
 
-/* Are there 1 to `max` letters, all of them words' or of `more`? */
-static bool plain(const char *s, size_t n, size_t max, const char *more)
+/* Returns true if `s` has 1 to `max` characters, each alphanumeric or listed in `extra`. */
+static bool is_safe_string(const char *s, size_t n, size_t max, const char *extra)
 {
 	size_t i;
 
 	for (i = 0; i < n; i++)
-		if (!s[i] || (!is_word(s[i]) && !strchr(more, s[i])))
+		if (!s[i] || (!is_alnum(s[i]) && !strchr(extra, s[i])))
 			return false;
 	return n > 0 && n <= max;
 }
 
-static bool hex(const char *s, size_t n)
+static bool is_apns_token(const char *s, size_t n)
 {
 	size_t i;
 
@@ -62,7 +61,7 @@ static bool hex(const char *s, size_t n)
 
 /* ---- URLs -------------------------------------------------------------------------- */
 
-/* Length of a host as browsers write it: a name in lower case, or an address. */
+/* Returns the length of the lowercase host name or IP literal at the start of `s`, or 0. */
 static size_t host_len(const char *s, size_t n)
 {
 	size_t i = 0;
@@ -79,7 +78,7 @@ static size_t host_len(const char *s, size_t n)
 	return i <= PUSH_HOST_MAX ? i : 0;
 }
 
-/* Of ":8443"; 0: there is none, SIZE_MAX: it is no port. */
+/* Parses ":PORT". Returns its length, 0 if it is absent, or SIZE_MAX if it is invalid. */
 static size_t port_len(const char *s, size_t n, uint32_t *port)
 {
 	size_t i;
@@ -91,21 +90,21 @@ static size_t port_len(const char *s, size_t n, uint32_t *port)
 	return i > 1 && s[1] != '0' && *port <= 65535 ? i : SIZE_MAX;
 }
 
-/* Where browsers take plain http for safe too (W3C Secure Contexts, 3.1): services of
- * tests.  Requests go there only with push.allow_private_hosts. */
-static bool is_here(const char *host, size_t n)
+/* Browsers trust plain HTTP on loopback hosts (W3C Secure Contexts, section 3.1), and tests
+ * rely on that. Sending to them still requires push.allow_private_hosts. */
+static bool is_loopback(const char *host, size_t n)
 {
-	static const char *const here[] = { "localhost", "127.0.0.1", "[::1]" };
+	static const char *const loopback_hosts[] = { "localhost", "127.0.0.1", "[::1]" };
 	unsigned i;
 
-	for (i = 0; i < sizeof here / sizeof here[0]; i++)
-		if (n == strlen(here[i]) && memcmp(host, here[i], n) == 0)
+	for (i = 0; i < sizeof loopback_hosts / sizeof loopback_hosts[0]; i++)
+		if (n == strlen(loopback_hosts[i]) && memcmp(host, loopback_hosts[i], n) == 0)
 			return true;
 	return false;
 }
 
-/* RFC 3986, less strict: what is not in it, and the fragment, which goes nowhere. */
-static bool path_ok(const char *s, size_t n)
+/* Rejects fragments and the characters that RFC 3986 does not allow in a URL. */
+static bool is_valid_path(const char *s, size_t n)
 {
 	size_t i;
 
@@ -120,37 +119,37 @@ static bool path_ok(const char *s, size_t n)
 size_t push_url_origin(const char *url, size_t n)
 {
 	static const char http[] = "http://", https[] = "https://";
-	bool safe = n >= sizeof https && memcmp(url, https, sizeof https - 1) == 0;
-	size_t at = safe ? sizeof https - 1 : sizeof http - 1, host, colon;
-	uint32_t usual = safe ? 443 : 80, port = usual;
+	bool is_https = n >= sizeof https && memcmp(url, https, sizeof https - 1) == 0;
+	size_t at = is_https ? sizeof https - 1 : sizeof http - 1, host, colon;
+	uint32_t default_port = is_https ? 443 : 80, port = default_port;
 
-	if (n <= at || (!safe && memcmp(url, http, at)))
+	if (n <= at || (!is_https && memcmp(url, http, at)))
 		return 0;
 	host = host_len(url + at, n - at);
-	if (!host || (!safe && !is_here(url + at, host)))
+	if (!host || (!is_https && !is_loopback(url + at, host)))
 		return 0;
 	colon = port_len(url + at + host, n - at - host, &port);
-	if (colon == SIZE_MAX || !path_ok(url + at + host + colon, n - at - host - colon))
+	if (colon == SIZE_MAX || !is_valid_path(url + at + host + colon, n - at - host - colon))
 		return 0;
-	return at + host + (port == usual ? 0 : colon);
+	return at + host + (port == default_port ? 0 : colon);
 }
 
 int push_url_check(const struct push *p, const char *url, struct err *e)
 {
 	static const char plain_http[] = "http://";
 	char *https = NULL;
-	bool good;
+	bool valid;
 
 	if (p->conf->push.allow_private_hosts &&
 	    strncmp(url, plain_http, sizeof plain_http - 1) == 0)
 		https = xasprintf("https://%s", url + sizeof plain_http - 1);
-	good = push_url_origin(https ? https : url, strlen(https ? https : url)) != 0;
+	valid = push_url_origin(https ? https : url, strlen(https ? https : url)) != 0;
 	free(https);
-	return good ? 0 :
-		      err_set(e, ERR_CONFIG, "\"%s\" is not an https URL%s", url,
-			      p->conf->push.allow_private_hosts ?
-				      "" :
-				      " (plain http is for push.allow_private_hosts)");
+	return valid ? 0 :
+		       err_set(e, ERR_CONFIG, "\"%s\" is not an https URL%s", url,
+			       p->conf->push.allow_private_hosts ?
+				       "" :
+				       " (plain http requires push.allow_private_hosts)");
 }
 
 char *push_server_name(const char *url)
@@ -160,29 +159,29 @@ char *push_server_name(const char *url)
 	return xasprintf("%.*s", (int)(n - (n && url[n - 1] == '/')), url);
 }
 
-/* ---- places ------------------------------------------------------------------------ */
+/* ---- Endpoints --------------------------------------------------------------------------- */
 
 static int check_apns(const struct push_place *p, struct err *e)
 {
-	if (!hex(p->token, p->token_len))
+	if (!is_apns_token(p->token, p->token_len))
 		return err_set(e, ERR_INVALID,
-			       "the token of APNs is an even number of hex "
-			       "digits, at most %d",
+			       "the APNs token must be an even number of hex digits, at "
+			       "most %d",
 			       APNS_TOKEN_MAX);
-	if (!plain(p->topic, p->topic_len, TOPIC_MAX, "-."))
+	if (!is_safe_string(p->topic, p->topic_len, TOPIC_MAX, "-."))
 		return err_set(e, ERR_INVALID,
-			       "the topic of APNs is the app's bundle id: "
-			       "letters, digits, dashes and dots, at most %d",
+			       "the APNs topic must be the app's bundle id: up to %d "
+			       "letters, digits, dashes and dots",
 			       TOPIC_MAX);
 	return 0;
 }
 
 static int check_fcm(const struct push_place *p, struct err *e)
 {
-	if (!plain(p->token, p->token_len, TOKEN_MAX, "-_:.%"))
+	if (!is_safe_string(p->token, p->token_len, TOKEN_MAX, "-_:.%"))
 		return err_set(e, ERR_INVALID,
-			       "the token of FCM is of letters, digits and "
-			       "-_:.%%, at most %d",
+			       "the FCM token must consist of letters, digits and -_:.%%, "
+			       "at most %d characters",
 			       TOKEN_MAX);
 	return 0;
 }
@@ -191,8 +190,8 @@ static int check_web(const struct push_place *p, struct err *e)
 {
 	if (p->token_len > TOKEN_MAX || !push_url_origin(p->token, p->token_len))
 		return err_set(e, ERR_INVALID,
-			       "the endpoint of Web Push is an https URL "
-			       "without user and fragment, at most %d bytes",
+			       "the Web Push endpoint must be an https URL of at most %d "
+			       "bytes, without user information or a fragment",
 			       TOKEN_MAX);
 	if (!p->p256dh || !p->auth)
 		return err_set(e, ERR_INVALID, "Web Push needs the keys p256dh and auth");
@@ -206,9 +205,9 @@ static int check_web(const struct push_place *p, struct err *e)
 int push_place_check(const struct push_place *p, struct err *e)
 {
 	if (p->flags & ~(p->kind == PUSH_APNS ? PUSH_SANDBOX : 0))
-		return err_set(e, ERR_INVALID, "only APNs has a sandbox");
+		return err_set(e, ERR_INVALID, "the sandbox flag is valid only for APNs");
 	if (p->kind != PUSH_APNS && p->topic_len)
-		return err_set(e, ERR_INVALID, "only APNs has a topic");
+		return err_set(e, ERR_INVALID, "a topic is valid only for APNs");
 	switch (p->kind) {
 	case PUSH_APNS:
 		return check_apns(p, e);
@@ -217,7 +216,7 @@ int push_place_check(const struct push_place *p, struct err *e)
 	case PUSH_WEB:
 		return check_web(p, e);
 	}
-	return err_set(e, ERR_INVALID, "no such carrier: %d", p->kind);
+	return err_set(e, ERR_INVALID, "unknown push provider %d", p->kind);
 }
 
 void push_place_put(struct buf *out, const struct push_place *p)
@@ -235,7 +234,7 @@ void push_place_put(struct buf *out, const struct push_place *p)
 int push_place_get(struct push_place *p, const void *bytes, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(bytes, n);
-	struct err why = { 0 };
+	struct err cause = { 0 };
 	size_t len;
 
 	memset(p, 0, sizeof *p);
@@ -250,11 +249,11 @@ int push_place_get(struct push_place *p, const void *bytes, size_t n, struct err
 		p->auth = cursor_bytes(&c, AUTH_LEN);
 	}
 	if (!cursor_done(&c))
-		err_set(&why, ERR_FORMAT, "a place is cut short or goes on");
+		err_set(&cause, ERR_FORMAT, "the data is truncated or has trailing bytes");
 	else
-		push_place_check(p, &why);
-	if (!why.code)
+		push_place_check(p, &cause);
+	if (!cause.code)
 		return 0;
 	memset(p, 0, sizeof *p);
-	return err_set(e, ERR_FORMAT, "place: %s", why.msg);
+	return err_set(e, ERR_FORMAT, "cannot decode push endpoint: %s", cause.msg);
 }

@@ -1,4 +1,5 @@
-/* The way of a job (push/provider/provider.h), whoever carries it. */
+/* The provider-independent part of sending a notification: queueing, credentials, immediate
+ * retries and circuit breakers. See push/provider/provider.h for the steps. */
 #include "push/push.h"
 #include "base/alloc.h"
 #include "base/bytes.h"
@@ -14,9 +15,9 @@
 #include <string.h>
 #include <uv.h>
 
-#define DEVICE_REST_MS 60000 /* a device that got too many, where nobody says more */
+#define DEVICE_BACKOFF_MS 60000 /* backoff for a throttled device without Retry-After */
 
-static const struct carrier *const carriers[PUSH_KINDS] = {
+static const struct carrier *const providers[PUSH_KINDS] = {
 	[PUSH_APNS] = &push_apns,
 	[PUSH_FCM] = &push_fcm,
 	[PUSH_WEB] = &push_web,
@@ -27,59 +28,59 @@ static uint64_t now_ms(const struct push *p)
 	return clock_ms(p->clock);
 }
 
-/* ---- requests --------------------------------------------------------------------- */
+/* ---- Building requests ------------------------------------------------------------------- */
 
 __attribute__((format(printf, 1, 0))) static char *vformat(const char *fmt, va_list ap)
 {
-	va_list again;
+	va_list copy;
 	char *s;
 	int n;
 
-	va_copy(again, ap);
-	n = vsnprintf(NULL, 0, fmt, again);
-	va_end(again);
+	va_copy(copy, ap);
+	n = vsnprintf(NULL, 0, fmt, copy);
+	va_end(copy);
 	AN(n >= 0);
 	s = xmalloc((size_t)n + 1);
 	vsnprintf(s, (size_t)n + 1, fmt, ap);
 	return s;
 }
 
-void trip_url(struct trip *t, const char *fmt, ...)
+void trip_url(struct trip *req, const char *fmt, ...)
 {
 	va_list ap;
 
 	va_start(ap, fmt);
-	t->url = vformat(fmt, ap);
+	req->url = vformat(fmt, ap);
 	va_end(ap);
 }
 
-void trip_field(struct trip *t, const char *fmt, ...)
+void trip_field(struct trip *req, const char *fmt, ...)
 {
 	va_list ap;
 
-	AN(t->n_fields < FETCH_HEADERS_MAX);
+	AN(req->n_fields < FETCH_HEADERS_MAX);
 	va_start(ap, fmt);
-	t->field[t->n_fields++] = vformat(fmt, ap);
+	req->field[req->n_fields++] = vformat(fmt, ap);
 	va_end(ap);
 }
 
-void trip_id(const struct trip *t, char out[33])
+void trip_id(const struct trip *req, char out[33])
 {
-	hex_encode(out, t->job->id, 16);
+	hex_encode(out, req->job->id, 16);
 }
 
-static void request_clear(struct trip *t)
+static void request_clear(struct trip *req)
 {
-	while (t->n_fields) {
-		char *s = t->field[--t->n_fields];
+	while (req->n_fields) {
+		char *s = req->field[--req->n_fields];
 
 		explicit_bzero(s, strlen(s));
 		free(s);
 	}
-	free(t->url);
-	t->url = NULL;
-	buf_clear(&t->body);
-	memset(&t->req, 0, sizeof t->req);
+	free(req->url);
+	req->url = NULL;
+	buf_clear(&req->body);
+	memset(&req->req, 0, sizeof req->req);
 }
 
 bool credential_good(const struct credential *c, uint64_t now)
@@ -95,333 +96,342 @@ void credential_clear(struct credential *c)
 	*c = (struct credential){ 0 };
 }
 
-void credential_set(struct push *p, struct credential *c, char *field, uint64_t now,
-		    uint64_t lives_ms)
+void credential_set(struct push *p, struct credential *c, char *header, uint64_t now,
+		    uint64_t lifetime_ms)
 {
 	credential_clear(c);
-	*c = (struct credential){ field, now, now + lives_ms, ++p->last_credential };
+	*c = (struct credential){ header, now, now + lifetime_ms, ++p->last_credential };
 }
 
-void verdict_why(struct verdict *v, int is, const char *fmt, ...)
+void verdict_why(struct verdict *result, int kind, const char *fmt, ...)
 {
 	va_list ap;
 
-	v->is = is;
+	result->is = kind;
 	va_start(ap, fmt);
-	vsnprintf(v->why, sizeof v->why, fmt, ap);
+	vsnprintf(result->why, sizeof result->why, fmt, ap);
 	va_end(ap);
 }
 
-/* ---- the end of a trip ------------------------------------------------------------- */
+/* ---- Completing requests ----------------------------------------------------------------- */
 
-static void leave_server(struct trip *t)
+static void release_server(struct trip *req)
 {
-	struct server *s = t->server;
+	struct server *s = req->server;
 
 	if (!s)
 		return;
 	s->open--;
-	t->push->n_strangers -= t->carrier == &push_web && !s->proven;
-	t->server = NULL;
+	req->push->n_strangers -= req->carrier == &push_web && !s->proven;
+	req->server = NULL;
 }
 
-static void trip_free(struct trip *t)
+static void request_free(struct trip *req)
 {
-	leave_server(t);
-	list_remove(&t->link);
-	request_clear(t);
-	secret_release(&t->body);
-	t->push->n_jobs--;
-	t->job->priv[0] = NULL;
-	free(t);
+	release_server(req);
+	list_remove(&req->link);
+	request_clear(req);
+	secret_release(&req->body);
+	req->push->n_jobs--;
+	req->job->priv[0] = NULL;
+	free(req);
 }
 
-static void finish(struct trip *t, enum push_outcome o, const struct verdict *v)
+static void complete_request(struct trip *req, enum push_outcome outcome,
+			     const struct verdict *result)
 {
 	static const char *const names[] = { "sent", "gone", "refused", "later" };
-	struct push_job *j = t->job;
+	struct push_job *job = req->job;
 	char label[METRIC_LABEL_LEN];
 
-	snprintf(label, sizeof label, "%s_%s", t->carrier->name, names[o]);
+	snprintf(label, sizeof label, "%s_%s", req->carrier->name, names[outcome]);
 	metric_add_label(M_PUSH_COMPLETED, label, 1);
-	/* The id is what a device can name; nothing else says whose it is. */
-	log_event(LOG_DEBUG, "push_completed", "id=%08x%08x%08x%08x outcome=%s why=%s",
-		  __builtin_bswap32(get_u32(j->id)), __builtin_bswap32(get_u32(j->id + 4)),
-		  __builtin_bswap32(get_u32(j->id + 8)), __builtin_bswap32(get_u32(j->id + 12)),
-		  label, log_quote(o == PUSH_SENT ? "" : v->why));
-	trip_free(t);
-	j->done(j, o, o == PUSH_LATER ? v->retry_ms : 0, o == PUSH_GONE ? v->gone_ms : 0,
-		o == PUSH_SENT ? "" : v->why);
+	/* Only the notification ID is logged. It does not reveal the account or device. */
+	log_event(LOG_DEBUG, "push_completed", "id=%08x%08x%08x%08x outcome=%s reason=%s",
+		  __builtin_bswap32(get_u32(job->id)), __builtin_bswap32(get_u32(job->id + 4)),
+		  __builtin_bswap32(get_u32(job->id + 8)), __builtin_bswap32(get_u32(job->id + 12)),
+		  label, log_quote(outcome == PUSH_SENT ? "" : result->why));
+	request_free(req);
+	job->done(job, outcome, outcome == PUSH_LATER ? result->retry_ms : 0,
+		  outcome == PUSH_GONE ? result->gone_ms : 0,
+		  outcome == PUSH_SENT ? "" : result->why);
 }
 
-static void later(struct trip *t, uint32_t ms, const char *why)
+static void defer_request(struct trip *req, uint32_t ms, const char *reason)
 {
-	struct verdict v = { .retry_ms = ms };
+	struct verdict result = { .retry_ms = ms };
 
-	verdict_why(&v, V_LATER, "%s", why);
-	finish(t, PUSH_LATER, &v);
+	verdict_why(&result, V_LATER, "%s", reason);
+	complete_request(req, PUSH_LATER, &result);
 }
 
-/* ---- a server's health ------------------------------------------------------------- */
+/* ---- Server health ----------------------------------------------------------------------- */
 
-static void server_well(struct trip *t)
+static void record_success(struct trip *req)
 {
-	struct push *p = t->push;
-	struct server *s = t->server;
+	struct push *p = req->push;
+	struct server *s = req->server;
 
 	if (s->gate.rests && now_ms(p) >= s->gate.until_ms)
-		log_event(LOG_INFO, "push_circuit_closed", "carrier=%s server=%s", t->carrier->name,
-			  log_quote(s->name));
+		log_event(LOG_INFO, "push_circuit_closed", "provider=%s server=%s",
+			  req->carrier->name, log_quote(s->name));
 	gate_well(&s->gate, now_ms(p));
-	if (!s->proven && t->carrier == &push_web)
+	if (!s->proven && req->carrier == &push_web)
 		p->n_strangers -= s->open;
 	s->proven = true;
 }
 
-/* The job's time is the server's, and some more, so that not all come at once. */
-static void server_ill(struct trip *t, struct verdict *v)
+/* Records a server failure, and delays the job until the circuit breaker admits requests again,
+ * plus jitter. */
+static void record_failure(struct trip *req, struct verdict *result)
 {
-	struct push *p = t->push;
-	struct gate *g = &t->server->gate;
+	struct push *p = req->push;
+	struct gate *breaker = &req->server->gate;
 	uint64_t now = now_ms(p);
-	uint32_t rest;
+	uint32_t backoff_ms;
 
-	if (gate_ill(g, now, v->said_ms, p->rand))
-		log_event(LOG_WARN, "push_circuit_opened", "carrier=%s server=%s ms=%llu why=%s",
-			  t->carrier->name, log_quote(t->server->name),
-			  (unsigned long long)(g->until_ms - now), log_quote(v->why));
-	rest = now < g->until_ms ? (uint32_t)(g->until_ms - now) : GATE_FIRST_MS;
-	rest += (uint32_t)rand_below(p->rand, GATE_FIRST_MS + rest / 4);
-	if (v->retry_ms < rest)
-		v->retry_ms = rest;
+	if (gate_ill(breaker, now, result->said_ms, p->rand))
+		log_event(LOG_WARN, "push_circuit_opened",
+			  "provider=%s server=%s ms=%llu reason=%s", req->carrier->name,
+			  log_quote(req->server->name),
+			  (unsigned long long)(breaker->until_ms - now), log_quote(result->why));
+	backoff_ms = now < breaker->until_ms ? (uint32_t)(breaker->until_ms - now) : GATE_FIRST_MS;
+	backoff_ms += (uint32_t)rand_below(p->rand, GATE_FIRST_MS + backoff_ms / 4);
+	if (result->retry_ms < backoff_ms)
+		result->retry_ms = backoff_ms;
 }
 
-/* ---- the trip ----------------------------------------------------------------------- */
+/* ---- Sending ----------------------------------------------------------------------------- */
 
-static void go(struct trip *t);
+static void send_request(struct trip *req);
 
-static void settle(struct trip *t, struct verdict *v)
+static void handle_result(struct trip *req, struct verdict *result)
 {
-	if (v->is == V_KEY) {
-		if (!t->renewed && t->carrier->renew(t)) {
-			t->renewed = true;
-			go(t);
+	if (result->is == V_KEY) {
+		if (!req->renewed && req->carrier->renew(req)) {
+			req->renewed = true;
+			send_request(req);
 			return;
 		}
-		v->is = t->carrier->stale;
+		result->is = req->carrier->stale;
 	}
-	if (v->is == V_AGAIN) {
-		if (!t->again) {
-			t->again = true;
-			go(t);
+	if (result->is == V_AGAIN) {
+		if (!req->again) {
+			req->again = true;
+			send_request(req);
 			return;
 		}
-		v->is = V_ILL;
+		result->is = V_ILL;
 	}
-	if (v->is == V_LOCKED && !v->said_ms)
-		v->said_ms = PUSH_LOCKED_MS;
-	if (v->is == V_LATER && !v->retry_ms)
-		v->retry_ms = v->said_ms ? v->said_ms : DEVICE_REST_MS;
-	if (v->is == V_LOCKED || v->is == V_ILL)
-		server_ill(t, v);
+	if (result->is == V_LOCKED && !result->said_ms)
+		result->said_ms = PUSH_LOCKED_MS;
+	if (result->is == V_LATER && !result->retry_ms)
+		result->retry_ms = result->said_ms ? result->said_ms : DEVICE_BACKOFF_MS;
+	if (result->is == V_LOCKED || result->is == V_ILL)
+		record_failure(req, result);
 	else
-		server_well(t);
-	finish(t,
-	       v->is == V_SENT	  ? PUSH_SENT :
-	       v->is == V_GONE	  ? PUSH_GONE :
-	       v->is == V_REFUSED ? PUSH_REFUSED :
-				    PUSH_LATER,
-	       v);
+		record_success(req);
+	complete_request(req,
+			 result->is == V_SENT	 ? PUSH_SENT :
+			 result->is == V_GONE	 ? PUSH_GONE :
+			 result->is == V_REFUSED ? PUSH_REFUSED :
+						   PUSH_LATER,
+			 result);
 }
 
-/* There was no answer. */
-static void silent(struct trip *t, const char *why, struct verdict *v)
+/* Classifies a request that received no HTTP response. */
+static void classify_transport_error(struct trip *req, const char *reason, struct verdict *result)
 {
-	const struct fetch_req *r = &t->req;
+	const struct fetch_req *r = &req->req;
 
 	if (r->refused)
-		verdict_why(v, t->carrier == &push_web ? V_REFUSED : V_LOCKED, "inside address");
+		verdict_why(result, req->carrier == &push_web ? V_REFUSED : V_LOCKED,
+			    "private address not allowed");
 	else if (r->broken)
-		verdict_why(v, V_AGAIN, "connection broke");
+		verdict_why(result, V_AGAIN, "connection lost");
 	else
-		verdict_why(v, V_ILL, "no answer");
-	log_event(LOG_DEBUG, "push_no_response", "carrier=%s server=%s why=%s", t->carrier->name,
-		  log_quote(t->server->name), log_quote(why));
+		verdict_why(result, V_ILL, "no response");
+	log_event(LOG_DEBUG, "push_no_response", "provider=%s server=%s reason=%s",
+		  req->carrier->name, log_quote(req->server->name), log_quote(reason));
 }
 
-static void on_answer(struct fetch_req *r, unsigned status, const struct buf *answer,
-		      const char *why)
+static void on_response(struct fetch_req *r, unsigned status, const struct buf *body,
+			const char *reason)
 {
-	struct trip *t = r->arg;
-	struct verdict v = { .said_ms = r->retry_after_s < UINT32_MAX / 1000 ?
-						r->retry_after_s * 1000 :
-						UINT32_MAX };
+	struct trip *req = r->arg;
+	struct verdict result = { .said_ms = r->retry_after_s < UINT32_MAX / 1000 ?
+						     r->retry_after_s * 1000 :
+						     UINT32_MAX };
 
 	if (status) {
-		metric_observe_us(M_PUSH_REQUEST_SECONDS, clock_us(t->push->clock) - t->sent_us);
-		t->carrier->read(t, status, answer, &v);
+		metric_observe_us(M_PUSH_REQUEST_SECONDS,
+				  clock_us(req->push->clock) - req->sent_us);
+		req->carrier->read(req, status, body, &result);
 	} else {
-		silent(t, why, &v);
+		classify_transport_error(req, reason, &result);
 	}
-	settle(t, &v);
+	handle_result(req, &result);
 }
 
-static void go(struct trip *t)
+static void send_request(struct trip *req)
 {
-	struct push *p = t->push;
+	struct push *p = req->push;
 	const struct credential *c;
 	unsigned i;
 
-	list_remove(&t->link);
-	request_clear(t);
-	c = t->carrier->ready(t);
+	list_remove(&req->link);
+	request_clear(req);
+	c = req->carrier->ready(req);
 	if (!c) {
-		list_append(&p->parked, &t->link);
+		list_append(&p->parked, &req->link);
 		return;
 	}
-	list_append(&p->sent, &t->link);
-	t->credential = c->no;
-	trip_field(t, "%s", c->field);
-	t->carrier->write(t);
-	t->req.url = t->url;
-	for (i = 0; i < t->n_fields; i++)
-		t->req.headers[i] = t->field[i];
-	t->req.body = t->body.data;
-	t->req.body_len = t->body.len;
-	t->req.timeout_ms = (uint32_t)p->conf->push.timeout_ms;
-	t->req.near = p->conf->push.allow_private_hosts;
-	t->req.ca = *p->conf->push.ca ? p->conf->push.ca : NULL;
-	t->req.done = on_answer;
-	t->req.arg = t;
-	t->sent_us = clock_us(p->clock);
-	/* All jobs together are less than what it lets wait. */
-	_Static_assert(PUSH_JOBS_MAX < FETCH_WAIT_MAX, "and one for a credential");
-	AZ(fetch_send(t->carrier == &push_web ? p->fetch_web : p->fetch, &t->req));
+	list_append(&p->sent, &req->link);
+	req->credential = c->no;
+	trip_field(req, "%s", c->field);
+	req->carrier->write(req);
+	req->req.url = req->url;
+	for (i = 0; i < req->n_fields; i++)
+		req->req.headers[i] = req->field[i];
+	req->req.body = req->body.data;
+	req->req.body_len = req->body.len;
+	req->req.timeout_ms = (uint32_t)p->conf->push.timeout_ms;
+	req->req.near = p->conf->push.allow_private_hosts;
+	req->req.ca = *p->conf->push.ca ? p->conf->push.ca : NULL;
+	req->req.done = on_response;
+	req->req.arg = req;
+	req->sent_us = clock_us(p->clock);
+	/* fetch_send() cannot fail, because its queue is larger than the job limit. */
+	_Static_assert(PUSH_JOBS_MAX < FETCH_WAIT_MAX,
+		       "the queue holds all jobs and a token request");
+	AZ(fetch_send(req->carrier == &push_web ? p->fetch_web : p->fetch, &req->req));
 }
 
-static void begin(struct trip *t)
+static void start_request(struct trip *req)
 {
-	struct push *p = t->push;
-	struct server *s = p->keys[t->job->place.kind] ? t->carrier->server(p, &t->job->place) :
-							 NULL;
+	struct push *p = req->push;
+	struct server *s = p->keys[req->job->place.kind] ?
+				   req->carrier->server(p, &req->job->place) :
+				   NULL;
 	uint32_t wait;
 
 	if (!s) {
-		later(t, GATE_FIRST_MS + (uint32_t)rand_below(p->rand, 2 * GATE_FIRST_MS),
-		      p->keys[t->job->place.kind] ? "busy" : "no carrier any more");
+		defer_request(req, GATE_FIRST_MS + (uint32_t)rand_below(p->rand, 2 * GATE_FIRST_MS),
+			      p->keys[req->job->place.kind] ? "busy" :
+							      "provider no longer configured");
 		return;
 	}
 	wait = gate_enter(&s->gate, now_ms(p), p->rand);
 	if (wait) {
-		later(t, wait, "server rests");
+		defer_request(req, wait, "circuit breaker open");
 		return;
 	}
-	t->server = s;
+	req->server = s;
 	s->open++;
-	p->n_strangers += t->carrier == &push_web && !s->proven;
-	go(t);
+	p->n_strangers += req->carrier == &push_web && !s->proven;
+	send_request(req);
 }
 
-/* done() may give new jobs and take back others: what is fresh now is a list of its
- * own. */
-static void on_turn(uv_timer_t *timer)
+/* Starts the queued requests. They move to a local list first because a done() callback may
+ * submit or cancel jobs. */
+static void on_start_timer(uv_timer_t *timer)
 {
 	struct push *p = timer->data;
-	struct list now, *l;
+	struct list batch, *l;
 
-	list_init(&now);
+	list_init(&batch);
 	while ((l = list_pop(&p->fresh)) != NULL)
-		list_append(&now, l);
-	while ((l = list_pop(&now)) != NULL)
-		begin(container_of(l, struct trip, link));
+		list_append(&batch, l);
+	while ((l = list_pop(&batch)) != NULL)
+		start_request(container_of(l, struct trip, link));
 }
 
-static void turn(struct push *p)
+static void schedule_start(struct push *p)
 {
-	uv_timer_start(p->timer, on_turn, 0, 0);
+	uv_timer_start(p->timer, on_start_timer, 0, 0);
 }
 
-void push_unpark(struct push *p, const struct carrier *c, const struct verdict *v)
+void push_unpark(struct push *p, const struct carrier *c, const struct verdict *result)
 {
-	struct list now, *l;
+	struct list batch, *l;
 
-	list_init(&now);
+	list_init(&batch);
 	LIST_FOREACH_SAFE(it, &p->parked) {
 		if (container_of(it, struct trip, link)->carrier == c) {
 			list_remove(it);
-			list_append(&now, it);
+			list_append(&batch, it);
 		}
 	}
-	while ((l = list_pop(&now)) != NULL) {
-		struct trip *t = container_of(l, struct trip, link);
+	while ((l = list_pop(&batch)) != NULL) {
+		struct trip *req = container_of(l, struct trip, link);
 
-		if (v) {
-			struct verdict own = *v;
+		if (result) {
+			struct verdict copy = *result;
 
-			settle(t, &own);
+			handle_result(req, &copy);
 		} else {
-			go(t);
+			send_request(req);
 		}
 	}
 }
 
-int push_send(struct push *p, struct push_job *j)
+int push_send(struct push *p, struct push_job *job)
 {
-	struct trip *t;
+	struct trip *req;
 
-	if (!push_has(p, j->place.kind))
+	if (!push_has(p, job->place.kind))
 		return ERR_NOT_FOUND;
 	if (p->n_jobs == PUSH_JOBS_MAX)
 		return ERR_FULL;
-	t = xcalloc(1, sizeof *t);
-	t->push = p;
-	t->job = j;
-	t->carrier = carriers[j->place.kind];
-	j->priv[0] = t;
-	list_append(&p->fresh, &t->link);
+	req = xcalloc(1, sizeof *req);
+	req->push = p;
+	req->job = job;
+	req->carrier = providers[job->place.kind];
+	job->priv[0] = req;
+	list_append(&p->fresh, &req->link);
 	p->n_jobs++;
-	turn(p);
+	schedule_start(p);
 	return 0;
 }
 
-void push_cancel(struct push_job *j)
+void push_cancel(struct push_job *job)
 {
-	struct trip *t = j->priv[0];
+	struct trip *req = job->priv[0];
 
-	if (!t)
+	if (!req)
 		return;
-	fetch_cancel(&t->req);
-	if (t->server)
-		gate_left(&t->server->gate);
-	trip_free(t);
+	fetch_cancel(&req->req);
+	if (req->server)
+		gate_left(&req->server->gate);
+	request_free(req);
 }
 
-/* ---- credentials ----------------------------------------------------------------------- */
+/* ---- Credentials ------------------------------------------------------------------------- */
 
 int push_secret(const char *setting, const char *path, struct buf *out, struct err *e)
 {
 	return secret_read(path, out, e) ? err_wrap(e, "%s", setting) : 0;
 }
 
-static void unload(struct push *p, void *keys[PUSH_KINDS])
+static void unload_keys(struct push *p, void *keys[PUSH_KINDS])
 {
 	unsigned i;
 
 	for (i = 0; i < PUSH_KINDS; i++)
 		if (keys[i])
-			carriers[i]->unload(p, keys[i]);
+			providers[i]->unload(p, keys[i]);
 }
 
-static int load(struct push *p, void *keys[PUSH_KINDS], struct err *e)
+static int load_keys(struct push *p, void *keys[PUSH_KINDS], struct err *e)
 {
 	unsigned i;
 	int rv = 0;
 
 	for (i = 0; !rv && i < PUSH_KINDS; i++)
-		if (carriers[i])
-			rv = carriers[i]->load(p, &keys[i], e);
+		if (providers[i])
+			rv = providers[i]->load(p, &keys[i], e);
 	if (rv)
-		unload(p, keys);
+		unload_keys(p, keys);
 	return rv;
 }
 
@@ -434,25 +444,25 @@ static void server_reset(struct server *s)
 int push_reload(struct push *p, struct err *e)
 {
 	void *keys[PUSH_KINDS] = { 0 };
-	int rv = load(p, keys, e);
+	int rv = load_keys(p, keys, e);
 
 	if (rv)
 		return rv;
-	unload(p, p->keys);
+	unload_keys(p, p->keys);
 	memcpy(p->keys, keys, sizeof keys);
 	server_reset(&p->apple[0]);
 	server_reset(&p->apple[1]);
 	server_reset(&p->google);
 	MAP_FOREACH(slot, &p->web)
 		server_reset(slot->val);
-	/* What waited for an old credential begins anew. */
+	/* Restart the requests that were waiting for a credential from the old keys. */
 	while (!list_empty(&p->parked)) {
 		struct list *l = list_pop(&p->parked);
 
-		leave_server(container_of(l, struct trip, link));
+		release_server(container_of(l, struct trip, link));
 		list_append(&p->fresh, l);
 	}
-	turn(p);
+	schedule_start(p);
 	return 0;
 }
 
@@ -461,7 +471,7 @@ bool push_has(const struct push *p, enum push_kind kind)
 	return (unsigned)kind < PUSH_KINDS && p->keys[kind];
 }
 
-static bool rests(const struct push *p, const struct server *s)
+static bool is_backing_off(const struct push *p, const struct server *s)
 {
 	return s->gate.rests && now_ms(p) < s->gate.until_ms;
 }
@@ -472,20 +482,20 @@ bool push_rests(const struct push *p, enum push_kind kind)
 
 	switch (kind) {
 	case PUSH_APNS:
-		return rests(p, &p->apple[0]) || rests(p, &p->apple[1]);
+		return is_backing_off(p, &p->apple[0]) || is_backing_off(p, &p->apple[1]);
 	case PUSH_FCM:
-		return rests(p, &p->google);
+		return is_backing_off(p, &p->google);
 	case PUSH_WEB:
 		MAP_FOREACH(slot, &p->web) {
 			all++;
-			n += rests(p, slot->val);
+			n += is_backing_off(p, slot->val);
 		}
 		return n > all / 2;
 	}
 	return false;
 }
 
-/* ---- life -------------------------------------------------------------------------------- */
+/* ---- Opening and closing ----------------------------------------------------------------- */
 
 int push_open(struct push **out, void *loop, const struct conf *conf, struct clock *clock,
 	      struct rand *rand, struct err *e)
@@ -501,13 +511,13 @@ int push_open(struct push **out, void *loop, const struct conf *conf, struct clo
 	list_init(&p->parked);
 	list_init(&p->sent);
 	map_init(&p->web);
-	rv = load(p, p->keys, e);
+	rv = load_keys(p, p->keys, e);
 	if (!rv) {
 		rv = fetch_open(&p->fetch, loop, e);
 		if (!rv)
 			rv = fetch_open(&p->fetch_web, loop, e);
 		if (rv)
-			unload(p, p->keys);
+			unload_keys(p, p->keys);
 	}
 	if (rv) {
 		fetch_close(p->fetch);
@@ -527,10 +537,10 @@ static void on_closed(uv_handle_t *h)
 	free(h);
 }
 
-static void cancel_all(struct list *trips)
+static void cancel_all(struct list *requests)
 {
-	while (!list_empty(trips))
-		push_cancel(container_of(trips->next, struct trip, link)->job);
+	while (!list_empty(requests))
+		push_cancel(container_of(requests->next, struct trip, link)->job);
 }
 
 static void server_free(struct server *s)
@@ -547,7 +557,7 @@ void push_close(struct push *p)
 	cancel_all(&p->fresh);
 	cancel_all(&p->parked);
 	cancel_all(&p->sent);
-	unload(p, p->keys);
+	unload_keys(p, p->keys);
 	MAP_FOREACH(slot, &p->web) {
 		server_free(slot->val);
 		free(slot->val);

@@ -1,27 +1,20 @@
-/* Wake-ups: how a device that is not connected learns that there is something in its
- * inbox.  Nobody on the way learns more than that: not who wrote, nor what.
+/* Sends push notifications, which alert an offline device to new records in its inbox. A
+ * notification reveals neither the sender nor the content.
  *
- *	push_send(p, j)   -> j->done(j, PUSH_SENT ...), once, later, never inside the call
- *	push_cancel(j)       nobody waits for the outcome any more
+ * The providers and their payloads follow. ID is the notification ID in hex. An unknown badge
+ * count is omitted.
  *
- * Who carries them
- *   apns  Apple, HTTP/2: POST /3/device/TOKEN, provider tokens by ES256
- *         (developer.apple.com, "Sending notification requests to APNs")
- *   fcm   Google, HTTP v1: POST /v1/projects/ID/messages:send, OAuth 2.0 by a service
- *         account's RS256 assertion (RFC 7523)
- *   web   any push service: RFC 8030, encrypted by RFC 8188 and 8291, VAPID by RFC 8292
+ *   APNs      {"aps": {"alert": {"loc-key": "QUIPU_INBOX"}, "sound": "default",
+ *                      "mutable-content": 1, "badge": N}, "quipu": ID}
+ *             If not urgent: {"aps": {"content-available": 1}, "quipu": ID}
+ *   FCM       data message {"quipu": ID, "badge": "N"}
+ *   Web Push  {"quipu": ID, "badge": N}, encrypted for the browser
  *
- * What arrives.  ID is the job's, 32 hex digits; a badge that is not known is left out.
- *   apns  {"aps": {"alert": {"loc-key": "QUIPU_INBOX"}, "sound": "default",
- *         "mutable-content": 1, "badge": N}, "quipu": ID}; when not urgent, of push type
- *         background, {"aps": {"content-available": 1}, "quipu": ID}
- *   fcm   data {"quipu": ID, "badge": "N"}
- *   web   {"quipu": ID, "badge": N}, decrypted by the browser
+ * This module retries only when an immediate retry can help: after a rejected credential or a
+ * broken connection. Otherwise it reports PUSH_RETRY and the caller schedules the retry. While
+ * a server's circuit breaker is open, its jobs complete with PUSH_RETRY without being sent.
  *
- * Tries that may help are made here: a new credential, a connection that broke.  What
- * needs time is the caller's: PUSH_LATER says how long.  A repeat has the same id, and
- * carriers show it as the same alert.  A server that fails is left alone for a while
- * (push/circuit_breaker.h): jobs for it come back as PUSH_LATER at once, without having been out. */
+ * Call all functions from the event loop that was passed to push_open(). */
 #ifndef QUIPU_PUSH_PUSH_H
 #define QUIPU_PUSH_PUSH_H
 
@@ -32,51 +25,56 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define PUSH_PLACE_MAX 2560 /* bytes of a place */
-#define PUSH_JOBS_MAX 4096  /* given to carriers and not done; then ERR_FULL */
+#define PUSH_PLACE_MAX 2560 /* maximum size of an encoded endpoint */
+#define PUSH_JOBS_MAX 4096  /* maximum number of unfinished jobs */
 
 enum push_kind { PUSH_APNS = 1, PUSH_FCM = 2, PUSH_WEB = 3 };
-#define PUSH_SANDBOX 1u /* apns: of a development build */
+#define PUSH_SANDBOX 1u /* APNs only: the token belongs to a development build */
 
-/* Where a device can be woken, as it registered (PUT /v1/push) and as it stands in the
- * log: kind u8, flags u8, topic lv, token lv, and of PUSH_WEB p256dh 65, auth 16. */
+/* The address that a device registered with PUT /v1/push. push/endpoint.c describes its
+ * encoding. */
 struct push_place {
 	enum push_kind kind;
 	uint8_t flags;
-	const char *topic;	       /* apns: the app's bundle id; else empty */
-	const char *token;	       /* apns: hex; fcm: its own; web: the endpoint, https
-				    (http on loopback: for tests, with push.allow_private_hosts) */
-	uint32_t topic_len, token_len; /* <= 255, <= 2048; no NUL behind them */
-	const uint8_t *p256dh;	       /* 65: a point on P-256, uncompressed */
-	const uint8_t *auth;	       /* 16 */
+	const char *topic; /* APNs: the app's bundle ID; otherwise empty */
+	/* APNs: hex device token. FCM: registration token. Web Push: subscription URL. */
+	const char *token;
+	/* At most 255 and 2048; the strings are not NUL-terminated. */
+	uint32_t topic_len, token_len;
+	const uint8_t *p256dh; /* Web Push: uncompressed P-256 public key, 65 bytes */
+	const uint8_t *auth;   /* Web Push: authentication secret, 16 bytes */
 };
-/* ERR_INVALID, with a sentence for who registered, when something is wrong with it. */
+/* Validates an endpoint. Returns 0, or ERR_INVALID with a message suitable for the client. */
 int push_place_check(const struct push_place *p, struct err *e);
-/* Appends; `p` has passed push_place_check(). */
+
+/* Appends the encoding of a validated endpoint to `out`. */
 void push_place_put(struct buf *out, const struct push_place *p);
-/* Borrows from the bytes.  ERR_FORMAT for what push_place_put() does not write. */
+
+/* Decodes and validates an endpoint, which then points into `bytes`. Returns 0 or ERR_FORMAT. */
 int push_place_get(struct push_place *p, const void *bytes, size_t n, struct err *e);
 
 enum push_outcome {
 	PUSH_SENT,
-	PUSH_GONE,    /* the place is no more: forget it, if it was registered before
-			 gone_ms (Unix time; 0: whenever) */
-	PUSH_REFUSED, /* this one never gets there, by whatever try: `why` */
-	PUSH_LATER,   /* the same again in retry_ms */
+	/* The endpoint is no longer valid. Remove it if gone_ms is 0 or if it was registered
+	 * before gone_ms (Unix time). */
+	PUSH_GONE,
+	PUSH_REFUSED, /* permanent failure; do not retry */
+	PUSH_LATER,   /* temporary failure; retry after retry_ms */
 };
 
 struct push_job {
-	/* The caller's, borrowed until done() or push_cancel(). */
+	/* Its strings must remain valid until done() or push_cancel(). */
 	struct push_place place;
-	uint8_t id[16]; /* stable: repeats have the same */
-	bool urgent;	/* shown at once; else when it suits the device */
-	uint32_t badge; /* unread messages; UINT32_MAX: not known */
-	uint32_t ttl_s; /* carriers drop it after that */
-	/* `why`: for people and metrics, without the token; empty with PUSH_SENT. */
-	void (*done)(struct push_job *j, enum push_outcome o, uint32_t retry_ms, uint64_t gone_ms,
-		     const char *why);
+	uint8_t id[16]; /* the same for every retry of a notification */
+	bool urgent;	/* show immediately; otherwise deliver in the background */
+	uint32_t badge; /* unread messages, or UINT32_MAX if unknown */
+	uint32_t ttl_s; /* how long the provider may store the notification */
+	/* `reason` describes a failure and never contains the device token. It is empty for
+	 * PUSH_SENT. */
+	void (*done)(struct push_job *job, enum push_outcome outcome, uint32_t retry_ms,
+		     uint64_t gone_ms, const char *reason);
 	void *arg;
-	/* push's */
+	/* Private to push.c. */
 	struct list link;
 	void *priv[4];
 };
@@ -86,21 +84,35 @@ struct conf;
 struct push;
 struct rand;
 
-/* `loop`: uv_loop_t.  Which carriers there are, and with which credentials, says [push]
- * of `conf`, borrowed until push_close().  Every failure names the setting or file. */
+/* Loads the providers that are configured in the [push] settings. `loop` is a uv_loop_t. `conf`
+ * is borrowed until push_close(). Errors name the setting or file at fault. */
 int push_open(struct push **out, void *loop, const struct conf *conf, struct clock *clock,
 	      struct rand *rand, struct err *e);
-/* Credentials from their files again: all of them, or an error and none. */
+
+/* Reloads all key files and resets the circuit breakers. On error, all previous keys remain in
+ * use. */
 int push_reload(struct push *p, struct err *e);
+
+/* Returns true if the provider is configured. */
 bool push_has(const struct push *p, enum push_kind kind);
-/* Are its servers left alone now?  Of Web Push, whose servers clients name: most of them. */
+
+/* Returns true if a circuit breaker of the provider is open. For Web Push, whose servers are
+ * chosen by clients, more than half must be open. */
 bool push_rests(const struct push *p, enum push_kind kind);
-/* What browsers must subscribe with (RFC 8292, 3.2): 65 bytes; false: no [push] for web. */
+
+/* Copies the VAPID public key with which browsers subscribe (RFC 8292, section 3.2). Returns
+ * false if Web Push is not configured. */
 bool push_web_key(const struct push *p, uint8_t out[65]);
-/* ERR_FULL, or ERR_NOT_FOUND where there is no carrier of that kind: no done() then. */
-int push_send(struct push *p, struct push_job *j);
-void push_cancel(struct push_job *j);
-/* What is under way gets no done(). */
+
+/* Submits a job, which the caller keeps alive until it completes. On success, done() runs
+ * exactly once, after this call has returned. Returns 0, ERR_FULL at PUSH_JOBS_MAX, or
+ * ERR_NOT_FOUND if the provider is not configured. */
+int push_send(struct push *p, struct push_job *job);
+
+/* Abandons a job without calling done(). The notification may still be delivered. */
+void push_cancel(struct push_job *job);
+
+/* Cancels all jobs and frees `p`, which may be NULL. */
 void push_close(struct push *p);
 
 #endif

@@ -1,12 +1,13 @@
-/* The folder
+/* Opens a media directory and dispatches jobs to its I/O threads. All nodes of a cluster share
+ * the directory:
  *
- *	media.id          whose it is
- *	staging/NAME      an upload as far as it has come
- *	objects/ab/NAME   finished, by the name's first two digits
+ *   media.id          ID of the cluster that owns the directory
+ *   staging/NAME      an unfinished upload
+ *   objects/ab/NAME   a finished object, filed under the first two digits of its name
  *
- * All nodes of a cluster share it.  The collector removes what no row knows, so a folder
- * with the objects of another cluster, or with somebody's holiday pictures, must never be
- * taken for this one's: media.id says so, and only an empty folder gets a new one. */
+ * The garbage collector deletes files that have no metadata row. To protect unrelated data, a
+ * directory is used only if media.id matches, and media.id is created only in an empty
+ * directory. */
 #include "media/store/io_workers.h"
 #include "base/alloc.h"
 #include "base/codec/hex.h"
@@ -24,37 +25,37 @@
 
 #define ID_FILE "media.id"
 
-struct names {
+struct entry_count {
 	unsigned n;
 };
 
-static void on_name(void *arg, const char *name, bool is_dir)
+static void on_dir_entry(void *arg, const char *name, bool is_dir)
 {
-	struct names *k = arg;
+	struct entry_count *entries = arg;
 
-	/* Another node may be making ID_FILE just now. */
-	k->n += strncmp(name, ID_FILE, strlen(ID_FILE)) != 0 &&
-		(strcmp(name, "lost+found") != 0 || !is_dir);
+	/* Ignore the temporary ID_FILE of a node that is starting concurrently. */
+	entries->n += strncmp(name, ID_FILE, strlen(ID_FILE)) != 0 &&
+		      (strcmp(name, "lost+found") != 0 || !is_dir);
 }
 
-static int folder(int at, const char *name, struct err *e)
+static int open_subdir(int parent_fd, const char *name, struct err *e)
 {
 	int fd;
 
-	if (mkdirat(at, name, 0700) && errno != EEXIST)
-		return err_errno(e, errno, "make %s", name);
-	fd = openat(at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	return fd < 0 ? err_errno(e, errno, "open %s", name) : fd;
+	if (mkdirat(parent_fd, name, 0700) && errno != EEXIST)
+		return err_errno(e, errno, "cannot create %s", name);
+	fd = openat(parent_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	return fd < 0 ? err_errno(e, errno, "cannot open %s", name) : fd;
 }
 
-static int sync_fd(int fd, const char *what, struct err *e)
+static int sync_fd(int fd, const char *name, struct err *e)
 {
-	return fsync(fd) ? err_errno(e, errno, "sync %s", what) : 0;
+	return fsync(fd) ? err_errno(e, errno, "cannot sync %s", name) : 0;
 }
 
-/* Several nodes may do this at once: all write the same, each under a name of its own.
- * On other machines processes have the same numbers. */
-static int id_make(int root, const char *line, struct err *e)
+/* Creates ID_FILE. Nodes may race here, but all write the same content. The temporary name is
+ * random because process IDs are not unique across hosts. */
+static int create_id_file(int root, const char *line, struct err *e)
 {
 	char tmp[40];
 	int fd, rv;
@@ -62,139 +63,140 @@ static int id_make(int root, const char *line, struct err *e)
 	snprintf(tmp, sizeof tmp, ID_FILE ".%016" PRIx64, rand_u64(&rand_real));
 	fd = openat(root, tmp, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
 	if (fd < 0)
-		return err_errno(e, errno, "make %s", tmp);
+		return err_errno(e, errno, "cannot create %s", tmp);
 	rv = file_write_all(fd, line, strlen(line), tmp, e);
 	if (!rv)
 		rv = sync_fd(fd, tmp, e);
 	close(fd);
 	if (!rv && renameat(root, tmp, root, ID_FILE))
-		rv = err_errno(e, errno, "rename %s", tmp);
-	return rv ? rv : sync_fd(root, "the folder", e);
+		rv = err_errno(e, errno, "cannot rename %s", tmp);
+	return rv ? rv : sync_fd(root, "the directory", e);
 }
 
-static int id_check(struct lanes *l, const uint8_t cluster_id[16], struct err *e)
+static int check_id_file(struct lanes *workers, const uint8_t cluster_id[16], struct err *e)
 {
-	char want[96], have[96] = "";
-	struct names k = { 0 };
+	char expected[96], actual[96] = "";
+	struct entry_count entries = { 0 };
 	char id[33];
 	int fd, rv;
 
-	snprintf(want, sizeof want, "quipu media 1 %s\n", hex_encode(id, cluster_id, 16));
-	fd = openat(l->root, ID_FILE, O_RDONLY | O_CLOEXEC);
+	snprintf(expected, sizeof expected, "quipu media 1 %s\n", hex_encode(id, cluster_id, 16));
+	fd = openat(workers->root, ID_FILE, O_RDONLY | O_CLOEXEC);
 	if (fd >= 0) {
-		ssize_t n = read(fd, have, sizeof have - 1);
+		ssize_t n = read(fd, actual, sizeof actual - 1);
 
 		close(fd);
 		if (n < 0)
-			return err_errno(e, errno, "read " ID_FILE);
-		return strcmp(have, want) == 0 ?
+			return err_errno(e, errno, "cannot read " ID_FILE ID_FILE);
+		return strcmp(actual, expected) == 0 ?
 			       0 :
-			       err_set(e, ERR_CONFIG, "it holds the media of another cluster");
+			       err_set(e, ERR_CONFIG, "the directory belongs to another cluster");
 	}
 	if (errno != ENOENT)
-		return err_errno(e, errno, "open " ID_FILE);
-	rv = l->disk[0]->ops->list(l->disk[0], ".", on_name, &k, e);
+		return err_errno(e, errno, "cannot open " ID_FILE ID_FILE);
+	rv = workers->disk[0]->ops->list(workers->disk[0], ".", on_dir_entry, &entries, e);
 	if (rv)
 		return rv;
-	/* Another node has come first. */
-	if (k.n && faccessat(l->root, ID_FILE, F_OK, 0))
-		return err_set(e, ERR_CONFIG, "it is not empty, and has no " ID_FILE);
-	return id_make(l->root, want, e);
+	/* Check again, because another node may have initialized the directory meanwhile. */
+	if (entries.n && faccessat(workers->root, ID_FILE, F_OK, 0))
+		return err_set(e, ERR_CONFIG,
+			       "the directory is not empty and has no " ID_FILE ID_FILE);
+	return create_id_file(workers->root, expected, e);
 }
 
-static int folders(struct lanes *l, struct err *e)
+static int create_subdirs(struct lanes *workers, struct err *e)
 {
 	char name[3];
 	int i, fd, rv;
 
-	l->staging = folder(l->root, "staging", e);
-	if (l->staging < 0)
-		return l->staging;
-	l->objects = folder(l->root, "objects", e);
-	if (l->objects < 0)
-		return l->objects;
-	if (!faccessat(l->objects, "ff", F_OK, 0)) /* made last */
+	workers->staging = open_subdir(workers->root, "staging", e);
+	if (workers->staging < 0)
+		return workers->staging;
+	workers->objects = open_subdir(workers->root, "objects", e);
+	if (workers->objects < 0)
+		return workers->objects;
+	if (!faccessat(workers->objects, "ff", F_OK, 0)) /* created last, so all others exist */
 		return 0;
 	for (i = 0; i < 256; i++) {
 		snprintf(name, sizeof name, "%02x", i);
-		fd = folder(l->objects, name, e);
+		fd = open_subdir(workers->objects, name, e);
 		if (fd < 0)
 			return fd;
 		close(fd);
 	}
-	rv = sync_fd(l->objects, "objects", e);
-	return rv ? rv : sync_fd(l->root, "the folder", e);
+	rv = sync_fd(workers->objects, "objects", e);
+	return rv ? rv : sync_fd(workers->root, "the directory", e);
 }
 
 int lanes_open(struct lanes **out, void *loop, const char *path, const uint8_t cluster_id[16],
 	       struct err *e)
 {
-	struct lanes *l = xcalloc(1, sizeof *l);
+	struct lanes *workers = xcalloc(1, sizeof *workers);
 	unsigned i;
 	int rv = 0;
 
-	l->root = l->staging = l->objects = -1;
+	workers->root = workers->staging = workers->objects = -1;
 	for (i = 0; i < LANES && !rv; i++)
-		rv = disk_uv_open(&l->disk[i], loop, path, e);
+		rv = disk_uv_open(&workers->disk[i], loop, path, e);
 	if (!rv) {
-		l->root = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-		if (l->root < 0)
-			rv = err_errno(e, errno, "open it");
+		workers->root = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+		if (workers->root < 0)
+			rv = err_errno(e, errno, "cannot open the directory");
 	}
 	if (!rv)
-		rv = id_check(l, cluster_id, e);
+		rv = check_id_file(workers, cluster_id, e);
 	if (!rv)
-		rv = folders(l, e);
+		rv = create_subdirs(workers, e);
 	if (rv) {
-		lanes_close(l);
-		return err_wrap(e, "media folder %s", path);
+		lanes_close(workers);
+		return err_wrap(e, "media directory %s", path);
 	}
-	*out = l;
+	*out = workers;
 	return 0;
 }
 
-int lanes_publish(struct lanes *l, struct err *e)
+int lanes_publish(struct lanes *workers, struct err *e)
 {
 	struct stat st;
 	char name[3];
 	int i;
 
-	if (fstat(l->root, &st))
-		return err_errno(e, errno, "look at the folder");
-	if (st.st_mode & S_IXOTH) /* given last */
+	if (fstat(workers->root, &st))
+		return err_errno(e, errno, "cannot stat the directory");
+	if (st.st_mode & S_IXOTH) /* set last, so the other modes are already set */
 		return 0;
 	for (i = 0; i < 256; i++) {
 		snprintf(name, sizeof name, "%02x", i);
-		if (fchmodat(l->objects, name, 0755, 0))
-			return err_errno(e, errno, "publish objects/%s", name);
+		if (fchmodat(workers->objects, name, 0755, 0))
+			return err_errno(e, errno, "cannot change the mode of objects/%s", name);
 	}
-	if (fchmod(l->objects, 0755) || fchmod(l->root, 0711))
-		return err_errno(e, errno, "publish objects");
+	if (fchmod(workers->objects, 0755) || fchmod(workers->root, 0711))
+		return err_errno(e, errno, "cannot make objects/ world-readable");
 	return 0;
 }
 
-void lanes_close(struct lanes *l)
+void lanes_close(struct lanes *workers)
 {
 	unsigned i;
 
-	l->closing = true;
+	workers->closing = true;
 	for (i = 0; i < LANES; i++)
-		if (l->disk[i])
-			disk_uv_close(l->disk[i]);
-	if (l->objects >= 0)
-		close(l->objects);
-	if (l->staging >= 0)
-		close(l->staging);
-	if (l->root >= 0)
-		close(l->root);
-	free(l);
+		if (workers->disk[i])
+			disk_uv_close(workers->disk[i]);
+	if (workers->objects >= 0)
+		close(workers->objects);
+	if (workers->staging >= 0)
+		close(workers->staging);
+	if (workers->root >= 0)
+		close(workers->root);
+	free(workers);
 }
 
-static void work(struct lanes *l, unsigned lane, struct disk_work *w)
+static void submit_job(struct lanes *workers, unsigned index, struct disk_work *w)
 {
-	struct disk *d = l->disk[lane % LANES];
+	struct disk *d = workers->disk[index % LANES];
 
-	if (l->closing) { /* the threads have ended */
+	if (workers->closing) { /* the threads have exited */
 		w->run(w);
 		w->done(w);
 		return;
@@ -202,12 +204,12 @@ static void work(struct lanes *l, unsigned lane, struct disk_work *w)
 	d->ops->work(d, w);
 }
 
-void lanes_work(struct lanes *l, const char *name, struct disk_work *w)
+void lanes_work(struct lanes *workers, const char *name, struct disk_work *w)
 {
-	work(l, (unsigned char)name[1], w);
+	submit_job(workers, (unsigned char)name[1], w);
 }
 
-void lanes_any(struct lanes *l, struct disk_work *w)
+void lanes_any(struct lanes *workers, struct disk_work *w)
 {
-	work(l, l->next++, w);
+	submit_job(workers, workers->next++, w);
 }

@@ -1,6 +1,8 @@
-/* Files of media are worked on off the loop, by a few threads: a slow sync of one upload
- * must not hold up all others, nor the node's own disk.  Each lane is a disk's helper
- * (log/disk.h) over the same folder: what is given to one lane is done in order. */
+/* A media directory and the worker threads that perform its file I/O.
+ *
+ * The threads are separate from the log's, so a slow fsync of an upload delays neither the
+ * event loop nor Raft. Each worker is a struct disk (log/disk.h) and runs its jobs in order.
+ * Completion callbacks run on the event loop. */
 #ifndef QUIPU_MEDIA_STORE_IO_WORKERS_H
 #define QUIPU_MEDIA_STORE_IO_WORKERS_H
 
@@ -10,21 +12,26 @@
 
 struct lanes {
 	struct disk *disk[LANES];
-	int root, staging, objects; /* descriptors of the folder and of those in it */
+	int root, staging, objects; /* descriptors of the directory and its subdirectories */
 	unsigned next;
 	bool closing;
 };
 
-/* `path` is made when it is not there.  ERR_CONFIG: it is no folder of this cluster's. */
+/* Opens the media directory at `path`, creating it if necessary. `loop` is a uv_loop_t. Returns
+ * 0, an I/O error, or ERR_CONFIG if the directory is neither empty nor owned by this cluster. */
 int lanes_open(struct lanes **out, void *loop, const char *path, const uint8_t cluster_id[16],
 	       struct err *e);
-/* Everybody on this machine may read objects/: a web server does (store_fs.h). */
-int lanes_publish(struct lanes *l, struct err *e);
-/* Waits for what runs, and for what its done() begins. */
-void lanes_close(struct lanes *l);
-/* All work on an object goes through one lane. */
-void lanes_work(struct lanes *l, const char *name, struct disk_work *w);
-/* What only reads takes whatever lane is next. */
-void lanes_any(struct lanes *l, struct disk_work *w);
+
+/* Makes objects/ world-readable so that a web server can serve it. Returns 0 or an I/O error. */
+int lanes_publish(struct lanes *workers, struct err *e);
+
+/* Waits for all jobs, including those submitted by completion callbacks, and frees the workers. */
+void lanes_close(struct lanes *workers);
+
+/* Submits a job for the object `name`. Jobs for one object run in submission order. */
+void lanes_work(struct lanes *workers, const char *name, struct disk_work *w);
+
+/* Submits a job that needs no ordering, such as a read. Workers are chosen round-robin. */
+void lanes_any(struct lanes *workers, struct disk_work *w);
 
 #endif

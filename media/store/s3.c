@@ -1,9 +1,11 @@
-/* Each call is a trip: a request after the other, each done() begins the next.  What all
- * begin with, once in a process's life, is to see whose bucket it is.
+/* The operations of the S3 media store, except PUT (s3_put.c).
  *
- * A trip that was cancelled is gone at once, but when one of our own callbacks is on the
- * stack, a lane has work of it, or parts that it left in the bucket must go: then it ends
- * by itself, and its caller hears nothing. */
+ * Each store call is a job: a chain of HTTP requests in which each response callback sends the
+ * next request. Until the bucket's ownership marker has been verified, a job checks it first.
+ *
+ * A cancelled job is freed immediately, unless it is inside a part() callback, is in use by an
+ * I/O worker, or must abort a multipart upload. It then frees itself later without notifying
+ * the caller. */
 #include "media/store/s3.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -18,146 +20,150 @@
 #include <string.h>
 #include <unistd.h>
 
-#define MARK "media.id"
-#define AHEAD (S3_CHUNK - (16u << 10)) /* libcurl's pieces are that large */
+#define OWNER_MARKER "media.id"
+#define READ_AHEAD_MAX (S3_CHUNK - (16u << 10)) /* leaves room for one more libcurl write */
 
-static struct s3 *of(const struct media_store *s)
+static struct s3 *to_s3(const struct media_store *s)
 {
 	return (struct s3 *)(void *)s;
 }
 
-/* ---- a trip's life --------------------------------------------------------------- */
+/* ---- Job lifecycle ----------------------------------------------------------------------- */
 
-static void trip_free(struct trip *t)
+static void job_free(struct trip *job)
 {
-	s3_hush(t);
-	t->over = true;
-	if (t->working || t->inside)
-		return; /* whoever that is comes here again */
-	list_remove(&t->link);
-	t->s3->n_trips--;
-	if (t->fd >= 0)
-		close(t->fd);
-	digest_free(t->hash);
-	digest_free(t->part_hash);
-	s3_page_release(&t->page);
-	buf_release(&t->line);
-	if (t->text.data) /* a signature is as good as a key, for a while */
-		explicit_bzero(t->text.data, t->text.cap);
-	buf_release(&t->text);
-	buf_release(&t->ahead);
-	buf_release(&t->id);
-	buf_release(&t->tags);
-	buf_release(&t->list);
-	free(t->chunk);
-	free(t);
+	s3_hush(job);
+	job->over = true;
+	if (job->working || job->inside)
+		return; /* called again when the worker or callback returns */
+	list_remove(&job->link);
+	job->s3->n_trips--;
+	if (job->fd >= 0)
+		close(job->fd);
+	digest_free(job->hash);
+	digest_free(job->part_hash);
+	s3_page_release(&job->page);
+	buf_release(&job->line);
+	if (job->text.data) /* the headers contain a signature that could be replayed */
+		explicit_bzero(job->text.data, job->text.cap);
+	buf_release(&job->text);
+	buf_release(&job->ahead);
+	buf_release(&job->id);
+	buf_release(&job->tags);
+	buf_release(&job->list);
+	free(job->chunk);
+	free(job);
 }
 
-void s3_finish(struct trip *t, int status)
+void s3_finish(struct trip *job, int status)
 {
-	struct media_store_call *c = t->c;
-	struct err e = t->err;
+	struct media_store_call *c = job->c;
+	struct err e = job->err;
 
 	if (c) {
 		c->priv[0] = NULL;
-		t->c = NULL;
+		job->c = NULL;
 	}
-	trip_free(t);
+	job_free(job);
 	if (c)
 		c->done(c, status, status ? &e : NULL);
 }
 
-struct ask *s3_ask(struct trip *t, const char *method, const char *name,
-		   void (*done)(struct trip *t, unsigned status, const struct buf *answer))
+struct ask *s3_ask(struct trip *job, const char *method, const char *name,
+		   void (*done)(struct trip *job, unsigned status, const struct buf *body))
 {
-	t->ask = (struct ask){ .method = method, .name = name, .done = done };
-	return &t->ask;
+	job->ask = (struct ask){ .method = method, .name = name, .done = done };
+	return &job->ask;
 }
 
-void s3_query(struct trip *t, const char *name, const char *value)
+void s3_query(struct trip *job, const char *name, const char *value)
 {
-	AN(t->ask.n_query < sizeof t->ask.query / sizeof t->ask.query[0]);
-	t->ask.query[t->ask.n_query++] = (struct sigv4_pair){ name, value };
+	AN(job->ask.n_query < sizeof job->ask.query / sizeof job->ask.query[0]);
+	job->ask.query[job->ask.n_query++] = (struct sigv4_pair){ name, value };
 }
 
-/* ---- whose bucket it is ---------------------------------------------------------- */
+/* ---- Ownership marker -------------------------------------------------------------------- */
 
-static void on_marked(struct trip *t, unsigned status, const struct buf *answer)
+static void on_marker_written(struct trip *job, unsigned status, const struct buf *body)
 {
 	if (status != 200) {
-		s3_finish(t, s3_refused(t, status, answer, "mark the bucket"));
+		s3_finish(job, s3_refused(job, status, body,
+					  "cannot write the bucket's ownership marker"));
 		return;
 	}
-	t->s3->ours = true;
-	t->first(t);
+	job->s3->ours = true;
+	job->first(job);
 }
 
-static void on_mark(struct trip *t, unsigned status, const struct buf *answer)
+static void on_marker_read(struct trip *job, unsigned status, const struct buf *body)
 {
-	const char *cluster = t->s3->cluster;
+	const char *cluster = job->s3->cluster;
 	uint8_t digest[32];
 	struct s3_fault f;
-	struct ask *a;
+	struct ask *request;
 
-	s3_fault(answer->data, answer->len, &f);
-	if (status == 200 && answer->len == 32 && !memcmp(answer->data, cluster, 32)) {
-		t->s3->ours = true;
-		t->first(t);
+	s3_fault(body->data, body->len, &f);
+	if (status == 200 && body->len == 32 && !memcmp(body->data, cluster, 32)) {
+		job->s3->ours = true;
+		job->first(job);
 	} else if (status == 200) {
-		s3_finish(t, err_set(&t->err, ERR_UNAVAILABLE,
-				     "%s%s of bucket %s says that "
-				     "another cluster's files lie there: take another prefix",
-				     t->s3->place.prefix, MARK, t->s3->place.bucket));
+		s3_finish(job, err_set(&job->err, ERR_UNAVAILABLE,
+				       "%s%s in bucket %s belongs to another cluster: choose a "
+				       "different prefix",
+				       job->s3->place.prefix, OWNER_MARKER, job->s3->place.bucket));
 	} else if (status == 404 && !strcmp(f.code, "NoSuchKey")) {
 		sha256(cluster, 32, digest);
-		hex_encode(t->digest_hex, digest, 32);
-		a = s3_ask(t, "PUT", MARK, on_marked);
-		a->payload = t->digest_hex;
-		a->body = cluster;
-		a->len = 32;
-		a->fields[a->n_fields++] = (struct sigv4_pair){ "content-type", "text/plain" };
-		s3_send(t);
+		hex_encode(job->digest_hex, digest, 32);
+		request = s3_ask(job, "PUT", OWNER_MARKER, on_marker_written);
+		request->payload = job->digest_hex;
+		request->body = cluster;
+		request->len = 32;
+		request->fields[request->n_fields++] = (struct sigv4_pair){ "content-type",
+									    "text/plain" };
+		s3_send(job);
 	} else {
-		s3_finish(t, s3_refused(t, status, answer, "read whose bucket it is"));
+		s3_finish(job, s3_refused(job, status, body,
+					  "cannot read the bucket's ownership marker"));
 	}
 }
 
-static void on_full(struct trip *t, unsigned status, const struct buf *answer)
+static void on_call_limit(struct trip *job, unsigned status, const struct buf *body)
 {
 	(void)status;
-	(void)answer;
-	s3_finish(t, err_set(&t->err, ERR_UNAVAILABLE, "%d calls to the bucket are open",
-			     S3_CALLS_MAX));
+	(void)body;
+	s3_finish(job, err_set(&job->err, ERR_UNAVAILABLE,
+			       "too many concurrent calls to the bucket (the limit is %d)",
+			       S3_CALLS_MAX));
 }
 
-static void begin(struct media_store *store, struct media_store_call *c,
-		  void (*first)(struct trip *t))
+static void start_job(struct media_store *store, struct media_store_call *c,
+		      void (*start)(struct trip *job))
 {
-	struct trip *t = xcalloc(1, sizeof *t);
-	struct s3 *s = of(store);
+	struct trip *job = xcalloc(1, sizeof *job);
+	struct s3 *s = to_s3(store);
 
-	t->s3 = s;
-	t->c = c;
-	t->first = first;
-	t->fd = -1;
-	list_init(&t->rest);
-	list_append(&s->trips, &t->link);
-	memcpy(t->name, c->name, MEDIA_NAME);
-	c->priv[0] = t;
+	job->s3 = s;
+	job->c = c;
+	job->first = start;
+	job->fd = -1;
+	list_init(&job->rest);
+	list_append(&s->trips, &job->link);
+	memcpy(job->name, c->name, MEDIA_NAME);
+	c->priv[0] = job;
 	if (s->n_trips++ >= S3_CALLS_MAX) {
-		s3_ask(t, NULL, NULL, on_full);
-		s3_later(t);
+		s3_ask(job, NULL, NULL, on_call_limit);
+		s3_later(job);
 	} else if (s->ours) {
-		first(t);
+		start(job);
 	} else {
-		s3_ask(t, "GET", MARK, on_mark);
-		s3_send(t);
+		s3_ask(job, "GET", OWNER_MARKER, on_marker_read);
+		s3_send(job);
 	}
 }
 
-/* ---- objects: HEAD, GET ---------------------------------------------------------- */
+/* ---- HEAD and GET ------------------------------------------------------------------------ */
 
-static bool number(const char *s, uint64_t *v)
+static bool parse_number(const char *s, uint64_t *v)
 {
 	char *end;
 
@@ -167,358 +173,369 @@ static bool number(const char *s, uint64_t *v)
 	return !*end && *v < 1ull << 63;
 }
 
-static bool digest_of(const struct trip *t, uint8_t digest[32])
+static bool parse_digest(const struct trip *job, uint8_t digest[32])
 {
-	const char *s = fetch_field(&t->req, S3_META);
+	const char *s = fetch_field(&job->req, S3_META);
 
 	return s && hex_decode(digest, 32, s);
 }
 
-bool s3_object(struct trip *t, uint64_t *size, uint8_t digest[32])
+bool s3_object(struct trip *job, uint64_t *size, uint8_t digest[32])
 {
-	return number(fetch_field(&t->req, "content-length"), size) && digest_of(t, digest);
+	return parse_number(fetch_field(&job->req, "content-length"), size) &&
+	       parse_digest(job, digest);
 }
 
-static int not_there(struct trip *t, unsigned status, const struct buf *answer)
+static int set_lookup_error(struct trip *job, unsigned status, const struct buf *body)
 {
 	struct s3_fault f;
 
-	s3_fault(answer->data, answer->len, &f);
-	/* The answer to a HEAD has no words. */
+	s3_fault(body->data, body->len, &f);
+	/* A response to HEAD has no body and therefore no error code. */
 	if (status == 404 && (!*f.code || !strcmp(f.code, "NoSuchKey")))
-		return err_set(&t->err, ERR_NOT_FOUND, "object %s is not in the bucket", t->name);
-	return s3_refused(t, status, answer, t->name);
+		return err_set(&job->err, ERR_NOT_FOUND, "object %s is not in the bucket",
+			       job->name);
+	return s3_refused(job, status, body, job->name);
 }
 
-static int strange(struct trip *t)
+static int set_metadata_error(struct trip *job)
 {
-	return err_set(&t->err, ERR_DAMAGED, "object %s has no length or no digest", t->name);
+	return err_set(&job->err, ERR_DAMAGED,
+		       "invalid response for object %s: the length, range or digest is missing",
+		       job->name);
 }
 
-static void on_head(struct trip *t, unsigned status, const struct buf *answer)
+static void on_head(struct trip *job, unsigned status, const struct buf *body)
 {
-	struct media_store_call *c = t->c;
+	struct media_store_call *c = job->c;
 
 	if (status != 200)
-		s3_finish(t, not_there(t, status, answer));
-	else if (!s3_object(t, &c->size, c->digest))
-		s3_finish(t, strange(t));
+		s3_finish(job, set_lookup_error(job, status, body));
+	else if (!s3_object(job, &c->size, c->digest))
+		s3_finish(job, set_metadata_error(job));
 	else
-		s3_finish(t, 0);
+		s3_finish(job, 0);
 }
 
-static void head(struct trip *t)
+static void start_head(struct trip *job)
 {
-	t->c->fd = -1;
-	s3_ask(t, "HEAD", t->name, on_head);
-	s3_send(t);
+	job->c->fd = -1;
+	s3_ask(job, "HEAD", job->name, on_head);
+	s3_send(job);
 }
 
-/* "bytes 5-9/100" of what was asked for, and its digest. */
-static bool range_good(struct trip *t)
+/* Checks that Content-Range matches the request, and reports the object's size and digest. */
+static bool check_content_range(struct trip *job)
 {
-	const char *s = fetch_field(&t->req, "content-range");
+	const char *s = fetch_field(&job->req, "content-range");
 	uint64_t from, to, size;
 	char end;
 
 	if (!s ||
 	    sscanf(s, "bytes %" SCNu64 "-%" SCNu64 "/%" SCNu64 "%c", &from, &to, &size, &end) !=
 		    3 ||
-	    from != t->at || to != t->end - 1 || size <= to)
+	    from != job->at || to != job->end - 1 || size <= to)
 		return false;
-	t->c->size = size;
-	return digest_of(t, t->c->digest);
+	job->c->size = size;
+	return parse_digest(job, job->c->digest);
 }
 
-/* A part to who asked.  false: he wants no more for now, or nothing any more. */
-static bool give(struct trip *t, const void *p, size_t n)
+/* Passes data to the caller. Returns false if the caller paused or cancelled the call. */
+static bool deliver_part(struct trip *job, const void *p, size_t n)
 {
 	bool more;
 
-	t->go = false;
-	t->inside = true;
-	more = t->c->part(t->c, p, n);
-	t->inside = false;
-	t->go = t->c && (t->go || more);
-	return t->go;
+	job->go = false;
+	job->inside = true;
+	more = job->c->part(job->c, p, n);
+	job->inside = false;
+	job->go = job->c && (job->go || more);
+	return job->go;
 }
 
 static enum fetch_part on_part(struct fetch_req *r, const void *p, size_t n)
 {
-	struct trip *t = r->arg;
+	struct trip *job = r->arg;
 
-	if (!t->moved && !range_good(t)) {
-		t->given_up = true;
-		err_set(&t->err, ERR_DAMAGED, "object %s: no answer to a range, or no digest",
-			t->name);
+	if (!job->moved && !check_content_range(job)) {
+		job->given_up = true;
+		err_set(&job->err, ERR_DAMAGED,
+			"cannot read object %s: the response has the wrong range or no digest",
+			job->name);
 		return FETCH_STOP;
 	}
-	t->moved = true;
-	if (n > t->end - t->at) {
-		t->given_up = true;
-		err_set(&t->err, ERR_DAMAGED, "object %s: more than the range", t->name);
+	job->moved = true;
+	if (n > job->end - job->at) {
+		job->given_up = true;
+		err_set(&job->err, ERR_DAMAGED,
+			"cannot read object %s: the response exceeds the requested range",
+			job->name);
 		return FETCH_STOP;
 	}
-	t->at += n;
-	if (t->go && !t->ahead.len) {
-		give(t, p, n);
-		t->given_up = !t->c;
-		return t->c ? FETCH_MORE : FETCH_STOP;
+	job->at += n;
+	if (job->go && !job->ahead.len) {
+		deliver_part(job, p, n);
+		job->given_up = !job->c;
+		return job->c ? FETCH_MORE : FETCH_STOP;
 	}
-	buf_put(&t->ahead, p, n);
-	return t->ahead.len < AHEAD ? FETCH_MORE : FETCH_HOLD;
+	buf_put(&job->ahead, p, n);
+	return job->ahead.len < READ_AHEAD_MAX ? FETCH_MORE : FETCH_HOLD;
 }
 
-static void on_got(struct trip *t, unsigned status, const struct buf *answer)
+static void on_get_done(struct trip *job, unsigned status, const struct buf *body)
 {
-	if (!t->c) { /* cancelled inside part() */
-		trip_free(t);
+	if (!job->c) { /* cancelled inside part() */
+		job_free(job);
 	} else if (status != 206) {
-		s3_finish(t, status == 200 ? strange(t) : not_there(t, status, answer));
-	} else if (t->at < t->end) {
-		s3_finish(t, err_set(&t->err, ERR_DAMAGED, "object %s is cut", t->name));
-	} else if (t->ahead.len) {
-		t->whole = true;
+		s3_finish(job, status == 200 ? set_metadata_error(job) :
+					       set_lookup_error(job, status, body));
+	} else if (job->at < job->end) {
+		s3_finish(job,
+			  err_set(&job->err, ERR_DAMAGED, "object %s is truncated", job->name));
+	} else if (job->ahead.len) {
+		job->whole = true;
 	} else {
-		s3_finish(t, 0);
+		s3_finish(job, 0);
 	}
 }
 
-static void range(struct trip *t)
+static void format_range(struct trip *job)
 {
-	snprintf(t->range, sizeof t->range, "bytes=%" PRIu64 "-%" PRIu64, t->at, t->end - 1);
+	snprintf(job->range, sizeof job->range, "bytes=%" PRIu64 "-%" PRIu64, job->at,
+		 job->end - 1);
 }
 
-static void get(struct trip *t)
+static void start_get(struct trip *job)
 {
-	struct ask *a;
+	struct ask *request;
 
-	t->at = t->c->from;
-	t->end = t->at + t->c->len;
-	t->go = true;
-	if (t->at == t->end) { /* there is no range for that */
-		head(t);
+	job->at = job->c->from;
+	job->end = job->at + job->c->len;
+	job->go = true;
+	if (job->at == job->end) { /* HTTP cannot express an empty range */
+		start_head(job);
 		return;
 	}
-	a = s3_ask(t, "GET", t->name, on_got);
-	a->fields[a->n_fields++] = (struct sigv4_pair){ "range", t->range };
-	a->part = on_part;
-	a->before = range;
-	s3_send(t);
+	request = s3_ask(job, "GET", job->name, on_get_done);
+	request->fields[request->n_fields++] = (struct sigv4_pair){ "range", job->range };
+	request->part = on_part;
+	request->before = format_range;
+	s3_send(job);
 }
 
-static void s3_go(struct media_store *s, struct media_store_call *c)
+static void s3_resume(struct media_store *s, struct media_store_call *c)
 {
-	struct trip *t = c->priv[0];
+	struct trip *job = c->priv[0];
 	struct buf b;
 
 	(void)s;
-	if (!t)
+	if (!job)
 		return;
-	t->go = true;
-	if (t->inside)
+	job->go = true;
+	if (job->inside)
 		return;
-	if (t->ahead.len) {
-		b = t->ahead;
-		buf_init(&t->ahead);
-		give(t, b.data, b.len);
+	if (job->ahead.len) {
+		b = job->ahead;
+		buf_init(&job->ahead);
+		deliver_part(job, b.data, b.len);
 		buf_release(&b);
-		if (!t->c) {
-			trip_free(t);
+		if (!job->c) {
+			job_free(job);
 			return;
 		}
 	}
-	if (t->whole)
-		s3_finish(t, 0);
+	if (job->whole)
+		s3_finish(job, 0);
 	else
-		fetch_go(&t->req);
+		fetch_go(&job->req);
 }
 
-/* ---- uploads that nobody finished ------------------------------------------------ */
+/* ---- Abandoned multipart uploads --------------------------------------------------------- */
 
-static void tidy_next(struct trip *t);
+static void abort_next_upload(struct trip *job);
 
-static void on_aborted(struct trip *t, unsigned status, const struct buf *answer)
+static void on_aborted(struct trip *job, unsigned status, const struct buf *body)
 {
-	(void)status; /* what is left is found the next time */
-	(void)answer;
-	tidy_next(t);
+	(void)status; /* after a failure, the next cleanup retries */
+	(void)body;
+	abort_next_upload(job);
 }
 
-static void tidy_next(struct trip *t)
+static void abort_next_upload(struct trip *job)
 {
-	while (t->page_at < t->page.keys.len && t->id_at < t->page.ids.len) {
-		const char *key = (char *)t->page.keys.data + t->page_at,
-			   *id = (char *)t->page.ids.data + t->id_at;
-		size_t n = strlen(t->s3->place.prefix);
+	while (job->page_at < job->page.keys.len && job->id_at < job->page.ids.len) {
+		const char *key = (char *)job->page.keys.data + job->page_at,
+			   *id = (char *)job->page.ids.data + job->id_at;
+		size_t n = strlen(job->s3->place.prefix);
 
-		t->page_at += strlen(key) + 1;
-		t->id_at += strlen(id) + 1;
-		if (strncmp(key, t->s3->place.prefix, n) || strcmp(key + n, t->name))
+		job->page_at += strlen(key) + 1;
+		job->id_at += strlen(id) + 1;
+		if (strncmp(key, job->s3->place.prefix, n) || strcmp(key + n, job->name))
 			continue;
-		s3_ask(t, "DELETE", t->name, on_aborted);
-		s3_query(t, "uploadId", id);
-		s3_send(t);
+		s3_ask(job, "DELETE", job->name, on_aborted);
+		s3_query(job, "uploadId", id);
+		s3_send(job);
 		return;
 	}
-	t->tidied(t);
+	job->tidied(job);
 }
 
-static void on_uploads(struct trip *t, unsigned status, const struct buf *answer)
+static void on_uploads(struct trip *job, unsigned status, const struct buf *body)
 {
-	/* Some services know no such list, and some keys must not read it: then the
-	 * bucket's own rules have to end old uploads (docs/internals/media.md). */
+	/* Some services do not support this listing, and some keys may not use it. A lifecycle
+	 * rule of the bucket must then abort old uploads (docs/internals/media.md). */
 	if (!status) {
-		s3_finish(t, t->err.code);
+		s3_finish(job, job->err.code);
 		return;
 	}
-	if (status != 200 || s3_page(answer->data, answer->len, &t->page, &t->err))
-		buf_clear(&t->page.keys);
-	t->page_at = t->id_at = 0;
-	tidy_next(t);
+	if (status != 200 || s3_page(body->data, body->len, &job->page, &job->err))
+		buf_clear(&job->page.keys);
+	job->page_at = job->id_at = 0;
+	abort_next_upload(job);
 }
 
-void s3_tidy(struct trip *t, void (*tidied)(struct trip *t))
+void s3_tidy(struct trip *job, void (*done)(struct trip *job))
 {
-	struct ask *a = s3_ask(t, "GET", NULL, on_uploads);
+	struct ask *request = s3_ask(job, "GET", NULL, on_uploads);
 
-	t->tidied = tidied;
-	a->answer_max = S3_LIST_BYTES;
-	snprintf(t->after, sizeof t->after, "%s%s", t->s3->place.prefix, t->name);
-	s3_query(t, "uploads", "");
-	s3_query(t, "prefix", t->after);
-	s3_query(t, "encoding-type", "url");
-	s3_send(t);
+	job->tidied = done;
+	request->answer_max = S3_LIST_BYTES;
+	snprintf(job->after, sizeof job->after, "%s%s", job->s3->place.prefix, job->name);
+	s3_query(job, "uploads", "");
+	s3_query(job, "prefix", job->after);
+	s3_query(job, "encoding-type", "url");
+	s3_send(job);
 }
 
 /* ---- DELETE ---------------------------------------------------------------------- */
 
-static void on_deleted(struct trip *t, unsigned status, const struct buf *answer)
+static void on_deleted(struct trip *job, unsigned status, const struct buf *body)
 {
-	int rv = status / 100 == 2 ? 0 : not_there(t, status, answer);
+	int rv = status / 100 == 2 ? 0 : set_lookup_error(job, status, body);
 
-	s3_finish(t, rv == ERR_NOT_FOUND ? 0 : rv);
+	s3_finish(job, rv == ERR_NOT_FOUND ? 0 : rv);
 }
 
-static void del_object(struct trip *t)
+static void delete_object(struct trip *job)
 {
-	s3_ask(t, "DELETE", t->name, on_deleted);
-	s3_send(t);
+	s3_ask(job, "DELETE", job->name, on_deleted);
+	s3_send(job);
 }
 
-static void del(struct trip *t)
+static void start_delete(struct trip *job)
 {
-	s3_tidy(t, del_object);
+	s3_tidy(job, delete_object);
 }
 
 /* ---- LIST ------------------------------------------------------------------------ */
 
-static void list_next(struct trip *t);
+static void list_next(struct trip *job);
 
-/* What is no object's name is none of ours: a page may have nothing else, and then the
- * next one is asked for, so that who gets no names knows that there are none. */
-static void on_list(struct trip *t, unsigned status, const struct buf *answer)
+/* Keys that are not object names are skipped. If that leaves a page empty, the next page is
+ * fetched, so that an empty result always means the end of the listing. */
+static void on_list(struct trip *job, unsigned status, const struct buf *body)
 {
-	size_t n = strlen(t->s3->place.prefix), at;
-	struct media_store_call *c = t->c;
+	size_t n = strlen(job->s3->place.prefix), at;
+	struct media_store_call *c = job->c;
 	const char *key = "";
 
 	if (status != 200) {
-		s3_finish(t, s3_refused(t, status, answer, "list"));
+		s3_finish(job, s3_refused(job, status, body, "cannot list the bucket"));
 		return;
 	}
-	if (s3_page(answer->data, answer->len, &t->page, &t->err)) {
-		err_wrap(&t->err, "list");
-		s3_finish(t, ERR_UNAVAILABLE);
+	if (s3_page(body->data, body->len, &job->page, &job->err)) {
+		err_wrap(&job->err, "cannot list the bucket");
+		s3_finish(job, ERR_UNAVAILABLE);
 		return;
 	}
-	for (at = 0; at < t->page.keys.len; at += strlen(key) + 1) {
+	for (at = 0; at < job->page.keys.len; at += strlen(key) + 1) {
 		uint8_t id[MEDIA_ID];
 
-		key = (char *)t->page.keys.data + at;
-		if (!strncmp(key, t->s3->place.prefix, n) && strlen(key + n) == MEDIA_NAME - 1 &&
+		key = (char *)job->page.keys.data + at;
+		if (!strncmp(key, job->s3->place.prefix, n) && strlen(key + n) == MEDIA_NAME - 1 &&
 		    media_id(id, key + n) && c->names.len < MEDIA_LIST_MAX * MEDIA_NAME)
 			buf_put(&c->names, key + n, MEDIA_NAME);
 	}
-	c->more = t->page.more;
+	c->more = job->page.more;
 	if (!c->more || c->names.len) {
-		s3_finish(t, 0);
-	} else if (strcmp(key, t->after) <= 0) {
-		err_set(&t->err, ERR_UNAVAILABLE, "list: the server turns in a circle");
-		s3_finish(t, ERR_UNAVAILABLE);
+		s3_finish(job, 0);
+	} else if (strcmp(key, job->after) <= 0) {
+		err_set(&job->err, ERR_UNAVAILABLE,
+			"cannot list the bucket: the server's pagination does not advance");
+		s3_finish(job, ERR_UNAVAILABLE);
 	} else {
-		snprintf(t->after, sizeof t->after, "%s", key);
-		list_next(t);
+		snprintf(job->after, sizeof job->after, "%s", key);
+		list_next(job);
 	}
 }
 
-static void list_next(struct trip *t)
+static void list_next(struct trip *job)
 {
-	struct ask *a = s3_ask(t, "GET", NULL, on_list);
+	struct ask *request = s3_ask(job, "GET", NULL, on_list);
 
-	a->answer_max = S3_LIST_BYTES;
-	snprintf(t->many, sizeof t->many, "%d", MEDIA_LIST_MAX);
-	s3_query(t, "list-type", "2");
-	s3_query(t, "max-keys", t->many);
-	s3_query(t, "encoding-type", "url");
-	if (*t->s3->place.prefix)
-		s3_query(t, "prefix", t->s3->place.prefix);
-	if (*t->after)
-		s3_query(t, "start-after", t->after);
-	s3_send(t);
+	request->answer_max = S3_LIST_BYTES;
+	snprintf(job->many, sizeof job->many, "%d", MEDIA_LIST_MAX);
+	s3_query(job, "list-type", "2");
+	s3_query(job, "max-keys", job->many);
+	s3_query(job, "encoding-type", "url");
+	if (*job->s3->place.prefix)
+		s3_query(job, "prefix", job->s3->place.prefix);
+	if (*job->after)
+		s3_query(job, "start-after", job->after);
+	s3_send(job);
 }
 
-static void list(struct trip *t)
+static void start_list(struct trip *job)
 {
-	buf_clear(&t->c->names);
-	if (*t->name)
-		snprintf(t->after, sizeof t->after, "%s%s", t->s3->place.prefix, t->name);
-	list_next(t);
+	buf_clear(&job->c->names);
+	if (*job->name)
+		snprintf(job->after, sizeof job->after, "%s%s", job->s3->place.prefix, job->name);
+	list_next(job);
 }
 
-/* ---- the store ------------------------------------------------------------------- */
+/* ---- Store interface --------------------------------------------------------------------- */
 
 static void s3_store_put(struct media_store *s, struct media_store_call *c)
 {
-	begin(s, c, s3_put);
+	start_job(s, c, s3_put);
 }
 
 static void s3_get(struct media_store *s, struct media_store_call *c)
 {
-	begin(s, c, get);
+	start_job(s, c, start_get);
 }
 
 static void s3_head(struct media_store *s, struct media_store_call *c)
 {
-	begin(s, c, head);
+	start_job(s, c, start_head);
 }
 
 static void s3_del(struct media_store *s, struct media_store_call *c)
 {
-	begin(s, c, del);
+	start_job(s, c, start_delete);
 }
 
 static void s3_list(struct media_store *s, struct media_store_call *c)
 {
-	begin(s, c, list);
+	start_job(s, c, start_list);
 }
 
 static void s3_cancel(struct media_store *s, struct media_store_call *c)
 {
-	struct trip *t = c->priv[0];
+	struct trip *job = c->priv[0];
 
 	(void)s;
-	if (!t)
+	if (!job)
 		return;
 	c->priv[0] = NULL;
-	t->c = NULL;
-	if (!t->inside && !s3_put_left(t))
-		trip_free(t);
+	job->c = NULL;
+	if (!job->inside && !s3_put_left(job))
+		job_free(job);
 }
 
 static bool s3_url(struct media_store *store, const char *name, uint32_t seconds, struct buf *out)
 {
-	const struct s3 *s = of(store);
+	const struct s3 *s = to_s3(store);
 	struct sigv4 q = { .id = s->key.id,
 			   .secret = s->key.secret,
 			   .region = s->place.region,
@@ -544,25 +561,25 @@ static bool s3_url(struct media_store *store, const char *name, uint32_t seconds
 
 void s3_stop(struct media_store *store)
 {
-	struct list over, *l; /* those that still work end by themselves */
+	struct list visited, *l; /* jobs that an I/O worker still uses free themselves later */
 
-	list_init(&over);
-	while ((l = list_pop(&of(store)->trips))) {
-		struct trip *t = container_of(l, struct trip, link);
+	list_init(&visited);
+	while ((l = list_pop(&to_s3(store)->trips))) {
+		struct trip *job = container_of(l, struct trip, link);
 
-		list_append(&over, l);
-		if (t->over)
+		list_append(&visited, l);
+		if (job->over)
 			continue;
-		err_set(&t->err, ERR_CLOSED, "the server ends");
-		s3_finish(t, ERR_CLOSED);
+		err_set(&job->err, ERR_CLOSED, "the server is shutting down");
+		s3_finish(job, ERR_CLOSED);
 	}
-	while ((l = list_pop(&over)))
-		list_append(&of(store)->trips, l);
+	while ((l = list_pop(&visited)))
+		list_append(&to_s3(store)->trips, l);
 }
 
 static void s3_close(struct media_store *store)
 {
-	struct s3 *s = of(store);
+	struct s3 *s = to_s3(store);
 
 	s3_stop(store);
 	AN(list_empty(&s->trips));
@@ -578,7 +595,7 @@ static const struct media_store_ops s3_ops = {
 	.head = s3_head,
 	.del = s3_del,
 	.list = s3_list,
-	.go = s3_go,
+	.go = s3_resume,
 	.cancel = s3_cancel,
 	.url = s3_url,
 	.close = s3_close,
@@ -586,7 +603,7 @@ static const struct media_store_ops s3_ops = {
 
 int s3_reload(struct media_store *store, struct err *e)
 {
-	struct s3 *s = of(store);
+	struct s3 *s = to_s3(store);
 	struct s3_key key;
 	int rv = s3_key_read(&key, s->place.key, e);
 
@@ -598,7 +615,7 @@ int s3_reload(struct media_store *store, struct err *e)
 
 void s3_info(const struct media_store *store, struct s3_info *out)
 {
-	const struct s3 *s = of(store);
+	const struct s3 *s = to_s3(store);
 
 	*out = (struct s3_info){ .place = &s->place,
 				 .calls = s->n_trips,
@@ -610,20 +627,20 @@ void s3_info(const struct media_store *store, struct s3_info *out)
 		out->down_ms = clock_ms(s->clock) - s->down_since_ms + 1;
 }
 
-int s3_open(struct media_store **out, const char *place, void *loop, struct lanes *l,
+int s3_open(struct media_store **out, const char *url, void *loop, struct lanes *workers,
 	    const uint8_t cluster_id[16], struct clock *clock, struct rand *rand, struct err *e)
 {
 	struct s3 *s = xcalloc(1, sizeof *s);
 	int rv;
 
 	s->store.ops = &s3_ops;
-	s->lanes = l;
+	s->lanes = workers;
 	s->clock = clock;
 	s->rand = rand;
 	list_init(&s->trips);
 	list_init(&s->resting);
 	hex_encode(s->cluster, cluster_id, 16);
-	rv = s3_place(&s->place, place, e);
+	rv = s3_place(&s->place, url, e);
 	if (!rv)
 		rv = s3_reload(&s->store, e);
 	if (!rv)

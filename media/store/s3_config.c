@@ -1,3 +1,4 @@
+/* Parsers for s3:// URLs and AWS credentials files. s3_config.h describes both formats. */
 #include "media/store/s3_config.h"
 #include "base/assert.h"
 #include "base/crypto/secret.h"
@@ -7,18 +8,19 @@
 #include <string.h>
 
 #define SCHEME "s3://"
-/* What stands in paths and host names as it is. */
-#define PLAIN "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._"
+/* Characters that need no escaping in paths and host names. */
+#define SAFE_CHARS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._"
 
 bool s3_is_place(const char *text)
 {
 	return !strncmp(text, SCHEME, strlen(SCHEME));
 }
 
-/* ---- the address ---------------------------------------------------------------------- */
+/* ---- Store URL --------------------------------------------------------------------------- */
 
-/* `n` characters, all of them of `set`, into a field of `size`. */
-static bool take(char *to, size_t size, const char *s, size_t n, const char *set)
+/* Copies `n` characters and a NUL. Returns false if they do not fit or, unless `set` is NULL,
+ * are not all in `set`. */
+static bool copy_string(char *to, size_t size, const char *s, size_t n, const char *set)
 {
 	if (n >= size || (set && strspn(s, set) < n))
 		return false;
@@ -27,110 +29,111 @@ static bool take(char *to, size_t size, const char *s, size_t n, const char *set
 	return true;
 }
 
-static bool take_number(uint64_t *to, const char *s, size_t n, uint64_t min, uint64_t max)
+static bool parse_number(uint64_t *to, const char *s, size_t n, uint64_t min, uint64_t max)
 {
 	char text[8];
 
-	if (!n || !take(text, sizeof text, s, n, "0123456789"))
+	if (!n || !copy_string(text, sizeof text, s, n, "0123456789"))
 		return false;
 	*to = strtoull(text, NULL, 10);
 	return *to >= min && *to <= max;
 }
 
-static bool take_choice(bool *to, const char *s, size_t n, const char *yes, const char *no)
+static bool parse_choice(bool *to, const char *s, size_t n, const char *yes, const char *no)
 {
 	*to = n == strlen(yes) && !memcmp(s, yes, n);
 	return *to || (n == strlen(no) && !memcmp(s, no, n));
 }
 
-static bool setting(struct s3_place *p, const char *name, size_t name_len, const char *s, size_t n)
+static bool parse_parameter(struct s3_place *p, const char *name, size_t name_len, const char *s,
+			    size_t n)
 {
 	uint64_t v = 0;
-	bool good;
+	bool valid;
 
 #define IS(text) (name_len == strlen(text) && !memcmp(name, text, name_len))
 	if (IS("key"))
-		return take(p->key, sizeof p->key, s, n, NULL);
+		return copy_string(p->key, sizeof p->key, s, n, NULL);
 	if (IS("ca"))
-		return take(p->ca, sizeof p->ca, s, n, NULL);
+		return copy_string(p->ca, sizeof p->ca, s, n, NULL);
 	if (IS("region"))
-		return n && take(p->region, sizeof p->region, s, n, PLAIN);
+		return n && copy_string(p->region, sizeof p->region, s, n, SAFE_CHARS);
 	if (IS("server"))
-		return n && take(p->server, sizeof p->server, s, n, PLAIN ":/[]");
-	if (IS("near"))
-		return take_choice(&p->near, s, n, "yes", "no");
+		return n && copy_string(p->server, sizeof p->server, s, n, SAFE_CHARS ":/[]");
+	if (IS("allow_private"))
+		return parse_choice(&p->near, s, n, "yes", "no");
 	if (IS("direct"))
-		return take_choice(&p->direct, s, n, "yes", "no");
+		return parse_choice(&p->direct, s, n, "yes", "no");
 	if (IS("names"))
-		return take_choice(&p->in_host, s, n, "host", "path");
+		return parse_choice(&p->in_host, s, n, "host", "path");
 	if (IS("part_mib")) {
-		good = take_number(&v, s, n, S3_PART_MIN_MIB, S3_PART_MAX_MIB);
+		valid = parse_number(&v, s, n, S3_PART_MIN_MIB, S3_PART_MAX_MIB);
 		p->part = v << 20;
-		return good;
+		return valid;
 	}
-	if (IS("silent_s")) {
-		good = take_number(&v, s, n, 1, 3600);
+	if (IS("timeout_s")) {
+		valid = parse_number(&v, s, n, 1, 3600);
 		p->silent_ms = (uint32_t)v * 1000;
-		return good;
+		return valid;
 	}
 #undef IS
 	return false;
 }
 
-static int settings(struct s3_place *p, const char *s, struct err *e)
+static int parse_query(struct s3_place *p, const char *s, struct err *e)
 {
 	size_t n, name;
 
 	for (; *s; s += n + (s[n] == '&')) {
 		n = strcspn(s, "&");
 		name = strcspn(s, "=&");
-		if (name == n || !setting(p, s, name, s + name + 1, n - name - 1))
-			return err_set(e, ERR_CONFIG,
-				       "%.*s: no such setting of a bucket, or no "
-				       "such value",
+		if (name == n || !parse_parameter(p, s, name, s + name + 1, n - name - 1))
+			return err_set(e, ERR_CONFIG, "%.*s: unknown S3 parameter or invalid value",
 				       (int)(n < 100 ? n : 100), s);
 	}
 	return 0;
 }
 
-/* "https://name:port" and nothing behind it. */
-static int server(struct s3_place *p, struct err *e)
+/* Validates and normalizes the server URL, which must have no path. */
+static int normalize_server(struct s3_place *p, struct err *e)
 {
 	char given[sizeof p->server], *host, *end;
-	bool plain;
+	bool is_http;
 	size_t n;
 
 	if (!*p->server)
 		snprintf(p->server, sizeof p->server, "https://s3.%s.amazonaws.com", p->region);
 	memcpy(given, p->server, sizeof given);
-	plain = !strncmp(given, "http://", 7);
-	if (!plain && strncmp(given, "https://", 8))
-		return err_set(e, ERR_CONFIG, "server=%s: https://NAME is wanted", given);
-	if (plain && !p->near)
-		return err_set(e, ERR_CONFIG, "server=%s: plain http is for near=yes", given);
-	host = given + (plain ? 7 : 8);
+	is_http = !strncmp(given, "http://", 7);
+	if (!is_http && strncmp(given, "https://", 8))
+		return err_set(e, ERR_CONFIG, "server=%s: expected https://HOST", given);
+	if (is_http && !p->near)
+		return err_set(e, ERR_CONFIG, "server=%s: plain http requires allow_private=yes",
+			       given);
+	host = given + (is_http ? 7 : 8);
 	n = strlen(host);
 	if (n && host[n - 1] == '/')
 		host[--n] = 0;
-	/* A request does not name the port that goes without saying, and what it names is
-	 * signed. */
-	end = plain ? ":80" : ":443";
+	/* libcurl omits the default port from the Host header, and the signature must cover the
+	 * header as sent. */
+	end = is_http ? ":80" : ":443";
 	if (n > strlen(end) && !strcmp(host + n - strlen(end), end))
 		host[n - strlen(end)] = 0;
 	if (!*host || strchr(host, '/'))
-		return err_set(e, ERR_CONFIG, "server=%s: a name alone is wanted", given);
-	if (snprintf(p->server, sizeof p->server, "%s%s%s%s", plain ? "http://" : "https://",
+		return err_set(e, ERR_CONFIG, "server=%s: expected a host name without a path",
+			       given);
+	if (snprintf(p->server, sizeof p->server, "%s%s%s%s", is_http ? "http://" : "https://",
 		     p->in_host ? p->bucket : "", p->in_host ? "." : "",
 		     host) >= (int)sizeof p->server)
-		return err_set(e, ERR_CONFIG, "server=%s: too long", given);
-	p->host = p->server + (plain ? 7 : 8);
+		return err_set(e, ERR_CONFIG, "server=%s: the URL is too long", given);
+	p->host = p->server + (is_http ? 7 : 8);
 	return 0;
 }
 
 int s3_place(struct s3_place *p, const char *text, struct err *e)
 {
 	const char *s = text + strlen(SCHEME);
-	size_t n = strcspn(s, "/?"), more;
+	size_t n = strcspn(s, "/?"), add_slash;
 	int rv;
 
 	AN(s3_is_place(text));
@@ -138,44 +141,44 @@ int s3_place(struct s3_place *p, const char *text, struct err *e)
 	memcpy(p->region, "us-east-1", 10);
 	p->part = 16u << 20;
 	p->silent_ms = 10000;
-	if (n < 3 || !take(p->bucket, sizeof p->bucket, s, n, PLAIN))
+	if (n < 3 || !copy_string(p->bucket, sizeof p->bucket, s, n, SAFE_CHARS))
 		return err_set(e, ERR_CONFIG,
-			       "%.100s: s3://BUCKET/PREFIX?key=FILE is wanted, "
-			       "a bucket of 3 to 63 letters, digits, dots and dashes",
+			       "%.100s: expected s3://BUCKET/PREFIX?key=FILE, where BUCKET "
+			       "has 3 to 63 letters, digits, dots and dashes",
 			       text);
 	s += n;
 	s += *s == '/';
 	n = strcspn(s, "?");
-	more = n && s[n - 1] != '/';
-	if (n + more >= sizeof p->prefix || strspn(s, PLAIN "/") < n || *s == '/')
+	add_slash = n && s[n - 1] != '/';
+	if (n + add_slash >= sizeof p->prefix || strspn(s, SAFE_CHARS "/") < n || *s == '/')
 		return err_set(e, ERR_CONFIG,
-			       "%.100s: a prefix is letters, digits, dots, dashes "
-			       "and slashes",
+			       "%.100s: the prefix must consist of up to 254 letters, "
+			       "digits, dots, dashes and slashes",
 			       text);
 	memcpy(p->prefix, s, n);
-	if (more)
+	if (add_slash)
 		p->prefix[n] = '/';
 	s += n;
-	rv = settings(p, s + (*s == '?'), e);
+	rv = parse_query(p, s + (*s == '?'), e);
 	if (!rv && !*p->key)
 		rv = err_set(e, ERR_CONFIG, "%.100s: key=FILE is missing", text);
-	return rv ? rv : server(p, e);
+	return rv ? rv : normalize_server(p, e);
 }
 
-/* ---- the key -------------------------------------------------------------------------- */
+/* ---- Credentials file -------------------------------------------------------------------- */
 
-/* It goes into a field of a request. */
-static bool take_word(char *to, size_t size, const char *s, size_t n)
+/* Accepts only printable ASCII without spaces, because the value may be sent in a header. */
+static bool copy_header_value(char *to, size_t size, const char *s, size_t n)
 {
 	size_t i;
 
 	for (i = 0; i < n; i++)
 		if (s[i] <= ' ' || s[i] > '~')
 			return false;
-	return n && take(to, size, s, n, NULL);
+	return n && copy_string(to, size, s, n, NULL);
 }
 
-static void line(struct s3_key *k, const char *s, size_t n, bool *good)
+static void parse_key_line(struct s3_key *k, const char *s, size_t n, bool *valid)
 {
 	static const char blank[] = " \t\r";
 	size_t name = strcspn(s, " \t=\n");
@@ -193,11 +196,11 @@ static void line(struct s3_key *k, const char *s, size_t n, bool *good)
 		size = sizeof k->token;
 	}
 #undef IS
-	if (!to) /* region, output and the like, of other tools */
+	if (!to) /* ignore settings for other tools, such as region */
 		return;
 	v += strspn(v, blank);
 	if (*v != '=') {
-		*good = false;
+		*valid = false;
 		return;
 	}
 	v++;
@@ -205,28 +208,29 @@ static void line(struct s3_key *k, const char *s, size_t n, bool *good)
 	n -= (size_t)(v - s);
 	while (n && strchr(blank, v[n - 1]))
 		n--;
-	/* Two of one name: of two people, and who knows which is meant. */
-	*good = *good && !*to && take_word(to, size, v, n);
+	/* Reject a repeated setting: the file has several profiles, and the choice would be
+	 * ambiguous. */
+	*valid = *valid && !*to && copy_header_value(to, size, v, n);
 }
 
 int s3_key_parse(struct s3_key *k, const char *text, size_t n, struct err *e)
 {
 	struct buf b = BUF_INIT;
-	bool good = !memchr(text, 0, n);
+	bool valid = !memchr(text, 0, n);
 	const char *s;
 
 	memset(k, 0, sizeof *k);
 	buf_put(&b, text, n);
 	buf_u8(&b, 0);
 	for (s = (char *)b.data; *s; s += strcspn(s, "\n"), s += *s == '\n')
-		line(k, s, strcspn(s, "\n"), &good);
+		parse_key_line(k, s, strcspn(s, "\n"), &valid);
 	secret_release(&b);
-	if (good && *k->id && *k->secret)
+	if (valid && *k->id && *k->secret)
 		return 0;
 	explicit_bzero(k, sizeof *k);
 	return err_set(e, ERR_FORMAT,
-		       "one aws_access_key_id = ID and one aws_secret_access_key = "
-		       "SECRET are wanted");
+		       "expected exactly one aws_access_key_id = ID and one "
+		       "aws_secret_access_key = SECRET");
 }
 
 int s3_key_read(struct s3_key *k, const char *path, struct err *e)

@@ -1,18 +1,15 @@
-/* How an object gets into the bucket:
+/* Uploads an object to an S3 bucket.
  *
- *	HEAD             it is there already: somebody died before he could say so
- *	hash the file, PUT it with its digest
- *	  or, above part_mib:
- *	end old uploads of this name, begin one; then for each part
- *	  hash it, PUT it with that digest, again if it must be
- *	compare the digest of all parts, complete
- *	HEAD             is it there, and is it that?
+ *   1. HEAD the object, which an attempt that crashed may already have stored.
+ *   2. Up to part_mib: hash the file and PUT it.
+ *      Otherwise: abort old multipart uploads of the object, start a new one, hash and
+ *      PUT each part, verify the digest of the whole file, and complete the upload.
+ *   3. HEAD the object to confirm its size and digest.
  *
- * Not every server compares a digest with what comes: a file that was damaged on our disk
- * would lie there as a good one.
- *
- * Who gives up after the beginning of an upload ends it: its parts cost money.  The file is
- * read on a lane, a chunk at a time, and libcurl waits for that. */
+ * The file is hashed locally because not every server verifies digests, so local corruption
+ * could otherwise be stored as a valid object. A failed multipart upload is aborted because its
+ * parts are billed. An I/O worker reads the file in chunks, and libcurl pauses while it waits
+ * for one. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/hex.h"
@@ -27,444 +24,460 @@
 #include <string.h>
 #include <unistd.h>
 
-#define TAG_MAX 128
+#define ETAG_MAX 128
 
-static void part_next(struct trip *t);
+static void start_next_part(struct trip *job);
 
-/* ---- the end --------------------------------------------------------------------- */
+/* ---- Completion and abort ---------------------------------------------------------------- */
 
-static void on_aborted(struct trip *t, unsigned status, const struct buf *answer)
+static void on_aborted(struct trip *job, unsigned status, const struct buf *body)
 {
-	(void)status; /* if not now, then with the next upload of this name, or its end */
-	(void)answer;
-	t->err = t->left_err;
-	s3_finish(t, t->status);
+	(void)status; /* after a failure, the object's next PUT or DELETE retries */
+	(void)body;
+	job->err = job->left_err;
+	s3_finish(job, job->status);
 }
 
-static void give_up(struct trip *t, int status)
+static void abort_upload(struct trip *job, int status)
 {
-	t->status = status;
-	t->left_err = t->err;
-	t->leaving = true;
-	if (t->id.len <= 1) {
-		s3_finish(t, status);
+	job->status = status;
+	job->left_err = job->err;
+	job->leaving = true;
+	if (job->id.len <= 1) {
+		s3_finish(job, status);
 		return;
 	}
-	s3_ask(t, "DELETE", t->name, on_aborted);
-	s3_query(t, "uploadId", (char *)t->id.data);
-	s3_send(t);
+	s3_ask(job, "DELETE", job->name, on_aborted);
+	s3_query(job, "uploadId", (char *)job->id.data);
+	s3_send(job);
 }
 
-bool s3_put_left(struct trip *t)
+bool s3_put_left(struct trip *job)
 {
-	if (t->id.len <= 1)
+	if (job->id.len <= 1)
 		return false;
-	s3_hush(t);
-	give_up(t, ERR_CLOSED);
+	s3_hush(job);
+	abort_upload(job, ERR_CLOSED);
 	return true;
 }
 
-static bool is_same(struct trip *t)
+static bool stored_object_matches(struct trip *job)
 {
 	uint64_t size;
 	uint8_t digest[32];
 
-	return s3_object(t, &size, digest) && size == t->size && !memcmp(digest, t->digest, 32);
+	return s3_object(job, &size, digest) && size == job->size &&
+	       !memcmp(digest, job->digest, 32);
 }
 
-static void on_there(struct trip *t, unsigned status, const struct buf *answer)
+static void on_final_head(struct trip *job, unsigned status, const struct buf *body)
 {
-	if (status == 200 && is_same(t))
-		s3_finish(t, 0);
+	if (status == 200 && stored_object_matches(job))
+		s3_finish(job, 0);
 	else if (status == 200 || status == 404)
-		s3_finish(t, err_set(&t->err, ERR_UNAVAILABLE, "object %s was taken, and is %s",
-				     t->name, status == 404 ? "not there" : "another"));
+		s3_finish(job, err_set(&job->err, ERR_UNAVAILABLE,
+				       "the bucket accepted object %s, but the stored object is %s",
+				       job->name, status == 404 ? "missing" : "different"));
 	else
-		s3_finish(t, s3_refused(t, status, answer, t->name));
+		s3_finish(job, s3_refused(job, status, body, job->name));
 }
 
-static void verify(struct trip *t)
+static void verify_upload(struct trip *job)
 {
-	s3_ask(t, "HEAD", t->name, on_there);
-	s3_send(t);
+	s3_ask(job, "HEAD", job->name, on_final_head);
+	s3_send(job);
 }
 
-/* ---- the file, on its lane ------------------------------------------------------- */
+/* ---- File I/O ---------------------------------------------------------------------------- */
 
-static void begin_work(struct trip *t, void (*run)(struct disk_work *w),
+static void begin_work(struct trip *job, void (*run)(struct disk_work *w),
 		       void (*done)(struct disk_work *w))
 {
-	AN(!t->working);
-	t->working = true;
-	t->work = (struct disk_work){ .run = run, .done = done, .arg = t };
-	lanes_work(t->s3->lanes, t->name, &t->work);
+	AN(!job->working);
+	job->working = true;
+	job->work = (struct disk_work){ .run = run, .done = done, .arg = job };
+	lanes_work(job->s3->lanes, job->name, &job->work);
 }
 
-/* What the lane did is over.  false: nobody goes on with it. */
-static bool worked(struct trip *t)
+/* Called when the worker finishes. Returns false if the job has ended or is being aborted; it
+ * may then have been freed. */
+static bool end_work(struct trip *job)
 {
-	t->working = false;
-	if (t->over)
-		s3_finish(t, 0);
-	else if (!t->leaving)
+	job->working = false;
+	if (job->over)
+		s3_finish(job, 0);
+	else if (!job->leaving)
 		return true;
 	return false;
 }
 
-/* `n` bytes from `at` on; the file is as long as the caller says. */
-static int read_all(struct trip *t, uint64_t at, size_t n)
+/* Reads exactly `n` bytes at `offset` into the chunk buffer. */
+static int read_all(struct trip *job, uint64_t offset, size_t n)
 {
 	size_t got = 0;
 
 	while (got < n) {
-		ssize_t x = pread(t->fd, t->chunk + got, n - got, (off_t)(at + got));
+		ssize_t x = pread(job->fd, job->chunk + got, n - got, (off_t)(offset + got));
 
 		if (x < 0 && errno == EINTR)
 			continue;
 		if (x <= 0)
-			return x ? err_errno(&t->lane_err, errno, "read %s", t->name) :
-				   err_set(&t->lane_err, ERR_IO, "%s is shorter than it was",
-					   t->name);
+			return x ? err_errno(&job->lane_err, errno, "cannot read object %s",
+					     job->name) :
+				   err_set(&job->lane_err, ERR_IO,
+					   "cannot read object %s: the file is truncated",
+					   job->name);
 		got += (size_t)x;
 	}
 	return 0;
 }
 
-static size_t chunk_at(const struct trip *t, uint64_t at)
+static size_t chunk_len_at(const struct trip *job, uint64_t offset)
 {
-	uint64_t left = t->part_at + t->part_len - at;
+	uint64_t left = job->part_at + job->part_len - offset;
 
 	return left < S3_CHUNK ? (size_t)left : S3_CHUNK;
 }
 
 static void run_read(struct disk_work *w)
 {
-	struct trip *t = w->arg;
+	struct trip *job = w->arg;
 
-	t->result = read_all(t, t->job_at, t->job_len);
+	job->result = read_all(job, job->job_at, job->job_len);
 }
 
-static void read_next(struct trip *t);
+static void read_next(struct trip *job);
 
 static void on_read(struct disk_work *w)
 {
-	struct trip *t = w->arg;
+	struct trip *job = w->arg;
 
-	if (!worked(t))
+	if (!end_work(job))
 		return;
-	if (t->stale) {
-		t->stale = false;
-		read_next(t);
-	} else if (t->result) {
-		s3_hush(t);
-		t->err = t->lane_err;
-		give_up(t, t->result);
+	if (job->stale) {
+		job->stale = false;
+		read_next(job);
+	} else if (job->result) {
+		s3_hush(job);
+		job->err = job->lane_err;
+		abort_upload(job, job->result);
 	} else {
-		t->have = t->job_len;
-		t->read_at += t->have;
-		t->sent = 0;
-		fetch_go(&t->req);
+		job->have = job->job_len;
+		job->read_at += job->have;
+		job->sent = 0;
+		fetch_go(&job->req);
 	}
 }
 
-static void read_next(struct trip *t)
+static void read_next(struct trip *job)
 {
-	if (t->read_at == t->part_at + t->part_len)
+	if (job->read_at == job->part_at + job->part_len)
 		return;
-	t->job_at = t->read_at;
-	t->job_len = chunk_at(t, t->read_at);
-	begin_work(t, run_read, on_read);
+	job->job_at = job->read_at;
+	job->job_len = chunk_len_at(job, job->read_at);
+	begin_work(job, run_read, on_read);
 }
 
-/* Each try sends the part from its beginning. */
-static void rewind_part(struct trip *t)
+/* Every attempt sends the part from its beginning. */
+static void rewind_part(struct trip *job)
 {
-	t->read_at = t->part_at;
-	t->have = t->sent = 0;
-	if (t->working)
-		t->stale = true;
+	job->read_at = job->part_at;
+	job->have = job->sent = 0;
+	if (job->working)
+		job->stale = true;
 	else
-		read_next(t);
+		read_next(job);
 }
 
-static size_t give(struct fetch_req *r, void *to, size_t n)
+static size_t read_body(struct fetch_req *r, void *to, size_t n)
 {
-	struct trip *t = r->arg;
+	struct trip *job = r->arg;
 
-	if (n > t->have - t->sent)
-		n = t->have - t->sent;
+	if (n > job->have - job->sent)
+		n = job->have - job->sent;
 	if (!n)
 		return 0;
-	memcpy(to, t->chunk + t->sent, n);
-	t->sent += n;
-	if (t->sent == t->have) {
-		t->have = t->sent = 0;
-		read_next(t);
+	memcpy(to, job->chunk + job->sent, n);
+	job->sent += n;
+	if (job->sent == job->have) {
+		job->have = job->sent = 0;
+		read_next(job);
 	}
 	return n;
 }
 
-/* Of the part, and along with it of the whole. */
+/* Hashes the current part, and adds it to the hash of the whole object. */
 static void run_hash(struct disk_work *w)
 {
-	struct trip *t = w->arg;
-	uint64_t at = t->part_at;
+	struct trip *job = w->arg;
+	uint64_t offset = job->part_at;
 	uint8_t digest[DIGEST_LEN];
 
-	t->result = 0;
-	t->part_hash = digest_new(DIGEST_SHA256);
-	while (at < t->part_at + t->part_len && !t->result) {
-		size_t n = chunk_at(t, at);
+	job->result = 0;
+	job->part_hash = digest_new(DIGEST_SHA256);
+	while (offset < job->part_at + job->part_len && !job->result) {
+		size_t n = chunk_len_at(job, offset);
 
-		t->result = read_all(t, at, n);
-		if (t->result)
+		job->result = read_all(job, offset, n);
+		if (job->result)
 			return;
-		digest_put(t->part_hash, t->chunk, n);
-		digest_put(t->hash, t->chunk, n);
-		at += n;
+		digest_put(job->part_hash, job->chunk, n);
+		digest_put(job->hash, job->chunk, n);
+		offset += n;
 	}
-	digest_end(t->part_hash, digest);
-	t->part_hash = NULL;
-	hex_encode(t->part_hex, digest, 32);
+	digest_end(job->part_hash, digest);
+	job->part_hash = NULL;
+	hex_encode(job->part_hex, digest, 32);
 }
 
-/* ---- requests -------------------------------------------------------------------- */
+/* ---- Requests ---------------------------------------------------------------------------- */
 
-/* What it is for who reads it from the bucket: pictures that everybody may see are shown,
- * all else is to be saved.  It never changes. */
-static void describe(struct trip *t, struct ask *a)
+/* Sets the headers with which the bucket serves the object. Public images are displayed inline
+ * and everything else is a download. Objects are immutable and can be cached indefinitely. */
+static void add_object_headers(struct trip *job, struct ask *request)
 {
 	uint8_t id[MEDIA_ID];
-	bool shown = media_id(id, t->name) && media_is_shown(id);
+	bool is_public = media_id(id, job->name) && media_is_shown(id);
 
-	a->fields[a->n_fields++] = (struct sigv4_pair){ "content-type",
-							shown ? "image/webp" :
-								"application/octet-stream" };
-	if (!shown)
-		a->fields[a->n_fields++] = (struct sigv4_pair){ "content-disposition",
-								"attachment" };
-	a->fields[a->n_fields++] = (struct sigv4_pair){ "cache-control",
-							"public, max-age=31536000, immutable" };
-	a->fields[a->n_fields++] = (struct sigv4_pair){ S3_META, t->digest_hex };
+	request->fields[request->n_fields++] = (struct sigv4_pair){
+		"content-type", is_public ? "image/webp" : "application/octet-stream"
+	};
+	if (!is_public)
+		request->fields[request->n_fields++] = (struct sigv4_pair){ "content-disposition",
+									    "attachment" };
+	request->fields[request->n_fields++] =
+		(struct sigv4_pair){ "cache-control", "public, max-age=31536000, immutable" };
+	request->fields[request->n_fields++] = (struct sigv4_pair){ S3_META, job->digest_hex };
 }
 
-static void send_part(struct trip *t, struct ask *a)
+static void send_part(struct trip *job, struct ask *request)
 {
-	a->len = t->part_len;
-	if (t->part_len) {
-		a->give = give;
-		a->before = rewind_part;
+	request->len = job->part_len;
+	if (job->part_len) {
+		request->give = read_body;
+		request->before = rewind_part;
 	} else {
-		a->body = "";
+		request->body = "";
 	}
-	s3_send(t);
+	s3_send(job);
 }
 
-static bool all_sent(const struct trip *t)
+static bool all_sent(const struct trip *job)
 {
-	return !t->working && !t->have && t->read_at == t->part_at + t->part_len;
+	return !job->working && !job->have && job->read_at == job->part_at + job->part_len;
 }
 
-static int hasty(struct trip *t)
+static int set_early_success_error(struct trip *job)
 {
-	return err_set(&t->err, ERR_UNAVAILABLE, "%s: taken before all of it was sent", t->name);
+	return err_set(&job->err, ERR_UNAVAILABLE,
+		       "cannot upload %s: the server reported success before the body was sent",
+		       job->name);
 }
 
-static int other_digest(struct trip *t)
+static int set_digest_error(struct trip *job)
 {
-	return err_set(&t->err, ERR_CHECKSUM, "object %s has another digest", t->name);
+	return err_set(&job->err, ERR_CHECKSUM,
+		       "cannot upload %s: the file does not match its digest", job->name);
 }
 
-static void on_single(struct trip *t, unsigned status, const struct buf *answer)
+static void on_single_put(struct trip *job, unsigned status, const struct buf *body)
 {
 	if (status / 100 != 2)
-		s3_finish(t, s3_refused(t, status, answer, t->name));
-	else if (!all_sent(t))
-		s3_finish(t, hasty(t));
+		s3_finish(job, s3_refused(job, status, body, job->name));
+	else if (!all_sent(job))
+		s3_finish(job, set_early_success_error(job));
 	else
-		verify(t);
+		verify_upload(job);
 }
 
-static void on_whole_hashed(struct disk_work *w)
+static void on_file_hashed(struct disk_work *w)
 {
-	struct trip *t = w->arg;
-	struct ask *a;
+	struct trip *job = w->arg;
+	struct ask *request;
 
-	if (!worked(t))
+	if (!end_work(job))
 		return;
-	if (t->result) {
-		s3_finish(t, (t->err = t->lane_err).code);
-		return;
-	}
-	if (strcmp(t->part_hex, t->digest_hex)) {
-		s3_finish(t, other_digest(t));
+	if (job->result) {
+		s3_finish(job, (job->err = job->lane_err).code);
 		return;
 	}
-	a = s3_ask(t, "PUT", t->name, on_single);
-	a->payload = t->digest_hex;
-	describe(t, a);
-	send_part(t, a);
+	if (strcmp(job->part_hex, job->digest_hex)) {
+		s3_finish(job, set_digest_error(job));
+		return;
+	}
+	request = s3_ask(job, "PUT", job->name, on_single_put);
+	request->payload = job->digest_hex;
+	add_object_headers(job, request);
+	send_part(job, request);
 }
 
-static void put_single(struct trip *t)
+static void put_single(struct trip *job)
 {
-	t->part_len = t->size;
-	begin_work(t, run_hash, on_whole_hashed);
+	job->part_len = job->size;
+	begin_work(job, run_hash, on_file_hashed);
 }
 
-/* ---- parts ----------------------------------------------------------------------- */
+/* ---- Multipart upload -------------------------------------------------------------------- */
 
-static void on_complete(struct trip *t, unsigned status, const struct buf *answer)
+static void on_complete(struct trip *job, unsigned status, const struct buf *body)
 {
-	/* 404: the answer was lost, and this is that to the second try. */
+	/* 404 can mean that an earlier attempt succeeded and its response was lost. */
 	if (status / 100 == 2 || status == 404) {
-		buf_clear(&t->id);
-		verify(t);
+		buf_clear(&job->id);
+		verify_upload(job);
 	} else {
-		give_up(t, s3_refused(t, status, answer, t->name));
+		abort_upload(job, s3_refused(job, status, body, job->name));
 	}
 }
 
-static void complete(struct trip *t)
+static void complete_multipart(struct trip *job)
 {
-	const char *tag = (char *)t->tags.data;
-	struct ask *a = s3_ask(t, "POST", t->name, on_complete);
+	const char *tag = (char *)job->tags.data;
+	struct ask *request = s3_ask(job, "POST", job->name, on_complete);
 	uint8_t digest[DIGEST_LEN];
 	unsigned i;
 
-	digest_end(t->hash, digest);
-	t->hash = NULL;
-	if (memcmp(digest, t->digest, 32)) {
-		give_up(t, other_digest(t));
+	digest_end(job->hash, digest);
+	job->hash = NULL;
+	if (memcmp(digest, job->digest, 32)) {
+		abort_upload(job, set_digest_error(job));
 		return;
 	}
-	buf_puts(&t->list, "<CompleteMultipartUpload>");
-	for (i = 1; i <= t->part; i++, tag += strlen(tag) + 1)
-		buf_printf(&t->list, "<Part><PartNumber>%u</PartNumber><ETag>%s</ETag></Part>", i,
+	buf_puts(&job->list, "<CompleteMultipartUpload>");
+	for (i = 1; i <= job->part; i++, tag += strlen(tag) + 1)
+		buf_printf(&job->list, "<Part><PartNumber>%u</PartNumber><ETag>%s</ETag></Part>", i,
 			   tag);
-	buf_puts(&t->list, "</CompleteMultipartUpload>");
-	sha256(t->list.data, t->list.len, digest);
-	hex_encode(t->part_hex, digest, 32);
-	s3_query(t, "uploadId", (char *)t->id.data);
-	a->payload = t->part_hex;
-	a->body = t->list.data;
-	a->len = t->list.len;
-	a->timeout_ms = S3_COMPLETE_MS;
-	a->fields[a->n_fields++] = (struct sigv4_pair){ "content-type", "application/xml" };
-	s3_send(t);
+	buf_puts(&job->list, "</CompleteMultipartUpload>");
+	sha256(job->list.data, job->list.len, digest);
+	hex_encode(job->part_hex, digest, 32);
+	s3_query(job, "uploadId", (char *)job->id.data);
+	request->payload = job->part_hex;
+	request->body = job->list.data;
+	request->len = job->list.len;
+	request->timeout_ms = S3_COMPLETE_MS;
+	request->fields[request->n_fields++] = (struct sigv4_pair){ "content-type",
+								    "application/xml" };
+	s3_send(job);
 }
 
-/* Its tag goes back into XML as it came. */
-static void on_part(struct trip *t, unsigned status, const struct buf *answer)
+/* The ETag is validated because it is later inserted into XML without escaping. */
+static void on_part(struct trip *job, unsigned status, const struct buf *body)
 {
-	const char *tag = status / 100 == 2 ? fetch_field(&t->req, "etag") : NULL;
+	const char *tag = status / 100 == 2 ? fetch_field(&job->req, "etag") : NULL;
 
 	if (status / 100 != 2) {
-		give_up(t, s3_refused(t, status, answer, t->name));
-	} else if (!all_sent(t)) {
-		give_up(t, hasty(t));
-	} else if (!tag || !*tag || strlen(tag) > TAG_MAX || strpbrk(tag, "<>&")) {
-		give_up(t, err_set(&t->err, ERR_UNAVAILABLE, "%s: a part without a tag", t->name));
+		abort_upload(job, s3_refused(job, status, body, job->name));
+	} else if (!all_sent(job)) {
+		abort_upload(job, set_early_success_error(job));
+	} else if (!tag || !*tag || strlen(tag) > ETAG_MAX || strpbrk(tag, "<>&")) {
+		abort_upload(job,
+			     err_set(&job->err, ERR_UNAVAILABLE,
+				     "cannot upload %s: the response for a part has no valid ETag",
+				     job->name));
 	} else {
-		buf_put(&t->tags, tag, strlen(tag) + 1);
-		part_next(t);
+		buf_put(&job->tags, tag, strlen(tag) + 1);
+		start_next_part(job);
 	}
 }
 
-static void on_hashed(struct disk_work *w)
+static void on_part_hashed(struct disk_work *w)
 {
-	struct trip *t = w->arg;
-	struct ask *a;
+	struct trip *job = w->arg;
+	struct ask *request;
 
-	if (!worked(t))
+	if (!end_work(job))
 		return;
-	if (t->result) {
-		t->err = t->lane_err;
-		give_up(t, t->result);
+	if (job->result) {
+		job->err = job->lane_err;
+		abort_upload(job, job->result);
 		return;
 	}
-	a = s3_ask(t, "PUT", t->name, on_part);
-	snprintf(t->number, sizeof t->number, "%u", t->part);
-	s3_query(t, "partNumber", t->number);
-	s3_query(t, "uploadId", (char *)t->id.data);
-	a->payload = t->part_hex;
-	send_part(t, a);
+	request = s3_ask(job, "PUT", job->name, on_part);
+	snprintf(job->number, sizeof job->number, "%u", job->part);
+	s3_query(job, "partNumber", job->number);
+	s3_query(job, "uploadId", (char *)job->id.data);
+	request->payload = job->part_hex;
+	send_part(job, request);
 }
 
-static void part_next(struct trip *t)
+static void start_next_part(struct trip *job)
 {
-	uint64_t most = t->s3->place.part, least = t->size / S3_PARTS_MAX + 1;
+	uint64_t part_size = job->s3->place.part, min_part_size = job->size / S3_PARTS_MAX + 1;
 
-	t->part_at += t->part_len;
-	if (t->part_at == t->size) {
-		complete(t);
+	job->part_at += job->part_len;
+	if (job->part_at == job->size) {
+		complete_multipart(job);
 		return;
 	}
-	if (most < least)
-		most = least;
-	t->part_len = t->size - t->part_at < most ? t->size - t->part_at : most;
-	t->part++;
-	begin_work(t, run_hash, on_hashed);
+	if (part_size < min_part_size)
+		part_size = min_part_size;
+	job->part_len = job->size - job->part_at < part_size ? job->size - job->part_at : part_size;
+	job->part++;
+	begin_work(job, run_hash, on_part_hashed);
 }
 
-static void on_begun(struct trip *t, unsigned status, const struct buf *answer)
+static void on_multipart_created(struct trip *job, unsigned status, const struct buf *body)
 {
 	if (status != 200) {
-		s3_finish(t, s3_refused(t, status, answer, t->name));
+		s3_finish(job, s3_refused(job, status, body, job->name));
 		return;
 	}
-	s3_upload_id(answer->data, answer->len, &t->id);
-	if (t->id.len <= 1) {
-		s3_finish(t, err_set(&t->err, ERR_UNAVAILABLE, "%s: an upload without an id",
-				     t->name));
+	s3_upload_id(body->data, body->len, &job->id);
+	if (job->id.len <= 1) {
+		s3_finish(job,
+			  err_set(&job->err, ERR_UNAVAILABLE,
+				  "cannot upload %s: the response has no upload ID", job->name));
 		return;
 	}
-	part_next(t);
+	start_next_part(job);
 }
 
-static void put_parts(struct trip *t)
+static void put_parts(struct trip *job)
 {
-	struct ask *a = s3_ask(t, "POST", t->name, on_begun);
+	struct ask *request = s3_ask(job, "POST", job->name, on_multipart_created);
 
-	a->body = "";
-	s3_query(t, "uploads", "");
-	describe(t, a);
-	s3_send(t);
+	request->body = "";
+	s3_query(job, "uploads", "");
+	add_object_headers(job, request);
+	s3_send(job);
 }
 
-/* ---- the beginning --------------------------------------------------------------- */
+/* ---- Entry point ------------------------------------------------------------------------- */
 
-static void on_looked(struct trip *t, unsigned status, const struct buf *answer)
+static void on_initial_head(struct trip *job, unsigned status, const struct buf *body)
 {
-	if (status == 200 && is_same(t)) {
-		s3_finish(t, 0);
+	if (status == 200 && stored_object_matches(job)) {
+		s3_finish(job, 0);
 	} else if (status == 200) {
-		s3_finish(t, err_set(&t->err, ERR_EXISTS, "object %s is another", t->name));
+		s3_finish(job,
+			  err_set(&job->err, ERR_EXISTS,
+				  "object %s already exists with different content", job->name));
 	} else if (status != 404) {
-		s3_finish(t, s3_refused(t, status, answer, t->name));
+		s3_finish(job, s3_refused(job, status, body, job->name));
 	} else {
-		t->chunk = xmalloc(S3_CHUNK);
-		t->hash = digest_new(DIGEST_SHA256);
-		if (t->size <= t->s3->place.part)
-			put_single(t);
+		job->chunk = xmalloc(S3_CHUNK);
+		job->hash = digest_new(DIGEST_SHA256);
+		if (job->size <= job->s3->place.part)
+			put_single(job);
 		else
-			s3_tidy(t, put_parts);
+			s3_tidy(job, put_parts);
 	}
 }
 
-void s3_put(struct trip *t)
+void s3_put(struct trip *job)
 {
-	/* The lane may still read when nobody waits any more. */
-	t->fd = fcntl(t->c->fd, F_DUPFD_CLOEXEC, 0);
-	if (t->fd < 0) {
-		err_errno(&t->err, errno, "read %s", t->name);
-		s3_ask(t, NULL, NULL, on_looked);
-		s3_later(t);
+	/* The worker needs its own descriptor, because it may still be reading after the caller
+	 * cancels. */
+	job->fd = fcntl(job->c->fd, F_DUPFD_CLOEXEC, 0);
+	if (job->fd < 0) {
+		err_errno(&job->err, errno, "cannot read object %s", job->name);
+		s3_ask(job, NULL, NULL, on_initial_head);
+		s3_later(job);
 		return;
 	}
-	t->size = t->c->len;
-	memcpy(t->digest, t->c->digest, 32);
-	hex_encode(t->digest_hex, t->digest, 32);
-	s3_ask(t, "HEAD", t->name, on_looked);
-	s3_send(t);
+	job->size = job->c->len;
+	memcpy(job->digest, job->c->digest, 32);
+	hex_encode(job->digest_hex, job->digest, 32);
+	s3_ask(job, "HEAD", job->name, on_initial_head);
+	s3_send(job);
 }

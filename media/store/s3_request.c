@@ -1,8 +1,7 @@
-/* ask -> signed, sent -> an answer, or a rest and the same once more.
+/* Signs and sends one S3 request, and retries it after transient failures.
  *
- * What helps against a moment's trouble is time: the rests double, and are drawn from
- * their whole length, so that those who failed together do not come back together.  A
- * server that says when to come back is obeyed, if that is soon. */
+ * Retries use exponential backoff with full jitter. A Retry-After header is added to the delay.
+ * The request fails if its next attempt would start after the retry deadline. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/backoff.h"
@@ -16,138 +15,138 @@
 #include <string.h>
 #include <uv.h>
 
-static void on_done(struct fetch_req *r, unsigned status, const struct buf *answer,
-		    const char *why);
+static void on_done(struct fetch_req *r, unsigned status, const struct buf *body,
+		    const char *reason);
 
-/* ---- sending --------------------------------------------------------------------- */
+/* ---- Sending ----------------------------------------------------------------------------- */
 
-static void add_field(struct trip *t, struct sigv4 *s, const char *name, const char *value)
+static void add_header(struct trip *job, struct sigv4 *s, const char *name, const char *value)
 {
 	if (!strncmp(name, "x-amz-", 6) || !strcmp(name, "host"))
 		s->fields[s->n_fields++] = (struct sigv4_pair){ name, value };
 	if (strcmp(name, "host")) {
-		buf_printf(&t->text, "%s: %s", name, value);
-		buf_u8(&t->text, 0);
+		buf_printf(&job->text, "%s: %s", name, value);
+		buf_u8(&job->text, 0);
 	}
 }
 
-static void put_request(struct trip *t)
+static void sign_request(struct trip *job)
 {
-	struct s3 *s3 = t->s3;
-	const struct ask *a = &t->ask;
+	struct s3 *s3 = job->s3;
+	const struct ask *request = &job->ask;
 	struct sigv4 s = { .id = s3->key.id,
 			   .secret = s3->key.secret,
 			   .region = s3->place.region,
 			   .service = "s3",
 			   .time_s = clock_wall_ms(s3->clock) / 1000,
-			   .method = a->method,
-			   .n_query = a->n_query,
-			   .payload = a->payload ? a->payload : S3_EMPTY };
+			   .method = request->method,
+			   .n_query = request->n_query,
+			   .payload = request->payload ? request->payload : S3_EMPTY };
 	struct buf path = BUF_INIT;
 	char date[SIGV4_DATE];
 	unsigned i;
 
-	memcpy(s.query, a->query, sizeof a->query);
+	memcpy(s.query, request->query, sizeof request->query);
 	if (!s3->place.in_host)
 		buf_printf(&path, "/%s", s3->place.bucket);
-	if (a->name)
-		buf_printf(&path, "/%s%s", s3->place.prefix, a->name);
+	if (request->name)
+		buf_printf(&path, "/%s%s", s3->place.prefix, request->name);
 	if (!path.len)
 		buf_puts(&path, "/");
 	buf_u8(&path, 0);
 	s.path = (char *)path.data;
 	sigv4_date(date, s.time_s);
-	buf_clear(&t->text);
-	add_field(t, &s, "host", s3->place.host);
-	add_field(t, &s, "x-amz-date", date);
-	add_field(t, &s, "x-amz-content-sha256", s.payload);
+	buf_clear(&job->text);
+	add_header(job, &s, "host", s3->place.host);
+	add_header(job, &s, "x-amz-date", date);
+	add_header(job, &s, "x-amz-content-sha256", s.payload);
 	if (*s3->key.token)
-		add_field(t, &s, "x-amz-security-token", s3->key.token);
-	for (i = 0; i < a->n_fields; i++)
-		add_field(t, &s, a->fields[i].name, a->fields[i].value);
-	buf_puts(&t->text, "authorization: ");
-	sigv4_authorization(&t->text, &s);
-	buf_u8(&t->text, 0);
-	buf_clear(&t->line);
-	buf_puts(&t->line, s3->place.server);
-	sigv4_target(&t->line, &s);
-	buf_u8(&t->line, 0);
+		add_header(job, &s, "x-amz-security-token", s3->key.token);
+	for (i = 0; i < request->n_fields; i++)
+		add_header(job, &s, request->fields[i].name, request->fields[i].value);
+	buf_puts(&job->text, "authorization: ");
+	sigv4_authorization(&job->text, &s);
+	buf_u8(&job->text, 0);
+	buf_clear(&job->line);
+	buf_puts(&job->line, s3->place.server);
+	sigv4_target(&job->line, &s);
+	buf_u8(&job->line, 0);
 	buf_release(&path);
 }
 
-static void send_now(struct trip *t)
+static void send_now(struct trip *job)
 {
-	const struct s3_place *p = &t->s3->place;
-	const struct ask *a = &t->ask;
-	const char *field;
+	const struct s3_place *p = &job->s3->place;
+	const struct ask *request = &job->ask;
+	const char *header;
 	unsigned i;
 
-	t->moved = t->given_up = false;
-	if (a->before)
-		a->before(t);
-	put_request(t);
-	t->req = (struct fetch_req){
-		.url = (char *)t->line.data,
-		.method = a->method,
-		.body = a->body,
-		.body_len = a->len,
-		.give = a->give,
-		.part = a->part,
-		.answer_max = a->answer_max,
+	job->moved = job->given_up = false;
+	if (request->before)
+		request->before(job);
+	sign_request(job);
+	job->req = (struct fetch_req){
+		.url = (char *)job->line.data,
+		.method = request->method,
+		.body = request->body,
+		.body_len = request->len,
+		.give = request->give,
+		.part = request->part,
+		.answer_max = request->answer_max,
 		.near = p->near,
 		.ca = *p->ca ? p->ca : NULL,
-		.timeout_ms = a->timeout_ms ? a->timeout_ms : p->silent_ms,
+		.timeout_ms = request->timeout_ms ? request->timeout_ms : p->silent_ms,
 		.done = on_done,
-		.arg = t,
+		.arg = job,
 	};
-	field = (char *)t->text.data;
-	for (i = 0; field < (char *)t->text.data + t->text.len; i++) {
+	header = (char *)job->text.data;
+	for (i = 0; header < (char *)job->text.data + job->text.len; i++) {
 		AN(i < FETCH_HEADERS_MAX);
-		t->req.headers[i] = field;
-		field += strlen(field) + 1;
+		job->req.headers[i] = header;
+		header += strlen(header) + 1;
 	}
-	t->s3->requests++;
-	/* Calls are fewer than what may wait there. */
-	AZ(fetch_send(t->s3->fetch, &t->req));
+	job->s3->requests++;
+	/* This cannot fail, because S3_CALLS_MAX is below the limit of the fetch queue. */
+	AZ(fetch_send(job->s3->fetch, &job->req));
 }
 
-void s3_send(struct trip *t)
+void s3_send(struct trip *job)
 {
-	t->tries = 0;
-	send_now(t);
+	job->tries = 0;
+	send_now(job);
 }
 
-void s3_hush(struct trip *t)
+void s3_hush(struct trip *job)
 {
-	fetch_cancel(&t->req);
-	list_remove(&t->rest);
+	fetch_cancel(&job->req);
+	list_remove(&job->rest);
 }
 
-/* ---- rests ----------------------------------------------------------------------- */
+/* ---- Retries ----------------------------------------------------------------------------- */
 
 static void on_timer(uv_timer_t *timer);
 
-static void timer_set(struct s3 *s)
+static void arm_timer(struct s3 *s)
 {
 	uint64_t now_ms = clock_ms(s->clock), first_ms = UINT64_MAX;
 
 	LIST_FOREACH(l, &s->resting) {
-		const struct trip *t = container_of(l, struct trip, rest);
+		const struct trip *job = container_of(l, struct trip, rest);
 
-		if (t->again_ms < first_ms)
-			first_ms = t->again_ms;
+		if (job->again_ms < first_ms)
+			first_ms = job->again_ms;
 	}
 	if (first_ms != UINT64_MAX)
 		uv_timer_start(s->timer, on_timer, first_ms > now_ms ? first_ms - now_ms : 0, 0);
 }
 
-static struct trip *due(struct s3 *s, uint64_t now_ms)
+static struct trip *find_due_retry(struct s3 *s, uint64_t now_ms)
 {
 	LIST_FOREACH(l, &s->resting) {
-		struct trip *t = container_of(l, struct trip, rest);
+		struct trip *job = container_of(l, struct trip, rest);
 
-		if (t->again_ms <= now_ms)
-			return t;
+		if (job->again_ms <= now_ms)
+			return job;
 	}
 	return NULL;
 }
@@ -156,24 +155,24 @@ static void on_timer(uv_timer_t *timer)
 {
 	struct s3 *s = timer->data;
 	uint64_t now_ms = clock_ms(s->clock);
-	struct trip *t;
+	struct trip *job;
 
-	/* Whoever is called may cancel others. */
-	while ((t = due(s, now_ms)) != NULL) {
-		list_remove(&t->rest);
-		if (t->ask.method)
-			send_now(t);
+	/* Search from the start each time, because a callback may cancel other jobs. */
+	while ((job = find_due_retry(s, now_ms)) != NULL) {
+		list_remove(&job->rest);
+		if (job->ask.method)
+			send_now(job);
 		else
-			t->ask.done(t, 0, NULL);
+			job->ask.done(job, 0, NULL);
 	}
-	timer_set(s);
+	arm_timer(s);
 }
 
-void s3_later(struct trip *t)
+void s3_later(struct trip *job)
 {
-	t->again_ms = clock_ms(t->s3->clock) + 1;
-	list_append(&t->s3->resting, &t->rest);
-	timer_set(t->s3);
+	job->again_ms = clock_ms(job->s3->clock) + 1;
+	list_append(&job->s3->resting, &job->rest);
+	arm_timer(job->s3);
 }
 
 void s3_timer_open(struct s3 *s, void *loop)
@@ -195,34 +194,34 @@ void s3_timer_close(struct s3 *s)
 	uv_close(s->timer, on_closed);
 }
 
-/* false: it would be too late. */
-static bool rest(struct trip *t, uint32_t after_s)
+/* Schedules the next attempt. Returns false if the attempts or the deadline are exhausted. */
+static bool schedule_retry(struct trip *job, uint32_t retry_after_s)
 {
-	struct s3 *s = t->s3;
+	struct s3 *s = job->s3;
 	uint64_t now_ms = clock_ms(s->clock), ms = S3_WAIT_MS;
 
-	if (t->moved) /* a long way, in several pieces */
-		t->tries = 0;
-	if (!t->tries)
-		t->until_ms = now_ms + S3_PATIENCE_MS;
-	/* Who finds it down for long already tries once, and holds nobody up. */
-	if (++t->tries == S3_TRIES ||
+	if (job->moved) /* a download that made progress gets a fresh retry budget */
+		job->tries = 0;
+	if (!job->tries)
+		job->until_ms = now_ms + S3_PATIENCE_MS;
+	/* During a long outage, fail after one attempt instead of making every caller wait. */
+	if (++job->tries == S3_TRIES ||
 	    (s->down_since_ms && now_ms - s->down_since_ms > S3_PATIENCE_MS))
 		return false;
-	ms = backoff_delay(ms, S3_WAIT_MAX_MS, t->tries - 1);
-	ms = 1 + rand_below(s->rand, ms) + after_s * 1000ull;
-	if (now_ms + ms > t->until_ms)
+	ms = backoff_delay(ms, S3_WAIT_MAX_MS, job->tries - 1);
+	ms = 1 + rand_below(s->rand, ms) + retry_after_s * 1000ull;
+	if (now_ms + ms > job->until_ms)
 		return false;
 	s->again++;
-	t->again_ms = now_ms + ms;
-	list_append(&s->resting, &t->rest);
-	timer_set(s);
+	job->again_ms = now_ms + ms;
+	list_append(&s->resting, &job->rest);
+	arm_timer(s);
 	return true;
 }
 
-/* ---- answers --------------------------------------------------------------------- */
+/* ---- Responses --------------------------------------------------------------------------- */
 
-static void up(struct s3 *s)
+static void record_success(struct s3 *s)
 {
 	if (s->down)
 		log_event(LOG_INFO, "media_bucket_up", "bucket=%s after_ms=%" PRIu64,
@@ -231,29 +230,29 @@ static void up(struct s3 *s)
 	s->down_since_ms = 0;
 }
 
-static void note(struct s3 *s, const char *why)
+static void record_failure(struct s3 *s, const char *reason)
 {
 	uint64_t now_ms = clock_ms(s->clock);
 
-	snprintf(s->why, sizeof s->why, "%s", why);
+	snprintf(s->why, sizeof s->why, "%s", reason);
 	s->failed++;
 	metric_add(M_MEDIA_BUCKET_FAILED, 1);
-	/* What failed long ago, and nobody tried again since, says nothing about now. */
+	/* A failure long after the previous one starts a new outage. */
 	if (!s->down_since_ms || now_ms - s->failed_ms > 3 * S3_PATIENCE_MS)
 		s->down_since_ms = now_ms;
 	s->failed_ms = now_ms;
 }
 
-static void down(struct s3 *s)
+static void report_outage(struct s3 *s)
 {
 	if (!s->down)
-		log_event(LOG_WARN, "media_bucket_down", "bucket=%s server=%s why=%s",
+		log_event(LOG_WARN, "media_bucket_down", "bucket=%s server=%s reason=%s",
 			  s->place.bucket, s->place.server, log_quote(s->why));
 	s->down = true;
 }
 
-/* Nothing is wrong with the request; `code` of an <Error>. */
-static bool passes(unsigned status, const char *code)
+/* Returns true if a retry may succeed. `code` is the S3 error code. */
+static bool is_transient(unsigned status, const char *code)
 {
 	switch (status) {
 	case 0:
@@ -273,49 +272,51 @@ static bool passes(unsigned status, const char *code)
 	}
 }
 
-int s3_refused(struct trip *t, unsigned status, const struct buf *answer, const char *what)
+int s3_refused(struct trip *job, unsigned status, const struct buf *body, const char *context)
 {
-	const char *to;
+	const char *region;
 	struct s3_fault f;
 
-	if (!status) /* why is there */
-		return t->err.code;
-	s3_fault(answer->data, answer->len, &f);
-	to = fetch_field(&t->req, "x-amz-bucket-region");
+	if (!status) /* job->err is already set */
+		return job->err.code;
+	s3_fault(body->data, body->len, &f);
+	region = fetch_field(&job->req, "x-amz-bucket-region");
 	if (status / 100 == 3)
-		return err_set(&t->err, ERR_UNAVAILABLE, "%s: %u, the bucket is elsewhere%s%.40s",
-			       what, status, to ? ": region=" : "", to ? to : "");
-	err_set(&t->err, ERR_UNAVAILABLE, "%s: %u %s%s%s", what, status, f.code,
+		return err_set(&job->err, ERR_UNAVAILABLE,
+			       "%s: HTTP %u, the bucket is at a different endpoint%s%.40s", context,
+			       status, region ? ": region=" : "", region ? region : "");
+	err_set(&job->err, ERR_UNAVAILABLE, "%s: %u %s%s%s", context, status, f.code,
 		*f.message ? ": " : "", f.message);
-	snprintf(t->s3->why, sizeof t->s3->why, "%s", t->err.msg);
+	snprintf(job->s3->why, sizeof job->s3->why, "%s", job->err.msg);
 	return ERR_UNAVAILABLE;
 }
 
-static void on_done(struct fetch_req *r, unsigned status, const struct buf *answer, const char *why)
+static void on_done(struct fetch_req *r, unsigned status, const struct buf *body,
+		    const char *reason)
 {
-	struct trip *t = r->arg;
+	struct trip *job = r->arg;
 	struct s3_fault f = { "", "" };
 
-	if (status && (status / 100 != 2 || t->ask.timeout_ms))
-		s3_fault(answer->data, answer->len, &f);
+	if (status && (status / 100 != 2 || job->ask.timeout_ms))
+		s3_fault(body->data, body->len, &f);
 	if (status / 100 == 2 && *f.code)
 		status = 500;
-	if (t->given_up) {
-		t->ask.done(t, 0, answer);
+	if (job->given_up) {
+		job->ask.done(job, 0, body);
 		return;
 	}
 	if (!status)
-		err_set(&t->err, ERR_UNAVAILABLE, "%s: %s", t->s3->place.server, why);
-	if (!passes(status, f.code)) {
-		up(t->s3);
-		t->ask.done(t, status, answer);
+		err_set(&job->err, ERR_UNAVAILABLE, "%s: %s", job->s3->place.server, reason);
+	if (!is_transient(status, f.code)) {
+		record_success(job->s3);
+		job->ask.done(job, status, body);
 		return;
 	}
 	if (status)
-		s3_refused(t, status, answer, t->s3->place.server);
-	note(t->s3, t->err.msg);
-	if (!r->refused && rest(t, r->retry_after_s))
+		s3_refused(job, status, body, job->s3->place.server);
+	record_failure(job->s3, job->err.msg);
+	if (!r->refused && schedule_retry(job, r->retry_after_s))
 		return;
-	down(t->s3);
-	t->ask.done(t, 0, answer);
+	report_outage(job->s3);
+	job->ask.done(job, 0, body);
 }

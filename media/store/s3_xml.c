@@ -1,3 +1,4 @@
+/* Extracts errors, listings and upload IDs from S3 responses, using Expat. */
 #include "media/store/s3_xml.h"
 #include "base/assert.h"
 
@@ -7,39 +8,39 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define WAY_MAX 256
+#define ELEMENT_PATH_MAX 256
 
 struct reader {
 	XML_Parser parser;
-	void (*f)(void *arg, const char *way, const char *text);
+	void (*f)(void *arg, const char *path, const char *text);
 	void *arg;
-	char way[WAY_MAX];
-	size_t at[S3_DEPTH_MAX]; /* lengths of `way` before each element */
+	char path[ELEMENT_PATH_MAX];
+	size_t parent_len[S3_DEPTH_MAX]; /* length of `path` before each open element */
 	unsigned depth;
 	struct buf text;
-	const char *why;
+	const char *error;
 };
 
-static void stop(struct reader *r, const char *why)
+static void abort_parse(struct reader *r, const char *error)
 {
-	r->why = why;
+	r->error = error;
 	XML_StopParser(r->parser, XML_FALSE);
 }
 
 static void XMLCALL on_start(void *arg, const XML_Char *name, const XML_Char **attributes)
 {
 	struct reader *r = arg;
-	size_t len = strlen(r->way), n = strlen(name);
+	size_t len = strlen(r->path), n = strlen(name);
 
 	(void)attributes;
-	if (r->depth == S3_DEPTH_MAX || len + n + 2 > sizeof r->way) {
-		stop(r, "too deep");
+	if (r->depth == S3_DEPTH_MAX || len + n + 2 > sizeof r->path) {
+		abort_parse(r, "nesting is too deep");
 		return;
 	}
-	r->at[r->depth++] = len;
+	r->parent_len[r->depth++] = len;
 	if (len)
-		r->way[len++] = '/';
-	memcpy(r->way + len, name, n + 1);
+		r->path[len++] = '/';
+	memcpy(r->path + len, name, n + 1);
 	buf_clear(&r->text);
 }
 
@@ -48,7 +49,7 @@ static void XMLCALL on_text(void *arg, const XML_Char *s, int n)
 	struct reader *r = arg;
 
 	if (r->text.len + (size_t)n > S3_TEXT_MAX)
-		stop(r, "a text is too long");
+		abort_parse(r, "element text is too long");
 	else
 		buf_put(&r->text, s, (size_t)n);
 }
@@ -59,12 +60,12 @@ static void XMLCALL on_end(void *arg, const XML_Char *name)
 
 	(void)name;
 	buf_u8(&r->text, 0);
-	r->f(r->arg, r->way, (char *)r->text.data);
+	r->f(r->arg, r->path, (char *)r->text.data);
 	buf_clear(&r->text);
-	r->way[r->at[--r->depth]] = 0;
+	r->path[r->parent_len[--r->depth]] = 0;
 }
 
-/* Entities are declared there, and nobody needs any. */
+/* Rejecting a DOCTYPE rules out entity expansion attacks. */
 static void XMLCALL on_doctype(void *arg, const XML_Char *name, const XML_Char *system,
 			       const XML_Char *public, int internal)
 {
@@ -72,10 +73,10 @@ static void XMLCALL on_doctype(void *arg, const XML_Char *name, const XML_Char *
 	(void)system;
 	(void)public;
 	(void)internal;
-	stop(arg, "a document type");
+	abort_parse(arg, "a document type declaration is not allowed");
 }
 
-int s3_xml(const void *p, size_t n, void (*f)(void *arg, const char *way, const char *text),
+int s3_xml(const void *p, size_t n, void (*f)(void *arg, const char *path, const char *text),
 	   void *arg, struct err *e)
 {
 	struct reader r = { .f = f, .arg = arg };
@@ -83,33 +84,33 @@ int s3_xml(const void *p, size_t n, void (*f)(void *arg, const char *way, const 
 	int rv = 0;
 
 	if (n > INT_MAX)
-		return err_set(e, ERR_FORMAT, "an answer that is too large");
+		return err_set(e, ERR_FORMAT, "invalid S3 response: the body is too large");
 	r.parser = XML_ParserCreate(NULL);
 	AN(r.parser);
 	XML_SetUserData(r.parser, &r);
 	XML_SetElementHandler(r.parser, on_start, on_end);
 	XML_SetCharacterDataHandler(r.parser, on_text);
 	XML_SetStartDoctypeDeclHandler(r.parser, on_doctype);
-	/* Blanks that kept the connection while the answer was being made. */
+	/* Skip the whitespace that S3 sends as a keep-alive during slow operations. */
 	for (; n && memchr(" \r\n\t", *s, 4); s++)
 		n--;
 	if (XML_Parse(r.parser, s, (int)n, 1) != XML_STATUS_OK)
-		rv = err_set(e, ERR_FORMAT, "no answer of S3: %s",
-			     r.why ? r.why : XML_ErrorString(XML_GetErrorCode(r.parser)));
+		rv = err_set(e, ERR_FORMAT, "invalid S3 response: %s",
+			     r.error ? r.error : XML_ErrorString(XML_GetErrorCode(r.parser)));
 	XML_ParserFree(r.parser);
 	buf_release(&r.text);
 	return rv;
 }
 
-/* ---- what is in them ----------------------------------------------------------------- */
+/* ---- Response types ---------------------------------------------------------------------- */
 
-static void on_fault(void *arg, const char *way, const char *text)
+static void on_error_element(void *arg, const char *path, const char *text)
 {
 	struct s3_fault *f = arg;
 
-	if (!strcmp(way, "Error/Code"))
+	if (!strcmp(path, "Error/Code"))
 		snprintf(f->code, sizeof f->code, "%s", text);
-	else if (!strcmp(way, "Error/Message"))
+	else if (!strcmp(path, "Error/Message"))
 		snprintf(f->message, sizeof f->message, "%s", text);
 }
 
@@ -117,10 +118,10 @@ void s3_fault(const void *p, size_t n, struct s3_fault *f)
 {
 	memset(f, 0, sizeof *f);
 	if (n)
-		s3_xml(p, n, on_fault, f, NULL);
+		s3_xml(p, n, on_error_element, f, NULL);
 }
 
-static int digit(char c)
+static int hex_digit_value(char c)
 {
 	if (c >= '0' && c <= '9')
 		return c - '0';
@@ -128,11 +129,12 @@ static int digit(char c)
 	return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
 }
 
-/* A zero inside would make two of one. */
-static void decode(struct buf *out, const char *s)
+/* Decodes a URL-encoded key. %00 stays encoded, because NUL separates the keys in `out`. */
+static void decode_key(struct buf *out, const char *s)
 {
 	for (; *s; s++) {
-		int high = *s == '%' ? digit(s[1]) : -1, low = high < 0 ? -1 : digit(s[2]);
+		int high = *s == '%' ? hex_digit_value(s[1]) : -1,
+		    low = high < 0 ? -1 : hex_digit_value(s[2]);
 
 		if (low >= 0 && (high || low)) {
 			buf_u8(out, (uint8_t)(high << 4 | low));
@@ -144,19 +146,19 @@ static void decode(struct buf *out, const char *s)
 	buf_u8(out, 0);
 }
 
-static void on_entry(void *arg, const char *way, const char *text)
+static void on_entry(void *arg, const char *path, const char *text)
 {
 	struct s3_page *page = arg;
-	const char *last = strrchr(way, '/');
+	const char *last = strrchr(path, '/');
 
-	if (!strcmp(way, "ListBucketResult/Contents/Key") ||
-	    !strcmp(way, "ListMultipartUploadsResult/Upload/Key"))
-		decode(&page->keys, text);
-	else if (!strcmp(way, "ListMultipartUploadsResult/Upload/UploadId"))
+	if (!strcmp(path, "ListBucketResult/Contents/Key") ||
+	    !strcmp(path, "ListMultipartUploadsResult/Upload/Key"))
+		decode_key(&page->keys, text);
+	else if (!strcmp(path, "ListMultipartUploadsResult/Upload/UploadId"))
 		buf_put(&page->ids, text, strlen(text) + 1);
 	else if (last && !strcmp(last, "/IsTruncated"))
 		page->more = !strcmp(text, "true");
-	else if (!strcmp(way, "ListBucketResult") || !strcmp(way, "ListMultipartUploadsResult"))
+	else if (!strcmp(path, "ListBucketResult") || !strcmp(path, "ListMultipartUploadsResult"))
 		page->whole = true;
 }
 
@@ -168,7 +170,8 @@ int s3_page(const void *p, size_t n, struct s3_page *page, struct err *e)
 	buf_clear(&page->ids);
 	page->more = page->whole = false;
 	rv = s3_xml(p, n, on_entry, page, e);
-	return !rv && !page->whole ? err_set(e, ERR_FORMAT, "no answer of S3: not a list") : rv;
+	return !rv && !page->whole ? err_set(e, ERR_FORMAT, "invalid S3 response: not a listing") :
+				     rv;
 }
 
 void s3_page_release(struct s3_page *page)
@@ -177,9 +180,9 @@ void s3_page_release(struct s3_page *page)
 	buf_release(&page->ids);
 }
 
-static void on_upload(void *arg, const char *way, const char *text)
+static void on_upload(void *arg, const char *path, const char *text)
 {
-	if (!strcmp(way, "InitiateMultipartUploadResult/UploadId")) {
+	if (!strcmp(path, "InitiateMultipartUploadResult/UploadId")) {
 		buf_clear(arg);
 		buf_put(arg, text, strlen(text) + 1);
 	}

@@ -1,8 +1,8 @@
-/* How requests to S3 are signed: AWS Signature Version 4, in a header or in the URL
+/* AWS Signature Version 4 for S3, in a header or in a presigned URL
  * (docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-authenticating-requests.html).
  *
- * Who signs names all that the server will see: method, path, query and fields.  What is
- * signed is what must be sent, so the target of the request comes from here too. */
+ * The request must be sent exactly as it was signed, so this module also formats the request
+ * target. */
 #ifndef QUIPU_MEDIA_STORE_SIGV4_H
 #define QUIPU_MEDIA_STORE_SIGV4_H
 
@@ -10,7 +10,7 @@
 
 #include <stdint.h>
 
-#define SIGV4_PAIRS_MAX 16 /* of a query, or fields */
+#define SIGV4_PAIRS_MAX 16 /* limit of query parameters, and of headers */
 #define SIGV4_DATE 17	   /* "20130524T000000Z" and its NUL */
 #define SIGV4_UNSIGNED "UNSIGNED-PAYLOAD"
 
@@ -19,27 +19,30 @@ struct sigv4_pair {
 };
 
 struct sigv4 {
-	const char *id, *secret; /* of the access key */
+	const char *id, *secret; /* the access key */
 	const char *region, *service;
-	uint64_t time_s; /* Unix; servers allow 15 minutes */
+	uint64_t time_s; /* Unix time; servers tolerate 15 minutes of skew */
 	const char *method;
 	const char *path; /* "/bucket/key", not encoded */
-	/* In any order, not encoded; no value is "". */
+	/* Unencoded, in any order. A parameter without a value has the value "". */
 	struct sigv4_pair query[SIGV4_PAIRS_MAX];
-	/* To be signed, names in lower case: host, and of x-amz-… all. */
+	/* The headers to sign, with lowercase names: host and all x-amz-* headers. */
 	struct sigv4_pair fields[SIGV4_PAIRS_MAX];
 	unsigned n_query, n_fields;
 	const char *payload; /* SHA-256 of the body in hex, or SIGV4_UNSIGNED */
 };
 
+/* Formats a Unix time for the x-amz-date header. */
 void sigv4_date(char out[SIGV4_DATE], uint64_t time_s);
-/* Append path and query as they go into the request's first line. */
+
+/* Appends the encoded path and query string. */
 void sigv4_target(struct buf *out, const struct sigv4 *s);
-/* Append the value of the field Authorization. */
+
+/* Appends the value of the Authorization header. */
 void sigv4_authorization(struct buf *out, const struct sigv4 *s);
-/* The same as sigv4_target(), with all in the query that lets whoever has it make the
- * request for so many seconds (a week at most).  `token` is that of temporary keys, or
- * NULL. */
+
+/* Appends the path and query string of a presigned URL that is valid for `seconds` (at most one
+ * week). `token` is the session token of temporary credentials, or NULL. */
 void sigv4_presign(struct buf *out, const struct sigv4 *s, uint32_t seconds, const char *token);
 
 #endif

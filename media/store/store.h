@@ -1,8 +1,10 @@
-/* Where finished objects lie: a folder, or a bucket that speaks S3.  An object never
- * changes; its name is 32 hex digits, its random id.
+/* The interface of a media store, which keeps finished objects in a directory (store_fs.h) or
+ * an S3 bucket (s3.h). Objects are immutable. An object's name is its random ID as 32 hex
+ * digits.
  *
- * All calls answer by done(), once, later, never inside the call; ops->cancel() takes
- * that back.  One struct for one call, the caller's until then. */
+ * Operations are asynchronous. done() runs exactly once on the event loop, after the function
+ * that started the operation has returned, unless the call is cancelled. The caller keeps the
+ * struct media_store_call alive until then. */
 #ifndef QUIPU_MEDIA_STORE_STORE_H
 #define QUIPU_MEDIA_STORE_STORE_H
 
@@ -12,37 +14,40 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define MEDIA_NAME 33 /* with its NUL */
+#define MEDIA_NAME 33 /* size of a name, including the NUL */
 #define MEDIA_LIST_MAX 1000
-#define MEDIA_PART_MAX (128u << 10) /* bytes of a part */
+#define MEDIA_PART_MAX (128u << 10) /* maximum bytes per part() callback */
 
 struct media_store_call {
-	char name[MEDIA_NAME]; /* of the object; LIST: after which one, may be empty */
-	/* PUT: what is in this file, `len` bytes with this SHA-256.  A store on the same disk
-	 * may take the caller's word for that.  In force once done() says so, also after a
-	 * power cut.  The same object again is no error.  `file` is its name among the
-	 * staged ones: a store on the same disk may link it, and write behind its end. */
+	char name[MEDIA_NAME]; /* the object; LIST starts after this name, which may be empty */
+	/* PUT: the source file, with `len` bytes and SHA-256 `digest`. `file` is its name in
+	 * the staging directory. A store on the same file system may trust the digest, append a
+	 * trailer to the file and hard-link it. The object is durable when done() reports
+	 * success. PUT is idempotent. */
 	int fd;
 	const char *file;
-	/* HEAD: and say in `fd` where it can be read, the object's first byte first; the
-	 * caller's to close.  -1: the store has no file of it here. */
+	/* HEAD: also return a descriptor in `fd`, with the object at offset 0, or -1 if the
+	 * store has no local file. The caller closes it. */
 	bool open;
-	uint8_t digest[32]; /* HEAD and GET: answered, before the first part */
-	uint64_t from, len; /* GET: the range that is wanted, within the object */
-	/* GET: each part; false: no more until ops->go(), which may give the next one at
-	 * once.  done() comes behind the last one. */
+	uint8_t digest[32]; /* set by HEAD, and by GET before the first part */
+	uint64_t from, len; /* GET: the byte range, which must lie within the object */
+	/* GET: receives the data in order. Returning false pauses the transfer until
+	 * ops->resume(), which may deliver the next part before it returns. */
 	bool (*part)(struct media_store_call *c, const void *p, size_t n);
-	/* ERR_NOT_FOUND; ERR_EXISTS: PUT: another object has the name; ERR_CHECKSUM: these
-	 * bytes have another digest; ERR_UNAVAILABLE: later; ERR_DAMAGED: what lies there
-	 * is no object any more.  HEAD and GET have the object's whole length in `size`;
-	 * LIST has names in `names`, one behind the other with their NULs, ascending, and
-	 * `more`. */
+	/* On success, HEAD and GET set `size` to the object's full length. LIST fills `names`
+	 * with NUL-terminated names in ascending order, and sets `more` if further pages exist.
+	 * Errors include:
+	 *   ERR_NOT_FOUND    the object does not exist
+	 *   ERR_EXISTS       PUT: the name is taken by different content
+	 *   ERR_CHECKSUM     PUT: the file does not match `digest`
+	 *   ERR_UNAVAILABLE  temporary failure
+	 *   ERR_DAMAGED      the stored object is corrupt */
 	void (*done)(struct media_store_call *c, int status, const struct err *e);
 	void *arg;
 	uint64_t size;
 	struct buf names;
 	bool more;
-	void *priv[8]; /* the store's */
+	void *priv[8]; /* private to the store */
 };
 
 struct media_store;
@@ -50,14 +55,14 @@ struct media_store_ops {
 	void (*put)(struct media_store *s, struct media_store_call *c);
 	void (*get)(struct media_store *s, struct media_store_call *c);
 	void (*head)(struct media_store *s, struct media_store_call *c);
-	void (*del)(struct media_store *s, struct media_store_call *c); /* ok if gone */
+	void (*del)(struct media_store *s, struct media_store_call *c); /* idempotent */
 	void (*list)(struct media_store *s, struct media_store_call *c);
 	void (*go)(struct media_store *s, struct media_store_call *c);
 	void (*cancel)(struct media_store *s, struct media_store_call *c);
-	/* A URL by which whoever has it reads the object for so long; false: the store has no
-	 * such thing, and the gateway gives the bytes itself. */
+	/* Appends a presigned download URL that is valid for `seconds`. Returns false if the
+	 * store offers none; the gateway then serves the object itself. */
 	bool (*url)(struct media_store *s, const char *name, uint32_t seconds, struct buf *out);
-	/* No call is open. */
+	/* Frees the store. No call may be in progress. */
 	void (*close)(struct media_store *s);
 };
 

@@ -1,6 +1,6 @@
-/* Each call is one job on the object's lane; a GET is one for each part, and reads the
- * next part while somebody carries the last one away.  What is put into a published folder
- * comes from elsewhere, and is copied in several jobs. */
+/* The file system media store. Each call is a job that runs on the object's I/O worker. A GET
+ * runs once per part and reads one part ahead of the caller. A PUT into a published store
+ * copies the file in several steps. */
 #include "media/store/store_fs.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -20,290 +20,299 @@
 #include <time.h>
 #include <unistd.h>
 
-#define COPY_BYTES (8u << 20) /* in one job: others wait for so long */
-#define COPY_OLD_S 86400      /* what a copy left that is that old is nobody's */
+#define COPY_BYTES (8u << 20)  /* per step, which limits how long other jobs wait */
+#define COPY_ABANDONED_S 86400 /* age at which a temporary copy counts as abandoned */
 
-struct folder {
-	struct media_store store; /* first */
-	struct lanes *lanes;
+struct store_fs {
+	struct media_store store; /* must be first */
+	struct lanes *workers;
 	bool published;
 };
 
-enum folder_op { PUT, UNDO, GET, HEAD, DEL, LIST };
+enum job_op { PUT, UNDO, GET, HEAD, DEL, LIST };
 
 struct job {
 	struct disk_work work;
-	struct folder *f;
-	struct media_store_call *c; /* NULL: cancelled */
-	enum folder_op op;
+	struct store_fs *fs;
+	struct media_store_call *call; /* NULL after cancellation */
+	enum job_op op;
 	bool running;
 	char name[MEDIA_NAME], file[MEDIA_NAME];
-	int fd; /* PUT: the caller's, borrowed; else its own */
+	int fd; /* borrowed for a PUT into an unpublished store; otherwise owned */
 	uint8_t digest[32];
-	uint64_t size, at, end; /* GET: next byte to be read, behind the last */
+	uint64_t size, offset, end; /* next offset to read; GET: end of the range, exclusive */
 	struct buf names;
 	bool more;
 	int status;
 	struct err err;
-	/* GET: a part that was read, and whether it was asked for. */
-	size_t n;
-	bool go;
+	/* GET: the part that was read ahead, and whether the caller is ready for it. */
+	size_t part_len;
+	bool caller_ready;
 	uint8_t *part;
-	/* PUT into a published folder: the copy, up to `at` */
-	int copy;
+	/* PUT into a published store: the temporary copy, written up to `offset`. */
+	int copy_fd;
 	char copy_name[MEDIA_NAME + 17];
 	struct digest *hash;
 };
 
-void folder_tail_put(uint8_t tail[FOLDER_TAIL], uint64_t size, const uint8_t digest[32])
+void folder_tail_put(uint8_t trailer[FOLDER_TAIL], uint64_t size, const uint8_t digest[32])
 {
-	memcpy(tail, "quipumo1", 8);
-	put_u64(tail + 8, size);
-	memcpy(tail + 16, digest, 32);
-	memset(tail + 48, 0, 8);
-	put_u64(tail + 56, xxh3(tail, 56));
+	memcpy(trailer, "quipumo1", 8);
+	put_u64(trailer + 8, size);
+	memcpy(trailer + 16, digest, 32);
+	memset(trailer + 48, 0, 8);
+	put_u64(trailer + 56, xxh3(trailer, 56));
 }
 
-bool folder_tail_get(const uint8_t tail[FOLDER_TAIL], uint64_t *size, uint8_t digest[32])
+bool folder_tail_get(const uint8_t trailer[FOLDER_TAIL], uint64_t *size, uint8_t digest[32])
 {
-	if (memcmp(tail, "quipumo1", 8) || get_u64(tail + 48) ||
-	    get_u64(tail + 56) != xxh3(tail, 56))
+	if (memcmp(trailer, "quipumo1", 8) || get_u64(trailer + 48) ||
+	    get_u64(trailer + 56) != xxh3(trailer, 56))
 		return false;
-	*size = get_u64(tail + 8);
-	memcpy(digest, tail + 16, 32);
+	*size = get_u64(trailer + 8);
+	memcpy(digest, trailer + 16, 32);
 	return true;
 }
 
-/* ---- on the lane ---------------------------------------------------------------- */
+/* ---- Functions that run on an I/O worker ------------------------------------------------- */
 
-/* Nothing but its bytes says what it is. */
-static int read_published(struct job *j, int fd)
+/* Computes the size and digest of a published file, which has no trailer. */
+static int read_published(struct job *job, int fd)
 {
 	uint8_t *p = xmalloc(MEDIA_PART_MAX);
 	struct digest *hash = digest_new(DIGEST_SHA256);
 	ssize_t n;
 
-	j->size = 0;
-	while ((n = pread(fd, p, MEDIA_PART_MAX, (off_t)j->size)) > 0) {
+	job->size = 0;
+	while ((n = pread(fd, p, MEDIA_PART_MAX, (off_t)job->size)) > 0) {
 		digest_put(hash, p, (size_t)n);
-		j->size += (uint64_t)n;
+		job->size += (uint64_t)n;
 	}
-	digest_end(hash, j->digest);
+	digest_end(hash, job->digest);
 	free(p);
-	return n < 0 ? err_errno(&j->err, errno, "object %s", j->name) : 0;
+	return n < 0 ? err_errno(&job->err, errno, "cannot read object %s", job->name) : 0;
 }
 
-static int open_object(struct job *j)
+static int open_object(struct job *job)
 {
 	char path[3 + MEDIA_NAME];
-	uint8_t tail[FOLDER_TAIL];
+	uint8_t trailer[FOLDER_TAIL];
 	struct stat st;
 	int fd, rv;
 
-	snprintf(path, sizeof path, "%.2s/%s", j->name, j->name);
-	fd = openat(j->f->lanes->objects, path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	snprintf(path, sizeof path, "%.2s/%s", job->name, job->name);
+	fd = openat(job->fs->workers->objects, path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 	if (fd < 0)
-		return err_errno(&j->err, errno, "object %s", j->name);
-	if (j->f->published) {
-		rv = read_published(j, fd);
+		return err_errno(&job->err, errno, "cannot open object %s", job->name);
+	if (job->fs->published) {
+		rv = read_published(job, fd);
 		if (rv)
 			close(fd);
 		else
-			j->fd = fd;
+			job->fd = fd;
 		return rv;
 	}
 	if (fstat(fd, &st) || st.st_size < FOLDER_TAIL ||
-	    pread(fd, tail, sizeof tail, st.st_size - FOLDER_TAIL) != FOLDER_TAIL ||
-	    !folder_tail_get(tail, &j->size, j->digest) ||
-	    j->size != (uint64_t)st.st_size - FOLDER_TAIL) {
+	    pread(fd, trailer, sizeof trailer, st.st_size - FOLDER_TAIL) != FOLDER_TAIL ||
+	    !folder_tail_get(trailer, &job->size, job->digest) ||
+	    job->size != (uint64_t)st.st_size - FOLDER_TAIL) {
 		close(fd);
-		return err_set(&j->err, ERR_DAMAGED, "object %s has no end", j->name);
+		return err_set(&job->err, ERR_DAMAGED, "object %s has a missing or corrupt trailer",
+			       job->name);
 	}
-	j->fd = fd;
+	job->fd = fd;
 	return 0;
 }
 
-static int sync_folder(struct job *j)
+static int sync_object_dir(struct job *job)
 {
-	char dir[3] = { j->name[0], j->name[1], 0 };
+	char dir[3] = { job->name[0], job->name[1], 0 };
 
-	if (file_sync_dir(j->f->lanes->objects, dir, &j->err))
-		return err_wrap(&j->err, "object %s", j->name);
+	if (file_sync_dir(job->fs->workers->objects, dir, &job->err))
+		return err_wrap(&job->err, "object %s", job->name);
 	return 0;
 }
 
-/* The staged file gets its tail and a second name.  The first one goes when the log knows
- * the object: until then an upload that was cut off here finds its way again. */
-static int put(struct job *j)
+/* Appends the trailer to the staged file and hard-links it into objects/. The staged name stays
+ * until the object is committed to the log, so that an interrupted upload can resume. */
+static int link_object(struct job *job)
 {
-	struct lanes *l = j->f->lanes;
+	struct lanes *workers = job->fs->workers;
 	char path[3 + MEDIA_NAME];
-	uint8_t tail[FOLDER_TAIL], want[32];
+	uint8_t trailer[FOLDER_TAIL], expected[32];
 	int rv;
 
-	folder_tail_put(tail, j->size, j->digest);
-	if (pwrite(j->fd, tail, sizeof tail, (off_t)j->size) != FOLDER_TAIL || fdatasync(j->fd))
-		return err_errno(&j->err, errno, "object %s", j->name);
-	snprintf(path, sizeof path, "%.2s/%s", j->name, j->name);
-	if (linkat(l->staging, j->file, l->objects, path, 0)) {
+	folder_tail_put(trailer, job->size, job->digest);
+	if (pwrite(job->fd, trailer, sizeof trailer, (off_t)job->size) != FOLDER_TAIL ||
+	    fdatasync(job->fd))
+		return err_errno(&job->err, errno, "cannot write object %s", job->name);
+	snprintf(path, sizeof path, "%.2s/%s", job->name, job->name);
+	if (linkat(workers->staging, job->file, workers->objects, path, 0)) {
 		if (errno != EEXIST)
-			return err_errno(&j->err, errno, "object %s", j->name);
-		memcpy(want, j->digest, 32);
-		rv = open_object(j);
+			return err_errno(&job->err, errno, "cannot link object %s", job->name);
+		memcpy(expected, job->digest, 32);
+		rv = open_object(job);
 		if (rv)
 			return rv;
-		close(j->fd);
-		if (memcmp(want, j->digest, 32))
-			return err_set(&j->err, ERR_EXISTS, "object %s is another", j->name);
+		close(job->fd);
+		if (memcmp(expected, job->digest, 32))
+			return err_set(&job->err, ERR_EXISTS,
+				       "object %s already exists with different content",
+				       job->name);
 	}
-	return sync_folder(j);
+	return sync_object_dir(job);
 }
 
-static int copy_begin(struct job *j)
+static int copy_begin(struct job *job)
 {
-	snprintf(j->copy_name, sizeof j->copy_name, "%s-%016" PRIx64, j->name,
-		 rand_u64(&rand_real)); /* another node may copy it, too */
-	j->copy = openat(j->f->lanes->staging, j->copy_name,
-			 O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	j->hash = digest_new(DIGEST_SHA256);
-	return j->copy < 0 ? err_errno(&j->err, errno, "copy object %s", j->name) : 0;
+	snprintf(job->copy_name, sizeof job->copy_name, "%s-%016" PRIx64, job->name,
+		 rand_u64(&rand_real)); /* another node may be copying the same object */
+	job->copy_fd = openat(job->fs->workers->staging, job->copy_name,
+			      O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	job->hash = digest_new(DIGEST_SHA256);
+	return job->copy_fd < 0 ? err_errno(&job->err, errno, "cannot copy object %s", job->name) :
+				  0;
 }
 
-static int copy_some(struct job *j)
+static int copy_some(struct job *job)
 {
 	uint8_t *p = xmalloc(MEDIA_PART_MAX);
-	uint64_t end = j->size - j->at < COPY_BYTES ? j->size : j->at + COPY_BYTES;
+	uint64_t end = job->size - job->offset < COPY_BYTES ? job->size : job->offset + COPY_BYTES;
 	int rv = 0;
 
-	while (!rv && j->at < end) {
-		size_t most = end - j->at < MEDIA_PART_MAX ? (size_t)(end - j->at) : MEDIA_PART_MAX;
-		ssize_t n = pread(j->fd, p, most, (off_t)j->at), put = 0;
+	while (!rv && job->offset < end) {
+		size_t len = end - job->offset < MEDIA_PART_MAX ? (size_t)(end - job->offset) :
+								  MEDIA_PART_MAX;
+		ssize_t n = pread(job->fd, p, len, (off_t)job->offset), written = 0;
 
 		if (n > 0)
-			put = write(j->copy, p, (size_t)n);
-		if (n < 0 || put < 0)
-			rv = err_errno(&j->err, errno, "copy object %s", j->name);
+			written = write(job->copy_fd, p, (size_t)n);
+		if (n < 0 || written < 0)
+			rv = err_errno(&job->err, errno, "cannot copy object %s", job->name);
 		else if (n == 0)
-			rv = err_set(&j->err, ERR_DAMAGED, "object %s is cut", j->name);
-		/* What was not written is next, and will say why. */
-		digest_put(j->hash, p, put > 0 ? (size_t)put : 0);
-		j->at += put > 0 ? (uint64_t)put : 0;
+			rv = err_set(&job->err, ERR_DAMAGED, "object %s is truncated", job->name);
+		/* After a short write, the next iteration writes the rest or gets the error. */
+		digest_put(job->hash, p, written > 0 ? (size_t)written : 0);
+		job->offset += written > 0 ? (uint64_t)written : 0;
 	}
 	free(p);
 	return rv;
 }
 
-/* It takes its place when it is whole and on the disk.  There may be one already, of which
- * nobody knows what became of it. */
-static int copy_end(struct job *j)
+/* Verifies and syncs the copy, then renames it into place. An existing file is replaced,
+ * because it may be corrupt. */
+static int copy_end(struct job *job)
 {
-	struct lanes *l = j->f->lanes;
+	struct lanes *workers = job->fs->workers;
 	char path[3 + MEDIA_NAME];
-	uint8_t got[DIGEST_LEN];
+	uint8_t actual[DIGEST_LEN];
 
-	digest_end(j->hash, got);
-	j->hash = NULL;
-	if (memcmp(got, j->digest, 32))
-		return err_set(&j->err, ERR_CHECKSUM, "object %s has other bytes", j->name);
-	snprintf(path, sizeof path, "%.2s/%s", j->name, j->name);
-	if (fchmod(j->copy, 0644) || fdatasync(j->copy) ||
-	    renameat(l->staging, j->copy_name, l->objects, path))
-		return err_errno(&j->err, errno, "copy object %s", j->name);
-	j->copy_name[0] = 0;
-	return sync_folder(j);
+	digest_end(job->hash, actual);
+	job->hash = NULL;
+	if (memcmp(actual, job->digest, 32))
+		return err_set(&job->err, ERR_CHECKSUM, "object %s does not match its digest",
+			       job->name);
+	snprintf(path, sizeof path, "%.2s/%s", job->name, job->name);
+	if (fchmod(job->copy_fd, 0644) || fdatasync(job->copy_fd) ||
+	    renameat(workers->staging, job->copy_name, workers->objects, path))
+		return err_errno(&job->err, errno, "cannot copy object %s", job->name);
+	job->copy_name[0] = 0;
+	return sync_object_dir(job);
 }
 
-static void copy_undo(struct job *j)
+static void copy_undo(struct job *job)
 {
-	if (j->copy_name[0])
-		unlinkat(j->f->lanes->staging, j->copy_name, 0);
-	j->copy_name[0] = 0;
+	if (job->copy_name[0])
+		unlinkat(job->fs->workers->staging, job->copy_name, 0);
+	job->copy_name[0] = 0;
 }
 
-static int put_published(struct job *j)
+static int put_published(struct job *job)
 {
-	int rv = j->hash ? 0 : copy_begin(j);
+	int rv = job->hash ? 0 : copy_begin(job);
 
 	if (!rv)
-		rv = copy_some(j);
-	if (!rv && j->at == j->size)
-		rv = copy_end(j);
+		rv = copy_some(job);
+	if (!rv && job->offset == job->size)
+		rv = copy_end(job);
 	if (rv)
-		copy_undo(j);
+		copy_undo(job);
 	return rv;
 }
 
-static int get(struct job *j)
+static int read_part(struct job *job)
 {
 	size_t n;
 	ssize_t got;
-	int rv = j->fd < 0 ? open_object(j) : 0;
+	int rv = job->fd < 0 ? open_object(job) : 0;
 
 	if (rv)
 		return rv;
-	if (j->end > j->size)
-		return err_set(&j->err, ERR_INVALID, "object %s is shorter", j->name);
-	n = j->end - j->at < MEDIA_PART_MAX ? (size_t)(j->end - j->at) : MEDIA_PART_MAX;
-	got = n ? pread(j->fd, j->part, n, (off_t)j->at) : 0;
+	if (job->end > job->size)
+		return err_set(&job->err, ERR_INVALID,
+			       "the requested range exceeds the size of object %s", job->name);
+	n = job->end - job->offset < MEDIA_PART_MAX ? (size_t)(job->end - job->offset) :
+						      MEDIA_PART_MAX;
+	got = n ? pread(job->fd, job->part, n, (off_t)job->offset) : 0;
 	if (got < 0 || (size_t)got != n)
-		return got < 0 ? err_errno(&j->err, errno, "object %s", j->name) :
-				 err_set(&j->err, ERR_DAMAGED, "object %s is cut", j->name);
-	j->at += n;
-	j->n = n;
+		return got < 0 ?
+			       err_errno(&job->err, errno, "cannot read object %s", job->name) :
+			       err_set(&job->err, ERR_DAMAGED, "object %s is truncated", job->name);
+	job->offset += n;
+	job->part_len = n;
 	return 0;
 }
 
-static int del(struct job *j)
+static int delete_object(struct job *job)
 {
 	char path[3 + MEDIA_NAME];
 
-	snprintf(path, sizeof path, "%.2s/%s", j->name, j->name);
-	if (unlinkat(j->f->lanes->objects, path, 0) && errno != ENOENT)
-		return err_errno(&j->err, errno, "remove object %s", j->name);
+	snprintf(path, sizeof path, "%.2s/%s", job->name, job->name);
+	if (unlinkat(job->fs->workers->objects, path, 0) && errno != ENOENT)
+		return err_errno(&job->err, errno, "cannot remove object %s", job->name);
 	return 0;
 }
 
-static int by_name(const void *a, const void *b)
+static int compare_names(const void *a, const void *b)
 {
 	return memcmp(a, b, MEDIA_NAME);
 }
 
-/* What is no object's name is none of ours. */
-static bool is_name(const char *s)
+static bool is_object_name(const char *s)
 {
 	return strspn(s, "0123456789abcdef") == MEDIA_NAME - 1 && !s[MEDIA_NAME - 1];
 }
 
-/* Names of one folder behind `after`, sorted, appended to `out`. */
-static int list_one(struct job *j, const char *dir, struct buf *out)
+/* Appends the object names in one subdirectory that sort after job->name, in order. */
+static int list_subdir(struct job *job, const char *dir, struct buf *out)
 {
-	int fd = openat(j->f->lanes->objects, dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	int fd = openat(job->fs->workers->objects, dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	DIR *d = fd < 0 ? NULL : fdopendir(fd);
 	size_t from = out->len;
 	struct dirent *de;
 	int rv = 0;
 
 	if (!d) {
-		rv = err_errno(&j->err, errno, "list objects/%s", dir);
+		rv = err_errno(&job->err, errno, "cannot list objects/%s", dir);
 		if (fd >= 0)
 			close(fd);
 		return rv;
 	}
 	while ((void)(errno = 0), (de = readdir(d)))
-		if (is_name(de->d_name) && strcmp(de->d_name, j->name) > 0)
+		if (is_object_name(de->d_name) && strcmp(de->d_name, job->name) > 0)
 			buf_put(out, de->d_name, MEDIA_NAME);
 	if (errno)
-		rv = err_errno(&j->err, errno, "list objects/%s", dir);
+		rv = err_errno(&job->err, errno, "cannot list objects/%s", dir);
 	closedir(d);
 	if (out->len > from)
-		qsort(out->data + from, (out->len - from) / MEDIA_NAME, MEDIA_NAME, by_name);
+		qsort(out->data + from, (out->len - from) / MEDIA_NAME, MEDIA_NAME, compare_names);
 	return rv;
 }
 
-/* What copies left that were not finished. */
-static void remove_copies(struct lanes *l)
+/* Deletes the temporary files of abandoned copies. */
+static void remove_copies(struct lanes *workers)
 {
-	int fd = openat(l->staging, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	int fd = openat(workers->staging, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	DIR *d = fd < 0 ? NULL : fdopendir(fd);
 	struct dirent *de;
 	struct stat st;
@@ -314,223 +323,223 @@ static void remove_copies(struct lanes *l)
 		return;
 	}
 	while ((de = readdir(d)))
-		if (de->d_name[0] != '.' && !fstatat(l->staging, de->d_name, &st, 0) &&
-		    st.st_mtime + COPY_OLD_S < time(NULL))
-			unlinkat(l->staging, de->d_name, 0);
+		if (de->d_name[0] != '.' && !fstatat(workers->staging, de->d_name, &st, 0) &&
+		    st.st_mtime + COPY_ABANDONED_S < time(NULL))
+			unlinkat(workers->staging, de->d_name, 0);
 	closedir(d);
 }
 
-static int list(struct job *j)
+static int list_objects(struct job *job)
 {
-	unsigned i = j->name[0] ?
-			     (unsigned)strtoul((char[]){ j->name[0], j->name[1], 0 }, NULL, 16) :
-			     0;
+	unsigned i = job->name[0] ? (unsigned)strtoul((char[]){ job->name[0], job->name[1], 0 },
+						      NULL, 16) :
+				    0;
 	char dir[12];
 	int rv = 0;
 
-	if (j->f->published && !j->name[0])
-		remove_copies(j->f->lanes);
-	for (; i < 256 && !rv && j->names.len <= MEDIA_LIST_MAX * MEDIA_NAME; i++) {
+	if (job->fs->published && !job->name[0])
+		remove_copies(job->fs->workers);
+	for (; i < 256 && !rv && job->names.len <= MEDIA_LIST_MAX * MEDIA_NAME; i++) {
 		snprintf(dir, sizeof dir, "%02x", i);
-		rv = list_one(j, dir, &j->names);
+		rv = list_subdir(job, dir, &job->names);
 	}
-	j->more = j->names.len > MEDIA_LIST_MAX * MEDIA_NAME;
-	if (j->more)
-		j->names.len = MEDIA_LIST_MAX * MEDIA_NAME;
+	job->more = job->names.len > MEDIA_LIST_MAX * MEDIA_NAME;
+	if (job->more)
+		job->names.len = MEDIA_LIST_MAX * MEDIA_NAME;
 	return rv;
 }
 
-static void run(struct disk_work *w)
+static void execute_job(struct disk_work *w)
 {
-	struct job *j = w->arg;
+	struct job *job = w->arg;
 
-	switch (j->op) {
+	switch (job->op) {
 	case PUT:
-		j->status = j->f->published ? put_published(j) : put(j);
+		job->status = job->fs->published ? put_published(job) : link_object(job);
 		break;
 	case UNDO:
-		copy_undo(j);
+		copy_undo(job);
 		break;
 	case GET:
-		j->status = get(j);
+		job->status = read_part(job);
 		break;
 	case HEAD:
-		j->status = open_object(j);
+		job->status = open_object(job);
 		break;
 	case DEL:
-		j->status = del(j);
+		job->status = delete_object(job);
 		break;
 	case LIST:
-		j->status = list(j);
+		job->status = list_objects(job);
 		break;
 	}
 }
 
-/* ---- on the loop ------------------------------------------------------------------ */
+/* ---- Functions that run on the event loop ------------------------------------------------ */
 
-static void job_free(struct job *j)
+static void job_free(struct job *job)
 {
-	if ((j->op > UNDO || j->f->published) && j->fd >= 0)
-		close(j->fd);
-	if (j->copy >= 0)
-		close(j->copy);
-	digest_free(j->hash);
-	buf_release(&j->names);
-	free(j->part);
-	free(j);
+	if ((job->op > UNDO || job->fs->published) && job->fd >= 0)
+		close(job->fd);
+	if (job->copy_fd >= 0)
+		close(job->copy_fd);
+	digest_free(job->hash);
+	buf_release(&job->names);
+	free(job->part);
+	free(job);
 }
 
-static void job_run(struct job *j)
+static void submit_job(struct job *job)
 {
-	j->running = true;
-	lanes_work(j->f->lanes, j->name, &j->work);
+	job->running = true;
+	lanes_work(job->fs->workers, job->name, &job->work);
 }
 
-static void finish(struct job *j)
+static void finish_job(struct job *job)
 {
-	struct media_store_call *c = j->c;
-	struct err e = j->err;
-	int status = j->status;
+	struct media_store_call *c = job->call;
+	struct err e = job->err;
+	int status = job->status;
 
-	c->size = j->size;
-	if (j->op == HEAD) {
-		memcpy(c->digest, j->digest, 32);
-		c->fd = c->open ? j->fd : -1;
-		j->fd = c->open ? -1 : j->fd;
+	c->size = job->size;
+	if (job->op == HEAD) {
+		memcpy(c->digest, job->digest, 32);
+		c->fd = c->open ? job->fd : -1;
+		job->fd = c->open ? -1 : job->fd;
 	}
-	if (j->op == LIST) {
+	if (job->op == LIST) {
 		buf_clear(&c->names);
-		buf_put(&c->names, j->names.data, j->names.len);
-		c->more = j->more;
+		buf_put(&c->names, job->names.data, job->names.len);
+		c->more = job->more;
 	}
 	c->priv[0] = NULL;
-	job_free(j);
+	job_free(job);
 	c->done(c, status, status ? &e : NULL);
 }
 
-/* A part goes out, and the next one is read meanwhile. */
-static void give(struct job *j)
+/* Passes the buffered part to the caller and starts to read the next one. */
+static void deliver_part(struct job *job)
 {
-	struct media_store_call *c = j->c;
-	size_t n = j->n;
+	struct media_store_call *c = job->call;
+	size_t n = job->part_len;
 	bool more;
 
-	j->n = 0;
-	j->go = false;
-	c->size = j->size;
-	memcpy(c->digest, j->digest, 32);
-	more = !n || c->part(c, j->part, n);
-	if (!j->c) { /* cancelled in there */
-		job_free(j);
+	job->part_len = 0;
+	job->caller_ready = false;
+	c->size = job->size;
+	memcpy(c->digest, job->digest, 32);
+	more = !n || c->part(c, job->part, n);
+	if (!job->call) { /* cancelled inside part() */
+		job_free(job);
 		return;
 	}
-	j->go |= more;
-	if (j->at == j->end)
-		finish(j);
+	job->caller_ready |= more;
+	if (job->offset == job->end)
+		finish_job(job);
 	else
-		job_run(j);
+		submit_job(job);
 }
 
-static void done(struct disk_work *w)
+static void on_job_done(struct disk_work *w)
 {
-	struct job *j = w->arg;
+	struct job *job = w->arg;
 
-	j->running = false;
-	if (!j->c && j->copy_name[0]) {
-		j->op = UNDO;
-		job_run(j);
-	} else if (!j->c)
-		job_free(j);
-	else if (j->op == PUT && j->copy_name[0])
-		job_run(j);
-	else if (j->op != GET || j->status)
-		finish(j);
-	else if (j->go)
-		give(j);
+	job->running = false;
+	if (!job->call && job->copy_name[0]) {
+		job->op = UNDO;
+		submit_job(job);
+	} else if (!job->call)
+		job_free(job);
+	else if (job->op == PUT && job->copy_name[0])
+		submit_job(job);
+	else if (job->op != GET || job->status)
+		finish_job(job);
+	else if (job->caller_ready)
+		deliver_part(job);
 }
 
-static struct job *begin(struct media_store *s, struct media_store_call *c, enum folder_op op)
+static struct job *job_new(struct media_store *s, struct media_store_call *c, enum job_op op)
 {
-	struct job *j = xcalloc(1, sizeof *j);
+	struct job *job = xcalloc(1, sizeof *job);
 
-	j->f = (struct folder *)(void *)s;
-	j->c = c;
-	j->op = op;
-	j->fd = j->copy = -1;
-	memcpy(j->name, c->name, MEDIA_NAME);
-	j->work = (struct disk_work){ .run = run, .done = done, .arg = j };
-	c->priv[0] = j;
-	return j;
+	job->fs = (struct store_fs *)(void *)s;
+	job->call = c;
+	job->op = op;
+	job->fd = job->copy_fd = -1;
+	memcpy(job->name, c->name, MEDIA_NAME);
+	job->work = (struct disk_work){ .run = execute_job, .done = on_job_done, .arg = job };
+	c->priv[0] = job;
+	return job;
 }
 
-static void folder_put(struct media_store *s, struct media_store_call *c)
+static void fs_put(struct media_store *s, struct media_store_call *c)
 {
-	struct job *j = begin(s, c, PUT);
+	struct job *job = job_new(s, c, PUT);
 
-	if (j->f->published) { /* who gives it up closes it */
-		j->fd = fcntl(c->fd, F_DUPFD_CLOEXEC, 0);
+	if (job->fs->published) { /* a caller that cancels may close its descriptor */
+		job->fd = fcntl(c->fd, F_DUPFD_CLOEXEC, 0);
 	} else {
-		AN(strlen(c->file) < sizeof j->file);
-		memcpy(j->file, c->file, strlen(c->file) + 1);
-		j->fd = c->fd;
+		AN(strlen(c->file) < sizeof job->file);
+		memcpy(job->file, c->file, strlen(c->file) + 1);
+		job->fd = c->fd;
 	}
-	j->size = c->len;
-	memcpy(j->digest, c->digest, 32);
-	job_run(j);
+	job->size = c->len;
+	memcpy(job->digest, c->digest, 32);
+	submit_job(job);
 }
 
-static void folder_get(struct media_store *s, struct media_store_call *c)
+static void fs_get(struct media_store *s, struct media_store_call *c)
 {
-	struct job *j = begin(s, c, GET);
+	struct job *job = job_new(s, c, GET);
 
-	j->at = c->from;
-	j->end = c->from + c->len;
-	j->part = xmalloc(MEDIA_PART_MAX);
-	j->go = true;
-	job_run(j);
+	job->offset = c->from;
+	job->end = c->from + c->len;
+	job->part = xmalloc(MEDIA_PART_MAX);
+	job->caller_ready = true;
+	submit_job(job);
 }
 
-static void folder_head(struct media_store *s, struct media_store_call *c)
+static void fs_head(struct media_store *s, struct media_store_call *c)
 {
-	job_run(begin(s, c, HEAD));
+	submit_job(job_new(s, c, HEAD));
 }
 
-static void folder_del(struct media_store *s, struct media_store_call *c)
+static void fs_del(struct media_store *s, struct media_store_call *c)
 {
-	job_run(begin(s, c, DEL));
+	submit_job(job_new(s, c, DEL));
 }
 
-static void folder_list(struct media_store *s, struct media_store_call *c)
+static void fs_list(struct media_store *s, struct media_store_call *c)
 {
-	job_run(begin(s, c, LIST));
+	submit_job(job_new(s, c, LIST));
 }
 
-static void folder_go(struct media_store *s, struct media_store_call *c)
+static void fs_resume(struct media_store *s, struct media_store_call *c)
 {
-	struct job *j = c->priv[0];
+	struct job *job = c->priv[0];
 
 	(void)s;
-	if (!j || j->go)
+	if (!job || job->caller_ready)
 		return;
-	j->go = true;
-	if (!j->running && j->n)
-		give(j);
+	job->caller_ready = true;
+	if (!job->running && job->part_len)
+		deliver_part(job);
 }
 
-static void folder_cancel(struct media_store *s, struct media_store_call *c)
+static void fs_cancel(struct media_store *s, struct media_store_call *c)
 {
-	struct job *j = c->priv[0];
+	struct job *job = c->priv[0];
 
 	(void)s;
-	if (!j)
+	if (!job)
 		return;
 	c->priv[0] = NULL;
-	j->c = NULL;
-	if (!j->running && j->n)
-		job_free(j);
+	job->call = NULL;
+	if (!job->running && job->part_len)
+		job_free(job);
 }
 
-static bool folder_url(struct media_store *s, const char *name, uint32_t seconds, struct buf *out)
+static bool fs_url(struct media_store *s, const char *name, uint32_t seconds, struct buf *out)
 {
 	(void)s;
 	(void)name;
@@ -539,36 +548,36 @@ static bool folder_url(struct media_store *s, const char *name, uint32_t seconds
 	return false;
 }
 
-static void folder_close(struct media_store *s)
+static void fs_close(struct media_store *s)
 {
 	free(s);
 }
 
-static const struct media_store_ops folder_ops = {
-	.put = folder_put,
-	.get = folder_get,
-	.head = folder_head,
-	.del = folder_del,
-	.list = folder_list,
-	.go = folder_go,
-	.cancel = folder_cancel,
-	.url = folder_url,
-	.close = folder_close,
+static const struct media_store_ops fs_ops = {
+	.put = fs_put,
+	.get = fs_get,
+	.head = fs_head,
+	.del = fs_del,
+	.list = fs_list,
+	.go = fs_resume,
+	.cancel = fs_cancel,
+	.url = fs_url,
+	.close = fs_close,
 };
 
-struct media_store *folder_store(struct lanes *l)
+struct media_store *folder_store(struct lanes *workers)
 {
-	struct folder *f = xcalloc(1, sizeof *f);
+	struct store_fs *f = xcalloc(1, sizeof *f);
 
-	f->store.ops = &folder_ops;
-	f->lanes = l;
+	f->store.ops = &fs_ops;
+	f->workers = workers;
 	return &f->store;
 }
 
-struct media_store *folder_published(struct lanes *l)
+struct media_store *folder_published(struct lanes *workers)
 {
-	struct media_store *s = folder_store(l);
+	struct media_store *s = folder_store(workers);
 
-	((struct folder *)(void *)s)->published = true;
+	((struct store_fs *)(void *)s)->published = true;
 	return s;
 }

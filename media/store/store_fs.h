@@ -1,14 +1,14 @@
-/* The store of media (store.h) that is a folder: objects/ab/NAME of io_workers.h.
+/* A media store (store.h) backed by a directory. Each file holds the object's bytes followed by
+ * a 64-byte trailer:
  *
- * An object's file is its bytes, then 64 more that say what they are:
- *	0   magic "quipumo1"
- *	8   length of the object u64
- *	16  SHA-256 of it, 32
- *	48  zeros, 8
- *	56  XXH3-64 of the 56 before
+ *   0   magic "quipumo1"
+ *   8   object length, u64
+ *   16  SHA-256 of the object
+ *   48  8 zero bytes
+ *   56  XXH3-64 of the preceding 56 bytes
  *
- * A published folder is for a web server: a file is its object's bytes and nothing else,
- * and everybody may read it.  There HEAD and GET read all of it for its digest. */
+ * A published store is served by a web server. Its files are world-readable and have no
+ * trailer, so HEAD and GET must read the whole file to compute its digest. */
 #ifndef QUIPU_MEDIA_STORE_STORE_FS_H
 #define QUIPU_MEDIA_STORE_STORE_FS_H
 
@@ -17,13 +17,16 @@
 
 #define FOLDER_TAIL 64
 
-/* Borrows the lanes until it is closed. */
-struct media_store *folder_store(struct lanes *l);
-/* The same; the lanes are published (lanes_publish). */
-struct media_store *folder_published(struct lanes *l);
+/* Creates a store in the directory of `workers`, which it borrows. */
+struct media_store *folder_store(struct lanes *workers);
 
-void folder_tail_put(uint8_t tail[FOLDER_TAIL], uint64_t size, const uint8_t digest[32]);
-/* false: it is none. */
-bool folder_tail_get(const uint8_t tail[FOLDER_TAIL], uint64_t *size, uint8_t digest[32]);
+/* Creates a published store. Call io_workers_publish_dir() first. */
+struct media_store *folder_published(struct lanes *workers);
+
+/* Encodes a trailer. */
+void folder_tail_put(uint8_t trailer[FOLDER_TAIL], uint64_t size, const uint8_t digest[32]);
+
+/* Decodes a trailer. Returns false if it is invalid. */
+bool folder_tail_get(const uint8_t trailer[FOLDER_TAIL], uint64_t *size, uint8_t digest[32]);
 
 #endif

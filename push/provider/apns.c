@@ -1,6 +1,7 @@
-/* Apple: one request a wake-up, on few connections with many at once.  The token that
- * says who we are is ours to make, and Apple wants it 20 to 60 minutes old at most
- * (developer.apple.com, "Establishing a token-based connection to APNs"). */
+/* Provider for the Apple Push Notification service (APNs). Each notification is one request on
+ * a multiplexed HTTP/2 connection. Requests carry a locally signed provider token, which Apple
+ * requires to be refreshed every 20 to 60 minutes (developer.apple.com, "Establishing a
+ * token-based connection to APNs"). */
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
 #include "base/crypto/secret.h"
@@ -13,27 +14,25 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define TOKEN_MS (40 * 60000u)
-#define TOKEN_LEAST_MS (20 * 60000u) /* a newer one is refused as too soon */
-#define ID_LEN 10		     /* of keys and teams */
+#define TOKEN_LIFETIME_MS (40 * 60000u)
+#define TOKEN_MIN_AGE_MS (20 * 60000u) /* APNs rejects more frequent refreshes */
+#define ID_LEN 10		       /* length of a key ID or team ID */
 
-struct keys {
+struct apns_keys {
 	struct jws_key *key;
-	uint8_t file[SHA256_LEN]; /* its hash */
-	struct credential cred;	  /* for both servers */
+	uint8_t file_hash[SHA256_LEN]; /* SHA-256 of the key file */
+	struct credential cred;	       /* shared by production and sandbox */
 };
 
 static int check_id(const char *setting, const char *id, struct err *e)
 {
 	if (strlen(id) == ID_LEN && strspn(id, "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789") == ID_LEN)
 		return 0;
-	return err_set(e, ERR_CONFIG,
-		       "%s: %d letters and digits are expected, as Apple "
-		       "shows them",
+	return err_set(e, ERR_CONFIG, "%s: expected an ID of %d uppercase letters and digits",
 		       setting, ID_LEN);
 }
 
-static void name_servers(struct push *p)
+static void set_server_urls(struct push *p)
 {
 	const char *url = p->conf->push.apns_url;
 
@@ -45,7 +44,7 @@ static void name_servers(struct push *p)
 
 static void apns_unload(struct push *p, void *state)
 {
-	struct keys *k = state;
+	struct apns_keys *k = state;
 
 	(void)p;
 	jws_key_free(k->key);
@@ -53,13 +52,13 @@ static void apns_unload(struct push *p, void *state)
 	free(k);
 }
 
-/* Who reads the same key again keeps the token: Apple refuses those who have new ones all
- * the time. */
-static void keep_token(const struct push *p, struct keys *k)
+/* Keeps the provider token if a reload finds the same key, because APNs rejects frequent token
+ * changes. */
+static void keep_token(const struct push *p, struct apns_keys *k)
 {
-	const struct keys *old = p->keys[PUSH_APNS];
+	const struct apns_keys *old = p->keys[PUSH_APNS];
 
-	if (!old || !old->cred.field || memcmp(old->file, k->file, sizeof k->file))
+	if (!old || !old->cred.field || memcmp(old->file_hash, k->file_hash, sizeof k->file_hash))
 		return;
 	k->cred = old->cred;
 	k->cred.field = xstrdup(old->cred.field);
@@ -69,7 +68,7 @@ static int apns_load(struct push *p, void **out, struct err *e)
 {
 	const struct conf *c = p->conf;
 	struct buf pem = BUF_INIT;
-	struct keys *k;
+	struct apns_keys *k;
 	int rv;
 
 	if (!*c->push.apns_key)
@@ -86,27 +85,27 @@ static int apns_load(struct push *p, void **out, struct err *e)
 	k = xcalloc(1, sizeof *k);
 	if (jws_key_read(&k->key, JWS_ES256, pem.data, pem.len, e))
 		rv = err_wrap(e, "push.apns_key: %s", c->push.apns_key);
-	sha256(pem.data, pem.len, k->file);
+	sha256(pem.data, pem.len, k->file_hash);
 	secret_release(&pem);
 	if (rv) {
 		apns_unload(p, k);
 		return rv;
 	}
 	keep_token(p, k);
-	name_servers(p);
+	set_server_urls(p);
 	*out = k;
 	return 0;
 }
 
-static struct server *apns_server(struct push *p, const struct push_place *to)
+static struct server *apns_select_server(struct push *p, const struct push_place *endpoint)
 {
-	return &p->apple[to->flags & PUSH_SANDBOX ? 1 : 0];
+	return &p->apple[endpoint->flags & PUSH_SANDBOX ? 1 : 0];
 }
 
-static const struct credential *apns_ready(struct trip *t)
+static const struct credential *apns_get_credential(struct trip *req)
 {
-	struct push *p = t->push;
-	struct keys *k = p->keys[PUSH_APNS];
+	struct push *p = req->push;
+	struct apns_keys *k = p->keys[PUSH_APNS];
 	uint64_t now = clock_wall_ms(p->clock);
 	struct buf b = BUF_INIT;
 	char header[40], claims[80];
@@ -119,67 +118,69 @@ static const struct credential *apns_ready(struct trip *t)
 	buf_puts(&b, "authorization: bearer ");
 	jws_put(&b, k->key, header, claims);
 	buf_u8(&b, 0);
-	credential_set(p, &k->cred, (char *)b.data, now, TOKEN_MS);
+	credential_set(p, &k->cred, (char *)b.data, now, TOKEN_LIFETIME_MS);
 	return &k->cred;
 }
 
-/* Who the device is for learns from the inbox what came, not from here: the app has the
- * text, or puts its own in its place. */
-static void put_payload(struct trip *t)
+/* The payload has no message content. It names a localized string, which the app may replace
+ * after it has fetched its inbox. */
+static void put_payload(struct trip *req)
 {
-	const struct push_job *j = t->job;
+	const struct push_job *job = req->job;
 	char id[33];
 
-	trip_id(t, id);
-	if (j->urgent) {
-		buf_puts(&t->body, "{\"aps\":{\"alert\":{\"loc-key\":\"QUIPU_INBOX\"},"
-				   "\"sound\":\"default\",\"mutable-content\":1");
-		if (j->badge != UINT32_MAX)
-			buf_printf(&t->body, ",\"badge\":%" PRIu32, j->badge);
+	trip_id(req, id);
+	if (job->urgent) {
+		buf_puts(&req->body, "{\"aps\":{\"alert\":{\"loc-key\":\"QUIPU_INBOX\"},"
+				     "\"sound\":\"default\",\"mutable-content\":1");
+		if (job->badge != UINT32_MAX)
+			buf_printf(&req->body, ",\"badge\":%" PRIu32, job->badge);
 	} else {
-		buf_puts(&t->body, "{\"aps\":{\"content-available\":1");
+		buf_puts(&req->body, "{\"aps\":{\"content-available\":1");
 	}
-	buf_printf(&t->body, "},\"quipu\":\"%s\"}", id);
+	buf_printf(&req->body, "},\"quipu\":\"%s\"}", id);
 }
 
-static void apns_write(struct trip *t)
+static void apns_build_request(struct trip *req)
 {
-	const struct push_job *j = t->job;
-	const struct push_place *to = &j->place;
-	uint64_t now_s = clock_wall_ms(t->push->clock) / 1000;
+	const struct push_job *job = req->job;
+	const struct push_place *endpoint = &job->place;
+	uint64_t now_s = clock_wall_ms(req->push->clock) / 1000;
 	char id[33];
 
-	trip_id(t, id);
-	trip_url(t, "%s/3/device/%.*s", t->server->name, (int)to->token_len, to->token);
-	trip_field(t, "apns-id: %.8s-%.4s-%.4s-%.4s-%.12s", id, id + 8, id + 12, id + 16, id + 20);
-	trip_field(t, "apns-topic: %.*s", (int)to->topic_len, to->topic);
-	trip_field(t, "apns-push-type: %s", j->urgent ? "alert" : "background");
-	trip_field(t, "apns-priority: %d", j->urgent ? 10 : 5);
-	trip_field(t, "apns-expiration: %" PRIu64, j->ttl_s ? now_s + j->ttl_s : 0);
-	trip_field(t, "apns-collapse-id: " PUSH_COLLAPSE);
-	trip_field(t, "content-type: application/json");
-	put_payload(t);
+	trip_id(req, id);
+	trip_url(req, "%s/3/device/%.*s", req->server->name, (int)endpoint->token_len,
+		 endpoint->token);
+	trip_field(req, "apns-id: %.8s-%.4s-%.4s-%.4s-%.12s", id, id + 8, id + 12, id + 16,
+		   id + 20);
+	trip_field(req, "apns-topic: %.*s", (int)endpoint->topic_len, endpoint->topic);
+	trip_field(req, "apns-push-type: %s", job->urgent ? "alert" : "background");
+	trip_field(req, "apns-priority: %d", job->urgent ? 10 : 5);
+	trip_field(req, "apns-expiration: %" PRIu64, job->ttl_s ? now_s + job->ttl_s : 0);
+	trip_field(req, "apns-collapse-id: " PUSH_COLLAPSE);
+	trip_field(req, "content-type: application/json");
+	put_payload(req);
 }
 
-/* Those whose status does not say enough. */
+/* APNs error reasons that need different handling than their HTTP status implies. */
 static const struct {
 	const char *reason;
-	int is;
+	int kind;
 } reasons[] = {
 	{ "IdleTimeout", V_AGAIN },	   /* 400: the connection was closing */
-	{ "ExpiredProviderToken", V_KEY }, /* 403, as the next two */
+	{ "ExpiredProviderToken", V_KEY }, /* 403, like the next two */
 	{ "InvalidProviderToken", V_KEY },
 	{ "MissingProviderToken", V_KEY },
 	{ "TooManyProviderTokenUpdates", V_LOCKED }, /* 429 */
 };
 
-static int meaning(unsigned status, const char *reason)
+static int classify_response(unsigned status, const char *reason)
 {
 	unsigned i;
 
 	for (i = 0; i < sizeof reasons / sizeof reasons[0]; i++)
 		if (strcmp(reason, reasons[i].reason) == 0)
-			return reasons[i].is;
+			return reasons[i].kind;
 	switch (status) {
 	case 200:
 		return V_SENT;
@@ -199,37 +200,46 @@ static int meaning(unsigned status, const char *reason)
 	}
 }
 
-static void apns_read(struct trip *t, unsigned status, const struct buf *answer, struct verdict *v)
+static void apns_parse_response(struct trip *req, unsigned status, const struct buf *body,
+				struct verdict *result)
 {
-	json_t *doc = json_loadb((const char *)answer->data, answer->len, JSON_REJECT_DUPLICATES,
-				 NULL);
+	json_t *doc = json_loadb((const char *)body->data, body->len, JSON_REJECT_DUPLICATES, NULL);
 	const char *reason = json_string_value(json_object_get(doc, "reason"));
-	json_int_t at = json_integer_value(json_object_get(doc, "timestamp"));
+	json_int_t timestamp = json_integer_value(json_object_get(doc, "timestamp"));
 
-	(void)t;
+	(void)req;
 	if (!reason || strspn(reason, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz") !=
 			       strlen(reason))
 		reason = "";
-	verdict_why(v, meaning(status, reason), "%u%s%s", status, *reason ? " " : "", reason);
-	v->gone_ms = at > 0 ? (uint64_t)at : 0;
+	verdict_why(result, classify_response(status, reason), "%u%s%s", status, *reason ? " " : "",
+		    reason);
+	result->gone_ms = timestamp > 0 ? (uint64_t)timestamp : 0;
 	json_decref(doc);
 }
 
-static bool apns_renew(struct trip *t)
+static bool apns_renew(struct trip *req)
 {
-	struct keys *k = t->push->keys[PUSH_APNS];
-	uint64_t now = clock_wall_ms(t->push->clock);
+	struct apns_keys *k = req->push->keys[PUSH_APNS];
+	uint64_t now = clock_wall_ms(req->push->clock);
 
-	if (!k || k->cred.no != t->credential)
+	if (!k || k->cred.no != req->credential)
 		return k != NULL;
-	/* So young and no good: the key is another one, or a clock is wrong. */
-	if (credential_good(&k->cred, now) && now - k->cred.made_ms < TOKEN_LEAST_MS)
+	/* If APNs rejects a recent token, the key or the clock is wrong, and a new token would
+	 * fail too. */
+	if (credential_good(&k->cred, now) && now - k->cred.made_ms < TOKEN_MIN_AGE_MS)
 		return false;
 	credential_clear(&k->cred);
 	return true;
 }
 
 const struct carrier push_apns = {
-	"apns",	    apns_load, apns_unload, apns_server, apns_ready,
-	apns_write, apns_read, apns_renew,  V_LOCKED,
+	"apns",
+	apns_load,
+	apns_unload,
+	apns_select_server,
+	apns_get_credential,
+	apns_build_request,
+	apns_parse_response,
+	apns_renew,
+	V_LOCKED,
 };

@@ -1,6 +1,6 @@
-/* Google: FCM HTTP v1.  Who we are says an access token, which Google gives for an
- * assertion that the service account's key has signed (RFC 7523, 2.1).
- * firebase.google.com/docs/reference/fcm/rest/v1/projects.messages and ErrorCode. */
+/* Provider for Firebase Cloud Messaging (FCM), HTTP v1 API. Requests carry an OAuth 2.0 access
+ * token, which Google issues in exchange for a JWT signed with the service account's key (RFC
+ * 7523, section 2.1). See firebase.google.com/docs/reference/fcm/rest/v1/projects.messages. */
 #include "base/alloc.h"
 #include "base/logf.h"
 #include "base/crypto/secret.h"
@@ -12,55 +12,58 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define ASSERTION_S 3600
-#define EARLY_S 300 /* a token is not used in its last minutes */
-#define ACCESS_MAX 4096
+#define ASSERTION_LIFETIME_S 3600
+#define REFRESH_MARGIN_S 300 /* refresh a token this long before it expires */
+#define ACCESS_TOKEN_MAX 4096
 #define SCOPE "https://www.googleapis.com/auth/firebase.messaging"
 #define GRANT "urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer"
 
-struct keys {
+struct fcm_keys {
 	struct push *push;
 	struct jws_key *key;
 	char *project, *key_id, *email, *token_url;
 	struct credential cred;
-	struct fetch_req asking;
-	bool asks;
+	struct fetch_req token_request;
+	bool token_pending;
 	struct buf form;
 };
 
-/* ---- the service account's file ------------------------------------------------------- */
+/* ---- Service account file ---------------------------------------------------------------- */
 
-static bool plain(const char *s)
+static bool is_safe_string(const char *s)
 {
 	return *s && strlen(s) < 400 &&
 	       strspn(s, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 			 "0123456789-._@:") == strlen(s);
 }
 
-/* A member that goes into JSON and URLs as it is. */
-static int member(const json_t *doc, const char *name, char **out, struct err *e)
+/* Copies a string field. Its characters are restricted because it is later inserted into JSON
+ * and URLs without escaping. */
+static int read_string_field(const json_t *doc, const char *name, char **out, struct err *e)
 {
 	const char *s = json_string_value(json_object_get(doc, name));
 
 	if (!s)
-		return err_set(e, ERR_FORMAT, "no text \"%s\"", name);
-	if (!plain(s))
-		return err_set(e, ERR_FORMAT, "\"%s\" has letters that it cannot have", name);
+		return err_set(e, ERR_FORMAT, "field \"%s\" is missing or not a string", name);
+	if (!is_safe_string(s))
+		return err_set(e, ERR_FORMAT,
+			       "field \"%s\" is empty, too long or contains invalid characters",
+			       name);
 	*out = xstrdup(s);
 	return 0;
 }
 
-static int read_key(struct keys *k, const json_t *doc, struct err *e)
+static int read_key(struct fcm_keys *k, const json_t *doc, struct err *e)
 {
 	const char *pem = json_string_value(json_object_get(doc, "private_key"));
 
 	if (!pem)
-		return err_set(e, ERR_FORMAT, "no text \"private_key\"");
+		return err_set(e, ERR_FORMAT, "field \"private_key\" is missing or not a string");
 	return jws_key_read(&k->key, JWS_RS256, pem, strlen(pem), e) ? err_wrap(e, "private_key") :
 								       0;
 }
 
-static int read_token_url(struct keys *k, const json_t *doc, struct err *e)
+static int read_token_url(struct fcm_keys *k, const json_t *doc, struct err *e)
 {
 	const char *url = json_string_value(json_object_get(doc, "token_uri"));
 
@@ -72,18 +75,18 @@ static int read_token_url(struct keys *k, const json_t *doc, struct err *e)
 	return 0;
 }
 
-static int read_account(struct keys *k, const struct buf *text, struct err *e)
+static int read_account(struct fcm_keys *k, const struct buf *text, struct err *e)
 {
 	json_error_t je;
 	json_t *doc = json_loadb((const char *)text->data, text->len, JSON_REJECT_DUPLICATES, &je);
-	int rv = doc ? 0 : err_set(e, ERR_FORMAT, "no JSON: line %d", je.line);
+	int rv = doc ? 0 : err_set(e, ERR_FORMAT, "invalid JSON at line %d", je.line);
 
 	if (!rv)
-		rv = member(doc, "project_id", &k->project, e);
+		rv = read_string_field(doc, "project_id", &k->project, e);
 	if (!rv)
-		rv = member(doc, "private_key_id", &k->key_id, e);
+		rv = read_string_field(doc, "private_key_id", &k->key_id, e);
 	if (!rv)
-		rv = member(doc, "client_email", &k->email, e);
+		rv = read_string_field(doc, "client_email", &k->email, e);
 	if (!rv)
 		rv = read_token_url(k, doc, e);
 	if (!rv)
@@ -94,11 +97,11 @@ static int read_account(struct keys *k, const struct buf *text, struct err *e)
 
 static void fcm_unload(struct push *p, void *state)
 {
-	struct keys *k = state;
+	struct fcm_keys *k = state;
 
 	(void)p;
-	if (k->asks)
-		fetch_cancel(&k->asking);
+	if (k->token_pending)
+		fetch_cancel(&k->token_request);
 	jws_key_free(k->key);
 	credential_clear(&k->cred);
 	secret_release(&k->form);
@@ -114,7 +117,7 @@ static int fcm_load(struct push *p, void **out, struct err *e)
 	const struct conf *c = p->conf;
 	const char *url = *c->push.fcm_url ? c->push.fcm_url : "https://fcm.googleapis.com";
 	struct buf text = BUF_INIT;
-	struct keys *k;
+	struct fcm_keys *k;
 	int rv;
 
 	if (!*c->push.fcm_account)
@@ -139,64 +142,66 @@ static int fcm_load(struct push *p, void **out, struct err *e)
 	return 0;
 }
 
-/* ---- the access token -------------------------------------------------------------------- */
+/* ---- Access token ------------------------------------------------------------------------ */
 
-/* It goes into a field of requests: RFC 6750, 2.1. */
-static bool read_access(struct keys *k, const struct buf *answer)
+/* Parses and stores the access token. It must be printable ASCII because it is sent in a header
+ * (RFC 6750, section 2.1). */
+static bool parse_access_token(struct fcm_keys *k, const struct buf *body)
 {
-	json_t *doc = json_loadb((const char *)answer->data, answer->len, 0, NULL);
+	json_t *doc = json_loadb((const char *)body->data, body->len, 0, NULL);
 	const char *s = json_string_value(json_object_get(doc, "access_token"));
-	json_int_t lives = json_integer_value(json_object_get(doc, "expires_in"));
-	bool good = s && *s && strlen(s) <= ACCESS_MAX && lives > 0;
+	json_int_t lifetime_s = json_integer_value(json_object_get(doc, "expires_in"));
+	bool valid = s && *s && strlen(s) <= ACCESS_TOKEN_MAX && lifetime_s > 0;
 	size_t i;
 
-	for (i = 0; good && s[i]; i++)
-		good = s[i] > ' ' && s[i] <= '~';
-	if (lives > 86400)
-		lives = 86400;
-	/* One that lives no longer is used all the same, for half of its time. */
-	lives = lives > 2 * EARLY_S ? lives - EARLY_S : (lives + 1) / 2;
-	if (good)
+	for (i = 0; valid && s[i]; i++)
+		valid = s[i] > ' ' && s[i] <= '~';
+	if (lifetime_s > 86400)
+		lifetime_s = 86400;
+	/* A short-lived token is used for half of its lifetime. */
+	lifetime_s = lifetime_s > 2 * REFRESH_MARGIN_S ? lifetime_s - REFRESH_MARGIN_S :
+							 (lifetime_s + 1) / 2;
+	if (valid)
 		credential_set(k->push, &k->cred, xasprintf("authorization: Bearer %s", s),
-			       clock_wall_ms(k->push->clock), (uint64_t)lives * 1000);
+			       clock_wall_ms(k->push->clock), (uint64_t)lifetime_s * 1000);
 	json_decref(doc);
-	return good;
+	return valid;
 }
 
-static void on_access(struct fetch_req *r, unsigned status, const struct buf *answer,
-		      const char *why)
+static void on_token_response(struct fetch_req *r, unsigned status, const struct buf *body,
+			      const char *reason)
 {
-	struct keys *k = r->arg;
-	struct verdict v = { 0 };
+	struct fcm_keys *k = r->arg;
+	struct verdict result = { 0 };
 
-	k->asks = false;
+	k->token_pending = false;
 	secret_release(&k->form);
-	if (status == 200 && read_access(k, answer)) {
+	if (status == 200 && parse_access_token(k, body)) {
 		push_unpark(k->push, &push_fcm, NULL);
 		return;
 	}
-	/* RFC 6749, 5.2: 400 and 401 are about who we are. */
-	verdict_why(&v, status == 400 || status == 401 || status == 403 ? V_LOCKED : V_ILL,
+	/* These statuses mean that the service account was rejected (RFC 6749, section 5.2). */
+	verdict_why(&result, status == 400 || status == 401 || status == 403 ? V_LOCKED : V_ILL,
 		    "no access token: %u", status);
-	log_event(LOG_WARN, "push_auth_failed", "status=%u why=%s", status,
-		  log_quote(why ? why : "refused"));
-	push_unpark(k->push, &push_fcm, &v);
+	log_event(LOG_WARN, "push_auth_failed", "status=%u reason=%s", status,
+		  log_quote(reason ? reason : "refused"));
+	push_unpark(k->push, &push_fcm, &result);
 }
 
-static void ask(struct keys *k)
+static void request_access_token(struct fcm_keys *k)
 {
 	struct push *p = k->push;
 	uint64_t now_s = clock_wall_ms(p->clock) / 1000;
 	char *header = xasprintf(",\"kid\":\"%s\"", k->key_id);
 	char *claims = xasprintf("{\"iss\":\"%s\",\"scope\":\"" SCOPE "\",\"aud\":\"%s\","
 				 "\"iat\":%" PRIu64 ",\"exp\":%" PRIu64 "}",
-				 k->email, k->token_url, now_s, now_s + ASSERTION_S);
+				 k->email, k->token_url, now_s, now_s + ASSERTION_LIFETIME_S);
 
 	buf_puts(&k->form, "grant_type=" GRANT "&assertion=");
 	jws_put(&k->form, k->key, header, claims);
 	free(header);
 	free(claims);
-	k->asking = (struct fetch_req){
+	k->token_request = (struct fetch_req){
 		.url = k->token_url,
 		.headers = { "content-type: application/x-www-form-urlencoded" },
 		.body = k->form.data,
@@ -204,62 +209,62 @@ static void ask(struct keys *k)
 		.timeout_ms = (uint32_t)p->conf->push.timeout_ms,
 		.near = p->conf->push.allow_private_hosts,
 		.ca = *p->conf->push.ca ? p->conf->push.ca : NULL,
-		.done = on_access,
+		.done = on_token_response,
 		.arg = k,
 	};
-	k->asks = true;
-	AZ(fetch_send(p->fetch, &k->asking));
+	k->token_pending = true;
+	AZ(fetch_send(p->fetch, &k->token_request));
 }
 
-static const struct credential *fcm_ready(struct trip *t)
+static const struct credential *fcm_get_credential(struct trip *req)
 {
-	struct keys *k = t->push->keys[PUSH_FCM];
+	struct fcm_keys *k = req->push->keys[PUSH_FCM];
 
-	if (credential_good(&k->cred, clock_wall_ms(t->push->clock)))
+	if (credential_good(&k->cred, clock_wall_ms(req->push->clock)))
 		return &k->cred;
-	if (!k->asks)
-		ask(k);
+	if (!k->token_pending)
+		request_access_token(k);
 	return NULL;
 }
 
-static bool fcm_renew(struct trip *t)
+static bool fcm_renew(struct trip *req)
 {
-	struct keys *k = t->push->keys[PUSH_FCM];
+	struct fcm_keys *k = req->push->keys[PUSH_FCM];
 
-	if (k && k->cred.no == t->credential)
+	if (k && k->cred.no == req->credential)
 		credential_clear(&k->cred);
 	return k != NULL;
 }
 
-/* ---- messages ------------------------------------------------------------------------------ */
+/* ---- Notifications ----------------------------------------------------------------------- */
 
-static struct server *fcm_server(struct push *p, const struct push_place *to)
+static struct server *fcm_select_server(struct push *p, const struct push_place *endpoint)
 {
-	(void)to;
+	(void)endpoint;
 	return &p->google;
 }
 
-static void fcm_write(struct trip *t)
+static void fcm_build_request(struct trip *req)
 {
-	const struct keys *k = t->push->keys[PUSH_FCM];
-	const struct push_job *j = t->job;
+	const struct fcm_keys *k = req->push->keys[PUSH_FCM];
+	const struct push_job *job = req->job;
 	char id[33];
 
-	trip_id(t, id);
-	trip_url(t, "%s/v1/projects/%s/messages:send", t->server->name, k->project);
-	trip_field(t, "content-type: application/json");
-	buf_printf(&t->body, "{\"message\":{\"token\":\"%.*s\",\"data\":{\"quipu\":\"%s\"",
-		   (int)j->place.token_len, j->place.token, id);
-	if (j->badge != UINT32_MAX)
-		buf_printf(&t->body, ",\"badge\":\"%" PRIu32 "\"", j->badge);
-	buf_printf(&t->body,
+	trip_id(req, id);
+	trip_url(req, "%s/v1/projects/%s/messages:send", req->server->name, k->project);
+	trip_field(req, "content-type: application/json");
+	buf_printf(&req->body, "{\"message\":{\"token\":\"%.*s\",\"data\":{\"quipu\":\"%s\"",
+		   (int)job->place.token_len, job->place.token, id);
+	if (job->badge != UINT32_MAX)
+		buf_printf(&req->body, ",\"badge\":\"%" PRIu32 "\"", job->badge);
+	buf_printf(&req->body,
 		   "},\"android\":{\"priority\":\"%s\",\"ttl\":\"%" PRIu32 "s\","
 		   "\"collapse_key\":\"" PUSH_COLLAPSE "\"}}}",
-		   j->urgent ? "HIGH" : "NORMAL", j->ttl_s);
+		   job->urgent ? "HIGH" : "NORMAL", job->ttl_s);
 }
 
-/* errorCode of the detail that is FCM's own; else the status of all Google answers. */
-static const char *code_of(const json_t *doc)
+/* Returns the FCM errorCode of a response, or else the generic Google API status. */
+static const char *find_error_code(const json_t *doc)
 {
 	const json_t *error = json_object_get(doc, "error");
 	const json_t *detail, *details = json_object_get(error, "details");
@@ -277,18 +282,18 @@ static const char *code_of(const json_t *doc)
 
 static const struct {
 	const char *code;
-	int is;
+	int kind;
 } codes[] = {
 	{ "UNREGISTERED", V_GONE },	       /* 404 */
 	{ "SENDER_ID_MISMATCH", V_REFUSED },   /* 403: registered with another project */
 	{ "INVALID_ARGUMENT", V_REFUSED },     /* 400 */
-	{ "THIRD_PARTY_AUTH_ERROR", V_LATER }, /* 401: the project lacks a key for this kind */
+	{ "THIRD_PARTY_AUTH_ERROR", V_LATER }, /* 401: the project lacks a key for this platform */
 	{ "QUOTA_EXCEEDED", V_ILL },	       /* 429 */
 	{ "UNAVAILABLE", V_ILL },	       /* 503 */
 	{ "INTERNAL", V_ILL },		       /* 500 */
 };
 
-static int meaning(unsigned status, const char *code)
+static int classify_response(unsigned status, const char *code)
 {
 	unsigned i;
 
@@ -296,7 +301,7 @@ static int meaning(unsigned status, const char *code)
 		return V_SENT;
 	for (i = 0; i < sizeof codes / sizeof codes[0]; i++)
 		if (strcmp(code, codes[i].code) == 0)
-			return codes[i].is;
+			return codes[i].kind;
 	switch (status) {
 	case 400:
 	case 413:
@@ -311,22 +316,31 @@ static int meaning(unsigned status, const char *code)
 	}
 }
 
-static void fcm_read(struct trip *t, unsigned status, const struct buf *answer, struct verdict *v)
+static void fcm_parse_response(struct trip *req, unsigned status, const struct buf *body,
+			       struct verdict *result)
 {
-	json_t *doc = json_loadb((const char *)answer->data, answer->len, 0, NULL);
-	const char *code = code_of(doc);
+	json_t *doc = json_loadb((const char *)body->data, body->len, 0, NULL);
+	const char *code = find_error_code(doc);
 
-	(void)t;
+	(void)req;
 	if (strspn(code, "ABCDEFGHIJKLMNOPQRSTUVWXYZ_") != strlen(code))
 		code = "";
-	verdict_why(v, meaning(status, code), "%u%s%s", status, *code ? " " : "", code);
-	/* "If there is no Retry-After, 60 s." */
-	if (status == 429 && !v->said_ms)
-		v->retry_ms = 60000;
+	verdict_why(result, classify_response(status, code), "%u%s%s", status, *code ? " " : "",
+		    code);
+	/* FCM recommends waiting 60 seconds if a 429 response has no Retry-After header. */
+	if (status == 429 && !result->said_ms)
+		result->retry_ms = 60000;
 	json_decref(doc);
 }
 
 const struct carrier push_fcm = {
-	"fcm",	   fcm_load, fcm_unload, fcm_server, fcm_ready,
-	fcm_write, fcm_read, fcm_renew,	 V_LOCKED,
+	"fcm",
+	fcm_load,
+	fcm_unload,
+	fcm_select_server,
+	fcm_get_credential,
+	fcm_build_request,
+	fcm_parse_response,
+	fcm_renew,
+	V_LOCKED,
 };

@@ -1,13 +1,11 @@
-/* What push.c and the carriers share.  A job's way through them:
+/* Interface between push/push.c and the push providers (APNs, FCM and Web Push).
  *
- *	push_send()    a trip, which the next turn of the loop begins
- *	server()       whom it goes to; his gate is open, or it is for later
- *	ready()        is there a credential?  If not, the trip is parked until there is
- *	write()        the request
- *	read()         what the answer means
- *	settle()       once more with a new credential or connection, or done()
+ * push_send() creates a request, which starts in the next event loop iteration. push.c selects
+ * a server and checks its circuit breaker. It then obtains a credential, parking the request if
+ * one must be fetched, and has the provider build the HTTP request and classify the response.
+ * It retries once after a rejected credential and once after a broken connection.
  *
- * One loop, no threads. */
+ * Everything runs on one event loop. */
 #ifndef QUIPU_PUSH_PROVIDER_PROVIDER_H
 #define QUIPU_PUSH_PROVIDER_PROVIDER_H
 
@@ -20,39 +18,42 @@
 #include "push/provider/webpush_crypto.h"
 
 #define PUSH_HOST_MAX 253
-#define PUSH_KINDS 4	      /* enum push_kind, and 0 */
-#define PUSH_LOCKED_MS 300000 /* rest after "we do not know you" */
-#define PUSH_COLLAPSE "inbox" /* a device shows one alert, the newest */
+#define PUSH_KINDS 4	      /* size of arrays indexed by enum push_kind */
+#define PUSH_LOCKED_MS 300000 /* backoff after an authentication failure */
+#define PUSH_COLLAPSE "inbox" /* collapse key: a device shows only the newest alert */
 
-/* What stands in a request to say who we are. */
+/* A cached Authorization header. */
 struct credential {
-	char *field;		    /* "Authorization: ..."; NULL: none yet */
-	uint64_t made_ms, until_ms; /* Unix time; a new one is made after that */
-	unsigned no;		    /* of this process, to know it again */
+	char *field;		    /* the complete header line, or NULL */
+	uint64_t made_ms, until_ms; /* validity period, in Unix time */
+	unsigned no;		    /* distinguishes successive credentials in this process */
 };
 
 struct server {
-	char *name; /* for people: the origin */
+	char *name; /* base URL */
 	struct gate gate;
-	struct credential cred; /* web: for this server alone */
-	unsigned open;		/* trips to it */
-	bool proven;		/* it has answered once */
-	uint64_t used_ms;	/* web: who was used last stays longest */
+	struct credential cred; /* Web Push only: VAPID token for this origin */
+	unsigned open;		/* requests in flight */
+	bool proven;		/* has responded at least once */
+	uint64_t used_ms;	/* Web Push only: last use, for LRU eviction */
 };
 
 struct push {
 	const struct conf *conf;
 	struct clock *clock;
 	struct rand *rand;
-	struct fetch *fetch;	 /* to Apple and Google */
-	struct fetch *fetch_web; /* its own: who names servers can fill it */
-	void *timer;		 /* uv_timer_t; it closes after us */
-	void *keys[PUSH_KINDS];	 /* each carrier's; NULL: it is not there */
+	struct fetch *fetch; /* connection pool for APNs and FCM */
+	/* Web Push has a separate pool because its servers are chosen by clients, who could
+	 * exhaust the pool. */
+	struct fetch *fetch_web;
+	void *timer;		/* uv_timer_t, freed by its close callback */
+	void *keys[PUSH_KINDS]; /* per provider; NULL if it is not configured */
 	struct list fresh, parked, sent;
 	unsigned n_jobs;
 	struct server apple[2], google; /* apple: production, sandbox */
-	struct map web;			/* struct server by hash of the origin */
-	unsigned n_strangers;		/* trips to servers of it that are not proven */
+	struct map web;			/* hash of the origin -> struct push_server */
+	/* Requests in flight to Web Push servers that have never responded. */
+	unsigned n_strangers;
 	unsigned last_credential;
 };
 
@@ -61,13 +62,13 @@ struct trip {
 	struct push *push;
 	struct push_job *job;
 	const struct carrier *carrier;
-	struct server *server; /* whose gate it has passed */
+	struct server *server; /* set once the circuit breaker admits the request */
 	struct fetch_req req;
 	char *url, *field[FETCH_HEADERS_MAX];
 	unsigned n_fields;
 	struct buf body;
-	unsigned credential; /* no of the one it went with */
-	bool renewed, again; /* had its second try: new credential, connection */
+	unsigned credential; /* serial number of the credential that was sent */
+	bool renewed, again; /* already retried with a new credential; on a new connection */
 	uint64_t sent_us;
 };
 
@@ -76,66 +77,82 @@ struct verdict {
 		V_SENT,
 		V_GONE,
 		V_REFUSED,
-		V_LATER,  /* this device; the server is well */
-		V_ILL,	  /* the server is not */
-		V_AGAIN,  /* at once, on another connection */
-		V_KEY,	  /* the credential is no good: a new one */
-		V_LOCKED, /* we are not welcome, until somebody sees to it */
+		V_LATER,  /* this device is throttled, but the server is healthy */
+		V_ILL,	  /* counts against the circuit breaker */
+		V_AGAIN,  /* retry immediately on another connection */
+		V_KEY,	  /* retry with a new credential */
+		V_LOCKED, /* the operator must correct the configuration */
 	} is;
-	uint32_t retry_ms; /* of the job, at least */
-	uint32_t said_ms;  /* Retry-After, for the server; 0: none */
+	uint32_t retry_ms; /* minimum delay before the job is retried */
+	uint32_t said_ms;  /* the Retry-After header, or 0 */
 	uint64_t gone_ms;
-	char why[64]; /* of few different texts: it labels metrics */
+	char why[64]; /* short description; never contains the device token */
 };
 
 struct carrier {
 	const char *name;
-	/* Credentials by [push] of the configuration: *keys stays NULL where there are
-	 * none.  Errors name the setting. */
+	/* Loads the keys named in the [push] settings. Leaves *keys NULL if the provider is not
+	 * configured. Errors name the setting. */
 	int (*load)(struct push *p, void **keys, struct err *e);
 	void (*unload)(struct push *p, void *keys);
-	/* NULL: too many are under way there. */
-	struct server *(*server)(struct push *p, const struct push_place *to);
-	/* The field that says who we are; NULL: it is being asked for, and push_unpark()
-	 * comes. */
-	const struct credential *(*ready)(struct trip *t);
-	void (*write)(struct trip *t);
-	void (*read)(struct trip *t, unsigned status, const struct buf *answer, struct verdict *v);
-	/* Forget the credential of the trip, if it is still in use; false: another one
-	 * would be no better. */
-	bool (*renew)(struct trip *t);
-	int stale; /* V_LOCKED, V_REFUSED: when a new one did not help */
+	/* Returns the endpoint's server, or NULL if it has too many requests in flight. */
+	struct server *(*server)(struct push *p, const struct push_place *endpoint);
+	/* Returns the credential, or NULL while one is being fetched. The provider then calls
+	 * push_unpark() when the fetch completes. */
+	const struct credential *(*ready)(struct trip *req);
+	void (*write)(struct trip *req);
+	void (*read)(struct trip *req, unsigned status, const struct buf *body,
+		     struct verdict *result);
+	/* Discards the request's credential if it is still the current one. Returns false if a
+	 * new credential would not help. */
+	bool (*renew)(struct trip *req);
+	int stale; /* result to report if renewing the credential does not help */
 };
 extern const struct carrier push_apns, push_fcm, push_web;
 
-/* ---- for carriers (push.c) ----------------------------------------------------------- */
+/* ---- Helpers for providers (push/push.c) ------------------------------------------------- */
 
-void trip_url(struct trip *t, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-void trip_field(struct trip *t, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-/* "5f0c...", 32 digits, for payloads. */
-void trip_id(const struct trip *t, char out[33]);
-/* Is there one whose time has not come? */
+/* Sets the URL of the request. */
+void trip_url(struct trip *req, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+
+/* Adds a header line. A request has at most FETCH_HEADERS_MAX. */
+void trip_field(struct trip *req, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+
+/* Writes the notification ID as 32 hex digits and a NUL. */
+void trip_id(const struct trip *req, char out[33]);
+
+/* Returns true if the credential is set and valid at Unix time now_ms. */
 bool credential_good(const struct credential *c, uint64_t now_ms);
-/* Takes `field`, which is wiped when another one comes. */
-void credential_set(struct push *p, struct credential *c, char *field, uint64_t now_ms,
-		    uint64_t lives_ms);
+
+/* Replaces the credential. Takes ownership of `header`. */
+void credential_set(struct push *p, struct credential *c, char *header, uint64_t now_ms,
+		    uint64_t lifetime_ms);
+
+/* Wipes and frees the header. */
 void credential_clear(struct credential *c);
-/* The waiting trips of this carrier go on (v NULL) or have this verdict. */
-void push_unpark(struct push *p, const struct carrier *c, const struct verdict *v);
-void verdict_why(struct verdict *v, int is, const char *fmt, ...)
+
+/* Resumes the provider's parked requests if `result` is NULL, and otherwise fails them with it. */
+void push_unpark(struct push *p, const struct carrier *c, const struct verdict *result);
+
+/* Sets the kind of a result and formats its reason. */
+void verdict_why(struct verdict *result, int kind, const char *fmt, ...)
 	__attribute__((format(printf, 3, 4)));
 
-/* ---- URLs (push/endpoint.c) ------------------------------------------------------------------- */
+/* ---- URLs and settings ------------------------------------------------------------------- */
 
-/* Length of https://host[:port] in front of a URL, 0: it is none that a request can go
- * to.  The usual port is left out (RFC 6454, 6.2).  Plain http is for loopback. */
+/* Returns the length of the URL's origin, https://host[:port], or 0 if the URL is invalid. The
+ * default port is excluded (RFC 6454, section 6.2). Plain HTTP is valid only for loopback
+ * hosts. */
 size_t push_url_origin(const char *url, size_t n);
-/* A server of ours, by a setting: https, and with push.allow_private_hosts plain http too. */
+
+/* Validates a configured provider URL. Plain HTTP requires push.allow_private_hosts. Returns 0
+ * or ERR_CONFIG. */
 int push_url_check(const struct push *p, const char *url, struct err *e);
-/* The same without a slash at its end; the caller's. */
+
+/* Returns a copy of `url` without a trailing slash. The caller frees it. */
 char *push_server_name(const char *url);
 
-/* A secret file that a setting names; errors say which. */
+/* Reads the secret file at `path`. Errors are prefixed with `setting`. */
 int push_secret(const char *setting, const char *path, struct buf *out, struct err *e);
 
 #endif

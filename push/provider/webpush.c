@@ -1,6 +1,8 @@
-/* Web Push (RFC 8030) to whatever service a browser has, and by the same protocol to
- * UnifiedPush.  People name these servers, so a new one gets little of us until it has
- * answered once: whoever registers a server that hangs holds up nobody else. */
+/* Provider for Web Push (RFC 8030), which serves browsers and UnifiedPush.
+ *
+ * Clients choose the servers. A server is therefore "unproven", and allowed only a few
+ * concurrent requests, until it has responded once. This keeps a client that registers an
+ * unresponsive server from delaying other accounts. */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/crypto/hash.h"
@@ -13,37 +15,37 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define SERVERS_MAX 256			      /* known at one time */
-#define OPEN_MAX 256			      /* trips to one that has answered */
-#define NEW_OPEN_MAX 4			      /* to one that has not */
-#define STRANGERS_MAX (fetch_pool_size() / 2) /* to all of those together */
-#define TOKEN_MS (12 * 3600000u)	      /* RFC 8292, 2: at most 24 h */
-#define BODY_LEN 96			      /* of all bodies: their length says nothing */
+#define SERVERS_MAX 256				   /* servers tracked at one time */
+#define IN_FLIGHT_MAX 256			   /* per server that has responded */
+#define UNPROVEN_IN_FLIGHT_MAX 4		   /* per unproven server */
+#define UNPROVEN_TOTAL_MAX (fetch_pool_size() / 2) /* for all unproven servers together */
+#define TOKEN_LIFETIME_MS (12 * 3600000u)	   /* at most 24 hours (RFC 8292, section 2) */
+#define BODY_LEN 96 /* payloads are padded to this size to hide their length */
 
-struct keys {
+struct vapid_keys {
 	struct jws_key *key;
 	uint8_t point[WEB_POINT_LEN];
-	char *k; /* the same in base64url */
+	char *point_base64; /* the public key in base64url */
 };
 
-/* ---- credentials ----------------------------------------------------------------------- */
+/* ---- Credentials ------------------------------------------------------------------------- */
 
 static int check_contact(const char *s, struct err *e)
 {
 	if ((strncmp(s, "mailto:", 7) && strncmp(s, "https://", 8)) || strpbrk(s, "\"\\ <>"))
 		return err_set(e, ERR_CONFIG,
-			       "push.web_contact: mailto:ADDRESS or an https "
-			       "URL, by which push services find who runs this");
+			       "push.web_contact: expected mailto:ADDRESS or an https URL "
+			       "at which push services can contact the operator");
 	return 0;
 }
 
 static void web_unload(struct push *p, void *state)
 {
-	struct keys *k = state;
+	struct vapid_keys *k = state;
 
 	(void)p;
 	jws_key_free(k->key);
-	free(k->k);
+	free(k->point_base64);
 	free(k);
 }
 
@@ -51,7 +53,7 @@ static int web_load(struct push *p, void **out, struct err *e)
 {
 	const struct conf *c = p->conf;
 	struct buf pem = BUF_INIT, text = BUF_INIT;
-	struct keys *k;
+	struct vapid_keys *k;
 	int rv;
 
 	if (!*c->push.web_key)
@@ -72,57 +74,57 @@ static int web_load(struct push *p, void **out, struct err *e)
 	jws_key_point(k->key, k->point);
 	base64url_put(&text, k->point, sizeof k->point);
 	buf_u8(&text, 0);
-	k->k = (char *)text.data;
+	k->point_base64 = (char *)text.data;
 	*out = k;
 	return 0;
 }
 
 bool push_web_key(const struct push *p, uint8_t out[65])
 {
-	const struct keys *k = p->keys[PUSH_WEB];
+	const struct vapid_keys *k = p->keys[PUSH_WEB];
 
 	if (k)
 		memcpy(out, k->point, WEB_POINT_LEN);
 	return k != NULL;
 }
 
-/* RFC 8292: for one origin, as it is written there. */
-static const struct credential *web_ready(struct trip *t)
+/* Returns the VAPID token for the server's origin (RFC 8292), signing a new one if necessary. */
+static const struct credential *web_get_credential(struct trip *req)
 {
-	struct push *p = t->push;
-	const struct keys *k = p->keys[PUSH_WEB];
-	struct credential *c = &t->server->cred;
+	struct push *p = req->push;
+	const struct vapid_keys *k = p->keys[PUSH_WEB];
+	struct credential *c = &req->server->cred;
 	uint64_t now = clock_wall_ms(p->clock);
 	struct buf b = BUF_INIT;
 	char *claims;
 
 	if (credential_good(c, now))
 		return c;
-	/* It is renewed when half of its time is left. */
-	claims = xasprintf("{\"aud\":\"%s\",\"exp\":%" PRIu64 ",\"sub\":\"%s\"}", t->server->name,
-			   (now + TOKEN_MS) / 1000, p->conf->push.web_contact);
+	/* The token is renewed after half of its lifetime. */
+	claims = xasprintf("{\"aud\":\"%s\",\"exp\":%" PRIu64 ",\"sub\":\"%s\"}", req->server->name,
+			   (now + TOKEN_LIFETIME_MS) / 1000, p->conf->push.web_contact);
 	buf_puts(&b, "authorization: vapid t=");
 	jws_put(&b, k->key, "", claims);
 	free(claims);
-	buf_printf(&b, ",k=%s", k->k);
+	buf_printf(&b, ",k=%s", k->point_base64);
 	buf_u8(&b, 0);
-	credential_set(p, c, (char *)b.data, now, TOKEN_MS / 2);
+	credential_set(p, c, (char *)b.data, now, TOKEN_LIFETIME_MS / 2);
 	return c;
 }
 
-static bool web_renew(struct trip *t)
+static bool web_renew(struct trip *req)
 {
-	struct credential *c = &t->server->cred;
+	struct credential *c = &req->server->cred;
 
-	if (c->no == t->credential)
+	if (c->no == req->credential)
 		credential_clear(c);
-	return t->push->keys[PUSH_WEB] != NULL;
+	return req->push->keys[PUSH_WEB] != NULL;
 }
 
-/* ---- servers ----------------------------------------------------------------------------- */
+/* ---- Servers ----------------------------------------------------------------------------- */
 
-/* The one that nobody used for longest makes room; false: all are in use. */
-static bool forget_one(struct push *p)
+/* Evicts the least recently used idle server. Returns false if all servers are busy. */
+static bool evict_server(struct push *p)
 {
 	struct map_slot *oldest = NULL;
 
@@ -142,66 +144,66 @@ static bool forget_one(struct push *p)
 	return oldest != NULL;
 }
 
-static struct server *web_server(struct push *p, const struct push_place *to)
+static struct server *web_select_server(struct push *p, const struct push_place *endpoint)
 {
-	size_t n = push_url_origin(to->token, to->token_len);
-	uint64_t key = xxh3(to->token, n);
+	size_t n = push_url_origin(endpoint->token, endpoint->token_len);
+	uint64_t key = xxh3(endpoint->token, n);
 	struct server *s = map_get(&p->web, key);
 
 	if (!s) {
-		if (p->web.len >= SERVERS_MAX && !forget_one(p))
+		if (p->web.len >= SERVERS_MAX && !evict_server(p))
 			return NULL;
 		s = xcalloc(1, sizeof *s);
-		s->name = xasprintf("%.*s", (int)n, to->token);
+		s->name = xasprintf("%.*s", (int)n, endpoint->token);
 		map_put(&p->web, key, s);
 	}
-	/* Another one of the same hash: it waits until this one is forgotten. */
-	if (strlen(s->name) != n || memcmp(s->name, to->token, n))
+	/* After a hash collision, the new origin must wait until the other one is evicted. */
+	if (strlen(s->name) != n || memcmp(s->name, endpoint->token, n))
 		return NULL;
-	if (s->open >= (s->proven ? OPEN_MAX : NEW_OPEN_MAX) ||
-	    (!s->proven && p->n_strangers >= STRANGERS_MAX))
+	if (s->open >= (s->proven ? IN_FLIGHT_MAX : UNPROVEN_IN_FLIGHT_MAX) ||
+	    (!s->proven && p->n_strangers >= UNPROVEN_TOTAL_MAX))
 		return NULL;
 	s->used_ms = clock_ms(p->clock);
 	return s;
 }
 
-/* ---- messages ------------------------------------------------------------------------------ */
+/* ---- Notifications ----------------------------------------------------------------------- */
 
-static void put_body(struct trip *t)
+static void put_body(struct trip *req)
 {
-	const struct push_job *j = t->job;
-	struct rand *rand = t->push->rand;
+	const struct push_job *job = req->job;
+	struct rand *rand = req->push->rand;
 	uint8_t scalar[32], salt[WEB_SALT_LEN];
 	char text[BODY_LEN], id[33];
 	int n;
 
-	trip_id(t, id);
-	n = j->badge == UINT32_MAX ?
+	trip_id(req, id);
+	n = job->badge == UINT32_MAX ?
 		    snprintf(text, sizeof text, "{\"quipu\":\"%s\"}", id) :
 		    snprintf(text, sizeof text, "{\"quipu\":\"%s\",\"badge\":%" PRIu32 "}", id,
-			     j->badge);
+			     job->badge);
 	rand_fill(rand, salt, sizeof salt);
 	do
 		rand_fill(rand, scalar, sizeof scalar);
-	while (!web_seal(&t->body, j->place.p256dh, j->place.auth, scalar, salt, text, (size_t)n,
-			 sizeof text - (size_t)n));
+	while (!web_seal(&req->body, job->place.p256dh, job->place.auth, scalar, salt, text,
+			 (size_t)n, sizeof text - (size_t)n));
 	explicit_bzero(scalar, sizeof scalar);
 }
 
-static void web_write(struct trip *t)
+static void web_build_request(struct trip *req)
 {
-	const struct push_job *j = t->job;
+	const struct push_job *job = req->job;
 
-	trip_url(t, "%.*s", (int)j->place.token_len, j->place.token);
-	trip_field(t, "content-type: application/octet-stream");
-	trip_field(t, "content-encoding: aes128gcm");
-	trip_field(t, "ttl: %" PRIu32, j->ttl_s);
-	trip_field(t, "urgency: %s", j->urgent ? "high" : "low");
-	trip_field(t, "topic: " PUSH_COLLAPSE);
-	put_body(t);
+	trip_url(req, "%.*s", (int)job->place.token_len, job->place.token);
+	trip_field(req, "content-type: application/octet-stream");
+	trip_field(req, "content-encoding: aes128gcm");
+	trip_field(req, "ttl: %" PRIu32, job->ttl_s);
+	trip_field(req, "urgency: %s", job->urgent ? "high" : "low");
+	trip_field(req, "topic: " PUSH_COLLAPSE);
+	put_body(req);
 }
 
-static int meaning(unsigned status)
+static int classify_response(unsigned status)
 {
 	switch (status) {
 	case 200 ... 299:
@@ -212,8 +214,8 @@ static int meaning(unsigned status)
 	case 404:
 	case 410:
 		return V_GONE;
-	/* Of this subscription: many people share a server, and nobody may silence it
-	 * for the others. */
+	/* Throttle only this subscription. Many accounts share a server, so one of them must
+	 * not be able to open its circuit breaker. */
 	case 429:
 		return V_LATER;
 	case 500 ... 599:
@@ -223,15 +225,24 @@ static int meaning(unsigned status)
 	}
 }
 
-static void web_read(struct trip *t, unsigned status, const struct buf *answer, struct verdict *v)
+static void web_parse_response(struct trip *req, unsigned status, const struct buf *body,
+			       struct verdict *result)
 {
-	(void)t;
-	(void)answer;
-	verdict_why(v, meaning(status), "%u", status);
+	(void)req;
+	(void)body;
+	verdict_why(result, classify_response(status), "%u", status);
 }
 
-/* Refused with a new token too: it subscribed with another key than ours. */
+/* If a new token is rejected too, the browser subscribed with a different VAPID key. That is a
+ * fault of the endpoint, not of the server. */
 const struct carrier push_web = {
-	"web",	   web_load, web_unload, web_server, web_ready,
-	web_write, web_read, web_renew,	 V_REFUSED,
+	"web",
+	web_load,
+	web_unload,
+	web_select_server,
+	web_get_credential,
+	web_build_request,
+	web_parse_response,
+	web_renew,
+	V_REFUSED,
 };

@@ -1,5 +1,5 @@
-/* What push services carry and cannot read: RFC 8188 (aes128gcm) with the keys of
- * RFC 8291.  Pure functions; who calls has the dice. */
+/* Payload encryption for Web Push: the aes128gcm content coding of RFC 8188 with the key
+ * derivation of RFC 8291. The functions are pure; the caller supplies the random bytes. */
 #ifndef QUIPU_PUSH_PROVIDER_WEBPUSH_CRYPTO_H
 #define QUIPU_PUSH_PROVIDER_WEBPUSH_CRYPTO_H
 
@@ -10,20 +10,21 @@
 #define WEB_POINT_LEN 65
 #define WEB_AUTH_LEN 16
 #define WEB_SALT_LEN 16
-#define WEB_RECORD_MAX 4096 /* of a body: push services must take that (RFC 8030, 7.2) */
+#define WEB_RECORD_MAX 4096 /* body size that push services must accept (RFC 8030, section 7.2) */
 
-/* Is it a point on P-256, uncompressed? */
+/* Returns true if `point` is an uncompressed point on P-256. */
 bool web_point_ok(const uint8_t point[WEB_POINT_LEN]);
 
-/* RFC 8188 with one record: appends header and ciphertext of `n` bytes and `pad` zeros.
- * Key material of any length; `id` of at most 255 bytes. */
+/* Appends an RFC 8188 header and one encrypted record that holds `n` bytes of `p` and `pad`
+ * bytes of padding. The record must fit in WEB_RECORD_MAX. The key ID `id` has at most 255
+ * bytes. */
 void web_record_put(struct buf *out, const void *ikm, size_t ikm_len,
 		    const uint8_t salt[WEB_SALT_LEN], const void *id, size_t id_len, const void *p,
 		    size_t n, size_t pad);
 
-/* RFC 8291: for the browser that has the keys to `point` and `auth`.  `scalar` and `salt`
- * are random, new for each message; false: the scalar is no private key (one of 2^32),
- * draw again. */
+/* Appends a message encrypted for the subscription with public key `point` and secret `auth`
+ * (RFC 8291). `scalar` and `salt` must be fresh random bytes. Returns false if `scalar` is not
+ * a valid private key (probability 2^-32); the caller then retries with another one. */
 bool web_seal(struct buf *out, const uint8_t point[WEB_POINT_LEN], const uint8_t auth[WEB_AUTH_LEN],
 	      const uint8_t scalar[32], const uint8_t salt[WEB_SALT_LEN], const void *p, size_t n,
 	      size_t pad);

@@ -28,8 +28,8 @@ class Bucket:
         self.key = folder / "key"
         self.write_key(service.secret)
         service.make(self.bucket)
-        self.setting = (f"media.store=s3://{self.bucket}/q?key={self.key}&near=yes"
-                        f"&server=http://{service.address}&part_mib=5&silent_s=1")
+        self.setting = (f"media.store=s3://{self.bucket}/q?key={self.key}&allow_private=yes"
+                        f"&server=http://{service.address}&part_mib=5&timeout_s=1")
 
     def write_key(self, secret):
         self.key.touch(0o600)

@@ -126,7 +126,7 @@ def test_one_that_does_not_get_there(node, origin):
     until(lambda: node.admin("media")["origin"]["stuck"] == 1, "the end of its tries",
           2 * WAIT_S)
     assert name_of(bad) in media(node, "stuck").stdout
-    assert "other bytes" in media(node, "stuck").stdout
+    assert "does not match its digest" in media(node, "stuck").stdout
     with open(path, "r+b") as f:
         f.write(bad.data[:3])
     assert "1 objects" in media(node, "retry").stdout

@@ -197,8 +197,8 @@ static int set_up(void **state)
 	getsockname(listener, (struct sockaddr *)&a, &n);
 	pthread_create(&server, NULL, serve, NULL);
 	snprintf(place, sizeof place,
-		 "s3://bucket/q?key=%s&server=http://127.0.0.1:%d&near=yes"
-		 "&silent_s=1&part_mib=5",
+		 "s3://bucket/q?key=%s&server=http://127.0.0.1:%d&allow_private=yes"
+		 "&timeout_s=1&part_mib=5",
 		 path, ntohs(a.sin_port));
 	return uv_loop_init(&loop);
 }
@@ -516,7 +516,7 @@ static void lists(void **state)
 	atomic_store(&turn_at, 0);
 	t = call(store->ops->list, &c, circle);
 	assert_int_equal(t.status, ERR_UNAVAILABLE);
-	assert_non_null(strstr(t.err.msg, "circle"));
+	assert_non_null(strstr(t.err.msg, "does not advance"));
 	t = call(store->ops->list, &c, bomb);
 	assert_int_equal(t.status, ERR_UNAVAILABLE);
 	assert_non_null(strstr(t.err.msg, "document type"));
@@ -685,7 +685,7 @@ static void gives_up(void **state)
 	assert_non_null(strstr(t.err.msg, "AccessDenied"));
 	t = put(MIB6, hasty, &c);
 	assert_int_equal(t.status, ERR_UNAVAILABLE);
-	assert_non_null(strstr(t.err.msg, "before all of it was sent"));
+	assert_non_null(strstr(t.err.msg, "before the body was sent"));
 }
 
 /* ---- addresses --------------------------------------------------------------------- */
@@ -695,7 +695,7 @@ static void places(void **state)
 	/* clang-format off */
 	static const char *const bad[] = {
 		"s3://b?key=k", "s3://bucket", "s3://bucket/a b?key=k", "s3://bucket//a?key=k",
-		"s3://bucket?key=k&near=maybe", "s3://bucket?key=k&part_mib=4",
+		"s3://bucket?key=k&allow_private=maybe", "s3://bucket?key=k&part_mib=4",
 		"s3://bucket?key=k&what=1", "s3://bucket?key=k&server=ftp://a",
 		"s3://bucket?key=k&server=http://a", "s3://bucket?key=k&server=https://a/b",
 	};

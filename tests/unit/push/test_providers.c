@@ -675,7 +675,7 @@ static void test_far_only(void **state)
 		while (!t.done)
 			uv_run(&loop, UV_RUN_ONCE);
 		assert_int_equal(t.outcome, PUSH_REFUSED);
-		assert_string_equal(t.why, "inside address");
+		assert_string_equal(t.why, "private address not allowed");
 	}
 	conf.push.allow_private_hosts = true;
 	assert_int_equal(script.at, 0);
@@ -694,7 +694,7 @@ static void test_time_and_size(void **state)
 	t = send_one(PUSH_WEB);
 	conf.push.timeout_ms = 10000;
 	assert_int_equal(t.outcome, PUSH_LATER);
-	assert_string_equal(t.why, "no answer");
+	assert_string_equal(t.why, "no response");
 	memset(big, ' ', FETCH_ANSWER_MAX + 9);
 	memcpy(big, "201{", 4);
 	big[FETCH_ANSWER_MAX + 9] = 0;

@@ -162,7 +162,7 @@ static void test_what_is_no_place(void **state)
 	refused(place(PUSH_FCM, "", "a\"b"), "FCM");
 	refused(place(PUSH_FCM, "", ""), "FCM");
 	refused(place(PUSH_FCM, "topic", "ab"), "topic");
-	refused(place(77, "", "ab"), "no such carrier");
+	refused(place(77, "", "ab"), "unknown push provider");
 }
 
 static void origin(const char *url, const char *want)
