@@ -1,377 +1,370 @@
-/* Opening, turning and ending a gateway: what its files share. */
+/* Creates the parts of the gateway, connects them, and drives their timers and shutdown. */
 #include "gateway/gateway.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/logf.h"
-#include "base/metric.h"
-#include "media/image.h"
 #include "consensus/cluster/time_sync.h"
-#include "gateway/ws/conn.h"
-#include "base/os/fetch.h"
+#include "gateway/auth/registration.h"
 #include "gateway/auto_accept.h"
-#include "gateway/auth/sms.h"
-#include "gateway/auth/verification_token.h"
-#include "push/dispatcher.h"
-#include "media/service.h"
+#include "gateway/http/server.h"
+#include "gateway/net/listen.h"
+#include "gateway/rest/routes.h"
+#include "gateway/ws/conn.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#define SECOND_MS 1000
-#define DRAIN_LOOK_MS 20
-#define DRAIN_EACH_MS 1	  /* between two goodbyes */
-#define DRAIN_ALL_MS 5000 /* but all within */
+#define RECLAIM_INTERVAL_MS 1000
+#define DRAIN_STEP_MS 20
+#define DRAIN_PER_SESSION_MS 1
+#define DRAIN_SPREAD_MAX_MS 5000
+#define DRAIN_TIMEOUT_MS 10000
 
-static enum token_verdict verify(void *arg, const char *token, size_t len, uint64_t now_s,
-				 struct token_claims *claims, const char **why)
+struct drain {
+	bool active;
+	uint64_t deadline_ms, next_step_ms;
+	unsigned remaining, per_step; /* sessions that are to receive `goodbye` */
+	void (*done)(void *arg);
+	void *arg;
+};
+
+struct gateway {
+	const struct conf *conf;
+	struct gateway_credentials credentials;
+	struct registration registration;
+	struct route route;
+	struct admit admit;
+	struct limits limits;
+	struct session_env session_env;
+	struct http_env http_env;
+	struct listener *listener; /* NULL before gateway_listen() and while draining */
+	struct http *http;
+	struct ws_server *ws;
+	struct drain drain;
+	char *address;
+	uint64_t started_ms, next_reclaim_ms;
+	struct io_context io;
+};
+
+/* ---- credentials ---- */
+
+static int load_credentials(struct gateway_credentials *out, const struct conf *c, bool create,
+			    struct err *e)
 {
-	const struct gateway *g = arg;
-
-	return token_verify(g->keys, token, len, now_s, claims, why);
-}
-
-int gateway_token_keys(const struct gateway *g, struct token_keys **out, bool create, struct err *e)
-{
-	const struct conf *c = g->conf;
+	struct tls_files files = { .cert = c->gateway.tls_cert, .key = c->gateway.tls_key };
 	char *path = c->tokens.key[0] ? xstrdup(c->tokens.key) :
 					xasprintf("%s/token.key", c->node.data);
-	int rv = token_keys_open(out, path, create, g->rand, e);
-
-	free(path);
-	if (rv)
-		return rv;
-	rv = token_keys_names(*out, c->tokens.issuer, c->tokens.audience, e);
-	if (rv) {
-		token_keys_free(*out);
-		*out = NULL;
-	}
-	return rv;
-}
-
-/* Accounts by phone number, where somebody carries the codes. */
-static int open_registration(struct gateway *g, struct err *e)
-{
-	const struct conf *c = g->conf;
-	const char *name = c->registration.provider;
-	char *path;
 	int rv;
 
-	if (!*name)
-		return 0;
-	if (!*c->registration.key && c->n_peers > 1)
-		return err_set(e, ERR_CONFIG,
-			       "registration.provider needs "
-			       "registration.key: one file, the same on all nodes");
-	path = *c->registration.key ? xstrdup(c->registration.key) :
-				      xasprintf("%s/number.key", c->node.data);
-	rv = ticket_key_open(&g->ticket_key, path, true, g->rand, e);
+	*out = (struct gateway_credentials){ 0 };
+	rv = token_keys_open(&out->keys, path, create, &rand_real, e);
 	free(path);
+	if (!rv)
+		rv = token_keys_names(out->keys, c->tokens.issuer, c->tokens.audience, e);
+	if (!rv && files.cert[0] && tls_ctx_new(&out->tls, TLS_SERVER, &files, e))
+		rv = err_wrap(e, "gateway.tls_cert");
 	if (rv)
-		return rv;
-	g->sms = sms_provider(name);
-	if (!g->sms)
-		return err_set(e, ERR_CONFIG,
-			       "registration.provider = %s: there is "
-			       "log, webhook, twilio",
-			       name);
-	rv = g->sms->open(g, &g->sms_state, e);
-	if (rv)
-		g->sms = NULL;
+		gateway_credentials_release(out);
 	return rv;
 }
 
-static int open_depot(struct gateway *g, struct err *e)
+int gateway_credentials_load(struct gateway_credentials *out, const struct conf *conf,
+			     struct err *e)
 {
-	int rv = depot_open(&g->depot, g->loop, g->node, g->clock, g->conf, e);
-
-	if (!rv && !g->depot)
-		log_event(LOG_WARN, "media_disabled", "why=\"no media.path\"");
-	return rv;
+	return load_credentials(out, conf, false, e);
 }
 
-static int open_admin(struct gateway *g, struct err *e)
+void gateway_credentials_release(struct gateway_credentials *c)
 {
-	char *path = xasprintf("%s/admin.sock", g->conf->node.data);
-	int rv = admin_open(&g->admin, g, path, e);
-
-	free(path);
-	return rv;
+	tls_ctx_free(c->tls);
+	token_keys_free(c->keys);
+	*c = (struct gateway_credentials){ 0 };
 }
 
-static void env_init(struct gateway *g)
+void gateway_set_credentials(struct gateway *g, struct gateway_credentials c)
 {
-	struct session_env *env = &g->env;
+	gateway_credentials_release(&g->credentials);
+	g->credentials = c;
+	g->http_env.keys = c.keys;
+}
+
+static enum token_verdict verify_token(void *arg, const char *token, size_t len, uint64_t now_s,
+				       struct token_claims *claims, const char **reason)
+{
+	return token_verify(gateway_token_keys(arg), token, len, now_s, claims, reason);
+}
+
+/* ---- startup ---- */
+
+static void init_router(struct gateway *g, struct node *node)
+{
 	const struct conf *c = g->conf;
 
-	env->node = g->node;
-	env->route = &g->route;
-	env->clock = g->clock;
-	env->rand = g->rand;
-	env->verify = verify;
-	env->verify_arg = g;
-	env->hello_ms = (uint32_t)c->gateway.hello_timeout_ms;
-	env->heartbeat_s = (uint32_t)c->gateway.heartbeat_s;
-	env->window_max = (uint32_t)c->gateway.window_max;
-	env->history_epoch = node_epoch(g->node);
-	env->met = xcalloc(1, sizeof *env->met);
-	env->met->seed = rand_u64(g->rand);
+	route_init(&g->route, node, g->io.clock, g->io.rand);
+	g->route.sched = &g->io.sched;
+	g->route.patience_ms = (uint32_t)c->gateway.send_timeout_ms;
+	usage_rate_init(&g->route.writes, c->quota.write_rate, c->quota.write_burst,
+			rand_u64(g->io.rand));
+}
+
+static void open_websocket_server(struct gateway *g, struct node *node)
+{
+	g->session_env = (struct session_env){
+		.node = node,
+		.route = &g->route,
+		.clock = g->io.clock,
+		.rand = g->io.rand,
+		.verify = verify_token,
+		.verify_arg = g,
+		.hello_ms = (uint32_t)g->conf->gateway.hello_timeout_ms,
+		.heartbeat_s = (uint32_t)g->conf->gateway.heartbeat_s,
+		.window_max = (uint32_t)g->conf->gateway.window_max,
+		.history_epoch = node_epoch(node),
+		.met = xcalloc(1, sizeof(struct met)),
+	};
+	g->session_env.met->seed = rand_u64(g->io.rand);
+	g->ws = ws_server_new(&g->io, &g->session_env);
+}
+
+static int open_http_server(struct gateway *g, struct err *e)
+{
+	int rv;
+
+	g->http_env = (struct http_env){
+		.io = &g->io,
+		.conf = g->conf,
+		.route = &g->route,
+		.admit = &g->admit,
+		.limits = &g->limits,
+		.keys = g->credentials.keys,
+		.verify_signature = rest_verify_signature,
+	};
+	rv = http_open(&g->http, &g->http_env, e);
+	if (rv)
+		return rv;
+	rest_add_websocket(g->http, g->ws);
+	rest_add_messages(g->http, g->session_env.met);
+	rest_add_account(g->http, &g->registration);
+	rest_add_register(g->http, &g->registration);
+	rest_add_tokens(g->http);
+	rest_add_link(g->http);
+	rest_add_devices(g->http, g->io.rand);
+	rest_add_keys(g->http);
+	rest_add_groups(g->http);
+	rest_add_contacts(g->http, g->session_env.met);
+	rest_add_discovery(g->http, &g->registration);
+	return rest_add_transparency(g->http, g->conf, g->io.rand, e);
 }
 
 int gateway_open(struct gateway **out, void *loop, struct node *node, const struct conf *conf,
 		 struct err *e)
 {
 	struct gateway *g = xcalloc(1, sizeof *g);
-	char *listen;
+	struct io_context *io = &g->io;
 	int rv;
 
-	g->loop = loop;
-	g->node = node;
+	io->loop = loop;
+	io->clock = node_clock(node);
+	io->rand = &rand_real;
+	sched_init(&io->sched, io->clock, conf->gateway.buffer_max,
+		   (unsigned)conf->quota.request_percent, rand_u64(io->rand));
 	g->conf = conf;
-	g->clock = node_clock(node);
-	g->rand = &rand_real;
-	g->started_ms = clock_ms(g->clock);
-	g->second_ms = g->started_ms + SECOND_MS;
-	g->read_buf = xmalloc(GATEWAY_READ_MAX);
-	list_init(&g->conns);
-	list_init(&g->dirty);
-	list_init(&g->buffers);
-	list_init(&g->bridges);
-	list_init(&g->peeks);
-	timer_wheel_init(&g->wheel, GATEWAY_WHEEL_MS, g->started_ms);
-	admit_init(&g->admit, (uint32_t)g->conf->gateway.connect_burst, rand_u64(g->rand));
-	limits_init(&g->limits, rand_u64(g->rand));
-	sched_init(&g->sched, g->clock, conf->gateway.buffer_max,
-		   (unsigned)conf->quota.request_percent, rand_u64(g->rand));
-	route_init(&g->route, node, g->clock, g->rand);
-	g->route.sched = &g->sched;
-	g->route.patience_ms = (uint32_t)conf->gateway.send_timeout_ms;
-	usage_rate_init(&g->route.writes, conf->quota.write_rate, conf->quota.write_burst,
-			rand_u64(g->rand));
-	usage_rate_init(&g->uploads, conf->quota.upload_rate, conf->quota.upload_burst,
-			rand_u64(g->rand));
-	usage_rate_init(&g->statements, GATEWAY_STATEMENTS_PER_S, GATEWAY_STATEMENTS_BURST,
-			rand_u64(g->rand));
-	env_init(g);
-	g->children = children_open(g->loop, PICTURE_AT_ONCE);
-	AZ(uv_timer_init(g->loop, &g->reaper));
-	g->reaper.data = g;
-	rv = gateway_token_keys(g, &g->keys, true, e);
+	g->started_ms = clock_ms(io->clock);
+	g->next_reclaim_ms = g->started_ms + RECLAIM_INTERVAL_MS;
+	admit_init(&g->admit, (uint32_t)conf->gateway.connect_burst, rand_u64(io->rand));
+	limits_init(&g->limits, rand_u64(io->rand));
+	init_router(g, node);
+	open_websocket_server(g, node);
+	rv = conf_trusted_proxies(conf, &g->admit.trusted, e);
 	if (!rv)
-		rv = open_registration(g, e);
+		rv = load_credentials(&g->credentials, conf, true, e);
 	if (!rv)
-		rv = transparency_open(g, e);
+		rv = registration_open(&g->registration, io, conf, e);
 	if (!rv)
-		rv = open_depot(g, e);
-	if (!rv)
-		rv = certs_open(g, e);
-	if (!rv)
-		rv = waker_open(g, e);
-	if (!rv)
-		rv = http_open(g, e);
-	if (!rv)
-		rv = open_admin(g, e);
-	/* Last: who can connect can be served. */
-	if (!rv)
-		rv = listen_open(g, e);
+		rv = open_http_server(g, e);
 	if (rv) {
 		gateway_close(g);
 		return rv;
 	}
-	certs_look(g);
-	listen = gateway_address(g);
-	log_event(LOG_INFO, "listening", "gateway=%s tls=%s", listen, g->tls ? "yes" : "no");
-	free(listen);
 	*out = g;
 	return 0;
 }
 
-/* ---- turns ------------------------------------------------------------------ */
-
-bool gateway_is_ready(const struct gateway *g)
+static void on_accepted(void *arg, int fd, const struct sockaddr_in6 *client)
 {
-	return !g->leaving && node_ready(g->node);
+	struct gateway *g = arg;
+
+	http_accept(g->http, fd, client, g->credentials.tls);
 }
 
-void gateway_socket_new(struct gateway *g)
+int gateway_listen(struct gateway *g, struct err *e)
 {
-	g->n_sockets++;
-	metric_set(M_CONNECTIONS, g->n_sockets);
+	const char *text = g->conf->gateway.listen, *colon = strrchr(text, ':');
+	int rv = listener_open(&g->listener, &g->io, g->conf, &g->admit, on_accepted, g, e);
+
+	if (rv)
+		return rv;
+	g->address = xasprintf("%.*s:%u", colon ? (int)(colon - text) : 0, text,
+			       listener_port(g->listener));
+	log_event(LOG_INFO, "listening", "gateway=%s tls=%s", g->address,
+		  g->credentials.tls ? "yes" : "no");
+	return 0;
 }
 
-void gateway_socket_gone(struct gateway *g)
+/* ---- accessors ---- */
+
+struct http *gateway_http(struct gateway *g)
 {
-	AN(g->n_sockets > 0);
-	g->n_sockets--;
-	metric_set(M_CONNECTIONS, g->n_sockets);
+	return g->http;
 }
 
-uint32_t gateway_slots_used(const struct gateway *g)
+struct route *gateway_router(struct gateway *g)
 {
-	return g->n_sockets + (g->depot ? g->depot->open * GATEWAY_TRANSFER_FDS : 0);
+	return &g->route;
 }
+
+const struct token_keys *gateway_token_keys(const struct gateway *g)
+{
+	return g->credentials.keys;
+}
+
+void gateway_invalidate_contacts(struct gateway *g, uint64_t account)
+{
+	met_forget(g->session_env.met, account, 0);
+}
+
+struct gateway_info gateway_info(const struct gateway *g)
+{
+	int64_t expires_s = g->credentials.tls ? tls_ctx_expires(g->credentials.tls) : 0;
+
+	return (struct gateway_info){
+		.address = g->address,
+		.uptime_s = (clock_ms(g->io.clock) - g->started_ms) / 1000,
+		.sessions = g->session_env.live,
+		.http_connections = http_connections(g->http),
+		.cert_expires_s = expires_s > 0 ? (uint64_t)expires_s : 0,
+	};
+}
+
+/* ---- event loop ---- */
 
 void gateway_resume(struct gateway *g)
 {
-	sched_run(&g->sched);
+	sched_run(&g->io.sched);
 }
 
 void gateway_flush(struct gateway *g)
 {
-	g->in_flush = true;
-	/* Before anybody is told of it: a node may learn it from its peers. */
-	g->env.history_epoch = node_epoch(g->node);
-	http_turn(g);
-	conn_flush_all(g);
-	g->in_flush = false;
+	/* The node may have learned a new cluster epoch from its peers. */
+	g->session_env.history_epoch = node_epoch(g->route.node);
+	http_flush(g->http);
+	ws_server_flush(g->ws);
 }
 
-static unsigned least32(unsigned a, unsigned b)
-{
-	return a < b ? a : b;
-}
-
-static uint64_t least(uint64_t a, uint64_t b)
+static uint64_t min_u64(uint64_t a, uint64_t b)
 {
 	return a < b ? a : b;
 }
 
 uint64_t gateway_deadline_us(const struct gateway *g)
 {
-	uint64_t ms = g->second_ms;
+	uint64_t ms = g->next_reclaim_ms;
 
-	ms = least(ms, sched_deadline_us(&g->sched) / 1000);
-	ms = least(ms, http_deadline_ms(g));
-	ms = least(ms, conn_deadline_ms(g));
-	if (g->depot)
-		ms = least(ms, depot_deadline_ms(g->depot));
-	if (g->accept_again_ms)
-		ms = least(ms, g->accept_again_ms);
-	if (g->draining && !g->drained)
-		ms = least(ms, clock_ms(g->clock) + DRAIN_LOOK_MS);
-	return least(ms * 1000, route_deadline_us(&g->route));
+	ms = min_u64(ms, sched_deadline_us(&g->io.sched) / 1000);
+	ms = min_u64(ms, http_deadline_ms(g->http));
+	ms = min_u64(ms, ws_server_deadline_ms(g->ws));
+	if (g->listener)
+		ms = min_u64(ms, listener_deadline_ms(g->listener));
+	if (g->drain.active)
+		ms = min_u64(ms, clock_ms(g->io.clock) + DRAIN_STEP_MS);
+	return min_u64(ms * 1000, route_deadline_us(&g->route));
 }
 
-static void drain_look(struct gateway *g, uint64_t now_ms)
+static void advance_drain(struct gateway *g, uint64_t now_ms)
 {
-	if (!g->draining || g->drained)
-		return;
-	if (g->drain_left && now_ms >= g->drain_next_ms) {
-		unsigned n = least32(g->drain_left, g->drain_step);
+	struct drain *d = &g->drain;
 
-		conn_drain(g, n);
-		g->drain_left -= n;
-		g->drain_next_ms = now_ms + DRAIN_LOOK_MS;
+	if (d->remaining && now_ms >= d->next_step_ms) {
+		unsigned n = (unsigned)min_u64(d->remaining, d->per_step);
+
+		ws_server_drain(g->ws, n);
+		d->remaining -= n;
+		d->next_step_ms = now_ms + DRAIN_STEP_MS;
 	}
-	if (g->n_sockets && now_ms < g->drain_deadline_ms)
+	if (g->io.n_sockets && now_ms < d->deadline_ms)
 		return;
-	log_event(LOG_INFO, "drained", "left=%u", g->n_sockets);
-	g->drained = true;
-	if (g->drain_done)
-		g->drain_done(g->drain_arg);
+	log_event(LOG_INFO, "drained", "left=%u", g->io.n_sockets);
+	d->active = false;
+	d->done(d->arg);
 }
 
-/* Keeps an eighth of the connection slots free if a few clients hoard them. */
+/* Keeps an eighth of the connection slots free if a few clients hold most of them. */
 static void reclaim_connections(struct gateway *g)
 {
 	uint32_t max = (uint32_t)g->conf->gateway.max_connections, target = max - max / 8;
 
-	if (gateway_slots_used(g) > target)
-		sched_shed_connections(&g->sched, gateway_slots_used(g) - target);
+	if (io_slots_used(&g->io) > target)
+		sched_shed_connections(&g->io.sched, io_slots_used(&g->io) - target);
 }
 
 void gateway_tick(struct gateway *g)
 {
-	uint64_t now_ms = clock_ms(g->clock);
+	uint64_t now_ms = clock_ms(g->io.clock);
 
 	route_tick(&g->route);
-	listen_tick(g, now_ms);
-	conn_tick(g, now_ms);
-	http_tick(g, now_ms);
-	bridge_tick(g, now_ms);
-	peek_tick(g, now_ms);
-	if (g->depot)
-		depot_tick(g->depot, now_ms);
-	if (g->second_ms <= now_ms) {
-		g->second_ms = now_ms + SECOND_MS;
-		certs_look(g);
-		certs_follow(g);
+	if (g->listener)
+		listener_tick(g->listener, now_ms);
+	ws_server_tick(g->ws, now_ms);
+	http_tick(g->http, now_ms);
+	if (g->next_reclaim_ms <= now_ms) {
+		g->next_reclaim_ms = now_ms + RECLAIM_INTERVAL_MS;
 		reclaim_connections(g);
 	}
-	drain_look(g, now_ms);
+	if (g->drain.active)
+		advance_drain(g, now_ms);
 }
 
-/* ---- the end ---------------------------------------------------------------- */
-
-void gateway_on_drain(struct gateway *g, void (*cb)(void *arg), void *arg)
-{
-	g->drain_asked = cb;
-	g->drain_asked_arg = arg;
-}
-
-void gateway_leave(struct gateway *g)
-{
-	g->leaving = true;
-}
+/* ---- shutdown ---- */
 
 void gateway_drain(struct gateway *g, void (*done)(void *arg), void *arg)
 {
-	uint64_t now_ms = clock_ms(g->clock);
-	unsigned ms;
+	uint64_t now_ms = clock_ms(g->io.clock);
+	unsigned sessions = ws_server_connections(g->ws);
+	unsigned spread_ms = (unsigned)min_u64(sessions * DRAIN_PER_SESSION_MS,
+					       DRAIN_SPREAD_MAX_MS);
 
-	AN(!g->draining);
-	g->leaving = g->draining = true;
-	g->drain_done = done;
-	g->drain_arg = arg;
-	g->drain_deadline_ms = now_ms + GATEWAY_DRAIN_MS;
-	listen_stop(g);
-	g->drain_left = conn_count(g);
-	ms = least32(g->drain_left * DRAIN_EACH_MS, DRAIN_ALL_MS) + 1;
-	g->drain_step = g->drain_left * DRAIN_LOOK_MS / ms + 1;
-	g->drain_next_ms = now_ms;
-	log_event(LOG_INFO, "draining", "sessions=%u sockets=%u", g->drain_left, g->n_sockets);
-}
-
-static void on_reaped(uv_handle_t *handle)
-{
-	free(handle->data);
+	AN(!g->io.draining);
+	g->io.draining = true;
+	g->drain = (struct drain){
+		.active = true,
+		.deadline_ms = now_ms + DRAIN_TIMEOUT_MS,
+		.next_step_ms = now_ms,
+		.remaining = sessions,
+		.per_step = sessions * DRAIN_STEP_MS / (spread_ms + 1) + 1,
+		.done = done,
+		.arg = arg,
+	};
+	listener_close(g->listener);
+	g->listener = NULL;
+	log_event(LOG_INFO, "draining", "sessions=%u sockets=%u", sessions, g->io.n_sockets);
 }
 
 void gateway_close(struct gateway *g)
 {
-	/* The loop still has handles that are part of `g`; libuv calls back in
-	 * reverse order, so the first one closed is the last one to end. */
-	uv_close((uv_handle_t *)&g->reaper, on_reaped);
-	listen_stop(g);
-	admin_close(g->admin);
-	conn_close_all(g);
-	peek_close_all(g);
-	http_close(g);
-	bridge_close_all(g);
-	children_close(g->children);
-	depot_close(g->depot);
-	sched_release(&g->sched);
-	usage_rate_release(&g->uploads);
-	usage_rate_release(&g->statements);
+	if (!g)
+		return;
+	listener_close(g->listener);
+	/* The HTTP server goes first, because its last round may still complete an upgrade. */
+	http_close(g->http);
+	ws_server_free(g->ws);
+	sched_release(&g->io.sched);
 	route_release(&g->route);
-	tls_ctx_free(g->tls);
-	token_keys_free(g->keys);
+	gateway_credentials_release(&g->credentials);
+	registration_close(&g->registration);
 	admit_release(&g->admit);
 	limits_release(&g->limits);
-	waker_close(g);
-	if (g->sms)
-		g->sms->close(g->sms_state);
-	fetch_close(g->fetch);
-	ticket_key_free(g->ticket_key);
-	transparency_close(g);
-	buf_release(&g->env.scratch);
-	free(g->env.met);
-	free(g->read_buf);
-	/* Close callbacks run after the node's clock is freed. */
-	g->clock = g->env.clock = &clock_real;
-}
-
-unsigned gateway_port(const struct gateway *g)
-{
-	return g->port;
+	buf_release(&g->session_env.scratch);
+	free(g->session_env.met);
+	free(g->address);
+	free(g);
 }

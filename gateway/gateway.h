@@ -1,78 +1,77 @@
-/* The gateway: sockets of clients on one side, the node's calls and
- * subscriptions on the other.  It holds no durable fact; every one is in the log.
+/* The gateway serves the REST and WebSocket APIs on top of consensus/shard_client.h. It keeps no
+ * durable state. gateway/README.md describes its parts.
  *
- *	accept (gateway/net/listen.c, gateway/net/admission.c) -> TLS (gateway/net/tls_proxy.c) -> first head (gateway/http/peek.c, gateway/http/header_check.c)
- *	  -> HTTP (gateway/http/http.c)
- *	  REST: rest_*.c ------------------+
- *	  /v1/stream: gateway/ws/conn.c -> gateway/ws/session.c -+-> route.c -> node_propose/query
- *	                        ^----------------------- node_subscribe
- *
- * One loop thread, the node's.  The owner's loop turn is
- *	events of sockets and disks, gateway_resume(), node_turn(), gateway_flush(), block
- * so that all output of one turn to one connection leaves in one write.
- *
- *	main: uv_prepare callback:
- *		gateway_resume(gw);
- *		node_turn(node);
- *		gateway_flush(gw);
- *	main: one uv_timer for min(node_deadline_us, gateway_deadline_us):
- *		node_tick(node) and gateway_tick(gw) */
+ * All functions run on the thread of one event loop. Before the loop blocks, the owner calls
+ * gateway_resume(), runs the node, and calls gateway_flush(). All output of an iteration
+ * therefore reaches each connection in one write. */
 #ifndef QUIPU_GATEWAY_GATEWAY_H
 #define QUIPU_GATEWAY_GATEWAY_H
 
-#include "base/buf.h"
 #include "base/err.h"
-#include "consensus/node_admin.h"
 
 #include <stdbool.h>
 #include <stdint.h>
 
 struct conf;
 struct gateway;
-struct net;
+struct http;
 struct node;
+struct route;
 
-/* Bind and listen (gateway.listen), load or make the token keys, open the admin
- * socket, serve.  `loop` is the uv_loop_t of the node's thread.  Borrows node and
- * conf until gateway_close().  Every failure names the setting, file or address. */
+/* Loads the certificate and keys, creating missing key files, and registers the core routes.
+ * Borrows `loop` (a uv_loop_t), `node` and `conf` until gateway_close(). An error names the
+ * setting or file at fault. */
 int gateway_open(struct gateway **out, void *loop, struct node *node, const struct conf *conf,
 		 struct err *e);
+/* Returns the HTTP server, on which the owner may register more routes (rest/routes.h). */
+struct http *gateway_http(struct gateway *g);
+/* Binds gateway.listen and starts accepting clients. */
+int gateway_listen(struct gateway *g, struct err *e);
 
-/* All output of this turn to the sockets; after node_turn(). */
-void gateway_flush(struct gateway *g);
-/* Processes client input that was deferred (scheduler.h). Call once per loop iteration,
- * before node_turn(). */
+/* Processes client input that the scheduler deferred. */
 void gateway_resume(struct gateway *g);
-/* Timers: in the clock's mono_us; UINT64_MAX never. */
+/* Writes the output of this loop iteration to the sockets. */
+void gateway_flush(struct gateway *g);
+/* Returns the monotonic time at which gateway_tick() is due. */
 uint64_t gateway_deadline_us(const struct gateway *g);
 void gateway_tick(struct gateway *g);
 
-/* A stop has begun: /readyz says 503 from now on, all else goes on. */
-void gateway_leave(struct gateway *g);
-/* Stop accepting, goodbye to one session after the other, so that not all of them
- * come to the other gateways at once: a thousand a second, all within 5 s; done()
- * runs from gateway_tick() or a socket's event once all have left, after 10 s at
- * the latest. */
+/* Stops accepting and sends `goodbye` to all sessions. To spread out their reconnections, it sends
+ * 1000 per second, or more if that would take over 5 s. gateway_tick() calls done() once all
+ * connections have closed, or after 10 s. Call at most once. */
 void gateway_drain(struct gateway *g, void (*done)(void *arg), void *arg);
-/* Close all sockets.  Handles of the loop close in its next turns: run the loop
- * once more (UV_RUN_DEFAULT ends by itself) before the loop is closed. */
+/* Closes all connections and frees the gateway. Run the loop afterwards so that libuv can finish
+ * closing handles. Accepts NULL. */
 void gateway_close(struct gateway *g);
 
-/* Links to peers (consensus/transport/peer.h), whose certificates are this process's too.
- * Borrowed until gateway_close(). */
-void gateway_links(struct gateway *g, struct net *links);
-/* Read the certificates of links and gateway, the keys of tokens and those for carriers of
- * wake-ups again, from the files that the configuration named at the start: all of them, or
- * an error (also an event) and none.  Handshakes from now on go by them, connections that
- * are up stay. */
-int gateway_reload(struct gateway *g, struct err *e);
+/* Reloading takes two steps, so that the owner can abandon it if another subsystem fails. */
+struct gateway_credentials {
+	struct tls_ctx *tls; /* NULL without gateway.tls_cert */
+	struct token_keys *keys;
+};
 
-/* The port listened on (conf port 0: the one that the system chose), and
- * gateway.listen with it ("127.0.0.1:8080"; allocated). */
-unsigned gateway_port(const struct gateway *g);
-char *gateway_address(const struct gateway *g);
+/* Reads the certificate and the token keys. On error, `out` is left empty. */
+int gateway_credentials_load(struct gateway_credentials *out, const struct conf *conf,
+			     struct err *e);
+void gateway_credentials_release(struct gateway_credentials *c);
+/* Takes ownership of `c` and uses it from now on. Established connections stay open. */
+void gateway_set_credentials(struct gateway *g, struct gateway_credentials c);
 
-/* What the `drain` verb of the admin socket asks of the process: called once. */
-void gateway_on_drain(struct gateway *g, void (*cb)(void *arg), void *arg);
+struct gateway_info {
+	const char *address; /* gateway.listen with the bound port; owned by the gateway */
+	uint64_t uptime_s;
+	uint64_t sessions;
+	uint32_t http_connections;
+	uint64_t cert_expires_s; /* Unix time; 0 without a certificate */
+};
+
+/* Returns the gateway's current status. */
+struct gateway_info gateway_info(const struct gateway *g);
+/* Returns the token keys, which are valid until the next gateway_set_credentials(). */
+const struct token_keys *gateway_token_keys(const struct gateway *g);
+/* Returns the router through which the gateway calls shards. */
+struct route *gateway_router(struct gateway *g);
+/* Invalidates the auto-accept cache of `account` after an outside change to its settings. */
+void gateway_invalidate_contacts(struct gateway *g, uint64_t account);
 
 #endif

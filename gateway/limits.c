@@ -1,6 +1,7 @@
 #include "gateway/limits.h"
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
+#include "base/token_bucket.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -60,16 +61,6 @@ static struct limit_key *place(struct limits *l, uint64_t key, uint64_t now_ms)
 	return k;
 }
 
-/* When its permits are all back, which may be long ago; in how many ms there is one, if
- * that is not now. */
-static uint64_t wait_of(const struct limit *b, uint64_t full_ms, uint64_t now_ms)
-{
-	uint64_t used = full_ms > now_ms ? full_ms - now_ms : 0;
-	uint64_t most = (b->burst - 1) * b->each_ms;
-
-	return used > most ? used - most : 0;
-}
-
 static void say_left(const struct limit *b, uint64_t full_ms, uint64_t now_ms,
 		     struct limit_left *left)
 {
@@ -89,12 +80,9 @@ uint64_t limits_take(struct limits *l, const struct limit *b, const void *key, s
 		return 0;
 	id = key_of(l, b, key, n);
 	k = place(l, id, now_ms);
-	if (k->key != id || k->full_ms < now_ms)
-		k->full_ms = now_ms;
-	k->key = id;
-	wait = wait_of(b, k->full_ms, now_ms);
-	if (!wait)
-		k->full_ms += b->each_ms;
+	if (k->key != id)
+		*k = (struct limit_key){ .key = id };
+	wait = token_bucket_take(&k->full_ms, now_ms, b->burst, b->each_ms);
 	say_left(b, k->full_ms, now_ms, left);
 	return wait;
 }
@@ -105,5 +93,5 @@ bool limits_exhausted(struct limits *l, const struct limit *b, const void *key, 
 	uint64_t id = key_of(l, b, key, n);
 	const struct limit_key *k = place(l, id, now_ms);
 
-	return k->key == id && wait_of(b, k->full_ms, now_ms);
+	return k->key == id && token_bucket_wait(k->full_ms, now_ms, b->burst, b->each_ms);
 }

@@ -1,6 +1,7 @@
 #include "gateway/usage_rate.h"
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
+#include "base/token_bucket.h"
 
 #include <stdlib.h>
 
@@ -65,7 +66,7 @@ void usage_rate_charge(struct usage_rate *rate, uint64_t key, uint32_t units, ui
 	if (!rate->units_per_s)
 		return;
 	b = find_bucket(rate, key);
-	if (b->key != key || b->full_ns < now_ms * NS_PER_MS)
-		*b = (struct usage_bucket){ key, now_ms * NS_PER_MS };
-	b->full_ns += units * NS_PER_S / rate->units_per_s;
+	if (b->key != key)
+		*b = (struct usage_bucket){ .key = key };
+	token_bucket_charge(&b->full_ns, now_ms * NS_PER_MS, units * NS_PER_S / rate->units_per_s);
 }

@@ -2,14 +2,16 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "push/consumer.h"
-#include "gateway/gateway_impl.h"
+#include "base/conf.h"
+#include "consensus/node.h"
 #include "push/push.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-struct waker_way {
+struct push_dispatcher {
 	struct wake_out out; /* first */
+	struct node *node;
 	struct push *push;
 };
 
@@ -35,7 +37,7 @@ static void on_done(struct push_job *j, enum push_outcome o, uint32_t retry_ms, 
 
 static int on_send(struct wake_out *out, struct wake_job *j)
 {
-	struct waker_way *w = (struct waker_way *)(void *)out;
+	struct push_dispatcher *w = (struct push_dispatcher *)(void *)out;
 	struct errand *e = xcalloc(1, sizeof *e);
 	struct err why;
 	int rv;
@@ -66,34 +68,26 @@ static void on_cancel(struct wake_out *out, struct wake_job *j)
 	free(e);
 }
 
-int waker_open(struct gateway *g, struct err *e)
+struct push_dispatcher *push_dispatcher_start(struct node *node, struct push *push,
+					      const struct conf *c)
 {
-	const struct conf *c = g->conf;
 	struct wake_config cfg = { .grace_ms = c->push.grace_ms,
 				   .again_ms = c->push.min_interval_s * 1000,
 				   .quiet_ms = c->push.low_priority_delay_s * 1000,
 				   .tries = (unsigned)c->push.max_attempts };
-	int rv = push_open(&g->push, g->loop, c, g->clock, g->rand, e);
+	struct push_dispatcher *d;
 
-	if (rv)
-		return rv;
-	/* What lies in the log waits until there is somebody. */
-	if (!push_has(g->push, PUSH_APNS) && !push_has(g->push, PUSH_FCM) &&
-	    !push_has(g->push, PUSH_WEB))
-		return 0;
-	g->way = xcalloc(1, sizeof *g->way);
-	*g->way = (struct waker_way){ { on_send, on_cancel }, g->push };
-	node_wake_by(g->node, &g->way->out, &cfg);
-	return 0;
+	if (!push_has(push, PUSH_APNS) && !push_has(push, PUSH_FCM) && !push_has(push, PUSH_WEB))
+		return NULL;
+	d = xmalloc(sizeof *d);
+	*d = (struct push_dispatcher){ { on_send, on_cancel }, node, push };
+	node_wake_by(node, &d->out, &cfg);
+	return d;
 }
 
-void waker_close(struct gateway *g)
+void push_dispatcher_stop(struct push_dispatcher *d)
 {
-	if (g->way)
-		node_wake_by(g->node, NULL, NULL);
-	if (g->push)
-		push_close(g->push);
-	free(g->way);
-	g->way = NULL;
-	g->push = NULL;
+	if (d)
+		node_wake_by(d->node, NULL, NULL);
+	free(d);
 }

@@ -1,14 +1,18 @@
-/* The way out of the shards' leaders to those who carry wake-ups: push/consumer.h on one
- * side, push/push.h on the other. */
+/* Connects the push consumer, which decides when to notify a device (push/consumer.h), to the
+ * providers that deliver notifications (push/push.h). */
 #ifndef QUIPU_PUSH_DISPATCHER_H
 #define QUIPU_PUSH_DISPATCHER_H
 
-#include "base/err.h"
+struct conf;
+struct node;
+struct push;
+struct push_dispatcher;
 
-struct gateway;
-
-/* g->push, if there is a carrier in [push]; from then on this node's leaders wake. */
-int waker_open(struct gateway *g, struct err *e);
-void waker_close(struct gateway *g);
+/* Starts sending notifications for the shards that `node` leads. Borrows `node` and `push`.
+ * Returns NULL if no provider is configured; due notifications then remain in the log. */
+struct push_dispatcher *push_dispatcher_start(struct node *node, struct push *push,
+					      const struct conf *c);
+/* Cancels the notifications in flight and frees the dispatcher. Accepts NULL. */
+void push_dispatcher_stop(struct push_dispatcher *d);
 
 #endif

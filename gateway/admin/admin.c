@@ -14,9 +14,10 @@
 #include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
+#include <uv.h>
 
 struct admin {
-	struct gateway *g;
+	const struct admin_env *env;
 	uv_pipe_t listener;
 	char *path;
 	struct list conns;
@@ -48,7 +49,7 @@ static void read_more(struct admin_conn *c);
 static void req_free(struct admin_req *r)
 {
 	if (r->call)
-		route_cancel(&r->g->route, r->call);
+		route_cancel(r->env->route, r->call);
 	if (r->drop)
 		r->drop(r);
 	list_remove(&r->link);
@@ -158,7 +159,7 @@ static struct admin_req *req_new(struct admin_conn *c)
 	struct admin_req *r = xcalloc(1, sizeof *r);
 
 	r->conn = c;
-	r->g = c->a->g;
+	r->env = c->a->env;
 	list_append(&c->reqs, &r->link);
 	c->n_reqs++;
 	return r;
@@ -286,7 +287,7 @@ static void on_connection(uv_stream_t *s, int status)
 	c = xcalloc(1, sizeof *c);
 	c->a = a;
 	list_init(&c->reqs);
-	AZ(uv_pipe_init(a->g->loop, &c->pipe, 0));
+	AZ(uv_pipe_init(a->env->loop, &c->pipe, 0));
 	c->pipe.data = c;
 	list_append(&a->conns, &c->link);
 	a->n_conns++;
@@ -355,7 +356,7 @@ static int bind_socket(int fd, const char *path, struct err *e)
 	return rv;
 }
 
-int admin_open(struct admin **out, struct gateway *g, const char *path, struct err *e)
+int admin_open(struct admin **out, const struct admin_env *env, const char *path, struct err *e)
 {
 	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 	struct admin *a;
@@ -369,10 +370,10 @@ int admin_open(struct admin **out, struct gateway *g, const char *path, struct e
 		return rv;
 	}
 	a = xcalloc(1, sizeof *a);
-	a->g = g;
+	a->env = env;
 	a->path = xstrdup(path);
 	list_init(&a->conns);
-	AZ(uv_pipe_init(g->loop, &a->listener, 0));
+	AZ(uv_pipe_init(env->loop, &a->listener, 0));
 	a->listener.data = a;
 	AZ(uv_pipe_open(&a->listener, fd));
 	AZ(uv_listen((uv_stream_t *)&a->listener, ADMIN_CONNS_MAX, on_connection));

@@ -114,17 +114,39 @@
 
 #include "base/err.h"
 
+#include <stdbool.h>
+
 #define ADMIN_LINE_MAX 4096
 #define ADMIN_CONNS_MAX 16
 #define ADMIN_PIPELINE_MAX \
 	64 /* requests of a connection whose answers are not
 				 yet written */
 
-struct gateway;
 struct admin;
 
+/* The subsystems that commands act on. The admin server borrows this struct and its contents. */
+struct admin_env {
+	void *loop; /* uv_loop_t */
+	const struct conf *conf;
+	struct clock *clock;
+	struct rand *rand;
+	struct node *node;
+	struct net *links; /* NULL on a node without peers */
+	struct gateway *gateway;
+	struct route *route;
+	struct depot *depot; /* NULL if media is disabled */
+	struct push *push;
+
+	/* Control of the process. Each callback receives `arg`. */
+	int (*reload)(void *arg, struct err *e);
+	void (*stop)(void *arg);
+	bool (*is_stopping)(void *arg);
+	void (*update_gauges)(void *arg);
+	void *arg;
+};
+
 /* Listen on `path`, replacing a socket that nobody serves. */
-int admin_open(struct admin **out, struct gateway *g, const char *path, struct err *e);
+int admin_open(struct admin **out, const struct admin_env *env, const char *path, struct err *e);
 void admin_close(struct admin *a);
 
 #endif

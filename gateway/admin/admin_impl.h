@@ -3,7 +3,12 @@
 #define QUIPU_GATEWAY_ADMIN_ADMIN_IMPL_H
 
 #include "consensus/cluster/reconcile.h"
-#include "gateway/gateway_impl.h"
+#include "base/conf.h"
+#include "consensus/node.h"
+#include "gateway/admin/admin.h"
+#include "gateway/auth/token.h"
+#include "gateway/gateway.h"
+#include "gateway/route.h"
 
 #include <jansson.h>
 
@@ -14,7 +19,7 @@ struct admin_conn;
 struct admin_req {
 	struct list link; /* admin_conn->reqs */
 	struct admin_conn *conn;
-	struct gateway *g;
+	const struct admin_env *env;
 	json_t *in; /* the request, an object */
 	char *out;  /* the answer's line, allocated; NULL: not yet */
 	size_t out_len;
@@ -90,7 +95,7 @@ void admin_places(struct admin_req *r);
 void admin_plan(struct admin_req *r);
 /* For move.c: `then` after a look at all nodes, unless the request goes first. */
 void admin_see(struct admin_req *r, void (*then)(struct admin_req *r));
-const struct reconcile_config *admin_placement(const struct gateway *g);
+const struct reconcile_config *admin_placement(const struct admin_env *env);
 /* The steps of a plan, as JSON, at most `max`: admin_step is for reconcile_foresee(). */
 struct admin_steps {
 	json_t *list;

@@ -19,9 +19,9 @@ static bool want_shard(struct admin_req *r, uint32_t *shard)
 	const json_t *v = json_object_get(r->in, "shard");
 	json_int_t n = json_integer_value(v);
 
-	if (!json_is_integer(v) || n < 0 || n >= node_shards(r->g->node)) {
+	if (!json_is_integer(v) || n < 0 || n >= node_shards(r->env->node)) {
 		admin_fail(r, "bad-request", "\"shard\" must be a number below %u",
-			   node_shards(r->g->node));
+			   node_shards(r->env->node));
 		return false;
 	}
 	*shard = (uint32_t)n;
@@ -37,13 +37,13 @@ void admin_backup(struct admin_req *r)
 	char hex[33];
 	unsigned i;
 
-	node_feature_info(r->g->node, &fi);
-	node_info(r->g->node, &ni);
-	conf_cluster_id(r->g->conf, id);
+	node_feature_info(r->env->node, &fi);
+	node_info(r->env->node, &ni);
+	conf_cluster_id(r->env->conf, id);
 	hex_encode(hex, id, 16);
-	json_object_set_new(o, "cluster", json_string(r->g->conf->node.cluster));
+	json_object_set_new(o, "cluster", json_string(r->env->conf->node.cluster));
 	json_object_set_new(o, "cluster_id", json_string(hex));
-	put(o, "shards", node_shards(r->g->node));
+	put(o, "shards", node_shards(r->env->node));
 	put(o, "level", fi.level);
 	put(o, "epoch", fi.epoch);
 	for (i = 0; i < ni.n_members; i++)
@@ -72,7 +72,7 @@ void admin_backup_mark(struct admin_req *r)
 	uint32_t shard;
 	uint64_t id = 1;
 
-	node_feature_info(r->g->node, &fi);
+	node_feature_info(r->env->node, &fi);
 	if (!want_shard(r, &shard))
 		return;
 	if (fi.level < 2) {
@@ -85,12 +85,12 @@ void admin_backup_mark(struct admin_req *r)
 	if (!c)
 		return;
 	/* Calls find their shard by an id: any that lives there. */
-	while (node_shard_of(r->g->node, id) != shard)
+	while (node_shard_of(r->env->node, id) != shard)
 		id++;
 	c->id = id;
 	memset(&c->query, 0, sizeof c->query);
 	c->query.type = QUERY_MARK;
-	route_query(&r->g->route, c);
+	route_query(r->env->route, c);
 }
 
 void admin_backup_shard(struct admin_req *r)
@@ -109,7 +109,7 @@ void admin_backup_shard(struct admin_req *r)
 		admin_fail(r, "bad-request", "\"index\" must be what backup-mark said");
 		return;
 	}
-	rv = node_backup(r->g->node, shard, (uint64_t)json_integer_value(v), &bi, &e);
+	rv = node_backup(r->env->node, shard, (uint64_t)json_integer_value(v), &bi, &e);
 	if (rv == ERR_AGAIN) {
 		admin_ok(r, json_pack("{s:b}", "ready", 0));
 		return;
@@ -135,7 +135,7 @@ void admin_backup_end(struct admin_req *r)
 
 	if (!want_shard(r, &shard))
 		return;
-	node_backup_end(r->g->node, shard);
-	metric_set(M_BACKUP_LAST, clock_wall_ms(r->g->clock) / 1000);
+	node_backup_end(r->env->node, shard);
+	metric_set(M_BACKUP_LAST, clock_wall_ms(r->env->clock) / 1000);
 	admin_ok(r, NULL);
 }

@@ -19,14 +19,14 @@ json_t *admin_clock_status(struct node *node)
 
 void admin_clock(struct admin_req *r)
 {
-	admin_ok(r, admin_clock_status(r->g->node));
+	admin_ok(r, admin_clock_status(r->env->node));
 }
 
 void admin_clock_accept(struct admin_req *r)
 {
 	struct err e = { 0 };
 
-	if (node_time_accept(r->g->node, &e))
+	if (node_time_accept(r->env->node, &e))
 		admin_fail(r, "bad-request", "%s", e.msg);
 	else
 		admin_clock(r);

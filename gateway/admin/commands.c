@@ -73,19 +73,19 @@ static void set_num(json_t *o, const char *name, uint64_t n)
 /* ---- the node --------------------------------------------------------------- */
 
 /* Peers that turn this node away for its disk, and those that it turns away. */
-static void disks_refused(const struct gateway *g, json_t *o)
+static void disks_refused(const struct admin_env *env, json_t *o)
 {
 	json_t *list = json_array();
 	struct link_stats st;
 	char why[160] = "";
 	unsigned by, i;
 
-	by = g->links ? link_refused(g->links, why) : 0;
+	by = env->links ? link_refused(env->links, why) : 0;
 	set_num(o, "by", by);
 	if (by)
 		json_object_set_new(o, "why", json_string(why));
-	for (i = 1; g->links && i < NET_NODE_MAX; i++)
-		if (link_stats(g->links, i, &st) == 0 && st.refused_here)
+	for (i = 1; env->links && i < NET_NODE_MAX; i++)
+		if (link_stats(env->links, i, &st) == 0 && st.refused_here)
 			json_array_append_new(list, json_integer(i));
 	if (json_array_size(list))
 		json_object_set(o, "peers", list);
@@ -93,9 +93,9 @@ static void disks_refused(const struct gateway *g, json_t *o)
 }
 
 /* Only where an operator had this node go on without a majority. */
-static void recovered(const struct gateway *g, json_t *o)
+static void recovered(const struct admin_env *env, json_t *o)
 {
-	const struct recovered *rec = node_recovered(g->node);
+	const struct recovered *rec = node_recovered(env->node);
 	json_t *it;
 	char dead[256] = "";
 	unsigned id;
@@ -120,7 +120,7 @@ static void recovered_noted(struct admin_req *r)
 {
 	struct err e = { 0 };
 
-	if (node_recovered_noted(r->g->node, &e))
+	if (node_recovered_noted(r->env->node, &e))
 		admin_fail(r, e.code == ERR_NOT_FOUND ? "not-found" : "unavailable", "%s", e.msg);
 	else
 		admin_ok(r, NULL);
@@ -128,39 +128,38 @@ static void recovered_noted(struct admin_req *r)
 
 static void status(struct admin_req *r)
 {
-	struct gateway *g = r->g;
+	const struct admin_env *env = r->env;
 	struct node_info ni;
 	json_t *o = json_object(), *j = json_object(), *d = json_object();
 	json_t *refused = json_object();
-	char *listen;
+	struct gateway_info gi = gateway_info(env->gateway);
 
-	node_info(g->node, &ni);
+	node_info(env->node, &ni);
 	set_num(o, "id", ni.id);
 	json_object_set_new(o, "version", json_string(QUIPU_VERSION));
-	set_num(o, "uptime_s", (clock_ms(g->clock) - g->started_ms) / 1000);
+	set_num(o, "uptime_s", gi.uptime_s);
 	set_num(o, "now_ms", clock_wall_ms(&clock_real));
-	json_object_set_new(o, "clock", admin_clock_status(g->node));
-	json_object_set_new(o, "ready", json_boolean(gateway_is_ready(g)));
-	json_object_set_new(o, "draining", json_boolean(g->leaving));
+	json_object_set_new(o, "clock", admin_clock_status(env->node));
+	json_object_set_new(o, "ready",
+			    json_boolean(!env->is_stopping(env->arg) && node_ready(env->node)));
+	json_object_set_new(o, "draining", json_boolean(env->is_stopping(env->arg)));
 	set_num(o, "shards", ni.shards);
 	set_num(o, "present", ni.present);
 	set_num(o, "led", ni.led);
 	set_num(o, "faulty", ni.faulty);
 	set_num(o, "calls", ni.calls);
 	set_num(o, "subs", ni.subs);
-	set_num(o, "sessions", g->env.live);
-	set_num(o, "http", http_connections(g));
-	set_num(o, "sends_open", g->route.n_open);
-	listen = gateway_address(g);
-	json_object_set_new(o, "listen", json_string(listen));
-	free(listen);
+	set_num(o, "sessions", gi.sessions);
+	set_num(o, "http", gi.http_connections);
+	set_num(o, "sends_open", env->route->n_open);
+	json_object_set_new(o, "listen", json_string(gi.address));
 	json_object_set_new(d, "level", json_string(level_name(ni.level)));
 	set_num(d, "free_bytes", ni.disk_free);
 	set_num(d, "size_bytes", ni.disk_total);
 	json_object_set_new(o, "disk", d);
-	disks_refused(g, refused);
+	disks_refused(env, refused);
 	json_object_set_new(o, "disk_refused", refused);
-	recovered(g, o);
+	recovered(env, o);
 	set_num(j, "groups", ni.journal.groups);
 	set_num(j, "requests", ni.journal.requests);
 	set_num(j, "entries", ni.journal.entries);
@@ -181,7 +180,7 @@ static void nodes(struct admin_req *r)
 	json_t *list = json_array();
 	unsigned i;
 
-	node_info(r->g->node, &ni);
+	node_info(r->env->node, &ni);
 	for (i = 0; i < ni.n_members; i++) {
 		json_t *o = json_object();
 
@@ -244,7 +243,7 @@ static json_t *shard_json(struct node *n, uint32_t shard)
 
 static void shards(struct admin_req *r)
 {
-	uint32_t n = node_shards(r->g->node), i;
+	uint32_t n = node_shards(r->env->node), i;
 	json_t *list;
 	uint64_t one;
 
@@ -252,25 +251,25 @@ static void shards(struct admin_req *r)
 		if (!want_num(r, "shard", 0, n - 1, &one))
 			return;
 		list = json_array();
-		json_array_append_new(list, shard_json(r->g->node, (uint32_t)one));
+		json_array_append_new(list, shard_json(r->env->node, (uint32_t)one));
 	} else {
 		list = json_array();
 		for (i = 0; i < n; i++)
-			json_array_append_new(list, shard_json(r->g->node, i));
+			json_array_append_new(list, shard_json(r->env->node, i));
 	}
 	admin_ok(r, json_pack("{s:o}", "shards", list));
 }
 
 static void leaders(struct admin_req *r)
 {
-	uint32_t n = node_shards(r->g->node), i;
+	uint32_t n = node_shards(r->env->node), i;
 	json_t *list = json_array();
 
 	for (i = 0; i < n; i++) {
 		struct node_shard_info si;
 		json_t *o = json_object();
 
-		node_shard_info(r->g->node, i, &si);
+		node_shard_info(r->env->node, i, &si);
 		set_num(o, "shard", i);
 		set_num(o, "leader", si.raft.leader);
 		json_array_append_new(list, o);
@@ -283,10 +282,10 @@ static void transfer(struct admin_req *r)
 	uint64_t shard, to;
 	int rv;
 
-	if (!want_num(r, "shard", 0, node_shards(r->g->node) - 1, &shard) ||
+	if (!want_num(r, "shard", 0, node_shards(r->env->node) - 1, &shard) ||
 	    !want_num(r, "to", 1, CONF_NODE_MAX, &to))
 		return;
-	rv = node_transfer(r->g->node, (uint32_t)shard, to);
+	rv = node_transfer(r->env->node, (uint32_t)shard, to);
 	switch (rv) {
 	case 0:
 		admin_ok(r, NULL);
@@ -310,11 +309,11 @@ static void transfer(struct admin_req *r)
 
 static void drain(struct admin_req *r)
 {
-	struct gateway *g = r->g;
+	const struct admin_env *env = r->env;
 
 	admin_ok(r, NULL);
-	if (g->drain_asked && !g->leaving)
-		g->drain_asked(g->drain_asked_arg);
+	if (!env->is_stopping(env->arg))
+		env->stop(env->arg);
 }
 
 /* Secrets are files, and no value is one: all can be shown. */
@@ -327,7 +326,7 @@ static json_t *level(enum log_level l)
 
 static void config(struct admin_req *r)
 {
-	const struct conf *c = r->g->conf;
+	const struct conf *c = r->env->conf;
 	json_t *o = json_object();
 	char name[16];
 	unsigned i;
@@ -376,12 +375,13 @@ static void stats(struct admin_req *r)
 {
 	json_t *o = json_object();
 
+	r->env->update_gauges(r->env->arg);
 #define X(kind, id, name, help, label) stat_##kind(o, name, id, label);
 #include "base/metric.tbl"
 #undef X
-	set_num(o, "route_retries", r->g->route.retries);
-	set_num(o, "route_timeouts", r->g->route.timeouts);
-	set_num(o, "route_full", r->g->route.full);
+	set_num(o, "route_retries", r->env->route->retries);
+	set_num(o, "route_timeouts", r->env->route->timeouts);
+	set_num(o, "route_full", r->env->route->full);
 	admin_ok(r, json_pack("{s:o}", "stats", o));
 }
 
@@ -431,7 +431,7 @@ static void refused(struct admin_req *r, int st)
 /* Gives the call back; false: answered already. */
 static bool came_through(struct admin_req *r, int err, const struct result *res)
 {
-	route_put(&r->g->route, r->call);
+	route_put(r->env->route, r->call);
 	r->call = NULL;
 	if (err)
 		no_answer(r, err);
@@ -440,7 +440,7 @@ static bool came_through(struct admin_req *r, int err, const struct result *res)
 
 static struct route_call *call_new(struct admin_req *r, route_cb *cb)
 {
-	struct route_call *c = route_get(&r->g->route);
+	struct route_call *c = route_get(r->env->route);
 
 	if (!c) {
 		admin_fail(r, "busy", "too many calls are open");
@@ -464,7 +464,7 @@ static void propose(struct admin_req *r, enum cmd_type type, route_cb *cb)
 	c->cmd.device = r->device;
 	/* A new account under a number that we drew may be made twice. */
 	c->once = !r->chosen;
-	AZ(route_propose(&r->g->route, c));
+	AZ(route_propose(r->env->route, c));
 }
 
 static void ask_account(struct admin_req *r, route_cb *cb)
@@ -477,7 +477,7 @@ static void ask_account(struct admin_req *r, route_cb *cb)
 	c->query.type = QUERY_ACCOUNT;
 	c->query.account = r->account;
 	c->query.device = r->device;
-	route_query(&r->g->route, c);
+	route_query(r->env->route, c);
 }
 
 static void account_added(struct route_call *c, int err, const struct result *res)
@@ -507,7 +507,7 @@ static void account_add(struct admin_req *r)
 	} else {
 		r->chosen = true;
 		do
-			r->account = rand_u64(r->g->rand) >> 1;
+			r->account = rand_u64(r->env->rand) >> 1;
 		while (!r->account);
 	}
 	propose(r, CMD_ACCOUNT_ADD, account_added);
@@ -601,9 +601,9 @@ static void token_answer(struct admin_req *r, uint32_t epoch)
 	struct token_claims c = { .account = r->account, .device = r->device, .epoch = epoch };
 	struct buf b = BUF_INIT;
 
-	c.issued_s = clock_wall_ms(r->g->clock) / 1000;
+	c.issued_s = clock_wall_ms(r->env->clock) / 1000;
 	c.expires_s = c.issued_s + seconds;
-	token_make(r->g->keys, &c, r->g->rand, &b);
+	token_make(gateway_token_keys(r->env->gateway), &c, r->env->rand, &b);
 	admin_ok(r, json_pack("{s:s%,s:I}", "token", (const char *)b.data, b.len, "expires_s",
 			      (json_int_t)c.expires_s));
 	buf_release(&b);

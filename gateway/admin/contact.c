@@ -3,14 +3,12 @@
 #include "base/assert.h"
 #include "services/account/contact.h"
 #include "gateway/admin/admin_impl.h"
-#include "gateway/auto_accept.h"
 
 static void on_protected(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 
-	if (r->g->env.met)
-		met_forget(r->g->env.met, r->account, 0);
+	gateway_invalidate_contacts(r->env->gateway, r->account);
 	if (!admin_came_through(r, err, res))
 		return;
 	if (res->status && res->status != ST_IF_MATCH)

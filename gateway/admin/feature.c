@@ -19,8 +19,8 @@ void admin_feature(struct admin_req *r)
 	struct node_info ni;
 	uint64_t id;
 
-	node_feature_info(r->g->node, &fi);
-	node_info(r->g->node, &ni);
+	node_feature_info(r->env->node, &fi);
+	node_info(r->env->node, &ni);
 	put(o, "level", fi.level);
 	put(o, "max", fi.max);
 	put(o, "possible", fi.possible);
@@ -63,7 +63,7 @@ void admin_feature_raise(struct admin_req *r)
 	struct route_call *c;
 	uint64_t id = 1;
 
-	node_feature_info(r->g->node, &fi);
+	node_feature_info(r->env->node, &fi);
 	if (!json_is_integer(v) || want < 1 || want > FEATURE_LEVEL_MAX) {
 		admin_fail(r, "bad-request", "\"level\" must be a number from 1 to %u",
 			   FEATURE_LEVEL_MAX);
@@ -84,11 +84,11 @@ void admin_feature_raise(struct admin_req *r)
 	c = admin_call(r, raised);
 	if (!c)
 		return;
-	while (node_shard_of(r->g->node, id) != 0)
+	while (node_shard_of(r->env->node, id) != 0)
 		id++; /* calls find their shard by an id: any that lives there */
 	c->id = id;
 	memset(&c->cmd, 0, sizeof c->cmd);
 	c->cmd.type = CMD_FEATURE;
 	c->cmd.level = (uint32_t)want;
-	AZ(route_propose(&r->g->route, c));
+	AZ(route_propose(r->env->route, c));
 }

@@ -50,7 +50,7 @@ static json_t *bucket_json(const struct depot *d)
 static void checked(struct check *c)
 {
 	struct admin_req *r = c->arg;
-	const struct depot *d = r->g->depot;
+	const struct depot *d = r->env->depot;
 	json_t *o = json_object(), *names = json_array();
 	size_t i;
 
@@ -94,11 +94,11 @@ static void dropped(struct admin_req *r)
 
 static bool enabled(struct admin_req *r)
 {
-	if (!r->g->depot)
+	if (!r->env->depot)
 		admin_fail(r, "not-enabled",
 			   "this cluster takes no files: set media.path or media.store on all "
 			   "nodes");
-	return r->g->depot != NULL;
+	return r->env->depot != NULL;
 }
 
 static void check(struct admin_req *r, enum check_depth depth)
@@ -110,7 +110,7 @@ static void check(struct admin_req *r, enum check_depth depth)
 	c->arg = r;
 	r->aside = c;
 	r->drop = dropped;
-	check_begin(c, r->g->depot);
+	check_begin(c, r->env->depot);
 }
 
 void admin_media(struct admin_req *r)
@@ -135,6 +135,6 @@ void admin_media_gc(struct admin_req *r)
 {
 	if (!enabled(r))
 		return;
-	collector_ask(r->g->depot->collector, true);
-	admin_ok(r, json_pack("{s:o}", "collector", collector_json(r->g->depot)));
+	collector_ask(r->env->depot->collector, true);
+	admin_ok(r, json_pack("{s:o}", "collector", collector_json(r->env->depot)));
 }

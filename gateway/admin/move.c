@@ -76,7 +76,7 @@ static struct node_change_call *order_new(struct admin_req *r)
 
 static enum reconcile_mode mode_of(const struct admin_req *r)
 {
-	return admin_placement(r->g)->automatic ? RECONCILE_ALL : RECONCILE_DEMANDED;
+	return admin_placement(r->env)->automatic ? RECONCILE_ALL : RECONCILE_DEMANDED;
 }
 
 static bool wants(const struct admin_req *r, const char *name)
@@ -87,7 +87,7 @@ static bool wants(const struct admin_req *r, const char *name)
 /* Nothing moves where each shard is where its number says. */
 static bool is_kept(struct admin_req *r)
 {
-	const struct members *t = node_members(r->g->node);
+	const struct members *t = node_members(r->env->node);
 
 	if (!t->epoch)
 		admin_fail(r, "unavailable",
@@ -139,12 +139,12 @@ static void move_again(struct admin_req *r, const struct move *m, const struct s
 	if (has(p, m->to, true) && !has(p, m->from, false))
 		admin_ok(r, json_pack("{s:b}", "there", 1));
 	else if (is_kept(r))
-		node_move(r->g->node, m->shard, m->from, m->to, order_new(r));
+		node_move(r->env->node, m->shard, m->from, m->to, order_new(r));
 }
 
 static void move_seen(struct admin_req *r)
 {
-	struct node *n = r->g->node;
+	struct node *n = r->env->node;
 	const struct move m = { (uint32_t)num(r, "shard"), (uint8_t)num(r, "from"),
 				(uint8_t)num(r, "to"), wants(r, "dry_run"), wants(r, "again") };
 	const struct shard_picture *p = node_picture(n, m.shard);
@@ -178,7 +178,7 @@ void admin_shard_move(struct admin_req *r)
 {
 	uint64_t shard, from, to;
 
-	if (!admin_want_num(r, "shard", 0, node_shards(r->g->node) - 1, &shard) ||
+	if (!admin_want_num(r, "shard", 0, node_shards(r->env->node) - 1, &shard) ||
 	    !admin_want_num(r, "from", 1, MEMBER_ID_MAX, &from) ||
 	    !admin_want_num(r, "to", 1, MEMBER_ID_MAX, &to))
 		return;
@@ -192,7 +192,7 @@ void admin_shard_move(struct admin_req *r)
 
 static void balance_seen(struct admin_req *r)
 {
-	struct node *n = r->g->node;
+	struct node *n = r->env->node;
 	struct admin_steps sh = { .max = STEPS_SHOWN, .transfers_only = true };
 	struct place_plan last;
 	struct place_world w;

@@ -2,21 +2,24 @@
 #include "base/alloc.h"
 #include "base/metric.h"
 #include "gateway/admin/admin_impl.h"
+#include "consensus/transport/peer.h"
 
 #include <stdlib.h>
 
-static json_t *untils(const struct gateway *g)
+static json_t *untils(const struct admin_env *env)
 {
-	return json_pack("{s:I,s:I}", "links_until", (json_int_t)certs_links_until(g),
-			 "gateway_until", (json_int_t)certs_gateway_until(g));
+	int64_t peer_s = env->links ? link_cert_expires(env->links) : 0;
+
+	return json_pack("{s:I,s:I}", "links_until", (json_int_t)(peer_s > 0 ? peer_s : 0),
+			 "gateway_until", (json_int_t)gateway_info(env->gateway).cert_expires_s);
 }
 
 void admin_certs(struct admin_req *r)
 {
-	json_t *o = untils(r->g);
+	json_t *o = untils(r->env);
 
 	json_object_set_new(o, "now",
-			    json_integer((json_int_t)(clock_wall_ms(r->g->clock) / 1000)));
+			    json_integer((json_int_t)(clock_wall_ms(r->env->clock) / 1000)));
 	admin_ok(r, o);
 }
 
@@ -24,10 +27,10 @@ void admin_reload(struct admin_req *r)
 {
 	struct err e = { 0 };
 
-	if (gateway_reload(r->g, &e))
+	if (r->env->reload(r->env->arg, &e))
 		admin_fail(r, "refused", "%s", e.msg);
 	else
-		admin_ok(r, untils(r->g));
+		admin_ok(r, untils(r->env));
 }
 
 static json_t *cells(const struct hist *h)

@@ -39,7 +39,7 @@ json_t *admin_origin_json(const struct depot *d)
 
 static bool enabled(struct admin_req *r)
 {
-	bool yes = r->g->depot && r->g->depot->origin_store;
+	bool yes = r->env->depot && r->env->depot->origin_store;
 
 	if (!yes)
 		admin_fail(r, "not-enabled", "there is no media.origin");
@@ -86,7 +86,7 @@ static void ask(struct admin_req *r, enum media_ask what, route_cb *cb)
 
 	if (!c)
 		return;
-	for (a->id = 2; node_shard_of(r->g->node, a->id) != a->shard;)
+	for (a->id = 2; node_shard_of(r->env->node, a->id) != a->shard;)
 		a->id++;
 	c->id = a->id;
 	memset(&c->query, 0, sizeof c->query);
@@ -95,7 +95,7 @@ static void ask(struct admin_req *r, enum media_ask what, route_cb *cb)
 	c->query.key_len = 1 + MEDIA_ID;
 	c->query.key[0] = (uint8_t)what;
 	memcpy(c->query.key + 1, a->last, MEDIA_ID);
-	route_query(&r->g->route, c);
+	route_query(r->env->route, c);
 }
 
 /* Another page, another shard; false: those were all. */
@@ -105,7 +105,7 @@ static bool round_goes_on(struct admin_req *r, struct round *a, bool more)
 		a->shard++;
 		memset(a->last, 0, sizeof a->last);
 	}
-	return a->shard < node_shards(r->g->node);
+	return a->shard < node_shards(r->env->node);
 }
 
 static bool came(struct admin_req *r, int err, const struct result *res)
@@ -188,7 +188,7 @@ static void retry_end(struct admin_req *r)
 	json_t *o = json_pack("{s:I}", "retried", (json_int_t)a->retried);
 
 	round_drop(r);
-	origin_ask(r->g->depot->origin);
+	origin_ask(r->env->depot->origin);
 	admin_ok(r, o);
 }
 
@@ -224,7 +224,7 @@ static void again(struct admin_req *r, route_cb *cb)
 	if (!c)
 		return;
 	media_encode(&b, &x);
-	rv = route_keep(&r->g->route, c, b.data, b.len);
+	rv = route_keep(r->env->route, c, b.data, b.len);
 	buf_release(&b);
 	if (rv) { /* requests of clients fill the route's buffers */
 		admin_came_through(r, ERR_UNAVAILABLE, NULL);
@@ -236,7 +236,7 @@ static void again(struct admin_req *r, route_cb *cb)
 	c->cmd.account = c->id;
 	c->cmd.bytes = c->body.data;
 	c->cmd.bytes_len = (uint32_t)c->body.len;
-	AZ(route_propose(&r->g->route, c));
+	AZ(route_propose(r->env->route, c));
 }
 
 static void retry_seen(struct route_call *c, int err, const struct result *res)

@@ -48,12 +48,12 @@ static bool state_of(const char *name, enum place_state *out)
 	return false;
 }
 
-const struct reconcile_config *admin_placement(const struct gateway *g)
+const struct reconcile_config *admin_placement(const struct admin_env *env)
 {
 	static struct reconcile_config c;
 
-	c.replicas = (unsigned)g->conf->placement.replicas;
-	c.automatic = g->conf->placement.automatic;
+	c.replicas = (unsigned)env->conf->placement.replicas;
+	c.automatic = env->conf->placement.automatic;
 	return &c;
 }
 
@@ -69,7 +69,7 @@ static void seen_drop(struct admin_req *r)
 {
 	struct seen *s = r->aside;
 
-	node_look_cancel(r->g->node, &s->look);
+	node_look_cancel(r->env->node, &s->look);
 	free(s);
 	r->aside = NULL;
 	r->drop = NULL;
@@ -94,7 +94,7 @@ void admin_see(struct admin_req *r, void (*then)(struct admin_req *r))
 	s->look = (struct node_look){ .cb = seen_cb, .arg = s };
 	r->aside = s;
 	r->drop = seen_drop;
-	node_look(r->g->node, &s->look);
+	node_look(r->env->node, &s->look);
 }
 
 /* ---- nodes ---------------------------------------------------------------------------- */
@@ -157,7 +157,7 @@ static unsigned thin_shards(const struct node *n, unsigned factor)
 
 static void list_seen(struct admin_req *r)
 {
-	struct node *n = r->g->node;
+	struct node *n = r->env->node;
 	const struct members *t = node_members(n);
 	json_t *o = json_object(), *list = json_array();
 	struct node_info ni;
@@ -168,12 +168,12 @@ static void list_seen(struct admin_req *r)
 		if (t->m[id].state != PLACE_NONE)
 			json_array_append_new(list, node_json(n, &t->m[id], ni.id));
 	if (t->epoch)
-		factor = reconcile_factor(t, admin_placement(r->g)->replicas);
+		factor = reconcile_factor(t, admin_placement(r->env)->replicas);
 	put(o, "epoch", t->epoch);
 	put(o, "factor", factor);
 	put(o, "thin", thin_shards(n, factor));
 	put_bool(o, "needed", t->epoch && reconcile_needed(t));
-	put_bool(o, "automatic", admin_placement(r->g)->automatic);
+	put_bool(o, "automatic", admin_placement(r->env)->automatic);
 	json_object_set_new(o, "nodes", list);
 	admin_ok(r, o);
 }
@@ -210,7 +210,7 @@ static bool set_text(struct admin_req *r, const char *name, char *out, size_t si
 static bool set_disk(struct admin_req *r, struct member *m, bool replace)
 {
 	const char *hex = json_string_value(json_object_get(r->in, "disk"));
-	const uint8_t *waits = node_knocked(r->g->node, m->id);
+	const uint8_t *waits = node_knocked(r->env->node, m->id);
 
 	if (hex) {
 		if (hex_decode(m->disk_id, 16, hex))
@@ -284,7 +284,7 @@ static void row_written(struct route_call *c, int err, const struct result *res)
 
 	if (!admin_came_through(r, err, res))
 		return;
-	node_members_refresh(r->g->node);
+	node_members_refresh(r->env->node);
 	if (res->status == ST_WRONG_STATE)
 		admin_fail(r, "wrong-state",
 			   "node %" PRIu64 " cannot get there from "
@@ -343,10 +343,10 @@ static void row_read(struct route_call *c, int err, const struct result *res)
 	c = admin_call(r, row_written);
 	if (!c)
 		return;
-	c->id = meta_id(r->g->node);
+	c->id = meta_id(r->env->node);
 	c->once = true; /* a second one would meet a row that the first has changed */
 	c->cmd = cmd_node_of(op, m);
-	AZ(route_propose(&r->g->route, c));
+	AZ(route_propose(r->env->route, c));
 }
 
 static void node_set(struct admin_req *r, uint64_t id)
@@ -361,16 +361,16 @@ static void node_set(struct admin_req *r, uint64_t id)
 	m->id = (uint8_t)id;
 	r->aside = m;
 	r->drop = row_drop;
-	c->id = meta_id(r->g->node);
+	c->id = meta_id(r->env->node);
 	memset(&c->query, 0, sizeof c->query);
 	c->query.type = QUERY_NODES;
-	route_query(&r->g->route, c);
+	route_query(r->env->route, c);
 }
 
 /* A row ends when nothing is left of the node: no shard may be unheard of. */
 static void end_seen(struct admin_req *r)
 {
-	struct node *n = r->g->node;
+	struct node *n = r->env->node;
 	uint64_t id = (uint64_t)json_integer_value(json_object_get(r->in, "id"));
 	unsigned leads, have = replicas_of(n, (unsigned)id, &leads), unknown = 0;
 	uint32_t i;
@@ -429,7 +429,7 @@ static json_t *place_json(uint32_t shard, const struct shard_picture *p)
 
 static void places_seen(struct admin_req *r)
 {
-	struct node *n = r->g->node;
+	struct node *n = r->env->node;
 	json_t *list = json_array();
 	uint64_t first = 0, last = node_shards(n) - 1, i;
 
@@ -445,7 +445,7 @@ void admin_places(struct admin_req *r)
 	uint64_t shard;
 
 	if (!json_object_get(r->in, "shard") ||
-	    admin_want_num(r, "shard", 0, node_shards(r->g->node) - 1, &shard))
+	    admin_want_num(r, "shard", 0, node_shards(r->env->node) - 1, &shard))
 		admin_see(r, places_seen);
 }
 
@@ -473,7 +473,7 @@ void admin_step(void *arg, const struct place_step *s)
 uint64_t admin_world(struct admin_req *r, const struct members *t, uint64_t up,
 		     struct place_world *w)
 {
-	struct node *n = r->g->node;
+	struct node *n = r->env->node;
 	uint64_t unknown = 0;
 	uint32_t i;
 
@@ -482,7 +482,7 @@ uint64_t admin_world(struct admin_req *r, const struct members *t, uint64_t up,
 	w->shard = xcalloc(w->n_shards, sizeof *w->shard);
 	for (i = 0; i < w->n_shards; i++)
 		unknown += !reconcile_shard(&w->shard[i], node_picture(n, i));
-	reconcile_nodes(w, t, up, node_unfit(n), admin_placement(r->g)->replicas);
+	reconcile_nodes(w, t, up, node_unfit(n), admin_placement(r->env)->replicas);
 	return unknown;
 }
 
@@ -527,7 +527,7 @@ static json_t *stuck_json(const struct place_plan *p)
 
 static void plan_seen(struct admin_req *r)
 {
-	struct node *n = r->g->node;
+	struct node *n = r->env->node;
 	struct members *t = xmalloc(sizeof *t);
 	struct place_world w;
 	struct admin_steps sh = { .max = STEPS_SHOWN };
@@ -546,7 +546,7 @@ static void plan_seen(struct admin_req *r)
 	unknown = admin_world(r, t, up, &w);
 	if (t->epoch && reconcile_needed(t))
 		total = reconcile_foresee(
-			&w, admin_placement(r->g)->automatic ? RECONCILE_ALL : RECONCILE_DEMANDED,
+			&w, admin_placement(r->env)->automatic ? RECONCILE_ALL : RECONCILE_DEMANDED,
 			admin_step, &sh, &last);
 	o = json_object();
 	put(o, "total", total);

@@ -48,9 +48,9 @@ static struct round *round_begin(struct admin_req *r)
 /* Calls find their shard by an id: any that lives there. */
 static bool round_goes_on(struct admin_req *r, struct round *a)
 {
-	if (a->shard >= node_shards(r->g->node))
+	if (a->shard >= node_shards(r->env->node))
 		return false;
-	for (a->id = 2; node_shard_of(r->g->node, a->id) != a->shard;)
+	for (a->id = 2; node_shard_of(r->env->node, a->id) != a->shard;)
 		a->id++;
 	return true;
 }
@@ -68,7 +68,7 @@ static void ask(struct admin_req *r, const void *key, uint8_t len, route_cb *cb)
 	c->query.account = a->id;
 	c->query.key_len = len;
 	memcpy(c->query.key, key, len);
-	route_query(&r->g->route, c);
+	route_query(r->env->route, c);
 }
 
 static json_t *num(uint64_t n)
@@ -87,17 +87,17 @@ static void status_next(struct admin_req *r);
 
 /* What has to be the same on all nodes, in one word: who we are for carriers, and when
  * devices are woken.  Files of keys may lie elsewhere. */
-static json_t *settings(const struct gateway *g)
+static json_t *settings(const struct admin_env *env)
 {
-	const struct conf *c = g->conf;
+	const struct conf *c = env->conf;
 	uint8_t hash[SHA256_LEN], web[65] = { 0 };
 	struct buf b = BUF_INIT;
 	json_t *o;
 
-	push_web_key(g->push, web);
+	push_web_key(env->push, web);
 	buf_put(&b, web, sizeof web);
-	buf_printf(&b, "%d %d %s %s %s %s %s ", push_has(g->push, PUSH_APNS),
-		   push_has(g->push, PUSH_FCM), c->push.apns_key_id, c->push.apns_team,
+	buf_printf(&b, "%d %d %s %s %s %s %s ", push_has(env->push, PUSH_APNS),
+		   push_has(env->push, PUSH_FCM), c->push.apns_key_id, c->push.apns_team,
 		   c->push.apns_url, c->push.fcm_url, c->push.web_contact);
 	buf_printf(&b, "%" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64, c->push.grace_ms,
 		   c->push.min_interval_s, c->push.low_priority_delay_s, c->push.max_attempts);
@@ -119,15 +119,15 @@ static void status_end(struct admin_req *r)
 	unsigned i;
 
 	for (i = 0; i < 3; i++) {
-		if (push_has(r->g->push, all[i].kind))
+		if (push_has(r->env->push, all[i].kind))
 			json_array_append_new(carriers, json_string(all[i].name));
-		if (push_rests(r->g->push, all[i].kind))
+		if (push_rests(r->env->push, all[i].kind))
 			json_array_append_new(rest, json_string(all[i].name));
 	}
-	node_wake_info(r->g->node, &wi);
+	node_wake_info(r->env->node, &wi);
 	json_object_set_new(o, "carriers", carriers);
 	json_object_set_new(o, "resting", rest);
-	json_object_set_new(o, "settings", settings(r->g));
+	json_object_set_new(o, "settings", settings(r->env));
 	json_object_set_new(o, "waiting", num(wi.sleepers));
 	json_object_set_new(o, "flying", num(wi.flying));
 	json_object_set_new(o, "lag_ms", num(wi.lag_ms));
@@ -285,7 +285,7 @@ static void retry_next(struct admin_req *r)
 	c->cmd.account = r->account ? r->account : SLEEPER_ALL;
 	c->cmd.bytes = &bytes;
 	c->cmd.bytes_len = 1;
-	AZ(route_propose(&r->g->route, c));
+	AZ(route_propose(r->env->route, c));
 }
 
 void admin_push_retry(struct admin_req *r)
@@ -326,7 +326,7 @@ static void tried(struct push_job *j, enum push_outcome o, uint32_t retry_ms, ui
 	(void)gone_ms; /* the log hears of it when somebody writes */
 	json_object_set_new(a, "outcome", json_string(names[o]));
 	json_object_set_new(a, "why", text ? text : json_string("not to be shown"));
-	json_object_set_new(a, "ms", num((clock_us(r->g->clock) - t->begun_us) / 1000));
+	json_object_set_new(a, "ms", num((clock_us(r->env->clock) - t->begun_us) / 1000));
 	r->aside = NULL;
 	r->drop = NULL;
 	buf_release(&t->place);
@@ -341,15 +341,15 @@ static void trial_begin(struct admin_req *r, const uint8_t *place, size_t len)
 	int rv;
 
 	t->req = r;
-	t->begun_us = clock_us(r->g->clock);
+	t->begun_us = clock_us(r->env->clock);
 	buf_put(&t->place, place, len);
 	t->job = (struct push_job){
 		.urgent = true, .badge = UINT32_MAX, .ttl_s = TEST_TTL_S, .done = tried
 	};
-	rand_fill(r->g->rand, t->job.id, sizeof t->job.id);
+	rand_fill(r->env->rand, t->job.id, sizeof t->job.id);
 	rv = push_place_get(&t->job.place, t->place.data, t->place.len, &e);
 	if (!rv)
-		rv = push_send(r->g->push, &t->job);
+		rv = push_send(r->env->push, &t->job);
 	if (!rv) {
 		r->aside = t;
 		r->drop = trial_drop;
@@ -397,5 +397,5 @@ void admin_push_test(struct admin_req *r)
 	c->query.device = (uint32_t)device;
 	c->query.key_len = 1;
 	c->query.key[0] = SLEEPER_ASK_PLACE;
-	route_query(&r->g->route, c);
+	route_query(r->env->route, c);
 }

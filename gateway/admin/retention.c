@@ -15,8 +15,8 @@ static bool enabled(struct admin_req *r)
 	struct node_retain_info ri;
 	struct node_feature_info fi;
 
-	node_retain_info(r->g->node, 0, &ri);
-	node_feature_info(r->g->node, &fi);
+	node_retain_info(r->env->node, 0, &ri);
+	node_feature_info(r->env->node, &fi);
 	if (!ri.enabled)
 		admin_fail(r, "not-enabled", "retain.enabled is off: set it on all nodes first");
 	else if (fi.level < feature_of_cmd(CMD_RETAIN))
@@ -38,10 +38,10 @@ void admin_retention(struct admin_req *r)
 	struct node_retain_info ri = { 0 };
 	uint32_t i;
 
-	for (i = 0; i < node_shards(r->g->node); i++) {
+	for (i = 0; i < node_shards(r->env->node); i++) {
 		json_t *s = json_object();
 
-		node_retain_info(r->g->node, i, &ri);
+		node_retain_info(r->env->node, i, &ri);
 		put(s, "shard", i);
 		json_object_set_new(s, "leader", json_boolean(ri.leader));
 		put(s, "oldest", ri.trimmed);
@@ -76,7 +76,7 @@ static void propose(struct admin_req *r, enum retain_op op, bool on, uint64_t tt
 	c->cmd.retain.op = op;
 	c->cmd.retain.on = on;
 	c->cmd.retain.ttl_ms = ttl_s * 1000;
-	AZ(route_propose(&r->g->route, c));
+	AZ(route_propose(r->env->route, c));
 }
 
 /* Done twice is done. */
@@ -133,12 +133,12 @@ static void ttl_next(struct admin_req *r)
 {
 	uint64_t id = 1, ttl = (uint64_t)json_integer_value(json_object_get(r->in, "seconds"));
 
-	if (r->device >= node_shards(r->g->node)) {
+	if (r->device >= node_shards(r->env->node)) {
 		admin_ok(r, NULL);
 		return;
 	}
 	/* Calls find their shard by an id: any that lives there. */
-	while (node_shard_of(r->g->node, id) != r->device)
+	while (node_shard_of(r->env->node, id) != r->device)
 		id++;
 	propose(r, RETAIN_POLICY, false, ttl, id, ttl_answered);
 }

@@ -9,7 +9,7 @@ static bool want_shard(struct admin_req *r, uint32_t *shard)
 {
 	uint64_t n;
 
-	if (!admin_want_num(r, "shard", 0, node_shards(r->g->node) - 1, &n))
+	if (!admin_want_num(r, "shard", 0, node_shards(r->env->node) - 1, &n))
 		return false;
 	*shard = (uint32_t)n;
 	return true;
@@ -70,7 +70,7 @@ void admin_scrub(struct admin_req *r)
 	bool one = json_object_get(r->in, "shard") != NULL;
 	bool own = json_is_true(json_object_get(r->in, "node"));
 	bool look = json_is_true(json_object_get(r->in, "status"));
-	uint32_t i = 0, end = own ? 0 : node_shards(r->g->node);
+	uint32_t i = 0, end = own ? 0 : node_shards(r->env->node);
 	struct err e = { 0 };
 	json_t *list, *o;
 	int rv;
@@ -82,20 +82,20 @@ void admin_scrub(struct admin_req *r)
 	}
 	list = json_array();
 	for (; i < end; i++) {
-		rv = look ? 0 : node_scrub(r->g->node, i, &e);
+		rv = look ? 0 : node_scrub(r->env->node, i, &e);
 		if (rv && one) {
 			json_decref(list);
 			answer(r, rv, e.msg);
 			return;
 		}
 		if (!rv)
-			json_array_append_new(list, scrub_json(r->g->node, i));
+			json_array_append_new(list, scrub_json(r->env->node, i));
 	}
 	o = json_pack("{s:o}", "shards", list);
 	if (!one && !look)
-		node_scrub_own(r->g->node);
+		node_scrub_own(r->env->node);
 	if (!one)
-		json_object_set_new(o, "node", own_json(r->g->node));
+		json_object_set_new(o, "node", own_json(r->env->node));
 	admin_ok(r, o);
 }
 
@@ -111,8 +111,8 @@ void admin_repair(struct admin_req *r)
 		admin_fail(r, "bad-request", "\"force\" must be true or false");
 	else
 		answer(r,
-		       json_is_true(force) ? node_believe(r->g->node, shard, &e) :
-					     node_repair(r->g->node, shard, &e),
+		       json_is_true(force) ? node_believe(r->env->node, shard, &e) :
+					     node_repair(r->env->node, shard, &e),
 		       e.msg);
 }
 
@@ -159,7 +159,7 @@ static void verified(struct node_verify *v, int status, const struct compare_res
 
 static void verify_dropped(struct admin_req *r)
 {
-	node_verify_cancel(r->g->node, r->aside);
+	node_verify_cancel(r->env->node, r->aside);
 	free(r->aside);
 }
 
@@ -175,5 +175,5 @@ void admin_verify(struct admin_req *r)
 	v->arg = r;
 	r->aside = v;
 	r->drop = verify_dropped;
-	node_verify(r->g->node, shard, v);
+	node_verify(r->env->node, shard, v);
 }

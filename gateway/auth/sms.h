@@ -42,10 +42,12 @@ struct sms {
 	void *sending; /* the provider's */
 };
 
-struct gateway;
+struct conf;
+struct io_context;
+
 struct sms_provider {
 	const char *name;
-	int (*open)(struct gateway *g, void **state, struct err *e);
+	int (*open)(struct io_context *io, const struct conf *c, void **state, struct err *e);
 	void (*send)(void *state, struct sms *m);
 	void (*cancel)(void *state, struct sms *m);
 	void (*close)(void *state);

@@ -4,7 +4,8 @@
 #include "base/logf.h"
 #include "base/metric.h"
 #include "base/os/fetch.h"
-#include "gateway/gateway_impl.h"
+#include "base/conf.h"
+#include "gateway/net/io.h"
 #include "base/crypto/secret.h"
 #include "gateway/auth/sms.h"
 
@@ -100,16 +101,18 @@ static void http_close_sms(void *state)
 		explicit_bzero(p->secret, strlen(p->secret));
 	if (p->bearer)
 		explicit_bzero(p->bearer, strlen(p->bearer));
+	fetch_close(p->fetch);
 	free(p->secret);
 	free(p->bearer);
 	free(p->url);
 	free(p);
 }
 
-static int http_open_sms(struct gateway *g, struct sms_http **out, struct err *e)
+static int http_open_sms(struct io_context *io, const struct conf *c, struct sms_http **out,
+			 struct err *e)
 {
-	const struct conf *c = g->conf;
 	struct buf b = BUF_INIT;
+	struct fetch *fetch = NULL;
 	struct sms_http *p;
 	int rv = 0;
 
@@ -122,11 +125,11 @@ static int http_open_sms(struct gateway *g, struct sms_http **out, struct err *e
 			rv = err_set(e, ERR_FORMAT, "%s: more than one line",
 				     c->registration.secret);
 	}
-	if (!rv && !g->fetch)
-		rv = fetch_open(&g->fetch, g->loop, e);
+	if (!rv)
+		rv = fetch_open(&fetch, io->loop, e);
 	if (!rv) {
 		p = xcalloc(1, sizeof *p);
-		p->fetch = g->fetch;
+		p->fetch = fetch;
 		p->conf = c;
 		p->secret = b.len ? xstrdup((const char *)b.data) : NULL;
 		*out = p;
@@ -137,19 +140,19 @@ static int http_open_sms(struct gateway *g, struct sms_http **out, struct err *e
 
 /* ---- any server that takes JSON ------------------------------------------------------- */
 
-static int webhook_open(struct gateway *g, void **state, struct err *e)
+static int webhook_open(struct io_context *io, const struct conf *c, void **state, struct err *e)
 {
 	struct sms_http *p;
 	int rv;
 
-	if (!*g->conf->registration.url)
+	if (!*c->registration.url)
 		return err_set(e, ERR_CONFIG,
 			       "registration.provider = webhook needs "
 			       "registration.url");
-	rv = http_open_sms(g, &p, e);
+	rv = http_open_sms(io, c, &p, e);
 	if (rv)
 		return rv;
-	p->url = xstrdup(g->conf->registration.url);
+	p->url = xstrdup(c->registration.url);
 	if (p->secret)
 		p->bearer = xasprintf("Authorization: Bearer %s", p->secret);
 	*state = p;
@@ -180,9 +183,8 @@ const struct sms_provider sms_webhook = {
 
 /* ---- Twilio ----------------------------------------------------------------------------- */
 
-static int twilio_open(struct gateway *g, void **state, struct err *e)
+static int twilio_open(struct io_context *io, const struct conf *c, void **state, struct err *e)
 {
-	const struct conf *c = g->conf;
 	const char *base = *c->registration.url ? c->registration.url : "https://api.twilio.com";
 	struct sms_http *p;
 	size_t sid;
@@ -192,7 +194,7 @@ static int twilio_open(struct gateway *g, void **state, struct err *e)
 		return err_set(e, ERR_CONFIG,
 			       "registration.provider = twilio needs "
 			       "registration.secret and registration.from");
-	rv = http_open_sms(g, &p, e);
+	rv = http_open_sms(io, c, &p, e);
 	if (rv)
 		return rv;
 	sid = p->secret ? strspn(p->secret, "ABCDEFGHIJKLMNOPQRSTUVWXYZ"

@@ -2,7 +2,8 @@
 #include "base/os/addr.h"
 #include "base/alloc.h"
 #include "base/logf.h"
-#include "gateway/gateway_impl.h"
+#include "base/conf.h"
+#include "gateway/net/io.h"
 #include "gateway/auth/sms.h"
 
 #include <errno.h>
@@ -17,9 +18,8 @@ struct sms_file {
 	int fd;
 };
 
-static int log_open(struct gateway *g, void **state, struct err *e)
+static int log_open(struct io_context *io, const struct conf *c, void **state, struct err *e)
 {
-	const struct conf *c = g->conf;
 	struct sms_file *f;
 	struct addr a;
 	char *path;
@@ -42,7 +42,7 @@ static int log_open(struct gateway *g, void **state, struct err *e)
 	}
 	free(path);
 	f = xcalloc(1, sizeof *f);
-	f->clock = g->clock;
+	f->clock = io->clock;
 	f->fd = fd;
 	*state = f;
 	return 0;

@@ -6,7 +6,6 @@
 #include "gateway/http/http_impl.h"
 #include "base/metric.h"
 #include "gateway/net/proxy_decode.h"
-#include "gateway/rest/rest.h"
 
 #include <string.h>
 #include <strings.h>
@@ -39,9 +38,9 @@ static enum MHD_Result scan_header(void *arg, enum MHD_ValueKind kind, const cha
 
 static struct forwarded_chain resolve_client(const struct http_req *r)
 {
-	struct header_scan scan = { { .client = connection_address(r) }, &r->g->proxy.trusted };
+	struct header_scan scan = { { .client = connection_address(r) }, &r->env->admit->trusted };
 
-	if (r->g->conf->gateway.forwarded && cidr_list_contains(scan.trusted, &scan.chain.client))
+	if (r->env->conf->gateway.forwarded && cidr_list_contains(scan.trusted, &scan.chain.client))
 		MHD_get_connection_values(r->mc, MHD_HEADER_KIND, scan_header, &scan);
 	return scan.chain;
 }
@@ -51,7 +50,7 @@ bool http_address(const struct http_req *r, uint8_t out[8])
 	struct in6_addr client = resolve_client(r).client;
 
 	admit_key(&client, out);
-	return proxy_limits_apply(&r->g->proxy, &client);
+	return admit_limits_apply(r->env->admit, &client);
 }
 
 bool http_client_is_private(struct http_req *r)
@@ -68,25 +67,26 @@ bool http_client_is_private(struct http_req *r)
 
 bool http_admit_proxied(struct http_req *r, const char *path)
 {
-	struct gateway *g = r->g;
+	struct admit *admit = r->env->admit;
 	struct peer *p = http_peer(r);
 	struct in6_addr a = connection_address(r);
 
-	if (!p || !proxy_hides_client(&g->proxy, &a))
-		return true; /* listen_admit() has charged the client */
+	if (!p || !admit_hides_client(admit, &a))
+		return true; /* the listener has charged the client */
 	/* An upgrade takes the connection out of the proxy's pool, so it always counts. */
 	if (p->charged && !http_field(r, "Upgrade"))
 		return true;
 	a = resolve_client(r).client;
 	/* A rate-limited health check would take this node out of service. */
-	if (proxy_hides_client(&g->proxy, &a) &&
+	if (admit_hides_client(admit, &a) &&
 	    (strcmp(path, "/readyz") == 0 || strcmp(path, "/livez") == 0))
 		return true;
-	p->charged = admit_connect(&g->admit, &a, clock_ms(g->clock));
+	p->charged = admit_connect(admit, &a, http_now_ms(r));
 	if (p->charged)
 		return true;
 	metric_add(M_CONNECTIONS_REJECTED, 1);
 	r->close = true;
-	rest_rate(r, "connections", (ADMIT_REFILL_S * 1000 + g->admit.burst - 1) / g->admit.burst);
+	http_rate_limited(r, "connections",
+			  (ADMIT_REFILL_S * 1000 + admit->burst - 1) / admit->burst);
 	return false;
 }

@@ -9,14 +9,14 @@
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
 #include "base/metric.h"
-#include "gateway/rest/rest.h"
-#include "media/service.h"
 
 #include <stdlib.h>
 
 #define DEVICE_REQUESTS_MAX 64
 #define DEVICE_BODY_BYTES_MAX (4u << 20)
-#define TRANSFER_SHARE 4 /* a client may hold a quarter as many transfers as are free */
+#define TRANSFER_SHARE 4   /* a client may hold a quarter as many transfers as are free */
+#define TRANSFERS_MAX 1024 /* concurrent uploads and downloads */
+#define TRANSFER_FDS 3	   /* descriptors of a transfer, besides its connection */
 #define RETRY_MS 1000
 #define DELAY_STEP_MS 20
 
@@ -60,7 +60,7 @@ uint64_t http_client(const struct http_req *r)
 
 void http_report_buffers(struct http_req *r)
 {
-	sched_set_buffered(&r->g->sched, &http_peer(r)->sched,
+	sched_set_buffered(&r->env->io->sched, &http_peer(r)->sched,
 			   r->reserved + r->keep.cap + r->reply.cap +
 				   (r->delayed ? MHD_MEMORY : 0) +
 				   (r->transfers || r->part ? HTTP_BLOCK : 0));
@@ -69,35 +69,35 @@ void http_report_buffers(struct http_req *r)
 static void on_device_checked(struct route_call *c, int err, const struct result *res)
 {
 	const uint64_t device[] = { c->query.account, c->query.device };
-	struct gateway *g = c->arg;
+	struct http *h = c->arg;
 
 	if (!err && res->status == ST_DEVICE_REMOVED)
-		limits_take(&g->limits, &removed_devices, device, sizeof device, clock_ms(g->clock),
-			    NULL);
-	route_put(&g->route, c);
+		limits_take(h->env->limits, &removed_devices, device, sizeof device,
+			    clock_ms(h->env->io->clock), NULL);
+	route_put(h->env->route, c);
 }
 
 /* Handlers charge the account's rate limits before the shard rejects a removed device. To
  * stop such a device from draining them, active devices are looked up in the background. */
-static bool device_is_known_removed(struct gateway *g, const struct token_claims *claims)
+static bool device_is_known_removed(struct http *h, const struct token_claims *claims)
 {
 	const uint64_t device[] = { claims->account, claims->device };
-	uint64_t now_ms = clock_ms(g->clock);
+	uint64_t now_ms = clock_ms(h->env->io->clock);
 	struct route_call *c;
 
-	if (limits_exhausted(&g->limits, &removed_devices, device, sizeof device, now_ms))
+	if (limits_exhausted(h->env->limits, &removed_devices, device, sizeof device, now_ms))
 		return true;
-	if (limits_take(&g->limits, &checked_devices, device, sizeof device, now_ms, NULL))
+	if (limits_take(h->env->limits, &checked_devices, device, sizeof device, now_ms, NULL))
 		return false;
-	c = route_get(&g->route);
+	c = route_get(h->env->route);
 	if (c) {
 		c->id = claims->account;
 		c->cb = on_device_checked;
-		c->arg = g;
+		c->arg = h;
 		c->query = (struct query){ .type = QUERY_ACCOUNT,
 					   .account = claims->account,
 					   .device = claims->device };
-		route_query(&g->route, c);
+		route_query(h->env->route, c);
 	}
 	return false;
 }
@@ -108,17 +108,17 @@ bool http_admit_device(struct http_req *r)
 
 	if (r->usage)
 		return true;
-	if (device_is_known_removed(r->g, &r->claims)) {
+	if (device_is_known_removed(r->server, &r->claims)) {
 		http_problem_status(r, ST_DEVICE_REMOVED);
 		return false;
 	}
-	sched_assign(&r->g->sched, &http_peer(r)->sched, r->claims.account);
-	r->usage = acquire_usage(r->g->http, xxh3(device, sizeof device));
+	sched_assign(&r->env->io->sched, &http_peer(r)->sched, r->claims.account);
+	r->usage = acquire_usage(r->server, xxh3(device, sizeof device));
 	r->usage->body_bytes += r->reserved;
 	/* A stolen token must not be able to block the signed request that revokes it. */
 	if (r->usage->requests <= DEVICE_REQUESTS_MAX || r->route->bearer == HTTP_SIGNED)
 		return true;
-	rest_rate(r, "open-requests", RETRY_MS);
+	http_rate_limited(r, "open-requests", RETRY_MS);
 	return false;
 }
 
@@ -128,8 +128,8 @@ bool http_reserve_body(struct http_req *r)
 		/* The last body may overshoot, so that one of any permitted size fits. */
 		if (r->length > HTTP_BODY_SMALL &&
 		    (r->usage->body_bytes >= DEVICE_BODY_BYTES_MAX ||
-		     !sched_may_buffer(&r->g->sched, &http_peer(r)->sched, r->length))) {
-			rest_rate(r, "request-bodies", RETRY_MS);
+		     !sched_may_buffer(&r->env->io->sched, &http_peer(r)->sched, r->length))) {
+			http_rate_limited(r, "request-bodies", RETRY_MS);
 			return false;
 		}
 		r->usage->body_bytes += r->length;
@@ -143,20 +143,21 @@ bool http_reserve_body(struct http_req *r)
  * that have none (dynamic thresholds: Choudhury and Hahne, IEEE/ACM ToN 1998). */
 bool http_admit_transfer(struct http_req *r)
 {
-	struct gateway *g = r->g;
-	uint64_t used = gateway_slots_used(g), max = g->conf->gateway.max_connections;
-	uint64_t free_slots = used < max ? (max - used) / GATEWAY_TRANSFER_FDS : 0;
+	struct http *h = r->server;
+	uint64_t used = io_slots_used(h->env->io), max = h->env->conf->gateway.max_connections;
+	uint64_t free_slots = used < max ? (max - used) / TRANSFER_FDS : 0;
 
-	if (free_slots > DEPOT_OPEN_MAX - g->depot->open)
-		free_slots = DEPOT_OPEN_MAX - g->depot->open;
+	if (free_slots > TRANSFERS_MAX - h->n_transfers)
+		free_slots = TRANSFERS_MAX - h->n_transfers;
 	AZ(r->transfers);
-	r->transfers = acquire_usage(g->http, http_client(r));
+	r->transfers = acquire_usage(h, http_client(r));
 	if ((r->transfers->requests - 1ull) * TRANSFER_SHARE >= free_slots) {
-		release_usage(g->http, &r->transfers);
-		rest_rate(r, "transfers", RETRY_MS);
+		release_usage(h, &r->transfers);
+		http_rate_limited(r, "transfers", RETRY_MS);
 		return false;
 	}
-	g->depot->open++;
+	h->n_transfers++;
+	h->env->io->reserved_fds += TRANSFER_FDS;
 	http_report_buffers(r);
 	return true;
 }
@@ -166,19 +167,21 @@ void http_release_budget(struct http_req *r)
 	if (r->usage)
 		r->usage->body_bytes -= r->reserved;
 	r->reserved = 0;
-	if (r->transfers)
-		r->g->depot->open--;
-	release_usage(r->g->http, &r->usage);
-	release_usage(r->g->http, &r->transfers);
+	if (r->transfers) {
+		r->server->n_transfers--;
+		r->env->io->reserved_fds -= TRANSFER_FDS;
+	}
+	release_usage(r->server, &r->usage);
+	release_usage(r->server, &r->transfers);
 }
 
 bool http_delay_rejection(struct http_req *r)
 {
-	uint64_t client = http_client(r), now_ms = clock_ms(r->g->clock);
-	uint64_t delay_ms = r->g->conf->gateway.reject_delay_ms;
+	uint64_t client = http_client(r), now_ms = http_now_ms(r);
+	uint64_t delay_ms = r->env->conf->gateway.reject_delay_ms;
 
-	if (r->delayed || !delay_ms || r->g->http->closing ||
-	    !limits_take(&r->g->limits, &prompt_rejections, &client, sizeof client, now_ms, NULL))
+	if (r->delayed || !delay_ms || r->server->closing ||
+	    !limits_take(r->env->limits, &prompt_rejections, &client, sizeof client, now_ms, NULL))
 		return false;
 	r->delayed = true;
 	if (r->drop) /* a rejected upload must not keep its files and its lock while it waits */
@@ -188,7 +191,7 @@ bool http_delay_rejection(struct http_req *r)
 	http_report_buffers(r);
 	metric_add(M_REJECTIONS_DELAYED, 1);
 	/* Jitter spreads out the reconnections, and rounding lets requests share a wake-up. */
-	delay_ms += rand_below(r->g->rand, delay_ms) + DELAY_STEP_MS;
+	delay_ms += rand_below(r->env->io->rand, delay_ms) + DELAY_STEP_MS;
 	http_later(r, delay_ms - (now_ms + delay_ms) % DELAY_STEP_MS, http_wake);
 	return true;
 }
@@ -199,14 +202,14 @@ bool http_delay_rejection(struct http_req *r)
 void http_auth_failed(struct http_req *r, const char *detail)
 {
 	const struct limit failures = { "auth-failures",
-					(uint32_t)r->g->conf->gateway.auth_failures, 1000 };
-	uint64_t wait_ms = limits_take(&r->g->limits, &failures, &http_peer(r)->address, 8,
-				       clock_ms(r->g->clock), NULL);
+					(uint32_t)r->env->conf->gateway.auth_failures, 1000 };
+	uint64_t wait_ms = limits_take(r->env->limits, &failures, &http_peer(r)->address, 8,
+				       http_now_ms(r), NULL);
 
 	if (!wait_ms) {
 		http_problem(r, 401, "token-invalid", "The token was refused", detail);
 		return;
 	}
 	r->close = true;
-	rest_rate(r, failures.name, wait_ms);
+	http_rate_limited(r, failures.name, wait_ms);
 }

@@ -95,7 +95,7 @@ static void on_ready(uv_poll_t *poll, int status, int events)
 {
 	struct http_req *r = poll->data;
 	struct peer *p = http_peer(r);
-	uint64_t now_ms = clock_ms(r->g->clock);
+	uint64_t now_ms = http_now_ms(r);
 
 	(void)status; /* who reads or writes will see */
 	(void)events;
@@ -116,11 +116,11 @@ static void await(struct http_req *r)
 	setsockopt(p->fd, SOL_SOCKET, SO_RCVLOWAT, &low, sizeof low);
 	if (!poll) {
 		poll = xcalloc(1, sizeof *poll);
-		AZ(uv_poll_init(r->g->loop, poll, p->fd));
+		AZ(uv_poll_init(r->env->io->loop, poll, p->fd));
 		poll->data = r;
 		r->poll = poll;
 	}
-	p->deadline_ms = clock_ms(r->g->clock) + r->left_ms;
+	p->deadline_ms = http_now_ms(r) + r->left_ms;
 	uv_poll_start(poll, r->status ? UV_WRITABLE : UV_READABLE, on_ready);
 }
 
@@ -128,9 +128,9 @@ void http_passed(struct http_req *r, uint64_t n, bool gone)
 {
 	AN(r->past && n <= r->left);
 	r->left -= n;
-	r->left_ms += n * 1000 / GATEWAY_RATE_MIN;
-	if (r->left_ms > GATEWAY_BODY_MS)
-		r->left_ms = GATEWAY_BODY_MS;
+	r->left_ms += n * 1000 / HTTP_RATE_MIN;
+	if (r->left_ms > IO_BODY_TIMEOUT_MS)
+		r->left_ms = IO_BODY_TIMEOUT_MS;
 	if (!r->left && !r->status)
 		r->end(r);
 	else if (gone || !r->left)

@@ -38,22 +38,38 @@ static bool path_matches(const char *path, const char *want, char *param)
 	return *path == 0;
 }
 
-static const struct http_route *const tables[] = {
-	rest_system,	   rest_messages,  rest_account, rest_register, rest_tokens,
-	rest_link,	   rest_devices,   rest_keys,	 rest_groups,	rest_people,
-	rest_transparency, rest_discovery, rest_media,	 rest_pictures, rest_push,
-};
+static void add_table(struct http *h, struct route_table table)
+{
+	AN(h->n_tables < ROUTE_TABLES_MAX);
+	h->tables[h->n_tables++] = table;
+}
+
+void http_add_routes(struct http *h, const struct http_route *routes, void *state,
+		     void (*release)(void *state))
+{
+	add_table(h, (struct route_table){ routes, state, release, NULL });
+}
+
+void http_add_upgrade_routes(struct http *h, const struct http_route *routes, void *state,
+			     http_upgrade_cb *upgraded)
+{
+	add_table(h, (struct route_table){ routes, state, NULL, upgraded });
+}
 
 static const struct http_route *look_up(struct http_req *r, const char *method, const char *path)
 {
 	unsigned i;
 
-	for (i = 0; i < sizeof tables / sizeof tables[0]; i++) {
+	for (i = 0; i < r->server->n_tables; i++) {
 		const struct http_route *t;
 
-		for (t = tables[i]; t->method; t++)
-			if (strcmp(method, t->method) == 0 && path_matches(path, t->path, r->param))
+		for (t = r->server->tables[i].routes; t->method; t++)
+			if (strcmp(method, t->method) == 0 &&
+			    path_matches(path, t->path, r->param)) {
+				r->state = r->server->tables[i].state;
+				r->upgraded = r->server->tables[i].upgraded;
 				return t;
+			}
 	}
 	return NULL;
 }
@@ -73,10 +89,10 @@ static void no_route(struct http_req *r, const char *path)
 	struct buf can = BUF_INIT;
 	unsigned i;
 
-	for (i = 0; i < sizeof tables / sizeof tables[0]; i++) {
+	for (i = 0; i < r->server->n_tables; i++) {
 		const struct http_route *t;
 
-		for (t = tables[i]; t->method; t++)
+		for (t = r->server->tables[i].routes; t->method; t++)
 			if (strcmp(t->method, "HEAD") != 0 && path_matches(path, t->path, r->param))
 				buf_printf(&can, "%s%s", can.len ? ", " : "",
 					   strcmp(t->method, "GET") ? t->method : "GET, HEAD");
@@ -107,8 +123,8 @@ bool http_bearer(struct http_req *r)
 	enum token_verdict v = TOKEN_MISSING;
 
 	if (auth && strncasecmp(auth, "Bearer ", 7) == 0)
-		v = token_verify(r->g->keys, auth + 7, strlen(auth + 7),
-				 clock_wall_ms(r->g->clock) / 1000, &r->claims, &why);
+		v = token_verify(r->env->keys, auth + 7, strlen(auth + 7), http_wall_ms(r) / 1000,
+				 &r->claims, &why);
 	if (v == TOKEN_OK)
 		return http_admit_device(r);
 	metric_add_label(M_TOKENS_REJECTED, token_problem(v), 1);

@@ -26,7 +26,8 @@
 #include "base/assert.h"
 #include "base/logf.h"
 #include "base/metric.h"
-#include "gateway/ws/conn.h"
+#include "gateway/http/peek.h"
+#include "gateway/net/tls_proxy.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -41,6 +42,7 @@
 #endif
 
 #define MHD_IDLE_S 60
+#define KEEPALIVE_MS 75000 /* between requests */
 #define HEAP_BODY_MAX (32u << 10)
 #define LOOK_MS 1000
 #define RUN_MAX_US 500	/* after this, no further round of the library starts */
@@ -80,21 +82,21 @@ static void on_connection(void *cls, struct MHD_Connection *mc, void **ctx,
 			MHD_get_connection_info(mc, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
 
 		p = xcalloc(1, sizeof *p);
-		p->address = sched_sockaddr_key(&h->g->sched, from->client_addr);
-		sched_add(&h->g->sched, &p->sched, &http_sched_ops, p->address);
+		p->address = sched_sockaddr_key(&h->env->io->sched, from->client_addr);
+		sched_add(&h->env->io->sched, &p->sched, &http_sched_ops, p->address);
 		p->h = h;
 		p->fd = MHD_get_connection_info(mc, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
-		p->deadline_ms = clock_ms(h->g->clock) + GATEWAY_HEAD_MS;
+		p->deadline_ms = clock_ms(h->env->io->clock) + IO_HEADER_TIMEOUT_MS;
 		list_append(&h->peers, &p->link);
 		h->n_peers++;
-		gateway_socket_new(h->g);
+		io_socket_opened(h->env->io);
 		*ctx = p;
 	} else if (p) {
 		list_remove(&p->link);
-		sched_remove(&h->g->sched, &p->sched);
+		sched_remove(&h->env->io->sched, &p->sched);
 		h->n_peers--;
-		gateway_socket_gone(h->g);
-		bridge_parser_closed(h->g, p->fd);
+		io_socket_closed(h->env->io);
+		tls_proxy_backend_closed(h->tls_proxy, p->fd);
 		free(p);
 		*ctx = NULL;
 	}
@@ -109,12 +111,13 @@ static void *on_target(void *cls, const char *uri, struct MHD_Connection *mc)
 	if (p)
 		p->req = r;
 	r->magic = HTTP_REQ_MAGIC;
-	r->g = h->g;
+	r->server = h;
+	r->env = h->env;
 	r->mc = mc;
 	r->target = xstrdup(uri);
 	r->target_len = strlen(uri);
-	r->start_us = clock_us(h->g->clock);
-	snprintf(r->id, sizeof r->id, "%016" PRIx64, rand_u64(h->g->rand));
+	r->start_us = clock_us(h->env->io->clock);
+	snprintf(r->id, sizeof r->id, "%016" PRIx64, rand_u64(h->env->io->rand));
 	list_append(&h->reqs, &r->link);
 	return r;
 }
@@ -153,14 +156,14 @@ static void on_completed(void *cls, struct MHD_Connection *mc, void **con_cls,
 	(void)why;
 	if (p) {
 		p->req = NULL;
-		sched_set_buffered(&h->g->sched, &p->sched, 0);
-		p->deadline_ms = clock_ms(h->g->clock) + GATEWAY_KEEPALIVE_MS;
+		sched_set_buffered(&h->env->io->sched, &p->sched, 0);
+		p->deadline_ms = clock_ms(h->env->io->clock) + KEEPALIVE_MS;
 	}
 	if (!r)
 		return;
 	AN(r->magic == HTTP_REQ_MAGIC);
 	if (r->call)
-		route_cancel(&r->g->route, r->call);
+		route_cancel(r->env->route, r->call);
 	if (r->drop)
 		r->drop(r);
 	http_past_free(r);
@@ -192,12 +195,12 @@ static void on_log(void *cls, const char *fmt, va_list ap)
 enum MHD_Result http_wait(struct http_req *r)
 {
 	struct peer *p = http_peer(r);
-	uint64_t now_ms = clock_ms(r->g->clock);
+	uint64_t now_ms = http_now_ms(r);
 
 	/* What was left of its time is there again when it goes on. */
-	r->left_ms = GATEWAY_BODY_MS;
+	r->left_ms = IO_BODY_TIMEOUT_MS;
 	if (p) {
-		if (r->stream && p->deadline_ms < now_ms + GATEWAY_BODY_MS)
+		if (r->stream && p->deadline_ms < now_ms + IO_BODY_TIMEOUT_MS)
 			r->left_ms = p->deadline_ms > now_ms ? p->deadline_ms - now_ms : 1;
 		p->deadline_ms = UINT64_MAX;
 	}
@@ -217,9 +220,9 @@ void http_wake(struct http_req *r)
 		http_past_end(r);
 	p = http_peer(r);
 	if (p)
-		p->deadline_ms = clock_ms(r->g->clock) + r->left_ms;
+		p->deadline_ms = http_now_ms(r) + r->left_ms;
 	MHD_resume_connection(r->mc);
-	r->g->http->run_again = true;
+	r->server->run_again = true;
 }
 
 /* ---- requests ---------------------------------------------------------------- */
@@ -232,28 +235,28 @@ static void identify_address(struct http_req *r, struct peer *p)
 	uint64_t key;
 
 	http_address(r, address);
-	key = sched_address_key(&r->g->sched, address);
+	key = sched_address_key(&r->env->io->sched, address);
 	if (key != p->address)
-		sched_assign(&r->g->sched, &p->sched, key);
+		sched_assign(&r->env->io->sched, &p->sched, key);
 	p->address = key;
 }
 
 /* Runs the next step of the request: first the check of its header, then its handler. */
 static void run_step(struct http_req *r, struct peer *p)
 {
-	sched_charge(&r->g->sched, STEP_COST_US);
+	sched_charge(&r->env->io->sched, STEP_COST_US);
 	if (r->checked) {
 		if (r->route->bearer == HTTP_SIGNED)
-			http_handle_signed(r);
+			r->env->verify_signature(r);
 		else
 			r->route->handle(r);
 		return;
 	}
 	r->checked = true;
-	p->deadline_ms = clock_ms(r->g->clock) + GATEWAY_BODY_MS;
+	p->deadline_ms = http_now_ms(r) + IO_BODY_TIMEOUT_MS;
 	http_head(r, r->url, r->method, r->version);
 	if (!r->usage)
-		sched_assign(&r->g->sched, &p->sched, p->address);
+		sched_assign(&r->env->io->sched, &p->sched, p->address);
 	if (!r->status && r->route->body == HTTP_STREAM)
 		http_stream_begin(r);
 	http_wake(r);
@@ -272,10 +275,10 @@ static void on_resume(struct sched_conn *sc)
 /* Returns false if the step was deferred; the caller then suspends the connection. */
 static bool schedule_step(struct http_req *r, struct peer *p)
 {
-	if (!sched_begin(&r->g->sched, &p->sched))
+	if (!sched_begin(&r->env->io->sched, &p->sched))
 		return false;
 	run_step(r, p);
-	sched_end(&r->g->sched);
+	sched_end(&r->env->io->sched);
 	return true;
 }
 
@@ -325,8 +328,8 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc, const ch
 		return MHD_YES;
 	}
 	/* An upgrade is cheap, and cannot be queued on a suspended connection. */
-	if (!r->status && r->route->handle == ws_open)
-		ws_open(r);
+	if (!r->status && r->upgraded)
+		r->route->handle(r);
 	else if (!r->status)
 		schedule_step(r, p);
 	if (r->upgrade)
@@ -339,7 +342,7 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc, const ch
 static void on_upgraded(void *cls, struct MHD_Connection *mc, void *con_cls, const char *extra,
 			size_t extra_len, MHD_socket sock, struct MHD_UpgradeResponseHandle *urh)
 {
-	struct gateway *g = cls;
+	struct http *h = cls;
 	struct http_req *r = con_cls;
 	struct buf in = BUF_INIT;
 	struct tlsconn *tls = NULL;
@@ -347,26 +350,25 @@ static void on_upgraded(void *cls, struct MHD_Connection *mc, void *con_cls, con
 
 	if (extra_len)
 		buf_put(&in, extra, extra_len);
-	if (g->tls)
-		fd = bridge_leave(g, sock, &tls, &in);
+	if (h->tls)
+		fd = tls_proxy_detach(h->tls_proxy, sock, &tls, &in);
 	else
 		fd = fcntl(sock, F_DUPFD_CLOEXEC, 3);
 	if (fd >= 0) {
 		fcntl(fd, F_SETFL, O_NONBLOCK | fcntl(fd, F_GETFL));
-		conn_open(g, fd, tls, peer_of(mc)->address, (enum wire_format)r->limit, in.data,
-			  in.len);
+		r->upgraded(r, fd, tls, peer_of(mc)->address, &in);
 	} else {
 		metric_add(M_CONNECTIONS_REJECTED, 1);
 	}
 	buf_release(&in);
 	MHD_upgrade_action(urh, MHD_UPGRADE_ACTION_CLOSE);
 	/* MHD closes its copy in the next MHD_run only. */
-	g->http->run_again = true;
+	h->run_again = true;
 }
 
 void http_upgrade(struct http_req *r, const char *accept, const char *protocol)
 {
-	struct MHD_Response *resp = MHD_create_response_for_upgrade(on_upgraded, r->g);
+	struct MHD_Response *resp = MHD_create_response_for_upgrade(on_upgraded, r->server);
 
 	AN(resp);
 	http_add(resp, MHD_HTTP_HEADER_UPGRADE, "websocket");
@@ -382,7 +384,7 @@ void http_upgrade(struct http_req *r, const char *accept, const char *protocol)
 
 static void run(struct http *h)
 {
-	uint64_t ms, until_us = clock_us(h->g->clock) + RUN_MAX_US;
+	uint64_t ms, until_us = clock_us(h->env->io->clock) + RUN_MAX_US;
 
 	do {
 		h->run_again = false;
@@ -392,11 +394,11 @@ static void run(struct http *h)
 			return;
 		}
 		if (ms && !h->run_again) {
-			h->deadline_ms = clock_ms(h->g->clock) + ms;
+			h->deadline_ms = clock_ms(h->env->io->clock) + ms;
 			return;
 		}
-	} while (clock_us(h->g->clock) < until_us);
-	h->deadline_ms = clock_ms(h->g->clock);
+	} while (clock_us(h->env->io->clock) < until_us);
+	h->deadline_ms = clock_ms(h->env->io->clock);
 }
 
 static void on_poll(uv_poll_t *p, int status, int events)
@@ -406,12 +408,33 @@ static void on_poll(uv_poll_t *p, int status, int events)
 	run(p->data);
 }
 
-int http_open(struct gateway *g, struct err *e)
+static void add_connection(void *arg, int fd, const struct sockaddr_in6 *client)
+{
+	struct http *h = arg;
+
+	/* The library closes the socket on failure. */
+	if (MHD_add_connection(h->daemon, fd, (const struct sockaddr *)client, sizeof *client) !=
+	    MHD_YES)
+		metric_add(M_CONNECTIONS_REJECTED, 1);
+	h->run_again = true;
+}
+
+static bool reject_invalid_header(void *arg, const void *p, size_t n, struct buf *out)
+{
+	struct http *h = arg;
+
+	return peek_reject(h->env->io, true, p, n, out);
+}
+
+static const struct tls_backend http_backend = { reject_invalid_header, add_connection };
+
+int http_open(struct http **out, const struct http_env *env, struct err *e)
 {
 	struct http *h = xcalloc(1, sizeof *h);
 	const union MHD_DaemonInfo *info;
 
-	h->g = g;
+	h->env = env;
+	h->tls = env->conf->gateway.tls_cert[0];
 	h->deadline_ms = h->later_ms = UINT64_MAX;
 	list_init(&h->peers);
 	list_init(&h->reqs);
@@ -422,7 +445,7 @@ int http_open(struct gateway *g, struct err *e)
 		MHD_OPTION_CLIENT_DISCIPLINE_LVL, 1, MHD_OPTION_URI_LOG_CALLBACK, on_target, h,
 		MHD_OPTION_NOTIFY_COMPLETED, on_completed, h, MHD_OPTION_NOTIFY_CONNECTION,
 		on_connection, h, MHD_OPTION_CONNECTION_LIMIT,
-		(unsigned)g->conf->gateway.max_connections, MHD_OPTION_CONNECTION_TIMEOUT,
+		(unsigned)h->env->conf->gateway.max_connections, MHD_OPTION_CONNECTION_TIMEOUT,
 		(unsigned)MHD_IDLE_S, MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)MHD_MEMORY,
 		MHD_OPTION_END);
 	if (!h->daemon) {
@@ -431,36 +454,36 @@ int http_open(struct gateway *g, struct err *e)
 	}
 	info = MHD_get_daemon_info(h->daemon, MHD_DAEMON_INFO_EPOLL_FD);
 	AN(info);
-	AZ(uv_poll_init(g->loop, &h->poll, info->epoll_fd));
+	AZ(uv_poll_init(h->env->io->loop, &h->poll, info->epoll_fd));
 	h->poll.data = h;
 	uv_poll_start(&h->poll, UV_READABLE, on_poll);
-	g->http = h;
+	h->tls_proxy = tls_proxy_new(env->io, &http_backend, h);
+	h->peek = peek_queue_new(env->io, add_connection, h);
+	*out = h;
 	return 0;
 }
 
-void http_take(struct gateway *g, int fd, const struct sockaddr *addr, socklen_t len)
+void http_accept(struct http *h, int fd, const struct sockaddr_in6 *client, struct tls_ctx *tls)
 {
-	/* Closes the socket where it fails. */
-	if (MHD_add_connection(g->http->daemon, fd, addr, len) != MHD_YES)
-		metric_add(M_CONNECTIONS_REJECTED, 1);
-	g->http->run_again = true;
+	if (tls)
+		tls_proxy_accept(h->tls_proxy, fd, client, tls);
+	else
+		peek_accept(h->peek, fd, client);
 }
 
-void http_turn(struct gateway *g)
+void http_flush(struct http *h)
 {
-	if (g->http->run_again)
-		run(g->http);
+	if (h->run_again)
+		run(h);
 }
 
-uint32_t http_connections(const struct gateway *g)
+uint32_t http_connections(const struct http *h)
 {
-	return g->http->n_peers;
+	return h->n_peers;
 }
 
-uint64_t http_deadline_ms(const struct gateway *g)
+uint64_t http_deadline_ms(const struct http *h)
 {
-	const struct http *h = g->http;
-
 	if (h->run_again)
 		return 0;
 	return h->later_ms < h->deadline_ms ? h->later_ms : h->deadline_ms;
@@ -468,10 +491,10 @@ uint64_t http_deadline_ms(const struct gateway *g)
 
 void http_later(struct http_req *r, uint64_t ms, void (*later)(struct http_req *))
 {
-	struct http *h = r->g->http;
+	struct http *h = r->server;
 
 	r->later = later;
-	r->later_ms = clock_ms(r->g->clock) + ms;
+	r->later_ms = http_now_ms(r) + ms;
 	if (r->later_ms < h->later_ms)
 		h->later_ms = r->later_ms;
 }
@@ -496,7 +519,7 @@ static void laters(struct http *h, uint64_t now_ms)
 
 		if (!r->later_ms)
 			continue;
-		if (r->later_ms <= now_ms || h->g->draining) {
+		if (r->later_ms <= now_ms || h->env->io->draining) {
 			r->later_ms = 0;
 			r->later(r); /* answers only wake it: it stays */
 		}
@@ -505,19 +528,17 @@ static void laters(struct http *h, uint64_t now_ms)
 	}
 }
 
-void http_tick(struct gateway *g, uint64_t now_ms)
+void http_tick(struct http *h, uint64_t now_ms)
 {
-	struct http *h = g->http;
-
-	if (h->later_ms <= now_ms || g->draining)
+	if (h->later_ms <= now_ms || h->env->io->draining)
 		laters(h, now_ms);
 	/* Absolute deadlines to the second: cheap, and near enough. */
-	if (h->look_ms <= now_ms || g->draining) {
+	if (h->look_ms <= now_ms || h->env->io->draining) {
 		h->look_ms = now_ms + LOOK_MS;
 		LIST_FOREACH(l, &h->peers) {
 			struct peer *p = container_of(l, struct peer, link);
 
-			if (p->deadline_ms > now_ms && (p->req || !g->draining))
+			if (p->deadline_ms > now_ms && (p->req || !h->env->io->draining))
 				continue;
 			p->deadline_ms = UINT64_MAX;
 			shutdown(p->fd, SHUT_RDWR);
@@ -527,6 +548,8 @@ void http_tick(struct gateway *g, uint64_t now_ms)
 	}
 	if (h->deadline_ms <= now_ms)
 		run(h);
+	tls_proxy_tick(h->tls_proxy, now_ms);
+	peek_tick(h->peek, now_ms);
 }
 
 static void on_closed(uv_handle_t *handle)
@@ -534,12 +557,13 @@ static void on_closed(uv_handle_t *handle)
 	free(handle->data);
 }
 
-void http_close(struct gateway *g)
+void http_close(struct http *h)
 {
-	struct http *h = g->http;
+	unsigned i;
 
 	if (!h)
 		return;
+	peek_queue_free(h->peek);
 	/* The library ends the process when it is stopped with suspended
 	 * connections: answer them first. */
 	LIST_FOREACH(l, &h->reqs) {
@@ -549,7 +573,7 @@ void http_close(struct gateway *g)
 			continue;
 		sched_cancel(&http_peer(r)->sched);
 		if (r->call)
-			route_cancel(&g->route, r->call);
+			route_cancel(h->env->route, r->call);
 		r->call = NULL;
 		r->close = r->broken = true;
 		if (r->status) { /* in the middle of its answer */
@@ -563,6 +587,9 @@ void http_close(struct gateway *g)
 	uv_poll_stop(&h->poll);
 	MHD_stop_daemon(h->daemon);
 	map_release(&h->usage);
-	g->http = NULL;
+	tls_proxy_free(h->tls_proxy);
+	for (i = 0; i < h->n_tables; i++)
+		if (h->tables[i].release)
+			h->tables[i].release(h->tables[i].state);
 	uv_close((uv_handle_t *)&h->poll, on_closed);
 }

@@ -3,7 +3,8 @@
 #ifndef QUIPU_GATEWAY_HTTP_HTTP_H
 #define QUIPU_GATEWAY_HTTP_HTTP_H
 
-#include "gateway/gateway_impl.h"
+#include "base/proto/wire.h"
+#include "gateway/http/server.h"
 
 #include <sys/types.h>
 
@@ -12,6 +13,7 @@
 #define HTTP_BODY_KEYS (96u << 10)     /* batches of keys, and small encrypted objects */
 #define HTTP_BODY_MESSAGE (192u << 10) /* a message and its keys in base64url */
 #define HTTP_PARAM_MAX 64
+#define HTTP_RATE_MIN 2048	 /* bytes per second that a streamed body must sustain */
 #define HTTP_SAY_MAX 512	 /* value of a field of the answer */
 #define HTTP_STREAM UINT32_MAX	 /* http_route.body: see http_body() */
 #define HTTP_BLOCK (128u << 10)	 /* of an answer that comes in parts */
@@ -33,16 +35,16 @@ struct http_route {
 	uint32_t body;	/* needs a JSON body, of so many bytes at most; true:
 				    HTTP_BODY_SMALL; HTTP_STREAM: any body, in parts */
 };
-extern const struct http_route rest_system[], rest_messages[], rest_account[], rest_register[],
-	rest_tokens[], rest_link[], rest_devices[], rest_keys[], rest_groups[], rest_people[],
-	rest_transparency[], rest_discovery[], rest_media[], rest_pictures[], rest_push[];
 
 #define HTTP_REQ_MAGIC 0x68747270u
 
 struct http_req {
 	uint32_t magic;
 	struct list link; /* all requests of the gateway */
-	struct gateway *g;
+	struct http *server;
+	const struct http_env *env;
+	void *state;		   /* registered with the route: see http_add_routes() */
+	http_upgrade_cb *upgraded; /* NULL unless the route upgrades the connection */
 	struct MHD_Connection *mc;
 	const struct http_route *route;
 	char *target; /* raw */
@@ -97,6 +99,18 @@ struct http_req {
 	void (*later)(struct http_req *r);
 };
 
+/* Returns the monotonic time. */
+static inline uint64_t http_now_ms(const struct http_req *r)
+{
+	return clock_ms(r->env->io->clock);
+}
+
+/* Returns the Unix time. */
+static inline uint64_t http_wall_ms(const struct http_req *r)
+{
+	return clock_wall_ms(r->env->io->clock);
+}
+
 /* r->reply is the content. */
 void http_reply(struct http_req *r, unsigned status, const char *type);
 /* A field of the answer, at most HTTP_SAY_MAX bytes of our own making. */
@@ -111,6 +125,11 @@ void http_problem(struct http_req *r, unsigned status, const char *name, const c
 void http_problem_status(struct http_req *r, int status);
 /* And with what the shard said of how to mend it. */
 void http_problem_result(struct http_req *r, const struct result *res);
+/* The problem of a status with more members: `more` is their JSON, "\"tries\":3". */
+void http_problem_extended(struct http_req *r, int status, const char *more, ...)
+	__attribute__((format(printf, 3, 4)));
+/* 429 with the bucket's name; there is a permit in `ms`. */
+void http_rate_limited(struct http_req *r, const char *bucket, uint64_t ms);
 /* A call that did not come through: 503 with the outcome. */
 void http_problem_route(struct http_req *r, int err);
 /* Query parameter; NULL when absent. */
@@ -142,8 +161,8 @@ void http_release_body(struct http_req *r);
  *	part()  says how many of the n bytes it took; fewer: no more until http_more()
  *	end()   all of it has come; answers, now or later
  * An answer out of part() or between two: the rest is thrown away, or, where it is long,
- * the connection ends without one.  Who sends nothing for GATEWAY_BODY_MS, or less than
- * GATEWAY_RATE_MIN bytes a second for longer, is cut off; r->drop hears of it. */
+ * the connection ends without one.  Who sends nothing for IO_BODY_TIMEOUT_MS, or less than
+ * HTTP_RATE_MIN bytes a second for longer, is cut off; r->drop hears of it. */
 void http_body(struct http_req *r, size_t (*part)(struct http_req *r, const void *p, size_t n),
 	       void (*end)(struct http_req *r));
 /* The same for who can read a socket: of a body that is HTTP_PAST_MIN longer than its first
@@ -180,8 +199,6 @@ void http_later(struct http_req *r, uint64_t ms, void (*later)(struct http_req *
  * a request waits. */
 bool http_gone(const struct http_req *r);
 
-/* gateway/ws/handshake.c: GET /v1/stream */
-void ws_open(struct http_req *r);
 /* http.c, for gateway/ws/handshake.c: answer with 101 and hand the socket to conn_open(). */
 void http_upgrade(struct http_req *r, const char *accept, const char *protocol);
 

@@ -9,17 +9,30 @@
 
 #define MHD_MEMORY (16u << 10) /* per connection: head and reply head */
 
+#define ROUTE_TABLES_MAX 32
+
+struct route_table {
+	const struct http_route *routes;
+	void *state;
+	void (*release)(void *state);
+	http_upgrade_cb *upgraded;
+};
+
 struct http {
-	struct gateway *g;
+	const struct http_env *env;
+	struct tls_proxy *tls_proxy;
+	struct peek_queue *peek;
+	struct route_table tables[ROUTE_TABLES_MAX];
+	unsigned n_tables;
 	struct MHD_Daemon *daemon;
 	uv_poll_t poll;
 	struct list peers, reqs;
 	struct map usage; /* hash of a device -> struct http_usage */
-	uint32_t n_peers;
+	uint32_t n_peers, n_transfers;
 	uint64_t deadline_ms; /* the library's */
 	uint64_t later_ms;    /* earliest of all requests' */
 	uint64_t look_ms;     /* next look at the peers' deadlines */
-	bool run_again, closing;
+	bool tls, run_again, closing;
 };
 
 /* One connection that MHD holds. */
@@ -74,9 +87,5 @@ bool http_goes_past(struct http_req *r);
 enum MHD_Result http_past(struct http_req *r);
 void http_past_end(struct http_req *r); /* with its answer, if there is one */
 void http_past_free(struct http_req *r);
-
-/* signature.c: calls the handler of an HTTP_SIGNED route once the device signature has
- * been verified and used up. Otherwise responds with a challenge or an error. */
-void http_handle_signed(struct http_req *r);
 
 #endif

@@ -3,16 +3,16 @@
  * problem+json.
  *
  *	plain: the bytes are looked at in the socket (MSG_PEEK) and stay there
- *	TLS:   the bridge has them and asks peek_refusal()
+ *	TLS:   the bridge has them and asks peek_reject()
  *
  * One look, when the first bytes are here.  A head that comes in pieces goes to the
  * parser, as do later requests of the connection: they are refused there, with the
  * same status. */
+#include "gateway/http/peek.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/metric.h"
 #include "gateway/http/header_check.h"
-#include "gateway/gateway_impl.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -23,15 +23,21 @@
 
 #define PEEK_LINGER_MS 2000 /* who was refused may read why until then */
 
+struct peek_queue {
+	struct io_context *io;
+	io_accept_cb *next;
+	void *arg;
+	struct list peeks;
+};
+
 struct peek {
 	struct list link;
-	struct gateway *g;
+	struct peek_queue *queue;
 	struct sched_conn sched; /* so that silent connections can be evicted */
 	int fd;
 	bool refused;
 	uint64_t deadline_ms;
-	struct sockaddr_storage addr;
-	socklen_t addr_len;
+	struct sockaddr_in6 addr;
 	uv_poll_t poll;
 };
 
@@ -55,11 +61,11 @@ static const char *phrase(unsigned status)
 			       "Bad Request";
 }
 
-static void put_refusal(struct gateway *g, const char *p, size_t n, unsigned status,
+static void put_refusal(struct io_context *io, bool tls, const char *p, size_t n, unsigned status,
 			const char *why, struct buf *out)
 {
 	struct buf body = BUF_INIT;
-	uint64_t id = rand_u64(g->rand);
+	uint64_t id = rand_u64(io->rand);
 	char label[8];
 
 	snprintf(label, sizeof label, "%u", status);
@@ -70,14 +76,14 @@ static void put_refusal(struct gateway *g, const char *p, size_t n, unsigned sta
 		   "\"instance\":\"%016" PRIx64 "\"}",
 		   status, why, id);
 	buf_printf(out, "HTTP/1.1 %u %s\r\nConnection: close\r\n", status, phrase(status));
-	put_date(out, clock_wall_ms(g->clock));
+	put_date(out, clock_wall_ms(io->clock));
 	buf_printf(out,
 		   "Content-Type: application/problem+json\r\n"
 		   "Content-Length: %zu\r\nCache-Control: no-store\r\n"
 		   "X-Content-Type-Options: nosniff\r\n"
 		   "X-Request-Id: %016" PRIx64 "\r\n",
 		   body.len, id);
-	if (g->tls)
+	if (tls)
 		buf_puts(out, "Strict-Transport-Security: max-age=31536000\r\n");
 	buf_puts(out, "\r\n");
 	if (n < 5 || memcmp(p, "HEAD ", 5) != 0)
@@ -85,14 +91,14 @@ static void put_refusal(struct gateway *g, const char *p, size_t n, unsigned sta
 	buf_release(&body);
 }
 
-bool peek_refusal(struct gateway *g, const void *p, size_t n, struct buf *out)
+bool peek_reject(struct io_context *io, bool tls, const void *p, size_t n, struct buf *out)
 {
 	unsigned status;
 	const char *why;
 
 	if (head_look(p, n, &status, &why) != HEAD_BAD)
 		return false;
-	put_refusal(g, p, n, status, why, out);
+	put_refusal(io, tls, p, n, status, why, out);
 	return true;
 }
 
@@ -107,10 +113,10 @@ static void on_closed(uv_handle_t *h)
 static void peek_end(struct peek *k)
 {
 	list_remove(&k->link);
-	sched_remove(&k->g->sched, &k->sched);
+	sched_remove(&k->queue->io->sched, &k->sched);
 	uv_poll_stop(&k->poll);
 	uv_close((uv_handle_t *)&k->poll, on_closed);
-	gateway_socket_gone(k->g);
+	io_socket_closed(k->queue->io);
 	if (k->fd >= 0)
 		close(k->fd);
 	k->fd = -1;
@@ -122,14 +128,14 @@ static void hand_over(struct peek *k)
 
 	k->fd = -1;
 	peek_end(k);
-	http_take(k->g, fd, (struct sockaddr *)&k->addr, k->addr_len);
+	k->queue->next(k->queue->arg, fd, &k->addr);
 }
 
 /* A socket that is closed with unread bytes would take the answer along. */
 static void refuse(struct peek *k, const struct buf *answer)
 {
 	k->refused = true;
-	k->deadline_ms = clock_ms(k->g->clock) + PEEK_LINGER_MS;
+	k->deadline_ms = clock_ms(k->queue->io->clock) + PEEK_LINGER_MS;
 	/* An empty socket takes so little whole. */
 	if (send(k->fd, answer->data, answer->len, MSG_NOSIGNAL) < 0 || shutdown(k->fd, SHUT_WR))
 		peek_end(k);
@@ -137,15 +143,15 @@ static void refuse(struct peek *k, const struct buf *answer)
 
 static void on_first(struct peek *k)
 {
-	struct gateway *g = k->g;
+	struct peek_queue *queue = k->queue;
 	struct buf answer = BUF_INIT;
-	ssize_t n = recv(k->fd, g->read_buf, GATEWAY_READ_MAX, MSG_PEEK);
+	ssize_t n = recv(k->fd, queue->io->read_buf, IO_READ_MAX, MSG_PEEK);
 
 	if (n < 0 && (errno == EAGAIN || errno == EINTR))
 		return;
 	if (n <= 0)
 		peek_end(k);
-	else if (peek_refusal(g, g->read_buf, (size_t)n, &answer))
+	else if (peek_reject(queue->io, false, queue->io->read_buf, (size_t)n, &answer))
 		refuse(k, &answer);
 	else
 		hand_over(k);
@@ -166,7 +172,7 @@ static void on_poll(uv_poll_t *p, int status, int events)
 		on_first(k);
 		return;
 	}
-	n = recv(k->fd, k->g->read_buf, GATEWAY_READ_MAX, 0);
+	n = recv(k->fd, k->queue->io->read_buf, IO_READ_MAX, 0);
 	if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR))
 		peek_end(k);
 }
@@ -178,36 +184,45 @@ static void on_evict(struct sched_conn *sc)
 
 static const struct sched_ops peek_sched_ops = { .evict = on_evict };
 
-void peek_open(struct gateway *g, int fd, const struct sockaddr *addr, socklen_t len)
+struct peek_queue *peek_queue_new(struct io_context *io, io_accept_cb *next, void *arg)
+{
+	struct peek_queue *queue = xmalloc(sizeof *queue);
+
+	*queue = (struct peek_queue){ .io = io, .next = next, .arg = arg };
+	list_init(&queue->peeks);
+	return queue;
+}
+
+void peek_accept(struct peek_queue *queue, int fd, const struct sockaddr_in6 *client)
 {
 	struct peek *k = xcalloc(1, sizeof *k);
 
-	AN(len <= sizeof k->addr);
-	memcpy(&k->addr, addr, len);
-	k->addr_len = len;
-	k->g = g;
+	k->addr = *client;
+	k->queue = queue;
 	k->fd = fd;
-	k->deadline_ms = clock_ms(g->clock) + GATEWAY_HEAD_MS;
-	list_append(&g->peeks, &k->link);
-	sched_add(&g->sched, &k->sched, &peek_sched_ops, sched_sockaddr_key(&g->sched, addr));
-	gateway_socket_new(g);
-	AZ(uv_poll_init(g->loop, &k->poll, fd));
+	k->deadline_ms = clock_ms(queue->io->clock) + IO_HEADER_TIMEOUT_MS;
+	list_append(&queue->peeks, &k->link);
+	sched_add(&queue->io->sched, &k->sched, &peek_sched_ops,
+		  sched_sockaddr_key(&queue->io->sched, (const struct sockaddr *)client));
+	io_socket_opened(queue->io);
+	AZ(uv_poll_init(queue->io->loop, &k->poll, fd));
 	k->poll.data = k;
 	uv_poll_start(&k->poll, UV_READABLE, on_poll);
 }
 
-void peek_tick(struct gateway *g, uint64_t now_ms)
+void peek_tick(struct peek_queue *queue, uint64_t now_ms)
 {
-	LIST_FOREACH_SAFE(l, &g->peeks) {
+	LIST_FOREACH_SAFE(l, &queue->peeks) {
 		struct peek *k = container_of(l, struct peek, link);
 
-		if (k->deadline_ms <= now_ms || (g->draining && !k->refused))
+		if (k->deadline_ms <= now_ms || (queue->io->draining && !k->refused))
 			peek_end(k);
 	}
 }
 
-void peek_close_all(struct gateway *g)
+void peek_queue_free(struct peek_queue *queue)
 {
-	while (!list_empty(&g->peeks))
-		peek_end(container_of(g->peeks.next, struct peek, link));
+	while (!list_empty(&queue->peeks))
+		peek_end(container_of(queue->peeks.next, struct peek, link));
+	free(queue);
 }

@@ -100,9 +100,9 @@ static void add_common(struct MHD_Response *resp, const struct http_req *r)
 		 "default-src 'none'; frame-ancestors 'none'; sandbox");
 	http_add(resp, "Referrer-Policy", "no-referrer");
 	http_add(resp, "Cross-Origin-Resource-Policy", "same-origin");
-	if (r->g->tls)
+	if (r->server->tls)
 		http_add(resp, "Strict-Transport-Security", "max-age=31536000");
-	if (r->close || r->g->draining)
+	if (r->close || r->env->io->draining)
 		http_add(resp, MHD_HTTP_HEADER_CONNECTION, "close");
 }
 
@@ -174,7 +174,7 @@ void http_answer_text(struct http_req *r, struct buf *out)
 
 	r->close = true;
 	resp = answer(r);
-	tus_date(date, clock_wall_ms(r->g->clock));
+	tus_date(date, http_wall_ms(r));
 	buf_printf(out, "HTTP/1.1 %u %s\r\nDate: %s\r\n", r->status,
 		   MHD_get_reason_phrase_for(r->status), date);
 	MHD_get_response_headers(resp, put_field, out);
@@ -297,4 +297,26 @@ bool http_arg_u64(struct http_req *r, const char *name, uint64_t max, uint64_t *
 		return false;
 	*v = n;
 	return true;
+}
+
+void http_problem_extended(struct http_req *r, int status, const char *more, ...)
+{
+	va_list ap;
+	char text[256];
+
+	va_start(ap, more);
+	vsnprintf(text, sizeof text, more, ap);
+	va_end(ap);
+	http_problem_status(r, status);
+	/* Nothing has been sent yet: the answer leaves when the handler is back. */
+	AN(r->reply.len && r->reply.data[r->reply.len - 1] == '}');
+	r->reply.len--;
+	buf_printf(&r->reply, ",%s}", text);
+}
+
+void http_rate_limited(struct http_req *r, const char *bucket, uint64_t ms)
+{
+	r->retry_s = ms / 1000 < 86400 ? (unsigned)((ms + 999) / 1000) : 86400;
+	metric_add_label(M_RATE_LIMITED, bucket, 1);
+	http_problem_extended(r, ST_RATE, "\"bucket\":\"%s\"", bucket);
 }

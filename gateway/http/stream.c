@@ -6,8 +6,8 @@
  *           socket fills up, and the client slows down: that is all the flow control
  *   WHOLE   end() was called
  *
- * Time is counted in bytes: each one that moves buys what GATEWAY_RATE_MIN grants it,
- * and no peer has more than GATEWAY_BODY_MS ahead.  Time that we need is not theirs. */
+ * Time is counted in bytes: each one that moves buys what HTTP_RATE_MIN grants it,
+ * and no peer has more than IO_BODY_TIMEOUT_MS ahead.  Time that we need is not theirs. */
 #include "gateway/http/http_impl.h"
 #include "base/assert.h"
 
@@ -18,11 +18,11 @@ enum { ASKED = 1, TAKES, WHOLE };
 static void moved(struct http_req *r, size_t n)
 {
 	struct peer *p = http_peer(r);
-	uint64_t most = clock_ms(r->g->clock) + GATEWAY_BODY_MS;
+	uint64_t most = http_now_ms(r) + IO_BODY_TIMEOUT_MS;
 
 	if (!p)
 		return;
-	p->deadline_ms += (uint64_t)n * 1000 / GATEWAY_RATE_MIN;
+	p->deadline_ms += (uint64_t)n * 1000 / HTTP_RATE_MIN;
 	if (p->deadline_ms > most)
 		p->deadline_ms = most;
 }

@@ -1,21 +1,16 @@
 #include "gateway/net/admission.h"
-#include "base/alloc.h"
-#include "base/crypto/hash.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 void admit_init(struct admit *a, uint32_t burst, uint64_t seed)
 {
-	a->burst = burst;
-	a->buckets = xcalloc(ADMIT_BUCKETS, sizeof *a->buckets);
-	a->seed = seed;
+	*a = (struct admit){ .burst = burst };
+	limits_init(&a->buckets, seed);
 }
 
 void admit_release(struct admit *a)
 {
-	free(a->buckets);
-	a->buckets = NULL;
+	limits_release(&a->buckets);
 }
 
 void admit_key(const struct in6_addr *client, uint8_t out[8])
@@ -29,30 +24,20 @@ void admit_key(const struct in6_addr *client, uint8_t out[8])
 
 bool admit_connect(struct admit *a, const struct in6_addr *client, uint64_t now_ms)
 {
-	uint8_t bytes[16];
-	struct admit_bucket *b;
-	uint64_t key, more;
+	/* Time is counted in units of 1/burst ms, which makes the refill interval an integer. */
+	const struct limit limit = { "connections", a->burst, ADMIT_REFILL_S * 1000 };
+	uint8_t key[8];
 
-	if (!a->burst)
-		return true;
-	admit_key(client, bytes);
-	memcpy(bytes + 8, &a->seed, 8);
-	key = xxh3(bytes, sizeof bytes) | 1;
-	/* Two addresses of one slot push each other out: that errs to the
-	 * visitor's side and needs no list to walk. */
-	b = &a->buckets[key / 2 % ADMIT_BUCKETS];
-	if (b->key != key) {
-		b->key = key;
-		b->permits = a->burst;
-		b->at_ms = now_ms;
-	}
-	more = (now_ms - b->at_ms) * a->burst / (ADMIT_REFILL_S * 1000);
-	if (more) {
-		b->permits = more + b->permits > a->burst ? a->burst : b->permits + (uint32_t)more;
-		b->at_ms += more * ADMIT_REFILL_S * 1000 / a->burst;
-	}
-	if (!b->permits)
-		return false;
-	b->permits--;
-	return true;
+	admit_key(client, key);
+	return !limits_take(&a->buckets, &limit, key, sizeof key, now_ms * a->burst, NULL);
+}
+
+bool admit_hides_client(const struct admit *a, const struct in6_addr *address)
+{
+	return IN6_IS_ADDR_UNSPECIFIED(address) || cidr_list_contains(&a->trusted, address);
+}
+
+bool admit_limits_apply(const struct admit *a, const struct in6_addr *address)
+{
+	return a->trusted.n || !ipaddr_is_loopback(address);
 }

@@ -1,34 +1,37 @@
-/* Who may connect, decided before any byte is read: a cap on all sockets and a
- * token bucket per address (gateway.connect_burst). */
+/* Connection policy by client address: the list of trusted proxies, and the rate limit on new
+ * connections (gateway.connect_burst). See docs/decisions/0034. */
 #ifndef QUIPU_GATEWAY_NET_ADMISSION_H
 #define QUIPU_GATEWAY_NET_ADMISSION_H
 
+#include "base/ipaddr.h"
+#include "gateway/limits.h"
+
 #include <netinet/in.h>
-#include <stdbool.h>
-#include <stdint.h>
 
-#define ADMIT_BUCKETS 4096 /* addresses remembered; older ones start anew */
-#define ADMIT_REFILL_S 200 /* an empty bucket is full again */
-
-struct admit_bucket {
-	uint64_t key;	/* hash of the address, 0: free */
-	uint64_t at_ms; /* when `permits` was right */
-	uint32_t permits;
-};
+#define ADMIT_REFILL_S 200 /* time to refill an empty bucket */
 
 struct admit {
-	struct admit_bucket *buckets;
-	uint64_t seed;
-	uint32_t burst; /* 0: no limit */
+	struct cidr_list trusted; /* set by the owner; empty if there is no proxy */
+	struct limits buckets;
+	uint32_t burst; /* connections per address; 0 disables the limit */
 };
 
+/* `seed` keys the hash table and must be unpredictable. */
 void admit_init(struct admit *a, uint32_t burst, uint64_t seed);
 void admit_release(struct admit *a);
-/* Charges one connection to `client` (see base/ipaddr.h). now_ms is monotonic.
+
+/* Charges one connection to `client`. now_ms is monotonic.
  * Returns false if the client's bucket is empty. */
 bool admit_connect(struct admit *a, const struct in6_addr *client, uint64_t now_ms);
 
-/* Writes the key under which per-address limits count `client`: a whole IPv4 address, or
+/* True if `address` stands for many clients: it is a trusted proxy, or the unspecified address. */
+bool admit_hides_client(const struct admit *a, const struct in6_addr *address);
+
+/* True if per-address limits apply to `address`. Only loopback is exempt, and only on a gateway
+ * that is not behind a proxy. */
+bool admit_limits_apply(const struct admit *a, const struct in6_addr *address);
+
+/* Writes the key under which per-address limits count `client`: a full IPv4 address, or
  * the /64 of an IPv6 address, because one subscriber controls all of it. */
 void admit_key(const struct in6_addr *client, uint8_t out[8]);
 

@@ -1,21 +1,37 @@
 /* The acceptor.  One listening socket per process: the port in use by somebody
  * else must be an error, so SO_REUSEPORT waits until several loops share it. */
+#include "gateway/net/listen.h"
 #include "base/os/addr.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/logf.h"
 #include "base/metric.h"
-#include "gateway/gateway_impl.h"
+#include "gateway/net/proxy.h"
 
 #include <errno.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #define ACCEPT_PAUSE_MS 100
+#define ACCEPTS_MAX 16 /* per poll event */
+
+struct listener {
+	struct io_context *io;
+	const struct conf *conf;
+	struct admit *admit;
+	struct proxy_reader *proxy;
+	io_accept_cb *next;
+	void *arg;
+	uv_poll_t poll;
+	int fd;
+	unsigned port;
+	uint64_t resume_ms; /* end of a pause in accepting, or UINT64_MAX */
+};
 
 static void refuse_socket(int fd)
 {
@@ -23,53 +39,52 @@ static void refuse_socket(int fd)
 	close(fd);
 }
 
-void listen_admit(struct gateway *g, int fd, const struct in6_addr *client)
+static void admit_socket(void *arg, int fd, const struct sockaddr_in6 *sa)
 {
-	struct sockaddr_in6 sa = { .sin6_family = AF_INET6, .sin6_addr = *client };
+	struct listener *l = arg;
+	const struct in6_addr *client = &sa->sin6_addr;
 	int one = 1;
 
 	/* http_admit_proxied() charges a hidden client once a request identifies it. */
-	if (!proxy_hides_client(&g->proxy, client) && proxy_limits_apply(&g->proxy, client) &&
-	    !admit_connect(&g->admit, client, clock_ms(g->clock))) {
+	if (!admit_hides_client(l->admit, client) && admit_limits_apply(l->admit, client) &&
+	    !admit_connect(l->admit, client, clock_ms(l->io->clock))) {
 		refuse_socket(fd);
 		return;
 	}
 	metric_add(M_CONNECTIONS_ACCEPTED, 1);
 	setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
-	if (g->tls)
-		bridge_open(g, fd, (struct sockaddr *)&sa, sizeof sa);
-	else
-		peek_open(g, fd, (struct sockaddr *)&sa, sizeof sa);
+	l->next(l->arg, fd, sa);
 }
 
-static void on_accepted(struct gateway *g, int fd, const struct sockaddr *sa)
+static void on_accepted(struct listener *l, int fd, const struct sockaddr *sa)
 {
-	struct in6_addr peer = ipaddr_from_sockaddr(sa);
+	struct sockaddr_in6 peer = { .sin6_family = AF_INET6,
+				     .sin6_addr = ipaddr_from_sockaddr(sa) };
 
-	if (gateway_slots_used(g) >= g->conf->gateway.max_connections)
+	if (io_slots_used(l->io) >= l->conf->gateway.max_connections)
 		refuse_socket(fd);
-	else if (g->conf->gateway.proxy_protocol && cidr_list_contains(&g->proxy.trusted, &peer))
-		proxy_read_header(g, fd);
+	else if (l->conf->gateway.proxy_protocol &&
+		 cidr_list_contains(&l->admit->trusted, &peer.sin6_addr))
+		proxy_read_header(l->proxy, fd);
 	else
-		listen_admit(g, fd, &peer);
+		admit_socket(l, fd, &peer);
 }
 
 static void on_listener(uv_poll_t *p, int status, int events)
 {
-	struct gateway *g = p->data;
+	struct listener *l = p->data;
 	unsigned i;
 
 	(void)events;
 	if (status < 0)
 		return;
-	for (i = 0; i < GATEWAY_ACCEPTS_MAX; i++) {
+	for (i = 0; i < ACCEPTS_MAX; i++) {
 		struct sockaddr_storage ss;
 		socklen_t len = sizeof ss;
-		int fd = accept4(g->listen_fd, (struct sockaddr *)&ss, &len,
-				 SOCK_NONBLOCK | SOCK_CLOEXEC);
+		int fd = accept4(l->fd, (struct sockaddr *)&ss, &len, SOCK_NONBLOCK | SOCK_CLOEXEC);
 
 		if (fd >= 0) {
-			on_accepted(g, fd, (struct sockaddr *)&ss);
+			on_accepted(l, fd, (struct sockaddr *)&ss);
 			continue;
 		}
 		if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
@@ -77,16 +92,15 @@ static void on_listener(uv_poll_t *p, int status, int events)
 			 * instead of spinning. */
 			log_event(LOG_WARN, "accept_failed", "error=%s", strerror(errno));
 			metric_add(M_CONNECTIONS_REJECTED, 1);
-			uv_poll_stop(&g->listener);
-			g->accept_again_ms = clock_ms(g->clock) + ACCEPT_PAUSE_MS;
+			uv_poll_stop(&l->poll);
+			l->resume_ms = clock_ms(l->io->clock) + ACCEPT_PAUSE_MS;
 		}
 		if (errno != EINTR && errno != ECONNABORTED)
 			break;
 	}
-	http_turn(g);
 }
 
-static int bind_one(struct gateway *g, const struct addrinfo *ai, const char *text, struct err *e)
+static int bind_one(struct listener *l, const struct addrinfo *ai, const char *text, struct err *e)
 {
 	union {
 		struct sockaddr sa;
@@ -108,14 +122,14 @@ static int bind_one(struct gateway *g, const struct addrinfo *ai, const char *te
 		close(fd);
 		return rv;
 	}
-	g->port = ntohs(bound.sa.sa_family == AF_INET6 ? bound.v6.sin6_port : bound.v4.sin_port);
-	g->listen_fd = fd;
+	l->port = ntohs(bound.sa.sa_family == AF_INET6 ? bound.v6.sin6_port : bound.v4.sin_port);
+	l->fd = fd;
 	return 0;
 }
 
-int listen_open(struct gateway *g, struct err *e)
+static int open_socket(struct listener *l, struct err *e)
 {
-	const char *text = g->conf->gateway.listen;
+	const char *text = l->conf->gateway.listen;
 	struct addrinfo hints = { .ai_socktype = SOCK_STREAM,
 				  .ai_flags = AI_PASSIVE | AI_NUMERICSERV };
 	struct addrinfo *list = NULL;
@@ -125,10 +139,7 @@ int listen_open(struct gateway *g, struct err *e)
 
 	if (rv)
 		return err_wrap(e, "gateway.listen");
-	rv = proxy_open(g, e);
-	if (rv)
-		return rv;
-	if (!g->tls && !g->conf->gateway.insecure && !addr_is_loopback(&a))
+	if (!l->conf->gateway.tls_cert[0] && !l->conf->gateway.insecure && !addr_is_loopback(&a))
 		return err_set(e, ERR_CONFIG,
 			       "gateway.listen %s: plain HTTP only on loopback; "
 			       "set gateway.tls_cert and tls_key, or "
@@ -138,44 +149,61 @@ int listen_open(struct gateway *g, struct err *e)
 	rv = getaddrinfo(a.host, port, &hints, &list);
 	if (rv)
 		return err_set(e, ERR_CONFIG, "gateway.listen %s: %s", text, gai_strerror(rv));
-	rv = bind_one(g, list, text, e);
+	rv = bind_one(l, list, text, e);
 	freeaddrinfo(list);
-	if (rv)
+	return rv;
+}
+
+int listener_open(struct listener **out, struct io_context *io, const struct conf *conf,
+		  struct admit *admit, io_accept_cb *next, void *arg, struct err *e)
+{
+	struct listener *l = xmalloc(sizeof *l);
+	int rv;
+
+	*l = (struct listener){ .io = io, .conf = conf, .admit = admit, .next = next, .arg = arg };
+	rv = open_socket(l, e);
+	if (rv) {
+		free(l);
 		return rv;
-	rv = uv_poll_init(g->loop, &g->listener, g->listen_fd);
-	AZ(rv);
-	g->listener.data = g;
-	uv_poll_start(&g->listener, UV_READABLE, on_listener);
-	g->listening = true;
+	}
+	l->resume_ms = UINT64_MAX;
+	l->proxy = proxy_reader_new(io, admit_socket, l);
+	AZ(uv_poll_init(io->loop, &l->poll, l->fd));
+	l->poll.data = l;
+	uv_poll_start(&l->poll, UV_READABLE, on_listener);
+	*out = l;
 	return 0;
 }
 
-char *gateway_address(const struct gateway *g)
+unsigned listener_port(const struct listener *l)
 {
-	const char *text = g->conf->gateway.listen;
-	const char *colon = strrchr(text, ':');
-
-	return xasprintf("%.*s:%u", colon ? (int)(colon - text) : 0, text, g->port);
+	return l->port;
 }
 
-void listen_tick(struct gateway *g, uint64_t now_ms)
+uint64_t listener_deadline_ms(const struct listener *l)
 {
-	proxy_expire(g, now_ms);
-	if (!g->accept_again_ms || g->accept_again_ms > now_ms)
-		return;
-	g->accept_again_ms = 0;
-	if (g->listening)
-		uv_poll_start(&g->listener, UV_READABLE, on_listener);
+	return l->resume_ms;
 }
 
-void listen_stop(struct gateway *g)
+void listener_tick(struct listener *l, uint64_t now_ms)
 {
-	if (!g->listening)
+	proxy_expire(l->proxy, now_ms);
+	if (l->resume_ms > now_ms)
 		return;
-	g->listening = false;
-	g->accept_again_ms = 0;
-	uv_poll_stop(&g->listener);
-	uv_close((uv_handle_t *)&g->listener, NULL);
-	close(g->listen_fd);
-	proxy_expire(g, UINT64_MAX);
+	l->resume_ms = UINT64_MAX;
+	uv_poll_start(&l->poll, UV_READABLE, on_listener);
+}
+
+static void on_closed(uv_handle_t *handle)
+{
+	free(handle->data);
+}
+
+void listener_close(struct listener *l)
+{
+	if (!l)
+		return;
+	uv_close((uv_handle_t *)&l->poll, on_closed);
+	close(l->fd);
+	proxy_reader_free(l->proxy);
 }

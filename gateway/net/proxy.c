@@ -3,7 +3,6 @@
 #include "base/assert.h"
 #include "base/logf.h"
 #include "base/metric.h"
-#include "gateway/gateway_impl.h"
 #include "gateway/net/proxy_decode.h"
 
 #include <errno.h>
@@ -12,29 +11,36 @@
 
 #define LOG_INTERVAL_MS 10000
 
+struct proxy_reader {
+	struct io_context *io;
+	io_accept_cb *next;
+	void *arg;
+	struct list pending; /* connections with an incomplete header, oldest first */
+	uint64_t next_log_ms;
+};
+
 struct pending {
 	struct list link;
-	struct gateway *g;
+	struct proxy_reader *reader;
 	int fd;
 	uv_poll_t poll;
 	uint64_t deadline_ms;
 	struct buf header; /* at most PROXY_V2_MAX bytes */
 };
 
-int proxy_open(struct gateway *g, struct err *e)
+struct proxy_reader *proxy_reader_new(struct io_context *io, io_accept_cb *next, void *arg)
 {
-	list_init(&g->proxy.pending);
-	return conf_trusted_proxies(g->conf, &g->proxy.trusted, e);
+	struct proxy_reader *reader = xmalloc(sizeof *reader);
+
+	*reader = (struct proxy_reader){ .io = io, .next = next, .arg = arg };
+	list_init(&reader->pending);
+	return reader;
 }
 
-bool proxy_hides_client(const struct proxy *proxy, const struct in6_addr *a)
+void proxy_reader_free(struct proxy_reader *reader)
 {
-	return IN6_IS_ADDR_UNSPECIFIED(a) || cidr_list_contains(&proxy->trusted, a);
-}
-
-bool proxy_limits_apply(const struct proxy *proxy, const struct in6_addr *a)
-{
-	return proxy->trusted.n || !ipaddr_is_loopback(a);
+	proxy_expire(reader, UINT64_MAX);
+	free(reader);
 }
 
 static void on_closed(uv_handle_t *handle)
@@ -48,18 +54,18 @@ static int detach_socket(struct pending *p)
 	list_remove(&p->link);
 	buf_release(&p->header);
 	uv_close((uv_handle_t *)&p->poll, on_closed);
-	gateway_socket_gone(p->g);
+	io_socket_closed(p->reader->io);
 	return p->fd;
 }
 
-static void report_invalid_header(struct gateway *g, const struct err *e)
+static void report_invalid_header(struct proxy_reader *reader, const struct err *e)
 {
-	uint64_t now_ms = clock_ms(g->clock);
+	uint64_t now_ms = clock_ms(reader->io->clock);
 
 	metric_add(M_CONNECTIONS_REJECTED, 1);
-	if (now_ms < g->proxy.next_log_ms)
+	if (now_ms < reader->next_log_ms)
 		return;
-	g->proxy.next_log_ms = now_ms + LOG_INTERVAL_MS;
+	reader->next_log_ms = now_ms + LOG_INTERVAL_MS;
 	log_event(LOG_WARN, "proxy_header_invalid", "error=%s", log_quote(e->msg));
 }
 
@@ -67,12 +73,13 @@ static void report_invalid_header(struct gateway *g, const struct err *e)
 static void on_readable(uv_poll_t *poll, int status, int events)
 {
 	struct pending *p = poll->data;
-	struct in6_addr source;
+	struct sockaddr_in6 source = { .sin6_family = AF_INET6 };
 	struct err e;
 	int missing;
 
 	(void)events;
-	while ((missing = proxy_v2_decode(p->header.data, p->header.len, &source, &e)) > 0) {
+	while ((missing = proxy_v2_decode(p->header.data, p->header.len, &source.sin6_addr, &e)) >
+	       0) {
 		ssize_t n = recv(p->fd, buf_reserve(&p->header, missing), missing, 0);
 
 		if (n < 0 && status == 0 && (errno == EAGAIN || errno == EINTR))
@@ -82,32 +89,32 @@ static void on_readable(uv_poll_t *poll, int status, int events)
 		p->header.len += (size_t)n;
 	}
 	if (missing == 0) {
-		listen_admit(p->g, detach_socket(p), &source);
+		p->reader->next(p->reader->arg, detach_socket(p), &source);
 		return;
 	}
 	if (missing < 0)
-		report_invalid_header(p->g, &e);
+		report_invalid_header(p->reader, &e);
 	close(detach_socket(p));
 }
 
-void proxy_read_header(struct gateway *g, int fd)
+void proxy_read_header(struct proxy_reader *reader, int fd)
 {
 	struct pending *p = xcalloc(1, sizeof *p);
 
-	p->g = g;
+	p->reader = reader;
 	p->fd = fd;
-	p->deadline_ms = clock_ms(g->clock) + GATEWAY_HEAD_MS;
-	list_append(&g->proxy.pending, &p->link);
-	gateway_socket_new(g);
-	AZ(uv_poll_init(g->loop, &p->poll, fd));
+	p->deadline_ms = clock_ms(reader->io->clock) + IO_HEADER_TIMEOUT_MS;
+	list_append(&reader->pending, &p->link);
+	io_socket_opened(reader->io);
+	AZ(uv_poll_init(reader->io->loop, &p->poll, fd));
 	p->poll.data = p;
 	uv_poll_start(&p->poll, UV_READABLE, on_readable);
 }
 
-void proxy_expire(struct gateway *g, uint64_t now_ms)
+void proxy_expire(struct proxy_reader *reader, uint64_t now_ms)
 {
-	while (!list_empty(&g->proxy.pending)) {
-		struct pending *p = container_of(g->proxy.pending.next, struct pending, link);
+	while (!list_empty(&reader->pending)) {
+		struct pending *p = container_of(reader->pending.next, struct pending, link);
 
 		if (p->deadline_ms > now_ms)
 			return;

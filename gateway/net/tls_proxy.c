@@ -5,14 +5,14 @@
  *	client == fd: TLS == gateway/ws/conn.c                       after an upgrade
  *
  * The pair is made when the first plain bytes are here, so those who never get that
- * far cost the parser nothing, and ends with the upgrade (bridge_leave).  Each
+ * far cost the parser nothing, and ends with the upgrade (tls_proxy_detach).  Each
  * direction reads no further while its queue is above BRIDGE_QUEUE_MAX; an idle
  * bridge owns no buffer. */
+#include "gateway/net/tls_proxy.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/logf.h"
 #include "base/metric.h"
-#include "gateway/gateway_impl.h"
 #include "gateway/net/tls_conn.h"
 
 #include <errno.h>
@@ -26,6 +26,14 @@
 #define BRIDGE_ANSWERS_MAX (2 * BRIDGE_QUEUE_MAX)
 #define BRIDGE_LINGER_MS 5000 /* for our last bytes, alert included */
 
+struct tls_proxy {
+	struct io_context *io;
+	const struct tls_backend *backend;
+	void *arg;
+	struct list bridges;
+	struct map bridge_of;
+};
+
 struct side {
 	uv_poll_t poll;
 	struct bridge *b;
@@ -37,13 +45,12 @@ struct side {
 
 struct bridge {
 	struct list link;
-	struct gateway *g;
+	struct tls_proxy *proxy;
 	struct tls *tls;
 	struct side net, app;
 	struct sched_conn sched;
-	int http_fd; /* the parser's end; -1: none yet */
-	struct sockaddr_storage addr;
-	socklen_t addr_len;
+	int backend_fd; /* the parser's end; -1: none yet */
+	struct sockaddr_in6 addr;
 	uint64_t deadline_ms; /* UINT64_MAX: none */
 	unsigned handles;
 	bool counted, failed, shut, closing;
@@ -88,7 +95,7 @@ static void side_close(struct side *s)
 static void uncount(struct bridge *b)
 {
 	if (b->counted)
-		gateway_socket_gone(b->g);
+		io_socket_closed(b->proxy->io);
 	b->counted = false;
 }
 
@@ -99,10 +106,10 @@ static void bridge_close(struct bridge *b)
 	b->closing = true;
 	uncount(b);
 	list_remove(&b->link);
-	sched_remove(&b->g->sched, &b->sched);
+	sched_remove(&b->proxy->io->sched, &b->sched);
 	/* The number may be another one's by now. */
-	if (b->http_fd >= 0 && map_get(&b->g->bridge_of, (uint64_t)b->http_fd) == b)
-		map_del(&b->g->bridge_of, (uint64_t)b->http_fd);
+	if (b->backend_fd >= 0 && map_get(&b->proxy->bridge_of, (uint64_t)b->backend_fd) == b)
+		map_del(&b->proxy->bridge_of, (uint64_t)b->backend_fd);
 	tls_free(b->tls);
 	b->tls = NULL;
 	side_close(&b->net);
@@ -117,7 +124,7 @@ static void side_open(struct side *s, struct bridge *b, int fd)
 {
 	s->b = b;
 	s->fd = fd;
-	AZ(uv_poll_init(b->g->loop, &s->poll, fd));
+	AZ(uv_poll_init(b->proxy->io->loop, &s->poll, fd));
 	s->poll.data = s;
 	b->handles++;
 }
@@ -196,10 +203,10 @@ static void pump(struct bridge *b)
 		shutdown(b->net.fd, SHUT_WR);
 	}
 	if ((b->shut || b->failed) && b->deadline_ms == UINT64_MAX)
-		b->deadline_ms = clock_ms(b->g->clock) + BRIDGE_LINGER_MS;
+		b->deadline_ms = clock_ms(b->proxy->io->clock) + BRIDGE_LINGER_MS;
 	if (b->net.eof && !b->app.out.len && b->app.fd >= 0)
 		shutdown(b->app.fd, SHUT_WR);
-	sched_set_buffered(&b->g->sched, &b->sched,
+	sched_set_buffered(&b->proxy->io->sched, &b->sched,
 			   b->net.out.cap + b->app.out.cap + tls_handshake_bytes(b->tls));
 	side_poll(&b->net,
 		  !sched_is_waiting(&b->sched) && b->app.out.len < BRIDGE_QUEUE_MAX &&
@@ -217,11 +224,11 @@ static bool hand_over(struct bridge *b)
 		return false;
 	}
 	side_open(&b->app, b, pair[0]);
-	b->http_fd = pair[1];
-	map_put(&b->g->bridge_of, (uint64_t)pair[1], b);
+	b->backend_fd = pair[1];
+	map_put(&b->proxy->bridge_of, (uint64_t)pair[1], b);
 	b->deadline_ms = UINT64_MAX;
 	uncount(b);
-	http_take(b->g, pair[1], (struct sockaddr *)&b->addr, b->addr_len);
+	b->proxy->backend->accept(b->proxy->arg, pair[1], &b->addr);
 	return true;
 }
 
@@ -231,10 +238,10 @@ static bool on_first(struct bridge *b)
 	struct buf answer = BUF_INIT;
 	struct err e = { 0 };
 
-	if (!peek_refusal(b->g, b->app.out.data, b->app.out.len, &answer))
+	if (!b->proxy->backend->reject(b->proxy->arg, b->app.out.data, b->app.out.len, &answer))
 		return hand_over(b);
 	b->refused = b->shut = true;
-	b->deadline_ms = clock_ms(b->g->clock) + BRIDGE_LINGER_MS;
+	b->deadline_ms = clock_ms(b->proxy->io->clock) + BRIDGE_LINGER_MS;
 	if (tls_write(b->tls, answer.data, answer.len, &b->net.out, &e))
 		b->failed = true;
 	tls_close(b->tls, &b->net.out);
@@ -245,7 +252,7 @@ static bool on_first(struct bridge *b)
 static void read_client(struct sched_conn *sc)
 {
 	struct bridge *b = container_of(sc, struct bridge, sched);
-	ssize_t n = recv(b->net.fd, b->g->read_buf, GATEWAY_READ_MAX, 0);
+	ssize_t n = recv(b->net.fd, b->proxy->io->read_buf, IO_READ_MAX, 0);
 	struct err e = { 0 };
 	int rv = 0;
 
@@ -256,7 +263,8 @@ static void read_client(struct sched_conn *sc)
 	if (n == 0)
 		rv = ERR_CLOSED;
 	else if (n > 0 && !b->failed)
-		rv = tls_feed(b->tls, b->g->read_buf, (size_t)n, &b->app.out, &b->net.out, &e);
+		rv = tls_feed(b->tls, b->proxy->io->read_buf, (size_t)n, &b->app.out, &b->net.out,
+			      &e);
 	if (rv == ERR_CLOSED) {
 		b->net.eof = true;
 	} else if (rv) {
@@ -283,7 +291,7 @@ static const struct sched_ops bridge_sched_ops = { read_client, on_evict };
 static void on_net(uv_poll_t *p, int status, int events)
 {
 	struct bridge *b = ((struct side *)p->data)->b;
-	struct scheduler *s = &b->g->sched;
+	struct scheduler *s = &b->proxy->io->sched;
 
 	if (b->closing)
 		return;
@@ -308,10 +316,11 @@ static void on_app(uv_poll_t *p, int status, int events)
 	if (status < 0)
 		handle_parser_reset(b);
 	if (events & UV_READABLE && !b->app.eof) {
-		n = recv(b->app.fd, b->g->read_buf, GATEWAY_READ_MAX, 0);
+		n = recv(b->app.fd, b->proxy->io->read_buf, IO_READ_MAX, 0);
 		if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR))
 			b->app.eof = true;
-		else if (n > 0 && tls_write(b->tls, b->g->read_buf, (size_t)n, &b->net.out, &e))
+		else if (n > 0 &&
+			 tls_write(b->tls, b->proxy->io->read_buf, (size_t)n, &b->net.out, &e))
 			b->failed = true;
 	}
 	pump(b);
@@ -319,28 +328,37 @@ static void on_app(uv_poll_t *p, int status, int events)
 
 /* ---- for the other files ---------------------------------------------------- */
 
-void bridge_open(struct gateway *g, int fd, const struct sockaddr *addr, socklen_t len)
+struct tls_proxy *tls_proxy_new(struct io_context *io, const struct tls_backend *backend, void *arg)
+{
+	struct tls_proxy *proxy = xmalloc(sizeof *proxy);
+
+	*proxy = (struct tls_proxy){ .io = io, .backend = backend, .arg = arg };
+	list_init(&proxy->bridges);
+	return proxy;
+}
+
+void tls_proxy_accept(struct tls_proxy *proxy, int fd, const struct sockaddr_in6 *client,
+		      struct tls_ctx *ctx)
 {
 	struct bridge *b = xcalloc(1, sizeof *b);
 	struct err e = { 0 };
 
-	b->g = g;
-	b->app.fd = b->http_fd = -1;
-	if (tls_new(&b->tls, g->tls, NULL, &e)) {
+	b->proxy = proxy;
+	b->app.fd = b->backend_fd = -1;
+	if (tls_new(&b->tls, ctx, NULL, &e)) {
 		log_event(LOG_WARN, "accept_failed", "error=%s", log_quote(e.msg));
 		metric_add(M_CONNECTIONS_REJECTED, 1);
 		close(fd);
 		free(b);
 		return;
 	}
-	AN(len <= sizeof b->addr);
-	memcpy(&b->addr, addr, len);
-	b->addr_len = len;
+	b->addr = *client;
 	b->counted = true;
-	gateway_socket_new(g);
-	b->deadline_ms = clock_ms(g->clock) + GATEWAY_HEAD_MS;
-	list_append(&g->bridges, &b->link);
-	sched_add(&g->sched, &b->sched, &bridge_sched_ops, sched_sockaddr_key(&g->sched, addr));
+	io_socket_opened(proxy->io);
+	b->deadline_ms = clock_ms(proxy->io->clock) + IO_HEADER_TIMEOUT_MS;
+	list_append(&proxy->bridges, &b->link);
+	sched_add(&proxy->io->sched, &b->sched, &bridge_sched_ops,
+		  sched_sockaddr_key(&proxy->io->sched, (const struct sockaddr *)client));
 	side_open(&b->net, b, fd);
 	side_poll(&b->net, true, on_net);
 }
@@ -351,8 +369,8 @@ static bool seal_rest(struct bridge *b)
 	struct err e = { 0 };
 	ssize_t n;
 
-	while ((n = recv(b->app.fd, b->g->read_buf, GATEWAY_READ_MAX, 0)) > 0)
-		if (tls_write(b->tls, b->g->read_buf, (size_t)n, &b->net.out, &e))
+	while ((n = recv(b->app.fd, b->proxy->io->read_buf, IO_READ_MAX, 0)) > 0)
+		if (tls_write(b->tls, b->proxy->io->read_buf, (size_t)n, &b->net.out, &e))
 			return false;
 	return true;
 }
@@ -362,15 +380,15 @@ static void take_back(struct bridge *b, struct buf *in)
 {
 	ssize_t n;
 
-	while ((n = recv(b->http_fd, buf_reserve(in, GATEWAY_READ_MAX), GATEWAY_READ_MAX,
-			 MSG_DONTWAIT)) > 0)
+	while ((n = recv(b->backend_fd, buf_reserve(in, IO_READ_MAX), IO_READ_MAX, MSG_DONTWAIT)) >
+	       0)
 		in->len += (size_t)n;
 	buf_put(in, b->app.out.data, b->app.out.len);
 }
 
-int bridge_leave(struct gateway *g, int http_fd, struct tlsconn **tls, struct buf *in)
+int tls_proxy_detach(struct tls_proxy *proxy, int backend_fd, struct tlsconn **tls, struct buf *in)
 {
-	struct bridge *b = map_get(&g->bridge_of, (uint64_t)http_fd);
+	struct bridge *b = map_get(&proxy->bridge_of, (uint64_t)backend_fd);
 	int fd;
 
 	if (!b || b->failed || b->shut)
@@ -389,21 +407,21 @@ int bridge_leave(struct gateway *g, int http_fd, struct tlsconn **tls, struct bu
 	return fd;
 }
 
-void bridge_parser_closed(struct gateway *g, int http_fd)
+void tls_proxy_backend_closed(struct tls_proxy *proxy, int backend_fd)
 {
-	struct bridge *b = map_del(&g->bridge_of, (uint64_t)http_fd);
+	struct bridge *b = map_del(&proxy->bridge_of, (uint64_t)backend_fd);
 
 	if (!b)
 		return;
 	b->counted = true;
-	gateway_socket_new(g);
+	io_socket_opened(proxy->io);
 	if (b->deadline_ms == UINT64_MAX)
-		b->deadline_ms = clock_ms(g->clock) + GATEWAY_BODY_MS;
+		b->deadline_ms = clock_ms(proxy->io->clock) + IO_BODY_TIMEOUT_MS;
 }
 
-void bridge_tick(struct gateway *g, uint64_t now_ms)
+void tls_proxy_tick(struct tls_proxy *proxy, uint64_t now_ms)
 {
-	LIST_FOREACH_SAFE(l, &g->bridges) {
+	LIST_FOREACH_SAFE(l, &proxy->bridges) {
 		struct bridge *b = container_of(l, struct bridge, link);
 
 		if (b->deadline_ms <= now_ms)
@@ -411,9 +429,10 @@ void bridge_tick(struct gateway *g, uint64_t now_ms)
 	}
 }
 
-void bridge_close_all(struct gateway *g)
+void tls_proxy_free(struct tls_proxy *proxy)
 {
-	while (!list_empty(&g->bridges))
-		bridge_close(container_of(g->bridges.next, struct bridge, link));
-	map_release(&g->bridge_of);
+	while (!list_empty(&proxy->bridges))
+		bridge_close(container_of(proxy->bridges.next, struct bridge, link));
+	map_release(&proxy->bridge_of);
+	free(proxy);
 }

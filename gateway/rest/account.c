@@ -14,6 +14,8 @@
 #include "services/account/contact.h"
 #include "gateway/rest/rest.h"
 #include "gateway/auth/verification_token.h"
+#include "gateway/rest/routes.h"
+#include "gateway/auth/registration.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -36,7 +38,7 @@ static void account_seen(struct route_call *c, int err, const struct result *res
 	const char *comma = "";
 	unsigned i;
 
-	route_put(&r->g->route, c);
+	route_put(r->env->route, c);
 	r->call = NULL;
 	if (err) {
 		http_problem_route(r, err);
@@ -60,7 +62,7 @@ static void account_seen(struct route_call *c, int err, const struct result *res
 
 static void account(struct http_req *r)
 {
-	struct route_call *c = route_get(&r->g->route);
+	struct route_call *c = route_get(r->env->route);
 
 	if (!c) {
 		http_problem_route(r, ERR_UNAVAILABLE);
@@ -74,7 +76,7 @@ static void account(struct http_req *r)
 	c->cb = account_seen;
 	c->arg = r;
 	r->call = c;
-	route_query(&r->g->route, c);
+	route_query(r->env->route, c);
 }
 
 /* ---- what only a primary device may ------------------------------------------ */
@@ -227,6 +229,7 @@ static void to_move(struct route_call *c, int err, const struct result *res)
 
 static void put_number(struct http_req *r)
 {
+	const struct registration *reg = r->state;
 	struct moving *m;
 	const char *text;
 	json_t *o = rest_body(r);
@@ -235,8 +238,8 @@ static void put_number(struct http_req *r)
 	buf_clear(&r->keep);
 	m = (struct moving *)(void *)buf_extend(&r->keep, sizeof *m);
 	memset(m, 0, sizeof *m);
-	if (text && r->g->ticket_key &&
-	    ticket_open(r->g->ticket_key, text, clock_wall_ms(r->g->clock) / 1000, &m->t))
+	if (text && reg->ticket_key &&
+	    ticket_open(reg->ticket_key, text, http_wall_ms(r) / 1000, &m->t))
 		ask_me(r, to_move);
 	else if (text)
 		http_problem_status(r, ST_NOT_FOUND);
@@ -278,10 +281,15 @@ static void delete_me(struct http_req *r)
 	ask_me(r, to_erase);
 }
 
-const struct http_route rest_account[] = {
+static const struct http_route routes[] = {
 	{ "PUT", "/v1/accounts/me/lock", put_lock, HTTP_SIGNED, true },
 	{ "PUT", "/v1/accounts/me/number", put_number, HTTP_SIGNED, true },
 	{ "DELETE", "/v1/accounts/me", delete_me, HTTP_SIGNED, false },
 	{ "GET", "/v1/account", account, true, false },
 	{ NULL, NULL, NULL, false, false },
 };
+
+void rest_add_account(struct http *h, struct registration *registration)
+{
+	http_add_routes(h, routes, registration, NULL);
+}

@@ -20,6 +20,7 @@
 #include "gateway/deliver.h"
 #include "gateway/auto_accept.h"
 #include "gateway/rest/rest.h"
+#include "gateway/rest/routes.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -175,6 +176,7 @@ static void get_contacts(struct http_req *r)
 
 static void relate(struct http_req *r, uint32_t flags)
 {
+	struct met *auto_accept = r->state;
 	struct contact x = { .op = CONTACT_SET, .flags = flags };
 
 	if (!rest_id(r->param, &x.other) || x.other == r->claims.account) {
@@ -183,8 +185,7 @@ static void relate(struct http_req *r, uint32_t flags)
 	}
 	if (!expected(r, &x.expect))
 		return;
-	if (r->g->env.met)
-		met_forget(r->g->env.met, r->claims.account, x.other);
+	met_forget(auto_accept, r->claims.account, x.other);
 	propose(r, &x, changed);
 }
 
@@ -305,6 +306,7 @@ static void settings_changed(struct route_call *c, int err, const struct result 
 
 static void put_settings(struct http_req *r)
 {
+	struct met *auto_accept = r->state;
 	struct contact x = { .op = CONTACT_SETTINGS };
 	bool receipts = true, presence = true, requests = true, discovery = true;
 	json_t *o = rest_body(r);
@@ -316,8 +318,7 @@ static void put_settings(struct http_req *r)
 	    expected(r, &x.expect)) {
 		x.flags = (receipts ? 0u : SETTING_NO_RECEIPTS) | (presence ? 0u : SETTING_HIDDEN) |
 			  (requests ? 0u : SETTING_OPEN) | (discovery ? 0u : SETTING_UNFOUND);
-		if (r->g->env.met)
-			met_forget(r->g->env.met, r->claims.account, 0);
+		met_forget(auto_accept, r->claims.account, 0);
 		r->limit = x.flags;
 		propose(r, &x, settings_changed);
 	}
@@ -391,7 +392,7 @@ static bool sealed(struct http_req *r, const char *name, size_t max)
 	    !base64url_get(&r->keep, json_string_value(v), json_string_length(v)))
 		rest_bad(r, "the sealed bytes are a text in base64url");
 	else if (r->keep.len - before > max)
-		rest_problem(r, ST_TOO_LARGE, "\"limit\":%zu", max);
+		http_problem_extended(r, ST_TOO_LARGE, "\"limit\":%zu", max);
 	else
 		good = true;
 	json_decref(o);
@@ -470,7 +471,7 @@ static void put_state(struct http_req *r)
 		return;
 	http_release_body(r);
 	s = stating(r);
-	s->upload = rand_u64(r->g->rand) | 1;
+	s->upload = rand_u64(r->env->io->rand) | 1;
 	if (expected(r, &s->expect) && rest_limit(r, &states, &r->claims.account, 8))
 		state_go_on(r);
 }
@@ -531,7 +532,7 @@ static void get_state(struct http_req *r)
 	state_ask(r);
 }
 
-const struct http_route rest_people[] = {
+static const struct http_route routes[] = {
 	{ "GET", "/v1/contacts", get_contacts, true, false },
 	{ "PUT", "/v1/contacts/{}", put_contact, true, true },
 	{ "DELETE", "/v1/contacts/{}", delete_contact, true, false },
@@ -547,3 +548,8 @@ const struct http_route rest_people[] = {
 	{ "PUT", "/v1/state", put_state, true, STATE_BODY_MAX },
 	{ NULL, NULL, NULL, false, false },
 };
+
+void rest_add_contacts(struct http *h, struct met *auto_accept)
+{
+	http_add_routes(h, routes, auto_accept, NULL);
+}

@@ -13,11 +13,17 @@
 #include "services/account/auth.h"
 #include "services/keys/keys.h"
 #include "gateway/rest/rest.h"
+#include "gateway/rest/routes.h"
+#include "base/alloc.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+
+/* A new device list adds a statement to each group of the account, with a copy for each member. */
+#define STATEMENTS_PER_S 10
+#define STATEMENTS_BURST 300
 
 /* After a re-registration, the shard refuses a list until the account's groups have been
  * notified. That normally takes milliseconds, so the gateway retries for the client. */
@@ -93,17 +99,17 @@ static void list_propose(struct http_req *r);
 static void list_kept(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
+	struct usage_rate *statements = r->state;
 
-	if (!err && res->status == ST_GROUP_BUSY && clock_ms(r->g->clock) < r->until_ms &&
-	    !r->g->draining) {
+	if (!err && res->status == ST_GROUP_BUSY && http_now_ms(r) < r->until_ms &&
+	    !r->env->io->draining) {
 		rest_came(r, 0);
 		http_later(r, LIST_RETRY_MS, list_propose);
 		return;
 	}
 	if (!rest_done(r, err, res))
 		return;
-	usage_rate_charge(&r->g->statements, r->claims.account, (uint32_t)res->next,
-			  clock_ms(r->g->clock));
+	usage_rate_charge(statements, r->claims.account, (uint32_t)res->next, http_now_ms(r));
 	buf_printf(&r->reply, "{\"epoch\":%u}", res->epoch);
 	http_reply(r, 200, "application/json");
 }
@@ -161,11 +167,12 @@ static void list_own(struct route_call *c, int err, const struct result *res)
 
 static void put_list(struct http_req *r)
 {
+	struct usage_rate *statements = r->state;
+
 	/* Per device, so that a stolen one cannot block the list that revokes it. */
 	const uint64_t device[] = { r->claims.account, r->claims.device };
 	static const struct limit limit = { "device-lists", 20, 600000 };
-	uint64_t wait_ms = usage_rate_wait_ms(&r->g->statements, r->claims.account,
-					      clock_ms(r->g->clock));
+	uint64_t wait_ms = usage_rate_wait_ms(statements, r->claims.account, http_now_ms(r));
 	json_t *o = rest_body(r);
 	struct devlist l;
 	struct err e = { 0 };
@@ -173,7 +180,7 @@ static void put_list(struct http_req *r)
 
 	if (!o)
 		return;
-	r->until_ms = clock_ms(r->g->clock) + LIST_WAIT_MS;
+	r->until_ms = http_now_ms(r) + LIST_WAIT_MS;
 	buf_u8(&r->keep, KEYS_LIST);
 	good = rest_bytes(r, o, "list");
 	json_decref(o);
@@ -184,7 +191,7 @@ static void put_list(struct http_req *r)
 	else if (l.account != r->claims.account)
 		rest_bad(r, "the list is another account's");
 	else if (wait_ms)
-		rest_rate(r, "group-statements", wait_ms);
+		http_rate_limited(r, "group-statements", wait_ms);
 	else if (!rest_limit(r, &limit, device, sizeof device))
 		return;
 	else if (devlist_verify(&l, &e))
@@ -269,9 +276,23 @@ static void delete_device(struct http_req *r)
 	rest_own(r, remove_own);
 }
 
-const struct http_route rest_devices[] = {
+static const struct http_route routes[] = {
 	{ "GET", "/v1/devices", get_devices, true, false },
 	{ "PUT", "/v1/devices/list", put_list, true, true },
 	{ "DELETE", "/v1/devices/{}", delete_device, HTTP_SIGNED, false },
 	{ NULL, NULL, NULL, false, false },
 };
+
+static void free_rate(void *state)
+{
+	usage_rate_release(state);
+	free(state);
+}
+
+void rest_add_devices(struct http *h, struct rand *rand)
+{
+	struct usage_rate *statements = xmalloc(sizeof *statements);
+
+	usage_rate_init(statements, STATEMENTS_PER_S, STATEMENTS_BURST, rand_u64(rand));
+	http_add_routes(h, routes, statements, free_rate);
+}

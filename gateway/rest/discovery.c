@@ -16,6 +16,8 @@
 #include "services/account/contact.h"
 #include "gateway/rest/rest.h"
 #include "gateway/auth/verification_token.h"
+#include "gateway/rest/routes.h"
+#include "gateway/auth/registration.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -26,7 +28,9 @@ static const struct limit buckets = { "discovery-buckets", 1000, 5000 };
 
 static bool is_open(struct http_req *r)
 {
-	if (r->g->ticket_key)
+	const struct registration *reg = r->state;
+
+	if (reg->ticket_key)
 		return true;
 	http_problem(r, 404, "not-found", "No such resource",
 		     "there is no registration by number here");
@@ -90,12 +94,13 @@ static void evaluation_drop(struct http_req *r)
 static void permitted(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
+	const struct registration *reg = r->state;
 	struct evaluation *v;
 
 	if (!rest_came(r, err))
 		return;
 	if (res->status == ST_RATE) {
-		rest_rate(r, "discovery", res->n);
+		http_rate_limited(r, "discovery", res->n);
 		return;
 	}
 	if (res->status) {
@@ -107,10 +112,10 @@ static void permitted(struct route_call *c, int err, const struct result *res)
 	v->r = r;
 	v->n = (unsigned)(r->keep.len / OPRF_ELEMENT);
 	memcpy(v->element, r->keep.data, r->keep.len);
-	ticket_number_key(r->g->ticket_key, v->key);
+	ticket_number_key(reg->ticket_key, v->key);
 	r->aside = v;
 	r->drop = evaluation_drop;
-	AZ(uv_queue_work(r->g->loop, &v->work, evaluate, evaluated));
+	AZ(uv_queue_work(r->env->io->loop, &v->work, evaluate, evaluated));
 }
 
 static void post_evaluate(struct http_req *r)
@@ -241,8 +246,13 @@ void rest_show_number(struct http_req *r, uint32_t settings)
 	rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &ask, 1, number_came);
 }
 
-const struct http_route rest_discovery[] = {
+static const struct http_route routes[] = {
 	{ "POST", "/v1/discovery/evaluate", post_evaluate, true, HTTP_BODY_KEYS },
 	{ "GET", "/v1/discovery/{}", get_bucket, true, false },
 	{ NULL, NULL, NULL, false, false },
 };
+
+void rest_add_discovery(struct http *h, struct registration *registration)
+{
+	http_add_routes(h, routes, registration, NULL);
+}

@@ -50,8 +50,9 @@ static struct reading *reading(struct http_req *r)
 
 static void let_go(struct http_req *r)
 {
+	struct media_api *api = r->state;
 	struct reading *x = reading(r);
-	struct media_store *s = r->g->depot->store;
+	struct media_store *s = api->service->store;
 
 	if (x->calling)
 		s->ops->cancel(s, &x->call);
@@ -100,7 +101,8 @@ static void on_end(struct media_store_call *c, int status, const struct err *e)
 
 static size_t take_part(struct http_req *r, void *to, size_t n)
 {
-	struct media_store *s = r->g->depot->store;
+	struct media_api *api = r->state;
+	struct media_store *s = api->service->store;
 	struct reading *x = reading(r);
 
 	if (n > x->part.len - x->sent)
@@ -126,7 +128,8 @@ static size_t take_cached(const struct reading *x, uint64_t at, void *to, size_t
 
 static ssize_t fill(struct http_req *r, uint64_t at, void *to, size_t n)
 {
-	struct media_store *s = r->g->depot->store;
+	struct media_api *api = r->state;
+	struct media_store *s = api->service->store;
 	struct reading *x = reading(r);
 	uint64_t left = r->fill_len - at;
 	size_t got = 0;
@@ -161,10 +164,11 @@ static void on_flowed(void *arg)
 
 static void flow(struct http_req *r)
 {
+	struct media_api *api = r->state;
 	struct reading *x = reading(r);
 
 	if (!x->outflow)
-		x->outflow = outflow_new(r->g->depot->lanes, x->fd, http_socket(r), on_flowed, r);
+		x->outflow = outflow_new(api->service->lanes, x->fd, http_socket(r), on_flowed, r);
 	outflow_go(x->outflow, x->from + r->fill_len - r->left, r->left);
 }
 
@@ -199,10 +203,11 @@ static enum range wanted(struct http_req *r, const struct reading *x, uint64_t *
  * ?here=1. */
 static bool sent_on(struct http_req *r)
 {
-	struct media_store *s = r->g->depot->store;
+	struct media_api *api = r->state;
+	struct media_store *s = api->service->store;
 	struct buf url = BUF_INIT;
 	bool sent = !reading(r)->shown && !r->head && !http_arg(r, "here") &&
-		    s->ops->url(s, r->param, (uint32_t)r->g->conf->media.url_ttl_s, &url);
+		    s->ops->url(s, r->param, (uint32_t)r->env->conf->media.url_ttl_s, &url);
 
 	if (sent) {
 		buf_u8(&url, 0);
@@ -280,7 +285,8 @@ static void on_head(struct media_store_call *c, int status, const struct err *e)
 
 static void look(struct http_req *r, bool shown)
 {
-	struct media_store *s = r->g->depot->store;
+	struct media_api *api = r->state;
+	struct media_store *s = api->service->store;
 	struct reading *x;
 
 	if (!http_admit_transfer(r))
@@ -303,13 +309,14 @@ static void look(struct http_req *r, bool shown)
 /* Does the origin have it?  What the log does not say now, we give.  The URL is in r->keep. */
 static bool is_there(struct http_req *r, int err, const struct result *res)
 {
-	uint32_t url_s = (uint32_t)r->g->conf->media.url_ttl_s;
+	struct media_api *api = r->state;
+	uint32_t url_s = (uint32_t)r->env->conf->media.url_ttl_s;
 
-	route_put(&r->g->route, r->call);
+	route_put(r->env->route, r->call);
 	r->call = NULL;
 	buf_clear(&r->keep);
 	if (err || res->status || res->records_len != 1 || res->records[0] != PLACE_ORIGIN ||
-	    !depot_url(r->g->depot, r->param, url_s, &r->keep))
+	    !depot_url(api->service, r->param, url_s, &r->keep))
 		return false;
 	buf_u8(&r->keep, 0);
 	return true;
@@ -318,9 +325,10 @@ static bool is_there(struct http_req *r, int err, const struct result *res)
 /* false: there would be no URL, and nobody is asked. */
 static bool ask_where(struct http_req *r, route_cb *cb)
 {
+	struct media_api *api = r->state;
 	uint8_t key[1 + MEDIA_ID] = { MEDIA_ASK_WHERE };
 
-	if (!depot_has_url(r->g->depot, r->param))
+	if (!depot_has_url(api->service, r->param))
 		return false;
 	AN(media_id(key + 1, r->param));
 	rest_query(r, QUERY_MEDIA, media_home(key + 1), 0, key, sizeof key, cb);
@@ -330,7 +338,8 @@ static bool ask_where(struct http_req *r, route_cb *cb)
 static void send_there(struct http_req *r)
 {
 	http_say_text(r, "Location", (char *)r->keep.data);
-	http_say(r, "Cache-Control", "private, max-age=%" PRIu64, r->g->conf->media.url_ttl_s / 2);
+	http_say(r, "Cache-Control", "private, max-age=%" PRIu64,
+		 r->env->conf->media.url_ttl_s / 2);
 	metric_add(M_MEDIA_REDIRECTS, 1);
 	http_reply(r, 302, NULL);
 }
@@ -375,20 +384,20 @@ void rest_sign_url(struct http_req *r, const char *use, const char *name, uint64
 
 	url_text(&text, use, name, until_s);
 	buf_printf(out, "expires=%" PRIu64 "&sig=", until_s);
-	token_sign_text(r->g->keys, text.data, text.len, out);
+	token_sign_text(r->env->keys, text.data, text.len, out);
 	buf_release(&text);
 }
 
 bool rest_url_signed(struct http_req *r, const char *use)
 {
 	const char *sig = http_arg(r, "sig");
-	uint64_t until = 0, now_s = clock_wall_ms(r->g->clock) / 1000;
+	uint64_t until = 0, now_s = http_wall_ms(r) / 1000;
 	struct buf text = BUF_INIT;
 	bool bad = false, good;
 
 	http_arg_u64(r, "expires", (1ull << 53) - 1, &until, &bad);
 	url_text(&text, use, r->param, until);
-	good = !bad && sig && token_text_ok(r->g->keys, text.data, text.len, sig);
+	good = !bad && sig && token_text_ok(r->env->keys, text.data, text.len, sig);
 	buf_release(&text);
 	if (!good)
 		http_problem(r, 403, "url-signature", "The URL was not signed here", NULL);
@@ -399,9 +408,10 @@ bool rest_url_signed(struct http_req *r, const char *use)
 
 static bool named(struct http_req *r)
 {
+	struct media_api *api = r->state;
 	uint8_t id[MEDIA_ID];
 
-	if (!r->g->depot)
+	if (!api->service)
 		rest_no_media(r);
 	else if (strlen(r->param) != MEDIA_NAME - 1 || !media_id(id, r->param))
 		http_problem_status(r, ST_NOT_FOUND);
@@ -441,9 +451,9 @@ void rest_shown(struct http_req *r)
 
 static void say_url(struct http_req *r, bool there)
 {
-	uint64_t ttl_s = r->g->conf->media.url_ttl_s,
-		 until = clock_wall_ms(r->g->clock) / 1000 + ttl_s;
-	struct media_store *s = r->g->depot->store;
+	struct media_api *api = r->state;
+	uint64_t ttl_s = r->env->conf->media.url_ttl_s, until = http_wall_ms(r) / 1000 + ttl_s;
+	struct media_store *s = api->service->store;
 
 	buf_puts(&r->reply, "{\"url\":\"");
 	if (there) {

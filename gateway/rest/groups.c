@@ -20,6 +20,7 @@
 #include "services/keys/keys.h"
 #include "gateway/deliver.h"
 #include "gateway/rest/rest.h"
+#include "gateway/rest/routes.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -54,8 +55,8 @@ static void changed(struct route_call *c, int err, const struct result *res)
 		struct buf hash = BUF_INIT;
 
 		base64url_put(&hash, res->records, res->records_len);
-		rest_problem(r, res->status, "\"gepoch\":%u,\"hash\":\"%.*s\"", res->epoch,
-			     (int)hash.len, (const char *)hash.data);
+		http_problem_extended(r, res->status, "\"gepoch\":%u,\"hash\":\"%.*s\"", res->epoch,
+				      (int)hash.len, (const char *)hash.data);
 		buf_release(&hash);
 	} else if (res->status) {
 		http_problem_status(r, res->status);
@@ -128,7 +129,8 @@ static void target_seen(struct route_call *c, int err, const struct result *res)
 	if (!rest_came(r, err))
 		return;
 	if (res->status)
-		rest_problem(r, ST_UNKNOWN_RECIPIENT, "\"account\":\"%016" PRIx64 "\"", r->to);
+		http_problem_extended(r, ST_UNKNOWN_RECIPIENT, "\"account\":\"%016" PRIx64 "\"",
+				      r->to);
 	else
 		targets_ask(r);
 }
@@ -206,7 +208,7 @@ static void ask_own(struct route_call *c, int err, const struct result *res)
 	chat_query(&c->query, q->what, r->account, r->claims.account);
 	c->query.from = r->from;
 	c->query.limit = r->limit;
-	route_query(&r->g->route, c);
+	route_query(r->env->route, c);
 }
 
 static void ask(struct http_req *r, const struct question *q, uint64_t from, uint32_t limit)
@@ -317,7 +319,7 @@ static void record_seen(struct route_call *c, int err, const struct result *res)
 		http_problem_status(r, res->status ? res->status : -1);
 		return;
 	}
-	deliver_fill(&w, &rec, r->claims.device, clock_expiry_ms(r->g->clock), &keys);
+	deliver_fill(&w, &rec, r->claims.device, clock_expiry_ms(r->env->io->clock), &keys);
 	wire_set(&w, W_GROUP, r->account);
 	rest_reply_frame(r, &w);
 	buf_release(&keys);
@@ -335,7 +337,7 @@ static void get_record(struct http_req *r)
 		ask(r, &q, offset, 0);
 }
 
-const struct http_route rest_groups[] = {
+static const struct http_route routes[] = {
 	{ "POST", "/v1/groups", post_group, true, true },
 	{ "GET", "/v1/groups/{}", get_group, true, false },
 	{ "GET", "/v1/groups/{}/changes", get_changes, true, false },
@@ -343,3 +345,8 @@ const struct http_route rest_groups[] = {
 	{ "GET", "/v1/groups/{}/messages", get_record, true, false },
 	{ NULL, NULL, NULL, false, false },
 };
+
+void rest_add_groups(struct http *h)
+{
+	http_add_routes(h, routes, NULL, NULL);
+}

@@ -72,7 +72,7 @@ static void made(struct picture *p, int status, const struct err *e)
 		sha256(p->bytes, p->len, digest);
 		media_draw_by(id, r->claims.account, key, digest);
 	} else {
-		media_draw(id, r->claims.account, r->g->rand);
+		media_draw(id, r->claims.account, r->env->io->rand);
 	}
 	media_show(id);
 	media_name(name, id);
@@ -96,22 +96,24 @@ static size_t part(struct http_req *r, const void *bytes, size_t n)
 
 static void end(struct http_req *r)
 {
+	struct media_api *api = r->state;
 	struct taking *x = r->aside;
 
 	x->p.in = x->in.data;
 	x->p.in_len = x->in.len;
-	if (picture_run(r->g->children, &x->p))
+	if (picture_run(api->children, &x->p))
 		http_problem(r, 503, "busy", "Too much is under way", NULL);
 }
 
 static void post_picture(struct http_req *r)
 {
+	struct media_api *api = r->state;
 	const char *type = http_field(r, "Content-Type"), *key;
 	struct taking *x;
 
 	if (!rest_key(r, &key))
 		return;
-	if (!r->g->depot)
+	if (!api->service)
 		rest_no_media(r);
 	else if (!picture_there())
 		http_problem(r, 404, "no-pictures", "This server has no quipu-image", NULL);
@@ -119,7 +121,7 @@ static void post_picture(struct http_req *r)
 		http_problem(r, 415, "media-type", "A picture is image/...", NULL);
 	else if (!r->length || r->length > PICTURE_BODY)
 		http_problem(r, 413, "too-large", "A picture has 1 byte to 16 MiB", NULL);
-	else if (!depot_has_room(r->g->depot))
+	else if (!depot_has_room(api->service))
 		http_problem_status(r, ST_DISK_FULL);
 	if (r->status || !http_reserve_body(r) || !rest_limit(r, &pictures, &r->claims.account, 8))
 		return;
@@ -139,8 +141,13 @@ static void post_picture(struct http_req *r)
 	http_body(r, part, end);
 }
 
-const struct http_route rest_pictures[] = {
+static const struct http_route routes[] = {
 	{ "POST", "/v1/pictures", post_picture, true, HTTP_STREAM },
 	{ "GET", "/v1/pictures/{}", rest_shown, false, false },
 	{ NULL, NULL, NULL, false, false },
 };
+
+void rest_add_images(struct http *h, struct media_api *api)
+{
+	http_add_routes(h, routes, api, NULL);
+}

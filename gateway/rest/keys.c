@@ -15,6 +15,7 @@
 #include "base/proto/prekey.h"
 #include "services/keys/keys.h"
 #include "gateway/rest/rest.h"
+#include "gateway/rest/routes.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -234,7 +235,7 @@ static const char *contacts_get(struct http_req *r, json_t *all)
 		       base64url_get(&hash, json_string_value(v), json_string_length(v)) &&
 		       hash.len == SHA256_LEN;
 		if (good) {
-			c.shard = node_shard_of(r->g->node, id);
+			c.shard = node_shard_of(r->env->route->node, id);
 			put_u64(c.known, id);
 			memcpy(c.known + 8, hash.data, KEYS_KNOWN_LEN - 8);
 			buf_put(&r->keep, &c, sizeof c);
@@ -423,7 +424,7 @@ static void take_token(struct http_req *r, struct keys_take *t, const char *key)
 	struct hash_part parts[] = { { who, sizeof who }, { key, key ? strlen(key) : 0 } };
 
 	if (!key) {
-		rand_fill(r->g->rand, t->token, KEYS_TOKEN_LEN);
+		rand_fill(r->env->io->rand, t->token, KEYS_TOKEN_LEN);
 		return;
 	}
 	put_u64(who, t->from);
@@ -435,7 +436,7 @@ static void take_token(struct http_req *r, struct keys_take *t, const char *key)
 static void post_take(struct http_req *r)
 {
 	const char *key, *wrong;
-	const struct conf *conf = r->g->conf;
+	const struct conf *conf = r->env->conf;
 	struct keys_take t = {
 		.from = r->claims.account,
 		.from_device = r->claims.device,
@@ -466,7 +467,7 @@ static void post_take(struct http_req *r)
 	rest_own(r, take_own);
 }
 
-const struct http_route rest_keys[] = {
+static const struct http_route routes[] = {
 	{ "PUT", "/v1/keys", put_keys, true, HTTP_BODY_KEYS },
 	{ "GET", "/v1/keys/count", get_count, true, false },
 	{ "POST", "/v1/keys/check", post_check, true, HTTP_BODY_KEYS },
@@ -474,3 +475,8 @@ const struct http_route rest_keys[] = {
 	{ "POST", "/v1/keys/{}/take", post_take, true, true },
 	{ NULL, NULL, NULL, false, false },
 };
+
+void rest_add_keys(struct http *h)
+{
+	http_add_routes(h, routes, NULL, NULL);
+}

@@ -17,6 +17,7 @@
 #include "base/crypto/sign.h"
 #include "services/account/auth.h"
 #include "gateway/rest/rest.h"
+#include "gateway/rest/routes.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -101,7 +102,7 @@ static void post_link(struct http_req *r)
 	    rest_fixed(r, in, "auth_key", o + O_AUTH, 32) &&
 	    rest_fixed(r, in, "refresh", o + O_REFRESH, 32)) {
 		if (sign_public_ok(o + O_IDENTITY) && sign_public_ok(o + O_AUTH)) {
-			rand_fill(r->g->rand, a.id, 16);
+			rand_fill(r->env->io->rand, a.id, 16);
 			buf_put(&r->keep, a.id, 16);
 			a.bytes = o;
 			auth(r, auth_home(a.id), &a, offered);
@@ -117,7 +118,7 @@ static void look(struct http_req *r);
 static void link_seen(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	uint64_t wall_ms = clock_wall_ms(r->g->clock);
+	uint64_t wall_ms = http_wall_ms(r);
 	const uint8_t *p, *o;
 	size_t sealed;
 
@@ -131,7 +132,7 @@ static void link_seen(struct route_call *c, int err, const struct result *res)
 	p = res->records;
 	o = p + AUTH_OFFER_ANSWER;
 	sealed = res->records_len - AUTH_OFFER_ANSWER - OFFER_LEN;
-	if (!sealed && clock_ms(r->g->clock) < r->until_ms && !r->g->draining && !http_gone(r)) {
+	if (!sealed && http_now_ms(r) < r->until_ms && !r->env->io->draining && !http_gone(r)) {
 		http_later(r, LOOK_MS, look);
 		return;
 	}
@@ -172,7 +173,7 @@ static void get_link(struct http_req *r)
 		rest_bad(r, "wait is 0 to 25");
 		return;
 	}
-	r->until_ms = clock_ms(r->g->clock) + wait_s * 1000;
+	r->until_ms = http_now_ms(r) + wait_s * 1000;
 	look(r);
 }
 
@@ -267,9 +268,14 @@ static void put_link(struct http_req *r)
 	auth(r, auth_home(p->id), &a, taken);
 }
 
-const struct http_route rest_link[] = {
+static const struct http_route routes[] = {
 	{ "POST", "/v1/devices/link", post_link, false, true },
 	{ "GET", "/v1/devices/link/{}", get_link, false, false },
 	{ "PUT", "/v1/devices/link/{}", put_link, HTTP_SIGNED, HTTP_BODY_KEYS },
 	{ NULL, NULL, NULL, false, false },
 };
+
+void rest_add_link(struct http *h)
+{
+	http_add_routes(h, routes, NULL, NULL);
+}

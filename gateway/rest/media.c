@@ -25,6 +25,8 @@
 #include "media/gc.h"
 #include "media/tus.h"
 #include "media/upload.h"
+#include "gateway/rest/routes.h"
+#include "media/image.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -152,7 +154,7 @@ static void stored(struct http_req *r)
 				     .n = 1,
 				     /* made here: no message's attachment */
 				     .ttl_s = up(r)->made.len ? MEDIA_TTL_MAX_S :
-								r->g->conf->media.object_ttl_s },
+								r->env->conf->media.object_ttl_s },
 		final);
 }
 
@@ -174,8 +176,10 @@ static void leave(struct http_req *r)
 /* Counts bytes that were written, even if a wrong checksum discards them later. */
 static void charge_upload(struct http_req *r, uint64_t n)
 {
+	struct media_api *api = r->state;
+
 	metric_add(M_MEDIA_IN, n);
-	usage_rate_charge(&r->g->uploads, r->claims.account, (uint32_t)n, clock_ms(r->g->clock));
+	usage_rate_charge(&api->uploads, r->claims.account, (uint32_t)n, http_now_ms(r));
 }
 
 static size_t part(struct http_req *r, const void *p, size_t n)
@@ -310,12 +314,13 @@ static void on_room(void *arg)
 
 static void open_file(struct http_req *r)
 {
+	struct media_api *api = r->state;
 	struct uploading *x = up(r);
 	const struct upload_user user = { .done = on_done, .room = on_room, .arg = r };
 
 	if (!http_admit_transfer(r))
 		return;
-	x->u = upload_new(r->g->depot->lanes, r->g->depot->store, x->name, x->size, x->digest,
+	x->u = upload_new(api->service->lanes, api->service->store, x->name, x->size, x->digest,
 			  &user);
 	x->step = OPENING;
 	upload_open(x->u);
@@ -326,9 +331,10 @@ static void open_file(struct http_req *r)
 /* Is it a request of tus that this cluster can serve?  false: answered. */
 static bool begin(struct http_req *r)
 {
+	struct media_api *api = r->state;
 	const char *v = http_field(r, "Tus-Resumable");
 
-	if (!r->g->depot) {
+	if (!api->service) {
 		rest_no_media(r);
 	} else if (!v || strcmp(v, TUS_VERSION)) {
 		http_say(r, "Tus-Version", TUS_VERSION);
@@ -343,9 +349,9 @@ static bool begin(struct http_req *r)
 /* Those of a request with bytes in it. */
 static bool body_fields(struct http_req *r)
 {
+	struct media_api *api = r->state;
 	const char *type = http_field(r, "Content-Type"), *sum = http_field(r, "Upload-Checksum");
-	uint64_t wait_ms = usage_rate_wait_ms(&r->g->uploads, r->claims.account,
-					      clock_ms(r->g->clock));
+	uint64_t wait_ms = usage_rate_wait_ms(&api->uploads, r->claims.account, http_now_ms(r));
 	struct uploading *x = up(r);
 
 	if (!type || strcasecmp(type, "application/offset+octet-stream"))
@@ -353,7 +359,7 @@ static bool body_fields(struct http_req *r)
 	else if (sum && !tus_checksum(sum, &x->sum))
 		rest_bad(r, "Upload-Checksum is sha256 or sha1, and its sum in base64");
 	else if (wait_ms)
-		rest_rate(r, "upload-bytes", wait_ms);
+		http_rate_limited(r, "upload-bytes", wait_ms);
 	x->summed = sum != NULL;
 	return !r->status;
 }
@@ -364,8 +370,8 @@ static bool body_fields(struct http_req *r)
 
 static void say_location(struct http_req *r)
 {
-	const struct conf *conf = r->g->conf;
-	uint64_t until_s = clock_wall_ms(r->g->clock) / 1000 + conf->media.upload_ttl_s;
+	const struct conf *conf = r->env->conf;
+	uint64_t until_s = http_wall_ms(r) / 1000 + conf->media.upload_ttl_s;
 	const struct token_claims *c = &r->claims;
 	struct buf url = BUF_INIT;
 	char use[64];
@@ -429,7 +435,7 @@ static void created(struct route_call *c, int err, const struct result *res)
 
 static void create(struct http_req *r)
 {
-	const struct conf *conf = r->g->conf;
+	const struct conf *conf = r->env->conf;
 	struct uploading *x = up(r);
 
 	media_name(x->name, x->id);
@@ -464,6 +470,7 @@ void rest_keep(struct http_req *r, const uint8_t id[MEDIA_ID], const void *p, si
 
 static void post_media(struct http_req *r)
 {
+	struct media_api *api = r->state;
 	const char *length = http_field(r, "Upload-Length"),
 		   *metadata = http_field(r, "Upload-Metadata");
 	struct uploading *x;
@@ -476,13 +483,13 @@ static void post_media(struct http_req *r)
 	x->good = 201;
 	if (!length || !tus_number(length, UINT64_MAX, &x->size))
 		rest_bad(r, "Upload-Length is a number of bytes, known from the start");
-	else if (x->size > r->g->conf->media.max)
+	else if (x->size > r->env->conf->media.max)
 		refuse(r, 413, "too-large", "More than Tus-Max-Size");
 	else if (!metadata || !tus_metadata(metadata, x->digest, &has) || !has)
 		rest_bad(r, "Upload-Metadata has a digest: the SHA-256 in base64");
 	else if (r->length > x->size)
 		refuse(r, 413, "too-large", "More than the upload's length");
-	else if (!depot_has_room(r->g->depot))
+	else if (!depot_has_room(api->service))
 		http_problem_status(r, ST_DISK_FULL);
 	if (r->status || (r->length && !body_fields(r)) ||
 	    !rest_limit(r, &attachments, &r->claims.account, 8))
@@ -490,7 +497,7 @@ static void post_media(struct http_req *r)
 	if (key)
 		media_draw_by(x->id, r->claims.account, key, x->digest);
 	else
-		media_draw(x->id, r->claims.account, r->g->rand);
+		media_draw(x->id, r->claims.account, r->env->io->rand);
 	create(r);
 }
 
@@ -584,19 +591,21 @@ static void head_media(struct http_req *r)
 static void dropped(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
+	struct media_api *api = r->state;
 
 	if (!rest_done(r, err, res))
 		return;
-	collector_ask(r->g->depot->collector, false);
+	collector_ask(api->service->collector, false);
 	version(r);
 	http_reply(r, 204, NULL);
 }
 
 static void delete_media(struct http_req *r)
 {
+	struct media_api *api = r->state;
 	uint8_t id[MEDIA_ID];
 
-	if (!r->g->depot)
+	if (!api->service)
 		rest_no_media(r);
 	else if (strlen(r->param) != MEDIA_NAME - 1 || !media_id(id, r->param))
 		http_problem_status(r, ST_NOT_FOUND);
@@ -609,19 +618,21 @@ static void delete_media(struct http_req *r)
 
 static void options_media(struct http_req *r)
 {
-	if (!r->g->depot) {
+	struct media_api *api = r->state;
+
+	if (!api->service) {
 		rest_no_media(r);
 		return;
 	}
 	version(r);
 	http_say(r, "Tus-Version", TUS_VERSION);
 	http_say(r, "Tus-Extension", TUS_EXTENSIONS);
-	http_say(r, "Tus-Max-Size", "%" PRIu64, r->g->conf->media.max);
+	http_say(r, "Tus-Max-Size", "%" PRIu64, r->env->conf->media.max);
 	http_say(r, "Tus-Checksum-Algorithm", TUS_CHECKSUMS);
 	http_reply(r, 204, NULL);
 }
 
-const struct http_route rest_media[] = {
+static const struct http_route routes[] = {
 	{ "OPTIONS", "/v1/media", options_media, false, false },
 	{ "POST", "/v1/media", post_media, true, HTTP_STREAM },
 	{ "PATCH", "/v1/media/{}", patch_media, false, HTTP_STREAM },
@@ -631,3 +642,24 @@ const struct http_route rest_media[] = {
 	{ "POST", "/v1/media/{}/url", rest_object_url, true, false },
 	{ NULL, NULL, NULL, false, false },
 };
+
+static void free_api(void *state)
+{
+	struct media_api *api = state;
+
+	children_close(api->children);
+	usage_rate_release(&api->uploads);
+	free(api);
+}
+
+void rest_add_media(struct http *h, struct depot *media, uv_loop_t *loop, const struct conf *conf)
+{
+	struct media_api *api = xcalloc(1, sizeof *api);
+
+	api->service = media;
+	api->children = children_open(loop, PICTURE_AT_ONCE);
+	usage_rate_init(&api->uploads, conf->quota.upload_rate, conf->quota.upload_burst,
+			rand_u64(&rand_real));
+	http_add_routes(h, routes, api, free_api);
+	rest_add_images(h, api);
+}

@@ -6,6 +6,16 @@
 #include "gateway/http/http.h"
 #include "media/service.h"
 
+/* The state of the upload, download and image routes (r->state). */
+struct media_api {
+	struct depot *service;	   /* NULL if media is disabled */
+	struct usage_rate uploads; /* quota.upload_rate */
+	struct children *children; /* image transcoder processes */
+};
+
+/* Registers the image routes. Called by rest_add_media(). */
+void rest_add_images(struct http *h, struct media_api *api);
+
 /* media.c: what was made here becomes an object of the asker's, `id` from
  * media_show(), bytes copied; then 201 with what is in r->reply. */
 void rest_keep(struct http_req *r, const uint8_t id[MEDIA_ID], const void *p, size_t n);

@@ -15,6 +15,7 @@
 #include "gateway/auto_accept.h"
 #include "gateway/rest/rest.h"
 #include "gateway/send_validation.h"
+#include "gateway/rest/routes.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -37,7 +38,7 @@ static bool alive(struct http_req *r, const struct result *res)
 
 static void call_done(struct http_req *r)
 {
-	route_put(&r->g->route, r->call);
+	route_put(r->env->route, r->call);
 	r->call = NULL;
 }
 
@@ -87,6 +88,7 @@ static void part_done(struct route_call *c, int err, const struct result *res);
 
 static void propose_send(struct http_req *r)
 {
+	struct met *auto_accept = r->state;
 	struct buf scratch = BUF_INIT;
 	struct route_call *c;
 	struct wire w;
@@ -109,9 +111,8 @@ static void propose_send(struct http_req *r)
 	} else {
 		cls = c->cmd.send.cls;
 		c->priv[PRIV_GAPS] = 0;
-		if (rest_submit(r) && r->g->env.met && !chat_is(r->account) &&
-		    (cls == 1 || cls == 3 || cls == 5))
-			met_send(r->g->env.met, &r->g->route, r->claims.account, r->claims.device,
+		if (rest_submit(r) && !chat_is(r->account) && (cls == 1 || cls == 3 || cls == 5))
+			met_send(auto_accept, r->env->route, r->claims.account, r->claims.device,
 				 r->claims.epoch, r->account);
 	}
 out:
@@ -126,7 +127,7 @@ static void send_answer(struct http_req *r, uint64_t seq, uint64_t own_n)
 	metric_add(M_ACKS, 1);
 	if (at.dup)
 		metric_add(M_DUP_ACKS, 1);
-	metric_observe_us(M_ACK_SECONDS, clock_us(r->g->clock) - r->start_us);
+	metric_observe_us(M_ACK_SECONDS, clock_us(r->env->io->clock) - r->start_us);
 	send_build_ack(&w, 0, seq, &at, own_n);
 	rest_reply_frame(r, &w);
 }
@@ -137,14 +138,14 @@ static void part_done(struct route_call *c, int err, const struct result *res)
 	const struct cmd_send *s = &c->cmd.send;
 
 	if (!err && res->status == ST_GAP && c->priv[PRIV_GAPS]++ < SEND_GAP_RETRIES &&
-	    route_again(&r->g->route, c))
+	    route_again(r->env->route, c))
 		return;
 	if (err) {
 		http_problem_route(r, err);
 	} else if (res->status) {
 		metric_add_label(M_SENDS_REJECTED, status_problem(res->status), 1);
 		if (res->status == ST_RATE)
-			rest_rate(r, send_limit_name(res->device), res->n);
+			http_rate_limited(r, send_limit_name(res->device), res->n);
 		else
 			http_problem_result(r, res);
 	} else if (s->part) {
@@ -155,7 +156,7 @@ static void part_done(struct route_call *c, int err, const struct result *res)
 		r->ack = *res;
 		if (r->n_devices > 1 && send_needs_own_copy(s)) {
 			send_build_own_copy(c, &at);
-			AZ(route_propose(&r->g->route, c));
+			AZ(route_propose(r->env->route, c));
 			return;
 		}
 		send_answer(r, s->seq, s->to == s->from ? res->n : 0);
@@ -186,7 +187,7 @@ static void ask_sender(struct http_req *r)
 	c->query.type = QUERY_ACCOUNT;
 	c->query.account = r->claims.account;
 	c->query.device = r->claims.device;
-	route_query(&r->g->route, c);
+	route_query(r->env->route, c);
 }
 
 static void handle_send(struct http_req *r, bool to_group)
@@ -196,7 +197,7 @@ static void handle_send(struct http_req *r, bool to_group)
 	struct wire w;
 
 	metric_add(M_SENDS, 1);
-	if (r->g->draining) {
+	if (r->env->io->draining) {
 		r->retry_s = 1;
 		http_problem(r, 503, "draining", "The server is going away", NULL);
 	} else if (!rest_id(r->param, &r->account)) {
@@ -233,7 +234,7 @@ static void page_answer(struct http_req *r, const struct result *res)
 {
 	const struct page_options o = { .format = WIRE_JSON,
 					.max_bytes = SIZE_MAX,
-					.expiry_ms = clock_expiry_ms(r->g->clock) };
+					.expiry_ms = clock_expiry_ms(r->env->io->clock) };
 	struct buf items = BUF_INIT;
 	struct wire w;
 
@@ -247,10 +248,10 @@ static void page_answer(struct http_req *r, const struct result *res)
 static void page_seen(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	uint64_t now_ms = clock_ms(r->g->clock);
+	uint64_t now_ms = http_now_ms(r);
 
-	if (!err && !res->status && !res->n_records && now_ms < r->until_ms && !r->g->draining &&
-	    res->epoch == r->claims.epoch && !http_gone(r)) {
+	if (!err && !res->status && !res->n_records && now_ms < r->until_ms &&
+	    !r->env->io->draining && res->epoch == r->claims.epoch && !http_gone(r)) {
 		call_done(r);
 		http_later(r, SYNC_LOOK_MS, ask_page);
 		return;
@@ -270,7 +271,7 @@ static void ask_page(struct http_req *r)
 	if (!c)
 		return;
 	memcpy(&c->query, r->keep.data, sizeof c->query);
-	route_query(&r->g->route, c);
+	route_query(r->env->route, c);
 }
 
 static void get_sync(struct http_req *r)
@@ -298,7 +299,7 @@ static void get_sync(struct http_req *r)
 		return;
 	}
 	buf_put(&r->keep, &q, sizeof q); /* a long poll repeats the query */
-	r->until_ms = q.back ? 0 : clock_ms(r->g->clock) + wait_s * 1000;
+	r->until_ms = q.back ? 0 : http_now_ms(r) + wait_s * 1000;
 	ask_page(r);
 }
 
@@ -339,10 +340,15 @@ static void post_ack(struct http_req *r)
 	buf_release(&scratch);
 }
 
-const struct http_route rest_messages[] = {
+static const struct http_route routes[] = {
 	{ "PUT", "/v1/messages/{}", put_message, true, HTTP_BODY_MESSAGE },
 	{ "PUT", "/v1/groups/{}/messages", put_group_message, true, HTTP_BODY_MESSAGE },
 	{ "GET", "/v1/sync", get_sync, true, false },
 	{ "POST", "/v1/sync/ack", post_ack, true, true },
 	{ NULL, NULL, NULL, false, false },
 };
+
+void rest_add_messages(struct http *h, struct met *auto_accept)
+{
+	http_add_routes(h, routes, auto_accept, NULL);
+}

@@ -14,6 +14,7 @@
 #include "push/command.h"
 #include "gateway/rest/rest.h"
 #include "push/push.h"
+#include "gateway/rest/routes.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -112,6 +113,7 @@ static bool place_of(struct http_req *r, json_t *o, struct push_place *p, uint8_
 
 static void put_push(struct http_req *r)
 {
+	struct push *push = r->state;
 	struct buf b = BUF_INIT;
 	struct push_place p;
 	struct err e = { 0 };
@@ -125,7 +127,7 @@ static void put_push(struct http_req *r)
 		return;
 	if (!place_of(r, o, &p, keys)) {
 		;
-	} else if (!push_has(r->g->push, p.kind)) {
+	} else if (!push_has(push, p.kind)) {
 		no_carrier(r);
 	} else if (push_place_check(&p, &e)) {
 		rest_bad(r, e.msg);
@@ -192,9 +194,10 @@ static void get_push(struct http_req *r)
 
 static void get_key(struct http_req *r)
 {
+	struct push *push = r->state;
 	uint8_t key[65];
 
-	if (!push_web_key(r->g->push, key)) {
+	if (!push_web_key(push, key)) {
 		no_carrier(r);
 		return;
 	}
@@ -204,10 +207,15 @@ static void get_key(struct http_req *r)
 	http_reply(r, 200, "application/json");
 }
 
-const struct http_route rest_push[] = {
+static const struct http_route routes[] = {
 	{ "GET", "/v1/push/key", get_key, false, false },
 	{ "PUT", "/v1/push", put_push, true, 8192 },
 	{ "GET", "/v1/push", get_push, true, false },
 	{ "DELETE", "/v1/push", delete_push, true, false },
 	{ NULL, NULL, NULL, false, false },
 };
+
+void rest_add_push(struct http *h, struct push *push)
+{
+	http_add_routes(h, routes, push, NULL);
+}

@@ -20,6 +20,8 @@
 #include "gateway/rest/rest.h"
 #include "gateway/auth/sms.h"
 #include "gateway/auth/verification_token.h"
+#include "gateway/rest/routes.h"
+#include "gateway/auth/registration.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -47,7 +49,9 @@ static void auth(struct http_req *r, uint64_t account, const struct auth *a, rou
 
 static bool is_open(struct http_req *r)
 {
-	if (r->g->sms)
+	const struct registration *reg = r->state;
+
+	if (reg->sms)
 		return true;
 	http_problem(r, 404, "not-found", "No such resource",
 		     "there is no registration by number here");
@@ -56,11 +60,12 @@ static bool is_open(struct http_req *r)
 
 static bool ticket_of(struct http_req *r, const char *text, struct ticket *t)
 {
-	uint64_t now_s = clock_wall_ms(r->g->clock) / 1000;
+	const struct registration *reg = r->state;
+	uint64_t now_s = http_wall_ms(r) / 1000;
 
 	if (!is_open(r))
 		return false;
-	if (ticket_open(r->g->ticket_key, text, now_s, t))
+	if (ticket_open(reg->ticket_key, text, now_s, t))
 		return true;
 	http_problem_status(r, ST_NOT_FOUND);
 	return false;
@@ -70,6 +75,7 @@ static bool ticket_of(struct http_req *r, const char *text, struct ticket *t)
 
 static void post_verification(struct http_req *r)
 {
+	const struct registration *reg = r->state;
 	char id[TICKET_LEN + 1];
 	const char *text, *why;
 	struct phone p;
@@ -82,8 +88,8 @@ static void post_verification(struct http_req *r)
 	if (text && !phone_parse(&p, text, &why)) {
 		rest_bad(r, why);
 	} else if (text) {
-		ticket_make(r->g->ticket_key, p.digits, clock_wall_ms(r->g->clock) / 1000,
-			    r->g->rand, id);
+		ticket_make(reg->ticket_key, p.digits, http_wall_ms(r) / 1000, r->env->io->rand,
+			    id);
 		buf_printf(&r->reply,
 			   "{\"id\":\"%s\",\"country\":\"%s\","
 			   "\"expires_in\":%d}",
@@ -97,10 +103,11 @@ static void post_verification(struct http_req *r)
 
 static void sms_drop(struct http_req *r)
 {
+	const struct registration *reg = r->state;
 	struct sms *m = r->aside;
 
 	if (m->sending)
-		r->g->sms->cancel(r->g->sms_state, m);
+		reg->sms->cancel(reg->sms_state, m);
 	explicit_bzero(m, sizeof *m);
 	free(m);
 }
@@ -162,7 +169,7 @@ static void sms_done(struct sms *m, enum sms_outcome outcome)
  * an hour has an end. */
 static bool country_allowed(struct http_req *r, const char *to)
 {
-	uint64_t an_hour = r->g->conf->registration.country_hourly_limit;
+	uint64_t an_hour = r->env->conf->registration.country_hourly_limit;
 	struct limit limit = { "codes-country", (uint32_t)an_hour,
 			       an_hour ? 3600000 / an_hour + 1 : 0 };
 	const char *why;
@@ -179,16 +186,17 @@ static bool country_allowed(struct http_req *r, const char *to)
 static void code_kept(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
+	const struct registration *reg = r->state;
 	struct sms *m = r->aside;
 
 	if (!rest_came(r, err))
 		return;
 	if (res->status == ST_RATE)
-		rest_rate(r, "codes-number", res->n);
+		http_rate_limited(r, "codes-number", res->n);
 	else if (res->status)
 		http_problem_status(r, res->status);
 	else if (country_allowed(r, m->to))
-		r->g->sms->send(r->g->sms_state, m);
+		reg->sms->send(reg->sms_state, m);
 }
 
 static void locale_copy(char *out, size_t size, const char *in)
@@ -222,7 +230,8 @@ static bool answer_copy(struct http_req *r, json_t *o, char out[SMS_ANSWER_MAX +
 
 static void post_code(struct http_req *r)
 {
-	const struct conf *conf = r->g->conf;
+	const struct registration *reg = r->state;
+	const struct conf *conf = r->env->conf;
 	struct limit limit = { "codes-address", (uint32_t)conf->registration.address_codes,
 			       conf->registration.address_refill_s * 1000 };
 	struct auth a = { .op = AUTH_CODE };
@@ -254,12 +263,12 @@ static void post_code(struct http_req *r)
 	json_decref(o);
 	if (!good)
 		return;
-	snprintf(m->code, sizeof m->code, "%06" PRIu64, rand_below(r->g->rand, 1000000));
+	snprintf(m->code, sizeof m->code, "%06" PRIu64, rand_below(r->env->io->rand, 1000000));
 	snprintf(m->text, sizeof m->text, "%s is your Quipu code. Tell it nobody.", m->code);
 	hex_encode(m->ref, t.id, 16);
 	memcpy(a.tag, t.tag, 16);
 	memcpy(a.id, t.id, 16);
-	ticket_code(r->g->ticket_key, &t, m->code, a.proof);
+	ticket_code(reg->ticket_key, &t, m->code, a.proof);
 	a.n = conf->registration.number_codes;
 	a.m = conf->registration.number_refill_s * 1000;
 	auth(r, auth_number_home(t.tag), &a, code_kept);
@@ -272,7 +281,7 @@ static void code_checked(struct route_call *c, int err, const struct result *res
 	if (!rest_came(r, err))
 		return;
 	if (res->status == ST_WRONG_CODE) {
-		rest_problem(r, res->status, "\"tries\":%" PRIu64, res->n);
+		http_problem_extended(r, res->status, "\"tries\":%" PRIu64, res->n);
 	} else if (res->status) {
 		http_problem_status(r, res->status);
 	} else {
@@ -283,6 +292,7 @@ static void code_checked(struct route_call *c, int err, const struct result *res
 
 static void put_code(struct http_req *r)
 {
+	const struct registration *reg = r->state;
 	struct auth a = { .op = AUTH_CHECK };
 	const char *code;
 	struct ticket t;
@@ -295,8 +305,8 @@ static void put_code(struct http_req *r)
 	if (code && strlen(code) == TICKET_CODE_LEN) {
 		memcpy(a.tag, t.tag, 16);
 		memcpy(a.id, t.id, 16);
-		ticket_code(r->g->ticket_key, &t, code, a.proof);
-		a.n = rand_u64(r->g->rand) | 1;
+		ticket_code(reg->ticket_key, &t, code, a.proof);
+		a.n = rand_u64(r->env->io->rand) | 1;
 		auth(r, auth_number_home(t.tag), &a, code_checked);
 	} else if (code) {
 		rest_bad(r, "a code has six digits");
@@ -351,11 +361,12 @@ static void registered(struct route_call *c, int err, const struct result *res)
 	}
 	if (res->status == ST_LOCKED) {
 		base64url_put(&salt, res->records, res->records_len);
-		rest_problem(r, res->status, "\"salt\":\"%.*s\",\"wait\":%" PRIu64, (int)salt.len,
-			     (const char *)salt.data, (res->n + 999) / 1000);
+		http_problem_extended(r, res->status, "\"salt\":\"%.*s\",\"wait\":%" PRIu64,
+				      (int)salt.len, (const char *)salt.data,
+				      (res->n + 999) / 1000);
 		buf_release(&salt);
 	} else if (res->status == ST_RATE) {
-		rest_rate(r, "lock-tries", res->n);
+		http_rate_limited(r, "lock-tries", res->n);
 	} else if (res->status) {
 		http_problem_status(r, res->status);
 	} else {
@@ -393,7 +404,7 @@ static void claim(struct http_req *r)
 	memcpy(a.cover, j->t.cover, 8);
 	/* The top bit is the groups'. */
 	do
-		a.n = rand_u64(r->g->rand) >> 1;
+		a.n = rand_u64(r->env->io->rand) >> 1;
 	while (!a.n);
 	auth(r, auth_number_home(j->t.tag), &a, claimed);
 }
@@ -426,10 +437,15 @@ static void post_account(struct http_req *r)
 	json_decref(o);
 }
 
-const struct http_route rest_register[] = {
+static const struct http_route routes[] = {
 	{ "POST", "/v1/verification", post_verification, false, true },
 	{ "POST", "/v1/verification/{}/code", post_code, false, true },
 	{ "PUT", "/v1/verification/{}/code", put_code, false, true },
 	{ "POST", "/v1/accounts", post_account, false, true },
 	{ NULL, NULL, NULL, false, false },
 };
+
+void rest_add_register(struct http *h, struct registration *registration)
+{
+	http_add_routes(h, routes, registration, NULL);
+}

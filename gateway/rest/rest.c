@@ -3,10 +3,8 @@
 #include "base/codec/base64.h"
 #include "base/crypto/hash.h"
 #include "base/logf.h"
-#include "base/metric.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -140,7 +138,7 @@ bool rest_key(struct http_req *r, const char **key)
 
 struct route_call *rest_call(struct http_req *r, uint64_t id, route_cb *cb)
 {
-	struct route_call *c = route_get(&r->g->route);
+	struct route_call *c = route_get(r->env->route);
 
 	if (!c) {
 		http_problem_route(r, ERR_UNAVAILABLE);
@@ -157,7 +155,7 @@ struct route_call *rest_call(struct http_req *r, uint64_t id, route_cb *cb)
 
 bool rest_came(struct http_req *r, int err)
 {
-	route_put(&r->g->route, r->call);
+	route_put(r->env->route, r->call);
 	r->call = NULL;
 	if (err)
 		http_problem_route(r, err);
@@ -201,16 +199,16 @@ static uint64_t payer_of(const struct token_claims *claims, enum cmd_type type)
 
 bool rest_submit(struct http_req *r)
 {
-	struct route *route = &r->g->route;
+	struct route *route = r->env->route;
 	struct route_call *c = r->call;
 	uint64_t wait_ms = 0;
 
 	c->payer = payer_of(&r->claims, c->cmd.type);
 	if (c->payer && !r->write_admitted)
-		wait_ms = usage_rate_wait_ms(&route->writes, c->payer, clock_ms(r->g->clock));
+		wait_ms = usage_rate_wait_ms(&route->writes, c->payer, http_now_ms(r));
 	if (wait_ms) {
 		rest_came(r, 0);
-		rest_rate(r, WRITE_RATE_BUCKET, wait_ms);
+		http_rate_limited(r, WRITE_RATE_BUCKET, wait_ms);
 		return false;
 	}
 	r->write_admitted = true;
@@ -232,7 +230,7 @@ void rest_propose(struct http_req *r, enum cmd_type type, uint64_t account, uint
 	c->cmd.type = type;
 	c->cmd.account = account;
 	c->cmd.device = device;
-	if (route_keep(&r->g->route, c, bytes->data, bytes->len)) {
+	if (route_keep(r->env->route, c, bytes->data, bytes->len)) {
 		rest_came(r, ERR_UNAVAILABLE);
 		return;
 	}
@@ -256,32 +254,10 @@ void rest_query(struct http_req *r, enum query_type type, uint64_t account, uint
 	c->query.key_len = (uint8_t)key_len;
 	if (key_len)
 		memcpy(c->query.key, key, key_len);
-	route_query(&r->g->route, c);
+	route_query(r->env->route, c);
 }
 
 /* ---- limits and problems ---------------------------------------------------- */
-
-void rest_problem(struct http_req *r, int status, const char *more, ...)
-{
-	va_list ap;
-	char text[256];
-
-	va_start(ap, more);
-	vsnprintf(text, sizeof text, more, ap);
-	va_end(ap);
-	http_problem_status(r, status);
-	/* Nothing has been sent yet: the answer leaves when the handler is back. */
-	AN(r->reply.len && r->reply.data[r->reply.len - 1] == '}');
-	r->reply.len--;
-	buf_printf(&r->reply, ",%s}", text);
-}
-
-void rest_rate(struct http_req *r, const char *bucket, uint64_t ms)
-{
-	r->retry_s = ms / 1000 < 86400 ? (unsigned)((ms + 999) / 1000) : 86400;
-	metric_add_label(M_RATE_LIMITED, bucket, 1);
-	rest_problem(r, ST_RATE, "\"bucket\":\"%s\"", bucket);
-}
 
 void rest_left(struct http_req *r, const struct limit *b, const struct limit_left *left)
 {
@@ -294,11 +270,11 @@ void rest_left(struct http_req *r, const struct limit *b, const struct limit_lef
 bool rest_limit(struct http_req *r, const struct limit *b, const void *key, size_t n)
 {
 	struct limit_left left = { 0, 0 };
-	uint64_t ms = limits_take(&r->g->limits, b, key, n, clock_ms(r->g->clock), &left);
+	uint64_t ms = limits_take(r->env->limits, b, key, n, http_now_ms(r), &left);
 
 	rest_left(r, b, &left);
 	if (ms)
-		rest_rate(r, b->name, ms);
+		http_rate_limited(r, b->name, ms);
 	return !ms;
 }
 
@@ -313,9 +289,9 @@ void rest_put_token(struct http_req *r, uint64_t account, uint32_t device, uint3
 {
 	struct token_claims c = { .account = account, .device = device, .epoch = epoch };
 
-	c.issued_s = clock_wall_ms(r->g->clock) / 1000;
+	c.issued_s = http_wall_ms(r) / 1000;
 	c.expires_s = c.issued_s + TOKEN_TTL_S;
 	buf_puts(&r->reply, "\"token\":\"");
-	token_make(r->g->keys, &c, r->g->rand, &r->reply);
+	token_make(r->env->keys, &c, r->env->io->rand, &r->reply);
 	buf_printf(&r->reply, "\",\"expires_in\":%d", TOKEN_TTL_S);
 }

@@ -58,12 +58,6 @@ bool rest_key(struct http_req *r, const char **key);
 void rest_left(struct http_req *r, const struct limit *b, const struct limit_left *left);
 bool rest_limit_address(struct http_req *r, const struct limit *b);
 
-/* The problem of a status with more members: `more` is their JSON, "\"tries\":3". */
-void rest_problem(struct http_req *r, int status, const char *more, ...)
-	__attribute__((format(printf, 3, 4)));
-/* 429 with the bucket's name; there is a permit in `ms`. */
-void rest_rate(struct http_req *r, const char *bucket, uint64_t ms);
-
 /* discovery.c: let the account's number be found or not, as its settings have it now;
  * then 204. */
 void rest_show_number(struct http_req *r, uint32_t settings);

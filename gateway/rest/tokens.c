@@ -13,6 +13,7 @@
 #include "base/crypto/sign.h"
 #include "services/account/auth.h"
 #include "gateway/rest/rest.h"
+#include "gateway/rest/routes.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -137,8 +138,13 @@ static void delete_tokens(struct http_req *r)
 	rest_submit(r);
 }
 
-const struct http_route rest_tokens[] = {
+static const struct http_route routes[] = {
 	{ "POST", "/v1/tokens/refresh", post_refresh, false, true },
 	{ "DELETE", "/v1/tokens", delete_tokens, HTTP_SIGNED, false },
 	{ NULL, NULL, NULL, false, false },
 };
+
+void rest_add_tokens(struct http *h)
+{
+	http_add_routes(h, routes, NULL, NULL);
+}

@@ -19,6 +19,7 @@
 #include "services/keys/keys.h"
 #include "gateway/rest/rest.h"
 #include "base/crypto/secret.h"
+#include "gateway/rest/routes.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -26,43 +27,15 @@
 
 #define SIZE_ARG_MAX ((1ull << 53) - 1)
 
-int transparency_open(struct gateway *g, struct err *e)
-{
-	const struct conf *c = g->conf;
-	uint8_t seed[SIGN_SEED_LEN];
-	char *path;
-	int rv;
-
-	if (!*c->transparency.key && c->n_peers > 1) {
-		log_event(LOG_WARN, "key_log_unsigned", "why=\"no transparency.key\"");
-		return 0;
-	}
-	path = *c->transparency.key ? xstrdup(c->transparency.key) :
-				      xasprintf("%s/log.key", c->node.data);
-	rv = secret_key(path, seed, true, g->rand, e);
-	free(path);
-	if (rv)
-		return err_wrap(e, "transparency.key");
-	g->log_key = xmalloc(sizeof *g->log_key);
-	sign_key_from_seed(g->log_key, seed);
-	explicit_bzero(seed, sizeof seed);
-	return 0;
-}
-
-void transparency_close(struct gateway *g)
-{
-	if (g->log_key)
-		sign_key_wipe(g->log_key);
-	free(g->log_key);
-}
-
 /* ---- what all of them do ----------------------------------------------------------------- */
 
 static bool signs(struct http_req *r)
 {
-	if (!r->g->log_key)
+	const struct sign_key *log_key = r->state;
+
+	if (!log_key)
 		http_problem(r, 404, "no-log", "This cluster signs no key log", NULL);
-	return r->g->log_key != NULL;
+	return log_key != NULL;
 }
 
 static void ask(struct http_req *r, uint64_t account, uint8_t what, uint64_t a, uint64_t b,
@@ -77,14 +50,17 @@ static void ask(struct http_req *r, uint64_t account, uint8_t what, uint64_t a, 
 /* Members "head" and "key"; a JSON text has no line ends. */
 static void put_head(struct http_req *r, uint32_t shard, uint64_t size, const uint8_t *root)
 {
-	struct keylog_head h = { .shard = shard, .shards = node_shards(r->g->node), .size = size };
+	const struct sign_key *log_key = r->state;
+	struct keylog_head h = { .shard = shard,
+				 .shards = node_shards(r->env->route->node),
+				 .size = size };
 	struct buf text = BUF_INIT;
 	size_t i;
 
-	conf_cluster_id(r->g->conf, h.cluster);
-	h.time_s = clock_wall_ms(r->g->clock) / 1000;
+	conf_cluster_id(r->env->conf, h.cluster);
+	h.time_s = http_wall_ms(r) / 1000;
 	memcpy(h.root, root, sizeof h.root);
-	keylog_head_sign(&text, &h, r->g->log_key);
+	keylog_head_sign(&text, &h, log_key);
 	buf_puts(&r->reply, "\"head\":\"");
 	for (i = 0; i < text.len; i++) {
 		if (text.data[i] == '\n')
@@ -93,7 +69,7 @@ static void put_head(struct http_req *r, uint32_t shard, uint64_t size, const ui
 			buf_u8(&r->reply, text.data[i]);
 	}
 	buf_puts(&r->reply, "\",\"key\":");
-	rest_put_bytes(r, r->g->log_key->public, SIGN_PUBLIC_LEN);
+	rest_put_bytes(r, log_key->public, SIGN_PUBLIC_LEN);
 	buf_release(&text);
 }
 
@@ -250,12 +226,12 @@ static uint64_t shard_arg(struct http_req *r)
 
 	if (!signs(r) || !rest_limit_address(r, &by_address))
 		return 0;
-	http_arg_u64(r, "shard", node_shards(r->g->node) - 1, &shard, &wrong);
+	http_arg_u64(r, "shard", node_shards(r->env->route->node) - 1, &shard, &wrong);
 	if (wrong) {
 		rest_bad(r, "there is no such shard");
 		return 0;
 	}
-	while (node_shard_of(r->g->node, id) != shard)
+	while (node_shard_of(r->env->route->node, id) != shard)
 		id++;
 	return id;
 }
@@ -274,7 +250,7 @@ static void grown(struct route_call *c, int err, const struct result *res)
 	buf_u8(&r->reply, '{');
 	if (!r->back) { /* the head alone */
 		put_head(r, res->shard, p.size, p.root);
-		buf_printf(&r->reply, ",\"shards\":%u", node_shards(r->g->node));
+		buf_printf(&r->reply, ",\"shards\":%u", node_shards(r->env->route->node));
 		done(r);
 		return;
 	}
@@ -343,7 +319,7 @@ static void get_entries(struct http_req *r)
 		ask(r, id, KEYS_Q_LOG_ENTRIES, r->from, 0, entries_came);
 }
 
-const struct http_route rest_transparency[] = {
+static const struct http_route routes[] = {
 	{ "GET", "/v1/transparency/search", get_search, true, false },
 	{ "GET", "/v1/transparency/monitor", get_monitor, true, false },
 	{ "GET", "/v1/transparency/head", get_head, false, false },
@@ -351,3 +327,34 @@ const struct http_route rest_transparency[] = {
 	{ "GET", "/v1/transparency/entries", get_entries, false, false },
 	{ NULL, NULL, NULL, false, false },
 };
+
+static void free_key(void *state)
+{
+	sign_key_wipe(state);
+	free(state);
+}
+
+int rest_add_transparency(struct http *h, const struct conf *c, struct rand *rand, struct err *e)
+{
+	struct sign_key *key;
+	uint8_t seed[SIGN_SEED_LEN];
+	char *path;
+	int rv;
+
+	if (!*c->transparency.key && c->n_peers > 1) {
+		log_event(LOG_WARN, "key_log_unsigned", "why=\"no transparency.key\"");
+		http_add_routes(h, routes, NULL, NULL);
+		return 0;
+	}
+	path = *c->transparency.key ? xstrdup(c->transparency.key) :
+				      xasprintf("%s/log.key", c->node.data);
+	rv = secret_key(path, seed, true, rand, e);
+	free(path);
+	if (rv)
+		return err_wrap(e, "transparency.key");
+	key = xmalloc(sizeof *key);
+	sign_key_from_seed(key, seed);
+	explicit_bzero(seed, sizeof seed);
+	http_add_routes(h, routes, key, free_key);
+	return 0;
+}

@@ -2,7 +2,7 @@
  *
  *	readable -> read() into the loop's buffer -> ws_read() -> session_message()
  *	the session's frames -> pooled buffer, connection marked dirty
- *	end of the turn: conn_flush_all() -> one write per dirty connection
+ *	end of the turn: ws_server_flush() -> one write per dirty connection
  *
  * Input is processed only with the scheduler's permission. Frames that were read but did
  * not fit into the client's quantum are kept in `pending`, and go first the next time.
@@ -20,6 +20,7 @@
 #include "base/metric.h"
 #include "base/codec/wsframe.h"
 #include "gateway/net/tls_conn.h"
+#include "base/timer_wheel.h"
 
 #include <errno.h>
 #include <netinet/in.h>
@@ -33,6 +34,19 @@
 #define OUT_LARGE_KEPT 16    /* but for so many */
 #define DRAIN_RETRY_MS 100   /* a client that was said goodbye comes back within */
 
+#define SPARE_BUFFERS_MAX 1024
+
+struct ws_server {
+	struct io_context *io;
+	struct session_env *env;
+	struct list conns;
+	struct list dirty;   /* connections with output from this loop iteration */
+	struct list buffers; /* pool of output buffers */
+	unsigned n_buffers;
+	struct timer_wheel wheel;
+	struct buf opened, sealed; /* scratch space for one TLS read or write */
+};
+
 struct out {
 	struct list link;
 	struct buf b;
@@ -41,7 +55,7 @@ struct out {
 struct conn {
 	uint32_t magic;
 	int fd;
-	struct gateway *g;
+	struct ws_server *server;
 	struct list link, dirty;
 	struct wheel_timer timer;
 	struct tlsconn *tls; /* NULL: plain */
@@ -66,14 +80,14 @@ static void on_poll(uv_poll_t *p, int status, int events);
 
 static struct buf *out_of(struct conn *c)
 {
-	struct gateway *g = c->g;
+	struct ws_server *server = c->server;
 	struct list *l;
 
 	if (c->out)
 		return &c->out->b;
-	l = list_pop(&g->buffers);
+	l = list_pop(&server->buffers);
 	if (l) {
-		g->n_buffers--;
+		server->n_buffers--;
 		c->out = container_of(l, struct out, link);
 	} else {
 		c->out = xcalloc(1, sizeof *c->out);
@@ -84,20 +98,20 @@ static struct buf *out_of(struct conn *c)
 
 static void out_put(struct conn *c)
 {
-	struct gateway *g = c->g;
+	struct ws_server *server = c->server;
 	struct out *o = c->out;
 
 	c->out = NULL;
 	c->sent = 0;
 	buf_clear(&o->b);
-	if (g->n_buffers >= GATEWAY_BUFFERS_MAX ||
-	    (o->b.cap > OUT_KEEP && g->n_buffers >= OUT_LARGE_KEPT)) {
+	if (server->n_buffers >= SPARE_BUFFERS_MAX ||
+	    (o->b.cap > OUT_KEEP && server->n_buffers >= OUT_LARGE_KEPT)) {
 		buf_release(&o->b);
 		free(o);
 		return;
 	}
-	list_prepend(&g->buffers, &o->link);
-	g->n_buffers++;
+	list_prepend(&server->buffers, &o->link);
+	server->n_buffers++;
 }
 
 static size_t unsent(const struct conn *c)
@@ -110,7 +124,7 @@ static size_t unsent(const struct conn *c)
 static void mark_dirty(struct conn *c)
 {
 	if (list_empty(&c->dirty))
-		list_append(&c->g->dirty, &c->dirty);
+		list_append(&c->server->dirty, &c->dirty);
 }
 
 /* ---- the timer wheel --------------------------------------------------------- */
@@ -121,11 +135,11 @@ static uint64_t due_ms(const struct conn *c)
 }
 
 /* Every message postpones the idle deadline. To keep that cheap, an armed timer is moved only to
- * an earlier time, and conn_tick() rechecks the deadline on expiry. */
+ * an earlier time, and ws_server_tick() rechecks the deadline on expiry. */
 static void arm(struct conn *c, uint64_t deadline_ms)
 {
 	if (list_empty(&c->timer.link) || deadline_ms < c->timer.due_ms)
-		timer_wheel_arm(&c->g->wheel, &c->timer, deadline_ms);
+		timer_wheel_arm(&c->server->wheel, &c->timer, deadline_ms);
 }
 
 /* ---- closing ------------------------------------------------------------------ */
@@ -137,25 +151,25 @@ static void on_closed(uv_handle_t *h)
 
 static void conn_destroy(struct conn *c)
 {
-	struct gateway *g = c->g;
+	struct ws_server *server = c->server;
 
 	AN(c->magic == CONN_MAGIC);
 	c->magic = 0;
 	session_release(&c->session);
 	ws_reader_release(&c->reader);
 	buf_release(&c->pending);
-	sched_remove(&g->sched, &c->sched);
+	sched_remove(&server->io->sched, &c->sched);
 	list_remove(&c->link);
 	list_remove(&c->dirty);
 	list_remove(&c->timer.link);
 	if (c->out)
 		out_put(c);
 	if (c->tls && !c->broken)
-		tlsconn_end(c->tls, c->fd, &g->sealed);
+		tlsconn_end(c->tls, c->fd, &server->sealed);
 	tlsconn_free(c->tls);
 	uv_close((uv_handle_t *)&c->poll, on_closed);
 	close(c->fd);
-	gateway_socket_gone(g);
+	io_socket_closed(server->io);
 }
 
 /* Our close frame goes out behind what was written; then theirs is waited for, as
@@ -166,7 +180,7 @@ static void begin_close(struct conn *c, unsigned code, const char *reason)
 		return;
 	c->closing = true;
 	c->paused = false; /* their close frame must be read */
-	c->linger_ms = clock_ms(c->g->clock) + CONN_LINGER_MS;
+	c->linger_ms = clock_ms(c->server->io->clock) + CONN_LINGER_MS;
 	ws_close_frame(out_of(c), code, reason, NULL);
 	mark_dirty(c);
 	arm(c, c->linger_ms);
@@ -214,7 +228,8 @@ static void update_client(struct conn *c)
 	bool accepted = c->session.account && c->session.state != SESSION_OPEN && !c->closing;
 
 	if (!sched_is_waiting(&c->sched))
-		sched_assign(&c->g->sched, &c->sched, accepted ? c->session.account : c->address);
+		sched_assign(&c->server->io->sched, &c->sched,
+			     accepted ? c->session.account : c->address);
 }
 
 /* Ends the handling of any event. May free the connection. */
@@ -225,7 +240,7 @@ static void finish_event(struct conn *c)
 		return;
 	}
 	update_client(c);
-	sched_set_buffered(&c->g->sched, &c->sched, buffered_bytes(c));
+	sched_set_buffered(&c->server->io->sched, &c->sched, buffered_bytes(c));
 	poll_again(c);
 }
 
@@ -253,7 +268,8 @@ static ssize_t write_plain(struct conn *c)
 static ssize_t write_sealed(struct conn *c)
 {
 	struct buf *b = c->out ? &c->out->b : NULL;
-	ssize_t n = tlsconn_write(c->tls, c->fd, b ? b->data : NULL, b ? b->len : 0, &c->g->sealed);
+	ssize_t n = tlsconn_write(c->tls, c->fd, b ? b->data : NULL, b ? b->len : 0,
+				  &c->server->sealed);
 
 	if (b) {
 		metric_add(M_WS_BYTES_OUT, b->len);
@@ -266,7 +282,7 @@ static ssize_t write_sealed(struct conn *c)
 static void end_output(struct conn *c)
 {
 	if (c->tls && !c->tls->shut)
-		tlsconn_end(c->tls, c->fd, &c->g->sealed);
+		tlsconn_end(c->tls, c->fd, &c->server->sealed);
 	if (!unsent(c))
 		shutdown(c->fd, SHUT_WR);
 }
@@ -331,11 +347,11 @@ static void io_arm(void *arg, uint64_t deadline_ms)
 
 static const struct session_io conn_io = { io_begin, io_end, io_close, io_arm };
 
-void conn_flush_all(struct gateway *g)
+void ws_server_flush(struct ws_server *server)
 {
 	struct list *l;
 
-	while ((l = list_pop(&g->dirty)) != NULL) {
+	while ((l = list_pop(&server->dirty)) != NULL) {
 		struct conn *c = container_of(l, struct conn, dirty);
 
 		write_out(c);
@@ -396,7 +412,7 @@ static void feed(struct conn *c, uint8_t *p, size_t n)
 			break;
 		}
 		on_ws_message(c, &m);
-		if (n && sched_expired(&c->g->sched)) {
+		if (n && sched_expired(&c->server->io->sched)) {
 			buf_put(&c->pending, p, n);
 			break;
 		}
@@ -405,7 +421,7 @@ static void feed(struct conn *c, uint8_t *p, size_t n)
 
 static void feed_sealed(struct conn *c, const uint8_t *p, size_t n)
 {
-	struct buf *plain = &c->g->opened;
+	struct buf *plain = &c->server->opened;
 	bool good;
 
 	buf_clear(plain);
@@ -422,11 +438,11 @@ static void feed_sealed(struct conn *c, const uint8_t *p, size_t n)
 
 static void on_readable(struct conn *c)
 {
-	struct gateway *g = c->g;
+	struct ws_server *server = c->server;
 	ssize_t n;
 
 	do
-		n = read(c->fd, g->read_buf, GATEWAY_READ_MAX);
+		n = read(c->fd, server->io->read_buf, IO_READ_MAX);
 	while (n < 0 && errno == EINTR);
 	if (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
 		return;
@@ -435,11 +451,11 @@ static void on_readable(struct conn *c)
 		return;
 	}
 	if (c->tls) {
-		feed_sealed(c, g->read_buf, (size_t)n);
+		feed_sealed(c, server->io->read_buf, (size_t)n);
 		return;
 	}
 	metric_add(M_WS_BYTES_IN, (uint64_t)n);
-	feed(c, g->read_buf, (size_t)n);
+	feed(c, server->io->read_buf, (size_t)n);
 }
 
 static void process_input(struct sched_conn *sc)
@@ -456,7 +472,7 @@ static void process_input(struct sched_conn *sc)
 	}
 	update_client(c);
 	if (c->pending.len)
-		sched_defer(&c->g->sched, sc);
+		sched_defer(&c->server->io->sched, sc);
 	else if (c->tls && c->tls->eof && !c->got_close)
 		c->broken = true; /* after a close frame, ours is still sent */
 	finish_event(c);
@@ -464,7 +480,7 @@ static void process_input(struct sched_conn *sc)
 
 static void schedule_input(struct conn *c)
 {
-	struct scheduler *s = &c->g->sched;
+	struct scheduler *s = &c->server->io->sched;
 
 	if (sched_begin(s, &c->sched)) {
 		process_input(&c->sched);
@@ -497,8 +513,21 @@ static void on_poll(uv_poll_t *p, int status, int events)
 
 /* ---- from outside --------------------------------------------------------------- */
 
-void conn_open(struct gateway *g, int fd, struct tlsconn *tls, uint64_t client,
-	       enum wire_format format, const uint8_t *p, size_t n)
+struct ws_server *ws_server_new(struct io_context *io, struct session_env *env)
+{
+	struct ws_server *server = xcalloc(1, sizeof *server);
+
+	server->io = io;
+	server->env = env;
+	list_init(&server->conns);
+	list_init(&server->dirty);
+	list_init(&server->buffers);
+	timer_wheel_init(&server->wheel, CONN_TIMER_MS, clock_ms(io->clock));
+	return server;
+}
+
+void ws_server_accept(struct ws_server *server, int fd, struct tlsconn *tls, uint64_t client,
+		      enum wire_format format, const uint8_t *p, size_t n)
 {
 	struct conn *c = xcalloc(1, sizeof *c);
 	int one = 1;
@@ -507,38 +536,38 @@ void conn_open(struct gateway *g, int fd, struct tlsconn *tls, uint64_t client,
 	 * writes: the second would wait for the peer's delayed TCP ack. */
 	setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
 	c->magic = CONN_MAGIC;
-	c->g = g;
+	c->server = server;
 	c->fd = fd;
 	c->tls = tls;
 	c->address = client;
 	c->text = format == WIRE_JSON;
-	list_append(&g->conns, &c->link);
+	list_append(&server->conns, &c->link);
 	list_init(&c->dirty);
 	list_init(&c->timer.link);
-	gateway_socket_new(g);
-	sched_add(&g->sched, &c->sched, &conn_sched_ops, client);
+	io_socket_opened(server->io);
+	sched_add(&server->io->sched, &c->sched, &conn_sched_ops, client);
 	ws_reader_init(&c->reader, true, SESSION_MESSAGE_MAX);
-	session_init(&c->session, &g->env, format, &conn_io, c);
-	AZ(uv_poll_init(g->loop, &c->poll, fd));
+	session_init(&c->session, server->env, format, &conn_io, c);
+	AZ(uv_poll_init(server->io->loop, &c->poll, fd));
 	c->poll.data = c;
 	arm(c, due_ms(c));
 	poll_again(c);
 	metric_add(M_WS_BYTES_IN, n);
 	buf_put(&c->pending, p, n);
 	if (n || (tls && tls->eof))
-		sched_defer(&g->sched, &c->sched);
+		sched_defer(&server->io->sched, &c->sched);
 	if (tls) /* the 101 response may still be unsent */
 		mark_dirty(c);
-	if (g->draining)
-		session_drain(&c->session, rand_below(g->rand, DRAIN_RETRY_MS));
+	if (server->io->draining)
+		session_drain(&c->session, rand_below(server->io->rand, DRAIN_RETRY_MS));
 }
 
-void conn_tick(struct gateway *g, uint64_t now_ms)
+void ws_server_tick(struct ws_server *server, uint64_t now_ms)
 {
 	struct list due;
 
 	list_init(&due);
-	timer_wheel_advance(&g->wheel, now_ms, &due);
+	timer_wheel_advance(&server->wheel, now_ms, &due);
 	while (!list_empty(&due)) {
 		struct conn *c = container_of(list_pop(&due), struct conn, timer.link);
 
@@ -555,44 +584,50 @@ void conn_tick(struct gateway *g, uint64_t now_ms)
 	}
 }
 
-uint64_t conn_deadline_ms(const struct gateway *g)
+uint64_t ws_server_deadline_ms(const struct ws_server *server)
 {
-	return timer_wheel_deadline_ms(&g->wheel);
+	return timer_wheel_deadline_ms(&server->wheel);
 }
 
-unsigned conn_count(const struct gateway *g)
+unsigned ws_server_connections(const struct ws_server *server)
 {
 	unsigned n = 0;
 
-	LIST_FOREACH(l, &g->conns)
+	LIST_FOREACH(l, &server->conns)
 		n++;
 	return n;
 }
 
-void conn_drain(struct gateway *g, unsigned n)
+unsigned ws_server_spare_buffers(const struct ws_server *server)
 {
-	while (n-- && !list_empty(&g->conns)) {
-		struct conn *c = container_of(g->conns.next, struct conn, link);
+	return server->n_buffers;
+}
+
+void ws_server_drain(struct ws_server *server, unsigned n)
+{
+	while (n-- && !list_empty(&server->conns)) {
+		struct conn *c = container_of(server->conns.next, struct conn, link);
 
 		list_remove(&c->link);
-		list_append(&g->conns, &c->link);
-		session_drain(&c->session, rand_below(g->rand, DRAIN_RETRY_MS));
+		list_append(&server->conns, &c->link);
+		session_drain(&c->session, rand_below(server->io->rand, DRAIN_RETRY_MS));
 	}
 }
 
-void conn_close_all(struct gateway *g)
+void ws_server_free(struct ws_server *server)
 {
 	struct list *l;
 
-	while (!list_empty(&g->conns))
-		conn_destroy(container_of(g->conns.next, struct conn, link));
-	while ((l = list_pop(&g->buffers)) != NULL) {
+	while (!list_empty(&server->conns))
+		conn_destroy(container_of(server->conns.next, struct conn, link));
+	while ((l = list_pop(&server->buffers)) != NULL) {
 		struct out *o = container_of(l, struct out, link);
 
 		buf_release(&o->b);
 		free(o);
 	}
-	g->n_buffers = 0;
-	buf_release(&g->opened);
-	buf_release(&g->sealed);
+	AN(list_empty(&server->dirty));
+	buf_release(&server->opened);
+	buf_release(&server->sealed);
+	free(server);
 }

@@ -10,6 +10,7 @@
 #include "services/account/contact.h"
 #include "gateway/auto_accept.h"
 #include "gateway/ws/session_impl.h"
+#include "base/token_bucket.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -37,15 +38,10 @@ struct watch {
 /* A permit of this device's, or it is dropped: all of this is said again. */
 static bool permit(struct session *s)
 {
-	uint64_t now_ms = session_now(s);
-
-	if (s->signals_ms < now_ms)
-		s->signals_ms = now_ms;
-	if (s->signals_ms - now_ms > (SIGNAL_BURST - 1) * SIGNAL_EACH_MS) {
+	if (token_bucket_take(&s->signals_ms, session_now(s), SIGNAL_BURST, SIGNAL_EACH_MS)) {
 		metric_add_label(M_RATE_LIMITED, "signals", 1);
 		return false;
 	}
-	s->signals_ms += SIGNAL_EACH_MS;
 	return true;
 }
 

@@ -17,6 +17,7 @@
 #include "gateway/gateway.h"
 #include "consensus/cluster/peers.h"
 #include "log/meta/node_meta.h"
+#include "tools/quipud/roles.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -46,7 +47,7 @@ struct quipud {
 	struct disk *disk;
 	struct net *net;
 	struct node *node;
-	struct gateway *gateway;
+	struct roles *roles;
 	uint64_t armed_us;
 	bool ready, stopping;
 };
@@ -93,7 +94,7 @@ static void on_timer(uv_timer_t *t);
 static void arm(struct quipud *q)
 {
 	uint64_t due = node_deadline_us(q->node), now = clock_us(&clock_real);
-	uint64_t other = gateway_deadline_us(q->gateway), ms;
+	uint64_t other = roles_deadline_us(q->roles), ms;
 
 	if (other < due)
 		due = other;
@@ -107,16 +108,15 @@ static void arm(struct quipud *q)
 
 static void turn(struct quipud *q)
 {
-	gateway_resume(q->gateway);
+	gateway_resume(roles_gateway(q->roles));
 	node_turn(q->node);
-	gateway_flush(q->gateway);
+	gateway_flush(roles_gateway(q->roles));
 	if (!q->ready && node_ready(q->node)) {
-		char *address = gateway_address(q->gateway);
+		const char *address = gateway_info(roles_gateway(q->roles)).address;
 
 		q->ready = true;
 		log_event(LOG_INFO, "ready", "node=%" PRIu64 " gateway=%s", q->conf.node.id,
 			  address);
-		free(address);
 		notify("READY=1");
 	}
 }
@@ -127,7 +127,7 @@ static void on_timer(uv_timer_t *t)
 
 	q->armed_us = 0;
 	node_tick(q->node);
-	gateway_tick(q->gateway);
+	roles_tick(q->roles);
 }
 
 static void on_prepare(uv_prepare_t *p)
@@ -164,7 +164,7 @@ static void on_left(void *arg)
 {
 	struct quipud *q = arg;
 
-	gateway_drain(q->gateway, on_drained, q);
+	gateway_drain(roles_gateway(q->roles), on_drained, q);
 }
 
 static void stop(void *arg)
@@ -181,11 +181,11 @@ static void stop(void *arg)
 	q->stopping = true;
 	log_event(LOG_INFO, "stopping", "node=%" PRIu64, q->conf.node.id);
 	notify("STOPPING=1");
-	if (!q->gateway) { /* it still waits to be let in */
+	if (!q->roles) { /* it still waits to be let in */
 		uv_stop(&q->loop);
 		return;
 	}
-	gateway_leave(q->gateway);
+	roles_set_stopping(q->roles);
 	node_leave(q->node, on_left, q);
 }
 
@@ -201,8 +201,8 @@ static void on_hangup(uv_signal_t *s, int signum)
 	struct err e = { 0 };
 
 	(void)signum;
-	if (q->gateway && !q->stopping)
-		gateway_reload(q->gateway, &e); /* it says what it found */
+	if (q->roles && !q->stopping)
+		roles_reload(q->roles, &e); /* it says what it found */
 }
 
 /* ---- opening -------------------------------------------------------------------- */
@@ -411,6 +411,20 @@ static int open_node(struct quipud *q, struct err *e)
 	return node_open(&q->node, &nc, &env, e);
 }
 
+static int open_roles(struct quipud *q, struct err *e)
+{
+	const struct roles_env env = {
+		.loop = &q->loop,
+		.conf = &q->conf,
+		.node = q->node,
+		.net = q->net,
+		.stop = stop,
+		.arg = q,
+	};
+
+	return roles_open(&q->roles, &env, e);
+}
+
 static void on_walk_close(uv_handle_t *h, void *arg)
 {
 	(void)arg;
@@ -420,10 +434,7 @@ static void on_walk_close(uv_handle_t *h, void *arg)
 
 static void run(struct quipud *q)
 {
-	gateway_on_drain(q->gateway, stop, q);
 	peers_watch(&q->peers, q->net, q->node);
-	if (q->net)
-		gateway_links(q->gateway, q->net);
 	uv_prepare_init(&q->loop, &q->prepare);
 	uv_timer_init(&q->loop, &q->timer);
 	q->prepare.data = q->timer.data = q;
@@ -509,13 +520,13 @@ static int serve(struct quipud *q)
 	if (!rv && !q->stopping)
 		rv = open_node(q, &e);
 	if (!rv && !q->stopping)
-		rv = gateway_open(&q->gateway, &q->loop, q->node, &q->conf, &e);
+		rv = open_roles(q, &e);
 	if (rv)
 		fprintf(stderr, "quipud: %s\n", e.msg);
-	else if (q->gateway)
+	else if (q->roles)
 		run(q);
-	if (q->gateway)
-		gateway_close(q->gateway);
+	roles_close(q->roles);
+	q->roles = NULL;
 	if (q->net)
 		link_close(q->net, on_links_closed, q);
 	/* Where the start failed something may still be on its way to the node. */

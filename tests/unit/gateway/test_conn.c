@@ -14,7 +14,10 @@
 struct bench {
 	struct world w; /* clock, fake node */
 	uv_loop_t loop;
-	struct gateway g;
+	struct io_context io;
+	struct route route;
+	struct session_env env;
+	struct ws_server *server;
 	int fd;		       /* the client's end */
 	bool secure, notified; /* TLS; their close_notify has come */
 	struct tls *tls;
@@ -23,18 +26,6 @@ struct bench {
 	size_t looked;
 	struct ws_message m;
 };
-
-/* gateway.c is not linked: it would bring the real node along. */
-void gateway_socket_new(struct gateway *g)
-{
-	g->n_sockets++;
-}
-
-void gateway_socket_gone(struct gateway *g)
-{
-	assert_true(g->n_sockets > 0);
-	g->n_sockets--;
-}
 
 /* ---- TLS ------------------------------------------------------------------------- */
 
@@ -105,11 +96,11 @@ static void open_with(struct bench *b, void *extra, size_t n)
 	b->notified = false;
 	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds), 0);
 	b->fd = fds[0];
-	conn_open(&b->g, fds[1], t, 1, WIRE_CBOR, extra, n);
+	ws_server_accept(b->server, fds[1], t, 1, WIRE_CBOR, extra, n);
 	ws_reader_init(&b->reader, false, 1u << 20);
 	if (t) {
 		/* As the HTTP parser's answer, before all else. */
-		conn_flush_all(&b->g);
+		ws_server_flush(b->server);
 		take(b);
 		assert_true(b->in.len >= 3);
 		assert_memory_equal(b->in.data, "101", 3);
@@ -120,7 +111,7 @@ static void open_with(struct bench *b, void *extra, size_t n)
 static int setup(void **state)
 {
 	struct bench *b = calloc(1, sizeof *b);
-	struct gateway *g = &b->g;
+	struct io_context *io = &b->io;
 
 	the_world = &b->w;
 	b->w.clock = (struct clock){ world_mono, world_wall, NULL };
@@ -128,26 +119,22 @@ static int setup(void **state)
 	b->w.wall_ms = 1700000000000;
 	rand_seeded(&b->w.rand, 7);
 	uv_loop_init(&b->loop);
-	g->loop = &b->loop;
-	g->clock = &b->w.clock;
-	g->rand = &b->w.rand;
-	g->read_buf = xmalloc(GATEWAY_READ_MAX);
-	list_init(&g->conns);
-	list_init(&g->dirty);
-	list_init(&g->buffers);
-	timer_wheel_init(&g->wheel, GATEWAY_WHEEL_MS, 50000);
-	sched_init(&g->sched, g->clock, 64u << 20, 0, 1);
-	route_init(&g->route, NULL, g->clock, g->rand);
-	g->env = (struct session_env){
-		.route = &g->route,
-		.clock = g->clock,
-		.rand = g->rand,
+	io->loop = &b->loop;
+	io->clock = &b->w.clock;
+	io->rand = &b->w.rand;
+	sched_init(&io->sched, io->clock, 64u << 20, 0, 1);
+	route_init(&b->route, NULL, io->clock, io->rand);
+	b->env = (struct session_env){
+		.route = &b->route,
+		.clock = io->clock,
+		.rand = io->rand,
 		.verify = world_verify,
 		.hello_ms = 5000,
 		.heartbeat_s = 60,
 		.window_max = 1024,
 		.history_epoch = 1,
 	};
+	b->server = ws_server_new(io, &b->env);
 	*state = b;
 	return 0;
 }
@@ -163,19 +150,17 @@ static int teardown(void **state)
 {
 	struct bench *b = *state;
 
-	conn_close_all(&b->g);
-	assert_int_equal(b->g.n_sockets, 0);
-	assert_true(list_empty(&b->g.dirty));
+	ws_server_free(b->server);
+	assert_int_equal(b->io.n_sockets, 0);
 	uv_run(&b->loop, UV_RUN_DEFAULT);
 	assert_int_equal(uv_loop_close(&b->loop), 0);
 	while (b->w.n_asked)
 		answer_status(&b->w, 0, ST_OK);
-	sched_release(&b->g.sched);
-	route_release(&b->g.route);
-	buf_release(&b->g.env.scratch);
+	sched_release(&b->io.sched);
+	route_release(&b->route);
+	buf_release(&b->env.scratch);
 	ws_reader_release(&b->reader);
 	buf_release(&b->in);
-	free(b->g.read_buf);
 	tls_free(b->tls);
 	if (b->fd >= 0)
 		close(b->fd);
@@ -189,21 +174,21 @@ static void turns(struct bench *b)
 	unsigned i;
 
 	for (i = 0; i < 4; i++) {
-		sched_run(&b->g.sched);
-		conn_flush_all(&b->g);
+		sched_run(&b->io.sched);
+		ws_server_flush(b->server);
 		uv_run(&b->loop, UV_RUN_NOWAIT);
 	}
-	conn_flush_all(&b->g);
+	ws_server_flush(b->server);
 }
 
 static void wait_ms(struct bench *b, uint64_t ms)
 {
 	uint64_t until = b->w.now_us / 1000 + ms, due;
 
-	while ((due = conn_deadline_ms(&b->g)) <= until) {
+	while ((due = ws_server_deadline_ms(b->server)) <= until) {
 		if (due * 1000 > b->w.now_us)
 			b->w.now_us = due * 1000;
-		conn_tick(&b->g, b->w.now_us / 1000);
+		ws_server_tick(b->server, b->w.now_us / 1000);
 		turns(b);
 	}
 	b->w.now_us = until * 1000;
@@ -328,7 +313,7 @@ static void expect_eof(struct bench *b)
 	turns(b);
 	assert_false(take(b));
 	assert_false(next(b));
-	assert_int_equal(b->g.n_sockets, 0);
+	assert_int_equal(b->io.n_sockets, 0);
 }
 
 static void live(struct bench *b)
@@ -409,7 +394,7 @@ static void framing_errors_close_with_their_code(void **state)
 		put_frame(b, WS_CLOSE, "\x03\xe8", 2);
 		close(b->fd);
 		turns(b);
-		assert_int_equal(b->g.n_sockets, 0);
+		assert_int_equal(b->io.n_sockets, 0);
 		b->in.len = b->looked = 0;
 	}
 	b->fd = -1;
@@ -441,7 +426,7 @@ static void our_close_waits_for_theirs(void **state)
 	expect_closed(b, 4409);
 	put_frame(b, WS_BINARY, "late", 4); /* no harm, no answer */
 	turns(b);
-	assert_int_equal(b->g.n_sockets, 1);
+	assert_int_equal(b->io.n_sockets, 1);
 	put_frame(b, WS_CLOSE, "\x0f\xa0", 2);
 	expect_eof(b);
 }
@@ -454,8 +439,8 @@ static void but_not_for_ever(void **state)
 	sub_end(&b->w, ERR_EXISTS);
 	expect_closed(b, 4409);
 	wait_ms(b, CONN_LINGER_MS - 200);
-	assert_int_equal(b->g.n_sockets, 1);
-	wait_ms(b, 200 + 2 * GATEWAY_WHEEL_MS);
+	assert_int_equal(b->io.n_sockets, 1);
+	wait_ms(b, 200 + 2 * CONN_TIMER_MS);
 	expect_eof(b);
 }
 
@@ -468,7 +453,7 @@ static void a_socket_that_breaks_ends_the_session(void **state)
 	b->fd = -1;
 	turns(b);
 	assert_null(b->w.sub);
-	assert_int_equal(b->g.n_sockets, 0);
+	assert_int_equal(b->io.n_sockets, 0);
 }
 
 static void no_hello_closes_in_time(void **state)
@@ -479,7 +464,7 @@ static void no_hello_closes_in_time(void **state)
 	wait_ms(b, 4900);
 	take(b);
 	assert_false(next(b));
-	wait_ms(b, 100 + 2 * GATEWAY_WHEEL_MS);
+	wait_ms(b, 100 + 2 * CONN_TIMER_MS);
 	expect_closed(b, 4408);
 }
 
@@ -495,7 +480,7 @@ static void silence_is_counted_over_many_rounds_of_the_wheel(void **state)
 	turns(b);
 	take(b);
 	assert_false(next(b));
-	wait_ms(b, 1000 + 2 * GATEWAY_WHEEL_MS);
+	wait_ms(b, 1000 + 2 * CONN_TIMER_MS);
 	expect_closed(b, 1001);
 }
 
@@ -504,8 +489,8 @@ static void a_drain_says_goodbye_to_all(void **state)
 	struct bench *b = *state;
 
 	live(b);
-	assert_int_equal(conn_count(&b->g), 1);
-	conn_drain(&b->g, 1);
+	assert_int_equal(ws_server_connections(b->server), 1);
+	ws_server_drain(b->server, 1);
 	expect_wire(b, WIRE_GOODBYE);
 	assert_int_equal(b->w.w.u[W_CODE], 1012);
 	expect_closed(b, 1012);
@@ -520,7 +505,7 @@ static void idle_connections_hold_no_buffer(void **state)
 	live(b);
 	turns(b);
 	/* The one that the welcome went through is a spare now. */
-	assert_int_equal(b->g.n_buffers, 1);
+	assert_int_equal(ws_server_spare_buffers(b->server), 1);
 }
 
 static void a_slow_reader_pauses_the_log_and_loses_nothing(void **state)
@@ -573,10 +558,10 @@ static void who_does_not_read_at_all_is_let_go(void **state)
 		b->w.sub->record(b->w.sub, &r);
 		turns(b);
 	}
-	wait_ms(b, SESSION_STALL_MS + 2 * GATEWAY_WHEEL_MS);
+	wait_ms(b, SESSION_STALL_MS + 2 * CONN_TIMER_MS);
 	assert_null(b->w.sub);
-	wait_ms(b, CONN_LINGER_MS + 2 * GATEWAY_WHEEL_MS);
-	assert_int_equal(b->g.n_sockets, 0);
+	wait_ms(b, CONN_LINGER_MS + 2 * CONN_TIMER_MS);
+	assert_int_equal(b->io.n_sockets, 0);
 }
 
 /* ---- TLS only ------------------------------------------------------------------------- */
@@ -592,7 +577,7 @@ static void noise_is_answered_with_an_alert(void **state)
 	live(b);
 	put_raw(b, "no record of TLS", 16);
 	turns(b);
-	assert_int_equal(b->g.n_sockets, 0);
+	assert_int_equal(b->io.n_sockets, 0);
 	assert_null(b->w.sub);
 	n = read(b->fd, raw, sizeof raw);
 	assert_true(n > 0);
@@ -613,7 +598,7 @@ static void a_forged_record_ends_it(void **state)
 	put_raw(b, sealed.data, sealed.len);
 	buf_release(&sealed);
 	turns(b);
-	assert_int_equal(b->g.n_sockets, 0);
+	assert_int_equal(b->io.n_sockets, 0);
 }
 
 static void put_notify(struct bench *b, struct buf *sealed)
@@ -632,7 +617,7 @@ static void their_close_notify_is_the_end(void **state)
 	put_notify(b, &sealed);
 	turns(b);
 	assert_null(b->w.sub);
-	assert_int_equal(b->g.n_sockets, 0);
+	assert_int_equal(b->io.n_sockets, 0);
 }
 
 static void a_close_frame_before_it_is_answered(void **state)

@@ -9,40 +9,37 @@
 #include <cmocka.h>
 
 #include "base/alloc.h"
-#include "gateway/gateway_impl.h"
+#include "gateway/http/peek.h"
+#include "gateway/net/tls_proxy.h"
 #include "tests/lib/certs.h"
 
 #include <openssl/ssl.h>
 #include <stdio.h>
 #include <unistd.h>
 
-/* gateway.c and gateway/http/http.c are not linked: they would bring the real node along. */
-void gateway_socket_new(struct gateway *g)
-{
-	g->n_sockets++;
-}
-
-void gateway_socket_gone(struct gateway *g)
-{
-	assert_true(g->n_sockets > 0);
-	g->n_sockets--;
-}
-
 static bool was_taken; /* by the HTTP parser */
 static int parser_fd;
 
-void http_take(struct gateway *g, int fd, const struct sockaddr *addr, socklen_t len)
+static bool on_first_bytes(void *arg, const void *p, size_t n, struct buf *out)
 {
-	(void)g;
-	(void)addr;
-	(void)len;
+	return peek_reject(arg, true, p, n, out);
+}
+
+static void on_accept(void *arg, int fd, const struct sockaddr_in6 *client)
+{
+	(void)arg;
+	(void)client;
 	was_taken = true;
 	parser_fd = fd;
 }
 
+static const struct tls_backend backend = { on_first_bytes, on_accept };
+
 struct bench {
 	uv_loop_t loop;
-	struct gateway g;
+	struct io_context io;
+	struct tls_proxy *proxy;
+	struct tls_ctx *server_ctx;
 	SSL_CTX *ctx;
 	SSL *ssl;
 	int fd;
@@ -51,7 +48,7 @@ struct bench {
 static int setup(void **state)
 {
 	struct bench *b = calloc(1, sizeof *b);
-	struct sockaddr addr = { .sa_family = AF_UNIX };
+	struct sockaddr_in6 addr = { .sin6_family = AF_INET6 };
 	char dir[256], cert[300], key[300];
 	struct tls_files files = { .cert = cert, .key = key };
 	struct err e;
@@ -62,17 +59,16 @@ static int setup(void **state)
 	certs_leaf(dir, "ca", "web", "localhost", NULL, 10);
 	snprintf(cert, sizeof cert, "%s/web.crt", dir);
 	snprintf(key, sizeof key, "%s/web.key", dir);
-	assert_int_equal(tls_ctx_new(&b->g.tls, TLS_SERVER, &files, &e), 0);
+	assert_int_equal(tls_ctx_new(&b->server_ctx, TLS_SERVER, &files, &e), 0);
 	certs_remove(dir);
 	uv_loop_init(&b->loop);
-	b->g.loop = &b->loop;
-	b->g.clock = &clock_real;
-	b->g.rand = &rand_real;
-	b->g.read_buf = xcalloc(1, GATEWAY_READ_MAX);
-	list_init(&b->g.bridges);
-	sched_init(&b->g.sched, b->g.clock, 64u << 20, 0, 1);
+	b->io.loop = &b->loop;
+	b->io.clock = &clock_real;
+	b->io.rand = &rand_real;
+	b->proxy = tls_proxy_new(&b->io, &backend, &b->io);
+	sched_init(&b->io.sched, b->io.clock, 64u << 20, 0, 1);
 	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds), 0);
-	bridge_open(&b->g, fds[1], &addr, sizeof addr);
+	tls_proxy_accept(b->proxy, fds[1], &addr, b->server_ctx);
 	b->fd = fds[0];
 	b->ctx = SSL_CTX_new(TLS_client_method());
 	b->ssl = SSL_new(b->ctx);
@@ -86,13 +82,12 @@ static int teardown(void **state)
 {
 	struct bench *b = *state;
 
-	bridge_close_all(&b->g);
+	tls_proxy_free(b->proxy);
 	uv_run(&b->loop, UV_RUN_DEFAULT);
 	assert_int_equal(uv_loop_close(&b->loop), 0);
-	assert_int_equal(b->g.n_sockets, 0);
-	sched_release(&b->g.sched);
-	tls_ctx_free(b->g.tls);
-	free(b->g.read_buf);
+	assert_int_equal(b->io.n_sockets, 0);
+	sched_release(&b->io.sched);
+	tls_ctx_free(b->server_ctx);
 	SSL_free(b->ssl);
 	SSL_CTX_free(b->ctx);
 	close(b->fd);
@@ -106,8 +101,8 @@ static void run_loop(struct bench *b)
 {
 	uv_run(&b->loop, UV_RUN_NOWAIT);
 	do
-		sched_run(&b->g.sched);
-	while (sched_deadline_us(&b->g.sched) != UINT64_MAX);
+		sched_run(&b->io.sched);
+	while (sched_deadline_us(&b->io.sched) != UINT64_MAX);
 }
 
 static void shake(struct bench *b)
@@ -133,7 +128,7 @@ static void answers_that_nobody_reads_stop_the_reading(void **state)
 			run_loop(b);
 	}
 	assert_int_equal(idle, 100);
-	assert_int_equal(b->g.n_sockets, 1); /* it waits, it has not failed */
+	assert_int_equal(b->io.n_sockets, 1); /* it waits, it has not failed */
 	assert_false(was_taken);
 }
 
@@ -147,12 +142,12 @@ static void half_a_record_and_the_end(void **state)
 	run_loop(b);
 	assert_int_equal(write(b->fd, "\x17\x03\x03\x40\x00", 5), 5);
 	for (i = 0; i < 4; i++)
-		assert_int_equal(write(b->fd, b->g.read_buf, 1000), 1000);
+		assert_int_equal(write(b->fd, b->io.read_buf, 1000), 1000);
 	run_loop(b);
 	assert_int_equal(shutdown(b->fd, SHUT_WR), 0);
-	for (i = 0; i < 100 && b->g.n_sockets; i++)
+	for (i = 0; i < 100 && b->io.n_sockets; i++)
 		run_loop(b);
-	assert_int_equal(b->g.n_sockets, 0);
+	assert_int_equal(b->io.n_sockets, 0);
 	assert_false(was_taken);
 }
 
@@ -173,10 +168,10 @@ static void a_bridge_that_outlives_the_parser_is_counted_and_expires(void **stat
 	struct bench *b = *state;
 
 	the_first_plain_bytes_go_to_the_parser(state);
-	bridge_parser_closed(&b->g, parser_fd);
-	assert_int_equal(b->g.n_sockets, 1);
-	bridge_tick(&b->g, clock_ms(b->g.clock) + GATEWAY_BODY_MS);
-	assert_true(list_empty(&b->g.bridges));
+	tls_proxy_backend_closed(b->proxy, parser_fd);
+	assert_int_equal(b->io.n_sockets, 1);
+	tls_proxy_tick(b->proxy, clock_ms(b->io.clock) + IO_BODY_TIMEOUT_MS);
+	assert_int_equal(b->io.n_sockets, 0);
 }
 
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)

@@ -13,8 +13,8 @@
 #include "consensus/node_admin.h"
 #include "services/account/auth.h"
 #include "consensus/cluster/feature.h"
-#include "gateway/http/http_impl.h"
 #include "gateway/rest/rest.h"
+#include "gateway/rest/routes.h"
 
 #include <string.h>
 
@@ -29,7 +29,7 @@ static void send_challenge(struct http_req *r, uint64_t counter, const char *rea
 	struct buf text = BUF_INIT;
 
 	put_u64(challenge, counter);
-	put_u64(challenge + 8, clock_wall_ms(r->g->clock));
+	put_u64(challenge + 8, http_wall_ms(r));
 	base64url_put(&text, challenge, sizeof challenge);
 	http_say(r, CHALLENGE_HEADER, "%.*s", (int)text.len, (const char *)text.data);
 	buf_release(&text);
@@ -38,7 +38,7 @@ static void send_challenge(struct http_req *r, uint64_t counter, const char *rea
 
 static bool challenge_is_fresh(const struct http_req *r, const uint8_t *challenge, uint64_t counter)
 {
-	uint64_t now = clock_wall_ms(r->g->clock), issued = get_u64(challenge + 8);
+	uint64_t now = http_wall_ms(r), issued = get_u64(challenge + 8);
 
 	return get_u64(challenge) == counter &&
 	       (now > issued ? now - issued : issued - now) <= CHALLENGE_TTL_MS;
@@ -60,7 +60,7 @@ static void on_counter_advanced(struct route_call *c, int err, const struct resu
 
 static void advance_counter(struct http_req *r, uint64_t counter)
 {
-	struct auth a = { .op = AUTH_SIGNED, .n = counter, .m = rand_u64(r->g->rand) | 1 };
+	struct auth a = { .op = AUTH_SIGNED, .n = counter, .m = rand_u64(r->env->io->rand) | 1 };
 	struct node_feature_info feature;
 	struct buf b = BUF_INIT;
 	uint8_t device[12];
@@ -73,7 +73,7 @@ static void advance_counter(struct http_req *r, uint64_t counter)
 	r->write_admitted = true;
 	/* Older replicas cannot apply AUTH_SIGNED. Until the upgrade is complete, only the
 	 * expiry of the challenge limits replay. */
-	node_feature_info(r->g->node, &feature);
+	node_feature_info(r->env->route->node, &feature);
 	if (feature.level < FEATURE_ISOLATION) {
 		r->route->handle(r);
 		return;
@@ -128,7 +128,7 @@ static void on_signer_loaded(struct route_call *c, int err, const struct result 
 	buf_release(&header);
 }
 
-void http_handle_signed(struct http_req *r)
+void rest_verify_signature(struct http_req *r)
 {
 	static const uint8_t query = AUTH_ASK_SIGNER;
 

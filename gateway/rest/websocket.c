@@ -3,6 +3,8 @@
  * would (426). */
 #include "base/codec/wsframe.h"
 #include "gateway/http/http.h"
+#include "gateway/rest/routes.h"
+#include "gateway/ws/conn.h"
 
 #include <string.h>
 #include <strings.h>
@@ -57,7 +59,7 @@ static bool origin_good(struct http_req *r)
 {
 	const char *origin = http_field(r, "Origin");
 	const char *host = http_field(r, "Host");
-	const char *list = r->g->conf->gateway.origins, *p, *at;
+	const char *list = r->env->conf->gateway.origins, *p, *at;
 	size_t n;
 
 	if (!origin)
@@ -101,7 +103,7 @@ static bool asks_for_websocket(struct http_req *r)
 	       strcmp(version, "13") == 0;
 }
 
-void ws_open(struct http_req *r)
+static void handle_upgrade(struct http_req *r)
 {
 	const char *key = http_field(r, "Sec-WebSocket-Key"), *protocol;
 	enum wire_format format = WIRE_CBOR;
@@ -126,7 +128,7 @@ void ws_open(struct http_req *r)
 			     "known: " WIRE_SUBPROTOCOL_CBOR ", " WIRE_SUBPROTOCOL_JSON);
 		return;
 	}
-	if (r->g->draining) {
+	if (r->env->io->draining) {
 		r->retry_s = 1;
 		http_problem(r, 503, "draining", "The server is going away", NULL);
 		return;
@@ -134,4 +136,20 @@ void ws_open(struct http_req *r)
 	ws_accept(key, KEY_LEN, accept);
 	r->limit = format;
 	http_upgrade(r, accept, protocol);
+}
+
+static void on_upgraded(struct http_req *r, int fd, struct tlsconn *tls, uint64_t client,
+			const struct buf *in)
+{
+	ws_server_accept(r->state, fd, tls, client, (enum wire_format)r->limit, in->data, in->len);
+}
+
+static const struct http_route routes[] = {
+	{ "GET", "/v1/stream", handle_upgrade, false, false },
+	{ NULL, NULL, NULL, false, false },
+};
+
+void rest_add_websocket(struct http *h, struct ws_server *server)
+{
+	http_add_upgrade_routes(h, routes, server, on_upgraded);
 }

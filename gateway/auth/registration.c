@@ -1,0 +1,45 @@
+/* Loads the registration key and opens the configured SMS provider. */
+#include "gateway/auth/registration.h"
+#include "base/alloc.h"
+#include "base/conf.h"
+#include "gateway/net/io.h"
+
+#include <stdlib.h>
+
+int registration_open(struct registration *reg, struct io_context *io, const struct conf *c,
+		      struct err *e)
+{
+	const char *name = c->registration.provider;
+	char *path;
+	int rv;
+
+	if (!*name)
+		return 0;
+	if (!*c->registration.key && c->n_peers > 1)
+		return err_set(e, ERR_CONFIG,
+			       "registration.provider needs "
+			       "registration.key: one file, the same on all nodes");
+	path = *c->registration.key ? xstrdup(c->registration.key) :
+				      xasprintf("%s/number.key", c->node.data);
+	rv = ticket_key_open(&reg->ticket_key, path, true, io->rand, e);
+	free(path);
+	if (rv)
+		return rv;
+	reg->sms = sms_provider(name);
+	if (!reg->sms)
+		return err_set(e, ERR_CONFIG,
+			       "registration.provider = %s: there is "
+			       "log, webhook, twilio",
+			       name);
+	rv = reg->sms->open(io, c, &reg->sms_state, e);
+	if (rv)
+		reg->sms = NULL;
+	return rv;
+}
+
+void registration_close(struct registration *reg)
+{
+	if (reg->sms)
+		reg->sms->close(reg->sms_state);
+	ticket_key_free(reg->ticket_key);
+}

@@ -1,0 +1,62 @@
+/* Lifecycle of the HTTP server, and registration of routes. The server has no routes of its own.
+ * Request handlers use gateway/http/http.h. */
+#ifndef QUIPU_GATEWAY_HTTP_SERVER_H
+#define QUIPU_GATEWAY_HTTP_SERVER_H
+
+#include "base/conf.h"
+#include "base/crypto/tls.h"
+#include "gateway/auth/token.h"
+#include "gateway/net/admission.h"
+#include "gateway/net/io.h"
+#include "gateway/route.h"
+
+struct http;
+struct http_req;
+struct http_route;
+struct tlsconn;
+
+/* The dependencies that the server and all handlers share. */
+struct http_env {
+	struct io_context *io;
+	const struct conf *conf;
+	struct route *route;
+	struct admit *admit;
+	struct limits *limits;
+	const struct token_keys *keys; /* the owner may replace them between callbacks */
+	/* Runs in place of the handler of an HTTP_SIGNED route. Calls that handler if the
+	 * signature is valid, and responds otherwise. */
+	void (*verify_signature)(struct http_req *r);
+};
+
+/* Creates a server that borrows `env`. Returns ERR_IO if libmicrohttpd fails to start. */
+int http_open(struct http **out, const struct http_env *env, struct err *e);
+/* Responds to suspended requests with 503 and closes all connections. Accepts NULL. */
+void http_close(struct http *h);
+
+/* Registers a static table of routes that ends with a NULL method. The first match wins.
+ * Handlers find `state` in r->state. http_close() calls release(state), unless `release` is
+ * NULL, after the last request has ended. */
+void http_add_routes(struct http *h, const struct http_route *routes, void *state,
+		     void (*release)(void *state));
+
+/* Receives ownership of a connection after its 101 response. `tls` is NULL for plaintext.
+ * `client` is the scheduler's key for the address, and `in` holds the bytes after the request. */
+typedef void http_upgrade_cb(struct http_req *r, int fd, struct tlsconn *tls, uint64_t client,
+			     const struct buf *in);
+/* Registers routes whose handlers either respond or call http_upgrade() before they return. */
+void http_add_upgrade_routes(struct http *h, const struct http_route *routes, void *state,
+			     http_upgrade_cb *upgraded);
+
+/* Takes ownership of an accepted socket. `tls` is NULL unless gateway.tls_cert is set. */
+void http_accept(struct http *h, int fd, const struct sockaddr_in6 *client, struct tls_ctx *tls);
+
+/* Processes new and resumed connections. Call once per loop iteration. */
+void http_flush(struct http *h);
+/* Call http_tick() at this monotonic time, and at least once per second. */
+uint64_t http_deadline_ms(const struct http *h);
+void http_tick(struct http *h, uint64_t now_ms);
+
+/* Returns the number of open HTTP connections, excluding upgraded ones. */
+uint32_t http_connections(const struct http *h);
+
+#endif

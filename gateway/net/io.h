@@ -1,0 +1,39 @@
+/* Resources and limits that all client connections on one event loop share, whatever their
+ * protocol. */
+#ifndef QUIPU_GATEWAY_NET_IO_H
+#define QUIPU_GATEWAY_NET_IO_H
+
+#include "base/clock.h"
+#include "base/rand.h"
+#include "gateway/scheduler.h"
+
+#include <netinet/in.h>
+#include <uv.h>
+
+#define IO_READ_MAX (64u << 10)	   /* bytes per read */
+#define IO_HEADER_TIMEOUT_MS 10000 /* for a PROXY header, TLS handshake or HTTP header */
+#define IO_BODY_TIMEOUT_MS 30000   /* for the body of a request or response */
+
+struct io_context {
+	uv_loop_t *loop;
+	struct clock *clock;
+	struct rand *rand;
+	struct scheduler sched;
+	uint32_t n_sockets;	       /* open client connections */
+	uint32_t reserved_fds;	       /* other descriptors held for clients, such as media files */
+	bool draining;		       /* the gateway is shutting down */
+	uint8_t read_buf[IO_READ_MAX]; /* scratch space, valid during one callback */
+};
+
+/* Passes a non-blocking socket to the next protocol layer, which takes ownership of it. */
+typedef void io_accept_cb(void *arg, int fd, const struct sockaddr_in6 *client);
+
+/* Update the connection count. The layer that currently owns a socket counts it. */
+void io_socket_opened(struct io_context *io);
+void io_socket_closed(struct io_context *io);
+
+/* Returns how much of gateway.max_connections is in use. Reserved descriptors count too,
+ * because that limit also keeps descriptors free for the log. */
+uint32_t io_slots_used(const struct io_context *io);
+
+#endif

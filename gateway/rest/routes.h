@@ -1,0 +1,59 @@
+/* Registers the parts of the REST API with an HTTP server. Each rest_add_*() function is defined
+ * next to its handlers, and borrows its pointer arguments until http_close(). */
+#ifndef QUIPU_GATEWAY_REST_ROUTES_H
+#define QUIPU_GATEWAY_REST_ROUTES_H
+
+#include "gateway/http/server.h"
+
+struct depot;
+struct met;
+struct push;
+struct registration;
+struct ws_server;
+
+/* The implementation of http_env.verify_signature. */
+void rest_verify_signature(struct http_req *r);
+
+/* gateway_open() registers the following routes. */
+
+void rest_add_websocket(struct http *h, struct ws_server *server);
+void rest_add_messages(struct http *h, struct met *auto_accept);
+void rest_add_contacts(struct http *h, struct met *auto_accept);
+void rest_add_account(struct http *h, struct registration *registration);
+void rest_add_register(struct http *h, struct registration *registration);
+void rest_add_discovery(struct http *h, struct registration *registration);
+void rest_add_tokens(struct http *h);
+void rest_add_link(struct http *h);
+void rest_add_devices(struct http *h, struct rand *rand);
+void rest_add_keys(struct http *h);
+void rest_add_groups(struct http *h);
+/* Fails if the key that signs tree heads (transparency.key) cannot be loaded or created. */
+int rest_add_transparency(struct http *h, const struct conf *conf, struct rand *rand,
+			  struct err *e);
+
+/* The program registers the following routes, because it owns the services behind them. */
+
+/* `media` is NULL if media is disabled; the routes then respond with an error. */
+void rest_add_media(struct http *h, struct depot *media, uv_loop_t *loop, const struct conf *conf);
+void rest_add_push(struct http *h, struct push *push);
+
+#define READINESS_DETAIL_MAX 160
+
+enum readiness {
+	READINESS_OK,
+	READINESS_DRAINING,
+	READINESS_DISK_REJECTED, /* peers have recorded a different disk ID for this node */
+	READINESS_NO_LEADER,
+};
+
+/* Supplies the state of the process to /readyz and /metrics. */
+struct health_source {
+	/* Fills `detail` if it returns READINESS_DISK_REJECTED. */
+	enum readiness (*readiness)(void *arg, char detail[READINESS_DETAIL_MAX]);
+	void (*update_gauges)(void *arg);
+	void *arg;
+};
+
+void rest_add_system(struct http *h, struct health_source *health);
+
+#endif

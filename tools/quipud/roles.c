@@ -1,0 +1,269 @@
+/* Opens the gateway, media, push and admin subsystems and connects them to one another. */
+#include "tools/quipud/roles.h"
+#include "base/alloc.h"
+#include "base/logf.h"
+#include "base/metric.h"
+#include "consensus/cluster/time_sync.h"
+#include "consensus/node.h"
+#include "consensus/transport/peer.h"
+#include "gateway/admin/admin.h"
+#include "gateway/gateway.h"
+#include "gateway/rest/routes.h"
+#include "media/service.h"
+#include "push/dispatcher.h"
+#include "push/push.h"
+#include "tools/quipud/certs.h"
+#include "consensus/node_admin.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+struct roles {
+	struct roles_env env;
+	struct clock *clock;
+	struct gateway *gateway;
+	struct depot *media; /* NULL if media is disabled */
+	struct push *push;
+	struct push_dispatcher *dispatcher;
+	struct admin *admin;
+	struct admin_env admin_env;
+	struct health_source health;
+	struct cert_watch certs;
+	bool stopping;
+};
+
+/* ---- certificates ---- */
+
+/* Returns a Unix time in seconds, or 0 without a certificate. */
+static uint64_t peer_cert_expiry(const struct roles *r)
+{
+	int64_t expires_s = r->env.net ? link_cert_expires(r->env.net) : 0;
+
+	return expires_s > 0 ? (uint64_t)expires_s : 0;
+}
+
+int roles_reload(struct roles *r, struct err *e)
+{
+	const struct conf *c = r->env.conf;
+	struct tls_files files = { .ca = c->tls.ca, .cert = c->tls.cert, .key = c->tls.key };
+	struct gateway_credentials credentials;
+	int rv;
+
+	cert_watch_reset(&r->certs, c);
+	rv = gateway_credentials_load(&credentials, c, e);
+	if (!rv)
+		rv = push_reload(r->push, e);
+	if (!rv && r->media)
+		rv = depot_reload(r->media, e);
+	if (!rv && r->env.net && link_reload(r->env.net, &files, e))
+		rv = err_wrap(e, "links");
+	if (rv) {
+		gateway_credentials_release(&credentials);
+		metric_add(M_CERT_RELOADS_FAILED, 1);
+		log_event(LOG_ERROR, "certs_reload_failed", "why=%s", log_quote(e->msg));
+		return rv;
+	}
+	gateway_set_credentials(r->gateway, credentials);
+	metric_add(M_CERT_RELOADS, 1);
+	log_event(LOG_INFO, "certs_reloaded",
+		  "links_until=%" PRIu64 " gateway_until=%" PRIu64 " token_keys=%u",
+		  peer_cert_expiry(r), gateway_info(r->gateway).cert_expires_s,
+		  token_keys_count(credentials.keys));
+	return 0;
+}
+
+/* ---- health checks and metrics ---- */
+
+static enum readiness check_readiness(void *arg, char detail[READINESS_DETAIL_MAX])
+{
+	const struct roles *r = arg;
+
+	if (r->stopping)
+		return READINESS_DRAINING;
+	if (node_ready(r->env.node))
+		return READINESS_OK;
+	if (r->env.net && link_refused(r->env.net, detail))
+		return READINESS_DISK_REJECTED;
+	return READINESS_NO_LEADER;
+}
+
+/* Returns 0 without a certificate and 1 for an expired one, so that alerts can distinguish them. */
+static uint64_t seconds_until_expiry(uint64_t expires_s, uint64_t now_s)
+{
+	if (!expires_s)
+		return 0;
+	return expires_s > now_s + 1 ? expires_s - now_s : 1;
+}
+
+static void update_gauges(void *arg)
+{
+	const struct roles *r = arg;
+	struct gateway_info gi = gateway_info(r->gateway);
+	uint64_t now_s = clock_wall_ms(r->clock) / 1000;
+	char detail[READINESS_DETAIL_MAX];
+	struct node_info ni;
+
+	node_info(r->env.node, &ni);
+	metric_set(M_PEER_REJECTED_BY, r->env.net ? link_refused(r->env.net, detail) : 0);
+	metric_set(M_SHARDS_LED, ni.led);
+	metric_set(M_SHARDS_FAULTY, ni.faulty);
+	metric_set(M_DIRTY_BYTES, ni.dirty_bytes);
+	metric_set(M_SESSIONS, gi.sessions);
+	metric_set(M_PEER_CERT_SECONDS, seconds_until_expiry(peer_cert_expiry(r), now_s));
+	metric_set(M_GATEWAY_CERT_SECONDS, seconds_until_expiry(gi.cert_expires_s, now_s));
+}
+
+/* ---- admin socket ---- */
+
+static int on_admin_reload(void *arg, struct err *e)
+{
+	return roles_reload(arg, e);
+}
+
+static void on_admin_stop(void *arg)
+{
+	const struct roles *r = arg;
+
+	r->env.stop(r->env.arg);
+}
+
+static bool is_stopping(void *arg)
+{
+	const struct roles *r = arg;
+
+	return r->stopping;
+}
+
+static int open_admin(struct roles *r, struct err *e)
+{
+	char *path = xasprintf("%s/admin.sock", r->env.conf->node.data);
+	int rv;
+
+	r->admin_env = (struct admin_env){
+		.loop = r->env.loop,
+		.conf = r->env.conf,
+		.clock = r->clock,
+		.rand = &rand_real,
+		.node = r->env.node,
+		.links = r->env.net,
+		.gateway = r->gateway,
+		.route = gateway_router(r->gateway),
+		.depot = r->media,
+		.push = r->push,
+		.reload = on_admin_reload,
+		.stop = on_admin_stop,
+		.is_stopping = is_stopping,
+		.update_gauges = update_gauges,
+		.arg = r,
+	};
+	rv = admin_open(&r->admin, &r->admin_env, path, e);
+	free(path);
+	return rv;
+}
+
+/* ---- lifecycle ---- */
+
+static int open_gateway(struct roles *r, struct err *e)
+{
+	int rv = gateway_open(&r->gateway, r->env.loop, r->env.node, r->env.conf, e);
+
+	if (rv)
+		return rv;
+	r->health = (struct health_source){ check_readiness, update_gauges, r };
+	rest_add_system(gateway_http(r->gateway), &r->health);
+	return 0;
+}
+
+static int open_media(struct roles *r, struct err *e)
+{
+	int rv = depot_open(&r->media, r->env.loop, r->env.node, r->clock, r->env.conf, e);
+
+	if (rv)
+		return rv;
+	if (!r->media)
+		log_event(LOG_WARN, "media_disabled", "why=\"no media.path\"");
+	rest_add_media(gateway_http(r->gateway), r->media, r->env.loop, r->env.conf);
+	return 0;
+}
+
+static int open_push(struct roles *r, struct err *e)
+{
+	int rv = push_open(&r->push, r->env.loop, r->env.conf, r->clock, &rand_real, e);
+
+	if (rv)
+		return rv;
+	r->dispatcher = push_dispatcher_start(r->env.node, r->push, r->env.conf);
+	rest_add_push(gateway_http(r->gateway), r->push);
+	return 0;
+}
+
+int roles_open(struct roles **out, const struct roles_env *env, struct err *e)
+{
+	struct roles *r = xcalloc(1, sizeof *r);
+	int rv;
+
+	r->env = *env;
+	r->clock = node_clock(env->node);
+	cert_watch_reset(&r->certs, env->conf);
+	rv = open_gateway(r, e);
+	if (!rv)
+		rv = open_media(r, e);
+	if (!rv)
+		rv = open_push(r, e);
+	if (!rv)
+		rv = open_admin(r, e);
+	/* Listen last, so that a client that can connect can also be served. */
+	if (!rv)
+		rv = gateway_listen(r->gateway, e);
+	if (rv) {
+		roles_close(r);
+		return rv;
+	}
+	*out = r;
+	return 0;
+}
+
+struct gateway *roles_gateway(struct roles *r)
+{
+	return r->gateway;
+}
+
+uint64_t roles_deadline_us(const struct roles *r)
+{
+	uint64_t us = gateway_deadline_us(r->gateway);
+	uint64_t media_ms = r->media ? depot_deadline_ms(r->media) : UINT64_MAX;
+
+	return media_ms <= us / 1000 ? media_ms * 1000 : us;
+}
+
+void roles_tick(struct roles *r)
+{
+	uint64_t now_ms = clock_ms(r->clock);
+	struct err e;
+
+	if (r->media)
+		depot_tick(r->media, now_ms);
+	/* The gateway ticks at least once per second, so this poll needs no deadline of its own. */
+	if (cert_watch_poll(&r->certs, r->env.conf, now_ms))
+		roles_reload(r, &e); /* logs its errors */
+	gateway_tick(r->gateway);
+}
+
+void roles_set_stopping(struct roles *r)
+{
+	r->stopping = true;
+}
+
+void roles_close(struct roles *r)
+{
+	if (!r)
+		return;
+	/* Requests end before the services that they use. */
+	admin_close(r->admin);
+	gateway_close(r->gateway);
+	depot_close(r->media);
+	push_dispatcher_stop(r->dispatcher);
+	if (r->push)
+		push_close(r->push);
+	free(r);
+}
