@@ -9,14 +9,18 @@
 #include "base/crypto/hash.h"
 #include "base/crypto/secret.h"
 #include "base/crypto/sign.h"
+#include "base/codec/big_endian.h"
+#include "base/codec/hex.h"
 
 #include <inttypes.h>
+#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #define KID_LEN 43 /* SHA-256 in base64url */
-#define MEMBERS_MAX 16
+#define FIELDS_MAX 16
+#define INTEGER_MAX (1ull << 53)
 
 struct token_key {
 	struct sign_key pair;
@@ -42,117 +46,58 @@ const char *token_problem(enum token_verdict v)
 	}
 }
 
-/* ---- flat JSON -------------------------------------------------------------- */
+/* ---- JSON ---- */
 
-struct member {
-	const char *name, *text; /* text NULL: a number */
-	size_t name_len, text_len;
-	uint64_t num;
-};
-
-struct flat {
-	struct member m[MEMBERS_MAX];
-	unsigned n;
-};
-
-struct reader {
-	const char *p, *end;
-};
-
-static void blanks(struct reader *r)
+/* Parses JSON without escapes, non-ASCII characters, minus signs or duplicate keys, so that no
+ * value has two spellings. max_containers bounds the work spent on unauthenticated input.
+ * Returns NULL on error. */
+static json_t *parse_strict(const struct buf *text, size_t max_containers)
 {
-	while (r->p < r->end && (*r->p == ' ' || *r->p == '\t' || *r->p == '\n' || *r->p == '\r'))
-		r->p++;
+	size_t i, containers = 0;
+	bool in_string = false;
+
+	for (i = 0; i < text->len; i++) {
+		uint8_t c = text->data[i];
+
+		in_string ^= c == '"';
+		containers += !in_string && (c == '{' || c == '[');
+		if (!c || c == '\\' || c >= 0x7f || (c == '-' && !in_string))
+			return NULL;
+	}
+	if (containers > max_containers)
+		return NULL;
+	return json_loadb((const char *)text->data, text->len, JSON_REJECT_DUPLICATES, NULL);
 }
 
-static bool take(struct reader *r, char c)
+static bool get_integer(const json_t *o, const char *name, uint64_t max, uint64_t *out)
 {
-	blanks(r);
-	if (r->p == r->end || *r->p != c)
+	const json_t *value = json_object_get(o, name);
+
+	*out = (uint64_t)json_integer_value(value);
+	return json_is_integer(value) && *out <= max;
+}
+
+static bool has_string(const json_t *o, const char *name, const char *expected)
+{
+	const char *value = json_string_value(json_object_get(o, name));
+
+	return value && strcmp(value, expected) == 0;
+}
+
+/* True if `o` is a small object that contains only strings and integers. */
+static bool is_flat_object(json_t *o)
+{
+	const char *name;
+	json_t *value;
+	uint64_t n;
+
+	if (!json_is_object(o) || json_object_size(o) > FIELDS_MAX)
 		return false;
-	r->p++;
+	json_object_foreach(o, name, value) {
+		if (!json_is_string(value) && !get_integer(o, name, INTEGER_MAX, &n))
+			return false;
+	}
 	return true;
-}
-
-static bool text(struct reader *r, const char **s, size_t *n)
-{
-	if (!take(r, '"'))
-		return false;
-	*s = r->p;
-	while (r->p < r->end && *r->p != '"') {
-		/* No escapes, no control characters, ASCII only. */
-		unsigned char c = (unsigned char)*r->p;
-
-		if (c == '\\' || c < 0x20 || c >= 0x7f)
-			return false;
-		r->p++;
-	}
-	*n = (size_t)(r->p - *s);
-	return take(r, '"');
-}
-
-static bool number(struct reader *r, uint64_t *v)
-{
-	const char *start;
-
-	blanks(r);
-	start = r->p;
-	*v = 0;
-	while (r->p < r->end && *r->p >= '0' && *r->p <= '9') {
-		if (*v > (1ull << 53) / 10)
-			return false;
-		*v = *v * 10 + (uint64_t)(*r->p++ - '0');
-	}
-	return r->p > start && (r->p == start + 1 || *start != '0');
-}
-
-static const struct member *member(const struct flat *f, const char *name)
-{
-	unsigned i;
-
-	for (i = 0; i < f->n; i++)
-		if (f->m[i].name_len == strlen(name) &&
-		    memcmp(f->m[i].name, name, f->m[i].name_len) == 0)
-			return &f->m[i];
-	return NULL;
-}
-
-static bool flat_read(struct flat *f, struct reader *r)
-{
-	f->n = 0;
-	if (!take(r, '{'))
-		return false;
-	if (take(r, '}'))
-		return true;
-	do {
-		struct member *m = &f->m[f->n];
-		unsigned i;
-
-		if (f->n == MEMBERS_MAX || !text(r, &m->name, &m->name_len) || !take(r, ':'))
-			return false;
-		for (i = 0; i < f->n; i++)
-			if (f->m[i].name_len == m->name_len &&
-			    memcmp(f->m[i].name, m->name, m->name_len) == 0)
-				return false;
-		m->text = NULL;
-		blanks(r);
-		if (r->p < r->end && *r->p == '"' ? !text(r, &m->text, &m->text_len) :
-						    !number(r, &m->num))
-			return false;
-		f->n++;
-	} while (take(r, ','));
-	return take(r, '}');
-}
-
-static bool is_text(const struct member *m, const char *want)
-{
-	return m && m->text && m->text_len == strlen(want) &&
-	       memcmp(m->text, want, m->text_len) == 0;
-}
-
-static bool is_num(const struct member *m, uint64_t max)
-{
-	return m && !m->text && m->num <= max;
 }
 
 /* ---- keys ------------------------------------------------------------------- */
@@ -185,20 +130,17 @@ static void key_set_names(struct token_key *k)
 	thumbprint(k);
 }
 
-static int key_read(struct token_keys *k, struct reader *r, struct err *e)
+static int key_read(struct token_keys *k, json_t *o, struct err *e)
 {
 	struct token_key *key = &k->key[k->n];
-	struct flat f;
-	const struct member *d, *kid;
+	const char *d = json_string_value(json_object_get(o, "d"));
 	struct buf seed = BUF_INIT;
 	int rv = 0;
 
-	if (!flat_read(&f, r))
+	if (!is_flat_object(o))
 		return err_set(e, ERR_FORMAT, "key %u is not a flat object", k->n + 1);
-	d = member(&f, "d");
-	if (!is_text(member(&f, "kty"), "OKP") || !is_text(member(&f, "crv"), "Ed25519") || !d ||
-	    !d->text || d->text_len != KID_LEN || !base64url_get(&seed, d->text, d->text_len) ||
-	    seed.len != SIGN_SEED_LEN)
+	if (!has_string(o, "kty", "OKP") || !has_string(o, "crv", "Ed25519") || !d ||
+	    !base64url_get(&seed, d, strlen(d)) || seed.len != SIGN_SEED_LEN)
 		rv = err_set(e, ERR_FORMAT, "key %u is not a private Ed25519 JWK", k->n + 1);
 	else
 		sign_key_from_seed(&key->pair, seed.data);
@@ -207,8 +149,8 @@ static int key_read(struct token_keys *k, struct reader *r, struct err *e)
 		return rv;
 	key_set_names(key);
 	k->n++;
-	kid = member(&f, "kid");
-	if (!is_text(member(&f, "x"), key->x) || (kid && !is_text(kid, key->kid)))
+	if (!has_string(o, "x", key->x) ||
+	    (json_object_get(o, "kid") && !has_string(o, "kid", key->kid)))
 		return err_set(e, ERR_FORMAT,
 			       "key %u: public key or kid do not belong to the "
 			       "private one",
@@ -216,29 +158,28 @@ static int key_read(struct token_keys *k, struct reader *r, struct err *e)
 	return 0;
 }
 
-static int keys_read(struct token_keys *k, const char *p, size_t n, struct err *e)
+static int keys_read(struct token_keys *k, const struct buf *text, struct err *e)
 {
-	struct reader r = { p, p + n };
-	const char *name;
-	size_t len;
-	int rv;
+	json_t *set = parse_strict(text, SIZE_MAX), *keys = json_object_get(set, "keys");
+	size_t i, n = json_array_size(keys);
+	int rv = 0;
 
-	if (!take(&r, '{') || !text(&r, &name, &len) || len != 4 || memcmp(name, "keys", 4) != 0 ||
-	    !take(&r, ':') || !take(&r, '['))
-		return err_set(e, ERR_FORMAT, "not a JWK Set");
-	do {
-		if (k->n == TOKEN_KEYS_MAX)
-			return err_set(e, ERR_TOO_LARGE, "more than %d keys", TOKEN_KEYS_MAX);
-		rv = key_read(k, &r, e);
-		if (rv)
-			return rv;
-	} while (take(&r, ','));
-	if (!take(&r, ']') || !take(&r, '}'))
-		return err_set(e, ERR_FORMAT, "not a JWK Set");
-	blanks(&r);
-	if (r.p != r.end)
-		return err_set(e, ERR_FORMAT, "bytes after the JWK Set");
-	return 0;
+	if (json_object_size(set) != 1 || !n)
+		rv = err_set(e, ERR_FORMAT, "not a JWK Set");
+	else if (n > TOKEN_KEYS_MAX)
+		rv = err_set(e, ERR_TOO_LARGE, "more than %d keys", TOKEN_KEYS_MAX);
+	for (i = 0; i < n; i++) {
+		json_t *key = json_array_get(keys, i), *seed = json_object_get(key, "d");
+
+		if (!rv)
+			rv = key_read(k, key, e);
+		/* jansson does not wipe the strings that it frees. */
+		if (json_is_string(seed))
+			explicit_bzero((void *)(uintptr_t)json_string_value(seed),
+				       json_string_length(seed));
+	}
+	json_decref(set);
+	return rv;
 }
 
 static void key_new(struct token_key *key, struct rand *rand)
@@ -299,7 +240,7 @@ int token_keys_open(struct token_keys **out, const char *path, bool create, stru
 	k = xcalloc(1, sizeof *k);
 	snprintf(k->issuer, sizeof k->issuer, "%s", TOKEN_ISSUER);
 	snprintf(k->audience, sizeof k->audience, "%s", TOKEN_AUDIENCE);
-	rv = keys_read(k, (const char *)text.data, text.len, e);
+	rv = keys_read(k, &text, e);
 	secret_release(&text);
 	if (rv) {
 		token_keys_free(k);
@@ -465,104 +406,92 @@ bool token_text_ok(const struct token_keys *k, const void *p, size_t n, const ch
 	return good;
 }
 
-static bool hex64(const struct member *m, uint64_t *v)
+/* Returns the account in the `sub` claim, or 0 if the claim is missing or malformed. */
+static uint64_t get_subject(const json_t *o)
 {
-	size_t i;
+	const char *text = json_string_value(json_object_get(o, "sub"));
+	uint8_t id[8];
 
-	if (!m || !m->text || m->text_len != 16)
-		return false;
-	*v = 0;
-	for (i = 0; i < 16; i++) {
-		char c = m->text[i];
-
-		if (c >= '0' && c <= '9')
-			*v = *v << 4 | (uint64_t)(c - '0');
-		else if (c >= 'a' && c <= 'f')
-			*v = *v << 4 | (uint64_t)(c - 'a' + 10);
-		else
-			return false;
-	}
-	return true;
+	return text && hex_decode(id, sizeof id, text) ? get_be64(id) : 0;
 }
 
-/* One part: base64url to a flat object, which borrows from `space`. */
-static bool part_read(const char *p, size_t n, struct buf *space, struct flat *f)
+/* Decodes the header or payload of a token into a flat object. Returns NULL on error. */
+static json_t *decode_part(const char *p, size_t n, struct buf *space)
 {
-	struct reader r;
+	json_t *o;
 
 	buf_clear(space);
-	if (!n || !base64url_get(space, p, n))
-		return false;
-	r.p = (const char *)space->data;
-	r.end = r.p + space->len;
-	return flat_read(f, &r) && r.p == r.end;
+	if (!base64url_get(space, p, n))
+		return NULL;
+	o = parse_strict(space, 1);
+	if (is_flat_object(o) && space->data[space->len - 1] == '}')
+		return o;
+	json_decref(o);
+	return NULL;
 }
 
 /* alg is the key's or nothing; the kid chooses among our own keys. */
-static const struct token_key *header_key(const struct token_keys *k, const struct flat *f,
+static const struct token_key *header_key(const struct token_keys *k, const json_t *o,
 					  const char **why)
 {
 	static const char *const foreign[] = { "jwk",  "jku", "x5u", "x5c",
 					       "crit", "b64", "zip", "enc" };
-	const struct member *kid = member(f, "kid");
 	unsigned i;
 
 	for (i = 0; i < sizeof foreign / sizeof foreign[0]; i++)
-		if (member(f, foreign[i])) {
+		if (json_object_get(o, foreign[i])) {
 			*why = "a header member that is never accepted";
 			return NULL;
 		}
-	if (!is_text(member(f, "typ"), "quipu-at+jwt")) {
+	if (!has_string(o, "typ", "quipu-at+jwt")) {
 		*why = "not an access token (typ)";
 		return NULL;
 	}
-	if (!is_text(member(f, "alg"), "EdDSA")) {
+	if (!has_string(o, "alg", "EdDSA")) {
 		*why = "the algorithm is not the key's";
 		return NULL;
 	}
 	for (i = 0; i < k->n; i++)
-		if (is_text(kid, k->key[i].kid))
+		if (has_string(o, "kid", k->key[i].kid))
 			return &k->key[i];
 	*why = "unknown key (kid)";
 	return NULL;
 }
 
-static enum token_verdict claims_read(const struct token_keys *k, const struct flat *f,
-				      uint64_t now_s, struct token_claims *c, const char **why)
+static enum token_verdict claims_read(const struct token_keys *k, const json_t *o, uint64_t now_s,
+				      struct token_claims *c, const char **why)
 {
-	const struct member *exp = member(f, "exp"), *iat = member(f, "iat");
-	const struct member *nbf = member(f, "nbf");
-	const struct member *did = member(f, "did"), *dep = member(f, "dep");
-	uint64_t sub;
+	uint64_t sub = get_subject(o), did, dep, exp, iat, nbf = 0;
 
-	if (!is_text(member(f, "iss"), k->issuer) || !is_text(member(f, "aud"), k->audience)) {
+	if (!has_string(o, "iss", k->issuer) || !has_string(o, "aud", k->audience)) {
 		*why = "issued by or for somebody else (iss, aud)";
 		return TOKEN_INVALID;
 	}
-	if (!is_text(member(f, "scope"), "device")) {
+	if (!has_string(o, "scope", "device")) {
 		*why = "not for a device (scope)";
 		return TOKEN_INVALID;
 	}
-	if (!hex64(member(f, "sub"), &sub) || !sub || !is_num(did, UINT32_MAX) || !did->num ||
-	    !is_num(dep, UINT32_MAX) || !is_num(exp, UINT64_MAX) || !is_num(iat, UINT64_MAX) ||
-	    (nbf && !is_num(nbf, UINT64_MAX))) {
+	if (!sub || !get_integer(o, "did", UINT32_MAX, &did) || !did ||
+	    !get_integer(o, "dep", UINT32_MAX, &dep) || !get_integer(o, "exp", UINT64_MAX, &exp) ||
+	    !get_integer(o, "iat", UINT64_MAX, &iat) ||
+	    (json_object_get(o, "nbf") && !get_integer(o, "nbf", UINT64_MAX, &nbf))) {
 		*why = "a claim is missing or malformed";
 		return TOKEN_INVALID;
 	}
-	if (iat->num > now_s + TOKEN_SKEW_S || (nbf && nbf->num > now_s + TOKEN_SKEW_S) ||
-	    exp->num < iat->num || exp->num - iat->num > TOKEN_TTL_MAX_S) {
+	if (iat > now_s + TOKEN_SKEW_S || nbf > now_s + TOKEN_SKEW_S || exp < iat ||
+	    exp - iat > TOKEN_TTL_MAX_S) {
 		*why = "not valid yet, or for too long (iat, nbf, exp)";
 		return TOKEN_INVALID;
 	}
-	if (exp->num + TOKEN_SKEW_S <= now_s) {
+	if (exp + TOKEN_SKEW_S <= now_s) {
 		*why = "expired";
 		return TOKEN_EXPIRED;
 	}
 	c->account = sub;
-	c->device = (uint32_t)did->num;
-	c->epoch = (uint32_t)dep->num;
-	c->issued_s = iat->num;
-	c->expires_s = exp->num;
+	c->device = (uint32_t)did;
+	c->epoch = (uint32_t)dep;
+	c->issued_s = iat;
+	c->expires_s = exp;
 	*why = "good";
 	return TOKEN_OK;
 }
@@ -573,7 +502,8 @@ static enum token_verdict verify(const struct token_keys *k, const char *token, 
 {
 	const struct token_key *key;
 	const char *dot1, *dot2;
-	struct flat f;
+	enum token_verdict verdict;
+	json_t *o;
 
 	dot1 = memchr(token, '.', len);
 	dot2 = dot1 ? memchr(dot1 + 1, '.', len - (size_t)(dot1 + 1 - token)) : NULL;
@@ -581,11 +511,13 @@ static enum token_verdict verify(const struct token_keys *k, const char *token, 
 		*why = "not three parts";
 		return TOKEN_INVALID;
 	}
-	if (!part_read(token, (size_t)(dot1 - token), space, &f)) {
+	o = decode_part(token, (size_t)(dot1 - token), space);
+	if (!o) {
 		*why = "malformed header";
 		return TOKEN_INVALID;
 	}
-	key = header_key(k, &f, why);
+	key = header_key(k, o, why);
+	json_decref(o);
 	if (!key)
 		return TOKEN_INVALID;
 	buf_clear(space);
@@ -598,11 +530,14 @@ static enum token_verdict verify(const struct token_keys *k, const char *token, 
 		*why = "wrong signature";
 		return TOKEN_INVALID;
 	}
-	if (!part_read(dot1 + 1, (size_t)(dot2 - dot1 - 1), space, &f)) {
+	o = decode_part(dot1 + 1, (size_t)(dot2 - dot1 - 1), space);
+	if (!o) {
 		*why = "malformed claims";
 		return TOKEN_INVALID;
 	}
-	return claims_read(k, &f, now_s, claims, why);
+	verdict = claims_read(k, o, now_s, claims, why);
+	json_decref(o);
+	return verdict;
 }
 
 enum token_verdict token_verify(const struct token_keys *k, const char *token, size_t len,

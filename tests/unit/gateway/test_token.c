@@ -260,6 +260,11 @@ static void members_come_once_and_without_escapes(void **state)
 	assert_int_equal(verdict(HEADER(",\"x\":\"caf\xc3\xa9\""), PAYLOAD), TOKEN_INVALID);
 	assert_int_equal(verdict(HEADER("") "x", PAYLOAD), TOKEN_INVALID);
 	assert_int_equal(verdict(HEADER(""), PAYLOAD "{}"), TOKEN_INVALID);
+	assert_int_equal(verdict(HEADER("") " ", PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(verdict(HEADER(",\"alg\":\"EdDSA\""), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(verdict(HEADER(",\"x\":-0"), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(verdict(HEADER(",\"x\":null"), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(verdict(HEADER(",\"x\":[]"), PAYLOAD), TOKEN_INVALID);
 	assert_int_equal(verdict("[]", PAYLOAD), TOKEN_INVALID);
 	assert_int_equal(verdict(HEADER(""), "1"), TOKEN_INVALID);
 }
