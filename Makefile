@@ -170,7 +170,7 @@ $(B)/tests/interop/%: $(B)/obj/tests/interop/%.o $(B)/libclient.a $(B)/libpush.a
 	@echo "  LINK    $@"
 	$(LINK)
 
-$(B)/quipu-sim: $(call objects,$(SIM),$(B)) $(B)/libtest.a $(MODULE_LIBS) $(DEPS_LIBS)
+$(B)/quipu-sim: $(call objects,$(SIM),$(B)) $(B)/libtest.a $(B)/libtools.a $(MODULE_LIBS) $(DEPS_LIBS)
 	@echo "  LINK    $@"
 	$(LINK) -lcmocka
 

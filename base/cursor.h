@@ -97,4 +97,16 @@ static inline const uint8_t *cursor_lv(struct cursor *c, size_t max, size_t *len
 	return cursor_bytes(c, *len);
 }
 
+/* Reads a varint. If it exceeds `max`, sets c->bad and returns 0. */
+static inline uint64_t cursor_varint_max(struct cursor *c, uint64_t max)
+{
+	uint64_t v = cursor_varint(c);
+
+	if (v > max) {
+		c->bad = true;
+		return 0;
+	}
+	return v;
+}
+
 #endif

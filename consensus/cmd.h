@@ -1,12 +1,16 @@
-/* Commands and queries of a shard, and their results: what gateways send to
- * shard leaders and what the state machine (consensus/shard/fsm.c) executes.  Encodings are
- * little endian with varints (docs/reference/message-format.md); the same bytes go over links and
- * into raft entries.  Decoders borrow from their input and refuse anything that
- * is malformed or out of range with ERR_FORMAT. */
+/* Commands, queries and results, as far as the consensus layer interprets them.
+ *
+ * A command or a query is a byte string whose first byte is its type. The consensus layer
+ * reserves a few "system" types for cluster metadata and log retention. It passes all other
+ * types unchanged to the application's state machine (consensus/shard/fsm.h).
+ *
+ * The same bytes are sent to peers and stored in Raft entries. Integers are little-endian or
+ * varints. Decoded structures point into the decoder's input. */
 #ifndef QUIPU_CONSENSUS_CMD_H
 #define QUIPU_CONSENSUS_CMD_H
 
 #include "base/buf.h"
+#include "base/cursor.h"
 #include "base/err.h"
 #include "consensus/cluster/node_row.h"
 #include "log/record.h"
@@ -14,190 +18,135 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define CMD_MAX (100u << 10)	    /* bytes of one command */
-#define BODY_MAX (60u << 10)	    /* bytes of a message body */
-#define CMD_BYTES_MAX (96u << 10)   /* bytes of a family's command */
-#define DEVICES_MAX 6		    /* per account */
-#define MAILBOX_RECORDS_MAX 100000  /* unacknowledged records of an account */
-#define SEND_SPAN_MAX 32	    /* highest - lowest unsettled seq, client */
-#define DEDUPE_SET_MAX 64	    /* (seq, part) kept per sending device */
-#define CLOCK_SKEW_MAX (1ull << 32) /* largest Lamport step below FEATURE_ISOLATION */
-#define LAMPORT_PER_MS 2048 /* growth of the Lamport ceiling (consensus/cluster/time_sync.h) */
-#define LAMPORT_CEILING_MAX (7ull << 50) /* leaves 2^50 timestamps that cannot be skipped */
-#define LAMPORT_MAX ((1ull << 53) - 1)	 /* the client protocol's largest number */
-#define TTL_MAX_S (30u * 86400)
-#define SHARDS_MAX 256 /* per cluster */
-#define FEATURE_LEVEL_MAX \
-	65535u /* that can be written; consensus/cluster/feature.h has the real one */
-#define DISK_FULL_RETRY_MS 2000	      /* what clients are told with ST_DISK_FULL */
-#define RESULT_RECORDS_MAX (1u << 20) /* bytes of encoded records in a result */
+#define SHARDS_MAX 256		   /* per cluster */
+#define CMD_MAX (100u << 10)	   /* bytes in an encoded command */
+#define RESULT_DATA_MAX (1u << 20) /* bytes of data in a result */
+#define TTL_MAX_S (30u * 86400)	   /* longest lifetime of a record, and the default */
+#define FEATURE_LEVEL_MAX 65535u   /* limit of the encoding; see also FEATURE_MAX */
+#define U53_MAX ((1ull << 53) - 1) /* largest integer that JSON carries exactly */
+#define LAMPORT_MAX U53_MAX
+/* Growth rate and limit of the Lamport ceiling (consensus/cluster/time_sync.h). The limit
+ * leaves 2^50 timestamps that a client cannot skip. */
+#define LAMPORT_PER_MS 2048
+#define LAMPORT_CEILING_MAX (7ull << 50)
 
-enum status {
-#define X(name, num, http, problem, title) name = num,
-#include "consensus/status.tbl"
-#undef X
-};
-const char *status_problem(int st); /* "seq-conflict"; "internal" if foreign */
-const char *status_title(int st);
-int status_http(int st);
-
-enum cmd_type {
-	CMD_ACCOUNT_ADD = 1,   /* account */
-	CMD_DEVICE_ADD = 2,    /* account -> device number */
-	CMD_DEVICE_REMOVE = 3, /* account, device: raises its epoch for good */
-	CMD_SEND = 4,
-	CMD_CURSOR = 5,	   /* account, device, cursor: highest acked number */
-	CMD_META_INIT = 6, /* shard 0: slot table and shard count, level */
-	CMD_FEATURE = 7,   /* shard 0: level; it never falls (consensus/cluster/feature.h) */
-	CMD_NODE_SET = 16, /* shard 0: a row of a node */
-	CMD_RETAIN = 20,   /* enum retain_op */
-			   /* account (whose shard executes it), device, bytes */
-#define X(NAME, number, name, level) CMD_##NAME = number,
-#include "consensus/shard/service.tbl"
-#undef X
+/* Statuses of system commands and queries. The application may use these and add its own. */
+enum fsm_status {
+	FSM_OK = 0,
+	FSM_OBSOLETE = 3, /* the retention policy changed after the command was proposed */
+	FSM_EXISTS = 7,
+	FSM_BAD_REQUEST = 10,
+	FSM_NOT_FOUND = 11,
+	FSM_HELD = 15,	  /* the application still needs the records */
+	FSM_CHANGED = 16, /* a compare-and-set found another version */
+	FSM_WRONG_STATE = 17,
 };
 
-struct cmd_send {
-	uint64_t to; /* part 0: recipient; part 1: the sender */
-	uint64_t from;
-	uint32_t device;
-	uint8_t part; /* 0 recipient's record, 1 sender's own copy */
-	uint8_t cls;  /* protocol.md 9; 0 void */
-	uint32_t flags, ttl;
-	uint64_t seq, after, seen;
-	uint8_t mid[16];
-	uint64_t origin_offset, origin_lamport; /* part 1 */
-	uint32_t origin_shard;
-	const uint8_t *headers, *body;
-	uint32_t headers_len, body_len;
+#define RESULT_VALUES 17
+
+/* The result of a command or query. Its type defines the meaning of `value` and `data`.
+ * Values that are zero take no space in the encoding. */
+struct fsm_result {
+	int status; /* 0 means success */
+	uint64_t value[RESULT_VALUES];
+	const uint8_t *data;
+	size_t len; /* at most RESULT_DATA_MAX */
 };
 
-/* What may go (consensus/shard/retention.c proposes the first five; operators the others). */
+/* Indexes into fsm_result.value that system commands and queries use. */
+enum {
+	RESULT_LAMPORT = 1,
+	RESULT_BOOTSTRAP_NODES = 2, /* one bit per node ID */
+	RESULT_OFFSET = 3,
+	RESULT_VERSION = 5,
+	RESULT_SHARD = 6,  /* set in every result, including the application's */
+	RESULT_COUNT = 14, /* number of items in `data` */
+};
+
+/* Appends the encoding of `r` to `out`. */
+void fsm_result_encode(struct buf *out, const struct fsm_result *r);
+/* Decodes a result. Returns 0 or ERR_FORMAT. */
+int fsm_result_decode(struct fsm_result *r, const uint8_t *p, size_t n, struct err *e);
+
+/* Only the metadata shard (shard 0) accepts the first three. */
+enum system_cmd_type {
+	SYSTEM_CMD_META_INIT = 6, /* creates the slot table of a new cluster */
+	SYSTEM_CMD_FEATURE = 7,	  /* raises the feature level */
+	SYSTEM_CMD_NODE_SET = 16, /* changes a node's row; returns its RESULT_VERSION */
+	SYSTEM_CMD_RETAIN = 20,	  /* see enum retain_op */
+};
+
+/* Operators propose RETAIN_POLICY. The leader's segment scan proposes the others
+ * (consensus/shard/retention.h). Higher numbers belong to the application. */
 enum retain_op {
-	RETAIN_TRIM = 1,     /* base, end, epoch: nothing before `end` is kept */
-	RETAIN_DEAD = 2,     /* base, end, epoch, gen, block, bits */
-	RETAIN_WANT = 3,     /* base, end, epoch, gen: rewrite with those bits */
-	RETAIN_ROLL = 4,     /* seal the open segment */
-	RETAIN_RECEIPTS = 5, /* end, receipts: acks of records that will go */
-	RETAIN_POLICY = 6,   /* ttl_ms: of records without their own */
-	RETAIN_HOLD = 7,     /* account, on */
-	RETAIN_ERASE = 8,    /* account */
+	RETAIN_TRIM = 1,     /* deletes the records before `end` */
+	RETAIN_DEAD = 2,     /* stores one block of a segment's bitmap of dead records */
+	RETAIN_WANT = 3,     /* requests compaction of a segment with that bitmap */
+	RETAIN_ROLL = 4,     /* seals the open segment */
+	RETAIN_RECEIPTS = 5, /* saves summaries of records that are about to be trimmed */
+	RETAIN_POLICY = 6,   /* sets the shard's TTL */
 };
 
-struct cmd_retain {
-	enum retain_op op;
-	uint64_t base, end; /* a segment of the proposer: records [base, end) */
-	uint64_t epoch;	    /* of the policy under which it was judged */
-	uint32_t gen, block;
-	const uint8_t *bytes; /* DEAD: bits; RECEIPTS: retain_receipt_put() */
-	uint32_t bytes_len;
-	uint64_t ttl_ms;
-	bool on;
-	const uint8_t *raw; /* when decoded: its own bytes */
-	uint32_t raw_len;
-};
-#define RETAIN_BITS_MAX 8192u		/* bytes of DEAD: 65,536 records */
-#define RETAIN_RECEIPTS_MAX (48u << 10) /* bytes of RECEIPTS */
+#define RETAIN_BITS_MAX 8192u		/* bytes in a bitmap block: 65,536 records */
+#define RETAIN_RECEIPTS_MAX (48u << 10) /* bytes of summaries in one command */
 #define RETAIN_TTL_MIN_MS 1000u
 
-/* The ack of one send. */
-struct retain_receipt {
-	uint64_t from, id, offset, lamport, stamp, time_ms, n; /* id: seq << 1 | part */
-	uint32_t device;
-	uint8_t mid[16];
+struct cmd_retain {
+	unsigned op;	      /* enum retain_op */
+	uint64_t base, end;   /* the segment holds offsets [base, end) */
+	uint64_t epoch;	      /* epoch of the retention policy that the scan used */
+	uint32_t gen, block;  /* the segment's next generation; index of the bitmap block */
+	const uint8_t *bytes; /* the bitmap block or the summaries */
+	uint32_t bytes_len;
+	uint64_t ttl_ms;
+	const uint8_t *raw; /* set by the decoder: the command without its type byte */
+	uint32_t raw_len;
 };
-struct cursor;
-void retain_receipt_put(struct buf *out, const struct retain_receipt *r);
-int retain_receipt_get(struct retain_receipt *r, struct cursor *c);
 
-/* A compare-and-set: two operators do not undo each other. */
+/* A compare-and-set of a node's row, so that concurrent changes cannot overwrite each other. */
 struct cmd_node {
 	enum node_op op;
-	uint64_t expect;       /* the row's version; 0: there is none */
-	uint8_t id, successor; /* 1..63; 0..63 */
+	uint64_t expect;       /* expected version of the row; 0 if it must not exist */
+	uint8_t id, successor; /* node IDs, 1 to 63; successor may be 0 */
 	enum place_state state;
 	const uint8_t *disk_id;	    /* 16 bytes */
-	const char *address, *rack; /* not terminated when decoded */
+	const char *address, *rack; /* not NUL-terminated */
 	uint32_t address_len, rack_len;
 };
 
-struct cmd {
-	enum cmd_type type;
-	uint64_t account;
-	uint32_t device;
-	uint64_t cursor;
+struct system_cmd {
+	enum system_cmd_type type;
 	uint32_t shards; /* META_INIT */
-	uint32_t level;	 /* FEATURE; META_INIT: 0 as before there were any */
-	struct cmd_send send;
+	uint32_t level;	 /* FEATURE and META_INIT, which decodes level 1 as 0 */
 	struct cmd_retain retain;
 	struct cmd_node node;
-	const uint8_t *bytes; /* of a family (consensus/shard/service.tbl) */
-	uint32_t bytes_len;   /* <= CMD_BYTES_MAX */
 };
 
-/* The command that makes row `m` of one with m->version; both borrow from `m`. */
-struct cmd cmd_node_of(enum node_op op, const struct member *m);
-void cmd_encode(struct buf *out, const struct cmd *c);
-int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e);
+/* Returns a command that writes row `m` if the stored row has version m->version. The command
+ * points into `m`. */
+struct system_cmd system_cmd_set_node(enum node_op op, const struct member *m);
+/* Returns true if the encoded command belongs to the consensus layer. It may be malformed. */
+bool cmd_is_system(const uint8_t *p, size_t n);
+/* Appends the encoding of `c` to `out`. */
+void system_cmd_encode(struct buf *out, const struct system_cmd *c);
+/* Decodes and validates a system command. Returns 0 or ERR_FORMAT. */
+int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct err *e);
 
-/* Result of any command or query; fields beyond `status` by kind. */
-struct result {
-	int status;				     /* enum status */
-	bool dup;				     /* SEND: the first one's ack */
-	uint64_t lamport, stamp, offset, time_ms, n; /* SEND */
-	uint32_t shard;
-	uint32_t device; /* DEVICE_ADD.  SEND with ST_RATE: enum send_limit */
-	/* QUERY_ACCOUNT, and what a subscription starts with */
-	uint64_t inbox_end, inbox_oldest; /* last number; oldest kept, 1 if all */
-	uint64_t cursor;		  /* the device's, as the shard keeps it */
-	uint32_t epoch;			  /* device epoch */
-	uint32_t devices[DEVICES_MAX];	  /* numbers, ascending, then 0 */
-	uint32_t n_devices;
-	/* QUERY_PAGE: records follow, encoded by record_put_wire(), n_records.
-	 * Families: n_records is 1 and `records` is what they answer. */
-	uint32_t n_records;
-	bool complete; /* reached the end of the inbox */
-	uint64_t next; /* first number after this page.  CMD_GROUP: bytes of the
-				* copies that the fan-out will make. KEYS_LIST: groups notified */
-	const uint8_t *records;
-	size_t records_len;
+/* A system query is its type byte, padded with zeros to SYSTEM_QUERY_SIZE. */
+enum system_query_type {
+	/* Returns the metadata shard's node table: RESULT_COUNT encoded rows, the table's
+	 * epoch as RESULT_VERSION, and RESULT_BOOTSTRAP_NODES. */
+	SYSTEM_QUERY_NODES = 3,
+	/* Returns a shard's applied index as RESULT_VERSION, its clock as RESULT_LAMPORT and
+	 * the offset of its next record as RESULT_OFFSET. */
+	SYSTEM_QUERY_READ_INDEX = 4,
 };
-void result_encode(struct buf *out, const struct result *r);
-int result_decode(struct result *r, const uint8_t *p, size_t n, struct err *e);
+#define SYSTEM_QUERY_SIZE 14
 
-enum query_type {
-	QUERY_ACCOUNT = 1,
-	QUERY_PAGE = 2,
-	QUERY_NODES = 3, /* shard 0: n_records of member_put(); n: the table's epoch,
-			    stamp: its founders, bits by id */
-	/* Of the shard itself, account 0: n: applied index, lamport: its clock,
-	 * offset: records. */
-	QUERY_MARK = 4,
-/* `key` says what is asked for */
-#define X(NAME, number, name, level) QUERY_##NAME = number,
-#include "consensus/shard/service.tbl"
-#undef X
-};
-#define QUERY_KEY_MAX 248
-struct query {
-	enum query_type type;
-	uint64_t account;
-	uint32_t device;    /* 0: none asked for */
-	uint64_t from;	    /* PAGE: first number wanted; with back: before */
-	bool back;	    /* newest first */
-	uint32_t limit;	    /* <= 500 */
-	uint32_t max_bytes; /* payload bytes, <= 200 KiB */
-	uint8_t key_len;    /* <= QUERY_KEY_MAX; families only */
-	uint8_t key[QUERY_KEY_MAX];
-};
-#define QUERY_LIMIT_MAX 500
-#define QUERY_BYTES_MAX (200u << 10)
-void query_encode(struct buf *out, const struct query *q);
-int query_decode(struct query *q, const uint8_t *p, size_t n, struct err *e);
-
-/* Records as they travel on links and in results. */
+/* Appends a record in the format used for subscribers and in results. The nonce is omitted,
+ * because it only salts the Merkle leaf. */
 void record_put_wire(struct buf *out, const struct record *r);
-struct cursor;
+/* Reads a record that record_put_wire() wrote. Returns 0 or ERR_FORMAT. */
 int record_get_wire(struct record *r, struct cursor *c);
 
 #endif

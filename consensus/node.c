@@ -57,7 +57,7 @@ void node_call_finish(struct node *n, struct node_call *c, int status)
 	n->done_tail = &cp->next;
 }
 
-void node_call_result(struct node *n, struct node_call *c, const struct result *r)
+void node_call_result(struct node *n, struct node_call *c, const struct fsm_result *r)
 {
 	n->calls--;
 	c->cb(c, 0, r);
@@ -98,25 +98,34 @@ static struct shard *call_shard(struct node *n, uint32_t shard, struct node_call
 	return &n->shards[shard];
 }
 
-void node_propose(struct node *n, uint32_t shard, const struct cmd *cmd, struct node_call *c)
+void node_propose(struct node *n, uint32_t shard, const void *cmd, size_t len, struct node_call *c)
 {
 	struct shard *s = call_shard(n, shard, c);
 
 	if (!s)
 		return;
 	/* Not yet: an older program would stop at it. */
-	if (feature_of_cmd(cmd->type) > n->feature.level)
+	if (fsm_command_level(n->env.fsm, cmd, len) > n->feature.level)
 		node_call_finish(n, c, ERR_BUSY);
 	else
-		rpc_propose(n, s, cmd, c);
+		rpc_propose(n, s, cmd, len, c);
 }
 
-void node_query(struct node *n, uint32_t shard, const struct query *q, struct node_call *c)
+void node_propose_system(struct node *n, uint32_t shard, const struct system_cmd *cmd,
+			 struct node_call *c)
+{
+	struct buf *request = shard_client_request_buffer(&n->client);
+
+	system_cmd_encode(request, cmd);
+	node_propose(n, shard, request->data, request->len, c);
+}
+
+void node_query(struct node *n, uint32_t shard, const void *query, size_t len, struct node_call *c)
 {
 	struct shard *s = call_shard(n, shard, c);
 
 	if (s)
-		rpc_query(n, s, q, c);
+		rpc_query(n, s, query, len, c);
 }
 
 static void cancel_waiters(struct batch *b, struct node_call *c)
@@ -248,7 +257,7 @@ uint32_t node_shard_of(const struct node *n, uint64_t id)
 static int slots_load(struct node *n, struct err *e)
 {
 	uint32_t len, i;
-	const uint8_t *row = row_get(n->shards[0].store, T_META, "slots", 5, &len);
+	const uint8_t *row = row_get(n->shards[0].store, SYSTEM_TABLE_META, "slots", 5, &len);
 
 	if (!row)
 		return 0;
@@ -273,7 +282,7 @@ void node_slots_load(struct node *n)
 		feature_load(n);
 }
 
-static void meta_init_done(struct node_call *c, int status, const struct result *r)
+static void meta_init_done(struct node_call *c, int status, const struct fsm_result *r)
 {
 	struct node *n = c->arg;
 
@@ -286,7 +295,7 @@ static void meta_init_done(struct node_call *c, int status, const struct result 
 static void meta_init(struct node *n, uint64_t now_ms)
 {
 	struct shard *s = &n->shards[0];
-	struct cmd cmd = { .type = CMD_META_INIT, .shards = n->n_shards };
+	struct system_cmd cmd = { .type = SYSTEM_CMD_META_INIT, .shards = n->n_shards };
 	struct group_info raft;
 
 	if (n->slots_epoch || n->init_asked || s->role != GROUP_LEADER || s->fly_n || s->forming.n)
@@ -301,7 +310,7 @@ static void meta_init(struct node *n, uint64_t now_ms)
 		return;
 	n->init_asked = true;
 	n->init = (struct node_call){ .cb = meta_init_done, .arg = n };
-	node_propose(n, 0, &cmd, &n->init);
+	node_propose_system(n, 0, &cmd, &n->init);
 }
 
 /* Followers that found their peer's link too full have nobody else to wake them:
@@ -674,6 +683,7 @@ void node_close(struct node *n)
 	buf_release(&n->whispers);
 	buf_release(&n->page);
 	buf_release(&n->reply);
+	buf_release(&n->client.request);
 	free(n->shards);
 	free(n->recs);
 	free(n->results);

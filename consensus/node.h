@@ -14,7 +14,7 @@
 #include "consensus/disk_pressure.h"
 #include "consensus/shard_client.h"
 #include "consensus/transport/net.h"
-#include "services/account/quota.h"
+#include "consensus/shard/fsm.h"
 #include "consensus/cluster/reconcile.h"
 #include "consensus/shard/retention.h"
 #include "consensus/replica/scrub.h"
@@ -48,7 +48,7 @@ struct node_config {
 	struct store_config store;
 	uint64_t checkpoint_bytes, checkpoint_age_ms;
 	uint32_t batch_bytes, batch_records, batch_inflight;
-	struct quota_config quota;
+	struct fsm_settings settings;
 	struct level_config level;
 	uint64_t snapshot_rate; /* bytes a second, 0: no limit */
 	struct retain_config retain;
@@ -66,6 +66,8 @@ struct node_config {
 };
 
 struct node_env {
+	const struct fsm_ops *fsm; /* the application's state machine, for every shard */
+	const void *fsm_arg;
 	struct disk *disk;
 	const struct kv_ops *kv;
 	void *kv_arg;
@@ -105,9 +107,9 @@ uint32_t node_shard_of(const struct node *n, uint64_t id);
  * faulty. */
 bool node_ready(const struct node *n);
 
-void node_propose(struct node *n, uint32_t shard, const struct cmd *cmd, struct node_call *c);
+void node_propose(struct node *n, uint32_t shard, const void *cmd, size_t len, struct node_call *c);
 /* Linearizable: sees everything acked before the call. */
-void node_query(struct node *n, uint32_t shard, const struct query *q, struct node_call *c);
+void node_query(struct node *n, uint32_t shard, const void *query, size_t len, struct node_call *c);
 void node_call_cancel(struct node *n, struct node_call *c);
 
 void node_subscribe(struct node *n, uint32_t shard, struct node_sub *s);

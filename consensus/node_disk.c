@@ -8,10 +8,6 @@
  * raft knows), and catches up when there is room again. */
 #include "base/logf.h"
 #include "base/metric.h"
-#include "services/account/auth.h"
-#include "services/chat/group.h"
-#include "services/account/contact.h"
-#include "media/command.h"
 #include "consensus/node_impl.h"
 
 #include <inttypes.h>
@@ -58,19 +54,14 @@ void node_disk_judge(struct node *n)
 	}
 }
 
-int node_disk_takes(const struct shard *s, const struct cmd *c)
+int node_disk_takes(const struct shard *s, bool needs_space)
 {
 	switch (s->level) {
 	case LEVEL_OK:
 	case LEVEL_WARN:
 		break;
 	case LEVEL_REFUSE:
-		if (c->type == CMD_SEND || c->type == CMD_ACCOUNT_ADD ||
-		    c->type == CMD_DEVICE_ADD ||
-		    (c->type == CMD_AUTH && auth_adds(c->bytes, c->bytes_len)) ||
-		    (c->type == CMD_CONTACT && contact_adds(c->bytes, c->bytes_len)) ||
-		    (c->type == CMD_MEDIA && media_adds(c->bytes, c->bytes_len)) ||
-		    (c->type == CMD_GROUP && chat_op(c) != CHAT_MARK))
+		if (needs_space)
 			return ERR_NOSPACE;
 		break;
 	case LEVEL_READONLY:

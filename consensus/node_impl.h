@@ -72,6 +72,7 @@ struct remotes {
 
 struct shard_client {
 	struct node *node;
+	struct buf request; /* see shard_client_request_buffer() */
 };
 
 struct subsystem {
@@ -140,7 +141,7 @@ struct node {
 	uint8_t nonces[4096]; /* drawn in one go: a syscall per 256 */
 	unsigned nonces_left; /* bytes */
 	struct record *recs;
-	struct result *results;
+	struct fsm_result *results;
 	struct buf reply; /* of families to a batch */
 
 	uint64_t turn_applied; /* bytes of entries in this turn */
@@ -206,7 +207,10 @@ void node_fatal(struct node *n, const struct err *e);
 void node_call_finish(struct node *n, struct node_call *c, int status);
 void node_sub_finish(struct node *n, struct node_sub *s, int why);
 /* Run the callback of a call with its result. */
-void node_call_result(struct node *n, struct node_call *c, const struct result *r);
+/* Encodes a system command and proposes it as shard_client_propose() does. */
+void node_propose_system(struct node *n, uint32_t shard, const struct system_cmd *cmd,
+			 struct node_call *c);
+void node_call_result(struct node *n, struct node_call *c, const struct fsm_result *r);
 void node_notify_leadership(struct node *n, uint32_t shard, bool leading);
 void node_slots_load(struct node *n);
 void node_nonce(struct node *n, uint8_t out[16]);
@@ -226,10 +230,10 @@ static inline void node_disk_wrote(struct node *n, uint64_t bytes)
 }
 /* 0; ERR_NOSPACE: the voters' disks are too full for it; ERR_BUSY: only this
  * leader's is, and another will lead soon. */
-int node_disk_takes(const struct shard *s, const struct cmd *c);
+int node_disk_takes(const struct shard *s, bool needs_space);
 
 /* rpc.c: answers to whoever waits, and messages of peers */
-void waiter_answer(struct node *n, const struct waiter *w, int status, const struct result *r);
+void waiter_answer(struct node *n, const struct waiter *w, int status, const struct fsm_result *r);
 void follower_start(struct node *n, struct follower *f, const struct result *r);
 /* Records of one page: begin, add..., end. */
 void follower_record(struct node *n, struct follower *f, const struct record *r);
@@ -298,8 +302,8 @@ int rpc_level(struct node *n, uint64_t peer);
 void rpc_on_up(void *arg, uint64_t peer);
 void rpc_on_down(void *arg, uint64_t peer);
 void rpc_on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len);
-void rpc_propose(struct node *n, struct shard *s, const struct cmd *cmd, struct node_call *c);
-void rpc_query(struct node *n, struct shard *s, const struct query *q, struct node_call *c);
+void rpc_propose(struct node *n, struct shard *s, const void *cmd, size_t len, struct node_call *c);
+void rpc_query(struct node *n, struct shard *s, const void *query, size_t len, struct node_call *c);
 void rpc_subscribe(struct node *n, struct shard *s, struct node_sub *sub);
 void rpc_sub_state(struct node *n, struct node_sub *sub, uint64_t acked, uint32_t window,
 		   int paused);

@@ -1,5 +1,6 @@
 /* What a node says of itself and of its shards, for operators. */
 #include "consensus/node_impl.h"
+#include "media/fsm.h"
 
 #include <stdio.h>
 #include <string.h>

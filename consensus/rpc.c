@@ -22,6 +22,7 @@
 #include "base/cursor.h"
 #include "base/logf.h"
 #include "consensus/node_impl.h"
+#include "services/command.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -135,7 +136,7 @@ static void call_remote(struct node *n, struct node_call *c, uint32_t shard, uin
 	}
 }
 
-void rpc_propose(struct node *n, struct shard *s, const struct cmd *cmd, struct node_call *c)
+void rpc_propose(struct node *n, struct shard *s, const void *cmd, size_t len, struct node_call *c)
 {
 	uint64_t peer;
 	int rv;
@@ -143,9 +144,7 @@ void rpc_propose(struct node *n, struct shard *s, const struct cmd *cmd, struct 
 	if (s->role == GROUP_LEADER) {
 		struct waiter w = { .call = c };
 
-		buf_clear(&n->scratch);
-		cmd_encode(&n->scratch, cmd);
-		rv = shard_propose(s, n->scratch.data, n->scratch.len, &w);
+		rv = shard_propose(s, cmd, len, &w);
 		if (rv)
 			node_call_finish(n, c, rv);
 		return;
@@ -157,11 +156,11 @@ void rpc_propose(struct node *n, struct shard *s, const struct cmd *cmd, struct 
 	}
 	head(n, MSG_CALL, 0);
 	buf_u32(&n->scratch, s->id);
-	cmd_encode(&n->scratch, cmd);
+	buf_put(&n->scratch, cmd, len);
 	call_remote(n, c, s->id, peer, false);
 }
 
-void rpc_query(struct node *n, struct shard *s, const struct query *q, struct node_call *c)
+void rpc_query(struct node *n, struct shard *s, const void *query, size_t len, struct node_call *c)
 {
 	uint64_t peer;
 	int rv;
@@ -169,7 +168,7 @@ void rpc_query(struct node *n, struct shard *s, const struct query *q, struct no
 	if (s->role == GROUP_LEADER) {
 		struct waiter w = { .call = c };
 
-		rv = shard_query(s, q, &w);
+		rv = shard_query(s, query, len, &w);
 		if (rv)
 			node_call_finish(n, c, rv);
 		return;
@@ -181,7 +180,7 @@ void rpc_query(struct node *n, struct shard *s, const struct query *q, struct no
 	}
 	head(n, MSG_QUERY, 0);
 	buf_u32(&n->scratch, s->id);
-	query_encode(&n->scratch, q);
+	buf_put(&n->scratch, query, len);
 	call_remote(n, c, s->id, peer, true);
 }
 
@@ -282,7 +281,7 @@ void rpc_unsubscribe(struct node *n, struct node_sub *sub)
 
 /* ---- answers ---------------------------------------------------------------------- */
 
-void waiter_answer(struct node *n, const struct waiter *w, int status, const struct result *r)
+void waiter_answer(struct node *n, const struct waiter *w, int status, const struct fsm_result *r)
 {
 	if (w->call) {
 		if (status || !r)
@@ -296,13 +295,12 @@ void waiter_answer(struct node *n, const struct waiter *w, int status, const str
 	if (!w->peer || w->link != n->links[w->peer])
 		return;
 	/* A slow peer's pages would take the room of all that is small. */
-	if (r && r->records_len &&
-	    n->env.net->ops->queued(n->env.net, w->peer) > SUB_NET_BACKLOG_MAX)
+	if (r && r->len && n->env.net->ops->queued(n->env.net, w->peer) > SUB_NET_BACKLOG_MAX)
 		status = ERR_BUSY;
 	head(n, MSG_REPLY, w->id);
 	buf_u32(&n->scratch, (uint32_t)status);
 	if (!status && r)
-		result_encode(&n->scratch, r);
+		fsm_result_encode(&n->scratch, r);
 	rpc_post(n, w->peer);
 }
 
@@ -385,16 +383,10 @@ static void on_query(struct node *n, uint64_t peer, struct cursor *c)
 	struct waiter w = { .peer = peer, .link = n->links[peer], .id = cursor_u64(c) };
 	uint32_t shard = cursor_u32(c);
 	struct shard *s = shard_by_id(n, shard);
-	struct query q;
-	struct err e;
-	int rv;
+	int rv = ERR_FORMAT;
 
-	if (c->bad || !s)
-		rv = ERR_FORMAT;
-	else
-		rv = query_decode(&q, c->p, cursor_left(c), &e);
-	if (!rv)
-		rv = shard_query(s, &q, &w);
+	if (!c->bad && s && fsm_validate_query(n->env.fsm, c->p, cursor_left(c)))
+		rv = shard_query(s, c->p, cursor_left(c), &w);
 	if (rv == ERR_NOT_LEADER)
 		lead_redirect(n, s, peer);
 	if (rv)
@@ -407,7 +399,7 @@ static void on_reply(struct node *n, uint64_t peer, struct cursor *c)
 	int status = (int)cursor_u32(c);
 	struct remote *m = remote_find(&n->remotes, peer, id);
 	struct node_call *call;
-	struct result r;
+	struct fsm_result r;
 	struct err e;
 
 	if (!m || m->is_sub || c->bad)
@@ -415,7 +407,7 @@ static void on_reply(struct node *n, uint64_t peer, struct cursor *c)
 	call = m->what;
 	lead_was_wrong(n, m->shard, peer, status);
 	rpc_forget_call(n, call);
-	if (!status && result_decode(&r, c->p, cursor_left(c), &e))
+	if (!status && fsm_result_decode(&r, c->p, cursor_left(c), &e))
 		status = ERR_UNKNOWN_OUTCOME;
 	if (status)
 		node_call_finish(n, call, status);

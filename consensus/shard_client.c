@@ -32,16 +32,22 @@ uint32_t shard_client_feature_level(const struct shard_client *client)
 	return client->node->feature.level;
 }
 
-void shard_client_propose(struct shard_client *client, uint32_t shard, const struct cmd *cmd,
-			  struct node_call *call)
+struct buf *shard_client_request_buffer(struct shard_client *client)
 {
-	node_propose(client->node, shard, cmd, call);
+	buf_clear(&client->request);
+	return &client->request;
 }
 
-void shard_client_query(struct shard_client *client, uint32_t shard, const struct query *query,
+void shard_client_propose(struct shard_client *client, uint32_t shard, const void *cmd, size_t len,
+			  struct node_call *call)
+{
+	node_propose(client->node, shard, cmd, len, call);
+}
+
+void shard_client_query(struct shard_client *client, uint32_t shard, const void *query, size_t len,
 			struct node_call *call)
 {
-	node_query(client->node, shard, query, call);
+	node_query(client->node, shard, query, len, call);
 }
 
 void shard_client_cancel(struct shard_client *client, struct node_call *call)

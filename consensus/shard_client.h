@@ -14,6 +14,7 @@
 #define NODE_SUBS_MAX 262144 /* subscriptions per client */
 
 struct shard_client;
+struct result;
 struct whisper;
 
 /* Returns the number of shards in the cluster. */
@@ -44,18 +45,22 @@ uint32_t shard_client_feature_level(const struct shard_client *client);
  *   ERR_UNAVAILABLE      not applied: the leader is unreachable
  *   ERR_FORMAT           not applied: the request is malformed */
 struct node_call {
-	void (*cb)(struct node_call *c, int status, const struct result *r);
+	void (*cb)(struct node_call *c, int status, const struct fsm_result *r);
 	void *arg;
 	void *priv[8];
 };
 
+/* Returns an empty buffer in which to encode the next request, which saves an allocation. The
+ * client owns the buffer and reuses it for later requests. */
+struct buf *shard_client_request_buffer(struct shard_client *client);
+
 /* Proposes `cmd`, which is copied. Success means that the command is durable on a majority and
  * applied. `shard` must be less than the shard count. */
-void shard_client_propose(struct shard_client *client, uint32_t shard, const struct cmd *cmd,
+void shard_client_propose(struct shard_client *client, uint32_t shard, const void *cmd, size_t len,
 			  struct node_call *call);
 
 /* Runs a linearizable query: it observes every command acknowledged before this call. */
-void shard_client_query(struct shard_client *client, uint32_t shard, const struct query *query,
+void shard_client_query(struct shard_client *client, uint32_t shard, const void *query, size_t len,
 			struct node_call *call);
 
 /* Abandons a pending request. Its callback will not run, but a command may still be applied. */

@@ -67,7 +67,7 @@ static void slab_add(struct route *r)
 		list_append(&r->free, &s->calls[i].link);
 }
 
-static void on_answer(struct node_call *nc, int status, const struct result *res);
+static void on_answer(struct service_call *nc, int status, const struct result *res);
 
 struct route_call *route_get(struct route *r)
 {
@@ -135,9 +135,9 @@ static void submit(struct route *r, struct route_call *c)
 		return;
 	c->at_node = true;
 	if (c->is_query)
-		node_query(r->node, shard, &c->query, &c->call);
+		service_query(node_client(r->node), shard, &c->query, &c->call);
 	else
-		node_propose(r->node, shard, &c->cmd, &c->call);
+		service_propose(node_client(r->node), shard, &c->cmd, &c->call);
 }
 
 /* A command that the shard refuses is in the journal too, so each repetition after a refusal
@@ -293,7 +293,7 @@ static void deliver_result(struct route *r, struct route_call *c, int status,
 		sched_charge_quota(r->sched, client, start_us);
 }
 
-static void on_answer(struct node_call *nc, int status, const struct result *res)
+static void on_answer(struct service_call *nc, int status, const struct result *res)
 {
 	struct route_call *c = nc->arg;
 	struct route *r = c->route;
@@ -350,7 +350,7 @@ void route_cancel(struct route *r, struct route_call *c)
 		return;
 	}
 	if (c->at_node) {
-		node_call_cancel(r->node, &c->call);
+		service_cancel(node_client(r->node), &c->call);
 		end_attempt(r, c);
 	}
 	route_put(r, c);
@@ -380,7 +380,7 @@ void route_tick(struct route *r)
 		if (c->deadline_ms > now_ms)
 			break;
 		if (c->at_node) {
-			node_call_cancel(r->node, &c->call);
+			service_cancel(node_client(r->node), &c->call);
 			end_attempt(r, c);
 			c->unknown = true;
 		}

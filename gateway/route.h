@@ -23,6 +23,7 @@
 #include "consensus/node.h"
 #include "consensus/node_admin.h"
 #include "gateway/usage_rate.h"
+#include "services/client.h"
 
 #define WRITE_RATE_BUCKET "writes" /* the limit's name in responses and metrics */
 #define WRITE_RATE_OVERHEAD 512	   /* bytes added to the size of each command */
@@ -45,7 +46,7 @@ struct route_call;
 typedef void route_cb(struct route_call *c, int status, const struct result *res);
 
 struct route_call {
-	struct node_call call;
+	struct service_call call;
 	struct list link;  /* route->open, by deadline */
 	struct list retry; /* route->waiting, or its client's query window */
 	uint64_t deadline_ms, retry_ms;

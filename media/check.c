@@ -12,14 +12,14 @@ static void shard_next(struct check *c);
 static void object_next(struct check *c);
 
 static void ask(struct check *c, const void *key, size_t n,
-		void (*cb)(struct node_call *, int, const struct result *))
+		void (*cb)(struct service_call *, int, const struct result *))
 {
 	struct query q = { .type = QUERY_MEDIA, .account = 1, .key_len = (uint8_t)n };
 
 	memcpy(q.key, key, n);
-	c->call = (struct node_call){ .cb = cb, .arg = c };
+	c->call = (struct service_call){ .cb = cb, .arg = c };
 	c->calling = true;
-	node_query(c->depot->node, c->shard, &q, &c->call);
+	service_query(node_client(c->depot->node), c->shard, &q, &c->call);
 }
 
 /* ---- objects ------------------------------------------------------------------------- */
@@ -86,7 +86,7 @@ static void look(struct check *c)
 	}
 }
 
-static void on_page(struct node_call *call, int status, const struct result *r)
+static void on_page(struct service_call *call, int status, const struct result *r)
 {
 	struct check *c = call->arg;
 
@@ -125,7 +125,7 @@ static void object_next(struct check *c)
 
 /* ---- shards -------------------------------------------------------------------------- */
 
-static void on_use(struct node_call *call, int status, const struct result *r)
+static void on_use(struct service_call *call, int status, const struct result *r)
 {
 	struct check *c = call->arg;
 
@@ -171,7 +171,7 @@ void check_begin(struct check *c, struct depot *d)
 void check_release(struct check *c)
 {
 	if (c->calling)
-		node_call_cancel(c->depot->node, &c->call);
+		service_cancel(node_client(c->depot->node), &c->call);
 	if (c->storing)
 		c->depot->store->ops->cancel(c->depot->store, &c->store);
 	digest_free(c->hash);

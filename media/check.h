@@ -8,6 +8,7 @@
 #include "media/command.h"
 #include "consensus/node.h"
 #include "media/store/store.h"
+#include "services/client.h"
 
 #define CHECK_BAD_MAX 100 /* named; more are counted */
 
@@ -29,7 +30,7 @@ struct check {
 	struct buf bad; /* CHECK_BAD_MAX names, MEDIA_NAME each */
 	/* check.c's */
 	struct depot *depot;
-	struct node_call call;
+	struct service_call call;
 	struct media_store_call store;
 	struct digest *hash;
 	bool calling, storing;

@@ -1,4 +1,4 @@
-/* The commands of family MEDIA (consensus/shard/service.tbl): what an account has beside the log.
+/* The commands of family MEDIA (services/service.tbl): what an account has beside the log.
  *
  *	CREATE   pending: so many bytes with this digest may come, till then
  *	FINISH   final: they lie in the store (media/store/store.h), for so long

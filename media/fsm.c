@@ -1,9 +1,10 @@
 /* The MEDIA family: rows of uploads and of what became of them (command.h).  The counts of
  * an account and of the shard are kept with each change, as a quota must hold at once;
  * what is due stands in an order of its own, for the collector. */
-#include "services/chat/chat_impl.h"
+#include "services/account/account_fsm.h"
 #include "media/command.h"
 #include "base/assert.h"
+#include "media/fsm.h"
 
 #define HELD_MS 86400000ull /* an account under a hold is looked at again after this */
 #define LONGER 30	    /* a final object outlives records by this part of their time */
@@ -110,7 +111,7 @@ static void mark_key(uint8_t key[16], uint64_t account)
 	memcpy(key + 8, &account, 8);
 }
 
-void machine_media_erased(struct machine *m, uint64_t account)
+static void on_account_erased(struct machine *m, uint64_t account)
 {
 	uint8_t key[16];
 
@@ -276,8 +277,8 @@ static void gone(struct machine *m, const uint8_t *id, bool everywhere)
 	}
 }
 
-int machine_apply_media(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
-			struct result *r, struct err *e)
+static int apply_command(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+			 struct result *r, struct err *e)
 {
 	uint8_t may[MEDIA_IDS_MAX];
 	struct media_cmd x;
@@ -429,8 +430,8 @@ static int ask_known(struct machine *m, const struct query *q, struct buf *out)
 	return ST_OK;
 }
 
-int machine_query_media(struct machine *m, const struct query *q, struct result *r, struct buf *out,
-			struct err *e)
+static int execute_query(struct machine *m, const struct query *q, struct result *r,
+			 struct buf *out, struct err *e)
 {
 	struct listing l = { .out = out, .after = q->key + 1 };
 	const uint8_t *row;
@@ -476,3 +477,16 @@ int machine_query_media(struct machine *m, const struct query *q, struct result 
 	r->n_records = out->len > 0;
 	return rv;
 }
+
+static void estimate_cost(const struct cmd *c, struct command_cost *cost)
+{
+	cost->needs_space = media_adds(c->bytes, c->bytes_len);
+}
+
+const struct service_ops media_service = {
+	.type = CMD_MEDIA,
+	.apply = apply_command,
+	.query = execute_query,
+	.account_erased = on_account_erased,
+	.cost = estimate_cost,
+};

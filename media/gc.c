@@ -13,6 +13,7 @@
 #include "media/service.h"
 #include "media/cdn/origin.h"
 #include "media/upload.h"
+#include "services/client.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -24,7 +25,7 @@ enum lies { STAGED, STORED, AT_ORIGIN, PLACES };
 
 struct collector {
 	struct depot *depot;
-	struct node_call call;
+	struct service_call call;
 	struct media_store_call store;
 	struct upload_list staged;
 	bool busy;		     /* a pass is under way */
@@ -64,7 +65,7 @@ static bool leads(const struct collector *c, uint32_t shard)
 /* ---- calls ------------------------------------------------------------------------- */
 
 static void propose(struct collector *c, enum media_op op,
-		    void (*cb)(struct node_call *, int, const struct result *))
+		    void (*cb)(struct service_call *, int, const struct result *))
 {
 	struct media_cmd x = { .op = op, .ids = c->ids, .n = c->n };
 	struct cmd cmd = { .type = CMD_MEDIA, .account = media_home(c->ids) };
@@ -73,21 +74,21 @@ static void propose(struct collector *c, enum media_op op,
 	media_encode(&b, &x);
 	cmd.bytes = b.data;
 	cmd.bytes_len = (uint32_t)b.len;
-	c->call = (struct node_call){ .cb = cb, .arg = c };
+	c->call = (struct service_call){ .cb = cb, .arg = c };
 	c->calling = true;
-	node_propose(c->depot->node, c->shard, &cmd, &c->call);
+	service_propose(node_client(c->depot->node), c->shard, &cmd, &c->call);
 	buf_release(&b);
 }
 
 static void query(struct collector *c, uint32_t shard, const void *key, size_t n,
-		  void (*cb)(struct node_call *, int, const struct result *))
+		  void (*cb)(struct service_call *, int, const struct result *))
 {
 	struct query q = { .type = QUERY_MEDIA, .account = 1, .key_len = (uint8_t)n };
 
 	memcpy(q.key, key, n);
-	c->call = (struct node_call){ .cb = cb, .arg = c };
+	c->call = (struct service_call){ .cb = cb, .arg = c };
 	c->calling = true;
-	node_query(c->depot->node, shard, &q, &c->call);
+	service_query(node_client(c->depot->node), shard, &q, &c->call);
 }
 
 static struct media_store *store_of(const struct collector *c)
@@ -110,7 +111,7 @@ static void store_begin(struct collector *c, struct media_store *s, const char *
 
 /* ---- what is due ------------------------------------------------------------------- */
 
-static void on_gone(struct node_call *call, int status, const struct result *r)
+static void on_gone(struct service_call *call, int status, const struct result *r)
 {
 	struct collector *c = call->arg;
 
@@ -160,7 +161,7 @@ static void remove_next(struct collector *c)
 	c->storing->ops->del(c->storing, &c->store);
 }
 
-static void on_swept(struct node_call *call, int status, const struct result *r)
+static void on_swept(struct service_call *call, int status, const struct result *r)
 {
 	struct collector *c = call->arg;
 	unsigned i, n = 0;
@@ -180,7 +181,7 @@ static void on_swept(struct node_call *call, int status, const struct result *r)
 	}
 }
 
-static void on_due(struct node_call *call, int status, const struct result *r)
+static void on_due(struct service_call *call, int status, const struct result *r)
 {
 	struct collector *c = call->arg;
 
@@ -298,7 +299,7 @@ static char *name_at(struct collector *c, unsigned i)
 	return (char *)c->names.data + i * MEDIA_NAME;
 }
 
-static void on_known(struct node_call *call, int status, const struct result *r)
+static void on_known(struct service_call *call, int status, const struct result *r)
 {
 	struct collector *c = call->arg;
 	unsigned i;
@@ -443,7 +444,7 @@ void collector_stop(struct collector *c)
 {
 	c->stopped = true;
 	if (c->calling && c->depot->node)
-		node_call_cancel(c->depot->node, &c->call);
+		service_cancel(node_client(c->depot->node), &c->call);
 	if (c->storing)
 		c->storing->ops->cancel(c->storing, &c->store);
 }

@@ -1,4 +1,4 @@
-/* The commands of family PUSH (consensus/shard/service.tbl): devices that are not connected, as the log
+/* The commands of family PUSH (services/service.tbl): devices that are not connected, as the log
  * knows them.
  *
  *   place    where the device can be woken: bytes that only the carriers read (push/push.h)
@@ -23,7 +23,7 @@
 #ifndef QUIPU_PUSH_COMMAND_H
 #define QUIPU_PUSH_COMMAND_H
 
-#include "consensus/cmd.h"
+#include "services/command.h"
 #include "log/record.h"
 
 #define SLEEPER_PLACE_MAX 2560u

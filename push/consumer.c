@@ -4,6 +4,7 @@
 #include "base/logf.h"
 #include "base/metric.h"
 #include "push/consumer_impl.h"
+#include "push/fsm.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -345,7 +346,7 @@ static void sleeper_next(struct sleeper *s)
 	sleeper_wait(s, s->want_ms == UINT64_MAX ? now + wait : max_u64(s->want_ms, now + wait));
 }
 
-static void on_told(struct node_call *c, int status, const struct result *r)
+static void on_told(struct service_call *c, int status, const struct result *r)
 {
 	struct wakes *k = c->arg;
 	uint64_t now = clock_ms(k->node->env.clock), ms;
@@ -394,8 +395,8 @@ static bool wake_tell(struct wakes *k)
 	}
 	sleeper_told_end(&cmd, &k->out);
 	k->asking = true;
-	k->call = (struct node_call){ .cb = on_told, .arg = k };
-	node_propose(k->node, k->shard->id, &cmd, &k->call);
+	k->call = (struct service_call){ .cb = on_told, .arg = k };
+	service_propose(node_client(k->node), k->shard->id, &cmd, &k->call);
 	return true;
 }
 

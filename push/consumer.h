@@ -19,6 +19,7 @@
 #define QUIPU_PUSH_CONSUMER_H
 
 #include "consensus/node_admin.h"
+#include "push/fsm.h"
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -8,6 +8,7 @@
 #include "consensus/node_impl.h"
 #include "push/command.h"
 #include "push/consumer.h"
+#include "services/client.h"
 
 /* ---- who is due when (one for the node) ------------------------------------------- */
 
@@ -88,7 +89,7 @@ struct wakes {
 	uint64_t marked, mark;	  /* as the log says; as it was asked to */
 	uint64_t ask_ms, mark_ms; /* no proposal before; no mark alone before */
 	unsigned fails;
-	struct node_call call;
+	struct service_call call;
 	bool asking, more; /* more: there may be records behind `next` */
 	bool loaded;	   /* it knows who was late under others */
 	struct buf out;

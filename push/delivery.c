@@ -5,6 +5,7 @@
 #include "base/logf.h"
 #include "base/metric.h"
 #include "push/consumer_impl.h"
+#include "push/fsm.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -3,7 +3,8 @@
  * who sends reads them.  Of each account there is one short row with its sleepers. */
 #include "base/assert.h"
 #include "base/cursor.h"
-#include "services/chat/chat_impl.h"
+#include "push/fsm.h"
+#include "services/account/account_fsm.h"
 #include "push/command.h"
 
 enum sleeper_row {		      /* each of T_SLEEPER */
@@ -54,10 +55,13 @@ static uint8_t *wake_row(struct machine *m, bool make)
 	return row || !make ? row : row_put(m->store, T_WAKE, "mark", 4, WAKE_ROW);
 }
 
-void machine_wake_due(struct machine *m, uint64_t offset)
+static void on_record_appended(struct machine *m, uint32_t account_flags, uint64_t offset)
 {
-	uint8_t *row = wake_row(m, true);
+	uint8_t *row;
 
+	if (!(account_flags & ACCOUNT_PUSH))
+		return;
+	row = wake_row(m, true);
 	/* Nobody has to read through what lies between. */
 	if (get_u64(row + W_MARK) == get_u64(row + W_END))
 		put_u64(row + W_MARK, offset);
@@ -246,7 +250,7 @@ static uint32_t dead_put(struct machine *m, const struct sleeper_told *t)
 
 /* ---- places ---------------------------------------------------------------------------- */
 
-void machine_push_removed(struct machine *m, uint64_t account, uint32_t device)
+static void remove_endpoint(struct machine *m, uint64_t account, uint32_t device)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint8_t place[12], *row = machine_account(m, account), *s;
@@ -286,7 +290,7 @@ static int place(struct machine *m, const struct cmd *c, const struct sleeper_cm
 	    r->epoch != x->epoch)
 		return ST_DEVICE_REMOVED;
 	if (!x->len) {
-		machine_push_removed(m, c->account, c->device);
+		remove_endpoint(m, c->account, c->device);
 		return ST_OK;
 	}
 	s = row_put(m->store, T_PLACE, full, machine_device_key(full, c->account, c->device),
@@ -333,7 +337,7 @@ static void told(struct machine *m, const struct sleeper_told *t)
 		return;
 	if (t->outcome == SLEEPER_GONE) {
 		if (get_u64(s + S_REGISTERED) <= t->registered_ms)
-			machine_push_removed(m, t->account, t->device);
+			remove_endpoint(m, t->account, t->device);
 		return;
 	}
 	if (t->outcome == SLEEPER_LATE) {
@@ -405,8 +409,8 @@ static int retry(struct machine *m, uint64_t account, struct result *r)
 	return ST_OK;
 }
 
-int machine_apply_push(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
-		       struct result *r, struct err *e)
+static int apply_command(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+			 struct result *r, struct err *e)
 {
 	struct sleeper_cmd x;
 
@@ -517,8 +521,8 @@ static void ask_dead(struct machine *m, uint32_t slot, struct buf *out)
 	put_u32(out->data, slot < SLEEPER_DEAD_MAX ? slot : 0);
 }
 
-int machine_query_push(struct machine *m, const struct query *q, struct result *r, struct buf *out,
-		       struct err *e)
+static int execute_query(struct machine *m, const struct query *q, struct result *r,
+			 struct buf *out, struct err *e)
 {
 	uint8_t ask = q->key_len ? q->key[0] : 0;
 
@@ -534,3 +538,11 @@ int machine_query_push(struct machine *m, const struct query *q, struct result *
 	r->n_records = out->len > 0;
 	return 0;
 }
+
+const struct service_ops push_service = {
+	.type = CMD_PUSH,
+	.apply = apply_command,
+	.query = execute_query,
+	.record_appended = on_record_appended,
+	.device_removed = remove_endpoint,
+};

@@ -12,29 +12,6 @@
 
 #define BIRTH_MS 2000 /* a new cluster waits for its nodes this long, and no longer */
 
-uint32_t feature_of_cmd(enum cmd_type type)
-{
-	switch (type) {
-	case CMD_NODE_SET:
-	case CMD_RETAIN:
-		return 2;
-#define X(NAME, number, name, level) \
-	case CMD_##NAME:             \
-		return level;
-#include "consensus/shard/service.tbl"
-#undef X
-	case CMD_ACCOUNT_ADD:
-	case CMD_DEVICE_ADD:
-	case CMD_DEVICE_REMOVE:
-	case CMD_SEND:
-	case CMD_CURSOR:
-	case CMD_META_INIT:
-	case CMD_FEATURE: /* proposed by none who was not told that all know it */
-		break;
-	}
-	return 1;
-}
-
 /* ---- what is in force ----------------------------------------------------------- */
 
 static int too_old(const struct node *n, uint32_t level, struct err *e)
@@ -87,7 +64,7 @@ static void learn(struct node *n, uint32_t level, uint32_t epoch)
 static uint32_t meta_row(struct node *n, const char *name, unsigned len)
 {
 	uint32_t got;
-	const uint8_t *row = row_get(n->shards[0].store, T_META, name, len, &got);
+	const uint8_t *row = row_get(n->shards[0].store, SYSTEM_TABLE_META, name, len, &got);
 
 	return row ? get_u32(row) : 0;
 }
@@ -243,7 +220,7 @@ uint32_t feature_possible(struct node *n, uint64_t *lacking)
 	return common(n, feature_other_members(n), lacking);
 }
 
-static void raised(struct node_call *c, int status, const struct result *r)
+static void raised(struct node_call *c, int status, const struct fsm_result *r)
 {
 	struct node *n = c->arg;
 
@@ -256,7 +233,7 @@ void feature_tick(struct node *n)
 {
 	struct feature_node *f = &n->feature;
 	struct shard *s = &n->shards[0];
-	struct cmd cmd = { .type = CMD_FEATURE };
+	struct system_cmd cmd = { .type = SYSTEM_CMD_FEATURE };
 	uint64_t peer, lacking;
 
 	if (n->env.net)
@@ -271,5 +248,5 @@ void feature_tick(struct node *n)
 		return;
 	f->raising = true;
 	*f->call = (struct node_call){ .cb = raised, .arg = n };
-	node_propose(n, 0, &cmd, f->call);
+	node_propose_system(n, 0, &cmd, f->call);
 }

@@ -1,10 +1,10 @@
 /* The feature level: which formats and commands the cluster may use.  A number that
- * only rises, kept in the meta shard (T_META, "feature"), in each node.meta and in
+ * only rises, kept in the meta shard (SYSTEM_TABLE_META, "feature"), in each node.meta and in
  * memory.
  *
  *	1  all that there was before
  *	2  CMD_RETAIN, CMD_NODE_SET, CMD_FEATURE, and the rows that they make
- *	3  the messenger: the families of consensus/shard/service.tbl, and their rows
+ *	3  the messenger: the families of services/service.tbl, and their rows
  *	4  push and media: two more
  *	5  isolation between accounts; each batch records the level of its leader
  *
@@ -26,6 +26,8 @@
 #include "consensus/transport/net.h"
 
 #define FEATURE_MIN 1u /* a cluster at a lower level has to be raised first */
+#define FEATURE_NODE_TABLE 2u
+#define FEATURE_RETENTION 2u
 #define FEATURE_ISOLATION 5u
 /* The highest level that this program supports. It is not in any release yet, so its
  * formats may still change between builds. */
@@ -53,8 +55,6 @@ struct feature_node {
 	uint32_t told[NET_NODE_MAX]; /* level that it was told; 0: none yet */
 };
 
-/* The level from which on commands of a type may be proposed. */
-uint32_t feature_of_cmd(enum cmd_type type);
 /* ERR_VERSION when the folder is of a level that this program does not know. */
 int feature_open(struct node *n, struct err *e);
 void feature_release(struct node *n);

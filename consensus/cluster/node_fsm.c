@@ -1,14 +1,35 @@
 /* Rows of the cluster's nodes, in shard 0.  Each change names the version of the row
  * that it was made from; the version is the number of the change, so that one never
  * comes back. */
-#include "services/chat/chat_impl.h"
+#include "consensus/shard/fsm_impl.h"
+
+enum node_row {
+	N_VERSION = 0,	  /* u64 */
+	N_SINCE = 8,	  /* u64, ms: in this state since */
+	N_DISK = 16,	  /* 16; zeros: not known yet */
+	N_FORMER = 32,	  /* 16, the disk before it, which is never taken back */
+	N_STATE = 48,	  /* u8, enum place_state */
+	N_SUCCESSOR = 49, /* u8 */
+	N_REPLACED = 50,  /* u8, 1: by NODE_REPLACE, ever */
+	N_RACK = 56,	  /* 32, zeros behind it */
+	N_ADDRESS = 88,	  /* 304, zeros behind it */
+	NODE_ROW = 392,
+};
+_Static_assert(N_ADDRESS - N_RACK >= PLACE_RACK_MAX, "a rack fits");
+_Static_assert(NODE_ROW - N_ADDRESS >= MEMBER_ADDRESS_MAX, "an address fits");
+
+enum nodes_row {
+	NS_EPOCH = 0,	 /* u64 */
+	NS_FOUNDERS = 8, /* u64, bits by id */
+	NODES_ROW = 16,
+};
 
 static uint8_t *node_row(struct machine *m, uint64_t id)
 {
 	uint64_t key = __builtin_bswap64(id);
 	uint32_t len;
 
-	return row_get(m->store, T_NODE, &key, 8, &len);
+	return row_get(m->store, SYSTEM_TABLE_NODE, &key, 8, &len);
 }
 
 uint64_t machine_nodes(struct machine *m, uint64_t *founders)
@@ -80,7 +101,7 @@ static uint64_t raise_epoch(struct machine *m, uint64_t founder)
 	uint64_t epoch;
 
 	if (!head)
-		head = row_put(m->store, T_NODE, &key, 8, NODES_ROW);
+		head = row_put(m->store, SYSTEM_TABLE_NODE, &key, 8, NODES_ROW);
 	epoch = get_u64(head + NS_EPOCH) + 1;
 	put_u64(head + NS_EPOCH, epoch);
 	if (founder)
@@ -95,7 +116,7 @@ static void fill(struct machine *m, const struct cmd_node *c, uint64_t version)
 	uint8_t *row = node_row(m, c->id);
 
 	if (!row) {
-		row = row_put(m->store, T_NODE, &key, 8, NODE_ROW);
+		row = row_put(m->store, SYSTEM_TABLE_NODE, &key, 8, NODE_ROW);
 		memset(row, 0, NODE_ROW); /* the id may have had one before */
 		put_u64(row + N_SINCE, m->time_ms);
 	}
@@ -115,71 +136,69 @@ static void fill(struct machine *m, const struct cmd_node *c, uint64_t version)
 	row_dirty(m->store, row);
 }
 
-int machine_apply_node(struct machine *m, const struct cmd_node *c, struct result *r)
+int node_fsm_apply(struct machine *m, const struct cmd_node *c, struct fsm_result *r)
 {
 	uint8_t *row;
 	enum place_state was;
 	uint64_t version, founders, key = __builtin_bswap64((uint64_t)c->id);
 
 	if (m->shard != 0)
-		return ST_BAD_REQUEST;
+		return FSM_BAD_REQUEST;
 	row = node_row(m, c->id);
 	was = row ? (enum place_state)row[N_STATE] : PLACE_NONE;
 	version = row ? get_u64(row + N_VERSION) : 0;
-	r->n = version;
+	r->value[RESULT_VERSION] = version;
 	if (c->op == NODE_FOUNDER) {
 		/* Once, and never again when it was taken off the list. */
 		machine_nodes(m, &founders);
 		if (founders >> c->id & 1)
-			return ST_EXISTS;
+			return FSM_EXISTS;
 		if (row) {
 			raise_epoch(m, c->id);
 			m->nodes_changed = true;
-			return ST_EXISTS;
+			return FSM_EXISTS;
 		}
 	}
 	if (version != c->expect)
-		return ST_CHANGED;
+		return FSM_CHANGED;
 	if (c->op != NODE_SET && c->state != PLACE_ACTIVE)
-		return ST_BAD_REQUEST;
+		return FSM_BAD_REQUEST;
 	if (c->op == NODE_REPLACE) {
 		if (!row)
-			return ST_NOT_FOUND;
+			return FSM_NOT_FOUND;
 	} else if (!member_may_become(was, c->state)) {
-		return row ? ST_WRONG_STATE : ST_NOT_FOUND;
+		return row ? FSM_WRONG_STATE : FSM_NOT_FOUND;
 	}
 	if (c->state == PLACE_NONE) {
 		raise_epoch(m, 0);
-		row_del(m->store, T_NODE, &key, 8);
-		r->n = 0;
+		row_del(m->store, SYSTEM_TABLE_NODE, &key, 8);
+		r->value[RESULT_VERSION] = 0;
 		m->nodes_changed = true;
-		return ST_OK;
+		return FSM_OK;
 	}
 	row = node_row(m, c->id);
 	if (!disk_allowed(c, row) || !successor_allowed(m, c))
-		return ST_WRONG_STATE;
-	r->n = raise_epoch(m, c->op == NODE_FOUNDER ? c->id : 0);
-	fill(m, c, r->n);
+		return FSM_WRONG_STATE;
+	r->value[RESULT_VERSION] = raise_epoch(m, c->op == NODE_FOUNDER ? c->id : 0);
+	fill(m, c, r->value[RESULT_VERSION]);
 	m->nodes_changed = true;
-	return ST_OK;
+	return FSM_OK;
 }
 
-void machine_query_nodes(struct machine *m, struct result *r, struct buf *out)
+void node_fsm_query(struct machine *m, struct fsm_result *r, struct buf *out)
 {
 	struct member one;
 	uint8_t id;
 
 	if (m->shard != 0) {
-		r->status = ST_BAD_REQUEST;
+		r->status = FSM_BAD_REQUEST;
 		return;
 	}
-	r->n = machine_nodes(m, &r->stamp);
+	r->value[RESULT_VERSION] = machine_nodes(m, &r->value[RESULT_BOOTSTRAP_NODES]);
 	for (id = 1; id <= MEMBER_ID_MAX; id++) {
 		if (!machine_node(m, id, &one))
 			continue;
 		member_put(out, &one);
-		r->n_records++;
+		r->value[RESULT_COUNT]++;
 	}
-	r->records = out->data;
-	r->records_len = out->len;
 }

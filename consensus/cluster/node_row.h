@@ -1,5 +1,5 @@
 /* One node of the cluster as the meta shard (shard 0) has it: who it is, where it
- * waits for its peers, what is to become of it.  Rows: consensus/shard/fsm.h, T_NODE; the table
+ * waits for its peers, what is to become of it.  Rows: consensus/shard/fsm.h, SYSTEM_TABLE_NODE; the table
  * that every node keeps of it: node_table.h. */
 #ifndef QUIPU_CONSENSUS_CLUSTER_NODE_ROW_H
 #define QUIPU_CONSENSUS_CLUSTER_NODE_ROW_H

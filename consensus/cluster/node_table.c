@@ -209,7 +209,7 @@ bool members_on_message(struct node *n, uint64_t peer, uint8_t type, struct curs
 	}
 }
 
-static void asked(struct node_call *call, int status, const struct result *r)
+static void asked(struct node_call *call, int status, const struct fsm_result *r)
 {
 	struct members_node *mn = call->arg;
 	struct members *t;
@@ -222,10 +222,10 @@ static void asked(struct node_call *call, int status, const struct result *r)
 	if (status || r->status)
 		return;
 	t = xcalloc(1, sizeof *t);
-	t->epoch = r->n;
-	t->founders = r->stamp;
-	c = cursor_of(r->records, r->records_len);
-	for (i = 0; i < r->n_records; i++) {
+	t->epoch = r->value[RESULT_VERSION];
+	t->founders = r->value[RESULT_BOOTSTRAP_NODES];
+	c = cursor_of(r->data, r->len);
+	for (i = 0; i < r->value[RESULT_COUNT]; i++) {
 		struct member m;
 
 		if (member_get(&m, &c))
@@ -242,19 +242,18 @@ static void asked(struct node_call *call, int status, const struct result *r)
 
 static void ask(struct members_node *mn, uint64_t now_ms)
 {
-	struct query q = { .type = QUERY_NODES };
+	static const uint8_t query[SYSTEM_QUERY_SIZE] = { SYSTEM_QUERY_NODES };
 
-	if (mn->asking || now_ms < mn->due_ms ||
-	    mn->n->feature.level < feature_of_cmd(CMD_NODE_SET))
+	if (mn->asking || now_ms < mn->due_ms || mn->n->feature.level < FEATURE_NODE_TABLE)
 		return;
 	mn->asking = true;
 	mn->ask = (struct node_call){ .cb = asked, .arg = mn };
-	node_query(mn->n, 0, &q, &mn->ask);
+	node_query(mn->n, 0, query, sizeof query, &mn->ask);
 }
 
 /* ---- what a node enters by itself ------------------------------------------------ */
 
-static void entered(struct node_call *call, int status, const struct result *r)
+static void entered(struct node_call *call, int status, const struct fsm_result *r)
 {
 	struct members_node *mn = call->arg;
 
@@ -266,11 +265,11 @@ static void entered(struct node_call *call, int status, const struct result *r)
 
 static void enter(struct members_node *mn, enum node_op op, const struct member *m)
 {
-	struct cmd c = cmd_node_of(op, m);
+	struct system_cmd c = system_cmd_set_node(op, m);
 
 	mn->entering = true;
 	mn->enter = (struct node_call){ .cb = entered, .arg = mn };
-	node_propose(mn->n, 0, &c, &mn->enter);
+	node_propose_system(mn->n, 0, &c, &mn->enter);
 }
 
 static void enter_founders(struct members_node *mn)
@@ -282,7 +281,7 @@ static void enter_founders(struct members_node *mn)
 	unsigned i;
 
 	if (mn->entering || !s->store || s->faulty || s->role != GROUP_LEADER || !mn->address[0] ||
-	    !n->slots_epoch || n->feature.level < feature_of_cmd(CMD_NODE_SET))
+	    !n->slots_epoch || n->feature.level < FEATURE_NODE_TABLE)
 		return;
 	machine_nodes(&s->machine, &founders);
 	for (i = 0; i < n->cfg.n_members; i++)

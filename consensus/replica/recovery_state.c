@@ -31,7 +31,7 @@ void recovered_release(struct node *n)
 	n->recovered_call = NULL;
 }
 
-static void asked(struct node_call *c, int status, const struct result *r)
+static void asked(struct node_call *c, int status, const struct fsm_result *r)
 {
 	struct node *n = c->arg;
 
@@ -45,14 +45,14 @@ static void asked(struct node_call *c, int status, const struct result *r)
 static void give_up(struct node *n, const struct member *m)
 {
 	struct member gone = *m;
-	struct cmd cmd;
+	struct system_cmd cmd;
 
 	gone.state = PLACE_GONE;
 	gone.successor = 0;
-	cmd = cmd_node_of(NODE_SET, &gone);
+	cmd = system_cmd_set_node(NODE_SET, &gone);
 	n->recovered_call = xcalloc(1, sizeof *n->recovered_call);
 	*n->recovered_call = (struct node_call){ .cb = asked, .arg = n };
-	node_propose(n, 0, &cmd, n->recovered_call);
+	node_propose_system(n, 0, &cmd, n->recovered_call);
 }
 
 /* Each node is given up once: its number may come back with another disk. */

@@ -19,14 +19,14 @@ static bool drop(unsigned table, const void *key, unsigned klen)
 {
 	(void)key;
 	(void)klen;
-	return table == T_NODE;
+	return table == SYSTEM_TABLE_NODE;
 }
 
 int restore_shard(struct disk *disk, const struct kv_ops *kv, void *kv_arg,
 		  const struct restore_config *rc, struct snap_manifest *m, struct err *e)
 {
 	uint8_t history[8] = { 0 };
-	struct snap_put put = { T_META, 7, 8, "history", history };
+	struct snap_put put = { SYSTEM_TABLE_META, 7, 8, "history", history };
 	struct buf conf = BUF_INIT;
 	struct snap_edit how = { .drop = drop, .puts = &put, .n_puts = !m->shard };
 	struct snap_check *check;

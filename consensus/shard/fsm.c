@@ -1,7 +1,7 @@
 /* An entry of the log is applied: each command of its batch finds who carries it out
  * (machine_*.c), and what they append goes to the store as one.  Nothing here may
  * differ between replicas: same entries, same bytes. */
-#include "services/chat/chat_impl.h"
+#include "consensus/shard/fsm_impl.h"
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/cursor.h"
@@ -11,115 +11,159 @@
 static void feature_put(struct machine *m, uint32_t level)
 {
 	uint32_t len;
-	uint8_t *row = row_get(m->store, T_META, "feature", 7, &len);
+	uint8_t *row = row_get(m->store, SYSTEM_TABLE_META, "feature", 7, &len);
 
 	if (!row)
-		row = row_put(m->store, T_META, "feature", 7, 8);
+		row = row_put(m->store, SYSTEM_TABLE_META, "feature", 7, 8);
 	put_u32(row, level);
 	row_dirty(m->store, row);
 	m->feature_raised = true;
 }
 
-static int apply_feature(struct machine *m, const struct cmd *c)
+static int apply_feature(struct machine *m, const struct system_cmd *c)
 {
 	uint32_t len;
 	const uint8_t *row;
 
 	if (m->shard != 0)
-		return ST_BAD_REQUEST;
-	row = row_get(m->store, T_META, "feature", 7, &len);
+		return FSM_BAD_REQUEST;
+	row = row_get(m->store, SYSTEM_TABLE_META, "feature", 7, &len);
 	if (row && get_u32(row) >= c->level)
-		return ST_EXISTS;
+		return FSM_EXISTS;
 	feature_put(m, c->level);
-	return ST_OK;
+	return FSM_OK;
 }
 
-static int apply_meta_init(struct machine *m, const struct cmd *c)
+static int apply_meta_init(struct machine *m, const struct system_cmd *c)
 {
 	uint32_t len, i;
 	uint8_t *row;
 
 	if (m->shard != 0)
-		return ST_BAD_REQUEST;
-	if (row_get(m->store, T_META, "slots", 5, &len))
-		return ST_EXISTS;
-	row = row_put(m->store, T_META, "slots", 5, 8 + 2 * 16384);
+		return FSM_BAD_REQUEST;
+	if (row_get(m->store, SYSTEM_TABLE_META, "slots", 5, &len))
+		return FSM_EXISTS;
+	row = row_put(m->store, SYSTEM_TABLE_META, "slots", 5, 8 + 2 * 16384);
 	put_u32(row, 1);
 	put_u32(row + 4, c->shards);
 	for (i = 0; i < 16384; i++)
 		put_u16(row + 8 + 2 * i, (uint16_t)(i % c->shards));
 	if (c->level)
 		feature_put(m, c->level);
-	return ST_OK;
+	return FSM_OK;
 }
 
-static int apply_one(struct machine *m, const uint8_t nonce[16], const uint8_t *p, size_t len,
-		     struct result *r, struct err *e)
+static int decode_system_cmd(const struct fsm_ops *ops, struct system_cmd *c, const uint8_t *cmd,
+			     size_t len, struct err *e)
 {
-	struct cmd c;
-	uint32_t level;
-	int rv, st = ST_BAD_REQUEST;
+	int rv = system_cmd_decode(c, cmd, len, e);
 
-	rv = cmd_decode(&c, p, len, e);
-	if (rv) /* never skipped: replicas of other versions would differ */
-		return rv;
-	level = feature_of_cmd(c.type);
-	if (c.level > level)
-		level = c.level;
-	if (level > (m->feature_max ? m->feature_max : FEATURE_MAX))
-		return err_set(e, ERR_VERSION,
-			       "command type %d is of feature level %u, which "
-			       "this program does not know",
-			       (int)c.type, level);
-	memset(r, 0, sizeof *r);
-	r->shard = m->shard;
-	switch (c.type) {
-	case CMD_ACCOUNT_ADD:
-		st = machine_add_account(m, c.account);
-		break;
-	case CMD_DEVICE_ADD:
-		st = machine_add_device(m, c.account, r);
-		break;
-	case CMD_DEVICE_REMOVE:
-		st = machine_remove_device(m, c.account, c.device);
-		break;
-	case CMD_CURSOR:
-		st = machine_apply_cursor(m, &c);
-		break;
-	case CMD_META_INIT:
-		st = apply_meta_init(m, &c);
-		break;
-	case CMD_SEND:
-		rv = machine_send(m, &c.send, NULL, nonce, r, e, &st);
-		break;
-	case CMD_NODE_SET:
-		st = machine_apply_node(m, &c.node, r);
-		break;
-	case CMD_FEATURE:
-		st = apply_feature(m, &c);
-		break;
-	case CMD_RETAIN:
-		st = machine_apply_retain(m, &c, nonce);
-		break;
-#define X(NAME, number, name, level)                           \
-	case CMD_##NAME:                                       \
-		rv = machine_apply_##name(m, &c, nonce, r, e); \
-		st = r->status;                                \
-		break;
-#include "consensus/shard/service.tbl"
-#undef X
-	}
-	r->status = st;
-	m->refused += st != ST_OK;
+	if (!rv && c->type == SYSTEM_CMD_RETAIN && !retention_fsm_validate(ops, &c->retain))
+		return err_set(e, ERR_FORMAT, "cannot decode retention command: invalid summary");
 	return rv;
 }
 
-void machine_reply(struct machine *m, struct result *r, const void *p, size_t n)
+uint32_t fsm_command_level(const struct fsm_ops *ops, const uint8_t *cmd, size_t len)
 {
-	AN(!r->records_len);
-	buf_put(m->reply, p, n);
-	r->records_len = n;
-	r->n_records = n > 0;
+	if (!cmd_is_system(cmd, len))
+		return len && ops->command_level ? ops->command_level(cmd[0]) : 1;
+	if (cmd[0] == SYSTEM_CMD_NODE_SET)
+		return FEATURE_NODE_TABLE;
+	return cmd[0] == SYSTEM_CMD_RETAIN ? FEATURE_RETENTION : 1;
+}
+
+bool fsm_validate(const struct fsm_ops *ops, const void *arg, uint32_t feature_max,
+		  const uint8_t *cmd, size_t len, struct command_cost *cost)
+{
+	struct system_cmd c;
+
+	*cost = (struct command_cost){ .records = COMMAND_RECORDS_MAX,
+				       .extra_bytes = COMMAND_RECORDS_MAX * FSM_RECORD_OVERHEAD };
+	if (!len || len > CMD_MAX || fsm_command_level(ops, cmd, len) > feature_max)
+		return false;
+	if (cmd_is_system(cmd, len))
+		return !decode_system_cmd(ops, &c, cmd, len, NULL) && c.level <= feature_max;
+	return ops->validate(arg, cmd, len, cost) && cost->records <= MACHINE_RECORDS_MAX &&
+	       cost->extra_bytes <= BATCH_EXTRA_BYTES_MAX;
+}
+
+static int check_command_level(const struct machine *m, unsigned type, uint32_t level,
+			       struct err *e)
+{
+	if (level <= (m->feature_max ? m->feature_max : FEATURE_MAX))
+		return 0;
+	return err_set(e, ERR_VERSION,
+		       "cannot apply command type %u: it needs feature level %u, "
+		       "which this program does not support",
+		       type, level);
+}
+
+static int apply_system_cmd(struct machine *m, const uint8_t *cmd, size_t len,
+			    const uint8_t nonce[16], struct fsm_result *r, struct err *e)
+{
+	struct system_cmd c;
+	int rv = decode_system_cmd(m->ops, &c, cmd, len, e);
+
+	if (!rv)
+		rv = check_command_level(m, c.type, c.level, e);
+	if (rv)
+		return rv;
+	switch (c.type) {
+	case SYSTEM_CMD_META_INIT:
+		r->status = apply_meta_init(m, &c);
+		break;
+	case SYSTEM_CMD_FEATURE:
+		r->status = apply_feature(m, &c);
+		break;
+	case SYSTEM_CMD_NODE_SET:
+		r->status = node_fsm_apply(m, &c.node, r);
+		break;
+	case SYSTEM_CMD_RETAIN:
+		r->status = retention_fsm_apply(m, &c.retain, nonce);
+		break;
+	}
+	return 0;
+}
+
+/* An unknown command is an error. Skipping it would diverge from replicas that support it. */
+static int apply_command(struct machine *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
+			 struct fsm_result *r, struct err *e)
+{
+	size_t data_start = m->reply->len;
+	int rv;
+
+	if (!len)
+		return err_set(e, ERR_FORMAT, "cannot decode command: it is empty");
+	rv = check_command_level(m, cmd[0], fsm_command_level(m->ops, cmd, len), e);
+	if (rv)
+		return rv;
+	*r = (struct fsm_result){ 0 };
+	if (cmd_is_system(cmd, len))
+		rv = apply_system_cmd(m, cmd, len, nonce, r, e);
+	else
+		rv = m->ops->apply(m, cmd, len, nonce, r, e);
+	r->value[RESULT_SHARD] = m->shard;
+	r->len = m->reply->len - data_start;
+	return rv;
+}
+
+uint64_t machine_clock(const struct machine *m)
+{
+	return m->n_recs ? m->recs[m->n_recs - 1].lamport : store_meta(m->store)->clock;
+}
+
+struct record *fsm_add_record(struct machine *m, uint8_t kind, const uint8_t nonce[16])
+{
+	struct record *rec = &m->recs[m->n_recs];
+
+	AN(m->n_recs < MACHINE_RECORDS_MAX);
+	*rec = (struct record){ .kind = kind,
+				.offset = store_meta(m->store)->next_offset + m->n_recs,
+				.time_ms = m->time_ms,
+				.lamport = machine_clock(m) + 1 };
+	memcpy(rec->nonce, nonce, 16);
+	m->n_recs++;
+	return rec;
 }
 
 /* Replies stand one behind the other, in the order of their commands. */
@@ -129,14 +173,15 @@ static void replies_place(struct machine *m, unsigned n)
 	unsigned i;
 
 	for (i = 0; i < n; i++) {
-		m->results[i].records = m->reply->data + at;
-		at += m->results[i].records_len;
+		m->results[i].data = m->reply->data + at;
+		at += m->results[i].len;
 	}
 }
 
 void batch_header_encode(struct buf *out, const struct batch_header *h)
 {
 	uint64_t time_ms = h->time_ms < BATCH_TIME_MAX ? h->time_ms : BATCH_TIME_MAX;
+	unsigned i;
 
 	buf_u8(out, GROUP_COMMAND);
 	if (h->level >= FEATURE_ISOLATION) {
@@ -147,13 +192,14 @@ void batch_header_encode(struct buf *out, const struct batch_header *h)
 		buf_u64(out, time_ms);
 	}
 	buf_varint(out, h->count);
-	if (h->level >= FEATURE_ISOLATION)
-		quota_config_encode(out, &h->quota);
+	for (i = 0; h->level >= FEATURE_ISOLATION && i < FSM_SETTINGS; i++)
+		buf_varint(out, h->settings.value[i]);
 }
 
 void batch_header_decode(struct batch_header *h, struct cursor *in)
 {
 	uint64_t word, count, lag_ms = 0;
+	unsigned i;
 
 	cursor_u8(in); /* the type byte */
 	word = cursor_u64(in);
@@ -164,8 +210,8 @@ void batch_header_decode(struct batch_header *h, struct cursor *in)
 		h->lamport_ceiling = cursor_varint(in);
 	}
 	count = cursor_varint(in);
-	if (h->level >= FEATURE_ISOLATION)
-		quota_config_decode(&h->quota, in);
+	for (i = 0; h->level >= FEATURE_ISOLATION && i < FSM_SETTINGS; i++)
+		h->settings.value[i] = cursor_varint(in);
 	in->bad |= count > BATCH_RECORDS_MAX || lag_ms > h->time_ms ||
 		   h->lamport_ceiling > LAMPORT_CEILING_MAX;
 	h->expiry_ms = h->time_ms - lag_ms;
@@ -209,13 +255,12 @@ int machine_apply(struct machine *m, struct entry *e, unsigned *n, struct err *e
 			       (unsigned long long)e->index, m->level);
 	set_batch_time(m, &h);
 	m->lamport_ceiling = h.lamport_ceiling;
-	m->quota = h.quota;
+	m->settings = h.settings;
 	m->n_recs = 0;
 	m->roll = false;
-	if (m->reply)
-		buf_clear(m->reply);
-	m->kept = machine_policy(m, P_KEPT);
-	if (in.bad)
+	buf_clear(m->reply);
+	retention_fsm_begin_batch(m);
+	if (in.bad || (m->ops->validate_settings && !m->ops->validate_settings(&h.settings)))
 		return err_set(err, ERR_FORMAT, "batch %llu: bad head",
 			       (unsigned long long)e->index);
 	for (i = 0; i < h.count; i++) {
@@ -226,7 +271,7 @@ int machine_apply(struct machine *m, struct entry *e, unsigned *n, struct err *e
 		if (!p)
 			return err_set(err, ERR_FORMAT, "batch %llu: cut short",
 				       (unsigned long long)e->index);
-		rv = apply_one(m, nonce, p, len, &m->results[i], err);
+		rv = apply_command(m, p, len, nonce, &m->results[i], err);
 		if (rv)
 			return err_wrap(err, "shard %u index %llu command %u", m->shard,
 					(unsigned long long)e->index, i);
@@ -235,8 +280,42 @@ int machine_apply(struct machine *m, struct entry *e, unsigned *n, struct err *e
 		return err_set(err, ERR_FORMAT, "batch %llu: trailing bytes",
 			       (unsigned long long)e->index);
 	*n = h.count;
-	if (m->reply && m->reply->len)
+	if (m->reply->len)
 		replies_place(m, *n);
 	rv = store_append(m->store, e->term, e->index, m->recs, m->n_recs, err);
 	return rv || !m->roll ? rv : store_roll(m->store, err);
+}
+
+bool fsm_validate_query(const struct fsm_ops *ops, const uint8_t *query, size_t len)
+{
+	if (!len || len > CMD_MAX)
+		return false;
+	if (query[0] == SYSTEM_QUERY_NODES || query[0] == SYSTEM_QUERY_READ_INDEX)
+		return len >= SYSTEM_QUERY_SIZE;
+	return !ops->validate_query || ops->validate_query(query, len);
+}
+
+int fsm_query(struct machine *m, const uint8_t *query, size_t len, struct fsm_result *r,
+	      struct buf *out, struct err *e)
+{
+	int rv = 0;
+
+	*r = (struct fsm_result){ 0 };
+	buf_clear(out);
+	switch (query[0]) {
+	case SYSTEM_QUERY_NODES:
+		node_fsm_query(m, r, out);
+		break;
+	case SYSTEM_QUERY_READ_INDEX:
+		r->value[RESULT_VERSION] = store_meta(m->store)->applied_index;
+		r->value[RESULT_LAMPORT] = store_meta(m->store)->clock;
+		r->value[RESULT_OFFSET] = store_meta(m->store)->next_offset;
+		break;
+	default:
+		rv = m->ops->query(m, query, len, r, out, e);
+	}
+	r->value[RESULT_SHARD] = m->shard;
+	r->data = out->data;
+	r->len = out->len;
+	return rv ? rv : store_check(m->store, e);
 }

@@ -1,78 +1,179 @@
-/* The replicated state machine of one shard: entries in, rows, records and
- * results out.  Pure: it sees the entry and the store, no clock, dice, local
- * configuration or hash order, so every replica makes the same bytes.
+/* The replicated state machine of a shard, and the interface that an application implements.
  *
- * Batch entry payload (docs/reference/message-format.md): type byte GROUP_COMMAND, then
- *   time u56 (cluster time, Unix ms), feature level u8,
- *   from level 5: time minus expiry time varint, Lamport ceiling varint,
- *   count varint, from level 5: the leader's limits (services/account/quota.h), then per command
- *   nonce 16, command lv (cmd.h)
+ * The state machine applies committed Raft entries to the shard's store: it changes rows,
+ * appends records and produces results. It executes system commands (consensus/cmd.h) itself
+ * and passes all others to struct fsm_ops. tests/unit/consensus/test_counter_service.c is a
+ * small, complete application.
+ *
+ * Applying must be deterministic. It may depend on the entry and the store, but not on a clock,
+ * random numbers, local configuration or hash table order. The leader therefore puts the time,
+ * its settings and random bytes into each entry. An entry holds a batch of commands:
+ *
+ *   entry type u8, time u56 (Unix ms), feature level u8
+ *   from level 5: time minus expiry time varint, Lamport ceiling varint
+ *   number of commands varint
+ *   from level 5: FSM_SETTINGS varints
+ *   per command: nonce 16, length varint, command
  *
  * The level selects the rules by which the batch is applied. Replaying an old journal, or
- * running two versions side by side, therefore gives the same state on every replica. */
+ * running two versions side by side, therefore gives the same state on every replica.
+ *
+ * All functions and callbacks run on the event loop that owns the shard. */
 #ifndef QUIPU_CONSENSUS_SHARD_FSM_H
 #define QUIPU_CONSENSUS_SHARD_FSM_H
 
-#include "base/cursor.h"
 #include "consensus/cmd.h"
-#include "media/command.h"
-#include "services/account/quota.h"
 #include "log/entry.h"
-#include "log/store/store.h"
 #include "log/segment/scan.h"
+#include "log/store/store.h"
 
 #define BATCH_TIME_BITS 56
 #define BATCH_TIME_MAX ((1ull << BATCH_TIME_BITS) - 1)
-#define BATCH_RECORDS_MAX 1024 /* commands in one entry */
-/* Records that it makes: a copy to a group's members is one command and many records,
- * each other one makes COMMAND_RECORDS_MAX at most. */
-#define COMMAND_RECORDS_MAX 8
-#define MACHINE_RECORDS_MAX (COMMAND_RECORDS_MAX * BATCH_RECORDS_MAX)
+#define BATCH_RECORDS_MAX 1024 /* commands in a batch */
+#define COMMAND_RECORDS_MAX 8  /* default of command_cost.records */
+#define MACHINE_RECORDS_MAX (COMMAND_RECORDS_MAX * BATCH_RECORDS_MAX) /* records per batch */
+#define BATCH_EXTRA_BYTES_MAX (384u << 10) /* sum of command_cost.extra_bytes */
+#define FSM_RECORD_OVERHEAD 160		   /* bytes of a record besides its headers and payload */
+#define FSM_SETTINGS 5
 
-/* Tables of rows. */
-enum machine_table {
-#define X(NAME, number, name, key, value) T_##NAME = number,
-#define ALSO(key, value)
-#include "consensus/shard/table.tbl"
-#undef ALSO
-#undef X
+/* Store tables that the consensus layer reserves. */
+enum system_table {
+	SYSTEM_TABLE_META = 4,
+	SYSTEM_TABLE_NODE = 5,
+	SYSTEM_TABLE_RETAIN = 20,
+};
+
+/* Application-defined settings that the leader copies from its configuration into each batch. */
+struct fsm_settings {
+	uint64_t value[FSM_SETTINGS];
 };
 
 struct machine {
+	const struct fsm_ops *ops;
+	const void *arg; /* for use by `ops` */
 	struct store *store;
 	uint32_t shard;
-	/* Scratch, shared by all machines of a thread: */
-	struct record *recs;		     /* MACHINE_RECORDS_MAX */
-	struct result *results;		     /* BATCH_RECORDS_MAX */
-	struct buf *reply;		     /* likewise: what families answer to a batch */
-	uint64_t time_ms;		     /* of the batch being applied */
-	uint32_t level;			     /* its feature level; 0 below FEATURE_ISOLATION */
-	struct quota_config quota;	     /* its limits; none below FEATURE_ISOLATION */
-	uint64_t expiry_ms, lamport_ceiling; /* see struct batch_header */
+	uint32_t feature_max; /* highest feature level to accept; 0 means FEATURE_MAX */
+
+	/* The batch being applied; see struct batch_header. */
+	uint64_t time_ms, expiry_ms, lamport_ceiling;
+	uint32_t level;
+	struct fsm_settings settings;
+	uint64_t kept; /* only records before this offset can have saved summaries */
+
+	/* The output of the batch. All state machines of a thread share these buffers. */
+	struct record *recs; /* capacity: MACHINE_RECORDS_MAX */
 	unsigned n_recs;
-	uint64_t duplicates, refused;
-	bool devices_removed; /* by a batch; the reader clears it */
-	bool nodes_changed;   /* the same of T_NODE */
-	uint64_t erased;      /* accounts, since the machine was made */
-	bool roll;	      /* the batch seals the segment */
-	bool fanout;	      /* it has records for members elsewhere; the reader
+	struct fsm_result *results; /* capacity: BATCH_RECORDS_MAX */
+	struct buf *reply;	    /* the data of all results, concatenated */
+	bool roll;		    /* seal the open segment after the batch */
+
+	/* The application increments this when it erases a key, to trigger a segment scan. */
+	uint64_t erased;
+	/* Flags that applying sets. The code that reacts to a flag clears it. */
+	bool nodes_changed, feature_raised;
+	bool devices_removed;
+	bool fanout;	/* it has records for members elsewhere; the reader
 				   clears it */
-	bool wake;	      /* it has records for who may sleep; the reader clears it */
-	bool wake_late;	      /* dead letters are late again; likewise */
-	/* Highest level of this program (consensus/cluster/feature.h); 0: all that it knows.  It stops
-	 * at commands of a later one. */
-	uint32_t feature_max;
-	bool feature_raised; /* by a batch; the reader clears it */
-	uint64_t kept;	     /* T_RECEIPT has no rows of records from here on */
+	bool wake;	/* it has records for who may sleep; the reader clears it */
+	bool wake_late; /* dead letters are late again; likewise */
 };
 
+/* Upper bounds on a command's output. The leader uses them to size batches, whose records must
+ * fit into one segment frame. */
+struct command_cost {
+	unsigned records;
+	uint32_t extra_bytes; /* size of those records, beyond the size of the command */
+	bool needs_space;     /* reject the command when the disks are nearly full */
+};
+
+enum retain_verdict {
+	VERDICT_LIVE,	/* keep the record */
+	VERDICT_HELD,	/* keep the record even after its TTL */
+	VERDICT_DEAD,	/* delete the record when convenient */
+	VERDICT_ERASED, /* delete the record's content as soon as possible */
+};
+
+/* The application's part in retention (retention.h). All callbacks are required. */
+struct fsm_retention_ops {
+	/* Decides on the leader whether a record is still needed. now_ms is Unix time, and
+	 * ttl_ms is the shard's TTL. */
+	enum retain_verdict (*classify)(struct machine *m, const struct survey_fact *record,
+					uint64_t now_ms, uint64_t ttl_ms);
+	/* Returns false to veto, while it is applied, a trim of the records before `end`. */
+	bool (*may_trim)(struct machine *m, uint64_t end);
+	/* Called on the leader for a record that may be trimmed. If some of its metadata must
+	 * outlive it, appends a short, self-delimiting summary to `out`. */
+	void (*summarize)(struct machine *m, const struct survey_fact *record, struct buf *out);
+	/* Skips one summary. Sets in->bad if it is malformed. */
+	void (*skip_summary)(struct cursor *in);
+	/* Reads one valid summary and stores it. Runs on every replica before the trim. */
+	void (*save_summary)(struct machine *m, struct cursor *in);
+};
+
+/* The application's state machine. It keeps all of its state in m->store, so checkpoints,
+ * snapshots and repair need no callbacks. Commands and queries are at least one byte long. */
+struct fsm_ops {
+	/* Checks a command before the leader appends it to the log, and adjusts `cost`, which
+	 * holds defaults. It must return false for any command that apply() cannot decode. */
+	bool (*validate)(const void *arg, const uint8_t *cmd, size_t len,
+			 struct command_cost *cost);
+	/* Applies a committed command. `nonce` is random, and the same on every replica. Fills
+	 * in the status and values of `r`, which start as zero, and appends the result's data
+	 * to m->reply. Returns 0 even if it rejects the command: ERR_DAMAGED stops the replica
+	 * for repair, and any other error stops the node. */
+	int (*apply)(struct machine *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
+		     struct fsm_result *r, struct err *e);
+	/* Executes a read-only query. Fills in `r` as apply() does, and appends the result's
+	 * data to `out`. Returns 0 or an error, which the caller sees as ERR_UNAVAILABLE. */
+	int (*query)(struct machine *m, const uint8_t *query, size_t len, struct fsm_result *r,
+		     struct buf *out, struct err *e);
+
+	/* The remaining members may be NULL. */
+
+	/* Returns the feature level that introduced a command type. The default is 1. */
+	uint32_t (*command_level)(unsigned type);
+	/* Returns false to reject a peer's query with ERR_FORMAT. */
+	bool (*validate_query)(const uint8_t *query, size_t len);
+	/* Returns true if queries of this type bypass the shard's read budget. */
+	bool (*query_is_cheap)(unsigned type);
+	/* Returns false if a batch's settings are out of range, which stops the node. */
+	bool (*validate_settings)(const struct fsm_settings *settings);
+	/* If NULL, records are kept forever. */
+	const struct fsm_retention_ops *retention;
+};
+
+/* Functions for the application's callbacks. */
+
+/* Returns the Lamport timestamp of the latest record, including those of the current batch. */
+uint64_t machine_clock(const struct machine *m);
+/* Adds a record with the next offset and Lamport timestamp to the current batch. The caller
+ * fills in the other fields; the payload must stay valid until the batch has been applied. */
+struct record *fsm_add_record(struct machine *m, uint8_t kind, const uint8_t nonce[16]);
+/* Validates a stored Unix time that was at most horizon_ms ahead when it was written, such
+ * as an expiry time or the state of a rate limit. Returns stored_ms, or 0 (long past) if it is
+ * so far ahead that it must predate the correction of a clock. */
+uint64_t machine_deadline(const struct machine *m, uint64_t stored_ms, uint64_t horizon_ms);
+/* Returns the shard's TTL: the longest lifetime of a record. */
+uint64_t machine_ttl_ms(struct machine *m);
+/* Returns the lifetime of a record in milliseconds: its own TTL, limited to ttl_ms. */
+uint64_t machine_ttl_of(const struct survey_fact *f, uint64_t ttl_ms);
+/* Returns the epoch of the retention policy. Scan results of an older epoch are rejected. */
+uint64_t machine_retain_epoch(struct machine *m);
+/* Increments that epoch. Call it from a command that can make a dead record live again. */
+void fsm_invalidate_scans(struct machine *m);
+/* Returns how often the shard's log has been trimmed. */
+uint64_t fsm_trim_count(struct machine *m);
+
+/* Functions for the code that drives the state machine. */
+
 struct batch_header {
-	uint64_t time_ms;	  /* the leader's clock_wall_ms() */
-	uint64_t expiry_ms;	  /* its clock_expiry_ms(), for irreversible decisions */
-	uint64_t lamport_ceiling; /* highest `seen` value that a client may send */
-	struct quota_config quota;
-	uint32_t level;
-	unsigned count; /* of commands */
+	uint64_t time_ms;	      /* the leader's clock_wall_ms() */
+	uint64_t expiry_ms;	      /* its clock_expiry_ms(), for irreversible decisions */
+	uint64_t lamport_ceiling;     /* highest Lamport timestamp that a client may claim */
+	struct fsm_settings settings; /* decoded as zeros below FEATURE_ISOLATION */
+	uint32_t level;		      /* decoded as 0 below FEATURE_ISOLATION */
+	unsigned count;		      /* number of commands */
 };
 
 /* Appends a batch header to `out`, in the format of feature level h->level. time_ms is
@@ -81,93 +182,30 @@ void batch_header_encode(struct buf *out, const struct batch_header *h);
 /* Reads a batch header, including its type byte. Sets in->bad if it is malformed. */
 void batch_header_decode(struct batch_header *h, struct cursor *in);
 
-/* Apply a GROUP_COMMAND entry and append its frame.  results[0..n) hold the
- * outcomes in the order of the commands and stay valid until the next apply;
- * records n_recs in recs (borrowing from the entry).  ERR_FORMAT (unknown or
- * malformed command: the replica must stop) or a store error (fatal). */
+/* Returns the feature level that the cluster needs before the command may be proposed. */
+uint32_t fsm_command_level(const struct fsm_ops *ops, const uint8_t *cmd, size_t len);
+/* Returns true, and fills in `cost`, if a node that supports feature_max can apply the command. */
+bool fsm_validate(const struct fsm_ops *ops, const void *arg, uint32_t feature_max,
+		  const uint8_t *cmd, size_t len, struct command_cost *cost);
+/* Returns true if a query from a peer is well formed. */
+bool fsm_validate_query(const struct fsm_ops *ops, const uint8_t *query, size_t len);
+
+/* Applies a batch entry and appends its records to the store.
+ *
+ * Sets *n to the number of commands. m->results and m->recs are valid until the thread applies
+ * another entry, and may point into `e`. Returns 0, ERR_FORMAT for a malformed entry,
+ * ERR_VERSION for an unsupported feature level, or a store error. After an error the replica
+ * must stop. */
 int machine_apply(struct machine *m, struct entry *e, unsigned *n, struct err *err);
+/* Executes a non-empty query on the applied state. The result's data replaces the contents of
+ * `out`. Returns 0, or an error from the application or the store. */
+int fsm_query(struct machine *m, const uint8_t *query, size_t len, struct fsm_result *r,
+	      struct buf *out, struct err *e);
 
-/* Answer a query from the applied state.  Records of a page are encoded into
- * `records` (cleared first), which the result borrows. */
-int machine_query(struct machine *m, const struct query *q, struct result *r, struct buf *records,
-		  struct err *e);
-
-/* The epoch of the nodes' table (0: there is none), and the founders it was entered
- * with (bits by id).  Shard 0. */
-uint64_t machine_nodes(struct machine *m, uint64_t *founders);
-/* A node's row; false: none. */
+/* Returns the epoch of the metadata shard's node table, or 0 if there is none. Also returns
+ * the bootstrap nodes, one bit per node ID. */
+uint64_t machine_nodes(struct machine *m, uint64_t *bootstrap_nodes);
+/* Reads a node's row from the metadata shard. Returns false if there is none. */
 bool machine_node(struct machine *m, uint8_t id, struct member *out);
-
-/* ---- for the leader's look at what may go (retention.c) --------------------- */
-
-enum retain_verdict {
-	VERDICT_LIVE,
-	VERDICT_HELD,	/* by an audit hold */
-	VERDICT_DEAD,	/* every device acknowledged it, or its time is over */
-	VERDICT_ERASED, /* its account is */
-};
-/* A record of this shard, as of what is applied. `ttl_ms`: machine_ttl_ms(). */
-enum retain_verdict machine_judge(struct machine *m, const struct survey_fact *f, uint64_t now_ms,
-				  uint64_t ttl_ms);
-uint64_t machine_ttl_ms(struct machine *m);
-/* How long this one lives: its own time when that is the shorter one. */
-uint64_t machine_ttl_of(const struct survey_fact *f, uint64_t ttl_ms);
-/* Raised whenever less may go than before; commands name it. */
-uint64_t machine_retain_epoch(struct machine *m);
-/* A repeat of this send would still be answered with this record's ack. */
-bool machine_remembers(struct machine *m, uint64_t account, uint32_t device, uint64_t id,
-		       uint64_t offset);
-
-/* ---- for the leader's fan-out (services/chat/fanout.c) --------------------------------------- */
-
-/* Records of groups from *mark on may have to be told; none from *end on.  false: there
- * is nothing. */
-bool machine_fanout(struct machine *m, uint64_t *mark, uint64_t *end);
-/* Who gets the group's record at `offset`, ascending, with CHAT_LEAVES (services/chat/group.h) who gets
- * none behind it; at most 2 * CHAT_MEMBERS_MAX.  Right as long as the mark is not beyond
- * it. */
-unsigned machine_group_members(struct machine *m, uint64_t group, uint64_t offset,
-			       uint64_t *members);
-/* The groups of an account, ascending, at most CHAT_GROUPS_MAX. */
-unsigned machine_groups_of(struct machine *m, uint64_t account, uint64_t *groups);
-/* How an account stands to another one: CONTACT_* (services/account/contact.h), its settings, and when its
- * last device left the screen (ms; 0: never, or not told). */
-uint32_t machine_contact(struct machine *m, uint64_t account, uint64_t other, uint32_t *settings,
-			 uint64_t *seen_ms);
-
-/* ---- for the leader's wake-ups (push/consumer.c) ----------------------------------------- */
-
-/* Records from *mark to *end may have somebody to wake, and *late devices wait for another
- * try.  false: there is nothing. */
-bool machine_wake(struct machine *m, uint64_t *mark, uint64_t *end, uint64_t *late);
-struct machine_sleeper {
-	uint32_t device, unread; /* unread: as it was told when it was woken last */
-	uint64_t registered_ms, woken_ms;
-	uint64_t n;	  /* woken for, or given up, up to this number */
-	uint64_t cursor;  /* acknowledged */
-	uint8_t salt[16]; /* for the ids of its wake-ups */
-};
-/* Devices of an account that can be woken; how many. */
-unsigned machine_sleepers(struct machine *m, uint64_t account,
-			  struct machine_sleeper out[DEVICES_MAX]);
-/* NULL: nowhere.  Good until the next look at a row. */
-const uint8_t *machine_place(struct machine *m, uint64_t account, uint32_t device, uint32_t *len);
-struct machine_late {
-	uint64_t account, n, newest, since_ms; /* as in sleeper_told */
-	uint32_t device, tries, unread;
-};
-/* All of them; cb looks at no row. */
-int machine_late(struct machine *m, void (*cb)(void *arg, const struct machine_late *l), void *arg,
-		 struct err *e);
-
-/* ---- for the leader's way to the origin of media (media/cdn/origin.h) ------------------ */
-
-void machine_media_todo(struct machine *m, struct media_todos *out);
-bool machine_media_waits(struct machine *m, enum media_todo what, uint64_t place);
-
-/* Last inbox number of an account, 0 when there is none or no account. */
-uint64_t machine_inbox_end(struct machine *m, uint64_t account);
-/* Highest inbox number a device has acknowledged. */
-bool machine_device(struct machine *m, uint64_t account, uint32_t device, struct result *r);
 
 #endif

@@ -45,7 +45,7 @@ struct retain_look {
 	struct buf receipts;
 	/* what is proposed */
 	uint32_t block;
-	struct cmd cmd;
+	struct system_cmd cmd;
 	struct node_call call;
 	size_t chunk; /* of receipts, on its way */
 	bool asked, answered, bits_done;
@@ -172,7 +172,7 @@ static void look_later(struct retain_look *l, uint64_t now_ms)
 
 /* ---- the look: commands ----------------------------------------------------------- */
 
-static void on_answer(struct node_call *c, int status, const struct result *r)
+static void on_answer(struct node_call *c, int status, const struct fsm_result *r)
 {
 	struct retain_look *l = c->arg;
 
@@ -185,7 +185,7 @@ static void propose(struct retain_look *l, enum retain_op op)
 {
 	struct cmd_retain *r = &l->cmd.retain;
 
-	l->cmd.type = CMD_RETAIN;
+	l->cmd.type = SYSTEM_CMD_RETAIN;
 	r->op = op;
 	r->base = l->seg.base;
 	r->end = l->seg.end;
@@ -193,18 +193,18 @@ static void propose(struct retain_look *l, enum retain_op op)
 	l->call = (struct node_call){ .cb = on_answer, .arg = l };
 	l->asked = true;
 	l->answered = false;
-	node_propose(l->node, l->shard->id, &l->cmd, &l->call);
+	node_propose_system(l->node, l->shard->id, &l->cmd, &l->call);
 }
 
 static void propose_receipts(struct retain_look *l)
 {
 	struct cursor in = cursor_of(l->receipts.data, l->receipts.len);
-	struct retain_receipt r;
 
 	/* Whole ones, as many as a command takes. */
 	l->chunk = 0;
 	while (cursor_left(&in)) {
-		AZ(retain_receipt_get(&r, &in));
+		l->shard->machine.ops->retention->skip_summary(&in);
+		AZ(in.bad);
 		if ((size_t)(in.p - l->receipts.data) > RETAIN_RECEIPTS_MAX)
 			break;
 		l->chunk = (size_t)(in.p - l->receipts.data);
@@ -328,26 +328,11 @@ static void look_answered(struct retain_look *l, uint64_t now_ms)
 
 /* ---- the look: judging ------------------------------------------------------------ */
 
-static void keep_receipt(struct retain_look *l, const struct survey_fact *f)
-{
-	struct retain_receipt r = { .from = f->sender,
-				    .id = f->seq << 1 | f->part,
-				    .offset = f->offset,
-				    .lamport = f->lamport,
-				    .stamp = f->stamp,
-				    .time_ms = f->time_ms,
-				    .n = f->n,
-				    .device = f->device };
-
-	memcpy(r.mid, f->mid, 16);
-	retain_receipt_put(&l->receipts, &r);
-}
-
 static void judge(struct retain_look *l, const struct survey_fact *f)
 {
 	struct machine *m = &l->shard->machine;
 	uint64_t i = f->offset - l->seg.base, over;
-	enum retain_verdict v = machine_judge(m, f, l->expiry_ms, l->ttl_ms);
+	enum retain_verdict v = m->ops->retention->classify(m, f, l->expiry_ms, l->ttl_ms);
 
 	l->content += f->content;
 	switch (v) {
@@ -378,10 +363,8 @@ static void judge(struct retain_look *l, const struct survey_fact *f)
 				l->gain += f->content - SURVEY_STUB_BYTES;
 		}
 	}
-	/* A repeat of the send must still find its ack when the record is gone. */
-	if (l->first && !l->alive && f->seq &&
-	    machine_remembers(m, f->sender, f->device, f->seq << 1 | f->part, f->offset))
-		keep_receipt(l, f);
+	if (l->first && !l->alive)
+		m->ops->retention->summarize(m, f, &l->receipts);
 }
 
 /* ---- the look: reading ------------------------------------------------------------ */
@@ -596,8 +579,8 @@ static void look_next(struct node *n, uint64_t now_ms)
 	struct retain_node *rn = &n->retain;
 	uint32_t k;
 
-	if (!rn->cfg.enabled || n->feature.level < feature_of_cmd(CMD_RETAIN) || n->stopping ||
-	    n->level >= LEVEL_READONLY)
+	if (!rn->cfg.enabled || !n->env.fsm->retention || n->feature.level < FEATURE_RETENTION ||
+	    n->stopping || n->level >= LEVEL_READONLY)
 		return;
 	for (k = 0; k < n->n_shards; k++) {
 		struct shard *s = &n->shards[rn->next_shard % n->n_shards];

@@ -3,7 +3,6 @@
 #include "base/assert.h"
 #include "base/logf.h"
 #include "base/metric.h"
-#include "services/chat/group.h"
 #include "consensus/node_impl.h"
 
 #include <inttypes.h>
@@ -38,15 +37,15 @@ static void batch_fail(struct shard *s, struct batch *b, int status)
 	batch_clear(b);
 }
 
-static bool batch_has_room(const struct shard *s, size_t len, unsigned records, uint32_t raw)
+static bool batch_has_room(const struct shard *s, size_t len, const struct command_cost *cost)
 {
 	const struct node_config *c = &s->node->cfg;
 	const struct batch *b = &s->forming;
 
 	/* A command larger than a batch travels alone. */
-	return b->n == 0 ||
-	       (b->n < c->batch_records && b->bytes.len + len + 24 <= c->batch_bytes &&
-		b->records + records <= MACHINE_RECORDS_MAX && b->raw + raw <= CHAT_RAW_MAX);
+	return b->n == 0 || (b->n < c->batch_records && b->bytes.len + len + 24 <= c->batch_bytes &&
+			     b->records + cost->records <= MACHINE_RECORDS_MAX &&
+			     b->raw + cost->extra_bytes <= BATCH_EXTRA_BYTES_MAX);
 }
 
 /* Turn the forming batch into an entry and hand it to the group. */
@@ -65,7 +64,7 @@ static bool batch_submit(struct shard *s)
 					   .time_ms = clock_wall_ms(s->node->env.clock),
 					   .expiry_ms = clock_expiry_ms(s->node->env.clock),
 					   .lamport_ceiling = time_sync_lamport_ceiling(s->node),
-					   .quota = c->quota,
+					   .settings = c->settings,
 					   .level = s->node->feature.level,
 					   .count = b->n });
 	e = entry_new(s->id, (uint32_t)(head.len + b->bytes.len));
@@ -98,41 +97,26 @@ static bool batch_submit(struct shard *s)
 int shard_propose(struct shard *s, const void *cmd, size_t len, const struct waiter *w)
 {
 	struct batch *b = &s->forming;
-	struct cmd decoded;
-	unsigned records = COMMAND_RECORDS_MAX;
-	uint32_t raw = 0;
+	struct command_cost cost;
 	int rv;
 
 	/* What apply would stop at must never get into the log: every replica
 	 * would end there, now and after each restart. */
-	if (cmd_decode(&decoded, cmd, len, NULL))
-		return ERR_FORMAT;
-	if (decoded.level > s->node->feature.max ||
-	    feature_of_cmd(decoded.type) > s->node->feature.max)
+	if (!fsm_validate(s->node->env.fsm, s->node->env.fsm_arg, s->node->feature.max, cmd, len,
+			  &cost))
 		return ERR_FORMAT;
 	if (!shard_works(s))
 		return s->absent ? ERR_NOT_LEADER : ERR_UNAVAILABLE;
 	if (s->role != GROUP_LEADER || s->node->stopping)
 		return ERR_NOT_LEADER;
-	if (decoded.type == CMD_GROUP) {
-		chat_weight(&decoded, &records, &raw);
-		if (!records)
-			records = COMMAND_RECORDS_MAX;
-	} else if (decoded.type != CMD_SEND && decoded.type != CMD_CURSOR) {
-		/* A short command, such as a re-registration, can append several records.  They
-		 * count towards the batch, whose records must fit into FRAME_RAW_MAX. */
-		raw = COMMAND_RECORDS_MAX * CHAT_RECORD_OVERHEAD;
-	}
-	if (raw > CHAT_RAW_MAX)
-		return ERR_FORMAT;
-	rv = node_disk_takes(s, &decoded);
+	rv = node_disk_takes(s, cost.needs_space);
 	if (rv)
 		return rv;
 	if (store_full(s->store))
 		return ERR_BUSY;
-	if (!batch_has_room(s, len, records, raw)) {
+	if (!batch_has_room(s, len, &cost)) {
 		batch_submit(s);
-		if (!batch_has_room(s, len, records, raw))
+		if (!batch_has_room(s, len, &cost))
 			return ERR_BUSY;
 	}
 	if (b->n == b->cap) {
@@ -140,8 +124,8 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 		b->waiters = xrealloc(b->waiters, b->cap * sizeof *b->waiters);
 	}
 	b->waiters[b->n++] = *w;
-	b->records += records;
-	b->raw += raw;
+	b->records += cost.records;
+	b->raw += cost.extra_bytes;
 	node_nonce(s->node, buf_extend(&b->bytes, 16));
 	buf_lv(&b->bytes, cmd, len);
 	return 0;
@@ -323,7 +307,7 @@ static uint64_t finish_query(struct read_wait *w, int status)
 {
 	struct shard *s = w->shard;
 	struct node *n = s->node;
-	struct result res;
+	struct fsm_result res;
 	struct err err = { 0 };
 	uint64_t cost = QUERY_COST;
 	int rv = 0;
@@ -332,7 +316,7 @@ static uint64_t finish_query(struct read_wait *w, int status)
 	if (!status) {
 		uint64_t before = store_read_cost(s->store);
 
-		rv = machine_query(&s->machine, &w->query, &res, &n->page, &err);
+		rv = fsm_query(&s->machine, w->query, w->query_len, &res, &n->page, &err);
 		cost += store_read_cost(s->store) - before + n->page.len;
 	}
 	if (rv) {
@@ -351,12 +335,12 @@ static void on_read(struct group_read *r, int status, uint64_t index)
 {
 	struct read_wait *w = r->arg;
 	struct shard *s = w->shard;
+	const struct fsm_ops *ops = s->node->env.fsm;
 
 	(void)index;
 	if (!status && s->role != GROUP_LEADER)
 		status = ERR_NOT_LEADER;
-	/* Sends depend on account lookups, which are cheap: they do not wait behind pages. */
-	if (status || w->query.type == QUERY_ACCOUNT)
+	if (status || (ops->query_is_cheap && ops->query_is_cheap(w->query[0])))
 		finish_query(w, status);
 	else
 		list_append(&s->queries, &w->confirmed);
@@ -373,18 +357,21 @@ static bool serve_queries(struct shard *s)
 	return cost > 0;
 }
 
-int shard_query(struct shard *s, const struct query *q, const struct waiter *w)
+int shard_query(struct shard *s, const void *query, size_t len, const struct waiter *w)
 {
 	struct read_wait *rw;
 
+	if (!len)
+		return ERR_FORMAT;
 	if (!shard_works(s))
 		return s->absent ? ERR_NOT_LEADER : ERR_UNAVAILABLE;
 	if (s->role != GROUP_LEADER)
 		return ERR_NOT_LEADER;
-	rw = xcalloc(1, sizeof *rw);
+	rw = xcalloc(1, sizeof *rw + len);
 	rw->shard = s;
 	rw->waiter = *w;
-	rw->query = *q;
+	rw->query_len = len;
+	memcpy(rw->query, query, len);
 	rw->read.cb = on_read;
 	rw->read.arg = rw;
 	list_append(&s->reads, &rw->link);
@@ -481,7 +468,9 @@ static int open_replica(struct shard *s, struct err *e)
 	memcpy(sc.cluster_id, n->cfg.cluster_id, 16);
 	rv = store_open(&s->store, n->env.disk, n->env.kv, n->env.kv_arg, &sc, &why);
 	if (!rv) {
-		s->machine = (struct machine){ .store = s->store,
+		s->machine = (struct machine){ .ops = n->env.fsm,
+					       .arg = n->env.fsm_arg,
+					       .store = s->store,
 					       .shard = id,
 					       .recs = n->recs,
 					       .results = n->results,

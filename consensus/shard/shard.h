@@ -68,7 +68,8 @@ struct read_wait {
 	struct shard *shard;
 	struct waiter waiter;	   /* a query, or */
 	struct follower *follower; /* the start of a follower */
-	struct query query;
+	size_t query_len;
+	uint8_t query[];
 };
 
 /* A replica on its way out (consensus/replica/replica.c). */
@@ -165,7 +166,7 @@ void shard_close(struct shard *s);
 /* The command goes into the forming batch; the waiter gets the result.  Returns 0
  * or ERR_ with the waiter not taken; ERR_FORMAT: not a command that apply takes. */
 int shard_propose(struct shard *s, const void *cmd, size_t len, const struct waiter *w);
-int shard_query(struct shard *s, const struct query *q, const struct waiter *w);
+int shard_query(struct shard *s, const void *query, size_t len, const struct waiter *w);
 /* f->account, device, next_n, window and target are set; start() or end() is
  * told later.  The shard owns f from here on. */
 void shard_follow(struct shard *s, struct follower *f);

@@ -10,6 +10,7 @@
 #include "base/alloc.h"
 #include "base/logf.h"
 #include "consensus/node_impl.h"
+#include "services/account/account_fsm.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

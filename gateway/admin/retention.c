@@ -62,7 +62,7 @@ void admin_retention(struct admin_req *r)
 	admin_ok(r, o);
 }
 
-static void propose(struct admin_req *r, enum retain_op op, bool on, uint64_t ttl_s, uint64_t id,
+static void propose(struct admin_req *r, unsigned op, bool on, uint64_t ttl_s, uint64_t id,
 		    route_cb *cb)
 {
 	struct route_call *c = admin_call(r, cb);
@@ -74,7 +74,7 @@ static void propose(struct admin_req *r, enum retain_op op, bool on, uint64_t tt
 	c->cmd.type = CMD_RETAIN;
 	c->cmd.account = op == RETAIN_POLICY ? 0 : r->account;
 	c->cmd.retain.op = op;
-	c->cmd.retain.on = on;
+	c->cmd.hold = on;
 	c->cmd.retain.ttl_ms = ttl_s * 1000;
 	AZ(route_propose(r->env->route, c));
 }

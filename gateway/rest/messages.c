@@ -10,6 +10,7 @@
  * A client may change transport in mid-retry: the shard's dedupe knows both. */
 #include "base/assert.h"
 #include "base/metric.h"
+#include "services/account/quota.h"
 #include "services/chat/group.h"
 #include "gateway/message.h"
 #include "gateway/auto_accept.h"

@@ -40,7 +40,7 @@ bool rest_is_own(struct http_req *r, int err, const struct result *res);
  * instead of route_propose(). Returns false after responding with 429 `rate` (only for the
  * first command of a request) or 503 `busy`; the call is released in that case. */
 bool rest_submit(struct http_req *r);
-/* Propose a command of a family (consensus/shard/service.tbl) to the shard of `account`;
+/* Propose a command of a family (services/service.tbl) to the shard of `account`;
  * `bytes` are copied. */
 void rest_propose(struct http_req *r, enum cmd_type type, uint64_t account, uint32_t device,
 		  const struct buf *bytes, route_cb *cb);

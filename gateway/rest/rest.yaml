@@ -6,7 +6,7 @@
 # a frame of base/proto/wire.tbl.
 #
 # `refuses`: the problems of a route beside those that all have (tools/dev/apidoc.py); they
-# are rows of consensus/status.tbl, or of `problems` where the gateway says them itself.
+# are rows of services/status.tbl, or of `problems` where the gateway says them itself.
 # `etag`: it has one, and If-None-Match or If-Match.
 # `again`: what comes of a POST whose answer was lost and that is sent again; `key`: it is
 # the same one where both have one Idempotency-Key.

@@ -21,6 +21,7 @@
 #include "gateway/auto_accept.h"
 #include "gateway/send_validation.h"
 #include "gateway/ws/session_impl.h"
+#include "services/account/quota.h"
 
 #include <string.h>
 

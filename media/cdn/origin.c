@@ -15,6 +15,7 @@
 #include "media/command.h"
 #include "consensus/node.h"
 #include "media/cdn/object_copy.h"
+#include "services/client.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -49,7 +50,7 @@ struct lane {
 	uint32_t shard;
 	uint64_t read[TODO_LEAVES + 1]; /* up to this place */
 	struct list told, asked;
-	struct node_call call;
+	struct service_call call;
 	bool calling;
 	uint64_t call_ms; /* not before */
 };
@@ -63,9 +64,9 @@ struct flight {
 struct origin {
 	struct origin_config cfg;
 	struct list lanes, ready, late;
-	struct list flying;    /* errands too */
-	struct node_call call; /* reads, one at a time */
-	struct lane *reading;  /* NULL: none */
+	struct list flying;	  /* errands too */
+	struct service_call call; /* reads, one at a time */
+	struct lane *reading;	  /* NULL: none */
 	enum media_todo what;
 	uint64_t look_ms, late_ms; /* the first of `late` */
 	unsigned kept, n_late, n_flying;
@@ -171,9 +172,9 @@ static void lane_free(struct lane *k, bool gone)
 	while ((l = list_pop(&k->told)) || (l = list_pop(&k->asked)))
 		errand_free(container_of(l, struct errand, link));
 	if (!gone && k->calling)
-		node_call_cancel(o->cfg.node, &k->call);
+		service_cancel(node_client(o->cfg.node), &k->call);
 	if (!gone && o->reading == k)
-		node_call_cancel(o->cfg.node, &o->call);
+		service_cancel(node_client(o->cfg.node), &o->call);
 	if (o->reading == k)
 		o->reading = NULL;
 	list_remove(&k->link);
@@ -248,7 +249,7 @@ static void errand_add(struct lane *k, enum media_todo what, const uint8_t *p)
 		tell(x, MEDIA_GONE);
 }
 
-static void on_read(struct node_call *call, int status, const struct result *r)
+static void on_read(struct service_call *call, int status, const struct result *r)
 {
 	struct origin *o = call->arg;
 	struct lane *k = o->reading;
@@ -280,8 +281,8 @@ static bool read_lane(struct lane *k, enum media_todo what, uint64_t count, uint
 	put_u64(q.key + 2, k->read[what]);
 	o->reading = k;
 	o->what = what;
-	o->call = (struct node_call){ .cb = on_read, .arg = o };
-	node_query(o->cfg.node, k->shard, &q, &o->call);
+	o->call = (struct service_call){ .cb = on_read, .arg = o };
+	service_query(node_client(o->cfg.node), k->shard, &q, &o->call);
 	return true;
 }
 
@@ -447,7 +448,7 @@ static void take_back(struct errand *x)
 	ready(x);
 }
 
-static void on_told(struct node_call *call, int status, const struct result *r)
+static void on_told(struct service_call *call, int status, const struct result *r)
 {
 	static const char *const names[MEDIA_OPS] = {
 		[MEDIA_PLACED] = "placed", [MEDIA_GONE] = "removed", [MEDIA_STUCK] = "stuck"
@@ -510,9 +511,9 @@ static void tell_lane(struct lane *k, uint64_t now_ms)
 	cmd.account = media_home(ids);
 	cmd.bytes = b.data;
 	cmd.bytes_len = (uint32_t)b.len;
-	k->call = (struct node_call){ .cb = on_told, .arg = k };
+	k->call = (struct service_call){ .cb = on_told, .arg = k };
 	k->calling = true;
-	node_propose(k->o->cfg.node, k->shard, &cmd, &k->call);
+	service_propose(node_client(k->o->cfg.node), k->shard, &cmd, &k->call);
 	buf_release(&b);
 }
 

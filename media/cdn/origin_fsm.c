@@ -3,8 +3,9 @@
  * family; rows of objects are media/fsm.c's.
  *
  *	what u8, place BE64 -> id, since ms u64 */
-#include "services/chat/chat_impl.h"
+#include "services/account/account_fsm.h"
 #include "media/command.h"
+#include "media/fsm.h"
 
 enum order_row { O_ID = 0, O_SINCE = 16, ORDER_ROW = 24 };
 enum todos_row {	       /* under a zero; u64 each */

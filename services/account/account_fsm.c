@@ -139,9 +139,7 @@ int machine_remove_device(struct machine *m, uint64_t account, uint32_t device)
 	put_u32(d + D_FLAGS, get_u32(d + D_FLAGS) | DEVICE_REMOVED);
 	row_dirty(m->store, d);
 	machine_floor(m, account);
-	machine_auth_removed(m, account, device);
-	machine_keys_removed(m, account, device);
-	machine_push_removed(m, account, device);
+	services_device_removed(m, account, device);
 	m->devices_removed = true;
 	/* The list without it is the next one, if there are any. */
 	machine_groups_tell(m, account, machine_list_epoch(m, account) + 1);

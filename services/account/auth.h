@@ -1,4 +1,4 @@
-/* The commands of family AUTH (consensus/shard/service.tbl): who may speak for an account.
+/* The commands of family AUTH (services/service.tbl): who may speak for an account.
  *
  * Two shards have a part in a registration, the number's and the account's.  The
  * number itself is in neither: its tag is (the begin of what base/crypto/oprf.h makes of it, with

@@ -46,7 +46,7 @@ static void device_put(struct machine *m, uint64_t account, uint32_t device, con
 	memcpy(row + DR_OFFER, offer, 16);
 }
 
-void machine_auth_removed(struct machine *m, uint64_t account, uint32_t device)
+static void on_device_removed(struct machine *m, uint64_t account, uint32_t device)
 {
 	uint8_t key[12];
 
@@ -54,7 +54,7 @@ void machine_auth_removed(struct machine *m, uint64_t account, uint32_t device)
 	row_del(m->store, T_AUTH_DEVICE, key, 12);
 }
 
-void machine_auth_erased(struct machine *m, uint64_t account)
+static void on_account_erased(struct machine *m, uint64_t account)
 {
 	uint64_t key = __builtin_bswap64(account);
 
@@ -459,8 +459,8 @@ bool machine_auth_endorses(struct machine *m, const struct devlist *list)
 
 /* ---- the family ------------------------------------------------------------------------ */
 
-int machine_apply_auth(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
-		       struct result *r, struct err *e)
+static int apply_command(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+			 struct result *r, struct err *e)
 {
 	struct auth a;
 	bool by_tag, by_id;
@@ -567,8 +567,8 @@ static void ask_account(struct machine *m, const struct query *q, struct result 
 	}
 }
 
-int machine_query_auth(struct machine *m, const struct query *q, struct result *r, struct buf *out,
-		       struct err *e)
+static int execute_query(struct machine *m, const struct query *q, struct result *r,
+			 struct buf *out, struct err *e)
 {
 	const uint8_t *row;
 	uint32_t len;
@@ -600,3 +600,17 @@ int machine_query_auth(struct machine *m, const struct query *q, struct result *
 	r->n_records = out->len > 0;
 	return 0;
 }
+
+static void estimate_cost(const struct cmd *c, struct command_cost *cost)
+{
+	cost->needs_space = auth_adds(c->bytes, c->bytes_len);
+}
+
+const struct service_ops auth_service = {
+	.type = CMD_AUTH,
+	.apply = apply_command,
+	.query = execute_query,
+	.device_removed = on_device_removed,
+	.account_erased = on_account_erased,
+	.cost = estimate_cost,
+};

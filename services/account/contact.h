@@ -1,4 +1,4 @@
-/* The commands of family CONTACT (consensus/shard/service.tbl): how an account stands to others, and what
+/* The commands of family CONTACT (services/service.tbl): how an account stands to others, and what
  * it keeps here for its own devices.
  *
  *   whom it knows     accepted and blocked accounts; who writes to somebody accepts them

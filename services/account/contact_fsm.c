@@ -148,7 +148,7 @@ void machine_contact_registered(struct machine *m, uint64_t account)
 	machine_sealed_drop(m, account);
 }
 
-void machine_contact_erased(struct machine *m, uint64_t account)
+static void on_account_erased(struct machine *m, uint64_t account)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len;
@@ -239,8 +239,8 @@ static int device_is(struct machine *m, uint64_t account, uint32_t device, uint3
 	       r.epoch == epoch;
 }
 
-int machine_apply_contact(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
-			  struct result *r, struct err *e)
+static int apply_command(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+			 struct result *r, struct err *e)
 {
 	struct contact x;
 	uint32_t len;
@@ -305,8 +305,8 @@ static void ask_people(struct machine *m, const struct query *q, struct buf *out
 		buf_put(out, row + PEOPLE_ROW, get_u32(row + PE_COUNT) * CONTACT_SIZE);
 }
 
-int machine_query_contact(struct machine *m, const struct query *q, struct result *r,
-			  struct buf *out, struct err *e)
+static int execute_query(struct machine *m, const struct query *q, struct result *r,
+			 struct buf *out, struct err *e)
 {
 	uint8_t *account = machine_account(m, q->account);
 	uint8_t ask = q->key_len ? q->key[0] : 0;
@@ -337,3 +337,16 @@ int machine_query_contact(struct machine *m, const struct query *q, struct resul
 	r->n_records = out->len > 0;
 	return 0;
 }
+
+static void estimate_cost(const struct cmd *c, struct command_cost *cost)
+{
+	cost->needs_space = contact_adds(c->bytes, c->bytes_len);
+}
+
+const struct service_ops contact_service = {
+	.type = CMD_CONTACT,
+	.apply = apply_command,
+	.query = execute_query,
+	.account_erased = on_account_erased,
+	.cost = estimate_cost,
+};

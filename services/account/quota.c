@@ -1,5 +1,4 @@
 #include "services/account/quota.h"
-#include "base/cursor.h"
 
 const char *send_limit_name(uint32_t limit)
 {
@@ -15,28 +14,24 @@ const char *send_limit_name(uint32_t limit)
 	}
 }
 
-void quota_config_encode(struct buf *out, const struct quota_config *config)
+struct fsm_settings quota_to_settings(struct quota_config config)
 {
-	buf_varint(out, config->sends.burst);
-	buf_varint(out, config->sends.interval_ms);
-	buf_varint(out, config->non_contact.burst);
-	buf_varint(out, config->non_contact.interval_ms);
-	buf_varint(out, config->storage_bytes);
+	return (struct fsm_settings){ {
+		[QUOTA_SEND_BURST] = config.sends.burst,
+		[QUOTA_SEND_INTERVAL_MS] = config.sends.interval_ms,
+		[QUOTA_NON_CONTACT_BURST] = config.non_contact.burst,
+		[QUOTA_NON_CONTACT_INTERVAL_MS] = config.non_contact.interval_ms,
+		[QUOTA_STORAGE_BYTES] = config.storage_bytes,
+	} };
 }
 
-static struct quota_rate decode_rate(struct cursor *in)
+bool quota_settings_valid(const struct fsm_settings *settings)
 {
-	uint64_t burst = cursor_varint(in);
-	uint64_t interval_ms = cursor_varint(in);
+	const uint64_t *v = settings->value;
 
-	in->bad |= burst > QUOTA_BURST_MAX || interval_ms > QUOTA_INTERVAL_MAX_MS;
-	return (struct quota_rate){ (uint32_t)burst, (uint32_t)interval_ms };
-}
-
-void quota_config_decode(struct quota_config *config, struct cursor *in)
-{
-	config->sends = decode_rate(in);
-	config->non_contact = decode_rate(in);
-	config->storage_bytes = cursor_varint(in);
-	in->bad |= config->storage_bytes > QUOTA_STORAGE_MAX;
+	return v[QUOTA_SEND_BURST] <= QUOTA_BURST_MAX &&
+	       v[QUOTA_SEND_INTERVAL_MS] <= QUOTA_INTERVAL_MAX_MS &&
+	       v[QUOTA_NON_CONTACT_BURST] <= QUOTA_BURST_MAX &&
+	       v[QUOTA_NON_CONTACT_INTERVAL_MS] <= QUOTA_INTERVAL_MAX_MS &&
+	       v[QUOTA_STORAGE_BYTES] <= QUOTA_STORAGE_MAX;
 }

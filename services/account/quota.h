@@ -6,7 +6,7 @@
 #ifndef QUIPU_SERVICES_ACCOUNT_QUOTA_H
 #define QUIPU_SERVICES_ACCOUNT_QUOTA_H
 
-#include "base/buf.h"
+#include "consensus/shard/fsm.h"
 
 #include <stdint.h>
 
@@ -48,10 +48,31 @@ enum send_limit {
 /* Returns the static name of a limit for the `bucket` of a 429 response. Accepts any number. */
 const char *send_limit_name(uint32_t limit);
 
-struct cursor;
-/* The encoding is five varints, in the order of the fields. The decoder sets in->bad if the
- * input is short or a value is out of range. */
-void quota_config_encode(struct buf *out, const struct quota_config *config);
-void quota_config_decode(struct quota_config *config, struct cursor *in);
+/* Positions of the limits in the settings of a batch. */
+enum quota_setting {
+	QUOTA_SEND_BURST,
+	QUOTA_SEND_INTERVAL_MS,
+	QUOTA_NON_CONTACT_BURST,
+	QUOTA_NON_CONTACT_INTERVAL_MS,
+	QUOTA_STORAGE_BYTES,
+};
+
+/* Converts limits into the form that node_config.settings takes. */
+struct fsm_settings quota_to_settings(struct quota_config config);
+/* Returns true if every limit is within its range. */
+bool quota_settings_valid(const struct fsm_settings *settings);
+
+/* Returns the limits of the batch being applied. */
+static inline struct quota_config quota_of_batch(const struct machine *m)
+{
+	const uint64_t *v = m->settings.value;
+
+	return (struct quota_config){
+		.sends = { (uint32_t)v[QUOTA_SEND_BURST], (uint32_t)v[QUOTA_SEND_INTERVAL_MS] },
+		.non_contact = { (uint32_t)v[QUOTA_NON_CONTACT_BURST],
+				 (uint32_t)v[QUOTA_NON_CONTACT_INTERVAL_MS] },
+		.storage_bytes = v[QUOTA_STORAGE_BYTES],
+	};
+}
 
 #endif

@@ -41,7 +41,8 @@ static uint8_t *drained_storage_row(struct machine *m, uint64_t account)
 		return row;
 	steps = (m->time_ms - since_ms) / DRAIN_STEP_MS;
 	used = get_u64(row + STORAGE_USED);
-	drained = steps < DRAIN_STEPS ? steps * m->quota.storage_bytes / DRAIN_STEPS : used;
+	drained = steps < DRAIN_STEPS ? steps * quota_of_batch(m).storage_bytes / DRAIN_STEPS :
+					used;
 	put_u64(row + STORAGE_USED, used > drained ? used - drained : 0);
 	put_u64(row + STORAGE_DRAINED_MS, since_ms + steps * DRAIN_STEP_MS);
 	row_dirty(m->store, row);
@@ -50,7 +51,7 @@ static uint8_t *drained_storage_row(struct machine *m, uint64_t account)
 
 bool storage_quota_exhausted(struct machine *m, uint64_t account, bool reserve)
 {
-	uint64_t limit = m->quota.storage_bytes;
+	uint64_t limit = quota_of_batch(m).storage_bytes;
 	const uint8_t *row = limit ? drained_storage_row(m, account) : NULL;
 
 	return row && get_u64(row + STORAGE_USED) >= limit + (reserve ? limit / 16 : 0);
@@ -61,7 +62,7 @@ void storage_quota_charge(struct machine *m, uint64_t account, uint32_t bytes)
 	uint64_t key = __builtin_bswap64(account);
 	uint8_t *row;
 
-	if (!m->quota.storage_bytes)
+	if (!quota_of_batch(m).storage_bytes)
 		return;
 	row = drained_storage_row(m, account);
 	if (!row) {
@@ -102,8 +103,8 @@ static uint8_t *find_bucket(struct machine *m, const uint8_t key[9], uint64_t se
 uint64_t send_limit_take(struct machine *m, enum send_limit limit, uint64_t recipient,
 			 uint64_t sender, uint32_t bytes)
 {
-	struct quota_rate rate = limit == SEND_LIMIT_CONTACT ? m->quota.sends :
-							       m->quota.non_contact;
+	struct quota_rate rate = limit == SEND_LIMIT_CONTACT ? quota_of_batch(m).sends :
+							       quota_of_batch(m).non_contact;
 	uint64_t tokens = 1, full_ms, empty_ms, next_ms;
 	uint8_t key[9], *bucket;
 

@@ -8,6 +8,7 @@
 #ifndef QUIPU_SERVICES_ACCOUNT_QUOTA_FSM_H
 #define QUIPU_SERVICES_ACCOUNT_QUOTA_FSM_H
 
+#include "services/account/quota.h"
 #include "services/chat/chat_impl.h"
 
 /* True for the classes that a person sees: messages, controls and calls. */

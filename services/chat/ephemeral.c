@@ -2,6 +2,7 @@
 #include "base/assert.h"
 #include "services/account/contact.h"
 #include "consensus/node_impl.h"
+#include "services/chat/chat_fsm.h"
 
 #include <stdlib.h>
 

@@ -6,18 +6,13 @@
 void machine_event(struct machine *m, uint64_t account, uint32_t device, const char *kind,
 		   const uint8_t nonce[16], const uint8_t *payload, uint32_t len)
 {
-	struct record *rec = &m->recs[m->n_recs];
+	struct record *rec = fsm_add_record(m, RECORD_DIRECTORY, nonce);
 	uint8_t *row = machine_account(m, account), id[SHA256_LEN];
 
-	AN(row && m->n_recs < MACHINE_RECORDS_MAX);
+	AN(row);
 	put_u64(row + A_LAST_N, get_u64(row + A_LAST_N) + 1);
 	row_dirty(m->store, row);
-	memset(rec, 0, sizeof *rec);
-	rec->kind = RECORD_DIRECTORY;
 	rec->cls = 7;
-	rec->offset = store_meta(m->store)->next_offset + m->n_recs;
-	rec->time_ms = m->time_ms;
-	rec->lamport = machine_clock(m) + 1;
 	rec->key = rec->sender = account;
 	rec->n = get_u64(row + A_LAST_N);
 	rec->device = device;
@@ -26,10 +21,7 @@ void machine_event(struct machine *m, uint64_t account, uint32_t device, const c
 	memcpy(rec->mid, id, 16);
 	rec->headers = (const uint8_t *)kind;
 	rec->headers_len = (uint32_t)strlen(kind);
-	memcpy(rec->nonce, nonce, 16);
 	rec->payload = payload;
 	rec->payload_len = len;
-	m->n_recs++;
-	if (get_u32(row + A_FLAGS) & ACCOUNT_PUSH)
-		machine_wake_due(m, rec->offset);
+	services_record_appended(m, get_u32(row + A_FLAGS), rec->offset);
 }

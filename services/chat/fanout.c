@@ -3,8 +3,10 @@
 #include "base/assert.h"
 #include "base/logf.h"
 #include "base/metric.h"
+#include "services/chat/chat_fsm.h"
 #include "services/chat/group.h"
 #include "consensus/node_impl.h"
+#include "services/client.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -33,7 +35,7 @@ struct fan_job {
 	struct fan *fan;
 	struct fan_item *item;
 	struct fan_target *target;
-	struct node_call call;
+	struct service_call call;
 	uint32_t n, raw;
 	bool sent;
 	uint8_t members[]; /* 8 x n */
@@ -62,7 +64,7 @@ struct fan {
 	unsigned n_items, n_jobs, flying;
 	uint64_t raw;
 	uint64_t retry_ms; /* the earliest of its targets'; UINT64_MAX: none */
-	struct node_call mark;
+	struct service_call mark;
 	bool marking, more; /* more: there may be records behind `next` */
 	struct buf out;
 };
@@ -352,7 +354,7 @@ static void target_again(struct fan *f, struct fan_target *t)
 		container_of(l, struct fan_job, link)->sent = false;
 }
 
-static void on_copied(struct node_call *c, int status, const struct result *r)
+static void on_copied(struct service_call *c, int status, const struct result *r)
 {
 	struct fan_job *j = c->arg;
 	struct fan_target *t = j->target;
@@ -410,8 +412,8 @@ static void job_send(struct fan *f, struct fan_job *j, const struct fan_job *bef
 	f->flying++;
 	j->target->flying++;
 	j->target->flying_raw += j->raw;
-	j->call = (struct node_call){ .cb = on_copied, .arg = j };
-	node_propose(f->node, j->target->shard, &cmd, &j->call);
+	j->call = (struct service_call){ .cb = on_copied, .arg = j };
+	service_propose(node_client(f->node), j->target->shard, &cmd, &j->call);
 }
 
 static bool target_send(struct fan *f, struct fan_target *t)
@@ -438,7 +440,7 @@ static bool target_send(struct fan *f, struct fan_target *t)
 
 /* ---- the mark -------------------------------------------------------------------- */
 
-static void on_marked(struct node_call *c, int status, const struct result *r)
+static void on_marked(struct service_call *c, int status, const struct result *r)
 {
 	struct fan *f = c->arg;
 
@@ -467,8 +469,8 @@ static bool fan_mark(struct fan *f)
 	chat_mark_cmd(&cmd, f->done, &f->out);
 	f->asked = f->done;
 	f->marking = true;
-	f->mark = (struct node_call){ .cb = on_marked, .arg = f };
-	node_propose(f->node, f->shard->id, &cmd, &f->mark);
+	f->mark = (struct service_call){ .cb = on_marked, .arg = f };
+	service_propose(node_client(f->node), f->shard->id, &cmd, &f->mark);
 	return true;
 }
 

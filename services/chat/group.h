@@ -26,7 +26,8 @@
 #ifndef QUIPU_SERVICES_CHAT_GROUP_H
 #define QUIPU_SERVICES_CHAT_GROUP_H
 
-#include "consensus/cmd.h"
+#include "services/command.h"
+#include "consensus/shard/fsm.h"
 
 #define CHAT_ID (1ull << 63)	 /* group ids have it, accounts have not */
 #define CHAT_LEAVES (1ull << 63) /* in COPY: this is the member's last record */
@@ -46,8 +47,8 @@
 /* With CHAT_FLAG_LOST: notify only the group whose id is in the first 8 bytes of `mid`. */
 #define CHAT_FLAG_ONE_GROUP (1u << 21)
 /* Bytes of records that one command may make, and one batch. */
-#define CHAT_RAW_MAX (384u << 10)
-#define CHAT_RECORD_OVERHEAD 160 /* of a copy, beside its body */
+#define CHAT_RAW_MAX BATCH_EXTRA_BYTES_MAX
+#define CHAT_RECORD_OVERHEAD FSM_RECORD_OVERHEAD /* of a copy, beside its body */
 
 enum chat_op {
 	CHAT_SEND = 1,

@@ -400,8 +400,8 @@ int machine_group_lost(struct machine *m, uint64_t group, uint64_t account,
 	return 0;
 }
 
-int machine_apply_group(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
-			struct result *r, struct err *e)
+static int apply_command(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+			 struct result *r, struct err *e)
 {
 	struct cmd_send s;
 	uint32_t gepoch;
@@ -502,8 +502,8 @@ static int query_record(struct machine *m, uint64_t group, uint64_t account, con
 	return rv;
 }
 
-int machine_query_group(struct machine *m, const struct query *q, struct result *r, struct buf *out,
-			struct err *e)
+static int execute_query(struct machine *m, const struct query *q, struct result *r,
+			 struct buf *out, struct err *e)
 {
 	uint64_t account = q->key_len == CHAT_KEY ? get_u64(q->key + 1) : 0;
 
@@ -529,3 +529,20 @@ int machine_query_group(struct machine *m, const struct query *q, struct result 
 	r->status = ST_BAD_REQUEST;
 	return 0;
 }
+
+static void estimate_cost(const struct cmd *c, struct command_cost *cost)
+{
+	unsigned records;
+
+	chat_weight(c, &records, &cost->extra_bytes);
+	if (records)
+		cost->records = records;
+	cost->needs_space = chat_op(c) != CHAT_MARK;
+}
+
+const struct service_ops group_service = {
+	.type = CMD_GROUP,
+	.apply = apply_command,
+	.query = execute_query,
+	.cost = estimate_cost,
+};

@@ -171,7 +171,7 @@ static bool add_invitation(struct machine *m, uint64_t account, uint64_t group, 
 
 	for (at = 0; at < len; at += INVITATION_SIZE)
 		pending += get_u64(row + at + 8) == inviter;
-	if (m->quota.non_contact.burst && pending >= m->quota.non_contact.burst)
+	if (quota_of_batch(m).non_contact.burst && pending >= quota_of_batch(m).non_contact.burst)
 		return false;
 	if (len == INVITATIONS_MAX * INVITATION_SIZE) {
 		if (!settle_decided_invitation(m, account))

@@ -108,8 +108,8 @@ uint64_t mailbox_append(struct machine *m, uint64_t account, enum mailbox_pool p
 
 	put_u64(row + A_LAST_N, n);
 	row_dirty(m->store, row);
-	if (get_u32(row + A_FLAGS) & ACCOUNT_PUSH)
-		machine_wake_due(m, store_meta(m->store)->next_offset + m->n_recs);
+	services_record_appended(m, get_u32(row + A_FLAGS),
+				 store_meta(m->store)->next_offset + m->n_recs);
 	if (pool == POOL_CONTACTS || m->level < FEATURE_ISOLATION)
 		return n;
 	run = current_run(m, account, pool, floor);

@@ -63,7 +63,7 @@ static bool page_record(void *arg, const struct record *rec)
 	record_put_wire(pg->out, hidden ? &gone : rec);
 	pg->r->n_records++;
 	pg->r->next = rec->n;
-	return pg->out->len < RESULT_RECORDS_MAX - 2 * RECORD_PAYLOAD_MAX;
+	return pg->out->len < RESULT_DATA_MAX - 2 * RECORD_PAYLOAD_MAX;
 }
 
 /* The oldest number that is kept, exactly when the device (or who asks for `from`)
@@ -75,38 +75,15 @@ static int query_oldest(struct machine *m, const struct query *q, struct result 
 	return r->status ? 0 : store_key_oldest(m->store, q->account, from, &r->inbox_oldest, e);
 }
 
-int machine_query(struct machine *m, const struct query *q, struct result *r, struct buf *records,
-		  struct err *e)
+int inbox_query(struct machine *m, const struct query *q, struct result *r, struct buf *records,
+		struct err *e)
 {
 	struct page pg = { .r = r, .out = records };
 	uint32_t limit = q->limit ? q->limit : 100;
 	size_t bytes = q->max_bytes ? q->max_bytes : QUERY_BYTES_MAX;
 	uint64_t oldest = 1;
-	int rv = 0;
+	int rv;
 
-	memset(r, 0, sizeof *r);
-	r->shard = m->shard;
-	buf_clear(records);
-	if (q->type == QUERY_NODES) {
-		machine_query_nodes(m, r, records);
-		return store_check(m->store, e);
-	}
-	if (q->type == QUERY_MARK) {
-		r->n = store_meta(m->store)->applied_index;
-		r->lamport = store_meta(m->store)->clock;
-		r->offset = store_meta(m->store)->next_offset;
-		return store_check(m->store, e);
-	}
-	switch ((int)q->type) {
-#define X(NAME, number, name, level)                            \
-	case QUERY_##NAME:                                      \
-		rv = machine_query_##name(m, q, r, records, e); \
-		r->records = records->data;                     \
-		r->records_len = records->len;                  \
-		return rv ? rv : store_check(m->store, e);
-#include "consensus/shard/service.tbl"
-#undef X
-	}
 	query_account(m, q, r);
 	rv = store_check(m->store, e);
 	if (!rv && q->type == QUERY_ACCOUNT)
@@ -142,7 +119,5 @@ int machine_query(struct machine *m, const struct query *q, struct result *r, st
 		}
 		r->complete = r->n_records == 0 || r->next <= oldest;
 	}
-	r->records = records->data;
-	r->records_len = records->len;
-	return rv ? rv : store_check(m->store, e);
+	return rv;
 }

@@ -6,44 +6,6 @@
 #include "base/cursor.h"
 #include "services/account/quota_fsm.h"
 
-static uint8_t *policy(struct machine *m)
-{
-	uint32_t len;
-	uint8_t *row = row_get(m->store, T_RETAIN, "policy", 6, &len);
-
-	return row ? row : row_put(m->store, T_RETAIN, "policy", 6, POLICY_ROW);
-}
-
-static void policy_raise(struct machine *m, enum policy_row field, uint64_t to)
-{
-	uint8_t *row = policy(m);
-
-	put_u64(row + field, to);
-	row_dirty(m->store, row);
-}
-
-uint64_t machine_policy(struct machine *m, enum policy_row field)
-{
-	uint32_t len;
-	const uint8_t *row = row_get(m->store, T_RETAIN, "policy", 6, &len);
-
-	return row ? get_u64(row + field) : 0;
-}
-
-uint64_t machine_ttl_ms(struct machine *m)
-{
-	uint64_t ttl = machine_policy(m, P_TTL);
-
-	return ttl ? ttl : TTL_MAX_S * 1000ull;
-}
-
-uint64_t machine_retain_epoch(struct machine *m)
-{
-	return machine_policy(m, P_EPOCH);
-}
-
-/* ---- receipts ------------------------------------------------------------------- */
-
 static void receipt_key(uint8_t key[20], uint64_t account, uint32_t device, uint64_t id)
 {
 	account = __builtin_bswap64(account);
@@ -85,96 +47,47 @@ bool machine_remembers(struct machine *m, uint64_t account, uint32_t device, uin
 	return row && machine_set_has(row, id, &at) && at == offset;
 }
 
-/* Those that the sets still name; the others nobody can ask for any more. */
-static int apply_receipts(struct machine *m, const struct cmd_retain *c)
+/* A retried send must get its original acknowledgement even after its record is trimmed. */
+static void summarize_record(struct machine *m, const struct survey_fact *f, struct buf *out)
 {
-	struct cursor in = cursor_of(c->bytes, c->bytes_len);
+	struct retain_receipt r = { .from = f->sender,
+				    .id = f->seq << 1 | f->part,
+				    .offset = f->offset,
+				    .lamport = f->lamport,
+				    .stamp = f->stamp,
+				    .time_ms = f->time_ms,
+				    .n = f->n,
+				    .device = f->device };
+
+	if (!f->seq || !machine_remembers(m, r.from, r.device, r.id, r.offset))
+		return;
+	memcpy(r.mid, f->mid, 16);
+	retain_receipt_put(out, &r);
+}
+
+static void skip_summary(struct cursor *in)
+{
 	struct retain_receipt r;
 
-	if (c->end > store_meta(m->store)->next_offset)
-		return ST_BAD_REQUEST;
-	while (cursor_left(&in)) {
-		uint8_t key[20], *row;
-
-		AZ(retain_receipt_get(&r, &in)); /* it was decoded before */
-		if (!machine_remembers(m, r.from, r.device, r.id, r.offset))
-			continue;
-		receipt_key(key, r.from, r.device, r.id);
-		row = row_put(m->store, T_RECEIPT, key, 20, RECEIPT_ROW);
-		memcpy(row + R_MID, r.mid, 16);
-		put_u64(row + R_LAMPORT, r.lamport);
-		put_u64(row + R_STAMP, r.stamp);
-		put_u64(row + R_TIME, r.time_ms);
-		put_u64(row + R_N, r.n);
-	}
-	if (c->end > machine_policy(m, P_KEPT))
-		policy_raise(m, P_KEPT, c->end);
-	m->kept = machine_policy(m, P_KEPT);
-	return ST_OK;
+	retain_receipt_get(&r, in);
 }
 
-/* ---- records of what went -------------------------------------------------------- */
-
-static void event(struct machine *m, uint8_t kind, uint64_t account, const uint8_t nonce[16],
-		  const uint8_t *payload, uint32_t len)
+static void save_summary(struct machine *m, struct cursor *in)
 {
-	struct record *rec = &m->recs[m->n_recs];
+	struct retain_receipt r;
+	uint8_t key[20], *row;
 
-	memset(rec, 0, sizeof *rec);
-	rec->kind = kind;
-	rec->offset = store_meta(m->store)->next_offset + m->n_recs;
-	rec->time_ms = m->time_ms;
-	rec->lamport = machine_clock(m) + 1;
-	rec->key = account;
-	memcpy(rec->nonce, nonce, 16);
-	rec->payload = payload;
-	rec->payload_len = len;
-	m->n_recs++;
+	AZ(retain_receipt_get(&r, in));
+	if (!machine_remembers(m, r.from, r.device, r.id, r.offset))
+		return;
+	receipt_key(key, r.from, r.device, r.id);
+	row = row_put(m->store, T_RECEIPT, key, 20, RECEIPT_ROW);
+	memcpy(row + R_MID, r.mid, 16);
+	put_u64(row + R_LAMPORT, r.lamport);
+	put_u64(row + R_STAMP, r.stamp);
+	put_u64(row + R_TIME, r.time_ms);
+	put_u64(row + R_N, r.n);
 }
-
-/* ---- trim and rewrite --------------------------------------------------------------- */
-
-static int apply_trim(struct machine *m, const struct cmd_retain *c, const uint8_t nonce[16])
-{
-	uint64_t mark, end;
-
-	/* Members elsewhere have still to be told of what lies there. */
-	if (machine_fanout(m, &mark, &end) && c->end > mark)
-		return ST_HELD;
-	if (c->base < store_trimmed(m->store) || c->base >= c->end ||
-	    c->end > store_meta(m->store)->next_offset)
-		return ST_BAD_REQUEST;
-	store_trim(m->store, c->base, c->end, c->end);
-	policy_raise(m, P_TRIMS, machine_policy(m, P_TRIMS) + 1);
-	/* What the command said, for who asks later why records are missing. */
-	event(m, RECORD_TRIM, 0, nonce, c->raw, c->raw_len);
-	return ST_OK;
-}
-
-static bool next_generation(struct machine *m, const struct cmd_retain *c)
-{
-	return c->base >= store_trimmed(m->store) && c->base < c->end &&
-	       c->end <= store_meta(m->store)->next_offset &&
-	       c->gen == store_wanted(m->store, c->base) + 1;
-}
-
-static int apply_dead(struct machine *m, const struct cmd_retain *c)
-{
-	if (!next_generation(m, c) || (uint64_t)c->block * DEAD_BLOCK >= c->end - c->base)
-		return ST_BAD_REQUEST;
-	store_dead(m->store, c->base, c->gen, c->block, c->bytes, c->bytes_len);
-	return ST_OK;
-}
-
-static int apply_want(struct machine *m, const struct cmd_retain *c)
-{
-	if (!next_generation(m, c))
-		return ST_BAD_REQUEST;
-	store_want(m->store, c->base, c->end, c->gen);
-	return ST_OK;
-}
-
-/* ---- policy, hold, erasure ------------------------------------------------------------ */
 
 static int apply_hold(struct machine *m, uint64_t account, bool on)
 {
@@ -186,7 +99,7 @@ static int apply_hold(struct machine *m, uint64_t account, bool on)
 	flags = get_u32(row + A_FLAGS) & ~ACCOUNT_HELD;
 	put_u32(row + A_FLAGS, on ? flags | ACCOUNT_HELD : flags);
 	row_dirty(m->store, row);
-	policy_raise(m, P_EPOCH, machine_policy(m, P_EPOCH) + 1);
+	fsm_invalidate_scans(m);
 	return ST_OK;
 }
 
@@ -218,56 +131,27 @@ static int apply_erase(struct machine *m, uint64_t account, const uint8_t nonce[
 		put_u32(d + D_EPOCH, get_u32(d + D_EPOCH) + 1);
 		put_u32(d + D_FLAGS, get_u32(d + D_FLAGS) | DEVICE_REMOVED);
 		row_dirty(m->store, d);
-		machine_auth_removed(m, account, devices[i]);
-		machine_keys_removed(m, account, devices[i]);
-		machine_push_removed(m, account, devices[i]);
+		services_device_removed(m, account, devices[i]);
 	}
-	machine_auth_erased(m, account);
-	machine_keys_erased(m, account);
-	machine_contact_erased(m, account);
-	machine_media_erased(m, account);
+	services_account_erased(m, account);
 	machine_quota_erased(m, account);
 	m->devices_removed = true;
 	m->erased++;
-	event(m, RECORD_ERASE, account, nonce, NULL, 0);
+	fsm_add_record(m, RECORD_ERASE, nonce)->key = account;
 	machine_groups_tell(m, account, 0);
 	return ST_OK;
 }
 
 int machine_apply_retain(struct machine *m, const struct cmd *c, const uint8_t nonce[16])
 {
-	const struct cmd_retain *r = &c->retain;
-
-	switch (r->op) {
-	case RETAIN_TRIM:
-	case RETAIN_DEAD:
-	case RETAIN_WANT:
-		/* Found under rules that have changed meanwhile. */
-		if (r->epoch != machine_policy(m, P_EPOCH))
-			return ST_SETTLED;
-		return r->op == RETAIN_TRIM ? apply_trim(m, r, nonce) :
-		       r->op == RETAIN_DEAD ? apply_dead(m, r) :
-					      apply_want(m, r);
-	case RETAIN_RECEIPTS:
-		return apply_receipts(m, r);
-	case RETAIN_ROLL:
-		m->roll = true;
-		return ST_OK;
-	case RETAIN_POLICY:
-		policy_raise(m, P_TTL, r->ttl_ms);
-		policy_raise(m, P_EPOCH, machine_policy(m, P_EPOCH) + 1);
-		return ST_OK;
-	case RETAIN_HOLD:
-		return apply_hold(m, c->account, r->on);
-	case RETAIN_ERASE:
-		return apply_erase(m, c->account, nonce);
-	}
-	return ST_BAD_REQUEST;
+	if (c->retain.op == RETAIN_HOLD)
+		return apply_hold(m, c->account, c->hold);
+	return apply_erase(m, c->account, nonce);
 }
 
 int machine_floor_by_trim(struct machine *m, uint64_t account, struct err *e)
 {
-	uint32_t trims = (uint32_t)machine_policy(m, P_TRIMS) << ACCOUNT_TRIMS, flags;
+	uint32_t trims = (uint32_t)fsm_trim_count(m) << ACCOUNT_TRIMS, flags;
 	uint64_t oldest, floor;
 	uint8_t *row;
 	int rv;
@@ -286,15 +170,6 @@ int machine_floor_by_trim(struct machine *m, uint64_t account, struct err *e)
 		put_u64(row + A_FLOOR, oldest - 1);
 	row_dirty(m->store, row);
 	return 0;
-}
-
-/* ---- for the leader's look ------------------------------------------------------------ */
-
-uint64_t machine_ttl_of(const struct survey_fact *f, uint64_t ttl_ms)
-{
-	uint64_t own = f->ttl * 1000ull;
-
-	return own && own < ttl_ms ? own : ttl_ms;
 }
 
 enum retain_verdict machine_judge(struct machine *m, const struct survey_fact *f, uint64_t now_ms,
@@ -322,3 +197,19 @@ enum retain_verdict machine_judge(struct machine *m, const struct survey_fact *f
 		return VERDICT_ERASED;
 	return over || f->n <= get_u64(row + A_FLOOR) ? VERDICT_DEAD : VERDICT_LIVE;
 }
+
+/* Records that still await fan-out must stay in the log. */
+static bool may_trim(struct machine *m, uint64_t trim_end)
+{
+	uint64_t offset, end;
+
+	return !machine_fanout(m, &offset, &end) || trim_end <= offset;
+}
+
+const struct fsm_retention_ops chat_retention = {
+	.classify = machine_judge,
+	.may_trim = may_trim,
+	.summarize = summarize_record,
+	.skip_summary = skip_summary,
+	.save_summary = save_summary,
+};

@@ -41,7 +41,6 @@ static int answer_duplicate(struct machine *m, const struct cmd_send *s, uint64_
 	uint64_t base = store_meta(m->store)->next_offset;
 	int rv;
 
-	m->duplicates++;
 	if (offset < store_trimmed(m->store)) {
 		const uint8_t *kept = machine_receipt(m, s->from, s->device, s->seq << 1 | s->part);
 
@@ -166,11 +165,6 @@ static struct record *record_add(struct machine *m, const struct cmd_send *s,
 	rec->payload_len = s->body_len;
 	m->n_recs++;
 	return rec;
-}
-
-uint64_t machine_clock(const struct machine *m)
-{
-	return m->n_recs ? m->recs[m->n_recs - 1].lamport : store_meta(m->store)->clock;
 }
 
 /* The highest `seen` value below FEATURE_ISOLATION. */

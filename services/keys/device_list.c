@@ -228,7 +228,7 @@ static int apply_list(struct machine *m, const struct cmd *c, const uint8_t nonc
 
 /* ---- devices come and go ------------------------------------------------------------- */
 
-void machine_keys_removed(struct machine *m, uint64_t account, uint32_t device)
+static void on_device_removed(struct machine *m, uint64_t account, uint32_t device)
 {
 	uint8_t *row;
 	unsigned i;
@@ -245,7 +245,7 @@ void machine_keys_removed(struct machine *m, uint64_t account, uint32_t device)
 	}
 }
 
-void machine_keys_erased(struct machine *m, uint64_t account)
+static void on_account_erased(struct machine *m, uint64_t account)
 {
 	uint64_t id = __builtin_bswap64(account);
 	uint32_t epoch = machine_list_epoch(m, account);
@@ -427,8 +427,8 @@ static void query_devices(struct machine *m, const struct query *q, struct resul
 	}
 }
 
-int machine_query_keys(struct machine *m, const struct query *q, struct result *r, struct buf *out,
-		       struct err *e)
+static int execute_query(struct machine *m, const struct query *q, struct result *r,
+			 struct buf *out, struct err *e)
 {
 	struct keys_counts counts;
 	uint8_t what = q->key_len ? q->key[0] : 0;
@@ -476,8 +476,8 @@ int machine_query_keys(struct machine *m, const struct query *q, struct result *
 	return 0;
 }
 
-int machine_apply_keys(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
-		       struct result *r, struct err *e)
+static int apply_command(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+			 struct result *r, struct err *e)
 {
 	const uint8_t *row = machine_account(m, c->account);
 
@@ -501,3 +501,11 @@ int machine_apply_keys(struct machine *m, const struct cmd *c, const uint8_t non
 	}
 	return 0;
 }
+
+const struct service_ops keys_service = {
+	.type = CMD_KEYS,
+	.apply = apply_command,
+	.query = execute_query,
+	.device_removed = on_device_removed,
+	.account_erased = on_account_erased,
+};

@@ -11,7 +11,7 @@
 #define QUIPU_SERVICES_KEYS_KEYLOG_IMPL_H
 
 #include "base/proto/keylog.h"
-#include "consensus/shard/fsm.h"
+#include "services/service.h"
 
 #define KEYLOG_FAN 16u /* 1 << KEYLOG_BITS */
 #define KEYLOG_BITS 4u

@@ -14,7 +14,7 @@
 #include "base/buf.h"
 #include "base/cursor.h"
 #include "base/err.h"
-#include "consensus/cmd.h"
+#include "services/command.h"
 
 #define KEYS_TOKEN_LEN 16
 #define KEYS_ONE_MAX 200 /* one-time keys kept for a device */

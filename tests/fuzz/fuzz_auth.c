@@ -11,6 +11,7 @@
 #include "consensus/raft/raft_group.h"
 #include "consensus/shard/fsm.h"
 #include "tests/lib/disk_sim.h"
+#include "tests/lib/fsm_driver.h"
 #include "tests/lib/kv_mem.h"
 
 #include <stdlib.h>
@@ -49,7 +50,7 @@ static void replica_open(struct replica *r, unsigned which)
 	AZ(store_open(&r->m.store, disk_sim_start(r->medium), &kv_mem, NULL, &cfg, &e));
 	r->m.shard = 7;
 	r->m.recs = r->recs;
-	r->m.results = r->results;
+	fsm_driver_init(&r->m);
 	r->m.reply = &r->reply;
 }
 
@@ -99,7 +100,7 @@ static void apply(struct replica *r, const struct cmd *c, uint64_t index, uint64
 	memcpy(entry_payload(x), b.data, b.len);
 	x->term = 1;
 	x->index = index;
-	if (machine_apply(&r->m, x, &n, &e))
+	if (fsm_driver_apply(&r->m, x, r->results, &n, &e))
 		WRONG(e.msg);
 	AN(n == 1);
 	entry_unref(x);

@@ -3,7 +3,7 @@
  * commands, queries and records have one spelling only. */
 #include "base/assert.h"
 #include "base/cursor.h"
-#include "consensus/cmd.h"
+#include "services/command.h"
 
 #include <string.h>
 

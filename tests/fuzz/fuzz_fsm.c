@@ -203,8 +203,8 @@ static void model_apply(struct model *m, const struct cmd *c, struct result *r)
 		break;
 	case CMD_RETAIN:
 		break; /* tests/unit/services/test_retention.c */
-#define X(NAME, number, name, level) case CMD_##NAME:
-#include "consensus/shard/service.tbl"
+#define X(NAME, number, level) case CMD_##NAME:
+#include "services/service.tbl"
 #undef X
 		break; /* tests of their own */
 	}
@@ -227,7 +227,7 @@ static void apply(struct script *s, struct replica *r, uint64_t index, unsigned 
 {
 	struct err e;
 
-	if (machine_apply(&r->m, s->entry[index], n, &e))
+	if (fsm_driver_apply(&r->m, s->entry[index], results, n, &e))
 		WRONG(e.msg);
 }
 

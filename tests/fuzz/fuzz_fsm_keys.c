@@ -100,7 +100,7 @@ static void apply(void)
 	x->index = ++s->last;
 	s->entry[s->last] = x;
 	for (k = 0; k < 2; k++) {
-		AZ(machine_apply(&s->r[k].m, x, &n, &e));
+		AZ(fsm_driver_apply(&s->r[k].m, x, results, &n, &e));
 		for (i = 0; i < n; i++) {
 			result_encode(&said[k], &results[i]);
 			if (s->takes[i])

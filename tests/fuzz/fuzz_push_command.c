@@ -5,6 +5,7 @@
 #define MACHINE_WORLD_ASSERTS
 #include "base/logf.h"
 #include "push/command.h"
+#include "push/fsm.h"
 #include "tests/unit/services/fsm_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

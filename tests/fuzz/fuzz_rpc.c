@@ -10,6 +10,7 @@
 #include "base/logf.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_impl.h"
+#include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <string.h>
@@ -21,7 +22,7 @@ enum { MSG_FIRST = 16, MSG_LAST = 24, CHANGES_FIRST = 40, CHANGES_LAST = 47 };
 enum { CHANGES_MAX = 8 };
 
 struct own_call {
-	struct node_call call;
+	struct service_call call;
 	unsigned node; /* 0: never asked */
 	unsigned answers;
 	bool cancelled;
@@ -60,7 +61,7 @@ static void no_log(void *arg, const char *line)
 	(void)line;
 }
 
-static void on_result(struct node_call *c, int status, const struct result *r)
+static void on_result(struct service_call *c, int status, const struct result *r)
 {
 	struct own_call *x = c->arg;
 
@@ -168,15 +169,15 @@ static void ask(struct script *s, struct cursor *c)
 				   .limit = 10,
 				   .max_bytes = 1000 };
 
-		node_query(n, 0, &q, &x->call);
+		service_query(node_client(n), 0, &q, &x->call);
 	} else {
 		struct cmd cmd = { .type = how & 4 ? CMD_DEVICE_ADD : CMD_ACCOUNT_ADD,
 				   .account = 7 };
 
-		node_propose(n, 0, &cmd, &x->call);
+		service_propose(node_client(n), 0, &cmd, &x->call);
 	}
-	if (call_priv(&x->call)->remote)
-		s->ids[x->node] = call_priv(&x->call)->id;
+	if (call_priv(&x->call.raw)->remote)
+		s->ids[x->node] = call_priv(&x->call.raw)->id;
 }
 
 static void on_changed(struct node_change_call *c, int status, const char *why)
@@ -233,7 +234,7 @@ static void cancel(struct script *s, struct cursor *c)
 	if (!x->node || x->answers || x->cancelled)
 		return;
 	x->cancelled = true;
-	node_call_cancel(s->world.nodes[x->node].node, &x->call);
+	service_cancel(node_client(s->world.nodes[x->node].node), &x->call);
 }
 
 static void subscribe(struct script *s, struct cursor *c)

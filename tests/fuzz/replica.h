@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "consensus/shard/fsm.h"
 #include "tests/lib/disk_sim.h"
+#include "tests/lib/fsm_driver.h"
 #include "tests/lib/kv_mem.h"
 
 struct replica {
@@ -43,7 +44,7 @@ static inline void replica_start(struct replica *r)
 	AZ(store_open(&r->m.store, disk_sim_start(r->medium), &kv_mem, NULL, &r->cfg, &e));
 	r->m.shard = r->cfg.shard;
 	r->m.recs = recs;
-	r->m.results = results;
+	fsm_driver_init(&r->m);
 	r->m.reply = &reply;
 	r->checkpoint = false;
 }
@@ -90,7 +91,7 @@ static inline void replica_crash(struct replica *r, bool power, struct entry *co
 	i = store_meta(r->m.store)->applied_index;
 	AN(i <= last);
 	while (++i <= last)
-		if (machine_apply(&r->m, entry[i], &n, &e))
+		if (fsm_driver_apply(&r->m, entry[i], results, &n, &e))
 			WRONG(e.msg);
 }
 

@@ -5,6 +5,7 @@
 #include "consensus/cluster/time_sync.h"
 #include "consensus/node_admin.h"
 #include "tests/lib/kv_mem.h"
+#include "tools/lib/service_list.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -265,6 +266,8 @@ bool world_start(struct world *w, unsigned node)
 	memset(cfg.disk_id, (int)node, 16);
 	cfg.journal.node_id = node;
 	cfg.joined = node > w->cfg.founders;
+	env.fsm = &services_fsm;
+	env.fsm_arg = quipu_services;
 	env.disk = wn->disk;
 	env.kv = &kv_mem;
 	env.net = w->cfg.nodes > 1 ? net_sim_start(w->net, node) : NULL;

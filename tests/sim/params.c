@@ -1,6 +1,7 @@
 /* Swarm: every seed draws its own sizes, and switches whole kinds of faults off,
  * so that rare combinations are not drowned by frequent ones. */
 #include "tests/sim/run.h"
+#include "services/account/quota.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -39,9 +40,10 @@ static void draw_node(struct node_config *n, struct rand *r, bool cluster)
 	n->batch_inflight = (uint32_t)PICK(r, 1, 2, 8);
 	n->snapshot_rate = 64u << 20;
 	n->feature_auto = true;
-	n->quota = (struct quota_config){ .sends = { 32, 10 },
-					  .non_contact = { 2, 2000 },
-					  .storage_bytes = QUOTA_STORAGE_MAX };
+	n->settings =
+		quota_to_settings((struct quota_config){ .sends = { 32, 10 },
+							 .non_contact = { 2, 2000 },
+							 .storage_bytes = QUOTA_STORAGE_MAX });
 	/* Without levels a full disk ends a node; with them it mostly does not. */
 	n->level = (struct level_config){
 		.warn = 85,
@@ -186,7 +188,7 @@ void params_draw(struct params *p, uint64_t seed)
 	/* After a small clock step a shard's time can stand still for up to CLOCK_STEP_MS, and
 	 * a tight send limit would not refill before the run has to settle. */
 	if (p->weight[FAULT_CLOCK] || p->weight[FAULT_CLOCK_LEAP] || p->weight[FAULT_STEP])
-		p->world.node.quota.sends.burst = QUOTA_BURST_MAX;
+		p->world.node.settings.value[QUOTA_SEND_BURST] = QUOTA_BURST_MAX;
 }
 
 #define PRINT(f, indent, fmt, ...) fprintf(f, "%s" fmt "\n", indent, __VA_ARGS__)

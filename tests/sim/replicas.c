@@ -5,6 +5,7 @@
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
 #include "consensus/node_impl.h"
+#include "services/account/account_fsm.h"
 #include "tests/sim/run.h"
 
 #include <inttypes.h>

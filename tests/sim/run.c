@@ -1,6 +1,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "consensus/node_impl.h"
+#include "services/account/account_fsm.h"
 #include "tests/sim/run.h"
 
 #include <inttypes.h>

@@ -11,6 +11,7 @@
 #include "base/proto/group_rules.h"
 #include "base/crypto/hash.h"
 #include "services/account/auth.h"
+#include "services/chat/chat_fsm.h"
 #include "services/chat/group.h"
 #include "consensus/node_impl.h"
 #include "tests/sim/run.h"

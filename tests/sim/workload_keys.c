@@ -10,6 +10,7 @@
 #include "base/bytes.h"
 #include "services/keys/keys.h"
 #include "consensus/node_impl.h"
+#include "services/service.h"
 #include "tests/lib/keychain.h"
 #include "tests/sim/run.h"
 

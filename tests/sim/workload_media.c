@@ -14,6 +14,7 @@
 #include "consensus/cluster/time_sync.h"
 #include "media/service.h"
 #include "media/cdn/origin.h"
+#include "services/service.h"
 #include "tests/lib/media_store_sim.h"
 #include "tests/sim/run.h"
 

@@ -10,6 +10,8 @@
 #include "base/bytes.h"
 #include "consensus/node_impl.h"
 #include "push/command.h"
+#include "push/fsm.h"
+#include "services/account/account_fsm.h"
 #include "tests/lib/push_sim.h"
 #include "tests/sim/run.h"
 

@@ -173,7 +173,7 @@ class Problems:
 
     def __init__(self, rows, own):
         self.all = {name: (int(http), title) for _, _, http, name, title
-                    in rows("consensus/status.tbl") if int(http) >= 400}
+                    in rows("services/status.tbl") if int(http) >= 400}
         self.all.update({name: tuple(said) for name, said in own.items()})
         self.responses, self.used = {}, set()
 

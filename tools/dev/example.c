@@ -1,7 +1,7 @@
 /* Prints the encodings of one example message. tools/dev/gen-docs compiles and runs this
  * program and inserts its output into docs/reference/message-format.md. */
 #include "base/buf.h"
-#include "consensus/cmd.h"
+#include "services/command.h"
 #include "consensus/raft/raft_group.h"
 #include "log/segment/frame.h"
 

@@ -9,6 +9,8 @@
 #include "push/command.h"
 #include "log/meta/node_meta.h"
 #include "push/push.h"
+#include "services/client.h"
+#include "tools/lib/service_list.h"
 #include "tools/quipu-bench/fleet.h"
 
 #include <inttypes.h>
@@ -35,7 +37,7 @@ struct making {
 	void (*progress)(void *arg, size_t made);
 	void *arg;
 	struct one {
-		struct node_call call;
+		struct service_call call;
 		struct making *of;
 		uint64_t no, account;
 		uint32_t device, epoch;
@@ -72,7 +74,7 @@ static void begin(struct one *x)
 }
 
 /* Until the node leads and knows what is asked, it refuses; then the same again, soon. */
-static void on_done(struct node_call *c, int status, const struct result *r)
+static void on_done(struct service_call *c, int status, const struct result *r)
 {
 	struct one *x = c->arg;
 	struct making *m = x->of;
@@ -137,8 +139,8 @@ static void propose(struct one *x)
 		memcpy(c.send.mid, &x->account, sizeof x->account);
 		break;
 	}
-	x->call = (struct node_call){ .cb = on_done, .arg = x };
-	node_propose(m->node, node_shard_of(m->node, x->account), &c, &x->call);
+	x->call = (struct service_call){ .cb = on_done, .arg = x };
+	service_propose(node_client(m->node), node_shard_of(m->node, x->account), &c, &x->call);
 	buf_release(&b);
 	buf_release(&out);
 }
@@ -209,6 +211,8 @@ static int open_node(struct making *m, struct err *e)
 		.feature_auto = true,
 	};
 	const struct node_env env = { .disk = m->disk,
+				      .fsm = &services_fsm,
+				      .fsm_arg = quipu_services,
 				      .kv = &kv_lmdb,
 				      .clock = &clock_real,
 				      .rand = &rand_real,

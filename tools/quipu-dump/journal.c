@@ -1,7 +1,7 @@
 /* node.meta, members, known peers and the journal. */
 #include "base/alloc.h"
 #include "base/cursor.h"
-#include "consensus/cmd.h"
+#include "services/command.h"
 #include "consensus/raft/raft_group.h"
 #include "consensus/shard/fsm.h"
 #include "consensus/transport/peer_disks.h"

@@ -1,7 +1,7 @@
 /* The rows of a shard (state.mdb), read in a child process: LMDB checks nothing, and
  * a damaged file may crash its reader. */
 #include "base/bytes.h"
-#include "consensus/shard/fsm.h"
+#include "services/service.h"
 #include "log/store/store_impl.h"
 #include "tools/quipu-dump/dump.h"
 
@@ -34,7 +34,7 @@ static const char *table_name(unsigned t)
 	case T_##NAME:                    \
 		return name;
 #define ALSO(key, value)
-#include "consensus/shard/table.tbl"
+#include "services/table.tbl"
 #undef ALSO
 #undef X
 	default:

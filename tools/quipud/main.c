@@ -18,6 +18,8 @@
 #include "consensus/cluster/peers.h"
 #include "log/meta/node_meta.h"
 #include "tools/quipud/roles.h"
+#include "services/account/quota.h"
+#include "tools/lib/service_list.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -360,10 +362,11 @@ static int open_node(struct quipud *q, struct err *e)
 		.batch_bytes = (uint32_t)c->batch.bytes,
 		.batch_records = (uint32_t)c->batch.records,
 		.batch_inflight = (uint32_t)c->batch.inflight,
-		.quota = { .sends = { (uint32_t)c->sends.burst, (uint32_t)c->sends.refill_ms },
-			   .non_contact = { (uint32_t)c->sends.non_contact_burst,
-					    (uint32_t)c->sends.non_contact_refill_s * 1000 },
-			   .storage_bytes = c->quota.storage },
+		.settings = quota_to_settings((struct quota_config){
+			.sends = { (uint32_t)c->sends.burst, (uint32_t)c->sends.refill_ms },
+			.non_contact = { (uint32_t)c->sends.non_contact_burst,
+					 (uint32_t)c->sends.non_contact_refill_s * 1000 },
+			.storage_bytes = c->quota.storage }),
 		.level = { .warn = (unsigned)c->disk.warn,
 			   .refuse = (unsigned)c->disk.refuse,
 			   .readonly = (unsigned)c->disk.readonly,
@@ -386,6 +389,8 @@ static int open_node(struct quipud *q, struct err *e)
 	};
 	struct node_env env = {
 		.disk = q->disk,
+		.fsm = &services_fsm,
+		.fsm_arg = quipu_services,
 		.kv = &kv_lmdb,
 		.net = q->net,
 		.clock = &clock_real,

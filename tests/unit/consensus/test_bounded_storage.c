@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "consensus/node_impl.h"
+#include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -17,7 +18,7 @@ enum { SHARD = 1, ANNE = 11, BERT = 22, BODY = 40, SECOND = 1000000, SEGMENT = 6
 
 static struct story {
 	struct world w;
-	struct node_call call;
+	struct service_call call;
 	struct cmd cmd;
 	bool answered;
 	struct result res;
@@ -40,7 +41,7 @@ static struct node *node(void)
 	return t->w.nodes[1].node;
 }
 
-static void on_answer(struct node_call *c, int status, const struct result *r)
+static void on_answer(struct service_call *c, int status, const struct result *r)
 {
 	(void)c;
 	assert_int_equal(status, 0);
@@ -51,8 +52,8 @@ static void on_answer(struct node_call *c, int status, const struct result *r)
 static void propose(void)
 {
 	t->answered = false;
-	t->call = (struct node_call){ .cb = on_answer };
-	node_propose(node(), SHARD, &t->cmd, &t->call);
+	t->call = (struct service_call){ .cb = on_answer };
+	service_propose(node_client(node()), SHARD, &t->cmd, &t->call);
 	world_poke(&t->w, 1);
 	while (!t->answered)
 		run(1000);

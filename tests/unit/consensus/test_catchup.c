@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 #include "base/rand.h"
 #include "consensus/node_impl.h"
+#include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -17,7 +18,7 @@ enum { NODES = 3, SHARDS = 20, SENDS = 600, SECOND = 1000000, AWAY = 3, SENDER =
 
 static struct story {
 	struct world w;
-	struct node_call call;
+	struct service_call call;
 	unsigned answers;
 	int status;
 	unsigned shards;
@@ -40,7 +41,7 @@ static void run(uint64_t us)
 		fail_msg("%s", t->w.failure);
 }
 
-static void on_result(struct node_call *c, int status, const struct result *r)
+static void on_result(struct service_call *c, int status, const struct result *r)
 {
 	(void)c;
 	t->answers++;
@@ -53,8 +54,8 @@ static void propose(const struct cmd *cmd, uint32_t shard)
 
 	for (tries = 0; tries < 200; tries++) {
 		before = t->answers;
-		t->call = (struct node_call){ .cb = on_result };
-		node_propose(t->w.nodes[1].node, shard, cmd, &t->call);
+		t->call = (struct service_call){ .cb = on_result };
+		service_propose(node_client(t->w.nodes[1].node), shard, cmd, &t->call);
 		while (t->answers == before)
 			run(2000);
 		if (!t->status || t->status == ST_EXISTS)

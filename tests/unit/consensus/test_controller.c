@@ -3,6 +3,7 @@
 #include "consensus/node_impl.h"
 #include "consensus/cluster/replica_report.h"
 #include "consensus/cluster/controller.h"
+#include "services/client.h"
 #include "tests/unit/consensus/three_nodes.h"
 
 enum { SHARDS = 6 };
@@ -55,7 +56,7 @@ static struct {
 	int status;
 } told;
 
-static void on_set(struct node_call *c, int status, const struct result *r)
+static void on_set(struct service_call *c, int status, const struct result *r)
 {
 	(void)c;
 	told.done = true;
@@ -69,15 +70,15 @@ static bool answered(void)
 
 static void set_state(unsigned id, enum place_state s)
 {
-	static struct node_call call;
+	static struct service_call call;
 	struct member m = node_members(w->nodes[1].node)->m[id];
 	struct cmd c;
 
 	m.state = s;
 	c = cmd_node_of(NODE_SET, &m);
-	call = (struct node_call){ .cb = on_set };
+	call = (struct service_call){ .cb = on_set };
 	told.done = false;
-	node_propose(w->nodes[1].node, 0, &c, &call);
+	service_propose(node_client(w->nodes[1].node), 0, &c, &call);
 	world_poke(w, 1);
 	assert_true(until(answered, 10 * S));
 	assert_int_equal(told.status, 0);

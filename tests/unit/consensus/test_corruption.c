@@ -6,6 +6,7 @@
 #include "base/metric.h"
 #include "consensus/node_impl.h"
 #include "log/store/store_impl.h"
+#include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -20,7 +21,7 @@ enum { NODES = 3, SHARDS = 2, SECOND = 1000000 };
 
 static struct story {
 	struct world w;
-	struct node_call call;
+	struct service_call call;
 	bool busy;
 	int status;
 	uint64_t now_us, account, seq;
@@ -69,7 +70,7 @@ static void until(bool (*done)(void), unsigned seconds)
 	assert_true(done());
 }
 
-static void on_written(struct node_call *c, int status, const struct result *r)
+static void on_written(struct service_call *c, int status, const struct result *r)
 {
 	(void)c;
 	(void)r;
@@ -86,8 +87,8 @@ static void put(const struct cmd *c)
 	t->status = ERR_BUSY;
 	for (tries = 0; tries < 200 && t->status; tries++) {
 		t->busy = true;
-		t->call = (struct node_call){ .cb = on_written };
-		node_propose(node_at(1), shard, c, &t->call);
+		t->call = (struct service_call){ .cb = on_written };
+		service_propose(node_client(node_at(1)), shard, c, &t->call);
 		world_poke(&t->w, 1);
 		while (t->busy)
 			run(SECOND / 100);

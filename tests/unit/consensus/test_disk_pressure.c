@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 #include "consensus/disk_pressure.h"
 #include "consensus/node_impl.h"
+#include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -91,7 +92,7 @@ enum { SHARDS = 3, ACCOUNTS = 12, SENDER = 99 };
 static struct test {
 	struct world world;
 	unsigned nodes;
-	struct node_call call;
+	struct service_call call;
 	unsigned answers;
 	int status;
 	struct result result;
@@ -114,7 +115,7 @@ static void run(uint64_t us)
 		fail_msg("%s", t->world.failure);
 }
 
-static void on_result(struct node_call *c, int status, const struct result *r)
+static void on_result(struct service_call *c, int status, const struct result *r)
 {
 	(void)c;
 	t->answers++;
@@ -133,8 +134,8 @@ static int propose(unsigned node, const struct cmd *cmd)
 		struct node *n = t->world.nodes[node].node;
 
 		before = t->answers;
-		t->call = (struct node_call){ .cb = on_result };
-		node_propose(n, node_shard_of(n, to), cmd, &t->call);
+		t->call = (struct service_call){ .cb = on_result };
+		service_propose(node_client(n), node_shard_of(n, to), cmd, &t->call);
 		for (waited = 0; t->answers == before && waited < 500; waited++)
 			run(5000);
 		assert_int_equal(t->answers, before + 1);

@@ -2,6 +2,7 @@
  * some of them held at what an older program knows. */
 #include "base/alloc.h"
 #include "consensus/node_impl.h"
+#include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -121,7 +122,7 @@ struct answer {
 	int result;
 };
 
-static void on_result(struct node_call *c, int status, const struct result *r)
+static void on_result(struct service_call *c, int status, const struct result *r)
 {
 	struct answer *a = c->arg;
 
@@ -133,10 +134,10 @@ static void on_result(struct node_call *c, int status, const struct result *r)
 static struct answer propose(unsigned i, const struct cmd *cmd)
 {
 	struct answer a = { 0 };
-	struct node_call c = { .cb = on_result, .arg = &a };
+	struct service_call c = { .cb = on_result, .arg = &a };
 	unsigned tries;
 
-	node_propose(node(i), 0, cmd, &c);
+	service_propose(node_client(node(i)), 0, cmd, &c);
 	world_poke(w, i);
 	for (tries = 0; tries < 100 && !a.came; tries++)
 		run(20000);

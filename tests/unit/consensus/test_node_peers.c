@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/cursor.h"
 #include "consensus/node_impl.h"
+#include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -27,7 +28,7 @@ static struct test {
 	uint64_t asked_id; /* of the last call */
 	int reply;	   /* status of the last */
 	uint64_t last_n;   /* of the records that came */
-	struct node_call call;
+	struct service_call call;
 	unsigned answers;
 	int status;
 	struct result result;
@@ -100,7 +101,7 @@ static void run(uint64_t us)
 		fail_msg("%s", t->world.failure);
 }
 
-static void on_result(struct node_call *c, int status, const struct result *r)
+static void on_result(struct service_call *c, int status, const struct result *r)
 {
 	(void)c;
 	t->answers++;
@@ -113,8 +114,8 @@ static int propose(const struct cmd *cmd)
 {
 	unsigned before = t->answers;
 
-	t->call = (struct node_call){ .cb = on_result };
-	node_propose(t->node, 0, cmd, &t->call);
+	t->call = (struct service_call){ .cb = on_result };
+	service_propose(node_client(t->node), 0, cmd, &t->call);
 	run(20000);
 	assert_int_equal(t->answers, before + 1);
 	return t->status;
@@ -370,8 +371,8 @@ static void test_damage_met_by_apply_stops_the_shard_only(void **state)
 	assert_int_equal(t->ends, 1); /* the peer's device looks elsewhere */
 	/* The peer may have a sound replica: it is asked. */
 	c = a_send(101);
-	t->call = (struct node_call){ .cb = on_result };
-	node_propose(t->node, 0, &c, &t->call);
+	t->call = (struct service_call){ .cb = on_result };
+	service_propose(node_client(t->node), 0, &c, &t->call);
 	assert_int_equal(t->asked, 1);
 	buf_u8(&b, REPLY);
 	buf_u64(&b, t->asked_id);

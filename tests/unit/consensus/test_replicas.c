@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
 #include "consensus/node_impl.h"
+#include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -19,7 +20,7 @@ enum { SHARDS = 6, SECOND = 1000000, ACCOUNTS = 12 };
 /* An account, and a device of another that writes to it: one message after the other,
  * each tried until it is there. */
 struct writer {
-	struct node_call call;
+	struct service_call call;
 	uint64_t account, seq, acked, n;
 	unsigned at; /* the node that was asked */
 	bool busy, made;
@@ -123,7 +124,7 @@ static void end(void)
 
 /* ---- writers -------------------------------------------------------------------- */
 
-static void on_written(struct node_call *c, int status, const struct result *r)
+static void on_written(struct service_call *c, int status, const struct result *r)
 {
 	struct writer *x = c->arg;
 
@@ -175,8 +176,8 @@ static void write_next(struct writer *x)
 	}
 	x->busy = true;
 	x->at = at;
-	x->call = (struct node_call){ .cb = on_written, .arg = x };
-	node_propose(n, node_shard_of(n, x->account), &c, &x->call);
+	x->call = (struct service_call){ .cb = on_written, .arg = x };
+	service_propose(node_client(n), node_shard_of(n, x->account), &c, &x->call);
 }
 
 /* What it was asked is asked again of another. */
@@ -298,8 +299,8 @@ static void a_node_without_replicas_serves(void **state)
 	x->busy = true;
 	x->made = false;
 	x->at = 4;
-	x->call = (struct node_call){ .cb = on_written, .arg = x };
-	node_propose(n, node_shard_of(n, x->account), &add, &x->call);
+	x->call = (struct service_call){ .cb = on_written, .arg = x };
+	service_propose(node_client(n), node_shard_of(n, x->account), &add, &x->call);
 	run(SECOND);
 	assert_true(x->made && !x->busy);
 	subscribe(n, x->account);
@@ -510,7 +511,7 @@ static void move_all(unsigned from, bool cuts)
 		world_crash_at(&t->w, i, 0);
 }
 
-static void on_page(struct node_call *c, int status, const struct result *r)
+static void on_page(struct service_call *c, int status, const struct result *r)
 {
 	uint64_t *next = c->arg;
 	struct cursor in;
@@ -551,7 +552,7 @@ static void nothing_is_lost(void)
 		uint64_t next[2] = { 1, 1 };
 
 		for (tries = 0; next[1] != 2; tries++) {
-			struct node_call call = { .cb = on_page, .arg = next };
+			struct service_call call = { .cb = on_page, .arg = next };
 			struct query q = { .type = QUERY_PAGE,
 					   .account = x->account,
 					   .from = next[0],
@@ -562,7 +563,7 @@ static void nothing_is_lost(void)
 
 			assert_true(tries < 2000);
 			next[1] = 0;
-			node_query(n, node_shard_of(n, x->account), &q, &call);
+			service_query(node_client(n), node_shard_of(n, x->account), &q, &call);
 			for (k = 0; k < 1000 && !next[1]; k++)
 				run(5000);
 			assert_true(next[1] != 0);

@@ -35,7 +35,7 @@
 #define FRAMES_MAX 4096
 
 struct asked {
-	struct node_call *call;
+	struct service_call *call;
 	bool is_query;
 	uint32_t shard;
 	struct cmd cmd;
@@ -76,7 +76,7 @@ static struct world *the_world;
 
 /* ---- the node ----------------------------------------------------------------- */
 
-static struct asked *ask(struct node_call *c, uint32_t shard)
+static struct asked *ask(struct service_call *c, uint32_t shard)
 {
 	struct world *d = the_world;
 	struct asked *a;
@@ -89,7 +89,13 @@ static struct asked *ask(struct node_call *c, uint32_t shard)
 	return a;
 }
 
-void node_propose(struct node *n, uint32_t shard, const struct cmd *cmd, struct node_call *c)
+struct shard_client *node_client(struct node *n)
+{
+	return (struct shard_client *)n;
+}
+
+void service_propose(struct shard_client *n, uint32_t shard, const struct cmd *cmd,
+		     struct service_call *c)
 {
 	struct asked *a = ask(c, shard);
 
@@ -103,7 +109,8 @@ void node_propose(struct node *n, uint32_t shard, const struct cmd *cmd, struct 
 		memcpy(a->headers, cmd->send.headers, cmd->send.headers_len);
 }
 
-void node_query(struct node *n, uint32_t shard, const struct query *q, struct node_call *c)
+void service_query(struct shard_client *n, uint32_t shard, const struct query *q,
+		   struct service_call *c)
 {
 	struct asked *a = ask(c, shard);
 
@@ -118,7 +125,7 @@ static void asked_remove(struct world *d, unsigned i)
 	memmove(&d->asked[i], &d->asked[i + 1], (d->n_asked - i) * sizeof d->asked[0]);
 }
 
-void node_call_cancel(struct node *n, struct node_call *c)
+void service_cancel(struct shard_client *n, struct service_call *c)
 {
 	struct world *d = the_world;
 	unsigned i;
@@ -193,7 +200,7 @@ void node_unsubscribe(struct node *n, struct node_sub *s)
 /* The i-th open call gets its answer. */
 static void answer(struct world *d, unsigned i, int status, struct result *r)
 {
-	struct node_call *c = d->asked[i].call;
+	struct service_call *c = d->asked[i].call;
 
 	assert_true(i < d->n_asked);
 	asked_remove(d, i);

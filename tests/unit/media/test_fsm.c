@@ -128,11 +128,12 @@ static void nothing_is_left(void)
 	assert_int_equal(n_rows(T_MEDIA_STUCK), 0);
 }
 
-static void retain(enum retain_op op, uint64_t account, bool on)
+static void retain(unsigned op, uint64_t account, bool on)
 {
 	struct cmd c = { .type = CMD_RETAIN, .account = account };
 
-	c.retain = (struct cmd_retain){ .op = op, .on = on };
+	c.retain = (struct cmd_retain){ .op = op };
+	c.hold = on;
 	assert_int_equal(one(c).status, ST_OK);
 }
 

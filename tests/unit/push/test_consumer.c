@@ -5,6 +5,7 @@
 #include "base/metric.h"
 #include "consensus/node_impl.h"
 #include "push/command.h"
+#include "push/fsm.h"
 #include "tests/lib/push_sim.h"
 #include "tests/unit/consensus/three_nodes.h"
 

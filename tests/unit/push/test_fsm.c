@@ -2,6 +2,7 @@
  * leader says of wake-ups is kept where the next one finds it. */
 #include "base/cursor.h"
 #include "push/command.h"
+#include "push/fsm.h"
 #include "tests/unit/services/fsm_fixture.h"
 
 static struct buf out;

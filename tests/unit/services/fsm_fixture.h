@@ -9,7 +9,9 @@
 #include "consensus/cluster/feature.h"
 #include "consensus/raft/raft_group.h"
 #include "consensus/shard/fsm.h"
+#include "services/account/quota.h"
 #include "tests/lib/disk_sim.h"
+#include "tests/lib/fsm_driver.h"
 #include "tests/lib/kv_lossy.h"
 #include "tests/lib/kv_mem.h"
 
@@ -72,7 +74,7 @@ static inline void start(void)
 			 0);
 	w->m.shard = w->cfg.shard;
 	w->m.recs = recs;
-	w->m.results = results;
+	fsm_driver_init(&w->m);
 	w->m.reply = &reply;
 }
 
@@ -163,10 +165,10 @@ static inline bool fork_with_lost_rows(void)
 static inline int run_query(const struct query *q, struct result *r, struct buf *out, struct err *e)
 {
 	if (fork_with_lost_rows()) {
-		machine_query(&w->m, q, r, out, e);
+		fsm_driver_query(&w->m, q, r, out, e);
 		_exit(0);
 	}
-	return machine_query(&w->m, q, r, out, e);
+	return fsm_driver_query(&w->m, q, r, out, e);
 }
 
 static inline int apply_bytes(const struct buf *b, unsigned *n, struct err *e)
@@ -179,10 +181,10 @@ static inline int apply_bytes(const struct buf *b, unsigned *n, struct err *e)
 	assert_true(w->last < ENTRIES_MAX);
 	w->entry[w->last] = x;
 	if (fork_with_lost_rows()) {
-		machine_apply(&w->m, x, n, e);
+		fsm_driver_apply(&w->m, x, results, n, e);
 		_exit(0);
 	}
-	return machine_apply(&w->m, x, n, e);
+	return fsm_driver_apply(&w->m, x, results, n, e);
 }
 
 /* Apply what was added; results[] has the outcomes. */
@@ -196,7 +198,7 @@ static inline void batch(void)
 			    &(struct batch_header){ .time_ms = w->time_ms,
 						    .expiry_ms = w->time_ms - w->expiry_lag_ms,
 						    .lamport_ceiling = w->time_ms * LAMPORT_PER_MS,
-						    .quota = w->quota,
+						    .settings = quota_to_settings(w->quota),
 						    .level = w->level,
 						    .count = w->n_batch });
 	buf_put(&b, w->batch.data, w->batch.len);
@@ -367,7 +369,7 @@ static inline void restart(bool power)
 	for (i = store_meta(w->m.store)->applied_index + 1; i <= w->last; i++) {
 		struct err e = { 0 };
 
-		if (machine_apply(&w->m, w->entry[i], &n, &e))
+		if (fsm_driver_apply(&w->m, w->entry[i], results, &n, &e))
 			fail_msg("%s", e.msg);
 	}
 }

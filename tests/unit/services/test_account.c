@@ -1,6 +1,7 @@
 /* The state machine: accounts, devices and cursors, what is no batch, and replay
  * (sends: test_send.c). */
 #include "tests/unit/services/fsm_fixture.h"
+#include "services/chat/chat_fsm.h"
 #include "services/chat/chat_impl.h"
 
 /* ---- accounts, devices, cursors --------------------------------------------------- */
@@ -356,7 +357,7 @@ static void test_malformed_batches(void **state)
 	batch_of_bytes(&b, "\x09", 1);
 	refused_batch(&b, "unknown command type 9");
 	batch_of_bytes(&b, "", 0);
-	refused_batch(&b, "unknown command type 0");
+	refused_batch(&b, "it is empty");
 	batch_of_bytes(&b, one_cmd.data, one_cmd.len - 1);
 	refused_batch(&b, "wrong length");
 	memset(one_cmd.data + 1, 0, 8);

@@ -1,6 +1,7 @@
 /* Whom an account knows, and what follows for what is sent to it; settings, profile and
  * state with their versions. */
 #include "services/account/contact.h"
+#include "services/chat/chat_fsm.h"
 #include "tests/unit/services/fsm_fixture.h"
 
 enum { CAROL = 33, REQUEST = 2 };

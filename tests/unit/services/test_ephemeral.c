@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 #include "services/account/contact.h"
 #include "consensus/node_impl.h"
+#include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -18,7 +19,7 @@ enum { NODES = 3, SECOND = 1000000, ANN = 100, BOB = 101, CAROL = 102 };
 static struct test {
 	struct world w;
 	uint64_t now_us;
-	struct node_call call;
+	struct service_call call;
 	bool answered;
 	int status;
 	struct reader {
@@ -78,7 +79,7 @@ static void ready(void)
 	fail_msg("not ready");
 }
 
-static void on_answer(struct node_call *c, int status, const struct result *r)
+static void on_answer(struct service_call *c, int status, const struct result *r)
 {
 	(void)c;
 	t->answered = true;
@@ -91,8 +92,9 @@ static void must(struct cmd c)
 
 	for (tries = 0; tries < 100; tries++) {
 		t->answered = false;
-		t->call = (struct node_call){ .cb = on_answer };
-		node_propose(node_at(1), node_shard_of(node_at(1), c.account), &c, &t->call);
+		t->call = (struct service_call){ .cb = on_answer };
+		service_propose(node_client(node_at(1)), node_shard_of(node_at(1), c.account), &c,
+				&t->call);
 		while (!t->answered)
 			run(5000);
 		if (t->status == ST_OK)

@@ -2,6 +2,7 @@
  * the members. */
 #include "base/proto/group_rules.h"
 #include "services/account/auth.h"
+#include "services/chat/chat_fsm.h"
 #include "services/chat/group.h"
 #include "services/keys/keys.h"
 #include "tests/lib/keychain.h"

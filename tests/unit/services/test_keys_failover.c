@@ -6,6 +6,7 @@
  *	KEYS_SEED=17 ... */
 #include "base/alloc.h"
 #include "base/logf.h"
+#include "services/client.h"
 #include "services/keys/keys.h"
 #include "consensus/node_impl.h"
 #include "tests/lib/keychain.h"
@@ -23,7 +24,7 @@ enum { NODES = 3, SHARDS = 2, TARGETS = 16, TAKERS = 64, SECOND = 1000000 };
 
 /* An account with one device, which refills its stock. */
 struct target {
-	struct node_call call;
+	struct service_call call;
 	struct keychain keys;
 	struct buf bytes; /* of the command under way, for its repetitions */
 	unsigned at;
@@ -35,7 +36,7 @@ struct target {
 
 /* A take that is tried until it has an answer. */
 struct taker {
-	struct node_call call;
+	struct service_call call;
 	struct target *of;
 	uint32_t token;
 	unsigned at;
@@ -95,7 +96,7 @@ static unsigned some_node(void)
 	return 0;
 }
 
-static bool propose(uint64_t account, const struct cmd *c, struct node_call *call, unsigned *at)
+static bool propose(uint64_t account, const struct cmd *c, struct service_call *call, unsigned *at)
 {
 	struct node *n;
 
@@ -103,13 +104,13 @@ static bool propose(uint64_t account, const struct cmd *c, struct node_call *cal
 	n = node_at(*at);
 	if (!n)
 		return false;
-	node_propose(n, node_shard_of(n, account), c, call);
+	service_propose(node_client(n), node_shard_of(n, account), c, call);
 	return true;
 }
 
 /* ---- targets ------------------------------------------------------------------------ */
 
-static void on_target(struct node_call *c, int status, const struct result *r)
+static void on_target(struct service_call *c, int status, const struct result *r)
 {
 	struct target *x = c->arg;
 	struct keys_counts k;
@@ -136,7 +137,7 @@ static void target_do(struct target *x, enum cmd_type type)
 
 	if (x->busy || x->done)
 		return;
-	x->call = (struct node_call){ .cb = on_target, .arg = x };
+	x->call = (struct service_call){ .cb = on_target, .arg = x };
 	x->busy = propose(x->keys.account, &c, &x->call, &x->at);
 }
 
@@ -221,7 +222,7 @@ static void owned(uint32_t *owner, uint32_t id, const struct taker *x, uint64_t 
 	owner[id] = x->token;
 }
 
-static void on_taken(struct node_call *c, int status, const struct result *r)
+static void on_taken(struct service_call *c, int status, const struct result *r)
 {
 	struct taker *x = c->arg;
 	struct prekey_bundle b;
@@ -266,7 +267,7 @@ static void take(struct taker *x)
 	c.account = x->of->keys.account;
 	c.bytes = bytes.data;
 	c.bytes_len = (uint32_t)bytes.len;
-	x->call = (struct node_call){ .cb = on_taken, .arg = x };
+	x->call = (struct service_call){ .cb = on_taken, .arg = x };
 	x->busy = propose(c.account, &c, &x->call, &x->at);
 	buf_release(&bytes);
 }

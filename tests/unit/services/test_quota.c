@@ -1,5 +1,8 @@
 /* Storage quotas, send limits, mailbox pools and group invitations in the state machine. */
 #include "base/proto/group_change.h"
+#include "services/account/account_fsm.h"
+#include "services/account/quota.h"
+#include "services/chat/chat_fsm.h"
 #include "services/chat/group.h"
 #include "services/account/contact.h"
 #include "tests/unit/services/fsm_fixture.h"

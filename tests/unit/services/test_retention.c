@@ -1,7 +1,8 @@
 /* Retention in the state machine: what may go, and what is said of it afterwards. */
 #include "tests/unit/services/fsm_fixture.h"
+#include "services/chat/chat_fsm.h"
 
-static struct cmd retain(enum retain_op op, uint64_t base, uint64_t end)
+static struct cmd retain(unsigned op, uint64_t base, uint64_t end)
 {
 	struct cmd c = { .type = CMD_RETAIN };
 
@@ -17,7 +18,7 @@ static struct cmd hold(uint64_t account, bool on)
 	struct cmd c = { .type = CMD_RETAIN, .account = account };
 
 	c.retain.op = RETAIN_HOLD;
-	c.retain.on = on;
+	c.hold = on;
 	return c;
 }
 

@@ -5,7 +5,7 @@
  * stall is not hidden by a pause in the load. Any error response or lost connection counts
  * as a failure, even if a retry succeeds. */
 #include "base/alloc.h"
-#include "consensus/cmd.h"
+#include "services/command.h"
 #include "tools/quipu-bench/attack.h"
 #include "tools/quipu-bench/setup.h"
 

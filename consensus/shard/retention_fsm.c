@@ -1,0 +1,165 @@
+/* Applies retention commands on every replica.
+ *
+ * This code reads no segment. It trusts the leader's scan (retention.c), provided that the
+ * retention policy has not changed since the scan began. */
+#include "consensus/shard/fsm_impl.h"
+
+/* Byte offsets of the u64 fields in the policy row. */
+enum policy_row {
+	POLICY_EPOCH = 0,
+	POLICY_TTL = 8,		    /* milliseconds; 0 means TTL_MAX_S */
+	POLICY_SUMMARIZED_END = 16, /* only records before this offset can have summaries */
+	POLICY_TRIMS = 24,
+	POLICY_ROW = 32,
+};
+
+static uint8_t *policy(struct machine *m)
+{
+	uint32_t len;
+	uint8_t *row = row_get(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, &len);
+
+	return row ? row : row_put(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, POLICY_ROW);
+}
+
+static void set_policy(struct machine *m, enum policy_row field, uint64_t to)
+{
+	uint8_t *row = policy(m);
+
+	put_u64(row + field, to);
+	row_dirty(m->store, row);
+}
+
+static uint64_t get_policy(struct machine *m, enum policy_row field)
+{
+	uint32_t len;
+	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, &len);
+
+	return row ? get_u64(row + field) : 0;
+}
+
+uint64_t machine_ttl_ms(struct machine *m)
+{
+	uint64_t ttl = get_policy(m, POLICY_TTL);
+
+	return ttl ? ttl : TTL_MAX_S * 1000ull;
+}
+
+uint64_t machine_ttl_of(const struct survey_fact *f, uint64_t ttl_ms)
+{
+	uint64_t own = f->ttl * 1000ull;
+
+	return own && own < ttl_ms ? own : ttl_ms;
+}
+
+uint64_t machine_retain_epoch(struct machine *m)
+{
+	return get_policy(m, POLICY_EPOCH);
+}
+
+void fsm_invalidate_scans(struct machine *m)
+{
+	set_policy(m, POLICY_EPOCH, get_policy(m, POLICY_EPOCH) + 1);
+}
+
+uint64_t fsm_trim_count(struct machine *m)
+{
+	return get_policy(m, POLICY_TRIMS);
+}
+
+void retention_fsm_begin_batch(struct machine *m)
+{
+	m->kept = get_policy(m, POLICY_SUMMARIZED_END);
+}
+
+bool retention_fsm_validate(const struct fsm_ops *ops, const struct cmd_retain *c)
+{
+	struct cursor in;
+
+	if (c->op != RETAIN_RECEIPTS)
+		return true;
+	in = cursor_of(c->bytes, c->bytes_len);
+	while (ops->retention && !in.bad && cursor_left(&in))
+		ops->retention->skip_summary(&in);
+	return cursor_done(&in);
+}
+
+static int apply_summaries(struct machine *m, const struct cmd_retain *c)
+{
+	struct cursor in = cursor_of(c->bytes, c->bytes_len);
+
+	if (c->end > store_meta(m->store)->next_offset)
+		return FSM_BAD_REQUEST;
+	while (cursor_left(&in))
+		m->ops->retention->save_summary(m, &in);
+	if (c->end > get_policy(m, POLICY_SUMMARIZED_END))
+		set_policy(m, POLICY_SUMMARIZED_END, c->end);
+	m->kept = get_policy(m, POLICY_SUMMARIZED_END);
+	return FSM_OK;
+}
+
+static int apply_trim(struct machine *m, const struct cmd_retain *c, const uint8_t nonce[16])
+{
+	struct record *rec;
+
+	if (!m->ops->retention || !m->ops->retention->may_trim(m, c->end))
+		return FSM_HELD;
+	if (c->base < store_trimmed(m->store) || c->base >= c->end ||
+	    c->end > store_meta(m->store)->next_offset)
+		return FSM_BAD_REQUEST;
+	store_trim(m->store, c->base, c->end, c->end);
+	set_policy(m, POLICY_TRIMS, get_policy(m, POLICY_TRIMS) + 1);
+	/* What the command said, for who asks later why records are missing. */
+	rec = fsm_add_record(m, RECORD_TRIM, nonce);
+	rec->payload = c->raw;
+	rec->payload_len = c->raw_len;
+	return FSM_OK;
+}
+
+static bool next_generation(struct machine *m, const struct cmd_retain *c)
+{
+	return c->base >= store_trimmed(m->store) && c->base < c->end &&
+	       c->end <= store_meta(m->store)->next_offset &&
+	       c->gen == store_wanted(m->store, c->base) + 1;
+}
+
+static int apply_dead(struct machine *m, const struct cmd_retain *c)
+{
+	if (!next_generation(m, c) || (uint64_t)c->block * DEAD_BLOCK >= c->end - c->base)
+		return FSM_BAD_REQUEST;
+	store_dead(m->store, c->base, c->gen, c->block, c->bytes, c->bytes_len);
+	return FSM_OK;
+}
+
+static int apply_want(struct machine *m, const struct cmd_retain *c)
+{
+	if (!next_generation(m, c))
+		return FSM_BAD_REQUEST;
+	store_want(m->store, c->base, c->end, c->gen);
+	return FSM_OK;
+}
+
+int retention_fsm_apply(struct machine *m, const struct cmd_retain *c, const uint8_t nonce[16])
+{
+
+	switch (c->op) {
+	case RETAIN_TRIM:
+	case RETAIN_DEAD:
+	case RETAIN_WANT:
+		/* Found under rules that have changed meanwhile. */
+		if (c->epoch != get_policy(m, POLICY_EPOCH))
+			return FSM_OBSOLETE;
+		return c->op == RETAIN_TRIM ? apply_trim(m, c, nonce) :
+		       c->op == RETAIN_DEAD ? apply_dead(m, c) :
+					      apply_want(m, c);
+	case RETAIN_RECEIPTS:
+		return apply_summaries(m, c);
+	case RETAIN_ROLL:
+		m->roll = true;
+		return FSM_OK;
+	case RETAIN_POLICY:
+		set_policy(m, POLICY_TTL, c->ttl_ms);
+		fsm_invalidate_scans(m);
+		return FSM_OK;
+	}
+	return FSM_BAD_REQUEST;
+}

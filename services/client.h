@@ -1,0 +1,29 @@
+/* Sends typed commands and queries to a shard's leader.
+ *
+ * These functions encode the request for shard_client_propose() or shard_client_query() and decode the result.
+ * consensus/shard_client.h documents the error codes and when callbacks run. */
+#ifndef QUIPU_SERVICES_CLIENT_H
+#define QUIPU_SERVICES_CLIENT_H
+
+#include "consensus/shard_client.h"
+#include "services/command.h"
+
+/* One request. The caller owns the structure, and keeps it at the same address until `cb` has
+ * run or the request is cancelled. */
+struct service_call {
+	/* Runs once. `r` is NULL unless status is 0, and is valid only during the callback. */
+	void (*cb)(struct service_call *call, int status, const struct result *r);
+	void *arg;
+	struct node_call raw; /* private */
+};
+
+/* Proposes a command, without retrying. `cmd` is copied. */
+void service_propose(struct shard_client *client, uint32_t shard, const struct cmd *cmd,
+		     struct service_call *call);
+/* Starts a linearizable query, without retrying. `q` is copied. */
+void service_query(struct shard_client *client, uint32_t shard, const struct query *q,
+		   struct service_call *call);
+/* Cancels a pending request. Its callback does not run, but a command may still be applied. */
+void service_cancel(struct shard_client *client, struct service_call *call);
+
+#endif

@@ -1,0 +1,180 @@
+/* Decodes the commands and queries of a shard and dispatches them to the services. */
+#include "services/service.h"
+#include "base/assert.h"
+#include "services/account/quota.h"
+#include "services/chat/chat_impl.h"
+
+static const struct service_ops *find_service(const struct service_ops *const *list, unsigned type)
+{
+	while (*list && (*list)->type != type)
+		list++;
+	return *list;
+}
+
+void services_record_appended(struct machine *m, uint32_t account_flags, uint64_t offset)
+{
+	const struct service_ops *const *s;
+
+	for (s = m->arg; *s; s++)
+		if ((*s)->record_appended)
+			(*s)->record_appended(m, account_flags, offset);
+}
+
+void services_device_removed(struct machine *m, uint64_t account, uint32_t device)
+{
+	const struct service_ops *const *s;
+
+	for (s = m->arg; *s; s++)
+		if ((*s)->device_removed)
+			(*s)->device_removed(m, account, device);
+}
+
+void services_account_erased(struct machine *m, uint64_t account)
+{
+	const struct service_ops *const *s;
+
+	for (s = m->arg; *s; s++)
+		if ((*s)->account_erased)
+			(*s)->account_erased(m, account);
+}
+
+void machine_reply(struct machine *m, struct result *r, const void *p, size_t n)
+{
+	AN(!r->records_len);
+	buf_put(m->reply, p, n);
+	r->records_len = n;
+	r->n_records = n > 0;
+}
+
+static bool validate_command(const void *services, const uint8_t *cmd, size_t len,
+			     struct command_cost *cost)
+{
+	const struct service_ops *service;
+	struct cmd c;
+
+	if (cmd_decode(&c, cmd, len, NULL))
+		return false;
+	switch (c.type) {
+	case CMD_SEND:
+		cost->extra_bytes = 0;
+		cost->needs_space = true;
+		return true;
+	case CMD_CURSOR:
+		cost->extra_bytes = 0;
+		return true;
+	case CMD_ACCOUNT_ADD:
+	case CMD_DEVICE_ADD:
+		cost->needs_space = true;
+		return true;
+	case CMD_DEVICE_REMOVE:
+	case CMD_RETAIN:
+		return true;
+	default:
+		service = find_service(services, c.type);
+		if (service && service->cost)
+			service->cost(&c, cost);
+		return service != NULL;
+	}
+}
+
+static int dispatch_command(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+			    struct result *r, struct err *e)
+{
+	const struct service_ops *service;
+
+	switch (c->type) {
+	case CMD_SEND:
+		return machine_send(m, &c->send, NULL, nonce, r, e, &r->status);
+	case CMD_CURSOR:
+		r->status = machine_apply_cursor(m, c);
+		return 0;
+	case CMD_ACCOUNT_ADD:
+		r->status = machine_add_account(m, c->account);
+		return 0;
+	case CMD_DEVICE_ADD:
+		r->status = machine_add_device(m, c->account, r);
+		return 0;
+	case CMD_DEVICE_REMOVE:
+		r->status = machine_remove_device(m, c->account, c->device);
+		return 0;
+	case CMD_RETAIN:
+		r->status = machine_apply_retain(m, c, nonce);
+		return 0;
+	default:
+		service = find_service(m->arg, c->type);
+		if (!service)
+			return err_set(e, ERR_FORMAT, "no service handles command type %u",
+				       c->type);
+		return service->apply(m, c, nonce, r, e);
+	}
+}
+
+static int apply_command(struct machine *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
+			 struct fsm_result *packed, struct err *e)
+{
+	struct result r = { .shard = m->shard };
+	struct cmd c;
+	int rv = cmd_decode(&c, cmd, len, e);
+
+	if (!rv)
+		rv = dispatch_command(m, &c, nonce, &r, e);
+	result_pack(packed, &r, m->reply);
+	return rv;
+}
+
+int machine_query(struct machine *m, const struct query *q, struct result *r, struct buf *out,
+		  struct err *e)
+{
+	const struct service_ops *service = find_service(m->arg, q->type);
+	int rv;
+
+	*r = (struct result){ .shard = m->shard };
+	buf_clear(out);
+	if (q->type == QUERY_ACCOUNT || q->type == QUERY_PAGE)
+		rv = inbox_query(m, q, r, out, e);
+	else if (service)
+		rv = service->query(m, q, r, out, e);
+	else
+		rv = err_set(e, ERR_FORMAT, "no service handles query type %u", q->type);
+	r->records = out->data;
+	r->records_len = out->len;
+	return rv ? rv : store_check(m->store, e);
+}
+
+static int execute_query(struct machine *m, const uint8_t *query, size_t len,
+			 struct fsm_result *packed, struct buf *out, struct err *e)
+{
+	struct result r;
+	struct query q;
+	int rv;
+
+	if (!query_parse(&q, query, len))
+		return err_set(e, ERR_FORMAT, "cannot decode query: wrong length or invalid field");
+	rv = machine_query(m, &q, &r, out, e);
+	result_pack(packed, &r, out);
+	return rv;
+}
+
+static bool validate_query(const uint8_t *query, size_t len)
+{
+	struct query q;
+
+	return !query_decode(&q, query, len, NULL);
+}
+
+/* Sends depend on account lookups, so these must not wait behind pages of messages. */
+static bool query_is_cheap(unsigned type)
+{
+	return type == QUERY_ACCOUNT;
+}
+
+const struct fsm_ops services_fsm = {
+	.validate = validate_command,
+	.apply = apply_command,
+	.query = execute_query,
+	.command_level = feature_of_cmd,
+	.validate_query = validate_query,
+	.query_is_cheap = query_is_cheap,
+	.validate_settings = quota_settings_valid,
+	.retention = &chat_retention,
+};

@@ -1,0 +1,65 @@
+/* The interface of a service: a deterministic state machine for one command type.
+ *
+ * services_fsm implements the consensus layer's struct fsm_ops. It decodes commands and queries,
+ * executes those for accounts and inboxes itself, and dispatches the others to a list of
+ * services. Hooks let a service react to account and inbox changes, so the account and chat
+ * code does not depend on it. The determinism rules of consensus/shard/fsm.h apply throughout. */
+#ifndef QUIPU_SERVICES_SERVICE_H
+#define QUIPU_SERVICES_SERVICE_H
+
+#include "base/bytes.h"
+#include "consensus/shard/fsm.h"
+#include "services/command.h"
+
+/* The tables of a shard's store. */
+enum machine_table {
+#define X(NAME, number, name, key, value) T_##NAME = number,
+#define ALSO(key, value)
+#include "services/table.tbl"
+#undef ALSO
+#undef X
+};
+
+struct service_ops {
+	unsigned type; /* its command and query type, from service.tbl */
+	/* Applies a command and sets r->status; malformed c->bytes give ST_BAD_REQUEST. Returns
+	 * 0, or a store error or ERR_VERSION, which stop the replica. */
+	int (*apply)(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+		     struct result *r, struct err *e);
+	/* Executes a query and sets r->status. If it appends a response to `out`, it also sets
+	 * r->n_records. Returns 0 or a store error. */
+	int (*query)(struct machine *m, const struct query *q, struct result *r, struct buf *out,
+		     struct err *e);
+	/* Optional: adjusts the default cost of a command. c->bytes may be malformed. */
+	void (*cost)(const struct cmd *c, struct command_cost *cost);
+
+	/* Optional hooks. They run while a command is applied, in the order of the service list. */
+
+	/* The record at `offset` is being added to the inbox of an account with these flags. */
+	void (*record_appended)(struct machine *m, uint32_t account_flags, uint64_t offset);
+	void (*device_removed)(struct machine *m, uint64_t account, uint32_t device);
+	/* Runs after device_removed() has run for each of the account's devices. */
+	void (*account_erased)(struct machine *m, uint64_t account);
+};
+
+/* The state machine for node_env.fsm. Its fsm_arg is a NULL-terminated array of pointers to
+ * struct service_ops, which must be the same on every node. */
+extern const struct fsm_ops services_fsm;
+
+extern const struct service_ops auth_service, keys_service, group_service, contact_service;
+
+/* Copies `n` bytes into the result of the current command. Call it at most once per command. */
+void machine_reply(struct machine *m, struct result *r, const void *p, size_t n);
+
+/* Executes a query, other than a system query, on the local replica's applied state.
+ * r->records points into `out`, which is cleared first. Returns 0, ERR_FORMAT for an unknown
+ * type, or a store error. */
+int machine_query(struct machine *m, const struct query *q, struct result *r, struct buf *out,
+		  struct err *e);
+
+/* These functions call the corresponding hook of every service. */
+void services_record_appended(struct machine *m, uint32_t account_flags, uint64_t offset);
+void services_device_removed(struct machine *m, uint64_t account, uint32_t device);
+void services_account_erased(struct machine *m, uint64_t account);
+
+#endif

@@ -1,0 +1,45 @@
+/* Runs a shard's state machine with all services but without a node, and decodes its results. */
+#ifndef QUIPU_TESTS_LIB_FSM_DRIVER_H
+#define QUIPU_TESTS_LIB_FSM_DRIVER_H
+
+#include "base/assert.h"
+#include "tools/lib/service_list.h"
+
+/* Installs the services. The caller provides the store and the `recs` and `reply` buffers. */
+static inline void fsm_driver_init(struct machine *m)
+{
+	static struct fsm_result packed[BATCH_RECORDS_MAX];
+
+	m->ops = &services_fsm;
+	m->arg = quipu_services;
+	m->results = packed;
+}
+
+/* Applies a batch entry and decodes its *n results into `decoded`. */
+static inline int fsm_driver_apply(struct machine *m, struct entry *entry, struct result *decoded,
+				   unsigned *n, struct err *e)
+{
+	int rv = machine_apply(m, entry, n, e);
+	unsigned i;
+
+	for (i = 0; i < *n; i++)
+		AN(result_unpack(&decoded[i], &m->results[i]));
+	return rv;
+}
+
+/* Encodes and executes a query of any type, and decodes its result. */
+static inline int fsm_driver_query(struct machine *m, const struct query *q, struct result *r,
+				   struct buf *out, struct err *e)
+{
+	struct buf request = BUF_INIT;
+	struct fsm_result packed;
+	int rv;
+
+	query_encode(&request, q);
+	rv = fsm_query(m, request.data, request.len, &packed, out, e);
+	AN(result_unpack(r, &packed) || rv);
+	buf_release(&request);
+	return rv;
+}
+
+#endif

@@ -1,0 +1,10 @@
+/* Defines the list of services that run on every shard. */
+#include "tools/lib/service_list.h"
+#include "media/fsm.h"
+#include "push/fsm.h"
+
+/* Hooks run in this order, which must be the same on every replica. */
+const struct service_ops *const quipu_services[] = {
+	&auth_service, &keys_service,  &group_service, &contact_service,
+	&push_service, &media_service, NULL,
+};

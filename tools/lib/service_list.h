@@ -1,0 +1,10 @@
+/* The services of a Quipu cluster. The server, the tools and the tests share this list. */
+#ifndef QUIPU_TOOLS_LIB_SERVICE_LIST_H
+#define QUIPU_TOOLS_LIB_SERVICE_LIST_H
+
+#include "services/service.h"
+
+/* The fsm_arg for services_fsm. */
+extern const struct service_ops *const quipu_services[];
+
+#endif
