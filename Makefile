@@ -316,9 +316,17 @@ fmt: setup-format
 	$(Q)tools/dev/format
 docs: programs
 	$(Q)B=$(B) tools/dev/gen-docs
-install: programs
-	$(Q)install -d $(DESTDIR)$(PREFIX)/bin
-	$(Q)install $(PROGRAMS:%=$(B)/%) $(DESTDIR)$(PREFIX)/bin
+INSTALL_ROOT = $(DESTDIR)$(PREFIX)
+install: programs $(PROGRAMS:%=$(B)/man/%.1) $(PROGRAMS:%=$(B)/completions/%)
+	$(Q)install -D -t $(INSTALL_ROOT)/bin $(PROGRAMS:%=$(B)/%)
+	$(Q)install -D -m 644 -t $(INSTALL_ROOT)/share/man/man1 $(PROGRAMS:%=$(B)/man/%.1)
+	$(Q)install -D -m 644 -t $(INSTALL_ROOT)/share/bash-completion/completions \
+		$(PROGRAMS:%=$(B)/completions/%)
+# Each program generates its own man page and completion script (tools/lib/cli.h).
+$(B)/man/%.1: $(B)/%
+	$(Q)mkdir -p $(@D) && $< --help=man > $@
+$(B)/completions/%: $(B)/%
+	$(Q)mkdir -p $(@D) && $< --help=bash > $@
 clean:
 	$(Q)rm -rf build/release build/debug build/asan build/tsan build/fuzz build/mutants build/tidy
 help:

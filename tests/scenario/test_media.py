@@ -475,7 +475,7 @@ def test_what_is_missing_or_damaged_is_named(tmp_path):
     try:
         missing, damaged, bits, sound = (upload(node, 100000).whole() for _ in range(4))
         assert "4 objects" in ctl(node, "status").stdout
-        done = ctl(node, "verify", "bytes")
+        done = ctl(node, "verify", "--checksums")
         assert done.returncode == 0 and "4 objects" in done.stdout, done
 
         def path(u):
@@ -488,7 +488,7 @@ def test_what_is_missing_or_damaged_is_named(tmp_path):
             f.write(b"rot")
         done = ctl(node, "verify")
         assert done.returncode == 5 and "1 missing, 1 damaged" in done.stdout, done
-        done = ctl(node, "verify", "bytes")
+        done = ctl(node, "verify", "--checksums")
         assert "1 missing, 2 damaged" in done.stdout
         assert all(path(u).name in done.stdout for u in (missing, damaged, bits))
         assert path(sound).name not in done.stdout

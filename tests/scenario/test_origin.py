@@ -133,7 +133,7 @@ def test_one_that_does_not_get_there(node, origin):
     until(lambda: same(origin, [bad, *good]), "it too")
     # A new origin gets everything.
     (origin / "objects" / name_of(good[0])[:2] / name_of(good[0])).unlink()
-    assert "4 objects" in media(node, "retry", "all").stdout
+    assert "4 objects" in media(node, "retry", "--all").stdout
     until(lambda: same(origin, [bad, *good]), "all again")
 
 

@@ -122,7 +122,7 @@ def test_a_good_configuration_is_called_good(folder):
                     "listen = 127.0.0.1:0\nheartbeat_s = 2min\n")
     done = subprocess.run([str(QUIPUD), "--config", str(file),
                            "--check-config"], capture_output=True, timeout=2 * WAIT_S)
-    assert done.returncode == 0 and b"good" in done.stdout
+    assert done.returncode == 0 and b"is valid" in done.stdout
     assert not (folder / "data").exists()
 
 

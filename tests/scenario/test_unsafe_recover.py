@@ -147,7 +147,7 @@ def test_one_of_three_goes_on(three):
     left.stop()
     left.start()
     left.process.wait_line("event=unsafe_recovered")
-    ctl("-d", left.data, "unsafe-recover", "noted")
+    ctl("-d", left.data, "unsafe-recover", "acknowledge")
     assert left.admin("status")["recovered"]["noted"]
     left.stop()
     assert "phase=noted" in dump(left.data / "recovered")

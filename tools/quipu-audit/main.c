@@ -3,31 +3,15 @@
 #include "base/codec/base64.h"
 #include "base/os/stdfd.h"
 #include "client/engine/upgrade.h"
+#include "tools/lib/cli.h"
 #include "tools/lib/keylog_replay.h"
 #include "tools/lib/rest_sync.h"
 
-#include <getopt.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-
-static const char usage[] =
-	"usage: quipu-audit [options] ws[s]://GATEWAY...\n"
-	"\n"
-	"Reads every entry of the cluster's key logs (which device lists were published, in\n"
-	"which order) and computes all roots anew: that nobody was ever shown a list that is\n"
-	"not in them, that none was taken back, that the signed heads are those of these\n"
-	"entries.  No account is needed, and none is named.\n"
-	"\n"
-	"  --state FILE   the heads of this run are kept there, and those of the last one must\n"
-	"                 be part of the logs still; run it from time to time, from elsewhere\n"
-	"  --ca FILE      CA of wss:// gateways\n"
-	"  --json         one JSON object a line\n"
-	"  -h, --help     this text\n"
-	"\n"
-	"Exit status: 0 all is well, 1 a log is not what it must be, 2 usage, 3 no answer.\n";
 
 enum { GOOD = 0, BAD = 1, USAGE = 2, NO_ANSWER = 3 };
 #define RATE_PAUSE_S 15
@@ -266,43 +250,46 @@ static int run(struct audit *a)
 	return rv;
 }
 
+static const struct cli_option options[] = {
+	{ "state", 0, "FILE",
+	  "Verify that the logs extend the tree heads saved in FILE, then save "
+	  "the current tree heads there.",
+	  CLI_STRING(struct audit, state) },
+	{ "ca", 0, "FILE", "CA certificate for verifying wss:// gateways.",
+	  CLI_STRING(struct audit, once.ca) },
+	{ "json", 0, NULL, "Print one JSON object per shard.", CLI_FLAG(struct audit, json) },
+	{ 0 },
+};
+
+static const struct cli_program program = {
+	.name = "quipu-audit",
+	.summary = "Verify a cluster's key transparency logs",
+	.args = "GATEWAY...",
+	.description = "The key logs record every device list that an account has published. "
+		       "This program downloads all entries, recomputes the Merkle roots and "
+		       "compares them with the signed tree heads. It needs no account.\n"
+		       "GATEWAY is ws://HOST:PORT or wss://HOST:PORT. To detect rewritten "
+		       "history, run the audit regularly with --state, on a machine that the "
+		       "cluster's operator does not control.",
+	.example = "quipu-audit --state heads.json wss://chat.example.org:443",
+	.exit_status = "0 All logs passed verification.\n"
+		       "1 A log failed verification.\n"
+		       "2 The command line is invalid, or the state file is unusable.\n"
+		       "3 A log could not be downloaded.",
+	.options = options,
+};
+
 int main(int argc, char **argv)
 {
-	static const struct option longs[] = { { "state", required_argument, NULL, 's' },
-					       { "ca", required_argument, NULL, 'c' },
-					       { "json", no_argument, NULL, 'j' },
-					       { "help", no_argument, NULL, 'h' },
-					       { NULL, 0, NULL, 0 } };
 	struct audit a = { 0 };
+	struct cli_call args;
 	struct err e;
-	int c, rv;
+	int rv;
 
 	stdfd_reserve();
-	while ((c = getopt_long(argc, argv, "h", longs, NULL)) != -1) {
-		switch (c) {
-		case 's':
-			a.state = optarg;
-			break;
-		case 'c':
-			a.once.ca = optarg;
-			break;
-		case 'j':
-			a.json = true;
-			break;
-		case 'h':
-			fputs(usage, stdout);
-			return GOOD;
-		default:
-			fputs(usage, stderr);
-			return USAGE;
-		}
-	}
-	if (optind == argc) {
-		fputs(usage, stderr);
-		return USAGE;
-	}
-	a.once.gateways = (const char *const *)argv + optind;
-	a.once.n_gateways = (unsigned)(argc - optind);
+	args = cli_parse(&program, argc, argv, &a);
+	a.once.gateways = (const char *const *)args.argv;
+	a.once.n_gateways = (unsigned)args.argc;
 	if (gateway_urls_check(a.once.gateways, a.once.n_gateways, &e)) {
 		fprintf(stderr, "quipu-audit: cannot use gateway %s\n", e.msg);
 		return USAGE;

@@ -3,11 +3,11 @@
 #include "base/buf.h"
 #include "base/os/file.h"
 #include "base/os/helper_program.h"
+#include "tools/lib/cli.h"
 #include "tools/quipu-image/transcode.h"
 #include "tools/quipu-image/sandbox.h"
 
 #include <errno.h>
-#include <getopt.h>
 #include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,34 +17,10 @@
 #define MAX_BYTES (64u << 20)
 #define MAX_PIXELS 50000000u
 
-static const char usage[] =
-	"usage: quipu-image [options] < PICTURE > ANSWER\n"
-	"       quipu-image --check\n"
-	"\n"
-	"Reads a jpeg, png, gif, webp, tiff, heic or avif and writes it anew: upright, in sRGB,\n"
-	"without a word about where, when and with what it was taken.  The answer is a line of\n"
-	"JSON, then `length` bytes of picture, then `thumbnail` bytes of a small one (webp).\n"
-	"Before the first byte is read, the process gives up files, network and most else.\n"
-	"\n"
-	"  --type TYPE        what it is said to be (image/png); refused when it is not\n"
-	"  --format FORMAT    jpeg, png, webp, or keep (the default; tiff becomes png, heic and\n"
-	"                     avif jpeg)\n"
-	"  --edge N           shrink it, so that its longer side has N pixels at most\n"
-	"  --thumb            a small one too, of 4096 bytes at most\n"
-	"  --still            of an animation the first frame only\n"
-	"  --max-bytes N      refuse larger files (67108864)\n"
-	"  --max-pixels N     refuse more pixels, all frames together (50000000)\n"
-	"  --require-sandbox  refuse where the kernel lacks a part of the sandbox\n"
-	"  --check            try what a burglar would, and say which part refuses it\n"
-	"  -h, --help         this text\n"
-	"\n"
-	"Exit status: 0 done, 1 a broken picture, 2 usage, 3 not a picture that is let through,\n"
-	"4 too large, 5 no sandbox.  One line on standard error says why.\n";
-
 struct options {
 	struct wish wish;
 	uint64_t max_bytes;
-	bool locked;
+	bool require_sandbox, selftest;
 };
 
 static int fail(const struct err *e)
@@ -100,7 +76,7 @@ static int run(const struct options *o)
 	mallopt(M_ARENA_MAX, 1);
 	if (remake_start(&e))
 		return fail(&e);
-	if (sandbox_enter(&s, SANDBOX_ALL, &limits, &e) && o->locked)
+	if (sandbox_enter(&s, SANDBOX_ALL, &limits, &e) && o->require_sandbox)
 		return fail(&e);
 	if (read_all(&in, o->max_bytes, &e) || remake(&o->wish, in.data, in.len, &r, &e) ||
 	    answer(&r, &s, &e))
@@ -108,86 +84,72 @@ static int run(const struct options *o)
 	return 0;
 }
 
-static bool number(const char *text, uint64_t *out)
+static int parse_format(void *settings, const char *format, struct err *e)
 {
-	char *end;
+	struct options *o = settings;
 
-	errno = 0;
-	*out = strtoull(text, &end, 10);
-	return !errno && *text >= '0' && *text <= '9' && !*end && *out;
+	if (!remake_knows(format))
+		return err_set(e, ERR_INVALID, "expected jpeg, png, webp or keep");
+	o->wish.format = format;
+	return 0;
 }
 
-static bool option(struct options *o, int c, const char *arg)
-{
-	uint64_t n = 0;
-	bool good = true;
+static const struct cli_option option_table[] = {
+	{ "type", 0, "TYPE", "Reject the image unless it has this media type, such as image/png.",
+	  CLI_STRING(struct options, wish.type) },
+	{ "format", 0, "FORMAT",
+	  "Output format: jpeg, png, webp or keep (default). With keep, TIFF "
+	  "becomes PNG, and HEIC and AVIF become JPEG.",
+	  CLI_CUSTOM(parse_format) },
+	{ "edge", 0, "N", "Scale the image down so that its longer side has at most N pixels.",
+	  CLI_NUMBER(struct options, wish.edge, 1, 65535) },
+	{ "thumb", 0, NULL, "Also write a WebP thumbnail of at most 4096 bytes.",
+	  CLI_FLAG(struct options, wish.thumb) },
+	{ "still", 0, NULL, "Keep only the first frame of an animation.",
+	  CLI_FLAG(struct options, wish.still) },
+	{ "max-bytes", 0, "N", "Reject input larger than N bytes (default: 67108864).",
+	  CLI_NUMBER(struct options, max_bytes, 1, UINT64_MAX) },
+	{ "max-pixels", 0, "N",
+	  "Reject more than N pixels, summed over all frames (default: 50000000).",
+	  CLI_NUMBER(struct options, wish.max_pixels, 1, UINT64_MAX) },
+	{ "require-sandbox", 0, NULL, "Fail if the kernel does not support every sandbox layer.",
+	  CLI_FLAG(struct options, require_sandbox) },
+	{ "check", 0, NULL,
+	  "Test the sandbox: attempt forbidden operations and report which layer "
+	  "blocks each one.",
+	  CLI_FLAG(struct options, selftest) },
+	{ 0 },
+};
 
-	switch (c) {
-	case 't':
-		o->wish.type = arg;
-		break;
-	case 'f':
-		o->wish.format = arg;
-		return remake_knows(arg);
-	case 'e':
-		good = number(arg, &n) && n <= 65535;
-		o->wish.edge = (unsigned)n;
-		break;
-	case 'T':
-		o->wish.thumb = true;
-		break;
-	case 's':
-		o->wish.still = true;
-		break;
-	case 'b':
-		return number(arg, &o->max_bytes);
-	case 'p':
-		return number(arg, &o->wish.max_pixels);
-	case 'r':
-		o->locked = true;
-		break;
-	default:
-		good = false;
-	}
-	return good;
-}
+static const struct cli_program program = {
+	.name = "quipu-image",
+	.summary = "Re-encode an untrusted image in a sandbox",
+	.description = "Reads a JPEG, PNG, GIF, WebP, TIFF, HEIC or AVIF image from standard "
+		       "input, rotates it upright, converts it to sRGB and removes its "
+		       "metadata. The process drops file system and network access before it "
+		       "reads any input.\n"
+		       "The output is one line of JSON, followed by the image and the "
+		       "thumbnail. The JSON fields \"length\" and \"thumbnail\" give their "
+		       "sizes in bytes.",
+	.example = "quipu-image --format webp --edge 1600 --thumb < photo.jpg > result\n"
+		   "quipu-image --check",
+	.exit_status = "0 Success.\n"
+		       "1 The image is corrupt.\n"
+		       "2 The command line is invalid.\n"
+		       "3 The file type is not allowed.\n"
+		       "4 The image is too large.\n"
+		       "5 The sandbox is unavailable.",
+	.options = option_table,
+};
 
 int main(int argc, char **argv)
 {
-	static const struct option options[] = {
-		{ "type", required_argument, NULL, 't' },
-		{ "format", required_argument, NULL, 'f' },
-		{ "edge", required_argument, NULL, 'e' },
-		{ "thumb", no_argument, NULL, 'T' },
-		{ "still", no_argument, NULL, 's' },
-		{ "max-bytes", required_argument, NULL, 'b' },
-		{ "max-pixels", required_argument, NULL, 'p' },
-		{ "require-sandbox", no_argument, NULL, 'r' },
-		{ "check", no_argument, NULL, 'c' },
-		{ "help", no_argument, NULL, 'h' },
-		{ NULL, 0, NULL, 0 },
-	};
 	struct options o = { .wish = { .format = "keep", .max_pixels = MAX_PIXELS },
 			     .max_bytes = MAX_BYTES };
-	int c;
 
-	while ((c = getopt_long(argc, argv, "h", options, NULL)) != -1) {
-		if (c == 'h') {
-			fputs(usage, stdout);
-			return 0;
-		}
-		if (c == 'c')
-			return sandbox_prove() ? 0 : HELPER_NO_SANDBOX;
-		if (!option(&o, c, optarg)) {
-			if (c != '?')
-				fprintf(stderr, "quipu-image: not an option's value: %s\n", optarg);
-			return HELPER_USAGE;
-		}
-	}
-	if (optind < argc) {
-		fputs(usage, stderr);
-		return HELPER_USAGE;
-	}
+	cli_parse(&program, argc, argv, &o);
+	if (o.selftest)
+		return sandbox_prove() ? 0 : HELPER_NO_SANDBOX;
 	/* No clean-up: libraries would look for files and threads that they cannot have. */
 	_exit(run(&o));
 }

@@ -1,12 +1,12 @@
 /* quipu-video: a film that nobody trusts, looked at and copied by a process that can do
  * nothing else. */
 #include "base/os/helper_program.h"
+#include "tools/lib/cli.h"
 #include "tools/quipu-video/frame.h"
 #include "tools/quipu-video/remux.h"
 #include "tools/quipu-image/sandbox.h"
 
 #include <errno.h>
-#include <getopt.h>
 #include <malloc.h>
 #include <signal.h>
 #include <stdio.h>
@@ -15,22 +15,40 @@
 
 #define ROOM (64u << 20) /* bytes that a copy may be larger: its index */
 
-static const char usage[] =
-	"usage: quipu-video [options] < CLIP > ANSWER\n"
-	"       quipu-video --clean < CLIP > NEW\n"
-	"\n"
-	"Reads an mp4, mov, 3gp, mkv, webm or ogv.  The answer is a line of JSON, then `length`\n"
-	"bytes of a PNG, one frame that has something to see, upright; where none can be had,\n"
-	"`length` is 0 and `why` says it.\n"
-	"Before the first byte is read, the process gives up files, network and most else.\n"
-	"\n"
-	"  --clean            the same film, sound and subtitles, without a word about where,\n"
-	"                     when and with what it was made; both are files\n"
-	"  --require-sandbox  refuse where the kernel lacks a part of the sandbox\n"
-	"  -h, --help         this text\n"
-	"\n"
-	"Exit status: 0 done, 1 a broken clip, 2 usage, 3 not a clip that is let through,\n"
-	"4 too large, 5 no sandbox.  One line on standard error says why.\n";
+struct options {
+	bool clean, require_sandbox;
+};
+
+static const struct cli_option option_table[] = {
+	{ "clean", 0, NULL,
+	  "Write a copy of the video, audio and subtitles without metadata, "
+	  "instead of a preview. Input and output must be regular files.",
+	  CLI_FLAG(struct options, clean) },
+	{ "require-sandbox", 0, NULL, "Fail if the kernel does not support every sandbox layer.",
+	  CLI_FLAG(struct options, require_sandbox) },
+	{ 0 },
+};
+
+static const struct cli_program program = {
+	.name = "quipu-video",
+	.summary = "Preview or sanitize an untrusted video in a sandbox",
+	.description = "Reads an MP4, MOV, 3GP, Matroska, WebM or Ogg video from standard "
+		       "input. The process drops file system and network access before it "
+		       "reads any input.\n"
+		       "By default, the output is one line of JSON followed by a preview frame "
+		       "in PNG format. The JSON field \"length\" gives the size of the PNG. If "
+		       "no frame can be decoded, the length is 0 and the JSON contains the "
+		       "reason.",
+	.example = "quipu-video < video.mp4 > preview\n"
+		   "quipu-video --clean < video.mp4 > sanitized.mp4",
+	.exit_status = "0 Success.\n"
+		       "1 The video is corrupt.\n"
+		       "2 The command line is invalid.\n"
+		       "3 The file type is not allowed.\n"
+		       "4 The video is too large.\n"
+		       "5 The sandbox is unavailable.",
+	.options = option_table,
+};
 
 static int fail(const struct err *e)
 {
@@ -87,29 +105,11 @@ static int run(bool clean, bool locked)
 
 int main(int argc, char **argv)
 {
-	static const struct option options[] = {
-		{ "clean", no_argument, NULL, 'c' },
-		{ "require-sandbox", no_argument, NULL, 'r' },
-		{ "help", no_argument, NULL, 'h' },
-		{ NULL, 0, NULL, 0 },
-	};
-	bool clean = false, locked = false;
-	int c;
+	struct options o = { 0 };
 
-	while ((c = getopt_long(argc, argv, "h", options, NULL)) != -1) {
-		if (c == 'h') {
-			fputs(usage, stdout);
-			return 0;
-		}
-		if (c == '?')
-			return HELPER_USAGE;
-		clean |= c == 'c';
-		locked |= c == 'r';
-	}
-	if (optind < argc || (clean && lseek(STDOUT_FILENO, 0, SEEK_CUR) < 0)) {
-		fputs(usage, stderr);
-		return HELPER_USAGE;
-	}
+	cli_parse(&program, argc, argv, &o);
+	if (o.clean && lseek(STDOUT_FILENO, 0, SEEK_CUR) < 0)
+		return cli_usage_error("--clean requires standard output to be a seekable file");
 	/* No clean-up: libraries would look for files and threads that they cannot have. */
-	_exit(run(clean, locked));
+	_exit(run(o.clean, o.require_sandbox));
 }

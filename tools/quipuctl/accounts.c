@@ -5,7 +5,7 @@
 #include "tools/lib/rest_sync.h"
 #include "tools/lib/profile.h"
 #include "tools/lib/table.h"
-#include "tools/quipuctl/ctl.h"
+#include "tools/quipuctl/commands.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -22,19 +22,23 @@ bool ctl_account(const char *s, uint64_t *id)
 {
 	if (account_parse(s, id))
 		return true;
-	ctl_usage("ACCOUNT \"%s\": 16 hex digits are expected", s);
+	cli_usage_error("ACCOUNT \"%s\": 16 hex digits are expected", s);
 	return false;
 }
 
 /* ---- account, device, token ----------------------------------------------- */
 
-static int account_show(struct ctl *c, uint64_t id)
+int ctl_account_show(struct ctl *c)
 {
 	struct table t;
 	json_t *o, *d;
+	uint64_t id;
 	size_t i;
-	int rv = ctl_call(c, json_pack("{s:s,s:o}", "verb", "account", "account", ctl_id(id)), &o);
+	int rv;
 
+	if (!ctl_account(c->args[0], &id))
+		return CTL_USAGE;
+	rv = ctl_call(c, json_pack("{s:s,s:o}", "verb", "account", "account", ctl_id(id)), &o);
 	if (rv)
 		return rv;
 	if (c->json)
@@ -58,23 +62,15 @@ static int account_show(struct ctl *c, uint64_t id)
 	return CTL_OK;
 }
 
-int ctl_account_cmd(struct ctl *c, int argc, char **argv)
+int ctl_account_add(struct ctl *c)
 {
 	json_t *o, *request;
 	uint64_t id = 0;
 	int rv;
 
-	if (argc == 3 && strcmp(argv[1], "show") == 0)
-		return ctl_account(argv[2], &id) ? account_show(c, id) : CTL_USAGE;
-	if (argc > 1 && (!strcmp(argv[1], "erase") || !strcmp(argv[1], "hold")))
-		return ctl_account_retain(c, argc, argv);
-	if (argc < 2 || argc > 3 || strcmp(argv[1], "add") != 0)
-		return ctl_usage("account add [ID], account show ACCOUNT, "
-				 "account hold ACCOUNT on|off, or "
-				 "account erase ACCOUNT for-good");
-	if (argc == 3 && !ctl_account(argv[2], &id))
+	if (c->n_args && !ctl_account(c->args[0], &id))
 		return CTL_USAGE;
-	request = json_pack("{s:s}", "verb", "account-add");
+	request = ctl_request("account-add");
 	if (id)
 		json_object_set_new(request, "id", ctl_id(id));
 	rv = ctl_call(c, request, &o);
@@ -87,17 +83,14 @@ int ctl_account_cmd(struct ctl *c, int argc, char **argv)
 	return CTL_OK;
 }
 
-int ctl_device(struct ctl *c, int argc, char **argv)
+static int change_device(struct ctl *c, bool add)
 {
-	bool add = argc == 3 && strcmp(argv[1], "add") == 0;
 	uint64_t id, device = 0;
 	json_t *o, *request;
 	int rv;
 
-	if (!add && !(argc == 4 && strcmp(argv[1], "remove") == 0))
-		return ctl_usage("device add ACCOUNT, or device remove ACCOUNT DEVICE");
-	if (!ctl_account(argv[2], &id) ||
-	    (!add && !ctl_number("DEVICE", argv[3], 1, UINT32_MAX, &device)))
+	if (!ctl_account(c->args[0], &id) ||
+	    (!add && !ctl_number("DEVICE", c->args[1], 1, UINT32_MAX, &device)))
 		return CTL_USAGE;
 	request = json_pack("{s:s,s:o}", "verb", add ? "device-add" : "device-remove", "account",
 			    ctl_id(id));
@@ -116,6 +109,16 @@ int ctl_device(struct ctl *c, int argc, char **argv)
 	return CTL_OK;
 }
 
+int ctl_device_add(struct ctl *c)
+{
+	return change_device(c, true);
+}
+
+int ctl_device_remove(struct ctl *c)
+{
+	return change_device(c, false);
+}
+
 static json_t *token_request(uint64_t account, uint64_t device, uint64_t ttl_s)
 {
 	json_t *request = json_pack("{s:s,s:o,s:I}", "verb", "token", "account", ctl_id(account),
@@ -126,16 +129,14 @@ static json_t *token_request(uint64_t account, uint64_t device, uint64_t ttl_s)
 	return request;
 }
 
-int ctl_token(struct ctl *c, int argc, char **argv)
+int ctl_token(struct ctl *c)
 {
 	uint64_t account, device;
 	json_t *o;
 	int rv;
 
-	if (argc != 3)
-		return ctl_usage("token takes ACCOUNT and DEVICE");
-	if (!ctl_account(argv[1], &account) ||
-	    !ctl_number("DEVICE", argv[2], 1, UINT32_MAX, &device))
+	if (!ctl_account(c->args[0], &account) ||
+	    !ctl_number("DEVICE", c->args[1], 1, UINT32_MAX, &device))
 		return CTL_USAGE;
 	rv = ctl_call(c, token_request(account, device, c->ttl_s), &o);
 	if (rv)
@@ -148,7 +149,7 @@ int ctl_token(struct ctl *c, int argc, char **argv)
 }
 
 /* A file, not the server: it belongs to all gateways. */
-int ctl_token_keys(struct ctl *c, int argc, char **argv)
+static int change_token_keys(struct ctl *c, enum token_step step)
 {
 	static const char *const names[] = { "add", "switch", "retire" };
 	static const char *const next[] = {
@@ -157,21 +158,32 @@ int ctl_token_keys(struct ctl *c, int argc, char **argv)
 		"the file has the key that signs alone",
 	};
 	struct err e = { 0 };
-	unsigned i;
-	int rv;
+	int rv = token_keys_change(c->args[0], step, &rand_real, &e);
 
-	for (i = 0; argc == 3 && i < 3 && strcmp(argv[1], names[i]); i++)
-		;
-	if (argc != 3 || i == 3)
-		return ctl_usage("token-keys takes add, switch or retire, and the file");
-	rv = token_keys_change(argv[2], (enum token_step)i, &rand_real, &e);
 	if (rv)
 		return ctl_fail(c, rv, "refused", &e);
 	if (c->json)
-		return ctl_print(json_pack("{s:b,s:s}", "ok", 1, "step", names[i]));
-	printf("%s\ncopy it to all nodes, `quipuctl reload` on each%s\n", next[i],
-	       i == 1 ? "; before you retire them, wait for the longest life of a token" : "");
+		return ctl_print(json_pack("{s:b,s:s}", "ok", 1, "step", names[step]));
+	printf("%s\ncopy it to all nodes, `quipuctl reload` on each%s\n", next[step],
+	       step == TOKEN_KEYS_SWITCH ?
+		       "; before you retire them, wait for the longest life of a token" :
+		       "");
 	return CTL_OK;
+}
+
+int ctl_token_keys_add(struct ctl *c)
+{
+	return change_token_keys(c, TOKEN_KEYS_ADD);
+}
+
+int ctl_token_keys_switch(struct ctl *c)
+{
+	return change_token_keys(c, TOKEN_KEYS_SWITCH);
+}
+
+int ctl_token_keys_retire(struct ctl *c)
+{
+	return change_token_keys(c, TOKEN_KEYS_RETIRE);
 }
 
 /* ---- people --------------------------------------------------------------- */
@@ -281,12 +293,12 @@ static int protect_account(struct ctl *c, uint64_t id, uint64_t device)
 static int own_gateway(struct ctl *c, json_t *gateways)
 {
 	json_t *o, *conf = NULL;
-	int rv = ctl_call(c, json_pack("{s:s}", "verb", "status"), &o);
+	int rv = ctl_call(c, ctl_request("status"), &o);
 	char *url;
 
 	if (rv)
 		return rv;
-	rv = ctl_call(c, json_pack("{s:s}", "verb", "config"), &conf);
+	rv = ctl_call(c, ctl_request("config"), &conf);
 	if (rv == CTL_OK) {
 		bool tls = *ctl_s(json_object_get(conf, "config"), "gateway.tls_cert");
 
@@ -323,7 +335,7 @@ static int write_profile(struct ctl *c, const char *home, json_t *json)
 	return CTL_OK;
 }
 
-int ctl_invite(struct ctl *c, int argc, char **argv)
+int ctl_invite(struct ctl *c)
 {
 	json_t *gateways, *token = NULL, *json;
 	uint64_t id = 0, device = 0;
@@ -331,9 +343,9 @@ int ctl_invite(struct ctl *c, int argc, char **argv)
 	unsigned i;
 	int rv;
 
-	if (argc != 2 || !person_name_ok(argv[1]))
-		return ctl_usage("invite takes a NAME of letters, digits, dashes");
-	home = xasprintf("%s/%s", c->home, argv[1]);
+	if (!person_name_ok(c->args[0]))
+		return cli_usage_error("invite takes a NAME of letters, digits, dashes");
+	home = xasprintf("%s/%s", c->home, c->args[0]);
 	path = xasprintf("%s/profile.json", home);
 	gateways = json_array();
 	rv = CTL_OK;
@@ -366,7 +378,7 @@ int ctl_invite(struct ctl *c, int argc, char **argv)
 		rv = call_with_retries(
 			c, token_request(id, device, c->ttl_s ? c->ttl_s : INVITE_TTL_S), &token);
 	if (rv == CTL_OK) {
-		json = json_pack("{s:i,s:s,s:o,s:I,s:s,s:O,s:{}}", "version", 1, "name", argv[1],
+		json = json_pack("{s:i,s:s,s:o,s:I,s:s,s:O,s:{}}", "version", 1, "name", c->args[0],
 				 "account", ctl_id(id), "device", (json_int_t)device, "token",
 				 ctl_s(token, "token"), "gateways", gateways, "contacts");
 		if (ca)
@@ -411,18 +423,18 @@ static int learn(struct profile *p, const struct profile *other, struct err *e)
 	return rv ? rv : profile_save(p, e);
 }
 
-int ctl_introduce(struct ctl *c, int argc, char **argv)
+int ctl_introduce(struct ctl *c)
 {
 	struct profile a, b;
 	char *home_a, *home_b;
 	struct err e;
 	int rv;
 
-	if (argc != 3 || !person_name_ok(argv[1]) || !person_name_ok(argv[2]) ||
-	    strcmp(argv[1], argv[2]) == 0)
-		return ctl_usage("introduce takes two NAMEs");
-	home_a = xasprintf("%s/%s", c->home, argv[1]);
-	home_b = xasprintf("%s/%s", c->home, argv[2]);
+	if (!person_name_ok(c->args[0]) || !person_name_ok(c->args[1]) ||
+	    strcmp(c->args[0], c->args[1]) == 0)
+		return cli_usage_error("introduce takes two NAMEs");
+	home_a = xasprintf("%s/%s", c->home, c->args[0]);
+	home_b = xasprintf("%s/%s", c->home, c->args[1]);
 	rv = profile_load(&a, home_a, &e);
 	if (!rv) {
 		rv = profile_load(&b, home_b, &e);
@@ -440,6 +452,6 @@ int ctl_introduce(struct ctl *c, int argc, char **argv)
 		return ctl_fail(c, ERR_CONFIG, rv == ERR_NOT_FOUND ? "not-found" : "profile", &e);
 	if (c->json)
 		return ctl_print(json_pack("{s:b}", "ok", 1));
-	printf("%s and %s know each other\n", argv[1], argv[2]);
+	printf("%s and %s know each other\n", c->args[0], c->args[1]);
 	return CTL_OK;
 }

@@ -14,7 +14,7 @@
 #include "base/clock.h"
 #include "base/codec/hex.h"
 #include "tools/lib/backup_dir.h"
-#include "tools/quipuctl/ctl.h"
+#include "tools/quipuctl/commands.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -398,7 +398,7 @@ static uint64_t guess(struct run *r)
 	struct err e;
 	size_t i;
 
-	if (ask(r, 0, json_pack("{s:s}", "verb", "retention"), &o, name, &e))
+	if (ask(r, 0, ctl_request("retention"), &o, name, &e))
 		return 0;
 	json_array_foreach(json_object_get(o, "shards"), i, s)
 		sum += ctl_u(s, "bytes");
@@ -446,7 +446,7 @@ static int backup(struct run *r)
 	int rv, lock = -1;
 	uint32_t i;
 
-	rv = ask(r, 0, json_pack("{s:s}", "verb", "backup"), &r->about, name, &e);
+	rv = ask(r, 0, ctl_request("backup"), &r->about, name, &e);
 	if (rv)
 		return ctl_fail(r->c, rv, name, &e);
 	rv = folder_open(r, &lock, &e);
@@ -473,8 +473,9 @@ out:
 	return rv;
 }
 
-static int verify(struct ctl *c, const char *dir)
+int ctl_backup_verify(struct ctl *c)
 {
+	const char *dir = c->args[0];
 	struct progress p = { 0 };
 	unsigned bad;
 	struct err e;
@@ -503,16 +504,14 @@ static int verify(struct ctl *c, const char *dir)
 	return rv;
 }
 
-int ctl_backup(struct ctl *c, int argc, char **argv)
+int ctl_backup(struct ctl *c)
 {
-	struct run r = { .c = c, .progress = { .rate = c->rate } };
+	struct run r = { .c = c, .progress = { .rate = c->rate_mib << 20 } };
 	unsigned i;
 	int rv;
 
-	if (argc == 3 && !strcmp(argv[1], "verify"))
-		return verify(c, argv[2]);
-	if (argc != 1 || !c->to)
-		return ctl_usage("backup --to DIR, or backup verify DIR");
+	if (!c->to)
+		return cli_usage_error("backup --to DIR, or backup verify DIR");
 	for (i = 0; i < c->n_sockets; i++) {
 		const char *slash = strrchr(c->sockets[i], '/');
 

@@ -14,7 +14,7 @@
 #include "base/conf.h"
 #include "base/rand.h"
 #include "tools/lib/table.h"
-#include "tools/quipuctl/ctl.h"
+#include "tools/quipuctl/commands.h"
 #include "tools/quipuctl/pki.h"
 
 #include <dirent.h>
@@ -123,16 +123,16 @@ static int write_bundle(const struct ctl *c, const char *other, struct err *e)
 
 /* ---- init, issue ---------------------------------------------------------- */
 
-static int init(struct ctl *c, int argc, char **argv)
+int ctl_ca_init(struct ctl *c)
 {
 	struct pki_pair ca;
 	struct err e = { 0 };
 	int rv;
 
-	if (argc != 3 || !pki_cluster_ok(argv[2]))
-		return ctl_usage("ca init takes CLUSTER, the node.cluster of all nodes: "
-				 "letters, digits and dashes, at most %d",
-				 PKI_CLUSTER_MAX);
+	if (!pki_cluster_ok(c->args[0]))
+		return cli_usage_error("ca init takes CLUSTER, the node.cluster of all nodes: "
+				       "letters, digits and dashes, at most %d",
+				       PKI_CLUSTER_MAX);
 	if (mkdir(c->dir, 0700) && errno != EEXIST) {
 		err_errno(&e, errno, "%s", c->dir);
 		return refuse(c, &e);
@@ -144,7 +144,7 @@ static int init(struct ctl *c, int argc, char **argv)
 			c->dir);
 		return refuse(c, &e);
 	}
-	new_ca(&ca, argv[2], c->days ? c->days : CA_DAYS);
+	new_ca(&ca, c->args[0], c->days ? c->days : CA_DAYS);
 	rv = write_pair(c, "ca", &ca, c->force, &e);
 	pki_release(&ca);
 	if (!rv)
@@ -155,62 +155,63 @@ static int init(struct ctl *c, int argc, char **argv)
 		return ctl_print(json_pack("{s:b,s:s}", "ok", 1, "dir", c->dir));
 	printf("%s/ca.key signs for cluster %s: keep it where no node is\n"
 	       "%s/bundle.crt goes to every node as tls.ca\n",
-	       c->dir, argv[2], c->dir);
+	       c->dir, c->args[0], c->dir);
 	return CTL_OK;
 }
 
 /* CN and SAN of what is asked for; the file's name without its end. */
-static int leaf_names(int argc, char **argv, const char *cluster, char name[128], char cn[128],
-		      char san[2048])
+static int leaf_names(const struct ctl *c, bool node, const char *cluster, char name[128],
+		      char cn[128], char san[2048])
 {
 	uint64_t id;
 	int i;
 
 	san[0] = 0;
-	if (argc == 4 && strcmp(argv[2], "node") == 0) {
-		if (!ctl_number("NODE", argv[3], 1, CONF_NODE_MAX, &id))
+	if (node) {
+		if (!ctl_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
 			return CTL_USAGE;
 		snprintf(name, 128, "node-%" PRIu64, id);
 		snprintf(cn, 128, "node-%" PRIu64 ".%.40s.quipu", id, cluster);
 		if (!pki_san_add(san, 2048, cn))
-			return ctl_usage("cannot issue %s: the CA's organization \"%s\" is not a "
-					 "cluster name",
-					 name, cluster);
+			return cli_usage_error(
+				"cannot issue %s: the CA's organization \"%s\" is not a "
+				"cluster name",
+				name, cluster);
 		return CTL_OK;
 	}
-	if (argc < 4 || argc > 3 + PKI_NAMES_MAX || strcmp(argv[2], "gateway") != 0)
-		return ctl_usage("ca issue takes node NODE, or gateway HOST... (at most "
-				 "%d)",
-				 PKI_NAMES_MAX);
+	if (c->n_args > PKI_NAMES_MAX)
+		return cli_usage_error("ca issue takes node NODE, or gateway HOST... (at most "
+				       "%d)",
+				       PKI_NAMES_MAX);
 	snprintf(name, 128, "gateway");
-	snprintf(cn, 128, "%.64s", argv[3]);
-	for (i = 3; i < argc; i++) {
-		size_t n = strlen(argv[i]);
+	snprintf(cn, 128, "%.64s", c->args[0]);
+	for (i = 0; i < c->n_args; i++) {
+		size_t n = strlen(c->args[i]);
 
-		if (n >= 6 && strcmp(argv[i] + n - 6, ".quipu") == 0)
-			return ctl_usage("\"%s\": names that end in .quipu are those of "
-					 "nodes",
-					 argv[i]);
-		if (!pki_san_add(san, 2048, argv[i]))
-			return ctl_usage("\"%s\" is neither a host name nor an address", argv[i]);
+		if (n >= 6 && strcmp(c->args[i] + n - 6, ".quipu") == 0)
+			return cli_usage_error("\"%s\": names that end in .quipu are those of "
+					       "nodes",
+					       c->args[i]);
+		if (!pki_san_add(san, 2048, c->args[i]))
+			return cli_usage_error("\"%s\" is neither a host name nor an address",
+					       c->args[i]);
 	}
 	return CTL_OK;
 }
 
-static int issue(struct ctl *c, int argc, char **argv)
+static int issue(struct ctl *c, bool node)
 {
 	char cluster[PKI_CLUSTER_MAX + 1], name[128], cn[128], san[2048];
 	unsigned days = c->days ? c->days : LEAF_DAYS;
 	struct pki_pair ca, leaf;
 	struct err e = { 0 };
 	int64_t ca_days;
-	bool node;
 	int rv = read_ca(c, &ca, &e);
 
 	if (rv)
 		return failed(c, rv, &e);
 	pki_name(ca.cert, NID_organizationName, cluster, sizeof cluster);
-	rv = leaf_names(argc, argv, cluster, name, cn, san);
+	rv = leaf_names(c, node, cluster, name, cn, san);
 	if (rv) {
 		pki_release(&ca);
 		return rv;
@@ -224,7 +225,6 @@ static int issue(struct ctl *c, int argc, char **argv)
 			ca_days);
 		return refuse(c, &e);
 	}
-	node = strcmp(argv[2], "node") == 0;
 	pki_make(&leaf, node ? PKI_NODE : PKI_GATEWAY, cluster, cn, san, days, &ca);
 	rv = write_pair(c, name, &leaf, c->force, &e);
 	pki_release(&leaf);
@@ -237,6 +237,16 @@ static int issue(struct ctl *c, int argc, char **argv)
 	return CTL_OK;
 }
 
+int ctl_ca_issue_node(struct ctl *c)
+{
+	return issue(c, true);
+}
+
+int ctl_ca_issue_gateway(struct ctl *c)
+{
+	return issue(c, false);
+}
+
 /* ---- rotate ---------------------------------------------------------------- */
 
 static int told(struct ctl *c, const char *step, const char *text)
@@ -247,7 +257,7 @@ static int told(struct ctl *c, const char *step, const char *text)
 	return CTL_OK;
 }
 
-static int rotate_begin(struct ctl *c)
+int ctl_ca_rotate_begin(struct ctl *c)
 {
 	char cluster[PKI_CLUSTER_MAX + 1];
 	struct pki_pair ca, next;
@@ -296,7 +306,7 @@ static int step_over(const struct ctl *c, const char *end, struct err *e)
 	return 0;
 }
 
-static int rotate_switch(struct ctl *c)
+int ctl_ca_rotate_switch(struct ctl *c)
 {
 	struct err e = { 0 };
 	int rv;
@@ -381,7 +391,7 @@ static int look(const struct ctl *c, struct seen *list, unsigned *n, struct err 
 	return 0;
 }
 
-static int rotate_finish(struct ctl *c)
+int ctl_ca_rotate_finish(struct ctl *c)
 {
 	struct seen *list = xcalloc(SHOW_MAX, sizeof *list);
 	struct err e = { 0 };
@@ -421,17 +431,6 @@ static int rotate_finish(struct ctl *c)
 		    "`quipuctl reload` on each");
 }
 
-static int rotate(struct ctl *c, int argc, char **argv)
-{
-	if (argc == 3 && strcmp(argv[2], "begin") == 0)
-		return rotate_begin(c);
-	if (argc == 3 && strcmp(argv[2], "switch") == 0)
-		return rotate_switch(c);
-	if (argc == 3 && strcmp(argv[2], "finish") == 0)
-		return rotate_finish(c);
-	return ctl_usage("ca rotate takes begin, switch or finish");
-}
-
 /* ---- show ------------------------------------------------------------------ */
 
 static const char *issuer_of(const struct seen *list, unsigned n, X509 *x)
@@ -445,7 +444,7 @@ static const char *issuer_of(const struct seen *list, unsigned n, X509 *x)
 	return pki_signed_by(x, x) ? "itself" : "another's";
 }
 
-static int show(struct ctl *c)
+int ctl_ca_show(struct ctl *c)
 {
 	static const char *const kinds[] = { "ca", "node", "gateway" };
 	struct seen *list = xcalloc(SHOW_MAX, sizeof *list);
@@ -502,33 +501,14 @@ static int show(struct ctl *c)
 	return CTL_OK;
 }
 
-int ctl_ca(struct ctl *c, int argc, char **argv)
-{
-	const char *what = argc > 1 ? argv[1] : "";
-
-	if (strlen(c->dir) > PKI_PATH_MAX - 128)
-		return ctl_usage("--dir is longer than %d bytes", PKI_PATH_MAX - 128);
-	if (strcmp(what, "init") == 0)
-		return init(c, argc, argv);
-	if (strcmp(what, "issue") == 0)
-		return issue(c, argc, argv);
-	if (strcmp(what, "rotate") == 0)
-		return rotate(c, argc, argv);
-	if (strcmp(what, "show") == 0 && argc == 2)
-		return show(c);
-	return ctl_usage("ca takes init, issue, rotate or show");
-}
-
 /* ---- the server's ------------------------------------------------------------ */
 
-int ctl_reload(struct ctl *c, int argc, char **argv)
+int ctl_reload(struct ctl *c)
 {
 	json_t *o;
 	int rv;
 
-	if (argc > 1)
-		return ctl_usage("%s takes no \"%s\"", argv[0], argv[1]);
-	rv = ctl_call(c, json_pack("{s:s}", "verb", "reload"), &o);
+	rv = ctl_call(c, ctl_request("reload"), &o);
 	if (rv)
 		return rv;
 	if (c->json)

@@ -1,5 +1,5 @@
 /* quipuctl clock: shows a node's view of the time, and resumes expiry after a clock step. */
-#include "tools/quipuctl/ctl.h"
+#include "tools/quipuctl/commands.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -16,19 +16,8 @@ static void print_time(const char *label, uint64_t unix_ms)
 	printf("%-14s%s\n", label, known ? text : "unknown");
 }
 
-int ctl_clock(struct ctl *c, int argc, char **argv)
+static void show_clock(const json_t *o)
 {
-	bool accept = argc == 2 && !strcmp(argv[1], "accept");
-	json_t *o;
-	int rv;
-
-	if (!accept && (argc != 2 || strcmp(argv[1], "status")))
-		return ctl_usage("clock status, or clock accept");
-	rv = ctl_call(c, json_pack("{s:s}", "verb", accept ? "clock-accept" : "clock"), &o);
-	if (rv)
-		return rv;
-	if (c->json)
-		return ctl_print(o);
 	print_time("system clock", ctl_u(o, "system_ms"));
 	print_time("cluster time", ctl_u(o, "cluster_ms"));
 	print_time("expiry time", ctl_u(o, "expiry_ms"));
@@ -38,6 +27,14 @@ int ctl_clock(struct ctl *c, int argc, char **argv)
 		printf("Expiry is suspended: %s.\nCorrect the system clock or, if it is right, "
 		       "run `quipuctl clock accept`.\n",
 		       ctl_s(o, "reason"));
-	json_decref(o);
-	return CTL_OK;
+}
+
+int ctl_clock_status(struct ctl *c)
+{
+	return ctl_show(c, ctl_request("clock"), show_clock);
+}
+
+int ctl_clock_accept(struct ctl *c)
+{
+	return ctl_show(c, ctl_request("clock-accept"), show_clock);
 }

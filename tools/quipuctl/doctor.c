@@ -3,7 +3,7 @@
 #include "tools/quipuctl/doctor.h"
 #include "base/alloc.h"
 #include "base/clock.h"
-#include "tools/quipuctl/ctl.h"
+#include "tools/quipuctl/commands.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -76,7 +76,7 @@ static bool ask_for(struct admin_client *a, struct doctor_node *nd, json_t *requ
 
 static bool ask(struct admin_client *a, struct doctor_node *nd, const char *verb, json_t **answer)
 {
-	return ask_for(a, nd, json_pack("{s:s}", "verb", verb), answer);
+	return ask_for(a, nd, ctl_request(verb), answer);
 }
 
 /* No answer says nothing of the node. */
@@ -87,7 +87,7 @@ static void ask_last(struct admin_client *a, struct doctor_node *nd, const char 
 	struct err e = { 0 };
 
 	if (!nd->why[0])
-		admin_client_call(a, json_pack("{s:s}", "verb", verb), answer, name, &e);
+		admin_client_call(a, ctl_request(verb), answer, name, &e);
 }
 
 static void visit(struct doctor_node *nd, const char *socket)
@@ -172,15 +172,13 @@ static void sort(struct doctor *d)
 	d->findings = sorted;
 }
 
-int ctl_doctor(struct ctl *c, int argc, char **argv)
+int ctl_doctor(struct ctl *c)
 {
 	static const int status[] = { CTL_OK, CTL_WARNINGS, CTL_ERRORS };
 	struct doctor *d;
 	unsigned i;
 	int rv;
 
-	if (argc > 1)
-		return ctl_usage("%s takes no \"%s\"", argv[0], argv[1]);
 	d = xcalloc(1, sizeof *d);
 	d->findings = json_array();
 	for (i = 0; i < c->n_sockets; i++) {

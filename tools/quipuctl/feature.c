@@ -1,19 +1,19 @@
 /* Commands about the feature level of the cluster. */
 #include "consensus/cmd.h"
 #include "tools/lib/table.h"
-#include "tools/quipuctl/ctl.h"
+#include "tools/quipuctl/commands.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-static int status(struct ctl *c)
+int ctl_feature_status(struct ctl *c)
 {
 	uint64_t level, possible;
 	struct table t;
 	json_t *o, *n;
 	size_t i;
-	int rv = ctl_call(c, json_pack("{s:s}", "verb", "feature"), &o);
+	int rv = ctl_call(c, ctl_request("feature"), &o);
 
 	if (rv)
 		return rv;
@@ -44,21 +44,17 @@ static int status(struct ctl *c)
 	return CTL_OK;
 }
 
-int ctl_feature(struct ctl *c, int argc, char **argv)
+int ctl_feature_raise(struct ctl *c)
 {
 	uint64_t level;
 	json_t *o;
 	int rv;
 
-	if (argc == 2 && !strcmp(argv[1], "status"))
-		return status(c);
-	if (argc < 2 || argc > 3 || strcmp(argv[1], "raise"))
-		return ctl_usage("feature status, or feature raise [LEVEL]");
-	if (argc == 3) {
-		if (!ctl_number("LEVEL", argv[2], 1, FEATURE_LEVEL_MAX, &level))
+	if (c->n_args) {
+		if (!ctl_number("LEVEL", c->args[0], 1, FEATURE_LEVEL_MAX, &level))
 			return CTL_USAGE;
 	} else {
-		rv = ctl_call(c, json_pack("{s:s}", "verb", "feature"), &o);
+		rv = ctl_call(c, ctl_request("feature"), &o);
 		if (rv)
 			return rv;
 		level = ctl_u(o, "possible");

@@ -1,7 +1,7 @@
 /* Commands about files (docs/internals/media.md).  Each node answers for the shards that it leads; of
  * what is stuck on its way to the origin, for all. */
 #include "tools/lib/table.h"
-#include "tools/quipuctl/ctl.h"
+#include "tools/quipuctl/commands.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -91,11 +91,12 @@ static void show_gc(const json_t *o)
 	puts("a collection has begun; what it finds without an owner goes with the next one");
 }
 
-static int verify(struct ctl *c, bool bytes)
+int ctl_media_verify(struct ctl *c)
 {
 	json_t *o, *name;
 	size_t i;
-	int rv = ctl_call(c, json_pack("{s:s,s:b}", "verb", "media-verify", "bytes", bytes), &o);
+	int rv = ctl_call(c, json_pack("{s:s,s:b}", "verb", "media-verify", "bytes", c->checksums),
+			  &o);
 	bool bad, silent;
 
 	if (rv)
@@ -117,26 +118,31 @@ static int verify(struct ctl *c, bool bytes)
 	return bad ? CTL_ERRORS : silent ? CTL_WARNINGS : CTL_OK;
 }
 
-int ctl_media(struct ctl *c, int argc, char **argv)
+int ctl_media_status(struct ctl *c)
 {
-	if (argc == 2 && !strcmp(argv[1], "status"))
-		return ctl_show(c, json_pack("{s:s}", "verb", "media"), show_status);
-	if (argc == 2 && !strcmp(argv[1], "gc"))
-		return ctl_show(c, json_pack("{s:s}", "verb", "media-gc"), show_gc);
-	if (argc >= 2 && argc <= 3 && !strcmp(argv[1], "verify") &&
-	    (argc == 2 || !strcmp(argv[2], "bytes")))
-		return verify(c, argc == 3);
-	if (argc == 2 && !strcmp(argv[1], "stuck"))
-		return ctl_show(c, json_pack("{s:s}", "verb", "media-stuck"), show_stuck);
-	if ((argc == 2 || argc == 3) && !strcmp(argv[1], "retry")) {
-		json_t *o = json_pack("{s:s}", "verb", "media-retry");
+	return ctl_show(c, ctl_request("media"), show_status);
+}
 
-		if (argc == 3 && !strcmp(argv[2], "all"))
-			json_object_set_new(o, "all", json_true());
-		else if (argc == 3)
-			json_object_set_new(o, "object", json_string(argv[2]));
-		return ctl_show(c, o, show_retried);
-	}
-	return ctl_usage("media status, media gc, media verify [bytes], media stuck, or "
-			 "media retry [all|OBJECT]");
+int ctl_media_gc(struct ctl *c)
+{
+	return ctl_show(c, ctl_request("media-gc"), show_gc);
+}
+
+int ctl_media_stuck(struct ctl *c)
+{
+	return ctl_show(c, ctl_request("media-stuck"), show_stuck);
+}
+
+int ctl_media_retry(struct ctl *c)
+{
+	json_t *o;
+
+	if (c->all && c->n_args)
+		return cli_usage_error("--all cannot be combined with OBJECT");
+	o = ctl_request("media-retry");
+	if (c->all)
+		json_object_set_new(o, "all", json_true());
+	if (c->n_args)
+		json_object_set_new(o, "object", json_string(c->args[0]));
+	return ctl_show(c, o, show_retried);
 }

@@ -1,18 +1,13 @@
 /* shard move, leaders balance: what an operator asks for by name. */
 #include "base/clock.h"
 #include "base/conf.h"
-#include "tools/quipuctl/ctl.h"
+#include "tools/quipuctl/commands.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #define AGAIN_MS 5000 /* a new leader of shard 0 has not heard of it */
-
-static json_t *verb(const char *name)
-{
-	return json_pack("{s:s}", "verb", name);
-}
 
 /* ---- a move --------------------------------------------------------------------------- */
 
@@ -98,7 +93,7 @@ static int move_wait(struct ctl *c, struct move *m)
 {
 	m->begun_ms = m->asked_ms = clock_ms(&clock_real);
 	for (;;) {
-		json_t *o, *places = verb("places");
+		json_t *o, *places = ctl_request("places");
 		uint64_t now_ms;
 		bool done;
 		int rv;
@@ -128,18 +123,18 @@ static int move_wait(struct ctl *c, struct move *m)
 	}
 }
 
-int ctl_shard_move(struct ctl *c, char **argv)
+int ctl_shard_move(struct ctl *c)
 {
 	struct move m = { 0 };
 	json_t *o;
 	int rv;
 
-	if (!ctl_number("SHARD", argv[2], 0, 65535, &m.shard) ||
-	    !ctl_number("FROM", argv[3], 1, CONF_NODE_MAX, &m.from) ||
-	    !ctl_number("TO", argv[4], 1, CONF_NODE_MAX, &m.to))
+	if (!ctl_number("SHARD", c->args[0], 0, 65535, &m.shard) ||
+	    !ctl_number("FROM", c->args[1], 1, CONF_NODE_MAX, &m.from) ||
+	    !ctl_number("TO", c->args[2], 1, CONF_NODE_MAX, &m.to))
 		return CTL_USAGE;
 	if (m.from == m.to)
-		return ctl_usage("shard move: FROM and TO are the same node");
+		return cli_usage_error("shard move: FROM and TO are the same node");
 	o = request(&m);
 	if (c->dry_run) {
 		json_object_set_new(o, "dry_run", json_true());
@@ -163,7 +158,7 @@ int ctl_shard_move(struct ctl *c, char **argv)
 
 static json_t *balance_plan(void)
 {
-	json_t *o = verb("leaders-balance");
+	json_t *o = ctl_request("leaders-balance");
 
 	json_object_set_new(o, "dry_run", json_true());
 	return o;
@@ -190,7 +185,7 @@ static int balance_wait(struct ctl *c)
 		if (clock_ms(&clock_real) - asked >= AGAIN_MS && left) {
 			json_decref(o);
 			o = NULL;
-			rv = ctl_call(c, verb("leaders-balance"), &o);
+			rv = ctl_call(c, ctl_request("leaders-balance"), &o);
 			if (rv)
 				return rv;
 			asked = clock_ms(&clock_real);
@@ -213,7 +208,7 @@ int ctl_leaders_balance(struct ctl *c)
 
 	if (c->dry_run)
 		return ctl_dry_run(c, balance_plan());
-	rv = ctl_call(c, verb("leaders-balance"), &o);
+	rv = ctl_call(c, ctl_request("leaders-balance"), &o);
 	if (rv)
 		return rv;
 	if (!c->wait && c->json)

@@ -2,18 +2,13 @@
 #include "base/clock.h"
 #include "base/conf.h"
 #include "tools/lib/table.h"
-#include "tools/quipuctl/ctl.h"
+#include "tools/quipuctl/commands.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #define TABLE_WAIT_MS 10000 /* for the node that is asked to hear of the change */
-
-static json_t *verb(const char *name)
-{
-	return json_pack("{s:s}", "verb", name);
-}
 
 static const char *yes(const json_t *o, const char *name)
 {
@@ -45,12 +40,12 @@ static void list_hints(const json_t *o)
 		       ctl_u(o, "thin"));
 }
 
-static int list(struct ctl *c)
+int ctl_node_list(struct ctl *c)
 {
 	struct table t;
 	json_t *o, *n;
 	size_t i;
-	int rv = ctl_call(c, verb("node-list"), &o);
+	int rv = ctl_call(c, ctl_request("node-list"), &o);
 
 	if (rv)
 		return rv;
@@ -83,7 +78,7 @@ static int wait_table(struct ctl *c, uint64_t version)
 	json_t *o;
 
 	for (;;) {
-		int rv = ctl_call(c, verb("node-list"), &o);
+		int rv = ctl_call(c, ctl_request("node-list"), &o);
 		bool heard = !rv && ctl_u(o, "epoch") >= version;
 
 		if (rv)
@@ -104,7 +99,7 @@ static int wait_done(struct ctl *c)
 	int rv;
 
 	while (quiet < 2) {
-		json_t *request = verb("plan");
+		json_t *request = ctl_request("plan");
 
 		json_object_set_new(request, "max", json_integer(0));
 		rv = ctl_call(c, request, &o);
@@ -163,13 +158,16 @@ static json_t *about(const char *name, uint64_t id, const char *state)
 	return json_pack("{s:s,s:I,s:s}", "verb", name, "id", (json_int_t)id, "state", state);
 }
 
-static int add(struct ctl *c, uint64_t id)
+int ctl_node_add(struct ctl *c)
 {
+	uint64_t id;
 	json_t *o;
 
+	if (!ctl_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
+		return CTL_USAGE;
 	if (!c->addr && !c->dry_run)
-		return ctl_usage("node add: --addr HOST:PORT, where it waits for its "
-				 "peers");
+		return cli_usage_error("node add: --addr HOST:PORT, where it waits for its "
+				       "peers");
 	o = about(c->dry_run ? "plan" : "node-set", id, "active");
 	if (c->rack)
 		json_object_set_new(o, "rack", json_string(c->rack));
@@ -194,7 +192,7 @@ static int is_up(struct ctl *c, uint64_t id, bool *up)
 {
 	json_t *o, *n;
 	size_t i;
-	int rv = ctl_call(c, verb("node-list"), &o);
+	int rv = ctl_call(c, ctl_request("node-list"), &o);
 
 	*up = false;
 	if (rv)
@@ -206,13 +204,15 @@ static int is_up(struct ctl *c, uint64_t id, bool *up)
 	return CTL_OK;
 }
 
-static int replace(struct ctl *c, uint64_t id)
+int ctl_node_replace(struct ctl *c)
 {
-	uint64_t with;
+	uint64_t id, with;
 	json_t *o;
 	bool up;
 	int rv;
 
+	if (!ctl_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
+		return CTL_USAGE;
 	if (c->with) {
 		if (!ctl_number("--with", c->with, 1, CONF_NODE_MAX, &with))
 			return CTL_USAGE;
@@ -228,50 +228,52 @@ static int replace(struct ctl *c, uint64_t id)
 		json_object_set_new(o, "disk", json_string(c->disk));
 	if (c->dry_run) {
 		json_decref(o);
-		return ctl_usage("node replace: --dry-run goes with --with NODE");
+		return cli_usage_error("node replace: --dry-run goes with --with NODE");
 	}
 	return act(c, o, "is let in with its new disk; its replicas are made anew", id);
 }
 
-static int forget(struct ctl *c, uint64_t id)
-{
-	if (c->dry_run || c->wait)
-		return ctl_usage("node forget moves nothing: no --dry-run, no --wait");
-	return act(c, about("node-set", id, "none"), "is off the list", id);
-}
-
-static const struct {
-	const char *verb, *state, *said;
-} states[] = {
-	{ "cordon", "cordoned", "gets no new replicas" },
-	{ "uncordon", "active", "may get replicas again" },
-	{ "drain", "draining", "gives its leaderships away" },
-	{ "undrain", "active", "may lead again" },
-	{ "decommission", "leaving", "gives all that it has to others" },
-};
-
-int ctl_node(struct ctl *c, int argc, char **argv)
+int ctl_node_forget(struct ctl *c)
 {
 	uint64_t id;
-	size_t i;
 
-	if (argc == 2 && !strcmp(argv[1], "list"))
-		return list(c);
-	if (argc != 3)
-		return ctl_usage("node list, or node add|cordon|uncordon|drain|undrain|"
-				 "decommission|replace|forget NODE");
-	if (!ctl_number("NODE", argv[2], 1, CONF_NODE_MAX, &id))
+	if (!ctl_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
 		return CTL_USAGE;
-	if (!strcmp(argv[1], "add"))
-		return add(c, id);
-	if (!strcmp(argv[1], "replace"))
-		return replace(c, id);
-	if (!strcmp(argv[1], "forget"))
-		return forget(c, id);
-	for (i = 0; i < sizeof states / sizeof states[0]; i++)
-		if (!strcmp(argv[1], states[i].verb))
-			return to_state(c, id, states[i].state, 0, states[i].said);
-	return ctl_usage("node: no \"%s\"", argv[1]);
+	return act(c, about("node-set", id, "none"), "was removed from the cluster", id);
+}
+
+static int run_state_command(struct ctl *c, const char *state, const char *said)
+{
+	uint64_t id;
+
+	if (!ctl_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
+		return CTL_USAGE;
+	return to_state(c, id, state, 0, said);
+}
+
+int ctl_node_cordon(struct ctl *c)
+{
+	return run_state_command(c, "cordoned", "is cordoned and receives no new replicas");
+}
+
+int ctl_node_uncordon(struct ctl *c)
+{
+	return run_state_command(c, "active", "can receive new replicas again");
+}
+
+int ctl_node_drain(struct ctl *c)
+{
+	return run_state_command(c, "draining", "is transferring leadership to other nodes");
+}
+
+int ctl_node_undrain(struct ctl *c)
+{
+	return run_state_command(c, "active", "can lead shards again");
+}
+
+int ctl_node_decommission(struct ctl *c)
+{
+	return run_state_command(c, "leaving", "is moving its replicas to other nodes");
 }
 
 /* ---- shard ---------------------------------------------------------------------------------- */
@@ -290,12 +292,12 @@ static void members_cell(struct table *t, const json_t *s)
 	table_cell(t, "%s", n ? text : "-");
 }
 
-static int shard_list(struct ctl *c)
+int ctl_shard_list(struct ctl *c)
 {
 	struct table t;
 	json_t *o, *s;
 	size_t i;
-	int rv = ctl_call(c, verb("places"), &o);
+	int rv = ctl_call(c, ctl_request("places"), &o);
 
 	if (rv)
 		return rv;
@@ -313,14 +315,18 @@ static int shard_list(struct ctl *c)
 	return CTL_OK;
 }
 
-static int shard_replicas(struct ctl *c, uint64_t shard)
+int ctl_shard_replicas(struct ctl *c)
 {
-	json_t *o, *request = verb("places"), *m;
+	uint64_t shard;
+	json_t *o, *request, *m;
 	const json_t *s;
 	struct table t;
 	size_t i;
 	int rv;
 
+	if (!ctl_number("SHARD", c->args[0], 0, 65535, &shard))
+		return CTL_USAGE;
+	request = ctl_request("places");
 	json_object_set_new(request, "shard", json_integer((json_int_t)shard));
 	rv = ctl_call(c, request, &o);
 	if (rv)
@@ -344,20 +350,4 @@ static int shard_replicas(struct ctl *c, uint64_t shard)
 		puts("no leader of it answers");
 	json_decref(o);
 	return CTL_OK;
-}
-
-int ctl_shard(struct ctl *c, int argc, char **argv)
-{
-	uint64_t shard;
-
-	if (argc == 2 && !strcmp(argv[1], "list"))
-		return shard_list(c);
-	if (argc == 5 && !strcmp(argv[1], "move"))
-		return ctl_shard_move(c, argv);
-	if (argc != 3 || strcmp(argv[1], "replicas"))
-		return ctl_usage("shard list, shard replicas SHARD, or shard move "
-				 "SHARD FROM TO");
-	if (!ctl_number("SHARD", argv[2], 0, 65535, &shard))
-		return CTL_USAGE;
-	return shard_replicas(c, shard);
 }

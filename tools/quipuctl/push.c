@@ -1,16 +1,11 @@
 /* Commands about devices that are woken. */
 #include "tools/lib/table.h"
-#include "tools/quipuctl/ctl.h"
+#include "tools/quipuctl/commands.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
-
-static json_t *verb(const char *name)
-{
-	return json_pack("{s:s}", "verb", name);
-}
 
 static void show_status(const json_t *o)
 {
@@ -80,30 +75,38 @@ static void show_tried(const json_t *o)
 	       *ctl_s(o, "why") ? ": " : "", ctl_s(o, "why"));
 }
 
-int ctl_push(struct ctl *c, int argc, char **argv)
+int ctl_push_status(struct ctl *c)
+{
+	return ctl_show(c, ctl_request("push-status"), show_status);
+}
+
+int ctl_push_abandoned(struct ctl *c)
+{
+	return ctl_show(c, ctl_request("push-dead"), show_dead);
+}
+
+int ctl_push_retry(struct ctl *c)
+{
+	uint64_t account = 0;
+	json_t *o;
+
+	if (c->n_args && !ctl_account(c->args[0], &account))
+		return CTL_USAGE;
+	o = ctl_request("push-retry");
+	if (c->n_args)
+		json_object_set_new(o, "account", ctl_id(account));
+	return ctl_show(c, o, show_retried);
+}
+
+int ctl_push_test(struct ctl *c)
 {
 	uint64_t account, device;
 	json_t *o;
 
-	if (argc == 2 && !strcmp(argv[1], "status"))
-		return ctl_show(c, verb("push-status"), show_status);
-	if (argc == 2 && !strcmp(argv[1], "dead"))
-		return ctl_show(c, verb("push-dead"), show_dead);
-	if ((argc == 2 || argc == 3) && !strcmp(argv[1], "retry")) {
-		if (argc == 3 && !ctl_account(argv[2], &account))
-			return CTL_USAGE;
-		o = verb("push-retry");
-		if (argc == 3)
-			json_object_set_new(o, "account", ctl_id(account));
-		return ctl_show(c, o, show_retried);
-	}
-	if (argc != 4 || strcmp(argv[1], "test"))
-		return ctl_usage("push status|dead, push retry [ACCOUNT], or "
-				 "push test ACCOUNT DEVICE");
-	if (!ctl_account(argv[2], &account) ||
-	    !ctl_number("DEVICE", argv[3], 1, UINT32_MAX, &device))
+	if (!ctl_account(c->args[0], &account) ||
+	    !ctl_number("DEVICE", c->args[1], 1, UINT32_MAX, &device))
 		return CTL_USAGE;
-	o = verb("push-test");
+	o = ctl_request("push-test");
 	json_object_set_new(o, "account", ctl_id(account));
 	json_object_set_new(o, "device", json_integer((json_int_t)device));
 	return ctl_show(c, o, show_tried);

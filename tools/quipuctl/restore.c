@@ -10,7 +10,7 @@
 #include "consensus/replica/restore.h"
 #include "log/meta/node_meta.h"
 #include "tools/lib/backup_dir.h"
-#include "tools/quipuctl/ctl.h"
+#include "tools/quipuctl/commands.h"
 #include "tools/quipuctl/journal_sync.h"
 
 #include <dirent.h>
@@ -303,15 +303,14 @@ static int restore(struct run *r, struct err *e)
 	return rv;
 }
 
-int ctl_restore(struct ctl *c, int argc, char **argv)
+int ctl_restore(struct ctl *c)
 {
-	struct run r = { .c = c, .progress = { .rate = c->rate } };
+	struct run r = { .c = c, .progress = { .rate = c->rate_mib << 20 } };
 	struct err e;
 	int rv;
 
-	(void)argv;
-	if (argc != 1 || !c->from)
-		return ctl_usage("restore --from DIR, with --config FILE or --data DIR");
+	if (!c->from)
+		return cli_usage_error("restore --from DIR, with --config FILE or --data DIR");
 	rv = restore(&r, &e);
 	if (rv) {
 		rv = ctl_fail(c, ERR_INVALID, "", &e);

@@ -1,6 +1,6 @@
 /* Commands about what stays and what goes. */
 #include "tools/lib/table.h"
-#include "tools/quipuctl/ctl.h"
+#include "tools/quipuctl/commands.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -11,12 +11,12 @@ static void bytes_cell(struct table *t, uint64_t n)
 	table_cell(t, "%.1f", (double)n / (1 << 20));
 }
 
-static int status(struct ctl *c)
+int ctl_retention_status(struct ctl *c)
 {
 	struct table t;
 	json_t *o, *s;
 	size_t i;
-	int rv = ctl_call(c, json_pack("{s:s}", "verb", "retention"), &o);
+	int rv = ctl_call(c, ctl_request("retention"), &o);
 
 	if (rv)
 		return rv;
@@ -50,41 +50,40 @@ static int status(struct ctl *c)
 	return CTL_OK;
 }
 
-int ctl_retention(struct ctl *c, int argc, char **argv)
+int ctl_retention_ttl(struct ctl *c)
 {
 	uint64_t s;
 
-	if (argc == 2 && !strcmp(argv[1], "status"))
-		return status(c);
-	if (argc != 3 || strcmp(argv[1], "ttl"))
-		return ctl_usage("retention status, or retention ttl SECONDS");
-	if (!ctl_number("SECONDS", argv[2], 1, 2592000, &s))
+	if (!ctl_number("SECONDS", c->args[0], 1, 2592000, &s))
 		return CTL_USAGE;
 	return ctl_done(c,
 			json_pack("{s:s,s:I}", "verb", "retention-ttl", "seconds", (json_int_t)s),
 			"all shards keep records for that time");
 }
 
-int ctl_account_retain(struct ctl *c, int argc, char **argv)
+int ctl_account_erase(struct ctl *c)
+{
+	uint64_t id;
+
+	if (!c->permanent)
+		return cli_usage_error(
+			"erasing an account cannot be undone: confirm with --permanent");
+	if (!ctl_account(c->args[0], &id))
+		return CTL_USAGE;
+	return ctl_done(c, json_pack("{s:s,s:o}", "verb", "account-erase", "account", ctl_id(id)),
+			"the account is erased; its records follow");
+}
+
+int ctl_account_hold(struct ctl *c)
 {
 	uint64_t id;
 	bool on;
 
-	if (!strcmp(argv[1], "erase")) {
-		if (argc != 4 || strcmp(argv[3], "for-good"))
-			return ctl_usage("account erase ACCOUNT for-good: its devices are "
-					 "removed and its inbox is destroyed");
-		if (!ctl_account(argv[2], &id))
-			return CTL_USAGE;
-		return ctl_done(
-			c, json_pack("{s:s,s:o}", "verb", "account-erase", "account", ctl_id(id)),
-			"the account is erased; its records follow");
-	}
-	if (argc != 4 || (strcmp(argv[3], "on") && strcmp(argv[3], "off")))
-		return ctl_usage("account hold ACCOUNT on|off");
-	if (!ctl_account(argv[2], &id))
+	if (strcmp(c->args[1], "on") && strcmp(c->args[1], "off"))
+		return cli_usage_error("account hold ACCOUNT on|off");
+	if (!ctl_account(c->args[0], &id))
 		return CTL_USAGE;
-	on = !strcmp(argv[3], "on");
+	on = !strcmp(c->args[1], "on");
 	return ctl_done(
 		c,
 		json_pack("{s:s,s:o,s:b}", "verb", "account-hold", "account", ctl_id(id), "on", on),

@@ -1,6 +1,6 @@
 /* Commands about damage: compare the replicas of a shard, repair one. */
 #include "tools/lib/table.h"
-#include "tools/quipuctl/ctl.h"
+#include "tools/quipuctl/commands.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -29,7 +29,7 @@ static int shards_of(struct ctl *c, const char *text, uint64_t *first, uint64_t 
 		*end = *first + 1;
 		return CTL_OK;
 	}
-	rv = ctl_call(c, json_pack("{s:s}", "verb", "status"), &o);
+	rv = ctl_call(c, ctl_request("status"), &o);
 	if (rv)
 		return rv;
 	*first = 0;
@@ -71,7 +71,7 @@ static int verify_one(struct ctl *c, uint64_t shard, json_t **o)
 	return ctl_fail(c, rv, name, &e);
 }
 
-int ctl_verify(struct ctl *c, int argc, char **argv)
+int ctl_verify(struct ctl *c)
 {
 	uint64_t i = 0, end = 0;
 	json_t *all = json_array(), *o;
@@ -79,10 +79,7 @@ int ctl_verify(struct ctl *c, int argc, char **argv)
 	bool bad = false, silent = false;
 	int rv;
 
-	if (argc != 2)
-		rv = ctl_usage("verify SHARD, or verify all");
-	else
-		rv = shards_of(c, argv[1], &i, &end);
+	rv = shards_of(c, c->args[0], &i, &end);
 	if (rv) {
 		json_decref(all);
 		return rv;
@@ -174,20 +171,18 @@ static int scrub_print(struct ctl *c, json_t *o)
 	return CTL_OK;
 }
 
-int ctl_scrub(struct ctl *c, int argc, char **argv)
+/* Starts a scrub of `target` unless `status_only` is set, and prints the scrub status. */
+static int run_scrub(struct ctl *c, const char *target, bool look)
 {
-	bool look = argc == 2 && !strcmp(argv[1], "status");
-	bool own = argc == 2 && !strcmp(argv[1], "node");
-	bool all = look || own || (argc == 2 && !strcmp(argv[1], "all")), more, found;
+	bool own = !strcmp(target, "node");
+	bool all = own || !strcmp(target, "all"), more, found;
 	json_t *request, *o, *s, *node;
 	unsigned tries = 0;
 	uint64_t shard = 0;
 	size_t i;
 	int rv;
 
-	if (argc != 2)
-		return ctl_usage("scrub SHARD, scrub node, scrub all, or scrub status");
-	if (!all && !ctl_number("SHARD", argv[1], 0, 65535, &shard))
+	if (!all && !ctl_number("SHARD", target, 0, 65535, &shard))
 		return CTL_USAGE;
 	for (;;) {
 		request = json_pack("{s:s,s:b,s:b}", "verb", "scrub", "status", look, "node", own);
@@ -214,15 +209,23 @@ int ctl_scrub(struct ctl *c, int argc, char **argv)
 	return rv ? rv : c->wait && found ? CTL_ERRORS : CTL_OK;
 }
 
+int ctl_scrub(struct ctl *c)
+{
+	return run_scrub(c, c->args[0], false);
+}
+
+int ctl_scrub_status(struct ctl *c)
+{
+	return run_scrub(c, "all", true);
+}
+
 /* ---- repair -------------------------------------------------------------------------- */
 
-int ctl_repair(struct ctl *c, int argc, char **argv)
+int ctl_repair(struct ctl *c)
 {
 	uint64_t shard;
 
-	if (argc != 2)
-		return ctl_usage("repair SHARD: this node's replica of it");
-	if (!ctl_number("SHARD", argv[1], 0, 65535, &shard))
+	if (!ctl_number("SHARD", c->args[0], 0, 65535, &shard))
 		return CTL_USAGE;
 	return ctl_done(c,
 			json_pack("{s:s,s:I,s:b}", "verb", "repair", "shard", (json_int_t)shard,

@@ -2,23 +2,11 @@
 #include "base/alloc.h"
 #include "base/conf.h"
 #include "tools/lib/table.h"
-#include "tools/quipuctl/ctl.h"
+#include "tools/quipuctl/commands.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-
-static json_t *verb(const char *name)
-{
-	return json_pack("{s:s}", "verb", name);
-}
-
-static bool no_args(int argc, char **argv)
-{
-	if (argc > 1)
-		ctl_usage("%s takes no \"%s\"", argv[0], argv[1]);
-	return argc == 1;
-}
 
 void ctl_leader_cells(struct table *t, const json_t *s)
 {
@@ -73,40 +61,34 @@ static int print_members(struct ctl *c, json_t *o, const char *inner)
 	return CTL_OK;
 }
 
-int ctl_status(struct ctl *c, int argc, char **argv)
+int ctl_status(struct ctl *c)
 {
 	json_t *o;
 	int rv;
 
-	if (!no_args(argc, argv))
-		return CTL_USAGE;
-	rv = ctl_call(c, verb("status"), &o);
+	rv = ctl_call(c, ctl_request("status"), &o);
 	return rv ? rv : print_members(c, o, NULL);
 }
 
-int ctl_stats(struct ctl *c, int argc, char **argv)
+int ctl_stats(struct ctl *c)
 {
 	json_t *o;
 	int rv;
 
-	if (!no_args(argc, argv))
-		return CTL_USAGE;
-	rv = ctl_call(c, verb("stats"), &o);
+	rv = ctl_call(c, ctl_request("stats"), &o);
 	return rv ? rv : print_members(c, o, "stats");
 }
 
 /* ---- nodes and shards ----------------------------------------------------- */
 
-int ctl_nodes(struct ctl *c, int argc, char **argv)
+int ctl_nodes(struct ctl *c)
 {
 	struct table t;
 	json_t *o, *n;
 	size_t i;
 	int rv;
 
-	if (!no_args(argc, argv))
-		return CTL_USAGE;
-	rv = ctl_call(c, verb("nodes"), &o);
+	rv = ctl_call(c, ctl_request("nodes"), &o);
 	if (rv)
 		return rv;
 	if (c->json)
@@ -154,19 +136,19 @@ static void shard_details(const json_t *s)
 	table_print(&t, stdout);
 }
 
-int ctl_shards(struct ctl *c, int argc, char **argv)
+int ctl_shards(struct ctl *c)
 {
-	json_t *o, *request = verb("shards"), *s;
+	json_t *o, *request = ctl_request("shards"), *s;
 	struct table t;
-	uint64_t shard;
+	uint64_t shard = 0;
 	size_t i;
 	int rv;
 
-	if (argc > 2 || (argc == 2 && !ctl_number("SHARD", argv[1], 0, 65535, &shard))) {
+	if (c->n_args && !ctl_number("SHARD", c->args[0], 0, 65535, &shard)) {
 		json_decref(request);
-		return argc > 2 ? ctl_usage("shards takes one SHARD") : CTL_USAGE;
+		return CTL_USAGE;
 	}
-	if (argc == 2)
+	if (c->n_args)
 		json_object_set_new(request, "shard", json_integer((json_int_t)shard));
 	rv = ctl_call(c, request, &o);
 	if (rv)
@@ -178,24 +160,20 @@ int ctl_shards(struct ctl *c, int argc, char **argv)
 	json_array_foreach(json_object_get(o, "shards"), i, s)
 		shard_row(&t, s);
 	table_print(&t, stdout);
-	if (argc == 2)
+	if (c->n_args)
 		shard_details(json_array_get(json_object_get(o, "shards"), 0));
 	json_decref(o);
 	return CTL_OK;
 }
 
-int ctl_leaders(struct ctl *c, int argc, char **argv)
+int ctl_leaders(struct ctl *c)
 {
 	struct table t;
 	json_t *o, *s;
 	size_t i;
 	int rv;
 
-	if (argc == 2 && !strcmp(argv[1], "balance"))
-		return ctl_leaders_balance(c);
-	if (!no_args(argc, argv))
-		return CTL_USAGE;
-	rv = ctl_call(c, verb("leaders"), &o);
+	rv = ctl_call(c, ctl_request("leaders"), &o);
 	if (rv)
 		return rv;
 	if (c->json)
@@ -210,14 +188,12 @@ int ctl_leaders(struct ctl *c, int argc, char **argv)
 
 /* ---- acts ----------------------------------------------------------------- */
 
-int ctl_transfer(struct ctl *c, int argc, char **argv)
+int ctl_transfer(struct ctl *c)
 {
 	uint64_t shard, to;
 
-	if (argc != 3)
-		return ctl_usage("transfer takes SHARD and NODE");
-	if (!ctl_number("SHARD", argv[1], 0, 65535, &shard) ||
-	    !ctl_number("NODE", argv[2], 1, CONF_NODE_MAX, &to))
+	if (!ctl_number("SHARD", c->args[0], 0, 65535, &shard) ||
+	    !ctl_number("NODE", c->args[1], 1, CONF_NODE_MAX, &to))
 		return CTL_USAGE;
 	return ctl_done(c,
 			json_pack("{s:s,s:I,s:I}", "verb", "transfer", "shard", (json_int_t)shard,
@@ -225,17 +201,17 @@ int ctl_transfer(struct ctl *c, int argc, char **argv)
 			"asked; `quipuctl leaders` shows who leads");
 }
 
-int ctl_drain(struct ctl *c, int argc, char **argv)
+int ctl_drain(struct ctl *c)
 {
-	if (!no_args(argc, argv))
-		return CTL_USAGE;
-	return ctl_done(c, verb("drain"), "draining; the server stops when its clients left");
+	return ctl_done(c, ctl_request("drain"),
+			"draining; the server stops when its clients left");
 }
 
 /* ---- configuration -------------------------------------------------------- */
 
-static int check(struct ctl *c, const char *path)
+int ctl_config_check(struct ctl *c)
 {
+	const char *path = c->args[0];
 	struct conf conf;
 	struct err e = { 0 };
 	int rv = conf_load(&conf, path, &e);
@@ -250,18 +226,11 @@ static int check(struct ctl *c, const char *path)
 	return CTL_OK;
 }
 
-int ctl_config(struct ctl *c, int argc, char **argv)
+int ctl_config(struct ctl *c)
 {
 	json_t *o;
 	int rv;
 
-	if (argc >= 2 && strcmp(argv[1], "check") == 0) {
-		if (argc != 3)
-			return ctl_usage("config check takes one FILE");
-		return check(c, argv[2]);
-	}
-	if (!no_args(argc, argv))
-		return CTL_USAGE;
-	rv = ctl_call(c, verb("config"), &o);
+	rv = ctl_call(c, ctl_request("config"), &o);
 	return rv ? rv : print_members(c, o, "config");
 }

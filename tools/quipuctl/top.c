@@ -3,7 +3,7 @@
 #include "base/clock.h"
 #include "base/hist.h"
 #include "tools/lib/table.h"
-#include "tools/quipuctl/ctl.h"
+#include "tools/quipuctl/commands.h"
 
 #include <inttypes.h>
 #include <poll.h>
@@ -56,7 +56,7 @@ static bool ask(struct node_row *r, const char *verb, json_t **answer)
 			return false;
 		admin_client_patience(r->admin, PATIENCE_MS);
 	}
-	if (!admin_client_call(r->admin, json_pack("{s:s}", "verb", verb), answer, name, &e))
+	if (!admin_client_call(r->admin, ctl_request(verb), answer, name, &e))
 		return true;
 	if (!name[0]) { /* the connection's end; a refusal is none */
 		admin_client_free(r->admin);
@@ -295,15 +295,13 @@ static int redraw(struct top *t)
 	return fflush(stdout) ? CTL_REFUSED : CTL_OK;
 }
 
-int ctl_top(struct ctl *c, int argc, char **argv)
+int ctl_top(struct ctl *c)
 {
 	bool tty = isatty(1) && !c->json && !c->once, any = false;
 	struct top *t;
 	unsigned i;
 	int rv = CTL_OK;
 
-	if (argc > 1)
-		return ctl_usage("%s takes no \"%s\"", argv[0], argv[1]);
 	t = xcalloc(1, sizeof *t);
 	for (; t->n < c->n_sockets; t->n++)
 		t->node[t->n].socket = c->sockets[t->n];

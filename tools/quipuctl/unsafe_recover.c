@@ -14,7 +14,7 @@
 #include "consensus/cluster/node_table.h"
 #include "consensus/replica/unsafe_recovery.h"
 #include "consensus/replica/restore.h"
-#include "tools/quipuctl/ctl.h"
+#include "tools/quipuctl/commands.h"
 #include "tools/quipuctl/journal_sync.h"
 
 #include <inttypes.h>
@@ -82,8 +82,8 @@ static int read_dead(const char *s, uint64_t *dead)
 	}
 	free(copy);
 	if (!rv && !*dead)
-		rv = ctl_usage("unsafe-recover needs --dead N,N: the nodes that are lost "
-			       "for good");
+		rv = cli_usage_error("unsafe-recover needs --dead N,N: the nodes that are lost "
+				     "for good");
 	return rv;
 }
 
@@ -658,7 +658,7 @@ static int report(struct run *r, bool done)
 	return CTL_OK;
 }
 
-int ctl_unsafe_recover(struct ctl *c, int argc, char **argv)
+int ctl_unsafe_recover(struct ctl *c)
 {
 	struct run *r;
 	struct err e = { 0 };
@@ -667,12 +667,6 @@ int ctl_unsafe_recover(struct ctl *c, int argc, char **argv)
 	char *slash;
 	int rv;
 
-	if (argc == 2 && !strcmp(argv[1], "noted"))
-		return ctl_done(c, json_pack("{s:s}", "verb", "recovered-noted"),
-				"noted: status, doctor and the log speak of it no more");
-	if (argc != 1)
-		return ctl_usage("unsafe-recover --data DIR --dead N,N [--confirm TEXT], or "
-				 "unsafe-recover noted");
 	r = xcalloc(1, sizeof *r);
 	r->c = c;
 	rv = read_dead(c->dead, &r->dead);
@@ -702,4 +696,10 @@ int ctl_unsafe_recover(struct ctl *c, int argc, char **argv)
 	free(r->term);
 	free(r);
 	return rv;
+}
+
+int ctl_unsafe_recover_acknowledge(struct ctl *c)
+{
+	return ctl_done(c, ctl_request("recovered-noted"),
+			"acknowledged the unsafe recovery and cleared its warning");
 }

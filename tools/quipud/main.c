@@ -4,7 +4,6 @@
  *
  * One turn of the loop: events of sockets and disks, node_turn(),
  * gateway_flush(), block until the next event or timer. */
-#include "base/version.h"
 #include "base/os/addr.h"
 #include "base/alloc.h"
 #include "base/conf.h"
@@ -20,10 +19,10 @@
 #include "tools/quipud/roles.h"
 #include "services/account/quota.h"
 #include "tools/lib/service_list.h"
+#include "tools/quipud/options.h"
 
 #include <errno.h>
 #include <fcntl.h>
-#include <getopt.h>
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
@@ -549,136 +548,13 @@ static int serve(struct quipud *q)
 	return rv ? 1 : 0;
 }
 
-/* ---- options ----------------------------------------------------------------------- */
-
-static void usage(FILE *f)
-{
-	fputs("usage: quipud [--config FILE] [--data DIR] [--listen ADDR:PORT]\n"
-	      "              [--set SECTION.KEY=VALUE] [--join] [--check-config]\n"
-	      "\n"
-	      "Quipu's server: replicated log and gateway in one process.  Without a\n"
-	      "configuration it is a whole single-node system on 127.0.0.1:8080 with\n"
-	      "its data in ./data.\n"
-	      "\n"
-	      "  --config FILE        INI file; unknown keys are errors\n"
-	      "  --data DIR           data folder (node.data)\n"
-	      "  --listen ADDR:PORT   where clients connect (gateway.listen)\n"
-	      "  --set NAME=VALUE     any parameter below\n"
-	      "  --join               an empty data folder joins a cluster (node.join)\n"
-	      "  --check-config       say whether the configuration is good; exit 0 or 1\n"
-	      "  --print-config       print it with all defaults\n"
-	      "  --version, --help\n"
-	      "\n"
-	      "exit status: 0 stopped, 1 could not start, 2 usage, 3 storage failed,\n"
-	      "             4 stopped at once, asked twice\n"
-	      "\nParameters (also from the environment as QUIPU_SECTION_KEY):\n",
-	      f);
-	conf_help(f);
-}
-
-struct setting {
-	const char *name, *value;
-};
-
-#define SETTINGS_MAX 64
-
-static int load(struct quipud *q, const char *config, struct setting *set, unsigned n,
-		struct err *e)
-{
-	unsigned i;
-	int rv = conf_load(&q->conf, config, e);
-
-	for (i = 0; !rv && i < n; i++)
-		rv = conf_set(&q->conf, set[i].name, set[i].value, e);
-	return rv ? rv : conf_check(&q->conf, e);
-}
-
 int main(int argc, char **argv)
 {
-	static const struct option options[] = {
-		{ "config", required_argument, NULL, 'c' },
-		{ "data", required_argument, NULL, 'd' },
-		{ "listen", required_argument, NULL, 'l' },
-		{ "set", required_argument, NULL, 's' },
-		{ "join", no_argument, NULL, 'j' },
-		{ "check-config", no_argument, NULL, 'k' },
-		{ "print-config", no_argument, NULL, 'p' },
-		{ "version", no_argument, NULL, 'V' },
-		{ "help", no_argument, NULL, 'h' },
-		{ NULL, 0, NULL, 0 },
-	};
-	struct setting set[SETTINGS_MAX];
-	const char *config = NULL;
-	bool check = false, print = false;
-	struct quipud *q;
-	struct err e = { 0 };
-	unsigned n = 0;
-	char *eq;
-	int c, rv;
+	struct quipud *q = xcalloc(1, sizeof *q);
+	int rv;
 
 	stdfd_reserve();
-	while ((c = getopt_long(argc, argv, "c:d:l:s:h", options, NULL)) != -1) {
-		if (n == SETTINGS_MAX) {
-			fprintf(stderr, "quipud: more than %d settings\n", SETTINGS_MAX);
-			return 2;
-		}
-		switch (c) {
-		case 'c':
-			config = optarg;
-			break;
-		case 'd':
-			set[n++] = (struct setting){ "node.data", optarg };
-			break;
-		case 'l':
-			set[n++] = (struct setting){ "gateway.listen", optarg };
-			break;
-		case 's':
-			eq = strchr(optarg, '=');
-			if (!eq) {
-				fprintf(stderr, "quipud: --set %s: no '='\n", optarg);
-				return 2;
-			}
-			*eq = 0;
-			set[n++] = (struct setting){ optarg, eq + 1 };
-			break;
-		case 'j':
-			set[n++] = (struct setting){ "node.join", "yes" };
-			break;
-		case 'k':
-			check = true;
-			break;
-		case 'p':
-			print = true;
-			break;
-		case 'V':
-			puts("quipud " QUIPU_VERSION);
-			return 0;
-		case 'h':
-			usage(stdout);
-			return 0;
-		default:
-			fputs("try quipud --help\n", stderr);
-			return 2;
-		}
-	}
-	if (optind < argc) {
-		fprintf(stderr, "quipud: unexpected argument %s\n", argv[optind]);
-		return 2;
-	}
-	q = xcalloc(1, sizeof *q);
-	if (load(q, config, set, n, &e)) {
-		fprintf(stderr, "quipud: %s\n", e.msg);
-		free(q);
-		return 1;
-	}
-	if (print)
-		conf_print(&q->conf, stdout);
-	if (check)
-		puts("configuration is good");
-	if (check || print) {
-		free(q);
-		return 0;
-	}
+	options_load(&q->conf, argc, argv);
 	log_set_level(q->conf.node.loglevel);
 	signal(SIGPIPE, SIG_IGN);
 #ifndef __SANITIZE_ADDRESS__ /* whose search for leaks is a ptrace */

@@ -1,0 +1,95 @@
+/* The command handlers of quipuctl. Each is named after its command, which commands.c documents. */
+#ifndef QUIPU_TOOLS_QUIPUCTL_COMMANDS_H
+#define QUIPU_TOOLS_QUIPUCTL_COMMANDS_H
+
+#include "tools/quipuctl/ctl.h"
+
+extern const struct cli_program ctl_program;
+
+/* Runs a command, prints its result or error, and returns the exit status. The parser has already
+ * checked the number of arguments in c->args against the command's synopsis. */
+typedef int ctl_handler(struct ctl *c);
+
+/* Monitoring */
+int ctl_status(struct ctl *c);
+int ctl_doctor(struct ctl *c);
+int ctl_top(struct ctl *c);
+int ctl_stats(struct ctl *c);
+int ctl_nodes(struct ctl *c);
+int ctl_shards(struct ctl *c);
+
+/* Cluster management */
+int ctl_node_list(struct ctl *c);
+int ctl_node_add(struct ctl *c);
+int ctl_node_cordon(struct ctl *c);
+int ctl_node_uncordon(struct ctl *c);
+int ctl_node_drain(struct ctl *c);
+int ctl_node_undrain(struct ctl *c);
+int ctl_node_decommission(struct ctl *c);
+int ctl_node_replace(struct ctl *c);
+int ctl_node_forget(struct ctl *c);
+int ctl_shard_list(struct ctl *c);
+int ctl_shard_replicas(struct ctl *c);
+int ctl_shard_move(struct ctl *c);
+int ctl_leaders(struct ctl *c);
+int ctl_leaders_balance(struct ctl *c);
+int ctl_transfer(struct ctl *c);
+int ctl_feature_status(struct ctl *c);
+int ctl_feature_raise(struct ctl *c);
+
+/* Node operation */
+int ctl_config(struct ctl *c);
+int ctl_config_check(struct ctl *c);
+int ctl_reload(struct ctl *c);
+int ctl_drain(struct ctl *c);
+int ctl_clock_status(struct ctl *c);
+int ctl_clock_accept(struct ctl *c);
+
+/* Users */
+int ctl_invite(struct ctl *c);
+int ctl_introduce(struct ctl *c);
+int ctl_account_add(struct ctl *c);
+int ctl_account_show(struct ctl *c);
+int ctl_account_hold(struct ctl *c);
+int ctl_account_erase(struct ctl *c);
+int ctl_device_add(struct ctl *c);
+int ctl_device_remove(struct ctl *c);
+int ctl_token(struct ctl *c);
+
+/* Services */
+int ctl_retention_status(struct ctl *c);
+int ctl_retention_ttl(struct ctl *c);
+int ctl_media_status(struct ctl *c);
+int ctl_media_gc(struct ctl *c);
+int ctl_media_verify(struct ctl *c);
+int ctl_media_stuck(struct ctl *c);
+int ctl_media_retry(struct ctl *c);
+int ctl_push_status(struct ctl *c);
+int ctl_push_abandoned(struct ctl *c);
+int ctl_push_retry(struct ctl *c);
+int ctl_push_test(struct ctl *c);
+
+/* Backup and repair */
+int ctl_backup(struct ctl *c);
+int ctl_backup_verify(struct ctl *c);
+int ctl_restore(struct ctl *c);
+int ctl_scrub(struct ctl *c);
+int ctl_scrub_status(struct ctl *c);
+int ctl_verify(struct ctl *c);
+int ctl_repair(struct ctl *c);
+int ctl_unsafe_recover(struct ctl *c);
+int ctl_unsafe_recover_acknowledge(struct ctl *c);
+
+/* Certificates and keys */
+int ctl_ca_init(struct ctl *c);
+int ctl_ca_issue_node(struct ctl *c);
+int ctl_ca_issue_gateway(struct ctl *c);
+int ctl_ca_rotate_begin(struct ctl *c);
+int ctl_ca_rotate_switch(struct ctl *c);
+int ctl_ca_rotate_finish(struct ctl *c);
+int ctl_ca_show(struct ctl *c);
+int ctl_token_keys_add(struct ctl *c);
+int ctl_token_keys_switch(struct ctl *c);
+int ctl_token_keys_retire(struct ctl *c);
+
+#endif
