@@ -1,6 +1,8 @@
-/* Accounts and their devices in the shard of the account: numbers are given once, a
- * device that is removed keeps its row, and the slowest device's cursor is the floor
- * that limits and retention count from. */
+/* Applies the commands that create accounts, add and remove devices, and advance cursors.
+ *
+ * Device numbers are never reused, and a removed device keeps its row. The lowest cursor among
+ * an account's devices is its "floor": records up to it no longer count toward mailbox limits
+ * and may be deleted. */
 #include "services/chat/chat_impl.h"
 #include "base/assert.h"
 
@@ -50,8 +52,6 @@ int machine_add_account(struct machine *m, uint64_t account)
 	return ST_OK;
 }
 
-/* The lowest cursor of all devices is what mailbox limits and retention count
- * from.  An account without devices keeps everything. */
 void machine_floor(struct machine *m, uint64_t account)
 {
 	uint8_t *row = machine_account(m, account);
@@ -96,8 +96,8 @@ int machine_add_device(struct machine *m, uint64_t account, struct result *r)
 	if (i == DEVICES_MAX)
 		return ST_TOO_MANY_DEVICES;
 	number = get_u32(row + A_NEXT_DEVICE);
-	/* The first device gets all that waits; a linked one starts at the end
-	 * of the inbox, its history comes from another device. */
+	/* The first device receives all pending messages. A linked device starts at the end of
+	 * the inbox and gets the history from another device. */
 	start = get_u32(row + A_N_DEVICES) ? get_u64(row + A_LAST_N) : 0;
 	put_u32(row + A_DEVICES + 4 * i, number);
 	put_u32(row + A_NEXT_DEVICE, number + 1);
@@ -141,7 +141,7 @@ int machine_remove_device(struct machine *m, uint64_t account, uint32_t device)
 	machine_floor(m, account);
 	services_device_removed(m, account, device);
 	m->devices_removed = true;
-	/* The list without it is the next one, if there are any. */
+	/* The next device list will be the first without this device. */
 	machine_groups_tell(m, account, machine_list_epoch(m, account) + 1);
 	return ST_OK;
 }

@@ -1,52 +1,73 @@
-/* The rows of accounts and devices, which all services read. */
+/* The rows of accounts and devices, which all services read.
+ *
+ * The enums give the byte offsets of little-endian fields, followed by the row size. A returned
+ * row pointer is valid only until the next access to the store. */
 #ifndef QUIPU_SERVICES_ACCOUNT_ACCOUNT_FSM_H
 #define QUIPU_SERVICES_ACCOUNT_ACCOUNT_FSM_H
 
 #include "services/service.h"
 
 enum account_row {
-	A_NEXT_DEVICE = 0, /* u32, next number to give */
+	A_NEXT_DEVICE = 0, /* u32, number of the next new device */
 	A_N_DEVICES = 4,   /* u32 */
-	A_LAST_N = 8,	   /* u64, last inbox number */
-	A_FLOOR = 16,	   /* u64, lowest cursor of its devices, or what is gone */
-	A_CREATED = 24,	   /* u64, ms */
+	A_LAST_N = 8,	   /* u64, sequence number of the latest inbox record */
+	A_FLOOR = 16,	   /* u64, records up to here are acknowledged or deleted */
+	A_CREATED = 24,	   /* u64, Unix ms */
 	A_LIST = 32,	   /* u32, device list epoch */
-	A_FLAGS = 36,	   /* u32, ACCOUNT_*; from ACCOUNT_TRIMS on P_TRIMS when
-			       somebody last looked what is gone of it */
-	A_DEVICES = 40,	   /* DEVICES_MAX x u32, numbers, 0: free */
+	A_FLAGS = 36,	   /* u32, ACCOUNT_* bits */
+	A_DEVICES = 40,	   /* DEVICES_MAX x u32 device number; 0 is a free slot */
 	ACCOUNT_ROW = 64,
 };
-#define ACCOUNT_HELD 1u	  /* audit hold: nothing of it goes */
-#define ACCOUNT_ERASED 2u /* for good */
+#define ACCOUNT_HELD 1u	  /* an audit hold prevents deletion */
+#define ACCOUNT_ERASED 2u /* permanently erased */
 #define ACCOUNT_LISTED 4u /* has a signed device list */
-#define ACCOUNT_PEOPLE 8u /* has a row that says whom it knows */
-#define ACCOUNT_PUSH 16u  /* some device has a place where it can be woken */
-#define ACCOUNT_TRIMS 8	  /* bits to shift */
+#define ACCOUNT_PEOPLE 8u /* has a row in T_CONTACTS */
+#define ACCOUNT_PUSH 16u  /* has a device with a push endpoint */
+/* The remaining bits hold the shard's trim count when the floor was last adjusted for trims. */
+#define ACCOUNT_TRIMS 8
 
 enum device_row {
-	D_CURSOR = 0,  /* u64, highest number acknowledged */
-	D_CREATED = 8, /* u64, ms */
-	D_EPOCH = 16,  /* u32, raised to revoke */
+	D_CURSOR = 0,  /* u64, highest acknowledged inbox sequence number */
+	D_CREATED = 8, /* u64, Unix ms */
+	D_EPOCH = 16,  /* u32, incremented to revoke access tokens */
 	D_FLAGS = 20,  /* u32, DEVICE_REMOVED */
 	DEVICE_ROW = 24,
 };
 #define DEVICE_REMOVED 1u
 
-/* Keys are big endian, so that rows of one account are neighbours in order.  12 */
+/* Builds the row key of a device and returns its length. Keys are big-endian, so that the rows
+ * of one account are adjacent. */
 unsigned machine_device_key(uint8_t key[12], uint64_t account, uint32_t device);
+
+/* Returns the account's row, or NULL. Erased accounts keep their row. */
 uint8_t *machine_account(struct machine *m, uint64_t account);
+
+/* Returns the device's row, or NULL. Removed devices keep their row. */
 uint8_t *machine_device_row(struct machine *m, uint64_t account, uint32_t device);
-/* As the commands of these names do: ST_. */
+
+/* Creates an account without devices. Returns ST_OK or ST_EXISTS. */
 int machine_add_account(struct machine *m, uint64_t account);
+
+/* Adds a device and sets r->device and r->epoch. Returns ST_OK, ST_NOT_FOUND or
+ * ST_TOO_MANY_DEVICES. */
 int machine_add_device(struct machine *m, uint64_t account, struct result *r);
+
+/* Removes a device, runs the hooks and notifies the account's groups. Returns ST_OK or
+ * ST_NOT_FOUND. */
 int machine_remove_device(struct machine *m, uint64_t account, uint32_t device);
+
+/* Advances a device's cursor. Returns ST_OK, ST_NOT_FOUND, ST_DEVICE_REMOVED, or ST_AHEAD if
+ * the cursor is past the end of the inbox. */
 int machine_apply_cursor(struct machine *m, const struct cmd *c);
-/* After a device's cursor has changed. */
+
+/* Raises the floor of an existing account to the lowest cursor of its devices, if it has any. */
 void machine_floor(struct machine *m, uint64_t account);
 
-/* Last inbox number of an account, 0 when there is none or no account. */
+/* Returns the sequence number of the account's latest inbox record, or 0. */
 uint64_t machine_inbox_end(struct machine *m, uint64_t account);
-/* Highest inbox number a device has acknowledged. */
+
+/* Sets r->cursor and r->epoch if the device has a row. Returns false if the device does not
+ * exist or was removed. */
 bool machine_device(struct machine *m, uint64_t account, uint32_t device, struct result *r);
 
 #endif

@@ -1,6 +1,8 @@
-/* Encoding of the AUTH commands: op u8, then the operation's fields in this order:
- * tag 16, id 16, identity 32, key 32, refresh 32, proof 32, cover 8, n varint, m varint,
- * bytes lv. */
+/* Encodes and decodes the commands of the authentication service.
+ *
+ * A command is an operation byte followed by the fields that the operation uses, in this order:
+ * tag 16, id 16, identity 32, key 32, refresh 32, proof 32, mask 8, n varint, m varint, and
+ * length-prefixed bytes. */
 #include "services/account/auth.h"
 #include "base/assert.h"
 #include "base/cursor.h"
@@ -15,13 +17,13 @@ enum {
 	N = 64,
 	M = 128,
 	BYTES = 256,
-	COVER = 512,
+	MASK = 512,
 };
 
-static const uint16_t fields[AUTH_OPS] = {
+static const uint16_t op_fields[AUTH_OPS] = {
 	[AUTH_CODE] = TAG | ID | PROOF | N | M,
 	[AUTH_CHECK] = TAG | ID | PROOF | N,
-	[AUTH_CLAIM] = TAG | ID | COVER | N | M,
+	[AUTH_CLAIM] = TAG | ID | MASK | N | M,
 	[AUTH_RELEASE] = TAG | N,
 	[AUTH_REGISTER] = TAG | IDENTITY | KEY | REFRESH | PROOF | N,
 	[AUTH_LOCK] = ID | PROOF | N,
@@ -40,7 +42,7 @@ static const uint16_t fields[AUTH_OPS] = {
 
 void auth_encode(struct buf *out, const struct auth *a)
 {
-	unsigned f = fields[a->op];
+	unsigned f = op_fields[a->op];
 
 	AN(f);
 	buf_u8(out, (uint8_t)a->op);
@@ -56,7 +58,7 @@ void auth_encode(struct buf *out, const struct auth *a)
 		buf_put(out, a->refresh, 32);
 	if (f & PROOF)
 		buf_put(out, a->proof, 32);
-	if (f & COVER)
+	if (f & MASK)
 		buf_put(out, a->cover, 8);
 	if (f & N)
 		buf_varint(out, a->n);
@@ -66,9 +68,9 @@ void auth_encode(struct buf *out, const struct auth *a)
 		buf_lv(out, a->bytes, a->bytes_len);
 }
 
-static void fixed(struct cursor *c, bool there, uint8_t *to, size_t n)
+static void read_optional_field(struct cursor *c, bool present, uint8_t *to, size_t n)
 {
-	const uint8_t *p = there ? cursor_bytes(c, n) : NULL;
+	const uint8_t *p = present ? cursor_bytes(c, n) : NULL;
 
 	if (p)
 		memcpy(to, p, n);
@@ -82,16 +84,16 @@ bool auth_decode(struct auth *a, const uint8_t *p, size_t n)
 
 	memset(a, 0, sizeof *a);
 	a->op = (enum auth_op)cursor_u8(&c);
-	f = (unsigned)a->op < AUTH_OPS ? fields[a->op] : 0;
+	f = (unsigned)a->op < AUTH_OPS ? op_fields[a->op] : 0;
 	if (!f)
 		return false;
-	fixed(&c, f & TAG, a->tag, 16);
-	fixed(&c, f & ID, a->id, 16);
-	fixed(&c, f & IDENTITY, a->identity, 32);
-	fixed(&c, f & KEY, a->key, 32);
-	fixed(&c, f & REFRESH, a->refresh, 32);
-	fixed(&c, f & PROOF, a->proof, 32);
-	fixed(&c, f & COVER, a->cover, 8);
+	read_optional_field(&c, f & TAG, a->tag, 16);
+	read_optional_field(&c, f & ID, a->id, 16);
+	read_optional_field(&c, f & IDENTITY, a->identity, 32);
+	read_optional_field(&c, f & KEY, a->key, 32);
+	read_optional_field(&c, f & REFRESH, a->refresh, 32);
+	read_optional_field(&c, f & PROOF, a->proof, 32);
+	read_optional_field(&c, f & MASK, a->cover, 8);
 	if (f & N)
 		a->n = cursor_varint(&c);
 	if (f & M)
@@ -119,9 +121,9 @@ bool auth_adds(const uint8_t *p, size_t n)
 
 uint64_t auth_home(const uint8_t id[16])
 {
-	uint64_t home = get_u64(id);
+	uint64_t key = get_u64(id);
 
-	return home ? home : 1;
+	return key ? key : 1;
 }
 
 uint64_t auth_number_home(const uint8_t *tag)

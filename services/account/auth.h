@@ -1,30 +1,14 @@
-/* The commands of family AUTH (services/service.tbl): who may speak for an account.
+/* Commands and queries of the authentication service: phone number verification, registration,
+ * token refresh, device linking and contact discovery.
  *
- * Two shards have a part in a registration, the number's and the account's.  The
- * number itself is in neither: its tag is (the begin of what base/crypto/oprf.h makes of it, with
- * a key that gateways have), and numbers whose tags begin with the same bits share a shard.
+ * Phone numbers are never stored. A number is identified by its "tag", a prefix of its OPRF
+ * output (base/crypto/oprf.h) under a key that only the gateways hold.
  *
- *   number's shard       AUTH_CODE   a code was made; its hash stands for 10 minutes
- *                        AUTH_CHECK  somebody says that it is this one
- *                        AUTH_CLAIM  the account of a verified number, a new one for
- *                                    a number that had none -> account, generation
- *                        AUTH_RELEASE  that account is gone
- *                        AUTH_SHOW   may others who have the number find it?
- *   account's shard      AUTH_REGISTER  its one device from now on -> device
- *                        AUTH_LOCK   set or clear the registration lock
- *                        AUTH_REFRESH  the next refresh token takes the place of this
- *                        AUTH_LINK   one more device, which posted an offer -> device
- *                        AUTH_MOVE   it has another number, which was claimed for it
- *                        AUTH_SEEK   it is looking for so many numbers
- *                        AUTH_SIGNED advances the signed-request counter of a device
- *   offer's shard        AUTH_OFFER  a new device says its keys
- *                        AUTH_TAKE   an account wants it -> the offer
- *                        AUTH_SEAL   and has told it what it must know
- *
- * All of them may be repeated: a gateway that heard no answer says the same again.
- * What crosses shards converges because each step finds what the one before has left:
- * a claim is kept with the verification, a registration carries the claim's
- * generation, and an older one changes nothing. */
+ * A registration spans two shards. The gateway verifies and claims the number in the shard of
+ * its tag, then registers the device in the shard of the account. Each step can be retried: the
+ * claim is stored with the verification, and it yields a generation number that lets the
+ * account's shard reject an outdated registration. Linking a device likewise spans the shard of
+ * the link request and that of the account. */
 #ifndef QUIPU_SERVICES_ACCOUNT_AUTH_H
 #define QUIPU_SERVICES_ACCOUNT_AUTH_H
 
@@ -33,124 +17,148 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define AUTH_CODE_MS 600000u /* a code, and what it has verified, live so long */
-#define AUTH_TRIES 5	     /* for one code */
-#define AUTH_SESSIONS 4	     /* verifications of one number at one time */
+#define AUTH_CODE_MS 600000u /* lifetime of a code, and of a completed verification */
+#define AUTH_TRIES 5	     /* attempts per code */
+#define AUTH_SESSIONS 4	     /* concurrent verifications per number */
 #define AUTH_LOCK_IDLE_MS \
-	(7ull * 86400 * 1000) /* a lock of an account that nobody
-						   uses ends */
-#define AUTH_LOCK_TRIES 10    /* a day */
-#define AUTH_SEEKS 5000	      /* numbers that an account may look for a day */
-#define AUTH_LINK_MS 300000u  /* an offer lives so long */
-#define AUTH_OFFER_MAX 4096   /* bytes of an offer */
-#define AUTH_SEALED_MAX 16384 /* of the answer to it */
+/* A registration lock expires when the account has been idle for this long. */
+(7ull * 86400 * 1000)
+#define AUTH_LOCK_TRIES 10    /* PIN attempts per day */
+#define AUTH_SEEKS 5000	      /* discovery lookups per account and day */
+#define AUTH_LINK_MS 300000u  /* lifetime of a link request */
+#define AUTH_OFFER_MAX 4096   /* bytes in a link request */
+#define AUTH_SEALED_MAX 16384 /* bytes in its encrypted response */
 
-enum auth_op {
-	AUTH_CODE = 1,	   /* tag, id, proof: the code's hash, n: codes at once,
-			      m: ms until there may be one more */
-	AUTH_CHECK = 2,	   /* tag, id, proof, n: of this try, random */
-	AUTH_CLAIM = 3,	   /* tag, id, cover, n: the account where there was none,
-			      m: 1: not to be found */
-	AUTH_RELEASE = 4,  /* tag, n: account */
-	AUTH_REGISTER = 5, /* tag, identity, key, refresh, proof: opens the lock,
-			      n: generation */
-	AUTH_LOCK = 6,	   /* id: salt, proof: what opens it; zeros: no lock;
-			      n: device epoch */
-	AUTH_REFRESH = 7,  /* refresh: hash of the present one, proof: of the next */
-	AUTH_LINK = 8,	   /* id: offer, key, refresh, n: device epoch */
-	AUTH_OFFER = 9,	   /* id, bytes */
-	AUTH_TAKE = 10,	   /* id, n: account */
-	AUTH_SEAL = 11,	   /* id, n: account, m: its new device, bytes: none yet */
-	AUTH_MOVE = 12,	   /* tag, n: device epoch, m: generation of its claim */
-	AUTH_SEEK = 13,	   /* n: device epoch, m: how many */
-	AUTH_SHOW = 14,	   /* tag, n: account, m: 1: it may be found, 0: not */
-	AUTH_SIGNED = 15,  /* n: expected counter, m: random nonzero id, equal in retries.
-			      Proposed only from FEATURE_ISOLATION on */
-	AUTH_OPS = 16,
-};
+	enum auth_op {
+		/* Starts verification `id` of number `tag`. `proof` is the hash of the code. n and m
+	 * are the burst size and refill interval (ms) of the number's rate limit. */
+		AUTH_CODE = 1,
+		/* Checks the code hash `proof` against verification `id` of `tag`. n is a random
+	 * attempt ID. */
+		AUTH_CHECK = 2,
+		/* Claims `tag` after verification `id`. A number without an account gets account n and
+	 * `mask`, and becomes discoverable unless m is 1. */
+		AUTH_CLAIM = 3,
+		/* Detaches the number `tag` from account n, if it still belongs to that account. */
+		AUTH_RELEASE = 4,
+		/* Replaces all devices of the account by one with `identity`, `key` and `refresh`. n is
+	 * the generation of the claim of `tag`, and `proof` opens the registration lock. */
+		AUTH_REGISTER = 5,
+		/* Sets the registration lock to `proof` with salt `id`; zeros clear it. n is the device
+	 * epoch. */
+		AUTH_LOCK = 6,
+		/* Rotates the refresh token. `refresh` is the current hash and `proof` is the next one. */
+		AUTH_REFRESH = 7,
+		/* Adds the device of link request `id`, with `key` and `refresh`. n is the epoch of the
+	 * approving device. */
+		AUTH_LINK = 8,
+		/* Creates link request `id`. `bytes` holds the public keys of the new device. */
+		AUTH_OFFER = 9,
+		/* Reserves link request `id` for account n, so that no other account can use it. */
+		AUTH_TAKE = 10,
+		/* Records that link request `id` became device m of account n. `bytes` is the encrypted
+	 * response, or empty if that follows later. */
+		AUTH_SEAL = 11,
+		/* Changes the account's number to `tag`, claimed with generation m. n is the device
+	 * epoch. */
+		AUTH_MOVE = 12,
+		/* Charges m discovery lookups to the account's daily limit. n is the device epoch. */
+		AUTH_SEEK = 13,
+		/* Makes the number `tag` of account n discoverable if m is 1, or hides it if m is 0. */
+		AUTH_SHOW = 14,
+		/* Increments the device's signed-request counter if it equals n. m is a random nonzero
+	 * ID that retries repeat. Requires FEATURE_ISOLATION. */
+		AUTH_SIGNED = 15,
+		AUTH_OPS = 16,
+	};
 
 struct auth {
 	enum auth_op op;
-	uint8_t tag[16];      /* of a number */
-	uint8_t id[16];	      /* of a verification, an offer */
+	uint8_t tag[16];      /* identifies a phone number */
+	uint8_t id[16];	      /* identifies a verification or link request */
 	uint8_t identity[32]; /* the account's Ed25519 key */
-	uint8_t key[32];      /* the device's, which signs refreshes */
+	uint8_t key[32];      /* the device's key for signing refresh requests */
 	uint8_t refresh[32];  /* SHA-256 of a refresh token */
 	uint8_t proof[32];
-	uint8_t cover[8]; /* of the account in the directory of numbers */
+	uint8_t cover[8]; /* hides the account ID in the discovery directory */
 	uint64_t n, m;
-	const uint8_t *bytes; /* borrowed */
+	const uint8_t *bytes; /* not owned */
 	uint32_t bytes_len;
 };
 
-/* The bytes of a command: the operation, then its fields. */
+/* Appends the encoding of `a`, for use as cmd.bytes. */
 void auth_encode(struct buf *out, const struct auth *a);
+
+/* Decodes a command; `a` points into the input. Returns false if it is malformed. */
 bool auth_decode(struct auth *a, const uint8_t *p, size_t n);
-/* Does a command of these bytes add what takes room?  Where disks are nearly full such
- * ones are refused (node_disk.c); people who are there go on. */
+
+/* Returns true if the encoded command adds data and must be rejected when the disks are nearly
+ * full. Existing devices can still refresh their tokens then. */
 bool auth_adds(const uint8_t *p, size_t n);
-/* The id whose shard has an offer's rows; never 0. */
+
+/* Returns the nonzero key that selects the shard of a link request, for use as cmd.account. */
 uint64_t auth_home(const uint8_t id[16]);
-/* The same for the tag of a number; its first byte will do. */
+
+/* Returns that key for a phone number. Reads only the first byte of the tag. */
 uint64_t auth_number_home(const uint8_t *tag);
+
+/* Returns true if the operation runs in the shard of a phone number. */
 static inline bool auth_of_number(enum auth_op op)
 {
 	return op <= AUTH_RELEASE || op == AUTH_SHOW;
 }
 
-/* The directory of numbers (discovery.c).  Who has a number and had it evaluated knows
- * its tag and its cover; the account stands there as id ^ cover, which tells nobody else
- * anything.  Buckets of one shard have AUTH_FIND_BITS first bits in common or more. */
+/* The discovery directory (discovery.c) maps a tag to the account ID XOR a mask. Only a client
+ * that knows the phone number can obtain the tag and the mask. Tags that share this many
+ * leading bits are in the same shard. */
 #define AUTH_FIND_BITS 4
-#define AUTH_BUCKET_MAX 128 /* entries; then two are made of one */
-#define AUTH_ENTRY 24	    /* tag 16, covered id u64 */
+#define AUTH_BUCKET_MAX 128 /* a bucket with more entries is split */
+#define AUTH_ENTRY 24	    /* tag 16, masked account ID u64 */
 
-/* Answers beyond result.status
- *   AUTH_CODE      ST_RATE: n: ms until there is a permit
- *   AUTH_CHECK     ST_WRONG_CODE: n: tries left
- *   AUTH_CLAIM     n: account, stamp: generation
- *   AUTH_REGISTER  device, epoch; dup: the same one again;
- *                  ST_LOCKED: n: ms until the lock ends, then the salt as bytes;
- *                  ST_RATE: n: ms until there is another try
- *   AUTH_REFRESH   epoch
- *   AUTH_LINK      device, epoch
- *   AUTH_TAKE      the offer as bytes
- *   AUTH_SIGNED    ST_CHANGED: n: the current counter
- *   AUTH_SEEK      ST_RATE: n: ms until there are permits for so many */
+/* Fields of struct result that the commands set. With ST_RATE, n is always the wait in
+ * milliseconds.
+ *   AUTH_CHECK           ST_WRONG_CODE: n is the number of attempts left
+ *   AUTH_CLAIM           n is the account and stamp is the generation
+ *   AUTH_REGISTER        device, epoch, and dup for a retry
+ *                        ST_LOCKED: n is the ms until the lock expires; the data is the salt
+ *   AUTH_REFRESH         epoch
+ *   AUTH_LINK            device, epoch
+ *   AUTH_LINK_CLAIM      the data is the link request
+ *   AUTH_SIGNED          ST_CHANGED: n is the current counter */
 
-/* What QUERY_AUTH is asked for: the first byte of the key. */
+/* Kinds of QUERY_AUTH. The kind is the first byte of query.key, and arguments follow it. */
 enum auth_ask {
-	AUTH_ASK_DEVICE = 'd',	/* account, device -> auth_device_answer */
-	AUTH_ASK_ACCOUNT = 'a', /* account, device -> auth_account_answer */
-	AUTH_ASK_OFFER = 'l',	/* offer 16 -> AUTH_OFFER_ANSWER, offer, sealed */
-	/* account, device -> epoch, n: signed-request counter; the auth key (32 bytes) if the
-	 * device has one. */
+	AUTH_ASK_DEVICE = 'd',	/* returns an auth_device_response */
+	AUTH_ASK_ACCOUNT = 'a', /* returns an auth_account_response */
+	AUTH_ASK_OFFER = 'l',	/* takes a 16-byte ID; returns an auth_link_response */
+	/* Returns the device's epoch, its signed-request counter in n, and its 32-byte auth key
+	 * if it has one. */
 	AUTH_ASK_SIGNER = 's',
-	/* How many first bits u8, they u32 BE -> bits of the bucket u32, its entries.  More
-	 * bits than were asked for: there are several buckets, ask for one of that size. */
+	/* Takes a tag prefix: its length in bits (u8) and its value (BE32). Returns the
+	 * bucket's prefix length (u32) and entries. If that length is greater than requested,
+	 * there are no entries, and the client must retry with the longer prefix. */
 	AUTH_ASK_BUCKET = 'b',
 };
-/* The answers' bytes, little endian. */
+/* Byte offsets of the little-endian fields in query responses. */
 enum auth_device_answer {
-	AD_KEY = 0,	/* 32 */
+	AD_KEY = 0,	/* 32 bytes */
 	AD_EPOCH = 32,	/* u32 */
-	AD_LINKED = 36, /* u32, 1: not a primary device */
+	AD_LINKED = 36, /* u32, 1 for a linked device, 0 for the primary */
 	AUTH_DEVICE_ANSWER = 40,
 };
 enum auth_account_answer {
-	AA_TAG = 0,	  /* 16; zeros: it has no number */
-	AA_IDENTITY = 16, /* 32 */
-	AA_LOCK = 48,	  /* u32, 1: on */
-	AA_EPOCH = 52,	  /* u32, of the device; 0: removed */
-	AA_LINKED = 56,	  /* u32, 1: the device is not a primary one */
+	AA_TAG = 0,	  /* 16 bytes; zeros without a phone number */
+	AA_IDENTITY = 16, /* 32 bytes */
+	AA_LOCK = 48,	  /* u32, 1 if a registration lock is set */
+	AA_EPOCH = 52,	  /* u32, the device's epoch; 0 if it was removed */
+	AA_LINKED = 56,	  /* u32, 1 for a linked device, 0 for the primary */
 	AUTH_ACCOUNT_ANSWER = 60,
 };
 enum auth_offer_answer {
-	AL_EXPIRES = 0, /* u64, ms */
-	AL_ACCOUNT = 8, /* u64; 0: nobody has taken it */
-	AL_DEVICE = 16, /* u32; 0: not sealed yet */
-	AL_OFFER = 20,	/* u32, bytes of the offer, which follow; then what was
-			     sealed */
+	AL_EXPIRES = 0, /* u64, Unix ms */
+	AL_ACCOUNT = 8, /* u64, 0 until claimed */
+	AL_DEVICE = 16, /* u32, 0 until the device is added */
+	AL_OFFER = 20,	/* u32; the request follows, then the encrypted response */
 	AUTH_OFFER_ANSWER = 24,
 };
 

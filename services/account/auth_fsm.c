@@ -1,5 +1,6 @@
-/* The AUTH family in the shard of an account: which devices may have tokens, by which
- * keys, and what a new registration of the number needs. */
+/* The authentication service (auth.h). This file dispatches its commands, and applies those
+ * that run in an account's shard: registration, the registration lock, token refresh and device
+ * linking. */
 #include "services/account/auth_impl.h"
 #include "base/assert.h"
 #include "services/chat/group.h"
@@ -25,7 +26,7 @@ static uint8_t *ensure_auth_row(struct machine *m, uint64_t account)
 	return row ? row : row_put(m->store, T_AUTH, &key, 8, AUTH_ROW);
 }
 
-static uint8_t *device_row(struct machine *m, uint64_t account, uint32_t device)
+static uint8_t *credentials_row(struct machine *m, uint64_t account, uint32_t device)
 {
 	uint8_t key[12];
 	uint32_t len;
@@ -34,8 +35,8 @@ static uint8_t *device_row(struct machine *m, uint64_t account, uint32_t device)
 	return row_get(m->store, T_AUTH_DEVICE, key, 12, &len);
 }
 
-static void device_put(struct machine *m, uint64_t account, uint32_t device, const struct auth *a,
-		       const uint8_t offer[16])
+static void store_credentials(struct machine *m, uint64_t account, uint32_t device,
+			      const struct auth *a, const uint8_t link_id[16])
 {
 	uint8_t key[12], *row;
 
@@ -43,7 +44,7 @@ static void device_put(struct machine *m, uint64_t account, uint32_t device, con
 	row = row_put(m->store, T_AUTH_DEVICE, key, 12, AUTH_DEVICE_ROW);
 	memcpy(row + DR_KEY, a->key, 32);
 	memcpy(row + DR_REFRESH, a->refresh, 32);
-	memcpy(row + DR_OFFER, offer, 16);
+	memcpy(row + DR_OFFER, link_id, 16);
 }
 
 static void on_device_removed(struct machine *m, uint64_t account, uint32_t device)
@@ -64,7 +65,6 @@ static void on_account_erased(struct machine *m, uint64_t account)
 		row_del(m->store, T_INBOX_START, &key, 8);
 }
 
-/* The row of the device that registered stays when the device goes. */
 uint64_t machine_auth_since(struct machine *m, uint64_t account, uint64_t *last_n)
 {
 	uint64_t key = __builtin_bswap64(account);
@@ -84,14 +84,12 @@ uint64_t machine_auth_since(struct machine *m, uint64_t account, uint64_t *last_
 	return row ? get_u64(row + D_CREATED) : 0;
 }
 
-static uint32_t epoch_of(struct machine *m, uint64_t account, uint32_t device)
+static uint32_t active_device_epoch(struct machine *m, uint64_t account, uint32_t device)
 {
 	struct result r = { 0 };
 
 	return machine_device(m, account, device, &r) ? r.epoch : 0;
 }
-
-/* ---- registration ------------------------------------------------------------------ */
 
 /* Returns how long the account is known to have been unused, in milliseconds. */
 static uint64_t account_idle_ms(struct machine *m, uint8_t *row)
@@ -108,17 +106,19 @@ static uint64_t account_idle_ms(struct machine *m, uint8_t *row)
 	return m->expiry_ms > seen_ms ? m->expiry_ms - seen_ms : 0;
 }
 
-/* May the number's new owner have the account? */
-static int lock_opens(struct machine *m, uint8_t *row, const struct auth *a, struct result *r)
+/* Checks the registration lock, limiting the rate of PIN attempts. Returns ST_OK, ST_RATE or
+ * ST_LOCKED. */
+static int check_registration_lock(struct machine *m, uint8_t *row, const struct auth *a,
+				   struct result *r)
 {
-	uint64_t tat, idle = account_idle_ms(m, row);
+	uint64_t full_ms, idle = account_idle_ms(m, row);
 
 	if (auth_is_zero(row + AR_LOCK, 32) || idle >= AUTH_LOCK_IDLE_MS)
 		return ST_OK;
 	r->n = AUTH_LOCK_IDLE_MS - idle;
 	if (!auth_is_zero(a->proof, 32)) {
-		tat = machine_deadline(m, get_u64(row + AR_LOCK_TAT), DAY_MS);
-		idle = auth_permit(&tat, m->time_ms, AUTH_LOCK_TRIES, DAY_MS / AUTH_LOCK_TRIES);
+		full_ms = machine_deadline(m, get_u64(row + AR_LOCK_TAT), DAY_MS);
+		idle = auth_permit(&full_ms, m->time_ms, AUTH_LOCK_TRIES, DAY_MS / AUTH_LOCK_TRIES);
 		if (idle) {
 			r->n = idle;
 			return ST_RATE;
@@ -127,32 +127,30 @@ static int lock_opens(struct machine *m, uint8_t *row, const struct auth *a, str
 			r->n = 0;
 			return ST_OK;
 		}
-		put_u64(row + AR_LOCK_TAT, tat);
+		put_u64(row + AR_LOCK_TAT, full_ms);
 		row_dirty(m->store, row);
 	}
 	machine_reply(m, r, row + AR_SALT, 16);
 	return ST_LOCKED;
 }
 
-/* The same registration again: its device, whatever became of its tokens. */
-static int registered(struct machine *m, uint64_t account, const uint8_t *row, const struct auth *a,
-		      struct result *r)
+/* Handles a retried registration by returning the device that the first attempt created. */
+static int repeat_registration(struct machine *m, uint64_t account, const uint8_t *row,
+			       const struct auth *a, struct result *r)
 {
 	uint32_t device = get_u32(row + AR_DEVICE);
 	bool same = auth_same(row + AR_IDENTITY, a->identity, 32);
-	const uint8_t *d = device_row(m, account, device);
+	const uint8_t *d = credentials_row(m, account, device);
 
 	if (!d || !same || !auth_same(d + DR_KEY, a->key, 32))
 		return ST_EXISTS;
 	r->dup = true;
 	r->device = device;
-	r->epoch = epoch_of(m, account, device);
+	r->epoch = active_device_epoch(m, account, device);
 	return ST_OK;
 }
 
-/* Who had the account before has no device any more, and what is in the inbox was
- * encrypted for them. */
-static void devices_drop(struct machine *m, uint64_t account)
+static void remove_all_devices(struct machine *m, uint64_t account)
 {
 	unsigned i;
 
@@ -192,12 +190,12 @@ bool machine_auth_demotion_pending(struct machine *m, uint64_t account)
 	return row && len >= AUTH_ROW_DEMOTED && get_u64(row + AR_DEMOTION) >= delivered;
 }
 
-static int auth_register(struct machine *m, uint64_t account, const struct auth *a,
-			 struct result *r)
+static int apply_register(struct machine *m, uint64_t account, const struct auth *a,
+			  struct result *r)
 {
-	static const uint8_t no_offer[16];
+	static const uint8_t no_link_id[16];
 	uint64_t key = __builtin_bswap64(account), end;
-	bool lapsed = false, without_pin = false;
+	bool lock_expired = false, without_pin = false;
 	uint8_t *row, *d;
 	int st;
 
@@ -207,24 +205,24 @@ static int auth_register(struct machine *m, uint64_t account, const struct auth 
 	if (d && get_u32(d + A_FLAGS) & ACCOUNT_ERASED)
 		return ST_GONE;
 	row = auth_row(m, account);
-	/* It has moved to another number, and this one was not given back yet. */
+	/* The account has changed its number, and the old number has not been released yet. */
 	if (row && !auth_same(row + AR_TAG, a->tag, 16))
 		return ST_GONE;
 	if (row && a->n < get_u64(row + AR_GEN))
 		return ST_SUPERSEDED;
 	if (row && a->n == get_u64(row + AR_GEN))
-		return registered(m, account, row, a, r);
+		return repeat_registration(m, account, row, a, r);
 	if (row) {
-		st = lock_opens(m, row, a, r);
+		st = check_registration_lock(m, row, a, r);
 		if (st)
 			return st;
 		without_pin = auth_is_zero(row + AR_LOCK, 32) ||
 			      !auth_same(row + AR_LOCK, a->proof, 32);
-		lapsed = account_idle_ms(m, row) >= AUTH_LOCK_IDLE_MS;
+		lock_expired = account_idle_ms(m, row) >= AUTH_LOCK_IDLE_MS;
 	}
 	if (!machine_account(m, account))
 		AZ(machine_add_account(m, account));
-	devices_drop(m, account);
+	remove_all_devices(m, account);
 	AZ(machine_add_device(m, account, r));
 	end = machine_inbox_end(m, account);
 	if (m->level >= FEATURE_ISOLATION)
@@ -233,14 +231,14 @@ static int auth_register(struct machine *m, uint64_t account, const struct auth 
 	put_u64(d + D_CURSOR, end);
 	row_dirty(m->store, d);
 	machine_floor(m, account);
-	device_put(m, account, r->device, a, no_offer);
+	store_credentials(m, account, r->device, a, no_link_id);
 	row = ensure_auth_row(m, account);
 	memcpy(row + AR_TAG, a->tag, 16);
 	memcpy(row + AR_IDENTITY, a->identity, 32);
 	put_u64(row + AR_GEN, a->n);
 	put_u64(row + AR_SEEN, m->time_ms);
 	put_u32(row + AR_DEVICE, r->device);
-	if (lapsed)
+	if (lock_expired)
 		memset(row + AR_LOCK, 0, 32);
 	row_dirty(m->store, row);
 	if (without_pin && m->level >= FEATURE_ISOLATION)
@@ -249,29 +247,27 @@ static int auth_register(struct machine *m, uint64_t account, const struct auth 
 	return ST_OK;
 }
 
-/* ---- what a device of the account may do --------------------------------------------- */
-
-/* Only a primary device lets others in and locks the number. */
-static int primary(struct machine *m, const struct cmd *c, const struct auth *a)
+/* Returns ST_OK if the command comes from the primary device, with its current epoch. */
+static int check_primary_device(struct machine *m, const struct cmd *c, const struct auth *a)
 {
 	const uint8_t *d;
 
-	if (!a->n || epoch_of(m, c->account, c->device) != a->n)
+	if (!a->n || active_device_epoch(m, c->account, c->device) != a->n)
 		return ST_DEVICE_REMOVED;
-	d = device_row(m, c->account, c->device);
+	d = credentials_row(m, c->account, c->device);
 	return d && !auth_is_zero(d + DR_OFFER, 16) ? ST_FORBIDDEN : ST_OK;
 }
 
-static int auth_lock(struct machine *m, const struct cmd *c, const struct auth *a)
+static int apply_lock(struct machine *m, const struct cmd *c, const struct auth *a)
 {
-	int st = primary(m, c, a);
+	int st = check_primary_device(m, c, a);
 	uint8_t *row;
 
 	if (st)
 		return st;
 	row = auth_row(m, c->account);
 	if (!row)
-		return ST_NOT_FOUND; /* it has no number */
+		return ST_NOT_FOUND; /* the account has no phone number */
 	memcpy(row + AR_SALT, a->id, 16);
 	memcpy(row + AR_LOCK, a->proof, 32);
 	put_u64(row + AR_LOCK_TAT, 0);
@@ -279,10 +275,10 @@ static int auth_lock(struct machine *m, const struct cmd *c, const struct auth *
 	return ST_OK;
 }
 
-/* Also to its first one, where an operator had made the account. */
-static int auth_move(struct machine *m, const struct cmd *c, const struct auth *a)
+/* Also assigns the first number of an account that an operator created. */
+static int apply_change_number(struct machine *m, const struct cmd *c, const struct auth *a)
 {
-	int st = primary(m, c, a);
+	int st = check_primary_device(m, c, a);
 	uint8_t *row;
 
 	if (st)
@@ -295,30 +291,31 @@ static int auth_move(struct machine *m, const struct cmd *c, const struct auth *
 	return ST_OK;
 }
 
-/* Whoever has numbers evaluated without end has a list of all that there are. */
-static int auth_seek(struct machine *m, const struct cmd *c, const struct auth *a, struct result *r)
+/* The daily limit prevents an account from enumerating all registered phone numbers. */
+static int apply_charge_lookups(struct machine *m, const struct cmd *c, const struct auth *a,
+				struct result *r)
 {
-	uint64_t key = __builtin_bswap64(c->account), tat;
+	uint64_t key = __builtin_bswap64(c->account), full_ms;
 	uint32_t len;
 	uint8_t *row;
 
-	if (!a->n || epoch_of(m, c->account, c->device) != a->n)
+	if (!a->n || active_device_epoch(m, c->account, c->device) != a->n)
 		return ST_DEVICE_REMOVED;
 	if (!a->m || a->m > AUTH_SEEKS)
 		return ST_BAD_REQUEST;
 	row = row_get(m->store, T_SEEK, &key, 8, &len);
-	tat = row ? machine_deadline(m, get_u64(row), DAY_MS) : 0;
-	r->n = auth_permits(&tat, m->time_ms, AUTH_SEEKS, DAY_MS / AUTH_SEEKS, a->m);
+	full_ms = row ? machine_deadline(m, get_u64(row), DAY_MS) : 0;
+	r->n = auth_permits(&full_ms, m->time_ms, AUTH_SEEKS, DAY_MS / AUTH_SEEKS, a->m);
 	if (r->n)
 		return ST_RATE;
 	if (!row)
 		row = row_put(m->store, T_SEEK, &key, 8, 8);
-	put_u64(row, tat);
+	put_u64(row, full_ms);
 	row_dirty(m->store, row);
 	return ST_OK;
 }
 
-static void seen(struct machine *m, uint64_t account)
+static void record_activity(struct machine *m, uint64_t account)
 {
 	uint8_t *row = auth_row(m, account);
 
@@ -328,19 +325,20 @@ static void seen(struct machine *m, uint64_t account)
 	}
 }
 
-/* One hash is kept.  Of a token that was used before there are two users, and nobody
- * can tell which one is the device: it is removed. */
-static int auth_refresh(struct machine *m, const struct cmd *c, const struct auth *a,
-			struct result *r)
+/* Rotates the refresh token. Reuse of an old token means that two parties hold it. The server
+ * cannot determine which is legitimate, so it removes the device (RFC 9700, section 4.14). */
+static int apply_refresh(struct machine *m, const struct cmd *c, const struct auth *a,
+			 struct result *r)
 {
 	uint8_t *d;
 
-	r->epoch = epoch_of(m, c->account, c->device);
-	d = device_row(m, c->account, c->device); /* last: rows move */
+	r->epoch = active_device_epoch(m, c->account, c->device);
+	/* Fetched last, because other lookups invalidate it. */
+	d = credentials_row(m, c->account, c->device);
 	if (!d || !r->epoch)
 		return ST_DEVICE_REMOVED;
 	if (auth_same(d + DR_REFRESH, a->proof, 32)) {
-		r->dup = true; /* its answer was lost */
+		r->dup = true; /* a retry after a lost response */
 	} else if (auth_same(d + DR_REFRESH, a->refresh, 32)) {
 		memcpy(d + DR_REFRESH, a->proof, 32);
 		row_dirty(m->store, d);
@@ -348,13 +346,14 @@ static int auth_refresh(struct machine *m, const struct cmd *c, const struct aut
 		AZ(machine_remove_device(m, c->account, c->device));
 		return ST_DEVICE_REMOVED;
 	}
-	seen(m, c->account);
+	record_activity(m, c->account);
 	return ST_OK;
 }
 
-static int auth_link(struct machine *m, const struct cmd *c, const struct auth *a, struct result *r)
+static int apply_link(struct machine *m, const struct cmd *c, const struct auth *a,
+		      struct result *r)
 {
-	int st = primary(m, c, a);
+	int st = check_primary_device(m, c, a);
 	unsigned i;
 
 	if (st)
@@ -365,21 +364,19 @@ static int auth_link(struct machine *m, const struct cmd *c, const struct auth *
 		uint8_t *row = machine_account(m, c->account);
 		uint32_t device = get_u32(row + A_DEVICES + 4 * i);
 
-		row = device ? device_row(m, c->account, device) : NULL;
+		row = device ? credentials_row(m, c->account, device) : NULL;
 		if (row && auth_same(row + DR_OFFER, a->id, 16)) {
 			r->dup = true;
 			r->device = device;
-			r->epoch = epoch_of(m, c->account, device);
+			r->epoch = active_device_epoch(m, c->account, device);
 			return ST_OK;
 		}
 	}
 	st = machine_add_device(m, c->account, r);
 	if (!st)
-		device_put(m, c->account, r->device, a, a->id);
+		store_credentials(m, c->account, r->device, a, a->id);
 	return st;
 }
-
-/* ---- proof of the device's keys -------------------------------------------------------- */
 
 /* Reads a field of enum signing_device_row. It is 0 before the first signed request. */
 static uint64_t signing_field(struct machine *m, uint64_t account, uint32_t device,
@@ -401,7 +398,7 @@ static int count_signed_request(struct machine *m, const struct cmd *c, const st
 
 	if (!a->m)
 		return ST_BAD_REQUEST;
-	if (!epoch_of(m, c->account, c->device))
+	if (!active_device_epoch(m, c->account, c->device))
 		return ST_DEVICE_REMOVED;
 	r->n = signing_field(m, c->account, c->device, D_SIGNED_COUNT);
 	if (r->n != a->n) {
@@ -427,13 +424,13 @@ static void query_signer(struct machine *m, const struct query *q, struct result
 	const uint8_t *row;
 	uint32_t len;
 
-	r->epoch = epoch_of(m, q->account, q->device);
+	r->epoch = active_device_epoch(m, q->account, q->device);
 	if (!r->epoch) {
 		r->status = ST_DEVICE_REMOVED;
 		return;
 	}
 	r->n = signing_field(m, q->account, q->device, D_SIGNED_COUNT);
-	row = device_row(m, q->account, q->device);
+	row = credentials_row(m, q->account, q->device);
 	if (row) {
 		buf_put(out, row + DR_KEY, SIGN_PUBLIC_LEN);
 		return;
@@ -454,10 +451,8 @@ bool machine_auth_endorses(struct machine *m, const struct devlist *list)
 	if (!device || auth_same(row + AR_IDENTITY, list->aik, SIGN_PUBLIC_LEN) ||
 	    (listed && auth_same(row + AR_IDENTITY, listed->identity, SIGN_PUBLIC_LEN)))
 		return true;
-	return !epoch_of(m, list->account, device);
+	return !active_device_epoch(m, list->account, device);
 }
-
-/* ---- the family ------------------------------------------------------------------------ */
 
 static int apply_command(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
 			 struct result *r, struct err *e)
@@ -492,16 +487,16 @@ static int apply_command(struct machine *m, const struct cmd *c, const uint8_t n
 		auth_release(m, &a, r);
 		break;
 	case AUTH_REGISTER:
-		r->status = auth_register(m, c->account, &a, r);
+		r->status = apply_register(m, c->account, &a, r);
 		break;
 	case AUTH_LOCK:
-		r->status = auth_lock(m, c, &a);
+		r->status = apply_lock(m, c, &a);
 		break;
 	case AUTH_REFRESH:
-		r->status = auth_refresh(m, c, &a, r);
+		r->status = apply_refresh(m, c, &a, r);
 		break;
 	case AUTH_LINK:
-		r->status = auth_link(m, c, &a, r);
+		r->status = apply_link(m, c, &a, r);
 		break;
 	case AUTH_OFFER:
 		auth_offer(m, &a, r);
@@ -513,10 +508,10 @@ static int apply_command(struct machine *m, const struct cmd *c, const uint8_t n
 		auth_seal(m, &a, r);
 		break;
 	case AUTH_MOVE:
-		r->status = auth_move(m, c, &a);
+		r->status = apply_change_number(m, c, &a);
 		break;
 	case AUTH_SEEK:
-		r->status = auth_seek(m, c, &a, r);
+		r->status = apply_charge_lookups(m, c, &a, r);
 		break;
 	case AUTH_SHOW:
 		auth_show(m, &a, r);
@@ -530,9 +525,10 @@ static int apply_command(struct machine *m, const struct cmd *c, const uint8_t n
 	return 0;
 }
 
-static void ask_device(struct machine *m, const struct query *q, struct result *r, struct buf *out)
+static void query_device(struct machine *m, const struct query *q, struct result *r,
+			 struct buf *out)
 {
-	const uint8_t *d = device_row(m, q->account, q->device);
+	const uint8_t *d = credentials_row(m, q->account, q->device);
 	uint32_t linked;
 
 	if (!d) {
@@ -541,11 +537,12 @@ static void ask_device(struct machine *m, const struct query *q, struct result *
 	}
 	linked = !auth_is_zero(d + DR_OFFER, 16);
 	buf_put(out, d + DR_KEY, 32);
-	buf_u32(out, epoch_of(m, q->account, q->device));
+	buf_u32(out, active_device_epoch(m, q->account, q->device));
 	buf_u32(out, linked);
 }
 
-static void ask_account(struct machine *m, const struct query *q, struct result *r, struct buf *out)
+static void query_account(struct machine *m, const struct query *q, struct result *r,
+			  struct buf *out)
 {
 	uint8_t *p = buf_extend(out, AUTH_ACCOUNT_ANSWER);
 	const uint8_t *row = machine_account(m, q->account);
@@ -556,8 +553,8 @@ static void ask_account(struct machine *m, const struct query *q, struct result 
 		r->status = ST_NOT_FOUND;
 		return;
 	}
-	put_u32(p + AA_EPOCH, epoch_of(m, q->account, q->device));
-	row = device_row(m, q->account, q->device);
+	put_u32(p + AA_EPOCH, active_device_epoch(m, q->account, q->device));
+	row = credentials_row(m, q->account, q->device);
 	put_u32(p + AA_LINKED, row && !auth_is_zero(row + DR_OFFER, 16));
 	row = auth_row(m, q->account);
 	if (row) {
@@ -576,10 +573,10 @@ static int execute_query(struct machine *m, const struct query *q, struct result
 	(void)e;
 	switch (q->key_len ? q->key[0] : 0) {
 	case AUTH_ASK_DEVICE:
-		ask_device(m, q, r, out);
+		query_device(m, q, r, out);
 		break;
 	case AUTH_ASK_ACCOUNT:
-		ask_account(m, q, r, out);
+		query_account(m, q, r, out);
 		break;
 	case AUTH_ASK_SIGNER:
 		query_signer(m, q, r, out);

@@ -1,5 +1,5 @@
-/* Rows of the AUTH family, for the machine's files of it: numbers (verification.c,
- * discovery.c), accounts and devices (auth_fsm.c), offers (link_request.c). */
+/* Row layouts and internal functions of the authentication service. The enums give byte
+ * offsets, followed by the row size. Times are Unix milliseconds. */
 #ifndef QUIPU_SERVICES_ACCOUNT_AUTH_IMPL_H
 #define QUIPU_SERVICES_ACCOUNT_AUTH_IMPL_H
 
@@ -8,36 +8,36 @@
 
 enum number_row {
 	NR_ACCOUNT = 0, /* u64 */
-	NR_GEN = 8,	/* u64, registrations so far */
-	NR_COVER = 16,	/* 8, of the account in the directory */
+	NR_GEN = 8,	/* u64, incremented by each claim */
+	NR_COVER = 16,	/* 8 bytes, hides the account ID in the discovery directory */
 	NUMBER_ROW = 24,
 };
 
 enum verify_row {
-	V_TAT = 0, /* u64, ms: when all permits for codes are back */
-	V_SET = 8, /* AUTH_SESSIONS verifications */
-	/* of each */
-	VS_ID = 0,	 /* 16 */
-	VS_PROOF = 16,	 /* 32, hash of the code */
-	VS_EXPIRES = 48, /* u64, ms; what is over is free */
-	VS_TRY = 56,	 /* u64, the last one */
-	VS_ACCOUNT = 64, /* u64, claimed; 0: not yet */
-	VS_GEN = 72,	 /* u64 */
-	VS_TRIES = 80,	 /* u32, left */
-	VS_GOOD = 84,	 /* u32, 1: verified */
+	V_TAT = 0, /* u64, time at which the token bucket for codes is full */
+	V_SET = 8, /* AUTH_SESSIONS slots */
+	/* Fields of a slot: */
+	VS_ID = 0,	 /* 16 bytes */
+	VS_PROOF = 16,	 /* 32 bytes, hash of the code */
+	VS_EXPIRES = 48, /* u64, time after which the slot is free */
+	VS_TRY = 56,	 /* u64, ID of the latest attempt */
+	VS_ACCOUNT = 64, /* u64, 0 until the number is claimed */
+	VS_GEN = 72,	 /* u64, generation of the claim */
+	VS_TRIES = 80,	 /* u32, attempts left */
+	VS_GOOD = 84,	 /* u32, 0 or 1 */
 	VERIFY_SLOT = 88,
 	VERIFY_ROW = V_SET + AUTH_SESSIONS * VERIFY_SLOT,
 };
 
 enum auth_row {
-	AR_TAG = 0,	   /* 16, of its number */
-	AR_IDENTITY = 16,  /* 32 */
-	AR_SALT = 48,	   /* 16, of the lock */
-	AR_LOCK = 64,	   /* 32, what opens it; zeros: no lock */
-	AR_GEN = 96,	   /* u64, the registration's */
-	AR_SEEN = 104,	   /* u64, ms: last refresh of a token */
-	AR_LOCK_TAT = 112, /* u64, as V_TAT, of tries to open it */
-	AR_DEVICE = 120,   /* u32, given to AR_GEN */
+	AR_TAG = 0,	   /* 16 bytes, identifies the phone number */
+	AR_IDENTITY = 16,  /* 32 bytes */
+	AR_SALT = 48,	   /* 16 bytes, salt of the PIN */
+	AR_LOCK = 64,	   /* 32 bytes, proof of the PIN; zeros without a lock */
+	AR_GEN = 96,	   /* u64, generation of the registration */
+	AR_SEEN = 104,	   /* u64, time of the latest token refresh */
+	AR_LOCK_TAT = 112, /* u64, time at which the bucket of PIN attempts is full */
+	AR_DEVICE = 120,   /* u32, the device that the registration created */
 	AUTH_ROW = 128,
 	/* Appended when a member of groups is re-registered without its PIN: */
 	AR_DEMOTION = 128, /* u64, offset of the record that notifies the groups */
@@ -45,9 +45,9 @@ enum auth_row {
 };
 
 enum auth_device_row {
-	DR_KEY = 0,	 /* 32 */
-	DR_REFRESH = 32, /* 32, hash of the one refresh token that is good */
-	DR_OFFER = 64,	 /* 16; zeros: it registered the number */
+	DR_KEY = 0,	 /* 32 bytes, auth key */
+	DR_REFRESH = 32, /* 32 bytes, hash of the current refresh token */
+	DR_OFFER = 64,	 /* 16 bytes; zeros for the primary device */
 	AUTH_DEVICE_ROW = 80,
 };
 
@@ -59,13 +59,13 @@ enum signing_device_row {
 };
 
 enum due_row {
-	DU_TIME = 0,  /* u64, ms */
-	DU_TABLE = 8, /* u32 */
-	DU_KEY = 12,  /* 16 */
+	DU_TIME = 0,  /* u64, time of the expiry check */
+	DU_TABLE = 8, /* u32, table of the row to check */
+	DU_KEY = 12,  /* 16 bytes, key of that row */
 	DUE_ROW = 28,
 };
 
-/* Equal, in a time that does not tell where they differ. */
+/* Compares in constant time. */
 static inline bool auth_same(const uint8_t *a, const uint8_t *b, size_t n)
 {
 	uint8_t d = 0;
@@ -83,33 +83,37 @@ static inline bool auth_is_zero(const uint8_t *a, size_t n)
 	return !d;
 }
 
-/* `burst` permits at once, one more each `ms`: `tat` is when all are back.  0 and the
- * new tat, or how long until there are `n`. */
-uint64_t auth_permits(uint64_t *tat, uint64_t now_ms, uint64_t burst, uint64_t ms, uint64_t n);
-static inline uint64_t auth_permit(uint64_t *tat, uint64_t now_ms, uint64_t burst, uint64_t ms)
+/* Takes n tokens from a bucket that holds `burst` and gains one every interval_ms (GCRA).
+ * *full_ms is the time at which the bucket is full. Returns 0, or the wait in milliseconds. */
+uint64_t auth_permits(uint64_t *full_ms, uint64_t now_ms, uint64_t burst, uint64_t interval_ms,
+		      uint64_t n);
+static inline uint64_t auth_permit(uint64_t *full_ms, uint64_t now_ms, uint64_t burst,
+				   uint64_t interval_ms)
 {
-	return auth_permits(tat, now_ms, burst, ms, 1);
+	return auth_permits(full_ms, now_ms, burst, interval_ms, 1);
 }
 
-/* verification.c: they set r->status. */
+/* Handlers of the commands that run in a phone number's shard. They set r->status on failure. */
 void auth_code(struct machine *m, const struct auth *a, struct result *r);
 void auth_check(struct machine *m, const struct auth *a, struct result *r);
 void auth_claim(struct machine *m, const struct auth *a, struct result *r);
 void auth_release(struct machine *m, const struct auth *a, struct result *r);
 void auth_show(struct machine *m, const struct auth *a, struct result *r);
 
-/* discovery.c: `covered` is the account's id as it stands there. */
-void auth_find_put(struct machine *m, const uint8_t tag[16], const uint8_t covered[8]);
+/* Adds a number to the discovery directory, or removes it. */
+void auth_find_put(struct machine *m, const uint8_t tag[16], const uint8_t masked_id[8]);
 void auth_find_del(struct machine *m, const uint8_t tag[16]);
-/* AUTH_ASK_BUCKET */
+
+/* Executes AUTH_QUERY_BUCKET and returns its status. */
 int auth_find_ask(struct machine *m, const struct query *q, struct buf *out);
 
-/* link_request.c */
+/* Handlers of the commands that run in a link request's shard. They set r->status on failure. */
 void auth_offer(struct machine *m, const struct auth *a, struct result *r);
 void auth_take(struct machine *m, const struct auth *a, struct result *r);
 void auth_seal(struct machine *m, const struct auth *a, struct result *r);
-/* Have the row of a new key looked at when it is over; each such call looks at the two
- * that have waited longest. */
+
+/* Queues a new verification or link request row for an expiry check at time_ms. Each call also
+ * processes up to two due entries, so expired rows are deleted without a timer. */
 void auth_due(struct machine *m, uint32_t table, const uint8_t key[16], uint64_t time_ms);
 
 #endif

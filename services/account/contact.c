@@ -1,3 +1,4 @@
+/* Encodes and decodes the commands of the contact service. */
 #include "services/account/contact.h"
 #include "base/cursor.h"
 

@@ -1,20 +1,21 @@
-/* The CONTACT family: whom an account knows, and what that means for what is sent to it
- * (protocol.md 6, check 8).  One row an account, its contacts sorted in it, because every
- * send to the account looks there.  What it keeps sealed is in encrypted_state.c. */
+/* The contact service (contact.h): contact lists, blocking and privacy settings.
+ *
+ * Every send checks the recipient's contacts, so they are kept sorted in a single row. The
+ * profile and the account state are handled in encrypted_state.c. */
 #include "services/account/contact_impl.h"
 #include "base/assert.h"
 #include "consensus/cluster/feature.h"
 #include "services/account/quota_fsm.h"
 
-static uint8_t *people_row(struct machine *m, uint64_t account, uint32_t *len)
+static uint8_t *get_contacts_row(struct machine *m, uint64_t account, uint32_t *len)
 {
 	uint64_t key = __builtin_bswap64(account);
 
 	return row_get(m->store, T_PEOPLE, &key, 8, len);
 }
 
-/* Place of `other` among the contacts; *found: it is there. */
-static uint32_t place_of(const uint8_t *row, uint64_t other, bool *found)
+/* Returns the index at which `other` is stored or would be inserted. */
+static uint32_t search_contacts(const uint8_t *row, uint64_t other, bool *found)
 {
 	uint32_t low = 0, high = get_u32(row + PE_COUNT);
 
@@ -35,41 +36,37 @@ static uint32_t place_of(const uint8_t *row, uint64_t other, bool *found)
 	return low;
 }
 
-static uint32_t flags_of(const uint8_t *row, uint64_t other)
+static uint32_t contact_flags(const uint8_t *row, uint64_t other)
 {
 	bool found;
-	uint32_t i = place_of(row, other, &found);
+	uint32_t i = search_contacts(row, other, &found);
 
 	return found ? get_u32(row + PEOPLE_ROW + i * CONTACT_SIZE + 8) : 0;
 }
 
-/* ---- what others ask --------------------------------------------------------------- */
-
 bool machine_contact_blocks(struct machine *m, uint64_t account, uint64_t other)
 {
 	uint32_t len;
-	const uint8_t *row = people_row(m, account, &len);
+	const uint8_t *row = get_contacts_row(m, account, &len);
 
-	return row && flags_of(row, other) & CONTACT_BLOCKED;
+	return row && contact_flags(row, other) & CONTACT_BLOCKED;
 }
 
 uint32_t machine_contact(struct machine *m, uint64_t account, uint64_t other, uint32_t *settings,
 			 uint64_t *seen_ms)
 {
 	uint32_t len;
-	const uint8_t *row = people_row(m, account, &len);
+	const uint8_t *row = get_contacts_row(m, account, &len);
 
 	*settings = row ? get_u32(row + PE_SETTINGS) : SETTING_OPEN;
 	*seen_ms = row ? get_u64(row + PE_SEEN) : 0;
-	return row ? flags_of(row, other) : 0;
+	return row ? contact_flags(row, other) : 0;
 }
 
-/* ---- the row -------------------------------------------------------------------------- */
-
-static uint8_t *people_begin(struct machine *m, uint64_t account, uint32_t *len)
+static uint8_t *ensure_contacts_row(struct machine *m, uint64_t account, uint32_t *len)
 {
 	uint64_t key = __builtin_bswap64(account);
-	uint8_t *row = people_row(m, account, len);
+	uint8_t *row = get_contacts_row(m, account, len);
 
 	if (row)
 		return row;
@@ -83,17 +80,17 @@ static uint8_t *people_begin(struct machine *m, uint64_t account, uint32_t *len)
 	return row;
 }
 
-/* Make the flags of `other` these; 0 takes it out. */
-static int contact_put(struct machine *m, uint64_t account, uint64_t other, uint32_t flags)
+/* Sets the flags of `other`. Flags of 0 remove the entry. */
+static int set_contact_flags(struct machine *m, uint64_t account, uint64_t other, uint32_t flags)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len, count, accepted, i;
-	uint8_t *row = people_begin(m, account, &len), *at;
+	uint8_t *row = ensure_contacts_row(m, account, &len), *at;
 	bool found;
 
 	count = get_u32(row + PE_COUNT);
 	accepted = get_u32(row + PE_ACCEPTED);
-	i = place_of(row, other, &found);
+	i = search_contacts(row, other, &found);
 	at = row + PEOPLE_ROW + i * CONTACT_SIZE;
 	if (found && get_u32(at + 8) & CONTACT_ACCEPTED)
 		accepted--;
@@ -124,12 +121,12 @@ static int contact_put(struct machine *m, uint64_t account, uint64_t other, uint
 	return ST_OK;
 }
 
-/* Who had the number before chose whom the new owner would know: that goes.  What
- * protects stays, as it is mostly the same person with a new phone. */
+/* The number may have a new owner, so accepted contacts are dropped. Blocks are kept, because
+ * usually the same person has registered a new phone. */
 void machine_contact_registered(struct machine *m, uint64_t account)
 {
 	uint32_t len, i, kept = 0, count;
-	uint8_t *row = people_begin(m, account, &len);
+	uint8_t *row = ensure_contacts_row(m, account, &len);
 
 	count = get_u32(row + PE_COUNT);
 	for (i = 0; i < count; i++) {
@@ -153,76 +150,76 @@ static void on_account_erased(struct machine *m, uint64_t account)
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len;
 
-	if (!people_row(m, account, &len))
-		return; /* then there is nothing sealed either */
+	if (!get_contacts_row(m, account, &len))
+		return; /* no profile or state exists without this row */
 	machine_sealed_drop(m, account);
 	row_del(m->store, T_PEOPLE, &key, 8);
 	row_del(m->store, T_PROFILE, &key, 8);
 	row_del(m->store, T_STATE, &key, 8);
 }
 
-/* ---- the commands ------------------------------------------------------------------------ */
-
-static int met(struct machine *m, const struct cmd *c, const struct contact *x, struct result *r)
+static int apply_auto_accept(struct machine *m, const struct cmd *c, const struct contact *request,
+			     struct result *r)
 {
 	uint32_t len;
-	const uint8_t *row = people_row(m, c->account, &len);
+	const uint8_t *row = get_contacts_row(m, c->account, &len);
 
 	if (!row)
 		return ST_NOT_FOUND;
-	if (flags_of(row, x->other)) {
-		r->dup = true; /* writing to somebody does not unblock them */
+	if (contact_flags(row, request->other)) {
+		r->dup = true; /* sending does not unblock the recipient */
 		return ST_OK;
 	}
-	return contact_put(m, c->account, x->other, CONTACT_ACCEPTED);
+	return set_contact_flags(m, c->account, request->other, CONTACT_ACCEPTED);
 }
 
-static int set(struct machine *m, const struct cmd *c, const struct contact *x, struct result *r)
+static int apply_set(struct machine *m, const struct cmd *c, const struct contact *request,
+		     struct result *r)
 {
 	uint32_t len;
-	const uint8_t *row = people_row(m, c->account, &len);
+	const uint8_t *row = get_contacts_row(m, c->account, &len);
 	int st = ST_OK;
 
-	if (x->flags & ~(CONTACT_ACCEPTED | CONTACT_BLOCKED))
+	if (request->flags & ~(CONTACT_ACCEPTED | CONTACT_BLOCKED))
 		return ST_BAD_REQUEST;
 	r->n = row ? get_u64(row + PE_VERSION) : 0;
-	if ((row ? flags_of(row, x->other) : 0) == x->flags)
-		r->dup = true; /* a repeated command must not meet its own change */
-	else if (!contact_expected(x, r->n, row != NULL))
+	if ((row ? contact_flags(row, request->other) : 0) == request->flags)
+		r->dup = true; /* a retry must not fail the version check */
+	else if (!contact_expected(request, r->n, row != NULL))
 		return ST_IF_MATCH;
 	else
-		st = contact_put(m, c->account, x->other, x->flags);
-	row = people_row(m, c->account, &len);
+		st = set_contact_flags(m, c->account, request->other, request->flags);
+	row = get_contacts_row(m, c->account, &len);
 	r->n = row ? get_u64(row + PE_VERSION) : 0;
 	return st;
 }
 
-static int settings(struct machine *m, const struct cmd *c, const struct contact *x,
-		    struct result *r)
+static int apply_settings(struct machine *m, const struct cmd *c, const struct contact *request,
+			  struct result *r)
 {
 	uint32_t len;
-	uint8_t *row = people_row(m, c->account, &len);
+	uint8_t *row = get_contacts_row(m, c->account, &len);
 
 	r->n = row ? get_u64(row + PE_SETTINGS_VERSION) : 0;
-	if (row && get_u32(row + PE_SETTINGS) == x->flags) {
+	if (row && get_u32(row + PE_SETTINGS) == request->flags) {
 		r->dup = true;
 		return ST_OK;
 	}
-	if (!contact_expected(x, r->n, row != NULL))
+	if (!contact_expected(request, r->n, row != NULL))
 		return ST_IF_MATCH;
-	row = people_begin(m, c->account, &len);
+	row = ensure_contacts_row(m, c->account, &len);
 	r->n = get_u64(row + PE_SETTINGS_VERSION) + 1;
-	put_u32(row + PE_SETTINGS, x->flags);
+	put_u32(row + PE_SETTINGS, request->flags);
 	put_u64(row + PE_SETTINGS_VERSION, r->n);
 	row_dirty(m->store, row);
 	return ST_OK;
 }
 
-/* Nothing is written down of who hides. */
-static int seen(struct machine *m, const struct cmd *c)
+/* No time is stored for an account that hides its presence. */
+static int apply_seen(struct machine *m, const struct cmd *c)
 {
 	uint32_t len;
-	uint8_t *row = people_row(m, c->account, &len);
+	uint8_t *row = get_contacts_row(m, c->account, &len);
 
 	if (!row)
 		return ST_NOT_FOUND;
@@ -231,7 +228,7 @@ static int seen(struct machine *m, const struct cmd *c)
 	return ST_OK;
 }
 
-static int device_is(struct machine *m, uint64_t account, uint32_t device, uint32_t epoch)
+static int device_has_epoch(struct machine *m, uint64_t account, uint32_t device, uint32_t epoch)
 {
 	struct result r = { 0 };
 
@@ -242,44 +239,45 @@ static int device_is(struct machine *m, uint64_t account, uint32_t device, uint3
 static int apply_command(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
 			 struct result *r, struct err *e)
 {
-	struct contact x;
+	struct contact request;
 	uint32_t len;
 	int st = ST_BAD_REQUEST;
 
 	(void)nonce;
 	(void)e;
-	if (!contact_decode(&x, c->bytes, c->bytes_len) ||
-	    (x.op <= CONTACT_SET && (!x.other || x.other == c->account))) {
+	if (!contact_decode(&request, c->bytes, c->bytes_len) ||
+	    (request.op <= CONTACT_SET && (!request.other || request.other == c->account))) {
 		r->status = st;
 		return 0;
 	}
-	if (!device_is(m, c->account, c->device, x.epoch)) {
+	if (!device_has_epoch(m, c->account, c->device, request.epoch)) {
 		r->status = ST_DEVICE_REMOVED;
 		return 0;
 	}
-	switch (x.op) {
+	switch (request.op) {
 	case CONTACT_MET:
-		st = met(m, c, &x, r);
+		st = apply_auto_accept(m, c, &request, r);
 		break;
 	case CONTACT_SET:
-		st = set(m, c, &x, r);
+		st = apply_set(m, c, &request, r);
 		break;
 	case CONTACT_SETTINGS:
-		st = settings(m, c, &x, r);
+		st = apply_settings(m, c, &request, r);
 		break;
 	case CONTACT_SEEN:
-		st = seen(m, c);
+		st = apply_seen(m, c);
 		break;
 	case CONTACT_PROFILE:
 	case CONTACT_PART:
 	case CONTACT_STATE:
-		st = machine_sealed_apply(m, c->account, &x, r);
-		if (!st) /* what is erased begins there */
-			people_begin(m, c->account, &len);
+		st = machine_sealed_apply(m, c->account, &request, r);
+		if (!st) /* on_account_erased() relies on this row */
+			ensure_contacts_row(m, c->account, &len);
 		break;
 	case CONTACT_INVITATION:
 		if (m->level >= FEATURE_ISOLATION)
-			st = invitation_resolve(m, c->account, x.other, x.flags & CONTACT_ACCEPTED);
+			st = invitation_resolve(m, c->account, request.other,
+						request.flags & CONTACT_ACCEPTED);
 		break;
 	case CONTACT_OPS:
 		break;
@@ -288,12 +286,10 @@ static int apply_command(struct machine *m, const struct cmd *c, const uint8_t n
 	return 0;
 }
 
-/* ---- queries ----------------------------------------------------------------------------- */
-
-static void ask_people(struct machine *m, const struct query *q, struct buf *out)
+static void query_contacts(struct machine *m, const struct query *q, struct buf *out)
 {
 	uint32_t len;
-	const uint8_t *row = people_row(m, q->account, &len);
+	const uint8_t *row = get_contacts_row(m, q->account, &len);
 
 	if (q->key[0] == CONTACT_ASK_SETTINGS) {
 		buf_u64(out, row ? get_u64(row + PE_SETTINGS_VERSION) : 0);
@@ -309,27 +305,27 @@ static int execute_query(struct machine *m, const struct query *q, struct result
 			 struct buf *out, struct err *e)
 {
 	uint8_t *account = machine_account(m, q->account);
-	uint8_t ask = q->key_len ? q->key[0] : 0;
+	uint8_t kind = q->key_len ? q->key[0] : 0;
 
 	(void)e;
 	if (!account || get_u32(account + A_FLAGS) & ACCOUNT_ERASED) {
 		r->status = ST_NOT_FOUND;
 		return 0;
 	}
-	if ((ask == CONTACT_ASK_PROFILE || ask == CONTACT_ASK_ADD) && q->key_len == 9) {
-		uint64_t who = __builtin_bswap64(get_u64(q->key + 1));
+	if ((kind == CONTACT_ASK_PROFILE || kind == CONTACT_ASK_ADD) && q->key_len == 9) {
+		uint64_t requester = __builtin_bswap64(get_u64(q->key + 1));
 
-		if (machine_contact_blocks(m, q->account, who))
-			r->status = ST_NOT_FOUND; /* as if there was nobody */
-		else if (ask == CONTACT_ASK_PROFILE)
+		if (machine_contact_blocks(m, q->account, requester))
+			r->status = ST_NOT_FOUND; /* do not reveal the block */
+		else if (kind == CONTACT_ASK_PROFILE)
 			r->status = machine_sealed_profile(m, q->account, out);
 	} else if (!machine_device(m, q->account, q->device, r)) {
 		r->status = ST_DEVICE_REMOVED;
-	} else if ((ask == CONTACT_ASK_ALL || ask == CONTACT_ASK_SETTINGS) && q->key_len == 1) {
-		ask_people(m, q, out);
-	} else if (ask == CONTACT_ASK_INVITATIONS && q->key_len == 1) {
+	} else if ((kind == CONTACT_ASK_ALL || kind == CONTACT_ASK_SETTINGS) && q->key_len == 1) {
+		query_contacts(m, q, out);
+	} else if (kind == CONTACT_ASK_INVITATIONS && q->key_len == 1) {
 		invitation_list(m, q->account, out);
-	} else if (ask == CONTACT_ASK_STATE && q->key_len == 2) {
+	} else if (kind == CONTACT_ASK_STATE && q->key_len == 2) {
 		r->status = machine_sealed_state(m, q->account, q->key[1], out);
 	} else {
 		r->status = ST_BAD_REQUEST;

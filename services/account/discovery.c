@@ -1,94 +1,97 @@
-/* The AUTH family's directory of phone numbers for those who have them in their address
- * books (auth.h).  It is a tree: a bucket has the numbers whose tags begin with the same
- * bits, and becomes two when it has more than AUTH_BUCKET_MAX.  So a bucket has about 64
- * numbers however many there are, and who asks for one says so many bits and no more.
+/* The directory for contact discovery, which maps phone number tags (auth.h) to masked account
+ * IDs.
  *
- * A row is one node of the tree: an entry for each number, ascending, or a single byte
- * where there are two buckets below.  No row: an empty bucket. */
+ * The directory is a binary trie of buckets. A bucket holds the tags with a common prefix, and
+ * is split when it exceeds AUTH_BUCKET_MAX entries. A client fetches a complete bucket, so it
+ * reveals only a prefix that many numbers share.
+ *
+ * Each row is a trie node. A leaf holds its entries in ascending order, and an inner node is a
+ * single byte. An empty leaf has no row. */
 #include "services/account/auth_impl.h"
 
 #define ENTRY AUTH_ENTRY
 #define TREE_BITS_MAX 32
 
-struct node_of_tree {
-	uint8_t key[5]; /* bits, then the first bits of the tags, the others 0 */
+struct trie_node {
+	uint8_t key[5]; /* prefix length in bits, then the zero-padded prefix */
 	uint8_t *row;
 	uint32_t len;
 };
 
-static void key_of(uint8_t key[5], const uint8_t *first, unsigned bits)
+static void make_node_key(uint8_t key[5], const uint8_t *prefix, unsigned bits)
 {
 	unsigned i;
 
 	key[0] = (uint8_t)bits;
-	memcpy(key + 1, first, 4);
+	memcpy(key + 1, prefix, 4);
 	for (i = bits; i < 32; i++)
 		key[1 + i / 8] &= (uint8_t)~(0x80 >> i % 8);
 }
 
-static bool is_split(const struct node_of_tree *t)
+static bool is_split(const struct trie_node *t)
 {
 	return t->row && t->len == 1;
 }
 
-/* The bucket of a tag that begins like this, not below so many bits. */
-static void descend(struct machine *m, const uint8_t *first, unsigned most, struct node_of_tree *t)
+/* Finds the bucket for `prefix`, or the inner node at depth max_bits. */
+static void find_bucket(struct machine *m, const uint8_t *prefix, unsigned max_bits,
+			struct trie_node *t)
 {
 	unsigned bits = AUTH_FIND_BITS;
 
 	for (;; bits++) {
-		key_of(t->key, first, bits);
+		make_node_key(t->key, prefix, bits);
 		t->row = row_get(m->store, T_FIND, t->key, sizeof t->key, &t->len);
-		if (!is_split(t) || bits >= most)
+		if (!is_split(t) || bits >= max_bits)
 			break;
 	}
 	if (!t->row)
 		t->len = 0;
 }
 
-/* Where the tag stands in the bucket, or would. */
-static uint32_t place(const struct node_of_tree *t, const uint8_t tag[16], bool *there)
+/* Returns the byte offset at which the tag is stored or would be inserted. */
+static uint32_t search_bucket(const struct trie_node *t, const uint8_t tag[16], bool *found)
 {
 	uint32_t at = 0;
 	int c = 1;
 
 	while (at < t->len && (c = memcmp(t->row + at, tag, 16)) < 0)
 		at += ENTRY;
-	*there = at < t->len && c == 0;
+	*found = at < t->len && c == 0;
 	return at;
 }
 
-static void split(struct machine *m, const struct node_of_tree *t)
+static void split_bucket(struct machine *m, const struct trie_node *t)
 {
-	uint8_t all[(AUTH_BUCKET_MAX + 1) * ENTRY], key[5], *row;
+	uint8_t entries[(AUTH_BUCKET_MAX + 1) * ENTRY], key[5], *row;
 	unsigned bits = t->key[0], half;
 	uint32_t n = t->len, at = 0, from;
 
-	memcpy(all, t->row, n);
+	memcpy(entries, t->row, n);
 	row_put(m->store, T_FIND, t->key, sizeof t->key, 1);
 	for (half = 0; half < 2; half++) {
 		for (from = at; at < n; at += ENTRY)
-			if ((all[at + bits / 8] >> (7 - bits % 8) & 1) != half)
+			if ((entries[at + bits / 8] >> (7 - bits % 8) & 1) != half)
 				break;
 		if (at == from)
 			continue;
-		key_of(key, all + from, bits + 1);
+		make_node_key(key, entries + from, bits + 1);
 		row = row_put(m->store, T_FIND, key, sizeof key, at - from);
-		memcpy(row, all + from, at - from);
+		memcpy(row, entries + from, at - from);
 		row_dirty(m->store, row);
 	}
 }
 
-void auth_find_put(struct machine *m, const uint8_t tag[16], const uint8_t covered[8])
+void auth_find_put(struct machine *m, const uint8_t tag[16], const uint8_t masked_id[8])
 {
-	struct node_of_tree t;
+	struct trie_node t;
 	uint32_t at;
-	bool there;
+	bool found;
 
-	descend(m, tag, TREE_BITS_MAX, &t);
-	at = place(&t, tag, &there);
-	if (!there) {
-		/* Tags are as good as random: only who makes them up comes here. */
+	find_bucket(m, tag, TREE_BITS_MAX, &t);
+	at = search_bucket(&t, tag, &found);
+	if (!found) {
+		/* Tags are pseudorandom, so only forged tags can overfill a bucket. */
 		if (t.len / ENTRY > AUTH_BUCKET_MAX)
 			return;
 		t.row = row_put(m->store, T_FIND, t.key, sizeof t.key, t.len + ENTRY);
@@ -96,23 +99,23 @@ void auth_find_put(struct machine *m, const uint8_t tag[16], const uint8_t cover
 		t.len += ENTRY;
 		memcpy(t.row + at, tag, 16);
 	}
-	memcpy(t.row + at + 16, covered, 8);
+	memcpy(t.row + at + 16, masked_id, 8);
 	row_dirty(m->store, t.row);
 	while (t.len / ENTRY > AUTH_BUCKET_MAX && t.key[0] < TREE_BITS_MAX) {
-		split(m, &t);
-		descend(m, tag, TREE_BITS_MAX, &t);
+		split_bucket(m, &t);
+		find_bucket(m, tag, TREE_BITS_MAX, &t);
 	}
 }
 
 void auth_find_del(struct machine *m, const uint8_t tag[16])
 {
-	struct node_of_tree t;
+	struct trie_node t;
 	uint32_t at;
-	bool there;
+	bool found;
 
-	descend(m, tag, TREE_BITS_MAX, &t);
-	at = place(&t, tag, &there);
-	if (!there)
+	find_bucket(m, tag, TREE_BITS_MAX, &t);
+	at = search_bucket(&t, tag, &found);
+	if (!found)
 		return;
 	if (t.len == ENTRY) {
 		row_del(m->store, T_FIND, t.key, sizeof t.key);
@@ -124,18 +127,18 @@ void auth_find_del(struct machine *m, const uint8_t tag[16])
 
 int auth_find_ask(struct machine *m, const struct query *q, struct buf *out)
 {
-	struct node_of_tree t;
+	struct trie_node t;
 	unsigned bits = q->key_len == 6 ? q->key[1] : 0;
 
 	if (bits < AUTH_FIND_BITS || bits > TREE_BITS_MAX)
 		return ST_BAD_REQUEST;
-	descend(m, q->key + 2, bits, &t);
+	find_bucket(m, q->key + 2, bits, &t);
 	if (is_split(&t)) {
-		/* How deep buckets lie hereabouts. */
-		uint8_t first[4];
+		/* The prefix is too short. Return the depth of the leftmost bucket below it. */
+		uint8_t prefix[4];
 
-		memcpy(first, t.key + 1, 4);
-		descend(m, first, TREE_BITS_MAX, &t);
+		memcpy(prefix, t.key + 1, 4);
+		find_bucket(m, prefix, TREE_BITS_MAX, &t);
 		t.len = 0;
 	}
 	buf_u32(out, t.key[0]);

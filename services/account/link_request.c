@@ -1,23 +1,23 @@
-/* The AUTH family in the shard of an offer's id: a device that has no account yet says
- * its keys there, one that has an account takes the offer and answers.  The bytes of
- * both are theirs.  And the queue of what ends by itself. */
+/* Link requests, through which a new device joins an account.
+ *
+ * The new device posts its public keys under a random ID. The account's primary device claims
+ * the request and stores an encrypted response. This file treats both as opaque bytes. It also
+ * holds the queue that expires link requests and phone number verifications. */
 #include "services/account/auth_impl.h"
 
-/* ---- what ends by itself --------------------------------------------------------- */
-
-static bool offer_expired(const struct machine *m, const uint8_t *row)
+static bool request_expired(const struct machine *m, const uint8_t *row)
 {
 	return machine_deadline(m, get_u64(row + AL_EXPIRES), AUTH_LINK_MS) <= m->time_ms;
 }
 
-static bool is_over(struct machine *m, uint32_t table, const uint8_t key[16])
+static bool row_expired(struct machine *m, uint32_t table, const uint8_t key[16])
 {
 	uint32_t len;
 	const uint8_t *row = row_get(m->store, table, key, 16, &len);
 	unsigned i;
 
 	if (!row || table == T_OFFER)
-		return !row || offer_expired(m, row);
+		return !row || request_expired(m, row);
 	if (get_u64(row + V_TAT) > m->time_ms)
 		return false;
 	for (i = 0; i < AUTH_SESSIONS; i++)
@@ -26,10 +26,10 @@ static bool is_over(struct machine *m, uint32_t table, const uint8_t key[16])
 	return true;
 }
 
-static void due_put(struct machine *m, uint64_t at, uint32_t table, const uint8_t key[16],
-		    uint64_t time_ms)
+static void put_expiry_entry(struct machine *m, uint64_t position, uint32_t table,
+			     const uint8_t key[16], uint64_t time_ms)
 {
-	uint64_t k = __builtin_bswap64(at);
+	uint64_t k = __builtin_bswap64(position);
 	uint8_t *row = row_put(m->store, T_DUE, &k, 8, DUE_ROW);
 
 	put_u64(row + DU_TIME, time_ms);
@@ -37,48 +37,45 @@ static void due_put(struct machine *m, uint64_t at, uint32_t table, const uint8_
 	memcpy(row + DU_KEY, key, 16);
 }
 
-/* All wait equally long or are looked at too late by one such time, so that the order
- * of their coming will do. */
+/* A FIFO is sufficient: lifetimes are similar, so an entry is delayed by at most AUTH_CODE_MS. */
 void auth_due(struct machine *m, uint32_t table, const uint8_t key[16], uint64_t time_ms)
 {
 	uint64_t zero = 0, first, end;
-	uint8_t *head, old[16];
+	uint8_t *bounds, old[16];
 	uint32_t len, t;
 	unsigned i;
 
-	head = row_get(m->store, T_DUE, &zero, 8, &len);
-	first = head ? get_u64(head) : 1;
-	end = head ? get_u64(head + 8) : 1;
-	due_put(m, end++, table, key, time_ms);
+	bounds = row_get(m->store, T_DUE, &zero, 8, &len);
+	first = bounds ? get_u64(bounds) : 1;
+	end = bounds ? get_u64(bounds + 8) : 1;
+	put_expiry_entry(m, end++, table, key, time_ms);
 	for (i = 0; i < 2; i++) {
 		uint64_t k = __builtin_bswap64(first);
 		uint8_t *row = row_get(m->store, T_DUE, &k, 8, &len);
 
-		/* Not there: damaged, which store_append() will say. */
+		/* The row can be missing only if the store is corrupt. */
 		if (!row || machine_deadline(m, get_u64(row + DU_TIME), AUTH_CODE_MS) > m->time_ms)
 			break;
 		t = get_u32(row + DU_TABLE);
 		memcpy(old, row + DU_KEY, 16);
 		row_del(m->store, T_DUE, &k, 8);
 		first++;
-		if (is_over(m, t, old))
+		if (row_expired(m, t, old))
 			row_del(m->store, t, old, 16);
 		else
-			due_put(m, end++, t, old, m->time_ms + AUTH_CODE_MS);
+			put_expiry_entry(m, end++, t, old, m->time_ms + AUTH_CODE_MS);
 	}
-	head = row_put(m->store, T_DUE, &zero, 8, 16);
-	put_u64(head, first);
-	put_u64(head + 8, end);
-	row_dirty(m->store, head);
+	bounds = row_put(m->store, T_DUE, &zero, 8, 16);
+	put_u64(bounds, first);
+	put_u64(bounds + 8, end);
+	row_dirty(m->store, bounds);
 }
 
-/* ---- offers ------------------------------------------------------------------------ */
-
-static uint8_t *offer_row(struct machine *m, const struct auth *a, uint32_t *len)
+static uint8_t *get_live_request(struct machine *m, const struct auth *a, uint32_t *len)
 {
 	uint8_t *row = row_get(m->store, T_OFFER, a->id, 16, len);
 
-	return row && !offer_expired(m, row) ? row : NULL;
+	return row && !request_expired(m, row) ? row : NULL;
 }
 
 void auth_offer(struct machine *m, const struct auth *a, struct result *r)
@@ -89,7 +86,8 @@ void auth_offer(struct machine *m, const struct auth *a, struct result *r)
 	if (!a->bytes_len || a->bytes_len > AUTH_OFFER_MAX) {
 		r->status = ST_BAD_REQUEST;
 	} else if (row) {
-		/* Ids are random: it is this one, or a guess. */
+		/* IDs are random, so this is either a retry or an attempt to overwrite the
+		 * request. */
 		if (get_u32(row + AL_OFFER) != a->bytes_len ||
 		    memcmp(row + AUTH_OFFER_ANSWER, a->bytes, a->bytes_len))
 			r->status = ST_EXISTS;
@@ -105,9 +103,9 @@ void auth_offer(struct machine *m, const struct auth *a, struct result *r)
 void auth_take(struct machine *m, const struct auth *a, struct result *r)
 {
 	uint32_t len;
-	uint8_t *row = offer_row(m, a, &len);
+	uint8_t *row = get_live_request(m, a, &len);
 
-	/* Another account's is like one that never was. */
+	/* Do not reveal that another account has claimed the request. */
 	if (!row || !a->n || (get_u64(row + AL_ACCOUNT) && get_u64(row + AL_ACCOUNT) != a->n)) {
 		r->status = ST_NOT_FOUND;
 		return;
@@ -119,22 +117,23 @@ void auth_take(struct machine *m, const struct auth *a, struct result *r)
 
 void auth_seal(struct machine *m, const struct auth *a, struct result *r)
 {
-	uint32_t len, head;
-	uint8_t *row = offer_row(m, a, &len);
+	uint32_t len, response_offset;
+	uint8_t *row = get_live_request(m, a, &len);
 
 	if (!row || !a->n || get_u64(row + AL_ACCOUNT) != a->n || !a->m || a->m > UINT32_MAX) {
 		r->status = ST_NOT_FOUND;
 		return;
 	}
-	head = AUTH_OFFER_ANSWER + get_u32(row + AL_OFFER);
-	if (len > head) {
-		if (len - head != a->bytes_len || memcmp(row + head, a->bytes, a->bytes_len))
+	response_offset = AUTH_OFFER_ANSWER + get_u32(row + AL_OFFER);
+	if (len > response_offset) {
+		if (len - response_offset != a->bytes_len ||
+		    memcmp(row + response_offset, a->bytes, a->bytes_len))
 			r->status = ST_EXISTS;
 		return;
 	}
 	if (a->bytes_len) {
-		row = row_put(m->store, T_OFFER, a->id, 16, head + a->bytes_len);
-		memcpy(row + head, a->bytes, a->bytes_len);
+		row = row_put(m->store, T_OFFER, a->id, 16, response_offset + a->bytes_len);
+		memcpy(row + response_offset, a->bytes, a->bytes_len);
 	}
 	put_u32(row + AL_DEVICE, (uint32_t)a->m);
 	row_dirty(m->store, row);

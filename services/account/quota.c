@@ -1,3 +1,4 @@
+/* Names the send limits, and converts the quota configuration to the settings of a batch. */
 #include "services/account/quota.h"
 
 const char *send_limit_name(uint32_t limit)

@@ -15,7 +15,7 @@
 #define QUOTA_STORAGE_MAX (1ull << 40)
 #define QUOTA_RECORD_OVERHEAD 256 /* bytes charged per record, besides its keys and body */
 
-/* What non-contacts together may hold, unacknowledged, in one mailbox. */
+/* Limits on the unacknowledged records from all non-contacts together, per mailbox. */
 #define MAILBOX_REQUESTS_MAX 10000	   /* messages, controls and calls */
 #define MAILBOX_QUIET_MAX 50000		   /* receipts, group keys and group events */
 #define MAILBOX_POOL_BYTES_MAX (64u << 20) /* for each of these two */
@@ -34,14 +34,14 @@ struct quota_config {
 	uint64_t storage_bytes;	       /* per account and shard; <= QUOTA_STORAGE_MAX; 0: none */
 };
 
-/* The limit that refused a send with ST_RATE. It is returned in result.device, and the
+/* The limit that rejected a send with ST_RATE. It is returned in result.device, and the
  * milliseconds to wait in result.n. The numbers are part of row keys. */
 enum send_limit {
 	SEND_LIMIT_CONTACT = 1,
 	SEND_LIMIT_REQUEST = 2,
 	SEND_LIMIT_QUIET = 3,
 	SEND_LIMIT_POOL = 4,	   /* all non-contacts together */
-	SEND_LIMIT_INVITATION = 5, /* these two drop copies and refuse no send */
+	SEND_LIMIT_INVITATION = 5, /* these two drop group copies instead of rejecting */
 	SEND_LIMIT_INVITATION_QUIET = 6,
 };
 

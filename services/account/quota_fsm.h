@@ -19,18 +19,23 @@ static inline bool class_is_visible(unsigned cls)
 
 /* ---- storage quota and send limits ---- */
 
-/* True if `account` has used up its storage quota in this shard. A write that only completes
- * an earlier one (a void or an own copy) sets `reserve`, and may use a sixteenth more. */
+/* Returns true if `account` has used up its storage quota in this shard. A write that only
+ * completes an earlier send (a cancellation or the sender's own copy) sets `reserve`, and may
+ * exceed the quota by a sixteenth. */
 bool storage_quota_exhausted(struct machine *m, uint64_t account, bool reserve);
+
+/* Charges one record to the account's storage quota. */
 void storage_quota_charge(struct machine *m, uint64_t account, uint32_t bytes);
-/* The same for data that is kept in a row and never expires, which costs more. */
+
+/* Charges data that is kept in a row and never expires, at a higher rate. */
 void storage_quota_charge_permanent(struct machine *m, uint64_t account, uint32_t bytes);
 
 /* Takes the tokens for one record from the bucket of `sender` at `recipient`, which is an
  * account or a group. Returns 0, or the milliseconds until enough tokens exist. */
 uint64_t send_limit_take(struct machine *m, enum send_limit limit, uint64_t recipient,
 			 uint64_t sender, uint32_t bytes);
-/* Deletes the rows of all three files that belong to an erased account. */
+
+/* Deletes the quota, send limit, mailbox pool and invitation rows of an erased account. */
 void machine_quota_erased(struct machine *m, uint64_t account);
 
 /* ---- mailbox pools ---- */

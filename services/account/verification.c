@@ -1,18 +1,18 @@
-/* The AUTH family in the shard of a phone number's tag: codes that were sent, who
- * showed that he got one, and whose account the number is. */
+/* Phone number verification: stores and checks the hashes of codes, and maps each verified
+ * number to its account. These commands run in the shard of the number's tag (auth.h). */
 #include "services/account/auth_impl.h"
 
-/* Codes of one number, whoever asks: no configuration makes it more (auth.h, AUTH_CODE
- * carries the gateway's). */
+/* Upper bound on the burst size that a gateway may pass in AUTH_CODE. */
 #define CODES_MAX 1000
 
-uint64_t auth_permits(uint64_t *tat, uint64_t now_ms, uint64_t burst, uint64_t ms, uint64_t n)
+uint64_t auth_permits(uint64_t *full_ms, uint64_t now_ms, uint64_t burst, uint64_t interval_ms,
+		      uint64_t n)
 {
-	uint64_t at = *tat > now_ms ? *tat : now_ms, ahead = at - now_ms;
+	uint64_t at = *full_ms > now_ms ? *full_ms : now_ms, ahead = at - now_ms;
 
-	if (ahead + n * ms > burst * ms)
-		return ahead + n * ms - burst * ms;
-	*tat = at + n * ms;
+	if (ahead + n * interval_ms > burst * interval_ms)
+		return ahead + n * interval_ms - burst * interval_ms;
+	*full_ms = at + n * interval_ms;
 	return 0;
 }
 
@@ -21,7 +21,7 @@ static uint64_t slot_expiry_ms(const struct machine *m, const uint8_t *slot)
 	return machine_deadline(m, get_u64(slot + VS_EXPIRES), AUTH_CODE_MS);
 }
 
-static uint8_t *verify_slot(const struct machine *m, uint8_t *row, const uint8_t id[16])
+static uint8_t *find_slot(const struct machine *m, uint8_t *row, const uint8_t id[16])
 {
 	unsigned i;
 
@@ -34,9 +34,8 @@ static uint8_t *verify_slot(const struct machine *m, uint8_t *row, const uint8_t
 	return NULL;
 }
 
-/* The one that is over first gives way: a number has few verifications at a time, and
- * who asks without reading the answers drives out himself. */
-static uint8_t *verify_room(const struct machine *m, uint8_t *row)
+/* Returns the slot to reuse for a new verification: the one that expires first. */
+static uint8_t *oldest_slot(const struct machine *m, uint8_t *row)
 {
 	uint8_t *first = row + V_SET;
 	unsigned i;
@@ -50,7 +49,7 @@ static uint8_t *verify_room(const struct machine *m, uint8_t *row)
 	return first;
 }
 
-static uint8_t *verify_row(struct machine *m, const struct auth *a)
+static uint8_t *get_verification_row(struct machine *m, const struct auth *a)
 {
 	uint32_t len;
 
@@ -59,18 +58,18 @@ static uint8_t *verify_row(struct machine *m, const struct auth *a)
 
 void auth_code(struct machine *m, const struct auth *a, struct result *r)
 {
-	uint8_t *row = verify_row(m, a), *s;
-	uint64_t tat, wait;
+	uint8_t *row = get_verification_row(m, a), *s;
+	uint64_t full_ms, wait;
 
 	if (!a->n || a->n > CODES_MAX || !a->m || a->m > 86400000) {
 		r->status = ST_BAD_REQUEST;
 		return;
 	}
-	s = verify_slot(m, row, a->id);
+	s = find_slot(m, row, a->id);
 	if (s && auth_same(s + VS_PROOF, a->proof, 32))
-		return; /* the same command again */
-	tat = row ? machine_deadline(m, get_u64(row + V_TAT), a->n * a->m) : 0;
-	wait = auth_permit(&tat, m->time_ms, a->n, a->m);
+		return; /* a retry */
+	full_ms = row ? machine_deadline(m, get_u64(row + V_TAT), a->n * a->m) : 0;
+	wait = auth_permit(&full_ms, m->time_ms, a->n, a->m);
 	if (wait) {
 		r->status = ST_RATE;
 		r->n = wait;
@@ -80,9 +79,9 @@ void auth_code(struct machine *m, const struct auth *a, struct result *r)
 		auth_due(m, T_VERIFY, a->tag, m->time_ms + AUTH_CODE_MS);
 		row = row_put(m->store, T_VERIFY, a->tag, 16, VERIFY_ROW);
 	}
-	put_u64(row + V_TAT, tat);
+	put_u64(row + V_TAT, full_ms);
 	if (!s)
-		s = verify_room(m, row);
+		s = oldest_slot(m, row);
 	memset(s, 0, VERIFY_SLOT);
 	memcpy(s + VS_ID, a->id, 16);
 	memcpy(s + VS_PROOF, a->proof, 32);
@@ -93,8 +92,8 @@ void auth_code(struct machine *m, const struct auth *a, struct result *r)
 
 void auth_check(struct machine *m, const struct auth *a, struct result *r)
 {
-	uint8_t *row = verify_row(m, a);
-	uint8_t *s = verify_slot(m, row, a->id);
+	uint8_t *row = get_verification_row(m, a);
+	uint8_t *s = find_slot(m, row, a->id);
 	uint32_t tries;
 
 	if (!s) {
@@ -107,7 +106,7 @@ void auth_check(struct machine *m, const struct auth *a, struct result *r)
 	r->status = ST_WRONG_CODE;
 	r->n = tries;
 	if (!tries || get_u64(s + VS_TRY) == a->n)
-		return; /* a repeated command costs one try */
+		return; /* a retry does not cost another attempt */
 	put_u64(s + VS_TRY, a->n);
 	put_u32(s + VS_TRIES, tries - 1);
 	r->n = tries - 1;
@@ -120,22 +119,21 @@ void auth_check(struct machine *m, const struct auth *a, struct result *r)
 	row_dirty(m->store, row);
 }
 
-/* The row of a number into the directory. */
-static void show(struct machine *m, const uint8_t tag[16], const uint8_t *number)
+static void add_to_directory(struct machine *m, const uint8_t tag[16], const uint8_t *number)
 {
-	uint8_t covered[8];
+	uint8_t masked_id[8];
 
-	put_u64(covered, get_u64(number + NR_ACCOUNT) ^ get_u64(number + NR_COVER));
-	auth_find_put(m, tag, covered);
+	put_u64(masked_id, get_u64(number + NR_ACCOUNT) ^ get_u64(number + NR_COVER));
+	auth_find_put(m, tag, masked_id);
 }
 
 void auth_claim(struct machine *m, const struct auth *a, struct result *r)
 {
-	uint8_t *row = verify_row(m, a), *s, *number;
+	uint8_t *row = get_verification_row(m, a), *s, *number;
 	uint64_t account, gen;
 	uint32_t len;
 
-	s = verify_slot(m, row, a->id);
+	s = find_slot(m, row, a->id);
 	if (!s || !get_u32(s + VS_GOOD) || !a->n) {
 		r->status = !a->n ? ST_BAD_REQUEST : s ? ST_NOT_VERIFIED : ST_NOT_FOUND;
 		return;
@@ -144,21 +142,21 @@ void auth_claim(struct machine *m, const struct auth *a, struct result *r)
 	gen = get_u64(s + VS_GEN);
 	number = row_get(m->store, T_NUMBER, a->tag, 16, &len);
 	if (!number || get_u64(number + NR_ACCOUNT) != account) {
-		/* This verification's first claim, or what it had claimed is gone. */
+		/* This is the verification's first claim, or the number was released since. */
 		if (!number) {
 			number = row_put(m->store, T_NUMBER, a->tag, 16, NUMBER_ROW);
 			put_u64(number + NR_ACCOUNT, a->n);
 			memcpy(number + NR_COVER, a->cover, 8);
 			if (!a->m)
-				show(m, a->tag, number);
+				add_to_directory(m, a->tag, number);
 			number = row_get(m->store, T_NUMBER, a->tag, 16, &len);
 		}
 		account = get_u64(number + NR_ACCOUNT);
 		gen = get_u64(number + NR_GEN) + 1;
 		put_u64(number + NR_GEN, gen);
 		row_dirty(m->store, number);
-		row = verify_row(m, a);
-		s = verify_slot(m, row, a->id);
+		row = get_verification_row(m, a);
+		s = find_slot(m, row, a->id);
 		put_u64(s + VS_ACCOUNT, account);
 		put_u64(s + VS_GEN, gen);
 		row_dirty(m->store, row);
@@ -185,9 +183,9 @@ void auth_show(struct machine *m, const struct auth *a, struct result *r)
 	uint8_t *number = row_get(m->store, T_NUMBER, a->tag, 16, &len);
 
 	if (!number || get_u64(number + NR_ACCOUNT) != a->n)
-		r->status = ST_NOT_FOUND; /* it has another one by now */
+		r->status = ST_NOT_FOUND; /* the number no longer belongs to the account */
 	else if (a->m)
-		show(m, a->tag, number);
+		add_to_directory(m, a->tag, number);
 	else
 		auth_find_del(m, a->tag);
 }
