@@ -1,3 +1,4 @@
+/* Parses phone numbers and validates them against country.tbl. */
 #include "gateway/auth/phone.h"
 
 #include <inttypes.h>
@@ -6,14 +7,14 @@
 
 static const struct country {
 	const char *prefix, *name;
-	uint8_t least, most;
+	uint8_t min_digits, max_digits;
 } countries[] = {
-#define X(prefix, name, least, most) { prefix, name, least, most },
+#define X(prefix, name, min, max) { prefix, name, min, max },
 #include "gateway/auth/country.tbl"
 #undef X
 };
 
-static const struct country *country_of(const char *digits)
+static const struct country *find_country(const char *digits)
 {
 	const struct country *best = NULL;
 	size_t i, n, len = 0;
@@ -35,9 +36,9 @@ bool phone_of(struct phone *p, uint64_t digits)
 	size_t n;
 
 	phone_text(digits, text);
-	c = country_of(text + 1);
+	c = find_country(text + 1);
 	n = strlen(text + 1);
-	if (!c || n < c->least || n > c->most)
+	if (!c || n < c->min_digits || n > c->max_digits)
 		return false;
 	p->digits = digits;
 	p->prefix = c->prefix;
@@ -45,12 +46,12 @@ bool phone_of(struct phone *p, uint64_t digits)
 	return true;
 }
 
-bool phone_parse(struct phone *p, const char *text, const char **why)
+bool phone_parse(struct phone *p, const char *text, const char **reason)
 {
 	uint64_t digits = 0;
 	unsigned n = 0;
 
-	*why = "a number begins with + and the country's code";
+	*reason = "the phone number must begin with + and a country code";
 	if (*text++ != '+' || *text < '1' || *text > '9')
 		return false;
 	for (; *text; text++) {
@@ -62,10 +63,10 @@ bool phone_parse(struct phone *p, const char *text, const char **why)
 			break;
 		}
 	}
-	*why = "a number has 15 digits at most, and nothing else";
+	*reason = "the phone number must consist of at most 15 digits";
 	if (*text)
 		return false;
-	*why = "no mobile number of that beginning has this length";
+	*reason = "the phone number has an unknown country code or an invalid length";
 	return phone_of(p, digits);
 }
 

@@ -1,6 +1,5 @@
-/* Phone numbers as ITU-T E.164 has them: "+", the country's code, the rest; 15 digits
- * at most.  Which countries there are and how long their mobile numbers can be is in
- * country.tbl. */
+/* International phone numbers (ITU-T E.164): a plus sign and at most 15 digits, starting with
+ * the country code. country.tbl lists the supported prefixes and lengths. */
 #ifndef QUIPU_GATEWAY_AUTH_PHONE_H
 #define QUIPU_GATEWAY_AUTH_PHONE_H
 
@@ -8,20 +7,22 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define PHONE_MAX 24 /* bytes of a number's text with its NUL */
+#define PHONE_MAX 24 /* buffer size for a formatted number */
 
 struct phone {
-	uint64_t digits;     /* without the +; never begins with 0 */
-	const char *prefix;  /* "1876": what caps count by */
-	const char *country; /* "JM" */
+	uint64_t digits;     /* the number as an integer; it has no leading zero */
+	const char *prefix;  /* key of the per-country rate limit, such as "1876" */
+	const char *country; /* ISO 3166 code, such as "JM" */
 };
 
-/* Blanks, dashes, dots and brackets between the digits are passed over.  false: no
- * international number, or of no known country or length; *why: a static sentence. */
-bool phone_parse(struct phone *p, const char *text, const char **why);
-/* The same of bare digits. */
+/* Parses a number, ignoring spaces, hyphens, dots and parentheses. Returns false and sets
+ * *reason to a static message if the syntax, prefix or length is invalid. */
+bool phone_parse(struct phone *p, const char *text, const char **reason);
+
+/* Like phone_parse(), for a number given as an integer. */
 bool phone_of(struct phone *p, uint64_t digits);
-/* "+46701234567" */
+
+/* Formats a number as in "+46701234567". */
 void phone_text(uint64_t digits, char out[PHONE_MAX]);
 
 #endif

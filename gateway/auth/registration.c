@@ -17,8 +17,8 @@ int registration_open(struct registration *reg, struct io_context *io, const str
 		return 0;
 	if (!*c->registration.key && c->n_peers > 1)
 		return err_set(e, ERR_CONFIG,
-			       "registration.provider needs "
-			       "registration.key: one file, the same on all nodes");
+			       "cannot enable registration: in a cluster, registration.key "
+			       "must name a file that is identical on all nodes");
 	path = *c->registration.key ? xstrdup(c->registration.key) :
 				      xasprintf("%s/number.key", c->node.data);
 	rv = ticket_key_open(&reg->ticket_key, path, true, io->rand, e);
@@ -28,8 +28,8 @@ int registration_open(struct registration *reg, struct io_context *io, const str
 	reg->sms = sms_provider(name);
 	if (!reg->sms)
 		return err_set(e, ERR_CONFIG,
-			       "registration.provider = %s: there is "
-			       "log, webhook, twilio",
+			       "unknown registration.provider %s: expected log, webhook or "
+			       "twilio",
 			       name);
 	rv = reg->sms->open(io, c, &reg->sms_state, e);
 	if (rv)

@@ -1,3 +1,4 @@
+/* Looks up SMS providers by name. */
 #include "gateway/auth/sms.h"
 
 #include <string.h>

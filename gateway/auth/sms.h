@@ -1,18 +1,14 @@
-/* Text messages to phones, by whoever carries them (registration.provider).
+/* SMS providers, which deliver verification codes. registration.provider selects one:
  *
- *	p->send(state, m)  -> m->done(m, SMS_ACCEPTED ...), once, perhaps at once
- *	p->cancel(state, m)   nobody waits for the outcome any more
+ *   log      For development. Logs the code and appends {to, text, code, time} as a line of JSON
+ *            to sms.log in the data directory (mode 0600).
+ *   webhook  Posts {to, text, code, locale, ref} to registration.url, with the bearer token from
+ *            registration.secret. A 428 response with {token, kinds, detail} demands a challenge,
+ *            such as a CAPTCHA. The next request carries the solution in `answer`.
+ *   twilio   Posts to Twilio's Messages resource, or to a compatible service.
  *
- * Providers
- *   log      for development: an event `sms` in the log, and a line of JSON {to, text,
- *            code, time} behind the others in sms.log of the data folder (mode 0600)
- *   webhook  POST of {to, text, code, locale, ref} to registration.url, with the bearer
- *            token of registration.secret; 2xx: accepted.  428: not before somebody has
- *            solved what {token, kinds, detail} asks for; the next try has his `answer`
- *   twilio   the form POST of Twilio's Messages resource, which others have too
- *
- * An answer 400, 404, 410 or 422 says that the number is no good; any other, and none,
- * that one may try later. */
+ * A 2xx status means success, and 400, 404, 410 or 422 means that the number is invalid. All
+ * other errors, including timeouts, are temporary. */
 #ifndef QUIPU_GATEWAY_AUTH_SMS_H
 #define QUIPU_GATEWAY_AUTH_SMS_H
 
@@ -24,27 +20,30 @@
 
 enum sms_outcome {
 	SMS_ACCEPTED,
-	SMS_REFUSED,   /* never to this number */
-	SMS_LATER,     /* the provider is down, slow or has had enough */
-	SMS_CHALLENGE, /* m->said has what is to be solved first */
+	SMS_REFUSED,   /* permanent failure for this number */
+	SMS_LATER,     /* the provider is unavailable or rate limited */
+	SMS_CHALLENGE, /* m->response describes a challenge that the user must solve */
 };
 
 struct sms {
-	char to[PHONE_MAX]; /* "+46..." */
-	char locale[16];    /* "en", "pt-BR"; empty: not known */
+	char to[PHONE_MAX]; /* in E.164 format */
+	char locale[16];    /* such as "pt-BR"; empty if unknown */
 	char code[8];
 	char text[120];
-	char ref[33];			 /* of the verification: the same for its repeats */
-	char answer[SMS_ANSWER_MAX + 1]; /* to a challenge: no blanks, quotes, backslashes */
-	const struct buf *said;		 /* borrowed by done() */
+	char ref[33]; /* verification ID, unchanged when the code is resent */
+	/* Solution to a challenge, without spaces, quotes or backslashes. */
+	char answer[SMS_ANSWER_MAX + 1];
+	const struct buf *said; /* the provider's response; valid during done() */
 	void (*done)(struct sms *m, enum sms_outcome outcome);
 	void *arg;
-	void *sending; /* the provider's */
+	void *sending; /* private to the provider */
 };
 
 struct conf;
 struct io_context;
 
+/* send() borrows `m` and calls m->done() exactly once, possibly before it returns.
+ * cancel() abandons a pending message without calling done(). */
 struct sms_provider {
 	const char *name;
 	int (*open)(struct io_context *io, const struct conf *c, void **state, struct err *e);
@@ -54,7 +53,7 @@ struct sms_provider {
 };
 extern const struct sms_provider sms_log, sms_webhook, sms_twilio;
 
-/* The one of that name, NULL: none. */
+/* Returns the provider with this name, or NULL. */
 const struct sms_provider *sms_provider(const char *name);
 
 #endif

@@ -1,5 +1,5 @@
-/* Providers that are asked by HTTP: whoever takes a POST of JSON, and Twilio's API
- * (https://www.twilio.com/docs/messaging/api/message-resource), which others speak. */
+/* The HTTP-based SMS providers: a generic JSON webhook, and Twilio
+ * (https://www.twilio.com/docs/messaging/api/message-resource). */
 #include "base/alloc.h"
 #include "base/logf.h"
 #include "base/metric.h"
@@ -16,22 +16,22 @@
 struct sms_http {
 	struct fetch *fetch;
 	const struct conf *conf;
-	char *url, *secret, *bearer; /* bearer: the field of webhook's token */
+	char *url, *secret, *bearer; /* `bearer` is the webhook's Authorization header */
 };
 
-struct sending {
+struct sms_request {
 	struct fetch_req req;
 	struct sms *sms;
 	struct buf body;
 };
 
-static void sending_free(struct sending *s)
+static void free_request(struct sms_request *s)
 {
 	secret_release(&s->body);
 	free(s);
 }
 
-static enum sms_outcome outcome_of(unsigned status)
+static enum sms_outcome classify_status(unsigned status)
 {
 	switch (status) {
 	case 200 ... 299:
@@ -48,24 +48,25 @@ static enum sms_outcome outcome_of(unsigned status)
 	}
 }
 
-static void on_done(struct fetch_req *r, unsigned status, const struct buf *answer, const char *why)
+static void on_response(struct fetch_req *r, unsigned status, const struct buf *response,
+			const char *reason)
 {
-	static const char *const names[] = { "accepted", "refused", "later", "challenge" };
-	enum sms_outcome outcome = outcome_of(status);
-	struct sending *s = r->arg;
+	static const char *const names[] = { "accepted", "rejected", "retry", "challenge" };
+	enum sms_outcome outcome = classify_status(status);
+	struct sms_request *s = r->arg;
 	struct sms *m = s->sms;
 
 	metric_add_label(M_SMS, names[outcome], 1);
-	/* The answer is not for the log: it may repeat the number. */
+	/* The response body is not logged, because it may contain the phone number. */
 	if (outcome == SMS_REFUSED || outcome == SMS_LATER)
-		log_event(LOG_WARN, "sms_failed", "status=%u why=%s", status,
-			  log_quote(why ? why : "refused"));
-	sending_free(s);
-	m->said = answer;
+		log_event(LOG_WARN, "sms_failed", "status=%u reason=%s", status,
+			  log_quote(reason ? reason : "rejected by the provider"));
+	free_request(s);
+	m->said = response;
 	m->done(m, outcome);
 }
 
-static void send_body(struct sms_http *p, struct sms *m, struct sending *s)
+static void send_request(struct sms_http *p, struct sms *m, struct sms_request *s)
 {
 	s->sms = m;
 	s->req.url = p->url;
@@ -73,27 +74,27 @@ static void send_body(struct sms_http *p, struct sms *m, struct sending *s)
 	s->req.body_len = s->body.len;
 	s->req.timeout_ms = (uint32_t)p->conf->registration.timeout_ms;
 	s->req.near = p->conf->registration.allow_private_hosts;
-	s->req.done = on_done;
+	s->req.done = on_response;
 	s->req.arg = s;
 	m->sending = s;
 	if (fetch_send(p->fetch, &s->req)) {
-		metric_add_label(M_SMS, "later", 1);
-		sending_free(s);
+		metric_add_label(M_SMS, "retry", 1);
+		free_request(s);
 		m->done(m, SMS_LATER);
 	}
 }
 
-static void http_cancel(void *state, struct sms *m)
+static void cancel_request(void *state, struct sms *m)
 {
-	struct sending *s = m->sending;
+	struct sms_request *s = m->sending;
 
 	(void)state;
 	fetch_cancel(&s->req);
-	sending_free(s);
+	free_request(s);
 	m->sending = NULL;
 }
 
-static void http_close_sms(void *state)
+static void close_provider(void *state)
 {
 	struct sms_http *p = state;
 
@@ -108,7 +109,7 @@ static void http_close_sms(void *state)
 	free(p);
 }
 
-static int http_open_sms(struct io_context *io, const struct conf *c, struct sms_http **out,
+static int open_provider(struct io_context *io, const struct conf *c, struct sms_http **out,
 			 struct err *e)
 {
 	struct buf b = BUF_INIT;
@@ -122,7 +123,8 @@ static int http_open_sms(struct io_context *io, const struct conf *c, struct sms
 			b.len--;
 		buf_u8(&b, 0);
 		if (!rv && strpbrk((const char *)b.data, "\r\n"))
-			rv = err_set(e, ERR_FORMAT, "%s: more than one line",
+			rv = err_set(e, ERR_FORMAT,
+				     "cannot use %s: the file has more than one line",
 				     c->registration.secret);
 	}
 	if (!rv)
@@ -138,7 +140,7 @@ static int http_open_sms(struct io_context *io, const struct conf *c, struct sms
 	return rv ? err_wrap(e, "registration.secret") : 0;
 }
 
-/* ---- any server that takes JSON ------------------------------------------------------- */
+/* ---- webhook ----------------------------------------------------------------------------- */
 
 static int webhook_open(struct io_context *io, const struct conf *c, void **state, struct err *e)
 {
@@ -147,9 +149,8 @@ static int webhook_open(struct io_context *io, const struct conf *c, void **stat
 
 	if (!*c->registration.url)
 		return err_set(e, ERR_CONFIG,
-			       "registration.provider = webhook needs "
-			       "registration.url");
-	rv = http_open_sms(io, c, &p, e);
+			       "registration.provider = webhook requires registration.url");
+	rv = open_provider(io, c, &p, e);
 	if (rv)
 		return rv;
 	p->url = xstrdup(c->registration.url);
@@ -159,11 +160,11 @@ static int webhook_open(struct io_context *io, const struct conf *c, void **stat
 	return 0;
 }
 
-/* Nothing in it needs an escape: our own text, digits, letters and dashes. */
+/* The fields are generated or validated by the gateway, so none needs JSON escaping. */
 static void webhook_send(void *state, struct sms *m)
 {
 	struct sms_http *p = state;
-	struct sending *s = xcalloc(1, sizeof *s);
+	struct sms_request *s = xcalloc(1, sizeof *s);
 
 	buf_printf(&s->body,
 		   "{\"to\":\"%s\",\"text\":\"%s\",\"code\":\"%s\","
@@ -174,11 +175,11 @@ static void webhook_send(void *state, struct sms *m)
 	buf_u8(&s->body, '}');
 	s->req.headers[0] = "Content-Type: application/json";
 	s->req.headers[1] = p->bearer;
-	send_body(p, m, s);
+	send_request(p, m, s);
 }
 
 const struct sms_provider sms_webhook = {
-	"webhook", webhook_open, webhook_send, http_cancel, http_close_sms,
+	"webhook", webhook_open, webhook_send, cancel_request, close_provider,
 };
 
 /* ---- Twilio ----------------------------------------------------------------------------- */
@@ -192,17 +193,20 @@ static int twilio_open(struct io_context *io, const struct conf *c, void **state
 
 	if (!*c->registration.from || !*c->registration.secret)
 		return err_set(e, ERR_CONFIG,
-			       "registration.provider = twilio needs "
-			       "registration.secret and registration.from");
-	rv = http_open_sms(io, c, &p, e);
+			       "registration.provider = twilio requires registration.secret "
+			       "and registration.from");
+	rv = open_provider(io, c, &p, e);
 	if (rv)
 		return rv;
 	sid = p->secret ? strspn(p->secret, "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 					    "abcdefghijklmnopqrstuvwxyz0123456789") :
 			  0;
 	if (!sid || p->secret[sid] != ':') {
-		http_close_sms(p);
-		return err_set(e, ERR_CONFIG, "%s: not ACCOUNT:TOKEN", c->registration.secret);
+		close_provider(p);
+		return err_set(
+			e, ERR_CONFIG,
+			"cannot use %s: expected Twilio credentials in the form ACCOUNT:TOKEN",
+			c->registration.secret);
 	}
 	p->url = xasprintf("%.*s/2010-04-01/Accounts/%.*s/Messages.json",
 			   (int)strlen(base) - (base[strlen(base) - 1] == '/'), base, (int)sid,
@@ -211,7 +215,7 @@ static int twilio_open(struct io_context *io, const struct conf *c, void **state
 	return 0;
 }
 
-static void put_form(struct buf *b, const char *name, const char *value)
+static void put_form_field(struct buf *b, const char *name, const char *value)
 {
 	buf_printf(b, "%s%s=", b->len ? "&" : "", name);
 	for (; *value; value++) {
@@ -227,17 +231,17 @@ static void put_form(struct buf *b, const char *name, const char *value)
 static void twilio_send(void *state, struct sms *m)
 {
 	struct sms_http *p = state;
-	struct sending *s = xcalloc(1, sizeof *s);
+	struct sms_request *s = xcalloc(1, sizeof *s);
 	const char *from = p->conf->registration.from;
 
-	put_form(&s->body, "To", m->to);
-	put_form(&s->body, strncmp(from, "MG", 2) ? "From" : "MessagingServiceSid", from);
-	put_form(&s->body, "Body", m->text);
+	put_form_field(&s->body, "To", m->to);
+	put_form_field(&s->body, strncmp(from, "MG", 2) ? "From" : "MessagingServiceSid", from);
+	put_form_field(&s->body, "Body", m->text);
 	s->req.headers[0] = "Content-Type: application/x-www-form-urlencoded";
 	s->req.user = p->secret;
-	send_body(p, m, s);
+	send_request(p, m, s);
 }
 
 const struct sms_provider sms_twilio = {
-	"twilio", twilio_open, twilio_send, http_cancel, http_close_sms,
+	"twilio", twilio_open, twilio_send, cancel_request, close_provider,
 };

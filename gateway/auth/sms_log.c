@@ -1,4 +1,4 @@
-/* Codes for who works on this machine. */
+/* An SMS provider for development, which writes verification codes to the log and to a file. */
 #include "base/os/addr.h"
 #include "base/alloc.h"
 #include "base/logf.h"
@@ -28,15 +28,15 @@ static int log_open(struct io_context *io, const struct conf *c, void **state, s
 	if (!c->registration.allow_insecure_log &&
 	    (addr_parse(&a, c->gateway.listen, e) || !addr_is_loopback(&a)))
 		return err_set(e, ERR_CONFIG,
-			       "registration.provider = log gives "
-			       "every number to who reads the log, and "
-			       "gateway.listen = %s is open to others: choose "
-			       "another, or registration.allow_insecure_log = yes",
+			       "cannot use registration.provider = log with the "
+			       "non-loopback gateway.listen = %s: anyone who reads the log "
+			       "could register any number; choose another provider, or set "
+			       "registration.allow_insecure_log = yes",
 			       c->gateway.listen);
 	path = xasprintf("%s/sms.log", c->node.data);
 	fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0600);
 	if (fd < 0) {
-		err_errno(e, errno, "open %s", path);
+		err_errno(e, errno, "cannot open %s", path);
 		free(path);
 		return ERR_IO;
 	}

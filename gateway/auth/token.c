@@ -1,6 +1,5 @@
-/* Tokens and their keys.  The JSON of both is written by this file and read by the
- * same small strict reader: one flat object of texts and whole numbers, no escapes
- * in texts, no member twice.  Whatever else a foreign token holds, it is refused. */
+/* Issues and verifies access tokens, and manages their key file. Token headers, payloads and
+ * keys must be flat JSON objects of ASCII strings and non-negative integers. */
 #include "gateway/auth/token.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -102,8 +101,8 @@ static bool is_flat_object(json_t *o)
 
 /* ---- keys ------------------------------------------------------------------- */
 
-/* RFC 7638: the required members in order, no blanks (RFC 8037 A.3). */
-static void thumbprint(struct token_key *k)
+/* Sets `kid` to the JWK thumbprint (RFC 7638; RFC 8037 appendix A.3). */
+static void compute_thumbprint(struct token_key *k)
 {
 	char json[128];
 	uint8_t hash[SHA256_LEN];
@@ -119,7 +118,7 @@ static void thumbprint(struct token_key *k)
 }
 
 /* Derives `x` and `kid` from the key pair. */
-static void key_set_names(struct token_key *k)
+static void derive_public_fields(struct token_key *k)
 {
 	struct buf b = BUF_INIT;
 
@@ -127,10 +126,10 @@ static void key_set_names(struct token_key *k)
 	memcpy(k->x, b.data, KID_LEN);
 	k->x[KID_LEN] = 0;
 	buf_release(&b);
-	thumbprint(k);
+	compute_thumbprint(k);
 }
 
-static int key_read(struct token_keys *k, json_t *o, struct err *e)
+static int parse_key(struct token_keys *k, json_t *o, struct err *e)
 {
 	struct token_key *key = &k->key[k->n];
 	const char *d = json_string_value(json_object_get(o, "d"));
@@ -138,7 +137,8 @@ static int key_read(struct token_keys *k, json_t *o, struct err *e)
 	int rv = 0;
 
 	if (!is_flat_object(o))
-		return err_set(e, ERR_FORMAT, "key %u is not a flat object", k->n + 1);
+		return err_set(e, ERR_FORMAT, "key %u is not a JSON object of strings and integers",
+			       k->n + 1);
 	if (!has_string(o, "kty", "OKP") || !has_string(o, "crv", "Ed25519") || !d ||
 	    !base64url_get(&seed, d, strlen(d)) || seed.len != SIGN_SEED_LEN)
 		rv = err_set(e, ERR_FORMAT, "key %u is not a private Ed25519 JWK", k->n + 1);
@@ -147,32 +147,31 @@ static int key_read(struct token_keys *k, json_t *o, struct err *e)
 	secret_release(&seed);
 	if (rv)
 		return rv;
-	key_set_names(key);
+	derive_public_fields(key);
 	k->n++;
 	if (!has_string(o, "x", key->x) ||
 	    (json_object_get(o, "kid") && !has_string(o, "kid", key->kid)))
 		return err_set(e, ERR_FORMAT,
-			       "key %u: public key or kid do not belong to the "
-			       "private one",
+			       "key %u: the public key or kid does not match the private key",
 			       k->n);
 	return 0;
 }
 
-static int keys_read(struct token_keys *k, const struct buf *text, struct err *e)
+static int parse_key_set(struct token_keys *k, const struct buf *text, struct err *e)
 {
 	json_t *set = parse_strict(text, SIZE_MAX), *keys = json_object_get(set, "keys");
 	size_t i, n = json_array_size(keys);
 	int rv = 0;
 
 	if (json_object_size(set) != 1 || !n)
-		rv = err_set(e, ERR_FORMAT, "not a JWK Set");
+		rv = err_set(e, ERR_FORMAT, "the file is not a JWK Set");
 	else if (n > TOKEN_KEYS_MAX)
-		rv = err_set(e, ERR_TOO_LARGE, "more than %d keys", TOKEN_KEYS_MAX);
+		rv = err_set(e, ERR_TOO_LARGE, "the file has more than %d keys", TOKEN_KEYS_MAX);
 	for (i = 0; i < n; i++) {
 		json_t *key = json_array_get(keys, i), *seed = json_object_get(key, "d");
 
 		if (!rv)
-			rv = key_read(k, key, e);
+			rv = parse_key(k, key, e);
 		/* jansson does not wipe the strings that it frees. */
 		if (json_is_string(seed))
 			explicit_bzero((void *)(uintptr_t)json_string_value(seed),
@@ -182,13 +181,13 @@ static int keys_read(struct token_keys *k, const struct buf *text, struct err *e
 	return rv;
 }
 
-static void key_new(struct token_key *key, struct rand *rand)
+static void generate_key(struct token_key *key, struct rand *rand)
 {
 	sign_key_make(&key->pair, rand);
-	key_set_names(key);
+	derive_public_fields(key);
 }
 
-static void key_put(struct buf *out, const struct token_key *key, const char *comma)
+static void put_private_jwk(struct buf *out, const struct token_key *key, const char *comma)
 {
 	struct buf d = BUF_INIT;
 
@@ -200,16 +199,16 @@ static void key_put(struct buf *out, const struct token_key *key, const char *co
 	secret_release(&d);
 }
 
-/* A JWK Set of one new key. */
-static int key_file_make(const char *path, struct rand *rand, struct err *e)
+/* Creates a key file with one new key. */
+static int create_key_file(const char *path, struct rand *rand, struct err *e)
 {
 	struct token_key key = { 0 };
 	struct buf b = BUF_INIT;
 	int rv;
 
-	key_new(&key, rand);
+	generate_key(&key, rand);
 	buf_puts(&b, "{\"keys\":[");
-	key_put(&b, &key, "");
+	put_private_jwk(&b, &key, "");
 	buf_puts(&b, "]}\n");
 	rv = secret_make(path, b.data, b.len, e);
 	sign_key_wipe(&key.pair);
@@ -222,29 +221,29 @@ int token_keys_open(struct token_keys **out, const char *path, bool create, stru
 {
 	struct token_keys *k;
 	struct buf text = BUF_INIT;
-	struct err own;
+	struct err ignored;
 	int rv;
 
 	if (!e)
-		e = &own;
+		e = &ignored;
 	rv = secret_read(path, &text, e);
 	if (rv == ERR_NOT_FOUND && create) {
-		rv = key_file_make(path, rand, e);
+		rv = create_key_file(path, rand, e);
 		if (!rv)
 			rv = secret_read(path, &text, e);
 	}
 	if (rv) {
 		secret_release(&text);
-		return err_wrap(e, "token keys");
+		return err_wrap(e, "cannot load token keys");
 	}
 	k = xcalloc(1, sizeof *k);
 	snprintf(k->issuer, sizeof k->issuer, "%s", TOKEN_ISSUER);
 	snprintf(k->audience, sizeof k->audience, "%s", TOKEN_AUDIENCE);
-	rv = keys_read(k, &text, e);
+	rv = parse_key_set(k, &text, e);
 	secret_release(&text);
 	if (rv) {
 		token_keys_free(k);
-		return err_wrap(e, "token keys %s", path);
+		return err_wrap(e, "cannot load token keys %s", path);
 	}
 	*out = k;
 	return 0;
@@ -279,16 +278,16 @@ int token_keys_change(const char *path, enum token_step step, struct rand *rand,
 	n = k->n;
 	if (step == TOKEN_KEYS_ADD) {
 		if (n == TOKEN_KEYS_MAX)
-			rv = err_set(e, ERR_TOO_LARGE, "%s has %d keys: retire some", path,
-				     TOKEN_KEYS_MAX);
+			rv = err_set(e, ERR_TOO_LARGE,
+				     "cannot add a key: %s already has %d keys; retire the old "
+				     "ones first",
+				     path, TOKEN_KEYS_MAX);
 		else
-			key_new(&k->key[k->n++], rand);
+			generate_key(&k->key[k->n++], rand);
 		n = k->n;
 	} else if (n == 1) {
 		rv = err_set(e, ERR_INVALID,
-			     "%s has one key, which signs: add "
-			     "another first",
-			     path);
+			     "cannot rotate keys: %s has only one key; add another first", path);
 	} else if (step == TOKEN_KEYS_SWITCH) {
 		last = k->key[n - 1];
 		memmove(&k->key[1], &k->key[0], (n - 1) * sizeof last);
@@ -299,7 +298,7 @@ int token_keys_change(const char *path, enum token_step step, struct rand *rand,
 	}
 	buf_puts(&b, "{\"keys\":[");
 	for (i = 0; !rv && i < n; i++)
-		key_put(&b, &k->key[i], i ? ",\n" : "");
+		put_private_jwk(&b, &k->key[i], i ? ",\n" : "");
 	buf_puts(&b, "]}\n");
 	if (!rv)
 		rv = secret_replace(path, b.data, b.len, e);
@@ -308,7 +307,7 @@ int token_keys_change(const char *path, enum token_step step, struct rand *rand,
 	return rv;
 }
 
-static bool name_fits(const char *s)
+static bool is_valid_name(const char *s)
 {
 	size_t n = strlen(s), i;
 
@@ -323,10 +322,10 @@ static bool name_fits(const char *s)
 
 int token_keys_names(struct token_keys *k, const char *issuer, const char *audience, struct err *e)
 {
-	if (!name_fits(issuer) || !name_fits(audience))
+	if (!is_valid_name(issuer) || !is_valid_name(audience))
 		return err_set(e, ERR_INVALID,
-			       "issuer and audience of tokens are 1 to %d plain "
-			       "ASCII characters",
+			       "the token issuer and audience must be 1 to %d printable "
+			       "ASCII characters, without quotes or backslashes",
 			       TOKEN_NAME_MAX);
 	snprintf(k->issuer, sizeof k->issuer, "%s", issuer);
 	snprintf(k->audience, sizeof k->audience, "%s", audience);
@@ -391,19 +390,19 @@ bool token_text_ok(const struct token_keys *k, const void *p, size_t n, const ch
 {
 	const char *dot = strchr(sig, '.');
 	struct buf raw = BUF_INIT;
-	bool good = false;
+	bool valid = false;
 	unsigned i;
 
 	if (!dot || !base64url_get(&raw, dot + 1, strlen(dot + 1)) || raw.len != SIGN_LEN) {
 		buf_release(&raw);
 		return false;
 	}
-	for (i = 0; i < k->n && !good; i++)
-		good = strlen(k->key[i].kid) == (size_t)(dot - sig) &&
-		       !memcmp(k->key[i].kid, sig, (size_t)(dot - sig)) &&
-		       sign_text_ok(raw.data, p, n, k->key[i].pair.public);
+	for (i = 0; i < k->n && !valid; i++)
+		valid = strlen(k->key[i].kid) == (size_t)(dot - sig) &&
+			!memcmp(k->key[i].kid, sig, (size_t)(dot - sig)) &&
+			sign_text_ok(raw.data, p, n, k->key[i].pair.public);
 	buf_release(&raw);
-	return good;
+	return valid;
 }
 
 /* Returns the account in the `sub` claim, or 0 if the claim is missing or malformed. */
@@ -416,75 +415,78 @@ static uint64_t get_subject(const json_t *o)
 }
 
 /* Decodes the header or payload of a token into a flat object. Returns NULL on error. */
-static json_t *decode_part(const char *p, size_t n, struct buf *space)
+static json_t *decode_part(const char *p, size_t n, struct buf *scratch)
 {
 	json_t *o;
 
-	buf_clear(space);
-	if (!base64url_get(space, p, n))
+	buf_clear(scratch);
+	if (!base64url_get(scratch, p, n))
 		return NULL;
-	o = parse_strict(space, 1);
-	if (is_flat_object(o) && space->data[space->len - 1] == '}')
+	o = parse_strict(scratch, 1);
+	if (is_flat_object(o) && scratch->data[scratch->len - 1] == '}')
 		return o;
 	json_decref(o);
 	return NULL;
 }
 
-/* alg is the key's or nothing; the kid chooses among our own keys. */
-static const struct token_key *header_key(const struct token_keys *k, const json_t *o,
-					  const char **why)
+/* Validates the JOSE header and returns the key that `kid` names, or NULL. The token can
+ * neither choose the algorithm nor supply a key (RFC 8725 section 3.1). */
+static const struct token_key *select_key(const struct token_keys *k, const json_t *o,
+					  const char **reason)
 {
-	static const char *const foreign[] = { "jwk",  "jku", "x5u", "x5c",
-					       "crit", "b64", "zip", "enc" };
+	static const char *const forbidden[] = { "jwk",	 "jku", "x5u", "x5c",
+						 "crit", "b64", "zip", "enc" };
 	unsigned i;
 
-	for (i = 0; i < sizeof foreign / sizeof foreign[0]; i++)
-		if (json_object_get(o, foreign[i])) {
-			*why = "a header member that is never accepted";
+	for (i = 0; i < sizeof forbidden / sizeof forbidden[0]; i++)
+		if (json_object_get(o, forbidden[i])) {
+			*reason = "the token header contains a forbidden parameter";
 			return NULL;
 		}
 	if (!has_string(o, "typ", "quipu-at+jwt")) {
-		*why = "not an access token (typ)";
+		*reason = "the token is not an access token (typ)";
 		return NULL;
 	}
 	if (!has_string(o, "alg", "EdDSA")) {
-		*why = "the algorithm is not the key's";
+		*reason = "the token algorithm must be EdDSA (alg)";
 		return NULL;
 	}
 	for (i = 0; i < k->n; i++)
 		if (has_string(o, "kid", k->key[i].kid))
 			return &k->key[i];
-	*why = "unknown key (kid)";
+	*reason = "the token was signed with an unknown key (kid)";
 	return NULL;
 }
 
-static enum token_verdict claims_read(const struct token_keys *k, const json_t *o, uint64_t now_s,
-				      struct token_claims *c, const char **why)
+static enum token_verdict validate_claims(const struct token_keys *k, const json_t *o,
+					  uint64_t now_s, struct token_claims *c,
+					  const char **reason)
 {
 	uint64_t sub = get_subject(o), did, dep, exp, iat, nbf = 0;
 
 	if (!has_string(o, "iss", k->issuer) || !has_string(o, "aud", k->audience)) {
-		*why = "issued by or for somebody else (iss, aud)";
+		*reason = "the token has the wrong issuer or audience (iss, aud)";
 		return TOKEN_INVALID;
 	}
 	if (!has_string(o, "scope", "device")) {
-		*why = "not for a device (scope)";
+		*reason = "the token is not a device token (scope)";
 		return TOKEN_INVALID;
 	}
 	if (!sub || !get_integer(o, "did", UINT32_MAX, &did) || !did ||
 	    !get_integer(o, "dep", UINT32_MAX, &dep) || !get_integer(o, "exp", UINT64_MAX, &exp) ||
 	    !get_integer(o, "iat", UINT64_MAX, &iat) ||
 	    (json_object_get(o, "nbf") && !get_integer(o, "nbf", UINT64_MAX, &nbf))) {
-		*why = "a claim is missing or malformed";
+		*reason = "a claim is missing or malformed";
 		return TOKEN_INVALID;
 	}
 	if (iat > now_s + TOKEN_SKEW_S || nbf > now_s + TOKEN_SKEW_S || exp < iat ||
 	    exp - iat > TOKEN_TTL_MAX_S) {
-		*why = "not valid yet, or for too long (iat, nbf, exp)";
+		*reason = "the token is not valid yet, or its lifetime is out of range (iat, "
+			  "nbf, exp)";
 		return TOKEN_INVALID;
 	}
 	if (exp + TOKEN_SKEW_S <= now_s) {
-		*why = "expired";
+		*reason = "the token has expired";
 		return TOKEN_EXPIRED;
 	}
 	c->account = sub;
@@ -492,70 +494,70 @@ static enum token_verdict claims_read(const struct token_keys *k, const json_t *
 	c->epoch = (uint32_t)dep;
 	c->issued_s = iat;
 	c->expires_s = exp;
-	*why = "good";
+	*reason = "the token is valid";
 	return TOKEN_OK;
 }
 
-static enum token_verdict verify(const struct token_keys *k, const char *token, size_t len,
-				 uint64_t now_s, struct buf *space, struct token_claims *claims,
-				 const char **why)
+static enum token_verdict verify_parts(const struct token_keys *k, const char *token, size_t len,
+				       uint64_t now_s, struct buf *scratch,
+				       struct token_claims *claims, const char **reason)
 {
 	const struct token_key *key;
 	const char *dot1, *dot2;
-	enum token_verdict verdict;
+	enum token_verdict status;
 	json_t *o;
 
 	dot1 = memchr(token, '.', len);
 	dot2 = dot1 ? memchr(dot1 + 1, '.', len - (size_t)(dot1 + 1 - token)) : NULL;
 	if (!dot2) {
-		*why = "not three parts";
+		*reason = "the token does not have three parts";
 		return TOKEN_INVALID;
 	}
-	o = decode_part(token, (size_t)(dot1 - token), space);
+	o = decode_part(token, (size_t)(dot1 - token), scratch);
 	if (!o) {
-		*why = "malformed header";
+		*reason = "the token header is malformed";
 		return TOKEN_INVALID;
 	}
-	key = header_key(k, o, why);
+	key = select_key(k, o, reason);
 	json_decref(o);
 	if (!key)
 		return TOKEN_INVALID;
-	buf_clear(space);
-	if (!base64url_get(space, dot2 + 1, len - (size_t)(dot2 + 1 - token)) ||
-	    space->len != SIGN_LEN) {
-		*why = "malformed signature";
+	buf_clear(scratch);
+	if (!base64url_get(scratch, dot2 + 1, len - (size_t)(dot2 + 1 - token)) ||
+	    scratch->len != SIGN_LEN) {
+		*reason = "the token signature is malformed";
 		return TOKEN_INVALID;
 	}
-	if (!sign_text_ok(space->data, token, (size_t)(dot2 - token), key->pair.public)) {
-		*why = "wrong signature";
+	if (!sign_text_ok(scratch->data, token, (size_t)(dot2 - token), key->pair.public)) {
+		*reason = "the token signature is invalid";
 		return TOKEN_INVALID;
 	}
-	o = decode_part(dot1 + 1, (size_t)(dot2 - dot1 - 1), space);
+	o = decode_part(dot1 + 1, (size_t)(dot2 - dot1 - 1), scratch);
 	if (!o) {
-		*why = "malformed claims";
+		*reason = "the token payload is malformed";
 		return TOKEN_INVALID;
 	}
-	verdict = claims_read(k, o, now_s, claims, why);
+	status = validate_claims(k, o, now_s, claims, reason);
 	json_decref(o);
-	return verdict;
+	return status;
 }
 
 enum token_verdict token_verify(const struct token_keys *k, const char *token, size_t len,
-				uint64_t now_s, struct token_claims *claims, const char **why)
+				uint64_t now_s, struct token_claims *claims, const char **reason)
 {
-	struct buf space = BUF_INIT;
+	struct buf scratch = BUF_INIT;
 	enum token_verdict v;
 
 	if (!len) {
-		*why = "no token";
+		*reason = "the token is missing";
 		return TOKEN_MISSING;
 	}
 	if (len > TOKEN_MAX) {
-		*why = "too long";
+		*reason = "the token is too long";
 		return TOKEN_INVALID;
 	}
-	v = verify(k, token, len, now_s, &space, claims, why);
-	buf_release(&space);
+	v = verify_parts(k, token, len, now_s, &scratch, claims, reason);
+	buf_release(&scratch);
 	return v;
 }
 
@@ -569,8 +571,8 @@ char *token_issue(const char *key_file, uint64_t account, uint32_t device, uint3
 
 	if (!account || !device || !ttl_s || ttl_s > TOKEN_TTL_MAX_S) {
 		err_set(e, ERR_INVALID,
-			"account and device are not 0, lifetime "
-			"is 1 to %d s",
+			"cannot issue a token: the account and device must be "
+			"nonzero, and the lifetime must be 1 to %d s",
 			TOKEN_TTL_MAX_S);
 		return NULL;
 	}

@@ -1,17 +1,15 @@
-/* Access tokens: JWS compact, EdDSA with Ed25519 (RFC 7515, 8037), typ
- * "quipu-at+jwt" (protocol.md 13, RFC 8725).
+/* Access tokens: JWTs in compact serialization, signed with Ed25519 (RFC 7515, RFC 8037).
  *
  *   header   {"alg":"EdDSA","kid":THUMBPRINT,"typ":"quipu-at+jwt"}
  *   payload  {"aud":AUDIENCE,"dep":DEVICE_EPOCH,"did":DEVICE,"exp":S,"iat":S,
  *             "iss":ISSUER,"jti":RANDOM,"scope":"device","sub":ACCOUNT_HEX}
  *
- * The key fixes the algorithm; kid is looked up in the key file alone; a header
- * with jwk, jku, x5u, x5c or crit is refused, as are double members, lax
- * base64url and anything over TOKEN_MAX bytes.  Nothing is ever fetched.
+ * Verification follows RFC 8725. The algorithm is fixed, and keys come only from the key file.
+ * A token is rejected if it has a header parameter such as jwk, jku or crit, duplicate JSON
+ * keys, non-canonical base64url, or more than TOKEN_MAX bytes.
  *
- * The key file is a JWK Set with private keys, mode 0600.  The first key signs, all
- * verify and are published: the next key is appended before its first use, an old one
- * is removed after its last token ran out (token_keys_change). */
+ * The key file is a JWK Set of private keys with mode 0600. The first key signs. All keys
+ * verify and are published, which allows rotation without downtime. */
 #ifndef QUIPU_GATEWAY_AUTH_TOKEN_H
 #define QUIPU_GATEWAY_AUTH_TOKEN_H
 
@@ -35,7 +33,7 @@
 struct token_claims {
 	uint64_t account;
 	uint32_t device;
-	uint32_t epoch; /* device epoch, dep */
+	uint32_t epoch; /* device epoch (the `dep` claim) */
 	uint64_t issued_s, expires_s;
 };
 
@@ -45,47 +43,55 @@ enum token_verdict {
 	TOKEN_EXPIRED,
 	TOKEN_INVALID,
 };
-/* "token-missing", "token-expired", "token-invalid" */
+/* Returns the problem type for a failure: "token-missing", "token-expired" or "token-invalid". */
 const char *token_problem(enum token_verdict v);
 
 struct token_keys;
 
-/* Load the key file; when it is absent and `create` is set, make one key and
- * write the file (0600, synced).  A file that others may read, more than
- * TOKEN_KEYS_MAX keys, keys that are not Ed25519 or do not match: refused. */
+/* Loads the key file. If it is missing and `create` is set, first creates it durably with one
+ * key. Errors include ERR_NOT_FOUND, ERR_PERM if other users can read the file, ERR_TOO_LARGE
+ * for more than TOKEN_KEYS_MAX keys, and ERR_FORMAT. */
 int token_keys_open(struct token_keys **out, const char *path, bool create, struct rand *rand,
 		    struct err *e);
+
+/* Wipes and frees the keys. Accepts NULL. */
 void token_keys_free(struct token_keys *k);
 unsigned token_keys_count(const struct token_keys *k);
 
-/* Change the key file without a token that fails meanwhile: ADD a key behind the others,
- * SWITCH to it (the last signs from then on), RETIRE all that do not sign.  Between two
- * steps every gateway has to read the file again, and after SWITCH the longest life of
- * a token has to pass. */
+/* The steps of a key rotation. ADD appends a new key, SWITCH makes the last key the signing
+ * key, and RETIRE removes all other keys. Every gateway must reload the file between steps, and
+ * the tokens of the old key must have expired before RETIRE. */
 enum token_step { TOKEN_KEYS_ADD, TOKEN_KEYS_SWITCH, TOKEN_KEYS_RETIRE };
+
+/* Applies one rotation step and replaces the key file atomically. */
 int token_keys_change(const char *path, enum token_step step, struct rand *rand, struct err *e);
-/* Other names than TOKEN_ISSUER and TOKEN_AUDIENCE, in tokens made and expected;
- * ERR_INVALID: empty, too long, or characters that JSON escapes. */
+
+/* Overrides TOKEN_ISSUER and TOKEN_AUDIENCE for issuing and verifying. Returns ERR_INVALID if a
+ * name is empty, too long, or not representable in ASCII JSON without escapes. */
 int token_keys_names(struct token_keys *k, const char *issuer, const char *audience, struct err *e);
-/* {"keys":[...]}: public halves, for /.well-known/jwks.json */
+
+/* Appends the public keys as a JWK Set. */
 void token_keys_jwks(const struct token_keys *k, struct buf *out);
 
-/* Append the token to `out` (not terminated by NUL). */
+/* Appends a signed token to `out`, without a terminating NUL. */
 void token_make(const struct token_keys *k, const struct token_claims *c, struct rand *rand,
 		struct buf *out);
-/* `claims` is filled only with TOKEN_OK; *why is a static sentence, never text of
- * the token's. */
-enum token_verdict token_verify(const struct token_keys *k, const char *token, size_t len,
-				uint64_t now_s, struct token_claims *claims, const char **why);
 
-/* Permission that stands in a URL (gateway/rest/media.c).  The text's first line says what it is
- * for, and is never a token's first part. It has more than 32 bytes and no zero byte.
- * Appends KID "." SIGNATURE. */
+/* Verifies a token at the Unix time now_s, allowing TOKEN_SKEW_S of clock skew. Fills `claims`
+ * only on success. Sets *reason to a static message. */
+enum token_verdict token_verify(const struct token_keys *k, const char *token, size_t len,
+				uint64_t now_s, struct token_claims *claims, const char **reason);
+
+/* Signs the text of a signed URL and appends KID "." SIGNATURE to `out`. For domain separation,
+ * the text must begin with a line that names its purpose, be longer than 32 bytes, and contain
+ * no NUL. */
 void token_sign_text(const struct token_keys *k, const void *p, size_t n, struct buf *out);
+
+/* Verifies a signature from token_sign_text(). */
 bool token_text_ok(const struct token_keys *k, const void *p, size_t n, const char *sig);
 
-/* For quipuctl, without a server: the token, allocated (free()), or NULL with
- * `e`.  Issued now, for ttl_s seconds. */
+/* Issues a token directly from the key file, for offline tools. It is valid for ttl_s seconds
+ * from now. Returns a string that the caller frees, or NULL with `e` set. */
 char *token_issue(const char *key_file, uint64_t account, uint32_t device, uint32_t device_epoch,
 		  uint32_t ttl_s, struct err *e);
 

@@ -1,5 +1,5 @@
-/* ChaCha20-Poly1305 (RFC 8439) with a random nonce, BLAKE2b (RFC 7693) keyed; each use
- * has a key of its own, made of the file's. */
+/* Verification tokens use ChaCha20-Poly1305 (RFC 8439) with a random nonce. IDs and code hashes
+ * use keyed BLAKE2b (RFC 7693). Each purpose has its own key, derived from registration.key. */
 #include "gateway/auth/verification_token.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -13,18 +13,19 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define NONCE crypto_aead_chacha20poly1305_ietf_NPUBBYTES
-#define INSIDE 12 /* number u64, time u32 in s */
-#define WHOLE (NONCE + INSIDE + crypto_aead_chacha20poly1305_ietf_ABYTES)
-_Static_assert((WHOLE * 4 + 2) / 3 == TICKET_LEN, "as base64url");
+#define NONCE_LEN crypto_aead_chacha20poly1305_ietf_NPUBBYTES
+#define PLAINTEXT_LEN 12 /* u64 phone number, u32 Unix time in seconds */
+#define RAW_LEN (NONCE_LEN + PLAINTEXT_LEN + crypto_aead_chacha20poly1305_ietf_ABYTES)
+_Static_assert((RAW_LEN * 4 + 2) / 3 == TICKET_LEN,
+	       "the text length must match the base64url encoding");
 
 struct ticket_key {
-	uint8_t seal[32], number[OPRF_KEY], id[32], code[32];
+	uint8_t aead[32], number[OPRF_KEY], id[32], code[32];
 };
 
-static void derive(uint8_t out[32], const uint8_t key[32], const char *use)
+static void derive_key(uint8_t out[32], const uint8_t key[32], const char *label)
 {
-	crypto_generichash(out, 32, (const uint8_t *)use, strlen(use), key, 32);
+	crypto_generichash(out, 32, (const uint8_t *)label, strlen(label), key, 32);
 }
 
 int ticket_key_open(struct ticket_key **out, const char *path, bool create, struct rand *rand,
@@ -37,10 +38,10 @@ int ticket_key_open(struct ticket_key **out, const char *path, bool create, stru
 	if (secret_key(path, key, create, rand, e))
 		return err_wrap(e, "registration.key");
 	k = xcalloc(1, sizeof *k);
-	derive(k->seal, key, "quipu/1 verification");
+	derive_key(k->aead, key, "quipu/1 verification");
 	oprf_key(k->number, key, "quipu/1 number");
-	derive(k->id, key, "quipu/1 verification-id");
-	derive(k->code, key, "quipu/1 code");
+	derive_key(k->id, key, "quipu/1 verification-id");
+	derive_key(k->code, key, "quipu/1 code");
 	sodium_memzero(key, sizeof key);
 	*out = k;
 	return 0;
@@ -58,7 +59,7 @@ void ticket_number_key(const struct ticket_key *k, uint8_t out[32])
 	memcpy(out, k->number, OPRF_KEY);
 }
 
-static void number(const struct ticket_key *k, struct ticket *t)
+static void derive_number_tag(const struct ticket_key *k, struct ticket *t)
 {
 	uint8_t out[OPRF_OUTPUT];
 	char text[PHONE_MAX];
@@ -73,15 +74,15 @@ static void number(const struct ticket_key *k, struct ticket *t)
 void ticket_make(const struct ticket_key *k, uint64_t digits, uint64_t now_s, struct rand *rand,
 		 char out[TICKET_LEN + 1])
 {
-	uint8_t whole[WHOLE], in[INSIDE];
+	uint8_t raw[RAW_LEN], in[PLAINTEXT_LEN];
 	struct buf b = BUF_INIT;
 
-	rand_fill(rand, whole, NONCE);
+	rand_fill(rand, raw, NONCE_LEN);
 	put_u64(in, digits);
 	put_u32(in + 8, (uint32_t)now_s);
-	crypto_aead_chacha20poly1305_ietf_encrypt(whole + NONCE, NULL, in, INSIDE, NULL, 0, NULL,
-						  whole, k->seal);
-	base64url_put(&b, whole, WHOLE);
+	crypto_aead_chacha20poly1305_ietf_encrypt(raw + NONCE_LEN, NULL, in, PLAINTEXT_LEN, NULL, 0,
+						  NULL, raw, k->aead);
+	base64url_put(&b, raw, RAW_LEN);
 	memcpy(out, b.data, TICKET_LEN);
 	out[TICKET_LEN] = 0;
 	buf_release(&b);
@@ -90,23 +91,24 @@ void ticket_make(const struct ticket_key *k, uint64_t digits, uint64_t now_s, st
 bool ticket_open(const struct ticket_key *k, const char *text, uint64_t now_s, struct ticket *t)
 {
 	struct buf b = BUF_INIT;
-	uint8_t in[INSIDE];
-	uint64_t made;
-	bool good;
+	uint8_t in[PLAINTEXT_LEN];
+	uint64_t issued_s;
+	bool valid;
 
-	good = strlen(text) == TICKET_LEN && base64url_get(&b, text, TICKET_LEN) &&
-	       b.len == WHOLE &&
-	       !crypto_aead_chacha20poly1305_ietf_decrypt(in, NULL, NULL, b.data + NONCE,
-							  WHOLE - NONCE, NULL, 0, b.data, k->seal);
-	if (good) {
-		made = get_u32(in + 8);
-		good = made <= now_s + 60 && made + TICKET_MAX_S > now_s;
+	valid = strlen(text) == TICKET_LEN && base64url_get(&b, text, TICKET_LEN) &&
+		b.len == RAW_LEN &&
+		!crypto_aead_chacha20poly1305_ietf_decrypt(in, NULL, NULL, b.data + NONCE_LEN,
+							   RAW_LEN - NONCE_LEN, NULL, 0, b.data,
+							   k->aead);
+	if (valid) {
+		issued_s = get_u32(in + 8);
+		valid = issued_s <= now_s + 60 && issued_s + TICKET_MAX_S > now_s;
 		t->digits = get_u64(in);
-		number(k, t);
-		crypto_generichash(t->id, 16, b.data, WHOLE, k->id, 32);
+		derive_number_tag(k, t);
+		crypto_generichash(t->id, 16, b.data, RAW_LEN, k->id, 32);
 	}
 	buf_release(&b);
-	return good;
+	return valid;
 }
 
 void ticket_code(const struct ticket_key *k, const struct ticket *t,

@@ -207,7 +207,7 @@ void http_auth_failed(struct http_req *r, const char *detail)
 				       http_now_ms(r), NULL);
 
 	if (!wait_ms) {
-		http_problem(r, 401, "token-invalid", "The token was refused", detail);
+		http_problem(r, 401, "token-invalid", "The token was rejected", detail);
 		return;
 	}
 	r->close = true;

@@ -1,16 +1,13 @@
-/* Long bodies and answers go past the library, which wants them in small parts, each with
- * a turn of the loop and a copy: that took most of the time of an upload, and half of a
- * download's.
+/* Transfers large bodies directly on the socket, bypassing libmicrohttpd. The library moves
+ * data in small blocks, each of which costs a copy and a loop iteration.
  *
- *   - the body begins as any other (stream.c).  With the first part the library has
- *     given all that it had read
- *   - it lets go of the socket while the connection is suspended; who takes the body reads
- *     it from there, where and as he likes
- *   - when the socket is empty the loop watches it
- *   - the library still waits for that body and takes no answer before it, so the answer is
- *     written here, and the connection ends
- *   - a long answer begins with its head, written here; the rest is the same the other way
- *     round, and the library is told at the end that there will be none */
+ * An upload starts as a streamed body (stream.c). Once the library has delivered all bytes that
+ * it had buffered, the connection is suspended, and the handler reads the rest from the socket.
+ * The event loop polls the socket whenever it is empty. The library still expects the body and
+ * would not send a response, so this file writes the response and ends the connection.
+ *
+ * For a download, this file writes the response header and the handler writes the body. The
+ * connection then ends as well. */
 #include "gateway/http/http_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -19,11 +16,11 @@
 #include <stdlib.h>
 #include <sys/socket.h>
 
-#define LOW (16u << 10) /* bytes that are worth to be woken for */
+#define READ_LOW_WATER (16u << 10) /* bytes that must be readable before the poll fires */
 
-void http_body_past(struct http_req *r, void (*pass)(struct http_req *r))
+void http_body_past(struct http_req *r, void (*transfer)(struct http_req *r))
 {
-	r->pass = pass;
+	r->pass = transfer;
 }
 
 bool http_goes_past(struct http_req *r)
@@ -31,7 +28,6 @@ bool http_goes_past(struct http_req *r)
 	return r->pass && !r->status && r->length >= r->got + HTTP_PAST_MIN;
 }
 
-/* It is in the library's hands; now it is in ours. */
 enum MHD_Result http_past(struct http_req *r)
 {
 	enum MHD_Result rv = http_wait(r);
@@ -42,8 +38,8 @@ enum MHD_Result http_past(struct http_req *r)
 	return rv;
 }
 
-/* As short as a head is, an empty socket takes it whole. */
-static bool say_head(struct http_req *r)
+/* The header is small enough for an empty socket buffer to accept it in one write. */
+static bool send_header(struct http_req *r)
 {
 	struct buf b = BUF_INIT;
 	ssize_t n;
@@ -58,16 +54,16 @@ static bool say_head(struct http_req *r)
 }
 
 void http_reply_past(struct http_req *r, unsigned status, const char *type, uint64_t len,
-		     void (*pass)(struct http_req *r))
+		     void (*transfer)(struct http_req *r))
 {
 	AN(r->suspended && !r->status && !r->stream && len);
 	r->status = status;
 	r->type = type;
 	r->fill_len = r->left = len;
-	r->pass = pass;
+	r->pass = transfer;
 	r->past = r->queued = true;
-	if (say_head(r))
-		pass(r);
+	if (send_header(r))
+		transfer(r);
 	else
 		http_wake(r);
 }
@@ -77,7 +73,7 @@ int http_socket(const struct http_req *r)
 	return http_peer(r)->fd;
 }
 
-/* ---- waiting for the other side -------------------------------------------------- */
+/* ---- waiting for the client -------------------------------------------------------------- */
 
 static void on_closed(uv_handle_t *h)
 {
@@ -97,7 +93,7 @@ static void on_ready(uv_poll_t *poll, int status, int events)
 	struct peer *p = http_peer(r);
 	uint64_t now_ms = http_now_ms(r);
 
-	(void)status; /* who reads or writes will see */
+	(void)status; /* the next read or write reports the error */
 	(void)events;
 	uv_poll_stop(poll);
 	r->left_ms = p->deadline_ms > now_ms ? p->deadline_ms - now_ms : 1;
@@ -105,14 +101,14 @@ static void on_ready(uv_poll_t *poll, int status, int events)
 	r->pass(r);
 }
 
-/* The client's time runs; ours does not. */
-static void await(struct http_req *r)
+/* Polls the socket. The client's timeout runs only during this wait. */
+static void wait_for_socket(struct http_req *r)
 {
-	int low = r->left < LOW ? (int)r->left : (int)LOW;
+	int low = r->left < READ_LOW_WATER ? (int)r->left : (int)READ_LOW_WATER;
 	struct peer *p = http_peer(r);
 	uv_poll_t *poll = r->poll;
 
-	/* Not every socket has it: the bridge's of TLS wakes for each byte. */
+	/* Best effort: the option has no effect on the TLS proxy's socket pair. */
 	setsockopt(p->fd, SOL_SOCKET, SO_RCVLOWAT, &low, sizeof low);
 	if (!poll) {
 		poll = xcalloc(1, sizeof *poll);
@@ -124,7 +120,7 @@ static void await(struct http_req *r)
 	uv_poll_start(poll, r->status ? UV_WRITABLE : UV_READABLE, on_ready);
 }
 
-void http_passed(struct http_req *r, uint64_t n, bool gone)
+void http_passed(struct http_req *r, uint64_t n, bool disconnected)
 {
 	AN(r->past && n <= r->left);
 	r->left -= n;
@@ -133,16 +129,15 @@ void http_passed(struct http_req *r, uint64_t n, bool gone)
 		r->left_ms = IO_BODY_TIMEOUT_MS;
 	if (!r->left && !r->status)
 		r->end(r);
-	else if (gone || !r->left)
+	else if (disconnected || !r->left)
 		http_wake(r);
 	else
-		await(r);
+		wait_for_socket(r);
 }
 
-/* ---- the end -------------------------------------------------------------------------- */
+/* ---- completion -------------------------------------------------------------------------- */
 
-/* A socket that nothing was written to has room for an answer.  Who reads none of it has
- * left; so has everybody where there is no answer. */
+/* The socket buffer is empty at this point, so a single write suffices for the response. */
 void http_past_end(struct http_req *r)
 {
 	struct peer *p = http_peer(r);
@@ -157,5 +152,5 @@ void http_past_end(struct http_req *r)
 		buf_release(&b);
 	}
 	r->queued = true;
-	shutdown(p->fd, SHUT_RDWR); /* the library reads its end, and closes */
+	shutdown(p->fd, SHUT_RDWR); /* the library sees EOF and closes the socket */
 }

@@ -1,5 +1,5 @@
-/* The head of a request: our own check (header_check.c), its route, its token.  What is refused
- * here has sent no byte of its body yet. */
+/* Validates the header of a request, finds its route and verifies its access token. All of this
+ * happens before the body is read. */
 #include "gateway/http/http_impl.h"
 #include "base/metric.h"
 #include "gateway/http/header_check.h"
@@ -17,12 +17,12 @@ static enum MHD_Result on_field(void *cls, enum MHD_ValueKind kind, const char *
 	return MHD_YES;
 }
 
-/* The path against a route's; "{}" takes one non-empty segment.  A segment too long for
- * any identifier becomes an empty parameter, which the route's handler rejects. */
-static bool path_matches(const char *path, const char *want, char *param)
+/* Matches `path` against a pattern in which "{}" stands for one non-empty segment. A segment
+ * too long for any identifier becomes an empty parameter, which the route's handler rejects. */
+static bool path_matches(const char *path, const char *pattern, char *param)
 {
-	for (; *want; want++, path++) {
-		if (want[0] == '{' && want[1] == '}') {
+	for (; *pattern; pattern++, path++) {
+		if (pattern[0] == '{' && pattern[1] == '}') {
 			size_t n = strcspn(path, "/"), kept = n < HTTP_PARAM_MAX ? n : 0;
 
 			if (n == 0)
@@ -30,8 +30,8 @@ static bool path_matches(const char *path, const char *want, char *param)
 			memcpy(param, path, kept);
 			param[kept] = 0;
 			path += n - 1;
-			want++;
-		} else if (*path != *want) {
+			pattern++;
+		} else if (*path != *pattern) {
 			return false;
 		}
 	}
@@ -56,7 +56,8 @@ void http_add_upgrade_routes(struct http *h, const struct http_route *routes, vo
 	add_table(h, (struct route_table){ routes, state, NULL, upgraded });
 }
 
-static const struct http_route *look_up(struct http_req *r, const char *method, const char *path)
+static const struct http_route *match_route(struct http_req *r, const char *method,
+					    const char *path)
 {
 	unsigned i;
 
@@ -74,19 +75,19 @@ static const struct http_route *look_up(struct http_req *r, const char *method, 
 	return NULL;
 }
 
-/* HEAD is a GET whose content stays here, where it is nothing of its own. */
+/* HEAD falls back to the GET route. The library omits the body. */
 static const struct http_route *find_route(struct http_req *r, const char *method, const char *path)
 {
-	const struct http_route *t = look_up(r, method, path);
+	const struct http_route *t = match_route(r, method, path);
 
 	r->head = strcmp(method, "HEAD") == 0;
-	return t || !r->head ? t : look_up(r, "GET", path);
+	return t || !r->head ? t : match_route(r, "GET", path);
 }
 
-/* There is no such route: perhaps the resource has other methods. */
-static void no_route(struct http_req *r, const char *path)
+/* Responds with 405 if the path has routes for other methods, and with 404 otherwise. */
+static void reject_unmatched(struct http_req *r, const char *path)
 {
-	struct buf can = BUF_INIT;
+	struct buf allowed = BUF_INIT;
 	unsigned i;
 
 	for (i = 0; i < r->server->n_tables; i++) {
@@ -94,17 +95,18 @@ static void no_route(struct http_req *r, const char *path)
 
 		for (t = r->server->tables[i].routes; t->method; t++)
 			if (strcmp(t->method, "HEAD") != 0 && path_matches(path, t->path, r->param))
-				buf_printf(&can, "%s%s", can.len ? ", " : "",
+				buf_printf(&allowed, "%s%s", allowed.len ? ", " : "",
 					   strcmp(t->method, "GET") ? t->method : "GET, HEAD");
 	}
-	if (can.len) {
-		buf_u8(&can, 0);
-		http_say(r, "Allow", "%s", (char *)can.data);
-		http_problem(r, 405, "method-not-allowed", "The resource has no such method", NULL);
+	if (allowed.len) {
+		buf_u8(&allowed, 0);
+		http_say(r, "Allow", "%s", (char *)allowed.data);
+		http_problem(r, 405, "method-not-allowed",
+			     "The resource does not support this method", NULL);
 	} else {
 		http_problem(r, 404, "not-found", "No such resource", NULL);
 	}
-	buf_release(&can);
+	buf_release(&allowed);
 }
 
 static bool is_json(const char *type)
@@ -119,26 +121,26 @@ static bool is_json(const char *type)
 bool http_bearer(struct http_req *r)
 {
 	const char *auth = http_field(r, MHD_HTTP_HEADER_AUTHORIZATION);
-	const char *why = "no bearer token";
+	const char *reason = "the request has no bearer token";
 	enum token_verdict v = TOKEN_MISSING;
 
 	if (auth && strncasecmp(auth, "Bearer ", 7) == 0)
 		v = token_verify(r->env->keys, auth + 7, strlen(auth + 7), http_wall_ms(r) / 1000,
-				 &r->claims, &why);
+				 &r->claims, &reason);
 	if (v == TOKEN_OK)
 		return http_admit_device(r);
 	metric_add_label(M_TOKENS_REJECTED, token_problem(v), 1);
 	if (v == TOKEN_INVALID)
-		http_auth_failed(r, why);
+		http_auth_failed(r, reason);
 	else
-		http_problem(r, 401, token_problem(v), "The token was refused", why);
+		http_problem(r, 401, token_problem(v), "The token was rejected", reason);
 	return false;
 }
 
 size_t http_body_max(const struct http_route *t)
 {
 	if (t->body == HTTP_STREAM)
-		return SIZE_MAX; /* the handler knows */
+		return SIZE_MAX; /* the handler enforces its own limit */
 	return t->body > 1 ? t->body : t->body * HTTP_BODY_SMALL;
 }
 
@@ -151,24 +153,27 @@ static void reject_large_body(struct http_req *r)
 	http_problem(r, 413, "too-large", "The body is too large", detail);
 }
 
-/* The body that the head speaks of, against the route's; false: answered. */
-static bool body_good(struct http_req *r)
+/* Checks the declared length and type of the body. Returns false after responding with an
+ * error. */
+static bool check_body_headers(struct http_req *r)
 {
 	const char *length = http_field(r, MHD_HTTP_HEADER_CONTENT_LENGTH);
 	bool stream = r->route->body == HTTP_STREAM;
 
 	r->length = length ? strtoull(length, NULL, 10) : 0;
 	if (http_field(r, "Transfer-Encoding") || (r->route->body && !stream && !length))
-		http_problem(r, 411, "length-required", "A body needs a Content-Length", NULL);
+		http_problem(r, 411, "length-required",
+			     "The request requires a Content-Length header", NULL);
 	else if (r->length > http_body_max(r->route))
 		reject_large_body(r);
 	else if (r->route->body && !stream && !is_json(http_field(r, "Content-Type")))
-		http_problem(r, 415, "media-type", "The body is not JSON", NULL);
+		http_problem(r, 415, "media-type", "The Content-Type must be application/json",
+			     NULL);
 	return !r->status;
 }
 
-/* peek.c sees only the first read of a connection, so every head is measured here. */
-static bool head_too_large(const struct http_req *r)
+/* peek.c sees only the first read of a connection, so the size is checked again here. */
+static bool header_too_large(const struct http_req *r)
 {
 	const union MHD_ConnectionInfo *info =
 		MHD_get_connection_info(r->mc, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
@@ -178,22 +183,22 @@ static bool head_too_large(const struct http_req *r)
 
 void http_head(struct http_req *r, const char *url, const char *method, const char *version)
 {
-	const char *why;
+	const char *reason;
 	struct head h;
 
 	head_begin(&h, method, version, r->target, r->target_len);
 	MHD_get_connection_values_n(r->mc, MHD_HEADER_KIND, on_field, &h);
-	why = head_end(&h);
+	reason = head_end(&h);
 	r->v10 = h.v10;
-	if (head_too_large(r)) {
+	if (header_too_large(r)) {
 		r->close = true;
-		http_problem(r, 431, "bad-request", "Malformed request head",
-			     "the head is too long");
+		http_problem(r, 431, "bad-request", "Malformed request header",
+			     "the request header is too long");
 		return;
 	}
-	if (why) {
+	if (reason) {
 		r->close = true;
-		http_problem(r, 400, "bad-request", "Malformed request head", why);
+		http_problem(r, 400, "bad-request", "Malformed request header", reason);
 		return;
 	}
 	if (!http_admit_proxied(r, url))
@@ -202,13 +207,13 @@ void http_head(struct http_req *r, const char *url, const char *method, const ch
 	if (!r->route) {
 		r->close = http_field(r, MHD_HTTP_HEADER_CONTENT_LENGTH) ||
 			   http_field(r, "Transfer-Encoding");
-		no_route(r, url);
+		reject_unmatched(r, url);
 		return;
 	}
-	if (!body_good(r))
+	if (!check_body_headers(r))
 		r->close = true;
 	else if (r->route->bearer && !http_bearer(r))
-		/* Whoever has no account has no memory here either. */
+		/* Do not read the body of an unauthenticated request. */
 		r->close |= r->length > 0;
 	else if (r->route->body != HTTP_STREAM && !http_reserve_body(r))
 		r->close = true;

@@ -1,10 +1,11 @@
+/* Validates HTTP request headers against a strict subset of RFC 9110 and RFC 9112. */
 #include "gateway/http/header_check.h"
 
 #include <stdint.h>
 #include <string.h>
 #include <strings.h>
 
-/* RFC 9110 5.6.2 */
+/* Token characters, as defined in RFC 9110 section 5.6.2. */
 static bool is_tchar(char ch)
 {
 	unsigned char c = (unsigned char)ch;
@@ -23,7 +24,7 @@ static bool is_token(const char *p, size_t n)
 	return n > 0;
 }
 
-static int hex(char c)
+static int hex_digit_value(char c)
 {
 	if (c >= '0' && c <= '9')
 		return c - '0';
@@ -34,55 +35,54 @@ static int hex(char c)
 	return -1;
 }
 
-/* One segment of the path, `dots` counting its dots so far, UINT32_MAX when it
- * holds anything else. */
-static bool dot_segment(uint32_t dots)
+/* `dots` is the number of dots in a path segment, or UINT32_MAX if it has other characters. */
+static bool is_dot_segment(uint32_t dots)
 {
 	return dots == 1 || dots == 2;
 }
 
-/* origin-form only (RFC 9112 3.2.1).  Escapes that mean a slash, a backslash or a
- * control character, and dot segments however they are spelt, have no use here and
- * a long history. */
-static const char *target_check(const char *p, size_t n)
+/* Accepts only the origin-form (RFC 9112 section 3.2.1). To prevent path traversal, it also
+ * rejects dot segments and percent-encoded slashes, backslashes and control characters. */
+static const char *check_target(const char *p, size_t n)
 {
 	bool query = false;
 	uint32_t dots = 0;
 	size_t i;
 
 	if (n == 0 || p[0] != '/')
-		return "the target is not a path";
+		return "the request target is not an absolute path";
 	if (n > HEAD_TARGET_MAX)
-		return "the target is too long";
+		return "the request target is too long";
 	for (i = 1; i < n; i++) {
 		unsigned char c = (unsigned char)p[i];
 
 		if (c <= 0x20 || c >= 0x7f || strchr("\"<>\\^`{|}#", c))
-			return "an illegal character in the target";
+			return "the request target contains an illegal character";
 		if (c == '%') {
-			int hi = i + 2 < n ? hex(p[i + 1]) : -1;
-			int lo = i + 2 < n ? hex(p[i + 2]) : -1;
+			int hi = i + 2 < n ? hex_digit_value(p[i + 1]) : -1;
+			int lo = i + 2 < n ? hex_digit_value(p[i + 2]) : -1;
 
 			if (hi < 0 || lo < 0)
-				return "a broken escape in the target";
+				return "the request target contains a malformed percent escape";
 			c = (unsigned char)(hi << 4 | lo);
 			if (c < 0x20 || c == 0x7f || c == '/' || c == '\\')
-				return "a forbidden escape in the target";
+				return "the request target contains an escaped slash, backslash "
+				       "or control character";
 			i += 2;
 		} else if (c == '?') {
-			if (!query && dot_segment(dots))
-				return "a dot segment in the target";
+			if (!query && is_dot_segment(dots))
+				return "the request target contains a dot segment";
 			query = true;
 			continue;
 		} else if (c == '/' && !query) {
-			if (dot_segment(dots))
-				return "a dot segment in the target";
+			if (is_dot_segment(dots))
+				return "the request target contains a dot segment";
 			dots = 0;
 			continue;
 		}
 		dots = c == '.' && dots < 3 ? dots + 1 : UINT32_MAX;
 	}
-	return !query && dot_segment(dots) ? "a dot segment in the target" : NULL;
+	return !query && is_dot_segment(dots) ? "the request target contains a dot segment" : NULL;
 }
 
 void head_begin(struct head *h, const char *method, const char *version, const char *target,
@@ -90,18 +90,18 @@ void head_begin(struct head *h, const char *method, const char *version, const c
 {
 	memset(h, 0, sizeof *h);
 	if (!is_token(method, strlen(method)) || strlen(method) > 16)
-		h->why = "an illegal method";
+		h->why = "the request method is invalid";
 	else if (strcmp(version, "HTTP/1.1") == 0)
 		h->v10 = false;
 	else if (strcmp(version, "HTTP/1.0") == 0)
 		h->v10 = true;
 	else
-		h->why = "an unknown HTTP version";
+		h->why = "the HTTP version is not recognized";
 	if (!h->why)
-		h->why = target_check(target, target_len);
+		h->why = check_target(target, target_len);
 }
 
-enum single {
+enum unique_field {
 	HOST,
 	LENGTH,
 	ENCODING,
@@ -113,9 +113,9 @@ enum single {
 	UPGRADE,
 	TYPE,
 	EXPECT,
-	SINGLES
+	UNIQUE_FIELDS
 };
-static const char *const singles[SINGLES] = {
+static const char *const unique_fields[UNIQUE_FIELDS] = {
 	[HOST] = "host",
 	[LENGTH] = "content-length",
 	[ENCODING] = "transfer-encoding",
@@ -129,7 +129,7 @@ static const char *const singles[SINGLES] = {
 	[EXPECT] = "expect",
 };
 
-static bool host_fits(const char *p, size_t n)
+static bool is_valid_host(const char *p, size_t n)
 {
 	size_t i;
 
@@ -140,21 +140,24 @@ static bool host_fits(const char *p, size_t n)
 	return n > 0 && n <= 262;
 }
 
-static const char *single_check(enum single s, const char *p, size_t n)
+static const char *check_unique_field(enum unique_field s, const char *p, size_t n)
 {
 	size_t i;
 
 	switch (s) {
 	case HOST:
-		return host_fits(p, n) ? NULL : "a malformed Host";
+		return is_valid_host(p, n) ? NULL : "the Host header is malformed";
 	case LENGTH:
 		for (i = 0; i < n; i++)
 			if (p[i] < '0' || p[i] > '9')
-				return "a malformed Content-Length";
-		return n > 0 && n <= HEAD_LENGTH_DIGITS_MAX ? NULL : "a malformed Content-Length";
+				return "the Content-Length header is malformed";
+		return n > 0 && n <= HEAD_LENGTH_DIGITS_MAX ?
+			       NULL :
+			       "the Content-Length header is malformed";
 	case ENCODING:
-		return n == 7 && strncasecmp(p, "chunked", 7) == 0 ? NULL :
-								     "an unknown Transfer-Encoding";
+		return n == 7 && strncasecmp(p, "chunked", 7) == 0 ?
+			       NULL :
+			       "the Transfer-Encoding is not supported";
 	default:
 		return NULL;
 	}
@@ -169,30 +172,31 @@ void head_field(struct head *h, const char *name, size_t name_len, const char *v
 	if (h->why)
 		return;
 	if (++h->fields > HEAD_FIELDS_MAX) {
-		h->why = "too many fields";
+		h->why = "the request has too many header fields";
 		return;
 	}
 	if (!is_token(name, name_len)) {
-		h->why = "an illegal field name";
+		h->why = "a header field name is invalid";
 		return;
 	}
 	for (i = 0; i < value_len; i++) {
 		unsigned char c = (unsigned char)value[i];
 
 		if ((c < 0x20 && c != '\t') || c == 0x7f) {
-			h->why = "a control character in a field";
+			h->why = "a header field contains a control character";
 			return;
 		}
 	}
-	for (s = 0; s < SINGLES; s++) {
-		if (strlen(singles[s]) != name_len || strncasecmp(singles[s], name, name_len) != 0)
+	for (s = 0; s < UNIQUE_FIELDS; s++) {
+		if (strlen(unique_fields[s]) != name_len ||
+		    strncasecmp(unique_fields[s], name, name_len) != 0)
 			continue;
 		if (h->seen & 1u << s) {
-			h->why = "a field that may come once came twice";
+			h->why = "a header field that must be unique appears twice";
 			return;
 		}
 		h->seen |= 1u << s;
-		h->why = single_check((enum single)s, value, value_len);
+		h->why = check_unique_field((enum unique_field)s, value, value_len);
 		return;
 	}
 }
@@ -202,32 +206,32 @@ const char *head_end(const struct head *h)
 	if (h->why)
 		return h->why;
 	if (!h->v10 && !(h->seen & 1u << HOST))
-		return "no Host";
+		return "the Host header is missing";
 	if (h->seen & 1u << ENCODING && h->seen & 1u << LENGTH)
-		return "Content-Length and Transfer-Encoding together";
+		return "Content-Length and Transfer-Encoding must not be used together";
 	if (h->seen & 1u << ENCODING && h->v10)
-		return "Transfer-Encoding in HTTP/1.0";
+		return "Transfer-Encoding is not allowed in HTTP/1.0";
 	return NULL;
 }
 
-/* ---- raw -------------------------------------------------------------------- */
+/* ---- unparsed headers -------------------------------------------------------------------- */
 
-/* What is behind the empty line; 0: it is not here. */
-static size_t end_of(const char *p, size_t at, size_t n)
+/* Returns the offset after the empty line that ends the header, or 0 if there is none yet. */
+static size_t find_header_end(const char *p, size_t offset, size_t n)
 {
 	const char *nl;
 
-	while ((nl = memchr(p + at, '\n', n - at)) != NULL) {
-		size_t line = (size_t)(nl - p) - at;
+	while ((nl = memchr(p + offset, '\n', n - offset)) != NULL) {
+		size_t line = (size_t)(nl - p) - offset;
 
-		if (line == 0 || (line == 1 && p[at] == '\r'))
+		if (line == 0 || (line == 1 && p[offset] == '\r'))
 			return (size_t)(nl - p) + 1;
-		at = (size_t)(nl - p) + 1;
+		offset = (size_t)(nl - p) + 1;
 	}
 	return 0;
 }
 
-/* One line without its CRLF; false: it ends in a line feed alone. */
+/* Extracts the next line without its CRLF. Returns false if the line ends in a bare LF. */
 static bool next_line(const char **p, const char *end, const char **line, size_t *len)
 {
 	const char *nl = memchr(*p, '\n', (size_t)(end - *p));
@@ -241,8 +245,8 @@ static bool next_line(const char **p, const char *end, const char **line, size_t
 	return true;
 }
 
-/* Neither as long nor as short as no word of a request line is, and no zero. */
-static bool word(char out[24], const char *p, size_t n)
+/* Copies a method or version. Returns false if it is empty, too long or contains a NUL. */
+static bool copy_word(char out[24], const char *p, size_t n)
 {
 	if (n == 0 || n >= 24 || memchr(p, 0, n))
 		return false;
@@ -251,7 +255,7 @@ static bool word(char out[24], const char *p, size_t n)
 	return true;
 }
 
-static const char *request_line(struct head *h, const char *p, size_t n, unsigned *status)
+static const char *check_request_line(struct head *h, const char *p, size_t n, unsigned *status)
 {
 	const char *first = memchr(p, ' ', n), *second = NULL;
 	char method[24], version[24];
@@ -260,29 +264,29 @@ static const char *request_line(struct head *h, const char *p, size_t n, unsigne
 	if (first)
 		second = memchr(first + 1, ' ', n - (size_t)(first + 1 - p));
 	if (!second)
-		return "a malformed request line";
+		return "the request line is malformed";
 	target_len = (size_t)(second - first) - 1;
-	if (!word(method, p, (size_t)(first - p)))
-		return "an illegal method";
-	if (!word(version, second + 1, n - (size_t)(second + 1 - p)))
-		return "an unknown HTTP version";
+	if (!copy_word(method, p, (size_t)(first - p)))
+		return "the request method is invalid";
+	if (!copy_word(version, second + 1, n - (size_t)(second + 1 - p)))
+		return "the HTTP version is not recognized";
 	if (strlen(version) == 8 && strncmp(version, "HTTP/", 5) == 0 && version[5] >= '2' &&
 	    version[5] <= '9' && version[6] == '.') {
 		*status = 505;
-		return "HTTP/1.1 only";
+		return "only HTTP/1.0 and HTTP/1.1 are supported";
 	}
 	head_begin(h, method, version, first + 1, target_len);
 	return h->why;
 }
 
-static const char *field_line(struct head *h, const char *p, size_t n)
+static const char *check_field_line(struct head *h, const char *p, size_t n)
 {
 	const char *colon = memchr(p, ':', n), *end = p + n, *value;
 
 	if (p[0] == ' ' || p[0] == '\t')
-		return "a folded line";
+		return "folded header lines are not allowed";
 	if (!colon)
-		return "a field without a colon";
+		return "a header line has no colon";
 	value = colon + 1;
 	while (value < end && (*value == ' ' || *value == '\t'))
 		value++;
@@ -292,40 +296,41 @@ static const char *field_line(struct head *h, const char *p, size_t n)
 	return h->why;
 }
 
-static const char *lines(const char *p, const char *end, unsigned *status)
+static const char *check_lines(const char *p, const char *end, unsigned *status)
 {
-	static const char bare[] = "a line that ends in a line feed alone";
+	static const char bare_line_feed[] =
+		"a header line ends in a line feed without a carriage return";
 	struct head h = { 0 };
-	const char *line, *why;
+	const char *line, *reason;
 	size_t n;
 
 	if (!next_line(&p, end, &line, &n))
-		return bare;
-	why = request_line(&h, line, n, status);
-	while (!why) {
+		return bare_line_feed;
+	reason = check_request_line(&h, line, n, status);
+	while (!reason) {
 		if (!next_line(&p, end, &line, &n))
-			return bare;
+			return bare_line_feed;
 		if (n == 0)
 			return head_end(&h);
-		why = field_line(&h, line, n);
+		reason = check_field_line(&h, line, n);
 	}
-	return why;
+	return reason;
 }
 
-enum head_state head_look(const char *p, size_t n, unsigned *status, const char **why)
+enum head_state head_look(const char *p, size_t n, unsigned *status, const char **reason)
 {
-	/* One empty line in front is none (RFC 9112 2.2). */
+	/* Ignore one leading empty line (RFC 9112 section 2.2). */
 	size_t start = n >= 2 && p[0] == '\r' && p[1] == '\n' ? 2 : 0, end;
 
-	end = end_of(p, start, n < HEAD_MAX ? n : HEAD_MAX);
+	end = find_header_end(p, start, n < HEAD_MAX ? n : HEAD_MAX);
 	*status = 400;
 	if (!end) {
 		if (n < HEAD_MAX)
 			return HEAD_PART;
 		*status = 431;
-		*why = "the head is too long";
+		*reason = "the request header is too long";
 		return HEAD_BAD;
 	}
-	*why = lines(p + start, p + end, status);
-	return *why ? HEAD_BAD : HEAD_GOOD;
+	*reason = check_lines(p + start, p + end, status);
+	return *reason ? HEAD_BAD : HEAD_GOOD;
 }

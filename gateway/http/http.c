@@ -1,26 +1,19 @@
-/* HTTP through libmicrohttpd, which parses and nothing else.
+/* The HTTP server. It runs libmicrohttpd (MHD) on the event loop, without threads, a listening
+ * socket or TLS of its own.
  *
- * The way of a request
- *   - the acceptor, or the TLS bridge, looks at the first head (peek.c) and gives
- *     the socket to MHD_add_connection
- *   - on_target keeps the raw target and makes the request object
- *   - on_request, first call: our own check of the head (header_check.c), then the route
- *     and the token (dispatch.c); a refusal is queued here, before any body byte,
- *     and closes the connection where one would follow
- *   - further calls gather the body; the last one calls the handler, which answers
- *     at once or later (the connection is suspended then).  Bodies that do not fit
- *     into memory go to the handler as they come (stream.c), long ones past the
- *     library (direct_io.c)
- *   - the check of the head and the handler each need the scheduler's permission. Without
- *     it the connection is suspended, and on_resume() runs the step later
- *   - the answer (response.c)
- *   - /v1/stream leaves with MHD_UPGRADE_ACTION_CLOSE: a copy of the descriptor
- *     (with TLS: the client's own, as the bridge ends) goes on in gateway/ws/conn.c, and MHD
- *     keeps nothing
+ * A request passes through these steps:
  *
- * The library's timeout is an idle timer: a byte a second holds a head open for
- * ever.  Every connection has an absolute deadline of ours besides, and passing it
- * shuts the socket down. */
+ *   1. on_target() creates the request and saves the undecoded target.
+ *   2. The first call of on_request() validates the header, finds the route and verifies the
+ *      token (dispatch.c). A rejection closes the connection if a body would follow.
+ *   3. Further calls collect the body, or stream it to the handler (stream.c, direct_io.c).
+ *   4. The last call runs the handler. The connection is suspended until the handler responds.
+ *
+ * The scheduler may defer steps 2 and 4, in which case on_resume() runs them later. After a
+ * WebSocket upgrade, the socket passes to the route's upgrade callback and MHD keeps no state.
+ *
+ * MHD has only an idle timeout, which a client can evade by sending one byte at a time. Each
+ * connection therefore also has an absolute deadline. */
 #include "gateway/http/http_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -38,13 +31,13 @@
 #include <sys/mman.h>
 
 #if MHD_VERSION < 0x01000100
-#error "libmicrohttpd >= 1.0.1 is needed: tools/dev/deps builds it"
+#error "libmicrohttpd >= 1.0.1 is required: run tools/dev/deps to build it"
 #endif
 
 #define MHD_IDLE_S 60
 #define KEEPALIVE_MS 75000 /* between requests */
 #define HEAP_BODY_MAX (32u << 10)
-#define LOOK_MS 1000
+#define SCAN_INTERVAL_MS 1000
 #define RUN_MAX_US 500	/* after this, no further round of the library starts */
 #define STEP_COST_US 20 /* estimated time in the library per step of a request */
 
@@ -58,7 +51,7 @@ static void on_evict(struct sched_conn *sc)
 
 static const struct sched_ops http_sched_ops = { on_resume, on_evict };
 
-static struct peer *peer_of(struct MHD_Connection *mc)
+static struct peer *conn_of(struct MHD_Connection *mc)
 {
 	const union MHD_ConnectionInfo *i =
 		MHD_get_connection_info(mc, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
@@ -68,16 +61,16 @@ static struct peer *peer_of(struct MHD_Connection *mc)
 
 struct peer *http_peer(const struct http_req *r)
 {
-	return peer_of(r->mc);
+	return conn_of(r->mc);
 }
 
 static void on_connection(void *cls, struct MHD_Connection *mc, void **ctx,
-			  enum MHD_ConnectionNotificationCode toe)
+			  enum MHD_ConnectionNotificationCode event)
 {
 	struct http *h = cls;
 	struct peer *p = *ctx;
 
-	if (toe == MHD_CONNECTION_NOTIFY_STARTED) {
+	if (event == MHD_CONNECTION_NOTIFY_STARTED) {
 		const union MHD_ConnectionInfo *from =
 			MHD_get_connection_info(mc, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
 
@@ -106,7 +99,7 @@ static void *on_target(void *cls, const char *uri, struct MHD_Connection *mc)
 {
 	struct http *h = cls;
 	struct http_req *r = xcalloc(1, sizeof *r);
-	struct peer *p = peer_of(mc);
+	struct peer *p = conn_of(mc);
 
 	if (p)
 		p->req = r;
@@ -147,13 +140,13 @@ void http_release_body(struct http_req *r)
 }
 
 static void on_completed(void *cls, struct MHD_Connection *mc, void **con_cls,
-			 enum MHD_RequestTerminationCode why)
+			 enum MHD_RequestTerminationCode reason)
 {
 	struct http *h = cls;
 	struct http_req *r = *con_cls;
-	struct peer *p = peer_of(mc);
+	struct peer *p = conn_of(mc);
 
-	(void)why;
+	(void)reason;
 	if (p) {
 		p->req = NULL;
 		sched_set_buffered(&h->env->io->sched, &p->sched, 0);
@@ -186,18 +179,18 @@ static void on_log(void *cls, const char *fmt, va_list ap)
 	(void)cls;
 	vsnprintf(line, sizeof line, fmt, ap);
 	line[strcspn(line, "\r\n")] = 0;
-	/* TCP_NODELAY and friends on a socketpair: nothing to tell. */
+	/* Most messages are harmless, such as TCP_NODELAY failing on a socket pair. */
 	log_event(LOG_DEBUG, "http", "text=%s", log_quote(line));
 }
 
-/* ---- waiting ------------------------------------------------------------------ */
+/* ---- suspension -------------------------------------------------------------------------- */
 
 enum MHD_Result http_wait(struct http_req *r)
 {
 	struct peer *p = http_peer(r);
 	uint64_t now_ms = http_now_ms(r);
 
-	/* What was left of its time is there again when it goes on. */
+	/* The client's timeout is paused while the request is suspended. */
 	r->left_ms = IO_BODY_TIMEOUT_MS;
 	if (p) {
 		if (r->stream && p->deadline_ms < now_ms + IO_BODY_TIMEOUT_MS)
@@ -287,16 +280,16 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc, const ch
 				  size_t *size, void **con_cls)
 {
 	struct http_req *r = *con_cls;
-	struct peer *p = peer_of(mc);
+	struct peer *p = conn_of(mc);
 
 	(void)cls;
 	AN(p && r && r->magic == HTTP_REQ_MAGIC);
 	if (p->sched.evicted || (p->h->closing && !r->status))
 		return MHD_NO;
 	if (r->queued) {
-		if (r->past && !r->stream) /* all was said, by http_reply_past() */
+		if (r->past && !r->stream) /* http_reply_direct() has sent the response */
 			return MHD_NO;
-		if (r->past) /* what came behind an early answer */
+		if (r->past) /* discard the body that follows an early response */
 			*size = 0;
 		return MHD_YES;
 	}
@@ -314,11 +307,12 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc, const ch
 		if (r->status && r->close && http_delay_rejection(r))
 			return http_wait(r);
 		r->begun = true;
-		/* A response before the body ends the connection, so send one only then. */
+		/* Responding before the body closes the connection, so wait unless that is
+		 * intended. */
 		return r->status && r->close ? http_queue(r) : MHD_YES;
 	}
 	if (*size) {
-		/* Content-Length was checked; the library keeps to it. */
+		/* The library enforces Content-Length; this check is a safeguard. */
 		if (!r->route || r->body.len + *size > r->reserved)
 			return MHD_NO;
 		if (!r->body.data && !allocate_body(r))
@@ -356,13 +350,13 @@ static void on_upgraded(void *cls, struct MHD_Connection *mc, void *con_cls, con
 		fd = fcntl(sock, F_DUPFD_CLOEXEC, 3);
 	if (fd >= 0) {
 		fcntl(fd, F_SETFL, O_NONBLOCK | fcntl(fd, F_GETFL));
-		r->upgraded(r, fd, tls, peer_of(mc)->address, &in);
+		r->upgraded(r, fd, tls, conn_of(mc)->address, &in);
 	} else {
 		metric_add(M_CONNECTIONS_REJECTED, 1);
 	}
 	buf_release(&in);
 	MHD_upgrade_action(urh, MHD_UPGRADE_ACTION_CLOSE);
-	/* MHD closes its copy in the next MHD_run only. */
+	/* MHD does not close its descriptor until the next MHD_run(). */
 	h->run_again = true;
 }
 
@@ -380,9 +374,9 @@ void http_upgrade(struct http_req *r, const char *accept, const char *protocol)
 	MHD_destroy_response(resp);
 }
 
-/* ---- the loop --------------------------------------------------------------- */
+/* ---- event loop -------------------------------------------------------------------------- */
 
-static void run(struct http *h)
+static void run_daemon(struct http *h)
 {
 	uint64_t ms, until_us = clock_us(h->env->io->clock) + RUN_MAX_US;
 
@@ -405,7 +399,7 @@ static void on_poll(uv_poll_t *p, int status, int events)
 {
 	(void)status;
 	(void)events;
-	run(p->data);
+	run_daemon(p->data);
 }
 
 static void add_connection(void *arg, int fd, const struct sockaddr_in6 *client)
@@ -450,7 +444,8 @@ int http_open(struct http **out, const struct http_env *env, struct err *e)
 		MHD_OPTION_END);
 	if (!h->daemon) {
 		free(h);
-		return err_set(e, ERR_IO, "the HTTP library did not start");
+		return err_set(e, ERR_IO,
+			       "cannot start the HTTP server: libmicrohttpd failed to initialize");
 	}
 	info = MHD_get_daemon_info(h->daemon, MHD_DAEMON_INFO_EPOLL_FD);
 	AN(info);
@@ -474,7 +469,7 @@ void http_accept(struct http *h, int fd, const struct sockaddr_in6 *client, stru
 void http_flush(struct http *h)
 {
 	if (h->run_again)
-		run(h);
+		run_daemon(h);
 }
 
 uint32_t http_connections(const struct http *h)
@@ -489,11 +484,11 @@ uint64_t http_deadline_ms(const struct http *h)
 	return h->later_ms < h->deadline_ms ? h->later_ms : h->deadline_ms;
 }
 
-void http_later(struct http_req *r, uint64_t ms, void (*later)(struct http_req *))
+void http_later(struct http_req *r, uint64_t ms, void (*on_timer)(struct http_req *))
 {
 	struct http *h = r->server;
 
-	r->later = later;
+	r->later = on_timer;
 	r->later_ms = http_now_ms(r) + ms;
 	if (r->later_ms < h->later_ms)
 		h->later_ms = r->later_ms;
@@ -501,7 +496,7 @@ void http_later(struct http_req *r, uint64_t ms, void (*later)(struct http_req *
 
 bool http_gone(const struct http_req *r)
 {
-	const struct peer *p = peer_of(r->mc);
+	const struct peer *p = conn_of(r->mc);
 	char byte;
 	ssize_t n;
 
@@ -511,7 +506,7 @@ bool http_gone(const struct http_req *r)
 	return n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR);
 }
 
-static void laters(struct http *h, uint64_t now_ms)
+static void run_timers(struct http *h, uint64_t now_ms)
 {
 	h->later_ms = UINT64_MAX;
 	LIST_FOREACH(l, &h->reqs) {
@@ -521,7 +516,7 @@ static void laters(struct http *h, uint64_t now_ms)
 			continue;
 		if (r->later_ms <= now_ms || h->env->io->draining) {
 			r->later_ms = 0;
-			r->later(r); /* answers only wake it: it stays */
+			r->later(r); /* may respond, but cannot free the request */
 		}
 		if (r->later_ms && r->later_ms < h->later_ms)
 			h->later_ms = r->later_ms;
@@ -531,10 +526,10 @@ static void laters(struct http *h, uint64_t now_ms)
 void http_tick(struct http *h, uint64_t now_ms)
 {
 	if (h->later_ms <= now_ms || h->env->io->draining)
-		laters(h, now_ms);
-	/* Absolute deadlines to the second: cheap, and near enough. */
+		run_timers(h, now_ms);
+	/* Scanning the connection deadlines once per second is precise enough. */
 	if (h->look_ms <= now_ms || h->env->io->draining) {
-		h->look_ms = now_ms + LOOK_MS;
+		h->look_ms = now_ms + SCAN_INTERVAL_MS;
 		LIST_FOREACH(l, &h->peers) {
 			struct peer *p = container_of(l, struct peer, link);
 
@@ -547,7 +542,7 @@ void http_tick(struct http *h, uint64_t now_ms)
 			http_stream_look(container_of(l, struct http_req, link));
 	}
 	if (h->deadline_ms <= now_ms)
-		run(h);
+		run_daemon(h);
 	tls_proxy_tick(h->tls_proxy, now_ms);
 	peek_tick(h->peek, now_ms);
 }
@@ -564,8 +559,7 @@ void http_close(struct http *h)
 	if (!h)
 		return;
 	peek_queue_free(h->peek);
-	/* The library ends the process when it is stopped with suspended
-	 * connections: answer them first. */
+	/* MHD aborts if it is stopped with suspended connections, so resume them first. */
 	LIST_FOREACH(l, &h->reqs) {
 		struct http_req *r = container_of(l, struct http_req, link);
 
@@ -576,11 +570,11 @@ void http_close(struct http *h)
 			route_cancel(h->env->route, r->call);
 		r->call = NULL;
 		r->close = r->broken = true;
-		if (r->status) { /* in the middle of its answer */
+		if (r->status) { /* the response has already started */
 			http_wake(r);
 			continue;
 		}
-		http_problem(r, 503, "draining", "The server is going away", NULL);
+		http_problem(r, 503, "draining", "The server is shutting down", NULL);
 	}
 	h->closing = true; /* this last round must not suspend a connection again */
 	MHD_run(h->daemon);

@@ -1,5 +1,6 @@
-/* Requests, as the rest_*.c files see them: the HTTP library has parsed the head,
- * our own check has passed, the body is here whole, or comes in parts. */
+/* The interface for HTTP request handlers. A handler receives a request with a validated
+ * header, and responds exactly once, either immediately or from a later callback. All functions
+ * run on the gateway's event loop. */
 #ifndef QUIPU_GATEWAY_HTTP_HTTP_H
 #define QUIPU_GATEWAY_HTTP_HTTP_H
 
@@ -14,10 +15,10 @@
 #define HTTP_BODY_MESSAGE (192u << 10) /* a message and its keys in base64url */
 #define HTTP_PARAM_MAX 64
 #define HTTP_RATE_MIN 2048	 /* bytes per second that a streamed body must sustain */
-#define HTTP_SAY_MAX 512	 /* value of a field of the answer */
-#define HTTP_STREAM UINT32_MAX	 /* http_route.body: see http_body() */
-#define HTTP_BLOCK (128u << 10)	 /* of an answer that comes in parts */
-#define HTTP_PAST_MIN (8u << 20) /* still to come of a body, or in an answer: direct_io.c */
+#define HTTP_SAY_MAX 512	 /* bytes of a formatted response header value */
+#define HTTP_STREAM UINT32_MAX	 /* for http_route.body: see http_stream_body() */
+#define HTTP_BLOCK (128u << 10)	 /* block size of a streamed response */
+#define HTTP_PAST_MIN (8u << 20) /* smallest transfer that uses direct I/O */
 
 struct MHD_Connection;
 struct http_req;
@@ -28,74 +29,77 @@ struct http_req;
 
 struct http_route {
 	const char *method;
-	const char *path; /* one "{}" matches one segment */
-	/* Answers with http_reply() or http_problem(), now or later. */
+	const char *path; /* "{}" matches one segment, which is stored in r->param */
+	/* Responds with http_reply() or http_problem(), possibly after returning. */
 	void (*handle)(struct http_req *r);
-	uint8_t bearer; /* true or HTTP_SIGNED: needs an access token, r->claims */
-	uint32_t body;	/* needs a JSON body, of so many bytes at most; true:
-				    HTTP_BODY_SMALL; HTTP_STREAM: any body, in parts */
+	uint8_t bearer; /* true or HTTP_SIGNED if an access token is required */
+	/* Maximum size of the required JSON body. `false` means no body, `true` means
+	 * HTTP_BODY_SMALL, and HTTP_STREAM means a streamed body of any type. */
+	uint32_t body;
 };
 
 #define HTTP_REQ_MAGIC 0x68747270u
 
 struct http_req {
 	uint32_t magic;
-	struct list link; /* all requests of the gateway */
+	struct list link; /* in the server's list of requests */
 	struct http *server;
 	const struct http_env *env;
 	void *state;		   /* registered with the route: see http_add_routes() */
 	http_upgrade_cb *upgraded; /* NULL unless the route upgrades the connection */
 	struct MHD_Connection *mc;
 	const struct http_route *route;
-	char *target; /* raw */
+	char *target; /* before percent-decoding */
 	size_t target_len;
 	struct buf body, reply;
-	struct buf keep;       /* a handler's, for what it waits for */
-	struct buf fields;     /* http_say() */
-	uint64_t length;       /* of the body, as the head has it */
-	unsigned status;       /* 0: not answered yet */
-	const char *type;      /* of the reply */
-	unsigned retry_s;      /* Retry-After, 0: none */
-	char etag[24];	       /* ETag; empty: none */
-	struct limit limit_of; /* RateLimit: the one with the fewest permits left; no
-				    name: none was asked */
+	struct buf keep;   /* data that the handler keeps between callbacks */
+	struct buf fields; /* response headers from http_set_header() */
+	uint64_t length;   /* Content-Length of the request */
+	unsigned status;   /* 0 until the handler responds */
+	const char *type;  /* Content-Type of the response */
+	unsigned retry_s;  /* Retry-After, or 0 */
+	char etag[24];	   /* ETag, or empty */
+	/* The limit reported in the RateLimit headers. Its name is NULL if no limit was
+	 * checked. */
+	struct limit limit_of;
 	struct limit_left limit_left;
 	bool checked, delayed, begun, close, suspended, queued, upgrade, v10;
-	bool head;			    /* HEAD: a GET whose content stays here */
+	bool head;			    /* the method is HEAD */
 	const char *url, *method, *version; /* borrowed from the library */
-	/* budget.c */
+	/* Resource accounting (budget.c). */
 	struct http_usage *usage;     /* of the authenticated device, or NULL */
 	struct http_usage *transfers; /* of the client, if this is a media transfer */
 	uint64_t reserved;	      /* bytes reserved for the body */
-	/* stream.c */
+	/* Streaming (stream.c). */
 	uint8_t stream;
-	bool broken;	  /* its answer must not look like a whole one */
-	uint64_t left_ms; /* of its time, while it waits */
-	uint64_t got;	  /* of the body, by part() */
+	bool broken;	  /* the response must be cut off */
+	uint64_t left_ms; /* remaining timeout while the request is suspended */
+	uint64_t got;	  /* body bytes that on_data() has consumed */
 	size_t (*part)(struct http_req *r, const void *p, size_t n);
 	void (*end)(struct http_req *r);
-	ssize_t (*fill)(struct http_req *r, uint64_t at, void *to, size_t n);
+	ssize_t (*fill)(struct http_req *r, uint64_t offset, void *to, size_t n);
 	uint64_t fill_len;
-	/* direct_io.c */
+	/* Direct I/O (direct_io.c). */
 	void (*pass)(struct http_req *r);
-	uint64_t left; /* bytes that are still to pass */
+	uint64_t left; /* bytes still to be transferred */
 	void *poll;    /* uv_poll_t */
 	bool past;
 	char param[HTTP_PARAM_MAX];
-	char id[17]; /* request id: instance of problems */
+	char id[17]; /* request ID, also the `instance` of problem details */
 	struct token_claims claims;
 	uint64_t start_us;
-	/* What a handler waits for; cancelled with the request. */
+	/* The shard call in flight. It is cancelled if the request ends. */
 	struct route_call *call;
 	bool write_admitted; /* passed the byte rate check in rest_submit() */
-	void *aside;	     /* of a handler, gone with the request by `drop` */
+	void *aside;	     /* the handler's own data; cleanup() frees it when the request ends */
 	void (*drop)(struct http_req *r);
+	/* Variables that handlers may use freely between callbacks. */
 	struct result ack;
 	uint64_t account, from, to;
 	uint32_t n_devices, limit;
 	bool back;
-	uint64_t until_ms; /* long poll: answer by then */
-	uint64_t later_ms; /* call `later` then; 0: not */
+	uint64_t until_ms; /* deadline of a long poll */
+	uint64_t later_ms; /* when on_timer() is due, or 0 */
 	void (*later)(struct http_req *r);
 };
 
@@ -111,41 +115,63 @@ static inline uint64_t http_wall_ms(const struct http_req *r)
 	return clock_wall_ms(r->env->io->clock);
 }
 
-/* r->reply is the content. */
+/* Responds with r->reply as the body. `type` is the Content-Type or NULL, and is borrowed. */
 void http_reply(struct http_req *r, unsigned status, const char *type);
-/* A field of the answer, at most HTTP_SAY_MAX bytes of our own making. */
+
+/* Adds a response header. The value must be shorter than HTTP_HEADER_VALUE_MAX and must not
+ * contain unvalidated client input. */
 void http_say(struct http_req *r, const char *name, const char *fmt, ...)
 	__attribute__((format(printf, 3, 4)));
-/* The same of any length. */
+
+/* Like http_set_header(), for a value of any length. */
 void http_say_text(struct http_req *r, const char *name, const char *value);
-/* problem+json; detail may be NULL and say anything */
+
+/* Responds with problem details (RFC 9457) of type /problems/NAME. Only `detail`, which may be
+ * NULL, is escaped. */
 void http_problem(struct http_req *r, unsigned status, const char *name, const char *title,
 		  const char *detail);
-/* The same for an outcome of a shard (status.tbl). */
+
+/* Responds with the problem for a shard status code (ST_*). */
 void http_problem_status(struct http_req *r, int status);
-/* And with what the shard said of how to mend it. */
+
+/* Responds with the problem for a shard result, including extension fields such as the current
+ * devices. */
 void http_problem_result(struct http_req *r, const struct result *res);
-/* The problem of a status with more members: `more` is their JSON, "\"tries\":3". */
-void http_problem_extended(struct http_req *r, int status, const char *more, ...)
+
+/* Like http_problem_status(), with extension fields. `fields` is a format that yields JSON
+ * without the enclosing braces. */
+void http_problem_extended(struct http_req *r, int status, const char *fields, ...)
 	__attribute__((format(printf, 3, 4)));
-/* 429 with the bucket's name; there is a permit in `ms`. */
+
+/* Responds with 429 for the named limit. `ms` is the time until a retry can succeed. */
 void http_rate_limited(struct http_req *r, const char *bucket, uint64_t ms);
-/* A call that did not come through: 503 with the outcome. */
+
+/* Responds to a failed shard call: 500 for ERR_FORMAT, or else 503 with a field that states
+ * whether the command may have been applied. */
 void http_problem_route(struct http_req *r, int err);
-/* Query parameter; NULL when absent. */
+
+/* Returns a query parameter, or NULL if it is absent. */
 const char *http_arg(struct http_req *r, const char *name);
-/* Whole decimal number <= max; false: absent (then *v is untouched) or bad
- * (*bad is set). */
-bool http_arg_u64(struct http_req *r, const char *name, uint64_t max, uint64_t *v, bool *bad);
+
+/* Parses a decimal query parameter of at most `max`. Returns false and leaves *v unchanged if
+ * the parameter is absent or invalid. In the latter case it also sets *invalid, which the
+ * caller initializes to false. */
+bool http_arg_u64(struct http_req *r, const char *name, uint64_t max, uint64_t *v, bool *invalid);
+
+/* Returns a request header, or NULL if it is absent. */
 const char *http_field(struct http_req *r, const char *name);
-/* For a route that takes other permission too: r->claims of its token; false: answered. */
+
+/* Verifies the access token and fills r->claims, for routes on which the token is optional.
+ * Returns false after responding with an error. */
 bool http_bearer(struct http_req *r);
 /* Responds to invalid credentials: 401, or 429 if the address has failed too often. */
 void http_auth_failed(struct http_req *r, const char *detail);
 /* Returns the scheduler's key of the account or address that is charged for the request. */
 uint64_t http_client(const struct http_req *r);
-/* Reserves r->length bytes for a body that is kept in memory. Call at most once, and only
- * for HTTP_STREAM routes; for the others it has been done. false: 429 was sent. */
+
+/* Reserves r->length bytes for a body that is kept in memory. Call at most once, and only for
+ * HTTP_STREAM routes; the server reserves all other bodies. Returns false after responding with
+ * 429. */
 bool http_reserve_body(struct http_req *r);
 /* Takes one of the gateway's slots for media uploads and downloads until the request ends.
  * Returns false after responding with 429. Call at most once per request. */
@@ -156,50 +182,64 @@ void http_report_buffers(struct http_req *r);
 /* Frees r->body before the request ends. Handlers must not resize or free it themselves. */
 void http_release_body(struct http_req *r);
 
-/* The handler of an HTTP_STREAM route is called with the head.  It answers, which ends the
- * connection where a body would follow, or says now or later who takes the body:
- *	part()  says how many of the n bytes it took; fewer: no more until http_more()
- *	end()   all of it has come; answers, now or later
- * An answer out of part() or between two: the rest is thrown away, or, where it is long,
- * the connection ends without one.  Who sends nothing for IO_BODY_TIMEOUT_MS, or less than
- * HTTP_RATE_MIN bytes a second for longer, is cut off; r->drop hears of it. */
-void http_body(struct http_req *r, size_t (*part)(struct http_req *r, const void *p, size_t n),
-	       void (*end)(struct http_req *r));
-/* The same for who can read a socket: of a body that is HTTP_PAST_MIN longer than its first
- * part the rest comes by pass(), which has up to r->left bytes read from http_socket(), on
- * whatever thread, and has http_passed() called on the loop: n bytes have come; `gone`: and
- * no more will.  Then comes pass() again when there are some, or end(), or the connection's
- * end.  The answer ends it too.  The descriptor is the library's: a copy outlives it. */
-void http_body_past(struct http_req *r, void (*pass)(struct http_req *r));
+/* Accepts the body of an HTTP_STREAM route, whose handler runs as soon as the header arrives.
+ * If the handler responds instead, a connection with a pending body is closed.
+ *
+ * on_data() returns how many of the n bytes it consumed. If that is fewer than n, delivery
+ * pauses until http_stream_resume(). on_end() runs after the last byte and must lead to a
+ * response. After an earlier response, the rest of a small body is discarded, and a large body
+ * causes the connection to close without the response.
+ *
+ * A client that stalls for IO_BODY_TIMEOUT_MS or stays below HTTP_RATE_MIN is disconnected, and
+ * r->cleanup runs. */
+void http_body(struct http_req *r, size_t (*on_data)(struct http_req *r, const void *p, size_t n),
+	       void (*on_end)(struct http_req *r));
+
+/* Enables direct I/O for a streamed body. If at least HTTP_DIRECT_MIN bytes remain after an
+ * on_data() call, transfer() takes over. It reads up to r->remaining bytes from http_socket(),
+ * on any thread, and then calls http_transferred() on the event loop. This repeats until
+ * on_end() runs or the client disconnects. The connection closes after the response. */
+void http_body_past(struct http_req *r, void (*transfer)(struct http_req *r));
+
+/* Returns the request's socket. A thread that may outlive the request must use a duplicate. */
 int http_socket(const struct http_req *r);
-void http_passed(struct http_req *r, uint64_t n, bool gone);
-/* An answer of `len` bytes by parts: fill() puts the next ones, those from `at` on, and
- * says how many; 0: there are none until http_more(); -1: it cannot go on, which ends the
- * connection. */
+
+/* Reports that transfer() has moved n bytes, and whether it encountered EOF or an error. */
+void http_passed(struct http_req *r, uint64_t n, bool disconnected);
+
+/* Responds with a streamed body of `len` bytes. fill() writes up to n bytes from `offset` on
+ * and returns their number. It returns 0 to pause until http_stream_resume(), or -1 to close
+ * the connection. */
 void http_reply_parts(struct http_req *r, unsigned status, const char *type, uint64_t len,
-		      ssize_t (*fill)(struct http_req *r, uint64_t at, void *to, size_t n));
+		      ssize_t (*fill)(struct http_req *r, uint64_t offset, void *to, size_t n));
+
+/* Resumes a paused request or response body. */
 void http_more(struct http_req *r);
-/* The same for who can write to a socket, for answers of HTTP_PAST_MIN and more: pass() has
- * up to r->left bytes written to http_socket(), and as above http_passed() called.  The
- * connection ends with it. */
+
+/* Responds to a suspended request with `len` bytes through direct I/O. transfer() writes up to
+ * r->remaining bytes to http_socket() and calls http_transferred(). The connection closes
+ * afterwards. */
 void http_reply_past(struct http_req *r, unsigned status, const char *type, uint64_t len,
-		     void (*pass)(struct http_req *r));
+		     void (*transfer)(struct http_req *r));
 
 /* Writes the key under which per-address limits count the client, resolved through any
  * trusted proxies. Clients that a proxy fails to identify share a key. Returns false if
  * the client is exempt: it is on loopback and the gateway is not behind a proxy. */
 bool http_address(const struct http_req *r, uint8_t out[8]);
-/* True if the client is known to be on this machine or on a private network. */
+
+/* True if the client is known to be on loopback or on a private network. */
 bool http_client_is_private(struct http_req *r);
 
-/* Have `later` called after `ms`, when the gateway drains at once. */
-void http_later(struct http_req *r, uint64_t ms, void (*later)(struct http_req *r));
+/* Calls on_timer() after `ms`, or as soon as the gateway starts draining. A request has one
+ * timer. */
+void http_later(struct http_req *r, uint64_t ms, void (*on_timer)(struct http_req *r));
 
-/* The client has left, or at least ended its side: the library does not look while
- * a request waits. */
+/* True if the client has closed its side. The library does not detect this for a suspended
+ * request. */
 bool http_gone(const struct http_req *r);
 
-/* http.c, for gateway/ws/handshake.c: answer with 101 and hand the socket to conn_open(). */
+/* Responds with 101 and the given Sec-WebSocket-Accept and Sec-WebSocket-Protocol values. The
+ * socket then passes to the route's upgrade callback. */
 void http_upgrade(struct http_req *r, const char *accept, const char *protocol);
 
 #endif

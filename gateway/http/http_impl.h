@@ -1,4 +1,4 @@
-/* Insides of HTTP (gateway/http*.c), which are all that see the library. */
+/* Private declarations of the HTTP server. Only gateway/http/ uses libmicrohttpd (MHD). */
 #ifndef QUIPU_GATEWAY_HTTP_HTTP_IMPL_H
 #define QUIPU_GATEWAY_HTTP_HTTP_IMPL_H
 
@@ -7,7 +7,7 @@
 #include <microhttpd.h>
 #include <uv.h>
 
-#define MHD_MEMORY (16u << 10) /* per connection: head and reply head */
+#define MHD_MEMORY (16u << 10) /* per connection, for the request and response headers */
 
 #define ROUTE_TABLES_MAX 32
 
@@ -29,13 +29,13 @@ struct http {
 	struct list peers, reqs;
 	struct map usage; /* hash of a device -> struct http_usage */
 	uint32_t n_peers, n_transfers;
-	uint64_t deadline_ms; /* the library's */
-	uint64_t later_ms;    /* earliest of all requests' */
-	uint64_t look_ms;     /* next look at the peers' deadlines */
+	uint64_t deadline_ms; /* when MHD must run next */
+	uint64_t later_ms;    /* earliest request timer */
+	uint64_t look_ms;     /* next scan of the connection deadlines */
 	bool tls, run_again, closing;
 };
 
-/* One connection that MHD holds. */
+/* A connection that MHD owns. */
 struct peer {
 	struct list link;
 	struct http *h;
@@ -47,21 +47,23 @@ struct peer {
 	uint64_t address; /* scheduler key of the latest request's client address */
 };
 
-/* http.c */
-struct peer *http_peer(const struct http_req *r); /* NULL: its socket is gone */
-/* Ask the library for nothing until http_wake(). */
+/* Returns the request's connection, or NULL if it has been closed. */
+struct peer *http_peer(const struct http_req *r);
+/* Suspends the connection, and pauses its timeout, until http_resume(). */
 enum MHD_Result http_wait(struct http_req *r);
 void http_wake(struct http_req *r);
 
-/* dispatch.c: all that can be refused without the body; else r->route is set. */
+/* Validates the header, sets r->route and verifies the token. Responds if any step fails. */
 void http_head(struct http_req *r, const char *url, const char *method, const char *version);
+
+/* Returns the route's body size limit in bytes. */
 size_t http_body_max(const struct http_route *t);
 
-/* address.c: charges a proxy's connection to the client of its first request
- * (gateway.connect_burst). Returns false after responding with 429. */
+/* Charges a proxy's connection to the client of its first request (gateway.connect_burst).
+ * Returns false after responding with 429. */
 bool http_admit_proxied(struct http_req *r, const char *path);
 
-/* budget.c. Charges the request to the device in r->claims; false: it was rejected. */
+/* Charges the request to the device in r->claims. Returns false after responding with an error. */
 bool http_admit_device(struct http_req *r);
 void http_release_budget(struct http_req *r);
 /* Called before a rejection that closes the connection. If the client has had many, schedules
@@ -69,23 +71,26 @@ void http_release_budget(struct http_req *r);
  * This slows down clients that reconnect at once. */
 bool http_delay_rejection(struct http_req *r);
 
-/* response.c: the answer that r holds goes to the library. */
+/* Passes the request's response to MHD. */
 enum MHD_Result http_queue(struct http_req *r);
-/* The same as bytes, for a connection that ends with it. */
+
+/* Appends the response to `out`, with "Connection: close", for sending without MHD. */
 void http_answer_text(struct http_req *r, struct buf *out);
 void http_add(struct MHD_Response *resp, const char *name, const char *value);
 
-/* stream.c: a call of the library for a route whose body is HTTP_STREAM; and the
- * content of an answer that comes in parts. */
-void http_stream_begin(struct http_req *r); /* calls the handler with the header */
+/* Runs the handler of an HTTP_STREAM route once the header has been validated. */
+void http_stream_begin(struct http_req *r);
+/* Handles a call from MHD for an HTTP_STREAM route. */
 enum MHD_Result http_stream(struct http_req *r, const char *data, size_t *size);
-struct MHD_Response *http_stream_answer(struct http_req *r);
-void http_stream_look(struct http_req *r); /* once a second */
 
-/* direct_io.c: bodies that the library does not see. */
+/* Creates a response whose body comes from r->fill. */
+struct MHD_Response *http_stream_answer(struct http_req *r);
+void http_stream_look(struct http_req *r); /* call once per second */
+
+/* True if the rest of the request body should use direct I/O, which http_direct_begin() starts. */
 bool http_goes_past(struct http_req *r);
 enum MHD_Result http_past(struct http_req *r);
-void http_past_end(struct http_req *r); /* with its answer, if there is one */
+void http_past_end(struct http_req *r); /* Sends any pending response and shuts the socket down. */
 void http_past_free(struct http_req *r);
 
 #endif

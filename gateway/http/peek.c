@@ -1,13 +1,6 @@
-/* A look at the first head of a connection before the HTTP parser gets it: what the
- * parser refuses itself it refuses in HTML, and everything else here speaks
- * problem+json.
- *
- *	plain: the bytes are looked at in the socket (MSG_PEEK) and stay there
- *	TLS:   the bridge has them and asks peek_reject()
- *
- * One look, when the first bytes are here.  A head that comes in pieces goes to the
- * parser, as do later requests of the connection: they are refused there, with the
- * same status. */
+/* Validates the first request header of a connection. Plaintext sockets are inspected with
+ * MSG_PEEK, which leaves the bytes for libmicrohttpd. For TLS, the proxy passes the decrypted
+ * bytes to peek_reject(). */
 #include "gateway/http/peek.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -21,7 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#define PEEK_LINGER_MS 2000 /* who was refused may read why until then */
+#define PEEK_LINGER_MS 2000 /* time for a rejected client to read the response */
 
 struct peek_queue {
 	struct io_context *io;
@@ -35,13 +28,13 @@ struct peek {
 	struct peek_queue *queue;
 	struct sched_conn sched; /* so that silent connections can be evicted */
 	int fd;
-	bool refused;
+	bool rejected;
 	uint64_t deadline_ms;
 	struct sockaddr_in6 addr;
 	uv_poll_t poll;
 };
 
-/* ---- the refusal -------------------------------------------------------------- */
+/* ---- the error response ------------------------------------------------------------------ */
 
 static void put_date(struct buf *out, uint64_t wall_ms)
 {
@@ -54,15 +47,15 @@ static void put_date(struct buf *out, uint64_t wall_ms)
 	buf_printf(out, "Date: %s\r\n", text);
 }
 
-static const char *phrase(unsigned status)
+static const char *reason_phrase(unsigned status)
 {
 	return status == 431 ? "Request Header Fields Too Large" :
 	       status == 505 ? "HTTP Version Not Supported" :
 			       "Bad Request";
 }
 
-static void put_refusal(struct io_context *io, bool tls, const char *p, size_t n, unsigned status,
-			const char *why, struct buf *out)
+static void put_error_response(struct io_context *io, bool tls, const char *p, size_t n,
+			       unsigned status, const char *reason, struct buf *out)
 {
 	struct buf body = BUF_INIT;
 	uint64_t id = rand_u64(io->rand);
@@ -71,11 +64,11 @@ static void put_refusal(struct io_context *io, bool tls, const char *p, size_t n
 	snprintf(label, sizeof label, "%u", status);
 	metric_add_label(M_HTTP_REQUESTS, label, 1);
 	buf_printf(&body,
-		   "{\"type\":\"/problems/bad-request\",\"title\":\"Malformed "
-		   "request head\",\"status\":%u,\"detail\":\"%s\","
-		   "\"instance\":\"%016" PRIx64 "\"}",
-		   status, why, id);
-	buf_printf(out, "HTTP/1.1 %u %s\r\nConnection: close\r\n", status, phrase(status));
+		   "{\"type\":\"/problems/bad-request\",\"title\":\"Malformed request "
+		   "header\","
+		   "\"status\":%u,\"detail\":\"%s\",\"instance\":\"%016" PRIx64 "\"}",
+		   status, reason, id);
+	buf_printf(out, "HTTP/1.1 %u %s\r\nConnection: close\r\n", status, reason_phrase(status));
 	put_date(out, clock_wall_ms(io->clock));
 	buf_printf(out,
 		   "Content-Type: application/problem+json\r\n"
@@ -94,23 +87,23 @@ static void put_refusal(struct io_context *io, bool tls, const char *p, size_t n
 bool peek_reject(struct io_context *io, bool tls, const void *p, size_t n, struct buf *out)
 {
 	unsigned status;
-	const char *why;
+	const char *reason;
 
-	if (head_look(p, n, &status, &why) != HEAD_BAD)
+	if (head_look(p, n, &status, &reason) != HEAD_BAD)
 		return false;
-	put_refusal(io, tls, p, n, status, why, out);
+	put_error_response(io, tls, p, n, status, reason, out);
 	return true;
 }
 
-/* ---- plain sockets -------------------------------------------------------------- */
+/* ---- plaintext sockets ------------------------------------------------------------------- */
 
 static void on_closed(uv_handle_t *h)
 {
 	free(h->data);
 }
 
-/* The descriptor goes on elsewhere, if it is not -1 by now. */
-static void peek_end(struct peek *k)
+/* Also closes the socket, unless the caller has taken it and set k->fd to -1. */
+static void close_peek(struct peek *k)
 {
 	list_remove(&k->link);
 	sched_remove(&k->queue->io->sched, &k->sched);
@@ -122,40 +115,42 @@ static void peek_end(struct peek *k)
 	k->fd = -1;
 }
 
-static void hand_over(struct peek *k)
+static void forward_socket(struct peek *k)
 {
 	int fd = k->fd;
 
 	k->fd = -1;
-	peek_end(k);
+	close_peek(k);
 	k->queue->next(k->queue->arg, fd, &k->addr);
 }
 
-/* A socket that is closed with unread bytes would take the answer along. */
-static void refuse(struct peek *k, const struct buf *answer)
+/* Sends the response and half-closes. close() with unread input would send a reset and could
+ * discard the response. */
+static void reject_socket(struct peek *k, const struct buf *response)
 {
-	k->refused = true;
+	k->rejected = true;
 	k->deadline_ms = clock_ms(k->queue->io->clock) + PEEK_LINGER_MS;
-	/* An empty socket takes so little whole. */
-	if (send(k->fd, answer->data, answer->len, MSG_NOSIGNAL) < 0 || shutdown(k->fd, SHUT_WR))
-		peek_end(k);
+	/* The response is small enough for a single write. */
+	if (send(k->fd, response->data, response->len, MSG_NOSIGNAL) < 0 ||
+	    shutdown(k->fd, SHUT_WR))
+		close_peek(k);
 }
 
-static void on_first(struct peek *k)
+static void on_first_bytes(struct peek *k)
 {
 	struct peek_queue *queue = k->queue;
-	struct buf answer = BUF_INIT;
+	struct buf response = BUF_INIT;
 	ssize_t n = recv(k->fd, queue->io->read_buf, IO_READ_MAX, MSG_PEEK);
 
 	if (n < 0 && (errno == EAGAIN || errno == EINTR))
 		return;
 	if (n <= 0)
-		peek_end(k);
-	else if (peek_reject(queue->io, false, queue->io->read_buf, (size_t)n, &answer))
-		refuse(k, &answer);
+		close_peek(k);
+	else if (peek_reject(queue->io, false, queue->io->read_buf, (size_t)n, &response))
+		reject_socket(k, &response);
 	else
-		hand_over(k);
-	buf_release(&answer);
+		forward_socket(k);
+	buf_release(&response);
 }
 
 static void on_poll(uv_poll_t *p, int status, int events)
@@ -165,21 +160,21 @@ static void on_poll(uv_poll_t *p, int status, int events)
 
 	(void)events;
 	if (status < 0) {
-		peek_end(k);
+		close_peek(k);
 		return;
 	}
-	if (!k->refused) {
-		on_first(k);
+	if (!k->rejected) {
+		on_first_bytes(k);
 		return;
 	}
 	n = recv(k->fd, k->queue->io->read_buf, IO_READ_MAX, 0);
 	if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR))
-		peek_end(k);
+		close_peek(k);
 }
 
 static void on_evict(struct sched_conn *sc)
 {
-	peek_end(container_of(sc, struct peek, sched));
+	close_peek(container_of(sc, struct peek, sched));
 }
 
 static const struct sched_ops peek_sched_ops = { .evict = on_evict };
@@ -215,14 +210,14 @@ void peek_tick(struct peek_queue *queue, uint64_t now_ms)
 	LIST_FOREACH_SAFE(l, &queue->peeks) {
 		struct peek *k = container_of(l, struct peek, link);
 
-		if (k->deadline_ms <= now_ms || (queue->io->draining && !k->refused))
-			peek_end(k);
+		if (k->deadline_ms <= now_ms || (queue->io->draining && !k->rejected))
+			close_peek(k);
 	}
 }
 
 void peek_queue_free(struct peek_queue *queue)
 {
 	while (!list_empty(&queue->peeks))
-		peek_end(container_of(queue->peeks.next, struct peek, link));
+		close_peek(container_of(queue->peeks.next, struct peek, link));
 	free(queue);
 }

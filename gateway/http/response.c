@@ -1,4 +1,5 @@
-/* Answers: what handlers say, and the fields that all of them have. */
+/* Builds HTTP responses, including the common headers and problem details (RFC 9457), and
+ * provides access to request headers and query parameters. */
 #include "gateway/http/http_impl.h"
 #include "base/assert.h"
 #include "base/metric.h"
@@ -24,28 +25,27 @@ void http_add(struct MHD_Response *resp, const char *name, const char *value)
 	AN(MHD_add_response_header(resp, name, value) == MHD_YES);
 }
 
-static unsigned seconds(uint64_t ms)
+static unsigned ceil_seconds(uint64_t ms)
 {
 	return (unsigned)((ms + 999) / 1000);
 }
 
-/* draft-ietf-httpapi-ratelimit-headers-10: how much there is in how long, and what is
- * left of it until when. */
-static void add_limit(struct MHD_Response *resp, const struct http_req *r)
+/* Adds the RateLimit headers of draft-ietf-httpapi-ratelimit-headers-10. */
+static void add_rate_limit_headers(struct MHD_Response *resp, const struct http_req *r)
 {
 	const struct limit *b = &r->limit_of;
 	char text[96];
 
 	snprintf(text, sizeof text, "\"%s\";q=%u;w=%u", b->name, b->burst,
-		 seconds(b->burst * b->each_ms));
+		 ceil_seconds(b->burst * b->each_ms));
 	http_add(resp, "RateLimit-Policy", text);
 	snprintf(text, sizeof text, "\"%s\";r=%u;t=%u", b->name, r->limit_left.permits,
-		 seconds(r->limit_left.full_ms));
+		 ceil_seconds(r->limit_left.full_ms));
 	http_add(resp, "RateLimit", text);
 }
 
-/* Name, zero, value, zero; and so on. */
-static bool said(const struct http_req *r, const char *name)
+/* r->headers holds alternating names and values, each terminated by NUL. */
+static bool has_response_header(const struct http_req *r, const char *name)
 {
 	const char *p = (const char *)r->fields.data, *end = p + r->fields.len;
 
@@ -77,7 +77,7 @@ void http_say_text(struct http_req *r, const char *name, const char *value)
 	buf_put(&r->fields, value, strlen(value) + 1);
 }
 
-static void add_fields(struct MHD_Response *resp, const struct http_req *r)
+static void add_handler_headers(struct MHD_Response *resp, const struct http_req *r)
 {
 	const char *p = (const char *)r->fields.data, *end = p + r->fields.len;
 
@@ -88,11 +88,11 @@ static void add_fields(struct MHD_Response *resp, const struct http_req *r)
 		http_add(resp, name, p);
 		p += strlen(p) + 1;
 	}
-	if (!said(r, MHD_HTTP_HEADER_CACHE_CONTROL))
+	if (!has_response_header(r, MHD_HTTP_HEADER_CACHE_CONTROL))
 		http_add(resp, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
 }
 
-static void add_common(struct MHD_Response *resp, const struct http_req *r)
+static void add_common_headers(struct MHD_Response *resp, const struct http_req *r)
 {
 	http_add(resp, "X-Content-Type-Options", "nosniff");
 	http_add(resp, "X-Request-Id", r->id);
@@ -106,7 +106,7 @@ static void add_common(struct MHD_Response *resp, const struct http_req *r)
 		http_add(resp, MHD_HTTP_HEADER_CONNECTION, "close");
 }
 
-static struct MHD_Response *answer(struct http_req *r)
+static struct MHD_Response *build_response(struct http_req *r)
 {
 	struct MHD_Response *resp;
 	char num[16];
@@ -120,8 +120,8 @@ static struct MHD_Response *answer(struct http_req *r)
 	AN(resp);
 	if (r->type)
 		http_add(resp, MHD_HTTP_HEADER_CONTENT_TYPE, r->type);
-	add_fields(resp, r);
-	add_common(resp, r);
+	add_handler_headers(resp, r);
+	add_common_headers(resp, r);
 	if (r->status == 401)
 		http_add(resp, MHD_HTTP_HEADER_WWW_AUTHENTICATE, "Bearer");
 	if (r->status == 426) {
@@ -133,7 +133,7 @@ static struct MHD_Response *answer(struct http_req *r)
 		http_add(resp, MHD_HTTP_HEADER_RETRY_AFTER, num);
 	}
 	if (r->limit_of.name)
-		add_limit(resp, r);
+		add_rate_limit_headers(resp, r);
 	if (r->etag[0])
 		http_add(resp, MHD_HTTP_HEADER_ETAG, r->etag);
 	metric_add_label(M_HTTP_REQUESTS, status_name(r->status), 1);
@@ -145,12 +145,12 @@ enum MHD_Result http_queue(struct http_req *r)
 	struct MHD_Response *resp;
 	enum MHD_Result rv;
 
-	/* An oversized head can leave the library no buffer space for a response. */
+	/* An oversized header can leave the library no buffer space for a response. */
 	if (r->status == 431) {
 		http_past_end(r);
 		return MHD_NO;
 	}
-	resp = answer(r);
+	resp = build_response(r);
 	r->queued = true;
 	http_report_buffers(r);
 	rv = MHD_queue_response(r->mc, r->status, resp);
@@ -158,28 +158,29 @@ enum MHD_Result http_queue(struct http_req *r)
 	return rv;
 }
 
-static enum MHD_Result put_field(void *cls, enum MHD_ValueKind kind, const char *name,
-				 const char *value)
+static enum MHD_Result put_header(void *cls, enum MHD_ValueKind kind, const char *name,
+				  const char *value)
 {
 	(void)kind;
 	buf_printf(cls, "%s: %s\r\n", name, value);
 	return MHD_YES;
 }
 
-/* Date is the one field that the library adds when it sends (RFC 9110, 6.6.1). */
+/* The library normally adds Date (RFC 9110 section 6.6.1) and Content-Length while sending, so
+ * they are added explicitly here. */
 void http_answer_text(struct http_req *r, struct buf *out)
 {
 	struct MHD_Response *resp;
 	char date[32];
 
 	r->close = true;
-	resp = answer(r);
+	resp = build_response(r);
 	tus_date(date, http_wall_ms(r));
 	buf_printf(out, "HTTP/1.1 %u %s\r\nDate: %s\r\n", r->status,
 		   MHD_get_reason_phrase_for(r->status), date);
-	MHD_get_response_headers(resp, put_field, out);
+	MHD_get_response_headers(resp, put_header, out);
 	MHD_destroy_response(resp);
-	if (r->status != 204) /* which has no content, and says nothing of it */
+	if (r->status != 204) /* a 204 response must not have a Content-Length */
 		buf_printf(out, "Content-Length: %" PRIu64 "\r\n",
 			   r->fill_len ? r->fill_len : r->reply.len);
 	buf_puts(out, "\r\n");
@@ -194,7 +195,7 @@ void http_reply(struct http_req *r, unsigned status, const char *type)
 	http_wake(r);
 }
 
-/* Names and titles are our own, details may quote what came in. */
+/* Appends a JSON string. Details may quote client input, so unprintable bytes are replaced. */
 static void put_quoted(struct buf *b, const char *s)
 {
 	buf_u8(b, '"');
@@ -259,7 +260,7 @@ void http_problem_route(struct http_req *r, int err)
 	buf_clear(&r->reply);
 	buf_printf(&r->reply,
 		   "{\"type\":\"/problems/unavailable\",\"title\":"
-		   "\"The shard has no leader to answer\",\"status\":503,"
+		   "\"The shard leader is unavailable\",\"status\":503,"
 		   "\"outcome\":\"%s\",\"instance\":\"%s\"}",
 		   unknown ? "unknown" : "none", r->id);
 	r->retry_s = 1;
@@ -276,7 +277,7 @@ const char *http_arg(struct http_req *r, const char *name)
 	return MHD_lookup_connection_value(r->mc, MHD_GET_ARGUMENT_KIND, name);
 }
 
-bool http_arg_u64(struct http_req *r, const char *name, uint64_t max, uint64_t *v, bool *bad)
+bool http_arg_u64(struct http_req *r, const char *name, uint64_t max, uint64_t *v, bool *invalid)
 {
 	const char *s = http_arg(r, name);
 	uint64_t n = 0;
@@ -284,31 +285,31 @@ bool http_arg_u64(struct http_req *r, const char *name, uint64_t max, uint64_t *
 	if (!s)
 		return false;
 	if (!*s || strlen(s) > 16)
-		*bad = true;
-	for (; *s && !*bad; s++) {
+		*invalid = true;
+	for (; *s && !*invalid; s++) {
 		if (*s < '0' || *s > '9')
-			*bad = true;
+			*invalid = true;
 		else
 			n = n * 10 + (uint64_t)(*s - '0');
 	}
 	if (n > max)
-		*bad = true;
-	if (*bad)
+		*invalid = true;
+	if (*invalid)
 		return false;
 	*v = n;
 	return true;
 }
 
-void http_problem_extended(struct http_req *r, int status, const char *more, ...)
+void http_problem_extended(struct http_req *r, int status, const char *fields, ...)
 {
 	va_list ap;
 	char text[256];
 
-	va_start(ap, more);
-	vsnprintf(text, sizeof text, more, ap);
+	va_start(ap, fields);
+	vsnprintf(text, sizeof text, fields, ap);
 	va_end(ap);
 	http_problem_status(r, status);
-	/* Nothing has been sent yet: the answer leaves when the handler is back. */
+	/* The body can still be extended, because it is not sent until the handler returns. */
 	AN(r->reply.len && r->reply.data[r->reply.len - 1] == '}');
 	r->reply.len--;
 	buf_printf(&r->reply, ",%s}", text);

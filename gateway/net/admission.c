@@ -1,3 +1,4 @@
+/* Limits the rate of new connections per client address. */
 #include "gateway/net/admission.h"
 
 #include <string.h>

@@ -1,5 +1,5 @@
-/* The acceptor.  One listening socket per process: the port in use by somebody
- * else must be an error, so SO_REUSEPORT waits until several loops share it. */
+/* Accepts client connections. SO_REUSEPORT is deliberately not set, so that startup fails if
+ * another process is using the port. */
 #include "gateway/net/listen.h"
 #include "base/os/addr.h"
 #include "base/alloc.h"
@@ -33,7 +33,7 @@ struct listener {
 	uint64_t resume_ms; /* end of a pause in accepting, or UINT64_MAX */
 };
 
-static void refuse_socket(int fd)
+static void reject_socket(int fd)
 {
 	metric_add(M_CONNECTIONS_REJECTED, 1);
 	close(fd);
@@ -45,10 +45,11 @@ static void admit_socket(void *arg, int fd, const struct sockaddr_in6 *sa)
 	const struct in6_addr *client = &sa->sin6_addr;
 	int one = 1;
 
-	/* http_admit_proxied() charges a hidden client once a request identifies it. */
+	/* For a client behind a proxy, http_admit_proxied() applies the limit once a request
+	 * identifies the client. */
 	if (!admit_hides_client(l->admit, client) && admit_limits_apply(l->admit, client) &&
 	    !admit_connect(l->admit, client, clock_ms(l->io->clock))) {
-		refuse_socket(fd);
+		reject_socket(fd);
 		return;
 	}
 	metric_add(M_CONNECTIONS_ACCEPTED, 1);
@@ -62,7 +63,7 @@ static void on_accepted(struct listener *l, int fd, const struct sockaddr *sa)
 				     .sin6_addr = ipaddr_from_sockaddr(sa) };
 
 	if (io_slots_used(l->io) >= l->conf->gateway.max_connections)
-		refuse_socket(fd);
+		reject_socket(fd);
 	else if (l->conf->gateway.proxy_protocol &&
 		 cidr_list_contains(&l->admit->trusted, &peer.sin6_addr))
 		proxy_read_header(l->proxy, fd);
@@ -70,7 +71,7 @@ static void on_accepted(struct listener *l, int fd, const struct sockaddr *sa)
 		admit_socket(l, fd, &peer);
 }
 
-static void on_listener(uv_poll_t *p, int status, int events)
+static void on_readable(uv_poll_t *p, int status, int events)
 {
 	struct listener *l = p->data;
 	unsigned i;
@@ -88,8 +89,7 @@ static void on_listener(uv_poll_t *p, int status, int events)
 			continue;
 		}
 		if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
-			/* The backlog stays readable: look away for a while
-			 * instead of spinning. */
+			/* The socket stays readable, so pause to avoid a busy loop. */
 			log_event(LOG_WARN, "accept_failed", "error=%s", strerror(errno));
 			metric_add(M_CONNECTIONS_REJECTED, 1);
 			uv_poll_stop(&l->poll);
@@ -100,7 +100,8 @@ static void on_listener(uv_poll_t *p, int status, int events)
 	}
 }
 
-static int bind_one(struct listener *l, const struct addrinfo *ai, const char *text, struct err *e)
+static int bind_address(struct listener *l, const struct addrinfo *ai, const char *text,
+			struct err *e)
 {
 	union {
 		struct sockaddr sa;
@@ -112,13 +113,13 @@ static int bind_one(struct listener *l, const struct addrinfo *ai, const char *t
 	int fd = socket(ai->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 
 	if (fd < 0)
-		return err_errno(e, errno, "gateway.listen %s", text);
+		return err_errno(e, errno, "cannot create a socket for gateway.listen %s", text);
 	setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one);
 	if (ai->ai_family == AF_INET6)
 		setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &one, sizeof one);
 	if (bind(fd, ai->ai_addr, ai->ai_addrlen) || listen(fd, 4096) ||
 	    getsockname(fd, &bound.sa, &len)) {
-		rv = err_errno(e, errno, "gateway.listen %s", text);
+		rv = err_errno(e, errno, "cannot bind gateway.listen %s", text);
 		close(fd);
 		return rv;
 	}
@@ -141,15 +142,16 @@ static int open_socket(struct listener *l, struct err *e)
 		return err_wrap(e, "gateway.listen");
 	if (!l->conf->gateway.tls_cert[0] && !l->conf->gateway.insecure && !addr_is_loopback(&a))
 		return err_set(e, ERR_CONFIG,
-			       "gateway.listen %s: plain HTTP only on loopback; "
-			       "set gateway.tls_cert and tls_key, or "
+			       "cannot use gateway.listen %s: plain HTTP is allowed only on "
+			       "loopback; set gateway.tls_cert and gateway.tls_key, or set "
 			       "gateway.insecure behind a TLS proxy",
 			       text);
 	snprintf(port, sizeof port, "%u", a.port);
 	rv = getaddrinfo(a.host, port, &hints, &list);
 	if (rv)
-		return err_set(e, ERR_CONFIG, "gateway.listen %s: %s", text, gai_strerror(rv));
-	rv = bind_one(l, list, text, e);
+		return err_set(e, ERR_CONFIG, "cannot resolve gateway.listen %s: %s", text,
+			       gai_strerror(rv));
+	rv = bind_address(l, list, text, e);
 	freeaddrinfo(list);
 	return rv;
 }
@@ -170,7 +172,7 @@ int listener_open(struct listener **out, struct io_context *io, const struct con
 	l->proxy = proxy_reader_new(io, admit_socket, l);
 	AZ(uv_poll_init(io->loop, &l->poll, l->fd));
 	l->poll.data = l;
-	uv_poll_start(&l->poll, UV_READABLE, on_listener);
+	uv_poll_start(&l->poll, UV_READABLE, on_readable);
 	*out = l;
 	return 0;
 }
@@ -191,7 +193,7 @@ void listener_tick(struct listener *l, uint64_t now_ms)
 	if (l->resume_ms > now_ms)
 		return;
 	l->resume_ms = UINT64_MAX;
-	uv_poll_start(&l->poll, UV_READABLE, on_listener);
+	uv_poll_start(&l->poll, UV_READABLE, on_readable);
 }
 
 static void on_closed(uv_handle_t *handle)

@@ -1,3 +1,4 @@
+/* Reads PROXY protocol headers from non-blocking sockets. proxy_decode.c parses them. */
 #include "gateway/net/proxy.h"
 #include "base/alloc.h"
 #include "base/assert.h"

@@ -1,3 +1,4 @@
+/* Parses X-Forwarded-For headers and PROXY protocol version 2 headers. */
 #include "gateway/net/proxy_decode.h"
 
 #include <string.h>

@@ -1,3 +1,4 @@
+/* Encrypts and decrypts the traffic of an upgraded connection. */
 #include "gateway/net/tls_conn.h"
 #include "base/alloc.h"
 #include "base/err.h"
@@ -7,7 +8,7 @@
 #include <stdlib.h>
 #include <sys/socket.h>
 
-#define SENT_KEEP (256u << 10) /* bytes in front of `sent` */
+#define COMPACT_THRESHOLD (256u << 10) /* bytes already sent before `out` is compacted */
 
 struct tlsconn *tlsconn_new(struct tls *tls, struct buf *out)
 {
@@ -36,63 +37,62 @@ bool tlsconn_open(struct tlsconn *t, const void *p, size_t n, struct buf *plain)
 	if (rv == ERR_CLOSED) {
 		t->eof = true;
 	} else if (rv) {
-		log_event(LOG_DEBUG, "tls_handshake_failed", "why=%s", log_quote(e.msg));
+		log_event(LOG_DEBUG, "tls_handshake_failed", "reason=%s", log_quote(e.msg));
 		return false;
 	}
 	return true;
 }
 
-/* As much of p as the socket takes; -1: it is broken. */
-static ssize_t put(int fd, const uint8_t *p, size_t n)
+/* Returns the number of bytes that the socket accepted, or -1 on error. */
+static ssize_t send_nonblocking(int fd, const uint8_t *p, size_t n)
 {
-	ssize_t took;
+	ssize_t written;
 
 	do
-		took = send(fd, p, n, MSG_NOSIGNAL);
-	while (took < 0 && errno == EINTR);
-	if (took < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
+		written = send(fd, p, n, MSG_NOSIGNAL);
+	while (written < 0 && errno == EINTR);
+	if (written < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
 		return 0;
-	return took;
+	return written;
 }
 
-static ssize_t put_waiting(struct tlsconn *t, int fd)
+static ssize_t send_queued(struct tlsconn *t, int fd)
 {
-	ssize_t took = put(fd, t->out.data + t->sent, tlsconn_unsent(t));
+	ssize_t written = send_nonblocking(fd, t->out.data + t->sent, tlsconn_unsent(t));
 
-	if (took < 0)
+	if (written < 0)
 		return -1;
-	t->sent += (size_t)took;
+	t->sent += (size_t)written;
 	if (t->sent == t->out.len) {
 		buf_release(&t->out);
 		t->sent = 0;
-	} else if (t->sent > SENT_KEEP) {
+	} else if (t->sent > COMPACT_THRESHOLD) {
 		buf_consume(&t->out, t->sent);
 		t->sent = 0;
 	}
-	return took;
+	return written;
 }
 
 ssize_t tlsconn_write(struct tlsconn *t, int fd, const void *p, size_t n, struct buf *scratch)
 {
 	struct err e = { 0 };
-	ssize_t took;
+	ssize_t written;
 
-	/* Records leave in the order in which they were sealed: behind what waits,
-	 * and behind what sealing itself adds. */
+	/* TLS records must be sent in order, so append to the queue if it is not empty. */
 	if (tlsconn_unsent(t)) {
 		if (n && tls_write(t->tls, p, n, &t->out, &e))
 			return -1;
-		return put_waiting(t, fd);
+		return send_queued(t, fd);
 	}
 	if (!n)
 		return 0;
 	buf_clear(scratch);
 	if (tls_write(t->tls, p, n, scratch, &e))
 		return -1;
-	took = put(fd, scratch->data, scratch->len);
-	if (took >= 0 && (size_t)took < scratch->len)
-		buf_put(&t->out, scratch->data + took, scratch->len - (size_t)took);
-	return took;
+	written = send_nonblocking(fd, scratch->data, scratch->len);
+	if (written >= 0 && (size_t)written < scratch->len)
+		buf_put(&t->out, scratch->data + written, scratch->len - (size_t)written);
+	return written;
 }
 
 void tlsconn_end(struct tlsconn *t, int fd, struct buf *scratch)

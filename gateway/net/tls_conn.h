@@ -1,7 +1,6 @@
-/* TLS of a client that has left the HTTP parser: beside OpenSSL's own state an idle
- * one owns these few bytes and no buffer.  Plain bytes are sealed when they are
- * written, through the loop's one scratch buffer; only what the socket does not
- * take is kept. */
+/* TLS for a connection that was upgraded to WebSocket. Plaintext is encrypted into a shared
+ * scratch buffer and written immediately. Only the bytes that the socket does not accept are
+ * queued, so an idle connection holds no buffer. */
 #ifndef QUIPU_GATEWAY_NET_TLS_CONN_H
 #define QUIPU_GATEWAY_NET_TLS_CONN_H
 
@@ -13,28 +12,31 @@
 
 struct tlsconn {
 	struct tls *tls;
-	struct buf out; /* sealed, not yet taken by the socket from `sent` on */
+	struct buf out; /* ciphertext; the bytes from offset `sent` on are still to be written */
 	size_t sent;
-	bool eof;  /* nothing more comes: close_notify or the socket's end */
-	bool shut; /* our close_notify is in `out` or on its way */
+	bool eof;  /* the client has sent close_notify or closed its side */
+	bool shut; /* our close_notify has been queued */
 };
 
-/* Both are taken over: the state, and sealed bytes that go out before all else. */
+/* Takes ownership of `tls` and of the ciphertext in `out`, which is sent first. */
 struct tlsconn *tlsconn_new(struct tls *tls, struct buf *out);
-void tlsconn_free(struct tlsconn *t); /* NULL is fine */
+void tlsconn_free(struct tlsconn *t); /* accepts NULL */
 
+/* Returns the number of queued ciphertext bytes. */
 static inline size_t tlsconn_unsent(const struct tlsconn *t)
 {
 	return t->out.len - t->sent;
 }
 
-/* Unseal n bytes of the socket: plain bytes are appended to `plain`.  False: the
- * connection is of no more use (the alert that says why is in `out`); the end of
- * their direction only sets `eof`. */
+/* Decrypts n received bytes and appends the plaintext to `plain`. A close_notify sets t->eof.
+ * Returns false on a fatal error, with the alert queued in t->out. */
 bool tlsconn_open(struct tlsconn *t, const void *p, size_t n, struct buf *plain);
-/* Seal n bytes and write, what waits first.  Bytes that the socket took, or -1. */
+
+/* Encrypts n bytes and writes them after any queued ciphertext. Returns the number of bytes
+ * that the socket accepted, or -1 on error. */
 ssize_t tlsconn_write(struct tlsconn *t, int fd, const void *p, size_t n, struct buf *scratch);
-/* The last that we say: close_notify, as far as the socket takes it now. */
+
+/* Queues close_notify and writes as much of the queue as the socket accepts. */
 void tlsconn_end(struct tlsconn *t, int fd, struct buf *scratch);
 
 #endif

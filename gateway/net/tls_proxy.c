@@ -1,13 +1,12 @@
-/* TLS in front of everything that speaks plain: the HTTP parser gets one end of a
- * socket pair, and bytes are pumped between its other end and the client.
+/* An in-process TLS proxy in front of the HTTP server.
  *
- *	client == fd: TLS == bridge == pair, plain == HTTP parser
- *	client == fd: TLS == gateway/ws/conn.c                       after an upgrade
+ *   client <-- TLS over TCP --> proxy <-- plaintext over a socket pair --> backend
  *
- * The pair is made when the first plain bytes are here, so those who never get that
- * far cost the parser nothing, and ends with the upgrade (tls_proxy_detach).  Each
- * direction reads no further while its queue is above BRIDGE_QUEUE_MAX; an idle
- * bridge owns no buffer. */
+ * The socket pair is created when the first plaintext arrives, so incomplete handshakes cost
+ * the backend nothing. A WebSocket upgrade removes the pair again (tls_proxy_detach).
+ *
+ * Each direction stops reading while its queue holds QUEUE_MAX bytes. An idle connection holds
+ * no buffer. */
 #include "gateway/net/tls_proxy.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -20,59 +19,59 @@
 #include <string.h>
 #include <unistd.h>
 
-#define BRIDGE_QUEUE_MAX (128u << 10)
-/* More than the parser alone ever queues: the rest is what TLS itself answers, and
- * who does not read that is not read either. */
-#define BRIDGE_ANSWERS_MAX (2 * BRIDGE_QUEUE_MAX)
-#define BRIDGE_LINGER_MS 5000 /* for our last bytes, alert included */
+#define QUEUE_MAX (128u << 10)
+/* TLS itself responds to some records, such as key updates. If a client lets this much output
+ * accumulate, the proxy stops reading from it. Backend data alone never reaches the limit. */
+#define CLIENT_QUEUE_MAX (2 * QUEUE_MAX)
+#define LINGER_MS 5000 /* time allowed for sending the final bytes */
 
 struct tls_proxy {
 	struct io_context *io;
 	const struct tls_backend *backend;
 	void *arg;
-	struct list bridges;
-	struct map bridge_of;
+	struct list conns;
+	struct map by_backend_fd;
 };
 
 struct side {
 	uv_poll_t poll;
-	struct bridge *b;
-	int fd;		/* -1: not there */
-	struct buf out; /* waits to be written here */
-	bool eof;	/* nothing more to read */
+	struct proxy_conn *conn;
+	int fd;		/* -1 if not open */
+	struct buf out; /* bytes queued for this socket */
+	bool eof;	/* end of input */
 	int events;
 };
 
-struct bridge {
+struct proxy_conn {
 	struct list link;
 	struct tls_proxy *proxy;
 	struct tls *tls;
-	struct side net, app;
+	struct side client, backend;
 	struct sched_conn sched;
-	int backend_fd; /* the parser's end; -1: none yet */
+	int backend_fd; /* the backend's end of the pair, or -1 */
 	struct sockaddr_in6 addr;
-	uint64_t deadline_ms; /* UINT64_MAX: none */
+	uint64_t deadline_ms; /* UINT64_MAX if there is no deadline */
 	unsigned handles;
-	bool counted, failed, shut, closing;
-	bool refused; /* their head; what comes yet is dropped */
+	bool counted, failed, shutdown_sent, closing;
+	bool rejected; /* the first request was rejected; further input is discarded */
 };
 
-static void on_net(uv_poll_t *p, int status, int events);
-static void on_app(uv_poll_t *p, int status, int events);
-static bool seal_rest(struct bridge *b);
+static void on_client_event(uv_poll_t *p, int status, int events);
+static void on_backend_event(uv_poll_t *p, int status, int events);
+static bool drain_backend_output(struct proxy_conn *c);
 
-/* ---- the end ---------------------------------------------------------------- */
+/* ---- closing ----------------------------------------------------------------------------- */
 
 static void on_closed(uv_handle_t *h)
 {
 	struct side *s = h->data;
-	struct bridge *b = s->b;
+	struct proxy_conn *c = s->conn;
 
-	if (--b->handles == 0)
-		free(b);
+	if (--c->handles == 0)
+		free(c);
 }
 
-/* Without its descriptor, which goes on elsewhere. */
+/* Stops polling and frees the queue, but leaves the descriptor open. */
 static void side_release(struct side *s)
 {
 	if (s->fd < 0)
@@ -92,50 +91,50 @@ static void side_close(struct side *s)
 		close(fd);
 }
 
-static void uncount(struct bridge *b)
+static void release_slot(struct proxy_conn *c)
 {
-	if (b->counted)
-		io_socket_closed(b->proxy->io);
-	b->counted = false;
+	if (c->counted)
+		io_socket_closed(c->proxy->io);
+	c->counted = false;
 }
 
-static void bridge_close(struct bridge *b)
+static void close_conn(struct proxy_conn *c)
 {
-	if (b->closing)
+	if (c->closing)
 		return;
-	b->closing = true;
-	uncount(b);
-	list_remove(&b->link);
-	sched_remove(&b->proxy->io->sched, &b->sched);
-	/* The number may be another one's by now. */
-	if (b->backend_fd >= 0 && map_get(&b->proxy->bridge_of, (uint64_t)b->backend_fd) == b)
-		map_del(&b->proxy->bridge_of, (uint64_t)b->backend_fd);
-	tls_free(b->tls);
-	b->tls = NULL;
-	side_close(&b->net);
-	side_close(&b->app);
-	/* Room for plain bytes is made before there is a pair. */
-	buf_release(&b->app.out);
+	c->closing = true;
+	release_slot(c);
+	list_remove(&c->link);
+	sched_remove(&c->proxy->io->sched, &c->sched);
+	/* Another connection may have reused the descriptor number. */
+	if (c->backend_fd >= 0 && map_get(&c->proxy->by_backend_fd, (uint64_t)c->backend_fd) == c)
+		map_del(&c->proxy->by_backend_fd, (uint64_t)c->backend_fd);
+	tls_free(c->tls);
+	c->tls = NULL;
+	side_close(&c->client);
+	side_close(&c->backend);
+	/* This buffer may have been allocated before the socket pair existed. */
+	buf_release(&c->backend.out);
 }
 
-/* ---- pumping ---------------------------------------------------------------- */
+/* ---- forwarding -------------------------------------------------------------------------- */
 
-static void side_open(struct side *s, struct bridge *b, int fd)
+static void side_open(struct side *s, struct proxy_conn *c, int fd)
 {
-	s->b = b;
+	s->conn = c;
 	s->fd = fd;
-	AZ(uv_poll_init(b->proxy->io->loop, &s->poll, fd));
+	AZ(uv_poll_init(c->proxy->io->loop, &s->poll, fd));
 	s->poll.data = s;
-	b->handles++;
+	c->handles++;
 }
 
-/* What is queued, as far as the socket takes it; false: it is broken. */
+/* Writes as much of the queue as the socket accepts. Returns false on error. */
 static bool side_write(struct side *s)
 {
-	size_t at = 0;
+	size_t offset = 0;
 
-	while (at < s->out.len) {
-		ssize_t n = send(s->fd, s->out.data + at, s->out.len - at, MSG_NOSIGNAL);
+	while (offset < s->out.len) {
+		ssize_t n = send(s->fd, s->out.data + offset, s->out.len - offset, MSG_NOSIGNAL);
 
 		if (n < 0 && errno == EINTR)
 			continue;
@@ -143,12 +142,12 @@ static bool side_write(struct side *s)
 			return false;
 		if (n < 0)
 			break;
-		at += (size_t)n;
+		offset += (size_t)n;
 	}
-	if (at == s->out.len)
+	if (offset == s->out.len)
 		buf_release(&s->out);
 	else
-		buf_consume(&s->out, at);
+		buf_consume(&s->out, offset);
 	return true;
 }
 
@@ -171,51 +170,51 @@ static void side_poll(struct side *s, bool want_read, uv_poll_cb cb)
 		uv_poll_stop(&s->poll);
 }
 
-/* The parser has closed its end with input unread. Its last response, usually a refusal,
- * must still reach the client. */
-static void handle_parser_reset(struct bridge *b)
+/* The backend has closed its end with input unread. Its last response, usually an error, must
+ * still reach the client. */
+static void handle_backend_reset(struct proxy_conn *c)
 {
-	if (!b->app.eof && !b->failed && !seal_rest(b))
-		b->failed = true;
-	b->app.eof = true;
-	buf_release(&b->app.out);
+	if (!c->backend.eof && !c->failed && !drain_backend_output(c))
+		c->failed = true;
+	c->backend.eof = true;
+	buf_release(&c->backend.out);
 }
 
-/* Write what there is, end what is over, wait for what may come. */
-static void pump(struct bridge *b)
+/* Writes both queues, propagates the end of each stream, and updates the poll events. */
+static void flush_and_poll(struct proxy_conn *c)
 {
-	if (b->app.fd >= 0 && !side_write(&b->app))
-		handle_parser_reset(b);
-	if (b->app.eof && !b->shut && !b->failed) {
-		tls_close(b->tls, &b->net.out);
-		b->shut = true;
+	if (c->backend.fd >= 0 && !side_write(&c->backend))
+		handle_backend_reset(c);
+	if (c->backend.eof && !c->shutdown_sent && !c->failed) {
+		tls_close(c->tls, &c->client.out);
+		c->shutdown_sent = true;
 	}
-	if (!side_write(&b->net)) {
-		bridge_close(b);
+	if (!side_write(&c->client)) {
+		close_conn(c);
 		return;
 	}
-	if ((b->shut || b->failed) && !b->net.out.len) {
-		if (!b->refused || b->net.eof) {
-			bridge_close(b);
+	if ((c->shutdown_sent || c->failed) && !c->client.out.len) {
+		if (!c->rejected || c->client.eof) {
+			close_conn(c);
 			return;
 		}
-		/* Closed with unread bytes it would take the answer along. */
-		shutdown(b->net.fd, SHUT_WR);
+		/* close() with unread input would send a reset and could discard the response. */
+		shutdown(c->client.fd, SHUT_WR);
 	}
-	if ((b->shut || b->failed) && b->deadline_ms == UINT64_MAX)
-		b->deadline_ms = clock_ms(b->proxy->io->clock) + BRIDGE_LINGER_MS;
-	if (b->net.eof && !b->app.out.len && b->app.fd >= 0)
-		shutdown(b->app.fd, SHUT_WR);
-	sched_set_buffered(&b->proxy->io->sched, &b->sched,
-			   b->net.out.cap + b->app.out.cap + tls_handshake_bytes(b->tls));
-	side_poll(&b->net,
-		  !sched_is_waiting(&b->sched) && b->app.out.len < BRIDGE_QUEUE_MAX &&
-			  b->net.out.len < BRIDGE_ANSWERS_MAX && !b->failed,
-		  on_net);
-	side_poll(&b->app, b->net.out.len < BRIDGE_QUEUE_MAX && !b->failed, on_app);
+	if ((c->shutdown_sent || c->failed) && c->deadline_ms == UINT64_MAX)
+		c->deadline_ms = clock_ms(c->proxy->io->clock) + LINGER_MS;
+	if (c->client.eof && !c->backend.out.len && c->backend.fd >= 0)
+		shutdown(c->backend.fd, SHUT_WR);
+	sched_set_buffered(&c->proxy->io->sched, &c->sched,
+			   c->client.out.cap + c->backend.out.cap + tls_handshake_bytes(c->tls));
+	side_poll(&c->client,
+		  !sched_is_waiting(&c->sched) && c->backend.out.len < QUEUE_MAX &&
+			  c->client.out.len < CLIENT_QUEUE_MAX && !c->failed,
+		  on_client_event);
+	side_poll(&c->backend, c->client.out.len < QUEUE_MAX && !c->failed, on_backend_event);
 }
 
-static bool hand_over(struct bridge *b)
+static bool connect_backend(struct proxy_conn *c)
 {
 	int pair[2];
 
@@ -223,216 +222,219 @@ static bool hand_over(struct bridge *b)
 		log_event(LOG_WARN, "accept_failed", "error=%s", log_quote(strerror(errno)));
 		return false;
 	}
-	side_open(&b->app, b, pair[0]);
-	b->backend_fd = pair[1];
-	map_put(&b->proxy->bridge_of, (uint64_t)pair[1], b);
-	b->deadline_ms = UINT64_MAX;
-	uncount(b);
-	b->proxy->backend->accept(b->proxy->arg, pair[1], &b->addr);
+	side_open(&c->backend, c, pair[0]);
+	c->backend_fd = pair[1];
+	map_put(&c->proxy->by_backend_fd, (uint64_t)pair[1], c);
+	c->deadline_ms = UINT64_MAX;
+	release_slot(c);
+	c->proxy->backend->accept(c->proxy->arg, pair[1], &c->addr);
 	return true;
 }
 
-/* The first plain bytes: to the parser, unless our own look refuses them. */
-static bool on_first(struct bridge *b)
+/* Connects the backend, unless it rejects the first plaintext. Returns false on error. */
+static bool on_first_plaintext(struct proxy_conn *c)
 {
-	struct buf answer = BUF_INIT;
+	struct buf response = BUF_INIT;
 	struct err e = { 0 };
 
-	if (!b->proxy->backend->reject(b->proxy->arg, b->app.out.data, b->app.out.len, &answer))
-		return hand_over(b);
-	b->refused = b->shut = true;
-	b->deadline_ms = clock_ms(b->proxy->io->clock) + BRIDGE_LINGER_MS;
-	if (tls_write(b->tls, answer.data, answer.len, &b->net.out, &e))
-		b->failed = true;
-	tls_close(b->tls, &b->net.out);
-	buf_release(&answer);
+	if (!c->proxy->backend->reject(c->proxy->arg, c->backend.out.data, c->backend.out.len,
+				       &response))
+		return connect_backend(c);
+	c->rejected = c->shutdown_sent = true;
+	c->deadline_ms = clock_ms(c->proxy->io->clock) + LINGER_MS;
+	if (tls_write(c->tls, response.data, response.len, &c->client.out, &e))
+		c->failed = true;
+	tls_close(c->tls, &c->client.out);
+	buf_release(&response);
 	return true;
 }
 
 static void read_client(struct sched_conn *sc)
 {
-	struct bridge *b = container_of(sc, struct bridge, sched);
-	ssize_t n = recv(b->net.fd, b->proxy->io->read_buf, IO_READ_MAX, 0);
+	struct proxy_conn *c = container_of(sc, struct proxy_conn, sched);
+	ssize_t n = recv(c->client.fd, c->proxy->io->read_buf, IO_READ_MAX, 0);
 	struct err e = { 0 };
 	int rv = 0;
 
 	if (n < 0 && errno != EAGAIN && errno != EINTR) {
-		bridge_close(b);
+		close_conn(c);
 		return;
 	}
 	if (n == 0)
 		rv = ERR_CLOSED;
-	else if (n > 0 && !b->failed)
-		rv = tls_feed(b->tls, b->proxy->io->read_buf, (size_t)n, &b->app.out, &b->net.out,
-			      &e);
+	else if (n > 0 && !c->failed)
+		rv = tls_feed(c->tls, c->proxy->io->read_buf, (size_t)n, &c->backend.out,
+			      &c->client.out, &e);
 	if (rv == ERR_CLOSED) {
-		b->net.eof = true;
+		c->client.eof = true;
 	} else if (rv) {
-		log_event(LOG_DEBUG, "tls_handshake_failed", "why=%s", log_quote(e.msg));
-		b->failed = true;
+		log_event(LOG_DEBUG, "tls_handshake_failed", "reason=%s", log_quote(e.msg));
+		c->failed = true;
 	}
-	if (b->refused)
-		buf_release(&b->app.out);
-	else if (!b->failed && b->app.fd < 0 && (b->app.out.len ? !on_first(b) : b->net.eof)) {
-		bridge_close(b);
+	if (c->rejected)
+		buf_release(&c->backend.out);
+	else if (!c->failed && c->backend.fd < 0 &&
+		 (c->backend.out.len ? !on_first_plaintext(c) : c->client.eof)) {
+		close_conn(c);
 		return;
 	}
-	pump(b);
+	flush_and_poll(c);
 }
 
 static void on_evict(struct sched_conn *sc)
 {
-	bridge_close(container_of(sc, struct bridge, sched));
+	close_conn(container_of(sc, struct proxy_conn, sched));
 }
 
-static const struct sched_ops bridge_sched_ops = { read_client, on_evict };
+static const struct sched_ops proxy_sched_ops = { read_client, on_evict };
 
 /* Handshakes and key updates are expensive, so reads go through the scheduler. */
-static void on_net(uv_poll_t *p, int status, int events)
+static void on_client_event(uv_poll_t *p, int status, int events)
 {
-	struct bridge *b = ((struct side *)p->data)->b;
-	struct scheduler *s = &b->proxy->io->sched;
+	struct proxy_conn *c = ((struct side *)p->data)->conn;
+	struct scheduler *s = &c->proxy->io->sched;
 
-	if (b->closing)
+	if (c->closing)
 		return;
 	if (status < 0) {
-		bridge_close(b);
-	} else if (events & UV_READABLE && !b->net.eof && sched_begin(s, &b->sched)) {
-		read_client(&b->sched);
+		close_conn(c);
+	} else if (events & UV_READABLE && !c->client.eof && sched_begin(s, &c->sched)) {
+		read_client(&c->sched);
 		sched_end(s);
 	} else {
-		pump(b);
+		flush_and_poll(c);
 	}
 }
 
-static void on_app(uv_poll_t *p, int status, int events)
+static void on_backend_event(uv_poll_t *p, int status, int events)
 {
-	struct bridge *b = ((struct side *)p->data)->b;
+	struct proxy_conn *c = ((struct side *)p->data)->conn;
 	struct err e = { 0 };
 	ssize_t n;
 
-	if (b->closing)
+	if (c->closing)
 		return;
 	if (status < 0)
-		handle_parser_reset(b);
-	if (events & UV_READABLE && !b->app.eof) {
-		n = recv(b->app.fd, b->proxy->io->read_buf, IO_READ_MAX, 0);
+		handle_backend_reset(c);
+	if (events & UV_READABLE && !c->backend.eof) {
+		n = recv(c->backend.fd, c->proxy->io->read_buf, IO_READ_MAX, 0);
 		if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR))
-			b->app.eof = true;
+			c->backend.eof = true;
 		else if (n > 0 &&
-			 tls_write(b->tls, b->proxy->io->read_buf, (size_t)n, &b->net.out, &e))
-			b->failed = true;
+			 tls_write(c->tls, c->proxy->io->read_buf, (size_t)n, &c->client.out, &e))
+			c->failed = true;
 	}
-	pump(b);
+	flush_and_poll(c);
 }
 
-/* ---- for the other files ---------------------------------------------------- */
+/* ---- public interface -------------------------------------------------------------------- */
 
 struct tls_proxy *tls_proxy_new(struct io_context *io, const struct tls_backend *backend, void *arg)
 {
 	struct tls_proxy *proxy = xmalloc(sizeof *proxy);
 
 	*proxy = (struct tls_proxy){ .io = io, .backend = backend, .arg = arg };
-	list_init(&proxy->bridges);
+	list_init(&proxy->conns);
 	return proxy;
 }
 
 void tls_proxy_accept(struct tls_proxy *proxy, int fd, const struct sockaddr_in6 *client,
 		      struct tls_ctx *ctx)
 {
-	struct bridge *b = xcalloc(1, sizeof *b);
+	struct proxy_conn *c = xcalloc(1, sizeof *c);
 	struct err e = { 0 };
 
-	b->proxy = proxy;
-	b->app.fd = b->backend_fd = -1;
-	if (tls_new(&b->tls, ctx, NULL, &e)) {
+	c->proxy = proxy;
+	c->backend.fd = c->backend_fd = -1;
+	if (tls_new(&c->tls, ctx, NULL, &e)) {
 		log_event(LOG_WARN, "accept_failed", "error=%s", log_quote(e.msg));
 		metric_add(M_CONNECTIONS_REJECTED, 1);
 		close(fd);
-		free(b);
+		free(c);
 		return;
 	}
-	b->addr = *client;
-	b->counted = true;
+	c->addr = *client;
+	c->counted = true;
 	io_socket_opened(proxy->io);
-	b->deadline_ms = clock_ms(proxy->io->clock) + IO_HEADER_TIMEOUT_MS;
-	list_append(&proxy->bridges, &b->link);
-	sched_add(&proxy->io->sched, &b->sched, &bridge_sched_ops,
+	c->deadline_ms = clock_ms(proxy->io->clock) + IO_HEADER_TIMEOUT_MS;
+	list_append(&proxy->conns, &c->link);
+	sched_add(&proxy->io->sched, &c->sched, &proxy_sched_ops,
 		  sched_sockaddr_key(&proxy->io->sched, (const struct sockaddr *)client));
-	side_open(&b->net, b, fd);
-	side_poll(&b->net, true, on_net);
+	side_open(&c->client, c, fd);
+	side_poll(&c->client, true, on_client_event);
 }
 
-/* What the parser has written comes first: its 101. */
-static bool seal_rest(struct bridge *b)
+/* Encrypts and queues all output that the backend has written so far. */
+static bool drain_backend_output(struct proxy_conn *c)
 {
 	struct err e = { 0 };
 	ssize_t n;
 
-	while ((n = recv(b->app.fd, b->proxy->io->read_buf, IO_READ_MAX, 0)) > 0)
-		if (tls_write(b->tls, b->proxy->io->read_buf, (size_t)n, &b->net.out, &e))
+	while ((n = recv(c->backend.fd, c->proxy->io->read_buf, IO_READ_MAX, 0)) > 0)
+		if (tls_write(c->tls, c->proxy->io->read_buf, (size_t)n, &c->client.out, &e))
 			return false;
 	return true;
 }
 
-/* Frames on their way to the parser, in their order: what it has read is in `in`. */
-static void take_back(struct bridge *b, struct buf *in)
+/* Appends the plaintext that the backend has not read: first from the socket pair, then from
+ * the queue. */
+static void reclaim_unread_input(struct proxy_conn *c, struct buf *in)
 {
 	ssize_t n;
 
-	while ((n = recv(b->backend_fd, buf_reserve(in, IO_READ_MAX), IO_READ_MAX, MSG_DONTWAIT)) >
+	while ((n = recv(c->backend_fd, buf_reserve(in, IO_READ_MAX), IO_READ_MAX, MSG_DONTWAIT)) >
 	       0)
 		in->len += (size_t)n;
-	buf_put(in, b->app.out.data, b->app.out.len);
+	buf_put(in, c->backend.out.data, c->backend.out.len);
 }
 
 int tls_proxy_detach(struct tls_proxy *proxy, int backend_fd, struct tlsconn **tls, struct buf *in)
 {
-	struct bridge *b = map_get(&proxy->bridge_of, (uint64_t)backend_fd);
+	struct proxy_conn *c = map_get(&proxy->by_backend_fd, (uint64_t)backend_fd);
 	int fd;
 
-	if (!b || b->failed || b->shut)
+	if (!c || c->failed || c->shutdown_sent)
 		return -1;
-	if (!seal_rest(b)) {
-		bridge_close(b);
+	if (!drain_backend_output(c)) {
+		close_conn(c);
 		return -1;
 	}
-	take_back(b, in);
-	*tls = tlsconn_new(b->tls, &b->net.out);
-	(*tls)->eof = b->net.eof;
-	b->tls = NULL;
-	fd = b->net.fd;
-	side_release(&b->net);
-	bridge_close(b);
+	reclaim_unread_input(c, in);
+	*tls = tlsconn_new(c->tls, &c->client.out);
+	(*tls)->eof = c->client.eof;
+	c->tls = NULL;
+	fd = c->client.fd;
+	side_release(&c->client);
+	close_conn(c);
 	return fd;
 }
 
 void tls_proxy_backend_closed(struct tls_proxy *proxy, int backend_fd)
 {
-	struct bridge *b = map_del(&proxy->bridge_of, (uint64_t)backend_fd);
+	struct proxy_conn *c = map_del(&proxy->by_backend_fd, (uint64_t)backend_fd);
 
-	if (!b)
+	if (!c)
 		return;
-	b->counted = true;
+	c->counted = true;
 	io_socket_opened(proxy->io);
-	if (b->deadline_ms == UINT64_MAX)
-		b->deadline_ms = clock_ms(proxy->io->clock) + IO_BODY_TIMEOUT_MS;
+	if (c->deadline_ms == UINT64_MAX)
+		c->deadline_ms = clock_ms(proxy->io->clock) + IO_BODY_TIMEOUT_MS;
 }
 
 void tls_proxy_tick(struct tls_proxy *proxy, uint64_t now_ms)
 {
-	LIST_FOREACH_SAFE(l, &proxy->bridges) {
-		struct bridge *b = container_of(l, struct bridge, link);
+	LIST_FOREACH_SAFE(l, &proxy->conns) {
+		struct proxy_conn *c = container_of(l, struct proxy_conn, link);
 
-		if (b->deadline_ms <= now_ms)
-			bridge_close(b);
+		if (c->deadline_ms <= now_ms)
+			close_conn(c);
 	}
 }
 
 void tls_proxy_free(struct tls_proxy *proxy)
 {
-	while (!list_empty(&proxy->bridges))
-		bridge_close(container_of(proxy->bridges.next, struct bridge, link));
-	map_release(&proxy->bridge_of);
+	while (!list_empty(&proxy->conns))
+		close_conn(container_of(proxy->conns.next, struct proxy_conn, link));
+	map_release(&proxy->by_backend_fd);
 	free(proxy);
 }
