@@ -20,57 +20,56 @@
 #define AUTH_CODE_MS 600000u /* lifetime of a code, and of a completed verification */
 #define AUTH_TRIES 5	     /* attempts per code */
 #define AUTH_SESSIONS 4	     /* concurrent verifications per number */
-#define AUTH_LOCK_IDLE_MS \
 /* A registration lock expires when the account has been idle for this long. */
-(7ull * 86400 * 1000)
+#define AUTH_LOCK_IDLE_MS (7ull * 86400 * 1000)
 #define AUTH_LOCK_TRIES 10    /* PIN attempts per day */
 #define AUTH_SEEKS 5000	      /* discovery lookups per account and day */
 #define AUTH_LINK_MS 300000u  /* lifetime of a link request */
 #define AUTH_OFFER_MAX 4096   /* bytes in a link request */
 #define AUTH_SEALED_MAX 16384 /* bytes in its encrypted response */
 
-	enum auth_op {
-		/* Starts verification `id` of number `tag`. `proof` is the hash of the code. n and m
+enum auth_op {
+	/* Starts verification `id` of number `tag`. `proof` is the hash of the code. n and m
 	 * are the burst size and refill interval (ms) of the number's rate limit. */
-		AUTH_CODE = 1,
-		/* Checks the code hash `proof` against verification `id` of `tag`. n is a random
+	AUTH_CODE = 1,
+	/* Checks the code hash `proof` against verification `id` of `tag`. n is a random
 	 * attempt ID. */
-		AUTH_CHECK = 2,
-		/* Claims `tag` after verification `id`. A number without an account gets account n and
+	AUTH_CHECK = 2,
+	/* Claims `tag` after verification `id`. A number without an account gets account n and
 	 * `mask`, and becomes discoverable unless m is 1. */
-		AUTH_CLAIM = 3,
-		/* Detaches the number `tag` from account n, if it still belongs to that account. */
-		AUTH_RELEASE = 4,
-		/* Replaces all devices of the account by one with `identity`, `key` and `refresh`. n is
+	AUTH_CLAIM = 3,
+	/* Detaches the number `tag` from account n, if it still belongs to that account. */
+	AUTH_RELEASE = 4,
+	/* Replaces all devices of the account by one with `identity`, `key` and `refresh`. n is
 	 * the generation of the claim of `tag`, and `proof` opens the registration lock. */
-		AUTH_REGISTER = 5,
-		/* Sets the registration lock to `proof` with salt `id`; zeros clear it. n is the device
+	AUTH_REGISTER = 5,
+	/* Sets the registration lock to `proof` with salt `id`; zeros clear it. n is the device
 	 * epoch. */
-		AUTH_LOCK = 6,
-		/* Rotates the refresh token. `refresh` is the current hash and `proof` is the next one. */
-		AUTH_REFRESH = 7,
-		/* Adds the device of link request `id`, with `key` and `refresh`. n is the epoch of the
+	AUTH_LOCK = 6,
+	/* Rotates the refresh token. `refresh` is the current hash and `proof` is the next one. */
+	AUTH_REFRESH = 7,
+	/* Adds the device of link request `id`, with `key` and `refresh`. n is the epoch of the
 	 * approving device. */
-		AUTH_LINK = 8,
-		/* Creates link request `id`. `bytes` holds the public keys of the new device. */
-		AUTH_OFFER = 9,
-		/* Reserves link request `id` for account n, so that no other account can use it. */
-		AUTH_TAKE = 10,
-		/* Records that link request `id` became device m of account n. `bytes` is the encrypted
+	AUTH_LINK = 8,
+	/* Creates link request `id`. `bytes` holds the public keys of the new device. */
+	AUTH_OFFER = 9,
+	/* Reserves link request `id` for account n, so that no other account can use it. */
+	AUTH_TAKE = 10,
+	/* Records that link request `id` became device m of account n. `bytes` is the encrypted
 	 * response, or empty if that follows later. */
-		AUTH_SEAL = 11,
-		/* Changes the account's number to `tag`, claimed with generation m. n is the device
+	AUTH_SEAL = 11,
+	/* Changes the account's number to `tag`, claimed with generation m. n is the device
 	 * epoch. */
-		AUTH_MOVE = 12,
-		/* Charges m discovery lookups to the account's daily limit. n is the device epoch. */
-		AUTH_SEEK = 13,
-		/* Makes the number `tag` of account n discoverable if m is 1, or hides it if m is 0. */
-		AUTH_SHOW = 14,
-		/* Increments the device's signed-request counter if it equals n. m is a random nonzero
+	AUTH_MOVE = 12,
+	/* Charges m discovery lookups to the account's daily limit. n is the device epoch. */
+	AUTH_SEEK = 13,
+	/* Makes the number `tag` of account n discoverable if m is 1, or hides it if m is 0. */
+	AUTH_SHOW = 14,
+	/* Increments the device's signed-request counter if it equals n. m is a random nonzero
 	 * ID that retries repeat. Requires FEATURE_ISOLATION. */
-		AUTH_SIGNED = 15,
-		AUTH_OPS = 16,
-	};
+	AUTH_SIGNED = 15,
+	AUTH_OPS = 16,
+};
 
 struct auth {
 	enum auth_op op;
