@@ -1,4 +1,6 @@
+/* Per-thread storage of metrics, their aggregation, and the text exposition formats. */
 #include "base/metric.h"
+#include "base/alloc.h"
 #include "base/assert.h"
 
 #include <inttypes.h>
@@ -15,8 +17,7 @@ static const struct {
 #undef X
 };
 
-/* Slot of each histogram row in `hists`, each labelled row in `labels`: the
- * position among its like, counted by the compiler. */
+/* Numbers the histograms consecutively, so that other metrics need no storage for one. */
 enum {
 #define X_COUNTER(id)
 #define X_GAUGE(id)
@@ -33,88 +34,149 @@ struct label_set {
 	uint64_t value[METRIC_LABELS_MAX];
 };
 
-uint64_t metric_values[METRIC_END];
-static struct hist hists[HISTS];
-static struct label_set label_sets[METRIC_END];
+/* One thread's copy of the metrics. Only that thread writes it. The copy is never freed, because
+ * counters must not decrease when a thread exits. */
+struct thread_metrics {
+	struct thread_metrics *next;
+	uint64_t values[METRIC_END];
+	struct hist hists[HISTS];
+	struct label_set labels[METRIC_END];
+};
 
-static struct hist *hist_of(enum metric m)
+static struct thread_metrics *all_threads;
+static _Thread_local struct thread_metrics *this_thread;
+
+static struct thread_metrics *first_thread(void)
+{
+	return __atomic_load_n(&all_threads, __ATOMIC_ACQUIRE);
+}
+
+static struct thread_metrics *register_thread(void)
+{
+	struct thread_metrics *t = xcalloc(1, sizeof *t);
+
+	while (!__atomic_compare_exchange_n(&all_threads, &t->next, t, true, __ATOMIC_RELEASE, __ATOMIC_RELAXED))
+		;
+	this_thread = t;
+	return t;
+}
+
+static struct thread_metrics *local_metrics(void)
+{
+	return this_thread ? this_thread : register_thread();
+}
+
+static unsigned hist_index(enum metric m)
 {
 	switch (m) {
 #undef X_HISTOGRAM
 #define X_HISTOGRAM(id) \
 	case id:        \
-		return &hists[H_##id];
+		return H_##id;
 #define X(kind, id, name, help, label) X_##kind(id)
 #include "base/metric.tbl"
 #undef X
 	default:
-		WRONG("metric is no histogram");
+		WRONG("metric is not a histogram");
 	}
 }
 
-/* ---- counting ------------------------------------------------------------- */
+/* ---- Updates ---- */
+
+void metric_set(enum metric m, uint64_t value)
+{
+	__atomic_store_n(&local_metrics()->values[m], value, __ATOMIC_RELAXED);
+}
+
+void metric_add(enum metric m, uint64_t n)
+{
+	metric_set(m, local_metrics()->values[m] + n);
+}
+
+void metric_sub(enum metric m, uint64_t n)
+{
+	metric_set(m, local_metrics()->values[m] - n);
+}
 
 void metric_observe_us(enum metric m, uint64_t us)
 {
-	hist_add(hist_of(m), us);
+	hist_add(&local_metrics()->hists[hist_index(m)], us);
 }
 
-const struct hist *metric_hist(enum metric m)
-{
-	return hist_of(m);
-}
-
-static unsigned label_find(const struct label_set *s, const char *label)
+/* Returns the index of `label`, or s->n if the set does not contain it. */
+static unsigned find_label(const struct label_set *s, const char *label)
 {
 	unsigned i;
 
-	for (i = 0; i < s->n && strcmp(s->text[i], label) != 0; i++)
+	for (i = 0; i < s->n && strncmp(s->text[i], label, METRIC_LABEL_LEN - 1) != 0; i++)
 		;
 	return i;
 }
 
-void metric_add_label(enum metric m, const char *label, uint64_t n)
+static void add_to_label(struct label_set *s, const char *label, uint64_t n)
 {
-	struct label_set *s = &label_sets[m];
-	char cut[METRIC_LABEL_LEN];
-	unsigned i;
+	unsigned i = find_label(s, label);
 
-	AN(*rows[m].label);
-	snprintf(cut, sizeof cut, "%s", label);
-	i = label_find(s, cut);
-	if (i == s->n) {
-		/* The last place is kept for what has no place. */
-		if (s->n >= METRIC_LABELS_MAX - 1) {
-			snprintf(cut, sizeof cut, "other");
-			i = label_find(s, cut);
-		}
-		if (i == s->n) {
-			memcpy(s->text[i], cut, sizeof cut);
-			s->n++;
-		}
+	if (i == s->n && s->n >= METRIC_LABELS_MAX - 1) {
+		label = "other"; /* The last entry is reserved for the overflow. */
+		i = find_label(s, label);
 	}
-	s->value[i] += n;
-	metric_add(m, n);
+	if (i == s->n) {
+		memcpy(s->text[i], label, strnlen(label, METRIC_LABEL_LEN - 1));
+		__atomic_store_n(&s->n, i + 1, __ATOMIC_RELEASE);
+	}
+	__atomic_store_n(&s->value[i], s->value[i] + n, __ATOMIC_RELAXED);
 }
 
-uint64_t metric_get_label(enum metric m, const char *label)
+void metric_add_label(enum metric m, const char *label, uint64_t n)
 {
-	const struct label_set *s = &label_sets[m];
-	unsigned i = label_find(s, label);
-
-	return i < s->n ? s->value[i] : 0;
+	AN(*rows[m].label);
+	add_to_label(&local_metrics()->labels[m], label, n);
+	metric_add(m, n);
 }
 
 void metric_reset(void)
 {
-	memset(metric_values, 0, sizeof metric_values);
-	memset(hists, 0, sizeof hists);
-	memset(label_sets, 0, sizeof label_sets);
+	for (struct thread_metrics *t = first_thread(); t; t = t->next) {
+		memset(t->values, 0, sizeof t->values);
+		memset(t->hists, 0, sizeof t->hists);
+		memset(t->labels, 0, sizeof t->labels);
+	}
 }
 
-/* ---- text ----------------------------------------------------------------- */
+/* ---- Aggregation ---- */
 
-/* Escapes of label values, the same in both formats. */
+uint64_t metric_get(enum metric m)
+{
+	uint64_t sum = 0;
+
+	for (const struct thread_metrics *t = first_thread(); t; t = t->next)
+		sum += __atomic_load_n(&t->values[m], __ATOMIC_RELAXED);
+	return sum;
+}
+
+void metric_hist(enum metric m, struct hist *out)
+{
+	hist_clear(out);
+	for (const struct thread_metrics *t = first_thread(); t; t = t->next)
+		hist_merge(out, &t->hists[hist_index(m)]);
+}
+
+static void merge_labels(enum metric m, struct label_set *out)
+{
+	memset(out, 0, sizeof *out);
+	for (const struct thread_metrics *t = first_thread(); t; t = t->next) {
+		const struct label_set *s = &t->labels[m];
+		unsigned i, count = __atomic_load_n(&s->n, __ATOMIC_ACQUIRE);
+
+		for (i = 0; i < count; i++)
+			add_to_label(out, s->text[i], __atomic_load_n(&s->value[i], __ATOMIC_RELAXED));
+	}
+}
+
+/* ---- Text formats ---- */
+
+/* Appends a label value. Both formats use the same escapes. */
 static void put_label(struct buf *out, const char *s)
 {
 	for (; *s; s++) {
@@ -127,18 +189,16 @@ static void put_label(struct buf *out, const char *s)
 	}
 }
 
-/* Buckets at powers of two from 64 us to 17 s; steps of the histogram end there
- * exactly.  Durations are cut to whole microseconds, so `below 2^b` is what
- * `le` asks for. */
-static void put_hist(struct buf *out, const char *name, const struct hist *live)
+/* Appends a histogram with buckets at the powers of two from 64 us to 17 s, which are exact cell
+ * boundaries. Durations are truncated to microseconds, so "below 2^b" corresponds to `le`. */
+static void put_hist(struct buf *out, const char *name, enum metric m)
 {
 	struct hist h;
 	unsigned b;
 
-	hist_clear(&h);
-	hist_merge(&h, live);
-	/* A writer may be between two of its stores: what the cells hold is
-	 * the count, so that buckets and count agree. */
+	metric_hist(m, &h);
+	/* Another thread may be in the middle of an update. Deriving the count from the cells keeps
+	 * it consistent with the buckets. */
 	h.count = hist_below_pow2(&h, 64);
 	for (b = 6; b <= 24; b++)
 		buf_printf(out, "quipu_%s_bucket{le=\"%.6f\"} %" PRIu64 "\n", name,
@@ -155,22 +215,22 @@ void metric_render(struct buf *out, bool openmetrics)
 
 	for (m = 0; m < METRIC_END; m++) {
 		const char *name = rows[m].name;
-		/* Prometheus' own format has the suffix in the family's name,
-		 * OpenMetrics only in the samples'. */
+		/* OpenMetrics omits the _total suffix from the family name. */
 		const char *total = rows[m].kind == COUNTER ? "_total" : "";
 		const char *family = openmetrics ? "" : total;
 
 		buf_printf(out, "# HELP quipu_%s%s %s.\n", name, family, rows[m].help);
 		buf_printf(out, "# TYPE quipu_%s%s %s\n", name, family, kinds[rows[m].kind]);
 		if (rows[m].kind == HISTOGRAM) {
-			put_hist(out, name, hist_of((enum metric)m));
+			put_hist(out, name, (enum metric)m);
 		} else if (*rows[m].label) {
-			struct label_set *s = &label_sets[m];
+			struct label_set set;
 
-			for (i = 0; i < s->n; i++) {
+merge_labels((enum metric)m, &set);
+for (i = 0; i < set.n; i++) {
 				buf_printf(out, "quipu_%s%s{%s=\"", name, total, rows[m].label);
-				put_label(out, s->text[i]);
-				buf_printf(out, "\"} %" PRIu64 "\n", s->value[i]);
+				put_label(out, set.text[i]);
+				buf_printf(out, "\"} %" PRIu64 "\n", set.value[i]);
 			}
 		} else {
 			buf_printf(out, "quipu_%s%s %" PRIu64 "\n", name, total,
@@ -186,8 +246,8 @@ void metric_doc(FILE *f)
 	static const char *const kinds[] = { "counter", "gauge", "histogram" };
 	unsigned m;
 
-	fprintf(f, "# Metrics\n\nMade from base/metric.tbl by `make docs`; do "
-		   "not edit. Served at /metrics of the gateway.\n\n"
+	fprintf(f, "# Metrics\n\nGenerated from base/metric.tbl by `make docs`; do "
+		   "not edit. The gateway serves these at /metrics.\n\n"
 		   "| metric | kind | label | meaning |\n|---|---|---|---|\n");
 	for (m = 0; m < METRIC_END; m++)
 		fprintf(f, "| quipu_%s%s | %s | %s | %s |\n", rows[m].name,

@@ -1,6 +1,7 @@
-/* Metrics of this process: rows of metric.tbl, shown as OpenMetrics or Prometheus
- * text.  Each row has one writing thread; the loop that renders may be another
- * (relaxed loads and stores, no locks).  Labelled rows belong to the loop. */
+/* Process metrics, declared in metric.tbl and exported in OpenMetrics or Prometheus text format.
+ *
+ * Each thread updates a private copy of the metrics, so an update takes no lock and causes no
+ * contention between event loops. Readers add up the copies. Any thread may call these functions. */
 #ifndef QUIPU_BASE_METRIC_H
 #define QUIPU_BASE_METRIC_H
 
@@ -17,37 +18,39 @@ enum metric {
 	METRIC_END
 };
 
-#define METRIC_LABELS_MAX 64 /* label values of one row; more count as "other" */
-#define METRIC_LABEL_LEN 40  /* bytes of a label value, with the zero */
+#define METRIC_LABELS_MAX 64 /* label values per metric; further values count as "other" */
+#define METRIC_LABEL_LEN 40  /* size of a label value, including the terminating NUL */
 
-extern uint64_t metric_values[METRIC_END];
+/* Increases a counter or gauge by `n`. */
+void metric_add(enum metric m, uint64_t n);
 
-/* Counters and gauges. */
-static inline void metric_add(enum metric m, uint64_t n)
-{
-	__atomic_store_n(&metric_values[m], metric_values[m] + n, __ATOMIC_RELAXED);
-}
-static inline void metric_set(enum metric m, uint64_t v)
-{
-	__atomic_store_n(&metric_values[m], v, __ATOMIC_RELAXED);
-}
-static inline uint64_t metric_get(enum metric m)
-{
-	return __atomic_load_n(&metric_values[m], __ATOMIC_RELAXED);
-}
-/* Labelled counters; `label` is copied on first use. */
+/* Decreases a gauge by `n`. */
+void metric_sub(enum metric m, uint64_t n);
+
+/* Sets the calling thread's share of a gauge, such as the connection count of its event loop. A
+ * gauge that is not additive, such as free disk space, must always be set by the same thread. */
+void metric_set(enum metric m, uint64_t value);
+
+/* Increases a labelled counter by `n`. The label value is copied, and truncated if necessary. */
 void metric_add_label(enum metric m, const char *label, uint64_t n);
-uint64_t metric_get_label(enum metric m, const char *label);
-/* Histograms: a duration in microseconds. */
-void metric_observe_us(enum metric m, uint64_t us);
-const struct hist *metric_hist(enum metric m);
 
-/* All rows as text.  openmetrics: application/openmetrics-text; version=1.0.0
- * with # EOF, else text/plain; version=0.0.4. */
+/* Records a duration, in microseconds, in a histogram. */
+void metric_observe_us(enum metric m, uint64_t us);
+
+/* Returns a counter or gauge, summed over all threads and labels. */
+uint64_t metric_get(enum metric m);
+
+/* Stores a histogram, merged over all threads, in `out`. */
+void metric_hist(enum metric m, struct hist *out);
+
+/* Appends all metrics to `out`, in OpenMetrics 1.0.0 format if `openmetrics` is true and in
+ * Prometheus text format 0.0.4 otherwise. */
 void metric_render(struct buf *out, bool openmetrics);
-/* One page of Markdown (docs/reference/metrics.md). */
+
+/* Writes the reference page docs/reference/metrics.md to `f`. */
 void metric_doc(FILE *f);
-/* All to zero (tests). */
+
+/* Resets all metrics to zero, for tests. No other thread may use metrics during the call. */
 void metric_reset(void);
 
 #endif

@@ -359,14 +359,15 @@ static void stat_COUNTER(json_t *o, const char *name, enum metric m, const char 
 
 static void stat_HISTOGRAM(json_t *o, const char *name, enum metric m, const char *label)
 {
-	const struct hist *h = metric_hist(m);
+	struct hist h;
 
-	(void)label;
+(void)label;
+metric_hist(m, &h);
 	json_object_set_new(o, name,
-			    json_pack("{s:I,s:I,s:I,s:I}", "count", (json_int_t)h->count, "p50_us",
-				      (json_int_t)hist_percentile(h, 0.5), "p99_us",
-				      (json_int_t)hist_percentile(h, 0.99), "max_us",
-				      (json_int_t)h->max));
+			    json_pack("{s:I,s:I,s:I,s:I}", "count", (json_int_t)h.count, "p50_us",
+				      (json_int_t)hist_percentile(&h, 0.5), "p99_us",
+				      (json_int_t)hist_percentile(&h, 0.99), "max_us",
+				      (json_int_t)h.max));
 }
 #define stat_GAUGE stat_COUNTER
 

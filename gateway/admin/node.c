@@ -58,7 +58,7 @@ static void hist_HISTOGRAM(json_t *o, const char *name, enum metric m)
 	/* Another thread may be writing: a copy is read as hist.h allows. */
 	struct hist *h = xcalloc(1, sizeof *h);
 
-	hist_merge(h, metric_hist(m));
+	metric_hist(m, h);
 	json_object_set_new(
 		o, name, json_pack("{s:I,s:o}", "count", (json_int_t)h->count, "cells", cells(h)));
 	free(h);
