@@ -1,11 +1,12 @@
+/* Computes the disk pressure level from the free space. */
 #include "consensus/disk_pressure.h"
 #include "base/assert.h"
 
 static const char *const names[] = { "ok", "warn", "refuse", "readonly" };
 
-const char *level_name(enum level l)
+const char *level_name(enum level level)
 {
-	return (unsigned)l <= LEVEL_READONLY ? names[l] : "?";
+	return (unsigned)level <= LEVEL_READONLY ? names[level] : "?";
 }
 
 static uint64_t percent(uint64_t total, unsigned points)
@@ -18,48 +19,49 @@ uint64_t level_reserve(const struct level_config *c, uint64_t total)
 	return c->reserve < total / LEVEL_RESERVE_PART ? c->reserve : total / LEVEL_RESERVE_PART;
 }
 
-uint64_t level_begin(const struct level_config *c, enum level l, uint64_t total)
+uint64_t level_begin(const struct level_config *c, enum level level, uint64_t total)
 {
 	const unsigned used[] = { 0, c->warn, c->refuse, c->readonly };
-	uint64_t reserve = level_reserve(c, total), room = 0;
+	uint64_t reserve = level_reserve(c, total), threshold = 0;
 
-	AN(l > LEVEL_OK && l <= LEVEL_READONLY);
-	if (l == LEVEL_WARN)
+	AN(level > LEVEL_OK && level <= LEVEL_READONLY);
+	if (level == LEVEL_WARN)
 		reserve *= 2;
-	else if (l == LEVEL_READONLY)
+	else if (level == LEVEL_READONLY)
 		reserve /= 2;
-	if (used[l] && used[l] < 100)
-		room = percent(total, 100 - used[l]);
-	return room > reserve ? room : reserve;
+	if (used[level] && used[level] < 100)
+		threshold = percent(total, 100 - used[level]);
+	return threshold > reserve ? threshold : reserve;
 }
 
-enum level level_of(const struct level_config *c, enum level was, uint64_t left, uint64_t total)
+enum level level_of(const struct level_config *c, enum level previous, uint64_t free_bytes,
+		    uint64_t total)
 {
-	enum level l;
+	enum level level;
 
-	for (l = LEVEL_READONLY; l > LEVEL_OK; l--) {
-		uint64_t room = level_begin(c, l, total);
+	for (level = LEVEL_READONLY; level > LEVEL_OK; level--) {
+		uint64_t threshold = level_begin(c, level, total);
 
-		/* One that never begins is never left behind either. */
-		if (room && l <= was)
-			room += percent(total, LEVEL_LEAVE_POINTS);
-		if (left < room)
-			return l;
+		/* Hysteresis applies only to enabled levels that the disk has already reached. */
+		if (threshold && level <= previous)
+			threshold += percent(total, LEVEL_LEAVE_POINTS);
+		if (free_bytes < threshold)
+			return level;
 	}
 	return LEVEL_OK;
 }
 
-enum level level_median(enum level *v, unsigned n)
+enum level level_median(enum level *levels, unsigned n)
 {
 	unsigned i, k;
 
 	AN(n);
 	for (i = 1; i < n; i++) {
-		enum level x = v[i];
+		enum level x = levels[i];
 
-		for (k = i; k && v[k - 1] > x; k--)
-			v[k] = v[k - 1];
-		v[k] = x;
+		for (k = i; k && levels[k - 1] > x; k--)
+			levels[k] = levels[k - 1];
+		levels[k] = x;
 	}
-	return v[n / 2];
+	return levels[n / 2];
 }

@@ -1,15 +1,16 @@
-/* Disk levels: how full a node's disk is, in four steps, and what is still taken.
+/* Disk pressure levels, which determine the writes that a node still accepts.
  *
- *   ok, warn   everything
- *   refuse     no new messages, accounts and devices.  Cursors, removals,
- *              checkpoints, votes and what is under way go on in the reserve
- *   readonly   no entries at all, own or of other leaders; votes, marks and what
- *              a new leader commits its past by.  What is committed is applied
+ *   ok, warn   All writes are accepted.
+ *   refuse     Commands that add data are rejected. Deletions, offset updates,
+ *              checkpoints and votes continue, using the reserved space.
+ *   readonly   No new commands are written to the log. The node still records votes,
+ *              checkpoint indexes and a new leader's barrier entry, and it applies
+ *              committed entries.
  *
- * A level holds from a share used on (percent), or with less than so much of the
- * reserve free (warn: twice, refuse: once, readonly: half of it), whichever comes
- * first.  It is left where 3 points more are free than it began at, so it does not
- * flap.  Nothing here touches a disk: numbers in, a level out. */
+ * A level starts at a configured percentage of used space, or when the free space falls below a
+ * multiple of the reserve (2 for warn, 1 for refuse, 1/2 for readonly), whichever happens
+ * first. To prevent flapping, it ends only when a further 3 % of the disk is free. These
+ * functions do no I/O. */
 #ifndef QUIPU_CONSENSUS_DISK_PRESSURE_H
 #define QUIPU_CONSENSUS_DISK_PRESSURE_H
 
@@ -17,23 +18,29 @@
 
 enum level { LEVEL_OK, LEVEL_WARN, LEVEL_REFUSE, LEVEL_READONLY };
 #define LEVEL_LEAVE_POINTS 3
-/* The reserve is at most this part of the disk: a small one must be of use. */
+/* The reserve is capped at the disk size divided by this value, so that small disks remain
+ * usable. */
 #define LEVEL_RESERVE_PART 8
 
 struct level_config {
-	unsigned warn, refuse, readonly; /* percent used; 0 or 100: never */
-	uint64_t reserve;		 /* bytes; 0: none */
+	unsigned warn, refuse, readonly; /* percent used; 0 or 100 disables the threshold */
+	uint64_t reserve;		 /* bytes; 0 for no reserve */
 };
 
-const char *level_name(enum level l); /* "refuse"; "?" of a foreign number */
-/* The reserve of a disk of that size. */
+const char *level_name(enum level level); /* Returns a static name, or "?" for an invalid level. */
+/* Returns the effective reserve, in bytes, of a disk of `total` bytes. */
 uint64_t level_reserve(const struct level_config *c, uint64_t total);
-/* Bytes that must be free below the level `l`. */
-uint64_t level_begin(const struct level_config *c, enum level l, uint64_t total);
-/* The level of a disk that was at `was`. */
-enum level level_of(const struct level_config *c, enum level was, uint64_t left, uint64_t total);
-/* What a leader goes by: the least level such that a majority of the n voters is at
- * it or below, for a commit needs no more.  Sorts v.  n is 1 or more. */
-enum level level_median(enum level *v, unsigned n);
+
+/* Returns the number of free bytes below which `level` starts, or 0 if the level is disabled.
+ * `level` must not be PRESSURE_OK. */
+uint64_t level_begin(const struct level_config *c, enum level level, uint64_t total);
+
+/* Returns the current level of a disk whose last level was `previous`. */
+enum level level_of(const struct level_config *c, enum level previous, uint64_t free_bytes,
+		    uint64_t total);
+
+/* Returns the lowest level that a majority of `n` voters does not exceed. Leaders use it
+ * because a commit needs only a majority. Sorts `levels`. `n` must be at least 1. */
+enum level level_median(enum level *levels, unsigned n);
 
 #endif

@@ -1,9 +1,16 @@
-/* The file `members` (node_table.h):
- *   0  8 magic QUIPUMB1       8  4 version         12  4 length of the file
- *  16 16 cluster id          32  8 epoch           40  8 founders, bits by id
- *  48  4 rows                52  4 zero
- *  56    rows (member_put()), ascending by id
- * end-8  XXH3-64 over all before it */
+/* Encoding of the node table, used for the `members` file and in peer messages.
+ *
+ *   offset  size  field
+ *        0     8  magic "QUIPUMB1"
+ *        8     4  format version
+ *       12     4  total length
+ *       16    16  cluster ID
+ *       32     8  table epoch
+ *       40     8  bootstrap nodes, one bit per node ID
+ *       48     4  number of rows
+ *       52     4  zero
+ *       56        rows (node_row_encode()), in ascending order of node ID
+ *    end-8     8  XXH3-64 of all preceding bytes */
 #include "base/alloc.h"
 #include "base/logf.h"
 #include "consensus/cluster/node_table.h"
@@ -12,26 +19,26 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define HEAD 56
+#define HEADER_SIZE 56
 
-static const struct seal form = { "QUIPUMB1", "members file", MEMBERS_VERSION };
+static const struct seal file_format = { "QUIPUMB1", "members file", MEMBERS_VERSION };
 
-void members_encode(struct buf *out, const struct members *t, const uint8_t cluster_id[16])
+void members_encode(struct buf *out, const struct members *table, const uint8_t cluster_id[16])
 {
 	size_t start = out->len;
 	uint32_t rows = 0;
 	uint8_t *p;
 	unsigned id;
 
-	p = buf_extend(out, HEAD);
-	seal_begin(&form, MEMBERS_VERSION, p, HEAD);
+	p = buf_extend(out, HEADER_SIZE);
+	seal_begin(&file_format, MEMBERS_VERSION, p, HEADER_SIZE);
 	memcpy(p + 16, cluster_id, 16);
-	put_u64(p + 32, t->epoch);
-	put_u64(p + 40, t->founders);
+	put_u64(p + 32, table->epoch);
+	put_u64(p + 40, table->founders);
 	for (id = 1; id < PLACE_NODES; id++) {
-		if (t->m[id].state == PLACE_NONE)
+		if (table->m[id].state == PLACE_NONE)
 			continue;
-		member_put(out, &t->m[id]);
+		member_put(out, &table->m[id]);
 		rows++;
 	}
 	p = out->data + start;
@@ -41,7 +48,7 @@ void members_encode(struct buf *out, const struct members *t, const uint8_t clus
 	seal_end(out->data + start, (uint32_t)(out->len - start));
 }
 
-int members_decode(struct members *t, const uint8_t cluster_id[16], const uint8_t *p, size_t n,
+int members_decode(struct members *table, const uint8_t cluster_id[16], const uint8_t *p, size_t n,
 		   struct err *e)
 {
 	struct cursor c;
@@ -49,15 +56,16 @@ int members_decode(struct members *t, const uint8_t cluster_id[16], const uint8_
 	uint8_t last = 0;
 	int rv;
 
-	memset(t, 0, sizeof *t);
-	rv = seal_check(&form, p, n, n < HEAD + 8 ? HEAD + 8 : n, e);
+	memset(table, 0, sizeof *table);
+	rv = seal_check(&file_format, p, n, n < HEADER_SIZE + 8 ? HEADER_SIZE + 8 : n, e);
 	if (rv)
 		return rv;
 	if (cluster_id && memcmp(p + 16, cluster_id, 16))
-		return err_set(e, ERR_CONFIG, "of another cluster");
-	t->epoch = get_u64(p + 32);
-	t->founders = get_u64(p + 40);
-	c = cursor_of(p + HEAD, n - HEAD - 8);
+		return err_set(e, ERR_CONFIG,
+			       "cannot decode the node table: it belongs to another cluster");
+	table->epoch = get_u64(p + 32);
+	table->founders = get_u64(p + 40);
+	c = cursor_of(p + HEADER_SIZE, n - HEADER_SIZE - 8);
 	for (rows = get_u32(p + 48); rows && !c.bad; rows--) {
 		struct member m;
 
@@ -66,31 +74,32 @@ int members_decode(struct members *t, const uint8_t cluster_id[16], const uint8_
 			break;
 		}
 		last = m.id;
-		t->m[m.id] = m;
+		table->m[m.id] = m;
 	}
-	if (!cursor_done(&c) || !t->epoch) {
-		memset(t, 0, sizeof *t);
-		return err_set(e, ERR_FORMAT, "a row is malformed");
+	if (!cursor_done(&c) || !table->epoch) {
+		memset(table, 0, sizeof *table);
+		return err_set(e, ERR_FORMAT, "cannot decode the node table: a row is malformed");
 	}
 	return 0;
 }
 
-int members_load(struct members *t, struct disk *disk, const uint8_t cluster_id[16], struct err *e)
+int members_load(struct members *table, struct disk *disk, const uint8_t cluster_id[16],
+		 struct err *e)
 {
 	struct disk_file *f;
 	uint8_t *p;
-	size_t got;
+	size_t len;
 	int rv;
 
-	memset(t, 0, sizeof *t);
+	memset(table, 0, sizeof *table);
 	rv = disk->ops->open(disk, "members", DISK_READ, &f, e);
 	if (rv)
 		return rv == ERR_NOT_FOUND ? 0 : rv;
 	p = xmalloc(MEMBERS_FILE_MAX + 1);
-	rv = disk->ops->pread(f, p, MEMBERS_FILE_MAX + 1, 0, &got, e);
+	rv = disk->ops->pread(f, p, MEMBERS_FILE_MAX + 1, 0, &len, e);
 	disk->ops->close(f);
 	if (!rv)
-		rv = members_decode(t, cluster_id, p, got, e);
+		rv = members_decode(table, cluster_id, p, len, e);
 	free(p);
 	if (rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_CONFIG) {
 		log_event(LOG_WARN, "node_table_corrupt", "why=%s", log_quote(e->msg));

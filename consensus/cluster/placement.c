@@ -1,12 +1,12 @@
-/* The plan is made in passes, one for each line of "what is wanted" (placement.h).
- * A shard gets at most one step; a pass looks only at shards that have none yet.
+/* Placement planner. It makes one pass over the shards for each goal listed in placement.h. A
+ * shard gets at most one step per plan, so each pass skips the shards that already have one.
  *
- * Why it comes to rest.  Loads are counted as they will be when all moves under way
- * have ended (a shard with more replicas than wanted has a victim, chosen here once
- * for the count and for the removal).  A move is begun only where it takes a replica
- * off a node that must be left, makes the shard's racks more distinct, or evens out
- * two loads that differ by slack >= 2 and leaves the racks no worse: the sum of the
- * squares of the loads falls each time. */
+ * Convergence: node loads are counted as they will be once all running moves have finished. For
+ * a shard with surplus replicas, the replica to remove (the victim) is chosen once and used
+ * both for this count and for the removal. The planner starts a move of its own only to vacate
+ * a departing node, to improve rack diversity, or to even out two loads that differ by at least
+ * the slack (2 or more) without reducing rack diversity. The last kind of move always lowers
+ * the sum of the squared loads, so balancing terminates. */
 #include "consensus/cluster/placement.h"
 #include "base/assert.h"
 
@@ -37,34 +37,34 @@ const char *place_op_name(enum place_op op)
 #define VICTIM_ROUNDS 8
 
 struct planner {
-	const struct place_world *w;
-	const struct place_limits *l;
+	const struct place_world *cluster;
+	const struct place_limits *limits;
 	struct place_plan *out;
-	uint8_t rack[PLACE_NODES]; /* number of its rack: the least id in it */
-	int load[PLACE_NODES];	   /* replicas, when all moves have ended */
-	int leads[PLACE_NODES];	   /* shards led, after the steps so far */
-	/* Of a shard with too many replicas: who leaves first, and who at all. */
+	uint8_t rack[PLACE_NODES]; /* rack of each node, named by its lowest node ID */
+	int load[PLACE_NODES];	   /* replicas per node after all moves have finished */
+	int leads[PLACE_NODES];	   /* shards led per node after the steps planned so far */
+	/* For each shard with surplus replicas, the node to remove first. */
 	uint8_t victim[PLACE_SHARDS_MAX];
-	uint64_t leaves[PLACE_SHARDS_MAX]; /* bits by id */
-	unsigned moves, transfers;	   /* under way and planned */
+	uint64_t victims[PLACE_SHARDS_MAX]; /* all nodes to remove, one bit per node ID */
+	unsigned moves, transfers;	    /* running and planned */
 };
 
-/* ---- the picture ------------------------------------------------------------- */
+/* ---- Cluster state ----------------------------------------------------------------------- */
 
 static const struct place_node *node_of(const struct planner *p, uint8_t id)
 {
 	AN(id < PLACE_NODES);
-	return &p->w->node[id];
+	return &p->cluster->node[id];
 }
 
-static bool goes(const struct planner *p, uint8_t id)
+static bool is_departing(const struct planner *p, uint8_t id)
 {
 	enum place_state s = node_of(p, id)->state;
 
 	return s == PLACE_LEAVING || s == PLACE_GONE || s == PLACE_NONE;
 }
 
-static bool takes_replicas(const struct planner *p, uint8_t id)
+static bool accepts_replicas(const struct planner *p, uint8_t id)
 {
 	return node_of(p, id)->state == PLACE_ACTIVE && node_of(p, id)->up;
 }
@@ -76,7 +76,7 @@ static bool may_lead(const struct planner *p, uint8_t id)
 	return s == PLACE_ACTIVE || s == PLACE_CORDONED;
 }
 
-static int find(const struct place_shard *s, uint8_t id)
+static int find_replica(const struct place_shard *s, uint8_t id)
 {
 	unsigned i;
 
@@ -86,7 +86,7 @@ static int find(const struct place_shard *s, uint8_t id)
 	return -1;
 }
 
-static unsigned voters(const struct place_shard *s)
+static unsigned count_voters(const struct place_shard *s)
 {
 	unsigned i, n = 0;
 
@@ -97,7 +97,7 @@ static unsigned voters(const struct place_shard *s)
 
 static bool has_standby(const struct place_shard *s)
 {
-	return voters(s) < s->n;
+	return count_voters(s) < s->n;
 }
 
 static void number_racks(struct planner *p)
@@ -115,9 +115,10 @@ static void number_racks(struct planner *p)
 	}
 }
 
-/* Replicas in the rack of `id` on other nodes than `id` and `but`.  Those that go
- * anyhow do not count: their place is free. */
-static int in_rack(const struct planner *p, const struct place_shard *s, uint8_t id, uint8_t but)
+/* Counts the replicas in the rack of node `id`, apart from those on `id`, on `except` and on
+ * departing nodes. */
+static int count_in_rack(const struct planner *p, const struct place_shard *s, uint8_t id,
+			 uint8_t except)
 {
 	unsigned i;
 	int n = 0;
@@ -125,14 +126,14 @@ static int in_rack(const struct planner *p, const struct place_shard *s, uint8_t
 	for (i = 0; i < s->n; i++) {
 		uint8_t k = s->replica[i].node;
 
-		n += k != id && k != but && !goes(p, k) && p->rack[k] == p->rack[id];
+		n += k != id && k != except && !is_departing(p, k) && p->rack[k] == p->rack[id];
 	}
 	return n;
 }
 
-/* ---- steps ------------------------------------------------------------------- */
+/* ---- Plan output ------------------------------------------------------------------------- */
 
-static bool is_full(const struct planner *p)
+static bool plan_is_full(const struct planner *p)
 {
 	return p->out->n == PLACE_STEPS_MAX;
 }
@@ -147,10 +148,10 @@ static bool has_step(const struct planner *p, uint32_t shard)
 	return false;
 }
 
-static void step(struct planner *p, enum place_op op, uint32_t shard, uint8_t node, const char *fmt,
-		 ...) __attribute__((format(printf, 5, 6)));
-static void step(struct planner *p, enum place_op op, uint32_t shard, uint8_t node, const char *fmt,
-		 ...)
+static void add_step(struct planner *p, enum place_op op, uint32_t shard, uint8_t node,
+		     const char *fmt, ...) __attribute__((format(printf, 5, 6)));
+static void add_step(struct planner *p, enum place_op op, uint32_t shard, uint8_t node,
+		     const char *fmt, ...)
 {
 	struct place_step *s = &p->out->step[p->out->n];
 	va_list ap;
@@ -160,15 +161,15 @@ static void step(struct planner *p, enum place_op op, uint32_t shard, uint8_t no
 	s->op = op;
 	s->shard = shard;
 	s->node = node;
-	s->from = op == PLACE_TRANSFER ? p->w->shard[shard].leader : 0;
+	s->from = op == PLACE_TRANSFER ? p->cluster->shard[shard].leader : 0;
 	va_start(ap, fmt);
 	vsnprintf(s->why, sizeof s->why, fmt, ap);
 	va_end(ap);
 }
 
-static void stuck(struct planner *p, uint32_t shard, const char *fmt, ...)
+static void report_stuck(struct planner *p, uint32_t shard, const char *fmt, ...)
 	__attribute__((format(printf, 3, 4)));
-static void stuck(struct planner *p, uint32_t shard, const char *fmt, ...)
+static void report_stuck(struct planner *p, uint32_t shard, const char *fmt, ...)
 {
 	const unsigned max = sizeof p->out->stuck / sizeof p->out->stuck[0];
 	va_list ap;
@@ -182,15 +183,16 @@ static void stuck(struct planner *p, uint32_t shard, const char *fmt, ...)
 	p->out->n_stuck++;
 }
 
-/* ---- who leaves a shard that has too many ------------------------------------- */
+/* ---- Choosing surplus replicas ----------------------------------------------------------- */
 
-/* The one that an operator wants elsewhere, and the other one is there. */
-static bool gives_way(const struct place_shard *s, uint8_t id)
+/* Returns true if `id` is the source of a requested move whose target already has a replica. */
+static bool is_move_source(const struct place_shard *s, uint8_t id)
 {
-	return id && s->from == id && find(s, s->to) >= 0;
+	return id && s->from == id && find_replica(s, s->to) >= 0;
 }
 
-/* Enough of the others are up to commit the removal and what follows. */
+/* Returns true if enough other voters are up and caught up to commit the removal and later
+ * entries. */
 static bool may_remove(const struct planner *p, const struct place_shard *s, uint8_t id)
 {
 	unsigned i, n = 0, up = 0;
@@ -203,43 +205,45 @@ static bool may_remove(const struct planner *p, const struct place_shard *s, uin
 		n++;
 		up += node_of(p, r->node)->up && r->ready;
 	}
-	return n >= p->w->factor && up >= n / 2 + 1;
+	return n >= p->cluster->factor && up >= n / 2 + 1;
 }
 
-/* Is `a` rather to be removed than `b`? */
-static bool worse(const struct planner *p, const struct place_shard *s, uint8_t a, uint8_t b)
+/* Returns true if the replica on node `a` should be removed before the one on node `b`. */
+static bool remove_before(const struct planner *p, const struct place_shard *s, uint8_t a,
+			  uint8_t b)
 {
-	const int gone_a = node_of(p, a)->state == PLACE_GONE ? 2 : goes(p, a);
-	const int gone_b = node_of(p, b)->state == PLACE_GONE ? 2 : goes(p, b);
-	const int rack_a = in_rack(p, s, a, 0), rack_b = in_rack(p, s, b, 0);
+	const int gone_a = node_of(p, a)->state == PLACE_GONE ? 2 : is_departing(p, a);
+	const int gone_b = node_of(p, b)->state == PLACE_GONE ? 2 : is_departing(p, b);
+	const int rack_a = count_in_rack(p, s, a, 0), rack_b = count_in_rack(p, s, b, 0);
 
 	if (gone_a != gone_b)
 		return gone_a > gone_b;
-	if (gives_way(s, a) != gives_way(s, b))
-		return gives_way(s, a);
+	if (is_move_source(s, a) != is_move_source(s, b))
+		return is_move_source(s, a);
 	if (rack_a != rack_b)
 		return rack_a > rack_b;
 	if (p->load[a] != p->load[b])
 		return p->load[a] > p->load[b];
 	if ((a == s->leader) != (b == s->leader))
-		return b == s->leader; /* saves a hand-over */
+		return b == s->leader; /* avoids a leadership transfer */
 	return a < b;
 }
 
-/* Of all replicas. */
-static uint8_t victim_at_last(const struct planner *p, const struct place_shard *s)
+/* Returns the best replica to remove eventually, whether or not it can be removed now. */
+static uint8_t eventual_victim(const struct planner *p, const struct place_shard *s)
 {
 	uint8_t best = 0;
 	unsigned i;
 
 	for (i = 0; i < s->n; i++)
-		if (!best || worse(p, s, s->replica[i].node, best))
+		if (!best || remove_before(p, s, s->replica[i].node, best))
 			best = s->replica[i].node;
 	return best;
 }
 
-/* Of the voters that may be removed now, but for one; 0: none. */
-static uint8_t victim_of(const struct planner *p, const struct place_shard *s, uint8_t but)
+/* Returns the best voter other than `except` that can be removed now, or 0. */
+static uint8_t removable_victim(const struct planner *p, const struct place_shard *s,
+				uint8_t except)
 {
 	uint8_t best = 0;
 	unsigned i;
@@ -247,74 +251,75 @@ static uint8_t victim_of(const struct planner *p, const struct place_shard *s, u
 	for (i = 0; i < s->n; i++) {
 		uint8_t id = s->replica[i].node;
 
-		if (id == but || !s->replica[i].voter || !may_remove(p, s, id))
+		if (id == except || !s->replica[i].voter || !may_remove(p, s, id))
 			continue;
-		if (!best || worse(p, s, id, best))
+		if (!best || remove_before(p, s, id, best))
 			best = id;
 	}
 	return best;
 }
 
-static void drop(struct place_shard *s, uint8_t id)
+static void drop_replica(struct place_shard *s, uint8_t id)
 {
-	int i = find(s, id);
+	int i = find_replica(s, id);
 
 	AN(i >= 0);
 	s->n--;
 	memmove(&s->replica[i], &s->replica[i + 1], (s->n - (unsigned)i) * sizeof s->replica[0]);
 }
 
-/* Who leaves shard i in the end; true: others than were thought before. */
+/* Chooses the replicas that shard `i` will lose. Returns true if the choice has changed. */
 static bool choose_victims(struct planner *p, uint32_t i)
 {
-	struct place_shard s = p->w->shard[i];
-	uint64_t was = p->leaves[i], now = 0;
+	struct place_shard s = p->cluster->shard[i];
+	uint64_t previous = p->victims[i], chosen = 0;
 	unsigned k;
 
-	if (s.n <= p->w->factor)
+	if (s.n <= p->cluster->factor)
 		return false;
 	for (k = 0; k < s.n; k++)
-		p->load[s.replica[k].node] += (int)(was >> s.replica[k].node & 1);
+		p->load[s.replica[k].node] += (int)(previous >> s.replica[k].node & 1);
 	p->victim[i] = 0;
-	while (s.n > p->w->factor) {
-		uint8_t id = victim_at_last(p, &s);
+	while (s.n > p->cluster->factor) {
+		uint8_t id = eventual_victim(p, &s);
 
 		if (!p->victim[i])
 			p->victim[i] = id;
-		now |= 1ull << id;
+		chosen |= 1ull << id;
 		p->load[id]--;
-		drop(&s, id);
+		drop_replica(&s, id);
 	}
-	p->leaves[i] = now;
-	return now != was;
+	p->victims[i] = chosen;
+	return chosen != previous;
 }
 
-static void count(struct planner *p)
+static void compute_loads(struct planner *p)
 {
 	bool changed = true;
 	uint32_t i;
 	unsigned k;
 
-	for (i = 0; i < p->w->n_shards; i++) {
-		const struct place_shard *s = &p->w->shard[i];
+	for (i = 0; i < p->cluster->n_shards; i++) {
+		const struct place_shard *s = &p->cluster->shard[i];
 
 		for (k = 0; k < s->n; k++)
 			p->load[s->replica[k].node]++;
 		p->leads[s->leader]++;
-		/* Data on its way.  One that nobody leads will not go on, and one
-		 * that waits for a removal copies nothing: they hold nobody up. */
+		/* Only shards that are copying data count against moves_max. A shard without a
+		 * leader, or one that only awaits a removal, copies nothing. */
 		p->moves += s->leader && has_standby(s);
 	}
-	/* Each choice with the others already made: else a shard that is looked at
-	 * first would see loads that others are about to take away. */
+	/* Repeat until the choices are stable. In a single pass, the first shards would see
+	 * load that later shards are about to remove. */
 	for (k = 0; changed && k < VICTIM_ROUNDS; k++)
-		for (i = 0, changed = false; i < p->w->n_shards; i++)
+		for (i = 0, changed = false; i < p->cluster->n_shards; i++)
 			changed |= choose_victims(p, i);
 }
 
-/* ---- leaderships -------------------------------------------------------------- */
+/* ---- Leadership -------------------------------------------------------------------------- */
 
-static uint8_t heir_in(const struct planner *p, const struct place_shard *s, bool draining)
+static uint8_t least_loaded_voter(const struct planner *p, const struct place_shard *s,
+				  bool draining)
 {
 	uint8_t best = 0;
 	unsigned i;
@@ -332,135 +337,139 @@ static uint8_t heir_in(const struct planner *p, const struct place_shard *s, boo
 	return best;
 }
 
-/* Which voter should lead instead; 0: none can.  Where the leader's node goes for
- * good, one that is drained for a while is better than none. */
-static uint8_t heir_of(const struct planner *p, const struct place_shard *s)
+/* Returns the voter that should take over leadership, or 0. A draining node is a last resort
+ * when the leader's node is departing permanently. */
+static uint8_t choose_next_leader(const struct planner *p, const struct place_shard *s)
 {
-	uint8_t id = heir_in(p, s, false);
+	uint8_t id = least_loaded_voter(p, s, false);
 
-	return id || !goes(p, s->leader) ? id : heir_in(p, s, true);
+	return id || !is_departing(p, s->leader) ? id : least_loaded_voter(p, s, true);
 }
 
-static void transfer(struct planner *p, uint32_t shard, uint8_t to)
+static void count_transfer(struct planner *p, uint32_t shard, uint8_t to)
 {
-	p->leads[p->w->shard[shard].leader]--;
+	p->leads[p->cluster->shard[shard].leader]--;
 	p->leads[to]++;
 	p->transfers++;
 }
 
-static bool is_free(const struct planner *p, uint32_t shard)
+static bool can_plan_step(const struct planner *p, uint32_t shard)
 {
-	const struct place_shard *s = &p->w->shard[shard];
+	const struct place_shard *s = &p->cluster->shard[shard];
 
-	return s->leader && !s->busy && !is_full(p) && !has_step(p, shard);
+	return s->leader && !s->busy && !plan_is_full(p) && !has_step(p, shard);
 }
 
-static void leaders_leave(struct planner *p)
+static void evacuate_leaders(struct planner *p)
 {
 	uint32_t i;
 
-	for (i = 0; i < p->w->n_shards; i++) {
-		const struct place_shard *s = &p->w->shard[i];
+	for (i = 0; i < p->cluster->n_shards; i++) {
+		const struct place_shard *s = &p->cluster->shard[i];
 		uint8_t to;
 
-		if (!is_free(p, i) || may_lead(p, s->leader))
+		if (!can_plan_step(p, i) || may_lead(p, s->leader))
 			continue;
-		to = heir_of(p, s);
+		to = choose_next_leader(p, s);
 		if (!to) {
-			stuck(p, i,
-			      "node %u is %s and leads it, and no other voter "
-			      "is up, caught up and free to lead",
-			      s->leader, place_state_name(node_of(p, s->leader)->state));
+			report_stuck(p, i,
+				     "leader node %u is %s, but no other voter is up, caught up "
+				     "and allowed to lead",
+				     s->leader, place_state_name(node_of(p, s->leader)->state));
 			continue;
 		}
-		if (p->transfers >= p->l->transfers_max)
+		if (p->transfers >= p->limits->transfers_max)
 			continue;
-		step(p, PLACE_TRANSFER, i, to, "node %u is %s and leads it", s->leader,
-		     place_state_name(node_of(p, s->leader)->state));
-		transfer(p, i, to);
+		add_step(p, PLACE_TRANSFER, i, to, "leader node %u is %s", s->leader,
+			 place_state_name(node_of(p, s->leader)->state));
+		count_transfer(p, i, to);
 	}
 }
 
-static bool even_leaders_once(struct planner *p)
+static bool balance_one_leader(struct planner *p)
 {
-	uint32_t i, at = 0;
-	int most = 0;
+	uint32_t i, best_shard = 0;
+	int max_gap = 0;
 	uint8_t to = 0;
 
-	for (i = 0; i < p->w->n_shards; i++) {
-		const struct place_shard *s = &p->w->shard[i];
-		uint8_t heir;
+	for (i = 0; i < p->cluster->n_shards; i++) {
+		const struct place_shard *s = &p->cluster->shard[i];
+		uint8_t successor;
 
-		if (!is_free(p, i) || has_standby(s))
+		if (!can_plan_step(p, i) || has_standby(s))
 			continue;
-		heir = heir_of(p, s);
-		if (heir && p->leads[s->leader] - p->leads[heir] > most) {
-			most = p->leads[s->leader] - p->leads[heir];
-			to = heir;
-			at = i;
+		successor = choose_next_leader(p, s);
+		if (successor && p->leads[s->leader] - p->leads[successor] > max_gap) {
+			max_gap = p->leads[s->leader] - p->leads[successor];
+			to = successor;
+			best_shard = i;
 		}
 	}
-	if (!to || most < (int)p->l->leader_slack)
+	if (!to || max_gap < (int)p->limits->leader_slack)
 		return false;
-	step(p, PLACE_TRANSFER, at, to, "node %u leads %d shards, node %u %d",
-	     p->w->shard[at].leader, p->leads[p->w->shard[at].leader], to, p->leads[to]);
-	transfer(p, at, to);
+	add_step(p, PLACE_TRANSFER, best_shard, to, "node %u leads %d shards, but node %u only %d",
+		 p->cluster->shard[best_shard].leader,
+		 p->leads[p->cluster->shard[best_shard].leader], to, p->leads[to]);
+	count_transfer(p, best_shard, to);
 	return true;
 }
 
-static void even_leaders(struct planner *p)
+static void balance_leaders(struct planner *p)
 {
-	while (p->transfers < p->l->transfers_max && !is_full(p) && even_leaders_once(p))
+	while (p->transfers < p->limits->transfers_max && !plan_is_full(p) && balance_one_leader(p))
 		;
 }
 
-/* ---- what has begun ------------------------------------------------------------ */
+/* ---- Finishing running moves ------------------------------------------------------------- */
 
 static void remove_surplus(struct planner *p, uint32_t i)
 {
-	const struct place_shard *s = &p->w->shard[i];
+	const struct place_shard *s = &p->cluster->shard[i];
 	uint8_t id = p->victim[i], to;
-	int k = find(s, id);
+	int k = find_replica(s, id);
 
-	/* Who was counted as leaving: by now the loads say that it has left. */
+	/* Prefer the chosen victim, because the loads already assume its removal. */
 	if (k < 0 || !s->replica[k].voter || !may_remove(p, s, id))
-		id = gives_way(s, id) ? 0 : victim_of(p, s, 0);
-	/* Nobody else may lead: rather another one leaves, unless it is the one that goes. */
-	if (id && id == s->leader && !heir_of(p, s) && !goes(p, id) && !gives_way(s, id) &&
-	    victim_of(p, s, id))
-		id = victim_of(p, s, id);
+		id = is_move_source(s, id) ? 0 : removable_victim(p, s, 0);
+	/* If the victim leads and no voter can take over, remove another replica, unless the
+	 * victim's node must be vacated. */
+	if (id && id == s->leader && !choose_next_leader(p, s) && !is_departing(p, id) &&
+	    !is_move_source(s, id) && removable_victim(p, s, id))
+		id = removable_victim(p, s, id);
 	if (!id) {
-		stuck(p, i,
-		      "too few of its voters are up and caught up to remove "
-		      "one");
+		report_stuck(p, i, "cannot remove a voter: too few voters are up and caught up");
 		return;
 	}
 	if (id != s->leader) {
-		step(p, PLACE_REMOVE, i, id,
-		     goes(p, id) ? "%u voters, %u wanted, and node %u is %s" :
-		     gives_way(s, id) ?
-				   "%u voters, %u wanted; asked for: off node %u (%s)" :
-				   "%u voters, %u wanted; node %u (%s) is in the fullest place",
-		     voters(s), p->w->factor, id, place_state_name(node_of(p, id)->state));
+		add_step(p, PLACE_REMOVE, i, id,
+			 is_departing(p, id) ?
+				 "%u voters exceed the target of %u, and node %u is %s" :
+			 is_move_source(s, id) ?
+				 "%u voters exceed the target of %u, and a move from node "
+				 "%u (%s) was requested" :
+				 "%u voters exceed the target of %u, and node %u (%s) or "
+				 "its rack has the most replicas",
+			 count_voters(s), p->cluster->factor, id,
+			 place_state_name(node_of(p, id)->state));
 		return;
 	}
-	to = heir_of(p, s);
+	to = choose_next_leader(p, s);
 	if (!to) {
-		stuck(p, i,
-		      "node %u is to lose its replica and leads, and no other "
-		      "voter can",
-		      id);
+		report_stuck(p, i,
+			     "cannot remove the leader on node %u: no other voter can take over",
+			     id);
 		return;
 	}
-	if (p->transfers >= p->l->transfers_max)
+	if (p->transfers >= p->limits->transfers_max)
 		return;
-	step(p, PLACE_TRANSFER, i, to, "the replica on node %u, which leads, is to be removed", id);
-	transfer(p, i, to);
+	add_step(p, PLACE_TRANSFER, i, to, "the leader's replica on node %u is about to be removed",
+		 id);
+	count_transfer(p, i, to);
 }
 
 static void finish_standby(struct planner *p, uint32_t i)
 {
-	const struct place_shard *s = &p->w->shard[i];
+	const struct place_shard *s = &p->cluster->shard[i];
 	unsigned k;
 
 	for (k = 0; k < s->n; k++) {
@@ -468,71 +477,77 @@ static void finish_standby(struct planner *p, uint32_t i)
 
 		if (r->voter)
 			continue;
-		if (voters(s) > p->w->factor) /* fewer are wanted than then */
-			step(p, PLACE_REMOVE, i, r->node, "%u voters, %u wanted, and no standby",
-			     voters(s), p->w->factor);
-		else if (goes(p, r->node) || !node_of(p, r->node)->up)
-			step(p, PLACE_REMOVE, i, r->node, "the standby's node %u is %s", r->node,
-			     goes(p, r->node) ? place_state_name(node_of(p, r->node)->state) :
-						"down");
+		if (count_voters(s) > p->cluster->factor) /* the standby is no longer needed */
+			add_step(p, PLACE_REMOVE, i, r->node,
+				 "%u voters exceed the target of %u, so no standby is needed",
+				 count_voters(s), p->cluster->factor);
+		else if (is_departing(p, r->node) || !node_of(p, r->node)->up)
+			add_step(p, PLACE_REMOVE, i, r->node, "the standby's node %u is %s",
+				 r->node,
+				 is_departing(p, r->node) ?
+					 place_state_name(node_of(p, r->node)->state) :
+					 "down");
 		else if (r->ready)
-			step(p, PLACE_PROMOTE, i, r->node, "the standby on node %u has caught up",
-			     r->node);
+			add_step(p, PLACE_PROMOTE, i, r->node,
+				 "the standby on node %u has caught up", r->node);
 		else
 			continue;
 		return;
 	}
 }
 
-static void finish(struct planner *p)
+static void finish_moves(struct planner *p)
 {
 	uint32_t i;
 
-	for (i = 0; i < p->w->n_shards; i++) {
-		const struct place_shard *s = &p->w->shard[i];
+	for (i = 0; i < p->cluster->n_shards; i++) {
+		const struct place_shard *s = &p->cluster->shard[i];
 
-		if (!is_free(p, i))
+		if (!can_plan_step(p, i))
 			continue;
 		if (has_standby(s))
 			finish_standby(p, i);
-		else if (voters(s) > p->w->factor)
+		else if (count_voters(s) > p->cluster->factor)
 			remove_surplus(p, i);
 	}
 }
 
-/* ---- new places ---------------------------------------------------------------- */
+/* ---- Starting new moves ------------------------------------------------------------------ */
 
-/* Where a replica of `s` would best be, `instead` of one (0: one more); 0: nowhere. */
-static uint8_t place_for(const struct planner *p, const struct place_shard *s, uint8_t instead)
+/* Returns the best node for a new replica of `s`, or 0 if there is none. `replaced` is the node
+ * whose replica it replaces, or 0 for an additional replica. */
+static uint8_t choose_target(const struct planner *p, const struct place_shard *s, uint8_t replaced)
 {
-	uint8_t id, best = 0, heir = instead ? node_of(p, instead)->successor : 0;
+	uint8_t id, best = 0, successor = replaced ? node_of(p, replaced)->successor : 0;
 
-	if (instead && s->from == instead && takes_replicas(p, s->to) && find(s, s->to) < 0)
+	if (replaced && s->from == replaced && accepts_replicas(p, s->to) &&
+	    find_replica(s, s->to) < 0)
 		return s->to;
-	if (heir && heir < PLACE_NODES && takes_replicas(p, heir) && find(s, heir) < 0)
-		return heir;
+	if (successor && successor < PLACE_NODES && accepts_replicas(p, successor) &&
+	    find_replica(s, successor) < 0)
+		return successor;
 	for (id = 1; id < PLACE_NODES; id++) {
 		int a, b;
 
-		if (!takes_replicas(p, id) || find(s, id) >= 0)
+		if (!accepts_replicas(p, id) || find_replica(s, id) >= 0)
 			continue;
-		a = in_rack(p, s, id, instead);
-		b = best ? in_rack(p, s, best, instead) : 0;
+		a = count_in_rack(p, s, id, replaced);
+		b = best ? count_in_rack(p, s, best, replaced) : 0;
 		if (!best || a < b || (a == b && p->load[id] < p->load[best]))
 			best = id;
 	}
 	return best;
 }
 
-/* A shard to which nothing happens, so that a move may begin. */
-static bool is_quiet(const struct planner *p, uint32_t i)
+/* Returns true if the shard has no change in progress, so that a move may start. */
+static bool can_start_move(const struct planner *p, uint32_t i)
 {
-	const struct place_shard *s = &p->w->shard[i];
+	const struct place_shard *s = &p->cluster->shard[i];
 
-	return is_free(p, i) && !has_standby(s) && voters(s) <= p->w->factor;
+	return can_plan_step(p, i) && !has_standby(s) && count_voters(s) <= p->cluster->factor;
 }
 
-static uint8_t who_goes(const struct planner *p, const struct place_shard *s)
+static uint8_t find_departing(const struct planner *p, const struct place_shard *s)
 {
 	uint8_t best = 0;
 	unsigned i;
@@ -540,13 +555,13 @@ static uint8_t who_goes(const struct planner *p, const struct place_shard *s)
 	for (i = 0; i < s->n; i++) {
 		uint8_t id = s->replica[i].node;
 
-		if (goes(p, id) && (!best || worse(p, s, id, best)))
+		if (is_departing(p, id) && (!best || remove_before(p, s, id, best)))
 			best = id;
 	}
 	return best;
 }
 
-static unsigned ups(const struct planner *p, const struct place_shard *s)
+static unsigned count_reachable_voters(const struct planner *p, const struct place_shard *s)
 {
 	unsigned i, n = 0;
 
@@ -555,169 +570,171 @@ static unsigned ups(const struct planner *p, const struct place_shard *s)
 	return n;
 }
 
-/* A move begins: what it will have done to the loads. */
-static void move_counts(struct planner *p, uint8_t to, uint8_t instead)
+/* Accounts for the effect that a new move will have on the loads. */
+static void count_move(struct planner *p, uint8_t to, uint8_t replaced)
 {
 	p->moves++;
 	p->load[to]++;
-	if (instead)
-		p->load[instead]--;
+	if (replaced)
+		p->load[replaced]--;
 }
 
-/* Shards with the fewest voters up come first. */
-static void repair(struct planner *p)
+/* Adds missing replicas and replaces those on departing nodes, starting with the shards that
+ * have the fewest reachable voters. */
+static void restore_replication(struct planner *p)
 {
 	unsigned up;
 	uint32_t i;
 
 	for (up = 0; up < PLACE_REPLICAS_MAX; up++) {
-		for (i = 0; i < p->w->n_shards; i++) {
-			const struct place_shard *s = &p->w->shard[i];
-			unsigned n = voters(s);
-			uint8_t who, to;
+		for (i = 0; i < p->cluster->n_shards; i++) {
+			const struct place_shard *s = &p->cluster->shard[i];
+			unsigned n = count_voters(s);
+			uint8_t departing, to;
 
-			if (ups(p, s) != up || !is_quiet(p, i))
+			if (count_reachable_voters(p, s) != up || !can_start_move(p, i))
 				continue;
-			who = who_goes(p, s);
-			if (n >= p->w->factor && !who)
+			departing = find_departing(p, s);
+			if (n >= p->cluster->factor && !departing)
 				continue;
-			to = place_for(p, s, who);
+			to = choose_target(p, s, departing);
 			if (!to) {
-				stuck(p, i,
-				      who ? "its replica on node %u, which is "
-					    "%s, has nowhere to go" :
-					    "%u voters, and no node for another (%s)",
-				      who ? who : n,
-				      who ? place_state_name(node_of(p, who)->state) :
-					    "active, up, not yet in use by it");
+				if (departing)
+report_stuck(p, i, "no node can replace node %u, which is %s", departing, place_state_name(node_of(p, departing)->state));
+else
+report_stuck(p, i, "only %u voters; no node can take more", n);
 				continue;
 			}
-			if (p->moves >= p->l->moves_max)
+			if (p->moves >= p->limits->moves_max)
 				continue;
-			if (who)
-				step(p, PLACE_ADD, i, to,
-				     "replaces the replica on node %u, which is %s", who,
-				     place_state_name(node_of(p, who)->state));
+			if (departing)
+				add_step(p, PLACE_ADD, i, to,
+					 "replaces the replica on node %u, which is %s", departing,
+					 place_state_name(node_of(p, departing)->state));
 			else
-				step(p, PLACE_ADD, i, to, "%u of %u voters", n, p->w->factor);
-			/* One of several may be missing too: who goes is replaced,
-			 * and the count of voters is made up later. */
-			move_counts(p, to, n >= p->w->factor ? who : 0);
+				add_step(p, PLACE_ADD, i, to, "the shard has only %u of %u voters",
+					 n, p->cluster->factor);
+			/* If the shard is also short of voters, the departing replica stays
+			 * until a later step has restored the voter count. */
+			count_move(p, to, n >= p->cluster->factor ? departing : 0);
 		}
 	}
 }
 
-/* What an operator asked for: it begins as any move, and ends by the choice of who
- * leaves. */
-static void as_asked(struct planner *p)
+/* Starts the moves that an operator requested. Victim selection completes them later. */
+static void start_requested_moves(struct planner *p)
 {
 	uint32_t i;
 
-	for (i = 0; i < p->w->n_shards; i++) {
-		const struct place_shard *s = &p->w->shard[i];
+	for (i = 0; i < p->cluster->n_shards; i++) {
+		const struct place_shard *s = &p->cluster->shard[i];
 
-		if (!s->from || find(s, s->from) < 0 || find(s, s->to) >= 0 || !is_quiet(p, i))
+		if (!s->from || find_replica(s, s->from) < 0 || find_replica(s, s->to) >= 0 ||
+		    !can_start_move(p, i))
 			continue;
-		if (!takes_replicas(p, s->to)) {
-			stuck(p, i, "asked for on node %u, which is %s", s->to,
-			      node_of(p, s->to)->up ? place_state_name(node_of(p, s->to)->state) :
-						      "down");
+		if (!accepts_replicas(p, s->to)) {
+			report_stuck(
+				p, i, "cannot move the replica to node %u: the node is %s", s->to,
+				node_of(p, s->to)->up ? place_state_name(node_of(p, s->to)->state) :
+							"down");
 			continue;
 		}
-		if (p->moves >= p->l->moves_max)
+		if (p->moves >= p->limits->moves_max)
 			continue;
-		step(p, PLACE_ADD, i, s->to, "asked for: instead of node %u", s->from);
-		move_counts(p, s->to, s->from);
+		add_step(p, PLACE_ADD, i, s->to, "requested move from node %u", s->from);
+		count_move(p, s->to, s->from);
 	}
 }
 
 struct move {
 	uint32_t shard;
 	uint8_t from, to;
-	int racks, loads; /* how much better */
+	int rack_gain, load_gap; /* gain in rack diversity; load difference of the nodes */
 };
 
-static bool better(const struct move *a, const struct move *b)
+static bool is_better_move(const struct move *a, const struct move *b)
 {
-	return a->racks != b->racks ? a->racks > b->racks : a->loads > b->loads;
+	return a->rack_gain != b->rack_gain ? a->rack_gain > b->rack_gain :
+					      a->load_gap > b->load_gap;
 }
 
-static void best_of_shard(const struct planner *p, uint32_t i, struct move *best)
+static void find_best_move(const struct planner *p, uint32_t i, struct move *best)
 {
-	const struct place_shard *s = &p->w->shard[i];
+	const struct place_shard *s = &p->cluster->shard[i];
 	unsigned k;
 
 	for (k = 0; k < s->n; k++) {
 		struct move m = { .shard = i, .from = s->replica[k].node };
-		int was = in_rack(p, s, m.from, 0);
+		int previous = count_in_rack(p, s, m.from, 0);
 		uint8_t id;
 
-		/* Others keep what they have. */
+		/* Only active nodes give up replicas for balancing. */
 		if (node_of(p, m.from)->state != PLACE_ACTIVE)
 			continue;
 		for (id = 1; id < PLACE_NODES; id++) {
-			if (!takes_replicas(p, id) || find(s, id) >= 0)
+			if (!accepts_replicas(p, id) || find_replica(s, id) >= 0)
 				continue;
 			m.to = id;
-			m.racks = was - in_rack(p, s, id, m.from);
-			m.loads = p->load[m.from] - p->load[id];
-			if ((m.racks > 0 ||
-			     (m.racks == 0 && m.loads >= (int)p->l->replica_slack)) &&
-			    (!best->to || better(&m, best)))
+			m.rack_gain = previous - count_in_rack(p, s, id, m.from);
+			m.load_gap = p->load[m.from] - p->load[id];
+			if ((m.rack_gain > 0 ||
+			     (m.rack_gain == 0 && m.load_gap >= (int)p->limits->replica_slack)) &&
+			    (!best->to || is_better_move(&m, best)))
 				*best = m;
 		}
 	}
 }
 
-static void even_replicas(struct planner *p)
+static void balance_replicas(struct planner *p)
 {
-	while (p->moves < p->l->moves_max && !is_full(p)) {
+	while (p->moves < p->limits->moves_max && !plan_is_full(p)) {
 		struct move best = { 0 };
 		uint32_t i;
 
-		for (i = 0; i < p->w->n_shards; i++)
-			if (is_quiet(p, i) && !p->w->shard[i].held &&
-			    voters(&p->w->shard[i]) == p->w->factor)
-				best_of_shard(p, i, &best);
+		for (i = 0; i < p->cluster->n_shards; i++)
+			if (can_start_move(p, i) && !p->cluster->shard[i].held &&
+			    count_voters(&p->cluster->shard[i]) == p->cluster->factor)
+				find_best_move(p, i, &best);
 		if (!best.to)
 			return;
-		if (best.racks)
-			step(p, PLACE_ADD, best.shard, best.to,
-			     "its replica on node %u shares a rack, node %u's is "
-			     "free of it",
-			     best.from, best.to);
+		if (best.rack_gain)
+			add_step(p, PLACE_ADD, best.shard, best.to,
+				 "the replica on node %u shares a rack; the rack of node %u "
+				 "has fewer replicas of the shard",
+				 best.from, best.to);
 		else
-			step(p, PLACE_ADD, best.shard, best.to,
-			     "node %u has %d replicas, node %u %d", best.from, p->load[best.from],
-			     best.to, p->load[best.to]);
-		move_counts(p, best.to, best.from);
+			add_step(p, PLACE_ADD, best.shard, best.to,
+				 "node %u has %d replicas, but node %u only %d", best.from,
+				 p->load[best.from], best.to, p->load[best.to]);
+		count_move(p, best.to, best.from);
 	}
 }
 
-/* ---- the plan ------------------------------------------------------------------- */
+/* ---- Public interface -------------------------------------------------------------------- */
 
-void place_plan(const struct place_world *w, const struct place_limits *l, struct place_plan *out)
+void place_plan(const struct place_world *cluster, const struct place_limits *limits,
+		struct place_plan *out)
 {
-	struct planner p = { .w = w, .l = l, .out = out };
+	struct planner p = { .cluster = cluster, .limits = limits, .out = out };
 
-	AN(w->factor >= 1 && w->factor < PLACE_REPLICAS_MAX);
-	AN(w->n_shards <= PLACE_SHARDS_MAX);
-	AN(l->replica_slack >= 2 && l->leader_slack >= 2);
+	AN(cluster->factor >= 1 && cluster->factor < PLACE_REPLICAS_MAX);
+	AN(cluster->n_shards <= PLACE_SHARDS_MAX);
+	AN(limits->replica_slack >= 2 && limits->leader_slack >= 2);
 	memset(out, 0, sizeof *out);
 	number_racks(&p);
-	count(&p);
-	leaders_leave(&p);
-	finish(&p);
-	repair(&p);
-	as_asked(&p);
-	even_replicas(&p);
-	even_leaders(&p);
+	compute_loads(&p);
+	evacuate_leaders(&p);
+	finish_moves(&p);
+	restore_replication(&p);
+	start_requested_moves(&p);
+	balance_replicas(&p);
+	balance_leaders(&p);
 }
 
-void place_apply(struct place_world *w, const struct place_step *st)
+void place_apply(struct place_world *cluster, const struct place_step *st)
 {
-	struct place_shard *s = &w->shard[st->shard];
-	int i = find(s, st->node);
+	struct place_shard *s = &cluster->shard[st->shard];
+	int i = find_replica(s, st->node);
 
 	switch (st->op) {
 	case PLACE_ADD:
@@ -729,7 +746,7 @@ void place_apply(struct place_world *w, const struct place_step *st)
 		s->replica[i].voter = true;
 		break;
 	case PLACE_REMOVE:
-		drop(s, st->node);
+		drop_replica(s, st->node);
 		break;
 	case PLACE_TRANSFER:
 		AN(i >= 0);
@@ -738,22 +755,22 @@ void place_apply(struct place_world *w, const struct place_step *st)
 	}
 }
 
-unsigned place_replicas(const struct place_world *w, uint8_t id)
+unsigned place_replicas(const struct place_world *cluster, uint8_t id)
 {
 	unsigned n = 0;
 	uint32_t i;
 
-	for (i = 0; i < w->n_shards; i++)
-		n += find(&w->shard[i], id) >= 0;
+	for (i = 0; i < cluster->n_shards; i++)
+		n += find_replica(&cluster->shard[i], id) >= 0;
 	return n;
 }
 
-unsigned place_leads(const struct place_world *w, uint8_t id)
+unsigned place_leads(const struct place_world *cluster, uint8_t id)
 {
 	unsigned n = 0;
 	uint32_t i;
 
-	for (i = 0; i < w->n_shards; i++)
-		n += w->shard[i].leader == id;
+	for (i = 0; i < cluster->n_shards; i++)
+		n += cluster->shard[i].leader == id;
 	return n;
 }

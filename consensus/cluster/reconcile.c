@@ -1,3 +1,4 @@
+/* The reconciliation loop, operator requests, and dry runs of the placement planner. */
 #include "consensus/cluster/reconcile.h"
 #include "base/assert.h"
 #include "base/logf.h"
@@ -7,59 +8,60 @@
 #include <stdio.h>
 #include <string.h>
 
-#define FORESEE_ROUNDS_MAX 2000
+#define DRY_RUN_ROUNDS_MAX 2000
 
-/* ---- the picture ------------------------------------------------------------------ */
+/* ---- Planner input ----------------------------------------------------------------------- */
 
-bool reconcile_needed(const struct members *t)
+bool reconcile_needed(const struct members *table)
 {
 	unsigned id;
 
 	for (id = 1; id < PLACE_NODES; id++) {
-		const struct member *m = &t->m[id];
+		const struct member *m = &table->m[id];
 
-		if ((m->state != PLACE_NONE) != (t->founders >> id & 1) ||
+		if ((m->state != PLACE_NONE) != (table->founders >> id & 1) ||
 		    m->state > PLACE_ACTIVE || m->replaced)
 			return true;
 	}
 	return false;
 }
 
-/* May shards of founders that are as they began be looked after?  Not before all of them
- * are in the table: it would take the others for surplus. */
-static bool all_entered(const struct members *t, const struct shard_picture *p, uint32_t n)
+/* Returns true if every replica is on a bootstrap node that is registered in the node table.
+ * Until then, the planner would mistake the replicas of unregistered nodes for surplus. */
+static bool all_nodes_registered(const struct members *table, const struct shard_picture *p,
+				 uint32_t n)
 {
 	unsigned k;
 
 	for (; n--; p++)
 		for (k = 0; p->known && k < p->n; k++)
-			if (!(t->founders >> p->member[k].id & 1))
+			if (!(table->founders >> p->member[k].id & 1))
 				return false;
 	return true;
 }
 
-/* All founders are voters of the shard. */
-static bool is_whole(const struct members *t, const struct shard_picture *p)
+/* Returns true if the shard has as many voters as there are bootstrap nodes. */
+static bool has_all_voters(const struct members *table, const struct shard_picture *p)
 {
 	unsigned i, voters = 0;
 
 	for (i = 0; i < p->n; i++)
 		voters += p->member[i].voter;
-	return voters == (unsigned)__builtin_popcountll(t->founders);
+	return voters == (unsigned)__builtin_popcountll(table->founders);
 }
 
-static bool stays(const struct member *m)
+static bool remains_in_cluster(const struct member *m)
 {
 	return m->state == PLACE_ACTIVE || m->state == PLACE_CORDONED || m->state == PLACE_DRAINING;
 }
 
-unsigned reconcile_factor(const struct members *t, unsigned replicas)
+unsigned reconcile_factor(const struct members *table, unsigned replicas)
 {
-	unsigned founders = (unsigned)__builtin_popcountll(t->founders);
+	unsigned founders = (unsigned)__builtin_popcountll(table->founders);
 	unsigned id, n = 0;
 
 	for (id = 1; id < PLACE_NODES; id++)
-		n += stays(&t->m[id]);
+		n += remains_in_cluster(&table->m[id]);
 	if (!replicas)
 		replicas = founders > 1 ? founders : 3;
 	if (replicas > n)
@@ -69,22 +71,22 @@ unsigned reconcile_factor(const struct members *t, unsigned replicas)
 	return replicas ? replicas : 1;
 }
 
-void reconcile_nodes(struct place_world *w, const struct members *t, uint64_t up, uint64_t unfit,
-		     unsigned replicas)
+void reconcile_nodes(struct place_world *cluster, const struct members *table, uint64_t up,
+		     uint64_t ineligible, unsigned replicas)
 {
 	unsigned id;
 
 	for (id = 1; id < PLACE_NODES; id++) {
-		const struct member *m = &t->m[id];
+		const struct member *m = &table->m[id];
 
-		w->node[id] = (struct place_node){ .state = m->state,
-						   .up = up >> id & 1,
-						   .successor = m->successor };
-		if (unfit >> id & 1 && stays(m))
-			w->node[id].state = PLACE_DRAINING;
-		memcpy(w->node[id].rack, m->rack, sizeof w->node[id].rack);
+		cluster->node[id] = (struct place_node){ .state = m->state,
+							 .up = up >> id & 1,
+							 .successor = m->successor };
+		if (ineligible >> id & 1 && remains_in_cluster(m))
+			cluster->node[id].state = PLACE_DRAINING;
+		memcpy(cluster->node[id].rack, m->rack, sizeof cluster->node[id].rack);
 	}
-	w->factor = reconcile_factor(t, replicas);
+	cluster->factor = reconcile_factor(table, replicas);
 }
 
 bool reconcile_shard(struct place_shard *out, const struct shard_picture *p)
@@ -103,51 +105,51 @@ bool reconcile_shard(struct place_shard *out, const struct shard_picture *p)
 	return true;
 }
 
-struct place_limits reconcile_limits(struct place_world *w, enum reconcile_mode mode)
+struct place_limits reconcile_limits(struct place_world *cluster, enum reconcile_mode mode)
 {
-	struct place_limits l = place_usual;
+	struct place_limits limits = place_usual;
 	unsigned id;
 
 	if (mode == RECONCILE_ALL)
-		return l;
-	l.replica_slack = 1000000;
+		return limits;
+	limits.replica_slack = 1000000;
 	if (mode == RECONCILE_DEMANDED)
-		l.leader_slack = 1000000;
+		limits.leader_slack = 1000000;
 	for (id = 1; id < PLACE_NODES; id++)
-		w->node[id].rack[0] = 0;
-	return l;
+		cluster->node[id].rack[0] = 0;
+	return limits;
 }
 
-static void all_ready(struct place_world *w, uint32_t shard)
+static void mark_caught_up(struct place_world *cluster, uint32_t shard)
 {
-	struct place_shard *s = &w->shard[shard];
+	struct place_shard *s = &cluster->shard[shard];
 	unsigned k;
 
 	for (k = 0; k < s->n; k++)
-		s->replica[k].ready |= w->node[s->replica[k].node].up;
+		s->replica[k].ready |= cluster->node[s->replica[k].node].up;
 }
 
-unsigned reconcile_foresee(struct place_world *w, enum reconcile_mode mode,
+unsigned reconcile_foresee(struct place_world *cluster, enum reconcile_mode mode,
 			   void (*cb)(void *arg, const struct place_step *s), void *arg,
 			   struct place_plan *last)
 {
-	struct place_limits l = reconcile_limits(w, mode);
+	struct place_limits limits = reconcile_limits(cluster, mode);
 	unsigned n = 0, round, i;
 	uint32_t s;
 
-	/* Nothing is on its way here: no need to go slowly.  Who is up has caught up by
-	 * then; else a standby that has not would be the end of it, nothing to do. */
-	l.moves_max = PLACE_SHARDS_MAX;
-	l.transfers_max = PLACE_STEPS_MAX;
-	for (s = 0; s < w->n_shards; s++) {
-		w->shard[s].busy = false;
-		all_ready(w, s);
+	/* A dry run copies no data, so it needs no concurrency limits. It treats every
+	 * reachable replica as caught up; otherwise it would stop at the first standby. */
+	limits.moves_max = PLACE_SHARDS_MAX;
+	limits.transfers_max = PLACE_STEPS_MAX;
+	for (s = 0; s < cluster->n_shards; s++) {
+		cluster->shard[s].busy = false;
+		mark_caught_up(cluster, s);
 	}
-	for (round = 0; round < FORESEE_ROUNDS_MAX; round++) {
-		place_plan(w, &l, last);
+	for (round = 0; round < DRY_RUN_ROUNDS_MAX; round++) {
+		place_plan(cluster, &limits, last);
 		for (i = 0; i < last->n; i++) {
-			place_apply(w, &last->step[i]);
-			all_ready(w, last->step[i].shard);
+			place_apply(cluster, &last->step[i]);
+			mark_caught_up(cluster, last->step[i].shard);
 			if (cb)
 				cb(arg, &last->step[i]);
 		}
@@ -158,7 +160,7 @@ unsigned reconcile_foresee(struct place_world *w, enum reconcile_mode mode,
 	return n;
 }
 
-/* ---- what operators ask for by name ---------------------------------------------- */
+/* ---- Operator requests ------------------------------------------------------------------- */
 
 static const struct place_replica *replica_on(const struct place_shard *s, uint8_t id)
 {
@@ -170,91 +172,92 @@ static const struct place_replica *replica_on(const struct place_shard *s, uint8
 	return NULL;
 }
 
-static bool is_node(const struct place_world *w, uint8_t id)
+static bool node_exists(const struct place_world *cluster, uint8_t id)
 {
-	return id && id < PLACE_NODES && w->node[id].state != PLACE_NONE;
+	return id && id < PLACE_NODES && cluster->node[id].state != PLACE_NONE;
 }
 
-static int check_node(const struct place_world *w, uint8_t id, struct err *e)
+static int validate_target(const struct place_world *cluster, uint8_t id, struct err *e)
 {
-	const struct place_node *n = &w->node[id];
+	const struct place_node *n = &cluster->node[id];
 
-	/* This is also what one looks like that is not fit now. */
+	/* A temporarily ineligible node also appears as draining. */
 	if (n->state == PLACE_DRAINING)
 		return err_set(e, ERR_UNAVAILABLE,
-			       "node %u takes no replicas: it is "
-			       "drained, up for seconds only, about to stop, or its "
-			       "disk is full",
+			       "node %u does not accept replicas: it is draining, has just "
+			       "connected, is shutting down, or has a full disk",
 			       id);
 	if (n->state != PLACE_ACTIVE)
-		return err_set(e, ERR_UNAVAILABLE,
-			       "node %u is %s: it takes no "
-			       "replicas",
-			       id, place_state_name(n->state));
+		return err_set(e, ERR_UNAVAILABLE, "node %u does not accept replicas: it is %s", id,
+			       place_state_name(n->state));
 	if (!n->up)
 		return err_set(e, ERR_UNAVAILABLE, "node %u is down", id);
 	return 0;
 }
 
-static int check_shard(const struct place_world *w, uint32_t shard, uint8_t from, uint8_t to,
-		       struct err *e)
+static int validate_shard(const struct place_world *cluster, uint32_t shard, uint8_t from,
+			  uint8_t to, struct err *e)
 {
-	const struct place_shard *s = &w->shard[shard];
+	const struct place_shard *s = &cluster->shard[shard];
 	unsigned i, voters = 0, up = 0;
 
 	if (!s->leader)
-		return err_set(e, ERR_UNAVAILABLE, "shard %u has no leader that answers", shard);
+		return err_set(e, ERR_UNAVAILABLE, "shard %u has no reachable leader", shard);
 	if (!replica_on(s, from))
 		return err_set(e, ERR_NOT_FOUND, "node %u has no replica of shard %u", from, shard);
 	if (replica_on(s, to))
-		return err_set(e, ERR_EXISTS, "node %u has a replica of shard %u", to, shard);
+		return err_set(e, ERR_EXISTS, "node %u already has a replica of shard %u", to,
+			       shard);
 	for (i = 0; i < s->n; i++) {
 		voters += s->replica[i].voter;
-		up += s->replica[i].voter && s->replica[i].ready && w->node[s->replica[i].node].up;
+		up += s->replica[i].voter && s->replica[i].ready &&
+		      cluster->node[s->replica[i].node].up;
 	}
-	if (s->busy || voters < s->n || voters > w->factor)
-		return err_set(e, ERR_BUSY, "a change of shard %u is under way", shard);
-	/* Then so it is with one more, and at last without `from`. */
+	if (s->busy || voters < s->n || voters > cluster->factor)
+		return err_set(e, ERR_BUSY, "a membership change of shard %u is in progress",
+			       shard);
+	/* A majority now implies a majority after `to` is added and after `from` is removed. */
 	if (up < voters / 2 + 1)
 		return err_set(e, ERR_UNAVAILABLE,
-			       "%u of the %u voters of shard %u "
-			       "are up and caught up: that is no majority",
+			       "no majority: only %u of the %u voters of shard %u are up "
+			       "and caught up",
 			       up, voters, shard);
 	return 0;
 }
 
-int reconcile_may_move(struct place_world *w, enum reconcile_mode mode, uint32_t shard,
+int reconcile_may_move(struct place_world *cluster, enum reconcile_mode mode, uint32_t shard,
 		       uint8_t from, uint8_t to, void (*cb)(void *arg, const struct place_step *s),
 		       void *arg, unsigned *n, struct err *e)
 {
 	struct place_plan last;
-	struct place_limits l;
+	struct place_limits limits;
 	int rv;
 
 	*n = 0;
-	if (shard >= w->n_shards)
-		return err_set(e, ERR_NOT_FOUND, "there is no shard %u", shard);
-	if (!is_node(w, to))
-		return err_set(e, ERR_NOT_FOUND, "there is no node %u", to);
-	rv = check_shard(w, shard, from, to, e);
+	if (shard >= cluster->n_shards)
+		return err_set(e, ERR_NOT_FOUND, "the cluster has no shard %u", shard);
+	if (!node_exists(cluster, to))
+		return err_set(e, ERR_NOT_FOUND, "the cluster has no node %u", to);
+	rv = validate_shard(cluster, shard, from, to, e);
 	if (!rv)
-		rv = check_node(w, to, e);
+		rv = validate_target(cluster, to, e);
 	if (rv)
 		return rv;
-	w->shard[shard].from = from;
-	w->shard[shard].to = to;
-	w->shard[shard].held = true;
-	*n = reconcile_foresee(w, mode, cb, arg, &last);
-	w->shard[shard].held = false;
-	w->shard[shard].from = w->shard[shard].to = 0;
-	if (!replica_on(&w->shard[shard], to) || replica_on(&w->shard[shard], from))
-		return err_set(e, ERR_UNAVAILABLE, "shard %u would not get there: %s", shard,
-			       last.n_stuck ? last.stuck[0].why : "others come first");
-	l = reconcile_limits(w, mode);
-	place_plan(w, &l, &last);
+	cluster->shard[shard].from = from;
+	cluster->shard[shard].to = to;
+	cluster->shard[shard].held = true;
+	*n = reconcile_foresee(cluster, mode, cb, arg, &last);
+	cluster->shard[shard].held = false;
+	cluster->shard[shard].from = cluster->shard[shard].to = 0;
+	if (!replica_on(&cluster->shard[shard], to) || replica_on(&cluster->shard[shard], from))
+		return err_set(e, ERR_UNAVAILABLE, "the move of shard %u would not complete: %s",
+			       shard,
+			       last.n_stuck ? last.stuck[0].why : "other moves take priority");
+	limits = reconcile_limits(cluster, mode);
+	place_plan(cluster, &limits, &last);
 	if (last.n)
 		return err_set(e, ERR_INVALID,
-			       "it would not stay there: %s "
+			       "automatic placement would undo the move: %s "
 			       "(placement.automatic)",
 			       last.step[0].why);
 	return 0;
@@ -263,18 +266,20 @@ int reconcile_may_move(struct place_world *w, enum reconcile_mode mode, uint32_t
 int reconcile_move(struct reconcile *r, uint64_t now_ms, uint32_t shard, uint8_t from, uint8_t to,
 		   struct err *e)
 {
-	struct reconcile_wish *x;
+	struct reconcile_wish *request;
 
 	if (shard >= r->n_shards || !from || from >= PLACE_NODES || !to || to >= PLACE_NODES ||
 	    from == to)
-		return err_set(e, ERR_INVALID, "no such shard, or no such nodes");
-	x = &r->wish[shard];
-	if (x->from && !x->done && (x->from != from || x->to != to))
-		return err_set(e, ERR_BUSY, "shard %u is on its way from node %u to node %u", shard,
-			       x->from, x->to);
-	if (x->from == from && x->to == to && !x->done)
+		return err_set(
+			e, ERR_INVALID,
+			"cannot move the replica: invalid shard, source node or target node");
+	request = &r->wish[shard];
+	if (request->from && !request->done && (request->from != from || request->to != to))
+		return err_set(e, ERR_BUSY, "shard %u is already moving from node %u to node %u",
+			       shard, request->from, request->to);
+	if (request->from == from && request->to == to && !request->done)
 		return 0;
-	*x = (struct reconcile_wish){ from, to, false, now_ms };
+	*request = (struct reconcile_wish){ from, to, false, now_ms };
 	r->wishes = true;
 	if (r->state == RECONCILE_IDLE)
 		r->due_ms = now_ms;
@@ -291,51 +296,52 @@ void reconcile_balance(struct reconcile *r, uint64_t now_ms)
 	log_event(LOG_INFO, "placement_requested", "op=balance shard=0 from=0 to=0");
 }
 
-static void wish_ends(struct reconcile *r, uint32_t shard, const char *why)
+static void abandon_move(struct reconcile *r, uint32_t shard, const char *reason)
 {
-	struct reconcile_wish *x = &r->wish[shard];
+	struct reconcile_wish *request = &r->wish[shard];
 
-	log_event(LOG_WARN, "placement_abandoned", "shard=%u from=%u to=%u why=%s", shard, x->from,
-		  x->to, log_quote(why));
-	memset(x, 0, sizeof *x);
+	log_event(LOG_WARN, "placement_abandoned", "shard=%u from=%u to=%u why=%s", shard,
+		  request->from, request->to, log_quote(reason));
+	memset(request, 0, sizeof *request);
 }
 
-/* What has become of it, and what the planner is told. */
-static void wish_look(struct reconcile *r, uint32_t shard, uint64_t now_ms, const struct members *t)
+/* Passes the shard's move request to the planner, and detects its completion or failure. */
+static void update_move_request(struct reconcile *r, uint32_t shard, uint64_t now_ms,
+				const struct members *table)
 {
-	struct reconcile_wish *x = &r->wish[shard];
+	struct reconcile_wish *request = &r->wish[shard];
 	struct place_shard *s = &r->places[shard];
-	const struct place_replica *to = replica_on(s, x->to);
-	uint64_t age = now_ms - x->since_ms;
+	const struct place_replica *to = replica_on(s, request->to);
+	uint64_t age = now_ms - request->since_ms;
 
-	if (!x->from)
+	if (!request->from)
 		return;
-	if (x->done) {
+	if (request->done) {
 		s->held = age < RECONCILE_HOLD_MS;
 		if (!s->held)
-			memset(x, 0, sizeof *x);
+			memset(request, 0, sizeof *request);
 		return;
 	}
 	s->held = true;
-	s->from = x->from;
-	s->to = x->to;
+	s->from = request->from;
+	s->to = request->to;
 	if (!s->leader)
 		return;
-	if (to && to->voter && !replica_on(s, x->from)) {
-		*x = (struct reconcile_wish){ x->from, x->to, true, now_ms };
-		log_event(LOG_INFO, "placement_done", "shard=%u from=%u to=%u", shard, x->from,
-			  x->to);
-	} else if (t->m[x->to].state != PLACE_ACTIVE) {
-		wish_ends(r, shard, "that node takes no replicas any more");
-	} else if (!to && !replica_on(s, x->from)) {
-		wish_ends(r, shard, "its replica went elsewhere");
+	if (to && to->voter && !replica_on(s, request->from)) {
+		*request = (struct reconcile_wish){ request->from, request->to, true, now_ms };
+		log_event(LOG_INFO, "placement_done", "shard=%u from=%u to=%u", shard,
+			  request->from, request->to);
+	} else if (table->m[request->to].state != PLACE_ACTIVE) {
+		abandon_move(r, shard, "the target node no longer accepts replicas");
+	} else if (!to && !replica_on(s, request->from)) {
+		abandon_move(r, shard, "the replica has moved to another node");
 	} else if (!to && age >= RECONCILE_WISH_MS) {
-		wish_ends(r, shard, "nothing of it could begin");
+		abandon_move(r, shard, "the move could not start before its deadline");
 	}
 }
 
-/* At rest: what was moved by hand is where the planner wants it too. */
-static void wishes_rest(struct reconcile *r)
+/* Ends leader balancing and releases completed moves, once the planner has no steps left. */
+static void release_completed_requests(struct reconcile *r)
 {
 	uint32_t i;
 
@@ -348,20 +354,20 @@ static void wishes_rest(struct reconcile *r)
 	}
 }
 
-static void wishes_forget(struct reconcile *r)
+static void abandon_requests(struct reconcile *r)
 {
 	uint32_t i;
 
 	r->balance_ms = 0;
 	for (i = 0; i < r->n_shards && r->wishes; i++)
 		if (r->wish[i].from && !r->wish[i].done)
-			wish_ends(r, i, "another node leads shard 0");
+			abandon_move(r, i, "this node is no longer the controller");
 	if (r->wishes)
 		memset(r->wish, 0, sizeof r->wish);
 	r->wishes = false;
 }
 
-/* ---- the loop --------------------------------------------------------------------- */
+/* ---- Reconciliation loop ----------------------------------------------------------------- */
 
 void reconcile_init(struct reconcile *r, uint32_t n_shards, const struct reconcile_config *cfg,
 		    const struct reconcile_ops *ops, void *arg)
@@ -375,7 +381,7 @@ void reconcile_init(struct reconcile *r, uint32_t n_shards, const struct reconci
 	r->arg = arg;
 }
 
-static void rest(struct reconcile *r, uint64_t due_ms)
+static void enter_idle(struct reconcile *r, uint64_t due_ms)
 {
 	r->state = RECONCILE_IDLE;
 	r->waiting = 0;
@@ -383,7 +389,7 @@ static void rest(struct reconcile *r, uint64_t due_ms)
 	r->due_ms = due_ms;
 }
 
-static void look(struct reconcile *r, uint64_t now_ms)
+static void start_poll(struct reconcile *r, uint64_t now_ms)
 {
 	uint32_t i;
 
@@ -405,8 +411,8 @@ void reconcile_viewed(struct reconcile *r, uint32_t round, uint32_t shard,
 	r->waiting--;
 }
 
-/* How long the standby of a shard has stood still. */
-static bool stalls(struct reconcile *r, uint32_t i, uint64_t now_ms, uint8_t *who)
+/* Returns true, with its node in *node_id, if the standby of shard `i` has stalled. */
+static bool standby_stalled(struct reconcile *r, uint32_t i, uint64_t now_ms, uint8_t *node_id)
 {
 	struct reconcile_standby *sb = &r->standby[i];
 	const struct shard_picture *p = &r->shard[i];
@@ -423,27 +429,28 @@ static bool stalls(struct reconcile *r, uint32_t i, uint64_t now_ms, uint8_t *wh
 			sb->match = p->member[k].match;
 			sb->since_ms = now_ms;
 		}
-		*who = sb->id;
+		*node_id = sb->id;
 		return now_ms - sb->since_ms >= RECONCILE_STALL_MS;
 	}
 	sb->id = 0;
 	return false;
 }
 
-/* What the planner cannot see: the replica of a disk that is no more, or whose journal
- * lost what it promised, and a standby to which nothing comes.  The shard is left
- * to this step then. */
-static bool own_step(struct reconcile *r, uint32_t i, uint64_t now_ms, struct place_step *out)
+/* Plans a removal for a problem that the planner cannot see: a stalled standby, or a replica
+ * that was lost with its disk or journal. Returns false if there is none. */
+static bool plan_forced_removal(struct reconcile *r, uint32_t i, uint64_t now_ms,
+				struct place_step *out)
 {
 	const struct shard_picture *p = &r->shard[i];
-	uint8_t who = 0;
+	uint8_t node_id = 0;
 	unsigned k;
 
 	*out = (struct place_step){ .op = PLACE_REMOVE, .shard = i };
-	if (stalls(r, i, now_ms, &who) && !p->busy) {
-		out->node = who;
-		snprintf(out->why, sizeof out->why, "the standby on node %u got nothing for %u min",
-			 who, RECONCILE_STALL_MS / 60000);
+	if (standby_stalled(r, i, now_ms, &node_id) && !p->busy) {
+		out->node = node_id;
+		snprintf(out->why, sizeof out->why,
+			 "the standby on node %u made no progress for %u min", node_id,
+			 RECONCILE_STALL_MS / 60000);
 		return true;
 	}
 	if (!p->known || p->busy)
@@ -451,7 +458,7 @@ static bool own_step(struct reconcile *r, uint32_t i, uint64_t now_ms, struct pl
 	for (k = 0; k < p->n; k++) {
 		uint8_t id = p->member[k].id;
 
-		/* Its match is that of the old one, and may look ready. */
+		/* Ignore `ready`: the leader still has the match index of the lost replica. */
 		if (id == p->leader || !r->ops->lacks(r->arg, id, i))
 			continue;
 		out->node = id;
@@ -461,8 +468,8 @@ static bool own_step(struct reconcile *r, uint32_t i, uint64_t now_ms, struct pl
 	return false;
 }
 
-static void picture(struct reconcile *r, uint64_t now_ms, const struct members *t, uint64_t up,
-		    uint64_t unfit)
+static void update_cluster_model(struct reconcile *r, uint64_t now_ms, const struct members *table,
+				 uint64_t up, uint64_t ineligible)
 {
 	uint64_t seen = 0;
 	unsigned id;
@@ -472,21 +479,21 @@ static void picture(struct reconcile *r, uint64_t now_ms, const struct members *
 			seen |= 1ull << id;
 	r->world.shard = r->places;
 	r->world.n_shards = r->n_shards;
-	reconcile_nodes(&r->world, t, seen, unfit, r->cfg.replicas);
+	reconcile_nodes(&r->world, table, seen, ineligible, r->cfg.replicas);
 }
 
-static void carry_out(struct reconcile *r, const struct place_step *s, bool kept)
+static void execute_step(struct reconcile *r, const struct place_step *s, bool managed)
 {
 	r->steps++;
 	r->waiting++;
 	metric_add(M_PLACE_STEPS, 1);
 	log_event(LOG_INFO, "placement_step", "op=%s shard=%u node=%u from=%u why=%s",
 		  place_op_name(s->op), s->shard, s->node, s->from, log_quote(s->why));
-	r->ops->step(r->arg, s, r->world.factor == 1 && kept);
+	r->ops->step(r->arg, s, r->world.factor == 1 && managed);
 }
 
-/* Of a plan, the steps that add voters. */
-static void only_more(struct place_plan *p)
+/* Drops all steps except those that add or promote a replica. */
+static void keep_only_additions(struct place_plan *p)
 {
 	unsigned i, n = 0;
 
@@ -496,50 +503,51 @@ static void only_more(struct place_plan *p)
 	p->n = n;
 }
 
-static void act(struct reconcile *r, uint64_t now_ms, const struct members *t, uint64_t up,
-		uint64_t unfit)
+static void plan_and_execute(struct reconcile *r, uint64_t now_ms, const struct members *table,
+			     uint64_t up, uint64_t ineligible)
 {
-	struct place_step own[PLACE_STEPS_MAX];
-	struct place_limits l;
-	bool kept = reconcile_needed(t), hurt = false;
+	struct place_step removals[PLACE_STEPS_MAX];
+	struct place_limits limits;
+	bool managed = reconcile_needed(table), degraded = false;
 	unsigned n = 0, i;
 	uint32_t s;
 
-	picture(r, now_ms, t, up, unfit);
+	update_cluster_model(r, now_ms, table, up, ineligible);
 	for (s = 0; s < r->n_shards; s++) {
 		reconcile_shard(&r->places[s], &r->shard[s]);
 		if (r->wishes)
-			wish_look(r, s, now_ms, t);
-		hurt |= r->shard[s].known && !is_whole(t, &r->shard[s]);
-		if (n < PLACE_STEPS_MAX && own_step(r, s, now_ms, &own[n])) {
+			update_move_request(r, s, now_ms, table);
+		degraded |= r->shard[s].known && !has_all_voters(table, &r->shard[s]);
+		if (n < PLACE_STEPS_MAX && plan_forced_removal(r, s, now_ms, &removals[n])) {
 			r->places[s].busy = true;
 			n++;
 		}
 	}
-	/* Founders that are as they began only have to be whole. */
-	if (!kept && ((!hurt && !n) || !all_entered(t, r->shard, r->n_shards))) {
+	/* With the bootstrap membership, the only task is to restore lost voters. */
+	if (!managed &&
+	    ((!degraded && !n) || !all_nodes_registered(table, r->shard, r->n_shards))) {
 		r->plan.n = r->plan.n_stuck = 0;
 		metric_set(M_PLACE_STUCK, 0);
-		rest(r, now_ms + RECONCILE_REST_MS);
+		enter_idle(r, now_ms + RECONCILE_REST_MS);
 		return;
 	}
 	if (r->balance_ms && now_ms >= r->balance_ms)
 		r->balance_ms = 0;
-	l = reconcile_limits(&r->world, kept && r->cfg.automatic ? RECONCILE_ALL :
-					r->balance_ms		 ? RECONCILE_LEADERS :
-								   RECONCILE_DEMANDED);
+	limits = reconcile_limits(&r->world, managed && r->cfg.automatic ? RECONCILE_ALL :
+					     r->balance_ms		 ? RECONCILE_LEADERS :
+									   RECONCILE_DEMANDED);
 	if (r->balance_ms)
-		l.transfers_max = RECONCILE_BALANCE_AT_ONCE;
-	place_plan(&r->world, &l, &r->plan);
-	if (!kept)
-		only_more(&r->plan);
+		limits.transfers_max = RECONCILE_BALANCE_AT_ONCE;
+	place_plan(&r->world, &limits, &r->plan);
+	if (!managed)
+		keep_only_additions(&r->plan);
 	metric_set(M_PLACE_STUCK, r->plan.n_stuck);
 	if (r->plan.n_stuck)
 		log_event(LOG_DEBUG, "placement_stuck", "shards=%u shard=%u why=%s",
 			  r->plan.n_stuck, r->plan.stuck[0].shard, log_quote(r->plan.stuck[0].why));
 	if (!n && !r->plan.n) {
-		wishes_rest(r);
-		rest(r, now_ms + RECONCILE_REST_MS);
+		release_completed_requests(r);
+		enter_idle(r, now_ms + RECONCILE_REST_MS);
 		return;
 	}
 	r->state = RECONCILE_ACT;
@@ -547,61 +555,61 @@ static void act(struct reconcile *r, uint64_t now_ms, const struct members *t, u
 	r->due_ms = now_ms + RECONCILE_STEPS_MS;
 	r->waiting = 0;
 	for (i = 0; i < n; i++)
-		carry_out(r, &own[i], kept);
+		execute_step(r, &removals[i], managed);
 	for (i = 0; i < r->plan.n; i++)
-		carry_out(r, &r->plan.step[i], kept);
+		execute_step(r, &r->plan.step[i], managed);
 }
 
 void reconcile_stepped(struct reconcile *r, uint32_t round, const struct place_step *s, int status,
-		       const char *why)
+		       const char *reason)
 {
 	if (status) {
 		r->failed++;
-		/* Busy is how an empty replica says that it is being made. */
+		/* ERR_BUSY is normal while the target node creates its empty replica. */
 		log_event(status == ERR_BUSY ? LOG_DEBUG : LOG_WARN, "placement_step_failed",
 			  "op=%s shard=%u node=%u code=%s why=%s", place_op_name(s->op), s->shard,
-			  s->node, err_name(status), log_quote(why));
+			  s->node, err_name(status), log_quote(reason));
 	}
 	if (r->state == RECONCILE_ACT && round == r->round && r->waiting)
 		r->waiting--;
 }
 
-void reconcile_tick(struct reconcile *r, uint64_t now_ms, bool lead, const struct members *t,
-		    uint64_t up, uint64_t unfit)
+void reconcile_tick(struct reconcile *r, uint64_t now_ms, bool is_controller,
+		    const struct members *table, uint64_t up, uint64_t ineligible)
 {
 	unsigned id;
 
 	for (id = 1; id < PLACE_NODES; id++)
 		if (up >> id & 1)
 			r->up_ms[id] = now_ms;
-	if (!lead || !t->epoch) {
+	if (!is_controller || !table->epoch) {
 		if (r->state != RECONCILE_IDLE || r->plan.n_stuck) {
 			r->plan.n = r->plan.n_stuck = 0;
 			metric_set(M_PLACE_STUCK, 0);
 		}
-		wishes_forget(r);
-		/* A new leader knows its peers when it has led for a while. */
-		rest(r, now_ms + RECONCILE_ACT_MS);
+		abandon_requests(r);
+		/* A new controller waits briefly, so that it knows which peers are up. */
+		enter_idle(r, now_ms + RECONCILE_ACT_MS);
 		return;
 	}
-	if (!reconcile_needed(t))
-		wishes_forget(r);
-	if (r->epoch != t->epoch && r->state == RECONCILE_IDLE) {
-		r->epoch = t->epoch;
+	if (!reconcile_needed(table))
+		abandon_requests(r);
+	if (r->epoch != table->epoch && r->state == RECONCILE_IDLE) {
+		r->epoch = table->epoch;
 		r->due_ms = now_ms;
 	}
 	switch (r->state) {
 	case RECONCILE_IDLE:
 		if (now_ms >= r->due_ms)
-			look(r, now_ms);
+			start_poll(r, now_ms);
 		break;
 	case RECONCILE_LOOK:
 		if (!r->waiting || now_ms >= r->due_ms)
-			act(r, now_ms, t, up, unfit);
+			plan_and_execute(r, now_ms, table, up, ineligible);
 		break;
 	case RECONCILE_ACT:
 		if (!r->waiting || now_ms >= r->due_ms)
-			rest(r, now_ms + RECONCILE_ACT_MS);
+			enter_idle(r, now_ms + RECONCILE_ACT_MS);
 		break;
 	}
 }

@@ -1,9 +1,9 @@
-/* What comes of a comparison, and the bytes of its messages (consistency.h). */
+/* Evaluates the responses of a consistency check, and encodes its peer messages. */
 #include "consensus/replica/consistency.h"
 
 #include <string.h>
 
-/* ---- judging ------------------------------------------------------------------------- */
+/* ---- Evaluation -------------------------------------------------------------------------- */
 
 static bool same_log(const struct store_roots *a, const struct store_roots *b)
 {
@@ -16,14 +16,17 @@ static bool same_rows(const struct store_roots *a, const struct store_roots *b)
 	return a->layout == b->layout && a->digest == b->digest;
 }
 
-/* Rows of another layout are not to be compared. */
-static bool other_rows(const struct store_roots *a, const struct store_roots *b)
+/* Row digests are comparable only between stores with the same layout. */
+static bool rows_conflict(const struct store_roots *a, const struct store_roots *b)
 {
 	return a->layout == b->layout && a->digest != b->digest;
 }
 
-/* The member whose log, and rows where `rows`, most voters have; *votes of them. */
-static unsigned most(const struct compare_poll *p, const struct store_roots *log, unsigned *votes)
+/* Returns the index of a voter that has the most common log, or p->n if no voter responded. If
+ * `log` is not NULL, finds the most common rows among the voters with that log instead. *votes
+ * receives the number of voters that agree. */
+static unsigned find_plurality(const struct compare_poll *p, const struct store_roots *log,
+			       unsigned *votes)
 {
 	unsigned best = p->n, i, k, n;
 
@@ -44,8 +47,8 @@ static unsigned most(const struct compare_poll *p, const struct store_roots *log
 	return best;
 }
 
-/* Voters who have something else than `than` where it may be compared. */
-static bool rows_differ(const struct compare_poll *p, const struct store_roots *log)
+/* Returns true if two voters with the given log have conflicting rows. */
+static bool any_rows_conflict(const struct compare_poll *p, const struct store_roots *log)
 {
 	unsigned i, k;
 
@@ -53,7 +56,7 @@ static bool rows_differ(const struct compare_poll *p, const struct store_roots *
 		for (k = 0; k < i; k++)
 			if (p->of[i].told && p->of[k].told && p->of[i].voter && p->of[k].voter &&
 			    same_log(&p->of[i].roots, log) && same_log(&p->of[k].roots, log) &&
-			    other_rows(&p->of[i].roots, &p->of[k].roots))
+			    rows_conflict(&p->of[i].roots, &p->of[k].roots))
 				return true;
 	return false;
 }
@@ -61,43 +64,43 @@ static bool rows_differ(const struct compare_poll *p, const struct store_roots *
 void compare_judge(const struct compare_poll *p, struct compare_result *out)
 {
 	const struct store_roots *log, *rows = NULL;
-	unsigned voters = 0, silent = 0, need, votes, best, i;
+	unsigned voters = 0, missing = 0, quorum, votes, best, i;
 
 	memset(out, 0, sizeof *out);
 	for (i = 0; i < p->n; i++) {
 		voters += p->of[i].voter;
-		silent += p->of[i].voter && !p->of[i].told;
+		missing += p->of[i].voter && !p->of[i].told;
 		if (!p->of[i].told)
 			out->silent |= 1ull << p->of[i].id;
 	}
-	need = voters / 2 + 1;
-	best = most(p, NULL, &votes);
-	if (best == p->n || votes < need) {
-		out->split = best < p->n && votes + silent < need;
+	quorum = voters / 2 + 1;
+	best = find_plurality(p, NULL, &votes);
+	if (best == p->n || votes < quorum) {
+		out->split = best < p->n && votes + missing < quorum;
 		for (i = 0; i < p->n && out->split; i++)
 			if (p->of[i].told)
 				out->differ |= 1ull << p->of[i].id;
 		return;
 	}
 	log = &p->of[best].roots;
-	best = most(p, log, &votes);
-	if (votes >= need)
+	best = find_plurality(p, log, &votes);
+	if (votes >= quorum)
 		rows = &p->of[best].roots;
 	else
-		out->split = !silent && rows_differ(p, log);
+		out->split = !missing && any_rows_conflict(p, log);
 	for (i = 0; i < p->n; i++) {
 		const struct store_roots *r = &p->of[i].roots;
 
 		if (!p->of[i].told)
 			continue;
-		if (!same_log(r, log) || (rows && other_rows(r, rows)) || out->split)
+		if (!same_log(r, log) || (rows && rows_conflict(r, rows)) || out->split)
 			out->differ |= 1ull << p->of[i].id;
 		else
 			out->same |= 1ull << p->of[i].id;
 	}
 }
 
-/* ---- bytes --------------------------------------------------------------------------- */
+/* ---- Encoding ---------------------------------------------------------------------------- */
 
 void compare_roots_put(struct buf *b, const struct compare_roots *r)
 {

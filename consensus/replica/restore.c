@@ -1,3 +1,4 @@
+/* Turns the snapshot files of a backup into a replica of a new cluster. */
 #include "consensus/replica/restore.h"
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
@@ -14,8 +15,8 @@ uint32_t restore_epoch(uint32_t old, const void *salt, size_t n)
 	return (((old >> 16) + 1) << 16) | (uint32_t)(sum[0] << 8 | sum[1]);
 }
 
-/* The nodes of the old cluster, with their disks. */
-static bool drop(unsigned table, const void *key, unsigned klen)
+/* Drops the node table, which describes the nodes and disks of the old cluster. */
+static bool should_drop_row(unsigned table, const void *key, unsigned klen)
 {
 	(void)key;
 	(void)klen;
@@ -23,21 +24,21 @@ static bool drop(unsigned table, const void *key, unsigned klen)
 }
 
 int restore_shard(struct disk *disk, const struct kv_ops *kv, void *kv_arg,
-		  const struct restore_config *rc, struct snap_manifest *m, struct err *e)
+		  const struct restore_config *config, struct snap_manifest *m, struct err *e)
 {
-	uint8_t history[8] = { 0 };
-	struct snap_put put = { SYSTEM_TABLE_META, 7, 8, "history", history };
+	uint8_t epoch_row[8] = { 0 };
+	struct snap_put put = { SYSTEM_TABLE_META, 7, 8, "history", epoch_row };
 	struct buf conf = BUF_INIT;
-	struct snap_edit how = { .drop = drop, .puts = &put, .n_puts = !m->shard };
+	struct snap_edit edit = { .drop = should_drop_row, .puts = &put, .n_puts = !m->shard };
 	struct snap_check *check;
 	bool done = false;
 	int rv;
 
-	put_u32(history, rc->epoch);
-	group_conf_founders(rc->founders, rc->n_founders, &conf);
-	how.conf = conf.data;
-	how.conf_len = (uint32_t)conf.len;
-	rv = snap_edit_rows(disk, m, RESTORE_INCARNATION, RESTORE_ROWS, &how, e);
+	put_u32(epoch_row, config->epoch);
+	group_conf_founders(config->founders, config->n_founders, &conf);
+	edit.conf = conf.data;
+	edit.conf_len = (uint32_t)conf.len;
+	rv = snap_edit_rows(disk, m, RESTORE_INCARNATION, RESTORE_ROWS, &edit, e);
 	buf_release(&conf);
 	if (rv)
 		return rv;
@@ -54,7 +55,7 @@ void restore_requests(const struct snap_manifest *m, struct journal_req *vote,
 	memset(vote, 0, sizeof *vote);
 	memset(install, 0, sizeof *install);
 	vote->shard = install->shard = m->shard;
-	/* Nobody was voted for: the next leader is of a later term. */
+	/* Record the term without a vote. The next leader is elected in a later term. */
 	vote->has_vote = true;
 	vote->term = m->term;
 	install->install = RESTORE_INCARNATION;

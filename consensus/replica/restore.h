@@ -1,15 +1,16 @@
-/* The data folder of a founder of a cluster that goes on from a backup: same records,
- * same accounts and devices, same name and so the same proofs; other nodes, and another
- * epoch of the history, by which clients and nodes of the old one know that they are
- * not meant.
+/* Builds the data directory of a bootstrap node from a backup.
  *
- *   node.meta comes last: a folder with data and without it is opened by nobody
- *   per shard: the caller lays the files of a manifest into the folder of incarnation 1
- *              (the rows under the name RESTORE_ROWS), then restore_shard()
- *   journal:   a vote of the manifest's term and an INSTALL record for each shard
+ * The restored cluster keeps its records, state and name, so existing proofs remain valid. It
+ * gets new nodes and a new cluster epoch, by which clients and nodes of the old cluster detect
+ * the restore. The caller proceeds as follows:
  *
- * All founders must be made of the same backup with the same founders and epoch: they
- * begin with equal replicas and no entry. */
+ *   1. For each shard, copy the files of its manifest into the directory of generation 1,
+ *      with the rows under the name RESTORE_ROWS, and call restore_shard().
+ *   2. Submit each shard's restore_requests() to the journal.
+ *   3. Write node.meta last. The server rejects a directory that has data but no node.meta.
+ *
+ * All bootstrap nodes must be restored from the same backup with the same restore_config,
+ * because they start with identical replicas and empty logs. */
 #ifndef QUIPU_CONSENSUS_REPLICA_RESTORE_H
 #define QUIPU_CONSENSUS_REPLICA_RESTORE_H
 
@@ -22,19 +23,23 @@
 #define RESTORE_INCARNATION 1u
 
 struct restore_config {
-	const uint64_t *founders; /* ids, 1..GROUP_VOTERS_MAX of them */
+	const uint64_t *founders; /* node IDs, at least one */
 	unsigned n_founders;
-	uint32_t epoch; /* greater than the backup's */
+	uint32_t epoch; /* must exceed the backup's cluster epoch */
 };
 
-/* The epoch that follows `old`: its count in the upper half, and 16 bits of the sum in
- * the lower, so that two restores from one backup differ. */
+/* Returns the cluster epoch that follows `old`. The upper 16 bits are a counter. The lower 16
+ * bits come from a hash of `salt`, which distinguishes two restores of the same backup. */
 uint32_t restore_epoch(uint32_t old, const void *salt, size_t n);
-/* Make the folder whole, durable and ready for store_open(): everything is read.
- * Changes `m` to what the folder is.  ERR_DAMAGED: the files are not what it said. */
+
+/* Rewrites the shard's rows for the new cluster, then verifies and syncs all files, so that
+ * store_open() can open them. Updates `m` to match. Blocks. Returns 0, ERR_DAMAGED if the files
+ * do not match the manifest, or a disk error. */
 int restore_shard(struct disk *disk, const struct kv_ops *kv, void *kv_arg,
-		  const struct restore_config *rc, struct snap_manifest *m, struct err *e);
-/* The requests of one shard; submit both in this order, they stay put until their cb. */
+		  const struct restore_config *config, struct snap_manifest *m, struct err *e);
+
+/* Fills in the journal requests that activate a restored shard. Submit `vote` first, and keep
+ * both requests valid until their callbacks have run. */
 void restore_requests(const struct snap_manifest *m, struct journal_req *vote,
 		      struct journal_req *install);
 

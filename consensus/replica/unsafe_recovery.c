@@ -1,3 +1,5 @@
+/* Inspects the replicas of a stopped node and builds the log entry that makes one the only
+ * voter. */
 #include "consensus/replica/unsafe_recovery.h"
 #include "base/assert.h"
 
@@ -5,13 +7,13 @@
 #include <stdio.h>
 #include <string.h>
 
-static void cannot(struct recover_replica *r, const char *why)
+static void mark_unusable(struct recover_replica *r, const char *reason)
 {
-	snprintf(r->why, sizeof r->why, "%.*s", (int)sizeof r->why - 1, why);
+	snprintf(r->why, sizeof r->why, "%.*s", (int)sizeof r->why - 1, reason);
 }
 
-/* The founders' configuration is entry 1, before any other one is known. */
-static int first_conf(const struct nodemeta *m, struct group_conf *out)
+/* Builds the initial configuration, which is entry 1 and consists of the bootstrap nodes. */
+static int bootstrap_conf(const struct nodemeta *m, struct group_conf *out)
 {
 	uint64_t ids[GROUP_VOTERS_MAX];
 	struct buf b = BUF_INIT;
@@ -29,8 +31,9 @@ static int first_conf(const struct nodemeta *m, struct group_conf *out)
 	return rv;
 }
 
-static int state(const struct recover_env *env, uint32_t shard, const struct journal_shard *js,
-		 struct recover_replica *r, struct err *e)
+static int read_applied_state(const struct recover_env *env, uint32_t shard,
+			      const struct journal_shard *js, struct recover_replica *r,
+			      struct err *e)
 {
 	struct store_config sc = env->store;
 	const struct store_meta *m;
@@ -49,16 +52,17 @@ static int state(const struct recover_env *env, uint32_t shard, const struct jou
 	if (m->conf_len) {
 		if (group_conf_decode(&r->conf, m->conf_index, m->conf, m->conf_len))
 			rv = err_set(e, ERR_DAMAGED, "the applied configuration is malformed");
-	} else if (!r->life && first_conf(env->meta, &r->conf)) {
-		cannot(r, "it has no configuration");
+	} else if (!r->life && bootstrap_conf(env->meta, &r->conf)) {
+		mark_unusable(r, "the replica has no Raft configuration");
 	}
 	store_close(s);
 	return rv;
 }
 
-/* All that follows is read: what is taken for the truth must be readable. */
-static int newest_conf(const struct recover_env *env, uint32_t shard, struct recover_replica *r,
-		       struct err *e)
+/* Finds the newest configuration. Reading all unapplied entries also proves that the log is
+ * intact before it becomes authoritative. */
+static int read_newest_conf(const struct recover_env *env, uint32_t shard,
+			    struct recover_replica *r, struct err *e)
 {
 	uint64_t i;
 
@@ -72,12 +76,13 @@ static int newest_conf(const struct recover_env *env, uint32_t shard, struct rec
 			rv = group_conf_decode(&r->conf, i, entry_payload(en) + 1, en->len - 1);
 		entry_unref(en);
 		if (rv)
-			return err_set(e, ERR_DAMAGED, "entry %" PRIu64 " is no configuration", i);
+			return err_set(e, ERR_DAMAGED,
+				       "entry %" PRIu64 " contains a malformed configuration", i);
 	}
 	return 0;
 }
 
-static void check_member(struct recover_replica *r, uint64_t self)
+static void validate_membership(struct recover_replica *r, uint64_t self)
 {
 	unsigned i;
 
@@ -85,64 +90,65 @@ static void check_member(struct recover_replica *r, uint64_t self)
 		if (r->conf.members[i].id == self && r->conf.members[i].life == r->life)
 			break;
 	if (!r->conf.n)
-		cannot(r, "it was empty and waited to be added");
+		mark_unusable(r, "the replica is empty and was waiting to be added");
 	else if (i == r->conf.n)
-		cannot(r, "by its own log it is no member: it was removed, or not yet "
-			  "added");
+		mark_unusable(r,
+			      "the replica is not in its own Raft configuration: it was removed or "
+			      "not yet added");
 	else if (!r->conf.members[i].voter)
-		cannot(r, "it is a standby that had not caught up: it never vouched for "
-			  "what was acknowledged");
+		mark_unusable(r, "the replica is a standby and may lack acknowledged entries");
 }
 
 int recover_look(const struct recover_env *env, uint32_t shard, struct recover_replica *r,
 		 struct err *e)
 {
 	const struct journal_shard *js = journal_shard(env->journal, shard);
-	enum replica_state told = env->replicas->shard[shard].state;
+	enum replica_state recorded = env->replicas->shard[shard].state;
 	int rv;
 
 	memset(r, 0, sizeof *r);
 	r->life = env->replicas->shard[shard].life;
-	if (told == REPLICA_ABSENT || (told == REPLICA_UNTOLD && env->meta->joined))
+	if (recorded == REPLICA_ABSENT || (recorded == REPLICA_UNTOLD && env->meta->joined))
 		return 0;
 	r->here = true;
 	r->unsure = true;
-	if (told == REPLICA_FORGOT) {
-		cannot(r, "a promise of it may be lost (its journal was damaged), or it "
-			  "gave way to a longer one: it waits to be replaced");
+	if (recorded == REPLICA_FORGOT) {
+		mark_unusable(r, "the replica awaits replacement: its journal was corrupt, or an "
+				 "earlier recovery chose a longer log");
 		return 0;
 	}
 	if (js->faulty) {
-		cannot(r, js->why);
+		mark_unusable(r, js->why);
 		return 0;
 	}
 	if (!js->present) {
-		cannot(r, "it never began");
+		mark_unusable(r, "the journal has no record of the replica");
 		return 0;
 	}
-	rv = state(env, shard, js, r, e);
+	rv = read_applied_state(env, shard, js, r, e);
 	if (!rv) {
 		r->term = js->term;
 		r->last_index = r->applied;
 		if (js->first_index && js->last_index >= js->first_index) {
 			if (js->first_index > r->applied + 1 || js->last_index < r->applied)
-				cannot(r, "its journal and its state do not fit "
-					  "together");
+				mark_unusable(r, "the journal does not continue from the replica's "
+						 "applied index");
 			r->last_index = js->last_index;
 			r->last_term = js->last_term;
 		} else if (r->applied != js->mark_index) {
-			cannot(r, "its state is not the one that its journal speaks of");
+			mark_unusable(r, "the replica's applied index differs from the journal's "
+					 "checkpoint index");
 		}
 		if (!r->why[0])
-			rv = newest_conf(env, shard, r, e);
+			rv = read_newest_conf(env, shard, r, e);
 	}
 	if (rv == ERR_DAMAGED || rv == ERR_CHECKSUM || rv == ERR_FAULTY || rv == ERR_NOT_FOUND) {
-		cannot(r, e->msg);
+		mark_unusable(r, e->msg);
 		rv = 0;
 	}
 	if (!rv && !r->why[0]) {
 		r->unsure = false;
-		check_member(r, env->meta->node_id);
+		validate_membership(r, env->meta->node_id);
 	}
 	return rv ? err_wrap(e, "shard %u", shard) : 0;
 }

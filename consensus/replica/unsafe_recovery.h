@@ -1,14 +1,13 @@
-/* A group that goes on with one replica where its majority was lost for good: what
- * `quipuctl unsafe-recover` reads and writes in the folder of a server that is stopped
- * (docs/decisions/0019).
+/* Offline recovery of a Raft group that has permanently lost its majority. `quipuctl
+ * unsafe-recover` runs these functions on the data directory of a stopped server (decision
+ * 0019).
  *
- * What is in the log of the replica that is taken counts as acknowledged, whether it
- * was or not.  Behind it comes, as if a leader had written it, a configuration whose
- * only member is that replica, in a term of its own for which it has voted.  The start
- * of the group takes it from there (a lone voter leads, decision 0010).
+ * The entire log of the chosen replica is treated as committed. Recovery appends a
+ * configuration entry that makes this replica the only voter, in a new term in which it has
+ * voted for itself. At the next start, the replica becomes the leader (decision 0010).
  *
- * Who is not a member any more is kept out one floor below, by the epoch of the history
- * (consensus/cluster/feature.h): it is durable before the first of these entries. */
+ * A new cluster epoch fences off the former members (consensus/cluster/feature.h). The caller
+ * must make that epoch durable before it writes the first such entry. */
 #ifndef QUIPU_CONSENSUS_REPLICA_UNSAFE_RECOVERY_H
 #define QUIPU_CONSENSUS_REPLICA_UNSAFE_RECOVERY_H
 
@@ -20,13 +19,13 @@
 #include "log/store/store.h"
 
 struct recover_replica {
-	bool here;     /* there is one */
-	char why[160]; /* it cannot be taken: why; "" it can */
-	bool unsure;   /* nor can it be told how long its log was */
+	bool here;     /* this node has a replica of the shard */
+	char why[160]; /* why the replica cannot be used; empty if it can */
+	bool unsure;   /* the length of its log could not be determined */
 	uint64_t life;
-	uint64_t term; /* of its last vote */
+	uint64_t term; /* current Raft term */
 	uint64_t last_index, last_term, applied;
-	struct group_conf conf; /* the newest in its log, committed or not */
+	struct group_conf conf; /* newest configuration in the log, committed or not */
 };
 
 struct recover_env {
@@ -34,22 +33,25 @@ struct recover_env {
 	const struct kv_ops *kv;
 	void *kv_arg;
 	struct journal *journal;
-	struct store_config store; /* shard, incarnation, cluster are filled in */
+	struct store_config store; /* shard, generation and cluster ID need not be set */
 	const struct nodemeta *meta;
 	const struct replicameta *replicas;
 };
 
-/* Reads as a start does.  0, also where the replica cannot be taken; else ERR_VERSION,
- * ERR_IO... */
+/* Reads the state of a replica. Blocks. Returns 0 even if the replica is absent or unusable;
+ * fails only with errors such as ERR_VERSION or ERR_IO. */
 int recover_look(const struct recover_env *env, uint32_t shard, struct recover_replica *out,
 		 struct err *e);
-/* Is it alone in its newest configuration, as a voter? */
+
+/* Returns true if the replica is a voter and the only member of its newest configuration. */
 bool recover_alone(const struct recover_replica *r, uint64_t self);
-/* Has `a` the longer log, or the same one of a later term?  < 0, 0, > 0. */
+
+/* Compares two logs by last term, then by last index (Raft paper, section 5.4.1). The result is
+ * positive if `a` is more up to date, negative if `b` is, and 0 otherwise. */
 int recover_compare(const struct recover_replica *a, const struct recover_replica *b);
 
-/* The request that makes it so, in a term above `term` and all that the replica knows.
- * `entry` is the caller's to unref, after the request's cb. */
+/* Builds the journal request that makes the usable replica `r` the only voter, in a term above
+ * both `term` and the replica's own. The caller releases *entry after the request's callback. */
 void recover_request(const struct recover_replica *r, uint32_t shard, uint64_t self, uint64_t term,
 		     struct journal_req *req, struct entry **entry);
 

@@ -85,12 +85,12 @@ def test_what_is_refused(four):
     assert "\"shard\"" in ctl(node, "shard", "move", SHARDS, there, to, status=1)
     assert f"node {to} has no replica" in ctl(node, "shard", "move", shard, to, there,
                                               status=1)
-    assert f"node {other} has a replica" in ctl(node, "shard", "move", shard, there,
+    assert f"node {other} already has a replica" in ctl(node, "shard", "move", shard, there,
                                                 other, status=1)
     assert "same node" in ctl(node, "shard", "move", shard, there, there, status=2)
     assert "TO" in ctl(node, "shard", "move", shard, there, "x", status=2)
     ctl(node, "node", "cordon", to)
-    until(lambda: "takes no replicas" in ctl(node, "shard", "move", shard, there, to,
+    until(lambda: "does not accept replicas" in ctl(node, "shard", "move", shard, there, to,
                                              "--dry-run", status=1)
           if as_json(node, "node", "list")["nodes"][to - 1]["state"] == "cordoned"
           else False, "a cordoned node to refuse")
@@ -107,7 +107,7 @@ def test_a_dry_run_moves_nothing(four):
     ops = [(s["op"], s["node"]) for s in plan["steps"] if s["shard"] == shard]
     assert ("add", to) == ops[0] and ("remove", there) in ops
     assert "transfer" in [op for op, _ in ops]
-    assert "asked for" in ctl(node, "shard", "move", shard, there, to, "--dry-run")
+    assert "requested move" in ctl(node, "shard", "move", shard, there, to, "--dry-run")
     assert {s: v for s, (_, v) in places(node).items()} == \
            {s: v for s, (_, v) in held.items()}
 
@@ -165,4 +165,4 @@ def test_founders_alone_are_where_their_numbers_say(cluster):
     node = cluster.nodes[1]
     until(lambda: len(as_json(node, "node", "list")["nodes"]) == 3, "a table of three")
     assert "founders" in ctl(node, "leaders", "balance", status=1)
-    assert "node 2 has a replica" in ctl(node, "shard", "move", 0, 1, 2, status=1)
+    assert "node 2 already has a replica" in ctl(node, "shard", "move", 0, 1, 2, status=1)

@@ -92,7 +92,7 @@ def test_a_plan_changes_nothing(three):
     ops = [s["op"] for s in plan["steps"]]
     assert ops.count("add") == ops.count("promote") == ops.count("remove") >= 4
     text = ctl(node, "node", "add", "4", "--dry-run")
-    assert "replicas, node 4" in text and f"{plan['total']} steps" in text
+    assert "replicas, but node 4" in text and f"{plan['total']} steps" in text
     assert sorted(nodes(node)) == [1, 2, 3]
     assert all(n["state"] == "active" for n in nodes(node).values())
 

@@ -1,9 +1,12 @@
 /* Tests that metrics updated by several threads add up. */
 #include "base/metric.h"
-#include "tests/lib/unit.h"
 
 #include <pthread.h>
+#include <setjmp.h>
+#include <stdarg.h>
 #include <string.h>
+
+#include <cmocka.h>
 
 #define THREADS 4
 #define UPDATES 50000

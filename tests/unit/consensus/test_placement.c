@@ -515,7 +515,7 @@ static void test_leaders_leave_a_draining_node_and_stay_away(void **state)
 	assert_int_equal(p.n, 4); /* of 5: transfers_max */
 	assert_int_equal(p.step[0].op, PLACE_TRANSFER);
 	assert_int_equal(p.step[0].from, 2);
-	assert_string_equal(p.step[0].why, "node 2 is draining and leads it");
+	assert_string_equal(p.step[0].why, "leader node 2 is draining");
 	rest(&st);
 	assert_int_equal(place_leads(&st.w, 2), 0);
 	assert_int_equal(place_leads(&st.w, 1), 8);
@@ -566,8 +566,7 @@ static void test_who_has_nowhere_to_go_is_told(void **state)
 	place_plan(&st.w, &place_usual, &p);
 	assert_int_equal(p.n, 0);
 	assert_int_equal(p.n_stuck, 12);
-	assert_string_equal(p.stuck[0].why, "its replica on node 3, which is "
-					    "leaving, has nowhere to go");
+	assert_string_equal(p.stuck[0].why, "no node can replace node 3, which is leaving");
 	assert_int_equal(place_leads(&st.w, 3), 0);
 }
 

@@ -583,7 +583,7 @@ static void test_a_move(void **state)
 	assert_int_equal(reconcile_move(&c->r, c->now_ms, s, 2, 4, &e), 0);
 	assert_int_equal(reconcile_move(&c->r, c->now_ms, s, 2, 4, &e), 0);
 	assert_int_equal(reconcile_move(&c->r, c->now_ms, s, 1, 4, &e), ERR_BUSY);
-	assert_non_null(strstr(e.msg, "on its way from node 2 to node 4"));
+	assert_non_null(strstr(e.msg, "already moving from node 2 to node 4"));
 	run(20000);
 	assert_true(has(s, 4) && !has(s, 2) && voters(s) == 3);
 	/* Others make up for it, and it stays. */
