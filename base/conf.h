@@ -10,6 +10,7 @@
 #ifndef QUIPU_BASE_CONF_H
 #define QUIPU_BASE_CONF_H
 
+#include "base/cluster_limits.h"
 #include "base/err.h"
 #include "base/logf.h"
 
@@ -19,7 +20,6 @@
 
 #define CONF_STRING_MAX 512
 #define CONF_PEERS_MAX 9
-#define CONF_NODE_MAX 63 /* greatest node id */
 
 #define CONF_CTYPE_STR(key) char key[CONF_STRING_MAX]
 #define CONF_CTYPE_LIST(key) char key[CONF_STRING_MAX]

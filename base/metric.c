@@ -55,7 +55,8 @@ static struct thread_metrics *register_thread(void)
 {
 	struct thread_metrics *t = xcalloc(1, sizeof *t);
 
-	while (!__atomic_compare_exchange_n(&all_threads, &t->next, t, true, __ATOMIC_RELEASE, __ATOMIC_RELAXED))
+	while (!__atomic_compare_exchange_n(&all_threads, &t->next, t, true, __ATOMIC_RELEASE,
+					    __ATOMIC_RELAXED))
 		;
 	this_thread = t;
 	return t;
@@ -170,7 +171,8 @@ static void merge_labels(enum metric m, struct label_set *out)
 		unsigned i, count = __atomic_load_n(&s->n, __ATOMIC_ACQUIRE);
 
 		for (i = 0; i < count; i++)
-			add_to_label(out, s->text[i], __atomic_load_n(&s->value[i], __ATOMIC_RELAXED));
+			add_to_label(out, s->text[i],
+				     __atomic_load_n(&s->value[i], __ATOMIC_RELAXED));
 	}
 }
 
@@ -226,8 +228,8 @@ void metric_render(struct buf *out, bool openmetrics)
 		} else if (*rows[m].label) {
 			struct label_set set;
 
-merge_labels((enum metric)m, &set);
-for (i = 0; i < set.n; i++) {
+			merge_labels((enum metric)m, &set);
+			for (i = 0; i < set.n; i++) {
 				buf_printf(out, "quipu_%s%s{%s=\"", name, total, rows[m].label);
 				put_label(out, set.text[i]);
 				buf_printf(out, "\"} %" PRIu64 "\n", set.value[i]);

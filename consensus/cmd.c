@@ -168,8 +168,8 @@ static void node_decode(struct cmd_node *n, struct cursor *in)
 	n->rack = (const char *)cursor_lv(in, PLACE_RACK_MAX, &len);
 	n->rack_len = (uint32_t)len;
 	in->bad |= !member_rack_ok(n->rack, len);
-	in->bad |= n->op < NODE_SET || n->op > NODE_REPLACE || !n->id || n->id > MEMBER_ID_MAX ||
-		   n->successor > MEMBER_ID_MAX || (unsigned)n->state >= PLACE_STATES;
+	in->bad |= n->op < NODE_SET || n->op > NODE_REPLACE || !n->id || n->id > CONF_NODE_MAX ||
+		   n->successor > CONF_NODE_MAX || (unsigned)n->state >= PLACE_STATES;
 }
 
 int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct err *e)

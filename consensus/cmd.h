@@ -10,6 +10,7 @@
 #define QUIPU_CONSENSUS_CMD_H
 
 #include "base/buf.h"
+#include "base/cluster_limits.h"
 #include "base/cursor.h"
 #include "base/err.h"
 #include "consensus/cluster/node_row.h"
@@ -18,7 +19,6 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define SHARDS_MAX 256		   /* per cluster */
 #define CMD_MAX (100u << 10)	   /* bytes in an encoded command */
 #define RESULT_DATA_MAX (1u << 20) /* bytes of data in a result */
 #define TTL_MAX_S (30u * 86400)	   /* longest lifetime of a record, and the default */

@@ -5,6 +5,7 @@
  * and when a link is new.  Who asks the wrong node is told the right one, and where
  * nobody told, peers are asked in turn. */
 #include "base/logf.h"
+#include "base/slot.h"
 #include "consensus/node_impl.h"
 
 #include <inttypes.h>
@@ -173,7 +174,7 @@ static void on_slots(struct node *n, uint64_t peer)
 	buf_u8(&n->scratch, MSG_SLOTS_ARE);
 	buf_u32(&n->scratch, n->slots_epoch);
 	buf_u32(&n->scratch, n->n_shards);
-	for (i = 0; i < SLOTS; i++)
+	for (i = 0; i < SLOT_COUNT; i++)
 		buf_u16(&n->scratch, n->slots[i]);
 	rpc_post(n, peer);
 }
@@ -183,7 +184,7 @@ static void on_slots_are(struct node *n, uint64_t peer, struct cursor *c)
 	uint32_t epoch = cursor_u32(c), shards = cursor_u32(c), i;
 	struct cursor look = *c;
 
-	if (c->bad || cursor_left(c) != 2 * SLOTS || epoch <= n->slots_epoch)
+	if (c->bad || cursor_left(c) != 2 * SLOT_COUNT || epoch <= n->slots_epoch)
 		return;
 	if (shards != n->n_shards) {
 		struct err e = { 0 };
@@ -195,10 +196,10 @@ static void on_slots_are(struct node *n, uint64_t peer, struct cursor *c)
 		node_fatal(n, &e);
 		return;
 	}
-	for (i = 0; i < SLOTS; i++)
+	for (i = 0; i < SLOT_COUNT; i++)
 		if (cursor_u16(&look) >= n->n_shards)
 			return;
-	for (i = 0; i < SLOTS; i++)
+	for (i = 0; i < SLOT_COUNT; i++)
 		n->slots[i] = cursor_u16(c);
 	n->slots_epoch = epoch;
 	n->woken = true;

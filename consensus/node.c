@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
 #include "base/logf.h"
+#include "base/slot.h"
 #include "consensus/node_impl.h"
 
 #include <inttypes.h>
@@ -251,7 +252,7 @@ uint32_t node_shards(const struct node *n)
 
 uint32_t node_shard_of(const struct node *n, uint64_t id)
 {
-	return n->slots[xxh3(&id, 8) % SLOTS];
+	return n->slots[slot_of_key(id)];
 }
 
 static int slots_load(struct node *n, struct err *e)
@@ -267,7 +268,7 @@ static int slots_load(struct node *n, struct err *e)
 			       "configuration (shards.count) says %u",
 			       get_u32(row + 4), n->n_shards);
 	n->slots_epoch = get_u32(row);
-	for (i = 0; i < SLOTS; i++)
+	for (i = 0; i < SLOT_COUNT; i++)
 		n->slots[i] = get_u16(row + 8 + 2 * i);
 	return 0;
 }
@@ -593,7 +594,7 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 	n->client.node = n;
 	time_sync_open(n);
 	n->n_shards = cfg->shards ? cfg->shards : cfg->n_members > 1 || cfg->joined ? 64 : 16;
-	AN(n->n_shards <= SHARDS_MAX && n->n_shards <= JOURNAL_SHARDS_MAX);
+	AN(n->n_shards <= SHARDS_MAX);
 	AN(cfg->batch_inflight <= SHARD_INFLIGHT_MAX);
 	/* Every replica must be able to apply what this one proposes.  A record
 	 * is a little longer than its command, and a frame has an end. */
@@ -614,7 +615,7 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 	n->recs = xcalloc(MACHINE_RECORDS_MAX, sizeof *n->recs);
 	n->results = xcalloc(BATCH_RECORDS_MAX, sizeof *n->results);
 	n->shards = xcalloc(n->n_shards, sizeof *n->shards);
-	for (i = 0; i < SLOTS; i++)
+	for (i = 0; i < SLOT_COUNT; i++)
 		n->slots[i] = (uint16_t)(i % n->n_shards);
 	if (env->net) {
 		env->net->on_up = rpc_on_up;

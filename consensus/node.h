@@ -25,8 +25,6 @@
 #include "log/meta/recovery_marker.h"
 #include "log/store/store.h"
 
-#define SLOTS 16384
-
 struct node;
 
 struct node_config {

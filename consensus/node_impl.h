@@ -3,6 +3,7 @@
 #define QUIPU_CONSENSUS_NODE_IMPL_H
 
 #include "base/cursor.h"
+#include "base/slot.h"
 #include "consensus/node_admin.h"
 #include "consensus/subsystem.h"
 #include "services/chat/fanout.h"
@@ -101,7 +102,7 @@ struct node {
 	struct journal *journal;
 	struct shard *shards;
 	uint32_t n_shards;
-	uint16_t slots[SLOTS];
+	uint16_t slots[SLOT_COUNT];
 	uint32_t slots_epoch;
 	struct node_call init; /* of the slot table, by the leader of shard 0 */
 	uint64_t slots_ask_ms; /* not before: who has no shard 0 asks the others */

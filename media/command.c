@@ -2,8 +2,7 @@
 #include "base/bytes.h"
 #include "base/codec/hex.h"
 #include "base/cursor.h"
-
-#define SLOTS 16384 /* consensus/node.h */
+#include "base/slot.h"
 
 void media_encode(struct buf *out, const struct media_cmd *x)
 {
@@ -65,7 +64,7 @@ bool media_fits(const uint8_t id[MEDIA_ID], uint64_t account)
 {
 	uint64_t home = media_home(id);
 
-	return home && xxh3(&home, 8) % SLOTS == xxh3(&account, 8) % SLOTS;
+	return home && slot_of_key(home) == slot_of_key(account);
 }
 
 /* The next one in the slot of the account's.  Some 16,384 tries of a few nanoseconds:

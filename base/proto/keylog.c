@@ -2,6 +2,7 @@
 #include "base/codec/base64.h"
 #include "base/codec/big_endian.h"
 #include "base/codec/hex.h"
+#include "base/slot.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -32,10 +33,11 @@ void keylog_entry_get(struct keylog_entry *e, const uint8_t in[KEYLOG_ENTRY_LEN]
 	memcpy(e->map, in + 84, 32);
 }
 
-/* As META_INIT deals the slots out. */
+/* Clients enforce this mapping, which ignores the slot table. Key logs must therefore be decoupled
+ * from shards before slots can migrate. */
 uint32_t keylog_shard(uint64_t account, uint32_t shards)
 {
-	return (uint32_t)(xxh3(&account, 8) % KEYLOG_SHARDS_MAX % shards);
+	return slot_initial_shard(slot_of_key(account), shards);
 }
 
 /* ---- heads --------------------------------------------------------------------------- */

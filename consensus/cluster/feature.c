@@ -166,7 +166,7 @@ uint64_t feature_other_members(struct node *n)
 	unsigned i;
 
 	if (t->epoch)
-		for (i = 1; i < PLACE_NODES; i++)
+		for (i = 1; i < NET_NODE_MAX; i++)
 			if (t->m[i].state != PLACE_NONE && t->m[i].state != PLACE_GONE)
 				bits |= 1ull << i;
 	if (!bits)

@@ -195,7 +195,7 @@ void node_fsm_query(struct machine *m, struct fsm_result *r, struct buf *out)
 		return;
 	}
 	r->value[RESULT_VERSION] = machine_nodes(m, &r->value[RESULT_BOOTSTRAP_NODES]);
-	for (id = 1; id <= MEMBER_ID_MAX; id++) {
+	for (id = 1; id <= CONF_NODE_MAX; id++) {
 		if (!machine_node(m, id, &one))
 			continue;
 		member_put(out, &one);

@@ -99,8 +99,8 @@ int member_get(struct member *row, struct cursor *c)
 	c->bad |= !member_rack_ok((const char *)p, n);
 	if (n && !c->bad)
 		memcpy(row->rack, p, n);
-	c->bad |= !row->id || row->id > MEMBER_ID_MAX || row->state == PLACE_NONE ||
-		  (unsigned)row->state >= PLACE_STATES || row->successor > MEMBER_ID_MAX ||
+	c->bad |= !row->id || row->id > CONF_NODE_MAX || row->state == PLACE_NONE ||
+		  (unsigned)row->state >= PLACE_STATES || row->successor > CONF_NODE_MAX ||
 		  replaced > 1 || !row->version;
 	return c->bad ? ERR_FORMAT : 0;
 }

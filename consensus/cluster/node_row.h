@@ -4,12 +4,12 @@
 #define QUIPU_CONSENSUS_CLUSTER_NODE_ROW_H
 
 #include "base/buf.h"
+#include "base/cluster_limits.h"
 #include "base/cursor.h"
 #include "base/err.h"
 #include "consensus/cluster/placement.h"
 
 #define MEMBER_ADDRESS_MAX 300 /* length of host:port */
-#define MEMBER_ID_MAX (PLACE_NODES - 1)
 
 /* Operations of SYSTEM_CMD_NODE_SET. */
 enum node_op {

@@ -35,7 +35,7 @@ struct members_node {
 	struct node_call enter;		 /* of a founder, or of this node's disk */
 	bool asking, entering;
 	struct save save;
-	uint8_t knocked[PLACE_NODES][16];
+	uint8_t knocked[NET_NODE_MAX][16];
 	uint64_t knocks; /* bits by id */
 	void (*cb)(void *arg);
 	void *arg;
@@ -61,7 +61,7 @@ void node_members_refresh(struct node *n)
 
 const uint8_t *node_knocked(const struct node *n, uint64_t id)
 {
-	if (id >= PLACE_NODES || !(n->members->knocks >> id & 1))
+	if (id >= NET_NODE_MAX || !(n->members->knocks >> id & 1))
 		return NULL;
 	return n->members->knocked[id];
 }
@@ -73,7 +73,7 @@ int node_admit(struct node *n, uint64_t id, const uint8_t disk_id[16], struct er
 
 	if (!mn->now.epoch)
 		return 0;
-	if (!id || id >= PLACE_NODES)
+	if (!id || id >= NET_NODE_MAX)
 		return err_set(e, ERR_PERM, "node %" PRIu64 ": no such id", id);
 	m = &mn->now.m[id];
 	if (m->state == PLACE_NONE)
@@ -135,7 +135,7 @@ static void take(struct members_node *mn, const struct members *t)
 	/* A peer's table may be newer than the answer to a question. */
 	if (t->epoch <= mn->now.epoch)
 		return;
-	for (id = 1; id < PLACE_NODES; id++) {
+	for (id = 1; id < NET_NODE_MAX; id++) {
 		rows += t->m[id].state != PLACE_NONE;
 		/* What it was refused for holds no more. */
 		if (t->m[id].version != mn->now.m[id].version)

@@ -30,9 +30,9 @@ enum members_message {
 };
 
 struct members {
-	uint64_t epoch;		      /* of the newest change; 0: no table is known */
-	uint64_t founders;	      /* entered as such, bits by id; also who has left since */
-	struct member m[PLACE_NODES]; /* by id; PLACE_NONE: no row */
+	uint64_t epoch;		       /* of the newest change; 0: no table is known */
+	uint64_t founders;	       /* entered as such, bits by id; also who has left since */
+	struct member m[NET_NODE_MAX]; /* by id; PLACE_NONE: no row */
 };
 
 void members_encode(struct buf *out, const struct members *t, const uint8_t cluster_id[16]);

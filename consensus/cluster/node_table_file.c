@@ -35,7 +35,7 @@ void members_encode(struct buf *out, const struct members *table, const uint8_t 
 	memcpy(p + 16, cluster_id, 16);
 	put_u64(p + 32, table->epoch);
 	put_u64(p + 40, table->founders);
-	for (id = 1; id < PLACE_NODES; id++) {
+	for (id = 1; id < NET_NODE_MAX; id++) {
 		if (table->m[id].state == PLACE_NONE)
 			continue;
 		member_put(out, &table->m[id]);

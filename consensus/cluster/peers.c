@@ -86,7 +86,7 @@ static void look(void *arg)
 	if (!t->epoch)
 		return;
 	node_info(p->node, &ni);
-	for (id = 1; id < PLACE_NODES; id++) {
+	for (id = 1; id < NET_NODE_MAX; id++) {
 		const struct member *m = &t->m[id];
 		struct err e = { 0 };
 

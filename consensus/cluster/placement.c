@@ -40,20 +40,20 @@ struct planner {
 	const struct place_world *cluster;
 	const struct place_limits *limits;
 	struct place_plan *out;
-	uint8_t rack[PLACE_NODES]; /* rack of each node, named by its lowest node ID */
-	int load[PLACE_NODES];	   /* replicas per node after all moves have finished */
-	int leads[PLACE_NODES];	   /* shards led per node after the steps planned so far */
+	uint8_t rack[NET_NODE_MAX]; /* rack of each node, named by its lowest node ID */
+	int load[NET_NODE_MAX];	    /* replicas per node after all moves have finished */
+	int leads[NET_NODE_MAX];    /* shards led per node after the steps planned so far */
 	/* For each shard with surplus replicas, the node to remove first. */
-	uint8_t victim[PLACE_SHARDS_MAX];
-	uint64_t victims[PLACE_SHARDS_MAX]; /* all nodes to remove, one bit per node ID */
-	unsigned moves, transfers;	    /* running and planned */
+	uint8_t victim[SHARDS_MAX];
+	uint64_t victims[SHARDS_MAX]; /* all nodes to remove, one bit per node ID */
+	unsigned moves, transfers;    /* running and planned */
 };
 
 /* ---- Cluster state ----------------------------------------------------------------------- */
 
 static const struct place_node *node_of(const struct planner *p, uint8_t id)
 {
-	AN(id < PLACE_NODES);
+	AN(id < NET_NODE_MAX);
 	return &p->cluster->node[id];
 }
 
@@ -104,7 +104,7 @@ static void number_racks(struct planner *p)
 {
 	uint8_t i, k;
 
-	for (i = 1; i < PLACE_NODES; i++) {
+	for (i = 1; i < NET_NODE_MAX; i++) {
 		p->rack[i] = i;
 		for (k = 1; k < i && node_of(p, i)->rack[0]; k++) {
 			if (strcmp(node_of(p, k)->rack, node_of(p, i)->rack) == 0) {
@@ -523,10 +523,10 @@ static uint8_t choose_target(const struct planner *p, const struct place_shard *
 	if (replaced && s->from == replaced && accepts_replicas(p, s->to) &&
 	    find_replica(s, s->to) < 0)
 		return s->to;
-	if (successor && successor < PLACE_NODES && accepts_replicas(p, successor) &&
+	if (successor && successor < NET_NODE_MAX && accepts_replicas(p, successor) &&
 	    find_replica(s, successor) < 0)
 		return successor;
-	for (id = 1; id < PLACE_NODES; id++) {
+	for (id = 1; id < NET_NODE_MAX; id++) {
 		int a, b;
 
 		if (!accepts_replicas(p, id) || find_replica(s, id) >= 0)
@@ -600,9 +600,13 @@ static void restore_replication(struct planner *p)
 			to = choose_target(p, s, departing);
 			if (!to) {
 				if (departing)
-report_stuck(p, i, "no node can replace node %u, which is %s", departing, place_state_name(node_of(p, departing)->state));
-else
-report_stuck(p, i, "only %u voters; no node can take more", n);
+					report_stuck(
+						p, i, "no node can replace node %u, which is %s",
+						departing,
+						place_state_name(node_of(p, departing)->state));
+				else
+					report_stuck(p, i, "only %u voters; no node can take more",
+						     n);
 				continue;
 			}
 			if (p->moves >= p->limits->moves_max)
@@ -671,7 +675,7 @@ static void find_best_move(const struct planner *p, uint32_t i, struct move *bes
 		/* Only active nodes give up replicas for balancing. */
 		if (node_of(p, m.from)->state != PLACE_ACTIVE)
 			continue;
-		for (id = 1; id < PLACE_NODES; id++) {
+		for (id = 1; id < NET_NODE_MAX; id++) {
 			if (!accepts_replicas(p, id) || find_replica(s, id) >= 0)
 				continue;
 			m.to = id;
@@ -718,7 +722,7 @@ void place_plan(const struct place_world *cluster, const struct place_limits *li
 	struct planner p = { .cluster = cluster, .limits = limits, .out = out };
 
 	AN(cluster->factor >= 1 && cluster->factor < PLACE_REPLICAS_MAX);
-	AN(cluster->n_shards <= PLACE_SHARDS_MAX);
+	AN(cluster->n_shards <= SHARDS_MAX);
 	AN(limits->replica_slack >= 2 && limits->leader_slack >= 2);
 	memset(out, 0, sizeof *out);
 	number_racks(&p);

@@ -22,11 +22,11 @@
 #ifndef QUIPU_CONSENSUS_CLUSTER_PLACEMENT_H
 #define QUIPU_CONSENSUS_CLUSTER_PLACEMENT_H
 
+#include "base/cluster_limits.h"
+
 #include <stdbool.h>
 #include <stdint.h>
 
-#define PLACE_NODES 64
-#define PLACE_SHARDS_MAX 256
 #define PLACE_REPLICAS_MAX 9 /* replicas per shard */
 #define PLACE_RACK_MAX 32    /* length of a rack label */
 #define PLACE_STEPS_MAX 32   /* steps per plan */
@@ -70,8 +70,8 @@ struct place_shard {
 };
 
 struct place_world {
-	struct place_node node[PLACE_NODES]; /* indexed by node ID */
-	struct place_shard *shard;	     /* n_shards entries, owned by the caller */
+	struct place_node node[NET_NODE_MAX]; /* indexed by node ID */
+	struct place_shard *shard;	      /* n_shards entries, owned by the caller */
 	uint32_t n_shards;
 	unsigned factor; /* target number of voters, 1..PLACEMENT_REPLICAS_MAX - 1 */
 };
@@ -106,16 +106,15 @@ struct place_plan {
 	/* The first shards that need a step which is currently impossible. n_stuck counts all
 	 * of them and may exceed the size of the array. */
 	struct placement_obstacle {
-uint32_t shard;
+		uint32_t shard;
 		char why[PLACE_WHY_MAX];
 	} stuck[8];
 	unsigned n_stuck;
 };
 
 /* Computes the next steps. An empty plan means that nothing can or needs to be done now. */
-void
-place_plan(const struct place_world *cluster, const struct place_limits *limits,
-	   struct place_plan *out);
+void place_plan(const struct place_world *cluster, const struct place_limits *limits,
+		struct place_plan *out);
 
 /* Applies a step to the model, for dry runs and tests. A new standby is not ready. */
 void place_apply(struct place_world *cluster, const struct place_step *s);

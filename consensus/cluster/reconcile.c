@@ -16,7 +16,7 @@ bool reconcile_needed(const struct members *table)
 {
 	unsigned id;
 
-	for (id = 1; id < PLACE_NODES; id++) {
+	for (id = 1; id < NET_NODE_MAX; id++) {
 		const struct member *m = &table->m[id];
 
 		if ((m->state != PLACE_NONE) != (table->founders >> id & 1) ||
@@ -60,7 +60,7 @@ unsigned reconcile_factor(const struct members *table, unsigned replicas)
 	unsigned founders = (unsigned)__builtin_popcountll(table->founders);
 	unsigned id, n = 0;
 
-	for (id = 1; id < PLACE_NODES; id++)
+	for (id = 1; id < NET_NODE_MAX; id++)
 		n += remains_in_cluster(&table->m[id]);
 	if (!replicas)
 		replicas = founders > 1 ? founders : 3;
@@ -76,7 +76,7 @@ void reconcile_nodes(struct place_world *cluster, const struct members *table, u
 {
 	unsigned id;
 
-	for (id = 1; id < PLACE_NODES; id++) {
+	for (id = 1; id < NET_NODE_MAX; id++) {
 		const struct member *m = &table->m[id];
 
 		cluster->node[id] = (struct place_node){ .state = m->state,
@@ -115,7 +115,7 @@ struct place_limits reconcile_limits(struct place_world *cluster, enum reconcile
 	limits.replica_slack = 1000000;
 	if (mode == RECONCILE_DEMANDED)
 		limits.leader_slack = 1000000;
-	for (id = 1; id < PLACE_NODES; id++)
+	for (id = 1; id < NET_NODE_MAX; id++)
 		cluster->node[id].rack[0] = 0;
 	return limits;
 }
@@ -139,7 +139,7 @@ unsigned reconcile_foresee(struct place_world *cluster, enum reconcile_mode mode
 
 	/* A dry run copies no data, so it needs no concurrency limits. It treats every
 	 * reachable replica as caught up; otherwise it would stop at the first standby. */
-	limits.moves_max = PLACE_SHARDS_MAX;
+	limits.moves_max = SHARDS_MAX;
 	limits.transfers_max = PLACE_STEPS_MAX;
 	for (s = 0; s < cluster->n_shards; s++) {
 		cluster->shard[s].busy = false;
@@ -174,7 +174,7 @@ static const struct place_replica *replica_on(const struct place_shard *s, uint8
 
 static bool node_exists(const struct place_world *cluster, uint8_t id)
 {
-	return id && id < PLACE_NODES && cluster->node[id].state != PLACE_NONE;
+	return id && id < NET_NODE_MAX && cluster->node[id].state != PLACE_NONE;
 }
 
 static int validate_target(const struct place_world *cluster, uint8_t id, struct err *e)
@@ -268,7 +268,7 @@ int reconcile_move(struct reconcile *r, uint64_t now_ms, uint32_t shard, uint8_t
 {
 	struct reconcile_wish *request;
 
-	if (shard >= r->n_shards || !from || from >= PLACE_NODES || !to || to >= PLACE_NODES ||
+	if (shard >= r->n_shards || !from || from >= NET_NODE_MAX || !to || to >= NET_NODE_MAX ||
 	    from == to)
 		return err_set(
 			e, ERR_INVALID,
@@ -373,7 +373,7 @@ void reconcile_init(struct reconcile *r, uint32_t n_shards, const struct reconci
 		    const struct reconcile_ops *ops, void *arg)
 {
 	memset(r, 0, sizeof *r);
-	AN(n_shards <= PLACE_SHARDS_MAX);
+	AN(n_shards <= SHARDS_MAX);
 	AN(cfg->replicas < PLACE_REPLICAS_MAX);
 	r->n_shards = n_shards;
 	r->cfg = *cfg;
@@ -474,7 +474,7 @@ static void update_cluster_model(struct reconcile *r, uint64_t now_ms, const str
 	uint64_t seen = 0;
 	unsigned id;
 
-	for (id = 1; id < PLACE_NODES; id++)
+	for (id = 1; id < NET_NODE_MAX; id++)
 		if (up >> id & 1 || (r->up_ms[id] && now_ms - r->up_ms[id] < RECONCILE_DOWN_MS))
 			seen |= 1ull << id;
 	r->world.shard = r->places;
@@ -579,7 +579,7 @@ void reconcile_tick(struct reconcile *r, uint64_t now_ms, bool is_controller,
 {
 	unsigned id;
 
-	for (id = 1; id < PLACE_NODES; id++)
+	for (id = 1; id < NET_NODE_MAX; id++)
 		if (up >> id & 1)
 			r->up_ms[id] = now_ms;
 	if (!is_controller || !table->epoch) {

@@ -79,15 +79,15 @@ struct reconcile {
 	uint32_t n_shards;
 	enum reconcile_state state;
 	uint64_t due_ms, epoch;
-	unsigned waiting;	     /* outstanding reports or steps */
-	uint32_t round;		     /* responses from earlier rounds are ignored */
-	uint64_t up_ms[PLACE_NODES]; /* when each node was last reachable */
-	struct shard_picture shard[PLACE_SHARDS_MAX];
-	struct reconcile_standby standby[PLACE_SHARDS_MAX];
-	struct reconcile_wish wish[PLACE_SHARDS_MAX];
+	unsigned waiting;	      /* outstanding reports or steps */
+	uint32_t round;		      /* responses from earlier rounds are ignored */
+	uint64_t up_ms[NET_NODE_MAX]; /* when each node was last reachable */
+	struct shard_picture shard[SHARDS_MAX];
+	struct reconcile_standby standby[SHARDS_MAX];
+	struct reconcile_wish wish[SHARDS_MAX];
 	bool wishes;
 	uint64_t balance_ms; /* end of requested leader balancing, or 0 */
-	struct place_shard places[PLACE_SHARDS_MAX];
+	struct place_shard places[SHARDS_MAX];
 	struct place_world world;
 	struct place_plan plan; /* the most recent plan */
 	uint64_t steps, failed;

@@ -77,7 +77,7 @@ static void put_shard(struct node *n, const struct shard *s, struct buf *out)
 /* Without the type byte. */
 static void put_all(struct node *n, uint32_t round, struct buf *out)
 {
-	uint8_t holds[PLACE_SHARDS_MAX / 8] = { 0 };
+	uint8_t holds[SHARDS_MAX / 8] = { 0 };
 	uint16_t led = 0;
 	uint32_t i;
 
@@ -112,7 +112,7 @@ static bool take_shard(struct placing *pl, uint32_t n_shards, uint64_t from, str
 		uint8_t id = cursor_u8(c), flags = cursor_u8(c);
 		uint64_t match = cursor_u64(c);
 
-		if (!id || id >= PLACE_NODES)
+		if (!id || id >= NET_NODE_MAX)
 			c->bad = true;
 		/* More than the planner knows: it is left alone. */
 		if (p.n == PLACE_REPLICAS_MAX) {

@@ -39,7 +39,7 @@ uint64_t node_reach(const struct node *n);
 /* For node.c and rpc.c. */
 struct placing_peer {
 	bool answered;
-	uint8_t holds[PLACE_SHARDS_MAX / 8];
+	uint8_t holds[SHARDS_MAX / 8];
 };
 
 struct placing {
@@ -49,9 +49,9 @@ struct placing {
 	bool looking;
 	uint64_t asked, deadline_ms;
 	uint64_t silent; /* bits by id: a look ended without their answer */
-	struct placing_peer peer[PLACE_NODES];
-	struct shard_picture shard[PLACE_SHARDS_MAX];
-	uint64_t term[PLACE_SHARDS_MAX];
+	struct placing_peer peer[NET_NODE_MAX];
+	struct shard_picture shard[SHARDS_MAX];
+	uint64_t term[SHARDS_MAX];
 };
 
 /* What `from`, whose row is `m`, says (ARE, from behind the round on).  false:

@@ -1,6 +1,7 @@
 /* An entry of the log is applied: each command of its batch finds who carries it out
  * (machine_*.c), and what they append goes to the store as one.  Nothing here may
  * differ between replicas: same entries, same bytes. */
+#include "base/slot.h"
 #include "consensus/shard/fsm_impl.h"
 #include "base/assert.h"
 #include "base/clock.h"
@@ -43,11 +44,11 @@ static int apply_meta_init(struct machine *m, const struct system_cmd *c)
 		return FSM_BAD_REQUEST;
 	if (row_get(m->store, SYSTEM_TABLE_META, "slots", 5, &len))
 		return FSM_EXISTS;
-	row = row_put(m->store, SYSTEM_TABLE_META, "slots", 5, 8 + 2 * 16384);
+	row = row_put(m->store, SYSTEM_TABLE_META, "slots", 5, 8 + 2 * SLOT_COUNT);
 	put_u32(row, 1);
 	put_u32(row + 4, c->shards);
-	for (i = 0; i < 16384; i++)
-		put_u16(row + 8 + 2 * i, (uint16_t)(i % c->shards));
+	for (i = 0; i < SLOT_COUNT; i++)
+		put_u16(row + 8 + 2 * i, (uint16_t)slot_initial_shard(i, c->shards));
 	if (c->level)
 		feature_put(m, c->level);
 	return FSM_OK;

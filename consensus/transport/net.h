@@ -8,6 +8,7 @@
 #define QUIPU_CONSENSUS_TRANSPORT_NET_H
 
 #include "base/buf.h"
+#include "base/cluster_limits.h"
 
 #include <stdbool.h>
 
@@ -15,7 +16,6 @@
 #define NET_QUEUE_MAX (32u << 20)  /* bytes queued to one peer */
 /* Entries stop this far below it: results, ends and heartbeats find room. */
 #define NET_QUEUE_RESERVE (4u << 20)
-#define NET_NODE_MAX 64 /* node ids are 1..63 */
 
 struct entry;
 struct net;

@@ -361,8 +361,8 @@ static void stat_HISTOGRAM(json_t *o, const char *name, enum metric m, const cha
 {
 	struct hist h;
 
-(void)label;
-metric_hist(m, &h);
+	(void)label;
+	metric_hist(m, &h);
 	json_object_set_new(o, name,
 			    json_pack("{s:I,s:I,s:I,s:I}", "count", (json_int_t)h.count, "p50_us",
 				      (json_int_t)hist_percentile(&h, 0.5), "p99_us",

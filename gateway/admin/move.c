@@ -179,8 +179,8 @@ void admin_shard_move(struct admin_req *r)
 	uint64_t shard, from, to;
 
 	if (!admin_want_num(r, "shard", 0, node_shards(r->env->node) - 1, &shard) ||
-	    !admin_want_num(r, "from", 1, MEMBER_ID_MAX, &from) ||
-	    !admin_want_num(r, "to", 1, MEMBER_ID_MAX, &to))
+	    !admin_want_num(r, "from", 1, CONF_NODE_MAX, &from) ||
+	    !admin_want_num(r, "to", 1, CONF_NODE_MAX, &to))
 		return;
 	if (from == to)
 		admin_fail(r, "bad-request", "\"from\" and \"to\" are the same node");

@@ -164,7 +164,7 @@ static void list_seen(struct admin_req *r)
 	unsigned id, factor = 0;
 
 	node_info(n, &ni);
-	for (id = 1; id < PLACE_NODES; id++)
+	for (id = 1; id < NET_NODE_MAX; id++)
 		if (t->m[id].state != PLACE_NONE)
 			json_array_append_new(list, node_json(n, &t->m[id], ni.id));
 	if (t->epoch)
@@ -268,7 +268,7 @@ static bool change(struct admin_req *r, struct member *m, enum node_op *op)
 	}
 	n = m->successor;
 	if (json_object_get(r->in, "successor") &&
-	    !admin_want_num(r, "successor", 0, MEMBER_ID_MAX, &n))
+	    !admin_want_num(r, "successor", 0, CONF_NODE_MAX, &n))
 		return false;
 	m->successor = m->state == PLACE_LEAVING || m->state == PLACE_GONE ? (uint8_t)n : 0;
 	if (replace)
@@ -396,7 +396,7 @@ void admin_node_set(struct admin_req *r)
 	const char *state = json_string_value(json_object_get(r->in, "state"));
 	uint64_t id;
 
-	if (!admin_want_num(r, "id", 1, MEMBER_ID_MAX, &id))
+	if (!admin_want_num(r, "id", 1, CONF_NODE_MAX, &id))
 		return;
 	if (state && strcmp(state, "none") == 0)
 		admin_see(r, end_seen);
@@ -495,7 +495,7 @@ static bool suppose(struct admin_req *r, struct members *t, uint64_t *up)
 
 	if (!json_object_get(r->in, "id"))
 		return true;
-	if (!admin_want_num(r, "id", 1, MEMBER_ID_MAX, &id))
+	if (!admin_want_num(r, "id", 1, CONF_NODE_MAX, &id))
 		return false;
 	m = &t->m[id];
 	m->id = (uint8_t)id;
@@ -506,7 +506,7 @@ static bool suppose(struct admin_req *r, struct members *t, uint64_t *up)
 		return false;
 	}
 	if (json_object_get(r->in, "successor") &&
-	    !admin_want_num(r, "successor", 0, MEMBER_ID_MAX, &successor))
+	    !admin_want_num(r, "successor", 0, CONF_NODE_MAX, &successor))
 		return false;
 	m->successor = (uint8_t)successor;
 	return set_text(r, "rack", m->rack, sizeof m->rack, member_rack_ok);

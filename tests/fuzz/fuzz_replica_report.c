@@ -16,15 +16,15 @@ static void look_at(const struct placing *pl, uint32_t n_shards)
 	uint32_t i;
 	unsigned k;
 
-	for (i = 0; i < PLACE_SHARDS_MAX; i++) {
+	for (i = 0; i < SHARDS_MAX; i++) {
 		const struct shard_picture *p = &pl->shard[i];
 
 		AN(i < n_shards || !p->known);
 		AN(p->n <= PLACE_REPLICAS_MAX);
 		for (k = 0; k < p->n; k++)
-			AN(p->member[k].id >= 1 && p->member[k].id < PLACE_NODES);
+			AN(p->member[k].id >= 1 && p->member[k].id < NET_NODE_MAX);
 		AN(reconcile_shard(&s, p) == p->known);
-		AN(!p->known || (p->leader >= 1 && p->leader < PLACE_NODES));
+		AN(!p->known || (p->leader >= 1 && p->leader < NET_NODE_MAX));
 	}
 }
 
@@ -58,7 +58,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		*was = *pl;
 		c = cursor_of(data + 2, size - 2);
 		AN(placing_take(pl, n_shards, &m, from, &c) == good);
-		for (k = 0; k < PLACE_SHARDS_MAX; k++)
+		for (k = 0; k < SHARDS_MAX; k++)
 			look_equal(&was->shard[k], &pl->shard[k]);
 		AZ(memcmp(was->term, pl->term, sizeof was->term));
 		free(was);

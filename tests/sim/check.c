@@ -1,4 +1,5 @@
 /* The history, kept outside of the product, and what it must add up to. */
+#include "base/slot.h"
 #include "tests/sim/run.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -189,7 +190,7 @@ void check_page(struct check *c, struct device *d, const struct client_event *ev
  * at when and why. */
 static bool all_have(struct run *r, struct device *d, uint64_t n)
 {
-	uint64_t slot = xxh3(&d->account, 8) % SLOTS;
+	uint64_t slot = slot_of_key(d->account);
 	struct history *h = &r->history[slot % r->p.world.node.shards];
 	size_t i;
 

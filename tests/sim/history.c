@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/crypto/hash.h"
+#include "base/slot.h"
 #include "consensus/node_impl.h"
 #include "tests/sim/run.h"
 
@@ -161,7 +162,7 @@ void history_look(struct run *r, struct shard *s, unsigned node)
 /* A device was told that numbers will not come: they are gone indeed. */
 void history_hole(struct run *r, struct device *d, uint64_t from, uint64_t to)
 {
-	uint64_t slot = xxh3(&d->account, 8) % SLOTS;
+	uint64_t slot = slot_of_key(d->account);
 	struct history *h = &r->history[slot % r->p.world.node.shards];
 	uint64_t n = from;
 	size_t i;

@@ -10,6 +10,7 @@
 #include "base/bytes.h"
 #include "base/proto/group_rules.h"
 #include "base/crypto/hash.h"
+#include "base/slot.h"
 #include "services/account/auth.h"
 #include "services/chat/chat_fsm.h"
 #include "services/chat/group.h"
@@ -147,7 +148,7 @@ static void begin_change(struct chats *c, struct writer *w)
 /* Returns whether node 1 has applied the account's membership in the account's shard. */
 static bool membership_has_arrived(struct run *r, uint64_t account, uint64_t group)
 {
-	uint32_t shard = (uint32_t)(xxh3(&account, 8) % SLOTS % r->p.world.node.shards);
+	uint32_t shard = (uint32_t)(slot_of_key(account) % r->p.world.node.shards);
 	uint64_t groups[CHAT_GROUPS_MAX];
 	struct node *n = r->world.nodes[1].node;
 	unsigned i;
@@ -489,7 +490,7 @@ static void check_inbox(struct run *r, unsigned i, const struct kept *home, bool
 			size_t at[WRITERS])
 {
 	uint64_t id = r->chats->writers[i].id;
-	struct history *h = &r->history[xxh3(&id, 8) % SLOTS % r->p.world.node.shards];
+	struct history *h = &r->history[slot_of_key(id) % r->p.world.node.shards];
 	size_t k;
 
 	/* Of each group a place of its own: between them there is no order. */
@@ -520,7 +521,7 @@ static void check_inbox(struct run *r, unsigned i, const struct kept *home, bool
 static void check_group(struct run *r, unsigned g)
 {
 	uint64_t id = group_id(r, g);
-	struct history *h = &r->history[xxh3(&id, 8) % SLOTS % r->p.world.node.shards];
+	struct history *h = &r->history[slot_of_key(id) % r->p.world.node.shards];
 	size_t at[WRITERS] = { 0 }, k;
 	unsigned members = 0, told, i;
 	bool accepted = false; /* the invitee has written since it was added */

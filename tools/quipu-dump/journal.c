@@ -144,7 +144,7 @@ int dump_members(struct dump *d, const char *path, struct err *e)
 	}
 	if (members_decode(t, NULL, p, n, e))
 		out_damage(d, path, 0, e->msg);
-	for (id = 1; id < PLACE_NODES && !d->quiet; id++) {
+	for (id = 1; id < NET_NODE_MAX && !d->quiet; id++) {
 		const struct member *m = &t->m[id];
 
 		if (m->state == PLACE_NONE)

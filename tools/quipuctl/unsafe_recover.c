@@ -249,7 +249,7 @@ static int check_nodes(struct run *r, struct err *e)
 		const struct folder *f = &r->f[i];
 
 		known |= f->meta.founders;
-		for (k = 1; k < PLACE_NODES; k++) {
+		for (k = 1; k < NET_NODE_MAX; k++) {
 			if (f->table.m[k].state == PLACE_NONE)
 				continue;
 			known |= 1ull << k;

@@ -159,7 +159,7 @@ static bool has_place(const struct story *st, struct place_shard *s)
 {
 	uint8_t id;
 
-	for (id = 1; id < PLACE_NODES; id++)
+	for (id = 1; id < NET_NODE_MAX; id++)
 		if (is_place(st, s, id))
 			return true;
 	return false;
@@ -187,7 +187,7 @@ static void check_shard_at_rest(struct story *st, uint32_t i)
 		      "shard %u rests on leaving node %u", i, a);
 		if (st->w.node[a].state != PLACE_ACTIVE)
 			continue;
-		for (id = 1; id < PLACE_NODES; id++)
+		for (id = 1; id < NET_NODE_MAX; id++)
 			if (is_place(st, s, id))
 				CHECK(st, shares(st, s, id, a) >= shares(st, s, a, 0),
 				      "shard %u: node %u shares a rack, node %u "
@@ -232,7 +232,7 @@ static void check_loads_at_rest(struct story *st, uint32_t i)
 	for (k = 0; k < s->n; k++) {
 		uint8_t a = s->replica[k].node;
 
-		for (id = 1; id < PLACE_NODES; id++) {
+		for (id = 1; id < NET_NODE_MAX; id++) {
 			if (!is_place(st, s, id) || st->w.node[a].state != PLACE_ACTIVE ||
 			    shares(st, s, id, a) > shares(st, s, a, 0))
 				continue;
@@ -300,7 +300,7 @@ static unsigned nodes_in(const struct story *st, enum place_state state)
 {
 	unsigned id, n = 0;
 
-	for (id = 1; id < PLACE_NODES; id++)
+	for (id = 1; id < NET_NODE_MAX; id++)
 		n += st->w.node[id].state == state;
 	return n;
 }
@@ -460,7 +460,7 @@ static void test_random_clusters_come_to_rest(void **state)
 		}
 		to_rest(st);
 		/* All who can come back do. */
-		for (k = 1; k < PLACE_NODES; k++)
+		for (k = 1; k < NET_NODE_MAX; k++)
 			if (st->w.node[k].state != PLACE_GONE)
 				st->w.node[k].up = st->w.node[k].state != PLACE_NONE;
 		to_rest(st);
