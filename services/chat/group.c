@@ -1,3 +1,4 @@
+/* Encodes and decodes the commands and queries of the group service. group.h gives the formats. */
 #include "services/chat/group.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -5,7 +6,7 @@
 
 #include <string.h>
 
-static struct cmd of(uint64_t account, uint32_t device, const struct buf *b)
+static struct cmd make_command(uint64_t account, uint32_t device, const struct buf *b)
 {
 	return (struct cmd){ .type = CMD_GROUP,
 			     .account = account,
@@ -14,11 +15,11 @@ static struct cmd of(uint64_t account, uint32_t device, const struct buf *b)
 			     .bytes_len = (uint32_t)b->len };
 }
 
-void chat_send_cmd(struct cmd *c, const struct cmd_send *s, uint32_t gepoch, struct buf *out)
+void chat_send_cmd(struct cmd *c, const struct cmd_send *s, uint32_t group_epoch, struct buf *out)
 {
 	buf_clear(out);
 	buf_u8(out, CHAT_SEND);
-	buf_varint(out, gepoch);
+	buf_varint(out, group_epoch);
 	buf_u64(out, s->from);
 	buf_u8(out, s->cls);
 	buf_varint(out, s->flags);
@@ -28,7 +29,7 @@ void chat_send_cmd(struct cmd *c, const struct cmd_send *s, uint32_t gepoch, str
 	buf_varint(out, s->seen);
 	buf_put(out, s->mid, 16);
 	buf_lv(out, s->body, s->body_len);
-	*c = of(s->to, s->device, out);
+	*c = make_command(s->to, s->device, out);
 }
 
 void chat_change_cmd(struct cmd *c, uint64_t group, uint32_t device, const struct chat_change *ch,
@@ -39,49 +40,49 @@ void chat_change_cmd(struct cmd *c, uint64_t group, uint32_t device, const struc
 	buf_varint(out, ch->seen);
 	buf_put(out, ch->key, 32);
 	buf_lv(out, ch->bytes, ch->len);
-	*c = of(group, device, out);
+	*c = make_command(group, device, out);
 }
 
-static void place_put(struct buf *out, const struct chat_copy *k)
+static void write_source(struct buf *out, const struct chat_copy *copy)
 {
-	buf_varint(out, k->source);
-	buf_varint(out, k->epoch);
-	buf_varint(out, k->offset);
-	buf_varint(out, k->lamport);
-	buf_varint(out, k->prev.offset);
-	buf_u64(out, k->prev.member);
+	buf_varint(out, copy->source);
+	buf_varint(out, copy->epoch);
+	buf_varint(out, copy->offset);
+	buf_varint(out, copy->lamport);
+	buf_varint(out, copy->prev.offset);
+	buf_u64(out, copy->prev.member);
 }
 
-void chat_copy_cmd(struct cmd *c, uint64_t group, const struct chat_copy *k, struct buf *out)
+void chat_copy_cmd(struct cmd *c, uint64_t group, const struct chat_copy *copy, struct buf *out)
 {
 	buf_clear(out);
 	buf_u8(out, CHAT_COPY);
-	place_put(out, k);
-	buf_u64(out, k->sender);
-	buf_varint(out, k->device);
-	buf_varint(out, k->seq);
-	buf_varint(out, k->after);
-	buf_varint(out, k->flags);
-	buf_varint(out, k->ttl);
-	buf_u8(out, k->cls);
-	buf_u8(out, k->kind);
-	buf_put(out, k->mid, 16);
-	buf_lv(out, k->members, 8 * (size_t)k->n_members);
-	buf_lv(out, k->headers, k->headers_len);
-	buf_lv(out, k->body, k->body_len);
-	*c = of(group, 0, out);
+	write_source(out, copy);
+	buf_u64(out, copy->sender);
+	buf_varint(out, copy->device);
+	buf_varint(out, copy->seq);
+	buf_varint(out, copy->after);
+	buf_varint(out, copy->flags);
+	buf_varint(out, copy->ttl);
+	buf_u8(out, copy->cls);
+	buf_u8(out, copy->kind);
+	buf_put(out, copy->mid, 16);
+	buf_lv(out, copy->members, 8 * (size_t)copy->n_members);
+	buf_lv(out, copy->headers, copy->headers_len);
+	buf_lv(out, copy->body, copy->body_len);
+	*c = make_command(group, 0, out);
 }
 
-void chat_lost_cmd(struct cmd *c, uint64_t account, const struct chat_copy *k, struct buf *out)
+void chat_lost_cmd(struct cmd *c, uint64_t account, const struct chat_copy *copy, struct buf *out)
 {
 	buf_clear(out);
 	buf_u8(out, CHAT_LOST);
-	place_put(out, k);
-	buf_varint(out, k->list);
-	buf_lv(out, k->members, 8 * (size_t)k->n_members);
-	if (k->flags & CHAT_FLAG_REREGISTERED)
+	write_source(out, copy);
+	buf_varint(out, copy->list);
+	buf_lv(out, copy->members, 8 * (size_t)copy->n_members);
+	if (copy->flags & CHAT_FLAG_REREGISTERED)
 		buf_u8(out, 1);
-	*c = of(account, 0, out);
+	*c = make_command(account, 0, out);
 }
 
 void chat_mark_cmd(struct cmd *c, uint64_t offset, struct buf *out)
@@ -89,27 +90,25 @@ void chat_mark_cmd(struct cmd *c, uint64_t offset, struct buf *out)
 	buf_clear(out);
 	buf_u8(out, CHAT_MARK);
 	buf_varint(out, offset);
-	*c = of(CHAT_ID, 0, out);
+	*c = make_command(CHAT_ID, 0, out);
 }
 
-void chat_query(struct query *q, enum chat_question what, uint64_t group, uint64_t account)
+void chat_query(struct query *q, enum chat_question kind, uint64_t group, uint64_t account)
 {
 	memset(q, 0, sizeof *q);
 	q->type = QUERY_GROUP;
 	q->account = group;
-	q->key[0] = (uint8_t)what;
+	q->key[0] = (uint8_t)kind;
 	put_u64(q->key + 1, account);
 	q->key_len = CHAT_KEY;
 }
-
-/* ---- what came ---------------------------------------------------------------------- */
 
 enum chat_op chat_op(const struct cmd *c)
 {
 	return c->bytes_len ? (enum chat_op)c->bytes[0] : 0;
 }
 
-static struct cursor in_of(const struct cmd *c)
+static struct cursor skip_op(const struct cmd *c)
 {
 	struct cursor in = cursor_of(c->bytes, c->bytes_len);
 
@@ -117,15 +116,7 @@ static struct cursor in_of(const struct cmd *c)
 	return in;
 }
 
-static uint64_t upto(struct cursor *c, uint64_t max)
-{
-	uint64_t v = cursor_varint(c);
-
-	c->bad |= v > max;
-	return c->bad ? 0 : v;
-}
-
-static void mid_get(uint8_t mid[16], struct cursor *in)
+static void read_message_id(uint8_t mid[16], struct cursor *in)
 {
 	const uint8_t *p = cursor_bytes(in, 16);
 
@@ -133,23 +124,23 @@ static void mid_get(uint8_t mid[16], struct cursor *in)
 		memcpy(mid, p, 16);
 }
 
-bool chat_send_get(struct cmd_send *s, uint32_t *gepoch, const struct cmd *c)
+bool chat_send_get(struct cmd_send *s, uint32_t *group_epoch, const struct cmd *c)
 {
-	struct cursor in = in_of(c);
+	struct cursor in = skip_op(c);
 	size_t n;
 
 	memset(s, 0, sizeof *s);
 	s->to = c->account;
 	s->device = c->device;
-	*gepoch = (uint32_t)upto(&in, UINT32_MAX);
+	*group_epoch = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
 	s->from = cursor_u64(&in);
 	s->cls = cursor_u8(&in);
-	s->flags = (uint32_t)upto(&in, UINT32_MAX);
-	s->ttl = (uint32_t)upto(&in, TTL_MAX_S);
-	s->seq = upto(&in, LAMPORT_MAX);
-	s->after = upto(&in, LAMPORT_MAX);
-	s->seen = upto(&in, LAMPORT_MAX);
-	mid_get(s->mid, &in);
+	s->flags = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
+	s->ttl = (uint32_t)cursor_varint_max(&in, TTL_MAX_S);
+	s->seq = cursor_varint_max(&in, LAMPORT_MAX);
+	s->after = cursor_varint_max(&in, LAMPORT_MAX);
+	s->seen = cursor_varint_max(&in, LAMPORT_MAX);
+	read_message_id(s->mid, &in);
 	s->body = cursor_lv(&in, BODY_MAX, &n);
 	s->body_len = (uint32_t)n;
 	return cursor_done(&in) && chat_is(s->to) && s->from && !chat_is(s->from) && s->device &&
@@ -158,22 +149,22 @@ bool chat_send_get(struct cmd_send *s, uint32_t *gepoch, const struct cmd *c)
 
 bool chat_change_get(struct chat_change *ch, const struct cmd *c)
 {
-	struct cursor in = in_of(c);
+	struct cursor in = skip_op(c);
 
-	ch->seen = upto(&in, LAMPORT_MAX);
+	ch->seen = cursor_varint_max(&in, LAMPORT_MAX);
 	ch->key = cursor_bytes(&in, 32);
 	ch->bytes = cursor_lv(&in, CMD_BYTES_MAX, &ch->len);
 	return cursor_done(&in) && chat_is(c->account) && c->device && ch->len;
 }
 
-/* Ascending, so that each is told once. */
-static bool ascending(const struct chat_copy *k, uint64_t mask)
+/* Strictly ascending IDs guarantee that no recipient appears twice. */
+static bool members_ascending(const struct chat_copy *copy, uint64_t mask)
 {
 	uint64_t last = 0;
 	uint32_t i;
 
-	for (i = 0; i < k->n_members; i++) {
-		uint64_t id = get_u64(k->members + 8 * i) & mask;
+	for (i = 0; i < copy->n_members; i++) {
+		uint64_t id = get_u64(copy->members + 8 * i) & mask;
 
 		if (id <= last)
 			return false;
@@ -182,74 +173,72 @@ static bool ascending(const struct chat_copy *k, uint64_t mask)
 	return i > 0;
 }
 
-bool chat_copy_get(struct chat_copy *k, const struct cmd *c)
+bool chat_copy_get(struct chat_copy *copy, const struct cmd *c)
 {
-	struct cursor in = in_of(c);
-	bool lost = chat_op(c) == CHAT_LOST;
+	struct cursor in = skip_op(c);
+	bool is_notice = chat_op(c) == CHAT_LOST;
 	size_t n;
 
-	memset(k, 0, sizeof *k);
-	k->source = (uint32_t)upto(&in, SHARDS_MAX - 1);
-	k->epoch = (uint32_t)upto(&in, UINT32_MAX);
-	k->offset = upto(&in, LAMPORT_MAX);
-	k->lamport = upto(&in, LAMPORT_MAX);
-	k->prev.offset = upto(&in, LAMPORT_MAX);
-	k->prev.member = cursor_u64(&in);
-	if (lost) {
-		k->list = (uint32_t)upto(&in, UINT32_MAX);
+	memset(copy, 0, sizeof *copy);
+	copy->source = (uint32_t)cursor_varint_max(&in, SHARDS_MAX - 1);
+	copy->epoch = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
+	copy->offset = cursor_varint_max(&in, LAMPORT_MAX);
+	copy->lamport = cursor_varint_max(&in, LAMPORT_MAX);
+	copy->prev.offset = cursor_varint_max(&in, LAMPORT_MAX);
+	copy->prev.member = cursor_u64(&in);
+	if (is_notice) {
+		copy->list = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
 	} else {
-		k->sender = cursor_u64(&in);
-		k->device = (uint32_t)upto(&in, UINT32_MAX);
-		k->seq = upto(&in, LAMPORT_MAX);
-		k->after = upto(&in, LAMPORT_MAX);
-		k->flags = (uint32_t)upto(&in, UINT32_MAX);
-		k->ttl = (uint32_t)upto(&in, TTL_MAX_S);
-		k->cls = cursor_u8(&in);
-		k->kind = cursor_u8(&in);
-		mid_get(k->mid, &in);
+		copy->sender = cursor_u64(&in);
+		copy->device = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
+		copy->seq = cursor_varint_max(&in, LAMPORT_MAX);
+		copy->after = cursor_varint_max(&in, LAMPORT_MAX);
+		copy->flags = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
+		copy->ttl = (uint32_t)cursor_varint_max(&in, TTL_MAX_S);
+		copy->cls = cursor_u8(&in);
+		copy->kind = cursor_u8(&in);
+		read_message_id(copy->mid, &in);
 	}
-	k->members = cursor_lv(&in, CMD_BYTES_MAX, &n);
+	copy->members = cursor_lv(&in, CMD_BYTES_MAX, &n);
 	in.bad |= n % 8 != 0;
-	k->n_members = (uint32_t)(n / 8);
-	if (!lost) {
-		k->headers = cursor_lv(&in, RECORD_HEADERS_MAX, &n);
-		k->headers_len = (uint32_t)n;
-		k->body = cursor_lv(&in, RECORD_PAYLOAD_MAX, &n);
-		k->body_len = (uint32_t)n;
+	copy->n_members = (uint32_t)(n / 8);
+	if (!is_notice) {
+		copy->headers = cursor_lv(&in, RECORD_HEADERS_MAX, &n);
+		copy->headers_len = (uint32_t)n;
+		copy->body = cursor_lv(&in, RECORD_PAYLOAD_MAX, &n);
+		copy->body_len = (uint32_t)n;
 	} else if (cursor_left(&in)) {
 		if (cursor_u8(&in) != 1)
 			return false;
-		k->flags = CHAT_FLAG_REREGISTERED;
+		copy->flags = CHAT_FLAG_REREGISTERED;
 	}
-	return cursor_done(&in) && chat_is(c->account) != lost &&
-	       ascending(k, lost ? UINT64_MAX : ~CHAT_LEAVES) &&
-	       (lost || k->n_members <= CHAT_MEMBERS_MAX);
+	return cursor_done(&in) && chat_is(c->account) != is_notice &&
+	       members_ascending(copy, is_notice ? UINT64_MAX : ~CHAT_LEAVES) &&
+	       (is_notice || copy->n_members <= CHAT_MEMBERS_MAX);
 }
 
 bool chat_mark_get(uint64_t *offset, const struct cmd *c)
 {
-	struct cursor in = in_of(c);
+	struct cursor in = skip_op(c);
 
-	*offset = upto(&in, LAMPORT_MAX);
+	*offset = cursor_varint_max(&in, LAMPORT_MAX);
 	return cursor_done(&in);
 }
 
 void chat_weight(const struct cmd *c, unsigned *records, uint32_t *bytes)
 {
-	struct chat_copy k;
+	struct chat_copy copy;
 
-	*records = 0; /* as any other */
+	*records = 0;
 	*bytes = 0;
-	if (chat_op(c) == CHAT_COPY && chat_copy_get(&k, c)) {
-		*records = k.n_members;
-		*bytes = k.n_members * (k.headers_len + k.body_len + CHAT_RECORD_OVERHEAD);
-	} else if (chat_op(c) == CHAT_LOST && chat_copy_get(&k, c)) {
-		*records = k.n_members;
-		*bytes = k.n_members * CHAT_RECORD_OVERHEAD;
+	if (chat_op(c) == CHAT_COPY && chat_copy_get(&copy, c)) {
+		*records = copy.n_members;
+		*bytes = copy.n_members * (copy.headers_len + copy.body_len + CHAT_RECORD_OVERHEAD);
+	} else if (chat_op(c) == CHAT_LOST && chat_copy_get(&copy, c)) {
+		*records = copy.n_members;
+		*bytes = copy.n_members * CHAT_RECORD_OVERHEAD;
 	}
 }
-
-/* ---- headers ------------------------------------------------------------------------ */
 
 #define NO_KEYS 255
 

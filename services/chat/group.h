@@ -1,54 +1,51 @@
-/* Chat groups (protocol.md 9; not to be taken for the raft groups of consensus/raft/raft_group.h): what
- * CMD_GROUP and QUERY_GROUP say, and how a group's records reach its members.
+/* Commands and queries of the group chat service.
  *
- *	home shard      SEND, CHANGE -> a record of the group, in the group's order
- *	its leader      fanout.c reads them and has each member's shard told
- *	member's shard  COPY -> a record in each member's inbox, with the first one as
- *	                its origin; a high-water mark makes it exactly one
- *	home shard      MARK -> everything before it has arrived
+ * A group lives in one shard, which orders its messages (SEND) and membership changes (CHANGE).
+ * That shard's leader reads the new records (fanout.c) and proposes a COPY to each member's
+ * shard, where a high-water mark discards duplicates. It then saves its progress with
+ * FANOUT_OFFSET. ACCOUNT_NOTICE travels the opposite way, and informs an account's groups that
+ * its devices changed or that it was erased.
  *
- * A device that its account lost goes the other way: the account's shard has a record
- * of it, and the homes of its groups are told by LOST.
+ * cmd.account is the group, except in ACCOUNT_NOTICE. cmd.bytes is the operation byte followed
+ * by these little-endian fields ("lv" is a varint length and that many bytes):
  *
- * `cmd.account` is the group; a LOST has the account.  Bytes, little endian:
- *	SEND    1, gepoch varint, from u64, class u8, flags, ttl, seq, after, seen
- *	        varints, mid 16, body lv
- *	CHANGE  2, seen varint, key of the actor's device 32, the signed change lv
- *	COPY    3, source: shard, epoch, offset, Lamport; prev: offset varints, member u64;
- *	        sender u64, device, seq, after, flags, ttl varints, class, kind u8,
- *	        mid 16, members lv (u64 each), headers lv, body lv
- *	MARK    4, offset varint
- *	LOST    5, source and prev as in COPY, list epoch varint, groups lv (u64 each),
- *	        then the byte 1 if the account was re-registered (FEATURE_ISOLATION)
- * `prev` is the last that was sent to this shard before and has no answer yet; 0, 0:
- * all has.  `epoch` is the history's (consensus/cluster/feature.h): in another one the same offset may be
- * another record's. */
+ *   SEND            group epoch varint, sender u64, class u8; flags, ttl, seq, after, seen
+ *                   varints; message ID 16, body lv
+ *   CHANGE          seen varint, key of the signing device 32, signed change lv
+ *   COPY            source, sender u64; device, seq, after, flags, ttl varints; class u8, kind u8,
+ *                   message ID 16, members lv (u64 each), headers lv, body lv
+ *   FANOUT_OFFSET   offset varint
+ *   ACCOUNT_NOTICE  source, device list epoch varint, groups lv (u64 each), and the byte 1 if
+ *                   the account was re-registered
+ *
+ * "source" is the shard, cluster epoch, offset and Lamport timestamp of the original record
+ * (varints), followed by chat_copy.prev (offset varint, member u64). */
 #ifndef QUIPU_SERVICES_CHAT_GROUP_H
 #define QUIPU_SERVICES_CHAT_GROUP_H
 
 #include "services/command.h"
 #include "consensus/shard/fsm.h"
 
-#define CHAT_ID (1ull << 63)	 /* group ids have it, accounts have not */
-#define CHAT_LEAVES (1ull << 63) /* in COPY: this is the member's last record */
+#define CHAT_ID (1ull << 63)	 /* set in group IDs, clear in account IDs */
+#define CHAT_LEAVES (1ull << 63) /* flags a member's last record in a COPY */
 #define CHAT_MEMBERS_MAX 1024
-#define CHAT_GROUPS_MAX 4096	      /* of an account, that hear of its lost devices */
+#define CHAT_GROUPS_MAX 4096	      /* groups tracked per account */
 #define CHAT_IGNORED_MAX 256	      /* of those, groups whose records the account drops */
-#define CHAT_TOLD_MAX CHAT_GROUPS_MAX /* by one record; members, old and new, are fewer */
-#define CHAT_CLASS_EVENT 7	      /* protocol.md 9: by the server */
-/* Flags of deliveries that only apply can know (gateway/deliver.h). */
+#define CHAT_TOLD_MAX CHAT_GROUPS_MAX /* fan-out recipients of one record */
+#define CHAT_CLASS_EVENT 7	      /* message class of server events */
+/* Message flags that the state machine sets on copies (gateway/deliver.h). */
 #define CHAT_FLAG_OWN 1u
 #define CHAT_FLAG_POINTER 32u
-/* Of a record without number, in an account's shard: it is for the homes of the account's
- * groups; `after` has the list epoch. */
+/* Marks a record that is in no inbox, and that fan-out turns into CHAT_ACCOUNT_NOTICE commands.
+ * Its `after` field holds the device list epoch. */
 #define CHAT_FLAG_LOST (1u << 16)
-/* With CHAT_FLAG_LOST: the account was registered again without its PIN. */
+/* With CHAT_FLAG_NOTICE: the account was re-registered without its PIN. */
 #define CHAT_FLAG_REREGISTERED (1u << 20)
-/* With CHAT_FLAG_LOST: notify only the group whose id is in the first 8 bytes of `mid`. */
+/* With CHAT_FLAG_NOTICE: notify only the group whose ID is in the first 8 bytes of `mid`. */
 #define CHAT_FLAG_ONE_GROUP (1u << 21)
-/* Bytes of records that one command may make, and one batch. */
+/* Limit on the total size of the records that one COPY produces. */
 #define CHAT_RAW_MAX BATCH_EXTRA_BYTES_MAX
-#define CHAT_RECORD_OVERHEAD FSM_RECORD_OVERHEAD /* of a copy, beside its body */
+#define CHAT_RECORD_OVERHEAD FSM_RECORD_OVERHEAD /* bytes per copy, besides its body */
 
 enum chat_op {
 	CHAT_SEND = 1,
@@ -63,9 +60,9 @@ static inline bool chat_is(uint64_t id)
 	return id & CHAT_ID;
 }
 
-/* A place in the stream of copies from one shard to another: it rises. */
+/* A position in the ordered stream of copies from one shard to another. */
 struct chat_place {
-	uint64_t offset, member; /* of the record in its shard; last one told */
+	uint64_t offset, member; /* the source record, and its last recipient so far */
 };
 static inline bool chat_before(struct chat_place a, struct chat_place b)
 {
@@ -73,60 +70,68 @@ static inline bool chat_before(struct chat_place a, struct chat_place b)
 }
 
 struct chat_copy {
-	uint32_t source, epoch;
-	uint64_t offset, lamport; /* of the first append */
-	struct chat_place prev;
+	uint32_t source, epoch;	  /* source shard and cluster epoch */
+	uint64_t offset, lamport; /* of the source record */
+	struct chat_place prev;	  /* must be applied first; zeros if nothing is in flight */
 	uint64_t sender, seq, after;
 	uint32_t device, flags, ttl;
 	uint8_t cls, kind, mid[16];
-	uint32_t list; /* LOST: list epoch without the device; 0: erased */
-	/* u64 each, ascending without CHAT_LEAVES; LOST: groups */
+	uint32_t list; /* notices: the new device list epoch, or 0 if erased */
+	/* Recipient IDs, u64 each, ascending when CHAT_LEAVES is ignored. For a notice, group
+	 * IDs. */
 	const uint8_t *members;
 	uint32_t n_members;
 	const uint8_t *headers, *body;
 	uint32_t headers_len, body_len;
 };
 
-/* All of them clear `out`, which the command borrows. */
-void chat_send_cmd(struct cmd *c, const struct cmd_send *s, uint32_t gepoch, struct buf *out);
+/* The chat_*_cmd() functions build a command. They clear `out` and encode into it, and the
+ * command points into `out`. */
+void chat_send_cmd(struct cmd *c, const struct cmd_send *s, uint32_t group_epoch, struct buf *out);
 struct chat_change {
 	uint64_t seen;
-	const uint8_t *key; /* 32, of the device that signed it */
+	const uint8_t *key; /* the signing device's 32-byte public key */
 	const uint8_t *bytes;
 	size_t len;
 };
 void chat_change_cmd(struct cmd *c, uint64_t group, uint32_t device, const struct chat_change *ch,
 		     struct buf *out);
-void chat_copy_cmd(struct cmd *c, uint64_t group, const struct chat_copy *k, struct buf *out);
-void chat_lost_cmd(struct cmd *c, uint64_t account, const struct chat_copy *k, struct buf *out);
+void chat_copy_cmd(struct cmd *c, uint64_t group, const struct chat_copy *copy, struct buf *out);
+void chat_lost_cmd(struct cmd *c, uint64_t account, const struct chat_copy *copy, struct buf *out);
 void chat_mark_cmd(struct cmd *c, uint64_t offset, struct buf *out);
 
-/* What a member may ask the home shard for. */
+/* Kinds of QUERY_GROUP. All return ST_NOT_FOUND unless the requester is a member. */
 enum chat_question {
-	CHAT_STATE = 1,	  /* epoch: gepoch, n: records, time_ms: since; records: the
-			     state (base/proto/group_rules.h) */
-	CHAT_CHANGES = 2, /* `from`: gepoch; records: lv of each signed change; empty: a
-			     member's devices changed */
-	CHAT_RECORD = 3,  /* `from`: offset, as a pointer has it; record_get_wire() */
+	/* Returns the encoded state (base/proto/group_rules.h). Sets the result's epoch, n (the
+	 * number of records) and time_ms (the creation time). */
+	CHAT_STATE = 1,
+	/* Returns length-prefixed signed changes, starting at group epoch query.from. */
+	CHAT_CHANGES = 2,
+	/* Returns the record at offset query.from, to resolve a CHAT_FLAG_POINTER copy. */
+	CHAT_RECORD = 3,
 };
 #define CHAT_KEY 9
-void chat_query(struct query *q, enum chat_question what, uint64_t group, uint64_t account);
+/* Initializes a query about `group` on behalf of `account`. */
+void chat_query(struct query *q, enum chat_question kind, uint64_t group, uint64_t account);
 
 enum chat_op chat_op(const struct cmd *c);
-/* false: malformed. `s->to` is the group. */
-bool chat_send_get(struct cmd_send *s, uint32_t *gepoch, const struct cmd *c);
+
+/* The chat_*_get() functions decode a command, and return false if it is malformed. Their
+ * output points into the command. Here, s->to is the group. */
+bool chat_send_get(struct cmd_send *s, uint32_t *group_epoch, const struct cmd *c);
 bool chat_change_get(struct chat_change *ch, const struct cmd *c);
-bool chat_copy_get(struct chat_copy *k, const struct cmd *c); /* LOST too */
+bool chat_copy_get(struct chat_copy *copy, const struct cmd *c); /* also decodes notices */
 bool chat_mark_get(uint64_t *offset, const struct cmd *c);
 
-/* What copies make of themselves: records (0: it is none), and their bytes.  A leader
- * fills its batches by it. */
+/* Computes the number and total size of the records that a copy or notice produces. Both are 0
+ * for other commands. */
 void chat_weight(const struct cmd *c, unsigned *records, uint32_t *bytes);
 
-/* Headers of a copy: the group, where others have the keys of devices
- * (gateway/deliver.h): list 0, count 255, group u64. */
+/* The headers of a copy carry the group ID instead of per-device keys (gateway/deliver.h): the
+ * bytes 0 and 255, then the group as u64. */
 #define CHAT_HEADERS 10
 void chat_headers(uint8_t out[CHAT_HEADERS], uint64_t group);
-uint64_t chat_headers_group(const uint8_t *p, size_t n); /* 0: others */
+/* Returns the group ID, or 0 if these are not the headers of a copy. */
+uint64_t chat_headers_group(const uint8_t *p, size_t n);
 
 #endif

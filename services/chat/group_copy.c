@@ -1,11 +1,10 @@
-/* Copies of a group's records (group.h): in the home shard what still has to be told,
- * in the members' shards what was. */
+/* The replicated state of group fan-out (group.h). The source shard tracks the range of records
+ * that still have to be copied. The destination shard appends the copies to inboxes and
+ * discards duplicates. */
 #include "base/assert.h"
 #include "base/proto/group_change.h"
 #include "services/chat/group.h"
 #include "services/account/quota_fsm.h"
-
-/* ---- the home's side ------------------------------------------------------------- */
 
 static uint8_t *fanout_row(struct machine *m)
 {
@@ -20,7 +19,7 @@ void machine_fanout_due(struct machine *m, uint64_t offset)
 
 	if (!row)
 		row = row_put(m->store, T_FANOUT, "mark", 4, FANOUT_ROW);
-	/* Nobody has to read through what lies between. */
+	/* If nothing is pending, the consumer can skip ahead to this record. */
 	if (get_u64(row + F_MARK) == get_u64(row + F_END))
 		put_u64(row + F_MARK, offset);
 	put_u64(row + F_END, offset + 1);
@@ -42,17 +41,16 @@ int machine_apply_mark(struct machine *m, const struct cmd *c)
 	return ST_OK;
 }
 
-bool machine_fanout(struct machine *m, uint64_t *mark, uint64_t *end)
+bool machine_fanout(struct machine *m, uint64_t *committed, uint64_t *end)
 {
 	const uint8_t *row = fanout_row(m);
 
-	*mark = row ? get_u64(row + F_MARK) : 0;
+	*committed = row ? get_u64(row + F_MARK) : 0;
 	*end = row ? get_u64(row + F_END) : 0;
-	return *mark < *end;
+	return *committed < *end;
 }
 
-/* Whoever encrypts for the account's groups must hear of it. */
-struct record *machine_groups_tell(struct machine *m, uint64_t account, uint32_t list)
+struct record *machine_groups_tell(struct machine *m, uint64_t account, uint32_t list_epoch)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len;
@@ -69,8 +67,8 @@ struct record *machine_groups_tell(struct machine *m, uint64_t account, uint32_t
 		.lamport = machine_clock(m) + 1,
 		.key = account,
 		.sender = account,
-		.after = list,
-	}; /* no payload, so there is nothing that a nonce had to hide */
+		.after = list_epoch,
+	}; /* A record without a payload needs no nonce. */
 	m->n_recs++;
 	machine_fanout_due(m, rec->offset);
 	return rec;
@@ -87,16 +85,14 @@ unsigned machine_groups_of(struct machine *m, uint64_t account, uint64_t *groups
 	return i;
 }
 
-/* ---- the members' side ------------------------------------------------------------- */
-
-/* Appends one member's copy. A mailbox never stops a group. If it is full, an accepted group's
- * record becomes a pointer to the first append, and a pending invitation's is dropped. */
-static int copy_one(struct machine *m, const struct group_delivery *d, const uint8_t nonce[16],
-		    struct err *e)
+/* Appends one member's copy. A full mailbox never blocks the group: the copy becomes a pointer
+ * to the source record, or is dropped if the member has not accepted the group. */
+static int append_copy(struct machine *m, const struct group_delivery *d, const uint8_t nonce[16],
+		       struct err *e)
 {
-	const struct chat_copy *k = d->copy;
-	enum send_limit limit = class_is_visible(k->cls) ? SEND_LIMIT_INVITATION :
-							   SEND_LIMIT_INVITATION_QUIET;
+	const struct chat_copy *copy = d->copy;
+	enum send_limit limit = class_is_visible(copy->cls) ? SEND_LIMIT_INVITATION :
+							      SEND_LIMIT_INVITATION_QUIET;
 	uint64_t account = d->account, inviter;
 	uint64_t clock = machine_clock(m), n;
 	enum mailbox_pool pool;
@@ -106,112 +102,119 @@ static int copy_one(struct machine *m, const struct group_delivery *d, const uin
 
 	if (!invitation_filter(m, d, &inviter))
 		return 0;
-	pool = inviter ? non_contact_pool(k->cls) : POOL_GROUPS;
+	pool = inviter ? non_contact_pool(copy->cls) : POOL_GROUPS;
 	rv = mailbox_check(m, account, pool, &full, e);
 	if (!rv && !full && !inviter)
 		rv = mailbox_check(m, account, POOL_CONTACTS, &full, e);
 	if (rv)
 		return rv;
-	if (inviter && (full || send_limit_take(m, limit, account, inviter, k->body_len)))
+	if (inviter && (full || send_limit_take(m, limit, account, inviter, copy->body_len)))
 		return 0;
-	n = mailbox_append(m, account, pool, full ? 0 : k->body_len);
+	n = mailbox_append(m, account, pool, full ? 0 : copy->body_len);
 	rec = &m->recs[m->n_recs];
 	*rec = (struct record){
-		.kind = k->kind,
+		.kind = copy->kind,
 		.flags = RECORD_HAS_ORIGIN,
-		.cls = k->cls,
+		.cls = copy->cls,
 		.part = 1,
-		.msg_flags = k->flags | (account == k->sender ? CHAT_FLAG_OWN : 0) |
+		.msg_flags = copy->flags | (account == copy->sender ? CHAT_FLAG_OWN : 0) |
 			     (full ? CHAT_FLAG_POINTER : 0) | (inviter ? CONTACT_REQUEST : 0),
-		.ttl = k->ttl,
+		.ttl = copy->ttl,
 		.offset = store_meta(m->store)->next_offset + m->n_recs,
 		.time_ms = m->time_ms,
-		.lamport = (clock > k->lamport ? clock : k->lamport) + 1,
+		.lamport = (clock > copy->lamport ? clock : copy->lamport) + 1,
 		.key = account,
 		.n = n,
-		.sender = k->sender,
-		.device = k->device,
-		.seq = k->seq,
-		.after = k->after,
-		.origin_shard = k->source,
-		.origin_offset = k->offset,
-		.origin_lamport = k->lamport,
-		.headers = k->headers,
-		.headers_len = k->headers_len,
-		.payload = full ? NULL : k->body,
-		.payload_len = full ? 0 : k->body_len,
+		.sender = copy->sender,
+		.device = copy->device,
+		.seq = copy->seq,
+		.after = copy->after,
+		.origin_shard = copy->source,
+		.origin_offset = copy->offset,
+		.origin_lamport = copy->lamport,
+		.headers = copy->headers,
+		.headers_len = copy->headers_len,
+		.payload = full ? NULL : copy->body,
+		.payload_len = full ? 0 : copy->body_len,
 	};
-	memcpy(rec->mid, k->mid, 16);
+	memcpy(rec->mid, copy->mid, 16);
 	memcpy(rec->nonce, nonce, 16);
 	m->n_recs++;
 	return 0;
 }
 
-/* What was copied from the copy's shard before.  In a history that goes on from an
- * earlier point (decisions 16 and 19), the source has other records at offsets that were
- * told already: nothing is known of those.  Its mark stands before them, so some copies
- * come twice, and none is taken for another one.  false: a copy of the past. */
-static bool fanin(struct machine *m, const struct chat_copy *k, struct chat_place *at)
+/* Reads the position of the last copy from the same source shard. Returns false if `copy`
+ * belongs to an older cluster epoch.
+ *
+ * After a restore or an unsafe recovery (decisions 0016 and 0019), the source reuses offsets
+ * for different records. The position therefore restarts in each epoch, which can duplicate
+ * copies but never drops one. */
+static bool get_high_water_mark(struct machine *m, const struct chat_copy *copy,
+				struct chat_place *applied)
 {
-	uint32_t key = __builtin_bswap32(k->source), len;
+	uint32_t key = __builtin_bswap32(copy->source), len;
 	const uint8_t *row = row_get(m->store, T_FANIN, &key, 4, &len);
 
-	*at = (struct chat_place){ 0, 0 };
-	if (row && get_u64(row + FI_EPOCH) == k->epoch)
-		*at = (struct chat_place){ get_u64(row + FI_OFFSET), get_u64(row + FI_MEMBER) };
-	return !row || get_u64(row + FI_EPOCH) <= k->epoch;
+	*applied = (struct chat_place){ 0, 0 };
+	if (row && get_u64(row + FI_EPOCH) == copy->epoch)
+		*applied = (struct chat_place){ get_u64(row + FI_OFFSET),
+						get_u64(row + FI_MEMBER) };
+	return !row || get_u64(row + FI_EPOCH) <= copy->epoch;
 }
 
-static void fanin_raise(struct machine *m, const struct chat_copy *k, uint64_t member)
+static void set_high_water_mark(struct machine *m, const struct chat_copy *copy, uint64_t member)
 {
-	uint32_t key = __builtin_bswap32(k->source), len;
+	uint32_t key = __builtin_bswap32(copy->source), len;
 	uint8_t *row = row_get(m->store, T_FANIN, &key, 4, &len);
 
 	if (!row)
 		row = row_put(m->store, T_FANIN, &key, 4, FANIN_ROW);
-	put_u64(row + FI_OFFSET, k->offset);
+	put_u64(row + FI_OFFSET, copy->offset);
 	put_u64(row + FI_MEMBER, member);
-	put_u64(row + FI_EPOCH, k->epoch);
+	put_u64(row + FI_EPOCH, copy->epoch);
 	row_dirty(m->store, row);
 }
 
 int machine_apply_copy(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
 		       struct err *e, int *st)
 {
-	struct chat_place at, place = { 0, 0 };
-	struct chat_copy k;
-	struct group_delivery d = { .group = c->account, .copy = &k };
+	struct chat_place applied, position = { 0, 0 };
+	struct chat_copy copy;
+	struct group_delivery d = { .group = c->account, .copy = &copy };
 	struct groupchange change;
 	uint32_t i;
 	int rv = 0;
 
 	*st = ST_BAD_REQUEST;
-	if (!chat_copy_get(&k, c))
+	if (!chat_copy_get(&copy, c))
 		return 0;
 	*st = ST_COPY_GAP;
-	if (!fanin(m, &k, &at) || chat_before(at, k.prev))
+	if (!get_high_water_mark(m, &copy, &applied) || chat_before(applied, copy.prev))
 		return 0;
 	*st = ST_OK;
-	if (m->n_recs + k.n_members > MACHINE_RECORDS_MAX)
-		return err_set(e, ERR_FORMAT, "copies for %u members do not fit", k.n_members);
-	if (k.cls == CHAT_CLASS_EVENT && !groupchange_decode(&change, k.body, k.body_len, NULL))
+	if (m->n_recs + copy.n_members > MACHINE_RECORDS_MAX)
+		return err_set(e, ERR_FORMAT,
+			       "cannot apply copies for %u members: the batch has too many records",
+			       copy.n_members);
+	if (copy.cls == CHAT_CLASS_EVENT &&
+	    !groupchange_decode(&change, copy.body, copy.body_len, NULL))
 		d.change = &change;
-	place.offset = k.offset;
-	for (i = 0; i < k.n_members && !rv; i++) {
-		uint64_t who = get_u64(k.members + 8 * i);
+	position.offset = copy.offset;
+	for (i = 0; i < copy.n_members && !rv; i++) {
+		uint64_t recipient = get_u64(copy.members + 8 * i);
 
-		place.member = chat_op(c) == CHAT_LOST ? who : who & ~CHAT_LEAVES;
-		if (!chat_before(at, place)) /* a repetition */
+		position.member = chat_op(c) == CHAT_LOST ? recipient : recipient & ~CHAT_LEAVES;
+		if (!chat_before(applied, position)) /* a duplicate */
 			continue;
 		if (chat_op(c) == CHAT_LOST) {
-			rv = machine_group_lost(m, who, c->account, &k, nonce, e);
+			rv = machine_group_lost(m, recipient, c->account, &copy, nonce, e);
 			continue;
 		}
-		d.account = place.member;
-		d.leaves = who & CHAT_LEAVES;
-		rv = copy_one(m, &d, nonce, e);
+		d.account = position.member;
+		d.leaves = recipient & CHAT_LEAVES;
+		rv = append_copy(m, &d, nonce, e);
 	}
-	if (!rv && chat_before(at, place))
-		fanin_raise(m, &k, place.member);
+	if (!rv && chat_before(applied, position))
+		set_high_water_mark(m, &copy, position.member);
 	return rv;
 }

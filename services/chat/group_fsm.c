@@ -1,5 +1,5 @@
-/* A chat group in its home shard (group.h): who is in it, what may be sent, and the
- * signed changes that say so. */
+/* The group chat service (group.h) in a group's own shard: membership, permission checks on
+ * sends, and the chain of signed changes. */
 #include "base/assert.h"
 #include "base/proto/group_rules.h"
 #include "services/chat/group.h"
@@ -24,8 +24,8 @@ static uint8_t *members_row(struct machine *m, uint64_t group, uint32_t *n)
 	return row;
 }
 
-/* The first entry of an account, or where it would be. */
-static uint32_t member_place(const uint8_t *row, uint32_t n, uint64_t account)
+/* Returns the index of the account's first entry, or the index at which it would be inserted. */
+static uint32_t search_members(const uint8_t *row, uint32_t n, uint64_t account)
 {
 	uint32_t lo = 0, hi = n;
 
@@ -40,13 +40,13 @@ static uint32_t member_place(const uint8_t *row, uint32_t n, uint64_t account)
 	return lo;
 }
 
-/* Role of a member; 0: it is none. */
+/* Returns the account's role, or 0 if it is not a member. */
 static unsigned member_role(struct machine *m, uint64_t group, uint64_t account)
 {
 	uint32_t n, i;
 	const uint8_t *row = members_row(m, group, &n);
 
-	for (i = member_place(row, n, account); i < n; i++) {
+	for (i = search_members(row, n, account); i < n; i++) {
 		const uint8_t *p = row + i * MEMBER_SIZE;
 
 		if (get_u64(p + GM_ACCOUNT) != account)
@@ -57,14 +57,12 @@ static unsigned member_role(struct machine *m, uint64_t group, uint64_t account)
 	return 0;
 }
 
-/* ---- sends ------------------------------------------------------------------------ */
-
 bool machine_group_is(struct machine *m, uint64_t group)
 {
 	return group_row(m, group) != NULL;
 }
 
-int machine_group_admit(struct machine *m, const struct cmd_send *s, uint32_t gepoch,
+int machine_group_admit(struct machine *m, const struct cmd_send *s, uint32_t group_epoch,
 			struct result *r)
 {
 	unsigned role = member_role(m, s->to, s->from);
@@ -79,7 +77,7 @@ int machine_group_admit(struct machine *m, const struct cmd_send *s, uint32_t ge
 	}
 	if (s->cls == 1 && role < GROUP_ADMIN && get_u32(row + G_RULES) & GROUPRULES_SEND)
 		return ST_ROLE;
-	if (gepoch != get_u32(row + G_EPOCH)) {
+	if (group_epoch != get_u32(row + G_EPOCH)) {
 		r->epoch = get_u32(row + G_EPOCH);
 		return ST_GROUP_EPOCH;
 	}
@@ -104,8 +102,6 @@ uint64_t machine_group_copy_bytes(struct machine *m, uint64_t group, size_t body
 	return n * (body_len + CHAT_RECORD_OVERHEAD);
 }
 
-/* ---- members by offset ------------------------------------------------------------ */
-
 unsigned machine_group_members(struct machine *m, uint64_t group, uint64_t offset,
 			       uint64_t *members)
 {
@@ -127,28 +123,27 @@ unsigned machine_group_members(struct machine *m, uint64_t group, uint64_t offse
 	return k;
 }
 
-/* ---- changes ---------------------------------------------------------------------- */
-
-/* What the fan-out is through with. */
-static uint64_t told(struct machine *m)
+/* Returns the offset before which all records have been copied to their recipients. */
+static uint64_t fanout_completed_offset(struct machine *m)
 {
-	uint64_t mark, end;
+	uint64_t committed, end;
 
-	return machine_fanout(m, &mark, &end) ? mark : UINT64_MAX;
+	return machine_fanout(m, &committed, &end) ? committed : UINT64_MAX;
 }
 
-static void entry_put(struct buf *b, uint64_t account, uint64_t since, uint64_t until)
+static void write_member(struct buf *b, uint64_t account, uint64_t since, uint64_t until)
 {
 	buf_u64(b, account);
 	buf_u64(b, since);
 	buf_u64(b, until);
 }
 
-/* The members are those of `s` from the record at `offset` on; who was one before gets
- * that record as the last.  false: too many have left that are still to be told. */
-static bool members_change(struct machine *m, const struct groupstate *s, uint64_t offset)
+/* Makes the members of `s` effective from the record at `offset`, which is the last one that
+ * departing members receive. Their entries stay until fan-out has passed it. Returns false if
+ * there are too many such entries. */
+static bool update_members(struct machine *m, const struct groupstate *s, uint64_t offset)
 {
-	uint64_t key = __builtin_bswap64(s->group), done = told(m);
+	uint64_t key = __builtin_bswap64(s->group), done = fanout_completed_offset(m);
 	struct buf b = BUF_INIT;
 	uint32_t old_n, i = 0;
 	const uint8_t *old = members_row(m, s->group, &old_n);
@@ -160,22 +155,22 @@ static bool members_change(struct machine *m, const struct groupstate *s, uint64
 		uint64_t account = p ? get_u64(p + GM_ACCOUNT) : UINT64_MAX;
 		uint64_t since, until;
 
-		if (!p || (k < s->n && s->members[k] < account)) { /* joins */
-			entry_put(&b, s->members[k], offset << 8 | s->standing[k], 0);
+		if (!p || (k < s->n && s->members[k] < account)) { /* a new member */
+			write_member(&b, s->members[k], offset << 8 | s->standing[k], 0);
 			k++;
 			continue;
 		}
 		since = get_u64(p + GM_SINCE);
 		until = get_u64(p + GM_UNTIL);
 		i++;
-		if (until) { /* left before; may be back */
+		if (until) { /* a former membership */
 			if (until > done)
-				entry_put(&b, account, since, until);
+				write_member(&b, account, since, until);
 		} else if (k < s->n && s->members[k] == account) {
-			entry_put(&b, account, (since & ~0xffull) | s->standing[k], 0);
+			write_member(&b, account, (since & ~0xffull) | s->standing[k], 0);
 			k++;
 		} else {
-			entry_put(&b, account, since, offset + 1);
+			write_member(&b, account, since, offset + 1);
 		}
 	}
 	fits = b.len <= 2 * CHAT_MEMBERS_MAX * MEMBER_SIZE;
@@ -190,26 +185,27 @@ static bool members_change(struct machine *m, const struct groupstate *s, uint64
 	return fits;
 }
 
-static unsigned change_key(uint8_t key[12], uint64_t group, uint32_t gepoch)
+static unsigned change_key(uint8_t key[12], uint64_t group, uint32_t group_epoch)
 {
 	uint64_t g = __builtin_bswap64(group);
-	uint32_t e = __builtin_bswap32(gepoch);
+	uint32_t e = __builtin_bswap32(group_epoch);
 
 	memcpy(key, &g, 8);
 	memcpy(key + 8, &e, 4);
 	return 12;
 }
 
-static const uint8_t *change_row(struct machine *m, uint64_t group, uint32_t gepoch, uint32_t *len)
+static const uint8_t *change_row(struct machine *m, uint64_t group, uint32_t group_epoch,
+				 uint32_t *len)
 {
 	uint8_t key[12];
 
-	return row_get(m->store, T_GROUP_CHANGE, key, change_key(key, group, gepoch), len);
+	return row_get(m->store, T_GROUP_CHANGE, key, change_key(key, group, group_epoch), len);
 }
 
-/* The event of a change, which goes to all members, old and new. */
-static void event_add(struct machine *m, const struct groupchange *c, uint64_t stamp,
-		      const uint8_t nonce[16], const uint8_t *payload, uint32_t len)
+/* Appends the record that announces a change to both old and new members. */
+static void append_change_record(struct machine *m, const struct groupchange *c, uint64_t stamp,
+				 const uint8_t nonce[16], const uint8_t *payload, uint32_t len)
 {
 	struct record *rec = &m->recs[m->n_recs];
 
@@ -238,7 +234,7 @@ static const int statuses[] = {
 	[GROUP_FORKED] = ST_GROUP_HISTORY,
 	[GROUP_EXISTS] = ST_EXISTS,
 	[GROUP_UNKNOWN] = ST_NOT_FOUND,
-	[GROUP_NOT_MEMBER] = ST_NOT_FOUND, /* to them there is no such group */
+	[GROUP_NOT_MEMBER] = ST_NOT_FOUND, /* do not reveal that the group exists */
 	[GROUP_LOW] = ST_ROLE,
 	[GROUP_NO_TARGET] = ST_NO_TARGET,
 	[GROUP_MEMBER] = ST_MEMBER,
@@ -247,8 +243,8 @@ static const int statuses[] = {
 	[GROUP_BAD_RULES] = ST_BAD_REQUEST,
 };
 
-/* The state as of now; all zeros when there is no such group. */
-static int state_get(struct machine *m, uint64_t group, struct groupstate *s, struct err *e)
+/* Loads the group's state, or zeros if the group does not exist. */
+static int load_state(struct machine *m, uint64_t group, struct groupstate *s, struct err *e)
 {
 	uint64_t key = __builtin_bswap64(group);
 	uint32_t len;
@@ -260,7 +256,7 @@ static int state_get(struct machine *m, uint64_t group, struct groupstate *s, st
 		       0;
 }
 
-static void state_put(struct machine *m, const struct groupstate *s)
+static void save_state(struct machine *m, const struct groupstate *s)
 {
 	uint64_t key = __builtin_bswap64(s->group);
 	bool first = !group_row(m, s->group);
@@ -278,23 +274,23 @@ static void state_put(struct machine *m, const struct groupstate *s)
 	buf_release(&b);
 }
 
-/* A change that the rules have accepted: rows, and the event.  `bytes` are kept in a row,
- * which does not move before it is durable: the event borrows them from there. */
-static int change_take(struct machine *m, const struct groupstate *s, const struct groupchange *c,
-		       const uint8_t *bytes, size_t len, uint64_t stamp, const uint8_t nonce[16],
-		       struct result *r)
+/* Stores an accepted change and appends its record. The record's payload points into the new
+ * row, which is safe because dirty rows are not evicted. */
+static int commit_change(struct machine *m, const struct groupstate *s, const struct groupchange *c,
+			 const uint8_t *bytes, size_t len, uint64_t stamp, const uint8_t nonce[16],
+			 struct result *r)
 {
 	uint64_t offset = store_meta(m->store)->next_offset + m->n_recs;
 	uint8_t key[12], *row;
 
-	if (!members_change(m, s, offset))
+	if (!update_members(m, s, offset))
 		return ST_GROUP_BUSY;
-	state_put(m, s);
+	save_state(m, s);
 	row = row_put(m->store, T_GROUP_CHANGE, key, change_key(key, s->group, s->epoch),
 		      (uint32_t)len);
 	memcpy(row, bytes, len);
 	row_dirty(m->store, row);
-	event_add(m, c, stamp, nonce, row, (uint32_t)len);
+	append_change_record(m, c, stamp, nonce, row, (uint32_t)len);
 	if (c->action != GROUPCHANGE_GONE)
 		storage_quota_charge_permanent(m, c->actor, (uint32_t)len);
 	r->next = machine_group_copy_bytes(m, s->group, len);
@@ -305,16 +301,16 @@ static int change_take(struct machine *m, const struct groupstate *s, const stru
 	return ST_OK;
 }
 
-/* Was this very change made before?  Its answer was lost. */
-static bool made_before(struct machine *m, const struct groupstate *s, const struct groupchange *c,
-			const struct chat_change *ch)
+/* Detects a retry after a lost response. */
+static bool change_already_applied(struct machine *m, const struct groupstate *s,
+				   const struct groupchange *c, const struct chat_change *ch)
 {
 	uint32_t len = 0;
-	const uint8_t *was = s->group && c->epoch <= s->epoch ?
-				     change_row(m, s->group, c->epoch, &len) :
-				     NULL;
+	const uint8_t *stored = s->group && c->epoch <= s->epoch ?
+					change_row(m, s->group, c->epoch, &len) :
+					NULL;
 
-	return was && len == ch->len && !memcmp(was, ch->bytes, len);
+	return stored && len == ch->len && !memcmp(stored, ch->bytes, len);
 }
 
 static bool needs_isolation_level(const struct groupchange *c)
@@ -331,20 +327,20 @@ static int apply_change(struct machine *m, const struct cmd *c, const uint8_t no
 	struct groupstate gs;
 	enum group_verdict v;
 	uint64_t stamp;
-	struct err why;
+	struct err ignored;
 
 	r->status = ST_BAD_REQUEST;
-	if (!chat_change_get(&ch, c) || groupchange_decode(&gc, ch.bytes, ch.len, &why) ||
+	if (!chat_change_get(&ch, c) || groupchange_decode(&gc, ch.bytes, ch.len, &ignored) ||
 	    gc.group != c->account || gc.device != c->device)
 		return 0;
 	if (m->level < FEATURE_ISOLATION && needs_isolation_level(&gc))
 		return 0;
 	r->status = ST_SIGNATURE;
-	if (groupchange_verify(&gc, ch.key, &why))
+	if (groupchange_verify(&gc, ch.key, &ignored))
 		return 0;
-	if (state_get(m, c->account, &gs, e))
+	if (load_state(m, c->account, &gs, e))
 		return e->code;
-	if (made_before(m, &gs, &gc, &ch)) {
+	if (change_already_applied(m, &gs, &gc, &ch)) {
 		r->status = ST_OK;
 		r->dup = true;
 		r->epoch = gc.epoch;
@@ -353,7 +349,7 @@ static int apply_change(struct machine *m, const struct cmd *c, const uint8_t no
 	v = group_rules(&gs, &gc);
 	r->status = statuses[v];
 	if (v == GROUP_STALE || v == GROUP_FORKED) {
-		/* Members may know, and who has the link's secret. */
+		/* Only members and holders of the invite link may learn the current epoch. */
 		if (groupstate_standing(&gs, gc.actor) == GROUP_NOBODY &&
 		    !groupchange_link_ok(&gc, gs.link)) {
 			r->status = ST_NOT_FOUND;
@@ -369,33 +365,32 @@ static int apply_change(struct machine *m, const struct cmd *c, const uint8_t no
 	if (!r->status)
 		r->status = machine_stamp(m, ch.seen, 0, &stamp, r);
 	if (!r->status)
-		r->status = change_take(m, &gs, &gc, ch.bytes, ch.len, stamp, nonce, r);
+		r->status = commit_change(m, &gs, &gc, ch.bytes, ch.len, stamp, nonce, r);
 	return 0;
 }
 
-/* An account has other devices, or is gone: its groups are told by their homes. */
 int machine_group_lost(struct machine *m, uint64_t group, uint64_t account,
-		       const struct chat_copy *lost, const uint8_t nonce[16], struct err *e)
+		       const struct chat_copy *notice, const uint8_t nonce[16], struct err *e)
 {
-	enum groupchange_action action = lost->list ? GROUPCHANGE_DEVICE : GROUPCHANGE_GONE;
-	struct result none = { 0 };
+	enum groupchange_action action = notice->list ? GROUPCHANGE_DEVICE : GROUPCHANGE_GONE;
+	struct result unused = { 0 };
 	struct groupchange gc;
 	struct groupstate gs;
 	struct buf b = BUF_INIT;
 	uint64_t stamp;
 
-	if (state_get(m, group, &gs, e))
+	if (load_state(m, group, &gs, e))
 		return e->code;
 	if (groupstate_standing(&gs, account) == GROUP_NOBODY)
 		return 0;
-	if (lost->flags & CHAT_FLAG_REREGISTERED)
+	if (notice->flags & CHAT_FLAG_REREGISTERED)
 		action = GROUPCHANGE_REREGISTERED;
 	groupstate_next(&gs, &gc, action, account, 0);
-	gc.number = lost->list;
+	gc.number = notice->list;
 	groupchange_seal(&gc, NULL, NULL);
 	groupchange_encode(&b, &gc);
-	if (group_rules(&gs, &gc) == GROUP_ACCEPTED && !machine_stamp(m, 0, 0, &stamp, &none))
-		change_take(m, &gs, &gc, b.data, b.len, stamp, nonce, &none);
+	if (group_rules(&gs, &gc) == GROUP_ACCEPTED && !machine_stamp(m, 0, 0, &stamp, &unused))
+		commit_change(m, &gs, &gc, b.data, b.len, stamp, nonce, &unused);
 	buf_release(&b);
 	return 0;
 }
@@ -404,13 +399,13 @@ static int apply_command(struct machine *m, const struct cmd *c, const uint8_t n
 			 struct result *r, struct err *e)
 {
 	struct cmd_send s;
-	uint32_t gepoch;
+	uint32_t group_epoch;
 
 	r->status = ST_BAD_REQUEST;
 	switch (chat_op(c)) {
 	case CHAT_SEND:
-		return chat_send_get(&s, &gepoch, c) ?
-			       machine_send(m, &s, &gepoch, nonce, r, e, &r->status) :
+		return chat_send_get(&s, &group_epoch, c) ?
+			       machine_send(m, &s, &group_epoch, nonce, r, e, &r->status) :
 			       0;
 	case CHAT_CHANGE:
 		return apply_change(m, c, nonce, r, e);
@@ -423,8 +418,6 @@ static int apply_command(struct machine *m, const struct cmd *c, const uint8_t n
 	}
 	return 0;
 }
-
-/* ---- queries ---------------------------------------------------------------------- */
 
 static void query_state(struct machine *m, uint64_t group, struct result *r, struct buf *out)
 {
@@ -439,16 +432,16 @@ static void query_state(struct machine *m, uint64_t group, struct result *r, str
 	r->n_records = 1;
 }
 
-/* Changes from gepoch `from` on, each as lv; r->next: the first after them. */
+/* Returns the changes from epoch q->from. r->next is the first epoch that was not returned. */
 static void query_changes(struct machine *m, uint64_t group, const struct query *q,
 			  struct result *r, struct buf *out)
 {
 	uint64_t at = q->from ? q->from : 1, end = get_u32(group_row(m, group) + G_EPOCH);
 	uint32_t limit = q->limit ? q->limit : 100;
-	uint32_t most = q->max_bytes ? q->max_bytes : QUERY_BYTES_MAX;
+	uint32_t max_bytes = q->max_bytes ? q->max_bytes : QUERY_BYTES_MAX;
 
 	r->epoch = (uint32_t)end;
-	for (; at <= end && limit && out->len < most; at++, limit--) {
+	for (; at <= end && limit && out->len < max_bytes; at++, limit--) {
 		uint32_t len = 0;
 		const uint8_t *change = change_row(m, group, (uint32_t)at, &len);
 
@@ -459,34 +452,34 @@ static void query_changes(struct machine *m, uint64_t group, const struct query 
 	r->complete = at > end;
 }
 
-struct one {
+struct record_lookup {
 	uint64_t group;
 	struct result *r;
 	struct buf *out;
 };
 
-static bool one_record(void *arg, const struct record *rec)
+static bool on_record(void *arg, const struct record *rec)
 {
-	struct one *o = arg;
+	struct record_lookup *lookup = arg;
 
-	if (rec->key == o->group && rec->n) {
-		record_put_wire(o->out, rec);
-		o->r->n_records = 1;
+	if (rec->key == lookup->group && rec->n) {
+		record_put_wire(lookup->out, rec);
+		lookup->r->n_records = 1;
 	}
 	return false;
 }
 
-/* The record that a pointer names: for those who had a right to it then. */
+/* Returns a record only if the account was a member when it was appended. */
 static int query_record(struct machine *m, uint64_t group, uint64_t account, const struct query *q,
 			struct result *r, struct buf *out, struct err *e)
 {
-	struct one o = { group, r, out };
+	struct record_lookup lookup = { group, r, out };
 	uint32_t n, i;
 	const uint8_t *row = members_row(m, group, &n);
 	int rv = 0;
 
 	r->status = ST_NOT_FOUND;
-	for (i = member_place(row, n, account); i < n; i++) {
+	for (i = search_members(row, n, account); i < n; i++) {
 		const uint8_t *p = row + i * MEMBER_SIZE;
 		uint64_t until = get_u64(p + GM_UNTIL);
 
@@ -496,7 +489,7 @@ static int query_record(struct machine *m, uint64_t group, uint64_t account, con
 			break;
 	}
 	if (i < n && q->from >= store_trimmed(m->store))
-		rv = store_read(m->store, q->from, 1, one_record, &o, e);
+		rv = store_read(m->store, q->from, 1, on_record, &lookup, e);
 	if (r->n_records)
 		r->status = ST_OK;
 	return rv;
@@ -510,10 +503,10 @@ static int execute_query(struct machine *m, const struct query *q, struct result
 	r->status = ST_BAD_REQUEST;
 	if (!account || !chat_is(q->account))
 		return 0;
-	/* Who is no member learns nothing, not even that there is such a group. */
+	/* Do not reveal to a non-member that the group exists. */
 	r->status = ST_NOT_FOUND;
 	if (!member_role(m, q->account, account) ||
-	    !machine_group_is(m, q->account)) /* damaged: store_check() has the word */
+	    !machine_group_is(m, q->account)) /* a corrupt store may lack the row */
 		return 0;
 	r->status = ST_OK;
 	switch (q->key[0]) {

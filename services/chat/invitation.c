@@ -133,7 +133,7 @@ static void ignore_group(struct machine *m, uint64_t account, uint64_t group)
 	put_u64(removal->mid, group);
 }
 
-static void settle_group(struct machine *m, uint64_t account, uint64_t group, bool accept)
+static void accept_or_ignore_group(struct machine *m, uint64_t account, uint64_t group, bool accept)
 {
 	if (accept)
 		accept_group(m, account, group);
@@ -141,10 +141,10 @@ static void settle_group(struct machine *m, uint64_t account, uint64_t group, bo
 		ignore_group(m, account, group);
 }
 
-/* Settles one invitation whose inviter has since been accepted or blocked. Returns false if
+/* Resolves one invitation whose inviter has since been accepted or blocked. Returns false if
  * there is none. An undecided invitation is never dropped: other accounts could then cut the
  * invitee off from a group. */
-static bool settle_decided_invitation(struct machine *m, uint64_t account)
+static bool resolve_decided_invitation(struct machine *m, uint64_t account)
 {
 	uint32_t len, at;
 
@@ -154,7 +154,7 @@ static bool settle_decided_invitation(struct machine *m, uint64_t account)
 		enum trust trust = trust_in(m, account, get_u64(entry + 8));
 
 		if (trust != TRUST_NONE) {
-			settle_group(m, account, group, trust == TRUST_CONTACT);
+			accept_or_ignore_group(m, account, group, trust == TRUST_CONTACT);
 			return true;
 		}
 	}
@@ -174,7 +174,7 @@ static bool add_invitation(struct machine *m, uint64_t account, uint64_t group, 
 	if (quota_of_batch(m).non_contact.burst && pending >= quota_of_batch(m).non_contact.burst)
 		return false;
 	if (len == INVITATIONS_MAX * INVITATION_SIZE) {
-		if (!settle_decided_invitation(m, account))
+		if (!resolve_decided_invitation(m, account))
 			return false;
 		len -= INVITATION_SIZE;
 	}
@@ -221,7 +221,7 @@ static bool filter_by_consent(struct machine *m, const struct group_delivery *d,
 		forget_group(m, d->account, d->group);
 		if (sender != TRUST_NONE ||
 		    !add_invitation(m, d->account, d->group, d->copy->sender))
-			settle_group(m, d->account, d->group, sender == TRUST_CONTACT);
+			accept_or_ignore_group(m, d->account, d->group, sender == TRUST_CONTACT);
 	}
 	/* Changes by a blocked member are delivered: they decide who receives keys. */
 	if (sender == TRUST_BLOCKED && d->copy->cls != CHAT_CLASS_EVENT)
@@ -261,7 +261,7 @@ int invitation_resolve(struct machine *m, uint64_t account, uint64_t group, bool
 	bool full;
 
 	if (inviter_of(m, account, group)) {
-		settle_group(m, account, group, accept);
+		accept_or_ignore_group(m, account, group, accept);
 		return ST_OK;
 	}
 	return is_listed(m, account, group, &full) ? ST_OK : ST_NOT_FOUND;

@@ -12,7 +12,9 @@
 #include "services/account/quota_fsm.h"
 
 #define RUNS_PER_LIMIT 16 /* a run ends at this fraction of a limit */
-#define RUNS_MAX 64	  /* only POOL_GROUPS gets here, by pointers; its last run then grows */
+/* Only POOL_GROUPS, which accepts pointers when full, can reach this. Its last run then keeps
+ * growing. */
+#define RUNS_MAX 64
 
 enum run_entry { RUN_LAST_N = 0, RUN_RECORDS = 8, RUN_BYTES = 16, RUN_SIZE = 24 };
 

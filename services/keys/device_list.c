@@ -1,10 +1,10 @@
-/* The key directory: signed device lists, and whose keys a send must carry.
+/* The key service (keys.h). This file dispatches its commands, stores signed device lists, and
+ * checks that a message is encrypted for every device of its recipient.
  *
- * The shard keeps every list as it was sent and cannot make one: the account's identity
- * signs it, each follows the one before by its hash, and only devices that the shard has
- * numbered, and that are not removed, may be on it.  A removed device stays on the
- * newest list until the account signs another one; until then nobody is asked to write
- * to it, and who does is told that it is stale. */
+ * The server cannot forge a list: the account's identity key signs it, and it includes the hash
+ * of its predecessor. A new list may name only active devices. A removed device stays on the
+ * latest list until the account signs another; a send that still includes it fails with
+ * ST_DEVICE_STALE. */
 #include "consensus/cluster/feature.h"
 #include "services/keys/keylog_impl.h"
 #include "services/chat/group.h"
@@ -20,7 +20,7 @@ static unsigned list_key(uint8_t key[12], uint64_t account, uint32_t epoch)
 	return 12;
 }
 
-static uint8_t *listed_row(struct machine *m, uint64_t account)
+static uint8_t *summary_row(struct machine *m, uint64_t account)
 {
 	const uint8_t *row = machine_account(m, account);
 	uint64_t key = __builtin_bswap64(account);
@@ -33,7 +33,7 @@ static uint8_t *listed_row(struct machine *m, uint64_t account)
 
 const uint8_t *machine_listed(struct machine *m, uint64_t account)
 {
-	return listed_row(m, account);
+	return summary_row(m, account);
 }
 
 static const uint8_t *list_row(struct machine *m, uint64_t account, uint32_t epoch, uint32_t *len)
@@ -50,9 +50,7 @@ const uint8_t *machine_newest_list(struct machine *m, uint64_t account, uint32_t
 	return row ? list_row(m, account, get_u32(row + L_EPOCH), len) : NULL;
 }
 
-/* ---- a new list -------------------------------------------------------------------- */
-
-static bool device_lives(struct machine *m, uint64_t account, uint32_t device)
+static bool device_is_active(struct machine *m, uint64_t account, uint32_t device)
 {
 	const uint8_t *d = machine_device_row(m, account, device);
 
@@ -66,14 +64,14 @@ uint32_t machine_list_epoch(struct machine *m, uint64_t account)
 	return row ? get_u32(row + L_EPOCH) : 0;
 }
 
-/* An identity that nobody vouches for is one that lost its key: the account was
- * registered again, which took all devices from it. */
-static bool abandoned(struct machine *m, const struct devlist *l)
+/* An identity key may be replaced without its own signature only after a re-registration, which
+ * removes all devices. */
+static bool all_devices_removed(struct machine *m, const struct devlist *l)
 {
 	uint32_t i;
 
 	for (i = 0; i < l->n; i++)
-		if (device_lives(m, l->account, l->devices[i].device))
+		if (device_is_active(m, l->account, l->devices[i].device))
 			return false;
 	return true;
 }
@@ -85,7 +83,7 @@ static int check_new_identity(struct machine *m, const struct devlist *l)
 	return m->level < FEATURE_ISOLATION || machine_auth_endorses(m, l) ? ST_OK : ST_IDENTITY;
 }
 
-static int judge(struct machine *m, const struct devlist *l)
+static int check_list_succession(struct machine *m, const struct devlist *l)
 {
 	uint32_t len, epoch = machine_list_epoch(m, l->account);
 	const uint8_t *row = epoch ? list_row(m, l->account, epoch, &len) : NULL;
@@ -95,7 +93,7 @@ static int judge(struct machine *m, const struct devlist *l)
 	if (!row)
 		return l->epoch == 1 ? check_new_identity(m, l) : ST_LIST_EPOCH;
 	if (devlist_decode(&old, row, len, &e))
-		return ST_LIST_EPOCH; /* it was good when it came: a damaged row */
+		return ST_LIST_EPOCH; /* the stored list is corrupt */
 	switch (devlist_follows(&old, l)) {
 	case DEVLIST_SAME:
 		return ST_EXISTS;
@@ -103,7 +101,7 @@ static int judge(struct machine *m, const struct devlist *l)
 	case DEVLIST_SUCCEEDED:
 		return ST_OK;
 	case DEVLIST_REPLACED:
-		return abandoned(m, &old) ? check_new_identity(m, l) : ST_IDENTITY;
+		return all_devices_removed(m, &old) ? check_new_identity(m, l) : ST_IDENTITY;
 	case DEVLIST_REUSED:
 		return ST_IDENTITY;
 	case DEVLIST_FOREIGN:
@@ -116,25 +114,25 @@ static int judge(struct machine *m, const struct devlist *l)
 	return ST_LIST_EPOCH;
 }
 
-/* Devices that the account does not have. */
-static int foreign(struct machine *m, const struct devlist *l, struct result *r)
+/* Returns ST_DEVICE_MISMATCH, with details in the result, if the list names an inactive device. */
+static int check_devices_active(struct machine *m, const struct devlist *l, struct result *r)
 {
-	struct keys_mismatch wrong = { .list = machine_list_epoch(m, l->account) };
+	struct keys_mismatch mismatch = { .list = machine_list_epoch(m, l->account) };
 	struct buf out = BUF_INIT;
 	uint32_t i;
 
 	for (i = 0; i < l->n; i++)
-		if (!device_lives(m, l->account, l->devices[i].device))
-			wrong.extra[wrong.n_extra++] = l->devices[i].device;
-	if (!wrong.n_extra)
+		if (!device_is_active(m, l->account, l->devices[i].device))
+			mismatch.extra[mismatch.n_extra++] = l->devices[i].device;
+	if (!mismatch.n_extra)
 		return ST_OK;
-	keys_mismatch_put(&out, &wrong);
+	keys_mismatch_put(&out, &mismatch);
 	machine_reply(m, r, out.data, out.len);
 	buf_release(&out);
 	return ST_DEVICE_MISMATCH;
 }
 
-static void list_keep(struct machine *m, const struct devlist *l, const uint8_t *p, uint32_t n)
+static void store_list(struct machine *m, const struct devlist *l, const uint8_t *p, uint32_t n)
 {
 	uint64_t account = __builtin_bswap64(l->account);
 	uint8_t key[12], *row;
@@ -166,7 +164,7 @@ static void list_keep(struct machine *m, const struct devlist *l, const uint8_t 
 /* The first list, and one that revokes a device, must succeed even over the storage quota. */
 static bool list_is_essential(struct machine *m, const struct devlist *l)
 {
-	const uint8_t *row = listed_row(m, l->account);
+	const uint8_t *row = summary_row(m, l->account);
 	uint32_t i;
 
 	for (i = 0; row && i < get_u32(row + L_N); i++)
@@ -197,36 +195,35 @@ static int apply_list(struct machine *m, const struct cmd *c, const uint8_t nonc
 
 	if (devlist_decode(&l, p, n, &e) || l.account != c->account)
 		return ST_BAD_REQUEST;
-	if (!device_lives(m, c->account, c->device))
+	if (!device_is_active(m, c->account, c->device))
 		return ST_DEVICE_REMOVED;
-	st = judge(m, &l);
+	st = check_list_succession(m, &l);
 	r->epoch = st == ST_OK ? l.epoch : machine_list_epoch(m, c->account);
-	if (st == ST_EXISTS) /* the answer was lost */
+	if (st == ST_EXISTS) /* a retry after a lost response */
 		return ST_OK;
 	if (st == ST_OK)
-		st = foreign(m, &l, r);
+		st = check_devices_active(m, &l, r);
 	if (st)
 		return st;
-	/* An unlisted device can neither change a group nor receive sender keys, so delaying
-	 * the list keeps the new holder from outrunning the demotion. */
+	/* An unlisted device can neither change a group nor receive sender keys. Delaying the
+	 * list therefore keeps the number's new owner from acting in a group before it is
+	 * demoted there. */
 	if (machine_auth_demotion_pending(m, c->account))
 		return ST_GROUP_BUSY;
 	if (storage_quota_exhausted(m, c->account, false) && !list_is_essential(m, &l))
 		return ST_STORAGE_QUOTA;
-	/* Last, as it costs most: every replica looks for itself. */
+	/* The signature check is the most expensive one, so it comes last. */
 	if (devlist_verify(&l, &e))
 		return ST_SIGNATURE;
-	list_keep(m, &l, p, n);
+	store_list(m, &l, p, n);
 	r->next = charge_list(m, c->account, n);
 	machine_keylog_add(m, l.account, l.epoch, l.hash);
-	/* A leaf of the shard's tree, and the news for the account's devices. */
+	/* The event notifies the account's devices and commits the list to the Merkle log. */
 	machine_event(m, c->account, c->device, "devices-changed", nonce, p, n);
-	/* Who writes to its groups must encrypt for other devices now, and for no other. */
+	/* The other members of its groups must encrypt for the new set of devices. */
 	machine_groups_tell(m, c->account, l.epoch);
 	return ST_OK;
 }
-
-/* ---- devices come and go ------------------------------------------------------------- */
 
 static void on_device_removed(struct machine *m, uint64_t account, uint32_t device)
 {
@@ -234,7 +231,7 @@ static void on_device_removed(struct machine *m, uint64_t account, uint32_t devi
 	unsigned i;
 
 	machine_keys_drop(m, account, device);
-	row = listed_row(m, account);
+	row = summary_row(m, account);
 	for (i = 0; row && i < get_u32(row + L_N); i++) {
 		uint8_t *d = row + L_DEVICES + i * LISTED_DEVICE;
 
@@ -262,10 +259,9 @@ static void on_account_erased(struct machine *m, uint64_t account)
 	row_dirty(m->store, row);
 }
 
-/* ---- sends (protocol.md 6, check 6) --------------------------------------------------- */
-
-/* Devices that the keys of a send name, as gateway/deliver.c wrote them. */
-static bool named_get(struct keys_mismatch *out, const struct cmd_send *s)
+/* Reads the devices for which the send carries keys into out->extra. gateway/deliver.h
+ * describes the format. Returns false if it is malformed. */
+static bool read_addressed_devices(struct keys_mismatch *out, const struct cmd_send *s)
 {
 	struct cursor c = cursor_of(s->headers, s->headers_len);
 	uint32_t n, i;
@@ -273,7 +269,7 @@ static bool named_get(struct keys_mismatch *out, const struct cmd_send *s)
 
 	if (!s->headers_len)
 		return true;
-	cursor_varint(&c); /* the list that the sender had */
+	cursor_varint(&c); /* the sender's device list epoch */
 	n = cursor_u8(&c);
 	if (n > KEYS_NAMED_MAX)
 		return false;
@@ -286,16 +282,16 @@ static bool named_get(struct keys_mismatch *out, const struct cmd_send *s)
 	return cursor_done(&c);
 }
 
-/* Takes a device from those that were named; false: it was not. */
-static bool strike(struct keys_mismatch *x, uint32_t device)
+/* Removes a device from mismatch->extra. Returns false if it was not present. */
+static bool remove_extra_device(struct keys_mismatch *mismatch, uint32_t device)
 {
 	uint32_t i;
 
-	for (i = 0; i < x->n_extra; i++)
-		if (x->extra[i] == device) {
-			memmove(&x->extra[i], &x->extra[i + 1],
-				(x->n_extra - i - 1) * sizeof x->extra[0]);
-			x->n_extra--;
+	for (i = 0; i < mismatch->n_extra; i++)
+		if (mismatch->extra[i] == device) {
+			memmove(&mismatch->extra[i], &mismatch->extra[i + 1],
+				(mismatch->n_extra - i - 1) * sizeof mismatch->extra[0]);
+			mismatch->n_extra--;
 			return true;
 		}
 	return false;
@@ -304,40 +300,39 @@ static bool strike(struct keys_mismatch *x, uint32_t device)
 int machine_keys_admit(struct machine *m, const struct cmd_send *s, struct result *r)
 {
 	const uint8_t *row = machine_listed(m, s->to);
-	struct keys_mismatch x = { 0 };
+	struct keys_mismatch mismatch = { 0 };
 	struct buf out = BUF_INIT;
 	uint32_t stale = 0, i;
 
 	if (!row)
 		return ST_OK;
-	if (!named_get(&x, s))
+	if (!read_addressed_devices(&mismatch, s))
 		return ST_BAD_REQUEST;
-	x.list = get_u32(row + L_EPOCH);
-	x.own = s->part;
+	mismatch.list = get_u32(row + L_EPOCH);
+	mismatch.own = s->part;
 	for (i = 0; i < get_u32(row + L_N); i++) {
 		const uint8_t *d = row + L_DEVICES + i * LISTED_DEVICE;
 		uint32_t device = get_u32(d + LD_NUMBER), k;
 
 		if (d[LD_REMOVED]) {
-			for (k = 0; k < x.n_extra; k++)
-				stale += x.extra[k] == device;
+			for (k = 0; k < mismatch.n_extra; k++)
+				stale += mismatch.extra[k] == device;
 			continue;
 		}
 		/* The sending device has no key for itself. */
 		if (s->to == s->from && device == s->device)
 			continue;
-		if (!strike(&x, device))
-			x.missing[x.n_missing++] = device;
+		if (!remove_extra_device(&mismatch, device))
+			mismatch.missing[mismatch.n_missing++] = device;
 	}
-	if (!x.n_missing && !x.n_extra)
+	if (!mismatch.n_missing && !mismatch.n_extra)
 		return ST_OK;
-	keys_mismatch_put(&out, &x);
+	keys_mismatch_put(&out, &mismatch);
 	machine_reply(m, r, out.data, out.len);
 	buf_release(&out);
-	return x.n_missing || x.n_extra > stale ? ST_DEVICE_MISMATCH : ST_DEVICE_STALE;
+	return mismatch.n_missing || mismatch.n_extra > stale ? ST_DEVICE_MISMATCH :
+								ST_DEVICE_STALE;
 }
-
-/* ---- what is asked ------------------------------------------------------------------------ */
 
 static void query_lists(struct machine *m, const struct query *q, uint32_t from, struct result *r,
 			struct buf *out)
@@ -413,16 +408,16 @@ static void query_devices(struct machine *m, const struct query *q, struct resul
 	buf_lv(out, list, len);
 	for (i = 0; i < DEVICES_MAX; i++) {
 		struct keys_device d = { .device = numbers[i] };
-		const uint8_t *one;
+		const uint8_t *device_row;
 
 		if (!d.device)
 			continue;
 		d.listed = is_listed(m, q->account, d.device);
-		one = machine_device_row(m, q->account, d.device);
-		if (!one)
+		device_row = machine_device_row(m, q->account, d.device);
+		if (!device_row)
 			continue;
-		d.created_ms = get_u64(one + D_CREATED);
-		d.cursor = get_u64(one + D_CURSOR);
+		d.created_ms = get_u64(device_row + D_CREATED);
+		d.cursor = get_u64(device_row + D_CURSOR);
 		keys_device_put(out, &d);
 	}
 }
@@ -431,22 +426,22 @@ static int execute_query(struct machine *m, const struct query *q, struct result
 			 struct buf *out, struct err *e)
 {
 	struct keys_counts counts;
-	uint8_t what = q->key_len ? q->key[0] : 0;
+	uint8_t kind = q->key_len ? q->key[0] : 0;
 	uint32_t arg;
 
 	(void)e;
-	if (what >= KEYS_Q_LOG) {
+	if (kind >= KEYS_Q_LOG) {
 		machine_keylog_query(m, q, r, out);
 		return 0;
 	}
-	if (what == KEYS_Q_CHECK) {
+	if (kind == KEYS_Q_CHECK) {
 		query_check(m, q, r, out);
 	} else if (q->key_len != KEYS_QUERY_LEN) {
 		r->status = ST_BAD_REQUEST;
 		return 0;
 	}
 	arg = get_u32(q->key + 1);
-	switch (what) {
+	switch (kind) {
 	case KEYS_Q_CHECK:
 		break;
 	case KEYS_Q_LISTS:

@@ -1,5 +1,5 @@
-/* The key log: one entry for each device list that an account of this shard publishes
- * (base/proto/keylog.h).  Written when a list is accepted, by every replica alike. */
+/* Stores the shard's key transparency log (base/proto/keylog.h), a Merkle tree as in RFC 9162
+ * with one entry per published device list. keylog_impl.h describes the rows. */
 #include "services/keys/keylog_impl.h"
 
 static unsigned row_key(uint8_t key[9], unsigned level, uint64_t i)
@@ -18,7 +18,7 @@ uint64_t machine_keylog_size(struct machine *m)
 	return row ? get_u64(row) : 0;
 }
 
-/* What is not there was damaged: the replica ends after this (store_check()). */
+/* Returns zeros for a missing slot, which only a corrupt store can cause. */
 static void slot_get(struct machine *m, unsigned level, uint64_t i, void *out, uint32_t size)
 {
 	uint32_t len, at = (uint32_t)(i % KEYLOG_FAN) * size;
@@ -41,8 +41,6 @@ static void slot_put(struct machine *m, unsigned level, uint64_t i, const void *
 	memcpy(row + at, p, size);
 }
 
-/* ---- reading -------------------------------------------------------------------------- */
-
 void machine_keylog_entry(struct machine *m, uint64_t index, struct keylog_entry *e)
 {
 	uint8_t bytes[KEYLOG_ENTRY_LEN];
@@ -51,7 +49,7 @@ void machine_keylog_entry(struct machine *m, uint64_t index, struct keylog_entry
 	keylog_entry_get(e, bytes);
 }
 
-static void stored(struct machine *m, unsigned level, uint64_t i, tlog_hash out)
+static void load_hash(struct machine *m, unsigned level, uint64_t i, tlog_hash out)
 {
 	uint8_t entry[KEYLOG_ENTRY_LEN];
 
@@ -63,14 +61,15 @@ static void stored(struct machine *m, unsigned level, uint64_t i, tlog_hash out)
 	tlog_leaf(entry, sizeof entry, out);
 }
 
-/* The tree over n neighbours of a level that has rows, n a power of two. */
-static void merged(struct machine *m, unsigned level, uint64_t i, unsigned n, tlog_hash out)
+/* Computes the root of the n adjacent hashes from index i of a stored level. n is a power of
+ * two. */
+static void hash_subtree(struct machine *m, unsigned level, uint64_t i, unsigned n, tlog_hash out)
 {
 	tlog_hash h[KEYLOG_FAN];
 	unsigned k;
 
 	for (k = 0; k < n; k++)
-		stored(m, level, i + k, h[k]);
+		load_hash(m, level, i + k, h[k]);
 	for (; n > 1; n /= 2)
 		for (k = 0; k < n / 2; k++)
 			tlog_node(h[2 * k], h[2 * k + 1], h[k]);
@@ -81,25 +80,23 @@ void machine_keylog_read(void *arg, unsigned level, uint64_t i, tlog_hash out)
 {
 	unsigned n = 1u << level % KEYLOG_BITS;
 
-	merged(arg, level / KEYLOG_BITS, i * n, n, out);
+	hash_subtree(arg, level / KEYLOG_BITS, i * n, n, out);
 }
 
-/* ---- growing --------------------------------------------------------------------------- */
-
-static void append(struct machine *m, uint64_t i, const struct keylog_entry *e)
+static void append_entry(struct machine *m, uint64_t i, const struct keylog_entry *e)
 {
 	uint8_t bytes[KEYLOG_ENTRY_LEN];
-	tlog_hash whole;
+	tlog_hash row_hash;
 	unsigned level;
 
 	keylog_entry_put(bytes, e);
 	slot_put(m, 0, i, bytes, sizeof bytes);
 	put_u64(row_put(m->store, T_KEYLOG, "size", 4, 8), i + 1);
-	/* A row that got full is one hash of the level above. */
+	/* Each full row adds one hash to the level above. */
 	for (level = 1; i % KEYLOG_FAN == KEYLOG_FAN - 1; level++) {
 		i /= KEYLOG_FAN;
-		merged(m, level - 1, i * KEYLOG_FAN, KEYLOG_FAN, whole);
-		slot_put(m, level, i, whole, sizeof whole);
+		hash_subtree(m, level - 1, i * KEYLOG_FAN, KEYLOG_FAN, row_hash);
+		slot_put(m, level, i, row_hash, sizeof row_hash);
 	}
 }
 
@@ -115,5 +112,5 @@ void machine_keylog_add(struct machine *m, uint64_t account, uint32_t epoch,
 	memcpy(e.path, l.path, sizeof e.path);
 	memcpy(e.list, l.list, sizeof e.list);
 	e.before = machine_keymap_set(m, &l, e.map);
-	append(m, l.index, &e);
+	append_entry(m, l.index, &e);
 }

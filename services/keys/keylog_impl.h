@@ -1,12 +1,11 @@
-/* The key log and its map as rows of the shard, shared by the machine_key*.c files only.
- * Nothing of them is ever trimmed: a change of a device list costs some 600 bytes for good.
+/* Storage of the key transparency log and its map. Neither is ever trimmed, so each device list
+ * change takes about 600 bytes permanently.
  *
- * Log: 16 neighbours make a row.  Those of level 0 have entries, those of level n the
- * hashes of whole rows of level n - 1; what lies between is computed when it is asked for.
+ * A log row has 16 slots. At level 0 they hold entries; at level n they hold the hashes of full
+ * rows of level n - 1. Intermediate hashes are computed on demand.
  *
- * Map: a row stands for the 4 levels of the tree below one place: 16 subtrees, each of
- * them empty, one account's leaf (then `from` is 1 + the index of its entry, which has the
- * rest), or a row of its own. */
+ * A map row covers four levels of the sparse Merkle tree and holds 16 subtrees. Each is empty,
+ * a single account's leaf, or another row. */
 #ifndef QUIPU_SERVICES_KEYS_KEYLOG_IMPL_H
 #define QUIPU_SERVICES_KEYS_KEYLOG_IMPL_H
 
@@ -17,29 +16,35 @@
 #define KEYLOG_BITS 4u
 
 enum keymap_row {
-	KM_HASH = 0,  /* 32 */
-	KM_FROM = 32, /* u64 */
+	KM_HASH = 0,  /* 32 bytes */
+	KM_FROM = 32, /* u64, for a leaf the index of its log entry + 1; otherwise 0 */
 	KEYMAP_SLOT = 40,
 	KEYMAP_ROW = KEYLOG_FAN * KEYMAP_SLOT,
 };
 
-/* An account has another newest list; `list` NULL: it is erased. */
+/* Logs the hash of an account's new device list and updates the map. A NULL `list` logs the
+ * erasure of the account. */
 void machine_keylog_add(struct machine *m, uint64_t account, uint32_t epoch,
 			const uint8_t list[SHA256_LEN]);
+
+/* Returns the number of entries. */
 uint64_t machine_keylog_size(struct machine *m);
-/* index < size */
+
+/* Reads an entry. `index` must be less than the log's size. */
 void machine_keylog_entry(struct machine *m, uint64_t index, struct keylog_entry *e);
-/* For tlog_prove_...(); arg: the machine. */
+
+/* The hash reader for base/crypto/tlog.h. `arg` is the state machine. */
 void machine_keylog_read(void *arg, unsigned level, uint64_t i, tlog_hash out);
 
-/* keymap.c.  Put a leaf in its place; its entry may follow.  Returns 1 + the index
- * of the account's entry until now, 0: none. */
+/* Inserts or replaces a leaf and computes the new root. The leaf's log entry need not exist
+ * yet. Returns the index of the account's previous entry + 1, or 0. */
 uint64_t machine_keymap_set(struct machine *m, const struct keymap_leaf *l, tlog_hash root);
-/* `beside` has room for KEYMAP_DEPTH_MAX. */
-void machine_keymap_prove(struct machine *m, const uint8_t path[SHA256_LEN], tlog_hash *beside,
+
+/* Builds a proof of presence or absence. `siblings` must hold KEYMAP_DEPTH_MAX hashes. */
+void machine_keymap_prove(struct machine *m, const uint8_t path[SHA256_LEN], tlog_hash *siblings,
 			  struct keymap_proof *p);
 
-/* proof.c */
+/* Executes a KEYS_Q_LOG_* query. */
 void machine_keylog_query(struct machine *m, const struct query *q, struct result *r,
 			  struct buf *out);
 

@@ -1,12 +1,14 @@
-/* The map of the key log (base/proto/keymap.h) as rows of 16 subtrees.  A change goes down to the
- * account's place, then up again, a row for each 4 levels: as many as log16(accounts). */
+/* Stores the key transparency map (base/proto/keymap.h), a sparse Merkle tree, in rows of 16
+ * subtrees. An update descends to the account's leaf and rehashes the rows up to the root, so
+ * it touches about log16(accounts) rows. */
 #include "base/assert.h"
 #include "services/keys/keylog_impl.h"
 
-/* What lies below a place: nothing (zeros), a leaf (`from` is 1 + its entry's index), or more. */
+/* An empty subtree is all zeros. For a single leaf, entry_ref is the index of its log entry +
+ * 1. */
 struct subtree {
 	tlog_hash hash;
-	uint64_t from;
+	uint64_t entry_ref;
 };
 
 static unsigned row_key(uint8_t key[33], const uint8_t *path, unsigned depth)
@@ -20,7 +22,7 @@ static unsigned row_key(uint8_t key[33], const uint8_t *path, unsigned depth)
 	return 1 + n;
 }
 
-static uint8_t *row_at(struct machine *m, const uint8_t *path, unsigned depth)
+static uint8_t *get_row(struct machine *m, const uint8_t *path, unsigned depth)
 {
 	uint8_t key[33];
 	uint32_t len;
@@ -28,7 +30,7 @@ static uint8_t *row_at(struct machine *m, const uint8_t *path, unsigned depth)
 	return row_get(m->store, T_KEYMAP, key, row_key(key, path, depth), &len);
 }
 
-static uint8_t *row_make(struct machine *m, const uint8_t *path, unsigned depth)
+static uint8_t *create_row(struct machine *m, const uint8_t *path, unsigned depth)
 {
 	uint8_t key[33];
 
@@ -40,52 +42,49 @@ static unsigned slot_of(const uint8_t *path, unsigned depth)
 	return depth % 8 ? path[depth / 8] & 15u : path[depth / 8] >> 4;
 }
 
-static void slot_put(uint8_t *row, unsigned slot, const tlog_hash hash, uint64_t from)
+static void slot_put(uint8_t *row, unsigned slot, const tlog_hash hash, uint64_t entry_ref)
 {
 	memcpy(row + slot * KEYMAP_SLOT + KM_HASH, hash, SHA256_LEN);
-	put_u64(row + slot * KEYMAP_SLOT + KM_FROM, from);
+	put_u64(row + slot * KEYMAP_SLOT + KM_FROM, entry_ref);
 }
-
-/* ---- the 4 levels of a row --------------------------------------------------------------- */
 
 static bool is_empty(const struct subtree *p)
 {
-	return !p->from && keymap_is_empty(p->hash);
+	return !p->entry_ref && keymap_is_empty(p->hash);
 }
 
-/* A leaf that is alone stands at the highest place where it is. */
-static void join(const struct subtree *l, const struct subtree *r, struct subtree *out)
+/* A subtree with a single leaf is represented by that leaf. */
+static void join_subtrees(const struct subtree *l, const struct subtree *r, struct subtree *out)
 {
-	if (is_empty(r) && (l->from || is_empty(l))) {
+	if (is_empty(r) && (l->entry_ref || is_empty(l))) {
 		*out = *l;
-	} else if (is_empty(l) && r->from) {
+	} else if (is_empty(l) && r->entry_ref) {
 		*out = *r;
 	} else {
 		keymap_node(l->hash, r->hash, out->hash);
-		out->from = 0;
+		out->entry_ref = 0;
 	}
 }
 
-/* As in a heap: 1 is the row's root, 16 to 31 its slots. */
-static void levels(const uint8_t *row, struct subtree t[2 * KEYLOG_FAN])
+/* Computes the nodes of a row in binary heap order: t[1] is its root, and t[16] to t[31] are
+ * its slots. */
+static void expand_row(const uint8_t *row, struct subtree t[2 * KEYLOG_FAN])
 {
 	unsigned i;
 
 	for (i = 0; i < KEYLOG_FAN; i++) {
 		memcpy(t[KEYLOG_FAN + i].hash, row + i * KEYMAP_SLOT + KM_HASH, SHA256_LEN);
-		t[KEYLOG_FAN + i].from = get_u64(row + i * KEYMAP_SLOT + KM_FROM);
+		t[KEYLOG_FAN + i].entry_ref = get_u64(row + i * KEYMAP_SLOT + KM_FROM);
 	}
 	for (i = KEYLOG_FAN - 1; i; i--)
-		join(&t[2 * i], &t[2 * i + 1], &t[i]);
+		join_subtrees(&t[2 * i], &t[2 * i + 1], &t[i]);
 }
 
-/* ---- a change ---------------------------------------------------------------------------- */
-
-/* Down to the row that gets the leaf.  Somebody else's in its place moves one row down, as
- * often as their paths are the same. */
-static unsigned descend(struct machine *m, const struct keymap_leaf *l, uint64_t *before)
+/* Returns the depth of the row that receives the leaf. If another account's leaf occupies the
+ * slot, it is pushed down until the two paths diverge. */
+static unsigned find_leaf_row(struct machine *m, const struct keymap_leaf *l, uint64_t *previous)
 {
-	static const tlog_hash soon; /* set on the way up */
+	static const tlog_hash zero_hash; /* the caller computes the real hash */
 	struct keylog_entry other;
 	unsigned depth, slot;
 	struct subtree p;
@@ -93,84 +92,82 @@ static unsigned descend(struct machine *m, const struct keymap_leaf *l, uint64_t
 
 	for (depth = 0;; depth += KEYLOG_BITS) {
 		AN(depth <= KEYMAP_DEPTH_MAX - 3);
-		row = row_at(m, l->path, depth);
+		row = get_row(m, l->path, depth);
 		if (!row)
-			row = row_make(m, l->path, depth);
+			row = create_row(m, l->path, depth);
 		slot = slot_of(l->path, depth);
 		memcpy(p.hash, row + slot * KEYMAP_SLOT + KM_HASH, SHA256_LEN);
-		p.from = get_u64(row + slot * KEYMAP_SLOT + KM_FROM);
-		*before = 0;
+		p.entry_ref = get_u64(row + slot * KEYMAP_SLOT + KM_FROM);
+		*previous = 0;
 		if (is_empty(&p))
 			return depth;
-		if (!p.from)
+		if (!p.entry_ref)
 			continue;
-		machine_keylog_entry(m, p.from - 1, &other);
+		machine_keylog_entry(m, p.entry_ref - 1, &other);
 		if (memcmp(other.path, l->path, sizeof other.path) == 0) {
-			*before = p.from;
+			*previous = p.entry_ref;
 			return depth;
 		}
-		row = row_at(m, l->path, depth);
-		slot_put(row, slot, soon, 0);
+		row = get_row(m, l->path, depth);
+		slot_put(row, slot, zero_hash, 0);
 		row_dirty(m->store, row);
-		row = row_make(m, l->path, depth + KEYLOG_BITS);
-		slot_put(row, slot_of(other.path, depth + KEYLOG_BITS), p.hash, p.from);
+		row = create_row(m, l->path, depth + KEYLOG_BITS);
+		slot_put(row, slot_of(other.path, depth + KEYLOG_BITS), p.hash, p.entry_ref);
 	}
 }
 
 uint64_t machine_keymap_set(struct machine *m, const struct keymap_leaf *l, tlog_hash root)
 {
 	struct subtree t[2 * KEYLOG_FAN];
-	uint64_t before, from = l->index + 1;
-	unsigned depth = descend(m, l, &before);
+	uint64_t previous, entry_ref = l->index + 1;
+	unsigned depth = find_leaf_row(m, l, &previous);
 	tlog_hash h;
 	uint8_t *row;
 
 	keymap_leaf_hash(l, h);
 	for (;; depth -= KEYLOG_BITS) {
-		row = row_at(m, l->path, depth);
-		slot_put(row, slot_of(l->path, depth), h, from);
+		row = get_row(m, l->path, depth);
+		slot_put(row, slot_of(l->path, depth), h, entry_ref);
 		row_dirty(m->store, row);
-		levels(row, t);
+		expand_row(row, t);
 		memcpy(h, t[1].hash, sizeof h);
-		from = 0;
+		entry_ref = 0;
 		if (!depth)
 			break;
 	}
 	memcpy(root, h, sizeof h);
-	return before;
+	return previous;
 }
 
-/* ---- a proof ----------------------------------------------------------------------------- */
-
-void machine_keymap_prove(struct machine *m, const uint8_t path[SHA256_LEN], tlog_hash *beside,
+void machine_keymap_prove(struct machine *m, const uint8_t path[SHA256_LEN], tlog_hash *siblings,
 			  struct keymap_proof *p)
 {
 	struct subtree t[2 * KEYLOG_FAN] = { 0 };
-	const uint8_t *row = row_at(m, path, 0);
+	const uint8_t *row = get_row(m, path, 0);
 	struct keylog_entry e;
 	unsigned at = 1, depth = 0;
 
 	memset(p, 0, sizeof *p);
-	p->beside = beside;
+	p->beside = siblings;
 	if (row)
-		levels(row, t);
-	while (!t[at].from && !is_empty(&t[at])) {
+		expand_row(row, t);
+	while (!t[at].entry_ref && !is_empty(&t[at])) {
 		if (at >= KEYLOG_FAN) {
-			row = row_at(m, path, depth);
-			if (!row) /* damaged: store_check() says it */
+			row = get_row(m, path, depth);
+			if (!row) /* the store is corrupt */
 				return;
-			levels(row, t);
+			expand_row(row, t);
 			at = 1;
 		}
 		at = 2 * at + keymap_bit(path, depth++);
-		memcpy(beside[p->n++], t[at ^ 1].hash, sizeof *beside);
+		memcpy(siblings[p->n++], t[at ^ 1].hash, sizeof *siblings);
 	}
-	if (!t[at].from)
+	if (!t[at].entry_ref)
 		return;
-	machine_keylog_entry(m, t[at].from - 1, &e);
+	machine_keylog_entry(m, t[at].entry_ref - 1, &e);
 	p->has_leaf = true;
 	memcpy(p->leaf.path, e.path, sizeof e.path);
 	memcpy(p->leaf.list, e.list, sizeof e.list);
 	p->leaf.epoch = e.epoch;
-	p->leaf.index = t[at].from - 1;
+	p->leaf.index = t[at].entry_ref - 1;
 }

@@ -1,16 +1,17 @@
-/* Bytes of the key directory's commands and answers (keys.h).
+/* Encodes and decodes the commands and responses of the key service. "lv" is a varint length
+ * followed by that many bytes.
  *
- *   LIST      op u8, the list
- *   PUBLISH   op u8, identity 32, prekeys
- *   TAKE      op u8, from u64, device varint, token 16, suites u8, count u8, devices
- *             varints, burst and refill ms varints of each, then of all
+ *   LIST      op u8, signed device list
+ *   PUBLISH   op u8, identity key 32, prekeys
+ *   CLAIM     op u8, requester u64, its device varint, token 16, suites u8, count u8, device
+ *             varints; burst and refill ms varints of the per-requester and the total limit
  *   bundles   epoch u32, count u8, then per device: device varint, bundle lv
  *   mismatch  epoch varint, own u8, count u8, missing varints, count u8, extra varints
- *   counts    varints in the order of the struct
- *   device    device varint, listed u8, created ms, cursor varints */
+ *   counts    varints in the order of struct keys_counts
+ *   device    device varint, listed u8, creation time and cursor varints */
 #include "services/keys/keys.h"
 
-static uint32_t u32_of(struct cursor *c)
+static uint32_t read_varint32(struct cursor *c)
 {
 	uint64_t v = cursor_varint(c);
 
@@ -19,15 +20,15 @@ static uint32_t u32_of(struct cursor *c)
 	return c->bad ? 0 : (uint32_t)v;
 }
 
-void keys_query(uint8_t key[KEYS_QUERY_LEN], uint8_t what, uint32_t arg)
+void keys_query(uint8_t key[KEYS_QUERY_LEN], uint8_t kind, uint32_t arg)
 {
-	key[0] = what;
+	key[0] = kind;
 	put_u32(key + 1, arg);
 }
 
-void keys_log_query(uint8_t key[KEYS_LOG_QUERY_LEN], uint8_t what, uint64_t a, uint64_t b)
+void keys_log_query(uint8_t key[KEYS_LOG_QUERY_LEN], uint8_t kind, uint64_t a, uint64_t b)
 {
-	key[0] = what;
+	key[0] = kind;
 	put_u64(key + 1, a);
 	put_u64(key + 9, b);
 }
@@ -53,13 +54,11 @@ int keys_publish_get(struct keys_publish *p, const uint8_t *in, size_t n, struct
 		c.bad = true;
 	p->identity = cursor_bytes(&c, 32);
 	if (c.bad)
-		return err_set(e, ERR_FORMAT, "malformed prekeys");
+		return err_set(e, ERR_FORMAT, "cannot decode prekey upload: invalid header");
 	p->prekeys = c.p;
 	p->prekeys_len = (uint32_t)cursor_left(&c);
 	return 0;
 }
-
-/* ---- take ----------------------------------------------------------------------------- */
 
 void keys_take_put(struct buf *out, const struct keys_take *t)
 {
@@ -89,7 +88,7 @@ int keys_take_get(struct keys_take *t, const uint8_t *in, size_t n, struct err *
 	if (cursor_u8(&c) != KEYS_TAKE)
 		c.bad = true;
 	t->from = cursor_u64(&c);
-	t->from_device = u32_of(&c);
+	t->from_device = read_varint32(&c);
 	token = cursor_bytes(&c, KEYS_TOKEN_LEN);
 	if (token)
 		memcpy(t->token, token, KEYS_TOKEN_LEN);
@@ -98,20 +97,19 @@ int keys_take_get(struct keys_take *t, const uint8_t *in, size_t n, struct err *
 	if (t->n > DEVICES_MAX)
 		c.bad = true;
 	for (i = 0; i < t->n && !c.bad; i++) {
-		t->devices[i] = u32_of(&c);
+		t->devices[i] = read_varint32(&c);
 		if (t->devices[i] <= (i ? t->devices[i - 1] : 0))
 			c.bad = true;
 	}
-	t->each.burst = u32_of(&c);
-	t->each.refill_ms = u32_of(&c);
-	t->all.burst = u32_of(&c);
-	t->all.refill_ms = u32_of(&c);
+	t->each.burst = read_varint32(&c);
+	t->each.refill_ms = read_varint32(&c);
+	t->all.burst = read_varint32(&c);
+	t->all.refill_ms = read_varint32(&c);
 	if (!cursor_done(&c) || !t->from || !t->from_device || !t->suites)
-		return err_set(e, ERR_FORMAT, "malformed take of prekeys");
+		return err_set(e, ERR_FORMAT,
+			       "cannot decode prekey claim: wrong length or invalid field");
 	return 0;
 }
-
-/* ---- what is answered -------------------------------------------------------------- */
 
 int keys_bundles_get(struct keys_bundles *b, const uint8_t *in, size_t n)
 {
@@ -124,13 +122,13 @@ int keys_bundles_get(struct keys_bundles *b, const uint8_t *in, size_t n)
 	if (b->n > DEVICES_MAX)
 		return ERR_FORMAT;
 	for (i = 0; i < b->n; i++) {
-		b->of[i].device = u32_of(&c);
+		b->of[i].device = read_varint32(&c);
 		b->of[i].bytes = cursor_lv(&c, SIZE_MAX, &b->of[i].len);
 	}
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
 
-static void numbers_put(struct buf *out, const uint32_t *v, uint32_t n)
+static void write_devices(struct buf *out, const uint32_t *v, uint32_t n)
 {
 	uint32_t i;
 
@@ -139,14 +137,14 @@ static void numbers_put(struct buf *out, const uint32_t *v, uint32_t n)
 		buf_varint(out, v[i]);
 }
 
-static uint32_t numbers_get(struct cursor *c, uint32_t *v, uint32_t max)
+static uint32_t read_devices(struct cursor *c, uint32_t *v, uint32_t max)
 {
 	uint32_t n = cursor_u8(c), i;
 
 	if (n > max)
 		c->bad = true;
 	for (i = 0; i < n && !c->bad; i++)
-		v[i] = u32_of(c);
+		v[i] = read_varint32(c);
 	return c->bad ? 0 : n;
 }
 
@@ -154,8 +152,8 @@ void keys_mismatch_put(struct buf *out, const struct keys_mismatch *m)
 {
 	buf_varint(out, m->list);
 	buf_u8(out, m->own);
-	numbers_put(out, m->missing, m->n_missing);
-	numbers_put(out, m->extra, m->n_extra);
+	write_devices(out, m->missing, m->n_missing);
+	write_devices(out, m->extra, m->n_extra);
 }
 
 int keys_mismatch_get(struct keys_mismatch *m, const uint8_t *in, size_t n)
@@ -163,10 +161,10 @@ int keys_mismatch_get(struct keys_mismatch *m, const uint8_t *in, size_t n)
 	struct cursor c = cursor_of(in, n);
 
 	memset(m, 0, sizeof *m);
-	m->list = u32_of(&c);
+	m->list = read_varint32(&c);
 	m->own = cursor_u8(&c);
-	m->n_missing = numbers_get(&c, m->missing, DEVICES_MAX);
-	m->n_extra = numbers_get(&c, m->extra, KEYS_NAMED_MAX);
+	m->n_missing = read_devices(&c, m->missing, DEVICES_MAX);
+	m->n_extra = read_devices(&c, m->extra, KEYS_NAMED_MAX);
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
 
@@ -185,13 +183,13 @@ int keys_counts_get(struct keys_counts *k, const uint8_t *in, size_t n)
 {
 	struct cursor c = cursor_of(in, n);
 
-	k->one = u32_of(&c);
-	k->kem = u32_of(&c);
-	k->one_id = u32_of(&c);
-	k->kem_id = u32_of(&c);
-	k->classic = u32_of(&c);
-	k->hybrid = u32_of(&c);
-	k->last = u32_of(&c);
+	k->one = read_varint32(&c);
+	k->kem = read_varint32(&c);
+	k->one_id = read_varint32(&c);
+	k->kem_id = read_varint32(&c);
+	k->classic = read_varint32(&c);
+	k->hybrid = read_varint32(&c);
+	k->last = read_varint32(&c);
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
 
@@ -205,7 +203,7 @@ void keys_device_put(struct buf *out, const struct keys_device *d)
 
 bool keys_device_get(struct keys_device *d, struct cursor *c)
 {
-	d->device = u32_of(c);
+	d->device = read_varint32(c);
 	d->listed = cursor_u8(c);
 	d->created_ms = cursor_varint(c);
 	d->cursor = cursor_varint(c);

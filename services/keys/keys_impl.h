@@ -1,8 +1,8 @@
-/* Rows of the key directory, shared by the machine_keys*.c files only.
+/* Row layouts and internal functions of the key service. The row enums give byte offsets.
  *
- * One-time keys lie in pools, each key at the place where it came in: places only rise,
- * ids as well, so the lowest id is at the first place that was not given yet.  Some
- * places make one row, which goes when nobody can ask for them again. */
+ * A device has two pools of one-time prekeys: elliptic-curve and KEM. A pool is a queue whose
+ * positions only increase. Consecutive keys share a row, which is deleted once no retried claim
+ * can refer to it. */
 #ifndef QUIPU_SERVICES_KEYS_KEYS_IMPL_H
 #define QUIPU_SERVICES_KEYS_KEYS_IMPL_H
 
@@ -11,14 +11,14 @@
 #include "services/chat/chat_impl.h"
 
 enum listed_row {
-	L_EPOCH = 0,	 /* u32, of the newest signed list */
-	L_N = 4,	 /* u32, devices */
-	L_HASH = 8,	 /* 32, of that list with its signature */
-	L_DEVICES = 40,	 /* DEVICES_MAX x */
+	L_EPOCH = 0,	 /* u32, epoch of the latest device list */
+	L_N = 4,	 /* u32, number of devices */
+	L_HASH = 8,	 /* 32 bytes, hash of the signed list */
+	L_DEVICES = 40,	 /* DEVICES_MAX entries with the LD_* fields */
 	LD_NUMBER = 0,	 /* u32 */
-	LD_SUITES = 4,	 /* u8, 1 << suite */
-	LD_REMOVED = 5,	 /* u8, 1: the account has it no more, the list is stale */
-	LD_IDENTITY = 8, /* 32, IK */
+	LD_SUITES = 4,	 /* u8, bit mask of cipher suites */
+	LD_REMOVED = 5,	 /* u8, 1 if removed after the list was signed */
+	LD_IDENTITY = 8, /* 32 bytes, identity key */
 	LISTED_DEVICE = 40,
 	LISTED_ROW = L_DEVICES + DEVICES_MAX * LISTED_DEVICE,
 };
@@ -26,44 +26,51 @@ enum listed_row {
 enum pool { POOL_ONE = 0, POOL_KEM = 1, POOLS = 2, POOL_LAST = 2 };
 
 enum prekey_row {
-	K_ID = 0,      /* POOLS x u32, highest id ever published */
-	K_FLAGS = 8,   /* u32, PREKEY_* */
-	K_FIRST = 16,  /* POOLS x u64, place of the next key to give */
-	K_END = 32,    /* POOLS x u64, behind the last one */
-	K_KEPT = 48,   /* POOLS x u64, first place that is still there */
-	K_TAKES = 64,  /* u64, takes so far that got a one-time key */
-	K_SIGNED = 72, /* suite 1, suite 2; zeros: none */
-	K_TAKEN = 280, /* the last KEYS_TAKES_KEPT of them, in turn */
-	KT_TOKEN = 0,  /* 16 */
-	KT_PLACE = 16, /* POOLS x u64; PLACE_NONE */
+	K_ID = 0,      /* POOLS x u32, highest ID ever published */
+	K_FLAGS = 8,   /* u32, PREKEY_LOW */
+	K_FIRST = 16,  /* POOLS x u64, position of the next unclaimed key */
+	K_END = 32,    /* POOLS x u64, position after the last key */
+	K_KEPT = 48,   /* POOLS x u64, first position that is still stored */
+	K_TAKES = 64,  /* u64, number of claims that received a one-time key */
+	K_SIGNED = 72, /* the signed prekeys of both suites; zeros if absent */
+	K_TAKEN = 280, /* ring of recent claims, with the KT_* fields */
+	KT_TOKEN = 0,  /* 16 bytes */
+	KT_PLACE = 16, /* POOLS x u64, position of the key or POSITION_NONE */
 	TAKEN_SIZE = 32,
 	PREKEY_ROW = K_TAKEN + KEYS_TAKES_KEPT * TAKEN_SIZE,
 };
 _Static_assert(K_SIGNED + PREKEYS_SIGNED_MAX * PREKEY_SIGNED_BYTES <= K_TAKEN,
-	       "signed prekeys fit");
-#define PREKEY_LOW 1u /* the device was told that few are left */
-#define PLACE_NONE UINT64_MAX
+	       "the signed prekeys must fit into their field");
+#define PREKEY_LOW 1u /* the device was notified that its prekeys are running out */
+#define POSITION_NONE UINT64_MAX
 
-/* The account's newest list in short; NULL: it has none. */
+/* Returns the summary row of the account's latest device list, or NULL. */
 const uint8_t *machine_listed(struct machine *m, uint64_t account);
-/* The same as it was signed. */
+
+/* Returns the latest signed device list itself, or NULL. */
 const uint8_t *machine_newest_list(struct machine *m, uint64_t account, uint32_t *len);
-/* services/account/auth_fsm.c: returns whether the identity key given at registration signs `list`, or
- * signs the registering device's proof in it. Also true if the account has no such device
- * (any more). The caller verifies the signatures. */
+
+/* Returns true if the identity key given at registration signs `list`, or signs the registering
+ * device's proof in it. Also returns true if the account has no such device. The caller
+ * verifies the signatures. */
 bool machine_auth_endorses(struct machine *m, const struct devlist *list);
 /* Returns whether the account was re-registered without its PIN and one of its groups may
  * not have applied that yet. */
 bool machine_auth_demotion_pending(struct machine *m, uint64_t account);
 
-/* prekey_pool.c */
+/* These two apply KEYS_PUBLISH and KEYS_CLAIM, and return the status. */
 int machine_keys_publish(struct machine *m, const struct cmd *c, struct result *r);
 int machine_keys_take(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
 		      struct result *r);
-/* What the directory has without one-time keys; appended. */
+
+/* Appends bundles without one-time prekeys to `out`. The account must have a device list. */
 void machine_keys_bundles(struct machine *m, uint64_t account, uint8_t suites, struct buf *out);
+
+/* Counts a device's prekeys. Returns false if the device is not active. */
 bool machine_keys_counts(struct machine *m, uint64_t account, uint32_t device,
 			 struct keys_counts *k);
+
+/* Deletes all prekeys of a device. */
 void machine_keys_drop(struct machine *m, uint64_t account, uint32_t device);
 
 #endif

@@ -1,29 +1,27 @@
-/* Prekeys: published by a device, taken by who wants to write to it.
+/* Stores the prekeys that a device publishes, and hands them out to senders.
  *
- *	take -> the same one as before? the same keys again
- *	     -> permits left? the lowest one-time ids, which are gone by that
- *	     -> else what can be given without end: the signed key and, in suite 2,
- *	        the last-resort KEM key
+ * A claim consumes the oldest one-time prekeys of each device. The last KEYS_CLAIMS_KEPT claims
+ * are recorded, so a retry receives the same keys.
  *
- * A key that was handed out stays for the retries of the last KEYS_TAKES_KEPT takes,
- * and then its bytes go.  Permits are buckets that fill with the time of the batches, so
- * that nobody can empty a device (e2ee.md 12): one for each who asks, one for all of
- * them together.  What a take says of its limits is the gateway's configuration. */
+ * Two token buckets, one per requester and one for all requesters, keep an attacker from
+ * draining the pools. Their limits come from the gateway, inside the command. Without a token
+ * or a one-time key, the hybrid suite falls back to the signed prekey and the last-resort KEM
+ * key. The classic suite has no fallback. */
 #include "services/keys/keys_impl.h"
 
-#define TAKERS_MAX 128 /* remembered for an account; the defaults need fewer */
-#define TAKER_SIZE 16  /* account u64, its bucket u64 */
+#define REQUESTERS_MAX 128 /* buckets stored per account */
+#define REQUESTER_SIZE 16  /* account u64, time at which its bucket is full u64 */
 
 static const struct {
-	uint16_t len, per; /* bytes of a key, keys in a row */
+	uint16_t len, per_row; /* len is the size of a key in bytes */
 } pools[POOLS + 1] = {
 	[POOL_ONE] = { PREKEY_ONE_BYTES, 32 },
 	[POOL_KEM] = { PREKEY_KEM_BYTES, 1 },
-	[POOL_LAST] = { PREKEY_KEM_BYTES, 1 }, /* one key, at place 0 */
+	[POOL_LAST] = { PREKEY_KEM_BYTES, 1 }, /* a single key, at position 0 */
 };
 
-/* One device's prekeys; `row` is a copy, as pointers to rows do not live long. */
-struct chest {
+/* One device's prekey state. `row` is a copy, because other lookups invalidate row pointers. */
+struct device_prekeys {
 	struct machine *m;
 	uint64_t account;
 	uint32_t device;
@@ -31,7 +29,7 @@ struct chest {
 	uint8_t row[PREKEY_ROW];
 };
 
-static unsigned chest_key(uint8_t key[12], const struct chest *c)
+static unsigned prekey_row_key(uint8_t key[12], const struct device_prekeys *c)
 {
 	uint64_t a = __builtin_bswap64(c->account);
 	uint32_t d = __builtin_bswap32(c->device);
@@ -41,7 +39,8 @@ static unsigned chest_key(uint8_t key[12], const struct chest *c)
 	return 12;
 }
 
-static void chest_open(struct chest *c, struct machine *m, uint64_t account, uint32_t device)
+static void load_prekeys(struct device_prekeys *c, struct machine *m, uint64_t account,
+			 uint32_t device)
 {
 	uint8_t key[12];
 	const uint8_t *row;
@@ -50,7 +49,7 @@ static void chest_open(struct chest *c, struct machine *m, uint64_t account, uin
 	c->m = m;
 	c->account = account;
 	c->device = device;
-	row = row_get(m->store, T_PREKEY, key, chest_key(key, c), &len);
+	row = row_get(m->store, T_PREKEY, key, prekey_row_key(key, c), &len);
 	c->found = row && len == PREKEY_ROW;
 	if (c->found)
 		memcpy(c->row, row, PREKEY_ROW);
@@ -58,104 +57,103 @@ static void chest_open(struct chest *c, struct machine *m, uint64_t account, uin
 		memset(c->row, 0, PREKEY_ROW);
 }
 
-static void chest_keep(struct chest *c)
+static void save_prekeys(struct device_prekeys *c)
 {
 	uint8_t key[12];
 
-	memcpy(row_put(c->m->store, T_PREKEY, key, chest_key(key, c), PREKEY_ROW), c->row,
+	memcpy(row_put(c->m->store, T_PREKEY, key, prekey_row_key(key, c), PREKEY_ROW), c->row,
 	       PREKEY_ROW);
 	c->found = true;
 }
 
-static uint64_t place_of(const struct chest *c, enum prekey_row field, unsigned pool)
+static uint64_t get_position(const struct device_prekeys *c, enum prekey_row field, unsigned pool)
 {
 	return get_u64(c->row + field + 8 * pool);
 }
 
-static void place_set(struct chest *c, enum prekey_row field, unsigned pool, uint64_t v)
+static void set_position(struct device_prekeys *c, enum prekey_row field, unsigned pool, uint64_t v)
 {
 	put_u64(c->row + field + 8 * pool, v);
 }
 
-static uint32_t pool_left(const struct chest *c, unsigned pool)
+static uint32_t pool_available(const struct device_prekeys *c, unsigned pool)
 {
-	return (uint32_t)(place_of(c, K_END, pool) - place_of(c, K_FIRST, pool));
+	return (uint32_t)(get_position(c, K_END, pool) - get_position(c, K_FIRST, pool));
 }
-
-/* ---- pools ------------------------------------------------------------------------- */
 
 #define POOL_KEY 21
 
-static void pool_key(uint8_t key[POOL_KEY], const struct chest *c, unsigned pool, uint64_t row)
+static void pool_key(uint8_t key[POOL_KEY], const struct device_prekeys *c, unsigned pool,
+		     uint64_t row)
 {
-	chest_key(key, c);
+	prekey_row_key(key, c);
 	key[12] = (uint8_t)pool;
 	row = __builtin_bswap64(row);
 	memcpy(key + 13, &row, 8);
 }
 
-static const uint8_t *pool_at(const struct chest *c, unsigned pool, uint64_t place)
+static const uint8_t *pool_at(const struct device_prekeys *c, unsigned pool, uint64_t position)
 {
-	unsigned per = pools[pool].per, at = (unsigned)(place % per) * pools[pool].len;
+	unsigned per_row = pools[pool].per_row,
+		 at = (unsigned)(position % per_row) * pools[pool].len;
 	uint8_t key[POOL_KEY];
 	const uint8_t *row;
 	uint32_t len;
 
-	if (place == PLACE_NONE)
+	if (position == POSITION_NONE)
 		return NULL;
-	pool_key(key, c, pool, place / per);
+	pool_key(key, c, pool, position / per_row);
 	row = row_get(c->m->store, T_ONETIME, key, POOL_KEY, &len);
 	return row && at + pools[pool].len <= len ? row + at : NULL;
 }
 
-/* `more` keys will follow this one: rows are made in their size. */
-static void pool_add(struct chest *c, unsigned pool, const struct buf *bytes, uint32_t more)
+/* Appends a key. `more` further keys will follow, so the row is sized for them at once. */
+static void pool_add(struct device_prekeys *c, unsigned pool, const struct buf *bytes,
+		     uint32_t more)
 {
-	unsigned per = pools[pool].per, len = pools[pool].len;
-	uint64_t place = place_of(c, K_END, pool);
-	unsigned at = (unsigned)(place % per);
+	unsigned per_row = pools[pool].per_row, len = pools[pool].len;
+	uint64_t position = get_position(c, K_END, pool);
+	unsigned at = (unsigned)(position % per_row);
 	uint8_t key[POOL_KEY];
 
-	pool_key(key, c, pool, place / per);
-	more = at + more < per ? at + more : per - 1;
+	pool_key(key, c, pool, position / per_row);
+	more = at + more < per_row ? at + more : per_row - 1;
 	memcpy((uint8_t *)row_put(c->m->store, T_ONETIME, key, POOL_KEY, (more + 1) * len) +
 		       at * len,
 	       bytes->data, len);
-	place_set(c, K_END, pool, place + 1);
+	set_position(c, K_END, pool, position + 1);
 }
 
-/* Nobody asks for what lies before `place` any more. */
-static void pool_forget(struct chest *c, unsigned pool, uint64_t place)
+/* Deletes the rows that hold only keys before `position`. */
+static void pool_trim(struct device_prekeys *c, unsigned pool, uint64_t position)
 {
-	uint64_t row = place_of(c, K_KEPT, pool) / pools[pool].per;
+	uint64_t row = get_position(c, K_KEPT, pool) / pools[pool].per_row;
 	uint8_t key[POOL_KEY];
 
-	for (; row < place / pools[pool].per; row++) {
+	for (; row < position / pools[pool].per_row; row++) {
 		pool_key(key, c, pool, row);
 		row_del(c->m->store, T_ONETIME, key, POOL_KEY);
 	}
-	place_set(c, K_KEPT, pool, place);
+	set_position(c, K_KEPT, pool, position);
 }
 
 void machine_keys_drop(struct machine *m, uint64_t account, uint32_t device)
 {
 	uint8_t key[POOL_KEY];
-	struct chest c;
+	struct device_prekeys c;
 	unsigned pool;
 
-	chest_open(&c, m, account, device);
+	load_prekeys(&c, m, account, device);
 	if (!c.found)
 		return;
 	for (pool = 0; pool < POOLS; pool++) {
-		/* The row of the last key too, which may have room for more. */
-		pool_forget(&c, pool, place_of(&c, K_END, pool) + pools[pool].per - 1);
+		/* Round up to include the partly filled last row. */
+		pool_trim(&c, pool, get_position(&c, K_END, pool) + pools[pool].per_row - 1);
 	}
 	pool_key(key, &c, POOL_LAST, 0);
 	row_del(m->store, T_ONETIME, key, POOL_KEY);
-	row_del(m->store, T_PREKEY, key, chest_key(key, &c));
+	row_del(m->store, T_PREKEY, key, prekey_row_key(key, &c));
 }
-
-/* ---- publish ------------------------------------------------------------------------- */
 
 static const uint8_t *listed_device(struct machine *m, uint64_t account, uint32_t device)
 {
@@ -171,15 +169,15 @@ static const uint8_t *listed_device(struct machine *m, uint64_t account, uint32_
 	return NULL;
 }
 
-/* One that shares no suite 2 needs no KEM keys. */
-static bool is_low(const struct chest *c, uint8_t suites)
+/* KEM keys matter only if the device supports the hybrid suite. */
+static bool is_low(const struct device_prekeys *c, uint8_t suites)
 {
-	return pool_left(c, POOL_ONE) < KEYS_ONE_LOW ||
-	       (suites >> PREKEY_SUITE_HYBRID & 1 && pool_left(c, POOL_KEM) < KEYS_KEM_LOW);
+	return pool_available(c, POOL_ONE) < KEYS_ONE_LOW ||
+	       (suites >> PREKEY_SUITE_HYBRID & 1 && pool_available(c, POOL_KEM) < KEYS_KEM_LOW);
 }
 
-/* Keys of a pool whose ids were never there; those that were are a repetition. */
-static uint32_t new_ones(const struct chest *c, const struct prekeys *k)
+/* Keys at or below the highest known ID come from a repeated upload and are not counted. */
+static uint32_t count_new_curve_keys(const struct device_prekeys *c, const struct prekeys *k)
 {
 	uint32_t last = get_u32(c->row + K_ID), n = 0, i;
 
@@ -188,7 +186,7 @@ static uint32_t new_ones(const struct chest *c, const struct prekeys *k)
 	return n;
 }
 
-static uint32_t new_kems(const struct chest *c, const struct prekeys *k)
+static uint32_t count_new_kem_keys(const struct device_prekeys *c, const struct prekeys *k)
 {
 	uint32_t last = get_u32(c->row + K_ID + 4), n = 0, i;
 
@@ -197,7 +195,7 @@ static uint32_t new_kems(const struct chest *c, const struct prekeys *k)
 	return n;
 }
 
-static void last_keep(struct chest *c, uint32_t id, const struct buf *bytes)
+static void store_last_resort_key(struct device_prekeys *c, uint32_t id, const struct buf *bytes)
 {
 	const uint8_t *old = pool_at(c, POOL_LAST, 0);
 	uint8_t key[POOL_KEY];
@@ -209,7 +207,8 @@ static void last_keep(struct chest *c, uint32_t id, const struct buf *bytes)
 	       PREKEY_KEM_BYTES);
 }
 
-static void keep_all(struct chest *c, const struct prekeys *k, uint32_t ones, uint32_t kems)
+static void store_keys(struct device_prekeys *c, const struct prekeys *k, uint32_t n_curve,
+		       uint32_t n_kem)
 {
 	struct buf b = BUF_INIT;
 	uint32_t i;
@@ -218,12 +217,12 @@ static void keep_all(struct chest *c, const struct prekeys *k, uint32_t ones, ui
 		uint8_t *to = c->row + K_SIGNED + (k->sign[i].suite - 1u) * PREKEY_SIGNED_BYTES;
 
 		if (k->sign[i].id < get_u32(to + 1))
-			continue; /* a late repetition */
+			continue; /* a delayed retry */
 		buf_clear(&b);
 		prekey_signed_put(&b, &k->sign[i]);
 		memcpy(to, b.data, PREKEY_SIGNED_BYTES);
 	}
-	for (i = k->n_one - ones; i < k->n_one; i++) {
+	for (i = k->n_one - n_curve; i < k->n_one; i++) {
 		buf_clear(&b);
 		prekey_one_put(&b, &k->one[i]);
 		pool_add(c, POOL_ONE, &b, k->n_one - i - 1);
@@ -233,9 +232,9 @@ static void keep_all(struct chest *c, const struct prekeys *k, uint32_t ones, ui
 		buf_clear(&b);
 		prekey_kem_put(&b, &k->kem[i]);
 		if (k->kem[i].kind == PREKEY_LAST_RESORT) {
-			last_keep(c, k->kem[i].id, &b);
+			store_last_resort_key(c, k->kem[i].id, &b);
 		} else if (k->kem[i].id > get_u32(c->row + K_ID + 4)) {
-			pool_add(c, POOL_KEM, &b, --kems);
+			pool_add(c, POOL_KEM, &b, --n_kem);
 			put_u32(c->row + K_ID + 4, k->kem[i].id);
 		}
 	}
@@ -249,8 +248,8 @@ int machine_keys_publish(struct machine *m, const struct cmd *cmd, struct result
 	struct buf out = BUF_INIT;
 	struct keys_publish p;
 	struct prekeys k;
-	struct chest c;
-	uint32_t ones, kems;
+	struct device_prekeys c;
+	uint32_t n_curve, n_kem;
 	uint8_t suites;
 	struct err e;
 
@@ -262,16 +261,16 @@ int machine_keys_publish(struct machine *m, const struct cmd *cmd, struct result
 	if (memcmp(listed + LD_IDENTITY, p.identity, SIGN_PUBLIC_LEN))
 		return ST_SIGNATURE;
 	suites = listed[LD_SUITES];
-	chest_open(&c, m, cmd->account, cmd->device);
-	ones = new_ones(&c, &k);
-	kems = new_kems(&c, &k);
-	if (pool_left(&c, POOL_ONE) + ones > KEYS_ONE_MAX ||
-	    pool_left(&c, POOL_KEM) + kems > KEYS_KEM_MAX)
+	load_prekeys(&c, m, cmd->account, cmd->device);
+	n_curve = count_new_curve_keys(&c, &k);
+	n_kem = count_new_kem_keys(&c, &k);
+	if (pool_available(&c, POOL_ONE) + n_curve > KEYS_ONE_MAX ||
+	    pool_available(&c, POOL_KEM) + n_kem > KEYS_KEM_MAX)
 		return ST_TOO_LARGE;
-	keep_all(&c, &k, ones, kems);
+	store_keys(&c, &k, n_curve, n_kem);
 	if (!is_low(&c, suites))
 		put_u32(c.row + K_FLAGS, 0);
-	chest_keep(&c);
+	save_prekeys(&c);
 	machine_keys_counts(m, cmd->account, cmd->device, &counts);
 	keys_counts_put(&out, &counts);
 	machine_reply(m, r, out.data, out.len);
@@ -279,19 +278,17 @@ int machine_keys_publish(struct machine *m, const struct cmd *cmd, struct result
 	return ST_OK;
 }
 
-/* ---- permits --------------------------------------------------------------------------- */
-
-/* `full` is when the bucket will be full again; a permit moves it by refill_ms. */
-static bool bucket_has(uint64_t full, const struct keys_limit *l, uint64_t now_ms)
+/* A bucket is stored as the time at which it is full (GCRA). A token costs refill_ms. */
+static bool bucket_has_token(uint64_t full_ms, const struct keys_limit *l, uint64_t now_ms)
 {
-	uint64_t from = full > now_ms ? full : now_ms;
+	uint64_t from = full_ms > now_ms ? full_ms : now_ms;
 
 	return !l->burst || from + l->refill_ms <= now_ms + (uint64_t)l->burst * l->refill_ms;
 }
 
-static uint64_t bucket_spend(uint64_t full, const struct keys_limit *l, uint64_t now_ms)
+static uint64_t bucket_spend(uint64_t full_ms, const struct keys_limit *l, uint64_t now_ms)
 {
-	return (full > now_ms ? full : now_ms) + (l->burst ? l->refill_ms : 0);
+	return (full_ms > now_ms ? full_ms : now_ms) + (l->burst ? l->refill_ms : 0);
 }
 
 static uint64_t bucket_load(const struct machine *m, const uint8_t *stored,
@@ -300,65 +297,66 @@ static uint64_t bucket_load(const struct machine *m, const uint8_t *stored,
 	return machine_deadline(m, get_u64(stored), (uint64_t)l->burst * l->refill_ms);
 }
 
-/* The row: bucket of all, then those of whom have less than a full one. */
-static bool permitted(struct machine *m, uint64_t account, const struct keys_take *t)
+/* Takes a token from both buckets, or returns false. The row holds the shared bucket, followed
+ * by the requesters' buckets that are not full. */
+static bool take_claim_token(struct machine *m, uint64_t account, const struct keys_take *claim)
 {
-	uint8_t row[8 + TAKERS_MAX * TAKER_SIZE] = { 0 }, *old;
-	uint64_t key = __builtin_bswap64(account), mine = 0, all;
+	uint8_t row[8 + REQUESTERS_MAX * REQUESTER_SIZE] = { 0 }, *old;
+	uint64_t key = __builtin_bswap64(account), requester_ms = 0, total_ms;
 	uint32_t len, n = 8, i;
 
-	if (!t->each.burst && !t->all.burst)
+	if (!claim->each.burst && !claim->all.burst)
 		return true;
 	old = row_get(m->store, T_TAKER, &key, 8, &len);
-	all = old ? bucket_load(m, old, &t->all) : 0;
-	for (i = 8; old && i < len; i += TAKER_SIZE) {
-		if (get_u64(old + i) == t->from) {
-			mine = bucket_load(m, old + i + 8, &t->each);
-		} else if (bucket_load(m, old + i + 8, &t->each) > m->time_ms) {
-			memcpy(row + n, old + i, TAKER_SIZE);
-			n += TAKER_SIZE;
+	total_ms = old ? bucket_load(m, old, &claim->all) : 0;
+	for (i = 8; old && i < len; i += REQUESTER_SIZE) {
+		if (get_u64(old + i) == claim->from) {
+			requester_ms = bucket_load(m, old + i + 8, &claim->each);
+		} else if (bucket_load(m, old + i + 8, &claim->each) > m->time_ms) {
+			memcpy(row + n, old + i, REQUESTER_SIZE);
+			n += REQUESTER_SIZE;
 		}
 	}
-	if (!bucket_has(mine, &t->each, m->time_ms) || !bucket_has(all, &t->all, m->time_ms) ||
-	    n == sizeof row)
+	if (!bucket_has_token(requester_ms, &claim->each, m->time_ms) ||
+	    !bucket_has_token(total_ms, &claim->all, m->time_ms) || n == sizeof row)
 		return false;
-	put_u64(row, bucket_spend(all, &t->all, m->time_ms));
-	if (t->each.burst) {
-		put_u64(row + n, t->from);
-		put_u64(row + n + 8, bucket_spend(mine, &t->each, m->time_ms));
-		n += TAKER_SIZE;
+	put_u64(row, bucket_spend(total_ms, &claim->all, m->time_ms));
+	if (claim->each.burst) {
+		put_u64(row + n, claim->from);
+		put_u64(row + n + 8, bucket_spend(requester_ms, &claim->each, m->time_ms));
+		n += REQUESTER_SIZE;
 	}
 	memcpy(row_put(m->store, T_TAKER, &key, 8, n), row, n);
 	return true;
 }
 
-/* ---- take -------------------------------------------------------------------------------- */
-
-struct taking {
-	const struct keys_take *t;
-	enum { NOT_ASKED, GRANTED, DENIED } permit;
-	uint32_t low; /* a device that is to be told; 0: none */
+struct claim_context {
+	const struct keys_take *claim;
+	enum { UNCHECKED, GRANTED, DENIED } rate_limit;
+	uint32_t low_device; /* device to notify of low prekeys, or 0 */
 };
 
-/* The places that this take got before. */
-static bool remembered(const struct chest *c, const struct keys_take *t, uint64_t place[POOLS])
+/* If the claim is a retry, returns true and the positions of the keys that it received. */
+static bool find_recent_claim(const struct device_prekeys *c, const struct keys_take *claim,
+			      uint64_t position[POOLS])
 {
 	uint64_t n = get_u64(c->row + K_TAKES), i;
 
 	for (i = 0; i < KEYS_TAKES_KEPT && i < n; i++) {
 		const uint8_t *x = c->row + K_TAKEN + i * TAKEN_SIZE;
 
-		if (memcmp(x + KT_TOKEN, t->token, KEYS_TOKEN_LEN))
+		if (memcmp(x + KT_TOKEN, claim->token, KEYS_TOKEN_LEN))
 			continue;
-		place[POOL_ONE] = get_u64(x + KT_PLACE);
-		place[POOL_KEM] = get_u64(x + KT_PLACE + 8);
+		position[POOL_ONE] = get_u64(x + KT_PLACE);
+		position[POOL_KEM] = get_u64(x + KT_PLACE + 8);
 		return true;
 	}
 	return false;
 }
 
-/* In the place of the oldest, whose keys nobody will ask for again. */
-static void remember(struct chest *c, const struct keys_take *t, const uint64_t place[POOLS])
+/* Records a claim in the ring, and deletes the keys of the claim that it overwrites. */
+static void record_claim(struct device_prekeys *c, const struct keys_take *claim,
+			 const uint64_t position[POOLS])
 {
 	uint64_t n = get_u64(c->row + K_TAKES), old;
 	uint8_t *x = c->row + K_TAKEN + n % KEYS_TAKES_KEPT * TAKEN_SIZE;
@@ -366,41 +364,41 @@ static void remember(struct chest *c, const struct keys_take *t, const uint64_t 
 
 	for (pool = 0; pool < POOLS; pool++) {
 		old = get_u64(x + KT_PLACE + 8 * pool);
-		if (n >= KEYS_TAKES_KEPT && old != PLACE_NONE)
-			pool_forget(c, pool, old + 1);
-		put_u64(x + KT_PLACE + 8 * pool, place[pool]);
+		if (n >= KEYS_TAKES_KEPT && old != POSITION_NONE)
+			pool_trim(c, pool, old + 1);
+		put_u64(x + KT_PLACE + 8 * pool, position[pool]);
 	}
-	memcpy(x + KT_TOKEN, t->token, KEYS_TOKEN_LEN);
+	memcpy(x + KT_TOKEN, claim->token, KEYS_TOKEN_LEN);
 	put_u64(c->row + K_TAKES, n + 1);
 }
 
-/* Takes the lowest keys out, if it may. */
-static void take_new(struct chest *c, struct taking *k, uint8_t suites, unsigned suite,
-		     uint64_t place[POOLS])
+/* Consumes the oldest key of each pool that the suite uses, if the rate limits allow it. */
+static void claim_keys(struct device_prekeys *c, struct claim_context *k, uint8_t suites,
+		       unsigned suite, uint64_t position[POOLS])
 {
 	unsigned pool, last = suite == PREKEY_SUITE_HYBRID ? POOL_KEM : POOL_ONE, n = 0;
 
 	for (pool = 0; pool <= last; pool++)
-		n += pool_left(c, pool) > 0;
+		n += pool_available(c, pool) > 0;
 	if (!n)
 		return;
-	if (k->permit == NOT_ASKED)
-		k->permit = permitted(c->m, c->account, k->t) ? GRANTED : DENIED;
-	if (k->permit == DENIED)
+	if (k->rate_limit == UNCHECKED)
+		k->rate_limit = take_claim_token(c->m, c->account, k->claim) ? GRANTED : DENIED;
+	if (k->rate_limit == DENIED)
 		return;
 	for (pool = 0; pool <= last; pool++) {
-		if (!pool_left(c, pool))
+		if (!pool_available(c, pool))
 			continue;
-		place[pool] = place_of(c, K_FIRST, pool);
-		place_set(c, K_FIRST, pool, place[pool] + 1);
+		position[pool] = get_position(c, K_FIRST, pool);
+		set_position(c, K_FIRST, pool, position[pool] + 1);
 	}
-	remember(c, k->t, place);
-	/* One event for a command: another device's turn comes with the next take. */
-	if (!k->low && !(get_u32(c->row + K_FLAGS) & PREKEY_LOW) && is_low(c, suites)) {
+	record_claim(c, k->claim, position);
+	/* A command emits at most one event. A later claim notifies the next device. */
+	if (!k->low_device && !(get_u32(c->row + K_FLAGS) & PREKEY_LOW) && is_low(c, suites)) {
 		put_u32(c->row + K_FLAGS, PREKEY_LOW);
-		k->low = c->device;
+		k->low_device = c->device;
 	}
-	chest_keep(c);
+	save_prekeys(c);
 }
 
 static unsigned common_suite(uint8_t a, uint8_t b)
@@ -410,69 +408,71 @@ static unsigned common_suite(uint8_t a, uint8_t b)
 						     0;
 }
 
-/* A device's bundle as base/proto/prekey.h has it, or nothing.  `listed` is a copy. */
-static void bundle(struct machine *m, uint64_t account, uint32_t epoch,
-		   const uint8_t listed[LISTED_DEVICE], uint8_t suites, struct taking *k,
-		   struct buf *out)
+/* Appends a device's bundle (base/proto/prekey.h), if one is available. `listed` must not point
+ * into the store. */
+static void encode_bundle(struct machine *m, uint64_t account, uint32_t epoch,
+			  const uint8_t listed[LISTED_DEVICE], uint8_t suites,
+			  struct claim_context *k, struct buf *out)
 {
 	unsigned suite = common_suite(listed[LD_SUITES], suites);
-	uint64_t place[POOLS] = { PLACE_NONE, PLACE_NONE };
-	const uint8_t *sign, *one, *kem;
-	size_t has;
-	struct chest c;
+	uint64_t position[POOLS] = { POSITION_NONE, POSITION_NONE };
+	const uint8_t *signed_key, *one_time, *kem;
+	size_t flags_offset;
+	struct device_prekeys c;
 
 	if (!suite)
 		return;
-	chest_open(&c, m, account, get_u32(listed + LD_NUMBER));
-	sign = c.row + K_SIGNED + (suite - 1) * PREKEY_SIGNED_BYTES;
-	if (!sign[0] || (suite == PREKEY_SUITE_HYBRID && !pool_at(&c, POOL_LAST, 0)))
+	load_prekeys(&c, m, account, get_u32(listed + LD_NUMBER));
+	signed_key = c.row + K_SIGNED + (suite - 1) * PREKEY_SIGNED_BYTES;
+	if (!signed_key[0] || (suite == PREKEY_SUITE_HYBRID && !pool_at(&c, POOL_LAST, 0)))
 		return;
-	if (k && !remembered(&c, k->t, place))
-		take_new(&c, k, listed[LD_SUITES], suite, place);
-	if (suite == PREKEY_SUITE_CLASSIC && place[POOL_ONE] == PLACE_NONE)
+	if (k && !find_recent_claim(&c, k->claim, position))
+		claim_keys(&c, k, listed[LD_SUITES], suite, position);
+	if (suite == PREKEY_SUITE_CLASSIC && position[POOL_ONE] == POSITION_NONE)
 		return;
 	buf_u32(out, c.device);
 	buf_u32(out, epoch);
 	buf_put(out, listed + LD_IDENTITY, SIGN_PUBLIC_LEN);
-	buf_put(out, sign, PREKEY_SIGNED_BYTES);
-	has = out->len;
+	buf_put(out, signed_key, PREKEY_SIGNED_BYTES);
+	flags_offset = out->len;
 	buf_u8(out, 0);
-	one = pool_at(&c, POOL_ONE, place[POOL_ONE]);
-	if (one) {
-		out->data[has] |= 1;
-		buf_put(out, one, PREKEY_ONE_BYTES);
+	one_time = pool_at(&c, POOL_ONE, position[POOL_ONE]);
+	if (one_time) {
+		out->data[flags_offset] |= 1;
+		buf_put(out, one_time, PREKEY_ONE_BYTES);
 	}
 	if (suite == PREKEY_SUITE_CLASSIC)
 		return;
-	kem = place[POOL_KEM] == PLACE_NONE ? pool_at(&c, POOL_LAST, 0) :
-					      pool_at(&c, POOL_KEM, place[POOL_KEM]);
+	kem = position[POOL_KEM] == POSITION_NONE ? pool_at(&c, POOL_LAST, 0) :
+						    pool_at(&c, POOL_KEM, position[POOL_KEM]);
 	if (kem) {
-		out->data[has] |= 2;
+		out->data[flags_offset] |= 2;
 		buf_put(out, kem, PREKEY_KEM_BYTES);
 	}
 }
 
-static bool wanted(const struct keys_take *t, uint64_t account, uint32_t device)
+static bool claim_selects_device(const struct keys_take *claim, uint64_t account, uint32_t device)
 {
 	uint32_t i;
 
-	if (!t)
+	if (!claim)
 		return true;
-	if (account == t->from && device == t->from_device)
+	if (account == claim->from && device == claim->from_device)
 		return false;
-	for (i = 0; i < t->n; i++)
-		if (t->devices[i] == device)
+	for (i = 0; i < claim->n; i++)
+		if (claim->devices[i] == device)
 			return true;
-	return t->n == 0;
+	return claim->n == 0;
 }
 
-/* false: devices were asked for, and none has a key to give. */
-static bool bundles(struct machine *m, uint64_t account, uint8_t suites, struct taking *k,
-		    struct buf *out)
+/* Encodes a keys_bundles response. Returns false if devices were selected but none has a
+ * bundle. */
+static bool encode_bundles(struct machine *m, uint64_t account, uint8_t suites,
+			   struct claim_context *k, struct buf *out)
 {
 	const uint8_t *row = machine_listed(m, account);
 	uint8_t listed[LISTED_ROW];
-	struct buf one = BUF_INIT;
+	struct buf encoded = BUF_INIT;
 	unsigned i, n = 0;
 	size_t count;
 
@@ -483,16 +483,17 @@ static bool bundles(struct machine *m, uint64_t account, uint8_t suites, struct 
 	for (i = 0; i < get_u32(listed + L_N); i++) {
 		const uint8_t *d = listed + L_DEVICES + i * LISTED_DEVICE;
 
-		if (d[LD_REMOVED] || !wanted(k ? k->t : NULL, account, get_u32(d + LD_NUMBER)))
+		if (d[LD_REMOVED] ||
+		    !claim_selects_device(k ? k->claim : NULL, account, get_u32(d + LD_NUMBER)))
 			continue;
-		buf_clear(&one);
-		bundle(m, account, get_u32(listed + L_EPOCH), d, suites, k, &one);
+		buf_clear(&encoded);
+		encode_bundle(m, account, get_u32(listed + L_EPOCH), d, suites, k, &encoded);
 		buf_varint(out, get_u32(d + LD_NUMBER));
-		buf_lv(out, one.data, one.len);
+		buf_lv(out, encoded.data, encoded.len);
 		out->data[count]++;
-		n += one.len > 0;
+		n += encoded.len > 0;
 	}
-	buf_release(&one);
+	buf_release(&encoded);
 	return n || !out->data[count];
 }
 
@@ -500,43 +501,43 @@ int machine_keys_take(struct machine *m, const struct cmd *c, const uint8_t nonc
 		      struct result *r)
 {
 	struct buf out = BUF_INIT;
-	struct keys_take t;
-	struct taking k = { .t = &t };
+	struct keys_take claim;
+	struct claim_context k = { .claim = &claim };
 	struct err e;
 	int st = ST_OK;
 
-	if (keys_take_get(&t, c->bytes, c->bytes_len, &e))
+	if (keys_take_get(&claim, c->bytes, c->bytes_len, &e))
 		return ST_BAD_REQUEST;
-	if (!machine_listed(m, c->account) || machine_contact_blocks(m, c->account, t.from))
+	if (!machine_listed(m, c->account) || machine_contact_blocks(m, c->account, claim.from))
 		return ST_UNKNOWN_RECIPIENT;
-	if (bundles(m, c->account, t.suites, &k, &out))
+	if (encode_bundles(m, c->account, claim.suites, &k, &out))
 		machine_reply(m, r, out.data, out.len);
 	else
 		st = ST_PREKEYS_EMPTY;
-	if (k.low)
-		machine_event(m, c->account, k.low, "prekeys-low", nonce, NULL, 0);
+	if (k.low_device)
+		machine_event(m, c->account, k.low_device, "prekeys-low", nonce, NULL, 0);
 	buf_release(&out);
 	return st;
 }
 
 void machine_keys_bundles(struct machine *m, uint64_t account, uint8_t suites, struct buf *out)
 {
-	bundles(m, account, suites, NULL, out);
+	encode_bundles(m, account, suites, NULL, out);
 }
 
 bool machine_keys_counts(struct machine *m, uint64_t account, uint32_t device,
 			 struct keys_counts *k)
 {
 	const uint8_t *d = machine_device_row(m, account, device), *last;
-	struct chest c;
+	struct device_prekeys c;
 
 	if (!d || get_u32(d + D_FLAGS) & DEVICE_REMOVED)
 		return false;
-	chest_open(&c, m, account, device);
+	load_prekeys(&c, m, account, device);
 	last = pool_at(&c, POOL_LAST, 0);
 	*k = (struct keys_counts){
-		.one = pool_left(&c, POOL_ONE),
-		.kem = pool_left(&c, POOL_KEM),
+		.one = pool_available(&c, POOL_ONE),
+		.kem = pool_available(&c, POOL_KEM),
 		.one_id = get_u32(c.row + K_ID),
 		.kem_id = get_u32(c.row + K_ID + 4),
 		.classic = get_u32(c.row + K_SIGNED + 1),

@@ -1,10 +1,10 @@
-/* What is asked of the key log: proofs for clients, entries for auditors. */
+/* Executes queries on the key transparency log: proofs for clients and entries for auditors. */
 #include "services/keys/keylog_impl.h"
 #include "services/keys/keys_impl.h"
 
-#define HISTORY_MAX 32 /* entries of an account in an answer */
+#define HISTORY_MAX 32 /* entries per KEYS_Q_LOG_HISTORY response */
 
-static void root_of(struct machine *m, uint64_t size, tlog_hash out)
+static void compute_root(struct machine *m, uint64_t size, tlog_hash out)
 {
 	if (size)
 		tlog_root(size, machine_keylog_read, m, out);
@@ -12,9 +12,10 @@ static void root_of(struct machine *m, uint64_t size, tlog_hash out)
 		keylog_no_root(out);
 }
 
-/* That the log of p->size begins with what somebody has seen.  Who claims more than there
- * is gets the proof of nothing, and sees that the log is shorter. */
-static void grown(struct machine *m, uint64_t from, struct keylog_proof *p, tlog_hash *hashes)
+/* Adds a consistency proof from size `from` to p->size. If `from` is larger, the proof stays
+ * empty and the client can detect the rollback. */
+static void add_consistency_proof(struct machine *m, uint64_t from, struct keylog_proof *p,
+				  tlog_hash *hashes)
 {
 	if (from && from <= p->size) {
 		p->from = from;
@@ -25,7 +26,8 @@ static void grown(struct machine *m, uint64_t from, struct keylog_proof *p, tlog
 
 static void query_account(struct machine *m, const struct query *q, uint64_t from, struct buf *out)
 {
-	tlog_hash root, extends[TLOG_PROOF_MAX], included[TLOG_PROOF_MAX], beside[KEYMAP_DEPTH_MAX];
+	tlog_hash root, consistency[TLOG_PROOF_MAX], inclusion[TLOG_PROOF_MAX],
+		siblings[KEYMAP_DEPTH_MAX];
 	struct keylog_proof p = { .size = machine_keylog_size(m), .root = root };
 	uint8_t entry[KEYLOG_ENTRY_LEN], path[SHA256_LEN];
 	struct keylog_entry newest;
@@ -33,17 +35,17 @@ static void query_account(struct machine *m, const struct query *q, uint64_t fro
 	const uint8_t *list;
 	uint32_t len;
 
-	root_of(m, p.size, root);
-	grown(m, from, &p, extends);
+	compute_root(m, p.size, root);
+	add_consistency_proof(m, from, &p, consistency);
 	if (p.size) {
 		machine_keylog_entry(m, p.size - 1, &newest);
 		keylog_entry_put(entry, &newest);
 		p.entry = entry;
-		p.included = included;
+		p.included = inclusion;
 		p.n_included = tlog_prove_included(p.size - 1, p.size, machine_keylog_read, m,
-						   included);
+						   inclusion);
 		keymap_path(q->account, path);
-		machine_keymap_prove(m, path, beside, &p.map);
+		machine_keymap_prove(m, path, siblings, &p.map);
 	}
 	keylog_proof_put(&b, &p);
 	buf_lv(out, b.data, b.len);
@@ -53,15 +55,15 @@ static void query_account(struct machine *m, const struct query *q, uint64_t fro
 		buf_put(out, list, len);
 }
 
-static int query_growth(struct machine *m, uint64_t from, uint64_t to, struct buf *out)
+static int query_consistency(struct machine *m, uint64_t from, uint64_t to, struct buf *out)
 {
-	tlog_hash root, extends[TLOG_PROOF_MAX];
+	tlog_hash root, consistency[TLOG_PROOF_MAX];
 	struct keylog_proof p = { .size = to ? to : machine_keylog_size(m), .root = root };
 
 	if (p.size > machine_keylog_size(m) || from > p.size)
 		return ST_NOT_FOUND;
-	root_of(m, p.size, root);
-	grown(m, from, &p, extends);
+	compute_root(m, p.size, root);
+	add_consistency_proof(m, from, &p, consistency);
 	keylog_growth_put(out, &p);
 	return ST_OK;
 }
@@ -132,7 +134,7 @@ void machine_keylog_query(struct machine *m, const struct query *q, struct resul
 		query_account(m, q, a, out);
 		break;
 	case KEYS_Q_LOG_GROWTH:
-		r->status = query_growth(m, a, b, out);
+		r->status = query_consistency(m, a, b, out);
 		break;
 	case KEYS_Q_LOG_ENTRIES:
 		query_entries(m, a, r, out);
