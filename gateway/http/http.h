@@ -96,8 +96,9 @@ struct http_req {
 	/* Variables that handlers may use freely between callbacks. */
 	struct result ack;
 	uint64_t account, from, to;
-	uint32_t n_devices, limit;
-	bool back;
+	uint32_t device, n_devices, limit, index, settings, prefix_bits;
+	enum wire_format format;
+	bool wants_proof;
 	uint64_t until_ms; /* deadline of a long poll */
 	uint64_t later_ms; /* when on_timer() is due, or 0 */
 	void (*later)(struct http_req *r);

@@ -1,13 +1,13 @@
-/* A device's own account.
+/* Routes that manage the caller's own account.
  *
- *   GET    /v1/account              as its shard sees it now
- *   PUT    /v1/accounts/me/lock     {salt, lock}: who registers the number must know it;
- *                                   {}: nobody
- *   PUT    /v1/accounts/me/number   {verification}: another number for it
- *   DELETE /v1/accounts/me          erase it, for ever, and give the number free
+ *   GET    /v1/account              Returns the inbox position and the devices.
+ *   PUT    /v1/accounts/me/lock     Sets the registration lock {salt, lock}; {} removes it.
+ *   PUT    /v1/accounts/me/number   Moves the account to a newly verified phone number.
+ *   DELETE /v1/accounts/me          Erases the account permanently and releases its number.
  *
- * The lock is 32 bytes that devices make of a PIN and the salt by Argon2id; the shard
- * has their hash, and the PIN is said to nobody. */
+ * The registration lock must be presented to register the number again. The device derives it
+ * from a PIN with Argon2id, and the shard stores only its hash. The PIN never leaves the
+ * device. */
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
 #include "services/account/auth.h"
@@ -20,8 +20,8 @@
 #include <inttypes.h>
 #include <string.h>
 
-/* A token outlives the removal of its device; the shard's word counts. */
-static bool device_lives(struct http_req *r, const struct result *res)
+/* A token stays valid after its device is removed, so the shard's state decides. */
+static bool check_device_active(struct http_req *r, const struct result *res)
 {
 	if (!res->status && res->epoch == r->claims.epoch)
 		return true;
@@ -32,7 +32,7 @@ static bool device_lives(struct http_req *r, const struct result *res)
 	return false;
 }
 
-static void account_seen(struct route_call *c, int err, const struct result *res)
+static void on_account_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	const char *comma = "";
@@ -44,7 +44,7 @@ static void account_seen(struct route_call *c, int err, const struct result *res
 		http_problem_route(r, err);
 		return;
 	}
-	if (!device_lives(r, res))
+	if (!check_device_active(r, res))
 		return;
 	buf_printf(&r->reply,
 		   "{\"account\":\"%016" PRIx64 "\",\"device\":%u,"
@@ -60,7 +60,7 @@ static void account_seen(struct route_call *c, int err, const struct result *res
 	http_reply(r, 200, "application/json");
 }
 
-static void account(struct http_req *r)
+static void get_account(struct http_req *r)
 {
 	struct route_call *c = route_get(r->env->route);
 
@@ -73,23 +73,24 @@ static void account(struct http_req *r)
 	c->query.account = r->claims.account;
 	c->query.device = r->claims.device;
 	c->id = r->claims.account;
-	c->cb = account_seen;
+	c->cb = on_account_loaded;
 	c->arg = r;
 	r->call = c;
 	route_query(r->env->route, c);
 }
 
-/* ---- what only a primary device may ------------------------------------------ */
+/* ---- authorization ----------------------------------------------------------------------- */
 
-static void ask_me(struct http_req *r, route_cb *cb)
+static void query_account(struct http_req *r, route_cb *cb)
 {
-	static const uint8_t ask = AUTH_ASK_ACCOUNT;
+	static const uint8_t query = AUTH_ASK_ACCOUNT;
 
-	rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &ask, 1, cb);
+	rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &query, 1, cb);
 }
 
-/* false: answered. */
-static bool may_end(struct http_req *r, const struct result *res)
+/* Returns true if the caller is the device that registered the account. Otherwise responds with
+ * an error. */
+static bool require_primary_device(struct http_req *r, const struct result *res)
 {
 	int st = ST_OK;
 
@@ -103,9 +104,9 @@ static bool may_end(struct http_req *r, const struct result *res)
 	return !st;
 }
 
-/* ---- the lock --------------------------------------------------------------- */
+/* ---- registration lock ------------------------------------------------------------------- */
 
-static void done(struct route_call *c, int err, const struct result *res)
+static void on_applied(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
@@ -131,13 +132,13 @@ static void put_lock(struct http_req *r)
 	if (r->status)
 		return;
 	auth_encode(&b, &a);
-	rest_propose(r, CMD_AUTH, r->claims.account, r->claims.device, &b, done);
+	rest_propose(r, CMD_AUTH, r->claims.account, r->claims.device, &b, on_applied);
 	buf_release(&b);
 }
 
-/* ---- another number --------------------------------------------------------- */
+/* ---- changing the phone number ----------------------------------------------------------- */
 
-static void auth(struct http_req *r, uint64_t account, const struct auth *a, route_cb *cb)
+static void propose_auth(struct http_req *r, uint64_t account, const struct auth *a, route_cb *cb)
 {
 	struct buf b = BUF_INIT;
 
@@ -146,15 +147,15 @@ static void auth(struct http_req *r, uint64_t account, const struct auth *a, rou
 	buf_release(&b);
 }
 
-/* In r->keep. */
-struct moving {
-	uint8_t old[16]; /* tags; zeros: it has no number */
-	struct ticket t;
+/* Stored in r->saved. */
+struct number_change {
+	uint8_t old_tag[16]; /* tag of the old number, or zeros if there is none */
+	struct ticket token;
 };
 
-/* The number that it had is free.  Where this never happens the next who registers it
- * finds the account gone from there, and frees it. */
-static void leave_old(struct http_req *r)
+/* Releases the number whose tag is at the start of r->saved. If this step is lost, the next
+ * registration of that number notices the stale claim and releases it. */
+static void release_old_number(struct http_req *r)
 {
 	static const uint8_t none[16];
 	struct auth a = { .op = AUTH_RELEASE, .n = r->claims.account };
@@ -163,92 +164,93 @@ static void leave_old(struct http_req *r)
 	if (memcmp(a.tag, none, 16) == 0)
 		http_reply(r, 204, NULL);
 	else
-		auth(r, auth_number_home(a.tag), &a, done);
+		propose_auth(r, auth_number_home(a.tag), &a, on_applied);
 }
 
-static void moved(struct route_call *c, int err, const struct result *res)
+static void on_number_changed(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct moving *m = (const struct moving *)(void *)r->keep.data;
+	const struct number_change *m = (const struct number_change *)(void *)r->keep.data;
 
 	if (!rest_came(r, err))
 		return;
 	if (res->status)
 		http_problem_status(r, res->status);
-	else if (memcmp(m->old, m->t.tag, 16) == 0)
+	else if (memcmp(m->old_tag, m->token.tag, 16) == 0)
 		http_reply(r, 204, NULL);
 	else
-		leave_old(r);
+		release_old_number(r);
 }
 
-static void new_claimed(struct route_call *c, int err, const struct result *res)
+static void on_number_claimed(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct moving *m = (const struct moving *)(void *)r->keep.data;
+	const struct number_change *m = (const struct number_change *)(void *)r->keep.data;
 	struct auth a = { .op = AUTH_MOVE, .n = r->claims.epoch };
 
 	if (!rest_came(r, err))
 		return;
 	if (res->status || res->n != r->claims.account) {
-		/* Its owner would have to erase that account first. */
+		/* If the number belongs to another account, that account must be erased first. */
 		http_problem_status(r, res->status ? res->status : ST_EXISTS);
 		return;
 	}
-	memcpy(a.tag, m->t.tag, 16);
+	memcpy(a.tag, m->token.tag, 16);
 	a.m = res->stamp;
-	auth(r, r->claims.account, &a, moved);
+	propose_auth(r, r->claims.account, &a, on_number_changed);
 }
 
-/* Who is not to be found by the one number is not by the other. */
-static void settings_came(struct route_call *c, int err, const struct result *res)
+/* The new number inherits the account's discovery setting. */
+static void on_settings_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct moving *m = (const struct moving *)(void *)r->keep.data;
+	const struct number_change *m = (const struct number_change *)(void *)r->keep.data;
 	struct auth a = { .op = AUTH_CLAIM, .n = r->claims.account };
 
 	if (!rest_done(r, err, res))
 		return;
 	a.m = res->records_len < 12 || get_u32(res->records + 8) & SETTING_UNFOUND;
-	memcpy(a.tag, m->t.tag, 16);
-	memcpy(a.id, m->t.id, 16);
-	memcpy(a.cover, m->t.cover, 8);
-	auth(r, auth_number_home(a.tag), &a, new_claimed);
+	memcpy(a.tag, m->token.tag, 16);
+	memcpy(a.id, m->token.id, 16);
+	memcpy(a.cover, m->token.cover, 8);
+	propose_auth(r, auth_number_home(a.tag), &a, on_number_claimed);
 }
 
-static void to_move(struct route_call *c, int err, const struct result *res)
+static void on_account_for_number_change(struct route_call *c, int err, const struct result *res)
 {
-	static const uint8_t ask = CONTACT_ASK_SETTINGS;
+	static const uint8_t query = CONTACT_ASK_SETTINGS;
 	struct http_req *r = c->arg;
-	struct moving *m = (struct moving *)(void *)r->keep.data;
+	struct number_change *m = (struct number_change *)(void *)r->keep.data;
 
-	if (!rest_came(r, err) || !may_end(r, res))
+	if (!rest_came(r, err) || !require_primary_device(r, res))
 		return;
-	memcpy(m->old, res->records + AA_TAG, 16);
-	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, &ask, 1, settings_came);
+	memcpy(m->old_tag, res->records + AA_TAG, 16);
+	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, &query, 1,
+		   on_settings_loaded);
 }
 
 static void put_number(struct http_req *r)
 {
 	const struct registration *reg = r->state;
-	struct moving *m;
+	struct number_change *m;
 	const char *text;
 	json_t *o = rest_body(r);
 
 	text = o ? rest_text(r, o, "verification", TICKET_LEN, true) : NULL;
 	buf_clear(&r->keep);
-	m = (struct moving *)(void *)buf_extend(&r->keep, sizeof *m);
+	m = (struct number_change *)(void *)buf_extend(&r->keep, sizeof *m);
 	memset(m, 0, sizeof *m);
 	if (text && reg->ticket_key &&
-	    ticket_open(reg->ticket_key, text, http_wall_ms(r) / 1000, &m->t))
-		ask_me(r, to_move);
+	    ticket_open(reg->ticket_key, text, http_wall_ms(r) / 1000, &m->token))
+		query_account(r, on_account_for_number_change);
 	else if (text)
 		http_problem_status(r, ST_NOT_FOUND);
 	json_decref(o);
 }
 
-/* ---- the end ---------------------------------------------------------------- */
+/* ---- erasing the account ----------------------------------------------------------------- */
 
-static void erased(struct route_call *c, int err, const struct result *res)
+static void on_erased(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
@@ -257,17 +259,17 @@ static void erased(struct route_call *c, int err, const struct result *res)
 	if (res->status && res->status != ST_EXISTS)
 		http_problem_status(r, res->status);
 	else
-		leave_old(r);
+		release_old_number(r);
 }
 
-static void to_erase(struct route_call *c, int err, const struct result *res)
+static void on_account_for_erase(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_came(r, err) || !may_end(r, res))
+	if (!rest_came(r, err) || !require_primary_device(r, res))
 		return;
 	buf_put(&r->keep, res->records + AA_TAG, 16);
-	c = rest_call(r, r->claims.account, erased);
+	c = rest_call(r, r->claims.account, on_erased);
 	if (!c)
 		return;
 	c->cmd.type = CMD_RETAIN;
@@ -276,16 +278,16 @@ static void to_erase(struct route_call *c, int err, const struct result *res)
 	rest_submit(r);
 }
 
-static void delete_me(struct http_req *r)
+static void delete_account(struct http_req *r)
 {
-	ask_me(r, to_erase);
+	query_account(r, on_account_for_erase);
 }
 
 static const struct http_route routes[] = {
 	{ "PUT", "/v1/accounts/me/lock", put_lock, HTTP_SIGNED, true },
 	{ "PUT", "/v1/accounts/me/number", put_number, HTTP_SIGNED, true },
-	{ "DELETE", "/v1/accounts/me", delete_me, HTTP_SIGNED, false },
-	{ "GET", "/v1/account", account, true, false },
+	{ "DELETE", "/v1/accounts/me", delete_account, HTTP_SIGNED, false },
+	{ "GET", "/v1/account", get_account, true, false },
 	{ NULL, NULL, NULL, false, false },
 };
 

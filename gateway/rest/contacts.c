@@ -1,19 +1,20 @@
-/* How an account stands to others, and what it keeps sealed (services/account/contact.h).
+/* Routes for an account's contacts, settings and encrypted data (services/account/contact.h).
  *
- *   GET  /v1/contacts              {contacts: [{account, accepted, blocked}]}
- *   PUT  /v1/contacts/{account}    {accepted, blocked}; DELETE: a stranger again
- *   GET  /v1/invitations           {invitations: [{group, inviter}]}
- *   PUT  /v1/invitations/{group}   accepts the invitation; DELETE declines it
- *   GET, PUT /v1/settings          {receipts, presence, requests, discovery}
- *   GET, PUT /v1/profile           {profile}; GET /v1/profile/{account}: another's
- *   GET, PUT /v1/state             {state}
+ *   GET         /v1/contacts             {contacts: [{account, accepted, blocked}]}
+ *   PUT, DELETE /v1/contacts/{account}   {accepted, blocked}
+ *   GET         /v1/invitations          {invitations: [{group, inviter}]}
+ *   PUT, DELETE /v1/invitations/{group}  accepts or declines the invitation
+ *   GET, PUT    /v1/settings             {receipts, presence, requests, discovery}
+ *   GET, PUT    /v1/profile              {profile}
+ *   GET         /v1/profile/{account}    {profile}
+ *   GET, PUT    /v1/state                {state}
  *
- * Each answer has an ETag.  A PUT with If-Match is refused with 412 when it is another by
- * now; with If-None-Match: * when there is one.  Sealed bytes are in base64url; none at all
- * take the profile or the state away.
+ * All resources except invitations have an ETag and support conditional requests (RFC 9110
+ * section 13). The profile and the state are ciphertext in base64url; writing an empty string
+ * deletes them.
  *
- * A state is larger than a command may be.  It goes to the shard in parts, then takes the
- * old one's place in one step, and comes back in the same parts. */
+ * The state can exceed the size limit of a command. It is therefore written in parts, committed
+ * atomically, and read back in parts. */
 #include "base/assert.h"
 #include "base/codec/base64.h"
 #include "services/account/contact.h"
@@ -21,26 +22,28 @@
 #include "gateway/auto_accept.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
+#include "base/codec/big_endian.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-#define STATE_BODY_MAX (CONTACT_STATE_MAX / 3 * 4 + 64) /* in base64url, in JSON */
-#define READS_MAX 3					/* of a state that changes under our eyes */
+#define STATE_BODY_MAX (CONTACT_STATE_MAX / 3 * 4 + 64) /* base64url plus JSON syntax */
+#define READS_MAX 3 /* attempts to read a state that is being replaced */
 
-static const struct limit states = { "states", 12, 300000 };
-static const struct limit profiles = { "profiles", 300, 200 };
+static const struct limit state_write_limit = { "states", 12, 300000 };
+static const struct limit profile_read_limit = { "profiles", 300, 200 };
 
-/* ---- versions --------------------------------------------------------------------- */
+/* ---- conditional requests ---------------------------------------------------------------- */
 
-static void etag(struct http_req *r, uint64_t version)
+static void set_etag(struct http_req *r, uint64_t version)
 {
 	snprintf(r->etag, sizeof r->etag, "\"%" PRIu64 "\"", version);
 }
 
-/* What the client wants to have changed, as struct contact has it; false: answered. */
-static bool expected(struct http_req *r, uint64_t *expect)
+/* Sets *expect to the required version plus 1, or to 0 if the request is unconditional. Returns
+ * false after responding with 400. */
+static bool parse_precondition(struct http_req *r, uint64_t *expect)
 {
 	const char *match = http_field(r, "If-Match");
 	const char *none = http_field(r, "If-None-Match");
@@ -63,12 +66,13 @@ static bool expected(struct http_req *r, uint64_t *expect)
 	*expect = version + 1;
 	return true;
 bad:
-	rest_bad(r, "If-Match takes one ETag of ours, If-None-Match a *");
+	rest_bad(r, "If-Match must be a single ETag from this server, If-None-Match must be *, "
+		    "and only one of them may be present");
 	return false;
 }
 
-/* The client has this version: 304, without the content. */
-static bool unchanged(struct http_req *r)
+/* Responds with 304 and returns true if the client has the current version. */
+static bool reply_if_unchanged(struct http_req *r)
 {
 	const char *none = http_field(r, "If-None-Match");
 
@@ -79,9 +83,9 @@ static bool unchanged(struct http_req *r)
 	return true;
 }
 
-/* ---- what they share ----------------------------------------------------------------- */
+/* ---- helpers ----------------------------------------------------------------------------- */
 
-static void propose(struct http_req *r, struct contact *x, route_cb *cb)
+static void propose_contact(struct http_req *r, struct contact *x, route_cb *cb)
 {
 	struct buf b = BUF_INIT;
 
@@ -91,51 +95,52 @@ static void propose(struct http_req *r, struct contact *x, route_cb *cb)
 	buf_release(&b);
 }
 
-static void changed(struct route_call *c, int err, const struct result *res)
+static void on_changed(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	if (!rest_came(r, err))
 		return;
 	if (!res->status || res->status == ST_IF_MATCH)
-		etag(r, res->n);
+		set_etag(r, res->n);
 	if (res->status)
 		http_problem_status(r, res->status);
 	else
 		http_reply(r, 204, NULL);
 }
 
-static void ask(struct http_req *r, enum contact_ask what, route_cb *cb)
+static void query_contact(struct http_req *r, enum contact_ask kind, route_cb *cb)
 {
-	uint8_t key = (uint8_t)what;
+	uint8_t key = (uint8_t)kind;
 
 	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, &key, 1, cb);
 }
 
-/* An answer for the device of the token, at least `least` bytes; false: answered. */
-static bool answered(struct http_req *r, int err, const struct result *res, size_t least)
+/* Ends a query. Responds with an error and returns false unless the device is still active and
+ * the result has at least min_len bytes. */
+static bool check_result(struct http_req *r, int err, const struct result *res, size_t min_len)
 {
 	if (!rest_came(r, err))
 		return false;
-	if (!res->status && res->epoch == r->claims.epoch && res->records_len >= least)
+	if (!res->status && res->epoch == r->claims.epoch && res->records_len >= min_len)
 		return true;
 	http_problem_status(r, res->status ? res->status : ST_DEVICE_REMOVED);
 	return false;
 }
 
-static const char *truth(bool yes)
+static const char *bool_text(bool value)
 {
-	return yes ? "true" : "false";
+	return value ? "true" : "false";
 }
 
-/* A member that is true or false; `value` where it is absent. */
-static bool flag(struct http_req *r, json_t *o, const char *name, bool *value)
+/* Parses an optional boolean field. Leaves *value unchanged if the field is absent. */
+static bool parse_flag(struct http_req *r, json_t *o, const char *name, bool *value)
 {
 	json_t *v = json_object_get(o, name);
 
 	if (v && !json_is_boolean(v)) {
-		rest_bad(r, "accepted, blocked, receipts, presence, requests and discovery "
-			    "are true or false");
+		rest_bad(r, "accepted, blocked, receipts, presence, requests and discovery must "
+			    "be booleans");
 		return false;
 	}
 	if (v)
@@ -145,25 +150,25 @@ static bool flag(struct http_req *r, json_t *o, const char *name, bool *value)
 
 /* ---- contacts --------------------------------------------------------------------------- */
 
-static void contacts_seen(struct route_call *c, int err, const struct result *res)
+static void on_contacts_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	size_t at;
+	size_t offset;
 
-	if (!answered(r, err, res, 8))
+	if (!check_result(r, err, res, 8))
 		return;
-	etag(r, get_u64(res->records));
-	if (unchanged(r))
+	set_etag(r, get_u64(res->records));
+	if (reply_if_unchanged(r))
 		return;
 	buf_puts(&r->reply, "{\"contacts\":[");
-	for (at = 8; at + CONTACT_SIZE <= res->records_len; at += CONTACT_SIZE) {
-		uint32_t flags = get_u32(res->records + at + 8);
+	for (offset = 8; offset + CONTACT_SIZE <= res->records_len; offset += CONTACT_SIZE) {
+		uint32_t flags = get_u32(res->records + offset + 8);
 
 		buf_printf(&r->reply,
 			   "%s{\"account\":\"%016" PRIx64 "\",\"accepted\":%s,"
 			   "\"blocked\":%s}",
-			   at > 8 ? "," : "", get_u64(res->records + at),
-			   truth(flags & CONTACT_ACCEPTED), truth(flags & CONTACT_BLOCKED));
+			   offset > 8 ? "," : "", get_u64(res->records + offset),
+			   bool_text(flags & CONTACT_ACCEPTED), bool_text(flags & CONTACT_BLOCKED));
 	}
 	buf_puts(&r->reply, "]}");
 	http_reply(r, 200, "application/json");
@@ -171,22 +176,22 @@ static void contacts_seen(struct route_call *c, int err, const struct result *re
 
 static void get_contacts(struct http_req *r)
 {
-	ask(r, CONTACT_ASK_ALL, contacts_seen);
+	query_contact(r, CONTACT_ASK_ALL, on_contacts_loaded);
 }
 
-static void relate(struct http_req *r, uint32_t flags)
+static void set_contact(struct http_req *r, uint32_t flags)
 {
 	struct met *auto_accept = r->state;
 	struct contact x = { .op = CONTACT_SET, .flags = flags };
 
 	if (!rest_id(r->param, &x.other) || x.other == r->claims.account) {
-		rest_bad(r, "the account is 16 hex digits, and another one");
+		rest_bad(r, "the account ID must be 16 hex digits and differ from the caller's");
 		return;
 	}
-	if (!expected(r, &x.expect))
+	if (!parse_precondition(r, &x.expect))
 		return;
 	met_forget(auto_accept, r->claims.account, x.other);
-	propose(r, &x, changed);
+	propose_contact(r, &x, on_changed);
 }
 
 static void put_contact(struct http_req *r)
@@ -196,19 +201,20 @@ static void put_contact(struct http_req *r)
 
 	if (!o)
 		return;
-	if (flag(r, o, "accepted", &accepted) && flag(r, o, "blocked", &blocked)) {
+	if (parse_flag(r, o, "accepted", &accepted) && parse_flag(r, o, "blocked", &blocked)) {
 		if (accepted || blocked)
-			relate(r,
-			       (accepted ? CONTACT_ACCEPTED : 0) | (blocked ? CONTACT_BLOCKED : 0));
+			set_contact(r, (accepted ? CONTACT_ACCEPTED : 0) |
+					       (blocked ? CONTACT_BLOCKED : 0));
 		else
-			rest_bad(r, "accepted or blocked; DELETE forgets them");
+			rest_bad(r, "accepted or blocked must be true; use DELETE to remove a "
+				    "contact");
 	}
 	json_decref(o);
 }
 
 static void delete_contact(struct http_req *r)
 {
-	relate(r, 0);
+	set_contact(r, 0);
 }
 
 /* ---- group invitations ------------------------------------------------------------------ */
@@ -216,23 +222,23 @@ static void delete_contact(struct http_req *r)
 static void on_invitations(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	size_t at;
+	size_t offset;
 
-	if (!answered(r, err, res, 0))
+	if (!check_result(r, err, res, 0))
 		return;
 	buf_puts(&r->reply, "{\"invitations\":[");
-	for (at = 0; at + INVITATION_SIZE <= res->records_len; at += INVITATION_SIZE)
+	for (offset = 0; offset + INVITATION_SIZE <= res->records_len; offset += INVITATION_SIZE)
 		buf_printf(&r->reply,
 			   "%s{\"group\":\"%016" PRIx64 "\",\"inviter\":\"%016" PRIx64 "\"}",
-			   at ? "," : "", get_u64(res->records + at),
-			   get_u64(res->records + at + 8));
+			   offset ? "," : "", get_u64(res->records + offset),
+			   get_u64(res->records + offset + 8));
 	buf_puts(&r->reply, "]}");
 	http_reply(r, 200, "application/json");
 }
 
 static void get_invitations(struct http_req *r)
 {
-	ask(r, CONTACT_ASK_INVITATIONS, on_invitations);
+	query_contact(r, CONTACT_ASK_INVITATIONS, on_invitations);
 }
 
 static void on_invitation_resolved(struct route_call *c, int err, const struct result *res)
@@ -248,7 +254,7 @@ static void resolve_invitation(struct http_req *r, uint32_t flags)
 	struct contact x = { .op = CONTACT_INVITATION, .flags = flags };
 
 	if (rest_id(r->param, &x.other))
-		propose(r, &x, on_invitation_resolved);
+		propose_contact(r, &x, on_invitation_resolved);
 	else
 		rest_bad(r, "the group id must be 16 hex digits");
 }
@@ -265,43 +271,43 @@ static void decline_invitation(struct http_req *r)
 
 /* ---- settings ----------------------------------------------------------------------------- */
 
-static void settings_seen(struct route_call *c, int err, const struct result *res)
+static void on_settings_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	uint32_t flags;
 
-	if (!answered(r, err, res, 12))
+	if (!check_result(r, err, res, 12))
 		return;
-	etag(r, get_u64(res->records));
-	if (unchanged(r))
+	set_etag(r, get_u64(res->records));
+	if (reply_if_unchanged(r))
 		return;
 	flags = get_u32(res->records + 8);
 	buf_printf(&r->reply,
 		   "{\"receipts\":%s,\"presence\":%s,\"requests\":%s,"
 		   "\"discovery\":%s}",
-		   truth(!(flags & SETTING_NO_RECEIPTS)), truth(!(flags & SETTING_HIDDEN)),
-		   truth(!(flags & SETTING_OPEN)), truth(!(flags & SETTING_UNFOUND)));
+		   bool_text(!(flags & SETTING_NO_RECEIPTS)), bool_text(!(flags & SETTING_HIDDEN)),
+		   bool_text(!(flags & SETTING_OPEN)), bool_text(!(flags & SETTING_UNFOUND)));
 	http_reply(r, 200, "application/json");
 }
 
 static void get_settings(struct http_req *r)
 {
-	ask(r, CONTACT_ASK_SETTINGS, settings_seen);
+	query_contact(r, CONTACT_ASK_SETTINGS, on_settings_loaded);
 }
 
-/* Its number stands in another shard. */
-static void settings_changed(struct route_call *c, int err, const struct result *res)
+/* The discovery setting must also reach the shard that owns the phone number. */
+static void on_settings_changed(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	if (!rest_came(r, err))
 		return;
 	if (!res->status || res->status == ST_IF_MATCH)
-		etag(r, res->n);
+		set_etag(r, res->n);
 	if (res->status)
 		http_problem_status(r, res->status);
 	else
-		rest_show_number(r, r->limit);
+		rest_show_number(r, r->settings);
 }
 
 static void put_settings(struct http_req *r)
@@ -313,21 +319,21 @@ static void put_settings(struct http_req *r)
 
 	if (!o)
 		return;
-	if (flag(r, o, "receipts", &receipts) && flag(r, o, "presence", &presence) &&
-	    flag(r, o, "requests", &requests) && flag(r, o, "discovery", &discovery) &&
-	    expected(r, &x.expect)) {
+	if (parse_flag(r, o, "receipts", &receipts) && parse_flag(r, o, "presence", &presence) &&
+	    parse_flag(r, o, "requests", &requests) && parse_flag(r, o, "discovery", &discovery) &&
+	    parse_precondition(r, &x.expect)) {
 		x.flags = (receipts ? 0u : SETTING_NO_RECEIPTS) | (presence ? 0u : SETTING_HIDDEN) |
 			  (requests ? 0u : SETTING_OPEN) | (discovery ? 0u : SETTING_UNFOUND);
 		met_forget(auto_accept, r->claims.account, 0);
-		r->limit = x.flags;
-		propose(r, &x, settings_changed);
+		r->settings = x.flags;
+		propose_contact(r, &x, on_settings_changed);
 	}
 	json_decref(o);
 }
 
 /* ---- profile ------------------------------------------------------------------------------ */
 
-static void profile_seen(struct route_call *c, int err, const struct result *res)
+static void on_profile_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
@@ -337,8 +343,8 @@ static void profile_seen(struct route_call *c, int err, const struct result *res
 		http_problem_status(r, res->status ? res->status : ST_NOT_FOUND);
 		return;
 	}
-	etag(r, get_u64(res->records));
-	if (unchanged(r))
+	set_etag(r, get_u64(res->records));
+	if (reply_if_unchanged(r))
 		return;
 	buf_puts(&r->reply, "{\"profile\":\"");
 	base64url_put(&r->reply, res->records + 8, res->records_len - 8);
@@ -346,27 +352,26 @@ static void profile_seen(struct route_call *c, int err, const struct result *res
 	http_reply(r, 200, "application/json");
 }
 
-static void profile_own(struct route_call *c, int err, const struct result *res)
+static void on_profile_authorized(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	uint64_t who = __builtin_bswap64(r->claims.account);
 	uint8_t key[9] = { CONTACT_ASK_PROFILE };
 
-	memcpy(key + 1, &who, 8);
+	put_be64(key + 1, r->claims.account);
 	if (rest_is_own(r, err, res))
-		rest_query(r, QUERY_CONTACT, r->account, 0, key, sizeof key, profile_seen);
+		rest_query(r, QUERY_CONTACT, r->account, 0, key, sizeof key, on_profile_loaded);
 }
 
-static void ask_profile(struct http_req *r, uint64_t account)
+static void load_profile(struct http_req *r, uint64_t account)
 {
 	r->account = account;
-	if (rest_limit(r, &profiles, &r->claims.account, 8))
-		rest_own(r, profile_own);
+	if (rest_limit(r, &profile_read_limit, &r->claims.account, 8))
+		rest_own(r, on_profile_authorized);
 }
 
 static void get_profile(struct http_req *r)
 {
-	ask_profile(r, r->claims.account);
+	load_profile(r, r->claims.account);
 }
 
 static void get_other_profile(struct http_req *r)
@@ -374,29 +379,30 @@ static void get_other_profile(struct http_req *r)
 	uint64_t account;
 
 	if (rest_id(r->param, &account))
-		ask_profile(r, account);
+		load_profile(r, account);
 	else
-		rest_bad(r, "the account is 16 hex digits");
+		rest_bad(r, "the account ID must be 16 hex digits");
 }
 
-/* The bytes of a member, appended to r->keep; false: answered. */
-static bool sealed(struct http_req *r, const char *name, size_t max)
+/* Decodes a field of the body and appends it to r->saved. Returns false after responding with
+ * an error. */
+static bool parse_ciphertext(struct http_req *r, const char *name, size_t max)
 {
 	json_t *o = rest_body(r), *v = json_object_get(o, name);
 	size_t before = r->keep.len;
-	bool good = false;
+	bool valid = false;
 
 	if (!o)
 		return false;
 	if (!json_is_string(v) ||
 	    !base64url_get(&r->keep, json_string_value(v), json_string_length(v)))
-		rest_bad(r, "the sealed bytes are a text in base64url");
+		rest_bad(r, "the encrypted data must be a base64url string");
 	else if (r->keep.len - before > max)
 		http_problem_extended(r, ST_TOO_LARGE, "\"limit\":%zu", max);
 	else
-		good = true;
+		valid = true;
 	json_decref(o);
-	return good;
+	return valid;
 }
 
 static void put_profile(struct http_req *r)
@@ -404,52 +410,54 @@ static void put_profile(struct http_req *r)
 	struct contact x = { .op = CONTACT_PROFILE };
 
 	buf_clear(&r->keep);
-	if (!sealed(r, "profile", CONTACT_PROFILE_MAX) || !expected(r, &x.expect))
+	if (!parse_ciphertext(r, "profile", CONTACT_PROFILE_MAX) ||
+	    !parse_precondition(r, &x.expect))
 		return;
 	x.bytes = r->keep.data;
 	x.bytes_len = (uint32_t)r->keep.len;
-	propose(r, &x, changed);
+	propose_contact(r, &x, on_changed);
 }
 
 /* ---- state -------------------------------------------------------------------------------- */
 
-/* At the beginning of r->keep, the sealed bytes behind it. */
-struct stating {
+/* Stored at the start of r->saved. During an upload, the ciphertext follows it. */
+struct state_transfer {
 	uint64_t upload, expect, version;
-	uint64_t at;	/* bytes that came or went */
-	uint64_t bytes; /* of the state that is read */
+	uint64_t offset; /* bytes transferred so far */
+	uint64_t size;	 /* total size of the state being read */
 	unsigned reads;
 };
 
-static struct stating *stating(struct http_req *r)
+static struct state_transfer *transfer_of(struct http_req *r)
 {
-	return (struct stating *)(void *)r->keep.data;
+	return (struct state_transfer *)(void *)r->keep.data;
 }
 
-static void part_went(struct route_call *c, int err, const struct result *res);
+static void on_part_written(struct route_call *c, int err, const struct result *res);
 
-static void state_go_on(struct http_req *r)
+static void write_next_part(struct http_req *r)
 {
-	struct stating *s = stating(r);
+	struct state_transfer *s = transfer_of(r);
 	const uint8_t *bytes = r->keep.data + sizeof *s;
 	size_t n = r->keep.len - sizeof *s;
 	struct contact x = {
 		.op = CONTACT_STATE, .upload = s->upload, .n = n, .expect = s->expect
 	};
 
-	if (s->at == n) {
-		propose(r, &x, changed);
+	if (s->offset == n) {
+		propose_contact(r, &x, on_changed);
 		return;
 	}
 	x.op = CONTACT_PART;
-	x.n = s->at / CONTACT_PART_MAX;
-	x.bytes = bytes + s->at;
-	x.bytes_len = n - s->at < CONTACT_PART_MAX ? (uint32_t)(n - s->at) : CONTACT_PART_MAX;
-	s->at += x.bytes_len;
-	propose(r, &x, part_went);
+	x.n = s->offset / CONTACT_PART_MAX;
+	x.bytes = bytes + s->offset;
+	x.bytes_len = n - s->offset < CONTACT_PART_MAX ? (uint32_t)(n - s->offset) :
+							 CONTACT_PART_MAX;
+	s->offset += x.bytes_len;
+	propose_contact(r, &x, on_part_written);
 }
 
-static void part_went(struct route_call *c, int err, const struct result *res)
+static void on_part_written(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
@@ -458,78 +466,81 @@ static void part_went(struct route_call *c, int err, const struct result *res)
 	if (res->status)
 		http_problem_status(r, res->status);
 	else
-		state_go_on(r);
+		write_next_part(r);
 }
 
 static void put_state(struct http_req *r)
 {
-	struct stating *s;
+	struct state_transfer *s;
 
 	buf_clear(&r->keep);
 	memset(buf_extend(&r->keep, sizeof *s), 0, sizeof *s);
-	if (!sealed(r, "state", CONTACT_STATE_MAX))
+	if (!parse_ciphertext(r, "state", CONTACT_STATE_MAX))
 		return;
 	http_release_body(r);
-	s = stating(r);
+	s = transfer_of(r);
 	s->upload = rand_u64(r->env->io->rand) | 1;
-	if (expected(r, &s->expect) && rest_limit(r, &states, &r->claims.account, 8))
-		state_go_on(r);
+	if (parse_precondition(r, &s->expect) &&
+	    rest_limit(r, &state_write_limit, &r->claims.account, 8))
+		write_next_part(r);
 }
 
-static void state_ask(struct http_req *r);
+static void read_next_part(struct http_req *r);
 
-static void part_came(struct route_call *c, int err, const struct result *res)
+static void on_part_read(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct stating *s = stating(r);
-	bool other = !err && s->at &&
-		     (res->status ? res->status == ST_NOT_FOUND :
-				    res->records_len < 8 || get_u64(res->records) != s->version);
+	struct state_transfer *s = transfer_of(r);
+	bool replaced = !err && s->offset &&
+			(res->status ? res->status == ST_NOT_FOUND :
+				       res->records_len < 8 || get_u64(res->records) != s->version);
 
-	if (other) { /* than the one whose first parts we have */
+	if (replaced) { /* the state changed between two parts, so start again */
 		rest_came(r, 0);
-		s->at = 0;
+		s->offset = 0;
 		if (++s->reads < READS_MAX)
-			state_ask(r);
+			read_next_part(r);
 		else
 			http_problem_status(r, ST_CHANGED);
 		return;
 	}
-	if (!answered(r, err, res, 12 + 1))
+	if (!check_result(r, err, res, 12 + 1))
 		return;
 	s->version = get_u64(res->records);
-	s->bytes = get_u32(res->records + 8);
-	if (!s->at) {
-		etag(r, s->version);
-		if (unchanged(r))
+	s->size = get_u32(res->records + 8);
+	if (!s->offset) {
+		set_etag(r, s->version);
+		if (reply_if_unchanged(r))
 			return;
 		buf_clear(&r->reply);
 		buf_puts(&r->reply, "{\"state\":\"");
 	}
-	/* Parts are multiples of 3: their texts make one. */
+	/* The part size is a multiple of 3, so the base64url encodings can be concatenated. */
 	base64url_put(&r->reply, res->records + 12, res->records_len - 12);
-	s->at += res->records_len - 12;
-	if (s->at < s->bytes) {
-		state_ask(r);
+	s->offset += res->records_len - 12;
+	if (s->offset < s->size) {
+		read_next_part(r);
 		return;
 	}
 	buf_puts(&r->reply, "\"}");
 	http_reply(r, 200, "application/json");
 }
-_Static_assert(CONTACT_PART_MAX % 3 == 0, "texts of parts are joined");
+_Static_assert(CONTACT_PART_MAX % 3 == 0, "encoded parts must concatenate without padding");
 
-static void state_ask(struct http_req *r)
+static void read_next_part(struct http_req *r)
 {
-	uint8_t key[2] = { CONTACT_ASK_STATE, (uint8_t)(stating(r)->at / CONTACT_PART_MAX) };
+	uint8_t key[2] = { CONTACT_ASK_STATE,
+			   (uint8_t)(transfer_of(r)->offset / CONTACT_PART_MAX) };
 
-	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, key, 2, part_came);
+	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, key, 2, on_part_read);
 }
 
 static void get_state(struct http_req *r)
 {
 	buf_clear(&r->keep);
-	memset(buf_extend(&r->keep, sizeof(struct stating)), 0, sizeof(struct stating));
-	state_ask(r);
+	memset(buf_extend(&r->keep, sizeof(struct state_transfer)), 0,
+	       sizeof(struct state_transfer));
+	read_next_part(r);
 }
 
 static const struct http_route routes[] = {

@@ -1,13 +1,13 @@
-/* The devices of an account, and the signed list by which others know them (e2ee.md 4).
- * A list is the bytes of base/proto/devlist.h in base64url: they are signed as such, and the
- * clients' codecs read them.
+/* Routes for the devices of an account and for its signed device list. A list is transferred in
+ * its signed binary form (base/proto/devlist.h), encoded as base64url.
  *
- *   GET    /v1/devices          all that there are, and the newest list
- *   PUT    /v1/devices/list     {list}: a signed one -> its epoch
- *   DELETE /v1/devices/{n}      by itself or a primary device; its keys go with it
+ *   GET    /v1/devices        Returns all devices and the newest list.
+ *   PUT    /v1/devices/list   Publishes {list} and returns its epoch.
+ *   DELETE /v1/devices/{n}    Removes a device and its keys. Only a primary device may remove
+ *                             another one.
  *
- * What can be refused without the shard is refused here, by name; the shard looks again
- * at what must hold. */
+ * The gateway validates a list early to give precise errors. The shard enforces its own
+ * invariants again. */
 #include "base/assert.h"
 #include "base/proto/devlist.h"
 #include "services/account/auth.h"
@@ -25,16 +25,17 @@
 #define STATEMENTS_PER_S 10
 #define STATEMENTS_BURST 300
 
-/* After a re-registration, the shard refuses a list until the account's groups have been
+/* After a re-registration, the shard rejects a list until the account's groups have been
  * notified. That normally takes milliseconds, so the gateway retries for the client. */
 #define LIST_RETRY_MS 100
 #define LIST_WAIT_MS 3000
 
-static void ask(struct http_req *r, uint64_t account, uint8_t what, uint32_t arg, route_cb *cb)
+static void query_keys(struct http_req *r, uint64_t account, uint8_t kind, uint32_t arg,
+		       route_cb *cb)
 {
 	uint8_t key[KEYS_QUERY_LEN];
 
-	keys_query(key, what, arg);
+	keys_query(key, kind, arg);
 	rest_query(r, QUERY_KEYS, account, r->claims.device, key, sizeof key, cb);
 }
 
@@ -49,7 +50,7 @@ static void put_time(struct buf *out, uint64_t ms)
 	buf_printf(out, "\"%s\"", text);
 }
 
-static void devices_came(struct route_call *rc, int err, const struct result *res)
+static void on_devices_loaded(struct route_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	struct keys_device d;
@@ -81,22 +82,22 @@ static void devices_came(struct route_call *rc, int err, const struct result *re
 	http_reply(r, 200, "application/json");
 }
 
-static void devices_own(struct route_call *c, int err, const struct result *res)
+static void on_get_authorized(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	if (rest_is_own(r, err, res))
-		ask(r, r->claims.account, KEYS_Q_DEVICES, 0, devices_came);
+		query_keys(r, r->claims.account, KEYS_Q_DEVICES, 0, on_devices_loaded);
 }
 
 static void get_devices(struct http_req *r)
 {
-	rest_own(r, devices_own);
+	rest_own(r, on_get_authorized);
 }
 
-static void list_propose(struct http_req *r);
+static void propose_list(struct http_req *r);
 
-static void list_kept(struct route_call *c, int err, const struct result *res)
+static void on_list_stored(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	struct usage_rate *statements = r->state;
@@ -104,7 +105,7 @@ static void list_kept(struct route_call *c, int err, const struct result *res)
 	if (!err && res->status == ST_GROUP_BUSY && http_now_ms(r) < r->until_ms &&
 	    !r->env->io->draining) {
 		rest_came(r, 0);
-		http_later(r, LIST_RETRY_MS, list_propose);
+		http_later(r, LIST_RETRY_MS, propose_list);
 		return;
 	}
 	if (!rest_done(r, err, res))
@@ -114,12 +115,12 @@ static void list_kept(struct route_call *c, int err, const struct result *res)
 	http_reply(r, 200, "application/json");
 }
 
-static void list_propose(struct http_req *r)
+static void propose_list(struct http_req *r)
 {
-	rest_propose(r, CMD_KEYS, r->claims.account, r->claims.device, &r->keep, list_kept);
+	rest_propose(r, CMD_KEYS, r->claims.account, r->claims.device, &r->keep, on_list_stored);
 }
 
-static void maker_came(struct route_call *c, int err, const struct result *res)
+static void on_publisher_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
@@ -128,15 +129,14 @@ static void maker_came(struct route_call *c, int err, const struct result *res)
 	if (res->records_len == AUTH_ACCOUNT_ANSWER && get_u32(res->records + AA_LINKED))
 		http_problem_status(r, ST_IDENTITY);
 	else
-		list_propose(r);
+		propose_list(r);
 }
 
-/* An identity that nobody vouches for is that of who has registered the number anew.  Else
- * a stolen token would do: it links a device, which removes the others and is the account
- * from then on. */
-static void newest_came(struct route_call *c, int err, const struct result *res)
+/* Only a device that registered the phone number may replace the identity key without a
+ * signature from the previous one. Otherwise a linked device could take over the account. */
+static void on_current_list_loaded(struct route_call *c, int err, const struct result *res)
 {
-	static const uint8_t what = AUTH_ASK_ACCOUNT;
+	static const uint8_t kind = AUTH_ASK_ACCOUNT;
 	struct http_req *r = c->arg;
 	struct devlist old, l;
 	struct cursor in;
@@ -151,18 +151,18 @@ static void newest_came(struct route_call *c, int err, const struct result *res)
 	AZ(devlist_decode(&l, r->keep.data + 1, r->keep.len - 1, &e));
 	if (!res->status && p && !devlist_decode(&old, p, n, &e) &&
 	    devlist_follows(&old, &l) == DEVLIST_REPLACED)
-		rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &what, 1,
-			   maker_came);
+		rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &kind, 1,
+			   on_publisher_loaded);
 	else
-		list_propose(r);
+		propose_list(r);
 }
 
-static void list_own(struct route_call *c, int err, const struct result *res)
+static void on_put_authorized(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	if (rest_is_own(r, err, res))
-		ask(r, r->claims.account, KEYS_Q_LISTS, 0, newest_came);
+		query_keys(r, r->claims.account, KEYS_Q_LISTS, 0, on_current_list_loaded);
 }
 
 static void put_list(struct http_req *r)
@@ -176,20 +176,20 @@ static void put_list(struct http_req *r)
 	json_t *o = rest_body(r);
 	struct devlist l;
 	struct err e = { 0 };
-	bool good;
+	bool valid;
 
 	if (!o)
 		return;
 	r->until_ms = http_now_ms(r) + LIST_WAIT_MS;
 	buf_u8(&r->keep, KEYS_LIST);
-	good = rest_bytes(r, o, "list");
+	valid = rest_bytes(r, o, "list");
 	json_decref(o);
-	if (!good)
+	if (!valid)
 		return;
 	if (devlist_decode(&l, r->keep.data + 1, r->keep.len - 1, &e))
 		rest_bad(r, e.msg);
 	else if (l.account != r->claims.account)
-		rest_bad(r, "the list is another account's");
+		rest_bad(r, "the device list belongs to another account");
 	else if (wait_ms)
 		http_rate_limited(r, "group-statements", wait_ms);
 	else if (!rest_limit(r, &limit, device, sizeof device))
@@ -197,21 +197,22 @@ static void put_list(struct http_req *r)
 	else if (devlist_verify(&l, &e))
 		http_problem(r, 422, "signature", status_title(ST_SIGNATURE), e.msg);
 	else
-		rest_own(r, list_own);
+		rest_own(r, on_put_authorized);
 }
 
-/* A removed device is removed: an unknown outcome is tried again. */
-static void device_removed(struct route_call *c, int err, const struct result *res)
+/* ST_NOT_FOUND counts as success, because a retried command may find the device already
+ * removed. */
+static void on_device_removed(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct result twice = { .status = ST_OK };
+	struct result success = { .status = ST_OK };
 
-	if (rest_done(r, err, !err && res->status == ST_NOT_FOUND ? &twice : res))
+	if (rest_done(r, err, !err && res->status == ST_NOT_FOUND ? &success : res))
 		http_reply(r, 204, NULL);
 }
 
-/* May the device with this token remove others?  Who signs lists may, and who has none
- * has nobody who does. */
+/* True if the caller may remove other devices. If the account has no list yet, every device
+ * may. */
 static bool is_primary(const struct http_req *r, const uint8_t *list, size_t n)
 {
 	const struct devlist_device *d;
@@ -226,7 +227,7 @@ static bool is_primary(const struct http_req *r, const uint8_t *list, size_t n)
 	return d && d->flags & DEVLIST_PRIMARY;
 }
 
-static void remove_came(struct route_call *rc, int err, const struct result *res)
+static void on_devices_for_removal(struct route_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	struct keys_device d = { 0 };
@@ -239,28 +240,28 @@ static void remove_came(struct route_call *rc, int err, const struct result *res
 		return;
 	in = cursor_of(res->records, res->records_len);
 	list = cursor_lv(&in, DEVLIST_BYTES_MAX, &n);
-	while (cursor_left(&in) && d.device != r->limit)
+	while (cursor_left(&in) && d.device != r->device)
 		if (!keys_device_get(&d, &in))
 			break;
-	if (d.device != r->limit) {
+	if (d.device != r->device) {
 		http_problem_status(r, ST_NOT_FOUND);
-	} else if (r->limit != r->claims.device && !is_primary(r, list, n)) {
+	} else if (r->device != r->claims.device && !is_primary(r, list, n)) {
 		http_problem(r, 403, "forbidden", status_title(ST_FORBIDDEN),
-			     "only a primary device removes another");
-	} else if ((c = rest_call(r, r->claims.account, device_removed)) != NULL) {
+			     "only a primary device may remove another device");
+	} else if ((c = rest_call(r, r->claims.account, on_device_removed)) != NULL) {
 		c->cmd.type = CMD_DEVICE_REMOVE;
 		c->cmd.account = r->claims.account;
-		c->cmd.device = r->limit;
+		c->cmd.device = r->device;
 		rest_submit(r);
 	}
 }
 
-static void remove_own(struct route_call *c, int err, const struct result *res)
+static void on_delete_authorized(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	if (rest_is_own(r, err, res))
-		ask(r, r->claims.account, KEYS_Q_DEVICES, 0, remove_came);
+		query_keys(r, r->claims.account, KEYS_Q_DEVICES, 0, on_devices_for_removal);
 }
 
 static void delete_device(struct http_req *r)
@@ -269,11 +270,11 @@ static void delete_device(struct http_req *r)
 	unsigned long number = strtoul(r->param, NULL, 10);
 
 	if (n > 9 || strspn(r->param, "0123456789") != n || !number) {
-		rest_bad(r, "a device is a number from 1 on");
+		rest_bad(r, "the device ID must be a positive integer");
 		return;
 	}
-	r->limit = (uint32_t)number;
-	rest_own(r, remove_own);
+	r->device = (uint32_t)number;
+	rest_own(r, on_delete_authorized);
 }
 
 static const struct http_route routes[] = {

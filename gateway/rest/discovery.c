@@ -1,13 +1,15 @@
-/* Who of my address book is here?  Nobody is told the address book (base/crypto/oprf.h).
+/* Private contact discovery: finds accounts by phone number without revealing the client's
+ * address book (base/crypto/oprf.h).
  *
- *   POST /v1/discovery/evaluate {elements}   blinded numbers -> the same with our key
- *   GET  /v1/discovery/{prefix}              a bucket of the directory (services/account/auth.h)
+ *   POST /v1/discovery/evaluate   Evaluates the OPRF on blinded numbers.
+ *   GET  /v1/discovery/{prefix}   Returns one bucket of the directory (services/account/auth.h).
  *
- * The client blinds its numbers, has them evaluated, and ends with a tag for each.  It
- * asks for the buckets of their first bits, and looks there by itself.  We learn how many
- * numbers it has, and a few bits of each tag.  A bucket is of no use without the tags, so
- * it is the evaluations that are counted, in the account's shard: they are what a list of
- * all numbers would take. */
+ * The client unblinds the results to obtain a tag for each number, downloads the bucket for the
+ * first bits of each tag, and searches it locally. The server learns only the number of
+ * contacts and those prefixes.
+ *
+ * A bucket is useless without tags. The account's shard therefore prevents enumeration by
+ * limiting the rate of evaluations. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/base64.h"
@@ -24,55 +26,55 @@
 
 #define ELEMENTS_MAX 200
 
-static const struct limit buckets = { "discovery-buckets", 1000, 5000 };
+static const struct limit bucket_limit = { "discovery-buckets", 1000, 5000 };
 
-static bool is_open(struct http_req *r)
+static bool require_registration(struct http_req *r)
 {
 	const struct registration *reg = r->state;
 
 	if (reg->ticket_key)
 		return true;
 	http_problem(r, 404, "not-found", "No such resource",
-		     "there is no registration by number here");
+		     "registration by phone number is disabled on this server");
 	return false;
 }
 
 /* ---- evaluation ------------------------------------------------------------- */
 
-/* 200 of them take some 20 ms, and the loop has others to serve: a thread of the pool does
- * it.  The request may be gone when it is done. */
+/* A full batch takes about 20 ms, so it runs on libuv's thread pool. It may outlive its
+ * request. */
 struct evaluation {
 	uv_work_t work;
-	struct http_req *r; /* NULL: gone */
+	struct http_req *r; /* NULL once the request has ended */
 	unsigned n;
-	bool good;
+	bool valid;
 	uint8_t key[OPRF_KEY];
 	uint8_t element[ELEMENTS_MAX][OPRF_ELEMENT];
 };
 
-static void evaluate(uv_work_t *work)
+static void evaluate_elements(uv_work_t *work)
 {
 	struct evaluation *v = work->data;
 	unsigned i;
 
-	v->good = true;
-	for (i = 0; i < v->n && v->good; i++)
-		v->good = oprf_evaluate(v->key, v->element[i], v->element[i]);
+	v->valid = true;
+	for (i = 0; i < v->n && v->valid; i++)
+		v->valid = oprf_evaluate(v->key, v->element[i], v->element[i]);
 }
 
-static void evaluated(uv_work_t *work, int status)
+static void on_evaluated(uv_work_t *work, int status)
 {
 	struct evaluation *v = work->data;
 	struct http_req *r = v->r;
 	unsigned i;
 
-	AZ(status); /* nobody cancels */
+	AZ(status); /* the work is never cancelled */
 	if (r) {
 		r->aside = NULL;
 		r->drop = NULL;
 	}
-	if (r && !v->good) {
-		rest_bad(r, "an element is a point of ristretto255, and not the identity");
+	if (r && !v->valid) {
+		rest_bad(r, "each element must be a ristretto255 point other than the identity");
 	} else if (r) {
 		buf_puts(&r->reply, "{\"elements\":[");
 		for (i = 0; i < v->n; i++) {
@@ -86,12 +88,12 @@ static void evaluated(uv_work_t *work, int status)
 	free(v);
 }
 
-static void evaluation_drop(struct http_req *r)
+static void detach_evaluation(struct http_req *r)
 {
 	((struct evaluation *)r->aside)->r = NULL;
 }
 
-static void permitted(struct route_call *c, int err, const struct result *res)
+static void on_quota_charged(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	const struct registration *reg = r->state;
@@ -114,14 +116,14 @@ static void permitted(struct route_call *c, int err, const struct result *res)
 	memcpy(v->element, r->keep.data, r->keep.len);
 	ticket_number_key(reg->ticket_key, v->key);
 	r->aside = v;
-	r->drop = evaluation_drop;
-	AZ(uv_queue_work(r->env->io->loop, &v->work, evaluate, evaluated));
+	r->drop = detach_evaluation;
+	AZ(uv_queue_work(r->env->io->loop, &v->work, evaluate_elements, on_evaluated));
 }
 
 static void post_evaluate(struct http_req *r)
 {
 	struct auth a = { .op = AUTH_SEEK, .n = r->claims.epoch };
-	json_t *o = is_open(r) ? rest_body(r) : NULL, *list, *v;
+	json_t *o = require_registration(r) ? rest_body(r) : NULL, *list, *v;
 	struct buf b = BUF_INIT;
 	size_t i, n;
 
@@ -136,11 +138,13 @@ static void post_evaluate(struct http_req *r)
 		    r->keep.len != (i + 1) * OPRF_ELEMENT)
 			break;
 	if (!n || i < n) {
-		rest_bad(r, "elements are 1 to 200 texts, each 32 bytes in base64url");
+		rest_bad(r, "elements must be an array of 1 to 200 strings, each 32 bytes in "
+			    "base64url");
 	} else {
 		a.m = n;
 		auth_encode(&b, &a);
-		rest_propose(r, CMD_AUTH, r->claims.account, r->claims.device, &b, permitted);
+		rest_propose(r, CMD_AUTH, r->claims.account, r->claims.device, &b,
+			     on_quota_charged);
 		buf_release(&b);
 	}
 	json_decref(o);
@@ -148,7 +152,7 @@ static void post_evaluate(struct http_req *r)
 
 /* ---- buckets ---------------------------------------------------------------- */
 
-static void bucket_came(struct route_call *c, int err, const struct result *res)
+static void on_bucket_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	uint32_t bits;
@@ -161,7 +165,7 @@ static void bucket_came(struct route_call *c, int err, const struct result *res)
 	}
 	bits = get_u32(res->records);
 	buf_printf(&r->reply, "{\"bits\":%u", bits);
-	if (bits <= r->limit) {
+	if (bits <= r->prefix_bits) {
 		buf_puts(&r->reply, ",\"entries\":");
 		rest_put_bytes(r, res->records + 4, res->records_len - 4);
 	}
@@ -169,8 +173,8 @@ static void bucket_came(struct route_call *c, int err, const struct result *res)
 	http_reply(r, 200, "application/json");
 }
 
-/* The device of the token is there, and the bucket stands in r->keep. */
-static void bucket_own(struct route_call *c, int err, const struct result *res)
+/* r->saved holds the query key. */
+static void on_bucket_authorized(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	uint8_t key[6];
@@ -178,7 +182,7 @@ static void bucket_own(struct route_call *c, int err, const struct result *res)
 	if (!rest_is_own(r, err, res))
 		return;
 	memcpy(key, r->keep.data, sizeof key);
-	rest_query(r, QUERY_AUTH, auth_number_home(key + 2), 0, key, sizeof key, bucket_came);
+	rest_query(r, QUERY_AUTH, auth_number_home(key + 2), 0, key, sizeof key, on_bucket_loaded);
 }
 
 static void get_bucket(struct http_req *r)
@@ -186,40 +190,40 @@ static void get_bucket(struct http_req *r)
 	uint8_t key[6] = { AUTH_ASK_BUCKET };
 	size_t i, n = strlen(r->param);
 
-	if (!is_open(r))
+	if (!require_registration(r))
 		return;
 	if (n < AUTH_FIND_BITS || n > 32 || strspn(r->param, "01") != n) {
-		rest_bad(r, "a bucket is 4 to 32 digits, 0 or 1: the first bits of a tag");
+		rest_bad(r, "the bucket prefix must be 4 to 32 binary digits");
 		return;
 	}
-	if (!rest_limit(r, &buckets, &r->claims.account, sizeof r->claims.account))
+	if (!rest_limit(r, &bucket_limit, &r->claims.account, sizeof r->claims.account))
 		return;
-	r->limit = key[1] = (uint8_t)n;
+	r->prefix_bits = key[1] = (uint8_t)n;
 	for (i = 0; i < n; i++)
 		key[2 + i / 8] |= (uint8_t)((r->param[i] == '1') << (7 - i % 8));
 	buf_clear(&r->keep);
 	buf_put(&r->keep, key, sizeof key);
-	rest_own(r, bucket_own);
+	rest_own(r, on_bucket_authorized);
 }
 
-/* ---- who does not want to be found ------------------------------------------- */
+/* ---- the discovery setting --------------------------------------------------------------- */
 
-static void shown(struct route_call *c, int err, const struct result *res)
+static void on_visibility_set(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	(void)res; /* not found: the account has another number by now */
+	(void)res; /* ST_NOT_FOUND only means that the number has changed meanwhile */
 	if (rest_came(r, err))
 		http_reply(r, 204, NULL);
 }
 
-static void number_came(struct route_call *c, int err, const struct result *res)
+static void on_number_loaded(struct route_call *c, int err, const struct result *res)
 {
 	static const uint8_t none[16];
 	struct http_req *r = c->arg;
 	struct auth a = { .op = AUTH_SHOW,
 			  .n = r->claims.account,
-			  .m = !(r->limit & SETTING_UNFOUND) };
+			  .m = !(r->settings & SETTING_UNFOUND) };
 	struct buf b = BUF_INIT;
 
 	if (!rest_done(r, err, res))
@@ -230,20 +234,20 @@ static void number_came(struct route_call *c, int err, const struct result *res)
 	}
 	memcpy(a.tag, res->records + AA_TAG, 16);
 	if (memcmp(a.tag, none, 16) == 0) {
-		http_reply(r, 204, NULL); /* it has no number */
+		http_reply(r, 204, NULL); /* the account has no phone number */
 		return;
 	}
 	auth_encode(&b, &a);
-	rest_propose(r, CMD_AUTH, auth_number_home(a.tag), 0, &b, shown);
+	rest_propose(r, CMD_AUTH, auth_number_home(a.tag), 0, &b, on_visibility_set);
 	buf_release(&b);
 }
 
 void rest_show_number(struct http_req *r, uint32_t settings)
 {
-	static const uint8_t ask = AUTH_ASK_ACCOUNT;
+	static const uint8_t query = AUTH_ASK_ACCOUNT;
 
-	r->limit = settings;
-	rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &ask, 1, number_came);
+	r->settings = settings;
+	rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &query, 1, on_number_loaded);
 }
 
 static const struct http_route routes[] = {

@@ -1,15 +1,15 @@
-/* Downloads of media: whoever knows an object's id and has an account, or a URL that was
- * signed for it, gets the bytes.
+/* Media downloads. A client needs the object's ID and either an access token or a signed URL.
+ * Public images need only the ID.
  *
- *	GET, HEAD /v1/media/{id}    ranges, and If-None-Match, If-Match, If-Range
- *	POST /v1/media/{id}/url     {url, expires_in}
+ *   GET, HEAD /v1/media/{id}      Supports Range, If-Range, If-Match and If-None-Match.
+ *   POST      /v1/media/{id}/url  Returns a signed URL as {url, expires_in}.
  *
- * Where there is an origin that gives them, what it has is answered by 302 to a URL that it
- * knows to be ours; HEAD, and whoever had no luck there (?here=1), are answered here.
+ * If the CDN or the object store can serve the object, GET redirects to a signed URL there. The
+ * gateway itself serves HEAD requests, and requests with ?here=1, which clients use when the
+ * redirect has failed.
  *
- * The bytes are ciphertext that never changes, so every cache on the way may keep them for
- * ever; its key is the path alone, without the signature.  Browsers are to save, never to
- * show them. */
+ * Objects are immutable, so caches may keep them indefinitely. Attachments are ciphertext, and
+ * browsers are instructed to save rather than display them. */
 #include "base/alloc.h"
 #include "base/codec/hex.h"
 #include "base/metric.h"
@@ -26,156 +26,157 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-static const struct limit downloads = { "downloads", 300, 100 };
-static const struct limit views = { "views", 600, 50 };
+static const struct limit download_limit = { "downloads", 300, 100 };
+static const struct limit image_view_limit = { "views", 600, 50 };
 
-#define AHEAD (1u << 20) /* read by the store where the page cache has nothing */
+#define READ_AHEAD (1u << 20) /* bytes read from the store after a page cache miss */
 
-struct reading {
+struct download {
 	struct media_store_call call;
 	char etag[2 * SHA256_LEN + 3];
-	int fd; /* of the object; -1: the store alone can read it */
+	int fd; /* the object's file, or -1 if it is not local */
 	uint64_t from;
-	struct buf part; /* what has come and was not sent, from `sent` on */
+	struct buf part; /* data from the store; unsent from offset `sent` on */
 	size_t sent;
-	struct outflow *outflow; /* of a long answer out of `fd` */
-	bool calling, failed;
-	bool shown; /* a picture of images.c */
+	struct outflow *sendfile; /* for large responses from `fd` */
+	bool in_flight, failed;
+	bool is_public; /* a public image (images.c) */
 };
 
-static struct reading *reading(struct http_req *r)
+static struct download *download_of(struct http_req *r)
 {
 	return r->aside;
 }
 
-static void let_go(struct http_req *r)
+static void free_download(struct http_req *r)
 {
 	struct media_api *api = r->state;
-	struct reading *x = reading(r);
+	struct download *d = download_of(r);
 	struct media_store *s = api->service->store;
 
-	if (x->calling)
-		s->ops->cancel(s, &x->call);
-	if (x->fd >= 0)
-		close(x->fd);
-	outflow_free(x->outflow);
-	buf_release(&x->part);
-	free(x);
+	if (d->in_flight)
+		s->ops->cancel(s, &d->call);
+	if (d->fd >= 0)
+		close(d->fd);
+	outflow_free(d->sendfile);
+	buf_release(&d->part);
+	free(d);
 }
 
 void rest_no_media(struct http_req *r)
 {
-	http_problem(r, 404, "no-media", "This cluster takes no files", NULL);
+	http_problem(r, 404, "no-media", "Media is disabled on this cluster", NULL);
 }
 
 void rest_store_down(struct http_req *r)
 {
 	r->retry_s = 5;
-	http_problem(r, 503, "unavailable", "The store of files does not answer", NULL);
+	http_problem(r, 503, "unavailable", "The media store is unavailable", NULL);
 }
 
-/* ---- the bytes -----------------------------------------------------------------------
- *
- * What is in the page cache is read here, straight into the answer, by a call that never
- * waits for a disk.  What is not, and all that is elsewhere, the store brings.  Long answers
- * out of a file are the kernel's work (media/sendfile.h). */
+/* The response body comes from one of three sources. Data in the page cache is read on the
+ * event loop with RWF_NOWAIT. Other data is read asynchronously by the store. Large local files
+ * are sent with sendfile (media/sendfile.h). */
 
 static bool on_part(struct media_store_call *c, const void *p, size_t n)
 {
 	struct http_req *r = c->arg;
 
-	buf_put(&reading(r)->part, p, n);
+	buf_put(&download_of(r)->part, p, n);
 	http_more(r);
-	return false; /* one at a time: the store reads the next one meanwhile */
+	return false; /* pause delivery until this part has been sent */
 }
 
-static void on_end(struct media_store_call *c, int status, const struct err *e)
+static void on_read_done(struct media_store_call *c, int status, const struct err *e)
 {
 	struct http_req *r = c->arg;
 
-	(void)e; /* an answer that is cut short says enough */
-	reading(r)->calling = false;
-	reading(r)->failed = status != 0;
+	(void)e; /* the client detects the truncated response */
+	download_of(r)->in_flight = false;
+	download_of(r)->failed = status != 0;
 	http_more(r);
 }
 
-static size_t take_part(struct http_req *r, void *to, size_t n)
+static size_t copy_buffered(struct http_req *r, void *out, size_t n)
 {
 	struct media_api *api = r->state;
 	struct media_store *s = api->service->store;
-	struct reading *x = reading(r);
+	struct download *d = download_of(r);
 
-	if (n > x->part.len - x->sent)
-		n = x->part.len - x->sent;
-	memcpy(to, x->part.data + x->sent, n);
-	x->sent += n;
-	if (x->sent == x->part.len) {
-		buf_clear(&x->part);
-		x->sent = 0;
-		if (x->calling)
-			s->ops->go(s, &x->call);
+	if (n > d->part.len - d->sent)
+		n = d->part.len - d->sent;
+	memcpy(out, d->part.data + d->sent, n);
+	d->sent += n;
+	if (d->sent == d->part.len) {
+		buf_clear(&d->part);
+		d->sent = 0;
+		if (d->in_flight)
+			s->ops->go(s, &d->call);
 	}
 	return n;
 }
 
-static size_t take_cached(const struct reading *x, uint64_t at, void *to, size_t n)
+static size_t read_cached(const struct download *d, uint64_t offset, void *out, size_t n)
 {
-	struct iovec iov = { to, n };
-	ssize_t got = x->fd < 0 ? -1 : preadv2(x->fd, &iov, 1, (off_t)at, RWF_NOWAIT);
+	struct iovec iov = { out, n };
+	ssize_t copied = d->fd < 0 ? -1 : preadv2(d->fd, &iov, 1, (off_t)offset, RWF_NOWAIT);
 
-	return got > 0 ? (size_t)got : 0;
+	return copied > 0 ? (size_t)copied : 0;
 }
 
-static ssize_t fill(struct http_req *r, uint64_t at, void *to, size_t n)
+static ssize_t fill_response(struct http_req *r, uint64_t offset, void *out, size_t n)
 {
 	struct media_api *api = r->state;
 	struct media_store *s = api->service->store;
-	struct reading *x = reading(r);
-	uint64_t left = r->fill_len - at;
-	size_t got = 0;
+	struct download *d = download_of(r);
+	uint64_t remaining = r->fill_len - offset;
+	size_t copied = 0;
 
-	if (x->part.len)
-		got = take_part(r, to, n);
-	else if (!x->calling && !x->failed)
-		got = take_cached(x, x->from + at, to, left < n ? (size_t)left : n);
-	metric_add(M_MEDIA_OUT, got);
-	if (got || x->calling)
-		return (ssize_t)got;
-	if (x->failed)
+	if (d->part.len)
+		copied = copy_buffered(r, out, n);
+	else if (!d->in_flight && !d->failed)
+		copied = read_cached(d, d->from + offset, out,
+				     remaining < n ? (size_t)remaining : n);
+	metric_add(M_MEDIA_OUT, copied);
+	if (copied || d->in_flight)
+		return (ssize_t)copied;
+	if (d->failed)
 		return -1;
-	x->call.from = x->from + at;
-	x->call.len = x->fd >= 0 && left > AHEAD ? AHEAD : left;
-	x->call.part = on_part;
-	x->call.done = on_end;
-	x->calling = true;
-	s->ops->get(s, &x->call);
+	d->call.from = d->from + offset;
+	d->call.len = d->fd >= 0 && remaining > READ_AHEAD ? READ_AHEAD : remaining;
+	d->call.part = on_part;
+	d->call.done = on_read_done;
+	d->in_flight = true;
+	s->ops->get(s, &d->call);
 	return 0;
 }
 
-static void on_flowed(void *arg)
+static void on_file_sent(void *arg)
 {
 	struct http_req *r = arg;
-	bool gone;
-	uint64_t n = outflow_went(reading(r)->outflow, &gone);
+	bool disconnected;
+	uint64_t n = outflow_went(download_of(r)->sendfile, &disconnected);
 
 	metric_add(M_MEDIA_OUT, n);
-	http_passed(r, n, gone);
+	http_passed(r, n, disconnected);
 }
 
-static void flow(struct http_req *r)
+static void send_file(struct http_req *r)
 {
 	struct media_api *api = r->state;
-	struct reading *x = reading(r);
+	struct download *d = download_of(r);
 
-	if (!x->outflow)
-		x->outflow = outflow_new(api->service->lanes, x->fd, http_socket(r), on_flowed, r);
-	outflow_go(x->outflow, x->from + r->fill_len - r->left, r->left);
+	if (!d->sendfile)
+		d->sendfile = outflow_new(api->service->lanes, d->fd, http_socket(r), on_file_sent,
+					  r);
+	outflow_go(d->sendfile, d->from + r->fill_len - r->left, r->left);
 }
 
-/* ---- what is asked for ------------------------------------------------------------------ */
+/* ---- conditional and range requests ------------------------------------------------------ */
 
-/* A list of strong tags, or a star (RFC 9110 13.1); weak ones match none of ours. */
-static bool tagged(const char *list, const char *etag)
+/* True if `list` is "*" or contains `etag`, with or without the W/ prefix (RFC 9110 section
+ * 13.1). */
+static bool etag_matches(const char *list, const char *etag)
 {
 	const char *p = list;
 
@@ -189,61 +190,61 @@ static bool tagged(const char *list, const char *etag)
 	return false;
 }
 
-static enum range wanted(struct http_req *r, const struct reading *x, uint64_t *from, uint64_t *len)
+static enum range parse_range(struct http_req *r, const struct download *d, uint64_t *from,
+			      uint64_t *len)
 {
-	const char *since = http_field(r, "If-Range");
+	const char *if_range = http_field(r, "If-Range");
 
-	/* A date says nothing here: there is no Last-Modified. */
-	return range_of(since && strcmp(since, x->etag) ? NULL : http_field(r, "Range"),
-			x->call.size, from, len);
+	/* A date in If-Range never matches, because responses have no Last-Modified. */
+	return range_of(if_range && strcmp(if_range, d->etag) ? NULL : http_field(r, "Range"),
+			d->call.size, from, len);
 }
 
-/* Where the store lets people read from it, they do: the gateway has only said whether they
- * may.  Its URL is signed for a GET, and not for ever.  Who had no luck there comes back with
- * ?here=1. */
-static bool sent_on(struct http_req *r)
+/* Redirects to a presigned URL and returns true if the store offers one. The URL is valid only
+ * for GET. */
+static bool redirect_to_store(struct http_req *r)
 {
 	struct media_api *api = r->state;
 	struct media_store *s = api->service->store;
 	struct buf url = BUF_INIT;
-	bool sent = !reading(r)->shown && !r->head && !http_arg(r, "here") &&
-		    s->ops->url(s, r->param, (uint32_t)r->env->conf->media.url_ttl_s, &url);
+	bool redirected = !download_of(r)->is_public && !r->head && !http_arg(r, "here") &&
+			  s->ops->url(s, r->param, (uint32_t)r->env->conf->media.url_ttl_s, &url);
 
-	if (sent) {
+	if (redirected) {
 		buf_u8(&url, 0);
 		http_say_text(r, "Location", (char *)url.data);
 		metric_add(M_MEDIA_REDIRECTS, 1);
 		http_reply(r, 302, NULL);
 	}
 	buf_release(&url);
-	return sent;
+	return redirected;
 }
 
-static void found(struct http_req *r)
+static void send_object(struct http_req *r)
 {
-	struct reading *x = reading(r);
-	const char *none = http_field(r, "If-None-Match"), *match = http_field(r, "If-Match");
-	const char *type = x->shown ? "image/webp" : "application/octet-stream";
-	uint64_t from, len, size = x->call.size;
+	struct download *d = download_of(r);
+	const char *none_match = http_field(r, "If-None-Match"), *match = http_field(r, "If-Match");
+	const char *type = d->is_public ? "image/webp" : "application/octet-stream";
+	uint64_t from, len, size = d->call.size;
 	unsigned status = 200;
 
-	http_say(r, "ETag", "%s", x->etag);
-	if (match && !tagged(match, x->etag)) {
+	http_say(r, "ETag", "%s", d->etag);
+	if (match && !etag_matches(match, d->etag)) {
 		http_problem_status(r, ST_IF_MATCH);
 		return;
 	}
-	if (!(none && tagged(none, x->etag)) && sent_on(r))
+	if (!(none_match && etag_matches(none_match, d->etag)) && redirect_to_store(r))
 		return;
 	http_say(r, "Accept-Ranges", "bytes");
 	http_say(r, "Cache-Control", "public, max-age=31536000, immutable");
-	if (none && tagged(none, x->etag)) {
+	if (none_match && etag_matches(none_match, d->etag)) {
 		http_reply(r, 304, NULL);
 		return;
 	}
-	switch (wanted(r, x, &from, &len)) {
+	switch (parse_range(r, d, &from, &len)) {
 	case RANGE_NONE:
 		http_say(r, "Content-Range", "bytes */%" PRIu64, size);
-		http_problem(r, 416, "range", "The object has no such bytes", NULL);
+		http_problem(r, 416, "range", "The requested range is outside the object", NULL);
 		return;
 	case RANGE_PART:
 		http_say(r, "Content-Range", "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64, from,
@@ -253,22 +254,22 @@ static void found(struct http_req *r)
 	case RANGE_ALL:
 		break;
 	}
-	if (!x->shown)
+	if (!d->is_public)
 		http_say(r, "Content-Disposition", "attachment");
-	x->from = from;
-	if (x->fd >= 0 && len >= HTTP_PAST_MIN && !r->head)
-		http_reply_past(r, status, type, len, flow);
+	d->from = from;
+	if (d->fd >= 0 && len >= HTTP_PAST_MIN && !r->head)
+		http_reply_past(r, status, type, len, send_file);
 	else
-		http_reply_parts(r, status, type, len, fill);
+		http_reply_parts(r, status, type, len, fill_response);
 }
 
 static void on_head(struct media_store_call *c, int status, const struct err *e)
 {
 	struct http_req *r = c->arg;
-	struct reading *x = reading(r);
+	struct download *d = download_of(r);
 
 	(void)e;
-	x->calling = false;
+	d->in_flight = false;
 	if (status) {
 		if (status == ERR_NOT_FOUND)
 			http_problem_status(r, ST_NOT_FOUND);
@@ -276,38 +277,39 @@ static void on_head(struct media_store_call *c, int status, const struct err *e)
 			rest_store_down(r);
 		return;
 	}
-	x->fd = c->fd;
-	x->etag[0] = '"';
-	hex_encode(x->etag + 1, c->digest, SHA256_LEN);
-	x->etag[1 + 2 * SHA256_LEN] = '"';
-	found(r);
+	d->fd = c->fd;
+	d->etag[0] = '"';
+	hex_encode(d->etag + 1, c->digest, SHA256_LEN);
+	d->etag[1 + 2 * SHA256_LEN] = '"';
+	send_object(r);
 }
 
-static void look(struct http_req *r, bool shown)
+static void open_object(struct http_req *r, bool is_public)
 {
 	struct media_api *api = r->state;
 	struct media_store *s = api->service->store;
-	struct reading *x;
+	struct download *d;
 
 	if (!http_admit_transfer(r))
 		return;
-	x = xcalloc(1, sizeof *x);
-	x->shown = shown;
-	r->aside = x;
-	r->drop = let_go;
-	memcpy(x->call.name, r->param, MEDIA_NAME);
-	x->fd = -1;
-	x->call.open = true;
-	x->call.done = on_head;
-	x->call.arg = r;
-	x->calling = true;
-	s->ops->head(s, &x->call);
+	d = xcalloc(1, sizeof *d);
+	d->is_public = is_public;
+	r->aside = d;
+	r->drop = free_download;
+	memcpy(d->call.name, r->param, MEDIA_NAME);
+	d->fd = -1;
+	d->call.open = true;
+	d->call.done = on_head;
+	d->call.arg = r;
+	d->in_flight = true;
+	s->ops->head(s, &d->call);
 }
 
-/* ---- or somebody else gives it -------------------------------------------------------------- */
+/* ---- redirects to the CDN ---------------------------------------------------------------- */
 
-/* Does the origin have it?  What the log does not say now, we give.  The URL is in r->keep. */
-static bool is_there(struct http_req *r, int err, const struct result *res)
+/* Ends the location query. If the object is at the CDN origin, stores its URL in r->saved and
+ * returns true. After a failed query, the gateway serves the object itself. */
+static bool resolve_cdn_url(struct http_req *r, int err, const struct result *res)
 {
 	struct media_api *api = r->state;
 	uint32_t url_s = (uint32_t)r->env->conf->media.url_ttl_s;
@@ -322,8 +324,9 @@ static bool is_there(struct http_req *r, int err, const struct result *res)
 	return true;
 }
 
-/* false: there would be no URL, and nobody is asked. */
-static bool ask_where(struct http_req *r, route_cb *cb)
+/* Queries whether the object is at the CDN origin. Returns false without a query if no CDN URL
+ * could be issued. */
+static bool query_location(struct http_req *r, route_cb *cb)
 {
 	struct media_api *api = r->state;
 	uint8_t key[1 + MEDIA_ID] = { MEDIA_ASK_WHERE };
@@ -335,7 +338,7 @@ static bool ask_where(struct http_req *r, route_cb *cb)
 	return true;
 }
 
-static void send_there(struct http_req *r)
+static void redirect_to_cdn(struct http_req *r)
 {
 	http_say_text(r, "Location", (char *)r->keep.data);
 	http_say(r, "Cache-Control", "private, max-age=%" PRIu64,
@@ -344,69 +347,71 @@ static void send_there(struct http_req *r)
 	http_reply(r, 302, NULL);
 }
 
-static void on_where(struct route_call *c, int err, const struct result *res)
+static void on_attachment_located(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (is_there(r, err, res))
-		send_there(r);
+	if (resolve_cdn_url(r, err, res))
+		redirect_to_cdn(r);
 	else
-		look(r, false);
+		open_object(r, false);
 }
 
-static void on_where_shown(struct route_call *c, int err, const struct result *res)
+static void on_image_located(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (is_there(r, err, res))
-		send_there(r);
+	if (resolve_cdn_url(r, err, res))
+		redirect_to_cdn(r);
 	else
-		look(r, true);
+		open_object(r, true);
 }
 
-static void give(struct http_req *r, bool shown)
+static void serve_object(struct http_req *r, bool is_public)
 {
-	if (r->head || http_arg(r, "here") || !ask_where(r, shown ? on_where_shown : on_where))
-		look(r, shown);
+	if (r->head || http_arg(r, "here") ||
+	    !query_location(r, is_public ? on_image_located : on_attachment_located))
+		open_object(r, is_public);
 }
 
-/* ---- who asks ------------------------------------------------------------------------------ */
+/* ---- authorization ----------------------------------------------------------------------- */
 
-static void url_text(struct buf *out, const char *use, const char *name, uint64_t expires_s)
+static void put_signed_text(struct buf *out, const char *purpose, const char *name,
+			    uint64_t expires_s)
 {
-	buf_printf(out, "quipu media %s\n%s\n%" PRIu64 "\n", use, name, expires_s);
+	buf_printf(out, "quipu media %s\n%s\n%" PRIu64 "\n", purpose, name, expires_s);
 }
 
-void rest_sign_url(struct http_req *r, const char *use, const char *name, uint64_t until_s,
+void rest_sign_url(struct http_req *r, const char *purpose, const char *name, uint64_t expires_s,
 		   struct buf *out)
 {
 	struct buf text = BUF_INIT;
 
-	url_text(&text, use, name, until_s);
-	buf_printf(out, "expires=%" PRIu64 "&sig=", until_s);
+	put_signed_text(&text, purpose, name, expires_s);
+	buf_printf(out, "expires=%" PRIu64 "&sig=", expires_s);
 	token_sign_text(r->env->keys, text.data, text.len, out);
 	buf_release(&text);
 }
 
-bool rest_url_signed(struct http_req *r, const char *use)
+bool rest_url_signed(struct http_req *r, const char *purpose)
 {
 	const char *sig = http_arg(r, "sig");
-	uint64_t until = 0, now_s = http_wall_ms(r) / 1000;
+	uint64_t expires_s = 0, now_s = http_wall_ms(r) / 1000;
 	struct buf text = BUF_INIT;
-	bool bad = false, good;
+	bool invalid = false, verified;
 
-	http_arg_u64(r, "expires", (1ull << 53) - 1, &until, &bad);
-	url_text(&text, use, r->param, until);
-	good = !bad && sig && token_text_ok(r->env->keys, text.data, text.len, sig);
+	http_arg_u64(r, "expires", (1ull << 53) - 1, &expires_s, &invalid);
+	put_signed_text(&text, purpose, r->param, expires_s);
+	verified = !invalid && sig && token_text_ok(r->env->keys, text.data, text.len, sig);
 	buf_release(&text);
-	if (!good)
-		http_problem(r, 403, "url-signature", "The URL was not signed here", NULL);
-	else if (until < now_s)
+	if (!verified)
+		http_problem(r, 403, "url-signature", "The URL signature is invalid", NULL);
+	else if (expires_s < now_s)
 		http_problem(r, 403, "url-expired", "The URL has expired", NULL);
 	return !r->status;
 }
 
-static bool named(struct http_req *r)
+static bool check_media_id(struct http_req *r)
 {
 	struct media_api *api = r->state;
 	uint8_t id[MEDIA_ID];
@@ -418,71 +423,72 @@ static bool named(struct http_req *r)
 	return !r->status;
 }
 
-static void own(struct route_call *c, int err, const struct result *res)
+static void on_download_authorized(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	if (rest_is_own(r, err, res))
-		give(r, false);
+		serve_object(r, false);
 }
 
 void rest_object(struct http_req *r)
 {
 	if (http_arg(r, "sig")) {
-		if (named(r) && rest_url_signed(r, "url"))
-			give(r, false);
-	} else if (http_bearer(r) && named(r) && rest_limit(r, &downloads, &r->claims.account, 8)) {
-		rest_own(r, own);
+		if (check_media_id(r) && rest_url_signed(r, "url"))
+			serve_object(r, false);
+	} else if (http_bearer(r) && check_media_id(r) &&
+		   rest_limit(r, &download_limit, &r->claims.account, 8)) {
+		rest_own(r, on_download_authorized);
 	}
 }
 
-/* Its id says that it was made here, of what somebody else had sent. */
+/* A marker in the ID distinguishes public images from attachments. */
 void rest_shown(struct http_req *r)
 {
 	uint8_t id[MEDIA_ID];
 
-	if (!named(r))
+	if (!check_media_id(r))
 		return;
 	if (!media_id(id, r->param) || !media_is_shown(id))
 		http_problem_status(r, ST_NOT_FOUND);
-	else if (rest_limit_address(r, &views))
-		give(r, true);
+	else if (rest_limit_address(r, &image_view_limit))
+		serve_object(r, true);
 }
 
-static void say_url(struct http_req *r, bool there)
+static void reply_with_url(struct http_req *r, bool at_cdn)
 {
 	struct media_api *api = r->state;
-	uint64_t ttl_s = r->env->conf->media.url_ttl_s, until = http_wall_ms(r) / 1000 + ttl_s;
+	uint64_t ttl_s = r->env->conf->media.url_ttl_s, expires_s = http_wall_ms(r) / 1000 + ttl_s;
 	struct media_store *s = api->service->store;
 
 	buf_puts(&r->reply, "{\"url\":\"");
-	if (there) {
+	if (at_cdn) {
 		buf_puts(&r->reply, (char *)r->keep.data);
 	} else if (!s->ops->url(s, r->param, (uint32_t)ttl_s, &r->reply)) {
 		buf_printf(&r->reply, "/v1/media/%s?", r->param);
-		rest_sign_url(r, "url", r->param, until, &r->reply);
+		rest_sign_url(r, "url", r->param, expires_s, &r->reply);
 	}
 	buf_printf(&r->reply, "\",\"expires_in\":%" PRIu64 "}", ttl_s);
 	http_reply(r, 200, "application/json");
 }
 
-static void on_url_where(struct route_call *c, int err, const struct result *res)
+static void on_url_located(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	say_url(r, is_there(r, err, res));
+	reply_with_url(r, resolve_cdn_url(r, err, res));
 }
 
-static void own_url(struct route_call *c, int err, const struct result *res)
+static void on_url_authorized(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (rest_is_own(r, err, res) && !ask_where(r, on_url_where))
-		say_url(r, false);
+	if (rest_is_own(r, err, res) && !query_location(r, on_url_located))
+		reply_with_url(r, false);
 }
 
 void rest_object_url(struct http_req *r)
 {
-	if (named(r) && rest_limit(r, &downloads, &r->claims.account, 8))
-		rest_own(r, own_url);
+	if (check_media_id(r) && rest_limit(r, &download_limit, &r->claims.account, 8))
+		rest_own(r, on_url_authorized);
 }

@@ -1,15 +1,15 @@
-/* Chat groups: signed changes in, the state and its history out.
+/* Routes for chat groups. Sending to a group is in messages.c.
  *
- *   POST /v1/groups {change, seen}                a create -> gepoch
- *   POST /v1/groups/{id}/changes {change, seen}   any other -> gepoch
- *   GET  /v1/groups/{id}                          members, roles, rules; to members
- *   GET  /v1/groups/{id}/changes?from,limit       the signed changes, to be checked
- *   GET  /v1/groups/{id}/messages?offset          what a pointer names (flag 32)
+ *   POST /v1/groups                          Creates a group from {change, seen}.
+ *   POST /v1/groups/{id}/changes             Applies {change, seen}; returns the group epoch.
+ *   GET  /v1/groups/{id}                     Returns the members, roles and rules.
+ *   GET  /v1/groups/{id}/changes?from,limit  Returns the signed changes, for verification.
+ *   GET  /v1/groups/{id}/messages?offset     Returns the message that a pointer record refers to.
  *
- * `change` is the bytes of base/proto/group_change.h.  The group's home knows no keys of members
- * whose accounts live elsewhere, so the device's is looked up here, in the signed list of
- * its account, and goes along; clients check both for themselves.  Who is no member finds
- * no group.  Sends are in messages.c. */
+ * `change` is a signed change (base/proto/group_change.h). The group's shard does not store the
+ * keys of members, so the gateway looks up the device's key in the account's device list and
+ * adds it to the command. Clients verify signatures independently. To non-members, a group
+ * appears not to exist. */
 #include "base/assert.h"
 #include "base/codec/base64.h"
 #include "base/cursor.h"
@@ -21,21 +21,22 @@
 #include "gateway/deliver.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
+#include "base/codec/big_endian.h"
 
 #include <inttypes.h>
 #include <string.h>
 
-static const struct limit changes = { "group-changes", 60, 1000 };
+static const struct limit change_limit = { "group-changes", 60, 1000 };
 
-static void put_text(struct buf *out, const char *name, const uint8_t *p, size_t n)
+static void put_bytes_field(struct buf *out, const char *name, const uint8_t *p, size_t n)
 {
 	buf_printf(out, "\"%s\":\"", name);
 	base64url_put(out, p, n);
 	buf_u8(out, '"');
 }
 
-/* The group of the path. */
-static bool group_of(struct http_req *r, uint64_t *group)
+/* Parses the group ID in the path. Returns false after responding with 404. */
+static bool parse_group_id(struct http_req *r, uint64_t *group)
 {
 	if (rest_id(r->param, group) && chat_is(*group))
 		return true;
@@ -43,9 +44,9 @@ static bool group_of(struct http_req *r, uint64_t *group)
 	return false;
 }
 
-/* ---- changes in ------------------------------------------------------------------- */
+/* ---- submitting changes ------------------------------------------------------------------ */
 
-static void changed(struct route_call *c, int err, const struct result *res)
+static void on_change_applied(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
@@ -67,8 +68,8 @@ static void changed(struct route_call *c, int err, const struct result *res)
 	}
 }
 
-/* The actor's newest list has the key by which its signature is judged. */
-static void list_seen(struct route_call *c, int err, const struct result *res)
+/* The caller's newest device list contains the key that verifies the change. */
+static void on_device_list_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	struct chat_change ch = { .seen = r->from, .bytes = r->keep.data, .len = r->keep.len };
@@ -88,41 +89,40 @@ static void list_seen(struct route_call *c, int err, const struct result *res)
 	if (!res->status && p && !devlist_decode(&l, p, n, &e))
 		d = devlist_device(&l, r->claims.device);
 	if (!d) {
-		http_problem(r, 422, "signature", "Signature does not hold",
-			     "the device is on no signed list of its account");
+		http_problem(r, 422, "signature", "The signature is invalid",
+			     "the device is not in the signed device list of its account");
 		return;
 	}
 	ch.key = d->identity;
 	chat_change_cmd(&cmd, r->account, r->claims.device, &ch, &b);
-	rest_propose(r, CMD_GROUP, r->account, r->claims.device, &b, changed);
+	rest_propose(r, CMD_GROUP, r->account, r->claims.device, &b, on_change_applied);
 	buf_release(&b);
 }
 
-static void target_seen(struct route_call *c, int err, const struct result *res);
+static void on_target_checked(struct route_call *c, int err, const struct result *res);
 
-/* Nobody is put into a group by one whom he has blocked.  Each target's shard is asked,
- * one behind the other; r->limit: the next one. */
-static void targets_ask(struct http_req *r)
+/* An account cannot be added to a group by an account that it has blocked. Checks the target at
+ * r->index and, after the last target, loads the caller's device list. */
+static void check_next_target(struct http_req *r)
 {
 	uint8_t list[KEYS_QUERY_LEN], key[9] = { CONTACT_ASK_ADD };
-	uint64_t who = __builtin_bswap64(r->claims.account);
 	struct groupchange gc;
 	struct err e;
 
 	AZ(groupchange_decode(&gc, r->keep.data, r->keep.len, &e));
-	if ((gc.action == GROUPCHANGE_CREATE || gc.action == GROUPCHANGE_ADD) && r->limit < gc.n) {
-		memcpy(key + 1, &who, 8);
-		r->to = gc.targets[r->limit++];
-		rest_query(r, QUERY_CONTACT, r->to, 0, key, sizeof key, target_seen);
+	if ((gc.action == GROUPCHANGE_CREATE || gc.action == GROUPCHANGE_ADD) && r->index < gc.n) {
+		put_be64(key + 1, r->claims.account);
+		r->to = gc.targets[r->index++];
+		rest_query(r, QUERY_CONTACT, r->to, 0, key, sizeof key, on_target_checked);
 		return;
 	}
 	keys_query(list, KEYS_Q_LISTS, 0);
 	rest_query(r, QUERY_KEYS, r->claims.account, r->claims.device, list, sizeof list,
-		   list_seen);
+		   on_device_list_loaded);
 }
 
-/* Who blocks looks like an account that is not there. */
-static void target_seen(struct route_call *c, int err, const struct result *res)
+/* A block is reported as an unknown account, so that it is not revealed. */
+static void on_target_checked(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
@@ -132,25 +132,25 @@ static void target_seen(struct route_call *c, int err, const struct result *res)
 		http_problem_extended(r, ST_UNKNOWN_RECIPIENT, "\"account\":\"%016" PRIx64 "\"",
 				      r->to);
 	else
-		targets_ask(r);
+		check_next_target(r);
 }
 
-/* A list may still name a device that was removed. */
-static void change_own(struct route_call *c, int err, const struct result *res)
+/* The device is checked separately, because the list may still contain a removed device. */
+static void on_change_authorized(struct route_call *c, int err, const struct result *res)
 {
 	if (rest_is_own(c->arg, err, res))
-		targets_ask(c->arg);
+		check_next_target(c->arg);
 }
 
-/* group 0: a create, which says its own. */
-static void take_change(struct http_req *r, uint64_t group)
+/* `group` is 0 when creating a group, whose ID is then taken from the change. */
+static void submit_change(struct http_req *r, uint64_t group)
 {
 	struct groupchange gc;
 	const char *text;
 	struct err e;
 	json_t *in;
 
-	if (!rest_limit(r, &changes, &r->claims.account, 8))
+	if (!rest_limit(r, &change_limit, &r->claims.account, 8))
 		return;
 	in = rest_body(r);
 	if (!in)
@@ -158,70 +158,72 @@ static void take_change(struct http_req *r, uint64_t group)
 	text = rest_text(r, in, "change", 2 * GROUPCHANGE_BYTES_MAX, true);
 	r->from = (uint64_t)json_integer_value(json_object_get(in, "seen"));
 	if (!text) {
-		/* answered */
+		/* The error response has been sent. */
 	} else if (!base64url_get(&r->keep, text, strlen(text)) ||
 		   groupchange_decode(&gc, r->keep.data, r->keep.len, &e) || r->from > WIRE_U_MAX) {
-		rest_bad(r, "change is a signed group change in base64url, seen a number");
+		rest_bad(r, "change must be a signed group change in base64url, and seen a "
+			    "non-negative integer");
 	} else if (gc.actor != r->claims.account || gc.device != r->claims.device) {
 		http_problem_status(r, ST_FORBIDDEN);
 	} else if (group ? gc.group != group : gc.action != GROUPCHANGE_CREATE) {
-		rest_bad(r, "the change is for another path");
+		rest_bad(r, "the change does not match the group or action of the request path");
 	} else {
 		r->account = gc.group;
-		rest_own(r, change_own);
+		rest_own(r, on_change_authorized);
 	}
 	json_decref(in);
 }
 
 static void post_group(struct http_req *r)
 {
-	take_change(r, 0);
+	submit_change(r, 0);
 }
 
 static void post_change(struct http_req *r)
 {
 	uint64_t group;
 
-	if (group_of(r, &group))
-		take_change(r, group);
+	if (parse_group_id(r, &group))
+		submit_change(r, group);
 }
 
-/* ---- the state -------------------------------------------------------------------- */
+/* ---- group state ------------------------------------------------------------------------- */
 
-struct question {
-	enum chat_question what;
+struct read_op {
+	enum chat_question kind;
 	route_cb *cb;
 };
 
-/* The group's home knows accounts, not their devices: whether this one was removed is
- * asked at its own. */
-static void ask_own(struct route_call *c, int err, const struct result *res)
+/* The group's shard does not track devices, so the account's shard has checked the device
+ * first. */
+static void on_read_authorized(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct question *q = r->aside;
+	const struct read_op *q = r->aside;
 
 	if (!rest_is_own(r, err, res))
 		return;
 	c = rest_call(r, r->account, q->cb);
 	if (!c)
 		return;
-	chat_query(&c->query, q->what, r->account, r->claims.account);
+	chat_query(&c->query, q->kind, r->account, r->claims.account);
 	c->query.from = r->from;
 	c->query.limit = r->limit;
 	route_query(r->env->route, c);
 }
 
-static void ask(struct http_req *r, const struct question *q, uint64_t from, uint32_t limit)
+static void read_group(struct http_req *r, const struct read_op *q, uint64_t from,
+		       uint32_t limit)
 {
-	if (!group_of(r, &r->account))
+	if (!parse_group_id(r, &r->account))
 		return;
-	r->aside = (void *)(uintptr_t)q; /* static: no drop */
+	r->aside = (void *)(uintptr_t)q; /* static, so it needs no cleanup */
 	r->from = from;
 	r->limit = limit;
-	rest_own(r, ask_own);
+	rest_own(r, on_read_authorized);
 }
 
-static void state_seen(struct route_call *c, int err, const struct result *res)
+static void on_state_loaded(struct route_call *c, int err, const struct result *res)
 {
 	static const char *const roles[] = { "", "member", "admin", "owner" };
 	struct http_req *r = c->arg;
@@ -239,9 +241,9 @@ static void state_seen(struct route_call *c, int err, const struct result *res)
 		   "{\"group\":\"%016" PRIx64 "\",\"gepoch\":%u,\"rules\":%u,"
 		   "\"timer\":%u,",
 		   gs.group, gs.epoch, gs.rules, gs.timer);
-	put_text(&r->reply, "hash", gs.hash, sizeof gs.hash);
+	put_bytes_field(&r->reply, "hash", gs.hash, sizeof gs.hash);
 	buf_u8(&r->reply, ',');
-	put_text(&r->reply, "title", gs.title, gs.title_len);
+	put_bytes_field(&r->reply, "title", gs.title, gs.title_len);
 	buf_puts(&r->reply, ",\"members\":[");
 	for (i = 0; i < gs.n; i++)
 		buf_printf(&r->reply, "%s{\"account\":\"%016" PRIx64 "\",\"role\":\"%s\"%s}",
@@ -253,14 +255,14 @@ static void state_seen(struct route_call *c, int err, const struct result *res)
 
 static void get_group(struct http_req *r)
 {
-	static const struct question q = { CHAT_STATE, state_seen };
+	static const struct read_op q = { CHAT_STATE, on_state_loaded };
 
-	ask(r, &q, 0, 0);
+	read_group(r, &q, 0, 0);
 }
 
-/* ---- its changes ------------------------------------------------------------------ */
+/* ---- change history ---------------------------------------------------------------------- */
 
-static void changes_seen(struct route_call *c, int err, const struct result *res)
+static void on_changes_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	struct cursor in;
@@ -290,21 +292,21 @@ static void changes_seen(struct route_call *c, int err, const struct result *res
 
 static void get_changes(struct http_req *r)
 {
-	static const struct question q = { CHAT_CHANGES, changes_seen };
+	static const struct read_op q = { CHAT_CHANGES, on_changes_loaded };
 	uint64_t from = 1, limit = 100;
-	bool bad = false;
+	bool invalid = false;
 
-	http_arg_u64(r, "from", UINT32_MAX, &from, &bad);
-	http_arg_u64(r, "limit", QUERY_LIMIT_MAX, &limit, &bad);
-	if (bad || !from || !limit)
-		rest_bad(r, "from is a gepoch, limit 1 to 500");
+	http_arg_u64(r, "from", UINT32_MAX, &from, &invalid);
+	http_arg_u64(r, "limit", QUERY_LIMIT_MAX, &limit, &invalid);
+	if (invalid || !from || !limit)
+		rest_bad(r, "from must be a positive group epoch, and limit must be 1 to 500");
 	else
-		ask(r, &q, from, (uint32_t)limit);
+		read_group(r, &q, from, (uint32_t)limit);
 }
 
-/* ---- behind a pointer --------------------------------------------------------------- */
+/* ---- messages by offset ------------------------------------------------------------------ */
 
-static void record_seen(struct route_call *c, int err, const struct result *res)
+static void on_record_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	struct buf keys = BUF_INIT;
@@ -327,14 +329,14 @@ static void record_seen(struct route_call *c, int err, const struct result *res)
 
 static void get_record(struct http_req *r)
 {
-	static const struct question q = { CHAT_RECORD, record_seen };
+	static const struct read_op q = { CHAT_RECORD, on_record_loaded };
 	uint64_t offset = 0;
-	bool bad = false;
+	bool invalid = false;
 
-	if (!http_arg_u64(r, "offset", WIRE_U_MAX, &offset, &bad) || bad)
-		rest_bad(r, "offset is that of a pointer");
+	if (!http_arg_u64(r, "offset", WIRE_U_MAX, &offset, &invalid) || invalid)
+		rest_bad(r, "offset must be the log offset from a pointer record");
 	else
-		ask(r, &q, offset, 0);
+		read_group(r, &q, offset, 0);
 }
 
 static const struct http_route routes[] = {

@@ -1,11 +1,10 @@
-/* Pictures that everybody may see: of an account, a group, a bot.
+/* Routes for public images, such as the avatars of accounts and groups.
  *
- *	POST /v1/pictures         a picture -> {id, width, height, blurhash, thumbnail}
- *	GET  /v1/pictures/{id}    without a token; download.c
+ *   POST /v1/pictures        Uploads an image; returns {id, width, height, blurhash, thumbnail}.
+ *   GET  /v1/pictures/{id}   Downloads it, without a token (download.c).
  *
- * What comes is never kept.  A process that can do nothing else decodes it and makes it
- * anew (media/image.h); that is an object like any other (media.c), but for its id,
- * which says that it was made here. */
+ * The uploaded bytes are never stored. A sandboxed process transcodes them (media/image.h), and
+ * the result is stored as a media object whose ID marks it as public. */
 #include "base/alloc.h"
 #include "base/logf.h"
 #include "media/image.h"
@@ -16,44 +15,45 @@
 #include <stdlib.h>
 #include <strings.h>
 
-#define PICTURE_BODY (16u << 20)
-#define EDGE 1024 /* pixels of the longer side */
+#define IMAGE_BODY_MAX (16u << 20)
+#define EDGE_MAX 1024 /* maximum length of the longer side, in pixels */
 
-static const struct limit pictures = { "pictures", 10, 60000 };
+static const struct limit upload_limit = { "pictures", 10, 60000 };
 
-struct taking {
-	struct picture p;
+struct image_upload {
+	struct picture job;
 	struct buf in;
 };
 
-static void let_go(struct http_req *r)
+static void free_upload(struct http_req *r)
 {
-	struct taking *x = r->aside;
+	struct image_upload *upload = r->aside;
 
-	picture_cancel(&x->p);
-	buf_release(&x->in);
-	free(x);
+	picture_cancel(&upload->job);
+	buf_release(&upload->in);
+	free(upload);
 }
 
-static void refuse(struct http_req *r, int status, const struct err *e)
+static void reject_image(struct http_req *r, int status, const struct err *e)
 {
 	switch (status) {
 	case ERR_TOO_LARGE:
-		http_problem(r, 413, "too-large", "The picture is too large", e->msg);
+		http_problem(r, 413, "too-large", "The image is too large", e->msg);
 		break;
 	case ERR_INVALID:
 	case ERR_FORMAT:
-	case ERR_DAMAGED: /* it crashed its decoder, and nothing else */
+	case ERR_DAMAGED: /* the decoder process crashed */
 	case ERR_TIMEOUT:
-		http_problem(r, 422, "picture", "No picture that is taken", e->msg);
+		http_problem(r, 422, "picture", "The image is invalid or has an unsupported format",
+			     e->msg);
 		break;
 	default:
-		log_event(LOG_WARN, "image_failed", "why=%s", log_quote(e->msg));
-		http_problem(r, 503, "busy", "Too much is under way", NULL);
+		log_event(LOG_WARN, "image_failed", "reason=%s", log_quote(e->msg));
+		http_problem(r, 503, "busy", "The server is busy", NULL);
 	}
 }
 
-static void made(struct picture *p, int status, const struct err *e)
+static void on_transcoded(struct picture *p, int status, const struct err *e)
 {
 	struct http_req *r = p->arg;
 	const char *key = http_field(r, "Idempotency-Key");
@@ -61,11 +61,12 @@ static void made(struct picture *p, int status, const struct err *e)
 	char name[MEDIA_NAME];
 
 	if (status) {
-		refuse(r, status, e);
+		reject_image(r, status, e);
 		return;
 	}
 	if (!p->len) { /* the image may have taken over the decoder process */
-		refuse(r, ERR_DAMAGED, &(struct err){ .msg = "the decoder returned no image" });
+		reject_image(r, ERR_DAMAGED,
+			     &(struct err){ .msg = "the decoder returned no image" });
 		return;
 	}
 	if (key) {
@@ -86,63 +87,66 @@ static void made(struct picture *p, int status, const struct err *e)
 	rest_keep(r, id, p->bytes, p->len);
 }
 
-static size_t part(struct http_req *r, const void *bytes, size_t n)
+static size_t on_body_data(struct http_req *r, const void *bytes, size_t n)
 {
-	struct taking *x = r->aside;
+	struct image_upload *upload = r->aside;
 
-	buf_put(&x->in, bytes, n); /* r->length at most */
+	buf_put(&upload->in, bytes, n); /* bounded by Content-Length */
 	return n;
 }
 
-static void end(struct http_req *r)
+static void on_body_end(struct http_req *r)
 {
 	struct media_api *api = r->state;
-	struct taking *x = r->aside;
+	struct image_upload *upload = r->aside;
 
-	x->p.in = x->in.data;
-	x->p.in_len = x->in.len;
-	if (picture_run(api->children, &x->p))
-		http_problem(r, 503, "busy", "Too much is under way", NULL);
+	upload->job.in = upload->in.data;
+	upload->job.in_len = upload->in.len;
+	if (picture_run(api->children, &upload->job))
+		http_problem(r, 503, "busy", "The server is busy", NULL);
 }
 
-static void post_picture(struct http_req *r)
+static void post_image(struct http_req *r)
 {
 	struct media_api *api = r->state;
 	const char *type = http_field(r, "Content-Type"), *key;
-	struct taking *x;
+	struct image_upload *upload;
 
 	if (!rest_key(r, &key))
 		return;
 	if (!api->service)
 		rest_no_media(r);
 	else if (!picture_there())
-		http_problem(r, 404, "no-pictures", "This server has no quipu-image", NULL);
+		http_problem(r, 404, "no-pictures",
+			     "Image uploads are disabled: quipu-image is not installed", NULL);
 	else if (!type || strncasecmp(type, "image/", 6) != 0)
-		http_problem(r, 415, "media-type", "A picture is image/...", NULL);
-	else if (!r->length || r->length > PICTURE_BODY)
-		http_problem(r, 413, "too-large", "A picture has 1 byte to 16 MiB", NULL);
+		http_problem(r, 415, "media-type", "The Content-Type must be an image type", NULL);
+	else if (!r->length || r->length > IMAGE_BODY_MAX)
+		http_problem(r, 413, "too-large", "The image must be between 1 byte and 16 MiB",
+			     NULL);
 	else if (!depot_has_room(api->service))
 		http_problem_status(r, ST_DISK_FULL);
-	if (r->status || !http_reserve_body(r) || !rest_limit(r, &pictures, &r->claims.account, 8))
+	if (r->status || !http_reserve_body(r) ||
+	    !rest_limit(r, &upload_limit, &r->claims.account, 8))
 		return;
-	x = xcalloc(1, sizeof *x);
-	x->p = (struct picture){ .fd = -1,
-				 .type = type,
-				 .format = "webp",
-				 .edge = EDGE,
-				 .thumb = true,
-				 .still = true,
-				 .locked = true,
-				 .owner = r->claims.account,
-				 .done = made,
-				 .arg = r };
-	r->aside = x;
-	r->drop = let_go;
-	http_body(r, part, end);
+	upload = xcalloc(1, sizeof *upload);
+	upload->job = (struct picture){ .fd = -1,
+					.type = type,
+					.format = "webp",
+					.edge = EDGE_MAX,
+					.thumb = true,
+					.still = true,
+					.locked = true,
+					.owner = r->claims.account,
+					.done = on_transcoded,
+					.arg = r };
+	r->aside = upload;
+	r->drop = free_upload;
+	http_body(r, on_body_data, on_body_end);
 }
 
 static const struct http_route routes[] = {
-	{ "POST", "/v1/pictures", post_picture, true, HTTP_STREAM },
+	{ "POST", "/v1/pictures", post_image, true, HTTP_STREAM },
 	{ "GET", "/v1/pictures/{}", rest_shown, false, false },
 	{ NULL, NULL, NULL, false, false },
 };

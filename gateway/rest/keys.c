@@ -1,13 +1,13 @@
-/* Prekeys, and whose device list has changed (e2ee.md 12).  Lists, prekeys and bundles are
- * the bytes of base/proto/devlist.h and base/proto/prekey.h in base64url.
+/* Routes for prekeys and for the device lists of other accounts. Lists, prekeys and bundles use
+ * the binary formats of base/proto/devlist.h and base/proto/prekey.h, encoded as base64url.
  *
- *   PUT    /v1/keys                   {keys}: prekeys of this device -> how many are left
- *   GET    /v1/keys/count             the same
- *   POST   /v1/keys/check             {contacts}: whose list is another by now?
- *   GET    /v1/keys/{account}?from    lists from an epoch on, bundles of signed keys
- *   POST   /v1/keys/{account}/take    bundles with one-time keys, each given once
+ *   PUT  /v1/keys                  Publishes this device's prekeys and returns their counts.
+ *   GET  /v1/keys/count            Returns the counts.
+ *   POST /v1/keys/check            Returns the contacts whose device list has changed.
+ *   GET  /v1/keys/{account}?from   Returns device lists from an epoch on, and signed prekeys.
+ *   POST /v1/keys/{account}/take   Claims bundles with one-time prekeys.
  *
- * An account without a list answers like one that is not there. */
+ * An account without a device list is reported as unknown. */
 #include "base/assert.h"
 #include "base/codec/base64.h"
 #include "base/crypto/hash.h"
@@ -24,22 +24,23 @@
 #define CHECK_MAX 1000
 #define SUITES (1u << PREKEY_SUITE_CLASSIC | 1u << PREKEY_SUITE_HYBRID)
 
-static void ask(struct http_req *r, uint64_t account, uint8_t what, uint32_t arg, route_cb *cb)
+static void query_keys(struct http_req *r, uint64_t account, uint8_t kind, uint32_t arg,
+		       route_cb *cb)
 {
 	uint8_t key[KEYS_QUERY_LEN];
 
-	keys_query(key, what, arg);
+	keys_query(key, kind, arg);
 	rest_query(r, QUERY_KEYS, account, r->claims.device, key, sizeof key, cb);
 }
 
-static void done(struct http_req *r)
+static void reply_json(struct http_req *r)
 {
 	http_reply(r, 200, "application/json");
 }
 
-/* ---- own prekeys ---------------------------------------------------------------------- */
+/* ---- publishing prekeys ------------------------------------------------------------------ */
 
-static void counts_put(struct http_req *r, const struct result *res)
+static void reply_with_counts(struct http_req *r, const struct result *res)
 {
 	struct keys_counts k;
 
@@ -51,19 +52,20 @@ static void counts_put(struct http_req *r, const struct result *res)
 		   "{\"onetime\":%u,\"kem\":%u,\"onetime_id\":%u,\"kem_id\":%u,"
 		   "\"signed\":{\"1\":%u,\"2\":%u},\"last_resort\":%u}",
 		   k.one, k.kem, k.one_id, k.kem_id, k.classic, k.hybrid, k.last);
-	done(r);
+	reply_json(r);
 }
 
-static void counts_came(struct route_call *c, int err, const struct result *res)
+static void on_counts_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	if (rest_done(r, err, res))
-		counts_put(r, res);
+		reply_with_counts(r, res);
 }
 
-/* The newest list has the identity by which the signatures must hold. */
-static void identity_came(struct route_call *rc, int err, const struct result *res)
+/* Verifies the prekeys against the device's identity key in the newest list, then proposes
+ * them. */
+static void on_identity_loaded(struct route_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	const struct devlist_device *d = NULL;
@@ -101,101 +103,101 @@ static void identity_came(struct route_call *rc, int err, const struct result *r
 	keys_publish_put(&out, &p);
 	buf_release(&r->keep);
 	r->keep = out;
-	rest_propose(r, CMD_KEYS, r->claims.account, r->claims.device, &r->keep, counts_came);
+	rest_propose(r, CMD_KEYS, r->claims.account, r->claims.device, &r->keep, on_counts_loaded);
 }
 
-static void prekeys_own(struct route_call *c, int err, const struct result *res)
+static void on_publish_authorized(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	if (rest_is_own(r, err, res))
-		ask(r, r->claims.account, KEYS_Q_LISTS, 0, identity_came);
+		query_keys(r, r->claims.account, KEYS_Q_LISTS, 0, on_identity_loaded);
 }
 
 static void put_keys(struct http_req *r)
 {
 	static const struct limit limit = { "prekeys", 20, 60000 };
-	uint64_t who[] = { r->claims.account, r->claims.device };
+	uint64_t device_key[] = { r->claims.account, r->claims.device };
 	json_t *o = rest_body(r);
 	struct prekeys k;
 	struct err e = { 0 };
-	bool good;
+	bool valid;
 
 	if (!o)
 		return;
-	good = rest_bytes(r, o, "keys");
+	valid = rest_bytes(r, o, "keys");
 	json_decref(o);
-	if (!good)
+	if (!valid)
 		return;
 	if (prekeys_decode(&k, r->keep.data, r->keep.len, &e))
 		rest_bad(r, e.msg);
-	else if (rest_limit(r, &limit, who, sizeof who))
-		rest_own(r, prekeys_own);
+	else if (rest_limit(r, &limit, device_key, sizeof device_key))
+		rest_own(r, on_publish_authorized);
 }
 
-static void count_own(struct route_call *c, int err, const struct result *res)
+static void on_count_authorized(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	if (rest_is_own(r, err, res))
-		ask(r, r->claims.account, KEYS_Q_COUNT, 0, counts_came);
+		query_keys(r, r->claims.account, KEYS_Q_COUNT, 0, on_counts_loaded);
 }
 
 static void get_count(struct http_req *r)
 {
-	rest_own(r, count_own);
+	rest_own(r, on_count_authorized);
 }
 
-/* ---- lists of many contacts --------------------------------------------------------------- */
+/* ---- checking for changed device lists --------------------------------------------------- */
 
-/* In r->keep, sorted, so that those of a shard are asked for together. */
-struct contact {
+/* r->saved holds an array of these, sorted by shard so that queries can be batched. */
+struct list_check {
 	uint32_t shard;
 	uint8_t known[KEYS_KNOWN_LEN];
 };
 
-static int by_shard(const void *a, const void *b)
+static int compare_shards(const void *a, const void *b)
 {
-	const struct contact *x = a, *y = b;
+	const struct list_check *x = a, *y = b;
 
 	return x->shard < y->shard ? -1 : x->shard > y->shard;
 }
 
-static void check_next(struct http_req *r);
+static void check_next_batch(struct http_req *r);
 
-static void check_came(struct route_call *rc, int err, const struct result *res)
+static void on_batch_checked(struct route_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	struct cursor c;
 
-	if (!rest_done(r, err, res)) /* what was found so far is no answer */
+	if (!rest_done(r, err, res)) /* an error replaces the partial response */
 		return;
 	c = cursor_of(res->records, res->records_len);
 	while (cursor_left(&c) >= KEYS_CHANGED_LEN) {
 		const uint8_t *p = cursor_bytes(&c, KEYS_CHANGED_LEN);
 
 		buf_printf(&r->reply, "%s{\"account\":\"%016" PRIx64 "\",\"epoch\":%u",
-			   r->back ? "," : "", get_u64(p), get_u32(p + 8));
+			   r->index ? "," : "", get_u64(p), get_u32(p + 8));
 		if (get_u32(p + 8)) {
 			buf_puts(&r->reply, ",\"hash\":");
 			rest_put_bytes(r, p + 12, SHA256_LEN);
 		}
 		buf_u8(&r->reply, '}');
-		r->back = true;
+		r->index++;
 	}
-	check_next(r);
+	check_next_batch(r);
 }
 
-/* r->from: contacts that were asked for. */
-static void check_next(struct http_req *r)
+/* Queries the next batch of contacts, starting at index r->from. */
+static void check_next_batch(struct http_req *r)
 {
-	const struct contact *all = (const void *)r->keep.data, *first = all + r->from;
+	const struct list_check *all = (const void *)r->keep.data, *first = all + r->from;
 	uint8_t key[1 + KEYS_CHECK_MAX * KEYS_KNOWN_LEN];
 	size_t n = r->keep.len / sizeof *all, len = 1;
 
 	if (r->from == n) {
 		buf_puts(&r->reply, "]}");
-		done(r);
+		reply_json(r);
 		return;
 	}
 	key[0] = KEYS_Q_CHECK;
@@ -203,74 +205,77 @@ static void check_next(struct http_req *r)
 		memcpy(key + len, all[r->from++].known, KEYS_KNOWN_LEN);
 		len += KEYS_KNOWN_LEN;
 	}
-	rest_query(r, QUERY_KEYS, get_u64(first->known), 0, key, len, check_came);
+	rest_query(r, QUERY_KEYS, get_u64(first->known), 0, key, len, on_batch_checked);
 }
 
-static void check_own(struct route_call *c, int err, const struct result *res)
+static void on_check_authorized(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	if (!rest_is_own(r, err, res))
 		return;
 	buf_puts(&r->reply, "{\"changed\":[");
-	check_next(r);
+	check_next_batch(r);
 }
 
-/* {"contacts": {"4f0c9a1be2d37715": "hash", ...}} */
-static const char *contacts_get(struct http_req *r, json_t *all)
+/* Parses an object that maps account IDs to list hashes into r->saved. Returns NULL, or an
+ * error message. */
+static const char *parse_contacts(struct http_req *r, json_t *all)
 {
 	struct buf hash = BUF_INIT;
 	const char *name;
 	json_t *v;
 
 	if (!json_is_object(all) || json_object_size(all) > CHECK_MAX)
-		return "contacts are at most 1000 accounts with their lists' hashes";
+		return "contacts must be an object with at most 1000 accounts";
 	json_object_foreach(all, name, v) {
-		struct contact c = { 0 };
+		struct list_check c = { 0 };
 		uint64_t id;
-		bool good;
+		bool valid;
 
 		buf_clear(&hash);
-		good = rest_id(name, &id) && json_is_string(v) &&
-		       base64url_get(&hash, json_string_value(v), json_string_length(v)) &&
-		       hash.len == SHA256_LEN;
-		if (good) {
+		valid = rest_id(name, &id) && json_is_string(v) &&
+			base64url_get(&hash, json_string_value(v), json_string_length(v)) &&
+			hash.len == SHA256_LEN;
+		if (valid) {
 			c.shard = node_shard_of(r->env->route->node, id);
 			put_u64(c.known, id);
 			memcpy(c.known + 8, hash.data, KEYS_KNOWN_LEN - 8);
 			buf_put(&r->keep, &c, sizeof c);
 		}
-		if (!good) {
+		if (!valid) {
 			buf_release(&hash);
-			return "a contact is 16 hex digits, its hash 32 bytes in base64url";
+			return "contacts must map account IDs of 16 hex digits to 32-byte "
+			       "hashes in base64url";
 		}
 	}
 	buf_release(&hash);
 	if (r->keep.len)
-		qsort(r->keep.data, r->keep.len / sizeof(struct contact), sizeof(struct contact),
-		      by_shard);
+		qsort(r->keep.data, r->keep.len / sizeof(struct list_check),
+		      sizeof(struct list_check), compare_shards);
 	return NULL;
 }
 
 static void post_check(struct http_req *r)
 {
 	json_t *o = rest_body(r);
-	const char *wrong;
+	const char *error;
 
 	if (!o)
 		return;
-	wrong = contacts_get(r, json_object_get(o, "contacts"));
+	error = parse_contacts(r, json_object_get(o, "contacts"));
 	json_decref(o);
-	if (wrong)
-		rest_bad(r, wrong);
+	if (error)
+		rest_bad(r, error);
 	else
-		rest_own(r, check_own);
+		rest_own(r, on_check_authorized);
 }
 
-/* ---- keys of others ------------------------------------------------------------------------- */
+/* ---- fetching the keys of other accounts ------------------------------------------------- */
 
-/* Members `epoch`, `bundles` and, where some have no key to give, `empty`. */
-static void bundles_put(struct http_req *r, const struct result *res)
+/* Completes the response with `epoch`, `bundles` and `empty`, which lists the devices that have
+ * no prekeys. */
+static void reply_with_bundles(struct http_req *r, const struct result *res)
 {
 	struct keys_bundles b;
 	const char *comma = "";
@@ -297,18 +302,18 @@ static void bundles_put(struct http_req *r, const struct result *res)
 		comma = ",";
 	}
 	buf_puts(&r->reply, "]}");
-	done(r);
+	reply_json(r);
 }
 
-static void bundles_came(struct route_call *c, int err, const struct result *res)
+static void on_bundles_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	if (rest_done(r, err, res))
-		bundles_put(r, res);
+		reply_with_bundles(r, res);
 }
 
-static void lists_came(struct route_call *rc, int err, const struct result *res)
+static void on_lists_loaded(struct route_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	const char *comma = "";
@@ -331,31 +336,31 @@ static void lists_came(struct route_call *rc, int err, const struct result *res)
 	buf_puts(&r->reply, "],");
 	if (res->next <= res->epoch)
 		buf_printf(&r->reply, "\"next\":%" PRIu64 ",", res->next);
-	ask(r, r->account, KEYS_Q_BUNDLES, SUITES, bundles_came);
+	query_keys(r, r->account, KEYS_Q_BUNDLES, SUITES, on_bundles_loaded);
 }
 
-static void lists_own(struct route_call *c, int err, const struct result *res)
+static void on_lists_authorized(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	if (rest_is_own(r, err, res))
-		ask(r, r->account, KEYS_Q_LISTS, (uint32_t)r->from, lists_came);
+		query_keys(r, r->account, KEYS_Q_LISTS, (uint32_t)r->from, on_lists_loaded);
 }
 
 static void get_keys(struct http_req *r)
 {
-	bool wrong = false;
+	bool invalid = false;
 
-	http_arg_u64(r, "from", UINT32_MAX, &r->from, &wrong);
+	http_arg_u64(r, "from", UINT32_MAX, &r->from, &invalid);
 	if (!rest_id(r->param, &r->account))
-		rest_bad(r, "an account is 16 hex digits, not 0");
-	else if (wrong)
-		rest_bad(r, "from is the epoch of a list");
+		rest_bad(r, "the account ID must be 16 hex digits and nonzero");
+	else if (invalid)
+		rest_bad(r, "from must be a device list epoch");
 	else
-		rest_own(r, lists_own);
+		rest_own(r, on_lists_authorized);
 }
 
-static void count_taken(const struct result *res)
+static void count_claimed(const struct result *res)
 {
 	struct prekey_bundle b;
 	struct keys_bundles all;
@@ -373,69 +378,73 @@ static void count_taken(const struct result *res)
 	}
 }
 
-static void taken(struct route_call *c, int err, const struct result *res)
+static void on_claimed(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	if (!rest_done(r, err, res))
 		return;
-	count_taken(res);
+	count_claimed(res);
 	buf_u8(&r->reply, '{');
-	bundles_put(r, res);
+	reply_with_bundles(r, res);
 }
 
-static void take_own(struct route_call *c, int err, const struct result *res)
+static void on_claim_authorized(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	if (rest_is_own(r, err, res))
-		rest_propose(r, CMD_KEYS, r->account, r->claims.device, &r->keep, taken);
+		rest_propose(r, CMD_KEYS, r->account, r->claims.device, &r->keep, on_claimed);
 }
 
-/* {"devices": [1, 3], "suites": [2]}, both left out for all. */
-static const char *take_form(struct keys_take *t, json_t *o)
+/* Parses {"devices": [1, 3], "suites": [2]}, where a missing field means all. Returns NULL, or
+ * an error message. */
+static const char *parse_claim(struct keys_take *t, json_t *o)
 {
 	json_t *devices = json_object_get(o, "devices"), *suites = json_object_get(o, "suites"), *v;
 	size_t i;
 
 	if ((devices && !json_is_array(devices)) || json_array_size(devices) > DEVICES_MAX)
-		return "devices are at most 6 numbers";
+		return "devices must be an array of at most 6 device IDs";
 	json_array_foreach(devices, i, v) {
 		json_int_t d = json_integer_value(v);
 
 		if (d <= (i ? t->devices[i - 1] : 0) || d > UINT32_MAX)
-			return "devices are numbers, ascending";
+			return "devices must be positive integers in ascending order";
 		t->devices[t->n++] = (uint32_t)d;
 	}
 	t->suites = suites ? 0 : SUITES;
 	json_array_foreach(suites, i, v) {
 		json_int_t s = json_integer_value(v);
 
-		if (s > 0 && s < 8) /* of those to come nothing is known here */
+		if (s > 0 && s < 8) /* ignore future suites that do not fit the mask */
 			t->suites |= (uint8_t)(1u << s);
 	}
-	return t->suites ? NULL : "suites are those that the device speaks: 1, 2";
+	return t->suites ? NULL :
+			   "suites must list the cipher suites that the device supports (1, 2)";
 }
 
-/* What makes two takes the same one.  Without a key the gateway's own tries are. */
-static void take_token(struct http_req *r, struct keys_take *t, const char *key)
+/* Sets the token by which the shard recognizes a repeated claim. Without an Idempotency-Key, it
+ * covers only the gateway's own retries. */
+static void set_claim_token(struct http_req *r, struct keys_take *t, const char *key)
 {
-	uint8_t hash[SHA256_LEN], who[12];
-	struct hash_part parts[] = { { who, sizeof who }, { key, key ? strlen(key) : 0 } };
+	uint8_t hash[SHA256_LEN], device_key[12];
+	struct hash_part parts[] = { { device_key, sizeof device_key },
+				     { key, key ? strlen(key) : 0 } };
 
 	if (!key) {
 		rand_fill(r->env->io->rand, t->token, KEYS_TOKEN_LEN);
 		return;
 	}
-	put_u64(who, t->from);
-	put_u32(who + 8, t->from_device);
+	put_u64(device_key, t->from);
+	put_u32(device_key + 8, t->from_device);
 	sha256_parts(parts, 2, hash);
 	memcpy(t->token, hash, KEYS_TOKEN_LEN);
 }
 
-static void post_take(struct http_req *r)
+static void post_claim(struct http_req *r)
 {
-	const char *key, *wrong;
+	const char *key, *error;
 	const struct conf *conf = r->env->conf;
 	struct keys_take t = {
 		.from = r->claims.account,
@@ -448,7 +457,7 @@ static void post_take(struct http_req *r)
 	json_t *o;
 
 	if (!rest_id(r->param, &r->account)) {
-		rest_bad(r, "an account is 16 hex digits, not 0");
+		rest_bad(r, "the account ID must be 16 hex digits and nonzero");
 		return;
 	}
 	if (!rest_key(r, &key))
@@ -456,15 +465,15 @@ static void post_take(struct http_req *r)
 	o = rest_body(r);
 	if (!o)
 		return;
-	wrong = take_form(&t, o);
+	error = parse_claim(&t, o);
 	json_decref(o);
-	if (wrong) {
-		rest_bad(r, wrong);
+	if (error) {
+		rest_bad(r, error);
 		return;
 	}
-	take_token(r, &t, key);
+	set_claim_token(r, &t, key);
 	keys_take_put(&r->keep, &t);
-	rest_own(r, take_own);
+	rest_own(r, on_claim_authorized);
 }
 
 static const struct http_route routes[] = {
@@ -472,7 +481,7 @@ static const struct http_route routes[] = {
 	{ "GET", "/v1/keys/count", get_count, true, false },
 	{ "POST", "/v1/keys/check", post_check, true, HTTP_BODY_KEYS },
 	{ "GET", "/v1/keys/{}", get_keys, true, false },
-	{ "POST", "/v1/keys/{}/take", post_take, true, true },
+	{ "POST", "/v1/keys/{}/take", post_claim, true, true },
 	{ NULL, NULL, NULL, false, false },
 };
 

@@ -1,16 +1,17 @@
-/* A device more for an account, let in by one that it has.
+/* Routes that link a new device to an account, with the approval of an existing device.
  *
- *   POST /v1/devices/link {xwing, identity, auth_key, refresh}  the new device -> id
- *   GET  /v1/devices/link/{id}                     both: the keys; then what was sealed
- *   PUT  /v1/devices/link/{id} {sealed}            the device that is there -> device
+ *   POST /v1/devices/link        The new device posts {xwing, identity, auth_key, refresh} and
+ *                                receives the ID of its link request.
+ *   GET  /v1/devices/link/{id}   Returns the public keys and, after approval, `sealed`.
+ *   PUT  /v1/devices/link/{id}   The existing device approves with {sealed} and receives the new
+ *                                device's ID.
  *
- * The id goes from screen to camera, with a hash of the keys, and is known to nobody
- * else.  What is sealed is between the two.  The new device gets no token here: it has
- * its auth key and its first refresh token, whose hash it posted, and asks as any other
- * (tokens.c).
+ * The request ID is secret. It passes between the devices in a QR code, together with a hash of
+ * the keys. `sealed` is encrypted end to end. The new device then obtains an access token with
+ * the refresh token whose hash it posted (tokens.c).
  *
- * PUT without `sealed` only gives the new device its number, for who must name it in
- * what he seals; a later one seals. */
+ * A PUT without `sealed` only allocates the device ID, so that a second PUT can include the ID
+ * in the encrypted data. */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/bytes.h"
@@ -25,30 +26,30 @@
 
 #define XWING_LEN 1216
 #define WAIT_MAX_S 25
-#define LOOK_MS 500
+#define POLL_INTERVAL_MS 500
 
-static const struct limit offers = { "device-offers", 30, 10000 };
-static const struct limit looks = { "device-offers-read", 60, 1000 };
-static const struct limit links = { "device-links", 6, 120000 };
+static const struct limit request_limit = { "device-offers", 30, 10000 };
+static const struct limit poll_limit = { "device-offers-read", 60, 1000 };
+static const struct limit approval_limit = { "device-links", 6, 120000 };
 
-/* The offer's bytes. */
+/* Byte offsets in a stored link request. */
 enum {
-	O_XWING = 0,
-	O_IDENTITY = XWING_LEN,
-	O_AUTH = O_IDENTITY + 32,
-	O_REFRESH = O_AUTH + 32,
-	OFFER_LEN = O_REFRESH + 32
+	REQ_XWING = 0,
+	REQ_IDENTITY = XWING_LEN,
+	REQ_AUTH = REQ_IDENTITY + 32,
+	REQ_REFRESH = REQ_AUTH + 32,
+	REQ_LEN = REQ_REFRESH + 32
 };
-_Static_assert(OFFER_LEN <= AUTH_OFFER_MAX, "an offer fits");
+_Static_assert(REQ_LEN <= AUTH_OFFER_MAX, "the shard must be able to store a link request");
 
-static void put_text(struct buf *out, const char *name, const uint8_t *p, size_t n)
+static void put_bytes_field(struct buf *out, const char *name, const uint8_t *p, size_t n)
 {
 	buf_printf(out, "\"%s\":\"", name);
 	base64url_put(out, p, n);
 	buf_u8(out, '"');
 }
 
-static void auth(struct http_req *r, uint64_t account, const struct auth *a, route_cb *cb)
+static void propose_auth(struct http_req *r, uint64_t account, const struct auth *a, route_cb *cb)
 {
 	struct buf b = BUF_INIT;
 
@@ -57,22 +58,22 @@ static void auth(struct http_req *r, uint64_t account, const struct auth *a, rou
 	buf_release(&b);
 }
 
-static bool id_of(struct http_req *r, uint8_t id[16])
+static bool parse_link_id(struct http_req *r, uint8_t id[16])
 {
 	struct buf b = BUF_INIT;
-	bool good = base64url_get(&b, r->param, strlen(r->param)) && b.len == 16;
+	bool valid = base64url_get(&b, r->param, strlen(r->param)) && b.len == 16;
 
-	if (good)
+	if (valid)
 		memcpy(id, b.data, 16);
 	else
 		http_problem_status(r, ST_NOT_FOUND);
 	buf_release(&b);
-	return good;
+	return valid;
 }
 
 /* ---- the new device --------------------------------------------------------- */
 
-static void offered(struct route_call *c, int err, const struct result *res)
+static void on_request_stored(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
@@ -83,120 +84,120 @@ static void offered(struct route_call *c, int err, const struct result *res)
 		return;
 	}
 	buf_u8(&r->reply, '{');
-	put_text(&r->reply, "id", r->keep.data, 16);
+	put_bytes_field(&r->reply, "id", r->keep.data, 16);
 	buf_printf(&r->reply, ",\"expires_in\":%u}", AUTH_LINK_MS / 1000);
 	http_reply(r, 201, "application/json");
 }
 
 static void post_link(struct http_req *r)
 {
-	struct auth a = { .op = AUTH_OFFER, .bytes_len = OFFER_LEN };
-	uint8_t o[OFFER_LEN];
+	struct auth a = { .op = AUTH_OFFER, .bytes_len = REQ_LEN };
+	uint8_t o[REQ_LEN];
 	json_t *in;
 
-	if (!rest_limit_address(r, &offers))
+	if (!rest_limit_address(r, &request_limit))
 		return;
 	in = rest_body(r);
-	if (in && rest_fixed(r, in, "xwing", o + O_XWING, XWING_LEN) &&
-	    rest_fixed(r, in, "identity", o + O_IDENTITY, 32) &&
-	    rest_fixed(r, in, "auth_key", o + O_AUTH, 32) &&
-	    rest_fixed(r, in, "refresh", o + O_REFRESH, 32)) {
-		if (sign_public_ok(o + O_IDENTITY) && sign_public_ok(o + O_AUTH)) {
+	if (in && rest_fixed(r, in, "xwing", o + REQ_XWING, XWING_LEN) &&
+	    rest_fixed(r, in, "identity", o + REQ_IDENTITY, 32) &&
+	    rest_fixed(r, in, "auth_key", o + REQ_AUTH, 32) &&
+	    rest_fixed(r, in, "refresh", o + REQ_REFRESH, 32)) {
+		if (sign_public_ok(o + REQ_IDENTITY) && sign_public_ok(o + REQ_AUTH)) {
 			rand_fill(r->env->io->rand, a.id, 16);
 			buf_put(&r->keep, a.id, 16);
 			a.bytes = o;
-			auth(r, auth_home(a.id), &a, offered);
+			propose_auth(r, auth_home(a.id), &a, on_request_stored);
 		} else {
-			rest_bad(r, "identity and auth_key are Ed25519 keys");
+			rest_bad(r, "identity and auth_key must be valid Ed25519 public keys");
 		}
 	}
 	json_decref(in);
 }
 
-static void look(struct http_req *r);
+static void poll_request(struct http_req *r);
 
-static void link_seen(struct route_call *c, int err, const struct result *res)
+static void on_request_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	uint64_t wall_ms = http_wall_ms(r);
 	const uint8_t *p, *o;
-	size_t sealed;
+	size_t sealed_len;
 
 	if (!rest_came(r, err))
 		return;
-	if (res->status || res->records_len < AUTH_OFFER_ANSWER + OFFER_LEN ||
+	if (res->status || res->records_len < AUTH_OFFER_ANSWER + REQ_LEN ||
 	    get_u64(res->records + AL_EXPIRES) <= wall_ms) {
 		http_problem_status(r, ST_NOT_FOUND);
 		return;
 	}
 	p = res->records;
 	o = p + AUTH_OFFER_ANSWER;
-	sealed = res->records_len - AUTH_OFFER_ANSWER - OFFER_LEN;
-	if (!sealed && http_now_ms(r) < r->until_ms && !r->env->io->draining && !http_gone(r)) {
-		http_later(r, LOOK_MS, look);
+	sealed_len = res->records_len - AUTH_OFFER_ANSWER - REQ_LEN;
+	if (!sealed_len && http_now_ms(r) < r->until_ms && !r->env->io->draining && !http_gone(r)) {
+		http_later(r, POLL_INTERVAL_MS, poll_request);
 		return;
 	}
 	buf_u8(&r->reply, '{');
-	put_text(&r->reply, "xwing", o + O_XWING, XWING_LEN);
+	put_bytes_field(&r->reply, "xwing", o + REQ_XWING, XWING_LEN);
 	buf_u8(&r->reply, ',');
-	put_text(&r->reply, "identity", o + O_IDENTITY, 32);
+	put_bytes_field(&r->reply, "identity", o + REQ_IDENTITY, 32);
 	buf_u8(&r->reply, ',');
-	put_text(&r->reply, "auth_key", o + O_AUTH, 32);
+	put_bytes_field(&r->reply, "auth_key", o + REQ_AUTH, 32);
 	buf_printf(&r->reply, ",\"expires_in\":%" PRIu64,
 		   (get_u64(p + AL_EXPIRES) - wall_ms) / 1000);
-	if (sealed) {
+	if (sealed_len) {
 		buf_printf(&r->reply, ",\"account\":\"%016" PRIx64 "\",\"device\":%u,",
 			   get_u64(p + AL_ACCOUNT), get_u32(p + AL_DEVICE));
-		put_text(&r->reply, "sealed", o + OFFER_LEN, sealed);
+		put_bytes_field(&r->reply, "sealed", o + REQ_LEN, sealed_len);
 	}
 	buf_u8(&r->reply, '}');
 	http_reply(r, 200, "application/json");
 }
 
-static void look(struct http_req *r)
+static void poll_request(struct http_req *r)
 {
 	uint8_t key[17] = { AUTH_ASK_OFFER };
 
-	if (id_of(r, key + 1))
-		rest_query(r, QUERY_AUTH, auth_home(key + 1), 0, key, 17, link_seen);
+	if (parse_link_id(r, key + 1))
+		rest_query(r, QUERY_AUTH, auth_home(key + 1), 0, key, 17, on_request_loaded);
 }
 
 static void get_link(struct http_req *r)
 {
 	uint64_t wait_s = 0;
-	bool bad = false;
+	bool invalid = false;
 
-	if (!rest_limit_address(r, &looks))
+	if (!rest_limit_address(r, &poll_limit))
 		return;
-	http_arg_u64(r, "wait", WAIT_MAX_S, &wait_s, &bad);
-	if (bad) {
-		rest_bad(r, "wait is 0 to 25");
+	http_arg_u64(r, "wait", WAIT_MAX_S, &wait_s, &invalid);
+	if (invalid) {
+		rest_bad(r, "wait must be 0 to 25 seconds");
 		return;
 	}
 	r->until_ms = http_now_ms(r) + wait_s * 1000;
-	look(r);
+	poll_request(r);
 }
 
-/* ---- the device that lets it in ----------------------------------------------- */
+/* ---- the approving device ---------------------------------------------------------------- */
 
-struct approving {
+struct approval {
 	uint8_t id[16];
 	uint32_t device;
 	struct buf sealed;
 };
 
-static void approving_drop(struct http_req *r)
+static void free_approval(struct http_req *r)
 {
-	struct approving *p = r->aside;
+	struct approval *p = r->aside;
 
 	buf_release(&p->sealed);
 	free(p);
 }
 
-static void sealed(struct route_call *c, int err, const struct result *res)
+static void on_approval_stored(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct approving *p = r->aside;
+	const struct approval *p = r->aside;
 
 	if (!rest_came(r, err))
 		return;
@@ -208,10 +209,10 @@ static void sealed(struct route_call *c, int err, const struct result *res)
 	http_reply(r, 200, "application/json");
 }
 
-static void linked(struct route_call *c, int err, const struct result *res)
+static void on_device_added(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct approving *p = r->aside;
+	struct approval *p = r->aside;
 	struct auth a = { .op = AUTH_SEAL, .n = r->claims.account };
 
 	if (!rest_came(r, err))
@@ -225,47 +226,47 @@ static void linked(struct route_call *c, int err, const struct result *res)
 	a.m = p->device;
 	a.bytes = p->sealed.data;
 	a.bytes_len = (uint32_t)p->sealed.len;
-	auth(r, auth_home(p->id), &a, sealed);
+	propose_auth(r, auth_home(p->id), &a, on_approval_stored);
 }
 
-static void taken(struct route_call *c, int err, const struct result *res)
+static void on_request_claimed(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct approving *p = r->aside;
+	const struct approval *p = r->aside;
 	struct auth a = { .op = AUTH_LINK, .n = r->claims.epoch };
 
 	if (!rest_came(r, err))
 		return;
-	if (res->status || res->records_len != OFFER_LEN) {
+	if (res->status || res->records_len != REQ_LEN) {
 		http_problem_status(r, res->status ? res->status : ST_NOT_FOUND);
 		return;
 	}
 	memcpy(a.id, p->id, 16);
-	memcpy(a.key, res->records + O_AUTH, 32);
-	memcpy(a.refresh, res->records + O_REFRESH, 32);
-	auth(r, r->claims.account, &a, linked);
+	memcpy(a.key, res->records + REQ_AUTH, 32);
+	memcpy(a.refresh, res->records + REQ_REFRESH, 32);
+	propose_auth(r, r->claims.account, &a, on_device_added);
 }
 
 static void put_link(struct http_req *r)
 {
 	struct auth a = { .op = AUTH_TAKE, .n = r->claims.account };
-	struct approving *p = xcalloc(1, sizeof *p);
+	struct approval *p = xcalloc(1, sizeof *p);
 	const char *text;
 	json_t *o;
 
 	r->aside = p;
-	r->drop = approving_drop;
-	if (!id_of(r, p->id) || !rest_limit(r, &links, &r->claims.account, 8))
+	r->drop = free_approval;
+	if (!parse_link_id(r, p->id) || !rest_limit(r, &approval_limit, &r->claims.account, 8))
 		return;
 	o = rest_body(r);
 	text = o ? rest_text(r, o, "sealed", AUTH_SEALED_MAX / 3 * 4, false) : NULL;
 	if (text && (!*text || !base64url_get(&p->sealed, text, strlen(text))))
-		rest_bad(r, "sealed is base64url");
+		rest_bad(r, "sealed must be a non-empty base64url string");
 	json_decref(o);
 	if (r->status)
 		return;
 	memcpy(a.id, p->id, 16);
-	auth(r, auth_home(p->id), &a, taken);
+	propose_auth(r, auth_home(p->id), &a, on_request_claimed);
 }
 
 static const struct http_route routes[] = {

@@ -1,20 +1,19 @@
-/* Uploads by tus 1.0.0 (tus.io/protocols/resumable-upload).
+/* Resumable media uploads with tus 1.0.0 (https://tus.io/protocols/resumable-upload).
  *
- *	POST   /v1/media        a row in the owner's shard -> its URL; a body is the first part
- *	PATCH  /v1/media/{id}   look up the row, lock the file, compare the offset, take the
- *	                        body as it comes, sync, say the offset
- *	HEAD   /v1/media/{id}   the offset
- *	DELETE /v1/media/{id}   also of a finished one
+ *   POST   /v1/media        Creates the upload in the owner's shard and returns its URL. A body
+ *                           is the first part.
+ *   PATCH  /v1/media/{id}   Locks the file, checks the offset, appends the body and syncs.
+ *   HEAD   /v1/media/{id}   Returns the offset.
+ *   DELETE /v1/media/{id}   Deletes an upload or a finished object.
  *
- * Whoever brings the last byte waits for the digest, the store and the row that makes the
- * object final; so does a HEAD that finds all bytes there, when somebody died before that.
- * An offset is told after a sync, and "all of it" after the object is final.
+ * An offset is reported only after the bytes are synced, and the final offset only after the
+ * digest is verified, the object is stored and the shard has marked it final. If a gateway
+ * crashes in between, the next HEAD completes these steps.
  *
- * POST ?ticket=1 gives a URL that brings the bytes without an access token: for processes
- * and background transfers that are to have none.  Who has it can do nothing else, and the
- * row allows one length and one digest.
+ * POST with ?ticket=1 returns a signed URL, so that a background process can upload without an
+ * access token. The URL permits only this upload, whose length and digest are fixed.
  *
- * What is not a tus request is a download (download.c). */
+ * download.c serves the requests that are not tus requests. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/logf.h"
@@ -34,144 +33,147 @@
 #include <string.h>
 #include <strings.h>
 
-static const struct limit attachments = { "attachments", 50, 1200 };
+static const struct limit create_limit = { "attachments", 50, 1200 };
 
-struct uploading {
+struct tus_request {
 	uint8_t id[MEDIA_ID], digest[SHA256_LEN];
 	char name[MEDIA_NAME];
-	uint64_t size, due_ms;
-	uint64_t offset; /* from which on the body is */
-	struct tus_checksum sum;
-	bool summed;
-	unsigned good; /* the status when all goes well */
-	bool asks;     /* where the upload is, and brings nothing */
-	enum { OPENING, PULLING, SYNCING, CUTTING, FINISHING, LEAVING } step;
-	struct upload *u;
-	struct buf made; /* rest_keep(): all of it, and no body comes; put so far */
-	size_t put;
+	uint64_t size, expires_ms;
+	uint64_t offset; /* Upload-Offset of the request */
+	struct tus_checksum checksum;
+	bool has_checksum;
+	unsigned success_status; /* HTTP status on success */
+	bool offset_only;	 /* the request only queries the offset */
+	enum { OPENING, RECEIVING, SYNCING, TRUNCATING, FINISHING, UNLOCKING } step;
+	struct upload *file;
+	/* Content from rest_store_object(), which replaces the request body, and how much of it
+	 * has been written. */
+	struct buf content;
+	size_t content_written;
 };
 
-static struct uploading *up(struct http_req *r)
+static struct tus_request *tus_of(struct http_req *r)
 {
 	return r->aside;
 }
 
-static void let_go(struct http_req *r)
+static void free_tus_request(struct http_req *r)
 {
-	struct uploading *x = up(r);
+	struct tus_request *tus = tus_of(r);
 
-	if (x->u)
-		upload_end(x->u, false);
-	buf_release(&x->made);
-	free(x);
+	if (tus->file)
+		upload_end(tus->file, false);
+	buf_release(&tus->content);
+	free(tus);
 }
 
-/* ---- answers ----------------------------------------------------------------------- */
+/* ---- responses --------------------------------------------------------------------------- */
 
-static void version(struct http_req *r)
+static void set_version_header(struct http_req *r)
 {
 	http_say(r, "Tus-Resumable", TUS_VERSION);
 }
 
-/* What tus says has no row in status.tbl: it is between a client and this gateway. */
-static void refuse(struct http_req *r, unsigned status, const char *name, const char *title)
+/* Responds with a tus protocol error. */
+static void reject_upload(struct http_req *r, unsigned status, const char *name, const char *title)
 {
-	version(r);
+	set_version_header(r);
 	http_problem(r, status, name, title, NULL);
 }
 
-static void say_offset(struct http_req *r, uint64_t offset)
+static void set_offset_headers(struct http_req *r, uint64_t offset)
 {
-	struct uploading *x = up(r);
+	struct tus_request *tus = tus_of(r);
 	char date[32];
 
-	version(r);
+	set_version_header(r);
 	http_say(r, "Upload-Offset", "%" PRIu64, offset);
-	if (offset == x->size)
+	if (offset == tus->size)
 		return;
-	tus_date(date, x->due_ms);
+	tus_date(date, tus->expires_ms);
 	http_say(r, "Upload-Expires", "%s", date);
 }
 
-static void reply(struct http_req *r, uint64_t offset)
+static void reply_success(struct http_req *r, uint64_t offset)
 {
-	struct uploading *x = up(r);
+	struct tus_request *tus = tus_of(r);
 
-	if (x->made.len) {
-		http_reply(r, x->good, "application/json");
+	if (tus->content.len) {
+		http_reply(r, tus->success_status, "application/json");
 		return;
 	}
-	say_offset(r, offset);
-	if (x->good == 200)
-		http_say(r, "Upload-Length", "%" PRIu64, x->size);
-	http_reply(r, x->good, NULL);
+	set_offset_headers(r, offset);
+	if (tus->success_status == 200)
+		http_say(r, "Upload-Length", "%" PRIu64, tus->size);
+	http_reply(r, tus->success_status, NULL);
 }
 
-static void failed(struct http_req *r, int status, const struct err *e)
+static void reply_store_error(struct http_req *r, int status, const struct err *e)
 {
 	if (status == ERR_LOCKED) {
 		r->retry_s = 1;
-		refuse(r, 423, "upload-locked", "Somebody else is writing this upload");
+		reject_upload(r, 423, "upload-locked", "Another request is writing to this upload");
 		return;
 	}
-	log_event(LOG_WARN, "upload_failed", "why=%s", log_quote(e->msg));
+	log_event(LOG_WARN, "upload_failed", "reason=%s", log_quote(e->msg));
 	if (status == ERR_NOSPACE)
 		http_problem_status(r, ST_DISK_FULL);
 	else
 		rest_store_down(r);
 }
 
-/* ---- the end of an upload ----------------------------------------------------------- */
+/* ---- finishing an upload ----------------------------------------------------------------- */
 
-static void final(struct route_call *c, int err, const struct result *res)
+static void on_finalized(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct uploading *x = up(r);
+	struct tus_request *tus = tus_of(r);
 
 	if (!rest_done(r, err, res))
 		return;
-	upload_end(x->u, true);
-	x->u = NULL;
+	upload_end(tus->file, true);
+	tus->file = NULL;
 	metric_add_label(M_MEDIA_UPLOADS, "final", 1);
-	reply(r, x->size);
+	reply_success(r, tus->size);
 }
 
-static void propose(struct http_req *r, const struct media_cmd *x, route_cb *cb)
+static void propose_media(struct http_req *r, const struct media_cmd *cmd, route_cb *cb)
 {
 	struct buf b = BUF_INIT;
 
-	media_encode(&b, x);
+	media_encode(&b, cmd);
 	rest_propose(r, CMD_MEDIA, r->claims.account, r->claims.device, &b, cb);
 	buf_release(&b);
 }
 
-static void stored(struct http_req *r)
+static void on_stored(struct http_req *r)
 {
 	r->write_admitted = true; /* the upload was admitted when it was created */
-	propose(r,
-		&(struct media_cmd){ .op = MEDIA_FINISH,
-				     .ids = up(r)->id,
-				     .n = 1,
-				     /* made here: no message's attachment */
-				     .ttl_s = up(r)->made.len ? MEDIA_TTL_MAX_S :
-								r->env->conf->media.object_ttl_s },
-		final);
+	propose_media(r,
+		      &(struct media_cmd){ .op = MEDIA_FINISH,
+					   .ids = tus_of(r)->id,
+					   .n = 1,
+					   /* Public images do not expire like attachments. */
+					   .ttl_s = tus_of(r)->content.len ?
+							    MEDIA_TTL_MAX_S :
+							    r->env->conf->media.object_ttl_s },
+		      on_finalized);
 }
 
-static void finish(struct http_req *r)
+static void finish_upload(struct http_req *r)
 {
-	up(r)->step = FINISHING;
-	upload_finish(up(r)->u);
+	tus_of(r)->step = FINISHING;
+	upload_finish(tus_of(r)->file);
 }
 
-/* It is free before its offset is told: the next request may be at another node. */
-static void leave(struct http_req *r)
+/* Unlocks the file before responding, because the next request may reach another node. */
+static void unlock_upload(struct http_req *r)
 {
-	up(r)->step = LEAVING;
-	upload_unlock(up(r)->u);
+	tus_of(r)->step = UNLOCKING;
+	upload_unlock(tus_of(r)->file);
 }
 
-/* ---- its body ------------------------------------------------------------------------- */
+/* ---- the request body -------------------------------------------------------------------- */
 
 /* Counts bytes that were written, even if a wrong checksum discards them later. */
 static void charge_upload(struct http_req *r, uint64_t n)
@@ -182,132 +184,135 @@ static void charge_upload(struct http_req *r, uint64_t n)
 	usage_rate_charge(&api->uploads, r->claims.account, (uint32_t)n, http_now_ms(r));
 }
 
-static size_t part(struct http_req *r, const void *p, size_t n)
+static size_t on_body_data(struct http_req *r, const void *p, size_t n)
 {
 	const struct err *e;
-	int status = upload_status(up(r)->u, &e);
+	int status = upload_status(tus_of(r)->file, &e);
 
 	if (status) {
-		failed(r, status, e);
+		reply_store_error(r, status, e);
 		return 0;
 	}
-	n = upload_put(up(r)->u, p, n);
+	n = upload_put(tus_of(r)->file, p, n);
 	charge_upload(r, n);
 	return n;
 }
 
-static void pull(struct http_req *r)
+static void receive_direct(struct http_req *r)
 {
-	up(r)->step = PULLING;
-	upload_pull(up(r)->u, http_socket(r), r->left);
+	tus_of(r)->step = RECEIVING;
+	upload_pull(tus_of(r)->file, http_socket(r), r->left);
 }
 
-static void pulled(struct http_req *r)
+static void on_received(struct http_req *r)
 {
-	bool gone;
-	uint64_t n = upload_pulled(up(r)->u, &gone);
+	bool disconnected;
+	uint64_t n = upload_pulled(tus_of(r)->file, &disconnected);
 
 	charge_upload(r, n);
-	http_passed(r, n, gone);
+	http_passed(r, n, disconnected);
 }
 
-static void end(struct http_req *r)
+static void on_body_end(struct http_req *r)
 {
-	up(r)->step = SYNCING;
-	upload_sync(up(r)->u);
+	tus_of(r)->step = SYNCING;
+	upload_sync(tus_of(r)->file);
 }
 
-/* What was made here takes the place of a body. */
-static void feed(struct http_req *r)
+/* Writes generated content as if it were the request body. */
+static void write_content(struct http_req *r)
 {
-	struct uploading *x = up(r);
+	struct tus_request *tus = tus_of(r);
 
-	x->put += part(r, x->made.data + x->put, x->made.len - x->put);
-	if (x->put == x->made.len)
-		end(r);
+	tus->content_written += on_body_data(r, tus->content.data + tus->content_written,
+					     tus->content.len - tus->content_written);
+	if (tus->content_written == tus->content.len)
+		on_body_end(r);
 }
 
-static void synced(struct http_req *r)
+static void on_synced(struct http_req *r)
 {
-	struct uploading *x = up(r);
+	struct tus_request *tus = tus_of(r);
 
-	if (x->summed && !upload_sum_is(x->u, x->sum.sum, x->sum.n)) {
-		x->step = CUTTING;
-		upload_cut(x->u, x->offset);
-	} else if (upload_at(x->u) == x->size) {
-		finish(r);
+	if (tus->has_checksum && !upload_sum_is(tus->file, tus->checksum.sum, tus->checksum.n)) {
+		tus->step = TRUNCATING;
+		upload_cut(tus->file, tus->offset);
+	} else if (upload_at(tus->file) == tus->size) {
+		finish_upload(r);
 	} else {
-		leave(r);
+		unlock_upload(r);
 	}
 }
 
-static void opened(struct http_req *r)
+static void on_opened(struct http_req *r)
 {
-	struct uploading *x = up(r);
-	uint64_t at = upload_at(x->u);
+	struct tus_request *tus = tus_of(r);
+	uint64_t offset = upload_at(tus->file);
 
-	if (x->asks || (x->made.len && at == x->size)) {
-		if (at == x->size)
-			finish(r);
+	if (tus->offset_only || (tus->content.len && offset == tus->size)) {
+		if (offset == tus->size)
+			finish_upload(r);
 		else
-			leave(r);
-	} else if (x->made.len) {
-		x->put = at; /* more than 0 when another gateway died over it */
-		feed(r);
-	} else if (x->offset != at) {
-		say_offset(r, at);
-		http_problem(r, 409, "upload-offset", "The upload is elsewhere", NULL);
-	} else if (r->length > x->size - at) {
-		refuse(r, 413, "too-large", "More than the upload's length");
+			unlock_upload(r);
+	} else if (tus->content.len) {
+		tus->content_written = offset; /* nonzero if an earlier attempt was interrupted */
+		write_content(r);
+	} else if (tus->offset != offset) {
+		set_offset_headers(r, offset);
+		http_problem(r, 409, "upload-offset",
+			     "Upload-Offset does not match the current offset", NULL);
+	} else if (r->length > tus->size - offset) {
+		reject_upload(r, 413, "too-large", "The body extends beyond Upload-Length");
 	} else {
-		if (x->summed)
-			upload_sum(x->u, x->sum.kind);
-		http_body(r, part, end);
-		http_body_past(r, pull);
+		if (tus->has_checksum)
+			upload_sum(tus->file, tus->checksum.kind);
+		http_body(r, on_body_data, on_body_end);
+		http_body_past(r, receive_direct);
 	}
 }
 
-static void on_done(void *arg, int status, const struct err *e)
+static void on_step_done(void *arg, int status, const struct err *e)
 {
 	struct http_req *r = arg;
 
 	if (status == ERR_CHECKSUM) {
 		metric_add_label(M_MEDIA_UPLOADS, "mismatch", 1);
-		refuse(r, 422, "digest", "The bytes have another digest than was promised");
+		reject_upload(r, 422, "digest",
+			      "The uploaded data does not match the declared digest");
 		return;
 	}
 	if (status) {
-		failed(r, status, e);
+		reply_store_error(r, status, e);
 		return;
 	}
-	switch (up(r)->step) {
+	switch (tus_of(r)->step) {
 	case OPENING:
-		opened(r);
+		on_opened(r);
 		break;
-	case PULLING:
-		pulled(r);
+	case RECEIVING:
+		on_received(r);
 		break;
 	case SYNCING:
-		synced(r);
+		on_synced(r);
 		break;
-	case CUTTING:
-		refuse(r, 460, "checksum", "The part has another checksum");
+	case TRUNCATING:
+		reject_upload(r, 460, "checksum", "The body does not match Upload-Checksum");
 		break;
 	case FINISHING:
-		stored(r);
+		on_stored(r);
 		break;
-	case LEAVING:
-		reply(r, upload_at(up(r)->u));
+	case UNLOCKING:
+		reply_success(r, upload_at(tus_of(r)->file));
 		break;
 	}
 }
 
-static void on_room(void *arg)
+static void on_writable(void *arg)
 {
 	struct http_req *r = arg;
 
-	if (up(r)->put < up(r)->made.len)
-		feed(r);
+	if (tus_of(r)->content_written < tus_of(r)->content.len)
+		write_content(r);
 	else
 		http_more(r);
 }
@@ -315,21 +320,22 @@ static void on_room(void *arg)
 static void open_file(struct http_req *r)
 {
 	struct media_api *api = r->state;
-	struct uploading *x = up(r);
-	const struct upload_user user = { .done = on_done, .room = on_room, .arg = r };
+	struct tus_request *tus = tus_of(r);
+	const struct upload_user user = { .done = on_step_done, .room = on_writable, .arg = r };
 
 	if (!http_admit_transfer(r))
 		return;
-	x->u = upload_new(api->service->lanes, api->service->store, x->name, x->size, x->digest,
-			  &user);
-	x->step = OPENING;
-	upload_open(x->u);
+	tus->file = upload_new(api->service->lanes, api->service->store, tus->name, tus->size,
+			       tus->digest, &user);
+	tus->step = OPENING;
+	upload_open(tus->file);
 }
 
-/* ---- heads ------------------------------------------------------------------------------ */
+/* ---- request headers --------------------------------------------------------------------- */
 
-/* Is it a request of tus that this cluster can serve?  false: answered. */
-static bool begin(struct http_req *r)
+/* Checks that media is enabled and that the tus version matches, and allocates the request's
+ * state. Returns false after responding with an error. */
+static bool begin_tus_request(struct http_req *r)
 {
 	struct media_api *api = r->state;
 	const char *v = http_field(r, "Tus-Resumable");
@@ -338,134 +344,139 @@ static bool begin(struct http_req *r)
 		rest_no_media(r);
 	} else if (!v || strcmp(v, TUS_VERSION)) {
 		http_say(r, "Tus-Version", TUS_VERSION);
-		refuse(r, 412, "tus-version", "Tus-Resumable: " TUS_VERSION " is needed");
+		reject_upload(r, 412, "tus-version", "Tus-Resumable: " TUS_VERSION " is required");
 	} else {
-		r->aside = xcalloc(1, sizeof(struct uploading));
-		r->drop = let_go;
+		r->aside = xcalloc(1, sizeof(struct tus_request));
+		r->drop = free_tus_request;
 	}
 	return !r->status;
 }
 
-/* Those of a request with bytes in it. */
-static bool body_fields(struct http_req *r)
+/* Validates the headers of a request with a body, and applies the upload rate limit. Returns
+ * false after responding with an error. */
+static bool check_body_headers(struct http_req *r)
 {
 	struct media_api *api = r->state;
 	const char *type = http_field(r, "Content-Type"), *sum = http_field(r, "Upload-Checksum");
 	uint64_t wait_ms = usage_rate_wait_ms(&api->uploads, r->claims.account, http_now_ms(r));
-	struct uploading *x = up(r);
+	struct tus_request *tus = tus_of(r);
 
 	if (!type || strcasecmp(type, "application/offset+octet-stream"))
-		refuse(r, 415, "media-type", "A part is application/offset+octet-stream");
-	else if (sum && !tus_checksum(sum, &x->sum))
-		rest_bad(r, "Upload-Checksum is sha256 or sha1, and its sum in base64");
+		reject_upload(r, 415, "media-type",
+			      "The Content-Type must be application/offset+octet-stream");
+	else if (sum && !tus_checksum(sum, &tus->checksum))
+		rest_bad(r, "Upload-Checksum must be sha256 or sha1, followed by the checksum in "
+			    "base64");
 	else if (wait_ms)
 		http_rate_limited(r, "upload-bytes", wait_ms);
-	x->summed = sum != NULL;
+	tus->has_checksum = sum != NULL;
 	return !r->status;
 }
 
-/* ---- tickets ------------------------------------------------------------------------------ */
+/* ---- signed upload URLs ------------------------------------------------------------------ */
 
-#define TICKET_BY "%016" PRIx64 ".%" PRIu32 ".%" PRIu32 /* account, device, its epoch */
+#define UPLOADER_FORMAT "%016" PRIx64 ".%" PRIu32 ".%" PRIu32 /* account, device, device epoch */
 
-static void say_location(struct http_req *r)
+static void set_location_header(struct http_req *r)
 {
 	const struct conf *conf = r->env->conf;
-	uint64_t until_s = http_wall_ms(r) / 1000 + conf->media.upload_ttl_s;
+	uint64_t expires_s = http_wall_ms(r) / 1000 + conf->media.upload_ttl_s;
 	const struct token_claims *c = &r->claims;
 	struct buf url = BUF_INIT;
-	char use[64];
+	char purpose[64];
 
-	buf_printf(&url, "/v1/media/%s", up(r)->name);
+	buf_printf(&url, "/v1/media/%s", tus_of(r)->name);
 	if (http_arg(r, "ticket")) {
-		/* As long as the upload may take; of a finished one the row says more. */
-		if (until_s > up(r)->due_ms / 1000)
-			until_s = up(r)->due_ms / 1000;
-		snprintf(use, sizeof use, "upload " TICKET_BY, c->account, c->device, c->epoch);
-		buf_printf(&url, "?by=%s&", use + strlen("upload "));
-		rest_sign_url(r, use, up(r)->name, until_s, &url);
+		/* The URL expires no later than the upload. */
+		if (expires_s > tus_of(r)->expires_ms / 1000)
+			expires_s = tus_of(r)->expires_ms / 1000;
+		snprintf(purpose, sizeof purpose, "upload " UPLOADER_FORMAT, c->account, c->device,
+			 c->epoch);
+		buf_printf(&url, "?by=%s&", purpose + strlen("upload "));
+		rest_sign_url(r, purpose, tus_of(r)->name, expires_s, &url);
 	}
 	buf_u8(&url, 0);
 	http_say_text(r, "Location", (char *)url.data);
 	buf_release(&url);
 }
 
-/* Who brings bytes, or asks how many there are: r->claims.  false: answered. */
-static bool comes_from(struct http_req *r)
+/* Fills r->claims from the signed URL or the access token. Returns false after responding with
+ * an error. */
+static bool authenticate_uploader(struct http_req *r)
 {
 	const char *by = http_arg(r, "by");
 	struct token_claims *c = &r->claims;
-	char use[64];
+	char purpose[64];
 
 	if (!by)
 		return http_bearer(r);
-	snprintf(use, sizeof use, "upload %s", by);
-	if (!rest_url_signed(r, use))
+	snprintf(purpose, sizeof purpose, "upload %s", by);
+	if (!rest_url_signed(r, purpose))
 		return false;
 	if (sscanf(by, "%" SCNx64 ".%" SCNu32 ".%" SCNu32, &c->account, &c->device, &c->epoch) != 3)
 		rest_bad(r, "by must have the form ACCOUNT.DEVICE.EPOCH");
 	return !r->status;
 }
 
-/* ---- a new one ---------------------------------------------------------------------------- */
+/* ---- handlers ---------------------------------------------------------------------------- */
 
-static void look_up(struct http_req *r);
+static void load_upload(struct http_req *r);
 
-static void created(struct route_call *c, int err, const struct result *res)
+static void on_created(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct uploading *x = up(r);
+	struct tus_request *tus = tus_of(r);
 
 	if (!rest_done(r, err, res))
 		return;
-	x->due_ms = res->time_ms;
-	if (!x->made.len)
-		say_location(r);
-	if (res->dup) { /* what became of it since?  A body is not taken twice */
-		x->asks = !x->made.len;
-		look_up(r);
+	tus->expires_ms = res->time_ms;
+	if (!tus->content.len)
+		set_location_header(r);
+	if (res->dup) { /* a repeated request: ignore the body and report the current offset */
+		tus->offset_only = !tus->content.len;
+		load_upload(r);
 		return;
 	}
 	metric_add_label(M_MEDIA_UPLOADS, "created", 1);
-	if (r->length || !x->size)
+	if (r->length || !tus->size)
 		open_file(r);
 	else
-		reply(r, 0);
+		reply_success(r, 0);
 }
 
-static void create(struct http_req *r)
+static void create_upload(struct http_req *r)
 {
 	const struct conf *conf = r->env->conf;
-	struct uploading *x = up(r);
+	struct tus_request *tus = tus_of(r);
 
-	media_name(x->name, x->id);
-	propose(r,
-		&(struct media_cmd){ .op = MEDIA_CREATE,
-				     .ids = x->id,
-				     .n = 1,
-				     .digest = x->digest,
-				     .size = x->size,
-				     .ttl_s = conf->media.upload_ttl_s,
-				     .quota = conf->media.quota,
-				     .objects = (uint32_t)conf->media.objects,
-				     .epoch = r->claims.epoch },
-		created);
+	media_name(tus->name, tus->id);
+	propose_media(r,
+		      &(struct media_cmd){ .op = MEDIA_CREATE,
+					   .ids = tus->id,
+					   .n = 1,
+					   .digest = tus->digest,
+					   .size = tus->size,
+					   .ttl_s = conf->media.upload_ttl_s,
+					   .quota = conf->media.quota,
+					   .objects = (uint32_t)conf->media.objects,
+					   .epoch = r->claims.epoch },
+		      on_created);
 }
 
 void rest_keep(struct http_req *r, const uint8_t id[MEDIA_ID], const void *p, size_t n)
 {
-	struct uploading *x = xcalloc(1, sizeof *x);
+	struct tus_request *tus = xcalloc(1, sizeof *tus);
 
 	AN(n);
-	buf_put(&x->made, p, n);
+	buf_put(&tus->content, p, n);
 	r->drop(r);
-	r->aside = x;
-	r->drop = let_go;
-	memcpy(x->id, id, MEDIA_ID);
-	x->size = n;
-	x->good = 201;
-	sha256(x->made.data, n, x->digest);
-	create(r);
+	r->aside = tus;
+	r->drop = free_tus_request;
+	memcpy(tus->id, id, MEDIA_ID);
+	tus->size = n;
+	tus->success_status = 201;
+	sha256(tus->content.data, n, tus->digest);
+	create_upload(r);
 }
 
 static void post_media(struct http_req *r)
@@ -473,88 +484,91 @@ static void post_media(struct http_req *r)
 	struct media_api *api = r->state;
 	const char *length = http_field(r, "Upload-Length"),
 		   *metadata = http_field(r, "Upload-Metadata");
-	struct uploading *x;
+	struct tus_request *tus;
 	const char *key;
-	bool has = false;
+	bool has_digest = false;
 
-	if (!rest_key(r, &key) || !begin(r))
+	if (!rest_key(r, &key) || !begin_tus_request(r))
 		return;
-	x = up(r);
-	x->good = 201;
-	if (!length || !tus_number(length, UINT64_MAX, &x->size))
-		rest_bad(r, "Upload-Length is a number of bytes, known from the start");
-	else if (x->size > r->env->conf->media.max)
-		refuse(r, 413, "too-large", "More than Tus-Max-Size");
-	else if (!metadata || !tus_metadata(metadata, x->digest, &has) || !has)
-		rest_bad(r, "Upload-Metadata has a digest: the SHA-256 in base64");
-	else if (r->length > x->size)
-		refuse(r, 413, "too-large", "More than the upload's length");
+	tus = tus_of(r);
+	tus->success_status = 201;
+	if (!length || !tus_number(length, UINT64_MAX, &tus->size))
+		rest_bad(r, "Upload-Length is required and must be a number of bytes");
+	else if (tus->size > r->env->conf->media.max)
+		reject_upload(r, 413, "too-large", "Upload-Length exceeds Tus-Max-Size");
+	else if (!metadata || !tus_metadata(metadata, tus->digest, &has_digest) || !has_digest)
+		rest_bad(r, "Upload-Metadata must contain a digest: the SHA-256 of the upload in "
+			    "base64");
+	else if (r->length > tus->size)
+		reject_upload(r, 413, "too-large", "The body extends beyond Upload-Length");
 	else if (!depot_has_room(api->service))
 		http_problem_status(r, ST_DISK_FULL);
-	if (r->status || (r->length && !body_fields(r)) ||
-	    !rest_limit(r, &attachments, &r->claims.account, 8))
+	if (r->status || (r->length && !check_body_headers(r)) ||
+	    !rest_limit(r, &create_limit, &r->claims.account, 8))
 		return;
 	if (key)
-		media_draw_by(x->id, r->claims.account, key, x->digest);
+		media_draw_by(tus->id, r->claims.account, key, tus->digest);
 	else
-		media_draw(x->id, r->claims.account, r->env->io->rand);
-	create(r);
+		media_draw(tus->id, r->claims.account, r->env->io->rand);
+	create_upload(r);
 }
 
-/* The row of an upload that is the asker's own. */
-static void looked_up(struct route_call *c, int err, const struct result *res)
+/* Continues according to the state of the upload in the caller's shard. */
+static void on_upload_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct uploading *x = up(r);
-	struct result gone = { .status = ST_DEVICE_REMOVED };
+	struct tus_request *tus = tus_of(r);
+	struct result removed = { .status = ST_DEVICE_REMOVED };
 
 	if (!err && res->epoch != r->claims.epoch)
-		res = &gone;
+		res = &removed;
 	if (!rest_done(r, err, res))
 		return;
-	if (res->records_len != MEDIA_ROW) { /* an older program leads the shard */
+	if (res->records_len != MEDIA_ROW) { /* the shard's leader runs an older version */
 		http_problem_route(r, ERR_UNAVAILABLE);
 		return;
 	}
-	x->size = get_u64(res->records + MR_SIZE);
-	x->due_ms = get_u64(res->records + MR_DUE);
-	memcpy(x->digest, res->records + MR_DIGEST, SHA256_LEN);
+	tus->size = get_u64(res->records + MR_SIZE);
+	tus->expires_ms = get_u64(res->records + MR_DUE);
+	memcpy(tus->digest, res->records + MR_DIGEST, SHA256_LEN);
 	switch (get_u32(res->records + MR_STATE)) {
 	case MEDIA_PENDING:
 		open_file(r);
 		break;
 	case MEDIA_FINAL:
-		if (x->asks || x->made.len || (x->offset == x->size && !r->length)) {
-			reply(r, x->size);
+		if (tus->offset_only || tus->content.len ||
+		    (tus->offset == tus->size && !r->length)) {
+			reply_success(r, tus->size);
 			break;
 		}
-		say_offset(r, x->size);
-		http_problem(r, 409, "upload-offset", "The upload is finished", NULL);
+		set_offset_headers(r, tus->size);
+		http_problem(r, 409, "upload-offset", "The upload is already complete", NULL);
 		break;
 	default:
 		http_problem_status(r, ST_GONE);
 	}
 }
 
-static void look_up(struct http_req *r)
+static void load_upload(struct http_req *r)
 {
-	struct uploading *x = up(r);
+	struct tus_request *tus = tus_of(r);
 	uint8_t key[1 + MEDIA_ID] = { MEDIA_ASK_ROW };
 
-	memcpy(key + 1, x->id, MEDIA_ID);
-	rest_query(r, QUERY_MEDIA, r->claims.account, r->claims.device, key, sizeof key, looked_up);
+	memcpy(key + 1, tus->id, MEDIA_ID);
+	rest_query(r, QUERY_MEDIA, r->claims.account, r->claims.device, key, sizeof key,
+		   on_upload_loaded);
 }
 
-/* An id that is none names nothing. */
-static bool named(struct http_req *r)
+/* Parses the ID in the path. Returns false after responding with 404. */
+static bool parse_upload_id(struct http_req *r)
 {
-	struct uploading *x = up(r);
+	struct tus_request *tus = tus_of(r);
 
-	if (strlen(r->param) != MEDIA_NAME - 1 || !media_id(x->id, r->param)) {
+	if (strlen(r->param) != MEDIA_NAME - 1 || !media_id(tus->id, r->param)) {
 		http_problem_status(r, ST_NOT_FOUND);
 		return false;
 	}
-	memcpy(x->name, r->param, MEDIA_NAME);
+	memcpy(tus->name, r->param, MEDIA_NAME);
 	return true;
 }
 
@@ -562,17 +576,17 @@ static void patch_media(struct http_req *r)
 {
 	const char *offset = http_field(r, "Upload-Offset");
 
-	if (!comes_from(r)) {
+	if (!authenticate_uploader(r)) {
 		r->close = r->length > 0;
 		return;
 	}
-	if (!begin(r) || !named(r) || !body_fields(r))
+	if (!begin_tus_request(r) || !parse_upload_id(r) || !check_body_headers(r))
 		return;
-	up(r)->good = 204;
-	if (offset && tus_number(offset, UINT64_MAX, &up(r)->offset))
-		look_up(r);
+	tus_of(r)->success_status = 204;
+	if (offset && tus_number(offset, UINT64_MAX, &tus_of(r)->offset))
+		load_upload(r);
 	else
-		rest_bad(r, "Upload-Offset is a number of bytes");
+		rest_bad(r, "Upload-Offset is required and must be a number of bytes");
 }
 
 static void head_media(struct http_req *r)
@@ -581,14 +595,14 @@ static void head_media(struct http_req *r)
 		rest_object(r);
 		return;
 	}
-	if (!comes_from(r) || !begin(r) || !named(r))
+	if (!authenticate_uploader(r) || !begin_tus_request(r) || !parse_upload_id(r))
 		return;
-	up(r)->good = 200;
-	up(r)->asks = true;
-	look_up(r);
+	tus_of(r)->success_status = 200;
+	tus_of(r)->offset_only = true;
+	load_upload(r);
 }
 
-static void dropped(struct route_call *c, int err, const struct result *res)
+static void on_deleted(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	struct media_api *api = r->state;
@@ -596,7 +610,7 @@ static void dropped(struct route_call *c, int err, const struct result *res)
 	if (!rest_done(r, err, res))
 		return;
 	collector_ask(api->service->collector, false);
-	version(r);
+	set_version_header(r);
 	http_reply(r, 204, NULL);
 }
 
@@ -610,10 +624,11 @@ static void delete_media(struct http_req *r)
 	else if (strlen(r->param) != MEDIA_NAME - 1 || !media_id(id, r->param))
 		http_problem_status(r, ST_NOT_FOUND);
 	else
-		propose(r,
+		propose_media(
+			r,
 			&(struct media_cmd){
 				.op = MEDIA_DROP, .ids = id, .n = 1, .epoch = r->claims.epoch },
-			dropped);
+			on_deleted);
 }
 
 static void options_media(struct http_req *r)
@@ -624,7 +639,7 @@ static void options_media(struct http_req *r)
 		rest_no_media(r);
 		return;
 	}
-	version(r);
+	set_version_header(r);
 	http_say(r, "Tus-Version", TUS_VERSION);
 	http_say(r, "Tus-Extension", TUS_EXTENSIONS);
 	http_say(r, "Tus-Max-Size", "%" PRIu64, r->env->conf->media.max);

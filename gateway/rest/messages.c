@@ -1,13 +1,12 @@
-/* Sending and reading without a socket.  A body is the frame of quipu.v1.json with
- * t, id and to left out (the path names the recipient), an answer is the frame
- * that the stream would give: one table for both (base/proto/wire.tbl).
+/* Routes for sending and receiving messages without a WebSocket. Bodies are the JSON frames of
+ * base/proto/wire.tbl; requests omit the fields `t`, `id` and `to`.
  *
- *   PUT  /v1/messages/{account}            send -> ack
- *   PUT  /v1/groups/{group}/messages       the same
- *   GET  /v1/sync?cursor|before,limit,wait      -> page
- *   POST /v1/sync/ack                      recv -> 204
+ *   PUT  /v1/messages/{account}             takes `send`, returns `ack`
+ *   PUT  /v1/groups/{group}/messages        takes `send`, returns `ack`
+ *   GET  /v1/sync?cursor|before,limit,wait  returns `page`
+ *   POST /v1/sync/ack                       takes `recv`, returns 204
  *
- * A client may change transport in mid-retry: the shard's dedupe knows both. */
+ * The shard deduplicates sends, so a client may retry over either transport. */
 #include "base/assert.h"
 #include "base/metric.h"
 #include "services/account/quota.h"
@@ -23,13 +22,13 @@
 #include <string.h>
 
 #define SYNC_WAIT_MAX_S 25
-#define SYNC_LOOK_MS 250 /* of a long poll */
+#define SYNC_POLL_MS 250 /* interval between the queries of a long poll */
 #define SYNC_LIMIT 100
 #define PRIV_GAPS 0 /* index in route_call.priv: ST_GAP results of a send */
 
-/* ---- what they share -------------------------------------------------------- */
+/* ---- helpers ----------------------------------------------------------------------------- */
 
-static bool alive(struct http_req *r, const struct result *res)
+static bool check_device_active(struct http_req *r, const struct result *res)
 {
 	if (!res->status && res->epoch == r->claims.epoch)
 		return true;
@@ -37,15 +36,15 @@ static bool alive(struct http_req *r, const struct result *res)
 	return false;
 }
 
-static void call_done(struct http_req *r)
+static void release_call(struct http_req *r)
 {
 	route_put(r->env->route, r->call);
 	r->call = NULL;
 }
 
-/* The body as a frame: what the path and the method say is put in front, so that a
- * body which says it too has a member twice and is refused. */
-static bool body_frame(struct http_req *r, const char *front, struct wire *w, struct buf *scratch)
+/* Decodes the body as a frame. `prefix` supplies the fields that the path implies, so a body
+ * that repeats one of them is rejected for its duplicate key. */
+static bool decode_body(struct http_req *r, const char *prefix, struct wire *w, struct buf *scratch)
 {
 	const char *p = (const char *)r->body.data;
 	size_t n = r->body.len, i = 0;
@@ -57,7 +56,7 @@ static bool body_frame(struct http_req *r, const char *front, struct wire *w, st
 		i++;
 	if (i < n && p[i] == '{') {
 		i++;
-		buf_puts(&text, front);
+		buf_puts(&text, prefix);
 		while (i < n && strchr(" \t\r\n", p[i]) && p[i])
 			i++;
 		if (i < n && p[i] != '}')
@@ -65,7 +64,7 @@ static bool body_frame(struct http_req *r, const char *front, struct wire *w, st
 		buf_put(&text, p + i, n - i);
 		rv = wire_decode(w, WIRE_JSON, WIRE_CLIENT, text.data, text.len, scratch, &e);
 	} else {
-		err_set(&e, ERR_FORMAT, "not a JSON object");
+		err_set(&e, ERR_FORMAT, "the body must be a JSON object");
 	}
 	buf_release(&text);
 	if (rv)
@@ -76,16 +75,16 @@ static bool body_frame(struct http_req *r, const char *front, struct wire *w, st
 /* ---- send ------------------------------------------------------------------- */
 
 /* Called before and after the sender's lookup, so that the body is held only once. */
-static bool send_decode(struct http_req *r, struct wire *w, struct buf *scratch)
+static bool decode_send(struct http_req *r, struct wire *w, struct buf *scratch)
 {
-	char front[64];
+	char prefix[64];
 
-	snprintf(front, sizeof front, "{\"t\":%d,\"id\":0,\"to\":\"%016" PRIx64 "\"", WIRE_SEND,
+	snprintf(prefix, sizeof prefix, "{\"t\":%d,\"id\":0,\"to\":\"%016" PRIx64 "\"", WIRE_SEND,
 		 r->account);
-	return body_frame(r, front, w, scratch);
+	return decode_body(r, prefix, w, scratch);
 }
 
-static void part_done(struct route_call *c, int err, const struct result *res);
+static void on_send_applied(struct route_call *c, int err, const struct result *res);
 
 static void propose_send(struct http_req *r)
 {
@@ -96,19 +95,20 @@ static void propose_send(struct http_req *r)
 	uint8_t cls;
 	int rv;
 
-	if (!send_decode(r, &w, &scratch))
+	if (!decode_send(r, &w, &scratch))
 		goto out;
-	c = rest_call(r, r->account, part_done);
+	c = rest_call(r, r->account, on_send_applied);
 	if (!c)
 		goto out;
 	rv = send_build_command(c, &w, r->claims.account, r->claims.device);
 	if (rv == ERR_TOO_LARGE) {
-		call_done(r);
-		http_problem(r, 413, "too-large", "Too large", "the keys are too many bytes");
+		release_call(r);
+		http_problem(r, 413, "too-large", "Too large",
+			     "the per-device keys exceed the size limit");
 	} else if (rv) {
-		call_done(r);
+		release_call(r);
 		r->retry_s = 1;
-		http_problem(r, 503, "busy", "Too much is under way", NULL);
+		http_problem(r, 503, "busy", "The server is busy", NULL);
 	} else {
 		cls = c->cmd.send.cls;
 		c->priv[PRIV_GAPS] = 0;
@@ -120,20 +120,20 @@ out:
 	buf_release(&scratch);
 }
 
-static void send_answer(struct http_req *r, uint64_t seq, uint64_t own_n)
+static void reply_with_ack(struct http_req *r, uint64_t seq, uint64_t own_n)
 {
-	const struct send_position at = send_position_of(&r->ack);
+	const struct send_position position = send_position_of(&r->ack);
 	struct wire w;
 
 	metric_add(M_ACKS, 1);
-	if (at.dup)
+	if (position.dup)
 		metric_add(M_DUP_ACKS, 1);
 	metric_observe_us(M_ACK_SECONDS, clock_us(r->env->io->clock) - r->start_us);
-	send_build_ack(&w, 0, seq, &at, own_n);
+	send_build_ack(&w, 0, seq, &position, own_n);
 	rest_reply_frame(r, &w);
 }
 
-static void part_done(struct route_call *c, int err, const struct result *res)
+static void on_send_applied(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	const struct cmd_send *s = &c->cmd.send;
@@ -150,37 +150,37 @@ static void part_done(struct route_call *c, int err, const struct result *res)
 		else
 			http_problem_result(r, res);
 	} else if (s->part) {
-		send_answer(r, s->seq, res->n);
+		reply_with_ack(r, s->seq, res->n);
 	} else {
-		const struct send_position at = send_position_of(res);
+		const struct send_position position = send_position_of(res);
 
 		r->ack = *res;
 		if (r->n_devices > 1 && send_needs_own_copy(s)) {
-			send_build_own_copy(c, &at);
+			send_build_own_copy(c, &position);
 			AZ(route_propose(r->env->route, c));
 			return;
 		}
-		send_answer(r, s->seq, s->to == s->from ? res->n : 0);
+		reply_with_ack(r, s->seq, s->to == s->from ? res->n : 0);
 	}
-	call_done(r);
+	release_call(r);
 }
 
-static void sender_seen(struct route_call *c, int err, const struct result *res)
+static void on_sender_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	call_done(r);
+	release_call(r);
 	if (err) {
 		http_problem_route(r, err);
-	} else if (alive(r, res)) {
+	} else if (check_device_active(r, res)) {
 		r->n_devices = res->n_devices;
 		propose_send(r);
 	}
 }
 
-static void ask_sender(struct http_req *r)
+static void load_sender(struct http_req *r)
 {
-	struct route_call *c = rest_call(r, r->claims.account, sender_seen);
+	struct route_call *c = rest_call(r, r->claims.account, on_sender_loaded);
 
 	if (!c)
 		return;
@@ -194,25 +194,25 @@ static void ask_sender(struct http_req *r)
 static void handle_send(struct http_req *r, bool to_group)
 {
 	struct buf scratch = BUF_INIT;
-	const char *wrong;
+	const char *error;
 	struct wire w;
 
 	metric_add(M_SENDS, 1);
 	if (r->env->io->draining) {
 		r->retry_s = 1;
-		http_problem(r, 503, "draining", "The server is going away", NULL);
+		http_problem(r, 503, "draining", "The server is shutting down", NULL);
 	} else if (!rest_id(r->param, &r->account)) {
 		http_problem(r, 400, "bad-request", "Malformed request",
-			     "an account is 16 hex digits, not 0");
+			     "the account ID must be 16 hex digits and nonzero");
 	} else if (chat_is(r->account) != to_group) {
 		rest_bad(r, to_group ? "the path must name a group, not an account" :
 				       "the path must name an account, not a group");
-	} else if (send_decode(r, &w, &scratch)) {
-		wrong = send_form(&w, r->claims.account);
-		if (wrong)
-			http_problem(r, 400, "bad-request", "Malformed request", wrong);
+	} else if (decode_send(r, &w, &scratch)) {
+		error = send_form(&w, r->claims.account);
+		if (error)
+			http_problem(r, 400, "bad-request", "Malformed request", error);
 		else
-			ask_sender(r);
+			load_sender(r);
 	}
 	buf_release(&scratch);
 }
@@ -229,9 +229,9 @@ static void put_group_message(struct http_req *r)
 
 /* ---- sync ------------------------------------------------------------------- */
 
-static void ask_page(struct http_req *r);
+static void load_page(struct http_req *r);
 
-static void page_answer(struct http_req *r, const struct result *res)
+static void reply_with_page(struct http_req *r, const struct result *res)
 {
 	const struct page_options o = { .format = WIRE_JSON,
 					.max_bytes = SIZE_MAX,
@@ -246,28 +246,28 @@ static void page_answer(struct http_req *r, const struct result *res)
 	buf_release(&items);
 }
 
-static void page_seen(struct route_call *c, int err, const struct result *res)
+static void on_page_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	uint64_t now_ms = http_now_ms(r);
 
 	if (!err && !res->status && !res->n_records && now_ms < r->until_ms &&
 	    !r->env->io->draining && res->epoch == r->claims.epoch && !http_gone(r)) {
-		call_done(r);
-		http_later(r, SYNC_LOOK_MS, ask_page);
+		release_call(r);
+		http_later(r, SYNC_POLL_MS, load_page);
 		return;
 	}
-	/* The records are borrowed from the call's result: answer first. */
+	/* Respond before releasing the call, because the response reads its query and result. */
 	if (err)
 		http_problem_route(r, err);
-	else if (alive(r, res))
-		page_answer(r, res);
-	call_done(r);
+	else if (check_device_active(r, res))
+		reply_with_page(r, res);
+	release_call(r);
 }
 
-static void ask_page(struct http_req *r)
+static void load_page(struct http_req *r)
 {
-	struct route_call *c = rest_call(r, r->claims.account, page_seen);
+	struct route_call *c = rest_call(r, r->claims.account, on_page_loaded);
 
 	if (!c)
 		return;
@@ -279,8 +279,8 @@ static void get_sync(struct http_req *r)
 {
 	static const enum wire_field args[] = { W_CURSOR, W_BEFORE, W_LIMIT };
 	uint64_t value, wait_s = 0;
-	const char *fault;
-	bool bad = false;
+	const char *error;
+	bool invalid = false;
 	struct query q;
 	struct wire w;
 	unsigned i;
@@ -290,27 +290,27 @@ static void get_sync(struct http_req *r)
 	if (!http_arg(r, "before"))
 		wire_set(&w, W_CURSOR, 0);
 	for (i = 0; i < sizeof args / sizeof args[0]; i++)
-		if (http_arg_u64(r, wire_field_name(args[i]), UINT64_MAX, &value, &bad))
+		if (http_arg_u64(r, wire_field_name(args[i]), UINT64_MAX, &value, &invalid))
 			wire_set(&w, args[i], value);
-	http_arg_u64(r, "wait", SYNC_WAIT_MAX_S, &wait_s, &bad);
-	fault = bad ? "parameters must be integers of up to 16 digits, wait at most 25" :
-		      sync_build_query(&q, &w, r->claims.account, r->claims.device);
-	if (fault) {
-		rest_bad(r, fault);
+	http_arg_u64(r, "wait", SYNC_WAIT_MAX_S, &wait_s, &invalid);
+	error = invalid ? "parameters must be integers of up to 16 digits, wait at most 25" :
+			  sync_build_query(&q, &w, r->claims.account, r->claims.device);
+	if (error) {
+		rest_bad(r, error);
 		return;
 	}
 	buf_put(&r->keep, &q, sizeof q); /* a long poll repeats the query */
 	r->until_ms = q.back ? 0 : http_now_ms(r) + wait_s * 1000;
-	ask_page(r);
+	load_page(r);
 }
 
 /* ---- recv ------------------------------------------------------------------- */
 
-static void cursor_moved(struct route_call *c, int err, const struct result *res)
+static void on_cursor_stored(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	call_done(r);
+	release_call(r);
 	if (err)
 		http_problem_route(r, err);
 	else if (res->status)
@@ -324,11 +324,11 @@ static void post_ack(struct http_req *r)
 	struct buf scratch = BUF_INIT;
 	struct route_call *c;
 	struct wire w;
-	char front[16];
+	char prefix[16];
 
-	snprintf(front, sizeof front, "{\"t\":%d", WIRE_RECV);
-	if (body_frame(r, front, &w, &scratch)) {
-		c = rest_call(r, r->claims.account, cursor_moved);
+	snprintf(prefix, sizeof prefix, "{\"t\":%d", WIRE_RECV);
+	if (decode_body(r, prefix, &w, &scratch)) {
+		c = rest_call(r, r->claims.account, on_cursor_stored);
 		if (c) {
 			c->cmd.type = CMD_CURSOR;
 			c->cmd.account = r->claims.account;

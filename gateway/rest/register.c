@@ -1,15 +1,14 @@
-/* Registration: a phone number is verified, then it has an account whose one device is
- * the caller's.
+/* Routes for registration. The client verifies a phone number and then becomes the only device
+ * of that number's account.
  *
- *   POST /v1/verification {number}                       -> id
- *   POST /v1/verification/{id}/code {locale, answer}     a text message with a code
- *   PUT  /v1/verification/{id}/code {code}               that one
- *   POST /v1/accounts {verification, identity, auth_key, refresh, lock}
- *                                                        -> account, device, token
+ *   POST /v1/verification             Starts verifying {number} and returns an ID.
+ *   POST /v1/verification/{id}/code   Sends a code by SMS.
+ *   PUT  /v1/verification/{id}/code   Checks {code}.
+ *   POST /v1/accounts                 Registers the device; returns account, device and token.
  *
- * The id has the number inside, sealed (gateway/auth/verification_token.h): nothing is kept before a code is
- * asked for, and no answer depends on whether the number has an account, until its
- * owner has shown that he reads its messages. */
+ * The ID is a token that contains the encrypted number (gateway/auth/verification_token.h), so
+ * nothing is stored until a code is requested. No response reveals whether a number has an
+ * account before the number has been verified. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/base64.h"
@@ -28,17 +27,18 @@
 #include <stdlib.h>
 #include <string.h>
 
-static const struct limit starts = { "registrations", 60, 1000 };
-static const struct limit checks = { "verification", 60, 1000 };
-static const struct limit address_checks = { "verification-address", 200, 250 };
+static const struct limit start_limit = { "registrations", 60, 1000 };
+static const struct limit check_limit = { "verification", 60, 1000 };
+static const struct limit address_check_limit = { "verification-address", 200, 250 };
 
-/* Each check is a write to the log, and one address can hold thousands of tickets. */
+/* Each check is a write to the log, and one address can hold thousands of verification tokens. */
 static bool admit_check(struct http_req *r, const struct ticket *t)
 {
-	return rest_limit_address(r, &address_checks) && rest_limit(r, &checks, t->id, 16);
+	return rest_limit_address(r, &address_check_limit) &&
+	       rest_limit(r, &check_limit, t->id, 16);
 }
 
-static void auth(struct http_req *r, uint64_t account, const struct auth *a, route_cb *cb)
+static void propose_auth(struct http_req *r, uint64_t account, const struct auth *a, route_cb *cb)
 {
 	struct buf b = BUF_INIT;
 
@@ -47,23 +47,23 @@ static void auth(struct http_req *r, uint64_t account, const struct auth *a, rou
 	buf_release(&b);
 }
 
-static bool is_open(struct http_req *r)
+static bool require_registration(struct http_req *r)
 {
 	const struct registration *reg = r->state;
 
 	if (reg->sms)
 		return true;
 	http_problem(r, 404, "not-found", "No such resource",
-		     "there is no registration by number here");
+		     "registration by phone number is disabled on this server");
 	return false;
 }
 
-static bool ticket_of(struct http_req *r, const char *text, struct ticket *t)
+static bool parse_verification(struct http_req *r, const char *text, struct ticket *t)
 {
 	const struct registration *reg = r->state;
 	uint64_t now_s = http_wall_ms(r) / 1000;
 
-	if (!is_open(r))
+	if (!require_registration(r))
 		return false;
 	if (ticket_open(reg->ticket_key, text, now_s, t))
 		return true;
@@ -71,22 +71,22 @@ static bool ticket_of(struct http_req *r, const char *text, struct ticket *t)
 	return false;
 }
 
-/* ---- start ------------------------------------------------------------------ */
+/* ---- starting a verification ------------------------------------------------------------- */
 
 static void post_verification(struct http_req *r)
 {
 	const struct registration *reg = r->state;
 	char id[TICKET_LEN + 1];
-	const char *text, *why;
+	const char *text, *reason;
 	struct phone p;
 	json_t *o;
 
-	if (!is_open(r) || !rest_limit_address(r, &starts))
+	if (!require_registration(r) || !rest_limit_address(r, &start_limit))
 		return;
 	o = rest_body(r);
 	text = o ? rest_text(r, o, "number", 40, true) : NULL;
-	if (text && !phone_parse(&p, text, &why)) {
-		rest_bad(r, why);
+	if (text && !phone_parse(&p, text, &reason)) {
+		rest_bad(r, reason);
 	} else if (text) {
 		ticket_make(reg->ticket_key, p.digits, http_wall_ms(r) / 1000, r->env->io->rand,
 			    id);
@@ -99,9 +99,9 @@ static void post_verification(struct http_req *r)
 	json_decref(o);
 }
 
-/* ---- a code ----------------------------------------------------------------- */
+/* ---- sending and checking codes ---------------------------------------------------------- */
 
-static void sms_drop(struct http_req *r)
+static void free_sms(struct http_req *r)
 {
 	const struct registration *reg = r->state;
 	struct sms *m = r->aside;
@@ -112,37 +112,39 @@ static void sms_drop(struct http_req *r)
 	free(m);
 }
 
-static void no_sms(struct http_req *r)
+static void reply_sms_unavailable(struct http_req *r)
 {
 	r->retry_s = 30;
-	http_problem(r, 503, "unavailable", "No message could be sent", NULL);
+	http_problem(r, 503, "unavailable", "The SMS provider is unavailable", NULL);
 }
 
-/* The operator's own service doubts that somebody is there.  What it wants is between it
- * and the client: nothing of it is known or kept here. */
-static void challenge(struct http_req *r, const struct buf *said)
+/* Relays a challenge, such as a CAPTCHA, from the SMS webhook to the client. The gateway
+ * neither interprets nor stores it. */
+static void relay_challenge(struct http_req *r, const struct buf *response)
 {
-	json_t *o = json_loadb((const char *)said->data, said->len, JSON_REJECT_DUPLICATES, NULL);
+	json_t *o = json_loadb((const char *)response->data, response->len, JSON_REJECT_DUPLICATES,
+			       NULL);
 	const json_t *token = json_object_get(o, "token"), *kinds = json_object_get(o, "kinds");
-	json_t *more = json_is_string(token) && json_is_array(kinds) ?
-			       json_pack("{s:O,s:O}", "token", token, "kinds", kinds) :
-			       NULL;
-	char *text = json_dumps(more, JSON_COMPACT);
+	json_t *fields = json_is_string(token) && json_is_array(kinds) ?
+				 json_pack("{s:O,s:O}", "token", token, "kinds", kinds) :
+				 NULL;
+	char *text = json_dumps(fields, JSON_COMPACT);
 
 	if (text) {
-		http_problem(r, 428, "challenge-required", "Something is to be solved first",
+		http_problem(r, 428, "challenge-required",
+			     "A challenge must be solved before a code is sent",
 			     json_string_value(json_object_get(o, "detail")));
 		r->reply.data[r->reply.len - 1] = ',';
 		buf_puts(&r->reply, text + 1);
 	} else {
-		no_sms(r);
+		reply_sms_unavailable(r);
 	}
 	free(text);
-	json_decref(more);
+	json_decref(fields);
 	json_decref(o);
 }
 
-static void sms_done(struct sms *m, enum sms_outcome outcome)
+static void on_sms_done(struct sms *m, enum sms_outcome outcome)
 {
 	struct http_req *r = m->arg;
 
@@ -154,36 +156,35 @@ static void sms_done(struct sms *m, enum sms_outcome outcome)
 		http_reply(r, 202, "application/json");
 		break;
 	case SMS_REFUSED:
-		http_problem(r, 422, "not-reachable", "The number gets no messages", NULL);
+		http_problem(r, 422, "not-reachable", "The phone number cannot receive SMS", NULL);
 		break;
 	case SMS_LATER:
-		no_sms(r);
+		reply_sms_unavailable(r);
 		break;
 	case SMS_CHALLENGE:
-		challenge(r, m->said);
+		relay_challenge(r, m->said);
 		break;
 	}
 }
 
-/* Numbers that pay who has them called are of a few countries: what one of them gets in
- * an hour has an end. */
+/* Toll fraud concentrates on a few countries, so each prefix has an hourly limit. */
 static bool country_allowed(struct http_req *r, const char *to)
 {
-	uint64_t an_hour = r->env->conf->registration.country_hourly_limit;
-	struct limit limit = { "codes-country", (uint32_t)an_hour,
-			       an_hour ? 3600000 / an_hour + 1 : 0 };
-	const char *why;
+	uint64_t per_hour = r->env->conf->registration.country_hourly_limit;
+	struct limit limit = { "codes-country", (uint32_t)per_hour,
+			       per_hour ? 3600000 / per_hour + 1 : 0 };
+	const char *reason;
 	struct phone p;
 
 	/* Another gateway, with a newer country table, may have accepted the number. */
-	if (!phone_parse(&p, to, &why)) {
-		rest_bad(r, why);
+	if (!phone_parse(&p, to, &reason)) {
+		rest_bad(r, reason);
 		return false;
 	}
 	return rest_limit(r, &limit, p.prefix, strlen(p.prefix));
 }
 
-static void code_kept(struct route_call *c, int err, const struct result *res)
+static void on_code_stored(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	const struct registration *reg = r->state;
@@ -199,7 +200,7 @@ static void code_kept(struct route_call *c, int err, const struct result *res)
 		reg->sms->send(reg->sms_state, m);
 }
 
-static void locale_copy(char *out, size_t size, const char *in)
+static void copy_locale(char *out, size_t size, const char *in)
 {
 	size_t n = 0;
 
@@ -214,15 +215,16 @@ static void locale_copy(char *out, size_t size, const char *in)
 	out[n] = 0;
 }
 
-/* As it stands in JSON, whatever it says.  None is fine. */
-static bool answer_copy(struct http_req *r, json_t *o, char out[SMS_ANSWER_MAX + 1])
+/* Copies the optional challenge solution, which must not need JSON escaping. Returns false
+ * after responding with 400. */
+static bool copy_solution(struct http_req *r, json_t *o, char out[SMS_ANSWER_MAX + 1])
 {
 	const char *s = rest_text(r, o, "answer", SMS_ANSWER_MAX, false), *p;
 
 	for (p = s; p && *p > ' ' && *p < 127 && *p != '"' && *p != '\\'; p++)
 		;
 	if (p && *p)
-		rest_bad(r, "answer has no blanks, quotes or backslashes");
+		rest_bad(r, "answer must be printable ASCII without spaces, quotes or backslashes");
 	else if (s)
 		memcpy(out, s, (size_t)(p - s) + 1);
 	return !r->status;
@@ -239,42 +241,42 @@ static void post_code(struct http_req *r)
 	struct ticket t;
 	struct sms *m;
 	json_t *o;
-	bool good;
+	bool valid;
 
-	if (!ticket_of(r, r->param, &t))
+	if (!parse_verification(r, r->param, &t))
 		return;
 	o = rest_body(r);
 	if (!o)
 		return;
 	locale = rest_text(r, o, "locale", 35, false);
-	/* Money is spent from here on, and who asks is nobody yet. */
+	/* Each SMS costs money, and the caller is unauthenticated. */
 	if (r->status || !rest_limit_address(r, &limit)) {
 		json_decref(o);
 		return;
 	}
 	m = xcalloc(1, sizeof *m);
 	r->aside = m;
-	r->drop = sms_drop;
-	m->done = sms_done;
+	r->drop = free_sms;
+	m->done = on_sms_done;
 	m->arg = r;
 	phone_text(t.digits, m->to);
-	locale_copy(m->locale, sizeof m->locale, locale);
-	good = answer_copy(r, o, m->answer);
+	copy_locale(m->locale, sizeof m->locale, locale);
+	valid = copy_solution(r, o, m->answer);
 	json_decref(o);
-	if (!good)
+	if (!valid)
 		return;
 	snprintf(m->code, sizeof m->code, "%06" PRIu64, rand_below(r->env->io->rand, 1000000));
-	snprintf(m->text, sizeof m->text, "%s is your Quipu code. Tell it nobody.", m->code);
+	snprintf(m->text, sizeof m->text, "%s is your Quipu code. Do not share it.", m->code);
 	hex_encode(m->ref, t.id, 16);
 	memcpy(a.tag, t.tag, 16);
 	memcpy(a.id, t.id, 16);
 	ticket_code(reg->ticket_key, &t, m->code, a.proof);
 	a.n = conf->registration.number_codes;
 	a.m = conf->registration.number_refill_s * 1000;
-	auth(r, auth_number_home(t.tag), &a, code_kept);
+	propose_auth(r, auth_number_home(t.tag), &a, on_code_stored);
 }
 
-static void code_checked(struct route_call *c, int err, const struct result *res)
+static void on_code_checked(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
@@ -298,7 +300,7 @@ static void put_code(struct http_req *r)
 	struct ticket t;
 	json_t *o;
 
-	if (!ticket_of(r, r->param, &t) || !admit_check(r, &t))
+	if (!parse_verification(r, r->param, &t) || !admit_check(r, &t))
 		return;
 	o = rest_body(r);
 	code = o ? rest_text(r, o, "code", TICKET_CODE_LEN, true) : NULL;
@@ -307,56 +309,56 @@ static void put_code(struct http_req *r)
 		memcpy(a.id, t.id, 16);
 		ticket_code(reg->ticket_key, &t, code, a.proof);
 		a.n = rand_u64(r->env->io->rand) | 1;
-		auth(r, auth_number_home(t.tag), &a, code_checked);
+		propose_auth(r, auth_number_home(t.tag), &a, on_code_checked);
 	} else if (code) {
-		rest_bad(r, "a code has six digits");
+		rest_bad(r, "code must have six digits");
 	}
 	json_decref(o);
 }
 
-/* ---- the account ------------------------------------------------------------- */
+/* ---- creating the account ---------------------------------------------------------------- */
 
-/* Three steps: claim the number, which names the account; register there; and where
- * that account was erased, give the number back and begin anew.  Each may be repeated,
- * also by a later request of the same verification. */
-struct joining {
-	struct ticket t;
-	struct auth a;
+/* Registration first claims the number, which yields the account ID, and then registers the
+ * device in that account's shard. If the account is gone, it releases the number and starts
+ * over once. Every step is idempotent, also across requests with the same verification. */
+struct signup {
+	struct ticket token;
+	struct auth cmd;
 	uint64_t account;
-	bool again;
+	bool restarted;
 };
 
-static void joining_drop(struct http_req *r)
+static void free_signup(struct http_req *r)
 {
-	explicit_bzero(r->aside, sizeof(struct joining));
+	explicit_bzero(r->aside, sizeof(struct signup));
 	free(r->aside);
 }
 
-static void claim(struct http_req *r);
+static void claim_number(struct http_req *r);
 
-static void released(struct route_call *c, int err, const struct result *res)
+static void on_number_released(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	(void)res;
 	if (rest_came(r, err))
-		claim(r);
+		claim_number(r);
 }
 
-static void registered(struct route_call *c, int err, const struct result *res)
+static void on_registered(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct joining *j = r->aside;
+	struct signup *s = r->aside;
 	struct buf salt = BUF_INIT;
 
 	if (!rest_came(r, err))
 		return;
-	if (res->status == ST_GONE && !j->again) {
-		struct auth a = { .op = AUTH_RELEASE, .n = j->account };
+	if (res->status == ST_GONE && !s->restarted) {
+		struct auth a = { .op = AUTH_RELEASE, .n = s->account };
 
-		j->again = true;
-		memcpy(a.tag, j->t.tag, 16);
-		auth(r, auth_number_home(j->t.tag), &a, released);
+		s->restarted = true;
+		memcpy(a.tag, s->token.tag, 16);
+		propose_auth(r, auth_number_home(s->token.tag), &a, on_number_released);
 		return;
 	}
 	if (res->status == ST_LOCKED) {
@@ -370,18 +372,18 @@ static void registered(struct route_call *c, int err, const struct result *res)
 	} else if (res->status) {
 		http_problem_status(r, res->status);
 	} else {
-		buf_printf(&r->reply, "{\"account\":\"%016" PRIx64 "\",\"device\":%u,", j->account,
+		buf_printf(&r->reply, "{\"account\":\"%016" PRIx64 "\",\"device\":%u,", s->account,
 			   res->device);
-		rest_put_token(r, j->account, res->device, res->epoch);
+		rest_put_token(r, s->account, res->device, res->epoch);
 		buf_u8(&r->reply, '}');
 		http_reply(r, 201, "application/json");
 	}
 }
 
-static void claimed(struct route_call *c, int err, const struct result *res)
+static void on_number_claimed(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct joining *j = r->aside;
+	struct signup *s = r->aside;
 
 	if (!rest_came(r, err))
 		return;
@@ -389,50 +391,50 @@ static void claimed(struct route_call *c, int err, const struct result *res)
 		http_problem_status(r, res->status);
 		return;
 	}
-	j->account = res->n;
-	j->a.n = res->stamp;
-	auth(r, j->account, &j->a, registered);
+	s->account = res->n;
+	s->cmd.n = res->stamp;
+	propose_auth(r, s->account, &s->cmd, on_registered);
 }
 
-static void claim(struct http_req *r)
+static void claim_number(struct http_req *r)
 {
-	struct joining *j = r->aside;
+	struct signup *s = r->aside;
 	struct auth a = { .op = AUTH_CLAIM };
 
-	memcpy(a.tag, j->t.tag, 16);
-	memcpy(a.id, j->t.id, 16);
-	memcpy(a.cover, j->t.cover, 8);
-	/* The top bit is the groups'. */
+	memcpy(a.tag, s->token.tag, 16);
+	memcpy(a.id, s->token.id, 16);
+	memcpy(a.cover, s->token.cover, 8);
+	/* IDs with the top bit set are reserved for groups. */
 	do
 		a.n = rand_u64(r->env->io->rand) >> 1;
 	while (!a.n);
-	auth(r, auth_number_home(j->t.tag), &a, claimed);
+	propose_auth(r, auth_number_home(s->token.tag), &a, on_number_claimed);
 }
 
 static void post_account(struct http_req *r)
 {
-	struct joining *j = xcalloc(1, sizeof *j);
+	struct signup *s = xcalloc(1, sizeof *s);
 	uint8_t lock[32];
 	const char *text;
 	json_t *o;
 
-	r->aside = j;
-	r->drop = joining_drop;
-	o = is_open(r) ? rest_body(r) : NULL;
+	r->aside = s;
+	r->drop = free_signup;
+	o = require_registration(r) ? rest_body(r) : NULL;
 	text = o ? rest_text(r, o, "verification", TICKET_LEN, true) : NULL;
-	if (text && ticket_of(r, text, &j->t) && admit_check(r, &j->t) &&
-	    rest_fixed(r, o, "identity", j->a.identity, 32) &&
-	    rest_fixed(r, o, "auth_key", j->a.key, 32) &&
-	    rest_fixed(r, o, "refresh", j->a.refresh, 32) &&
+	if (text && parse_verification(r, text, &s->token) && admit_check(r, &s->token) &&
+	    rest_fixed(r, o, "identity", s->cmd.identity, 32) &&
+	    rest_fixed(r, o, "auth_key", s->cmd.key, 32) &&
+	    rest_fixed(r, o, "refresh", s->cmd.refresh, 32) &&
 	    (!json_object_get(o, "lock") || rest_fixed(r, o, "lock", lock, 32))) {
-		j->a.op = AUTH_REGISTER;
-		memcpy(j->a.tag, j->t.tag, 16);
+		s->cmd.op = AUTH_REGISTER;
+		memcpy(s->cmd.tag, s->token.tag, 16);
 		if (json_object_get(o, "lock"))
-			sha256(lock, 32, j->a.proof);
-		if (!sign_public_ok(j->a.identity) || !sign_public_ok(j->a.key))
-			rest_bad(r, "identity and auth_key are Ed25519 keys");
+			sha256(lock, 32, s->cmd.proof);
+		if (!sign_public_ok(s->cmd.identity) || !sign_public_ok(s->cmd.key))
+			rest_bad(r, "identity and auth_key must be valid Ed25519 public keys");
 		else
-			claim(r);
+			claim_number(r);
 	}
 	json_decref(o);
 }

@@ -1,8 +1,11 @@
+/* Helpers for REST handlers: JSON parsing, shard calls and rate limits. */
 #include "gateway/rest/rest.h"
 #include "base/assert.h"
 #include "base/codec/base64.h"
 #include "base/crypto/hash.h"
 #include "base/logf.h"
+#include "base/codec/big_endian.h"
+#include "base/codec/hex.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -11,9 +14,9 @@
 #define IDEMPOTENCY_KEY_MAX 64
 #define JSON_VALUES_MAX 2048
 
-void rest_bad(struct http_req *r, const char *why)
+void rest_bad(struct http_req *r, const char *detail)
 {
-	http_problem(r, 400, "bad-request", "Malformed request", why);
+	http_problem(r, 400, "bad-request", "Malformed request", detail);
 }
 
 /* The parser allocates each value separately: a body of empty objects would cost a
@@ -40,21 +43,21 @@ json_t *rest_body(struct http_req *r)
 	if (json_is_object(o))
 		return o;
 	json_decref(o);
-	rest_bad(r, "not a JSON object, or a member twice");
+	rest_bad(r, "the body must be a JSON object without duplicate keys");
 	return NULL;
 }
 
-const char *rest_text(struct http_req *r, json_t *o, const char *name, size_t max, bool needed)
+const char *rest_text(struct http_req *r, json_t *o, const char *name, size_t max, bool required)
 {
 	json_t *v = json_object_get(o, name);
-	char why[96];
+	char detail[96];
 
-	if (!v && !needed)
+	if (!v && !required)
 		return NULL;
 	if (json_is_string(v) && json_string_length(v) <= max)
 		return json_string_value(v);
-	snprintf(why, sizeof why, "%s is a text of at most %zu bytes", name, max);
-	rest_bad(r, why);
+	snprintf(detail, sizeof detail, "%s must be a string of at most %zu bytes", name, max);
+	rest_bad(r, detail);
 	return NULL;
 }
 
@@ -62,30 +65,30 @@ bool rest_fixed(struct http_req *r, json_t *o, const char *name, uint8_t *out, s
 {
 	json_t *v = json_object_get(o, name);
 	struct buf b = BUF_INIT;
-	char why[96];
-	bool good = json_is_string(v) &&
-		    base64url_get(&b, json_string_value(v), json_string_length(v)) && b.len == n;
+	char detail[96];
+	bool valid = json_is_string(v) &&
+		     base64url_get(&b, json_string_value(v), json_string_length(v)) && b.len == n;
 
-	if (good) {
+	if (valid) {
 		memcpy(out, b.data, n);
 	} else {
-		snprintf(why, sizeof why, "%s is %zu bytes in base64url", name, n);
-		rest_bad(r, why);
+		snprintf(detail, sizeof detail, "%s must be %zu bytes in base64url", name, n);
+		rest_bad(r, detail);
 	}
 	buf_release(&b);
-	return good;
+	return valid;
 }
 
 bool rest_bytes(struct http_req *r, json_t *o, const char *name)
 {
 	json_t *v = json_object_get(o, name);
-	char why[96];
+	char detail[96];
 
 	if (json_is_string(v) &&
 	    base64url_get(&r->keep, json_string_value(v), json_string_length(v)))
 		return true;
-	snprintf(why, sizeof why, "%s is bytes in base64url", name);
-	rest_bad(r, why);
+	snprintf(detail, sizeof detail, "%s must be a base64url string", name);
+	rest_bad(r, detail);
 	return false;
 }
 
@@ -109,19 +112,9 @@ void rest_reply_frame(struct http_req *r, const struct wire *w)
 
 bool rest_id(const char *s, uint64_t *id)
 {
-	unsigned i;
+	uint8_t bytes[8];
 
-	*id = 0;
-	if (strlen(s) != 16)
-		return false;
-	for (i = 0; i < 16; i++) {
-		if (s[i] >= '0' && s[i] <= '9')
-			*id = *id << 4 | (uint64_t)(s[i] - '0');
-		else if (s[i] >= 'a' && s[i] <= 'f')
-			*id = *id << 4 | (uint64_t)(s[i] - 'a' + 10);
-		else
-			return false;
-	}
+	*id = hex_decode(bytes, sizeof bytes, s) ? get_be64(bytes) : 0;
 	return *id != 0;
 }
 
@@ -130,11 +123,11 @@ bool rest_key(struct http_req *r, const char **key)
 	*key = http_field(r, "Idempotency-Key");
 	if (!*key || (**key && strlen(*key) <= IDEMPOTENCY_KEY_MAX))
 		return true;
-	rest_bad(r, "an Idempotency-Key has 1 to 64 characters");
+	rest_bad(r, "Idempotency-Key must have 1 to 64 characters");
 	return false;
 }
 
-/* ---- calls ------------------------------------------------------------------ */
+/* ---- shard calls ------------------------------------------------------------------------- */
 
 struct route_call *rest_call(struct http_req *r, uint64_t id, route_cb *cb)
 {
@@ -178,10 +171,10 @@ void rest_own(struct http_req *r, route_cb *cb)
 
 bool rest_is_own(struct http_req *r, int err, const struct result *res)
 {
-	struct result gone = { .status = ST_DEVICE_REMOVED };
+	struct result removed = { .status = ST_DEVICE_REMOVED };
 
 	if (!err && (res->status || res->epoch != r->claims.epoch))
-		res = &gone;
+		res = &removed;
 	return rest_done(r, err, res);
 }
 
@@ -216,7 +209,7 @@ bool rest_submit(struct http_req *r)
 		return true;
 	rest_came(r, 0);
 	r->retry_s = 1;
-	http_problem(r, 503, "busy", "Too much is under way", NULL);
+	http_problem(r, 503, "busy", "The server is busy", NULL);
 	return false;
 }
 
@@ -257,22 +250,24 @@ void rest_query(struct http_req *r, enum query_type type, uint64_t account, uint
 	route_query(r->env->route, c);
 }
 
-/* ---- limits and problems ---------------------------------------------------- */
+/* ---- rate limits and tokens -------------------------------------------------------------- */
 
-void rest_left(struct http_req *r, const struct limit *b, const struct limit_left *left)
+/* The RateLimit headers report the limit that has the fewest tokens left. */
+static void record_limit_status(struct http_req *r, const struct limit *b,
+				const struct limit_left *status)
 {
-	if (b->burst && (!r->limit_of.name || left->permits < r->limit_left.permits)) {
+	if (b->burst && (!r->limit_of.name || status->permits < r->limit_left.permits)) {
 		r->limit_of = *b;
-		r->limit_left = *left;
+		r->limit_left = *status;
 	}
 }
 
 bool rest_limit(struct http_req *r, const struct limit *b, const void *key, size_t n)
 {
-	struct limit_left left = { 0, 0 };
-	uint64_t ms = limits_take(r->env->limits, b, key, n, http_now_ms(r), &left);
+	struct limit_left status = { 0, 0 };
+	uint64_t ms = limits_take(r->env->limits, b, key, n, http_now_ms(r), &status);
 
-	rest_left(r, b, &left);
+	record_limit_status(r, b, &status);
 	if (ms)
 		http_rate_limited(r, b->name, ms);
 	return !ms;

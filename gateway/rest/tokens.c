@@ -1,13 +1,16 @@
-/* Tokens of devices that registered or were linked.
+/* Routes that refresh and revoke a device's credentials.
  *
- *   POST /v1/tokens/refresh {account, device, present, next, signature}
- *   DELETE /v1/tokens                  this device leaves
+ *   POST   /v1/tokens/refresh   Takes {account, device, present, next, signature} and returns an
+ *                               access token.
+ *   DELETE /v1/tokens           Removes the calling device.
  *
- * A refresh token is 32 bytes that the device made.  It sends the present one and the
- * SHA-256 of the next, and stores the next before it does.  The shard keeps one hash:
- * present = kept: rotate; next = kept: the answer was lost, the same one again; any
- * other was used before, so two have it, and the device is removed.  The signature of
- * the device's auth key keeps those out who only found an old token:
+ * A refresh token is 32 random bytes that the device generates. The device saves the next
+ * token, then sends the current token (`present`) and the SHA-256 of the next one. If `present`
+ * matches the stored hash, the shard rotates it. If `next` matches, the request is a retry.
+ * Anything else means that the token was copied and reused, and the shard removes the device.
+ *
+ * So that a leaked old token alone cannot cause this, the device's auth key signs:
+ *
  *   "quipu/1 refresh", 0, account u64, device u32 (big endian), present 32, next 32 */
 #include "base/crypto/hash.h"
 #include "base/crypto/sign.h"
@@ -18,20 +21,20 @@
 #include <inttypes.h>
 #include <string.h>
 
-static const struct limit refreshes = { "refreshes", 60, 10000 };
-static const struct limit strangers = { "refreshes-address", 600, 100 };
+static const struct limit device_limit = { "refreshes", 60, 10000 };
+static const struct limit address_limit = { "refreshes-address", 600, 100 };
 
-/* In r->keep while the device's key is asked for. */
-struct refreshing {
+/* Stored in r->saved. */
+struct refresh_request {
 	uint64_t account;
 	uint32_t device;
 	uint8_t present[32], next[32], signature[SIGN_LEN];
 };
 
-static void refreshed(struct route_call *c, int err, const struct result *res)
+static void on_refreshed(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct refreshing *f = (const struct refreshing *)(void *)r->keep.data;
+	const struct refresh_request *f = (const struct refresh_request *)(void *)r->keep.data;
 
 	if (!rest_came(r, err))
 		return;
@@ -45,81 +48,81 @@ static void refreshed(struct route_call *c, int err, const struct result *res)
 	http_reply(r, 200, "application/json");
 }
 
-static bool signature_good(const struct refreshing *f, const uint8_t key[32])
+static bool signature_is_valid(const struct refresh_request *f, const uint8_t key[32])
 {
 	struct buf b = BUF_INIT;
-	bool good;
+	bool valid;
 
 	sign_u64(&b, f->account);
 	sign_u32(&b, f->device);
 	buf_put(&b, f->present, 32);
 	buf_put(&b, f->next, 32);
-	good = sign_ok(f->signature, SIGN_REFRESH, b.data, b.len, key);
+	valid = sign_ok(f->signature, SIGN_REFRESH, b.data, b.len, key);
 	buf_release(&b);
-	return good;
+	return valid;
 }
 
-static void key_seen(struct route_call *c, int err, const struct result *res)
+static void on_auth_key_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct refreshing *f = (const struct refreshing *)(void *)r->keep.data;
+	const struct refresh_request *f = (const struct refresh_request *)(void *)r->keep.data;
 	struct auth a = { .op = AUTH_REFRESH };
 	struct buf b = BUF_INIT;
 
 	if (!rest_came(r, err))
 		return;
-	/* Who cannot sign does not learn which devices there are. */
+	/* Both failures get the same response, so that devices cannot be enumerated. */
 	if (res->status || res->records_len != AUTH_DEVICE_ANSWER ||
-	    !signature_good(f, res->records + AD_KEY)) {
+	    !signature_is_valid(f, res->records + AD_KEY)) {
 		http_auth_failed(r, "unknown device or invalid signature");
 		return;
 	}
-	/* Not before: a stranger would use up the device's permits. */
-	if (!rest_limit(r, &refreshes, f, 12))
+	/* The limit applies after authentication, so that an attacker cannot exhaust it. */
+	if (!rest_limit(r, &device_limit, f, 12))
 		return;
 	sha256(f->present, 32, a.refresh);
 	memcpy(a.proof, f->next, 32);
 	auth_encode(&b, &a);
-	rest_propose(r, CMD_AUTH, f->account, f->device, &b, refreshed);
+	rest_propose(r, CMD_AUTH, f->account, f->device, &b, on_refreshed);
 	buf_release(&b);
 }
 
 static void post_refresh(struct http_req *r)
 {
-	static const uint8_t ask = AUTH_ASK_DEVICE;
-	struct refreshing *f;
+	static const uint8_t query = AUTH_ASK_DEVICE;
+	struct refresh_request *f;
 	const char *account;
 	json_t *o, *device;
 
-	if (!rest_limit_address(r, &strangers))
+	if (!rest_limit_address(r, &address_limit))
 		return;
 	o = rest_body(r);
 	device = json_object_get(o, "device");
 	if (!o)
 		return;
 	buf_clear(&r->keep);
-	f = (struct refreshing *)(void *)buf_extend(&r->keep, sizeof *f);
+	f = (struct refresh_request *)(void *)buf_extend(&r->keep, sizeof *f);
 	account = rest_text(r, o, "account", 16, true);
 	if (account &&
 	    (!rest_id(account, &f->account) || !json_is_integer(device) ||
 	     json_integer_value(device) < 1 || json_integer_value(device) > UINT32_MAX)) {
-		rest_bad(r, "account is 16 hex digits, device a number");
+		rest_bad(r, "account must be 16 hex digits, and device a positive integer");
 	} else if (account && rest_fixed(r, o, "present", f->present, 32) &&
 		   rest_fixed(r, o, "next", f->next, 32) &&
 		   rest_fixed(r, o, "signature", f->signature, SIGN_LEN)) {
 		f->device = (uint32_t)json_integer_value(device);
-		rest_query(r, QUERY_AUTH, f->account, f->device, &ask, 1, key_seen);
+		rest_query(r, QUERY_AUTH, f->account, f->device, &query, 1, on_auth_key_loaded);
 	}
 	json_decref(o);
 }
 
-static void left(struct route_call *c, int err, const struct result *res)
+static void on_device_removed(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	if (!rest_came(r, err))
 		return;
-	/* Removed before: the same, and the first answer may have been lost. */
+	/* ST_NOT_FOUND counts as success, because this may be a retry. */
 	if (res->status && res->status != ST_NOT_FOUND)
 		http_problem_status(r, res->status);
 	else
@@ -128,7 +131,7 @@ static void left(struct route_call *c, int err, const struct result *res)
 
 static void delete_tokens(struct http_req *r)
 {
-	struct route_call *c = rest_call(r, r->claims.account, left);
+	struct route_call *c = rest_call(r, r->claims.account, on_device_removed);
 
 	if (!c)
 		return;

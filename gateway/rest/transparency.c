@@ -1,18 +1,17 @@
-/* Key transparency: what clients and auditors need to see that everybody is shown the same
- * device lists (base/proto/keylog.h has the log, its heads and the bytes of proofs).
+/* Key transparency routes, with which clients and auditors verify that all users see the same
+ * device lists. base/proto/keylog.h defines the log, its tree heads and its proofs.
  *
- *   GET /v1/transparency/search       ?account, from: an account's newest list, the proof
- *                                     that it is that, and that the log has grown from
- *                                     the size that the client knows
- *   GET /v1/transparency/monitor      ?account, size, from: all entries of an account
- *   GET /v1/transparency/head         ?shard
- *   GET /v1/transparency/consistency  ?shard, from, to
- *   GET /v1/transparency/entries      ?shard, from: the log itself
+ *   GET /v1/transparency/search?account,from         The newest list, with proofs of inclusion
+ *                                                    and of consistency with tree size `from`.
+ *   GET /v1/transparency/monitor?account,size,from   All entries of an account.
+ *   GET /v1/transparency/head?shard                  The signed tree head.
+ *   GET /v1/transparency/consistency?shard,from,to   A consistency proof.
+ *   GET /v1/transparency/entries?shard,from          The entries of the log.
  *
- * The last three are open to everybody: nothing in them names an account.
+ * The last three need no token, because their responses identify no account.
  *
- * The shard's leader says size, root and proofs, this gateway puts the cluster's name
- * under them.  It believes the shard: who must not is the client. */
+ * The shard's leader supplies the root and the proofs, and the gateway signs the tree head.
+ * Verifying the proofs is left to the client. */
 #include "base/alloc.h"
 #include "base/proto/keylog.h"
 #include "base/logf.h"
@@ -27,28 +26,29 @@
 
 #define SIZE_ARG_MAX ((1ull << 53) - 1)
 
-/* ---- what all of them do ----------------------------------------------------------------- */
+/* ---- helpers ----------------------------------------------------------------------------- */
 
-static bool signs(struct http_req *r)
+static bool require_log_key(struct http_req *r)
 {
 	const struct sign_key *log_key = r->state;
 
 	if (!log_key)
-		http_problem(r, 404, "no-log", "This cluster signs no key log", NULL);
+		http_problem(r, 404, "no-log", "Key transparency is not configured on this cluster",
+			     NULL);
 	return log_key != NULL;
 }
 
-static void ask(struct http_req *r, uint64_t account, uint8_t what, uint64_t a, uint64_t b,
-		route_cb *cb)
+static void query_log(struct http_req *r, uint64_t account, uint8_t kind, uint64_t a, uint64_t b,
+		      route_cb *cb)
 {
 	uint8_t key[KEYS_LOG_QUERY_LEN];
 
-	keys_log_query(key, what, a, b);
+	keys_log_query(key, kind, a, b);
 	rest_query(r, QUERY_KEYS, account, 0, key, sizeof key, cb);
 }
 
-/* Members "head" and "key"; a JSON text has no line ends. */
-static void put_head(struct http_req *r, uint32_t shard, uint64_t size, const uint8_t *root)
+/* Appends the signed tree head and the public key as the JSON fields "head" and "key". */
+static void put_tree_head(struct http_req *r, uint32_t shard, uint64_t size, const uint8_t *root)
 {
 	const struct sign_key *log_key = r->state;
 	struct keylog_head h = { .shard = shard,
@@ -73,36 +73,36 @@ static void put_head(struct http_req *r, uint32_t shard, uint64_t size, const ui
 	buf_release(&text);
 }
 
-static void done(struct http_req *r)
+static void finish_reply(struct http_req *r)
 {
 	buf_u8(&r->reply, '}');
 	http_reply(r, 200, "application/json");
 }
 
-static void broken(struct http_req *r)
+static void reply_internal_error(struct http_req *r)
 {
 	buf_clear(&r->reply);
 	http_problem(r, 500, "internal", "Internal error", NULL);
 }
 
-/* ---- an account ------------------------------------------------------------------------- */
+/* ---- lookups by account ------------------------------------------------------------------ */
 
-static bool account_arg(struct http_req *r)
+static bool parse_account_params(struct http_req *r)
 {
 	const char *account = http_arg(r, "account");
-	bool wrong = false;
+	bool invalid = false;
 
-	http_arg_u64(r, "from", SIZE_ARG_MAX, &r->from, &wrong);
+	http_arg_u64(r, "from", SIZE_ARG_MAX, &r->from, &invalid);
 	if (!account || !rest_id(account, &r->account))
-		rest_bad(r, "account is 16 hex digits, not 0");
-	else if (wrong)
-		rest_bad(r, "from is a number");
+		rest_bad(r, "account must be 16 hex digits and nonzero");
+	else if (invalid)
+		rest_bad(r, "from must be a non-negative integer");
 	else
 		return true;
 	return false;
 }
 
-static void searched(struct route_call *rc, int err, const struct result *res)
+static void on_search_result(struct route_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	struct keylog_proof p;
@@ -115,35 +115,36 @@ static void searched(struct route_call *rc, int err, const struct result *res)
 	c = cursor_of(res->records, res->records_len);
 	proof = cursor_lv(&c, res->records_len, &n);
 	if (!proof || keylog_proof_get(&p, proof, n, NULL)) {
-		broken(r);
+		reply_internal_error(r);
 		return;
 	}
 	buf_u8(&r->reply, '{');
-	put_head(r, res->shard, p.size, p.root);
+	put_tree_head(r, res->shard, p.size, p.root);
 	buf_puts(&r->reply, ",\"proof\":");
 	rest_put_bytes(r, proof, n);
 	buf_puts(&r->reply, ",\"lists\":[");
 	if (cursor_left(&c))
 		rest_put_bytes(r, c.p, cursor_left(&c));
 	buf_u8(&r->reply, ']');
-	done(r);
+	finish_reply(r);
 }
 
-static void search_own(struct route_call *c, int err, const struct result *res)
+static void on_search_authorized(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	if (rest_is_own(r, err, res))
-		ask(r, r->account, KEYS_Q_LOG_ACCOUNT, r->from, 0, searched);
+		query_log(r, r->account, KEYS_Q_LOG_ACCOUNT, r->from, 0, on_search_result);
 }
 
 static void get_search(struct http_req *r)
 {
 	static const struct limit limit = { "transparency-search", 3000, 100 };
-	uint64_t who[] = { r->claims.account, r->claims.device };
+	uint64_t device_key[] = { r->claims.account, r->claims.device };
 
-	if (signs(r) && account_arg(r) && rest_limit(r, &limit, who, sizeof who))
-		rest_own(r, search_own);
+	if (require_log_key(r) && parse_account_params(r) &&
+	    rest_limit(r, &limit, device_key, sizeof device_key))
+		rest_own(r, on_search_authorized);
 }
 
 static void put_hashes(struct http_req *r, const uint8_t *h, unsigned n)
@@ -158,7 +159,7 @@ static void put_hashes(struct http_req *r, const uint8_t *h, unsigned n)
 	buf_u8(&r->reply, ']');
 }
 
-static void history_came(struct route_call *rc, int err, const struct result *res)
+static void on_history_loaded(struct route_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	const char *comma = "";
@@ -184,51 +185,51 @@ static void history_came(struct route_call *rc, int err, const struct result *re
 		comma = ",";
 	}
 	buf_printf(&r->reply, "],\"next\":%" PRIu64, res->next);
-	done(r);
+	finish_reply(r);
 }
 
-/* The size stands in r->keep until the device is known to be there still. */
-static void monitor_own(struct route_call *c, int err, const struct result *res)
+/* r->saved holds the requested tree size. */
+static void on_monitor_authorized(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	if (rest_is_own(r, err, res))
-		ask(r, r->account, KEYS_Q_LOG_HISTORY, r->from, get_u64(r->keep.data),
-		    history_came);
+		query_log(r, r->account, KEYS_Q_LOG_HISTORY, r->from, get_u64(r->keep.data),
+			  on_history_loaded);
 }
 
 static void get_monitor(struct http_req *r)
 {
 	static const struct limit limit = { "transparency-monitor", 100, 10000 };
-	uint64_t who[] = { r->claims.account, r->claims.device }, size = 0;
-	bool wrong = false;
+	uint64_t device_key[] = { r->claims.account, r->claims.device }, size = 0;
+	bool invalid = false;
 
-	if (!signs(r) || !account_arg(r))
+	if (!require_log_key(r) || !parse_account_params(r))
 		return;
-	http_arg_u64(r, "size", SIZE_ARG_MAX, &size, &wrong);
-	if (wrong) {
-		rest_bad(r, "size is one that the log had");
-	} else if (rest_limit(r, &limit, who, sizeof who)) {
+	http_arg_u64(r, "size", SIZE_ARG_MAX, &size, &invalid);
+	if (invalid) {
+		rest_bad(r, "size must be a current or earlier size of the log");
+	} else if (rest_limit(r, &limit, device_key, sizeof device_key)) {
 		buf_u64(&r->keep, size);
-		rest_own(r, monitor_own);
+		rest_own(r, on_monitor_authorized);
 	}
 }
 
 /* ---- the log of a shard ------------------------------------------------------------------ */
 
-static const struct limit by_address = { "transparency", 100, 15000 };
+static const struct limit address_limit = { "transparency", 100, 15000 };
 
-/* An id of the shard that is asked for, by which calls find it; 0: answered. */
-static uint64_t shard_arg(struct http_req *r)
+/* Returns a routing key that maps to the requested shard, or 0 after responding with an error. */
+static uint64_t parse_shard_param(struct http_req *r)
 {
 	uint64_t shard = 0, id = 1;
-	bool wrong = false;
+	bool invalid = false;
 
-	if (!signs(r) || !rest_limit_address(r, &by_address))
+	if (!require_log_key(r) || !rest_limit_address(r, &address_limit))
 		return 0;
-	http_arg_u64(r, "shard", node_shards(r->env->route->node) - 1, &shard, &wrong);
-	if (wrong) {
-		rest_bad(r, "there is no such shard");
+	http_arg_u64(r, "shard", node_shards(r->env->route->node) - 1, &shard, &invalid);
+	if (invalid) {
+		rest_bad(r, "shard must be the number of an existing shard");
 		return 0;
 	}
 	while (node_shard_of(r->env->route->node, id) != shard)
@@ -236,7 +237,7 @@ static uint64_t shard_arg(struct http_req *r)
 	return id;
 }
 
-static void grown(struct route_call *c, int err, const struct result *res)
+static void on_tree_loaded(struct route_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	struct keylog_proof p;
@@ -244,14 +245,14 @@ static void grown(struct route_call *c, int err, const struct result *res)
 	if (!rest_done(r, err, res))
 		return;
 	if (keylog_growth_get(&p, res->records, res->records_len, NULL)) {
-		broken(r);
+		reply_internal_error(r);
 		return;
 	}
 	buf_u8(&r->reply, '{');
-	if (!r->back) { /* the head alone */
-		put_head(r, res->shard, p.size, p.root);
+	if (!r->wants_proof) {
+		put_tree_head(r, res->shard, p.size, p.root);
 		buf_printf(&r->reply, ",\"shards\":%u", node_shards(r->env->route->node));
-		done(r);
+		finish_reply(r);
 		return;
 	}
 	buf_printf(&r->reply, "\"from\":%" PRIu64 ",\"size\":%" PRIu64 ",\"root\":", p.from,
@@ -259,34 +260,34 @@ static void grown(struct route_call *c, int err, const struct result *res)
 	rest_put_bytes(r, p.root, SHA256_LEN);
 	buf_u8(&r->reply, ',');
 	put_hashes(r, (const uint8_t *)p.extends, p.n_extends);
-	done(r);
+	finish_reply(r);
 }
 
 static void get_head(struct http_req *r)
 {
-	uint64_t id = shard_arg(r);
+	uint64_t id = parse_shard_param(r);
 
 	if (id)
-		ask(r, id, KEYS_Q_LOG_GROWTH, 0, 0, grown);
+		query_log(r, id, KEYS_Q_LOG_GROWTH, 0, 0, on_tree_loaded);
 }
 
 static void get_consistency(struct http_req *r)
 {
-	uint64_t id = shard_arg(r), to = 0;
-	bool wrong = false;
+	uint64_t id = parse_shard_param(r), to = 0;
+	bool invalid = false;
 
 	if (!id)
 		return;
-	http_arg_u64(r, "from", SIZE_ARG_MAX, &r->from, &wrong);
-	http_arg_u64(r, "to", SIZE_ARG_MAX, &to, &wrong);
-	r->back = true;
-	if (wrong)
-		rest_bad(r, "from and to are sizes of the log");
+	http_arg_u64(r, "from", SIZE_ARG_MAX, &r->from, &invalid);
+	http_arg_u64(r, "to", SIZE_ARG_MAX, &to, &invalid);
+	r->wants_proof = true;
+	if (invalid)
+		rest_bad(r, "from and to must be sizes of the log");
 	else
-		ask(r, id, KEYS_Q_LOG_GROWTH, r->from, to, grown);
+		query_log(r, id, KEYS_Q_LOG_GROWTH, r->from, to, on_tree_loaded);
 }
 
-static void entries_came(struct route_call *rc, int err, const struct result *res)
+static void on_entries_loaded(struct route_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	struct cursor c;
@@ -302,21 +303,21 @@ static void entries_came(struct route_call *rc, int err, const struct result *re
 		comma = ",";
 	}
 	buf_printf(&r->reply, "],\"size\":%" PRIu64, res->n);
-	done(r);
+	finish_reply(r);
 }
 
 static void get_entries(struct http_req *r)
 {
-	uint64_t id = shard_arg(r);
-	bool wrong = false;
+	uint64_t id = parse_shard_param(r);
+	bool invalid = false;
 
 	if (!id)
 		return;
-	http_arg_u64(r, "from", SIZE_ARG_MAX, &r->from, &wrong);
-	if (wrong)
-		rest_bad(r, "from is the index of an entry");
+	http_arg_u64(r, "from", SIZE_ARG_MAX, &r->from, &invalid);
+	if (invalid)
+		rest_bad(r, "from must be the index of an entry");
 	else
-		ask(r, id, KEYS_Q_LOG_ENTRIES, r->from, 0, entries_came);
+		query_log(r, id, KEYS_Q_LOG_ENTRIES, r->from, 0, on_entries_loaded);
 }
 
 static const struct http_route routes[] = {
@@ -342,7 +343,7 @@ int rest_add_transparency(struct http *h, const struct conf *c, struct rand *ran
 	int rv;
 
 	if (!*c->transparency.key && c->n_peers > 1) {
-		log_event(LOG_WARN, "key_log_unsigned", "why=\"no transparency.key\"");
+		log_event(LOG_WARN, "key_log_unsigned", "reason=\"transparency.key is not set\"");
 		http_add_routes(h, routes, NULL, NULL);
 		return 0;
 	}

@@ -1,6 +1,5 @@
-/* GET /v1/stream: the server's half of RFC 6455 4.2, and who may open a stream
- * from a browser.  What does not ask for a WebSocket of version 13 is told what
- * would (426). */
+/* GET /v1/stream: the server side of the WebSocket opening handshake (RFC 6455 section 4.2).
+ * Upgraded connections continue in gateway/ws/. */
 #include "base/codec/wsframe.h"
 #include "gateway/http/http.h"
 #include "gateway/rest/routes.h"
@@ -11,8 +10,9 @@
 
 #define KEY_LEN 24 /* 16 bytes in base64 */
 
-/* The next element of a comma list, without blanks; NULL at the end. */
-static const char *element(const char **list, size_t *n)
+/* Returns the next element of a comma-separated list without surrounding whitespace, or NULL at
+ * the end. */
+static const char *next_element(const char **list, size_t *n)
 {
 	const char *p = *list + strspn(*list, " \t,"), *end;
 
@@ -26,18 +26,18 @@ static const char *element(const char **list, size_t *n)
 	return p;
 }
 
-static bool has_token(const char *list, const char *want)
+static bool has_token(const char *list, const char *token)
 {
 	const char *p;
 	size_t n;
 
-	while (list && (p = element(&list, &n)) != NULL)
-		if (n == strlen(want) && strncasecmp(p, want, n) == 0)
+	while (list && (p = next_element(&list, &n)) != NULL)
+		if (n == strlen(token) && strncasecmp(p, token, n) == 0)
 			return true;
 	return false;
 }
 
-static bool key_good(const char *key)
+static bool key_is_valid(const char *key)
 {
 	size_t i;
 
@@ -53,33 +53,33 @@ static bool key_good(const char *key)
 	return true;
 }
 
-/* Only browsers send an Origin, and they cannot be made to lie: a page of another
- * site must not open a stream with what the browser keeps for us. */
-static bool origin_good(struct http_req *r)
+/* Prevents cross-site WebSocket hijacking. Browsers always send a truthful Origin, which must
+ * match Host or gateway.origins. Other clients send none. */
+static bool origin_is_allowed(struct http_req *r)
 {
 	const char *origin = http_field(r, "Origin");
 	const char *host = http_field(r, "Host");
-	const char *list = r->env->conf->gateway.origins, *p, *at;
+	const char *list = r->env->conf->gateway.origins, *p, *separator;
 	size_t n;
 
 	if (!origin)
 		return true;
-	at = strstr(origin, "://");
-	if (at && host && strcasecmp(at + 3, host) == 0)
+	separator = strstr(origin, "://");
+	if (separator && host && strcasecmp(separator + 3, host) == 0)
 		return true;
-	while ((p = element(&list, &n)) != NULL)
+	while ((p = next_element(&list, &n)) != NULL)
 		if (n == strlen(origin) && strncasecmp(p, origin, n) == 0)
 			return true;
 	return false;
 }
 
-/* The first of the offered ones that is known. */
-static const char *protocol_of(const char *list, enum wire_format *format)
+/* Returns the first supported subprotocol in the client's list, or NULL. */
+static const char *select_subprotocol(const char *list, enum wire_format *format)
 {
 	const char *p;
 	size_t n;
 
-	while (list && (p = element(&list, &n)) != NULL) {
+	while (list && (p = next_element(&list, &n)) != NULL) {
 		if (n == strlen(WIRE_SUBPROTOCOL_CBOR) &&
 		    memcmp(p, WIRE_SUBPROTOCOL_CBOR, n) == 0) {
 			*format = WIRE_CBOR;
@@ -94,7 +94,7 @@ static const char *protocol_of(const char *list, enum wire_format *format)
 	return NULL;
 }
 
-static bool asks_for_websocket(struct http_req *r)
+static bool is_websocket_upgrade(struct http_req *r)
 {
 	const char *version = http_field(r, "Sec-WebSocket-Version");
 
@@ -109,39 +109,42 @@ static void handle_upgrade(struct http_req *r)
 	enum wire_format format = WIRE_CBOR;
 	char accept[29];
 
-	if (r->v10 || r->head || !asks_for_websocket(r)) {
-		http_problem(r, 426, "upgrade-required", "This is a WebSocket of version 13", NULL);
+	if (r->v10 || r->head || !is_websocket_upgrade(r)) {
+		http_problem(r, 426, "upgrade-required",
+			     "This resource requires an upgrade to WebSocket version 13", NULL);
 		return;
 	}
-	if (!key_good(key)) {
+	if (!key_is_valid(key)) {
 		http_problem(r, 400, "bad-request", "Malformed request",
-			     "a malformed Sec-WebSocket-Key");
+			     "Sec-WebSocket-Key must be 16 bytes in base64");
 		return;
 	}
-	if (!origin_good(r)) {
+	if (!origin_is_allowed(r)) {
 		http_problem(r, 403, "forbidden", "This origin may not open a stream", NULL);
 		return;
 	}
-	protocol = protocol_of(http_field(r, "Sec-WebSocket-Protocol"), &format);
+	protocol = select_subprotocol(http_field(r, "Sec-WebSocket-Protocol"), &format);
 	if (!protocol) {
-		http_problem(r, 400, "subprotocol", "No subprotocol in common",
-			     "known: " WIRE_SUBPROTOCOL_CBOR ", " WIRE_SUBPROTOCOL_JSON);
+		http_problem(r, 400, "subprotocol",
+			     "None of the requested subprotocols is supported",
+			     "supported subprotocols: " WIRE_SUBPROTOCOL_CBOR
+			     ", " WIRE_SUBPROTOCOL_JSON);
 		return;
 	}
 	if (r->env->io->draining) {
 		r->retry_s = 1;
-		http_problem(r, 503, "draining", "The server is going away", NULL);
+		http_problem(r, 503, "draining", "The server is shutting down", NULL);
 		return;
 	}
 	ws_accept(key, KEY_LEN, accept);
-	r->limit = format;
+	r->format = format;
 	http_upgrade(r, accept, protocol);
 }
 
 static void on_upgraded(struct http_req *r, int fd, struct tlsconn *tls, uint64_t client,
 			const struct buf *in)
 {
-	ws_server_accept(r->state, fd, tls, client, (enum wire_format)r->limit, in->data, in->len);
+	ws_server_accept(r->state, fd, tls, client, r->format, in->data, in->len);
 }
 
 static const struct http_route routes[] = {

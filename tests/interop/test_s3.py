@@ -98,7 +98,7 @@ def test_a_wrong_secret(site):
     site.node.admin("reload")
     u = site.upload(1000)
     answer = u.patch()
-    assert answer.status == 503 and "store of files" in answer.content.decode()
+    assert answer.status == 503 and "media store" in answer.content.decode()
     assert "SignatureDoesNotMatch" in site.node.admin("media")["bucket"]["why"]
     site.write_key(site.service.secret)
     site.node.admin("reload")
