@@ -212,8 +212,7 @@ static void on_read_authorized(struct route_call *c, int err, const struct resul
 	route_query(r->env->route, c);
 }
 
-static void read_group(struct http_req *r, const struct read_op *q, uint64_t from,
-		       uint32_t limit)
+static void read_group(struct http_req *r, const struct read_op *q, uint64_t from, uint32_t limit)
 {
 	if (!parse_group_id(r, &r->account))
 		return;

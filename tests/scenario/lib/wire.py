@@ -12,7 +12,7 @@ from pathlib import Path
 import cbor2
 
 ROOT = Path(__file__).resolve().parents[3]
-_TABLE = (ROOT / "base" / "base/proto/wire.tbl").read_text()
+_TABLE = (ROOT / "base/proto/wire.tbl").read_text()
 
 FIELDS = {
     name: (int(key), kind)
