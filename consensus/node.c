@@ -173,76 +173,6 @@ void node_call_cancel(struct node *n, struct node_call *c)
 	}
 }
 
-/* ---- subscriptions ------------------------------------------------------------- */
-
-void node_sub_finish(struct node *n, struct node_sub *s, int why)
-{
-	struct sub_priv *sp = sub_priv(s);
-
-	rpc_unsubscribe(n, s);
-	sp->why = why;
-	if (list_empty(&sp->link))
-		list_append(&n->ended, &sp->link);
-}
-
-static bool subs_ended(struct node *n)
-{
-	struct list *it;
-	bool did = false;
-	struct list round;
-
-	if (list_empty(&n->ended))
-		return false;
-	round = n->ended;
-	round.next->prev = &round;
-	round.prev->next = &round;
-	list_init(&n->ended);
-	while ((it = list_pop(&round))) {
-		struct sub_priv *sp = container_of(it, struct sub_priv, link);
-		struct node_sub *s =
-			(struct node_sub *)(void *)((char *)sp - offsetof(struct node_sub, priv));
-
-		did = true;
-		n->subs--;
-		s->end(s, sp->why);
-	}
-	return did;
-}
-
-void node_subscribe(struct node *n, uint32_t shard, struct node_sub *s)
-{
-	struct sub_priv *sp = sub_priv(s);
-
-	memset(s->priv, 0, sizeof s->priv);
-	n->woken = true;
-	list_init(&sp->link);
-	AN(shard < n->n_shards);
-	if (n->subs++ >= NODE_SUBS_MAX)
-		node_sub_finish(n, s, ERR_UNAVAILABLE);
-	else
-		rpc_subscribe(n, &n->shards[shard], s);
-}
-
-void node_sub_credit(struct node *n, struct node_sub *s, uint64_t acked, uint32_t window)
-{
-	n->woken = true;
-	rpc_sub_state(n, s, acked, window, -1);
-}
-
-void node_sub_pause(struct node *n, struct node_sub *s, bool paused)
-{
-	n->woken = true;
-	rpc_sub_state(n, s, 0, s->window, paused);
-}
-
-void node_unsubscribe(struct node *n, struct node_sub *s)
-{
-	n->subs--;
-	n->woken = true;
-	rpc_unsubscribe(n, s);
-	list_remove(&sub_priv(s)->link);
-}
-
 /* ---- slots ----------------------------------------------------------------------- */
 
 uint32_t node_shards(const struct node *n)
@@ -314,20 +244,6 @@ static void meta_init(struct node *n, uint64_t now_ms)
 	node_propose_system(n, 0, &cmd, &n->init);
 }
 
-/* Followers that found their peer's link too full have nobody else to wake them:
- * what they were sent may be acknowledged already. */
-static void backlog_look(struct node *n)
-{
-	if (!n->backlogged)
-		return;
-	n->backlogged = false;
-	MAP_FOREACH(slot, &n->peer_followers) {
-		struct follower *f = slot->val;
-
-		shard_follower_wake(f->shard, f);
-	}
-}
-
 /* What the journal may let go of: nothing that is not durable elsewhere, and
  * nothing that a lagging follower needs, whoever leads. */
 static void holds(struct node *n, uint64_t now_ms)
@@ -357,7 +273,8 @@ void node_turn(struct node *n)
 	unsigned round;
 	uint32_t i;
 
-	n->turn_applied = n->turn_read = n->turn_looked = 0;
+	n->turn_applied = n->turn_read = 0;
+	n->iteration++;
 	for (round = 0; did && round < TURN_ROUNDS_MAX && !n->dead &&
 			n->turn_applied < TURN_APPLY_MAX && n->turn_read < TURN_READ_MAX;
 	     round++) {
@@ -369,11 +286,8 @@ void node_turn(struct node *n)
 		did |= calls_done(n);
 		did |= changes_done(n);
 		did |= compare_done(n);
-		did |= whispers_done(n);
-		did |= wakes_go(n);
 		FOREACH_HANDLER(h, n, poll)
 			did |= h->ops->poll(h->arg);
-		did |= subs_ended(n);
 	}
 	if (n->dead)
 		return;
@@ -386,20 +300,19 @@ static bool work_waits(const struct node *n)
 {
 	uint32_t i;
 
-	if (n->woken || n->done_head || !list_empty(&n->ended))
+	if (n->woken || n->done_head)
 		return true;
 	for (i = 0; i < n->n_shards; i++)
 		if (shard_works(&n->shards[i]) &&
-		    (!list_empty(&n->shards[i].ready) || !list_empty(&n->shards[i].queries) ||
-		     group_wants_run(n->shards[i].group)))
+		    (!list_empty(&n->shards[i].streams.ready) ||
+		     !list_empty(&n->shards[i].queries) || group_wants_run(n->shards[i].group)))
 			return true;
 	return false;
 }
 
 uint64_t node_deadline_us(const struct node *n)
 {
-	uint64_t ms = n->tick_ms, jus, snap = snap_deadline_ms(n), retain = retain_deadline_ms(n),
-		 fan = fanout_deadline_ms(n), wake = wake_deadline_ms(n);
+	uint64_t ms = n->tick_ms, jus, snap = snap_deadline_ms(n), retain = retain_deadline_ms(n);
 	uint32_t i;
 
 	if (work_waits(n))
@@ -411,10 +324,6 @@ uint64_t node_deadline_us(const struct node *n)
 		ms = snap;
 	if (retain < ms)
 		ms = retain;
-	if (fan < ms)
-		ms = fan;
-	if (wake < ms)
-		ms = wake;
 	FOREACH_HANDLER(h, n, deadline_ms) {
 		uint64_t due_ms = h->ops->deadline_ms(h->arg);
 
@@ -508,7 +417,6 @@ void node_tick(struct node *n)
 			node_leave_look(n, now_ms);
 		holds(n, now_ms);
 		node_disk_tick(n, now_ms);
-		backlog_look(n);
 		if (n->stopping && n->stop_done && stop_is_done(n, now_ms)) {
 			void (*done)(void *) = n->stop_done;
 
@@ -520,8 +428,6 @@ void node_tick(struct node *n)
 	if (now_ms >= n->snap.due_ms)
 		snap_tick(n, now_ms);
 	source_serve(n);
-	fanout_tick(n, now_ms);
-	wake_tick(n, now_ms);
 	FOREACH_HANDLER(h, n, timer)
 		h->ops->timer(h->arg, now_ms);
 	if (now_ms >= n->retain.due_ms)
@@ -601,11 +507,9 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 	AN(cfg->batch_records <= BATCH_RECORDS_MAX);
 	AN(cfg->batch_bytes <= FRAME_RAW_MAX / 2);
 	n->done_tail = &n->done_head;
-	list_init(&n->ended);
 	list_init(&n->changes);
-	list_init(&n->fans);
-	list_init(&n->wakes);
-	map_init(&n->peer_followers);
+	subscription_server_open(n);
+	subscription_client_open(n);
 	remotes_init(&n->remotes);
 	n->snap.rate = cfg->snapshot_rate;
 	n->ckpt_shard = UINT32_MAX;
@@ -667,13 +571,10 @@ void node_close(struct node *n)
 		journal_close(n->journal);
 	for (i = 0; i < n->n_shards; i++)
 		shard_close(&n->shards[i]);
-	fanout_close(n);
-	wake_close(n);
 	FOREACH_HANDLER(h, n, close)
 		h->ops->close(h->arg);
 	changes_close(n);
 	compare_close(n);
-	map_release(&n->peer_followers);
 	remotes_release(&n->remotes);
 	members_close(n);
 	placing_close(n);
@@ -681,7 +582,6 @@ void node_close(struct node *n)
 	time_sync_close(n);
 	buf_release(&n->snap.out);
 	buf_release(&n->scratch);
-	buf_release(&n->whispers);
 	buf_release(&n->page);
 	buf_release(&n->reply);
 	buf_release(&n->client.request);

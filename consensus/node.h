@@ -110,18 +110,6 @@ void node_propose(struct node *n, uint32_t shard, const void *cmd, size_t len, s
 void node_query(struct node *n, uint32_t shard, const void *query, size_t len, struct node_call *c);
 void node_call_cancel(struct node *n, struct node_call *c);
 
-void node_subscribe(struct node *n, uint32_t shard, struct node_sub *s);
-/* Move the flow window: everything <= acked was received; a new window size. */
-void node_sub_credit(struct node *n, struct node_sub *s, uint64_t acked, uint32_t window);
-/* Do not send now / go on (socket buffer full / drained). */
-void node_sub_pause(struct node *n, struct node_sub *s, bool paused);
-/* The device's app is in front, or not any more (at first it is not). */
-void node_sub_here(struct node *n, struct node_sub *s, bool here);
-/* To an account's devices, past the log (services/chat/ephemeral.h). */
-void node_whisper(struct node *n, const struct whisper *w);
-/* No more callbacks. */
-void node_unsubscribe(struct node *n, struct node_sub *s);
-
 /* Of the history, as clients are told; 1 unless it was restored from a backup, or goes on
  * without a majority that was lost. */
 uint32_t node_epoch(const struct node *n);

@@ -4,7 +4,6 @@
 
 #include "consensus/node.h"
 #include "consensus/replica/consistency.h"
-#include "media/command.h"
 
 struct node_shard_info {
 	uint32_t shard;
@@ -51,11 +50,6 @@ struct node_retain_info {
 	uint64_t ttl_ms;
 };
 void node_retain_info(struct node *n, uint32_t shard, struct node_retain_info *out);
-/* What has to be done at the origin of media, of a shard that this node leads and knows all
- * of; false: it does not (media/cdn/origin.h). */
-bool node_media_todo(struct node *n, uint32_t shard, struct media_todos *out);
-/* Likewise: has what was given this place in that order still to be done? */
-bool node_media_waits(struct node *n, uint32_t shard, enum media_todo what, uint64_t place);
 int node_transfer(struct node *n, uint32_t shard, uint64_t to);
 /* Take this node's replica of the shard for damaged and have it made anew from another
  * one.  0: it has begun, or had already.  ERR_BUSY: it leads (it is being handed over)

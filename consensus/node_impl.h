@@ -6,7 +6,6 @@
 #include "base/slot.h"
 #include "consensus/node_admin.h"
 #include "consensus/subsystem.h"
-#include "services/chat/fanout.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/replica/install.h"
 #include "consensus/cluster/node_table.h"
@@ -14,8 +13,6 @@
 #include "consensus/shard/shard.h"
 #include "consensus/cluster/controller.h"
 #include "consensus/cluster/time_sync.h"
-#include "push/consumer.h"
-#include "services/chat/ephemeral.h"
 #include "log/meta/replica_meta.h"
 
 /* Types of messages between nodes, those of leader_cache.c (of calls: rpc.c, of snapshots:
@@ -54,16 +51,16 @@ enum change_message {
 	MSG_CHANGED = 43,
 };
 
-/* A call or subscription sent to a peer, by id.  ids: slot | generation << 20. */
+/* A call sent to a peer, by id.  ids: slot | generation << 20. */
 #define REMOTE_SLOTS_MAX (1u << 20)
 
 struct remote {
-	void *what; /* node_call or node_sub; NULL: free */
+	struct node_call *what; /* NULL: free */
 	uint64_t peer;
 	uint32_t gen;
 	uint32_t next_free;
 	uint32_t shard;
-	bool is_sub, is_query;
+	bool is_query;
 };
 
 struct remotes {
@@ -73,6 +70,7 @@ struct remotes {
 
 struct shard_client {
 	struct node *node;
+	struct subscription_client *subscriptions;
 	struct buf request; /* see shard_client_request_buffer() */
 };
 
@@ -110,11 +108,10 @@ struct node {
 	bool init_asked;
 
 	struct remotes remotes;
-	struct map peer_followers; /* peer << 48 ^ id -> struct follower */
+	struct subscription_server *subscriptions;
 	/* Local calls whose callback is due (status without a result). */
 	struct node_call *done_head, **done_tail;
-	struct list ended; /* local subs whose end() is due */
-	uint64_t calls, subs;
+	uint64_t calls;
 
 	struct members_node *members;
 	struct placing *placing;
@@ -124,11 +121,6 @@ struct node {
 
 	struct steward *steward;
 	struct snap_node snap;
-	struct list fans;		       /* services/chat/fanout.c's */
-	uint64_t fan_dropped_ms, fan_waits_ms; /* no line about it in the log before */
-	struct waker *waker;		       /* push/consumer.c's; NULL: nobody is woken */
-	struct list wakes;
-	uint64_t wake_dead_ms; /* as fan_dropped_ms */
 	struct retain_node retain;
 	struct compare_node compare;
 	struct scrub_node scrub;
@@ -147,7 +139,7 @@ struct node {
 
 	uint64_t turn_applied; /* bytes of entries in this turn */
 	uint64_t turn_read;    /* cost of the reads for clients in it (store_read_cost) */
-	uint32_t turn_looked;  /* records in it that waking has read */
+	uint64_t iteration;    /* number of event loop iterations so far */
 	uint64_t tick_ms;      /* next housekeeping */
 	uint32_t ckpt_shard;   /* running, UINT32_MAX: none */
 	uint64_t handover_ms, holds_ms, disk_ms;
@@ -162,51 +154,33 @@ struct node {
 	uint32_t links[NET_NODE_MAX]; /* raised when one breaks */
 	bool going;		      /* node_leave() was called: no leadership for us */
 	bool stopping, dead;
-	bool deaf;	 /* about to end: takes no messages any more */
-	bool woken;	 /* something was asked for since the last turn */
-	bool backlogged; /* followers of a peer wait for its link to drain */
+	bool deaf;  /* about to end: takes no messages any more */
+	bool woken; /* something was asked for since the last turn */
 	void (*left)(void *arg);
 	void *left_arg;
 	uint64_t left_begun_ms;
 	void (*stop_done)(void *arg);
 	void *stop_arg;
 	uint64_t stop_deadline_ms;
-
-	struct buf whispers; /* services/chat/ephemeral.c's */
 };
 
-/* Overlay of node_call.priv and node_sub.priv. */
+/* Overlay of node_call.priv. */
 struct call_priv {
 	struct node_call *next;
 	int status;
 	uint32_t remote; /* slot + 1 when it is with a peer */
 	uint64_t id;
 };
-struct sub_priv {
-	struct list link; /* node->ended */
-	int why;
-	uint32_t remote; /* slot + 1 */
-	uint64_t id;
-	struct follower *follower; /* local */
-	struct shard *shard;
-};
 _Static_assert(sizeof(struct call_priv) <= sizeof(((struct node_call *)0)->priv), "call_priv fits");
-_Static_assert(sizeof(struct sub_priv) <= sizeof(((struct node_sub *)0)->priv), "sub_priv fits");
 
 static inline struct call_priv *call_priv(struct node_call *c)
 {
 	return (struct call_priv *)(void *)c->priv;
 }
-static inline struct sub_priv *sub_priv(struct node_sub *s)
-{
-	return (struct sub_priv *)(void *)s->priv;
-}
-
 /* node.c */
 void node_fatal(struct node *n, const struct err *e);
 /* Queue the callback of a local call with a bare status. */
 void node_call_finish(struct node *n, struct node_call *c, int status);
-void node_sub_finish(struct node *n, struct node_sub *s, int why);
 /* Run the callback of a call with its result. */
 /* Encodes a system command and proposes it as shard_client_propose() does. */
 void node_propose_system(struct node *n, uint32_t shard, const struct system_cmd *cmd,
@@ -235,12 +209,6 @@ int node_disk_takes(const struct shard *s, bool needs_space);
 
 /* rpc.c: answers to whoever waits, and messages of peers */
 void waiter_answer(struct node *n, const struct waiter *w, int status, const struct fsm_result *r);
-void follower_start(struct node *n, struct follower *f, const struct result *r);
-/* Records of one page: begin, add..., end. */
-void follower_record(struct node *n, struct follower *f, const struct record *r);
-/* ERR_FULL: the page is dropped, the link takes no more now. */
-int follower_flush(struct node *n, struct follower *f);
-void follower_end(struct node *n, struct follower *f, int why);
 
 /* consensus/replica/replica.c: replicas that are made and retired at run time. */
 int replicas_open(struct node *n, struct err *e); /* before the shards */
@@ -305,12 +273,6 @@ void rpc_on_down(void *arg, uint64_t peer);
 void rpc_on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len);
 void rpc_propose(struct node *n, struct shard *s, const void *cmd, size_t len, struct node_call *c);
 void rpc_query(struct node *n, struct shard *s, const void *query, size_t len, struct node_call *c);
-void rpc_subscribe(struct node *n, struct shard *s, struct node_sub *sub);
-void rpc_sub_state(struct node *n, struct node_sub *sub, uint64_t acked, uint32_t window,
-		   int paused);
-void rpc_unsubscribe(struct node *n, struct node_sub *sub);
-/* The subscription that a message of a peer names first; NULL: it has ended. */
-struct node_sub *rpc_sub_of(struct node *n, uint64_t peer, struct cursor *c);
 void rpc_forget_call(struct node *n, struct node_call *c);
 void remotes_init(struct remotes *r);
 void remotes_release(struct remotes *r);

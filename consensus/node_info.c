@@ -1,6 +1,5 @@
 /* What a node says of itself and of its shards, for operators. */
 #include "consensus/node_impl.h"
-#include "media/fsm.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -48,25 +47,7 @@ void node_shard_info(struct node *n, uint32_t shard, struct node_shard_info *out
 		store_root(s->store, out->root);
 	}
 	out->durable_index = s->durable_index;
-	out->subs = s->n_followers;
-}
-
-bool node_media_todo(struct node *n, uint32_t shard, struct media_todos *out)
-{
-	struct shard *s = &n->shards[shard];
-
-	if (!shard_works(s) || s->role != GROUP_LEADER || !group_settled(s->group))
-		return false;
-	machine_media_todo(&s->machine, out);
-	return true;
-}
-
-bool node_media_waits(struct node *n, uint32_t shard, enum media_todo what, uint64_t place)
-{
-	struct media_todos all;
-
-	return node_media_todo(n, shard, &all) &&
-	       machine_media_waits(&n->shards[shard].machine, what, place);
+	out->subs = s->streams.count;
 }
 
 static void add_member(const struct node *n, struct node_info *out, uint64_t id)
@@ -118,7 +99,7 @@ void node_info(struct node *n, struct node_info *out)
 			out->dirty_bytes += store_dirty_bytes(n->shards[i].store);
 	}
 	out->calls = n->calls;
-	out->subs = n->subs;
+	out->subs = subscription_client_count(n);
 	out->level = n->level;
 	out->disk_free = n->disk_free;
 	out->disk_total = n->disk_total;

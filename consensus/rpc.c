@@ -1,28 +1,20 @@
-/* Calls and subscriptions that cross a link: a gateway's node asks, the shard
+/* Calls that cross a link: a gateway's node asks, the shard
  * leader's node answers.  Message layouts (after the type byte, little endian):
  *
  *   CALL     id u64, shard u32, command (cmd.h)
  *   QUERY    id u64, shard u32, query
  *   REPLY    id u64, status i32, result
- *   SUB      id u64, shard u32, account u64, device u32, window u32, from u64,
- *            born u64, again u8
- *   CREDIT   id u64, acked u64, window u32, paused u8
- *   UNSUB    id u64
- *   START    id u64, result
- *   RECORDS  id u64, record (record_put_wire), repeated to the end
- *   END      id u64, why i32
  *   LEAVING  nothing: the sender stops
  *   LEVEL    u8: how full the sender's disk is (disk_pressure.h)
  *   ABOUT    what its program knows, and what is in force (consensus/cluster/feature.h)
  *
  * Ids are the asker's.  A broken link ends everything that crossed it: calls
- * with an unknown outcome, subscriptions with ERR_UNAVAILABLE. */
+ * with an unknown outcome, queries with ERR_UNAVAILABLE. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "base/logf.h"
 #include "consensus/node_impl.h"
-#include "services/command.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -31,12 +23,6 @@ enum rpc_message {
 	MSG_CALL = 16,
 	MSG_QUERY = 17,
 	MSG_REPLY = 18,
-	MSG_SUB = 19,
-	MSG_CREDIT = 20,
-	MSG_UNSUB = 21,
-	MSG_START = 22,
-	MSG_RECORDS = 23,
-	MSG_END = 24,
 	MSG_LEAVING = 25,
 	MSG_LEVEL = 26,
 };
@@ -57,7 +43,7 @@ void remotes_release(struct remotes *r)
 }
 
 static uint64_t remote_add(struct remotes *r, void *what, uint32_t shard, uint64_t peer,
-			   bool is_sub, bool is_query, uint32_t *slot)
+			   bool is_query, uint32_t *slot)
 {
 	uint32_t i = r->free_head;
 	struct remote *m;
@@ -77,7 +63,6 @@ static uint64_t remote_add(struct remotes *r, void *what, uint32_t shard, uint64
 	m->what = what;
 	m->shard = shard;
 	m->peer = peer;
-	m->is_sub = is_sub;
 	m->is_query = is_query;
 	*slot = i + 1;
 	return i | (uint64_t)m->gen << 20;
@@ -127,7 +112,7 @@ static void call_remote(struct node *n, struct node_call *c, uint32_t shard, uin
 	int rv;
 
 	put_u64(n->scratch.data + 1,
-		cp->id = remote_add(&n->remotes, c, shard, peer, false, is_query, &cp->remote));
+		cp->id = remote_add(&n->remotes, c, shard, peer, is_query, &cp->remote));
 	rv = rpc_post(n, peer);
 	if (rv) {
 		remote_del(&n->remotes, cp->remote - 1);
@@ -193,92 +178,6 @@ void rpc_forget_call(struct node *n, struct node_call *c)
 	cp->remote = 0;
 }
 
-void rpc_subscribe(struct node *n, struct shard *s, struct node_sub *sub)
-{
-	struct sub_priv *sp = sub_priv(sub);
-	uint64_t peer;
-	int rv;
-
-	sp->shard = s;
-	if (s->role == GROUP_LEADER) {
-		struct follower *f = xcalloc(1, sizeof *f);
-
-		f->account = sub->account;
-		f->device = sub->device;
-		f->next_n = sub->from;
-		f->window = sub->window;
-		f->born_ms = sub->born_ms;
-		f->again = sub->again;
-		f->local = sub;
-		sp->follower = f;
-		shard_follow(s, f);
-		return;
-	}
-	peer = lead_of(n, s);
-	if (!peer) {
-		node_sub_finish(n, sub, ERR_NOT_LEADER);
-		return;
-	}
-	sp->id = remote_add(&n->remotes, sub, s->id, peer, true, false, &sp->remote);
-	head(n, MSG_SUB, sp->id);
-	buf_u32(&n->scratch, s->id);
-	buf_u64(&n->scratch, sub->account);
-	buf_u32(&n->scratch, sub->device);
-	buf_u32(&n->scratch, sub->window);
-	buf_u64(&n->scratch, sub->from);
-	buf_u64(&n->scratch, sub->born_ms);
-	buf_u8(&n->scratch, sub->again);
-	rv = rpc_post(n, peer);
-	if (rv)
-		node_sub_finish(n, sub, ERR_UNAVAILABLE);
-}
-
-/* paused: -1 leaves it as it is. */
-void rpc_sub_state(struct node *n, struct node_sub *sub, uint64_t acked, uint32_t window,
-		   int paused)
-{
-	struct sub_priv *sp = sub_priv(sub);
-
-	sub->window = window;
-	if (sp->follower) {
-		struct follower *f = sp->follower;
-
-		if (acked > f->acked)
-			f->acked = acked;
-		f->window = window;
-		if (paused >= 0)
-			f->paused = paused;
-		shard_follower_wake(sp->shard, f);
-	} else if (sp->remote) {
-		uint64_t peer = n->remotes.slots[sp->remote - 1].peer;
-
-		head(n, MSG_CREDIT, sp->id);
-		buf_u64(&n->scratch, acked);
-		buf_u32(&n->scratch, window);
-		buf_u8(&n->scratch, paused < 0 ? 2 : (uint8_t)paused);
-		if (rpc_post(n, peer) == ERR_FULL)
-			node_sub_finish(n, sub, ERR_UNAVAILABLE);
-	}
-}
-
-void rpc_unsubscribe(struct node *n, struct node_sub *sub)
-{
-	struct sub_priv *sp = sub_priv(sub);
-
-	if (sp->follower) {
-		shard_unfollow(sp->shard, sp->follower);
-		sp->follower = NULL;
-	}
-	if (sp->remote) {
-		uint64_t peer = n->remotes.slots[sp->remote - 1].peer;
-
-		remote_del(&n->remotes, sp->remote - 1);
-		sp->remote = 0;
-		head(n, MSG_UNSUB, sp->id);
-		rpc_post(n, peer);
-	}
-}
-
 /* ---- answers ---------------------------------------------------------------------- */
 
 void waiter_answer(struct node *n, const struct waiter *w, int status, const struct fsm_result *r)
@@ -302,58 +201,6 @@ void waiter_answer(struct node *n, const struct waiter *w, int status, const str
 	if (!status && r)
 		fsm_result_encode(&n->scratch, r);
 	rpc_post(n, w->peer);
-}
-
-void follower_start(struct node *n, struct follower *f, const struct result *r)
-{
-	if (f->local) {
-		f->local->start(f->local, r);
-		return;
-	}
-	head(n, MSG_START, f->id);
-	result_encode(&n->scratch, r);
-	rpc_post(n, f->peer);
-}
-
-void follower_record(struct node *n, struct follower *f, const struct record *r)
-{
-	if (f->local) {
-		f->local->record(f->local, r);
-		return;
-	}
-	if (!n->page.len) {
-		buf_u8(&n->page, MSG_RECORDS);
-		buf_u64(&n->page, f->id);
-	}
-	record_put_wire(&n->page, r);
-}
-
-int follower_flush(struct node *n, struct follower *f)
-{
-	int rv;
-
-	if (f->local) {
-		f->local->flush(f->local);
-		return 0;
-	}
-	if (!n->page.len)
-		return 0;
-	rv = n->env.net->ops->send(n->env.net, f->peer, n->page.data, n->page.len, NULL, 0);
-	buf_clear(&n->page);
-	return rv;
-}
-
-void follower_end(struct node *n, struct follower *f, int why)
-{
-	if (f->local) {
-		sub_priv(f->local)->follower = NULL;
-		node_sub_finish(n, f->local, why);
-		f->local = NULL;
-		return;
-	}
-	head(n, MSG_END, f->id);
-	buf_u32(&n->scratch, (uint32_t)why);
-	rpc_post(n, f->peer);
 }
 
 /* ---- messages of peers -------------------------------------------------------------- */
@@ -402,7 +249,7 @@ static void on_reply(struct node *n, uint64_t peer, struct cursor *c)
 	struct fsm_result r;
 	struct err e;
 
-	if (!m || m->is_sub || c->bad)
+	if (!m || c->bad)
 		return;
 	call = m->what;
 	lead_was_wrong(n, m->shard, peer, status);
@@ -413,116 +260,6 @@ static void on_reply(struct node *n, uint64_t peer, struct cursor *c)
 		node_call_finish(n, call, status);
 	else
 		node_call_result(n, call, &r);
-}
-
-static void on_sub(struct node *n, uint64_t peer, struct cursor *c)
-{
-	uint64_t id = cursor_u64(c), key = peer << 48 ^ id;
-	struct shard *s = shard_by_id(n, cursor_u32(c));
-	struct follower tmp = { .peer = peer, .id = id }, *f;
-
-	tmp.account = cursor_u64(c);
-	tmp.device = cursor_u32(c);
-	tmp.window = cursor_u32(c);
-	tmp.next_n = cursor_u64(c);
-	tmp.born_ms = cursor_u64(c);
-	tmp.again = cursor_u8(c);
-	if (!cursor_done(c) || !s || map_get(&n->peer_followers, key) ||
-	    n->peer_followers.len >= NODE_SUBS_MAX) {
-		follower_end(n, &tmp, ERR_UNAVAILABLE);
-		return;
-	}
-	if (s->role != GROUP_LEADER || !shard_works(s)) {
-		lead_redirect(n, s, peer);
-		follower_end(n, &tmp, ERR_NOT_LEADER);
-		return;
-	}
-	f = xmalloc(sizeof *f);
-	*f = tmp;
-	f->shard = s;
-	map_put(&n->peer_followers, key, f);
-	shard_follow(s, f);
-}
-
-static void on_credit(struct node *n, uint64_t peer, struct cursor *c)
-{
-	uint64_t id = cursor_u64(c), acked = cursor_u64(c);
-	uint32_t window = cursor_u32(c);
-	uint8_t paused = cursor_u8(c);
-	struct follower *f = map_get(&n->peer_followers, peer << 48 ^ id);
-
-	if (!f || !cursor_done(c))
-		return;
-	if (acked > f->acked)
-		f->acked = acked;
-	f->window = window;
-	if (paused < 2)
-		f->paused = paused;
-	shard_follower_wake(f->shard, f);
-}
-
-static void on_unsub(struct node *n, uint64_t peer, struct cursor *c)
-{
-	uint64_t id = cursor_u64(c);
-	struct follower *f = map_get(&n->peer_followers, peer << 48 ^ id);
-
-	if (f)
-		shard_unfollow(f->shard, f);
-}
-
-struct node_sub *rpc_sub_of(struct node *n, uint64_t peer, struct cursor *c)
-{
-	uint64_t id = cursor_u64(c);
-	struct remote *m = remote_find(&n->remotes, peer, id);
-
-	return m && m->is_sub && !c->bad ? m->what : NULL;
-}
-
-static void on_start(struct node *n, uint64_t peer, struct cursor *c)
-{
-	struct node_sub *sub = rpc_sub_of(n, peer, c);
-	struct result r;
-	struct err e;
-
-	if (!sub)
-		return;
-	if (result_decode(&r, c->p, cursor_left(c), &e))
-		node_sub_finish(n, sub, ERR_UNAVAILABLE);
-	else
-		sub->start(sub, &r);
-}
-
-static void on_records(struct node *n, uint64_t peer, struct cursor *c)
-{
-	struct node_sub *sub = rpc_sub_of(n, peer, c);
-	uint32_t slot;
-
-	if (!sub)
-		return;
-	slot = sub_priv(sub)->remote - 1;
-	while (cursor_left(c)) {
-		struct record r;
-
-		if (record_get_wire(&r, c)) {
-			node_sub_finish(n, sub, ERR_UNAVAILABLE);
-			return;
-		}
-		sub->record(sub, &r);
-		if (n->remotes.slots[slot].what != sub)
-			return; /* it left inside the callback */
-	}
-	sub->flush(sub);
-}
-
-static void on_end(struct node *n, uint64_t peer, struct cursor *c)
-{
-	struct node_sub *sub = rpc_sub_of(n, peer, c);
-	int why = (int)cursor_u32(c);
-
-	if (!sub)
-		return;
-	lead_was_wrong(n, sub_priv(sub)->shard->id, peer, why);
-	node_sub_finish(n, sub, c->bad || !why ? ERR_UNAVAILABLE : why);
 }
 
 static void on_group(struct node *n, uint64_t peer, struct cursor *c)
@@ -565,24 +302,6 @@ void rpc_on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len)
 	case MSG_REPLY:
 		on_reply(n, peer, &c);
 		break;
-	case MSG_SUB:
-		on_sub(n, peer, &c);
-		break;
-	case MSG_CREDIT:
-		on_credit(n, peer, &c);
-		break;
-	case MSG_UNSUB:
-		on_unsub(n, peer, &c);
-		break;
-	case MSG_START:
-		on_start(n, peer, &c);
-		break;
-	case MSG_RECORDS:
-		on_records(n, peer, &c);
-		break;
-	case MSG_END:
-		on_end(n, peer, &c);
-		break;
 	case MSG_LEAVING:
 		n->leaving[peer] = true;
 		break;
@@ -599,8 +318,7 @@ void rpc_on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len)
 		if (snap_on_message(n, peer, type, &c) || members_on_message(n, peer, type, &c) ||
 		    placing_on_message(n, peer, type, &c) || lead_on_message(n, peer, type, &c) ||
 		    change_on_message(n, peer, type, &c) || compare_on_message(n, peer, type, &c) ||
-		    time_sync_on_message(n, peer, type, &c) ||
-		    whisper_on_message(n, peer, type, &c))
+		    time_sync_on_message(n, peer, type, &c))
 			break;
 		log_event(LOG_WARN, "peer_message_invalid",
 			  "peer=%" PRIu64 " type=%u why=\"unknown type\"", peer, type);
@@ -658,24 +376,6 @@ void rpc_on_up(void *arg, uint64_t peer)
 		h->ops->peer_up(h->arg, peer);
 }
 
-static void peer_followers_drop(struct node *n, uint64_t peer)
-{
-	bool again = true;
-
-	while (again) {
-		again = false;
-		MAP_FOREACH(slot, &n->peer_followers) {
-			struct follower *f = slot->val;
-
-			if (f->peer == peer) {
-				shard_unfollow(f->shard, f);
-				again = true;
-				break; /* the map has moved */
-			}
-		}
-	}
-}
-
 void rpc_on_down(void *arg, uint64_t peer)
 {
 	struct node *n = arg;
@@ -690,20 +390,16 @@ void rpc_on_down(void *arg, uint64_t peer)
 	node_disk_judge(n);
 	for (i = 0; i < n->remotes.used; i++) {
 		struct remote *m = &n->remotes.slots[i];
+		struct node_call *call;
+		int status;
 
 		if (!m->what || m->peer != peer)
 			continue;
-		if (m->is_sub) {
-			node_sub_finish(n, m->what, ERR_UNAVAILABLE);
-		} else {
-			struct node_call *c = m->what;
-			bool query = m->is_query;
-
-			rpc_forget_call(n, c);
-			node_call_finish(n, c, query ? ERR_UNAVAILABLE : ERR_UNKNOWN_OUTCOME);
-		}
+		call = m->what;
+		status = m->is_query ? ERR_UNAVAILABLE : ERR_UNKNOWN_OUTCOME;
+		rpc_forget_call(n, call);
+		node_call_finish(n, call, status);
 	}
-	peer_followers_drop(n, peer);
 	lead_on_down(n, peer);
 	compare_on_down(n, peer);
 	changes_on_down(n, peer);

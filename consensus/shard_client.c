@@ -54,24 +54,3 @@ void shard_client_cancel(struct shard_client *client, struct node_call *call)
 {
 	node_call_cancel(client->node, call);
 }
-
-void shard_client_subscribe(struct shard_client *client, uint32_t shard, struct node_sub *sub)
-{
-	node_subscribe(client->node, shard, sub);
-}
-
-void shard_client_credit(struct shard_client *client, struct node_sub *sub, uint64_t acked,
-			 uint32_t window)
-{
-	node_sub_credit(client->node, sub, acked, window);
-}
-
-void shard_client_pause(struct shard_client *client, struct node_sub *sub, bool paused)
-{
-	node_sub_pause(client->node, sub, paused);
-}
-
-void shard_client_unsubscribe(struct shard_client *client, struct node_sub *sub)
-{
-	node_unsubscribe(client->node, sub);
-}

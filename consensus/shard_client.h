@@ -14,8 +14,6 @@
 #define NODE_SUBS_MAX 262144 /* subscriptions per client */
 
 struct shard_client;
-struct result;
-struct whisper;
 
 /* Returns the number of shards in the cluster. */
 uint32_t shard_client_shard_count(const struct shard_client *client);
@@ -66,36 +64,35 @@ void shard_client_query(struct shard_client *client, uint32_t shard, const void 
 /* Abandons a pending request. Its callback will not run, but a command may still be applied. */
 void shard_client_cancel(struct shard_client *client, struct node_call *call);
 
-/* A live device as a reader of its inbox at the shard's leader.  start() comes
- * first (what the account and device look like, linearizable), then records in
- * order of n from `from` on, as long as n <= acked + window; flush() ends each
- * run of records (write them out then).  end() is the last callback:
- *   ERR_NOT_LEADER, ERR_UNAVAILABLE  subscribe again from the next number
- *   ERR_EXISTS     a newer session of the same device has taken over
- *   ERR_PERM       the device was removed, or never existed
- *   ERR_NOT_FOUND  no such account
- *   ERR_TRUNCATED  history starts later: oldest in start()'s result next time */
+/* A subscription to the records of one key, served by the leader of the key's shard. The caller
+ * owns the struct and keeps it at the same address until end() or shard_client_unsubscribe().
+ *
+ * start() runs first, once the leader's policy (consensus/subscription.h) has admitted the reader.
+ * record() then receives the records in sequence order, and flush() follows each page of them.
+ * end() is the last callback. It reports an error of the policy or the store, or one of these:
+ *   ERR_NOT_LEADER, ERR_UNAVAILABLE  subscribe again, from the next sequence number
+ *   ERR_TRUNCATED                    retention has deleted the next record */
 struct node_sub {
-	uint64_t account;
-	uint32_t device;
-	uint32_t window; /* records beyond `acked` that may be sent */
-	uint64_t from;	 /* first number wanted; 0: after the kept cursor */
-	/* When its session began (wall clock, ms), and whether it goes on after
-	 * its leader was lost.  A device has one live subscription: a new
-	 * session takes over always; one that goes on does not take over from a
-	 * session that began later, or a dead connection would end a live one. */
-	uint64_t born_ms;
-	bool again;
-	void (*start)(struct node_sub *s, const struct result *r);
-	void (*record)(struct node_sub *s, const struct record *r);
-	void (*flush)(struct node_sub *s);
-	void (*end)(struct node_sub *s, int why);
-	/* Something for this device, between start() and end(); may be NULL. */
-	void (*whisper)(struct node_sub *s, const struct whisper *w);
+	uint64_t key;
+	uint64_t from;	 /* first sequence number, or 0 to let the policy choose */
+	uint32_t window; /* limit of unacknowledged records */
+
+	/* Only the policy interprets these fields. */
+	uint32_t reader;     /* distinguishes the readers of a key */
+	uint64_t session_ms; /* Unix time at which the reader's session began */
+	bool resumed;	     /* the same session has subscribed before */
+
+	void (*start)(struct node_sub *sub, const struct fsm_result *result);
+	void (*record)(struct node_sub *sub, const struct record *record);
+	void (*flush)(struct node_sub *sub);
+	void (*end)(struct node_sub *sub, int status);
+	/* Receives a datagram from the policy, between start() and end(). May be NULL. */
+	void (*datagram)(struct node_sub *sub, const uint8_t *data, size_t len);
 	void *arg;
 	void *priv[8];
 };
 
+/* Starts a subscription on the shard that owns sub->key. Errors are reported through end(). */
 void shard_client_subscribe(struct shard_client *client, uint32_t shard, struct node_sub *sub);
 
 /* Acknowledges all records up to and including `acked`, and sets the flow-control window. */
@@ -107,5 +104,13 @@ void shard_client_pause(struct shard_client *client, struct node_sub *sub, bool 
 
 /* Ends the subscription without any further callback. */
 void shard_client_unsubscribe(struct shard_client *client, struct node_sub *sub);
+
+/* Sets application-defined flags that the policy can read. They start as 0. Best effort. */
+void shard_client_set_flags(struct shard_client *client, struct node_sub *sub, uint8_t flags);
+
+/* Sends a copy of a small message to the subscription policy of the shard's leader, bypassing the
+ * log. The datagram is silently dropped if the leader is unknown or a queue is full. */
+void shard_client_send_datagram(struct shard_client *client, uint32_t shard, const uint8_t *data,
+				size_t len);
 
 #endif

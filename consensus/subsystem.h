@@ -27,6 +27,8 @@ struct subsystem_ops {
 	/* This node became the leader of `shard`, or no longer leads it. The handler also runs with
 	 * `leading` false when a follower replica fails or is removed. */
 	void (*leadership)(void *arg, uint32_t shard, bool leading);
+	/* A local replica applied a batch that raised `events` (consensus/shard/fsm.h). */
+	void (*fsm_events)(void *arg, uint32_t shard, uint32_t events);
 	/* The connection to `peer` was established or lost. */
 	void (*peer_up)(void *arg, uint64_t peer);
 	void (*peer_down)(void *arg, uint64_t peer);

@@ -120,8 +120,6 @@ static void on_gone(struct service_call *call, int status, const struct result *
 		c->info.due += c->n;
 		metric_add_label(M_MEDIA_GC_DELETED, "due", c->n);
 	}
-	if (c->depot->origin_store)
-		origin_ask(c->depot->origin);
 	if (status || !c->full)
 		c->shard++;
 	due_next(c);

@@ -137,7 +137,7 @@ void depot_part(struct depot *d, bool gone)
 		d->node = NULL;
 	collector_stop(d->collector);
 	collector_free(d->collector);
-	origin_free(d->origin, gone);
+	origin_free(d->origin);
 	free(d);
 }
 
@@ -237,7 +237,7 @@ void depot_close(struct depot *d)
 	if (!d)
 		return;
 	collector_stop(d->collector);
-	origin_free(d->origin, false);
+	origin_free(d->origin);
 	if (d->bucket)
 		s3_stop(d->store);
 	if (d->origin_bucket && d->origin_store)
@@ -261,15 +261,11 @@ void depot_tick(struct depot *d, uint64_t now_ms)
 		lanes_work(d->lanes, "00", &d->look);
 	}
 	collector_tick(d->collector, now_ms);
-	origin_tick(d->origin, now_ms);
 }
 
 uint64_t depot_deadline_ms(const struct depot *d)
 {
-	uint64_t ms = collector_deadline_ms(d->collector),
-		 origin_ms = origin_deadline_ms(d->origin);
+	uint64_t ms = collector_deadline_ms(d->collector);
 
-	if (origin_ms < ms)
-		ms = origin_ms;
 	return d->lanes && d->look_ms < ms ? d->look_ms : ms;
 }

@@ -15,8 +15,6 @@
 #include "media/store/io_workers.h"
 #include "media/store/store.h"
 
-#define DEPOT_OPEN_MAX 1024 /* up- and downloads of one gateway, each with its buffers */
-
 struct collector;
 struct node;
 struct origin;

@@ -5,6 +5,8 @@
 #include "base/metric.h"
 #include "push/consumer_impl.h"
 #include "push/fsm.h"
+#include "services/chat/inbox.h"
+#include "services/events.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -13,26 +15,46 @@
 #define READ_RECORDS 256
 #define READ_TURN 1024 /* of all shards: after a start there may be millions */
 #define MARK_MS 1000   /* from a mark to the next one that has no other reason */
-#define TOLD_MIN_MS 20 /* a command that failed */
-#define TOLD_MAX_MS 1000
+
+static struct wakes *to_push_task(struct consumer_task *task)
+{
+	return container_of(task, struct wakes, task);
+}
+
+/* ---- spans ------------------------------------------------------------------------- */
+
+static struct span *span_hold(struct wakes *k, uint64_t offset)
+{
+	struct span *s = list_empty(&k->spans) ? NULL :
+						 container_of(k->spans.prev, struct span, link);
+
+	if (!s || offset - s->from >= SPAN_RECORDS) {
+		s = xcalloc(1, sizeof *s);
+		s->from = offset;
+		list_append(&k->spans, &s->link);
+	}
+	s->held++;
+	return s;
+}
+
+void span_release(struct span **p)
+{
+	struct span *s = *p;
+
+	*p = NULL;
+	if (!s || --s->held)
+		return;
+	list_remove(&s->link);
+	free(s);
+}
+
+static uint64_t span_mark(const struct wakes *k)
+{
+	return list_empty(&k->spans) ? k->task.read_offset :
+				       container_of(k->spans.next, struct span, link)->from;
+}
 
 /* ---- its life ---------------------------------------------------------------------- */
-
-static struct wakes *wakes_new(struct shard *s, uint64_t mark)
-{
-	struct wakes *k = xcalloc(1, sizeof *k);
-
-	k->node = s->node;
-	k->shard = s;
-	k->next = k->marked = mark;
-	k->mark_ms = clock_ms(s->node->env.clock) + MARK_MS;
-	map_init(&k->sleepers);
-	list_init(&k->spans);
-	list_init(&k->told);
-	list_init(&k->asked);
-	list_append(&s->node->wakes, &k->link);
-	return k;
-}
 
 void sleeper_free(struct sleeper *s)
 {
@@ -47,82 +69,13 @@ void sleeper_free(struct sleeper *s)
 	else
 		map_del(&k->sleepers, s->account);
 	flight_end(k, s, true);
-	span_release(k, &s->span);
-	span_release(k, &s->later);
-	list_remove(&s->link);
+	span_release(&s->span);
+	span_release(&s->later);
+	list_remove(&s->timer.link);
 	k->n--;
 	metric_set(M_PUSH_TARGETS, metric_get(M_PUSH_TARGETS) - 1);
 	free(s->why);
 	free(s);
-}
-
-static void wakes_clear(struct wakes *k)
-{
-	struct sleeper *s;
-
-	while ((s = map_any(&k->sleepers)) != NULL)
-		sleeper_free(s);
-}
-
-static void wakes_free(struct wakes *k)
-{
-	wakes_clear(k);
-	map_release(&k->sleepers);
-	list_remove(&k->link);
-	buf_release(&k->out);
-	free(k);
-}
-
-void wake_end(struct shard *s)
-{
-	struct wakes *k = s->wakes;
-
-	s->wakes = NULL;
-	s->machine.wake = true; /* for when it leads again */
-	if (!k)
-		return;
-	wakes_clear(k);
-	k->shard = NULL;
-	if (!k->asking)
-		wakes_free(k);
-}
-
-static void default_to(uint64_t *v, uint64_t value)
-{
-	if (!*v)
-		*v = value;
-}
-
-void node_wake_by(struct node *n, struct wake_out *out, const struct wake_config *cfg)
-{
-	uint32_t i;
-
-	for (i = 0; n->waker && i < n->n_shards; i++)
-		wake_end(&n->shards[i]);
-	free(n->waker);
-	n->waker = NULL;
-	if (!out)
-		return;
-	n->waker = xcalloc(1, sizeof *n->waker);
-	n->waker->out = out;
-	n->waker->cfg = *cfg;
-	default_to(&n->waker->cfg.settle_ms, WAKE_SETTLE_MS);
-	default_to(&n->waker->cfg.deaf_ms, WAKE_DEAF_MS);
-	default_to(&n->waker->cfg.retry_ms, WAKE_RETRY_MS);
-	default_to(&n->waker->cfg.retry_max_ms, WAKE_RETRY_MAX_MS);
-	default_to(&n->waker->cfg.flying, WAKE_FLYING_MAX);
-	wheel_init(n->waker, clock_ms(n->env.clock));
-	n->woken = true;
-}
-
-void wake_close(struct node *n)
-{
-	struct list *l;
-
-	while ((l = n->wakes.next) != &n->wakes)
-		wakes_free(container_of(l, struct wakes, link));
-	free(n->waker);
-	n->waker = NULL;
 }
 
 /* ---- who is to be woken, and when -------------------------------------------------- */
@@ -143,9 +96,9 @@ static struct sleeper *sleeper_new(struct wakes *k, uint64_t account, uint32_t d
 	s->of = k;
 	s->account = account;
 	s->device = device;
-	s->due_ms = s->want_ms = s->quiet_ms = s->edge = UINT64_MAX;
-	s->deaf_ms = clock_ms(k->node->env.clock) + k->node->waker->cfg.deaf_ms;
-	list_init(&s->link);
+	s->timer.due_ms = s->want_ms = s->quiet_ms = s->edge = UINT64_MAX;
+	s->deaf_ms = clock_ms(k->task.consumer->clock) + k->waker->cfg.deaf_ms;
+	list_init(&s->timer.link);
 	s->next = map_get(&k->sleepers, account);
 	map_put(&k->sleepers, account, s);
 	k->n++;
@@ -156,9 +109,9 @@ static struct sleeper *sleeper_new(struct wakes *k, uint64_t account, uint32_t d
 /* Devices of a new leader need a while to find it. */
 static uint64_t settled_ms(const struct wakes *k)
 {
-	const struct wake_config *c = &k->node->waker->cfg;
+	const struct wake_config *c = &k->waker->cfg;
 
-	return k->shard->led_ms + max_u64(c->settle_ms, c->grace_ms);
+	return k->task.leader_since_ms + max_u64(c->settle_ms, c->grace_ms);
 }
 
 /* When a record wants its device woken.  Clocks of nodes differ: it is never longer from
@@ -166,11 +119,12 @@ static uint64_t settled_ms(const struct wakes *k)
 static uint64_t want_ms(const struct wakes *k, const struct record *r, enum sleeper_call call,
 			const struct machine_sleeper *who)
 {
-	const struct wake_config *c = &k->node->waker->cfg;
-	struct clock *clock = k->node->env.clock;
+	const struct wake_config *c = &k->waker->cfg;
+	struct clock *clock = k->task.consumer->clock;
 	uint64_t wait = call == SLEEPER_QUIET ? c->quiet_ms : c->grace_ms, at, now, most;
 
-	if (call == SLEEPER_RINGS && !sleeper_follows(k->shard, r->key, who->device))
+	if (call == SLEEPER_RINGS &&
+	    !inbox_device_connected(k->task.consumer->node, k->task.shard, r->key, who->device))
 		wait = 0;
 	at = r->time_ms + wait;
 	most = wait;
@@ -210,58 +164,22 @@ static void sleeper_hears(struct wakes *k, const struct record *r, enum sleeper_
 	else if (r->n <= s->edge && !s->span)
 		s->span = span_hold(k, r->offset);
 	s->want_ms = min_u64(s->want_ms, want);
-	if (s->state == SLEEP_WAITS && !s->tries && want < s->due_ms) {
-		s->due_ms = want;
-		wheel_put(k->node->waker, s);
+	if (s->state == SLEEP_WAITS && !s->tries && want < s->timer.due_ms) {
+		sleeper_wait(s, want);
 	}
 }
 
-static bool on_record(void *arg, const struct record *r)
+static void on_record(struct consumer_task *task, const struct record *r)
 {
 	struct machine_sleeper who[DEVICES_MAX];
 	enum sleeper_call call = sleeper_call(r);
-	struct wakes *k = arg;
+	struct wakes *k = to_push_task(task);
 	unsigned i, n;
 
-	k->next = r->offset + 1;
-	k->node->turn_looked++;
-	n = call ? machine_sleepers(&k->shard->machine, r->key, who) : 0;
+	n = call ? machine_sleepers(k->task.fsm, r->key, who) : 0;
 	for (i = 0; i < n; i++)
 		if (who[i].cursor < r->n && who[i].n < r->n)
 			sleeper_hears(k, r, call, &who[i]);
-	return k->n < WAKE_SLEEPERS_MAX;
-}
-
-static bool wake_read(struct wakes *k)
-{
-	struct shard *s = k->shard;
-	struct err e = { 0 };
-	uint64_t mark, end, late;
-	int rv;
-
-	if (!k->more || k->n >= WAKE_SLEEPERS_MAX)
-		return false;
-	if (s->node->turn_looked >= READ_TURN) { /* others first */
-		s->node->woken = true;
-		return false;
-	}
-	machine_wake(&s->machine, &mark, &end, &late);
-	/* What is gone was acknowledged, or its time is over. */
-	mark = max_u64(mark, store_trimmed(s->store));
-	k->next = max_u64(k->next, min_u64(mark, end));
-	if (k->next >= end) {
-		k->more = false;
-		return false;
-	}
-	rv = store_read(s->store, k->next, (unsigned)min_u64(READ_RECORDS, end - k->next),
-			on_record, k, &e);
-	if (rv) {
-		log_event(LOG_ERROR, "push_read_failed", "shard=%u why=%s", s->id,
-			  log_quote(e.msg));
-		k->more = false;
-		shard_read_failed(s, rv, &e);
-	}
-	return !rv;
 }
 
 /* ---- those that were late under a former leader ------------------------------------ */
@@ -270,7 +188,7 @@ static void on_late(void *arg, const struct machine_late *l)
 {
 	struct wakes *k = arg;
 	struct sleeper *s = sleeper_of(k, l->account, l->device);
-	uint64_t now = clock_ms(k->node->env.clock);
+	uint64_t now = clock_ms(k->task.consumer->clock);
 
 	if (s && (s->late || s->state != SLEEP_WAITS))
 		return;
@@ -285,21 +203,18 @@ static void on_late(void *arg, const struct machine_late *l)
 	s->since_ms = l->since_ms;
 	s->tries = l->tries;
 	s->until_ms = max_u64(s->until_ms, l->since_ms + WAKE_DEAD_MS);
-	s->due_ms = max_u64(now, settled_ms(k)) +
-		    rand_below(k->node->env.rand, k->node->waker->cfg.retry_ms);
-	wheel_put(k->node->waker, s);
+	sleeper_wait(s, max_u64(now, settled_ms(k)) +
+				rand_below(k->task.consumer->rand, k->waker->cfg.retry_ms));
 }
 
-static void late_load(struct wakes *k)
+static int load_retries(struct consumer_task *task, uint32_t events, struct err *e)
 {
-	struct err e = { 0 };
-	int rv = machine_late(&k->shard->machine, on_late, k, &e);
+	uint64_t committed, end, retrying;
 
-	if (rv) {
-		log_event(LOG_ERROR, "push_read_failed", "shard=%u why=%s", k->shard->id,
-			  log_quote(e.msg));
-		shard_read_failed(k->shard, rv, &e);
-	}
+	if (!(events & EVENT_PUSH_REQUEUED))
+		return 0;
+	machine_wake(task->fsm, &committed, &end, &retrying);
+	return retrying ? machine_late(task->fsm, on_late, to_push_task(task), e) : 0;
 }
 
 /* ---- into the log ------------------------------------------------------------------ */
@@ -315,10 +230,10 @@ static void sleeper_rests(struct sleeper *s)
 /* The log has it: what comes next for this one? */
 static void sleeper_next(struct sleeper *s)
 {
-	struct node *n = s->of->node;
-	uint64_t now = clock_ms(n->env.clock), wait;
+	struct waker *w = s->of->waker;
+	uint64_t now = clock_ms(w->consumer.clock), wait;
 
-	list_remove(&s->link);
+	list_remove(&s->timer.link);
 	if (s->told.outcome == SLEEPER_GONE) { /* unless it has another place by now */
 		sleeper_rests(s);
 		sleeper_wait(s, now);
@@ -328,7 +243,7 @@ static void sleeper_next(struct sleeper *s)
 	if (s->told.outcome == SLEEPER_LATE) {
 		s->late = true;
 		s->row_newest = s->told.newest;
-		sleeper_wait(s, s->due_ms);
+		sleeper_wait(s, s->timer.due_ms);
 		return;
 	}
 	if (s->told.outcome == SLEEPER_CAME || s->row_newest <= s->told.n)
@@ -341,145 +256,168 @@ static void sleeper_next(struct sleeper *s)
 	}
 	/* There is more by now. */
 	wait = s->told.outcome != SLEEPER_WOKEN || s->rings > s->told.n ? 0 :
-	       s->loud > s->told.n					? n->waker->cfg.again_ms :
-									  n->waker->cfg.quiet_ms;
+	       s->loud > s->told.n					? w->cfg.again_ms :
+									  w->cfg.quiet_ms;
 	sleeper_wait(s, s->want_ms == UINT64_MAX ? now + wait : max_u64(s->want_ms, now + wait));
 }
 
-static void on_told(struct service_call *c, int status, const struct result *r)
+static void on_committed(struct consumer_task *task, const struct fsm_result *result)
 {
-	struct wakes *k = c->arg;
-	uint64_t now = clock_ms(k->node->env.clock), ms;
-	struct list *l;
+	struct wakes *k = to_push_task(task);
 
-	k->asking = false;
-	if (!k->shard) {
-		wakes_free(k);
-		return;
-	}
-	k->node->woken = true;
-	if (!status && !r->status) {
-		k->fails = 0;
-		k->marked = k->mark;
-		k->mark_ms = now + MARK_MS;
-		while (!list_empty(&k->asked))
-			sleeper_next(container_of(k->asked.next, struct sleeper, link));
-		return;
-	}
-	while (!list_empty(&k->asked)) { /* the same again, in its order */
-		l = k->asked.prev;
-		list_remove(l);
-		list_prepend(&k->told, l);
-	}
-	ms = k->fails < 6 ? TOLD_MIN_MS << k->fails : TOLD_MAX_MS;
-	k->fails++;
-	k->ask_ms = now + ms;
+	(void)result;
+	k->marked = k->mark;
+	k->mark_ms = clock_ms(task->consumer->clock) + MARK_MS;
+	while (!list_empty(&k->asked))
+		sleeper_next(container_of(k->asked.next, struct sleeper, timer.link));
 }
 
-static bool wake_tell(struct wakes *k)
+static bool commit_progress(struct consumer_task *task)
 {
-	uint64_t now = clock_ms(k->node->env.clock), mark = span_mark(k);
+	struct wakes *k = to_push_task(task);
+	struct buf *body = &k->waker->scratch;
+	uint64_t offset = span_mark(k);
 	struct cmd cmd;
 	unsigned n = 0;
 
-	if (k->asking || now < k->ask_ms ||
-	    (list_empty(&k->told) && (mark == k->marked || now < k->mark_ms)))
+	if (!consumer_can_commit(task))
 		return false;
-	k->mark = mark;
-	sleeper_told_begin(mark, &k->out);
-	while (!list_empty(&k->told) && n++ < WAKE_TOLD_MAX && k->out.len < SLEEPER_TOLD_BYTES) {
+	if (list_empty(&k->told) &&
+	    (offset == k->marked || consumer_must_wait(task->consumer, k->mark_ms)))
+		return false;
+	k->mark = offset;
+	sleeper_told_begin(offset, body);
+	while (!list_empty(&k->told) && n++ < WAKE_TOLD_MAX && body->len < SLEEPER_TOLD_BYTES) {
 		struct list *l = list_pop(&k->told);
 
-		sleeper_told_put(&k->out, &container_of(l, struct sleeper, link)->told);
+		sleeper_told_put(body, &container_of(l, struct sleeper, timer.link)->told);
 		list_append(&k->asked, l);
 	}
-	sleeper_told_end(&cmd, &k->out);
-	k->asking = true;
-	k->call = (struct service_call){ .cb = on_told, .arg = k };
-	service_propose(node_client(k->node), k->shard->id, &cmd, &k->call);
+	sleeper_told_end(&cmd, body);
+	cmd_encode(consumer_commit_buffer(task), &cmd);
+	consumer_commit(task);
 	return true;
 }
 
-/* ---- turns ------------------------------------------------------------------------- */
+/* ---- Consumer interface ------------------------------------------------------------------ */
 
-static bool idle(const struct wakes *k)
+static bool has_work(struct consumer *consumer, struct machine *fsm,
+		     struct consumer_backlog *backlog)
 {
-	return !k->more && !k->n && !k->asking && span_mark(k) == k->marked;
+	uint64_t retrying;
+
+	(void)consumer;
+	return machine_wake(fsm, &backlog->committed, &backlog->end, &retrying);
 }
 
-static void wakes_begin(struct wakes *k, uint64_t late)
+static struct consumer_task *start_task(struct consumer *consumer, uint64_t committed)
 {
-	struct machine *m = &k->shard->machine;
-	bool load = !k->loaded || m->wake_late;
+	struct wakes *k = xcalloc(1, sizeof *k);
 
-	k->more = k->loaded = true;
-	m->wake_late = false;
-	if (load && late)
-		late_load(k);
+	k->waker = container_of(consumer, struct waker, consumer);
+	k->marked = committed;
+	k->mark_ms = clock_ms(consumer->clock) + MARK_MS;
+	map_init(&k->sleepers);
+	list_init(&k->spans);
+	list_init(&k->told);
+	list_init(&k->asked);
+	return &k->task;
 }
 
-bool wake_turn(struct shard *s)
+static bool has_room(struct consumer_task *task)
 {
-	struct wakes *k = s->wakes;
-	uint64_t mark, end, late;
-	bool did;
+	return to_push_task(task)->n < WAKE_SLEEPERS_MAX;
+}
 
-	if (s->role != GROUP_LEADER || s->node->stopping || !s->node->waker)
-		return false;
-	/* Else it wakes for what others were woken for, and misses who was late. */
-	if (!s->wakes && !group_settled(s->group))
-		return false;
-	if (s->machine.wake) {
-		s->machine.wake = false;
-		if (machine_wake(&s->machine, &mark, &end, &late) && !k)
-			k = s->wakes = wakes_new(s, mark);
-		if (k)
-			wakes_begin(k, late);
+static bool is_idle(struct consumer_task *task)
+{
+	const struct wakes *k = to_push_task(task);
+
+	return !k->n && span_mark(k) == k->marked;
+}
+
+static void stop_task(struct consumer_task *task)
+{
+	struct wakes *k = to_push_task(task);
+	struct sleeper *s;
+
+	while ((s = map_any(&k->sleepers)) != NULL)
+		sleeper_free(s);
+	map_release(&k->sleepers);
+	free(k);
+}
+
+static void free_consumer(struct consumer *consumer)
+{
+	struct waker *w = container_of(consumer, struct waker, consumer);
+
+	buf_release(&w->scratch);
+	free(w);
+}
+
+static const struct consumer_ops push_consumer_ops = {
+	.name = "push",
+	.events = EVENT_PUSH_DUE | EVENT_PUSH_REQUEUED,
+	.has_work = has_work,
+	.start = start_task,
+	.load = load_retries,
+	.poll = commit_progress,
+	.committed = on_committed,
+	.is_idle = is_idle,
+	.stop = stop_task,
+	.has_room = has_room,
+	.record = on_record,
+	.read_batch = READ_RECORDS,
+	.read_budget = READ_TURN,
+	.dispatch = wakes_go,
+	.closed = free_consumer,
+};
+
+static void set_default(uint64_t *setting, uint64_t value)
+{
+	if (!*setting)
+		*setting = value;
+}
+
+void node_wake_by(struct node *n, struct wake_out *out, const struct wake_config *cfg)
+{
+	struct consumer *previous = consumer_find(n, &push_consumer_ops);
+	struct waker *w;
+
+	if (previous) {
+		consumer_stop(previous);
+		free_consumer(previous);
 	}
-	did = s->wakes && wake_read(k);
-	if (!s->wakes) /* there is nothing, or what it read was damaged */
-		return false;
-	did |= wake_tell(k);
-	if (idle(k)) {
-		s->wakes = NULL;
-		wakes_free(k);
-	}
-	return did;
-}
-
-uint64_t wake_deadline_ms(const struct node *n)
-{
-	return n->waker ? n->waker->next_ms : UINT64_MAX;
-}
-
-void wake_tick(struct node *n, uint64_t now_ms)
-{
-	if (!n->waker)
+	if (!out)
 		return;
-	wheel_turn(n->waker, now_ms);
-	if (!list_empty(&n->waker->due) && now_ms >= n->waker->full_ms)
-		n->woken = true;
-	LIST_FOREACH(l, &n->wakes) {
-		const struct wakes *k = container_of(l, struct wakes, link);
-
-		if (k->shard && !k->asking && now_ms >= k->ask_ms &&
-		    (!list_empty(&k->told) || (now_ms >= k->mark_ms && span_mark(k) != k->marked)))
-			n->woken = true;
-	}
+	w = xcalloc(1, sizeof *w);
+	w->out = out;
+	w->cfg = *cfg;
+	set_default(&w->cfg.settle_ms, WAKE_SETTLE_MS);
+	set_default(&w->cfg.deaf_ms, WAKE_DEAF_MS);
+	set_default(&w->cfg.retry_ms, WAKE_RETRY_MS);
+	set_default(&w->cfg.retry_max_ms, WAKE_RETRY_MAX_MS);
+	set_default(&w->cfg.flying, WAKE_FLYING_MAX);
+	consumer_start(&w->consumer, &push_consumer_ops, n);
 }
 
 void node_wake_info(struct node *n, struct wake_info *out)
 {
-	uint64_t now = clock_ms(n->env.clock);
+	struct consumer *consumer = consumer_find(n, &push_consumer_ops);
 
-	*out = (struct wake_info){ .flying = n->waker ? n->waker->flying : 0 };
-	LIST_FOREACH(l, &n->wakes) {
+	*out = (struct wake_info){ 0 };
+	if (!consumer)
+		return;
+	out->flying = container_of(consumer, struct waker, consumer)->flying;
+	LIST_FOREACH(l, &consumer->tasks) {
 		out->shards++;
-		out->sleepers += container_of(l, struct wakes, link)->n;
+		out->sleepers += container_of(l, struct wakes, task.link)->n;
 	}
-	if (n->waker && !list_empty(&n->waker->due)) {
-		const struct sleeper *s = container_of(n->waker->due.next, struct sleeper, link);
+	if (!list_empty(&consumer->due)) {
+		uint64_t due_ms =
+			container_of(consumer->due.next, struct wheel_timer, link)->due_ms;
+		uint64_t now_ms = clock_ms(consumer->clock);
 
-		out->lag_ms = now > s->due_ms ? now - s->due_ms : 0;
+		out->lag_ms = now_ms > due_ms ? now_ms - due_ms : 0;
 	}
 }

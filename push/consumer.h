@@ -71,7 +71,6 @@ void wake_id(const uint8_t salt[16], uint32_t shard, uint64_t account, uint32_t 
 	     uint8_t id[16]);
 
 struct node;
-struct shard;
 
 /* From now on, by this way, which is borrowed; NULL: no more, and what is with carriers is
  * given up.  Before the first call nobody is woken, and the log waits. */
@@ -83,15 +82,5 @@ struct wake_info {
 	uint64_t lag_ms; /* how long the one that waits longest has been due */
 };
 void node_wake_info(struct node *n, struct wake_info *out);
-
-/* One round; true when something was done.  From shard_turn(). */
-bool wake_turn(struct shard *s);
-/* Those who are due leave, as long as carriers take more.  From node_turn(). */
-bool wakes_go(struct node *n);
-/* This node leads it no more, or its store goes. */
-void wake_end(struct shard *s);
-uint64_t wake_deadline_ms(const struct node *n);
-void wake_tick(struct node *n, uint64_t now_ms);
-void wake_close(struct node *n);
 
 #endif

@@ -1,11 +1,13 @@
 /* A sleeper that is due: is it to be woken, by whom, and what came of it. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/backoff.h"
 #include "base/crypto/hash.h"
 #include "base/logf.h"
 #include "base/metric.h"
 #include "push/consumer_impl.h"
 #include "push/fsm.h"
+#include "services/chat/inbox.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -30,19 +32,10 @@ void flight_end(struct wakes *k, struct sleeper *s, bool cancel)
 	if (!f)
 		return;
 	if (cancel)
-		k->node->waker->out->cancel(k->node->waker->out, &f->job);
-	k->node->waker->flying--;
+		k->waker->out->cancel(k->waker->out, &f->job);
+	k->waker->flying--;
 	s->flight = NULL;
 	free(f);
-}
-
-bool sleeper_follows(const struct shard *s, uint64_t account, uint32_t device)
-{
-	const struct follower *f = map_get(&s->followers, account);
-
-	while (f && (f->device != device || !f->started || f->closed))
-		f = f->next;
-	return f != NULL;
 }
 
 /* ---- what came of it --------------------------------------------------------------- */
@@ -50,8 +43,7 @@ bool sleeper_follows(const struct shard *s, uint64_t account, uint32_t device)
 void sleeper_wait(struct sleeper *s, uint64_t due_ms)
 {
 	s->state = SLEEP_WAITS;
-	s->due_ms = due_ms;
-	wheel_put(s->of->node->waker, s);
+	consumer_schedule(s->of->task.consumer, &s->timer, due_ms);
 }
 
 void sleeper_tell(struct sleeper *s, enum sleeper_outcome o)
@@ -67,15 +59,15 @@ void sleeper_tell(struct sleeper *s, enum sleeper_outcome o)
 					 .unread = o == SLEEPER_LATE ? s->unread : s->sent,
 					 .tries = s->tries,
 					 .since_ms = s->since_ms };
-	list_remove(&s->link);
-	list_append(&s->of->told, &s->link);
-	s->of->node->woken = true;
+	list_remove(&s->timer.link);
+	list_append(&s->of->told, &s->timer.link);
+	consumer_wake(s->of->task.consumer);
 }
 
 /* Records up to there need nobody any more; those behind them have a hold of their own. */
 void holds_move(struct sleeper *s)
 {
-	span_release(s->of, &s->span);
+	span_release(&s->span);
 	s->span = s->later;
 	s->later = NULL;
 	s->edge = s->span ? s->newest : UINT64_MAX;
@@ -85,7 +77,7 @@ void holds_move(struct sleeper *s)
 static void holds_join(struct sleeper *s)
 {
 	if (s->span) {
-		span_release(s->of, &s->later);
+		span_release(&s->later);
 	} else {
 		s->span = s->later;
 		s->later = NULL;
@@ -104,45 +96,43 @@ static void sleeper_done(struct sleeper *s)
 
 static void dead(struct sleeper *s, const char *why)
 {
-	struct node *n = s->of->node;
-	uint64_t now = clock_ms(n->env.clock);
+	struct waker *w = s->of->waker;
+	uint64_t now = clock_ms(w->consumer.clock);
 
 	free(s->why);
 	s->why = xstrdup(why);
 	sleeper_tell(s, SLEEPER_DEAD);
 	s->told.why = s->why;
 	s->told.why_len = (uint32_t)min_u64(strlen(why), SLEEPER_WHY_MAX);
-	if (now < n->wake_dead_ms)
+	if (now < w->log_abandoned_ms)
 		return;
-	n->wake_dead_ms = now + 10000;
-	log_event(LOG_WARN, "push_abandoned", "shard=%u tries=%u why=%s", s->of->shard->id,
+	w->log_abandoned_ms = now + 10000;
+	log_event(LOG_WARN, "push_abandoned", "shard=%u tries=%u why=%s", s->of->task.shard,
 		  s->tries, log_quote(why));
 }
 
-/* Twice as long each time, and half of it by chance; a carrier's own word counts. */
-static uint64_t retry_in(struct node *n, unsigned tries, uint32_t asked_ms)
+/* Exponential backoff, but no shorter than the delay that the provider requested. */
+static uint64_t retry_delay_ms(struct waker *w, unsigned attempts, uint32_t requested_ms)
 {
-	const struct wake_config *c = &n->waker->cfg;
-	uint64_t ms = c->retry_ms << (tries < 16 ? tries - 1 : 15);
+	uint64_t ms = backoff_delay(w->cfg.retry_ms, w->cfg.retry_max_ms, attempts - 1);
 
-	ms = max_u64(min_u64(ms, c->retry_max_ms), asked_ms);
-	return ms + rand_below(n->env.rand, ms / 2 + 1);
+	return backoff_jitter_up(max_u64(ms, requested_ms), w->consumer.rand);
 }
 
 static void later(struct sleeper *s, uint32_t retry_ms, const char *why)
 {
-	struct node *n = s->of->node;
-	uint64_t expiry_ms = clock_expiry_ms(n->env.clock);
+	struct waker *w = s->of->waker;
+	uint64_t expiry_ms = clock_expiry_ms(w->consumer.clock);
 
 	s->tries++;
 	if (!s->since_ms)
-		s->since_ms = clock_wall_ms(n->env.clock);
-	if (s->tries >= n->waker->cfg.tries ||
+		s->since_ms = clock_wall_ms(w->consumer.clock);
+	if (s->tries >= w->cfg.tries ||
 	    (expiry_ms > s->since_ms && expiry_ms - s->since_ms >= WAKE_DEAD_MS)) {
 		dead(s, why);
 		return;
 	}
-	s->due_ms = clock_ms(n->env.clock) + retry_in(n, s->tries, retry_ms);
+	s->timer.due_ms = clock_ms(w->consumer.clock) + retry_delay_ms(w, s->tries, retry_ms);
 	/* The row tells of all that came meanwhile, too. */
 	holds_join(s);
 	sleeper_tell(s, SLEEPER_LATE);
@@ -154,16 +144,15 @@ static void on_sent(struct wake_job *j, enum wake_outcome o, uint32_t retry_ms, 
 	static const char *const names[] = { "sent", "gone", "refused", "later" };
 	struct flight *f = container_of(j, struct flight, job);
 	struct sleeper *s = f->sleeper;
-	struct node *n = s->of->node;
+	struct waker *w = s->of->waker;
 	uint64_t registered = f->registered_ms;
 	uint32_t unread = f->unread;
 	char text[SLEEPER_WHY_MAX + 1];
 
 	snprintf(text, sizeof text, "%s", why ? why : "");
 	metric_add_label(M_PUSH_ATTEMPTS, names[o], 1);
-	metric_observe_us(M_PUSH_DISPATCH_SECONDS, clock_us(n->env.clock) - f->begun_us);
+	metric_observe_us(M_PUSH_DISPATCH_SECONDS, clock_us(w->consumer.clock) - f->begun_us);
 	flight_end(s->of, s, false);
-	n->woken = true;
 	/* It was registered after the carrier had given it up: it may not know yet. */
 	if (o == WAKE_GONE && gone_ms && registered >= gone_ms)
 		o = WAKE_LATER;
@@ -204,14 +193,14 @@ void wake_id(const uint8_t salt[16], uint32_t shard, uint64_t account, uint32_t 
 /* ERR_FULL: later; else it is on its way, in one way or the other. */
 static int sleeper_send(struct sleeper *s, const struct machine_sleeper *who, bool urgent)
 {
-	struct node *n = s->of->node;
-	uint64_t wall = clock_wall_ms(n->env.clock), before = s->n;
+	struct waker *w = s->of->waker;
+	uint64_t wall = clock_wall_ms(w->consumer.clock), before = s->n;
 	const uint8_t *place;
 	struct flight *f;
 	uint32_t len;
 	int rv;
 
-	place = machine_place(&s->of->shard->machine, s->account, s->device, &len);
+	place = machine_place(s->of->task.fsm, s->account, s->device, &len);
 	if (!place) {
 		sleeper_done(s);
 		return 0;
@@ -223,19 +212,19 @@ static int sleeper_send(struct sleeper *s, const struct machine_sleeper *who, bo
 	memcpy(f->place, place, len);
 	f->sleeper = s;
 	f->registered_ms = who->registered_ms;
-	f->begun_us = clock_us(n->env.clock);
+	f->begun_us = clock_us(w->consumer.clock);
 	f->unread = s->unread;
 	f->job = (struct wake_job){
 		.place = f->place, .place_len = len, .urgent = urgent, .done = on_sent
 	};
-	wake_id(who->salt, s->of->shard->id, s->account, s->device, s->n, f->job.id);
+	wake_id(who->salt, s->of->task.shard, s->account, s->device, s->n, f->job.id);
 	s->sent = s->unread + (who->cursor < who->n ? who->unread : 0);
 	s->sent = (uint32_t)min_u64(s->sent, s->newest - who->cursor);
 	f->job.badge = s->sent;
 	if (wall > s->until_ms) /* the record has expired only by an untrusted clock */
-		wall = min_u64(clock_expiry_ms(n->env.clock), s->until_ms);
+		wall = min_u64(clock_expiry_ms(w->consumer.clock), s->until_ms);
 	f->job.ttl_s = (uint32_t)min_u64((s->until_ms - wall) / 1000 + 1, WAKE_TTL_MAX_S);
-	rv = n->waker->out->send(n->waker->out, &f->job);
+	rv = w->out->send(w->out, &f->job);
 	if (rv) {
 		free(f);
 		if (rv == ERR_FULL)
@@ -244,10 +233,11 @@ static int sleeper_send(struct sleeper *s, const struct machine_sleeper *who, bo
 			dead(s, "there is no carrier for such places ([push])");
 		return rv == ERR_FULL ? rv : 0;
 	}
-	metric_observe_us(M_PUSH_QUEUE_SECONDS,
-			  f->begun_us > s->due_ms * 1000 ? f->begun_us - s->due_ms * 1000 : 0);
+	metric_observe_us(M_PUSH_QUEUE_SECONDS, f->begun_us > s->timer.due_ms * 1000 ?
+							f->begun_us - s->timer.due_ms * 1000 :
+							0);
 	s->flight = f;
-	n->waker->flying++;
+	w->flying++;
 	s->state = SLEEP_FLIES;
 	s->want_ms = s->quiet_ms = UINT64_MAX;
 	holds_join(s);
@@ -256,7 +246,7 @@ static int sleeper_send(struct sleeper *s, const struct machine_sleeper *who, bo
 
 static const struct machine_sleeper *who_is(struct sleeper *s, struct machine_sleeper *all)
 {
-	unsigned n = machine_sleepers(&s->of->shard->machine, s->account, all), i;
+	unsigned n = machine_sleepers(s->of->task.fsm, s->account, all), i;
 
 	for (i = 0; i < n; i++)
 		if (all[i].device == s->device)
@@ -267,12 +257,12 @@ static const struct machine_sleeper *who_is(struct sleeper *s, struct machine_sl
 /* It is due: does it still have to be woken, and now? */
 static int sleeper_look(struct sleeper *s, uint64_t now_ms)
 {
-	const struct wake_config *c = &s->of->node->waker->cfg;
+	const struct wake_config *c = &s->of->waker->cfg;
 	struct machine_sleeper all[DEVICES_MAX];
 	const struct machine_sleeper *who = who_is(s, all);
 
 	if (!who || who->cursor >= s->newest || who->n >= s->newest ||
-	    clock_expiry_ms(s->of->node->env.clock) >= s->until_ms) {
+	    clock_expiry_ms(s->of->task.consumer->clock) >= s->until_ms) {
 		sleeper_done(s);
 		return 0;
 	}
@@ -284,7 +274,9 @@ static int sleeper_look(struct sleeper *s, uint64_t now_ms)
 		else if (s->cursor >= s->edge)
 			holds_move(s);
 	}
-	if (sleeper_follows(s->of->shard, s->account, s->device) && now_ms < s->deaf_ms) {
+	if (inbox_device_connected(s->of->task.consumer->node, s->of->task.shard, s->account,
+				   s->device) &&
+	    now_ms < s->deaf_ms) {
 		sleeper_wait(s, min_u64(now_ms + max_u64(c->grace_ms, 1000), s->deaf_ms));
 		return 0;
 	}
@@ -296,24 +288,25 @@ static int sleeper_look(struct sleeper *s, uint64_t now_ms)
 }
 
 /* Not while the node leaves: the next leader would not hear what came of it. */
-bool wakes_go(struct node *n)
+bool wakes_go(struct consumer *consumer)
 {
-	struct waker *w = n->waker;
-	uint64_t now_ms = clock_ms(n->env.clock);
-	unsigned left = LOOKS_MAX;
-	struct list *l;
+	struct waker *w = container_of(consumer, struct waker, consumer);
+	unsigned budget = LOOKS_MAX;
 
-	while (w && !n->going && !list_empty(&w->due) && w->flying < w->cfg.flying &&
-	       now_ms >= w->full_ms) {
-		if (!left--) { /* who is connected comes first */
-			n->woken = true;
+	while (!list_empty(&consumer->due) && !consumer_is_draining(consumer) &&
+	       w->flying < w->cfg.flying && !consumer_must_wait(consumer, w->full_ms)) {
+		uint64_t now_ms = clock_ms(consumer->clock);
+		struct list *l;
+
+		if (!budget--) { /* let the event loop serve connected clients first */
+			consumer_wake(consumer);
 			return false;
 		}
-		l = list_pop(&w->due);
-		if (sleeper_look(container_of(l, struct sleeper, link), now_ms)) {
-			list_prepend(&w->due, l);
+		l = list_pop(&consumer->due);
+		if (sleeper_look(container_of(l, struct sleeper, timer.link), now_ms)) {
+			list_prepend(&consumer->due, l);
 			w->full_ms = now_ms + FULL_MS;
 		}
 	}
-	return left < LOOKS_MAX;
+	return budget < LOOKS_MAX;
 }

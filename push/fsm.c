@@ -6,6 +6,7 @@
 #include "push/fsm.h"
 #include "services/account/account_fsm.h"
 #include "push/command.h"
+#include "services/events.h"
 
 enum sleeper_row {		      /* each of T_SLEEPER */
 		   S_DEVICE = 0,      /* u32 */
@@ -67,7 +68,7 @@ static void on_record_appended(struct machine *m, uint32_t account_flags, uint64
 		put_u64(row + W_MARK, offset);
 	put_u64(row + W_END, offset + 1);
 	row_dirty(m->store, row);
-	m->wake = true;
+	m->events |= EVENT_PUSH_DUE;
 }
 
 bool machine_wake(struct machine *m, uint64_t *mark, uint64_t *end, uint64_t *late)
@@ -405,7 +406,8 @@ static int retry(struct machine *m, uint64_t account, struct result *r)
 		retry_one(m, slot, row);
 		r->n++;
 	}
-	m->wake_late = m->wake = r->n > 0 || m->wake;
+	if (r->n)
+		m->events |= EVENT_PUSH_DUE | EVENT_PUSH_REQUEUED;
 	return ST_OK;
 }
 

@@ -72,11 +72,9 @@ struct machine {
 	uint64_t erased;
 	/* Flags that applying sets. The code that reacts to a flag clears it. */
 	bool nodes_changed, feature_raised;
-	bool devices_removed;
-	bool fanout;	/* it has records for members elsewhere; the reader
-				   clears it */
-	bool wake;	/* it has records for who may sleep; the reader clears it */
-	bool wake_late; /* dead letters are late again; likewise */
+	/* Bits defined by the application. After each batch, the node passes them to its subsystems
+	 * and clears them. */
+	uint32_t events;
 };
 
 /* Upper bounds on a command's output. The leader uses them to size batches, whose records must

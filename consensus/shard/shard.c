@@ -149,10 +149,7 @@ static void drop_all(struct shard *s)
 	batch_fail(s, &s->forming, ERR_NOT_LEADER);
 	while ((l = list_pop(&s->queries)))
 		finish_query(container_of(l, struct read_wait, confirmed), ERR_NOT_LEADER);
-	fanout_end(s);
-	wake_end(s);
 	node_notify_leadership(s->node, s->id, false);
-	shard_followers_end(s);
 }
 
 static void shard_faulty(struct shard *s, enum shard_fault fault, const struct err *why)
@@ -258,11 +255,11 @@ static void on_apply(void *arg, struct entry *e)
 		s->machine.feature_raised = false;
 		feature_load(n);
 	}
-	if (s->n_followers)
-		shard_followers_touch(s);
-	if (s->machine.devices_removed) {
-		s->machine.devices_removed = false;
-		shard_followers_check(s);
+	shard_streams_notify(s);
+	if (s->machine.events) {
+		FOREACH_HANDLER(h, n, fsm_events)
+			h->ops->fsm_events(h->arg, s->id, s->machine.events);
+		s->machine.events = 0;
 	}
 }
 
@@ -402,11 +399,7 @@ bool shard_turn(struct shard *s)
 	if (!s->node->dead)
 		did |= serve_queries(s);
 	if (!s->node->dead)
-		did |= shard_followers_serve(s);
-	if (!s->node->dead && (s->fan || s->machine.fanout))
-		did |= fanout_turn(s);
-	if (!s->node->dead && (s->wakes || s->machine.wake))
-		did |= wake_turn(s);
+		did |= shard_streams_serve(s);
 	if (!s->faulty && store_check(s->store, &err))
 		shard_leave(s, FAULT_STATE, &err);
 	else if (did)
@@ -475,9 +468,7 @@ static int open_replica(struct shard *s, struct err *e)
 					       .recs = n->recs,
 					       .results = n->results,
 					       .reply = &n->reply,
-					       .feature_max = n->feature.max,
-					       .fanout = true,
-					       .wake = true };
+					       .feature_max = n->feature.max };
 		s->durable_index = store_meta(s->store)->applied_index;
 		s->durable_term = store_meta(s->store)->applied_term;
 		s->ckpt_ms = clock_ms(n->env.clock);
@@ -507,10 +498,9 @@ int shard_open(struct shard *s, struct node *n, uint32_t id, struct err *e)
 {
 	s->node = n;
 	s->id = id;
-	list_init(&s->ready);
 	list_init(&s->reads);
 	list_init(&s->queries);
-	map_init(&s->followers);
+	shard_streams_init(s);
 	if (s->absent) {
 		s->deadline_ms = UINT64_MAX;
 		return 0;
@@ -605,14 +595,12 @@ void shard_close(struct shard *s)
 	struct list *it;
 	unsigned i;
 
+	shard_streams_release(s);
 	while ((it = list_pop(&s->reads))) {
 		struct read_wait *w = container_of(it, struct read_wait, link);
 
-		if (w->follower && w->follower->closed)
-			free(w->follower);
 		free(w);
 	}
-	shard_followers_release(s);
 	batch_release(&s->forming);
 	for (i = 0; i < SHARD_INFLIGHT_MAX; i++)
 		batch_release(&s->inflight[i]);

@@ -16,10 +16,9 @@
 #include "consensus/shard/fsm.h"
 #include "consensus/node.h"
 #include "consensus/replica/repair.h"
+#include "consensus/shard/subscription_impl.h"
 
 #define SHARD_INFLIGHT_MAX 32 /* entries of own batches un-applied */
-#define SUB_PAGE_RECORDS 256  /* records of one device per round */
-#define SUB_PAGE_BYTES (64u << 10)
 /* Read cost (store_read_cost) that a shard spends per round on queries, and again on
  * subscriptions. The rest waits, so that readers cannot starve Raft. */
 #define SHARD_ROUND_READ_MAX (256u << 10)
@@ -44,30 +43,13 @@ struct batch {
 	uint64_t formed_us;  /* and when */
 };
 
-/* A device that follows its inbox, at the shard's leader. */
-struct follower {
-	struct list link;      /* shard->ready, when there is something to do */
-	struct follower *next; /* of the same account */
-	uint64_t account;
-	uint64_t next_n, acked, end_known;
-	uint64_t peer, id; /* peer 0: a local sub */
-	struct node_sub *local;
-	struct shard *shard; /* of remote ones */
-	uint64_t born_ms;
-	uint32_t device, window;
-	bool again; /* born_ms, again: as in node_sub */
-	bool started, paused, closed;
-	bool here;    /* its app is in front (services/chat/ephemeral.h) */
-	bool serving; /* inside one of its callbacks */
-};
-
 struct read_wait {
 	struct group_read read;
 	struct list link;      /* shard->reads */
 	struct list confirmed; /* shard->queries */
 	struct shard *shard;
-	struct waiter waiter;	   /* a query, or */
-	struct follower *follower; /* the start of a follower */
+	struct waiter waiter;  /* a query, or */
+	struct stream *stream; /* the start of a subscription */
 	size_t query_len;
 	uint8_t query[];
 };
@@ -114,9 +96,7 @@ struct shard {
 	struct batch inflight[SHARD_INFLIGHT_MAX]; /* ring */
 	unsigned fly_head, fly_n;
 
-	struct map followers; /* account -> struct follower list */
-	struct list ready;
-	unsigned n_followers;
+	struct shard_streams streams;
 	struct list reads;   /* all open read_waits */
 	struct list queries; /* those that Raft has confirmed, waiting to be executed */
 
@@ -135,8 +115,6 @@ struct shard {
 	uint64_t install_retry_ms, source_retry_ms; /* not before */
 	bool install_bad;     /* the last one was damaged: copy nothing of ours */
 	uint64_t handover_ms; /* not before: next try to hand leadership on */
-	struct fan *fan;      /* NULL: no group's record has to go anywhere */
-	struct wakes *wakes;  /* NULL: nobody has to be woken */
 	uint64_t led_ms;      /* since when this node leads it */
 	struct retain_shard retain;
 	struct repair_shard repair;
@@ -167,21 +145,6 @@ void shard_close(struct shard *s);
  * or ERR_ with the waiter not taken; ERR_FORMAT: not a command that apply takes. */
 int shard_propose(struct shard *s, const void *cmd, size_t len, const struct waiter *w);
 int shard_query(struct shard *s, const void *query, size_t len, const struct waiter *w);
-/* f->account, device, next_n, window and target are set; start() or end() is
- * told later.  The shard owns f from here on. */
-void shard_follow(struct shard *s, struct follower *f);
-void shard_follower_wake(struct shard *s, struct follower *f);
-/* Forget it without a word (the other side is gone or asked for it). */
-void shard_unfollow(struct shard *s, struct follower *f);
-
-/* subscription.c, for shard.c: wake those that apply wrote for; end those whose
- * device was removed; end all, as the leader goes; one round of pages, true when
- * there was something to do; free all without a word. */
-void shard_followers_touch(struct shard *s);
-void shard_followers_check(struct shard *s);
-void shard_followers_end(struct shard *s);
-bool shard_followers_serve(struct shard *s);
-void shard_followers_release(struct shard *s);
 /* A read of the store said `status`: damage ends a replica that others can cure. */
 void shard_read_failed(struct shard *s, int status, const struct err *why);
 

@@ -1,246 +1,303 @@
-/* Devices that follow their inbox, at the leader of their shard.
+/* The leader's end of subscriptions: streams the records of a key to local and remote clients.
  *
- *   follow    a read of the group says what is committed, and begins it
- *   touch     apply wrote to its inbox: it is ready
- *   serve     a page at a time, as far as its window and its peer's link go
- *   end       its device was removed, it was trimmed past, the leader goes
+ * A stream starts with a Raft ReadIndex, so the policy admits it on current state. It has no
+ * queue. When it is ready, one page is read from the store, limited by the client's window.
  *
- * One that is inside a callback of its own, or whose read is out, is closed and
- * freed behind it. */
+ * A stream can be closed while its ReadIndex is pending or from inside a client callback. It is
+ * then only marked as closed, and the code that still refers to it frees it. */
+#include "consensus/subscription.h"
 #include "base/alloc.h"
 #include "base/logf.h"
+#include "base/minmax.h"
 #include "consensus/node_impl.h"
-#include "services/account/account_fsm.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
 
-void shard_follower_wake(struct shard *s, struct follower *f)
+#define PAGE_RECORDS_MAX 256
+#define PAGE_BYTES_MAX (64u << 10)
+
+struct stream {
+	struct subscriber subscriber;
+	struct list link;    /* in shard_streams.ready */
+	struct stream *next; /* with the same key */
+	struct shard *shard;
+	struct node_sub *local; /* NULL for a remote client */
+	uint64_t peer, id;	/* of a remote client */
+	uint64_t acked;
+	uint32_t window;
+	bool admitted, paused, closed;
+	bool pinned; /* the ReadIndex or a client callback is in progress */
+};
+
+struct subscription_server {
+	struct node *node;
+	const struct subscription_policy *policy;
+	struct buf start_data;
+	struct map remote; /* remote_key() -> struct stream */
+	bool congested;	   /* a stream is waiting for a peer's send queue to drain */
+};
+
+static uint64_t remote_key(uint64_t peer, uint64_t id)
 {
-	if (f->started && !f->closed && list_empty(&f->link))
-		list_append(&s->ready, &f->link);
+	return peer << 48 ^ id;
 }
 
-/* Out of all lists; freed now, or by on_follow_read while its read is out. */
-static void follower_drop(struct shard *s, struct follower *f)
+static struct buf *begin_message(struct node *n, uint8_t type, uint64_t id)
 {
-	struct follower *head = map_get(&s->followers, f->account), **pp = &head;
+	struct buf *message = node_message_begin(n, type);
 
-	while (*pp && *pp != f)
+	buf_u64(message, id);
+	return message;
+}
+
+bool subscription_peer_congested(struct node *n, uint64_t peer)
+{
+	return n->env.net->ops->queued(n->env.net, peer) > SUB_NET_BACKLOG_MAX;
+}
+
+/* ---- Stream lifecycle -------------------------------------------------------------------- */
+
+static void stream_wake(struct stream *st)
+{
+	if (st->admitted && !st->closed && list_empty(&st->link))
+		list_append(&st->shard->streams.ready, &st->link);
+}
+
+/* Returns false, after freeing the stream, if it was closed while it was pinned. */
+static bool stream_unpin(struct stream *st)
+{
+	st->pinned = false;
+	if (!st->closed)
+		return true;
+	free(st);
+	return false;
+}
+
+void stream_close(struct stream *st)
+{
+	struct shard_streams *streams = &st->shard->streams;
+	struct stream *head = map_get(&streams->by_key, st->subscriber.key), **pp = &head;
+
+	while (*pp != st)
 		pp = &(*pp)->next;
-	if (*pp) {
-		*pp = f->next;
-		if (head)
-			map_put(&s->followers, f->account, head);
-		else
-			map_del(&s->followers, f->account);
-		s->n_followers--;
-	}
-	list_remove(&f->link);
-	if (f->peer)
-		map_del(&s->node->peer_followers, f->peer << 48 ^ f->id);
-	/* Its read, or the callback that we are in, still points here. */
-	if (!f->started || f->serving)
-		f->closed = true;
+	*pp = st->next;
+	if (head)
+		map_put(&streams->by_key, st->subscriber.key, head);
 	else
-		free(f);
+		map_del(&streams->by_key, st->subscriber.key);
+	streams->count--;
+	list_remove(&st->link);
+	if (!st->local)
+		map_del(&st->shard->node->subscriptions->remote, remote_key(st->peer, st->id));
+	st->closed = true;
+	if (!st->pinned)
+		free(st);
 }
 
-void shard_unfollow(struct shard *s, struct follower *f)
+static void send_end(struct node *n, uint64_t peer, uint64_t id, int status)
 {
-	follower_drop(s, f);
+	buf_u32(begin_message(n, MSG_END, id), (uint32_t)status);
+	node_message_send(n, peer);
 }
 
-/* ---- begin ----------------------------------------------------------------------- */
-
-/* A device has one live subscription: the newest. */
-static bool follower_replaces(struct shard *s, struct follower *f)
+static void stream_end(struct stream *st, int status)
 {
-	struct follower *o = map_get(&s->followers, f->account), *next;
-
-	for (; o; o = next) {
-		next = o->next;
-		if (o == f || o->device != f->device || !o->started)
-			continue;
-		if (f->again && o->born_ms > f->born_ms)
-			return false;
-		follower_end(s->node, o, ERR_EXISTS);
-		follower_drop(s, o);
+	if (st->local) {
+		subscription_client_end(st->shard->node, st->local, status); /* closes the stream */
+		return;
 	}
+	send_end(st->shard->node, st->peer, st->id, status);
+	stream_close(st);
+}
+
+static int stream_admit(struct stream *st)
+{
+	struct node *n = st->shard->node;
+	const struct subscription_policy *policy = n->subscriptions->policy;
+	struct fsm_result start = { 0 };
+	int rv;
+
+	if (!policy)
+		return ERR_UNAVAILABLE;
+	buf_clear(&n->subscriptions->start_data);
+	rv = policy->admit(n, &st->shard->machine, &st->subscriber, &start,
+			   &n->subscriptions->start_data);
+	if (rv)
+		return rv;
+	st->admitted = true;
+	st->acked = st->subscriber.next_seq - 1;
+	if (st->local) {
+		st->local->start(st->local, &start);
+	} else {
+		fsm_result_encode(begin_message(n, MSG_START, st->id), &start);
+		node_message_send(n, st->peer);
+	}
+	return 0;
+}
+
+static void on_read_index(struct group_read *read, int status, uint64_t index)
+{
+	struct read_wait *wait = read->arg;
+	struct stream *st = wait->stream;
+
+	(void)index;
+	list_remove(&wait->link);
+	free(wait);
+	if (!status && !st->closed)
+		status = stream_admit(st);
+	if (!stream_unpin(st))
+		return;
+	if (status)
+		stream_end(st, status);
+	else
+		stream_wake(st);
+}
+
+static struct stream *stream_open(struct shard *s, const struct stream *request)
+{
+	struct read_wait *wait = xcalloc(1, sizeof *wait);
+	struct stream *st = xmalloc(sizeof *st);
+
+	*st = *request;
+	st->shard = s;
+	st->pinned = true;
+	list_init(&st->link);
+	st->next = map_put(&s->streams.by_key, st->subscriber.key, st);
+	s->streams.count++;
+	wait->shard = s;
+	wait->stream = st;
+	wait->read.cb = on_read_index;
+	wait->read.arg = wait;
+	list_append(&s->reads, &wait->link);
+	group_read_index(s->group, &wait->read);
+	return st;
+}
+
+struct stream *stream_open_local(struct shard *s, struct node_sub *sub)
+{
+	struct stream request = { .subscriber = { .key = sub->key,
+						  .reader = sub->reader,
+						  .next_seq = sub->from,
+						  .session_ms = sub->session_ms,
+						  .resumed = sub->resumed },
+				  .window = sub->window,
+				  .local = sub };
+
+	return stream_open(s, &request);
+}
+
+void stream_credit(struct stream *st, uint64_t acked, uint32_t window, enum stream_pause pause)
+{
+	st->acked = max_u64(st->acked, acked);
+	st->window = window;
+	if (pause < STREAM_UNCHANGED)
+		st->paused = pause == STREAM_PAUSE;
+	stream_wake(st);
+}
+
+void stream_set_flags(struct stream *st, uint8_t flags)
+{
+	st->subscriber.flags = flags;
+}
+
+/* ---- Sending records --------------------------------------------------------------------- */
+
+static bool on_record(void *arg, const struct record *record)
+{
+	struct stream *st = arg;
+	struct buf *page = &st->shard->node->page;
+
+	st->subscriber.next_seq = record->n + 1;
+	if (st->local) {
+		st->local->record(st->local, record);
+		return !st->paused && !st->closed;
+	}
+	if (!page->len) {
+		buf_u8(page, MSG_RECORDS);
+		buf_u64(page, st->id);
+	}
+	record_put_wire(page, record);
 	return true;
 }
 
-static void on_follow_read(struct group_read *r, int status, uint64_t index)
+/* Completes a page. Returns ERR_FULL if the peer's send queue rejected it. */
+static int flush_page(struct stream *st)
 {
-	struct read_wait *w = r->arg;
-	struct shard *s = w->shard;
-	struct follower *f = w->follower;
-	struct result res;
-	struct err err = { 0 };
-
-	(void)index;
-	list_remove(&w->link);
-	free(w);
-	if (f->closed) {
-		free(f);
-		return;
-	}
-	f->started = true;
-	if (!status) {
-		struct query q = { .type = QUERY_ACCOUNT,
-				   .account = f->account,
-				   .device = f->device,
-				   .from = f->next_n };
-
-		if (machine_query(&s->machine, &q, &res, &s->node->page, &err))
-			status = ERR_UNAVAILABLE;
-		else if (res.status == ST_NOT_FOUND && !res.n_devices)
-			status = ERR_NOT_FOUND;
-		else if (res.status)
-			status = ERR_PERM;
-	}
-	if (status) {
-		follower_end(s->node, f, status);
-		follower_drop(s, f);
-		return;
-	}
-	if (!follower_replaces(s, f)) {
-		follower_end(s->node, f, ERR_EXISTS);
-		follower_drop(s, f);
-		return;
-	}
-	if (!f->next_n)
-		f->next_n = res.cursor + 1;
-	/* start() tells who follows; the records go on behind it. */
-	if (f->next_n < res.inbox_oldest)
-		f->next_n = res.inbox_oldest;
-	f->acked = f->next_n - 1;
-	f->serving = true;
-	follower_start(s->node, f, &res);
-	f->serving = false;
-	if (f->closed)
-		free(f);
-	else
-		shard_follower_wake(s, f);
-}
-
-void shard_follow(struct shard *s, struct follower *f)
-{
-	struct read_wait *w = xcalloc(1, sizeof *w);
-
-	list_init(&f->link);
-	f->next = map_get(&s->followers, f->account);
-	map_put(&s->followers, f->account, f);
-	s->n_followers++;
-	w->shard = s;
-	w->follower = f;
-	w->read.cb = on_follow_read;
-	w->read.arg = w;
-	list_append(&s->reads, &w->link);
-	group_read_index(s->group, &w->read);
-}
-
-/* ---- pages ----------------------------------------------------------------------- */
-
-void shard_followers_touch(struct shard *s)
-{
-	unsigned i;
-
-	for (i = 0; i < s->machine.n_recs; i++) {
-		const struct record *r = &s->machine.recs[i];
-		struct follower *f;
-
-		if (!r->n)
-			continue;
-		for (f = map_get(&s->followers, r->key); f; f = f->next)
-			shard_follower_wake(s, f);
-	}
-}
-
-static bool follow_record(void *arg, const struct record *r)
-{
-	struct follower *f = ((void **)arg)[1];
-
-	/* A local reader may pause or leave inside its callback. */
-	f->next_n = r->n + 1;
-	follower_record(((void **)arg)[0], f, r);
-	return !f->paused && !f->closed;
-}
-
-static bool peer_backlogged(struct node *n, uint64_t peer)
-{
-	return peer && n->env.net->ops->queued(n->env.net, peer) > SUB_NET_BACKLOG_MAX;
-}
-
-/* One page for one follower; true when there may be more to send now. */
-static bool follower_serve(struct shard *s, struct follower *f)
-{
-	uint64_t last = machine_inbox_end(&s->machine, f->account), room;
-	uint64_t first = f->next_n;
-	void *arg[2] = { s->node, f };
-	uint64_t oldest = 0;
-	struct err err = { 0 };
-	unsigned limit = SUB_PAGE_RECORDS;
+	struct node *n = st->shard->node;
 	int rv;
 
-	if (f->paused || f->next_n > last || f->next_n > f->acked + f->window)
-		return false;
-	if (peer_backlogged(s->node, f->peer)) {
-		s->node->backlogged = true;
-		return false;
+	if (st->local) {
+		st->local->flush(st->local);
+		return 0;
 	}
-	room = f->acked + f->window - f->next_n + 1;
-	if (room < limit)
-		limit = (unsigned)room;
-	f->serving = true;
-	rv = store_read_key(s->store, f->account, f->next_n, limit, SUB_PAGE_BYTES, follow_record,
-			    arg, &oldest, &err);
-	if (!f->closed && follower_flush(s->node, f) == ERR_FULL) {
-		/* None of the page went out: later, all of it. */
-		f->next_n = first;
-		f->serving = false;
-		s->node->backlogged = true;
-		return false;
-	}
-	f->serving = false;
-	if (f->closed) { /* unsubscribed inside a callback */
-		free(f);
-		return false;
-	}
-	if (rv == ERR_TRUNCATED) {
-		/* Trimmed while it lagged: it is told when it starts again. */
-		follower_end(s->node, f, rv);
-		follower_drop(s, f);
-		return false;
-	}
-	if (rv) {
-		log_event(LOG_ERROR, "subscription_read_failed",
-			  "shard=%u account=%016" PRIx64 " why=%s", s->id, f->account,
-			  log_quote(err.msg));
-		follower_end(s->node, f, rv);
-		follower_drop(s, f);
-		shard_read_failed(s, rv, &err);
-		return false;
-	}
-	return f->next_n <= last && f->next_n <= f->acked + f->window;
+	if (!n->page.len)
+		return 0;
+	rv = n->env.net->ops->send(n->env.net, st->peer, n->page.data, n->page.len, NULL, 0);
+	buf_clear(&n->page);
+	return rv;
 }
 
-bool shard_followers_serve(struct shard *s)
+static void fail_read(struct stream *st, int status, const struct err *e)
 {
-	uint64_t before, cost = 0;
-	struct list end;
+	struct shard *s = st->shard;
 
-	if (list_empty(&s->ready))
+	/* ERR_TRUNCATED only means that retention overtook a slow client. */
+	if (status != ERR_TRUNCATED)
+		log_event(LOG_ERROR, "subscription_read_failed",
+			  "shard=%u key=%016" PRIx64 " reason=%s", s->id, st->subscriber.key,
+			  log_quote(e->msg));
+	stream_end(st, status);
+	shard_read_failed(s, status, e);
+}
+
+/* Sends one page, and requeues the stream if another page can follow. */
+static void send_page(struct stream *st)
+{
+	struct shard *s = st->shard;
+	struct subscription_server *server = s->node->subscriptions;
+	uint64_t last = server->policy->last_seq(&s->machine, st->subscriber.key);
+	uint64_t first = st->subscriber.next_seq, oldest = 0;
+	struct err e = { 0 };
+	unsigned limit;
+	bool dropped;
+	int rv;
+
+	if (st->paused || first > min_u64(last, st->acked + st->window))
+		return;
+	if (!st->local && subscription_peer_congested(s->node, st->peer)) {
+		server->congested = true;
+		return;
+	}
+	limit = (unsigned)min_u64(PAGE_RECORDS_MAX, st->acked + st->window - first + 1);
+	st->pinned = true;
+	rv = store_read_key(s->store, st->subscriber.key, first, limit, PAGE_BYTES_MAX, on_record,
+			    st, &oldest, &e);
+	dropped = !st->closed && flush_page(st) == ERR_FULL;
+	if (!stream_unpin(st))
+		return;
+	if (dropped) {
+		st->subscriber.next_seq = first;
+		server->congested = true;
+	} else if (rv) {
+		fail_read(st, rv, &e);
+	} else if (st->subscriber.next_seq <= min_u64(last, st->acked + st->window)) {
+		stream_wake(st);
+	}
+}
+
+bool shard_streams_serve(struct shard *s)
+{
+	struct list end, *ready = &s->streams.ready;
+	uint64_t before, cost = 0;
+
+	if (list_empty(ready))
 		return false;
 	before = store_read_cost(s->store);
-	/* A subscriber that needs another page queues behind this marker. */
-	list_append(&s->ready, &end);
-	while (s->ready.next != &end && cost < SHARD_ROUND_READ_MAX) {
-		struct follower *f = container_of(list_pop(&s->ready), struct follower, link);
-
-		/* It may have been woken inside its own callbacks. */
-		if (follower_serve(s, f) && list_empty(&f->link))
-			list_append(&s->ready, &f->link);
+	/* A stream that needs another page queues behind this marker. */
+	list_append(ready, &end);
+	while (ready->next != &end && cost < SHARD_ROUND_READ_MAX) {
+		send_page(container_of(list_pop(ready), struct stream, link));
 		cost = store_read_cost(s->store) - before;
 	}
 	list_remove(&end);
@@ -248,53 +305,268 @@ bool shard_followers_serve(struct shard *s)
 	return true;
 }
 
-/* ---- end ------------------------------------------------------------------------- */
-
-static struct follower *follower_removed(struct shard *s)
+void shard_streams_notify(struct shard *s)
 {
-	MAP_FOREACH(slot, &s->followers) {
-		struct follower *f;
+	unsigned i;
 
-		for (f = slot->val; f; f = f->next) {
-			struct result r = { 0 };
+	for (i = 0; s->streams.count && i < s->machine.n_recs; i++) {
+		const struct record *record = &s->machine.recs[i];
+		struct stream *st;
 
-			if (f->started && !machine_device(&s->machine, f->account, f->device, &r))
-				return f;
-		}
+		if (!record->n)
+			continue;
+		for (st = map_get(&s->streams.by_key, record->key); st; st = st->next)
+			stream_wake(st);
 	}
+}
+
+/* ---- Interface for the policy ------------------------------------------------------------ */
+
+void subscription_set_policy(struct node *n, const struct subscription_policy *policy)
+{
+	n->subscriptions->policy = policy;
+}
+
+static struct subscriber *first_admitted(struct stream *st)
+{
+	while (st && !st->admitted)
+		st = st->next;
+	return st ? &st->subscriber : NULL;
+}
+
+struct subscriber *subscriber_first(struct node *n, uint32_t shard, uint64_t key)
+{
+	return first_admitted(map_get(&n->shards[shard].streams.by_key, key));
+}
+
+struct subscriber *subscriber_next(struct subscriber *subscriber)
+{
+	return first_admitted(container_of(subscriber, struct stream, subscriber)->next);
+}
+
+void subscriber_end(struct subscriber *subscriber, int status)
+{
+	stream_end(container_of(subscriber, struct stream, subscriber), status);
+}
+
+void subscriber_send_datagram(struct subscriber *subscriber, const uint8_t *data, size_t len)
+{
+	struct stream *st = container_of(subscriber, struct stream, subscriber);
+	struct node *n = st->shard->node;
+
+	if (st->pinned)
+		return;
+	if (st->local) {
+		if (st->local->datagram && !st->paused)
+			st->local->datagram(st->local, data, len);
+	} else if (!subscription_peer_congested(n, st->peer)) {
+		buf_put(begin_message(n, MSG_SUB_DATAGRAM, st->id), data, len);
+		node_message_send(n, st->peer);
+	}
+}
+
+void shard_receive_datagram(struct shard *s, const uint8_t *data, size_t len)
+{
+	const struct subscription_policy *policy = s->node->subscriptions->policy;
+
+	if (s->role == GROUP_LEADER && shard_works(s) && policy && policy->datagram)
+		policy->datagram(s->node, &s->machine, data, len);
+}
+
+/* ---- Peer messages ----------------------------------------------------------------------- */
+
+static void on_subscribe(void *arg, uint64_t peer, struct cursor *body)
+{
+	struct subscription_server *server = arg;
+	struct node *n = server->node;
+	struct stream request = { .peer = peer, .id = cursor_u64(body) };
+	uint32_t shard = cursor_u32(body);
+	uint64_t key = remote_key(peer, request.id);
+
+	request.subscriber.key = cursor_u64(body);
+	request.subscriber.reader = cursor_u32(body);
+	request.window = cursor_u32(body);
+	request.subscriber.next_seq = cursor_u64(body);
+	request.subscriber.session_ms = cursor_u64(body);
+	request.subscriber.resumed = cursor_u8(body);
+	if (!cursor_done(body) || shard >= n->n_shards || map_get(&server->remote, key) ||
+	    server->remote.len >= NODE_SUBS_MAX) {
+		send_end(n, peer, request.id, ERR_UNAVAILABLE);
+	} else if (n->shards[shard].role != GROUP_LEADER || !shard_works(&n->shards[shard])) {
+		lead_redirect(n, &n->shards[shard], peer);
+		send_end(n, peer, request.id, ERR_NOT_LEADER);
+	} else {
+		map_put(&server->remote, key, stream_open(&n->shards[shard], &request));
+	}
+}
+
+/* Reads the ID at the start of a message. Returns NULL if that stream has ended. */
+static struct stream *find_stream(struct subscription_server *server, uint64_t peer,
+				  struct cursor *body)
+{
+	return map_get(&server->remote, remote_key(peer, cursor_u64(body)));
+}
+
+static void on_credit(void *arg, uint64_t peer, struct cursor *body)
+{
+	struct stream *st = find_stream(arg, peer, body);
+	uint64_t acked = cursor_u64(body);
+	uint32_t window = cursor_u32(body);
+	uint8_t pause = cursor_u8(body);
+
+	if (st && cursor_done(body))
+		stream_credit(st, acked, window, pause);
+}
+
+static void on_flags(void *arg, uint64_t peer, struct cursor *body)
+{
+	struct stream *st = find_stream(arg, peer, body);
+	uint8_t flags = cursor_u8(body);
+
+	if (st && cursor_done(body))
+		stream_set_flags(st, flags);
+}
+
+static void on_unsubscribe(void *arg, uint64_t peer, struct cursor *body)
+{
+	struct stream *st = find_stream(arg, peer, body);
+
+	if (st)
+		stream_close(st);
+}
+
+static void on_datagram(void *arg, uint64_t peer, struct cursor *body)
+{
+	struct subscription_server *server = arg;
+	struct node *n = server->node;
+	uint32_t shard = cursor_u32(body);
+
+	if (body->bad || shard >= n->n_shards)
+		return;
+	if (n->shards[shard].role != GROUP_LEADER)
+		lead_redirect(n, &n->shards[shard], peer);
+	shard_receive_datagram(&n->shards[shard], body->p, cursor_left(body));
+}
+
+/* ---- Node events ------------------------------------------------------------------------- */
+
+static struct stream *find_revoked(const struct subscription_policy *policy, struct shard *s)
+{
+	struct stream *st;
+
+	MAP_FOREACH(slot, &s->streams.by_key)
+		for (st = slot->val; st; st = st->next)
+			if (st->admitted && policy->is_revoked(&s->machine, &st->subscriber))
+				return st;
 	return NULL;
 }
 
-/* Devices that were removed follow no longer: rare enough for a search. */
-void shard_followers_check(struct shard *s)
+/* Revocation is rare, so a scan is acceptable. A corrupt row must not count as a revocation. */
+static void on_fsm_events(void *arg, uint32_t shard, uint32_t events)
 {
-	struct follower *f;
+	struct subscription_server *server = arg;
+	struct shard *s = &server->node->shards[shard];
+	struct stream *st;
 
-	while ((f = follower_removed(s)) != NULL && !store_check(s->store, NULL)) {
-		follower_end(s->node, f, ERR_PERM);
-		follower_drop(s, f);
-	}
+	if (!server->policy || !(events & server->policy->revoke_events))
+		return;
+	while ((st = find_revoked(server->policy, s)) && !store_check(s->store, NULL))
+		stream_end(st, ERR_PERM);
 }
 
-void shard_followers_end(struct shard *s)
+static void on_leadership(void *arg, uint32_t shard, bool leading)
 {
-	struct follower *f;
+	struct subscription_server *server = arg;
+	struct stream *st;
 
-	while ((f = map_any(&s->followers)) != NULL) {
-		follower_end(s->node, f, ERR_NOT_LEADER);
-		follower_drop(s, f);
-	}
+	while (!leading && (st = map_any(&server->node->shards[shard].streams.by_key)))
+		stream_end(st, ERR_NOT_LEADER);
 }
 
-void shard_followers_release(struct shard *s)
+/* Retries the streams that met a full send queue. No further CREDIT may arrive to wake them. */
+static void on_tick(void *arg, uint64_t now_ms)
 {
-	MAP_FOREACH(slot, &s->followers) {
-		struct follower *f = slot->val, *next;
+	struct subscription_server *server = arg;
 
-		for (; f; f = next) {
-			next = f->next;
-			free(f);
+	(void)now_ms;
+	if (!server->congested)
+		return;
+	server->congested = false;
+	MAP_FOREACH(slot, &server->remote)
+		stream_wake(slot->val);
+}
+
+static void on_peer_down(void *arg, uint64_t peer)
+{
+	struct subscription_server *server = arg;
+	struct list lost, *l;
+
+	/* Collect the streams first, because closing one rearranges the map. */
+	list_init(&lost);
+	MAP_FOREACH(slot, &server->remote) {
+		struct stream *st = slot->val;
+
+		if (st->peer == peer) {
+			list_remove(&st->link);
+			list_append(&lost, &st->link);
 		}
 	}
-	map_release(&s->followers);
+	while ((l = list_pop(&lost)))
+		stream_close(container_of(l, struct stream, link));
+}
+
+static void on_close(void *arg)
+{
+	struct subscription_server *server = arg;
+
+	map_release(&server->remote);
+	buf_release(&server->start_data);
+	free(server);
+}
+
+void subscription_server_open(struct node *n)
+{
+	static const struct subsystem_ops ops = {
+		.tick = on_tick,
+		.leadership = on_leadership,
+		.fsm_events = on_fsm_events,
+		.peer_down = on_peer_down,
+		.close = on_close,
+	};
+	struct subscription_server *server = xcalloc(1, sizeof *server);
+
+	server->node = n;
+	map_init(&server->remote);
+	n->subscriptions = server;
+	node_register(n, &ops, server);
+	node_register_message(n, MSG_SUB, on_subscribe, server);
+	node_register_message(n, MSG_CREDIT, on_credit, server);
+	node_register_message(n, MSG_SUB_FLAGS, on_flags, server);
+	node_register_message(n, MSG_UNSUB, on_unsubscribe, server);
+	node_register_message(n, MSG_DATAGRAM, on_datagram, server);
+}
+
+void shard_streams_init(struct shard *s)
+{
+	map_init(&s->streams.by_key);
+	list_init(&s->streams.ready);
+}
+
+void shard_streams_release(struct shard *s)
+{
+	struct stream *st, *next;
+
+	/* A closed stream is reachable only through its pending ReadIndex. */
+	LIST_FOREACH(l, &s->reads) {
+		st = container_of(l, struct read_wait, link)->stream;
+		if (st && st->closed)
+			free(st);
+	}
+	MAP_FOREACH(slot, &s->streams.by_key) {
+		for (st = slot->val; st; st = next) {
+			next = st->next;
+			free(st);
+		}
+	}
+	map_release(&s->streams.by_key);
 }

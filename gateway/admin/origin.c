@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "gateway/admin/admin_impl.h"
+#include "media/command.h"
 #include "media/service.h"
 #include "media/cdn/origin.h"
 
@@ -188,7 +189,6 @@ static void retry_end(struct admin_req *r)
 	json_t *o = json_pack("{s:I}", "retried", (json_int_t)a->retried);
 
 	round_drop(r);
-	origin_ask(r->env->depot->origin);
 	admin_ok(r, o);
 }
 

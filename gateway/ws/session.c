@@ -343,7 +343,7 @@ static void on_hello(struct session *s, const struct wire *w)
 	if (!token_good(s, w, &claims))
 		return;
 	s->said_hello = true;
-	s->sub.born_ms = clock_wall_ms(s->env->clock);
+	s->sub.session_ms = clock_wall_ms(s->env->clock);
 	s->account = claims.account;
 	s->device = claims.device;
 	s->epoch = claims.epoch;
@@ -483,7 +483,7 @@ void session_pause(struct session *s, bool paused)
 		return;
 	s->paused = paused;
 	if (changed && s->subscribed)
-		node_sub_pause(s->env->node, &s->sub, paused);
+		shard_client_pause(node_client(s->env->node), &s->sub, paused);
 	sub_stall(s, true);
 }
 

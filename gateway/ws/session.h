@@ -9,7 +9,7 @@
  *       |                        +------ drain --------+--> DRAINING
  *       +--- error, timeout, peer gone, other socket --+------+--> CLOSED
  *
- * One reader of the log and no queue: records come from node_subscribe() as the
+ * One reader of the log and no queue: records come from shard_client_subscribe() as the
  * window and the socket allow.  A subscription that loses its leader is begun
  * again from the next number, and the client sees nothing but a pause. */
 #ifndef QUIPU_GATEWAY_WS_SESSION_H

@@ -100,7 +100,7 @@ void sync_cancel_all(struct session *s);
 void people_on_signal(struct session *s, const struct wire *w);
 void people_on_watch(struct session *s, const struct wire *w);
 void people_on_presence(struct session *s, const struct wire *w);
-void people_whisper(struct node_sub *sub, const struct whisper *w);
+void presence_on_datagram(struct node_sub *sub, const uint8_t *data, size_t len);
 void people_started(struct session *s); /* the subscription, again */
 void people_tick(struct session *s, uint64_t now_ms);
 void people_stop(struct session *s);

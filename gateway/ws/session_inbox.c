@@ -1,6 +1,6 @@
 /* The inbox side of a session.
  *
- *	hello -> node_subscribe() -> start(): welcome, or why not
+ *	hello -> shard_client_subscribe() -> start(): welcome, or why not
  *	record(): deliver, in order of n, while sent - acked < window
  *	recv: acked moves; the sub is told when it may go on, the shard once a
  *	      second or per 1,000 records
@@ -28,29 +28,30 @@ static uint32_t room_from(const struct session *s, uint64_t received)
 	return limit > received ? (uint32_t)(limit - received) : 0;
 }
 
-static void on_start(struct node_sub *sub, const struct result *r);
+static void on_start(struct node_sub *sub, const struct fsm_result *result);
 static void on_record(struct node_sub *sub, const struct record *r);
 static void on_flush(struct node_sub *sub);
 static void on_end(struct node_sub *sub, int why);
 
 static void subscribe(struct session *s, uint64_t from, uint32_t window)
 {
-	s->sub.account = s->account;
-	s->sub.device = s->device;
+	s->sub.key = s->account;
+	s->sub.reader = s->device;
 	s->sub.from = from;
 	s->sub.window = window;
-	s->sub.again = s->subscribed_once;
+	s->sub.resumed = s->subscribed_once;
 	s->subscribed_once = true;
 	s->sub.start = on_start;
 	s->sub.record = on_record;
 	s->sub.flush = on_flush;
 	s->sub.end = on_end;
-	s->sub.whisper = people_whisper;
+	s->sub.datagram = presence_on_datagram;
 	s->sub.arg = s;
 	s->subscribed = true;
 	s->started = false;
 	s->resub_ms = 0;
-	node_subscribe(s->env->node, node_shard_of(s->env->node, s->account), &s->sub);
+	shard_client_subscribe(node_client(s->env->node), node_shard_of(s->env->node, s->account),
+			       &s->sub);
 }
 
 static bool same_epoch(const struct session *s)
@@ -77,7 +78,7 @@ void sub_again(struct session *s)
 void sub_stop(struct session *s)
 {
 	if (s->subscribed)
-		node_unsubscribe(s->env->node, &s->sub);
+		shard_client_unsubscribe(node_client(s->env->node), &s->sub);
 	s->subscribed = s->started = false;
 }
 
@@ -86,7 +87,7 @@ static void credit(struct session *s)
 	uint64_t received = s->acked > s->base ? s->acked : s->base;
 
 	s->credited = s->acked;
-	node_sub_credit(s->env->node, &s->sub, received, room_from(s, received));
+	shard_client_credit(node_client(s->env->node), &s->sub, received, room_from(s, received));
 }
 
 /* ---- stalls ------------------------------------------------------------------------- */
@@ -203,7 +204,7 @@ static void welcome(struct session *s, const struct result *r)
 			  s->account, s->device, reason, s->hello_cursor, r->cursor, r->inbox_end);
 		/* It still follows: how else would it end when the device is
 		 * removed or connects elsewhere? */
-		node_sub_credit(s->env->node, &s->sub, 0, 0);
+		shard_client_credit(node_client(s->env->node), &s->sub, 0, 0);
 		return;
 	}
 	if (s->heard > s->proposed) {
@@ -213,10 +214,16 @@ static void welcome(struct session *s, const struct result *r)
 	look_caught_up(s);
 }
 
-static void on_start(struct node_sub *sub, const struct result *r)
+static void on_start(struct node_sub *sub, const struct fsm_result *result)
 {
 	struct session *s = sub->arg;
+	struct result account, *r = &account;
 
+	if (!result_unpack(r, result)) {
+		shard_client_unsubscribe(node_client(s->env->node), sub);
+		on_end(sub, ERR_UNAVAILABLE);
+		return;
+	}
 	s->sub_tries = 0;
 	s->started = true;
 	if (!session_check_device(s, r))
@@ -239,7 +246,7 @@ static void on_start(struct node_sub *sub, const struct result *r)
 	if (s->subscribed)
 		people_started(s);
 	if (s->paused && s->subscribed)
-		node_sub_pause(s->env->node, &s->sub, true);
+		shard_client_pause(node_client(s->env->node), &s->sub, true);
 	sub_stall(s, false);
 }
 

@@ -60,11 +60,11 @@ static bool is_name(const uint8_t *p, size_t n)
 
 void people_on_signal(struct session *s, const struct wire *w)
 {
-	struct whisper x = { .kind = WHISPER_SIGNAL,
-			     .to = w->u[W_TO],
-			     .to_device = (uint32_t)wire_u(w, W_DEV),
-			     .from = s->account,
-			     .from_device = s->device };
+	struct ephemeral x = { .kind = EPHEMERAL_SIGNAL,
+			       .to = w->u[W_TO],
+			       .to_device = (uint32_t)wire_u(w, W_DEV),
+			       .from = s->account,
+			       .from_device = s->device };
 	struct buf b = BUF_INIT;
 
 	if (w->b[W_BODY].n > SIGNAL_MAX || w->u[W_TTL] > SIGNAL_TTL_MAX_S || !x.to ||
@@ -81,11 +81,11 @@ void people_on_signal(struct session *s, const struct wire *w)
 	buf_lv(&b, w->b[W_BODY].p, w->b[W_BODY].n);
 	x.bytes = b.data;
 	x.len = (uint32_t)b.len;
-	node_whisper(s->env->node, &x);
+	ephemeral_send(node_client(s->env->node), &x);
 	buf_release(&b);
 }
 
-static void signal_heard(struct session *s, const struct whisper *x)
+static void signal_heard(struct session *s, const struct ephemeral *x)
 {
 	struct cursor c = cursor_of(x->bytes, x->len);
 	uint64_t ttl = cursor_varint(&c), group = cursor_u64(&c);
@@ -122,7 +122,7 @@ static void put_presence(struct session *s, const struct watched *p)
 	session_put(s, &w);
 }
 
-static void presence_heard(struct session *s, const struct whisper *x)
+static void presence_heard(struct session *s, const struct ephemeral *x)
 {
 	struct cursor c = cursor_of(x->bytes, x->len);
 	bool here = cursor_u8(&c);
@@ -146,16 +146,19 @@ static void presence_heard(struct session *s, const struct whisper *x)
 	}
 }
 
-void people_whisper(struct node_sub *sub, const struct whisper *w)
+void presence_on_datagram(struct node_sub *sub, const uint8_t *data, size_t len)
 {
 	struct session *s = sub->arg;
+	struct ephemeral signal;
 
 	if (s->state != SESSION_CATCHING_UP && s->state != SESSION_LIVE)
 		return;
-	if (w->kind == WHISPER_SIGNAL)
-		signal_heard(s, w);
-	else if (w->kind == WHISPER_PRESENCE)
-		presence_heard(s, w);
+	if (!ephemeral_decode(&signal, data, len))
+		return;
+	if (signal.kind == EPHEMERAL_SIGNAL)
+		signal_heard(s, &signal);
+	else if (signal.kind == EPHEMERAL_PRESENCE)
+		presence_heard(s, &signal);
 }
 
 /* ---- watching ------------------------------------------------------------------------------ */
@@ -166,17 +169,17 @@ static void ask(struct session *s)
 
 	for (i = 0; i < s->watch->n; i++) {
 		struct watched *p = &s->watch->at[i];
-		struct whisper x = { .kind = WHISPER_ASK,
-				     .to = p->account,
-				     .from = s->account,
-				     .from_device = s->device };
+		struct ephemeral x = { .kind = EPHEMERAL_PRESENCE_REQUEST,
+				       .to = p->account,
+				       .from = s->account,
+				       .from_device = s->device };
 
 		if (p->here && p->misses++ == WATCH_MISSES) {
 			p->here = false;
 			p->last = 0;
 			put_presence(s, p);
 		}
-		node_whisper(s->env->node, &x);
+		ephemeral_send(node_client(s->env->node), &x);
 	}
 	s->watch_ms = session_now(s) + WATCH_MS;
 	session_sooner(s, s->watch_ms);
@@ -241,13 +244,13 @@ void people_on_presence(struct session *s, const struct wire *w)
 		seen(s);
 	s->here = here;
 	if (s->started)
-		node_sub_here(s->env->node, &s->sub, here);
+		ephemeral_set_online(node_client(s->env->node), &s->sub, here);
 }
 
 void people_started(struct session *s)
 {
 	if (s->here)
-		node_sub_here(s->env->node, &s->sub, true);
+		ephemeral_set_online(node_client(s->env->node), &s->sub, true);
 }
 
 void people_stop(struct session *s)

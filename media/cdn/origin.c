@@ -1,534 +1,539 @@
-/* The order of a shard is read page by page into errands; they fly, a few at a time; what
- * became of them is told to the log, many at once.
+/* The consumer that keeps the CDN origin up to date. See origin.h.
  *
- *	READY --> FLIES --> TOLD --> gone
- *	  ^         |
- *	 LATE <-----+ */
+ * Each shard has a durable queue of uploads and deletions (origin_fsm.c), which is read page by
+ * page into jobs. A job is due, in flight or waiting for a retry until it has an outcome. Outcomes
+ * are committed in batches, which removes the entries from the queue. */
 #include "media/cdn/origin.h"
 #include "base/alloc.h"
-#include "base/assert.h"
+#include "base/backoff.h"
 #include "base/bytes.h"
-#include "base/list.h"
 #include "base/logf.h"
 #include "base/metric.h"
-#include "consensus/node_admin.h"
-#include "media/command.h"
+#include "base/minmax.h"
+#include "consensus/consumer.h"
 #include "consensus/node.h"
 #include "media/cdn/object_copy.h"
+#include "media/command.h"
+#include "media/fsm.h"
 #include "services/client.h"
+#include "services/events.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#define LOOK_MS 1000
-#define REST_AFTER 5 /* failures in a row, of the origin */
-#define REST_MS 1000 /* the first rest; then twice as long each time */
+#define METRICS_INTERVAL_MS 1000
+#define CONFLICT_DELAY_MS 1000 /* wait while another job works on the same object */
+#define OUTAGE_FAILURES 5      /* consecutive failures that count as an outage */
+#define OUTAGE_BACKOFF_MS 1000 /* first delay between probes during an outage */
 
-struct flight;
-
-struct errand {
-	struct list link; /* ready, late, told or asked; of none while it flies */
-	struct lane *of;
-	enum media_todo what;
-	bool back; /* it came too late: the log knows nothing of it any more */
-	uint64_t n, size;
-	uint64_t since_ms;	    /* wall */
-	uint64_t due_ms, failed_ms; /* the next try; the first failure */
-	uint32_t tries;
+/* The upload or deletion of one object. */
+struct origin_job {
+	struct list link;	  /* in queue->jobs */
+	struct wheel_timer timer; /* scheduled, or in `in_flight`, `finished` or `committing` */
+	struct origin_queue *queue;
+	enum media_todo kind;
+	bool rollback; /* deletes an unwanted upload, and has no entry in the durable queue */
+	bool delayed;  /* waiting for a retry */
+	uint64_t position, size;
+	uint64_t queued_ms; /* Unix time */
+	uint64_t first_failure_ms;
+	uint32_t attempts;
 	uint8_t id[MEDIA_ID], digest[32];
-	enum media_op told; /* what became of it */
-	char *why;
-	struct flight *flight;
+	enum media_op outcome; /* the command to commit, or 0 while unfinished */
+	char *reason;	       /* for MEDIA_STUCK */
+	struct origin_transfer *transfer;
 };
 
-/* Of a shard that this node leads. */
-struct lane {
-	struct list link;
-	struct origin *o;
-	uint32_t shard;
-	uint64_t read[TODO_LEAVES + 1]; /* up to this place */
-	struct list told, asked;
-	struct service_call call;
-	bool calling;
-	uint64_t call_ms; /* not before */
+struct origin_transfer {
+	struct carry copy;
+	struct origin_job *job;
+	uint64_t started_us;
 };
 
-struct flight {
-	struct carry carry;
-	struct errand *errand;
-	uint64_t begun_us;
+/* The work of one shard. */
+struct origin_queue {
+	struct consumer_task task;
+	struct list link; /* in origin->read_order */
+	struct origin *origin;
+	struct media_todos counts;
+	uint64_t read_position[TODO_LEAVES + 1]; /* last position read, by kind */
+	struct list jobs, finished, committing;
 };
 
 struct origin {
+	struct consumer consumer;
 	struct origin_config cfg;
-	struct list lanes, ready, late;
-	struct list flying;	  /* errands too */
-	struct service_call call; /* reads, one at a time */
-	struct lane *reading;	  /* NULL: none */
-	enum media_todo what;
-	uint64_t look_ms, late_ms; /* the first of `late` */
-	unsigned kept, n_late, n_flying;
-	unsigned fails;		   /* in a row */
-	uint64_t rest_ms, good_ms; /* no flight before; the last success */
+	struct shard_client *client;
+	struct list in_flight;
+	unsigned n_jobs, n_in_flight;
+
+	/* One page is read at a time, and the shards take turns. */
+	struct list read_order;
+	struct service_call read_call;
+	struct origin_queue *reading;
+	enum media_todo reading_kind;
+
+	unsigned failures;    /* consecutive */
+	uint64_t probe_at_ms; /* next attempt during an outage, or 0 if there is no outage */
+	uint64_t last_success_ms, metrics_due_ms;
 	struct origin_info info;
 };
 
-static void turn(struct origin *o);
-
-/* ---- errands ------------------------------------------------------------------------ */
-
-static void errand_free(struct errand *x)
+static struct origin *to_origin(struct consumer *consumer)
 {
-	struct origin *o = x->of->o;
+	return container_of(consumer, struct origin, consumer);
+}
 
-	if (x->flight) {
-		carry_cancel(&x->flight->carry);
-		free(x->flight);
-		o->n_flying--;
+static struct origin_queue *to_queue(struct consumer_task *task)
+{
+	return container_of(task, struct origin_queue, task);
+}
+
+/* ---- Jobs -------------------------------------------------------------------------------- */
+
+static struct origin_job *to_job(struct list *timer_link)
+{
+	return container_of(timer_link, struct origin_job, timer.link);
+}
+
+static void move_job(struct origin_job *job, struct list *list)
+{
+	list_remove(&job->timer.link);
+	list_append(list, &job->timer.link);
+}
+
+static void finish_job(struct origin_job *job, enum media_op outcome)
+{
+	job->outcome = outcome;
+	move_job(job, &job->queue->finished);
+}
+
+static void delay_job(struct origin_job *job, uint64_t delay_ms)
+{
+	struct consumer *consumer = job->queue->task.consumer;
+
+	job->delayed = true;
+	consumer_schedule(consumer, &job->timer, clock_ms(consumer->clock) + delay_ms);
+}
+
+static void add_job(struct origin_queue *queue, enum media_todo kind, const uint8_t *entry)
+{
+	struct origin_job *job = xcalloc(1, sizeof *job);
+	const uint8_t *row = entry + TODO_ROW;
+	struct origin *o = queue->origin;
+
+	job->queue = queue;
+	job->kind = kind;
+	job->position = get_u64(entry + TODO_N);
+	job->queued_ms = get_u64(entry + TODO_SINCE);
+	job->size = get_u64(row + MR_SIZE);
+	memcpy(job->id, entry + TODO_ID, MEDIA_ID);
+	memcpy(job->digest, row + MR_DIGEST, sizeof job->digest);
+	list_init(&job->timer.link);
+	list_append(&queue->jobs, &job->link);
+	o->n_jobs++;
+	if (o->cfg.to)
+		move_job(job, &o->consumer.due);
+	else
+		finish_job(job, MEDIA_GONE);
+}
+
+static void free_job(struct origin_job *job)
+{
+	struct origin *o = job->queue->origin;
+
+	if (job->transfer) {
+		carry_cancel(&job->transfer->copy);
+		free(job->transfer);
+		o->n_in_flight--;
 	}
-	list_remove(&x->link);
-	o->kept--;
-	free(x->why);
-	free(x);
+	list_remove(&job->link);
+	list_remove(&job->timer.link);
+	o->n_jobs--;
+	free(job->reason);
+	free(job);
 }
 
-static void ready(struct errand *x)
+/* ---- Reading the durable queues ---------------------------------------------------------- */
+
+static void on_page(struct service_call *call, int status, const struct result *r)
 {
-	list_remove(&x->link);
-	list_append(&x->of->o->ready, &x->link);
-}
+	struct origin *o = call->arg;
+	struct origin_queue *queue = o->reading;
+	const uint8_t *entries;
+	size_t i, count;
 
-static void tell(struct errand *x, enum media_op op)
-{
-	x->told = op;
-	list_remove(&x->link);
-	list_append(&x->of->told, &x->link);
-}
-
-/* Half of it by chance, so that many that failed at once do not come back at once. */
-static uint64_t retry_in(struct origin *o, unsigned tries, uint64_t first_ms)
-{
-	uint64_t ms = first_ms << (tries < 16 ? tries - 1 : 15);
-
-	if (ms > o->cfg.retry_max_ms)
-		ms = o->cfg.retry_max_ms;
-	return ms + rand_below(o->cfg.rand, ms / 2 + 1);
-}
-
-static void later(struct errand *x, uint64_t due_ms)
-{
-	struct origin *o = x->of->o;
-
-	x->due_ms = due_ms;
-	if (x->due_ms < o->late_ms)
-		o->late_ms = x->due_ms;
-	list_remove(&x->link);
-	list_append(&o->late, &x->link);
-	o->n_late++;
-}
-
-static void late_turn(struct origin *o, uint64_t now_ms)
-{
-	if (now_ms < o->late_ms)
+	o->reading = NULL;
+	consumer_wake(&o->consumer);
+	if (status || r->status || r->records_len < 8)
 		return;
-	o->late_ms = UINT64_MAX;
-	LIST_FOREACH_SAFE(l, &o->late) {
-		struct errand *x = container_of(l, struct errand, link);
+	entries = r->records + 8;
+	count = (r->records_len - 8) / MEDIA_TODO;
+	for (i = 0; i < count; i++)
+		add_job(queue, o->reading_kind, entries + i * MEDIA_TODO);
+	/* A partial page reaches the end of the queue, whose position precedes the entries. */
+	queue->read_position[o->reading_kind] = get_u64(
+		count < MEDIA_IDS_MAX ? r->records : entries + (count - 1) * MEDIA_TODO + TODO_N);
+}
 
-		if (x->due_ms <= now_ms) {
-			o->n_late--;
-			ready(x);
-		} else if (x->due_ms < o->late_ms) {
-			o->late_ms = x->due_ms;
+/* Requests the next entries of one kind. Returns false if all have been read. */
+static bool request_page(struct origin_queue *queue, enum media_todo kind, uint64_t pending)
+{
+	struct query query = { .type = QUERY_MEDIA, .account = 1, .key_len = 10 };
+	struct origin *o = queue->origin;
+
+	if (!pending)
+		queue->read_position[kind] = max_u64(queue->read_position[kind],
+						     queue->counts.last);
+	if (queue->read_position[kind] >= queue->counts.last)
+		return false;
+	query.key[0] = MEDIA_ASK_TODO;
+	query.key[1] = (uint8_t)kind;
+	put_u64(query.key + 2, queue->read_position[kind]);
+	o->reading = queue;
+	o->reading_kind = kind;
+	o->read_call = (struct service_call){ .cb = on_page, .arg = o };
+	service_query(o->client, queue->task.shard, &query, &o->read_call);
+	return true;
+}
+
+static void read_next_page(struct origin *o)
+{
+	if (o->reading || o->n_jobs + MEDIA_IDS_MAX > ORIGIN_KEPT_MAX)
+		return;
+	LIST_FOREACH(l, &o->read_order) {
+		struct origin_queue *queue = container_of(l, struct origin_queue, link);
+
+		if (request_page(queue, TODO_LEAVES, queue->counts.leaves) ||
+		    (o->cfg.to && request_page(queue, TODO_COMES, queue->counts.comes))) {
+			list_remove(l);
+			list_append(&o->read_order, l);
+			return;
 		}
 	}
 }
 
-/* ---- lanes -------------------------------------------------------------------------- */
+/* ---- Transfers --------------------------------------------------------------------------- */
 
-static void lane_free_all(struct list *all, const struct lane *k)
+static uint64_t retry_delay_ms(struct origin *o, uint64_t initial_ms, unsigned retry)
 {
-	LIST_FOREACH_SAFE(l, all) {
-		struct errand *x = container_of(l, struct errand, link);
-
-		if (x->of == k)
-			errand_free(x);
-	}
+	return backoff_jitter_up(backoff_delay(initial_ms, o->cfg.retry_max_ms, retry),
+				 o->consumer.rand);
 }
 
-/* The next leader does what is not done. */
-static void lane_free(struct lane *k, bool gone)
-{
-	struct origin *o = k->o;
-	struct list *l;
-
-	lane_free_all(&o->ready, k);
-	lane_free_all(&o->flying, k);
-	LIST_FOREACH(i, &o->late)
-		o->n_late -= container_of(i, struct errand, link)->of == k;
-	lane_free_all(&o->late, k);
-	while ((l = list_pop(&k->told)) || (l = list_pop(&k->asked)))
-		errand_free(container_of(l, struct errand, link));
-	if (!gone && k->calling)
-		service_cancel(node_client(o->cfg.node), &k->call);
-	if (!gone && o->reading == k)
-		service_cancel(node_client(o->cfg.node), &o->call);
-	if (o->reading == k)
-		o->reading = NULL;
-	list_remove(&k->link);
-	free(k);
-}
-
-static struct lane *lane_of(struct origin *o, uint32_t shard)
-{
-	LIST_FOREACH(l, &o->lanes) {
-		struct lane *k = container_of(l, struct lane, link);
-
-		if (k->shard == shard)
-			return k;
-	}
-	return NULL;
-}
-
-static struct lane *lane_new(struct origin *o, uint32_t shard)
-{
-	struct lane *k = xcalloc(1, sizeof *k);
-
-	k->o = o;
-	k->shard = shard;
-	list_init(&k->told);
-	list_init(&k->asked);
-	list_append(&o->lanes, &k->link);
-	return k;
-}
-
-/* What has come up in the shards, and which of them this node leads. */
-static void look(struct origin *o)
-{
-	struct media_todos all;
-	uint32_t i;
-
-	o->info.comes = o->info.leaves = o->info.stuck = 0;
-	for (i = 0; i < node_shards(o->cfg.node); i++) {
-		struct lane *k = lane_of(o, i);
-		bool leads = node_media_todo(o->cfg.node, i, &all);
-
-		if (!leads && k)
-			lane_free(k, false);
-		if (!leads)
-			continue;
-		o->info.comes += all.comes;
-		o->info.leaves += all.leaves;
-		o->info.stuck += all.stuck;
-		if (!k && (all.leaves || (all.comes && o->cfg.to)))
-			lane_new(o, i);
-	}
-}
-
-/* ---- reading ------------------------------------------------------------------------- */
-
-static void errand_add(struct lane *k, enum media_todo what, const uint8_t *p)
-{
-	const uint8_t *row = p + TODO_ROW;
-	struct errand *x = xcalloc(1, sizeof *x);
-
-	x->of = k;
-	x->what = what;
-	x->n = get_u64(p + TODO_N);
-	x->since_ms = get_u64(p + TODO_SINCE);
-	x->size = get_u64(row + MR_SIZE);
-	memcpy(x->id, p + TODO_ID, MEDIA_ID);
-	memcpy(x->digest, row + MR_DIGEST, sizeof x->digest);
-	list_init(&x->link);
-	k->o->kept++;
-	if (k->o->cfg.to)
-		ready(x);
-	else
-		tell(x, MEDIA_GONE);
-}
-
-static void on_read(struct service_call *call, int status, const struct result *r)
-{
-	struct origin *o = call->arg;
-	struct lane *k = o->reading;
-	size_t i, n;
-
-	o->reading = NULL;
-	if (!status && !r->status && r->records_len >= 8) {
-		n = (r->records_len - 8) / MEDIA_TODO;
-		for (i = 0; i < n; i++)
-			errand_add(k, o->what, r->records + 8 + i * MEDIA_TODO);
-		k->read[o->what] = n == MEDIA_IDS_MAX ?
-					   get_u64(r->records + 8 + (n - 1) * MEDIA_TODO + TODO_N) :
-					   get_u64(r->records);
-	}
-	turn(o);
-}
-
-static bool read_lane(struct lane *k, enum media_todo what, uint64_t count, uint64_t last)
-{
-	struct query q = { .type = QUERY_MEDIA, .account = 1, .key_len = 10 };
-	struct origin *o = k->o;
-
-	if (!count && k->read[what] < last)
-		k->read[what] = last;
-	if (k->read[what] >= last)
-		return false;
-	q.key[0] = MEDIA_ASK_TODO;
-	q.key[1] = (uint8_t)what;
-	put_u64(q.key + 2, k->read[what]);
-	o->reading = k;
-	o->what = what;
-	o->call = (struct service_call){ .cb = on_read, .arg = o };
-	service_query(node_client(o->cfg.node), k->shard, &q, &o->call);
-	return true;
-}
-
-static void read_next(struct origin *o)
-{
-	struct media_todos all;
-
-	if (o->reading || o->kept + MEDIA_IDS_MAX > ORIGIN_KEPT_MAX)
-		return;
-	LIST_FOREACH(l, &o->lanes) {
-		struct lane *k = container_of(l, struct lane, link);
-
-		if (!node_media_todo(o->cfg.node, k->shard, &all) ||
-		    (!read_lane(k, TODO_LEAVES, all.leaves, all.last) &&
-		     (!o->cfg.to || !read_lane(k, TODO_COMES, all.comes, all.last))))
-			continue;
-		/* The others come before it the next time. */
-		list_remove(&k->link);
-		list_append(&o->lanes, &k->link);
-		return;
-	}
-}
-
-/* ---- flying -------------------------------------------------------------------------- */
-
-/* Failures that say something of this object, and nothing of the origin. */
-static bool is_own(int status, bool source)
+/* Returns true if the error concerns only this object and does not indicate an outage. */
+static bool is_object_error(int status, bool from_source)
 {
 	return status == ERR_EXISTS || status == ERR_CHECKSUM || status == ERR_DAMAGED ||
 	       status == ERR_INVALID || status == ERR_TOO_LARGE ||
-	       (source && status == ERR_NOT_FOUND);
+	       (from_source && status == ERR_NOT_FOUND);
 }
 
-static void came_through(struct origin *o, uint64_t now_ms)
+static void record_origin_success(struct origin *o, uint64_t now_ms)
 {
-	if (o->rest_ms)
-		log_event(LOG_INFO, "origin_recovered", "failed=%u", o->fails);
-	o->fails = 0;
-	o->rest_ms = 0;
-	o->good_ms = now_ms;
+	if (o->probe_at_ms)
+		log_event(LOG_INFO, "origin_recovered", "failed=%u", o->failures);
+	o->failures = 0;
+	o->probe_at_ms = 0;
+	o->last_success_ms = now_ms;
 }
 
-static void fails(struct origin *o, uint64_t now_ms)
+static void record_origin_failure(struct origin *o, uint64_t now_ms)
 {
-	if (++o->fails < REST_AFTER)
+	if (++o->failures < OUTAGE_FAILURES)
 		return;
-	if (o->fails == REST_AFTER)
-		log_event(LOG_WARN, "origin_backoff", "why=%s", log_quote(o->info.why));
-	o->rest_ms = now_ms + retry_in(o, o->fails - REST_AFTER + 1, REST_MS);
+	if (o->failures == OUTAGE_FAILURES)
+		log_event(LOG_WARN, "origin_backoff", "reason=%s", log_quote(o->info.why));
+	o->probe_at_ms = now_ms +
+			 retry_delay_ms(o, OUTAGE_BACKOFF_MS, o->failures - OUTAGE_FAILURES);
 }
 
-static void failed(struct errand *x, bool own, uint64_t now_ms)
+static void handle_job_failure(struct origin_job *job, bool object_error, uint64_t now_ms)
 {
-	struct origin *o = x->of->o;
+	struct origin *o = job->queue->origin;
 
 	metric_add_label(M_MEDIA_ORIGIN, "later", 1);
-	/* One that fails again and again says little about the others. */
-	if (!own && (!x->tries || o->rest_ms))
-		fails(o, now_ms);
-	if (!x->tries++)
-		x->failed_ms = now_ms;
-	if (x->tries < o->cfg.tries || (!own && o->good_ms <= x->failed_ms) ||
-	    (x->what == TODO_LEAVES && !x->back)) {
-		later(x, now_ms + retry_in(o, x->tries, o->cfg.retry_ms));
-	} else if (x->back) { /* the collector finds it */
-		errand_free(x);
+	/* Repeated failures of one object are no evidence of an outage. */
+	if (!object_error && (!job->attempts || o->probe_at_ms))
+		record_origin_failure(o, now_ms);
+	if (!job->attempts++)
+		job->first_failure_ms = now_ms;
+	/* The attempt limit applies neither during an outage nor to queued deletions. */
+	if (job->attempts < o->cfg.tries ||
+	    (!object_error && o->last_success_ms <= job->first_failure_ms) ||
+	    (job->kind == TODO_LEAVES && !job->rollback)) {
+		delay_job(job, retry_delay_ms(o, o->cfg.retry_ms, job->attempts - 1));
+	} else if (job->rollback) {
+		free_job(job); /* the orphan scan will delete the object */
 	} else {
-		x->why = xstrdup(o->info.why);
-		tell(x, MEDIA_STUCK);
+		job->reason = xstrdup(o->info.why);
+		finish_job(job, MEDIA_STUCK);
 	}
 }
 
-static void on_end(struct carry *c, int status, bool source, const struct err *e)
+static void on_transfer_done(struct carry *copy, int status, bool from_source, const struct err *e)
 {
-	struct flight *f = container_of(c, struct flight, carry);
-	struct errand *x = f->errand;
-	struct origin *o = x->of->o;
-	uint64_t now_ms = clock_ms(o->cfg.clock);
+	struct origin_transfer *transfer = container_of(copy, struct origin_transfer, copy);
+	struct origin_job *job = transfer->job;
+	struct origin *o = job->queue->origin;
+	uint64_t now_ms = clock_ms(o->consumer.clock);
 
-	metric_observe_us(M_MEDIA_ORIGIN_SECONDS, clock_us(o->cfg.clock) - f->begun_us);
-	x->flight = NULL;
-	o->n_flying--;
-	free(f);
+	metric_observe_us(M_MEDIA_ORIGIN_SECONDS,
+			  clock_us(o->consumer.clock) - transfer->started_us);
+	job->transfer = NULL;
+	o->n_in_flight--;
 	if (status) {
 		snprintf(o->info.why, sizeof o->info.why, "%.159s", e->msg);
-		failed(x, is_own(status, source), now_ms);
+		handle_job_failure(job, is_object_error(status, from_source), now_ms);
 	} else {
-		came_through(o, now_ms);
-		if (x->back)
-			errand_free(x);
+		record_origin_success(o, now_ms);
+		if (job->rollback)
+			free_job(job);
 		else
-			tell(x, x->what == TODO_COMES ? MEDIA_PLACED : MEDIA_GONE);
+			finish_job(job, job->kind == TODO_COMES ? MEDIA_PLACED : MEDIA_GONE);
 	}
-	turn(o);
+	free(transfer);
+	consumer_wake(&o->consumer);
 }
 
-/* The same object is on its way there, or away from there. */
-static bool collides(const struct origin *o, const struct errand *x)
+static bool object_is_in_flight(const struct origin *o, const uint8_t id[MEDIA_ID])
 {
-	LIST_FOREACH(l, &o->flying)
-		if (!memcmp(container_of(l, struct errand, link)->id, x->id, MEDIA_ID))
+	LIST_FOREACH(l, &o->in_flight)
+		if (!memcmp(to_job(l)->id, id, MEDIA_ID))
 			return true;
 	return false;
 }
 
-static void fly(struct errand *x)
+static void start_transfer(struct origin *o, struct origin_job *job)
 {
-	struct origin *o = x->of->o;
-	struct flight *f = xcalloc(1, sizeof *f);
+	struct origin_transfer *transfer = xcalloc(1, sizeof *transfer);
+	struct carry *copy = &transfer->copy;
 
-	f->errand = x;
-	f->begun_us = clock_us(o->cfg.clock);
-	f->carry.from = o->cfg.from;
-	f->carry.to = o->cfg.to;
-	f->carry.lanes = o->cfg.lanes;
-	f->carry.size = x->size;
-	f->carry.done = on_end;
-	media_name(f->carry.name, x->id);
-	memcpy(f->carry.digest, x->digest, 32);
-	x->flight = f;
-	o->n_flying++;
-	list_append(&o->flying, &x->link);
-	if (x->what == TODO_COMES)
-		carry_begin(&f->carry);
+	transfer->job = job;
+	transfer->started_us = clock_us(o->consumer.clock);
+	copy->from = o->cfg.from;
+	copy->to = o->cfg.to;
+	copy->lanes = o->cfg.lanes;
+	copy->size = job->size;
+	copy->done = on_transfer_done;
+	media_name(copy->name, job->id);
+	memcpy(copy->digest, job->digest, sizeof job->digest);
+	job->transfer = transfer;
+	o->n_in_flight++;
+	move_job(job, &o->in_flight);
+	if (job->kind == TODO_COMES)
+		carry_begin(copy);
 	else
-		carry_remove(&f->carry);
+		carry_remove(copy);
 }
 
-static void go(struct origin *o, uint64_t now_ms)
+static bool start_due_jobs(struct origin *o)
 {
-	unsigned most = o->rest_ms ? 1 : ORIGIN_FLYING_MAX;
-	struct media_todos all;
-	struct list *l;
+	unsigned limit = o->probe_at_ms ? 1 : ORIGIN_FLYING_MAX;
+	bool progress = false;
 
-	while (o->n_flying < most && now_ms >= o->rest_ms && (l = list_pop(&o->ready))) {
-		struct errand *x = container_of(l, struct errand, link);
+	while (!list_empty(&o->consumer.due) && o->n_in_flight < limit &&
+	       !consumer_must_wait(&o->consumer, o->probe_at_ms)) {
+		struct origin_job *job = to_job(list_pop(&o->consumer.due));
+		struct machine *fsm = job->queue->task.fsm;
 
-		/* Nobody knows what is left to do until it leads again, and reads anew. */
-		if (!node_media_todo(o->cfg.node, x->of->shard, &all)) {
-			list_append(&o->ready, &x->link);
-			lane_free(x->of, false);
-			continue;
-		}
-		/* It is over, or another leader has done it. */
-		if (!x->back && !node_media_waits(o->cfg.node, x->of->shard, x->what, x->n)) {
-			errand_free(x);
-		} else if (collides(o, x)) {
-			later(x, now_ms + LOOK_MS);
-		} else {
-			fly(x);
-		}
+		job->delayed = false;
+		if (!job->rollback && !machine_media_waits(fsm, job->kind, job->position))
+			free_job(job); /* the entry was removed after it was read */
+		else if (object_is_in_flight(o, job->id))
+			delay_job(job, CONFLICT_DELAY_MS);
+		else
+			start_transfer(o, job);
+		progress = true;
 	}
+	return progress;
 }
 
-/* ---- into the log --------------------------------------------------------------------- */
+/* ---- Committing outcomes ----------------------------------------------------------------- */
 
-/* Nobody wants it there any more: whoever took it away may have done so before it came. */
-static void take_back(struct errand *x)
+/* Commits the oldest run of finished jobs that have the same outcome. */
+static bool commit_outcomes(struct consumer_task *task)
 {
-	x->what = TODO_LEAVES;
-	x->back = true;
-	x->tries = 0;
-	ready(x);
+	struct origin_queue *queue = to_queue(task);
+	uint8_t ids[MEDIA_IDS_MAX * MEDIA_ID];
+	struct media_cmd batch = { .ids = ids };
+	struct cmd cmd = { .type = CMD_MEDIA };
+	struct buf body = BUF_INIT;
+	struct origin_job *job;
+
+	if (list_empty(&queue->finished) || !consumer_can_commit(task))
+		return false;
+	job = to_job(queue->finished.next);
+	batch.op = job->outcome;
+	if (batch.op == MEDIA_STUCK) {
+		batch.objects = job->attempts;
+		batch.why = job->reason;
+		batch.why_len = (uint32_t)strlen(job->reason);
+		log_event(LOG_WARN, "origin_stuck", "shard=%u attempts=%u reason=%s", task->shard,
+			  job->attempts, log_quote(job->reason));
+	}
+	LIST_FOREACH_SAFE(l, &queue->finished) {
+		job = to_job(l);
+		if (job->outcome != batch.op ||
+		    batch.n == (batch.op == MEDIA_STUCK ? 1 : MEDIA_IDS_MAX))
+			break;
+		memcpy(ids + batch.n++ * MEDIA_ID, job->id, MEDIA_ID);
+		move_job(job, &queue->committing);
+	}
+	media_encode(&body, &batch);
+	cmd.account = media_home(ids);
+	cmd.bytes = body.data;
+	cmd.bytes_len = (uint32_t)body.len;
+	cmd_encode(consumer_commit_buffer(task), &cmd);
+	consumer_commit(task);
+	buf_release(&body);
+	return true;
 }
 
-static void on_told(struct service_call *call, int status, const struct result *r)
+/* The object was deleted during its upload. That deletion may have reached the origin before the
+ * upload did, so it is repeated. */
+static void roll_back_upload(struct origin_job *job)
 {
-	static const char *const names[MEDIA_OPS] = {
+	job->kind = TODO_LEAVES;
+	job->rollback = true;
+	job->attempts = 0;
+	job->outcome = 0;
+	move_job(job, &job->queue->task.consumer->due);
+}
+
+static void on_committed(struct consumer_task *task, const struct fsm_result *result)
+{
+	static const char *const labels[MEDIA_OPS] = {
 		[MEDIA_PLACED] = "placed", [MEDIA_GONE] = "removed", [MEDIA_STUCK] = "stuck"
 	};
-	struct lane *k = call->arg;
-	struct origin *o = k->o;
+	struct origin_queue *queue = to_queue(task);
+	struct origin *o = queue->origin;
 	struct list *l;
+	struct result r;
 	size_t i;
 
-	k->calling = false;
-	if (status || r->status) { /* the same again, in its order */
-		while (!list_empty(&k->asked)) {
-			l = k->asked.prev;
-			list_remove(l);
-			list_prepend(&k->told, l);
-		}
-		k->call_ms = clock_ms(o->cfg.clock) + LOOK_MS;
-		return;
-	}
-	for (i = 0; (l = list_pop(&k->asked)); i++) {
-		struct errand *x = container_of(l, struct errand, link);
+	if (!result_unpack(&r, result))
+		r.records_len = 0;
+	for (i = 0; (l = list_pop(&queue->committing)); i++) {
+		struct origin_job *job = to_job(l);
 
-		metric_add_label(M_MEDIA_ORIGIN, names[x->told], 1);
-		o->info.placed += x->told == MEDIA_PLACED;
-		o->info.removed += x->told == MEDIA_GONE;
-		if (x->told == MEDIA_PLACED && i < r->records_len && !r->records[i])
-			take_back(x);
+		metric_add_label(M_MEDIA_ORIGIN, labels[job->outcome], 1);
+		o->info.placed += job->outcome == MEDIA_PLACED;
+		o->info.removed += job->outcome == MEDIA_GONE;
+		if (job->outcome == MEDIA_PLACED && i < r.records_len && !r.records[i])
+			roll_back_upload(job);
 		else
-			errand_free(x);
+			free_job(job);
 	}
-	turn(o);
 }
 
-static void tell_lane(struct lane *k, uint64_t now_ms)
+/* ---- Consumer interface ------------------------------------------------------------------ */
+
+/* Uploads stay in the queue until an origin is configured. */
+static bool has_pending_entries(const struct origin *o, const struct media_todos *counts)
 {
-	uint8_t ids[MEDIA_IDS_MAX * MEDIA_ID];
-	struct media_cmd x = { .ids = ids };
-	struct cmd cmd = { .type = CMD_MEDIA };
-	struct buf b = BUF_INIT;
+	return counts->leaves || (counts->comes && o->cfg.to);
+}
 
-	if (k->calling || now_ms < k->call_ms || list_empty(&k->told))
-		return;
-	x.op = container_of(k->told.next, struct errand, link)->told;
-	while (!list_empty(&k->told) && x.n < (x.op == MEDIA_STUCK ? 1 : MEDIA_IDS_MAX)) {
-		struct errand *e = container_of(k->told.next, struct errand, link);
+static bool has_work(struct consumer *consumer, struct machine *fsm,
+		     struct consumer_backlog *backlog)
+{
+	struct media_todos counts;
 
-		if (e->told != x.op)
-			break;
-		memcpy(ids + x.n++ * MEDIA_ID, e->id, MEDIA_ID);
-		x.objects = x.op == MEDIA_STUCK ? e->tries : 0;
-		x.why = e->why;
-		x.why_len = e->why ? (uint32_t)strlen(e->why) : 0;
-		list_remove(&e->link);
-		list_append(&k->asked, &e->link);
+	(void)backlog;
+	machine_media_todo(fsm, &counts);
+	return has_pending_entries(to_origin(consumer), &counts);
+}
+
+static struct consumer_task *start_task(struct consumer *consumer, uint64_t committed)
+{
+	struct origin_queue *queue = xcalloc(1, sizeof *queue);
+
+	(void)committed;
+	queue->origin = to_origin(consumer);
+	list_init(&queue->jobs);
+	list_init(&queue->finished);
+	list_init(&queue->committing);
+	list_append(&queue->origin->read_order, &queue->link);
+	return &queue->task;
+}
+
+static int load_counts(struct consumer_task *task, uint32_t events, struct err *e)
+{
+	(void)events;
+	(void)e;
+	machine_media_todo(task->fsm, &to_queue(task)->counts);
+	return 0;
+}
+
+static bool is_idle(struct consumer_task *task)
+{
+	const struct origin_queue *queue = to_queue(task);
+
+	return list_empty(&queue->jobs) && !has_pending_entries(queue->origin, &queue->counts);
+}
+
+static void stop_task(struct consumer_task *task)
+{
+	struct origin_queue *queue = to_queue(task);
+	struct origin *o = queue->origin;
+
+	LIST_FOREACH_SAFE(l, &queue->jobs)
+		free_job(container_of(l, struct origin_job, link));
+	if (o->reading == queue) {
+		if (o->consumer.node)
+			service_cancel(o->client, &o->read_call);
+		o->reading = NULL;
 	}
-	if (x.op == MEDIA_STUCK)
-		log_event(LOG_WARN, "origin_stuck", "shard=%u tries=%u why=%s", k->shard, x.objects,
-			  log_quote(x.why));
-	media_encode(&b, &x);
-	cmd.account = media_home(ids);
-	cmd.bytes = b.data;
-	cmd.bytes_len = (uint32_t)b.len;
-	k->call = (struct service_call){ .cb = on_told, .arg = k };
-	k->calling = true;
-	service_propose(node_client(k->o->cfg.node), k->shard, &cmd, &k->call);
-	buf_release(&b);
+	list_remove(&queue->link);
+	free(queue);
 }
 
-/* ---- its life -------------------------------------------------------------------------- */
-
-static void turn(struct origin *o)
+/* Sums the queue lengths of the shards that this node leads. */
+static void count_backlog(struct origin *o)
 {
-	uint64_t now_ms = clock_ms(o->cfg.clock);
+	struct media_todos counts;
+	uint32_t shard;
 
-	late_turn(o, now_ms);
-	go(o, now_ms);
-	LIST_FOREACH(l, &o->lanes)
-		tell_lane(container_of(l, struct lane, link), now_ms);
-	read_next(o);
+	o->info.comes = o->info.leaves = o->info.stuck = 0;
+	for (shard = 0; shard < shard_client_shard_count(o->client); shard++) {
+		struct machine *fsm = consumer_leader_fsm(&o->consumer, shard);
+
+		if (!fsm)
+			continue;
+		machine_media_todo(fsm, &counts);
+		o->info.comes += counts.comes;
+		o->info.leaves += counts.leaves;
+		o->info.stuck += counts.stuck;
+	}
 }
+
+static bool dispatch_jobs(struct consumer *consumer)
+{
+	struct origin *o = to_origin(consumer);
+
+	if (!consumer_must_wait(consumer, o->metrics_due_ms)) {
+		o->metrics_due_ms = clock_ms(consumer->clock) + METRICS_INTERVAL_MS;
+		count_backlog(o);
+		metric_set(M_MEDIA_ORIGIN_WAITING, o->info.comes + o->info.leaves);
+	}
+	read_next_page(o);
+	return start_due_jobs(o);
+}
+
+static const struct consumer_ops origin_ops = {
+	.name = "origin",
+	.events = EVENT_ORIGIN_QUEUE,
+	.has_work = has_work,
+	.start = start_task,
+	.load = load_counts,
+	.poll = commit_outcomes,
+	.committed = on_committed,
+	.is_idle = is_idle,
+	.stop = stop_task,
+	.dispatch = dispatch_jobs,
+};
 
 struct origin *origin_new(const struct origin_config *cfg)
 {
@@ -539,70 +544,39 @@ struct origin *origin_new(const struct origin_config *cfg)
 		o->cfg.retry_ms = ORIGIN_RETRY_MS;
 	if (!o->cfg.retry_max_ms)
 		o->cfg.retry_max_ms = ORIGIN_RETRY_MAX_MS;
-	o->late_ms = UINT64_MAX;
-	list_init(&o->lanes);
-	list_init(&o->ready);
-	list_init(&o->late);
-	list_init(&o->flying);
+	o->client = node_client(cfg->node);
+	list_init(&o->in_flight);
+	list_init(&o->read_order);
+	consumer_start(&o->consumer, &origin_ops, cfg->node);
 	return o;
 }
 
-void origin_free(struct origin *o, bool gone)
+void origin_free(struct origin *o)
 {
-	while (!list_empty(&o->lanes))
-		lane_free(container_of(o->lanes.next, struct lane, link), gone);
-	AZ(o->kept || o->n_flying);
+	consumer_stop(&o->consumer);
+	AZ(o->n_jobs || o->n_in_flight);
 	free(o);
-}
-
-void origin_tick(struct origin *o, uint64_t now_ms)
-{
-	if (now_ms >= o->look_ms) {
-		o->look_ms = now_ms + LOOK_MS;
-		look(o);
-		metric_set(M_MEDIA_ORIGIN_WAITING, o->info.comes + o->info.leaves);
-	}
-	turn(o);
-}
-
-uint64_t origin_deadline_ms(const struct origin *o)
-{
-	uint64_t ms = o->look_ms < o->late_ms ? o->look_ms : o->late_ms;
-
-	return o->rest_ms && o->rest_ms < ms && !list_empty(&o->ready) && !o->n_flying ?
-		       o->rest_ms :
-		       ms;
-}
-
-void origin_ask(struct origin *o)
-{
-	o->look_ms = 0;
-}
-
-static void oldest(const struct list *all, uint64_t *since_ms)
-{
-	LIST_FOREACH(l, all) {
-		const struct errand *x = container_of(l, struct errand, link);
-
-		if (x->what == TODO_COMES && x->since_ms < *since_ms)
-			*since_ms = x->since_ms;
-	}
 }
 
 void origin_info(struct origin *o, struct origin_info *out)
 {
-	uint64_t since = UINT64_MAX, now = clock_wall_ms(o->cfg.clock);
+	uint64_t now_ms = clock_wall_ms(o->consumer.clock), oldest_ms = now_ms;
 
-	look(o);
+	count_backlog(o);
 	*out = o->info;
-	oldest(&o->ready, &since);
-	oldest(&o->late, &since);
-	oldest(&o->flying, &since);
-	out->lag_ms = since < now ? now - since : 0;
-	out->kept = o->kept;
-	out->late = o->n_late;
-	out->flying = o->n_flying;
-	out->rests = o->rest_ms != 0;
-	if (!o->n_late && !o->rest_ms)
+	LIST_FOREACH(q, &o->read_order) {
+		LIST_FOREACH(l, &container_of(q, struct origin_queue, link)->jobs) {
+			const struct origin_job *job = container_of(l, struct origin_job, link);
+
+			out->late += job->delayed;
+			if (job->kind == TODO_COMES && !job->outcome)
+				oldest_ms = min_u64(oldest_ms, job->queued_ms);
+		}
+	}
+	out->lag_ms = now_ms - oldest_ms;
+	out->kept = o->n_jobs;
+	out->flying = o->n_in_flight;
+	out->rests = o->probe_at_ms != 0;
+	if (!out->late && !out->rests)
 		out->why[0] = 0;
 }

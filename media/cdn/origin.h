@@ -54,12 +54,7 @@ struct origin_info {
 };
 
 struct origin *origin_new(const struct origin_config *cfg);
-/* It calls nobody any more.  `gone`: its node was closed already. */
-void origin_free(struct origin *o, bool gone);
-void origin_tick(struct origin *o, uint64_t now_ms);
-uint64_t origin_deadline_ms(const struct origin *o);
-/* There may be something to do in some shard. */
-void origin_ask(struct origin *o);
+void origin_free(struct origin *o);
 void origin_info(struct origin *o, struct origin_info *out);
 
 #endif

@@ -6,6 +6,7 @@
 #include "services/account/account_fsm.h"
 #include "media/command.h"
 #include "media/fsm.h"
+#include "services/events.h"
 
 enum order_row { O_ID = 0, O_SINCE = 16, ORDER_ROW = 24 };
 enum todos_row {	       /* under a zero; u64 each */
@@ -31,6 +32,7 @@ static uint64_t todos_add(struct machine *m, unsigned at, uint64_t n)
 		row = row_put(m->store, T_MEDIA_TODO, "", 1, TODOS_ROW);
 	put_u64(row + at, get_u64(row + at) + n);
 	row_dirty(m->store, row);
+	m->events |= EVENT_ORIGIN_QUEUE;
 	return get_u64(row + at);
 }
 

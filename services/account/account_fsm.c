@@ -5,6 +5,7 @@
  * and may be deleted. */
 #include "services/chat/chat_impl.h"
 #include "base/assert.h"
+#include "services/events.h"
 
 unsigned machine_device_key(uint8_t key[12], uint64_t account, uint32_t device)
 {
@@ -140,7 +141,7 @@ int machine_remove_device(struct machine *m, uint64_t account, uint32_t device)
 	row_dirty(m->store, d);
 	machine_floor(m, account);
 	services_device_removed(m, account, device);
-	m->devices_removed = true;
+	m->events |= EVENT_DEVICE_REMOVED;
 	/* The next device list will be the first without this device. */
 	machine_groups_tell(m, account, machine_list_epoch(m, account) + 1);
 	return ST_OK;

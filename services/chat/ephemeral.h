@@ -1,49 +1,49 @@
-/* What devices tell each other without the log: typing, ICE candidates, who is here.  From
- * a gateway's node to the leader of the recipient's shard, whose memory knows the devices
- * that follow, and on to their gateways.  Nothing is kept, answered or repeated, and on a
- * link that is behind it is dropped: whoever whispers says it again or does without.
+/* Ephemeral signals: typing indicators, ICE candidates and presence.
  *
- * The leader judges as of what it has applied: a signal passes from accounts that the
- * recipient has accepted; whether somebody is here is told to those whom they accepted,
- * and neither by nor to an account that hides (services/account/contact.h). */
+ * Signals bypass the log. A gateway sends one as a datagram to the leader of the recipient's
+ * shard, which checks the recipient's privacy settings (inbox.c) and forwards it to the subscribed
+ * devices. Signals are not stored, acknowledged or retried, and are dropped under backpressure.
+ *
+ * Encoding, little endian: kind u8, to u64, from u64, to_device u32, from_device u32, payload. */
 #ifndef QUIPU_SERVICES_CHAT_EPHEMERAL_H
 #define QUIPU_SERVICES_CHAT_EPHEMERAL_H
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
+#include "consensus/shard_client.h"
 
-#define WHISPER_BYTES_MAX 1200
-#define WHISPER_QUEUE_MAX (1u << 20) /* bytes that wait for this node's own leaders */
+#define EPHEMERAL_HEADER_LEN 25
+#define EPHEMERAL_PAYLOAD_MAX 1200
+#define EPHEMERAL_ENCODED_MAX (EPHEMERAL_HEADER_LEN + EPHEMERAL_PAYLOAD_MAX)
+#define SUBSCRIBER_ONLINE 1u /* subscription flag: the app is in the foreground */
 
-enum whisper_kind {
-	WHISPER_SIGNAL = 1,   /* bytes are the gateways' own */
-	WHISPER_ASK = 2,      /* is `to` here?  No answer where that may not be known */
-	WHISPER_PRESENCE = 3, /* the answer: here u8, last seen u32 (Unix time in minutes;
-				 0: not known) */
+enum ephemeral_kind {
+	/* The payload is defined by the gateway. */
+	EPHEMERAL_SIGNAL = 1,
+	/* Requests the presence of `to`. There is no response if `from` may not see it. */
+	EPHEMERAL_PRESENCE_REQUEST = 2,
+	/* The response: online u8, last seen u32 (Unix time in minutes, or 0 if unknown). */
+	EPHEMERAL_PRESENCE = 3,
 };
 
-struct whisper {
-	enum whisper_kind kind;
+struct ephemeral {
+	enum ephemeral_kind kind;
 	uint64_t to, from;
-	uint32_t to_device; /* 0: all of them */
+	uint32_t to_device; /* 0 for all devices */
 	uint32_t from_device;
-	const uint8_t *bytes; /* borrowed */
-	uint32_t len;	      /* <= WHISPER_BYTES_MAX */
+	const uint8_t *bytes; /* the payload, borrowed */
+	uint32_t len;	      /* at most EPHEMERAL_PAYLOAD_MAX */
 };
 
-/* Messages between nodes, from feature level 3 on; after the type, little endian:
- *   WHISPER  shard u32, whisper: to a leader
- *   HEARD    subscription u64, whisper: to who follows
- *   HERE     subscription u64, here u8
- * A whisper is kind u8, to u64, from u64, both devices u32, bytes to the end. */
-enum whisper_message { MSG_WHISPER = 80, MSG_HEARD = 81, MSG_HERE = 82 };
+/* Encodes a signal and returns its length. */
+size_t ephemeral_encode(uint8_t out[EPHEMERAL_ENCODED_MAX], const struct ephemeral *signal);
 
-struct node;
-struct cursor;
-/* What this node's gateway whispered to leaders that are here too; true: some. */
-bool whispers_done(struct node *n);
-/* True: the message was one of these. */
-bool whisper_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c);
+/* Decodes a datagram, into which the payload then points. Returns false if its length is invalid.
+ * The caller must ignore unknown kinds. */
+bool ephemeral_decode(struct ephemeral *signal, const uint8_t *data, size_t len);
+
+/* Sends a copy of the signal towards the devices of signal->to. */
+void ephemeral_send(struct shard_client *client, const struct ephemeral *signal);
+
+/* Reports whether a subscribed device is in the foreground. A new subscription is not. */
+void ephemeral_set_online(struct shard_client *client, struct node_sub *sub, bool online);
 
 #endif

@@ -1,35 +1,26 @@
-/* Fan-out: the leader of a shard tells the shards of a group's members what its
- * groups' records say (group.h).
+/* Group fan-out: a consumer (consensus/consumer.h) that copies each record of a group to the
+ * inboxes of its members. It also notifies an account's groups when the account loses a device.
  *
- *	records from T_FANOUT's mark on -> a job for each member's shard, one behind the
- *	other -> COPY, answered after it was applied there -> MARK
+ * For each record, the leader proposes commands to the recipients' shards. It commits its offset
+ * once all commands up to that offset are applied. A new leader resumes there, and the receiving
+ * shards discard the duplicates.
  *
- * Whatever dies, the next leader begins at the mark, and the members' shards know what
- * they have.  Each shard's jobs keep their order by naming the one before; when one
- * fails, those behind it are sent again with it.  So much is under way at once
- * (FANOUT_*), the rest waits in the log: there is no other queue.  A shard whose groups
- * are silent has nothing of all this. */
+ * Commands to one shard are pipelined. Each names its predecessor, so the receiver rejects a
+ * command that would leave a gap. After a failure, the unacknowledged commands are resent in
+ * order. */
 #ifndef QUIPU_SERVICES_CHAT_FANOUT_H
 #define QUIPU_SERVICES_CHAT_FANOUT_H
 
-#include <stdbool.h>
-#include <stdint.h>
-
-#define FANOUT_RAW_MAX (8u << 20) /* bytes of copies to be made, a source shard */
+/* Limits of the work that one source shard holds in memory. Bytes count all resulting copies. */
+#define FANOUT_BYTES_MAX (8u << 20)
 #define FANOUT_JOBS_MAX 4096
-#define FANOUT_FLIGHT_RAW (512u << 10) /* the same, sent to one shard */
-#define FANOUT_FLIGHT_JOBS 64
+/* Limits of the commands in flight from one source shard to one target shard. */
+#define FANOUT_WINDOW_BYTES (512u << 10)
+#define FANOUT_WINDOW_JOBS 64
 
 struct node;
-struct shard;
 
-/* One round; true when something was done.  From shard_turn(). */
-bool fanout_turn(struct shard *s);
-/* This node leads it no more, or its store goes. */
-void fanout_end(struct shard *s);
-/* Those who wait to try again. */
-uint64_t fanout_deadline_ms(const struct node *n);
-void fanout_tick(struct node *n, uint64_t now_ms);
-void fanout_close(struct node *n);
+/* Starts the fan-out for the shards that `node` leads. It runs until node_close(). */
+void fanout_start(struct node *node);
 
 #endif

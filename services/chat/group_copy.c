@@ -5,6 +5,7 @@
 #include "base/proto/group_change.h"
 #include "services/chat/group.h"
 #include "services/account/quota_fsm.h"
+#include "services/events.h"
 
 static uint8_t *fanout_row(struct machine *m)
 {
@@ -24,7 +25,7 @@ void machine_fanout_due(struct machine *m, uint64_t offset)
 		put_u64(row + F_MARK, offset);
 	put_u64(row + F_END, offset + 1);
 	row_dirty(m->store, row);
-	m->fanout = true;
+	m->events |= EVENT_FANOUT_DUE;
 }
 
 int machine_apply_mark(struct machine *m, const struct cmd *c)

@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "services/account/quota_fsm.h"
+#include "services/events.h"
 
 static void receipt_key(uint8_t key[20], uint64_t account, uint32_t device, uint64_t id)
 {
@@ -135,7 +136,7 @@ static int apply_erase(struct machine *m, uint64_t account, const uint8_t nonce[
 	}
 	services_account_erased(m, account);
 	machine_quota_erased(m, account);
-	m->devices_removed = true;
+	m->events |= EVENT_DEVICE_REMOVED;
 	m->erased++;
 	fsm_add_record(m, RECORD_ERASE, nonce)->key = account;
 	machine_groups_tell(m, account, 0);

@@ -70,7 +70,7 @@ static void on_result(struct service_call *c, int status, const struct result *r
 	AN(++x->answers == 1);
 }
 
-static void on_start(struct node_sub *s, const struct result *r)
+static void on_start(struct node_sub *s, const struct fsm_result *r)
 {
 	AN(((struct own_sub *)s->arg)->on && r);
 }
@@ -247,17 +247,17 @@ static void subscribe(struct script *s, struct cursor *c)
 	x = &s->subs[s->n_subs++];
 	x->node = node_of(s, how);
 	x->on = true;
-	x->sub = (struct node_sub){ .account = 7,
-				    .device = 1,
+	x->sub = (struct node_sub){ .key = 7,
+				    .reader = 1,
 				    .window = 8,
 				    .start = on_start,
 				    .record = on_record,
 				    .flush = on_flush,
 				    .end = on_end,
 				    .arg = x };
-	node_subscribe(s->world.nodes[x->node].node, 0, &x->sub);
-	if (sub_priv(&x->sub)->remote)
-		s->ids[x->node] = sub_priv(&x->sub)->id;
+	shard_client_subscribe(node_client(s->world.nodes[x->node].node), 0, &x->sub);
+	if (subscription_client_id(&x->sub))
+		s->ids[x->node] = subscription_client_id(&x->sub);
 }
 
 static void unsubscribe(struct script *s, struct cursor *c)
@@ -270,10 +270,10 @@ static void unsubscribe(struct script *s, struct cursor *c)
 		return;
 	if (how & 128) {
 		x->on = false;
-		node_unsubscribe(n, &x->sub);
+		shard_client_unsubscribe(node_client(n), &x->sub);
 	} else {
-		node_sub_credit(n, &x->sub, how, how & 31);
-		node_sub_pause(n, &x->sub, how & 64);
+		shard_client_credit(node_client(n), &x->sub, how, how & 31);
+		shard_client_pause(node_client(n), &x->sub, how & 64);
 	}
 }
 
@@ -318,7 +318,7 @@ static void message(struct script *s, struct cursor *c, bool changes)
 		return;
 	}
 	if (type >= 240 && type < 244) { /* services/chat/ephemeral.h */
-		buf_u8(&m, (uint8_t)(MSG_WHISPER + type % 3));
+		buf_u8(&m, (uint8_t)(MSG_DATAGRAM + type % 3));
 		if (type % 3)
 			buf_u64(&m, s->ids[to]);
 		else
@@ -375,7 +375,8 @@ static void finish(struct script *s)
 		AN(s->verifies[i].answers == 1);
 	for (i = 0; i < s->n_subs; i++)
 		if (s->subs[i].on)
-			node_unsubscribe(s->world.nodes[s->subs[i].node].node, &s->subs[i].sub);
+			shard_client_unsubscribe(node_client(s->world.nodes[s->subs[i].node].node),
+						 &s->subs[i].sub);
 	world_release(&s->world);
 }
 

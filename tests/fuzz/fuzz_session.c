@@ -155,7 +155,7 @@ static void some_of_the_inbox(struct world *d, struct cursor *in)
 	if (!d->sub)
 		return;
 	if (how % 3 == 0 && !d->s.started) {
-		d->sub->start(d->sub, &r);
+		start_subscription(d->sub, &r);
 	} else if (how % 3 == 1 && d->s.started) {
 		uint64_t from = d->s.next_n, to = from + n % 32;
 
@@ -171,15 +171,15 @@ static void some_of_the_inbox(struct world *d, struct cursor *in)
 /* Past the log: gateways of any version may have made the bytes. */
 static void some_whisper(struct world *d, struct cursor *in)
 {
-	struct whisper w = { .kind = 1 + cursor_u8(in) % 3,
-			     .to = ANN,
-			     .from = cursor_u8(in) & 1 ? BOB : 5 };
+	struct ephemeral w = { .kind = 1 + cursor_u8(in) % 3,
+			       .to = ANN,
+			       .from = cursor_u8(in) & 1 ? BOB : 5 };
 	size_t n;
 
-	w.bytes = cursor_lv(in, WHISPER_BYTES_MAX, &n);
+	w.bytes = cursor_lv(in, EPHEMERAL_PAYLOAD_MAX, &n);
 	w.len = (uint32_t)n;
 	if (w.bytes && d->sub && d->s.started)
-		d->sub->whisper(d->sub, &w);
+		deliver_signal(d, &w);
 }
 
 static void people_frame(struct world *d, struct cursor *in)

@@ -298,6 +298,7 @@ bool world_start(struct world *w, unsigned node)
 		world_crash(w, node, WORLD_POWER);
 		return false;
 	}
+	quipu_services_start(wn->node);
 	route_init(&wn->route, wn->node, &wn->clock, &wn->rand);
 	wn->env = (struct session_env){
 		.node = wn->node,

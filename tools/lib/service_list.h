@@ -7,4 +7,10 @@
 /* The fsm_arg for services_fsm. */
 extern const struct service_ops *const quipu_services[];
 
+struct node;
+
+/* Starts the parts of the services that run outside the state machine and need no configuration.
+ * Call it after node_open(); they stop in node_close(). */
+void quipu_services_start(struct node *node);
+
 #endif

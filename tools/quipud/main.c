@@ -412,7 +412,10 @@ static int open_node(struct quipud *q, struct err *e)
 			nc.addresses[nc.n_members] = "";
 		nc.members[nc.n_members++] = i;
 	}
-	return node_open(&q->node, &nc, &env, e);
+	if (node_open(&q->node, &nc, &env, e))
+		return e->code;
+	quipu_services_start(q->node);
+	return 0;
 }
 
 static int open_roles(struct quipud *q, struct err *e)

@@ -228,7 +228,7 @@ static void writers_make(void)
 
 /* ---- a reader ---------------------------------------------------------------------- */
 
-static void on_start(struct node_sub *s, const struct result *r)
+static void on_start(struct node_sub *s, const struct fsm_result *r)
 {
 	(void)s;
 	(void)r;
@@ -256,15 +256,15 @@ static void on_end(struct node_sub *s, int why)
 
 static void subscribe(struct node *n, uint64_t account)
 {
-	t->sub = (struct node_sub){ .account = account,
-				    .device = 1,
+	t->sub = (struct node_sub){ .key = account,
+				    .reader = 1,
 				    .window = 10000,
 				    .from = t->sub_n + 1,
 				    .start = on_start,
 				    .record = on_record,
 				    .flush = on_flush,
 				    .end = on_end };
-	node_subscribe(n, node_shard_of(n, account), &t->sub);
+	shard_client_subscribe(node_client(n), node_shard_of(n, account), &t->sub);
 }
 
 /* ---- nodes without replicas ---------------------------------------------------------- */
@@ -325,7 +325,7 @@ static void a_node_without_replicas_serves(void **state)
 	assert_true(world_start(&t->w, led));
 	wait_for(all_ready, "not ready again", 30 * SECOND);
 	assert_int_equal(t->sub_n, x->n);
-	node_unsubscribe(n, &t->sub);
+	shard_client_unsubscribe(node_client(n), &t->sub);
 	end();
 }
 

@@ -110,7 +110,7 @@ static inline void start(struct world *d, uint64_t end, uint64_t kept, uint32_t 
 			    .n_devices = devices };
 
 	assert_non_null(d->sub);
-	d->sub->start(d->sub, &r);
+	start_subscription(d->sub, &r);
 }
 
 /* Said hello without a cursor, caught up with an empty inbox. */

@@ -61,8 +61,8 @@ struct world {
 	unsigned credits;
 	bool sub_paused, here;
 	unsigned whispers;
-	struct whisper whisper; /* the last one */
-	uint8_t whispered[WHISPER_BYTES_MAX];
+	struct ephemeral whisper; /* the last one */
+	uint8_t whispered[EPHEMERAL_PAYLOAD_MAX];
 
 	struct buf frames[FRAMES_MAX];
 	unsigned n_frames, frame; /* of them read */
@@ -145,17 +145,18 @@ uint32_t node_shard_of(const struct node *n, uint64_t id)
 	return (uint32_t)(id % 16);
 }
 
-void node_subscribe(struct node *n, uint32_t shard, struct node_sub *s)
+void shard_client_subscribe(struct shard_client *n, uint32_t shard, struct node_sub *s)
 {
 	(void)n;
 	assert_null(the_world->sub);
-	assert_int_equal(shard, s->account % 16);
+	assert_int_equal(shard, s->key % 16);
 	the_world->sub = s;
 	the_world->subs++;
 	the_world->sub_paused = false;
 }
 
-void node_sub_credit(struct node *n, struct node_sub *s, uint64_t acked, uint32_t window)
+void shard_client_credit(struct shard_client *n, struct node_sub *s, uint64_t acked,
+			 uint32_t window)
 {
 	(void)n;
 	assert_ptr_equal(the_world->sub, s);
@@ -164,32 +165,61 @@ void node_sub_credit(struct node *n, struct node_sub *s, uint64_t acked, uint32_
 	the_world->credits++;
 }
 
-void node_sub_pause(struct node *n, struct node_sub *s, bool paused)
+void shard_client_pause(struct shard_client *n, struct node_sub *s, bool paused)
 {
 	(void)n;
 	assert_ptr_equal(the_world->sub, s);
 	the_world->sub_paused = paused;
 }
 
-void node_sub_here(struct node *n, struct node_sub *s, bool here)
+void shard_client_set_flags(struct shard_client *n, struct node_sub *s, uint8_t flags)
 {
 	(void)n;
 	assert_ptr_equal(the_world->sub, s);
-	the_world->here = here;
+	the_world->here = flags & SUBSCRIBER_ONLINE;
 }
 
-void node_whisper(struct node *n, const struct whisper *w)
+static inline void start_subscription(struct node_sub *sub, const struct result *r)
 {
+	struct buf data = BUF_INIT;
+	struct fsm_result packed;
+
+	result_pack(&packed, r, &data);
+	packed.data = data.data;
+	packed.len = data.len;
+	sub->start(sub, &packed);
+	buf_release(&data);
+}
+
+static inline void deliver_signal(struct world *d, const struct ephemeral *signal)
+{
+	uint8_t data[EPHEMERAL_ENCODED_MAX];
+
+	d->sub->datagram(d->sub, data, ephemeral_encode(data, signal));
+}
+
+uint32_t shard_client_shard_of(const struct shard_client *client, uint64_t key)
+{
+	(void)client;
+	return (uint32_t)(key % 16);
+}
+
+void shard_client_send_datagram(struct shard_client *n, uint32_t shard, const uint8_t *data,
+				size_t len)
+{
+	struct ephemeral *w = &the_world->whisper;
+
 	(void)n;
 	the_world->whispers++;
-	the_world->whisper = *w;
+	assert_true(ephemeral_decode(w, data, len));
+	assert_int_equal(shard, w->to % 16);
 	assert_true(w->len <= sizeof the_world->whispered);
 	if (w->len)
 		memcpy(the_world->whispered, w->bytes, w->len);
 	the_world->whisper.bytes = the_world->whispered;
 }
 
-void node_unsubscribe(struct node *n, struct node_sub *s)
+void shard_client_unsubscribe(struct shard_client *n, struct node_sub *s)
 {
 	(void)n;
 	assert_ptr_equal(the_world->sub, s);

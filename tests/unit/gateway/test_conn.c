@@ -246,7 +246,7 @@ static void sub_start(struct bench *b, uint64_t end)
 	struct result r = { .inbox_end = end, .inbox_oldest = 1, .epoch = 1, .n_devices = 1 };
 
 	assert_non_null(b->w.sub);
-	b->w.sub->start(b->w.sub, &r);
+	start_subscription(b->w.sub, &r);
 }
 
 /* All that the socket holds; false at its end. */

@@ -113,7 +113,7 @@ static void a_token_of_an_older_device_epoch_gets_4403(void **state)
 	struct result r = { .inbox_oldest = 1, .epoch = 2, .n_devices = 1 };
 
 	hello(d, 256, NONE);
-	d->sub->start(d->sub, &r);
+	start_subscription(d->sub, &r);
 	expect_error(d, "device-removed", NONE, 4403);
 	expect_close(d, 4403);
 }
@@ -199,13 +199,13 @@ static void a_trimmed_inbox_says_where_it_starts(void **state)
 	};
 
 	hello(d, 256, 10);
-	d->sub->start(d->sub, &r);
+	start_subscription(d->sub, &r);
 	expect_welcome(d, true, NULL, 5000, 4000);
 	sub_end(d, ERR_TRUNCATED);
 	pass(d, 200);
 	assert_int_equal(d->sub->from, 4000);
 	assert_int_equal(d->sub->window, 256);
-	d->sub->start(d->sub, &r);
+	start_subscription(d->sub, &r);
 	records(d, 4000, 4001);
 	assert_int_equal(expect(d, WIRE_DELIVER)->u[W_N], 4000);
 }

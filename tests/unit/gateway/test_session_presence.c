@@ -23,7 +23,7 @@ static void signal_of(struct wire *w, const char *kind, size_t bytes, uint64_t t
 static void a_signal_comes_out_as_it_went_in(void **state)
 {
 	struct world *d = *state;
-	struct whisper x;
+	struct ephemeral x;
 	struct wire w, *got;
 
 	live(d, 1);
@@ -31,7 +31,7 @@ static void a_signal_comes_out_as_it_went_in(void **state)
 	wire_set(&w, W_DEV, 3);
 	say(d, &w);
 	assert_int_equal(d->whispers, 1);
-	assert_int_equal(d->whisper.kind, WHISPER_SIGNAL);
+	assert_int_equal(d->whisper.kind, EPHEMERAL_SIGNAL);
 	assert_int_equal(d->whisper.to, BOB);
 	assert_int_equal(d->whisper.to_device, 3);
 	assert_int_equal(d->whisper.from, ANN);
@@ -41,7 +41,7 @@ static void a_signal_comes_out_as_it_went_in(void **state)
 	x = d->whisper;
 	x.from = BOB;
 	x.from_device = 9;
-	d->sub->whisper(d->sub, &x);
+	deliver_signal(d, &x);
 	got = expect(d, WIRE_SIGNAL);
 	assert_int_equal(got->u[W_FROM], BOB);
 	assert_int_equal(got->u[W_DEV], 9);
@@ -53,7 +53,7 @@ static void a_signal_comes_out_as_it_went_in(void **state)
 	assert_false(wire_has(got, W_GROUP));
 	/* Bytes that no gateway makes. */
 	x.len = 3;
-	d->sub->whisper(d->sub, &x);
+	deliver_signal(d, &x);
 	expect_nothing(d);
 }
 
@@ -112,15 +112,15 @@ static void watch(struct world *d, uint64_t id, const uint64_t *accounts, unsign
 static void answer_here(struct world *d, uint64_t who, bool here, uint32_t last)
 {
 	uint8_t bytes[5] = { here };
-	struct whisper x = { .kind = WHISPER_PRESENCE,
-			     .to = ANN,
-			     .to_device = 1,
-			     .from = who,
-			     .bytes = bytes,
-			     .len = sizeof bytes };
+	struct ephemeral x = { .kind = EPHEMERAL_PRESENCE,
+			       .to = ANN,
+			       .to_device = 1,
+			       .from = who,
+			       .bytes = bytes,
+			       .len = sizeof bytes };
 
 	put_u32(bytes + 1, last);
-	d->sub->whisper(d->sub, &x);
+	deliver_signal(d, &x);
 }
 
 static void a_new_leader_is_told_who_is_here(void **state)
@@ -150,7 +150,7 @@ static void who_is_watched_is_told_when_it_changes(void **state)
 	watch(d, 7, who, 4);
 	assert_int_equal(expect(d, WIRE_OK)->u[W_ID], 7);
 	assert_int_equal(d->whispers, 2);
-	assert_int_equal(d->whisper.kind, WHISPER_ASK);
+	assert_int_equal(d->whisper.kind, EPHEMERAL_PRESENCE_REQUEST);
 	assert_int_equal(d->whisper.to, CAROL);
 	assert_int_equal(d->whisper.from, ANN);
 	assert_int_equal(d->whisper.from_device, 1);

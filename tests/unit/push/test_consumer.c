@@ -186,8 +186,11 @@ static void at_rest(void)
 
 	for (i = 1; i <= 3; i++) {
 		struct node *n = w->nodes[i].node;
+		struct wake_info info = { 0 };
 
-		assert_true(!n || list_empty(&n->wakes));
+		if (n)
+			node_wake_info(n, &info);
+		assert_int_equal(info.shards, 0);
 		if (n)
 			assert_false(machine_wake(&n->shards[node_shard_of(n, BOB)].machine, &mark,
 						  &end, &late));
@@ -476,7 +479,7 @@ static void test_a_crowd(void **state)
 
 /* ---- connected ------------------------------------------------------------------------------ */
 
-static void on_start(struct node_sub *s, const struct result *r)
+static void on_start(struct node_sub *s, const struct fsm_result *r)
 {
 	(void)s;
 	(void)r;
@@ -501,8 +504,8 @@ static void on_end(struct node_sub *s, int why)
 
 static void test_connected_devices(void **state)
 {
-	struct node_sub sub = { .account = BOB,
-				.device = 1,
+	struct node_sub sub = { .key = BOB,
+				.reader = 1,
 				.window = 100,
 				.start = on_start,
 				.record = on_record,
@@ -513,19 +516,19 @@ static void test_connected_devices(void **state)
 	(void)state;
 	begin();
 	n = w->nodes[3].node;
-	node_subscribe(n, node_shard_of(n, BOB), &sub);
+	shard_client_subscribe(node_client(n), node_shard_of(n, BOB), &sub);
 	world_poke(w, 3);
 	pass(1 * S);
 	say(1);
 	pass(40 * S);
 	assert_int_equal(n_got, 0);
 	/* It hangs up, and has acknowledged nothing. */
-	node_unsubscribe(n, &sub);
+	shard_client_unsubscribe(node_client(n), &sub);
 	world_poke(w, 3);
 	pass(11 * S);
 	assert_int_equal(n_got, 1);
 	/* Its connection is dead, and nobody has noticed. */
-	node_subscribe(n, node_shard_of(n, BOB), &sub);
+	shard_client_subscribe(node_client(n), node_shard_of(n, BOB), &sub);
 	world_poke(w, 3);
 	say(2);
 	pass(59 * S);
@@ -533,7 +536,7 @@ static void test_connected_devices(void **state)
 	pass(12 * S);
 	assert_int_equal(n_got, 2);
 	assert_null(sub.arg);
-	node_unsubscribe(n, &sub);
+	shard_client_unsubscribe(node_client(n), &sub);
 }
 
 #define T(name) cmocka_unit_test_teardown(test_##name, teardown)

@@ -3,6 +3,7 @@
 #include "base/cursor.h"
 #include "push/command.h"
 #include "push/fsm.h"
+#include "services/events.h"
 #include "tests/unit/services/fsm_fixture.h"
 
 static struct buf out;
@@ -88,9 +89,9 @@ static void test_a_place_makes_records_due(void **state)
 	assert_int_equal(place(BOB, 1, "here").n, 1);
 	assert_memory_equal(machine_place(&w->m, BOB, 1, &len), "here", 4);
 	assert_int_equal(len, 4);
-	w->m.wake = false;
+	w->m.events = 0;
 	assert_int_equal(one(send_seq(2)).status, ST_OK);
-	assert_true(w->m.wake);
+	assert_true(w->m.events & EVENT_PUSH_DUE);
 	assert_int_equal(one(send_seq(3)).status, ST_OK);
 	marks(1, 3, 0);
 	/* Nobody to wake: its sender. */
@@ -241,10 +242,10 @@ static void test_dead_letters_are_bounded_and_come_back(void **state)
 	sleeper_retry_cmd(&c, ALICE, &out);
 	assert_int_equal(one(c).n, 0);
 	sleeper_retry_cmd(&c, BOB, &out);
-	w->m.wake = w->m.wake_late = false;
+	w->m.events = 0;
 	r = one(c);
 	assert_int_equal(r.n, 2);
-	assert_true(w->m.wake && w->m.wake_late);
+	assert_true(w->m.events & EVENT_PUSH_DUE && w->m.events & EVENT_PUSH_REQUEUED);
 	marks(0, 1, 2);
 	assert_int_equal(sleeper(1).n, 0);
 	assert_int_equal(get_u64(ask("s", 1).records + 24), 0);

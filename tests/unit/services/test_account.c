@@ -3,6 +3,7 @@
 #include "tests/unit/services/fsm_fixture.h"
 #include "services/chat/chat_fsm.h"
 #include "services/chat/chat_impl.h"
+#include "services/events.h"
 
 /* ---- accounts, devices, cursors --------------------------------------------------- */
 
@@ -156,9 +157,9 @@ static void test_removal_raises_the_epoch(void **state)
 	assert_int_equal(one(device_remove(BOB, 9)).status, ST_NOT_FOUND);
 	assert_int_equal(one(device_remove(BOB, 0)).status, ST_NOT_FOUND);
 	assert_int_equal(one(device_remove(NOBODY, 1)).status, ST_NOT_FOUND);
-	assert_false(w->m.devices_removed);
+	assert_false(w->m.events & EVENT_DEVICE_REMOVED);
 	assert_int_equal(one(device_remove(BOB, 1)).status, ST_OK);
-	assert_true(w->m.devices_removed);
+	assert_true(w->m.events & EVENT_DEVICE_REMOVED);
 	r = account_of(BOB, 1);
 	assert_int_equal(r.status, ST_DEVICE_REMOVED);
 	assert_int_equal(r.epoch, 2);

@@ -1,6 +1,7 @@
 /* Who may speak for an account: verified numbers, registrations, refresh tokens and
  * linked devices in the state machine. */
 #include "services/account/auth.h"
+#include "services/events.h"
 #include "tests/unit/services/fsm_fixture.h"
 
 static uint8_t reply_bytes[8192];
@@ -301,9 +302,9 @@ static void test_refresh(void **state)
 	restart(true);
 	assert_true(refresh(ALICE, 1, 13, 14).dup);
 	/* Someone has the token that was used before. */
-	w->m.devices_removed = false;
+	w->m.events = 0;
 	assert_int_equal(refresh(ALICE, 1, 12, 15).status, ST_DEVICE_REMOVED);
-	assert_true(w->m.devices_removed);
+	assert_true(w->m.events & EVENT_DEVICE_REMOVED);
 	assert_int_equal(account_of(ALICE, 1).epoch, 2);
 	assert_int_equal(refresh(ALICE, 1, 14, 15).status, ST_DEVICE_REMOVED);
 	assert_int_equal(n_rows(T_AUTH_DEVICE), 0);

@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 #include "services/account/contact.h"
 #include "consensus/node_impl.h"
+#include "services/chat/ephemeral.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 
@@ -26,8 +27,8 @@ static struct test {
 		struct node_sub sub;
 		unsigned node, heard;
 		bool started, ended, here;
-		struct whisper last;
-		uint8_t bytes[WHISPER_BYTES_MAX];
+		struct ephemeral last;
+		uint8_t bytes[EPHEMERAL_PAYLOAD_MAX];
 	} readers[4];
 } *t;
 
@@ -40,7 +41,8 @@ static struct node *node_at(unsigned i)
 static void subscribe(struct reader *x)
 {
 	x->started = x->ended = false;
-	node_subscribe(node_at(x->node), node_shard_of(node_at(x->node), x->sub.account), &x->sub);
+	shard_client_subscribe(node_client(node_at(x->node)),
+			       node_shard_of(node_at(x->node), x->sub.key), &x->sub);
 }
 
 /* In steps shorter than a heartbeat: the world's own clock stands still between events. */
@@ -122,14 +124,14 @@ static void relate(uint64_t account, uint64_t other, uint32_t flags)
 	contact(account, (struct contact){ .op = CONTACT_SET, .other = other, .flags = flags });
 }
 
-static void on_start(struct node_sub *s, const struct result *r)
+static void on_start(struct node_sub *s, const struct fsm_result *r)
 {
 	struct reader *x = s->arg;
 
 	assert_int_equal(r->status, ST_OK);
 	x->started = true;
 	if (x->here)
-		node_sub_here(node_at(x->node), s, true);
+		ephemeral_set_online(node_client(node_at(x->node)), s, true);
 }
 
 static void on_record(struct node_sub *s, const struct record *r)
@@ -152,14 +154,14 @@ static void on_end(struct node_sub *s, int why)
 	x->ended = true;
 }
 
-static void on_whisper(struct node_sub *s, const struct whisper *w)
+static void on_whisper(struct node_sub *s, const uint8_t *data, size_t len)
 {
 	struct reader *x = s->arg;
 
 	assert_true(x->started);
 	x->heard++;
-	x->last = *w;
-	memcpy(x->bytes, w->bytes, w->len);
+	assert_true(ephemeral_decode(&x->last, data, len));
+	memcpy(x->bytes, x->last.bytes, x->last.len);
 }
 
 static void settled(void)
@@ -180,14 +182,14 @@ static struct reader *follow(unsigned i, unsigned node, uint64_t account, uint32
 {
 	struct reader *x = &t->readers[i];
 
-	x->sub = (struct node_sub){ .account = account,
-				    .device = device,
+	x->sub = (struct node_sub){ .key = account,
+				    .reader = device,
 				    .window = 10,
 				    .start = on_start,
 				    .record = on_record,
 				    .flush = on_flush,
 				    .end = on_end,
-				    .whisper = on_whisper,
+				    .datagram = on_whisper,
 				    .arg = x };
 	x->node = node;
 	subscribe(x);
@@ -195,18 +197,19 @@ static struct reader *follow(unsigned i, unsigned node, uint64_t account, uint32
 	return x;
 }
 
-static void say(unsigned node, enum whisper_kind kind, uint64_t from, uint64_t to, uint32_t device)
+static void say(unsigned node, enum ephemeral_kind kind, uint64_t from, uint64_t to,
+		uint32_t device)
 {
-	struct whisper w = { .kind = kind,
-			     .from = from,
-			     .from_device = 1,
-			     .to = to,
-			     .to_device = device,
-			     .bytes = (const uint8_t *)"typing",
-			     .len = kind == WHISPER_SIGNAL ? 6 : 0 };
+	struct ephemeral w = { .kind = kind,
+			       .from = from,
+			       .from_device = 1,
+			       .to = to,
+			       .to_device = device,
+			       .bytes = (const uint8_t *)"typing",
+			       .len = kind == EPHEMERAL_SIGNAL ? 6 : 0 };
 
 	settled();
-	node_whisper(node_at(node), &w);
+	ephemeral_send(node_client(node_at(node)), &w);
 	run(SECOND / 20);
 }
 
@@ -245,7 +248,8 @@ static int teardown(void **state)
 	(void)state;
 	for (i = 0; i < 4; i++)
 		if (t->readers[i].started)
-			node_unsubscribe(node_at(t->readers[i].node), &t->readers[i].sub);
+			shard_client_unsubscribe(node_client(node_at(t->readers[i].node)),
+						 &t->readers[i].sub);
 	world_release(&t->w);
 	free(t);
 	return 0;
@@ -259,12 +263,12 @@ static void signals_pass_from_who_is_accepted(void **state)
 	(void)state;
 	one = follow(0, 1, BOB, 1);
 	two = follow(1, 2, BOB, 2);
-	say(1, WHISPER_SIGNAL, ANN, BOB, 0);
+	say(1, EPHEMERAL_SIGNAL, ANN, BOB, 0);
 	assert_int_equal(one->heard + two->heard, 0);
 	relate(BOB, ANN, CONTACT_ACCEPTED);
 	/* From each node: the leader is here or there. */
 	for (node = 1; node <= NODES; node++) {
-		say(node, WHISPER_SIGNAL, ANN, BOB, 0);
+		say(node, EPHEMERAL_SIGNAL, ANN, BOB, 0);
 		assert_int_equal(one->heard, node);
 		assert_int_equal(two->heard, node);
 	}
@@ -272,12 +276,12 @@ static void signals_pass_from_who_is_accepted(void **state)
 	assert_int_equal(one->last.from_device, 1);
 	assert_int_equal(one->last.len, 6);
 	assert_memory_equal(one->bytes, "typing", 6);
-	say(3, WHISPER_SIGNAL, ANN, BOB, 2);
+	say(3, EPHEMERAL_SIGNAL, ANN, BOB, 2);
 	assert_int_equal(one->heard, 3);
 	assert_int_equal(two->heard, 4);
-	say(1, WHISPER_SIGNAL, CAROL, BOB, 0);
+	say(1, EPHEMERAL_SIGNAL, CAROL, BOB, 0);
 	relate(BOB, ANN, CONTACT_ACCEPTED | CONTACT_BLOCKED);
-	say(2, WHISPER_SIGNAL, ANN, BOB, 0);
+	say(2, EPHEMERAL_SIGNAL, ANN, BOB, 0);
 	assert_int_equal(one->heard, 3);
 	assert_int_equal(two->heard, 4);
 }
@@ -286,11 +290,11 @@ static void asked(struct reader *x, unsigned heard, bool here)
 {
 	unsigned before = x->heard;
 
-	say(3, WHISPER_ASK, ANN, BOB, 0);
+	say(3, EPHEMERAL_PRESENCE_REQUEST, ANN, BOB, 0);
 	assert_int_equal(x->heard - before, heard);
 	if (!heard)
 		return;
-	assert_int_equal(x->last.kind, WHISPER_PRESENCE);
+	assert_int_equal(x->last.kind, EPHEMERAL_PRESENCE);
 	assert_int_equal(x->last.from, BOB);
 	assert_int_equal(x->last.len, 5);
 	assert_int_equal(x->bytes[0], here);
@@ -310,10 +314,10 @@ static void presence_is_for_who_was_accepted(void **state)
 	asked(ann, 1, false);
 	assert_int_equal(get_u32(ann->bytes + 1), 0);
 	bob->here = true;
-	node_sub_here(node_at(2), &bob->sub, true);
+	ephemeral_set_online(node_client(node_at(2)), &bob->sub, true);
 	asked(ann, 1, true);
 	bob->here = false;
-	node_sub_here(node_at(2), &bob->sub, false);
+	ephemeral_set_online(node_client(node_at(2)), &bob->sub, false);
 	contact(BOB, (struct contact){ .op = CONTACT_SEEN });
 	asked(ann, 1, false);
 	assert_true(get_u32(ann->bytes + 1) > 0);

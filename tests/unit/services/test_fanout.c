@@ -3,6 +3,7 @@
 #include "base/cursor.h"
 #include "base/proto/group_rules.h"
 #include "base/metric.h"
+#include "services/chat/chat_fsm.h"
 #include "services/chat/group.h"
 #include "consensus/node_impl.h"
 #include "tests/unit/consensus/three_nodes.h"

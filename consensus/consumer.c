@@ -1,0 +1,364 @@
+/* Runs a consumer as a subsystem of the node: starts and stops its tasks, feeds them records and
+ * retries their commits. See consumer.h. */
+#include "consensus/consumer.h"
+#include "base/alloc.h"
+#include "base/backoff.h"
+#include "base/logf.h"
+#include "base/minmax.h"
+#include "consensus/node_impl.h"
+
+#include <stdlib.h>
+
+#define TIMER_SLOT_MS 20 /* the resolution of the node's own timers */
+#define PROPOSAL_BACKOFF_MIN_MS 20
+#define PROPOSAL_BACKOFF_MAX_MS 1000
+
+struct consumer_shard {
+	struct list link; /* in consumer->active */
+	struct shard *shard;
+	struct consumer_task *task; /* NULL while there is no work */
+	uint32_t events;	    /* raised since the last poll */
+	uint64_t read_end;
+
+	enum { COMMIT_NONE, COMMIT_PROPOSED, COMMIT_BACKOFF } commit;
+	struct buf command;
+	struct node_call call;
+	unsigned retries;
+	uint64_t retry_at_ms;
+};
+
+/* ---- Scheduling -------------------------------------------------------------------------- */
+
+void consumer_schedule(struct consumer *c, struct wheel_timer *item, uint64_t due_ms)
+{
+	timer_wheel_arm(&c->wheel, item, due_ms);
+}
+
+uint64_t consumer_proposal_backoff_ms(struct consumer *c, unsigned retry)
+{
+	uint64_t ms = backoff_delay(PROPOSAL_BACKOFF_MIN_MS, PROPOSAL_BACKOFF_MAX_MS, retry);
+
+	return backoff_jitter_down(ms, c->rand);
+}
+
+bool consumer_must_wait(struct consumer *c, uint64_t until_ms)
+{
+	if (clock_ms(c->clock) >= until_ms)
+		return false;
+	c->wake_ms = min_u64(c->wake_ms, until_ms);
+	return true;
+}
+
+void consumer_wake(struct consumer *c)
+{
+	node_request_poll(c->node);
+}
+
+/* ---- Commits ----------------------------------------------------------------------------- */
+
+static void on_commit_result(struct node_call *call, int status, const struct fsm_result *result)
+{
+	struct consumer_shard *cs = call->arg;
+	struct consumer *c = cs->task->consumer;
+
+	consumer_wake(c);
+	if (status || result->status) {
+		cs->commit = COMMIT_BACKOFF;
+		cs->retry_at_ms = clock_ms(c->clock) +
+				  consumer_proposal_backoff_ms(c, cs->retries++);
+		return;
+	}
+	cs->commit = COMMIT_NONE;
+	c->ops->committed(cs->task, result);
+}
+
+static void propose_commit(struct consumer *c, struct consumer_shard *cs)
+{
+	cs->commit = COMMIT_PROPOSED;
+	cs->call = (struct node_call){ .cb = on_commit_result, .arg = cs };
+	shard_client_propose(node_client(c->node), cs->shard->id, cs->command.data, cs->command.len,
+			     &cs->call);
+}
+
+bool consumer_can_commit(const struct consumer_task *task)
+{
+	return task->consumer->shards[task->shard].commit == COMMIT_NONE;
+}
+
+struct buf *consumer_commit_buffer(struct consumer_task *task)
+{
+	struct buf *command = &task->consumer->shards[task->shard].command;
+
+	AN(consumer_can_commit(task));
+	buf_clear(command);
+	return command;
+}
+
+void consumer_commit(struct consumer_task *task)
+{
+	struct consumer_shard *cs = &task->consumer->shards[task->shard];
+
+	cs->retries = 0;
+	propose_commit(task->consumer, cs);
+}
+
+/* ---- Tasks ------------------------------------------------------------------------------- */
+
+struct machine *consumer_leader_fsm(const struct consumer *c, uint32_t shard)
+{
+	struct shard *s = c->shards[shard].shard;
+
+	if (!shard_works(s) || s->role != GROUP_LEADER || !group_settled(s->group))
+		return NULL;
+	return &s->machine;
+}
+
+bool consumer_is_draining(const struct consumer *c)
+{
+	return c->node->going;
+}
+
+static void start_task(struct consumer *c, struct consumer_shard *cs, uint64_t committed)
+{
+	cs->task = c->ops->start(c, committed);
+	*cs->task = (struct consumer_task){ .consumer = c,
+					    .shard = cs->shard->id,
+					    .fsm = &cs->shard->machine,
+					    .leader_since_ms = cs->shard->led_ms,
+					    .read_offset = committed };
+	list_append(&c->tasks, &cs->task->link);
+}
+
+static void deactivate_shard(struct consumer *c, struct consumer_shard *cs)
+{
+	list_remove(&cs->link);
+	if (cs->commit == COMMIT_PROPOSED && c->node)
+		shard_client_cancel(node_client(c->node), &cs->call);
+	cs->commit = COMMIT_NONE;
+	buf_release(&cs->command);
+	if (!cs->task)
+		return;
+	list_remove(&cs->task->link);
+	c->ops->stop(cs->task);
+	cs->task = NULL;
+}
+
+/* Checks the state machine for new work, and starts a task if there is some. */
+static int process_events(struct consumer *c, struct consumer_shard *cs, struct err *e)
+{
+	struct consumer_backlog backlog = { 0 };
+	uint32_t events = cs->events;
+
+	cs->events = 0;
+	if (c->ops->has_work(c, &cs->shard->machine, &backlog) && !cs->task) {
+		start_task(c, cs, backlog.committed);
+		events = c->ops->events;
+	}
+	if (!cs->task)
+		return 0;
+	cs->task->read_offset = max_u64(cs->task->read_offset, backlog.committed);
+	cs->read_end = backlog.end;
+	return c->ops->load ? c->ops->load(cs->task, events, e) : 0;
+}
+
+static bool on_record(void *arg, const struct record *record)
+{
+	struct consumer_task *task = arg;
+	struct consumer *c = task->consumer;
+
+	task->read_offset = record->offset + 1;
+	c->records_read++;
+	c->ops->record(task, record);
+	return c->ops->has_room(task) && !store_check(task->fsm->store, NULL);
+}
+
+/* Passes one batch of records to the task. Returns 0 or a store error. */
+static int read_records(struct consumer *c, struct consumer_shard *cs, struct err *e)
+{
+	struct consumer_task *task = cs->task;
+	struct store *store = cs->shard->store;
+	uint64_t count;
+
+	/* Skip records that retention has already deleted. */
+	task->read_offset = max_u64(task->read_offset, min_u64(store_trimmed(store), cs->read_end));
+	if (task->read_offset >= cs->read_end || !c->ops->has_room(task))
+		return 0;
+	if (c->ops->read_budget && c->records_read >= c->ops->read_budget) {
+		consumer_wake(c);
+		return 0;
+	}
+	count = min_u64(c->ops->read_batch, cs->read_end - task->read_offset);
+	return store_read(store, task->read_offset, (unsigned)count, on_record, task, e);
+}
+
+/* Gives the task its new work. Corruption ends the leadership, and with it the task. */
+static void fetch_work(struct consumer *c, struct consumer_shard *cs)
+{
+	struct shard *s = cs->shard;
+	struct err e = { 0 };
+	int rv = cs->events ? process_events(c, cs, &e) : 0;
+
+	if (!rv && cs->task)
+		rv = read_records(c, cs, &e);
+	if (rv) {
+		log_event(LOG_ERROR, "consumer_read_failed", "consumer=%s shard=%u reason=%s",
+			  c->ops->name, s->id, log_quote(e.msg));
+		cs->read_end = 0; /* retry only after the next event */
+		shard_read_failed(s, rv, &e);
+	}
+	/* A corrupt row reads as a missing row, so the task may have skipped work. It must not
+	 * commit that as progress. */
+	if (shard_works(s) && store_check(s->store, &e))
+		shard_leave(s, FAULT_STATE, &e);
+}
+
+static bool poll_shard(struct consumer *c, struct consumer_shard *cs)
+{
+	unsigned read_before = c->records_read;
+	bool progress;
+
+	/* Unapplied entries of earlier terms may hold the previous leader's last commits. A node
+	 * that has just joined must also learn the cluster epoch, which commands may carry. */
+	if (!cs->task && (!consumer_leader_fsm(c, cs->shard->id) || !c->node->feature.epoch))
+		return false;
+	fetch_work(c, cs);
+	if (!cs->task) {
+		deactivate_shard(c, cs);
+		return false;
+	}
+	progress = c->ops->poll(cs->task) || c->records_read != read_before;
+	if (cs->commit == COMMIT_BACKOFF && !consumer_must_wait(c, cs->retry_at_ms))
+		propose_commit(c, cs);
+	if (cs->commit == COMMIT_NONE && cs->task->read_offset >= cs->read_end &&
+	    c->ops->is_idle(cs->task))
+		deactivate_shard(c, cs);
+	return progress;
+}
+
+/* ---- Node events ------------------------------------------------------------------------- */
+
+static bool on_poll(void *arg)
+{
+	struct consumer *c = arg;
+	bool progress = false;
+
+	if (node_is_stopping(c->node))
+		return false;
+	if (c->iteration != c->node->iteration) {
+		c->iteration = c->node->iteration;
+		c->records_read = 0;
+	}
+	LIST_FOREACH_SAFE(l, &c->active)
+		progress |= poll_shard(c, container_of(l, struct consumer_shard, link));
+	return c->ops->dispatch(c) || progress;
+}
+
+static void on_fsm_events(void *arg, uint32_t shard, uint32_t events)
+{
+	struct consumer *c = arg;
+	struct consumer_shard *cs = &c->shards[shard];
+
+	if (!(events & c->ops->events) || cs->shard->role != GROUP_LEADER)
+		return;
+	cs->events |= events & c->ops->events;
+	if (list_empty(&cs->link))
+		list_append(&c->active, &cs->link);
+}
+
+static void on_leadership(void *arg, uint32_t shard, bool leading)
+{
+	struct consumer *c = arg;
+
+	if (leading)
+		on_fsm_events(c, shard, c->ops->events);
+	else
+		deactivate_shard(c, &c->shards[shard]);
+}
+
+static uint64_t next_deadline_ms(void *arg)
+{
+	struct consumer *c = arg;
+
+	return min_u64(c->wake_ms, timer_wheel_deadline_ms(&c->wheel));
+}
+
+static void on_timer(void *arg, uint64_t now_ms)
+{
+	struct consumer *c = arg;
+
+	if (now_ms < next_deadline_ms(c))
+		return;
+	c->wake_ms = UINT64_MAX;
+	timer_wheel_advance(&c->wheel, now_ms, &c->due);
+	consumer_wake(c);
+}
+
+static void release_shards(struct consumer *c)
+{
+	LIST_FOREACH_SAFE(l, &c->active)
+		deactivate_shard(c, container_of(l, struct consumer_shard, link));
+	free(c->shards);
+	c->shards = NULL;
+}
+
+static void on_close(void *arg)
+{
+	struct consumer *c = arg;
+
+	c->node = NULL; /* the node has already dropped its requests, so do not cancel them */
+	release_shards(c);
+	if (c->ops->closed)
+		c->ops->closed(c);
+}
+
+static const struct subsystem_ops consumer_subsystem = {
+	.poll = on_poll,
+	.deadline_ms = next_deadline_ms,
+	.timer = on_timer,
+	.leadership = on_leadership,
+	.fsm_events = on_fsm_events,
+	.close = on_close,
+};
+
+void consumer_start(struct consumer *c, const struct consumer_ops *ops, struct node *node)
+{
+	uint32_t i;
+
+	*c = (struct consumer){ .ops = ops,
+				.node = node,
+				.clock = node->env.clock,
+				.rand = node->env.rand,
+				.wake_ms = UINT64_MAX };
+	list_init(&c->tasks);
+	list_init(&c->due);
+	list_init(&c->active);
+	timer_wheel_init(&c->wheel, TIMER_SLOT_MS, clock_ms(c->clock));
+	c->shards = xcalloc(node->n_shards, sizeof *c->shards);
+	for (i = 0; i < node->n_shards; i++) {
+		list_init(&c->shards[i].link);
+		c->shards[i].shard = &node->shards[i];
+		on_fsm_events(c, i, ops->events);
+	}
+	node_register(node, &consumer_subsystem, c);
+	consumer_wake(c);
+}
+
+void consumer_stop(struct consumer *c)
+{
+	if (!c->node)
+		return;
+	release_shards(c);
+	node_unregister(c->node, c);
+	c->node = NULL;
+}
+
+struct consumer *consumer_find(const struct node *node, const struct consumer_ops *ops)
+{
+	FOREACH_HANDLER(h, node, poll) {
+		struct consumer *c = h->arg;
+
+		if (h->ops == &consumer_subsystem && c->ops == ops)
+			return c;
+	}
+	return NULL;
+}

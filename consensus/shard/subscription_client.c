@@ -1,0 +1,349 @@
+/* The client's end of subscriptions and datagrams (consensus/shard_client.h). Each operation goes
+ * to the local stream if this node leads the shard, and otherwise to the leader as a message. */
+#include "base/alloc.h"
+#include "consensus/node_impl.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define DATAGRAM_FEATURE_LEVEL 3      /* older nodes reject datagrams and flags */
+#define DATAGRAM_QUEUE_MAX (1u << 20) /* bytes queued for local leaders */
+
+struct subscription_client {
+	struct node *node;
+	struct map by_id;   /* ID -> struct node_sub that a peer serves */
+	struct list remote; /* the same subscriptions, oldest first */
+	struct list ended;  /* subscriptions whose end() callback is due */
+	uint64_t count, last_id;
+	struct buf datagrams; /* for local leaders: shard u32, length u32, payload */
+};
+
+/* Stored in node_sub.priv. */
+struct sub_state {
+	struct list link;      /* in `remote` or `ended` */
+	struct stream *stream; /* set if this node is the leader */
+	uint64_t peer, id;     /* set if a peer is the leader */
+	uint32_t shard;
+	int end_status;
+};
+_Static_assert(sizeof(struct sub_state) <= sizeof(((struct node_sub *)0)->priv), "sub_state fits");
+
+static struct sub_state *state_of(struct node_sub *sub)
+{
+	return (struct sub_state *)(void *)sub->priv;
+}
+
+static struct node_sub *sub_of(struct list *link)
+{
+	return container_of(container_of(link, struct sub_state, link), struct node_sub, priv);
+}
+
+static struct buf *begin_message(struct node *n, uint8_t type, const struct sub_state *state)
+{
+	struct buf *message = node_message_begin(n, type);
+
+	buf_u64(message, state->id);
+	return message;
+}
+
+static void detach_from_leader(struct node *n, struct sub_state *state)
+{
+	if (state->stream)
+		stream_close(state->stream);
+	if (state->peer) {
+		map_del(&n->client.subscriptions->by_id, state->id);
+		begin_message(n, MSG_UNSUB, state);
+		node_message_send(n, state->peer);
+	}
+	state->stream = NULL;
+	state->peer = state->id = 0;
+	list_remove(&state->link);
+	node_request_poll(n);
+}
+
+void subscription_client_end(struct node *n, struct node_sub *sub, int status)
+{
+	struct sub_state *state = state_of(sub);
+
+	detach_from_leader(n, state);
+	state->end_status = status;
+	list_append(&n->client.subscriptions->ended, &state->link);
+}
+
+uint64_t subscription_client_count(const struct node *n)
+{
+	return n->client.subscriptions->count;
+}
+
+uint64_t subscription_client_id(struct node_sub *sub)
+{
+	return state_of(sub)->id;
+}
+
+/* ---- Client operations ------------------------------------------------------------------- */
+
+static int subscribe_remote(struct subscription_client *subs, struct node_sub *sub)
+{
+	struct sub_state *state = state_of(sub);
+	struct node *n = subs->node;
+	struct buf *message;
+
+	state->peer = lead_of(n, &n->shards[state->shard]);
+	if (!state->peer)
+		return ERR_NOT_LEADER;
+	state->id = ++subs->last_id;
+	map_put(&subs->by_id, state->id, sub);
+	list_append(&subs->remote, &state->link);
+	message = begin_message(n, MSG_SUB, state);
+	buf_u32(message, state->shard);
+	buf_u64(message, sub->key);
+	buf_u32(message, sub->reader);
+	buf_u32(message, sub->window);
+	buf_u64(message, sub->from);
+	buf_u64(message, sub->session_ms);
+	buf_u8(message, sub->resumed);
+	return node_message_send(n, state->peer) ? ERR_UNAVAILABLE : 0;
+}
+
+void shard_client_subscribe(struct shard_client *client, uint32_t shard, struct node_sub *sub)
+{
+	struct sub_state *state = state_of(sub);
+	struct node *n = client->node;
+	int rv = 0;
+
+	AN(shard < n->n_shards);
+	memset(sub->priv, 0, sizeof sub->priv);
+	list_init(&state->link);
+	state->shard = shard;
+	node_request_poll(n);
+	if (client->subscriptions->count++ >= NODE_SUBS_MAX)
+		rv = ERR_UNAVAILABLE;
+	else if (n->shards[shard].role == GROUP_LEADER)
+		state->stream = stream_open_local(&n->shards[shard], sub);
+	else
+		rv = subscribe_remote(client->subscriptions, sub);
+	if (rv)
+		subscription_client_end(n, sub, rv);
+}
+
+void shard_client_unsubscribe(struct shard_client *client, struct node_sub *sub)
+{
+	client->subscriptions->count--;
+	detach_from_leader(client->node, state_of(sub));
+}
+
+static void send_credit(struct node *n, struct node_sub *sub, uint64_t acked,
+			enum stream_pause pause)
+{
+	struct sub_state *state = state_of(sub);
+
+	node_request_poll(n);
+	if (state->stream) {
+		stream_credit(state->stream, acked, sub->window, pause);
+	} else if (state->peer) {
+		struct buf *message = begin_message(n, MSG_CREDIT, state);
+
+		buf_u64(message, acked);
+		buf_u32(message, sub->window);
+		buf_u8(message, (uint8_t)pause);
+		/* Lost credit could stall the stream forever, so make the client resubscribe. */
+		if (node_message_send(n, state->peer) == ERR_FULL)
+			subscription_client_end(n, sub, ERR_UNAVAILABLE);
+	}
+}
+
+void shard_client_credit(struct shard_client *client, struct node_sub *sub, uint64_t acked,
+			 uint32_t window)
+{
+	sub->window = window;
+	send_credit(client->node, sub, acked, STREAM_UNCHANGED);
+}
+
+void shard_client_pause(struct shard_client *client, struct node_sub *sub, bool paused)
+{
+	send_credit(client->node, sub, 0, paused ? STREAM_PAUSE : STREAM_RESUME);
+}
+
+void shard_client_set_flags(struct shard_client *client, struct node_sub *sub, uint8_t flags)
+{
+	struct sub_state *state = state_of(sub);
+
+	if (state->stream) {
+		stream_set_flags(state->stream, flags);
+	} else if (state->peer && shard_client_feature_level(client) >= DATAGRAM_FEATURE_LEVEL) {
+		buf_u8(begin_message(client->node, MSG_SUB_FLAGS, state), flags);
+		node_message_send(client->node, state->peer);
+	}
+}
+
+void shard_client_send_datagram(struct shard_client *client, uint32_t shard, const uint8_t *data,
+				size_t len)
+{
+	struct buf *message, *queue = &client->subscriptions->datagrams;
+	struct node *n = client->node;
+	uint64_t peer;
+
+	AN(shard < n->n_shards);
+	if (n->shards[shard].role == GROUP_LEADER) {
+		/* Deliver it from on_poll(), so that no callback runs inside this call. */
+		if (queue->len > DATAGRAM_QUEUE_MAX)
+			return;
+		buf_u32(queue, shard);
+		buf_u32(queue, (uint32_t)len);
+		buf_put(queue, data, len);
+		node_request_poll(n);
+		return;
+	}
+	peer = lead_of(n, &n->shards[shard]);
+	if (!peer || shard_client_feature_level(client) < DATAGRAM_FEATURE_LEVEL ||
+	    subscription_peer_congested(n, peer))
+		return;
+	message = node_message_begin(n, MSG_DATAGRAM);
+	buf_u32(message, shard);
+	buf_put(message, data, len);
+	node_message_send(n, peer);
+}
+
+/* ---- Peer messages ----------------------------------------------------------------------- */
+
+/* Reads the ID at the start of a message. Returns NULL if that subscription has ended. */
+static struct node_sub *find_sub(struct subscription_client *subs, uint64_t peer,
+				 struct cursor *body)
+{
+	struct node_sub *sub = map_get(&subs->by_id, cursor_u64(body));
+
+	return sub && !body->bad && state_of(sub)->peer == peer ? sub : NULL;
+}
+
+static void on_start(void *arg, uint64_t peer, struct cursor *body)
+{
+	struct subscription_client *subs = arg;
+	struct node_sub *sub = find_sub(subs, peer, body);
+	struct fsm_result start;
+	struct err e;
+
+	if (!sub)
+		return;
+	if (fsm_result_decode(&start, body->p, cursor_left(body), &e))
+		subscription_client_end(subs->node, sub, ERR_UNAVAILABLE);
+	else
+		sub->start(sub, &start);
+}
+
+static void on_records(void *arg, uint64_t peer, struct cursor *body)
+{
+	struct subscription_client *subs = arg;
+	struct node_sub *sub = find_sub(subs, peer, body);
+	struct record record;
+	uint64_t id;
+
+	if (!sub)
+		return;
+	id = state_of(sub)->id;
+	while (cursor_left(body)) {
+		if (record_get_wire(&record, body)) {
+			subscription_client_end(subs->node, sub, ERR_UNAVAILABLE);
+			return;
+		}
+		sub->record(sub, &record);
+		if (!map_get(&subs->by_id, id))
+			return; /* unsubscribed in the callback */
+	}
+	sub->flush(sub);
+}
+
+static void on_datagram(void *arg, uint64_t peer, struct cursor *body)
+{
+	struct node_sub *sub = find_sub(arg, peer, body);
+
+	if (sub && sub->datagram)
+		sub->datagram(sub, body->p, cursor_left(body));
+}
+
+static void on_end(void *arg, uint64_t peer, struct cursor *body)
+{
+	struct subscription_client *subs = arg;
+	struct node_sub *sub = find_sub(subs, peer, body);
+	int status = (int)cursor_u32(body);
+
+	if (!sub)
+		return;
+	lead_was_wrong(subs->node, state_of(sub)->shard, peer, status);
+	subscription_client_end(subs->node, sub, body->bad || !status ? ERR_UNAVAILABLE : status);
+}
+
+/* ---- Node events ------------------------------------------------------------------------- */
+
+static void deliver_datagrams(struct subscription_client *subs)
+{
+	struct buf batch = subs->datagrams;
+	struct cursor in = cursor_of(batch.data, batch.len);
+
+	buf_init(&subs->datagrams);
+	while (cursor_left(&in)) {
+		uint32_t shard = cursor_u32(&in);
+		uint32_t len = cursor_u32(&in);
+
+		shard_receive_datagram(&subs->node->shards[shard], cursor_bytes(&in, len), len);
+	}
+	buf_release(&batch);
+}
+
+/* Runs the deferred callbacks. Work that they add waits for the next poll. */
+static bool on_poll(void *arg)
+{
+	struct subscription_client *subs = arg;
+	struct list marker, *l;
+
+	if (!subs->datagrams.len && list_empty(&subs->ended))
+		return false;
+	if (subs->datagrams.len)
+		deliver_datagrams(subs);
+	list_append(&subs->ended, &marker);
+	while ((l = list_pop(&subs->ended)) != &marker) {
+		struct node_sub *sub = sub_of(l);
+
+		subs->count--;
+		sub->end(sub, state_of(sub)->end_status);
+	}
+	return true;
+}
+
+static void on_peer_down(void *arg, uint64_t peer)
+{
+	struct subscription_client *subs = arg;
+
+	LIST_FOREACH_SAFE(l, &subs->remote)
+		if (state_of(sub_of(l))->peer == peer)
+			subscription_client_end(subs->node, sub_of(l), ERR_UNAVAILABLE);
+}
+
+static void on_close(void *arg)
+{
+	struct subscription_client *subs = arg;
+
+	map_release(&subs->by_id);
+	buf_release(&subs->datagrams);
+	free(subs);
+}
+
+void subscription_client_open(struct node *n)
+{
+	static const struct subsystem_ops ops = {
+		.poll = on_poll,
+		.peer_down = on_peer_down,
+		.close = on_close,
+	};
+	struct subscription_client *subs = xcalloc(1, sizeof *subs);
+
+	subs->node = n;
+	map_init(&subs->by_id);
+	list_init(&subs->remote);
+	list_init(&subs->ended);
+	n->client.subscriptions = subs;
+	node_register(n, &ops, subs);
+	node_register_message(n, MSG_START, on_start, subs);
+	node_register_message(n, MSG_RECORDS, on_records, subs);
+	node_register_message(n, MSG_SUB_DATAGRAM, on_datagram, subs);
+	node_register_message(n, MSG_END, on_end, subs);
+}

@@ -1,0 +1,153 @@
+/* The subscription policy of the chat service. It runs on the leader of an account's shard, where
+ * it admits the account's devices and routes ephemeral signals to them. */
+#include "services/chat/inbox.h"
+#include "consensus/node.h"
+#include "consensus/subscription.h"
+#include "services/account/account_fsm.h"
+#include "services/account/contact.h"
+#include "services/chat/chat_fsm.h"
+#include "services/chat/ephemeral.h"
+#include "services/events.h"
+
+/* ---- Admission --------------------------------------------------------------------------- */
+
+static struct subscriber *find_device(struct node *node, uint32_t shard, uint64_t account,
+				      uint32_t device)
+{
+	struct subscriber *sub = subscriber_first(node, shard, account);
+
+	while (sub && sub->reader != device)
+		sub = subscriber_next(sub);
+	return sub;
+}
+
+bool inbox_device_connected(struct node *node, uint32_t shard, uint64_t account, uint32_t device)
+{
+	return find_device(node, shard, account, device) != NULL;
+}
+
+/* A device has at most one subscription, and a new session always takes it over. A session that
+ * only resubscribes after a leader change must yield to a later session. Otherwise a dead
+ * connection could displace a live one. */
+static int replace_previous_session(struct node *node, uint32_t shard, const struct subscriber *sub)
+{
+	struct subscriber *previous = find_device(node, shard, sub->key, sub->reader);
+
+	if (!previous)
+		return 0;
+	if (sub->resumed && previous->session_ms > sub->session_ms)
+		return ERR_EXISTS;
+	subscriber_end(previous, ERR_EXISTS);
+	return 0;
+}
+
+static int admit_device(struct node *node, struct machine *fsm, struct subscriber *sub,
+			struct fsm_result *start, struct buf *data)
+{
+	struct query query = { .type = QUERY_ACCOUNT,
+			       .account = sub->key,
+			       .device = sub->reader,
+			       .from = sub->next_seq };
+	struct result account;
+	struct buf encoded = BUF_INIT;
+	struct err e = { 0 };
+	int rv;
+
+	query_encode(&encoded, &query);
+	rv = fsm_query(fsm, encoded.data, encoded.len, start, data, &e);
+	buf_release(&encoded);
+	if (rv || !result_unpack(&account, start))
+		return ERR_UNAVAILABLE;
+	if (account.status)
+		return account.status == ST_NOT_FOUND && !account.n_devices ? ERR_NOT_FOUND :
+									      ERR_PERM;
+	if (!sub->next_seq)
+		sub->next_seq = account.cursor + 1;
+	/* The client detects this gap from inbox_oldest in the start result. */
+	if (sub->next_seq < account.inbox_oldest)
+		sub->next_seq = account.inbox_oldest;
+	return replace_previous_session(node, fsm->shard, sub);
+}
+
+static bool device_is_removed(struct machine *fsm, const struct subscriber *sub)
+{
+	struct result unused = { 0 };
+
+	return !machine_device(fsm, sub->key, sub->reader, &unused);
+}
+
+/* ---- Ephemeral signals ------------------------------------------------------------------- */
+
+static void forward_signal(struct node *node, uint32_t shard, const struct ephemeral *signal,
+			   const uint8_t *data, size_t len)
+{
+	struct subscriber *sub, *next;
+
+	for (sub = subscriber_first(node, shard, signal->to); sub; sub = next) {
+		next = subscriber_next(sub);
+		if (!signal->to_device || signal->to_device == sub->reader)
+			subscriber_send_datagram(sub, data, len);
+	}
+}
+
+static void send_presence(struct node *node, uint32_t shard, const struct ephemeral *request,
+			  uint64_t last_seen_ms)
+{
+	struct subscriber *online = subscriber_first(node, shard, request->to);
+	uint8_t payload[5];
+	struct ephemeral response = { .kind = EPHEMERAL_PRESENCE,
+				      .to = request->from,
+				      .from = request->to,
+				      .to_device = request->from_device,
+				      .bytes = payload,
+				      .len = sizeof payload };
+
+	while (online && !(online->flags & SUBSCRIBER_ONLINE))
+		online = subscriber_next(online);
+	payload[0] = online != NULL;
+	put_u32(payload + 1, online ? 0 : (uint32_t)(last_seen_ms / 60000));
+	ephemeral_send(node_client(node), &response);
+}
+
+/* Only accepted contacts may signal an account or request its presence. An account that hides its
+ * own presence does not receive the presence of others. */
+static void route_signal(struct node *node, struct machine *fsm, const uint8_t *data, size_t len)
+{
+	struct ephemeral signal;
+	uint32_t flags, settings;
+	uint64_t last_seen_ms;
+	bool accepted;
+
+	if (!ephemeral_decode(&signal, data, len))
+		return;
+	flags = machine_contact(fsm, signal.to, signal.from, &settings, &last_seen_ms);
+	accepted = signal.to == signal.from ||
+		   (flags & (CONTACT_ACCEPTED | CONTACT_BLOCKED)) == CONTACT_ACCEPTED;
+	switch (signal.kind) {
+	case EPHEMERAL_SIGNAL:
+		if (accepted)
+			forward_signal(node, fsm->shard, &signal, data, len);
+		break;
+	case EPHEMERAL_PRESENCE_REQUEST:
+		if (accepted && !(settings & SETTING_HIDDEN))
+			send_presence(node, fsm->shard, &signal, last_seen_ms);
+		break;
+	case EPHEMERAL_PRESENCE:
+		if (!(settings & SETTING_HIDDEN))
+			forward_signal(node, fsm->shard, &signal, data, len);
+		break;
+	}
+}
+
+void inbox_serve(struct node *node)
+{
+	static const struct subscription_policy policy = {
+		.admit = admit_device,
+		.last_seq = machine_inbox_end,
+		.revoke_events = EVENT_DEVICE_REMOVED,
+		.is_revoked = device_is_removed,
+		.datagram = route_signal,
+	};
+
+	subscription_set_policy(node, &policy);
+}

@@ -1,0 +1,14 @@
+/* The events that services raise in fsm->events while they apply a batch. An event prompts code
+ * outside the state machine, usually a consumer, to check the state. Events are not persisted. */
+#ifndef QUIPU_SERVICES_EVENTS_H
+#define QUIPU_SERVICES_EVENTS_H
+
+enum service_event {
+	EVENT_DEVICE_REMOVED = 1 << 0, /* the device's subscription must end */
+	EVENT_FANOUT_DUE = 1 << 1,     /* a record must be copied to other shards */
+	EVENT_PUSH_DUE = 1 << 2,       /* a record may need a push notification */
+	EVENT_PUSH_REQUEUED = 1 << 3,  /* dead letters were queued for another attempt */
+	EVENT_ORIGIN_QUEUE = 1 << 4,   /* the queue of the CDN origin changed */
+};
+
+#endif
