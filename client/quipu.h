@@ -1,32 +1,34 @@
-/* The engine of one device: outbox, inbox, clock and reconnects, without a
- * socket, a clock, dice or a disk of its own.
+/* The protocol engine of one device: outbox, inbox, Lamport clock and reconnection.
  *
- *	feed	client_on_connect(), client_on_bytes(), client_on_closed()
- *	drain	client_output()
- *	time	client_deadline_us(), client_tick()
- *	dial	client_wants_dial(), client_wants_close()
+ * The engine performs no I/O. The application supplies the clock, the random number generator
+ * and the store, and drives the connection with these functions:
  *
- * The owner asks the last three lines after every call it made.  Nothing here
- * blocks but the store's sync(), which client_output() calls before it hands
- * out bytes that depend on it.
+ *   input       client_on_connect(), client_on_bytes(), client_on_closed()
+ *   output      client_output()
+ *   timers      client_deadline_us(), client_tick()
+ *   connection  client_wants_dial(), client_wants_close()
  *
- *           dial          upgraded     welcome        caught_up
- *   IDLE ---------> DIAL ------> HELLO ------> CATCHUP ------> LIVE
- *     ^               |            |              |             |
- *     +---------------+------------+---- closed --+-------------+
- *   any --> STOPPED: only the user's act helps (token, device removed, other
- *   place, storage went back); client_resume() leaves it.
+ * After every call into the engine, the application polls the last three groups. The only
+ * blocking operation is the store's sync(), which client_output() calls before it returns bytes
+ * that depend on stored state. An engine is not thread-safe.
  *
- * Rules: protocol.md 6, 7, 8, 11.
- *   - A send is in the store, with its number and message id, before its first
- *     byte leaves; the pair never changes.  Unknown is not failed: it is sent
- *     again, with the same number, until it is settled.
- *   - highest number on the wire - lowest unsettled < CLIENT_SPAN.
- *   - Sends to one destination name their predecessor (`after`).
- *   - A record is given to the owner once, in order of n, and acknowledged only
- *     after the store has synced it.
- *   - clock = max(every lamport and stamp heard) + 1; it goes out as `seen`.
- */
+ *        dial      upgraded       welcome        caught_up
+ *   IDLE ---> DIAL -------> HELLO ------> CATCHUP -------> LIVE
+ *
+ * A closed connection returns the engine to IDLE. It enters STOPPED if the user must act: the
+ * token was rejected, the device was removed or connected elsewhere, or the store was rolled
+ * back. client_resume() leaves that state.
+ *
+ * Invariants (see docs/reference/protocol.md):
+ * - A message is stored with its sequence number and message ID before it is sent. It is
+ *   retransmitted with the same pair until it is settled, that is, acknowledged or permanently
+ *   rejected.
+ * - The highest sequence number sent exceeds the lowest unsettled one by less than
+ *   CLIENT_SEND_WINDOW.
+ * - A message names its predecessor to the same destination in the `after` field.
+ * - Inbox records are delivered to the application once and in order. They are acknowledged
+ *   only after the store has synced them.
+ * - The Lamport clock exceeds every timestamp received. It is sent in the `seen` field. */
 #ifndef QUIPU_CLIENT_QUIPU_H
 #define QUIPU_CLIENT_QUIPU_H
 
@@ -40,26 +42,26 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define CLIENT_SPAN 32			     /* protocol.md 7 */
-#define CLIENT_OUTBOX_MAX 65536		     /* unsettled sends; then ERR_FULL */
-#define CLIENT_OUTBOX_BYTES_MAX (256u << 20) /* their bodies; then ERR_FULL */
-#define CLIENT_WINDOW 256		     /* default flow window, records */
+#define CLIENT_SPAN 32			     /* range of sequence numbers that may be in flight */
+#define CLIENT_OUTBOX_MAX 65536		     /* unsettled messages */
+#define CLIENT_OUTBOX_BYTES_MAX (256u << 20) /* total size of their bodies */
+#define CLIENT_WINDOW 256		     /* default receive window, in records */
 #define CLIENT_GATEWAYS_MAX 8
-#define CLIENT_TOKEN_MAX 2048	 /* bytes of an access token */
-#define CLIENT_FETCHES_MAX 4	 /* unanswered client_fetch(); then ERR_FULL */
-#define CLIENT_RECV_DELAY_MS 200 /* an ack waits so long for company */
+#define CLIENT_TOKEN_MAX 2048	 /* length of an access token, in bytes */
+#define CLIENT_FETCHES_MAX 4	 /* outstanding client_fetch() requests */
+#define CLIENT_RECV_DELAY_MS 200 /* delay for batching inbox acknowledgements */
 #define CLIENT_BACKOFF_MIN_MS 500
 #define CLIENT_BACKOFF_MAX_MS 60000
-#define CLIENT_LIVE_RESET_MS 10000 /* so long LIVE: the backoff starts anew */
-#define CLIENT_DIAL_MS 10000	   /* connect, upgrade, welcome: each */
+#define CLIENT_LIVE_RESET_MS 10000 /* time in LIVE that resets the backoff */
+#define CLIENT_DIAL_MS 10000	   /* timeout of each of connect, upgrade and welcome */
 #define CLIENT_PONG_MS 10000
-#define CLIENT_RESEND_MS 20000	  /* no answer to a send so long: again */
-#define CLIENT_RETRY_MIN_MS 200	  /* a send that was refused for now: again after */
-#define CLIENT_RETRY_MAX_MS 15000 /* this, doubled each time */
-#define CLIENT_MENDS_MAX 8	  /* so often a parcel is made anew for other devices */
-#define CLIENT_WATCH_MAX 200	  /* accounts of client_watch() */
-#define CLIENT_DRAIN_MS 10000	  /* from goodbye to our close */
-#define CLIENT_ANGRY_MS 30000	  /* after close 1008 or 1011 this is added */
+#define CLIENT_RESEND_MS 20000	  /* retransmission timeout of a message */
+#define CLIENT_RETRY_MIN_MS 200	  /* first backoff after a temporary rejection */
+#define CLIENT_RETRY_MAX_MS 15000 /* limit of that backoff, which doubles */
+#define CLIENT_MENDS_MAX 8	  /* re-encryptions after a device mismatch */
+#define CLIENT_WATCH_MAX 200	  /* accounts per client_watch() call */
+#define CLIENT_DRAIN_MS 10000	  /* time allowed for draining after a goodbye frame */
+#define CLIENT_ANGRY_MS 30000	  /* extra backoff after close code 1008 or 1011 */
 
 enum client_state {
 	CLIENT_IDLE,
@@ -72,20 +74,21 @@ enum client_state {
 const char *client_state_name(enum client_state st);
 
 enum client_event_type {
-	CLIENT_EV_STATE,   /* state; reason when it stopped or closed */
-	CLIENT_EV_RECORD,  /* record: the next of the inbox */
-	CLIENT_EV_SETTLED, /* settled: an outbox entry ended */
-	CLIENT_EV_HOLE,	   /* from..to: numbers that will not come */
-	CLIENT_EV_PAGE,	   /* answer to client_fetch(): records */
-	CLIENT_EV_HINT,	   /* hint: somebody is here, or typing; nobody repeats it */
+	CLIENT_EV_STATE,   /* the state changed; see `state` and `reason` */
+	CLIENT_EV_RECORD,  /* `record` is the next inbox record */
+	CLIENT_EV_SETTLED, /* `settled` is the outcome of an outgoing message */
+	CLIENT_EV_HOLE,	   /* inbox records `from` to `to` are no longer available */
+	CLIENT_EV_PAGE,	   /* `records` is the response to client_fetch() */
+	CLIENT_EV_HINT,	   /* `ephemeral` is a presence update or a signal */
 };
 
+/* A presence update or a signal such as "typing". Delivery is best effort. */
 struct client_hint {
 	uint64_t account, group;
-	char kind[33];	/* "typing"; empty: it is about presence: */
-	uint32_t ttl_s; /* and good for so long */
+	char kind[33];	/* signal name; empty for a presence update */
+	uint32_t ttl_s; /* lifetime of the signal */
 	bool here;
-	uint64_t last_ms; /* away: when it was here, to the minute; 0: not said */
+	uint64_t last_ms; /* last seen, rounded to the minute; 0 if not disclosed */
 };
 
 struct client_event {
@@ -95,7 +98,7 @@ struct client_event {
 	const struct client_record *record;
 	const struct client_settled *settled;
 	uint64_t from, to;
-	/* page */
+	/* The next four fields are set for CLIENT_EV_PAGE. */
 	const struct client_record *records;
 	size_t n_records;
 	uint64_t next;
@@ -105,104 +108,124 @@ struct client_event {
 
 struct client_config {
 	uint64_t account;
-	uint32_t device;   /* for the owner's eyes; the token names it */
-	const char *token; /* copied, as are the next two */
+	uint32_t device;   /* informational; the token identifies the device */
+	const char *token; /* copied, as are `agent` and `gateways` */
 	const char *agent;
 	const char *const *gateways; /* ws://host:port or wss://host:port */
 	unsigned n_gateways;	     /* 1..CLIENT_GATEWAYS_MAX; 0 in message mode */
-	uint32_t window;	     /* 0: CLIENT_WINDOW */
-	/* No HTTP and no WebSocket frames: the owner moves whole messages with
-	 * client_on_message() and client_next_message(). */
+	uint32_t window;	     /* receive window; 0 selects CLIENT_WINDOW */
+	/* If set, the engine omits the HTTP upgrade and WebSocket framing. The application
+	 * exchanges complete messages through client_on_message() and client_next_message(). */
 	bool message_mode;
 	struct clock *clock;
 	struct rand *rand;
 	struct client_store *store;
-	struct client_cipher *cipher; /* NULL: bodies go and come as they are */
-	/* Called inside the feeding calls, client_tick() and client_output();
-	 * may call client_send() and client_fetch(), nothing else.  What it points
-	 * to is borrowed. */
+	struct client_cipher *cipher; /* NULL disables end-to-end encryption */
+	/* Called from the input functions, client_tick() and client_output(). The callback may
+	 * call only client_send() and client_fetch(). The event is valid only during the call. */
 	void (*event)(void *arg, const struct client_event *ev);
 	void *arg;
 };
 
 struct client;
 
+/* Creates an engine and loads its state from the store. The clock, generator, store and cipher
+ * must outlive it. Returns 0, ERR_INVALID for a bad configuration, or a store error. */
 int client_open(struct client **out, const struct client_config *cfg, struct err *e);
 void client_free(struct client *c);
 
-/* What the user wants to say. */
+/* An outgoing message, as passed to client_send(). */
 struct client_draft {
 	uint64_t to;
-	uint8_t cls; /* 1 message, 2 receipt ... protocol.md 9 */
+	uint8_t cls; /* record class: 1 message, 2 receipt, and so on */
 	uint32_t ttl, flags;
-	bool sealed; /* the body is for the cipher, which made it */
+	bool sealed; /* the cipher produced the body and will build its envelope */
 	const void *body;
-	size_t body_len;    /* <= CLIENT_BODY_MAX; sealed: CLIENT_SEALED_MAX */
-	const uint8_t *mid; /* NULL: made here */
+	size_t body_len;    /* at most CLIENT_BODY_MAX, or CLIENT_ENCRYPTED_MAX if encrypted */
+	const uint8_t *mid; /* message ID; NULL generates one */
 };
-/* Put into the outbox.  0 and *seq; ERR_FULL, ERR_TOO_LARGE, ERR_INVALID; the
- * store's errors. */
+/* Copies a message into the outbox and sets *seq to its sequence number. Returns 0, ERR_FULL,
+ * ERR_TOO_LARGE, ERR_INVALID or a store error. */
 int client_send(struct client *c, const struct client_draft *d, uint64_t *seq, struct err *e);
-/* For the cipher's owner: keys for sends to this account are there, or it is known that
- * there are none; 0: for all that wait. */
+
+/* Resumes the messages to account `to` (0 for all accounts) that were waiting for keys. Call it
+ * when the keys have arrived or are known not to exist. */
 void client_keys_ready(struct client *c, uint64_t to);
-/* A letter that open() had kept for later. */
+
+/* Retries the decryption of an envelope that the cipher deferred. */
 void client_open_late(struct client *c, const struct client_letter *l);
-/* Read a page of the inbox; moves nothing.  before = 0: from cursor + 1 on.
- * ERR_UNAVAILABLE unless CATCHUP or LIVE.  CLIENT_EV_PAGE answers (with `reason`
- * when the gateway refused); a connection that is lost takes the answer along. */
+
+/* Requests a page of the inbox without acknowledging anything. If `before` is 0, the page
+ * starts at cursor + 1. Returns ERR_UNAVAILABLE outside CATCHUP and LIVE, or ERR_FULL.
+ *
+ * The response is a CLIENT_EV_PAGE event, with `reason` set if the gateway rejected the
+ * request. No event follows if the connection is lost. */
 int client_fetch(struct client *c, uint64_t cursor, uint64_t before, uint32_t limit, struct err *e);
-/* Whose presence is told from now on, in place of the list before. */
+
+/* Subscribes to the presence of the given accounts, replacing the previous list. */
 void client_watch(struct client *c, const uint64_t *accounts, unsigned n);
-/* The app is in front, or not (any more): what others see of this account. */
-void client_front(struct client *c, bool in_front);
-/* "typing" and the like, at most 32 small letters: lost when there is no session.  One
- * waits at a time, the last. */
+
+/* Sets whether the application is in the foreground, which contacts see as "online". */
+void client_front(struct client *c, bool foreground);
+
+/* Sends an ephemeral signal. `kind` has at most 32 lowercase letters, for example "typing". The
+ * signal is dropped while disconnected, and replaces any signal not yet sent. */
 void client_signal(struct client *c, uint64_t to, const char *kind, uint32_t ttl_s);
-/* A new token: used at the next hello, and at once on a live connection; leaves
- * STOPPED when its reason is "token". The caller must enforce CLIENT_TOKEN_MAX. */
+
+/* Replaces the access token, on the current connection too. Leaves STOPPED if its reason is
+ * "token". The caller must enforce CLIENT_TOKEN_MAX. */
 void client_set_token(struct client *c, const char *token);
-/* A Lamport number that was heard elsewhere, or that the owner gave to something itself:
- * what is sent from now on comes after it. */
+
+/* Advances the Lamport clock so that later messages are ordered after `lamport`, a timestamp
+ * that the application obtained outside the engine. */
 void client_clock(struct client *c, uint64_t lamport);
-/* Leave STOPPED (the user acted), or dial now instead of later (the system says
- * that the network is back). */
+
+/* Leaves STOPPED, or skips the reconnection backoff, for example when the network returns. */
 void client_resume(struct client *c);
-/* Close the connection in good order and stay STOPPED ("closed"): acks of what
- * is stored go out with the next client_output(). */
+
+/* Closes the connection gracefully and enters STOPPED with reason "closed". The next
+ * client_output() still includes the acknowledgements of stored records. */
 void client_close(struct client *c);
 
 enum client_state client_state(const struct client *c);
-const char *client_reason(const struct client *c); /* why STOPPED or closed */
+const char *client_reason(const struct client *c); /* cause of the last stop or close */
 size_t client_outbox_len(const struct client *c);
 uint64_t client_cursor(const struct client *c);
 uint64_t client_lamport(const struct client *c);
-uint64_t client_inbox_end(const struct client *c); /* as welcome said */
+uint64_t client_inbox_end(const struct client *c); /* as of the welcome frame */
 
 /* ---- transport ------------------------------------------------------------ */
 
-/* The gateway to connect to now, or NULL.  Answers non-NULL once per dial; then
- * client_on_connect() or client_on_closed() follows.  "" in message mode. */
+/* Returns the URL of the gateway to connect to ("" in message mode), or NULL. Each attempt is
+ * returned once, and the caller must report its result with client_on_connect() or
+ * client_on_closed(). */
 const char *client_wants_dial(struct client *c);
-/* The connection should be closed; client_on_closed() follows. */
+
+/* Returns true if the caller should close the connection and call client_on_closed(). */
 bool client_wants_close(const struct client *c);
-/* There is a connection, or one is being made: client_on_closed() will come. */
+
+/* Returns true from the start of a connection attempt until client_on_closed(). */
 bool client_linked(const struct client *c);
 void client_on_connect(struct client *c);
 void client_on_bytes(struct client *c, const void *p, size_t n);
-/* Closed or never opened.  code: the WebSocket close code in message mode, else
- * 0 (the engine saw the frame itself). */
+
+/* Reports that the connection closed or could not be opened. `code` is the WebSocket close code
+ * in message mode, and 0 otherwise. */
 void client_on_closed(struct client *c, unsigned code);
-/* Append the bytes to be written. */
+
+/* Appends the bytes that the caller must write to the connection. */
 void client_output(struct client *c, struct buf *out);
-/* Message mode: one received message; one message to send (false: none). */
+
+/* Input and output in message mode. client_next_message() returns false if there is nothing to
+ * send. */
 void client_on_message(struct client *c, const void *p, size_t n);
 bool client_next_message(struct client *c, struct buf *out);
-/* When client_tick() wants to be called, in the clock's mono_us; UINT64_MAX:
- * never. */
+
+/* Returns the monotonic time at which client_tick() is due, or UINT64_MAX if no timer is set. */
 uint64_t client_deadline_us(const struct client *c);
 void client_tick(struct client *c);
-/* The store's error that stopped the device (state STOPPED, reason "store"). */
+
+/* Returns the store error that stopped the engine with reason "store". */
 const struct err *client_error(const struct client *c);
 
 #endif

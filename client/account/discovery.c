@@ -1,9 +1,10 @@
+/* Client side of private contact discovery. discovery.h describes the protocol. */
 #include "client/account/discovery.h"
 #include "base/bytes.h"
 
 #include <string.h>
 
-enum { ENTRY = 24 }; /* tag 16, account ^ cover */
+enum { ENTRY_LEN = 24 }; /* 16-byte tag, then the masked account ID */
 
 int discovery_begin(struct discovery *d, const char *number, struct rand *r, struct err *e)
 {
@@ -19,22 +20,24 @@ int discovery_begin(struct discovery *d, const char *number, struct rand *r, str
 			d->number[n++] = *number;
 		else if (digit || !strchr(" -.()", *number))
 			return err_set(e, ERR_FORMAT,
-				       "a number is + and up to 15 digits, the "
-				       "country's code first");
+				       "invalid phone number: expected + and up to 15 digits, "
+				       "starting with the country code");
 	}
 	if (n < 3)
-		return err_set(e, ERR_FORMAT, "that is no phone number");
+		return err_set(e, ERR_FORMAT, "invalid phone number: too short");
 	if (!oprf_blind(d->number, n, r, d->blind, d->element))
-		return err_set(e, ERR_FORMAT, "that number cannot be blinded");
+		return err_set(e, ERR_FORMAT, "cannot look up phone number: OPRF blinding failed");
 	return 0;
 }
 
-int discovery_tag(struct discovery *d, const uint8_t answer[OPRF_ELEMENT], struct err *e)
+int discovery_tag(struct discovery *d, const uint8_t evaluated[OPRF_ELEMENT], struct err *e)
 {
 	uint8_t out[OPRF_OUTPUT];
 
-	if (!oprf_finish(d->number, strlen(d->number), d->blind, answer, out))
-		return err_set(e, ERR_FORMAT, "the server's answer is no evaluation");
+	if (!oprf_finish(d->number, strlen(d->number), d->blind, evaluated, out))
+		return err_set(e, ERR_FORMAT,
+			       "cannot look up phone number: the server returned an invalid OPRF "
+			       "element");
 	memcpy(d->tag, out, sizeof d->tag);
 	memcpy(d->cover, out + sizeof d->tag, sizeof d->cover);
 	explicit_bzero(out, sizeof out);
@@ -54,13 +57,13 @@ void discovery_prefix(const struct discovery *d, unsigned bits, char out[DISCOVE
 int discovery_look(const struct discovery *d, const void *entries, size_t n, uint64_t *account)
 {
 	const uint8_t *p = entries;
-	size_t at;
+	size_t offset;
 
-	if (n % ENTRY)
+	if (n % ENTRY_LEN)
 		return ERR_FORMAT;
-	for (at = 0; at < n; at += ENTRY)
-		if (memcmp(p + at, d->tag, sizeof d->tag) == 0) {
-			*account = get_u64(p + at + 16) ^ get_u64(d->cover);
+	for (offset = 0; offset < n; offset += ENTRY_LEN)
+		if (memcmp(p + offset, d->tag, sizeof d->tag) == 0) {
+			*account = get_u64(p + offset + 16) ^ get_u64(d->cover);
 			return 0;
 		}
 	return ERR_NOT_FOUND;

@@ -1,36 +1,44 @@
-/* Who of these phone numbers is here?  The server hears none of them: it evaluates what
- * was blinded (base/crypto/oprf.h), and hands out buckets of a directory in which the client
- * looks by itself.
+/* Private contact discovery: finds the account of a phone number without revealing the number
+ * to the server.
  *
- *	discovery_begin()  -> element ---- POST /v1/discovery/evaluate ----> answer
- *	discovery_tag(answer)
- *	discovery_prefix() -> "0110..." -- GET /v1/discovery/{prefix} -----> bits, entries
- *	discovery_look(entries) -> account
+ * The server evaluates an oblivious PRF (RFC 9497, base/crypto/oprf.h) on the blinded number.
+ * The client then downloads one bucket of the directory and searches it locally:
  *
- * An answer without entries names more bits: the same again with so many. */
+ *   1. discovery_begin(), then POST the blinded element to /v1/discovery/evaluate.
+ *   2. discovery_finalize() with the evaluated element.
+ *   3. discovery_prefix(), then GET /v1/discovery/{prefix}.
+ *   4. discovery_lookup() with the returned entries.
+ *
+ * If step 3 returns a longer prefix length instead of entries, repeat it with that length. */
 #ifndef QUIPU_CLIENT_ACCOUNT_DISCOVERY_H
 #define QUIPU_CLIENT_ACCOUNT_DISCOVERY_H
 
 #include "base/err.h"
 #include "base/crypto/oprf.h"
 
-#define DISCOVERY_MAX 200    /* numbers in one evaluation */
-#define DISCOVERY_BITS_MIN 4 /* what to ask for first */
+#define DISCOVERY_MAX 200    /* phone numbers per evaluation request */
+#define DISCOVERY_BITS_MIN 4 /* prefix length of the first request */
 #define DISCOVERY_BITS_MAX 32
 
 struct discovery {
-	char number[17]; /* "+4915112345678" */
+	char number[17]; /* E.164, for example "+4915112345678" */
 	uint8_t blind[OPRF_KEY], element[OPRF_ELEMENT];
-	uint8_t tag[16], cover[8]; /* what the directory has of it */
+	uint8_t tag[16], cover[8]; /* directory key, and XOR mask of the account ID */
 };
 
-/* Blanks, dashes, dots and brackets are passed over.  ERR_FORMAT: no international
- * number. */
+/* Normalizes and blinds a phone number, ignoring spaces, dashes, dots and parentheses. Returns
+ * ERR_FORMAT if the number is not in international format. */
 int discovery_begin(struct discovery *d, const char *number, struct rand *r, struct err *e);
-/* ERR_FORMAT: the server's answer is none. */
-int discovery_tag(struct discovery *d, const uint8_t answer[OPRF_ELEMENT], struct err *e);
+
+/* Derives the tag and mask from the server's evaluated element. Returns ERR_FORMAT if the
+ * element is invalid. */
+int discovery_tag(struct discovery *d, const uint8_t evaluated[OPRF_ELEMENT], struct err *e);
+
+/* Writes the first `bits` bits of the tag as a string of '0' and '1'. */
 void discovery_prefix(const struct discovery *d, unsigned bits, char out[DISCOVERY_BITS_MAX + 1]);
-/* Is the number in this bucket?  ERR_NOT_FOUND; ERR_FORMAT: that is no bucket. */
+
+/* Searches a bucket of n bytes for the number. Returns 0 with *account set, ERR_NOT_FOUND, or
+ * ERR_FORMAT if the bucket is malformed. */
 int discovery_look(const struct discovery *d, const void *entries, size_t n, uint64_t *account);
 
 #endif

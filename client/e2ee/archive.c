@@ -1,3 +1,4 @@
+/* Encodes and decodes the chunks of message history sent to a newly linked device. */
 #include "client/e2ee/archive.h"
 
 void archive_head_put(const struct archive_head *h, struct buf *out)
@@ -23,7 +24,7 @@ void archive_put(const struct archived *m, struct buf *out)
 	fields_put_bytes(out, 10, m->content.p, m->content.n);
 }
 
-static uint64_t need(struct fields *f, unsigned key, uint64_t max)
+static uint64_t require_uint(struct fields *f, unsigned key, uint64_t max)
 {
 	fields_need(f, key);
 	return fields_uint(f, max);
@@ -35,9 +36,9 @@ int archive_open(struct cursor *c, struct archive_head *h, const void *p, size_t
 
 	*c = cursor_of(p, n);
 	f = fields_of(c);
-	h->device = (uint32_t)need(&f, 1, UINT32_MAX);
-	h->number = (uint32_t)need(&f, 2, ARCHIVE_PIECES_MAX - 1);
-	h->pieces = (uint32_t)need(&f, 3, ARCHIVE_PIECES_MAX);
+	h->device = (uint32_t)require_uint(&f, 1, UINT32_MAX);
+	h->number = (uint32_t)require_uint(&f, 2, ARCHIVE_PIECES_MAX - 1);
+	h->pieces = (uint32_t)require_uint(&f, 3, ARCHIVE_PIECES_MAX);
 	fields_end(&f);
 	return c->bad || h->number >= h->pieces ? ERR_FORMAT : 0;
 }
@@ -50,16 +51,16 @@ bool archive_next(struct cursor *c, struct archived *m)
 	if (c->bad || cursor_left(c) == 0)
 		return false;
 	f = fields_of(c);
-	m->conversation = need(&f, 1, UINT64_MAX);
-	m->author = need(&f, 2, UINT64_MAX >> 1);
-	m->device = (uint32_t)need(&f, 3, UINT32_MAX);
-	m->seq = need(&f, 4, UINT64_MAX);
-	m->lamport = need(&f, 5, UINT64_MAX);
-	m->time_ms = need(&f, 6, UINT64_MAX);
+	m->conversation = require_uint(&f, 1, UINT64_MAX);
+	m->author = require_uint(&f, 2, UINT64_MAX >> 1);
+	m->device = (uint32_t)require_uint(&f, 3, UINT32_MAX);
+	m->seq = require_uint(&f, 4, UINT64_MAX);
+	m->lamport = require_uint(&f, 5, UINT64_MAX);
+	m->time_ms = require_uint(&f, 6, UINT64_MAX);
 	fields_need(&f, 7);
 	fields_exact(&f, m->mid, sizeof m->mid);
-	m->cls = (uint8_t)need(&f, 8, 3);
-	m->flags = (uint8_t)need(&f, 9, UINT8_MAX);
+	m->cls = (uint8_t)require_uint(&f, 8, 3);
+	m->flags = (uint8_t)require_uint(&f, 9, UINT8_MAX);
 	fields_need(&f, 10);
 	m->content = fields_bytes(&f, ARCHIVE_CONTENT_MAX);
 	fields_end(&f);

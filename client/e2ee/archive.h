@@ -1,22 +1,23 @@
-/* Old messages for a device that is new: what the devices of an account have said and
- * heard, in pieces, the newest first, so that it can show a screen early.
+/* Format of the message history that an account transfers to a newly linked device. The history
+ * is sent in chunks, newest first, so that recent messages appear early.
  *
- * A piece is the data of a CONTENT_HISTORY: CBOR {1 device u that it is for, 2 number u of
- * the piece, from 0, 3 pieces u in all}, then one map for each message:
+ * A chunk is the data of a CONTENT_HISTORY message. It is a sequence of CBOR maps (notation in
+ * fields.h): one header, then one map per message.
  *
- *	{1 conversation u, 2 author u, 3 device u, 4 seq u, 5 lamport u, 6 time u ms,
- *	 7 mid b16, 8 class u 1 or 3, 9 flags u, 10 content b}
+ *   header   {1 target device u, 2 chunk index u, 3 chunk count u}
+ *   message  {1 conversation u, 2 author u, 3 device u, 4 seq u, 5 lamport u,
+ *             6 time in ms u, 7 message ID b16, 8 class u (1 or 3), 9 flags u, 10 content b}
  *
- * The content is as it was encrypted (content.h), or the text of one that was not. */
+ * The content is encoded as in content.h, or is the raw text of an unencrypted message. */
 #ifndef QUIPU_CLIENT_E2EE_ARCHIVE_H
 #define QUIPU_CLIENT_E2EE_ARCHIVE_H
 
 #include "client/e2ee/content.h"
 
 enum {
-	ARCHIVE_PIECE_MAX = 60000,		      /* bytes; sealed it fits a body */
-	ARCHIVE_PIECES_MAX = 2048,		      /* 117 MiB; older messages stay behind */
-	ARCHIVE_CONTENT_MAX = ARCHIVE_PIECE_MAX - 256 /* a longer one stays behind */
+	ARCHIVE_PIECE_MAX = 60000, /* bytes; fits a message body once encrypted */
+	ARCHIVE_PIECES_MAX = 2048, /* 117 MiB; older messages are omitted */
+	ARCHIVE_CONTENT_MAX = ARCHIVE_PIECE_MAX - 256 /* longer messages are omitted */
 };
 enum { ARCHIVE_PLAIN = 1, ARCHIVE_DELIVERED = 2, ARCHIVE_READ = 4 };
 
@@ -28,15 +29,17 @@ struct archived {
 	uint32_t device;
 	uint8_t mid[CONTENT_MID];
 	uint8_t cls, flags;
-	struct span content; /* borrowed */
+	struct span content; /* points into the input */
 };
 
+/* Append a chunk header and a message, respectively. */
 void archive_head_put(const struct archive_head *h, struct buf *out);
 void archive_put(const struct archived *m, struct buf *out);
 
-/* Reads the head; the cursor then stands before the messages.  ERR_FORMAT */
+/* Decodes a chunk header and positions `c` at the first message. Returns 0 or ERR_FORMAT. */
 int archive_open(struct cursor *c, struct archive_head *h, const void *p, size_t n);
-/* The next message; false at the end, or where the cursor is bad. */
+
+/* Decodes the next message. Returns false at the end, or with c->bad set on malformed input. */
 bool archive_next(struct cursor *c, struct archived *m);
 
 #endif

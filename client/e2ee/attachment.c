@@ -1,12 +1,13 @@
+/* Attachment pointers and chunked file encryption. attachment.h describes the formats. */
 #include "client/e2ee/attachment.h"
 #include "base/assert.h"
 #include "base/codec/utf8.h"
 
 #define LABEL "quipu/1 attachment"
 
-/* ---- the pointer */
+/* ---- attachment pointers ----------------------------------------------------------------- */
 
-static bool printable(struct span s)
+static bool is_printable(struct span s)
 {
 	size_t i;
 
@@ -16,34 +17,34 @@ static bool printable(struct span s)
 	return utf8_valid(s.p, s.n);
 }
 
-/* What is wrong with it; NULL when nothing is. */
-static const char *fault_of(const struct attachment *a)
+/* Returns a description of the first invalid field, or NULL if the pointer is valid. */
+static const char *validation_error(const struct attachment *a)
 {
 	if (a->len > ATTACHMENT_LEN_MAX)
-		return "a file that is too large";
-	if (a->type.n == 0 || a->type.n > ATTACHMENT_TYPE_MAX || !printable(a->type))
-		return "no media type";
-	/* The name may become that of a file. */
-	if (a->name.n > ATTACHMENT_NAME_MAX || !printable(a->name) ||
+		return "the file is too large";
+	if (a->type.n == 0 || a->type.n > ATTACHMENT_TYPE_MAX || !is_printable(a->type))
+		return "the media type is missing or malformed";
+	/* The recipient may save the file under this name. */
+	if (a->name.n > ATTACHMENT_NAME_MAX || !is_printable(a->name) ||
 	    (a->name.n && memchr(a->name.p, '/', a->name.n)))
-		return "no name for a file";
-	if (a->blurhash.n > ATTACHMENT_BLURHASH_MAX || !printable(a->blurhash))
-		return "no blurhash";
+		return "the file name is too long or contains forbidden characters";
+	if (a->blurhash.n > ATTACHMENT_BLURHASH_MAX || !is_printable(a->blurhash))
+		return "the blurhash is malformed";
 	if (a->thumb.n > ATTACHMENT_THUMB_MAX)
-		return "a thumbnail that is too large";
+		return "the thumbnail is too large";
 	return NULL;
 }
 
 int attachment_check(const struct attachment *a, struct err *e)
 {
-	const char *fault = fault_of(a);
+	const char *error = validation_error(a);
 
-	return fault ? err_set(e, ERR_INVALID, "attachment with %s", fault) : 0;
+	return error ? err_set(e, ERR_INVALID, "invalid attachment: %s", error) : 0;
 }
 
 void attachment_put(struct buf *b, const struct attachment *a)
 {
-	AZ(fault_of(a));
+	AZ(validation_error(a));
 	cbor_put_head(b, CBOR_MAP,
 		      5u + (a->name.n > 0) + (a->width > 0) + (a->height > 0) +
 			      (a->duration_ms > 0) + (a->blurhash.n > 0) + (a->thumb.n > 0));
@@ -66,14 +67,14 @@ void attachment_put(struct buf *b, const struct attachment *a)
 		fields_put_bytes(b, 11, a->thumb.p, a->thumb.n);
 }
 
-/* An optional field with an empty value would be a second spelling. */
-static struct span present(struct fields *f, struct span s)
+/* The canonical encoding omits empty optional fields, so an empty value is an error. */
+static struct span require_nonempty(struct fields *f, struct span s)
 {
 	if (s.n == 0)
 		f->c->bad = true;
 	return s;
 }
-static uint32_t above_zero(struct fields *f)
+static uint32_t read_nonzero(struct fields *f)
 {
 	uint64_t v = fields_uint(f, UINT32_MAX);
 
@@ -98,19 +99,19 @@ void attachment_get(struct cursor *c, struct attachment *a)
 	fields_need(&f, 5);
 	a->type = fields_text(&f, ATTACHMENT_TYPE_MAX);
 	if (fields_take(&f, 6))
-		a->name = present(&f, fields_text(&f, ATTACHMENT_NAME_MAX));
+		a->name = require_nonempty(&f, fields_text(&f, ATTACHMENT_NAME_MAX));
 	if (fields_take(&f, 7))
-		a->width = above_zero(&f);
+		a->width = read_nonzero(&f);
 	if (fields_take(&f, 8))
-		a->height = above_zero(&f);
+		a->height = read_nonzero(&f);
 	if (fields_take(&f, 9))
-		a->duration_ms = above_zero(&f);
+		a->duration_ms = read_nonzero(&f);
 	if (fields_take(&f, 10))
-		a->blurhash = present(&f, fields_text(&f, ATTACHMENT_BLURHASH_MAX));
+		a->blurhash = require_nonempty(&f, fields_text(&f, ATTACHMENT_BLURHASH_MAX));
 	if (fields_take(&f, 11))
-		a->thumb = present(&f, fields_bytes(&f, ATTACHMENT_THUMB_MAX));
+		a->thumb = require_nonempty(&f, fields_bytes(&f, ATTACHMENT_THUMB_MAX));
 	fields_end(&f);
-	if (!c->bad && fault_of(a))
+	if (!c->bad && validation_error(a))
 		c->bad = true;
 }
 
@@ -122,15 +123,15 @@ uint64_t attachment_padded(uint64_t len)
 	uint64_t step;
 
 	if (len < 2)
-		return len; /* their logarithms have none */
+		return len; /* log2(log2(len)) is undefined */
 	e = 63u - (unsigned)__builtin_clzll(len);
 	s = e ? 32u - (unsigned)__builtin_clz(e) : 0; /* floor(log2 e) + 1 */
 	step = 1ull << (e - s);
 	return (len + step - 1) & ~(step - 1);
 }
 
-/* An empty file has one chunk too, so that its end is proven. */
-static uint64_t chunks_of(uint64_t padded)
+/* An empty file still has one chunk, which carries the last-chunk flag. */
+static uint64_t chunk_count(uint64_t padded)
 {
 	return padded ? (padded + ATTACHMENT_CHUNK - 1) / ATTACHMENT_CHUNK : 1;
 }
@@ -139,43 +140,44 @@ uint64_t attachment_sealed_len(uint64_t len)
 {
 	uint64_t padded = attachment_padded(len);
 
-	return padded + chunks_of(padded) * PRIM_AEAD_TAG;
+	return padded + chunk_count(padded) * PRIM_AEAD_TAG;
 }
 
-int attachment_place(uint64_t len, uint32_t chunk, struct attachment_place *at)
+int attachment_place(uint64_t len, uint32_t chunk, struct attachment_place *range)
 {
 	uint64_t padded, from = (uint64_t)chunk * ATTACHMENT_CHUNK;
 
 	if (len > ATTACHMENT_LEN_MAX)
 		return ERR_INVALID;
 	padded = attachment_padded(len);
-	if (chunk >= chunks_of(padded))
+	if (chunk >= chunk_count(padded))
 		return ERR_INVALID;
-	at->last = chunk == chunks_of(padded) - 1;
-	at->at = (uint64_t)chunk * ATTACHMENT_BOX;
-	at->n = (uint32_t)(at->last ? padded - from : ATTACHMENT_CHUNK) + PRIM_AEAD_TAG;
-	at->text = (uint32_t)(len <= from		    ? 0 :
-			      len - from < ATTACHMENT_CHUNK ? len - from :
-							      ATTACHMENT_CHUNK);
+	range->last = chunk == chunk_count(padded) - 1;
+	range->at = (uint64_t)chunk * ATTACHMENT_BOX;
+	range->n = (uint32_t)(range->last ? padded - from : ATTACHMENT_CHUNK) + PRIM_AEAD_TAG;
+	range->text = (uint32_t)(len <= from		       ? 0 :
+				 len - from < ATTACHMENT_CHUNK ? len - from :
+								 ATTACHMENT_CHUNK);
 	return 0;
 }
 
-/* ---- one chunk */
+/* ---- single chunks ----------------------------------------------------------------------- */
 
 void attachment_keys(struct attachment_keys *k, const uint8_t key[PRIM_KEY])
 {
-	uint8_t both[sizeof k->key + sizeof k->prefix];
+	uint8_t okm[sizeof k->key + sizeof k->prefix];
 
-	prim_derive(both, sizeof both, key, PRIM_KEY, LABEL);
-	memcpy(k->key, both, sizeof k->key);
-	memcpy(k->prefix, both + sizeof k->key, sizeof k->prefix);
-	prim_wipe(both, sizeof both);
+	prim_derive(okm, sizeof okm, key, PRIM_KEY, LABEL);
+	memcpy(k->key, okm, sizeof k->key);
+	memcpy(k->prefix, okm + sizeof k->key, sizeof k->prefix);
+	prim_wipe(okm, sizeof okm);
 }
 
-static void nonce_of(uint8_t nonce[PRIM_AEAD_NONCE], const struct attachment_keys *k,
-		     uint32_t chunk, bool last)
+static void build_nonce(uint8_t nonce[PRIM_AEAD_NONCE], const struct attachment_keys *k,
+			uint32_t chunk, bool last)
 {
-	_Static_assert(sizeof k->prefix + 4 + 1 == PRIM_AEAD_NONCE, "e2ee.md 9");
+	_Static_assert(sizeof k->prefix + 4 + 1 == PRIM_AEAD_NONCE,
+		       "prefix, index and flag must fill the nonce");
 	memcpy(nonce, k->prefix, sizeof k->prefix);
 	put_be32(nonce + sizeof k->prefix, chunk);
 	nonce[PRIM_AEAD_NONCE - 1] = last;
@@ -187,7 +189,7 @@ void attachment_chunk_seal(const struct attachment_keys *k, uint32_t chunk, bool
 	uint8_t nonce[PRIM_AEAD_NONCE];
 
 	AN(n <= ATTACHMENT_CHUNK);
-	nonce_of(nonce, k, chunk, last);
+	build_nonce(nonce, k, chunk, last);
 	prim_aead_seal(out, k->key, nonce, NULL, 0, in, n);
 }
 
@@ -198,14 +200,12 @@ int attachment_chunk_open(const struct attachment_keys *k, uint32_t chunk, bool 
 
 	if (n > ATTACHMENT_BOX)
 		return ERR_CHECKSUM;
-	nonce_of(nonce, k, chunk, last);
+	build_nonce(nonce, k, chunk, last);
 	return prim_aead_open(out, k->key, nonce, NULL, 0, in, n);
 }
 
-/* ---- sealing a stream
- *
- * Whether a chunk is the last is known when the file has ended, so a full one waits
- * in `text` until there is more. */
+/* Streaming encryption. A full chunk stays buffered until more input arrives, because only then
+ * is it known not to be the last. */
 
 void attachment_seal_start(struct attachment_sealer *s, struct attachment *a, struct rand *r)
 {
@@ -218,7 +218,7 @@ void attachment_seal_start(struct attachment_sealer *s, struct attachment *a, st
 	prim_sha256_start(&s->digest);
 }
 
-static size_t seal_out(struct attachment_sealer *s, bool last, uint8_t *out)
+static size_t flush_chunk(struct attachment_sealer *s, bool last, uint8_t *out)
 {
 	size_t n = s->fill;
 
@@ -229,50 +229,50 @@ static size_t seal_out(struct attachment_sealer *s, bool last, uint8_t *out)
 	return n + PRIM_AEAD_TAG;
 }
 
-size_t attachment_seal_feed(struct attachment_sealer *s, const void *in, size_t n, size_t *taken,
+size_t attachment_seal_feed(struct attachment_sealer *s, const void *in, size_t n, size_t *consumed,
 			    uint8_t out[ATTACHMENT_BOX])
 {
-	size_t given = 0, room;
+	size_t written = 0, space;
 
 	AN(s->padded == 0 && !s->ended);
-	*taken = 0;
+	*consumed = 0;
 	if (n > ATTACHMENT_LEN_MAX - s->a->len)
 		n = (size_t)(ATTACHMENT_LEN_MAX - s->a->len);
 	if (n == 0)
 		return 0;
 	if (s->fill == ATTACHMENT_CHUNK)
-		given = seal_out(s, false, out);
-	room = ATTACHMENT_CHUNK - s->fill;
-	*taken = n < room ? n : room;
-	memcpy(s->text + s->fill, in, *taken);
-	s->fill += *taken;
-	s->a->len += *taken;
-	return given;
+		written = flush_chunk(s, false, out);
+	space = ATTACHMENT_CHUNK - s->fill;
+	*consumed = n < space ? n : space;
+	memcpy(s->text + s->fill, in, *consumed);
+	s->fill += *consumed;
+	s->a->len += *consumed;
+	return written;
 }
 
 size_t attachment_seal_end(struct attachment_sealer *s, uint8_t out[ATTACHMENT_BOX])
 {
 	uint64_t left;
-	size_t want, given;
+	size_t needed, written;
 
 	if (s->ended)
 		return 0;
 	s->padded = attachment_padded(s->a->len);
 	left = s->padded - s->done;
-	want = left < ATTACHMENT_CHUNK ? (size_t)left : ATTACHMENT_CHUNK;
-	memset(s->text + s->fill, 0, want - s->fill);
-	s->fill = want;
-	s->ended = want == left;
-	given = seal_out(s, s->ended, out);
+	needed = left < ATTACHMENT_CHUNK ? (size_t)left : ATTACHMENT_CHUNK;
+	memset(s->text + s->fill, 0, needed - s->fill);
+	s->fill = needed;
+	s->ended = needed == left;
+	written = flush_chunk(s, s->ended, out);
 	if (s->ended) {
 		prim_sha256_end(&s->digest, s->a->digest);
 		prim_wipe(&s->keys, sizeof s->keys);
 		prim_wipe(s->text, sizeof s->text);
 	}
-	return given;
+	return written;
 }
 
-/* ---- opening one: the length says where each chunk ends */
+/* ---- streaming decryption ---------------------------------------------------------------- */
 
 void attachment_open_start(struct attachment_opener *o, const struct attachment *a)
 {
@@ -284,55 +284,56 @@ void attachment_open_start(struct attachment_opener *o, const struct attachment 
 	prim_sha256_start(&o->digest);
 }
 
-int attachment_open_feed(struct attachment_opener *o, const void *in, size_t n, size_t *taken,
+int attachment_open_feed(struct attachment_opener *o, const void *in, size_t n, size_t *consumed,
 			 uint8_t out[ATTACHMENT_CHUNK], size_t *out_len)
 {
-	struct attachment_place at;
-	size_t want;
+	struct attachment_place range;
+	size_t needed;
 
-	*taken = *out_len = 0;
+	*consumed = *out_len = 0;
 	if (n == 0)
 		return 0;
 	if (o->ended)
 		return ERR_FORMAT;
-	AZ(attachment_place(o->len, o->chunk, &at));
-	want = at.n - o->fill;
-	*taken = n < want ? n : want;
-	memcpy(o->box + o->fill, in, *taken);
-	o->fill += *taken;
-	if (o->fill < at.n)
+	AZ(attachment_place(o->len, o->chunk, &range));
+	needed = range.n - o->fill;
+	*consumed = n < needed ? n : needed;
+	memcpy(o->box + o->fill, in, *consumed);
+	o->fill += *consumed;
+	if (o->fill < range.n)
 		return 0;
-	prim_sha256_feed(&o->digest, o->box, at.n);
-	if (attachment_chunk_open(&o->keys, o->chunk, at.last, out, o->box, at.n))
+	prim_sha256_feed(&o->digest, o->box, range.n);
+	if (attachment_chunk_open(&o->keys, o->chunk, range.last, out, o->box, range.n))
 		return ERR_CHECKSUM;
-	if (!prim_is_zero(out + at.text, at.n - PRIM_AEAD_TAG - at.text))
+	if (!prim_is_zero(out + range.text, range.n - PRIM_AEAD_TAG - range.text))
 		return ERR_FORMAT;
-	*out_len = at.text;
+	*out_len = range.text;
 	o->fill = 0;
 	o->chunk++;
-	o->ended = at.last;
+	o->ended = range.last;
 	return 0;
 }
 
-/* The same bytes come out of it as were opened: one more proof that they are. */
-void attachment_open_had(struct attachment_opener *o, const uint8_t text[ATTACHMENT_CHUNK])
+/* Encryption is deterministic, so re-encrypting the plaintext reproduces the bytes that the
+ * digest covers. This also detects changes to the partial file. */
+void attachment_open_had(struct attachment_opener *o, const uint8_t plaintext[ATTACHMENT_CHUNK])
 {
-	struct attachment_place at;
+	struct attachment_place range;
 
 	AZ(o->fill);
-	AZ(attachment_place(o->len, o->chunk, &at));
-	AN(at.text == ATTACHMENT_CHUNK && !at.last);
-	attachment_chunk_seal(&o->keys, o->chunk++, false, o->box, text, ATTACHMENT_CHUNK);
+	AZ(attachment_place(o->len, o->chunk, &range));
+	AN(range.text == ATTACHMENT_CHUNK && !range.last);
+	attachment_chunk_seal(&o->keys, o->chunk++, false, o->box, plaintext, ATTACHMENT_CHUNK);
 	prim_sha256_feed(&o->digest, o->box, ATTACHMENT_BOX);
 }
 
 int attachment_open_end(struct attachment_opener *o)
 {
-	uint8_t got[SHA256_LEN];
+	uint8_t digest[SHA256_LEN];
 
 	prim_wipe(&o->keys, sizeof o->keys);
 	if (!o->ended)
 		return ERR_AGAIN;
-	prim_sha256_end(&o->digest, got);
-	return prim_equal(got, o->want, sizeof got) ? 0 : ERR_CHECKSUM;
+	prim_sha256_end(&o->digest, digest);
+	return prim_equal(digest, o->want, sizeof digest) ? 0 : ERR_CHECKSUM;
 }

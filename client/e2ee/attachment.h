@@ -1,16 +1,16 @@
-/* Files beside the log: sealed by the sender, kept by a server that sees size and digest
- * only, opened by who has the pointer out of a message.
+/* Attachment encryption. The sender encrypts a file and uploads it to the media service, which
+ * learns only its size and digest. The key travels in an attachment pointer inside an encrypted
+ * message.
  *
- *	file   = content | zeros up to the Padmé size
- *	chunk  = 65,536 bytes of it (the last one 0 to 65,536), XChaCha20-Poly1305
- *	         nonce = prefix (19) | number of the chunk (4, big-endian) | last (1)
- *	key and prefix = HKDF-SHA-256(the file's random key, "quipu/1 attachment")
- *	object = chunk with its 16-byte tag, chunk with its tag ...
+ *   plaintext    file | zeros up to the Padmé size, split into chunks of 65,536 bytes
+ *   key, prefix  HKDF-SHA-256(random file key, "quipu/1 attachment")
+ *   nonce        prefix (19) | chunk index (4, big-endian) | last-chunk flag (1)
+ *   object       the chunks, each encrypted with XChaCha20-Poly1305 and followed by its tag
  *
- * Each chunk can be fetched and checked alone.  A file that was cut shows: its end has
- * no chunk with the last flag.  Chunk tags prove that somebody with the key made the
- * bytes; only the digest of the whole object proves that the sender did, so a player
- * that started early checks it at the end. */
+ * This is the STREAM construction: a chunk can be fetched and verified on its own, and the
+ * last-chunk flag reveals truncation. Any holder of the key can produce valid tags, so only the
+ * digest of the entire object authenticates the sender. A player that starts early must still
+ * verify the digest at the end. */
 #ifndef QUIPU_CLIENT_E2EE_ATTACHMENT_H
 #define QUIPU_CLIENT_E2EE_ATTACHMENT_H
 
@@ -20,7 +20,7 @@
 
 enum {
 	ATTACHMENT_CHUNK = 65536,
-	ATTACHMENT_BOX = ATTACHMENT_CHUNK + PRIM_AEAD_TAG, /* a full chunk, sealed */
+	ATTACHMENT_BOX = ATTACHMENT_CHUNK + PRIM_AEAD_TAG, /* a full chunk with its tag */
 	ATTACHMENT_TYPE_MAX = 127,			   /* RFC 6838 4.2 */
 	ATTACHMENT_NAME_MAX = 255,
 	ATTACHMENT_BLURHASH_MAX = 64,
@@ -28,87 +28,89 @@ enum {
 };
 #define ATTACHMENT_LEN_MAX (1ull << 40) /* bytes */
 
-/* ---- the pointer: travels inside a content
- *
- * CBOR {1 object b16, 2 key b32, 3 length u, 4 digest b32, 5 media type s, 6 name s,
- * 7 width u, 8 height u, 9 duration u ms, 10 blurhash s, 11 thumbnail b}; those from 6
- * on are absent when they are zero or empty. */
+/* An attachment pointer. Its CBOR encoding (notation in fields.h) is {1 object b16, 2 key b32,
+ * 3 length u, 4 digest b32, 5 media type s, 6 name s, 7 width u, 8 height u, 9 duration in ms
+ * u, 10 blurhash s, 11 thumbnail b}. Fields 6 to 11 are omitted when zero or empty. */
 struct attachment {
-	uint8_t object[16]; /* random; stands in the URL */
+	uint8_t object[16]; /* random object ID, used in the URL */
 	uint8_t key[PRIM_KEY];
-	uint8_t digest[SHA256_LEN]; /* of the sealed object */
-	uint64_t len;		    /* of the content, without padding */
-	struct span type, name;	    /* text; a name has no slash and no control byte */
+	uint8_t digest[SHA256_LEN]; /* of the encrypted object */
+	uint64_t len;		    /* file size in bytes, without padding */
+	struct span type, name;	    /* UTF-8 without control characters; no slash in the name */
 	uint32_t width, height;	    /* pixels */
 	uint32_t duration_ms;
 	struct span blurhash, thumb;
 };
 
-/* ERR_INVALID, with a message, when a field breaks the limits above. */
+/* Returns ERR_INVALID if a field exceeds the limits above or contains invalid characters. */
 int attachment_check(const struct attachment *a, struct err *e);
-/* Appends one map; `a` has passed attachment_check(). */
+
+/* Appends the encoded pointer. `a` must have passed attachment_check(). */
 void attachment_put(struct buf *b, const struct attachment *a);
-/* Reads one map; spans are borrowed from the input.  The cursor is bad when it is
- * none, or breaks a limit. */
+
+/* Decodes a pointer, whose spans then point into the input. Sets c->bad if it is invalid. */
 void attachment_get(struct cursor *c, struct attachment *a);
 
 /* ---- sizes */
 
-/* Padmé (Nikitin and others, PURBs, 2019): at most 12 % more, and only the length's
- * leading bits remain visible. */
+/* Returns the padded length according to Padmé (Nikitin et al., PURBs, 2019), which adds at
+ * most 12 % and reveals only the leading bits of the length. */
 uint64_t attachment_padded(uint64_t len);
-/* Bytes of the sealed object for a content of `len` bytes. */
+
+/* Returns the size of the encrypted object for a file of `len` bytes. */
 uint64_t attachment_sealed_len(uint64_t len);
 
-/* Where a chunk lies in the sealed object: for range requests.  Byte x of the content
- * is in chunk x / ATTACHMENT_CHUNK. */
+/* The byte range of a chunk in the encrypted object, for range requests. Byte x of the file is
+ * in chunk x / ATTACHMENT_CHUNK. */
 struct attachment_place {
 	uint64_t at;
-	uint32_t n;    /* with its tag */
-	uint32_t text; /* bytes of content in it; the rest is padding */
+	uint32_t n;    /* length, including the tag */
+	uint32_t text; /* bytes of the file in this chunk, without padding */
 	bool last;
 };
-/* ERR_INVALID when the object has no such chunk. */
-int attachment_place(uint64_t len, uint32_t chunk, struct attachment_place *at);
+/* Locates a chunk of a file of `len` bytes. Returns ERR_INVALID if it is out of range. */
+int attachment_place(uint64_t len, uint32_t chunk, struct attachment_place *range);
 
-/* ---- one chunk */
+/* ---- single chunks ----------------------------------------------------------------------- */
 
 struct attachment_keys {
 	uint8_t key[PRIM_KEY], prefix[19];
 };
 void attachment_keys(struct attachment_keys *k, const uint8_t key[PRIM_KEY]);
-/* `out` has n + 16 bytes, n <= ATTACHMENT_CHUNK; `out` may be `in`. */
+
+/* Encrypts n <= ATTACHMENT_CHUNK bytes into n + 16 bytes. `out` may equal `in`. */
 void attachment_chunk_seal(const struct attachment_keys *k, uint32_t chunk, bool last, uint8_t *out,
 			   const void *in, size_t n);
-/* `out` has n - 16 bytes.  ERR_CHECKSUM when it is not this chunk of this file. */
+
+/* Decrypts n bytes into n - 16 bytes. Returns ERR_CHECKSUM if authentication fails. */
 int attachment_chunk_open(const struct attachment_keys *k, uint32_t chunk, bool last, uint8_t *out,
 			  const void *in, size_t n);
 
-/* ---- whole files, in a stream of constant memory
- *
- *	attachment_seal_start(&s, a, rand)       draws object id and key into `a`
- *	while file: attachment_seal_feed(...)    gives a chunk now and then
- *	while attachment_seal_end(...) > 0       the rest and the padding
- *	a->len and a->digest are there */
+/* Encrypts a file in constant memory. Call attachment_encrypt_init(), which generates the
+ * object ID and key in `a`. Then pass the file to attachment_encrypt_update(), and call
+ * attachment_encrypt_final() until it returns 0. a->len and a->digest are then set. */
 struct attachment_sealer {
 	struct attachment *a;
 	struct attachment_keys keys;
 	struct prim_sha256 digest;
-	uint64_t padded, done; /* bytes of the padded file, and how many are out */
+	uint64_t padded, done; /* padded file size, and bytes encrypted so far */
 	uint32_t chunk;
 	bool ended;
 	size_t fill;
 	uint8_t text[ATTACHMENT_CHUNK];
 };
 void attachment_seal_start(struct attachment_sealer *s, struct attachment *a, struct rand *r);
-/* Takes up to n bytes of the file and says how many in *taken; gives 0 or one sealed
- * chunk of ATTACHMENT_BOX bytes in `out`.  Call again until all are taken.  The file
- * ends at ATTACHMENT_LEN_MAX: then *taken is 0 and so is the answer. */
-size_t attachment_seal_feed(struct attachment_sealer *s, const void *in, size_t n, size_t *taken,
+
+/* Consumes up to n bytes of the file and sets *consumed. Returns the number of bytes written to
+ * `out`, which is 0 or one full chunk. Repeat the call until the input is consumed. Once the
+ * file reaches ATTACHMENT_LEN_MAX, both results are 0. */
+size_t attachment_seal_feed(struct attachment_sealer *s, const void *in, size_t n, size_t *consumed,
 			    uint8_t out[ATTACHMENT_BOX]);
-/* The next sealed chunk after the file's end; 0 when the last one is out. */
+
+/* Writes the next of the remaining chunks and returns its size, or 0 after the last. */
 size_t attachment_seal_end(struct attachment_sealer *s, uint8_t out[ATTACHMENT_BOX]);
 
+/* Decrypts an object in constant memory. */
 struct attachment_opener {
 	struct attachment_keys keys;
 	struct prim_sha256 digest;
@@ -120,17 +122,19 @@ struct attachment_opener {
 	uint8_t box[ATTACHMENT_BOX];
 };
 void attachment_open_start(struct attachment_opener *o, const struct attachment *a);
-/* Takes up to n bytes of the object; *out_len bytes of content come out, 0 to
- * ATTACHMENT_CHUNK.  Each is authentic, but see above: believe the whole only after
- * attachment_open_end().  ERR_CHECKSUM for a foreign chunk, ERR_FORMAT for padding that
- * is not zeros or bytes after the end. */
-int attachment_open_feed(struct attachment_opener *o, const void *in, size_t n, size_t *taken,
+
+/* Consumes up to n bytes of the object and writes *out_len bytes of plaintext, possibly none.
+ * The file is authentic only if attachment_decrypt_final() succeeds. Returns ERR_CHECKSUM if a
+ * chunk fails authentication, or ERR_FORMAT for nonzero padding or trailing bytes. */
+int attachment_open_feed(struct attachment_opener *o, const void *in, size_t n, size_t *consumed,
 			 uint8_t out[ATTACHMENT_CHUNK], size_t *out_len);
-/* Instead of the next chunk of the object: its content, which was opened before and is
- * still there.  Only for whole ones; it is never the last. */
-void attachment_open_had(struct attachment_opener *o, const uint8_t text[ATTACHMENT_CHUNK]);
-/* ERR_AGAIN when the object was shorter, ERR_CHECKSUM when its digest is another
- * than the pointer's.  Wipes the keys, as it does on the sealing side. */
+
+/* Skips the next chunk when resuming a download, given its previously decrypted plaintext. The
+ * chunk must be full and must not be the last. */
+void attachment_open_had(struct attachment_opener *o, const uint8_t plaintext[ATTACHMENT_CHUNK]);
+
+/* Verifies the digest and wipes the keys. Returns ERR_AGAIN if the object is incomplete, or
+ * ERR_CHECKSUM if its digest differs from that in the pointer. */
 int attachment_open_end(struct attachment_opener *o);
 
 #endif

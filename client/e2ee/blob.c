@@ -1,3 +1,4 @@
+/* Encrypts the account state and profile blobs stored on the server. See blob.h. */
 #include "client/e2ee/blob.h"
 #include "base/assert.h"
 #include "base/err.h"
@@ -13,7 +14,7 @@ void blob_key(uint8_t key[PRIM_KEY], enum blob_kind kind, const uint8_t state_ke
 		    kind == BLOB_STATE ? "quipu/1 state-blob" : "quipu/1 profile-blob");
 }
 
-static void ad_of(uint8_t ad[AD_LEN], uint64_t account)
+static void build_ad(uint8_t ad[AD_LEN], uint64_t account)
 {
 	memcpy(ad, AD_LABEL, sizeof AD_LABEL);
 	put_be64(ad + sizeof AD_LABEL, account);
@@ -33,14 +34,14 @@ void blob_seal(const uint8_t key[PRIM_KEY], uint64_t account, const void *p, siz
 		memcpy(text, p, n);
 	text[n] = 0x80;
 	memset(text + n + 1, 0, padded - n - 1);
-	ad_of(ad, account);
+	build_ad(ad, account);
 	prim_aead_seal(text, key, nonce, ad, sizeof ad, text, padded);
 }
 
-int blob_open(const uint8_t key[PRIM_KEY], uint64_t account, const void *sealed, size_t n,
+int blob_open(const uint8_t key[PRIM_KEY], uint64_t account, const void *encrypted, size_t n,
 	      struct buf *out)
 {
-	const uint8_t *nonce = sealed;
+	const uint8_t *nonce = encrypted;
 	uint8_t ad[AD_LEN], *text;
 	size_t len;
 
@@ -48,11 +49,11 @@ int blob_open(const uint8_t key[PRIM_KEY], uint64_t account, const void *sealed,
 		return ERR_CHECKSUM;
 	len = n - PRIM_AEAD_NONCE - PRIM_AEAD_TAG;
 	text = buf_reserve(out, len + 1);
-	ad_of(ad, account);
+	build_ad(ad, account);
 	if (prim_aead_open(text, key, nonce, ad, sizeof ad, nonce + PRIM_AEAD_NONCE,
 			   n - PRIM_AEAD_NONCE))
 		return ERR_CHECKSUM;
-	/* Whoever has the key may look at the padding as long as he likes. */
+	/* The data is authenticated, so unpadding need not take constant time. */
 	while (len && text[len - 1] == 0)
 		len--;
 	if (len == 0 || text[len - 1] != 0x80) {

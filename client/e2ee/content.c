@@ -1,16 +1,17 @@
+/* Encodes, decodes and validates message content. content.h describes the format. */
 #include "client/e2ee/content.h"
 #include "base/assert.h"
 
 #define F(name) (1u << CONTENT_F_##name)
-#define EVERY (F(KIND) | F(CONVERSATION) | F(MID) | F(SENT))
-#define ANY_KIND (F(RESEND) | F(HEAD))
+#define ALWAYS_REQUIRED (F(KIND) | F(CONVERSATION) | F(MID) | F(SENT))
+#define ALWAYS_ALLOWED (F(RESEND) | F(HEAD))
 
 static const struct rule {
 	const char *name;
 	unsigned class;
-	uint32_t needed, optional;
+	uint32_t required, optional;
 } rules[CONTENT_KINDS] = {
-#define X(num, NAME, class, needed, optional) [num] = { #NAME, class, needed, optional },
+#define X(num, NAME, class, required, optional) [num] = { #NAME, class, required, optional },
 #include "client/e2ee/content.tbl"
 };
 
@@ -31,10 +32,10 @@ bool content_fits(const struct content *c, uint64_t to, const uint8_t mid[CONTEN
 	return c->conversation == to && memcmp(c->mid, mid, CONTENT_MID) == 0;
 }
 
-/* ---- the rules, for both directions */
+/* ---- validation -------------------------------------------------------------------------- */
 
-/* The fields that are not empty. */
-static uint32_t filled(const struct content *c)
+/* Returns the bit mask of the nonempty fields. */
+static uint32_t nonempty_fields(const struct content *c)
 {
 	return (c->text.n ? F(TEXT) : 0) | (c->ref.sender ? F(REF) : 0) |
 	       (c->attachments_n ? F(ATTACHMENTS) : 0) | (c->timer_s ? F(TIMER) : 0) |
@@ -51,39 +52,39 @@ static size_t text_max(enum content_kind kind)
 					  CONTENT_TEXT_MAX;
 }
 
-/* What is wrong with it; NULL when nothing is.  Limits of single attachments are
- * attachment.h's, that of the whole is the encoder's and the decoder's. */
-static const char *fault_of(const struct content *c)
+/* Returns a description of the first violated rule, or NULL. The callers validate individual
+ * attachments and the total size. */
+static const char *validation_error(const struct content *c)
 {
-	/* Needed ones that may be empty: a withdrawn reaction, a timer that is off. */
+	/* Required fields may be empty to remove a reaction or to disable the timer. */
 	static const uint32_t may_be_empty = F(TEXT) | F(TIMER);
 	const struct rule *r = &rules[c->kind];
-	uint32_t have = filled(c);
+	uint32_t present = nonempty_fields(c);
 
-	if (have & ~(r->needed | r->optional | ANY_KIND))
-		return "a field that its kind has not";
-	if (r->needed & ~may_be_empty & ~have)
-		return "a field missing";
-	if (r->class == 1 && !(have & (F(TEXT) | F(ATTACHMENTS))))
-		return "neither text nor attachment";
+	if (present & ~(r->required | r->optional | ALWAYS_ALLOWED))
+		return "a field is not allowed in this kind of message";
+	if (r->required & ~may_be_empty & ~present)
+		return "a required field is missing";
+	if (r->class == 1 && !(present & (F(TEXT) | F(ATTACHMENTS))))
+		return "there is neither text nor an attachment";
 	if (c->text.n > text_max(c->kind))
-		return "too long a text";
+		return "the text is too long";
 	if (c->attachments_n > CONTENT_ATTACHMENTS_MAX)
 		return "too many attachments";
 	if (c->kind == CONTENT_GROUP && c->attachments_n > 1)
-		return "more than one picture";
+		return "a group can have only one image";
 	if (c->mentions.n % 8 || content_mentions(c) > CONTENT_MENTIONS_MAX)
 		return "too many mentions";
 	if (c->messages.n % CONTENT_MID || content_messages(c) > CONTENT_MESSAGES_MAX)
-		return "too many message ids";
+		return "too many message IDs";
 	if (c->flags & ~(uint32_t)CONTENT_VIEW_ONCE)
-		return "an unknown flag";
+		return "an unknown flag is set";
 	return NULL;
 }
 
-/* ---- writing */
+/* ---- encoding ---------------------------------------------------------------------------- */
 
-static void put_members(struct buf *b, const struct content *c, uint32_t has)
+static void encode_fields(struct buf *b, const struct content *c, uint32_t present)
 {
 	unsigned i;
 
@@ -91,37 +92,37 @@ static void put_members(struct buf *b, const struct content *c, uint32_t has)
 	fields_put_uint(b, CONTENT_F_CONVERSATION, c->conversation);
 	fields_put_bytes(b, CONTENT_F_MID, c->mid, CONTENT_MID);
 	fields_put_uint(b, CONTENT_F_SENT, c->sent_ms);
-	if (has & F(TEXT))
+	if (present & F(TEXT))
 		fields_put_text(b, CONTENT_F_TEXT, c->text);
-	if (has & F(REF)) {
+	if (present & F(REF)) {
 		cbor_put_head(b, CBOR_UINT, CONTENT_F_REF);
 		cbor_put_head(b, CBOR_ARRAY, 2);
 		cbor_put_head(b, CBOR_UINT, c->ref.sender);
 		cbor_put_bytes(b, CBOR_BYTES, c->ref.mid, CONTENT_MID);
 	}
-	if (has & F(ATTACHMENTS)) {
+	if (present & F(ATTACHMENTS)) {
 		cbor_put_head(b, CBOR_UINT, CONTENT_F_ATTACHMENTS);
 		cbor_put_head(b, CBOR_ARRAY, c->attachments_n);
 		for (i = 0; i < c->attachments_n; i++)
 			attachment_put(b, &c->attachments[i]);
 	}
-	if (has & F(TIMER))
+	if (present & F(TIMER))
 		fields_put_uint(b, CONTENT_F_TIMER, c->timer_s);
-	if (has & F(MENTIONS))
+	if (present & F(MENTIONS))
 		fields_put_bytes(b, CONTENT_F_MENTIONS, c->mentions.p, c->mentions.n);
-	if (has & F(MESSAGES))
+	if (present & F(MESSAGES))
 		fields_put_bytes(b, CONTENT_F_MESSAGES, c->messages.p, c->messages.n);
-	if (has & F(DATA))
+	if (present & F(DATA))
 		fields_put_bytes(b, CONTENT_F_DATA, c->data.p, c->data.n);
-	if (has & F(REASON))
+	if (present & F(REASON))
 		fields_put_uint(b, CONTENT_F_REASON, c->reason);
-	if (has & F(FLAGS))
+	if (present & F(FLAGS))
 		fields_put_uint(b, CONTENT_F_FLAGS, c->flags);
-	if (has & F(FORWARDED))
+	if (present & F(FORWARDED))
 		fields_put_uint(b, CONTENT_F_FORWARDED, c->forwarded);
-	if (has & F(RESEND))
+	if (present & F(RESEND))
 		fields_put_bytes(b, CONTENT_F_RESEND, c->resend, CONTENT_MID);
-	if (has & F(HEAD)) {
+	if (present & F(HEAD)) {
 		cbor_put_head(b, CBOR_UINT, CONTENT_F_HEAD);
 		cbor_put_head(b, CBOR_ARRAY, 2);
 		cbor_put_head(b, CBOR_UINT, c->head_size);
@@ -131,33 +132,35 @@ static void put_members(struct buf *b, const struct content *c, uint32_t has)
 
 int content_encode(const struct content *c, struct buf *out, struct err *e)
 {
-	const char *fault;
+	const char *error;
 	size_t start = out->len;
-	uint32_t has;
+	uint32_t present;
 	unsigned i;
 
 	AN(c->kind > 0 && c->kind < CONTENT_KINDS);
-	fault = fault_of(c);
-	if (fault)
-		return err_set(e, ERR_INVALID, "a message with %s", fault);
+	error = validation_error(c);
+	if (error)
+		return err_set(e, ERR_INVALID, "cannot encode message: %s", error);
 	for (i = 0; i < c->attachments_n; i++)
 		if (attachment_check(&c->attachments[i], e))
 			return ERR_INVALID;
-	has = EVERY | rules[c->kind].needed | filled(c);
-	cbor_put_head(out, CBOR_MAP, (uint64_t)__builtin_popcount(has));
-	put_members(out, c, has);
+	present = ALWAYS_REQUIRED | rules[c->kind].required | nonempty_fields(c);
+	cbor_put_head(out, CBOR_MAP, (uint64_t)__builtin_popcount(present));
+	encode_fields(out, c, present);
 	if (out->len - start > CONTENT_MAX) {
 		prim_wipe(out->data + start, out->len - start);
 		out->len = start;
-		return err_set(e, ERR_INVALID, "a message of more than %d bytes", CONTENT_MAX);
+		return err_set(e, ERR_INVALID,
+			       "cannot encode message: the size exceeds the limit of %d bytes",
+			       CONTENT_MAX);
 	}
 	return 0;
 }
 
-/* ---- reading */
+/* ---- decoding ---------------------------------------------------------------------------- */
 
-/* [number, bytes] */
-static uint64_t get_pair(struct fields *f, void *p, size_t n)
+/* Reads the array [unsigned integer, n bytes] and returns the integer. */
+static uint64_t decode_pair(struct fields *f, void *p, size_t n)
 {
 	uint64_t v;
 
@@ -168,13 +171,13 @@ static uint64_t get_pair(struct fields *f, void *p, size_t n)
 	return v;
 }
 
-/* Returns the fields that were there. */
-static uint32_t get_members(struct fields *f, struct content *c)
+/* Returns the bit mask of the fields that were present. */
+static uint32_t decode_fields(struct fields *f, struct content *c)
 {
-	uint32_t got = F(KIND);
+	uint32_t present = F(KIND);
 	unsigned i;
 
-#define TAKE(name) (fields_take(f, CONTENT_F_##name) && (got |= F(name)))
+#define TAKE(name) (fields_take(f, CONTENT_F_##name) && (present |= F(name)))
 	if (TAKE(CONVERSATION))
 		c->conversation = fields_uint(f, UINT64_MAX);
 	if (TAKE(MID))
@@ -184,7 +187,7 @@ static uint32_t get_members(struct fields *f, struct content *c)
 	if (TAKE(TEXT))
 		c->text = fields_text(f, CONTENT_TEXT_MAX);
 	if (TAKE(REF))
-		c->ref.sender = get_pair(f, c->ref.mid, CONTENT_MID);
+		c->ref.sender = decode_pair(f, c->ref.mid, CONTENT_MID);
 	if (TAKE(ATTACHMENTS)) {
 		uint64_t n = cbor_want(f->c, CBOR_ARRAY);
 
@@ -213,45 +216,50 @@ static uint32_t get_members(struct fields *f, struct content *c)
 		c->resent = true;
 	}
 	if (TAKE(HEAD))
-		c->head_size = get_pair(f, c->head_root, SHA256_LEN);
+		c->head_size = decode_pair(f, c->head_root, SHA256_LEN);
 #undef TAKE
-	return got;
+	return present;
 }
 
 int content_decode(struct content *c, const void *p, size_t n, struct err *e)
 {
 	struct cursor cur = cursor_of(p, n);
 	struct fields f;
-	const char *fault;
+	const char *error;
 	uint64_t kind;
-	uint32_t got;
+	uint32_t present;
 
 	memset(c, 0, sizeof *c);
 	if (n > CONTENT_MAX)
-		return err_set(e, ERR_FORMAT, "a content of %zu bytes", n);
+		return err_set(e, ERR_FORMAT,
+			       "cannot decode message: %zu bytes exceed the size limit", n);
 	f = fields_of(&cur);
 	fields_need(&f, CONTENT_F_KIND);
 	kind = fields_uint(&f, UINT64_MAX);
 	if (cur.bad || kind == 0)
-		return err_set(e, ERR_FORMAT, "a content that is none");
+		return err_set(e, ERR_FORMAT,
+			       "cannot decode message: invalid CBOR or missing kind");
 	if (kind >= CONTENT_KINDS) {
 		cur = cursor_of(p, n);
 		cbor_skip(&cur, CBOR_ANY, 8);
 		if (!cursor_done(&cur))
-			return err_set(e, ERR_FORMAT, "a content that is none");
-		return err_set(e, ERR_VERSION, "a content of the unknown kind %llu",
+			return err_set(e, ERR_FORMAT, "cannot decode message: invalid CBOR");
+		return err_set(e, ERR_VERSION, "cannot decode message: unknown kind %llu",
 			       (unsigned long long)kind);
 	}
 	c->kind = (enum content_kind)kind;
-	got = get_members(&f, c);
+	present = decode_fields(&f, c);
 	fields_end(&f);
 	if (!cursor_done(&cur))
-		return err_set(e, ERR_FORMAT, "%s that is damaged", rules[kind].name);
-	fault = fault_of(c);
-	/* An optional field with an empty value would be a second spelling. */
-	if (!fault && got != (EVERY | rules[kind].needed | filled(c)))
-		fault = "fields missing or empty";
-	if (fault)
-		return err_set(e, ERR_FORMAT, "%s with %s", rules[kind].name, fault);
+		return err_set(e, ERR_FORMAT,
+			       "cannot decode %s message: malformed or unknown field",
+			       rules[kind].name);
+	error = validation_error(c);
+	/* The canonical encoding omits empty optional fields. */
+	if (!error && present != (ALWAYS_REQUIRED | rules[kind].required | nonempty_fields(c)))
+		error = "a required field is missing or an optional field is empty";
+	if (error)
+		return err_set(e, ERR_FORMAT, "cannot decode %s message: %s", rules[kind].name,
+			       error);
 	return 0;
 }

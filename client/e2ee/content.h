@@ -1,34 +1,29 @@
-/* What one device tells another inside the ciphertext: the content of a message.
+/* The plaintext format of end-to-end encrypted messages.
  *
- * Deterministic CBOR, a map with the fields below (fields.h); padding and encryption are
- * payload.h's and sender_key.h's.  The class, which the server sees, follows from the
- * kind, which it does not.
+ * Message content is a deterministic CBOR map (notation in fields.h), which payload.h or
+ * sender_key.h pads and encrypts. The server does not see the kind of a message, only the
+ * record class derived from it.
  *
- *	 1 kind u          content.tbl
- *	 2 conversation u  where it was sent to: the recipient's account, or the group;
- *	                   an own copy names the same one
- *	 3 mid b16         the message's id, as on the envelope
- *	 4 sent u          ms since 1970 by the sender's clock, for display only
- *	 5 text s          message, new text, reaction (empty: withdrawn), title of a group
- *	 6 reference       [sender account u, mid b16]: what is answered, changed, missed
- *	 7 attachments     [attachment.h ...]; a group's picture
- *	 8 timer u         s from reading to vanishing; 0: off
- *	 9 mentions b      accounts, 8 bytes each, big-endian; the text names each as "@"
- *	                   and its 16 hex digits
- *	10 messages b      message ids, 16 bytes each
- *	11 data b          a sender key (sender_key.h), device-owned state (crdt.h), old
- *	                   messages (archive.h)
- *	12 reason u        why a message is asked for again
- *	13 flags u         bits: 1 view once
- *	14 forwarded u     times
- *	15 resend b16      any kind: this is again what was once sent as that message, and
- *	                   belongs in its place
- *	16 head            any kind: [size u, root b32], the newest checkpoint that the
- *	                   sender has checked, so that contacts find out when a server
- *	                   shows them different logs
+ *    1 kind u          see content.tbl
+ *    2 conversation u  recipient account or group, also in copies to the sender's devices
+ *    3 mid b16         message ID, equal to that of the envelope
+ *    4 sent u          Unix time in ms by the sender's clock, for display only
+ *    5 text s          message, edited text, reaction (empty removes it) or group title
+ *    6 reference       [sender u, mid b16]: the message replied to, changed or requested
+ *    7 attachments     array of attachment pointers (attachment.h), or the group image
+ *    8 timer u         seconds from reading until the message disappears; 0 disables it
+ *    9 mentions b      account IDs, 8 bytes each, big-endian; each appears in the text as
+ *                      "@" and 16 hex digits
+ *   10 messages b      message IDs, 16 bytes each
+ *   11 data b          sender key (sender_key.h), state delta (crdt.h) or history (archive.h)
+ *   12 reason u        reason for a retry request
+ *   13 flags u         1: view once
+ *   14 forwarded u     number of times that the message was forwarded
+ *   15 resend b16      any kind: ID of the undecryptable message that this one replaces
+ *   16 tree head       any kind: [size u, root b32] of the latest key transparency checkpoint
+ *                      that the sender verified, which lets contacts detect a split view
  *
- * The receiver compares conversation and mid with the envelope (content_fits) and the
- * sender with the session; a difference is dropped and counted. */
+ * The recipient drops a message whose conversation or message ID differs from the envelope's. */
 #ifndef QUIPU_CLIENT_E2EE_CONTENT_H
 #define QUIPU_CLIENT_E2EE_CONTENT_H
 
@@ -36,10 +31,10 @@
 
 enum {
 	CONTENT_MID = 16,
-	/* Padded and encrypted it fits a body of 64 KiB (protocol.md 3). */
+	/* The largest content that fits a 64 KiB body after padding and encryption. */
 	CONTENT_MAX = 511 * 128 - 1,
 	CONTENT_TEXT_MAX = 32768,
-	CONTENT_REACTION_MAX = 64, /* one emoji with all its parts */
+	CONTENT_REACTION_MAX = 64, /* enough for one emoji sequence */
 	CONTENT_TITLE_MAX = 256,
 	CONTENT_ATTACHMENTS_MAX = 10,
 	CONTENT_MENTIONS_MAX = 64,
@@ -65,7 +60,7 @@ enum content_field {
 	CONTENT_F_HEAD
 };
 
-/* CONTENT_TEXT = 1 ... */
+/* CONTENT_TEXT and the other kinds are generated from content.tbl. */
 enum content_kind {
 #define X(num, NAME, class, needed, optional) CONTENT_##NAME = num,
 #include "client/e2ee/content.tbl"
@@ -74,7 +69,7 @@ enum content_kind {
 
 enum { CONTENT_VIEW_ONCE = 1 };
 
-enum content_reason { /* of CONTENT_RETRY */
+enum content_reason { /* why a CONTENT_RETRY was sent */
 		      CONTENT_NO_SESSION = 1,
 		      CONTENT_BAD_MAC,
 		      CONTENT_NO_PREKEY,
@@ -82,8 +77,8 @@ enum content_reason { /* of CONTENT_RETRY */
 		      CONTENT_DAMAGED
 };
 
-/* A field that is absent is zero or empty here.  Spans are borrowed: from the composer,
- * or from the decoded bytes. */
+/* Decoded content. Absent fields are zero or empty. The struct does not own its spans; after
+ * decoding they point into the input. */
 struct content {
 	enum content_kind kind;
 	uint64_t conversation;
@@ -91,34 +86,36 @@ struct content {
 	uint64_t sent_ms;
 	struct span text;
 	struct {
-		uint64_t sender; /* 0: none */
+		uint64_t sender; /* 0 if there is no reference */
 		uint8_t mid[CONTENT_MID];
 	} ref;
 	unsigned attachments_n;
 	struct attachment attachments[CONTENT_ATTACHMENTS_MAX];
 	uint32_t timer_s;
-	struct span mentions; /* content_mention() */
-	struct span messages; /* content_message() */
+	struct span mentions; /* read with content_mention() */
+	struct span messages; /* read with content_message() */
 	struct span data;
 	uint32_t reason, flags, forwarded;
 	bool resent;
 	uint8_t resend[CONTENT_MID];
-	uint64_t head_size; /* 0: none */
+	uint64_t head_size; /* 0 if there is no tree head */
 	uint8_t head_root[SHA256_LEN];
 };
 
-/* Appends the encoding.  ERR_INVALID, with a message that a user may see, when the
- * content breaks a rule of its kind or a limit: the buffer is then as before. */
+/* Appends the encoding to `out`. If the content is invalid for its kind or exceeds a limit,
+ * returns ERR_INVALID with a message suitable for users and leaves `out` unchanged. */
 int content_encode(const struct content *c, struct buf *out, struct err *e);
-/* ERR_VERSION for a kind that came after this program: show that a newer one is needed.
- * ERR_FORMAT for everything else that content_encode() does not write. */
+
+/* Decodes content. Returns ERR_VERSION for a kind that requires a newer client, or ERR_FORMAT
+ * for any other input that content_encode() would not produce. */
 int content_decode(struct content *c, const void *p, size_t n, struct err *e);
 
-/* The envelope's destination and message id are those that the sender meant. */
+/* Returns true if the envelope's destination and message ID match the authenticated content. */
 bool content_fits(const struct content *c, uint64_t to, const uint8_t mid[CONTENT_MID]);
-/* The class of protocol.md 9; 0 for what travels as a signal.  Kinds are valid ones. */
+
+/* Returns the record class of a valid kind, or 0 if it is sent as an ephemeral signal. */
 unsigned content_class(enum content_kind kind);
-const char *content_kind_name(enum content_kind kind); /* "TEXT" */
+const char *content_kind_name(enum content_kind kind); /* for example "TEXT" */
 
 static inline size_t content_mentions(const struct content *c)
 {

@@ -1,16 +1,17 @@
+/* Merging and encoding of the account state CRDT. crdt.h describes the types and the format. */
 #include "client/e2ee/crdt.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 
 #include <stdlib.h>
 
-enum { VERSION = 1, DELETED = 1 };
+enum { VERSION = 1, CASCADE = 1 };
 
 static const struct rule {
 	bool known;
-	uint8_t type, key, deleted;
+	uint8_t type, key_len, cascade;
 } rules[CRDT_STATES_MAX] = {
-#define X(num, NAME, type, key, deleted) [num] = { true, CRDT_TYPE_##type, key, deleted },
+#define X(num, NAME, type, key, cascade) [num] = { true, CRDT_TYPE_##type, key, cascade },
 #include "client/e2ee/crdt.tbl"
 };
 
@@ -19,10 +20,10 @@ void crdt_init(struct crdt *d)
 	memset(d, 0, sizeof *d);
 }
 
-static void entry_free(struct crdt_entry *en)
+static void entry_free(struct crdt_entry *entry)
 {
-	prim_wipe((uint8_t *)(en + 1), en->key.n + en->value.n);
-	free(en);
+	prim_wipe((uint8_t *)(entry + 1), entry->key.n + entry->value.n);
+	free(entry);
 }
 
 void crdt_release(struct crdt *d)
@@ -33,7 +34,7 @@ void crdt_release(struct crdt *d)
 	crdt_init(d);
 }
 
-/* ---- the order, which is that of the encoded keys */
+/* ---- lookup; entries are sorted like their CBOR keys ------------------------------------- */
 
 static int compare_bytes(struct span a, struct span b)
 {
@@ -42,7 +43,7 @@ static int compare_bytes(struct span a, struct span b)
 	return a.n ? memcmp(a.p, b.p, a.n) : 0;
 }
 
-static int compare(const struct crdt_entry *a, const struct crdt_entry *b)
+static int compare_entries(const struct crdt_entry *a, const struct crdt_entry *b)
 {
 	int rv = a->state - b->state;
 
@@ -51,15 +52,15 @@ static int compare(const struct crdt_entry *a, const struct crdt_entry *b)
 	return rv ? rv : memcmp(a->tag, b->tag, CRDT_TAG);
 }
 
-/* The first entry that is not below `want`. */
-static size_t lower(const struct crdt *d, const struct crdt_entry *want)
+/* Returns the index of the first entry that is not less than `target`. */
+static size_t lower_bound(const struct crdt *d, const struct crdt_entry *target)
 {
 	size_t from = 0, to = d->n;
 
 	while (from < to) {
 		size_t mid = from + (to - from) / 2;
 
-		if (compare(d->entries[mid], want) < 0)
+		if (compare_entries(d->entries[mid], target) < 0)
 			from = mid + 1;
 		else
 			to = mid;
@@ -67,38 +68,38 @@ static size_t lower(const struct crdt *d, const struct crdt_entry *want)
 	return from;
 }
 
-/* The first entry with that key. */
-static size_t place_of(const struct crdt *d, unsigned state, struct span key)
+/* Returns the index of the first entry with this key, or its insertion point. */
+static size_t find_index(const struct crdt *d, unsigned table, struct span key)
 {
-	struct crdt_entry want = { .state = (uint8_t)state, .key = key };
+	struct crdt_entry target = { .state = (uint8_t)table, .key = key };
 
-	return lower(d, &want);
+	return lower_bound(d, &target);
 }
 
-static bool is_at(const struct crdt *d, size_t i, unsigned state, struct span key)
+static bool entry_has_key(const struct crdt *d, size_t i, unsigned table, struct span key)
 {
-	return i < d->n && d->entries[i]->state == state &&
+	return i < d->n && d->entries[i]->state == table &&
 	       compare_bytes(d->entries[i]->key, key) == 0;
 }
 
-size_t crdt_first(const struct crdt *d, enum crdt_state state)
+size_t crdt_first(const struct crdt *d, enum crdt_state table)
 {
-	return place_of(d, state, span_of(NULL, 0));
+	return find_index(d, table, span_of(NULL, 0));
 }
 
-const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_state state, struct span key)
+const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_state table, struct span key)
 {
-	size_t i = place_of(d, state, key);
+	size_t i = find_index(d, table, key);
 
-	AN(rules[state].type != CRDT_TYPE_SET);
-	return is_at(d, i, state, key) ? d->entries[i] : NULL;
+	AN(rules[table].type != CRDT_TYPE_ORSET);
+	return entry_has_key(d, i, table, key) ? d->entries[i] : NULL;
 }
 
-bool crdt_has(const struct crdt *d, enum crdt_state state, struct span key)
+bool crdt_has(const struct crdt *d, enum crdt_state table, struct span key)
 {
 	size_t i;
 
-	for (i = place_of(d, state, key); is_at(d, i, state, key); i++)
+	for (i = find_index(d, table, key); entry_has_key(d, i, table, key); i++)
 		if (!d->entries[i]->removed)
 			return true;
 	return false;
@@ -110,31 +111,31 @@ uint64_t crdt_clock(const struct crdt *d)
 	size_t i;
 
 	for (i = 0; i < d->n; i++)
-		if (d->entries[i]->type == CRDT_TYPE_LAST && d->entries[i]->number > last)
+		if (d->entries[i]->type == CRDT_TYPE_LWW && d->entries[i]->number > last)
 			last = d->entries[i]->number;
 	return last;
 }
 
-/* ---- joining one entry: the heart of it */
+/* ---- merging ----------------------------------------------------------------------------- */
 
 static struct crdt_entry *entry_copy(const struct crdt_entry *from)
 {
-	struct crdt_entry *en = xmalloc(sizeof *en + from->key.n + from->value.n);
-	uint8_t *p = (uint8_t *)(en + 1);
+	struct crdt_entry *entry = xmalloc(sizeof *entry + from->key.n + from->value.n);
+	uint8_t *p = (uint8_t *)(entry + 1);
 
-	*en = *from;
-	en->key.p = p;
+	*entry = *from;
+	entry->key.p = p;
 	if (from->key.n)
 		memcpy(p, from->key.p, from->key.n);
-	en->value.p = p + from->key.n;
+	entry->value.p = p + from->key.n;
 	if (from->value.n)
 		memcpy(p + from->key.n, from->value.p, from->value.n);
-	return en;
+	return entry;
 }
 
-/* Does `a` win over `b`, which stands at the same place?  A total order, so that all
- * devices agree even about two values of one send, which nobody honest writes. */
-static bool wins(const struct crdt_entry *a, const struct crdt_entry *b)
+/* Returns true if `a` replaces `b`, which has the same key and tag. The order is total, so that
+ * devices converge even if a faulty writer gives two values the same timestamp. */
+static bool supersedes(const struct crdt_entry *a, const struct crdt_entry *b)
 {
 	if (a->removed != b->removed)
 		return a->removed;
@@ -145,11 +146,11 @@ static bool wins(const struct crdt_entry *a, const struct crdt_entry *b)
 	return compare_bytes(a->value, b->value) > 0;
 }
 
-static void drop(struct crdt *d, unsigned state, struct span key)
+static void remove_key(struct crdt *d, unsigned table, struct span key)
 {
-	size_t from = place_of(d, state, key), to = from;
+	size_t from = find_index(d, table, key), to = from;
 
-	while (is_at(d, to, state, key))
+	while (entry_has_key(d, to, table, key))
 		entry_free(d->entries[to++]);
 	if (to == from)
 		return;
@@ -157,37 +158,37 @@ static void drop(struct crdt *d, unsigned state, struct span key)
 	d->n -= to - from;
 }
 
-static bool deletes(unsigned state)
+static bool is_tombstone_table(unsigned table)
 {
-	return state == CRDT_HIDDEN || state == CRDT_ERASED;
+	return table == CRDT_HIDDEN || table == CRDT_ERASED;
 }
 
-static void join(struct crdt *d, const struct crdt_entry *en)
+static void merge_entry(struct crdt *d, const struct crdt_entry *entry)
 {
 	unsigned i;
 	size_t at;
 
-	/* Deleting beats everything, whatever comes first. */
-	if (rules[en->state].deleted &&
-	    (crdt_has(d, CRDT_HIDDEN, en->key) || crdt_has(d, CRDT_ERASED, en->key)))
+	/* Deleting a message removes its dependent entries, in either order of arrival. */
+	if (rules[entry->state].cascade &&
+	    (crdt_has(d, CRDT_HIDDEN, entry->key) || crdt_has(d, CRDT_ERASED, entry->key)))
 		return;
-	for (i = 0; deletes(en->state) && i < CRDT_STATES_MAX; i++)
-		if (rules[i].deleted)
-			drop(d, i, en->key);
+	for (i = 0; is_tombstone_table(entry->state) && i < CRDT_STATES_MAX; i++)
+		if (rules[i].cascade)
+			remove_key(d, i, entry->key);
 
-	/* Only of a state that we do not know can there be two types: one stays. */
-	at = place_of(d, en->state, en->key);
-	if (is_at(d, at, en->state, en->key) && d->entries[at]->type != en->type) {
-		if (d->entries[at]->type > en->type)
+	/* Types can conflict only in an unknown table. The higher type number wins. */
+	at = find_index(d, entry->state, entry->key);
+	if (entry_has_key(d, at, entry->state, entry->key) && d->entries[at]->type != entry->type) {
+		if (d->entries[at]->type > entry->type)
 			return;
-		drop(d, en->state, en->key);
+		remove_key(d, entry->state, entry->key);
 	}
-	at = lower(d, en);
-	if (at < d->n && compare(d->entries[at], en) == 0) {
-		if (wins(en, d->entries[at])) {
+	at = lower_bound(d, entry);
+	if (at < d->n && compare_entries(d->entries[at], entry) == 0) {
+		if (supersedes(entry, d->entries[at])) {
 			struct crdt_entry *old = d->entries[at];
 
-			d->entries[at] = entry_copy(en);
+			d->entries[at] = entry_copy(entry);
 			entry_free(old);
 		}
 		return;
@@ -197,7 +198,7 @@ static void join(struct crdt *d, const struct crdt_entry *en)
 		d->entries = xrealloc(d->entries, d->cap * sizeof *d->entries);
 	}
 	memmove(d->entries + at + 1, d->entries + at, (d->n - at) * sizeof *d->entries);
-	d->entries[at] = entry_copy(en);
+	d->entries[at] = entry_copy(entry);
 	d->n++;
 }
 
@@ -206,66 +207,68 @@ void crdt_merge(struct crdt *d, const struct crdt *other)
 	size_t i;
 
 	for (i = 0; i < other->n; i++)
-		join(d, other->entries[i]);
+		merge_entry(d, other->entries[i]);
 }
 
-/* ---- changes */
+/* ---- deltas ------------------------------------------------------------------------------ */
 
-static struct crdt_entry entry_of(enum crdt_state state, struct span key)
+static struct crdt_entry make_entry(enum crdt_state table, struct span key)
 {
-	const struct rule *r = &rules[state];
-	struct crdt_entry en = { .state = (uint8_t)state, .type = r->type, .key = key };
+	const struct rule *r = &rules[table];
+	struct crdt_entry entry = { .state = (uint8_t)table, .type = r->type, .key = key };
 
-	AN(r->known && key.n <= CRDT_KEY_MAX && (r->key == 0 || r->key == key.n));
-	return en;
+	AN(r->known && key.n <= CRDT_KEY_MAX && (r->key_len == 0 || r->key_len == key.n));
+	return entry;
 }
 
-void crdt_raise(struct crdt *d, enum crdt_state state, struct span key, uint64_t number)
+void crdt_raise(struct crdt *d, enum crdt_state table, struct span key, uint64_t number)
 {
-	struct crdt_entry en = entry_of(state, key);
+	struct crdt_entry entry = make_entry(table, key);
 
-	AN(en.type == CRDT_TYPE_MAX);
-	en.number = number;
-	join(d, &en);
+	AN(entry.type == CRDT_TYPE_MAX);
+	entry.number = number;
+	merge_entry(d, &entry);
 }
 
-void crdt_write(struct crdt *d, enum crdt_state state, struct span key, struct span value)
+void crdt_write(struct crdt *d, enum crdt_state table, struct span key, struct span value)
 {
-	struct crdt_entry en = entry_of(state, key);
+	struct crdt_entry entry = make_entry(table, key);
 
-	AN(en.type == CRDT_TYPE_LAST && value.n <= CRDT_VALUE_MAX);
-	en.value = value;
-	drop(d, state, key); /* the later of two in one change */
-	join(d, &en);
+	AN(entry.type == CRDT_TYPE_LWW && value.n <= CRDT_VALUE_MAX);
+	entry.value = value;
+	remove_key(d, table, key); /* the last write within a delta wins */
+	merge_entry(d, &entry);
 }
 
-void crdt_add(struct crdt *d, enum crdt_state state, struct span key)
+void crdt_add(struct crdt *d, enum crdt_state table, struct span key)
 {
-	struct crdt_entry en = entry_of(state, key);
+	struct crdt_entry entry = make_entry(table, key);
 
-	AN(en.type == CRDT_TYPE_SET || en.type == CRDT_TYPE_GROW);
-	join(d, &en);
+	AN(entry.type == CRDT_TYPE_ORSET || entry.type == CRDT_TYPE_GSET);
+	merge_entry(d, &entry);
 }
 
-void crdt_remove(struct crdt *d, enum crdt_state state, struct span key, const struct crdt *seen)
+void crdt_remove(struct crdt *d, enum crdt_state table, struct span key,
+		 const struct crdt *observed)
 {
-	struct crdt_entry en = entry_of(state, key);
+	struct crdt_entry entry = make_entry(table, key);
 	size_t i;
 
-	AN(en.type == CRDT_TYPE_SET);
-	drop(d, state, key); /* what the same change had added */
-	for (i = place_of(seen, state, key); is_at(seen, i, state, key); i++) {
-		if (seen->entries[i]->removed)
+	AN(entry.type == CRDT_TYPE_ORSET);
+	remove_key(d, table, key); /* cancel an addition in the same delta */
+	for (i = find_index(observed, table, key); entry_has_key(observed, i, table, key); i++) {
+		if (observed->entries[i]->removed)
 			continue;
-		memcpy(en.tag, seen->entries[i]->tag, CRDT_TAG);
-		en.removed = true;
-		join(d, &en);
+		memcpy(entry.tag, observed->entries[i]->tag, CRDT_TAG);
+		entry.removed = true;
+		merge_entry(d, &entry);
 	}
 }
 
-/* ---- writing: three levels of maps, each with its count before it */
+/* Returns the end of the run of entries that share a table, and optionally a key, with entry
+ * `from`. The encoder needs it because each CBOR map starts with its size. */
 
-static size_t run(const struct crdt *d, size_t from, bool same_key)
+static size_t run_end(const struct crdt *d, size_t from, bool same_key)
 {
 	const struct crdt_entry *first = d->entries[from];
 	size_t i = from;
@@ -276,29 +279,29 @@ static size_t run(const struct crdt *d, size_t from, bool same_key)
 	return i;
 }
 
-static void put_value(const struct crdt *d, size_t from, size_t to, struct buf *out)
+static void encode_value(const struct crdt *d, size_t from, size_t to, struct buf *out)
 {
-	const struct crdt_entry *en = d->entries[from];
+	const struct crdt_entry *entry = d->entries[from];
 
-	switch ((enum crdt_type)en->type) {
+	switch ((enum crdt_type)entry->type) {
 	case CRDT_TYPE_MAX:
-		cbor_put_head(out, CBOR_UINT, en->number);
+		cbor_put_head(out, CBOR_UINT, entry->number);
 		break;
-	case CRDT_TYPE_LAST:
+	case CRDT_TYPE_LWW:
 		cbor_put_head(out, CBOR_ARRAY, 3);
-		cbor_put_head(out, CBOR_UINT, en->number);
-		cbor_put_head(out, CBOR_UINT, en->device);
-		cbor_put_bytes(out, CBOR_BYTES, en->value.p, en->value.n);
+		cbor_put_head(out, CBOR_UINT, entry->number);
+		cbor_put_head(out, CBOR_UINT, entry->device);
+		cbor_put_bytes(out, CBOR_BYTES, entry->value.p, entry->value.n);
 		break;
-	case CRDT_TYPE_SET:
+	case CRDT_TYPE_ORSET:
 		cbor_put_head(out, CBOR_MAP, to - from);
 		for (; from < to; from++) {
-			en = d->entries[from];
-			cbor_put_bytes(out, CBOR_BYTES, en->tag, CRDT_TAG);
-			cbor_put_head(out, CBOR_SIMPLE, en->removed ? CBOR_FALSE : CBOR_TRUE);
+			entry = d->entries[from];
+			cbor_put_bytes(out, CBOR_BYTES, entry->tag, CRDT_TAG);
+			cbor_put_head(out, CBOR_SIMPLE, entry->removed ? CBOR_FALSE : CBOR_TRUE);
 		}
 		break;
-	case CRDT_TYPE_GROW:
+	case CRDT_TYPE_GSET:
 		cbor_put_head(out, CBOR_SIMPLE, CBOR_TRUE);
 		break;
 	}
@@ -308,65 +311,65 @@ void crdt_put(const struct crdt *d, struct buf *out)
 {
 	size_t i, k, end, next, count = 1;
 
-	for (i = 0; i < d->n; i = run(d, i, false))
+	for (i = 0; i < d->n; i = run_end(d, i, false))
 		count++;
 	cbor_put_head(out, CBOR_MAP, count);
 	fields_put_uint(out, 0, VERSION);
 	for (i = 0; i < d->n; i = end) {
-		end = run(d, i, false);
-		for (count = 0, k = i; k < end; k = run(d, k, true))
+		end = run_end(d, i, false);
+		for (count = 0, k = i; k < end; k = run_end(d, k, true))
 			count++;
 		cbor_put_head(out, CBOR_UINT, d->entries[i]->state);
 		cbor_put_head(out, CBOR_MAP, count);
 		for (k = i; k < end; k = next) {
-			next = run(d, k, true);
+			next = run_end(d, k, true);
 			cbor_put_bytes(out, CBOR_BYTES, d->entries[k]->key.p, d->entries[k]->key.n);
-			put_value(d, k, next, out);
+			encode_value(d, k, next, out);
 		}
 	}
 }
 
-/* ---- reading: a whole document, or a change that gets its place now */
+/* ---- decoding of documents and deltas ---------------------------------------------------- */
 
 struct reader {
 	struct crdt *d;
 	struct cursor c;
-	bool change;
+	bool is_delta;
 	uint64_t lamport;
 	uint32_t device;
 	const uint8_t *mid;
-	size_t count; /* entries; fewer stay when the document was not a merged one */
+	size_t count; /* entries read; exceeds d->n if the input is not canonical */
 };
 
-static void take(struct reader *r, const struct crdt_entry *en)
+static void accept_entry(struct reader *r, const struct crdt_entry *entry)
 {
 	if (r->c.bad)
 		return;
 	r->count++;
-	join(r->d, en);
+	merge_entry(r->d, entry);
 }
 
-static void get_last(struct reader *r, struct crdt_entry *en)
+static void decode_register(struct reader *r, struct crdt_entry *entry)
 {
 	struct fields f = { &r->c, 0 };
 
 	if (cbor_want(&r->c, CBOR_ARRAY) != 3)
 		r->c.bad = true;
-	en->number = fields_uint(&f, UINT64_MAX);
-	en->device = (uint32_t)fields_uint(&f, UINT32_MAX);
-	en->value = fields_bytes(&f, CRDT_VALUE_MAX);
-	if (r->change ? en->number || en->device : !en->number)
+	entry->number = fields_uint(&f, UINT64_MAX);
+	entry->device = (uint32_t)fields_uint(&f, UINT32_MAX);
+	entry->value = fields_bytes(&f, CRDT_VALUE_MAX);
+	if (r->is_delta ? entry->number || entry->device : !entry->number)
 		r->c.bad = true;
-	if (r->change) {
-		en->number = r->lamport;
-		en->device = r->device;
+	if (r->is_delta) {
+		entry->number = r->lamport;
+		entry->device = r->device;
 	}
-	take(r, en);
+	accept_entry(r, entry);
 }
 
-static void get_tags(struct reader *r, struct crdt_entry *en)
+static void decode_tags(struct reader *r, struct crdt_entry *entry)
 {
-	uint64_t n = cbor_want(&r->c, CBOR_MAP), is;
+	uint64_t n = cbor_want(&r->c, CBOR_MAP), simple;
 	struct fields f = { &r->c, 0 };
 	uint8_t last[CRDT_TAG];
 	bool first = true, zero;
@@ -374,55 +377,55 @@ static void get_tags(struct reader *r, struct crdt_entry *en)
 	if (n == 0)
 		r->c.bad = true;
 	for (; n && !r->c.bad; n--, first = false) {
-		fields_exact(&f, en->tag, CRDT_TAG);
-		if (!first && memcmp(en->tag, last, CRDT_TAG) <= 0)
+		fields_exact(&f, entry->tag, CRDT_TAG);
+		if (!first && memcmp(entry->tag, last, CRDT_TAG) <= 0)
 			r->c.bad = true;
-		memcpy(last, en->tag, CRDT_TAG);
-		if (cbor_head(&r->c, &is) != CBOR_SIMPLE || is == CBOR_NULL)
+		memcpy(last, entry->tag, CRDT_TAG);
+		if (cbor_head(&r->c, &simple) != CBOR_SIMPLE || simple == CBOR_NULL)
 			r->c.bad = true;
-		en->removed = is == CBOR_FALSE;
-		zero = prim_is_zero(en->tag, CRDT_TAG);
-		/* In a change, what is added has no tag yet, and what is removed has. */
-		if (zero != (r->change && !en->removed))
+		entry->removed = simple == CBOR_FALSE;
+		zero = prim_is_zero(entry->tag, CRDT_TAG);
+		/* A tag is zero if and only if it is an addition in a delta. */
+		if (zero != (r->is_delta && !entry->removed))
 			r->c.bad = true;
-		if (zero && r->change)
-			memcpy(en->tag, r->mid, CRDT_TAG);
-		take(r, en);
+		if (zero && r->is_delta)
+			memcpy(entry->tag, r->mid, CRDT_TAG);
+		accept_entry(r, entry);
 	}
 }
 
-static void get_value(struct reader *r, struct crdt_entry *en)
+static void decode_value(struct reader *r, struct crdt_entry *entry)
 {
 	unsigned major = cursor_left(&r->c) ? *r->c.p >> 5 : 0;
 	uint64_t v;
 
-	en->type = major == CBOR_UINT  ? CRDT_TYPE_MAX :
-		   major == CBOR_ARRAY ? CRDT_TYPE_LAST :
-		   major == CBOR_MAP   ? CRDT_TYPE_SET :
-					 CRDT_TYPE_GROW;
-	if (rules[en->state].known && rules[en->state].type != en->type)
+	entry->type = major == CBOR_UINT  ? CRDT_TYPE_MAX :
+		      major == CBOR_ARRAY ? CRDT_TYPE_LWW :
+		      major == CBOR_MAP	  ? CRDT_TYPE_ORSET :
+					    CRDT_TYPE_GSET;
+	if (rules[entry->state].known && rules[entry->state].type != entry->type)
 		r->c.bad = true;
 	if (r->c.bad)
 		return;
-	switch ((enum crdt_type)en->type) {
+	switch ((enum crdt_type)entry->type) {
 	case CRDT_TYPE_MAX:
-		en->number = cbor_want(&r->c, CBOR_UINT);
+		entry->number = cbor_want(&r->c, CBOR_UINT);
 		break;
-	case CRDT_TYPE_LAST:
-		get_last(r, en);
+	case CRDT_TYPE_LWW:
+		decode_register(r, entry);
 		return;
-	case CRDT_TYPE_SET:
-		get_tags(r, en);
+	case CRDT_TYPE_ORSET:
+		decode_tags(r, entry);
 		return;
-	case CRDT_TYPE_GROW:
+	case CRDT_TYPE_GSET:
 		if (cbor_head(&r->c, &v) != CBOR_SIMPLE || v != CBOR_TRUE)
 			r->c.bad = true;
 		break;
 	}
-	take(r, en);
+	accept_entry(r, entry);
 }
 
-static void get_state(struct reader *r, unsigned state)
+static void decode_table(struct reader *r, unsigned table)
 {
 	uint64_t n = cbor_want(&r->c, CBOR_MAP);
 	struct fields f = { &r->c, 0 };
@@ -432,40 +435,42 @@ static void get_state(struct reader *r, unsigned state)
 	if (n == 0)
 		r->c.bad = true;
 	for (; n && !r->c.bad; n--, first = false) {
-		struct crdt_entry en = { .state = (uint8_t)state };
+		struct crdt_entry entry = { .state = (uint8_t)table };
 
-		en.key = fields_bytes(&f, CRDT_KEY_MAX);
-		if (!first && compare_bytes(en.key, last) <= 0)
+		entry.key = fields_bytes(&f, CRDT_KEY_MAX);
+		if (!first && compare_bytes(entry.key, last) <= 0)
 			r->c.bad = true;
-		if (rules[state].key && rules[state].key != en.key.n)
+		if (rules[table].key_len && rules[table].key_len != entry.key.n)
 			r->c.bad = true;
-		last = en.key;
-		get_value(r, &en);
+		last = entry.key;
+		decode_value(r, &entry);
 	}
 }
 
-static int read_all(struct reader *r, const void *p, size_t n, struct err *e)
+static int decode_document(struct reader *r, const void *p, size_t n, struct err *e)
 {
 	struct fields f;
 	uint64_t version;
-	unsigned state;
+	unsigned table;
 
 	if (n > CRDT_MAX)
-		return err_set(e, ERR_FORMAT, "device state of %zu bytes", n);
+		return err_set(e, ERR_FORMAT,
+			       "cannot decode account state: %zu bytes exceed the size limit", n);
 	r->c = cursor_of(p, n);
 	f = fields_of(&r->c);
 	fields_need(&f, 0);
 	version = fields_uint(&f, UINT64_MAX);
 	if (!r->c.bad && version != VERSION)
-		return err_set(e, ERR_VERSION, "device state of version %llu",
+		return err_set(e, ERR_VERSION,
+			       "cannot decode account state: unsupported version %llu",
 			       (unsigned long long)version);
-	for (state = 1; state < CRDT_STATES_MAX; state++)
-		if (fields_take(&f, state))
-			get_state(r, state);
+	for (table = 1; table < CRDT_STATES_MAX; table++)
+		if (fields_take(&f, table))
+			decode_table(r, table);
 	fields_end(&f);
 	return cursor_done(&r->c) && r->count == r->d->n ?
 		       0 :
-		       err_set(e, ERR_FORMAT, "device state that is damaged");
+		       err_set(e, ERR_FORMAT, "cannot decode account state: the data is corrupt");
 }
 
 int crdt_get(struct crdt *d, const void *p, size_t n, struct err *e)
@@ -474,25 +479,25 @@ int crdt_get(struct crdt *d, const void *p, size_t n, struct err *e)
 	int rv;
 
 	AZ(d->n);
-	rv = read_all(&r, p, n, e);
+	rv = decode_document(&r, p, n, e);
 	if (rv)
 		crdt_release(d);
 	return rv;
 }
 
-int crdt_apply(struct crdt *d, const void *change, size_t n, uint64_t lamport, uint32_t device,
+int crdt_apply(struct crdt *d, const void *delta, size_t n, uint64_t lamport, uint32_t device,
 	       const uint8_t mid[CRDT_TAG], struct err *e)
 {
-	struct crdt one;
+	struct crdt decoded;
 	struct reader r = {
-		.d = &one, .change = true, .lamport = lamport, .device = device, .mid = mid
+		.d = &decoded, .is_delta = true, .lamport = lamport, .device = device, .mid = mid
 	};
 	int rv;
 
-	crdt_init(&one);
-	rv = read_all(&r, change, n, e);
+	crdt_init(&decoded);
+	rv = decode_document(&r, delta, n, e);
 	if (rv == 0)
-		crdt_merge(d, &one);
-	crdt_release(&one);
+		crdt_merge(d, &decoded);
+	crdt_release(&decoded);
 	return rv;
 }

@@ -1,27 +1,29 @@
-/* What all devices of an account share beside messages: read markers, drafts, labels.
- * Each device writes alone, and all come to the same document, whatever order and however
- * often the pieces arrive: merging is a maximum, entry by entry.
+/* The state-based CRDT through which an account's devices share read markers, drafts, labels
+ * and similar state. Devices write independently, and converge regardless of the order or
+ * duplication of updates.
  *
- *	type  value                             the greater one wins
- *	MAX   number                            number
- *	LAST  lamport, device, bytes            lamport, then device: who wrote last
- *	SET   tags that added it, tags removed  an element is in it while one of its tags
- *	                                        is not removed (observed-remove set)
- *	GROW  there                             never taken back
+ * A document consists of the tables listed in crdt.tbl. Each table maps keys to one type:
  *
- * A change is a document too: drawn up by the functions under "changes", sent as a
- * CONTENT_STATE, and merged by every device, the writer too, with what the shard gave
- * that send (crdt_apply).  So a tag is the mid of its send, and a removal names the tags
- * that its writer saw: an element that was added elsewhere at the same time stays.
+ *   MAX    integer; the greater value wins
+ *   LWW    last-writer-wins register, ordered by Lamport timestamp, then device
+ *   ORSET  observed-remove set; an element is present while any of its tags is not removed
+ *   GSET   grow-only set
  *
- * Deterministic CBOR, hence equal documents are equal bytes:
+ * An update is a delta, which is itself a document. It is sent as a CONTENT_STATE message, and
+ * every device, including the writer, merges it with crdt_apply(). The message supplies the
+ * Lamport timestamp, the device and the tag (its message ID), which are zero in the delta.
  *
- *	{0 version u 1, state u: {key b: value}}
- *	value  MAX u | LAST [lamport u, device u, bytes b] | SET {tag b16: true, or false
- *	       when removed} | GROW true
+ * The encoding is deterministic CBOR (notation in fields.h), so equal documents have equal
+ * bytes:
  *
- * In a change lamport, device and the tag of what is added are zeros.  The type shows in
- * the value, so a state that came after this program is merged and kept as well. */
+ *   document  {0 version u = 1, table u: {key b: value}}
+ *   MAX       u
+ *   LWW       [lamport u, device u, value b]
+ *   ORSET     {tag b16: true, or false if removed}
+ *   GSET      true
+ *
+ * The type is evident from the value, so tables added by newer clients are merged and
+ * preserved. */
 #ifndef QUIPU_CLIENT_E2EE_CRDT_H
 #define QUIPU_CLIENT_E2EE_CRDT_H
 
@@ -33,29 +35,29 @@
 enum {
 	CRDT_TAG = 16,
 	CRDT_KEY_MAX = 128,
-	CRDT_VALUE_MAX = 32768, /* a draft */
+	CRDT_VALUE_MAX = 32768, /* bytes; enough for a draft */
 	CRDT_STATES_MAX = 24,
-	CRDT_MAX = BLOB_MAX /* of a document, encoded: the server keeps it sealed */
+	CRDT_MAX = BLOB_MAX /* size limit of an encoded document */
 };
 
-enum crdt_type { CRDT_TYPE_MAX, CRDT_TYPE_LAST, CRDT_TYPE_SET, CRDT_TYPE_GROW };
-enum crdt_state { /* CRDT_READ = 1 ... */
+enum crdt_type { CRDT_TYPE_MAX, CRDT_TYPE_LWW, CRDT_TYPE_ORSET, CRDT_TYPE_GSET };
+enum crdt_state { /* CRDT_READ and the others come from crdt.tbl */
 #define X(num, NAME, type, key, deleted) CRDT_##NAME = num,
 #include "client/e2ee/crdt.tbl"
 		  CRDT_STATES
 };
 
-/* One entry; of a set, one tag of an element.  Spans are the document's. */
+/* One value, or one tag of an ORSET element. The document owns the spans. */
 struct crdt_entry {
 	uint8_t state, type;
-	bool removed;	       /* SET */
-	uint32_t device;       /* LAST */
-	uint64_t number;       /* MAX: the value; LAST: lamport */
-	uint8_t tag[CRDT_TAG]; /* SET */
+	bool removed;	       /* ORSET */
+	uint32_t device;       /* LWW */
+	uint64_t number;       /* MAX: the value; LWW: the Lamport timestamp */
+	uint8_t tag[CRDT_TAG]; /* ORSET */
 	struct span key, value;
 };
 
-/* Sorted by state, length of the key, key, tag. */
+/* A document. Entries are sorted by table, key length, key and tag. */
 struct crdt {
 	struct crdt_entry **entries;
 	size_t n, cap;
@@ -81,36 +83,42 @@ static inline struct span crdt_message(uint8_t key[24], uint64_t sender,
 
 /* ---- reading */
 
-/* The value of MAX, LAST and GROW; NULL when there is none. */
-const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_state state, struct span key);
-/* Is this in the set, SET or GROW? */
-bool crdt_has(const struct crdt *d, enum crdt_state state, struct span key);
-/* The first entry of a state, or where it would stand: for walking over
- * d->entries[i] while i < d->n and the state is still that one.  Skip removed tags. */
-size_t crdt_first(const struct crdt *d, enum crdt_state state);
-/* The greatest Lamport number that something was written with; 0: none. */
+/* Returns the entry for `key`, or NULL. The table must not be an ORSET. */
+const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_state table, struct span key);
+
+/* Returns true if `key` is an element of an ORSET or GSET table. */
+bool crdt_has(const struct crdt *d, enum crdt_state table, struct span key);
+
+/* Returns the index at which a table's entries start in d->entries. To iterate, continue while
+ * the index is below d->n and the table matches, and skip removed entries. */
+size_t crdt_first(const struct crdt *d, enum crdt_state table);
+
+/* Returns the greatest Lamport timestamp in the document, or 0. */
 uint64_t crdt_clock(const struct crdt *d);
 
-/* ---- changes: `d` is a document that starts empty and will be sent */
+/* ---- building a delta in `d`, which starts empty ----------------------------------------- */
 
-void crdt_raise(struct crdt *d, enum crdt_state state, struct span key, uint64_t number);
-void crdt_write(struct crdt *d, enum crdt_state state, struct span key, struct span value);
-void crdt_add(struct crdt *d, enum crdt_state state, struct span key); /* SET, GROW */
-/* Take an element out of a SET: as `seen`, the account's document, has it now. */
-void crdt_remove(struct crdt *d, enum crdt_state state, struct span key, const struct crdt *seen);
+void crdt_raise(struct crdt *d, enum crdt_state table, struct span key, uint64_t number);
+void crdt_write(struct crdt *d, enum crdt_state table, struct span key, struct span value);
+void crdt_add(struct crdt *d, enum crdt_state table, struct span key); /* ORSET or GSET */
+/* Removes an ORSET element by marking the tags that it has in `observed`, the current document. */
+void crdt_remove(struct crdt *d, enum crdt_state table, struct span key,
+		 const struct crdt *observed);
 
 /* ---- merging */
 
 void crdt_merge(struct crdt *d, const struct crdt *other);
-/* Merge a change that was sent as this message; the document is as before when it is
- * ERR_FORMAT or ERR_VERSION. */
-int crdt_apply(struct crdt *d, const void *change, size_t n, uint64_t lamport, uint32_t device,
+
+/* Merges an encoded delta, using the timestamp, device and ID of the message that carried it.
+ * On ERR_FORMAT or ERR_VERSION the document is unchanged. */
+int crdt_apply(struct crdt *d, const void *delta, size_t n, uint64_t lamport, uint32_t device,
 	       const uint8_t mid[CRDT_TAG], struct err *e);
 
-/* ---- bytes */
+/* ---- encoding ---------------------------------------------------------------------------- */
 
 void crdt_put(const struct crdt *d, struct buf *out);
-/* A whole document, into an empty one. */
+
+/* Decodes a document into `d`, which must be empty. Returns 0, ERR_FORMAT or ERR_VERSION. */
 int crdt_get(struct crdt *d, const void *p, size_t n, struct err *e);
 
 #endif

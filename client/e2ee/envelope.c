@@ -1,20 +1,22 @@
+/* Combines one encrypted payload with a copy of its key for each device, as in OMEMO 2. */
 #include "client/e2ee/envelope.h"
 #include "base/assert.h"
 #include "client/e2ee/payload.h"
 
-/* What an empty message carries in place of key and tag (XEP-0384, 5.5.3). */
-enum { EMPTY_KEY = PRIM_KEY };
+/* An empty message carries 32 zero bytes instead of a key and tag (XEP-0384, 5.5.3). */
+enum { EMPTY_KEY_LEN = PRIM_KEY };
 
-/* All that can fail comes before anything is sealed; a ratchet that turned and did not
- * send is as good as before. */
-static int make_ready(const struct identity *self, struct letter_to *to, unsigned n,
-		      uint64_t now_ms, struct rand *rand, unsigned *at)
+/* Performs every step that can fail, before any message key is consumed. A DH ratchet step is
+ * harmless if no message follows it. */
+static int prepare_sessions(const struct identity *self, struct letter_to *to, unsigned n,
+			    uint64_t now_ms, struct rand *rand, unsigned *index)
 {
-	for (*at = 0; *at < n; ++*at)
-		if (sessions_need(to[*at].sessions, self, to[*at].peer, now_ms) == SESSIONS_NONE)
+	for (*index = 0; *index < n; ++*index)
+		if (sessions_need(to[*index].sessions, self, to[*index].peer, now_ms) ==
+		    SESSIONS_NONE)
 			return ERR_NO_SESSION;
-	for (*at = 0; *at < n; ++*at)
-		if (ratchet_turn(&to[*at].sessions->list[0]->ratchet, rand))
+	for (*index = 0; *index < n; ++*index)
+		if (ratchet_turn(&to[*index].sessions->list[0]->ratchet, rand))
 			return ERR_DAMAGED;
 	return 0;
 }
@@ -24,7 +26,7 @@ int letter_seal(const struct identity *self, struct letter_to *to, unsigned n, c
 		struct err *e)
 {
 	uint8_t key[PAYLOAD_KEY] = { 0 };
-	size_t before = body->len;
+	size_t start_len = body->len;
 	unsigned i;
 	int rv;
 
@@ -32,59 +34,60 @@ int letter_seal(const struct identity *self, struct letter_to *to, unsigned n, c
 		buf_init(&to[i].key);
 	if (content)
 		payload_seal(content, len, rand, body, key);
-	rv = make_ready(self, to, n, now_ms, rand, failed);
+	rv = prepare_sessions(self, to, n, now_ms, rand, failed);
 	for (i = 0; rv == 0 && i < n; i++)
 		to[i].kind = session_seal(to[i].sessions->list[0], key,
-					  content ? PAYLOAD_KEY : EMPTY_KEY, &to[i].key);
+					  content ? PAYLOAD_KEY : EMPTY_KEY_LEN, &to[i].key);
 	prim_wipe(key, sizeof key);
 	if (rv == 0)
 		return 0;
-	body->len = before;
-	return err_set(e, rv, "letter to device %u of account %016llx: %s",
+	body->len = start_len;
+	return err_set(e, rv, "cannot encrypt for device %u of account %016llx: %s",
 		       to[*failed].peer->device, (unsigned long long)to[*failed].peer->account,
 		       err_text(rv));
 }
 
-static int open_payload(const uint8_t *key, size_t key_len, const void *body, size_t body_len,
-			struct letter_opened *opened, struct err *e)
+static int decrypt_payload(const uint8_t *key, size_t key_len, const void *body, size_t body_len,
+			   struct letter_opened *result, struct err *e)
 {
 	int rv;
 
-	if (key_len == EMPTY_KEY && body_len == 0) {
-		opened->empty = true;
+	if (key_len == EMPTY_KEY_LEN && body_len == 0) {
+		result->empty = true;
 		return 0;
 	}
 	if (key_len != PAYLOAD_KEY)
-		return err_set(e, ERR_FORMAT, "a message without a key for its body");
-	rv = payload_open(body, body_len, key, &opened->content);
+		return err_set(e, ERR_FORMAT,
+			       "cannot decrypt message body: the payload key has the wrong length");
+	rv = payload_open(body, body_len, key, &result->content);
 	if (rv)
-		err_set(e, rv, "body: %s", err_text(rv));
+		err_set(e, rv, "cannot decrypt message body: %s", err_text(rv));
 	return rv;
 }
 
 int letter_open(const struct identity *self, struct keyring *keyring, const struct peer *from,
 		struct sessions *sessions, enum session_kind kind, const void *key, size_t key_len,
-		const void *body, size_t body_len, uint64_t now_ms, struct letter_opened *opened,
+		const void *body, size_t body_len, uint64_t now_ms, struct letter_opened *result,
 		struct err *e)
 {
-	uint8_t text[RATCHET_TEXT_MAX + PRIM_AES_BLOCK];
+	uint8_t payload_key[RATCHET_TEXT_MAX + PRIM_AES_BLOCK];
 	struct sessions_step step;
 	size_t len;
 	int rv;
 
-	memset(opened, 0, sizeof *opened);
-	rv = sessions_try(sessions, self, keyring, from, kind, key, key_len, now_ms, text, &len,
-			  &step, e);
+	memset(result, 0, sizeof *result);
+	rv = sessions_try(sessions, self, keyring, from, kind, key, key_len, now_ms, payload_key,
+			  &len, &step, e);
 	if (rv)
 		return rv;
-	rv = open_payload(text, len, body, body_len, opened, e);
-	prim_wipe(text, sizeof text);
+	rv = decrypt_payload(payload_key, len, body, body_len, result, e);
+	prim_wipe(payload_key, sizeof payload_key);
 	if (rv) {
-		prim_wipe_buf(&opened->content);
+		prim_wipe_buf(&result->content);
 		sessions_drop(&step);
 		return rv;
 	}
-	opened->heartbeat = step.heartbeat;
-	opened->keyring_changed = sessions_take(sessions, keyring, &step);
+	result->heartbeat = step.heartbeat;
+	result->keyring_changed = sessions_take(sessions, keyring, &step);
 	return 0;
 }

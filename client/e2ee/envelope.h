@@ -1,59 +1,53 @@
-/* One content, closed for many devices and opened by one: the front door of end-to-end
- * encryption between devices.  docs/internals/encryption.md tells the whole story.
+/* Encrypts one message for many devices, and decrypts it on one. This is the entry point of
+ * pairwise end-to-end encryption; see docs/internals/encryption.md.
  *
- * Pure: keys, state, time and dice come in; bytes and new state go out.  Nothing here
- * has a disk or a socket, so the order is the caller's, and it matters:
+ * The functions perform no I/O, so the caller must persist state in this order:
  *
- *   sending    load the rows of all devices -> letter_seal() -> encode them anew ->
- *              commit rows, body and keys in one transaction -> then the frame leaves.
- *              Sent again: those bytes, never a second letter_seal().
- *   receiving  load the row of the sender's device and the keyring -> letter_open() ->
- *              commit content and changed rows in one transaction -> then `recv`.
+ * - To send, load the session set of every recipient device, call envelope_encrypt(), and
+ *   commit the sessions, body and keys in one transaction before transmitting. A retransmission
+ *   must reuse those bytes.
+ * - To receive, load the keyring and the session set of the sending device, call
+ *   envelope_decrypt(), and commit the content and the changed state in one transaction before
+ *   acknowledging.
  *
- *   who              what                           row
- *   identity.h       this device's keys             one, hardly ever changes
- *   keyring.h        what it has published          one
- *   session_set.h       sessions with another device   one per device
- *
- * Whoever loses a commit throws the objects away and loads the rows again.  The same
- * struct is not for two threads. */
+ * If a commit fails, discard the objects in memory and reload them. They are not thread-safe. */
 #ifndef QUIPU_CLIENT_E2EE_ENVELOPE_H
 #define QUIPU_CLIENT_E2EE_ENVELOPE_H
 
 #include "client/e2ee/session_set.h"
 
-/* One device that shall be able to open it: of the recipient, or an own other one. */
+/* A device of the recipient, or another device of the sender's account. */
 struct letter_to {
 	const struct peer *peer;
-	struct sessions *sessions; /* changes; none twice */
-	enum session_kind kind;	   /* out: `kind` and `bytes` of its key (protocol.md) */
-	struct buf key;		   /* out: initialised by letter_seal(), the caller releases */
+	struct sessions *sessions; /* modified; must be distinct for each recipient */
+	enum session_kind kind;	   /* output: the type of `key` */
+	struct buf key;		   /* output: the encrypted payload key; the caller releases it */
 };
 
-/* Close `content` for all n devices; with NULL an empty message: keys without a body,
- * which answer a heartbeat or a handshake.  Appends to `body`.  When it fails, nothing
- * is to be committed or sent, and *failed tells which device it was:
- *   ERR_NO_SESSION  sessions_need() says SESSIONS_NONE: take a bundle, sessions_begin()
- *   ERR_DAMAGED     its row holds no fit key
- * Draws 32 bytes for the payload, then 32 for each device whose ratchet turns. */
+/* Encrypts `content` for n devices and appends the ciphertext to `body`. NULL content produces
+ * an OMEMO empty message, which has keys but no body. Consumes 32 random bytes for the payload,
+ * then 32 for each DH ratchet step.
+ *
+ * On failure nothing may be committed or sent, and *failed is the index of the device:
+ *   ERR_NO_SESSION  fetch a prekey bundle and call session_set_initiate() first
+ *   ERR_DAMAGED     the stored session contains an invalid key */
 int letter_seal(const struct identity *self, struct letter_to *to, unsigned n, const void *content,
 		size_t len, uint64_t now_ms, struct rand *rand, struct buf *body, unsigned *failed,
 		struct err *e);
 
 struct letter_opened {
-	struct buf content;   /* the caller wipes it (prim_wipe_buf) */
-	bool empty;	      /* an empty message: no content */
-	bool keyring_changed; /* a new session: the keyring has changed too */
-	bool heartbeat;	      /* answer with an empty message, so that the ratchet turns */
+	struct buf content;   /* the caller must wipe it with prim_wipe_buf() */
+	bool empty;	      /* the message has no content */
+	bool keyring_changed; /* a new session used prekeys; store the keyring too */
+	bool heartbeat;	      /* reply with an empty message to advance the DH ratchet */
 };
 
-/* Open what came from `from`, a device of its account's checked list.  When it fails,
- * nothing has changed; the errors are those of sessions_try(), and ERR_CHECKSUM also
- * when the body is not the one that the key belongs to.  docs/internals/encryption.md says what each
- * asks for. */
+/* Decrypts an envelope from `from`, which must come from a verified device list. On failure no
+ * state changes. Returns the errors of session_set_try_decrypt(), and also ERR_CHECKSUM if the
+ * body does not match the key. */
 int letter_open(const struct identity *self, struct keyring *keyring, const struct peer *from,
 		struct sessions *sessions, enum session_kind kind, const void *key, size_t key_len,
-		const void *body, size_t body_len, uint64_t now_ms, struct letter_opened *opened,
+		const void *body, size_t body_len, uint64_t now_ms, struct letter_opened *result,
 		struct err *e);
 
 #endif

@@ -1,13 +1,16 @@
-/* What the contents of this folder are written in: CBOR maps (base/codec/cbor.h) whose keys
- * are numbers below 24 that a table in the owner's header explains.  Written in
- * ascending order, read in one pass without a loop:
+/* Helpers for CBOR maps (base/codec/cbor.h) whose keys are integers below 24. Keys are written
+ * in ascending order, so a decoder reads them in a single pass:
  *
- *	struct fields f = fields_of(&c);
- *	if (fields_take(&f, 1)) a = cbor_want(f.c, CBOR_UINT);
- *	if (fields_take(&f, 2)) b = fields_bytes(&f, MAX);
- *	fields_end(&f);
+ *   struct fields f = fields_begin(&c);
+ *   if (fields_take(&f, 1)) a = fields_uint(&f, UINT32_MAX);
+ *   if (fields_take(&f, 2)) b = fields_bytes(&f, MAX);
+ *   fields_end(&f);
  *
- * A key that is unknown, doubled or out of order is still there at the end, and bad. */
+ * An unknown, duplicate or misordered key remains unread, which fields_end() treats as an
+ * error. All errors set the cursor's `bad` flag.
+ *
+ * Headers in this directory describe a map as {key name type, ...}. The types are u (unsigned
+ * integer), s (text), b (bytes) and bN (exactly N bytes). */
 #ifndef QUIPU_CLIENT_E2EE_FIELDS_H
 #define QUIPU_CLIENT_E2EE_FIELDS_H
 
@@ -15,7 +18,7 @@
 
 #include <string.h>
 
-/* Borrowed bytes or text; p is NULL when there are none. */
+/* A borrowed byte range. p may be NULL if n is 0. */
 struct span {
 	const uint8_t *p;
 	size_t n;
@@ -32,7 +35,7 @@ static inline struct span span_text(const char *s)
 
 struct fields {
 	struct cursor *c;
-	uint64_t left; /* members not yet read */
+	uint64_t left; /* fields not yet read */
 };
 
 static inline struct fields fields_of(struct cursor *c)
@@ -41,7 +44,7 @@ static inline struct fields fields_of(struct cursor *c)
 
 	return f;
 }
-/* Is this the next key?  Then it is read, and its value comes next. */
+/* Consumes the next key and returns true if it equals `key`. The caller then reads the value. */
 static inline bool fields_take(struct fields *f, unsigned key)
 {
 	if (f->c->bad || f->left == 0 || cursor_left(f->c) == 0 || *f->c->p != key)
@@ -50,7 +53,7 @@ static inline bool fields_take(struct fields *f, unsigned key)
 	f->left--;
 	return true;
 }
-/* The same for one that must be there. */
+/* Like fields_take(), but a missing key is an error. */
 static inline void fields_need(struct fields *f, unsigned key)
 {
 	if (!fields_take(f, key))
@@ -61,13 +64,14 @@ static inline void fields_end(struct fields *f)
 	if (f->left)
 		f->c->bad = true;
 }
-/* A value: bytes of exactly n, of 0 to max; UTF-8 of 0 to max; a number <= max. */
+/* These functions read a value: exactly n bytes, up to `max` bytes, up to `max` bytes of UTF-8,
+ * or an integer up to `max`. */
 static inline void fields_exact(struct fields *f, void *out, size_t n)
 {
-	size_t got;
-	const uint8_t *p = cbor_string(f->c, CBOR_BYTES, n, &got);
+	size_t len;
+	const uint8_t *p = cbor_string(f->c, CBOR_BYTES, n, &len);
 
-	if (p && got == n)
+	if (p && len == n)
 		memcpy(out, p, n);
 	else
 		f->c->bad = true;
@@ -95,7 +99,7 @@ static inline uint64_t fields_uint(struct fields *f, uint64_t max)
 	return f->c->bad ? 0 : v;
 }
 
-/* Writers: a key below 24 and its value. */
+/* These functions append a key and its value. */
 static inline void fields_put_uint(struct buf *b, unsigned key, uint64_t v)
 {
 	cbor_put_head(b, CBOR_UINT, key);

@@ -1,28 +1,29 @@
+/* X3DH key agreement, optionally combined with ML-KEM-768. See handshake.h. */
 #include "client/e2ee/handshake.h"
 
-/* What goes into the KDF, in order. */
-struct input {
-	uint8_t bytes[6 * PRIM_KEY]; /* FF * 32, four DH results, a KEM secret */
+/* The concatenated input key material of the KDF. */
+struct kdf_input {
+	uint8_t bytes[6 * PRIM_KEY]; /* 0xFF prefix, four DH outputs, KEM secret */
 	size_t len;
 	int failed;
 };
 
-static void input_begin(struct input *in)
+static void kdf_input_init(struct kdf_input *in)
 {
 	memset(in, 0, sizeof *in);
 	memset(in->bytes, 0xff, PRIM_KEY);
 	in->len = PRIM_KEY;
 }
 
-static void input_dh(struct input *in, const uint8_t *sk, const uint8_t *pk)
+static void kdf_input_add_dh(struct kdf_input *in, const uint8_t *sk, const uint8_t *pk)
 {
 	if (prim_dh(in->bytes + in->len, sk, pk))
 		in->failed = ERR_INVALID;
 	in->len += PRIM_KEY;
 }
 
-/* Wipes the input. */
-static int derive(struct handshake *h, enum suite suite, struct input *in)
+/* Derives the shared secret and wipes the input. */
+static int derive_secret(struct handshake *h, enum suite suite, struct kdf_input *in)
 {
 	int failed = in->failed;
 
@@ -36,22 +37,22 @@ static int derive(struct handshake *h, enum suite suite, struct input *in)
 	return failed;
 }
 
-struct end {
+struct party {
 	const uint8_t *ik;
 	uint64_t account;
 	uint32_t device;
 };
 
-static uint8_t *put_end(uint8_t *p, const struct end *end)
+static uint8_t *put_party(uint8_t *p, const struct party *party)
 {
-	memcpy(p, end->ik, PRIM_KEY);
-	put_be64(p + PRIM_KEY, end->account);
-	put_be32(p + PRIM_KEY + 8, end->device);
+	memcpy(p, party->ik, PRIM_KEY);
+	put_be64(p + PRIM_KEY, party->account);
+	put_be32(p + PRIM_KEY + 8, party->device);
 	return p + PRIM_KEY + 12;
 }
 
-static void write_ad(struct handshake *h, enum suite suite, const struct end *initiator,
-		     const struct end *responder, const uint8_t *kem)
+static void write_ad(struct handshake *h, enum suite suite, const struct party *initiator,
+		     const struct party *responder, const uint8_t *kem)
 {
 	uint8_t *p = h->ad;
 
@@ -61,39 +62,39 @@ static void write_ad(struct handshake *h, enum suite suite, const struct end *in
 		return;
 	}
 	*p++ = SUITE_HYBRID;
-	p = put_end(p, initiator);
-	p = put_end(p, responder);
+	p = put_party(p, initiator);
+	p = put_party(p, responder);
 	sha256(kem, PRIM_KEM_PK, p);
 }
 
-static struct end self_end(const struct identity *self)
+static struct party local_party(const struct identity *self)
 {
-	return (struct end){ self->ik.public, self->account, self->device };
+	return (struct party){ self->ik.public, self->account, self->device };
 }
 
-static struct end peer_end(const struct peer *peer)
+static struct party remote_party(const struct peer *peer)
 {
-	return (struct end){ peer->ik, peer->account, peer->device };
+	return (struct party){ peer->ik, peer->account, peer->device };
 }
 
 int handshake_start(struct handshake *h, enum suite suite, const struct identity *self,
 		    const struct peer *peer, const struct handshake_public *keys, struct rand *rand)
 {
-	struct end a = self_end(self), b = peer_end(peer);
+	struct party a = local_party(self), b = remote_party(peer);
 	uint8_t ek_sk[PRIM_KEY], ik_b[PRIM_KEY];
-	struct input in;
+	struct kdf_input in;
 
 	memset(h, 0, sizeof *h);
 	if (!keys->spk || (suite == SUITE_HYBRID ? !keys->kem : !keys->opk) ||
 	    prim_dh_from_sign_pk(ik_b, peer->ik))
 		return ERR_INVALID;
 	prim_dh_keypair(h->ek, ek_sk, rand);
-	input_begin(&in);
-	input_dh(&in, self->dh_sk, keys->spk);
-	input_dh(&in, ek_sk, ik_b);
-	input_dh(&in, ek_sk, keys->spk);
+	kdf_input_init(&in);
+	kdf_input_add_dh(&in, self->dh_sk, keys->spk);
+	kdf_input_add_dh(&in, ek_sk, ik_b);
+	kdf_input_add_dh(&in, ek_sk, keys->spk);
 	if (keys->opk)
-		input_dh(&in, ek_sk, keys->opk);
+		kdf_input_add_dh(&in, ek_sk, keys->opk);
 	if (suite == SUITE_HYBRID) {
 		if (prim_kem_enc(h->kem_ct, in.bytes + in.len, keys->kem, PRIM_KEM_PK, rand))
 			in.failed = ERR_INVALID;
@@ -101,29 +102,29 @@ int handshake_start(struct handshake *h, enum suite suite, const struct identity
 	}
 	prim_wipe(ek_sk, sizeof ek_sk);
 	write_ad(h, suite, &a, &b, keys->kem);
-	return derive(h, suite, &in);
+	return derive_secret(h, suite, &in);
 }
 
 int handshake_answer(struct handshake *h, enum suite suite, const struct identity *self,
 		     const struct peer *peer, const struct handshake_secret *keys)
 {
-	struct end a = peer_end(peer), b = self_end(self);
+	struct party a = remote_party(peer), b = local_party(self);
 	uint8_t ik_a[PRIM_KEY], kem[PRIM_KEM_PK], kem_sk[PRIM_KEM_SK];
-	struct input in;
+	struct kdf_input in;
 
 	memset(h, 0, sizeof *h);
-	/* EK is looked at before anything is computed with a secret. */
+	/* Validate EK before using it with any private key. */
 	if (!prim_dh_canonical(keys->ek) || !keys->spk ||
 	    (suite == SUITE_HYBRID ? !keys->kem_seed || !keys->kem_ct : !keys->opk) ||
 	    prim_dh_from_sign_pk(ik_a, peer->ik))
 		return ERR_INVALID;
 	memcpy(h->ek, keys->ek, PRIM_KEY);
-	input_begin(&in);
-	input_dh(&in, keys->spk, ik_a);
-	input_dh(&in, self->dh_sk, keys->ek);
-	input_dh(&in, keys->spk, keys->ek);
+	kdf_input_init(&in);
+	kdf_input_add_dh(&in, keys->spk, ik_a);
+	kdf_input_add_dh(&in, self->dh_sk, keys->ek);
+	kdf_input_add_dh(&in, keys->spk, keys->ek);
 	if (keys->opk)
-		input_dh(&in, keys->opk, keys->ek);
+		kdf_input_add_dh(&in, keys->opk, keys->ek);
 	if (suite == SUITE_HYBRID) {
 		prim_kem_from_seed(kem, kem_sk, keys->kem_seed);
 		prim_wipe(kem_sk, sizeof kem_sk);
@@ -132,7 +133,7 @@ int handshake_answer(struct handshake *h, enum suite suite, const struct identit
 		in.len += PRIM_KEY;
 	}
 	write_ad(h, suite, &a, &b, kem);
-	return derive(h, suite, &in);
+	return derive_secret(h, suite, &in);
 }
 
 void handshake_release(struct handshake *h)

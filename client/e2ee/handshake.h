@@ -1,18 +1,16 @@
-/* The key agreement that begins a session, for both suites; docs/internals/encryption.md, "Session
- * set-up", has them side by side.
+/* The key agreement that starts a session: X3DH in suite 1, and a PQXDH-style hybrid in suite
+ * 2. A is the initiator and B the responder, as in the Signal specifications:
  *
- *   initiator A, with B's signed public keys     responder B, with the secret ones
- *     DH1 = IK_A x SPK_B   DH2 = EK_A x IK_B       the same four from the other side
- *     DH3 = EK_A x SPK_B   DH4 = EK_A x OPK_B
- *     ML-KEM-768: encapsulate to KEM_B             decapsulate
- *   secret = HKDF(FF * 32, DH1, DH2, DH3, [DH4], [KEM secret])
+ *   DH1 = DH(IK_A, SPK_B)    DH2 = DH(EK_A, IK_B)
+ *   DH3 = DH(EK_A, SPK_B)    DH4 = DH(EK_A, OPK_B)
+ *   SS  = ML-KEM-768 shared secret, encapsulated to B's KEM prekey
+ *   SK  = HKDF(32 bytes of 0xFF | DH1 | DH2 | DH3 | [DH4] | [SS])
  *
- * Suite 1 always has DH4 and never a KEM secret; suite 2 the other way round: DH4 when
- * a one-time prekey was left, a KEM secret always.  Signatures over the prekeys are
- * checked before (base/proto/prekey.h).
+ * Suite 1 requires DH4 and has no SS. Suite 2 requires SS, and includes DH4 if a one-time
+ * prekey was available. The caller verifies the prekey signatures first (base/proto/prekey.h).
  *
- * `ad` is what every MAC of the session covers: both identity keys, initiator first; in
- * suite 2 also accounts, devices and the KEM key, so none of them can be swapped. */
+ * Every MAC of the session covers the associated data `ad`, which holds both identity keys, the
+ * initiator's first. In suite 2 it also binds the account IDs, device IDs and KEM prekey. */
 #ifndef QUIPU_CLIENT_E2EE_HANDSHAKE_H
 #define QUIPU_CLIENT_E2EE_HANDSHAKE_H
 
@@ -27,8 +25,8 @@ enum {
 struct handshake {
 	uint8_t secret[PRIM_KEY];
 	uint8_t ad[HANDSHAKE_AD_MAX];
-	uint8_t ek[PRIM_KEY];	     /* initiator: to be sent */
-	uint8_t kem_ct[PRIM_KEM_CT]; /* the same; suite 2 */
+	uint8_t ek[PRIM_KEY];	     /* the initiator's ephemeral public key */
+	uint8_t kem_ct[PRIM_KEM_CT]; /* KEM ciphertext to send; suite 2 only */
 };
 
 static inline size_t handshake_ad_len(enum suite suite)
@@ -36,24 +34,24 @@ static inline size_t handshake_ad_len(enum suite suite)
 	return suite == SUITE_HYBRID ? HANDSHAKE_AD_HYBRID : HANDSHAKE_AD_CLASSIC;
 }
 
-/* B's public keys; NULL where there is none. */
+/* The responder's public prekeys. An absent key is NULL. */
 struct handshake_public {
 	const uint8_t *spk, *opk, *kem;
 };
-/* B's secret ones, and what A sent. */
+/* The responder's private prekeys, and the values that the initiator sent. */
 struct handshake_secret {
 	const uint8_t *spk, *opk, *kem_seed;
 	const uint8_t *ek, *kem_ct;
 };
 
-/* Both answer ERR_INVALID when a key is not canonical, of low order or missing; the
- * handshake is wiped then.  The initiator draws 32 bytes for EK and, in suite 2, 32 for
- * the encapsulation. */
+/* Compute the shared secret as initiator and as responder. Both return ERR_INVALID and wipe `h`
+ * if a key is missing, not canonical or of low order. The initiator consumes 32 random bytes
+ * for EK, and in suite 2 another 32 for the encapsulation. */
 int handshake_start(struct handshake *h, enum suite suite, const struct identity *self,
 		    const struct peer *peer, const struct handshake_public *keys,
 		    struct rand *rand);
 int handshake_answer(struct handshake *h, enum suite suite, const struct identity *self,
 		     const struct peer *peer, const struct handshake_secret *keys);
-void handshake_release(struct handshake *h); /* wipes */
+void handshake_release(struct handshake *h); /* wipes the secret */
 
 #endif

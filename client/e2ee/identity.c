@@ -1,9 +1,10 @@
+/* Generates and serializes a device's long-term keys, and negotiates the cipher suite. */
 #include "client/e2ee/identity.h"
 #include "base/cursor.h"
 
-enum { VERSION = 1, ROW = 1 + 8 + 4 + 1 + 2 * PRIM_KEY };
+enum { VERSION = 1, ENCODED_LEN = 1 + 8 + 4 + 1 + 2 * PRIM_KEY };
 
-static void expand(struct identity *id, const uint8_t *ik_seed, const uint8_t *auth_seed)
+static void keys_from_seeds(struct identity *id, const uint8_t *ik_seed, const uint8_t *auth_seed)
 {
 	sign_key_from_seed(&id->ik, ik_seed);
 	sign_key_from_seed(&id->auth, auth_seed);
@@ -18,7 +19,7 @@ void identity_make(struct identity *id, unsigned suites, struct rand *rand)
 	id->suites = suites & SUITES_ALL;
 	rand_fill(rand, seeds[0], PRIM_KEY);
 	rand_fill(rand, seeds[1], PRIM_KEY);
-	expand(id, seeds[0], seeds[1]);
+	keys_from_seeds(id, seeds[0], seeds[1]);
 	prim_wipe(seeds, sizeof seeds);
 }
 
@@ -29,12 +30,12 @@ void identity_release(struct identity *id)
 
 void identity_encode(const struct identity *id, struct buf *out)
 {
-	buf_reserve(out, ROW);
+	buf_reserve(out, ENCODED_LEN);
 	buf_u8(out, VERSION);
 	buf_u64(out, id->account);
 	buf_u32(out, id->device);
 	buf_u8(out, (uint8_t)id->suites);
-	buf_put(out, id->ik.secret, SIGN_SEED_LEN); /* the seed comes first */
+	buf_put(out, id->ik.secret, SIGN_SEED_LEN); /* a private key starts with its seed */
 	buf_put(out, id->auth.secret, SIGN_SEED_LEN);
 }
 
@@ -46,14 +47,15 @@ int identity_decode(struct identity *id, const void *in, size_t len, struct err 
 
 	memset(id, 0, sizeof *id);
 	if (!c.bad && version != VERSION)
-		return err_set(e, ERR_VERSION, "identity row of version %u", version);
+		return err_set(e, ERR_VERSION,
+			       "cannot load device identity: unsupported version %u", version);
 	id->account = cursor_u64(&c);
 	id->device = cursor_u32(&c);
 	id->suites = cursor_u8(&c);
 	seeds = cursor_bytes(&c, 2 * PRIM_KEY);
 	if (!cursor_done(&c) || !seeds || id->suites & ~SUITES_ALL)
-		return err_set(e, ERR_FORMAT, "damaged identity row");
-	expand(id, seeds, seeds + PRIM_KEY);
+		return err_set(e, ERR_FORMAT, "cannot load device identity: the data is corrupt");
+	keys_from_seeds(id, seeds, seeds + PRIM_KEY);
 	return 0;
 }
 
@@ -66,15 +68,15 @@ void peer_from_list(struct peer *p, uint64_t account, const struct devlist_devic
 	p->device = d->device;
 	memcpy(p->ik, d->identity, PRIM_KEY);
 	for (i = 0; i < DEVLIST_SUITES_MAX && d->suites[i]; i++)
-		if (d->suites[i] <= SUITE_HYBRID) /* others are later than we are */
+		if (d->suites[i] <= SUITE_HYBRID) /* ignore unknown suites */
 			p->suites |= 1u << d->suites[i];
 }
 
-enum suite suite_between(unsigned ours, unsigned theirs)
+enum suite suite_between(unsigned local, unsigned remote)
 {
-	unsigned both = ours & theirs;
+	unsigned common = local & remote;
 
-	return both & 1u << SUITE_HYBRID  ? SUITE_HYBRID :
-	       both & 1u << SUITE_CLASSIC ? SUITE_CLASSIC :
-					    0;
+	return common & 1u << SUITE_HYBRID  ? SUITE_HYBRID :
+	       common & 1u << SUITE_CLASSIC ? SUITE_CLASSIC :
+					      0;
 }

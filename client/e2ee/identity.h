@@ -1,13 +1,12 @@
-/* Who is at the two ends of a session: this device with its secret keys, and the other
- * device as its account's signed list describes it.
+/* The two ends of a session: the local device with its private keys, and a remote device as
+ * described by its account's signed device list.
  *
- * The identity key (IK) is an Ed25519 pair that lives as long as the device; it signs
- * prekeys and, converted, takes part in handshakes.  The auth key signs token refreshes
- * and nothing else.
+ * The identity key (IK) is a long-term Ed25519 key pair. It signs prekeys and, converted to
+ * X25519, takes part in key agreement. The auth key signs only token refresh requests.
  *
- * Row of the identity, version 1, little-endian:
- *   1 version, 8 account, 4 device, 1 suites (bit n: suite n), 32 IK seed, 32 auth seed
- * It changes only when the account allots the device its number. */
+ * Stored format, version 1, little-endian, with sizes in bytes:
+ *   version (1), account (8), device (4), suites (1), IK seed (32), auth key seed (32)
+ * The stored identity changes only when the device is assigned its ID. */
 #ifndef QUIPU_CLIENT_E2EE_IDENTITY_H
 #define QUIPU_CLIENT_E2EE_IDENTITY_H
 
@@ -24,13 +23,13 @@ enum suite {
 
 struct identity {
 	uint64_t account;
-	uint32_t device; /* both 0 until the account has listed it */
-	unsigned suites; /* bit n: suite n; as the device list says */
+	uint32_t device; /* account and device are 0 until registration */
+	unsigned suites; /* bit n is set if suite n is supported */
 	struct sign_key ik, auth;
-	uint8_t dh_sk[PRIM_KEY]; /* IK's secret for X25519 */
+	uint8_t dh_sk[PRIM_KEY]; /* the private identity key, converted to X25519 */
 };
 
-/* Another device, of anybody's account, from a device list that was checked. */
+/* Another device of any account, taken from a verified device list. */
 struct peer {
 	uint64_t account;
 	uint32_t device;
@@ -40,14 +39,15 @@ struct peer {
 
 void peer_from_list(struct peer *p, uint64_t account, const struct devlist_device *d);
 
-/* Draws 64 bytes: the seed of IK, the seed of the auth key. */
+/* Generates the identity key and then the auth key, each from 32 random bytes. */
 void identity_make(struct identity *id, unsigned suites, struct rand *rand);
-void identity_release(struct identity *id); /* wipes */
+void identity_release(struct identity *id); /* wipes the keys */
 void identity_encode(const struct identity *id, struct buf *out);
-/* ERR_VERSION, ERR_FORMAT */
+
+/* Decodes a stored identity. Returns 0, ERR_VERSION or ERR_FORMAT. */
 int identity_decode(struct identity *id, const void *in, size_t len, struct err *e);
 
-/* The suite that two devices speak: 2 if both list it.  0: none in common. */
-enum suite suite_between(unsigned ours, unsigned theirs);
+/* Returns the strongest suite present in both bit masks, or 0 if there is none. */
+enum suite suite_between(unsigned local, unsigned remote);
 
 #endif

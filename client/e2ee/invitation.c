@@ -1,3 +1,4 @@
+/* Formats and parses group invite links. invitation.h describes the format. */
 #include "client/e2ee/invitation.h"
 #include "base/codec/base64.h"
 #include "base/cursor.h"
@@ -6,9 +7,9 @@
 
 #include <string.h>
 
-#define HEAD "quipu:group/"
+#define LINK_PREFIX "quipu:group/"
 #define VERSION "1"
-#define BYTES "/"
+#define SEPARATOR "/"
 
 void invitation_put(const struct invitation *i, struct buf *out)
 {
@@ -22,16 +23,16 @@ int invitation_get(struct invitation *i, const void *p, size_t n)
 {
 	struct cursor c = cursor_of(p, n);
 	const uint8_t *fixed = cursor_bytes(&c, INVITATION_BYTES);
-	size_t title = cursor_left(&c);
+	size_t title_len = cursor_left(&c);
 
 	memset(i, 0, sizeof *i);
-	if (!fixed || !(get_be64(fixed) >> 63) || title > INVITATION_TITLE_MAX ||
-	    !utf8_valid(c.p, title) || memchr(c.p, 0, title))
+	if (!fixed || !(get_be64(fixed) >> 63) || title_len > INVITATION_TITLE_MAX ||
+	    !utf8_valid(c.p, title_len) || memchr(c.p, 0, title_len))
 		return ERR_FORMAT;
 	i->group = get_be64(fixed);
 	memcpy(i->seed, fixed + 8, sizeof i->seed);
 	memcpy(i->made, fixed + 8 + sizeof i->seed, sizeof i->made);
-	memcpy(i->title, c.p, title);
+	memcpy(i->title, c.p, title_len);
 	return 0;
 }
 
@@ -40,21 +41,22 @@ void invitation_text(const struct invitation *i, struct buf *out)
 	struct buf b = BUF_INIT;
 
 	invitation_put(i, &b);
-	buf_puts(out, HEAD VERSION BYTES);
+	buf_puts(out, LINK_PREFIX VERSION SEPARATOR);
 	base64url_put(out, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
-static bool begins(const char *text, size_t n, const char *with)
+static bool starts_with(const char *text, size_t n, const char *prefix)
 {
-	return n >= strlen(with) && memcmp(text, with, strlen(with)) == 0;
+	return n >= strlen(prefix) && memcmp(text, prefix, strlen(prefix)) == 0;
 }
 
-static int other_version(const char *text, size_t n)
+/* Returns ERR_VERSION if the text is an invite link of another version, or else ERR_FORMAT. */
+static int classify_bad_prefix(const char *text, size_t n)
 {
-	size_t from = strlen(HEAD), end = from;
+	size_t from = strlen(LINK_PREFIX), end = from;
 
-	if (!begins(text, n, HEAD))
+	if (!starts_with(text, n, LINK_PREFIX))
 		return ERR_FORMAT;
 	while (end < n && text[end] >= '0' && text[end] <= '9')
 		end++;
@@ -64,14 +66,14 @@ static int other_version(const char *text, size_t n)
 
 int invitation_read(struct invitation *i, const char *text, size_t n)
 {
-	static const char known[] = HEAD VERSION BYTES;
+	static const char prefix[] = LINK_PREFIX VERSION SEPARATOR;
 	struct buf b = BUF_INIT;
 	int rv = ERR_FORMAT;
 
 	memset(i, 0, sizeof *i);
-	if (!begins(text, n, known))
-		return other_version(text, n);
-	if (base64url_get(&b, text + strlen(known), n - strlen(known)))
+	if (!starts_with(text, n, prefix))
+		return classify_bad_prefix(text, n);
+	if (base64url_get(&b, text + strlen(prefix), n - strlen(prefix)))
 		rv = invitation_get(i, b.data, b.len);
 	prim_wipe_buf(&b);
 	return rv;

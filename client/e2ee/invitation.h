@@ -1,12 +1,12 @@
-/* An invitation into a group: a text that goes from hand to hand, also as a QR code.  Who has
- * it may join, until an admin ends the link or somebody is removed.
+/* Group invite links, shared as text or as a QR code. Any holder of the link can join until an
+ * admin revokes it or a member is removed.
  *
- *	quipu:group/1/BYTES in base64url: nothing that a shell would take for itself
- *	bytes = group (8, big-endian) | seed (32) | made (16) | title, UTF-8
+ *   link   "quipu:group/1/" | base64url(bytes), which needs no shell quoting
+ *   bytes  group (8, big-endian) | seed (32) | change hash (16) | title in UTF-8
  *
- * The seed is that of the link's key (base/proto/group_change.h, 9 and 10).  `made` is the begin of
- * the hash of the change that made the link, so that the server cannot lead anybody into a
- * group of its own that has the same number and the same link. */
+ * The seed generates the invite's signing key (base/proto/group_change.h). The change hash is
+ * the truncated hash of the group change that created the invite. It prevents the server from
+ * substituting a different group with the same ID and invite key. */
 #ifndef QUIPU_CLIENT_E2EE_INVITATION_H
 #define QUIPU_CLIENT_E2EE_INVITATION_H
 
@@ -15,21 +15,23 @@
 
 enum {
 	INVITATION_MADE = 16,
-	INVITATION_BYTES = 8 + SIGN_SEED_LEN + INVITATION_MADE, /* without a title */
+	INVITATION_BYTES = 8 + SIGN_SEED_LEN + INVITATION_MADE, /* without the title */
 	INVITATION_TITLE_MAX = 256
 };
 
 struct invitation {
-	uint64_t group; /* 0: there is none */
+	uint64_t group; /* 0 if there is no invitation */
 	uint8_t seed[SIGN_SEED_LEN];
 	uint8_t made[INVITATION_MADE];
-	char title[INVITATION_TITLE_MAX + 1]; /* "": it does not say */
+	char title[INVITATION_TITLE_MAX + 1]; /* may be empty */
 };
 
-/* Append the bytes, the text. */
+/* Append the binary form and the link, respectively. */
 void invitation_put(const struct invitation *i, struct buf *out);
 void invitation_text(const struct invitation *i, struct buf *out);
-/* ERR_VERSION for a text of another version, ERR_FORMAT for any other one. */
+
+/* Parse the binary form and the link, respectively. They return ERR_FORMAT for malformed input,
+ * or ERR_VERSION for a link of an unsupported version. */
 int invitation_get(struct invitation *i, const void *p, size_t n);
 int invitation_read(struct invitation *i, const char *text, size_t n);
 

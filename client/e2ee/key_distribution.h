@@ -1,19 +1,21 @@
-/* The own sender key of a group, and who was given it from which message on.
+/* This device's sender key for one group, and the accounts to which it was distributed.
  *
- * Whoever lost it, or has a new device, is given it from that same message on: all that
- * they could have read they can read, and no more.  For that the chain is kept as it was
- * whenever somebody new was given it.  What a thief of this row can open are this
- * device's own words, which lie beside it.
+ * A member that loses the key or links a new device receives it again from the same iteration
+ * as the first time, and so can read exactly the same messages. For this purpose the chain key
+ * is saved in a checkpoint whenever a recipient is added. The checkpoints expose only this
+ * device's own messages, which the same store already contains.
  *
- * The row: lv sender key (sender_key.h), marks u8 { iteration u32, chain 32 }, n varint
- * { account u64, list u32, mark u8 } ascending. */
+ * Stored format:
+ *   length-prefixed sender key (sender_key.h)
+ *   count u8,     then per checkpoint: iteration u32, chain key (32 bytes)
+ *   count varint, then per recipient: account u64, device list epoch u32, checkpoint u8 */
 #ifndef QUIPU_CLIENT_E2EE_KEY_DISTRIBUTION_H
 #define QUIPU_CLIENT_E2EE_KEY_DISTRIBUTION_H
 
 #include "client/e2ee/sender_key.h"
 
 enum {
-	HANDOUT_MARKS_MAX = 16, /* so often somebody joins; then a new key is due */
+	HANDOUT_MARKS_MAX = 16, /* beyond this the key must be rotated */
 	HANDOUT_ACCOUNTS_MAX = 4096
 };
 
@@ -27,27 +29,31 @@ struct handout {
 	size_t n, cap;
 	struct handout_given {
 		uint64_t account;
-		uint32_t list; /* epoch of the device list that it went by */
+		uint32_t list; /* epoch of the device list used for sending */
 		uint8_t mark;
-	} *given; /* ascending */
+	} *given; /* sorted by account */
 };
 
-void handout_make(struct handout *h, uint64_t now_ms, struct rand *r);
-void handout_release(struct handout *h); /* wipes; `h` may be all zeros */
-/* The next message needs a new key. */
-bool handout_due(const struct handout *h, uint64_t now_ms);
-/* NULL: it was never given to this account. */
-struct handout_given *handout_find(const struct handout *h, uint64_t account);
-/* Note that it is given now, by a list; again: from where it was.  Appends what goes to
- * the account (senderkey_offer).  False: a new key is due. */
-bool handout_give(struct handout *h, uint64_t account, uint32_t list, uint64_t group,
+void handout_make(struct handout *dist, uint64_t now_ms, struct rand *r);
+void handout_release(struct handout *dist); /* wipes the keys; `h` may be zeroed */
+/* Returns true if a new sender key must be generated before the next message. */
+bool handout_due(const struct handout *dist, uint64_t now_ms);
+
+/* Returns the entry of `account`, or NULL if the account has not been sent the key. */
+struct handout_given *handout_find(const struct handout *dist, uint64_t account);
+
+/* Records `account` as a recipient and appends its sender key distribution message to `out`. An
+ * existing recipient keeps its checkpoint. Returns false if a limit is reached, in which case
+ * the key must be rotated. */
+bool handout_give(struct handout *dist, uint64_t account, uint32_t list_epoch, uint64_t group,
 		  struct buf *out);
 
-/* It did not leave. */
-void handout_take_back(struct handout *h, uint64_t account);
+/* Removes a recipient whose distribution message could not be sent. */
+void handout_take_back(struct handout *dist, uint64_t account);
 
-void handout_put(const struct handout *h, struct buf *out);
-/* ERR_FORMAT; then it is empty. */
-int handout_get(struct handout *h, const void *p, size_t n);
+void handout_put(const struct handout *dist, struct buf *out);
+
+/* Decodes the stored format. On ERR_FORMAT, `h` is left empty. */
+int handout_get(struct handout *dist, const void *p, size_t n);
 
 #endif

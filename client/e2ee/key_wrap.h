@@ -1,9 +1,10 @@
-/* A few secret bytes behind a passphrase: Argon2id makes the key, XChaCha20-Poly1305
- * closes the box.  For the master key of a store (vault.h) and for what brings an
- * account back (recovery.h).
+/* Protects a short secret with a passphrase: Argon2id (RFC 9106) derives a key, and
+ * XChaCha20-Poly1305 encrypts the secret. Used for the store's master key (vault.h) and for
+ * account recovery (recovery.h).
  *
- * CBOR {1 version u 1, 2 passes u, 3 memory u KiB, 4 salt b16, 5 nonce b24, 6 box b};
- * the box's associated data is the purpose and a zero byte. */
+ * The format is the CBOR map {1 version u = 1, 2 passes u, 3 memory in KiB u, 4 salt b16, 5
+ * nonce b24, 6 ciphertext b} (notation in fields.h). The associated data is the `purpose`
+ * string with its terminating NUL. */
 #ifndef QUIPU_CLIENT_E2EE_KEY_WRAP_H
 #define QUIPU_CLIENT_E2EE_KEY_WRAP_H
 
@@ -11,29 +12,31 @@
 #include "client/e2ee/fields.h"
 #include "client/e2ee/primitives.h"
 
-/* What one guess costs, for us and for a thief. */
+/* Argon2id cost parameters. */
 struct passbox_cost {
 	uint32_t passes, memory_kib;
 };
-extern const struct passbox_cost passbox_interactive; /* 2,  64 MiB: in a browser */
-extern const struct passbox_cost passbox_moderate;    /* 3, 256 MiB */
-extern const struct passbox_cost passbox_sensitive;   /* 4,   1 GiB: seconds */
+extern const struct passbox_cost passbox_interactive; /* 2 passes, 64 MiB */
+extern const struct passbox_cost passbox_moderate;    /* 3 passes, 256 MiB */
+extern const struct passbox_cost passbox_sensitive;   /* 4 passes, 1 GiB */
 
 enum { PASSBOX_SECRET_MAX = 1024 };
 
-/* Appends one map.  The passphrase is UTF-8 in normal form C, so that another keyboard
- * types the same bytes; there is none by default, and an empty one is ERR_INVALID.
- * ERR_NOMEM when the machine has not the memory. */
+/* Wraps n <= KEY_WRAP_SECRET_MAX bytes and appends the result. The passphrase must be UTF-8 in
+ * NFC, so that all input methods produce the same bytes. Returns ERR_INVALID if it is empty, or
+ * ERR_NOMEM if Argon2id cannot allocate its memory. */
 int passbox_seal(struct buf *out, const char *purpose, struct span passphrase,
 		 struct passbox_cost cost, const void *secret, size_t n, struct rand *r,
 		 struct err *e);
-/* Reads one map; the secret has `max` bytes at most.  ERR_PERM: another passphrase or
- * purpose, or damaged.  ERR_TOO_LARGE: it wants more than passbox_sensitive, which
- * nobody should be made to compute.  ERR_FORMAT, ERR_VERSION, ERR_NOMEM. */
+
+/* Unwraps a secret of at most `max` bytes. Returns ERR_PERM if the passphrase or purpose is
+ * wrong or the ciphertext is corrupt, ERR_TOO_LARGE if the cost exceeds key_wrap_sensitive, or
+ * ERR_FORMAT, ERR_VERSION or ERR_NOMEM. */
 int passbox_open(struct cursor *c, const char *purpose, struct span passphrase, void *secret,
 		 size_t max, size_t *n, struct err *e);
-/* What the server knows of the PIN that an account's number is locked with (protocol.md,
- * "Registration"): Argon2id, 3 passes over 64 MiB.  ERR_NOMEM. */
+
+/* Hashes a registration lock PIN for the server, using Argon2id with 3 passes over 64 MiB.
+ * Returns 0 or ERR_NOMEM. */
 int passbox_lock(uint8_t lock[PRIM_KEY], struct span pin, const uint8_t salt[16], struct err *e);
 
 #endif

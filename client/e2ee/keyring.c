@@ -1,3 +1,4 @@
+/* Generation, rotation, expiry and storage of this device's prekeys. See keyring.h. */
 #include "client/e2ee/keyring.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -5,18 +6,18 @@
 
 #include <stdlib.h>
 
-void keyring_init(struct keyring *p)
+void keyring_init(struct keyring *keyring)
 {
-	memset(p, 0, sizeof *p);
-	p->next_id = 1;
+	memset(keyring, 0, sizeof *keyring);
+	keyring->next_id = 1;
 }
 
-void keyring_release(struct keyring *p)
+void keyring_release(struct keyring *keyring)
 {
-	prim_wipe(p->keys, p->cap * sizeof *p->keys);
-	free(p->keys);
-	free(p->seen);
-	keyring_init(p);
+	prim_wipe(keyring->keys, keyring->cap * sizeof *keyring->keys);
+	free(keyring->keys);
+	free(keyring->seen);
+	keyring_init(keyring);
 }
 
 static bool is_kem(unsigned kind)
@@ -34,204 +35,209 @@ static size_t secret_len(unsigned kind)
 	return is_kem(kind) ? PRIM_KEM_SEED : PRIM_KEY;
 }
 
-/* ---- the two arrays */
+/* ---- key and handshake arrays ------------------------------------------------------------ */
 
-static struct keyring_key *add_key(struct keyring *p)
+static struct keyring_key *add_key(struct keyring *keyring)
 {
-	struct keyring_key *old = p->keys;
+	struct keyring_key *old = keyring->keys;
 
-	if (p->n == p->cap) { /* realloc() would leave secrets behind */
-		p->keys = xcalloc(p->cap * 2 + 16, sizeof *p->keys);
+	if (keyring->n == keyring->cap) { /* realloc() would leave keys in freed memory */
+		keyring->keys = xcalloc(keyring->cap * 2 + 16, sizeof *keyring->keys);
 		if (old) {
-			memcpy(p->keys, old, p->n * sizeof *old);
-			prim_wipe(old, p->n * sizeof *old);
+			memcpy(keyring->keys, old, keyring->n * sizeof *old);
+			prim_wipe(old, keyring->n * sizeof *old);
 			free(old);
 		}
-		p->cap = p->cap * 2 + 16;
+		keyring->cap = keyring->cap * 2 + 16;
 	}
-	memset(&p->keys[p->n], 0, sizeof *p->keys);
-	return &p->keys[p->n++];
+	memset(&keyring->keys[keyring->n], 0, sizeof *keyring->keys);
+	return &keyring->keys[keyring->n++];
 }
 
-static struct keyring_seen *add_seen(struct keyring *p)
+static struct keyring_seen *add_handshake(struct keyring *keyring)
 {
-	if (p->n_seen == KEYRING_SEEN_MAX) {
-		p->n_seen--;
-		memmove(p->seen, p->seen + 1, p->n_seen * sizeof *p->seen);
+	if (keyring->n_seen == KEYRING_SEEN_MAX) {
+		keyring->n_seen--;
+		memmove(keyring->seen, keyring->seen + 1, keyring->n_seen * sizeof *keyring->seen);
 	}
-	if (p->n_seen == p->cap_seen) {
-		p->cap_seen = p->cap_seen * 2 + 16;
-		p->seen = xrealloc(p->seen, p->cap_seen * sizeof *p->seen);
+	if (keyring->n_seen == keyring->cap_seen) {
+		keyring->cap_seen = keyring->cap_seen * 2 + 16;
+		keyring->seen = xrealloc(keyring->seen, keyring->cap_seen * sizeof *keyring->seen);
 	}
-	return &p->seen[p->n_seen++];
+	return &keyring->seen[keyring->n_seen++];
 }
 
-const struct keyring_key *keyring_find(const struct keyring *p, enum keyring_kind kind, uint32_t id)
+const struct keyring_key *keyring_find(const struct keyring *keyring, enum keyring_kind kind,
+				       uint32_t id)
 {
 	unsigned i;
 
-	for (i = 0; i < p->n; i++)
-		if (p->keys[i].id == id && p->keys[i].kind == kind)
-			return &p->keys[i];
+	for (i = 0; i < keyring->n; i++)
+		if (keyring->keys[i].id == id && keyring->keys[i].kind == kind)
+			return &keyring->keys[i];
 	return NULL;
 }
 
-/* ---- what is over */
+/* ---- expiry ------------------------------------------------------------------------------ */
 
-/* A handshake whose private keys are not all there cannot be answered again. */
-static void forget_seen(struct keyring *p)
+/* Removes handshakes that can no longer be replayed because one of their prekeys is gone. */
+static void prune_handshakes(struct keyring *keyring)
 {
-	unsigned i, left = 0;
+	unsigned i, remaining = 0;
 
-	for (i = 0; i < p->n_seen; i++) {
-		const struct keyring_seen *s = &p->seen[i];
+	for (i = 0; i < keyring->n_seen; i++) {
+		const struct keyring_seen *s = &keyring->seen[i];
 
-		if (keyring_find(p, s->suite, s->spk_id) &&
-		    (!s->opk_id || keyring_find(p, KEYRING_ONE_TIME, s->opk_id)) &&
-		    (!s->kem_id || keyring_find(p, KEYRING_KEM_ONE_TIME, s->kem_id) ||
-		     keyring_find(p, KEYRING_KEM_LAST, s->kem_id)))
-			p->seen[left++] = *s;
+		if (keyring_find(keyring, s->suite, s->spk_id) &&
+		    (!s->opk_id || keyring_find(keyring, KEYRING_ONE_TIME, s->opk_id)) &&
+		    (!s->kem_id || keyring_find(keyring, KEYRING_KEM_ONE_TIME, s->kem_id) ||
+		     keyring_find(keyring, KEYRING_KEM_LAST, s->kem_id)))
+			keyring->seen[remaining++] = *s;
 	}
-	p->n_seen = left;
+	keyring->n_seen = remaining;
 }
 
-/* Drop the keys that `over` picks; true when there were any. */
-static bool drop(struct keyring *p, bool (*over)(const struct keyring_key *k, void *arg), void *arg)
+/* Deletes the keys that match a predicate. Returns true if any were deleted. */
+static bool delete_keys_if(struct keyring *keyring,
+			   bool (*predicate)(const struct keyring_key *k, void *arg), void *arg)
 {
-	unsigned i, left = 0, had = p->n;
+	unsigned i, remaining = 0, old_count = keyring->n;
 
-	for (i = 0; i < had; i++)
-		if (!over(&p->keys[i], arg))
-			p->keys[left++] = p->keys[i];
-	if (left == had)
+	for (i = 0; i < old_count; i++)
+		if (!predicate(&keyring->keys[i], arg))
+			keyring->keys[remaining++] = keyring->keys[i];
+	if (remaining == old_count)
 		return false;
-	prim_wipe(p->keys + left, (had - left) * sizeof *p->keys);
-	p->n = left;
-	forget_seen(p);
+	prim_wipe(keyring->keys + remaining, (old_count - remaining) * sizeof *keyring->keys);
+	keyring->n = remaining;
+	prune_handshakes(keyring);
 	return true;
 }
 
-static bool over_used(const struct keyring_key *k, void *arg)
+static bool is_used_one_time(const struct keyring_key *k, void *arg)
 {
 	(void)arg;
 	return k->used && is_one_time(k->kind);
 }
 
-bool keyring_settle(struct keyring *p)
+bool keyring_settle(struct keyring *keyring)
 {
-	return drop(p, over_used, NULL);
+	return delete_keys_if(keyring, is_used_one_time, NULL);
 }
 
-/* Since when the last key of a kind is on the server that still has `left` of them. */
-struct age {
+/* The thresholds that is_expired() applies, indexed by key kind. */
+struct expiry_limits {
 	uint64_t now_ms;
-	uint32_t first_left[KEYRING_KEM_LAST + 1]; /* id; those below were handed out */
-	uint32_t first_kept[KEYRING_KEM_LAST + 1]; /* id; those below are too many */
+	uint32_t first_unclaimed[KEYRING_KEM_LAST + 1]; /* lower IDs were claimed */
+	uint32_t first_kept[KEYRING_KEM_LAST + 1];	/* lower IDs exceed the limit */
 };
 
-static bool over_age(const struct keyring_key *k, void *arg)
+static bool is_expired(const struct keyring_key *k, void *arg)
 {
-	const struct age *a = arg;
+	const struct expiry_limits *a = arg;
 
 	if (!is_one_time(k->kind))
 		return k->retired_ms && a->now_ms > k->retired_ms &&
 		       a->now_ms - k->retired_ms > KEYRING_RETIRED_DAYS * KEYRING_DAY_MS;
 	if (k->id < a->first_kept[k->kind])
 		return true;
-	return k->published && k->id < a->first_left[k->kind] && a->now_ms > k->made_ms &&
+	return k->published && k->id < a->first_unclaimed[k->kind] && a->now_ms > k->made_ms &&
 	       a->now_ms - k->made_ms > KEYRING_TAKEN_DAYS * KEYRING_DAY_MS;
 }
 
-/* The id of the n-th newest key of a kind: published ones only, or all. */
-static uint32_t nth_newest(const struct keyring *p, unsigned kind, unsigned n, bool all)
+/* Returns the ID of the n-th newest key of a kind. Unless `all` is set, only published keys
+ * count. */
+static uint32_t nth_newest(const struct keyring *keyring, unsigned kind, unsigned n, bool all)
 {
-	uint32_t id = all ? 0 : p->next_id; /* fewer than n: nothing is too many */
+	uint32_t id = all ? 0 : keyring->next_id; /* with fewer than n keys, none is evicted */
 	unsigned i;
 
-	for (i = p->n; i-- > 0 && n > 0;)
-		if (p->keys[i].kind == kind && (all || p->keys[i].published)) {
+	for (i = keyring->n; i-- > 0 && n > 0;)
+		if (keyring->keys[i].kind == kind && (all || keyring->keys[i].published)) {
 			if (--n == 0)
-				return p->keys[i].id;
+				return keyring->keys[i].id;
 			if (!all)
-				id = p->keys[i].id;
+				id = keyring->keys[i].id;
 		}
 	return id;
 }
 
-/* ---- what is missing */
+/* ---- generation -------------------------------------------------------------------------- */
 
-static void make_key(struct keyring *p, unsigned kind, uint64_t now_ms, struct rand *rand)
+static void generate_key(struct keyring *keyring, unsigned kind, uint64_t now_ms, struct rand *rand)
 {
-	struct keyring_key *k = add_key(p);
+	struct keyring_key *k = add_key(keyring);
 
-	AN(p->next_id < UINT32_MAX);
+	AN(keyring->next_id < UINT32_MAX);
 	k->kind = (uint8_t)kind;
-	k->id = p->next_id++;
+	k->id = keyring->next_id++;
 	k->made_ms = now_ms;
 	rand_fill(rand, k->secret, secret_len(kind));
 }
 
-static const struct keyring_key *newest(const struct keyring *p, unsigned kind)
+static const struct keyring_key *newest_key(const struct keyring *keyring, unsigned kind)
 {
 	unsigned i;
 
-	for (i = p->n; i-- > 0;)
-		if (p->keys[i].kind == kind)
-			return &p->keys[i];
+	for (i = keyring->n; i-- > 0;)
+		if (keyring->keys[i].kind == kind)
+			return &keyring->keys[i];
 	return NULL;
 }
 
-static bool renew(struct keyring *p, unsigned kind, uint64_t now_ms, struct rand *rand)
+static bool rotate_if_due(struct keyring *keyring, unsigned kind, uint64_t now_ms,
+			  struct rand *rand)
 {
-	const struct keyring_key *k = newest(p, kind);
+	const struct keyring_key *k = newest_key(keyring, kind);
 
 	if (k && (now_ms < k->made_ms || now_ms - k->made_ms < KEYRING_FRESH_DAYS * KEYRING_DAY_MS))
 		return false;
-	make_key(p, kind, now_ms, rand);
+	generate_key(keyring, kind, now_ms, rand);
 	return true;
 }
 
-static bool refill(struct keyring *p, unsigned kind, unsigned left, unsigned low, unsigned full,
-		   uint64_t now_ms, struct rand *rand)
+static bool refill_if_low(struct keyring *keyring, unsigned kind, unsigned remaining, unsigned low,
+			  unsigned full, uint64_t now_ms, struct rand *rand)
 {
-	unsigned i, have = left;
+	unsigned i, count = remaining;
 
-	for (i = 0; i < p->n; i++) /* those on their way */
-		have += p->keys[i].kind == kind && !p->keys[i].published;
-	if (have > low)
+	for (i = 0; i < keyring->n; i++) /* count keys that await upload */
+		count += keyring->keys[i].kind == kind && !keyring->keys[i].published;
+	if (count > low)
 		return false;
-	for (; have < full; have++)
-		make_key(p, kind, now_ms, rand);
+	for (; count < full; count++)
+		generate_key(keyring, kind, now_ms, rand);
 	return true;
 }
 
-bool keyring_tend(struct keyring *p, unsigned suites, const struct keyring_left *left,
+bool keyring_tend(struct keyring *keyring, unsigned suites, const struct keyring_left *remaining,
 		  uint64_t now_ms, struct rand *rand)
 {
 	bool changed = false;
-	struct age age = { .now_ms = now_ms };
+	struct expiry_limits limits = { .now_ms = now_ms };
 
 	if (suites & 1u << SUITE_CLASSIC)
-		changed |= renew(p, KEYRING_SIGNED_CLASSIC, now_ms, rand);
+		changed |= rotate_if_due(keyring, KEYRING_SIGNED_CLASSIC, now_ms, rand);
 	if (suites & 1u << SUITE_HYBRID) {
-		changed |= renew(p, KEYRING_SIGNED_HYBRID, now_ms, rand);
-		changed |= renew(p, KEYRING_KEM_LAST, now_ms, rand);
-		changed |= refill(p, KEYRING_KEM_ONE_TIME, left->kem, KEYRING_KEM_LOW,
-				  KEYRING_KEM_FULL, now_ms, rand);
+		changed |= rotate_if_due(keyring, KEYRING_SIGNED_HYBRID, now_ms, rand);
+		changed |= rotate_if_due(keyring, KEYRING_KEM_LAST, now_ms, rand);
+		changed |= refill_if_low(keyring, KEYRING_KEM_ONE_TIME, remaining->kem,
+					 KEYRING_KEM_LOW, KEYRING_KEM_FULL, now_ms, rand);
 	}
-	changed |= refill(p, KEYRING_ONE_TIME, left->one_time, KEYRING_ONE_TIME_LOW,
-			  KEYRING_ONE_TIME_FULL, now_ms, rand);
-	age.first_left[KEYRING_ONE_TIME] = nth_newest(p, KEYRING_ONE_TIME, left->one_time, false);
-	age.first_left[KEYRING_KEM_ONE_TIME] = nth_newest(p, KEYRING_KEM_ONE_TIME, left->kem,
-							  false);
-	age.first_kept[KEYRING_ONE_TIME] = nth_newest(p, KEYRING_ONE_TIME, KEYRING_ONE_TIME_MAX,
-						      true);
-	age.first_kept[KEYRING_KEM_ONE_TIME] = nth_newest(p, KEYRING_KEM_ONE_TIME, KEYRING_KEM_MAX,
-							  true);
-	return drop(p, over_age, &age) || changed;
+	changed |= refill_if_low(keyring, KEYRING_ONE_TIME, remaining->one_time,
+				 KEYRING_ONE_TIME_LOW, KEYRING_ONE_TIME_FULL, now_ms, rand);
+	limits.first_unclaimed[KEYRING_ONE_TIME] = nth_newest(keyring, KEYRING_ONE_TIME,
+							      remaining->one_time, false);
+	limits.first_unclaimed[KEYRING_KEM_ONE_TIME] = nth_newest(keyring, KEYRING_KEM_ONE_TIME,
+								  remaining->kem, false);
+	limits.first_kept[KEYRING_ONE_TIME] = nth_newest(keyring, KEYRING_ONE_TIME,
+							 KEYRING_ONE_TIME_MAX, true);
+	limits.first_kept[KEYRING_KEM_ONE_TIME] = nth_newest(keyring, KEYRING_KEM_ONE_TIME,
+							     KEYRING_KEM_MAX, true);
+	return delete_keys_if(keyring, is_expired, &limits) || changed;
 }
 
-/* ---- what others know */
+/* ---- publication ------------------------------------------------------------------------- */
 
 static void publish_signed(const struct keyring_key *k, const struct identity *self,
 			   struct prekeys *out)
@@ -239,7 +245,7 @@ static void publish_signed(const struct keyring_key *k, const struct identity *s
 	struct prekey_signed *s = &out->sign[out->n_signed++];
 
 	s->id = k->id;
-	s->suite = k->kind; /* they are the same numbers */
+	s->suite = k->kind; /* signed prekey kinds equal the suite numbers */
 	prim_dh_public(s->key, k->secret);
 	prekey_signed_sign(s, &self->ik);
 }
@@ -257,21 +263,22 @@ static void publish_kem(const struct keyring_key *k, const struct identity *self
 	prekey_kem_sign(s, &self->ik);
 }
 
-/* base/proto/prekey.h wants them by suite, by kind and id, and by id; ids ascend here.  Room
- * is enough: keyring_tend() counts those on their way as if they were there. */
-uint32_t keyring_publish(const struct keyring *p, const struct identity *self, struct prekeys *out)
+/* The loops produce the order that base/proto/prekey.h requires: by kind, then by ID. The keys
+ * fit in `out` because keyring_maintain() counts unpublished keys when it refills. */
+uint32_t keyring_publish(const struct keyring *keyring, const struct identity *self,
+			 struct prekeys *out)
 {
 	uint32_t last_id = 0;
 	unsigned kind, i;
 
 	memset(out, 0, sizeof *out);
 	for (kind = KEYRING_SIGNED_CLASSIC; kind <= KEYRING_KEM_LAST; kind++)
-		for (i = 0; i < p->n; i++) {
-			const struct keyring_key *k = &p->keys[i];
+		for (i = 0; i < keyring->n; i++) {
+			const struct keyring_key *k = &keyring->keys[i];
 
-			/* The server keeps the newest signed one alone. */
+			/* The server stores only the newest signed prekey. */
 			if (k->kind != kind || k->published ||
-			    (!is_one_time(kind) && k != newest(p, kind)))
+			    (!is_one_time(kind) && k != newest_key(keyring, kind)))
 				continue;
 			if (k->id > last_id)
 				last_id = k->id;
@@ -290,13 +297,13 @@ uint32_t keyring_publish(const struct keyring *p, const struct identity *self, s
 	return last_id;
 }
 
-void keyring_published(struct keyring *p, uint32_t last_id, uint64_t now_ms)
+void keyring_published(struct keyring *keyring, uint32_t last_id, uint64_t now_ms)
 {
 	const struct keyring_key *last[KEYRING_KEM_LAST + 1] = { NULL };
 	unsigned i;
 
-	for (i = p->n; i-- > 0;) {
-		struct keyring_key *k = &p->keys[i];
+	for (i = keyring->n; i-- > 0;) {
+		struct keyring_key *k = &keyring->keys[i];
 
 		if (k->id <= last_id)
 			k->published = true;
@@ -309,46 +316,46 @@ void keyring_published(struct keyring *p, uint32_t last_id, uint64_t now_ms)
 	}
 }
 
-bool keyring_seen(const struct keyring *p, const uint8_t ek[PRIM_KEY])
+bool keyring_seen(const struct keyring *keyring, const uint8_t ek[PRIM_KEY])
 {
 	unsigned i;
 
-	for (i = 0; i < p->n_seen; i++)
-		if (memcmp(p->seen[i].ek, ek, PRIM_KEY) == 0)
+	for (i = 0; i < keyring->n_seen; i++)
+		if (memcmp(keyring->seen[i].ek, ek, PRIM_KEY) == 0)
 			return true;
 	return false;
 }
 
-void keyring_use(struct keyring *p, const struct keyring_seen *handshake)
+void keyring_use(struct keyring *keyring, const struct keyring_seen *handshake)
 {
 	unsigned i;
 
-	for (i = 0; i < p->n; i++) {
-		struct keyring_key *k = &p->keys[i];
+	for (i = 0; i < keyring->n; i++) {
+		struct keyring_key *k = &keyring->keys[i];
 
 		if (is_one_time(k->kind) &&
 		    k->id == (is_kem(k->kind) ? handshake->kem_id : handshake->opk_id))
 			k->used = true;
 	}
-	*add_seen(p) = *handshake;
+	*add_handshake(keyring) = *handshake;
 }
 
-/* ---- the row */
+/* ---- serialization ----------------------------------------------------------------------- */
 
 enum { VERSION = 1, PUBLISHED = 1, USED = 2, RETIRED = 4 };
 
-void keyring_encode(const struct keyring *p, struct buf *out)
+void keyring_encode(const struct keyring *keyring, struct buf *out)
 {
 	unsigned i;
 
-	/* Room for all at once: growing leaves copies of secrets behind. */
-	buf_reserve(out, 32 + p->n * (2 + 5 + 10 + 10 + (size_t)PRIM_KEM_SEED) +
-				 p->n_seen * (PRIM_KEY + 1 + 3 * 5));
+	/* Reserve the full size, because reallocation would leave keys in freed memory. */
+	buf_reserve(out, 32 + keyring->n * (2 + 5 + 10 + 10 + (size_t)PRIM_KEM_SEED) +
+				 keyring->n_seen * (PRIM_KEY + 1 + 3 * 5));
 	buf_u8(out, VERSION);
-	buf_varint(out, p->next_id);
-	buf_varint(out, p->n);
-	for (i = 0; i < p->n; i++) {
-		const struct keyring_key *k = &p->keys[i];
+	buf_varint(out, keyring->next_id);
+	buf_varint(out, keyring->n);
+	for (i = 0; i < keyring->n; i++) {
+		const struct keyring_key *k = &keyring->keys[i];
 
 		buf_u8(out, k->kind);
 		buf_u8(out, (uint8_t)((k->published ? PUBLISHED : 0) | (k->used ? USED : 0) |
@@ -359,9 +366,9 @@ void keyring_encode(const struct keyring *p, struct buf *out)
 			buf_varint(out, k->retired_ms);
 		buf_put(out, k->secret, secret_len(k->kind));
 	}
-	buf_varint(out, p->n_seen);
-	for (i = 0; i < p->n_seen; i++) {
-		const struct keyring_seen *s = &p->seen[i];
+	buf_varint(out, keyring->n_seen);
+	for (i = 0; i < keyring->n_seen; i++) {
+		const struct keyring_seen *s = &keyring->seen[i];
 
 		buf_put(out, s->ek, PRIM_KEY);
 		buf_u8(out, s->suite);
@@ -371,7 +378,7 @@ void keyring_encode(const struct keyring *p, struct buf *out)
 	}
 }
 
-static uint32_t get_id(struct cursor *c)
+static uint32_t decode_id(struct cursor *c)
 {
 	uint64_t v = cursor_varint(c);
 
@@ -380,9 +387,9 @@ static uint32_t get_id(struct cursor *c)
 	return c->bad ? 0 : (uint32_t)v;
 }
 
-static void get_key(struct keyring *p, struct cursor *c)
+static void decode_key(struct keyring *keyring, struct cursor *c)
 {
-	struct keyring_key *k = add_key(p);
+	struct keyring_key *k = add_key(keyring);
 	uint8_t flags;
 	const uint8_t *secret;
 
@@ -390,7 +397,7 @@ static void get_key(struct keyring *p, struct cursor *c)
 	flags = cursor_u8(c);
 	k->published = flags & PUBLISHED;
 	k->used = flags & USED;
-	k->id = get_id(c);
+	k->id = decode_id(c);
 	k->made_ms = cursor_varint(c);
 	if (flags & RETIRED)
 		k->retired_ms = cursor_varint(c);
@@ -399,45 +406,46 @@ static void get_key(struct keyring *p, struct cursor *c)
 		memcpy(k->secret, secret, secret_len(k->kind));
 	if (k->kind < KEYRING_SIGNED_CLASSIC || k->kind > KEYRING_KEM_LAST ||
 	    flags & ~(PUBLISHED | USED | RETIRED) || !(flags & RETIRED) != !k->retired_ms ||
-	    k->id >= p->next_id || k->id <= (p->n > 1 ? k[-1].id : 0))
+	    k->id >= keyring->next_id || k->id <= (keyring->n > 1 ? k[-1].id : 0))
 		c->bad = true;
 }
 
-static void get_seen(struct keyring *p, struct cursor *c)
+static void decode_handshake(struct keyring *keyring, struct cursor *c)
 {
-	struct keyring_seen *s = add_seen(p);
+	struct keyring_seen *s = add_handshake(keyring);
 	const uint8_t *ek = cursor_bytes(c, PRIM_KEY);
 
 	memset(s, 0, sizeof *s);
 	if (ek)
 		memcpy(s->ek, ek, PRIM_KEY);
 	s->suite = cursor_u8(c);
-	s->spk_id = get_id(c);
-	s->opk_id = get_id(c);
-	s->kem_id = get_id(c);
+	s->spk_id = decode_id(c);
+	s->opk_id = decode_id(c);
+	s->kem_id = decode_id(c);
 	if (s->suite != SUITE_CLASSIC && s->suite != SUITE_HYBRID)
 		c->bad = true;
 }
 
-int keyring_decode(struct keyring *p, const void *in, size_t len, struct err *e)
+int keyring_decode(struct keyring *keyring, const void *in, size_t len, struct err *e)
 {
 	struct cursor c = cursor_of(in, len);
 	uint8_t version = cursor_u8(&c);
 	uint64_t n;
 
-	keyring_init(p);
+	keyring_init(keyring);
 	if (!c.bad && version != VERSION)
-		return err_set(e, ERR_VERSION, "keyring of version %u", version);
-	p->next_id = get_id(&c);
+		return err_set(e, ERR_VERSION, "cannot load prekeys: unsupported version %u",
+			       version);
+	keyring->next_id = decode_id(&c);
 	for (n = cursor_varint(&c); n > 0 && !c.bad; n--)
-		get_key(p, &c);
+		decode_key(keyring, &c);
 	n = cursor_varint(&c);
 	if (n > KEYRING_SEEN_MAX)
 		c.bad = true;
 	for (; n > 0 && !c.bad; n--)
-		get_seen(p, &c);
-	if (cursor_done(&c) && p->next_id > 0)
+		decode_handshake(keyring, &c);
+	if (cursor_done(&c) && keyring->next_id > 0)
 		return 0;
-	keyring_release(p);
-	return err_set(e, ERR_FORMAT, "damaged keyring");
+	keyring_release(keyring);
+	return err_set(e, ERR_FORMAT, "cannot load prekeys: the data is corrupt");
 }

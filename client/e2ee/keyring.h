@@ -1,29 +1,24 @@
-/* The private halves of what this device has published, so that others can begin a
- * session while it is away.
+/* The private prekeys of this device. Their public keys are published so that other devices can
+ * start a session while this one is offline.
  *
- *   kind                made                        private half lives
- *   signed, per suite   every 7 days                till 30 days after its successor
- *   KEM last resort     every 7 days                the same
- *   one-time            100 on the server, refilled till a session uses it, or 90 days
- *   KEM one-time        20, refilled at 6           after it left the server
+ * Signed prekeys (one per suite) and the last-resort KEM prekey are rotated every 7 days. An
+ * old key is kept for 30 days after its successor is published, because a message that uses it
+ * can wait that long in the inbox. A one-time prekey is deleted after use, or once it has been
+ * claimed from the server and is 90 days old. The server serves one-time prekeys in ascending
+ * ID order, so those that remain are the newest.
  *
- * A message may wait 30 days in the inbox, and its sender has used the keys that were
- * there: so a signed prekey's end is counted from its successor and not from its birth.
- * The server hands out one-time keys by ascending id; what is left there are the newest.
+ * Life cycle; the caller stores the keyring after each step that changes it:
+ *   keyring_maintain()        generates missing keys and deletes expired ones
+ *   keyring_prepare_upload()  signs the unpublished keys; a retry yields the same bytes
+ *   keyring_mark_published()  records that the server accepted them
+ *   session_set_commit()      marks the one-time prekeys of a new session as used
+ *   keyring_delete_used()     wipes those prekeys once the inbox has been read to its end
  *
- * The life of keys, each line one commit of the row:
- *   keyring_tend()       makes what is missing, drops what is over
- *   keyring_publish()    public halves and signatures of what is not known to be there;
- *                        send them, again if no answer came: the bytes are the same
- *   keyring_published()  the server has them
- *   sessions_take()      a session has begun with them
- *   keyring_settle()     caught up with the inbox: the one-time keys used are wiped
- *
- * Row, version 1, little-endian, numbers as varints unless said:
- *   1 version, next id, count, then per key: 1 kind, 1 flags (1 published, 2 used,
- *   4 retired), id, made ms, [retired ms], secret (32, KEM 64);
- *   count, then per handshake seen: 32 EK, suite, ids of its prekeys: signed, one-time,
- *   KEM */
+ * Stored format, version 1. Sizes are in bytes, and other integers are varints:
+ *   version (1), next ID
+ *   count, then per key: kind (1), flags (1; 1 published, 2 used, 4 retired), ID,
+ *     creation time in ms, [retirement time in ms], private key (32, or 64 for KEM)
+ *   count, then per handshake: EK (32), suite (1), signed, one-time and KEM prekey IDs */
 #ifndef QUIPU_CLIENT_E2EE_KEYRING_H
 #define QUIPU_CLIENT_E2EE_KEYRING_H
 
@@ -34,20 +29,20 @@
 
 enum {
 	KEYRING_ONE_TIME_FULL = 100,
-	KEYRING_ONE_TIME_LOW = 25, /* on the server */
+	KEYRING_ONE_TIME_LOW = 25, /* refill to FULL when the server has this few */
 	KEYRING_KEM_FULL = 20,
 	KEYRING_KEM_LOW = 6,
-	KEYRING_FRESH_DAYS = 7,	   /* then a signed one gets a successor */
-	KEYRING_RETIRED_DAYS = 30, /* what a message may wait in the inbox */
+	KEYRING_FRESH_DAYS = 7,	   /* rotation interval of signed prekeys */
+	KEYRING_RETIRED_DAYS = 30, /* equals the default inbox retention */
 	KEYRING_TAKEN_DAYS = 90,
 	KEYRING_ONE_TIME_MAX = 1000,
-	KEYRING_KEM_MAX = 250,	/* private; oldest out first */
-	KEYRING_SEEN_MAX = 2000 /* the same */
+	KEYRING_KEM_MAX = 250,	/* private keys stored; the oldest are evicted */
+	KEYRING_SEEN_MAX = 2000 /* handshakes stored; the oldest are evicted */
 };
 
 enum keyring_kind {
 	KEYRING_SIGNED_CLASSIC = 1,
-	KEYRING_SIGNED_HYBRID = 2, /* the suite's number */
+	KEYRING_SIGNED_HYBRID = 2, /* these two equal the suite numbers */
 	KEYRING_ONE_TIME = 3,
 	KEYRING_KEM_ONE_TIME = 4,
 	KEYRING_KEM_LAST = 5
@@ -56,53 +51,55 @@ enum keyring_kind {
 struct keyring_key {
 	uint8_t kind;
 	bool published, used;
-	uint32_t id; /* of one count for all kinds; ascending */
+	uint32_t id; /* from one counter shared by all kinds */
 	uint64_t made_ms;
-	uint64_t retired_ms;	       /* its successor was published; 0: it is the newest */
-	uint8_t secret[PRIM_KEM_SEED]; /* X25519: the first 32 bytes */
+	uint64_t retired_ms;	       /* when its successor was published, or 0 */
+	uint8_t secret[PRIM_KEM_SEED]; /* X25519 keys use the first 32 bytes */
 };
 
-/* A handshake that was answered.  While the private keys that it named live, it could
- * be sent again. */
+/* An accepted handshake. It is remembered to detect replays for as long as its prekeys exist. */
 struct keyring_seen {
 	uint8_t ek[PRIM_KEY];
 	uint8_t suite;
-	uint32_t spk_id, opk_id, kem_id; /* 0: none */
+	uint32_t spk_id, opk_id, kem_id; /* 0 if not used */
 };
 
 struct keyring {
 	uint32_t next_id;
 	unsigned n, cap, n_seen, cap_seen;
-	struct keyring_key *keys;  /* by ascending id */
+	struct keyring_key *keys;  /* sorted by ID */
 	struct keyring_seen *seen; /* oldest first */
 };
 
-void keyring_init(struct keyring *p);
-void keyring_release(struct keyring *p); /* wipes */
-void keyring_encode(const struct keyring *p, struct buf *out);
-int keyring_decode(struct keyring *p, const void *in, size_t len, struct err *e);
+void keyring_init(struct keyring *keyring);
+void keyring_release(struct keyring *keyring); /* wipes the keys */
+void keyring_encode(const struct keyring *keyring, struct buf *out);
+int keyring_decode(struct keyring *keyring, const void *in, size_t len, struct err *e);
 
-/* What the server has of ours, unused (GET /v1/keys/count); zeros before the first
- * publication. */
+/* The numbers of unclaimed one-time prekeys on the server (GET /v1/keys/count). Both are zero
+ * before the first upload. */
 struct keyring_left {
 	unsigned one_time, kem;
 };
-/* True when the row has changed.  To be called after catching up, once a day, and when
- * the server says that keys run low. */
-bool keyring_tend(struct keyring *p, unsigned suites, const struct keyring_left *left,
+/* Rotates, refills and expires prekeys, and returns true if the keyring changed. Call it after
+ * catching up with the inbox, once a day, and when the server reports that prekeys are low. */
+bool keyring_tend(struct keyring *keyring, unsigned suites, const struct keyring_left *remaining,
 		  uint64_t now_ms, struct rand *rand);
-/* The public halves of all that the server may not have, signed, for PUT /v1/keys.
- * Returns the last id for keyring_published(); 0: there is nothing to publish. */
-uint32_t keyring_publish(const struct keyring *p, const struct identity *self, struct prekeys *out);
-/* The server has all keys up to this id. */
-void keyring_published(struct keyring *p, uint32_t last_id, uint64_t now_ms);
-bool keyring_settle(struct keyring *p); /* true when the row has changed */
 
-/* ---- for session_set.c */
+/* Fills `out` with the signed public keys not yet published, for PUT /v1/keys. Returns the
+ * highest ID among them, or 0 if there are none. */
+uint32_t keyring_publish(const struct keyring *keyring, const struct identity *self,
+			 struct prekeys *out);
 
-const struct keyring_key *keyring_find(const struct keyring *p, enum keyring_kind kind,
+/* Records that the server has accepted all keys up to last_id, and retires their predecessors. */
+void keyring_published(struct keyring *keyring, uint32_t last_id, uint64_t now_ms);
+bool keyring_settle(struct keyring *keyring); /* returns true if the keyring changed */
+
+/* ---- used by session.c and session_set.c ------------------------------------------------- */
+
+const struct keyring_key *keyring_find(const struct keyring *keyring, enum keyring_kind kind,
 				       uint32_t id);
-bool keyring_seen(const struct keyring *p, const uint8_t ek[PRIM_KEY]);
-void keyring_use(struct keyring *p, const struct keyring_seen *handshake);
+bool keyring_seen(const struct keyring *keyring, const uint8_t ek[PRIM_KEY]);
+void keyring_use(struct keyring *keyring, const struct keyring_seen *handshake);
 
 #endif

@@ -1,3 +1,4 @@
+/* The link request, QR code and encrypted grant that add a device to an account. See linking.h. */
 #include "client/e2ee/linking.h"
 #include "base/assert.h"
 #include "base/codec/base64.h"
@@ -8,68 +9,71 @@
 #define KEY_LABEL "quipu/1 link"
 #define DIGITS_LABEL "quipu/1 link-confirm"
 
-#define SIZE(ours, theirs) _Static_assert((ours) == (theirs), "libsodium's size")
-SIZE(LINKING_KEM_PK, crypto_kem_xwing_PUBLICKEYBYTES);
-SIZE(LINKING_KEM_CT, crypto_kem_xwing_CIPHERTEXTBYTES);
-SIZE(LINKING_KEM_SEED, crypto_kem_xwing_SECRETKEYBYTES);
-SIZE(LINKING_KEM_SEED, crypto_kem_xwing_SEEDBYTES);
-SIZE(PRIM_KEY, crypto_kem_xwing_SHAREDSECRETBYTES);
+#define ASSERT_SIZE(actual, expected) \
+	_Static_assert((actual) == (expected), "size must match libsodium")
+ASSERT_SIZE(LINKING_KEM_PK, crypto_kem_xwing_PUBLICKEYBYTES);
+ASSERT_SIZE(LINKING_KEM_CT, crypto_kem_xwing_CIPHERTEXTBYTES);
+ASSERT_SIZE(LINKING_KEM_SEED, crypto_kem_xwing_SECRETKEYBYTES);
+ASSERT_SIZE(LINKING_KEM_SEED, crypto_kem_xwing_SEEDBYTES);
+ASSERT_SIZE(PRIM_KEY, crypto_kem_xwing_SHAREDSECRETBYTES);
 
-/* ---- the offer */
+/* ---- the link request -------------------------------------------------------------------- */
 
-void linking_start(struct linking_offer *o, uint8_t seed[LINKING_KEM_SEED], struct rand *r)
+void linking_start(struct linking_offer *request, uint8_t seed[LINKING_KEM_SEED], struct rand *r)
 {
 	uint8_t sk[crypto_kem_xwing_SECRETKEYBYTES];
 
-	memset(o, 0, sizeof *o);
+	memset(request, 0, sizeof *request);
 	rand_fill(r, seed, LINKING_KEM_SEED);
-	AZ(crypto_kem_xwing_seed_keypair(o->kem, sk, seed));
+	AZ(crypto_kem_xwing_seed_keypair(request->kem, sk, seed));
 	/* X-Wing's private key is its seed. */
 	AN(prim_equal(sk, seed, sizeof sk));
 	prim_wipe(sk, sizeof sk);
 }
 
-void linking_offer_put(const struct linking_offer *o, struct buf *out)
+void linking_offer_put(const struct linking_offer *request, struct buf *out)
 {
 	cbor_put_head(out, CBOR_MAP, 4);
-	fields_put_bytes(out, 1, o->id, sizeof o->id);
-	fields_put_bytes(out, 2, o->kem, sizeof o->kem);
-	fields_put_bytes(out, 3, o->ik, sizeof o->ik);
-	fields_put_bytes(out, 4, o->auth, sizeof o->auth);
+	fields_put_bytes(out, 1, request->id, sizeof request->id);
+	fields_put_bytes(out, 2, request->kem, sizeof request->kem);
+	fields_put_bytes(out, 3, request->ik, sizeof request->ik);
+	fields_put_bytes(out, 4, request->auth, sizeof request->auth);
 }
 
-int linking_offer_get(struct linking_offer *o, const void *p, size_t n, struct err *e)
+int linking_offer_get(struct linking_offer *request, const void *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
 	struct fields f = fields_of(&c);
 
 	fields_need(&f, 1);
-	fields_exact(&f, o->id, sizeof o->id);
+	fields_exact(&f, request->id, sizeof request->id);
 	fields_need(&f, 2);
-	fields_exact(&f, o->kem, sizeof o->kem);
+	fields_exact(&f, request->kem, sizeof request->kem);
 	fields_need(&f, 3);
-	fields_exact(&f, o->ik, sizeof o->ik);
+	fields_exact(&f, request->ik, sizeof request->ik);
 	fields_need(&f, 4);
-	fields_exact(&f, o->auth, sizeof o->auth);
+	fields_exact(&f, request->auth, sizeof request->auth);
 	fields_end(&f);
-	return cursor_done(&c) ? 0 : err_set(e, ERR_FORMAT, "no offer to link a device");
+	return cursor_done(&c) ?
+		       0 :
+		       err_set(e, ERR_FORMAT, "cannot link device: the link request is malformed");
 }
 
 /* ---- the QR code */
 
-#define QR_HEAD "quipu:link?v="
+#define QR_PREFIX "quipu:link?v="
 #define QR_VERSION "1"
 #define QR_ID "&id="
 #define QR_HASH "&h="
 enum { ID_CHARS = 22, HASH_CHARS = 43 }; /* base64url of 16 and of 32 bytes */
 
-void linking_code_of(struct linking_code *c, const struct linking_offer *o)
+void linking_code_of(struct linking_code *c, const struct linking_offer *request)
 {
-	const struct hash_part parts[] = { { o->kem, sizeof o->kem },
-					   { o->ik, sizeof o->ik },
-					   { o->auth, sizeof o->auth } };
+	const struct hash_part parts[] = { { request->kem, sizeof request->kem },
+					   { request->ik, sizeof request->ik },
+					   { request->auth, sizeof request->auth } };
 
-	memcpy(c->id, o->id, sizeof c->id);
+	memcpy(c->id, request->id, sizeof c->id);
 	sha256_parts(parts, 3, c->h);
 }
 
@@ -77,7 +81,7 @@ void linking_qr(char out[LINKING_QR + 1], const struct linking_code *c)
 {
 	struct buf b = BUF_INIT;
 
-	buf_puts(&b, QR_HEAD QR_VERSION QR_ID);
+	buf_puts(&b, QR_PREFIX QR_VERSION QR_ID);
 	base64url_put(&b, c->id, sizeof c->id);
 	buf_puts(&b, QR_HASH);
 	base64url_put(&b, c->h, sizeof c->h);
@@ -87,8 +91,8 @@ void linking_qr(char out[LINKING_QR + 1], const struct linking_code *c)
 	buf_release(&b);
 }
 
-/* Characters that stand for exactly `len` bytes. */
-static bool take_base64(struct cursor *c, size_t chars, uint8_t *out, size_t len)
+/* Decodes `chars` base64url characters, which must yield exactly `len` bytes. */
+static bool parse_base64(struct cursor *c, size_t chars, uint8_t *out, size_t len)
 {
 	const uint8_t *p = cursor_bytes(c, chars);
 	struct buf b = BUF_INIT;
@@ -100,7 +104,7 @@ static bool take_base64(struct cursor *c, size_t chars, uint8_t *out, size_t len
 	return ok;
 }
 
-static bool take_text(struct cursor *c, const char *text)
+static bool expect_literal(struct cursor *c, const char *text)
 {
 	size_t n = strlen(text);
 	const uint8_t *p = cursor_bytes(c, n);
@@ -111,25 +115,25 @@ static bool take_text(struct cursor *c, const char *text)
 int linking_qr_read(struct linking_code *c, const char *text, size_t n)
 {
 	struct cursor cur = cursor_of(text, n);
-	size_t version; /* its digits */
+	size_t version_len;
 
-	if (!take_text(&cur, QR_HEAD))
+	if (!expect_literal(&cur, QR_PREFIX))
 		return ERR_FORMAT;
 	while (cursor_left(&cur) && *cur.p >= '0' && *cur.p <= '9')
 		cur.p++;
-	version = (size_t)((const char *)cur.p - text) - strlen(QR_HEAD);
-	if (version && (version != strlen(QR_VERSION) || cur.p[-1] != *QR_VERSION))
+	version_len = (size_t)((const char *)cur.p - text) - strlen(QR_PREFIX);
+	if (version_len && (version_len != strlen(QR_VERSION) || cur.p[-1] != *QR_VERSION))
 		return ERR_VERSION;
-	if (version == 0 || !take_text(&cur, QR_ID) ||
-	    !take_base64(&cur, ID_CHARS, c->id, sizeof c->id) || !take_text(&cur, QR_HASH) ||
-	    !take_base64(&cur, HASH_CHARS, c->h, sizeof c->h) || !cursor_done(&cur))
+	if (version_len == 0 || !expect_literal(&cur, QR_ID) ||
+	    !parse_base64(&cur, ID_CHARS, c->id, sizeof c->id) || !expect_literal(&cur, QR_HASH) ||
+	    !parse_base64(&cur, HASH_CHARS, c->h, sizeof c->h) || !cursor_done(&cur))
 		return ERR_FORMAT;
 	return 0;
 }
 
 /* ---- the grant */
 
-static void grant_put(const struct linking_grant *g, struct buf *out)
+static void encode_grant(const struct linking_grant *g, struct buf *out)
 {
 	buf_reserve(out, 1024 + g->list.n + ATTACHMENT_THUMB_MAX);
 	cbor_put_head(out, CBOR_MAP, g->has_archive ? 5 : 4);
@@ -143,7 +147,7 @@ static void grant_put(const struct linking_grant *g, struct buf *out)
 	}
 }
 
-static int grant_get(struct linking_grant *g, const void *p, size_t n)
+static int decode_grant(struct linking_grant *g, const void *p, size_t n)
 {
 	struct cursor c = cursor_of(p, n);
 	struct fields f = fields_of(&c);
@@ -165,75 +169,83 @@ static int grant_get(struct linking_grant *g, const void *p, size_t n)
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
 
-static void derive(uint8_t key[PRIM_KEY], char digits[LINKING_DIGITS + 1],
-		   const uint8_t secret[PRIM_KEY])
+static void derive_key_and_digits(uint8_t key[PRIM_KEY], char digits[LINKING_DIGITS + 1],
+				  const uint8_t secret[PRIM_KEY])
 {
-	uint8_t four[4];
+	uint8_t bytes[4];
 
 	prim_derive(key, PRIM_KEY, secret, PRIM_KEY, KEY_LABEL);
-	prim_derive(four, sizeof four, secret, PRIM_KEY, DIGITS_LABEL);
-	snprintf(digits, LINKING_DIGITS + 1, "%06u", get_be32(four) % 1000000);
+	prim_derive(bytes, sizeof bytes, secret, PRIM_KEY, DIGITS_LABEL);
+	snprintf(digits, LINKING_DIGITS + 1, "%06u", get_be32(bytes) % 1000000);
 }
 
-/* The key belongs to one grant, so its nonce may be fixed. */
+/* Each key encrypts a single grant, so a constant nonce is safe. */
 static const uint8_t nonce[PRIM_AEAD_NONCE];
 
-int linking_seal(const struct linking_offer *o, const struct linking_code *scanned,
+int linking_seal(const struct linking_offer *request, const struct linking_code *scanned,
 		 const struct linking_grant *g, struct rand *r, struct buf *out,
 		 char digits[LINKING_DIGITS + 1], struct err *e)
 {
-	uint8_t secret[PRIM_KEY], key[PRIM_KEY], dice[64];
+	uint8_t secret[PRIM_KEY], key[PRIM_KEY], kem_randomness[64];
 	struct linking_code code;
-	struct buf clear = BUF_INIT;
+	struct buf plaintext = BUF_INIT;
 	int rv;
 
 	AN(g->list.n <= LINKING_LIST_MAX);
-	linking_code_of(&code, o);
+	linking_code_of(&code, request);
 	if (!prim_equal(&code, scanned, sizeof code))
 		return err_set(e, ERR_CHECKSUM,
-			       "the keys are not those of the device that was scanned");
-	rand_fill(r, dice, sizeof dice);
-	rv = crypto_kem_xwing_enc_deterministic(buf_reserve(out, LINKING_KEM_CT), secret, o->kem,
-						dice);
-	prim_wipe(dice, sizeof dice);
+			       "cannot link device: the keys from the server do not match "
+			       "the scanned code");
+	rand_fill(r, kem_randomness, sizeof kem_randomness);
+	rv = crypto_kem_xwing_enc_deterministic(buf_reserve(out, LINKING_KEM_CT), secret,
+						request->kem, kem_randomness);
+	prim_wipe(kem_randomness, sizeof kem_randomness);
 	if (rv)
-		return err_set(e, ERR_INVALID, "the new device's key is none");
+		return err_set(e, ERR_INVALID,
+			       "cannot link device: the new device's KEM key is invalid");
 	out->len += LINKING_KEM_CT;
-	derive(key, digits, secret);
-	grant_put(g, &clear);
-	prim_aead_seal(buf_extend(out, clear.len + PRIM_AEAD_TAG), key, nonce, &code, sizeof code,
-		       clear.data, clear.len);
-	prim_wipe_buf(&clear);
+	derive_key_and_digits(key, digits, secret);
+	encode_grant(g, &plaintext);
+	prim_aead_seal(buf_extend(out, plaintext.len + PRIM_AEAD_TAG), key, nonce, &code,
+		       sizeof code, plaintext.data, plaintext.len);
+	prim_wipe_buf(&plaintext);
 	prim_wipe(secret, sizeof secret);
 	prim_wipe(key, sizeof key);
 	return 0;
 }
 
-int linking_open(const struct linking_offer *o, const uint8_t seed[LINKING_KEM_SEED],
-		 const void *sealed, size_t n, struct buf *clear, struct linking_grant *g,
+int linking_open(const struct linking_offer *request, const uint8_t seed[LINKING_KEM_SEED],
+		 const void *encrypted, size_t n, struct buf *plaintext, struct linking_grant *g,
 		 char digits[LINKING_DIGITS + 1], struct err *e)
 {
 	uint8_t secret[PRIM_KEY], key[PRIM_KEY], *text;
-	const uint8_t *p = sealed;
+	const uint8_t *p = encrypted;
 	struct linking_code code;
 	size_t len;
 	int rv;
 
 	if (n < LINKING_KEM_CT + PRIM_AEAD_TAG)
-		return err_set(e, ERR_FORMAT, "no grant for a new device");
+		return err_set(e, ERR_FORMAT,
+			       "cannot link device: the primary device's response is truncated");
 	len = n - LINKING_KEM_CT;
-	linking_code_of(&code, o);
+	linking_code_of(&code, request);
 	if (crypto_kem_xwing_dec(secret, p, seed))
-		return err_set(e, ERR_CHECKSUM, "a grant for another device");
-	derive(key, digits, secret);
+		return err_set(
+			e, ERR_CHECKSUM,
+			"cannot link device: the response was not encrypted for this device");
+	derive_key_and_digits(key, digits, secret);
 	prim_wipe(secret, sizeof secret);
-	text = buf_reserve(clear, len);
+	text = buf_reserve(plaintext, len);
 	rv = prim_aead_open(text, key, nonce, &code, sizeof code, p + LINKING_KEM_CT, len);
 	prim_wipe(key, sizeof key);
 	if (rv)
-		return err_set(e, ERR_CHECKSUM, "a grant for another device");
-	clear->len += len - PRIM_AEAD_TAG;
-	if (grant_get(g, text, len - PRIM_AEAD_TAG))
-		return err_set(e, ERR_FORMAT, "a grant that is damaged");
+		return err_set(
+			e, ERR_CHECKSUM,
+			"cannot link device: the response was not encrypted for this device");
+	plaintext->len += len - PRIM_AEAD_TAG;
+	if (decode_grant(g, text, len - PRIM_AEAD_TAG))
+		return err_set(e, ERR_FORMAT,
+			       "cannot link device: the primary device's response is malformed");
 	return 0;
 }

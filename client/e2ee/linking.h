@@ -1,21 +1,21 @@
-/* A new device joins an account: it shows a QR code, a primary device scans it.
+/* The cryptography for linking a new device to an account.
  *
- *	new device                          server            primary device
- *	keys ---------------------------->  gives the link an id, for 5 minutes
- *	QR: quipu:link?v=1&id=ID&h=HASH ~~~~~~~~~~~~~~~~~~~>  scans
- *	                                    offer ----------> same hash? seals the grant,
- *	opens it  <----------------------   grant <---------- publishes the longer list
- *	both show six digits, and the user looks whether they are equal
+ *   1. The new device posts a link request with its public keys. The server assigns an ID
+ *      that is valid for 5 minutes.
+ *   2. The new device shows the QR code quipu:link?v=1&id=ID&h=HASH.
+ *   3. The primary device scans the code, fetches the request and verifies its hash. It
+ *      encrypts a grant with the account's secrets, and publishes the new device list.
+ *   4. The new device decrypts the grant. The user compares six digits on both devices.
  *
- *	h      = SHA-256(KEM public key | identity key | auth key)
- *	grant  = X-Wing ciphertext (1,120) | XChaCha20-Poly1305 box
- *	         key HKDF-SHA-256(secret, "quipu/1 link"), used once: the nonce is zeros
- *	         AD link id | h
- *	digits = HKDF-SHA-256(secret, "quipu/1 link-confirm"), 4 bytes, mod 1,000,000
+ *   h       SHA-256(KEM public key | identity key | auth key)
+ *   grant   X-Wing ciphertext (1,120) | XChaCha20-Poly1305 ciphertext and tag
+ *   key     HKDF-SHA-256(shared secret, "quipu/1 link"); used once, with a zero nonce
+ *   AD      link ID | h
+ *   digits  4 bytes of HKDF-SHA-256(shared secret, "quipu/1 link-confirm") mod 1,000,000
  *
- * The server carries everything and can neither read the grant nor put other keys into
- * the offer, as h came by eye.  X-Wing is ML-KEM-768 with X25519, so what is recorded now
- * stays closed. */
+ * The server relays both messages. It cannot read the grant or substitute keys, because h
+ * travels out of band. X-Wing combines ML-KEM-768 with X25519, which protects a recorded grant
+ * against future quantum computers. fields.h explains the CBOR notation below. */
 #ifndef QUIPU_CLIENT_E2EE_LINKING_H
 #define QUIPU_CLIENT_E2EE_LINKING_H
 
@@ -26,35 +26,36 @@ enum {
 	LINKING_KEM_PK = 1216, /* X-Wing */
 	LINKING_KEM_CT = 1120,
 	LINKING_KEM_SEED = 32, /* the private key */
-	LINKING_QR = 86,       /* characters */
+	LINKING_QR = 86,       /* characters in the QR code */
 	LINKING_DIGITS = 6,
-	LINKING_LIST_MAX = 8192 /* a grant fits what the server takes: 16 KiB */
+	LINKING_LIST_MAX = 8192 /* keeps a grant within the server's 16 KiB limit */
 };
 
-/* ---- the offer: CBOR {1 id b16, 2 KEM key b1216, 3 identity key b32, 4 auth key b32} */
+/* ---- A link request: CBOR {1 ID b16, 2 KEM key b1216, 3 identity key b32, 4 auth key b32}.  */
 
 struct linking_offer {
-	uint8_t id[LINKING_ID]; /* the server's, given when the keys are posted */
+	uint8_t id[LINKING_ID]; /* assigned by the server */
 	uint8_t kem[LINKING_KEM_PK];
 	uint8_t ik[PRIM_KEY], auth[PRIM_KEY];
 };
-/* Draws the KEM key; the rest is the caller's to set. */
-void linking_start(struct linking_offer *o, uint8_t seed[LINKING_KEM_SEED], struct rand *r);
-void linking_offer_put(const struct linking_offer *o, struct buf *out);
-int linking_offer_get(struct linking_offer *o, const void *p, size_t n, struct err *e);
+/* Clears the request and generates its KEM key pair. The caller fills in the other fields. */
+void linking_start(struct linking_offer *request, uint8_t seed[LINKING_KEM_SEED], struct rand *r);
+void linking_offer_put(const struct linking_offer *request, struct buf *out);
+int linking_offer_get(struct linking_offer *request, const void *p, size_t n, struct err *e);
 
 /* ---- the QR code */
 
 struct linking_code {
 	uint8_t id[LINKING_ID], h[SHA256_LEN];
 };
-void linking_code_of(struct linking_code *c, const struct linking_offer *o);
+void linking_code_of(struct linking_code *c, const struct linking_offer *request);
 void linking_qr(char out[LINKING_QR + 1], const struct linking_code *c);
-/* ERR_VERSION for a link of another version, ERR_FORMAT for any other text. */
+
+/* Parses a scanned code. Returns ERR_VERSION for an unsupported version, or ERR_FORMAT. */
 int linking_qr_read(struct linking_code *c, const char *text, size_t n);
 
-/* ---- the grant: CBOR {1 account u, 2 AIK public b32, 3 signed device list b, 4 state
- * key b32, 5 archive (attachment.h)}; 5 is absent when no history is handed over */
+/* A grant: CBOR {1 account u, 2 public account identity key b32, 3 signed device list b, 4
+ * state key b32, 5 optional history archive (attachment.h)}. */
 
 struct linking_grant {
 	uint64_t account;
@@ -64,15 +65,16 @@ struct linking_grant {
 	bool has_archive;
 	struct attachment archive;
 };
-/* On the primary device: appends the sealed grant.  ERR_CHECKSUM when the server's offer
- * is not the one that was scanned: no key may go there. */
-int linking_seal(const struct linking_offer *o, const struct linking_code *scanned,
+/* Encrypts a grant on the primary device and appends it to `out`. Returns ERR_CHECKSUM if the
+ * request does not match the scanned code, or ERR_INVALID if its KEM key is invalid. */
+int linking_seal(const struct linking_offer *request, const struct linking_code *scanned,
 		 const struct linking_grant *g, struct rand *r, struct buf *out,
 		 char digits[LINKING_DIGITS + 1], struct err *e);
-/* On the new device.  Spans of the grant are borrowed from `clear`, which is appended to
- * and secret.  ERR_CHECKSUM when it was not sealed for this offer. */
-int linking_open(const struct linking_offer *o, const uint8_t seed[LINKING_KEM_SEED],
-		 const void *sealed, size_t n, struct buf *clear, struct linking_grant *g,
+
+/* Decrypts a grant on the new device. The spans of `g` point into `plaintext`, which the caller
+ * must wipe. Returns ERR_CHECKSUM if the grant is not for this request, or ERR_FORMAT. */
+int linking_open(const struct linking_offer *request, const uint8_t seed[LINKING_KEM_SEED],
+		 const void *encrypted, size_t n, struct buf *plaintext, struct linking_grant *g,
 		 char digits[LINKING_DIGITS + 1], struct err *e);
 
 #endif

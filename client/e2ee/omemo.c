@@ -1,3 +1,4 @@
+/* A strict protobuf codec for the three OMEMO 2 message types (XEP-0384). */
 #include "client/e2ee/omemo.h"
 #include "base/cursor.h"
 #include "base/err.h"
@@ -5,7 +6,7 @@
 /* Protobuf's wire types: a field begins with number << 3 | type. */
 enum { VARINT = 0, BYTES = 2 };
 
-static void put_number(struct buf *out, unsigned field, uint32_t v)
+static void put_uint32(struct buf *out, unsigned field, uint32_t v)
 {
 	buf_u8(out, (uint8_t)(field << 3 | VARINT));
 	buf_varint(out, v);
@@ -17,7 +18,7 @@ static void put_bytes(struct buf *out, unsigned field, const void *p, size_t n)
 	buf_lv(out, p, n);
 }
 
-static uint32_t get_number(struct cursor *c, unsigned field)
+static uint32_t get_uint32(struct cursor *c, unsigned field)
 {
 	uint64_t v;
 
@@ -36,20 +37,20 @@ static const uint8_t *get_bytes(struct cursor *c, unsigned field, size_t max, si
 	return cursor_lv(c, max, n);
 }
 
-static const uint8_t *get_exactly(struct cursor *c, unsigned field, size_t want)
+static const uint8_t *get_fixed_bytes(struct cursor *c, unsigned field, size_t expected_len)
 {
 	size_t n;
-	const uint8_t *p = get_bytes(c, field, want, &n);
+	const uint8_t *p = get_bytes(c, field, expected_len, &n);
 
-	if (n != want)
+	if (n != expected_len)
 		c->bad = true;
 	return c->bad ? NULL : p;
 }
 
 void omemo_put_message(struct buf *out, const struct omemo_message *m)
 {
-	put_number(out, 1, m->n);
-	put_number(out, 2, m->pn);
+	put_uint32(out, 1, m->n);
+	put_uint32(out, 2, m->pn);
 	put_bytes(out, 3, m->dh, PRIM_KEY);
 	put_bytes(out, 4, m->text, m->text_len);
 }
@@ -58,9 +59,9 @@ int omemo_get_message(struct omemo_message *m, const void *in, size_t len)
 {
 	struct cursor c = cursor_of(in, len);
 
-	m->n = get_number(&c, 1);
-	m->pn = get_number(&c, 2);
-	m->dh = get_exactly(&c, 3, PRIM_KEY);
+	m->n = get_uint32(&c, 1);
+	m->pn = get_uint32(&c, 2);
+	m->dh = get_fixed_bytes(&c, 3, PRIM_KEY);
 	m->text = get_bytes(&c, 4, OMEMO_CIPHERTEXT_MAX, &m->text_len);
 	if (!cursor_done(&c) || m->text_len == 0 || m->text_len % PRIM_AES_BLOCK)
 		return ERR_FORMAT;
@@ -77,20 +78,20 @@ int omemo_get_sealed(struct omemo_sealed *s, const void *in, size_t len)
 {
 	struct cursor c = cursor_of(in, len);
 
-	s->mac = get_exactly(&c, 1, PRIM_MAC);
+	s->mac = get_fixed_bytes(&c, 1, PRIM_MAC);
 	s->message = get_bytes(&c, 2, len, &s->message_len);
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
 
 void omemo_put_exchange(struct buf *out, const struct omemo_exchange *x)
 {
-	put_number(out, 1, x->pk_id);
-	put_number(out, 2, x->spk_id);
+	put_uint32(out, 1, x->pk_id);
+	put_uint32(out, 2, x->spk_id);
 	put_bytes(out, 3, x->ik, PRIM_KEY);
 	put_bytes(out, 4, x->ek, PRIM_KEY);
 	put_bytes(out, 5, x->sealed, x->sealed_len);
 	if (x->kem_ct) {
-		put_number(out, 6, x->kem_id);
+		put_uint32(out, 6, x->kem_id);
 		put_bytes(out, 7, x->kem_ct, PRIM_KEM_CT);
 	}
 }
@@ -99,12 +100,12 @@ int omemo_get_exchange(struct omemo_exchange *x, const void *in, size_t len, boo
 {
 	struct cursor c = cursor_of(in, len);
 
-	x->pk_id = get_number(&c, 1);
-	x->spk_id = get_number(&c, 2);
-	x->ik = get_exactly(&c, 3, PRIM_KEY);
-	x->ek = get_exactly(&c, 4, PRIM_KEY);
+	x->pk_id = get_uint32(&c, 1);
+	x->spk_id = get_uint32(&c, 2);
+	x->ik = get_fixed_bytes(&c, 3, PRIM_KEY);
+	x->ek = get_fixed_bytes(&c, 4, PRIM_KEY);
 	x->sealed = get_bytes(&c, 5, len, &x->sealed_len);
-	x->kem_id = kem ? get_number(&c, 6) : 0;
-	x->kem_ct = kem ? get_exactly(&c, 7, PRIM_KEM_CT) : NULL;
+	x->kem_id = kem ? get_uint32(&c, 6) : 0;
+	x->kem_ct = kem ? get_fixed_bytes(&c, 7, PRIM_KEM_CT) : NULL;
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }

@@ -1,17 +1,19 @@
+/* Pads and encrypts message bodies as OMEMO 2 payloads (XEP-0384). */
 #include "client/e2ee/payload.h"
 #include "base/assert.h"
 #include "base/err.h"
 
-struct material {
+struct payload_keys {
 	uint8_t cipher[PRIM_KEY], mac[PRIM_KEY], iv[PRIM_IV];
 };
-_Static_assert(sizeof(struct material) == 80, "no holes: HKDF writes it in one piece");
+_Static_assert(sizeof(struct payload_keys) == 80,
+	       "HKDF output must map onto the struct without padding");
 
 void payload_seal(const void *content, size_t len, struct rand *rand, struct buf *body,
 		  uint8_t key[PAYLOAD_KEY])
 {
 	size_t padded = (len / PAYLOAD_PAD + 1) * PAYLOAD_PAD;
-	struct material keys;
+	struct payload_keys keys;
 	struct buf plain = BUF_INIT;
 	uint8_t *p = buf_extend(&plain, padded), *out;
 
@@ -28,9 +30,9 @@ void payload_seal(const void *content, size_t len, struct rand *rand, struct buf
 	prim_wipe_buf(&plain);
 }
 
-/* Length without the padding; -1 when there is none.  The bytes have been
- * authenticated, so how long this takes tells their sender nothing new. */
-static long unpadded(const uint8_t *p, size_t len)
+/* Returns the length without padding, or -1 if the padding is invalid. The data is already
+ * authenticated, so this need not take constant time. */
+static long unpadded_len(const uint8_t *p, size_t len)
 {
 	size_t n = len;
 
@@ -44,18 +46,18 @@ static long unpadded(const uint8_t *p, size_t len)
 int payload_open(const void *body, size_t len, const uint8_t key[PAYLOAD_KEY], struct buf *content)
 {
 	uint8_t mac[PRIM_MAC], *out;
-	struct material keys;
+	struct payload_keys keys;
 	long n = -1;
-	size_t got;
+	size_t padded_len;
 	int rv = ERR_CHECKSUM;
 
 	prim_derive((uint8_t *)&keys, sizeof keys, key, PRIM_KEY, "OMEMO Payload");
 	prim_mac(mac, keys.mac, &(struct hash_part){ body, len }, 1);
 	if (prim_equal(mac, key + PRIM_KEY, PRIM_MAC)) {
 		out = buf_reserve(content, len);
-		rv = prim_cbc_open(out, &got, keys.cipher, keys.iv, body, len);
+		rv = prim_cbc_open(out, &padded_len, keys.cipher, keys.iv, body, len);
 		if (rv == 0)
-			n = unpadded(out, got);
+			n = unpadded_len(out, padded_len);
 		if (n >= 0)
 			content->len += (size_t)n;
 		else

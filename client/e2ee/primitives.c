@@ -1,3 +1,4 @@
+/* Wrappers around the libsodium and OpenSSL primitives used for end-to-end encryption. */
 #include "client/e2ee/primitives.h"
 #include "base/assert.h"
 #include "base/err.h"
@@ -5,20 +6,21 @@
 #include <openssl/evp.h>
 #include <sodium.h>
 
-#define SIZE(ours, theirs) _Static_assert((ours) == (theirs), "libsodium's size")
-SIZE(PRIM_KEY, crypto_scalarmult_BYTES);
-SIZE(PRIM_KEY, crypto_sign_PUBLICKEYBYTES);
-SIZE(2 * PRIM_KEY, crypto_sign_SECRETKEYBYTES);
-SIZE(PRIM_HMAC, crypto_auth_hmacsha256_BYTES);
-SIZE(PRIM_HKDF_MAX, crypto_kdf_hkdf_sha256_BYTES_MAX);
-SIZE(PRIM_KEM_SEED, crypto_kem_mlkem768_SEEDBYTES);
-SIZE(PRIM_KEM_PK, crypto_kem_mlkem768_PUBLICKEYBYTES);
-SIZE(PRIM_KEM_SK, crypto_kem_mlkem768_SECRETKEYBYTES);
-SIZE(PRIM_KEM_CT, crypto_kem_mlkem768_CIPHERTEXTBYTES);
-SIZE(PRIM_KEY, crypto_kem_mlkem768_SHAREDSECRETBYTES);
-SIZE(PRIM_KEY, crypto_aead_xchacha20poly1305_ietf_KEYBYTES);
-SIZE(PRIM_AEAD_NONCE, crypto_aead_xchacha20poly1305_ietf_NPUBBYTES);
-SIZE(PRIM_AEAD_TAG, crypto_aead_xchacha20poly1305_ietf_ABYTES);
+#define ASSERT_SIZE(actual, expected) \
+	_Static_assert((actual) == (expected), "size must match libsodium")
+ASSERT_SIZE(PRIM_KEY, crypto_scalarmult_BYTES);
+ASSERT_SIZE(PRIM_KEY, crypto_sign_PUBLICKEYBYTES);
+ASSERT_SIZE(2 * PRIM_KEY, crypto_sign_SECRETKEYBYTES);
+ASSERT_SIZE(PRIM_HMAC, crypto_auth_hmacsha256_BYTES);
+ASSERT_SIZE(PRIM_HKDF_MAX, crypto_kdf_hkdf_sha256_BYTES_MAX);
+ASSERT_SIZE(PRIM_KEM_SEED, crypto_kem_mlkem768_SEEDBYTES);
+ASSERT_SIZE(PRIM_KEM_PK, crypto_kem_mlkem768_PUBLICKEYBYTES);
+ASSERT_SIZE(PRIM_KEM_SK, crypto_kem_mlkem768_SECRETKEYBYTES);
+ASSERT_SIZE(PRIM_KEM_CT, crypto_kem_mlkem768_CIPHERTEXTBYTES);
+ASSERT_SIZE(PRIM_KEY, crypto_kem_mlkem768_SHAREDSECRETBYTES);
+ASSERT_SIZE(PRIM_KEY, crypto_aead_xchacha20poly1305_ietf_KEYBYTES);
+ASSERT_SIZE(PRIM_AEAD_NONCE, crypto_aead_xchacha20poly1305_ietf_NPUBBYTES);
+ASSERT_SIZE(PRIM_AEAD_TAG, crypto_aead_xchacha20poly1305_ietf_ABYTES);
 
 void prim_init(void)
 {
@@ -49,7 +51,7 @@ bool prim_is_zero(const void *p, size_t n)
 	return sodium_is_zero(p, n) == 1;
 }
 
-/* ---- derivation */
+/* ---- hashing and key derivation ---------------------------------------------------------- */
 
 void prim_hmac(uint8_t out[PRIM_HMAC], const void *key, size_t key_len,
 	       const struct hash_part *parts, size_t n)
@@ -95,7 +97,7 @@ void prim_mac(uint8_t out[PRIM_MAC], const uint8_t key[PRIM_KEY], const struct h
 }
 
 _Static_assert(sizeof(struct prim_sha256) == sizeof(crypto_hash_sha256_state),
-	       "libsodium's state behind a name of ours");
+	       "size must match libsodium");
 
 void prim_sha256_start(struct prim_sha256 *h)
 {
@@ -113,18 +115,17 @@ void prim_sha256_end(struct prim_sha256 *h, uint8_t out[SHA256_LEN])
 	crypto_hash_sha256_final((crypto_hash_sha256_state *)h, out);
 }
 
-/* ---- AES-256-CBC
- *
- * EVP wants int lengths; contents are bounded far below (64 KiB bodies). */
+/* AES-256-CBC. The EVP interface takes lengths as int. Message bodies are at most 64 KiB, far
+ * below this limit. */
 
 #define CBC_MAX (1u << 30)
 
-static EVP_CIPHER_CTX *cbc_start(const uint8_t *key, const uint8_t *iv, int seal)
+static EVP_CIPHER_CTX *cbc_start(const uint8_t *key, const uint8_t *iv, int encrypting)
 {
 	EVP_CIPHER_CTX *ctx = EVP_CIPHER_CTX_new();
 
 	AN(ctx != NULL);
-	AN(EVP_CipherInit_ex(ctx, EVP_aes_256_cbc(), NULL, key, iv, seal) == 1);
+	AN(EVP_CipherInit_ex(ctx, EVP_aes_256_cbc(), NULL, key, iv, encrypting) == 1);
 	return ctx;
 }
 
@@ -205,7 +206,8 @@ bool prim_dh_canonical(const uint8_t pk[PRIM_KEY])
 {
 	size_t i;
 
-	/* Little-endian; p = 2^255 - 19 is ed ff .. ff 7f.  Public, so it may branch. */
+	/* Compare with p = 2^255 - 19, which is ed ff .. ff 7f in little-endian order. The key
+	 * is public, so branching on it is safe. */
 	if (pk[31] != 0x7f)
 		return pk[31] < 0x7f;
 	for (i = 30; i > 0; i--)
@@ -223,7 +225,7 @@ int prim_dh(uint8_t out[PRIM_KEY], const uint8_t sk[PRIM_KEY], const uint8_t pk[
 	return ERR_INVALID;
 }
 
-/* ---- Ed25519 keys for X25519 */
+/* ---- conversion of Ed25519 keys to X25519 ------------------------------------------------ */
 
 int prim_dh_from_sign_pk(uint8_t dh[PRIM_KEY], const uint8_t ed[PRIM_KEY])
 {

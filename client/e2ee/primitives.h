@@ -1,13 +1,10 @@
-/* The primitives of the encryption profile (docs/internals/encryption.md), one call each:
- * libsodium's, and AES-256-CBC from OpenSSL, behind checks that no caller may forget.
- * Nothing here allocates for its caller, keeps state or reads a clock; randomness
- * comes in as a struct rand.
+/* Cryptographic primitives for end-to-end encryption (docs/internals/encryption.md). These are
+ * wrappers around libsodium, and OpenSSL for AES-256-CBC, that include the required input
+ * validation. They keep no global state and take randomness from a struct rand.
  *
- * Lengths are in bytes.  Where a function answers an int, 0 is good and anything else
- * is a negative ERR_*; its outputs are then wiped, so a forgotten check meets zeros
- * and not half a secret.  Functions without an answer cannot fail.
- *
- * Integers inside signed and authenticated data are big-endian: put_be32, put_be64. */
+ * Lengths are in bytes. Functions that return int return 0 or a negative error code, and leave
+ * no partial secret in their outputs on failure. Integers in signed or authenticated data are
+ * big-endian. */
 #ifndef QUIPU_CLIENT_E2EE_PRIMITIVES_H
 #define QUIPU_CLIENT_E2EE_PRIMITIVES_H
 
@@ -21,11 +18,11 @@
 enum {
 	PRIM_KEY = 32, /* of X25519, Ed25519 (public), AES-256, XChaCha20-Poly1305 */
 	PRIM_HMAC = 32,
-	PRIM_MAC = 16, /* where the profile cuts an HMAC */
+	PRIM_MAC = 16, /* truncated HMAC */
 	PRIM_IV = 16,
 	PRIM_AES_BLOCK = 16,
 	PRIM_HKDF_MAX = 255 * 32,
-	PRIM_KEM_SEED = 64, /* ML-KEM-768; private keys are kept as the seed alone */
+	PRIM_KEM_SEED = 64, /* ML-KEM-768; private keys are stored as seeds */
 	PRIM_KEM_PK = 1184,
 	PRIM_KEM_SK = 2400,
 	PRIM_KEM_CT = 1088,
@@ -33,8 +30,8 @@ enum {
 	PRIM_AEAD_TAG = 16
 };
 
-/* Once per process, before threads start: libsodium then picks this processor's
- * fastest code.  Without it everything works, slower. */
+/* Initializes libsodium, which then selects the fastest code for this CPU. Call it before
+ * starting threads. */
 void prim_init(void);
 
 /* ---- big-endian numbers of signed data */
@@ -42,31 +39,35 @@ void prim_init(void);
 /* ---- secrets in memory */
 
 void prim_wipe(void *p, size_t n);
-/* Wipe all that the buffer ever held (its whole capacity), then free it.  Growing
- * leaves copies behind: reserve the full size first when the content is secret. */
+
+/* Wipes the buffer's entire capacity and frees it. Reallocation leaves unwiped copies, so
+ * reserve the full size before writing secrets to a buffer. */
 void prim_wipe_buf(struct buf *b);
-/* Constant-time; the length is public. */
+
+/* These comparisons take constant time for a given length. */
 bool prim_equal(const void *a, const void *b, size_t n);
 bool prim_is_zero(const void *p, size_t n);
 
-/* ---- derivation */
+/* ---- hashing and key derivation ---------------------------------------------------------- */
 
-/* HKDF-SHA-256, RFC 5869: extract, then expand.  No salt (NULL, 0) is the same as 32
- * zero bytes.  ERR_INVALID when more than PRIM_HKDF_MAX bytes are wanted. */
+/* HKDF-SHA-256 (RFC 5869). An empty salt is equivalent to 32 zero bytes. Returns ERR_INVALID if
+ * out_len exceeds PRIM_HKDF_MAX. */
 int prim_hkdf(uint8_t *out, size_t out_len, const void *salt, size_t salt_len, const void *ikm,
 	      size_t ikm_len, const void *info, size_t info_len);
-/* The same as the profile uses it: no salt, a label as info. */
+
+/* HKDF-SHA-256 with an empty salt and `label` as the info string. */
 void prim_derive(uint8_t *out, size_t out_len, const void *ikm, size_t ikm_len, const char *label);
 /* HMAC-SHA-256 with a key of any length over the concatenation of 1 to 4 parts. */
 void prim_hmac(uint8_t out[PRIM_HMAC], const void *key, size_t key_len,
 	       const struct hash_part *parts, size_t n);
-/* The same, cut to PRIM_MAC. */
+
+/* HMAC-SHA-256 truncated to PRIM_MAC bytes. */
 void prim_mac(uint8_t out[PRIM_MAC], const uint8_t key[PRIM_KEY], const struct hash_part *parts,
 	      size_t n);
 
-/* SHA-256 of what comes in pieces; base/crypto/hash.h has it for what is there at once. */
+/* Incremental SHA-256. base/crypto/hash.h has the one-shot form. */
 struct prim_sha256 {
-	_Alignas(8) uint8_t state[104]; /* libsodium's */
+	_Alignas(8) uint8_t state[104]; /* a crypto_hash_sha256_state */
 };
 void prim_sha256_start(struct prim_sha256 *h);
 void prim_sha256_feed(struct prim_sha256 *h, const void *p, size_t n);
@@ -74,27 +75,28 @@ void prim_sha256_end(struct prim_sha256 *h, uint8_t out[SHA256_LEN]);
 
 /* ---- AES-256-CBC with PKCS#7 */
 
-/* What `len` bytes become: 1 to 16 more, a multiple of 16. */
+/* Returns the ciphertext length for `len` bytes, which includes 1 to 16 bytes of padding. */
 static inline size_t prim_cbc_len(size_t len)
 {
 	return (len / PRIM_AES_BLOCK + 1) * PRIM_AES_BLOCK;
 }
-/* `out` has prim_cbc_len(len) bytes and does not overlap `in`. */
+/* Writes prim_cbc_len(len) bytes to `out`, which must not overlap `in`. */
 void prim_cbc_seal(uint8_t *out, const uint8_t key[PRIM_KEY], const uint8_t iv[PRIM_IV],
 		   const void *in, size_t len);
-/* `out` has `len` bytes and does not overlap `in`; *out_len is the true length.
- * ERR_FORMAT when length or padding is wrong.  Callers have checked a MAC before:
- * an answer that tells about padding alone would be an oracle. */
+
+/* Writes *out_len bytes to `out`, which must hold `len` bytes and not overlap `in`. Returns
+ * ERR_FORMAT for an invalid length or padding. Verify a MAC first, to avoid a padding oracle. */
 int prim_cbc_open(uint8_t *out, size_t *out_len, const uint8_t key[PRIM_KEY],
 		  const uint8_t iv[PRIM_IV], const void *in, size_t len);
 
 /* ---- XChaCha20-Poly1305 */
 
-/* `out` has len + PRIM_AEAD_TAG bytes; may be `in`. */
+/* Writes len + PRIM_AEAD_TAG bytes to `out`, which may equal `in`. */
 void prim_aead_seal(uint8_t *out, const uint8_t key[PRIM_KEY], const uint8_t nonce[PRIM_AEAD_NONCE],
 		    const void *ad, size_t ad_len, const void *in, size_t len);
-/* `out` has len - PRIM_AEAD_TAG bytes; may be `in`.  ERR_CHECKSUM when key, nonce, ad
- * or a byte is another. */
+
+/* Writes len - PRIM_AEAD_TAG bytes to `out`, which may equal `in`. Returns ERR_CHECKSUM if
+ * authentication fails. */
 int prim_aead_open(uint8_t *out, const uint8_t key[PRIM_KEY], const uint8_t nonce[PRIM_AEAD_NONCE],
 		   const void *ad, size_t ad_len, const void *in, size_t len);
 
@@ -102,34 +104,38 @@ int prim_aead_open(uint8_t *out, const uint8_t key[PRIM_KEY], const uint8_t nonc
 
 void prim_dh_keypair(uint8_t pk[PRIM_KEY], uint8_t sk[PRIM_KEY], struct rand *r);
 void prim_dh_public(uint8_t pk[PRIM_KEY], const uint8_t sk[PRIM_KEY]);
-/* A number below 2^255 - 19: the one spelling of that key. */
+
+/* Returns true if the key is canonically encoded, that is, below 2^255 - 19. */
 bool prim_dh_canonical(const uint8_t pk[PRIM_KEY]);
-/* ERR_INVALID when `pk` is not canonical or the result is zero (a point of low
- * order): the handshake ends there. */
+
+/* Computes the shared secret. Returns ERR_INVALID if `pk` is not canonical or has low order. */
 int prim_dh(uint8_t out[PRIM_KEY], const uint8_t sk[PRIM_KEY], const uint8_t pk[PRIM_KEY]);
 
-/* ---- Ed25519 keys (base/crypto/sign.h) for X25519 */
+/* ---- conversion of Ed25519 keys to X25519 ------------------------------------------------ */
 
-/* ERR_INVALID when `ed` is no point of the main subgroup. */
+/* Returns ERR_INVALID if `ed` is not a point of the prime-order subgroup. */
 int prim_dh_from_sign_pk(uint8_t dh[PRIM_KEY], const uint8_t ed[PRIM_KEY]);
 /* `ed` is the secret of a struct sign_key: seed, then public key. */
 void prim_dh_from_sign_sk(uint8_t dh[PRIM_KEY], const uint8_t ed[2 * PRIM_KEY]);
 
 /* ---- ML-KEM-768 (FIPS 203) */
 
-/* The private key is 2,400 bytes made from its seed when it is needed. */
+/* Expands a seed into the encapsulation key `pk` and the decapsulation key `sk`. */
 void prim_kem_from_seed(uint8_t pk[PRIM_KEM_PK], uint8_t sk[PRIM_KEM_SK],
 			const uint8_t seed[PRIM_KEM_SEED]);
 void prim_kem_keypair(uint8_t pk[PRIM_KEM_PK], uint8_t seed[PRIM_KEM_SEED], struct rand *r);
-/* Lengths are those of bytes that a peer sent.  ERR_INVALID when one is wrong or the
- * public key is not made of reduced numbers. */
+
+/* Encapsulates a secret to an untrusted public key. Returns ERR_INVALID if the key has the
+ * wrong length or fails the modulus check. */
 int prim_kem_enc(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const void *pk, size_t pk_len,
 		 struct rand *r);
-/* The same with the 32 random bytes given, for test vectors. */
+
+/* Encapsulates with the given randomness `m`, for test vectors. */
 int prim_kem_enc_with(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const void *pk,
 		      size_t pk_len, const uint8_t m[PRIM_KEY]);
-/* A ciphertext for another key gives an unrelated secret, not an error: the first
- * MAC finds it out. */
+
+/* Decapsulates a secret. Returns ERR_INVALID for a wrong length. Any other invalid ciphertext
+ * yields an unrelated secret (implicit rejection), so the first MAC check fails. */
 int prim_kem_dec(uint8_t secret[PRIM_KEY], const void *ct, size_t ct_len,
 		 const uint8_t seed[PRIM_KEM_SEED]);
 

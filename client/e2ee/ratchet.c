@@ -1,3 +1,4 @@
+/* The Double Ratchet algorithm with the parameters of OMEMO 2. See ratchet.h. */
 #include "client/e2ee/ratchet.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -5,7 +6,7 @@
 
 #include <stdlib.h>
 
-static bool same_key(const uint8_t *a, const uint8_t *b) /* public ones */
+static bool same_public_key(const uint8_t *a, const uint8_t *b)
 {
 	return memcmp(a, b, PRIM_KEY) == 0;
 }
@@ -35,11 +36,11 @@ void ratchet_release(struct ratchet *r)
 	prim_wipe(r, sizeof *r);
 }
 
-/* ---- the three derivations */
+/* ---- key derivation ---------------------------------------------------------------------- */
 
-/* KDF_RK: root and DH result become the next root and a chain key. */
-static void root_step(uint8_t next[PRIM_KEY], uint8_t chain[PRIM_KEY], const uint8_t root[PRIM_KEY],
-		      const uint8_t dh[PRIM_KEY])
+/* KDF_RK: derives the next root key and a chain key from the root key and a DH output. */
+static void kdf_rk(uint8_t next[PRIM_KEY], uint8_t chain[PRIM_KEY], const uint8_t root[PRIM_KEY],
+		   const uint8_t dh[PRIM_KEY])
 {
 	static const char info[] = "OMEMO Root Chain";
 	uint8_t out[2 * PRIM_KEY];
@@ -50,9 +51,8 @@ static void root_step(uint8_t next[PRIM_KEY], uint8_t chain[PRIM_KEY], const uin
 	prim_wipe(out, sizeof out);
 }
 
-/* KDF_CK: 0x01 gives the message's key, 0x02 the next chain key.  `message` may be
- * NULL. */
-static void chain_step(uint8_t chain[PRIM_KEY], uint8_t message[PRIM_KEY])
+/* KDF_CK: derives the message key, unless `message` is NULL, and advances the chain key. */
+static void kdf_ck(uint8_t chain[PRIM_KEY], uint8_t message[PRIM_KEY])
 {
 	static const uint8_t one = 1, two = 2;
 
@@ -62,12 +62,13 @@ static void chain_step(uint8_t chain[PRIM_KEY], uint8_t message[PRIM_KEY])
 }
 
 /* The keys of one message. */
-struct material {
+struct message_keys {
 	uint8_t cipher[PRIM_KEY], mac[PRIM_KEY], iv[PRIM_IV];
 };
-_Static_assert(sizeof(struct material) == 80, "no holes: HKDF writes it in one piece");
+_Static_assert(sizeof(struct message_keys) == 80,
+	       "HKDF output must map onto the struct without padding");
 
-static void material_of(struct material *m, const uint8_t key[PRIM_KEY])
+static void expand_message_key(struct message_keys *m, const uint8_t key[PRIM_KEY])
 {
 	prim_derive((uint8_t *)m, sizeof *m, key, PRIM_KEY, "OMEMO Message Key Material");
 }
@@ -84,7 +85,7 @@ int ratchet_turn(struct ratchet *r, struct rand *rand)
 	prim_dh_keypair(pk, sk, rand);
 	rv = prim_dh(dh, sk, r->peer);
 	if (rv == 0) {
-		root_step(r->root, r->send, r->root, dh);
+		kdf_rk(r->root, r->send, r->root, dh);
 		memcpy(r->pk, pk, PRIM_KEY);
 		memcpy(r->sk, sk, PRIM_KEY);
 		r->pn = r->send_n;
@@ -99,17 +100,17 @@ int ratchet_turn(struct ratchet *r, struct rand *rand)
 void ratchet_seal(struct ratchet *r, const void *ad, size_t ad_len, const void *in, size_t len,
 		  struct buf *out)
 {
-	uint8_t key[PRIM_KEY], text[RATCHET_TEXT_MAX + PRIM_AES_BLOCK], mac[PRIM_MAC];
-	struct omemo_message m = { r->send_n, r->pn, r->pk, text, prim_cbc_len(len) };
-	struct material keys;
+	uint8_t key[PRIM_KEY], ciphertext[RATCHET_TEXT_MAX + PRIM_AES_BLOCK], mac[PRIM_MAC];
+	struct omemo_message m = { r->send_n, r->pn, r->pk, ciphertext, prim_cbc_len(len) };
+	struct message_keys keys;
 	struct buf message = BUF_INIT;
 
 	AZ(r->turn);
 	AN(len <= RATCHET_TEXT_MAX);
-	chain_step(r->send, key);
+	kdf_ck(r->send, key);
 	r->send_n++;
-	material_of(&keys, key);
-	prim_cbc_seal(text, keys.cipher, keys.iv, in, len);
+	expand_message_key(&keys, key);
+	prim_cbc_seal(ciphertext, keys.cipher, keys.iv, in, len);
 	omemo_put_message(&message, &m);
 	prim_mac(mac, keys.mac,
 		 (struct hash_part[]){ { ad, ad_len }, { message.data, message.len } }, 2);
@@ -119,94 +120,95 @@ void ratchet_seal(struct ratchet *r, const void *ad, size_t ad_len, const void *
 	prim_wipe(&keys, sizeof keys);
 }
 
-/* ---- receiving: what a message would change */
+/* ---- receiving: trial decryption --------------------------------------------------------- */
 
-/* In chains[]; -1: none. */
-static int chain_of(const struct ratchet *r, const uint8_t pk[PRIM_KEY])
+/* Returns the index in chains[], or -1. */
+static int find_chain(const struct ratchet *r, const uint8_t pk[PRIM_KEY])
 {
 	unsigned i;
 
 	for (i = 0; i < r->n_chains; i++)
-		if (same_key(r->chains[i].pk, pk))
+		if (same_public_key(r->chains[i].pk, pk))
 			return (int)i;
 	return -1;
 }
 
 bool ratchet_knows(const struct ratchet *r, const uint8_t pk[PRIM_KEY])
 {
-	return chain_of(r, pk) >= 0;
+	return find_chain(r, pk) >= 0;
 }
 
-static int find_kept(const struct ratchet *r, const uint8_t *pk, uint32_t n)
+static int find_skipped(const struct ratchet *r, const uint8_t *pk, uint32_t n)
 {
 	unsigned i;
 
 	for (i = r->n_kept; i-- > 0;)
-		if (r->kept[i].n == n && same_key(r->kept[i].pk, pk))
+		if (r->kept[i].n == n && same_public_key(r->kept[i].pk, pk))
 			return (int)i;
 	return -1;
 }
 
-/* The key of message n, walking from message `at` whose chain key is `from`. */
-static int walk(const uint8_t *from, uint32_t at, uint32_t n, uint8_t key[PRIM_KEY])
+/* Derives the key of message n from `start_key`, the chain key of message `index`. */
+static int derive_message_key(const uint8_t *start_key, uint32_t index, uint32_t n,
+			      uint8_t key[PRIM_KEY])
 {
 	uint8_t chain[PRIM_KEY];
 
-	if (n - at > RATCHET_JUMP)
+	if (n - index > RATCHET_JUMP)
 		return ERR_TOO_LARGE;
-	memcpy(chain, from, PRIM_KEY);
-	for (; at < n; at++)
-		chain_step(chain, NULL);
-	chain_step(chain, key);
+	memcpy(chain, start_key, PRIM_KEY);
+	for (; index < n; index++)
+		kdf_ck(chain, NULL);
+	kdf_ck(chain, key);
 	prim_wipe(chain, sizeof chain);
 	return 0;
 }
 
-static int key_of_known(const struct ratchet *r, const struct omemo_message *m,
-			struct ratchet_step *step, uint8_t key[PRIM_KEY])
+static int key_from_existing_chain(const struct ratchet *r, const struct omemo_message *m,
+				   struct ratchet_step *update, uint8_t key[PRIM_KEY])
 {
-	const struct ratchet_chain *c = &r->chains[step->chain];
+	const struct ratchet_chain *c = &r->chains[update->chain];
 
 	if (m->n < c->n) {
-		step->kept = find_kept(r, m->dh, m->n);
-		if (step->kept < 0)
+		update->kept = find_skipped(r, m->dh, m->n);
+		if (update->kept < 0)
 			return ERR_REPEATED;
-		memcpy(key, r->kept[step->kept].key, PRIM_KEY);
+		memcpy(key, r->kept[update->kept].key, PRIM_KEY);
 		return 0;
 	}
-	/* Its sender has said how long the chain was. */
-	return c->closed ? ERR_CHECKSUM : walk(c->key, c->n, m->n, key);
+	/* The sender declared the length of a closed chain, so a later number is forged. */
+	return c->closed ? ERR_CHECKSUM : derive_message_key(c->key, c->n, m->n, key);
 }
 
-static int key_of_new(const struct ratchet *r, const struct omemo_message *m,
-		      struct ratchet_step *step, uint8_t key[PRIM_KEY])
+static int key_from_new_chain(const struct ratchet *r, const struct omemo_message *m,
+			      struct ratchet_step *update, uint8_t key[PRIM_KEY])
 {
 	uint8_t dh[PRIM_KEY];
 	int rv;
 
-	/* The peer turns only after it has seen our newest key, and while it is our
-	 * turn there is none. */
+	/* The remote device starts a new chain only in response to a new local ratchet key, and
+	 * that key has not been generated yet. */
 	if (r->turn)
 		return ERR_CHECKSUM;
 	if (r->n_chains && m->pn > r->chains[0].n && m->pn - r->chains[0].n > RATCHET_JUMP)
 		return ERR_TOO_LARGE;
 	if (prim_dh(dh, r->sk, m->dh))
 		return ERR_FORMAT;
-	root_step(step->root, step->from, r->root, dh);
-	rv = walk(step->from, 0, m->n, key);
+	kdf_rk(update->root, update->from, r->root, dh);
+	rv = derive_message_key(update->from, 0, m->n, key);
 	prim_wipe(dh, sizeof dh);
 	return rv;
 }
 
-static int open_with(const uint8_t key[PRIM_KEY], const void *ad, size_t ad_len,
-		     const struct omemo_sealed *s, const struct omemo_message *m, uint8_t *out,
-		     size_t *out_len)
+static int verify_and_decrypt(const uint8_t key[PRIM_KEY], const void *ad, size_t ad_len,
+			      const struct omemo_sealed *s, const struct omemo_message *m,
+			      uint8_t *out, size_t *out_len)
 {
 	uint8_t mac[PRIM_MAC];
-	struct material keys;
+	struct message_keys keys;
 	int rv = ERR_CHECKSUM;
 
-	material_of(&keys, key);
+	expand_message_key(&keys, key);
 	prim_mac(mac, keys.mac,
 		 (struct hash_part[]){ { ad, ad_len }, { s->message, s->message_len } }, 2);
 	if (prim_equal(mac, s->mac, PRIM_MAC))
@@ -216,7 +218,7 @@ static int open_with(const uint8_t key[PRIM_KEY], const void *ad, size_t ad_len,
 }
 
 int ratchet_try(const struct ratchet *r, const void *ad, size_t ad_len, const void *in, size_t len,
-		uint8_t *out, size_t *out_len, struct ratchet_step *step)
+		uint8_t *out, size_t *out_len, struct ratchet_step *update)
 {
 	uint8_t key[PRIM_KEY];
 	struct omemo_sealed s;
@@ -224,40 +226,41 @@ int ratchet_try(const struct ratchet *r, const void *ad, size_t ad_len, const vo
 	int rv;
 
 	*out_len = 0;
-	memset(step, 0, sizeof *step);
-	step->kept = -1;
+	memset(update, 0, sizeof *update);
+	update->kept = -1;
 	if (omemo_get_sealed(&s, in, len) || omemo_get_message(&m, s.message, s.message_len) ||
 	    m.text_len > RATCHET_TEXT_MAX + PRIM_AES_BLOCK)
 		return ERR_FORMAT;
-	memcpy(step->pk, m.dh, PRIM_KEY);
-	step->n = m.n;
-	step->pn = m.pn;
-	step->chain = chain_of(r, m.dh);
-	rv = step->chain < 0 ? key_of_new(r, &m, step, key) : key_of_known(r, &m, step, key);
+	memcpy(update->pk, m.dh, PRIM_KEY);
+	update->n = m.n;
+	update->pn = m.pn;
+	update->chain = find_chain(r, m.dh);
+	rv = update->chain < 0 ? key_from_new_chain(r, &m, update, key) :
+				 key_from_existing_chain(r, &m, update, key);
 	if (rv == 0)
-		rv = open_with(key, ad, ad_len, &s, &m, out, out_len);
+		rv = verify_and_decrypt(key, ad, ad_len, &s, &m, out, out_len);
 	prim_wipe(key, sizeof key);
 	if (rv)
-		prim_wipe(step, sizeof *step);
+		prim_wipe(update, sizeof *update);
 	return rv;
 }
 
-/* ---- receiving: the change */
+/* ---- receiving: committing the update ---------------------------------------------------- */
 
-static void forget_kept(struct ratchet *r, unsigned i)
+static void remove_skipped(struct ratchet *r, unsigned i)
 {
 	r->n_kept--;
 	memmove(r->kept + i, r->kept + i + 1, (r->n_kept - i) * sizeof *r->kept);
 	prim_wipe(r->kept + r->n_kept, sizeof *r->kept);
 }
 
-/* realloc() would leave the old keys behind. */
-static void reserve_kept(struct ratchet *r, unsigned more)
+/* Grows the array by copying, because realloc() would leave keys in freed memory. */
+static void reserve_skipped(struct ratchet *r, unsigned extra)
 {
 	struct ratchet_kept *old = r->kept;
-	unsigned want = r->n_kept + more, cap = want < 8 ? 8 : want + want / 2;
+	unsigned needed = r->n_kept + extra, cap = needed < 8 ? 8 : needed + needed / 2;
 
-	if (want <= r->cap_kept)
+	if (needed <= r->cap_kept)
 		return;
 	if (cap > RATCHET_KEPT)
 		cap = RATCHET_KEPT;
@@ -270,55 +273,55 @@ static void reserve_kept(struct ratchet *r, unsigned more)
 	r->cap_kept = cap;
 }
 
-static void make_room(struct ratchet *r, unsigned more)
+static void evict_and_reserve_skipped(struct ratchet *r, unsigned extra)
 {
-	unsigned over;
+	unsigned excess;
 
-	AN(more <= RATCHET_KEPT);
-	if (r->n_kept + more > RATCHET_KEPT) {
-		over = r->n_kept + more - RATCHET_KEPT;
-		memmove(r->kept, r->kept + over, (r->n_kept - over) * sizeof *r->kept);
-		r->n_kept -= over;
-		prim_wipe(r->kept + r->n_kept, over * sizeof *r->kept);
+	AN(extra <= RATCHET_KEPT);
+	if (r->n_kept + extra > RATCHET_KEPT) {
+		excess = r->n_kept + extra - RATCHET_KEPT;
+		memmove(r->kept, r->kept + excess, (r->n_kept - excess) * sizeof *r->kept);
+		r->n_kept -= excess;
+		prim_wipe(r->kept + r->n_kept, excess * sizeof *r->kept);
 	}
-	reserve_kept(r, more);
+	reserve_skipped(r, extra);
 }
 
-/* Walk a chain up to message n, keeping the keys on the way. */
-static void pass_over(struct ratchet *r, struct ratchet_chain *c, uint32_t n)
+/* SkipMessageKeys: advances a chain to message n and stores the intermediate message keys. */
+static void skip_message_keys(struct ratchet *r, struct ratchet_chain *c, uint32_t n)
 {
 	if (n <= c->n)
 		return;
-	make_room(r, n - c->n);
+	evict_and_reserve_skipped(r, n - c->n);
 	for (; c->n < n; c->n++) {
 		struct ratchet_kept *k = &r->kept[r->n_kept++];
 
 		memcpy(k->pk, c->pk, PRIM_KEY);
 		k->n = c->n;
-		chain_step(c->key, k->key);
+		kdf_ck(c->key, k->key);
 	}
 }
 
 static void drop_oldest_chain(struct ratchet *r)
 {
 	struct ratchet_chain *c = &r->chains[--r->n_chains];
-	unsigned i, left = 0;
+	unsigned i, remaining = 0;
 
 	for (i = 0; i < r->n_kept; i++)
-		if (!same_key(r->kept[i].pk, c->pk))
-			r->kept[left++] = r->kept[i];
-	if (left < r->n_kept)
-		prim_wipe(r->kept + left, (r->n_kept - left) * sizeof *r->kept);
-	r->n_kept = left;
+		if (!same_public_key(r->kept[i].pk, c->pk))
+			r->kept[remaining++] = r->kept[i];
+	if (remaining < r->n_kept)
+		prim_wipe(r->kept + remaining, (r->n_kept - remaining) * sizeof *r->kept);
+	r->n_kept = remaining;
 	prim_wipe(c, sizeof *c);
 }
 
-static void begin_chain(struct ratchet *r, const struct ratchet_step *step)
+static void begin_chain(struct ratchet *r, const struct ratchet_step *update)
 {
 	struct ratchet_chain *c = r->chains;
 
 	if (r->n_chains) {
-		pass_over(r, c, step->pn);
+		skip_message_keys(r, c, update->pn);
 		prim_wipe(c->key, sizeof c->key);
 		c->closed = true;
 	}
@@ -326,40 +329,40 @@ static void begin_chain(struct ratchet *r, const struct ratchet_step *step)
 		drop_oldest_chain(r);
 	memmove(c + 1, c, r->n_chains * sizeof *c);
 	memset(c, 0, sizeof *c);
-	memcpy(c->pk, step->pk, PRIM_KEY);
-	memcpy(c->key, step->from, PRIM_KEY);
+	memcpy(c->pk, update->pk, PRIM_KEY);
+	memcpy(c->key, update->from, PRIM_KEY);
 	r->n_chains++;
-	memcpy(r->root, step->root, PRIM_KEY);
-	memcpy(r->peer, step->pk, PRIM_KEY);
+	memcpy(r->root, update->root, PRIM_KEY);
+	memcpy(r->peer, update->pk, PRIM_KEY);
 	r->turn = true;
 	prim_wipe(r->sk, sizeof r->sk);
 	prim_wipe(r->pk, sizeof r->pk);
 	prim_wipe(r->send, sizeof r->send);
 }
 
-void ratchet_take(struct ratchet *r, struct ratchet_step *step)
+void ratchet_take(struct ratchet *r, struct ratchet_step *update)
 {
-	if (step->kept >= 0) {
-		forget_kept(r, (unsigned)step->kept);
+	if (update->kept >= 0) {
+		remove_skipped(r, (unsigned)update->kept);
 	} else {
 		struct ratchet_chain *c;
 
-		if (step->chain < 0) {
-			begin_chain(r, step);
-			step->chain = 0;
+		if (update->chain < 0) {
+			begin_chain(r, update);
+			update->chain = 0;
 		}
-		c = &r->chains[step->chain];
-		pass_over(r, c, step->n);
-		chain_step(c->key, NULL);
+		c = &r->chains[update->chain];
+		skip_message_keys(r, c, update->n);
+		kdf_ck(c->key, NULL);
 		c->n++;
 	}
-	prim_wipe(step, sizeof *step);
+	prim_wipe(update, sizeof *update);
 }
 
-/* ---- the row */
+/* ---- serialization ----------------------------------------------------------------------- */
 
-enum { FLAG_TURN = 1, FLAG_CLOSED = 1 };
-#define NUMBER_MAX INT32_MAX /* so that no counter ever wraps */
+enum { FLAG_DH_STEP_PENDING = 1, FLAG_CLOSED = 1 };
+#define COUNTER_MAX INT32_MAX /* keeps counters far from overflow */
 
 size_t ratchet_size_max(const struct ratchet *r)
 {
@@ -370,7 +373,7 @@ void ratchet_encode(const struct ratchet *r, struct buf *out)
 {
 	unsigned i;
 
-	buf_u8(out, r->turn ? FLAG_TURN : 0);
+	buf_u8(out, r->turn ? FLAG_DH_STEP_PENDING : 0);
 	buf_put(out, r->root, PRIM_KEY);
 	buf_put(out, r->peer, PRIM_KEY);
 	if (!r->turn) {
@@ -392,7 +395,7 @@ void ratchet_encode(const struct ratchet *r, struct buf *out)
 	}
 	buf_varint(out, r->n_kept);
 	for (i = 0; i < r->n_kept; i++) {
-		int chain = chain_of(r, r->kept[i].pk);
+		int chain = find_chain(r, r->kept[i].pk);
 
 		AN(chain >= 0);
 		buf_u8(out, (uint8_t)chain);
@@ -418,7 +421,7 @@ static uint32_t get_count(struct cursor *c, uint64_t max)
 	return c->bad ? 0 : (uint32_t)v;
 }
 
-/* A flag byte with nothing else in it. */
+/* Reads a byte that must be either 0 or `flag`. */
 static bool get_flag(struct cursor *c, uint8_t flag)
 {
 	uint8_t v = cursor_u8(c);
@@ -439,22 +442,22 @@ static void decode_chains(struct ratchet *r, struct cursor *c)
 
 		chain->closed = get_flag(c, FLAG_CLOSED);
 		get_key(c, chain->pk);
-		if (chain_of(r, chain->pk) != (int)i)
+		if (find_chain(r, chain->pk) != (int)i)
 			c->bad = true;
 		if (!chain->closed)
 			get_key(c, chain->key);
-		chain->n = get_count(c, NUMBER_MAX);
-		if (chain->closed != (i > 0)) /* all but the newest are */
+		chain->n = get_count(c, COUNTER_MAX);
+		if (chain->closed != (i > 0)) /* only the newest chain is open */
 			c->bad = true;
 	}
 }
 
-static void decode_kept(struct ratchet *r, struct cursor *c)
+static void decode_skipped(struct ratchet *r, struct cursor *c)
 {
 	uint32_t i, n = get_count(c, RATCHET_KEPT);
 
 	if (n)
-		reserve_kept(r, n);
+		reserve_skipped(r, n);
 	for (i = 0; i < n && !c->bad; i++) {
 		unsigned chain = cursor_u8(c);
 
@@ -463,7 +466,7 @@ static void decode_kept(struct ratchet *r, struct cursor *c)
 			break;
 		}
 		memcpy(r->kept[i].pk, r->chains[chain].pk, PRIM_KEY);
-		r->kept[i].n = get_count(c, NUMBER_MAX);
+		r->kept[i].n = get_count(c, COUNTER_MAX);
 		get_key(c, r->kept[i].key);
 		if (r->kept[i].n >= r->chains[chain].n)
 			c->bad = true;
@@ -474,7 +477,7 @@ static void decode_kept(struct ratchet *r, struct cursor *c)
 int ratchet_decode(struct ratchet *r, struct cursor *c)
 {
 	memset(r, 0, sizeof *r);
-	r->turn = get_flag(c, FLAG_TURN);
+	r->turn = get_flag(c, FLAG_DH_STEP_PENDING);
 	get_key(c, r->root);
 	get_key(c, r->peer);
 	if (!r->turn) {
@@ -482,10 +485,10 @@ int ratchet_decode(struct ratchet *r, struct cursor *c)
 		get_key(c, r->sk);
 		get_key(c, r->send);
 	}
-	r->send_n = get_count(c, NUMBER_MAX);
-	r->pn = get_count(c, NUMBER_MAX);
+	r->send_n = get_count(c, COUNTER_MAX);
+	r->pn = get_count(c, COUNTER_MAX);
 	decode_chains(r, c);
-	decode_kept(r, c);
+	decode_skipped(r, c);
 	if (!c->bad)
 		return 0;
 	ratchet_release(r);

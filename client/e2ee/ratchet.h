@@ -1,18 +1,13 @@
-/* The Double Ratchet (Perrin, Marlinspike 2016) with OMEMO 2's parameters, for both
- * suites; docs/internals/encryption.md has the table.
+/* The Double Ratchet algorithm (Perrin and Marlinspike, 2016) with the parameters of OMEMO 2.
+ * Both cipher suites use it.
  *
- *        root --DH--> root --DH--> root          a root step per change of direction
- *                |            |
- *              chain        chain                HMAC 0x02: the next chain key
- *              0 1 2 3      0 1 2                HMAC 0x01: a message's key
+ * A new ratchet key pair is generated at the next send, not when the remote key arrives
+ * ("Deferring new ratchet key generation" in the specification). The old private key can thus
+ * be wiped at once, and decryption needs no randomness.
  *
- * A new ratchet key of our own is made when we next send, not when the peer's arrives
- * (section 6.5 of the paper allows it): the old private key is wiped at once, and
- * opening needs no randomness.
- *
- * Opening is in two calls.  ratchet_try() reads the state and changes nothing; what it
- * found out is a step, which ratchet_take() makes.  So nothing that does not
- * authenticate, or whose content turns out bad, leaves a trace. */
+ * Decryption has two phases. ratchet_try_decrypt() leaves the state unchanged and returns a
+ * pending update, which ratchet_commit() applies. A forged message, or one whose content proves
+ * invalid, therefore has no effect on the state. */
 #ifndef QUIPU_CLIENT_E2EE_RATCHET_H
 #define QUIPU_CLIENT_E2EE_RATCHET_H
 
@@ -22,82 +17,87 @@
 #include "client/e2ee/primitives.h"
 
 enum {
-	RATCHET_JUMP = 1000,   /* messages that one message may pass over in a chain */
-	RATCHET_KEPT = 1000,   /* keys of passed messages; the oldest go first */
-	RATCHET_CHAINS = 5,    /* receiving chains; the oldest goes with its keys */
-	RATCHET_TEXT_MAX = 512 /* bytes that a message carries */
+	RATCHET_JUMP = 1000,   /* MAX_SKIP: keys that one message may skip in a chain */
+	RATCHET_KEPT = 1000,   /* stored skipped keys; the oldest are evicted */
+	RATCHET_CHAINS = 5,    /* receiving chains; the oldest is evicted with its keys */
+	RATCHET_TEXT_MAX = 512 /* bytes per message */
 };
 
-/* A receiving chain: messages under one ratchet key of the peer. */
+/* A receiving chain, identified by the remote ratchet public key. */
 struct ratchet_chain {
 	uint8_t pk[PRIM_KEY];
-	uint8_t key[PRIM_KEY]; /* of message n; zeros once closed */
-	uint32_t n;	       /* all below were opened, passed over or given up */
-	bool closed;	       /* the peer has begun another: n is its end */
+	uint8_t key[PRIM_KEY]; /* CKr: chain key for message n; zero once closed */
+	uint32_t n;	       /* Nr: number of the next expected message */
+	bool closed;	       /* a newer chain exists, and n is this chain's length */
 };
 
-/* The key of a message that was passed over. */
+/* The key of a skipped message (an entry of MKSKIPPED). */
 struct ratchet_kept {
-	uint8_t pk[PRIM_KEY]; /* of its chain */
+	uint8_t pk[PRIM_KEY]; /* identifies the chain */
 	uint8_t key[PRIM_KEY];
 	uint32_t n;
 };
 
 struct ratchet {
 	uint8_t root[PRIM_KEY];
-	uint8_t peer[PRIM_KEY];		    /* its newest ratchet key, or its signed prekey */
-	uint8_t pk[PRIM_KEY], sk[PRIM_KEY]; /* ours; zeros while `turn` */
-	uint8_t send[PRIM_KEY];		    /* sending chain; zeros while `turn` */
+	uint8_t peer[PRIM_KEY];		    /* DHr: initially the responder's signed prekey */
+	uint8_t pk[PRIM_KEY], sk[PRIM_KEY]; /* DHs: zero while dh_step_pending */
+	uint8_t send[PRIM_KEY];		    /* CKs: zero while dh_step_pending */
 	uint32_t send_n, pn;
-	bool turn; /* the next message sent makes a root step first */
+	bool turn; /* the next send must first perform a DH ratchet step */
 	unsigned n_chains;
 	struct ratchet_chain chains[RATCHET_CHAINS]; /* newest first */
 	unsigned n_kept, cap_kept;
 	struct ratchet_kept *kept; /* oldest first */
 };
 
-/* What one received message would change. */
+/* The state change that a received message causes once it is committed. */
 struct ratchet_step {
-	uint8_t pk[PRIM_KEY];	/* the message's chain */
-	uint8_t root[PRIM_KEY]; /* new chain: the root after it */
-	uint8_t from[PRIM_KEY]; /* new chain: its first key */
+	uint8_t pk[PRIM_KEY];	/* identifies the message's chain */
+	uint8_t root[PRIM_KEY]; /* for a new chain: the next root key */
+	uint8_t from[PRIM_KEY]; /* for a new chain: its first chain key */
 	uint32_t n, pn;
-	int chain; /* in chains[]; -1: a new one */
-	int kept;  /* in kept[]; -1: none */
+	int chain; /* index in chains[], or -1 for a new chain */
+	int kept;  /* index in skipped[], or -1 */
 };
 
-/* After a handshake: `secret` is what both derived, the prekey is the responder's. */
+/* Initialize the ratchet from the handshake's shared secret and the responder's signed prekey. */
 void ratchet_init_initiator(struct ratchet *r, const uint8_t secret[PRIM_KEY],
 			    const uint8_t spk[PRIM_KEY]);
 void ratchet_init_responder(struct ratchet *r, const uint8_t secret[PRIM_KEY],
 			    const uint8_t spk[PRIM_KEY], const uint8_t spk_sk[PRIM_KEY]);
-void ratchet_release(struct ratchet *r); /* wipes */
+void ratchet_release(struct ratchet *r); /* wipes the keys */
 
-/* Make the root step that the next message needs, if any; draws 32 bytes.  Harmless
- * when nothing is sent after all.  ERR_DAMAGED when the state holds no fit key. */
+/* Performs the pending DH ratchet step, if any, using 32 random bytes. This is harmless if no
+ * message follows. Returns ERR_DAMAGED if the stored remote key is invalid. */
 int ratchet_turn(struct ratchet *r, struct rand *rand);
-/* Append an OMEMOAuthenticatedMessage.  After ratchet_turn(); len <= RATCHET_TEXT_MAX. */
+
+/* Encrypts at most RATCHET_PLAINTEXT_MAX bytes and appends an OMEMOAuthenticatedMessage. Call
+ * ratchet_prepare_send() first. */
 void ratchet_seal(struct ratchet *r, const void *ad, size_t ad_len, const void *in, size_t len,
 		  struct buf *out);
 
-/* Open an OMEMOAuthenticatedMessage into `out` (RATCHET_TEXT_MAX + 16 bytes).
- *   ERR_FORMAT     no such message
- *   ERR_REPEATED   its key was used, or given up
- *   ERR_TOO_LARGE  it passes over more than RATCHET_JUMP messages
- *   ERR_CHECKSUM   it does not authenticate: another session, or a forgery */
+/* Decrypts an OMEMOAuthenticatedMessage into `out` (RATCHET_PLAINTEXT_MAX + 16 bytes).
+ *   ERR_FORMAT     the message is malformed
+ *   ERR_REPEATED   its message key was already used or evicted
+ *   ERR_TOO_LARGE  it skips more than RATCHET_MAX_SKIP messages
+ *   ERR_CHECKSUM   authentication failed: it is forged or belongs to another session */
 int ratchet_try(const struct ratchet *r, const void *ad, size_t ad_len, const void *in, size_t len,
-		uint8_t *out, size_t *out_len, struct ratchet_step *step);
-/* The state moves on.  `step` is of the last ratchet_try(), with no change between;
- * it is wiped. */
-void ratchet_take(struct ratchet *r, struct ratchet_step *step);
-/* Is this the ratchet key of a chain that we know? */
+		uint8_t *out, size_t *out_len, struct ratchet_step *update);
+
+/* Applies and wipes `update`. The ratchet must not have changed since the ratchet_try_decrypt()
+ * call that produced it. */
+void ratchet_take(struct ratchet *r, struct ratchet_step *update);
+
+/* Returns true if a receiving chain exists for this ratchet public key. */
 bool ratchet_knows(const struct ratchet *r, const uint8_t pk[PRIM_KEY]);
 
-/* Part of a session's row (session_set.h has the format).  Never more than size_max, so
- * that room can be made before secrets are written. */
+/* Returns an upper bound of the encoded size, so that the caller can reserve the buffer before
+ * secrets are written to it. session_set.h describes the format. */
 size_t ratchet_size_max(const struct ratchet *r);
 void ratchet_encode(const struct ratchet *r, struct buf *out);
-/* ERR_FORMAT; nothing is to be released then. */
+
+/* Decodes a ratchet. After ERR_FORMAT there is nothing to release. */
 int ratchet_decode(struct ratchet *r, struct cursor *c);
 
 #endif

@@ -1,8 +1,8 @@
-/* What brings an account back when all its devices are lost: its identity's private key
- * and the key of its state, behind a passphrase (key_wrap.h) that costs seconds to try.
- * The server keeps the box and limits how often it is fetched.
+/* The backup that restores an account after all its devices are lost. It holds the private
+ * account identity key (AIK) and the state key, encrypted under a passphrase (key_wrap.h). The
+ * server stores the backup and rate-limits its retrieval.
  *
- * Inside: CBOR {1 account u, 2 seed of the AIK b32, 3 state key b32}. */
+ * The plaintext is CBOR {1 account u, 2 AIK seed b32, 3 state key b32} (notation in fields.h). */
 #ifndef QUIPU_CLIENT_E2EE_RECOVERY_H
 #define QUIPU_CLIENT_E2EE_RECOVERY_H
 
@@ -13,9 +13,12 @@ struct recovery {
 	uint8_t aik_seed[PRIM_KEY], state_key[PRIM_KEY];
 };
 
-/* Appends.  `cost` is passbox_sensitive but in tests.  Errors: key_wrap.h's. */
+/* Appends the encrypted backup. Except in tests, `cost` is key_wrap_sensitive. Returns the
+ * errors of key_wrap_encrypt(). */
 int recovery_seal(const struct recovery *s, struct span passphrase, struct passbox_cost cost,
 		  struct rand *r, struct buf *out, struct err *e);
+
+/* Decrypts a backup. Returns the errors of key_wrap_decrypt(). */
 int recovery_open(struct recovery *s, const void *p, size_t n, struct span passphrase,
 		  struct err *e);
 

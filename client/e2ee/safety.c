@@ -1,3 +1,4 @@
+/* Safety numbers and their QR codes, compatible with Signal's fingerprints. See safety.h. */
 #include "client/e2ee/safety.h"
 #include "base/assert.h"
 #include "base/codec/base64.h"
@@ -9,8 +10,8 @@
 
 enum { ITERATIONS = 5200, VERSION = 1 };
 
-void safety_side_of(uint8_t side[SAFETY_HASH], const void *key, size_t key_len, const void *id,
-		    size_t id_len)
+void safety_side_of(uint8_t fingerprint[SAFETY_HASH], const void *key, size_t key_len,
+		    const void *id, size_t id_len)
 {
 	uint8_t h[crypto_hash_sha512_BYTES], first[2 + 256] = { 0, 0 };
 	crypto_hash_sha512_state st;
@@ -28,26 +29,26 @@ void safety_side_of(uint8_t side[SAFETY_HASH], const void *key, size_t key_len, 
 		crypto_hash_sha512_update(&st, key, key_len);
 		crypto_hash_sha512_final(&st, h);
 	}
-	memcpy(side, h, SAFETY_HASH);
+	memcpy(fingerprint, h, SAFETY_HASH);
 }
 
-void safety_side(uint8_t side[SAFETY_HASH], const uint8_t aik[PRIM_KEY], uint64_t account)
+void safety_side(uint8_t fingerprint[SAFETY_HASH], const uint8_t aik[PRIM_KEY], uint64_t account)
 {
 	uint8_t id[8];
 
 	put_be64(id, account);
-	safety_side_of(side, aik, PRIM_KEY, id, sizeof id);
+	safety_side_of(fingerprint, aik, PRIM_KEY, id, sizeof id);
 }
 
-/* 30 digits of one side. */
-static void half(char out[31], const uint8_t side[SAFETY_HASH])
+/* Formats one fingerprint as 30 digits. */
+static void format_fingerprint(char out[31], const uint8_t fingerprint[SAFETY_HASH])
 {
 	uint64_t v;
 	int i, k;
 
 	for (i = 0; i < 6; i++) {
 		for (v = 0, k = 0; k < 5; k++)
-			v = v << 8 | side[5 * i + k];
+			v = v << 8 | fingerprint[5 * i + k];
 		snprintf(out + 5 * i, 6, "%05u", (unsigned)(v % 100000));
 	}
 }
@@ -58,21 +59,22 @@ void safety_digits(char out[SAFETY_DIGITS + 1], const uint8_t a[SAFETY_HASH],
 	char x[31], y[31];
 	bool x_first;
 
-	half(x, a);
-	half(y, b);
+	format_fingerprint(x, a);
+	format_fingerprint(y, b);
 	x_first = strcmp(x, y) <= 0;
 	memcpy(out, x_first ? x : y, 30);
 	memcpy(out + 30, x_first ? y : x, 31);
 }
 
-/* The whole code but its hashes is fixed: tags and lengths. */
+/* The constant protobuf tags and lengths that precede the two fingerprints. */
 static const uint8_t frame[] = { 0x08, VERSION, 0x12, 34, 0x0a, 32, /* own */
 				 0x1a, 34,	0x0a, 32 /* peer */ };
 
 void safety_qr(uint8_t out[SAFETY_QR], const uint8_t own[SAFETY_HASH],
 	       const uint8_t peer[SAFETY_HASH])
 {
-	_Static_assert(sizeof frame + 2 * SAFETY_HASH == SAFETY_QR, "the code's size");
+	_Static_assert(sizeof frame + 2 * SAFETY_HASH == SAFETY_QR,
+		       "SAFETY_QR must match the layout");
 	memcpy(out, frame, 6);
 	memcpy(out + 6, own, SAFETY_HASH);
 	memcpy(out + 6 + SAFETY_HASH, frame + 6, 4);
@@ -82,7 +84,7 @@ void safety_qr(uint8_t out[SAFETY_QR], const uint8_t own[SAFETY_HASH],
 int safety_qr_check(const void *scanned, size_t n, const uint8_t own[SAFETY_HASH],
 		    const uint8_t peer[SAFETY_HASH])
 {
-	uint8_t want[SAFETY_QR];
+	uint8_t expected[SAFETY_QR];
 	struct cursor c = cursor_of(scanned, n);
 	uint64_t version;
 
@@ -93,11 +95,11 @@ int safety_qr_check(const void *scanned, size_t n, const uint8_t own[SAFETY_HASH
 		return ERR_FORMAT;
 	if (version != VERSION)
 		return ERR_VERSION;
-	safety_qr(want, peer, own); /* what is the peer's own is our peer's */
-	if (n != SAFETY_QR || memcmp(scanned, want, 6) ||
+	safety_qr(expected, peer, own); /* the contact lists its own fingerprint first */
+	if (n != SAFETY_QR || memcmp(scanned, expected, 6) ||
 	    memcmp((const uint8_t *)scanned + 6 + SAFETY_HASH, frame + 6, 4))
 		return ERR_FORMAT;
-	return prim_equal(scanned, want, SAFETY_QR) ? 0 : ERR_CHECKSUM;
+	return prim_equal(scanned, expected, SAFETY_QR) ? 0 : ERR_CHECKSUM;
 }
 
 #define SCHEME "quipu:safety?c="

@@ -1,47 +1,50 @@
-/* Safety numbers: do two people see the same account identities, or sits somebody
- * between them?  They read 60 digits to each other, or scan a QR code.
+/* Safety numbers, with which two users detect a man-in-the-middle attack by comparing 60 digits
+ * or scanning a QR code.
  *
- * A side is hashed with the steps of Signal's numeric fingerprints (version 1), so their
- * published vectors hold for this code:
+ * Each account's fingerprint is computed like Signal's numeric fingerprint (version 1), so
+ * Signal's test vectors apply:
  *
- *	h = SHA-512(00 00 | key | id | key), then 5,199 times h = SHA-512(h | key)
- *	first 30 bytes: six groups of 5 bytes, big-endian, mod 100,000, 5 digits each
+ *   h = SHA-512(00 00 | key | id | key), then 5,199 times h = SHA-512(h | key)
+ *   digits = the first 30 bytes as six big-endian 5-byte integers, each mod 100,000
  *
- * Both sides' digits, the smaller first.  The key is the account identity (AIK) and the
- * id the account in 8 bytes, big-endian: linking a device does not change the number. */
+ * The safety number is the digits of both accounts in sorted order. `key` is the account
+ * identity key (AIK) and `id` the big-endian account ID, so linking a device does not change
+ * the number. */
 #ifndef QUIPU_CLIENT_E2EE_SAFETY_H
 #define QUIPU_CLIENT_E2EE_SAFETY_H
 
 #include "client/e2ee/primitives.h"
 
 enum {
-	SAFETY_HASH = 32, /* what of h is used */
+	SAFETY_HASH = 32, /* bytes in a fingerprint */
 	SAFETY_DIGITS = 60,
-	SAFETY_QR = 74,	  /* bytes of the code */
-	SAFETY_TEXT = 114 /* characters of the same as a text */
+	SAFETY_QR = 74,	  /* bytes in the QR payload */
+	SAFETY_TEXT = 114 /* characters in its text form */
 };
 
-/* Takes 5,200 hashes, a few ms: keep the result while a screen is shown. */
-void safety_side(uint8_t side[SAFETY_HASH], const uint8_t aik[PRIM_KEY], uint64_t account);
-/* The same for keys and ids of any form; 0 < key_len + id_len <= 256. */
-void safety_side_of(uint8_t side[SAFETY_HASH], const void *key, size_t key_len, const void *id,
-		    size_t id_len);
+/* Computes an account's fingerprint. This takes a few milliseconds, so cache the result. */
+void safety_side(uint8_t fingerprint[SAFETY_HASH], const uint8_t aik[PRIM_KEY], uint64_t account);
 
-/* The same text on both screens, whichever side is whose. */
+/* Computes the fingerprint of an arbitrary key and ID. Requires 0 < key_len + id_len <= 256. */
+void safety_side_of(uint8_t fingerprint[SAFETY_HASH], const void *key, size_t key_len,
+		    const void *id, size_t id_len);
+
+/* Formats the safety number. The order of the two fingerprints does not matter. */
 void safety_digits(char out[SAFETY_DIGITS + 1], const uint8_t a[SAFETY_HASH],
 		   const uint8_t b[SAFETY_HASH]);
 
-/* The code that the peer scans: protobuf {1 version = 1, 2 {1 own}, 3 {1 peer}}. */
+/* Builds the QR payload: protobuf {1 version = 1, 2 {1 own}, 3 {1 peer}}. */
 void safety_qr(uint8_t out[SAFETY_QR], const uint8_t own[SAFETY_HASH],
 	       const uint8_t peer[SAFETY_HASH]);
-/* What was scanned from the peer's screen.  0: the same identities.  ERR_CHECKSUM:
- * others, which is the alarm.  ERR_FORMAT: no such code; ERR_VERSION: one of another
- * version.  Constant-time over the hashes. */
+
+/* Compares the contact's QR payload with the expected fingerprints in constant time. Returns 0
+ * if they match, ERR_CHECKSUM if they differ, ERR_FORMAT if the payload is malformed, or
+ * ERR_VERSION. */
 int safety_qr_check(const void *scanned, size_t n, const uint8_t own[SAFETY_HASH],
 		    const uint8_t peer[SAFETY_HASH]);
 
-/* "quipu:safety?c=" and the code in base64url: what any camera reads, and a terminal can be
- * given.  The check is that of safety_qr_check(). */
+/* Like the two functions above, but for the text form: "quipu:safety?c=" followed by the
+ * payload in base64url. */
 void safety_text(char out[SAFETY_TEXT + 1], const uint8_t own[SAFETY_HASH],
 		 const uint8_t peer[SAFETY_HASH]);
 int safety_text_check(const char *text, const uint8_t own[SAFETY_HASH],

@@ -1,3 +1,4 @@
+/* Group message encryption with sender keys. sender_key.h describes the formats. */
 #include "client/e2ee/sender_key.h"
 #include "base/assert.h"
 
@@ -9,20 +10,21 @@
 enum {
 	VERSION = 1,
 	AD_LEN = sizeof AD_LABEL + 8 + 4 + 8 + 4,
-	TAIL = PRIM_MAC + SIGN_LEN,
-	KEPT = 4 + PRIM_KEY,
-	ITERATION_MAX = 1 << 30, /* far from where a number could turn over */
-	MESSAGE_MAX = 65536	 /* a body (protocol.md 3) */
+	TRAILER_LEN = PRIM_MAC + SIGN_LEN,
+	SKIPPED_ENTRY_LEN = 4 + PRIM_KEY,
+	ITERATION_MAX = 1 << 30, /* keeps counters far from overflow */
+	MESSAGE_MAX = 65536	 /* the protocol's limit for a message body */
 };
-_Static_assert(SENDERKEY_JUMP_MAX <= SENDERKEY_KEPT_MAX, "a jump's seeds are all kept");
+_Static_assert(SENDERKEY_JUMP_MAX <= SENDERKEY_KEPT_MAX,
+	       "all seeds skipped by one message must fit");
 
-/* ---- one step, one message: the same for both sides */
+/* ---- derivations shared by sender and recipient ------------------------------------------ */
 
-struct keys {
+struct message_keys {
 	uint8_t cipher[PRIM_KEY], mac[PRIM_KEY], iv[PRIM_IV];
 };
 
-static void step(uint8_t seed[PRIM_KEY], uint8_t chain[PRIM_KEY])
+static void advance_chain_key(uint8_t seed[PRIM_KEY], uint8_t chain[PRIM_KEY])
 {
 	struct hash_part one = { "\x01", 1 }, two = { "\x02", 1 };
 
@@ -30,15 +32,15 @@ static void step(uint8_t seed[PRIM_KEY], uint8_t chain[PRIM_KEY])
 	prim_hmac(chain, chain, PRIM_KEY, &two, 1);
 }
 
-static void keys_of(struct keys *k, const uint8_t seed[PRIM_KEY])
+static void derive_message_keys(struct message_keys *k, const uint8_t seed[PRIM_KEY])
 {
-	_Static_assert(sizeof *k == 80, "no holes: derived in one piece");
+	_Static_assert(sizeof *k == 80, "HKDF output must map onto the struct without padding");
 	prim_derive((uint8_t *)k, sizeof *k, seed, PRIM_KEY, KEY_LABEL);
 }
 
-static void ad_of(uint8_t ad[AD_LEN], const struct senderkey_from *f)
+static void build_ad(uint8_t ad[AD_LEN], const struct senderkey_from *f)
 {
-	uint8_t *p = ad + sizeof AD_LABEL; /* with its zero byte */
+	uint8_t *p = ad + sizeof AD_LABEL; /* includes the terminating NUL */
 
 	memcpy(ad, AD_LABEL, sizeof AD_LABEL);
 	put_be64(p, f->group);
@@ -47,23 +49,23 @@ static void ad_of(uint8_t ad[AD_LEN], const struct senderkey_from *f)
 	put_be32(p + 20, f->device);
 }
 
-/* The MAC over a message without MAC and signature. */
-static void mac_of(uint8_t mac[PRIM_MAC], const struct keys *k, const uint8_t ad[AD_LEN],
-		   const uint8_t *msg, size_t n)
+/* Computes the MAC of the associated data, header and ciphertext. */
+static void compute_mac(uint8_t mac[PRIM_MAC], const struct message_keys *k,
+			const uint8_t ad[AD_LEN], const uint8_t *msg, size_t n)
 {
 	struct hash_part parts[] = { { ad, AD_LEN }, { msg, n } };
 
 	prim_mac(mac, k->mac, parts, 2);
 }
 
-/* What is signed, behind its label: everything up to the signature. */
-static void signed_of(struct buf *b, const uint8_t ad[AD_LEN], const uint8_t *msg, size_t n)
+/* Builds the signed data. The signing function prepends the label. */
+static void build_signed_data(struct buf *b, const uint8_t ad[AD_LEN], const uint8_t *msg, size_t n)
 {
 	buf_put(b, ad, AD_LEN);
 	buf_put(b, msg, n);
 }
 
-/* ---- the own key */
+/* ---- this device's sender key ------------------------------------------------------------ */
 
 void senderkey_make(struct senderkey *k, uint64_t now_ms, struct rand *r)
 {
@@ -105,33 +107,33 @@ int senderkey_seal(struct senderkey *k, const struct senderkey_from *from, const
 		   size_t n, uint64_t now_ms, struct buf *out)
 {
 	uint8_t seed[PRIM_KEY], ad[AD_LEN];
-	struct buf to_sign = BUF_INIT, clear = BUF_INIT;
+	struct buf to_sign = BUF_INIT, plaintext = BUF_INIT;
 	size_t start = out->len, padded = (n / SENDERKEY_PAD + 1) * SENDERKEY_PAD, len;
-	struct keys keys;
+	struct message_keys keys;
 
 	if (senderkey_due(k, now_ms))
 		return ERR_CLOSED;
-	ad_of(ad, from);
+	build_ad(ad, from);
 	cbor_put_head(out, CBOR_MAP, 3);
 	fields_put_uint(out, 1, k->id);
 	fields_put_uint(out, 2, k->iteration);
 	fields_put_uint(out, 3, from->gepoch);
 
-	step(seed, k->chain);
+	advance_chain_key(seed, k->chain);
 	k->iteration++;
-	keys_of(&keys, seed);
-	buf_reserve(&clear, padded);
-	buf_put(&clear, content, n);
-	AZ(sodium_pad(&len, clear.data, n, SENDERKEY_PAD, padded));
+	derive_message_keys(&keys, seed);
+	buf_reserve(&plaintext, padded);
+	buf_put(&plaintext, content, n);
+	AZ(sodium_pad(&len, plaintext.data, n, SENDERKEY_PAD, padded));
 	AN(len == padded);
-	prim_cbc_seal(buf_extend(out, prim_cbc_len(padded)), keys.cipher, keys.iv, clear.data,
+	prim_cbc_seal(buf_extend(out, prim_cbc_len(padded)), keys.cipher, keys.iv, plaintext.data,
 		      padded);
-	prim_wipe_buf(&clear);
+	prim_wipe_buf(&plaintext);
 
 	len = out->len - start;
-	buf_reserve(out, TAIL);
-	mac_of(buf_extend(out, PRIM_MAC), &keys, ad, out->data + start, len);
-	signed_of(&to_sign, ad, out->data + start, len + PRIM_MAC);
+	buf_reserve(out, TRAILER_LEN);
+	compute_mac(buf_extend(out, PRIM_MAC), &keys, ad, out->data + start, len);
+	build_signed_data(&to_sign, ad, out->data + start, len + PRIM_MAC);
 	sign_make(buf_extend(out, SIGN_LEN), SIGN_GROUP_MSG, to_sign.data, to_sign.len, &k->sign);
 	buf_release(&to_sign);
 	prim_wipe(seed, sizeof seed);
@@ -161,7 +163,7 @@ static uint32_t get_id(struct fields *f)
 	return (uint32_t)id;
 }
 
-/* A row's version comes first; another one is not read further. */
+/* Reads the leading version field and rejects unsupported versions. */
 static int get_version(struct fields *f, struct err *e)
 {
 	uint64_t v;
@@ -169,7 +171,8 @@ static int get_version(struct fields *f, struct err *e)
 	fields_need(f, 1);
 	v = fields_uint(f, UINT64_MAX);
 	if (!f->c->bad && v != VERSION)
-		return err_set(e, ERR_VERSION, "sender key of version %llu", (unsigned long long)v);
+		return err_set(e, ERR_VERSION, "cannot load sender key: unsupported version %llu",
+			       (unsigned long long)v);
 	return 0;
 }
 
@@ -202,10 +205,10 @@ int senderkey_get(struct senderkey *k, const void *p, size_t n, struct err *e)
 	}
 	prim_wipe(seed, sizeof seed);
 	senderkey_wipe(k);
-	return err_set(e, ERR_FORMAT, "sender key that is damaged");
+	return err_set(e, ERR_FORMAT, "cannot load sender key: the data is corrupt");
 }
 
-/* ---- the keys of another device */
+/* ---- sender keys of a remote device ------------------------------------------------------ */
 
 int senderkey_offered(struct senderkey_offered *o, const void *p, size_t n, struct err *e)
 {
@@ -227,7 +230,9 @@ int senderkey_offered(struct senderkey_offered *o, const void *p, size_t n, stru
 	if (cursor_done(&c))
 		return 0;
 	prim_wipe(o, sizeof *o);
-	return err_set(e, ERR_FORMAT, "sender key that is none");
+	return err_set(
+		e, ERR_FORMAT,
+		"cannot decode sender key distribution message: invalid CBOR or missing field");
 }
 
 void senderkeys_init(struct senderkeys *s)
@@ -281,7 +286,7 @@ struct header {
 	size_t len;
 };
 
-static int header_get(struct header *h, const uint8_t *msg, size_t n)
+static int decode_header(struct header *h, const uint8_t *msg, size_t n)
 {
 	struct cursor c = cursor_of(msg, n);
 	struct fields f = fields_of(&c);
@@ -294,7 +299,8 @@ static int header_get(struct header *h, const uint8_t *msg, size_t n)
 	h->gepoch = (uint32_t)fields_uint(&f, UINT32_MAX);
 	fields_end(&f);
 	h->len = (size_t)(c.p - msg);
-	if (c.bad || n > MESSAGE_MAX || cursor_left(&c) < SENDERKEY_PAD + PRIM_AES_BLOCK + TAIL)
+	if (c.bad || n > MESSAGE_MAX ||
+	    cursor_left(&c) < SENDERKEY_PAD + PRIM_AES_BLOCK + TRAILER_LEN)
 		return ERR_FORMAT;
 	return 0;
 }
@@ -303,90 +309,92 @@ uint32_t senderkeys_gepoch(const void *msg, size_t n)
 {
 	struct header h;
 
-	return header_get(&h, msg, n) ? 0 : h.gepoch;
+	return decode_header(&h, msg, n) ? 0 : h.gepoch;
 }
 
-/* The seed of one message, and what its chain will be when the message was good.  Seeds
- * are kept as struct senderkey_chain says. */
-struct advance {
+/* The seed of one message, and the chain state to adopt if that message is authentic. */
+struct chain_update {
 	uint8_t seed[PRIM_KEY], chain[PRIM_KEY];
 	uint32_t iteration;
-	struct buf kept;
+	struct buf skipped;
 };
 
-static void kept_put(struct buf *kept, uint32_t iteration, const uint8_t *seed)
+static void append_skipped(struct buf *skipped, uint32_t iteration, const uint8_t *seed)
 {
-	uint8_t *p = buf_extend(kept, KEPT);
+	uint8_t *p = buf_extend(skipped, SKIPPED_ENTRY_LEN);
 
 	put_be32(p, iteration);
 	memcpy(p + 4, seed, PRIM_KEY);
 }
 
-/* A message that is late: its seed must be among the kept, and leaves them. */
-static int advance_back(struct advance *a, const struct senderkey_chain *c, uint32_t want)
+/* Takes the seed of an out-of-order message from the skipped list. */
+static int take_skipped_seed(struct chain_update *a, const struct senderkey_chain *c,
+			     uint32_t target)
 {
-	size_t at;
+	size_t offset;
 
-	for (at = 0; at < c->kept.len; at += KEPT)
-		if (get_be32(c->kept.data + at) == want)
+	for (offset = 0; offset < c->kept.len; offset += SKIPPED_ENTRY_LEN)
+		if (get_be32(c->kept.data + offset) == target)
 			break;
-	if (at == c->kept.len)
+	if (offset == c->kept.len)
 		return ERR_REPEATED;
-	memcpy(a->seed, c->kept.data + at + 4, PRIM_KEY);
-	buf_reserve(&a->kept, c->kept.len);
-	buf_put(&a->kept, c->kept.data, at);
-	buf_put(&a->kept, c->kept.data + at + KEPT, c->kept.len - at - KEPT);
+	memcpy(a->seed, c->kept.data + offset + 4, PRIM_KEY);
+	buf_reserve(&a->skipped, c->kept.len);
+	buf_put(&a->skipped, c->kept.data, offset);
+	buf_put(&a->skipped, c->kept.data + offset + SKIPPED_ENTRY_LEN,
+		c->kept.len - offset - SKIPPED_ENTRY_LEN);
 	return 0;
 }
 
-static int advance_to(struct advance *a, const struct senderkey_chain *c, uint32_t want)
+static int advance_to(struct chain_update *a, const struct senderkey_chain *c, uint32_t target)
 {
-	size_t missing, old = c->kept.len / KEPT, room;
+	size_t missing, old = c->kept.len / SKIPPED_ENTRY_LEN, space;
 
 	memcpy(a->chain, c->chain, PRIM_KEY);
 	a->iteration = c->iteration;
-	buf_init(&a->kept);
-	if (want < c->iteration)
-		return advance_back(a, c, want);
-	missing = want - c->iteration;
+	buf_init(&a->skipped);
+	if (target < c->iteration)
+		return take_skipped_seed(a, c, target);
+	missing = target - c->iteration;
 	if (missing > SENDERKEY_JUMP_MAX)
 		return ERR_TOO_LARGE;
-	/* The oldest make room. */
-	room = SENDERKEY_KEPT_MAX - missing;
-	if (old > room)
-		old = room;
-	buf_reserve(&a->kept, (old + missing) * KEPT + 1);
+	/* Evict the oldest seeds if the new ones would exceed the limit. */
+	space = SENDERKEY_KEPT_MAX - missing;
+	if (old > space)
+		old = space;
+	buf_reserve(&a->skipped, (old + missing) * SKIPPED_ENTRY_LEN + 1);
 	if (old)
-		buf_put(&a->kept, c->kept.data + c->kept.len - old * KEPT, old * KEPT);
+		buf_put(&a->skipped, c->kept.data + c->kept.len - old * SKIPPED_ENTRY_LEN,
+			old * SKIPPED_ENTRY_LEN);
 	for (;;) {
-		step(a->seed, a->chain);
-		if (a->iteration++ == want)
+		advance_chain_key(a->seed, a->chain);
+		if (a->iteration++ == target)
 			return 0;
-		kept_put(&a->kept, a->iteration - 1, a->seed);
+		append_skipped(&a->skipped, a->iteration - 1, a->seed);
 	}
 }
 
-/* Check the MAC, decrypt, take the padding off. */
-static int open_with(const uint8_t seed[PRIM_KEY], const uint8_t ad[AD_LEN], const uint8_t *msg,
-		     size_t n, size_t header, struct buf *out)
+/* Verifies the MAC, decrypts, and removes the padding. */
+static int verify_and_decrypt(const uint8_t seed[PRIM_KEY], const uint8_t ad[AD_LEN],
+			      const uint8_t *msg, size_t n, size_t header, struct buf *out)
 {
-	uint8_t mac[PRIM_MAC], *clear;
-	size_t len, text = n - TAIL - header;
-	struct keys keys;
+	uint8_t mac[PRIM_MAC], *plaintext;
+	size_t len, ciphertext_len = n - TRAILER_LEN - header;
+	struct message_keys keys;
 	int rv = ERR_CHECKSUM;
 
-	keys_of(&keys, seed);
-	mac_of(mac, &keys, ad, msg, n - TAIL);
-	if (!prim_equal(mac, msg + n - TAIL, PRIM_MAC))
+	derive_message_keys(&keys, seed);
+	compute_mac(mac, &keys, ad, msg, n - TRAILER_LEN);
+	if (!prim_equal(mac, msg + n - TRAILER_LEN, PRIM_MAC))
 		goto end;
-	clear = buf_reserve(out, text);
-	rv = prim_cbc_open(clear, &len, keys.cipher, keys.iv, msg + header, text);
-	if (rv == 0 && sodium_unpad(&len, clear, len, SENDERKEY_PAD))
+	plaintext = buf_reserve(out, ciphertext_len);
+	rv = prim_cbc_open(plaintext, &len, keys.cipher, keys.iv, msg + header, ciphertext_len);
+	if (rv == 0 && sodium_unpad(&len, plaintext, len, SENDERKEY_PAD))
 		rv = ERR_FORMAT;
 	if (rv == 0)
 		out->len += len;
 	else
-		prim_wipe(clear, text);
+		prim_wipe(plaintext, ciphertext_len);
 end:
 	prim_wipe(&keys, sizeof keys);
 	return rv;
@@ -396,39 +404,39 @@ int senderkeys_open(struct senderkeys *s, const struct senderkey_from *from, con
 		    size_t n, struct buf *out)
 {
 	struct senderkey_chain *c;
-	struct buf was_signed = BUF_INIT;
+	struct buf signed_data = BUF_INIT;
 	const uint8_t *m = msg;
 	uint8_t ad[AD_LEN];
-	struct advance a;
+	struct chain_update a;
 	struct header h;
-	bool genuine;
+	bool signature_valid;
 	int rv;
 
-	if (header_get(&h, m, n))
+	if (decode_header(&h, m, n))
 		return ERR_FORMAT;
 	c = chain_find(s, h.id);
 	if (!c)
 		return ERR_NO_SESSION;
-	ad_of(ad, from);
-	signed_of(&was_signed, ad, m, n - SIGN_LEN);
-	genuine = sign_ok(m + n - SIGN_LEN, SIGN_GROUP_MSG, was_signed.data, was_signed.len,
-			  c->sign_pk);
-	buf_release(&was_signed);
-	if (!genuine || h.gepoch != from->gepoch)
+	build_ad(ad, from);
+	build_signed_data(&signed_data, ad, m, n - SIGN_LEN);
+	signature_valid = sign_ok(m + n - SIGN_LEN, SIGN_GROUP_MSG, signed_data.data,
+				  signed_data.len, c->sign_pk);
+	buf_release(&signed_data);
+	if (!signature_valid || h.gepoch != from->gepoch)
 		return ERR_SIGNATURE;
 
 	rv = advance_to(&a, c, h.iteration);
 	if (rv == 0)
-		rv = open_with(a.seed, ad, m, n, h.len, out);
+		rv = verify_and_decrypt(a.seed, ad, m, n, h.len, out);
 	if (rv == 0) {
 		struct buf old = c->kept;
 
 		memcpy(c->chain, a.chain, PRIM_KEY);
 		c->iteration = a.iteration;
-		c->kept = a.kept;
-		a.kept = old;
+		c->kept = a.skipped;
+		a.skipped = old;
 	}
-	prim_wipe_buf(&a.kept);
+	prim_wipe_buf(&a.skipped);
 	prim_wipe(&a, sizeof a);
 	return rv;
 }
@@ -457,11 +465,11 @@ void senderkeys_put(const struct senderkeys *s, struct buf *out)
 	}
 }
 
-static void chain_get(struct cursor *cur, struct senderkey_chain *c)
+static void decode_chain(struct cursor *cur, struct senderkey_chain *c)
 {
 	struct fields f = fields_of(cur);
-	struct span kept;
-	size_t at;
+	struct span skipped;
+	size_t offset;
 
 	fields_need(&f, 1);
 	c->id = get_id(&f);
@@ -472,19 +480,20 @@ static void chain_get(struct cursor *cur, struct senderkey_chain *c)
 	fields_need(&f, 4);
 	fields_exact(&f, c->sign_pk, PRIM_KEY);
 	fields_need(&f, 5);
-	kept = fields_bytes(&f, SENDERKEY_KEPT_MAX * KEPT);
+	skipped = fields_bytes(&f, SENDERKEY_KEPT_MAX * SKIPPED_ENTRY_LEN);
 	fields_end(&f);
 	buf_init(&c->kept);
-	if (kept.n % KEPT)
+	if (skipped.n % SKIPPED_ENTRY_LEN)
 		cur->bad = true;
-	for (at = 0; !cur->bad && at < kept.n; at += KEPT) {
-		uint32_t i = get_be32(kept.p + at);
+	for (offset = 0; !cur->bad && offset < skipped.n; offset += SKIPPED_ENTRY_LEN) {
+		uint32_t i = get_be32(skipped.p + offset);
 
-		if (i >= c->iteration || (at && i <= get_be32(kept.p + at - KEPT)))
+		if (i >= c->iteration ||
+		    (offset && i <= get_be32(skipped.p + offset - SKIPPED_ENTRY_LEN)))
 			cur->bad = true;
 	}
-	if (!cur->bad && kept.n)
-		buf_put(&c->kept, kept.p, kept.n);
+	if (!cur->bad && skipped.n)
+		buf_put(&c->kept, skipped.p, skipped.n);
 }
 
 int senderkeys_get(struct senderkeys *s, const void *p, size_t n, struct err *e)
@@ -501,10 +510,10 @@ int senderkeys_get(struct senderkeys *s, const void *p, size_t n, struct err *e)
 	if (chains > SENDERKEY_CHAINS_MAX)
 		c.bad = true;
 	while (!c.bad && s->n < chains) {
-		struct senderkey_chain *one = &s->chains[s->n];
+		struct senderkey_chain *chain = &s->chains[s->n];
 
-		chain_get(&c, one);
-		if (!c.bad && chain_find(s, one->id))
+		decode_chain(&c, chain);
+		if (!c.bad && chain_find(s, chain->id))
 			c.bad = true;
 		s->n++;
 	}
@@ -512,5 +521,6 @@ int senderkeys_get(struct senderkeys *s, const void *p, size_t n, struct err *e)
 	if (cursor_done(&c))
 		return 0;
 	senderkeys_release(s);
-	return err_set(e, ERR_FORMAT, "sender keys that are damaged");
+	return err_set(e, ERR_FORMAT,
+		       "cannot load a group member's sender keys: the data is corrupt");
 }

@@ -1,10 +1,11 @@
+/* Creates, encrypts with and serializes one pairwise Double Ratchet session. See session.h. */
 #include "client/e2ee/session.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 
 #include <stdlib.h>
 
-static struct session *session_of(const struct handshake *h, enum suite suite, uint64_t now_ms)
+static struct session *alloc_session(const struct handshake *h, enum suite suite, uint64_t now_ms)
 {
 	struct session *s = xcalloc(1, sizeof *s);
 
@@ -25,7 +26,7 @@ struct session *session_begin(const struct identity *self, const struct peer *pe
 
 	if (handshake_start(&h, b->sign.suite, self, peer, &keys, rand))
 		return NULL;
-	s = session_of(&h, b->sign.suite, now_ms);
+	s = alloc_session(&h, b->sign.suite, now_ms);
 	s->initiator = true;
 	s->spk_id = b->sign.id;
 	s->opk_id = b->has_one ? b->one.id : 0;
@@ -36,8 +37,9 @@ struct session *session_begin(const struct identity *self, const struct peer *pe
 	return s;
 }
 
-/* The private half of a key that the initiator named. */
-static const uint8_t *secret_of(const struct keyring *p, enum keyring_kind kind, uint32_t id)
+/* Returns the private prekey with this ID, or NULL. */
+static const uint8_t *find_private_prekey(const struct keyring *p, enum keyring_kind kind,
+					  uint32_t id)
 {
 	const struct keyring_key *k = id ? keyring_find(p, kind, id) : NULL;
 
@@ -55,17 +57,17 @@ int session_answer(struct session **session, enum suite suite, const struct iden
 	int rv;
 
 	*session = NULL;
-	keys.spk = secret_of(keyring, (enum keyring_kind)suite, x->spk_id);
-	keys.opk = secret_of(keyring, KEYRING_ONE_TIME, x->pk_id);
-	keys.kem_seed = secret_of(keyring, KEYRING_KEM_ONE_TIME, x->kem_id);
+	keys.spk = find_private_prekey(keyring, (enum keyring_kind)suite, x->spk_id);
+	keys.opk = find_private_prekey(keyring, KEYRING_ONE_TIME, x->pk_id);
+	keys.kem_seed = find_private_prekey(keyring, KEYRING_KEM_ONE_TIME, x->kem_id);
 	if (!keys.kem_seed)
-		keys.kem_seed = secret_of(keyring, KEYRING_KEM_LAST, x->kem_id);
+		keys.kem_seed = find_private_prekey(keyring, KEYRING_KEM_LAST, x->kem_id);
 	if (!keys.spk || (x->pk_id && !keys.opk) || (x->kem_ct && !keys.kem_seed))
 		return ERR_PREKEY;
 	rv = handshake_answer(&h, suite, self, peer, &keys);
 	if (rv)
 		return rv;
-	s = session_of(&h, suite, now_ms);
+	s = alloc_session(&h, suite, now_ms);
 	s->answered = true;
 	prim_dh_public(spk, keys.spk);
 	ratchet_init_responder(&s->ratchet, h.secret, spk, keys.spk);
@@ -83,8 +85,8 @@ void session_free(struct session *s)
 	free(s);
 }
 
-/* Where the AD has the identity key of the initiator and of the responder. */
-static const uint8_t *ad_ik(const struct session *s, bool initiator)
+/* Returns the initiator's or the responder's identity key within the associated data. */
+static const uint8_t *identity_key_in_ad(const struct session *s, bool initiator)
 {
 	if (s->suite == SUITE_CLASSIC)
 		return s->ad + (initiator ? 0 : PRIM_KEY);
@@ -93,14 +95,15 @@ static const uint8_t *ad_ik(const struct session *s, bool initiator)
 
 bool session_is_with(const struct session *s, const struct peer *peer)
 {
-	return memcmp(ad_ik(s, !s->initiator), peer->ik, PRIM_KEY) == 0;
+	return memcmp(identity_key_in_ad(s, !s->initiator), peer->ik, PRIM_KEY) == 0;
 }
 
 enum session_kind session_seal(struct session *s, const void *in, size_t len, struct buf *out)
 {
-	struct omemo_exchange x = { s->opk_id, s->spk_id, ad_ik(s, true), s->ek,
-				    NULL,      0,	  s->kem_id,	  NULL };
-	struct buf sealed = BUF_INIT;
+	struct omemo_exchange x = { s->opk_id, s->spk_id, identity_key_in_ad(s, true),
+				    s->ek,     NULL,	  0,
+				    s->kem_id, NULL };
+	struct buf message = BUF_INIT;
 
 	buf_u8(out, (uint8_t)s->suite);
 	s->sent++;
@@ -108,19 +111,19 @@ enum session_kind session_seal(struct session *s, const void *in, size_t len, st
 		ratchet_seal(&s->ratchet, s->ad, handshake_ad_len(s->suite), in, len, out);
 		return SESSION_MESSAGE;
 	}
-	ratchet_seal(&s->ratchet, s->ad, handshake_ad_len(s->suite), in, len, &sealed);
-	x.sealed = sealed.data;
-	x.sealed_len = sealed.len;
+	ratchet_seal(&s->ratchet, s->ad, handshake_ad_len(s->suite), in, len, &message);
+	x.sealed = message.data;
+	x.sealed_len = message.len;
 	if (s->suite == SUITE_HYBRID)
 		x.kem_ct = s->kem_ct;
 	omemo_put_exchange(out, &x);
-	buf_release(&sealed);
+	buf_release(&message);
 	return SESSION_KEY_EXCHANGE;
 }
 
-/* ---- part of the row */
+/* ---- serialization ----------------------------------------------------------------------- */
 
-enum { INITIATOR = 1, ANSWERED = 2 };
+enum { INITIATOR = 1, CONFIRMED = 2 };
 
 size_t session_size_max(const struct session *s)
 {
@@ -131,7 +134,7 @@ size_t session_size_max(const struct session *s)
 void session_encode(const struct session *s, struct buf *out)
 {
 	buf_u8(out, (uint8_t)s->suite);
-	buf_u8(out, (uint8_t)((s->initiator ? INITIATOR : 0) | (s->answered ? ANSWERED : 0)));
+	buf_u8(out, (uint8_t)((s->initiator ? INITIATOR : 0) | (s->answered ? CONFIRMED : 0)));
 	buf_varint(out, s->made_ms);
 	buf_varint(out, s->sent);
 	buf_put(out, s->ek, PRIM_KEY);
@@ -146,7 +149,7 @@ void session_encode(const struct session *s, struct buf *out)
 	ratchet_encode(&s->ratchet, out);
 }
 
-static void get(struct cursor *c, uint8_t *out, size_t n)
+static void read_bytes(struct cursor *c, uint8_t *out, size_t n)
 {
 	const uint8_t *p = cursor_bytes(c, n);
 
@@ -171,20 +174,20 @@ struct session *session_decode(struct cursor *c)
 	s->suite = cursor_u8(c);
 	flags = cursor_u8(c);
 	s->initiator = flags & INITIATOR;
-	s->answered = flags & ANSWERED;
+	s->answered = flags & CONFIRMED;
 	if ((s->suite != SUITE_CLASSIC && s->suite != SUITE_HYBRID) || flags == 0 ||
-	    flags & ~(INITIATOR | ANSWERED))
+	    flags & ~(INITIATOR | CONFIRMED))
 		c->bad = true;
 	s->made_ms = cursor_varint(c);
 	s->sent = get_u32_varint(c);
-	get(c, s->ek, PRIM_KEY);
-	get(c, s->ad, handshake_ad_len(s->suite));
+	read_bytes(c, s->ek, PRIM_KEY);
+	read_bytes(c, s->ad, handshake_ad_len(s->suite));
 	if (!s->answered) {
 		s->spk_id = get_u32_varint(c);
 		s->opk_id = get_u32_varint(c);
 		s->kem_id = get_u32_varint(c);
 		if (s->suite == SUITE_HYBRID)
-			get(c, s->kem_ct, PRIM_KEM_CT);
+			read_bytes(c, s->kem_ct, PRIM_KEM_CT);
 	}
 	if (c->bad || ratchet_decode(&s->ratchet, c)) {
 		session_free(s);

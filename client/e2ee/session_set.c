@@ -1,3 +1,4 @@
+/* Selects among the sessions with one remote device (Sesame). See session_set.h. */
 #include "client/e2ee/session_set.h"
 #include "base/assert.h"
 #include "base/cursor.h"
@@ -16,30 +17,30 @@ void sessions_release(struct sessions *s)
 	sessions_init(s);
 }
 
-/* ---- which one is active */
+/* ---- the active session ------------------------------------------------------------------ */
 
-static void add_active(struct sessions *s, struct session *fresh)
+static void add_active(struct sessions *s, struct session *session)
 {
 	if (s->n == 1 + SESSIONS_ARCHIVED)
 		session_free(s->list[--s->n]);
 	memmove(s->list + 1, s->list, s->n * sizeof *s->list);
-	s->list[0] = fresh;
+	s->list[0] = session;
 	s->n++;
 }
 
-static void make_active(struct sessions *s, unsigned at)
+static void make_active(struct sessions *s, unsigned index)
 {
-	struct session *active = s->list[at];
+	struct session *active = s->list[index];
 
-	memmove(s->list + 1, s->list, at * sizeof *s->list);
+	memmove(s->list + 1, s->list, index * sizeof *s->list);
 	s->list[0] = active;
 }
 
-/* ---- beginning */
+/* ---- initiating a session ---------------------------------------------------------------- */
 
-static bool older(uint64_t made_ms, uint64_t now_ms, unsigned days)
+static bool is_older_than(uint64_t created_ms, uint64_t now_ms, unsigned days)
 {
-	return now_ms > made_ms && now_ms - made_ms > days * DAY_MS;
+	return now_ms > created_ms && now_ms - created_ms > days * DAY_MS;
 }
 
 enum sessions_need sessions_need(const struct sessions *s, const struct identity *self,
@@ -49,9 +50,10 @@ enum sessions_need sessions_need(const struct sessions *s, const struct identity
 
 	if (s->n == 0 || !session_is_with(a, peer) ||
 	    a->suite < suite_between(self->suites, peer->suites) ||
-	    (!a->answered && older(a->made_ms, now_ms, SESSIONS_UNANSWERED_DAYS)))
+	    (!a->answered && is_older_than(a->made_ms, now_ms, SESSIONS_UNANSWERED_DAYS)))
 		return SESSIONS_NONE;
-	if (older(a->made_ms, now_ms, SESSIONS_RENEW_DAYS) || a->sent >= SESSIONS_RENEW_MESSAGES)
+	if (is_older_than(a->made_ms, now_ms, SESSIONS_RENEW_DAYS) ||
+	    a->sent >= SESSIONS_RENEW_MESSAGES)
 		return SESSIONS_STALE;
 	return SESSIONS_READY;
 }
@@ -75,56 +77,58 @@ int sessions_begin(struct sessions *s, const struct identity *self, const struct
 		   const struct prekey_bundle *b, uint64_t now_ms, struct rand *rand, struct err *e)
 {
 	int rv = check_bundle(self, peer, b);
-	struct session *fresh = rv ? NULL : session_begin(self, peer, b, now_ms, rand);
+	struct session *session = rv ? NULL : session_begin(self, peer, b, now_ms, rand);
 
-	if (!fresh)
-		return err_set(e, rv ? rv : ERR_INVALID, "prekeys of device %u: %s", peer->device,
-			       err_text(rv ? rv : ERR_INVALID));
-	add_active(s, fresh);
+	if (!session)
+		return err_set(e, rv ? rv : ERR_INVALID,
+			       "cannot start a session with the prekeys of device %u: %s",
+			       peer->device, err_text(rv ? rv : ERR_INVALID));
+	add_active(s, session);
 	return 0;
 }
 
-/* ---- opening */
+/* ---- decryption -------------------------------------------------------------------------- */
 
-/* What a message can be tried with, and what is to be filled in. */
+/* The input and outputs of a trial decryption. */
 struct attempt {
 	const void *in;
 	size_t len;
 	uint8_t *out;
 	size_t *out_len;
-	struct sessions_step *step;
+	struct sessions_step *update;
 };
 
-static int try_one(const struct session *s, const struct attempt *a)
+static int try_session(const struct session *s, const struct attempt *a)
 {
 	return ratchet_try(&s->ratchet, s->ad, handshake_ad_len(s->suite), a->in, a->len, a->out,
-			   a->out_len, &a->step->ratchet);
+			   a->out_len, &a->update->ratchet);
 }
 
-/* An OMEMOAuthenticatedMessage does not say which session it belongs to.  A chain that
- * we know does; else it may begin one in any of them, and its MAC tells. */
-static int try_all(const struct sessions *s, enum suite suite, const struct peer *peer,
-		   const struct attempt *a)
+/* An OMEMOAuthenticatedMessage does not identify its session. A known ratchet key does.
+ * Otherwise the message may start a new chain in any session, so each is tried until the MAC
+ * verifies. */
+static int try_all_sessions(const struct sessions *s, enum suite suite, const struct peer *peer,
+			    const struct attempt *a)
 {
-	struct omemo_sealed sealed;
+	struct omemo_sealed authenticated;
 	struct omemo_message m;
 	int rv, worst = ERR_NO_SESSION;
 	unsigned i;
 
-	if (omemo_get_sealed(&sealed, a->in, a->len) ||
-	    omemo_get_message(&m, sealed.message, sealed.message_len))
+	if (omemo_get_sealed(&authenticated, a->in, a->len) ||
+	    omemo_get_message(&m, authenticated.message, authenticated.message_len))
 		return ERR_FORMAT;
 	for (i = 0; i < s->n; i++)
 		if (s->list[i]->suite == suite && session_is_with(s->list[i], peer) &&
 		    ratchet_knows(&s->list[i]->ratchet, m.dh)) {
-			a->step->at = i;
-			return try_one(s->list[i], a);
+			a->update->at = i;
+			return try_session(s->list[i], a);
 		}
 	for (i = 0; i < s->n; i++) {
 		if (s->list[i]->suite != suite || !session_is_with(s->list[i], peer))
 			continue;
-		a->step->at = i;
-		rv = try_one(s->list[i], a);
+		a->update->at = i;
+		rv = try_session(s->list[i], a);
 		if (rv == 0 || rv == ERR_FORMAT)
 			return rv;
 		if (worst != ERR_TOO_LARGE)
@@ -133,32 +137,34 @@ static int try_all(const struct sessions *s, enum suite suite, const struct peer
 	return worst;
 }
 
-static int answer(enum suite suite, const struct identity *self, const struct keyring *keyring,
-		  const struct peer *peer, const struct omemo_exchange *x, uint64_t now_ms,
-		  const struct attempt *a)
+static int accept_key_exchange(enum suite suite, const struct identity *self,
+			       const struct keyring *keyring, const struct peer *peer,
+			       const struct omemo_exchange *x, uint64_t now_ms,
+			       const struct attempt *a)
 {
-	struct sessions_step *step = a->step;
+	struct sessions_step *update = a->update;
 	int rv;
 
 	if (suite < suite_between(self->suites, peer->suites))
 		return ERR_DOWNGRADE;
-	/* It was answered, and its session is gone: played again, or very late. */
+	/* This handshake was accepted before and its session has been evicted. The message is a
+	 * replay, or arrived too late. */
 	if (keyring_seen(keyring, x->ek))
 		return ERR_NO_SESSION;
-	rv = session_answer(&step->fresh, suite, self, peer, keyring, x, now_ms);
+	rv = session_answer(&update->fresh, suite, self, peer, keyring, x, now_ms);
 	if (rv)
 		return rv;
-	memcpy(step->handshake.ek, x->ek, PRIM_KEY);
-	step->handshake.suite = (uint8_t)suite;
-	step->handshake.spk_id = x->spk_id;
-	step->handshake.opk_id = x->pk_id;
-	step->handshake.kem_id = x->kem_id;
-	return try_one(step->fresh, a);
+	memcpy(update->handshake.ek, x->ek, PRIM_KEY);
+	update->handshake.suite = (uint8_t)suite;
+	update->handshake.spk_id = x->spk_id;
+	update->handshake.opk_id = x->pk_id;
+	update->handshake.kem_id = x->kem_id;
+	return try_session(update->fresh, a);
 }
 
-static int try_exchange(const struct sessions *s, enum suite suite, const struct identity *self,
-			const struct keyring *keyring, const struct peer *peer, uint64_t now_ms,
-			struct attempt *a)
+static int try_key_exchange(const struct sessions *s, enum suite suite, const struct identity *self,
+			    const struct keyring *keyring, const struct peer *peer, uint64_t now_ms,
+			    struct attempt *a)
 {
 	struct omemo_exchange x;
 	unsigned i;
@@ -170,41 +176,41 @@ static int try_exchange(const struct sessions *s, enum suite suite, const struct
 		return ERR_IDENTITY;
 	a->in = x.sealed;
 	a->len = x.sealed_len;
-	for (i = 0; i < s->n; i++) { /* repeated: no new session */
-		const struct session *have = s->list[i];
+	for (i = 0; i < s->n; i++) { /* a repeated key exchange reuses its session */
+		const struct session *existing = s->list[i];
 
-		if (have->suite == suite && !have->initiator && session_is_with(have, peer) &&
-		    memcmp(have->ek, x.ek, PRIM_KEY) == 0) {
-			a->step->at = i;
-			return try_one(have, a);
+		if (existing->suite == suite && !existing->initiator &&
+		    session_is_with(existing, peer) && memcmp(existing->ek, x.ek, PRIM_KEY) == 0) {
+			a->update->at = i;
+			return try_session(existing, a);
 		}
 	}
-	return answer(suite, self, keyring, peer, &x, now_ms, a);
+	return accept_key_exchange(suite, self, keyring, peer, &x, now_ms, a);
 }
 
-static const char *reason(int rv)
+static const char *decrypt_error_text(int rv)
 {
-	return rv == ERR_NO_SESSION ? "no session to open it" : err_text(rv);
+	return rv == ERR_NO_SESSION ? "no matching session" : err_text(rv);
 }
 
-/* The first message so far in its chain that says: no answer for too long. */
-static bool wants_heartbeat(const struct ratchet *r, const struct ratchet_step *step)
+/* Returns true for the first message of a chain that reaches the heartbeat threshold. */
+static bool needs_heartbeat(const struct ratchet *r, const struct ratchet_step *update)
 {
-	return step->kept < 0 && step->n >= SESSIONS_HEARTBEAT &&
-	       (step->chain < 0 || r->chains[step->chain].n <= SESSIONS_HEARTBEAT);
+	return update->kept < 0 && update->n >= SESSIONS_HEARTBEAT &&
+	       (update->chain < 0 || r->chains[update->chain].n <= SESSIONS_HEARTBEAT);
 }
 
 int sessions_try(const struct sessions *s, const struct identity *self,
 		 const struct keyring *keyring, const struct peer *peer, enum session_kind kind,
 		 const void *in, size_t len, uint64_t now_ms, uint8_t *out, size_t *out_len,
-		 struct sessions_step *step, struct err *e)
+		 struct sessions_step *update, struct err *e)
 {
-	struct attempt a = { NULL, 0, out, out_len, step };
+	struct attempt a = { NULL, 0, out, out_len, update };
 	enum suite suite = len ? *(const uint8_t *)in : 0;
 	const struct session *used;
 	int rv;
 
-	memset(step, 0, sizeof *step);
+	memset(update, 0, sizeof *update);
 	*out_len = 0;
 	if (len) {
 		a.in = (const uint8_t *)in + 1;
@@ -215,57 +221,58 @@ int sessions_try(const struct sessions *s, const struct identity *self,
 	else if (suite > SUITE_HYBRID || !(self->suites & 1u << suite))
 		rv = ERR_VERSION;
 	else if (kind == SESSION_KEY_EXCHANGE)
-		rv = try_exchange(s, suite, self, keyring, peer, now_ms, &a);
+		rv = try_key_exchange(s, suite, self, keyring, peer, now_ms, &a);
 	else if (kind == SESSION_MESSAGE)
-		rv = try_all(s, suite, peer, &a);
+		rv = try_all_sessions(s, suite, peer, &a);
 	else
 		rv = ERR_FORMAT;
 	if (rv) {
-		sessions_drop(step);
-		return err_set(e, rv, "message of device %u: %s", peer->device, reason(rv));
+		sessions_drop(update);
+		return err_set(e, rv, "cannot decrypt message from device %u: %s", peer->device,
+			       decrypt_error_text(rv));
 	}
-	used = step->fresh ? step->fresh : s->list[step->at];
-	step->heartbeat = wants_heartbeat(&used->ratchet, &step->ratchet);
+	used = update->fresh ? update->fresh : s->list[update->at];
+	update->heartbeat = needs_heartbeat(&used->ratchet, &update->ratchet);
 	return 0;
 }
 
-bool sessions_take(struct sessions *s, struct keyring *keyring, struct sessions_step *step)
+bool sessions_take(struct sessions *s, struct keyring *keyring, struct sessions_step *update)
 {
-	bool fresh = step->fresh != NULL;
+	bool is_new = update->fresh != NULL;
 
-	if (fresh) {
-		add_active(s, step->fresh);
-		keyring_use(keyring, &step->handshake);
+	if (is_new) {
+		add_active(s, update->fresh);
+		keyring_use(keyring, &update->handshake);
 	} else {
-		make_active(s, step->at);
+		make_active(s, update->at);
 	}
-	ratchet_take(&s->list[0]->ratchet, &step->ratchet);
+	ratchet_take(&s->list[0]->ratchet, &update->ratchet);
 	if (!s->list[0]->answered) {
 		s->list[0]->answered = true;
 		prim_wipe(s->list[0]->kem_ct, PRIM_KEM_CT);
 	}
-	step->fresh = NULL;
-	return fresh;
+	update->fresh = NULL;
+	return is_new;
 }
 
-void sessions_drop(struct sessions_step *step)
+void sessions_drop(struct sessions_step *update)
 {
-	session_free(step->fresh);
-	prim_wipe(step, sizeof *step);
+	session_free(update->fresh);
+	prim_wipe(update, sizeof *update);
 }
 
-/* ---- the row */
+/* ---- serialization ----------------------------------------------------------------------- */
 
 enum { VERSION = 1 };
 
 void sessions_encode(const struct sessions *s, struct buf *out)
 {
-	size_t room = 2;
+	size_t size = 2;
 	unsigned i;
 
 	for (i = 0; i < s->n; i++)
-		room += session_size_max(s->list[i]);
-	buf_reserve(out, room); /* growing would leave copies of secrets behind */
+		size += session_size_max(s->list[i]);
+	buf_reserve(out, size); /* reallocation would leave keys in freed memory */
 	buf_u8(out, VERSION);
 	buf_u8(out, (uint8_t)s->n);
 	for (i = 0; i < s->n; i++)
@@ -280,19 +287,20 @@ int sessions_decode(struct sessions *s, const void *in, size_t len, struct err *
 
 	sessions_init(s);
 	if (!c.bad && version != VERSION)
-		return err_set(e, ERR_VERSION, "row of sessions of version %u", version);
+		return err_set(e, ERR_VERSION,
+			       "cannot load encryption sessions: unsupported version %u", version);
 	if (n > 1 + SESSIONS_ARCHIVED)
 		c.bad = true;
 	for (; n > 0 && !c.bad; n--) {
-		struct session *one = session_decode(&c);
+		struct session *session = session_decode(&c);
 
-		if (one)
-			s->list[s->n++] = one;
+		if (session)
+			s->list[s->n++] = session;
 		else
 			c.bad = true;
 	}
 	if (cursor_done(&c))
 		return 0;
 	sessions_release(s);
-	return err_set(e, ERR_FORMAT, "damaged row of sessions");
+	return err_set(e, ERR_FORMAT, "cannot load encryption sessions: the data is corrupt");
 }

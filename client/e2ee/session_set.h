@@ -1,28 +1,23 @@
-/* All sessions with one device of a peer (or of our own account), as Sesame has it: the
- * active one sends, archived ones still receive, and the one that last opened a message
- * becomes the active one.  So when both sides begin at once, they soon use the same.
+/* All sessions with one remote device, managed as in Signal's Sesame algorithm.
  *
- *        sessions_begin(), or a handshake of the peer
- *                     |
- *                     v        opened a message
- *                  ACTIVE <------------------------ ARCHIVED x 8, newest first
- *                     |       a newer one is active     ^   |
- *                     +---------------------------------+   +--> wiped, oldest first
+ * The active session encrypts, and up to 8 archived sessions can still decrypt. A new session,
+ * or one that decrypts a message, becomes the active one. Two devices that initiate at the same
+ * time therefore converge on one session.
  *
- * Row, version 1, little-endian, numbers as varints unless said:
- *   1 version, 1 count, then per session, the active one first:
- *     1 suite, 1 flags (1 we began it, 2 answered), made ms, sent, 32 EK,
- *     AD (64 or 121), while not answered: ids of the signed, one-time and KEM prekey,
- *     [1,088 KEM ciphertext]
- *     1 flags (1: next message turns), 32 root, 32 the peer's newest key, unless it turns:
- *     32 own key, 32 its secret, 32 sending chain; number of the next message, length of
- *     the previous chain
- *     1 count of receiving chains, newest first: 1 flags (1 closed), 32 key of the peer,
- *     unless closed: 32 chain key; number of the next message
- *     count of kept keys, oldest first: 1 chain, number, 32 message key
+ * Stored format, version 1. Sizes are in bytes, and other integers are varints:
+ *   version (1), count (1), then per session, the active one first:
+ *     suite (1), flags (1; 1 initiator, 2 confirmed), creation time in ms, messages sent,
+ *       EK (32), AD (64 or 121)
+ *     if unconfirmed: signed, one-time and KEM prekey IDs, [KEM ciphertext (1,088)]
+ *     flags (1; 1 DH step pending), RK (32), DHr (32)
+ *     unless a DH step is pending: public DHs (32), private DHs (32), CKs (32)
+ *     Ns, PN
+ *     count (1), then per receiving chain, newest first:
+ *       flags (1; 1 closed), ratchet public key (32), CKr (32) unless closed, Nr
+ *     count, then per skipped key, oldest first: chain index (1), number, message key (32)
  *
- * The row holds secrets in the clear: the store seals it (client/e2ee/ has no disk), and
- * its buffer is to be wiped (prim_wipe_buf). */
+ * The encoding contains unencrypted secrets. The caller must encrypt it for storage and wipe
+ * the buffer. */
 #ifndef QUIPU_CLIENT_E2EE_SESSION_SET_H
 #define QUIPU_CLIENT_E2EE_SESSION_SET_H
 
@@ -30,10 +25,10 @@
 
 enum {
 	SESSIONS_ARCHIVED = 8,
-	SESSIONS_RENEW_DAYS = 30, /* then a new handshake, also for new KEM secrets */
+	SESSIONS_RENEW_DAYS = 30, /* a new handshake also refreshes the KEM secret */
 	SESSIONS_RENEW_MESSAGES = 10000,
-	SESSIONS_UNANSWERED_DAYS = 30, /* an offered session sends no longer than that */
-	SESSIONS_HEARTBEAT = 53	       /* messages without an answer, as in OMEMO 2 */
+	SESSIONS_UNANSWERED_DAYS = 30, /* how long an unconfirmed session may send */
+	SESSIONS_HEARTBEAT = 53	       /* messages without a reply before a heartbeat (OMEMO 2) */
 };
 
 struct sessions {
@@ -42,53 +37,55 @@ struct sessions {
 };
 
 void sessions_init(struct sessions *s);
-void sessions_release(struct sessions *s); /* wipes */
+void sessions_release(struct sessions *s); /* wipes the keys */
 void sessions_encode(const struct sessions *s, struct buf *out);
 int sessions_decode(struct sessions *s, const void *in, size_t len, struct err *e);
 
 enum sessions_need {
-	SESSIONS_READY, /* sends */
-	SESSIONS_STALE, /* sends, but a new handshake is due: take a bundle when you can */
-	SESSIONS_NONE	/* does not send before sessions_begin() */
+	SESSIONS_READY, /* the active session can encrypt */
+	SESSIONS_STALE, /* it can encrypt, but should be replaced soon */
+	SESSIONS_NONE	/* call session_set_initiate() before encrypting */
 };
 enum sessions_need sessions_need(const struct sessions *s, const struct identity *self,
 				 const struct peer *peer, uint64_t now_ms);
-/* Check the bundle that the server handed out for this device, and make a session with
- * it the active one.
- *   ERR_IDENTITY   it is another device's, or of another key than the list has
- *   ERR_DOWNGRADE  not of the suite that the two must speak (suite_between)
- *   ERR_SIGNATURE  a key is not signed by the device
- *   ERR_INVALID    a key is missing or no good */
+
+/* Verifies a prekey bundle of `peer` and creates a new active session from it.
+ *   ERR_IDENTITY   the device ID or identity key differs from the device list
+ *   ERR_DOWNGRADE  the bundle is not for the negotiated suite
+ *   ERR_SIGNATURE  a prekey signature is invalid
+ *   ERR_INVALID    a key is missing or invalid */
 int sessions_begin(struct sessions *s, const struct identity *self, const struct peer *peer,
 		   const struct prekey_bundle *b, uint64_t now_ms, struct rand *rand,
 		   struct err *e);
 
-/* What one received key would change; sessions_take() or sessions_drop() ends it. */
+/* The state change caused by a received message. It must be passed to session_set_commit() or
+ * session_set_abort(). */
 struct sessions_step {
-	unsigned at;		       /* in list[] */
-	struct session *fresh;	       /* or one that the peer has just begun */
-	struct keyring_seen handshake; /* of it */
+	unsigned at;		       /* index in list[] of the session that decrypted */
+	struct session *fresh;	       /* set instead if the message starts a session */
+	struct keyring_seen handshake; /* the handshake of new_session */
 	struct ratchet_step ratchet;
-	bool heartbeat; /* to be answered by an empty message */
+	bool heartbeat; /* the caller should reply with an empty message */
 };
 
-/* Open the bytes of a `key`; nothing changes.  `out` has RATCHET_TEXT_MAX + 16 bytes.
- *   ERR_FORMAT      not a message of the profile
- *   ERR_VERSION     a suite that we do not speak
- *   ERR_DOWNGRADE   a key exchange of suite 1 though both sides list 2
- *   ERR_IDENTITY    a key exchange with another identity key than the peer's list has
- *   ERR_PREKEY      it names a prekey that is not there (any more)
- *   ERR_NO_SESSION  none that could open it
- *   ERR_REPEATED    opened before, or given up
- *   ERR_TOO_LARGE   passes over too many messages
- *   ERR_CHECKSUM    does not authenticate */
+/* Decrypts an envelope's key into `out` (RATCHET_PLAINTEXT_MAX + 16 bytes) without changing
+ * state.
+ *   ERR_FORMAT      the message is malformed
+ *   ERR_VERSION     its suite is not supported
+ *   ERR_DOWNGRADE   the key exchange uses suite 1 although both devices support suite 2
+ *   ERR_IDENTITY    its identity key differs from the device list
+ *   ERR_PREKEY      it names an unknown or deleted prekey
+ *   ERR_NO_SESSION  no session matches
+ *   ERR_REPEATED    its message key was already used or evicted
+ *   ERR_TOO_LARGE   it skips too many messages
+ *   ERR_CHECKSUM    authentication failed */
 int sessions_try(const struct sessions *s, const struct identity *self,
 		 const struct keyring *keyring, const struct peer *peer, enum session_kind kind,
 		 const void *in, size_t len, uint64_t now_ms, uint8_t *out, size_t *out_len,
-		 struct sessions_step *step, struct err *e);
-/* The session that opened it is the active one now.  True when `keyring` has changed
- * too. */
-bool sessions_take(struct sessions *s, struct keyring *keyring, struct sessions_step *step);
-void sessions_drop(struct sessions_step *step);
+		 struct sessions_step *update, struct err *e);
+
+/* Applies the update and activates its session. Returns true if the keyring changed too. */
+bool sessions_take(struct sessions *s, struct keyring *keyring, struct sessions_step *update);
+void sessions_drop(struct sessions_step *update);
 
 #endif

@@ -1,21 +1,23 @@
-/* The title of a group in its signed changes (base/proto/group_change.h, 6): the group's shard judges
- * who may give one, and cannot read it.
+/* Encrypts a group title for a signed group change (base/proto/group_change.h). The server can
+ * thus enforce the permission to set the title without reading it.
  *
- *	sealed = XChaCha20-Poly1305 box, the nonce zeros: a key seals one title
- *	box    = UTF-8 text | 0x80 | zeros up to a multiple of 64
- *	AD     = "quipu/1 group-title" 0 group (8, big-endian)
+ *   ciphertext  XChaCha20-Poly1305 with a zero nonce; each key encrypts only one title
+ *   plaintext   UTF-8 title | 0x80 | zeros up to a multiple of 64 bytes
+ *   AD          "quipu/1 group-title" | 0x00 | group (8, big-endian)
  *
- * Members get the text and the key in a message (CONTENT_GROUP, data), and believe the text
- * when it is the one that was sealed. */
+ * Members receive the title and its key in a CONTENT_GROUP message, and accept the title if it
+ * matches the ciphertext. */
 #ifndef QUIPU_CLIENT_E2EE_TITLE_H
 #define QUIPU_CLIENT_E2EE_TITLE_H
 
 #include "client/e2ee/fields.h"
 #include "client/e2ee/primitives.h"
 
-/* Appends at most GROUPCHANGE_DATA_MAX bytes for a text of CONTENT_TITLE_MAX. */
+/* Appends the ciphertext of a title of at most CONTENT_TITLE_MAX bytes. */
 void title_seal(const uint8_t key[PRIM_KEY], uint64_t group, struct span text, struct buf *out);
-bool title_is(const void *sealed, size_t n, const struct span *key, uint64_t group,
+
+/* Returns true if `ciphertext` is the encryption of `text` under `key`. */
+bool title_is(const void *ciphertext, size_t n, const struct span *key, uint64_t group,
 	      struct span text);
 
 #endif

@@ -1,3 +1,4 @@
+/* Encrypts stored rows under the device's master key, and encodes the key file. See vault.h. */
 #include "client/e2ee/vault.h"
 #include "base/assert.h"
 
@@ -6,7 +7,7 @@
 #define AD_LABEL "quipu/1 store"
 #define PURPOSE "quipu/1 master-key"
 
-enum { VERSION = 1, CHECK = 8 };
+enum { VERSION = 1, CHECKSUM_LEN = 8 };
 
 struct vault {
 	uint8_t key[PRIM_KEY];
@@ -16,7 +17,7 @@ static struct vault *vault_alloc(void)
 {
 	struct vault *v;
 
-	prim_init(); /* sodium_malloc() wants its page size */
+	prim_init(); /* sodium_malloc() requires an initialized library */
 	v = sodium_malloc(sizeof *v);
 	AN(v != NULL);
 	return v;
@@ -32,7 +33,7 @@ struct vault *vault_new(struct rand *r)
 
 void vault_free(struct vault *v)
 {
-	sodium_free(v); /* wipes; NULL is fine */
+	sodium_free(v); /* wipes the key and accepts NULL */
 }
 
 /* ---- rows */
@@ -42,42 +43,42 @@ struct ad {
 	size_t n;
 };
 
-/* One part of variable length between two of fixed ones: no two places look alike. */
-static void ad_of(struct ad *ad, const struct vault_place *at)
+/* The encoding is unambiguous, because only the row key has a variable length. */
+static void build_ad(struct ad *ad, const struct vault_place *context)
 {
 	uint8_t *p = ad->bytes + sizeof AD_LABEL;
 
-	AN(at->row.n <= VAULT_ROW_KEY_MAX);
+	AN(context->row.n <= VAULT_ROW_KEY_MAX);
 	memcpy(ad->bytes, AD_LABEL, sizeof AD_LABEL);
-	put_be32(p, at->table);
+	put_be32(p, context->table);
 	p += 4;
-	if (at->row.n)
-		memcpy(p, at->row.p, at->row.n);
-	p += at->row.n;
-	put_be64(p, at->version);
+	if (context->row.n)
+		memcpy(p, context->row.p, context->row.n);
+	p += context->row.n;
+	put_be64(p, context->version);
 	ad->n = (size_t)(p + 8 - ad->bytes);
 }
 
-void vault_seal(const struct vault *v, const struct vault_place *at, const void *data, size_t n,
-		struct rand *r, struct buf *out)
+void vault_seal(const struct vault *v, const struct vault_place *context, const void *data,
+		size_t n, struct rand *r, struct buf *out)
 {
 	uint8_t *p = buf_extend(out, n + VAULT_OVERHEAD);
 	struct ad ad;
 
-	ad_of(&ad, at);
+	build_ad(&ad, context);
 	rand_fill(r, p, PRIM_AEAD_NONCE);
 	prim_aead_seal(p + PRIM_AEAD_NONCE, v->key, p, ad.bytes, ad.n, data, n);
 }
 
-int vault_open(const struct vault *v, const struct vault_place *at, const void *sealed, size_t n,
-	       struct buf *out)
+int vault_open(const struct vault *v, const struct vault_place *context, const void *encrypted,
+	       size_t n, struct buf *out)
 {
-	const uint8_t *p = sealed;
+	const uint8_t *p = encrypted;
 	struct ad ad;
 
 	if (n < VAULT_OVERHEAD)
 		return ERR_CHECKSUM;
-	ad_of(&ad, at);
+	build_ad(&ad, context);
 	if (prim_aead_open(buf_reserve(out, n - VAULT_OVERHEAD), v->key, p, ad.bytes, ad.n,
 			   p + PRIM_AEAD_NONCE, n - PRIM_AEAD_NONCE))
 		return ERR_CHECKSUM;
@@ -107,20 +108,21 @@ int vault_key_put(const struct vault *v, const struct span *passphrase, struct p
 	}
 	fields_put_bytes(out, 2, v->key, sizeof v->key);
 	sha256(v->key, sizeof v->key, sum);
-	fields_put_bytes(out, 3, sum, CHECK);
+	fields_put_bytes(out, 3, sum, CHECKSUM_LEN);
 	return 0;
 }
 
-static int key_get(struct fields *f, uint8_t key[PRIM_KEY], const struct span *passphrase,
-		   struct err *e)
+static int decode_key(struct fields *f, uint8_t key[PRIM_KEY], const struct span *passphrase,
+		      struct err *e)
 {
-	uint8_t sum[SHA256_LEN], check[CHECK];
+	uint8_t sum[SHA256_LEN], check[CHECKSUM_LEN];
 	size_t n;
 	int rv;
 
 	if (fields_take(f, 4)) {
 		if (!passphrase)
-			return err_set(e, ERR_PERM, "the key file wants a passphrase");
+			return err_set(e, ERR_PERM,
+				       "cannot read key file: a passphrase is required");
 		rv = passbox_open(f->c, PURPOSE, *passphrase, key, PRIM_KEY, &n, e);
 		if (rv == 0 && n != PRIM_KEY)
 			f->c->bad = true;
@@ -129,9 +131,9 @@ static int key_get(struct fields *f, uint8_t key[PRIM_KEY], const struct span *p
 	fields_need(f, 2);
 	fields_exact(f, key, PRIM_KEY);
 	fields_need(f, 3);
-	fields_exact(f, check, CHECK);
+	fields_exact(f, check, CHECKSUM_LEN);
 	sha256(key, PRIM_KEY, sum);
-	if (!prim_equal(sum, check, CHECK))
+	if (!prim_equal(sum, check, CHECKSUM_LEN))
 		f->c->bad = true;
 	return 0;
 }
@@ -149,13 +151,13 @@ int vault_key_get(struct vault **out, const void *file, size_t n, const struct s
 	fields_need(&f, 1);
 	version = fields_uint(&f, UINT64_MAX);
 	if (!c.bad && version != VERSION)
-		return err_set(e, ERR_VERSION, "key file of version %llu",
+		return err_set(e, ERR_VERSION, "cannot read key file: unsupported version %llu",
 			       (unsigned long long)version);
 	v = vault_alloc();
-	rv = key_get(&f, v->key, passphrase, e);
+	rv = decode_key(&f, v->key, passphrase, e);
 	fields_end(&f);
 	if (rv == 0 && !cursor_done(&c))
-		rv = err_set(e, ERR_FORMAT, "key file that is damaged");
+		rv = err_set(e, ERR_FORMAT, "cannot read key file: the file is corrupt");
 	if (rv) {
 		vault_free(v);
 		return rv;

@@ -1,19 +1,15 @@
-/* What the engine asks of end-to-end encryption, as a vtable: client/messenger/messenger.h is the one,
- * tests have others.  Without one the engine moves bodies as they are.
+/* The interface between the protocol engine and end-to-end encryption. It is implemented by
+ * client/messenger/cipher.c. An engine without a cipher passes bodies through unchanged.
  *
- *	send	client_send() of a sealed content: a number and a message id, kept
- *		pack(): the content becomes a parcel for the devices of now; the ratchets'
- *		new states and the parcel are one step of the store, synced before a
- *		byte leaves.  Sent again: the same parcel
- *		409 or 410: outdated(), and pack() again, with the same number
- *	receive	open(): content and the ratchet's new state are one step of the store,
- *		then `recv`
+ * To send, the engine calls encrypt(), which builds an envelope for the recipient's current
+ * devices. The envelope and the new ratchet state are stored in one transaction and synced
+ * before transmission, and retransmissions reuse that envelope. If the server reports a device
+ * mismatch (409 or 410), the engine calls on_mismatch() and then encrypt() again.
  *
- *	end	settled(): what the cipher keeps of a send, and that it is settled, are one
- *		step of the store too
+ * To receive, the engine calls decrypt(), and stores the content and the new ratchet state in
+ * one transaction before it acknowledges the record.
  *
- * All calls come from inside the engine.  They may write rows to the store and nothing
- * else; the engine's calls are for later. */
+ * The callbacks may write rows to the store, but must not re-enter the engine. */
 #ifndef QUIPU_CLIENT_ENGINE_CIPHER_H
 #define QUIPU_CLIENT_ENGINE_CIPHER_H
 
@@ -23,46 +19,48 @@
 
 struct client_cipher;
 
-/* An encrypted record as it came.  Borrowed. */
+/* An encrypted inbox record. The pointers are borrowed. */
 struct client_letter {
-	struct client_record record; /* body: the ciphertext */
-	uint64_t offset;	     /* a pointer (flag 32): where the body is; 0: here */
-	uint32_t list;		     /* epoch of our device list that the sender knew */
-	uint8_t kind;		     /* 1 key exchange, 2 ratchet message; 0: no key for us */
+	struct client_record record; /* its body is the ciphertext */
+	uint64_t offset;	     /* log offset of a body that must be fetched; 0 if inline */
+	uint32_t list; /* epoch of this account's device list, as used by the sender */
+	uint8_t kind;  /* 1 key exchange, 2 ratchet message, 0 no key for this device */
 	const uint8_t *key;
 	uint32_t key_len;
 };
 
 enum client_packed {
-	CLIENT_PACKED,	     /* *out is filled, borrowed until the next call */
-	CLIENT_PACK_LATER,   /* keys are missing: client_keys_ready() will come */
-	CLIENT_PACK_REFUSED, /* it must not go out; *problem says why, a constant */
+	CLIENT_PACKED,	     /* *out is valid until the next call */
+	CLIENT_PACK_LATER,   /* keys are missing; client_keys_ready() follows */
+	CLIENT_PACK_REFUSED, /* *problem is set to a static problem name */
 };
 
 enum client_opened {
-	CLIENT_OPENED,	    /* content and sealed are filled */
-	CLIENT_OPEN_LATER,  /* kept in a row; client_open_late() will come */
-	CLIENT_OPEN_SILENT, /* nothing for people in it, or had before */
-	CLIENT_OPEN_FAILED, /* it cannot be read: shown as such */
+	CLIENT_OPENED,	    /* `content` and `stored` are filled */
+	CLIENT_OPEN_LATER,  /* saved for client_decrypt_deferred() */
+	CLIENT_OPEN_SILENT, /* a control message, duplicate or invalid message */
+	CLIENT_OPEN_FAILED, /* reported to the application as unreadable */
 };
 
-/* What the server has against a parcel (409, 410). */
+/* The server's report that an envelope does not cover the current devices (409 or 410). */
 struct client_misfit {
-	bool own;	  /* it is about the copy for our own devices */
-	unsigned n_stale; /* removed devices that the parcel has keys for; else none */
+	bool own;	  /* concerns the copy for the sender's other devices */
+	unsigned n_stale; /* removed devices for which the envelope has keys */
 	uint32_t stale[DEVLIST_DEVICES_MAX];
 };
 
 struct client_cipher_ops {
-	enum client_packed (*pack)(struct client_cipher *x, const struct client_entry *e,
+	enum client_packed (*pack)(struct client_cipher *cipher, const struct client_entry *e,
 				   struct client_parcel *out, const char **problem);
-	void (*outdated)(struct client_cipher *x, const struct client_entry *e,
+	void (*outdated)(struct client_cipher *cipher, const struct client_entry *e,
 			 const struct client_misfit *m);
-	/* `content` is wiped by the engine, when it has told its owner. */
-	enum client_opened (*open)(struct client_cipher *x, const struct client_letter *l,
-				   struct buf *content, struct buf *sealed);
-	/* A sealed send ended; NULL: no matter. */
-	void (*settled)(struct client_cipher *x, const struct client_settled *d);
+	/* `content` receives the plaintext, which the engine wipes after delivery. `stored`
+	 * receives the same content, encrypted for the local store. */
+	enum client_opened (*open)(struct client_cipher *cipher,
+				   const struct client_letter *envelope, struct buf *content,
+				   struct buf *stored);
+	/* Optional. Called in the transaction that settles an encrypted message. */
+	void (*settled)(struct client_cipher *cipher, const struct client_settled *d);
 };
 
 struct client_cipher {

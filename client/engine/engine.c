@@ -1,5 +1,5 @@
-/* The device engine's states, deadlines and messages: see quipu.h for the story,
- * engine_impl.h for who does what. */
+/* The connection state machine of the client engine, its timers, and the dispatch of frames.
+ * client/quipu.h documents the interface. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/backoff.h"
@@ -12,7 +12,7 @@
 #include <string.h>
 
 #define MS 1000ull
-#define HEARTBEAT_S 60 /* until welcome says another */
+#define HEARTBEAT_S 60 /* default; the welcome frame may override it */
 
 const char *client_state_name(enum client_state st)
 {
@@ -24,7 +24,7 @@ const char *client_state_name(enum client_state st)
 /* ---- states --------------------------------------------------------------- */
 
 #define S(st) (1u << CLIENT_##st)
-static const uint8_t allowed[] = {
+static const uint8_t allowed_transitions[] = {
 	[CLIENT_IDLE] = S(DIAL) | S(STOPPED),
 	[CLIENT_DIAL] = S(HELLO) | S(IDLE) | S(STOPPED),
 	[CLIENT_HELLO] = S(CATCHUP) | S(IDLE) | S(STOPPED),
@@ -38,7 +38,7 @@ void client_move(struct client *c, enum client_state st, const char *reason)
 {
 	struct client_event ev = { .type = CLIENT_EV_STATE, .state = st };
 
-	AN(allowed[c->state] >> st & 1);
+	AN(allowed_transitions[c->state] >> st & 1);
 	c->state = st;
 	c->since_us = client_now(c);
 	if (reason != c->reason)
@@ -92,10 +92,10 @@ bool client_sync(struct client *c)
 
 void client_heard_clock(struct client *c, uint64_t lamport, uint64_t stamp)
 {
-	uint64_t heard = lamport > stamp ? lamport : stamp;
+	uint64_t observed = lamport > stamp ? lamport : stamp;
 
-	if (heard >= c->lamport && heard < WIRE_U_MAX)
-		c->lamport = heard + 1;
+	if (observed >= c->lamport && observed < WIRE_U_MAX)
+		c->lamport = observed + 1;
 }
 
 void client_clock(struct client *c, uint64_t lamport)
@@ -149,10 +149,11 @@ int client_open(struct client **out, const struct client_config *cfg, struct err
 	if (!cfg->token || !cfg->agent || strlen(cfg->agent) > 64 ||
 	    strlen(cfg->token) > CLIENT_TOKEN_MAX)
 		return err_set(e, ERR_INVALID,
-			       "a device needs a token of at most "
-			       "2048 bytes and an agent of at most 64");
+			       "cannot start client: it requires a token of at most 2048 "
+			       "bytes and an agent name of at most 64 bytes");
 	if (cfg->n_gateways > CLIENT_GATEWAYS_MAX || (cfg->n_gateways == 0 && !cfg->message_mode))
-		return err_set(e, ERR_INVALID, "a device needs 1 to %u gateways",
+		return err_set(e, ERR_INVALID,
+			       "cannot start client: between 1 and %u gateway URLs are required",
 			       CLIENT_GATEWAYS_MAX);
 	rv = gateway_urls_check(cfg->gateways, cfg->n_gateways, e);
 	if (rv)
@@ -218,11 +219,11 @@ void client_close(struct client *c)
 void client_resume(struct client *c)
 {
 	if (c->err.code)
-		return; /* the store is of no more use */
+		return; /* a store failure is permanent */
 	c->attempt = 0;
 	c->angry = c->has_retry = false;
 	c->dial_us = client_now(c);
-	/* An old connection closes first. */
+	/* If the old connection is still open, client_on_closed() completes the resume. */
 	c->resuming = c->state == CLIENT_STOPPED && c->linked;
 	if (c->state == CLIENT_STOPPED && !c->linked)
 		client_move(c, CLIENT_IDLE, NULL);
@@ -239,7 +240,7 @@ void client_set_token(struct client *c, const char *token)
 		client_resume(c);
 }
 
-/* ---- what the owner asks -------------------------------------------------- */
+/* ---- accessors --------------------------------------------------------------------------- */
 
 enum client_state client_state(const struct client *c)
 {
@@ -270,7 +271,7 @@ const struct err *client_error(const struct client *c)
 	return &c->err;
 }
 
-/* ---- dialling ------------------------------------------------------------- */
+/* ---- connecting -------------------------------------------------------------------------- */
 
 const char *client_wants_dial(struct client *c)
 {
@@ -312,7 +313,7 @@ void client_on_connect(struct client *c)
 	AN(c->linked && !c->connected);
 	c->connected = true;
 	if (c->state != CLIENT_DIAL)
-		return; /* closed meanwhile */
+		return; /* the application called client_close() meanwhile */
 	c->since_us = client_now(c);
 	if (c->cfg.message_mode)
 		client_upgraded(c);
@@ -320,7 +321,7 @@ void client_on_connect(struct client *c)
 		link_start(c);
 }
 
-/* protocol.md 11: what a close code asks of the client. */
+/* Reacts to a WebSocket close code as specified in docs/reference/protocol.md. */
 void client_close_code(struct client *c, unsigned code)
 {
 	c->code = code;
@@ -336,7 +337,7 @@ void client_close_code(struct client *c, unsigned code)
 		c->angry = true;
 }
 
-/* random(0, min(60 s, 0.5 s x 2^k)); retry_ms wins. */
+/* Exponential backoff with full jitter. A delay requested by the gateway takes precedence. */
 static uint64_t backoff_ms(struct client *c)
 {
 	uint64_t cap = backoff_delay(CLIENT_BACKOFF_MIN_MS, CLIENT_BACKOFF_MAX_MS, c->attempt);
@@ -355,7 +356,7 @@ static uint64_t backoff_ms(struct client *c)
 void client_on_closed(struct client *c, unsigned code)
 {
 	uint64_t now = client_now(c);
-	char why[sizeof c->reason];
+	char reason[sizeof c->reason];
 
 	AN(c->linked);
 	if (c->state == CLIENT_LIVE && now - c->since_us >= CLIENT_LIVE_RESET_MS * MS)
@@ -373,15 +374,15 @@ void client_on_closed(struct client *c, unsigned code)
 		return;
 	}
 	if (c->reason[0])
-		snprintf(why, sizeof why, "%s", c->reason);
+		snprintf(reason, sizeof reason, "%s", c->reason);
 	else if (c->code)
-		snprintf(why, sizeof why, "close %u", c->code);
+		snprintf(reason, sizeof reason, "close %u", c->code);
 	else
-		snprintf(why, sizeof why, "connection lost");
+		snprintf(reason, sizeof reason, "connection lost");
 	c->dial_us = now + backoff_ms(c) * MS;
 	if (c->cfg.n_gateways)
 		c->gateway = (c->gateway + 1) % c->cfg.n_gateways;
-	client_move(c, CLIENT_IDLE, why);
+	client_move(c, CLIENT_IDLE, reason);
 }
 
 /* ---- messages from the gateway -------------------------------------------- */
@@ -389,7 +390,7 @@ void client_on_closed(struct client *c, unsigned code)
 static void on_welcome(struct client *c, const struct wire *w)
 {
 	if (c->state != CLIENT_HELLO || c->hello_due) {
-		client_drop(c, 1002, "welcome out of place");
+		client_drop(c, 1002, "unexpected welcome frame");
 		return;
 	}
 	if (wire_u(w, W_HEARTBEAT))
@@ -409,7 +410,7 @@ static void on_goodbye(struct client *c, const struct wire *w)
 	snprintf(c->reason, sizeof c->reason, "goodbye %u", (unsigned)wire_u(w, W_CODE));
 }
 
-/* Of the session, as nobody's request has the id. */
+/* An error that matches no pending request applies to the entire session. */
 static void on_error(struct client *c, const struct wire *w)
 {
 	char name[32];
@@ -423,9 +424,9 @@ static void on_error(struct client *c, const struct wire *w)
 	client_drop(c, 1000, name);
 }
 
-static void take(struct client *c, const struct wire *w)
+static void dispatch_frame(struct client *c, const struct wire *w)
 {
-	bool session = c->state == CLIENT_CATCHUP || c->state == CLIENT_LIVE;
+	bool in_session = c->state == CLIENT_CATCHUP || c->state == CLIENT_LIVE;
 
 	switch (w->u[W_T]) {
 	case WIRE_WELCOME:
@@ -438,11 +439,11 @@ static void take(struct client *c, const struct wire *w)
 		on_error(c, w);
 		break;
 	case WIRE_DELIVER:
-		if (session)
+		if (in_session)
 			inbox_on_deliver(c, w);
 		break;
 	case WIRE_PAGE:
-		if (session)
+		if (in_session)
 			inbox_on_page(c, w);
 		break;
 	case WIRE_CAUGHT_UP:
@@ -454,15 +455,15 @@ static void take(struct client *c, const struct wire *w)
 		c->pong_id = wire_u(w, W_ID);
 		break;
 	case WIRE_GOODBYE:
-		if (session)
+		if (in_session)
 			on_goodbye(c, w);
 		break;
 	case WIRE_PRESENCE:
 	case WIRE_SIGNAL:
-		if (session)
+		if (in_session)
 			hints_heard(c, w);
 		break;
-	default: /* pong, ok, hints: being heard is all */
+	default: /* other frames only show that the connection is alive */
 		break;
 	}
 }
@@ -478,14 +479,14 @@ void client_take(struct client *c, const void *p, size_t n)
 	c->ping_us = 0;
 	rv = wire_decode(&c->w, WIRE_CBOR, WIRE_SERVER, p, n, NULL, &e);
 	if (rv == ERR_NOT_FOUND)
-		return; /* a frame of later versions */
-	/* Only acks count once we are leaving. */
+		return; /* ignore frame types of newer protocol versions */
+	/* While closing, process only acknowledgements. */
 	if (rv == 0 && c->state == CLIENT_STOPPED && c->w.u[W_T] != WIRE_ACK)
 		return;
 	if (rv)
-		client_drop(c, 1002, "bad frame");
+		client_drop(c, 1002, "malformed frame");
 	else
-		take(c, &c->w);
+		dispatch_frame(c, &c->w);
 }
 
 void client_on_message(struct client *c, const void *p, size_t n)
@@ -496,7 +497,7 @@ void client_on_message(struct client *c, const void *p, size_t n)
 
 /* ---- messages to the gateway ---------------------------------------------- */
 
-static void hello(struct client *c)
+static void build_hello(struct client *c)
 {
 	struct wire *w = &c->w;
 
@@ -511,39 +512,39 @@ static void hello(struct client *c)
 	}
 }
 
-static void short_frame(struct client *c, enum wire_frame t, uint64_t id)
+static void build_id_frame(struct client *c, enum wire_frame t, uint64_t id)
 {
 	wire_start(&c->w, t);
 	wire_set(&c->w, W_ID, id);
 }
 
-/* The most urgent frame that is due, in c->w. */
+/* Builds the pending frame of highest priority in c->w. Returns false if there is none. */
 static bool next_frame(struct client *c)
 {
 	if (c->hello_due) {
-		/* The gateway takes our cursor as what is stored. */
+		/* The gateway treats the cursor in hello as an acknowledgement, so sync first. */
 		if (c->state != CLIENT_HELLO || !client_sync(c))
 			return false;
 		c->hello_due = false;
-		hello(c);
+		build_hello(c);
 		return true;
 	}
 	if (c->state == CLIENT_HELLO)
 		return false;
 	if (c->pong_due && !c->closing) {
 		c->pong_due = false;
-		short_frame(c, WIRE_PONG, c->pong_id);
+		build_id_frame(c, WIRE_PONG, c->pong_id);
 		return true;
 	}
 	if (c->auth_due && !c->closing && !c->draining) {
 		c->auth_due = false;
-		short_frame(c, WIRE_AUTH, ++c->id);
+		build_id_frame(c, WIRE_AUTH, ++c->id);
 		wire_puts(&c->w, W_TOKEN, c->token);
 		return true;
 	}
 	if (c->ping_due && !c->closing && !c->draining) {
 		c->ping_due = false;
-		short_frame(c, WIRE_PING, ++c->id);
+		build_id_frame(c, WIRE_PING, ++c->id);
 		return true;
 	}
 	if (inbox_next(c))
@@ -562,28 +563,28 @@ bool client_next_message(struct client *c, struct buf *out)
 		c->sent_us = client_now(c);
 		return true;
 	}
-	/* Nothing is left to say. */
+	/* All pending frames have been sent. */
 	if (c->closing || (c->draining && outbox_on_wire(c) == 0))
 		c->want_close = true;
 	return false;
 }
 
-/* ---- time ----------------------------------------------------------------- */
+/* ---- timers ------------------------------------------------------------------------------ */
 
-static uint64_t at_most(uint64_t a, uint64_t b)
+static uint64_t earliest(uint64_t a, uint64_t b)
 {
 	return a < b ? a : b;
 }
 
-/* Either direction was silent for so long: a ping. */
-static uint64_t ping_at(const struct client *c)
+/* A ping is due when either direction has been idle for the heartbeat interval. */
+static uint64_t next_ping_us(const struct client *c)
 {
-	return at_most(c->heard_us, c->sent_us) + c->heartbeat_us;
+	return earliest(c->heard_us, c->sent_us) + c->heartbeat_us;
 }
 
 uint64_t client_deadline_us(const struct client *c)
 {
-	uint64_t at;
+	uint64_t deadline;
 
 	if (c->state == CLIENT_STOPPED)
 		return UINT64_MAX;
@@ -593,12 +594,12 @@ uint64_t client_deadline_us(const struct client *c)
 		return UINT64_MAX;
 	if (c->state < CLIENT_CATCHUP)
 		return c->since_us + CLIENT_DIAL_MS * MS;
-	at = c->ping_us ? c->ping_us + CLIENT_PONG_MS * MS : ping_at(c);
+	deadline = c->ping_us ? c->ping_us + CLIENT_PONG_MS * MS : next_ping_us(c);
 	if (c->draining)
-		at = at_most(at, c->drain_us);
+		deadline = earliest(deadline, c->drain_us);
 	if (c->inbox.recv_us)
-		at = at_most(at, c->inbox.recv_us);
-	return at_most(at, outbox_deadline(c));
+		deadline = earliest(deadline, c->inbox.recv_us);
+	return earliest(deadline, outbox_deadline(c));
 }
 
 void client_tick(struct client *c)
@@ -610,16 +611,16 @@ void client_tick(struct client *c)
 	if (c->state < CLIENT_CATCHUP) {
 		if (now >= c->since_us + CLIENT_DIAL_MS * MS)
 			client_drop(c, 1000,
-				    c->state == CLIENT_HELLO ? "no welcome" :
-				    c->connected	     ? "no upgrade" :
-							       "no connection");
+				    c->state == CLIENT_HELLO ? "welcome timed out" :
+				    c->connected	     ? "upgrade timed out" :
+							       "connect timed out");
 		return;
 	}
 	if (c->draining && now >= c->drain_us)
 		client_drop(c, 1000, "goodbye");
 	if (c->ping_us && now >= c->ping_us + CLIENT_PONG_MS * MS) {
-		client_drop(c, 1000, "silence");
-	} else if (!c->ping_us && now >= ping_at(c)) {
+		client_drop(c, 1000, "ping timed out");
+	} else if (!c->ping_us && now >= next_ping_us(c)) {
 		c->ping_us = now;
 		c->ping_due = true;
 	}

@@ -1,15 +1,13 @@
-/* Inside of the device engine: what engine.c, outbox.c, inbox.c and transport.c share.
+/* Private state of the client engine, shared by these files:
  *
- *	client_on_bytes   transport.c: upgrade answer, WebSocket frames
- *	  -> client_take  engine.c: one message, by its type
- *	       welcome, ping, goodbye, error without a send     engine.c
- *	       ack, error of a send                             outbox.c
- *	       deliver, page, caught_up                         inbox.c
- *	       presence, signal                                 ephemeral.c
- *	client_output     transport.c: frames around
- *	  <- client_next_message  engine.c: the most urgent thing that is due, asked
- *	                  one by one; nothing is queued twice, so nothing needs a cap
- */
+ *   transport.c  HTTP upgrade and WebSocket framing
+ *   engine.c     connection state, timers and frame dispatch
+ *   outbox.c     outgoing messages and their acknowledgements
+ *   inbox.c      incoming records and paging
+ *   ephemeral.c  presence and signals
+ *
+ * There is no output queue. client_next_message() polls each part in priority order and builds
+ * one frame at a time from its state. */
 #ifndef QUIPU_CLIENT_ENGINE_ENGINE_IMPL_H
 #define QUIPU_CLIENT_ENGINE_ENGINE_IMPL_H
 
@@ -20,41 +18,41 @@
 #include "client/quipu.h"
 #include "client/engine/upgrade.h"
 
-#define CLIENT_OPEN_BYTES (960u << 10)	/* on the wire; the gateway allows 1 MiB */
-#define CLIENT_MESSAGE_MAX (256u << 10) /* from the gateway */
+#define CLIENT_OPEN_BYTES (960u << 10)	/* the gateway allows 1 MiB */
+#define CLIENT_MESSAGE_MAX (256u << 10) /* largest message accepted from the gateway */
 
-_Static_assert(CLIENT_RETRY_MIN_MS < CLIENT_RETRY_MAX_MS, "backoff of sends");
-_Static_assert(CLIENT_OPEN_BYTES > 2 * CLIENT_BODY_MAX, "two sends fit");
+_Static_assert(CLIENT_RETRY_MIN_MS < CLIENT_RETRY_MAX_MS, "invalid backoff range");
+_Static_assert(CLIENT_OPEN_BYTES > 2 * CLIENT_BODY_MAX, "two messages must fit in flight");
 
 enum send_state {
-	SEND_QUEUED,  /* may go out */
-	SEND_WIRE,    /* on this connection, unanswered */
-	SEND_WAIT,    /* refused for now: again at at_us */
-	SEND_BLOCKED, /* `gap`: again when its predecessor is settled */
-	SEND_KEYS,    /* the cipher has no keys for it yet */
+	SEND_QUEUED,  /* ready to send */
+	SEND_WIRE,    /* sent on this connection; awaiting a response */
+	SEND_WAIT,    /* temporarily rejected; retried at at_us */
+	SEND_BLOCKED, /* rejected with `gap`; awaiting its predecessor */
+	SEND_KEYS,    /* awaiting encryption keys */
 };
 
 struct send {
-	struct list link;	  /* outbox.all, in order of seq */
-	struct send *prev, *next; /* open sends to the same destination */
-	struct client_entry e;	  /* body and parcel: owned */
-	size_t wire_bytes;	  /* WIRE: what it counts for */
+	struct list link;	  /* in outbox.all, ordered by seq */
+	struct send *prev, *next; /* unsettled messages to the same destination */
+	struct client_entry e;	  /* owns its body and envelope */
+	size_t wire_bytes;	  /* its share of outbox.in_flight_bytes */
 	enum send_state st;
-	uint64_t at_us; /* WIRE: sent; WAIT: due */
-	uint64_t id;	/* of its request on this connection */
-	uint64_t gen;	/* of its last put; durable when below c->gen */
+	uint64_t at_us; /* time of sending if in flight, or of the retry in backoff */
+	uint64_t id;	/* request ID of the latest attempt */
+	uint64_t gen;	/* c->sync_gen at its last write; durable once lower than that */
 	unsigned tries, void_tries, mends;
-	bool loaded;	  /* from the store: earlier tries are unknown */
-	char problem[32]; /* why it became a void */
+	bool loaded;	  /* loaded from the store, so earlier attempts are unknown */
+	char problem[32]; /* the rejection that voided it */
 };
 
 struct outbox {
 	struct list all;
-	struct map by_seq, tails; /* seq -> send; destination -> its newest */
-	size_t n, bytes;	  /* bodies */
+	struct map by_seq, tails; /* by sequence number; newest item per destination */
+	size_t n, bytes;	  /* number of items and total size of their bodies */
 	size_t wire_bytes;
-	uint64_t seq;	     /* highest given */
-	uint64_t low_synced; /* lowest unsettled as the store has it */
+	uint64_t seq;	     /* highest sequence number assigned */
+	uint64_t low_synced; /* lowest unsettled sequence number at the last sync */
 };
 
 struct fetch {
@@ -64,12 +62,14 @@ struct fetch {
 };
 
 struct inbox {
-	uint64_t cursor; /* given to owner and store */
-	uint64_t acked;	 /* told to the gateway, on this connection */
+	uint64_t cursor; /* last record passed to the store and the application */
+	uint64_t acked;	 /* last cursor sent on this connection */
 	uint64_t end;
-	uint64_t recv_us; /* when the ack is due; 0: nothing to acknowledge */
+	uint64_t recv_us; /* when the next acknowledgement is due, or 0 */
 	uint32_t epoch, window;
-	bool known, open_start; /* the first record tells where it begins */
+	/* has_cursor is false until the inbox position is known. If start_pending is set, the
+	 * first record delivered determines that position. */
+	bool known, open_start;
 	struct fetch fetch[CLIENT_FETCHES_MAX];
 	unsigned n_fetch;
 };
@@ -78,10 +78,10 @@ struct hints {
 	uint64_t watch[CLIENT_WATCH_MAX];
 	unsigned n_watch;
 	bool watch_due, front, front_due;
-	uint64_t to; /* of the signal that waits; 0: none */
+	uint64_t to; /* recipient of the pending signal, or 0 */
 	char kind[33];
 	uint32_t ttl_s;
-	struct buf list; /* of the watch frame in hand */
+	struct buf list; /* encoded account list of the current watch frame */
 };
 
 struct client {
@@ -91,56 +91,62 @@ struct client {
 	char reason[64];
 	struct err err;
 
-	/* the connection */
-	bool linked;	    /* from wants_dial() to on_closed() */
-	bool connected, up; /* bytes may flow; messages may flow */
+	/* connection */
+	bool linked;	    /* from client_wants_dial() to client_on_closed() */
+	bool connected, up; /* the socket is open; the WebSocket is open */
 	bool want_close, close_sent, closing, resuming;
 	unsigned gateway, attempt;
-	unsigned code, drop_code; /* of their close frame, of ours */
-	uint64_t dial_us;	  /* IDLE: when */
-	uint64_t since_us;	  /* of this state */
-	uint64_t retry_ms;	  /* goodbye's; wins over the backoff */
+	unsigned code, drop_code; /* close codes received and to be sent */
+	uint64_t dial_us;	  /* time of the next connection attempt */
+	uint64_t since_us;	  /* time of the last state change */
+	uint64_t retry_ms;	  /* delay requested by the gateway; overrides the backoff */
 	bool has_retry, angry;
 
-	/* the session */
-	uint64_t id, first_id; /* last request's; last of the connection before */
+	/* session */
+	uint64_t id, first_id; /* latest request ID, and its value when connecting */
 	uint64_t pong_id;
 	bool hello_due, auth_due, ping_due, pong_due, draining;
-	uint64_t heard_us, sent_us; /* last message in, out */
+	uint64_t heard_us, sent_us; /* times of the last message in each direction */
 	uint64_t ping_us, heartbeat_us, drain_us;
 
 	struct outbox outbox;
 	struct inbox inbox;
 	struct hints hints;
 	uint64_t lamport;
-	uint64_t gen; /* syncs of the store so far, + 1 */
-	bool dirty;   /* calls of the store that sync() has not covered */
+	uint64_t gen; /* number of store syncs plus 1 */
+	bool dirty;   /* the store has unsynced writes */
 
-	/* bytes */
+	/* transport */
 	struct upgrade upgrade;
 	struct ws_reader ws;
 	struct buf out, msg;
-	struct wire w; /* the message in hand */
+	struct wire w; /* the frame being decoded or built */
 };
 
 static inline uint64_t client_now(const struct client *c)
 {
 	return clock_us(c->cfg.clock);
 }
-/* The only writer of c->state. */
+/* Changes c->state and emits CLIENT_EV_STATE. No other function may write the state. */
 void client_move(struct client *c, enum client_state st, const char *reason);
-/* STOPPED, and the connection is to be closed. */
+
+/* Enters STOPPED and requests that the connection be closed. */
 void client_stop(struct client *c, const char *reason);
-/* The store failed: stop, keep its error. */
+
+/* Records a store error and stops the engine permanently. */
 void client_store_failed(struct client *c, const struct err *e);
-/* Close the connection with `code` (RFC 6455 7.4) and dial again later. */
+
+/* Closes the connection with `code` (RFC 6455, 7.4). The engine reconnects after a backoff. */
 void client_drop(struct client *c, unsigned code, const char *reason);
-/* All that the store was told is durable now; false: it failed and we stopped. */
+
+/* Makes all store writes durable. On failure, stops the engine and returns false. */
 bool client_sync(struct client *c);
 void client_heard_clock(struct client *c, uint64_t lamport, uint64_t stamp);
-/* One message from the gateway. */
+
+/* Decodes and dispatches one message from the gateway. */
 void client_take(struct client *c, const void *p, size_t n);
-/* The handshake is over. */
+
+/* Called when the WebSocket handshake has completed. */
 void client_upgraded(struct client *c);
 void client_close_code(struct client *c, unsigned code);
 
@@ -148,10 +154,12 @@ void outbox_init(struct outbox *o);
 void outbox_release(struct outbox *o);
 void outbox_load(struct client *c, const struct client_entry *e);
 void outbox_synced(struct client *c);
-/* Fill c->w with the next send that may go out. */
+
+/* Builds the next send frame in c->w. Returns false if no message can be sent now. */
 bool outbox_next(struct client *c);
 void outbox_on_ack(struct client *c, const struct wire *w);
-/* true: it was about a send */
+
+/* Returns true if the error frame refers to an outgoing message. */
 bool outbox_on_error(struct client *c, const struct wire *w);
 void outbox_disconnected(struct client *c);
 size_t outbox_on_wire(const struct client *c);
@@ -164,12 +172,14 @@ void inbox_on_page(struct client *c, const struct wire *w);
 bool inbox_on_error(struct client *c, const struct wire *w);
 void inbox_disconnected(struct client *c);
 bool inbox_recv_due(const struct client *c, uint64_t now);
-/* Fill c->w with a recv or sync frame. */
+
+/* Builds a recv or sync frame in c->w. Returns false if none is due. */
 bool inbox_next(struct client *c);
 
 void hints_on_welcome(struct client *c);
 void hints_heard(struct client *c, const struct wire *w);
-/* Fill c->w with a presence, watch or signal frame. */
+
+/* Builds a presence, watch or signal frame in c->w. Returns false if none is due. */
 bool hints_next(struct client *c);
 
 /* transport.c */

@@ -1,10 +1,9 @@
-/* Records of the inbox: in order of n, once, acknowledged when stored
- * (protocol.md 8 and 11).
+/* Receives inbox records and delivers them to the application once and in order.
  *
- *   deliver n == cursor + 1   store.record(), to the owner, cursor = n
- *   deliver n <= cursor       had it: dropped
- *   deliver n >  cursor + 1   the numbers between are gone: a hole, told
- *   enough of them, or CLIENT_RECV_DELAY_MS later: store.sync(), then recv */
+ * A record numbered cursor + 1 is stored and delivered. A lower number is a duplicate and is
+ * dropped. A higher number means that the records in between no longer exist, which is reported
+ * as a gap. After half a window of records or CLIENT_RECV_DELAY_MS, the store is synced and the
+ * cursor is acknowledged with a recv frame. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "client/engine/engine_impl.h"
@@ -12,17 +11,17 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define FLAG_OWN 1u /* by another device of this account */
+#define FLAG_OWN 1u /* sent by another device of this account */
 #define FLAG_GONE 16u
 #define FLAG_POINTER 32u
 
-static void owner(struct client *c, struct client_event *ev)
+static void emit_event(struct client *c, struct client_event *ev)
 {
 	if (c->cfg.event)
 		c->cfg.event(c->cfg.arg, ev);
 }
 
-static void record_of(const struct client *c, const struct wire *w, struct client_record *r)
+static void decode_record(const struct client *c, const struct wire *w, struct client_record *r)
 {
 	memset(r, 0, sizeof *r);
 	r->n = wire_u(w, W_N);
@@ -46,16 +45,16 @@ static void record_of(const struct client *c, const struct wire *w, struct clien
 	}
 }
 
-/* Has it keys, for whomever, or is it under a sender key?  What the server itself says
- * (class 7) is not. */
-static bool encrypted(const struct wire *w)
+/* A record is encrypted if it has per-device keys or is a group message. Server notices (class
+ * 7) are not encrypted. */
+static bool is_encrypted(const struct wire *w)
 {
 	return wire_has(w, W_LIST) || (wire_has(w, W_GROUP) && wire_u(w, W_CLASS) != 7);
 }
 
-/* ---- the place in the inbox ----------------------------------------------- */
+/* ---- the inbox cursor -------------------------------------------------------------------- */
 
-static bool keep_meta(struct client *c)
+static bool store_meta(struct client *c)
 {
 	struct client_meta m = { .cursor = c->inbox.cursor,
 				 .lamport = c->lamport,
@@ -71,130 +70,134 @@ static bool keep_meta(struct client *c)
 	return false;
 }
 
-static void recv_soon(struct client *c)
+static void schedule_ack(struct client *c)
 {
 	struct inbox *in = &c->inbox;
 	uint64_t now = client_now(c);
 
 	if (in->recv_us == 0)
 		in->recv_us = now + CLIENT_RECV_DELAY_MS * 1000ull;
-	/* Half a window is enough company. */
+	/* Acknowledge at half the window, so that delivery does not stall. */
 	if (in->cursor - in->acked >= (in->window + 1) / 2)
 		in->recv_us = now;
 }
 
-static void skip(struct client *c, uint64_t from, uint64_t to)
+static void skip_gap(struct client *c, uint64_t from, uint64_t to)
 {
 	struct client_event ev = { .type = CLIENT_EV_HOLE, .from = from, .to = to };
 
 	c->inbox.cursor = to;
-	if (!keep_meta(c))
+	if (!store_meta(c))
 		return;
-	owner(c, &ev);
-	recv_soon(c);
+	emit_event(c, &ev);
+	schedule_ack(c);
 }
 
 void inbox_on_welcome(struct client *c, const struct wire *w)
 {
 	struct inbox *in = &c->inbox;
-	struct wire_bytes why = w->b[W_REASON];
+	struct wire_bytes reason = w->b[W_REASON];
 	bool resumed = wire_u(w, W_RESUMED);
 	uint64_t oldest = wire_u(w, W_TRUNCATED);
 
 	in->end = wire_u(w, W_N);
 	if (wire_u(w, W_WINDOW))
 		in->window = (uint32_t)w->u[W_WINDOW];
-	if (!resumed && wire_has(w, W_REASON) && why.n == 8 && memcmp(why.p, "rollback", 8) == 0) {
+	if (!resumed && wire_has(w, W_REASON) && reason.n == 8 &&
+	    memcmp(reason.p, "rollback", 8) == 0) {
 		client_stop(c, "rollback");
 		return;
 	}
-	if (!resumed && wire_has(w, W_REASON) && why.n == 5 && memcmp(why.p, "ahead", 5) == 0) {
+	if (!resumed && wire_has(w, W_REASON) && reason.n == 5 &&
+	    memcmp(reason.p, "ahead", 5) == 0) {
 		client_stop(c, "ahead");
 		return;
 	}
 	if (!resumed) {
-		/* New here, or the shard lost history: begin where it says.  What
-		 * is stored stays; what is open is sent with its number. */
+		/* This is the first session, or the shard lost history, so start at the
+		 * server's cursor. Stored records remain, and unsettled messages keep their
+		 * sequence numbers. */
 		in->open_start = !wire_has(w, W_CURSOR);
 		in->cursor = wire_u(w, W_CURSOR);
 	}
 	if (!resumed || in->epoch != wire_u(w, W_EPOCH) || !in->known) {
 		in->epoch = (uint32_t)wire_u(w, W_EPOCH);
-		/* With an open start there is no place to keep yet. */
+		/* If the server gave no cursor, there is none to store yet. */
 		in->known = !in->open_start;
-		if (in->known && !keep_meta(c))
+		if (in->known && !store_meta(c))
 			return;
 	}
 	in->acked = in->cursor;
 	if (oldest > in->cursor + 1 && !in->open_start)
-		skip(c, in->cursor + 1, oldest - 1);
+		skip_gap(c, in->cursor + 1, oldest - 1);
 }
 
-/* ---- encrypted ones ------------------------------------------------------- */
+/* ---- encrypted records ------------------------------------------------------------------- */
 
-static void letter_of(const struct wire *w, const struct client_record *r, struct client_letter *l)
+static void decode_envelope(const struct wire *w, const struct client_record *r,
+			    struct client_letter *envelope)
 {
 	struct wire_iter it;
 	struct wire_key key;
 
-	memset(l, 0, sizeof *l);
-	l->record = *r;
-	l->record.form = CLIENT_SEALED;
-	l->list = (uint32_t)wire_u(w, W_LIST);
+	memset(envelope, 0, sizeof *envelope);
+	envelope->record = *r;
+	envelope->record.form = CLIENT_SEALED;
+	envelope->list = (uint32_t)wire_u(w, W_LIST);
 	if (r->flags & FLAG_POINTER)
-		l->offset = wire_u(w, W_OFFSET);
+		envelope->offset = wire_u(w, W_OFFSET);
 	if (!wire_has(w, W_KEY))
 		return;
 	wire_iter_init(&it, w, W_KEY);
 	if (!wire_iter_key(&it, &key))
 		return;
-	l->kind = key.kind;
-	l->key = key.bytes.p;
-	l->key_len = key.bytes.n;
+	envelope->kind = key.kind;
+	envelope->key = key.bytes.p;
+	envelope->key_len = key.bytes.n;
 }
 
-/* Content, ratchet and our place in the inbox: one step. */
-static void open_letter(struct client *c, const struct client_letter *l)
+/* Decrypts a record, and stores its content, the ratchet state and the cursor atomically. */
+static void decrypt_and_store(struct client *c, const struct client_letter *envelope)
 {
 	struct client_store *store = c->cfg.store;
-	struct client_record r = l->record;
+	struct client_record r = envelope->record;
 	struct client_event ev = { .type = CLIENT_EV_RECORD, .record = &r };
-	struct buf content = BUF_INIT, sealed = BUF_INIT;
-	enum client_opened how;
+	struct buf content = BUF_INIT, stored_body = BUF_INIT;
+	enum client_opened result;
 	bool stored;
 	struct err e;
 	int rv = 0;
 
 	store->ops->begin(store);
-	how = c->cfg.cipher->ops->open(c->cfg.cipher, l, &content, &sealed);
-	if (how == CLIENT_OPENED || how == CLIENT_OPEN_FAILED) {
-		r.form = how == CLIENT_OPENED ? CLIENT_SEALED : CLIENT_UNREADABLE;
-		r.body = sealed.data;
-		r.body_len = (uint32_t)sealed.len;
+	result = c->cfg.cipher->ops->open(c->cfg.cipher, envelope, &content, &stored_body);
+	if (result == CLIENT_OPENED || result == CLIENT_OPEN_FAILED) {
+		r.form = result == CLIENT_OPENED ? CLIENT_SEALED : CLIENT_UNREADABLE;
+		r.body = stored_body.data;
+		r.body_len = (uint32_t)stored_body.len;
 		rv = store->ops->record(store, &r, &e);
 		stored = rv == 0;
 	} else {
-		stored = keep_meta(c);
+		stored = store_meta(c);
 	}
 	c->dirty = true;
 	if (store->ops->commit(store, &e) || !stored) {
 		if (!c->err.code)
 			client_store_failed(c, &e);
-	} else if (how == CLIENT_OPENED || how == CLIENT_OPEN_FAILED) {
+	} else if (result == CLIENT_OPENED || result == CLIENT_OPEN_FAILED) {
 		r.body = content.data;
 		r.body_len = (uint32_t)content.len;
-		owner(c, &ev);
+		emit_event(c, &ev);
 	}
 	if (content.data)
 		explicit_bzero(content.data, content.cap);
 	buf_release(&content);
-	buf_release(&sealed);
+	buf_release(&stored_body);
 }
 
-void client_open_late(struct client *c, const struct client_letter *l)
+void client_open_late(struct client *c, const struct client_letter *envelope)
 {
 	if (!c->err.code)
-		open_letter(c, l);
+		decrypt_and_store(c, envelope);
 }
 
 /* ---- records -------------------------------------------------------------- */
@@ -204,41 +207,41 @@ void inbox_on_deliver(struct client *c, const struct wire *w)
 	struct inbox *in = &c->inbox;
 	struct client_record r;
 	struct client_event ev = { .type = CLIENT_EV_RECORD, .record = &r };
-	struct client_letter l;
+	struct client_letter envelope;
 	struct err e;
 
-	record_of(c, w, &r);
+	decode_record(c, w, &r);
 	if (r.n == 0)
 		return;
 	if (in->open_start) {
 		in->open_start = false;
 		in->known = true;
 		in->cursor = in->acked = r.n - 1;
-		if (!keep_meta(c))
+		if (!store_meta(c))
 			return;
 	}
 	client_heard_clock(c, r.lamport, r.stamp);
 	if (r.n <= in->cursor) {
-		/* Sent twice: the gateway has not heard our place. */
-		recv_soon(c);
+		/* A duplicate shows that the gateway has not received the current cursor. */
+		schedule_ack(c);
 		return;
 	}
 	if (r.n > in->cursor + 1)
-		skip(c, in->cursor + 1, r.n - 1);
+		skip_gap(c, in->cursor + 1, r.n - 1);
 	if (c->state == CLIENT_STOPPED)
 		return;
 	if (r.n > in->end)
 		in->end = r.n;
 	if (r.flags & FLAG_GONE) {
-		skip(c, r.n, r.n);
+		skip_gap(c, r.n, r.n);
 		return;
 	}
 	c->dirty = true;
-	if (c->cfg.cipher && encrypted(w)) {
+	if (c->cfg.cipher && is_encrypted(w)) {
 		in->cursor = r.n;
-		letter_of(w, &r, &l);
-		open_letter(c, &l);
-		recv_soon(c);
+		decode_envelope(w, &r, &envelope);
+		decrypt_and_store(c, &envelope);
+		schedule_ack(c);
 		return;
 	}
 	if (c->cfg.store->ops->record(c->cfg.store, &r, &e)) {
@@ -246,8 +249,8 @@ void inbox_on_deliver(struct client *c, const struct wire *w)
 		return;
 	}
 	in->cursor = r.n;
-	recv_soon(c);
-	owner(c, &ev);
+	schedule_ack(c);
+	emit_event(c, &ev);
 }
 
 void inbox_disconnected(struct client *c)
@@ -256,7 +259,7 @@ void inbox_disconnected(struct client *c)
 	c->inbox.n_fetch = 0;
 }
 
-/* ---- what goes out -------------------------------------------------------- */
+/* ---- outgoing frames --------------------------------------------------------------------- */
 
 bool inbox_recv_due(const struct client *c, uint64_t now)
 {
@@ -304,11 +307,15 @@ int client_fetch(struct client *c, uint64_t cursor, uint64_t before, uint32_t li
 	struct fetch *f;
 
 	if (c->state != CLIENT_CATCHUP && c->state != CLIENT_LIVE)
-		return err_set(e, ERR_UNAVAILABLE, "not connected");
+		return err_set(e, ERR_UNAVAILABLE, "cannot fetch inbox page: not connected");
 	if (limit < 1 || limit > 500 || cursor > WIRE_U_MAX || before > WIRE_U_MAX)
-		return err_set(e, ERR_INVALID, "a page has 1 to 500 records");
+		return err_set(e, ERR_INVALID,
+			       "cannot fetch inbox page: the cursor or the limit (1 to 500) is out "
+			       "of range");
 	if (in->n_fetch == CLIENT_FETCHES_MAX)
-		return err_set(e, ERR_FULL, "%u pages are being read", CLIENT_FETCHES_MAX);
+		return err_set(e, ERR_FULL,
+			       "cannot fetch inbox page: %u requests are already pending",
+			       CLIENT_FETCHES_MAX);
 	f = &in->fetch[in->n_fetch++];
 	memset(f, 0, sizeof *f);
 	f->cursor = cursor;
@@ -317,7 +324,7 @@ int client_fetch(struct client *c, uint64_t cursor, uint64_t before, uint32_t li
 	return 0;
 }
 
-static bool take_fetch(struct client *c, uint64_t id)
+static bool remove_fetch(struct client *c, uint64_t id)
 {
 	struct inbox *in = &c->inbox;
 	unsigned i;
@@ -341,15 +348,16 @@ void inbox_on_page(struct client *c, const struct wire *w)
 	uint64_t max_lamport = 0, max_stamp = 0;
 	size_t n = 0;
 
-	if (!take_fetch(c, wire_u(w, W_ID)))
+	if (!remove_fetch(c, wire_u(w, W_ID)))
 		return;
 	recs = xmalloc(500 * sizeof *recs);
 	item = xmalloc(sizeof *item);
 	wire_iter_init(&it, w, W_ITEMS);
 	while (n < 500 && wire_iter_item(&it, item)) {
-		record_of(c, item, &recs[n]);
-		/* A ratchet opens a message once; that was when it was delivered. */
-		if (c->cfg.cipher && encrypted(item)) {
+		decode_record(c, item, &recs[n]);
+		/* The message key was consumed on first delivery, so the record cannot be
+		 * decrypted again. */
+		if (c->cfg.cipher && is_encrypted(item)) {
 			recs[n].form = CLIENT_UNREADABLE;
 			recs[n].body_len = 0;
 		}
@@ -364,21 +372,21 @@ void inbox_on_page(struct client *c, const struct wire *w)
 	ev.n_records = n;
 	ev.next = wire_u(w, W_NEXT);
 	ev.complete = wire_u(w, W_COMPLETE);
-	owner(c, &ev);
+	emit_event(c, &ev);
 	free(item);
 	free(recs);
 }
 
-/* A page that was refused: the owner gets an empty one that is not complete. */
+/* Reports a rejected page request as an empty, incomplete page. */
 bool inbox_on_error(struct client *c, const struct wire *w)
 {
 	struct client_event ev = { .type = CLIENT_EV_PAGE };
 	char name[32];
 
-	if (!wire_has(w, W_ID) || !take_fetch(c, w->u[W_ID]))
+	if (!wire_has(w, W_ID) || !remove_fetch(c, w->u[W_ID]))
 		return false;
 	wire_problem_name(w, name, sizeof name, NULL);
 	ev.reason = name;
-	owner(c, &ev);
+	emit_event(c, &ev);
 	return true;
 }

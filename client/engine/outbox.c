@@ -1,19 +1,17 @@
-/* Sends, from client_send() until they are settled (protocol.md 6 and 7).
+/* Outgoing messages, from client_send() until they are settled, that is, acknowledged or
+ * permanently rejected. A message is QUEUED, then IN_FLIGHT, and continues as follows:
  *
- *              next()          ack, 404, void acked
- *   QUEUED ------------> WIRE ----------------------> settled
- *     ^  ^                |  |
- *     |  +--- at_us ------+  +-- gap --> BLOCKED -- predecessor settled --> QUEUED
- *     |       (WAIT: 429, 5xx)
- *     +--- connection lost, or no answer in CLIENT_RESEND_MS
+ *   ack or 404               settled
+ *   429 or 5xx               BACKOFF, then QUEUED
+ *   `gap` error              BLOCKED until its predecessor is settled, then QUEUED
+ *   timeout or disconnect    QUEUED
  *
- * With a cipher a send is packed before it goes out (client/engine/cipher.h); KEYS is QUEUED
- * that waits for keys.  What was packed is only sent again, never packed again, unless
- * the server knows other devices.
+ * With a cipher, a message is encrypted before its first transmission (cipher.h). It is
+ * encrypted again only if the server reports a device mismatch.
  *
- * A send that is refused for good becomes a void: the same number and message id
- * with class 0, kept in the store before it goes out.  Its ack takes the number
- * away from any late duplicate of the message. */
+ * After other rejections the message is replaced by a void: an empty record of class 0 with the
+ * same sequence number and message ID. The void is stored and then sent. It consumes the
+ * sequence number, so that a delayed duplicate of the message cannot be accepted later. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/backoff.h"
@@ -32,7 +30,7 @@ void outbox_init(struct outbox *o)
 	map_init(&o->tails);
 }
 
-static void send_free(struct send *s)
+static void free_item(struct send *s)
 {
 	client_parcel_release(&s->e.parcel);
 	free((void *)(uintptr_t)s->e.body);
@@ -44,25 +42,25 @@ void outbox_release(struct outbox *o)
 	struct list *l;
 
 	while ((l = list_pop(&o->all)))
-		send_free(container_of(l, struct send, link));
+		free_item(container_of(l, struct send, link));
 	map_release(&o->by_seq);
 	map_release(&o->tails);
 }
 
-static struct send *first(const struct outbox *o)
+static struct send *first_item(const struct outbox *o)
 {
 	return list_empty(&o->all) ? NULL : container_of(o->all.next, struct send, link);
 }
 
-/* Lowest number that is not settled; the next one to be given when all are. */
-static uint64_t lowest(const struct outbox *o)
+/* Returns the lowest unsettled sequence number, or the next unused one if the outbox is empty. */
+static uint64_t lowest_unsettled(const struct outbox *o)
 {
-	const struct send *s = first(o);
+	const struct send *s = first_item(o);
 
 	return s ? s->e.seq : o->seq + 1;
 }
 
-static struct send *add(struct client *c, const struct client_entry *e)
+static struct send *add_item(struct client *c, const struct client_entry *e)
 {
 	struct outbox *o = &c->outbox;
 	struct send *s = xcalloc(1, sizeof *s), *tail;
@@ -91,20 +89,20 @@ static struct send *add(struct client *c, const struct client_entry *e)
 	return s;
 }
 
-static void leave_wire(struct client *c, struct send *s, enum send_state st)
+static void set_state(struct client *c, struct send *s, enum send_state st)
 {
 	if (s->st == SEND_WIRE)
 		c->outbox.wire_bytes -= s->wire_bytes;
 	s->st = st;
 }
 
-/* Out of the lists; the followers that waited for it may go. */
-static void drop(struct client *c, struct send *s)
+/* Unlinks an item and unblocks the successors that were waiting for it. */
+static void unlink_item(struct client *c, struct send *s)
 {
 	struct outbox *o = &c->outbox;
 	struct send *f;
 
-	leave_wire(c, s, SEND_QUEUED);
+	set_state(c, s, SEND_QUEUED);
 	if (s->prev)
 		s->prev->next = s->next;
 	if (s->next)
@@ -122,24 +120,27 @@ static void drop(struct client *c, struct send *s)
 	o->bytes -= s->e.body_len;
 }
 
-/* ---- composing ------------------------------------------------------------ */
+/* ---- enqueueing -------------------------------------------------------------------------- */
 
-static int check(const struct client *c, const struct client_draft *d, struct err *e)
+static int validate_draft(const struct client *c, const struct client_draft *d, struct err *e)
 {
 	const struct outbox *o = &c->outbox;
 
 	if (d->to == 0 || d->cls < 1 || d->cls > 6)
 		return err_set(e, ERR_INVALID,
-			       "a send needs a destination and a "
-			       "class of 1 to 6");
+			       "cannot send: a destination and a class from 1 to 6 are "
+			       "required");
 	if (d->body_len > (d->sealed ? CLIENT_SEALED_MAX : CLIENT_BODY_MAX))
-		return err_set(e, ERR_TOO_LARGE, "body of %zu bytes is over %u", d->body_len,
-			       CLIENT_BODY_MAX);
+		return err_set(e, ERR_TOO_LARGE,
+			       "cannot send: the message is %zu bytes, the limit is %u",
+			       d->body_len, CLIENT_BODY_MAX);
 	AN(!d->sealed || (c->cfg.cipher && d->mid));
 	if (o->n >= CLIENT_OUTBOX_MAX || o->bytes + d->body_len > CLIENT_OUTBOX_BYTES_MAX)
-		return err_set(e, ERR_FULL, "%zu messages wait to be sent", o->n);
+		return err_set(e, ERR_FULL, "cannot send: the outbox is full with %zu messages",
+			       o->n);
 	if (o->seq >= WIRE_U_MAX)
-		return err_set(e, ERR_FULL, "the device's numbers are used up");
+		return err_set(e, ERR_FULL,
+			       "cannot send: this device has exhausted its sequence numbers");
 	return 0;
 }
 
@@ -149,12 +150,12 @@ int client_send(struct client *c, const struct client_draft *d, uint64_t *seq, s
 	struct client_entry en;
 	const struct send *tail;
 	struct send *s;
-	struct err own;
+	struct err local_err;
 	int rv;
 
 	if (!e)
-		e = &own; /* the device keeps the store's */
-	rv = check(c, d, e);
+		e = &local_err; /* client_store_failed() needs the error */
+	rv = validate_draft(c, d, e);
 	if (rv)
 		return rv;
 	memset(&en, 0, sizeof en);
@@ -176,12 +177,12 @@ int client_send(struct client *c, const struct client_draft *d, uint64_t *seq, s
 		rand_fill(c->cfg.rand, en.mid, sizeof en.mid);
 	rv = c->cfg.store->ops->put(c->cfg.store, &en, e);
 	if (rv) {
-		/* Its number may be in the store: it is used up. */
+		/* The entry may have reached the store, so its number must not be reused. */
 		o->seq++;
 		client_store_failed(c, e);
 		return rv;
 	}
-	s = add(c, &en);
+	s = add_item(c, &en);
 	s->gen = c->gen;
 	c->dirty = true;
 	*seq = en.seq;
@@ -190,7 +191,7 @@ int client_send(struct client *c, const struct client_draft *d, uint64_t *seq, s
 
 void outbox_load(struct client *c, const struct client_entry *e)
 {
-	struct send *s = add(c, e);
+	struct send *s = add_item(c, e);
 
 	s->loaded = true;
 	if (e->cls == 0)
@@ -204,10 +205,10 @@ static void make_void(struct client *c, struct send *s, const char *problem);
 
 void outbox_synced(struct client *c)
 {
-	c->outbox.low_synced = lowest(&c->outbox);
+	c->outbox.low_synced = lowest_unsettled(&c->outbox);
 }
 
-static void parcel_fields(struct wire *w, const struct client_parcel *p, bool group)
+static void put_envelope_fields(struct wire *w, const struct client_parcel *p, bool group)
 {
 	if (p->body_len)
 		wire_put(w, W_BODY, p->body, p->body_len);
@@ -223,7 +224,7 @@ static void parcel_fields(struct wire *w, const struct client_parcel *p, bool gr
 	wire_set(w, W_OWNLIST, p->ownlist);
 }
 
-static void frame(struct client *c, const struct send *s)
+static void build_send_frame(struct client *c, const struct send *s)
 {
 	struct wire *w = &c->w;
 
@@ -234,12 +235,12 @@ static void frame(struct client *c, const struct send *s)
 	wire_set(w, W_TO, s->e.to);
 	wire_put(w, W_MID, s->e.mid, sizeof s->e.mid);
 	wire_set(w, W_CLASS, s->e.cls);
-	/* A void tells no time: a clock too far ahead may be why it is one. */
+	/* A void carries no timestamp, because the timestamp may have caused the rejection. */
 	wire_set(w, W_SEEN, s->e.cls ? s->e.seen : 0);
 	if (s->e.cls == 0)
 		return;
 	if (s->e.sealed)
-		parcel_fields(w, &s->e.parcel, group_is(s->e.to));
+		put_envelope_fields(w, &s->e.parcel, group_is(s->e.to));
 	else
 		wire_put(w, W_BODY, s->e.body, s->e.body_len);
 	if (s->e.ttl)
@@ -248,11 +249,11 @@ static void frame(struct client *c, const struct send *s)
 		wire_set(w, W_FLAGS, s->e.flags);
 }
 
-/* The first send that may go out now. */
-static struct send *candidate(struct client *c)
+/* Returns the first message that may be sent now, or NULL. */
+static struct send *next_sendable(struct client *c)
 {
 	struct outbox *o = &c->outbox;
-	uint64_t low = lowest(o);
+	uint64_t low = lowest_unsettled(o);
 
 	LIST_FOREACH(l, &o->all) {
 		struct send *s = container_of(l, struct send, link);
@@ -265,35 +266,35 @@ static struct send *candidate(struct client *c)
 	return NULL;
 }
 
-static bool unpacked(const struct send *s)
+static bool needs_encryption(const struct send *s)
 {
 	return s->e.sealed && s->e.cls && !s->e.parcel.body;
 }
 
-/* False: it does not go out now. */
-static bool pack(struct client *c, struct send *s)
+/* Builds and stores the envelope. Returns false if the message cannot be sent now. */
+static bool encrypt_item(struct client *c, struct send *s)
 {
 	struct client_store *store = c->cfg.store;
 	struct client_settled d = { .outcome = CLIENT_REFUSED };
 	struct client_parcel p;
-	enum client_packed how;
+	enum client_packed result;
 	struct err e;
 	int rv = 0;
 
 	store->ops->begin(store);
-	how = c->cfg.cipher->ops->pack(c->cfg.cipher, &s->e, &p, &d.problem);
-	if (how == CLIENT_PACKED)
+	result = c->cfg.cipher->ops->pack(c->cfg.cipher, &s->e, &p, &d.problem);
+	if (result == CLIENT_PACKED)
 		rv = store->ops->parcel(store, s->e.seq, &p, &e);
-	/* Also what it has noted of keys that are not there. */
+	/* The cipher may have written rows even if it produced no envelope. */
 	c->dirty = true;
 	if (store->ops->commit(store, &e) || rv) {
 		client_store_failed(c, &e);
 		return false;
 	}
-	if (how == CLIENT_PACK_LATER) {
+	if (result == CLIENT_PACK_LATER) {
 		s->st = SEND_KEYS;
-	} else if (how == CLIENT_PACK_REFUSED) {
-		/* On no wire yet: it need not be taken back. */
+	} else if (result == CLIENT_PACK_REFUSED) {
+		/* A message that was never transmitted needs no void. */
 		if (s->tries || s->loaded)
 			make_void(c, s, d.problem);
 		else
@@ -302,13 +303,13 @@ static bool pack(struct client *c, struct send *s)
 		client_parcel_copy(&s->e.parcel, &p);
 		s->gen = c->gen;
 	}
-	return how == CLIENT_PACKED;
+	return result == CLIENT_PACKED;
 }
 
-/* Whatever may follow this one soon: one sync is for all of them. */
-static void pack_ahead(struct client *c, struct send *s)
+/* Encrypts the following messages in the window, so that one sync covers them all. */
+static void encrypt_ahead(struct client *c, struct send *s)
 {
-	uint64_t low = lowest(&c->outbox);
+	uint64_t low = lowest_unsettled(&c->outbox);
 	struct list *l, *next;
 
 	for (l = s->link.next; l != &c->outbox.all && !c->err.code; l = next) {
@@ -316,8 +317,9 @@ static void pack_ahead(struct client *c, struct send *s)
 		s = container_of(l, struct send, link);
 		if (s->e.seq - low >= CLIENT_SPAN)
 			break;
-		if (s->st == SEND_QUEUED && unpacked(s) && (!s->prev || !unpacked(s->prev)))
-			pack(c, s);
+		if (s->st == SEND_QUEUED && needs_encryption(s) &&
+		    (!s->prev || !needs_encryption(s->prev)))
+			encrypt_item(c, s);
 	}
 }
 
@@ -327,9 +329,9 @@ bool outbox_next(struct client *c)
 	struct send *s;
 	size_t n;
 
-	while ((s = candidate(c)) && unpacked(s))
-		if (pack(c, s))
-			pack_ahead(c, s);
+	while ((s = next_sendable(c)) && needs_encryption(s))
+		if (encrypt_item(c, s))
+			encrypt_ahead(c, s);
 		else if (c->err.code)
 			return false;
 	if (!s)
@@ -337,7 +339,7 @@ bool outbox_next(struct client *c)
 	n = s->e.cls == 0 ? 0 : s->e.sealed ? client_parcel_size(&s->e.parcel) : s->e.body_len;
 	if (o->wire_bytes && o->wire_bytes + n > CLIENT_OPEN_BYTES)
 		return false;
-	/* The span counts from what a crash would leave unsettled. */
+	/* Measure the window from the lowest number that would be unsettled after a crash. */
 	if ((s->gen >= c->gen || s->e.seq - o->low_synced >= CLIENT_SPAN) && !client_sync(c))
 		return false;
 	AN(s->gen < c->gen && s->e.seq - o->low_synced < CLIENT_SPAN);
@@ -348,7 +350,7 @@ bool outbox_next(struct client *c)
 	s->void_tries += s->e.cls == 0;
 	s->wire_bytes = n;
 	o->wire_bytes += n;
-	frame(c, s);
+	build_send_frame(c, s);
 	return true;
 }
 
@@ -362,23 +364,23 @@ void client_keys_ready(struct client *c, uint64_t to)
 	}
 }
 
-/* ---- how it ends ---------------------------------------------------------- */
+/* ---- responses --------------------------------------------------------------------------- */
 
-/* For the store: with what the cipher makes of it. */
-static int keep_settled(struct client *c, const struct send *s, const struct client_settled *d,
-			struct err *e)
+/* Stores the outcome and the cipher's resulting changes in one transaction. */
+static int store_outcome(struct client *c, const struct send *s, const struct client_settled *d,
+			 struct err *e)
 {
 	const struct client_store_ops *store = c->cfg.store->ops;
 	struct client_cipher *x = c->cfg.cipher;
-	int rv, done;
+	int rv, commit_rv;
 
 	if (!s->e.sealed || !x->ops->settled)
 		return store->settle(c->cfg.store, d, e);
 	store->begin(c->cfg.store);
 	rv = store->settle(c->cfg.store, d, e);
 	x->ops->settled(x, d);
-	done = store->commit(c->cfg.store, rv ? NULL : e);
-	return rv ? rv : done;
+	commit_rv = store->commit(c->cfg.store, rv ? NULL : e);
+	return rv ? rv : commit_rv;
 }
 
 static void settle(struct client *c, struct send *s, struct client_settled *d)
@@ -390,17 +392,17 @@ static void settle(struct client *c, struct send *s, struct client_settled *d)
 	d->to = s->e.to;
 	d->composed_ms = s->e.composed_ms;
 	memcpy(d->mid, s->e.mid, sizeof d->mid);
-	/* Refused without a record: nobody may name it as predecessor.  Not
-	 * stored: whoever names it after a restart gets `gap` and names 0. */
+	/* A message that left no record cannot be a predecessor. This correction is not stored:
+	 * after a restart the successor receives `gap` and clears its `after` field. */
 	if (d->outcome == CLIENT_REFUSED && d->lamport == 0 && s->next)
 		s->next->e.after = s->prev ? s->prev->e.seq : 0;
-	drop(c, s);
+	unlink_item(c, s);
 	c->dirty = true;
-	if (keep_settled(c, s, d, &e))
+	if (store_outcome(c, s, d, &e))
 		client_store_failed(c, &e);
 	if (c->cfg.event)
 		c->cfg.event(c->cfg.arg, &ev);
-	send_free(s);
+	free_item(s);
 }
 
 void outbox_on_ack(struct client *c, const struct wire *w)
@@ -409,7 +411,7 @@ void outbox_on_ack(struct client *c, const struct wire *w)
 	struct client_settled d = { 0 };
 
 	client_heard_clock(c, wire_u(w, W_LAMPORT), wire_u(w, W_STAMP));
-	/* A second answer, after a second try; or to what was not asked here. */
+	/* Ignore duplicate acks, and acks of messages not sent on this connection. */
 	if (!s || s->id <= c->first_id)
 		return;
 	d.outcome = CLIENT_ACKED;
@@ -419,8 +421,8 @@ void outbox_on_ack(struct client *c, const struct wire *w)
 	d.offset = wire_u(w, W_OFFSET);
 	d.shard = (uint32_t)wire_u(w, W_SHARD);
 	d.time_ms = wire_u(w, W_TIME);
-	/* A void: `dup` of its first try shows that the message did go out.  Of a
-	 * later try it is the void itself that had gone through. */
+	/* If the first attempt of a void is a duplicate, the original message was accepted
+	 * after all. On a later attempt the duplicate is taken to be the void itself. */
 	if (s->e.cls == 0 && (!d.dup || s->loaded || s->void_tries > 1)) {
 		d.outcome = CLIENT_REFUSED;
 		d.problem = s->problem;
@@ -428,17 +430,17 @@ void outbox_on_ack(struct client *c, const struct wire *w)
 	settle(c, s, &d);
 }
 
-static void again_later(struct client *c, struct send *s)
+static void schedule_retry(struct client *c, struct send *s)
 {
 	unsigned retry = s->tries ? s->tries - 1 : 0;
 	uint64_t ms = backoff_delay(CLIENT_RETRY_MIN_MS, CLIENT_RETRY_MAX_MS, retry);
 
-	leave_wire(c, s, SEND_WAIT);
+	set_state(c, s, SEND_WAIT);
 	s->at_us = client_now(c) + backoff_jitter_down(ms * 1000, c->cfg.rand);
 }
 
-/* The server knows better when it is of use, within reason. */
-static void not_before(const struct client *c, struct send *s, uint64_t ms)
+/* Honors the server's retry delay, up to CLIENT_BACKOFF_MAX_MS. */
+static void apply_retry_delay(const struct client *c, struct send *s, uint64_t ms)
 {
 	if (ms > CLIENT_BACKOFF_MAX_MS)
 		ms = CLIENT_BACKOFF_MAX_MS;
@@ -450,7 +452,7 @@ static void make_void(struct client *c, struct send *s, const char *problem)
 {
 	struct err e;
 
-	leave_wire(c, s, SEND_QUEUED);
+	set_state(c, s, SEND_QUEUED);
 	snprintf(s->problem, sizeof s->problem, "%s", problem);
 	s->e.void_of = s->e.cls;
 	s->e.cls = 0;
@@ -462,36 +464,36 @@ static void make_void(struct client *c, struct send *s, const char *problem)
 		client_store_failed(c, &e);
 }
 
-static void gap(struct client *c, struct send *s)
+static void on_gap_error(struct client *c, struct send *s)
 {
 	if (s->prev) {
-		leave_wire(c, s, SEND_BLOCKED);
+		set_state(c, s, SEND_BLOCKED);
 	} else if (s->e.after) {
-		/* What it names was refused; nothing open is before it. */
-		leave_wire(c, s, SEND_QUEUED);
+		/* The named predecessor was rejected, and no earlier message is pending. */
+		set_state(c, s, SEND_QUEUED);
 		s->e.after = 0;
 	} else {
-		again_later(c, s);
+		schedule_retry(c, s);
 	}
 }
 
-/* The recipient, or we, have other devices than it was packed for: once more, with the
- * same number.  False: that has been tried often enough. */
-static bool repack(struct client *c, struct send *s, const struct wire *w)
+/* Requeues a message for encryption with updated device lists, under the same sequence number.
+ * Returns false if it is not encrypted or has reached the retry limit. */
+static bool requeue_for_encryption(struct client *c, struct send *s, const struct wire *w)
 {
 	struct client_misfit m = { .own = wire_problem_flag(w, "own") };
 
 	if (!s->e.sealed || s->e.cls == 0 || s->mends == CLIENT_MENDS_MAX)
 		return false;
 	s->mends++;
-	leave_wire(c, s, SEND_QUEUED);
+	set_state(c, s, SEND_QUEUED);
 	client_parcel_release(&s->e.parcel);
 	m.n_stale = wire_problem_numbers(w, "stale", m.stale, DEVLIST_DEVICES_MAX);
 	c->cfg.cipher->ops->outdated(c->cfg.cipher, &s->e, &m);
 	return true;
 }
 
-static struct send *of_error(struct client *c, const struct wire *w)
+static struct send *find_item_for_error(struct client *c, const struct wire *w)
 {
 	if (wire_has(w, W_SEQ))
 		return map_get(&c->outbox.by_seq, w->u[W_SEQ]);
@@ -502,31 +504,31 @@ static struct send *of_error(struct client *c, const struct wire *w)
 
 		if (s->st == SEND_WIRE && s->id == w->u[W_ID])
 			return s;
-		if (s->e.seq - lowest(&c->outbox) >= CLIENT_SPAN)
+		if (s->e.seq - lowest_unsettled(&c->outbox) >= CLIENT_SPAN)
 			break;
 	}
 	return NULL;
 }
 
-/* Too much to somebody who never answered: it takes an hour or an answer, and the numbers
- * behind it cannot wait for that. */
-static bool is_unanswered(const struct wire *w)
+/* Returns true for the rate limit on messages to accounts that have never replied. It lasts an
+ * hour or until a reply, which is too long to block the send window. */
+static bool is_non_contact_limit(const struct wire *w)
 {
-	static const char strangers[] = "strangers"; /* and "strangers-quiet" */
+	static const char prefix[] = "strangers"; /* also matches "strangers-quiet" */
 	struct wire_bytes b = wire_problem_member(w, "bucket");
 
-	return b.n >= sizeof strangers - 1 && !memcmp(b.p, strangers, sizeof strangers - 1);
+	return b.n >= sizeof prefix - 1 && !memcmp(b.p, prefix, sizeof prefix - 1);
 }
 
 bool outbox_on_error(struct client *c, const struct wire *w)
 {
-	struct send *s = of_error(c, w);
+	struct send *s = find_item_for_error(c, w);
 	char name[32];
 	unsigned status;
 
 	if (!s)
 		return wire_has(w, W_SEQ);
-	/* The answer to an earlier try says nothing about this one. */
+	/* Ignore a response to an earlier attempt. */
 	if (s->st != SEND_WIRE || (wire_has(w, W_ID) && w->u[W_ID] != s->id))
 		return true;
 	wire_problem_name(w, name, sizeof name, &status);
@@ -535,21 +537,20 @@ bool outbox_on_error(struct client *c, const struct wire *w)
 
 		settle(c, s, &d);
 	} else if (strcmp(name, "seq-conflict") == 0 || strcmp(name, "settled") == 0) {
-		/* A number that was used before: our storage is older than
-		 * what we did (protocol.md 7). */
-		leave_wire(c, s, SEND_QUEUED);
+		/* The sequence number was used before, so the store was rolled back. */
+		set_state(c, s, SEND_QUEUED);
 		client_stop(c, "rollback");
 	} else if (strcmp(name, "gap") == 0) {
-		gap(c, s);
+		on_gap_error(c, s);
 	} else if ((strcmp(name, "device-mismatch") == 0 || strcmp(name, "device-stale") == 0 ||
 		    strcmp(name, "group-epoch") == 0) &&
-		   repack(c, s, w)) {
+		   requeue_for_encryption(c, s, w)) {
 		;
-	} else if (status == 429 && is_unanswered(w)) {
+	} else if (status == 429 && is_non_contact_limit(w)) {
 		make_void(c, s, "unanswered");
 	} else if (status >= 500 || status == 429 || status == 401 || status == 0) {
-		again_later(c, s);
-		not_before(c, s, wire_u(w, W_RETRY_MS));
+		schedule_retry(c, s);
+		apply_retry_delay(c, s, wire_u(w, W_RETRY_MS));
 	} else if (s->e.cls == 0) {
 		struct client_settled d = { .outcome = CLIENT_REFUSED, .problem = s->problem };
 
@@ -560,7 +561,7 @@ bool outbox_on_error(struct client *c, const struct wire *w)
 	return true;
 }
 
-/* ---- time and connection -------------------------------------------------- */
+/* ---- timers and disconnection ------------------------------------------------------------ */
 
 void outbox_disconnected(struct client *c)
 {
@@ -568,7 +569,7 @@ void outbox_disconnected(struct client *c)
 		struct send *s = container_of(l, struct send, link);
 
 		if (s->st == SEND_WIRE || s->st == SEND_BLOCKED)
-			leave_wire(c, s, SEND_QUEUED);
+			set_state(c, s, SEND_QUEUED);
 	}
 	AZ(c->outbox.wire_bytes);
 }
@@ -576,7 +577,7 @@ void outbox_disconnected(struct client *c)
 size_t outbox_on_wire(const struct client *c)
 {
 	size_t n = 0;
-	uint64_t low = lowest(&c->outbox);
+	uint64_t low = lowest_unsettled(&c->outbox);
 
 	LIST_FOREACH(l, &c->outbox.all) {
 		const struct send *s = container_of(l, struct send, link);
@@ -590,7 +591,7 @@ size_t outbox_on_wire(const struct client *c)
 
 uint64_t outbox_deadline(const struct client *c)
 {
-	uint64_t at = UINT64_MAX, low = lowest(&c->outbox);
+	uint64_t deadline = UINT64_MAX, low = lowest_unsettled(&c->outbox);
 
 	LIST_FOREACH(l, &c->outbox.all) {
 		const struct send *s = container_of(l, struct send, link);
@@ -600,15 +601,15 @@ uint64_t outbox_deadline(const struct client *c)
 
 		if (s->e.seq - low >= CLIENT_SPAN)
 			break;
-		if (t < at)
-			at = t;
+		if (t < deadline)
+			deadline = t;
 	}
-	return at;
+	return deadline;
 }
 
 void outbox_tick(struct client *c)
 {
-	uint64_t now = client_now(c), low = lowest(&c->outbox);
+	uint64_t now = client_now(c), low = lowest_unsettled(&c->outbox);
 
 	LIST_FOREACH(l, &c->outbox.all) {
 		struct send *s = container_of(l, struct send, link);
@@ -618,6 +619,6 @@ void outbox_tick(struct client *c)
 		if (s->st == SEND_WAIT && now >= s->at_us)
 			s->st = SEND_QUEUED;
 		else if (s->st == SEND_WIRE && now >= s->at_us + CLIENT_RESEND_MS * 1000ull)
-			leave_wire(c, s, SEND_QUEUED);
+			set_state(c, s, SEND_QUEUED);
 	}
 }

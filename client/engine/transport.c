@@ -1,5 +1,5 @@
-/* Bytes of a connection around the engine's messages: the upgrade, then WebSocket
- * frames, masked as RFC 6455 asks of clients. */
+/* The WebSocket transport of the client engine: the HTTP upgrade, then framing and masking as
+ * specified in RFC 6455. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "client/engine/engine_impl.h"
@@ -17,7 +17,7 @@ void link_start(struct client *c)
 	upgrade_request(&c->upgrade, u.authority, WIRE_SUBPROTOCOL_CBOR, c->cfg.rand, &c->out);
 }
 
-/* Also of one that never started. */
+/* Safe to call even if the transport was never started. */
 void link_release(struct client *c)
 {
 	upgrade_release(&c->upgrade);
@@ -26,25 +26,25 @@ void link_release(struct client *c)
 	buf_release(&c->msg);
 }
 
-static void mask(struct client *c, uint8_t m[4])
+static void generate_mask(struct client *c, uint8_t m[4])
 {
 	rand_fill(c->cfg.rand, m, 4);
 }
 
-static void close_frame(struct client *c, unsigned code)
+static void queue_close_frame(struct client *c, unsigned code)
 {
 	uint8_t m[4];
 
 	if (c->close_sent || !c->up)
 		return;
 	c->close_sent = true;
-	mask(c, m);
+	generate_mask(c, m);
 	ws_close_frame(&c->out, code, "", m);
 }
 
-/* ---- in ------------------------------------------------------------------- */
+/* ---- input ------------------------------------------------------------------------------- */
 
-static void on_ws(struct client *c, const struct ws_message *m)
+static void on_ws_message(struct client *c, const struct ws_message *m)
 {
 	uint8_t k[4];
 
@@ -53,18 +53,18 @@ static void on_ws(struct client *c, const struct ws_message *m)
 		client_take(c, m->p, m->n);
 		break;
 	case WS_TEXT:
-		client_drop(c, 1003, "text message");
+		client_drop(c, 1003, "unexpected text frame");
 		break;
 	case WS_PING:
-		/* At most one waits to be written: the peer's flood is its own. */
+		/* Limit the buffered pongs, so that a ping flood cannot exhaust memory. */
 		if (c->out.len < CLIENT_MESSAGE_MAX) {
-			mask(c, k);
+			generate_mask(c, k);
 			ws_frame(&c->out, WS_PONG, m->p, m->n, k);
 		}
 		break;
 	case WS_CLOSE:
 		client_close_code(c, m->code);
-		close_frame(c, m->code == 1005 ? 1000 : m->code);
+		queue_close_frame(c, m->code == 1005 ? 1000 : m->code);
 		c->want_close = true;
 		break;
 	default:
@@ -72,25 +72,25 @@ static void on_ws(struct client *c, const struct ws_message *m)
 	}
 }
 
-/* Frames of a server are not masked, so ws_read() writes nothing to them. */
+/* Server frames are not masked, so ws_read() does not modify the input. */
 static void read_frames(struct client *c, const void *bytes, size_t n)
 {
 	uint8_t *p = (uint8_t *)(uintptr_t)bytes;
 	struct ws_message m;
-	const char *why = "?";
+	const char *reason = "?";
 	unsigned code = 0;
 	int rv;
 
-	while (!c->want_close && (rv = ws_read(&c->ws, &p, &n, &m, &code, &why)) != 0) {
+	while (!c->want_close && (rv = ws_read(&c->ws, &p, &n, &m, &code, &reason)) != 0) {
 		if (rv < 0) {
-			client_drop(c, code, why);
+			client_drop(c, code, reason);
 			return;
 		}
-		on_ws(c, &m);
+		on_ws_message(c, &m);
 	}
 }
 
-static void read_answer(struct client *c, const uint8_t *p, size_t n)
+static void read_upgrade_response(struct client *c, const uint8_t *p, size_t n)
 {
 	struct err e;
 	size_t used = 0;
@@ -117,13 +117,13 @@ void client_on_bytes(struct client *c, const void *p, size_t n)
 		return;
 	if (!c->up) {
 		if (c->state == CLIENT_DIAL)
-			read_answer(c, p, n);
+			read_upgrade_response(c, p, n);
 		return;
 	}
 	read_frames(c, p, n);
 }
 
-/* ---- out ------------------------------------------------------------------ */
+/* ---- output ------------------------------------------------------------------------------ */
 
 void client_output(struct client *c, struct buf *out)
 {
@@ -133,14 +133,14 @@ void client_output(struct client *c, struct buf *out)
 	if (!c->connected)
 		return;
 	while (buf_clear(&c->msg), client_next_message(c, &c->msg)) {
-		mask(c, m);
+		generate_mask(c, m);
 		ws_frame(&c->out, WS_BINARY, c->msg.data, c->msg.len, m);
 	}
 	if (c->want_close)
-		close_frame(c, c->drop_code);
+		queue_close_frame(c, c->drop_code);
 	buf_put(out, c->out.data, c->out.len);
 	buf_clear(&c->out);
-	/* An idle device keeps no buffers. */
+	/* Free large buffers so that an idle client uses little memory. */
 	if (c->out.cap > 4096)
 		buf_release(&c->out);
 	if (c->msg.cap > 4096)

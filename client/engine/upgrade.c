@@ -1,4 +1,5 @@
-/* RFC 6455 4.1 and as much of RFC 9112 as an answer without a body needs. */
+/* The WebSocket opening handshake (RFC 6455, 4.1), with a minimal parser for HTTP/1.1 response
+ * headers (RFC 9112). */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/codec/wsframe.h"
@@ -42,14 +43,14 @@ void upgrade_request(struct upgrade *u, const char *host, const char *protocol, 
 		   host, u->key, protocol);
 }
 
-/* ---- the answer ----------------------------------------------------------- */
+/* ---- response parsing -------------------------------------------------------------------- */
 
 struct line {
 	const char *p;
 	size_t n;
 };
 
-static bool is(struct line l, const char *word)
+static bool equals_nocase(struct line l, const char *word)
 {
 	return l.n == strlen(word) && strncasecmp(l.p, word, l.n) == 0;
 }
@@ -65,18 +66,18 @@ static struct line trim(struct line l)
 	return l;
 }
 
-/* Is `word` one of a comma list? */
-static bool lists(struct line l, const char *word)
+/* Returns true if the comma-separated list contains `word`. */
+static bool list_contains(struct line l, const char *word)
 {
 	while (l.n) {
 		const char *comma = memchr(l.p, ',', l.n);
-		struct line one = { l.p, comma ? (size_t)(comma - l.p) : l.n };
+		struct line item = { l.p, comma ? (size_t)(comma - l.p) : l.n };
 
-		if (is(trim(one), word))
+		if (equals_nocase(trim(item), word))
 			return true;
 		if (!comma)
 			break;
-		l.n -= one.n + 1;
+		l.n -= item.n + 1;
 		l.p = comma + 1;
 	}
 	return false;
@@ -94,7 +95,7 @@ static bool next_line(const char **p, const char *end, struct line *l)
 	return true;
 }
 
-static bool number(struct line l, uint64_t max, uint64_t *v)
+static bool parse_number(struct line l, uint64_t max, uint64_t *v)
 {
 	*v = 0;
 	if (l.n == 0 || l.n > 9)
@@ -107,89 +108,89 @@ static bool number(struct line l, uint64_t max, uint64_t *v)
 	return *v <= max;
 }
 
-/* HTTP/1.1 101 Switching Protocols */
-static bool status_line(struct upgrade *u, struct line l)
+/* Parses a line such as "HTTP/1.1 101 Switching Protocols". */
+static bool parse_status_line(struct upgrade *u, struct line l)
 {
 	uint64_t status;
 
 	if (l.n < 12 || memcmp(l.p, "HTTP/1.1 ", 9) != 0 || (l.n > 12 && l.p[12] != ' ') ||
-	    !number((struct line){ l.p + 9, 3 }, 599, &status) || status < 100)
+	    !parse_number((struct line){ l.p + 9, 3 }, 599, &status) || status < 100)
 		return false;
 	u->status = (unsigned)status;
 	return true;
 }
 
-static int head_parse(struct upgrade *u, size_t size, const char *protocol, struct err *e)
+static int parse_header(struct upgrade *u, size_t size, const char *protocol, struct err *e)
 {
 	const char *p = (const char *)u->head.data, *end = p + size;
 	bool upgrade = false, connection = false, accept = false, proto = false;
-	char want[29];
+	char expected[29];
 	struct line l;
 
-	if (!next_line(&p, end, &l) || !status_line(u, l))
-		return err_set(e, ERR_PROTOCOL, "not an HTTP/1.1 server");
-	ws_accept(u->key, 24, want);
+	if (!next_line(&p, end, &l) || !parse_status_line(u, l))
+		return err_set(e, ERR_PROTOCOL, "upgrade failed: the response is not HTTP/1.1");
+	ws_accept(u->key, 24, expected);
 	while (next_line(&p, end, &l) && l.n) {
 		const char *colon = memchr(l.p, ':', l.n);
 		struct line name, value;
 		uint64_t s;
 
 		if (!colon || colon == l.p)
-			return err_set(e, ERR_PROTOCOL, "malformed HTTP header");
+			return err_set(e, ERR_PROTOCOL, "upgrade failed: malformed HTTP header");
 		name = (struct line){ l.p, (size_t)(colon - l.p) };
 		value = trim((struct line){ colon + 1, l.n - name.n - 1 });
-		if (is(name, "Upgrade"))
-			upgrade = upgrade || lists(value, "websocket");
-		else if (is(name, "Connection"))
-			connection = connection || lists(value, "upgrade");
-		else if (is(name, "Sec-WebSocket-Accept"))
-			accept = value.n == 28 && memcmp(value.p, want, 28) == 0;
-		else if (is(name, "Sec-WebSocket-Protocol"))
+		if (equals_nocase(name, "Upgrade"))
+			upgrade = upgrade || list_contains(value, "websocket");
+		else if (equals_nocase(name, "Connection"))
+			connection = connection || list_contains(value, "upgrade");
+		else if (equals_nocase(name, "Sec-WebSocket-Accept"))
+			accept = value.n == 28 && memcmp(value.p, expected, 28) == 0;
+		else if (equals_nocase(name, "Sec-WebSocket-Protocol"))
 			proto = value.n == strlen(protocol) &&
 				memcmp(value.p, protocol, value.n) == 0;
-		else if (is(name, "Sec-WebSocket-Extensions"))
-			return err_set(e, ERR_PROTOCOL, "extension not asked for");
-		else if (is(name, "Retry-After") && number(value, 86400, &s))
+		else if (equals_nocase(name, "Sec-WebSocket-Extensions"))
+			return err_set(e, ERR_PROTOCOL,
+				       "upgrade failed: unrequested WebSocket extension");
+		else if (equals_nocase(name, "Retry-After") && parse_number(value, 86400, &s))
 			u->retry_s = s;
 	}
 	if (u->status != 101)
-		return err_set(e, ERR_UNAVAILABLE, "HTTP status %u", u->status);
+		return err_set(e, ERR_UNAVAILABLE, "upgrade failed: HTTP status %u", u->status);
 	if (!upgrade || !connection || !accept || !proto)
-		return err_set(e, ERR_PROTOCOL, "upgrade answer without %s",
+		return err_set(e, ERR_PROTOCOL, "upgrade failed: bad or missing %s header",
 			       !upgrade	   ? "Upgrade" :
 			       !connection ? "Connection" :
-			       !accept	   ? "the right Sec-WebSocket-Accept" :
-					     "the right Sec-WebSocket-Protocol");
+			       !accept	   ? "Sec-WebSocket-Accept" :
+					     "Sec-WebSocket-Protocol");
 	return 1;
 }
 
 int upgrade_feed(struct upgrade *u, const void *p, size_t n, size_t *used, const char *protocol,
 		 struct err *e)
 {
-	size_t before = u->head.len, take = n, size;
+	size_t buffered = u->head.len, copy_len = n, size;
 	const uint8_t *end;
 	int rv;
 
-	if (take > UPGRADE_HEAD_MAX - before)
-		take = UPGRADE_HEAD_MAX - before;
-	buf_put(&u->head, p, take);
+	if (copy_len > UPGRADE_HEAD_MAX - buffered)
+		copy_len = UPGRADE_HEAD_MAX - buffered;
+	buf_put(&u->head, p, copy_len);
 	end = u->head.len ? memmem(u->head.data, u->head.len, "\r\n\r\n", 4) : NULL;
 	if (!end) {
 		if (u->head.len == UPGRADE_HEAD_MAX)
 			return err_set(e, ERR_PROTOCOL,
-				       "HTTP answer's head is over "
-				       "%u bytes",
+				       "upgrade failed: the response header exceeds %u bytes",
 				       UPGRADE_HEAD_MAX);
 		return 0;
 	}
 	size = (size_t)(end - u->head.data) + 4;
-	*used = size - before;
-	rv = head_parse(u, size, protocol, e);
+	*used = size - buffered;
+	rv = parse_header(u, size, protocol, e);
 	buf_release(&u->head);
 	return rv;
 }
 
-/* ---- where to ------------------------------------------------------------- */
+/* ---- gateway URLs ------------------------------------------------------------------------ */
 
 static bool skip_prefix(const char **p, const char *prefix)
 {
@@ -201,8 +202,8 @@ static bool skip_prefix(const char **p, const char *prefix)
 	return true;
 }
 
-/* Letters, digits and what names and addresses have; so a header can hold it. */
-static bool host_ok(const char *p, size_t n)
+/* Accepts only the characters of host names and IP addresses, which are safe in a header. */
+static bool host_is_valid(const char *p, size_t n)
 {
 	size_t i;
 
@@ -227,18 +228,22 @@ int gateway_url_parse(struct gateway_url *u, const char *text, struct err *e)
 		u->tls = true;
 	else if (!skip_prefix(&p, "ws://") && !skip_prefix(&p, "http://"))
 		return err_set(e, ERR_CONFIG,
-			       "\"%.200s\": a gateway is ws://HOST:PORT "
-			       "or wss://HOST:PORT",
+			       "invalid gateway URL \"%.200s\": expected ws://HOST:PORT or "
+			       "wss://HOST:PORT",
 			       text);
 	end = p + strcspn(p, "/?#");
 	if (strcmp(end, "") != 0 && strcmp(end, "/") != 0)
-		return err_set(e, ERR_CONFIG, "\"%.200s\": a gateway has no path", text);
+		return err_set(e, ERR_CONFIG,
+			       "invalid gateway URL \"%.200s\": a path is not allowed", text);
 	host = p;
 	if (*p == '[') {
 		const char *close = memchr(p, ']', (size_t)(end - p));
 
 		if (!close)
-			return err_set(e, ERR_CONFIG, "\"%.200s\": no ]", text);
+			return err_set(e, ERR_CONFIG,
+				       "invalid gateway URL \"%.200s\": missing ] after the IPv6 "
+				       "address",
+				       text);
 		host = p + 1;
 		n = (size_t)(close - host);
 		if (close + 1 < end)
@@ -250,11 +255,16 @@ int gateway_url_parse(struct gateway_url *u, const char *text, struct err *e)
 		if (colon)
 			port = colon + 1;
 	}
-	if (!host_ok(host, n) || n >= sizeof u->host || (size_t)(end - p) >= sizeof u->authority)
-		return err_set(e, ERR_CONFIG, "\"%.200s\": not a host", text);
+	if (!host_is_valid(host, n) || n >= sizeof u->host ||
+	    (size_t)(end - p) >= sizeof u->authority)
+		return err_set(e, ERR_CONFIG, "invalid gateway URL \"%.200s\": malformed host name",
+			       text);
 	v = u->tls ? 443 : 80;
-	if (port && (!number((struct line){ port, (size_t)(end - port) }, 65535, &v) || v == 0))
-		return err_set(e, ERR_CONFIG, "\"%.200s\": not a port", text);
+	if (port &&
+	    (!parse_number((struct line){ port, (size_t)(end - port) }, 65535, &v) || v == 0))
+		return err_set(e, ERR_CONFIG,
+			       "invalid gateway URL \"%.200s\": the port must be from 1 to 65535",
+			       text);
 	memcpy(u->host, host, n);
 	memcpy(u->authority, p, (size_t)(end - p));
 	u->port = (uint16_t)v;

@@ -1,3 +1,4 @@
+/* Encodes HTTP/1.1 requests and incrementally parses responses (RFC 9112). */
 #include "client/http/http.h"
 #include "base/proto/signed_request.h"
 
@@ -25,16 +26,16 @@ void request_put(struct buf *out, const struct request *r, const char *authority
 		buf_put(out, r->body, r->body_len);
 }
 
-void answer_init(struct answer *a)
+void answer_init(struct answer *response)
 {
-	memset(a, 0, sizeof *a);
+	memset(response, 0, sizeof *response);
 }
 
-void answer_release(struct answer *a)
+void answer_release(struct answer *response)
 {
-	if (a->in.data)
-		explicit_bzero(a->in.data, a->in.cap);
-	buf_release(&a->in);
+	if (response->in.data)
+		explicit_bzero(response->in.data, response->in.cap);
+	buf_release(&response->in);
 }
 
 static const char *trim(const char *p, size_t *n)
@@ -48,8 +49,8 @@ static const char *trim(const char *p, size_t *n)
 	return p;
 }
 
-/* Decimal digits and blanks around them; false when it is no number. */
-static bool number(const char *p, size_t n, uint64_t *v)
+/* Parses a decimal number with optional surrounding whitespace. */
+static bool parse_number(const char *p, size_t n, uint64_t *v)
 {
 	size_t digits = 0;
 
@@ -59,74 +60,79 @@ static bool number(const char *p, size_t n, uint64_t *v)
 	return digits && n == 0;
 }
 
-static bool named(const char *line, size_t n, const char *name)
+static bool has_header_name(const char *line, size_t n, const char *name)
 {
 	size_t len = strlen(name);
 
 	return n > len && line[len] == ':' && strncasecmp(line, name, len) == 0;
 }
 
-static bool in_parts(const struct answer *a)
+static bool is_streamed(const struct answer *response)
 {
-	return a->part && (a->status == 200 || a->status == 206);
+	return response->part && (response->status == 200 || response->status == 206);
 }
 
-static int header(struct answer *a, const char *p, size_t n, bool *has_length, struct err *e)
+static int parse_header_line(struct answer *response, const char *p, size_t n, bool *has_length,
+			     struct err *e)
 {
-	if (named(p, n, "Transfer-Encoding"))
-		return err_set(e, ERR_PROTOCOL, "an answer in chunks was not asked for");
-	if (named(p, n, "Content-Length")) {
+	if (has_header_name(p, n, "Transfer-Encoding"))
+		return err_set(e, ERR_PROTOCOL,
+			       "cannot parse HTTP response: Transfer-Encoding is not supported");
+	if (has_header_name(p, n, "Content-Length")) {
 		uint64_t v;
 
-		if (!number(p + 15, n - 15, &v) || (*has_length && v != a->length))
-			return err_set(e, ERR_PROTOCOL, "malformed Content-Length");
-		if (v > ANSWER_BODY_MAX && !a->bodyless && !in_parts(a))
+		if (!parse_number(p + 15, n - 15, &v) || (*has_length && v != response->length))
 			return err_set(e, ERR_PROTOCOL,
-				       "an answer of %llu bytes is over "
-				       "%u",
+				       "cannot parse HTTP response: malformed Content-Length");
+		if (v > ANSWER_BODY_MAX && !response->bodyless && !is_streamed(response))
+			return err_set(e, ERR_PROTOCOL,
+				       "cannot read HTTP response: the body is %llu bytes, the "
+				       "limit is %u",
 				       (unsigned long long)v, ANSWER_BODY_MAX);
-		a->length = v;
+		response->length = v;
 		*has_length = true;
-	} else if (named(p, n, "Retry-After") && !number(p + 12, n - 12, &a->retry_s)) {
-		a->retry_s = 0; /* a date: our own patience will do */
+	} else if (has_header_name(p, n, "Retry-After") &&
+		   !parse_number(p + 12, n - 12, &response->retry_s)) {
+		response->retry_s = 0; /* ignore the date form; the caller's backoff applies */
 	}
 	return 0;
 }
 
-static int parse_head(struct answer *a, struct err *e)
+static int parse_header(struct answer *response, struct err *e)
 {
-	const char *p = (const char *)a->in.data, *end = p + a->head, *nl;
+	const char *p = (const char *)response->in.data, *end = p + response->head, *nl;
 	bool has_length = false;
 	uint64_t status;
 	int rv = 0;
 
-	if (a->head < 14 || memcmp(p, "HTTP/1.", 7) != 0 || p[8] != ' ' ||
-	    !number(p + 9, 3, &status) || status < 200 || status > 599)
-		return err_set(e, ERR_PROTOCOL, "not an HTTP/1.1 server");
-	a->status = (unsigned)status;
-	p = (const char *)memchr(p, '\n', a->head) + 1;
+	if (response->head < 14 || memcmp(p, "HTTP/1.", 7) != 0 || p[8] != ' ' ||
+	    !parse_number(p + 9, 3, &status) || status < 200 || status > 599)
+		return err_set(e, ERR_PROTOCOL, "cannot parse HTTP response: invalid status line");
+	response->status = (unsigned)status;
+	p = (const char *)memchr(p, '\n', response->head) + 1;
 	while (!rv && p < end && (nl = memchr(p, '\n', (size_t)(end - p)))) {
 		size_t n = (size_t)(nl - p);
 
 		if (n && p[n - 1] == '\r')
 			n--;
 		if (n)
-			rv = header(a, p, n, &has_length, e);
+			rv = parse_header_line(response, p, n, &has_length, e);
 		p = nl + 1;
 	}
-	if (a->bodyless)
-		a->length = 0;
+	if (response->bodyless)
+		response->length = 0;
 	else if (!rv && !has_length && status != 204 && status != 304)
-		return err_set(e, ERR_PROTOCOL, "an answer without a length");
+		return err_set(e, ERR_PROTOCOL,
+			       "cannot parse HTTP response: Content-Length is missing");
 	return rv;
 }
 
-const char *answer_field(const struct answer *a, const char *name, size_t *n)
+const char *answer_field(const struct answer *response, const char *name, size_t *n)
 {
-	const char *p = (const char *)a->in.data, *end = p + a->head, *nl;
+	const char *p = (const char *)response->in.data, *end = p + response->head, *nl;
 
-	for (; a->head && (nl = memchr(p, '\n', (size_t)(end - p))); p = nl + 1) {
-		if (!named(p, (size_t)(nl - p), name))
+	for (; response->head && (nl = memchr(p, '\n', (size_t)(end - p))); p = nl + 1) {
+		if (!has_header_name(p, (size_t)(nl - p), name))
 			continue;
 		p += strlen(name) + 1;
 		*n = (size_t)(nl - p);
@@ -135,52 +141,56 @@ const char *answer_field(const struct answer *a, const char *name, size_t *n)
 	return NULL;
 }
 
-bool answer_number(const struct answer *a, const char *name, uint64_t *v)
+bool answer_number(const struct answer *response, const char *name, uint64_t *v)
 {
 	size_t n;
-	const char *p = answer_field(a, name, &n);
+	const char *p = answer_field(response, name, &n);
 
-	return p && number(p, n, v);
+	return p && parse_number(p, n, v);
 }
 
-/* What of the body is here goes to who takes it in parts. */
-static int hand_on(struct answer *a, struct err *e)
+/* Passes the buffered part of the body to the streaming callback. */
+static int stream_body(struct answer *response, struct err *e)
 {
-	uint64_t left = a->length - a->parted;
-	size_t n = a->in.len - a->head;
+	uint64_t left = response->length - response->parted;
+	size_t n = response->in.len - response->head;
 
 	if (n > left)
 		n = (size_t)left;
-	a->in.len = a->head;
-	a->parted += n;
-	if (n && !a->part(a->arg, a, a->in.data + a->head, n))
-		return err_set(e, ERR_CLOSED, "given up");
-	return a->parted == a->length;
+	response->in.len = response->head;
+	response->parted += n;
+	if (n && !response->part(response->arg, response, response->in.data + response->head, n))
+		return err_set(e, ERR_CLOSED, "the transfer was cancelled");
+	return response->parted == response->length;
 }
 
-int answer_feed(struct answer *a, const void *p, size_t n, struct err *e)
+int answer_feed(struct answer *response, const void *p, size_t n, struct err *e)
 {
-	size_t from = a->in.len > 3 ? a->in.len - 3 : 0;
+	size_t from = response->in.len > 3 ? response->in.len - 3 : 0;
 	const uint8_t *end;
 	int rv;
 
-	if (n > ANSWER_HEAD_MAX + ANSWER_BODY_MAX - a->in.len)
-		return err_set(e, ERR_PROTOCOL, "the answer has no end");
-	buf_put(&a->in, p, n);
-	if (!a->head) {
-		end = a->in.len ? memmem(a->in.data + from, a->in.len - from, "\r\n\r\n", 4) : NULL;
+	if (n > ANSWER_HEAD_MAX + ANSWER_BODY_MAX - response->in.len)
+		return err_set(e, ERR_PROTOCOL,
+			       "cannot read HTTP response: the size limit is exceeded");
+	buf_put(&response->in, p, n);
+	if (!response->head) {
+		end = response->in.len ? memmem(response->in.data + from, response->in.len - from,
+						"\r\n\r\n", 4) :
+					 NULL;
 		if (!end)
-			return a->in.len <= ANSWER_HEAD_MAX ? 0 :
-							      err_set(e, ERR_PROTOCOL,
-								      "HTTP answer's head "
-								      "is over %u bytes",
-								      ANSWER_HEAD_MAX);
-		a->head = (size_t)(end - a->in.data) + 4;
-		rv = parse_head(a, e);
+			return response->in.len <= ANSWER_HEAD_MAX ?
+				       0 :
+				       err_set(e, ERR_PROTOCOL,
+					       "cannot read HTTP response: "
+					       "the header exceeds %u bytes",
+					       ANSWER_HEAD_MAX);
+		response->head = (size_t)(end - response->in.data) + 4;
+		rv = parse_header(response, e);
 		if (rv)
 			return rv;
 	}
-	if (in_parts(a))
-		return hand_on(a, e);
-	return a->in.len - a->head >= a->length;
+	if (is_streamed(response))
+		return stream_body(response, e);
+	return response->in.len - response->head >= response->length;
 }

@@ -1,6 +1,6 @@
-/* An HTTP/1.1 call as a device makes it (RFC 9112), sans-I/O: the request's bytes out,
- * the answer's bytes in.  One call a connection, which the server closes; so the answer
- * is whole when its Content-Length is there, and chunks are not needed. */
+/* A minimal HTTP/1.1 request encoder and response parser (RFC 9112). The caller performs all
+ * I/O. Each connection carries one request. A response body must have a Content-Length, because
+ * chunked encoding is not supported. */
 #ifndef QUIPU_CLIENT_HTTP_HTTP_H
 #define QUIPU_CLIENT_HTTP_HTTP_H
 
@@ -10,52 +10,55 @@
 #include <stdbool.h>
 
 #define ANSWER_HEAD_MAX 8192
-#define ANSWER_BODY_MAX (3u << 19) /* /v1/state: 1 MiB in base64url */
+#define ANSWER_BODY_MAX (3u << 19) /* fits the 1 MiB state snapshot in base64url */
 
 struct answer {
-	struct buf in;	 /* head, then body */
-	size_t head;	 /* bytes of the head; 0: not all there */
-	uint64_t length; /* of the body */
+	struct buf in;	 /* header, then body */
+	size_t head;	 /* header size, or 0 while it is incomplete */
+	uint64_t length; /* body size */
 	unsigned status;
-	uint64_t retry_s; /* Retry-After in seconds; 0: none */
-	/* What the caller may set after answer_init(): */
-	bool bodyless; /* it answers HEAD: a length is that of nothing */
-	/* The body of a 200 or 206 is not kept but handed on in parts, however long it is;
-	 * false: no more is wanted. */
-	bool (*part)(void *arg, const struct answer *a, const void *p, size_t n);
+	uint64_t retry_s; /* Retry-After in seconds, or 0 */
+	/* The caller may set the next three fields after client_response_init(). */
+	bool bodyless; /* the request was HEAD, so ignore Content-Length */
+	/* If set, the body of a 200 or 206 response is streamed to this callback, without a
+	 * size limit. Returning false aborts the response. */
+	bool (*part)(void *arg, const struct answer *response, const void *p, size_t n);
 	void *arg;
-	uint64_t parted; /* bytes that were handed on */
+	uint64_t parted; /* bytes passed to on_body */
 };
 
 struct identity;
 
-/* What a device asks.  Texts are borrowed; they have no control characters. */
+/* An HTTP request. The strings are borrowed and must not contain control characters. */
 struct request {
 	const char *method, *path;
-	const char *token;	     /* NULL: none */
-	const char *idempotency_key; /* NULL: none */
-	const void *body;	     /* JSON, unless `fields` say what it is */
-	size_t body_len;	     /* with a body of NULL: so much follows the head */
-	const char *fields;	     /* "Name: value\r\n" each; NULL: none */
+	const char *token;	     /* optional bearer token */
+	const char *idempotency_key; /* optional */
+	const void *body;	     /* JSON, unless `headers` is set */
+	size_t body_len;	     /* if `body` is NULL, the size of a streamed body */
+	const char *fields;	     /* optional "Name: value\r\n" lines */
 	/* If set, client_rest_call() responds to a challenge (base/proto/signed_request.h) with a
 	 * signature by this device. Must stay valid until the call completes. */
 	const struct identity *signer;
-	const char *signature; /* value of SIGNATURE_HEADER; NULL: none */
+	const char *signature; /* optional value of SIGNATURE_HEADER */
 };
 void request_put(struct buf *out, const struct request *r, const char *authority);
 
-void answer_init(struct answer *a);
-void answer_release(struct answer *a); /* wipes: tokens and keys come this way */
-/* Take bytes.  1: it is whole; 0: more are needed; ERR_PROTOCOL. */
-int answer_feed(struct answer *a, const void *p, size_t n, struct err *e);
-/* A field of the head: its value without blanks around it, borrowed; NULL: it is not there
- * (yet).  The first one counts. */
-const char *answer_field(const struct answer *a, const char *name, size_t *n);
-/* The same for a number in decimal digits; false: there is none. */
-bool answer_number(const struct answer *a, const char *name, uint64_t *v);
-static inline const char *answer_body(const struct answer *a)
+void answer_init(struct answer *response);
+void answer_release(struct answer *response); /* wipes the buffer, which may hold secrets */
+/* Consumes response bytes. Returns 1 when the response is complete, 0 if more bytes are needed,
+ * ERR_PROTOCOL, or ERR_CLOSED if on_body aborted. */
+int answer_feed(struct answer *response, const void *p, size_t n, struct err *e);
+
+/* Returns the trimmed value of the first header with this name, and its length in *n. Returns
+ * NULL if there is none or the header is incomplete. The value points into the response. */
+const char *answer_field(const struct answer *response, const char *name, size_t *n);
+
+/* Parses a decimal header value. Returns false if it is missing or malformed. */
+bool answer_number(const struct answer *response, const char *name, uint64_t *v);
+static inline const char *answer_body(const struct answer *response)
 {
-	return (const char *)a->in.data + a->head;
+	return (const char *)response->in.data + response->head;
 }
 
 #endif

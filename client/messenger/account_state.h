@@ -1,15 +1,12 @@
-/* What the devices of an account share, of one device: read markers, what is muted, pinned
- * or archived, labels (e2ee/crdt.h has the rules of merging).
+/* Synchronizes the state shared by an account's devices: read markers, labels, and muted,
+ * pinned or archived conversations. client/e2ee/crdt.h defines how it is merged.
  *
- *	crypt_share()          a change: a CONTENT_STATE to the own other devices, and a row
- *	                       until it is settled; seen here at once
- *	  acked                merged with the Lamport number that the shard gave it
- *	  no other device      merged at once, with this device's clock
- *	their changes          merged in the same step of the store as their record
- *	new devices            begin with the snapshot that lies sealed at the server
+ * A local update is sent to the other devices as a CONTENT_STATE message. It is visible locally
+ * at once, and is stored as a pending delta until the server's acknowledgement supplies its
+ * Lamport timestamp. An account with one device merges it immediately. A remote update is
+ * merged in the transaction that consumes its record, so a crash cannot lose it.
  *
- * So two devices that were apart agree when each has heard the other, and a crash loses
- * and doubles nothing. */
+ * A new device starts from an encrypted snapshot stored on the server. */
 #ifndef QUIPU_CLIENT_MESSENGER_ACCOUNT_STATE_H
 #define QUIPU_CLIENT_MESSENGER_ACCOUNT_STATE_H
 
@@ -17,22 +14,28 @@
 #include "client/e2ee/crdt.h"
 #include "client/store/key_rows.h"
 
-/* ERR_FULL: there is no more room in what is shared; the errors of crypt_send(). */
-int crypt_share(struct crypt *x, const struct crdt *change, struct err *e);
-/* As the user sees it now.  Borrowed until the engine or a crypt call runs. */
-const struct crdt *crypt_shared(struct crypt *x);
+/* Applies a delta and sends it to the other devices. Returns ERR_FULL if the state would exceed
+ * its size limit, or an error of messenger_send(). */
+int crypt_share(struct crypt *m, const struct crdt *delta, struct err *e);
 
-/* The snapshot for /v1/state: appends it, sealed; or merges one, and tells whether this
- * device knows more than that.  ERR_CHECKSUM, ERR_FORMAT, ERR_VERSION */
-void crypt_snapshot_put(struct crypt *x, struct buf *out);
-int crypt_snapshot_take(struct crypt *x, const void *sealed, size_t n, bool *more, struct err *e);
-/* Where there are other devices it is looked at once a day, and first when this device is
- * new. */
-bool crypt_snapshot_due(const struct crypt *x);
-void crypt_snapshot_seen(struct crypt *x);
+/* Returns the state including pending deltas. It is valid until the next call into the engine
+ * or the messenger. */
+const struct crdt *crypt_shared(struct crypt *m);
 
-/* For who only reads the store: is a row of this table a part of it?  Then, with all such
- * rows, the same document as crypt_shared()'s into an empty one. */
+/* Appends the encrypted snapshot for PUT /v1/state. */
+void crypt_snapshot_put(struct crypt *m, struct buf *out);
+
+/* Merges a snapshot from the server, and sets *needs_upload if it lacks local changes. Returns
+ * 0, ERR_CHECKSUM, ERR_FORMAT, ERR_VERSION or ERR_FULL. */
+int crypt_snapshot_take(struct crypt *m, const void *encrypted, size_t n, bool *needs_upload,
+			struct err *e);
+
+/* Returns true if the account has other devices and the snapshot has not been checked today. */
+bool crypt_snapshot_due(const struct crypt *m);
+void crypt_snapshot_seen(struct crypt *m);
+
+/* For read-only users of the store: collect the rows whose table account_state_uses_table()
+ * accepts, then call account_state_read() to rebuild the state in an empty document. */
 bool shared_row(uint8_t table);
 int shared_read(struct crdt *d, const struct keyrows *rows, const struct vault *v, struct err *e);
 

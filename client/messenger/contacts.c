@@ -1,5 +1,5 @@
-/* Whom we know: an account's identity, pinned at first sight, and its signed device list,
- * which only that identity can change (e2ee.md 4). */
+/* The identities, device lists and sessions of other accounts. An account's identity key is
+ * pinned on first use, and later device lists are verified against it. */
 #include "base/alloc.h"
 #include "client/messenger/groups.h"
 
@@ -9,113 +9,115 @@
 #define ROW_VERSION 1
 #define DAY_MS 86400000ull
 
-struct person *crypt_find(const struct crypt *x, uint64_t account)
+struct person *crypt_find(const struct crypt *m, uint64_t account)
 {
-	return map_get(&x->people, account);
+	return map_get(&m->people, account);
 }
 
-struct person *crypt_meet(struct crypt *x, uint64_t account)
+struct person *crypt_meet(struct crypt *m, uint64_t account)
 {
-	struct person *p = crypt_find(x, account);
+	struct person *contact = crypt_find(m, account);
 
-	if (p)
-		return p;
-	p = xcalloc(1, sizeof *p);
-	p->account = account;
-	map_put(&x->people, account, p);
-	return p;
+	if (contact)
+		return contact;
+	contact = xcalloc(1, sizeof *contact);
+	contact->account = account;
+	map_put(&m->people, account, contact);
+	return contact;
 }
 
-void crypt_keep_person(struct crypt *x, const struct person *p)
+void crypt_keep_person(struct crypt *m, const struct person *contact)
 {
 	struct buf b = BUF_INIT;
 
 	buf_u8(&b, ROW_VERSION);
-	buf_u8(&b, p->flags);
-	buf_u32(&b, p->reset_day);
-	buf_u8(&b, p->resets);
-	devlist_encode(&b, &p->list);
-	crypt_row_put(x, CRYPT_PERSON, p->account, 0, b.data, b.len);
+	buf_u8(&b, contact->flags);
+	buf_u32(&b, contact->reset_day);
+	buf_u8(&b, contact->resets);
+	devlist_encode(&b, &contact->list);
+	crypt_row_put(m, CRYPT_PERSON, contact->account, 0, b.data, b.len);
 	buf_release(&b);
 }
 
-int crypt_load_person(struct crypt *x, uint64_t account)
+int crypt_load_person(struct crypt *m, uint64_t account)
 {
-	struct person *p = crypt_meet(x, account);
+	struct person *contact = crypt_meet(m, account);
 	struct buf b = BUF_INIT;
-	int rv = crypt_row_get(x, CRYPT_PERSON, account, 0, &b);
+	int rv = crypt_row_get(m, CRYPT_PERSON, account, 0, &b);
 
 	if (!rv && (b.len < 7 || b.data[0] != ROW_VERSION))
 		rv = ERR_VERSION;
 	if (!rv) {
-		p->flags = b.data[1];
-		p->reset_day = get_u32(b.data + 2);
-		p->resets = b.data[6];
-		rv = devlist_decode(&p->list, b.data + 7, b.len - 7, NULL);
+		contact->flags = b.data[1];
+		contact->reset_day = get_u32(b.data + 2);
+		contact->resets = b.data[6];
+		rv = devlist_decode(&contact->list, b.data + 7, b.len - 7, NULL);
 	}
-	p->has_list = rv == 0;
-	p->refused = true; /* where it is unproven, the server may say better now */
+	contact->has_list = rv == 0;
+	contact->refused = true; /* if unproven, query the key log again before rejecting a send */
 	buf_release(&b);
 	return rv;
 }
 
-/* ---- lists ---------------------------------------------------------------- */
+/* ---- device lists ------------------------------------------------------------------------ */
 
-static void taken(struct crypt *x, struct person *p, const struct devlist *l)
+static void pin_list(struct crypt *m, struct person *contact, const struct devlist *l)
 {
-	p->list = *l;
-	p->has_list = true;
-	p->renew = p->gone = 0;
-	crypt_past_forget(p);
-	crypt_keep_person(x, p);
+	contact->list = *l;
+	contact->has_list = true;
+	contact->renew = contact->gone = 0;
+	crypt_past_forget(contact);
+	crypt_keep_person(m, contact);
 }
 
-static bool lists_us(const struct crypt *x, const struct devlist *l)
+static bool lists_this_device(const struct crypt *m, const struct devlist *l)
 {
-	const struct devlist_device *d = devlist_device(l, x->cfg.device);
+	const struct devlist_device *d = devlist_device(l, m->cfg.device);
 
-	return d && memcmp(d->identity, x->self.ik.public, sizeof d->identity) == 0;
+	return d && memcmp(d->identity, m->self.ik.public, sizeof d->identity) == 0;
 }
 
-int crypt_take_list(struct crypt *x, struct person *p, const void *bytes, size_t n)
+int crypt_take_list(struct crypt *m, struct person *contact, const void *bytes, size_t n)
 {
 	struct devlist l;
 	struct err e;
 	enum devlist_step step;
 
-	if (devlist_decode(&l, bytes, n, &e) || devlist_verify(&l, &e) || l.account != p->account) {
-		crypt_tell(x, CRYPT_EV_ALARM, p->account,
-			   "a device list that its account "
-			   "did not sign");
+	if (devlist_decode(&l, bytes, n, &e) || devlist_verify(&l, &e) ||
+	    l.account != contact->account) {
+		crypt_tell(m, CRYPT_EV_ALARM, contact->account,
+			   "the server returned a device list that the account did not "
+			   "sign");
 		return ERR_SIGNATURE;
 	}
-	/* From before we were on it: who answers lags, or has not got the newest yet. */
-	if (p->account == x->cfg.account && p->has_list &&
-	    devlist_follows(&p->list, &l) == DEVLIST_OLDER)
+	/* Ignore an older list of this account, which a lagging replica may return. */
+	if (contact->account == m->cfg.account && contact->has_list &&
+	    devlist_follows(&contact->list, &l) == DEVLIST_OLDER)
 		return 0;
-	/* Ours: the proof in it is by our own key and names the account identity, so nobody
-	 * else can have put us on a list. */
-	if (p->account == x->cfg.account && !lists_us(x, &l) && x->succeeding) {
-		crypt_make_list(x, &l);
+	/* An entry for this device contains a proof signed by this device, so it cannot be
+	 * forged. If the entry is missing after re-registration, publish a successor to the
+	 * list. */
+	if (contact->account == m->cfg.account && !lists_this_device(m, &l) && m->succeeding) {
+		crypt_make_list(m, &l);
 		return 0;
 	}
-	if (p->account == x->cfg.account && !lists_us(x, &l)) {
-		x->unlisted = true;
-		crypt_tell(x, CRYPT_EV_UNLISTED, p->account, NULL);
+	if (contact->account == m->cfg.account && !lists_this_device(m, &l)) {
+		m->unlisted = true;
+		crypt_tell(m, CRYPT_EV_UNLISTED, contact->account, NULL);
 		return ERR_NOT_FOUND;
 	}
-	if (!p->has_list) {
-		taken(x, p, &l);
-		if (p->account == x->cfg.account)
-			x->unlisted = false;
+	if (!contact->has_list) {
+		pin_list(m, contact, &l);
+		if (contact->account == m->cfg.account)
+			m->unlisted = false;
 		else
-			crypt_tell(x, CRYPT_EV_NEW, p->account, NULL);
+			crypt_tell(m, CRYPT_EV_NEW, contact->account, NULL);
 		return 0;
 	}
-	step = devlist_follows(&p->list, &l);
-	/* The pinned identity vouches for a later list even when those in between were not
-	 * shown; a new identity is an event and not a step that can be missed. */
-	if (step == DEVLIST_GAP && memcmp(l.aik, p->list.aik, sizeof l.aik) == 0)
+	step = devlist_follows(&contact->list, &l);
+	/* Skipped epochs are acceptable if the pinned identity signed the list. Any other
+	 * signer is an identity change. */
+	if (step == DEVLIST_GAP && memcmp(l.aik, contact->list.aik, sizeof l.aik) == 0)
 		step = DEVLIST_NEXT;
 	else if (step == DEVLIST_GAP)
 		step = DEVLIST_REPLACED;
@@ -123,51 +125,53 @@ int crypt_take_list(struct crypt *x, struct person *p, const void *bytes, size_t
 	case DEVLIST_SAME:
 		return 0;
 	case DEVLIST_NEXT:
-		taken(x, p, &l);
-		if (p->account == x->cfg.account && x->primary)
-			crypt_tell(x, CRYPT_EV_ALARM, p->account,
-				   "a device list of your own "
-				   "account that this device did not make: somebody else has "
-				   "its identity key");
+		pin_list(m, contact, &l);
+		if (contact->account == m->cfg.account && m->primary)
+			crypt_tell(m, CRYPT_EV_ALARM, contact->account,
+				   "your account has a device list that this device did not "
+				   "create; the account's identity key may be compromised");
 		else
-			crypt_tell(x, CRYPT_EV_DEVICES, p->account, NULL);
+			crypt_tell(m, CRYPT_EV_DEVICES, contact->account, NULL);
 		return 0;
 	case DEVLIST_SUCCEEDED:
 	case DEVLIST_REPLACED:
-		if (p->account == x->cfg.account)
-			break; /* nobody takes our account from us by a list */
+		if (contact->account == m->cfg.account)
+			break; /* never accept a new identity for this account */
 		if (step == DEVLIST_REPLACED)
-			MAP_FOREACH(slot, &x->rooms)
-				room_revoke_keys(x, slot->val, p->account);
-		p->flags |= PERSON_CHANGED;
-		taken(x, p, &l);
-		crypt_tell(x, CRYPT_EV_IDENTITY, p->account,
-			   step == DEVLIST_SUCCEEDED ? "signed by the identity before" : NULL);
+			MAP_FOREACH(slot, &m->rooms)
+				room_revoke_keys(m, slot->val, contact->account);
+		contact->flags |= PERSON_CHANGED;
+		pin_list(m, contact, &l);
+		crypt_tell(m, CRYPT_EV_IDENTITY, contact->account,
+			   step == DEVLIST_SUCCEEDED ? "signed by the previous identity key" :
+						       NULL);
 		return 0;
 	case DEVLIST_OLDER:
-		/* A follower that lags, perhaps: what we know counts. */
+		/* Keep the newer list. The response may come from a lagging replica. */
 		return 0;
 	default:
 		break;
 	}
-	crypt_tell(x, CRYPT_EV_ALARM, p->account, devlist_step_name(step));
+	crypt_tell(m, CRYPT_EV_ALARM, contact->account, devlist_step_name(step));
 	return ERR_SIGNATURE;
 }
 
-unsigned crypt_bit(const struct person *p, uint32_t device)
+unsigned crypt_bit(const struct person *contact, uint32_t device)
 {
-	const struct devlist_device *d = p->has_list ? devlist_device(&p->list, device) : NULL;
+	const struct devlist_device *d = contact->has_list ?
+						 devlist_device(&contact->list, device) :
+						 NULL;
 
-	return d ? 1u << (d - p->list.devices) : 0;
+	return d ? 1u << (d - contact->list.devices) : 0;
 }
 
-bool crypt_has_readers(const struct crypt *x, const struct person *p)
+bool crypt_has_readers(const struct crypt *m, const struct person *contact)
 {
-	unsigned all = p->has_list ? (1u << p->list.n) - 1 : 0;
+	unsigned all = contact->has_list ? (1u << contact->list.n) - 1 : 0;
 
-	if (p->account == x->cfg.account)
-		all &= ~crypt_bit(p, x->cfg.device);
-	return all & ~p->gone;
+	if (contact->account == m->cfg.account)
+		all &= ~crypt_bit(contact, m->cfg.device);
+	return all & ~contact->gone;
 }
 
 void crypt_peer(struct peer *out, uint64_t account, const struct devlist_device *d)
@@ -185,10 +189,10 @@ void crypt_peer(struct peer *out, uint64_t account, const struct devlist_device 
 
 /* ---- sessions ------------------------------------------------------------- */
 
-int crypt_sessions_get(const struct crypt *x, uint64_t account, uint32_t device, struct sessions *s)
+int crypt_sessions_get(const struct crypt *m, uint64_t account, uint32_t device, struct sessions *s)
 {
 	struct buf b = BUF_INIT;
-	int rv = crypt_row_get(x, CRYPT_SESSIONS, account, device, &b);
+	int rv = crypt_row_get(m, CRYPT_SESSIONS, account, device, &b);
 
 	sessions_init(s);
 	if (rv == 0)
@@ -199,85 +203,86 @@ int crypt_sessions_get(const struct crypt *x, uint64_t account, uint32_t device,
 	return rv;
 }
 
-void crypt_sessions_put(struct crypt *x, uint64_t account, uint32_t device,
+void crypt_sessions_put(struct crypt *m, uint64_t account, uint32_t device,
 			const struct sessions *s)
 {
 	struct buf b = BUF_INIT;
 
 	sessions_encode(s, &b);
-	crypt_row_put(x, CRYPT_SESSIONS, account, device, b.data, b.len);
+	crypt_row_put(m, CRYPT_SESSIONS, account, device, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
-bool crypt_may_reset(struct crypt *x, struct person *p)
+bool crypt_may_reset(struct crypt *m, struct person *contact)
 {
-	uint32_t day = (uint32_t)(crypt_now_ms(x) / DAY_MS);
+	uint32_t day = (uint32_t)(crypt_now_ms(m) / DAY_MS);
 
-	if (p->reset_day != day) {
-		p->reset_day = day;
-		p->resets = 0;
+	if (contact->reset_day != day) {
+		contact->reset_day = day;
+		contact->resets = 0;
 	}
-	if (p->resets >= CRYPT_RESETS_MAX)
+	if (contact->resets >= CRYPT_RESETS_MAX)
 		return false;
-	p->resets++;
-	if (p->has_list)
-		crypt_keep_person(x, p);
+	contact->resets++;
+	if (contact->has_list)
+		crypt_keep_person(m, contact);
 	return true;
 }
 
-/* ---- what the user sees and says ------------------------------------------ */
+/* ---- application interface --------------------------------------------------------------- */
 
-void crypt_person(const struct crypt *x, uint64_t account, struct crypt_person *out)
+void crypt_person(const struct crypt *m, uint64_t account, struct crypt_person *out)
 {
-	const struct person *p = crypt_find(x, account);
+	const struct person *contact = crypt_find(m, account);
 	unsigned i;
 
 	memset(out, 0, sizeof *out);
-	out->unproven = p && p->flags & PERSON_UNPROVEN;
-	if (!p || !p->has_list)
+	out->unproven = contact && contact->flags & PERSON_UNPROVEN;
+	if (!contact || !contact->has_list)
 		return;
 	out->known = true;
-	out->verified = p->flags & PERSON_VERIFIED;
-	out->changed = p->flags & PERSON_CHANGED;
-	memcpy(out->aik, p->list.aik, sizeof out->aik);
-	out->epoch = p->list.epoch;
-	out->devices = p->list.n;
-	for (i = 0; i < p->list.n; i++) {
-		out->device[i].device = p->list.devices[i].device;
-		memcpy(out->device[i].ik, p->list.devices[i].identity, 32);
-		out->device[i].primary = p->list.devices[i].flags & DEVLIST_PRIMARY;
+	out->verified = contact->flags & PERSON_VERIFIED;
+	out->changed = contact->flags & PERSON_CHANGED;
+	memcpy(out->aik, contact->list.aik, sizeof out->aik);
+	out->epoch = contact->list.epoch;
+	out->devices = contact->list.n;
+	for (i = 0; i < contact->list.n; i++) {
+		out->device[i].device = contact->list.devices[i].device;
+		memcpy(out->device[i].ik, contact->list.devices[i].identity, 32);
+		out->device[i].primary = contact->list.devices[i].flags & DEVLIST_PRIMARY;
 	}
 }
 
-int crypt_accept(struct crypt *x, uint64_t account, bool verified, struct err *e)
+int crypt_accept(struct crypt *m, uint64_t account, bool verified, struct err *e)
 {
-	struct person *p = crypt_find(x, account);
+	struct person *contact = crypt_find(m, account);
 
-	if (!p || !p->has_list)
+	if (!contact || !contact->has_list)
 		return err_set(e, ERR_NOT_FOUND,
-			       "the identity of that account was never "
-			       "seen");
-	p->flags = (uint8_t)((p->flags & PERSON_UNPROVEN) | (verified ? PERSON_VERIFIED : 0));
-	crypt_keep_person(x, p);
-	return x->cfg.store->ops->sync(x->cfg.store, e);
+			       "cannot accept the account's identity: no identity key is "
+			       "known for it");
+	contact->flags = (uint8_t)((contact->flags & PERSON_UNPROVEN) |
+				   (verified ? PERSON_VERIFIED : 0));
+	crypt_keep_person(m, contact);
+	return m->cfg.store->ops->sync(m->cfg.store, e);
 }
 
-void crypt_look_up(struct crypt *x, uint64_t account)
+void crypt_look_up(struct crypt *m, uint64_t account)
 {
-	struct person *p = crypt_meet(x, account);
+	struct person *contact = crypt_meet(m, account);
 
-	p->want_list = true;
-	p->tries = 0;
+	contact->want_list = true;
+	contact->tries = 0;
 }
 
-bool crypt_unlisted(const struct crypt *x)
+bool crypt_unlisted(const struct crypt *m)
 {
-	return x->unlisted;
+	return m->unlisted;
 }
 
-int crypt_has_keys(const struct crypt *x, uint64_t account)
+int crypt_has_keys(const struct crypt *m, uint64_t account)
 {
-	const struct person *p = crypt_find(x, account);
+	const struct person *contact = crypt_find(m, account);
 
-	return !p ? -1 : p->has_list ? 1 : p->absent ? 0 : -1;
+	return !contact ? -1 : contact->has_list ? 1 : contact->absent ? 0 : -1;
 }

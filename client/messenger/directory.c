@@ -1,3 +1,4 @@
+/* JSON encoding and parsing for the key directory, key transparency and group endpoints. */
 #include "client/messenger/directory.h"
 #include "base/codec/base64.h"
 #include "client/store/store.h"
@@ -6,7 +7,7 @@
 #include <jansson.h>
 #include <string.h>
 
-static void member(struct buf *body, const char *name, const struct buf *bytes)
+static void encode_single_field(struct buf *body, const char *name, const struct buf *bytes)
 {
 	buf_printf(body, "{\"%s\":\"", name);
 	base64url_put(body, bytes->data, bytes->len);
@@ -15,12 +16,12 @@ static void member(struct buf *body, const char *name, const struct buf *bytes)
 
 void directory_put_list(struct buf *body, const struct buf *list)
 {
-	member(body, "list", list);
+	encode_single_field(body, "list", list);
 }
 
 void directory_put_keys(struct buf *body, const struct buf *prekeys)
 {
-	member(body, "keys", prekeys);
+	encode_single_field(body, "keys", prekeys);
 }
 
 void directory_take(struct buf *body, const uint32_t *devices, unsigned n)
@@ -44,11 +45,11 @@ int directory_body(const void *json, size_t n, struct buf *body)
 {
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
 	const json_t *v = json_object_get(o, "body");
-	bool good = json_is_string(v) && json_string_length(v) * 3 / 4 <= CLIENT_BODY_MAX &&
-		    base64url_get(body, json_string_value(v), json_string_length(v));
+	bool valid = json_is_string(v) && json_string_length(v) * 3 / 4 <= CLIENT_BODY_MAX &&
+		     base64url_get(body, json_string_value(v), json_string_length(v));
 
 	json_decref(o);
-	return good ? 0 : ERR_FORMAT;
+	return valid ? 0 : ERR_FORMAT;
 }
 
 int directory_change(const void *json, size_t n, void (*item)(void *arg, const void *p, size_t n),
@@ -57,18 +58,18 @@ int directory_change(const void *json, size_t n, void (*item)(void *arg, const v
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
 	const json_t *v = json_object_get(o, "change");
 	struct buf b = BUF_INIT;
-	bool good = json_is_string(v) &&
-		    base64url_get(&b, json_string_value(v), json_string_length(v));
+	bool valid = json_is_string(v) &&
+		     base64url_get(&b, json_string_value(v), json_string_length(v));
 
-	if (good)
+	if (valid)
 		item(arg, b.data, b.len);
 	buf_release(&b);
 	json_decref(o);
-	return good ? 0 : ERR_FORMAT;
+	return valid ? 0 : ERR_FORMAT;
 }
 
-static int each(const char *json, size_t n, const char *name,
-		void (*item)(void *arg, const void *p, size_t n), void *arg)
+static int parse_base64_array(const char *json, size_t n, const char *name,
+			      void (*item)(void *arg, const void *p, size_t n), void *arg)
 {
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL), *list, *v;
 	struct buf b = BUF_INIT;
@@ -96,10 +97,10 @@ static int each(const char *json, size_t n, const char *name,
 int directory_lists(const char *json, size_t n, void (*item)(void *arg, const void *p, size_t n),
 		    void *arg)
 {
-	return each(json, n, "lists", item, arg);
+	return parse_base64_array(json, n, "lists", item, arg);
 }
 
-static bool bytes_of(const json_t *v, struct buf *out)
+static bool parse_base64(const json_t *v, struct buf *out)
 {
 	return json_is_string(v) && base64url_get(out, json_string_value(v), json_string_length(v));
 }
@@ -109,16 +110,16 @@ int directory_last_change(const char *json, size_t n, uint32_t *epoch, uint8_t h
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
 	json_int_t number = json_integer_value(json_object_get(o, "gepoch"));
 	struct buf b = BUF_INIT;
-	bool good = number > 0 && number < UINT32_MAX && bytes_of(json_object_get(o, "hash"), &b) &&
-		    b.len == SHA256_LEN;
+	bool valid = number > 0 && number < UINT32_MAX &&
+		     parse_base64(json_object_get(o, "hash"), &b) && b.len == SHA256_LEN;
 
-	if (good) {
+	if (valid) {
 		*epoch = (uint32_t)number;
 		memcpy(hash, b.data, SHA256_LEN);
 	}
 	buf_release(&b);
 	json_decref(o);
-	return good ? 0 : ERR_FORMAT;
+	return valid ? 0 : ERR_FORMAT;
 }
 
 int directory_search(const char *json, size_t n, struct directory_search *s)
@@ -126,23 +127,23 @@ int directory_search(const char *json, size_t n, struct directory_search *s)
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
 	const json_t *head = json_object_get(o, "head"), *lists = json_object_get(o, "lists");
 	struct buf key = BUF_INIT;
-	bool good = json_is_string(head) && json_is_array(lists) &&
-		    bytes_of(json_object_get(o, "key"), &key) && key.len == sizeof s->key &&
-		    bytes_of(json_object_get(o, "proof"), &s->proof) &&
-		    (json_array_size(lists) == 0 ||
-		     (json_array_size(lists) == 1 && bytes_of(json_array_get(lists, 0), &s->list) &&
-		      s->list.len));
+	bool valid = json_is_string(head) && json_is_array(lists) &&
+		     parse_base64(json_object_get(o, "key"), &key) && key.len == sizeof s->key &&
+		     parse_base64(json_object_get(o, "proof"), &s->proof) &&
+		     (json_array_size(lists) == 0 ||
+		      (json_array_size(lists) == 1 &&
+		       parse_base64(json_array_get(lists, 0), &s->list) && s->list.len));
 
-	if (good) {
+	if (valid) {
 		buf_put(&s->head, json_string_value(head), json_string_length(head));
 		memcpy(s->key, key.data, sizeof s->key);
 	}
 	buf_release(&key);
 	json_decref(o);
-	return good ? 0 : ERR_FORMAT;
+	return valid ? 0 : ERR_FORMAT;
 }
 
-struct growth {
+struct consistency_proof {
 	tlog_hash *hashes;
 	unsigned n;
 	bool bad;
@@ -150,21 +151,21 @@ struct growth {
 
 static void on_hash(void *arg, const void *p, size_t n)
 {
-	struct growth *g = arg;
+	struct consistency_proof *proof = arg;
 
-	if (n != sizeof *g->hashes || g->n == TLOG_PROOF_MAX)
-		g->bad = true;
+	if (n != sizeof *proof->hashes || proof->n == TLOG_PROOF_MAX)
+		proof->bad = true;
 	else
-		memcpy(g->hashes[g->n++], p, n);
+		memcpy(proof->hashes[proof->n++], p, n);
 }
 
 int directory_growth(const char *json, size_t n, tlog_hash *hashes, unsigned *count)
 {
-	struct growth g = { .hashes = hashes };
-	int rv = each(json, n, "hashes", on_hash, &g);
+	struct consistency_proof proof = { .hashes = hashes };
+	int rv = parse_base64_array(json, n, "hashes", on_hash, &proof);
 
-	*count = g.n;
-	return rv ? rv : g.bad ? ERR_FORMAT : 0;
+	*count = proof.n;
+	return rv ? rv : proof.bad ? ERR_FORMAT : 0;
 }
 
 void directory_search_release(struct directory_search *s)
@@ -177,16 +178,16 @@ void directory_search_release(struct directory_search *s)
 int directory_changes(const char *json, size_t n, void (*item)(void *arg, const void *p, size_t n),
 		      void *arg)
 {
-	return each(json, n, "changes", item, arg);
+	return parse_base64_array(json, n, "changes", item, arg);
 }
 
 int directory_bundles(const char *json, size_t n, void (*item)(void *arg, const void *p, size_t n),
 		      void *arg)
 {
-	return each(json, n, "bundles", item, arg);
+	return parse_base64_array(json, n, "bundles", item, arg);
 }
 
-static bool number_of(const json_t *v, uint32_t *out)
+static bool parse_positive_u32(const json_t *v, uint32_t *out)
 {
 	json_int_t i = json_integer_value(v);
 
@@ -198,29 +199,29 @@ int directory_empty(const char *json, size_t n, uint32_t *epoch, uint32_t *devic
 {
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL), *v;
 	const json_t *list = json_object_get(o, "empty");
-	bool good = number_of(json_object_get(o, "epoch"), epoch) && json_is_array(list) &&
-		    json_array_size(list) <= DEVLIST_DEVICES_MAX;
+	bool valid = parse_positive_u32(json_object_get(o, "epoch"), epoch) &&
+		     json_is_array(list) && json_array_size(list) <= DEVLIST_DEVICES_MAX;
 	size_t i;
 
 	*count = 0;
 	json_array_foreach(list, i, v)
-		good = good && number_of(v, &devices[(*count)++]);
+		valid = valid && parse_positive_u32(v, &devices[(*count)++]);
 	json_decref(o);
-	return good ? 0 : ERR_FORMAT;
+	return valid ? 0 : ERR_FORMAT;
 }
 
 int directory_count(const char *json, size_t n, unsigned *one_time, unsigned *kem)
 {
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
 	const json_t *a = json_object_get(o, "onetime"), *b = json_object_get(o, "kem");
-	bool good = json_is_integer(a) && json_is_integer(b) && json_integer_value(a) >= 0 &&
-		    json_integer_value(a) < 100000 && json_integer_value(b) >= 0 &&
-		    json_integer_value(b) < 100000;
+	bool valid = json_is_integer(a) && json_is_integer(b) && json_integer_value(a) >= 0 &&
+		     json_integer_value(a) < 100000 && json_integer_value(b) >= 0 &&
+		     json_integer_value(b) < 100000;
 
-	if (good) {
+	if (valid) {
 		*one_time = (unsigned)json_integer_value(a);
 		*kem = (unsigned)json_integer_value(b);
 	}
 	json_decref(o);
-	return good ? 0 : ERR_FORMAT;
+	return valid ? 0 : ERR_FORMAT;
 }

@@ -1,5 +1,9 @@
-/* JSON of the calls to the key directory (docs/reference/protocol.md), and nothing else: bytes in
- * it are base64url, and mean what base/proto/devlist.h and base/proto/prekey.h say. */
+/* Encodes the JSON requests, and parses the responses, of the REST endpoints for the key
+ * directory, key transparency and groups (docs/reference/protocol.md). Binary fields are
+ * base64url.
+ *
+ * Encoders append to `body`. Parsers return 0 or ERR_FORMAT and verify no signatures. The bytes
+ * passed to an `item` callback are valid only during the call. */
 #ifndef QUIPU_CLIENT_MESSENGER_DIRECTORY_H
 #define QUIPU_CLIENT_MESSENGER_DIRECTORY_H
 
@@ -11,20 +15,22 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* PUT /v1/devices/list, PUT /v1/keys */
+/* Encode the bodies of PUT /v1/devices/list and PUT /v1/keys. */
 void directory_put_list(struct buf *body, const struct buf *list);
 void directory_put_keys(struct buf *body, const struct buf *prekeys);
-/* POST /v1/keys/{account}/take */
+
+/* Encodes the body of POST /v1/keys/{account}/take, which claims prekeys. */
 void directory_take(struct buf *body, const uint32_t *devices, unsigned n);
 
-/* POST /v1/groups, /v1/groups/{group}/changes; and the change that is in such a body. */
+/* Encode and parse the body of POST /v1/groups or /v1/groups/{group}/changes. */
 void directory_post_change(struct buf *body, const struct buf *change, uint64_t seen);
 int directory_change(const void *json, size_t n, void (*item)(void *arg, const void *p, size_t n),
 		     void *arg);
-/* The problem of a change that was not made on top of the last one: that one's number and hash.
- * ERR_FORMAT: another problem. */
+
+/* Parses the epoch and hash of the group's latest change from a conflict response. */
 int directory_last_change(const char *json, size_t n, uint32_t *epoch, uint8_t hash[SHA256_LEN]);
-/* GET /v1/groups/{group}/changes */
+
+/* Parses the response to GET /v1/groups/{group}/changes. */
 int directory_changes(const char *json, size_t n, void (*item)(void *arg, const void *p, size_t n),
 		      void *arg);
 
@@ -32,27 +38,32 @@ int directory_changes(const char *json, size_t n, void (*item)(void *arg, const 
  * it is missing or longer than CLIENT_BODY_MAX. */
 int directory_body(const void *json, size_t n, struct buf *body);
 
-/* GET /v1/keys/{account}: the signed lists, oldest first.  ERR_FORMAT; what `item` gets
- * is borrowed. */
+/* Parses the signed device lists, oldest first, returned by GET /v1/keys/{account}. */
 int directory_lists(const char *json, size_t n, void (*item)(void *arg, const void *p, size_t n),
 		    void *arg);
-/* GET /v1/transparency/search (base/proto/keylog.h).  Released also after an error. */
+
+/* The response to GET /v1/transparency/search. Release it even if parsing fails. */
 struct directory_search {
-	struct buf head, proof, list; /* list: the newest; empty: there is none */
+	struct buf head, proof, list; /* `list` is the latest device list, or empty */
 	uint8_t key[32];
 };
 int directory_search(const char *json, size_t n, struct directory_search *s);
 void directory_search_release(struct directory_search *s);
-/* GET /v1/transparency/consistency: at most TLOG_PROOF_MAX hashes. */
+
+/* Parses up to TLOG_PROOF_MAX hashes returned by GET /v1/transparency/consistency. */
 int directory_growth(const char *json, size_t n, tlog_hash *hashes, unsigned *count);
-/* The answer to a take: bundles. */
+
+/* Parses the prekey bundles in the response to a claim. */
 int directory_bundles(const char *json, size_t n, void (*item)(void *arg, const void *p, size_t n),
 		      void *arg);
-/* And what else it says: of which list, and which devices have published nothing, at most
- * DEVLIST_DEVICES_MAX.  One that was asked for and is in neither was removed. */
+
+/* Parses, from the same response, the device list epoch and up to DEVLIST_DEVICES_MAX devices
+ * that have no prekeys. A requested device that is neither here nor among the bundles was
+ * removed. */
 int directory_empty(const char *json, size_t n, uint32_t *epoch, uint32_t *devices,
 		    unsigned *count);
-/* GET /v1/keys/count */
+
+/* Parses the response to GET /v1/keys/count. */
 int directory_count(const char *json, size_t n, unsigned *one_time, unsigned *kem);
 
 #endif

@@ -1,4 +1,4 @@
-/* See expiry.h for the story. */
+/* Tracks the timers of disappearing messages and erases expired messages. See expiry.h. */
 #include "client/messenger/groups.h"
 #include "client/messenger/expiry.h"
 #include "base/alloc.h"
@@ -6,62 +6,63 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* The row: conversation u64, author u64, lamport u64, end ms u64, timer u32, open u8,
- * mid 16. */
+/* Row format: conversation u64, author u64, lamport u64, expires_ms u64, timer_s u32, unsettled
+ * u8, message ID (16 bytes). */
 #define ROW_LEN (4 * 8 + 4 + 1 + 16)
 
-/* Flag of a record: by a stranger, whom the account has not accepted. */
+/* Record flag: the sender is not an accepted contact. */
 #define FLAG_REQUEST 2u
 
-/* What a step of the store has room for: somebody may have sent 100,000 such messages. */
-#define STEP_MAX 10000
+/* Entries per store transaction. Transactions are limited in size, and any number of messages
+ * can expire at once. */
+#define TRANSACTION_ENTRIES_MAX 10000
 
-/* What is in the outbox stays, however long that takes. */
-static bool is_over(const struct fading *f, uint64_t now_ms)
+/* A message does not expire while it is in the outbox. */
+static bool is_expired(const struct fading *entry, uint64_t now_ms)
 {
-	return f->end_ms && f->end_ms <= now_ms && !f->open;
+	return entry->end_ms && entry->end_ms <= now_ms && !entry->open;
 }
 
-static void next_end(struct crypt *x, const struct fading *f)
+static void update_next_expiry(struct crypt *m, const struct fading *entry)
 {
-	if (is_over(f, x->fading.next_ms))
-		x->fading.next_ms = f->end_ms;
+	if (is_expired(entry, m->fading.next_ms))
+		m->fading.next_ms = entry->end_ms;
 }
 
-static void keep(struct crypt *x, const struct fading *f)
+static void store_entry(struct crypt *m, const struct fading *entry)
 {
 	struct buf b = BUF_INIT;
 
-	buf_u64(&b, f->conversation);
-	buf_u64(&b, f->author);
-	buf_u64(&b, f->lamport);
-	buf_u64(&b, f->end_ms);
-	buf_u32(&b, f->timer_s);
-	buf_u8(&b, f->open);
-	buf_put(&b, f->mid, sizeof f->mid);
-	crypt_row_put(x, CRYPT_FADING, f->id, f->sent, b.data, b.len);
+	buf_u64(&b, entry->conversation);
+	buf_u64(&b, entry->author);
+	buf_u64(&b, entry->lamport);
+	buf_u64(&b, entry->end_ms);
+	buf_u32(&b, entry->timer_s);
+	buf_u8(&b, entry->open);
+	buf_put(&b, entry->mid, sizeof entry->mid);
+	crypt_row_put(m, CRYPT_FADING, entry->id, entry->sent, b.data, b.len);
 	buf_release(&b);
-	next_end(x, f);
+	update_next_expiry(m, entry);
 }
 
-static bool get(const struct keyrows *rows, const struct vault *v, struct fading *f)
+static bool load_entry(const struct keyrows *rows, const struct vault *v, struct fading *entry)
 {
 	struct buf b = BUF_INIT;
-	bool good = crypt_row_open(rows, v, CRYPT_FADING, f->id, f->sent, &b) == 0 &&
-		    b.len == ROW_LEN;
+	bool valid = crypt_row_open(rows, v, CRYPT_FADING, entry->id, entry->sent, &b) == 0 &&
+		     b.len == ROW_LEN;
 	struct cursor c = cursor_of(b.data, b.len);
 
-	if (good) {
-		f->conversation = cursor_u64(&c);
-		f->author = cursor_u64(&c);
-		f->lamport = cursor_u64(&c);
-		f->end_ms = cursor_u64(&c);
-		f->timer_s = cursor_u32(&c);
-		f->open = cursor_u8(&c);
-		memcpy(f->mid, cursor_bytes(&c, sizeof f->mid), sizeof f->mid);
+	if (valid) {
+		entry->conversation = cursor_u64(&c);
+		entry->author = cursor_u64(&c);
+		entry->lamport = cursor_u64(&c);
+		entry->end_ms = cursor_u64(&c);
+		entry->timer_s = cursor_u32(&c);
+		entry->open = cursor_u8(&c);
+		memcpy(entry->mid, cursor_bytes(&c, sizeof entry->mid), sizeof entry->mid);
 	}
 	buf_release(&b);
-	return good;
+	return valid;
 }
 
 bool fading_row(uint8_t table)
@@ -70,204 +71,209 @@ bool fading_row(uint8_t table)
 }
 
 bool fading_find(const struct keyrows *rows, const struct vault *v, uint64_t n, uint64_t seq,
-		 uint64_t *end_ms)
+		 uint64_t *expires_ms)
 {
-	struct fading f = { .id = n ? n : seq, .sent = !n };
+	struct fading entry = { .id = n ? n : seq, .sent = !n };
 
-	if (!keyrows_get(rows, CRYPT_FADING, f.id, f.sent) || !get(rows, v, &f))
+	if (!keyrows_get(rows, CRYPT_FADING, entry.id, entry.sent) || !load_entry(rows, v, &entry))
 		return false;
-	*end_ms = f.end_ms;
+	*expires_ms = entry.end_ms;
 	return true;
 }
 
-static struct fading *add(struct crypt *x)
+static struct fading *append_entry(struct crypt *m)
 {
-	struct fadings *all = &x->fading;
+	struct fadings *list = &m->fading;
 
-	if (all->n == all->cap) {
-		all->cap = all->cap ? 2 * all->cap : 16;
-		all->of = xrealloc(all->of, all->cap * sizeof *all->of);
+	if (list->n == list->cap) {
+		list->cap = list->cap ? 2 * list->cap : 16;
+		list->of = xrealloc(list->of, list->cap * sizeof *list->of);
 	}
-	return memset(&all->of[all->n++], 0, sizeof *all->of);
+	return memset(&list->of[list->n++], 0, sizeof *list->of);
 }
 
 static void on_row(void *arg, const struct client_row *r)
 {
-	struct crypt *x = arg;
-	struct fading *f;
+	struct crypt *m = arg;
+	struct fading *entry;
 
 	if (r->table != CRYPT_FADING)
 		return;
-	f = add(x);
-	f->id = r->id;
-	f->sent = r->sub;
-	if (!get(&x->rows, x->cfg.vault, f))
-		x->fading.n--;
+	entry = append_entry(m);
+	entry->id = r->id;
+	entry->sent = r->sub;
+	if (!load_entry(&m->rows, m->cfg.vault, entry))
+		m->fading.n--;
 }
 
-void crypt_fading_load(struct crypt *x)
+void crypt_fading_load(struct crypt *m)
 {
-	keyrows_each(&x->rows, on_row, x);
-	/* Whatever was read shortly before a crash. */
-	crypt_fading_read(x, crypt_now_ms(x));
-	x->fading.next_ms = 0;
-	crypt_fade(x);
+	keyrows_each(&m->rows, on_row, m);
+	/* Start the timers of messages that were read just before a crash. */
+	crypt_fading_read(m, crypt_now_ms(m));
+	m->fading.next_ms = 0;
+	crypt_fade(m);
 }
 
-void crypt_fading_free(struct crypt *x)
+void crypt_fading_free(struct crypt *m)
 {
-	free(x->fading.of);
+	free(m->fading.of);
 }
 
-/* ---- the end --------------------------------------------------------------------------- */
+/* ---- erasing expired messages ------------------------------------------------------------ */
 
-void crypt_fade(struct crypt *x)
+void crypt_fade(struct crypt *m)
 {
-	struct client_store *store = x->cfg.store;
-	uint64_t now = crypt_now_ms(x);
-	size_t i, kept = 0, gone = 0;
+	struct client_store *store = m->cfg.store;
+	uint64_t now = crypt_now_ms(m);
+	size_t i, kept = 0, erased = 0;
 
-	if (x->fading.next_ms > now)
+	if (m->fading.next_ms > now)
 		return;
-	x->fading.next_ms = UINT64_MAX;
+	m->fading.next_ms = UINT64_MAX;
 	store->ops->begin(store);
-	for (i = 0; i < x->fading.n; i++) {
-		const struct fading *f = &x->fading.of[i];
+	for (i = 0; i < m->fading.n; i++) {
+		const struct fading *entry = &m->fading.of[i];
 
-		if (is_over(f, now)) {
-			store->ops->forget(store, f->sent ? 0 : f->id, f->sent ? f->id : 0, NULL);
-			crypt_row_put(x, CRYPT_FADING, f->id, f->sent, NULL, 0);
-			if (++gone % STEP_MAX == 0) {
+		if (is_expired(entry, now)) {
+			store->ops->forget(store, entry->sent ? 0 : entry->id,
+					   entry->sent ? entry->id : 0, NULL);
+			crypt_row_put(m, CRYPT_FADING, entry->id, entry->sent, NULL, 0);
+			if (++erased % TRANSACTION_ENTRIES_MAX == 0) {
 				store->ops->commit(store, NULL);
 				store->ops->begin(store);
 			}
 			continue;
 		}
-		next_end(x, f);
-		x->fading.of[kept++] = *f;
+		update_next_expiry(m, entry);
+		m->fading.of[kept++] = *entry;
 	}
-	x->fading.n = kept;
+	m->fading.n = kept;
 	store->ops->commit(store, NULL);
 }
 
-/* ---- the begin ------------------------------------------------------------------------- */
+/* ---- starting timers --------------------------------------------------------------------- */
 
-static uint64_t read_up_to(struct crypt *x, uint64_t conversation)
+static uint64_t last_read_lamport(struct crypt *m, uint64_t conversation)
 {
 	uint8_t key[8];
-	const struct crdt_entry *en = crdt_find(crypt_shared(x), CRDT_READ,
+	const struct crdt_entry *en = crdt_find(crypt_shared(m), CRDT_READ,
 						crdt_conversation(key, conversation));
 
 	return en ? en->number : 0;
 }
 
-void crypt_fading_read(struct crypt *x, uint64_t at_ms)
+void crypt_fading_read(struct crypt *m, uint64_t at_ms)
 {
-	size_t i, begun = 0;
+	size_t i, started = 0;
 
-	for (i = 0; i < x->fading.n; i++) {
-		struct fading *f = &x->fading.of[i];
+	for (i = 0; i < m->fading.n; i++) {
+		struct fading *entry = &m->fading.of[i];
 
-		if (f->end_ms || f->author == x->cfg.account ||
-		    f->lamport > read_up_to(x, f->conversation))
+		if (entry->end_ms || entry->author == m->cfg.account ||
+		    entry->lamport > last_read_lamport(m, entry->conversation))
 			continue;
-		f->end_ms = at_ms + f->timer_s * 1000ull;
-		/* It may be a part of a step.  Of those without a row the time begins anew when the
-		 * device is next opened. */
-		if (begun++ < STEP_MAX)
-			keep(x, f);
+		entry->end_ms = at_ms + entry->timer_s * 1000ull;
+		/* The caller may hold a transaction, so limit the writes. A timer that is not
+		 * stored restarts when the store is next opened. */
+		if (started++ < TRANSACTION_ENTRIES_MAX)
+			store_entry(m, entry);
 		else
-			next_end(x, f);
+			update_next_expiry(m, entry);
 	}
 }
 
-/* What a message is about, if that vanishes. */
-static const struct fading *about(const struct crypt *x, const struct content *c)
+/* Returns the entry of the message that `c` refers to, or NULL if that message has no timer. */
+static const struct fading *find_referenced(const struct crypt *m, const struct content *c)
 {
 	size_t i;
 
-	for (i = 0; c->ref.sender && i < x->fading.n; i++)
-		if (x->fading.of[i].author == c->ref.sender &&
-		    memcmp(x->fading.of[i].mid, c->ref.mid, sizeof c->ref.mid) == 0)
-			return &x->fading.of[i];
+	for (i = 0; c->ref.sender && i < m->fading.n; i++)
+		if (m->fading.of[i].author == c->ref.sender &&
+		    memcmp(m->fading.of[i].mid, c->ref.mid, sizeof c->ref.mid) == 0)
+			return &m->fading.of[i];
 	return NULL;
 }
 
-/* What it has from its content, or shares with what it is about; false: it stays. */
-static bool begin(struct crypt *x, const struct content *c, struct fading *f)
+/* Initializes an entry from the content's timer. An edit or reaction inherits the entry of its
+ * target. Returns false if the message does not expire. */
+static bool init_entry(struct crypt *m, const struct content *c, struct fading *entry)
 {
-	const struct fading *of = content_class(c->kind) == 1 ? NULL : about(x, c);
+	const struct fading *target = content_class(c->kind) == 1 ? NULL : find_referenced(m, c);
 
-	memset(f, 0, sizeof *f);
-	if (of)
-		*f = *of;
+	memset(entry, 0, sizeof *entry);
+	if (target)
+		*entry = *target;
 	else
-		f->timer_s = content_class(c->kind) == 1 ? c->timer_s : 0;
-	memcpy(f->mid, c->mid, sizeof f->mid);
-	return f->timer_s;
+		entry->timer_s = content_class(c->kind) == 1 ? c->timer_s : 0;
+	memcpy(entry->mid, c->mid, sizeof entry->mid);
+	return entry->timer_s;
 }
 
-void crypt_fading_sent(struct crypt *x, uint64_t to, uint64_t seq, const struct content *c)
+void crypt_fading_sent(struct crypt *m, uint64_t to, uint64_t seq, const struct content *c)
 {
-	struct fading f;
+	struct fading entry;
 
-	if (!begin(x, c, &f))
+	if (!init_entry(m, c, &entry))
 		return;
 	if (content_class(c->kind) == 1) {
-		f.conversation = to;
-		f.author = x->cfg.account;
+		entry.conversation = to;
+		entry.author = m->cfg.account;
 	}
-	f.id = seq;
-	f.sent = f.open = true;
-	*add(x) = f;
-	keep(x, &f);
+	entry.id = seq;
+	entry.sent = entry.open = true;
+	*append_entry(m) = entry;
+	store_entry(m, &entry);
 }
 
-void crypt_fading_settled(struct crypt *x, const struct client_settled *d)
+void crypt_fading_settled(struct crypt *m, const struct client_settled *d)
 {
-	uint64_t at = d->outcome == CLIENT_ACKED ? crypt_said_ms(x, d->time_ms, d->composed_ms) :
-						   crypt_now_ms(x);
+	uint64_t start_ms = d->outcome == CLIENT_ACKED ?
+				    crypt_said_ms(m, d->time_ms, d->composed_ms) :
+				    crypt_now_ms(m);
 	size_t i;
 
-	for (i = 0; i < x->fading.n; i++) {
-		struct fading *f = &x->fading.of[i];
+	for (i = 0; i < m->fading.n; i++) {
+		struct fading *entry = &m->fading.of[i];
 
-		if (!f->sent || f->id != d->seq)
+		if (!entry->sent || entry->id != d->seq)
 			continue;
-		if (!f->end_ms && f->author == x->cfg.account)
-			f->end_ms = at + f->timer_s * 1000ull;
-		f->open = false;
-		keep(x, f);
+		if (!entry->end_ms && entry->author == m->cfg.account)
+			entry->end_ms = start_ms + entry->timer_s * 1000ull;
+		entry->open = false;
+		store_entry(m, entry);
 	}
 }
 
-static void came(struct crypt *x, const struct client_record *r, const struct content *c)
+static void track_received(struct crypt *m, const struct client_record *r, const struct content *c)
 {
-	uint64_t at = crypt_said_ms(x, r->time_ms, c->sent_ms);
-	bool own = r->from == x->cfg.account;
-	struct fading f;
+	uint64_t start_ms = crypt_said_ms(m, r->time_ms, c->sent_ms);
+	bool own = r->from == m->cfg.account;
+	struct fading entry;
 
-	if (!begin(x, c, &f))
+	if (!init_entry(m, c, &entry))
 		return;
 	if (content_class(c->kind) == 1) {
-		f.conversation = r->group ? r->group : own ? c->conversation : r->from;
-		f.author = r->from;
-		f.lamport = r->lamport;
-		/* How long is the sender's word alone. */
+		entry.conversation = r->group ? r->group : own ? c->conversation : r->from;
+		entry.author = r->from;
+		entry.lamport = r->lamport;
+		/* The duration comes from the authenticated content, never from the server's
+		 * TTL. */
 		if (own || r->ttl)
-			f.end_ms = at + f.timer_s * 1000ull;
-		else if (f.lamport <= read_up_to(x, f.conversation))
-			f.end_ms = crypt_now_ms(x) + f.timer_s * 1000ull;
+			entry.end_ms = start_ms + entry.timer_s * 1000ull;
+		else if (entry.lamport <= last_read_lamport(m, entry.conversation))
+			entry.end_ms = crypt_now_ms(m) + entry.timer_s * 1000ull;
 	}
-	f.id = r->n;
-	f.sent = f.open = false;
-	*add(x) = f;
-	keep(x, &f);
+	entry.id = r->n;
+	entry.sent = entry.open = false;
+	*append_entry(m) = entry;
+	store_entry(m, &entry);
 }
 
-static void timer_heard(struct crypt *x, const struct client_record *r, const struct content *c);
+static void on_timer_message(struct crypt *m, const struct client_record *r,
+			     const struct content *c);
 
-void crypt_fading_opened(struct crypt *x, const struct client_record *r, const struct buf *content)
+void crypt_fading_opened(struct crypt *m, const struct client_record *r, const struct buf *content)
 {
 	struct content *c;
 
@@ -276,62 +282,63 @@ void crypt_fading_opened(struct crypt *x, const struct client_record *r, const s
 	c = xmalloc(sizeof *c);
 	if (content_decode(c, content->data, content->len, NULL) == 0) {
 		if (c->kind == CONTENT_TIMER && !r->group)
-			timer_heard(x, r, c);
+			on_timer_message(m, r, c);
 		else
-			came(x, r, c);
+			track_received(m, r, c);
 	}
 	free(c);
 }
 
-/* ---- how long -------------------------------------------------------------------------- */
+/* ---- conversation timers ----------------------------------------------------------------- */
 
-uint32_t crypt_timer(struct crypt *x, uint64_t conversation)
+uint32_t crypt_timer(struct crypt *m, uint64_t conversation)
 {
 	const struct groupstate *group;
 	const struct crdt_entry *en;
 	uint8_t key[8];
 
 	if (group_is(conversation)) {
-		group = crypt_group(x, conversation);
+		group = crypt_group(m, conversation);
 		return group ? group->timer : 0;
 	}
-	en = crdt_find(crypt_shared(x), CRDT_TIMER, crdt_conversation(key, conversation));
+	en = crdt_find(crypt_shared(m), CRDT_TIMER, crdt_conversation(key, conversation));
 	return en && en->value.n == 4 ? get_be32(en->value.p) : 0;
 }
 
-static void timer_change(struct buf *b, uint64_t conversation, uint32_t seconds)
+static void encode_timer_delta(struct buf *b, uint64_t conversation, uint32_t seconds)
 {
 	uint8_t key[8], value[4];
-	struct crdt change;
+	struct crdt delta;
 
-	crdt_init(&change);
+	crdt_init(&delta);
 	put_be32(value, seconds);
-	crdt_write(&change, CRDT_TIMER, crdt_conversation(key, conversation),
+	crdt_write(&delta, CRDT_TIMER, crdt_conversation(key, conversation),
 		   span_of(value, seconds ? sizeof value : 0));
-	crdt_put(&change, b);
-	crdt_release(&change);
+	crdt_put(&delta, b);
+	crdt_release(&delta);
 }
 
-int crypt_set_timer(struct crypt *x, uint64_t account, uint32_t seconds, struct err *e)
+int crypt_set_timer(struct crypt *m, uint64_t account, uint32_t seconds, struct err *e)
 {
 	struct content c = { .kind = CONTENT_TIMER, .timer_s = seconds };
 	struct buf b = BUF_INIT;
 	int rv;
 
-	timer_change(&b, account, seconds);
-	rv = crypt_send_change(x, account, &c, span_of(b.data, b.len), e);
+	encode_timer_delta(&b, account, seconds);
+	rv = crypt_send_change(m, account, &c, span_of(b.data, b.len), e);
 	buf_release(&b);
 	return rv;
 }
 
-static void timer_heard(struct crypt *x, const struct client_record *r, const struct content *c)
+static void on_timer_message(struct crypt *m, const struct client_record *r,
+			     const struct content *c)
 {
 	struct buf b = BUF_INIT;
 
-	/* Who still asks has no say in how long our own texts stay. */
-	if (r->flags & FLAG_REQUEST && !(x->cfg.knows && x->cfg.knows(x->cfg.arg, r->from)))
+	/* A sender that has not been accepted may not set the timer of this account's messages. */
+	if (r->flags & FLAG_REQUEST && !(m->cfg.knows && m->cfg.knows(m->cfg.arg, r->from)))
 		return;
-	timer_change(&b, r->from == x->cfg.account ? c->conversation : r->from, c->timer_s);
-	crypt_shared_merge(x, span_of(b.data, b.len), r);
+	encode_timer_delta(&b, r->from == m->cfg.account ? c->conversation : r->from, c->timer_s);
+	crypt_shared_merge(m, span_of(b.data, b.len), r);
 	buf_release(&b);
 }

@@ -1,32 +1,34 @@
-/* Messages that vanish: their text goes from the stores of all devices when their time is
- * over, and edits and reactions with it.
+/* Disappearing messages. Each device erases a message, with its edits and reactions, when the
+ * message's timer expires.
  *
- *	how long    is in the content (`timer`).  crypt_send() fills in what holds for the
- *	            conversation: a CONTENT_TIMER of either side, the later one, but none of
- *	            a stranger who was not accepted yet; or for a group what its signed
- *	            changes say
- *	since when  an own one: since the server has it.  One that came: since it was read,
- *	            on any device of the account (CRDT_READ); with a `ttl` for the server too,
- *	            since that had it, read or not
- *	the end     a row says when; crypt_turn() and crypt_open() have the store forget it
+ * The timer is part of the content, and messenger_send() sets it from the conversation. In a
+ * one-to-one conversation the latest CONTENT_TIMER of either party applies, unless its sender
+ * is not an accepted contact. In a group the signed group state applies.
  *
- * Nothing can be done about a device that lies in a drawer, or a recipient who copies. */
+ * The timer of a sent message starts when the server accepts it. That of a received message
+ * starts when any device of the account reads it, or at the server's timestamp if the message
+ * also has a server-side TTL. messenger_open() and messenger_poll() erase expired messages.
+ *
+ * Expiry cannot be enforced on a device that is switched off, or against a recipient that makes
+ * a copy. */
 #ifndef QUIPU_CLIENT_MESSENGER_EXPIRY_H
 #define QUIPU_CLIENT_MESSENGER_EXPIRY_H
 
 #include "client/messenger/messenger.h"
 #include "client/store/key_rows.h"
 
-/* In seconds; 0: what is written there stays. */
-uint32_t crypt_timer(struct crypt *x, uint64_t conversation);
-/* For both sides, from now on; of a group it is GROUPCHANGE_TIMER. */
-int crypt_set_timer(struct crypt *x, uint64_t account, uint32_t seconds, struct err *e);
+/* Returns the conversation's timer in seconds, or 0 if messages do not expire. */
+uint32_t crypt_timer(struct crypt *m, uint64_t conversation);
 
-/* For who only reads the store: rows of this table tell whether a record of the inbox (by
- * n), or an own send (by seq; the other one is 0), vanishes, and when: Unix ms, 0 while its
- * time has not begun. */
+/* Sets the timer for future messages of both parties. For a group, use GROUPCHANGE_TIMER. */
+int crypt_set_timer(struct crypt *m, uint64_t account, uint32_t seconds, struct err *e);
+
+/* For read-only users of the store: returns true if expiry_find() needs this table's rows. */
 bool fading_row(uint8_t table);
+
+/* Returns true if inbox record n or sent message seq (the other must be 0) has a timer. Sets
+ * *expires_ms to the Unix time of expiry, or to 0 if the timer has not started. */
 bool fading_find(const struct keyrows *rows, const struct vault *v, uint64_t n, uint64_t seq,
-		 uint64_t *end_ms);
+		 uint64_t *expires_ms);
 
 #endif

@@ -1,9 +1,10 @@
-/* What the user wants changed in a group: judged here, signed on top of the newest change, and
- * put to the group's shard.  When somebody else was faster it is signed anew on top of that.
+/* Submits the group changes that the user requests. A change is validated locally, signed as
+ * the successor of the latest change, and posted to the server. If another change was committed
+ * first, it is signed again on top of that one.
  *
- * Who joins by an invitation sees nothing of the group before he is in: the shard says what to
- * sign on top of, as his first try is signed by the link.  Then the changes are fetched and
- * judged like all others. */
+ * A user who joins by invite cannot read the group's changes yet. The first attempt, signed
+ * with the invite key, therefore conflicts on purpose, and the response names the latest
+ * change. After joining, the device fetches and verifies all changes. */
 #include "base/alloc.h"
 #include "client/messenger/groups.h"
 #include "client/messenger/directory.h"
@@ -13,28 +14,29 @@
 #include <stdlib.h>
 #include <string.h>
 
-void room_load_link(const struct crypt *x, struct room *r)
+void room_load_link(const struct crypt *m, struct room *g)
 {
 	struct buf b = BUF_INIT;
 
-	if (crypt_row_get(x, CRYPT_INVITATION, r->group, 0, &b) == 0)
-		invitation_get(&r->link, b.data, b.len);
+	if (crypt_row_get(m, CRYPT_INVITATION, g->group, 0, &b) == 0)
+		invitation_get(&g->link, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
-static void keep_link(struct crypt *x, struct room *r, const struct invitation *i)
+static void store_invite(struct crypt *m, struct room *g, const struct invitation *i)
 {
 	struct buf b = BUF_INIT;
 
-	r->link = *i;
-	r->link.group = r->group;
-	memset(r->link.title, 0, sizeof r->link.title); /* it changes */
-	invitation_put(&r->link, &b);
-	crypt_row_put(x, CRYPT_INVITATION, r->group, 0, b.data, b.len);
+	g->link = *i;
+	g->link.group = g->group;
+	/* The title may change, so it is not stored. */
+	memset(g->link.title, 0, sizeof g->link.title);
+	invitation_put(&g->link, &b);
+	crypt_row_put(m, CRYPT_INVITATION, g->group, 0, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
-static void public_of(uint8_t public[SIGN_PUBLIC_LEN], const struct invitation *i)
+static void invite_public_key(uint8_t public[SIGN_PUBLIC_LEN], const struct invitation *i)
 {
 	struct sign_key k;
 
@@ -43,70 +45,72 @@ static void public_of(uint8_t public[SIGN_PUBLIC_LEN], const struct invitation *
 	sign_key_wipe(&k);
 }
 
-bool room_is_misled(const struct room *r, const struct groupchange *c)
+bool room_is_misled(const struct room *g, const struct groupchange *c)
 {
 	uint8_t public[SIGN_PUBLIC_LEN];
 
-	if (!r->link.group || c->action != GROUPCHANGE_LINK || !c->data_len)
+	if (!g->link.group || c->action != GROUPCHANGE_LINK || !c->data_len)
 		return false;
-	public_of(public, &r->link);
+	invite_public_key(public, &g->link);
 	return memcmp(c->data, public, sizeof public) == 0 &&
-	       memcmp(c->hash, r->link.made, sizeof r->link.made) != 0;
+	       memcmp(c->hash, g->link.made, sizeof g->link.made) != 0;
 }
 
-void room_link_made(struct crypt *x, struct room *r, const struct groupchange *c)
+void room_link_made(struct crypt *m, struct room *g, const struct groupchange *c)
 {
-	struct invitation made = { .group = r->group };
+	struct invitation invite = { .group = g->group };
 	uint8_t public[SIGN_PUBLIC_LEN];
 
-	public_of(public, &r->link);
-	if ((r->link.group && memcmp(c->data, public, sizeof public) == 0) ||
-	    (r->wish && r->wish->change.action == GROUPCHANGE_JOIN))
+	invite_public_key(public, &g->link);
+	if ((g->link.group && memcmp(c->data, public, sizeof public) == 0) ||
+	    (g->wish && g->wish->change.action == GROUPCHANGE_JOIN))
 		return;
-	memcpy(made.made, c->hash, sizeof made.made);
-	keep_link(x, r, &made);
+	memcpy(invite.made, c->hash, sizeof invite.made);
+	store_invite(m, g, &invite);
 }
 
-/* Is it by the link that the group has, and names another change? */
-static bool names_another(const struct room *r, const struct invitation *i)
+/* Returns true if the invitation has the group's current invite key but a different change
+ * hash. */
+static bool invite_conflicts(const struct room *g, const struct invitation *i)
 {
-	uint8_t theirs[SIGN_PUBLIC_LEN], known[SIGN_PUBLIC_LEN];
+	uint8_t offered[SIGN_PUBLIC_LEN], known[SIGN_PUBLIC_LEN];
 
-	public_of(theirs, i);
-	public_of(known, &r->link);
-	return r->link.group && memcmp(theirs, r->state.link, sizeof theirs) == 0 &&
-	       (prim_is_zero(r->link.seed, sizeof r->link.seed) ||
-		memcmp(known, theirs, sizeof known) == 0) &&
-	       memcmp(r->link.made, i->made, sizeof i->made) != 0;
+	invite_public_key(offered, i);
+	invite_public_key(known, &g->link);
+	return g->link.group && memcmp(offered, g->state.link, sizeof offered) == 0 &&
+	       (prim_is_zero(g->link.seed, sizeof g->link.seed) ||
+		memcmp(known, offered, sizeof known) == 0) &&
+	       memcmp(g->link.made, i->made, sizeof i->made) != 0;
 }
 
-bool crypt_group_link(const struct crypt *x, uint64_t group, struct invitation *out)
+bool crypt_group_link(const struct crypt *m, uint64_t group, struct invitation *out)
 {
-	const struct room *r = room_find(x, group);
+	const struct room *g = room_find(m, group);
 	uint8_t public[SIGN_PUBLIC_LEN];
 
-	if (!r || !r->link.group)
+	if (!g || !g->link.group)
 		return false;
-	public_of(public, &r->link);
-	*out = r->link;
-	return memcmp(public, r->state.link, sizeof public) == 0;
+	invite_public_key(public, &g->link);
+	*out = g->link;
+	return memcmp(public, g->state.link, sizeof public) == 0;
 }
 
-/* ---- making it ------------------------------------------------------------ */
+/* ---- submitting a change ----------------------------------------------------------------- */
 
-/* Ours was made, or it is so anyway: an answer was lost, or somebody else did the same. */
-static bool is_so(const struct crypt *x, const struct room *r)
+/* Returns true if the change was committed or its effect is already present. This happens when
+ * a response is lost or another member makes the same change. */
+static bool change_already_applied(const struct crypt *m, const struct room *g)
 {
-	const struct groupchange *c = &r->wish->change;
-	const struct groupstate *s = &r->state;
+	const struct groupchange *c = &g->wish->change;
+	const struct groupstate *s = &g->state;
 	struct invitation known;
 
-	if (r->wish->made)
+	if (g->wish->made)
 		return true;
 	switch (c->action) {
-	case GROUPCHANGE_JOIN: /* whoever put us into a group of that number has no such link */
-		return groupstate_standing(s, x->cfg.account) != GROUP_NOBODY &&
-		       crypt_group_link(x, r->group, &known);
+	case GROUPCHANGE_JOIN: /* require the invite key too, to rule out a substituted group */
+		return groupstate_standing(s, m->cfg.account) != GROUP_NOBODY &&
+		       crypt_group_link(m, g->group, &known);
 	case GROUPCHANGE_ROLE:
 		return groupstate_standing(s, c->targets[0]) == c->role;
 	case GROUPCHANGE_APPROVE:
@@ -117,10 +121,10 @@ static bool is_so(const struct crypt *x, const struct room *r)
 	case GROUPCHANGE_TIMER:
 		return c->number == s->timer;
 	case GROUPCHANGE_RULES:
-		return c->number == (s->rules & ~r->wish->keep);
+		return c->number == (s->rules & ~g->wish->keep);
 	case GROUPCHANGE_LINK:
 		return memcmp(c->data, s->link, sizeof s->link) == 0 ||
-		       (r->wish->first && crypt_group_link(x, r->group, &known));
+		       (g->wish->first && crypt_group_link(m, g->group, &known));
 	default:
 		return false;
 	}
@@ -128,95 +132,104 @@ static bool is_so(const struct crypt *x, const struct room *r)
 
 /* Returns whether the user has verified an identity that is at least as new as the latest
  * statement about the member. The new holder may not have published a device list yet. */
-static bool holder_is_verified(const struct crypt *x, const struct room *r, uint64_t account)
+static bool holder_is_verified(const struct crypt *m, const struct room *g, uint64_t account)
 {
 	struct crypt_person p;
 
-	crypt_person(x, account, &p);
-	return p.verified && !p.changed && p.epoch >= (uintptr_t)map_get(&r->lists, account);
+	crypt_person(m, account, &p);
+	return p.verified && !p.changed && p.epoch >= (uintptr_t)map_get(&g->lists, account);
 }
 
-/* On top of the newest change.  False: the rules are against it. */
-static bool sign_wish(struct crypt *x, struct room *r, const char **problem)
+/* Signs the pending change as the successor of the latest one and builds the request body.
+ * Returns false, with *problem set, if the change is not allowed. */
+static bool sign_pending_change(struct crypt *m, struct room *g, const char **problem)
 {
 	struct groupstate *after = xmalloc(sizeof *after);
-	struct groupchange c = r->wish->change;
+	struct groupchange c = g->wish->change;
 	enum group_verdict verdict = GROUP_ACCEPTED;
-	struct sign_key link;
+	struct sign_key invite_key;
 	struct buf b = BUF_INIT;
 
 	if (c.action == GROUPCHANGE_JOIN) {
-		sign_key_from_seed(&link, r->link.seed);
-		c.epoch = r->wish->last + 1;
-		memcpy(c.previous, r->wish->hash, sizeof c.previous);
-		groupchange_seal(&c, &x->self.ik, &link);
-		sign_key_wipe(&link);
+		sign_key_from_seed(&invite_key, g->link.seed);
+		c.epoch = g->wish->last + 1;
+		memcpy(c.previous, g->wish->hash, sizeof c.previous);
+		groupchange_seal(&c, &m->self.ik, &invite_key);
+		sign_key_wipe(&invite_key);
 	} else {
-		c.epoch = r->state.epoch + 1;
-		memcpy(c.previous, r->state.hash, sizeof c.previous);
-		c.number |= r->state.rules & r->wish->keep;
-		groupchange_seal(&c, &x->self.ik, NULL);
-		*after = r->state;
+		c.epoch = g->state.epoch + 1;
+		memcpy(c.previous, g->state.hash, sizeof c.previous);
+		c.number |= g->state.rules & g->wish->keep;
+		groupchange_seal(&c, &m->self.ik, NULL);
+		*after = g->state;
 		verdict = group_rules(after, &c);
 	}
 	free(after);
 	*problem = group_verdict_name(verdict);
 	if (verdict != GROUP_ACCEPTED)
 		return false;
-	if (c.action == GROUPCHANGE_APPROVE && !holder_is_verified(x, r, c.targets[0])) {
+	if (c.action == GROUPCHANGE_APPROVE && !holder_is_verified(m, g, c.targets[0])) {
 		*problem = "unverified";
 		return false;
 	}
-	memcpy(r->wish->change.hash, c.hash, sizeof c.hash);
+	memcpy(g->wish->change.hash, c.hash, sizeof c.hash);
 	if (c.action == GROUPCHANGE_LINK && c.data_len) {
-		struct invitation made = r->wish->link;
+		struct invitation invite = g->wish->link;
 
-		memcpy(made.made, c.hash, sizeof made.made);
-		keep_link(x, r, &made);
-		prim_wipe(&made, sizeof made);
+		memcpy(invite.made, c.hash, sizeof invite.made);
+		store_invite(m, g, &invite);
+		prim_wipe(&invite, sizeof invite);
 	}
 	groupchange_encode(&b, &c);
-	buf_clear(&x->body);
-	directory_post_change(&x->body, &b, x->client ? client_lamport(x->client) : 0);
+	buf_clear(&m->body);
+	directory_post_change(&m->body, &b, m->client ? client_lamport(m->client) : 0);
 	buf_release(&b);
 	return true;
 }
 
-enum call room_wish_due(struct crypt *x, struct room *r)
+enum call room_wish_due(struct crypt *m, struct room *g)
 {
 	const char *problem = NULL;
-	bool so = !r->wish->misled && is_so(x, r);
-	/* By somebody else: it would end. */
-	bool theirs = !so && r->wish->first && !prim_is_zero(r->state.link, sizeof r->state.link);
+	bool applied = !g->wish->misled && change_already_applied(m, g);
+	/* A new invite would revoke the one that another member created. */
+	bool invite_exists = !applied && g->wish->first &&
+			     !prim_is_zero(g->state.link, sizeof g->state.link);
 
-	bool join = r->wish->change.action == GROUPCHANGE_JOIN;
-	bool inside = groupstate_standing(&r->state, x->cfg.account) != GROUP_NOBODY;
+	bool join = g->wish->change.action == GROUPCHANGE_JOIN;
+	bool is_member = groupstate_standing(&g->state, m->cfg.account) != GROUP_NOBODY;
 
-	if (theirs)
+	if (invite_exists)
 		problem = group_verdict_name(GROUP_EXISTS);
-	else if (r->wish->misled)
+	else if (g->wish->misled)
 		problem = "group-history";
-	else if (join && inside && !so)
+	else if (join && is_member && !applied)
 		problem = group_verdict_name(GROUP_NO_LINK);
-	if (so || problem || !sign_wish(x, r, &problem)) {
-		room_wish_ends(x, r, problem);
+	if (applied || problem || !sign_pending_change(m, g, &problem)) {
+		room_wish_ends(m, g, problem);
 		return CALL_NONE;
 	}
-	if (r->wish->change.action == GROUPCHANGE_CREATE)
-		snprintf(x->path, sizeof x->path, "/v1/groups");
+	if (g->wish->change.action == GROUPCHANGE_CREATE)
+		snprintf(m->path, sizeof m->path, "/v1/groups");
 	else
-		snprintf(x->path, sizeof x->path, "/v1/groups/%016" PRIx64 "/changes", r->group);
+		snprintf(m->path, sizeof m->path, "/v1/groups/%016" PRIx64 "/changes", g->group);
 	return CALL_CHANGE;
 }
 
-/* ---- the answer ----------------------------------------------------------- */
+/* ---- handling the response --------------------------------------------------------------- */
 
-/* The problem's name is what people and programs know it by. */
-static const char *problem_of(const char *body, size_t n)
+/* Returns the response's problem type as a static string. */
+static const char *parse_problem(const char *body, size_t n)
 {
 	static const char *const known[] = {
-		"not-member", "role", "no-target",	   "member", "group-full",
-		"exists",     "link", "unknown-recipient", /* no such account, or it blocks us */
+		"not-member",
+		"role",
+		"no-target",
+		"member",
+		"group-full",
+		/* The account does not exist or has blocked this one. */
+		"exists",
+		"link",
+		"unknown-recipient",
 	};
 	char type[40];
 	size_t i;
@@ -230,40 +243,40 @@ static const char *problem_of(const char *body, size_t n)
 	return "refused";
 }
 
-/* Somebody was faster: on top of that one, if it is still to be done. */
-static bool go_again(struct room *r, const char *problem, const char *body, size_t n)
+/* Prepares a retry after a conflict. Returns false if the response does not allow one. */
+static bool prepare_retry(struct room *g, const char *problem, const char *body, size_t n)
 {
-	struct wish *w = r->wish;
+	struct wish *pending = g->wish;
 
-	if (w->change.action != GROUPCHANGE_JOIN ||
+	if (pending->change.action != GROUPCHANGE_JOIN ||
 	    strcmp(problem, group_verdict_name(GROUP_MEMBER)) == 0)
-		r->want_changes = true; /* which members are told */
+		g->want_changes = true; /* a member can fetch the missing changes */
 	else
-		return directory_last_change(body, n, &w->last, w->hash) == 0;
+		return directory_last_change(body, n, &pending->last, pending->hash) == 0;
 	return true;
 }
 
-void room_wish_answer(struct crypt *x, struct room *r, unsigned status, const char *body, size_t n)
+void room_wish_answer(struct crypt *m, struct room *g, unsigned status, const char *body, size_t n)
 {
-	const char *problem = problem_of(body, n);
-	bool join = r->wish->change.action == GROUPCHANGE_JOIN;
+	const char *problem = parse_problem(body, n);
+	bool join = g->wish->change.action == GROUPCHANGE_JOIN;
 
 	if ((status == 200 || status == 201) && join) {
-		room_want_changes(r);
+		room_want_changes(g);
 	} else if (status == 200 || status == 201) {
-		r->wish->made = true;
-		room_wish_made(x, r);
-	} else if (status != 409 || r->tries++ >= CRYPT_TRIES_MAX ||
-		   !go_again(r, problem, body, n)) {
-		/* To who is no member, and has no good link, there is no such group. */
-		room_wish_ends(x, r,
+		g->wish->made = true;
+		room_wish_made(m, g);
+	} else if (status != 409 || g->tries++ >= CRYPT_TRIES_MAX ||
+		   !prepare_retry(g, problem, body, n)) {
+		/* The server returns 404 to a non-member whose invite is invalid. */
+		room_wish_ends(m, g,
 			       join && status == 404 ? group_verdict_name(GROUP_NO_LINK) : problem);
 	}
 }
 
-/* ---- what the owner says -------------------------------------------------- */
+/* ---- application interface --------------------------------------------------------------- */
 
-/* Ascending, each once. */
+/* Inserts the accounts in ascending order, without duplicates. */
 static void add_targets(struct groupchange *c, const uint64_t *accounts, unsigned n)
 {
 	unsigned i, k;
@@ -279,45 +292,47 @@ static void add_targets(struct groupchange *c, const uint64_t *accounts, unsigne
 	}
 }
 
-int crypt_group_change(struct crypt *x, uint64_t group, const struct crypt_wish *wish,
+int crypt_group_change(struct crypt *m, uint64_t group, const struct crypt_wish *request,
 		       struct err *e)
 {
-	struct room *r = room_meet(x, group);
+	struct room *g = room_meet(m, group);
 	struct groupchange *c;
 
-	if (!group_is(group) || wish->n > GROUPCHANGE_TARGETS_MAX ||
-	    wish->data.n > GROUPCHANGE_DATA_MAX)
-		return err_set(e, ERR_INVALID, "a change of a group names at most %u accounts",
+	if (!group_is(group) || request->n > GROUPCHANGE_TARGETS_MAX ||
+	    request->data.n > GROUPCHANGE_DATA_MAX)
+		return err_set(e, ERR_INVALID,
+			       "cannot change group: invalid group ID, too much data, or more than "
+			       "%u accounts",
 			       GROUPCHANGE_TARGETS_MAX);
-	if (r->wish)
-		return err_set(e, ERR_FULL, "another change of this group is being made");
-	r->wish = xcalloc(1, sizeof *r->wish);
-	r->wish->keep = wish->keep;
-	r->wish->first = wish->first;
-	c = &r->wish->change;
+	if (g->wish)
+		return err_set(e, ERR_FULL, "cannot change group: another change is in progress");
+	g->wish = xcalloc(1, sizeof *g->wish);
+	g->wish->keep = request->keep;
+	g->wish->first = request->first;
+	c = &g->wish->change;
 	c->group = group;
-	c->action = (uint8_t)wish->action;
-	c->actor = x->cfg.account;
-	c->device = x->cfg.device;
-	c->role = (uint8_t)wish->role;
-	c->number = wish->number;
-	c->data_len = (uint16_t)wish->data.n;
-	if (wish->data.n)
-		memcpy(c->data, wish->data.p, wish->data.n);
-	add_targets(c, wish->accounts, wish->n);
-	if (wish->action == GROUPCHANGE_LINK && wish->link) {
-		r->wish->link = *wish->link;
-		public_of(c->data, wish->link);
+	c->action = (uint8_t)request->action;
+	c->actor = m->cfg.account;
+	c->device = m->cfg.device;
+	c->role = (uint8_t)request->role;
+	c->number = request->number;
+	c->data_len = (uint16_t)request->data.n;
+	if (request->data.n)
+		memcpy(c->data, request->data.p, request->data.n);
+	add_targets(c, request->accounts, request->n);
+	if (request->action == GROUPCHANGE_LINK && request->link) {
+		g->wish->link = *request->link;
+		invite_public_key(c->data, request->link);
 		c->data_len = SIGN_PUBLIC_LEN;
-	} else if (wish->action == GROUPCHANGE_JOIN) {
-		r->wish->misled = names_another(r, wish->link);
-		if (!r->wish->misled)
-			keep_link(x, r, wish->link);
-		/* Something that is not the last change: the answer names that. */
-		r->wish->last = 1;
-		memset(r->wish->hash, 0xff, sizeof r->wish->hash);
+	} else if (request->action == GROUPCHANGE_JOIN) {
+		g->wish->misled = invite_conflicts(g, request->link);
+		if (!g->wish->misled)
+			store_invite(m, g, request->link);
+		/* Start with a wrong predecessor. The conflict response supplies the right one. */
+		g->wish->last = 1;
+		memset(g->wish->hash, 0xff, sizeof g->wish->hash);
 	}
-	r->tries = 0;
-	r->want_changes = wish->action != GROUPCHANGE_CREATE;
+	g->tries = 0;
+	g->want_changes = request->action != GROUPCHANGE_CREATE;
 	return 0;
 }

@@ -1,12 +1,13 @@
-/* A group's state is what its signed changes make of it.  The server brings them and is
- * believed in nothing else: each change follows the one before by its hash, is signed by a
- * device that its actor's list had then, and is one that the rules allow.
+/* Derives a group's state from its signed changes, without trusting the server. Each change
+ * must contain the hash of its predecessor, be signed by a device of its actor, and satisfy the
+ * group's rules.
  *
- * Which list was in force?  The group is told when one has a new list (base/proto/group_change.h,
- * 11).  So a device may have signed if the newest list names it, or one that is not older
- * than what the group was told until then.  An account that was erased has no lists any
- * more: a later change that can be judged vouches for its changes, as it names their
- * hash; without one they are not believed. */
+ * The server appends a statement to the group when a member's device list changes
+ * (base/proto/group_change.h). A signing device is valid if it is on the member's current list,
+ * or on a list at least as new as the latest such statement before the change.
+ *
+ * A deleted account has no device lists. Its changes are accepted only if a later, verifiable
+ * change covers them through the hash chain. */
 #include "client/messenger/groups.h"
 #include "base/alloc.h"
 #include "client/messenger/directory.h"
@@ -16,377 +17,383 @@
 #include <stdlib.h>
 #include <string.h>
 
-struct room *room_find(const struct crypt *x, uint64_t group)
+struct room *room_find(const struct crypt *m, uint64_t group)
 {
-	return map_get(&x->rooms, group);
+	return map_get(&m->rooms, group);
 }
 
-struct room *room_meet(struct crypt *x, uint64_t group)
+struct room *room_meet(struct crypt *m, uint64_t group)
 {
-	struct room *r = room_find(x, group);
+	struct room *g = room_find(m, group);
 
-	if (r)
-		return r;
-	r = xcalloc(1, sizeof *r);
-	r->group = group;
-	map_init(&r->lists);
-	room_load_link(x, r);
-	map_put(&x->rooms, group, r);
-	return r;
+	if (g)
+		return g;
+	g = xcalloc(1, sizeof *g);
+	g->group = group;
+	map_init(&g->lists);
+	room_load_link(m, g);
+	map_put(&m->rooms, group, g);
+	return g;
 }
 
-/* An invitation lets in whoever has it. */
-static void wish_free(struct room *r)
+/* The invite seed grants access to the group, so it is wiped. */
+static void free_pending_change(struct room *g)
 {
-	if (r->wish)
-		prim_wipe(&r->wish->link, sizeof r->wish->link);
-	free(r->wish);
-	r->wish = NULL;
+	if (g->wish)
+		prim_wipe(&g->wish->link, sizeof g->wish->link);
+	free(g->wish);
+	g->wish = NULL;
 }
 
-void room_free(struct room *r)
+void room_free(struct room *g)
 {
-	map_release(&r->lists);
-	handout_release(&r->own);
-	pointers_release(&r->pointers);
-	wish_free(r);
-	prim_wipe(&r->link, sizeof r->link);
-	free(r);
+	map_release(&g->lists);
+	handout_release(&g->own);
+	pointers_release(&g->pointers);
+	free_pending_change(g);
+	prim_wipe(&g->link, sizeof g->link);
+	free(g);
 }
 
-/* { account u64, epoch u32 } each. */
-static void keep_lists(struct crypt *x, const struct room *r)
+/* The row is a sequence of (account u64, epoch u32). */
+static void store_list_epochs(struct crypt *m, const struct room *g)
 {
 	struct buf b = BUF_INIT;
 
-	MAP_FOREACH(slot, &r->lists) {
+	MAP_FOREACH(slot, &g->lists) {
 		buf_u64(&b, slot->key);
 		buf_u32(&b, (uint32_t)(uintptr_t)slot->val);
 	}
-	crypt_row_put(x, CRYPT_ROOM_LISTS, r->group, 0, b.data, b.len);
+	crypt_row_put(m, CRYPT_ROOM_LISTS, g->group, 0, b.data, b.len);
 	buf_release(&b);
 }
 
-static void load_lists(struct crypt *x, struct room *r)
+static void load_list_epochs(struct crypt *m, struct room *g)
 {
 	struct buf b = BUF_INIT;
-	size_t at;
+	size_t offset;
 
-	crypt_row_get(x, CRYPT_ROOM_LISTS, r->group, 0, &b);
-	for (at = 0; at + 12 <= b.len; at += 12)
-		map_put(&r->lists, get_u64(b.data + at),
-			(void *)(uintptr_t)get_u32(b.data + at + 8));
+	crypt_row_get(m, CRYPT_ROOM_LISTS, g->group, 0, &b);
+	for (offset = 0; offset + 12 <= b.len; offset += 12)
+		map_put(&g->lists, get_u64(b.data + offset),
+			(void *)(uintptr_t)get_u32(b.data + offset + 8));
 	buf_clear(&b);
-	if (!crypt_row_get(x, CRYPT_ROOM_LISTS, r->group, 1, &b) && b.len == 4)
-		r->readable_from = get_u32(b.data);
+	if (!crypt_row_get(m, CRYPT_ROOM_LISTS, g->group, 1, &b) && b.len == 4)
+		g->readable_from = get_u32(b.data);
 	buf_release(&b);
 }
 
-void room_keep(struct crypt *x, const struct room *r)
+void room_keep(struct crypt *m, const struct room *g)
 {
 	struct buf b = BUF_INIT;
 
-	groupstate_encode(&b, &r->state);
-	crypt_row_put(x, CRYPT_ROOM, r->group, 0, b.data, b.len);
+	groupstate_encode(&b, &g->state);
+	crypt_row_put(m, CRYPT_ROOM, g->group, 0, b.data, b.len);
 	buf_release(&b);
 }
 
-static int load_state(struct crypt *x, struct room *r)
+static int load_state(struct crypt *m, struct room *g)
 {
 	struct buf b = BUF_INIT;
-	int rv = crypt_row_get(x, CRYPT_ROOM, r->group, 0, &b);
+	int rv = crypt_row_get(m, CRYPT_ROOM, g->group, 0, &b);
 
 	if (!rv)
-		rv = groupstate_decode(&r->state, b.data, b.len, NULL);
+		rv = groupstate_decode(&g->state, b.data, b.len, NULL);
 	buf_release(&b);
 	return rv;
 }
 
-int room_load(struct crypt *x, uint64_t group)
+int room_load(struct crypt *m, uint64_t group)
 {
-	struct room *r = room_meet(x, group);
-	int rv = load_state(x, r);
+	struct room *g = room_meet(m, group);
+	int rv = load_state(m, g);
 
 	if (!rv) {
-		load_lists(x, r);
-		room_load_own(x, r);
+		load_list_epochs(m, g);
+		room_load_own(m, g);
 	}
 	return rv;
 }
 
-void room_want_changes(struct room *r)
+void room_want_changes(struct room *g)
 {
-	r->want_changes = true;
-	r->absent = false;
-	r->tries = 0;
+	g->want_changes = true;
+	g->absent = false;
+	g->tries = 0;
 }
 
 /* ---- changes -------------------------------------------------------------- */
 
-enum step { STEP_DONE, STEP_LATER, STEP_BAD };
+enum change_result { CHANGE_OK, CHANGE_DEFERRED, CHANGE_INVALID };
 
-static bool ends_reading(const struct groupchange *c)
+static bool revokes_access(const struct groupchange *c)
 {
 	return c->action == GROUPCHANGE_REMOVE || c->action == GROUPCHANGE_LEAVE ||
 	       groupchange_is_statement(c);
 }
 
-/* The key that this device signed with; NULL: no list that counts names it. */
-static const uint8_t *key_of(const struct room *r, const struct person *p, uint32_t device)
+/* Returns the device's identity key, or NULL if no acceptable device list contains it. */
+static const uint8_t *find_signing_key(const struct room *g, const struct person *contact,
+				       uint32_t device)
 {
-	uint32_t from = (uint32_t)(uintptr_t)map_get(&r->lists, p->account);
-	const struct devlist_device *d = p->has_list ? devlist_device(&p->list, device) : NULL;
+	uint32_t from = (uint32_t)(uintptr_t)map_get(&g->lists, contact->account);
+	const struct devlist_device *d = contact->has_list ?
+						 devlist_device(&contact->list, device) :
+						 NULL;
 
-	return d ? d->identity : crypt_past_device(p, device, from);
+	return d ? d->identity : crypt_past_device(contact, device, from);
 }
 
-/* Is it signed by a device of its actor?  For that the actor's lists may have to come: the
- * newest, then those before. */
-static enum step signature(struct crypt *x, struct room *r, const struct groupchange *c)
+/* Verifies the signature of a change. Returns CHANGE_DEFERRED while the actor's current device
+ * list, and then its earlier lists, are being fetched. */
+static enum change_result verify_signature(struct crypt *m, struct room *g,
+					   const struct groupchange *c)
 {
-	struct person *p = crypt_meet(x, c->actor);
-	const uint8_t *key = key_of(r, p, c->device);
+	struct person *contact = crypt_meet(m, c->actor);
+	const uint8_t *key = find_signing_key(g, contact, c->device);
 
-	/* Statements take rights away and give none. */
+	/* Server statements need no signature, because they only revoke access. */
 	if (groupchange_is_statement(c)) {
-		if (c->actor != x->cfg.account)
-			crypt_look_up(x, c->actor);
-		return STEP_DONE;
+		if (c->actor != m->cfg.account)
+			crypt_look_up(m, c->actor);
+		return CHANGE_OK;
 	}
 	if (key && groupchange_verify(c, key, NULL))
-		return STEP_BAD;
+		return CHANGE_INVALID;
 	if (key) {
-		r->unvouched = false;
-		return STEP_DONE;
+		g->unvouched = false;
+		return CHANGE_OK;
 	}
-	if (r->looked != c->actor) {
-		crypt_look_up(x, c->actor);
-		r->looked = c->actor;
-	} else if (!p->want_list && !p->has_list) {
-		r->unvouched = true;
-		return STEP_DONE;
-	} else if (!p->want_list && crypt_past_known(p)) {
-		return STEP_BAD;
-	} else if (!p->want_list && !p->want_past) {
-		crypt_past_want(p);
+	if (g->looked != c->actor) {
+		crypt_look_up(m, c->actor);
+		g->looked = c->actor;
+	} else if (!contact->want_list && !contact->has_list) {
+		g->unvouched = true;
+		return CHANGE_OK;
+	} else if (!contact->want_list && crypt_past_known(contact)) {
+		return CHANGE_INVALID;
+	} else if (!contact->want_list && !contact->want_past) {
+		crypt_past_want(contact);
 	}
-	return STEP_LATER;
+	return CHANGE_DEFERRED;
 }
 
-/* The home shard's word that the actor's list is a newer one. */
-static void other_devices(struct crypt *x, struct room *r, const struct groupchange *c)
+/* Records the server's statement that the actor has a newer device list. */
+static void record_list_epoch(struct crypt *m, struct room *g, const struct groupchange *c)
 {
-	uint32_t known = (uint32_t)(uintptr_t)map_get(&r->lists, c->actor);
+	uint32_t known = (uint32_t)(uintptr_t)map_get(&g->lists, c->actor);
 
 	if (c->number <= known)
 		return;
-	/* Members always find a place. */
-	while (!known && r->lists.len >= 2 * GROUPSTATE_MEMBERS_MAX) {
-		uint64_t gone = 0;
+	/* If the map is full, evict a former member. */
+	while (!known && g->lists.len >= 2 * GROUPSTATE_MEMBERS_MAX) {
+		uint64_t evicted = 0;
 
-		MAP_FOREACH(slot, &r->lists)
-			if (!groupstate_standing(&r->state, slot->key))
-				gone = slot->key;
-		map_del(&r->lists, gone);
+		MAP_FOREACH(slot, &g->lists)
+			if (!groupstate_standing(&g->state, slot->key))
+				evicted = slot->key;
+		map_del(&g->lists, evicted);
 	}
-	map_put(&r->lists, c->actor, (void *)(uintptr_t)c->number);
-	keep_lists(x, r);
+	map_put(&g->lists, c->actor, (void *)(uintptr_t)c->number);
+	store_list_epochs(m, g);
 }
 
-static void tell_change(struct crypt *x, const struct groupchange *c)
+static void emit_change(struct crypt *m, const struct groupchange *c)
 {
 	const struct crypt_event ev = { .type = CRYPT_EV_CHANGE, .account = c->group, .change = c };
 
-	if (x->cfg.event)
-		x->cfg.event(x->cfg.arg, &ev);
+	if (m->cfg.event)
+		m->cfg.event(m->cfg.arg, &ev);
 }
 
-static void mark_readable_from_now(struct crypt *x, struct room *r)
+static void mark_readable_from_now(struct crypt *m, struct room *g)
 {
 	uint8_t row[4];
 
-	r->readable_from = r->state.epoch;
-	put_u32(row, r->readable_from);
-	crypt_row_put(x, CRYPT_ROOM_LISTS, r->group, 1, row, sizeof row);
+	g->readable_from = g->state.epoch;
+	put_u32(row, g->readable_from);
+	crypt_row_put(m, CRYPT_ROOM_LISTS, g->group, 1, row, sizeof row);
 }
 
-static enum step take_change(struct crypt *x, struct room *r, const void *bytes, size_t n)
+static enum change_result apply_change(struct crypt *m, struct room *g, const void *bytes, size_t n)
 {
-	bool member = groupstate_standing(&r->state, x->cfg.account) != GROUP_NOBODY;
-	bool was_unapproved = groupstate_unapproved(&r->state, x->cfg.account);
+	bool member = groupstate_standing(&g->state, m->cfg.account) != GROUP_NOBODY;
+	bool was_unapproved = groupstate_unapproved(&g->state, m->cfg.account);
 	struct groupchange c;
-	enum step step;
+	enum change_result result;
 
-	if (groupchange_decode(&c, bytes, n, NULL) || c.group != r->group)
-		return STEP_BAD;
-	if (c.epoch <= r->state.epoch)
-		return STEP_DONE;
-	step = signature(x, r, &c);
-	if (step != STEP_DONE)
-		return step;
-	if (room_is_misled(r, &c) || group_rules(&r->state, &c) != GROUP_ACCEPTED)
-		return STEP_BAD;
-	r->looked = 0;
-	/* The answer may be lost, and our own change comes as everybody's. */
-	if (r->wish && memcmp(r->wish->change.hash, c.hash, sizeof c.hash) == 0)
-		r->wish->made = true;
+	if (groupchange_decode(&c, bytes, n, NULL) || c.group != g->group)
+		return CHANGE_INVALID;
+	if (c.epoch <= g->state.epoch)
+		return CHANGE_OK;
+	result = verify_signature(m, g, &c);
+	if (result != CHANGE_OK)
+		return result;
+	if (room_is_misled(g, &c) || group_rules(&g->state, &c) != GROUP_ACCEPTED)
+		return CHANGE_INVALID;
+	g->looked = 0;
+	/* If the response was lost, this device first sees its own change here. */
+	if (g->wish && memcmp(g->wish->change.hash, c.hash, sizeof c.hash) == 0)
+		g->wish->made = true;
 	if (was_unapproved)
-		mark_readable_from_now(x, r);
+		mark_readable_from_now(m, g);
 	if (c.action == GROUPCHANGE_DEVICE || c.action == GROUPCHANGE_REREGISTERED)
-		other_devices(x, r, &c);
-	if (ends_reading(&c) && r->own.key.id) {
-		senderkey_retire(&r->own.key);
-		room_keep_own(x, r);
+		record_list_epoch(m, g, &c);
+	if (revokes_access(&c) && g->own.key.id) {
+		senderkey_retire(&g->own.key);
+		room_keep_own(m, g);
 	}
 	if (c.action == GROUPCHANGE_LINK && c.data_len)
-		room_link_made(x, r, &c);
-	if (!r->unvouched)
-		room_keep(x, r);
-	if (member || groupstate_standing(&r->state, x->cfg.account) != GROUP_NOBODY)
-		tell_change(x, &c);
-	return STEP_DONE;
+		room_link_made(m, g, &c);
+	if (!g->unvouched)
+		room_keep(m, g);
+	if (member || groupstate_standing(&g->state, m->cfg.account) != GROUP_NOBODY)
+		emit_change(m, &c);
+	return CHANGE_OK;
 }
 
-/* What waits for the group may go on. */
-static void go_on(struct crypt *x, struct room *r)
+/* Resumes the outgoing and incoming messages that were waiting for the group. */
+static void resume_messages(struct crypt *m, struct room *g)
 {
-	r->tries = 0;
-	r->want_open = true;
-	if (x->client)
-		client_keys_ready(x->client, r->group);
+	g->tries = 0;
+	g->want_open = true;
+	if (m->client)
+		client_keys_ready(m->client, g->group);
 }
 
-void room_wish_ends(struct crypt *x, struct room *r, const char *problem)
+void room_wish_ends(struct crypt *m, struct room *g, const char *problem)
 {
-	wish_free(r);
-	crypt_tell(x, problem ? CRYPT_EV_GROUP_REFUSED : CRYPT_EV_GROUP, r->group, problem);
-	go_on(x, r);
+	free_pending_change(g);
+	crypt_tell(m, problem ? CRYPT_EV_GROUP_REFUSED : CRYPT_EV_GROUP, g->group, problem);
+	resume_messages(m, g);
 }
 
-static void give_up(struct crypt *x, struct room *r)
+static void reject_history(struct crypt *m, struct room *g)
 {
-	r->want_changes = false;
-	r->broken = true;
-	if (r->unvouched) {
-		/* As if they had never been shown. */
-		memset(&r->state, 0, sizeof r->state);
-		load_state(x, r);
-		r->unvouched = false;
+	g->want_changes = false;
+	g->broken = true;
+	if (g->unvouched) {
+		/* Revert to the last verified state. */
+		memset(&g->state, 0, sizeof g->state);
+		load_state(m, g);
+		g->unvouched = false;
 	}
-	crypt_tell(x, CRYPT_EV_ALARM, r->group,
-		   "a change of the group that no member's "
-		   "device can have made");
-	if (r->wish)
-		room_wish_ends(x, r, "group-history");
+	crypt_tell(m, CRYPT_EV_ALARM, g->group,
+		   "the server returned a group change that failed verification");
+	if (g->wish)
+		room_wish_ends(m, g, "group-history");
 	else
-		go_on(x, r);
+		resume_messages(m, g);
 }
 
-/* ---- calls ---------------------------------------------------------------- */
+/* ---- requests ---------------------------------------------------------------------------- */
 
-enum call room_due(struct crypt *x, struct room *r)
+enum call room_due(struct crypt *m, struct room *g)
 {
-	const struct person *p = r->looked ? crypt_find(x, r->looked) : NULL;
+	const struct person *contact = g->looked ? crypt_find(m, g->looked) : NULL;
 
-	if (clock_us(x->cfg.clock) < r->retry_us || (p && (p->want_list || p->want_past)))
+	if (clock_us(m->cfg.clock) < g->retry_us ||
+	    (contact && (contact->want_list || contact->want_past)))
 		return CALL_NONE;
-	if (r->want_changes) {
-		snprintf(x->path, sizeof x->path, "/v1/groups/%016" PRIx64 "/changes?from=%u",
-			 r->group, r->state.epoch + 1);
+	if (g->want_changes) {
+		snprintf(m->path, sizeof m->path, "/v1/groups/%016" PRIx64 "/changes?from=%u",
+			 g->group, g->state.epoch + 1);
 		return CALL_CHANGES;
 	}
-	if (room_body_due(x, r))
+	if (room_body_due(m, g))
 		return CALL_BODY;
-	/* The server looks for this device's key on the account's list. */
-	if (!r->wish || x->unlisted || !(x->primary ? x->published > 0 : x->ready))
+	/* The server verifies the change against the device list, which must be published
+	 * first. */
+	if (!g->wish || m->unlisted || !(m->primary ? m->published > 0 : m->ready))
 		return CALL_NONE;
-	return room_wish_due(x, r);
+	return room_wish_due(m, g);
 }
 
-struct changes {
-	struct crypt *x;
-	struct room *r;
-	enum step step;
+struct change_batch {
+	struct crypt *messenger;
+	struct room *group;
+	enum change_result result;
 	unsigned n;
 };
 
 static void on_change(void *arg, const void *p, size_t n)
 {
-	struct changes *a = arg;
+	struct change_batch *batch = arg;
 
-	a->n++;
-	if (a->step == STEP_DONE)
-		a->step = take_change(a->x, a->r, p, n);
+	batch->n++;
+	if (batch->result == CHANGE_OK)
+		batch->result = apply_change(batch->messenger, batch->group, p, n);
 }
 
-static void answer_changes(struct crypt *x, struct room *r, unsigned status, const char *body,
-			   size_t n)
+static void on_changes_response(struct crypt *m, struct room *g, unsigned status, const char *body,
+				size_t n)
 {
-	struct changes a = { .x = x, .r = r, .step = STEP_DONE };
+	struct change_batch batch = { .messenger = m, .group = g, .result = CHANGE_OK };
 
 	if (status == 404) {
-		r->want_changes = false;
-		r->absent = true;
-		if (r->wish && r->wish->change.action != GROUPCHANGE_JOIN)
-			room_wish_ends(x, r, "not-member");
+		g->want_changes = false;
+		g->absent = true;
+		if (g->wish && g->wish->change.action != GROUPCHANGE_JOIN)
+			room_wish_ends(m, g, "not-member");
 		else
-			go_on(x, r);
+			resume_messages(m, g);
 		return;
 	}
-	if (directory_changes(body, n, on_change, &a))
-		a.step = STEP_BAD;
-	if (a.step == STEP_BAD || (a.step == STEP_DONE && a.n == 0 && r->unvouched)) {
-		give_up(x, r);
-	} else if (a.step == STEP_DONE && a.n == 0) {
-		/* Asked until there is nothing newer. */
-		r->want_changes = false;
-		go_on(x, r);
+	if (directory_changes(body, n, on_change, &batch))
+		batch.result = CHANGE_INVALID;
+	if (batch.result == CHANGE_INVALID ||
+	    (batch.result == CHANGE_OK && batch.n == 0 && g->unvouched)) {
+		reject_history(m, g);
+	} else if (batch.result == CHANGE_OK && batch.n == 0) {
+		/* An empty page means that the state is current. */
+		g->want_changes = false;
+		resume_messages(m, g);
 	}
 }
 
-void room_wish_made(struct crypt *x, struct room *r)
+void room_wish_made(struct crypt *m, struct room *g)
 {
-	struct changes a = { .x = x, .r = r, .step = STEP_DONE };
+	struct change_batch batch = { .messenger = m, .group = g, .result = CHANGE_OK };
 
-	/* As we have just signed it. */
-	directory_change(x->body.data, x->body.len, on_change, &a);
-	if (a.step == STEP_BAD)
-		give_up(x, r);
-	else if (a.step == STEP_DONE)
-		room_wish_ends(x, r, NULL);
+	/* The request body still holds the signed change. */
+	directory_change(m->body.data, m->body.len, on_change, &batch);
+	if (batch.result == CHANGE_INVALID)
+		reject_history(m, g);
+	else if (batch.result == CHANGE_OK)
+		room_wish_ends(m, g, NULL);
 	else
-		room_want_changes(r);
+		room_want_changes(g);
 }
 
-void room_answer(struct crypt *x, enum call call, struct room *r, unsigned status, const char *body,
+void room_answer(struct crypt *m, enum call call, struct room *g, unsigned status, const char *body,
 		 size_t n)
 {
-	r->retry_us = 0;
+	g->retry_us = 0;
 	if (call == CALL_BODY) {
-		room_body_answer(x, r, status, body, n);
+		room_body_answer(m, g, status, body, n);
 	} else if (call == CALL_CHANGES) {
-		answer_changes(x, r, status, body, n);
+		on_changes_response(m, g, status, body, n);
 	} else {
-		room_wish_answer(x, r, status, body, n);
+		room_wish_answer(m, g, status, body, n);
 	}
 }
 
-/* ---- what the owner sees --------------------------------------------------- */
+/* ---- application interface --------------------------------------------------------------- */
 
-void crypt_group_changed(struct crypt *x, uint64_t group, const void *change, size_t n)
+void crypt_group_changed(struct crypt *m, uint64_t group, const void *change, size_t n)
 {
-	struct room *r = room_meet(x, group);
+	struct room *g = room_meet(m, group);
 
-	/* Who was removed hears it here, and can ask no more. */
-	if (!n || take_change(x, r, change, n) != STEP_DONE || r->state.epoch == 0)
-		room_want_changes(r);
+	/* Use the change in the notice if possible, because a removed member cannot fetch it. */
+	if (!n || apply_change(m, g, change, n) != CHANGE_OK || g->state.epoch == 0)
+		room_want_changes(g);
 	else
-		r->want_open = true;
+		g->want_open = true;
 }
 
-const struct groupstate *crypt_group(const struct crypt *x, uint64_t group)
+const struct groupstate *crypt_group(const struct crypt *m, uint64_t group)
 {
-	const struct room *r = room_find(x, group);
+	const struct room *g = room_find(m, group);
 
-	return r && r->state.epoch ? &r->state : NULL;
+	return g && g->state.epoch ? &g->state : NULL;
 }

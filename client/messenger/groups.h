@@ -1,10 +1,10 @@
-/* Groups as a device follows them: members by the signed changes alone, its own sender key
- * for each group, and who has it (docs/internals/encryption.md, Groups).  Inside of client/messenger/messenger.h.
+/* The messenger's private state for each group: the membership derived from signed changes, and
+ * this device's sender key. See docs/internals/encryption.md.
  *
- *	groups.c       a group's state, its changes, calls to its shard
- *	group_change.c        changes that the user wants, and invitations
- *	sender_keys.c    keys handed out and taken, messages closed and opened
- *	group_pointers.c    messages whose bodies did not fit the mailbox */
+ *   groups.c          fetches and verifies group changes
+ *   group_change.c    submits changes and manages invites
+ *   sender_keys.c     distributes sender keys, encrypts and decrypts
+ *   group_pointers.c  fetches bodies that were not stored in the inbox */
 #ifndef QUIPU_CLIENT_MESSENGER_GROUPS_H
 #define QUIPU_CLIENT_MESSENGER_GROUPS_H
 
@@ -13,104 +13,113 @@
 #include "client/e2ee/key_distribution.h"
 #include "client/e2ee/invitation.h"
 
-/* Records whose bodies are to be fetched. */
+/* A queue of inbox records whose bodies must be fetched. */
 struct pointers {
-	size_t n, cap, next; /* next: the one that is fetched */
+	size_t n, cap, next; /* `next` is the index of the record being fetched */
 	struct {
 		uint64_t n, offset;
 	} *of;
 };
 
-/* A change of ours, to be made. */
+/* A change requested by the user that is not yet complete. */
 struct wish {
-	struct groupchange change; /* epoch and previous hash come when it is signed */
-	uint32_t keep;		   /* rules: these bits stay as they are */
-	struct invitation link;	   /* link: its seed */
-	bool first;		   /* link: if there is none */
-	/* join: the group's last change, as the shard says */
+	struct groupchange change; /* the epoch and previous hash are set when signing */
+	uint32_t keep;		   /* for a rules change: bits to preserve */
+	struct invitation link;	   /* for a new invite: its seed */
+	bool first;		   /* for a new invite: do not replace an existing one */
+	/* For a join: the epoch and hash of the latest change, as reported by the server. */
 	uint32_t last;
 	uint8_t hash[SHA256_LEN];
 	bool made;
-	bool misled; /* join: its link was made by another change than that says */
+	bool misled; /* for a join: the invitation has the wrong change hash */
 };
 
 struct room {
 	uint64_t group;
-	struct groupstate state; /* epoch 0: no change was verified yet */
-	struct handout own;	 /* our key, and who has it; key.id 0: none yet */
-	/* Account -> epoch of its list, as the group was told: what comes behind that is
-	 * signed by a device of that list, or a later one. */
+	struct groupstate state; /* its epoch is 0 until a change is verified */
+	struct handout own;	 /* key.id is 0 until the first key is generated */
+	/* Maps an account to the latest device list epoch recorded in the group. Later changes
+	 * by that account must be signed by a device on that list or a newer one. */
 	struct map lists;
-	/* That we made or came by.  Of somebody else's, without the seed, which change made it.
-	 * group 0: none. */
+	/* The invite that this device created or joined with. For another member's invite only
+	 * the change hash is known. invite.group is 0 if there is none. */
 	struct invitation link;
 	/* Messages of earlier group epochs were not encrypted for this account. */
 	uint32_t readable_from;
-	/* of this run */
-	struct wish *wish; /* NULL: none */
+	/* The remaining fields are not persisted. */
+	struct wish *wish; /* may be NULL */
 	bool want_changes, want_hand, want_open;
-	bool absent;	 /* to us there is no such group */
-	bool broken;	 /* the server showed a change that cannot be */
-	uint64_t looked; /* whose list was fetched for the next change */
-	bool unvouched;	 /* the state has changes that nobody's key is known for */
+	bool absent;	 /* the server returned 404 for the group */
+	bool broken;	 /* the server returned an invalid change */
+	uint64_t looked; /* account whose device list the next change requires */
+	bool unvouched;	 /* the latest changes have no verifiable signature */
 	struct pointers pointers;
 	unsigned tries;
 	uint64_t retry_us;
-	uint64_t ask_us; /* when keys that did not come are asked for; 0: none */
+	uint64_t ask_us; /* when to request missing sender keys, or 0 */
 	unsigned asks;
 	bool asking;
 };
 
 /* groups.c */
-struct room *room_find(const struct crypt *x, uint64_t group);
-struct room *room_meet(struct crypt *x, uint64_t group); /* found or new */
-int room_load(struct crypt *x, uint64_t group);
-void room_keep(struct crypt *x, const struct room *r);
-void room_free(struct room *r);
-void room_want_changes(struct room *r);
-/* The call to a group's shard that is due; x->path and x->body are filled. */
-enum call room_due(struct crypt *x, struct room *r);
-void room_answer(struct crypt *x, enum call call, struct room *r, unsigned status, const char *body,
+struct room *room_find(const struct crypt *m, uint64_t group);
+struct room *room_meet(struct crypt *m, uint64_t group);
+int room_load(struct crypt *m, uint64_t group);
+void room_keep(struct crypt *m, const struct room *g);
+void room_free(struct room *g);
+void room_want_changes(struct room *g);
+
+/* Returns the request that is due for this group, after filling in m->path and m->body. */
+enum call room_due(struct crypt *m, struct room *g);
+void room_answer(struct crypt *m, enum call call, struct room *g, unsigned status, const char *body,
 		 size_t n);
 
-/* The shard took the change that x->body has. */
-void room_wish_made(struct crypt *x, struct room *r);
-/* `problem`: why it was not made; NULL: it was. */
-void room_wish_ends(struct crypt *x, struct room *r, const char *problem);
+/* Applies the change in m->body after the server has accepted it. */
+void room_wish_made(struct crypt *m, struct room *g);
+
+/* Completes the pending change and notifies the application. `problem` is NULL on success. */
+void room_wish_ends(struct crypt *m, struct room *g, const char *problem);
 
 /* group_change.c */
-void room_load_link(const struct crypt *x, struct room *r);
-/* Is this the link that we were invited by, and not made by the change that the invitation
- * names? */
-bool room_is_misled(const struct room *r, const struct groupchange *c);
-/* A link that was made: whoever shows us an invitation by it later has to name this change. */
-void room_link_made(struct crypt *x, struct room *r, const struct groupchange *c);
-enum call room_wish_due(struct crypt *x, struct room *r);
-void room_wish_answer(struct crypt *x, struct room *r, unsigned status, const char *body, size_t n);
+void room_load_link(const struct crypt *m, struct room *g);
+
+/* Returns true if `c` creates this device's invite key but does not have the hash given in the
+ * invitation, which means that the server substituted the group. */
+bool room_is_misled(const struct room *g, const struct groupchange *c);
+
+/* Records the hash of a change that created an invite, to validate later invitations. */
+void room_link_made(struct crypt *m, struct room *g, const struct groupchange *c);
+enum call room_wish_due(struct crypt *m, struct room *g);
+void room_wish_answer(struct crypt *m, struct room *g, unsigned status, const char *body, size_t n);
 
 /* group_pointers.c */
 void pointers_release(struct pointers *p);
-void pointers_add(struct pointers *p, const struct client_letter *l);
-/* Is one before this letter still to be fetched? */
-bool pointers_hold(const struct pointers *p, const struct client_letter *l);
-bool room_body_due(struct crypt *x, const struct room *r);
-void room_body_answer(struct crypt *x, struct room *r, unsigned status, const char *json, size_t n);
+void pointers_add(struct pointers *p, const struct client_letter *envelope);
+
+/* Returns true if the envelope must wait for the body of an earlier record. */
+bool pointers_hold(const struct pointers *p, const struct client_letter *envelope);
+bool room_body_due(struct crypt *m, const struct room *g);
+void room_body_answer(struct crypt *m, struct room *g, unsigned status, const char *json, size_t n);
 
 /* sender_keys.c */
-void room_keep_own(struct crypt *x, struct room *r);
-void room_load_own(struct crypt *x, struct room *r);
-enum client_packed room_pack(struct crypt *x, const struct client_entry *e,
+void room_keep_own(struct crypt *m, struct room *g);
+void room_load_own(struct crypt *m, struct room *g);
+enum client_packed room_pack(struct crypt *m, const struct client_entry *e,
 			     struct client_parcel *out, const char **problem);
-enum client_opened room_open(struct crypt *x, const struct client_letter *l, struct buf *content,
-			     struct buf *sealed);
-/* A member's device gave us its key. */
-void room_take_key(struct crypt *x, uint64_t account, uint32_t device, const struct span *data);
-/* A member has not got our keys, of this group or another. */
-void room_hand_again(struct crypt *x, struct room *r, const struct person *p);
+enum client_opened room_open(struct crypt *m, const struct client_letter *envelope,
+			     struct buf *content, struct buf *stored);
+
+/* Stores a sender key received from a member's device. */
+void room_take_key(struct crypt *m, uint64_t account, uint32_t device, const struct span *data);
+
+/* Resends the current and recent sender keys to a member that requested them. */
+void room_hand_again(struct crypt *m, struct room *g, const struct person *contact);
 /* The account has a new holder, who must not obtain the sender keys that the previous holder
  * received. Rotates the current key if the account has it. */
-void room_revoke_keys(struct crypt *x, struct room *r, uint64_t account);
-/* Outside of the engine's calls. */
-bool room_turn(struct crypt *x, struct room *r);
+void room_revoke_keys(struct crypt *m, struct room *g, uint64_t account);
+
+/* Retries deferred messages and distributes keys. Returns true if it made progress. Must not be
+ * called from an engine callback. */
+bool room_turn(struct crypt *m, struct room *g);
 
 #endif

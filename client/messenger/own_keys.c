@@ -1,4 +1,4 @@
-/* This device's keys, and the account's device list, which a primary device signs. */
+/* Manages this device's keys and the account's device list, which the primary device signs. */
 #include "client/messenger/messenger_impl.h"
 #include "base/alloc.h"
 
@@ -6,25 +6,25 @@
 
 #define DAY_MS 86400000ull
 
-void crypt_keep_keyring(struct crypt *x)
+void crypt_keep_keyring(struct crypt *m)
 {
 	struct buf b = BUF_INIT;
 
-	keyring_encode(&x->keyring, &b);
-	crypt_row_put(x, CRYPT_KEYRING, 0, 0, b.data, b.len);
+	keyring_encode(&m->keyring, &b);
+	crypt_row_put(m, CRYPT_KEYRING, 0, 0, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
-static void suites(struct devlist_device *d)
+static void set_default_suites(struct devlist_device *d)
 {
 	d->suites[0] = SUITE_HYBRID;
 	d->suites[1] = SUITE_CLASSIC;
 }
 
-void crypt_make_list(struct crypt *x, const struct devlist *before)
+void crypt_make_list(struct crypt *m, const struct devlist *before)
 {
-	struct person *p = crypt_meet(x, x->cfg.account);
-	struct devlist *l = &p->list;
+	struct person *contact = crypt_meet(m, m->cfg.account);
+	struct devlist *l = &contact->list;
 	struct devlist_device *d = &l->devices[0];
 	uint8_t previous[SHA256_LEN] = { 0 };
 	uint32_t epoch = before ? before->epoch + 1 : 1;
@@ -32,246 +32,254 @@ void crypt_make_list(struct crypt *x, const struct devlist *before)
 	if (before)
 		memcpy(previous, before->hash, sizeof previous);
 	memset(l, 0, sizeof *l);
-	l->account = x->cfg.account;
+	l->account = m->cfg.account;
 	l->epoch = epoch;
 	memcpy(l->previous, previous, sizeof l->previous);
-	l->day = (uint32_t)(crypt_now_ms(x) / DAY_MS);
-	memcpy(l->aik, x->aik.public, sizeof l->aik);
+	l->day = (uint32_t)(crypt_now_ms(m) / DAY_MS);
+	memcpy(l->aik, m->aik.public, sizeof l->aik);
 	l->n = 1;
-	d->device = x->cfg.device;
+	d->device = m->cfg.device;
 	d->flags = DEVLIST_PRIMARY;
-	memcpy(d->identity, x->self.ik.public, sizeof d->identity);
-	memcpy(d->auth, x->self.auth.public, sizeof d->auth);
-	suites(d);
-	devlist_prove(d->proof, l->account, l->aik, d->auth, &x->self.ik);
-	devlist_sign(l, &x->aik);
-	p->has_list = true;
-	crypt_keep_person(x, p);
+	memcpy(d->identity, m->self.ik.public, sizeof d->identity);
+	memcpy(d->auth, m->self.auth.public, sizeof d->auth);
+	set_default_suites(d);
+	devlist_prove(d->proof, l->account, l->aik, d->auth, &m->self.ik);
+	devlist_sign(l, &m->aik);
+	contact->has_list = true;
+	crypt_keep_person(m, contact);
 }
 
-void crypt_give_up_list(struct crypt *x)
+void crypt_give_up_list(struct crypt *m)
 {
-	struct person *me = crypt_meet(x, x->cfg.account);
+	struct person *own_account = crypt_meet(m, m->cfg.account);
 
-	crypt_row_put(x, CRYPT_ACCOUNT, 0, 0, NULL, 0);
-	crypt_row_put(x, CRYPT_PERSON, x->cfg.account, 0, NULL, 0);
-	sign_key_wipe(&x->aik);
-	x->primary = me->has_list = false;
-	crypt_look_up(x, x->cfg.account);
+	crypt_row_put(m, CRYPT_ACCOUNT, 0, 0, NULL, 0);
+	crypt_row_put(m, CRYPT_PERSON, m->cfg.account, 0, NULL, 0);
+	sign_key_wipe(&m->aik);
+	m->primary = own_account->has_list = false;
+	crypt_look_up(m, m->cfg.account);
 }
 
-static void keep_identity(struct crypt *x)
+static void store_identity(struct crypt *m)
 {
 	struct buf b = BUF_INIT;
 
-	x->self.account = x->cfg.account;
-	x->self.device = x->cfg.device;
-	identity_encode(&x->self, &b);
-	crypt_row_put(x, CRYPT_IDENTITY, 0, 0, b.data, b.len);
+	m->self.account = m->cfg.account;
+	m->self.device = m->cfg.device;
+	identity_encode(&m->self, &b);
+	crypt_row_put(m, CRYPT_IDENTITY, 0, 0, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
-/* The first device of an account, as far as it knows. */
-static void make_account(struct crypt *x)
+/* Generates the account identity key, assuming that this is the account's first device. */
+static void create_account(struct crypt *m)
 {
-	sign_key_make(&x->aik, x->cfg.rand);
-	x->primary = true;
-	crypt_row_put(x, CRYPT_ACCOUNT, 0, 0, x->aik.secret, SIGN_SEED_LEN);
-	crypt_make_list(x, NULL);
+	sign_key_make(&m->aik, m->cfg.rand);
+	m->primary = true;
+	crypt_row_put(m, CRYPT_ACCOUNT, 0, 0, m->aik.secret, SIGN_SEED_LEN);
+	crypt_make_list(m, NULL);
 }
 
-/* On a list by somebody else: what it signs is followed from here on. */
-static int join_account(struct crypt *x, const struct crypt_grant *g, struct err *e)
+/* Stores the state key and pins the device list that the primary device granted. */
+static int join_account(struct crypt *m, const struct crypt_grant *g, struct err *e)
 {
-	struct person *me = crypt_meet(x, x->cfg.account);
+	struct person *own_account = crypt_meet(m, m->cfg.account);
 	int rv;
 
-	crypt_row_put(x, CRYPT_STATE_KEY, 0, 0, g->state_key, 32);
-	rv = crypt_take_list(x, me, g->list, g->list_len);
-	return rv ? err_set(e, ERR_SIGNATURE, "a device list without this device") : 0;
+	crypt_row_put(m, CRYPT_STATE_KEY, 0, 0, g->state_key, 32);
+	rv = crypt_take_list(m, own_account, g->list, g->list_len);
+	return rv ? err_set(e, ERR_SIGNATURE,
+			    "cannot link device: the granted device list "
+			    "is invalid or lacks this device") :
+		    0;
 }
 
 int crypt_adopt(const struct crypt_config *cfg, const struct identity *id,
 		const struct crypt_grant *g, struct err *e)
 {
-	struct crypt *x = xcalloc(1, sizeof *x);
+	struct crypt *m = xcalloc(1, sizeof *m);
 	int rv = 0;
 
 	prim_init();
-	x->cfg = *cfg;
-	keyrows_init(&x->rows);
-	map_init(&x->people);
-	keyring_init(&x->keyring);
-	x->self = *id;
-	keep_identity(x);
+	m->cfg = *cfg;
+	keyrows_init(&m->rows);
+	map_init(&m->people);
+	keyring_init(&m->keyring);
+	m->self = *id;
+	store_identity(m);
 	if (g)
-		rv = join_account(x, g, e);
+		rv = join_account(m, g, e);
 	else
-		make_account(x);
+		create_account(m);
 	if (!rv)
 		rv = cfg->store->ops->sync(cfg->store, e);
-	crypt_free(x);
+	crypt_free(m);
 	return rv;
 }
 
-void crypt_sign_refresh(const struct crypt *x, const uint8_t present[32], const uint8_t next[32],
+void crypt_sign_refresh(const struct crypt *m, const uint8_t current[32], const uint8_t next[32],
 			uint8_t signature[64])
 {
 	struct buf b = BUF_INIT;
 
-	sign_u64(&b, x->cfg.account);
-	sign_u32(&b, x->cfg.device);
-	buf_put(&b, present, 32);
+	sign_u64(&b, m->cfg.account);
+	sign_u32(&b, m->cfg.device);
+	buf_put(&b, current, 32);
 	buf_put(&b, next, 32);
-	sign_make(signature, SIGN_REFRESH, b.data, b.len, &x->self.auth);
+	sign_make(signature, SIGN_REFRESH, b.data, b.len, &m->self.auth);
 	prim_wipe_buf(&b);
 }
 
-const struct identity *crypt_identity(const struct crypt *x)
+const struct identity *crypt_identity(const struct crypt *m)
 {
-	return &x->self;
+	return &m->self;
 }
 
-int crypt_load_own(struct crypt *x, struct err *e)
+int crypt_load_own(struct crypt *m, struct err *e)
 {
 	struct buf b = BUF_INIT;
-	int rv = crypt_row_get(x, CRYPT_IDENTITY, 0, 0, &b);
+	int rv = crypt_row_get(m, CRYPT_IDENTITY, 0, 0, &b);
 
 	if (rv == ERR_NOT_FOUND) {
-		identity_make(&x->self, SUITES_ALL, x->cfg.rand);
-		keep_identity(x);
-		make_account(x);
+		identity_make(&m->self, SUITES_ALL, m->cfg.rand);
+		store_identity(m);
+		create_account(m);
 		return 0;
 	}
 	if (!rv)
-		rv = identity_decode(&x->self, b.data, b.len, e);
+		rv = identity_decode(&m->self, b.data, b.len, e);
 	else
-		err_set(e, rv, "the key store is sealed with another key than this one");
+		err_set(e, rv, "cannot decrypt the key store: the key file does not match it");
 	prim_wipe_buf(&b);
-	if (!rv && crypt_row_get(x, CRYPT_ACCOUNT, 0, 0, &b) == 0 && b.len == SIGN_SEED_LEN) {
-		sign_key_from_seed(&x->aik, b.data);
-		x->primary = true;
+	if (!rv && crypt_row_get(m, CRYPT_ACCOUNT, 0, 0, &b) == 0 && b.len == SIGN_SEED_LEN) {
+		sign_key_from_seed(&m->aik, b.data);
+		m->primary = true;
 	}
 	prim_wipe_buf(&b);
-	if (!rv && crypt_row_get(x, CRYPT_KEYRING, 0, 0, &b) == 0)
-		rv = keyring_decode(&x->keyring, b.data, b.len, e);
+	if (!rv && crypt_row_get(m, CRYPT_KEYRING, 0, 0, &b) == 0)
+		rv = keyring_decode(&m->keyring, b.data, b.len, e);
 	prim_wipe_buf(&b);
-	if (!rv && crypt_row_get(x, CRYPT_PUBLISHED, 0, 0, &b) == 0 && b.len == 4)
-		x->published = get_u32(b.data);
+	if (!rv && crypt_row_get(m, CRYPT_PUBLISHED, 0, 0, &b) == 0 && b.len == 4)
+		m->published = get_u32(b.data);
 	buf_release(&b);
 	return rv;
 }
 
-/* ---- one device more, or less ---------------------------------------------- */
+/* ---- adding and removing devices --------------------------------------------------------- */
 
-/* Sign what `l` has become, as the one that follows ours. */
-static int next_list(struct crypt *x, struct person *me, struct devlist *l, struct err *e)
+/* Signs and stores `l` as the successor of the current device list. */
+static int sign_next_list(struct crypt *m, struct person *own_account, struct devlist *l,
+			  struct err *e)
 {
 	l->epoch++;
 	l->succeeds = false;
-	memcpy(l->previous, me->list.hash, sizeof l->previous);
-	l->day = (uint32_t)(crypt_now_ms(x) / DAY_MS);
-	devlist_sign(l, &x->aik);
+	memcpy(l->previous, own_account->list.hash, sizeof l->previous);
+	l->day = (uint32_t)(crypt_now_ms(m) / DAY_MS);
+	devlist_sign(l, &m->aik);
 	if (devlist_verify(l, e))
 		return ERR_SIGNATURE;
-	me->list = *l;
-	me->renew = me->gone = 0;
-	crypt_past_forget(me);
-	crypt_keep_person(x, me);
-	return x->cfg.store->ops->sync(x->cfg.store, e);
+	own_account->list = *l;
+	own_account->renew = own_account->gone = 0;
+	crypt_past_forget(own_account);
+	crypt_keep_person(m, own_account);
+	return m->cfg.store->ops->sync(m->cfg.store, e);
 }
 
-/* Never the one that signs. */
-static void leave_out(const struct crypt *x, struct devlist *l, unsigned which)
+/* Removes the devices in the bit mask, except this device. */
+static void remove_devices(const struct crypt *m, struct devlist *l, unsigned mask)
 {
 	unsigned i, n = 0;
 
 	for (i = 0; i < l->n; i++)
-		if (!(which >> i & 1) || l->devices[i].device == x->cfg.device)
+		if (!(mask >> i & 1) || l->devices[i].device == m->cfg.device)
 			l->devices[n++] = l->devices[i];
 	memset(&l->devices[n], 0, (l->n - n) * sizeof *l->devices);
 	l->n = n;
 }
 
-void crypt_drop_removed(struct crypt *x)
+void crypt_drop_removed(struct crypt *m)
 {
-	struct person *me = crypt_meet(x, x->cfg.account);
-	struct devlist l = me->list;
+	struct person *own_account = crypt_meet(m, m->cfg.account);
+	struct devlist l = own_account->list;
 
-	leave_out(x, &l, me->gone);
-	if (l.n == me->list.n)
-		me->gone = 0;
-	else if (next_list(x, me, &l, NULL) == 0)
-		crypt_tell(x, CRYPT_EV_DEVICES, me->account, NULL);
+	remove_devices(m, &l, own_account->gone);
+	if (l.n == own_account->list.n)
+		own_account->gone = 0;
+	else if (sign_next_list(m, own_account, &l, NULL) == 0)
+		crypt_tell(m, CRYPT_EV_DEVICES, own_account->account, NULL);
 }
 
-void crypt_devices_are(struct crypt *x, const uint32_t *devices, unsigned n)
+void crypt_devices_are(struct crypt *m, const uint32_t *devices, unsigned n)
 {
-	struct person *me = crypt_meet(x, x->cfg.account);
-	unsigned i, there = 0;
+	struct person *own_account = crypt_meet(m, m->cfg.account);
+	unsigned i, registered = 0;
 
 	for (i = 0; i < n; i++)
-		there |= crypt_bit(me, devices[i]);
-	me->gone = me->has_list ? ((1u << me->list.n) - 1) & ~there : 0;
+		registered |= crypt_bit(own_account, devices[i]);
+	own_account->gone = own_account->has_list ?
+				    ((1u << own_account->list.n) - 1) & ~registered :
+				    0;
 }
 
-int crypt_list_device(struct crypt *x, uint32_t device, const uint8_t ik[32],
+int crypt_list_device(struct crypt *m, uint32_t device, const uint8_t ik[32],
 		      const uint8_t auth[32], const uint8_t proof[64], struct err *e)
 {
-	struct person *me = crypt_meet(x, x->cfg.account);
-	struct devlist l = me->list;
+	struct person *own_account = crypt_meet(m, m->cfg.account);
+	struct devlist l = own_account->list;
 	struct devlist_device *d;
 
-	if (!x->primary || !me->has_list)
-		return err_set(e, ERR_PERM, "this device does not make the account's lists");
+	if (!m->primary || !own_account->has_list)
+		return err_set(e, ERR_PERM,
+			       "cannot add device: only the primary device can change the device "
+			       "list");
 	if (devlist_device(&l, device))
 		return 0;
-	leave_out(x, &l, me->gone);
+	remove_devices(m, &l, own_account->gone);
 	if (l.n == DEVLIST_DEVICES_MAX)
-		return err_set(e, ERR_FULL, "an account has at most %u devices",
+		return err_set(e, ERR_FULL, "cannot add device: an account has at most %u devices",
 			       DEVLIST_DEVICES_MAX);
 	d = &l.devices[l.n];
 	memset(d, 0, sizeof *d);
-	d->device = device; /* numbers only rise: it is the last one */
+	d->device = device; /* device IDs increase, so the list stays sorted */
 	memcpy(d->identity, ik, sizeof d->identity);
 	memcpy(d->auth, auth, sizeof d->auth);
 	memcpy(d->proof, proof, sizeof d->proof);
-	suites(d);
+	set_default_suites(d);
 	l.n++;
-	return next_list(x, me, &l, e);
+	return sign_next_list(m, own_account, &l, e);
 }
 
-int crypt_unlist_device(struct crypt *x, uint32_t device, struct err *e)
+int crypt_unlist_device(struct crypt *m, uint32_t device, struct err *e)
 {
-	struct person *me = crypt_meet(x, x->cfg.account);
-	struct devlist l = me->list;
+	struct person *own_account = crypt_meet(m, m->cfg.account);
+	struct devlist l = own_account->list;
 
-	if (!x->primary || !me->has_list || device == x->cfg.device)
+	if (!m->primary || !own_account->has_list || device == m->cfg.device)
 		return err_set(e, ERR_PERM,
-			       "this device cannot take that one off the account's "
-			       "list");
+			       "cannot remove device: only the primary device can remove "
+			       "devices, and it cannot remove itself");
 	if (!devlist_device(&l, device))
 		return 0;
-	leave_out(x, &l, me->gone | crypt_bit(me, device));
-	return next_list(x, me, &l, e);
+	remove_devices(m, &l, own_account->gone | crypt_bit(own_account, device));
+	return sign_next_list(m, own_account, &l, e);
 }
 
-void crypt_own_list(const struct crypt *x, struct buf *out)
+void crypt_own_list(const struct crypt *m, struct buf *out)
 {
-	const struct person *me = crypt_find(x, x->cfg.account);
+	const struct person *own_account = crypt_find(m, m->cfg.account);
 
-	if (me && me->has_list)
-		devlist_encode(out, &me->list);
+	if (own_account && own_account->has_list)
+		devlist_encode(out, &own_account->list);
 }
 
-void crypt_state_key(struct crypt *x, uint8_t key[32])
+void crypt_state_key(struct crypt *m, uint8_t key[32])
 {
 	struct buf b = BUF_INIT;
 
-	if (crypt_row_get(x, CRYPT_STATE_KEY, 0, 0, &b) || b.len != 32) {
-		rand_fill(x->cfg.rand, key, 32);
-		crypt_row_put(x, CRYPT_STATE_KEY, 0, 0, key, 32);
-		x->cfg.store->ops->sync(x->cfg.store, NULL);
+	if (crypt_row_get(m, CRYPT_STATE_KEY, 0, 0, &b) || b.len != 32) {
+		rand_fill(m->cfg.rand, key, 32);
+		crypt_row_put(m, CRYPT_STATE_KEY, 0, 0, key, 32);
+		m->cfg.store->ops->sync(m->cfg.store, NULL);
 	} else {
 		memcpy(key, b.data, 32);
 	}

@@ -1,89 +1,89 @@
-/* Messages that wait for their files, as rows of the key store (client/transfer/upload.h). */
+/* Persists messages whose attachments are still being uploaded (client/transfer/upload.h). */
 #include "client/messenger/messenger_impl.h"
 #include "client/transfer/upload.h"
 #include "base/alloc.h"
 
 #include <stdlib.h>
 
-#define LOG_HEAD 64 /* crypt_log_tell() adds as much */
+#define TREE_HEAD_RESERVE 64 /* bytes reserved for the gossiped tree head */
 
-struct each {
-	const struct crypt *x;
+struct upload_visitor {
+	const struct crypt *messenger;
 	void (*each)(void *arg, uint64_t id, struct buf *bytes);
 	void *arg;
 };
 
 static void on_row(void *arg, const struct client_row *r)
 {
-	struct each *e = arg;
+	struct upload_visitor *e = arg;
 	struct buf b = BUF_INIT;
 
 	if (r->table != CRYPT_SHIPMENT)
 		return;
-	if (crypt_row_get(e->x, CRYPT_SHIPMENT, r->id, 0, &b) == 0)
+	if (crypt_row_get(e->messenger, CRYPT_SHIPMENT, r->id, 0, &b) == 0)
 		e->each(e->arg, r->id, &b);
 	prim_wipe_buf(&b);
 }
 
-void crypt_ship_each(const struct crypt *x, void (*each)(void *arg, uint64_t id, struct buf *bytes),
+void crypt_ship_each(const struct crypt *m, void (*each)(void *arg, uint64_t id, struct buf *bytes),
 		     void *arg)
 {
-	struct each e = { x, each, arg };
+	struct upload_visitor e = { m, each, arg };
 
-	keyrows_each(&x->rows, on_row, &e);
+	keyrows_each(&m->rows, on_row, &e);
 }
 
-/* Better now than when all of it is uploaded. */
-static int check(const struct shipment *s, struct err *e)
+/* Validates the message before its attachments are uploaded, so that it fails early. */
+static int validate_message(const struct shipment *upload, struct err *e)
 {
 	struct content *c = xmalloc(sizeof *c);
 	struct buf b = BUF_INIT;
 	int rv;
 
-	shipment_content(c, s);
+	shipment_content(c, upload);
 	rv = content_encode(c, &b, e);
-	if (!rv && b.len > CLIENT_BODY_MAX - 256 - LOG_HEAD)
+	if (!rv && b.len > CLIENT_BODY_MAX - 256 - TREE_HEAD_RESERVE)
 		rv = err_set(e, ERR_TOO_LARGE,
-			     "text and previews together are too long for "
-			     "one message");
+			     "cannot send: the text and the attachment previews are too "
+			     "long for one message");
 	prim_wipe_buf(&b);
 	free(c);
 	return rv;
 }
 
-int crypt_ship_keep(struct crypt *x, const struct shipment *s, struct err *e)
+int crypt_ship_keep(struct crypt *m, const struct shipment *upload, struct err *e)
 {
 	struct buf b = BUF_INIT;
-	int rv = check(s, e);
+	int rv = validate_message(upload, e);
 
 	if (rv)
 		return rv;
-	shipment_put(&b, s);
-	crypt_row_put(x, CRYPT_SHIPMENT, s->id, 0, b.data, b.len);
+	shipment_put(&b, upload);
+	crypt_row_put(m, CRYPT_SHIPMENT, upload->id, 0, b.data, b.len);
 	prim_wipe_buf(&b);
-	return x->cfg.store->ops->sync(x->cfg.store, e);
+	return m->cfg.store->ops->sync(m->cfg.store, e);
 }
 
-int crypt_ship_drop(struct crypt *x, uint64_t id, struct err *e)
+int crypt_ship_drop(struct crypt *m, uint64_t id, struct err *e)
 {
-	crypt_row_put(x, CRYPT_SHIPMENT, id, 0, NULL, 0);
-	return x->cfg.store->ops->sync(x->cfg.store, e);
+	crypt_row_put(m, CRYPT_SHIPMENT, id, 0, NULL, 0);
+	return m->cfg.store->ops->sync(m->cfg.store, e);
 }
 
-int crypt_ship_send(struct crypt *x, const struct shipment *s, uint64_t *seq, struct err *e)
+int crypt_ship_send(struct crypt *m, const struct shipment *upload, uint64_t *seq, struct err *e)
 {
-	struct client_store *store = x->cfg.store;
+	struct client_store *store = m->cfg.store;
 	struct content *c = xmalloc(sizeof *c);
-	int rv, done;
+	int rv, commit_rv;
 
-	shipment_content(c, s);
+	shipment_content(c, upload);
 	store->ops->begin(store);
-	rv = crypt_send_part(x, s->to, c, 0, seq, e);
+	rv = crypt_send_part(m, upload->to, c, 0, seq, e);
 	if (!rv)
-		crypt_row_put(x, CRYPT_SHIPMENT, s->id, 0, NULL, 0);
-	done = store->ops->commit(store, rv ? NULL : e);
+		crypt_row_put(m, CRYPT_SHIPMENT, upload->id, 0, NULL, 0);
+	commit_rv = store->ops->commit(store, rv ? NULL : e);
 	free(c);
 	if (!rv)
-		rv = done ? done : store->ops->sync(store, e);
+		rv = commit_rv ? commit_rv : store->ops->sync(store, e);
 	return rv;
 }

@@ -1,104 +1,109 @@
-/* Devices that an account had: who follows a group from its first change on meets
- * signatures of devices that are on no list any more.
+/* The history of an account's devices, needed to verify old group changes that were signed by
+ * devices since removed.
  *
- * The server keeps all lists of an account and hands them out from any epoch on.  It is
- * believed in none: each list is named by the hash in the next one, up to the newest,
- * which is pinned.  What is left of them is who was listed until when. */
+ * The server returns all device lists of the account. They are authenticated by their hash
+ * chain, which must end at the pinned list. Only each device's identity key and last epoch are
+ * retained. */
 #include "base/alloc.h"
 #include "client/messenger/messenger_impl.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#define PAST_DEVICES_MAX 256 /* as many have left; then a later one is unknown */
+#define HISTORY_DEVICES_MAX 256 /* further devices are ignored */
 
 struct past {
-	bool whole;		  /* it leads to the pinned list */
-	uint32_t next;		  /* epoch of the list that is to come */
-	uint8_t hash[SHA256_LEN]; /* of the one before */
+	bool verified;		  /* the hash chain has reached the pinned list */
+	uint32_t next;		  /* epoch of the next list expected */
+	uint8_t hash[SHA256_LEN]; /* hash of the previous list */
 	unsigned n;
 	struct {
-		uint32_t device, until; /* the last list that names it */
+		uint32_t device,
+			last_epoch; /* last_epoch is that of the last list with the device */
 		uint8_t identity[SIGN_PUBLIC_LEN];
-	} of[PAST_DEVICES_MAX];
+	} devices[HISTORY_DEVICES_MAX];
 };
 
-void crypt_past_forget(struct person *p)
+void crypt_past_forget(struct person *contact)
 {
-	free(p->past);
-	p->past = NULL;
-	p->want_past = false;
+	free(contact->past);
+	contact->past = NULL;
+	contact->want_past = false;
 }
 
-void crypt_past_want(struct person *p)
+void crypt_past_want(struct person *contact)
 {
-	crypt_past_forget(p);
-	p->past = xcalloc(1, sizeof *p->past);
-	p->past->next = 1;
-	p->want_past = true;
-	p->tries = 0;
+	crypt_past_forget(contact);
+	contact->past = xcalloc(1, sizeof *contact->past);
+	contact->past->next = 1;
+	contact->want_past = true;
+	contact->tries = 0;
 }
 
-bool crypt_past_known(const struct person *p)
+bool crypt_past_known(const struct person *contact)
 {
-	return p->past && !p->want_past;
+	return contact->past && !contact->want_past;
 }
 
-uint32_t crypt_past_next(const struct person *p)
+uint32_t crypt_past_next(const struct person *contact)
 {
-	return p->past->next;
+	return contact->past->next;
 }
 
-const uint8_t *crypt_past_device(const struct person *p, uint32_t device, uint32_t from)
+const uint8_t *crypt_past_device(const struct person *contact, uint32_t device, uint32_t from)
 {
-	const struct past *a = p->past;
+	const struct past *history = contact->past;
 	unsigned i;
 
-	for (i = 0; a && a->whole && i < a->n; i++)
-		if (a->of[i].device == device)
-			return a->of[i].until >= from ? a->of[i].identity : NULL;
+	for (i = 0; history && history->verified && i < history->n; i++)
+		if (history->devices[i].device == device)
+			return history->devices[i].last_epoch >= from ?
+				       history->devices[i].identity :
+				       NULL;
 	return NULL;
 }
 
-static void note(struct past *a, const struct devlist *l)
+static void record_devices(struct past *history, const struct devlist *l)
 {
 	unsigned i, k;
 
 	for (i = 0; i < l->n; i++) {
 		const struct devlist_device *d = &l->devices[i];
 
-		for (k = 0; k < a->n && a->of[k].device != d->device; k++)
+		for (k = 0; k < history->n && history->devices[k].device != d->device; k++)
 			;
-		if (k == PAST_DEVICES_MAX)
+		if (k == HISTORY_DEVICES_MAX)
 			continue;
-		a->n += k == a->n;
-		a->of[k].device = d->device;
-		a->of[k].until = l->epoch;
-		memcpy(a->of[k].identity, d->identity, sizeof a->of[k].identity);
+		history->n += k == history->n;
+		history->devices[k].device = d->device;
+		history->devices[k].last_epoch = l->epoch;
+		memcpy(history->devices[k].identity, d->identity,
+		       sizeof history->devices[k].identity);
 	}
 }
 
-bool crypt_past_take(struct person *p, const void *bytes, size_t n)
+bool crypt_past_take(struct person *contact, const void *bytes, size_t n)
 {
-	struct past *a = p->past;
+	struct past *history = contact->past;
 	struct devlist l;
 
-	if (!p->want_past || a->next > p->list.epoch)
-		return true; /* newer than the pinned one: it has its own way */
-	/* Its signature says no more than the hash: whoever signed the newest list vouches
-	 * for all before it. */
-	if (devlist_decode(&l, bytes, n, NULL) || l.account != p->account || l.epoch != a->next ||
-	    memcmp(l.previous, a->hash, sizeof a->hash) != 0 ||
-	    (l.epoch == p->list.epoch && memcmp(l.hash, p->list.hash, sizeof l.hash) != 0)) {
-		p->want_past = false;
+	if (!contact->want_past || history->next > contact->list.epoch)
+		return true; /* newer lists are handled by contacts.c */
+	/* No signature check is needed, because the pinned list authenticates the hash chain. */
+	if (devlist_decode(&l, bytes, n, NULL) || l.account != contact->account ||
+	    l.epoch != history->next ||
+	    memcmp(l.previous, history->hash, sizeof history->hash) != 0 ||
+	    (l.epoch == contact->list.epoch &&
+	     memcmp(l.hash, contact->list.hash, sizeof l.hash) != 0)) {
+		contact->want_past = false;
 		return false;
 	}
-	note(a, &l);
-	memcpy(a->hash, l.hash, sizeof a->hash);
-	a->next++;
-	if (l.epoch == p->list.epoch) {
-		a->whole = true;
-		p->want_past = false;
+	record_devices(history, &l);
+	memcpy(history->hash, l.hash, sizeof history->hash);
+	history->next++;
+	if (l.epoch == contact->list.epoch) {
+		history->verified = true;
+		contact->want_past = false;
 	}
 	return true;
 }

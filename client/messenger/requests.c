@@ -1,17 +1,17 @@
-/* Calls to the key directory: which one is due, and what its answer changes.  In this
- * order, as each needs the one before:
+/* Schedules the messenger's HTTP requests, one at a time, and handles their responses. In order
+ * of priority:
  *
- *	PUT  /v1/devices/list        our first list; or one that we have changed
- *	GET  /v1/keys/count          how many of our prekeys are left
- *	PUT  /v1/keys                those that the server may not have
- *	GET  /v1/transparency/search lists that somebody waits for, with their proofs
- *	GET  /v1/keys/{account}?from= all lists of somebody, back to the first
- *	POST /v1/keys/{account}/take prekeys for devices that we have no session with
- *	GET  /v1/transparency/consistency what somebody says of our log
- *	GET, POST /v1/groups/...     changes of groups
+ *   PUT  /v1/devices/list             publish this account's device list
+ *   GET  /v1/keys/count               count this device's remaining prekeys
+ *   PUT  /v1/keys                     publish prekeys
+ *   GET  /v1/transparency/search      fetch a device list with its proof
+ *   GET  /v1/keys/{account}?from=     fetch earlier device lists
+ *   GET  /v1/transparency/consistency check a gossiped tree head
+ *   POST /v1/keys/{account}/take      claim prekeys for new sessions
+ *   GET, POST /v1/groups/...          fetch and submit group changes
  *
- * A call that fails is made again later, with patience.  All of them may be repeated: a
- * take has a key, with which the same prekeys are given again. */
+ * Failed requests are retried with exponential backoff. All are safe to repeat; a prekey claim
+ * carries an idempotency key. */
 #include "base/alloc.h"
 #include "client/messenger/groups.h"
 #include "client/messenger/directory.h"
@@ -21,251 +21,253 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define TEND_EVERY_US (86400ull * 1000000)
+#define MAINTENANCE_INTERVAL_US (86400ull * 1000000)
 
-static uint64_t now_us(const struct crypt *x)
+static uint64_t now_us(const struct crypt *m)
 {
-	return clock_us(x->cfg.clock);
+	return clock_us(m->cfg.clock);
 }
 
-static uint64_t patience(struct crypt *x, unsigned tries, uint64_t retry_s)
+static uint64_t backoff_deadline(struct crypt *m, unsigned tries, uint64_t retry_s)
 {
 	uint64_t ms = (uint64_t)CRYPT_RETRY_MIN_MS << (tries < 8 ? tries : 8);
 
 	if (ms > CRYPT_RETRY_MAX_MS)
 		ms = CRYPT_RETRY_MAX_MS;
-	ms = ms / 2 + rand_below(x->cfg.rand, ms / 2 + 1);
+	ms = ms / 2 + rand_below(m->cfg.rand, ms / 2 + 1);
 	if (retry_s && retry_s < 3600 && ms < retry_s * 1000)
 		ms = retry_s * 1000;
-	return now_us(x) + ms * 1000;
+	return now_us(m) + ms * 1000;
 }
 
-/* ---- what is due ---------------------------------------------------------- */
+/* ---- choosing the next request ----------------------------------------------------------- */
 
-/* Devices of p that we cannot write to, or not for long any more. */
-static unsigned lacking(struct crypt *x, struct person *p, uint32_t *devices)
+/* Lists the devices whose session is missing or due for renewal, and returns their number. */
+static unsigned devices_needing_session(struct crypt *m, struct person *contact, uint32_t *devices)
 {
 	unsigned i, n = 0;
 
-	for (i = 0; p->has_list && i < p->list.n; i++) {
-		const struct devlist_device *d = &p->list.devices[i];
+	for (i = 0; contact->has_list && i < contact->list.n; i++) {
+		const struct devlist_device *d = &contact->list.devices[i];
 		struct sessions s;
 		struct peer peer;
 
-		if ((p->account == x->cfg.account && d->device == x->cfg.device) ||
-		    p->gone >> i & 1)
+		if ((contact->account == m->cfg.account && d->device == m->cfg.device) ||
+		    contact->gone >> i & 1)
 			continue;
-		crypt_peer(&peer, p->account, d);
-		if (crypt_sessions_get(x, p->account, d->device, &s))
+		crypt_peer(&peer, contact->account, d);
+		if (crypt_sessions_get(m, contact->account, d->device, &s))
 			sessions_init(&s);
-		if (p->renew >> i & 1 ||
-		    sessions_need(&s, &x->self, &peer, crypt_now_ms(x)) != SESSIONS_READY)
+		if (contact->renew >> i & 1 ||
+		    sessions_need(&s, &m->self, &peer, crypt_now_ms(m)) != SESSIONS_READY)
 			devices[n++] = d->device;
 		sessions_release(&s);
 	}
 	return n;
 }
 
-static enum call due_of(struct crypt *x, struct person *p)
+static enum call next_contact_call(struct crypt *m, struct person *contact)
 {
 	uint32_t devices[DEVLIST_DEVICES_MAX];
 	unsigned n, i;
 
-	if (now_us(x) < p->retry_us)
+	if (now_us(m) < contact->retry_us)
 		return CALL_NONE;
-	if (p->want_list)
+	if (contact->want_list)
 		return CALL_LIST;
-	if (p->want_past)
+	if (contact->want_past)
 		return CALL_PAST;
-	if (crypt_log_due(x, p))
+	if (crypt_log_due(m, contact))
 		return CALL_GROWTH;
-	if (!p->want_keys)
+	if (!contact->want_keys)
 		return CALL_NONE;
-	n = lacking(x, p, devices);
+	n = devices_needing_session(m, contact, devices);
 	if (n == 0) {
-		/* A letter of theirs brought the session meanwhile: who waits may go. */
-		p->want_keys = false;
-		if (x->client)
-			client_keys_ready(x->client, p->account == x->cfg.account ? 0 : p->account);
+		/* An incoming message has established the session, so resume sending. */
+		contact->want_keys = false;
+		if (m->client)
+			client_keys_ready(m->client, contact->account == m->cfg.account ?
+							     0 :
+							     contact->account);
 		return CALL_NONE;
 	}
-	buf_clear(&x->body);
-	directory_take(&x->body, devices, n);
-	x->call_devices = 0;
+	buf_clear(&m->body);
+	directory_take(&m->body, devices, n);
+	m->call_devices = 0;
 	for (i = 0; i < n; i++)
-		x->call_devices |= crypt_bit(p, devices[i]);
+		m->call_devices |= crypt_bit(contact, devices[i]);
 	return CALL_TAKE;
 }
 
-/* Only of a device that makes lists. */
-static bool list_due(struct crypt *x)
+/* Builds the request body and returns true if the primary device has a list to publish. */
+static bool prepare_list_upload(struct crypt *m)
 {
-	const struct person *me = crypt_find(x, x->cfg.account);
+	const struct person *own_account = crypt_find(m, m->cfg.account);
 	struct buf list = BUF_INIT;
 
-	if (!x->primary || !me || !me->has_list)
+	if (!m->primary || !own_account || !own_account->has_list)
 		return false;
-	if (me->gone && x->published == me->list.epoch)
-		crypt_drop_removed(x);
-	if (x->published >= me->list.epoch)
+	if (own_account->gone && m->published == own_account->list.epoch)
+		crypt_drop_removed(m);
+	if (m->published >= own_account->list.epoch)
 		return false;
-	devlist_encode(&list, &me->list);
-	buf_clear(&x->body);
-	directory_put_list(&x->body, &list);
-	x->call_last = me->list.epoch;
+	devlist_encode(&list, &own_account->list);
+	buf_clear(&m->body);
+	directory_put_list(&m->body, &list);
+	m->call_last = own_account->list.epoch;
 	buf_release(&list);
 	return true;
 }
 
-static bool keys_due(struct crypt *x)
+static bool prepare_prekey_upload(struct crypt *m)
 {
 	struct prekeys *k;
 	struct buf b = BUF_INIT;
 
-	if (now_us(x) >= x->tend_us) {
-		x->tend_us = now_us(x) + TEND_EVERY_US;
-		x->publish_due = true;
-		crypt_log_watch(x);
-		if (keyring_tend(&x->keyring, x->self.suites, &x->left, crypt_now_ms(x),
-				 x->cfg.rand))
-			crypt_keep_keyring(x);
+	if (now_us(m) >= m->tend_us) {
+		m->tend_us = now_us(m) + MAINTENANCE_INTERVAL_US;
+		m->publish_due = true;
+		crypt_log_watch(m);
+		if (keyring_tend(&m->keyring, m->self.suites, &m->left, crypt_now_ms(m),
+				 m->cfg.rand))
+			crypt_keep_keyring(m);
 	}
-	if (!x->publish_due)
+	if (!m->publish_due)
 		return false;
 	k = xmalloc(sizeof *k);
-	x->call_last = keyring_publish(&x->keyring, &x->self, k);
-	if (x->call_last) {
+	m->call_last = keyring_publish(&m->keyring, &m->self, k);
+	if (m->call_last) {
 		prekeys_encode(&b, k);
-		buf_clear(&x->body);
-		directory_put_keys(&x->body, &b);
+		buf_clear(&m->body);
+		directory_put_keys(&m->body, &b);
 		buf_release(&b);
 	} else {
-		x->publish_due = false;
-		if (!x->ready)
-			crypt_tell(x, CRYPT_EV_READY, x->cfg.account, NULL);
-		x->ready = true;
+		m->publish_due = false;
+		if (!m->ready)
+			crypt_tell(m, CRYPT_EV_READY, m->cfg.account, NULL);
+		m->ready = true;
 	}
 	free(k);
-	return x->call_last != 0;
+	return m->call_last != 0;
 }
 
-static enum call own_due(struct crypt *x)
+static enum call next_own_call(struct crypt *m)
 {
-	if (now_us(x) < x->own_retry_us)
+	if (now_us(m) < m->own_retry_us)
 		return CALL_NONE;
-	if (list_due(x))
+	if (prepare_list_upload(m))
 		return CALL_PUT_LIST;
-	if (x->unlisted || x->succeeding)
+	if (m->unlisted || m->succeeding)
 		return CALL_NONE;
-	if (!x->counted)
+	if (!m->counted)
 		return CALL_COUNT;
-	return keys_due(x) ? CALL_PUT_KEYS : CALL_NONE;
+	return prepare_prekey_upload(m) ? CALL_PUT_KEYS : CALL_NONE;
 }
 
-bool crypt_wants(struct crypt *x, struct request *r)
+bool crypt_wants(struct crypt *m, struct request *r)
 {
 	static const char *const method[] = { "",    "GET",  "POST", "PUT", "PUT", "GET",
 					      "GET", "POST", "GET",  "GET", "GET" };
 
-	if (x->call != CALL_NONE)
+	if (m->call != CALL_NONE)
 		return false;
-	x->call_account = x->cfg.account;
-	x->call = own_due(x);
-	if (x->call == CALL_NONE) {
-		MAP_FOREACH(slot, &x->people) {
-			struct person *p = slot->val;
+	m->call_account = m->cfg.account;
+	m->call = next_own_call(m);
+	if (m->call == CALL_NONE) {
+		MAP_FOREACH(slot, &m->people) {
+			struct person *contact = slot->val;
 
-			x->call = due_of(x, p);
-			x->call_account = p->account;
-			if (x->call != CALL_NONE)
+			m->call = next_contact_call(m, contact);
+			m->call_account = contact->account;
+			if (m->call != CALL_NONE)
 				break;
 		}
 	}
-	if (x->call == CALL_NONE) {
-		MAP_FOREACH(slot, &x->rooms) {
-			struct room *room = slot->val;
+	if (m->call == CALL_NONE) {
+		MAP_FOREACH(slot, &m->rooms) {
+			struct room *group = slot->val;
 
-			x->call = room_due(x, room);
-			x->call_account = room->group;
-			if (x->call != CALL_NONE)
+			m->call = room_due(m, group);
+			m->call_account = group->group;
+			if (m->call != CALL_NONE)
 				break;
 		}
 	}
-	if (x->call == CALL_NONE)
+	if (m->call == CALL_NONE)
 		return false;
-	/* The private halves are ours for good before the public ones leave. */
-	if (x->cfg.store->ops->sync(x->cfg.store, NULL)) {
-		x->call = CALL_NONE;
+	/* Private keys must be durable before their public keys are published. */
+	if (m->cfg.store->ops->sync(m->cfg.store, NULL)) {
+		m->call = CALL_NONE;
 		return false;
 	}
 	memset(r, 0, sizeof *r);
-	r->method = method[x->call];
-	r->path = x->path;
-	switch (x->call) {
+	r->method = method[m->call];
+	r->path = m->path;
+	switch (m->call) {
 	case CALL_PUT_LIST:
-		snprintf(x->path, sizeof x->path, "/v1/devices/list");
+		snprintf(m->path, sizeof m->path, "/v1/devices/list");
 		break;
 	case CALL_PUT_KEYS:
-		snprintf(x->path, sizeof x->path, "/v1/keys");
+		snprintf(m->path, sizeof m->path, "/v1/keys");
 		break;
 	case CALL_CHANGES:
 	case CALL_CHANGE:
 	case CALL_BODY:
-		break; /* room_due() has said it */
+		break; /* groups_next_request() has set the path */
 	case CALL_COUNT:
-		snprintf(x->path, sizeof x->path, "/v1/keys/count");
+		snprintf(m->path, sizeof m->path, "/v1/keys/count");
 		break;
 	case CALL_PAST:
-		snprintf(x->path, sizeof x->path, "/v1/keys/%016" PRIx64 "?from=%u",
-			 x->call_account, crypt_past_next(crypt_find(x, x->call_account)));
+		snprintf(m->path, sizeof m->path, "/v1/keys/%016" PRIx64 "?from=%u",
+			 m->call_account, crypt_past_next(crypt_find(m, m->call_account)));
 		break;
 	case CALL_GROWTH:
-		crypt_log_growth_path(x, crypt_find(x, x->call_account), x->path, sizeof x->path);
+		crypt_log_growth_path(m, crypt_find(m, m->call_account), m->path, sizeof m->path);
 		break;
 	case CALL_TAKE: {
-		struct person *p = crypt_find(x, x->call_account);
+		struct person *contact = crypt_find(m, m->call_account);
 
-		if (prim_is_zero(p->token, sizeof p->token))
-			rand_fill(x->cfg.rand, p->token, sizeof p->token);
-		snprintf(x->key, sizeof x->key, "%016" PRIx64, get_be64(p->token));
-		r->idempotency_key = x->key;
-		snprintf(x->path, sizeof x->path, "/v1/keys/%016" PRIx64 "/take", x->call_account);
+		if (prim_is_zero(contact->token, sizeof contact->token))
+			rand_fill(m->cfg.rand, contact->token, sizeof contact->token);
+		snprintf(m->key, sizeof m->key, "%016" PRIx64, get_be64(contact->token));
+		r->idempotency_key = m->key;
+		snprintf(m->path, sizeof m->path, "/v1/keys/%016" PRIx64 "/take", m->call_account);
 		break;
 	}
 	default:
-		crypt_log_path(x, x->call_account, x->path, sizeof x->path);
+		crypt_log_path(m, m->call_account, m->path, sizeof m->path);
 		break;
 	}
 	if (strcmp(r->method, "GET") != 0) {
-		r->body = x->body.data;
-		r->body_len = x->body.len;
+		r->body = m->body.data;
+		r->body_len = m->body.len;
 	}
 	return true;
 }
 
-/* ---- answers -------------------------------------------------------------- */
+/* ---- responses --------------------------------------------------------------------------- */
 
-struct answered {
-	struct crypt *x;
-	struct person *p;
+struct response_context {
+	struct crypt *messenger;
+	struct person *contact;
 	int rv;
 	unsigned n;
-	unsigned there; /* bits as in person.gone: devices that the server has */
+	unsigned present_mask; /* bit mask of the devices named in the response */
 };
 
 static void on_list(void *arg, const void *p, size_t n)
 {
-	struct answered *a = arg;
+	struct response_context *ctx = arg;
 
-	a->n++;
-	if (a->rv == 0)
-		a->rv = crypt_take_list(a->x, a->p, p, n);
+	ctx->n++;
+	if (ctx->rv == 0)
+		ctx->rv = crypt_take_list(ctx->messenger, ctx->contact, p, n);
 }
 
 static void on_bundle(void *arg, const void *bytes, size_t n)
 {
-	struct answered *a = arg;
-	struct crypt *x = a->x;
+	struct response_context *ctx = arg;
+	struct crypt *m = ctx->messenger;
 	const struct devlist_device *d;
 	struct prekey_bundle *b = xmalloc(sizeof *b);
 	struct sessions s;
@@ -273,282 +275,285 @@ static void on_bundle(void *arg, const void *bytes, size_t n)
 	struct err e;
 
 	if (prekey_bundle_decode(b, bytes, n, &e) == 0 &&
-	    (d = devlist_device(&a->p->list, b->device))) {
-		a->there |= crypt_bit(a->p, b->device);
-		crypt_peer(&peer, a->p->account, d);
-		if (crypt_sessions_get(x, a->p->account, d->device, &s))
+	    (d = devlist_device(&ctx->contact->list, b->device))) {
+		ctx->present_mask |= crypt_bit(ctx->contact, b->device);
+		crypt_peer(&peer, ctx->contact->account, d);
+		if (crypt_sessions_get(m, ctx->contact->account, d->device, &s))
 			sessions_init(&s);
-		if (sessions_begin(&s, &x->self, &peer, b, crypt_now_ms(x), x->cfg.rand, &e) == 0) {
-			crypt_sessions_put(x, a->p->account, d->device, &s);
-			a->p->renew &= ~crypt_bit(a->p, b->device);
-			a->n++;
+		if (sessions_begin(&s, &m->self, &peer, b, crypt_now_ms(m), m->cfg.rand, &e) == 0) {
+			crypt_sessions_put(m, ctx->contact->account, d->device, &s);
+			ctx->contact->renew &= ~crypt_bit(ctx->contact, b->device);
+			ctx->n++;
 		} else {
-			crypt_tell(x, CRYPT_EV_ALARM, a->p->account, e.msg);
+			crypt_tell(m, CRYPT_EV_ALARM, ctx->contact->account, e.msg);
 		}
 		sessions_release(&s);
 	}
 	free(b);
 }
 
-/* What waits for this person may go on: with keys, or to be refused. */
-static void go_on(struct crypt *x, struct person *p)
+/* Resumes the messages waiting for this contact. They are then encrypted or rejected. */
+static void resume_messages(struct crypt *m, struct person *contact)
 {
-	p->tries = 0;
-	p->retry_us = 0;
-	if (!x->client)
+	contact->tries = 0;
+	contact->retry_us = 0;
+	if (!m->client)
 		return;
-	/* Our own list is part of every parcel. */
-	client_keys_ready(x->client, p->account == x->cfg.account ? 0 : p->account);
+	/* Every envelope depends on this account's own device list. */
+	client_keys_ready(m->client, contact->account == m->cfg.account ? 0 : contact->account);
 }
 
-/* A directory that is away is waited for, as every gateway is.  But who is refused again
- * and again is refused: nothing waits for ever. */
-static void later(struct crypt *x, struct person *p, unsigned status, uint64_t retry_s)
+/* Transient failures are retried indefinitely. After MESSENGER_TRIES_MAX other failures, the
+ * waiting messages are rejected. */
+static void retry_or_fail(struct crypt *m, struct person *contact, unsigned status,
+			  uint64_t retry_s)
 {
-	bool away = status == 0 || status >= 500 || status == 429 || status == 401;
+	bool transient = status == 0 || status >= 500 || status == 429 || status == 401;
 
-	p->retry_us = patience(x, p->tries, retry_s);
-	if (!away || p->tries < 8) /* its longest pause */
-		p->tries++;
-	if (away || p->tries < CRYPT_TRIES_MAX)
+	contact->retry_us = backoff_deadline(m, contact->tries, retry_s);
+	if (!transient || contact->tries < 8) /* 8 tries reach the maximum backoff */
+		contact->tries++;
+	if (transient || contact->tries < CRYPT_TRIES_MAX)
 		return;
-	p->absent = !p->has_list;
-	p->barren = p->has_list;
-	p->want_list = p->want_keys = p->want_past = false;
-	go_on(x, p);
+	contact->absent = !contact->has_list;
+	contact->barren = contact->has_list;
+	contact->want_list = contact->want_keys = contact->want_past = false;
+	resume_messages(m, contact);
 }
 
-static void answer_list(struct crypt *x, struct person *p, unsigned status, const char *body,
-			size_t n)
+static void on_list_response(struct crypt *m, struct person *contact, unsigned status,
+			     const char *body, size_t n)
 {
-	struct answered a = { .x = x, .p = p };
+	struct response_context ctx = { .messenger = m, .contact = contact };
 
-	if (!x->log.none && !crypt_log_answer(x, p, status, body, n))
-		return; /* want_list stands: the same without a proof */
-	p->want_list = false;
-	if (x->log.none)
-		p->refused = false; /* who was unproven is that still */
-	if (!x->log.none) {
-		/* It was judged. */
-	} else if (status == 200 && directory_lists(body, n, on_list, &a) == 0 && a.n) {
-		p->absent = false;
+	if (!m->log.none && !crypt_log_answer(m, contact, status, body, n))
+		return; /* want_list stays set, so the lookup repeats without a proof */
+	contact->want_list = false;
+	if (m->log.none)
+		contact->refused = false; /* an unproven contact stays unproven */
+	if (!m->log.none) {
+		/* transparency_on_lookup() has handled the response. */
+	} else if (status == 200 && directory_lists(body, n, on_list, &ctx) == 0 && ctx.n) {
+		contact->absent = false;
 	} else {
-		/* An account without keys, or none at all: they look the same. */
-		p->absent = !p->has_list;
+		/* The server does not distinguish an account without keys from an unknown one. */
+		contact->absent = !contact->has_list;
 	}
-	crypt_tell(x, CRYPT_EV_LOOKED_UP, p->account, NULL);
-	crypt_open_waiting(x, p->account);
-	go_on(x, p);
+	crypt_tell(m, CRYPT_EV_LOOKED_UP, contact->account, NULL);
+	crypt_open_waiting(m, contact->account);
+	resume_messages(m, contact);
 }
 
-static void on_past(void *arg, const void *bytes, size_t n)
+static void on_earlier_list(void *arg, const void *bytes, size_t n)
 {
-	struct answered *a = arg;
+	struct response_context *ctx = arg;
 
-	a->n++;
-	if (a->rv == 0 && !crypt_past_take(a->p, bytes, n)) {
-		a->rv = ERR_SIGNATURE;
-		crypt_tell(a->x, CRYPT_EV_ALARM, a->p->account,
-			   "older device lists that are "
-			   "not of its history");
+	ctx->n++;
+	if (ctx->rv == 0 && !crypt_past_take(ctx->contact, bytes, n)) {
+		ctx->rv = ERR_SIGNATURE;
+		crypt_tell(ctx->messenger, CRYPT_EV_ALARM, ctx->contact->account,
+			   "the server returned earlier device lists that do not lead "
+			   "to the account's current list");
 	}
 }
 
-/* A page of them. */
-static void answer_past(struct crypt *x, struct person *p, const char *body, size_t n)
+/* Handles one page of earlier device lists. */
+static void on_history_response(struct crypt *m, struct person *contact, const char *body, size_t n)
 {
-	struct answered a = { .x = x, .p = p };
+	struct response_context ctx = { .messenger = m, .contact = contact };
 	uint32_t before;
 
-	if (!p->want_past)
-		return; /* forgotten meanwhile, with the list that they led to */
-	before = crypt_past_next(p);
-	if (directory_lists(body, n, on_past, &a) || crypt_past_next(p) == before)
-		later(x, p, 409, 0); /* who answers lags behind */
+	if (!contact->want_past)
+		return; /* a new list was pinned meanwhile */
+	before = crypt_past_next(contact);
+	if (directory_lists(body, n, on_earlier_list, &ctx) || crypt_past_next(contact) == before)
+		retry_or_fail(m, contact, 409, 0); /* no progress; the replica may be lagging */
 	else
-		p->tries = 0;
+		contact->tries = 0;
 }
 
-/* Who was asked for, and neither gives a key nor lacks one, was removed.  True: there is
- * such a one. */
-static bool find_gone(struct answered *a, const char *body, size_t n)
+/* Marks the requested devices that the response does not mention as removed. Returns true if
+ * there were any. */
+static bool mark_removed_devices(struct response_context *ctx, const char *body, size_t n)
 {
 	uint32_t empty[DEVLIST_DEVICES_MAX], epoch;
-	unsigned n_empty, i, gone;
+	unsigned n_empty, i, removed;
 
-	if (directory_empty(body, n, &epoch, empty, &n_empty) || epoch != a->p->list.epoch)
+	if (directory_empty(body, n, &epoch, empty, &n_empty) || epoch != ctx->contact->list.epoch)
 		return false;
 	for (i = 0; i < n_empty; i++)
-		a->there |= crypt_bit(a->p, empty[i]);
-	gone = a->x->call_devices & ~a->there;
-	a->p->gone |= gone;
-	return gone;
+		ctx->present_mask |= crypt_bit(ctx->contact, empty[i]);
+	removed = ctx->messenger->call_devices & ~ctx->present_mask;
+	ctx->contact->gone |= removed;
+	return removed;
 }
 
-static void answer_take(struct crypt *x, struct person *p, const char *body, size_t n)
+static void on_claim_response(struct crypt *m, struct person *contact, const char *body, size_t n)
 {
-	struct answered a = { .x = x, .p = p };
+	struct response_context ctx = { .messenger = m, .contact = contact };
 
-	memset(p->token, 0, sizeof p->token);
-	directory_bundles(body, n, on_bundle, &a);
-	p->want_keys = false;
-	if (find_gone(&a, body, n) || a.n) {
-		p->barren = false;
-		go_on(x, p);
+	memset(contact->token, 0, sizeof contact->token);
+	directory_bundles(body, n, on_bundle, &ctx);
+	contact->want_keys = false;
+	if (mark_removed_devices(&ctx, body, n) || ctx.n) {
+		contact->barren = false;
+		resume_messages(m, contact);
 		return;
 	}
-	/* A device that is listed and has published nothing yet; or the list is another by
-	 * now. */
-	p->want_list = p->want_keys = true;
-	later(x, p, 409, 0);
+	/* A listed device has not published prekeys yet, or the device list has changed. */
+	contact->want_list = contact->want_keys = true;
+	retry_or_fail(m, contact, 409, 0);
 }
 
-static void answer_own(struct crypt *x, enum call call, unsigned status, const char *body, size_t n,
-		       uint64_t retry_s)
+static void on_own_response(struct crypt *m, enum call call, unsigned status, const char *body,
+			    size_t n, uint64_t retry_s)
 {
-	struct person *me = crypt_meet(x, x->cfg.account);
+	struct person *own_account = crypt_meet(m, m->cfg.account);
 
-	/* The account has lists.  Where it was registered anew, all their devices are gone
-	 * and ours follows the last one; else this device is to be linked. */
-	if (call == CALL_PUT_LIST && (status == 409 || status == 403) && !x->published) {
-		if (x->succeeding) {
-			x->succeeding = false;
-			crypt_give_up_list(x);
+	/* The account already has a device list. First assume a re-registration and try to
+	 * publish its successor. If that fails too, this device must be linked. */
+	if (call == CALL_PUT_LIST && (status == 409 || status == 403) && !m->published) {
+		if (m->succeeding) {
+			m->succeeding = false;
+			crypt_give_up_list(m);
 		} else {
-			x->succeeding = true;
-			me->has_list = false;
-			crypt_look_up(x, x->cfg.account);
+			m->succeeding = true;
+			own_account->has_list = false;
+			crypt_look_up(m, m->cfg.account);
 		}
 		return;
 	}
 	if (status < 200 || status > 299) {
-		x->own_retry_us = patience(x, x->own_tries++, retry_s);
+		m->own_retry_us = backoff_deadline(m, m->own_tries++, retry_s);
 		return;
 	}
-	x->own_tries = 0;
+	m->own_tries = 0;
 	if (call == CALL_PUT_LIST) {
 		uint8_t epoch[4];
 
-		x->succeeding = false;
-		/* There may be a newer one by now. */
-		x->published = x->call_last;
-		put_u32(epoch, x->published);
-		crypt_row_put(x, CRYPT_PUBLISHED, 0, 0, epoch, sizeof epoch);
-		go_on(x, me);
+		m->succeeding = false;
+		/* Use the epoch that was sent, because the local list may have changed since. */
+		m->published = m->call_last;
+		put_u32(epoch, m->published);
+		crypt_row_put(m, CRYPT_PUBLISHED, 0, 0, epoch, sizeof epoch);
+		resume_messages(m, own_account);
 	} else if (call == CALL_COUNT) {
-		x->counted = directory_count(body, n, &x->left.one_time, &x->left.kem) == 0;
-		if (!x->counted)
-			x->own_retry_us = patience(x, x->own_tries++, 0);
+		m->counted = directory_count(body, n, &m->left.one_time, &m->left.kem) == 0;
+		if (!m->counted)
+			m->own_retry_us = backoff_deadline(m, m->own_tries++, 0);
 	} else {
-		keyring_published(&x->keyring, x->call_last, crypt_now_ms(x));
-		crypt_keep_keyring(x);
+		keyring_published(&m->keyring, m->call_last, crypt_now_ms(m));
+		crypt_keep_keyring(m);
 	}
 }
 
-static void answer_room(struct crypt *x, enum call call, unsigned status, const char *body,
-			size_t n, uint64_t retry_s)
+static void on_group_response(struct crypt *m, enum call call, unsigned status, const char *body,
+			      size_t n, uint64_t retry_s)
 {
-	struct room *r = room_find(x, x->call_account);
+	struct room *g = room_find(m, m->call_account);
 
 	if (status == 0 || status >= 500 || status == 429 || status == 401) {
-		r->retry_us = patience(x, r->tries, retry_s);
-		r->tries += r->tries < 8;
+		g->retry_us = backoff_deadline(m, g->tries, retry_s);
+		g->tries += g->tries < 8;
 	} else {
-		room_answer(x, call, r, status, body, n);
+		room_answer(m, call, g, status, body, n);
 	}
 }
 
-void crypt_answer(struct crypt *x, unsigned status, const char *body, size_t n, uint64_t retry_s)
+void crypt_answer(struct crypt *m, unsigned status, const char *body, size_t n, uint64_t retry_s)
 {
-	struct person *p = crypt_find(x, x->call_account);
-	enum call call = x->call;
+	struct person *contact = crypt_find(m, m->call_account);
+	enum call call = m->call;
 
-	x->call = CALL_NONE;
+	m->call = CALL_NONE;
 	if (call == CALL_CHANGES || call == CALL_CHANGE || call == CALL_BODY)
-		answer_room(x, call, status, body, n, retry_s);
+		on_group_response(m, call, status, body, n, retry_s);
 	else if (call == CALL_PAST && status == 200)
-		answer_past(x, p, body, n);
+		on_history_response(m, contact, body, n);
 	else if (call == CALL_GROWTH)
-		crypt_log_grown(x, p, status, body, n);
+		crypt_log_grown(m, contact, status, body, n);
 	else if (call == CALL_PAST)
-		later(x, p, status, retry_s);
+		retry_or_fail(m, contact, status, retry_s);
 	else if (call >= CALL_PUT_LIST)
-		answer_own(x, call, status, body, n, retry_s);
+		on_own_response(m, call, status, body, n, retry_s);
 	else if (call == CALL_LIST && (status == 200 || status == 404))
-		answer_list(x, p, status, body, n);
+		on_list_response(m, contact, status, body, n);
 	else if (call == CALL_TAKE && status == 200)
-		answer_take(x, p, body, n);
+		on_claim_response(m, contact, body, n);
 	else
-		later(x, p, status, retry_s);
-	x->cfg.store->ops->sync(x->cfg.store, NULL);
+		retry_or_fail(m, contact, status, retry_s);
+	m->cfg.store->ops->sync(m->cfg.store, NULL);
 }
 
-/* ---- time ----------------------------------------------------------------- */
+/* ---- timers and status ------------------------------------------------------------------- */
 
-uint64_t crypt_deadline_us(const struct crypt *x)
+uint64_t crypt_deadline_us(const struct crypt *m)
 {
-	uint64_t at = x->own_retry_us > now_us(x) ? x->own_retry_us : x->tend_us;
+	uint64_t deadline = m->own_retry_us > now_us(m) ? m->own_retry_us : m->tend_us;
 
-	if (at == 0)
-		at = UINT64_MAX;
-	MAP_FOREACH(slot, &x->people) {
-		const struct person *p = slot->val;
+	if (deadline == 0)
+		deadline = UINT64_MAX;
+	MAP_FOREACH(slot, &m->people) {
+		const struct person *contact = slot->val;
 
-		if ((p->want_list || p->want_keys || p->want_past) && p->retry_us < at)
-			at = p->retry_us;
-		/* Else it goes now, or waits for our own list. */
-		if (p->want_growth && p->retry_us > now_us(x) && p->retry_us < at)
-			at = p->retry_us;
+		if ((contact->want_list || contact->want_keys || contact->want_past) &&
+		    contact->retry_us < deadline)
+			deadline = contact->retry_us;
+		/* Without a backoff, the check either runs now or waits for this account's
+		 * list. */
+		if (contact->want_growth && contact->retry_us > now_us(m) &&
+		    contact->retry_us < deadline)
+			deadline = contact->retry_us;
 	}
-	MAP_FOREACH(slot, &x->rooms) {
-		const struct room *r = slot->val;
+	MAP_FOREACH(slot, &m->rooms) {
+		const struct room *g = slot->val;
 
-		if ((r->want_changes || r->wish || r->pointers.n) && r->retry_us < at)
-			at = r->retry_us;
-		if (r->ask_us && r->ask_us < at)
-			at = r->ask_us;
+		if ((g->want_changes || g->wish || g->pointers.n) && g->retry_us < deadline)
+			deadline = g->retry_us;
+		if (g->ask_us && g->ask_us < deadline)
+			deadline = g->ask_us;
 	}
-	if (x->fading.next_ms != UINT64_MAX) {
-		uint64_t now = crypt_now_ms(x), end = x->fading.next_ms;
-		uint64_t then = now_us(x) + (end > now ? (end - now) * 1000 : 0);
+	if (m->fading.next_ms != UINT64_MAX) {
+		uint64_t now = crypt_now_ms(m), end = m->fading.next_ms;
+		uint64_t expiry_us = now_us(m) + (end > now ? (end - now) * 1000 : 0);
 
-		if (then < at)
-			at = then;
+		if (expiry_us < deadline)
+			deadline = expiry_us;
 	}
-	return at;
+	return deadline;
 }
 
-void crypt_caught_up(struct crypt *x)
+void crypt_caught_up(struct crypt *m)
 {
-	if (keyring_settle(&x->keyring))
-		crypt_keep_keyring(x);
+	if (keyring_settle(&m->keyring))
+		crypt_keep_keyring(m);
 }
 
-void crypt_refresh(struct crypt *x)
+void crypt_refresh(struct crypt *m)
 {
-	crypt_look_up(x, x->cfg.account);
-	x->counted = false;
-	x->tend_us = 0;
+	crypt_look_up(m, m->cfg.account);
+	m->counted = false;
+	m->tend_us = 0;
 }
 
-size_t crypt_waiting(const struct crypt *x)
+size_t crypt_waiting(const struct crypt *m)
 {
-	size_t n = x->waiting;
+	size_t n = m->waiting;
 
-	MAP_FOREACH(slot, &x->people) {
-		const struct person *p = slot->val;
+	MAP_FOREACH(slot, &m->people) {
+		const struct person *contact = slot->val;
 
-		n += p->want_growth;
+		n += contact->want_growth;
 	}
-	MAP_FOREACH(slot, &x->rooms) {
-		const struct room *r = slot->val;
+	MAP_FOREACH(slot, &m->rooms) {
+		const struct room *g = slot->val;
 
-		n += r->want_changes || r->want_open || r->pointers.n;
+		n += g->want_changes || g->want_open || g->pointers.n;
 	}
 	return n;
 }
 
-bool crypt_ready(const struct crypt *x)
+bool crypt_ready(const struct crypt *m)
 {
-	return x->ready;
+	return m->ready;
 }

@@ -1,454 +1,461 @@
-/* Sender keys: ours goes to every member's devices through their sessions before the first
- * message under it; theirs come the same way.  A key that somebody may no longer read with
- * is never used again: not after a member left, and not after a member's device list
- * changed, whatever the server says of it. */
+/* Distributes sender keys, and encrypts and decrypts group messages.
+ *
+ * This device sends its sender key to all members through pairwise sessions before it uses the
+ * key. It rotates the key whenever a member leaves or a recipient's device list changes. */
 #include "client/messenger/groups.h"
 #include "base/alloc.h"
 
 #include <string.h>
 
-#define OLD_KEYS 3		       /* rows of those before the present one */
-#define OLD_KEYS_MS (37 * 86400000ull) /* a week in use, and 30 days at the server */
+#define OLD_KEYS 3		       /* previous keys retained for resending */
+#define OLD_KEYS_MS (37 * 86400000ull) /* 7 days in use plus 30 days of retention */
 
-/* ---- rows ----------------------------------------------------------------- */
+/* ---- storage ----------------------------------------------------------------------------- */
 
-static void keep_own(struct crypt *x, uint64_t group, uint32_t slot, const struct handout *h)
+static void store_own_key(struct crypt *m, uint64_t group, uint32_t slot,
+			  const struct handout *dist)
 {
 	struct buf b = BUF_INIT;
 
-	handout_put(h, &b);
-	crypt_row_put(x, CRYPT_SENDER_KEY, group, slot, b.data, b.len);
+	handout_put(dist, &b);
+	crypt_row_put(m, CRYPT_SENDER_KEY, group, slot, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
-/* One that is damaged is as good as none: a new one is made. */
-static bool load_own(const struct crypt *x, uint64_t group, uint32_t slot, struct handout *h)
+/* A corrupt key is treated as missing, which causes a new one to be generated. */
+static bool load_own_key(const struct crypt *m, uint64_t group, uint32_t slot, struct handout *dist)
 {
 	struct buf b = BUF_INIT;
-	int rv = crypt_row_get(x, CRYPT_SENDER_KEY, group, slot, &b);
+	int rv = crypt_row_get(m, CRYPT_SENDER_KEY, group, slot, &b);
 
 	if (!rv)
-		rv = handout_get(h, b.data, b.len);
+		rv = handout_get(dist, b.data, b.len);
 	prim_wipe_buf(&b);
 	return rv == 0;
 }
 
-void room_keep_own(struct crypt *x, struct room *r)
+void room_keep_own(struct crypt *m, struct room *g)
 {
-	keep_own(x, r->group, 0, &r->own);
+	store_own_key(m, g->group, 0, &g->own);
 }
 
-void room_load_own(struct crypt *x, struct room *r)
+void room_load_own(struct crypt *m, struct room *g)
 {
-	load_own(x, r->group, 0, &r->own);
+	load_own_key(m, g->group, 0, &g->own);
 }
 
-/* A new key.  The last ones stay for those who have not got them yet. */
-static void next_own(struct crypt *x, struct room *r)
+/* Generates a new key, and retains the previous ones for members that missed them. */
+static void rotate_key(struct crypt *m, struct room *g)
 {
 	struct handout old = { 0 };
 	uint32_t slot;
 
-	for (slot = OLD_KEYS; r->own.key.iteration && slot; slot--) {
-		if (load_own(x, r->group, slot - 1, &old))
-			keep_own(x, r->group, slot, &old);
+	for (slot = OLD_KEYS; g->own.key.iteration && slot; slot--) {
+		if (load_own_key(m, g->group, slot - 1, &old))
+			store_own_key(m, g->group, slot, &old);
 		handout_release(&old);
 	}
-	handout_release(&r->own);
-	handout_make(&r->own, crypt_now_ms(x), x->cfg.rand);
-	room_keep_own(x, r);
+	handout_release(&g->own);
+	handout_make(&g->own, crypt_now_ms(m), m->cfg.rand);
+	room_keep_own(m, g);
 }
 
-/* A row for each group and account; the device is its sub. */
-static uint64_t row_of(uint64_t group, uint64_t account)
+/* Derives the row ID from the group and account. The device ID is the row's `sub`. */
+static uint64_t remote_row_id(uint64_t group, uint64_t account)
 {
-	uint8_t both[16], hash[SHA256_LEN];
+	uint8_t input[16], hash[SHA256_LEN];
 
-	put_be64(both, group);
-	put_be64(both + 8, account);
-	sha256(both, sizeof both, hash);
+	put_be64(input, group);
+	put_be64(input + 8, account);
+	sha256(input, sizeof input, hash);
 	return get_be64(hash);
 }
 
-static void load_theirs(const struct crypt *x, uint64_t group, uint64_t account, uint32_t device,
-			struct senderkeys *s)
+static void load_remote_keys(const struct crypt *m, uint64_t group, uint64_t account,
+			     uint32_t device, struct senderkeys *s)
 {
 	struct buf b = BUF_INIT;
 
 	senderkeys_init(s);
-	if (crypt_row_get(x, CRYPT_SENDER_KEYS, row_of(group, account), device, &b) == 0)
+	if (crypt_row_get(m, CRYPT_SENDER_KEYS, remote_row_id(group, account), device, &b) == 0)
 		senderkeys_get(s, b.data, b.len, NULL);
 	prim_wipe_buf(&b);
 }
 
-static void keep_theirs(struct crypt *x, uint64_t group, uint64_t account, uint32_t device,
-			const struct senderkeys *s)
+static void store_remote_keys(struct crypt *m, uint64_t group, uint64_t account, uint32_t device,
+			      const struct senderkeys *s)
 {
 	struct buf b = BUF_INIT;
 
 	senderkeys_put(s, &b);
-	crypt_row_put(x, CRYPT_SENDER_KEYS, row_of(group, account), device, b.data, b.len);
+	crypt_row_put(m, CRYPT_SENDER_KEYS, remote_row_id(group, account), device, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
-/* ---- handing out ---------------------------------------------------------- */
+/* ---- distribution ------------------------------------------------------------------------ */
 
-/* The other devices of our own account always receive our key. */
-static bool keys_withheld(const struct crypt *x, const struct room *r, uint64_t account)
+/* Unapproved members receive no keys. This account's other devices always do. */
+static bool keys_withheld(const struct crypt *m, const struct room *g, uint64_t account)
 {
-	return account != x->cfg.account && groupstate_unapproved(&r->state, account);
+	return account != m->cfg.account && groupstate_unapproved(&g->state, account);
 }
 
-void room_revoke_keys(struct crypt *x, struct room *r, uint64_t account)
+void room_revoke_keys(struct crypt *m, struct room *g, uint64_t account)
 {
 	struct handout old = { 0 };
 	uint32_t slot;
 
 	for (slot = 1; slot <= OLD_KEYS; slot++) {
-		if (load_own(x, r->group, slot, &old) && handout_find(&old, account)) {
+		if (load_own_key(m, g->group, slot, &old) && handout_find(&old, account)) {
 			handout_take_back(&old, account);
-			keep_own(x, r->group, slot, &old);
+			store_own_key(m, g->group, slot, &old);
 		}
 		handout_release(&old);
 	}
-	if (handout_find(&r->own, account)) {
-		handout_take_back(&r->own, account);
-		senderkey_retire(&r->own.key);
-		room_keep_own(x, r);
+	if (handout_find(&g->own, account)) {
+		handout_take_back(&g->own, account);
+		senderkey_retire(&g->own.key);
+		room_keep_own(m, g);
 	}
 }
 
-/* May somebody have it who is not to read on? */
-static bool outlived(const struct crypt *x, const struct room *r)
+/* Returns true if a recipient's device list has changed, or the key is retired or expired. */
+static bool needs_rotation(const struct crypt *m, const struct room *g)
 {
 	size_t i;
 
-	for (i = 0; i < r->own.n; i++) {
-		const struct handout_given *g = &r->own.given[i];
-		const struct person *p = crypt_find(x, g->account);
+	for (i = 0; i < g->own.n; i++) {
+		const struct handout_given *recipient = &g->own.given[i];
+		const struct person *contact = crypt_find(m, recipient->account);
 
-		if (p && p->has_list && p->list.epoch != g->list)
+		if (contact && contact->has_list && contact->list.epoch != recipient->list)
 			return true;
 	}
-	return handout_due(&r->own, crypt_now_ms(x));
+	return handout_due(&g->own, crypt_now_ms(m));
 }
 
-/* Does everybody have it who can?  An account without keys cannot. */
-static bool all_have_it(const struct crypt *x, const struct room *r)
+/* Returns true if the key was sent to every approved member that has a device list. */
+static bool is_fully_distributed(const struct crypt *m, const struct room *g)
 {
 	uint32_t i;
 
-	for (i = 0; i < r->state.n; i++) {
-		const struct person *p = crypt_find(x, r->state.members[i]);
+	for (i = 0; i < g->state.n; i++) {
+		const struct person *contact = crypt_find(m, g->state.members[i]);
 
-		if (keys_withheld(x, r, r->state.members[i]))
+		if (keys_withheld(m, g, g->state.members[i]))
 			continue;
-		if (!p || p->want_list || (!p->has_list && !p->absent) ||
-		    (p->has_list && !handout_find(&r->own, p->account)))
+		if (!contact || contact->want_list || (!contact->has_list && !contact->absent) ||
+		    (contact->has_list && !handout_find(&g->own, contact->account)))
 			return false;
 	}
 	return true;
 }
 
-static bool lists_are_here(struct crypt *x, const struct room *r)
+static bool ensure_device_lists(struct crypt *m, const struct room *g)
 {
-	bool here = true;
+	bool complete = true;
 	uint32_t i;
 
-	for (i = 0; i < r->state.n; i++) {
-		struct person *p = crypt_meet(x, r->state.members[i]);
+	for (i = 0; i < g->state.n; i++) {
+		struct person *contact = crypt_meet(m, g->state.members[i]);
 
-		if (!p->has_list && !p->absent && !p->want_list)
-			crypt_look_up(x, p->account);
-		here = here && !p->want_list;
+		if (!contact->has_list && !contact->absent && !contact->want_list)
+			crypt_look_up(m, contact->account);
+		complete = complete && !contact->want_list;
 	}
-	return here;
+	return complete;
 }
 
-/* Into the outbox: to all devices of the account but this one. */
-static bool hand_to(struct crypt *x, uint64_t group, struct handout *h, const struct person *p)
+/* Queues a sender key distribution message for the account's devices, excluding this one. */
+static bool send_key_to(struct crypt *m, uint64_t group, struct handout *dist,
+			const struct person *contact)
 {
 	struct content c = { .kind = CONTENT_SENDER_KEY };
-	struct buf offer = BUF_INIT;
+	struct buf message = BUF_INIT;
 	uint64_t seq;
 	int rv = 0;
 
-	if (!handout_give(h, p->account, p->list.epoch, group, &offer)) {
-		senderkey_retire(&h->key);
+	if (!handout_give(dist, contact->account, contact->list.epoch, group, &message)) {
+		senderkey_retire(&dist->key);
 		return false;
 	}
-	c.data = span_of(offer.data, offer.len);
-	if (p->account != x->cfg.account || crypt_has_readers(x, p))
-		rv = crypt_send(x, p->account, &c, 0, &seq, NULL);
-	prim_wipe_buf(&offer);
+	c.data = span_of(message.data, message.len);
+	if (contact->account != m->cfg.account || crypt_has_readers(m, contact))
+		rv = crypt_send(m, contact->account, &c, 0, &seq, NULL);
+	prim_wipe_buf(&message);
 	if (rv)
-		handout_take_back(h, p->account);
+		handout_take_back(dist, contact->account);
 	return rv == 0;
 }
 
-/* True: something went into the outbox, or may go on. */
-static bool hand_out(struct crypt *x, struct room *r)
+/* Sends the key to the members that lack it. Returns true when distribution is complete. */
+static bool distribute_key(struct crypt *m, struct room *g)
 {
 	uint32_t i;
 
-	if (r->want_changes || !lists_are_here(x, r))
+	if (g->want_changes || !ensure_device_lists(m, g))
 		return false;
-	if (outlived(x, r))
-		next_own(x, r);
-	for (i = 0; i < r->state.n; i++) {
-		const struct person *p = crypt_find(x, r->state.members[i]);
+	if (needs_rotation(m, g))
+		rotate_key(m, g);
+	for (i = 0; i < g->state.n; i++) {
+		const struct person *contact = crypt_find(m, g->state.members[i]);
 
-		if (p->has_list && !handout_find(&r->own, p->account) &&
-		    !keys_withheld(x, r, p->account) && !hand_to(x, r->group, &r->own, p))
-			return false; /* the outbox is full, or the key: later */
+		if (contact->has_list && !handout_find(&g->own, contact->account) &&
+		    !keys_withheld(m, g, contact->account) &&
+		    !send_key_to(m, g->group, &g->own, contact))
+			return false; /* the outbox is full or the key needs rotation */
 	}
-	r->want_hand = false;
-	room_keep_own(x, r);
-	client_keys_ready(x->client, r->group);
+	g->want_hand = false;
+	room_keep_own(m, g);
+	client_keys_ready(m->client, g->group);
 	return true;
 }
 
-/* Each from where this account was given it, the old ones first. */
-void room_hand_again(struct crypt *x, struct room *r, const struct person *p)
+/* Keys are resent oldest first, each from the iteration that the account first received. */
+void room_hand_again(struct crypt *m, struct room *g, const struct person *contact)
 {
 	struct handout old = { 0 };
 	uint32_t slot;
 
-	if (!p->has_list || groupstate_standing(&r->state, p->account) == GROUP_NOBODY ||
-	    keys_withheld(x, r, p->account))
+	if (!contact->has_list ||
+	    groupstate_standing(&g->state, contact->account) == GROUP_NOBODY ||
+	    keys_withheld(m, g, contact->account))
 		return;
 	for (slot = OLD_KEYS; slot; slot--) {
-		if (load_own(x, r->group, slot, &old) && handout_find(&old, p->account) &&
-		    crypt_now_ms(x) < old.key.born_ms + OLD_KEYS_MS)
-			hand_to(x, r->group, &old, p);
+		if (load_own_key(m, g->group, slot, &old) && handout_find(&old, contact->account) &&
+		    crypt_now_ms(m) < old.key.born_ms + OLD_KEYS_MS)
+			send_key_to(m, g->group, &old, contact);
 		handout_release(&old);
 	}
-	/* A list that has changed is a reason for a new key: the next message makes it. */
-	if (!outlived(x, r) && handout_find(&r->own, p->account))
-		hand_to(x, r->group, &r->own, p);
+	/* Do not resend a key that is due for rotation. The next message replaces it. */
+	if (!needs_rotation(m, g) && handout_find(&g->own, contact->account))
+		send_key_to(m, g->group, &g->own, contact);
 }
 
-/* ---- closing -------------------------------------------------------------- */
+/* ---- encryption -------------------------------------------------------------------------- */
 
-static enum client_packed may_send(struct crypt *x, struct room *r, uint8_t cls,
-				   const char **problem)
+static enum client_packed check_may_send(struct crypt *m, struct room *g, uint8_t cls,
+					 const char **problem)
 {
-	if (r->want_changes || r->wish)
+	if (g->want_changes || g->wish)
 		return CLIENT_PACK_LATER;
 	*problem = NULL;
-	if (r->broken)
+	if (g->broken)
 		*problem = "group-history";
-	else if (r->absent ||
-		 (r->state.epoch && groupstate_standing(&r->state, x->cfg.account) == GROUP_NOBODY))
+	else if (g->absent ||
+		 (g->state.epoch && groupstate_standing(&g->state, m->cfg.account) == GROUP_NOBODY))
 		*problem = "not-member";
-	else if (cls == 1 && r->state.epoch && !groupstate_may_send(&r->state, x->cfg.account))
+	else if (cls == 1 && g->state.epoch && !groupstate_may_send(&g->state, m->cfg.account))
 		*problem = "role";
 	if (*problem)
 		return CLIENT_PACK_REFUSED;
-	if (r->state.epoch)
+	if (g->state.epoch)
 		return CLIENT_PACKED;
-	room_want_changes(r);
+	room_want_changes(g);
 	return CLIENT_PACK_LATER;
 }
 
-enum client_packed room_pack(struct crypt *x, const struct client_entry *e,
+enum client_packed room_pack(struct crypt *m, const struct client_entry *e,
 			     struct client_parcel *out, const char **problem)
 {
-	struct room *r = room_meet(x, e->to);
+	struct room *g = room_meet(m, e->to);
 	struct senderkey_from from = { .group = e->to,
-				       .gepoch = r->state.epoch,
-				       .account = x->cfg.account,
-				       .device = x->cfg.device };
-	enum client_packed how = may_send(x, r, e->cls, problem);
+				       .gepoch = g->state.epoch,
+				       .account = m->cfg.account,
+				       .device = m->cfg.device };
+	enum client_packed result = check_may_send(m, g, e->cls, problem);
 	struct buf plain = BUF_INIT;
 	int rv;
 
-	if (how != CLIENT_PACKED)
-		return how;
-	if (outlived(x, r) || !all_have_it(x, r)) {
-		r->want_hand = true;
+	if (result != CLIENT_PACKED)
+		return result;
+	if (needs_rotation(m, g) || !is_fully_distributed(m, g)) {
+		g->want_hand = true;
 		return CLIENT_PACK_LATER;
 	}
-	rv = crypt_unseal(x->cfg.vault, e->mid, e->body, e->body_len, &plain);
-	buf_clear(&x->parcel);
+	rv = crypt_unseal(m->cfg.vault, e->mid, e->body, e->body_len, &plain);
+	buf_clear(&m->parcel);
 	if (!rv)
-		rv = senderkey_seal(&r->own.key, &from, plain.data, plain.len, crypt_now_ms(x),
-				    &x->parcel);
+		rv = senderkey_seal(&g->own.key, &from, plain.data, plain.len, crypt_now_ms(m),
+				    &m->parcel);
 	prim_wipe_buf(&plain);
 	if (rv) {
 		*problem = "damaged";
 		return CLIENT_PACK_REFUSED;
 	}
-	room_keep_own(x, r);
+	room_keep_own(m, g);
 	memset(out, 0, sizeof *out);
-	out->list = r->state.epoch;
-	out->body = x->parcel.data;
-	out->body_len = (uint32_t)x->parcel.len;
+	out->list = g->state.epoch;
+	out->body = m->parcel.data;
+	out->body_len = (uint32_t)m->parcel.len;
 	return CLIENT_PACKED;
 }
 
-/* Its key may be on its way: when it has not come by then it is asked for, and again
- * after longer and longer pauses. */
+/* A missing sender key may still be in transit. It is requested after this delay, and then
+ * again with exponential backoff. */
 #define KEY_DELAY_US 10000000ull
-#define KEY_ASKS_MAX 3
+#define KEY_REQUESTS_MAX 3
 
-/* Letters that wait for a key are tried once more. */
-static bool ask_is_due(const struct crypt *x, const struct room *r)
+/* Returns true if it is time to retry deferred messages and request their keys. */
+static bool key_request_due(const struct crypt *m, const struct room *g)
 {
-	return r->ask_us && clock_us(x->cfg.clock) >= r->ask_us;
+	return g->ask_us && clock_us(m->cfg.clock) >= g->ask_us;
 }
 
-static void ask_later(const struct crypt *x, struct room *r)
+static void schedule_key_request(const struct crypt *m, struct room *g)
 {
-	r->ask_us = r->asks == KEY_ASKS_MAX ?
+	g->ask_us = g->asks == KEY_REQUESTS_MAX ?
 			    0 :
-			    clock_us(x->cfg.clock) + (KEY_DELAY_US << 6 * r->asks);
+			    clock_us(m->cfg.clock) + (KEY_DELAY_US << 6 * g->asks);
 }
 
-/* ---- opening -------------------------------------------------------------- */
+/* ---- decryption -------------------------------------------------------------------------- */
 
-void room_take_key(struct crypt *x, uint64_t account, uint32_t device, const struct span *data)
+void room_take_key(struct crypt *m, uint64_t account, uint32_t device, const struct span *data)
 {
-	struct senderkey_offered o;
+	struct senderkey_offered received;
 	struct senderkeys s;
 
-	if (senderkey_offered(&o, data->p, data->n, NULL) || !group_is(o.group)) {
-		x->counts.misfits++;
+	if (senderkey_offered(&received, data->p, data->n, NULL) || !group_is(received.group)) {
+		m->counts.misfits++;
 		return;
 	}
-	load_theirs(x, o.group, account, device, &s);
-	if (senderkeys_add(&s, &o) == 0)
-		keep_theirs(x, o.group, account, device, &s);
+	load_remote_keys(m, received.group, account, device, &s);
+	if (senderkeys_add(&s, &received) == 0)
+		store_remote_keys(m, received.group, account, device, &s);
 	else
-		x->counts.misfits++;
+		m->counts.misfits++;
 	senderkeys_release(&s);
-	prim_wipe(&o, sizeof o);
-	room_meet(x, o.group)->want_open = true;
+	prim_wipe(&received, sizeof received);
+	room_meet(m, received.group)->want_open = true;
 }
 
-/* Keys, shared marks and old messages go from device to device, and never to a group. */
-static bool for_devices(uint8_t cls)
+/* Sender keys (class 4), and account state and history (class 6), are never sent to a group. */
+static bool is_pairwise_only(uint8_t cls)
 {
 	return cls == 4 || cls == 6;
 }
 
-static enum client_opened judge(struct crypt *x, const struct client_letter *l, struct buf *content,
-				struct buf *sealed)
+static enum client_opened validate_content(struct crypt *m, const struct client_letter *envelope,
+					   struct buf *content, struct buf *stored)
 {
 	struct content c;
 	int rv = content_decode(&c, content->data, content->len, NULL);
 
-	if (for_devices(l->record.cls) ||
-	    (rv != ERR_VERSION && (rv || !content_fits(&c, l->record.group, l->record.mid) ||
-				   content_class(c.kind) != l->record.cls ||
-				   c.kind == CONTENT_RETRY || c.kind == CONTENT_RESET))) {
-		x->counts.misfits++;
+	if (is_pairwise_only(envelope->record.cls) ||
+	    (rv != ERR_VERSION &&
+	     (rv || !content_fits(&c, envelope->record.group, envelope->record.mid) ||
+	      content_class(c.kind) != envelope->record.cls || c.kind == CONTENT_RETRY ||
+	      c.kind == CONTENT_RESET))) {
+		m->counts.misfits++;
 		prim_wipe_buf(content);
 		return CLIENT_OPEN_SILENT;
 	}
-	x->counts.opened++;
-	crypt_seal_content(x, l->record.mid, content->data, content->len, sealed);
+	m->counts.opened++;
+	crypt_seal_content(m, envelope->record.mid, content->data, content->len, stored);
 	return CLIENT_OPENED;
 }
 
-static enum client_opened unreadable(struct crypt *x, const struct client_letter *l, int rv)
+static enum client_opened handle_decrypt_failure(struct crypt *m,
+						 const struct client_letter *envelope, int rv)
 {
-	x->counts.unreadable++;
-	if (l->record.cls != 1)
+	m->counts.unreadable++;
+	if (envelope->record.cls != 1)
 		return CLIENT_OPEN_SILENT;
-	crypt_tell(x, CRYPT_EV_UNREADABLE, l->record.from, err_text(rv));
+	crypt_tell(m, CRYPT_EV_UNREADABLE, envelope->record.from, err_text(rv));
 	return CLIENT_OPEN_FAILED;
 }
 
-/* Whose key did not come in so long will not come: the server keeps it no longer. */
-static bool too_late(const struct crypt *x, const struct client_letter *l)
+/* After the server's 30-day retention period, a missing key can no longer arrive. */
+static bool retention_expired(const struct crypt *m, const struct client_letter *envelope)
 {
-	return crypt_now_ms(x) > l->record.time_ms + 30ull * 86400000;
+	return crypt_now_ms(m) > envelope->record.time_ms + 30ull * 86400000;
 }
 
-enum client_opened room_open(struct crypt *x, const struct client_letter *l, struct buf *content,
-			     struct buf *sealed)
+enum client_opened room_open(struct crypt *m, const struct client_letter *envelope,
+			     struct buf *content, struct buf *stored)
 {
-	const struct client_record *rec = &l->record;
-	struct room *r = room_meet(x, rec->group);
+	const struct client_record *rec = &envelope->record;
+	struct room *g = room_meet(m, rec->group);
 	struct senderkey_from from = { .group = rec->group,
 				       .account = rec->from,
 				       .device = rec->device };
 	struct senderkeys s;
 	int rv;
 
-	if (l->offset)
-		pointers_add(&r->pointers, l);
-	if (l->offset || pointers_hold(&r->pointers, l)) {
-		crypt_keep_letter(x, l);
+	if (envelope->offset)
+		pointers_add(&g->pointers, envelope);
+	if (envelope->offset || pointers_hold(&g->pointers, envelope)) {
+		crypt_keep_letter(m, envelope);
 		return CLIENT_OPEN_LATER;
 	}
 	from.gepoch = senderkeys_gepoch(rec->body, rec->body_len);
 	if (from.gepoch == 0)
-		return unreadable(x, l, ERR_FORMAT);
-	if (from.gepoch > r->state.epoch) {
-		/* Written after changes that we do not know. */
-		if (x->late && (r->absent || r->broken))
-			return unreadable(x, l, ERR_PERM);
-		room_want_changes(r);
-		crypt_keep_letter(x, l);
+		return handle_decrypt_failure(m, envelope, ERR_FORMAT);
+	if (from.gepoch > g->state.epoch) {
+		/* The message depends on group changes that this device has not fetched. */
+		if (m->late && (g->absent || g->broken))
+			return handle_decrypt_failure(m, envelope, ERR_PERM);
+		room_want_changes(g);
+		crypt_keep_letter(m, envelope);
 		return CLIENT_OPEN_LATER;
 	}
-	/* Who left may have written before that, and the group's order had it first. */
-	if (from.gepoch == r->state.epoch &&
-	    groupstate_standing(&r->state, rec->from) == GROUP_NOBODY) {
-		x->counts.misfits++;
+	/* Check membership only for the current epoch, because a former member may have sent an
+	 * older message before leaving. */
+	if (from.gepoch == g->state.epoch &&
+	    groupstate_standing(&g->state, rec->from) == GROUP_NOBODY) {
+		m->counts.misfits++;
 		return CLIENT_OPEN_SILENT;
 	}
-	load_theirs(x, rec->group, rec->from, rec->device, &s);
+	load_remote_keys(m, rec->group, rec->from, rec->device, &s);
 	rv = senderkeys_open(&s, &from, rec->body, rec->body_len, content);
 	if (!rv)
-		keep_theirs(x, rec->group, rec->from, rec->device, &s);
+		store_remote_keys(m, rec->group, rec->from, rec->device, &s);
 	senderkeys_release(&s);
 	if (!rv)
-		return judge(x, l, content, sealed);
+		return validate_content(m, envelope, content, stored);
 	/* The key was withheld on purpose, so do not wait for it or request it. */
-	if (rec->from != x->cfg.account &&
-	    (from.gepoch < r->readable_from || groupstate_unapproved(&r->state, x->cfg.account)))
+	if (rec->from != m->cfg.account &&
+	    (from.gepoch < g->readable_from || groupstate_unapproved(&g->state, m->cfg.account)))
 		return rec->cls == 1 ? CLIENT_OPEN_FAILED : CLIENT_OPEN_SILENT;
-	if (rv == ERR_NO_SESSION && !too_late(x, l)) {
+	if (rv == ERR_NO_SESSION && !retention_expired(m, envelope)) {
 		const struct todo t = { .what = TODO_ASK_KEY, .account = rec->from };
 
-		/* It waited longer than that already, before this start. */
-		if (x->late && !r->asks && crypt_now_ms(x) > rec->time_ms + KEY_DELAY_US / 1000)
-			r->asking = true;
-		if (r->asking)
-			crypt_owe(x, &t);
-		else if (!r->ask_us)
-			ask_later(x, r);
-		crypt_keep_letter(x, l);
+		/* The delay has already elapsed, for example before a restart. */
+		if (m->late && !g->asks && crypt_now_ms(m) > rec->time_ms + KEY_DELAY_US / 1000)
+			g->asking = true;
+		if (g->asking)
+			crypt_owe(m, &t);
+		else if (!g->ask_us)
+			schedule_key_request(m, g);
+		crypt_keep_letter(m, envelope);
 		return CLIENT_OPEN_LATER;
 	}
-	if (rv == ERR_NO_SESSION || (rv == ERR_REPEATED && x->late) || rv == ERR_TOO_LARGE)
-		return unreadable(x, l, rv);
-	x->counts.misfits++;
+	if (rv == ERR_NO_SESSION || (rv == ERR_REPEATED && m->late) || rv == ERR_TOO_LARGE)
+		return handle_decrypt_failure(m, envelope, rv);
+	m->counts.misfits++;
 	return CLIENT_OPEN_SILENT;
 }
 
-bool room_turn(struct crypt *x, struct room *r)
+bool room_turn(struct crypt *m, struct room *g)
 {
-	bool opened;
+	bool retried;
 
-	if (ask_is_due(x, r) && !r->want_changes) {
-		r->want_open = r->asking = true;
-		r->ask_us = 0;
+	if (key_request_due(m, g) && !g->want_changes) {
+		g->want_open = g->asking = true;
+		g->ask_us = 0;
 	}
-	opened = r->want_open && !r->want_changes;
-	if (opened) {
-		r->want_open = false;
-		crypt_open_waiting(x, r->group);
-		if (crypt_waiting(x) == 0)
-			crypt_tell(x, CRYPT_EV_OPENED, r->group, NULL);
+	retried = g->want_open && !g->want_changes;
+	if (retried) {
+		g->want_open = false;
+		crypt_open_waiting(m, g->group);
+		if (crypt_waiting(m) == 0)
+			crypt_tell(m, CRYPT_EV_OPENED, g->group, NULL);
 	}
-	if (r->asking) {
-		r->asking = false;
-		r->asks++;
-		ask_later(x, r);
+	if (g->asking) {
+		g->asking = false;
+		g->asks++;
+		schedule_key_request(m, g);
 	}
-	return (r->want_hand && hand_out(x, r)) || opened;
+	return (g->want_hand && distribute_key(m, g)) || retried;
 }

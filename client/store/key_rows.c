@@ -1,3 +1,4 @@
+/* A chained hash table that holds the key store's rows in memory. */
 #include "client/store/key_rows.h"
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
@@ -6,19 +7,19 @@
 #include <string.h>
 
 struct row {
-	struct client_row r; /* first */
+	struct client_row r; /* must be first */
 	struct row *next;
 	uint8_t value[];
 };
 
-static uint64_t hash(uint8_t table, uint64_t id, uint32_t sub)
+static uint64_t hash_key(uint8_t table, uint64_t id, uint32_t sub)
 {
 	const uint64_t key[2] = { id, (uint64_t)table << 32 | sub };
 
 	return xxh3(key, sizeof key);
 }
 
-static bool same(const struct client_row *r, uint8_t table, uint64_t id, uint32_t sub)
+static bool has_key(const struct client_row *r, uint8_t table, uint64_t id, uint32_t sub)
 {
 	return r->table == table && r->id == id && r->sub == sub;
 }
@@ -32,11 +33,11 @@ void keyrows_init(struct keyrows *r)
 void keyrows_release(struct keyrows *r)
 {
 	MAP_FOREACH(slot, &r->map) {
-		struct row *x = slot->val, *next;
+		struct row *node = slot->val, *next;
 
-		for (; x; x = next) {
-			next = x->next;
-			free(x);
+		for (; node; node = next) {
+			next = node->next;
+			free(node);
 		}
 	}
 	map_release(&r->map);
@@ -46,62 +47,62 @@ void keyrows_release(struct keyrows *r)
 const struct client_row *keyrows_get(const struct keyrows *r, uint8_t table, uint64_t id,
 				     uint32_t sub)
 {
-	struct row *x = map_get(&r->map, hash(table, id, sub));
+	struct row *node = map_get(&r->map, hash_key(table, id, sub));
 
-	while (x && !same(&x->r, table, id, sub))
-		x = x->next;
-	return x ? &x->r : NULL;
+	while (node && !has_key(&node->r, table, id, sub))
+		node = node->next;
+	return node ? &node->r : NULL;
 }
 
-static size_t take_out(struct keyrows *r, uint64_t h, const struct client_row *row)
+static size_t remove_row(struct keyrows *r, uint64_t h, const struct client_row *row)
 {
-	struct row *chain = map_get(&r->map, h), **at = &chain, *x;
+	struct row *chain = map_get(&r->map, h), **link = &chain, *node;
 	size_t n;
 
-	while (*at && !same(&(*at)->r, row->table, row->id, row->sub))
-		at = &(*at)->next;
-	x = *at;
-	if (!x)
+	while (*link && !has_key(&(*link)->r, row->table, row->id, row->sub))
+		link = &(*link)->next;
+	node = *link;
+	if (!node)
 		return 0;
-	*at = x->next;
+	*link = node->next;
 	if (chain)
 		map_put(&r->map, h, chain);
 	else
 		map_del(&r->map, h);
-	n = x->r.len;
+	n = node->r.len;
 	r->n--;
 	r->bytes -= n;
-	free(x);
+	free(node);
 	return n;
 }
 
 size_t keyrows_put(struct keyrows *r, const struct client_row *row)
 {
-	uint64_t h = hash(row->table, row->id, row->sub);
-	struct row *x = NULL;
-	size_t old;
+	uint64_t h = hash_key(row->table, row->id, row->sub);
+	struct row *node = NULL;
+	size_t old_len;
 
-	/* The new value may be a part of the old one. */
+	/* Copy first, because the new value may point into the old one. */
 	if (row->len) {
-		x = xmalloc(sizeof *x + row->len);
-		x->r = *row;
-		x->r.value = x->value;
-		memcpy(x->value, row->value, row->len);
+		node = xmalloc(sizeof *node + row->len);
+		node->r = *row;
+		node->r.value = node->value;
+		memcpy(node->value, row->value, row->len);
 	}
-	old = take_out(r, h, row);
-	if (x) {
-		x->next = map_get(&r->map, h);
-		map_put(&r->map, h, x);
+	old_len = remove_row(r, h, row);
+	if (node) {
+		node->next = map_get(&r->map, h);
+		map_put(&r->map, h, node);
 		r->n++;
-		r->bytes += x->r.len;
+		r->bytes += node->r.len;
 	}
-	return old;
+	return old_len;
 }
 
 void keyrows_each(const struct keyrows *r, void (*row)(void *arg, const struct client_row *r),
 		  void *arg)
 {
 	MAP_FOREACH(slot, &r->map)
-		for (const struct row *x = slot->val; x; x = x->next)
-			row(arg, &x->r);
+		for (const struct row *node = slot->val; node; node = node->next)
+			row(arg, &node->r);
 }

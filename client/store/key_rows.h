@@ -1,4 +1,5 @@
-/* Rows of a key store in memory, by table, id and sub; values as they are (sealed). */
+/* An in-memory copy of the key store: a hash table of rows keyed by (table, id, sub). The
+ * values stay encrypted. */
 #ifndef QUIPU_CLIENT_STORE_KEY_ROWS_H
 #define QUIPU_CLIENT_STORE_KEY_ROWS_H
 
@@ -6,19 +7,22 @@
 #include "client/store/store.h"
 
 struct keyrows {
-	struct map map; /* hash of the key -> chain of struct row */
+	struct map map; /* key hash -> linked list of rows */
 	size_t n, bytes;
 };
 
 void keyrows_init(struct keyrows *r);
 void keyrows_release(struct keyrows *r);
-/* Copies the value; an empty one removes the row.  Bytes of the value that it took the
- * place of. */
+
+/* Inserts or replaces a row, copying its value. An empty value deletes the row. Returns the
+ * size of the previous value, or 0. */
 size_t keyrows_put(struct keyrows *r, const struct client_row *row);
-/* Borrowed until the row is put again; NULL: none. */
+
+/* Returns a row, which is valid until it is replaced, or NULL. */
 const struct client_row *keyrows_get(const struct keyrows *r, uint8_t table, uint64_t id,
 				     uint32_t sub);
-/* In no order.  `row` must not put. */
+
+/* Calls `row` for every row, in unspecified order. The callback must not modify the table. */
 void keyrows_each(const struct keyrows *r, void (*row)(void *arg, const struct client_row *r),
 		  void *arg);
 

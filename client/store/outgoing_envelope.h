@@ -1,6 +1,6 @@
-/* An encrypted content as it goes on the wire: the ciphertext once, and a key for
- * each device that may read it (e2ee.md 7).  It is made once for a list of devices and
- * only repeated after that: a ratchet must not encrypt two things with one key. */
+/* An encrypted message as it is sent: one ciphertext, and a key for each recipient device. The
+ * envelope is built once per set of devices and stored, so that retransmissions do not advance
+ * the ratchets. */
 #ifndef QUIPU_CLIENT_STORE_OUTGOING_ENVELOPE_H
 #define QUIPU_CLIENT_STORE_OUTGOING_ENVELOPE_H
 
@@ -8,17 +8,17 @@
 #include <stdint.h>
 
 struct client_parcel {
-	/* Epochs of the device lists it was made for; to a group: list is its gepoch, and
-	 * there are no keys. */
+	/* Epochs of the recipient's and the sender's device lists. For a group message,
+	 * list_epoch is the group epoch and there are no keys. */
 	uint32_t list, ownlist;
-	const uint8_t *body;	   /* NULL: no parcel */
-	const uint8_t *keys, *own; /* fields of base/proto/wire.tbl, as CBOR */
+	const uint8_t *body;	   /* NULL if there is no envelope */
+	const uint8_t *keys, *own; /* CBOR arrays for the recipient's and the sender's devices */
 	uint32_t body_len, keys_len, own_len;
 };
 
-#define CLIENT_KEYS_MAX (8 * 2100u) /* bytes of keys, and of own */
+#define CLIENT_KEYS_MAX (8 * 2100u) /* size limit of each key array, in bytes */
 
-/* One allocation for all three, freed by release. */
+/* Makes a deep copy in one allocation, which client_out_envelope_release() frees. */
 void client_parcel_copy(struct client_parcel *to, const struct client_parcel *from);
 void client_parcel_release(struct client_parcel *p);
 static inline size_t client_parcel_size(const struct client_parcel *p)

@@ -1,12 +1,10 @@
-/* What a device keeps, as a vtable: its sends that are not settled, its place in
- * the inbox, its counters, what it received, and the rows of its key store
- * (client/messenger/messenger.h), which are sealed before they come here.  Twins: store_file (one
- * log with checksums) and store_mem (simulator, tests, bench).
+/* The interface to a device's persistent state: unsettled outgoing messages, received records,
+ * counters, and the rows of the key store, which the caller encrypts. store_file.h implements
+ * it on disk, and store_mem.h in memory.
  *
- * Calls are buffered; sync() makes all earlier ones durable, in order: after a
- * crash a prefix of them is there, and of those between begin() and commit() all or
- * none.  The engine sends nothing and acknowledges nothing that sync() has not
- * covered. */
+ * Writes are buffered until sync(). After a crash a prefix of the unsynced writes survives, and
+ * a transaction survives entirely or not at all. The engine syncs before it sends or
+ * acknowledges anything. Operations that return int return 0 or a negative error code. */
 #ifndef QUIPU_CLIENT_STORE_STORE_H
 #define QUIPU_CLIENT_STORE_STORE_H
 
@@ -17,31 +15,31 @@
 #include <stdint.h>
 
 #define CLIENT_BODY_MAX (60u << 10)
-#define CLIENT_SEALED_MAX (CLIENT_BODY_MAX + 256) /* a content in its seal */
-#define CLIENT_ROW_MAX (512u << 10)		  /* nine sessions, each with 1,000 kept keys */
+#define CLIENT_SEALED_MAX (CLIENT_BODY_MAX + 256) /* a body encrypted for the store */
+#define CLIENT_ROW_MAX (512u << 10)		  /* nine sessions of 1,000 skipped keys */
 
-/* One send, from its composition until it is settled. */
+/* An outgoing message that is not yet settled (acknowledged or permanently rejected). */
 struct client_entry {
 	uint64_t seq, after, to, seen;
 	uint64_t composed_ms; /* Unix time, for display */
 	uint8_t mid[16];
-	uint8_t cls;	 /* 0: turned into a void */
-	uint8_t void_of; /* its class before that */
+	uint8_t cls;	 /* record class; 0 once the message is voided */
+	uint8_t void_of; /* the class before it was voided */
 	uint32_t ttl, flags;
-	/* The body is a content under the device's own seal: for the history, and to
-	 * be encrypted (again) from.  What goes out is the parcel, once there is one. */
+	/* If set, `body` is encrypted with the device's vault key. It serves as local history
+	 * and as the source of `envelope`, which is transmitted instead. */
 	bool sealed;
 	const uint8_t *body;
 	uint32_t body_len;
-	struct client_parcel parcel; /* body NULL: not made yet */
+	struct client_parcel parcel; /* its body is NULL until it is built */
 };
 
 enum client_outcome {
-	CLIENT_ACKED = 1, /* durable, in its place */
-	CLIENT_REFUSED,	  /* no record, and none will come */
+	CLIENT_ACKED = 1, /* durably stored by the server */
+	CLIENT_REFUSED,	  /* will never be delivered */
 };
 
-/* How a send ended. */
+/* The final outcome of an outgoing message. */
 struct client_settled {
 	uint64_t seq, to;
 	uint8_t mid[16];
@@ -49,17 +47,17 @@ struct client_settled {
 	bool dup;
 	uint64_t lamport, stamp, offset, time_ms;
 	uint32_t shard;
-	const char *problem;  /* REFUSED: its name; borrowed */
-	uint64_t composed_ms; /* of the entry; not in the store */
+	const char *problem;  /* problem name if rejected; borrowed */
+	uint64_t composed_ms; /* copied from the entry; not stored */
 };
 
-/* How a record came, and so what its body is. */
+/* The encryption status of a received record. */
 enum client_form {
-	CLIENT_PLAIN, /* not encrypted: as the sender gave it to the server */
-	/* Encrypted.  In the store: the content under the device's seal; for the engine's
-	 * owner: the content. */
+	CLIENT_PLAIN, /* sent without end-to-end encryption */
+	/* End-to-end encrypted. The body is plaintext in events, and is encrypted with the
+	 * vault key in the store. */
 	CLIENT_SEALED,
-	CLIENT_UNREADABLE, /* encrypted, and could not be read: no body */
+	CLIENT_UNREADABLE, /* decryption failed; the body is empty */
 };
 
 /* A record of the inbox. */
@@ -73,51 +71,49 @@ struct client_record {
 	uint32_t body_len;
 };
 
-/* A row of the key store.  The value is sealed; an empty one: the row is gone. */
+/* A row of the key store, with an encrypted value. Writing an empty value deletes the row. */
 struct client_row {
 	uint8_t table;
-	uint64_t id;  /* an account, a key's number ... */
-	uint32_t sub; /* a device */
+	uint64_t id;  /* first key part, such as an account ID */
+	uint32_t sub; /* second key part, such as a device ID */
 	const uint8_t *value;
 	uint32_t len; /* <= CLIENT_ROW_MAX */
 };
 
 struct client_meta {
 	uint64_t cursor;  /* all records <= cursor are stored */
-	uint64_t lamport; /* the device's clock */
-	uint64_t seq;	  /* highest number given to a send */
-	uint32_t epoch;	  /* history epoch the cursor belongs to */
-	bool known;	  /* a cursor exists: welcomed at least once */
+	uint64_t lamport; /* the device's Lamport clock */
+	uint64_t seq;	  /* highest sequence number assigned */
+	uint32_t epoch;	  /* the server's epoch, within which the cursor is valid */
+	bool known;	  /* false before the first session */
 };
 
 struct client_store;
 
 struct client_store_ops {
-	/* What is there: meta, then the unsettled entries in order of seq. */
+	/* Fills *m and passes the unsettled entries to `entry` in sequence order. */
 	int (*load)(struct client_store *s, struct client_meta *m,
 		    void (*entry)(void *arg, const struct client_entry *e), void *arg,
 		    struct err *e);
-	/* Keep an entry; a second put of the same seq replaces it.  Moves the
-	 * kept meta.seq up to entry->seq. */
+	/* Inserts or replaces an entry, and raises the stored meta.seq to entry->seq. */
 	int (*put)(struct client_store *s, const struct client_entry *entry, struct err *e);
-	/* The entry leaves the open set. */
+	/* Records the outcome of an entry and removes it from the unsettled set. */
 	int (*settle)(struct client_store *s, const struct client_settled *d, struct err *e);
-	/* A received record; moves the kept meta.cursor up to record->n.  It and
-	 * settle() move the kept clock above the Lamport numbers they carry. */
+	/* Stores a received record and raises the cursor to r->n. Like settle(), it also
+	 * advances the stored Lamport clock. */
 	int (*record)(struct client_store *s, const struct client_record *r, struct err *e);
 	int (*meta)(struct client_store *s, const struct client_meta *m, struct err *e);
-	/* What goes out of a sealed entry; takes the place of an earlier one. */
+	/* Sets or replaces the envelope of an encrypted entry. */
 	int (*parcel)(struct client_store *s, uint64_t seq, const struct client_parcel *p,
 		      struct err *e);
 	int (*row)(struct client_store *s, const struct client_row *r, struct err *e);
-	/* Keep nothing of a record of the inbox (by n), or of a send that is settled (by
-	 * seq; the other one is 0).  What was written of it is not read any more, and is
-	 * gone when the store is next tidied. */
+	/* Erases inbox record n or settled message seq; the other argument must be 0. The bytes
+	 * are physically removed by the next compaction. */
 	int (*forget)(struct client_store *s, uint64_t n, uint64_t seq, struct err *e);
-	/* All rows that are there.  Before the first row(), once. */
+	/* Enumerates all rows. Call it once, before the first row(). */
 	void (*rows)(struct client_store *s, void (*row)(void *arg, const struct client_row *r),
 		     void *arg);
-	/* The calls between them are one: after a crash all or none is there. */
+	/* Begin and commit an atomic transaction. Transactions do not nest. */
 	void (*begin)(struct client_store *s);
 	int (*commit)(struct client_store *s, struct err *e);
 	int (*sync)(struct client_store *s, struct err *e);

@@ -1,4 +1,4 @@
-/* Writing a device's file: store_file.h has the layout and the argument. */
+/* Opens, recovers and appends to the device store file. store_file.h describes the format. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -16,16 +16,16 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-static struct store_file *file(struct client_store *s)
+static struct store_file *as_file(struct client_store *s)
 {
 	return (struct store_file *)s;
 }
 
 /* ---- writing -------------------------------------------------------------- */
 
-static int fail(struct store_file *f, int err_no, const char *what, struct err *e)
+static int set_failed(struct store_file *f, int err_no, const char *operation, struct err *e)
 {
-	err_errno(&f->failed, err_no, "%s: %s", f->path, what);
+	err_errno(&f->failed, err_no, "cannot %s %s", operation, f->path);
 	return err_set(e, f->failed.code, "%s", f->failed.msg);
 }
 
@@ -34,7 +34,7 @@ static int append_bytes(struct store_file *f, const uint8_t *p, size_t n, struct
 	struct err cause;
 
 	if (file_pwrite_all(f->fd, p, n, &f->size, f->path, &cause))
-		return fail(f, cause.sys, "write", e);
+		return set_failed(f, cause.sys, "write", e);
 	return 0;
 }
 
@@ -49,9 +49,9 @@ static int flush(struct store_file *f, struct err *e)
 	return rv;
 }
 
-static size_t begin(struct store_file *f)
+static size_t begin_record(struct store_file *f)
 {
-	size_t at = f->pending.len;
+	size_t offset = f->pending.len;
 	uint8_t *h;
 
 	if (f->batch)
@@ -59,22 +59,22 @@ static size_t begin(struct store_file *f)
 	h = buf_extend(&f->pending, STORE_FILE_RECORD);
 	put_u32(h, STORE_FILE_MAGIC);
 	put_u64(h + 8, f->durable);
-	return at;
+	return offset;
 }
 
-static int end(struct store_file *f, size_t at, struct err *e)
+static int end_record(struct store_file *f, size_t offset, struct err *e)
 {
-	size_t n = f->pending.len - at - STORE_FILE_RECORD;
-	uint8_t *h = f->pending.data + at;
+	size_t n = f->pending.len - offset - STORE_FILE_RECORD;
+	uint8_t *h = f->pending.data + offset;
 	static const uint8_t zeros[8];
 
 	if (f->batch) {
-		store_batch_op_done(&f->pending, at);
+		store_batch_op_done(&f->pending, offset);
 		return 0;
 	}
 	AN(n > 0 && n <= STORE_OP_MAX);
 	put_u32(h + 4, (uint32_t)n);
-	put_u64(h + 16, store_file_checksum(f->size + at, h, h + STORE_FILE_RECORD, n));
+	put_u64(h + 16, store_file_checksum(f->size + offset, h, h + STORE_FILE_RECORD, n));
 	buf_put(&f->pending, zeros, -n & 7);
 	f->unmarked = true;
 	if (f->failed.code)
@@ -84,29 +84,29 @@ static int end(struct store_file *f, size_t at, struct err *e)
 
 static void file_begin(struct client_store *s)
 {
-	struct store_file *f = file(s);
+	struct store_file *f = as_file(s);
 
 	AZ(f->batch);
-	f->batch_at = begin(f);
+	f->batch_at = begin_record(f);
 	store_batch_open(&f->pending);
 	f->batch = true;
 }
 
 static int file_commit(struct client_store *s, struct err *e)
 {
-	struct store_file *f = file(s);
+	struct store_file *f = as_file(s);
 
 	AN(f->batch);
 	f->batch = false;
 	if (f->pending.len > f->batch_at + STORE_FILE_RECORD + 1)
-		return end(f, f->batch_at, e);
+		return end_record(f, f->batch_at, e);
 	f->pending.len = f->batch_at;
 	return 0;
 }
 
 static int file_sync(struct client_store *s, struct err *e)
 {
-	struct store_file *f = file(s);
+	struct store_file *f = as_file(s);
 	int rv;
 
 	AZ(f->batch);
@@ -114,87 +114,87 @@ static int file_sync(struct client_store *s, struct err *e)
 
 	if (rv || f->durable == f->size)
 		return rv;
-	/* After a failed sync nobody knows what is on the disk. */
+	/* After a failed sync the contents on disk are unknown, so the error is permanent. */
 	if (fdatasync(f->fd))
-		return fail(f, errno, "sync", e);
+		return set_failed(f, errno, "sync", e);
 	f->durable = f->size;
 	return 0;
 }
 
 static int file_put(struct client_store *s, const struct client_entry *entry, struct err *e)
 {
-	size_t at = begin(file(s));
+	size_t offset = begin_record(as_file(s));
 
-	store_encode_put(&file(s)->pending, entry);
-	return end(file(s), at, e);
+	store_encode_put(&as_file(s)->pending, entry);
+	return end_record(as_file(s), offset, e);
 }
 
 static int file_settle(struct client_store *s, const struct client_settled *d, struct err *e)
 {
-	size_t at = begin(file(s));
+	size_t offset = begin_record(as_file(s));
 
-	store_encode_settle(&file(s)->pending, d);
-	return end(file(s), at, e);
+	store_encode_settle(&as_file(s)->pending, d);
+	return end_record(as_file(s), offset, e);
 }
 
 static int file_record(struct client_store *s, const struct client_record *r, struct err *e)
 {
-	size_t at = begin(file(s));
+	size_t offset = begin_record(as_file(s));
 
-	store_encode_record(&file(s)->pending, r);
-	return end(file(s), at, e);
+	store_encode_record(&as_file(s)->pending, r);
+	return end_record(as_file(s), offset, e);
 }
 
 static int file_meta(struct client_store *s, const struct client_meta *m, struct err *e)
 {
-	size_t at = begin(file(s));
+	size_t offset = begin_record(as_file(s));
 
-	store_encode_meta(&file(s)->pending, m);
-	return end(file(s), at, e);
+	store_encode_meta(&as_file(s)->pending, m);
+	return end_record(as_file(s), offset, e);
 }
 
-static int file_parcel(struct client_store *s, uint64_t seq, const struct client_parcel *p,
-		       struct err *e)
+static int file_envelope(struct client_store *s, uint64_t seq, const struct client_parcel *p,
+			 struct err *e)
 {
-	size_t at = begin(file(s));
+	size_t offset = begin_record(as_file(s));
 
-	store_encode_parcel(&file(s)->pending, seq, p);
-	return end(file(s), at, e);
+	store_encode_parcel(&as_file(s)->pending, seq, p);
+	return end_record(as_file(s), offset, e);
 }
 
 static int file_row(struct client_store *s, const struct client_row *r, struct err *e)
 {
-	size_t at = begin(file(s));
+	size_t offset = begin_record(as_file(s));
 
 	AN(r->len <= CLIENT_ROW_MAX);
-	store_encode_row(&file(s)->pending, r);
-	return end(file(s), at, e);
+	store_encode_row(&as_file(s)->pending, r);
+	return end_record(as_file(s), offset, e);
 }
 
-static int file_forget(struct client_store *s, uint64_t n, uint64_t seq, struct err *e)
+static int file_erase(struct client_store *s, uint64_t n, uint64_t seq, struct err *e)
 {
-	size_t at = begin(file(s));
+	size_t offset = begin_record(as_file(s));
 
-	store_encode_forget(&file(s)->pending, n, seq);
-	file(s)->forgot = true;
-	return end(file(s), at, e);
+	store_encode_forget(&as_file(s)->pending, n, seq);
+	as_file(s)->forgot = true;
+	return end_record(as_file(s), offset, e);
 }
 
-/* Once, as load. */
+/* Hands over the rows read on opening and frees them, so it works only once. */
 static void file_rows(struct client_store *s, void (*row)(void *arg, const struct client_row *r),
 		      void *arg)
 {
-	keyrows_each(&file(s)->state.rows, row, arg);
-	keyrows_release(&file(s)->state.rows);
-	keyrows_init(&file(s)->state.rows);
+	keyrows_each(&as_file(s)->state.rows, row, arg);
+	keyrows_release(&as_file(s)->state.rows);
+	keyrows_init(&as_file(s)->state.rows);
 }
 
-/* The state as it was read; the engine loads once, before it writes. */
+/* Hands over the state read on opening. The engine calls this once, before any write. */
 static int file_load(struct client_store *s, struct client_meta *m,
 		     void (*entry)(void *arg, const struct client_entry *e), void *arg,
 		     struct err *e)
 {
-	struct store_file *f = file(s);
+	struct store_file *f = as_file(s);
 
 	(void)e;
 	store_state_load(&f->state, m, entry, arg);
@@ -209,17 +209,17 @@ const struct client_store_ops store_file_ops = {
 	.record = file_record,
 	.meta = file_meta,
 	.sync = file_sync,
-	.parcel = file_parcel,
+	.parcel = file_envelope,
 	.row = file_row,
 	.rows = file_rows,
-	.forget = file_forget,
+	.forget = file_erase,
 	.begin = file_begin,
 	.commit = file_commit,
 };
 
 /* ---- opening -------------------------------------------------------------- */
 
-int store_file_make(struct store_file *f, uint64_t account, uint32_t device, uint64_t made_ms,
+int store_file_make(struct store_file *f, uint64_t account, uint32_t device, uint64_t created_ms,
 		    struct err *e)
 {
 	uint8_t h[STORE_FILE_HEADER] = "quipudev";
@@ -229,25 +229,25 @@ int store_file_make(struct store_file *f, uint64_t account, uint32_t device, uin
 	put_u32(h + 12, STORE_FILE_HEADER);
 	put_u64(h + 16, account);
 	put_u32(h + 24, device);
-	put_u64(h + 32, made_ms);
+	put_u64(h + 32, created_ms);
 	put_u64(h + 56, xxh3(h, 56));
 	f->size = 0;
 	rv = append_bytes(f, h, sizeof h, e);
 	if (rv == 0 && fsync(f->fd))
-		rv = fail(f, errno, "sync", e);
+		rv = set_failed(f, errno, "sync", e);
 	if (rv == 0)
 		rv = file_sync_parent(f->path, e);
 	f->durable = f->size;
 	return rv;
 }
 
-static bool sum(void *arg, const struct store_op *op)
+static bool apply_op(void *arg, const struct store_op *op)
 {
 	store_state_apply(arg, op);
 	return true;
 }
 
-/* The whole file; not mapped, as somebody may cut it under our eyes. */
+/* Reads the entire file. A mapping could fault if another process truncated the file. */
 static int read_file(int fd, const char *path, uint8_t **p, size_t *n, struct err *e)
 {
 	struct stat st;
@@ -258,7 +258,7 @@ static int read_file(int fd, const char *path, uint8_t **p, size_t *n, struct er
 	if (fstat(fd, &st))
 		return err_errno(e, errno, "%s", path);
 	if (!S_ISREG(st.st_mode))
-		return err_set(e, ERR_INVALID, "%s: not a file", path);
+		return err_set(e, ERR_INVALID, "cannot read %s: not a regular file", path);
 	*p = xmalloc((size_t)st.st_size + 1);
 	while (*n < (size_t)st.st_size) {
 		r = pread(fd, *p + *n, (size_t)st.st_size - *n, (off_t)*n);
@@ -266,15 +266,15 @@ static int read_file(int fd, const char *path, uint8_t **p, size_t *n, struct er
 			break;
 		if (r < 0 && errno != EINTR) {
 			free(*p);
-			return err_errno(e, errno, "%s: read", path);
+			return err_errno(e, errno, "cannot read %s", path);
 		}
 		*n += r > 0 ? (size_t)r : 0;
 	}
 	return 0;
 }
 
-/* The crash came while the header was being written: nothing was promised. */
-static bool unfinished(const uint8_t *p, size_t n)
+/* Returns true if a crash interrupted the writing of the header, so the file holds no data. */
+static bool header_is_torn(const uint8_t *p, size_t n)
 {
 	static const uint8_t zeros[STORE_FILE_HEADER];
 
@@ -285,43 +285,44 @@ static bool unfinished(const uint8_t *p, size_t n)
 	return n < STORE_FILE_HEADER && memcmp(p, "quipudev", n < 8 ? n : 8) == 0;
 }
 
-static int read_back(struct store_file *f, uint64_t account, uint32_t device, const uint8_t *p,
-		     size_t n, struct err *e)
+static int recover_file(struct store_file *f, uint64_t account, uint32_t device, const uint8_t *p,
+			size_t n, struct err *e)
 {
-	uint64_t of_account;
-	uint32_t of_device;
-	size_t good;
-	int rv = store_file_parse(p, n, &of_account, &of_device, sum, &f->state, &good, e);
+	uint64_t file_account;
+	uint32_t file_device;
+	size_t valid_len;
+	int rv = store_file_parse(p, n, &file_account, &file_device, apply_op, &f->state,
+				  &valid_len, e);
 
 	if (rv) {
 		err_wrap(e, "%s", f->path);
 		return rv;
 	}
-	if (of_account != account || of_device != device)
+	if (file_account != account || file_device != device)
 		return err_set(e, ERR_INVALID,
-			       "%s: belongs to device %u of account "
-			       "%016" PRIx64,
-			       f->path, of_device, of_account);
-	f->cut = n - good;
-	/* A record whose padding was cut off: the next one starts aligned. */
-	f->size = (good + 7) & ~(size_t)7;
-	if (f->size != n && (ftruncate(f->fd, (off_t)good) || ftruncate(f->fd, (off_t)f->size)))
-		return err_errno(e, errno, "%s: cut", f->path);
-	/* Whatever was written last may still be on its way to the disk. */
+			       "cannot open %s: it belongs to device %u of account %016" PRIx64,
+			       f->path, file_device, file_account);
+	f->cut = n - valid_len;
+	/* Restore any missing padding, so that the next record is aligned. */
+	f->size = (valid_len + 7) & ~(size_t)7;
+	if (f->size != n &&
+	    (ftruncate(f->fd, (off_t)valid_len) || ftruncate(f->fd, (off_t)f->size)))
+		return err_errno(e, errno, "cannot truncate %s", f->path);
+	/* The previous process may have left unsynced writes. */
 	if (fsync(f->fd))
-		return err_errno(e, errno, "%s: sync", f->path);
+		return err_errno(e, errno, "cannot sync %s", f->path);
 	f->durable = f->size;
 	if (get_u32(p + 8) < STORE_FILE_VERSION)
-		return store_file_tidy(f, p, good, e);
+		return store_file_tidy(f, p, valid_len, e);
 	f->forgot = store_state_forgot(&f->state);
-	if ((f->forgot || (f->state.dead > STORE_FILE_DEAD_MIN && f->state.dead > good / 2)) &&
-	    store_file_tidy(f, p, good, e) == 0)
+	if ((f->forgot || (f->state.dead > STORE_FILE_DEAD_MIN && f->state.dead > valid_len / 2)) &&
+	    store_file_tidy(f, p, valid_len, e) == 0)
 		f->forgot = false;
 	return f->failed.code;
 }
 
-/* The name may have moved to a new file between our open and our lock. */
-static bool still_there(const struct store_file *f)
+/* A compaction in another process may replace the file between open() and flock(). */
+static bool path_matches_fd(const struct store_file *f)
 {
 	struct stat a, b;
 
@@ -338,12 +339,13 @@ static int open_locked(struct store_file *f, struct err *e)
 		if (f->fd < 0)
 			return err_errno(e, errno, "%s", f->path);
 		if (flock(f->fd, LOCK_EX | LOCK_NB))
-			return errno == EWOULDBLOCK ? err_set(e, ERR_LOCKED,
-							      "%s: another program uses "
-							      "this device",
-							      f->path) :
-						      err_errno(e, errno, "%s: lock", f->path);
-	} while (!still_there(f));
+			return errno == EWOULDBLOCK ?
+				       err_set(e, ERR_LOCKED,
+					       "cannot lock %s: another program "
+					       "is using this device",
+					       f->path) :
+				       err_errno(e, errno, "cannot lock %s", f->path);
+	} while (!path_matches_fd(f));
 	return 0;
 }
 
@@ -365,8 +367,9 @@ int store_file_open(struct store_file **out, const char *path, uint64_t account,
 	rv = read_file(f->fd, path, &p, &n, e);
 	if (rv)
 		goto failed;
-	rv = unfinished(p, n) ? store_file_make(f, account, device, clock_wall_ms(&clock_real), e) :
-				read_back(f, account, device, p, n, e);
+	rv = header_is_torn(p, n) ?
+		     store_file_make(f, account, device, clock_wall_ms(&clock_real), e) :
+		     recover_file(f, account, device, p, n, e);
 	free(p);
 	if (rv)
 		goto failed;
@@ -396,7 +399,7 @@ int store_file_clean(struct store_file *f, struct err *e)
 {
 	uint64_t account;
 	uint32_t device;
-	size_t n, good;
+	size_t n, valid_len;
 	uint8_t *p;
 	int rv = file_sync(&f->store, e);
 
@@ -407,11 +410,11 @@ int store_file_clean(struct store_file *f, struct err *e)
 		return rv;
 	store_state_release(&f->state);
 	store_state_init(&f->state);
-	rv = store_file_parse(p, n, &account, &device, sum, &f->state, &good, e);
+	rv = store_file_parse(p, n, &account, &device, apply_op, &f->state, &valid_len, e);
 	if (!rv)
-		rv = store_file_tidy(f, p, good, e);
+		rv = store_file_tidy(f, p, valid_len, e);
 	free(p);
-	/* Who writes has loaded it long ago. */
+	/* The engine has already loaded this state, so free it. */
 	store_state_release(&f->state);
 	store_state_init(&f->state);
 	f->forgot = rv;
@@ -428,10 +431,10 @@ int store_file_close(struct store_file *f, struct err *e)
 	if (rv == 0)
 		store_file_clean(f, NULL);
 	if (rv == 0 && f->unmarked) {
-		size_t at = begin(f);
+		size_t offset = begin_record(f);
 
 		buf_u8(&f->pending, STORE_FILE_MARK);
-		rv = end(f, at, e);
+		rv = end_record(f, offset, e);
 		if (rv == 0)
 			rv = file_sync(&f->store, e);
 	}
@@ -450,7 +453,7 @@ int store_file_scan(const char *path, bool (*op)(void *arg, const struct store_o
 	uint64_t account;
 	uint32_t device;
 	uint8_t *p;
-	size_t n, good;
+	size_t n, valid_len;
 
 	if (fd < 0)
 		return err_errno(e, errno, "%s", path);
@@ -458,8 +461,8 @@ int store_file_scan(const char *path, bool (*op)(void *arg, const struct store_o
 	close(fd);
 	if (rv)
 		return rv;
-	if (!unfinished(p, n))
-		rv = store_file_parse(p, n, &account, &device, op, arg, &good, e);
+	if (!header_is_torn(p, n))
+		rv = store_file_parse(p, n, &account, &device, op, arg, &valid_len, e);
 	if (rv)
 		err_wrap(e, "%s", path);
 	free(p);

@@ -1,35 +1,29 @@
-/* A device's file: everything that it sent, received and knows of its place, and the
- * sealed rows of its key store, as one append-only log.  The log is the history too.
- * What later records took the place of (states of ratchets above all) goes when the
- * file is opened and most of it is that; what was forgotten goes when the file is opened
- * or closed: store_file_compact.c.
+/* The device store as one append-only log file, which also serves as the message history.
  *
- *   0   magic "quipudev"                 one header of 64 bytes
- *   8   version u32, now 3; a file of version 1 (without kinds 6 to 11) or 2 (without
- *       kind 12) is made anew when it is opened
- *  12   header size u32, 64
- *  16   account u64
- *  24   device u32
- *  28   zero u32
- *  32   made at, u64, Unix ms
- *  40   zeros
- *  56   XXH3-64 of bytes 0..55
+ * The file is compacted on opening if most of it is obsolete, and on opening or closing if it
+ * contains erased messages (store_file_compact.c).
  *
- *   then records, each at a multiple of 8:
- *   0   magic "Qrec"
- *   4   length of the payload, u32, 1..STORE_OP_MAX
- *   8   durable u64: bytes of the file that were synced before this was written
- *  16   XXH3-64 of (offset of this record u64, bytes 0..15, payload)
- *  24   payload (store_state.h, or the one byte 5: a mark), zeros up to 8
+ * Header, 64 bytes:
+ *    0  magic "quipudev"
+ *    8  version u32 = 3; versions 1 and 2 have fewer operations and are upgraded on opening
+ *   12  header size u32 = 64
+ *   16  account u64
+ *   24  device u32, then 4 zero bytes
+ *   32  creation time u64, in Unix ms, then 16 zero bytes
+ *   56  XXH3-64 of bytes 0 to 55
  *
- * After a crash a prefix of what was written since the last sync is there, perhaps
- * followed by pieces.  At the first record that does not check, at X:
- *   - a record further on checks and says durable > X: X was synced, so this is
- *     damage.  ERR_DAMAGED, and the file stays as it is;
- *   - else X is the torn tail: the file is cut there, and the cut is synced before
- *     anything is written.
- * The offset in the checksum keeps bytes of another place or time from passing.  A
- * mark at the end of a good close makes damage to the last records tell itself. */
+ * Records, aligned to 8 bytes:
+ *    0  magic "Qrec"
+ *    4  payload length u32, from 1 to STORE_OP_MAX
+ *    8  durable u64: the synced size of the file when this record was written
+ *   16  XXH3-64 of the record's offset (u64), bytes 0 to 15 and the payload
+ *   24  payload (store_state.h), or the single byte 5 as a close marker
+ *
+ * Recovery stops at the first invalid record, at offset X. If a later valid record has durable
+ * > X, then X had been synced and is corrupt: opening fails with ERR_DAMAGED and leaves the
+ * file unchanged. Otherwise X is a torn write, and the file is truncated there and synced. The
+ * close marker extends this detection to the last records. The checksum includes the offset in
+ * order to reject misplaced records. */
 #ifndef QUIPU_CLIENT_STORE_STORE_FILE_H
 #define QUIPU_CLIENT_STORE_STORE_FILE_H
 
@@ -38,30 +32,35 @@
 #define STORE_FILE_VERSION 3u
 #define STORE_FILE_HEADER 64u
 #define STORE_FILE_RECORD 24u
-#define STORE_FILE_DEAD_MIN (1u << 20)	  /* less is not worth a new file */
-#define STORE_FILE_PENDING_MAX (1u << 20) /* bytes that wait for a write */
+#define STORE_FILE_DEAD_MIN (1u << 20)	  /* obsolete bytes that justify compaction */
+#define STORE_FILE_PENDING_MAX (1u << 20) /* size of the write buffer */
 
 struct store_file;
 
-/* Open or make the file (0600) and lock it.  ERR_LOCKED: another process has it;
- * ERR_VERSION: a newer format; ERR_DAMAGED; ERR_INVALID: another device's. */
+/* Opens or creates the file (mode 0600) and locks it. Returns ERR_LOCKED if another process
+ * holds the lock, ERR_VERSION for a newer format, ERR_INVALID if the file belongs to another
+ * device, ERR_DAMAGED, ERR_FORMAT or an I/O error. */
 int store_file_open(struct store_file **out, const char *path, uint64_t account, uint32_t device,
 		    struct err *e);
 struct client_store *store_file_store(struct store_file *f);
-/* Bytes of a torn tail that opening cut off. */
+
+/* Returns the number of torn bytes that were truncated on opening. */
 uint64_t store_file_cut(const struct store_file *f);
-/* Make the file anew if something was forgotten, which is in it still: for a program that
- * runs for long.  Not between begin() and commit(). */
+
+/* Compacts the file if it contains erased messages. Long-running programs should call this
+ * periodically, outside a transaction. */
 int store_file_clean(struct store_file *f, struct err *e);
-/* Sync, clean, mark and close.  The error of the sync; closed all the same. */
+
+/* Syncs, purges erased messages and writes the close marker. Frees `f` even on error. */
 int store_file_close(struct store_file *f, struct err *e);
 
-/* Read a file from its begin without a lock and change nothing: every op in order.
- * Ends at a torn tail.  `op` returns false to stop. */
+/* Passes every operation in a file to `op`, without locking or modifying the file. Stops at a
+ * torn write or when `op` returns false. */
 int store_file_scan(const char *path, bool (*op)(void *arg, const struct store_op *op), void *arg,
 		    struct err *e);
-/* The same over bytes in memory; *end: where the good part ends.  ERR_DAMAGED,
- * ERR_VERSION, ERR_FORMAT (no header).  For tests and fuzzing too. */
+
+/* Like store_file_scan(), but for bytes in memory. Sets *end to the end of the valid prefix.
+ * Returns 0, ERR_DAMAGED, ERR_VERSION, or ERR_FORMAT if the header is missing. */
 int store_file_parse(const uint8_t *p, size_t n, uint64_t *account, uint32_t *device,
 		     bool (*op)(void *arg, const struct store_op *op), void *arg, size_t *end,
 		     struct err *e);

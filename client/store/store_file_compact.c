@@ -1,11 +1,9 @@
-/* A device's file without what later records took the place of: old states of
- * ratchets, and ciphertexts that have arrived.  The history is copied as it is, but for
- * what was forgotten: of that not a word stays.
+/* Compacts the device store file. The message history is copied, while obsolete key rows, the
+ * envelopes of settled messages and erased messages are dropped.
  *
- * A new file is written beside the old one, synced, and takes its name; the folder is
- * synced.  A crash before the rename leaves the old file and a PATH.new that the next
- * time begins by removing; the lock is on both files.  Where there is no room for a new
- * one, the old one is as good as it was, and the next time tries again. */
+ * The copy is written to PATH.new, synced and renamed, and then the directory is synced. Both
+ * files are locked. A crash or a full disk before the rename leaves the original intact, and
+ * the next compaction removes PATH.new. */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/os/file.h"
@@ -19,14 +17,14 @@
 #include <sys/file.h>
 #include <unistd.h>
 
-struct copy {
+struct compaction {
 	struct client_store *to;
-	const struct store_state *sum;
+	const struct store_state *state;
 	struct err *e;
 	int rv;
 };
 
-static bool is_gone(const struct store_state *s, const struct store_op *op)
+static bool is_erased(const struct store_state *s, const struct store_op *op)
 {
 	return op->kind == STORE_PUT	? map_get(&s->gone_seq, op->put.seq) != NULL :
 	       op->kind == STORE_SETTLE ? map_get(&s->gone_seq, op->settle.seq) != NULL :
@@ -36,14 +34,14 @@ static bool is_gone(const struct store_state *s, const struct store_op *op)
 
 static bool copy_op(void *arg, const struct store_op *op)
 {
-	struct copy *c = arg;
+	struct compaction *c = arg;
 	const struct client_store_ops *o = c->to->ops;
 
-	if (is_gone(c->sum, op))
+	if (is_erased(c->state, op))
 		return true;
 	switch (op->kind) {
 	case STORE_PUT:
-		if (store_passes(&op->put) && !map_get(&c->sum->entries, op->put.seq))
+		if (store_passes(&op->put) && !map_get(&c->state->entries, op->put.seq))
 			break;
 		c->rv = o->put(c->to, &op->put, c->e);
 		break;
@@ -56,7 +54,7 @@ static bool copy_op(void *arg, const struct store_op *op)
 	case STORE_META:
 		c->rv = o->meta(c->to, &op->meta, c->e);
 		break;
-	default: /* the last of each follows */
+	default: /* current rows and envelopes are copied afterwards */
 		break;
 	}
 	return c->rv == 0;
@@ -64,24 +62,24 @@ static bool copy_op(void *arg, const struct store_op *op)
 
 static void copy_row(void *arg, const struct client_row *r)
 {
-	struct copy *c = arg;
+	struct compaction *c = arg;
 
 	if (c->rv == 0)
 		c->rv = c->to->ops->row(c->to, r, c->e);
 }
 
-static void copy_parcel(void *arg, const struct client_entry *entry)
+static void copy_envelope(void *arg, const struct client_entry *entry)
 {
-	struct copy *c = arg;
+	struct compaction *c = arg;
 
 	if (c->rv == 0 && entry->parcel.body)
 		c->rv = c->to->ops->parcel(c->to, entry->seq, &entry->parcel, c->e);
 }
 
-static int copy_all(struct store_file *to, const struct store_state *sum, const uint8_t *p,
+static int copy_all(struct store_file *to, const struct store_state *state, const uint8_t *p,
 		    size_t n, struct err *e)
 {
-	struct copy c = { .to = &to->store, .sum = sum, .e = e };
+	struct compaction c = { .to = &to->store, .state = state, .e = e };
 	struct client_meta m;
 	uint64_t account;
 	uint32_t device;
@@ -90,10 +88,10 @@ static int copy_all(struct store_file *to, const struct store_state *sum, const 
 
 	if (rv || c.rv)
 		return rv ? rv : c.rv;
-	keyrows_each(&sum->rows, copy_row, &c);
-	store_state_load(sum, &m, copy_parcel, &c);
-	/* Numbers and clock moved on with what is not there any more. */
-	if (!c.rv && store_state_forgot(sum))
+	keyrows_each(&state->rows, copy_row, &c);
+	store_state_load(state, &m, copy_envelope, &c);
+	/* Erased records may have advanced the counters, so store the counters explicitly. */
+	if (!c.rv && store_state_forgot(state))
 		c.rv = to->store.ops->meta(&to->store, &m, e);
 	return c.rv ? c.rv : to->store.ops->sync(&to->store, e);
 }
@@ -123,8 +121,8 @@ int store_file_tidy(struct store_file *f, const uint8_t *p, size_t n, struct err
 		f->size = to.size;
 		f->durable = to.durable;
 		f->unmarked = true;
-		/* The old one has no name any more, and may have it again after a power cut:
-		 * nothing goes on from here. */
+		/* If this sync fails, a power cut could restore the old file. The error
+		 * therefore disables further writes. */
 		rv = file_sync_parent(f->path, &f->failed);
 		if (rv)
 			err_set(e, rv, "%s", f->failed.msg);

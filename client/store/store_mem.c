@@ -1,47 +1,48 @@
+/* The in-memory implementation of the device store, with crash simulation. */
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "client/store/store_mem.h"
 
 #include <string.h>
 
-static struct store_mem *mem(struct client_store *s)
+static struct store_mem *as_mem(struct client_store *s)
 {
 	return (struct store_mem *)s;
 }
 
-/* An op in `pending` and an op in a batch look the same: length, bytes. */
-static size_t begin(struct store_mem *m)
+/* `pending` uses the same length-prefixed encoding as a batch. */
+static size_t begin_op(struct store_mem *m)
 {
 	return store_batch_op(&m->pending);
 }
 
-static int end(struct store_mem *m, size_t at)
+static int end_op(struct store_mem *m, size_t offset)
 {
-	store_batch_op_done(&m->pending, at);
-	AN(m->pending.len - at <= STORE_OP_MAX); /* as in a file */
+	store_batch_op_done(&m->pending, offset);
+	AN(m->pending.len - offset <= STORE_OP_MAX); /* same limit as the file store */
 	m->n_pending += !m->batch;
 	return 0;
 }
 
 static void mem_begin(struct client_store *s)
 {
-	struct store_mem *m = mem(s);
+	struct store_mem *m = as_mem(s);
 
 	AZ(m->batch);
-	m->batch_at = begin(m);
+	m->batch_at = begin_op(m);
 	m->batch = true;
 	store_batch_open(&m->pending);
 }
 
 static int mem_commit(struct client_store *s, struct err *e)
 {
-	struct store_mem *m = mem(s);
+	struct store_mem *m = as_mem(s);
 
 	(void)e;
 	AN(m->batch);
 	m->batch = false;
 	if (m->pending.len > m->batch_at + 5)
-		return end(m, m->batch_at);
+		return end_op(m, m->batch_at);
 	m->pending.len = m->batch_at;
 	return 0;
 }
@@ -51,79 +52,79 @@ static int mem_load(struct client_store *s, struct client_meta *m,
 		    struct err *e)
 {
 	(void)e;
-	AZ(mem(s)->n_pending);
-	store_state_load(&mem(s)->state, m, entry, arg);
+	AZ(as_mem(s)->n_pending);
+	store_state_load(&as_mem(s)->state, m, entry, arg);
 	return 0;
 }
 
 static int mem_put(struct client_store *s, const struct client_entry *entry, struct err *e)
 {
-	size_t at = begin(mem(s));
+	size_t offset = begin_op(as_mem(s));
 
 	(void)e;
-	store_encode_put(&mem(s)->pending, entry);
-	return end(mem(s), at);
+	store_encode_put(&as_mem(s)->pending, entry);
+	return end_op(as_mem(s), offset);
 }
 
 static int mem_settle(struct client_store *s, const struct client_settled *d, struct err *e)
 {
-	size_t at = begin(mem(s));
+	size_t offset = begin_op(as_mem(s));
 
 	(void)e;
-	store_encode_settle(&mem(s)->pending, d);
-	return end(mem(s), at);
+	store_encode_settle(&as_mem(s)->pending, d);
+	return end_op(as_mem(s), offset);
 }
 
 static int mem_record(struct client_store *s, const struct client_record *r, struct err *e)
 {
-	size_t at = begin(mem(s));
+	size_t offset = begin_op(as_mem(s));
 
 	(void)e;
-	store_encode_record(&mem(s)->pending, r);
-	return end(mem(s), at);
+	store_encode_record(&as_mem(s)->pending, r);
+	return end_op(as_mem(s), offset);
 }
 
 static int mem_meta(struct client_store *s, const struct client_meta *m, struct err *e)
 {
-	size_t at = begin(mem(s));
+	size_t offset = begin_op(as_mem(s));
 
 	(void)e;
-	store_encode_meta(&mem(s)->pending, m);
-	return end(mem(s), at);
+	store_encode_meta(&as_mem(s)->pending, m);
+	return end_op(as_mem(s), offset);
 }
 
-static int mem_parcel(struct client_store *s, uint64_t seq, const struct client_parcel *p,
-		      struct err *e)
+static int mem_envelope(struct client_store *s, uint64_t seq, const struct client_parcel *p,
+			struct err *e)
 {
-	size_t at = begin(mem(s));
+	size_t offset = begin_op(as_mem(s));
 
 	(void)e;
-	store_encode_parcel(&mem(s)->pending, seq, p);
-	return end(mem(s), at);
+	store_encode_parcel(&as_mem(s)->pending, seq, p);
+	return end_op(as_mem(s), offset);
 }
 
 static int mem_row(struct client_store *s, const struct client_row *r, struct err *e)
 {
-	size_t at = begin(mem(s));
+	size_t offset = begin_op(as_mem(s));
 
 	(void)e;
-	store_encode_row(&mem(s)->pending, r);
-	return end(mem(s), at);
+	store_encode_row(&as_mem(s)->pending, r);
+	return end_op(as_mem(s), offset);
 }
 
-static int mem_forget(struct client_store *s, uint64_t n, uint64_t seq, struct err *e)
+static int mem_erase(struct client_store *s, uint64_t n, uint64_t seq, struct err *e)
 {
-	size_t at = begin(mem(s));
+	size_t offset = begin_op(as_mem(s));
 
 	(void)e;
-	store_encode_forget(&mem(s)->pending, n, seq);
-	return end(mem(s), at);
+	store_encode_forget(&as_mem(s)->pending, n, seq);
+	return end_op(as_mem(s), offset);
 }
 
 static void mem_rows(struct client_store *s, void (*row)(void *arg, const struct client_row *r),
 		     void *arg)
 {
-	keyrows_each(&mem(s)->state.rows, row, arg);
+	keyrows_each(&as_mem(s)->state.rows, row, arg);
 }
 
 static bool make_durable(void *arg, const struct store_op *op)
@@ -136,8 +137,8 @@ static bool make_durable(void *arg, const struct store_op *op)
 	return true;
 }
 
-/* The first `n` pending ops become durable; the others are gone. */
-static void settle_pending(struct store_mem *m, size_t n)
+/* Applies the first n pending operations and discards the rest. */
+static void apply_pending(struct store_mem *m, size_t n)
 {
 	const uint8_t *p = m->pending.data;
 
@@ -154,13 +155,13 @@ static void settle_pending(struct store_mem *m, size_t n)
 
 static int mem_sync(struct client_store *s, struct err *e)
 {
-	struct store_mem *m = mem(s);
+	struct store_mem *m = as_mem(s);
 
 	AZ(m->batch);
 	if (m->fail_sync)
-		return err_set(e, m->fail_sync, "sync: as the test asked");
+		return err_set(e, m->fail_sync, "cannot sync the device store: injected failure");
 	m->syncs++;
-	settle_pending(m, m->n_pending);
+	apply_pending(m, m->n_pending);
 	return 0;
 }
 
@@ -171,10 +172,10 @@ static const struct client_store_ops mem_ops = {
 	.record = mem_record,
 	.meta = mem_meta,
 	.sync = mem_sync,
-	.parcel = mem_parcel,
+	.parcel = mem_envelope,
 	.row = mem_row,
 	.rows = mem_rows,
-	.forget = mem_forget,
+	.forget = mem_erase,
 	.begin = mem_begin,
 	.commit = mem_commit,
 };
@@ -195,5 +196,5 @@ void store_mem_release(struct store_mem *s)
 
 void store_mem_crash(struct store_mem *s, size_t survive)
 {
-	settle_pending(s, survive < s->n_pending ? survive : s->n_pending);
+	apply_pending(s, survive < s->n_pending ? survive : s->n_pending);
 }

@@ -1,20 +1,20 @@
-/* A store in memory that forgets what was not synced when told to crash: the twin
- * of store_file for the simulator, tests and bench.  It keeps what a device needs
- * (meta, open sends), not the records; who wants those watches. */
+/* An in-memory device store for the simulator, tests and benchmarks. It can simulate a crash
+ * that loses unsynced writes. Received records are not retained; use the `durable` callback to
+ * observe them. */
 #ifndef QUIPU_CLIENT_STORE_STORE_MEM_H
 #define QUIPU_CLIENT_STORE_STORE_MEM_H
 
 #include "client/store/store_state.h"
 
 struct store_mem {
-	struct client_store store; /* first */
-	struct store_state state;  /* durable */
-	struct buf pending;	   /* u32 length, op: since the last sync */
-	size_t n_pending;	   /* a batch is one */
+	struct client_store store; /* must be first */
+	struct store_state state;  /* state as of the last sync */
+	struct buf pending;	   /* unsynced operations, each after its u32 length */
+	size_t n_pending;	   /* a transaction counts as one */
 	bool batch;
 	size_t batch_at;
 	uint64_t syncs;
-	int fail_sync; /* an error code: the next sync fails with it */
+	int fail_sync; /* if nonzero, sync() fails with this error code */
 	/* Called for each op when it becomes durable; may be NULL. */
 	void (*durable)(void *arg, const struct store_op *op);
 	void *arg;
@@ -22,8 +22,9 @@ struct store_mem {
 
 void store_mem_init(struct store_mem *s);
 void store_mem_release(struct store_mem *s);
-/* Power is lost: of the ops that were not synced the first `survive` are there.
- * The engine that used the store must be freed before its next load. */
+
+/* Simulates a power failure that only the first `survive` unsynced operations survive. Free the
+ * engine that used the store before loading it again. */
 void store_mem_crash(struct store_mem *s, size_t survive);
 
 #endif

@@ -1,3 +1,4 @@
+/* Encodes, decodes and replays device store operations. store_state.h describes the format. */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/cursor.h"
@@ -7,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* ---- bytes ---------------------------------------------------------------- */
+/* ---- encoding and decoding --------------------------------------------------------------- */
 
 void store_encode_put(struct buf *b, const struct client_entry *e)
 {
@@ -107,18 +108,18 @@ void store_batch_open(struct buf *b)
 
 size_t store_batch_op(struct buf *b)
 {
-	size_t at = b->len;
+	size_t offset = b->len;
 
 	buf_u32(b, 0);
-	return at;
+	return offset;
 }
 
-void store_batch_op_done(struct buf *b, size_t at)
+void store_batch_op_done(struct buf *b, size_t offset)
 {
-	put_u32(b->data + at, (uint32_t)(b->len - at - 4));
+	put_u32(b->data + offset, (uint32_t)(b->len - offset - 4));
 }
 
-static uint32_t varint32(struct cursor *c)
+static uint32_t read_varint32(struct cursor *c)
 {
 	uint64_t v = cursor_varint(c);
 
@@ -126,7 +127,7 @@ static uint32_t varint32(struct cursor *c)
 	return (uint32_t)v;
 }
 
-static void mid(struct cursor *c, uint8_t out[16])
+static void read_mid(struct cursor *c, uint8_t out[16])
 {
 	const uint8_t *p = cursor_bytes(c, 16);
 
@@ -134,7 +135,7 @@ static void mid(struct cursor *c, uint8_t out[16])
 		memcpy(out, p, 16);
 }
 
-static bool truth(struct cursor *c)
+static bool read_bool(struct cursor *c)
 {
 	uint8_t v = cursor_u8(c);
 
@@ -142,7 +143,7 @@ static bool truth(struct cursor *c)
 	return v;
 }
 
-static void bytes(struct cursor *c, size_t max, const uint8_t **p, uint32_t *n)
+static void read_bytes(struct cursor *c, size_t max, const uint8_t **p, uint32_t *n)
 {
 	size_t len;
 
@@ -157,12 +158,12 @@ static void decode_put(struct cursor *c, struct client_entry *e)
 	e->to = cursor_varint(c);
 	e->seen = cursor_varint(c);
 	e->composed_ms = cursor_varint(c);
-	mid(c, e->mid);
+	read_mid(c, e->mid);
 	e->cls = cursor_u8(c);
 	e->void_of = cursor_u8(c);
-	e->ttl = varint32(c);
-	e->flags = varint32(c);
-	bytes(c, e->sealed ? CLIENT_SEALED_MAX : CLIENT_BODY_MAX, &e->body, &e->body_len);
+	e->ttl = read_varint32(c);
+	e->flags = read_varint32(c);
+	read_bytes(c, e->sealed ? CLIENT_SEALED_MAX : CLIENT_BODY_MAX, &e->body, &e->body_len);
 	c->bad |= e->seq == 0;
 }
 
@@ -174,14 +175,14 @@ static void decode_settle(struct cursor *c, struct store_op *op)
 
 	d->seq = cursor_varint(c);
 	d->to = cursor_varint(c);
-	mid(c, d->mid);
+	read_mid(c, d->mid);
 	d->outcome = cursor_u8(c);
-	d->dup = truth(c);
+	d->dup = read_bool(c);
 	d->lamport = cursor_varint(c);
 	d->stamp = cursor_varint(c);
 	d->offset = cursor_varint(c);
 	d->time_ms = cursor_varint(c);
-	d->shard = varint32(c);
+	d->shard = read_varint32(c);
 	p = cursor_lv(c, STORE_PROBLEM_MAX - 1, &n);
 	if (p && n) {
 		memcpy(op->problem, p, n);
@@ -199,36 +200,36 @@ static void decode_record(struct cursor *c, struct client_record *r)
 	r->stamp = cursor_varint(c);
 	r->time_ms = cursor_varint(c);
 	r->group = cursor_varint(c);
-	r->device = varint32(c);
-	r->flags = varint32(c);
-	r->ttl = varint32(c);
-	mid(c, r->mid);
+	r->device = read_varint32(c);
+	r->flags = read_varint32(c);
+	r->ttl = read_varint32(c);
+	read_mid(c, r->mid);
 	r->cls = cursor_u8(c);
-	bytes(c, r->form == CLIENT_SEALED ? CLIENT_SEALED_MAX : CLIENT_BODY_MAX, &r->body,
-	      &r->body_len);
+	read_bytes(c, r->form == CLIENT_SEALED ? CLIENT_SEALED_MAX : CLIENT_BODY_MAX, &r->body,
+		   &r->body_len);
 }
 
-static void decode_parcel(struct cursor *c, struct store_op *op)
+static void decode_envelope(struct cursor *c, struct store_op *op)
 {
 	struct client_parcel *p = &op->parcel.p;
 
 	op->parcel.seq = cursor_varint(c);
-	p->list = varint32(c);
-	p->ownlist = varint32(c);
-	bytes(c, CLIENT_KEYS_MAX, &p->keys, &p->keys_len);
-	bytes(c, CLIENT_KEYS_MAX, &p->own, &p->own_len);
-	bytes(c, CLIENT_BODY_MAX, &p->body, &p->body_len);
+	p->list = read_varint32(c);
+	p->ownlist = read_varint32(c);
+	read_bytes(c, CLIENT_KEYS_MAX, &p->keys, &p->keys_len);
+	read_bytes(c, CLIENT_KEYS_MAX, &p->own, &p->own_len);
+	read_bytes(c, CLIENT_BODY_MAX, &p->body, &p->body_len);
 }
 
 static void decode_row(struct cursor *c, struct client_row *r)
 {
 	r->table = cursor_u8(c);
 	r->id = cursor_varint(c);
-	r->sub = varint32(c);
-	bytes(c, CLIENT_ROW_MAX, &r->value, &r->len);
+	r->sub = read_varint32(c);
+	read_bytes(c, CLIENT_ROW_MAX, &r->value, &r->len);
 }
 
-static int decode(struct store_op *op, struct cursor c, struct err *e)
+static int decode_op(struct store_op *op, struct cursor c, struct err *e)
 {
 	unsigned kind = cursor_u8(&c);
 
@@ -257,11 +258,11 @@ static int decode(struct store_op *op, struct cursor c, struct err *e)
 		op->meta.cursor = cursor_varint(&c);
 		op->meta.lamport = cursor_varint(&c);
 		op->meta.seq = cursor_varint(&c);
-		op->meta.epoch = varint32(&c);
-		op->meta.known = truth(&c);
+		op->meta.epoch = read_varint32(&c);
+		op->meta.known = read_bool(&c);
 		break;
 	case STORE_PARCEL:
-		decode_parcel(&c, op);
+		decode_envelope(&c, op);
 		break;
 	case STORE_ROW:
 		decode_row(&c, &op->row);
@@ -272,15 +273,17 @@ static int decode(struct store_op *op, struct cursor c, struct err *e)
 		c.bad |= !op->forget.n == !op->forget.seq;
 		break;
 	default:
-		return err_set(e, ERR_FORMAT, "unknown kind %u", kind);
+		return err_set(e, ERR_FORMAT, "cannot decode store operation: unknown kind %u",
+			       kind);
 	}
 	if (!cursor_done(&c))
-		return err_set(e, ERR_FORMAT, "malformed kind %u", kind);
+		return err_set(e, ERR_FORMAT,
+			       "cannot decode store operation of kind %u: malformed fields", kind);
 	return 0;
 }
 
-static int each_of_batch(struct cursor c, bool (*op)(void *arg, const struct store_op *op),
-			 void *arg, uint64_t at, struct err *e)
+static int each_in_batch(struct cursor c, bool (*op)(void *arg, const struct store_op *op),
+			 void *arg, uint64_t offset, struct err *e)
 {
 	struct store_op o;
 	int rv = 0;
@@ -291,9 +294,11 @@ static int each_of_batch(struct cursor c, bool (*op)(void *arg, const struct sto
 		const uint8_t *p = cursor_bytes(&c, len);
 
 		if (!p)
-			return err_set(e, ERR_FORMAT, "malformed batch");
-		rv = decode(&o, cursor_of(p, len), e);
-		o.at = at;
+			return err_set(
+				e, ERR_FORMAT,
+				"cannot decode store transaction: an operation is truncated");
+		rv = decode_op(&o, cursor_of(p, len), e);
+		o.at = offset;
 		if (rv == 0 && !op(arg, &o))
 			rv = 1;
 	}
@@ -301,19 +306,19 @@ static int each_of_batch(struct cursor c, bool (*op)(void *arg, const struct sto
 }
 
 int store_each(const void *p, size_t n, bool (*op)(void *arg, const struct store_op *op), void *arg,
-	       uint64_t at, struct err *e)
+	       uint64_t offset, struct err *e)
 {
 	struct store_op o;
 	int rv;
 
 	if (n && *(const uint8_t *)p == STORE_BATCH)
-		return each_of_batch(cursor_of(p, n), op, arg, at, e);
-	rv = decode(&o, cursor_of(p, n), e);
-	o.at = at;
+		return each_in_batch(cursor_of(p, n), op, arg, offset, e);
+	rv = decode_op(&o, cursor_of(p, n), e);
+	o.at = offset;
 	return rv ? rv : !op(arg, &o);
 }
 
-/* ---- their sum ------------------------------------------------------------ */
+/* ---- replay ------------------------------------------------------------------------------ */
 
 struct store_entry {
 	struct list link;
@@ -355,8 +360,8 @@ void store_state_release(struct store_state *s)
 	keyrows_release(&s->rows);
 }
 
-/* A second put takes the first one's place; the order is that of numbers. */
-static void put(struct store_state *s, const struct client_entry *e)
+/* A replacement keeps the position of the old entry, which preserves sequence order. */
+static void apply_put(struct store_state *s, const struct client_entry *e)
 {
 	struct store_entry *n = xmalloc(sizeof *n + e->body_len), *old;
 
@@ -375,13 +380,13 @@ static void put(struct store_state *s, const struct client_entry *e)
 		s->meta.seq = e->seq;
 }
 
-static void clock_heard(struct store_state *s, uint64_t lamport, uint64_t stamp)
+static void advance_clock(struct store_state *s, uint64_t lamport, uint64_t stamp)
 {
-	uint64_t heard = lamport > stamp ? lamport : stamp;
+	uint64_t observed = lamport > stamp ? lamport : stamp;
 
-	/* As the engine: a `seen` beyond WIRE_U_MAX could never be said. */
-	if (heard && heard >= s->meta.lamport && heard < WIRE_U_MAX)
-		s->meta.lamport = heard + 1;
+	/* As in the engine, ignore values that would exceed the range of the wire format. */
+	if (observed && observed >= s->meta.lamport && observed < WIRE_U_MAX)
+		s->meta.lamport = observed + 1;
 }
 
 void store_state_apply(struct store_state *s, const struct store_op *op)
@@ -390,10 +395,10 @@ void store_state_apply(struct store_state *s, const struct store_op *op)
 
 	switch (op->kind) {
 	case STORE_PUT:
-		put(s, &op->put);
+		apply_put(s, &op->put);
 		break;
 	case STORE_SETTLE:
-		clock_heard(s, op->settle.lamport, op->settle.stamp);
+		advance_clock(s, op->settle.lamport, op->settle.stamp);
 		old = map_del(&s->entries, op->settle.seq);
 		if (old) {
 			s->dead += client_parcel_size(&old->e.parcel);
@@ -404,8 +409,8 @@ void store_state_apply(struct store_state *s, const struct store_op *op)
 		}
 		break;
 	case STORE_RECORD:
-		clock_heard(s, op->record.lamport, op->record.stamp);
-		/* One that was opened late has its place behind us. */
+		advance_clock(s, op->record.lamport, op->record.stamp);
+		/* A record whose decryption was deferred may be behind the cursor. */
 		if (op->record.n > s->meta.cursor)
 			s->meta.cursor = op->record.n;
 		break;
@@ -424,7 +429,7 @@ void store_state_apply(struct store_state *s, const struct store_op *op)
 		s->dead += keyrows_put(&s->rows, &op->row);
 		break;
 	case STORE_FORGET:
-		/* One that is open is never forgotten: it is to be sent. */
+		/* An unsettled message cannot be erased, because it must still be sent. */
 		if (op->forget.n)
 			map_put(&s->gone_n, op->forget.n, s);
 		else if (!map_get(&s->entries, op->forget.seq))

@@ -1,24 +1,24 @@
-/* What both stores share: the calls of client/store/store.h as bytes, and what they add
- * up to.  Little endian; a varint is LEB128, lv is a varint length and bytes.
+/* The encoding of store operations (store.h), and the state that results from replaying them.
+ * Both store implementations use it.
  *
- *   kind u8, then
- *   1 PUT      seq after to seen composed_ms varint, mid 16, cls u8, void_of u8,
- *              ttl flags varint, body lv
- *   2 SETTLE   seq to varint, mid 16, outcome u8, dup u8, lamport stamp offset
- *              time_ms shard varint, problem lv (empty: none)
- *   3 RECORD   n from seq lamport stamp time_ms group device flags ttl varint,
- *              mid 16, cls u8, body lv
- *   4 META     cursor lamport seq epoch varint, known u8
- *   5          (store_file.h: a mark)
- *   6 PUT      as 1, the body is sealed
- *   7 RECORD   as 3, the body is sealed
- *   8 RECORD   as 3, it could not be read: the body is empty
- *   9 PARCEL   seq list ownlist varint, keys own body lv
- *  10 ROW      table u8, id sub varint, value lv (empty: the row is gone)
- *  11 BATCH    ops that are there all or not at all, each after its length, u32
- *  12 FORGET   n seq varint, one of them 0: nothing is kept of that record, or of that
- *              send, which is settled
- */
+ * An operation is a kind byte followed by its fields. Fields are LEB128 varints unless marked;
+ * "lv" is a varint length followed by bytes.
+ *
+ *    1 PUT       seq, after, to, seen, composed_ms, mid (16), cls u8, original_cls u8, ttl,
+ *                flags, body lv
+ *    2 SETTLE    seq, to, mid (16), outcome u8, dup u8, lamport, stamp, offset, time_ms,
+ *                shard, problem lv
+ *    3 RECORD    n, from, seq, lamport, stamp, time_ms, group, device, flags, ttl, mid (16),
+ *                cls u8, body lv
+ *    4 META      cursor, lamport, seq, epoch, has_cursor u8
+ *    5           reserved for the close marker of store_file.h
+ *    6 PUT       like 1, with an encrypted body
+ *    7 RECORD    like 3, with an encrypted body
+ *    8 RECORD    like 3, undecryptable, with an empty body
+ *    9 ENVELOPE  seq, list_epoch, own_list_epoch, keys lv, own_keys lv, body lv
+ *   10 ROW       table u8, id, sub, value lv (empty deletes the row)
+ *   11 BATCH     the operations of a transaction, each after its length (u32, little-endian)
+ *   12 ERASE     n, seq: an inbox record or a settled message; the other is 0 */
 #ifndef QUIPU_CLIENT_STORE_STORE_STATE_H
 #define QUIPU_CLIENT_STORE_STORE_STATE_H
 
@@ -35,18 +35,18 @@ enum store_op_kind {
 	STORE_SETTLE,
 	STORE_RECORD,
 	STORE_META,
-	/* In the file only; a struct store_op says PUT and RECORD, and what they are: */
+	/* The next three are decoded as STORE_PUT or STORE_RECORD. */
 	STORE_PUT_SEALED = 6,
 	STORE_RECORD_SEALED,
 	STORE_RECORD_UNREADABLE,
 	STORE_PARCEL,
 	STORE_ROW,
-	STORE_BATCH, /* store_each() takes it apart */
+	STORE_BATCH, /* store_each() yields its operations one by one */
 	STORE_FORGET,
 };
 
 #define STORE_PROBLEM_MAX 32
-/* A batch of a content and the sessions of all devices that it is for. */
+/* Fits a transaction with one message and the sessions of all its recipient devices. */
 #define STORE_OP_MAX (16 * CLIENT_ROW_MAX)
 
 struct store_op {
@@ -65,8 +65,8 @@ struct store_op {
 			uint64_t n, seq;
 		} forget;
 	};
-	char problem[STORE_PROBLEM_MAX]; /* what settle.problem points to */
-	uint64_t at;			 /* of its record in a file */
+	char problem[STORE_PROBLEM_MAX]; /* storage for settle.problem */
+	uint64_t at;			 /* file offset of the enclosing record */
 };
 
 void store_encode_put(struct buf *b, const struct client_entry *e);
@@ -76,31 +76,32 @@ void store_encode_meta(struct buf *b, const struct client_meta *m);
 void store_encode_parcel(struct buf *b, uint64_t seq, const struct client_parcel *p);
 void store_encode_row(struct buf *b, const struct client_row *r);
 void store_encode_forget(struct buf *b, uint64_t n, uint64_t seq);
-/* The begin of a batch, then ops, each between these two. */
+
+/* Starts a batch. Enclose each of its operations in the following two calls. */
 void store_batch_open(struct buf *b);
-size_t store_batch_op(struct buf *b);		    /* before each encode */
-void store_batch_op_done(struct buf *b, size_t at); /* after it */
+size_t store_batch_op(struct buf *b);			/* reserves the length prefix */
+void store_batch_op_done(struct buf *b, size_t offset); /* fills it in */
 
-/* All n bytes are one op, or a batch of them: `op` is called for each and returns false
- * to stop.  Borrows bodies.  1: stopped; ERR_FORMAT */
+/* Decodes one operation or batch and calls `op` for each operation. Bodies point into the
+ * input. Returns 0, 1 if `op` returned false, or ERR_FORMAT. */
 int store_each(const void *p, size_t n, bool (*op)(void *arg, const struct store_op *op), void *arg,
-	       uint64_t at, struct err *e);
+	       uint64_t offset, struct err *e);
 
-/* The sum of ops: meta and the entries that are not settled. */
+/* The state that results from applying operations in order. */
 struct store_state {
 	struct client_meta meta;
 	struct map entries; /* seq -> struct store_entry */
-	struct list order;  /* as they were first put */
+	struct list order;  /* entries in order of insertion */
 	struct keyrows rows;
-	uint64_t dead;		     /* bytes of ops that later ones took the place of */
-	struct map gone_n, gone_seq; /* what was forgotten, as keys */
+	uint64_t dead;		     /* bytes that compaction would reclaim */
+	struct map gone_n, gone_seq; /* sets of erased records and messages */
 };
-/* Is there something that was forgotten, and is written somewhere still? */
+/* Returns true if the log contains erased messages. */
 static inline bool store_state_forgot(const struct store_state *s)
 {
 	return s->gone_n.len || s->gone_seq.len;
 }
-/* What was sent to the own devices alone is of no use here once it has arrived. */
+/* Messages between the account's devices (class 6) are not kept once they are settled. */
 static inline bool store_passes(const struct client_entry *e)
 {
 	return e->cls == 6;
@@ -108,9 +109,11 @@ static inline bool store_passes(const struct client_entry *e)
 void store_state_init(struct store_state *s);
 void store_state_release(struct store_state *s);
 void store_state_apply(struct store_state *s, const struct store_op *op);
-/* Meta and entries are no longer needed; the rows stay. */
+
+/* Frees everything except the rows. */
 void store_state_forget(struct store_state *s);
-/* The `load` of client/store/store.h. */
+
+/* Implements the load() operation of store.h. */
 void store_state_load(const struct store_state *s, struct client_meta *m,
 		      void (*entry)(void *arg, const struct client_entry *e), void *arg);
 

@@ -1,3 +1,4 @@
+/* Decrypts an attachment into a resumable partial file, then verifies and renames it. */
 #include "client/transfer/download.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -11,22 +12,23 @@
 #include <sys/file.h>
 #include <unistd.h>
 
-#define COPIES_MAX 10000 /* files of one name */
+#define COPIES_MAX 10000 /* highest number tried in "NAME (2)" */
 
 struct landing {
-	int dir, fd;
-	char *folder, part[64];
+	int dir_fd, fd;
+	char *dir_path, part_name[64];
 	char name[LANDING_NAME_MAX + 1];
-	uint64_t len, next, at; /* of the content; of the object; written */
-	struct attachment_opener opener;
-	uint8_t text[ATTACHMENT_CHUNK];
+	uint64_t len, object_offset,
+		file_offset; /* file size; encrypted bytes consumed; plaintext bytes written */
+	struct attachment_opener decryptor;
+	uint8_t plaintext[ATTACHMENT_CHUNK];
 };
 
-/* ---- names ------------------------------------------------------------------- */
+/* ---- file names -------------------------------------------------------------------------- */
 
-/* Controls above ASCII, and what turns the direction of a text: "gpj.exe" looks like
- * "exe.jpg" behind one.  Bytes of the character; 0: it is harmless. */
-static unsigned deceit(const uint8_t *p, size_t n)
+/* Returns the UTF-8 length of a C1 control or invisible formatting character at p, or 0. A
+ * right-to-left override, for example, displays "gpj.exe" as "exe.jpg". */
+static unsigned unsafe_char_len(const uint8_t *p, size_t n)
 {
 	if (n > 1 && p[0] == 0xc2 && p[1] < 0xa0)
 		return 2;
@@ -38,8 +40,8 @@ static unsigned deceit(const uint8_t *p, size_t n)
 	return 0;
 }
 
-/* Where to cut at most `max` bytes: never inside a character. */
-static size_t cut(const char *s, size_t n, size_t max)
+/* Returns the greatest length up to `max` that does not split a UTF-8 sequence. */
+static size_t utf8_prefix_len(const char *s, size_t n, size_t max)
 {
 	if (n <= max)
 		return n;
@@ -48,8 +50,8 @@ static size_t cut(const char *s, size_t n, size_t max)
 	return max;
 }
 
-/* Of the last ".gz" or ".jpeg", with its dot; 0: it has none. */
-static size_t suffix(const char *s, size_t n)
+/* Returns the length of the last extension, including its dot, or 0. */
+static size_t extension_len(const char *s, size_t n)
 {
 	size_t i;
 
@@ -61,49 +63,51 @@ static size_t suffix(const char *s, size_t n)
 
 void landing_name(char out[LANDING_NAME_MAX + 1], struct span name)
 {
-	char all[ATTACHMENT_NAME_MAX + 1];
-	size_t i, n = 0, tail;
+	char clean[ATTACHMENT_NAME_MAX + 1];
+	size_t i, n = 0, ext_len;
 
 	for (i = 0; i < name.n && n < ATTACHMENT_NAME_MAX; i++) {
-		unsigned bad = deceit(name.p + i, name.n - i);
+		unsigned bad = unsafe_char_len(name.p + i, name.n - i);
 		uint8_t c = name.p[i];
 
 		if (bad)
 			i += bad - 1;
-		all[n++] = (char)(bad || c < 0x20 || c == 0x7f || c == '/' || c == '\\' ? '_' : c);
+		clean[n++] = (char)(bad || c < 0x20 || c == 0x7f || c == '/' || c == '\\' ? '_' :
+											    c);
 	}
-	while (n && (all[n - 1] == ' ' || all[n - 1] == '.'))
+	while (n && (clean[n - 1] == ' ' || clean[n - 1] == '.'))
 		n--;
-	if (n && (all[0] == '.' || all[0] == '-' || all[0] == ' '))
-		all[0] = '_';
+	if (n && (clean[0] == '.' || clean[0] == '-' || clean[0] == ' '))
+		clean[0] = '_';
 	if (n == 0) {
 		memcpy(out, "file", 5);
 		return;
 	}
-	tail = suffix(all, n);
-	i = cut(all, n - tail, LANDING_NAME_MAX - tail);
-	memcpy(out, all, i);
-	memcpy(out + i, all + n - tail, tail);
-	out[i + tail] = 0;
+	ext_len = extension_len(clean, n);
+	i = utf8_prefix_len(clean, n - ext_len, LANDING_NAME_MAX - ext_len);
+	memcpy(out, clean, i);
+	memcpy(out + i, clean + n - ext_len, ext_len);
+	out[i + ext_len] = 0;
 }
 
-/* ---- the part ------------------------------------------------------------ */
+/* ---- the partial file -------------------------------------------------------------------- */
 
-static int write_at(struct landing *l, const uint8_t *p, size_t n, struct err *e)
+static int append_plaintext(struct landing *file, const uint8_t *p, size_t n, struct err *e)
 {
-	int rv = file_pwrite_all(l->fd, p, n, &l->at, l->part, e);
+	int rv = file_pwrite_all(file->fd, p, n, &file->file_offset, file->part_name, e);
 
 	if (rv)
-		err_wrap(e, "%s", l->folder);
+		err_wrap(e, "%s", file->dir_path);
 	return rv;
 }
 
-static bool read_chunk(struct landing *l)
+static bool read_chunk(struct landing *file)
 {
 	size_t n = 0;
 
-	while (n < sizeof l->text) {
-		ssize_t r = pread(l->fd, l->text + n, sizeof l->text - n, (off_t)(l->at + n));
+	while (n < sizeof file->plaintext) {
+		ssize_t r = pread(file->fd, file->plaintext + n, sizeof file->plaintext - n,
+				  (off_t)(file->file_offset + n));
 
 		if (r < 0 && errno == EINTR)
 			continue;
@@ -114,150 +118,156 @@ static bool read_chunk(struct landing *l)
 	return true;
 }
 
-/* Whole chunks that an earlier try has left.  Were they damaged since, the digest says so
- * in the end, and the next try begins at the beginning. */
-static void go_on(struct landing *l)
+/* Skips the complete chunks of an earlier attempt. If they are corrupt, the final digest check
+ * fails and the caller starts over. */
+static void resume_partial_file(struct landing *file)
 {
-	struct attachment_place at;
+	struct attachment_place range;
 	uint32_t chunk = 0;
 
-	while (attachment_place(l->len, chunk, &at) == 0 && !at.last &&
-	       at.text == ATTACHMENT_CHUNK && read_chunk(l)) {
-		attachment_open_had(&l->opener, l->text);
-		l->at += ATTACHMENT_CHUNK;
-		l->next += ATTACHMENT_BOX;
+	while (attachment_place(file->len, chunk, &range) == 0 && !range.last &&
+	       range.text == ATTACHMENT_CHUNK && read_chunk(file)) {
+		attachment_open_had(&file->decryptor, file->plaintext);
+		file->file_offset += ATTACHMENT_CHUNK;
+		file->object_offset += ATTACHMENT_BOX;
 		chunk++;
 	}
 }
 
-static int open_part(struct landing *l, const uint8_t object[16], struct err *e)
+static int open_part(struct landing *file, const uint8_t object[16], struct err *e)
 {
 	char id[33];
 
-	snprintf(l->part, sizeof l->part, "quipu-%s.part", hex_encode(id, object, 16));
-	l->dir = open(l->folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (l->dir < 0)
-		return err_errno(e, errno, "%s", l->folder);
-	l->fd = openat(l->dir, l->part, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-	if (l->fd < 0)
-		return err_errno(e, errno, "%s/%s", l->folder, l->part);
-	if (flock(l->fd, LOCK_EX | LOCK_NB))
-		return errno == EWOULDBLOCK ?
-			       err_set(e, ERR_LOCKED, "%s/%s: another program fetches it",
-				       l->folder, l->part) :
-			       err_errno(e, errno, "%s/%s: lock", l->folder, l->part);
+	snprintf(file->part_name, sizeof file->part_name, "quipu-%s.part",
+		 hex_encode(id, object, 16));
+	file->dir_fd = open(file->dir_path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (file->dir_fd < 0)
+		return err_errno(e, errno, "%s", file->dir_path);
+	file->fd = openat(file->dir_fd, file->part_name, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW,
+			  0600);
+	if (file->fd < 0)
+		return err_errno(e, errno, "%s/%s", file->dir_path, file->part_name);
+	if (flock(file->fd, LOCK_EX | LOCK_NB))
+		return errno == EWOULDBLOCK ? err_set(e, ERR_LOCKED,
+						      "cannot lock %s/%s: "
+						      "another program is downloading it",
+						      file->dir_path, file->part_name) :
+					      err_errno(e, errno, "cannot lock %s/%s",
+							file->dir_path, file->part_name);
 	return 0;
 }
 
 int landing_open(struct landing **out, const char *dir, const struct attachment *a, struct err *e)
 {
-	struct landing *l = xcalloc(1, sizeof *l);
+	struct landing *file = xcalloc(1, sizeof *file);
 	int rv;
 
-	l->dir = l->fd = -1;
-	l->folder = xstrdup(dir);
-	l->len = a->len;
-	landing_name(l->name, a->name);
-	rv = open_part(l, a->object, e);
+	file->dir_fd = file->fd = -1;
+	file->dir_path = xstrdup(dir);
+	file->len = a->len;
+	landing_name(file->name, a->name);
+	rv = open_part(file, a->object, e);
 	if (!rv) {
-		attachment_open_start(&l->opener, a);
-		go_on(l);
-		if (ftruncate(l->fd, (off_t)l->at))
-			rv = err_errno(e, errno, "%s/%s", l->folder, l->part);
+		attachment_open_start(&file->decryptor, a);
+		resume_partial_file(file);
+		if (ftruncate(file->fd, (off_t)file->file_offset))
+			rv = err_errno(e, errno, "%s/%s", file->dir_path, file->part_name);
 	}
 	if (rv) {
-		landing_close(l, false);
+		landing_close(file, false);
 		return rv;
 	}
-	*out = l;
+	*out = file;
 	return 0;
 }
 
-uint64_t landing_next(const struct landing *l)
+uint64_t landing_next(const struct landing *file)
 {
-	return l->next;
+	return file->object_offset;
 }
 
-int landing_feed(struct landing *l, const void *p, size_t n, struct err *e)
+int landing_feed(struct landing *file, const void *p, size_t n, struct err *e)
 {
 	const uint8_t *q = p;
-	size_t taken, len;
+	size_t consumed, len;
 	int rv;
 
 	while (n) {
-		rv = attachment_open_feed(&l->opener, q, n, &taken, l->text, &len);
+		rv = attachment_open_feed(&file->decryptor, q, n, &consumed, file->plaintext, &len);
 		if (rv)
-			return err_set(e, rv, "%s: what comes is not what was sent", l->name);
-		q += taken;
-		n -= taken;
-		l->next += taken;
-		rv = write_at(l, l->text, len, e);
+			return err_set(e, rv, "cannot download %s: the data failed authentication",
+				       file->name);
+		q += consumed;
+		n -= consumed;
+		file->object_offset += consumed;
+		rv = append_plaintext(file, file->plaintext, len, e);
 		if (rv)
 			return rv;
 	}
 	return 0;
 }
 
-/* ---- the file ------------------------------------------------------------ */
+/* ---- completion -------------------------------------------------------------------------- */
 
-/* Without taking the place of one that is there.  File systems that cannot promise that
- * in a rename can in a link. */
-static int move(struct landing *l, const char *name)
+/* Renames without overwriting. Falls back to link() where RENAME_NOREPLACE is unsupported. */
+static int rename_no_replace(struct landing *file, const char *name)
 {
-	if (renameat2(l->dir, l->part, l->dir, name, RENAME_NOREPLACE) == 0)
+	if (renameat2(file->dir_fd, file->part_name, file->dir_fd, name, RENAME_NOREPLACE) == 0)
 		return 0;
 	if (errno != EINVAL && errno != ENOSYS)
 		return -1;
-	if (linkat(l->dir, l->part, l->dir, name, 0))
+	if (linkat(file->dir_fd, file->part_name, file->dir_fd, name, 0))
 		return -1;
-	unlinkat(l->dir, l->part, 0);
+	unlinkat(file->dir_fd, file->part_name, 0);
 	return 0;
 }
 
-static int settle(struct landing *l, char **path, struct err *e)
+static int rename_to_free_name(struct landing *file, char **path, struct err *e)
 {
-	size_t n = strlen(l->name), tail = suffix(l->name, n);
+	size_t n = strlen(file->name), ext_len = extension_len(file->name, n);
 	char name[LANDING_NAME_MAX + 16];
 	unsigned i;
 
-	snprintf(name, sizeof name, "%s", l->name);
-	for (i = 2; move(l, name); i++) {
+	snprintf(name, sizeof name, "%s", file->name);
+	for (i = 2; rename_no_replace(file, name); i++) {
 		if (errno != EEXIST || i == COPIES_MAX)
-			return err_errno(e, errno, "%s/%s", l->folder, name);
-		snprintf(name, sizeof name, "%.*s (%u)%s", (int)(n - tail), l->name, i,
-			 l->name + n - tail);
+			return err_errno(e, errno, "%s/%s", file->dir_path, name);
+		snprintf(name, sizeof name, "%.*s (%u)%s", (int)(n - ext_len), file->name, i,
+			 file->name + n - ext_len);
 	}
-	if (fsync(l->dir))
-		return err_errno(e, errno, "%s: sync", l->folder);
-	*path = strcmp(l->folder, ".") ? xasprintf("%s/%s", l->folder, name) : xstrdup(name);
+	if (fsync(file->dir_fd))
+		return err_errno(e, errno, "cannot sync directory %s", file->dir_path);
+	*path = strcmp(file->dir_path, ".") ? xasprintf("%s/%s", file->dir_path, name) :
+					      xstrdup(name);
 	return 0;
 }
 
-int landing_end(struct landing *l, char **path, struct err *e)
+int landing_end(struct landing *file, char **path, struct err *e)
 {
-	int rv = attachment_open_end(&l->opener);
+	int rv = attachment_open_end(&file->decryptor);
 
 	if (rv)
-		return err_set(e, rv, "%s: %s", l->name,
-			       rv == ERR_AGAIN ? "not all of it came" : "it is not what was sent");
-	AN(l->at == l->len);
-	if (fsync(l->fd))
-		return err_errno(e, errno, "%s/%s: sync", l->folder, l->part);
-	return settle(l, path, e);
+		return err_set(e, rv, "cannot download %s: %s", file->name,
+			       rv == ERR_AGAIN ? "the file is incomplete" :
+						 "the digest does not match the sender's");
+	AN(file->file_offset == file->len);
+	if (fsync(file->fd))
+		return err_errno(e, errno, "cannot sync %s/%s", file->dir_path, file->part_name);
+	return rename_to_free_name(file, path, e);
 }
 
-void landing_close(struct landing *l, bool drop)
+void landing_close(struct landing *file, bool discard)
 {
-	if (!l)
+	if (!file)
 		return;
-	if (drop && l->fd >= 0)
-		unlinkat(l->dir, l->part, 0);
-	if (l->fd >= 0)
-		close(l->fd);
-	if (l->dir >= 0)
-		close(l->dir);
-	prim_wipe(&l->opener, sizeof l->opener);
-	prim_wipe(l->text, sizeof l->text);
-	free(l->folder);
-	free(l);
+	if (discard && file->fd >= 0)
+		unlinkat(file->dir_fd, file->part_name, 0);
+	if (file->fd >= 0)
+		close(file->fd);
+	if (file->dir_fd >= 0)
+		close(file->dir_fd);
+	prim_wipe(&file->decryptor, sizeof file->decryptor);
+	prim_wipe(file->plaintext, sizeof file->plaintext);
+	free(file->dir_path);
+	free(file);
 }

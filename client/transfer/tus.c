@@ -1,3 +1,4 @@
+/* Builds the requests of a tus resumable upload and interprets the responses. See tus.h. */
 #include "client/transfer/tus.h"
 #include "base/assert.h"
 #include "base/codec/base64.h"
@@ -7,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define VERSION "Tus-Resumable: 1.0.0\r\n"
+#define VERSION_HEADER "Tus-Resumable: 1.0.0\r\n"
 
 void tus_object_path(char path[64], const uint8_t object[16])
 {
@@ -29,51 +30,52 @@ void tus_init(struct tus *t, uint64_t len, const uint8_t digest[SHA256_LEN], con
 		memcpy(t->object, object, sizeof t->object);
 }
 
-/* ---- asking ---------------------------------------------------------------- */
+/* ---- requests ---------------------------------------------------------------------------- */
 
-static void create(struct tus *t, struct request *q)
+static void build_create_request(struct tus *t, struct request *request)
 {
 	struct buf digest = BUF_INIT;
 
 	base64_put(&digest, t->digest, sizeof t->digest);
 	snprintf(t->fields, sizeof t->fields,
-		 VERSION "Upload-Length: %" PRIu64 "\r\nUpload-Metadata: digest %.*s\r\n", t->len,
-		 (int)digest.len, (const char *)digest.data);
+		 VERSION_HEADER "Upload-Length: %" PRIu64 "\r\nUpload-Metadata: digest %.*s\r\n",
+		 t->len, (int)digest.len, (const char *)digest.data);
 	buf_release(&digest);
-	/* It counts together with the digest.  What was given up is not asked for again. */
+	/* The server combines this key with the digest. A restart needs a new key, or it would
+	 * return the discarded upload. */
 	snprintf(t->key, sizeof t->key, "upload-%u", t->anew);
-	*q = (struct request){ .method = "POST",
-			       .path = TUS_PATH,
-			       .fields = t->fields,
-			       .idempotency_key = t->key,
-			       .body = "" };
+	*request = (struct request){ .method = "POST",
+				     .path = TUS_PATH,
+				     .fields = t->fields,
+				     .idempotency_key = t->key,
+				     .body = "" };
 }
 
-void tus_next(struct tus *t, struct request *q)
+void tus_next(struct tus *t, struct request *request)
 {
 	AN(t->state < TUS_DONE);
 	if (t->state == TUS_CREATE) {
-		create(t, q);
+		build_create_request(t, request);
 		return;
 	}
 	tus_object_path(t->path, t->object);
-	*q = (struct request){ .path = t->path, .fields = t->fields };
+	*request = (struct request){ .path = t->path, .fields = t->fields };
 	if (t->state == TUS_ASK) {
-		q->method = "HEAD";
-		snprintf(t->fields, sizeof t->fields, VERSION);
+		request->method = "HEAD";
+		snprintf(t->fields, sizeof t->fields, VERSION_HEADER);
 		return;
 	}
-	q->method = "PATCH";
-	q->body_len = t->len - t->offset;
+	request->method = "PATCH";
+	request->body_len = t->len - t->offset;
 	snprintf(t->fields, sizeof t->fields,
-		 VERSION "Upload-Offset: %" PRIu64 "\r\n"
-			 "Content-Type: application/offset+octet-stream\r\n",
+		 VERSION_HEADER "Upload-Offset: %" PRIu64 "\r\n"
+				"Content-Type: application/offset+octet-stream\r\n",
 		 t->offset);
 }
 
-/* ---- what came of it -------------------------------------------------------- */
+/* ---- responses --------------------------------------------------------------------------- */
 
-static void later(struct tus *t, uint64_t retry_s)
+static void schedule_retry(struct tus *t, uint64_t retry_s)
 {
 	uint64_t ms = (uint64_t)TUS_RETRY_MIN_MS << (t->tries < 8 ? t->tries : 8);
 
@@ -85,120 +87,120 @@ static void later(struct tus *t, uint64_t retry_s)
 		t->wait_ms = retry_s * 1000;
 }
 
-void tus_problem(char *name, size_t size, const struct answer *a)
+void tus_problem(char *name, size_t size, const struct answer *response)
 {
 	static const char type[] = "/problems/";
-	const char *body = answer_body(a), *p;
-	size_t have = a->in.len - a->head, n = 0;
+	const char *body = answer_body(response), *p;
+	size_t body_len = response->in.len - response->head, n = 0;
 
-	p = a->head && have ? memmem(body, have, type, sizeof type - 1) : NULL;
-	snprintf(name, size, "http-%u", a->status);
+	p = response->head && body_len ? memmem(body, body_len, type, sizeof type - 1) : NULL;
+	snprintf(name, size, "http-%u", response->status);
 	if (!p)
 		return;
 	p += sizeof type - 1;
-	while (p + n < body + have && n + 1 < size &&
+	while (p + n < body + body_len && n + 1 < size &&
 	       ((p[n] >= 'a' && p[n] <= 'z') || (p[n] >= '0' && p[n] <= '9') || p[n] == '-'))
 		n++;
 	if (n)
 		snprintf(name, size, "%.*s", (int)n, p);
 }
 
-static void refused(struct tus *t, const char *why)
+static void set_rejected(struct tus *t, const char *problem)
 {
 	t->state = TUS_REFUSED;
-	snprintf(t->problem, sizeof t->problem, "%s", why);
+	snprintf(t->problem, sizeof t->problem, "%s", problem);
 }
 
-static int digit(char c)
+static int parse_hex_digit(char c)
 {
 	return c >= '0' && c <= '9' ? c - '0' : c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
 }
 
-/* Of "/v1/media/ID" or the same behind a scheme and a host.  Only the id is taken: a
- * server sends nobody elsewhere. */
-static bool location(struct tus *t, const struct answer *a)
+/* Extracts only the object ID from Location, so that the upload cannot be redirected. */
+static bool parse_location(struct tus *t, const struct answer *response)
 {
 	size_t n, i;
-	const char *p = answer_field(a, "Location", &n);
+	const char *p = answer_field(response, "Location", &n);
 
 	if (!p || n < 33 || p[n - 33] != '/')
 		return false;
 	p += n - 32;
 	for (i = 0; i < 32; i++)
-		if (digit(p[i]) < 0)
+		if (parse_hex_digit(p[i]) < 0)
 			return false;
 	for (i = 0; i < 16; i++)
-		t->object[i] = (uint8_t)(digit(p[2 * i]) << 4 | digit(p[2 * i + 1]));
+		t->object[i] = (uint8_t)(parse_hex_digit(p[2 * i]) << 4 |
+					 parse_hex_digit(p[2 * i + 1]));
 	return true;
 }
 
-static void created(struct tus *t, const struct answer *a)
+static void on_created(struct tus *t, const struct answer *response)
 {
-	if (!location(t, a)) {
-		refused(t, "no-location");
+	if (!parse_location(t, response)) {
+		set_rejected(t, "no-location");
 		return;
 	}
 	t->tries = 0;
-	/* More than nothing: the answer to an earlier call was lost. */
-	if (!answer_number(a, "Upload-Offset", &t->offset) || t->offset > t->len)
+	/* The offset can be nonzero if this request repeated an earlier creation. */
+	if (!answer_number(response, "Upload-Offset", &t->offset) || t->offset > t->len)
 		t->offset = 0;
 	t->state = t->offset && t->offset == t->len ? TUS_DONE : TUS_SEND;
 }
 
-/* Where the server is now. */
-static void moved(struct tus *t, const struct answer *a)
+/* Adopts the offset reported by the server. */
+static void on_offset(struct tus *t, const struct answer *response)
 {
 	uint64_t offset;
 
-	if (!answer_number(a, "Upload-Offset", &offset) || offset > t->len) {
-		refused(t, "no-offset");
+	if (!answer_number(response, "Upload-Offset", &offset) || offset > t->len) {
+		set_rejected(t, "no-offset");
 		return;
 	}
 	if (offset > t->offset)
 		t->tries = 0;
 	else if (t->state == TUS_SEND)
-		later(t, 0); /* it took nothing, and says that all is well */
+		schedule_retry(t, 0); /* back off if a PATCH made no progress */
 	t->offset = offset;
 	t->state = offset == t->len ? TUS_DONE : TUS_SEND;
 }
 
-static void begin_anew(struct tus *t, const struct answer *a)
+static void restart_upload(struct tus *t, const struct answer *response)
 {
-	tus_problem(t->problem, sizeof t->problem, a);
+	tus_problem(t->problem, sizeof t->problem, response);
 	t->state = t->anew++ == TUS_ANEW_MAX ? TUS_REFUSED : TUS_CREATE;
 	t->offset = 0;
-	later(t, 0);
+	schedule_retry(t, 0);
 }
 
-/* It may be otherwise another time: no connection, a token that was renewed meanwhile,
- * somebody else's turn, a server that is full or ill. */
-static bool may_pass(unsigned status)
+/* Returns true if a retry may succeed: an expired token, a timeout, a locked upload, a rate
+ * limit or a server error. */
+static bool is_transient(unsigned status)
 {
 	return status == 401 || status == 408 || status == 423 || status == 425 || status == 429 ||
 	       (status >= 500 && status != 501 && status != 505);
 }
 
-void tus_answer(struct tus *t, const struct answer *a)
+void tus_answer(struct tus *t, const struct answer *response)
 {
-	unsigned status = a ? a->status : 0;
+	unsigned status = response ? response->status : 0;
 
 	t->wait_ms = 0;
 	t->problem[0] = 0;
 	if (status / 100 == 2 && t->state == TUS_CREATE) {
-		created(t, a);
+		on_created(t, response);
 	} else if (status / 100 == 2) {
-		moved(t, a);
-	} else if (!a || may_pass(status) ||
+		on_offset(t, response);
+	} else if (!response || is_transient(status) ||
 		   (t->state != TUS_CREATE && (status == 409 || status == 460))) {
-		if (a)
-			tus_problem(t->problem, sizeof t->problem, a);
+		if (response)
+			tus_problem(t->problem, sizeof t->problem, response);
 		if (t->state == TUS_SEND)
 			t->state = TUS_ASK;
-		later(t, a ? a->retry_s : 0);
+		schedule_retry(t, response ? response->retry_s : 0);
 	} else if (status == 410 || ((status == 404 || status == 422) && t->state != TUS_CREATE)) {
-		begin_anew(t, a);
+		restart_upload(t, response);
 	} else {
-		tus_problem(t->problem, sizeof t->problem, a);
+		tus_problem(t->problem, sizeof t->problem, response);
 		t->state = TUS_REFUSED;
 	}
 }

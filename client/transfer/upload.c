@@ -1,3 +1,4 @@
+/* Serializes pending uploads, and encrypts attachments into staging files. See upload.h. */
 #include "client/transfer/upload.h"
 #include "base/alloc.h"
 #include "base/os/file.h"
@@ -8,7 +9,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-/* ---- the row ------------------------------------------------------------- */
+/* ---- serialization ----------------------------------------------------------------------- */
 
 void shipment_put(struct buf *out, const struct shipment *s)
 {
@@ -33,7 +34,7 @@ void shipment_put(struct buf *out, const struct shipment *s)
 	}
 }
 
-static void get_file(struct cursor *c, struct shipment_file *f)
+static void decode_file(struct cursor *c, struct shipment_file *f)
 {
 	struct fields m = fields_of(c);
 
@@ -69,7 +70,7 @@ int shipment_get(struct shipment *s, uint64_t id, const void *p, size_t n)
 	if (files == 0 || files > CONTENT_ATTACHMENTS_MAX)
 		c.bad = true;
 	for (; s->n < files && !c.bad; s->n++)
-		get_file(&c, &s->file[s->n]);
+		decode_file(&c, &s->file[s->n]);
 	fields_end(&m);
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
@@ -88,73 +89,76 @@ void shipment_content(struct content *c, const struct shipment *s)
 		c->attachments[i] = s->file[i].a;
 }
 
-/* ---- the sealed file ----------------------------------------------------- */
+/* ---- staging files ----------------------------------------------------------------------- */
 
-char *shipment_path(const char *folder, uint64_t id, unsigned number)
+char *shipment_path(const char *dir, uint64_t id, unsigned index)
 {
-	return xasprintf("%s/%" PRIu64 "-%u", folder, id, number);
+	return xasprintf("%s/%" PRIu64 "-%u", dir, id, index);
 }
 
-struct work {
-	struct attachment_sealer sealer;
+struct staging_buffers {
+	struct attachment_sealer encryptor;
 	uint8_t in[ATTACHMENT_CHUNK], out[ATTACHMENT_BOX];
 };
 
-/* One read's worth.  *end: there was nothing. */
-static int feed(struct sealing *s, struct work *w, int to, bool *end, struct err *e)
+/* Reads and encrypts one block. Sets *eof at the end of the input. */
+static int encrypt_block(struct sealing *s, struct staging_buffers *w, int out_fd, bool *eof,
+			 struct err *e)
 {
-	ssize_t got = read(s->fd, w->in, sizeof w->in);
-	size_t at = 0, taken, n;
+	ssize_t n_read = read(s->fd, w->in, sizeof w->in);
+	size_t offset = 0, consumed, n;
 	int rv = 0;
 
-	if (got < 0 && errno == EINTR)
+	if (n_read < 0 && errno == EINTR)
 		return 0;
-	if (got < 0)
-		return err_errno(e, errno, "read");
-	*end = got == 0;
-	while (!rv && at < (size_t)got) {
-		n = attachment_seal_feed(&w->sealer, w->in + at, (size_t)got - at, &taken, w->out);
-		if (taken == 0 && n == 0)
-			return err_set(e, ERR_TOO_LARGE, "a file of more than %llu bytes",
+	if (n_read < 0)
+		return err_errno(e, errno, "cannot read attachment");
+	*eof = n_read == 0;
+	while (!rv && offset < (size_t)n_read) {
+		n = attachment_seal_feed(&w->encryptor, w->in + offset, (size_t)n_read - offset,
+					 &consumed, w->out);
+		if (consumed == 0 && n == 0)
+			return err_set(e, ERR_TOO_LARGE,
+				       "cannot attach file: it exceeds %llu bytes",
 				       ATTACHMENT_LEN_MAX);
-		at += taken;
-		rv = file_write_all(to, w->out, n, s->path, e);
+		offset += consumed;
+		rv = file_write_all(out_fd, w->out, n, s->path, e);
 	}
-	__atomic_fetch_add(&s->done, (uint64_t)got, __ATOMIC_RELAXED);
+	__atomic_fetch_add(&s->done, (uint64_t)n_read, __ATOMIC_RELAXED);
 	return rv;
 }
 
-static int seal(struct sealing *s, struct work *w, int to, struct err *e)
+static int encrypt_file(struct sealing *s, struct staging_buffers *w, int out_fd, struct err *e)
 {
-	bool end = false;
+	bool eof = false;
 	size_t n;
 	int rv = 0;
 
-	attachment_seal_start(&w->sealer, s->a, s->rand);
-	while (!rv && !end) {
+	attachment_seal_start(&w->encryptor, s->a, s->rand);
+	while (!rv && !eof) {
 		if (__atomic_load_n(&s->stop, __ATOMIC_RELAXED))
-			return err_set(e, ERR_CLOSED, "given up");
-		rv = feed(s, w, to, &end, e);
+			return err_set(e, ERR_CLOSED, "the upload was cancelled");
+		rv = encrypt_block(s, w, out_fd, &eof, e);
 	}
-	while (!rv && (n = attachment_seal_end(&w->sealer, w->out)) > 0)
-		rv = file_write_all(to, w->out, n, s->path, e);
-	if (!rv && fsync(to))
-		rv = err_errno(e, errno, "%s: sync", s->path);
+	while (!rv && (n = attachment_seal_end(&w->encryptor, w->out)) > 0)
+		rv = file_write_all(out_fd, w->out, n, s->path, e);
+	if (!rv && fsync(out_fd))
+		rv = err_errno(e, errno, "cannot sync %s", s->path);
 	return rv;
 }
 
 int sealing_run(struct sealing *s, struct err *e)
 {
-	struct work *w;
-	int rv, to;
+	struct staging_buffers *w;
+	int rv, out_fd;
 
-	unlink(s->path); /* of a run that was killed */
-	to = open(s->path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
-	if (to < 0)
+	unlink(s->path); /* a crashed process may have left the file */
+	out_fd = open(s->path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
+	if (out_fd < 0)
 		return err_errno(e, errno, "%s", s->path);
 	w = xmalloc(sizeof *w);
-	rv = seal(s, w, to, e);
-	close(to);
+	rv = encrypt_file(s, w, out_fd, e);
+	close(out_fd);
 	if (rv)
 		unlink(s->path);
 	prim_wipe(w, sizeof *w);

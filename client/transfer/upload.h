@@ -1,19 +1,16 @@
-/* A message with files that is not on its way yet: the files are sealed and lie in the
- * device's folder, the message waits until the server has them all.
+/* A pending upload is a message that waits until its attachments are on the server.
  *
- *	seal      each file, once, under a key of its own, into FOLDER/ID-NUMBER; synced
- *	keep      a row of the key store: where to, what is said, the pointers
- *	upload    client/transfer/tus.h
- *	send      the message into the outbox and the row away, in one step
- *	          the sealed files go
+ *   1. Each file is encrypted under its own key into the staging file DIR/ID-INDEX.
+ *   2. The message and its attachment pointers are stored in a key store row.
+ *   3. The staging files are uploaded (tus.h).
+ *   4. One transaction moves the message to the outbox. The staging files are deleted.
  *
- * So a key never closes other bytes than the first time, whatever the file has become in
- * the meantime, and a file may go as soon as its message is kept.  What is in FOLDER
- * without a row is of somebody who was killed before: it goes.
+ * Staging ensures that a key never encrypts different bytes, even if the source file changes or
+ * is deleted. A staging file without a row was left by a crash and can be removed.
  *
- * The row: CBOR {1 to u, 2 mid b16, 3 text s, 4 files [{1 pointer (e2ee/attachment.h),
- * 2 made u: it has the server's id, 3 source b, 4 its size u, 5 its mtime u ns}]}; text and
- * source may be empty. */
+ * The row is CBOR (notation in client/e2ee/fields.h): {1 to u, 2 message ID b16, 3 text s, 4
+ * files [{1 attachment pointer, 2 created u, 3 source path b, 4 size u, 5 mtime in ns u}]}. The
+ * text and the path may be empty. */
 #ifndef QUIPU_CLIENT_TRANSFER_UPLOAD_H
 #define QUIPU_CLIENT_TRANSFER_UPLOAD_H
 
@@ -23,53 +20,58 @@
 
 struct shipment_file {
 	struct attachment a;
-	bool made;	    /* a.object is what the server calls it */
-	struct span source; /* where it was, and as what: to know it again */
+	bool made;	    /* the server has assigned the object ID */
+	struct span source; /* source path; with size and mtime, detects a repeated send */
 	uint64_t size, mtime_ns;
 };
 
 struct shipment {
-	uint64_t id; /* of the row, from 1 on; the older the smaller */
+	uint64_t id; /* row ID, increasing from 1 */
 	uint64_t to;
 	uint8_t mid[CONTENT_MID];
 	struct span text;
-	unsigned n; /* files, 1 to CONTENT_ATTACHMENTS_MAX */
+	unsigned n; /* number of files, 1 to CONTENT_ATTACHMENTS_MAX */
 	struct shipment_file file[CONTENT_ATTACHMENTS_MAX];
 };
 
 void shipment_put(struct buf *out, const struct shipment *s);
-/* Spans are borrowed from p.  ERR_FORMAT */
+
+/* Decodes a row. The spans point into the input. Returns 0 or ERR_FORMAT. */
 int shipment_get(struct shipment *s, uint64_t id, const void *p, size_t n);
-/* The message as it will be sent. */
+
+/* Builds the message content, which borrows from the upload. */
 void shipment_content(struct content *c, const struct shipment *s);
 
-/* "FOLDER/ID-NUMBER" */
-char *shipment_path(const char *folder, uint64_t id, unsigned number);
+/* Returns the path of a staging file, which the caller frees. */
+char *shipment_path(const char *dir, uint64_t id, unsigned index);
 
-/* Seal what `fd` gives, from where it stands to its end, into a new file at `path`, which
- * is synced.  Draws key and object; length and digest are there afterwards.  `done` is
- * moved on and `stop` looked at after each chunk, for somebody in another thread.
- * ERR_CLOSED: stopped. */
+/* The arguments of staging_job_run(). Another thread may access `done` and `stop` atomically. */
 struct sealing {
 	int fd;
 	const char *path;
 	struct attachment *a;
 	struct rand *rand;
-	uint64_t done; /* __atomic */
-	bool stop;     /* __atomic */
+	uint64_t done; /* bytes read so far */
+	bool stop;     /* set to cancel the job */
 };
+
+/* Encrypts the rest of `fd` into a new, synced file at `path`, and sets the attachment's object
+ * ID, key, length and digest. Returns ERR_CLOSED if cancelled, ERR_TOO_LARGE or an I/O error. */
 int sealing_run(struct sealing *s, struct err *e);
 
-/* ---- rows (client/messenger/pending_uploads.c) */
+/* ---- persistence (client/messenger/pending_uploads.c) ------------------------------------ */
 
-/* All that there are, in no order; `bytes` belongs to who is called (secret). */
-void crypt_ship_each(const struct crypt *x, void (*each)(void *arg, uint64_t id, struct buf *bytes),
+/* Calls `each` for every row, in unspecified order. The callback may take over `bytes`, and
+ * must then wipe it. */
+void crypt_ship_each(const struct crypt *m, void (*each)(void *arg, uint64_t id, struct buf *bytes),
 		     void *arg);
-/* Put or replace, synced.  ERR_INVALID, ERR_TOO_LARGE: there can be no such message, and
- * nothing is kept. */
-int crypt_ship_keep(struct crypt *x, const struct shipment *s, struct err *e);
-int crypt_ship_drop(struct crypt *x, uint64_t id, struct err *e);
-/* Into the outbox, and the row away: both or none, synced.  ERR_FULL: later. */
-int crypt_ship_send(struct crypt *x, const struct shipment *s, uint64_t *seq, struct err *e);
+
+/* Inserts or replaces the row and syncs. Returns ERR_INVALID or ERR_TOO_LARGE, storing nothing,
+ * if the message could not be sent. */
+int crypt_ship_keep(struct crypt *m, const struct shipment *s, struct err *e);
+int crypt_ship_drop(struct crypt *m, uint64_t id, struct err *e);
+
+/* Atomically moves the message to the outbox and syncs. On ERR_FULL, retry later. */
+int crypt_ship_send(struct crypt *m, const struct shipment *s, uint64_t *seq, struct err *e);
 
 #endif

@@ -1,3 +1,4 @@
+/* A TCP or TLS client connection on libuv: name resolution, buffered writes and shutdown. */
 #include "client/uv/conn.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -8,15 +9,15 @@
 #include <string.h>
 
 #define READ_SIZE 65536
-#define LINGER_MS 2000 /* our last bytes may take so long */
-/* What TLS itself answers (key updates) while nothing is read of it. */
-#define ANSWERS_MAX (256u << 10)
+#define LINGER_MS 2000 /* time allowed for a graceful close */
+/* Limit of unsent TLS protocol replies, such as key updates, to a server that does not read. */
+#define TLS_REPLY_BYTES_MAX (256u << 10)
 
 static void connect_next(struct os_conn *c);
 
-/* ---- the end -------------------------------------------------------------- */
+/* ---- closing ----------------------------------------------------------------------------- */
 
-static void gone(struct os_conn *c)
+static void release_handle(struct os_conn *c)
 {
 	if (--c->handles)
 		return;
@@ -32,7 +33,7 @@ static void gone(struct os_conn *c)
 
 static void on_closed(uv_handle_t *h)
 {
-	gone(h->data);
+	release_handle(h->data);
 }
 
 void os_conn_close(struct os_conn *c)
@@ -42,35 +43,35 @@ void os_conn_close(struct os_conn *c)
 	c->dead = true;
 	if (c->looking)
 		uv_cancel((uv_req_t *)&c->lookup);
-	/* One that failed to connect may be closing already. */
+	/* A socket that failed to connect may already be closing. */
 	if (c->tcp_open && !uv_is_closing((uv_handle_t *)&c->tcp))
 		uv_close((uv_handle_t *)&c->tcp, on_closed);
 	uv_close((uv_handle_t *)&c->limit, on_closed);
 }
 
-void os_conn_fail(struct os_conn *c, const char *what, const char *why)
+void os_conn_fail(struct os_conn *c, const char *operation, const char *reason)
 {
 	if (c->dead)
 		return;
-	snprintf(c->why, sizeof c->why, "%.80s: %s%s%.100s", c->url.authority, what,
-		 *what ? ": " : "", why);
+	snprintf(c->why, sizeof c->why, "%.80s: %s%s%.100s", c->url.authority, operation,
+		 *operation ? ": " : "", reason);
 	os_conn_close(c);
 }
 
-static void on_limit(uv_timer_t *t)
+static void on_timeout(uv_timer_t *t)
 {
 	struct os_conn *c = t->data;
 
 	if (c->ending)
 		os_conn_close(c);
 	else
-		os_conn_fail(c, "", "no answer in time");
+		os_conn_fail(c, "", "timed out");
 }
 
 void os_conn_limit(struct os_conn *c, uint64_t ms)
 {
 	if (!c->dead)
-		uv_timer_start(&c->limit, on_limit, ms, 0);
+		uv_timer_start(&c->limit, on_timeout, ms, 0);
 }
 
 /* ---- writing -------------------------------------------------------------- */
@@ -83,8 +84,8 @@ static void on_shutdown(uv_shutdown_t *req, int status)
 		os_conn_close(req->data);
 }
 
-/* All is written.  Their EOF is waited for, or our last bytes might be thrown away
- * with what of theirs we have not read (RFC 9293 3.6.1). */
+/* Half-closes once all output is written, then waits for the server's EOF. Closing with unread
+ * input would reset the connection and could lose that output (RFC 9293, 3.6.1). */
 static void shut_down(struct os_conn *c)
 {
 	if (c->dead || c->writing || c->out.len)
@@ -118,7 +119,7 @@ static void on_written(uv_write_t *req, int status)
 		c->on->wrote(c);
 }
 
-/* One write at a time, of all there is. */
+/* Writes all queued bytes, unless a write is in progress. */
 static void flush(struct os_conn *c)
 {
 	struct buf empty = c->sent;
@@ -180,13 +181,13 @@ void os_conn_end(struct os_conn *c)
 
 /* ---- reading -------------------------------------------------------------- */
 
-static void went_up(struct os_conn *c)
+static void set_established(struct os_conn *c)
 {
 	c->up = true;
 	c->on->up(c);
 }
 
-static void take_tls(struct os_conn *c, const char *p, size_t n)
+static void handle_tls_input(struct os_conn *c, const char *p, size_t n)
 {
 	size_t before = c->out.len;
 	struct err e = { 0 };
@@ -195,12 +196,12 @@ static void take_tls(struct os_conn *c, const char *p, size_t n)
 	buf_clear(&c->clear);
 	rv = tls_feed(c->tls, p, n, &c->clear, &c->out, &e);
 	c->answers += c->out.len - before;
-	if (c->answers > ANSWERS_MAX) {
-		os_conn_fail(c, "", "the gateway asks much and reads nothing");
+	if (c->answers > TLS_REPLY_BYTES_MAX) {
+		os_conn_fail(c, "", "the server is not reading the replies to its TLS messages");
 		return;
 	}
 	if (!c->up && rv == 0 && tls_is_up(c->tls))
-		went_up(c);
+		set_established(c);
 	if (c->clear.len && os_conn_is_up(c))
 		c->on->heard(c, c->clear.data, c->clear.len);
 	if (c->clear.cap > READ_SIZE)
@@ -233,7 +234,7 @@ static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 	else if (c->ending)
 		return;
 	else if (c->tls)
-		take_tls(c, b->base, (size_t)n);
+		handle_tls_input(c, b->base, (size_t)n);
 	else
 		c->on->heard(c, b->base, (size_t)n);
 }
@@ -257,7 +258,7 @@ static void on_connected(uv_connect_t *req, int status)
 	uv_tcp_nodelay(&c->tcp, 1);
 	uv_read_start((uv_stream_t *)&c->tcp, on_alloc, on_read);
 	if (!c->url.tls)
-		went_up(c);
+		set_established(c);
 	else if (tls_new(&c->tls, c->ctx, c->url.host, &e) || tls_start(c->tls, &c->out, &e))
 		os_conn_fail(c, "TLS", e.msg);
 	else
@@ -270,7 +271,7 @@ static void on_retry_closed(uv_handle_t *h)
 
 	c->tcp_open = false;
 	if (c->dead) {
-		gone(c);
+		release_handle(c);
 		return;
 	}
 	c->handles--;
@@ -299,14 +300,14 @@ static void connect_next(struct os_conn *c)
 		os_conn_fail(c, "connect", uv_strerror(rv));
 }
 
-static void on_found(uv_getaddrinfo_t *req, int status, struct addrinfo *res)
+static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *res)
 {
 	struct os_conn *c = req->data;
 
 	c->looking = false;
 	c->found = c->next = res;
 	if (c->dead) {
-		gone(c);
+		release_handle(c);
 		return;
 	}
 	c->handles--;
@@ -338,8 +339,8 @@ void os_conn_open(struct os_conn *c, uv_loop_t *loop, struct tls_ctx *ctx, const
 		return;
 	}
 	snprintf(port, sizeof port, "%u", c->url.port);
-	c->handles = 2; /* limit, lookup */
-	rv = uv_getaddrinfo(loop, &c->lookup, on_found, c->url.host, port, &hints);
+	c->handles = 2; /* the timer and the lookup */
+	rv = uv_getaddrinfo(loop, &c->lookup, on_resolved, c->url.host, port, &hints);
 	c->looking = rv == 0;
 	if (rv) {
 		c->handles = 1;

@@ -1,11 +1,8 @@
-/* One connection to a gateway on a libuv loop, under the engine's stream (engine.c) and
- * under calls (rest.c):
+/* A TCP or TLS client connection on a libuv loop, used for both WebSocket and REST. It resolves
+ * the host name and tries each address in turn.
  *
- *   open -> name looked up -> address by address connected -> (TLS up) -> up, bytes both
- *   ways -> end, close, their EOF or a fault -> socket closed -> closed
- *
- * Its events come from the loop, never from inside a call of this header; `closed` is the
- * last one.  Within them all of this may be called. */
+ * Callbacks run from the loop, never from within these functions, and may call any of them.
+ * `closed` is always the last callback. */
 #ifndef QUIPU_CLIENT_UV_CONN_H
 #define QUIPU_CLIENT_UV_CONN_H
 
@@ -20,18 +17,19 @@ struct tls_ctx;
 struct os_conn_events {
 	void (*up)(struct os_conn *c);
 	void (*heard)(struct os_conn *c, const void *p, size_t n);
-	void (*wrote)(struct os_conn *c);  /* there is room again; NULL: no matter */
-	void (*closed)(struct os_conn *c); /* the struct is its owner's again */
+	void (*wrote)(struct os_conn *c);  /* optional; a write has completed */
+	void (*closed)(struct os_conn *c); /* the owner may now free or reuse the struct */
 };
 
 struct os_conn {
 	const struct os_conn_events *on;
 	struct gateway_url url;
-	char why[200]; /* what went wrong, for people; "": they or we have closed it */
-	bool hears_on; /* set by the owner, after os_conn_open(): a write that fails is
-			     no fault, for who wants no more may have said so */
+	char why[200]; /* error message; empty after an orderly close */
+	/* If the owner sets this after opening, reading continues after a write error. A server
+	 * may send an error response and close before it has read the request body. */
+	bool hears_on;
 
-	/* its own */
+	/* The remaining fields are private. */
 	uv_loop_t *loop;
 	struct tls_ctx *ctx;
 	uv_tcp_t tcp;
@@ -40,31 +38,37 @@ struct os_conn {
 	uv_connect_t connect;
 	uv_write_t write;
 	uv_shutdown_t shutdown;
-	struct addrinfo *found, *next; /* addresses left to try */
+	struct addrinfo *found, *next; /* resolved addresses, and the next to try */
 	struct tls *tls;
-	struct buf out;	  /* for the socket */
-	struct buf sent;  /* that libuv is writing */
-	struct buf clear; /* out of TLS */
+	struct buf out;	  /* bytes queued for the socket */
+	struct buf sent;  /* bytes that libuv is writing */
+	struct buf clear; /* decrypted TLS input */
 	char *read;
-	size_t answers;	  /* of TLS itself, since all was written */
-	unsigned handles; /* tcp, limit, lookup: not closed yet */
+	size_t answers;	  /* TLS protocol replies queued since `out` was last empty */
+	unsigned handles; /* open libuv handles and pending lookups */
 	bool looking, tcp_open, up, writing, mute, ending, dead;
 };
 
 /* Starts connecting. A malformed URL fails like an unreachable host. `ctx` is borrowed. */
 void os_conn_open(struct os_conn *c, uv_loop_t *loop, struct tls_ctx *ctx, const char *gateway,
 		  const struct os_conn_events *on);
-/* It is a fault when it is not closed by then. */
+
+/* Fails the connection unless it closes within `ms`. Replaces any earlier timeout. */
 void os_conn_limit(struct os_conn *c, uint64_t ms);
-/* Are bytes taken that will go out? */
+
+/* Returns true if the connection is established and accepts writes. */
 bool os_conn_is_up(const struct os_conn *c);
 void os_conn_write(struct os_conn *c, const void *p, size_t n);
 size_t os_conn_unsent(const struct os_conn *c);
-/* In good order: what is written goes out, theirs is ignored. */
+
+/* Closes gracefully: queued bytes are sent and further input is discarded. */
 void os_conn_end(struct os_conn *c);
-/* At once. */
+
+/* Closes immediately. */
 void os_conn_close(struct os_conn *c);
-/* The same, and `why` says "HOST:PORT: what: why"; `what` may be "". */
-void os_conn_fail(struct os_conn *c, const char *what, const char *why);
+
+/* Closes immediately, and sets `error` to "HOST:PORT: operation: reason". `operation` may be
+ * empty. */
+void os_conn_fail(struct os_conn *c, const char *operation, const char *reason);
 
 #endif

@@ -1,7 +1,8 @@
-/* The part is opened (in a thread: an earlier try may have left a lot to read) -> GET with
- * the range that is missing, again and again -> compared, synced and named (a thread) ->
- * done.  Bytes that are not of the file: once everything is fetched anew, as the part may
- * have been damaged where it lay; the second time the file is refused. */
+/* Downloads an attachment with HTTP range requests, retrying with backoff.
+ *
+ * Opening the partial file and finishing it run in the thread pool, because they may read or
+ * sync a large file. After a verification failure the download restarts once from the
+ * beginning, in case the partial file was corrupt. */
 #include "client/uv/download.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -15,256 +16,260 @@
 struct land {
 	struct land_config cfg;
 	char *token, *dir;
-	struct attachment file; /* its name points to `name`; no other text is used */
+	struct attachment file; /* its name points to `name`; other spans are empty */
 	uint8_t name[ATTACHMENT_NAME_MAX];
 	uint64_t total;
 	struct landing *part;
 	struct client_rest *rest;
-	uv_timer_t wait;
+	uv_timer_t retry_timer;
 	uv_work_t work;
-	bool anew, closing, over;
-	int rv; /* of the thread, or of bytes that came */
+	bool restarted, closing, finished;
+	int rv; /* result of the last file operation */
 	struct err e;
 	char *path;
 	unsigned tries;
 	char range[64];
-	unsigned open; /* rest, timer, thread */
+	unsigned refs; /* held by the REST client, the timer and thread pool work */
 	void (*closed)(void *arg);
 	void *arg;
 };
 
-static void ask(struct land *l);
-static void gone(void *arg);
+static void request_remainder(struct land *d);
+static void release_ref(void *arg);
 
-static void over(struct land *l, const char *path)
+static void finish(struct land *d, const char *path)
 {
-	AZ(l->over);
-	l->over = true;
-	l->cfg.done(l->cfg.arg, path, &l->e);
+	AZ(d->finished);
+	d->finished = true;
+	d->cfg.done(d->cfg.arg, path, &d->e);
 }
 
-/* ---- in a thread --------------------------------------------------------- */
+/* ---- thread pool work -------------------------------------------------------------------- */
 
-static void in_thread(struct land *l, uv_work_cb work, uv_after_work_cb after)
+static void queue_work(struct land *d, uv_work_cb work, uv_after_work_cb after)
 {
-	l->work.data = l;
-	l->open++;
-	AZ(uv_queue_work(l->cfg.loop, &l->work, work, after));
+	d->work.data = d;
+	d->refs++;
+	AZ(uv_queue_work(d->cfg.loop, &d->work, work, after));
 }
 
 static void open_part(uv_work_t *w)
 {
-	struct land *l = w->data;
+	struct land *d = w->data;
 
-	l->rv = landing_open(&l->part, l->dir, &l->file, &l->e);
+	d->rv = landing_open(&d->part, d->dir, &d->file, &d->e);
 }
 
-static void end_part(uv_work_t *w)
+static void finish_part(uv_work_t *w)
 {
-	struct land *l = w->data;
+	struct land *d = w->data;
 
-	l->rv = landing_end(l->part, &l->path, &l->e);
+	d->rv = landing_end(d->part, &d->path, &d->e);
 }
 
-static void on_open(uv_work_t *w, int status)
+static void on_part_opened(uv_work_t *w, int status)
 {
-	struct land *l = w->data;
+	struct land *d = w->data;
 
 	(void)status;
-	if (!l->closing && l->rv)
-		over(l, NULL);
-	else if (!l->closing)
-		ask(l);
-	gone(l);
+	if (!d->closing && d->rv)
+		finish(d, NULL);
+	else if (!d->closing)
+		request_remainder(d);
+	release_ref(d);
 }
 
-/* What came is not the file. */
-static void wrong(struct land *l)
+/* Discards a corrupt partial file and restarts once. Other errors end the download. */
+static void handle_file_error(struct land *d)
 {
-	bool again = !l->anew && (l->rv == ERR_CHECKSUM || l->rv == ERR_FORMAT);
+	bool restart = !d->restarted && (d->rv == ERR_CHECKSUM || d->rv == ERR_FORMAT);
 
-	if (again || l->rv == ERR_CHECKSUM || l->rv == ERR_FORMAT) {
-		landing_close(l->part, true);
-		l->part = NULL;
+	if (restart || d->rv == ERR_CHECKSUM || d->rv == ERR_FORMAT) {
+		landing_close(d->part, true);
+		d->part = NULL;
 	}
-	l->anew = true;
-	if (again)
-		in_thread(l, open_part, on_open);
+	d->restarted = true;
+	if (restart)
+		queue_work(d, open_part, on_part_opened);
 	else
-		over(l, NULL);
+		finish(d, NULL);
 }
 
-static void on_end(uv_work_t *w, int status)
+static void on_part_finished(uv_work_t *w, int status)
 {
-	struct land *l = w->data;
+	struct land *d = w->data;
 
 	(void)status;
-	if (!l->closing && l->rv)
-		wrong(l);
-	else if (!l->closing)
-		over(l, l->path);
-	gone(l);
+	if (!d->closing && d->rv)
+		handle_file_error(d);
+	else if (!d->closing)
+		finish(d, d->path);
+	release_ref(d);
 }
 
-/* ---- calls --------------------------------------------------------------- */
+/* ---- requests ---------------------------------------------------------------------------- */
 
-static void on_wait(uv_timer_t *t)
+static void on_retry_timer(uv_timer_t *t)
 {
-	ask(t->data);
+	request_remainder(t->data);
 }
 
-static void later(struct land *l, const char *why, uint64_t retry_s)
+static void schedule_retry(struct land *d, const char *reason, uint64_t retry_s)
 {
-	uint64_t ms = (uint64_t)TUS_RETRY_MIN_MS << (l->tries < 8 ? l->tries : 8);
+	uint64_t ms = (uint64_t)TUS_RETRY_MIN_MS << (d->tries < 8 ? d->tries : 8);
 
-	l->tries++;
+	d->tries++;
 	if (ms > TUS_RETRY_MAX_MS)
 		ms = TUS_RETRY_MAX_MS;
 	ms = ms / 2 + rand_below(&rand_real, ms / 2 + 1);
 	if (retry_s < 3600 && ms < retry_s * 1000)
 		ms = retry_s * 1000;
-	if (l->cfg.waits)
-		l->cfg.waits(l->cfg.arg, why);
-	if (!l->closing)
-		uv_timer_start(&l->wait, on_wait, ms, 0);
+	if (d->cfg.waits)
+		d->cfg.waits(d->cfg.arg, reason);
+	if (!d->closing)
+		uv_timer_start(&d->retry_timer, on_retry_timer, ms, 0);
 }
 
-/* 206 says where its bytes belong; 200 begins at the beginning. */
-static bool fits(const struct land *l, const struct answer *a, size_t part)
+/* Returns true if the received bytes start at the next offset that the file needs. */
+static bool range_is_expected(const struct land *d, const struct answer *response, size_t len)
 {
 	uint64_t from = 0;
 	size_t n;
-	const char *p = answer_field(a, "Content-Range", &n);
+	const char *p = answer_field(response, "Content-Range", &n);
 
-	if (a->status == 206 && (!p || n < 7 || sscanf(p, "bytes %" SCNu64 "-", &from) != 1))
+	if (response->status == 206 && (!p || n < 7 || sscanf(p, "bytes %" SCNu64 "-", &from) != 1))
 		return false;
-	return from + a->parted - part == landing_next(l->part);
+	return from + response->parted - len == landing_next(d->part);
 }
 
-static bool take(void *arg, const struct answer *a, const void *p, size_t n)
+static bool on_body(void *arg, const struct answer *response, const void *p, size_t n)
 {
-	struct land *l = arg;
+	struct land *d = arg;
 
-	if (!fits(l, a, n)) {
-		l->rv = err_set(&l->e, ERR_PROTOCOL,
-				"the server sends another part of the "
-				"file than was asked for");
+	if (!range_is_expected(d, response, n)) {
+		d->rv = err_set(&d->e, ERR_PROTOCOL,
+				"cannot download attachment: the server returned the "
+				"wrong byte range");
 		return false;
 	}
-	l->rv = landing_feed(l->part, p, n, &l->e);
-	l->tries = 0;
-	if (l->cfg.progress)
-		l->cfg.progress(l->cfg.arg, landing_next(l->part), l->total);
-	return l->rv == 0 && !l->closing;
+	d->rv = landing_feed(d->part, p, n, &d->e);
+	d->tries = 0;
+	if (d->cfg.progress)
+		d->cfg.progress(d->cfg.arg, landing_next(d->part), d->total);
+	return d->rv == 0 && !d->closing;
 }
 
-static void on_answer(void *arg, const struct answer *a, const char *why)
+static void on_response(void *arg, const struct answer *response, const char *reason)
 {
-	struct land *l = arg;
+	struct land *d = arg;
 	char problem[48];
 
-	if (l->rv) {
-		wrong(l);
-	} else if (landing_next(l->part) == l->total) {
-		in_thread(l, end_part, on_end);
-	} else if (!a || a->status / 100 == 2) {
-		later(l, a ? "the server ended too early" : why, 0);
-	} else if (a->status == 404 || a->status == 410) {
-		err_set(&l->e, ERR_NOT_FOUND, "the server does not have it any more");
-		over(l, NULL);
+	if (d->rv) {
+		handle_file_error(d);
+	} else if (landing_next(d->part) == d->total) {
+		queue_work(d, finish_part, on_part_finished);
+	} else if (!response || response->status / 100 == 2) {
+		schedule_retry(d, response ? "the response was incomplete" : reason, 0);
+	} else if (response->status == 404 || response->status == 410) {
+		err_set(&d->e, ERR_NOT_FOUND,
+			"cannot download attachment: it is no longer on the server");
+		finish(d, NULL);
 	} else {
-		tus_problem(problem, sizeof problem, a);
-		if (a->status >= 500 || a->status == 401 || a->status == 408 || a->status == 429) {
-			later(l, problem, a->retry_s);
+		tus_problem(problem, sizeof problem, response);
+		if (response->status >= 500 || response->status == 401 || response->status == 408 ||
+		    response->status == 429) {
+			schedule_retry(d, problem, response->retry_s);
 			return;
 		}
-		err_set(&l->e, ERR_PERM, "refused: %s", problem);
-		over(l, NULL);
+		err_set(&d->e, ERR_PERM,
+			"cannot download attachment: the server rejected the request (%s)",
+			problem);
+		finish(d, NULL);
 	}
 }
 
-static void ask(struct land *l)
+static void request_remainder(struct land *d)
 {
-	const struct client_flow flow = { .take = take, .arg = l };
-	struct request q = { .method = "GET", .token = l->token, .fields = l->range };
+	const struct client_flow stream = { .take = on_body, .arg = d };
+	struct request request = { .method = "GET", .token = d->token, .fields = d->range };
 	char path[64];
 
-	if (landing_next(l->part) == l->total) {
-		in_thread(l, end_part, on_end);
+	if (landing_next(d->part) == d->total) {
+		queue_work(d, finish_part, on_part_finished);
 		return;
 	}
-	tus_object_path(path, l->file.object);
-	q.path = path;
-	snprintf(l->range, sizeof l->range, "Range: bytes=%" PRIu64 "-\r\n", landing_next(l->part));
-	AN(client_rest_flow(l->rest, &q, &flow, on_answer, l));
+	tus_object_path(path, d->file.object);
+	request.path = path;
+	snprintf(d->range, sizeof d->range, "Range: bytes=%" PRIu64 "-\r\n", landing_next(d->part));
+	AN(client_rest_flow(d->rest, &request, &stream, on_response, d));
 }
 
-/* ---- life ---------------------------------------------------------------- */
+/* ---- setup and shutdown ------------------------------------------------------------------ */
 
-void land_token(struct land *l, const char *token)
+void land_token(struct land *d, const char *token)
 {
-	explicit_bzero(l->token, strlen(l->token));
-	free(l->token);
-	l->token = xstrdup(token);
+	explicit_bzero(d->token, strlen(d->token));
+	free(d->token);
+	d->token = xstrdup(token);
 }
 
 int land_open(struct land **out, const struct land_config *cfg, struct err *e)
 {
-	struct land *l = xcalloc(1, sizeof *l);
-	int rv = client_rest_open(&l->rest, cfg->loop, cfg->gateways, cfg->n_gateways, cfg->ca, e);
+	struct land *d = xcalloc(1, sizeof *d);
+	int rv = client_rest_open(&d->rest, cfg->loop, cfg->gateways, cfg->n_gateways, cfg->ca, e);
 
 	if (rv) {
-		free(l);
+		free(d);
 		return rv;
 	}
-	l->cfg = *cfg;
-	l->token = xstrdup(cfg->token);
-	l->dir = xstrdup(cfg->dir);
-	l->file = *cfg->file;
-	l->file.type = l->file.blurhash = l->file.thumb = span_of(NULL, 0);
-	if (l->file.name.n)
-		memcpy(l->name, l->file.name.p, l->file.name.n);
-	l->file.name.p = l->name;
-	l->total = attachment_sealed_len(l->file.len);
-	AZ(uv_timer_init(cfg->loop, &l->wait));
-	l->wait.data = l;
-	l->open = 2;
-	in_thread(l, open_part, on_open);
-	*out = l;
+	d->cfg = *cfg;
+	d->token = xstrdup(cfg->token);
+	d->dir = xstrdup(cfg->dir);
+	d->file = *cfg->file;
+	d->file.type = d->file.blurhash = d->file.thumb = span_of(NULL, 0);
+	if (d->file.name.n)
+		memcpy(d->name, d->file.name.p, d->file.name.n);
+	d->file.name.p = d->name;
+	d->total = attachment_sealed_len(d->file.len);
+	AZ(uv_timer_init(cfg->loop, &d->retry_timer));
+	d->retry_timer.data = d;
+	d->refs = 2;
+	queue_work(d, open_part, on_part_opened);
+	*out = d;
 	return 0;
 }
 
-static void gone(void *arg)
+static void release_ref(void *arg)
 {
-	struct land *l = arg;
-	void (*closed)(void *) = l->closed;
+	struct land *d = arg;
+	void (*closed)(void *) = d->closed;
 
-	if (--l->open)
+	if (--d->refs)
 		return;
-	AN(l->closing);
-	landing_close(l->part, false);
-	explicit_bzero(l->token, strlen(l->token));
-	free(l->token);
-	free(l->dir);
-	free(l->path);
-	arg = l->arg;
-	prim_wipe(l, sizeof *l);
-	free(l);
+	AN(d->closing);
+	landing_close(d->part, false);
+	explicit_bzero(d->token, strlen(d->token));
+	free(d->token);
+	free(d->dir);
+	free(d->path);
+	arg = d->arg;
+	prim_wipe(d, sizeof *d);
+	free(d);
 	if (closed)
 		closed(arg);
 }
 
 static void on_handle_closed(uv_handle_t *h)
 {
-	gone(h->data);
+	release_ref(h->data);
 }
 
-void land_close(struct land *l, void (*closed)(void *arg), void *arg)
+void land_close(struct land *d, void (*closed)(void *arg), void *arg)
 {
-	AZ(l->closing);
-	l->closing = true;
-	l->closed = closed;
-	l->arg = arg;
-	uv_close((uv_handle_t *)&l->wait, on_handle_closed);
-	client_rest_close(l->rest, gone, l);
+	AZ(d->closing);
+	d->closing = true;
+	d->closed = closed;
+	d->arg = arg;
+	uv_close((uv_handle_t *)&d->retry_timer, on_handle_closed);
+	client_rest_close(d->rest, release_ref, d);
 }

@@ -1,6 +1,5 @@
-/* libuv under client/transfer/download.h: one file out of a message, from the server into a folder.
- * A connection that is lost is made again, and goes on where it was; so does a later run
- * for the same folder. */
+/* Downloads one attachment into a directory on a libuv loop (see client/transfer/download.h).
+ * An interrupted download resumes where it stopped, even in a later process. */
 #ifndef QUIPU_CLIENT_UV_DOWNLOAD_H
 #define QUIPU_CLIENT_UV_DOWNLOAD_H
 
@@ -14,21 +13,25 @@ struct land_config {
 	const char *const *gateways; /* borrowed */
 	unsigned n_gateways;
 	const char *ca;	   /* borrowed */
-	const char *token; /* copied, as the next two */
+	const char *token; /* copied, as are `dir` and `file` */
 	const char *dir;
 	const struct attachment *file;
-	/* `total` is that of the sealed object. */
+	/* Optional. Both counts are bytes of the encrypted object. */
 	void (*progress)(void *arg, uint64_t done, uint64_t total);
-	/* There is no answer, or none that helps: it is tried again. */
-	void (*waits)(void *arg, const char *why);
-	/* Once.  `path`: the file is there, whole; NULL: `e` says why not, ERR_NOT_FOUND: the
-	 * server has it no more. */
+	/* Optional. A request failed and will be retried. */
+	void (*waits)(void *arg, const char *reason);
+	/* Called once, with the path of the verified file, or with NULL and an error.
+	 * ERR_NOT_FOUND means that the server no longer has the attachment. */
 	void (*done)(void *arg, const char *path, const struct err *e);
 	void *arg;
 };
+
+/* Starts the download. Returns 0 or ERR_TLS. */
 int land_open(struct land **out, const struct land_config *cfg, struct err *e);
-void land_token(struct land *l, const char *token);
-/* At any time, also in done(); what has come stays for the next try. */
-void land_close(struct land *l, void (*closed)(void *arg), void *arg);
+void land_token(struct land *d, const char *token);
+
+/* Cancels the download if necessary and frees it, keeping the partial file. May be called at
+ * any time, including from done(). */
+void land_close(struct land *d, void (*closed)(void *arg), void *arg);
 
 #endif

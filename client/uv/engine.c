@@ -1,7 +1,4 @@
-/* Its own timer, and one connection at a time (client/uv/conn.h):
- *
- *   client_wants_dial() -> up: client_on_connect() -> bytes both ways ->
- *   client_wants_close() -> closed: client_on_closed() */
+/* Drives the client engine from a libuv loop, with one timer and at most one connection. */
 #include "client/uv/engine.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -20,207 +17,208 @@ struct client_os {
 	struct tls_ctx *ctx;
 	uv_timer_t timer;
 	struct os_conn conn;
-	char why[sizeof((struct os_conn *)0)->why];
-	bool linked; /* conn is open */
-	bool timer_open, closing, inside, again;
+	char error[sizeof((struct os_conn *)0)->why];
+	bool conn_open;
+	bool timer_open, closing, in_engine, poll_pending;
 	void (*closed)(void *arg);
 	void *arg;
 };
 
-static void look_after(struct client_os *os);
+static void poll_engine(struct client_os *driver);
 
-/* The engine is fed: a kick from its events is for afterwards. */
-static void feed_begin(struct client_os *os)
+/* While the engine is running, a poll requested by one of its events is deferred. */
+static void enter_engine(struct client_os *driver)
 {
-	AN(!os->inside);
-	os->inside = true;
+	AN(!driver->in_engine);
+	driver->in_engine = true;
 }
 
-static void feed_end(struct client_os *os)
+static void leave_engine(struct client_os *driver)
 {
-	os->inside = false;
-	look_after(os);
+	driver->in_engine = false;
+	poll_engine(driver);
 }
 
-static void os_gone(struct client_os *os)
+static void free_if_closed(struct client_os *driver)
 {
-	void (*closed)(void *) = os->closed;
-	void *arg = os->arg;
+	void (*closed)(void *) = driver->closed;
+	void *arg = driver->arg;
 
-	if (os->timer_open || os->linked)
+	if (driver->timer_open || driver->conn_open)
 		return;
-	tls_ctx_free(os->ctx);
-	free(os);
+	tls_ctx_free(driver->ctx);
+	free(driver);
 	if (closed)
 		closed(arg);
 }
 
 /* ---- the connection ------------------------------------------------------- */
 
-static struct client_os *os_of(struct os_conn *c)
+static struct client_os *driver_of(struct os_conn *c)
 {
 	return container_of(c, struct client_os, conn);
 }
 
-static void on_up(struct os_conn *c)
+static void on_connected(struct os_conn *c)
 {
-	struct client_os *os = os_of(c);
+	struct client_os *driver = driver_of(c);
 
-	os->why[0] = 0;
-	feed_begin(os);
-	client_on_connect(os->client);
-	feed_end(os);
+	driver->error[0] = 0;
+	enter_engine(driver);
+	client_on_connect(driver->client);
+	leave_engine(driver);
 }
 
-static void on_heard(struct os_conn *c, const void *p, size_t n)
+static void on_received(struct os_conn *c, const void *p, size_t n)
 {
-	struct client_os *os = os_of(c);
+	struct client_os *driver = driver_of(c);
 
-	feed_begin(os);
-	client_on_bytes(os->client, p, n);
-	feed_end(os);
+	enter_engine(driver);
+	client_on_bytes(driver->client, p, n);
+	leave_engine(driver);
 }
 
-static void on_wrote(struct os_conn *c)
+static void on_written(struct os_conn *c)
 {
-	look_after(os_of(c));
+	poll_engine(driver_of(c));
 }
 
 static void on_conn_closed(struct os_conn *c)
 {
-	struct client_os *os = os_of(c);
+	struct client_os *driver = driver_of(c);
 
-	os->linked = false;
+	driver->conn_open = false;
 	if (*c->why)
-		memcpy(os->why, c->why, sizeof os->why);
-	if (os->closing) {
-		os_gone(os);
+		memcpy(driver->error, c->why, sizeof driver->error);
+	if (driver->closing) {
+		free_if_closed(driver);
 		return;
 	}
-	feed_begin(os);
-	client_on_closed(os->client, 0);
-	feed_end(os);
+	enter_engine(driver);
+	client_on_closed(driver->client, 0);
+	leave_engine(driver);
 }
 
-static const struct os_conn_events events = { on_up, on_heard, on_wrote, on_conn_closed };
+static const struct os_conn_events events = { on_connected, on_received, on_written,
+					      on_conn_closed };
 
-static bool room(const struct client_os *os)
+static bool can_write(const struct client_os *driver)
 {
-	return os_conn_unsent(&os->conn) <= CLIENT_OS_WRITE_MAX;
+	return os_conn_unsent(&driver->conn) <= CLIENT_OS_WRITE_MAX;
 }
 
-static void pull_output(struct client_os *os)
+static void pull_output(struct client_os *driver)
 {
 	struct buf b = BUF_INIT;
 
-	if (!os_conn_is_up(&os->conn) || !room(os))
+	if (!os_conn_is_up(&driver->conn) || !can_write(driver))
 		return;
-	client_output(os->client, &b);
+	client_output(driver->client, &b);
 	if (b.len)
-		os_conn_write(&os->conn, b.data, b.len);
+		os_conn_write(&driver->conn, b.data, b.len);
 	buf_release(&b);
 }
 
-/* ---- the engine's wishes -------------------------------------------------- */
+/* ---- polling the engine ------------------------------------------------------------------ */
 
 static void on_timer(uv_timer_t *t)
 {
-	struct client_os *os = t->data;
+	struct client_os *driver = t->data;
 
-	feed_begin(os);
-	client_tick(os->client);
-	feed_end(os);
+	enter_engine(driver);
+	client_tick(driver->client);
+	leave_engine(driver);
 }
 
-static void arm(struct client_os *os)
+static void arm_timer(struct client_os *driver)
 {
-	uint64_t at = client_deadline_us(os->client), now = clock_us(&clock_real), wait;
+	uint64_t deadline = client_deadline_us(driver->client), now = clock_us(&clock_real), wait;
 
-	if (at == UINT64_MAX) {
-		uv_timer_stop(&os->timer);
+	if (deadline == UINT64_MAX) {
+		uv_timer_stop(&driver->timer);
 		return;
 	}
-	wait = at > now ? (at - now) / 1000 + 1 : 0;
-	/* What is due waits for the socket. */
-	if (os->linked && !room(os) && wait < FULL_WAIT_MS)
+	wait = deadline > now ? (deadline - now) / 1000 + 1 : 0;
+	/* Avoid spinning while the output that is due waits for the socket. */
+	if (driver->conn_open && !can_write(driver) && wait < FULL_WAIT_MS)
 		wait = FULL_WAIT_MS;
-	uv_update_time(os->loop);
-	uv_timer_start(&os->timer, on_timer, wait, 0);
+	uv_update_time(driver->loop);
+	uv_timer_start(&driver->timer, on_timer, wait, 0);
 }
 
-/* The engine's events may call client_os_kick(): one at a time. */
-static void look_after(struct client_os *os)
+/* Events may call client_uv_poll(). The loop below handles that without recursion. */
+static void poll_engine(struct client_os *driver)
 {
 	const char *url;
 
-	if (os->closing)
+	if (driver->closing)
 		return;
-	if (os->inside) {
-		os->again = true;
+	if (driver->in_engine) {
+		driver->poll_pending = true;
 		return;
 	}
-	os->inside = true;
+	driver->in_engine = true;
 	do {
-		os->again = false;
-		if (os->linked) {
-			pull_output(os);
-			if (client_wants_close(os->client))
-				os_conn_end(&os->conn);
-		} else if ((url = client_wants_dial(os->client))) {
-			os->linked = true;
-			os_conn_open(&os->conn, os->loop, os->ctx, url, &events);
+		driver->poll_pending = false;
+		if (driver->conn_open) {
+			pull_output(driver);
+			if (client_wants_close(driver->client))
+				os_conn_end(&driver->conn);
+		} else if ((url = client_wants_dial(driver->client))) {
+			driver->conn_open = true;
+			os_conn_open(&driver->conn, driver->loop, driver->ctx, url, &events);
 		}
-	} while (os->again);
-	os->inside = false;
-	arm(os);
+	} while (driver->poll_pending);
+	driver->in_engine = false;
+	arm_timer(driver);
 }
 
-void client_os_kick(struct client_os *os)
+void client_os_kick(struct client_os *driver)
 {
-	look_after(os);
+	poll_engine(driver);
 }
 
 int client_os_open(struct client_os **out, uv_loop_t *loop, struct client *c, const char *ca,
 		   struct err *e)
 {
 	const struct tls_files files = { .ca = ca };
-	struct client_os *os = xcalloc(1, sizeof *os);
-	int rv = tls_ctx_new(&os->ctx, TLS_CLIENT, &files, e);
+	struct client_os *driver = xcalloc(1, sizeof *driver);
+	int rv = tls_ctx_new(&driver->ctx, TLS_CLIENT, &files, e);
 
 	if (rv) {
-		free(os);
+		free(driver);
 		return rv;
 	}
-	os->loop = loop;
-	os->client = c;
-	AZ(uv_timer_init(loop, &os->timer));
-	os->timer.data = os;
-	os->timer_open = true;
-	uv_timer_start(&os->timer, on_timer, 0, 0);
-	*out = os;
+	driver->loop = loop;
+	driver->client = c;
+	AZ(uv_timer_init(loop, &driver->timer));
+	driver->timer.data = driver;
+	driver->timer_open = true;
+	uv_timer_start(&driver->timer, on_timer, 0, 0);
+	*out = driver;
 	return 0;
 }
 
 static void on_timer_closed(uv_handle_t *h)
 {
-	struct client_os *os = h->data;
+	struct client_os *driver = h->data;
 
-	os->timer_open = false;
-	os_gone(os);
+	driver->timer_open = false;
+	free_if_closed(driver);
 }
 
-void client_os_close(struct client_os *os, void (*closed)(void *arg), void *arg)
+void client_os_close(struct client_os *driver, void (*closed)(void *arg), void *arg)
 {
-	AN(!os->closing);
-	os->closing = true;
-	os->closed = closed;
-	os->arg = arg;
-	if (os->linked)
-		os_conn_close(&os->conn);
-	uv_close((uv_handle_t *)&os->timer, on_timer_closed);
+	AN(!driver->closing);
+	driver->closing = true;
+	driver->closed = closed;
+	driver->arg = arg;
+	if (driver->conn_open)
+		os_conn_close(&driver->conn);
+	uv_close((uv_handle_t *)&driver->timer, on_timer_closed);
 }
 
-const char *client_os_error(const struct client_os *os)
+const char *client_os_error(const struct client_os *driver)
 {
-	return os->why;
+	return driver->error;
 }

@@ -1,6 +1,6 @@
-/* A call: connection up -> request written, answer read -> socket closed -> `done`, or the
- * next gateway, or where this one sends us.  A flow writes its body piece by piece, each
- * when the one before has left. */
+/* Performs REST requests on libuv. Each attempt uses its own connection. When that connection
+ * closes, on_closed() follows a redirect, signs a challenge, fails over, or completes the
+ * request. */
 #include "client/uv/rest.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -20,64 +20,64 @@
 
 struct client_rest {
 	uv_loop_t *loop;
-	struct tls_ctx *ctx, *ctx_there; /* who files are had from may be known to all */
+	struct tls_ctx *ctx, *redirect_ctx; /* redirect_ctx also trusts the system's CAs */
 	const char *const *gateways;
-	unsigned n_gateways, gateway; /* where the last answer came from */
-	struct call *call;
+	unsigned n_gateways, gateway; /* `gateway` is the index to try first */
+	struct client_rest_call *call;
 	bool closing;
 	void (*closed)(void *arg);
 	void *arg;
 };
 
-struct call {
+struct client_rest_call {
 	struct client_rest *r;
 	struct os_conn conn;
-	struct request ask; /* copies */
-	struct answer answer;
-	bool flows;
-	struct client_flow flow;
-	uint64_t left; /* of the body, to be had from the flow */
+	struct request request; /* owns its strings and body */
+	struct answer response;
+	bool streaming;
+	struct client_flow stream;
+	uint64_t body_remaining; /* bytes of the streamed request body still to send */
 	unsigned tried;
 	unsigned challenges;  /* signed so far */
-	struct buf signature; /* backs ask.signature */
-	bool whole;
-	char *there, *there_path; /* it was sent to this server; NULL: it was not */
-	bool here;		  /* to no avail */
-	void (*done)(void *arg, const struct answer *a, const char *why);
+	struct buf signature; /* storage for request.signature */
+	bool complete;
+	char *redirect_origin, *redirect_path; /* NULL unless following a redirect */
+	bool redirect_disabled;		       /* the redirect target failed */
+	void (*done)(void *arg, const struct answer *response, const char *error);
 	void *arg;
 };
 
-/* ---- the end -------------------------------------------------------------- */
+/* ---- cleanup ----------------------------------------------------------------------------- */
 
-static void wipe(const char *s)
+static void free_secret_string(const char *s)
 {
 	if (s)
 		explicit_bzero((char *)(uintptr_t)s, strlen(s));
 	free((char *)(uintptr_t)s);
 }
 
-static void call_free(struct call *c)
+static void call_free(struct client_rest_call *c)
 {
-	answer_release(&c->answer);
-	free((char *)(uintptr_t)c->ask.method);
-	free((char *)(uintptr_t)c->ask.path);
-	wipe(c->ask.token);
-	free((char *)(uintptr_t)c->ask.idempotency_key);
-	free((char *)(uintptr_t)c->ask.fields);
-	free((void *)(uintptr_t)c->ask.body);
-	free(c->there);
-	free(c->there_path);
+	answer_release(&c->response);
+	free((char *)(uintptr_t)c->request.method);
+	free((char *)(uintptr_t)c->request.path);
+	free_secret_string(c->request.token);
+	free((char *)(uintptr_t)c->request.idempotency_key);
+	free((char *)(uintptr_t)c->request.fields);
+	free((void *)(uintptr_t)c->request.body);
+	free(c->redirect_origin);
+	free(c->redirect_path);
 	buf_release(&c->signature);
 	free(c);
 }
 
-static void rest_gone(struct client_rest *r)
+static void free_client(struct client_rest *r)
 {
 	void (*closed)(void *) = r->closed;
 	void *arg = r->arg;
 
 	tls_ctx_free(r->ctx);
-	tls_ctx_free(r->ctx_there);
+	tls_ctx_free(r->redirect_ctx);
 	free(r);
 	if (closed)
 		closed(arg);
@@ -85,89 +85,90 @@ static void rest_gone(struct client_rest *r)
 
 /* ---- the connection ------------------------------------------------------- */
 
-static struct call *call_of(struct os_conn *conn)
+static struct client_rest_call *call_of(struct os_conn *conn)
 {
-	return container_of(conn, struct call, conn);
+	return container_of(conn, struct client_rest_call, conn);
 }
 
-/* The next piece of a long body, when the one before has left. */
-static void pour(struct call *c)
+/* Sends the next chunk of a streamed body, once the previous chunk has been written. */
+static void send_next_chunk(struct client_rest_call *c)
 {
-	size_t n = c->left < REST_PIECE ? (size_t)c->left : REST_PIECE;
+	size_t n = c->body_remaining < REST_PIECE ? (size_t)c->body_remaining : REST_PIECE;
 	struct buf b = BUF_INIT;
 
 	if (n == 0 || !os_conn_is_up(&c->conn) || os_conn_unsent(&c->conn))
 		return;
-	if (c->flow.give(c->flow.arg, buf_reserve(&b, n), n)) {
-		c->left -= n;
+	if (c->stream.give(c->stream.arg, buf_reserve(&b, n), n)) {
+		c->body_remaining -= n;
 		os_conn_write(&c->conn, b.data, n);
 	} else {
-		os_conn_fail(&c->conn, "", "the rest of what is sent is not there");
+		os_conn_fail(&c->conn, "", "cannot read the request body");
 	}
 	buf_release(&b);
 }
 
-/* Something moved. */
-static void alive(struct call *c)
+static void reset_idle_timeout(struct client_rest_call *c)
 {
-	if (c->flows)
+	if (c->streaming)
 		os_conn_limit(&c->conn, REST_IDLE_MS);
 }
 
-static void on_up(struct os_conn *conn)
+static void on_connected(struct os_conn *conn)
 {
-	struct call *c = call_of(conn);
-	struct request q = c->ask;
+	struct client_rest_call *c = call_of(conn);
+	struct request q = c->request;
 	struct buf b = BUF_INIT;
 
-	if (c->there) {
-		q.path = c->there_path;
+	if (c->redirect_origin) {
+		q.path = c->redirect_path;
 		q.token = NULL;
 	}
 	request_put(&b, &q, conn->url.authority);
 	os_conn_write(conn, b.data, b.len);
-	explicit_bzero(b.data, b.len); /* a token */
+	explicit_bzero(b.data, b.len); /* contains the access token */
 	buf_release(&b);
-	pour(c);
+	send_next_chunk(c);
 }
 
-static void on_wrote(struct os_conn *conn)
+static void on_written(struct os_conn *conn)
 {
-	struct call *c = call_of(conn);
+	struct client_rest_call *c = call_of(conn);
 
-	alive(c);
-	pour(c);
+	reset_idle_timeout(c);
+	send_next_chunk(c);
 }
 
-static void on_heard(struct os_conn *conn, const void *p, size_t n)
+static void on_received(struct os_conn *conn, const void *p, size_t n)
 {
-	struct call *c = call_of(conn);
+	struct client_rest_call *c = call_of(conn);
 	struct err e;
 	int rv;
 
-	alive(c);
-	rv = answer_feed(&c->answer, p, n, &e);
-	c->whole = rv > 0;
+	reset_idle_timeout(c);
+	rv = answer_feed(&c->response, p, n, &e);
+	c->complete = rv > 0;
 	if (rv < 0)
 		os_conn_fail(conn, "", e.msg);
 	else if (rv)
 		os_conn_close(conn);
 }
 
-static void start(struct call *c);
+static void start_attempt(struct client_rest_call *c);
 
-/* ---- elsewhere ------------------------------------------------------------ */
+/* ---- redirects --------------------------------------------------------------------------- */
 
-/* Where the answer sends a GET: "https://HOST:PORT" and the rest of the URL. */
-static bool is_sent(struct call *c)
+/* If the response is an acceptable redirect, records its target and returns true. A redirect
+ * from HTTPS to HTTP is not acceptable. */
+static bool follow_redirect(struct client_rest_call *c)
 {
 	const char *to, *p;
 	size_t n, i, host;
 
-	if (!c->whole || c->there || c->here || strcmp(c->ask.method, "GET") ||
-	    c->answer.status < 301 || c->answer.status > 308)
+	if (!c->complete || c->redirect_origin || c->redirect_disabled ||
+	    strcmp(c->request.method, "GET") || c->response.status < 301 ||
+	    c->response.status > 308)
 		return false;
-	to = answer_field(&c->answer, "Location", &n);
+	to = answer_field(&c->response, "Location", &n);
 	host = to && n > 8 && !strncmp(to, "https://", 8)		     ? 8 :
 	       to && n > 7 && !strncmp(to, "http://", 7) && !c->conn.url.tls ? 7 :
 									       0;
@@ -177,40 +178,41 @@ static bool is_sent(struct call *c)
 	p = host ? memchr(to + host, '/', n - host) : NULL;
 	if (!p)
 		return false;
-	c->there = xasprintf("%.*s", (int)(p - to), to);
-	c->there_path = xasprintf("%.*s", (int)(to + n - p), p);
+	c->redirect_origin = xasprintf("%.*s", (int)(p - to), to);
+	c->redirect_path = xasprintf("%.*s", (int)(to + n - p), p);
 	return true;
 }
 
-/* It was of no use: the gateway has it too. */
-static bool is_back(struct call *c)
+/* If the redirect target failed before sending any data, prepares a retry at the gateway. */
+static bool fall_back_to_gateway(struct client_rest_call *c)
 {
 	char *path;
 
-	if (!c->there || c->answer.parted || (c->whole && c->answer.status / 100 == 2))
+	if (!c->redirect_origin || c->response.parted ||
+	    (c->complete && c->response.status / 100 == 2))
 		return false;
-	path = xasprintf("%s%shere=1", c->ask.path, strchr(c->ask.path, '?') ? "&" : "?");
-	free((char *)(uintptr_t)c->ask.path);
-	c->ask.path = path;
-	free(c->there);
-	free(c->there_path);
-	c->there = c->there_path = NULL;
-	c->here = true;
+	path = xasprintf("%s%shere=1", c->request.path, strchr(c->request.path, '?') ? "&" : "?");
+	free((char *)(uintptr_t)c->request.path);
+	c->request.path = path;
+	free(c->redirect_origin);
+	free(c->redirect_path);
+	c->redirect_origin = c->redirect_path = NULL;
+	c->redirect_disabled = true;
 	return true;
 }
 
 /* If the response is a challenge, signs the request and returns true. */
-static bool sign_challenge(struct call *c)
+static bool sign_challenge(struct client_rest_call *c)
 {
-	const struct identity *signer = c->ask.signer;
+	const struct identity *signer = c->request.signer;
 	struct buf raw = BUF_INIT;
 	const char *text;
 	bool valid;
 	size_t n;
 
-	if (!signer || !c->whole || c->answer.status != 403 || c->challenges == CHALLENGES_MAX)
+	if (!signer || !c->complete || c->response.status != 403 || c->challenges == CHALLENGES_MAX)
 		return false;
-	text = answer_field(&c->answer, CHALLENGE_HEADER, &n);
+	text = answer_field(&c->response, CHALLENGE_HEADER, &n);
 	valid = text && base64url_get(&raw, text, n) && raw.len == CHALLENGE_LEN;
 	if (valid) {
 		uint8_t *signature = buf_extend(&raw, SIGN_LEN);
@@ -218,17 +220,17 @@ static bool sign_challenge(struct call *c)
 			.account = signer->account,
 			.device = signer->device,
 			.challenge = raw.data,
-			.method = c->ask.method,
-			.target = c->ask.path,
-			.body = c->ask.body,
-			.body_len = c->ask.body_len,
+			.method = c->request.method,
+			.target = c->request.path,
+			.body = c->request.body,
+			.body_len = c->request.body_len,
 		};
 
 		signed_request_sign(signature, &request, &signer->auth);
 		buf_clear(&c->signature);
 		base64url_put(&c->signature, raw.data, raw.len);
 		buf_u8(&c->signature, 0);
-		c->ask.signature = (const char *)c->signature.data;
+		c->request.signature = (const char *)c->signature.data;
 		c->challenges++;
 	}
 	buf_release(&raw);
@@ -237,60 +239,61 @@ static bool sign_challenge(struct call *c)
 
 static void on_closed(struct os_conn *conn)
 {
-	struct call *c = call_of(conn);
+	struct client_rest_call *c = call_of(conn);
 	struct client_rest *r = c->r;
 
 	if (r->closing) {
 		call_free(c);
-		rest_gone(r);
+		free_client(r);
 		return;
 	}
-	if (is_sent(c) || is_back(c) || sign_challenge(c)) {
-		start(c);
+	if (follow_redirect(c) || fall_back_to_gateway(c) || sign_challenge(c)) {
+		start_attempt(c);
 		return;
 	}
-	if (!c->whole && !c->there) {
+	if (!c->complete && !c->redirect_origin) {
 		r->gateway = (r->gateway + 1) % r->n_gateways;
-		if (!c->flows && ++c->tried < r->n_gateways) {
-			start(c);
+		if (!c->streaming && ++c->tried < r->n_gateways) {
+			start_attempt(c);
 			return;
 		}
 	}
-	if (!c->whole && !*conn->why)
-		snprintf(conn->why, sizeof conn->why, "%.80s: closed before it answered",
+	if (!c->complete && !*conn->why)
+		snprintf(conn->why, sizeof conn->why,
+			 "%.80s: the connection closed before the response was complete",
 			 conn->url.authority);
 	r->call = NULL;
-	c->done(c->arg, c->whole ? &c->answer : NULL, conn->why);
+	c->done(c->arg, c->complete ? &c->response : NULL, conn->why);
 	call_free(c);
 }
 
 static const struct os_conn_events events = {
-	.up = on_up,
-	.heard = on_heard,
-	.wrote = on_wrote,
+	.up = on_connected,
+	.heard = on_received,
+	.wrote = on_written,
 	.closed = on_closed,
 };
 
-static void start(struct call *c)
+static void start_attempt(struct client_rest_call *c)
 {
 	struct client_rest *r = c->r;
 
-	c->whole = false;
-	answer_release(&c->answer);
-	answer_init(&c->answer);
-	c->answer.bodyless = strcmp(c->ask.method, "HEAD") == 0;
-	c->answer.part = c->flow.take;
-	c->answer.arg = c->flow.arg;
-	c->left = c->flow.give ? c->ask.body_len : 0;
-	os_conn_open(&c->conn, r->loop, c->there ? r->ctx_there : r->ctx,
-		     c->there ? c->there : r->gateways[r->gateway], &events);
-	c->conn.hears_on = c->flows;
-	os_conn_limit(&c->conn, c->flows ? REST_IDLE_MS : REST_CALL_MS);
+	c->complete = false;
+	answer_release(&c->response);
+	answer_init(&c->response);
+	c->response.bodyless = strcmp(c->request.method, "HEAD") == 0;
+	c->response.part = c->stream.take;
+	c->response.arg = c->stream.arg;
+	c->body_remaining = c->stream.give ? c->request.body_len : 0;
+	os_conn_open(&c->conn, r->loop, c->redirect_origin ? r->redirect_ctx : r->ctx,
+		     c->redirect_origin ? c->redirect_origin : r->gateways[r->gateway], &events);
+	c->conn.hears_on = c->streaming;
+	os_conn_limit(&c->conn, c->streaming ? REST_IDLE_MS : REST_CALL_MS);
 }
 
-/* ---- calls ---------------------------------------------------------------- */
+/* ---- requests ---------------------------------------------------------------------------- */
 
-static void copy(struct request *to, const struct request *q)
+static void copy_request(struct request *to, const struct request *q)
 {
 	to->method = xstrdup(q->method);
 	to->path = xstrdup(q->path);
@@ -307,18 +310,19 @@ static void copy(struct request *to, const struct request *q)
 	}
 }
 
-static struct call *make(struct client_rest *r, const struct request *q,
-			 void (*done)(void *arg, const struct answer *a, const char *why),
-			 void *arg)
+static struct client_rest_call *create_call(struct client_rest *r, const struct request *q,
+					    void (*done)(void *arg, const struct answer *response,
+							 const char *error),
+					    void *arg)
 {
-	struct call *c;
+	struct client_rest_call *c;
 
 	AZ(r->closing);
 	if (r->call)
 		return NULL;
 	c = xcalloc(1, sizeof *c);
 	c->r = r;
-	copy(&c->ask, q);
+	copy_request(&c->request, q);
 	c->done = done;
 	c->arg = arg;
 	r->call = c;
@@ -326,25 +330,27 @@ static struct call *make(struct client_rest *r, const struct request *q,
 }
 
 bool client_rest_call(struct client_rest *r, const struct request *q,
-		      void (*done)(void *arg, const struct answer *a, const char *why), void *arg)
+		      void (*done)(void *arg, const struct answer *response, const char *error),
+		      void *arg)
 {
-	struct call *c = make(r, q, done, arg);
+	struct client_rest_call *c = create_call(r, q, done, arg);
 
 	if (c)
-		start(c);
+		start_attempt(c);
 	return c;
 }
 
 bool client_rest_flow(struct client_rest *r, const struct request *q, const struct client_flow *f,
-		      void (*done)(void *arg, const struct answer *a, const char *why), void *arg)
+		      void (*done)(void *arg, const struct answer *response, const char *error),
+		      void *arg)
 {
-	struct call *c = make(r, q, done, arg);
+	struct client_rest_call *c = create_call(r, q, done, arg);
 
 	if (!c)
 		return false;
-	c->flows = true;
-	c->flow = *f;
-	start(c);
+	c->streaming = true;
+	c->stream = *f;
+	start_attempt(c);
 	return true;
 }
 
@@ -356,12 +362,12 @@ bool client_rest_busy(const struct client_rest *r)
 int client_rest_open(struct client_rest **out, uv_loop_t *loop, const char *const *gateways,
 		     unsigned n_gateways, const char *ca, struct err *e)
 {
-	const struct tls_files files = { .ca = ca }, there = { .ca = ca, .system = true };
+	const struct tls_files files = { .ca = ca }, redirect_files = { .ca = ca, .system = true };
 	struct client_rest *r = xcalloc(1, sizeof *r);
 	int rv = tls_ctx_new(&r->ctx, TLS_CLIENT, &files, e);
 
 	if (!rv)
-		rv = tls_ctx_new(&r->ctx_there, TLS_CLIENT, &there, e);
+		rv = tls_ctx_new(&r->redirect_ctx, TLS_CLIENT, &redirect_files, e);
 	if (rv) {
 		tls_ctx_free(r->ctx);
 		free(r);
@@ -382,5 +388,5 @@ void client_rest_close(struct client_rest *r, void (*closed)(void *arg), void *a
 	if (r->call)
 		os_conn_close(&r->call->conn);
 	else
-		rest_gone(r);
+		free_client(r);
 }

@@ -1,9 +1,10 @@
-/* REST calls of a device on a libuv loop: one connection each, one call at a time, from
- * one gateway to the next when there is no answer.  Whoever asks decides what a status
- * means and asks again.
+/* A REST client on a libuv loop. It runs one request at a time, each on a new connection, and
+ * fails over to the next gateway if there is no response. The caller interprets status codes
+ * and retries.
  *
- * A GET may be sent elsewhere, where files lie (docs/internals/media.md): it goes there without the
- * token, and back to the gateway, with ?here=1, if that is of no use. */
+ * A GET follows one redirect, typically to a CDN (docs/internals/media.md), without the access
+ * token. If that fails, it is repeated at the gateway with ?here=1, which disables the
+ * redirect. */
 #ifndef QUIPU_CLIENT_UV_REST_H
 #define QUIPU_CLIENT_UV_REST_H
 
@@ -11,35 +12,43 @@
 
 #include <uv.h>
 
-#define REST_CALL_MS 10000	/* for one gateway */
-#define REST_IDLE_MS 30000	/* a flow: so long without a byte either way */
-#define REST_PIECE (128u << 10) /* of a flow, in memory */
+#define REST_CALL_MS 10000	/* timeout of a request, per gateway */
+#define REST_IDLE_MS 30000	/* idle timeout of a streaming request */
+#define REST_PIECE (128u << 10) /* bytes of a streamed body buffered at a time */
 
 struct client_rest;
 
-/* `ca`: as client_os_open().  The gateways are borrowed: "ws://HOST:PORT" and so on. */
+/* Creates a client. The gateway URLs are borrowed. `ca` is a PEM file, or NULL for the system's
+ * trust store. Returns 0 or ERR_TLS. */
 int client_rest_open(struct client_rest **out, uv_loop_t *loop, const char *const *gateways,
 		     unsigned n_gateways, const char *ca, struct err *e);
-/* Begin; false while another call runs.  `done` runs once in a later turn of the loop:
- * `a` is NULL when no gateway answered, then `why` says it. */
-bool client_rest_call(struct client_rest *r, const struct request *q,
-		      void (*done)(void *arg, const struct answer *a, const char *why), void *arg);
-/* What is too long for memory, or for REST_CALL_MS. */
+
+/* Copies and starts a request, or returns false if one is in progress. `done` runs once, in a
+ * later loop iteration. If no gateway responded, `response` is NULL and `error` gives the
+ * cause. */
+bool client_rest_call(struct client_rest *r, const struct request *request,
+		      void (*done)(void *arg, const struct answer *response, const char *error),
+		      void *arg);
+
+/* Callbacks for bodies that are too large to buffer or to transfer within REST_CALL_MS. */
 struct client_flow {
-	/* The next n bytes (1 to REST_PIECE) of the request's body, whose body_len says how
-	 * many there are; false: there are no more, which ends the call.  NULL: no body. */
+	/* Optional. Fills p with the next n bytes of the request body, whose total size is
+	 * body_len. Returning false fails the request. */
 	bool (*give)(void *arg, void *p, size_t n);
-	/* A part of the answer's body, as struct answer has it; NULL: it is kept. */
-	bool (*take)(void *arg, const struct answer *a, const void *p, size_t n);
+	/* Optional. Receives the response body in parts. Returning false aborts the request. */
+	bool (*take)(void *arg, const struct answer *response, const void *p, size_t n);
 	void *arg;
 };
-/* As client_rest_call(), with one gateway only: what had begun there goes on at the next
- * one by another call, which goes there by itself. */
-bool client_rest_flow(struct client_rest *r, const struct request *q, const struct client_flow *f,
-		      void (*done)(void *arg, const struct answer *a, const char *why), void *arg);
+/* Like client_rest_call(), but streams the bodies and tries only one gateway. After a failure,
+ * the next request uses the next gateway. */
+bool client_rest_flow(struct client_rest *r, const struct request *request,
+		      const struct client_flow *stream,
+		      void (*done)(void *arg, const struct answer *response, const char *error),
+		      void *arg);
 bool client_rest_busy(const struct client_rest *r);
-/* A call that runs is given up, its `done` does not come. `closed` runs when the memory
- * is free. */
+
+/* Frees the client. A request in progress is cancelled without calling its `done`. `closed`
+ * runs after the memory is freed, possibly before this function returns. */
 void client_rest_close(struct client_rest *r, void (*closed)(void *arg), void *arg);
 
 #endif

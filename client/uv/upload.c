@@ -1,7 +1,8 @@
-/* A message: its files sealed by a thread -> kept in a row -> for each file the calls of
- * client/transfer/tus.h -> into the outbox, row and sealed files away -> the next message.
+/* Uploads attachments and then sends their message.
  *
- * One call runs at a time.  A `load` lives until no thread works for it. */
+ * Each message is a job. A worker thread encrypts its files into the staging directory, and the
+ * job is then persisted. Staged jobs are uploaded oldest first with tus, one request at a time.
+ * A job is never freed while a worker uses it. */
 #include "client/uv/upload.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -21,19 +22,19 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define TELL_MS 100 /* how far a thread is */
+#define PROGRESS_INTERVAL_MS 100 /* interval of encryption progress events */
 
-struct load {
-	struct list link; /* ship.loads, the oldest first */
-	struct ship *ship;
-	struct shipment s;
-	struct buf bytes; /* what its spans point to */
-	bool sealed, sealing;
-	unsigned there; /* files that the server has, from the first on */
-	/* while it is sealed */
+struct upload_job {
+	struct list link; /* in uploader.jobs, oldest first */
+	struct ship *uploader;
+	struct shipment upload;
+	struct buf bytes; /* storage for the spans of `upload` */
+	bool staged, encrypting;
+	unsigned n_uploaded; /* files uploaded so far; also the index of the next */
+	/* The remaining fields are used during encryption. */
 	uv_work_t work;
 	int fd[CONTENT_ATTACHMENTS_MAX];
-	struct sealing run;
+	struct sealing staging;
 	uint64_t total; /* bytes of all files */
 	int rv;
 	struct err e;
@@ -41,213 +42,216 @@ struct load {
 
 struct ship {
 	struct ship_config cfg;
-	char *token, *folder;
-	struct list loads;
+	char *token, *staging_dir;
+	struct list jobs;
 	unsigned n;
-	uint64_t last; /* highest id */
+	uint64_t last_id; /* highest upload ID assigned */
 	struct client_rest *rest;
-	uv_timer_t wait, tell;
-	struct load *now;
-	bool uploading; /* its file number `there`: */
+	uv_timer_t retry_timer, progress_timer;
+	struct upload_job *current;
+	bool uploading; /* `tus` is active for a file of the current job */
 	struct tus tus;
-	int fd;	     /* the sealed file */
-	uint64_t at; /* and where it is read next */
+	int fd;		 /* the staging file being uploaded */
+	uint64_t offset; /* read position in that file */
 	bool closing;
-	unsigned open; /* rest, timers, threads */
+	unsigned refs; /* held by the REST client, the timers and workers */
 	void (*closed)(void *arg);
 	void *arg;
 };
 
-static void step(struct ship *x);
+static void start_next_request(struct ship *u);
 
-/* ---- loads --------------------------------------------------------------- */
+/* ---- jobs -------------------------------------------------------------------------------- */
 
-static void tell(struct ship *x, enum ship_event_type type, struct load *l, uint64_t done,
-		 uint64_t total, const char *why)
+static void emit_event(struct ship *u, enum ship_event_type type, struct upload_job *job,
+		       uint64_t done, uint64_t total, const char *reason)
 {
 	const struct ship_event ev = { .type = type,
-				       .shipment = &l->s,
-				       .file = l->there,
+				       .shipment = &job->upload,
+				       .file = job->n_uploaded,
 				       .done = done,
 				       .total = total,
-				       .why = why };
+				       .why = reason };
 
-	if (x->cfg.event && !x->closing)
-		x->cfg.event(x->cfg.arg, &ev);
+	if (u->cfg.event && !u->closing)
+		u->cfg.event(u->cfg.arg, &ev);
 }
 
-/* Its spans into bytes of its own. */
-static void own(struct load *l)
+/* Copies the data that the upload's spans refer to into the job's own buffer. */
+static void copy_borrowed_data(struct upload_job *job)
 {
 	struct buf b = BUF_INIT;
 
 	buf_reserve(&b, 65536);
-	shipment_put(&b, &l->s);
-	AZ(shipment_get(&l->s, l->s.id, b.data, b.len));
-	prim_wipe_buf(&l->bytes);
-	l->bytes = b;
+	shipment_put(&b, &job->upload);
+	AZ(shipment_get(&job->upload, job->upload.id, b.data, b.len));
+	prim_wipe_buf(&job->bytes);
+	job->bytes = b;
 }
 
-static void unload(struct load *l)
+static void free_job(struct upload_job *job)
 {
-	list_remove(&l->link);
-	AN(l->ship->loads.next != &l->link);
-	l->ship->n--;
-	prim_wipe_buf(&l->bytes);
-	prim_wipe(&l->s, sizeof l->s);
-	free(l);
+	list_remove(&job->link);
+	AN(job->uploader->jobs.next != &job->link);
+	job->uploader->n--;
+	prim_wipe_buf(&job->bytes);
+	prim_wipe(&job->upload, sizeof job->upload);
+	free(job);
 }
 
-static void remove_files(const struct ship *x, const struct load *l)
+static void remove_files(const struct ship *u, const struct upload_job *job)
 {
 	unsigned i;
 
-	for (i = 0; i < l->s.n; i++) {
-		char *path = shipment_path(x->folder, l->s.id, i);
+	for (i = 0; i < job->upload.n; i++) {
+		char *path = shipment_path(u->staging_dir, job->upload.id, i);
 
 		unlink(path);
 		free(path);
 	}
 }
 
-static struct load *add(struct ship *x, uint64_t id)
+static struct upload_job *add_job(struct ship *u, uint64_t id)
 {
-	struct load *l = xcalloc(1, sizeof *l);
-	struct list *at = x->loads.prev;
+	struct upload_job *job = xcalloc(1, sizeof *job);
+	struct list *node = u->jobs.prev;
 
-	l->ship = x;
-	l->s.id = id;
-	/* Rows come in no order. */
-	while (at != &x->loads && container_of(at, struct load, link)->s.id > id)
-		at = at->prev;
-	list_prepend(at, &l->link);
-	x->n++;
-	if (id > x->last)
-		x->last = id;
-	return l;
+	job->uploader = u;
+	job->upload.id = id;
+	/* Stored rows are loaded in arbitrary order, so insert by ID. */
+	while (node != &u->jobs && container_of(node, struct upload_job, link)->upload.id > id)
+		node = node->prev;
+	list_prepend(node, &job->link);
+	u->n++;
+	if (id > u->last_id)
+		u->last_id = id;
+	return job;
 }
 
-static void stop_upload(struct ship *x)
+static void stop_upload(struct ship *u)
 {
-	if (x->fd >= 0)
-		close(x->fd);
-	x->fd = -1;
-	x->uploading = false;
+	if (u->fd >= 0)
+		close(u->fd);
+	u->fd = -1;
+	u->uploading = false;
 }
 
-/* It cannot be sent, and the row goes. */
-static void give_up(struct ship *x, struct load *l, const char *why)
+/* Fails a job permanently, and deletes its row and staging files. */
+static void fail_job(struct ship *u, struct upload_job *job, const char *reason)
 {
 	struct err e;
 
-	stop_upload(x);
-	crypt_ship_drop(x->cfg.crypt, l->s.id, &e);
-	remove_files(x, l);
-	tell(x, SHIP_FAILED, l, 0, 0, why);
-	unload(l);
+	stop_upload(u);
+	crypt_ship_drop(u->cfg.crypt, job->upload.id, &e);
+	remove_files(u, job);
+	emit_event(u, SHIP_FAILED, job, 0, 0, reason);
+	free_job(job);
 }
 
-/* ---- sealing: in a thread, which owns the load's shipment meanwhile ------ */
+/* ---- encryption; the worker thread owns job->upload until it finishes -------------------- */
 
-static void seal_all(uv_work_t *work)
+static void encrypt_files(uv_work_t *work)
 {
-	struct load *l = work->data;
+	struct upload_job *job = work->data;
 	unsigned i;
 
-	for (i = 0; i < l->s.n && !l->rv; i++) {
-		char *path = shipment_path(l->ship->folder, l->s.id, i);
+	for (i = 0; i < job->upload.n && !job->rv; i++) {
+		char *path = shipment_path(job->uploader->staging_dir, job->upload.id, i);
 
-		l->run.fd = l->fd[i];
-		l->run.path = path;
-		l->run.a = &l->s.file[i].a;
-		l->rv = sealing_run(&l->run, &l->e);
+		job->staging.fd = job->fd[i];
+		job->staging.path = path;
+		job->staging.a = &job->upload.file[i].a;
+		job->rv = sealing_run(&job->staging, &job->e);
 		free(path);
 	}
-	if (!l->rv) {
-		char *path = shipment_path(l->ship->folder, l->s.id, 0);
+	if (!job->rv) {
+		char *path = shipment_path(job->uploader->staging_dir, job->upload.id, 0);
 
-		l->rv = file_sync_parent(path, &l->e);
+		job->rv = file_sync_parent(path, &job->e);
 		free(path);
 	}
 }
 
-static void gone(void *arg);
+static void release_ref(void *arg);
 
-static void on_sealed(uv_work_t *work, int status)
+static void on_encrypted(uv_work_t *work, int status)
 {
-	struct load *l = work->data;
-	struct ship *x = l->ship;
+	struct upload_job *job = work->data;
+	struct ship *u = job->uploader;
 	unsigned i;
 
-	for (i = 0; i < l->s.n; i++)
-		close(l->fd[i]);
-	l->sealing = false;
+	for (i = 0; i < job->upload.n; i++)
+		close(job->fd[i]);
+	job->encrypting = false;
 	if (status)
-		l->rv = err_set(&l->e, ERR_CLOSED, "given up");
-	if (!l->rv) {
-		own(l);
-		l->rv = crypt_ship_keep(x->cfg.crypt, &l->s, &l->e);
+		job->rv = err_set(&job->e, ERR_CLOSED, "the upload was cancelled");
+	if (!job->rv) {
+		copy_borrowed_data(job);
+		job->rv = crypt_ship_keep(u->cfg.crypt, &job->upload, &job->e);
 	}
-	if (l->rv) {
-		remove_files(x, l);
-		tell(x, SHIP_FAILED, l, 0, 0, l->e.msg);
-		unload(l);
+	if (job->rv) {
+		remove_files(u, job);
+		emit_event(u, SHIP_FAILED, job, 0, 0, job->e.msg);
+		free_job(job);
 	} else {
-		l->sealed = true;
-		tell(x, SHIP_KEPT, l, 0, 0, NULL);
+		job->staged = true;
+		emit_event(u, SHIP_KEPT, job, 0, 0, NULL);
 	}
-	if (!x->closing)
-		step(x);
-	gone(x);
+	if (!u->closing)
+		start_next_request(u);
+	release_ref(u);
 }
 
-static void on_tell(uv_timer_t *t)
+static void on_progress_timer(uv_timer_t *t)
 {
-	struct ship *x = t->data;
-	bool some = false;
+	struct ship *u = t->data;
+	bool active = false;
 
-	LIST_FOREACH(at, &x->loads) {
-		struct load *l = container_of(at, struct load, link);
+	LIST_FOREACH(node, &u->jobs) {
+		struct upload_job *job = container_of(node, struct upload_job, link);
 
-		if (!l->sealing)
+		if (!job->encrypting)
 			continue;
-		some = true;
-		tell(x, SHIP_SEALING, l, __atomic_load_n(&l->run.done, __ATOMIC_RELAXED), l->total,
-		     NULL);
+		active = true;
+		emit_event(u, SHIP_SEALING, job,
+			   __atomic_load_n(&job->staging.done, __ATOMIC_RELAXED), job->total, NULL);
 	}
-	if (!some)
+	if (!active)
 		uv_timer_stop(t);
 }
 
-static int check(const struct ship *x, struct span text, const struct ship_source *src, unsigned n,
-		 struct err *e)
+static int validate_message(const struct ship *u, struct span text, const struct ship_source *src,
+			    unsigned n, struct err *e)
 {
 	unsigned i;
 
-	if (x->n == SHIP_MAX)
-		return err_set(e, ERR_FULL, "%d messages wait for their files", SHIP_MAX);
+	if (u->n == SHIP_MAX)
+		return err_set(e, ERR_FULL,
+			       "cannot send: %d messages are already waiting for uploads",
+			       SHIP_MAX);
 	if (n == 0 || n > CONTENT_ATTACHMENTS_MAX || text.n > CONTENT_TEXT_MAX)
 		return err_set(e, ERR_INVALID,
-			       "a message has at most %d files and %d bytes of "
-			       "text",
+			       "cannot send: the message must have 1 to %d files and at "
+			       "most %d bytes of text",
 			       CONTENT_ATTACHMENTS_MAX, CONTENT_TEXT_MAX);
 	if (!utf8_valid(text.p, text.n))
-		return err_set(e, ERR_INVALID, "a text that is not UTF-8");
+		return err_set(e, ERR_INVALID, "cannot send: the text is not valid UTF-8");
 	for (i = 0; i < n; i++) {
 		if (attachment_check(&src[i].about, e))
 			return ERR_INVALID;
 		if (strlen(src[i].path) > SHIPMENT_SOURCE_MAX)
-			return err_set(e, ERR_INVALID, "a path of more than %d bytes",
+			return err_set(e, ERR_INVALID,
+				       "cannot attach file: the path exceeds %d bytes",
 				       SHIPMENT_SOURCE_MAX);
 	}
 	return 0;
 }
 
-int ship_send(struct ship *x, uint64_t to, const uint8_t *mid, struct span text,
+int ship_send(struct ship *u, uint64_t to, const uint8_t *mid, struct span text,
 	      const struct ship_source *src, unsigned n, uint64_t *id, struct err *e)
 {
-	int rv = check(x, text, src, n, e);
-	struct load *l;
+	int rv = validate_message(u, text, src, n, e);
+	struct upload_job *job;
 	unsigned i;
 
 	if (rv) {
@@ -255,53 +259,54 @@ int ship_send(struct ship *x, uint64_t to, const uint8_t *mid, struct span text,
 			close(src[i].fd);
 		return rv;
 	}
-	l = add(x, x->last + 1);
-	l->s.to = to;
-	l->s.text = text;
-	l->s.n = n;
+	job = add_job(u, u->last_id + 1);
+	job->upload.to = to;
+	job->upload.text = text;
+	job->upload.n = n;
 	if (mid)
-		memcpy(l->s.mid, mid, sizeof l->s.mid);
+		memcpy(job->upload.mid, mid, sizeof job->upload.mid);
 	else
-		rand_fill(&rand_real, l->s.mid, sizeof l->s.mid);
+		rand_fill(&rand_real, job->upload.mid, sizeof job->upload.mid);
 	for (i = 0; i < n; i++) {
-		struct shipment_file *f = &l->s.file[i];
+		struct shipment_file *f = &job->upload.file[i];
 		struct stat st;
 
-		l->total += fstat(src[i].fd, &st) ? 0 : (uint64_t)st.st_size;
+		job->total += fstat(src[i].fd, &st) ? 0 : (uint64_t)st.st_size;
 		f->a = src[i].about;
 		f->source = span_text(src[i].path);
 		f->size = src[i].size;
 		f->mtime_ns = src[i].mtime_ns;
-		l->fd[i] = src[i].fd;
+		job->fd[i] = src[i].fd;
 	}
-	own(l);
-	*id = l->s.id;
-	l->run.rand = &rand_real;
-	l->sealing = true;
-	l->work.data = l;
-	x->open++;
-	AZ(uv_queue_work(x->cfg.loop, &l->work, seal_all, on_sealed));
-	uv_timer_start(&x->tell, on_tell, TELL_MS, TELL_MS);
+	copy_borrowed_data(job);
+	*id = job->upload.id;
+	job->staging.rand = &rand_real;
+	job->encrypting = true;
+	job->work.data = job;
+	u->refs++;
+	AZ(uv_queue_work(u->cfg.loop, &job->work, encrypt_files, on_encrypted));
+	uv_timer_start(&u->progress_timer, on_progress_timer, PROGRESS_INTERVAL_MS,
+		       PROGRESS_INTERVAL_MS);
 	return 0;
 }
 
 /* ---- uploading ----------------------------------------------------------- */
 
-static struct load *first(const struct ship *x)
+static struct upload_job *first_staged_job(const struct ship *u)
 {
-	LIST_FOREACH(at, &x->loads)
-		if (container_of(at, struct load, link)->sealed)
-			return container_of(at, struct load, link);
+	LIST_FOREACH(node, &u->jobs)
+		if (container_of(node, struct upload_job, link)->staged)
+			return container_of(node, struct upload_job, link);
 	return NULL;
 }
 
-static bool give(void *arg, void *p, size_t n)
+static bool read_body(void *arg, void *p, size_t n)
 {
-	struct ship *x = arg;
+	struct ship *u = arg;
 	uint8_t *q = p;
 
 	while (n) {
-		ssize_t r = pread(x->fd, q, n, (off_t)x->at);
+		ssize_t r = pread(u->fd, q, n, (off_t)u->offset);
 
 		if (r < 0 && errno == EINTR)
 			continue;
@@ -309,161 +314,161 @@ static bool give(void *arg, void *p, size_t n)
 			return false;
 		q += r;
 		n -= (size_t)r;
-		x->at += (uint64_t)r;
+		u->offset += (uint64_t)r;
 	}
-	tell(x, SHIP_UPLOAD, x->now, x->at, x->tus.len, NULL);
+	emit_event(u, SHIP_UPLOAD, u->current, u->offset, u->tus.len, NULL);
 	return true;
 }
 
-static void on_wait(uv_timer_t *t)
+static void on_retry_timer(uv_timer_t *t)
 {
-	step(t->data);
+	start_next_request(t->data);
 }
 
-/* The server's name for it is kept before the first byte goes there. */
-static int created(struct ship *x, struct load *l, struct err *e)
+/* Persists the server's object ID before any data is sent, so that the upload can resume. */
+static int store_object_id(struct ship *u, struct upload_job *job, struct err *e)
 {
-	struct shipment_file *f = &l->s.file[l->there];
+	struct shipment_file *f = &job->upload.file[job->n_uploaded];
 
-	if (f->made && memcmp(f->a.object, x->tus.object, sizeof f->a.object) == 0)
+	if (f->made && memcmp(f->a.object, u->tus.object, sizeof f->a.object) == 0)
 		return 0;
-	memcpy(f->a.object, x->tus.object, sizeof f->a.object);
+	memcpy(f->a.object, u->tus.object, sizeof f->a.object);
 	f->made = true;
-	return crypt_ship_keep(x->cfg.crypt, &l->s, e);
+	return crypt_ship_keep(u->cfg.crypt, &job->upload, e);
 }
 
-static void on_answer(void *arg, const struct answer *a, const char *why)
+static void on_response(void *arg, const struct answer *response, const char *reason)
 {
-	struct ship *x = arg;
-	struct load *l = x->now;
-	struct tus *t = &x->tus;
+	struct ship *u = arg;
+	struct upload_job *job = u->current;
+	struct tus *t = &u->tus;
 	struct err e;
 
-	tus_answer(t, a);
+	tus_answer(t, response);
 	if (t->state == TUS_REFUSED) {
-		give_up(x, l, t->problem);
-	} else if (t->state != TUS_CREATE && created(x, l, &e)) {
-		tell(x, SHIP_WAITS, l, 0, 0, e.msg); /* the device's file: nothing goes on */
+		fail_job(u, job, t->problem);
+	} else if (t->state != TUS_CREATE && store_object_id(u, job, &e)) {
+		emit_event(u, SHIP_WAITS, job, 0, 0, e.msg); /* the store failed, so do not retry */
 		return;
 	} else if (t->state == TUS_DONE) {
-		tell(x, SHIP_UPLOAD, l, t->len, t->len, NULL);
-		stop_upload(x);
-		l->there++;
+		emit_event(u, SHIP_UPLOAD, job, t->len, t->len, NULL);
+		stop_upload(u);
+		job->n_uploaded++;
 	} else if (t->wait_ms) {
-		tell(x, SHIP_WAITS, l, 0, 0, a ? t->problem : why);
-		uv_timer_start(&x->wait, on_wait, t->wait_ms, 0);
+		emit_event(u, SHIP_WAITS, job, 0, 0, response ? t->problem : reason);
+		uv_timer_start(&u->retry_timer, on_retry_timer, t->wait_ms, 0);
 		return;
 	}
-	step(x);
+	start_next_request(u);
 }
 
-static void begin_file(struct ship *x, struct load *l)
+static void begin_file(struct ship *u, struct upload_job *job)
 {
-	const struct shipment_file *f = &l->s.file[l->there];
-	char *path = shipment_path(x->folder, l->s.id, l->there);
+	const struct shipment_file *f = &job->upload.file[job->n_uploaded];
+	char *path = shipment_path(u->staging_dir, job->upload.id, job->n_uploaded);
 
-	x->fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	u->fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 	free(path);
-	if (x->fd < 0) {
-		give_up(x, l, "its sealed file is gone");
+	if (u->fd < 0) {
+		fail_job(u, job, "cannot open the encrypted copy of the attachment");
 		return;
 	}
-	tus_init(&x->tus, attachment_sealed_len(f->a.len), f->a.digest,
+	tus_init(&u->tus, attachment_sealed_len(f->a.len), f->a.digest,
 		 f->made ? f->a.object : NULL, &rand_real);
-	x->uploading = true;
+	u->uploading = true;
 }
 
-/* All of its files are there. */
-static bool send_it(struct ship *x, struct load *l)
+/* Moves a fully uploaded message to the outbox. Returns false if it must be retried later. */
+static bool send_message(struct ship *u, struct upload_job *job)
 {
-	struct ship_event ev = { .type = SHIP_SENT, .shipment = &l->s };
+	struct ship_event ev = { .type = SHIP_SENT, .shipment = &job->upload };
 	struct err e;
-	int rv = crypt_ship_send(x->cfg.crypt, &l->s, &ev.seq, &e);
+	int rv = crypt_ship_send(u->cfg.crypt, &job->upload, &ev.seq, &e);
 
-	if (rv == ERR_FULL) { /* the outbox has to go first */
-		uv_timer_start(&x->wait, on_wait, TUS_RETRY_MIN_MS, 0);
+	if (rv == ERR_FULL) { /* wait for the outbox to drain */
+		uv_timer_start(&u->retry_timer, on_retry_timer, TUS_RETRY_MIN_MS, 0);
 		return false;
 	}
 	if (rv) {
-		give_up(x, l, e.msg);
+		fail_job(u, job, e.msg);
 		return true;
 	}
-	remove_files(x, l);
-	if (x->cfg.event)
-		x->cfg.event(x->cfg.arg, &ev);
-	unload(l);
+	remove_files(u, job);
+	if (u->cfg.event)
+		u->cfg.event(u->cfg.arg, &ev);
+	free_job(job);
 	return true;
 }
 
-/* What is next, if nothing runs or waits. */
-static void step(struct ship *x)
+/* Starts the next request, unless a request or a retry delay is in progress. */
+static void start_next_request(struct ship *u)
 {
-	const struct client_flow flow = { .give = give, .arg = x };
+	const struct client_flow stream = { .give = read_body, .arg = u };
 	struct request q;
 
-	if (x->closing || client_rest_busy(x->rest) || uv_is_active((uv_handle_t *)&x->wait))
+	if (u->closing || client_rest_busy(u->rest) || uv_is_active((uv_handle_t *)&u->retry_timer))
 		return;
-	while (!x->uploading) {
-		x->now = first(x);
-		if (!x->now)
+	while (!u->uploading) {
+		u->current = first_staged_job(u);
+		if (!u->current)
 			return;
-		if (x->now->there < x->now->s.n)
-			begin_file(x, x->now);
-		else if (!send_it(x, x->now))
+		if (u->current->n_uploaded < u->current->upload.n)
+			begin_file(u, u->current);
+		else if (!send_message(u, u->current))
 			return;
 	}
-	tus_next(&x->tus, &q);
-	q.token = x->token;
-	x->at = x->tus.offset;
-	if (x->tus.state == TUS_SEND)
-		AN(client_rest_flow(x->rest, &q, &flow, on_answer, x));
+	tus_next(&u->tus, &q);
+	q.token = u->token;
+	u->offset = u->tus.offset;
+	if (u->tus.state == TUS_SEND)
+		AN(client_rest_flow(u->rest, &q, &stream, on_response, u));
 	else
-		AN(client_rest_call(x->rest, &q, on_answer, x));
+		AN(client_rest_call(u->rest, &q, on_response, u));
 }
 
-/* ---- life ---------------------------------------------------------------- */
+/* ---- setup and shutdown ------------------------------------------------------------------ */
 
 static void on_row(void *arg, uint64_t id, struct buf *bytes)
 {
-	struct ship *x = arg;
-	struct load *l = add(x, id);
+	struct ship *u = arg;
+	struct upload_job *job = add_job(u, id);
 
-	l->bytes = *bytes;
+	job->bytes = *bytes;
 	buf_init(bytes);
-	if (shipment_get(&l->s, id, l->bytes.data, l->bytes.len))
-		unload(l); /* of a newer program: its row stays */
+	if (shipment_get(&job->upload, id, job->bytes.data, job->bytes.len))
+		free_job(job); /* probably a newer format; keep the row */
 	else
-		l->sealed = true;
+		job->staged = true;
 }
 
-static bool known(const struct ship *x, const char *name)
+static bool file_has_job(const struct ship *u, const char *name)
 {
 	char *end;
 	uint64_t id = strtoull(name, &end, 10);
 
-	LIST_FOREACH(at, &x->loads)
-		if (container_of(at, struct load, link)->s.id == id && *end == '-')
+	LIST_FOREACH(node, &u->jobs)
+		if (container_of(node, struct upload_job, link)->upload.id == id && *end == '-')
 			return true;
 	return false;
 }
 
-/* Files of a run that was killed while it sealed them, or before it removed them. */
-static int tidy(struct ship *x, struct err *e)
+/* Creates the staging directory, and deletes files that a crash left without a job. */
+static int prepare_staging_dir(struct ship *u, struct err *e)
 {
 	struct dirent *d;
 	DIR *dir;
 
-	if (mkdir(x->folder, 0700) == 0) {
-		if (file_sync_parent(x->folder, e))
+	if (mkdir(u->staging_dir, 0700) == 0) {
+		if (file_sync_parent(u->staging_dir, e))
 			return e->code;
 	} else if (errno != EEXIST) {
-		return err_errno(e, errno, "%s", x->folder);
+		return err_errno(e, errno, "%s", u->staging_dir);
 	}
-	dir = opendir(x->folder);
+	dir = opendir(u->staging_dir);
 	if (!dir)
-		return err_errno(e, errno, "%s", x->folder);
+		return err_errno(e, errno, "%s", u->staging_dir);
 	while ((d = readdir(dir)))
-		if (d->d_name[0] != '.' && !known(x, d->d_name))
+		if (d->d_name[0] != '.' && !file_has_job(u, d->d_name))
 			unlinkat(dirfd(dir), d->d_name, 0);
 	closedir(dir);
 	return 0;
@@ -471,37 +476,37 @@ static int tidy(struct ship *x, struct err *e)
 
 int ship_open(struct ship **out, const struct ship_config *cfg, struct err *e)
 {
-	struct ship *x = xcalloc(1, sizeof *x);
+	struct ship *u = xcalloc(1, sizeof *u);
 	int rv;
 
-	x->cfg = *cfg;
-	x->fd = -1;
-	x->folder = xstrdup(cfg->folder);
-	x->token = xstrdup(cfg->token);
-	list_init(&x->loads);
-	crypt_ship_each(cfg->crypt, on_row, x);
-	rv = tidy(x, e);
+	u->cfg = *cfg;
+	u->fd = -1;
+	u->staging_dir = xstrdup(cfg->folder);
+	u->token = xstrdup(cfg->token);
+	list_init(&u->jobs);
+	crypt_ship_each(cfg->crypt, on_row, u);
+	rv = prepare_staging_dir(u, e);
 	if (!rv)
-		rv = client_rest_open(&x->rest, cfg->loop, cfg->gateways, cfg->n_gateways, cfg->ca,
+		rv = client_rest_open(&u->rest, cfg->loop, cfg->gateways, cfg->n_gateways, cfg->ca,
 				      e);
 	if (rv) {
-		x->closing = true;
-		x->open = 1;
-		gone(x);
+		u->closing = true;
+		u->refs = 1;
+		release_ref(u);
 		return rv;
 	}
-	AZ(uv_timer_init(cfg->loop, &x->wait));
-	AZ(uv_timer_init(cfg->loop, &x->tell));
-	x->wait.data = x->tell.data = x;
-	x->open = 3;
-	/* No event inside of this call. */
-	uv_timer_start(&x->wait, on_wait, 0, 0);
-	*out = x;
+	AZ(uv_timer_init(cfg->loop, &u->retry_timer));
+	AZ(uv_timer_init(cfg->loop, &u->progress_timer));
+	u->retry_timer.data = u->progress_timer.data = u;
+	u->refs = 3;
+	/* Start from the loop, so that no event is delivered during this call. */
+	uv_timer_start(&u->retry_timer, on_retry_timer, 0, 0);
+	*out = u;
 	return 0;
 }
 
-static bool same(const struct shipment *s, struct span text, const struct ship_source *src,
-		 unsigned n)
+static bool is_same_message(const struct shipment *s, struct span text,
+			    const struct ship_source *src, unsigned n)
 {
 	unsigned i;
 
@@ -518,75 +523,76 @@ static bool same(const struct shipment *s, struct span text, const struct ship_s
 	return true;
 }
 
-uint64_t ship_find(const struct ship *x, uint64_t to, const uint8_t *mid, struct span text,
+uint64_t ship_find(const struct ship *u, uint64_t to, const uint8_t *mid, struct span text,
 		   const struct ship_source *src, unsigned n)
 {
-	LIST_FOREACH(at, &x->loads) {
-		const struct load *l = container_of(at, struct load, link);
+	LIST_FOREACH(node, &u->jobs) {
+		const struct upload_job *job = container_of(node, struct upload_job, link);
 
-		if (l->s.to == to &&
-		    (mid ? memcmp(l->s.mid, mid, sizeof l->s.mid) == 0 : same(&l->s, text, src, n)))
-			return l->s.id;
+		if (job->upload.to == to &&
+		    (mid ? memcmp(job->upload.mid, mid, sizeof job->upload.mid) == 0 :
+			   is_same_message(&job->upload, text, src, n)))
+			return job->upload.id;
 	}
 	return 0;
 }
 
-unsigned ship_waiting(const struct ship *x)
+unsigned ship_waiting(const struct ship *u)
 {
-	return x->n;
+	return u->n;
 }
 
-unsigned ship_unsealed(const struct ship *x)
+unsigned ship_unsealed(const struct ship *u)
 {
 	unsigned n = 0;
 
-	LIST_FOREACH(at, &x->loads)
-		n += !container_of(at, struct load, link)->sealed;
+	LIST_FOREACH(node, &u->jobs)
+		n += !container_of(node, struct upload_job, link)->staged;
 	return n;
 }
 
-void ship_token(struct ship *x, const char *token)
+void ship_token(struct ship *u, const char *token)
 {
-	explicit_bzero(x->token, strlen(x->token));
-	free(x->token);
-	x->token = xstrdup(token);
+	explicit_bzero(u->token, strlen(u->token));
+	free(u->token);
+	u->token = xstrdup(token);
 }
 
-static void gone(void *arg)
+static void release_ref(void *arg)
 {
-	struct ship *x = arg;
-	void (*closed)(void *) = x->closed;
+	struct ship *u = arg;
+	void (*closed)(void *) = u->closed;
 
-	AN(x->open > 0);
-	if (--x->open)
+	AN(u->refs > 0);
+	if (--u->refs)
 		return;
-	AN(x->closing);
-	LIST_FOREACH_SAFE(at, &x->loads)
-		unload(container_of(at, struct load, link));
-	stop_upload(x);
-	explicit_bzero(x->token, strlen(x->token));
-	free(x->token);
-	free(x->folder);
-	arg = x->arg;
-	free(x);
+	AN(u->closing);
+	LIST_FOREACH_SAFE(node, &u->jobs)
+		free_job(container_of(node, struct upload_job, link));
+	stop_upload(u);
+	explicit_bzero(u->token, strlen(u->token));
+	free(u->token);
+	free(u->staging_dir);
+	arg = u->arg;
+	free(u);
 	if (closed)
 		closed(arg);
 }
 
 static void on_handle_closed(uv_handle_t *h)
 {
-	gone(h->data);
+	release_ref(h->data);
 }
 
-void ship_close(struct ship *x, void (*closed)(void *arg), void *arg)
+void ship_close(struct ship *u, void (*closed)(void *arg), void *arg)
 {
-	x->closing = true;
-	x->closed = closed;
-	x->arg = arg;
-	LIST_FOREACH(at, &x->loads)
-		__atomic_store_n(&container_of(at, struct load, link)->run.stop, true,
+	u->closing = true;
+	u->closed = closed;
+	u->arg = arg;
+	LIST_FOREACH(node, &u->jobs)
+		__atomic_store_n(&container_of(node, struct upload_job, link)->staging.stop, true,
 				 __ATOMIC_RELAXED);
-	uv_close((uv_handle_t *)&x->wait, on_handle_closed);
-	uv_close((uv_handle_t *)&x->tell, on_handle_closed);
-	client_rest_close(x->rest, gone, x);
+	uv_close((uv_handle_t *)&u->retry_timer, on_handle_closed);
+	uv_close((uv_handle_t *)&u->progress_timer, on_handle_closed);
+	client_rest_close(u->rest, release_ref, u);
 }

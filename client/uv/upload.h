@@ -1,23 +1,23 @@
-/* libuv under client/transfer/upload.h: files are sealed in a thread of the pool, one after the
- * other goes to the server, and when a message has all of its files there it goes into the
- * outbox.  What an earlier run has left is gone on with at once, by itself. */
+/* Sends messages with attachments on a libuv loop (see client/transfer/upload.h). Files are
+ * encrypted in the thread pool and uploaded one at a time. A message enters the outbox when all
+ * its files are uploaded. Uploads left by an earlier process resume automatically. */
 #ifndef QUIPU_CLIENT_UV_UPLOAD_H
 #define QUIPU_CLIENT_UV_UPLOAD_H
 
 #include "client/uv/rest.h"
 #include "client/transfer/upload.h"
 
-#define SHIP_MAX 64 /* messages that wait for their files; then ERR_FULL */
+#define SHIP_MAX 64 /* pending messages */
 
 struct ship;
 
 enum ship_event_type {
-	SHIP_SEALING, /* `done` of `total` bytes of the message's files */
-	SHIP_KEPT,    /* all are sealed: from here on no kill loses it */
-	SHIP_UPLOAD,  /* `done` of `total` bytes of the sealed file number `file` */
-	SHIP_WAITS,   /* the server is not there, or cannot: `why`; it is tried again */
-	SHIP_SENT,    /* the message is in the outbox, as `seq` */
-	SHIP_FAILED,  /* it will not be sent: `why` */
+	SHIP_SEALING, /* `done` of `total` bytes of all files are encrypted */
+	SHIP_KEPT,    /* the upload is persisted and survives a crash */
+	SHIP_UPLOAD,  /* `done` of `total` bytes of file number `file` are sent */
+	SHIP_WAITS,   /* the upload is delayed; see `reason` */
+	SHIP_SENT,    /* the message is in the outbox with number `seq` */
+	SHIP_FAILED,  /* the message will not be sent; see `reason` */
 };
 struct ship_event {
 	enum ship_event_type type;
@@ -29,35 +29,39 @@ struct ship_event {
 
 struct ship_config {
 	uv_loop_t *loop;
-	struct crypt *crypt;	     /* attached to an engine */
-	const char *const *gateways; /* borrowed, as the next one */
+	struct crypt *crypt;	     /* must be attached to an engine */
+	const char *const *gateways; /* borrowed, as is `ca` */
 	unsigned n_gateways;
 	const char *ca;
-	const char *token;  /* copied, as the next one */
-	const char *folder; /* of sealed files; it is made when there is none */
-	/* May call ship_send() and nothing else of this. */
+	const char *token;  /* copied, as is `staging_dir` */
+	const char *folder; /* holds the encrypted files; created if missing */
+	/* The only uploader function that the callback may call is uploader_send(). */
 	void (*event)(void *arg, const struct ship_event *ev);
 	void *arg;
 };
 int ship_open(struct ship **out, const struct ship_config *cfg, struct err *e);
 
 struct ship_source {
-	int fd;			 /* taken, whatever comes of it */
-	struct attachment about; /* type and name; size, thumbnail ... where known */
-	const char *path;	 /* with the next two: to know it again, ship_find() */
+	int fd;			 /* closed by uploader_send(), even on failure */
+	struct attachment about; /* type and name; optionally dimensions and preview */
+	const char *path;	 /* with size and mtime_ns, used by uploader_find() */
 	uint64_t size, mtime_ns;
 };
-/* Seal, upload, send; *id names it in events.  `mid` NULL: made here. */
-int ship_send(struct ship *s, uint64_t to, const uint8_t *mid, struct span text,
+/* Starts sending a message with n files, and sets *id, which identifies it in events. If `mid`
+ * is NULL, a message ID is generated. Returns 0, ERR_FULL or ERR_INVALID. */
+int ship_send(struct ship *u, uint64_t to, const uint8_t *mid, struct span text,
 	      const struct ship_source *src, unsigned n, uint64_t *id, struct err *e);
-/* The same message, with the same files as they are now, or with this mid, is on its way
- * since an earlier run: its id; 0: it is not. */
-uint64_t ship_find(const struct ship *s, uint64_t to, const uint8_t *mid, struct span text,
+
+/* Returns the ID of a pending upload to `to` with this message ID or, if `mid` is NULL, with
+ * the same text and unchanged files. Returns 0 if there is none. */
+uint64_t ship_find(const struct ship *u, uint64_t to, const uint8_t *mid, struct span text,
 		   const struct ship_source *src, unsigned n);
-unsigned ship_waiting(const struct ship *s);  /* messages that are not in the outbox yet; */
-unsigned ship_unsealed(const struct ship *s); /* of them, those that ship_close() forgets */
-void ship_token(struct ship *s, const char *token);
-/* What is under way stays kept, if it was sealed.  `closed` runs in a later turn. */
-void ship_close(struct ship *s, void (*closed)(void *arg), void *arg);
+unsigned ship_waiting(const struct ship *u);  /* messages not yet in the outbox */
+unsigned ship_unsealed(const struct ship *u); /* those that closing would discard */
+void ship_token(struct ship *u, const char *token);
+
+/* Frees the uploader. Staged uploads resume after the next uploader_open(). `closed` runs in a
+ * later loop iteration. */
+void ship_close(struct ship *u, void (*closed)(void *arg), void *arg);
 
 #endif

@@ -38,14 +38,14 @@ def workdir(node):
 
 
 @pytest.mark.parametrize("command, status, message", [
-    ("quipu -H new -N a -g ws://@/chat register +4915100000001", 2, "--gateway .*no path"),
+    ("quipu -H new -N a -g ws://@/chat register +4915100000001", 2, "--gateway .*path is not"),
     ("quipu -H new -N a -g @ register +4915100000001", 2, "--gateway .*ws://HOST:PORT"),
-    ("quipu -H new -N a -g ws://h:65536 link " + "A" * 54, 2, "--gateway .*not a port"),
-    ("quipu-audit ws://", 2, "gateway .*not a host"),
+    ("quipu -H new -N a -g ws://h:65536 link " + "A" * 54, 2, "--gateway .*port must be"),
+    ("quipu-audit ws://", 2, "gateway .*malformed host"),
     ("quipu-bench chat -g @ -c 1", 2, "chat: --connections must be at least 2"),
     ("quipu-bench letters -t 0", 2, "letters: --seconds must be at least 1"),
     ("quipu-bench keys -g ,", 2, "--gateway names no address"),
-    ("quipu-bench keys -g @/path", 2, "--gateway.*no path"),
+    ("quipu-bench keys -g @/path", 2, "--gateway.*path is not"),
     ("quipu-bench keys -g @ -a ,", 2, "--admin names no socket"),
     ("quipu-bench corpus -g @ long.tsv", 1, "long.tsv: the text on line 2 is longer"),
     ("quipu-bench sync -g @ --only page --users huge.users", 1, "huge.users: not written by"),

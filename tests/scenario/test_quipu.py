@@ -442,7 +442,7 @@ def test_one_device_has_one_user(two, folder):
     chat.type("first")
     chat.has(event="message", text="first", state="acked")
     done = two.run("alice", "send", "bob", "x", want=1)
-    assert "another program uses this device" in done.stderr
+    assert "another program is using this device" in done.stderr
     # A copy of the profile is the same device at another place.
     (folder / "copy").mkdir()
     profile = (two.home / "alice" / "profile.json").read_text()
@@ -477,7 +477,7 @@ def test_damage_is_told_and_left_alone(two):
     path.write_bytes(data)
     for command in (["flush"], ["history"]):
         done = two.run("alice", *command, want=1)
-        assert "damaged" in done.stderr
+        assert "corrupt" in done.stderr
     assert path.read_bytes() == data
     # A cut tail is what a crash leaves.
     data[120] ^= 1

@@ -53,7 +53,7 @@ def test_a_ghost_at_first_contact_is_refused(fresh_node, between, folder):
         return answer
     between.forge = forge
     done = people.run("alice", "--timeout", "20", "send", "bob", "secret", want=1)
-    assert "not the one in the key log" in done.stderr and "unproven" in done.stderr
+    assert "does not match the key log" in done.stderr and "unproven" in done.stderr
     between.forge = honest
     people.run("alice", "send", "bob", "hello")
     people.run("bob", "--sync", "-q", "follow")
@@ -85,7 +85,7 @@ def test_a_log_that_is_denied_to_one_is_found_by_a_message(fresh_node, between, 
     assert not alarms(people.run("bob", "--sync", "follow"))
     people.run("bob", "send", "alice", "hello")
     done = people.run("alice", "--sync", "follow")
-    assert "says here that it has none" in done.stderr
+    assert "to this device that it has none" in done.stderr
     assert "unproven" in people.run("alice", "--timeout", "20", "send", "bob", "x", want=1).stderr
 
 
@@ -117,7 +117,7 @@ def test_a_log_for_one_alone_is_found_by_a_message(folder):
         assert not alarms(people.run("bob", "--sync", "follow"))
         people.run("bob", "send", "alice", "hello")
         done = people.run("alice", "--sync", "follow")
-        assert "shows them another key log" in done.stderr
+        assert "see different key logs" in done.stderr
         # As after a restored backup: back with the others, whose log is not the one known.
         people.gateways("alice", [f"ws://{node.address}"])
         done = people.run("alice", "--timeout", "20", "send", "bob", "lost", want=1)

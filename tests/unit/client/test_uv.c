@@ -131,7 +131,7 @@ static void a_gateway_that_reads_nothing_is_left(void **state)
 		uv_run(&loop, UV_RUN_NOWAIT);
 		wait_for(fd);
 	}
-	assert_non_null(strstr(client_os_error(os), "reads nothing"));
+	assert_non_null(strstr(client_os_error(os), "not reading"));
 	SSL_free(ssl);
 	SSL_CTX_free(ctx);
 	close(fd);
