@@ -34,8 +34,6 @@ enum {
  * starting threads. */
 void prim_init(void);
 
-/* ---- big-endian numbers of signed data */
-
 /* ---- secrets in memory */
 
 void prim_wipe(void *p, size_t n);

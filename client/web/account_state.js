@@ -1,39 +1,41 @@
-// What all devices of an account share beside messages: read markers, drafts, labels.
-// Each device writes alone, and all come to the same document, whatever order and however
-// often the pieces arrive.  client/e2ee/crdt.h tells the rules; crdt.tbl has the states.
+// The CRDT through which an account's devices share read markers, drafts and labels.
+// client/e2ee/crdt.h specifies the merge rules, and crdt.tbl lists the tables.
 //
-// document   {state: Map of key: value}, keys in hexadecimal, never changed.  A value is
-//            a number                    the greatest wins
-//            [lamport, device, bytes]    who wrote last wins
-//            Map of tag: true or false   a set: in it while one tag is not removed
-//            true                        there for ever
-// change     a document too, which is sent; lamport, device and tag are its message's
+// A document is an immutable object that maps each table to a Map from hex keys to values:
+//
+//   number                    MAX_INT: the greater value wins
+//   [lamport, device, bytes]  LWW: last-writer-wins register
+//   Map from tag to boolean   ORSET: observed-remove set; false marks a removed tag
+//   true                      GSET: grow-only set
+//
+// A delta is a document whose timestamps and new tags are supplied by the message that carries
+// it.
 
 import { bigEndian, concat, isBytes, same, toHex } from './bytes.js';
 import { decode, encode, isUint } from './cbor.js';
-import { refuse } from './error.js';
+import { fail } from './error.js';
 
 const VERSION = 1;
-const MAX = 1 << 20;
+const DOCUMENT_MAX = 1 << 20;
 const VALUE_MAX = 32768;
 const KEY_MAX = 128;
-const TAG = '00'.repeat(16); // of what this change adds
+const ZERO_TAG = '00'.repeat(16); // the tag of an addition in a delta
 
-// Types in the order in which they win where a newer program's state has two.
-const [NUMBER, LAST, SET, EVER] = [0, 1, 2, 3];
-const typeOf = (value) => (value === true ? EVER : value instanceof Map ? SET
-  : Array.isArray(value) ? LAST : NUMBER);
+// If the types in an unknown table conflict, the higher number wins.
+const [MAX_INT, LWW, ORSET, GSET] = [0, 1, 2, 3];
+const typeOf = (value) => (value === true ? GSET : value instanceof Map ? ORSET
+  : Array.isArray(value) ? LWW : MAX_INT);
 
 export const [
   READ, MUTE, PIN, ARCHIVE, DRAFT, LABEL, SAVED, REACTION, EDIT, HIDDEN, ERASED, TIMER,
 ] = Array.from({ length: 12 }, (_, i) => i + 1);
 const TYPES = {
-  [READ]: NUMBER, [MUTE]: LAST, [PIN]: LAST, [ARCHIVE]: LAST, [DRAFT]: LAST, [LABEL]: SET,
-  [SAVED]: SET, [REACTION]: LAST, [EDIT]: LAST, [HIDDEN]: EVER, [ERASED]: EVER,
-  [TIMER]: LAST,
+  [READ]: MAX_INT, [MUTE]: LWW, [PIN]: LWW, [ARCHIVE]: LWW, [DRAFT]: LWW, [LABEL]: ORSET,
+  [SAVED]: ORSET, [REACTION]: LWW, [EDIT]: LWW, [HIDDEN]: GSET, [ERASED]: GSET,
+  [TIMER]: LWW,
 };
-const OF_MESSAGES = [SAVED, REACTION, EDIT, HIDDEN, ERASED]; // others: of conversations
-const DELETED = [SAVED, REACTION, EDIT]; // gone when their message is hidden or erased
+const KEYED_BY_MESSAGE = [SAVED, REACTION, EDIT, HIDDEN, ERASED]; // others: by conversation
+const CASCADE = [SAVED, REACTION, EDIT]; // deleted when their message is hidden or erased
 
 export const conversation = (id) => toHex(bigEndian(id, 8));
 export const message = (sender, mid) => toHex(concat(bigEndian(sender, 8), mid));
@@ -41,122 +43,122 @@ export const message = (sender, mid) => toHex(concat(bigEndian(sender, 8), mid))
 // ---- reading
 
 export const EMPTY = {};
-export const find = (document, state, key) => document[state]?.get(key);
+export const find = (document, table, key) => document[table]?.get(key);
 
-/** Is this in the set, or there for ever? */
-export function has(document, state, key) {
-  const value = find(document, state, key);
+/** Returns true if `key` is an element of an ORSET or GSET table. */
+export function has(document, table, key) {
+  const value = find(document, table, key);
   return value instanceof Map ? [...value.values()].includes(true) : value === true;
 }
 
-// ---- joining
+// ---- merging
 
-function greater(a, b) {
+function mergeValues(a, b) {
   if (typeOf(a) !== typeOf(b)) return typeOf(a) > typeOf(b) ? a : b;
-  if (typeOf(a) === NUMBER) return a > b ? a : b;
-  if (typeOf(a) === EVER) return true;
-  if (typeOf(a) === SET) {
-    const all = new Map(b);
-    for (const [tag, there] of a) all.set(tag, there && all.get(tag) !== false);
-    return all;
+  if (typeOf(a) === MAX_INT) return a > b ? a : b;
+  if (typeOf(a) === GSET) return true;
+  if (typeOf(a) === ORSET) {
+    const merged = new Map(b);
+    for (const [tag, present] of a) merged.set(tag, present && merged.get(tag) !== false);
+    return merged;
   }
-  // Two values of one send are written by nobody honest; still all devices agree.
+  // The order is total, so devices converge even if a faulty writer reuses a timestamp.
   const order = ([lamport, device, bytes]) => [lamport, device, bytes.length, toHex(bytes)];
   const [x, y] = [order(a), order(b)];
-  const at = x.findIndex((part, i) => part !== y[i]);
-  return at < 0 || x[at] > y[at] ? a : b;
+  const index = x.findIndex((part, i) => part !== y[i]);
+  return index < 0 || x[index] > y[index] ? a : b;
 }
 
 export function merge(document, other) {
-  const all = { ...document };
-  for (const [state, entries] of Object.entries(other)) {
-    const values = new Map(all[state]);
+  const merged = { ...document };
+  for (const [table, entries] of Object.entries(other)) {
+    const values = new Map(merged[table]);
     for (const [key, value] of entries) {
-      values.set(key, values.has(key) ? greater(values.get(key), value) : value);
+      values.set(key, values.has(key) ? mergeValues(values.get(key), value) : value);
     }
-    all[state] = values;
+    merged[table] = values;
   }
-  // Deleting beats everything, whatever came first.
-  for (const state of DELETED.filter((one) => one in all)) {
-    const values = [...all[state]].filter(
-      ([key]) => !has(all, HIDDEN, key) && !has(all, ERASED, key));
-    all[state] = new Map(values);
-    if (values.length === 0) delete all[state];
+  // Deleting a message removes its dependent entries, in either order of arrival.
+  for (const table of CASCADE.filter((candidate) => candidate in merged)) {
+    const values = [...merged[table]].filter(
+      ([key]) => !has(merged, HIDDEN, key) && !has(merged, ERASED, key));
+    merged[table] = new Map(values);
+    if (values.length === 0) delete merged[table];
   }
-  return all;
+  return merged;
 }
 
-// ---- changes: each gives the change with one more thing in it
+// ---- building deltas; each function returns an extended copy
 
-const put = (change, state, key, value) =>
-  ({ ...change, [state]: new Map(change[state]).set(key, value) });
+const put = (delta, table, key, value) =>
+  ({ ...delta, [table]: new Map(delta[table]).set(key, value) });
 
-export const raise = (change, state, key, number) =>
-  put(change, state, key, greater(find(change, state, key) ?? 0, number));
-export const write = (change, state, key, bytes) => put(change, state, key, [0, 0, bytes]);
-export const add = (change, state, key) =>
-  put(change, state, key, TYPES[state] === EVER ? true : new Map([[TAG, true]]));
+export const raise = (delta, table, key, number) =>
+  put(delta, table, key, mergeValues(find(delta, table, key) ?? 0, number));
+export const write = (delta, table, key, bytes) => put(delta, table, key, [0, 0, bytes]);
+export const add = (delta, table, key) =>
+  put(delta, table, key, TYPES[table] === GSET ? true : new Map([[ZERO_TAG, true]]));
 
-/** Takes an element out of a set: with the tags that the document has now, so that what
- * another device adds at the same time stays. */
-export function remove(change, state, key, document) {
-  const tags = [...find(document, state, key) ?? []].filter(([, there]) => there);
-  return tags.length === 0 ? change
-    : put(change, state, key, new Map(tags.map(([tag]) => [tag, false])));
+/** Removes a set element by marking its current tags. A concurrent addition survives. */
+export function remove(delta, table, key, document) {
+  const tags = [...find(document, table, key) ?? []].filter(([, present]) => present);
+  return tags.length === 0 ? delta
+    : put(delta, table, key, new Map(tags.map(([tag]) => [tag, false])));
 }
 
-// ---- bytes
+// ---- encoding
 
-export const encodeShared = (document) => encode({ 0: VERSION, ...document });
+export const encodeState = (document) => encode({ 0: VERSION, ...document });
 
-function goodKey(state, key) {
+function isValidKey(table, key) {
   const length = key.length / 2;
-  if (!(state in TYPES) || state === LABEL) return length <= KEY_MAX;
-  return length === (OF_MESSAGES.includes(state) ? 24 : 8);
+  if (!(table in TYPES) || table === LABEL) return length <= KEY_MAX;
+  return length === (KEYED_BY_MESSAGE.includes(table) ? 24 : 8);
 }
 
-function goodValue(value, sent) {
-  if (typeOf(value) === NUMBER) return isUint(value);
-  if (typeOf(value) === EVER) return true;
-  if (typeOf(value) === LAST) {
+function isValidValue(value, origin) {
+  if (typeOf(value) === MAX_INT) return isUint(value);
+  if (typeOf(value) === GSET) return true;
+  if (typeOf(value) === LWW) {
     const [lamport, device, bytes] = value;
     return value.length === 3 && isBytes(bytes) && bytes.length <= VALUE_MAX &&
       isUint(lamport) && isUint(device) && device < 2 ** 32 &&
-      (sent ? lamport === 0 && device === 0 : lamport > 0);
+      (origin ? lamport === 0 && device === 0 : lamport > 0);
   }
-  return value.size > 0 && [...value].every(([tag, there]) => tag.length === TAG.length &&
-    typeof there === 'boolean' && (tag === TAG) === (sent !== null && there));
+  return value.size > 0 && [...value].every(([tag, present]) => tag.length === ZERO_TAG.length &&
+    typeof present === 'boolean' && (tag === ZERO_TAG) === (origin !== null && present));
 }
 
-/** A value of a change with the place that its message has. */
-function placed(value, { lamport, device, mid }) {
-  if (typeOf(value) === LAST) return [lamport, device, value[2]];
-  return typeOf(value) !== SET ? value
-    : new Map([...value].map(([tag, there]) => [tag === TAG ? toHex(mid) : tag, there]));
+/** Fills in a delta's value with the timestamp, device and ID of its message. */
+function stampValue(value, { lamport, device, mid }) {
+  if (typeOf(value) === LWW) return [lamport, device, value[2]];
+  return typeOf(value) !== ORSET ? value
+    : new Map([...value].map(([tag, present]) => [tag === ZERO_TAG ? toHex(mid) : tag, present]));
 }
 
-function readAll(bytes, sent) {
-  const { 0: version, ...states } = (bytes.length <= MAX && decode(bytes)) || {};
-  if (version !== VERSION) refuse('version', `device state of version ${version}`);
+function decodeDocument(bytes, origin) {
+  const { 0: version, ...tables } = (bytes.length <= DOCUMENT_MAX && decode(bytes)) || {};
+  if (version !== VERSION) fail('version', `unsupported account state version ${version}`);
   const document = {};
-  for (const [name, entries] of Object.entries(states)) {
-    const state = Number(name);
-    if (!(state < 24) || !(entries instanceof Map) || entries.size === 0 ||
-        ![...entries].every(([key, value]) => goodKey(state, key) &&
-          (TYPES[state] ?? typeOf(value)) === typeOf(value) && goodValue(value, sent))) {
-      refuse('malformed', `device state ${name}`);
+  for (const [name, entries] of Object.entries(tables)) {
+    const table = Number(name);
+    if (!(table < 24) || !(entries instanceof Map) || entries.size === 0 ||
+        ![...entries].every(([key, value]) => isValidKey(table, key) &&
+          (TYPES[table] ?? typeOf(value)) === typeOf(value) && isValidValue(value, origin))) {
+      fail('malformed', `invalid entry in account state table ${name}`);
     }
-    document[state] = sent === null ? entries
-      : new Map([...entries].map(([key, value]) => [key, placed(value, sent)]));
+    document[table] = origin === null ? entries
+      : new Map([...entries].map(([key, value]) => [key, stampValue(value, origin)]));
   }
-  // Nothing in it may be deleted by the rest.
+  // A canonical document has no entries for deleted messages.
   if (!same(encode(merge(EMPTY, document)), encode(document))) {
-    refuse('malformed', 'device state that was not merged');
+    fail('malformed', 'the account state is not in canonical form');
   }
   return document;
 }
 
-export const decodeShared = (bytes) => readAll(bytes, null);
+export const decodeState = (bytes) => decodeDocument(bytes, null);
 
-/** The document with a change that came, or went, as the message {lamport, device, mid}. */
-export const apply = (document, change, sent) => merge(document, readAll(change, sent));
+/** Returns the document merged with an encoded delta. `origin` is the {lamport, device, mid} of
+ * the message that carried the delta. */
+export const apply = (document, delta, origin) => merge(document, decodeDocument(delta, origin));

@@ -1,21 +1,21 @@
-// Files beside the messages: sealed here, kept by a server that sees size and digest
-// only, opened by who has the pointer out of a message.  The C twin is
-// client/e2ee/attachment.c.
+// Attachment encryption, compatible with client/e2ee/attachment.h. The server learns only the
+// size and digest of the encrypted object. The key travels in an attachment pointer inside a
+// message.
 //
-//   object   chunks of 65,536 bytes of content and padding, each with its 16-byte tag
-//   nonce    prefix (19) | number of the chunk (4, big-endian) | last (1)
+//   object  the padded file in chunks of 65,536 bytes, each followed by a 16-byte tag
+//   nonce   prefix (19) | chunk index (4, big-endian) | last-chunk flag (1)
 //
-// Each chunk can be fetched and opened alone.  Its tag proves that somebody with the key
-// made it; only the digest of the whole proves that the sender did.
+// A chunk can be fetched and decrypted on its own. Any holder of the key can produce valid
+// tags, so only the digest of the entire object authenticates the sender.
 
 import { bigEndian, concat } from './bytes.js';
-import { refuse } from './error.js';
-import { aeadOpen, aeadSeal, equal, hkdf, randomBytes, sha256, ZEROS } from './primitives.js';
+import { fail } from './error.js';
+import { aeadDecrypt, aeadEncrypt, equal, hkdf, randomBytes, sha256, ZEROS } from './primitives.js';
 
 export const CHUNK = 65536;
 const TAG = 16;
 
-/** Padmé: at most 12 % more, and only the length's leading bits remain visible. */
+/** Padmé padding, which adds at most 12 % and reveals only the leading bits of the length. */
 export function paddedLength(length) {
   if (length < 2) return length;
   const e = length.toString(2).length - 1;
@@ -23,55 +23,54 @@ export function paddedLength(length) {
   return Math.ceil(length / step) * step;
 }
 
-/** An empty file has a chunk too, so that its end is proven. */
-const chunksOf = (padded) => Math.max(1, Math.ceil(padded / CHUNK));
+/** An empty file still has one chunk, which carries the last-chunk flag. */
+const chunkCount = (padded) => Math.max(1, Math.ceil(padded / CHUNK));
 
-/** Where a chunk lies in the object, for a range request: {from, to, last}, `to` being
- * the byte after it.  Byte x of the content is in chunk x / 65,536. */
-export function placeOf(length, chunk) {
+/** Returns {from, to, last}, the byte range of a chunk in the object. `to` is exclusive. */
+export function chunkRange(length, chunk) {
   const padded = paddedLength(length);
-  const last = chunk === chunksOf(padded) - 1;
+  const last = chunk === chunkCount(padded) - 1;
   const from = chunk * (CHUNK + TAG);
   return { from, to: last ? padded + (chunk + 1) * TAG : from + CHUNK + TAG, last };
 }
 
 /** Key and nonce of a chunk. */
-function secretsOf(key, chunk, last) {
+function deriveKeyAndNonce(key, chunk, last) {
   const okm = hkdf(ZEROS, key, 'quipu/1 attachment', 32 + 19);
   return [okm.slice(0, 32), concat(okm.slice(32), bigEndian(chunk, 4), [last])];
 }
 
-/** {object, pointer}; the pointer goes into a message, `about` (type, name, width ...)
- * with it, and pointer.object into the URL. */
-export function seal(content, about, random = randomBytes) {
+/** Encrypts a file and returns {object, pointer}. `metadata` (type, name, width and so on) is
+ * copied into the pointer. */
+export function encrypt(content, metadata, random = randomBytes) {
   const [id, key] = [random(16), random(32)];
   const padded = new Uint8Array(paddedLength(content.length));
   padded.set(content);
-  const object = concat(...Array.from({ length: chunksOf(padded.length) }, (_, i) => {
-    const { last } = placeOf(content.length, i);
+  const object = concat(...Array.from({ length: chunkCount(padded.length) }, (_, i) => {
+    const { last } = chunkRange(content.length, i);
     const chunk = padded.subarray(i * CHUNK, (i + 1) * CHUNK);
-    return aeadSeal(...secretsOf(key, i, last), chunk);
+    return aeadEncrypt(...deriveKeyAndNonce(key, i, last), chunk);
   }));
   const pointer = {
-    object: id, key, length: content.length, digest: sha256(object), ...about,
+    object: id, key, length: content.length, digest: sha256(object), ...metadata,
   };
   return { object, pointer };
 }
 
-/** The content in one chunk of the object. */
-export function openChunk({ key, length }, chunk, bytes) {
-  const { last } = placeOf(length, chunk);
-  const clear = aeadOpen(...secretsOf(key, chunk, last), bytes);
-  const here = Math.max(0, length - chunk * CHUNK);
-  if (clear.subarray(here).some((byte) => byte !== 0)) refuse('malformed', 'padding');
-  return clear.subarray(0, here);
+/** Decrypts one chunk and returns its plaintext without padding. */
+export function decryptChunk({ key, length }, chunk, bytes) {
+  const { last } = chunkRange(length, chunk);
+  const plain = aeadDecrypt(...deriveKeyAndNonce(key, chunk, last), bytes);
+  const size = Math.max(0, length - chunk * CHUNK);
+  if (plain.subarray(size).some((byte) => byte !== 0)) fail('malformed', 'invalid padding');
+  return plain.subarray(0, size);
 }
 
-export function open(pointer, object) {
-  if (!equal(sha256(object), pointer.digest)) refuse('mac', 'another file');
-  const count = chunksOf(paddedLength(pointer.length));
+export function decrypt(pointer, object) {
+  if (!equal(sha256(object), pointer.digest)) fail('mac', 'attachment digest mismatch');
+  const count = chunkCount(paddedLength(pointer.length));
   return concat(...Array.from({ length: count }, (_, i) => {
-    const { from, to } = placeOf(pointer.length, i);
-    return openChunk(pointer, i, object.subarray(from, to));
+    const { from, to } = chunkRange(pointer.length, i);
+    return decryptChunk(pointer, i, object.subarray(from, to));
   }));
 }

@@ -1,34 +1,32 @@
-// What the server keeps for an account without being able to read it: the snapshot of its
-// devices' state, and its profile.  The C twin is client/e2ee/blob.c.
-//
-//   blob  nonce (24) | XChaCha20-Poly1305 box of the bytes, 0x80 and zeros up to the size
-//         that attachment.js pads to
+// Encrypts the account state snapshot and the profile that the server stores, as specified in
+// client/e2ee/blob.h. A blob is a 24-byte nonce followed by the XChaCha20-Poly1305 ciphertext
+// of the data, padded with 0x80 and zeros.
 
 import { paddedLength } from './attachment.js';
 import { bigEndian, concat, utf8 } from './bytes.js';
-import { refuse } from './error.js';
-import { aeadOpen, aeadSeal, hkdf, randomBytes, ZEROS } from './primitives.js';
+import { fail } from './error.js';
+import { aeadDecrypt, aeadEncrypt, hkdf, randomBytes, ZEROS } from './primitives.js';
 
 const NONCE = 24;
-const END = 0x80;
+const PAD_MARKER = 0x80;
 
-const placed = (account) => concat(utf8('quipu/1 blob'), [0], bigEndian(account, 8));
+const associatedData = (account) => concat(utf8('quipu/1 blob'), [0], bigEndian(account, 8));
 
-/** kind 'state' or 'profile'; contacts are given the profile's key alone. */
-export const keyOf = (kind, stateKey) => hkdf(ZEROS, stateKey, `quipu/1 ${kind}-blob`, 32);
+/** Derives the key for 'state' or 'profile'. Contacts receive only the profile key. */
+export const deriveKey = (kind, stateKey) => hkdf(ZEROS, stateKey, `quipu/1 ${kind}-blob`, 32);
 
-export function seal(key, account, data, random = randomBytes) {
+export function encrypt(key, account, data, random = randomBytes) {
   const nonce = random(NONCE);
   const padded = new Uint8Array(paddedLength(data.length + 1));
   padded.set(data);
-  padded[data.length] = END;
-  return concat(nonce, aeadSeal(key, nonce, padded, placed(account)));
+  padded[data.length] = PAD_MARKER;
+  return concat(nonce, aeadEncrypt(key, nonce, padded, associatedData(account)));
 }
 
-export function open(key, account, sealed) {
-  const padded = aeadOpen(key, sealed.subarray(0, NONCE), sealed.subarray(NONCE),
-    placed(account));
+export function decrypt(key, account, encrypted) {
+  const padded = aeadDecrypt(key, encrypted.subarray(0, NONCE), encrypted.subarray(NONCE),
+    associatedData(account));
   const end = padded.findLastIndex((byte) => byte !== 0);
-  if (padded[end] !== END) refuse('malformed', 'padding');
+  if (padded[end] !== PAD_MARKER) fail('malformed', 'invalid blob padding');
   return padded.slice(0, end);
 }

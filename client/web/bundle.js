@@ -1,8 +1,8 @@
-// Prekeys as they travel: what a device publishes, and the bundle that the server hands
-// out about it.  base/proto/prekey.h has the bytes and is the C twin; numbers are little-endian.
+// The wire encoding of the prekeys that a device publishes, and of the prekey bundles that the
+// server returns. base/proto/prekey.h specifies the little-endian format.
 
 import { bigEndian, concat } from './bytes.js';
-import { refuse } from './error.js';
+import { fail } from './error.js';
 import { CLASSIC, KEM_LAST, KEM_ONE_TIME, ONE_TIME } from './prekey.js';
 
 const KEM_KEY = 1184;
@@ -10,26 +10,26 @@ const SIGNATURE = 64;
 const HAS_ONE_TIME = 1;
 const HAS_KEM = 2;
 
-const little = (value, size) => bigEndian(value, size).reverse();
+const littleEndian = (value, size) => bigEndian(value, size).reverse();
 
-// ---- one key {kind, id, publicKey, signature}; a first byte says the suite of a signed
-// one, and of a KEM key whether it is for one time (1) or the last resort (2)
+// A key is {kind, id, publicKey, signature}. A signed prekey starts with its suite. A KEM
+// prekey starts with 1 (one-time) or 2 (last resort).
 
 const firstByte = ({ kind }) =>
   (kind === ONE_TIME ? [] : [kind < ONE_TIME ? kind : kind - ONE_TIME]);
 
-const put = (key) =>
-  concat(firstByte(key), little(key.id, 4), key.publicKey, key.signature ?? []);
+const encodeKey = (key) =>
+  concat(firstByte(key), littleEndian(key.id, 4), key.publicKey, key.signature ?? []);
 
 class Reader {
   constructor(bytes) {
     this.bytes = bytes;
-    this.at = 0;
+    this.offset = 0;
   }
 
   take(n) {
-    if (n > this.bytes.length - this.at) refuse('malformed', 'prekeys: cut off');
-    return this.bytes.slice(this.at, this.at += n);
+    if (n > this.bytes.length - this.offset) fail('malformed', 'truncated prekey data');
+    return this.bytes.slice(this.offset, this.offset += n);
   }
 
   number(size) {
@@ -37,22 +37,22 @@ class Reader {
   }
 
   end(value) {
-    if (this.at !== this.bytes.length) refuse('malformed', 'prekeys: bytes after the end');
+    if (this.offset !== this.bytes.length) fail('malformed', 'trailing bytes after prekeys');
     return value;
   }
 
   key(kind, length, signature = null) {
     const id = this.number(4);
-    if (id === 0) refuse('malformed', 'a prekey without a number');
+    if (id === 0) fail('malformed', 'a prekey ID is zero');
     const publicKey = this.take(length);
     return { kind, id, publicKey, ...signature && { signature: this.take(signature) } };
   }
 
-  /** Its first byte is 1 or 2. */
-  kind(after) {
+  /** Reads the leading byte, which must be 1 or 2, and adds `base` to obtain the kind. */
+  kind(base) {
     const value = this.number(1);
-    if (value !== 1 && value !== 2) refuse('malformed', `a prekey of kind ${value}`);
-    return after + value;
+    if (value !== 1 && value !== 2) fail('malformed', `unknown prekey kind ${value}`);
+    return base + value;
   }
 
   signed() {
@@ -67,12 +67,12 @@ class Reader {
     return this.key(this.kind(ONE_TIME), KEM_KEY, SIGNATURE);
   }
 
-  many(one) {
-    return Array.from({ length: this.number(1) }, one);
+  many(readItem) {
+    return Array.from({ length: this.number(1) }, readItem);
   }
 }
 
-// ---- all that a device publishes at once, as prekey.unpublished() gives it
+// ---- a prekey upload, as returned by unpublished() in prekey.js
 
 const isSigned = ({ kind }) => kind < ONE_TIME;
 const isKem = ({ kind }) => kind > ONE_TIME;
@@ -80,40 +80,40 @@ const isOneTime = ({ kind }) => kind === ONE_TIME;
 const order = (a, b) => a.kind - b.kind || a.id - b.id;
 
 export function encodePrekeys(keys) {
-  const part = (which) => {
-    const some = keys.filter(which).sort(order);
-    return concat([some.length], ...some.map(put));
+  const part = (predicate) => {
+    const selected = keys.filter(predicate).sort(order);
+    return concat([selected.length], ...selected.map(encodeKey));
   };
   return concat(part(isSigned), part(isKem), part(isOneTime));
 }
 
 export function decodePrekeys(bytes) {
-  const from = new Reader(bytes);
+  const reader = new Reader(bytes);
   const keys = [
-    ...from.many(() => from.signed()), ...from.many(() => from.kem()),
-    ...from.many(() => from.oneTime()),
+    ...reader.many(() => reader.signed()), ...reader.many(() => reader.kem()),
+    ...reader.many(() => reader.oneTime()),
   ];
-  return from.end(keys);
+  return reader.end(keys);
 }
 
-// ---- a bundle {device, list, ik, spk, opk, kem}: numbers of the device and of its list's
-// epoch, its identity, and keys as above; opk and kem may be null
+// A bundle is {device, list, ik, spk, opk, kem}: the device ID, device list epoch, identity
+// key, signed prekey, and the optional one-time and KEM prekeys.
 
 export function encodeBundle({ device, list, ik, spk, opk, kem }) {
-  const has = (opk ? HAS_ONE_TIME : 0) | (kem ? HAS_KEM : 0);
-  return concat(little(device, 4), little(list, 4), ik, put(spk), [has],
-    opk ? put(opk) : [], kem ? put(kem) : []);
+  const flags = (opk ? HAS_ONE_TIME : 0) | (kem ? HAS_KEM : 0);
+  return concat(littleEndian(device, 4), littleEndian(list, 4), ik, encodeKey(spk), [flags],
+    opk ? encodeKey(opk) : [], kem ? encodeKey(kem) : []);
 }
 
-/** checkBundle() judges the signatures. */
+/** Decodes a bundle. The caller must verify it with checkBundle(). */
 export function decodeBundle(bytes) {
-  const from = new Reader(bytes);
-  const [device, list] = [from.number(4), from.number(4)];
-  const [ik, spk] = [from.take(32), from.signed()];
-  const has = from.number(1);
-  const opk = has & HAS_ONE_TIME ? from.oneTime() : null;
-  const kem = has & HAS_KEM ? from.kem() : null;
-  if (has > 3 || device === 0 || list === 0 ||
-      (spk.kind === CLASSIC ? !opk || kem : !kem)) refuse('malformed', 'bundle');
-  return from.end({ device, list, ik, spk, opk, kem });
+  const reader = new Reader(bytes);
+  const [device, list] = [reader.number(4), reader.number(4)];
+  const [ik, spk] = [reader.take(32), reader.signed()];
+  const flags = reader.number(1);
+  const opk = flags & HAS_ONE_TIME ? reader.oneTime() : null;
+  const kem = flags & HAS_KEM ? reader.kem() : null;
+  if (flags > 3 || device === 0 || list === 0 ||
+      (spk.kind === CLASSIC ? !opk || kem : !kem)) fail('malformed', 'invalid prekey bundle');
+  return reader.end({ device, list, ik, spk, opk, kem });
 }

@@ -1,21 +1,21 @@
-// Byte strings: joined, written as text, and numbers in big-endian form.
+// Helpers for byte arrays: concatenation, comparison, hex and big-endian encoding.
 
 const encoder = new TextEncoder();
 
-/** All parts after each other in one new Uint8Array. */
+/** Concatenates the parts into a new Uint8Array. */
 export function concat(...parts) {
   const out = new Uint8Array(parts.reduce((n, part) => n + part.length, 0));
-  let at = 0;
+  let offset = 0;
   for (const part of parts) {
-    out.set(part, at);
-    at += part.length;
+    out.set(part, offset);
+    offset += part.length;
   }
   return out;
 }
 
 export const utf8 = (text) => encoder.encode(text);
 
-/** A number or BigInt as `size` bytes, the highest first. */
+/** Encodes a number or BigInt as `size` big-endian bytes. */
 export function bigEndian(value, size) {
   const out = new Uint8Array(size);
   let rest = BigInt(value);
@@ -24,11 +24,11 @@ export function bigEndian(value, size) {
   return out;
 }
 
-/** Bytes, of that length if one is given. */
+/** Returns true for a Uint8Array, optionally of the given length. */
 export const isBytes = (value, length = value?.length) =>
   value instanceof Uint8Array && value.length === length;
 
-/** For public values only: it stops at the first difference. */
+/** Compares byte arrays in variable time. Do not use it for secrets. */
 export function same(a, b) {
   return a.length === b.length && a.every((byte, i) => byte === b[i]);
 }
@@ -37,6 +37,6 @@ export const toHex = (bytes) =>
   Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
 
 export function fromHex(text) {
-  if (!/^([0-9a-f]{2})*$/i.test(text)) throw new SyntaxError('not hexadecimal');
+  if (!/^([0-9a-f]{2})*$/i.test(text)) throw new SyntaxError('invalid hex string');
   return Uint8Array.from(text.match(/../g) ?? [], (pair) => parseInt(pair, 16));
 }

@@ -1,13 +1,13 @@
-// The subset of CBOR that Quipu speaks (RFC 8949 4.2, deterministic): shortest heads,
-// definite lengths, map keys ascending and unique, no tags, no floats.  Reading is
-// strict: what is accepted has no second spelling.  The C twin is base/codec/cbor.c.
+// Deterministic CBOR (RFC 8949, 4.2) without tags or floats, compatible with base/codec/cbor.c.
+// The decoder accepts only the canonical encoding: minimal integers, definite lengths, and
+// sorted unique map keys.
 //
-// A map is an object.  Keys of digits stand for numbers, as in {1: ..., 6: ...}, all
-// others for text; where keys are bytes it is a Map, and they are written in hexadecimal.
-// Numbers over 2^53 - 1 come as BigInt; bytes are Uint8Array.
+// A CBOR map corresponds to an object, in which keys made of digits stand for integers. A map
+// with byte string keys corresponds to a Map with hex keys. Integers above 2^53 - 1 are BigInt,
+// and byte strings are Uint8Array.
 
 import { bigEndian, concat, fromHex, toHex, utf8 } from './bytes.js';
-import { refuse } from './error.js';
+import { fail } from './error.js';
 
 const UINT = 0;
 const NINT = 1;
@@ -34,11 +34,11 @@ function compare(a, b) {
   return a.length - b.length;
 }
 
-/** A number of 0 to 2^64 - 1 as it is read: nothing else compares as one. */
+/** Returns true if a decoded value is an unsigned integer, either a number or a BigInt. */
 export const isUint = (value) =>
   (typeof value === 'bigint' || Number.isInteger(value)) && value >= 0;
 
-/** Members that are undefined are left out. */
+/** Encodes a value, omitting properties that are undefined. */
 export function encode(value) {
   if (typeof value === 'bigint' || Number.isSafeInteger(value)) {
     return value >= 0 ? head(UINT, value) : head(NINT, -1n - BigInt(value));
@@ -54,7 +54,7 @@ export function encode(value) {
   for (const [code, simple] of SIMPLE_VALUES) {
     if (value === simple) return head(SIMPLE, code);
   }
-  if (typeof value !== 'object') throw new TypeError(`no CBOR for ${typeof value}`);
+  if (typeof value !== 'object') throw new TypeError(`cannot encode a ${typeof value} as CBOR`);
   const [entries, keyOf] = value instanceof Map ? [[...value], fromHex]
     : [Object.entries(value), (key) => (isNumber(key) ? BigInt(key) : key)];
   const members = entries.filter(([, member]) => member !== undefined)
@@ -66,30 +66,30 @@ export function encode(value) {
 class Reader {
   constructor(bytes) {
     this.bytes = bytes;
-    this.at = 0;
+    this.offset = 0;
   }
 
   take(n) {
-    if (n > this.bytes.length - this.at) refuse('malformed', 'CBOR: cut off');
-    return this.bytes.subarray(this.at, this.at += n);
+    if (n > this.bytes.length - this.offset) fail('malformed', 'CBOR: truncated input');
+    return this.bytes.subarray(this.offset, this.offset += n);
   }
 
   head() {
     const [first] = this.take(1);
     const info = first & 31;
     if (info < 24) return [first >> 5, info];
-    if (info > 27) refuse('malformed', 'CBOR: open length');
+    if (info > 27) fail('malformed', 'CBOR: indefinite lengths are not allowed');
     const size = 2 ** (info - 24);
     const value = this.take(size).reduce((v, byte) => v << 8n | BigInt(byte), 0n);
     if (value < (size === 1 ? 24n : 1n << BigInt(size * 4))) {
-      refuse('malformed', 'CBOR: number is not in its shortest form');
+      fail('malformed', 'CBOR: number is not in its shortest form');
     }
     return [first >> 5, value > Number.MAX_SAFE_INTEGER ? value : Number(value)];
   }
 
   value(depth) {
     const [major, n] = this.head();
-    if (depth === 0) refuse('malformed', 'CBOR: too deep');
+    if (depth === 0) fail('malformed', 'CBOR: nesting is too deep');
     if (major === UINT) return n;
     if (major === NINT) return typeof n === 'bigint' ? -1n - n : -1 - n;
     if (major === BYTES) return this.take(n).slice();
@@ -97,7 +97,7 @@ class Reader {
     if (major === ARRAY) return this.members(n, () => this.value(depth - 1));
     if (major === MAP) return this.map(n, depth - 1);
     if (major !== SIMPLE || !SIMPLE_VALUES.has(n)) {
-      refuse('malformed', 'CBOR: tag, float or unknown value');
+      fail('malformed', 'CBOR: unsupported tag, float or simple value');
     }
     return SIMPLE_VALUES.get(n);
   }
@@ -107,48 +107,50 @@ class Reader {
     try {
       return decoder.decode(this.take(n));
     } catch {
-      return refuse('malformed', 'CBOR: text is not UTF-8');
+      return fail('malformed', 'CBOR: text is not UTF-8');
     }
   }
 
-  members(n, one) {
-    // Each takes a byte at least, so a forged count allocates nothing.
-    if (n > this.bytes.length - this.at) refuse('malformed', 'CBOR: cut off');
-    return Array.from({ length: n }, one);
+  members(n, readItem) {
+    // Every item takes at least one byte, which bounds the allocation.
+    if (n > this.bytes.length - this.offset) fail('malformed', 'CBOR: truncated input');
+    return Array.from({ length: n }, readItem);
   }
 
   map(n, depth) {
     let last = null;
-    let inBytes = 0;
+    let byteKeys = 0;
     const members = this.members(n, () => {
-      const start = this.at;
+      const start = this.offset;
       let key = this.value(1);
-      const spelling = this.bytes.subarray(start, this.at);
-      if (last && compare(last, spelling) >= 0) {
-        refuse('malformed', 'CBOR: keys are not ascending');
+      const encodedKey = this.bytes.subarray(start, this.offset);
+      if (last && compare(last, encodedKey) >= 0) {
+        fail('malformed', 'CBOR: keys are not ascending');
       }
-      last = spelling;
+      last = encodedKey;
       if (key instanceof Uint8Array) {
         key = toHex(key);
-        inBytes++;
+        byteKeys++;
       } else if (typeof key === 'string' ? isNumber(key) : !isUint(key)) {
-        refuse('malformed', 'CBOR: a key of another kind');
+        fail('malformed', 'CBOR: unsupported map key type');
       }
       return [key, this.value(depth)];
     });
-    if (inBytes && inBytes < n) refuse('malformed', 'CBOR: keys of two kinds');
-    return inBytes ? new Map(members) : Object.fromEntries(members);
+    if (byteKeys && byteKeys < n) {
+      fail('malformed', 'CBOR: a map mixes byte string keys with other keys');
+    }
+    return byteKeys ? new Map(members) : Object.fromEntries(members);
   }
 }
 
-/** The value that the bytes begin with, and how many it took. */
+/** Decodes the first value and returns it with its encoded length. */
 export function decodeFirst(bytes) {
-  const from = new Reader(bytes);
-  return { value: from.value(DEPTH_MAX), length: from.at };
+  const reader = new Reader(bytes);
+  return { value: reader.value(DEPTH_MAX), length: reader.offset };
 }
 
 export function decode(bytes) {
   const { value, length } = decodeFirst(bytes);
-  if (length !== bytes.length) refuse('malformed', 'CBOR: bytes after the end');
+  if (length !== bytes.length) fail('malformed', 'CBOR: trailing bytes');
   return value;
 }

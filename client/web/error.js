@@ -1,18 +1,17 @@
-// Why something was refused.  `code` is for programs, the message for people.
+// The error type thrown by this package. `code` is one of:
 //
-//   malformed    the bytes are none of ours, or a limit is broken
-//   signature    a signature does not hold
-//   identity     a key is not the one that the signed device list names
-//   suite        a suite that may not be used with this peer
-//   prekey       the key exchange names a prekey that is gone, or was never there
-//   replay       a key exchange that was taken before
-//   session      no session fits, or it is too old to send with
-//   mac          the tag does not hold: another session's, or a forgery
-//   duplicate    the message key was used, or is too old to be kept
-//   jump         too many messages are missing in between
-//   chain        a device list does not follow the known one
-//   version      made by a newer program
-//   fork         two lists of one epoch: proof that the server lies
+//   malformed  the input is invalid or exceeds a limit
+//   signature  a signature is invalid
+//   identity   a key differs from the expected one, such as that in the device list
+//   suite      the cipher suite is not allowed with this peer
+//   prekey     a required prekey is missing
+//   replay     the key exchange was already accepted
+//   session    no usable session or sender key exists
+//   mac        authentication failed
+//   duplicate  the message key was already used or evicted
+//   jump       the message skips too many message keys
+//   version    the format requires a newer client
+//   refused    the server permanently rejected a transfer
 
 export class E2eeError extends Error {
   constructor(code, message) {
@@ -22,6 +21,6 @@ export class E2eeError extends Error {
   }
 }
 
-export function refuse(code, message) {
+export function fail(code, message) {
   throw new E2eeError(code, message);
 }

@@ -1,22 +1,21 @@
-// Who is in a group, and who may change that: signed changes, one after the other.  Each
-// names the hash of the one before and is signed by the device that made it, so the server
-// can neither add a member nor leave a change out.  Every client follows the chain and
-// encrypts to nobody outside of what it makes.
+// Group membership, derived from a hash chain of signed changes. Each change is signed by the
+// device that made it, so the server can neither add a member nor drop a change from the chain.
+// Clients encrypt only for the resulting members.
 //
-// The C twins are base/proto/group_change.c (bytes; its header has a table of what each action
-// has) and base/proto/group_rules.c (who may do what).
+// base/proto/group_change.h specifies the encoding, and base/proto/group_rules.h the
+// permissions.
 //
-// change   {group: BigInt, epoch, previous, action, targets: [BigInt], role,
-//          actor: BigInt, device, data, number}
-// state    {group, epoch, hash, rules, timer, title, link,
-//          members: [{account, standing, unapproved}]}
+//   change  {group: BigInt, epoch, previous, action, targets: [BigInt], role,
+//            actor: BigInt, device, data, number}
+//   state   {group, epoch, hash, rules, timer, title, link,
+//            members: [{account, role, unapproved}]}
 
 import { concat, isBytes, same } from './bytes.js';
 import { decodeFirst, encode, isUint } from './cbor.js';
-import { refuse } from './error.js';
+import { fail } from './error.js';
 import { sha256, sign, verify, ZEROS } from './primitives.js';
 
-export const [NOBODY, PLAIN, ADMIN, OWNER] = [0, 1, 2, 3];
+export const [NON_MEMBER, MEMBER, ADMIN, OWNER] = [0, 1, 2, 3];
 export const ONLY_ADMINS = { ADD: 1, INFO: 2, SEND: 4, APPROVAL: 8 }; // bits of `rules`
 
 const MEMBERS_MAX = 1024;
@@ -27,7 +26,7 @@ const SIGNATURE = 64;
 const LABEL = 'quipu/1 group-change';
 const EMPTY = new Uint8Array(0);
 
-// What an action has besides actor and device; `targets` [least, most].
+// The fields of each action besides actor and device. `targets` is the [min, max] count.
 const ACTIONS = {
   create: { code: 1, targets: [0, TARGETS_MAX], data: DATA_MAX },
   add: { code: 2, targets: [1, TARGETS_MAX] },
@@ -44,28 +43,28 @@ const ACTIONS = {
   reregistered: { code: 13, number: true, statement: true },
   approve: { code: 14, targets: [1, 1] },
 };
-/** Made by the home shard, not by a device: they take rights away and give none. */
+/** Statements are unsigned changes made by the server. They can only revoke access. */
 export const isStatement = ({ action }) => ACTIONS[action].statement === true;
 
-// ---- bytes: CBOR, then the signatures that the action has
+// ---- encoding: CBOR followed by the action's signatures
 
-/** Empty members are absent. */
+/** Encodes the signed part of a change, omitting empty fields. */
 const body = ({ targets, role, data, number, ...change }) => encode({
   1: change.group, 2: change.epoch, 3: change.previous, 4: ACTIONS[change.action].code,
   5: targets?.length ? targets : undefined, 6: role || undefined, 7: change.actor,
   8: change.device, 9: data?.length ? data : undefined, 10: number || undefined,
 });
 
-const isId = (v, top) => isUint(v) && v > 0 && BigInt(v) >> 63n === (top ? 1n : 0n);
-const isCount = (v, least = 1) => Number.isInteger(v) && v >= least && v < 2 ** 32;
-const isData = (v, most) => isBytes(v) && v.length > 0 && v.length <= most;
+const isId = (v, isGroup) => isUint(v) && v > 0 && BigInt(v) >> 63n === (isGroup ? 1n : 0n);
+const isCount = (v, min = 1) => Number.isInteger(v) && v >= min && v < 2 ** 32;
+const isData = (v, max) => isBytes(v) && v.length > 0 && v.length <= max;
 const ascending = (ids) => ids.every((id, i) => i === 0 || id > ids[i - 1]);
 
-/** Is every member there that must be, of its type, and none that must not? */
+/** Returns true if the map has exactly the fields of its action, with valid values. */
 function wellFormed(map, shape) {
   const { 1: group, 2: epoch, 3: previous, 4: code, 5: targets, 6: role, 7: actor,
     8: device, 9: data, 10: number, ...rest } = map;
-  const [least, most] = shape.targets ?? [0, 0];
+  const [min, max] = shape.targets ?? [0, 0];
   const count = Array.isArray(targets) ? targets.length : 0;
   const first = epoch === 1;
   return Object.keys(rest).length === 0 && isId(group, true) && isCount(epoch) &&
@@ -74,22 +73,22 @@ function wellFormed(map, shape) {
     (shape.statement ? device === 0 : isCount(device)) &&
     (targets === undefined || count > 0 &&
       targets.every((id) => isId(id, false)) && ascending(targets)) &&
-    count >= least && count <= most &&
+    count >= min && count <= max &&
     (shape.role ? isCount(role) && role <= OWNER : role === undefined) &&
     (data === undefined || isData(data, shape.data ?? 0) &&
       (shape !== ACTIONS.link || data.length === 32)) &&
     (number === undefined || shape.number === true && isCount(number));
 }
 
-/** A change with `signed`, `signature`, `linkSignature` and `hash`; whether its actor made
- * it, verifyChange() says. */
+/** Decodes a change and adds `signed`, `signature`, `linkSignature` and `hash`. The caller must
+ * verify it with verifyChange(). */
 export function readChange(bytes) {
   const { value: map, length } = decodeFirst(bytes);
   const [action, shape] =
-    Object.entries(ACTIONS).find(([, one]) => one.code === map?.[4]) ?? [];
+    Object.entries(ACTIONS).find(([, candidate]) => candidate.code === map?.[4]) ?? [];
   const signatures = shape?.statement ? 0 : action === 'join' ? 2 : 1;
   if (!shape || !wellFormed(map, shape) || bytes.length > BYTES_MAX ||
-      bytes.length !== length + signatures * SIGNATURE) refuse('malformed', 'group change');
+      bytes.length !== length + signatures * SIGNATURE) fail('malformed', 'invalid group change');
   return {
     group: BigInt(map[1]), epoch: map[2], previous: map[3], action,
     targets: (map[5] ?? []).map(BigInt), role: map[6] ?? 0, actor: BigInt(map[7]),
@@ -99,17 +98,17 @@ export function readChange(bytes) {
   };
 }
 
-/** The bytes to send; `ik` is the device's pair, `link` the one of an invitation's seed. */
+/** Encodes and signs a change with the device's key pair and, for a join, the invite's. */
 export function signChange(change, ik, link = null) {
   const bytes = body(change);
   return concat(bytes, ik ? sign(ik.secretKey, LABEL, bytes) : EMPTY,
     link ? sign(link.secretKey, LABEL, bytes) : EMPTY);
 }
 
-/** By the identity key that the actor's signed device list has for the device. */
+/** Verifies the signature. `ik` must come from the actor's signed device list. */
 export function verifyChange(change, ik) {
   if (!isStatement(change) && !verify(ik, change.signature, LABEL, change.signed)) {
-    refuse('signature', `group change of device ${change.device}`);
+    fail('signature', `invalid group change signature from device ${change.device}`);
   }
 }
 
@@ -120,136 +119,136 @@ export const NO_GROUP = {
   members: [],
 };
 
-export const standingOf = ({ members }, account) =>
-  members.find((member) => member.account === account)?.standing ?? NOBODY;
+export const roleOf = ({ members }, account) =>
+  members.find((member) => member.account === account)?.role ?? NON_MEMBER;
 /** An unapproved member must not be given sender keys. */
 export const isUnapproved = ({ members }, account) =>
   members.some((member) => member.account === account && member.unapproved);
 export const maySend = (state, account) =>
-  standingOf(state, account) >= (state.rules & ONLY_ADMINS.SEND ? ADMIN : PLAIN);
+  roleOf(state, account) >= (state.rules & ONLY_ADMINS.SEND ? ADMIN : MEMBER);
 
-/** What the actor must be at least. */
-function needed({ rules }, action) {
-  const unless = (bit) => (rules & bit ? ADMIN : PLAIN);
-  const least = {
-    create: NOBODY, join: NOBODY,
-    add: unless(ONLY_ADMINS.ADD),
-    title: unless(ONLY_ADMINS.INFO), timer: unless(ONLY_ADMINS.INFO),
+/** Returns the lowest role that may perform an action. */
+function requiredRole({ rules }, action) {
+  const roleForRule = (bit) => (rules & bit ? ADMIN : MEMBER);
+  const min = {
+    create: NON_MEMBER, join: NON_MEMBER,
+    add: roleForRule(ONLY_ADMINS.ADD),
+    title: roleForRule(ONLY_ADMINS.INFO), timer: roleForRule(ONLY_ADMINS.INFO),
     remove: ADMIN, role: ADMIN, rules: ADMIN, link: ADMIN, approve: ADMIN,
   };
-  return least[action] ?? PLAIN; // to leave, and what the shard says of a member
+  return min[action] ?? MEMBER; // leaving, and server statements
 }
 
-function mayEnter(state, accounts) {
-  if (accounts.some((account) => standingOf(state, account) !== NOBODY)) return 'member';
+function checkCanAdd(state, accounts) {
+  if (accounts.some((account) => roleOf(state, account) !== NON_MEMBER)) return 'member';
   return state.members.length + accounts.length > MEMBERS_MAX ? 'group-full' : 'ok';
 }
 
-/** Are all of them members, and below the actor? */
-function areBelow(state, accounts, actor) {
-  for (const standing of accounts.map((account) => standingOf(state, account))) {
-    if (standing === NOBODY) return 'no-target';
-    if (standing >= actor) return 'role';
+/** Checks that all accounts are members with a lower role than the actor's. */
+function checkOutranks(state, accounts, actor) {
+  for (const role of accounts.map((account) => roleOf(state, account))) {
+    if (role === NON_MEMBER) return 'no-target';
+    if (role >= actor) return 'role';
   }
   return 'ok';
 }
 
-function mayGiveRole(state, { targets, role, actor: account }, actor) {
-  // An admin may step down; the owner hands over instead.
+function checkRoleChange(state, { targets, role, actor: account }, actor) {
+  // An admin may step down. The owner must transfer ownership instead.
   if (targets[0] === account) return actor === ADMIN && role < actor ? 'ok' : 'role';
-  return role > actor ? 'role' : areBelow(state, targets, actor);
+  return role > actor ? 'role' : checkOutranks(state, targets, actor);
 }
 
-function judge(state, change) {
+function validateChange(state, change) {
   const { group, epoch, previous, action, targets, number } = change;
-  const actor = standingOf(state, change.actor);
+  const actor = roleOf(state, change.actor);
   if (action === 'create' && state.group) return 'exists';
   if (action !== 'create' && state.group !== group) return 'not-found';
   if (epoch !== state.epoch + 1) return 'group-epoch';
   if (!same(previous, state.hash)) return 'group-history';
-  if (actor < needed(state, action)) return actor === NOBODY ? 'not-member' : 'role';
+  if (actor < requiredRole(state, action)) return actor === NON_MEMBER ? 'not-member' : 'role';
   if (isUnapproved(state, change.actor) && action !== 'leave' && !isStatement(change)) {
     return 'role';
   }
-  const byLink = () => state.link &&
+  const hasValidInvite = () => state.link &&
     verify(state.link, change.linkSignature, LABEL, change.signed);
   const verdicts = {
     create: () => (targets.includes(change.actor) ? 'member' : 'ok'),
-    add: () => mayEnter(state, targets),
-    join: () => (byLink() ? mayEnter(state, [change.actor]) : 'link'),
-    remove: () => areBelow(state, targets, actor),
-    approve: () => areBelow(state, targets, actor),
-    role: () => mayGiveRole(state, change, actor),
+    add: () => checkCanAdd(state, targets),
+    join: () => (hasValidInvite() ? checkCanAdd(state, [change.actor]) : 'link'),
+    remove: () => checkOutranks(state, targets, actor),
+    approve: () => checkOutranks(state, targets, actor),
+    role: () => checkRoleChange(state, change, actor),
     rules: () => (number > 15 ? 'rules' : 'ok'),
   };
   return verdicts[action]?.() ?? 'ok';
 }
 
-const enter = (members, accounts, standing) =>
-  [...members, ...accounts.map((account) => ({ account, standing }))]
+const addMembers = (members, accounts, role) =>
+  [...members, ...accounts.map((account) => ({ account, role }))]
     .sort((a, b) => (a.account < b.account ? -1 : 1));
-const without = (members, accounts) =>
+const removeMembers = (members, accounts) =>
   members.filter(({ account }) => !accounts.includes(account));
-const give = (members, account, standing) =>
+const setRole = (members, account, role) =>
   members.map((member) => (member.account === account
-    ? { account, standing, unapproved: member.unapproved && standing === PLAIN } : member));
+    ? { account, role, unapproved: member.unapproved && role === MEMBER } : member));
 const setUnapproved = (members, account, unapproved) =>
   members.map((member) => (member.account === account ? { ...member, unapproved } : member));
 
-/** Someone went of their own accord: a group that has members has an owner. */
-function go(state, account) {
-  const members = without(state.members, [account]);
+/** Removes a departing member. If it was the owner, the highest-ranking member takes over. */
+function leaveGroup(state, account) {
+  const members = removeMembers(state.members, [account]);
   if (members.length === 0) return { members, link: null };
-  if (standingOf(state, account) !== OWNER) return { members };
-  const highest = Math.max(...members.map(({ standing }) => standing));
-  const heir = members.find(({ standing, unapproved }) => standing === highest && !unapproved) ??
+  if (roleOf(state, account) !== OWNER) return { members };
+  const highest = Math.max(...members.map(({ role }) => role));
+  const successor = members.find(({ role, unapproved }) => role === highest && !unapproved) ??
     members[0];
-  return { members: give(members, heir.account, OWNER) };
+  return { members: setRole(members, successor.account, OWNER) };
 }
 
 /** The previous holder of the account leaves, and the new holder enters. */
 function replaceHolder(state, account) {
-  const left = go(state, account);
-  if (left.members.length === 0) return { ...left, members: enter([], [account], OWNER) };
-  return { members: setUnapproved(enter(left.members, [account], PLAIN), account,
+  const left = leaveGroup(state, account);
+  if (left.members.length === 0) return { ...left, members: addMembers([], [account], OWNER) };
+  return { members: setUnapproved(addMembers(left.members, [account], MEMBER), account,
     (state.rules & ONLY_ADMINS.APPROVAL) !== 0) };
 }
 
-/** What a good change alters. */
+/** Returns the state fields that a valid change modifies. */
 function effect(state, { action, actor, group, targets, role, data, number }) {
   const { members } = state;
   const effects = {
     create: () => ({ group, title: data,
-      members: enter(enter([], [actor], OWNER), targets, PLAIN) }),
-    add: () => ({ members: enter(members, targets, PLAIN) }),
-    join: () => ({ members: enter(members, [actor], PLAIN) }),
-    // Whoever is removed may know the link.
-    remove: () => ({ members: without(members, targets), link: null }),
-    leave: () => go(state, actor),
-    gone: () => go(state, actor),
+      members: addMembers(addMembers([], [actor], OWNER), targets, MEMBER) }),
+    add: () => ({ members: addMembers(members, targets, MEMBER) }),
+    join: () => ({ members: addMembers(members, [actor], MEMBER) }),
+    // A removed member may know the invite link, so revoke it.
+    remove: () => ({ members: removeMembers(members, targets), link: null }),
+    leave: () => leaveGroup(state, actor),
+    gone: () => leaveGroup(state, actor),
     role: () => ({ members:
-      give(role === OWNER ? give(members, actor, ADMIN) : members, targets[0], role) }),
+      setRole(role === OWNER ? setRole(members, actor, ADMIN) : members, targets[0], role) }),
     title: () => ({ title: data }),
     timer: () => ({ timer: number }),
     rules: () => ({ rules: number, members: number & ONLY_ADMINS.APPROVAL
-      ? members : members.map(({ account, standing }) => ({ account, standing })) }),
+      ? members : members.map(({ account, role }) => ({ account, role })) }),
     reregistered: () => replaceHolder(state, actor),
     approve: () => ({ members: setUnapproved(members, targets[0], false) }),
     link: () => ({ link: data.length ? data : null }),
-    device: () => ({}), // the epoch alone: senders make new keys
+    device: () => ({}), // only the epoch changes, which rotates sender keys
   };
   return effects[action]();
 }
 
-/** {verdict, state}: 'ok' and the next state, or the name of the problem and the same one.
- * verifyChange() has passed; a join's link is checked here. */
+/** Returns {verdict, state}: 'ok' and the new state, or a problem name and the unchanged state.
+ * The change must have passed verifyChange(). The invite signature of a join is verified here. */
 export function applyChange(state, change) {
-  const verdict = judge(state, change);
+  const verdict = validateChange(state, change);
   if (verdict !== 'ok') return { verdict, state };
   const { epoch, hash } = change;
   return { verdict, state: { ...state, ...effect(state, change), epoch, hash } };
 }
 
-/** The change that comes next, to be completed and signed. */
+/** Returns the common fields of the next change, for the caller to complete and sign. */
 export const nextChange = ({ group, epoch, hash }, action, actor, device) =>
   ({ group, epoch: epoch + 1, previous: hash, action, actor, device });

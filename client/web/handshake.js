@@ -1,12 +1,12 @@
-// The first message to a device that may be asleep: both sides come to one secret.
+// The key agreement that starts a session with a device that may be offline.
 //
-// Suite 1 is X3DH as OMEMO 2 has it.  Suite 2 has the shape of PQXDH: a secret from
-// ML-KEM-768 is mixed in, so that who records today and has a quantum computer later
-// still lacks one part.
+// Suite 1 is X3DH as used by OMEMO 2. Suite 2 follows PQXDH and adds an ML-KEM-768 secret,
+// which protects recorded traffic against future quantum computers. With initiator A and
+// responder B:
 //
-//   initiator A                                     responder B, whose bundle A took
-//   DH1 = IK_A, SPK_B   DH2 = EK_A, IK_B   DH3 = EK_A, SPK_B   DH4 = EK_A, OPK_B
-//   root = HKDF(FF x 32, DH1, DH2, DH3, [DH4], [KEM secret])
+//   DH1 = DH(IK_A, SPK_B)    DH2 = DH(EK_A, IK_B)
+//   DH3 = DH(EK_A, SPK_B)    DH4 = DH(EK_A, OPK_B)
+//   root key = HKDF(32 bytes of 0xFF | DH1 | DH2 | DH3 | [DH4] | [KEM secret])
 
 import { bigEndian, concat } from './bytes.js';
 import { CLASSIC, HYBRID, publicOf, secretsFor } from './prekey.js';
@@ -19,26 +19,26 @@ const INFO = {
   [HYBRID]: 'Quipu_CURVE25519_SHA-256_ML-KEM-768',
 };
 
-function rootOf(suite, secrets) {
+function deriveRootKey(suite, secrets) {
   const ikm = concat(new Uint8Array(32).fill(0xff), ...secrets);
   const root = hkdf(ZEROS, ikm, INFO[suite], 32);
   wipe(ikm, ...secrets);
   return root;
 }
 
-/** What every tag of the session covers besides its message: who talks with whom, the
- * initiator first.  `a` and `b` {account, device, ik: public key}. */
-export function associated(suite, a, b, kem) {
+/** Builds the associated data that every MAC of the session covers. The initiator `a` and the
+ * responder `b` are {account, device, ik: public key}. */
+export function associatedData(suite, a, b, kem) {
   if (suite === CLASSIC) return concat(a.ik, b.ik);
-  const side = ({ ik, account, device }) =>
+  const encodeParty = ({ ik, account, device }) =>
     [ik, bigEndian(account, 8), bigEndian(device, 4)];
-  return concat([HYBRID], ...side(a), ...side(b), sha256(kem));
+  return concat([HYBRID], ...encodeParty(a), ...encodeParty(b), sha256(kem));
 }
 
-const publicSide = ({ account, device, ik }) => ({ account, device, ik: ik.publicKey });
+const publicIdentity = ({ account, device, ik }) => ({ account, device, ik: ik.publicKey });
 
-/** {state, exchange}: a ratchet that can send, and what stands beside its messages
- * until the first answer.  The bundle has passed checkBundle(). */
+/** Returns {state, exchange}: the ratchet, and the key exchange that accompanies its messages
+ * until the first reply. The bundle must have passed checkBundle(). */
 export function initiate(device, peer, { spk, opk, kem }, random = randomBytes) {
   const suite = spk.kind;
   const ek = dhPair(random);
@@ -56,12 +56,12 @@ export function initiate(device, peer, { spk, opk, kem }, random = randomBytes) 
     Object.assign(exchange, { kemId: kem.id, kemCt: ciphertext });
   }
   wipe(identity, ek.secretKey);
-  const ad = associated(suite, publicSide(device), peer, kem?.publicKey);
-  return { state: ratchet.initiate(rootOf(suite, secrets), ad, spk.publicKey), exchange };
+  const ad = associatedData(suite, publicIdentity(device), peer, kem?.publicKey);
+  return { state: ratchet.initiate(deriveRootKey(suite, secrets), ad, spk.publicKey), exchange };
 }
 
-/** The other side of it; `peer.ik` was compared with the exchange's.  Only the first
- * tag shows whether both came to the same. */
+/** Returns the responder's ratchet. The caller must have compared `peer.ik` with the exchange.
+ * The shared secret is confirmed only when the first MAC verifies. */
 export function respond(device, prekeys, peer, suite, exchange) {
   const { spk, opk, kem } = secretsFor(prekeys, suite, exchange);
   const { ek } = exchange;
@@ -72,7 +72,7 @@ export function respond(device, prekeys, peer, suite, exchange) {
     ...kem ? [kemDecapsulate(kem.secret, exchange.kemCt)] : [],
   ];
   wipe(identity);
-  const ad = associated(suite, peer, publicSide(device), kem && publicOf(kem));
+  const ad = associatedData(suite, peer, publicIdentity(device), kem && publicOf(kem));
   const own = { publicKey: publicOf(spk), secretKey: spk.secret };
-  return ratchet.respond(rootOf(suite, secrets), ad, own);
+  return ratchet.respond(deriveRootKey(suite, secrets), ad, own);
 }

@@ -1,31 +1,31 @@
-// Primitives: libsodium with the few things that its JavaScript build leaves out
-// (HKDF), WebCrypto for AES-256-CBC, and the checks that every caller needs.
+// Cryptographic primitives with input validation. They wrap libsodium, add HKDF, which its
+// JavaScript build lacks, and use WebCrypto for AES-256-CBC.
 
 import sodium from 'libsodium-wrappers-sumo';
 import { bigEndian, concat, utf8 } from './bytes.js';
-import { refuse } from './error.js';
+import { fail } from './error.js';
 
 await sodium.ready;
 
-export const ZEROS = new Uint8Array(32); // the salt where a profile names none
+export const ZEROS = new Uint8Array(32); // the default HKDF salt
 export const MAC_BYTES = 16;
 
 export const randomBytes = (n) => sodium.randombytes_buf(n);
 export const sha256 = (bytes) => sodium.crypto_hash_sha256(bytes);
 export const sha512 = (bytes) => sodium.crypto_hash_sha512(bytes);
-/** In constant time. */
+/** Compares in constant time. */
 export const equal = (a, b) => a.length === b.length && sodium.memcmp(a, b);
-/** Best effort: engines may have made copies. */
+/** Zeroes the arrays. This is best effort, because the runtime may hold copies. */
 export const wipe = (...secrets) => secrets.forEach((s) => sodium.memzero(s));
 
-/** Without padding, and with one spelling for each byte string. */
+/** Encodes canonical base64url without padding. */
 export const toBase64url = (bytes) =>
   sodium.to_base64(bytes, sodium.base64_variants.URLSAFE_NO_PADDING);
 export function fromBase64url(text) {
   try {
     return sodium.from_base64(text, sodium.base64_variants.URLSAFE_NO_PADDING);
   } catch {
-    return refuse('malformed', 'base64url');
+    return fail('malformed', 'invalid base64url');
   }
 }
 
@@ -42,9 +42,9 @@ export function hkdf(salt, ikm, info, length) {
   const out = new Uint8Array(length);
   const label = typeof info === 'string' ? utf8(info) : info;
   let block = new Uint8Array(0);
-  for (let at = 0, i = 1; at < length; at += 32, i++) {
+  for (let offset = 0, i = 1; offset < length; offset += 32, i++) {
     block = hmac(prk, block, label, bigEndian(i, 1));
-    out.set(block.subarray(0, length - at), at);
+    out.set(block.subarray(0, length - offset), offset);
   }
   wipe(prk, block);
   return out;
@@ -59,20 +59,20 @@ export function dhPair(random = randomBytes) {
   return { publicKey: dhPublic(secretKey), secretKey };
 }
 
-/** RFC 7748 would reduce 2^255 - 19 and above, and mask the top bit: two spellings
- * of one key, which signatures and comparisons would take for two keys. */
-export function canonical(publicKey) {
+/** Returns true if the key is below 2^255 - 19. RFC 7748 accepts larger values, but then one key
+ * would have several encodings. */
+export function isCanonical(publicKey) {
   if (publicKey.length !== 32 || publicKey[31] > 0x7f) return false;
   return publicKey[31] !== 0x7f || publicKey[0] < 0xed ||
     publicKey.subarray(1, 31).some((byte) => byte !== 0xff);
 }
 
 export function dh(secretKey, publicKey) {
-  if (!canonical(publicKey)) refuse('malformed', 'X25519 key is not canonical');
+  if (!isCanonical(publicKey)) fail('malformed', 'X25519 key is not canonical');
   try {
     return sodium.crypto_scalarmult(secretKey, publicKey);
   } catch {
-    return refuse('malformed', 'X25519 key of small order');
+    return fail('malformed', 'X25519 key has small order');
   }
 }
 
@@ -91,11 +91,11 @@ export function verifyBare(publicKey, bytes, signature) {
     sodium.crypto_sign_verify_detached(signature, bytes, publicKey);
 }
 
-/** A key that can be listed: canonical, on the curve and in the main subgroup. */
-export const goodPoint = (publicKey) =>
+/** Returns true if the key is canonical, on the curve and in the prime-order subgroup. */
+export const isValidPoint = (publicKey) =>
   sodium.crypto_core_ed25519_is_valid_point(publicKey);
 
-/** What is signed says what it is: LABEL, a zero byte, the body. */
+/** Prefixes the signed data with a label and a zero byte, for domain separation. */
 const labelled = (label, body) => concat(utf8(label), Uint8Array.of(0), ...body);
 
 export const sign = (secretKey, label, ...body) =>
@@ -103,14 +103,14 @@ export const sign = (secretKey, label, ...body) =>
 export const verify = (publicKey, signature, label, ...body) =>
   verifyBare(publicKey, labelled(label, body), signature);
 
-/** The X25519 forms of an Ed25519 pair. */
+/** This and the next function convert Ed25519 keys to X25519. */
 export const dhSecretOf = (secretKey) =>
   sodium.crypto_sign_ed25519_sk_to_curve25519(secretKey);
 export function dhPublicOf(publicKey) {
   try {
     return sodium.crypto_sign_ed25519_pk_to_curve25519(publicKey);
   } catch {
-    return refuse('malformed', 'no Ed25519 key');
+    return fail('malformed', 'invalid Ed25519 public key');
   }
 }
 
@@ -128,13 +128,13 @@ export function kemEncapsulate(publicKey, random = randomBytes) {
   try {
     return sodium.crypto_kem_mlkem768_enc_deterministic(publicKey, random(32));
   } catch {
-    return refuse('malformed', 'no ML-KEM-768 key');
+    return fail('malformed', 'invalid ML-KEM-768 public key');
   }
 }
 
 export function kemDecapsulate(seed, ciphertext) {
   if (ciphertext.length !== KEM_CIPHERTEXT_BYTES) {
-    refuse('malformed', `ML-KEM-768 ciphertext of ${ciphertext.length} bytes`);
+    fail('malformed', `invalid ML-KEM-768 ciphertext length: ${ciphertext.length} bytes`);
   }
   const { secretKey } = kemPair(seed);
   const secret = sodium.crypto_kem_mlkem768_dec(ciphertext, secretKey);
@@ -151,32 +151,32 @@ export function xwingEncapsulate(publicKey, random = randomBytes) {
   try {
     return sodium.crypto_kem_xwing_enc_deterministic(publicKey, random(64));
   } catch {
-    return refuse('malformed', 'no X-Wing key');
+    return fail('malformed', 'invalid X-Wing public key');
   }
 }
 
 // ---- XChaCha20-Poly1305
 
-export const aeadSeal = (key, nonce, plaintext, ad = null) =>
+export const aeadEncrypt = (key, nonce, plaintext, ad = null) =>
   sodium.crypto_aead_xchacha20poly1305_ietf_encrypt(plaintext, ad, null, nonce, key);
-export function aeadOpen(key, nonce, box, ad = null) {
+export function aeadDecrypt(key, nonce, ciphertext, ad = null) {
   try {
-    return sodium.crypto_aead_xchacha20poly1305_ietf_decrypt(null, box, ad, nonce, key);
+    return sodium.crypto_aead_xchacha20poly1305_ietf_decrypt(null, ciphertext, ad, nonce, key);
   } catch {
-    return refuse('mac', 'another key, or changed bytes');
+    return fail('mac', 'cannot decrypt: wrong key or corrupt data');
   }
 }
 
-// ---- AES-256-CBC and HMAC-SHA-256 cut to 16 bytes, as OMEMO uses them
+// ---- AES-256-CBC with HMAC-SHA-256 truncated to 16 bytes, as in OMEMO
 
-/** Secret material becomes the three keys of one message. */
+/** Derives the cipher key, MAC key and IV of one message. */
 export function messageKeys(ikm, info) {
   const okm = hkdf(ZEROS, ikm, info, 80);
   return { cipher: okm.slice(0, 32), mac: okm.slice(32, 64), iv: okm.slice(64) };
 }
 
-const aesKey = (keys, use) =>
-  crypto.subtle.importKey('raw', keys.cipher, 'AES-CBC', false, [use]);
+const aesKey = (keys, usage) =>
+  crypto.subtle.importKey('raw', keys.cipher, 'AES-CBC', false, [usage]);
 
 export async function aesEncrypt(keys, plaintext) {
   const key = await aesKey(keys, 'encrypt');
@@ -184,14 +184,14 @@ export async function aesEncrypt(keys, plaintext) {
     await crypto.subtle.encrypt({ name: 'AES-CBC', iv: keys.iv }, key, plaintext));
 }
 
-/** Call it only after the tag was checked. */
+/** Verify the MAC first, to avoid a padding oracle. */
 export async function aesDecrypt(keys, ciphertext) {
   const key = await aesKey(keys, 'decrypt');
   try {
     return new Uint8Array(
       await crypto.subtle.decrypt({ name: 'AES-CBC', iv: keys.iv }, key, ciphertext));
   } catch {
-    return refuse('malformed', 'AES-CBC padding');
+    return fail('malformed', 'invalid AES-CBC padding');
   }
 }
 

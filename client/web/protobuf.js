@@ -1,12 +1,12 @@
-// The protobuf messages of OMEMO 2 (XEP-0384), written with all fields in the order of
-// their numbers and read as strictly: so a message has one spelling, and nobody can
-// change its bytes without changing what the tag covers.
+// A strict protobuf codec for the messages of OMEMO 2 (XEP-0384). Every field must appear once
+// and in order, so the encoding is not malleable.
 
 import { concat } from './bytes.js';
-import { refuse } from './error.js';
+import { fail } from './error.js';
 
-/** OMEMOMessage, OMEMOAuthenticatedMessage, and OMEMOKeyExchange with the two fields
- * that suite 2 adds.  [number, name, 'u32' or 'bytes' or how many of them] */
+/** Schemas of OMEMOMessage, OMEMOAuthenticatedMessage and OMEMOKeyExchange, to which suite 2
+ * adds two fields. A field is [number, name, type]; the type is 'u32', 'bytes' or a fixed
+ * length. */
 export const MESSAGE = [
   [1, 'n', 'u32'], [2, 'pn', 'u32'], [3, 'dh', 32], [4, 'ciphertext', 'bytes'],
 ];
@@ -19,7 +19,7 @@ export const HYBRID_KEY_EXCHANGE = [
   ...KEY_EXCHANGE, [6, 'kemId', 'u32'], [7, 'kemCt', 1088],
 ];
 
-/** Wire types: 0 a number, 2 bytes with their length. */
+/** The wire type is 0 for a varint and 2 for length-delimited bytes. */
 const tagOf = (number, type) => number << 3 | (type === 'u32' ? 0 : 2);
 
 function varint(value) {
@@ -41,15 +41,15 @@ export function write(fields, values) {
 class Reader {
   constructor(bytes) {
     this.bytes = bytes;
-    this.at = 0;
+    this.offset = 0;
   }
 
   take(n) {
-    if (n > this.bytes.length - this.at) refuse('malformed', 'protobuf: cut off');
-    return this.bytes.slice(this.at, this.at += n);
+    if (n > this.bytes.length - this.offset) fail('malformed', 'protobuf: truncated input');
+    return this.bytes.slice(this.offset, this.offset += n);
   }
 
-  /** At most 32 bits, in the shortest form. */
+  /** Reads a minimally encoded varint of at most 32 bits. */
   number() {
     let value = 0;
     for (let i = 0; i < 5; i++) {
@@ -60,21 +60,21 @@ class Reader {
         return value;
       }
     }
-    return refuse('malformed', 'protobuf: number is too long');
+    return fail('malformed', 'protobuf: varint is too long');
   }
 }
 
 export function read(fields, bytes) {
-  const from = new Reader(bytes);
+  const reader = new Reader(bytes);
   const values = {};
   for (const [number, name, type] of fields) {
-    if (from.number() !== tagOf(number, type)) refuse('malformed', `protobuf: no ${name}`);
-    const value = type === 'u32' ? from.number() : from.take(from.number());
+    if (reader.number() !== tagOf(number, type)) fail('malformed', `protobuf: missing ${name}`);
+    const value = type === 'u32' ? reader.number() : reader.take(reader.number());
     if (typeof type === 'number' && value.length !== type) {
-      refuse('malformed', `protobuf: ${name} of ${value.length} bytes`);
+      fail('malformed', `protobuf: ${name} has the wrong length (${value.length} bytes)`);
     }
     values[name] = value;
   }
-  if (from.at !== bytes.length) refuse('malformed', 'protobuf: bytes after the end');
+  if (reader.offset !== bytes.length) fail('malformed', 'protobuf: trailing bytes');
   return values;
 }

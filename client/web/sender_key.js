@@ -1,140 +1,142 @@
-// Group messages: one ciphertext for all members, under a key of the sending device.  It
-// is a chain that only runs forward, and a pair for signatures; every member device gets
-// it through its session, opens what comes from then on, and cannot write in its name.
+// Group encryption with sender keys, as specified in client/e2ee/sender_key.h. A sender key is
+// a chain key and a signing key pair. Members that receive it can decrypt later messages, but
+// cannot forge any.
 //
-//   message   header | ciphertext | MAC (16) | signature (64)
-//   header    CBOR {1: key id, 2: iteration, 3: gepoch}
+//   message  header | ciphertext | MAC (16) | signature (64)
+//   header   CBOR {1: key ID, 2: iteration, 3: group epoch}
 //
-// from   {group: BigInt, gepoch, account: BigInt, device}: all of it is authenticated
-// key    {id, iteration, chain, pair, made, retired}, our own
-// keys   [{id, iteration, chain, publicKey, kept: [{iteration, seed}]}] of a device of
-//        somebody else, newest last
+// The functions take these immutable values:
 //
-// Plain data, never changed, as everywhere here.  The C twin is client/e2ee/sender_key.c.
+//   from  the authenticated context {group: BigInt, gepoch, account: BigInt, device}
+//   key   this device's key {id, iteration, chain, pair, created, retired}
+//   keys  a remote device's keys, newest last:
+//         [{id, iteration, chain, publicKey, skipped: [{iteration, seed}]}]
 
 import { bigEndian, concat, isBytes, same, utf8 } from './bytes.js';
 import { decode, decodeFirst, encode, isUint } from './cbor.js';
-import { refuse } from './error.js';
+import { fail } from './error.js';
 import { pad, unpad } from './payload.js';
 import { DAY } from './prekey.js';
 import { aesDecrypt, aesEncrypt, checkTag, hmac, MAC_BYTES, messageKeys, randomBytes, sign,
   signPair, tag, verify } from './primitives.js';
 
 const MESSAGES_MAX = 1000;
-const LIFE = 7 * DAY;
-const JUMP_MAX = 2000;
-const KEPT_MAX = 2000;
+const LIFETIME = 7 * DAY;
+const MAX_SKIP = 2000;
+const SKIPPED_MAX = 2000;
 const CHAINS_MAX = 5;
 const SIGNATURE = 64;
-const LEAST = 128 + 16 + MAC_BYTES + SIGNATURE;
+const MIN_BODY_LENGTH = 128 + 16 + MAC_BYTES + SIGNATURE;
 const LABEL = 'quipu/1 group-msg';
 
 const SEED = Uint8Array.of(1);
 const NEXT_CHAIN = Uint8Array.of(2);
 
-const associated = ({ group, gepoch, account, device }) =>
+const associatedData = ({ group, gepoch, account, device }) =>
   concat(utf8('quipu/1 group'), [0], bigEndian(group, 8), bigEndian(gepoch, 4),
     bigEndian(account, 8), bigEndian(device, 4));
 
-const keysOf = (seed) => messageKeys(seed, 'Quipu Group Message');
+const deriveKeys = (seed) => messageKeys(seed, 'Quipu Group Message');
 
-// ---- the own key
+// ---- this device's sender key
 
-export function make(now, random = randomBytes) {
+export function generate(now, random = randomBytes) {
   let id = 0;
   while (id === 0) id = random(4).reduce((value, byte) => value * 256 + byte, 0);
-  return { id, iteration: 0, chain: random(32), pair: signPair(random), made: now,
+  return { id, iteration: 0, chain: random(32), pair: signPair(random), created: now,
     retired: false };
 }
 
-/** A member or a device left: it must not read on. */
+/** Forces a rotation, so that a removed member or device cannot read later messages. */
 export const retire = (key) => ({ ...key, retired: true });
 
-/** Before the next message comes a new key, handed to all members. */
-export const due = (key, now) =>
-  key.retired || key.iteration >= MESSAGES_MAX || now - key.made >= LIFE;
+/** Returns true if a new key must be generated and distributed before the next message. */
+export const needsRotation = (key, now) =>
+  key.retired || key.iteration >= MESSAGES_MAX || now - key.created >= LIFETIME;
 
-/** What a member device is given, through its session. */
-export const offer = ({ id, iteration, chain, pair }, group) =>
+/** Encodes the sender key distribution message, which is sent through pairwise sessions. */
+export const encodeDistribution = ({ id, iteration, chain, pair }, group) =>
   encode({ 1: group, 2: id, 3: iteration, 4: chain, 5: pair.publicKey });
 
-/** {key, message}; due() was false. */
-export async function seal(key, from, content) {
+/** Returns the advanced key and the encrypted message. The key must not need rotation. */
+export async function encrypt(key, from, content) {
   const { id, iteration, chain, pair } = key;
-  const ad = associated(from);
-  const keys = keysOf(hmac(chain, SEED));
+  const ad = associatedData(from);
+  const keys = deriveKeys(hmac(chain, SEED));
   const header = encode({ 1: id, 2: iteration, 3: from.gepoch });
-  const closed = concat(header, await aesEncrypt(keys, pad(content)));
-  const tagged = concat(closed, tag(keys, ad, closed));
+  const encrypted = concat(header, await aesEncrypt(keys, pad(content)));
+  const tagged = concat(encrypted, tag(keys, ad, encrypted));
   return {
     key: { ...key, iteration: iteration + 1, chain: hmac(chain, NEXT_CHAIN) },
     message: concat(tagged, sign(pair.secretKey, LABEL, ad, tagged)),
   };
 }
 
-// ---- the keys of another device
+// ---- sender keys of a remote device
 
 const isId = (value) => Number.isInteger(value) && value > 0 && value < 2 ** 32;
 const isCount = (value) => Number.isInteger(value) && value >= 0 && value <= 2 ** 30;
 
-/** {group, id, iteration, chain, publicKey} out of offer()'s bytes; whether the sender is
- * a member of that group is the caller's question. */
-export function offered(bytes) {
+/** Decodes a distribution message into {group, id, iteration, chain, publicKey}. The caller must
+ * verify that its sender is a member of the group. */
+export function decodeDistribution(bytes) {
   const { 1: group, 2: id, 3: iteration, 4: chain, 5: publicKey, ...rest } = decode(bytes);
   if (Object.keys(rest).length || !isId(id) || !isCount(iteration) || !isBytes(chain, 32) ||
       !isBytes(publicKey, 32) || !isUint(group)) {
-    refuse('malformed', 'no sender key');
+    fail('malformed', 'invalid sender key distribution message');
   }
   return { group: BigInt(group), id, iteration, chain, publicKey };
 }
 
-/** A known key stays as it is, since its chain may have gone on. */
+/** Adds a key. An existing key is left unchanged, because its chain may have advanced. */
 export function add(keys, { id, iteration, chain, publicKey }) {
-  const known = keys.find((one) => one.id === id);
-  if (known && !same(known.publicKey, publicKey)) refuse('identity', 'a sender key of two');
+  const known = keys.find((entry) => entry.id === id);
+  if (known && !same(known.publicKey, publicKey)) {
+    fail('identity', 'sender key ID is already in use');
+  }
   return known ? keys
-    : [...keys, { id, iteration, chain, publicKey, kept: [] }].slice(-CHAINS_MAX);
+    : [...keys, { id, iteration, chain, publicKey, skipped: [] }].slice(-CHAINS_MAX);
 }
 
-/** The seed of one message, and the chain without it. */
-function seedOf(one, want) {
-  if (want < one.iteration) {
-    const found = one.kept.find(({ iteration }) => iteration === want);
-    if (!found) refuse('duplicate', `group message ${want} was read before`);
-    const kept = one.kept.filter((other) => other !== found);
-    return { seed: found.seed, next: { ...one, kept } };
+/** Returns the seed of message `target`, and the chain state after consuming it. */
+function takeSeed(entry, target) {
+  if (target < entry.iteration) {
+    const found = entry.skipped.find(({ iteration }) => iteration === target);
+    if (!found) fail('duplicate', `group message key ${target} was already used or evicted`);
+    const skipped = entry.skipped.filter((other) => other !== found);
+    return { seed: found.seed, next: { ...entry, skipped } };
   }
-  if (want - one.iteration > JUMP_MAX) refuse('jump', 'too many are missing');
-  const kept = [...one.kept];
-  let { chain } = one;
-  for (let i = one.iteration; i < want; i++) {
-    kept.push({ iteration: i, seed: hmac(chain, SEED) });
+  if (target - entry.iteration > MAX_SKIP) fail('jump', 'too many skipped group messages');
+  const skipped = [...entry.skipped];
+  let { chain } = entry;
+  for (let i = entry.iteration; i < target; i++) {
+    skipped.push({ iteration: i, seed: hmac(chain, SEED) });
     chain = hmac(chain, NEXT_CHAIN);
   }
-  const next = { ...one, iteration: want + 1, chain: hmac(chain, NEXT_CHAIN),
-    kept: kept.slice(-KEPT_MAX) };
+  const next = { ...entry, iteration: target + 1, chain: hmac(chain, NEXT_CHAIN),
+    skipped: skipped.slice(-SKIPPED_MAX) };
   return { seed: hmac(chain, SEED), next };
 }
 
-/** {keys, content}; refused as 'session' when the key is unknown: ask for it. */
-export async function open(keys, from, message) {
+/** Returns {keys, content}. Throws code 'session' if the sender key must be requested first. */
+export async function decrypt(keys, from, message) {
   const { value, length } = decodeFirst(message);
   const { 1: id, 2: iteration, 3: gepoch, ...rest } = value ?? {};
   if (Object.keys(rest).length || !isId(id) || !isCount(iteration) ||
-      message.length < length + LEAST) refuse('malformed', 'no group message');
-  const one = keys.find((key) => key.id === id) ?? refuse('session', 'unknown sender key');
-  const ad = associated(from);
+      message.length < length + MIN_BODY_LENGTH) fail('malformed', 'invalid group message');
+  const entry = keys.find((key) => key.id === id) ?? fail('session', 'unknown sender key');
+  const ad = associatedData(from);
   const tagged = message.subarray(0, -SIGNATURE);
   if (gepoch !== from.gepoch ||
-      !verify(one.publicKey, message.subarray(-SIGNATURE), LABEL, ad, tagged)) {
-    refuse('signature', 'not written by this device for this group');
+      !verify(entry.publicKey, message.subarray(-SIGNATURE), LABEL, ad, tagged)) {
+    fail('signature', 'invalid signature for this device, group and epoch');
   }
-  const { seed, next } = seedOf(one, iteration);
-  const secrets = keysOf(seed);
-  const closed = tagged.subarray(0, -MAC_BYTES);
-  if (!checkTag(secrets, tagged.subarray(-MAC_BYTES), ad, closed)) {
-    refuse('mac', 'group message');
+  const { seed, next } = takeSeed(entry, iteration);
+  const secrets = deriveKeys(seed);
+  const encrypted = tagged.subarray(0, -MAC_BYTES);
+  if (!checkTag(secrets, tagged.subarray(-MAC_BYTES), ad, encrypted)) {
+    fail('mac', 'invalid group message MAC');
   }
-  const content = unpad(await aesDecrypt(secrets, closed.subarray(length)));
-  return { keys: keys.map((key) => (key === one ? next : key)), content };
+  const content = unpad(await aesDecrypt(secrets, encrypted.subarray(length)));
+  return { keys: keys.map((key) => (key === entry ? next : key)), content };
 }

@@ -1,17 +1,18 @@
-// Sessions with one device of a peer, after Sesame: one is active and sends, some older
-// ones still read.  Whichever read last becomes active; so two devices that began at
-// the same moment end up in the same one.
+// The sessions with one remote device, managed as in Signal's Sesame algorithm. The active
+// session encrypts, and archived sessions can still decrypt. The session that last decrypted
+// becomes active, so two devices that initiate at the same time converge.
 //
-// peer     {account: BigInt, device, ik, suites} as its signed device list has it
-// record   {sessions: [{suite, ik, ek, state, exchange, made, sent}]}, plain data, never
-//          changed; the active one first.  `ik` is the peer's, `ek` names the handshake;
-//          `exchange` goes along with each message until the peer's first answer.
+//   peer    {account: BigInt, device, ik, suites}, from a verified device list
+//   record  {sessions: [{suite, ik, ek, state, exchange, created, sent}]}, active first
+//
+// A record is immutable. `ik` is the peer's identity key, and the ephemeral key `ek` identifies
+// the handshake. `exchange` is sent with every message until the peer replies.
 
 import { concat, same } from './bytes.js';
-import { E2eeError, refuse } from './error.js';
+import { E2eeError, fail } from './error.js';
 import { initiate, respond } from './handshake.js';
-import { checkBundle, CLASSIC, DAY, use } from './prekey.js';
-import { canonical, randomBytes } from './primitives.js';
+import { checkBundle, CLASSIC, DAY, markUsed } from './prekey.js';
+import { isCanonical, randomBytes } from './primitives.js';
 import { HYBRID_KEY_EXCHANGE, KEY_EXCHANGE, read, write } from './protobuf.js';
 import * as ratchet from './ratchet.js';
 
@@ -19,7 +20,7 @@ export const EXCHANGE = 1; // kinds of a `key` (docs/reference/protocol.md)
 export const MESSAGE = 2;
 
 const ARCHIVED_MAX = 8;
-const UNANSWERED_MAX = 30 * DAY;
+const UNCONFIRMED_LIFETIME = 30 * DAY;
 const RENEW_AFTER = 30 * DAY;
 const RENEW_SENT = 10000;
 
@@ -27,12 +28,11 @@ export const NO_SESSIONS = { sessions: [] };
 
 const fieldsOf = (suite) => (suite === CLASSIC ? KEY_EXCHANGE : HYBRID_KEY_EXCHANGE);
 
-/** The best suite that both devices list; the signed lists keep the server from
- * choosing a worse one.  0: none. */
+/** Returns the strongest common suite, or 0. The signed device lists prevent a downgrade. */
 export const suiteOf = (device, peer) =>
   Math.max(0, ...device.suites.filter((suite) => peer.suites.includes(suite)));
 
-/** `session` comes first, in place of `old`. */
+/** Makes `session` the active session, and removes its previous version `old`. */
 function activate({ sessions }, session, old) {
   const others = sessions.filter((other) => other !== old);
   return { sessions: [session, ...others].slice(0, 1 + ARCHIVED_MAX) };
@@ -40,24 +40,24 @@ function activate({ sessions }, session, old) {
 
 // ---- sending
 
-/** 'ready'; 'stale': it sends, but take a new bundle when you can; 'none': it does not
- * send before begin(). */
-export function need({ sessions: [active] }, device, peer, now) {
+/** Returns 'ready', 'stale' if the session works but should be replaced, or 'none' if begin()
+ * must be called before encrypting. */
+export function status({ sessions: [active] }, device, peer, now) {
   if (!active || !same(active.ik, peer.ik) || active.suite < suiteOf(device, peer) ||
-      active.exchange && now - active.made > UNANSWERED_MAX) return 'none';
-  return now - active.made > RENEW_AFTER || active.sent >= RENEW_SENT ? 'stale' : 'ready';
+      active.exchange && now - active.created > UNCONFIRMED_LIFETIME) return 'none';
+  return now - active.created > RENEW_AFTER || active.sent >= RENEW_SENT ? 'stale' : 'ready';
 }
 
-/** The record with a new session, from a bundle that was just taken. */
+/** Verifies a prekey bundle and returns the record with a new active session. */
 export function begin(record, device, peer, bundle, now, random = randomBytes) {
   const suite = suiteOf(device, peer);
   checkBundle(peer, suite, bundle);
   const { state, exchange } = initiate(device, peer, bundle, random);
   const { ek } = exchange;
-  return activate(record, { suite, ik: peer.ik, ek, state, exchange, made: now, sent: 0 });
+  return activate(record, { suite, ik: peer.ik, ek, state, exchange, created: now, sent: 0 });
 }
 
-/** {record, kind, bytes}: a `key` with a short plaintext; need() did not say 'none'. */
+/** Encrypts a payload key and returns {record, kind, bytes}. status() must not be 'none'. */
 export async function encrypt(record, plaintext, random = randomBytes) {
   const [session] = record.sessions;
   const { suite, exchange, sent } = session;
@@ -72,25 +72,25 @@ export async function encrypt(record, plaintext, random = randomBytes) {
 
 // ---- receiving
 
-/** The session that reads a message, {session, got}.  The message does not name it: who
- * knows its chain is the only candidate, else the tag tells. */
-async function findReader(sessions, message) {
-  const key = ratchet.keyOf(message);
-  const known = sessions.find(({ state }) => ratchet.knows(state, key));
-  let why = new E2eeError('session', 'none that could read it');
+/** Returns {session, result} for the session that decrypts the message. A known ratchet key
+ * identifies the session. Otherwise each one is tried until the MAC verifies. */
+async function tryAllSessions(sessions, message) {
+  const key = ratchet.ratchetKeyOf(message);
+  const known = sessions.find(({ state }) => ratchet.hasChain(state, key));
+  let error = new E2eeError('session', 'no session can decrypt the message');
   for (const session of known ? [known] : sessions) {
     try {
-      return { session, got: await ratchet.decrypt(session.state, message) };
+      return { session, result: await ratchet.decrypt(session.state, message) };
     } catch (e) {
       if (!(e instanceof E2eeError)) throw e;
-      if (why.code !== 'jump') why = e;
+      if (error.code !== 'jump') error = e;
     }
   }
-  throw why;
+  throw error;
 }
 
-/** The peer has answered, or begun. */
-function afterReading(record, session, { state, plaintext, heartbeat }) {
+/** Confirms and activates the session that decrypted a message. */
+function commitDecryption(record, session, { state, plaintext, heartbeat }) {
   const next = { ...session, state, exchange: null };
   return { record: activate(record, next, session), plaintext, heartbeat };
 }
@@ -98,31 +98,31 @@ function afterReading(record, session, { state, plaintext, heartbeat }) {
 async function decryptExchange(record, device, prekeys, peer, suite, body, now) {
   const { message, ...exchange } = read(fieldsOf(suite), body);
   const { ik, ek } = exchange;
-  if (!canonical(ek)) refuse('malformed', 'ephemeral key is not canonical');
-  if (!same(ik, peer.ik)) refuse('identity', 'not the key of the signed list');
-  const repeated = record.sessions.find((one) => one.suite === suite && same(one.ek, ek));
+  if (!isCanonical(ek)) fail('malformed', 'ephemeral key is not canonical');
+  if (!same(ik, peer.ik)) fail('identity', 'the identity key differs from the device list');
+  const repeated = record.sessions.find((s) => s.suite === suite && same(s.ek, ek));
   if (repeated) {
-    const got = await ratchet.decrypt(repeated.state, message);
-    return { ...afterReading(record, repeated, got), prekeys };
+    const result = await ratchet.decrypt(repeated.state, message);
+    return { ...commitDecryption(record, repeated, result), prekeys };
   }
-  if (suite < suiteOf(device, peer)) refuse('suite', `downgrade to suite ${suite}`);
+  if (suite < suiteOf(device, peer)) fail('suite', `rejected a downgrade to suite ${suite}`);
   const state = respond(device, prekeys, peer, suite, exchange);
-  const session = { suite, ik, ek, state, exchange: null, made: now, sent: 0 };
-  const got = await ratchet.decrypt(state, message);
-  return { ...afterReading(record, session, got), prekeys: use(prekeys, exchange) };
+  const session = { suite, ik, ek, state, exchange: null, created: now, sent: 0 };
+  const result = await ratchet.decrypt(state, message);
+  return { ...commitDecryption(record, session, result), prekeys: markUsed(prekeys, exchange) };
 }
 
-/** {record, prekeys, plaintext, heartbeat}; `heartbeat`: answer with an empty message, so
- * that the ratchet turns. */
+/** Returns {record, prekeys, plaintext, heartbeat}. If `heartbeat` is set, the caller should
+ * reply with an empty message to advance the DH ratchet. */
 export async function decrypt(record, device, prekeys, peer, kind, bytes, now) {
   const [suite] = bytes;
   const body = bytes.subarray(1);
-  if (!device.suites.includes(suite)) refuse('suite', `suite ${suite}`);
+  if (!device.suites.includes(suite)) fail('suite', `unsupported suite ${suite}`);
   if (kind === EXCHANGE) {
     return decryptExchange(record, device, prekeys, peer, suite, body, now);
   }
-  if (kind !== MESSAGE) refuse('malformed', `key of kind ${kind}`);
-  const { session, got } = await findReader(
-    record.sessions.filter((one) => one.suite === suite && same(one.ik, peer.ik)), body);
-  return { ...afterReading(record, session, got), prekeys };
+  if (kind !== MESSAGE) fail('malformed', `unknown key kind ${kind}`);
+  const { session, result } = await tryAllSessions(
+    record.sessions.filter((s) => s.suite === suite && same(s.ik, peer.ik)), body);
+  return { ...commitDecryption(record, session, result), prekeys };
 }

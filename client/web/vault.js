@@ -1,98 +1,99 @@
-// State at rest: rows sealed under a master key, and secrets behind a passphrase.  The C
-// twins are client/e2ee/vault.c, client/e2ee/key_wrap.c and recovery.c.
+// Encryption at rest: rows under a master key, and secrets under a passphrase. The formats are
+// specified in client/e2ee/vault.h, key_wrap.h and recovery.h.
 //
-//   row   nonce (24) | XChaCha20-Poly1305 box; table, row and version are authenticated,
-//         so that no row can stand in another's place
-//   box   CBOR {1: version, 2: passes, 3: KiB, 4: salt, 5: nonce, 6: box}; Argon2id makes
-//         the key, so that each guess costs time and memory
+//   row          nonce (24) | XChaCha20-Poly1305 ciphertext; the associated data binds the
+//                table, row key and version, so rows cannot be swapped
+//   wrapped key  CBOR {1: version, 2: passes, 3: KiB, 4: salt, 5: nonce, 6: ciphertext},
+//                under a key derived with Argon2id
 
 import sodium from 'libsodium-wrappers-sumo';
 import { bigEndian, concat, isBytes, utf8 } from './bytes.js';
 import { decode, encode } from './cbor.js';
-import { refuse } from './error.js';
-import { aeadOpen, aeadSeal, equal, randomBytes, sha256, wipe } from './primitives.js';
+import { fail } from './error.js';
+import { aeadDecrypt, aeadEncrypt, equal, randomBytes, sha256, wipe } from './primitives.js';
 
 const NONCE = 24;
 const VERSION = 1;
 
-/** What one guess costs: {passes, memory in KiB}. */
-export const INTERACTIVE = { passes: 2, memory: 65536 }; // in a browser
-export const SENSITIVE = { passes: 4, memory: 1048576 }; // seconds; to recover an account
+/** Argon2id cost parameters. `memory` is in KiB. */
+export const INTERACTIVE = { passes: 2, memory: 65536 }; // suitable for a browser
+export const SENSITIVE = { passes: 4, memory: 1048576 }; // for account recovery
 
 // ---- rows
 
-/** place {table, row: bytes, version}; a version that is known from elsewhere makes an old
- * copy of the row fail. */
-const placed = ({ table, row, version = 0 }) =>
+/** A row's context is {table, row: bytes, version}. A caller that tracks versions elsewhere can
+ * use `version` to reject old copies. */
+const associatedData = ({ table, row, version = 0 }) =>
   concat(utf8('quipu/1 store'), [0], bigEndian(table, 4), row, bigEndian(version, 8));
 
-export function sealRow(masterKey, place, data, random = randomBytes) {
+export function encryptRow(masterKey, context, data, random = randomBytes) {
   const nonce = random(NONCE);
-  return concat(nonce, aeadSeal(masterKey, nonce, data, placed(place)));
+  return concat(nonce, aeadEncrypt(masterKey, nonce, data, associatedData(context)));
 }
 
-export const openRow = (masterKey, place, sealed) =>
-  aeadOpen(masterKey, sealed.subarray(0, NONCE), sealed.subarray(NONCE), placed(place));
+export const decryptRow = (masterKey, context, encrypted) =>
+  aeadDecrypt(masterKey, encrypted.subarray(0, NONCE), encrypted.subarray(NONCE),
+    associatedData(context));
 
-// ---- behind a passphrase
+// ---- passphrase-based key wrapping
 
-/** The same bytes from every keyboard. */
-function keyOf(passphrase, salt, { passes, memory }) {
+/** The passphrase is normalized so that all input methods produce the same bytes. */
+function deriveKey(passphrase, salt, { passes, memory }) {
   return sodium.crypto_pwhash(32, passphrase.normalize('NFC'), salt, passes, memory * 1024,
     sodium.crypto_pwhash_ALG_ARGON2ID13);
 }
 
-function lock(purpose, passphrase, cost, secret, random) {
-  if (passphrase === '') refuse('malformed', 'an empty passphrase');
+function wrapSecret(purpose, passphrase, cost, secret, random) {
+  if (passphrase === '') fail('malformed', 'the passphrase is empty');
   const [salt, nonce] = [random(16), random(NONCE)];
-  const key = keyOf(passphrase, salt, cost);
-  const box = aeadSeal(key, nonce, secret, utf8(`${purpose}\0`));
+  const key = deriveKey(passphrase, salt, cost);
+  const wrapped = aeadEncrypt(key, nonce, secret, utf8(`${purpose}\0`));
   wipe(key);
-  return { 1: VERSION, 2: cost.passes, 3: cost.memory, 4: salt, 5: nonce, 6: box };
+  return { 1: VERSION, 2: cost.passes, 3: cost.memory, 4: salt, 5: nonce, 6: wrapped };
 }
 
-function unlock(purpose, passphrase, box) {
-  const { 1: version, 2: passes, 3: memory, 4: salt, 5: nonce, 6: sealed } = box ?? {};
-  if (version !== VERSION) refuse('version', `a passphrase's box of version ${version}`);
-  const within = (value, least, most) =>
-    Number.isInteger(value) && value >= least && value <= most;
-  // Nobody should be made to compute more than the dearest.
+function unwrapSecret(purpose, passphrase, wrapped) {
+  const { 1: version, 2: passes, 3: memory, 4: salt, 5: nonce, 6: encrypted } = wrapped ?? {};
+  if (version !== VERSION) fail('version', `unsupported wrapped key version ${version}`);
+  const within = (value, min, max) =>
+    Number.isInteger(value) && value >= min && value <= max;
+  // Limit the cost, because the parameters are untrusted.
   if (!within(passes, 1, SENSITIVE.passes) || !within(memory, 8, SENSITIVE.memory) ||
-      !isBytes(salt, 16) || !isBytes(nonce, NONCE) || !isBytes(sealed)) {
-    refuse('malformed', 'a damaged box');
+      !isBytes(salt, 16) || !isBytes(nonce, NONCE) || !isBytes(encrypted)) {
+    fail('malformed', 'the wrapped key is corrupt');
   }
-  const key = keyOf(passphrase, salt, { passes, memory });
-  const secret = aeadOpen(key, nonce, sealed, utf8(`${purpose}\0`));
+  const key = deriveKey(passphrase, salt, { passes, memory });
+  const secret = aeadDecrypt(key, nonce, encrypted, utf8(`${purpose}\0`));
   wipe(key);
   return secret;
 }
 
-/** The key file of a store; without a passphrase its bytes are the secret. */
-export function sealMasterKey(key, passphrase, cost = INTERACTIVE, random = randomBytes) {
+/** Encodes the key file. If `passphrase` is null, the file contains the unencrypted key. */
+export function exportMasterKey(key, passphrase, cost = INTERACTIVE, random = randomBytes) {
   return encode(passphrase === null ? { 1: VERSION, 2: key, 3: sha256(key).slice(0, 8) }
-    : { 1: VERSION, 4: lock('quipu/1 master-key', passphrase, cost, key, random) });
+    : { 1: VERSION, 4: wrapSecret('quipu/1 master-key', passphrase, cost, key, random) });
 }
 
-export function openMasterKey(file, passphrase) {
-  const { 1: version, 2: key, 3: check, 4: box } = decode(file) ?? {};
-  if (version !== VERSION) refuse('version', `key file of version ${version}`);
-  if (box) return unlock('quipu/1 master-key', passphrase ?? '', box);
+export function importMasterKey(file, passphrase) {
+  const { 1: version, 2: key, 3: check, 4: wrapped } = decode(file) ?? {};
+  if (version !== VERSION) fail('version', `unsupported key file version ${version}`);
+  if (wrapped) return unwrapSecret('quipu/1 master-key', passphrase ?? '', wrapped);
   if (!isBytes(key, 32) || !isBytes(check, 8) || !equal(sha256(key).slice(0, 8), check)) {
-    refuse('malformed', 'a damaged key file');
+    fail('malformed', 'the key file is corrupt');
   }
   return key;
 }
 
-/** What brings an account back when all its devices are lost: {account: BigInt, aikSeed,
- * stateKey}.  The server keeps it. */
-export function sealRecovery(secrets, passphrase, cost = SENSITIVE, random = randomBytes) {
+/** Encrypts {account: BigInt, aikSeed, stateKey}, which the server stores so that the account
+ * can be recovered after all its devices are lost. */
+export function encryptRecovery(secrets, passphrase, cost = SENSITIVE, random = randomBytes) {
   const { account, aikSeed, stateKey } = secrets;
-  const clear = encode({ 1: account, 2: aikSeed, 3: stateKey });
-  return encode(lock('quipu/1 recovery', passphrase, cost, clear, random));
+  const plaintext = encode({ 1: account, 2: aikSeed, 3: stateKey });
+  return encode(wrapSecret('quipu/1 recovery', passphrase, cost, plaintext, random));
 }
 
-export function openRecovery(box, passphrase) {
+export function decryptRecovery(wrapped, passphrase) {
   const { 1: account, 2: aikSeed, 3: stateKey } =
-    decode(unlock('quipu/1 recovery', passphrase, decode(box)));
+    decode(unwrapSecret('quipu/1 recovery', passphrase, decode(wrapped)));
   return { account: BigInt(account), aikSeed, stateKey };
 }

@@ -1,26 +1,27 @@
+// Tests CBOR, payload encryption, envelopes and safety numbers.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { fromHex, toHex } from '../bytes.js';
 import { decode, encode } from '../cbor.js';
-import * as letter from '../envelope.js';
+import * as envelope from '../envelope.js';
 import * as payload from '../payload.js';
 import { HYBRID } from '../prekey.js';
 import { randomBytes } from '../primitives.js';
 import * as safety from '../safety.js';
 import * as session from '../session.js';
 import { golden, id } from './golden.js';
-import { bundleOf, peerOf, person, text } from './devices.js';
+import { bundleOf, peerOf, createDevice, text } from './devices.js';
 
-const refused = (code) => (e) => e.code === code;
+const hasCode = (code) => (e) => e.code === code;
 
-test('CBOR has one spelling', () => {
-  const both = [
+test('CBOR accepts only the canonical encoding', () => {
+  const valid = [
     [0, '00'], [23, '17'], [24, '1818'], [-1, '20'], [2 ** 53 - 1, '1b001fffffffffffff'],
     [2n ** 64n - 1n, '1bffffffffffffffff'], ['ü', '62c3bc'], [fromHex('0102'), '420102'],
     [[1, [true, false, null]], '820183f5f4f6'],
     [{ 1: 'a', 24: 2, b: 3 }, 'a3016161181802616203'],
   ];
-  for (const [value, hex] of both) {
+  for (const [value, hex] of valid) {
     assert.equal(toHex(encode(value)), hex);
     assert.deepEqual(decode(fromHex(hex)), value);
   }
@@ -30,44 +31,44 @@ test('CBOR has one spelling', () => {
     'a18001', 'a1f601', 'a240010101', 'a201014001',
   ];
   for (const hex of bad) {
-    assert.throws(() => decode(fromHex(hex)), refused('malformed'), hex);
+    assert.throws(() => decode(fromHex(hex)), hasCode('malformed'), hex);
   }
 });
 
-test('payloads of all lengths around the padding', async () => {
+test('payloads round-trip at lengths around the padding boundary', async () => {
   for (const n of [0, 1, 126, 127, 128, 129, 255, 256]) {
     const content = randomBytes(n);
-    const { body, secret } = await payload.seal(content);
+    const { body, secret } = await payload.encrypt(content);
     assert.equal(body.length, (Math.floor(n / 128) + 1) * 128 + 16);
-    assert.deepEqual(await payload.open(body, secret), content);
+    assert.deepEqual(await payload.decrypt(body, secret), content);
     body[n] ^= 1;
-    await assert.rejects(payload.open(body, secret), refused('mac'));
+    await assert.rejects(payload.decrypt(body, secret), hasCode('mac'));
   }
 });
 
-test('one letter for two devices; an empty one turns the ratchet', async () => {
-  const [alice, bob, carol] = [1n, 2n, 3n].map((account) => person(account, [HYBRID], 0));
-  const to = [bob, carol].map((who) => ({
-    peer: peerOf(who),
-    record: session.begin(session.NO_SESSIONS, alice.device, peerOf(who), bundleOf(who), 0),
+test('one envelope decrypts on two devices, and an empty reply has no content', async () => {
+  const [alice, bob, carol] = [1n, 2n, 3n].map((account) => createDevice(account, [HYBRID], 0));
+  const to = [bob, carol].map((user) => ({
+    peer: peerOf(user),
+    record: session.begin(session.NO_SESSIONS, alice.device, peerOf(user), bundleOf(user), 0),
   }));
-  const { body, keys } = await letter.seal(alice.device, to, text('hello'), 0);
-  const read = (who, key, of = body) =>
-    letter.open(who.device, who.prekeys, peerOf(alice), session.NO_SESSIONS, key, of, 0);
-  for (const [i, who] of [bob, carol].entries()) {
-    assert.deepEqual((await read(who, keys[i])).content, text('hello'));
+  const { body, keys } = await envelope.encrypt(alice.device, to, text('hello'), 0);
+  const read = (user, key, data = body) =>
+    envelope.decrypt(user.device, user.prekeys, peerOf(alice), session.NO_SESSIONS, key, data, 0);
+  for (const [i, user] of [bob, carol].entries()) {
+    assert.deepEqual((await read(user, keys[i])).content, text('hello'));
   }
-  await assert.rejects(read(bob, keys[0], randomBytes(144)), refused('mac'));
+  await assert.rejects(read(bob, keys[0], randomBytes(144)), hasCode('mac'));
   const { record } = await read(bob, keys[0]);
-  const back = await letter.seal(bob.device, [{ peer: peerOf(alice), record }], null, 0);
-  const got = await letter.open(alice.device, alice.prekeys, peerOf(bob), keys[0].record,
-    back.keys[0], back.body, 0);
-  assert.equal(got.content, null);
-  const nobody = [{ peer: peerOf(bob), record: session.NO_SESSIONS }];
-  await assert.rejects(letter.seal(alice.device, nobody, text('x'), 0), refused('session'));
+  const reply = await envelope.encrypt(bob.device, [{ peer: peerOf(alice), record }], null, 0);
+  const result = await envelope.decrypt(alice.device, alice.prekeys, peerOf(bob), keys[0].record,
+    reply.keys[0], reply.body, 0);
+  assert.equal(result.content, null);
+  const noSession = [{ peer: peerOf(bob), record: session.NO_SESSIONS }];
+  await assert.rejects(envelope.encrypt(alice.device, noSession, text('x'), 0), hasCode('session'));
 });
 
-test('both see one safety number, and each the other in the code', () => {
+test('both parties compute the same safety number and verify the QR code', () => {
   const [a, b] = [1n, 2n].map((account) => ({ account, aik: randomBytes(32) }));
   const number = safety.safetyNumber(a, b);
   assert.match(number, /^\d{60}$/);
@@ -77,7 +78,7 @@ test('both see one safety number, and each the other in the code', () => {
   assert.equal(safety.checkQr(a, b, safety.qrCode(a, b)), false);
 });
 
-test('golden: safety numbers as the C suite shows them', () => {
+test('safety numbers match the golden vectors', () => {
   const { sides, digits, codeOfTheFirst } = golden('safety');
   const [a, b] = sides.map(
     ({ account, aik }) => ({ account: id(account), aik: fromHex(aik) }));

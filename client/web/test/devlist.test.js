@@ -1,60 +1,62 @@
+// Tests the signing, validation and comparison of device lists.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { toHex } from '../bytes.js';
-import { follows, PRIMARY, prove, readList, signList, succeed } from '../devlist.js';
+import { compareLists, PRIMARY, prove, readList, signList, signSuccession } from '../devlist.js';
 import { randomBytes, signPair, ZEROS } from '../primitives.js';
 import { fromHex, golden, id, pairOf } from './golden.js';
 
 const ACCOUNT = 0x123456789abcdef0n;
-const refused = (code) => (e) => e.code === code;
+const hasCode = (code) => (e) => e.code === code;
 
-function listed(aik, device, { ik = signPair(), auth = signPair(), flags = PRIMARY } = {}) {
+function deviceEntry(aik, device, { ik = signPair(), auth = signPair(), flags = PRIMARY } = {}) {
   return {
     device, ik: ik.publicKey, auth: auth.publicKey, suites: [2, 1], flags,
     proof: prove(ACCOUNT, aik.publicKey, auth.publicKey, ik),
   };
 }
 
-const first = (aik) => ({
+const firstList = (aik) => ({
   account: ACCOUNT, epoch: 1, previous: ZEROS, day: 20000, aik: aik.publicKey,
-  devices: [listed(aik, 1)],
+  devices: [deviceEntry(aik, 1)],
 });
-/** The next list, with a change. */
-const after = ({ succession, ...list }, change) =>
+/** Returns the successor of a list, with the given fields changed. */
+const nextList = ({ succession, ...list }, change) =>
   ({ ...list, epoch: list.epoch + 1, previous: list.hash, ...change });
 
-test('a chain of lists', () => {
+test('successive, stale and forked lists are classified correctly', () => {
   const aik = signPair();
-  const one = readList(signList(first(aik), aik));
+  const one = readList(signList(firstList(aik), aik));
   assert.equal(one.account, ACCOUNT);
-  const add = after(one, { devices: [...one.devices, listed(aik, 2, { flags: 0 })] });
+  const add = nextList(one, { devices: [...one.devices, deviceEntry(aik, 2, { flags: 0 })] });
   const two = readList(signList(add, aik));
-  const made = (list) => readList(signList(list, aik));
-  assert.equal(follows(one, two), 'next');
-  assert.equal(follows(two, one), 'older');
-  assert.equal(follows(one, one), 'same');
-  assert.equal(follows(two, made({ ...add, day: 1 })), 'forked');
-  assert.equal(follows(one, made(after(two))), 'gap');
-  assert.equal(follows(one, made(after(one, { previous: randomBytes(32) }))), 'forked');
-  assert.equal(follows(one, made(after(one, { devices: [listed(aik, 1)] }))), 'reused');
+  const signed = (list) => readList(signList(list, aik));
+  assert.equal(compareLists(one, two), 'next');
+  assert.equal(compareLists(two, one), 'older');
+  assert.equal(compareLists(one, one), 'same');
+  assert.equal(compareLists(two, signed({ ...add, day: 1 })), 'forked');
+  assert.equal(compareLists(one, signed(nextList(two))), 'gap');
+  assert.equal(compareLists(one, signed(nextList(one, { previous: randomBytes(32) }))), 'forked');
+  assert.equal(compareLists(one, signed(nextList(one, { devices: [deviceEntry(aik, 1)] }))),
+    'reused');
 });
 
-test('a new key of the account', () => {
+test('a new account key is a succession only if the old key signed it', () => {
   const [old, aik] = [signPair(), signPair()];
-  const one = readList(signList(first(old), old));
-  const next = after(one, { aik: aik.publicKey, devices: [listed(aik, 2)] });
-  assert.equal(follows(one, readList(signList(next, aik))), 'replaced');
-  next.succession = succeed(next, old);
-  assert.equal(follows(one, readList(signList(next, aik))), 'succeeded');
-  next.succession = succeed(next, { ...signPair(), publicKey: old.publicKey });
-  assert.equal(follows(one, readList(signList(next, aik))), 'foreign');
+  const one = readList(signList(firstList(old), old));
+  const next = nextList(one, { aik: aik.publicKey, devices: [deviceEntry(aik, 2)] });
+  assert.equal(compareLists(one, readList(signList(next, aik))), 'replaced');
+  next.succession = signSuccession(next, old);
+  assert.equal(compareLists(one, readList(signList(next, aik))), 'succeeded');
+  next.succession = signSuccession(next, { ...signPair(), publicKey: old.publicKey });
+  assert.equal(compareLists(one, readList(signList(next, aik))), 'foreign');
 });
 
-test('what is not a list', () => {
+test('malformed and incorrectly signed lists are rejected', () => {
   const aik = signPair();
-  const list = first(aik);
+  const list = firstList(aik);
   const bytes = signList(list, aik);
-  assert.throws(() => readList(signList(list, signPair())), refused('signature'));
+  assert.throws(() => readList(signList(list, signPair())), hasCode('signature'));
   const [device] = list.devices;
   const bad = {
     malformed: [
@@ -65,47 +67,47 @@ test('what is not a list', () => {
       { aik: randomBytes(31) }, { devices: Array(7).fill(device) },
     ],
     signature: [
-      // Somebody else's keys, without a proof made for this account.
+      // The proof of possession does not cover this auth key or this account.
       { devices: [{ ...device, auth: signPair().publicKey }] }, { account: 5n },
     ],
   };
   for (const [code, changes] of Object.entries(bad)) {
     for (const change of changes) {
-      assert.throws(() => readList(signList({ ...list, ...change }, aik)), refused(code),
+      assert.throws(() => readList(signList({ ...list, ...change }, aik)), hasCode(code),
         JSON.stringify(Object.keys(change)));
     }
   }
-  for (let at = 0; at < bytes.length; at += 11) {
+  for (let offset = 0; offset < bytes.length; offset += 11) {
     const changed = bytes.slice();
-    changed[at] ^= 1;
-    assert.throws(() => readList(changed), (e) => e.name === 'E2eeError', `byte ${at}`);
+    changed[offset] ^= 1;
+    assert.throws(() => readList(changed), (e) => e.name === 'E2eeError', `byte ${offset}`);
   }
 });
 
-test('golden: the C suite makes the same bytes, and judges alike', () => {
+test('encodings and comparisons match the golden vectors', () => {
   const { lists, steps } = golden('devlist');
   const read = lists.map(({ bytes }) => readList(fromHex(bytes)));
-  for (const [i, want] of lists.entries()) {
-    const aik = pairOf(want.aik_seed);
+  for (const [i, vector] of lists.entries()) {
+    const aik = pairOf(vector.aik_seed);
     const list = {
-      account: id(want.account), epoch: want.epoch, previous: fromHex(want.previous),
-      day: want.day, aik: aik.publicKey,
-      devices: want.devices.map(({ device, identity_seed, auth_seed, suites, flags }) => {
+      account: id(vector.account), epoch: vector.epoch, previous: fromHex(vector.previous),
+      day: vector.day, aik: aik.publicKey,
+      devices: vector.devices.map(({ device, identity_seed, auth_seed, suites, flags }) => {
         const [ik, auth] = [pairOf(identity_seed), pairOf(auth_seed).publicKey];
-        const proof = prove(id(want.account), aik.publicKey, auth, ik);
+        const proof = prove(id(vector.account), aik.publicKey, auth, ik);
         return { device, ik: ik.publicKey, auth, suites, flags, proof };
       }),
     };
-    if (want.succeeds) {
-      const old = lists.find(({ hash }) => hash === want.previous);
-      list.succession = succeed(list, pairOf(old.aik_seed));
+    if (vector.succeeds) {
+      const old = lists.find(({ hash }) => hash === vector.previous);
+      list.succession = signSuccession(list, pairOf(old.aik_seed));
     }
-    assert.equal(toHex(signList(list, aik)), want.bytes, want.name);
-    assert.equal(toHex(read[i].hash), want.hash);
+    assert.equal(toHex(signList(list, aik)), vector.bytes, vector.name);
+    assert.equal(toHex(read[i].hash), vector.hash);
     assert.equal(read[i].account, list.account);
     assert.deepEqual(read[i].devices, list.devices);
   }
   for (const { old, new: next, step } of steps) {
-    assert.equal(follows(read[old], read[next]), step, `${next} after ${old}`);
+    assert.equal(compareLists(read[old], read[next]), step, `${next} after ${old}`);
   }
 });

@@ -1,3 +1,4 @@
+// Tests signed group changes and the membership rules.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { bigEndian, concat, toHex } from '../bytes.js';
@@ -5,35 +6,35 @@ import * as group from '../group.js';
 import { signPair, ZEROS } from '../primitives.js';
 import { fromHex, golden, id, pairOf } from './golden.js';
 
-const little = (value, size) => bigEndian(value, size).reverse();
+const littleEndian = (value, size) => bigEndian(value, size).reverse();
 
-/** As the home shard has it (base/proto/group_rules.h); its counts are below 128 here. */
-const row = ({ members, title, ...state }) => toHex(concat(little(state.group, 8),
-  little(state.epoch, 4), state.hash, little(state.rules, 4), little(state.timer, 4),
-  state.link ?? ZEROS, [title.length], title, [members.length],
-  ...members.flatMap(({ account, standing, unapproved }) =>
-    [little(account, 8), [standing + (unapproved ? 128 : 0)]])));
+/** Encodes a state like the server (base/proto/group_rules.h). Counts must be below 128. */
+const encodeState = ({ members, title, ...state }) => toHex(concat(littleEndian(state.group, 8),
+  littleEndian(state.epoch, 4), state.hash, littleEndian(state.rules, 4),
+  littleEndian(state.timer, 4), state.link ?? ZEROS, [title.length], title, [members.length],
+  ...members.flatMap(({ account, role, unapproved }) =>
+    [littleEndian(account, 8), [role + (unapproved ? 128 : 0)]])));
 
-test('golden: every client and the shard agree on who is in', () => {
+test('group changes produce the golden verdicts and states', () => {
   const { group: number, steps } = golden('groupchange');
   let state = group.NO_GROUP;
-  for (const { what, bytes, verdict, state: after, ...want } of steps) {
+  for (const { what: description, bytes, verdict, state: after, ...vector } of steps) {
     const change = group.readChange(fromHex(bytes));
-    const ik = pairOf(Number(id(want.actor)));
+    const ik = pairOf(Number(id(vector.actor)));
     group.verifyChange(change, ik.publicKey);
-    assert.deepEqual(change.targets, want.targets.map(id));
+    assert.deepEqual(change.targets, vector.targets.map(id));
     assert.equal(change.group, id(number));
-    const again = group.signChange(change, group.isStatement(change) ? null : ik,
-      want.link_seed ? pairOf(want.link_seed) : null);
-    assert.equal(toHex(again), bytes, what);
-    const got = group.applyChange(state, change);
-    assert.equal(got.verdict, verdict, what);
-    assert.equal(got.state.group ? row(got.state) : null, after, what);
-    ({ state } = got);
+    const resigned = group.signChange(change, group.isStatement(change) ? null : ik,
+      vector.link_seed ? pairOf(vector.link_seed) : null);
+    assert.equal(toHex(resigned), bytes, description);
+    const result = group.applyChange(state, change);
+    assert.equal(result.verdict, verdict, description);
+    assert.equal(result.state.group ? encodeState(result.state) : null, after, description);
+    ({ state } = result);
   }
 });
 
-test('a change that is damaged, or of somebody else', () => {
+test('corrupt, malformed and incorrectly signed changes are rejected', () => {
   const ik = signPair();
   const first = { group: 1n << 63n, epoch: 1, previous: ZEROS, action: 'create', actor: 5n,
     device: 1, targets: [6n], data: fromHex('01') };
@@ -41,11 +42,11 @@ test('a change that is damaged, or of somebody else', () => {
   const change = group.readChange(bytes);
   const other = signPair().publicKey;
   assert.throws(() => group.verifyChange(change, other), { code: 'signature' });
-  for (let at = 0; at < bytes.length - 64; at++) {
+  for (let offset = 0; offset < bytes.length - 64; offset++) {
     const changed = bytes.slice();
-    changed[at] ^= 1;
+    changed[offset] ^= 1;
     assert.throws(() => group.verifyChange(group.readChange(changed), ik.publicKey),
-      { name: 'E2eeError' }, `byte ${at}`);
+      { name: 'E2eeError' }, `byte ${offset}`);
   }
   const bad = [
     { targets: [6n, 6n] }, { role: 2 }, { number: 1 }, { device: 0 }, { epoch: 2 },

@@ -1,14 +1,15 @@
+// Tests the linking of a new device to an account.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { toHex } from '../bytes.js';
 import * as linking from '../linking.js';
 import { randomBytes } from '../primitives.js';
-import { diceOf, fromHex, golden, id } from './golden.js';
+import { fixedRandom, fromHex, golden, id } from './golden.js';
 
-function begin() {
+function createRequest() {
   const { kem, seed } = linking.start();
   const [id, ik, auth] = [16, 32, 32].map((n) => randomBytes(n));
-  return { offer: linking.offerOf({ id, kem, ik, auth }), seed };
+  return { request: linking.encodeRequest({ id, kem, ik, auth }), seed };
 }
 
 const grant = {
@@ -20,35 +21,36 @@ const grant = {
 };
 
 test('a device is linked, and both show the same digits', () => {
-  const { offer, seed } = begin();
-  const { sealed, digits } = linking.seal(offer, linking.qrCode(offer), grant);
+  const { request, seed } = createRequest();
+  const { encrypted, digits } = linking.encryptGrant(request, linking.qrCode(request), grant);
   assert.match(digits, /^\d{6}$/);
-  assert.deepEqual(linking.open(offer, seed, sealed), { grant, digits });
-  assert.throws(() => linking.open(offer, randomBytes(32), sealed), { code: 'mac' });
+  assert.deepEqual(linking.decryptGrant(request, seed, encrypted), { grant, digits });
+  assert.throws(() => linking.decryptGrant(request, randomBytes(32), encrypted), { code: 'mac' });
 });
 
-test('a server that offers other keys gets nothing', () => {
-  const [mine, foreign] = [begin(), begin()];
-  const code = linking.qrCode(mine.offer);
-  assert.throws(() => linking.seal(foreign.offer, code, grant), { code: 'identity' });
-  assert.throws(() => linking.seal(mine.offer, `${code}x`, grant), { code: 'malformed' });
+test('no grant is encrypted for keys that the server substituted', () => {
+  const [genuine, foreign] = [createRequest(), createRequest()];
+  const code = linking.qrCode(genuine.request);
+  assert.throws(() => linking.encryptGrant(foreign.request, code, grant), { code: 'identity' });
+  assert.throws(() => linking.encryptGrant(genuine.request, `${code}x`, grant),
+    { code: 'malformed' });
 });
 
-test('golden: the C suite links the same way', () => {
-  const want = golden('linking');
-  const { ik, auth } = linking.readOffer(fromHex(want.offer));
-  const dice = diceOf(want.offerRandom);
-  const link = dice(16); // by the server
-  const { kem, seed } = linking.start(dice);
-  const offer = linking.offerOf({ id: link, kem, ik, auth });
-  assert.equal(toHex(offer), want.offer);
-  assert.equal(linking.qrCode(offer), want.code);
-  const { account, aik, list, stateKey } = want.grant;
-  const given = { account: id(account), aik: fromHex(aik), list: fromHex(list),
+test('linking matches the golden vectors', () => {
+  const vector = golden('linking');
+  const { ik, auth } = linking.decodeRequest(fromHex(vector.offer));
+  const random = fixedRandom(vector.offerRandom);
+  const link = random(16); // the link ID, which the server assigns
+  const { kem, seed } = linking.start(random);
+  const request = linking.encodeRequest({ id: link, kem, ik, auth });
+  assert.equal(toHex(request), vector.offer);
+  assert.equal(linking.qrCode(request), vector.code);
+  const { account, aik, list, stateKey } = vector.grant;
+  const goldenGrant = { account: id(account), aik: fromHex(aik), list: fromHex(list),
     stateKey: fromHex(stateKey) };
-  const { sealed, digits } =
-    linking.seal(offer, want.code, given, diceOf(want.grantRandom));
-  assert.equal(toHex(sealed), want.sealed);
-  assert.equal(digits, want.digits);
-  assert.deepEqual(linking.open(offer, seed, sealed), { grant: given, digits });
+  const { encrypted, digits } =
+    linking.encryptGrant(request, vector.code, goldenGrant, fixedRandom(vector.grantRandom));
+  assert.equal(toHex(encrypted), vector.sealed);
+  assert.equal(digits, vector.digits);
+  assert.deepEqual(linking.decryptGrant(request, seed, encrypted), { grant: goldenGrant, digits });
 });

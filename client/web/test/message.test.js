@@ -1,23 +1,23 @@
-// What messages say, and the files beside them.
+// Tests the encoding of message content and the encryption of attachments.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as attachment from '../attachment.js';
 import { toHex } from '../bytes.js';
 import { decode, encode } from '../cbor.js';
-import { classOf, decodeContent, encodeContent, fits } from '../content.js';
+import { classOf, decodeContent, encodeContent, matchesEnvelope } from '../content.js';
 import { randomBytes } from '../primitives.js';
-import { diceOf, fromHex, golden, id } from './golden.js';
+import { fixedRandom, fromHex, golden, id } from './golden.js';
 
 const file = (length) => Uint8Array.from({ length }, (_, i) => (i * 7) % 251);
 const mid = randomBytes(16);
-const said = { kind: 'TEXT', conversation: 5n, mid, sent: 1, text: 'hello' };
+const sample = { kind: 'TEXT', conversation: 5n, mid, sent: 1, text: 'hello' };
 
-test('golden: contents of every kind', () => {
-  const pointer = (about) => ({ ...about, object: fromHex(about.object),
-    key: fromHex(about.key), digest: fromHex(about.digest),
-    ...about.thumbnail && { thumbnail: fromHex(about.thumbnail) } });
-  const forms = {
+test('content of every kind matches the golden vectors', () => {
+  const pointer = (fields) => ({ ...fields, object: fromHex(fields.object),
+    key: fromHex(fields.key), digest: fromHex(fields.digest),
+    ...fields.thumbnail && { thumbnail: fromHex(fields.thumbnail) } });
+  const converters = {
     conversation: id, mid: fromHex, mentions: (v) => v.map(id), data: fromHex,
     resend: fromHex,
     reference: ([sender, m]) => ({ sender: id(sender), mid: fromHex(m) }),
@@ -26,55 +26,55 @@ test('golden: contents of every kind', () => {
   };
   const all = golden('content');
   assert.equal(all.length, 16);
-  for (const { cbor, ...want } of all) {
-    const content = Object.fromEntries(Object.entries(want)
-      .map(([name, value]) => [name, forms[name]?.(value) ?? value]));
-    assert.deepEqual(decodeContent(fromHex(cbor)), content, want.kind);
-    assert.equal(toHex(encodeContent(content)), cbor, want.kind);
+  for (const { cbor, ...expected } of all) {
+    const content = Object.fromEntries(Object.entries(expected)
+      .map(([name, value]) => [name, converters[name]?.(value) ?? value]));
+    assert.deepEqual(decodeContent(fromHex(cbor)), content, expected.kind);
+    assert.equal(toHex(encodeContent(content)), cbor, expected.kind);
   }
 });
 
-test('contents that break the rules of their kind', () => {
-  assert.equal(classOf(said), 1);
-  assert.equal(fits(decodeContent(encodeContent(said)), 5n, mid), true);
-  assert.equal(fits(said, 6n, mid), false);
+test('content that violates the rules of its kind is rejected', () => {
+  assert.equal(classOf(sample), 1);
+  assert.equal(matchesEnvelope(decodeContent(encodeContent(sample)), 5n, mid), true);
+  assert.equal(matchesEnvelope(sample, 6n, mid), false);
   const bad = [
     { text: '' }, { text: undefined }, { text: 'x'.repeat(32769) }, { mid: undefined },
     { reason: 1 }, { kind: 'EDIT' }, { kind: 'TIMER' }, { forwarded: 0 }, { flags: 2 },
     { mentions: [] },
   ];
   for (const change of bad) {
-    assert.throws(() => encodeContent({ ...said, ...change }), { code: 'malformed' });
+    assert.throws(() => encodeContent({ ...sample, ...change }), { code: 'malformed' });
   }
-  const newer = encode({ ...decode(encodeContent(said)), 1: 99 });
+  const newer = encode({ ...decode(encodeContent(sample)), 1: 99 });
   assert.throws(() => decodeContent(newer), { code: 'version' });
 });
 
-test('golden: files are sealed to the same bytes', () => {
-  for (const { random, pointer: want, ...sizes } of golden('attachment')) {
+test('encrypted attachments match the golden vectors', () => {
+  for (const { random, pointer: expected, ...sizes } of golden('attachment')) {
     const { padded, sealedLength, sealed } = sizes;
-    const content = file(want.length);
-    const { type } = want;
-    const { object, pointer } = attachment.seal(content, { type }, diceOf(random));
-    assert.equal(attachment.paddedLength(want.length), padded);
+    const content = file(expected.length);
+    const { type } = expected;
+    const { object, pointer } = attachment.encrypt(content, { type }, fixedRandom(random));
+    assert.equal(attachment.paddedLength(expected.length), padded);
     assert.equal(object.length, sealedLength);
-    assert.equal(toHex(pointer.object), want.object);
-    assert.equal(toHex(pointer.digest), want.digest);
+    assert.equal(toHex(pointer.object), expected.object);
+    assert.equal(toHex(pointer.digest), expected.digest);
     if (sealed) assert.equal(toHex(object), sealed);
-    assert.deepEqual(attachment.open(pointer, object), content);
+    assert.deepEqual(attachment.decrypt(pointer, object), content);
   }
 });
 
-test('a chunk alone, another one, and a file that was cut', () => {
+test('a chunk decrypts alone, and reordering or truncation is detected', () => {
   const content = file(140000);
-  const { object, pointer } = attachment.seal(content, { type: 'image/png' });
-  const at = (i) => {
-    const { from, to } = attachment.placeOf(pointer.length, i);
+  const { object, pointer } = attachment.encrypt(content, { type: 'image/png' });
+  const chunkAt = (i) => {
+    const { from, to } = attachment.chunkRange(pointer.length, i);
     return object.slice(from, to);
   };
-  assert.deepEqual(attachment.openChunk(pointer, 1, at(1)), content.slice(65536, 131072));
-  assert.throws(() => attachment.openChunk(pointer, 0, at(1)), { code: 'mac' });
+  assert.deepEqual(attachment.decryptChunk(pointer, 1, chunkAt(1)), content.slice(65536, 131072));
+  assert.throws(() => attachment.decryptChunk(pointer, 0, chunkAt(1)), { code: 'mac' });
   const shorter = { ...pointer, length: 131072 };
-  assert.throws(() => attachment.openChunk(shorter, 1, at(1)), { code: 'mac' });
-  assert.throws(() => attachment.open(pointer, object.slice(0, -1)), { code: 'mac' });
+  assert.throws(() => attachment.decryptChunk(shorter, 1, chunkAt(1)), { code: 'mac' });
+  assert.throws(() => attachment.decrypt(pointer, object.slice(0, -1)), { code: 'mac' });
 });

@@ -1,11 +1,11 @@
-// Vectors of the RFCs; the long lists (Wycheproof) are run against the same library in C.
+// Tests the primitives with RFC vectors. The C tests run Wycheproof against the same library.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { fromHex, toHex, utf8 } from '../bytes.js';
 import * as prim from '../primitives.js';
 
-const refused = (code) => (e) => e.code === code;
+const hasCode = (code) => (e) => e.code === code;
 
 test('HKDF-SHA-256, RFC 5869 A.1 and A.3', () => {
   const ikm = fromHex('0b'.repeat(22));
@@ -25,21 +25,21 @@ test('HMAC-SHA-256 with short and long keys, RFC 4231 2 and 6', () => {
     '60e431591ee0b67f0d8a26aacbf5b77f8e0bc6213728c5140546040f0ee37f54');
 });
 
-test('X25519, RFC 7748 6.1, and keys that are refused', () => {
+test('X25519 matches RFC 7748 6.1 and rejects invalid keys', () => {
   const a = fromHex('77076d0a7318a57d3c16c17251b26645df4c2f87ebc0992ab177fba51db92c2a');
   const b = fromHex('de9edb7d7b7dc1b4d35b61c2ece435373f8343c85b78674dadfc7e146f882b4f');
   assert.equal(toHex(prim.dh(a, b)),
     '4a5d9d5ba4ce2de1728e3bf480350f25e07e21c947d19e3376f09b3c1e161742');
   const prime = fromHex(`ed${'ff'.repeat(30)}7f`);
-  assert.equal(prim.canonical(prime), false);
-  assert.equal(prim.canonical(fromHex(`ec${'ff'.repeat(30)}7f`)), true);
-  assert.equal(prim.canonical(fromHex(`09${'00'.repeat(30)}80`)), false);
+  assert.equal(prim.isCanonical(prime), false);
+  assert.equal(prim.isCanonical(fromHex(`ec${'ff'.repeat(30)}7f`)), true);
+  assert.equal(prim.isCanonical(fromHex(`09${'00'.repeat(30)}80`)), false);
   for (const bad of [prime, new Uint8Array(32), fromHex(`01${'00'.repeat(31)}`)]) {
-    assert.throws(() => prim.dh(a, bad), refused('malformed'));
+    assert.throws(() => prim.dh(a, bad), hasCode('malformed'));
   }
 });
 
-test('a signature holds for its label alone', () => {
+test('a signature verifies only with its label, body and key', () => {
   const pair = prim.signPair();
   const signature = prim.sign(pair.secretKey, 'one', utf8('body'));
   assert.ok(prim.verify(pair.publicKey, signature, 'one', utf8('body')));
@@ -48,13 +48,13 @@ test('a signature holds for its label alone', () => {
   assert.ok(!prim.verify(prim.signPair().publicKey, signature, 'one', utf8('body')));
 });
 
-test('ML-KEM-768: both come to the same secret, a foreign ciphertext to another', () => {
+test('ML-KEM-768 agrees on a secret and implicitly rejects a modified ciphertext', () => {
   const seed = prim.randomBytes(64);
   const { publicKey } = prim.kemPair(seed);
   const { ciphertext, sharedSecret } = prim.kemEncapsulate(publicKey);
   assert.deepEqual(prim.kemDecapsulate(seed, ciphertext), sharedSecret);
   ciphertext[5] ^= 1;
   assert.notDeepEqual(prim.kemDecapsulate(seed, ciphertext), sharedSecret);
-  assert.throws(() => prim.kemDecapsulate(seed, ciphertext.slice(1)), refused('malformed'));
-  assert.throws(() => prim.kemEncapsulate(publicKey.slice(1)), refused('malformed'));
+  assert.throws(() => prim.kemDecapsulate(seed, ciphertext.slice(1)), hasCode('malformed'));
+  assert.throws(() => prim.kemEncapsulate(publicKey.slice(1)), hasCode('malformed'));
 });

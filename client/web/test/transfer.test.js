@@ -1,5 +1,5 @@
-// Uploads and downloads over HTTP, with a server that loses answers, cuts connections and
-// forgets uploads.
+// Tests uploads and downloads against an HTTP server that drops requests, responses and
+// uploads.
 import assert from 'node:assert/strict';
 import { randomFillSync } from 'node:crypto';
 import { createServer } from 'node:http';
@@ -9,11 +9,13 @@ import { concat, fromHex, toHex } from '../bytes.js';
 import { sha256 } from '../primitives.js';
 import * as transfer from '../transfer.js';
 
-// libsodium's take a second for each 100 KB.
+// libsodium's generator is too slow here: about one second per 100 KB.
 const randomBytes = (n) => randomFillSync(new Uint8Array(n));
 
 const uploads = new Map(); // id -> {length, digest, bytes}
-let http, url, trouble;    // trouble(request) -> 'cut', 'lost', 'away', a status, or nothing
+// nextFault() returns 'cut' (drop the request), 'lost' (drop the response), 'redirect', an HTTP
+// status, or undefined.
+let http, url, nextFault;
 let calls;
 
 const bodyOf = async (request) => {
@@ -46,26 +48,26 @@ function get(request, upload) {
   return [206, { 'Content-Range': `bytes ${from}-${to}/${upload.length}` }, bytes];
 }
 
-async function answer(request, response) {
-  const how = trouble(request);
+async function handleRequest(request, response) {
+  const fault = nextFault(request);
   const body = await bodyOf(request);
   calls.push(request.method);
-  if (how === 'cut') return request.socket.destroy();
-  if (how === 'away') return response.writeHead(302, { Location: `${url}/nothing` }).end();
+  if (fault === 'cut') return request.socket.destroy();
+  if (fault === 'redirect') return response.writeHead(302, { Location: `${url}/nothing` }).end();
   const upload = uploads.get(new URL(request.url, url).pathname.split('/').pop());
-  const what = Number(how) ? [Number(how), {}, '{"type":"/problems/quota"}']
+  const reply = Number(fault) ? [Number(fault), {}, '{"type":"/problems/quota"}']
     : request.method === 'POST' ? create(request)
       : !upload ? [404, {}]
         : request.method === 'PATCH' ? patch(request, upload, body)
           : request.method === 'GET' ? get(request, upload)
             : [200, { 'Upload-Offset': upload.bytes.length }];
-  if (how === 'lost') return request.socket.destroy();
-  response.writeHead(what[0], what[1]).end(what[2]);
+  if (fault === 'lost') return request.socket.destroy();
+  response.writeHead(reply[0], reply[1]).end(reply[2]);
   return undefined;
 }
 
 before(async () => {
-  http = createServer(answer);
+  http = createServer(handleRequest);
   await new Promise((done) => { http.listen(0, '127.0.0.1', done); });
   url = `http://127.0.0.1:${http.address().port}`;
 });
@@ -74,17 +76,17 @@ after(() => {
   http.closeAllConnections();
 });
 
-const server = (troubles = {}) => {
+const server = (faults = {}) => {
   let n = 0;
   calls = [];
-  trouble = () => troubles[n++];
+  nextFault = () => faults[n++];
   return { url, token: 't', fetch, pause: async () => {} };
 };
 
 for (const length of [0, 1, 65535, 65536, 65537, 5 << 20]) {
-  test(`${length} bytes there and back`, async () => {
+  test(`a file of ${length} bytes round-trips`, async () => {
     const content = randomBytes(length);
-    const { object, pointer } = attachment.seal(content, { type: 'a/b' });
+    const { object, pointer } = attachment.encrypt(content, { type: 'a/b' });
     const to = await transfer.upload(server(), object, pointer);
     assert.notDeepEqual(to.object, pointer.object);
     assert.deepEqual(uploads.get(toHex(to.object)).bytes, object);
@@ -92,9 +94,9 @@ for (const length of [0, 1, 65535, 65536, 65537, 5 << 20]) {
   });
 }
 
-test('lost answers and cut connections change nothing', async () => {
+test('transfers survive lost responses and dropped connections', async () => {
   const content = randomBytes(9 << 20);
-  const { object, pointer } = attachment.seal(content, { type: 'a/b' });
+  const { object, pointer } = attachment.encrypt(content, { type: 'a/b' });
   const up = server({ 0: 'lost', 2: 'cut', 4: 'lost', 6: 503, 8: 'lost' });
   const to = await transfer.upload(up, object, pointer);
   assert.deepEqual(uploads.get(toHex(to.object)).bytes, object);
@@ -102,44 +104,45 @@ test('lost answers and cut connections change nothing', async () => {
   assert.deepEqual(await transfer.download(server({ 1: 'cut', 3: 503 }), to), content);
 });
 
-test('who is sent to where a file is not comes back', async () => {
+test('a download falls back to the gateway after a failed redirect', async () => {
   const content = randomBytes(5 << 20);
-  const { object, pointer } = attachment.seal(content, { type: 'a/b' });
+  const { object, pointer } = attachment.encrypt(content, { type: 'a/b' });
   const to = await transfer.upload(server(), object, pointer);
-  assert.deepEqual(await transfer.download(server({ 0: 'away' }), to), content);
-  assert.equal(calls.length, 4); // there, back, and the second piece
+  assert.deepEqual(await transfer.download(server({ 0: 'redirect' }), to), content);
+  assert.equal(calls.length, 4); // redirect, its target, retry, second range
 });
 
-test('an upload goes on where another run has left it, or anew when it is gone', async () => {
-  const { object, pointer } = attachment.seal(randomBytes(5 << 20), { type: 'a/b' });
-  let kept;
+test('an upload resumes after a restart, or starts over if the server discarded it', async () => {
+  const { object, pointer } = attachment.encrypt(randomBytes(5 << 20), { type: 'a/b' });
+  let saved;
   const stop = { ...server({ 2: 'cut' }), pause: async () => { throw new Error('killed'); } };
   await assert.rejects(transfer.upload(stop, object, pointer, {
-    begun: (p) => { kept = p; },
+    onCreated: (p) => { saved = p; },
   }), /killed/);
-  assert.equal(uploads.get(toHex(kept.object)).bytes.length, transfer.PIECE);
-  const to = await transfer.upload(server(), object, kept, { again: true });
-  assert.deepEqual([calls, to.object], [['HEAD', 'PATCH'], kept.object]);
-  uploads.delete(toHex(kept.object));
-  const anew = await transfer.upload(server(), object, kept, { again: true });
-  assert.notDeepEqual(anew.object, kept.object);
-  assert.deepEqual(uploads.get(toHex(anew.object)).bytes, object);
+  assert.equal(uploads.get(toHex(saved.object)).bytes.length, transfer.REQUEST_BYTES);
+  const to = await transfer.upload(server(), object, saved, { resume: true });
+  assert.deepEqual([calls, to.object], [['HEAD', 'PATCH'], saved.object]);
+  uploads.delete(toHex(saved.object));
+  const restarted = await transfer.upload(server(), object, saved, { resume: true });
+  assert.notDeepEqual(restarted.object, saved.object);
+  assert.deepEqual(uploads.get(toHex(restarted.object)).bytes, object);
 });
 
-test('a part out of the middle', async () => {
+test('arbitrary byte ranges can be downloaded', async () => {
   const content = randomBytes(300000);
-  const { object, pointer } = attachment.seal(content, { type: 'video/webm' });
+  const { object, pointer } = attachment.encrypt(content, { type: 'video/webm' });
   const to = await transfer.upload(server(), object, pointer);
   for (const [from, end] of [[0, 1], [65535, 65537], [131072, 196608], [299999, 400000]]) {
-    assert.deepEqual(await transfer.part(server(), to, from, end), content.slice(from, end));
+    assert.deepEqual(await transfer.downloadRange(server(), to, from, end),
+      content.slice(from, end));
   }
-  assert.equal((await transfer.part(server(), to, 300000)).length, 0);
+  assert.equal((await transfer.downloadRange(server(), to, 300000)).length, 0);
 });
 
-test('refusals have their name, and another file is none', async () => {
-  const { object, pointer } = attachment.seal(randomBytes(10), { type: 'a/b' });
+test('a rejection reports its problem name, and a wrong digest is detected', async () => {
+  const { object, pointer } = attachment.encrypt(randomBytes(10), { type: 'a/b' });
   await assert.rejects(transfer.upload(server({ 0: 413 }), object, pointer),
-    (e) => transfer.refused(e) && e.message === 'quota');
+    (e) => transfer.isRejection(e) && e.message === 'quota');
   const to = await transfer.upload(server(), object, pointer);
   await assert.rejects(transfer.download(server(), { ...to, digest: fromHex('00'.repeat(32)) }),
     { code: 'mac' });

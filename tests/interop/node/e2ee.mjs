@@ -16,7 +16,7 @@ const load = (name) => import(pathToFileURL(join(resolve(web), name)));
 const { decodePrekeys, encodeBundle } = await load('bundle.js');
 const { bigEndian, same, utf8 } = await load('bytes.js');
 const cbor = await load('cbor.js');
-const letter = await load('envelope.js');
+const envelope = await load('envelope.js');
 const prekey = await load('prekey.js');
 const { hkdf, signPair } = await load('primitives.js');
 const session = await load('session.js');
@@ -101,10 +101,10 @@ class JsDevice {
     const { account, device, suites, dice } = this;
     this.own = { account, device, ik: signPair(dice.bytes), suites };
     this.ik = this.own.ik.publicKey;
-    const made = prekey.tend(prekey.NO_PREKEYS, this.own, { oneTime: 0, kem: 0 }, NOW,
+    const made = prekey.maintain(prekey.NO_PREKEYS, this.own, { oneTime: 0, kem: 0 }, NOW,
       dice.bytes);
     this.server = prekey.unpublished(made, this.own);
-    this.prekeys = prekey.published(made, made.next - 1, NOW);
+    this.prekeys = prekey.markPublished(made, made.next - 1, NOW);
   }
 
   meet({ account, device, ik, suites }) {
@@ -125,7 +125,7 @@ class JsDevice {
 
   async seal(content) {
     this.restart();
-    const { body, keys: [key] } = await letter.seal(this.own,
+    const { body, keys: [key] } = await envelope.encrypt(this.own,
       [{ peer: this.peer, record: this.record }], content, NOW, this.dice.bytes);
     this.record = key.record;
     return { kind: key.kind, bytes: key.bytes, body };
@@ -133,7 +133,7 @@ class JsDevice {
 
   async open(key, body) {
     this.restart();
-    const got = await letter.open(this.own, this.prekeys, this.peer, this.record, key, body,
+    const got = await envelope.decrypt(this.own, this.prekeys, this.peer, this.record, key, body,
       NOW);
     this.record = got.record;
     this.prekeys = got.prekeys;
@@ -141,7 +141,7 @@ class JsDevice {
   }
 
   caughtUp() {
-    this.prekeys = prekey.settle(this.prekeys);
+    this.prekeys = prekey.deleteUsed(this.prekeys);
   }
 }
 
