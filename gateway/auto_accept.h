@@ -1,13 +1,16 @@
-/* Writing to somebody accepts them: the sender's shard is told, beside the send, or their
- * answer would come as a stranger's.  This remembers whom it was told of, so that it is
- * not told with every message; what is forgotten here is only told again. */
+/* Sending a message to an account implicitly accepts it as a contact, so that its reply is not
+ * treated as a message request. The gateway proposes this update to the sender's shard in
+ * parallel with the send.
+ *
+ * Recently accepted (sender, recipient) pairs are cached to avoid one update per message. An
+ * eviction only causes a redundant update. The owner zeroes the cache and sets a random seed. */
 #ifndef QUIPU_GATEWAY_AUTO_ACCEPT_H
 #define QUIPU_GATEWAY_AUTO_ACCEPT_H
 
 #include "gateway/route.h"
 
 #define MET_PAIRS 16384
-#define MET_MS 600000 /* a pair is remembered so long */
+#define MET_MS 600000 /* lifetime of a cache entry */
 
 struct met {
 	uint64_t seed;
@@ -18,14 +21,18 @@ struct met {
 
 struct contact;
 
-/* `account` sends something that people read to `to`, from this device. */
+/* Accepts `to` as a contact of `account`, unless the pair is cached. Call it for each
+ * user-visible message. */
 void met_send(struct met *m, struct route *r, uint64_t account, uint32_t device, uint32_t epoch,
 	      uint64_t to);
-/* A command (services/account/contact.h) whose answer nobody waits for, of an account with such
- * rules. */
+
+/* Proposes a contact update (services/account/contact.h) on a best-effort basis. Does nothing
+ * if the account is known to have no contact settings. */
 void met_tell(struct met *m, struct route *r, uint64_t account, uint32_t device,
-	      const struct contact *x);
-/* The account has changed how it stands to `to`, or its settings. */
+	      const struct contact *update);
+
+/* Invalidates the cache after the account has changed the contact `to`, or its settings (`to` =
+ * 0). */
 void met_forget(struct met *m, uint64_t account, uint64_t to);
 
 #endif

@@ -1,3 +1,4 @@
+/* Converts log records to `deliver` frames, and encodes the per-device keys of a send. */
 #include "gateway/deliver.h"
 #include "base/cursor.h"
 #include "base/logf.h"
@@ -35,13 +36,13 @@ static void fill_key(struct wire *w, const struct record *r, uint32_t device, st
 
 	buf_clear(keys);
 	while (n-- && !c.bad) {
-		uint64_t who = cursor_varint(&c);
+		uint64_t key_device = cursor_varint(&c);
 		struct wire_key key = { .device = device, .kind = cursor_u8(&c) };
 		size_t len;
 
 		key.bytes.p = cursor_lv(&c, WIRE_KEY_BYTES_MAX, &len);
 		key.bytes.n = (uint32_t)len;
-		if (who != device || c.bad || (key.kind != 1 && key.kind != 2))
+		if (key_device != device || c.bad || (key.kind != 1 && key.kind != 2))
 			continue;
 		wire_make_key(keys, &key);
 		wire_put(w, W_KEY, keys->data, keys->len);
@@ -53,7 +54,7 @@ static void fill_key(struct wire *w, const struct record *r, uint32_t device, st
 		w->u[W_FLAGS] |= DELIVER_NO_KEY;
 }
 
-static bool expired(const struct record *r, uint64_t expiry_ms)
+static bool is_expired(const struct record *r, uint64_t expiry_ms)
 {
 	return r->ttl && expiry_ms > r->time_ms + r->ttl * 1000ull;
 }
@@ -81,7 +82,7 @@ static void fill_fields(struct wire *w, const struct record *r, uint32_t device,
 		wire_set(w, W_OFFSET, r->origin_offset);
 	if (r->ttl)
 		wire_set(w, W_TTL, r->ttl);
-	if (r->flags & RECORD_STUB || expired(r, expiry_ms)) {
+	if (r->flags & RECORD_STUB || is_expired(r, expiry_ms)) {
 		w->u[W_FLAGS] |= DELIVER_GONE;
 		wire_puts(w, W_KIND, r->flags & RECORD_STUB ? "erased" : "expired");
 		return;
@@ -90,7 +91,7 @@ static void fill_fields(struct wire *w, const struct record *r, uint32_t device,
 		wire_put(w, W_BODY, r->payload, r->payload_len);
 	if (group && r->cls == CHAT_CLASS_EVENT)
 		wire_puts(w, W_KIND, "group-changed");
-	else if (r->cls == 7) /* of the server: the kind stands where others have keys */
+	else if (r->cls == 7) /* a server event, whose headers hold its kind */
 		wire_put(w, W_KIND, r->headers, r->headers_len);
 	else if (r->headers_len && !group)
 		fill_key(w, r, device, keys);

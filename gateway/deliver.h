@@ -1,11 +1,13 @@
-/* A record of the log as a device sees it: the deliver frame, and the headers that
- * a send leaves in its record for it.
+/* Converts a log record to the `deliver` frame for one device.
  *
- * Headers of a record, opaque to the log: nothing, or
- *   list varint (the device list it was encrypted for), count u8, then per key
- *   device varint, kind u8, bytes lv
- * Each device is given its own key and none of the others'.  Those of a group's copy
- * name the group (services/chat/group.h). */
+ * The headers of a direct message are opaque to the log. They are empty or contain:
+ *
+ *   varint   epoch of the device list for which the message was encrypted
+ *   u8       number of keys
+ *   per key: varint device, u8 kind, length-prefixed bytes
+ *
+ * Each device receives only its own key. The headers of a group message identify the group
+ * instead (services/chat/group.h). */
 #ifndef QUIPU_GATEWAY_DELIVER_H
 #define QUIPU_GATEWAY_DELIVER_H
 
@@ -13,23 +15,23 @@
 #include "log/record.h"
 
 enum deliver_flag {
-	DELIVER_OWN = 1,     /* own copy */
-	DELIVER_REQUEST = 2, /* message request */
+	DELIVER_OWN = 1,     /* a copy of a message that this account sent */
+	DELIVER_REQUEST = 2, /* the sender is not an accepted contact */
 	DELIVER_URGENT = 4,
-	DELIVER_NO_KEY = 8, /* for this device */
-	DELIVER_GONE = 16,  /* kind says why */
+	DELIVER_NO_KEY = 8, /* the message has no key for this device */
+	DELIVER_GONE = 16,  /* the payload is gone; `kind` gives the reason */
 	DELIVER_POINTER = 32,
 };
 
-/* Append the headers of a send: `keys` is W_KEYS or W_OWN, `list` the epoch that
- * goes with it.  Returns the bytes added; more than RECORD_HEADERS_MAX must be
- * refused. */
+/* Appends the record headers for a `send` frame. `keys` is W_KEYS or W_OWN, and `list` is the
+ * field with the matching epoch. Returns the number of bytes added, which the caller must check
+ * against RECORD_HEADERS_MAX. */
 size_t deliver_headers(struct buf *out, const struct wire *send, enum wire_field keys,
 		       enum wire_field list);
 
-/* A deliver frame, borrowing from the record and, where it has a key, from `keys`
- * (cleared first).  A record that the protocol cannot represent becomes a placeholder
- * (DELIVER_GONE, kind "invalid"), so that it does not block the rest of the inbox. */
+/* Builds a `deliver` frame that borrows from `r` and from the scratch buffer `keys`. A record
+ * that expired before expiry_ms loses its payload. A record that the protocol cannot represent
+ * is delivered as DELIVER_GONE with kind "invalid", so that it does not block the inbox. */
 void deliver_fill(struct wire *w, const struct record *r, uint32_t device, uint64_t expiry_ms,
 		  struct buf *keys);
 

@@ -1,3 +1,4 @@
+/* Stores the token buckets of all named rate limits in one set-associative table. */
 #include "gateway/limits.h"
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
@@ -6,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define NAME_AT 48 /* bits of a key from there on say of which limit it is */
+#define NAME_SHIFT 48 /* the top 16 bits of a key identify its limit */
 
 void limits_init(struct limits *l, uint64_t seed)
 {
@@ -20,78 +21,82 @@ void limits_release(struct limits *l)
 	l->keys = NULL;
 }
 
-static uint64_t key_of(const struct limits *l, const struct limit *b, const void *key, size_t n)
+static uint64_t hash_key(const struct limits *l, const struct limit *limit, const void *key,
+			 size_t n)
 {
 	const struct hash_part parts[] = { { &l->seed, 8 }, { key, n } };
-	uint64_t name = xxh3(b->name, strlen(b->name));
+	uint64_t name = xxh3(limit->name, strlen(limit->name));
 
-	return name << NAME_AT | (xxh3_parts(parts, 2) ^ name) << 16 >> 16 | 1;
+	return name << NAME_SHIFT | (xxh3_parts(parts, 2) ^ name) << 16 >> 16 | 1;
 }
 
-/* How many of a set are of the same limit; more than all: it is free. */
-static unsigned share(const struct limit_key *set, const struct limit_key *k, uint64_t now_ms)
+/* A full bucket is evicted first. Other buckets rank by the number of slots in the set that
+ * their limit occupies. */
+static unsigned eviction_rank(const struct limit_key *set, const struct limit_key *k,
+			      uint64_t now_ms)
 {
 	unsigned i, n = 0;
 
 	if (k->full_ms <= now_ms)
 		return LIMITS_WAYS + 1;
 	for (i = 0; i < LIMITS_WAYS; i++)
-		n += set[i].key >> NAME_AT == k->key >> NAME_AT;
+		n += set[i].key >> NAME_SHIFT == k->key >> NAME_SHIFT;
 	return n;
 }
 
-/* Its place, or that of the one in its set which has to go. */
-static struct limit_key *place(struct limits *l, uint64_t key, uint64_t now_ms)
+/* Returns the bucket of `key`, or the bucket to evict for it. */
+static struct limit_key *find_bucket(struct limits *l, uint64_t key, uint64_t now_ms)
 {
 	struct limit_key *set = l->keys + key / 2 % (LIMITS_KEYS / LIMITS_WAYS) * LIMITS_WAYS;
 	struct limit_key *k = set;
-	unsigned i, most = 0;
+	unsigned i, best_rank = 0;
 
 	for (i = 0; i < LIMITS_WAYS; i++)
 		if (set[i].key == key)
 			return &set[i];
 	for (i = 0; i < LIMITS_WAYS; i++) {
-		unsigned n = share(set, &set[i], now_ms);
+		unsigned n = eviction_rank(set, &set[i], now_ms);
 
-		if (n < most || (n == most && set[i].full_ms >= k->full_ms))
+		if (n < best_rank || (n == best_rank && set[i].full_ms >= k->full_ms))
 			continue;
-		most = n;
+		best_rank = n;
 		k = &set[i];
 	}
 	return k;
 }
 
-static void say_left(const struct limit *b, uint64_t full_ms, uint64_t now_ms,
-		     struct limit_left *left)
+static void report_status(const struct limit *limit, uint64_t full_ms, uint64_t now_ms,
+			  struct limit_left *status)
 {
-	if (!left)
+	if (!status)
 		return;
-	left->full_ms = full_ms > now_ms ? full_ms - now_ms : 0;
-	left->permits = (uint32_t)((b->burst * b->each_ms - left->full_ms) / b->each_ms);
+	status->full_ms = full_ms > now_ms ? full_ms - now_ms : 0;
+	status->permits =
+		(uint32_t)((limit->burst * limit->each_ms - status->full_ms) / limit->each_ms);
 }
 
-uint64_t limits_take(struct limits *l, const struct limit *b, const void *key, size_t n,
-		     uint64_t now_ms, struct limit_left *left)
+uint64_t limits_take(struct limits *l, const struct limit *limit, const void *key, size_t n,
+		     uint64_t now_ms, struct limit_left *status)
 {
 	uint64_t id, wait;
 	struct limit_key *k;
 
-	if (!b->burst) /* no limit, and nothing to say of one */
+	if (!limit->burst) /* the limit is disabled */
 		return 0;
-	id = key_of(l, b, key, n);
-	k = place(l, id, now_ms);
+	id = hash_key(l, limit, key, n);
+	k = find_bucket(l, id, now_ms);
 	if (k->key != id)
 		*k = (struct limit_key){ .key = id };
-	wait = token_bucket_take(&k->full_ms, now_ms, b->burst, b->each_ms);
-	say_left(b, k->full_ms, now_ms, left);
+	wait = token_bucket_take(&k->full_ms, now_ms, limit->burst, limit->each_ms);
+	report_status(limit, k->full_ms, now_ms, status);
 	return wait;
 }
 
-bool limits_exhausted(struct limits *l, const struct limit *b, const void *key, size_t n,
+bool limits_exhausted(struct limits *l, const struct limit *limit, const void *key, size_t n,
 		      uint64_t now_ms)
 {
-	uint64_t id = key_of(l, b, key, n);
-	const struct limit_key *k = place(l, id, now_ms);
+	uint64_t id = hash_key(l, limit, key, n);
+	const struct limit_key *k = find_bucket(l, id, now_ms);
 
-	return k->key == id && token_bucket_wait(k->full_ms, now_ms, b->burst, b->each_ms);
+	return k->key == id && token_bucket_wait(k->full_ms, now_ms, limit->burst, limit->each_ms);
 }

@@ -1,14 +1,10 @@
-/* Named limits of requests: a bucket of permits that come back with time, for each key
- * that a limit counts by (an address, a number, an account).  In this gateway's memory
- * alone: a limit that must hold for the cluster stands in a shard's rows.
+/* Named rate limits, with one token bucket per key, such as an address or an account. The
+ * buckets are local to this gateway. Limits that must hold across the cluster are stored in the
+ * shards.
  *
- *	static const struct limit links = { "device-links", 6, 120000 };
- *	if (!rest_limit(r, &links, &account, 8))
- *		return;         429 `rate` {bucket: "device-links"}, Retry-After
- *
- * The table has a fixed size.  Where it is full the limit with most keys there loses one,
- * that whose permits are soonest all back: it errs to the visitor's side, and a limit with
- * keys without end makes no other one forget. */
+ * The table has a fixed size. A full set evicts the fullest bucket of the limit that has the
+ * most entries in it. Eviction therefore errs in the client's favour, and a limit with very
+ * many keys cannot displace the others. */
 #ifndef QUIPU_GATEWAY_LIMITS_H
 #define QUIPU_GATEWAY_LIMITS_H
 
@@ -16,37 +12,41 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define LIMITS_KEYS 32768 /* remembered at one time */
+#define LIMITS_KEYS 32768 /* capacity of the table */
 #define LIMITS_WAYS 8
 
 struct limit {
-	const char *name; /* "device-links": in problems and metrics */
-	uint32_t burst;	  /* permits; 0: no limit */
-	uint64_t each_ms; /* one comes back */
+	const char *name; /* appears in 429 responses and metrics */
+	uint32_t burst;	  /* bucket size; 0 disables the limit */
+	uint64_t each_ms; /* time to regain one token */
 };
 
 struct limits {
 	struct limit_key {
-		uint64_t key;	  /* hash of limit and key; 0: free */
-		uint64_t full_ms; /* when all permits are back */
+		uint64_t key;	  /* hash of the limit and key; 0 if unused */
+		uint64_t full_ms; /* time at which the bucket is full again */
 	} *keys;
 	uint64_t seed;
 };
 
-/* How a key stands to a limit. */
+/* The state of a bucket, for the RateLimit response header. */
 struct limit_left {
 	uint32_t permits;
-	uint64_t full_ms; /* in so long all of them are back */
+	uint64_t full_ms; /* time remaining until the bucket is full */
 };
 
+/* `seed` keys the hash table and must be unpredictable. */
 void limits_init(struct limits *l, uint64_t seed);
 void limits_release(struct limits *l);
-/* Take a permit: 0, or in how many ms there is one.  `left`: what is left then; may be
- * NULL. */
-uint64_t limits_take(struct limits *l, const struct limit *b, const void *key, size_t n,
-		     uint64_t now_ms, struct limit_left *left);
-/* Returns true if `key` has no permit left. Takes none. b->burst must not be 0. */
-bool limits_exhausted(struct limits *l, const struct limit *b, const void *key, size_t n,
+
+/* Takes one token for the n-byte `key`. Returns 0, or the milliseconds until a token is
+ * available. now_ms is monotonic. Fills `status`, unless it is NULL or the limit is disabled. */
+uint64_t limits_take(struct limits *l, const struct limit *limit, const void *key, size_t n,
+		     uint64_t now_ms, struct limit_left *status);
+
+/* Returns true if the bucket of `key` is empty, without taking a token. The limit must be
+ * enabled. */
+bool limits_exhausted(struct limits *l, const struct limit *limit, const void *key, size_t n,
 		      uint64_t now_ms);
 
 #endif

@@ -1,3 +1,4 @@
+/* Builds the shard commands and the response frames of the send and sync operations. */
 #include "gateway/message.h"
 #include "base/cursor.h"
 #include "services/chat/group.h"
@@ -91,34 +92,34 @@ bool send_needs_own_copy(const struct cmd_send *m)
 	return (m->cls == 1 || m->cls == 3) && m->to != m->from && !chat_is(m->to);
 }
 
-void send_build_own_copy(struct route_call *c, const struct send_position *at)
+void send_build_own_copy(struct route_call *c, const struct send_position *position)
 {
 	struct cmd_send *m = &c->cmd.send;
-	size_t own_at = (size_t)m->body_len + m->headers_len;
+	size_t own_offset = (size_t)m->body_len + m->headers_len;
 
 	m->part = 1;
 	c->id = m->to = m->from;
-	m->origin_shard = at->shard;
-	m->origin_offset = at->offset;
-	m->origin_lamport = at->lamport;
-	m->headers_len = (uint32_t)(c->body.len - own_at);
-	m->headers = m->headers_len ? c->body.data + own_at : NULL;
+	m->origin_shard = position->shard;
+	m->origin_offset = position->offset;
+	m->origin_lamport = position->lamport;
+	m->headers_len = (uint32_t)(c->body.len - own_offset);
+	m->headers = m->headers_len ? c->body.data + own_offset : NULL;
 }
 
-void send_build_ack(struct wire *ack, uint64_t id, uint64_t seq, const struct send_position *at,
-		    uint64_t own_n)
+void send_build_ack(struct wire *ack, uint64_t id, uint64_t seq,
+		    const struct send_position *position, uint64_t own_n)
 {
 	wire_start(ack, WIRE_ACK);
 	wire_set(ack, W_ID, id);
 	wire_set(ack, W_SEQ, seq);
-	wire_set(ack, W_LAMPORT, at->lamport);
-	wire_set(ack, W_STAMP, at->stamp);
-	wire_set(ack, W_SHARD, at->shard);
-	wire_set(ack, W_OFFSET, at->offset);
-	wire_set(ack, W_TIME, at->time_ms);
+	wire_set(ack, W_LAMPORT, position->lamport);
+	wire_set(ack, W_STAMP, position->stamp);
+	wire_set(ack, W_SHARD, position->shard);
+	wire_set(ack, W_OFFSET, position->offset);
+	wire_set(ack, W_TIME, position->time_ms);
 	if (own_n)
 		wire_set(ack, W_N, own_n);
-	if (at->dup)
+	if (position->dup)
 		wire_set(ack, W_DUP, 1);
 }
 
@@ -127,12 +128,12 @@ void send_build_ack(struct wire *ack, uint64_t id, uint64_t seq, const struct se
 const char *sync_build_query(struct query *q, const struct wire *sync, uint64_t account,
 			     uint32_t device)
 {
-	bool back = wire_has(sync, W_BEFORE);
+	bool backward = wire_has(sync, W_BEFORE);
 	uint64_t limit = wire_u(sync, W_LIMIT);
 
 	if (limit < 1 || limit > QUERY_LIMIT_MAX)
 		return "limit must be between 1 and 500";
-	if (back == wire_has(sync, W_CURSOR))
+	if (backward == wire_has(sync, W_CURSOR))
 		return "exactly one of cursor and before is required";
 	/* The response's `next` is at least cursor + 1. */
 	if (wire_u(sync, W_CURSOR) >= WIRE_U_MAX)
@@ -142,8 +143,8 @@ const char *sync_build_query(struct query *q, const struct wire *sync, uint64_t 
 	*q = (struct query){ .type = QUERY_PAGE,
 			     .account = account,
 			     .device = device,
-			     .from = back ? sync->u[W_BEFORE] : sync->u[W_CURSOR] + 1,
-			     .back = back,
+			     .from = backward ? sync->u[W_BEFORE] : sync->u[W_CURSOR] + 1,
+			     .back = backward,
 			     .limit = (uint32_t)limit,
 			     .max_bytes = QUERY_BYTES_MAX };
 	return NULL;

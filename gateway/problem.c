@@ -1,9 +1,10 @@
+/* Maps the error results of shards to problem details. */
 #include "gateway/problem.h"
 
-void refusal_of(struct refusal *f, const struct result *res)
+void refusal_of(struct refusal *out, const struct result *res)
 {
-	struct keys_mismatch *x = &f->devices;
-	struct wire_problem *p = &f->problem;
+	struct keys_mismatch *mismatch = &out->devices;
+	struct wire_problem *p = &out->problem;
 
 	*p = (struct wire_problem){ .type = status_problem(res->status),
 				    .title = status_title(res->status),
@@ -11,15 +12,15 @@ void refusal_of(struct refusal *f, const struct result *res)
 	switch (res->status) {
 	case ST_DEVICE_MISMATCH:
 	case ST_DEVICE_STALE:
-		if (keys_mismatch_get(x, res->records, res->records_len))
+		if (keys_mismatch_get(mismatch, res->records, res->records_len))
 			break;
-		p->own = x->own;
-		p->list = x->list;
-		p->missing = (struct wire_numbers){ x->missing, x->n_missing };
+		p->own = mismatch->own;
+		p->list = mismatch->list;
+		p->missing = (struct wire_numbers){ mismatch->missing, mismatch->n_missing };
 		if (res->status == ST_DEVICE_STALE)
-			p->stale = (struct wire_numbers){ x->extra, x->n_extra };
+			p->stale = (struct wire_numbers){ mismatch->extra, mismatch->n_extra };
 		else
-			p->extra = (struct wire_numbers){ x->extra, x->n_extra };
+			p->extra = (struct wire_numbers){ mismatch->extra, mismatch->n_extra };
 		break;
 	case ST_LIST_EPOCH:
 		p->list = res->epoch;

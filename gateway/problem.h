@@ -1,5 +1,4 @@
-/* A shard's refusal as a problem (RFC 9457): its row of status.tbl, and the members by
- * which a client mends what it sent. */
+/* Converts a shard's error result to problem details (RFC 9457), for both REST and WebSocket. */
 #ifndef QUIPU_GATEWAY_PROBLEM_H
 #define QUIPU_GATEWAY_PROBLEM_H
 
@@ -7,9 +6,12 @@
 #include "services/keys/keys.h"
 
 struct refusal {
-	struct wire_problem problem; /* borrows from the refusal itself */
+	struct wire_problem problem; /* points into `devices`, so do not copy the struct */
 	struct keys_mismatch devices;
 };
-void refusal_of(struct refusal *f, const struct result *res);
+
+/* Fills `out` from res->status, and adds the fields that the client needs to correct its
+ * request, such as missing devices or the current epoch. */
+void refusal_of(struct refusal *out, const struct result *res);
 
 #endif

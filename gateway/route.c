@@ -1,3 +1,4 @@
+/* Sends commands and queries to shard leaders, with retries, deadlines and per-client limits. */
 #include "gateway/route.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -10,7 +11,7 @@
 #define SLAB_CALLS 64
 #define CEILING_RETRIES_MAX 2
 #define CEILING_WAIT_MAX_MS (TIME_POLL_MS * 3 / 2)
-/* Bodies above this are given back to malloc when their call ends. */
+/* A pooled call keeps its body buffer up to this size. */
 #define BODY_KEEP_MAX 4096
 
 struct slab {
@@ -55,9 +56,8 @@ void route_release(struct route *r)
 	map_release(&r->windows);
 }
 
-/* Calls come from slabs that are never given back: after the first burst the path
- * of a message allocates nothing. */
-static void slab_add(struct route *r)
+/* Slabs are kept until shutdown, so that a send allocates no call in the steady state. */
+static void add_slab(struct route *r)
 {
 	struct slab *s = xcalloc(1, sizeof *s);
 	unsigned i;
@@ -67,7 +67,7 @@ static void slab_add(struct route *r)
 		list_append(&r->free, &s->calls[i].link);
 }
 
-static void on_answer(struct service_call *nc, int status, const struct result *res);
+static void on_response(struct service_call *nc, int status, const struct result *res);
 
 struct route_call *route_get(struct route *r)
 {
@@ -78,12 +78,12 @@ struct route_call *route_get(struct route *r)
 		return NULL;
 	}
 	if (list_empty(&r->free))
-		slab_add(r);
-	/* The most recently used call is the one in the cache. */
+		add_slab(r);
+	/* Reuse the most recently freed call, which is probably still in the CPU cache. */
 	c = container_of(r->free.next, struct route_call, link);
 	list_remove(&c->link);
 	list_init(&c->retry);
-	c->call.cb = on_answer;
+	c->call.cb = on_response;
 	c->call.arg = c;
 	c->route = r;
 	c->tries = 0;
@@ -127,7 +127,7 @@ static bool enter_window(struct route *r, struct route_call *c)
 	return true;
 }
 
-static void submit(struct route *r, struct route_call *c)
+static void start_attempt(struct route *r, struct route_call *c)
 {
 	uint32_t shard = node_shard_of(r->node, c->id);
 
@@ -140,8 +140,8 @@ static void submit(struct route *r, struct route_call *c)
 		service_propose(node_client(r->node), shard, &c->cmd, &c->call);
 }
 
-/* A command that the shard refuses is in the journal too, so each repetition after a refusal
- * is charged again. Retries for lack of a leader are not the account's doing and are free. */
+/* A command that the shard rejects is in the journal too, so each retry after a rejection is
+ * charged again. Retries for lack of a leader are free. */
 static void charge_command(struct route *r, const struct route_call *c, uint64_t now_ms)
 {
 	uint32_t bytes = c->cmd.type == CMD_SEND ? c->cmd.send.headers_len + c->cmd.send.body_len :
@@ -151,7 +151,7 @@ static void charge_command(struct route *r, const struct route_call *c, uint64_t
 		usage_rate_charge(&r->writes, c->payer, WRITE_RATE_OVERHEAD + bytes, now_ms);
 }
 
-/* The node has released the call. Its slot passes to the client's next query. */
+/* Ends an attempt. A query's slot passes to the client's next query. */
 static void end_attempt(struct route *r, struct route_call *c)
 {
 	struct query_window *w;
@@ -162,13 +162,13 @@ static void end_attempt(struct route *r, struct route_call *c)
 	w = map_get(&r->windows, c->client);
 	w->in_flight--;
 	if (!list_empty(&w->waiting))
-		submit(r, container_of(list_pop(&w->waiting), struct route_call, retry));
+		start_attempt(r, container_of(list_pop(&w->waiting), struct route_call, retry));
 	else if (!w->in_flight)
 		free(map_del(&r->windows, c->client));
 }
 
-/* All calls have equal patience, so the open list is sorted by deadline. */
-static void begin(struct route *r, struct route_call *c)
+/* All calls have the same timeout, so appending keeps the open list sorted by deadline. */
+static void start_call(struct route *r, struct route_call *c)
 {
 	uint64_t now_ms = clock_ms(r->clock);
 
@@ -179,7 +179,7 @@ static void begin(struct route *r, struct route_call *c)
 	list_remove(&c->link);
 	list_append(&r->open, &c->link);
 	r->calls++;
-	submit(r, c);
+	start_attempt(r, c);
 }
 
 int route_keep(struct route *r, struct route_call *c, const void *p, size_t n)
@@ -205,7 +205,7 @@ int route_propose(struct route *r, struct route_call *c)
 			return ERR_FULL;
 		s->body = c->body.data;
 	}
-	begin(r, c);
+	start_call(r, c);
 	return 0;
 }
 
@@ -213,7 +213,7 @@ void route_query(struct route *r, struct route_call *c)
 {
 	AN(!c->at_node);
 	c->is_query = true;
-	begin(r, c);
+	start_call(r, c);
 }
 
 static void schedule_retry(struct route *r, struct route_call *c, uint64_t at_ms)
@@ -225,7 +225,7 @@ static void schedule_retry(struct route *r, struct route_call *c, uint64_t at_ms
 	r->retries++;
 }
 
-static void wait_more(struct route *r, struct route_call *c, uint64_t now_ms)
+static void retry_with_backoff(struct route *r, struct route_call *c, uint64_t now_ms)
 {
 	unsigned shift = c->tries < 5 ? c->tries : 5;
 	uint64_t ms = (uint64_t)ROUTE_BACKOFF_MIN_MS << shift;
@@ -240,7 +240,7 @@ static void wait_more(struct route *r, struct route_call *c, uint64_t now_ms)
 
 /* A `seen` value above the Lamport ceiling may come from a shard whose leader has a slightly
  * higher ceiling. It is then valid after wait_ms, or at the latest after the next polling
- * round. Returns false if the refusal is final. */
+ * round. Returns false if the rejection is final. */
 static bool wait_for_ceiling(struct route *r, struct route_call *c, uint64_t wait_ms)
 {
 	if (!wait_ms || c->ceiling_retries == CEILING_RETRIES_MAX)
@@ -261,7 +261,7 @@ bool route_again(struct route *r, struct route_call *c)
 	if (now_ms >= c->deadline_ms)
 		return false;
 	charge_command(r, c, now_ms);
-	wait_more(r, c, now_ms);
+	retry_with_backoff(r, c, now_ms);
 	return true;
 }
 
@@ -270,10 +270,10 @@ void route_now(struct route *r, struct route_call *c)
 	AN(!c->at_node);
 	AN(list_empty(&c->retry));
 	charge_command(r, c, clock_ms(r->clock));
-	submit(r, c);
+	start_attempt(r, c);
 }
 
-static void finish(struct route_call *c)
+static void fail_call(struct route_call *c)
 {
 	struct route *r = c->route;
 
@@ -293,7 +293,7 @@ static void deliver_result(struct route *r, struct route_call *c, int status,
 		sched_charge_quota(r->sched, client, start_us);
 }
 
-static void on_answer(struct service_call *nc, int status, const struct result *res)
+static void on_response(struct service_call *nc, int status, const struct result *res)
 {
 	struct route_call *c = nc->arg;
 	struct route *r = c->route;
@@ -306,7 +306,7 @@ static void on_answer(struct service_call *nc, int status, const struct result *
 	case ERR_UNKNOWN_OUTCOME:
 		c->unknown = true;
 		if (c->once) {
-			finish(c);
+			fail_call(c);
 			return;
 		}
 		break;
@@ -315,7 +315,7 @@ static void on_answer(struct service_call *nc, int status, const struct result *
 	case ERR_FULL:
 	case ERR_UNAVAILABLE:
 		break;
-	case ERR_NOSPACE: /* an answer like the shard's own */
+	case ERR_NOSPACE: /* reported like a rejection by the shard */
 		c->cb(c, 0, &(struct result){ .status = ST_DISK_FULL });
 		return;
 	default:
@@ -327,9 +327,9 @@ static void on_answer(struct service_call *nc, int status, const struct result *
 	}
 	now_ms = clock_ms(r->clock);
 	if (now_ms >= c->deadline_ms)
-		finish(c);
+		fail_call(c);
 	else
-		wait_more(r, c, now_ms);
+		retry_with_backoff(r, c, now_ms);
 }
 
 static void discard_result(struct route_call *c, int status, const struct result *res)
@@ -386,12 +386,12 @@ void route_tick(struct route *r)
 		}
 		list_remove(&c->retry);
 		list_remove(&c->link);
-		finish(c);
+		fail_call(c);
 	}
 	if (r->next_ms > now_ms)
 		return;
-	/* In the order in which they began to wait, so that the sends of one
-	 * connection mostly keep theirs; new ones go to the list's end. */
+	/* Retry in the order of failure, which usually preserves the order of a connection's
+	 * sends. */
 	list_init(&due);
 	r->next_ms = UINT64_MAX;
 	LIST_FOREACH_SAFE(l, &r->waiting) {
@@ -405,5 +405,5 @@ void route_tick(struct route *r)
 		}
 	}
 	while (!list_empty(&due))
-		submit(r, container_of(list_pop(&due), struct route_call, retry));
+		start_attempt(r, container_of(list_pop(&due), struct route_call, retry));
 }

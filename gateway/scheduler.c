@@ -1,3 +1,4 @@
+/* Implements fair scheduling of client input, and eviction when memory or connections run out. */
 #include "gateway/scheduler.h"
 #include "base/alloc.h"
 #include "base/crypto/hash.h"

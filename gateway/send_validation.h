@@ -1,6 +1,5 @@
-/* What a send must look like before it becomes a command: one rule for the stream
- * and for REST.  The shard refuses malformed commands too (cmd.h), but it can only
- * say that they are. */
+/* Validation of `send` frames, shared by WebSocket and REST. The shard rejects malformed
+ * commands too, but without a reason. */
 #ifndef QUIPU_GATEWAY_SEND_VALIDATION_H
 #define QUIPU_GATEWAY_SEND_VALIDATION_H
 
@@ -8,8 +7,7 @@
 
 #include <stdint.h>
 
-/* NULL, or what is wrong with a decoded send of this account; a text without
- * anything of the client's in it. */
+/* Returns NULL if the frame is a valid send from `account`, or else a static error message. */
 const char *send_form(const struct wire *w, uint64_t account);
 
 #endif

@@ -1,3 +1,4 @@
+/* Stores per-key usage as token buckets in a set-associative table. */
 #include "gateway/usage_rate.h"
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
@@ -34,16 +35,16 @@ static struct usage_bucket *find_bucket(const struct usage_rate *rate, uint64_t 
 	const uint64_t seeded[2] = { rate->seed, key };
 	struct usage_bucket *set = rate->buckets +
 				   xxh3(seeded, sizeof seeded) % USAGE_RATE_SETS * USAGE_RATE_WAYS;
-	struct usage_bucket *least = set;
+	struct usage_bucket *fullest = set;
 	unsigned i;
 
 	for (i = 0; i < USAGE_RATE_WAYS; i++) {
 		if (set[i].key == key)
 			return &set[i];
-		if (set[i].full_ns < least->full_ns)
-			least = &set[i];
+		if (set[i].full_ns < fullest->full_ns)
+			fullest = &set[i];
 	}
-	return least;
+	return fullest;
 }
 
 uint64_t usage_rate_wait_ms(const struct usage_rate *rate, uint64_t key, uint64_t now_ms)

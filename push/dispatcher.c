@@ -1,3 +1,4 @@
+/* Converts the push consumer's jobs to provider requests, and reports their outcomes. */
 #include "push/dispatcher.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -10,62 +11,63 @@
 #include <string.h>
 
 struct push_dispatcher {
-	struct wake_out out; /* first */
+	struct wake_out out; /* must be the first member */
 	struct node *node;
 	struct push *push;
 };
 
-/* One wake-up, on its way. */
-struct errand {
+/* A notification in flight. */
+struct dispatch {
 	struct push_job job;
-	struct wake_job *wake;
+	struct wake_job *source;
 };
 
 _Static_assert((int)PUSH_SENT == WAKE_SENT && (int)PUSH_GONE == WAKE_GONE &&
 		       (int)PUSH_REFUSED == WAKE_REFUSED && (int)PUSH_LATER == WAKE_LATER,
-	       "the same outcomes in the same order");
+	       "both enums must number the outcomes identically");
 
 static void on_done(struct push_job *j, enum push_outcome o, uint32_t retry_ms, uint64_t gone_ms,
-		    const char *why)
+		    const char *reason)
 {
-	struct errand *e = container_of(j, struct errand, job);
-	struct wake_job *wake = e->wake;
+	struct dispatch *d = container_of(j, struct dispatch, job);
+	struct wake_job *source = d->source;
 
-	wake->done(wake, (enum wake_outcome)o, retry_ms, gone_ms, why);
-	free(e);
+	source->done(source, (enum wake_outcome)o, retry_ms, gone_ms, reason);
+	free(d);
 }
 
 static int on_send(struct wake_out *out, struct wake_job *j)
 {
-	struct push_dispatcher *w = (struct push_dispatcher *)(void *)out;
-	struct errand *e = xcalloc(1, sizeof *e);
-	struct err why;
+	struct push_dispatcher *dispatcher = (struct push_dispatcher *)(void *)out;
+	struct dispatch *d = xcalloc(1, sizeof *d);
+	struct err error;
 	int rv;
 
-	e->wake = j;
-	e->job.urgent = j->urgent;
-	e->job.badge = j->badge;
-	e->job.ttl_s = j->ttl_s;
-	e->job.done = on_done;
-	memcpy(e->job.id, j->id, sizeof e->job.id);
-	/* Of a later version: nobody here knows the way. */
-	rv = push_place_get(&e->job.place, j->place, j->place_len, &why) ?
+	d->source = j;
+	d->job.urgent = j->urgent;
+	d->job.badge = j->badge;
+	d->job.ttl_s = j->ttl_s;
+	d->job.done = on_done;
+	memcpy(d->job.id, j->id, sizeof d->job.id);
+	/* An endpoint that cannot be decoded may come from a newer version. It is treated like
+	 * a missing provider. */
+	rv = push_place_get(&d->job.place, j->place, j->place_len, &error) ?
 		     ERR_NOT_FOUND :
-		     push_send(w->push, &e->job);
+		     push_send(dispatcher->push, &d->job);
 	if (rv)
-		free(e);
+		free(d);
 	else
-		j->priv = e;
+		j->priv = d;
 	return rv;
 }
 
 static void on_cancel(struct wake_out *out, struct wake_job *j)
 {
-	struct errand *e = j->priv;
+	struct dispatch *d = j->priv;
 
 	(void)out;
-	push_cancel(&e->job);
-	free(e);
+	push_cancel(&d->job);
+	free(d);
 }
 
 struct push_dispatcher *push_dispatcher_start(struct node *node, struct push *push,

@@ -1,3 +1,4 @@
+/* Admits peers by disk ID, and applies changes of the node table to the transport. */
 #include "consensus/cluster/peers.h"
 #include "base/logf.h"
 #include "consensus/cluster/node_table.h"
@@ -6,62 +7,63 @@
 #include <inttypes.h>
 #include <string.h>
 
-/* ---- who may come -------------------------------------------------------------- */
+/* ---- admission --------------------------------------------------------------------------- */
 
-/* That a node is not in the table, or not any more, is no word against its disk.  The
- * meta shard enters the founders one after the other: till then they need no row. */
-static int by_table(struct peers *p, uint64_t id, const uint8_t disk_id[16], struct err *e)
+/* Checks a peer against the node table. ERR_PERM is reserved for a disk mismatch; an absent or
+ * removed node gets ERR_NOT_FOUND. Bootstrap nodes are admitted before the metadata shard has
+ * added their rows. */
+static int check_node_table(struct peers *p, uint64_t id, const uint8_t disk_id[16], struct err *e)
 {
 	const struct member *m = &node_members(p->node)->m[id];
-	bool other = member_has_disk(m) && memcmp(m->disk_id, disk_id, 16);
+	bool disk_differs = member_has_disk(m) && memcmp(m->disk_id, disk_id, 16);
 	int rv;
 
 	if (m->state == PLACE_NONE && p->known->founders >> id & 1)
 		return 0;
 	rv = node_admit(p->node, id, disk_id, e);
-	if (rv == ERR_PERM && !other)
+	if (rv == ERR_PERM && !disk_differs)
 		rv = e->code = ERR_NOT_FOUND;
 	return rv;
 }
 
-/* What this node has seen, then what the cluster has agreed on; written down only
- * where both agree.  A founder without its disk is no candidate for a replacement,
- * so the table does not get to hear of it. */
-static int admit(void *arg, uint64_t id, const uint8_t disk_id[16], bool joined, struct err *e)
+/* Checks the locally recorded disk ID and then the node table, and records the ID only if both
+ * agree. The table check also registers a joining node as a candidate replacement. A bootstrap
+ * node that lost its disk is not a candidate, so it is rejected before that check. */
+static int admit_peer(void *arg, uint64_t id, const uint8_t disk_id[16], bool joined, struct err *e)
 {
 	struct peers *p = arg;
-	struct err table = { 0 };
-	int seen = known_check(p->known, id, disk_id, joined, e), rv = 0;
+	struct err table_error = { 0 };
+	int local_rv = known_check(p->known, id, disk_id, joined, e), rv = 0;
 
-	if (seen && (seen != ERR_PERM || !joined))
-		return seen;
+	if (local_rv && (local_rv != ERR_PERM || !joined))
+		return local_rv;
 	if (p->node && disk_id)
-		rv = by_table(p, id, disk_id, &table);
-	if (seen)
-		return seen;
+		rv = check_node_table(p, id, disk_id, &table_error);
+	if (local_rv)
+		return local_rv;
 	if (rv) {
-		*e = table;
+		*e = table_error;
 		return rv;
 	}
 	return known_admit(p->known, id, disk_id, joined, e);
 }
 
-static bool refused(void *arg, uint64_t id, const char *why)
+static bool on_rejected(void *arg, uint64_t id, const char *reason)
 {
 	struct peers *p = arg;
 
-	(void)why; /* the link has logged it */
+	(void)reason; /* the transport has logged it */
 	return known_refused(p->known, id);
 }
 
 struct link_admit peers_admit(struct peers *p)
 {
-	return (struct link_admit){ admit, refused, p };
+	return (struct link_admit){ admit_peer, on_rejected, p };
 }
 
-/* ---- what the table says --------------------------------------------------------- */
+/* ---- node table changes ------------------------------------------------------------------ */
 
-static void learn(struct peers *p, const struct members *t, const struct member *m)
+static void record_disk(struct peers *p, const struct members *t, const struct member *m)
 {
 	bool joined = m->replaced || !(t->founders >> m->id & 1);
 	const uint8_t *disk = member_has_disk(m) ? m->disk_id : NULL;
@@ -73,10 +75,10 @@ static void learn(struct peers *p, const struct members *t, const struct member 
 	else if (disk)
 		rv = known_learn(p->known, m->id, disk, joined, &e);
 	if (rv)
-		log_event(LOG_WARN, "peer_disks_save_failed", "why=%s", log_quote(e.msg));
+		log_event(LOG_WARN, "peer_disks_save_failed", "reason=%s", log_quote(e.msg));
 }
 
-static void look(void *arg)
+static void on_table_changed(void *arg)
 {
 	struct peers *p = arg;
 	const struct members *t = node_members(p->node);
@@ -99,9 +101,9 @@ static void look(void *arg)
 		}
 		if (m->state == PLACE_NONE)
 			continue;
-		learn(p, t, m);
+		record_disk(p, t, m);
 		if (m->address[0] && link_peer_set(p->net, id, m->address, &e))
-			log_event(LOG_WARN, "peer_address_invalid", "peer=%u why=%s", id,
+			log_event(LOG_WARN, "peer_address_invalid", "peer=%u reason=%s", id,
 				  log_quote(e.msg));
 	}
 }
@@ -112,6 +114,6 @@ void peers_watch(struct peers *p, struct net *net, struct node *node)
 	p->node = node;
 	if (!net)
 		return;
-	node_members_watch(node, look, p);
-	look(p);
+	node_members_watch(node, on_table_changed, p);
+	on_table_changed(p);
 }

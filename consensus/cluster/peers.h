@@ -1,5 +1,5 @@
-/* Peers of this process: the cluster's table (consensus/cluster/node_table.h) carried to the
- * links, and who may come by all that is known of disks. */
+/* Connects the peer transport to the cluster's node table (consensus/cluster/node_table.h) and
+ * to the recorded disk IDs. Together they determine which peers are dialled and admitted. */
 #ifndef QUIPU_CONSENSUS_CLUSTER_PEERS_H
 #define QUIPU_CONSENSUS_CLUSTER_PEERS_H
 
@@ -9,15 +9,17 @@
 
 struct peers {
 	struct known *known;
-	struct net *net;     /* NULL: no links, nothing to do */
-	struct node *node;   /* NULL: not open yet */
-	uint64_t configured; /* bits by id: rows of [peers], dialled without a table */
+	struct net *net;   /* NULL on a node without peers */
+	struct node *node; /* NULL until the node is open */
+	/* Bit set of the node IDs in [peers], which are dialled even without a table row. */
+	uint64_t configured;
 };
 
-/* For link_config; `p` stays where it is. */
+/* Returns the admission callbacks for the transport. `p` must outlive the transport. */
 struct link_admit peers_admit(struct peers *p);
-/* From now on what the table says: addresses are set, nodes that are gone dropped,
- * replacements approved. */
+
+/* Applies the node table now and whenever it changes: updates addresses, disconnects removed
+ * nodes and approves replacement disks. */
 void peers_watch(struct peers *p, struct net *net, struct node *node);
 
 #endif

@@ -1,19 +1,14 @@
-/* From readable to written, one connection:
+/* WebSocket connections (RFC 6455): moves frames between sockets and sessions.
  *
- *	readable -> read() into the loop's buffer -> ws_read() -> session_message()
- *	the session's frames -> pooled buffer, connection marked dirty
- *	end of the turn: ws_server_flush() -> one write per dirty connection
+ * Input is read into the shared buffer, decrypted if necessary, and passed to
+ * session_on_message(). The scheduler decides when a connection may do this. Frames that do not
+ * fit into the client's quantum wait in `pending`.
  *
- * Input is processed only with the scheduler's permission. Frames that were read but did
- * not fit into the client's quantum are kept in `pending`, and go first the next time.
+ * Output accumulates in a pooled buffer, which ws_server_flush() encrypts and writes at the end
+ * of the loop iteration. While more than CONN_QUEUE_MAX bytes are unsent, the connection reads
+ * neither from the log nor from the socket.
  *
- * On a TLS socket gateway/net/tls_conn.c stands between: unsealing behind read(), sealing in
- * front of the write, where all that is pooled goes through at once.
- *
- * What the socket does not take stays in its buffer and the poll asks for
- * "writable"; above CONN_QUEUE_MAX nothing more is read, neither from the log nor
- * from the socket.  A connection is only ever freed at the end of its own event,
- * flush or timer, never below a call of its session. */
+ * A connection is never freed from inside one of its session's callbacks. */
 #include "gateway/ws/conn.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -30,9 +25,9 @@
 #include <unistd.h>
 
 #define CONN_MAGIC 0x636f6e6eu
-#define OUT_KEEP (16u << 10) /* a spare buffer is at most so large, */
-#define OUT_LARGE_KEPT 16    /* but for so many */
-#define DRAIN_RETRY_MS 100   /* a client that was said goodbye comes back within */
+#define LARGE_BUFFER (16u << 10) /* size above which a buffer counts as large */
+#define LARGE_BUFFERS_MAX 16	 /* pool size from which large buffers are freed */
+#define DRAIN_RETRY_MS 100	 /* maximum reconnection delay in a `goodbye` frame */
 
 #define SPARE_BUFFERS_MAX 1024
 
@@ -44,29 +39,29 @@ struct ws_server {
 	struct list buffers; /* pool of output buffers */
 	unsigned n_buffers;
 	struct timer_wheel wheel;
-	struct buf opened, sealed; /* scratch space for one TLS read or write */
+	struct buf plaintext, ciphertext; /* scratch space for one TLS read or write */
 };
 
-struct out {
+struct out_buffer {
 	struct list link;
 	struct buf b;
 };
 
-struct conn {
+struct ws_conn {
 	uint32_t magic;
 	int fd;
 	struct ws_server *server;
 	struct list link, dirty;
 	struct wheel_timer timer;
-	struct tlsconn *tls; /* NULL: plain */
-	struct out *out;     /* NULL when all is written, or sealed */
-	uint32_t sent;	     /* bytes of it */
-	uint32_t at;	     /* where the open frame begins */
+	struct tlsconn *tls;	/* NULL for plaintext */
+	struct out_buffer *out; /* NULL if no plaintext is queued */
+	uint32_t sent;		/* bytes of `out` already written */
+	uint32_t frame_start;	/* offset of the frame being built */
 	uint64_t linger_ms;
-	bool text, closing, got_close, broken, paused;
-	bool failed;	    /* their frames cannot be read any more */
-	uint8_t events;	    /* that the poll asks for */
-	struct buf pending; /* plaintext that was read but not processed */
+	bool text, closing, close_received, broken, paused;
+	bool framing_failed; /* a framing error has occurred; further input is ignored */
+	uint8_t events;	     /* current poll events */
+	struct buf pending;  /* plaintext that was read but not processed */
 	struct sched_conn sched;
 	uint64_t address; /* the scheduler's key for the client's address */
 	struct ws_reader reader;
@@ -78,7 +73,7 @@ static void on_poll(uv_poll_t *p, int status, int events);
 
 /* ---- buffers ---------------------------------------------------------------- */
 
-static struct buf *out_of(struct conn *c)
+static struct buf *acquire_output(struct ws_conn *c)
 {
 	struct ws_server *server = c->server;
 	struct list *l;
@@ -88,7 +83,7 @@ static struct buf *out_of(struct conn *c)
 	l = list_pop(&server->buffers);
 	if (l) {
 		server->n_buffers--;
-		c->out = container_of(l, struct out, link);
+		c->out = container_of(l, struct out_buffer, link);
 	} else {
 		c->out = xcalloc(1, sizeof *c->out);
 	}
@@ -96,16 +91,16 @@ static struct buf *out_of(struct conn *c)
 	return &c->out->b;
 }
 
-static void out_put(struct conn *c)
+static void release_output(struct ws_conn *c)
 {
 	struct ws_server *server = c->server;
-	struct out *o = c->out;
+	struct out_buffer *o = c->out;
 
 	c->out = NULL;
 	c->sent = 0;
 	buf_clear(&o->b);
 	if (server->n_buffers >= SPARE_BUFFERS_MAX ||
-	    (o->b.cap > OUT_KEEP && server->n_buffers >= OUT_LARGE_KEPT)) {
+	    (o->b.cap > LARGE_BUFFER && server->n_buffers >= LARGE_BUFFERS_MAX)) {
 		buf_release(&o->b);
 		free(o);
 		return;
@@ -114,29 +109,29 @@ static void out_put(struct conn *c)
 	server->n_buffers++;
 }
 
-static size_t unsent(const struct conn *c)
+static size_t unsent_bytes(const struct ws_conn *c)
 {
 	size_t n = c->out ? c->out->b.len - c->sent : 0;
 
 	return c->tls ? n + tlsconn_unsent(c->tls) : n;
 }
 
-static void mark_dirty(struct conn *c)
+static void mark_dirty(struct ws_conn *c)
 {
 	if (list_empty(&c->dirty))
 		list_append(&c->server->dirty, &c->dirty);
 }
 
-/* ---- the timer wheel --------------------------------------------------------- */
+/* ---- timers ------------------------------------------------------------------------------ */
 
-static uint64_t due_ms(const struct conn *c)
+static uint64_t conn_deadline_ms(const struct ws_conn *c)
 {
 	return c->closing ? c->linger_ms : session_deadline_ms(&c->session);
 }
 
 /* Every message postpones the idle deadline. To keep that cheap, an armed timer is moved only to
  * an earlier time, and ws_server_tick() rechecks the deadline on expiry. */
-static void arm(struct conn *c, uint64_t deadline_ms)
+static void arm_timer(struct ws_conn *c, uint64_t deadline_ms)
 {
 	if (list_empty(&c->timer.link) || deadline_ms < c->timer.due_ms)
 		timer_wheel_arm(&c->server->wheel, &c->timer, deadline_ms);
@@ -149,7 +144,7 @@ static void on_closed(uv_handle_t *h)
 	free(h->data);
 }
 
-static void conn_destroy(struct conn *c)
+static void conn_destroy(struct ws_conn *c)
 {
 	struct ws_server *server = c->server;
 
@@ -163,38 +158,37 @@ static void conn_destroy(struct conn *c)
 	list_remove(&c->dirty);
 	list_remove(&c->timer.link);
 	if (c->out)
-		out_put(c);
+		release_output(c);
 	if (c->tls && !c->broken)
-		tlsconn_end(c->tls, c->fd, &server->sealed);
+		tlsconn_end(c->tls, c->fd, &server->ciphertext);
 	tlsconn_free(c->tls);
 	uv_close((uv_handle_t *)&c->poll, on_closed);
 	close(c->fd);
 	io_socket_closed(server->io);
 }
 
-/* Our close frame goes out behind what was written; then theirs is waited for, as
- * a socket that is closed with unread bytes would lose both (RFC 6455 7.1.1). */
-static void begin_close(struct conn *c, unsigned code, const char *reason)
+/* Queues a close frame and waits for the client's. Closing the socket with unread input would
+ * send a reset and could discard the queued output (RFC 6455 section 7.1.1). */
+static void begin_close(struct ws_conn *c, unsigned code, const char *reason)
 {
 	if (c->closing)
 		return;
 	c->closing = true;
-	c->paused = false; /* their close frame must be read */
+	c->paused = false; /* the client's close frame must be read */
 	c->linger_ms = clock_ms(c->server->io->clock) + CONN_LINGER_MS;
-	ws_close_frame(out_of(c), code, reason, NULL);
+	ws_close_frame(acquire_output(c), code, reason, NULL);
 	mark_dirty(c);
-	arm(c, c->linger_ms);
+	arm_timer(c, c->linger_ms);
 }
 
-/* Nothing is left to do but to free it. */
-static bool is_over(const struct conn *c)
+static bool is_finished(const struct ws_conn *c)
 {
-	return c->broken || (c->got_close && c->closing && !unsent(c));
+	return c->broken || (c->close_received && c->closing && !unsent_bytes(c));
 }
 
 /* ---- writing ------------------------------------------------------------------ */
 
-static void poll_for(struct conn *c, int events)
+static void set_poll_events(struct ws_conn *c, int events)
 {
 	if (c->events == events)
 		return;
@@ -205,25 +199,25 @@ static void poll_for(struct conn *c, int events)
 		uv_poll_stop(&c->poll);
 }
 
-static size_t buffered_bytes(const struct conn *c)
+static size_t buffered_bytes(const struct ws_conn *c)
 {
 	return c->pending.cap + c->reader.part.cap + c->reader.message.cap +
 	       (c->out ? c->out->b.cap : 0) + (c->tls ? c->tls->out.cap : 0);
 }
 
-static void poll_again(struct conn *c)
+static void update_poll(struct ws_conn *c)
 {
 	int events = c->paused || sched_is_waiting(&c->sched) ? 0 : UV_READABLE;
 
-	/* What they make TLS itself answer is bounded too. */
+	/* TLS responds to some records by itself, so its queue must limit reading too. */
 	if (c->tls && (c->tls->eof || tlsconn_unsent(c->tls) > CONN_QUEUE_MAX))
 		events = 0;
-	poll_for(c, unsent(c) && !c->broken ? events | UV_WRITABLE : events);
+	set_poll_events(c, unsent_bytes(c) && !c->broken ? events | UV_WRITABLE : events);
 }
 
 /* The account pays only between the welcome and the close. Otherwise a removed device, whose
  * token still verifies, could use up the account's time quota. */
-static void update_client(struct conn *c)
+static void update_client(struct ws_conn *c)
 {
 	bool accepted = c->session.account && c->session.state != SESSION_OPEN && !c->closing;
 
@@ -233,31 +227,31 @@ static void update_client(struct conn *c)
 }
 
 /* Ends the handling of any event. May free the connection. */
-static void finish_event(struct conn *c)
+static void finish_event(struct ws_conn *c)
 {
-	if (is_over(c)) {
+	if (is_finished(c)) {
 		conn_destroy(c);
 		return;
 	}
 	update_client(c);
 	sched_set_buffered(&c->server->io->sched, &c->sched, buffered_bytes(c));
-	poll_again(c);
+	update_poll(c);
 }
 
-/* Both: what the socket took, or -1. */
-static ssize_t write_plain(struct conn *c)
+/* Returns the number of bytes that the socket accepted, or -1 on error. */
+static ssize_t write_plain(struct ws_conn *c)
 {
 	ssize_t n;
 
 	do
-		n = send(c->fd, c->out->b.data + c->sent, unsent(c), MSG_NOSIGNAL);
+		n = send(c->fd, c->out->b.data + c->sent, unsent_bytes(c), MSG_NOSIGNAL);
 	while (n < 0 && errno == EINTR);
 	if (n < 0)
 		return errno == EAGAIN || errno == EWOULDBLOCK ? 0 : -1;
 	metric_add(M_WS_BYTES_OUT, (uint64_t)n);
 	c->sent += (uint32_t)n;
-	if (!unsent(c)) {
-		out_put(c);
+	if (!unsent_bytes(c)) {
+		release_output(c);
 	} else if (c->sent > CONN_QUEUE_MAX) {
 		buf_consume(&c->out->b, c->sent);
 		c->sent = 0;
@@ -265,68 +259,70 @@ static ssize_t write_plain(struct conn *c)
 	return n;
 }
 
-static ssize_t write_sealed(struct conn *c)
+static ssize_t write_tls(struct ws_conn *c)
 {
 	struct buf *b = c->out ? &c->out->b : NULL;
 	ssize_t n = tlsconn_write(c->tls, c->fd, b ? b->data : NULL, b ? b->len : 0,
-				  &c->server->sealed);
+				  &c->server->ciphertext);
 
 	if (b) {
 		metric_add(M_WS_BYTES_OUT, b->len);
-		out_put(c);
+		release_output(c);
 	}
 	return n;
 }
 
-/* Their close frame will not be seen: the end of ours tells them to go. */
-static void end_output(struct conn *c)
+/* After a framing error, the client's close frame cannot be parsed. A half-close prompts the
+ * client to disconnect. */
+static void end_output(struct ws_conn *c)
 {
 	if (c->tls && !c->tls->shut)
-		tlsconn_end(c->tls, c->fd, &c->server->sealed);
-	if (!unsent(c))
+		tlsconn_end(c->tls, c->fd, &c->server->ciphertext);
+	if (!unsent_bytes(c))
 		shutdown(c->fd, SHUT_WR);
 }
 
-static void write_out(struct conn *c)
+static void write_out(struct ws_conn *c)
 {
 	ssize_t n;
 
-	if (c->broken || !unsent(c))
+	if (c->broken || !unsent_bytes(c))
 		return;
-	n = c->tls ? write_sealed(c) : write_plain(c);
+	n = c->tls ? write_tls(c) : write_plain(c);
 	if (n < 0) {
 		c->broken = true;
 		return;
 	}
-	if (c->failed && !unsent(c))
+	if (c->framing_failed && !unsent_bytes(c))
 		end_output(c);
 	if (c->paused && n > 0) {
-		/* Also while it stays full: it moves, so it is not stalled. */
-		c->paused = unsent(c) > CONN_QUEUE_LOW;
+		/* Report progress even if the connection stays paused, to reset the stall
+		 * timer. */
+		c->paused = unsent_bytes(c) > CONN_QUEUE_LOW;
 		session_pause(&c->session, c->paused);
 	}
 }
 
 static struct buf *io_begin(void *arg)
 {
-	struct conn *c = arg;
-	struct buf *b = out_of(c);
+	struct ws_conn *c = arg;
+	struct buf *b = acquire_output(c);
 
-	c->at = (uint32_t)ws_begin(b);
+	c->frame_start = (uint32_t)ws_begin(b);
 	return b;
 }
 
 static void io_end(void *arg)
 {
-	struct conn *c = arg;
+	struct ws_conn *c = arg;
 
-	ws_end(&c->out->b, c->at, c->text ? WS_TEXT : WS_BINARY);
+	ws_end(&c->out->b, c->frame_start, c->text ? WS_TEXT : WS_BINARY);
 	mark_dirty(c);
-	if (unsent(c) <= CONN_QUEUE_MAX)
+	if (unsent_bytes(c) <= CONN_QUEUE_MAX)
 		return;
 	if (!c->paused)
 		write_out(c);
-	if (!c->paused && unsent(c) > CONN_QUEUE_MAX) {
+	if (!c->paused && unsent_bytes(c) > CONN_QUEUE_MAX) {
 		c->paused = true;
 		session_pause(&c->session, true);
 	}
@@ -339,10 +335,10 @@ static void io_close(void *arg, unsigned code, const char *reason)
 
 static void io_arm(void *arg, uint64_t deadline_ms)
 {
-	struct conn *c = arg;
+	struct ws_conn *c = arg;
 
 	if (!c->closing)
-		arm(c, deadline_ms);
+		arm_timer(c, deadline_ms);
 }
 
 static const struct session_io conn_io = { io_begin, io_end, io_close, io_arm };
@@ -352,7 +348,7 @@ void ws_server_flush(struct ws_server *server)
 	struct list *l;
 
 	while ((l = list_pop(&server->dirty)) != NULL) {
-		struct conn *c = container_of(l, struct conn, dirty);
+		struct ws_conn *c = container_of(l, struct ws_conn, dirty);
 
 		write_out(c);
 		finish_event(c);
@@ -361,23 +357,24 @@ void ws_server_flush(struct ws_server *server)
 
 /* ---- reading ------------------------------------------------------------------ */
 
-static void on_ws_message(struct conn *c, const struct ws_message *m)
+static void on_ws_message(struct ws_conn *c, const struct ws_message *m)
 {
 	switch (m->op) {
 	case WS_TEXT:
 	case WS_BINARY:
 		if (c->closing)
-			break; /* sent before they saw our close frame */
+			break; /* sent before the client saw our close frame */
 		if ((m->op == WS_TEXT) != c->text)
 			session_abort(&c->session, 4400,
-				      c->text ? "text messages only" : "binary messages only");
+				      c->text ? "this subprotocol allows only text messages" :
+						"this subprotocol allows only binary messages");
 		else
 			session_message(&c->session, m->p, m->n);
 		break;
 	case WS_PING:
 		session_heard(&c->session);
-		if (!c->closing && unsent(c) <= CONN_QUEUE_MAX) {
-			ws_frame(out_of(c), WS_PONG, m->p, m->n, NULL);
+		if (!c->closing && unsent_bytes(c) <= CONN_QUEUE_MAX) {
+			ws_frame(acquire_output(c), WS_PONG, m->p, m->n, NULL);
 			mark_dirty(c);
 		}
 		break;
@@ -385,30 +382,30 @@ static void on_ws_message(struct conn *c, const struct ws_message *m)
 		session_heard(&c->session);
 		break;
 	case WS_CLOSE:
-		c->got_close = true;
+		c->close_received = true;
 		session_release(&c->session);
 		begin_close(c, m->code, NULL);
 		mark_dirty(c);
 		break;
 	case WS_CONT:
-		break; /* the reader joins them */
+		break; /* the reader reassembles fragments */
 	}
 }
 
-static void feed(struct conn *c, uint8_t *p, size_t n)
+static void process_frames(struct ws_conn *c, uint8_t *p, size_t n)
 {
 	struct ws_message m;
-	const char *why;
+	const char *reason;
 	unsigned code;
 	int rv;
 
-	while (!c->broken && !c->failed) {
-		rv = ws_read(&c->reader, &p, &n, &m, &code, &why);
+	while (!c->broken && !c->framing_failed) {
+		rv = ws_read(&c->reader, &p, &n, &m, &code, &reason);
 		if (rv == 0)
 			break;
 		if (rv < 0) {
-			c->failed = true;
-			session_abort(&c->session, code, why);
+			c->framing_failed = true;
+			session_abort(&c->session, code, reason);
 			break;
 		}
 		on_ws_message(c, &m);
@@ -419,24 +416,24 @@ static void feed(struct conn *c, uint8_t *p, size_t n)
 	}
 }
 
-static void feed_sealed(struct conn *c, const uint8_t *p, size_t n)
+static void process_tls(struct ws_conn *c, const uint8_t *p, size_t n)
 {
-	struct buf *plain = &c->server->opened;
-	bool good;
+	struct buf *plain = &c->server->plaintext;
+	bool ok;
 
 	buf_clear(plain);
-	good = tlsconn_open(c->tls, p, n, plain);
+	ok = tlsconn_open(c->tls, p, n, plain);
 	metric_add(M_WS_BYTES_IN, plain->len);
-	feed(c, plain->data, plain->len);
-	if (!good) {
-		write_out(c); /* the alert */
+	process_frames(c, plain->data, plain->len);
+	if (!ok) {
+		write_out(c); /* send the TLS alert */
 		c->broken = true;
 	} else if (tlsconn_unsent(c->tls)) {
 		mark_dirty(c);
 	}
 }
 
-static void on_readable(struct conn *c)
+static void on_readable(struct ws_conn *c)
 {
 	struct ws_server *server = c->server;
 	ssize_t n;
@@ -451,21 +448,21 @@ static void on_readable(struct conn *c)
 		return;
 	}
 	if (c->tls) {
-		feed_sealed(c, server->io->read_buf, (size_t)n);
+		process_tls(c, server->io->read_buf, (size_t)n);
 		return;
 	}
 	metric_add(M_WS_BYTES_IN, (uint64_t)n);
-	feed(c, server->io->read_buf, (size_t)n);
+	process_frames(c, server->io->read_buf, (size_t)n);
 }
 
 static void process_input(struct sched_conn *sc)
 {
-	struct conn *c = container_of(sc, struct conn, sched);
+	struct ws_conn *c = container_of(sc, struct ws_conn, sched);
 	struct buf pending = c->pending;
 
 	if (pending.len) {
 		buf_init(&c->pending);
-		feed(c, pending.data, pending.len);
+		process_frames(c, pending.data, pending.len);
 		buf_release(&pending);
 	} else if (!c->tls || !c->tls->eof) {
 		on_readable(c);
@@ -473,12 +470,12 @@ static void process_input(struct sched_conn *sc)
 	update_client(c);
 	if (c->pending.len)
 		sched_defer(&c->server->io->sched, sc);
-	else if (c->tls && c->tls->eof && !c->got_close)
-		c->broken = true; /* after a close frame, ours is still sent */
+	else if (c->tls && c->tls->eof && !c->close_received)
+		c->broken = true; /* EOF without a close frame */
 	finish_event(c);
 }
 
-static void schedule_input(struct conn *c)
+static void schedule_input(struct ws_conn *c)
 {
 	struct scheduler *s = &c->server->io->sched;
 
@@ -490,14 +487,14 @@ static void schedule_input(struct conn *c)
 
 static void on_evict(struct sched_conn *sc)
 {
-	conn_destroy(container_of(sc, struct conn, sched));
+	conn_destroy(container_of(sc, struct ws_conn, sched));
 }
 
 static const struct sched_ops conn_sched_ops = { process_input, on_evict };
 
 static void on_poll(uv_poll_t *p, int status, int events)
 {
-	struct conn *c = p->data;
+	struct ws_conn *c = p->data;
 
 	AN(c->magic == CONN_MAGIC);
 	if (status < 0)
@@ -511,7 +508,7 @@ static void on_poll(uv_poll_t *p, int status, int events)
 		finish_event(c);
 }
 
-/* ---- from outside --------------------------------------------------------------- */
+/* ---- public interface -------------------------------------------------------------------- */
 
 struct ws_server *ws_server_new(struct io_context *io, struct session_env *env)
 {
@@ -529,11 +526,11 @@ struct ws_server *ws_server_new(struct io_context *io, struct session_env *env)
 void ws_server_accept(struct ws_server *server, int fd, struct tlsconn *tls, uint64_t client,
 		      enum wire_format format, const uint8_t *p, size_t n)
 {
-	struct conn *c = xcalloc(1, sizeof *c);
+	struct ws_conn *c = xcalloc(1, sizeof *c);
 	int one = 1;
 
-	/* The HTTP library left it off.  An ack and a delivery are two small
-	 * writes: the second would wait for the peer's delayed TCP ack. */
+	/* libmicrohttpd may have re-enabled Nagle's algorithm, which would hold a delivery that
+	 * follows an ack until the client's delayed TCP ACK. */
 	setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
 	c->magic = CONN_MAGIC;
 	c->server = server;
@@ -550,8 +547,8 @@ void ws_server_accept(struct ws_server *server, int fd, struct tlsconn *tls, uin
 	session_init(&c->session, server->env, format, &conn_io, c);
 	AZ(uv_poll_init(server->io->loop, &c->poll, fd));
 	c->poll.data = c;
-	arm(c, due_ms(c));
-	poll_again(c);
+	arm_timer(c, conn_deadline_ms(c));
+	update_poll(c);
 	metric_add(M_WS_BYTES_IN, n);
 	buf_put(&c->pending, p, n);
 	if (n || (tls && tls->eof))
@@ -569,9 +566,9 @@ void ws_server_tick(struct ws_server *server, uint64_t now_ms)
 	list_init(&due);
 	timer_wheel_advance(&server->wheel, now_ms, &due);
 	while (!list_empty(&due)) {
-		struct conn *c = container_of(list_pop(&due), struct conn, timer.link);
+		struct ws_conn *c = container_of(list_pop(&due), struct ws_conn, timer.link);
 
-		if (due_ms(c) <= now_ms) {
+		if (conn_deadline_ms(c) <= now_ms) {
 			if (c->closing)
 				c->broken = true;
 			else
@@ -580,7 +577,7 @@ void ws_server_tick(struct ws_server *server, uint64_t now_ms)
 		if (c->broken)
 			conn_destroy(c);
 		else
-			arm(c, due_ms(c));
+			arm_timer(c, conn_deadline_ms(c));
 	}
 }
 
@@ -606,7 +603,7 @@ unsigned ws_server_spare_buffers(const struct ws_server *server)
 void ws_server_drain(struct ws_server *server, unsigned n)
 {
 	while (n-- && !list_empty(&server->conns)) {
-		struct conn *c = container_of(server->conns.next, struct conn, link);
+		struct ws_conn *c = container_of(server->conns.next, struct ws_conn, link);
 
 		list_remove(&c->link);
 		list_append(&server->conns, &c->link);
@@ -619,15 +616,15 @@ void ws_server_free(struct ws_server *server)
 	struct list *l;
 
 	while (!list_empty(&server->conns))
-		conn_destroy(container_of(server->conns.next, struct conn, link));
+		conn_destroy(container_of(server->conns.next, struct ws_conn, link));
 	while ((l = list_pop(&server->buffers)) != NULL) {
-		struct out *o = container_of(l, struct out, link);
+		struct out_buffer *o = container_of(l, struct out_buffer, link);
 
 		buf_release(&o->b);
 		free(o);
 	}
 	AN(list_empty(&server->dirty));
-	buf_release(&server->opened);
-	buf_release(&server->sealed);
+	buf_release(&server->plaintext);
+	buf_release(&server->ciphertext);
 	free(server);
 }

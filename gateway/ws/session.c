@@ -1,6 +1,5 @@
-/* States, timers and the small frames of a session.  Five things end a session by
- * the clock: no hello, no leader for the welcome, silence, an expired token, a
- * stall; all are looked at in session_tick() and nowhere else. */
+/* The session state machine: authentication, frame dispatch, errors and timeouts.
+ * session_tick() enforces all timeouts. */
 #include "gateway/ws/session_impl.h"
 #include "base/logf.h"
 
@@ -21,19 +20,19 @@ static const struct {
 	unsigned status;
 } problems[] = {
 	[P_BAD_FRAME] = { "bad-frame", "Malformed frame", 400 },
-	[P_UNKNOWN_FRAME] = { "unknown-frame", "Frame is not known here", 400 },
+	[P_UNKNOWN_FRAME] = { "unknown-frame", "Unknown frame type", 400 },
 	[P_BAD_REQUEST] = { "bad-request", "Malformed request", 400 },
-	[P_TOKEN_MISSING] = { "token-missing", "No token", 401 },
-	[P_TOKEN_EXPIRED] = { "token-expired", "Token has expired", 401 },
-	[P_TOKEN_INVALID] = { "token-invalid", "Token was refused", 401 },
-	[P_DEVICE_REMOVED] = { "device-removed", "Device was removed", 403 },
-	[P_TOO_LARGE] = { "too-large", "Too large", 413 },
-	[P_TOO_MANY_OPEN] = { "too-many-open", "Too many requests open", 429 },
+	[P_TOKEN_MISSING] = { "token-missing", "The token is missing", 401 },
+	[P_TOKEN_EXPIRED] = { "token-expired", "The token has expired", 401 },
+	[P_TOKEN_INVALID] = { "token-invalid", "The token was rejected", 401 },
+	[P_DEVICE_REMOVED] = { "device-removed", "The device was removed", 403 },
+	[P_TOO_LARGE] = { "too-large", "The request is too large", 413 },
+	[P_TOO_MANY_OPEN] = { "too-many-open", "Too many requests are in flight", 429 },
 	[P_INTERNAL] = { "internal", "Internal error", 500 },
 	[P_NO_LEADER] = { "no-leader", "The shard has no leader", 503 },
-	[P_UNAVAILABLE] = { "unavailable", "The shard did not answer", 503 },
-	[P_BUSY] = { "busy", "Too much is under way", 503 },
-	[P_DRAINING] = { "draining", "The server is going away", 503 },
+	[P_UNAVAILABLE] = { "unavailable", "The shard leader is unavailable", 503 },
+	[P_BUSY] = { "busy", "The server is busy", 503 },
+	[P_DRAINING] = { "draining", "The server is shutting down", 503 },
 };
 
 void session_init(struct session *s, struct session_env *env, enum wire_format format,
@@ -54,7 +53,7 @@ void session_init(struct session *s, struct session_env *env, enum wire_format f
 	list_init(&s->pages);
 }
 
-/* ---- out ------------------------------------------------------------------------ */
+/* ---- output ------------------------------------------------------------------------------ */
 
 void session_sooner(struct session *s, uint64_t deadline_ms)
 {
@@ -164,10 +163,10 @@ void session_error_status(struct session *s, int status, uint64_t id, uint64_t s
 	session_error_result(s, &(struct result){ .status = status }, id, seq);
 }
 
-/* ---- the end ---------------------------------------------------------------------- */
+/* ---- closing ----------------------------------------------------------------------------- */
 
-/* Everything given back: no callback finds the session any more. */
-static void give_back(struct session *s)
+/* Cancels all subscriptions and calls, so that no callback refers to the session afterwards. */
+static void release_resources(struct session *s)
 {
 	if (s->state == SESSION_CLOSED)
 		return;
@@ -186,10 +185,10 @@ static void give_back(struct session *s)
 
 void session_release(struct session *s)
 {
-	give_back(s);
+	release_resources(s);
 }
 
-static const char *code_text(unsigned code)
+static const char *protocol_error_label(unsigned code)
 {
 	switch (code) {
 	case 1002:
@@ -208,9 +207,9 @@ void session_close(struct session *s, unsigned code, const char *reason)
 {
 	if (s->state == SESSION_CLOSED)
 		return;
-	if (code_text(code))
-		metric_add_label(M_FRAMES_REJECTED, code_text(code), 1);
-	give_back(s);
+	if (protocol_error_label(code))
+		metric_add_label(M_FRAMES_REJECTED, protocol_error_label(code), 1);
+	release_resources(s);
 	s->io->close(s->arg, code, reason);
 }
 
@@ -227,7 +226,7 @@ void session_refuse(struct session *s, enum session_problem p, uint64_t id, unsi
 
 void session_abort(struct session *s, unsigned code, const char *reason)
 {
-	if (code == CLOSE_BAD_FRAME) /* the framing is sound: it can be told why */
+	if (code == CLOSE_BAD_FRAME) /* the framing is intact, so an error frame can be sent */
 		session_refuse(s, P_BAD_FRAME, SESSION_NO_ID, code, reason);
 	else
 		session_close(s, code, reason);
@@ -265,27 +264,28 @@ void session_drain(struct session *s, uint64_t retry_ms)
 
 /* ---- tokens -------------------------------------------------------------------------- */
 
-static bool token_good(struct session *s, const struct wire *w, struct token_claims *claims)
+static bool verify_token(struct session *s, const struct wire *w, struct token_claims *claims)
 {
 	static const enum session_problem names[] = {
 		[TOKEN_MISSING] = P_TOKEN_MISSING,
 		[TOKEN_EXPIRED] = P_TOKEN_EXPIRED,
 		[TOKEN_INVALID] = P_TOKEN_INVALID,
 	};
-	const char *why = NULL;
+	const char *reason = NULL;
 	enum token_verdict v;
 
 	v = s->env->verify(s->env->verify_arg, (const char *)w->b[W_TOKEN].p, w->b[W_TOKEN].n,
-			   clock_wall_ms(s->env->clock) / 1000, claims, &why);
+			   clock_wall_ms(s->env->clock) / 1000, claims, &reason);
 	if (v == TOKEN_OK)
 		return true;
 	metric_add_label(M_TOKENS_REJECTED, token_problem(v), 1);
-	session_refuse(s, names[v], w->u[W_ID], CLOSE_TOKEN, why);
+	session_refuse(s, names[v], w->u[W_ID], CLOSE_TOKEN, reason);
 	return false;
 }
 
-/* The wall clock is read once: a jump later on closes nobody. */
-static void token_until(struct session *s, const struct token_claims *claims)
+/* Converts the expiry to monotonic time, so that a later jump of the wall clock does not close
+ * the session. */
+static void set_token_deadline(struct session *s, const struct token_claims *claims)
 {
 	uint64_t wall_s = clock_wall_ms(s->env->clock) / 1000;
 	uint64_t until_s = claims->expires_s + SESSION_TOKEN_GRACE_S;
@@ -299,8 +299,8 @@ static void token_until(struct session *s, const struct token_claims *claims)
 	session_sooner(s, s->notice_ms ? s->notice_ms : s->token_ms);
 }
 
-/* A device that renews its token in time is never thrown out. */
-static void notice_tick(struct session *s, uint64_t now_ms)
+/* Warns the client so that it can renew its token without reconnecting. */
+static void notify_token_expiry(struct session *s, uint64_t now_ms)
 {
 	struct wire w;
 
@@ -321,9 +321,9 @@ bool session_check_device(struct session *s, const struct result *r)
 		return false;
 	}
 	if (r->epoch < s->epoch) {
-		/* Signed by us for an epoch that no shard ever gave. */
+		/* The token is authentic, but the shard has never reached its epoch. */
 		session_refuse(s, P_TOKEN_INVALID, SESSION_NO_ID, CLOSE_TOKEN,
-			       "the token is of another device epoch");
+			       "the token's device epoch does not match the device");
 		return false;
 	}
 	return true;
@@ -337,10 +337,10 @@ static void on_hello(struct session *s, const struct wire *w)
 	uint64_t now_ms = session_now(s);
 
 	if (!wire_u(w, W_WINDOW)) {
-		session_refuse(s, P_BAD_FRAME, w->u[W_ID], CLOSE_BAD_FRAME, "window is 0");
+		session_refuse(s, P_BAD_FRAME, w->u[W_ID], CLOSE_BAD_FRAME, "window must not be 0");
 		return;
 	}
-	if (!token_good(s, w, &claims))
+	if (!verify_token(s, w, &claims))
 		return;
 	s->said_hello = true;
 	s->sub.session_ms = clock_wall_ms(s->env->clock);
@@ -355,8 +355,8 @@ static void on_hello(struct session *s, const struct wire *w)
 	s->has_epoch = wire_has(w, W_EPOCH);
 	s->hello_cursor = wire_u(w, W_CURSOR);
 	s->hello_epoch = (uint32_t)wire_u(w, W_EPOCH);
-	s->state_ms = now_ms + s->env->route->patience_ms; /* for welcome */
-	token_until(s, &claims);
+	s->state_ms = now_ms + s->env->route->patience_ms; /* to send `welcome` */
+	set_token_deadline(s, &claims);
 	sub_begin(s);
 }
 
@@ -365,15 +365,15 @@ static void on_auth(struct session *s, const struct wire *w)
 	struct token_claims claims;
 	struct wire ok;
 
-	if (!token_good(s, w, &claims))
+	if (!verify_token(s, w, &claims))
 		return;
 	if (claims.account != s->account || claims.device != s->device ||
 	    claims.epoch != s->epoch) {
 		session_refuse(s, P_TOKEN_INVALID, w->u[W_ID], CLOSE_TOKEN,
-			       "the token is another device's");
+			       "the token belongs to another device");
 		return;
 	}
-	token_until(s, &claims);
+	set_token_deadline(s, &claims);
 	wire_start(&ok, WIRE_OK);
 	wire_set(&ok, W_ID, w->u[W_ID]);
 	session_put(s, &ok);
@@ -388,7 +388,7 @@ static void on_ping(struct session *s, const struct wire *w)
 	session_put(s, &pong);
 }
 
-static uint64_t id_of(const struct wire *w)
+static uint64_t request_id(const struct wire *w)
 {
 	return wire_has(w, W_ID) ? w->u[W_ID] : SESSION_NO_ID;
 }
@@ -423,7 +423,8 @@ static void on_frame(struct session *s, const struct wire *w)
 		on_auth(s, w);
 		break;
 	case WIRE_HELLO:
-		session_refuse(s, P_BAD_FRAME, w->u[W_ID], CLOSE_BAD_FRAME, "hello was said");
+		session_refuse(s, P_BAD_FRAME, w->u[W_ID], CLOSE_BAD_FRAME,
+			       "hello may be sent only once");
 		break;
 	case WIRE_SIGNAL:
 		if (!draining)
@@ -439,8 +440,8 @@ static void on_frame(struct session *s, const struct wire *w)
 		else
 			people_on_watch(s, w);
 		break;
-	default: /* of the table, but the server's */
-		session_error(s, P_UNKNOWN_FRAME, id_of(w), SESSION_NO_ID,
+	default: /* a known frame type that only the server sends */
+		session_error(s, P_UNKNOWN_FRAME, request_id(w), SESSION_NO_ID,
 			      wire_frame_name((unsigned)w->u[W_T]), NULL);
 	}
 }
@@ -460,10 +461,10 @@ void session_message(struct session *s, const uint8_t *p, size_t n)
 		session_refuse(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME, e.msg);
 	else if (s->state == SESSION_OPEN && (rv || s->said_hello || w.u[W_T] != WIRE_HELLO))
 		session_refuse(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME,
-			       s->said_hello ? "welcome has not come yet" :
-					       "the first frame is hello");
+			       s->said_hello ? "no frame may be sent between hello and welcome" :
+					       "the first frame must be hello");
 	else if (rv)
-		session_error(s, P_UNKNOWN_FRAME, id_of(&w), SESSION_NO_ID, NULL, NULL);
+		session_error(s, P_UNKNOWN_FRAME, request_id(&w), SESSION_NO_ID, NULL, NULL);
 	else if (s->state == SESSION_OPEN)
 		on_hello(s, &w);
 	else
@@ -487,14 +488,15 @@ void session_pause(struct session *s, bool paused)
 	sub_stall(s, true);
 }
 
-/* ---- time -------------------------------------------------------------------------------- */
+/* ---- timers ------------------------------------------------------------------------------ */
 
-static uint64_t silence_ms(const struct session *s)
+static uint64_t heartbeat_deadline_ms(const struct session *s)
 {
 	return s->heard_ms + s->env->heartbeat_s * 2500ull;
 }
 
-static uint64_t sooner(uint64_t a, uint64_t b)
+/* A deadline `b` of 0 is inactive. */
+static uint64_t earliest(uint64_t a, uint64_t b)
 {
 	return b && b < a ? b : a;
 }
@@ -510,13 +512,13 @@ uint64_t session_deadline_ms(const struct session *s)
 	if (s->state == SESSION_OPEN || s->state == SESSION_DRAINING)
 		ms = s->state_ms;
 	if (s->state != SESSION_OPEN)
-		ms = sooner(ms, silence_ms(s));
-	ms = sooner(ms, s->token_ms);
-	ms = sooner(ms, s->stall_ms);
-	ms = sooner(ms, s->resub_ms);
-	ms = sooner(ms, s->watch_ms);
-	ms = sooner(ms, s->notice_ms);
-	return s->cursor_call ? ms : sooner(ms, s->cursor_ms);
+		ms = earliest(ms, heartbeat_deadline_ms(s));
+	ms = earliest(ms, s->token_ms);
+	ms = earliest(ms, s->stall_ms);
+	ms = earliest(ms, s->resub_ms);
+	ms = earliest(ms, s->watch_ms);
+	ms = earliest(ms, s->notice_ms);
+	return s->cursor_call ? ms : earliest(ms, s->cursor_ms);
 }
 
 void session_tick(struct session *s)
@@ -533,7 +535,7 @@ void session_tick(struct session *s)
 		if (s->said_hello)
 			session_refuse(s, P_NO_LEADER, s->hello_id, CLOSE_OVERLOADED, NULL);
 		else
-			session_close(s, CLOSE_NO_HELLO, "no hello");
+			session_close(s, CLOSE_NO_HELLO, "hello timeout");
 		return;
 	}
 	if (s->state == SESSION_DRAINING && now_ms >= s->state_ms) {
@@ -544,8 +546,8 @@ void session_tick(struct session *s)
 		session_refuse(s, P_TOKEN_EXPIRED, SESSION_NO_ID, CLOSE_TOKEN, NULL);
 		return;
 	}
-	if (s->state != SESSION_OPEN && now_ms >= silence_ms(s)) {
-		session_close(s, CLOSE_GOING_AWAY, "silence");
+	if (s->state != SESSION_OPEN && now_ms >= heartbeat_deadline_ms(s)) {
+		session_close(s, CLOSE_GOING_AWAY, "heartbeat timeout");
 		return;
 	}
 	if (s->stall_ms && now_ms >= s->stall_ms) {
@@ -554,7 +556,7 @@ void session_tick(struct session *s)
 	}
 	if (s->resub_ms && now_ms >= s->resub_ms)
 		sub_again(s);
-	notice_tick(s, now_ms);
+	notify_token_expiry(s, now_ms);
 	people_tick(s, now_ms);
 	sub_cursor_tick(s, now_ms);
 }

@@ -1,17 +1,16 @@
-/* One device's connection, from hello to close: protocol.md 5.  No socket, no
- * loop: whole messages in, messages out through a small vtable.  The server puts
- * it behind gateway/ws/conn.c, the simulator behind its network.
+/* The stream protocol for one connected device (docs/reference/protocol.md). A session performs
+ * no I/O: it receives complete messages and sends through struct session_io. The server runs it
+ * on a WebSocket (conn.c), and the simulator on its virtual network.
  *
- *            hello, token good,           all up to
- *            subscription began          welcome's n sent
- *     OPEN ---------------> CATCHING_UP ------------> LIVE
- *       |                        |                     |
- *       |                        +------ drain --------+--> DRAINING
- *       +--- error, timeout, peer gone, other socket --+------+--> CLOSED
+ *   OPEN          waits for `hello`, and then for the inbox subscription to start
+ *   CATCHING_UP   delivers the records that existed at the time of `welcome`
+ *   LIVE          delivers new records
+ *   DRAINING      has sent `goodbye` and waits for the sends in flight
+ *   CLOSED        reachable from every state
  *
- * One reader of the log and no queue: records come from shard_client_subscribe() as the
- * window and the socket allow.  A subscription that loses its leader is begun
- * again from the next number, and the client sees nothing but a pause. */
+ * A session queues no records. The subscription delivers them as the client's window and the
+ * socket allow. After a leader change, the session resubscribes from the next record, and the
+ * client notices only a pause. */
 #ifndef QUIPU_GATEWAY_WS_SESSION_H
 #define QUIPU_GATEWAY_WS_SESSION_H
 
@@ -22,18 +21,18 @@
 #include "gateway/auth/token.h"
 #include "services/chat/ephemeral.h"
 
-#define SESSION_SENDS_MAX 32 /* open at one time */
+#define SESSION_SENDS_MAX 32 /* sends in flight */
 #define SESSION_SEND_BYTES_MAX (1u << 20)
-#define SESSION_WINDOW 256     /* of a hello without one */
-#define SESSION_STALL_MS 30000 /* no progress: 1013 */
+#define SESSION_WINDOW 256     /* default flow-control window, in records */
+#define SESSION_STALL_MS 30000 /* time without progress before closing with 1013 */
 #define SESSION_DRAIN_MS 10000
-#define SESSION_TOKEN_GRACE_S 30	 /* after expiry: 4401 */
-#define SESSION_TOKEN_NOTICE_S 60	 /* before expiry: it is told */
-#define SESSION_CURSOR_MS 1000		 /* recv waits so long for company */
-#define SESSION_CURSOR_RECORDS 1000	 /* or for so many records */
-#define SESSION_INFO_MS 5000		 /* device count and epoch at most so old */
-#define SESSION_PAGES_MAX 4		 /* sync calls open */
-#define SESSION_MESSAGE_MAX (128u << 10) /* from the client */
+#define SESSION_TOKEN_GRACE_S 30	 /* time after expiry before closing with 4401 */
+#define SESSION_TOKEN_NOTICE_S 60	 /* time before expiry at which the client is warned */
+#define SESSION_CURSOR_MS 1000		 /* longest delay before a cursor is persisted */
+#define SESSION_CURSOR_RECORDS 1000	 /* acknowledgements that persist it immediately */
+#define SESSION_INFO_MS 5000		 /* maximum age of the cached device count */
+#define SESSION_PAGES_MAX 4		 /* sync requests in flight */
+#define SESSION_MESSAGE_MAX (128u << 10) /* bytes of an incoming message */
 
 enum session_state {
 	SESSION_OPEN,
@@ -47,33 +46,31 @@ const char *session_state_name(enum session_state st);
 
 struct met;
 
-/* What all sessions of a gateway share; the owner fills it. */
+/* State that all sessions of a gateway share. The owner initializes it. */
 struct session_env {
 	struct node *node;
 	struct route *route;
 	struct clock *clock;
 	struct rand *rand;
 	enum token_verdict (*verify)(void *arg, const char *token, size_t len, uint64_t now_s,
-				     struct token_claims *claims, const char **why);
+				     struct token_claims *claims, const char **reason);
 	void *verify_arg;
 	uint32_t hello_ms, heartbeat_s, window_max;
-	uint32_t history_epoch; /* 1 unless history was lost and restored */
-	struct buf scratch;	/* pages; owner releases it */
-	struct met *met;	/* whom writing to somebody accepts; NULL: nobody */
-	uint64_t now_us;	/* when the message under way came in */
-	uint64_t live;		/* sessions between hello and close */
+	uint32_t history_epoch; /* see shard_client_epoch() */
+	struct buf scratch;	/* for encoding and decoding; the owner releases it */
+	struct met *met;	/* NULL disables automatic contact updates */
+	uint64_t now_us;	/* arrival time of the current message */
+	uint64_t live;		/* number of sessions between welcome and close */
 };
 
 struct session_io {
-	/* The buffer to which the session appends one message; then end().
-	 * Never fails: a message that finds the socket closed goes nowhere. */
+	/* Returns the buffer to which the session appends one message before it calls end().
+	 * This cannot fail; the message is dropped if the socket is closed. */
 	struct buf *(*begin)(void *arg);
 	void (*end)(void *arg);
-	/* Close with code and reason after what was written.  Called once; the
-	 * session is CLOSED and calls nothing any more. */
+	/* Closes the transport after the queued output. This is the session's last call. */
 	void (*close)(void *arg, unsigned code, const char *reason);
-	/* Call session_tick() not later than this (mono ms).  Only ever asks
-	 * for an earlier time than session_deadline_ms() said before. */
+	/* Requests a call of session_tick() no later than this monotonic time. */
 	void (*arm)(void *arg, uint64_t deadline_ms);
 };
 
@@ -82,58 +79,65 @@ struct session {
 	const struct session_io *io;
 	void *arg;
 	struct node_sub sub;
-	struct list sends; /* open ones, oldest first */
+	struct list sends; /* in flight, oldest first */
 	struct list pages;
 	struct route_call *cursor_call, *info_call;
 	uint64_t account, hello_id, hello_cursor;
-	uint64_t next_n; /* next number to deliver */
-	uint64_t base;	 /* sub: what it takes as received at its start */
-	uint64_t heard;	 /* of hello and recv; the shard is told */
-	uint64_t acked;	 /* that, and what is gone behind it; the sub is told */
-	uint64_t credited, proposed;
-	uint64_t welcome_n, end; /* inbox end at welcome; highest number known */
+	uint64_t next_n;	     /* next inbox sequence number to deliver */
+	uint64_t base;		     /* last number before the start of the current subscription */
+	uint64_t heard;		     /* highest number that the client has acknowledged */
+	uint64_t acked;		     /* client_cursor, advanced past any truncated records */
+	uint64_t credited, proposed; /* last cursors given to the subscription and the shard */
+	uint64_t welcome_n, end;     /* end of the inbox at `welcome`, and its latest known end */
 	uint64_t heard_ms;
-	uint64_t state_ms; /* OPEN, DRAINING: over by then */
-	uint64_t token_ms; /* expiry and grace */
-	/* 0: not running */
+	uint64_t state_ms; /* deadline of the OPEN or DRAINING state */
+	uint64_t token_ms; /* token expiry plus the grace period */
+	/* Timer deadlines; 0 means inactive. */
 	uint64_t cursor_ms, stall_ms, resub_ms, watch_ms;
-	uint64_t notice_ms;	/* its token will expire soon */
-	uint64_t info_ms;	/* when n_devices was right */
-	uint32_t device, epoch; /* epoch: the device's, of its token */
+	uint64_t notice_ms;	/* when to warn of token expiry */
+	uint64_t info_ms;	/* when n_devices was loaded */
+	uint32_t device, epoch; /* from the token */
 	uint32_t n_devices, hello_epoch, window, send_bytes;
-	struct watch *watch; /* whom the client watches; NULL: nobody */
-	uint64_t signals_ms; /* when all permits for signals are back */
+	struct watch *watch; /* accounts whose presence the client watches, or NULL */
+	uint64_t signals_ms; /* token bucket for ephemeral signals */
 	uint16_t drain_code;
 	uint8_t state, format, n_sends, n_aside, n_pages, sub_tries;
 	bool said_hello, subscribed_once, has_cursor, has_epoch;
-	bool subscribed, started; /* started: start() came */
-	bool barren;		  /* its cursor was refused: it follows, but gets no
-				    records */
+	/* `started` is set once the leader has accepted the subscription. */
+	bool subscribed, started;
+	bool barren; /* the session stays subscribed but delivers no records */
 	bool paused;
-	bool encode_failed; /* no frames pass any more; the next tick closes */
-	bool here;	    /* its app is in front */
+	bool encode_failed; /* frames are dropped until the next tick closes the session */
+	bool here;	    /* the app is in the foreground */
 };
 
-/* `format` is the negotiated subprotocol's. */
+/* Starts a session in the OPEN state. Borrows `env` and `io`. `format` is the negotiated
+ * encoding. */
 void session_init(struct session *s, struct session_env *env, enum wire_format format,
 		  const struct session_io *io, void *arg);
-/* The transport is gone, or is being closed by its owner: everything is given
- * back, received records are reported to the shard.  No calls to io.  Idempotent;
- * the session's memory is the owner's. */
+
+/* Ends the session without calling `io`, cancels its requests and proposes its final cursor. It
+ * is idempotent and does not free `s`. */
 void session_release(struct session *s);
 
-/* One whole message, borrowed during the call; may call io. */
+/* Processes one complete message, which is borrowed during the call. */
 void session_message(struct session *s, const uint8_t *p, size_t n);
-/* The transport met a protocol error (framing, UTF-8, size): close with `code`. */
+
+/* Closes the session with `code` after a transport error, such as invalid framing or UTF-8. */
 void session_abort(struct session *s, unsigned code, const char *reason);
-/* The transport holds too many unsent bytes, or no longer does.  Paused again while
- * it is: some bytes did leave, so it is not stalled. */
+
+/* Pauses or resumes delivery for backpressure. Pausing a paused session reports that the socket
+ * made progress, and resets the stall timer. */
 void session_pause(struct session *s, bool paused);
-/* Any sign of life below messages (protocol ping or pong). */
+
+/* Resets the heartbeat timeout, for example after a WebSocket ping or pong. */
 void session_heard(struct session *s);
-/* goodbye, and close with 1012 once the open sends are answered. */
+
+/* Sends `goodbye` with a reconnection delay of retry_ms, and closes with 1012 once the sends in
+ * flight have completed. */
 void session_drain(struct session *s, uint64_t retry_ms);
 
+/* Returns the monotonic time at which session_tick() is due, or UINT64_MAX. */
 uint64_t session_deadline_ms(const struct session *s);
 void session_tick(struct session *s);
 

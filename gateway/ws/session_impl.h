@@ -1,10 +1,10 @@
-/* Between the files of the session machine.
+/* Private interfaces between the parts of a session:
  *
- *	session.c        states, timers, frames without a story of their own
- *	session_inbox.c    the inbox: welcome, deliver, recv, credit
- *	session_send.c   send: part 0, own copy, ack
- *	session_sync.c   sync: pages
- *	session_presence.c past the log: signals, presence */
+ *   session.c           states, timers, errors and frame dispatch
+ *   session_inbox.c     the inbox subscription: welcome, deliver, recv and credit
+ *   session_send.c      send and ack
+ *   session_sync.c      paged reads of the inbox
+ *   session_presence.c  ephemeral signals and presence */
 #ifndef QUIPU_GATEWAY_WS_SESSION_IMPL_H
 #define QUIPU_GATEWAY_WS_SESSION_IMPL_H
 
@@ -16,7 +16,7 @@
 #include "gateway/ws/session.h"
 
 #define SESSION_NO_ID UINT64_MAX
-#define SESSION_PAGE_BYTES (240u << 10) /* of a page frame; clients allow 256 KiB */
+#define SESSION_PAGE_BYTES (240u << 10) /* maximum page size; clients accept 256 KiB */
 
 enum session_close {
 	CLOSE_GOING_AWAY = 1001,
@@ -30,7 +30,7 @@ enum session_close {
 	CLOSE_ELSEWHERE = 4409,
 };
 
-/* Problems that the gateway itself has; the shard's are in status.tbl. */
+/* Errors that originate in the gateway. Errors from shards are listed in status.tbl. */
 enum session_problem {
 	P_BAD_FRAME,
 	P_UNKNOWN_FRAME,
@@ -52,29 +52,38 @@ static inline uint64_t session_now(const struct session *s)
 {
 	return clock_ms(s->env->clock);
 }
+/* Ensures that session_tick() runs no later than deadline_ms. */
 void session_sooner(struct session *s, uint64_t deadline_ms);
 
-/* One frame out.  The makers' bytes may be in env->scratch.  A frame that cannot be
- * encoded ends the session at its next tick, so the caller's state remains valid. */
+/* Sends a frame, which may borrow from env->scratch. A frame that cannot be encoded ends the
+ * session at its next tick, so the caller's state remains valid. */
 void session_put(struct session *s, const struct wire *w);
-/* An error frame about a request (SESSION_NO_ID: about the session); `detail`,
- * `outcome` may be NULL.  Uses env->scratch: a decoded JSON frame is gone. */
+
+/* Sends an error frame. `id` and `seq` may be SESSION_NO_ID, and `detail` and `outcome` may be
+ * NULL. Overwrites env->scratch, which invalidates a decoded JSON frame. */
 void session_error(struct session *s, enum session_problem p, uint64_t id, uint64_t seq,
 		   const char *detail, const char *outcome);
-/* The same for a shard's refusal. */
+
+/* Sends the error frame for a shard status code. */
 void session_error_status(struct session *s, int status, uint64_t id, uint64_t seq);
-/* A limit (limits.h) says to come again in so long. */
+
+/* Sends a rate limit error, with the time until a retry can succeed. */
 void session_error_rate(struct session *s, const char *bucket, uint64_t wait_ms, uint64_t id,
 			uint64_t seq);
-/* And with what the shard said of how to mend it. */
+
+/* Sends the error frame for a shard result, including its extension fields. */
 void session_error_result(struct session *s, const struct result *res, uint64_t id, uint64_t seq);
-/* Error frame with the close code, then the end. */
+
+/* Sends an error frame and closes the session with `code`. */
 void session_refuse(struct session *s, enum session_problem p, uint64_t id, unsigned code,
 		    const char *detail);
 void session_close(struct session *s, unsigned code, const char *reason);
-/* A send was answered: a draining session may be done. */
+
+/* Closes a draining session if it has no more sends in flight. */
 void session_answered(struct session *s);
-/* Is the device still the one that its token names?  Closes if not. */
+
+/* Compares the token's device epoch with a shard result. On a mismatch, closes the session and
+ * returns false. */
 bool session_check_device(struct session *s, const struct result *r);
 
 /* session_inbox.c */
@@ -85,7 +94,8 @@ void sub_on_recv(struct session *s, const struct wire *w);
 void sub_on_credit(struct session *s, const struct wire *w);
 void sub_stall(struct session *s, bool progress);
 void sub_cursor_tick(struct session *s, uint64_t now_ms);
-/* Report what was received and forget the answer. */
+
+/* Proposes the client's cursor without waiting for the result. */
 void sub_report(struct session *s);
 
 /* session_send.c */
@@ -101,7 +111,7 @@ void people_on_signal(struct session *s, const struct wire *w);
 void people_on_watch(struct session *s, const struct wire *w);
 void people_on_presence(struct session *s, const struct wire *w);
 void presence_on_datagram(struct node_sub *sub, const uint8_t *data, size_t len);
-void people_started(struct session *s); /* the subscription, again */
+void people_started(struct session *s); /* after each start of the subscription */
 void people_tick(struct session *s, uint64_t now_ms);
 void people_stop(struct session *s);
 

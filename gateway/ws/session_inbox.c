@@ -1,13 +1,13 @@
-/* The inbox side of a session.
+/* Delivers a device's inbox and tracks its cursor.
  *
- *	hello -> shard_client_subscribe() -> start(): welcome, or why not
- *	record(): deliver, in order of n, while sent - acked < window
- *	recv: acked moves; the sub is told when it may go on, the shard once a
- *	      second or per 1,000 records
- *	end(): the leader moved: from the next number at the new one; or the end
+ * After `hello`, the session subscribes at the shard's leader, and sends `welcome` when the
+ * subscription starts. Records then arrive in order, as long as the unacknowledged ones fit
+ * into the window. A `recv` frame advances the cursor, which is persisted once per second or
+ * per 1000 records.
  *
- * A new subscription counts all before its first number as received, so after a
- * resubscribe the window that it is given is what the client has left. */
+ * After a leader change, the session resubscribes from the next record. A new subscription
+ * treats all earlier records as acknowledged, so it is given only the unused part of the
+ * window. */
 #include "gateway/ws/session_impl.h"
 #include "base/logf.h"
 
@@ -19,9 +19,8 @@
 
 /* ---- subscribing ------------------------------------------------------------------ */
 
-/* What may still be sent, seen from `from`: the client's window less what is on
- * its way to it. */
-static uint32_t room_from(const struct session *s, uint64_t received)
+/* Returns how many records after number `received` still fit into the client's window. */
+static uint32_t remaining_window(const struct session *s, uint64_t received)
 {
 	uint64_t limit = s->acked + s->window;
 
@@ -31,7 +30,7 @@ static uint32_t room_from(const struct session *s, uint64_t received)
 static void on_start(struct node_sub *sub, const struct fsm_result *result);
 static void on_record(struct node_sub *sub, const struct record *r);
 static void on_flush(struct node_sub *sub);
-static void on_end(struct node_sub *sub, int why);
+static void on_end(struct node_sub *sub, int reason);
 
 static void subscribe(struct session *s, uint64_t from, uint32_t window)
 {
@@ -72,7 +71,7 @@ void sub_again(struct session *s)
 	}
 	s->base = s->next_n - 1;
 	s->credited = s->acked;
-	subscribe(s, s->next_n, s->barren ? 0 : room_from(s, s->base));
+	subscribe(s, s->next_n, s->barren ? 0 : remaining_window(s, s->base));
 }
 
 void sub_stop(struct session *s)
@@ -82,18 +81,17 @@ void sub_stop(struct session *s)
 	s->subscribed = s->started = false;
 }
 
-static void credit(struct session *s)
+static void grant_credit(struct session *s)
 {
 	uint64_t received = s->acked > s->base ? s->acked : s->base;
 
 	s->credited = s->acked;
-	shard_client_credit(node_client(s->env->node), &s->sub, received, room_from(s, received));
+	shard_client_credit(node_client(s->env->node), &s->sub, received, remaining_window(s, received));
 }
 
 /* ---- stalls ------------------------------------------------------------------------- */
 
-/* Something may wait for this client, and it or its socket does not take it.
- * `progress`: it just took something. */
+/* Runs the stall timer while the window or the socket is full. `progress` restarts it. */
 void sub_stall(struct session *s, bool progress)
 {
 	bool blocked = s->paused ||
@@ -109,7 +107,7 @@ void sub_stall(struct session *s, bool progress)
 
 /* ---- welcome -------------------------------------------------------------------------- */
 
-static void look_caught_up(struct session *s)
+static void check_caught_up(struct session *s)
 {
 	struct wire w;
 
@@ -121,8 +119,9 @@ static void look_caught_up(struct session *s)
 	session_put(s, &w);
 }
 
-/* Where the device goes on (protocol.md 11); NULL: resumed, else the reason. */
-static const char *place(struct session *s, const struct result *r)
+/* Sets the position from which delivery starts. Returns NULL if the client's cursor is
+ * accepted, or else the `reason` field of the welcome frame. */
+static const char *choose_start(struct session *s, const struct result *r)
 {
 	if (same_epoch(s)) {
 		s->acked = s->heard = s->hello_cursor;
@@ -138,9 +137,9 @@ static const char *place(struct session *s, const struct result *r)
 	return s->has_cursor ? "epoch" : "new";
 }
 
-/* What is gone needs no acknowledgement, or the window would be full of it.  The
- * shard's cursor stays where the device is: one that has not heard of the hole when
- * its connection breaks comes back with its own, and that is no rollback. */
+/* Truncated records count as acknowledged, so that they do not fill the window. The persisted
+ * cursor does not move: a client that disconnects before it learns of the gap returns with its
+ * old cursor, which must not look like a rollback. */
 static void skip_to(struct session *s, uint64_t oldest)
 {
 	s->next_n = oldest;
@@ -161,10 +160,10 @@ static void put_limits(struct wire *w, struct buf *scratch)
 	wire_put(w, W_LIMITS, scratch->data, scratch->len);
 }
 
-static void welcome(struct session *s, const struct result *r)
+static void send_welcome(struct session *s, const struct result *r)
 {
-	const char *reason = place(s, r);
-	uint8_t name[16];
+	const char *reason = choose_start(s, r);
+	uint8_t session_id[16];
 	struct wire w;
 
 	s->base = s->next_n - 1;
@@ -172,10 +171,10 @@ static void welcome(struct session *s, const struct result *r)
 	s->proposed = r->cursor;
 	s->welcome_n = s->end = r->inbox_end;
 	s->barren = reason && (reason[0] == 'r' || reason[0] == 'a');
-	rand_fill(s->env->rand, name, sizeof name);
+	rand_fill(s->env->rand, session_id, sizeof session_id);
 	wire_start(&w, WIRE_WELCOME);
 	wire_set(&w, W_ID, s->hello_id);
-	wire_put(&w, W_SESSION, name, sizeof name);
+	wire_put(&w, W_SESSION, session_id, sizeof session_id);
 	wire_set(&w, W_EPOCH, s->env->history_epoch);
 	wire_set(&w, W_N, r->inbox_end);
 	wire_set(&w, W_RESUMED, !reason);
@@ -196,14 +195,14 @@ static void welcome(struct session *s, const struct result *r)
 	session_put(s, &w);
 	session_sooner(s, s->heard_ms + s->env->heartbeat_s * 2500ull);
 	if (s->barren) {
-		/* Never clamped: the client registers as a new device, and an
-		 * operator looks where the records went. */
+		/* Clamping the cursor would hide data loss. The client must register as a new
+		 * device, and an operator should investigate. */
 		log_event(LOG_ERROR, "cursor_rejected",
-			  "account=%016" PRIx64 " device=%u why=%s cursor=%" PRIu64 " kept=%" PRIu64
-			  " end=%" PRIu64,
+			  "account=%016" PRIx64 " device=%u reason=%s cursor=%" PRIu64
+			  " stored=%" PRIu64 " end=%" PRIu64,
 			  s->account, s->device, reason, s->hello_cursor, r->cursor, r->inbox_end);
-		/* It still follows: how else would it end when the device is
-		 * removed or connects elsewhere? */
+		/* Stay subscribed with an empty window, to learn when the device is removed or
+		 * connects elsewhere. */
 		shard_client_credit(node_client(s->env->node), &s->sub, 0, 0);
 		return;
 	}
@@ -211,7 +210,7 @@ static void welcome(struct session *s, const struct result *r)
 		s->cursor_ms = session_now(s) + SESSION_CURSOR_MS;
 		session_sooner(s, s->cursor_ms);
 	}
-	look_caught_up(s);
+	check_caught_up(s);
 }
 
 static void on_start(struct node_sub *sub, const struct fsm_result *result)
@@ -231,17 +230,17 @@ static void on_start(struct node_sub *sub, const struct fsm_result *result)
 	s->n_devices = r->n_devices;
 	s->info_ms = session_now(s);
 	if (s->state == SESSION_OPEN) {
-		welcome(s, r);
+		send_welcome(s, r);
 	} else if (!s->barren) {
 		if (r->inbox_end > s->end)
 			s->end = r->inbox_end;
-		/* It lagged until its time was over.  A welcome tells it. */
+		/* Undelivered records have expired. The next welcome reports the truncation. */
 		if (s->next_n < r->inbox_oldest) {
-			session_close(s, CLOSE_GOING_AWAY, "history starts later");
+			session_close(s, CLOSE_GOING_AWAY, "inbox truncated");
 			return;
 		}
-		credit(s); /* recvs since it was asked for */
-		look_caught_up(s);
+		grant_credit(s); /* covers acknowledgements received while resubscribing */
+		check_caught_up(s);
 	}
 	if (s->subscribed)
 		people_started(s);
@@ -252,22 +251,21 @@ static void on_start(struct node_sub *sub, const struct fsm_result *result)
 
 /* ---- records ----------------------------------------------------------------------------- */
 
-static void on_end(struct node_sub *sub, int why);
+static void on_end(struct node_sub *sub, int reason);
 
 static void on_record(struct node_sub *sub, const struct record *r)
 {
 	struct session *s = sub->arg;
 	struct wire w;
 
-	/* On their way when the cursor was refused, or sent before. */
+	/* Drop duplicates, and records that were in flight when the cursor was rejected. */
 	if (s->barren || r->n < s->next_n)
 		return;
 	if (r->n > s->next_n) {
-		/* A device must never be given silence for a record: its next
-		 * recv would acknowledge what it has not seen. */
+		/* Never skip a record, because the next `recv` would acknowledge it unseen. */
 		log_event(LOG_ERROR, "inbox_gap",
-			  "account=%016" PRIx64 " wanted=%" PRIu64 " got=%" PRIu64, s->account,
-			  s->next_n, r->n);
+			  "account=%016" PRIx64 " expected=%" PRIu64 " received=%" PRIu64,
+			  s->account, s->next_n, r->n);
 		sub_stop(s);
 		on_end(sub, ERR_UNAVAILABLE);
 		return;
@@ -275,30 +273,30 @@ static void on_record(struct node_sub *sub, const struct record *r)
 	s->next_n = r->n + 1;
 	if (r->n > s->end)
 		s->end = r->n;
-	/* What it fetched by pages and acknowledged is not sent again. */
+	/* The client may already have fetched and acknowledged the record through `sync`. */
 	if (r->n > s->acked) {
 		deliver_fill(&w, r, s->device, r->ttl ? clock_expiry_ms(s->env->clock) : 0,
 			     &s->env->scratch);
 		session_put(s, &w);
 		metric_add(M_DELIVERIES, 1);
 	}
-	look_caught_up(s);
+	check_caught_up(s);
 	if (s->next_n > s->acked + s->window)
 		sub_stall(s, false);
 }
 
 static void on_flush(struct node_sub *sub)
 {
-	(void)sub; /* the owner writes at the end of the turn */
+	(void)sub; /* the transport writes at the end of the loop iteration */
 }
 
-static void on_end(struct node_sub *sub, int why)
+static void on_end(struct node_sub *sub, int reason)
 {
 	struct session *s = sub->arg;
 	uint64_t ms;
 
 	s->subscribed = s->started = false;
-	switch (why) {
+	switch (reason) {
 	case ERR_EXISTS:
 		session_close(s, CLOSE_ELSEWHERE, "connected elsewhere");
 		return;
@@ -310,9 +308,9 @@ static void on_end(struct node_sub *sub, int why)
 	case ERR_UNAVAILABLE:
 	case ERR_TRUNCATED:
 		break;
-	default: /* a replica that cannot read its log; others may */
-		log_event(LOG_WARN, "subscription_ended", "account=%016" PRIx64 " why=%s",
-			  s->account, err_name(why));
+	default: /* for example a read error; another replica may succeed */
+		log_event(LOG_WARN, "subscription_ended", "account=%016" PRIx64 " reason=%s",
+			  s->account, err_name(reason));
 	}
 	ms = (uint64_t)RESUB_MIN_MS << (s->sub_tries < 5 ? s->sub_tries : 5);
 	if (ms > RESUB_MAX_MS)
@@ -335,17 +333,17 @@ void sub_on_recv(struct session *s, const struct wire *w)
 		return;
 	if (cursor > s->end || s->barren) {
 		session_refuse(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME,
-			       "cursor is beyond the inbox");
+			       "cursor is beyond the end of the inbox");
 		return;
 	}
 	metric_add(M_DEVICE_ACKS, cursor - s->heard);
 	s->heard = cursor;
 	if (s->acked < cursor)
 		s->acked = cursor;
-	/* Told in good time, not with every record. */
+	/* Grant credit in batches of a quarter window, or when the subscription is blocked. */
 	if (s->subscribed && s->started &&
 	    (s->acked - s->credited >= s->window / 4 + 1 || s->next_n > s->credited + s->window))
-		credit(s);
+		grant_credit(s);
 	sub_stall(s, true);
 	if (!s->cursor_ms) {
 		s->cursor_ms = session_now(s) + SESSION_CURSOR_MS;
@@ -360,49 +358,50 @@ void sub_on_credit(struct session *s, const struct wire *w)
 	uint64_t window = w->u[W_WINDOW];
 
 	if (window == 0) {
-		session_refuse(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME, "window is 0");
+		session_refuse(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME,
+			       "window must not be 0");
 		return;
 	}
 	s->window = (uint32_t)(window > s->env->window_max ? s->env->window_max : window);
 	if (s->subscribed && s->started && !s->barren)
-		credit(s);
+		grant_credit(s);
 	sub_stall(s, true);
 }
 
-/* ---- the cursor that the shard keeps --------------------------------------------------------- */
+/* ---- persisting the cursor --------------------------------------------------------------- */
 
-static void on_cursor(struct route_call *c, int status, const struct result *res)
+static void on_cursor_stored(struct route_call *c, int status, const struct result *res)
 {
 	struct session *s = c->arg;
-	uint64_t told = c->cmd.cursor;
+	uint64_t cursor = c->cmd.cursor;
 
 	s->cursor_call = NULL;
 	route_put(s->env->route, c);
 	if (status == 0 && res->status == ST_OK) {
-		s->proposed = told;
+		s->proposed = cursor;
 	} else if (status == 0 && res->status != ST_DISK_FULL) {
 		if (res->status == ST_DEVICE_REMOVED || res->status == ST_NOT_FOUND) {
 			session_refuse(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED, NULL);
 			return;
 		}
 		log_event(LOG_ERROR, "cursor_rejected",
-			  "account=%016" PRIx64 " device=%u why=%s cursor=%" PRIu64, s->account,
-			  s->device, status_problem(res->status), told);
-		s->proposed = told; /* the next one may fare better */
+			  "account=%016" PRIx64 " device=%u reason=%s cursor=%" PRIu64, s->account,
+			  s->device, status_problem(res->status), cursor);
+		s->proposed = cursor; /* do not retry this value */
 	}
 	s->cursor_ms = s->heard > s->proposed ? session_now(s) + SESSION_CURSOR_MS : 0;
 	if (s->cursor_ms)
 		session_sooner(s, s->cursor_ms);
 }
 
-static void on_cursor_orphan(struct route_call *c, int status, const struct result *res)
+static void on_final_cursor_stored(struct route_call *c, int status, const struct result *res)
 {
-	(void)status; /* told again after the next hello, by its cursor */
+	(void)status; /* after a failure, the next hello supplies the cursor again */
 	(void)res;
 	route_put(c->route, c);
 }
 
-static struct route_call *cursor_propose(struct session *s, route_cb *cb)
+static struct route_call *propose_cursor(struct session *s, route_cb *cb)
 {
 	struct route_call *c = route_get(s->env->route);
 
@@ -426,7 +425,7 @@ void sub_cursor_tick(struct session *s, uint64_t now_ms)
 	s->cursor_ms = 0;
 	if (s->heard <= s->proposed)
 		return;
-	s->cursor_call = cursor_propose(s, on_cursor);
+	s->cursor_call = propose_cursor(s, on_cursor_stored);
 	if (!s->cursor_call) {
 		s->cursor_ms = now_ms + SESSION_CURSOR_MS;
 		session_sooner(s, s->cursor_ms);
@@ -435,13 +434,13 @@ void sub_cursor_tick(struct session *s, uint64_t now_ms)
 
 void sub_report(struct session *s)
 {
-	bool told = s->heard <= s->proposed || !s->said_hello || s->barren;
+	bool reported = s->heard <= s->proposed || !s->said_hello || s->barren;
 
 	if (s->cursor_call) {
-		told |= s->cursor_call->cmd.cursor == s->heard;
-		s->cursor_call->cb = on_cursor_orphan;
+		reported |= s->cursor_call->cmd.cursor == s->heard;
+		s->cursor_call->cb = on_final_cursor_stored;
 		s->cursor_call = NULL;
 	}
-	if (!told)
-		cursor_propose(s, on_cursor_orphan);
+	if (!reported)
+		propose_cursor(s, on_final_cursor_stored);
 }

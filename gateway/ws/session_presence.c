@@ -1,11 +1,11 @@
-/* What a session hears and says past the log (services/chat/ephemeral.h): signals, who is here,
- * whom it watches.
+/* Ephemeral signals and presence, which bypass the log (services/chat/ephemeral.h).
  *
- * A watch list is asked through every WATCH_MS: no leader keeps who watches whom, so none
- * can lose it.  The client is told what has changed.  Who was here and does not answer any
- * more has gone, or hides: away.
+ * Leaders do not store watch lists, so a leader change cannot lose them. Instead, the session
+ * polls each watched account every WATCH_POLL_MS and sends changes to the client. An online
+ * account that stops responding is reported as offline.
  *
- * Bytes of a signal between gateways: ttl varint, group u64, kind lv, body lv. */
+ * Between gateways, a signal is encoded as: varint ttl, u64 group, length-prefixed kind,
+ * length-prefixed body. */
 #include "base/cursor.h"
 #include "services/account/contact.h"
 #include "gateway/auto_accept.h"
@@ -15,38 +15,38 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define WATCH_MS 10000
-#define WATCH_MAX 200	/* the frame's */
-#define WATCH_MISSES 3	/* rounds without an answer */
+#define WATCH_POLL_MS 10000
+#define WATCH_MAX 200	/* accounts in a `watch` frame */
+#define WATCH_MISSES 3	/* unanswered polls before an account is offline */
 #define SIGNAL_MAX 1024 /* bytes of a body */
 #define SIGNAL_TTL_MAX_S 60
 #define SIGNAL_BURST 60
-#define SIGNAL_EACH_MS 1000
+#define SIGNAL_REFILL_MS 1000
 
 struct watched {
 	uint64_t account;
-	uint32_t last;	  /* as the client was told */
-	bool known, here; /* told at all, and that it is here */
+	uint32_t last_seen;    /* last-seen time that was sent to the client */
+	bool reported, online; /* whether a state was sent to the client, and which */
 	uint8_t misses;
 };
 
 struct watch {
 	unsigned n;
-	struct watched at[WATCH_MAX];
+	struct watched entries[WATCH_MAX];
 };
 
-/* A permit of this device's, or it is dropped: all of this is said again. */
-static bool permit(struct session *s)
+/* Applies the session's rate limit. Dropping a signal is harmless, because clients repeat them. */
+static bool admit_signal(struct session *s)
 {
-	if (token_bucket_take(&s->signals_ms, session_now(s), SIGNAL_BURST, SIGNAL_EACH_MS)) {
+	if (token_bucket_take(&s->signals_ms, session_now(s), SIGNAL_BURST, SIGNAL_REFILL_MS)) {
 		metric_add_label(M_RATE_LIMITED, "signals", 1);
 		return false;
 	}
 	return true;
 }
 
-/* Kinds are names, as in "typing". */
-static bool is_name(const uint8_t *p, size_t n)
+/* A kind consists of lowercase letters, digits and hyphens, as in "typing". */
+static bool is_valid_kind(const uint8_t *p, size_t n)
 {
 	size_t i;
 
@@ -68,12 +68,14 @@ void people_on_signal(struct session *s, const struct wire *w)
 	struct buf b = BUF_INIT;
 
 	if (w->b[W_BODY].n > SIGNAL_MAX || w->u[W_TTL] > SIGNAL_TTL_MAX_S || !x.to ||
-	    !is_name(w->b[W_KIND].p, w->b[W_KIND].n)) {
+	    !is_valid_kind(w->b[W_KIND].p, w->b[W_KIND].n)) {
 		session_error(s, P_BAD_REQUEST, SESSION_NO_ID, SESSION_NO_ID,
-			      "a signal has a name, at most 1,024 bytes, and lives 60 s", NULL);
+			      "a signal requires a recipient, a valid kind, a body of at "
+			      "most 1024 bytes and a ttl of at most 60 s",
+			      NULL);
 		return;
 	}
-	if (!permit(s))
+	if (!admit_signal(s))
 		return;
 	buf_varint(&b, w->u[W_TTL]);
 	buf_u64(&b, wire_has(w, W_GROUP) ? w->u[W_GROUP] : 0);
@@ -85,7 +87,7 @@ void people_on_signal(struct session *s, const struct wire *w)
 	buf_release(&b);
 }
 
-static void signal_heard(struct session *s, const struct ephemeral *x)
+static void deliver_signal(struct session *s, const struct ephemeral *x)
 {
 	struct cursor c = cursor_of(x->bytes, x->len);
 	uint64_t ttl = cursor_varint(&c), group = cursor_u64(&c);
@@ -94,7 +96,7 @@ static void signal_heard(struct session *s, const struct ephemeral *x)
 	const uint8_t *body = cursor_lv(&c, SIGNAL_MAX, &body_len);
 	struct wire w;
 
-	if (!cursor_done(&c) || ttl > SIGNAL_TTL_MAX_S || !is_name(kind, kind_len))
+	if (!cursor_done(&c) || ttl > SIGNAL_TTL_MAX_S || !is_valid_kind(kind, kind_len))
 		return;
 	wire_start(&w, WIRE_SIGNAL);
 	wire_set(&w, W_TO, s->account);
@@ -108,40 +110,40 @@ static void signal_heard(struct session *s, const struct ephemeral *x)
 	session_put(s, &w);
 }
 
-/* ---- who is here ------------------------------------------------------------------------- */
+/* ---- presence of other accounts ---------------------------------------------------------- */
 
 static void put_presence(struct session *s, const struct watched *p)
 {
 	struct wire w;
 
 	wire_start(&w, WIRE_PRESENCE);
-	wire_set(&w, W_PRESENCE, p->here);
+	wire_set(&w, W_PRESENCE, p->online);
 	wire_set(&w, W_FROM, p->account);
-	if (p->last)
-		wire_set(&w, W_LAST, p->last);
+	if (p->last_seen)
+		wire_set(&w, W_LAST, p->last_seen);
 	session_put(s, &w);
 }
 
-static void presence_heard(struct session *s, const struct ephemeral *x)
+static void update_presence(struct session *s, const struct ephemeral *x)
 {
 	struct cursor c = cursor_of(x->bytes, x->len);
-	bool here = cursor_u8(&c);
-	uint32_t last = cursor_u32(&c);
+	bool online = cursor_u8(&c);
+	uint32_t last_seen = cursor_u32(&c);
 	unsigned i;
 
 	if (!cursor_done(&c) || !s->watch)
 		return;
 	for (i = 0; i < s->watch->n; i++) {
-		struct watched *p = &s->watch->at[i];
+		struct watched *p = &s->watch->entries[i];
 
 		if (p->account != x->from)
 			continue;
 		p->misses = 0;
-		if (p->known && p->here == here && p->last == last)
+		if (p->reported && p->online == online && p->last_seen == last_seen)
 			continue;
-		p->known = true;
-		p->here = here;
-		p->last = last;
+		p->reported = true;
+		p->online = online;
+		p->last_seen = last_seen;
 		put_presence(s, p);
 	}
 }
@@ -156,32 +158,32 @@ void presence_on_datagram(struct node_sub *sub, const uint8_t *data, size_t len)
 	if (!ephemeral_decode(&signal, data, len))
 		return;
 	if (signal.kind == EPHEMERAL_SIGNAL)
-		signal_heard(s, &signal);
+		deliver_signal(s, &signal);
 	else if (signal.kind == EPHEMERAL_PRESENCE)
-		presence_heard(s, &signal);
+		update_presence(s, &signal);
 }
 
 /* ---- watching ------------------------------------------------------------------------------ */
 
-static void ask(struct session *s)
+static void poll_watched(struct session *s)
 {
 	unsigned i;
 
 	for (i = 0; i < s->watch->n; i++) {
-		struct watched *p = &s->watch->at[i];
+		struct watched *p = &s->watch->entries[i];
 		struct ephemeral x = { .kind = EPHEMERAL_PRESENCE_REQUEST,
 				       .to = p->account,
 				       .from = s->account,
 				       .from_device = s->device };
 
-		if (p->here && p->misses++ == WATCH_MISSES) {
-			p->here = false;
-			p->last = 0;
+		if (p->online && p->misses++ == WATCH_MISSES) {
+			p->online = false;
+			p->last_seen = 0;
 			put_presence(s, p);
 		}
 		ephemeral_send(node_client(s->env->node), &x);
 	}
-	s->watch_ms = session_now(s) + WATCH_MS;
+	s->watch_ms = session_now(s) + WATCH_POLL_MS;
 	session_sooner(s, s->watch_ms);
 }
 
@@ -192,9 +194,9 @@ void people_on_watch(struct session *s, const struct wire *w)
 	struct wire ok;
 	uint64_t account;
 
-	if (!permit(s)) {
+	if (!admit_signal(s)) {
 		session_error(s, P_TOO_MANY_OPEN, w->u[W_ID], SESSION_NO_ID,
-			      "watch lists change too often", NULL);
+			      "the watch list is being changed too often", NULL);
 		return;
 	}
 	free(s->watch);
@@ -207,25 +209,26 @@ void people_on_watch(struct session *s, const struct wire *w)
 	wire_iter_init(&it, w, W_ACCOUNTS);
 	while (list->n < WATCH_MAX && wire_iter_id(&it, &account))
 		if (account && account != s->account)
-			list->at[list->n++].account = account;
+			list->entries[list->n++].account = account;
 	if (!list->n) {
 		free(list);
 		return;
 	}
-	s->watch = xrealloc(list, offsetof(struct watch, at) + list->n * sizeof list->at[0]);
-	ask(s);
+	s->watch = xrealloc(list,
+			    offsetof(struct watch, entries) + list->n * sizeof list->entries[0]);
+	poll_watched(s);
 }
 
 void people_tick(struct session *s, uint64_t now_ms)
 {
 	if (s->watch_ms && now_ms >= s->watch_ms)
-		ask(s);
+		poll_watched(s);
 }
 
-/* ---- its own app ----------------------------------------------------------------------------- */
+/* ---- presence of this device ------------------------------------------------------------- */
 
-/* When it was here last is the shard's to keep: whoever leads it then can tell. */
-static void seen(struct session *s)
+/* The last-seen time goes through the log, so that it survives a leader change. */
+static void go_offline(struct session *s)
 {
 	struct contact x = { .op = CONTACT_SEEN, .epoch = s->epoch };
 
@@ -236,15 +239,15 @@ static void seen(struct session *s)
 
 void people_on_presence(struct session *s, const struct wire *w)
 {
-	bool here = w->u[W_PRESENCE];
+	bool online = w->u[W_PRESENCE];
 
-	if (s->here == here || (here && !permit(s)))
+	if (s->here == online || (online && !admit_signal(s)))
 		return;
 	if (s->here)
-		seen(s);
-	s->here = here;
+		go_offline(s);
+	s->here = online;
 	if (s->started)
-		ephemeral_set_online(node_client(s->env->node), &s->sub, here);
+		ephemeral_set_online(node_client(s->env->node), &s->sub, online);
 }
 
 void people_started(struct session *s)
@@ -256,7 +259,7 @@ void people_started(struct session *s)
 void people_stop(struct session *s)
 {
 	if (s->here)
-		seen(s);
+		go_offline(s);
 	free(s->watch);
 	s->watch = NULL;
 	s->watch_ms = 0;

@@ -1,21 +1,15 @@
-/* A send, from frame to ack (protocol.md 6):
+/* Processes a `send` frame, from validation to the ack.
  *
- *	send -> checks of form and limits -> part 0 to the recipient's shard
- *	     -> other devices? part 1, the own copy, to the sender's -> ack
+ * A direct message has up to two parts. Part 0 goes to the recipient's inbox. If the sender has
+ * other devices, part 1 then puts a copy into the sender's inbox. Both parts carry the client's
+ * seq, so the shards deduplicate any retry. The device count is cached for SESSION_INFO_MS and
+ * refreshed in parallel with part 0. A group message is a single append to the group's shard,
+ * whose fan-out includes the sender.
  *
- * To a group it is one append in the group's home shard, and the fan-out from there
- * reaches the sender's own account too.
- *
- * Both parts have the client's seq, so whatever is tried again, here or by the
- * client, meets the shard's dedupe and the pair converges.  Whether there are
- * other devices is known from the subscription's start and asked anew when that
- * is older than SESSION_INFO_MS, beside part 0, so nobody waits for it.
- *
- * Order per destination is the shard's: `after` names the send before, and one
- * that overtook it after a change of leader gets ST_GAP.  It then stands aside until
- * its predecessor has its outcome, and all that stand aside for one destination
- * come back together, in order.  (Tried again one by one, they would never catch
- * up: the next send of a busy device always comes too early.) */
+ * The shard enforces the order per recipient: `after` names the previous send, and a send that
+ * overtakes it gets ST_GAP. That send is parked until its predecessor completes, and all parked
+ * sends for the recipient are then retried together, in order. With independent retries, a busy
+ * device would never catch up, because each new send would again arrive too early. */
 #include "services/chat/group.h"
 #include "gateway/message.h"
 #include "gateway/auto_accept.h"
@@ -25,41 +19,41 @@
 
 #include <string.h>
 
-/* In route_call.priv. */
-struct send {
+/* Stored in router_call.priv. */
+struct pending_send {
 	struct list link; /* session->sends */
 	uint64_t id, start_us;
-	struct send_position at; /* of part 0 */
-	uint32_t bytes;		 /* counted in session->send_bytes */
+	struct send_position position; /* result of part 0 */
+	uint32_t bytes;		       /* counted in session->send_bytes */
 	uint8_t part, gaps;
-	bool own, waits; /* waits: for on_info() */
-	bool aside;	 /* for its predecessor */
+	bool needs_copy, awaits_info; /* awaits_info: waiting for on_account_loaded() */
+	bool parked;		      /* waiting for its predecessor */
 };
-_Static_assert(sizeof(struct send) <= sizeof(((struct route_call *)0)->priv),
-	       "a send fits into its call");
+_Static_assert(sizeof(struct pending_send) <= sizeof(((struct route_call *)0)->priv),
+	       "the send state must fit into the call's private storage");
 
-static struct send *send_of(struct route_call *c)
+static struct pending_send *send_of(struct route_call *c)
 {
-	return (struct send *)(void *)c->priv;
+	return (struct pending_send *)(void *)c->priv;
 }
 
 static struct route_call *call_of(struct list *l)
 {
-	struct send *x = container_of(l, struct send, link);
+	struct pending_send *send = container_of(l, struct pending_send, link);
 
-	return (struct route_call *)(void *)((char *)x - offsetof(struct route_call, priv));
+	return (struct route_call *)(void *)((char *)send - offsetof(struct route_call, priv));
 }
 
-/* ---- ends ---------------------------------------------------------------------------- */
+/* ---- completion -------------------------------------------------------------------------- */
 
-static void forget(struct session *s, struct route_call *c)
+static void untrack_send(struct session *s, struct route_call *c)
 {
-	struct send *x = send_of(c);
+	struct pending_send *send = send_of(c);
 
-	list_remove(&x->link);
+	list_remove(&send->link);
 	s->n_sends--;
-	s->n_aside -= x->aside;
-	s->send_bytes -= x->bytes;
+	s->n_aside -= send->parked;
+	s->send_bytes -= send->bytes;
 }
 
 void send_cancel_all(struct session *s)
@@ -67,49 +61,49 @@ void send_cancel_all(struct session *s)
 	while (!list_empty(&s->sends)) {
 		struct route_call *c = call_of(s->sends.next);
 
-		forget(s, c);
+		untrack_send(s, c);
 		route_cancel(s->env->route, c);
 	}
 }
 
-static void done(struct session *s, struct route_call *c)
+static void finish_send(struct session *s, struct route_call *c)
 {
-	forget(s, c);
+	untrack_send(s, c);
 	route_put(s->env->route, c);
 	session_answered(s);
 }
 
-static void ack(struct session *s, struct route_call *c, uint64_t n)
+static void acknowledge_send(struct session *s, struct route_call *c, uint64_t n)
 {
-	const struct send *x = send_of(c);
+	const struct pending_send *send = send_of(c);
 	struct wire w;
 
-	send_build_ack(&w, x->id, c->cmd.send.seq, &x->at, n);
+	send_build_ack(&w, send->id, c->cmd.send.seq, &send->position, n);
 	session_put(s, &w);
 	metric_add(M_ACKS, 1);
-	if (x->at.dup)
+	if (send->position.dup)
 		metric_add(M_DUP_ACKS, 1);
-	metric_observe_us(M_ACK_SECONDS, clock_us(s->env->clock) - x->start_us);
-	done(s, c);
+	metric_observe_us(M_ACK_SECONDS, clock_us(s->env->clock) - send->start_us);
+	finish_send(s, c);
 }
 
-/* The send in front of them has its outcome, good or bad. */
-static void call_back(struct session *s, uint64_t to)
+/* Retries the parked sends to `to` once their predecessor has succeeded or failed. */
+static void retry_parked(struct session *s, uint64_t to)
 {
 	if (!s->n_aside)
 		return;
 	LIST_FOREACH(l, &s->sends) {
 		struct route_call *c = call_of(l);
 
-		if (!send_of(c)->aside || c->cmd.send.to != to)
+		if (!send_of(c)->parked || c->cmd.send.to != to)
 			continue;
-		send_of(c)->aside = false;
+		send_of(c)->parked = false;
 		s->n_aside--;
 		route_now(s->env->route, c);
 	}
 }
 
-static void refuse(struct session *s, struct route_call *c, const struct result *res)
+static void reject_send(struct session *s, struct route_call *c, const struct result *res)
 {
 	uint64_t to = c->cmd.send.to;
 
@@ -118,51 +112,51 @@ static void refuse(struct session *s, struct route_call *c, const struct result 
 				   send_of(c)->id, c->cmd.send.seq);
 	else
 		session_error_result(s, res, send_of(c)->id, c->cmd.send.seq);
-	done(s, c);
-	call_back(s, to);
+	finish_send(s, c);
+	retry_parked(s, to);
 }
 
-/* No answer.  After part 0 was acked the message is there, and only its copy may
- * not be: that is unknown too, and a repetition mends it. */
-static void no_answer(struct session *s, struct route_call *c, int err)
+/* Reports a failed call. If part 0 has succeeded, the outcome is reported as unknown, so that
+ * the client's retry adds the missing copy. */
+static void fail_send(struct session *s, struct route_call *c, int err)
 {
-	const struct send *x = send_of(c);
-	bool none = err == ERR_UNAVAILABLE && x->part == 0 && !x->waits;
+	const struct pending_send *send = send_of(c);
+	bool not_applied = err == ERR_UNAVAILABLE && send->part == 0 && !send->awaits_info;
 	uint64_t to = c->cmd.send.to;
 
 	if (err == ERR_FORMAT)
-		session_error(s, P_INTERNAL, x->id, c->cmd.send.seq, NULL, NULL);
+		session_error(s, P_INTERNAL, send->id, c->cmd.send.seq, NULL, NULL);
 	else
-		session_error(s, P_UNAVAILABLE, x->id, c->cmd.send.seq, NULL,
-			      none ? "none" : "unknown");
-	done(s, c);
-	call_back(s, to);
+		session_error(s, P_UNAVAILABLE, send->id, c->cmd.send.seq, NULL,
+			      not_applied ? "none" : "unknown");
+	finish_send(s, c);
+	retry_parked(s, to);
 }
 
-/* ---- part 1 -------------------------------------------------------------------------- */
+/* ---- part 1: the sender's copy ----------------------------------------------------------- */
 
-static void own_copy(struct session *s, struct route_call *c)
+static void propose_own_copy(struct session *s, struct route_call *c)
 {
-	struct send *x = send_of(c);
+	struct pending_send *send = send_of(c);
 
-	x->waits = false;
+	send->awaits_info = false;
 	if (s->n_devices < 2) {
-		ack(s, c, 0);
+		acknowledge_send(s, c, 0);
 		return;
 	}
-	x->part = 1;
-	x->gaps = 0;
-	send_build_own_copy(c, &x->at);
-	AZ(route_propose(s->env->route, c)); /* its bytes are kept already */
+	send->part = 1;
+	send->gaps = 0;
+	send_build_own_copy(c, &send->position);
+	AZ(route_propose(s->env->route, c)); /* the call already owns its bytes */
 }
 
-/* At the time of a send's arrival. */
-static bool info_is_old(const struct session *s, uint64_t at_us)
+/* True if the cached device count was too old when the send arrived at at_us. */
+static bool info_is_stale(const struct session *s, uint64_t at_us)
 {
 	return at_us / 1000 > s->info_ms + SESSION_INFO_MS;
 }
 
-static void on_info(struct route_call *c, int status, const struct result *res)
+static void on_account_loaded(struct route_call *c, int status, const struct result *res)
 {
 	struct session *s = c->arg;
 
@@ -177,20 +171,20 @@ static void on_info(struct route_call *c, int status, const struct result *res)
 	}
 	route_put(c->route, c);
 	LIST_FOREACH_SAFE(l, &s->sends) {
-		struct route_call *x = call_of(l);
+		struct route_call *call = call_of(l);
 
-		if (!send_of(x)->waits)
+		if (!send_of(call)->awaits_info)
 			continue;
 		if (status)
-			no_answer(s, x, status);
+			fail_send(s, call, status);
 		else
-			own_copy(s, x);
+			propose_own_copy(s, call);
 		if (s->state == SESSION_CLOSED)
 			return;
 	}
 }
 
-static void ask_info(struct session *s)
+static void load_account(struct session *s)
 {
 	struct route_call *c;
 
@@ -201,7 +195,7 @@ static void ask_info(struct session *s)
 		return;
 	memset(&c->query, 0, sizeof c->query);
 	c->id = s->account;
-	c->cb = on_info;
+	c->cb = on_account_loaded;
 	c->arg = s;
 	c->query.type = QUERY_ACCOUNT;
 	c->query.account = s->account;
@@ -210,9 +204,9 @@ static void ask_info(struct session *s)
 	route_query(s->env->route, c);
 }
 
-/* ---- part 0 -------------------------------------------------------------------------- */
+/* ---- part 0: the recipient's record ------------------------------------------------------ */
 
-static bool predecessor_open(struct session *s, const struct cmd_send *m)
+static bool predecessor_in_flight(struct session *s, const struct cmd_send *m)
 {
 	LIST_FOREACH(l, &s->sends) {
 		const struct cmd_send *o = &call_of(l)->cmd.send;
@@ -223,79 +217,79 @@ static bool predecessor_open(struct session *s, const struct cmd_send *m)
 	return false;
 }
 
-static void on_part(struct route_call *c, int status, const struct result *res)
+static void on_part_done(struct route_call *c, int status, const struct result *res)
 {
 	struct session *s = c->arg;
-	struct send *x = send_of(c);
+	struct pending_send *send = send_of(c);
 
 	if (status) {
-		no_answer(s, c, status);
+		fail_send(s, c, status);
 		return;
 	}
-	if (res->status == ST_GAP && x->part == 0) {
-		if (predecessor_open(s, &c->cmd.send)) {
-			x->aside = true; /* its deadline is kept by the route */
+	if (res->status == ST_GAP && send->part == 0) {
+		if (predecessor_in_flight(s, &c->cmd.send)) {
+			send->parked = true; /* the router still enforces the deadline */
 			s->n_aside++;
 			return;
 		}
-		if (x->gaps++ < SEND_GAP_RETRIES && route_again(s->env->route, c))
+		if (send->gaps++ < SEND_GAP_RETRIES && route_again(s->env->route, c))
 			return;
 	}
 	if (res->status != ST_OK) {
-		refuse(s, c, res);
+		reject_send(s, c, res);
 		return;
 	}
-	if (x->part) {
-		ack(s, c, res->n);
+	if (send->part) {
+		acknowledge_send(s, c, res->n);
 		return;
 	}
-	call_back(s, c->cmd.send.to);
-	x->at = send_position_of(res);
-	if (!x->own) {
-		ack(s, c, c->cmd.send.to == s->account ? res->n : 0);
-	} else if (info_is_old(s, x->start_us)) {
-		x->waits = true;
-		ask_info(s);
-		if (!s->info_call) /* no room for a call: the client repeats */
-			no_answer(s, c, ERR_UNKNOWN_OUTCOME);
+	retry_parked(s, c->cmd.send.to);
+	send->position = send_position_of(res);
+	if (!send->needs_copy) {
+		acknowledge_send(s, c, c->cmd.send.to == s->account ? res->n : 0);
+	} else if (info_is_stale(s, send->start_us)) {
+		send->awaits_info = true;
+		load_account(s);
+		if (!s->info_call) /* the router is full, so the client must retry */
+			fail_send(s, c, ERR_UNKNOWN_OUTCOME);
 	} else {
-		own_copy(s, c);
+		propose_own_copy(s, c);
 	}
 }
 
-/* ---- the frame -------------------------------------------------------------------------- */
+/* ---- frame handling ---------------------------------------------------------------------- */
 
-static int start(struct session *s, const struct wire *w)
+static int start_send(struct session *s, const struct wire *w)
 {
 	struct route_call *c = route_get(s->env->route);
 	uint64_t cls = w->u[W_CLASS];
-	struct send *x;
+	struct pending_send *send;
 	int rv;
 
 	if (!c)
 		return ERR_FULL;
-	x = send_of(c);
-	memset(x, 0, sizeof *x);
+	send = send_of(c);
+	memset(send, 0, sizeof *send);
 	rv = send_build_command(c, w, s->account, s->device);
 	if (rv) {
 		route_put(s->env->route, c);
 		return rv;
 	}
-	x->id = w->u[W_ID];
-	x->start_us = s->env->now_us;
+	send->id = w->u[W_ID];
+	send->start_us = s->env->now_us;
 	c->payer = s->account;
-	x->bytes = (uint32_t)c->body.len;
-	x->own = send_needs_own_copy(&c->cmd.send);
-	c->cb = on_part;
+	send->bytes = (uint32_t)c->body.len;
+	send->needs_copy = send_needs_own_copy(&c->cmd.send);
+	c->cb = on_part_done;
 	c->arg = s;
-	list_append(&s->sends, &x->link);
+	list_append(&s->sends, &send->link);
 	s->n_sends++;
-	s->send_bytes += x->bytes;
+	s->send_bytes += send->bytes;
 	AZ(route_propose(s->env->route, c));
 	if (s->env->met && (cls == 1 || cls == 3 || cls == 5) && !chat_is(w->u[W_TO]))
 		met_send(s->env->met, s->env->route, s->account, s->device, s->epoch, w->u[W_TO]);
-	if (x->own && info_is_old(s, x->start_us))
-		ask_info(s);
+	if (send->needs_copy && info_is_stale(s, send->start_us))
+		load_account(s);
 	return 0;
 }
 
@@ -303,16 +297,16 @@ void send_on_frame(struct session *s, const struct wire *w)
 {
 	uint64_t id = w->u[W_ID], seq = w->u[W_SEQ], wait_ms;
 	size_t n = wire_has(w, W_BODY) ? w->b[W_BODY].n : 0;
-	const char *wrong;
+	const char *error;
 
 	metric_add(M_SENDS, 1);
 	if (s->state == SESSION_DRAINING) {
 		session_error(s, P_DRAINING, id, seq, NULL, "none");
 		return;
 	}
-	wrong = send_form(w, s->account);
-	if (wrong) {
-		session_error(s, P_BAD_REQUEST, id, seq, wrong, NULL);
+	error = send_form(w, s->account);
+	if (error) {
+		session_error(s, P_BAD_REQUEST, id, seq, error, NULL);
 		return;
 	}
 	if (s->n_sends >= SESSION_SENDS_MAX || s->send_bytes + n > SESSION_SEND_BYTES_MAX) {
@@ -324,11 +318,12 @@ void send_on_frame(struct session *s, const struct wire *w)
 		session_error_rate(s, WRITE_RATE_BUCKET, wait_ms, id, seq);
 		return;
 	}
-	switch (start(s, w)) {
+	switch (start_send(s, w)) {
 	case 0:
 		break;
 	case ERR_TOO_LARGE:
-		session_error(s, P_TOO_LARGE, id, seq, "keys", NULL);
+		session_error(s, P_TOO_LARGE, id, seq, "the per-device keys exceed the size limit",
+			      NULL);
 		break;
 	default:
 		session_error(s, P_BUSY, id, seq, NULL, "none");

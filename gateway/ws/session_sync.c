@@ -1,9 +1,9 @@
-/* sync: one page of the inbox, forward from a cursor or backward from `before`.
- * Reads only; the session's own place does not move. */
+/* Processes `sync` frames, which read one page of the inbox, forward from `cursor` or backward
+ * from `before`. They do not move the session's cursor. */
 #include "gateway/ws/session_impl.h"
 #include "gateway/message.h"
 
-/* In route_call.priv. */
+/* Stored in router_call.priv. */
 struct page {
 	struct list link; /* session->pages */
 	uint64_t id;
@@ -16,12 +16,12 @@ static struct page *page_of(struct route_call *c)
 
 static struct route_call *call_of(struct list *l)
 {
-	struct page *x = container_of(l, struct page, link);
+	struct page *page = container_of(l, struct page, link);
 
-	return (struct route_call *)(void *)((char *)x - offsetof(struct route_call, priv));
+	return (struct route_call *)(void *)((char *)page - offsetof(struct route_call, priv));
 }
 
-static void forget(struct session *s, struct route_call *c)
+static void untrack_page(struct session *s, struct route_call *c)
 {
 	list_remove(&page_of(c)->link);
 	s->n_pages--;
@@ -32,7 +32,7 @@ void sync_cancel_all(struct session *s)
 	while (!list_empty(&s->pages)) {
 		struct route_call *c = call_of(s->pages.next);
 
-		forget(s, c);
+		untrack_page(s, c);
 		route_cancel(s->env->route, c);
 	}
 }
@@ -57,7 +57,7 @@ static void on_page(struct route_call *c, int status, const struct result *res)
 	struct session *s = c->arg;
 	uint64_t id = page_of(c)->id;
 
-	forget(s, c);
+	untrack_page(s, c);
 	if (status == ERR_FORMAT) {
 		session_error(s, P_INTERNAL, id, SESSION_NO_ID, NULL, NULL);
 	} else if (status) {
@@ -77,10 +77,10 @@ void sync_on_frame(struct session *s, const struct wire *w)
 	uint64_t id = w->u[W_ID];
 	struct route_call *c;
 	struct query q;
-	const char *fault = sync_build_query(&q, w, s->account, s->device);
+	const char *error = sync_build_query(&q, w, s->account, s->device);
 
-	if (fault) {
-		session_error(s, P_BAD_REQUEST, id, SESSION_NO_ID, fault, NULL);
+	if (error) {
+		session_error(s, P_BAD_REQUEST, id, SESSION_NO_ID, error, NULL);
 		return;
 	}
 	if (s->n_pages >= SESSION_PAGES_MAX) {

@@ -1,9 +1,10 @@
-/* quipud: one server with every role.
+/* quipud, the Quipu server. It opens the data directory, the peer transport, the node and the
+ * roles on top of it (roles.h), and runs them on one event loop.
  *
- *   options -> conf -> disk, node.meta, known -> link -> node -> gateway -> loop
+ * Each loop iteration handles socket and disk events, runs the node, flushes client output, and
+ * blocks until the next event or deadline.
  *
- * One turn of the loop: events of sockets and disks, node_turn(),
- * gateway_flush(), block until the next event or timer. */
+ * A graceful shutdown transfers leadership, drains the clients, and then checkpoints the node. */
 #include "base/os/addr.h"
 #include "base/alloc.h"
 #include "base/conf.h"
@@ -41,8 +42,8 @@ struct quipud {
 	uv_timer_t timer;
 	uv_signal_t sigint, sigterm, sighup;
 	struct conf conf;
-	struct nodemeta meta; /* what the data folder says */
-	struct known known;   /* disks of the peers */
+	struct nodemeta meta;	 /* identity stored in the data directory */
+	struct known peer_disks; /* recorded disk IDs of the peers */
 	struct recovered recovered;
 	struct peers peers;
 	struct disk *disk;
@@ -53,8 +54,8 @@ struct quipud {
 	bool ready, stopping;
 };
 
-/* sd_notify by hand: one datagram to the service manager, if there is one. */
-static void notify(const char *state)
+/* Sends a state change to the service manager, if there is one. See sd_notify(3). */
+static void notify_service_manager(const char *state)
 {
 	const char *path = getenv("NOTIFY_SOCKET");
 	struct sockaddr_un sa = { .sun_family = AF_UNIX };
@@ -70,14 +71,13 @@ static void notify(const char *state)
 		return;
 	if (sendto(fd, state, strlen(state), MSG_NOSIGNAL, (struct sockaddr *)&sa,
 		   (socklen_t)(offsetof(struct sockaddr_un, sun_path) + strlen(path))) < 0)
-		log_event(LOG_WARN, "notify_failed", "why=%s", log_quote(strerror(errno)));
+		log_event(LOG_WARN, "notify_failed", "reason=%s", log_quote(strerror(errno)));
 	close(fd);
 }
 
-/* A failed write or sync, or a log that this version cannot apply: what memory
- * holds may not be what the disk holds, so there is nothing to save.  A configuration
- * that the log contradicts, or a cluster that needs a newer program, found only now
- * (a node that begins empty, or was away): likewise. */
+/* Exits without a checkpoint. After a storage failure (status 3), memory may no longer match
+ * the disk. A configuration or version that conflicts with the cluster (status 1) may be
+ * detected only after the node has caught up. */
 static void on_fatal(void *arg, const struct err *e)
 {
 	bool config = e->code == ERR_CONFIG || e->code == ERR_VERSION;
@@ -88,17 +88,17 @@ static void on_fatal(void *arg, const struct err *e)
 	_exit(config ? 1 : 3);
 }
 
-/* ---- loop ------------------------------------------------------------------- */
+/* ---- event loop -------------------------------------------------------------------------- */
 
 static void on_timer(uv_timer_t *t);
 
-static void arm(struct quipud *q)
+static void arm_timer(struct quipud *q)
 {
 	uint64_t due = node_deadline_us(q->node), now = clock_us(&clock_real);
-	uint64_t other = roles_deadline_us(q->roles), ms;
+	uint64_t roles_due = roles_deadline_us(q->roles), ms;
 
-	if (other < due)
-		due = other;
+	if (roles_due < due)
+		due = roles_due;
 	if (due == q->armed_us && uv_is_active((uv_handle_t *)&q->timer))
 		return;
 	q->armed_us = due;
@@ -107,7 +107,7 @@ static void arm(struct quipud *q)
 	uv_timer_start(&q->timer, on_timer, ms, 0);
 }
 
-static void turn(struct quipud *q)
+static void run_iteration(struct quipud *q)
 {
 	gateway_resume(roles_gateway(q->roles));
 	node_turn(q->node);
@@ -118,7 +118,7 @@ static void turn(struct quipud *q)
 		q->ready = true;
 		log_event(LOG_INFO, "ready", "node=%" PRIu64 " gateway=%s", q->conf.node.id,
 			  address);
-		notify("READY=1");
+		notify_service_manager("READY=1");
 	}
 }
 
@@ -135,13 +135,13 @@ static void on_prepare(uv_prepare_t *p)
 {
 	struct quipud *q = p->data;
 
-	turn(q);
-	arm(q);
+	run_iteration(q);
+	arm_timer(q);
 }
 
-/* ---- stopping: hand leaderships over, drain clients, checkpoint, leave -------- */
+/* ---- shutdown ---------------------------------------------------------------------------- */
 
-static void on_links_closed(void *arg)
+static void on_transport_closed(void *arg)
 {
 	(void)arg;
 }
@@ -160,40 +160,41 @@ static void on_drained(void *arg)
 	node_stop(q->node, on_node_stopped, q);
 }
 
-/* Clients are told when there is nothing here any more that they would wait for. */
-static void on_left(void *arg)
+/* Clients are drained only after leadership has moved, so that they do not wait for this node
+ * when they reconnect. */
+static void on_leadership_transferred(void *arg)
 {
 	struct quipud *q = arg;
 
 	gateway_drain(roles_gateway(q->roles), on_drained, q);
 }
 
-static void stop(void *arg)
+static void begin_shutdown(void *arg)
 {
 	struct quipud *q = arg;
 
 	if (q->stopping) {
-		/* Writes are in flight and nobody waits for them: as after a kill,
-		 * the journal has what was acknowledged. */
-		log_event(LOG_WARN, "shutdown_forced", "why=\"asked twice\"");
+		/* Exiting now is as safe as a crash: all acknowledged writes are in the
+		 * journal. */
+		log_event(LOG_WARN, "shutdown_forced", "reason=\"second stop signal\"");
 		fflush(stderr);
 		_exit(4);
 	}
 	q->stopping = true;
 	log_event(LOG_INFO, "stopping", "node=%" PRIu64, q->conf.node.id);
-	notify("STOPPING=1");
-	if (!q->roles) { /* it still waits to be let in */
+	notify_service_manager("STOPPING=1");
+	if (!q->roles) { /* still waiting to join the cluster */
 		uv_stop(&q->loop);
 		return;
 	}
 	roles_set_stopping(q->roles);
-	node_leave(q->node, on_left, q);
+	node_leave(q->node, on_leadership_transferred, q);
 }
 
 static void on_signal(uv_signal_t *s, int signum)
 {
 	(void)signum;
-	stop(s->data);
+	begin_shutdown(s->data);
 }
 
 static void on_hangup(uv_signal_t *s, int signum)
@@ -203,18 +204,18 @@ static void on_hangup(uv_signal_t *s, int signum)
 
 	(void)signum;
 	if (q->roles && !q->stopping)
-		roles_reload(q->roles, &e); /* it says what it found */
+		roles_reload(q->roles, &e); /* logs its errors */
 }
 
-/* ---- opening -------------------------------------------------------------------- */
+/* ---- startup ----------------------------------------------------------------------------- */
 
-static unsigned shards_default(unsigned founders)
+static unsigned default_shard_count(unsigned bootstrap_nodes)
 {
-	return founders > 1 ? 64 : 16;
+	return bootstrap_nodes > 1 ? 64 : 16;
 }
 
-/* What the configuration would make of an empty folder. */
-static void wanted(const struct conf *c, struct nodemeta *m)
+/* Builds the metadata with which an empty data directory would be initialized. */
+static void init_node_meta(const struct conf *c, struct nodemeta *m)
 {
 	unsigned i;
 
@@ -229,42 +230,43 @@ static void wanted(const struct conf *c, struct nodemeta *m)
 	for (i = 0; i < c->n_peers; i++)
 		m->founders |= 1ull << c->peer[i].id;
 	if (!m->shards)
-		m->shards = shards_default(c->n_peers);
+		m->shards = default_shard_count(c->n_peers);
 }
 
 static int open_disk(struct quipud *q, struct err *e)
 {
 	struct nodemeta *m = &q->meta;
-	bool made;
+	bool created;
 	int rv = disk_uv_open(&q->disk, &q->loop, q->conf.node.data, e);
 
 	if (rv)
-		return err_wrap(e, "data folder %s", q->conf.node.data);
+		return err_wrap(e, "cannot open data directory %s", q->conf.node.data);
 	rv = q->disk->ops->lock(q->disk, "lock", e);
 	if (rv)
-		return err_wrap(e, "data folder %s", q->conf.node.data);
-	wanted(&q->conf, m);
-	rv = nodemeta_open(q->disk, m, &rand_real, &made, e);
+		return err_wrap(e, "cannot lock data directory %s", q->conf.node.data);
+	init_node_meta(&q->conf, m);
+	rv = nodemeta_open(q->disk, m, &rand_real, &created, e);
 	if (!rv)
-		rv = known_open(&q->known, q->disk, m, e);
+		rv = known_open(&q->peer_disks, q->disk, m, e);
 	if (!rv) {
 		q->recovered.node_id = m->node_id;
 		memcpy(q->recovered.cluster_id, m->cluster_id, 16);
 		rv = recovered_open(q->disk, &q->recovered, e);
 	}
 	if (rv)
-		return err_wrap(e, "data folder %s", q->conf.node.data);
-	if (made)
+		return err_wrap(e, "cannot load data directory %s", q->conf.node.data);
+	if (created)
 		log_event(LOG_INFO, "data_dir_initialized", "node=%" PRIu64 " joins=%s", m->node_id,
 			  m->joined ? "yes" : "no");
 	else if (q->conf.node.join && !m->joined)
 		log_event(LOG_WARN, "join_ignored", "node=%" PRIu64, m->node_id);
 	if (q->conf.shards.count)
-		m->shards = (uint32_t)q->conf.shards.count; /* checked by the log */
+		/* The node checks it against the log. */
+		m->shards = (uint32_t)q->conf.shards.count;
 	return 0;
 }
 
-static int open_links(struct quipud *q, struct err *e)
+static int open_transport(struct quipud *q, struct err *e)
 {
 	const struct conf *c = &q->conf;
 	struct link_peer_config peers[CONF_PEERS_MAX];
@@ -286,12 +288,12 @@ static int open_links(struct quipud *q, struct err *e)
 	};
 	unsigned i;
 
-	/* One row, its own: alone now, and others may join. */
+	/* A node that lists only itself in [peers] still listens, so that others can join. */
 	if (c->n_peers == 0)
 		return 0;
 	conf_cluster_id(c, lc.cluster_id);
 	memcpy(lc.disk_id, q->meta.disk_id, sizeof lc.disk_id);
-	q->peers.known = &q->known;
+	q->peers.known = &q->peer_disks;
 	for (i = 0; i < c->n_peers; i++) {
 		peers[i] = (struct link_peer_config){ c->peer[i].id, c->peer[i].addr };
 		q->peers.configured |= 1ull << c->peer[i].id;
@@ -299,7 +301,7 @@ static int open_links(struct quipud *q, struct err *e)
 	return link_open(&q->net, &q->loop, &lc, &rand_real, e);
 }
 
-static void on_asked_up(void *arg, uint64_t peer)
+static void on_join_peer_up(void *arg, uint64_t peer)
 {
 	struct quipud *q = arg;
 	struct link_stats st;
@@ -311,7 +313,7 @@ static void on_asked_up(void *arg, uint64_t peer)
 	uv_stop(&q->loop);
 }
 
-static void on_asked_closed(void *arg)
+static void on_join_transport_closed(void *arg)
 {
 	struct quipud *q = arg;
 
@@ -319,24 +321,24 @@ static void on_asked_closed(void *arg)
 	uv_stop(&q->loop);
 }
 
-/* A node that joins learns from the hello of a peer how many shards the cluster has,
- * once; it waits until one lets it in.  Then the links begin anew, for the node. */
-static int ask_shards(struct quipud *q, struct err *e)
+/* On its first start, a joining node waits until a peer admits it, and learns the shard count
+ * from that peer's handshake. The transport is then reopened with this count. */
+static int learn_shard_count(struct quipud *q, struct err *e)
 {
 	if (!q->meta.joined || q->meta.shards || !q->net)
 		return 0;
 	log_event(LOG_INFO, "join_waiting", "node=%" PRIu64, q->conf.node.id);
-	q->net->on_up = on_asked_up;
+	q->net->on_up = on_join_peer_up;
 	q->net->arg = q;
 	uv_run(&q->loop, UV_RUN_DEFAULT);
 	if (q->stopping)
 		return 0;
-	link_close(q->net, on_asked_closed, q);
+	link_close(q->net, on_join_transport_closed, q);
 	while (q->net)
 		uv_run(&q->loop, UV_RUN_DEFAULT);
 	if (nodemeta_save(q->disk, &q->meta, e))
-		return err_wrap(e, "data folder %s", q->conf.node.data);
-	return open_links(q, e);
+		return err_wrap(e, "cannot update data directory %s", q->conf.node.data);
+	return open_transport(q, e);
 }
 
 static int open_node(struct quipud *q, struct err *e)
@@ -394,7 +396,7 @@ static int open_node(struct quipud *q, struct err *e)
 		.net = q->net,
 		.clock = &clock_real,
 		.rand = &rand_real,
-		.known = &q->known,
+		.known = &q->peer_disks,
 		.fatal = on_fatal,
 		.fatal_arg = q,
 	};
@@ -425,7 +427,7 @@ static int open_roles(struct quipud *q, struct err *e)
 		.conf = &q->conf,
 		.node = q->node,
 		.net = q->net,
-		.stop = stop,
+		.stop = begin_shutdown,
 		.arg = q,
 	};
 
@@ -439,7 +441,7 @@ static void on_walk_close(uv_handle_t *h, void *arg)
 		uv_close(h, NULL);
 }
 
-static void run(struct quipud *q)
+static void run_loop(struct quipud *q)
 {
 	peers_watch(&q->peers, q->net, q->node);
 	uv_prepare_init(&q->loop, &q->prepare);
@@ -450,7 +452,7 @@ static void run(struct quipud *q)
 	uv_prepare_stop(&q->prepare);
 }
 
-/* Before anything is opened, so that an early signal waits for the loop. */
+/* Runs before anything is opened, so that an early signal is handled once the loop runs. */
 static void catch_signals(struct quipud *q)
 {
 	uv_signal_init(&q->loop, &q->sigint);
@@ -464,9 +466,9 @@ static void catch_signals(struct quipud *q)
 
 /* ---- descriptors ------------------------------------------------------------- */
 
-#define FDS_PER_SHARD 24     /* rows, segments, tree, a folder being synced */
-#define FDS_OTHER 96	     /* peers, admin, threads, listening, in passing */
-#define FDS_PER_TLS_CLIENT 3 /* its socket and the pair behind it */
+#define FDS_PER_SHARD 24     /* state store, segments and directory syncs */
+#define FDS_OTHER 96	     /* peers, admin socket, threads and temporary files */
+#define FDS_PER_TLS_CLIENT 3 /* the client's socket and the TLS proxy's socket pair */
 
 /* Once a process has threads, Linux waits for an RCU grace period whenever its descriptor table
  * doubles. That would stall the event loop in accept() during the first burst of connections. */
@@ -478,13 +480,14 @@ static void preallocate_descriptors(uint64_t n)
 		close(fd);
 }
 
-/* The log's descriptors come first: without one a checkpoint cannot end, and a
- * failed checkpoint is the process's end.  Clients share what is left. */
-static void share_descriptors(struct conf *c)
+/* Raises RLIMIT_NOFILE, and lowers gateway.max_connections if necessary to reserve descriptors
+ * for the log. A checkpoint that fails for lack of a descriptor is fatal. */
+static void budget_descriptors(struct conf *c)
 {
-	uint64_t shards = c->shards.count ? c->shards.count : shards_default(c->n_peers);
-	uint64_t own = shards * FDS_PER_SHARD + c->journal.max / c->journal.file_size + FDS_OTHER;
-	uint64_t needed = own + c->gateway.max_connections * FDS_PER_TLS_CLIENT;
+	uint64_t shards = c->shards.count ? c->shards.count : default_shard_count(c->n_peers);
+	uint64_t reserved = shards * FDS_PER_SHARD + c->journal.max / c->journal.file_size +
+			    FDS_OTHER;
+	uint64_t needed = reserved + c->gateway.max_connections * FDS_PER_TLS_CLIENT;
 	struct rlimit rl;
 	uint64_t clients;
 
@@ -496,9 +499,9 @@ static void share_descriptors(struct conf *c)
 			return;
 	}
 	preallocate_descriptors(rl.rlim_cur < needed ? rl.rlim_cur : needed);
-	clients = rl.rlim_cur > own ? rl.rlim_cur - own : 0;
+	clients = rl.rlim_cur > reserved ? rl.rlim_cur - reserved : 0;
 	if (clients < rl.rlim_cur / 4)
-		clients = rl.rlim_cur / 4; /* a shard rarely needs all of its own */
+		clients = rl.rlim_cur / 4; /* shards rarely use their full reservation */
 	/* Outgoing requests: clients choose Web Push servers, which may never respond. */
 	clients -= clients / 4 < FETCH_OPEN_MAX ? clients / 4 : FETCH_OPEN_MAX;
 	if (c->gateway.tls_cert[0])
@@ -516,14 +519,14 @@ static int serve(struct quipud *q)
 	struct err e = { 0 };
 	int rv;
 
-	share_descriptors(&q->conf);
+	budget_descriptors(&q->conf);
 	uv_loop_init(&q->loop);
 	catch_signals(q);
 	rv = open_disk(q, &e);
 	if (!rv)
-		rv = open_links(q, &e);
+		rv = open_transport(q, &e);
 	if (!rv)
-		rv = ask_shards(q, &e);
+		rv = learn_shard_count(q, &e);
 	if (!rv && !q->stopping)
 		rv = open_node(q, &e);
 	if (!rv && !q->stopping)
@@ -531,12 +534,12 @@ static int serve(struct quipud *q)
 	if (rv)
 		fprintf(stderr, "quipud: %s\n", e.msg);
 	else if (q->roles)
-		run(q);
+		run_loop(q);
 	roles_close(q->roles);
 	q->roles = NULL;
 	if (q->net)
-		link_close(q->net, on_links_closed, q);
-	/* Where the start failed something may still be on its way to the node. */
+		link_close(q->net, on_transport_closed, q);
+	/* After a failed start, disk operations may still be in flight to the node. */
 	if (q->disk)
 		disk_uv_stop(q->disk);
 	if (q->node)
@@ -560,8 +563,8 @@ int main(int argc, char **argv)
 	options_load(&q->conf, argc, argv);
 	log_set_level(q->conf.node.loglevel);
 	signal(SIGPIPE, SIG_IGN);
-#ifndef __SANITIZE_ADDRESS__ /* whose search for leaks is a ptrace */
-	/* Tokens and keys are in memory: no core dumps, no ptrace by others. */
+#ifndef __SANITIZE_ADDRESS__ /* LeakSanitizer needs ptrace */
+	/* Keys and tokens are in memory, so disable core dumps and ptrace. */
 	prctl(PR_SET_DUMPABLE, 0);
 #endif
 	rv = serve(q);

@@ -60,7 +60,7 @@ int roles_reload(struct roles *r, struct err *e)
 	if (rv) {
 		gateway_credentials_release(&credentials);
 		metric_add(M_CERT_RELOADS_FAILED, 1);
-		log_event(LOG_ERROR, "certs_reload_failed", "why=%s", log_quote(e->msg));
+		log_event(LOG_ERROR, "certs_reload_failed", "reason=%s", log_quote(e->msg));
 		return rv;
 	}
 	gateway_set_credentials(r->gateway, credentials);
@@ -181,7 +181,7 @@ static int open_media(struct roles *r, struct err *e)
 	if (rv)
 		return rv;
 	if (!r->media)
-		log_event(LOG_WARN, "media_disabled", "why=\"no media.path\"");
+		log_event(LOG_WARN, "media_disabled", "reason=\"no media.path\"");
 	rest_add_media(gateway_http(r->gateway), r->media, r->env.loop, r->env.conf);
 	return 0;
 }
