@@ -7,7 +7,7 @@
 #ifndef QUIPU_GATEWAY_AUTO_ACCEPT_H
 #define QUIPU_GATEWAY_AUTO_ACCEPT_H
 
-#include "gateway/route.h"
+#include "gateway/router.h"
 
 #define MET_PAIRS 16384
 #define MET_MS 600000 /* lifetime of a cache entry */

@@ -3,7 +3,6 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/logf.h"
-#include "consensus/cluster/time_sync.h"
 #include "gateway/auth/registration.h"
 #include "gateway/auto_accept.h"
 #include "gateway/http/server.h"
@@ -96,21 +95,21 @@ static enum token_verdict verify_token(void *arg, const char *token, size_t len,
 
 /* ---- startup ---- */
 
-static void init_router(struct gateway *g, struct node *node)
+static void init_router(struct gateway *g, struct shard_client *shards)
 {
 	const struct conf *c = g->conf;
 
-	route_init(&g->route, node, g->io.clock, g->io.rand);
+	route_init(&g->route, shards, g->io.clock, g->io.rand);
 	g->route.sched = &g->io.sched;
 	g->route.patience_ms = (uint32_t)c->gateway.send_timeout_ms;
 	usage_rate_init(&g->route.writes, c->quota.write_rate, c->quota.write_burst,
 			rand_u64(g->io.rand));
 }
 
-static void open_websocket_server(struct gateway *g, struct node *node)
+static void open_websocket_server(struct gateway *g, struct shard_client *shards)
 {
 	g->session_env = (struct session_env){
-		.node = node,
+		.shards = shards,
 		.route = &g->route,
 		.clock = g->io.clock,
 		.rand = g->io.rand,
@@ -119,7 +118,7 @@ static void open_websocket_server(struct gateway *g, struct node *node)
 		.hello_ms = (uint32_t)g->conf->gateway.hello_timeout_ms,
 		.heartbeat_s = (uint32_t)g->conf->gateway.heartbeat_s,
 		.window_max = (uint32_t)g->conf->gateway.window_max,
-		.history_epoch = node_epoch(node),
+		.history_epoch = shard_client_epoch(shards),
 		.met = xcalloc(1, sizeof(struct met)),
 	};
 	g->session_env.met->seed = rand_u64(g->io.rand);
@@ -156,15 +155,15 @@ static int open_http_server(struct gateway *g, struct err *e)
 	return rest_add_transparency(g->http, g->conf, g->io.rand, e);
 }
 
-int gateway_open(struct gateway **out, void *loop, struct node *node, const struct conf *conf,
-		 struct err *e)
+int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct shard_client *shards,
+		 const struct conf *conf, struct err *e)
 {
 	struct gateway *g = xcalloc(1, sizeof *g);
 	struct io_context *io = &g->io;
 	int rv;
 
 	io->loop = loop;
-	io->clock = node_clock(node);
+	io->clock = clock;
 	io->rand = &rand_real;
 	sched_init(&io->sched, io->clock, conf->gateway.buffer_max,
 		   (unsigned)conf->quota.request_percent, rand_u64(io->rand));
@@ -173,8 +172,8 @@ int gateway_open(struct gateway **out, void *loop, struct node *node, const stru
 	g->next_reclaim_ms = g->started_ms + RECLAIM_INTERVAL_MS;
 	admit_init(&g->admit, (uint32_t)conf->gateway.connect_burst, rand_u64(io->rand));
 	limits_init(&g->limits, rand_u64(io->rand));
-	init_router(g, node);
-	open_websocket_server(g, node);
+	init_router(g, shards);
+	open_websocket_server(g, shards);
 	rv = conf_trusted_proxies(conf, &g->admit.trusted, e);
 	if (!rv)
 		rv = load_credentials(&g->credentials, conf, true, e);
@@ -242,6 +241,7 @@ struct gateway_info gateway_info(const struct gateway *g)
 		.uptime_s = (clock_ms(g->io.clock) - g->started_ms) / 1000,
 		.sessions = g->session_env.live,
 		.http_connections = http_connections(g->http),
+		.media_transfers = http_transfers(g->http),
 		.cert_expires_s = expires_s > 0 ? (uint64_t)expires_s : 0,
 	};
 }
@@ -256,7 +256,7 @@ void gateway_resume(struct gateway *g)
 void gateway_flush(struct gateway *g)
 {
 	/* The node may have learned a new cluster epoch from its peers. */
-	g->session_env.history_epoch = node_epoch(g->route.node);
+	g->session_env.history_epoch = shard_client_epoch(g->route.shards);
 	http_flush(g->http);
 	ws_server_flush(g->ws);
 }

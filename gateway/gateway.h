@@ -12,17 +12,18 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct clock;
 struct conf;
 struct gateway;
 struct http;
-struct node;
 struct route;
+struct shard_client;
 
 /* Loads the certificate and keys, creating missing key files, and registers the core routes.
- * Borrows `loop` (a uv_loop_t), `node` and `conf` until gateway_close(). An error names the
+ * Borrows its arguments until gateway_close(); `loop` is a uv_loop_t. An error names the
  * setting or file at fault. */
-int gateway_open(struct gateway **out, void *loop, struct node *node, const struct conf *conf,
-		 struct err *e);
+int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct shard_client *shards,
+		 const struct conf *conf, struct err *e);
 /* Returns the HTTP server, on which the owner may register more routes (rest/routes.h). */
 struct http *gateway_http(struct gateway *g);
 /* Binds gateway.listen and starts accepting clients. */
@@ -61,7 +62,7 @@ struct gateway_info {
 	const char *address; /* gateway.listen with the bound port; owned by the gateway */
 	uint64_t uptime_s;
 	uint64_t sessions;
-	uint32_t http_connections;
+	uint32_t http_connections, media_transfers;
 	uint64_t cert_expires_s; /* Unix time; 0 without a certificate */
 };
 

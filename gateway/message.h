@@ -7,7 +7,7 @@
 #define QUIPU_GATEWAY_MESSAGE_H
 
 #include "base/proto/wire.h"
-#include "gateway/route.h"
+#include "gateway/router.h"
 
 /* A send whose predecessor (`after`) is missing is retried this often before the client
  * gets 409 gap, because the predecessor may be in flight on another connection. */

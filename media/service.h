@@ -35,7 +35,6 @@ struct depot {
 	struct clock *clock;
 	const struct conf *conf;
 	struct collector *collector;
-	unsigned open;	      /* uploads and downloads; the gateway counts them */
 	enum level level;     /* of the disk that the folder is on */
 	uint64_t left, total; /* bytes, at the last look */
 	uint64_t look_ms;     /* the next one */

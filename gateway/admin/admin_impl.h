@@ -8,7 +8,7 @@
 #include "gateway/admin/admin.h"
 #include "gateway/auth/token.h"
 #include "gateway/gateway.h"
-#include "gateway/route.h"
+#include "gateway/router.h"
 
 #include <jansson.h>
 

@@ -62,7 +62,7 @@ static void checked(struct check *c)
 		json_object_set_new(o, "level", json_string(level_name(d->level)));
 		put(o, "free_bytes", d->left);
 		put(o, "size_bytes", d->total);
-		put(o, "open", d->open);
+		put(o, "open", gateway_info(r->env->gateway).media_transfers);
 		put(o, "folder", d->folder);
 		json_object_set_new(o, "readonly", json_boolean(d->readonly));
 		json_object_set_new(o, "collector", collector_json(d));

@@ -162,6 +162,11 @@ bool http_admit_transfer(struct http_req *r)
 	return true;
 }
 
+uint32_t http_transfers(const struct http *h)
+{
+	return h->n_transfers;
+}
+
 void http_release_budget(struct http_req *r)
 {
 	if (r->usage)

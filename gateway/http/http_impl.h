@@ -76,6 +76,8 @@ enum MHD_Result http_queue(struct http_req *r);
 
 /* Appends the response to `out`, with "Connection: close", for sending without MHD. */
 void http_answer_text(struct http_req *r, struct buf *out);
+/* Appends a Date header line for the Unix time wall_ms. */
+void http_put_date(struct buf *out, uint64_t wall_ms);
 void http_add(struct MHD_Response *resp, const char *name, const char *value);
 
 /* Runs the handler of an HTTP_STREAM route once the header has been validated. */

@@ -6,12 +6,12 @@
 #include "base/assert.h"
 #include "base/metric.h"
 #include "gateway/http/header_check.h"
+#include "gateway/http/http_impl.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #define PEEK_LINGER_MS 2000 /* time for a rejected client to read the response */
@@ -36,17 +36,6 @@ struct peek {
 
 /* ---- the error response ------------------------------------------------------------------ */
 
-static void put_date(struct buf *out, uint64_t wall_ms)
-{
-	time_t t = (time_t)(wall_ms / 1000);
-	char text[64];
-	struct tm tm;
-
-	gmtime_r(&t, &tm);
-	strftime(text, sizeof text, "%a, %d %b %Y %H:%M:%S GMT", &tm);
-	buf_printf(out, "Date: %s\r\n", text);
-}
-
 static const char *reason_phrase(unsigned status)
 {
 	return status == 431 ? "Request Header Fields Too Large" :
@@ -69,7 +58,7 @@ static void put_error_response(struct io_context *io, bool tls, const char *p, s
 		   "\"status\":%u,\"detail\":\"%s\",\"instance\":\"%016" PRIx64 "\"}",
 		   status, reason, id);
 	buf_printf(out, "HTTP/1.1 %u %s\r\nConnection: close\r\n", status, reason_phrase(status));
-	put_date(out, clock_wall_ms(io->clock));
+	http_put_date(out, clock_wall_ms(io->clock));
 	buf_printf(out,
 		   "Content-Type: application/problem+json\r\n"
 		   "Content-Length: %zu\r\nCache-Control: no-store\r\n"

@@ -4,13 +4,13 @@
 #include "base/assert.h"
 #include "base/metric.h"
 #include "gateway/problem.h"
-#include "media/tus.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
+#include <time.h>
 
 static const char *status_name(unsigned status)
 {
@@ -166,18 +166,27 @@ static enum MHD_Result put_header(void *cls, enum MHD_ValueKind kind, const char
 	return MHD_YES;
 }
 
+void http_put_date(struct buf *out, uint64_t wall_ms)
+{
+	time_t t = (time_t)(wall_ms / 1000);
+	char text[64];
+	struct tm tm;
+
+	gmtime_r(&t, &tm);
+	strftime(text, sizeof text, "%a, %d %b %Y %H:%M:%S GMT", &tm);
+	buf_printf(out, "Date: %s\r\n", text);
+}
+
 /* The library normally adds Date (RFC 9110 section 6.6.1) and Content-Length while sending, so
  * they are added explicitly here. */
 void http_answer_text(struct http_req *r, struct buf *out)
 {
 	struct MHD_Response *resp;
-	char date[32];
 
 	r->close = true;
 	resp = build_response(r);
-	tus_date(date, http_wall_ms(r));
-	buf_printf(out, "HTTP/1.1 %u %s\r\nDate: %s\r\n", r->status,
-		   MHD_get_reason_phrase_for(r->status), date);
+	buf_printf(out, "HTTP/1.1 %u %s\r\n", r->status, MHD_get_reason_phrase_for(r->status));
+	http_put_date(out, http_wall_ms(r));
 	MHD_get_response_headers(resp, put_header, out);
 	MHD_destroy_response(resp);
 	if (r->status != 204) /* a 204 response must not have a Content-Length */

@@ -8,7 +8,7 @@
 #include "gateway/auth/token.h"
 #include "gateway/net/admission.h"
 #include "gateway/net/io.h"
-#include "gateway/route.h"
+#include "gateway/router.h"
 
 struct http;
 struct http_req;
@@ -58,5 +58,7 @@ void http_tick(struct http *h, uint64_t now_ms);
 
 /* Returns the number of open HTTP connections, excluding upgraded ones. */
 uint32_t http_connections(const struct http *h);
+/* Returns the number of media uploads and downloads in progress. */
+uint32_t http_transfers(const struct http *h);
 
 #endif

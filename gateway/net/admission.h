@@ -4,7 +4,7 @@
 #define QUIPU_GATEWAY_NET_ADMISSION_H
 
 #include "base/ipaddr.h"
-#include "gateway/limits.h"
+#include "gateway/rate_limit.h"
 
 #include <netinet/in.h>
 

@@ -238,7 +238,7 @@ static const char *parse_contacts(struct http_req *r, json_t *all)
 			base64url_get(&hash, json_string_value(v), json_string_length(v)) &&
 			hash.len == SHA256_LEN;
 		if (valid) {
-			c.shard = node_shard_of(r->env->route->node, id);
+			c.shard = shard_client_shard_of(r->env->route->shards, id);
 			put_u64(c.known, id);
 			memcpy(c.known + 8, hash.data, KEYS_KNOWN_LEN - 8);
 			buf_put(&r->keep, &c, sizeof c);

@@ -10,7 +10,6 @@
 #include "base/codec/base64.h"
 #include "base/bytes.h"
 #include "base/proto/signed_request.h"
-#include "consensus/node_admin.h"
 #include "services/account/auth.h"
 #include "consensus/cluster/feature.h"
 #include "gateway/rest/rest.h"
@@ -61,7 +60,6 @@ static void on_counter_advanced(struct route_call *c, int err, const struct resu
 static void advance_counter(struct http_req *r, uint64_t counter)
 {
 	struct auth a = { .op = AUTH_SIGNED, .n = counter, .m = rand_u64(r->env->io->rand) | 1 };
-	struct node_feature_info feature;
 	struct buf b = BUF_INIT;
 	uint8_t device[12];
 
@@ -73,8 +71,7 @@ static void advance_counter(struct http_req *r, uint64_t counter)
 	r->write_admitted = true;
 	/* Older replicas cannot apply AUTH_SIGNED. Until the upgrade is complete, only the
 	 * expiry of the challenge limits replay. */
-	node_feature_info(r->env->route->node, &feature);
-	if (feature.level < FEATURE_ISOLATION) {
+	if (shard_client_feature_level(r->env->route->shards) < FEATURE_ISOLATION) {
 		r->route->handle(r);
 		return;
 	}

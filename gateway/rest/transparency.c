@@ -52,7 +52,7 @@ static void put_tree_head(struct http_req *r, uint32_t shard, uint64_t size, con
 {
 	const struct sign_key *log_key = r->state;
 	struct keylog_head h = { .shard = shard,
-				 .shards = node_shards(r->env->route->node),
+				 .shards = shard_client_shard_count(r->env->route->shards),
 				 .size = size };
 	struct buf text = BUF_INIT;
 	size_t i;
@@ -227,12 +227,13 @@ static uint64_t parse_shard_param(struct http_req *r)
 
 	if (!require_log_key(r) || !rest_limit_address(r, &address_limit))
 		return 0;
-	http_arg_u64(r, "shard", node_shards(r->env->route->node) - 1, &shard, &invalid);
+	http_arg_u64(r, "shard", shard_client_shard_count(r->env->route->shards) - 1, &shard,
+		     &invalid);
 	if (invalid) {
 		rest_bad(r, "shard must be the number of an existing shard");
 		return 0;
 	}
-	while (node_shard_of(r->env->route->node, id) != shard)
+	while (shard_client_shard_of(r->env->route->shards, id) != shard)
 		id++;
 	return id;
 }
@@ -251,7 +252,8 @@ static void on_tree_loaded(struct route_call *c, int err, const struct result *r
 	buf_u8(&r->reply, '{');
 	if (!r->wants_proof) {
 		put_tree_head(r, res->shard, p.size, p.root);
-		buf_printf(&r->reply, ",\"shards\":%u", node_shards(r->env->route->node));
+		buf_printf(&r->reply, ",\"shards\":%u",
+			   shard_client_shard_count(r->env->route->shards));
 		finish_reply(r);
 		return;
 	}

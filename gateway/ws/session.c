@@ -6,15 +6,6 @@
 #include <inttypes.h>
 #include <string.h>
 
-static const char *const state_names[SESSION_STATES] = {
-	"open", "catching_up", "live", "draining", "closed",
-};
-
-const char *session_state_name(enum session_state st)
-{
-	return st < SESSION_STATES ? state_names[st] : "?";
-}
-
 static const struct {
 	const char *name, *title;
 	unsigned status;
@@ -484,7 +475,7 @@ void session_pause(struct session *s, bool paused)
 		return;
 	s->paused = paused;
 	if (changed && s->subscribed)
-		shard_client_pause(node_client(s->env->node), &s->sub, paused);
+		shard_client_pause(s->env->shards, &s->sub, paused);
 	sub_stall(s, true);
 }
 

@@ -16,14 +16,13 @@
 
 #include "base/list.h"
 #include "base/proto/wire.h"
-#include "consensus/node.h"
-#include "gateway/route.h"
+#include "consensus/shard_client.h"
+#include "gateway/router.h"
 #include "gateway/auth/token.h"
 #include "services/chat/ephemeral.h"
 
 #define SESSION_SENDS_MAX 32 /* sends in flight */
 #define SESSION_SEND_BYTES_MAX (1u << 20)
-#define SESSION_WINDOW 256     /* default flow-control window, in records */
 #define SESSION_STALL_MS 30000 /* time without progress before closing with 1013 */
 #define SESSION_DRAIN_MS 10000
 #define SESSION_TOKEN_GRACE_S 30	 /* time after expiry before closing with 4401 */
@@ -40,15 +39,13 @@ enum session_state {
 	SESSION_LIVE,
 	SESSION_DRAINING,
 	SESSION_CLOSED,
-	SESSION_STATES
 };
-const char *session_state_name(enum session_state st);
 
 struct met;
 
 /* State that all sessions of a gateway share. The owner initializes it. */
 struct session_env {
-	struct node *node;
+	struct shard_client *shards;
 	struct route *route;
 	struct clock *clock;
 	struct rand *rand;

@@ -49,7 +49,7 @@ static void subscribe(struct session *s, uint64_t from, uint32_t window)
 	s->subscribed = true;
 	s->started = false;
 	s->resub_ms = 0;
-	shard_client_subscribe(node_client(s->env->node), node_shard_of(s->env->node, s->account),
+	shard_client_subscribe(s->env->shards, shard_client_shard_of(s->env->shards, s->account),
 			       &s->sub);
 }
 
@@ -77,7 +77,7 @@ void sub_again(struct session *s)
 void sub_stop(struct session *s)
 {
 	if (s->subscribed)
-		shard_client_unsubscribe(node_client(s->env->node), &s->sub);
+		shard_client_unsubscribe(s->env->shards, &s->sub);
 	s->subscribed = s->started = false;
 }
 
@@ -86,7 +86,7 @@ static void grant_credit(struct session *s)
 	uint64_t received = s->acked > s->base ? s->acked : s->base;
 
 	s->credited = s->acked;
-	shard_client_credit(node_client(s->env->node), &s->sub, received, remaining_window(s, received));
+	shard_client_credit(s->env->shards, &s->sub, received, remaining_window(s, received));
 }
 
 /* ---- stalls ------------------------------------------------------------------------- */
@@ -203,7 +203,7 @@ static void send_welcome(struct session *s, const struct result *r)
 			  s->account, s->device, reason, s->hello_cursor, r->cursor, r->inbox_end);
 		/* Stay subscribed with an empty window, to learn when the device is removed or
 		 * connects elsewhere. */
-		shard_client_credit(node_client(s->env->node), &s->sub, 0, 0);
+		shard_client_credit(s->env->shards, &s->sub, 0, 0);
 		return;
 	}
 	if (s->heard > s->proposed) {
@@ -219,7 +219,7 @@ static void on_start(struct node_sub *sub, const struct fsm_result *result)
 	struct result account, *r = &account;
 
 	if (!result_unpack(r, result)) {
-		shard_client_unsubscribe(node_client(s->env->node), sub);
+		shard_client_unsubscribe(s->env->shards, sub);
 		on_end(sub, ERR_UNAVAILABLE);
 		return;
 	}
@@ -245,7 +245,7 @@ static void on_start(struct node_sub *sub, const struct fsm_result *result)
 	if (s->subscribed)
 		people_started(s);
 	if (s->paused && s->subscribed)
-		shard_client_pause(node_client(s->env->node), &s->sub, true);
+		shard_client_pause(s->env->shards, &s->sub, true);
 	sub_stall(s, false);
 }
 

@@ -83,7 +83,7 @@ void people_on_signal(struct session *s, const struct wire *w)
 	buf_lv(&b, w->b[W_BODY].p, w->b[W_BODY].n);
 	x.bytes = b.data;
 	x.len = (uint32_t)b.len;
-	ephemeral_send(node_client(s->env->node), &x);
+	ephemeral_send(s->env->shards, &x);
 	buf_release(&b);
 }
 
@@ -181,7 +181,7 @@ static void poll_watched(struct session *s)
 			p->last_seen = 0;
 			put_presence(s, p);
 		}
-		ephemeral_send(node_client(s->env->node), &x);
+		ephemeral_send(s->env->shards, &x);
 	}
 	s->watch_ms = session_now(s) + WATCH_POLL_MS;
 	session_sooner(s, s->watch_ms);
@@ -247,13 +247,13 @@ void people_on_presence(struct session *s, const struct wire *w)
 		go_offline(s);
 	s->here = online;
 	if (s->started)
-		ephemeral_set_online(node_client(s->env->node), &s->sub, online);
+		ephemeral_set_online(s->env->shards, &s->sub, online);
 }
 
 void people_started(struct session *s)
 {
 	if (s->here)
-		ephemeral_set_online(node_client(s->env->node), &s->sub, true);
+		ephemeral_set_online(s->env->shards, &s->sub, true);
 }
 
 void people_stop(struct session *s)

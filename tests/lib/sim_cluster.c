@@ -299,9 +299,9 @@ bool world_start(struct world *w, unsigned node)
 		return false;
 	}
 	quipu_services_start(wn->node);
-	route_init(&wn->route, wn->node, &wn->clock, &wn->rand);
+	route_init(&wn->route, node_client(wn->node), &wn->clock, &wn->rand);
 	wn->env = (struct session_env){
-		.node = wn->node,
+		.shards = node_client(wn->node),
 		.route = &wn->route,
 		.clock = node_clock(wn->node),
 		.rand = &wn->rand,
@@ -335,10 +335,10 @@ void world_crash(struct world *w, unsigned node, enum world_crash how)
 		net_sim_stop(w->net, node, reset);
 	if (wn->node) {
 		conns_node_down(wn, reset);
-		if (wn->env.node) {
+		if (wn->env.shards) {
 			route_release(&wn->route);
 			buf_release(&wn->env.scratch);
-			wn->env.node = NULL;
+			wn->env.shards = NULL;
 		}
 		node_close(wn->node);
 		wn->node = NULL;

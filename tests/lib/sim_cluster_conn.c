@@ -167,7 +167,7 @@ static void gateway_opens(struct world_conn *c)
 	struct world_node *wn = &c->w->nodes[c->node];
 	struct sim *s = &c->w->sim;
 
-	if (!wn->node || !wn->env.node || wn->stopping) {
+	if (!wn->node || !wn->env.shards || wn->stopping) {
 		/* nobody listens there, or no machine that could say so */
 		tell_closed(c, rand_below(&s->rand, 2) ? 1000 : rand_below(&s->rand, 5000000));
 		return;

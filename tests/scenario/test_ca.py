@@ -289,7 +289,7 @@ def test_bad_files_change_nothing():
         ca(pki.dir, "issue", "node", 1, "--force", "--days", 20)
         pki.copy(1)
         node.process.process.send_signal(signal.SIGHUP)
-        node.process.wait_line("event=certs_reloaded links_until=[1-9]")
+        node.process.wait_line("event=certs_reloaded peer_expires=[1-9]")
         assert pki.shake(1, *as2) == load(cert).serial_number != serial
         assert 19 * 86400 < metric(node, "peer_cert_seconds") <= 20 * 86400
         assert metric(node, "gateway_cert_seconds") == 0

@@ -2,7 +2,7 @@
  * that said nothing as they are: absent. */
 #include "base/conf.h"
 #include "consensus/node.h"
-#include "gateway/route.h"
+#include "gateway/router.h"
 #include "tools/quipuctl/ctl.h"
 #include "tools/quipuctl/doctor.h"
 

@@ -56,7 +56,7 @@ int roles_reload(struct roles *r, struct err *e)
 	if (!rv && r->media)
 		rv = depot_reload(r->media, e);
 	if (!rv && r->env.net && link_reload(r->env.net, &files, e))
-		rv = err_wrap(e, "links");
+		rv = err_wrap(e, "cannot reload the peer certificate");
 	if (rv) {
 		gateway_credentials_release(&credentials);
 		metric_add(M_CERT_RELOADS_FAILED, 1);
@@ -66,7 +66,7 @@ int roles_reload(struct roles *r, struct err *e)
 	gateway_set_credentials(r->gateway, credentials);
 	metric_add(M_CERT_RELOADS, 1);
 	log_event(LOG_INFO, "certs_reloaded",
-		  "links_until=%" PRIu64 " gateway_until=%" PRIu64 " token_keys=%u",
+		  "peer_expires=%" PRIu64 " gateway_expires=%" PRIu64 " token_keys=%u",
 		  peer_cert_expiry(r), gateway_info(r->gateway).cert_expires_s,
 		  token_keys_count(credentials.keys));
 	return 0;
@@ -165,7 +165,8 @@ static int open_admin(struct roles *r, struct err *e)
 
 static int open_gateway(struct roles *r, struct err *e)
 {
-	int rv = gateway_open(&r->gateway, r->env.loop, r->env.node, r->env.conf, e);
+	int rv = gateway_open(&r->gateway, r->env.loop, r->clock, node_client(r->env.node),
+			      r->env.conf, e);
 
 	if (rv)
 		return rv;
@@ -181,7 +182,7 @@ static int open_media(struct roles *r, struct err *e)
 	if (rv)
 		return rv;
 	if (!r->media)
-		log_event(LOG_WARN, "media_disabled", "reason=\"no media.path\"");
+		log_event(LOG_WARN, "media_disabled", "reason=\"media.path is not set\"");
 	rest_add_media(gateway_http(r->gateway), r->media, r->env.loop, r->env.conf);
 	return 0;
 }

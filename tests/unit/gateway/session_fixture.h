@@ -89,11 +89,6 @@ static struct asked *ask(struct service_call *c, uint32_t shard)
 	return a;
 }
 
-struct shard_client *node_client(struct node *n)
-{
-	return (struct shard_client *)n;
-}
-
 void service_propose(struct shard_client *n, uint32_t shard, const struct cmd *cmd,
 		     struct service_call *c)
 {
@@ -137,12 +132,6 @@ void service_cancel(struct shard_client *n, struct service_call *c)
 	assert_true(i < d->n_asked); /* only what is open is cancelled */
 	asked_remove(d, i);
 	d->cancelled++;
-}
-
-uint32_t node_shard_of(const struct node *n, uint64_t id)
-{
-	(void)n;
-	return (uint32_t)(id % 16);
 }
 
 void shard_client_subscribe(struct shard_client *n, uint32_t shard, struct node_sub *s)

@@ -3,7 +3,7 @@
 #include "base/bytes.h"
 #include "base/rand.h"
 #include "base/os/fetch.h"
-#include "gateway/limits.h"
+#include "gateway/rate_limit.h"
 #include "gateway/auth/phone.h"
 #include "gateway/auth/verification_token.h"
 

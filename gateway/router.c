@@ -1,5 +1,5 @@
 /* Sends commands and queries to shard leaders, with retries, deadlines and per-client limits. */
-#include "gateway/route.h"
+#include "gateway/router.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "consensus/cluster/time_sync.h"
@@ -24,10 +24,11 @@ struct query_window {
 	struct list waiting;
 };
 
-void route_init(struct route *r, struct node *node, struct clock *clock, struct rand *rand)
+void route_init(struct route *r, struct shard_client *shards, struct clock *clock,
+		struct rand *rand)
 {
 	memset(r, 0, sizeof *r);
-	r->node = node;
+	r->shards = shards;
 	r->clock = clock;
 	r->rand = rand;
 	r->next_ms = UINT64_MAX;
@@ -129,15 +130,15 @@ static bool enter_window(struct route *r, struct route_call *c)
 
 static void start_attempt(struct route *r, struct route_call *c)
 {
-	uint32_t shard = node_shard_of(r->node, c->id);
+	uint32_t shard = shard_client_shard_of(r->shards, c->id);
 
 	if (c->is_query && c->client && !enter_window(r, c))
 		return;
 	c->at_node = true;
 	if (c->is_query)
-		service_query(node_client(r->node), shard, &c->query, &c->call);
+		service_query(r->shards, shard, &c->query, &c->call);
 	else
-		service_propose(node_client(r->node), shard, &c->cmd, &c->call);
+		service_propose(r->shards, shard, &c->cmd, &c->call);
 }
 
 /* A command that the shard rejects is in the journal too, so each retry after a rejection is
@@ -350,7 +351,7 @@ void route_cancel(struct route *r, struct route_call *c)
 		return;
 	}
 	if (c->at_node) {
-		service_cancel(node_client(r->node), &c->call);
+		service_cancel(r->shards, &c->call);
 		end_attempt(r, c);
 	}
 	route_put(r, c);
@@ -380,7 +381,7 @@ void route_tick(struct route *r)
 		if (c->deadline_ms > now_ms)
 			break;
 		if (c->at_node) {
-			service_cancel(node_client(r->node), &c->call);
+			service_cancel(r->shards, &c->call);
 			end_attempt(r, c);
 			c->unknown = true;
 		}

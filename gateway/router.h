@@ -11,15 +11,16 @@
  *
  * Every command that a client causes passes through the router, which therefore also charges
  * the account's write rate (usage_rate.h). */
-#ifndef QUIPU_GATEWAY_ROUTE_H
-#define QUIPU_GATEWAY_ROUTE_H
+#ifndef QUIPU_GATEWAY_ROUTER_H
+#define QUIPU_GATEWAY_ROUTER_H
 
 #include "base/list.h"
 #include "base/map.h"
-#include "consensus/node.h"
-#include "consensus/node_admin.h"
+#include "consensus/shard_client.h"
 #include "gateway/usage_rate.h"
 #include "services/client.h"
+#include "base/clock.h"
+#include "base/rand.h"
 
 #define WRITE_RATE_BUCKET "writes" /* the limit's name in responses and metrics */
 #define WRITE_RATE_OVERHEAD 512	   /* bytes added to the size of each command */
@@ -65,7 +66,7 @@ struct route_call {
 };
 
 struct route {
-	struct node *node;
+	struct shard_client *shards;
 	struct clock *clock;
 	struct rand *rand;
 	struct list open, waiting, free, slabs;
@@ -80,7 +81,8 @@ struct route {
 };
 
 /* Borrows all arguments until router_release(). */
-void route_init(struct route *r, struct node *node, struct clock *clock, struct rand *rand);
+void route_init(struct route *r, struct shard_client *shards, struct clock *clock,
+		struct rand *rand);
 
 /* Cancels all open calls without running their callbacks. */
 void route_release(struct route *r);

@@ -5,8 +5,8 @@
  * The table has a fixed size. A full set evicts the fullest bucket of the limit that has the
  * most entries in it. Eviction therefore errs in the client's favour, and a limit with very
  * many keys cannot displace the others. */
-#ifndef QUIPU_GATEWAY_LIMITS_H
-#define QUIPU_GATEWAY_LIMITS_H
+#ifndef QUIPU_GATEWAY_RATE_LIMIT_H
+#define QUIPU_GATEWAY_RATE_LIMIT_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
 /* Stores the token buckets of all named rate limits in one set-associative table. */
-#include "gateway/limits.h"
+#include "gateway/rate_limit.h"
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
 #include "base/token_bucket.h"
