@@ -1,4 +1,5 @@
-/* shard: its sums -> pages of rows, by id -> for each final one a look into the store. */
+/* Verifies media objects. For each shard that this node leads, it reads the usage totals, pages
+ * through the rows and compares each final object with the store. One request runs at a time. */
 #include "media/check.h"
 #include "base/bytes.h"
 #include "consensus/node_admin.h"
@@ -6,13 +7,13 @@
 
 #include <string.h>
 
-#define ENTRY (MEDIA_ID + MEDIA_ROW)
+#define LIST_ENTRY_SIZE (MEDIA_ID + MEDIA_ROW)
 
-static void shard_next(struct check *c);
-static void object_next(struct check *c);
+static void check_next_shard(struct check *c);
+static void check_next_object(struct check *c);
 
-static void ask(struct check *c, const void *key, size_t n,
-		void (*cb)(struct service_call *, int, const struct result *))
+static void query_shard(struct check *c, const void *key, size_t n,
+			void (*cb)(struct service_call *, int, const struct result *))
 {
 	struct query q = { .type = QUERY_MEDIA, .account = 1, .key_len = (uint8_t)n };
 
@@ -22,15 +23,15 @@ static void ask(struct check *c, const void *key, size_t n,
 	service_query(node_client(c->depot->node), c->shard, &q, &c->call);
 }
 
-/* ---- objects ------------------------------------------------------------------------- */
+/* ---- Objects ----------------------------------------------------------------------------- */
 
-static void bad(struct check *c, const char *name)
+static void record_bad_object(struct check *c, const char *name)
 {
 	if (c->bad.len < CHECK_BAD_MAX * MEDIA_NAME)
 		buf_put(&c->bad, name, MEDIA_NAME);
 }
 
-static const uint8_t *row_at(const struct check *c)
+static const uint8_t *current_row(const struct check *c)
 {
 	return c->page.data + c->at + MEDIA_ID;
 }
@@ -46,28 +47,28 @@ static bool on_part(struct media_store_call *sc, const void *p, size_t n)
 static void on_object(struct media_store_call *sc, int status, const struct err *e)
 {
 	struct check *c = sc->arg;
-	const uint8_t *row = row_at(c);
-	uint8_t got[DIGEST_LEN];
-	bool good = !status && sc->size == get_u64(row + MR_SIZE) &&
-		    !memcmp(sc->digest, row + MR_DIGEST, SHA256_LEN);
+	const uint8_t *row = current_row(c);
+	uint8_t actual[DIGEST_LEN];
+	bool intact = !status && sc->size == get_u64(row + MR_SIZE) &&
+		      !memcmp(sc->digest, row + MR_DIGEST, SHA256_LEN);
 
 	(void)e;
 	c->storing = false;
 	if (c->hash) {
-		digest_end(c->hash, got);
+		digest_end(c->hash, actual);
 		c->hash = NULL;
-		good = good && !memcmp(got, row + MR_DIGEST, SHA256_LEN);
+		intact = intact && !memcmp(actual, row + MR_DIGEST, SHA256_LEN);
 	}
 	c->seen++;
 	c->missing += status == ERR_NOT_FOUND;
-	c->damaged += !good && status != ERR_NOT_FOUND;
-	if (!good)
-		bad(c, sc->name);
-	c->at += ENTRY;
-	object_next(c);
+	c->damaged += !intact && status != ERR_NOT_FOUND;
+	if (!intact)
+		record_bad_object(c, sc->name);
+	c->at += LIST_ENTRY_SIZE;
+	check_next_object(c);
 }
 
-static void look(struct check *c)
+static void read_object(struct check *c)
 {
 	struct media_store *s = c->depot->store;
 
@@ -76,7 +77,7 @@ static void look(struct check *c)
 	c->store.part = on_part;
 	c->store.done = on_object;
 	c->store.arg = c;
-	c->store.len = get_u64(row_at(c) + MR_SIZE);
+	c->store.len = get_u64(current_row(c) + MR_SIZE);
 	c->storing = true;
 	if (c->depth == CHECK_BYTES) {
 		c->hash = digest_new(DIGEST_SHA256);
@@ -97,35 +98,35 @@ static void on_page(struct service_call *call, int status, const struct result *
 		c->failed++;
 	} else if (r->records_len) {
 		buf_put(&c->page, r->records, r->records_len);
-		memcpy(c->last, c->page.data + c->page.len - ENTRY, MEDIA_ID);
-		object_next(c);
+		memcpy(c->last, c->page.data + c->page.len - LIST_ENTRY_SIZE, MEDIA_ID);
+		check_next_object(c);
 		return;
 	}
 	c->shard++;
-	shard_next(c);
+	check_next_shard(c);
 }
 
-static void page_next(struct check *c)
+static void request_page(struct check *c)
 {
 	uint8_t key[1 + MEDIA_ID] = { MEDIA_ASK_LIST };
 
 	memcpy(key + 1, c->last, MEDIA_ID);
-	ask(c, key, sizeof key, on_page);
+	query_shard(c, key, sizeof key, on_page);
 }
 
-static void object_next(struct check *c)
+static void check_next_object(struct check *c)
 {
-	while (c->at < c->page.len && get_u32(row_at(c) + MR_STATE) != MEDIA_FINAL)
-		c->at += ENTRY;
+	while (c->at < c->page.len && get_u32(current_row(c) + MR_STATE) != MEDIA_FINAL)
+		c->at += LIST_ENTRY_SIZE;
 	if (c->at < c->page.len)
-		look(c);
+		read_object(c);
 	else
-		page_next(c);
+		request_page(c);
 }
 
-/* ---- shards -------------------------------------------------------------------------- */
+/* ---- Shards ------------------------------------------------------------------------------ */
 
-static void on_use(struct service_call *call, int status, const struct result *r)
+static void on_usage(struct service_call *call, int status, const struct result *r)
 {
 	struct check *c = call->arg;
 
@@ -133,21 +134,21 @@ static void on_use(struct service_call *call, int status, const struct result *r
 	if (status || r->status || r->records_len < 16) {
 		c->failed++;
 		c->shard++;
-		shard_next(c);
+		check_next_shard(c);
 		return;
 	}
 	c->bytes += get_u64(r->records);
 	c->objects += get_u32(r->records + 8);
 	if (c->depth == CHECK_COUNT || !get_u32(r->records + 12)) {
 		c->shard++;
-		shard_next(c);
+		check_next_shard(c);
 		return;
 	}
 	memset(c->last, 0, sizeof c->last);
-	page_next(c);
+	request_page(c);
 }
 
-static void shard_next(struct check *c)
+static void check_next_shard(struct check *c)
 {
 	struct node_retain_info ri;
 
@@ -156,16 +157,16 @@ static void shard_next(struct check *c)
 		if (!ri.leader)
 			continue;
 		c->shards++;
-		ask(c, (uint8_t[]){ MEDIA_ASK_ALL }, 1, on_use);
+		query_shard(c, (uint8_t[]){ MEDIA_ASK_ALL }, 1, on_usage);
 		return;
 	}
 	c->done(c);
 }
 
-void check_begin(struct check *c, struct depot *d)
+void check_begin(struct check *c, struct depot *media)
 {
-	c->depot = d;
-	shard_next(c);
+	c->depot = media;
+	check_next_shard(c);
 }
 
 void check_release(struct check *c)

@@ -1,5 +1,5 @@
-/* Are the objects there that the rows of this node's shards speak of, and are they what
- * they were?  Looks, and changes nothing. */
+/* Verifies that the store holds the objects of the shards that this node leads, and that they
+ * are intact. The check is read-only. */
 #ifndef QUIPU_MEDIA_CHECK_H
 #define QUIPU_MEDIA_CHECK_H
 
@@ -10,25 +10,25 @@
 #include "media/store/store.h"
 #include "services/client.h"
 
-#define CHECK_BAD_MAX 100 /* named; more are counted */
+#define CHECK_BAD_MAX 100 /* names to report; further bad objects are only counted */
 
 enum check_depth {
-	CHECK_COUNT, /* what the rows say */
-	CHECK_FILES, /* each final object is there, with its length and digest */
-	CHECK_BYTES, /* and its bytes have that digest */
+	CHECK_COUNT, /* only sum the metadata */
+	CHECK_FILES, /* also compare each object's stored length and digest */
+	CHECK_BYTES, /* also read and hash each object */
 };
 
 struct depot;
 struct check {
 	enum check_depth depth;
-	/* Once, perhaps inside of check_begin(); `failed`: shards that did not answer. */
+	/* Called once at the end, possibly before media_check_start() returns. */
 	void (*done)(struct check *c);
 	void *arg;
-	uint32_t shards, failed; /* led by this node */
-	uint64_t objects, bytes; /* of their accounts, uploads on their way included */
+	uint32_t shards, failed; /* shards visited; those whose query failed */
+	uint64_t objects, bytes; /* totals, including unfinished uploads */
 	uint64_t seen, missing, damaged;
-	struct buf bad; /* CHECK_BAD_MAX names, MEDIA_NAME each */
-	/* check.c's */
+	struct buf bad; /* names of bad objects, MEDIA_NAME_SIZE bytes each */
+	/* Private to check.c. */
 	struct depot *depot;
 	struct service_call call;
 	struct media_store_call store;
@@ -40,9 +40,10 @@ struct check {
 	size_t at;
 };
 
-/* `c` has depth, done and arg, else zeros; it is the caller's. */
-void check_begin(struct check *c, struct depot *d);
-/* At any time, and in the end: no done() any more, its memory is free. */
+/* Starts a check. The caller owns `c`, zeroes it and sets depth, done and arg. */
+void check_begin(struct check *c, struct depot *media);
+
+/* Cancels the check if it is still running, and releases its buffers. Call it exactly once. */
 void check_release(struct check *c);
 
 #endif

@@ -1,51 +1,52 @@
+/* Encodes and decodes the commands of the media service, and generates object IDs. */
 #include "media/command.h"
 #include "base/bytes.h"
 #include "base/codec/hex.h"
 #include "base/cursor.h"
 #include "base/slot.h"
 
-void media_encode(struct buf *out, const struct media_cmd *x)
+void media_encode(struct buf *out, const struct media_cmd *cmd)
 {
-	buf_u8(out, (uint8_t)x->op);
-	buf_varint(out, x->epoch);
-	buf_varint(out, x->objects);
-	buf_varint(out, x->size);
-	buf_varint(out, x->ttl_s);
-	buf_varint(out, x->quota);
-	buf_lv(out, x->digest, x->digest ? SHA256_LEN : 0);
-	buf_lv(out, x->ids, (size_t)x->n * MEDIA_ID);
-	if (x->op == MEDIA_STUCK)
-		buf_lv(out, x->why, x->why_len);
+	buf_u8(out, (uint8_t)cmd->op);
+	buf_varint(out, cmd->epoch);
+	buf_varint(out, cmd->objects);
+	buf_varint(out, cmd->size);
+	buf_varint(out, cmd->ttl_s);
+	buf_varint(out, cmd->quota);
+	buf_lv(out, cmd->digest, cmd->digest ? SHA256_LEN : 0);
+	buf_lv(out, cmd->ids, (size_t)cmd->n * MEDIA_ID);
+	if (cmd->op == MEDIA_STUCK)
+		buf_lv(out, cmd->why, cmd->why_len);
 }
 
-bool media_decode(struct media_cmd *x, const uint8_t *p, size_t n)
+bool media_decode(struct media_cmd *cmd, const uint8_t *p, size_t n)
 {
 	struct cursor in = cursor_of(p, n);
 	uint64_t epoch, objects;
-	size_t digest, ids, why = 0;
+	size_t digest, ids, reason_len = 0;
 
-	memset(x, 0, sizeof *x);
-	x->op = (enum media_op)cursor_u8(&in);
+	memset(cmd, 0, sizeof *cmd);
+	cmd->op = (enum media_op)cursor_u8(&in);
 	epoch = cursor_varint(&in);
 	objects = cursor_varint(&in);
-	x->size = cursor_varint(&in);
-	x->ttl_s = cursor_varint(&in);
-	x->quota = cursor_varint(&in);
-	x->digest = cursor_lv(&in, SHA256_LEN, &digest);
-	x->ids = cursor_lv(&in, MEDIA_IDS_MAX * MEDIA_ID, &ids);
-	if (x->op == MEDIA_STUCK)
-		x->why = (const char *)cursor_lv(&in, MEDIA_WHY_MAX, &why);
+	cmd->size = cursor_varint(&in);
+	cmd->ttl_s = cursor_varint(&in);
+	cmd->quota = cursor_varint(&in);
+	cmd->digest = cursor_lv(&in, SHA256_LEN, &digest);
+	cmd->ids = cursor_lv(&in, MEDIA_IDS_MAX * MEDIA_ID, &ids);
+	if (cmd->op == MEDIA_STUCK)
+		cmd->why = (const char *)cursor_lv(&in, MEDIA_WHY_MAX, &reason_len);
 	if (!digest)
-		x->digest = NULL;
-	x->epoch = (uint32_t)epoch;
-	x->objects = (uint32_t)objects;
-	x->n = (uint32_t)(ids / MEDIA_ID);
-	x->why_len = (uint32_t)why;
-	return cursor_done(&in) && x->op >= MEDIA_CREATE && x->op < MEDIA_OPS &&
-	       epoch <= UINT32_MAX && objects <= UINT32_MAX && x->n && !(ids % MEDIA_ID) &&
-	       digest == (x->op == MEDIA_CREATE ? SHA256_LEN : 0) &&
-	       (x->n == 1 || (x->op >= MEDIA_SWEEP && x->op != MEDIA_STUCK)) &&
-	       x->size <= MEDIA_SIZE_MAX && x->ttl_s <= MEDIA_TTL_MAX_S;
+		cmd->digest = NULL;
+	cmd->epoch = (uint32_t)epoch;
+	cmd->objects = (uint32_t)objects;
+	cmd->n = (uint32_t)(ids / MEDIA_ID);
+	cmd->why_len = (uint32_t)reason_len;
+	return cursor_done(&in) && cmd->op >= MEDIA_CREATE && cmd->op < MEDIA_OPS &&
+	       epoch <= UINT32_MAX && objects <= UINT32_MAX && cmd->n && !(ids % MEDIA_ID) &&
+	       digest == (cmd->op == MEDIA_CREATE ? SHA256_LEN : 0) &&
+	       (cmd->n == 1 || (cmd->op >= MEDIA_SWEEP && cmd->op != MEDIA_STUCK)) &&
+	       cmd->size <= MEDIA_SIZE_MAX && cmd->ttl_s <= MEDIA_TTL_MAX_S;
 }
 
 bool media_adds(const uint8_t *p, size_t n)
@@ -53,7 +54,7 @@ bool media_adds(const uint8_t *p, size_t n)
 	return n && p[0] == MEDIA_CREATE;
 }
 
-/* ---- ids ---------------------------------------------------------------------------- */
+/* ---- Object IDs -------------------------------------------------------------------------- */
 
 uint64_t media_home(const uint8_t id[MEDIA_ID])
 {
@@ -62,26 +63,26 @@ uint64_t media_home(const uint8_t id[MEDIA_ID])
 
 bool media_fits(const uint8_t id[MEDIA_ID], uint64_t account)
 {
-	uint64_t home = media_home(id);
+	uint64_t routing_key = media_home(id);
 
-	return home && slot_of_key(home) == slot_of_key(account);
+	return routing_key && slot_of_key(routing_key) == slot_of_key(account);
 }
 
-/* The next one in the slot of the account's.  Some 16,384 tries of a few nanoseconds:
- * 0.1 ms for an upload. */
-static void settle(uint8_t id[MEDIA_ID], uint64_t account)
+/* Increments the ID until it hashes to the account's slot, and clears its public bit. This
+ * takes 16,384 hashes on average, about 0.1 ms. */
+static void move_to_slot(uint8_t id[MEDIA_ID], uint64_t account)
 {
-	uint64_t home;
+	uint64_t routing_key;
 
-	for (home = get_u64(id); !media_fits(id, account); home++)
-		put_u64(id, home);
+	for (routing_key = get_u64(id); !media_fits(id, account); routing_key++)
+		put_u64(id, routing_key);
 	id[MEDIA_ID - 1] &= 0xfe;
 }
 
 void media_draw(uint8_t id[MEDIA_ID], uint64_t account, struct rand *r)
 {
 	rand_fill(r, id, MEDIA_ID);
-	settle(id, account);
+	move_to_slot(id, account);
 }
 
 void media_draw_by(uint8_t id[MEDIA_ID], uint64_t account, const char *key,
@@ -95,7 +96,7 @@ void media_draw_by(uint8_t id[MEDIA_ID], uint64_t account, const char *key,
 	put_u64(owner, account);
 	sha256_parts(parts, 3, hash);
 	memcpy(id, hash, MEDIA_ID);
-	settle(id, account);
+	move_to_slot(id, account);
 }
 
 void media_show(uint8_t id[MEDIA_ID])

@@ -1,22 +1,22 @@
-/* The MEDIA family: rows of uploads and of what became of them (command.h).  The counts of
- * an account and of the shard are kept with each change, as a quota must hold at once;
- * what is due stands in an order of its own, for the collector. */
+/* The state machine of the media service (see command.h). Besides the object rows, it maintains
+ * usage totals per account and per shard, for quotas, and indexes by owner and by expiry time,
+ * for the garbage collector. */
 #include "services/account/account_fsm.h"
 #include "media/command.h"
 #include "base/assert.h"
 #include "media/fsm.h"
 
-#define HELD_MS 86400000ull /* an account under a hold is looked at again after this */
-#define LONGER 30	    /* a final object outlives records by this part of their time */
+#define HOLD_RECHECK_MS 86400000ull /* recheck interval for objects under an audit hold */
+#define TTL_MARGIN_DIVISOR 30	    /* by default, objects outlive messages by 1/30 of the TTL */
 
-enum use_row {
-	U_BYTES = 0,   /* u64, of what is not doomed */
-	U_OBJECTS = 8, /* u32, likewise */
-	U_ROWS = 12,   /* u32, of all */
-	USE_ROW = 16,
+enum usage_row {
+	USAGE_BYTES = 0,   /* u64, excluding deleted objects */
+	USAGE_OBJECTS = 8, /* u32, excluding deleted objects */
+	USAGE_ROWS = 12,   /* u32, including objects that await garbage collection */
+	USAGE_ROW = 16,
 };
 
-static uint8_t *use_row(struct machine *m, uint64_t account)
+static uint8_t *get_usage_row(struct machine *m, uint64_t account)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len;
@@ -24,27 +24,27 @@ static uint8_t *use_row(struct machine *m, uint64_t account)
 	return row_get(m->store, T_MEDIA_USE, &key, 8, &len);
 }
 
-/* Of the account, and of the shard under 0. */
-static void use_change(struct machine *m, uint64_t account, int64_t bytes, int objects, int rows)
+/* Updates the usage of the account and the shard's total, which is stored as account 0. */
+static void update_usage(struct machine *m, uint64_t account, int64_t bytes, int objects, int rows)
 {
 	uint64_t key = __builtin_bswap64(account);
-	uint8_t *row = use_row(m, account);
+	uint8_t *row = get_usage_row(m, account);
 
 	if (!row)
-		row = row_put(m->store, T_MEDIA_USE, &key, 8, USE_ROW);
-	put_u64(row + U_BYTES, get_u64(row + U_BYTES) + (uint64_t)bytes);
-	put_u32(row + U_OBJECTS, get_u32(row + U_OBJECTS) + (uint32_t)objects);
-	put_u32(row + U_ROWS, get_u32(row + U_ROWS) + (uint32_t)rows);
+		row = row_put(m->store, T_MEDIA_USE, &key, 8, USAGE_ROW);
+	put_u64(row + USAGE_BYTES, get_u64(row + USAGE_BYTES) + (uint64_t)bytes);
+	put_u32(row + USAGE_OBJECTS, get_u32(row + USAGE_OBJECTS) + (uint32_t)objects);
+	put_u32(row + USAGE_ROWS, get_u32(row + USAGE_ROWS) + (uint32_t)rows);
 	row_dirty(m->store, row);
-	if (!get_u32(row + U_ROWS))
+	if (!get_u32(row + USAGE_ROWS))
 		row_del(m->store, T_MEDIA_USE, &key, 8);
 	if (account)
-		use_change(m, 0, bytes, objects, rows);
+		update_usage(m, 0, bytes, objects, rows);
 }
 
-/* ---- the order in which they are due: time BE64, id -> account u64 ------------------- */
+/* ---- Expiry index: (big-endian time, ID) -> account -------------------------------------- */
 
-static void due_key(uint8_t key[8 + MEDIA_ID], uint64_t due_ms, const uint8_t *id)
+static void make_expiry_key(uint8_t key[8 + MEDIA_ID], uint64_t due_ms, const uint8_t *id)
 {
 	uint64_t due = __builtin_bswap64(due_ms);
 
@@ -52,32 +52,32 @@ static void due_key(uint8_t key[8 + MEDIA_ID], uint64_t due_ms, const uint8_t *i
 	memcpy(key + 8, id, MEDIA_ID);
 }
 
-static void due_put(struct machine *m, const uint8_t *id, uint64_t due_ms)
+static void insert_expiry(struct machine *m, const uint8_t *id, uint64_t due_ms)
 {
 	uint8_t *row = machine_media_row(m, id), key[8 + MEDIA_ID];
 	uint64_t account = get_u64(row + MR_ACCOUNT);
 
 	put_u64(row + MR_DUE, due_ms);
 	row_dirty(m->store, row);
-	due_key(key, due_ms, id);
+	make_expiry_key(key, due_ms, id);
 	put_u64(row_put(m->store, T_MEDIA_DUE, key, sizeof key, 8), account);
 }
 
-static void due_del(struct machine *m, const uint8_t *id)
+static void remove_expiry(struct machine *m, const uint8_t *id)
 {
 	uint8_t key[8 + MEDIA_ID];
 
-	due_key(key, get_u64(machine_media_row(m, id) + MR_DUE), id);
+	make_expiry_key(key, get_u64(machine_media_row(m, id) + MR_DUE), id);
 	row_del(m->store, T_MEDIA_DUE, key, sizeof key);
 }
 
-static void due_move(struct machine *m, const uint8_t *id, uint64_t due_ms)
+static void update_expiry(struct machine *m, const uint8_t *id, uint64_t due_ms)
 {
-	due_del(m, id);
-	due_put(m, id, due_ms);
+	remove_expiry(m, id);
+	insert_expiry(m, id, due_ms);
 }
 
-static void state_set(struct machine *m, const uint8_t *id, enum media_state state)
+static void set_state(struct machine *m, const uint8_t *id, enum media_state state)
 {
 	uint8_t *row = machine_media_row(m, id);
 
@@ -85,7 +85,7 @@ static void state_set(struct machine *m, const uint8_t *id, enum media_state sta
 	row_dirty(m->store, row);
 }
 
-/* ---- an account ------------------------------------------------------------------------ */
+/* ---- Accounts ---------------------------------------------------------------------------- */
 
 static uint32_t account_flags(struct machine *m, uint64_t account)
 {
@@ -94,7 +94,7 @@ static uint32_t account_flags(struct machine *m, uint64_t account)
 	return row ? get_u32(row + A_FLAGS) : ACCOUNT_ERASED;
 }
 
-static bool device_is(struct machine *m, uint64_t account, uint32_t device, uint32_t epoch)
+static bool device_is_current(struct machine *m, uint64_t account, uint32_t device, uint32_t epoch)
 {
 	struct result r = { 0 };
 
@@ -102,9 +102,10 @@ static bool device_is(struct machine *m, uint64_t account, uint32_t device, uint
 	       r.epoch == epoch;
 }
 
-/* A mark in the order of what is due: apply walks no tables, so its objects are found by
- * who collects them. */
-static void mark_key(uint8_t key[16], uint64_t account)
+/* Applying a command must not scan tables. Erasing an account therefore only inserts this
+ * marker at the front of the expiry index, and the garbage collector's query lists the
+ * account's objects. */
+static void make_erasure_key(uint8_t key[16], uint64_t account)
 {
 	account = __builtin_bswap64(account);
 	memset(key, 0, 8);
@@ -115,76 +116,77 @@ static void on_account_erased(struct machine *m, uint64_t account)
 {
 	uint8_t key[16];
 
-	if (!use_row(m, account))
+	if (!get_usage_row(m, account))
 		return;
-	mark_key(key, account);
+	make_erasure_key(key, account);
 	put_u64(row_put(m->store, T_MEDIA_DUE, key, 16, 8), account);
 }
 
-/* ---- the commands ---------------------------------------------------------------------- */
+/* ---- Commands ---------------------------------------------------------------------------- */
 
-static void of_key(uint8_t key[8 + MEDIA_ID], uint64_t account, const uint8_t *id)
+static void make_owner_key(uint8_t key[8 + MEDIA_ID], uint64_t account, const uint8_t *id)
 {
 	account = __builtin_bswap64(account);
 	memcpy(key, &account, 8);
 	memcpy(key + 8, id, MEDIA_ID);
 }
 
-static int create(struct machine *m, const struct cmd *c, const struct media_cmd *x,
-		  struct result *r)
+static int apply_create(struct machine *m, const struct cmd *c, const struct media_cmd *args,
+			struct result *r)
 {
-	uint8_t *row = machine_media_row(m, x->ids), key[8 + MEDIA_ID];
+	uint8_t *row = machine_media_row(m, args->ids), key[8 + MEDIA_ID];
 	uint64_t bytes = 0;
 	uint32_t objects = 0;
 
-	if (!x->ttl_s || !media_fits(x->ids, c->account))
+	if (!args->ttl_s || !media_fits(args->ids, c->account))
 		return ST_BAD_REQUEST;
-	if (row) { /* its answer was lost */
+	if (row) { /* a retry, or an ID collision */
 		r->dup = true;
 		r->time_ms = get_u64(row + MR_DUE);
 		return get_u64(row + MR_ACCOUNT) == c->account &&
-				       get_u64(row + MR_SIZE) == x->size &&
-				       !memcmp(row + MR_DIGEST, x->digest, SHA256_LEN) ?
+				       get_u64(row + MR_SIZE) == args->size &&
+				       !memcmp(row + MR_DIGEST, args->digest, SHA256_LEN) ?
 			       ST_OK :
 			       ST_EXISTS;
 	}
-	row = use_row(m, c->account);
+	row = get_usage_row(m, c->account);
 	if (row) {
-		bytes = get_u64(row + U_BYTES);
-		objects = get_u32(row + U_OBJECTS);
+		bytes = get_u64(row + USAGE_BYTES);
+		objects = get_u32(row + USAGE_OBJECTS);
 	}
-	if (bytes > x->quota || x->size > x->quota - bytes || objects >= x->objects) {
-		r->n = x->quota > bytes ? x->quota - bytes : 0;
+	if (bytes > args->quota || args->size > args->quota - bytes || objects >= args->objects) {
+		r->n = args->quota > bytes ? args->quota - bytes : 0;
 		return ST_MEDIA_QUOTA;
 	}
-	row = row_put(m->store, T_MEDIA, x->ids, MEDIA_ID, MEDIA_ROW);
+	row = row_put(m->store, T_MEDIA, args->ids, MEDIA_ID, MEDIA_ROW);
 	put_u64(row + MR_ACCOUNT, c->account);
-	put_u64(row + MR_SIZE, x->size);
+	put_u64(row + MR_SIZE, args->size);
 	put_u64(row + MR_CREATED, m->time_ms);
-	memcpy(row + MR_DIGEST, x->digest, SHA256_LEN);
+	memcpy(row + MR_DIGEST, args->digest, SHA256_LEN);
 	put_u32(row + MR_STATE, MEDIA_PENDING);
-	r->time_ms = m->time_ms + x->ttl_s * 1000;
-	due_put(m, x->ids, r->time_ms);
-	of_key(key, c->account, x->ids);
-	put_u64(row_put(m->store, T_MEDIA_OF, key, sizeof key, 8), x->size);
-	use_change(m, c->account, (int64_t)x->size, 1, 1);
+	r->time_ms = m->time_ms + args->ttl_s * 1000;
+	insert_expiry(m, args->ids, r->time_ms);
+	make_owner_key(key, c->account, args->ids);
+	put_u64(row_put(m->store, T_MEDIA_OF, key, sizeof key, 8), args->size);
+	update_usage(m, c->account, (int64_t)args->size, 1, 1);
 	return ST_OK;
 }
 
-static int finish(struct machine *m, const struct cmd *c, const struct media_cmd *x,
-		  struct result *r)
+static int apply_finish(struct machine *m, const struct cmd *c, const struct media_cmd *args,
+			struct result *r)
 {
-	uint64_t ttl = x->ttl_s ? x->ttl_s * 1000 : machine_ttl_ms(m) + machine_ttl_ms(m) / LONGER;
-	const uint8_t *row = machine_media_row(m, x->ids);
+	uint64_t ttl = args->ttl_s ? args->ttl_s * 1000 :
+				     machine_ttl_ms(m) + machine_ttl_ms(m) / TTL_MARGIN_DIVISOR;
+	const uint8_t *row = machine_media_row(m, args->ids);
 
 	if (!row || get_u64(row + MR_ACCOUNT) != c->account)
 		return ST_NOT_FOUND;
 	switch (get_u32(row + MR_STATE)) {
 	case MEDIA_PENDING:
 		r->time_ms = m->time_ms + ttl;
-		state_set(m, x->ids, MEDIA_FINAL);
-		machine_todo_put(m, x->ids);
-		due_move(m, x->ids, r->time_ms);
+		set_state(m, args->ids, MEDIA_FINAL);
+		machine_todo_put(m, args->ids);
+		update_expiry(m, args->ids, r->time_ms);
 		return ST_OK;
 	case MEDIA_FINAL:
 		r->dup = true;
@@ -195,7 +197,7 @@ static int finish(struct machine *m, const struct cmd *c, const struct media_cmd
 	}
 }
 
-static void doom(struct machine *m, const uint8_t *id)
+static void mark_for_deletion(struct machine *m, const uint8_t *id)
 {
 	const uint8_t *row = machine_media_row(m, id);
 	uint64_t account = get_u64(row + MR_ACCOUNT), size = get_u64(row + MR_SIZE);
@@ -204,24 +206,24 @@ static void doom(struct machine *m, const uint8_t *id)
 	if (state >= MEDIA_DOOMED)
 		return;
 	machine_todo_del(m, id, state == MEDIA_FINAL ? PLACE_ORIGIN : PLACE_HERE);
-	state_set(m, id, MEDIA_DOOMED);
-	due_move(m, id, 0);
-	use_change(m, account, -(int64_t)size, -1, 0);
+	set_state(m, id, MEDIA_DOOMED);
+	update_expiry(m, id, 0);
+	update_usage(m, account, -(int64_t)size, -1, 0);
 }
 
-static int drop(struct machine *m, const struct cmd *c, const struct media_cmd *x)
+static int apply_drop(struct machine *m, const struct cmd *c, const struct media_cmd *args)
 {
-	const uint8_t *row = machine_media_row(m, x->ids);
+	const uint8_t *row = machine_media_row(m, args->ids);
 
 	if (!row || get_u64(row + MR_ACCOUNT) != c->account)
 		return ST_NOT_FOUND;
-	doom(m, x->ids);
+	mark_for_deletion(m, args->ids);
 	return ST_OK;
 }
 
-/* May its bytes be taken away?  Then it is doomed from here on, and no late FINISH makes
- * it what it cannot be any more. */
-static bool sweep(struct machine *m, const uint8_t *id)
+/* Returns true if the object's bytes may be deleted. The object is then marked, so that a
+ * delayed FINISH cannot make it available again. */
+static bool sweep_object(struct machine *m, const uint8_t *id)
 {
 	const uint8_t *row = machine_media_row(m, id);
 	uint64_t due, account;
@@ -235,30 +237,30 @@ static bool sweep(struct machine *m, const uint8_t *id)
 	if (due > m->expiry_ms && !(flags & ACCOUNT_ERASED))
 		return false;
 	if (flags & ACCOUNT_HELD) {
-		due_move(m, id, m->time_ms + HELD_MS);
+		update_expiry(m, id, m->time_ms + HOLD_RECHECK_MS);
 		return false;
 	}
-	doom(m, id);
+	mark_for_deletion(m, id);
 	return true;
 }
 
-/* Its bytes are not here any more: nobody's but, perhaps, the origin's. */
-static void gone_here(struct machine *m, const uint8_t *id)
+/* Removes the index entries of an object that has been deleted from the main store. */
+static void unindex_object(struct machine *m, const uint8_t *id)
 {
 	uint64_t account = get_u64(machine_media_row(m, id) + MR_ACCOUNT);
 	uint8_t key[8 + MEDIA_ID];
 
-	due_del(m, id);
-	of_key(key, account, id);
+	remove_expiry(m, id);
+	make_owner_key(key, account, id);
 	row_del(m->store, T_MEDIA_OF, key, sizeof key);
-	use_change(m, account, 0, 0, -1);
-	if (!use_row(m, account) && account_flags(m, account) & ACCOUNT_ERASED) {
-		mark_key(key, account);
+	update_usage(m, account, 0, 0, -1);
+	if (!get_usage_row(m, account) && account_flags(m, account) & ACCOUNT_ERASED) {
+		make_erasure_key(key, account);
 		row_del(m->store, T_MEDIA_DUE, key, 16);
 	}
 }
 
-static void gone(struct machine *m, const uint8_t *id, bool everywhere)
+static void apply_deleted(struct machine *m, const uint8_t *id, bool everywhere)
 {
 	const uint8_t *row = machine_media_row(m, id);
 	uint32_t state = row ? get_u32(row + MR_STATE) : MEDIA_NONE;
@@ -267,12 +269,12 @@ static void gone(struct machine *m, const uint8_t *id, bool everywhere)
 		return;
 	everywhere |= get_u32(row + MR_PLACE) == PLACE_HERE && state == MEDIA_DOOMED;
 	if (state == MEDIA_DOOMED)
-		gone_here(m, id);
+		unindex_object(m, id);
 	if (everywhere) {
 		machine_todo_del(m, id, PLACE_HERE);
 		row_del(m->store, T_MEDIA, id, MEDIA_ID);
 	} else if (state == MEDIA_DOOMED) {
-		state_set(m, id, MEDIA_LEAVING);
+		set_state(m, id, MEDIA_LEAVING);
 		machine_todo_put(m, id);
 	}
 }
@@ -280,46 +282,46 @@ static void gone(struct machine *m, const uint8_t *id, bool everywhere)
 static int apply_command(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
 			 struct result *r, struct err *e)
 {
-	uint8_t may[MEDIA_IDS_MAX];
-	struct media_cmd x;
+	uint8_t deletable[MEDIA_IDS_MAX];
+	struct media_cmd args;
 	uint32_t i;
 
 	(void)nonce;
 	(void)e;
 	r->status = ST_BAD_REQUEST;
-	if (!media_decode(&x, c->bytes, c->bytes_len))
+	if (!media_decode(&args, c->bytes, c->bytes_len))
 		return 0;
-	if ((x.op == MEDIA_CREATE || x.op == MEDIA_DROP) &&
-	    !device_is(m, c->account, c->device, x.epoch)) {
+	if ((args.op == MEDIA_CREATE || args.op == MEDIA_DROP) &&
+	    !device_is_current(m, c->account, c->device, args.epoch)) {
 		r->status = ST_DEVICE_REMOVED;
 		return 0;
 	}
-	switch (x.op) {
+	switch (args.op) {
 	case MEDIA_CREATE:
-		r->status = create(m, c, &x, r);
+		r->status = apply_create(m, c, &args, r);
 		break;
 	case MEDIA_FINISH:
-		r->status = finish(m, c, &x, r);
+		r->status = apply_finish(m, c, &args, r);
 		break;
 	case MEDIA_DROP:
-		r->status = drop(m, c, &x);
+		r->status = apply_drop(m, c, &args);
 		break;
 	case MEDIA_SWEEP:
-		for (i = 0; i < x.n; i++)
-			may[i] = sweep(m, x.ids + i * MEDIA_ID);
-		machine_reply(m, r, may, x.n);
+		for (i = 0; i < args.n; i++)
+			deletable[i] = sweep_object(m, args.ids + i * MEDIA_ID);
+		machine_reply(m, r, deletable, args.n);
 		r->status = ST_OK;
 		break;
 	case MEDIA_GONE:
 	case MEDIA_LEFT:
-		for (i = 0; i < x.n; i++)
-			gone(m, x.ids + i * MEDIA_ID, x.op == MEDIA_GONE);
+		for (i = 0; i < args.n; i++)
+			apply_deleted(m, args.ids + i * MEDIA_ID, args.op == MEDIA_GONE);
 		r->status = ST_OK;
 		break;
 	case MEDIA_PLACED:
 	case MEDIA_STUCK:
 	case MEDIA_AGAIN:
-		machine_origin_apply(m, &x, r);
+		machine_origin_apply(m, &args, r);
 		break;
 	case MEDIA_OPS:
 		break;
@@ -327,9 +329,9 @@ static int apply_command(struct machine *m, const struct cmd *c, const uint8_t n
 	return 0;
 }
 
-/* ---- queries ---------------------------------------------------------------------------- */
+/* ---- Queries ----------------------------------------------------------------------------- */
 
-static int ask_row(struct machine *m, const struct query *q, struct result *r, struct buf *out)
+static int query_row(struct machine *m, const struct query *q, struct result *r, struct buf *out)
 {
 	const uint8_t *row;
 
@@ -344,9 +346,9 @@ static int ask_row(struct machine *m, const struct query *q, struct result *r, s
 
 struct listing {
 	struct buf *out;
-	const uint8_t *after;	  /* this key is not meant */
-	uint64_t now_ms, account; /* a time and an account at which it ends; 0: none */
-	uint64_t erased;	  /* a mark was met: of this account */
+	const uint8_t *after;	  /* the exclusive start key */
+	uint64_t now_ms, account; /* the walk stops after this expiry time, or this owner */
+	uint64_t erased;	  /* the account of an erasure marker, if one was found */
 	unsigned n;
 };
 
@@ -361,7 +363,7 @@ static bool on_row(void *arg, const void *key, unsigned klen, const void *val, u
 	return ++l->n < MEDIA_IDS_MAX;
 }
 
-static bool on_due(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
+static bool on_expiry_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct listing *l = arg;
 	uint64_t due;
@@ -378,7 +380,7 @@ static bool on_due(void *arg, const void *key, unsigned klen, const void *val, u
 	return ++l->n < MEDIA_IDS_MAX;
 }
 
-static bool on_owned(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
+static bool on_owner_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct listing *l = arg;
 	uint64_t account;
@@ -392,27 +394,27 @@ static bool on_owned(void *arg, const void *key, unsigned klen, const void *val,
 	return ++l->n < MEDIA_IDS_MAX;
 }
 
-static int ask_due(struct machine *m, const struct query *q, struct buf *out, struct err *e)
+static int query_expired(struct machine *m, const struct query *q, struct buf *out, struct err *e)
 {
 	struct listing l = { .out = out, .now_ms = get_u64(q->key + 1) };
 	uint64_t from;
 	int rv;
 
-	if (!use_row(m, 0)) /* most shards, and then nothing is walked through */
+	if (!get_usage_row(m, 0)) /* the shard has no objects */
 		return 0;
-	rv = row_walk(m->store, T_MEDIA_DUE, on_due, &l, e);
+	rv = row_walk(m->store, T_MEDIA_DUE, on_expiry_row, &l, e);
 	if (rv || !l.erased)
 		return rv;
 	l.account = l.erased;
 	from = __builtin_bswap64(l.account);
 	return l.n == MEDIA_IDS_MAX ?
 		       0 :
-		       row_walk_from(m->store, T_MEDIA_OF, &from, 8, on_owned, &l, e);
+		       row_walk_from(m->store, T_MEDIA_OF, &from, 8, on_owner_row, &l, e);
 }
 
-static int ask_known(struct machine *m, const struct query *q, struct buf *out)
+static int query_objects(struct machine *m, const struct query *q, struct buf *out)
 {
-	bool where = q->key[0] == MEDIA_ASK_WHERE;
+	bool want_location = q->key[0] == MEDIA_ASK_WHERE;
 	unsigned i, n = (q->key_len - 1u) / MEDIA_ID;
 
 	if (!n || (q->key_len - 1u) % MEDIA_ID)
@@ -421,7 +423,7 @@ static int ask_known(struct machine *m, const struct query *q, struct buf *out)
 		const uint8_t *row = machine_media_row(m, q->key + 1 + i * MEDIA_ID);
 		uint32_t state = row ? get_u32(row + MR_STATE) : MEDIA_NONE;
 
-		if (!where)
+		if (!want_location)
 			buf_u8(out, (uint8_t)state);
 		else
 			buf_u8(out, state == MEDIA_FINAL ? (uint8_t)get_u32(row + MR_PLACE) :
@@ -441,26 +443,26 @@ static int execute_query(struct machine *m, const struct query *q, struct result
 	switch (q->key_len ? q->key[0] : 0) {
 	case MEDIA_ASK_ROW:
 		if (q->key_len == 1 + MEDIA_ID)
-			r->status = ask_row(m, q, r, out);
+			r->status = query_row(m, q, r, out);
 		break;
 	case MEDIA_ASK_USE:
 	case MEDIA_ASK_ALL:
-		row = use_row(m, q->key[0] == MEDIA_ASK_ALL ? 0 : q->account);
+		row = get_usage_row(m, q->key[0] == MEDIA_ASK_ALL ? 0 : q->account);
 		if (row)
-			buf_put(out, row, USE_ROW);
+			buf_put(out, row, USAGE_ROW);
 		else
-			memset(buf_extend(out, USE_ROW), 0, USE_ROW);
+			memset(buf_extend(out, USAGE_ROW), 0, USAGE_ROW);
 		r->status = ST_OK;
 		break;
 	case MEDIA_ASK_DUE:
 		if (q->key_len == 9) {
 			r->status = ST_OK;
-			rv = ask_due(m, q, out, e);
+			rv = query_expired(m, q, out, e);
 		}
 		break;
 	case MEDIA_ASK_KNOWN:
 	case MEDIA_ASK_WHERE:
-		r->status = ask_known(m, q, out);
+		r->status = query_objects(m, q, out);
 		break;
 	case MEDIA_ASK_TODO:
 	case MEDIA_ASK_STUCK:

@@ -1,5 +1,6 @@
-/* One thing at a time: a call to a shard, or one to the store.  Every failure gives up
- * the shard or the pass; the next one begins anew. */
+/* Media garbage collection (see gc.h). A pass has one request outstanding at a time, to a shard
+ * or to a store. A failure skips the current shard or ends the scan, and the next pass starts
+ * over. */
 #include "media/gc.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -19,474 +20,485 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define MARK_LEN (1 + MEDIA_ID) /* where it lies, then its id */
-#define CLOCKS_DIFFER_S 3600
-enum lies { STAGED, STORED, AT_ORIGIN, PLACES };
+#define SUSPECT_LEN (1 + MEDIA_ID) /* an enum scan_area byte and an object ID */
+#define CLOCK_SKEW_MARGIN_S 3600
+enum scan_area { AREA_STAGING, AREA_STORE, AREA_ORIGIN, AREA_COUNT };
 
 struct collector {
-	struct depot *depot;
+	struct depot *media;
 	struct service_call call;
 	struct media_store_call store;
 	struct upload_list staged;
-	bool busy;		     /* a pass is under way */
-	bool calling;		     /* the node will call back, */
-	struct media_store *storing; /* or this one; NULL: none */
+	bool busy;			  /* a pass is running */
+	bool call_pending;		  /* `call` is outstanding */
+	struct media_store *active_store; /* the store with an outstanding call, or NULL */
 	bool stopped;
-	bool names_wanted;
-	uint64_t due_ms, names_ms; /* the next ones */
-	/* Due */
+	bool scan_due;
+	uint64_t next_expiry_ms, next_scan_ms; /* start of the next expiry pass and orphan scan */
+	/* Expiry pass. The orphan scan reuses `ids`, `n` and `i`. */
 	uint32_t shard;
 	uint8_t ids[MEDIA_IDS_MAX * MEDIA_ID];
 	unsigned n, i;
-	bool full; /* the shard has more */
-	/* Lost */
-	enum lies place;
-	struct buf names; /* a page: MEDIA_NAME each, those done empty */
+	bool full; /* the batch was full, so the shard may have more */
+	/* Orphan scan. */
+	enum scan_area area;
+	struct buf names; /* the current page; processed names are emptied */
 	char last[MEDIA_NAME];
 	bool more;
-	unsigned group[MEDIA_KNOWN_MAX]; /* of the page, asked for together */
-	unsigned n_lost;		 /* of the group, in ids */
-	struct buf old, fresh;		 /* MARK_LEN each; old ones sorted */
+	unsigned batch[MEDIA_KNOWN_MAX]; /* page indexes of the names in the current query */
+	unsigned n_orphans;		 /* orphans from that query that remain in `ids` */
+	struct buf previous, current; /* suspects of the previous scan (sorted) and of this one */
 	struct collector_info info;
 };
 
-static void due_next(struct collector *c);
-static void names_next(struct collector *c);
-static void lost_next(struct collector *c);
+static void query_expired(struct collector *gc);
+static void continue_scan(struct collector *gc);
+static void process_orphans(struct collector *gc);
 
-static bool leads(const struct collector *c, uint32_t shard)
+static bool leads_shard(const struct collector *gc, uint32_t shard)
 {
 	struct node_retain_info ri;
 
-	node_retain_info(c->depot->node, shard, &ri);
+	node_retain_info(gc->media->node, shard, &ri);
 	return ri.leader;
 }
 
-/* ---- calls ------------------------------------------------------------------------- */
+/* ---- Requests ---------------------------------------------------------------------------- */
 
-static void propose(struct collector *c, enum media_op op,
-		    void (*cb)(struct service_call *, int, const struct result *))
+static void propose_batch(struct collector *gc, enum media_op op,
+			  void (*cb)(struct service_call *, int, const struct result *))
 {
-	struct media_cmd x = { .op = op, .ids = c->ids, .n = c->n };
-	struct cmd cmd = { .type = CMD_MEDIA, .account = media_home(c->ids) };
+	struct media_cmd x = { .op = op, .ids = gc->ids, .n = gc->n };
+	struct cmd cmd = { .type = CMD_MEDIA, .account = media_home(gc->ids) };
 	struct buf b = BUF_INIT;
 
 	media_encode(&b, &x);
 	cmd.bytes = b.data;
 	cmd.bytes_len = (uint32_t)b.len;
-	c->call = (struct service_call){ .cb = cb, .arg = c };
-	c->calling = true;
-	service_propose(node_client(c->depot->node), c->shard, &cmd, &c->call);
+	gc->call = (struct service_call){ .cb = cb, .arg = gc };
+	gc->call_pending = true;
+	service_propose(node_client(gc->media->node), gc->shard, &cmd, &gc->call);
 	buf_release(&b);
 }
 
-static void query(struct collector *c, uint32_t shard, const void *key, size_t n,
-		  void (*cb)(struct service_call *, int, const struct result *))
+static void query_shard(struct collector *gc, uint32_t shard, const void *key, size_t n,
+			void (*cb)(struct service_call *, int, const struct result *))
 {
 	struct query q = { .type = QUERY_MEDIA, .account = 1, .key_len = (uint8_t)n };
 
 	memcpy(q.key, key, n);
-	c->call = (struct service_call){ .cb = cb, .arg = c };
-	c->calling = true;
-	service_query(node_client(c->depot->node), shard, &q, &c->call);
+	gc->call = (struct service_call){ .cb = cb, .arg = gc };
+	gc->call_pending = true;
+	service_query(node_client(gc->media->node), shard, &q, &gc->call);
 }
 
-static struct media_store *store_of(const struct collector *c)
+static struct media_store *scanned_store(const struct collector *gc)
 {
-	return c->place == AT_ORIGIN ? c->depot->origin_store : c->depot->store;
+	return gc->area == AREA_ORIGIN ? gc->media->origin_store : gc->media->store;
 }
 
-static void store_begin(struct collector *c, struct media_store *s, const char *name,
-			void (*cb)(struct media_store_call *, int, const struct err *))
+static void prepare_store_call(struct collector *gc, struct media_store *s, const char *name,
+			       void (*cb)(struct media_store_call *, int, const struct err *))
 {
-	struct buf names = c->store.names;
+	struct buf names = gc->store.names;
 
-	memset(&c->store, 0, sizeof c->store);
-	c->store.names = names;
-	memcpy(c->store.name, name, MEDIA_NAME);
-	c->store.done = cb;
-	c->store.arg = c;
-	c->storing = s;
+	memset(&gc->store, 0, sizeof gc->store);
+	gc->store.names = names;
+	memcpy(gc->store.name, name, MEDIA_NAME);
+	gc->store.done = cb;
+	gc->store.arg = gc;
+	gc->active_store = s;
 }
 
-/* ---- what is due ------------------------------------------------------------------- */
+/* ---- Expired objects --------------------------------------------------------------------- */
 
-static void on_gone(struct service_call *call, int status, const struct result *r)
+static void on_deletion_committed(struct service_call *call, int status, const struct result *r)
 {
-	struct collector *c = call->arg;
+	struct collector *gc = call->arg;
 
-	c->calling = false;
+	gc->call_pending = false;
 	if (!status && !r->status) {
-		c->info.due += c->n;
-		metric_add_label(M_MEDIA_GC_DELETED, "due", c->n);
+		gc->info.due += gc->n;
+		metric_add_label(M_MEDIA_GC_DELETED, "expired", gc->n);
 	}
-	if (status || !c->full)
-		c->shard++;
-	due_next(c);
+	if (status || !gc->full)
+		gc->shard++;
+	query_expired(gc);
 }
 
-static void remove_next(struct collector *c);
+static void remove_next(struct collector *gc);
 
 static void on_removed(struct media_store_call *sc, int status, const struct err *e)
 {
-	struct collector *c = sc->arg;
+	struct collector *gc = sc->arg;
 
-	c->storing = NULL;
-	if (status) { /* the row stays, and so does its turn */
-		log_event(LOG_WARN, "media_delete_failed", "name=%s why=%s", sc->name,
+	gc->active_store = NULL;
+	if (status) { /* the row remains, so the next pass retries */
+		log_event(LOG_WARN, "media_delete_failed", "name=%s reason=%s", sc->name,
 			  log_quote(e->msg));
-		c->shard++;
-		due_next(c);
+		gc->shard++;
+		query_expired(gc);
 		return;
 	}
-	if (c->depot->lanes)
-		upload_remove(c->depot->lanes, sc->name);
-	c->i++;
-	remove_next(c);
+	if (gc->media->lanes)
+		upload_remove(gc->media->lanes, sc->name);
+	gc->i++;
+	remove_next(gc);
 }
 
-static void remove_next(struct collector *c)
+static void remove_next(struct collector *gc)
 {
 	char name[MEDIA_NAME];
 
-	if (c->i == c->n) {
-		/* The origin's time is its own: the disk here must not wait for it. */
-		propose(c, c->depot->origin_store ? MEDIA_LEFT : MEDIA_GONE, on_gone);
+	if (gc->i == gc->n) {
+		/* Deletion from the origin is queued separately, so that an outage of the
+		 * origin does not delay freeing space here. */
+		propose_batch(gc, gc->media->origin_store ? MEDIA_LEFT : MEDIA_GONE,
+			      on_deletion_committed);
 		return;
 	}
-	media_name(name, c->ids + c->i * MEDIA_ID);
-	store_begin(c, c->depot->store, name, on_removed);
-	c->storing->ops->del(c->storing, &c->store);
+	media_name(name, gc->ids + gc->i * MEDIA_ID);
+	prepare_store_call(gc, gc->media->store, name, on_removed);
+	gc->active_store->ops->del(gc->active_store, &gc->store);
 }
 
 static void on_swept(struct service_call *call, int status, const struct result *r)
 {
-	struct collector *c = call->arg;
+	struct collector *gc = call->arg;
 	unsigned i, n = 0;
 
-	c->calling = false;
-	if (!status && !r->status && r->records_len == c->n)
-		for (i = 0; i < c->n; i++)
+	gc->call_pending = false;
+	if (!status && !r->status && r->records_len == gc->n)
+		for (i = 0; i < gc->n; i++)
 			if (r->records[i])
-				memmove(c->ids + n++ * MEDIA_ID, c->ids + i * MEDIA_ID, MEDIA_ID);
-	c->n = n;
-	c->i = 0;
+				memmove(gc->ids + n++ * MEDIA_ID, gc->ids + i * MEDIA_ID, MEDIA_ID);
+	gc->n = n;
+	gc->i = 0;
 	if (n) {
-		remove_next(c);
+		remove_next(gc);
 	} else {
-		c->shard++;
-		due_next(c);
+		gc->shard++;
+		query_expired(gc);
 	}
 }
 
-static void on_due(struct service_call *call, int status, const struct result *r)
+static void on_expired_ids(struct service_call *call, int status, const struct result *r)
 {
-	struct collector *c = call->arg;
+	struct collector *gc = call->arg;
 
-	c->calling = false;
-	c->n = !status && !r->status ? (unsigned)(r->records_len / MEDIA_ID) : 0;
-	if (!c->n || c->n > MEDIA_IDS_MAX) {
-		c->shard++;
-		due_next(c);
+	gc->call_pending = false;
+	gc->n = !status && !r->status ? (unsigned)(r->records_len / MEDIA_ID) : 0;
+	if (!gc->n || gc->n > MEDIA_IDS_MAX) {
+		gc->shard++;
+		query_expired(gc);
 		return;
 	}
-	memcpy(c->ids, r->records, c->n * MEDIA_ID);
-	c->full = c->n == MEDIA_IDS_MAX;
-	propose(c, MEDIA_SWEEP, on_swept);
+	memcpy(gc->ids, r->records, gc->n * MEDIA_ID);
+	gc->full = gc->n == MEDIA_IDS_MAX;
+	propose_batch(gc, MEDIA_SWEEP, on_swept);
 }
 
-static void names_begin(struct collector *c);
+static void start_scan(struct collector *gc);
 
-static void due_next(struct collector *c)
+static void query_expired(struct collector *gc)
 {
 	uint8_t key[9] = { MEDIA_ASK_DUE };
 
-	while (c->shard < node_shards(c->depot->node) && !leads(c, c->shard))
-		c->shard++;
-	if (c->shard < node_shards(c->depot->node)) {
-		put_u64(key + 1, clock_expiry_ms(c->depot->clock));
-		query(c, c->shard, key, sizeof key, on_due);
-	} else if (c->names_wanted) {
-		names_begin(c);
+	while (gc->shard < node_shards(gc->media->node) && !leads_shard(gc, gc->shard))
+		gc->shard++;
+	if (gc->shard < node_shards(gc->media->node)) {
+		put_u64(key + 1, clock_expiry_ms(gc->media->clock));
+		query_shard(gc, gc->shard, key, sizeof key, on_expired_ids);
+	} else if (gc->scan_due) {
+		start_scan(gc);
 	} else {
-		c->busy = false;
+		gc->busy = false;
 	}
 }
 
-/* ---- what is lost ------------------------------------------------------------------- */
+/* ---- Orphans ----------------------------------------------------------------------------- */
 
-static int by_mark(const void *a, const void *b)
+static int compare_suspects(const void *a, const void *b)
 {
-	return memcmp(a, b, MARK_LEN);
+	return memcmp(a, b, SUSPECT_LEN);
 }
 
-static void names_end(struct collector *c, bool whole)
+static void finish_scan(struct collector *gc, bool complete)
 {
-	struct buf b = c->old;
+	struct buf b = gc->previous;
 
-	c->busy = false;
-	if (!whole) { /* what was noted in it is worth nothing: the old ones stay */
-		buf_clear(&c->fresh);
+	gc->busy = false;
+	if (!complete) { /* discard a partial scan and keep the previous suspects */
+		buf_clear(&gc->current);
 		return;
 	}
-	c->old = c->fresh;
-	c->fresh = b;
-	buf_clear(&c->fresh);
-	c->info.suspects = c->old.len / MARK_LEN;
-	if (c->old.len)
-		qsort(c->old.data, c->old.len / MARK_LEN, MARK_LEN, by_mark);
-	c->info.passes++;
-	c->info.ended_ms = clock_wall_ms(c->depot->clock);
+	gc->previous = gc->current;
+	gc->current = b;
+	buf_clear(&gc->current);
+	gc->info.suspects = gc->previous.len / SUSPECT_LEN;
+	if (gc->previous.len)
+		qsort(gc->previous.data, gc->previous.len / SUSPECT_LEN, SUSPECT_LEN,
+		      compare_suspects);
+	gc->info.passes++;
+	gc->info.ended_ms = clock_wall_ms(gc->media->clock);
 }
 
-static void on_lost_removed(struct media_store_call *sc, int status, const struct err *e)
+static void on_orphan_removed(struct media_store_call *sc, int status, const struct err *e)
 {
-	struct collector *c = sc->arg;
+	struct collector *gc = sc->arg;
 
-	c->storing = NULL;
+	gc->active_store = NULL;
 	if (status)
-		log_event(LOG_WARN, "media_delete_failed", "name=%s why=%s", sc->name,
+		log_event(LOG_WARN, "media_delete_failed", "name=%s reason=%s", sc->name,
 			  log_quote(e->msg));
-	lost_next(c);
+	process_orphans(gc);
 }
 
-/* A name that no row knows: true when it is being removed, and lost_next() comes. */
-static bool lost(struct collector *c, const uint8_t id[MEDIA_ID])
+/* Deletes an orphan that the previous scan also found, and otherwise records it as a suspect.
+ * Returns true if a store call was started, whose callback continues the scan. */
+static bool handle_orphan(struct collector *gc, const uint8_t id[MEDIA_ID])
 {
-	uint8_t mark[MARK_LEN] = { (uint8_t)c->place };
+	uint8_t suspect[SUSPECT_LEN] = { (uint8_t)gc->area };
 	char name[MEDIA_NAME];
 
-	memcpy(mark + 1, id, MEDIA_ID);
-	if (!c->old.len || !bsearch(mark, c->old.data, c->old.len / MARK_LEN, MARK_LEN, by_mark)) {
-		if (c->fresh.len < COLLECT_SUSPECTS_MAX * MARK_LEN)
-			buf_put(&c->fresh, mark, MARK_LEN);
+	memcpy(suspect + 1, id, MEDIA_ID);
+	if (!gc->previous.len ||
+	    !bsearch(suspect, gc->previous.data, gc->previous.len / SUSPECT_LEN, SUSPECT_LEN,
+		     compare_suspects)) {
+		if (gc->current.len < COLLECT_SUSPECTS_MAX * SUSPECT_LEN)
+			buf_put(&gc->current, suspect, SUSPECT_LEN);
 		return false;
 	}
 	media_name(name, id);
-	c->info.lost++;
-	metric_add_label(M_MEDIA_GC_DELETED, "lost", 1);
-	log_event(LOG_INFO, "media_orphan_deleted", "name=%s place=%s", name,
-		  c->place == STAGED ? "staging" :
-		  c->place == STORED ? "store" :
-				       "origin");
-	if (c->place == STAGED) {
-		upload_remove(c->depot->lanes, name);
+	gc->info.lost++;
+	metric_add_label(M_MEDIA_GC_DELETED, "orphan", 1);
+	log_event(LOG_INFO, "media_orphan_deleted", "name=%s location=%s", name,
+		  gc->area == AREA_STAGING ? "staging" :
+		  gc->area == AREA_STORE   ? "store" :
+					     "origin");
+	if (gc->area == AREA_STAGING) {
+		upload_remove(gc->media->lanes, name);
 		return false;
 	}
-	store_begin(c, store_of(c), name, on_lost_removed);
-	c->storing->ops->del(c->storing, &c->store);
+	prepare_store_call(gc, scanned_store(gc), name, on_orphan_removed);
+	gc->active_store->ops->del(gc->active_store, &gc->store);
 	return true;
 }
 
-static void lost_next(struct collector *c)
+static void process_orphans(struct collector *gc)
 {
-	while (c->n_lost)
-		if (lost(c, c->ids + --c->n_lost * MEDIA_ID))
+	while (gc->n_orphans)
+		if (handle_orphan(gc, gc->ids + --gc->n_orphans * MEDIA_ID))
 			return;
-	names_next(c);
+	continue_scan(gc);
 }
 
-/* A staged file is needed by an upload that is not finished, any other one by any row. */
-static bool needed(const struct collector *c, uint8_t state)
+/* A staged file is needed only by an unfinished upload. A stored object is needed while it has
+ * a row. */
+static bool is_needed(const struct collector *gc, uint8_t state)
 {
-	return c->place == STAGED ? state == MEDIA_PENDING : state != MEDIA_NONE;
+	return gc->area == AREA_STAGING ? state == MEDIA_PENDING : state != MEDIA_NONE;
 }
 
-static char *name_at(struct collector *c, unsigned i)
+static char *name_at(struct collector *gc, unsigned i)
 {
-	return (char *)c->names.data + i * MEDIA_NAME;
+	return (char *)gc->names.data + i * MEDIA_NAME;
 }
 
-static void on_known(struct service_call *call, int status, const struct result *r)
+static void on_states(struct service_call *call, int status, const struct result *r)
 {
-	struct collector *c = call->arg;
+	struct collector *gc = call->arg;
 	unsigned i;
 
-	c->calling = false;
-	if (status || r->status || r->records_len != c->n) {
-		names_end(c, false); /* another node leads it now, perhaps */
+	gc->call_pending = false;
+	if (status || r->status || r->records_len != gc->n) {
+		finish_scan(gc, false); /* for example, after a leader change */
 		return;
 	}
-	for (i = 0; i < c->n; i++) {
-		char *name = name_at(c, c->group[i]);
+	for (i = 0; i < gc->n; i++) {
+		char *name = name_at(gc, gc->batch[i]);
 
-		if (!needed(c, r->records[i]))
-			AN(media_id(c->ids + c->n_lost++ * MEDIA_ID, name));
+		if (!is_needed(gc, r->records[i]))
+			AN(media_id(gc->ids + gc->n_orphans++ * MEDIA_ID, name));
 		name[0] = 0;
 	}
-	lost_next(c);
+	process_orphans(gc);
 }
 
-static uint32_t shard_of(const struct collector *c, const uint8_t id[MEDIA_ID])
+static uint32_t shard_of(const struct collector *gc, const uint8_t id[MEDIA_ID])
 {
-	return node_shard_of(c->depot->node, media_home(id));
+	return node_shard_of(gc->media->node, media_home(id));
 }
 
-/* Names of one shard out of the page, those of shards led elsewhere leave it. */
-static bool group_next(struct collector *c)
+/* Queries the states of the page's next names that belong to one shard, skipping shards that
+ * other nodes lead. Returns false at the end of the page. */
+static bool query_next_batch(struct collector *gc)
 {
 	uint8_t key[1 + MEDIA_KNOWN_MAX * MEDIA_ID] = { MEDIA_ASK_KNOWN }, id[MEDIA_ID];
-	unsigned i, n = (unsigned)(c->names.len / MEDIA_NAME);
+	unsigned i, n = (unsigned)(gc->names.len / MEDIA_NAME);
 	uint32_t shard = 0;
 
-	c->n = 0;
-	for (i = c->i; i < n && c->n < MEDIA_KNOWN_MAX; i++) {
-		char *name = name_at(c, i);
+	gc->n = 0;
+	for (i = gc->i; i < n && gc->n < MEDIA_KNOWN_MAX; i++) {
+		char *name = name_at(gc, i);
 
 		if (!name[0] || !media_id(id, name))
 			continue;
-		if (!c->n) {
-			shard = shard_of(c, id);
-			c->i = i;
-			if (!leads(c, shard)) {
+		if (!gc->n) {
+			shard = shard_of(gc, id);
+			gc->i = i;
+			if (!leads_shard(gc, shard)) {
 				name[0] = 0;
 				continue;
 			}
-		} else if (shard_of(c, id) != shard) {
+		} else if (shard_of(gc, id) != shard) {
 			continue;
 		}
-		memcpy(key + 1 + c->n * MEDIA_ID, id, MEDIA_ID);
-		c->group[c->n++] = i;
+		memcpy(key + 1 + gc->n * MEDIA_ID, id, MEDIA_ID);
+		gc->batch[gc->n++] = i;
 	}
-	if (c->n)
-		query(c, shard, key, 1 + c->n * MEDIA_ID, on_known);
-	return c->n > 0;
+	if (gc->n)
+		query_shard(gc, shard, key, 1 + gc->n * MEDIA_ID, on_states);
+	return gc->n > 0;
 }
 
-static void page_begin(struct collector *c, const struct buf *names)
+static void start_page(struct collector *gc, const struct buf *names)
 {
-	buf_clear(&c->names);
-	buf_put(&c->names, names->data, names->len);
-	c->info.names += names->len / MEDIA_NAME;
+	buf_clear(&gc->names);
+	buf_put(&gc->names, names->data, names->len);
+	gc->info.names += names->len / MEDIA_NAME;
 	if (names->len)
-		memcpy(c->last, names->data + names->len - MEDIA_NAME, MEDIA_NAME);
-	c->i = 0;
-	names_next(c);
+		memcpy(gc->last, names->data + names->len - MEDIA_NAME, MEDIA_NAME);
+	gc->i = 0;
+	continue_scan(gc);
 }
 
 static void on_page(struct media_store_call *sc, int status, const struct err *e)
 {
-	struct collector *c = sc->arg;
+	struct collector *gc = sc->arg;
 
-	c->storing = NULL;
+	gc->active_store = NULL;
 	if (status) {
-		log_event(LOG_WARN, "media_list_failed", "why=%s", log_quote(e->msg));
-		/* What was noted here counts also while the origin is away. */
-		names_end(c, c->place == AT_ORIGIN);
+		log_event(LOG_WARN, "media_list_failed", "reason=%s", log_quote(e->msg));
+		/* If only the origin failed, the results of the other areas are still valid. */
+		finish_scan(gc, gc->area == AREA_ORIGIN);
 		return;
 	}
-	c->more = sc->more;
-	page_begin(c, &sc->names);
+	gc->more = sc->more;
+	start_page(gc, &sc->names);
 }
 
 static void on_staged(struct upload_list *l)
 {
-	struct collector *c = l->arg;
+	struct collector *gc = l->arg;
 
-	if (c->stopped)
+	if (gc->stopped)
 		return;
-	c->more = false;
-	page_begin(c, &l->names);
+	gc->more = false;
+	start_page(gc, &l->names);
 }
 
-static void names_next(struct collector *c)
+static void continue_scan(struct collector *gc)
 {
-	if (group_next(c))
+	if (query_next_batch(gc))
 		return;
-	if (!c->more && (++c->place == PLACES || !store_of(c))) {
-		names_end(c, true);
+	if (!gc->more && (++gc->area == AREA_COUNT || !scanned_store(gc))) {
+		finish_scan(gc, true);
 		return;
 	}
-	if (!c->more)
-		c->last[0] = 0;
-	store_begin(c, store_of(c), c->last, on_page);
-	c->storing->ops->list(c->storing, &c->store);
+	if (!gc->more)
+		gc->last[0] = 0;
+	prepare_store_call(gc, scanned_store(gc), gc->last, on_page);
+	gc->active_store->ops->list(gc->active_store, &gc->store);
 }
 
-static void names_begin(struct collector *c)
+static void start_scan(struct collector *gc)
 {
-	uint64_t age_ms = (c->depot->conf->media.upload_ttl_s + CLOCKS_DIFFER_S) * 1000;
+	uint64_t age_ms = (gc->media->conf->media.upload_ttl_s + CLOCK_SKEW_MARGIN_S) * 1000;
 
-	c->names_wanted = false;
-	c->info.names = 0;
-	c->place = STAGED;
-	/* Where each node has a folder of its own, the leaders see only theirs.  A row is
-	 * older than all that was written for it, so what is that old has none. */
-	if (c->depot->own_folder)
-		c->staged.over_s = (int64_t)(node_file_cutoff_ms(c->depot->node, age_ms) / 1000);
-	c->staged.done = on_staged;
-	c->staged.arg = c;
-	if (c->depot->lanes) {
-		upload_list(c->depot->lanes, &c->staged);
+	gc->scan_due = false;
+	gc->info.names = 0;
+	gc->area = AREA_STAGING;
+	/* If each node has its own staging directory, a shard's leader cannot see the other
+	 * nodes' files. Each node therefore deletes staged files that are older than any
+	 * unexpired upload can be. */
+	if (gc->media->own_folder)
+		gc->staged.over_s = (int64_t)(node_file_cutoff_ms(gc->media->node, age_ms) / 1000);
+	gc->staged.done = on_staged;
+	gc->staged.arg = gc;
+	if (gc->media->lanes) {
+		upload_list(gc->media->lanes, &gc->staged);
 	} else {
-		c->more = false;
-		buf_clear(&c->names);
-		names_next(c);
+		gc->more = false;
+		buf_clear(&gc->names);
+		continue_scan(gc);
 	}
 }
 
-/* ---- its life ------------------------------------------------------------------------ */
+/* ---- Lifecycle --------------------------------------------------------------------------- */
 
-struct collector *collector_new(struct depot *d)
+struct collector *collector_new(struct depot *media)
 {
-	struct collector *c = xcalloc(1, sizeof *c);
-	uint64_t now_ms = clock_ms(d->clock);
+	struct collector *gc = xcalloc(1, sizeof *gc);
+	uint64_t now_ms = clock_ms(media->clock);
 
-	c->depot = d;
-	c->due_ms = now_ms + d->conf->media.gc_interval_s * 1000;
-	c->names_ms = now_ms + d->conf->media.orphan_scan_interval_s * 1000;
-	return c;
+	gc->media = media;
+	gc->next_expiry_ms = now_ms + media->conf->media.gc_interval_s * 1000;
+	gc->next_scan_ms = now_ms + media->conf->media.orphan_scan_interval_s * 1000;
+	return gc;
 }
 
-void collector_stop(struct collector *c)
+void collector_stop(struct collector *gc)
 {
-	c->stopped = true;
-	if (c->calling && c->depot->node)
-		service_cancel(node_client(c->depot->node), &c->call);
-	if (c->storing)
-		c->storing->ops->cancel(c->storing, &c->store);
+	gc->stopped = true;
+	if (gc->call_pending && gc->media->node)
+		service_cancel(node_client(gc->media->node), &gc->call);
+	if (gc->active_store)
+		gc->active_store->ops->cancel(gc->active_store, &gc->store);
 }
 
-void collector_free(struct collector *c)
+void collector_free(struct collector *gc)
 {
-	buf_release(&c->staged.names);
-	buf_release(&c->store.names);
-	buf_release(&c->names);
-	buf_release(&c->old);
-	buf_release(&c->fresh);
-	free(c);
+	buf_release(&gc->staged.names);
+	buf_release(&gc->store.names);
+	buf_release(&gc->names);
+	buf_release(&gc->previous);
+	buf_release(&gc->current);
+	free(gc);
 }
 
-void collector_ask(struct collector *c, bool all)
+void collector_ask(struct collector *gc, bool scan_orphans)
 {
-	c->due_ms = 0;
-	if (all)
-		c->names_ms = 0;
+	gc->next_expiry_ms = 0;
+	if (scan_orphans)
+		gc->next_scan_ms = 0;
 }
 
-void collector_tick(struct collector *c, uint64_t now_ms)
+void collector_tick(struct collector *gc, uint64_t now_ms)
 {
-	const struct conf *conf = c->depot->conf;
+	const struct conf *conf = gc->media->conf;
 
-	if (c->busy || (c->due_ms > now_ms && c->names_ms > now_ms))
+	if (gc->busy || (gc->next_expiry_ms > now_ms && gc->next_scan_ms > now_ms))
 		return;
-	c->due_ms = now_ms + conf->media.gc_interval_s * 1000;
-	if (c->names_ms <= now_ms) {
-		c->names_ms = now_ms + conf->media.orphan_scan_interval_s * 1000;
-		c->names_wanted = true;
+	gc->next_expiry_ms = now_ms + conf->media.gc_interval_s * 1000;
+	if (gc->next_scan_ms <= now_ms) {
+		gc->next_scan_ms = now_ms + conf->media.orphan_scan_interval_s * 1000;
+		gc->scan_due = true;
 	}
-	c->busy = true;
-	c->shard = 0;
-	due_next(c);
+	gc->busy = true;
+	gc->shard = 0;
+	query_expired(gc);
 }
 
-uint64_t collector_deadline_ms(const struct collector *c)
+uint64_t collector_deadline_ms(const struct collector *gc)
 {
-	return c->busy ? UINT64_MAX : c->due_ms < c->names_ms ? c->due_ms : c->names_ms;
+	return gc->busy				     ? UINT64_MAX :
+	       gc->next_expiry_ms < gc->next_scan_ms ? gc->next_expiry_ms :
+						       gc->next_scan_ms;
 }
 
-void collector_info(const struct collector *c, struct collector_info *out)
+void collector_info(const struct collector *gc, struct collector_info *out)
 {
-	*out = c->info;
-	out->running = c->busy;
+	*out = gc->info;
+	out->running = gc->busy;
 }

@@ -1,3 +1,4 @@
+/* Runs quipu-image as a child process and validates its output. */
 #include "media/image.h"
 #include "base/assert.h"
 #include "base/os/helper_program.h"
@@ -6,40 +7,41 @@
 #include <stdio.h>
 #include <string.h>
 
-#define NAME "quipu-image"
+#define HELPER_NAME "quipu-image"
 
-static const char *program(void)
+static const char *default_program(void)
 {
 	static char *path;
 
 	if (!path)
-		path = helper_path(NAME);
+		path = helper_path(HELPER_NAME);
 	return path;
 }
 
 bool picture_there(void)
 {
-	return helper_there(NAME);
+	return helper_there(HELPER_NAME);
 }
 
-static bool plain(char c)
+static bool is_safe_char(char c)
 {
 	return c >= ' ' && c <= '~' && c != '"' && c != '\\';
 }
 
-/* Words that need no escape, in JSON nor on terminals; false: others, or too long. */
-static bool text(char *out, size_t size, const json_t *v)
+/* Copies a string that needs no escaping in JSON or on a terminal. Returns false for any other
+ * value, or if it does not fit. */
+static bool read_string(char *out, size_t size, const json_t *v)
 {
 	const char *s = json_string_value(v);
 	size_t n = 0;
 
-	for (; s && plain(s[n]) && n < size - 1; n++)
+	for (; s && is_safe_char(s[n]) && n < size - 1; n++)
 		out[n] = s[n];
 	out[n] = 0;
 	return s && !s[n];
 }
 
-static bool number(uint32_t *out, const json_t *v, uint32_t max)
+static bool read_number(uint32_t *out, const json_t *v, uint32_t max)
 {
 	json_int_t n = json_integer_value(v);
 
@@ -47,83 +49,84 @@ static bool number(uint32_t *out, const json_t *v, uint32_t max)
 	return json_is_integer(v) && n >= 0 && n <= max;
 }
 
-/* A program whose decoder was taken over may say what it likes. */
-bool picture_read(struct picture *p, const uint8_t *answer, size_t n)
+/* The output is untrusted, because a malicious image may have compromised the decoder. */
+bool picture_read(struct picture *job, const uint8_t *output, size_t n)
 {
-	const uint8_t *nl = n ? memchr(answer, '\n', n) : NULL;
-	json_t *o = nl ? json_loadb((const char *)answer, (size_t)(nl - answer),
+	const uint8_t *nl = n ? memchr(output, '\n', n) : NULL;
+	json_t *o = nl ? json_loadb((const char *)output, (size_t)(nl - output),
 				    JSON_REJECT_DUPLICATES, NULL) :
 			 NULL;
-	uint32_t len, small;
-	bool good = o && text(p->made, sizeof p->made, json_object_get(o, "type")) &&
-		    text(p->blurhash, sizeof p->blurhash, json_object_get(o, "blurhash")) &&
-		    number(&p->width, json_object_get(o, "width"), INT32_MAX) &&
-		    number(&p->height, json_object_get(o, "height"), INT32_MAX) &&
-		    number(&p->frames, json_object_get(o, "frames"), INT32_MAX) &&
-		    number(&len, json_object_get(o, "length"), PICTURE_OUT_MAX) &&
-		    number(&small, json_object_get(o, "thumbnail"), PICTURE_THUMB_MAX) &&
-		    n - (size_t)(nl + 1 - answer) == (size_t)len + small;
+	uint32_t len, thumbnail_len;
+	bool valid =
+		o && read_string(job->made, sizeof job->made, json_object_get(o, "type")) &&
+		read_string(job->blurhash, sizeof job->blurhash, json_object_get(o, "blurhash")) &&
+		read_number(&job->width, json_object_get(o, "width"), INT32_MAX) &&
+		read_number(&job->height, json_object_get(o, "height"), INT32_MAX) &&
+		read_number(&job->frames, json_object_get(o, "frames"), INT32_MAX) &&
+		read_number(&len, json_object_get(o, "length"), PICTURE_OUT_MAX) &&
+		read_number(&thumbnail_len, json_object_get(o, "thumbnail"), PICTURE_THUMB_MAX) &&
+		n - (size_t)(nl + 1 - output) == (size_t)len + thumbnail_len;
 
 	json_decref(o);
-	if (!good)
+	if (!valid)
 		return false;
-	p->bytes = nl + 1;
-	p->len = len;
-	p->small = p->bytes + len;
-	p->small_len = small;
+	job->bytes = nl + 1;
+	job->len = len;
+	job->small = job->bytes + len;
+	job->small_len = thumbnail_len;
 	return true;
 }
 
-static void on_end(struct child *c, int status, const struct err *e)
+static void on_child_exit(struct child *c, int status, const struct err *e)
 {
-	struct picture *p = c->arg;
-	struct buf out = c->out; /* done() may free `p` */
-	struct err why;
+	struct picture *job = c->arg;
+	struct buf out = c->out; /* done() may free the job */
+	struct err error;
 
-	if (!helper_judge(c, status, e, NAME, "this picture", &why) &&
-	    !picture_read(p, out.data, out.len))
-		err_set(&why, ERR_DAMAGED, NAME " gave no answer that makes sense");
-	p->done(p, why.code, &why);
+	if (!helper_judge(c, status, e, HELPER_NAME, "this image", &error) &&
+	    !picture_read(job, out.data, out.len))
+		err_set(&error, ERR_DAMAGED, HELPER_NAME " produced invalid output");
+	job->done(job, error.code, &error);
 	buf_release(&out);
 }
 
-int picture_run(struct children *cs, struct picture *p)
+int picture_run(struct children *cs, struct picture *job)
 {
-	const char **a = p->argv;
+	const char **a = job->argv;
 
-	*a++ = p->program ? p->program : program();
+	*a++ = job->program ? job->program : default_program();
 	*a++ = "--format";
-	*a++ = p->format ? p->format : "keep";
-	if (p->type) {
+	*a++ = job->format ? job->format : "keep";
+	if (job->type) {
 		*a++ = "--type";
-		*a++ = p->type;
+		*a++ = job->type;
 	}
-	if (p->edge) {
-		snprintf(p->edge_text, sizeof p->edge_text, "%u", p->edge);
+	if (job->edge) {
+		snprintf(job->edge_text, sizeof job->edge_text, "%u", job->edge);
 		*a++ = "--edge";
-		*a++ = p->edge_text;
+		*a++ = job->edge_text;
 	}
-	if (p->thumb)
+	if (job->thumb)
 		*a++ = "--thumb";
-	if (p->still)
+	if (job->still)
 		*a++ = "--still";
-	if (p->locked)
+	if (job->locked)
 		*a++ = "--require-sandbox";
 	*a = NULL;
-	AN(a < p->argv + PICTURE_ARGS);
-	p->child = (struct child){ .argv = p->argv,
-				   .fd = p->fd,
-				   .in = p->in,
-				   .in_len = p->in_len,
-				   .done = on_end,
-				   .arg = p,
-				   .timeout_ms = PICTURE_TIMEOUT_MS,
-				   .owner = p->owner,
-				   .out_max = PICTURE_OUT_MAX + PICTURE_THUMB_MAX + 1024 };
-	return children_run(cs, &p->child);
+	AN(a < job->argv + PICTURE_ARGS);
+	job->child = (struct child){ .argv = job->argv,
+				     .fd = job->fd,
+				     .in = job->in,
+				     .in_len = job->in_len,
+				     .done = on_child_exit,
+				     .arg = job,
+				     .timeout_ms = PICTURE_TIMEOUT_MS,
+				     .owner = job->owner,
+				     .out_max = PICTURE_OUT_MAX + PICTURE_THUMB_MAX + 1024 };
+	return children_run(cs, &job->child);
 }
 
-void picture_cancel(struct picture *p)
+void picture_cancel(struct picture *job)
 {
-	child_cancel(&p->child);
+	child_cancel(&job->child);
 }

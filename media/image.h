@@ -1,12 +1,6 @@
-/* Pictures that nobody trusts, made anew by quipu-image (tools/quipu-image/main.c): a
- * process that may open nothing and talk to nobody.  What comes back is upright, in sRGB,
- * and says nothing of where, when and with what it was taken.
- *
- *	picture_run(cs, p)  -> p->done(p, ...), once, later, never inside the call
- *	picture_cancel(p)
- *
- * Where the program was not built (no libvips), picture_there() is false: who sends its
- * own pictures says then that they go as they are, who takes others' refuses them. */
+/* Sanitizes untrusted images by re-encoding them in quipu-image (tools/quipu-image/main.c), a
+ * sandboxed process without file or network access. The result is rotated upright, converted to
+ * sRGB and stripped of metadata such as location, time and camera. */
 #ifndef QUIPU_MEDIA_IMAGE_H
 #define QUIPU_MEDIA_IMAGE_H
 
@@ -16,49 +10,59 @@
 
 #define PICTURE_IN_MAX (64u << 20) /* bytes */
 #define PICTURE_OUT_MAX (128u << 20)
-#define PICTURE_TIMEOUT_MS 120000 /* its own end is 20 s of work */
-#define PICTURE_AT_ONCE 2	  /* a good number for children_open() */
+#define PICTURE_TIMEOUT_MS 120000 /* wall time; the helper also limits itself to 20 s of CPU */
+#define PICTURE_AT_ONCE 2	  /* suggested concurrency for children_open() */
 #define PICTURE_THUMB_MAX 4096
 #define PICTURE_ARGS 16
 
 struct picture {
-	/* The caller's, borrowed until done() or picture_cancel() */
-	const char *program; /* its path; NULL: beside the program that runs */
-	int fd;		     /* a file, read from where it stands ... */
-	const void *in;	     /* ... or, where fd is -1, these bytes */
+	/* Input. The pointers are borrowed until done() or image_job_cancel(). */
+	const char *program; /* path of the helper, or NULL to find it beside this program */
+	int fd;		     /* the input file, read from its current position */
+	const void *in;	     /* the input bytes, if fd is -1 */
 	size_t in_len;
-	const char *type;   /* what it is said to be, "image/png"; NULL: whatever */
-	const char *format; /* wanted: "keep" (or NULL), "jpeg", "png", "webp" */
-	uint32_t edge;	    /* its longer side at most, pixels; 0: as large as it is */
-	bool thumb;	    /* a small one too */
-	bool still;	    /* of an animation the first picture only */
-	bool locked;	    /* not where the kernel lacks a part of the sandbox */
+	const char *type;   /* the declared media type, or NULL to accept any */
+	const char *format; /* output format: "keep" (or NULL), "jpeg", "png" or "webp" */
+	uint32_t edge;	    /* limit of the longer side in pixels, or 0 for no limit */
+	bool thumb;	    /* also create a thumbnail */
+	bool still;	    /* keep only the first frame of an animation */
+	bool locked;	    /* fail if the kernel cannot provide the full sandbox */
 	uint64_t owner;	    /* as in struct child */
-	/* ERR_INVALID: no picture, not of a kind that is let through, or not what `type`
-	 * says.  ERR_FORMAT: a broken one.  ERR_TOO_LARGE, ERR_TIMEOUT, ERR_DAMAGED (it
-	 * crashed its decoder).  ERR_NOT_FOUND: no program; ERR_UNAVAILABLE: no sandbox.
-	 * The message is for people. */
-	void (*done)(struct picture *p, int status, const struct err *e);
+	/* The error message is suitable for users. Errors:
+	 *   ERR_INVALID      not a supported image, or not of the declared type
+	 *   ERR_FORMAT       the image is malformed
+	 *   ERR_TOO_LARGE    the image exceeds a limit
+	 *   ERR_TIMEOUT      processing took too long
+	 *   ERR_DAMAGED      the helper crashed or produced invalid output
+	 *   ERR_NOT_FOUND    the helper is not installed
+	 *   ERR_UNAVAILABLE  the sandbox is not available */
+	void (*done)(struct picture *job, int status, const struct err *e);
 	void *arg;
-	/* There in done(), and until it returns; texts without quotes, backslashes and what
-	 * is not ASCII */
-	char made[32]; /* its type: "image/webp" */
+	/* Output, valid during done(). The strings are printable ASCII without quotes or
+	 * backslashes. */
+	char made[32]; /* for example "image/webp" */
 	uint32_t width, height, frames;
 	char blurhash[65];
 	const uint8_t *bytes, *small;
-	size_t len, small_len; /* small: a webp picture, <= PICTURE_THUMB_MAX; or 0 */
-	/* image.c's */
+	size_t len, small_len; /* the thumbnail is WebP; its length is 0 if there is none */
+	/* Private to image.c. */
 	struct child child;
 	const char *argv[PICTURE_ARGS];
 	char edge_text[12];
 };
 
+/* Returns true if the helper is installed. It is built only where libvips is available. */
 bool picture_there(void);
-/* ERR_FULL: too many wait; no callback then. */
-int picture_run(struct children *cs, struct picture *p);
-void picture_cancel(struct picture *p);
-/* What the program answers, borrowed: a line of JSON, the picture, the small one, and
- * nothing else.  false: it is not that. */
-bool picture_read(struct picture *p, const uint8_t *answer, size_t n);
+
+/* Queues a job. Returns 0 and calls done() once, later; or returns ERR_FULL if the queue is
+ * full. */
+int picture_run(struct children *cs, struct picture *job);
+
+/* Abandons a job without calling done(). */
+void picture_cancel(struct picture *job);
+
+/* Parses the helper's output: a line of JSON, the image and the thumbnail. The job then points
+ * into `output`. Returns false if the output is invalid. */
+bool picture_read(struct picture *job, const uint8_t *output, size_t n);
 
 #endif

@@ -1,12 +1,13 @@
+/* Parses a single byte range of an HTTP Range header. */
 #include "media/range.h"
 
 #include <stdbool.h>
 #include <strings.h>
 
-#define DIGITS_MAX 19 /* fits into 64 bits, with a comparison to spare */
+#define DIGITS_MAX 19 /* numbers must be shorter than this, so that they cannot overflow */
 
-/* Digits from *s on; false: none, or too many. */
-static bool number(const char **s, uint64_t *v)
+/* Parses a decimal number and advances *s. Returns false if it is missing or too long. */
+static bool parse_number(const char **s, uint64_t *v)
 {
 	const char *p = *s;
 
@@ -30,9 +31,9 @@ enum range range_of(const char *s, uint64_t size, uint64_t *from, uint64_t *len)
 	if (!s || strncasecmp(s, "bytes=", 6))
 		return RANGE_ALL;
 	s += 6;
-	if (*s == '-') { /* the last so many */
+	if (*s == '-') { /* suffix range: the last N bytes */
 		s++;
-		if (!number(&s, &last) || *s)
+		if (!parse_number(&s, &last) || *s)
 			return RANGE_ALL;
 		if (!last || !size)
 			return RANGE_NONE;
@@ -40,10 +41,10 @@ enum range range_of(const char *s, uint64_t size, uint64_t *from, uint64_t *len)
 		*from = size - *len;
 		return RANGE_PART;
 	}
-	if (!number(&s, &first) || *s++ != '-')
+	if (!parse_number(&s, &first) || *s++ != '-')
 		return RANGE_ALL;
 	last = UINT64_MAX;
-	if (*s && (!number(&s, &last) || *s || last < first))
+	if (*s && (!parse_number(&s, &last) || *s || last < first))
 		return RANGE_ALL;
 	if (first >= size)
 		return RANGE_NONE;

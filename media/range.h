@@ -1,18 +1,19 @@
-/* Range of a request (RFC 9110 14): which bytes of an object are wanted. */
+/* Evaluates the HTTP Range header (RFC 9110, section 14). */
 #ifndef QUIPU_MEDIA_RANGE_H
 #define QUIPU_MEDIA_RANGE_H
 
 #include <stdint.h>
 
 enum range {
-	RANGE_ALL,  /* no range, none that we know, or several: RFC 9110 14.2 lets a server
-		       send all then, and a client that wants pieces asks for them one by
-		       one */
-	RANGE_PART, /* `from`, `len`, not empty */
-	RANGE_NONE, /* 416: nothing of it is there */
+	/* Send the whole object. The header is absent or malformed, or has several ranges;
+	 * section 14.2 allows a server to ignore it. */
+	RANGE_ALL,
+	RANGE_PART, /* send the non-empty range with status 206 */
+	RANGE_NONE, /* respond with status 416 */
 };
 
-/* `s`: the field, or NULL. */
+/* Resolves the header value `s`, which may be NULL, for an object of `size` bytes. Sets *from
+ * and *len to the bytes to send. */
 enum range range_of(const char *s, uint64_t size, uint64_t *from, uint64_t *len);
 
 #endif

@@ -1,3 +1,5 @@
+/* Runs sendfile(2) on an I/O worker. A job that is freed while the worker runs is released by
+ * its completion callback. */
 #include "media/sendfile.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -10,87 +12,88 @@
 
 struct outflow {
 	struct disk_work work;
-	struct lanes *lanes;
+	struct lanes *workers;
 	int file, sock;
-	uint64_t at, want, went;
-	bool running, gone, dropped;
+	uint64_t offset, requested, sent;
+	bool running, failed, cancelled;
 	void (*done)(void *arg);
 	void *arg;
 };
 
-static void run(struct disk_work *w)
+static void run_sendfile(struct disk_work *w)
 {
-	struct outflow *o = w->arg;
-	off_t at = (off_t)o->at;
+	struct outflow *job = w->arg;
+	off_t offset = (off_t)job->offset;
 
-	while (!o->gone && o->went < o->want) {
-		ssize_t n = sendfile(o->sock, o->file, &at, (size_t)(o->want - o->went));
+	while (!job->failed && job->sent < job->requested) {
+		ssize_t n = sendfile(job->sock, job->file, &offset,
+				     (size_t)(job->requested - job->sent));
 
 		if (n > 0)
-			o->went += (uint64_t)n;
+			job->sent += (uint64_t)n;
 		else if (n < 0 && errno == EAGAIN)
 			break;
 		else if (!n || errno != EINTR)
-			o->gone = true;
+			job->failed = true;
 	}
 }
 
-static void release(struct outflow *o)
+static void release_job(struct outflow *job)
 {
-	if (o->file >= 0)
-		close(o->file);
-	if (o->sock >= 0)
-		close(o->sock);
-	free(o);
+	if (job->file >= 0)
+		close(job->file);
+	if (job->sock >= 0)
+		close(job->sock);
+	free(job);
 }
 
-static void done(struct disk_work *w)
+static void on_worker_done(struct disk_work *w)
 {
-	struct outflow *o = w->arg;
+	struct outflow *job = w->arg;
 
-	o->running = false;
-	if (o->dropped)
-		release(o);
+	job->running = false;
+	if (job->cancelled)
+		release_job(job);
 	else
-		o->done(o->arg);
+		job->done(job->arg);
 }
 
-struct outflow *outflow_new(struct lanes *lanes, int file, int sock, void (*on_done)(void *arg),
+struct outflow *outflow_new(struct lanes *workers, int file, int sock, void (*on_done)(void *arg),
 			    void *arg)
 {
-	struct outflow *o = xcalloc(1, sizeof *o);
+	struct outflow *job = xcalloc(1, sizeof *job);
 
-	o->work = (struct disk_work){ .run = run, .done = done, .arg = o };
-	o->lanes = lanes;
-	o->file = fcntl(file, F_DUPFD_CLOEXEC, 3);
-	o->sock = fcntl(sock, F_DUPFD_CLOEXEC, 3);
-	o->gone = o->file < 0 || o->sock < 0;
-	o->done = on_done;
-	o->arg = arg;
-	return o;
+	job->work = (struct disk_work){ .run = run_sendfile, .done = on_worker_done, .arg = job };
+	job->workers = workers;
+	job->file = fcntl(file, F_DUPFD_CLOEXEC, 3);
+	job->sock = fcntl(sock, F_DUPFD_CLOEXEC, 3);
+	job->failed = job->file < 0 || job->sock < 0;
+	job->done = on_done;
+	job->arg = arg;
+	return job;
 }
 
-void outflow_go(struct outflow *o, uint64_t at, uint64_t n)
+void outflow_go(struct outflow *job, uint64_t offset, uint64_t n)
 {
-	AN(!o->running && !o->dropped);
-	o->at = at;
-	o->want = n < OUTFLOW_TURN ? n : OUTFLOW_TURN;
-	o->went = 0;
-	o->running = true;
-	lanes_any(o->lanes, &o->work);
+	AN(!job->running && !job->cancelled);
+	job->offset = offset;
+	job->requested = n < OUTFLOW_TURN ? n : OUTFLOW_TURN;
+	job->sent = 0;
+	job->running = true;
+	lanes_any(job->workers, &job->work);
 }
 
-uint64_t outflow_went(const struct outflow *o, bool *gone)
+uint64_t outflow_went(const struct outflow *job, bool *failed)
 {
-	*gone = o->gone;
-	return o->went;
+	*failed = job->failed;
+	return job->sent;
 }
 
-void outflow_free(struct outflow *o)
+void outflow_free(struct outflow *job)
 {
-	if (!o)
+	if (!job)
 		return;
-	o->dropped = true;
-	if (!o->running)
-		release(o);
+	job->cancelled = true;
+	if (!job->running)
+		release_job(job);
 }

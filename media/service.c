@@ -1,3 +1,5 @@
+/* Opens the media stores, starts the garbage collector and the CDN origin consumer, and
+ * monitors the free space of the media directory. */
 #include "media/service.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -15,181 +17,182 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define LOOK_MS 2000
+#define DISK_POLL_MS 2000
 
-/* media.id is one file for all nodes, or the folder is not shared: every node would make the
- * same bytes, but not at the same time. */
-static uint64_t folder_of(const struct lanes *l)
+/* Identifies the directory by the inode and modification time of media.id, so that nodes can
+ * verify that they share it. The file's content would be the same in separate directories. */
+static uint64_t directory_fingerprint(const struct lanes *workers)
 {
-	uint64_t what[3];
+	uint64_t identity[3];
 	struct stat st;
 
-	if (fstatat(l->root, "media.id", &st, 0))
+	if (fstatat(workers->root, "media.id", &st, 0))
 		return 0;
-	what[0] = st.st_ino;
-	what[1] = (uint64_t)st.st_mtim.tv_sec;
-	what[2] = (uint64_t)st.st_mtim.tv_nsec;
-	return xxh3(what, sizeof what) >> 12; /* as JSON's numbers are */
+	identity[0] = st.st_ino;
+	identity[1] = (uint64_t)st.st_mtim.tv_sec;
+	identity[2] = (uint64_t)st.st_mtim.tv_nsec;
+	return xxh3(identity, sizeof identity) >> 12; /* 52 bits are exact in a JSON number */
 }
 
-static void look_run(struct disk_work *w)
+static void poll_disk(struct disk_work *w)
 {
-	struct depot *d = w->arg;
-	struct disk *disk = d->lanes->disk[0];
-	uint64_t left, total;
+	struct depot *media = w->arg;
+	struct disk *disk = media->lanes->disk[0];
+	uint64_t free_bytes, total;
 
-	d->readonly = faccessat(d->lanes->staging, ".", W_OK, 0) != 0;
-	d->folder = d->bucket ? 0 : folder_of(d->lanes);
-	/* If it fails, uploads will say what is wrong. */
-	if (disk->ops->space(disk, &left, &total, NULL))
+	media->readonly = faccessat(media->lanes->staging, ".", W_OK, 0) != 0;
+	media->folder = media->bucket ? 0 : directory_fingerprint(media->lanes);
+	/* On failure, keep the previous values. Uploads will report the error. */
+	if (disk->ops->space(disk, &free_bytes, &total, NULL))
 		return;
-	d->left = left;
-	d->total = total;
+	media->left = free_bytes;
+	media->total = total;
 }
 
-static void look_done(struct disk_work *w)
+static void on_disk_polled(struct disk_work *w)
 {
-	struct depot *d = w->arg;
-	const struct level_config c = { .warn = (unsigned)d->conf->disk.warn,
-					.refuse = (unsigned)d->conf->disk.refuse,
-					.readonly = (unsigned)d->conf->disk.readonly,
-					.reserve = d->conf->disk.reserve };
-	enum level was = d->level;
+	struct depot *media = w->arg;
+	const struct level_config c = { .warn = (unsigned)media->conf->disk.warn,
+					.refuse = (unsigned)media->conf->disk.refuse,
+					.readonly = (unsigned)media->conf->disk.readonly,
+					.reserve = media->conf->disk.reserve };
+	enum level previous = media->level;
 
-	d->looking = false;
-	if (!d->total)
+	media->looking = false;
+	if (!media->total)
 		return;
-	d->level = level_of(&c, was, d->left, d->total);
-	metric_set(M_MEDIA_DISK_FREE, d->left);
-	if (d->level != was)
-		log_event(d->level >= LEVEL_REFUSE ? LOG_ERROR : LOG_WARN, "media_disk_pressure",
-			  "level=%s was=%s free=%" PRIu64 " total=%" PRIu64, level_name(d->level),
-			  level_name(was), d->left, d->total);
+	media->level = level_of(&c, previous, media->left, media->total);
+	metric_set(M_MEDIA_DISK_FREE, media->left);
+	if (media->level != previous)
+		log_event(media->level >= LEVEL_REFUSE ? LOG_ERROR : LOG_WARN,
+			  "media_disk_pressure", "level=%s was=%s free=%" PRIu64 " total=%" PRIu64,
+			  level_name(media->level), level_name(previous), media->left,
+			  media->total);
 }
 
-bool depot_has_room(const struct depot *d)
+bool depot_has_room(const struct depot *media)
 {
-	return d->level < LEVEL_REFUSE;
+	return media->level < LEVEL_REFUSE;
 }
 
-bool depot_url(const struct depot *d, const char *name, uint32_t seconds, struct buf *out)
+bool depot_url(const struct depot *media, const char *name, uint32_t seconds, struct buf *out)
 {
-	struct media_store *s = d->origin_store;
+	struct media_store *s = media->origin_store;
 
-	if (!s || !d->site)
+	if (!s || !media->site)
 		return s && s->ops->url(s, name, seconds, out);
-	site_url(d->site, name, clock_wall_ms(d->clock) / 1000 + seconds, out);
+	site_url(media->site, name, clock_wall_ms(media->clock) / 1000 + seconds, out);
 	return true;
 }
 
-bool depot_has_url(const struct depot *d, const char *name)
+bool depot_has_url(const struct depot *media, const char *name)
 {
-	struct buf none = BUF_INIT;
-	bool has = d->site || depot_url(d, name, 1, &none);
+	struct buf unused = BUF_INIT;
+	bool has = media->site || depot_url(media, name, 1, &unused);
 
-	buf_release(&none);
+	buf_release(&unused);
 	return has;
 }
 
-int depot_reload(struct depot *d, struct err *e)
+int depot_reload(struct depot *media, struct err *e)
 {
-	if (d->bucket && s3_reload(d->store, e))
+	if (media->bucket && s3_reload(media->store, e))
 		return err_wrap(e, "media.store");
-	if (d->origin_bucket && s3_reload(d->origin_store, e))
+	if (media->origin_bucket && s3_reload(media->origin_store, e))
 		return err_wrap(e, "media.origin");
-	return d->site ? site_reload(d->site, e) : 0;
+	return media->site ? site_reload(media->site, e) : 0;
 }
 
-static struct depot *depot_new(struct node *node, struct clock *clock, const struct conf *conf)
+static struct depot *service_new(struct node *node, struct clock *clock, const struct conf *conf)
 {
-	struct depot *d = xcalloc(1, sizeof *d);
+	struct depot *media = xcalloc(1, sizeof *media);
 
-	d->node = node;
-	d->clock = clock;
-	d->conf = conf;
-	d->look = (struct disk_work){ .run = look_run, .done = look_done, .arg = d };
-	return d;
+	media->node = node;
+	media->clock = clock;
+	media->conf = conf;
+	media->look = (struct disk_work){ .run = poll_disk, .done = on_disk_polled, .arg = media };
+	return media;
 }
 
-/* Who sees to what is in the stores, once they are there. */
-static void begin(struct depot *d, const struct origin_config *o)
+static void start_background_work(struct depot *media, const struct origin_config *o)
 {
 	struct origin_config cfg = *o;
 
-	cfg.tries = (unsigned)d->conf->media.origin_max_attempts;
-	d->store = o->from;
-	d->origin_store = o->to;
-	d->collector = collector_new(d);
-	d->origin = origin_new(&cfg);
+	cfg.tries = (unsigned)media->conf->media.origin_max_attempts;
+	media->store = o->from;
+	media->origin_store = o->to;
+	media->collector = collector_new(media);
+	media->origin = origin_new(&cfg);
 }
 
 struct depot *depot_over(const struct conf *conf, const struct origin_config *o)
 {
-	struct depot *d = depot_new(o->node, o->clock, conf);
+	struct depot *media = service_new(o->node, o->clock, conf);
 
-	begin(d, o);
-	return d;
+	start_background_work(media, o);
+	return media;
 }
 
-void depot_part(struct depot *d, bool gone)
+void depot_part(struct depot *media, bool node_closed)
 {
-	if (gone)
-		d->node = NULL;
-	collector_stop(d->collector);
-	collector_free(d->collector);
-	origin_free(d->origin);
-	free(d);
+	if (node_closed)
+		media->node = NULL;
+	collector_stop(media->collector);
+	collector_free(media->collector);
+	origin_free(media->origin);
+	free(media);
 }
 
-static int open_bucket(struct depot *d, const char *place, void *loop, const uint8_t cluster_id[16],
-		       struct media_store **out, struct err *e)
+static int open_bucket(struct depot *media, const char *location, void *loop,
+		       const uint8_t cluster_id[16], struct media_store **out, struct err *e)
 {
-	return s3_open(out, place, loop, d->lanes, cluster_id, d->clock, &rand_real, e);
+	return s3_open(out, location, loop, media->lanes, cluster_id, media->clock, &rand_real, e);
 }
 
-static int open_store(struct depot *d, void *loop, const uint8_t cluster_id[16],
+static int open_store(struct depot *media, void *loop, const uint8_t cluster_id[16],
 		      struct media_store **out, struct err *e)
 {
-	const char *place = d->conf->media.store;
+	const char *location = media->conf->media.store;
 	int rv;
 
-	if (!*place) {
-		*out = folder_store(d->lanes);
+	if (!*location) {
+		*out = folder_store(media->lanes);
 		return 0;
 	}
-	d->bucket = s3_is_place(place);
-	rv = d->bucket ? open_bucket(d, place, loop, cluster_id, out, e) :
-			 err_set(e, ERR_CONFIG, "%s: s3://BUCKET/PREFIX?key=FILE is wanted", place);
+	media->bucket = s3_is_place(location);
+	rv = media->bucket ?
+		     open_bucket(media, location, loop, cluster_id, out, e) :
+		     err_set(e, ERR_CONFIG, "%s: expected s3://BUCKET/PREFIX?key=FILE", location);
 	return rv ? err_wrap(e, "media.store") : 0;
 }
 
-static int open_published(struct depot *d, const char *path, void *loop,
+static int open_published(struct depot *media, const char *path, void *loop,
 			  const uint8_t cluster_id[16], struct media_store **out, struct err *e)
 {
-	int rv = lanes_open(&d->origin_lanes, loop, path, cluster_id, e);
+	int rv = lanes_open(&media->origin_lanes, loop, path, cluster_id, e);
 
 	if (!rv)
-		rv = lanes_publish(d->origin_lanes, e);
+		rv = lanes_publish(media->origin_lanes, e);
 	if (!rv)
-		*out = folder_published(d->origin_lanes);
+		*out = folder_published(media->origin_lanes);
 	return rv;
 }
 
-static int open_origin(struct depot *d, void *loop, const uint8_t cluster_id[16],
+static int open_origin(struct depot *media, void *loop, const uint8_t cluster_id[16],
 		       struct media_store **out, struct err *e)
 {
-	const char *place = d->conf->media.origin, *url = d->conf->media.origin_url;
+	const char *location = media->conf->media.origin, *url = media->conf->media.origin_url;
 	int rv;
 
-	if (!*place)
+	if (!*location)
 		return 0;
-	d->origin_bucket = s3_is_place(place);
-	rv = d->origin_bucket ? open_bucket(d, place, loop, cluster_id, out, e) :
-				open_published(d, place, loop, cluster_id, out, e);
+	media->origin_bucket = s3_is_place(location);
+	rv = media->origin_bucket ? open_bucket(media, location, loop, cluster_id, out, e) :
+				    open_published(media, location, loop, cluster_id, out, e);
 	if (rv)
 		return err_wrap(e, "media.origin");
-	return *url ? site_open(&d->site, url, d->conf->media.origin_key,
-				d->conf->media.origin_key_id, d->origin_bucket, e) :
+	return *url ? site_open(&media->site, url, media->conf->media.origin_key,
+				media->conf->media.origin_key_id, media->origin_bucket, e) :
 		      0;
 }
 
@@ -197,7 +200,7 @@ int depot_open(struct depot **out, void *loop, struct node *node, struct clock *
 	       const struct conf *conf, struct err *e)
 {
 	struct origin_config o = { .node = node, .clock = clock, .rand = &rand_real };
-	struct depot *d;
+	struct depot *media;
 	uint8_t cluster_id[16];
 	char *path;
 	int rv;
@@ -205,67 +208,67 @@ int depot_open(struct depot **out, void *loop, struct node *node, struct clock *
 	*out = NULL;
 	if (!conf->media.path[0] && !conf->media.store[0] && conf->n_peers > 1)
 		return 0;
-	d = depot_new(node, clock, conf);
-	d->own_folder = !conf->media.path[0] && conf->n_peers > 1;
+	media = service_new(node, clock, conf);
+	media->own_folder = !conf->media.path[0] && conf->n_peers > 1;
 	conf_cluster_id(conf, cluster_id);
 	path = conf->media.path[0] ? xstrdup(conf->media.path) :
 				     xasprintf("%s/media", conf->node.data);
-	rv = lanes_open(&d->lanes, loop, path, cluster_id, e);
+	rv = lanes_open(&media->lanes, loop, path, cluster_id, e);
 	free(path);
 	if (!rv) {
-		rv = open_store(d, loop, cluster_id, &o.from, e);
+		rv = open_store(media, loop, cluster_id, &o.from, e);
 		if (rv)
-			lanes_close(d->lanes);
+			lanes_close(media->lanes);
 	}
 	if (rv) {
-		free(d);
+		free(media);
 		return rv;
 	}
-	o.lanes = d->lanes;
-	rv = open_origin(d, loop, cluster_id, &o.to, e);
-	begin(d, &o);
+	o.lanes = media->lanes;
+	rv = open_origin(media, loop, cluster_id, &o.to, e);
+	start_background_work(media, &o);
 	if (rv) {
-		depot_close(d);
+		depot_close(media);
 		return rv;
 	}
-	*out = d;
+	*out = media;
 	return 0;
 }
 
-void depot_close(struct depot *d)
+void depot_close(struct depot *media)
 {
-	if (!d)
+	if (!media)
 		return;
-	collector_stop(d->collector);
-	origin_free(d->origin);
-	if (d->bucket)
-		s3_stop(d->store);
-	if (d->origin_bucket && d->origin_store)
-		s3_stop(d->origin_store);
-	lanes_close(d->lanes);
-	if (d->origin_lanes)
-		lanes_close(d->origin_lanes);
-	collector_free(d->collector);
-	d->store->ops->close(d->store);
-	if (d->origin_store)
-		d->origin_store->ops->close(d->origin_store);
-	site_free(d->site);
-	free(d);
+	collector_stop(media->collector);
+	origin_free(media->origin);
+	if (media->bucket)
+		s3_stop(media->store);
+	if (media->origin_bucket && media->origin_store)
+		s3_stop(media->origin_store);
+	lanes_close(media->lanes);
+	if (media->origin_lanes)
+		lanes_close(media->origin_lanes);
+	collector_free(media->collector);
+	media->store->ops->close(media->store);
+	if (media->origin_store)
+		media->origin_store->ops->close(media->origin_store);
+	site_free(media->site);
+	free(media);
 }
 
-void depot_tick(struct depot *d, uint64_t now_ms)
+void depot_tick(struct depot *media, uint64_t now_ms)
 {
-	if (d->lanes && d->look_ms <= now_ms && !d->looking) {
-		d->look_ms = now_ms + LOOK_MS;
-		d->looking = true;
-		lanes_work(d->lanes, "00", &d->look);
+	if (media->lanes && media->look_ms <= now_ms && !media->looking) {
+		media->look_ms = now_ms + DISK_POLL_MS;
+		media->looking = true;
+		lanes_work(media->lanes, "00", &media->look);
 	}
-	collector_tick(d->collector, now_ms);
+	collector_tick(media->collector, now_ms);
 }
 
-uint64_t depot_deadline_ms(const struct depot *d)
+uint64_t depot_deadline_ms(const struct depot *media)
 {
-	uint64_t ms = collector_deadline_ms(d->collector);
+	uint64_t ms = collector_deadline_ms(media->collector);
 
-	return d->lanes && d->look_ms < ms ? d->look_ms : ms;
+	return media->lanes && media->look_ms < ms ? media->look_ms : ms;
 }

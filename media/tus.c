@@ -1,3 +1,4 @@
+/* Parses and formats the header values of the tus resumable upload protocol. */
 #include "media/tus.h"
 #include "base/codec/base64.h"
 
@@ -18,7 +19,7 @@ bool tus_number(const char *s, uint64_t max, uint64_t *v)
 	return *v <= max;
 }
 
-static int digit(uint8_t c)
+static int hex_digit_value(uint8_t c)
 {
 	return c >= '0' && c <= '9' ? c - '0' :
 	       c >= 'a' && c <= 'f' ? c - 'a' + 10 :
@@ -26,7 +27,7 @@ static int digit(uint8_t c)
 				      -1;
 }
 
-static bool digest_of(const struct buf *b, uint8_t digest[SHA256_LEN])
+static bool parse_digest(const struct buf *b, uint8_t digest[SHA256_LEN])
 {
 	unsigned i;
 
@@ -37,7 +38,7 @@ static bool digest_of(const struct buf *b, uint8_t digest[SHA256_LEN])
 	if (b->len != 2 * SHA256_LEN)
 		return false;
 	for (i = 0; i < SHA256_LEN; i++) {
-		int hi = digit(b->data[2 * i]), lo = digit(b->data[2 * i + 1]);
+		int hi = hex_digit_value(b->data[2 * i]), lo = hex_digit_value(b->data[2 * i + 1]);
 
 		if (hi < 0 || lo < 0)
 			return false;
@@ -46,22 +47,23 @@ static bool digest_of(const struct buf *b, uint8_t digest[SHA256_LEN])
 	return true;
 }
 
-static bool pair(const char *p, size_t n, uint8_t digest[SHA256_LEN], bool *has)
+static bool parse_metadata_pair(const char *p, size_t n, uint8_t digest[SHA256_LEN],
+				bool *has_digest)
 {
-	const char *blank = memchr(p, ' ', n);
-	size_t key = blank ? (size_t)(blank - p) : n;
+	const char *space = memchr(p, ' ', n);
+	size_t key = space ? (size_t)(space - p) : n;
 	struct buf value = BUF_INIT;
-	bool good = true;
+	bool valid = true;
 
-	if (blank)
-		good = base64_get(&value, blank + 1, n - key - 1);
-	if (good && key == 6 && !memcmp(p, "digest", 6))
-		good = *has = digest_of(&value, digest);
+	if (space)
+		valid = base64_get(&value, space + 1, n - key - 1);
+	if (valid && key == 6 && !memcmp(p, "digest", 6))
+		valid = *has_digest = parse_digest(&value, digest);
 	buf_release(&value);
-	return good && key;
+	return valid && key;
 }
 
-bool tus_metadata(const char *s, uint8_t digest[SHA256_LEN], bool *has)
+bool tus_metadata(const char *s, uint8_t digest[SHA256_LEN], bool *has_digest)
 {
 	struct {
 		const char *p;
@@ -69,7 +71,7 @@ bool tus_metadata(const char *s, uint8_t digest[SHA256_LEN], bool *has)
 	} seen[TUS_KEYS_MAX];
 	unsigned i, n = 0;
 
-	*has = false;
+	*has_digest = false;
 	for (;;) {
 		size_t len, key;
 
@@ -83,7 +85,7 @@ bool tus_metadata(const char *s, uint8_t digest[SHA256_LEN], bool *has)
 				return false;
 		seen[n].p = s;
 		seen[n++].n = key;
-		if (!pair(s, len, digest, has))
+		if (!parse_metadata_pair(s, len, digest, has_digest))
 			return false;
 		s += len;
 		if (!*s)
@@ -104,21 +106,21 @@ bool tus_checksum(const char *s, struct tus_checksum *c)
 	};
 	struct buf b = BUF_INIT;
 	unsigned i;
-	bool good;
+	bool valid;
 
 	for (i = 0; i < 2 && strncmp(s, kinds[i].name, strlen(kinds[i].name)); i++)
 		;
 	if (i == 2)
 		return false;
 	s += strlen(kinds[i].name);
-	good = base64_get(&b, s, strlen(s)) && b.len == kinds[i].n;
-	if (good) {
+	valid = base64_get(&b, s, strlen(s)) && b.len == kinds[i].n;
+	if (valid) {
 		c->kind = kinds[i].kind;
 		c->n = b.len;
 		memcpy(c->sum, b.data, b.len);
 	}
 	buf_release(&b);
-	return good;
+	return valid;
 }
 
 void tus_date(char out[32], uint64_t unix_ms)

@@ -1,5 +1,5 @@
-/* Fields of the resumable upload protocol, tus 1.0.0 (tus.io/protocols/resumable-upload).
- * What is malformed is refused, never guessed at. */
+/* Header values of the resumable upload protocol tus 1.0.0 (tus.io/protocols/resumable-upload).
+ * The parsers are strict, and return false for a malformed value. */
 #ifndef QUIPU_MEDIA_TUS_H
 #define QUIPU_MEDIA_TUS_H
 
@@ -14,15 +14,15 @@
 #define TUS_CHECKSUMS "sha256,sha1"
 #define TUS_KEYS_MAX 16
 
-/* Digits alone, at most `max`. */
+/* Parses an unsigned decimal number of at most `max`. */
 bool tus_number(const char *s, uint64_t max, uint64_t *v);
 
-/* Upload-Metadata: "key base64,key base64,key": no key twice, none empty.  `digest` is
- * that of the key "digest": 32 bytes of SHA-256, or 64 hex digits as libraries send who
- * know texts only.  false: malformed; *has: it was there. */
-bool tus_metadata(const char *s, uint8_t digest[SHA256_LEN], bool *has);
+/* Parses Upload-Metadata ("key base64,key base64,key"), whose keys must be unique and not
+ * empty. If the key "digest" is present, sets *has_digest and `digest`. Its value is a SHA-256,
+ * either raw or as 64 hex digits for client libraries that support only text. */
+bool tus_metadata(const char *s, uint8_t digest[SHA256_LEN], bool *has_digest);
 
-/* Upload-Checksum: "sha256 base64". */
+/* The value of Upload-Checksum, such as "sha256 BASE64". */
 struct tus_checksum {
 	enum digest_kind kind;
 	uint8_t sum[DIGEST_LEN];
@@ -30,7 +30,7 @@ struct tus_checksum {
 };
 bool tus_checksum(const char *s, struct tus_checksum *c);
 
-/* As Upload-Expires has it (RFC 9110 5.6.7). */
+/* Formats an HTTP date for Upload-Expires (RFC 9110, section 5.6.7). */
 void tus_date(char out[32], uint64_t unix_ms);
 
 #endif

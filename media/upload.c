@@ -1,16 +1,17 @@
-/* One job at a time on the upload's lane; what is put meanwhile gathers for the next.
+/* Writes an upload to its staging file. One operation runs at a time on the upload's I/O
+ * worker, and incoming data is buffered meanwhile.
  *
- * A file system writes the data of a new block before it says that the file is longer.
- * In a block that was on the disk before it does not: after a power cut the file may be
- * longer by bytes that never came.  So while more is to come only whole blocks are written,
- * and an upload that goes on in the middle of one syncs the rest of it at once, before anything
- * follows.  What was told is never taken back (tests/scenario/test_media_power.py).
+ * The file's length is the resume offset, so after a power loss it must not include unwritten
+ * bytes. File systems write a new block before they extend the file, but give no such ordering
+ * for an append within an existing block. Therefore only whole blocks are written while more
+ * data is expected, and an upload that resumes inside a block completes it with a synchronous
+ * write. tests/scenario/test_media_power.py checks this.
  *
- * The digest goes along with the bytes as long as they come in one piece from the first
- * one on.  After a break its beginning is read again, once, at the end.
+ * The digest is computed as the data arrives. A resumed upload rereads the file once, at the
+ * end.
  *
- * Long parts are pulled: the lane reads the socket itself.  Else each 64 KiB cost a turn of
- * the loop, three copies and two changes of thread. */
+ * For large bodies, the worker reads the socket directly. That saves a loop iteration, three
+ * copies and two thread switches per 64 KiB. */
 #include "media/upload.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -25,177 +26,179 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#define BLOCK 4096u	     /* of a file system */
-#define FLUSH (8u << 20)     /* begin to write to the disk after so much: the sync is short */
-#define PULL_BUF (64u << 10) /* of the lane, while it reads */
+#define BLOCK 4096u		   /* file system block size */
+#define WRITEBACK_BYTES (8u << 20) /* start writeback after this many bytes, to keep syncs short */
+#define PULL_BUF (64u << 10)	   /* the worker's buffer for socket reads */
 
-enum op { NOTHING, OPEN, WRITE, PULL, SYNC, CUT, DIGEST, STORE, UNLOCK, CLOSE };
+enum op { IDLE, OPEN, WRITE, PULL, SYNC, TRUNCATE, DIGEST, STORE, UNLOCK, CLOSE };
 
 struct upload {
 	struct disk_work work;
-	struct lanes *lanes;
+	struct lanes *workers;
 	struct media_store *store;
 	struct media_store_call call;
-	struct upload_user user;
+	struct upload_user callbacks;
 	char name[MEDIA_NAME];
 	uint8_t digest[32];
 	uint64_t size;
-	uint64_t at; /* written or being written */
-	enum op running, asked;
-	bool ended, over, full; /* full: somebody waits for room */
-	struct buf in, out;	/* being filled; being written */
-	uint64_t cut;
-	int status; /* of the first thing that failed */
-	/* The lane's, while it works: */
+	uint64_t offset; /* end of the data that is written or being written */
+	enum op running, requested;
+	bool ended, remove_file, full; /* `full`: the caller is waiting for writable() */
+	struct buf in, out;	       /* the buffer being filled; the buffer being written */
+	uint64_t truncate_to;
+	int status; /* the first error */
+	/* The worker owns these fields while an operation runs. */
 	int result;
 	struct err err;
 	int fd;
-	int from;	       /* PULL: the socket, or -1 */
-	uint64_t want, pulled; /* bytes of it */
-	bool gone;
-	bool begun;		  /* something was written since it was opened */
-	uint64_t flushed, hashed; /* bytes that `hash` has seen */
+	int socket;		     /* the socket for PULL, or -1 */
+	uint64_t pull_limit, pulled; /* bytes requested and read by PULL */
+	bool disconnected;
+	bool has_written;	  /* written to since it was opened or truncated */
+	uint64_t flushed, hashed; /* offsets reached by writeback and by `hash` */
 	struct digest *hash, *sum;
 };
 
-/* ---- on the lane ------------------------------------------------------------------- */
+/* ---- Functions that run on the I/O worker ------------------------------------------------ */
 
-static int fail(struct upload *u, const char *what)
+static int set_io_error(struct upload *u, const char *action)
 {
-	return err_errno(&u->err, errno, "%s upload %s", what, u->name);
+	return err_errno(&u->err, errno, "cannot %s upload %s", action, u->name);
 }
 
-/* Whoever had it may have removed it between our open and our lock. */
-static bool still_there(const struct upload *u, const struct stat *st)
+/* The previous holder of the lock may have unlinked the file between open() and flock(). */
+static bool is_still_linked(const struct upload *u, const struct stat *st)
 {
 	struct stat now;
 
-	return !fstatat(u->lanes->staging, u->name, &now, 0) && now.st_ino == st->st_ino;
+	return !fstatat(u->workers->staging, u->name, &now, 0) && now.st_ino == st->st_ino;
 }
 
 static int run_open(struct upload *u)
 {
 	struct stat st;
 
-	u->fd = openat(u->lanes->staging, u->name, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+	u->fd = openat(u->workers->staging, u->name, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
 	if (u->fd < 0)
-		return fail(u, "open");
+		return set_io_error(u, "open");
 	if (flock(u->fd, LOCK_EX | LOCK_NB))
 		return errno == EWOULDBLOCK ?
-			       err_set(&u->err, ERR_LOCKED, "upload %s is being written", u->name) :
-			       fail(u, "lock");
+			       err_set(&u->err, ERR_LOCKED,
+				       "upload %s is being written by another request", u->name) :
+			       set_io_error(u, "lock");
 	if (fstat(u->fd, &st))
-		return fail(u, "look at");
-	if (!still_there(u, &st))
-		return err_set(&u->err, ERR_LOCKED, "upload %s was just removed", u->name);
-	/* What is longer had its end already (media/store/store_fs.h). */
-	u->at = (uint64_t)st.st_size < u->size ? (uint64_t)st.st_size : u->size;
-	u->flushed = u->at;
-	if (st.st_size ? fdatasync(u->fd) : fsync(u->lanes->staging))
-		return fail(u, "sync");
+		return set_io_error(u, "stat");
+	if (!is_still_linked(u, &st))
+		return err_set(&u->err, ERR_LOCKED, "upload %s was removed by another request",
+			       u->name);
+	/* A longer file already has its trailer (media/store/store_fs.h). */
+	u->offset = (uint64_t)st.st_size < u->size ? (uint64_t)st.st_size : u->size;
+	u->flushed = u->offset;
+	if (st.st_size ? fdatasync(u->fd) : fsync(u->workers->staging))
+		return set_io_error(u, "sync");
 	return 0;
 }
 
-static int write_all(struct upload *u, uint8_t *p, size_t n, uint64_t at, int flags)
+static int write_all(struct upload *u, uint8_t *p, size_t n, uint64_t offset, int flags)
 {
 	while (n) {
 		struct iovec iov = { p, n };
-		ssize_t got = pwritev2(u->fd, &iov, 1, (off_t)at, flags);
+		ssize_t got = pwritev2(u->fd, &iov, 1, (off_t)offset, flags);
 
 		if (got < 0 && errno == EINTR)
 			continue;
 		if (got <= 0)
-			return fail(u, "write");
-		at += (uint64_t)got;
+			return set_io_error(u, "write");
+		offset += (uint64_t)got;
 		p += got;
 		n -= (size_t)got;
 	}
 	return 0;
 }
 
-static int write_at(struct upload *u, uint64_t at, uint8_t *p, size_t n)
+static int write_at(struct upload *u, uint64_t offset, uint8_t *p, size_t n)
 {
-	size_t head = u->begun || at % BLOCK == 0 ? 0 : BLOCK - at % BLOCK;
+	size_t head = u->has_written || offset % BLOCK == 0 ? 0 : BLOCK - offset % BLOCK;
 	int rv = 0;
 
 	if (head > n)
 		head = n;
 	if (head)
-		rv = write_all(u, p, head, at, RWF_DSYNC);
+		rv = write_all(u, p, head, offset, RWF_DSYNC);
 	if (!rv && n > head)
-		rv = write_all(u, p + head, n - head, at + head, 0);
+		rv = write_all(u, p + head, n - head, offset + head, 0);
 	if (rv)
 		return rv;
-	u->begun = true;
-	if (u->hashed == at) {
+	u->has_written = true;
+	if (u->hashed == offset) {
 		if (!u->hash)
 			u->hash = digest_new(DIGEST_SHA256);
 		digest_put(u->hash, p, n);
-		u->hashed = at + n;
+		u->hashed = offset + n;
 	}
 	if (u->sum)
 		digest_put(u->sum, p, n);
-	at += n;
-	if (at - u->flushed >= FLUSH) {
-		sync_file_range(u->fd, (off_t)u->flushed, (off_t)(at - u->flushed),
+	offset += n;
+	if (offset - u->flushed >= WRITEBACK_BYTES) {
+		sync_file_range(u->fd, (off_t)u->flushed, (off_t)(offset - u->flushed),
 				SYNC_FILE_RANGE_WRITE);
-		u->flushed = at;
+		u->flushed = offset;
 	}
 	return 0;
 }
 
-/* Nobody puts anything meanwhile, so u->in is ours: it has the beginning of a block, and in
- * the end again. */
+/* Reads from the socket and writes whole blocks. The caller cannot write during this operation,
+ * so u->in is free to carry the partial block before and after it. */
 static int run_pull(struct upload *u)
 {
-	size_t room = PULL_BUF + u->in.len, have = u->in.len, rest, n;
+	size_t room = PULL_BUF + u->in.len, buffered = u->in.len, partial, n;
 	uint8_t *p = xmalloc(room);
 	int rv = 0;
 
-	if (have)
-		memcpy(p, u->in.data, have);
-	while (!rv && u->pulled < u->want) {
-		uint64_t left = u->want - u->pulled;
-		ssize_t got = read(u->from, p + have,
-				   left < room - have ? (size_t)left : room - have);
+	if (buffered)
+		memcpy(p, u->in.data, buffered);
+	while (!rv && u->pulled < u->pull_limit) {
+		uint64_t left = u->pull_limit - u->pulled;
+		ssize_t got = read(u->socket, p + buffered,
+				   left < room - buffered ? (size_t)left : room - buffered);
 
 		if (got < 0 && errno == EINTR)
 			continue;
 		if (got <= 0) {
-			u->gone = !got || errno != EAGAIN;
+			u->disconnected = !got || errno != EAGAIN;
 			break;
 		}
 		u->pulled += (uint64_t)got;
-		have += (size_t)got;
-		rest = (u->at + have) % BLOCK;
-		if (have <= rest)
+		buffered += (size_t)got;
+		partial = (u->offset + buffered) % BLOCK;
+		if (buffered <= partial)
 			continue;
-		n = have - rest;
-		rv = write_at(u, u->at, p, n);
-		u->at += n;
-		have -= n;
-		memmove(p, p + n, have);
+		n = buffered - partial;
+		rv = write_at(u, u->offset, p, n);
+		u->offset += n;
+		buffered -= n;
+		memmove(p, p + n, buffered);
 	}
 	buf_clear(&u->in);
-	buf_put(&u->in, p, have);
+	buf_put(&u->in, p, buffered);
 	free(p);
 	return rv;
 }
 
-static void hash_forget(struct upload *u)
+static void reset_hash(struct upload *u)
 {
 	digest_free(u->hash);
 	u->hash = NULL;
 	u->hashed = 0;
 }
 
-static int run_cut(struct upload *u)
+static int run_truncate(struct upload *u)
 {
-	if (ftruncate(u->fd, (off_t)u->cut) || fdatasync(u->fd))
-		return fail(u, "cut");
-	u->at = u->flushed = u->cut;
-	u->begun = false;
-	hash_forget(u);
+	if (ftruncate(u->fd, (off_t)u->truncate_to) || fdatasync(u->fd))
+		return set_io_error(u, "truncate");
+	u->offset = u->flushed = u->truncate_to;
+	u->has_written = false;
+	reset_hash(u);
 	return 0;
 }
 
@@ -213,7 +216,7 @@ static int run_digest(struct upload *u)
 		if (n <= 0) {
 			free(p);
 			errno = n ? errno : EIO;
-			return fail(u, "read");
+			return set_io_error(u, "read");
 		}
 		digest_put(u->hash, p, (size_t)n);
 		u->hashed += (uint64_t)n;
@@ -224,24 +227,26 @@ static int run_digest(struct upload *u)
 	u->hashed = 0;
 	if (!memcmp(got, u->digest, 32))
 		return 0;
-	unlinkat(u->lanes->staging, u->name, 0);
-	return err_set(&u->err, ERR_CHECKSUM, "upload %s has another digest", u->name);
+	unlinkat(u->workers->staging, u->name, 0);
+	return err_set(&u->err, ERR_CHECKSUM, "upload %s does not match its declared digest",
+		       u->name);
 }
 
 static void run_close(struct upload *u)
 {
-	/* Under its lock: nobody else can have begun anew. */
-	if (u->over && u->fd >= 0)
-		unlinkat(u->lanes->staging, u->name, 0);
+	/* Unlink while holding the lock, so that no other request can have restarted the
+	 * upload. */
+	if (u->remove_file && u->fd >= 0)
+		unlinkat(u->workers->staging, u->name, 0);
 	if (u->fd >= 0)
 		close(u->fd);
-	if (u->from >= 0)
-		close(u->from);
+	if (u->socket >= 0)
+		close(u->socket);
 	digest_free(u->hash);
 	digest_free(u->sum);
 }
 
-static void run(struct disk_work *w)
+static void run_operation(struct disk_work *w)
 {
 	struct upload *u = w->arg;
 	int rv = 0;
@@ -251,56 +256,56 @@ static void run(struct disk_work *w)
 		rv = run_open(u);
 		break;
 	case WRITE:
-		rv = write_at(u, u->at - u->out.len, u->out.data, u->out.len);
+		rv = write_at(u, u->offset - u->out.len, u->out.data, u->out.len);
 		break;
 	case PULL:
 		rv = run_pull(u);
 		break;
 	case SYNC:
-		rv = fdatasync(u->fd) ? fail(u, "sync") : 0;
+		rv = fdatasync(u->fd) ? set_io_error(u, "sync") : 0;
 		break;
-	case CUT:
-		rv = run_cut(u);
+	case TRUNCATE:
+		rv = run_truncate(u);
 		break;
 	case DIGEST:
 		rv = run_digest(u);
 		break;
 	case UNLOCK:
-		rv = flock(u->fd, LOCK_UN) ? fail(u, "unlock") : 0;
+		rv = flock(u->fd, LOCK_UN) ? set_io_error(u, "unlock") : 0;
 		break;
 	case CLOSE:
 		run_close(u);
 		break;
 	case STORE:
-	case NOTHING:
-		WRONG("no work of a lane");
+	case IDLE:
+		WRONG("not an operation of the I/O worker");
 	}
 	u->result = rv;
 }
 
-/* ---- on the loop -------------------------------------------------------------------- */
+/* ---- Functions that run on the event loop ------------------------------------------------ */
 
-static void begin(struct upload *u, enum op op)
+static void start_operation(struct upload *u, enum op op)
 {
 	u->running = op;
-	lanes_work(u->lanes, u->name, &u->work);
+	lanes_work(u->workers, u->name, &u->work);
 }
 
-static void write_on(struct upload *u)
+static void start_write(struct upload *u)
 {
-	size_t rest = u->ended || u->asked ? 0 : (u->at + u->in.len) % BLOCK;
+	size_t partial = u->ended || u->requested ? 0 : (u->offset + u->in.len) % BLOCK;
 	struct buf b = u->out;
 
 	u->out = u->in;
 	u->in = b;
 	buf_clear(&u->in);
-	u->out.len -= rest;
-	buf_put(&u->in, u->out.data + u->out.len, rest);
-	u->at += u->out.len;
-	begin(u, WRITE);
+	u->out.len -= partial;
+	buf_put(&u->in, u->out.data + u->out.len, partial);
+	u->offset += u->out.len;
+	start_operation(u, WRITE);
 }
 
-static void stored(struct media_store_call *c, int status, const struct err *e);
+static void on_stored(struct media_store_call *c, int status, const struct err *e);
 
 static void store_put(struct upload *u)
 {
@@ -312,7 +317,7 @@ static void store_put(struct upload *u)
 	c->fd = u->fd;
 	c->file = u->name;
 	c->len = u->size;
-	c->done = stored;
+	c->done = on_stored;
 	c->arg = u;
 	u->running = STORE;
 	u->store->ops->put(u->store, c);
@@ -325,45 +330,45 @@ static void upload_free(struct upload *u)
 	free(u);
 }
 
-/* What to do next, when nothing runs. */
-static void turn(struct upload *u)
+/* Starts the next operation if none is running. Buffered data is written first. */
+static void start_next_operation(struct upload *u)
 {
-	enum op op = u->asked;
+	enum op op = u->requested;
 
 	if (u->running)
 		return;
 	if (u->in.len && !u->status && (op != PULL || u->ended) &&
-	    (u->ended || op != NOTHING || u->in.len >= UPLOAD_BUF / 4 * 3)) {
-		write_on(u);
+	    (u->ended || op != IDLE || u->in.len >= UPLOAD_BUF / 4 * 3)) {
+		start_write(u);
 	} else if (u->ended) {
-		begin(u, CLOSE);
-	} else if (op != NOTHING) {
-		if (u->status) { /* of a write before */
-			u->asked = NOTHING;
-			u->user.done(u->user.arg, u->status, &u->err);
+		start_operation(u, CLOSE);
+	} else if (op != IDLE) {
+		if (u->status) { /* an earlier write failed */
+			u->requested = IDLE;
+			u->callbacks.done(u->callbacks.arg, u->status, &u->err);
 		} else {
-			begin(u, op);
+			start_operation(u, op);
 		}
 	}
 }
 
-/* The operation that was asked for is over. */
-static void answer(struct upload *u)
+/* Completes the operation that the caller requested. */
+static void complete_request(struct upload *u)
 {
-	u->asked = NOTHING;
+	u->requested = IDLE;
 	if (!u->ended)
-		u->user.done(u->user.arg, u->status, u->status ? &u->err : NULL);
+		u->callbacks.done(u->callbacks.arg, u->status, u->status ? &u->err : NULL);
 	else
-		turn(u);
+		start_next_operation(u);
 }
 
-static void done(struct disk_work *w)
+static void on_worker_done(struct disk_work *w)
 {
 	struct upload *u = w->arg;
 	enum op op = u->running;
-	bool room = u->full && !u->ended; /* then nothing else was asked for */
+	bool notify_writable = u->full && !u->ended; /* implies that no operation is requested */
 
-	u->running = NOTHING;
+	u->running = IDLE;
 	u->status = u->result;
 	if (op == CLOSE) {
 		upload_free(u);
@@ -372,56 +377,57 @@ static void done(struct disk_work *w)
 	} else if (op == WRITE) {
 		buf_clear(&u->out);
 		u->full = false;
-		turn(u);
-		if (room)
-			u->user.room(u->user.arg);
+		start_next_operation(u);
+		if (notify_writable)
+			u->callbacks.room(u->callbacks.arg);
 	} else {
-		answer(u);
+		complete_request(u);
 	}
 }
 
-static void stored(struct media_store_call *c, int status, const struct err *e)
+static void on_stored(struct media_store_call *c, int status, const struct err *e)
 {
 	struct upload *u = c->arg;
 
-	u->running = NOTHING;
+	u->running = IDLE;
 	u->status = status;
 	if (status)
 		u->err = *e;
-	answer(u);
+	complete_request(u);
 }
 
-struct upload *upload_new(struct lanes *l, struct media_store *s, const char *name, uint64_t size,
-			  const uint8_t digest[32], const struct upload_user *user)
+struct upload *upload_new(struct lanes *workers, struct media_store *s, const char *name,
+			  uint64_t size, const uint8_t digest[32],
+			  const struct upload_user *callbacks)
 {
 	struct upload *u = xcalloc(1, sizeof *u);
 
-	u->work = (struct disk_work){ .run = run, .done = done, .arg = u };
-	u->lanes = l;
+	u->work = (struct disk_work){ .run = run_operation, .done = on_worker_done, .arg = u };
+	u->workers = workers;
 	u->store = s;
-	u->user = *user;
-	u->fd = u->from = -1;
+	u->callbacks = *callbacks;
+	u->fd = u->socket = -1;
 	u->size = size;
 	memcpy(u->name, name, MEDIA_NAME);
 	memcpy(u->digest, digest, 32);
 	return u;
 }
 
-static void ask(struct upload *u, enum op op)
+static void request_operation(struct upload *u, enum op op)
 {
-	AN(!u->asked && !u->ended);
-	u->asked = op;
-	turn(u);
+	AN(!u->requested && !u->ended);
+	u->requested = op;
+	start_next_operation(u);
 }
 
 void upload_open(struct upload *u)
 {
-	ask(u, OPEN);
+	request_operation(u, OPEN);
 }
 
 uint64_t upload_at(const struct upload *u)
 {
-	return u->at + u->in.len;
+	return u->offset + u->in.len;
 }
 
 void upload_sum(struct upload *u, enum digest_kind kind)
@@ -444,30 +450,30 @@ size_t upload_put(struct upload *u, const void *p, size_t n)
 {
 	size_t room = UPLOAD_BUF - u->in.len;
 
-	AN(!u->asked && u->at + u->in.len + n <= u->size);
-	if (u->status) /* it goes nowhere; the next operation says so */
+	AN(!u->requested && u->offset + u->in.len + n <= u->size);
+	if (u->status) /* discard the data; the next operation reports the error */
 		return n;
 	if (n > room) {
 		n = room;
 		u->full = true;
 	}
 	buf_put(&u->in, p, n);
-	turn(u);
+	start_next_operation(u);
 	return n;
 }
 
 void upload_pull(struct upload *u, int fd, uint64_t n)
 {
-	if (u->from < 0)
-		u->from = fcntl(fd, F_DUPFD_CLOEXEC, 3);
-	u->want = n < UPLOAD_TURN ? n : UPLOAD_TURN;
+	if (u->socket < 0)
+		u->socket = fcntl(fd, F_DUPFD_CLOEXEC, 3);
+	u->pull_limit = n < UPLOAD_TURN ? n : UPLOAD_TURN;
 	u->pulled = 0;
-	ask(u, PULL);
+	request_operation(u, PULL);
 }
 
-uint64_t upload_pulled(const struct upload *u, bool *gone)
+uint64_t upload_pulled(const struct upload *u, bool *disconnected)
 {
-	*gone = u->gone;
+	*disconnected = u->disconnected;
 	return u->pulled;
 }
 
@@ -479,37 +485,37 @@ int upload_status(const struct upload *u, const struct err **e)
 
 void upload_sync(struct upload *u)
 {
-	ask(u, SYNC);
+	request_operation(u, SYNC);
 }
 
-void upload_cut(struct upload *u, uint64_t at)
+void upload_cut(struct upload *u, uint64_t offset)
 {
-	u->cut = at;
-	ask(u, CUT);
+	u->truncate_to = offset;
+	request_operation(u, TRUNCATE);
 }
 
 void upload_finish(struct upload *u)
 {
-	ask(u, DIGEST);
+	request_operation(u, DIGEST);
 }
 
 void upload_unlock(struct upload *u)
 {
-	ask(u, UNLOCK);
+	request_operation(u, UNLOCK);
 }
 
-void upload_end(struct upload *u, bool over)
+void upload_end(struct upload *u, bool remove_file)
 {
 	u->ended = true;
-	u->over = over;
-	turn(u);
+	u->remove_file = remove_file;
+	start_next_operation(u);
 }
 
-/* ---- for the collector ----------------------------------------------------------------- */
+/* ---- Garbage collection of staged files -------------------------------------------------- */
 
 struct removal {
 	struct disk_work work;
-	struct lanes *lanes;
+	struct lanes *workers;
 	char name[MEDIA_NAME];
 };
 
@@ -517,7 +523,7 @@ static void removal_run(struct disk_work *w)
 {
 	const struct removal *r = w->arg;
 
-	unlinkat(r->lanes->staging, r->name, 0); /* if not now, then with the next pass */
+	unlinkat(r->workers->staging, r->name, 0); /* after a failure, the orphan scan retries */
 }
 
 static void removal_done(struct disk_work *w)
@@ -525,21 +531,21 @@ static void removal_done(struct disk_work *w)
 	free(w->arg);
 }
 
-void upload_remove(struct lanes *l, const char *name)
+void upload_remove(struct lanes *workers, const char *name)
 {
 	struct removal *r = xcalloc(1, sizeof *r);
 
 	r->work = (struct disk_work){ .run = removal_run, .done = removal_done, .arg = r };
-	r->lanes = l;
+	r->workers = workers;
 	memcpy(r->name, name, MEDIA_NAME);
-	lanes_work(l, r->name, &r->work);
+	lanes_work(workers, r->name, &r->work);
 }
 
 static void list_run(struct disk_work *w)
 {
-	struct upload_list *x = w->arg;
+	struct upload_list *list = w->arg;
 	struct stat st;
-	int fd = openat(x->lanes->staging, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	int fd = openat(list->lanes->staging, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	DIR *d = fd < 0 ? NULL : fdopendir(fd);
 	struct dirent *de;
 
@@ -548,27 +554,28 @@ static void list_run(struct disk_work *w)
 			close(fd);
 		return;
 	}
-	while (x->names.len < UPLOAD_LIST_MAX * MEDIA_NAME && (de = readdir(d)))
+	while (list->names.len < UPLOAD_LIST_MAX * MEDIA_NAME && (de = readdir(d)))
 		if (strlen(de->d_name) != MEDIA_NAME - 1)
 			continue;
-		else if (!fstatat(x->lanes->staging, de->d_name, &st, 0) && st.st_mtime < x->over_s)
-			unlinkat(x->lanes->staging, de->d_name, 0);
+		else if (!fstatat(list->lanes->staging, de->d_name, &st, 0) &&
+			 st.st_mtime < list->over_s)
+			unlinkat(list->lanes->staging, de->d_name, 0);
 		else
-			buf_put(&x->names, de->d_name, MEDIA_NAME);
+			buf_put(&list->names, de->d_name, MEDIA_NAME);
 	closedir(d);
 }
 
 static void list_done(struct disk_work *w)
 {
-	struct upload_list *x = w->arg;
+	struct upload_list *list = w->arg;
 
-	x->done(x);
+	list->done(list);
 }
 
-void upload_list(struct lanes *l, struct upload_list *x)
+void upload_list(struct lanes *workers, struct upload_list *list)
 {
-	x->work = (struct disk_work){ .run = list_run, .done = list_done, .arg = x };
-	x->lanes = l;
-	buf_clear(&x->names);
-	lanes_work(l, "00", &x->work);
+	list->work = (struct disk_work){ .run = list_run, .done = list_done, .arg = list };
+	list->lanes = workers;
+	buf_clear(&list->names);
+	lanes_work(workers, "00", &list->work);
 }

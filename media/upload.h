@@ -1,19 +1,13 @@
-/* An upload on its way into the staging folder, for the time of one request.
+/* Writes a resumable upload to the staging directory and moves it into a store. A struct upload
+ * lasts for one HTTP request.
  *
- *	u = upload_new(...); upload_open(u)     -> done(): u->at bytes are there, and last
- *	upload_put(u, ...) ...                  as much as fits; else room() comes
- *	upload_pull(u, fd, n)                   -> done(): what there was came out of a socket
- *	upload_sync(u)                          -> done(): u->at, with all that was put
- *	upload_finish(u)                        -> done(): the object is in the store
- *	upload_end(u)                           what was put is written; the lock is free
+ * The operations open, pull, sync, truncate, finish and unlock run one at a time, and each ends
+ * with done(). Callbacks run on the event loop and never after upload_end(). If an earlier
+ * write has failed, done() may run before the operation returns.
  *
- * One operation at a time; done() and room() come from the loop, never inside a call, and
- * never after upload_end().  The file's lock is the kernel's, so it holds against other
- * nodes on a shared folder, and ends with whoever had it.
- *
- * How far an upload has come is the length of its file and stands nowhere else: a file
- * grows behind its data only, if it is written as upload.c does.  Where a file system is
- * another, the digest shows it, and the upload begins anew. */
+ * The staged file is locked with flock(2), which excludes other nodes on a shared directory and
+ * is released by a crash. The file's length is the only record of progress. If a file system
+ * leaves wrong bytes in it, the digest check fails and the client starts over. */
 #ifndef QUIPU_MEDIA_UPLOAD_H
 #define QUIPU_MEDIA_UPLOAD_H
 
@@ -21,58 +15,79 @@
 #include "media/store/io_workers.h"
 #include "media/store/store.h"
 
-#define UPLOAD_BUF (64u << 10) /* two of them: one fills, one is written */
+#define UPLOAD_BUF (64u << 10) /* size of each of the two write buffers */
 
 struct upload;
 struct upload_user {
-	/* Of what was asked for last.  ERR_LOCKED: somebody else has it; ERR_CHECKSUM:
-	 * these bytes have another digest, and are gone; ERR_NOSPACE, ERR_IO. */
+	/* Completes the current operation. Errors: ERR_LOCKED if another request holds the
+	 * upload; ERR_CHECKSUM if the digest is wrong, in which case the file is deleted;
+	 * ERR_NOSPACE, ERR_IO, or an error of the store. */
 	void (*done)(void *arg, int status, const struct err *e);
 	void (*room)(void *arg);
 	void *arg;
 };
 
-/* An upload of `size` bytes with this digest.  Borrows lanes and store. */
-struct upload *upload_new(struct lanes *l, struct media_store *s, const char *name, uint64_t size,
-			  const uint8_t digest[32], const struct upload_user *user);
-void upload_open(struct upload *u);
-/* Bytes that are there, put ones included. */
-uint64_t upload_at(const struct upload *u);
-/* A checksum over what is put from here on: upload_sum_is() after a sync. */
-void upload_sum(struct upload *u, enum digest_kind kind);
-bool upload_sum_is(struct upload *u, const uint8_t *sum, size_t n);
-size_t upload_put(struct upload *u, const void *p, size_t n);
-/* Up to `n` bytes are read from a socket that does not wait, and written, without a turn of
- * the loop: as many as there are, or UPLOAD_TURN.  A copy of `fd` is kept.  Then
- * upload_pulled() has how many, and whether the sender has gone. */
-#define UPLOAD_TURN (8u << 20) /* then others of the lane have theirs */
-void upload_pull(struct upload *u, int fd, uint64_t n);
-uint64_t upload_pulled(const struct upload *u, bool *gone);
-/* 0, or why nothing more of it can be written; `e` likewise. */
-int upload_status(const struct upload *u, const struct err **e);
-void upload_sync(struct upload *u);
-/* Only the first `at` bytes are kept. */
-void upload_cut(struct upload *u, uint64_t at);
-/* All are there. */
-void upload_finish(struct upload *u);
-/* Others may write it; nothing is left but upload_end().  Before somebody is told to go on
- * at another node. */
-void upload_unlock(struct upload *u);
-/* `over`: nobody needs the staged file any more. */
-void upload_end(struct upload *u, bool over);
+/* Creates an upload of `size` bytes with the given SHA-256. Borrows the workers and the store. */
+struct upload *upload_new(struct lanes *workers, struct media_store *s, const char *name,
+			  uint64_t size, const uint8_t digest[32],
+			  const struct upload_user *callbacks);
 
-/* For the collector: remove a staged file; the names of all, MEDIA_NAME each, of which
- * there are at most UPLOAD_LIST_MAX.  done() comes once, later. */
+/* Opens or creates the staged file, locks it and makes its current length durable. */
+void upload_open(struct upload *u);
+
+/* Returns the number of bytes received so far, including buffered ones. */
+uint64_t upload_at(const struct upload *u);
+
+/* Starts a checksum of the bytes that follow. */
+void upload_sum(struct upload *u, enum digest_kind kind);
+
+/* Ends the checksum and compares it with `sum`. Call it after a sync. */
+bool upload_sum_is(struct upload *u, const uint8_t *sum, size_t n);
+
+/* Buffers up to `n` bytes and returns how many were accepted. After a short count, wait for
+ * writable(). The total must not exceed the upload's size. */
+size_t upload_put(struct upload *u, const void *p, size_t n);
+#define UPLOAD_TURN (8u << 20) /* bytes per pull, so that other jobs can use the worker */
+/* Has the worker read up to `n` available bytes directly from the non-blocking socket `fd`, of
+ * which it keeps a duplicate. */
+void upload_pull(struct upload *u, int fd, uint64_t n);
+
+/* Returns the bytes read by the last pull, and whether the sender has disconnected. */
+uint64_t upload_pulled(const struct upload *u, bool *disconnected);
+
+/* Returns 0, or the error that has stopped the upload, which *e then describes. */
+int upload_status(const struct upload *u, const struct err **e);
+
+/* Makes all bytes received so far durable. */
+void upload_sync(struct upload *u);
+
+/* Discards the bytes from `offset` onwards. */
+void upload_cut(struct upload *u, uint64_t offset);
+
+/* Verifies the digest of a complete upload and puts the object into the store. */
+void upload_finish(struct upload *u);
+
+/* Releases the lock, so that the client can continue on another node as soon as it has the
+ * response. Only upload_end() may follow. */
+void upload_unlock(struct upload *u);
+
+/* Writes any buffered data, closes the file and frees the upload, all in the background. */
+void upload_end(struct upload *u, bool remove_file);
+
+/* The limit of names in a listing of the staging directory. */
 #define UPLOAD_LIST_MAX 65536
 struct upload_list {
 	struct disk_work work;
-	int64_t over_s; /* what was last written before that goes; Unix time, 0: none */
+	int64_t over_s; /* delete files last modified before this Unix time; 0 for none */
 	struct lanes *lanes;
 	struct buf names;
-	void (*done)(struct upload_list *l);
+	void (*done)(struct upload_list *list);
 	void *arg;
 };
-void upload_remove(struct lanes *l, const char *name);
-void upload_list(struct lanes *l, struct upload_list *x);
+
+/* Deletes a staged file in the background, ignoring errors. */
+void upload_remove(struct lanes *workers, const char *name);
+/* Lists the staged files into list->names, MEDIA_NAME_SIZE bytes each, then calls done(). */ void
+upload_list(struct lanes *workers, struct upload_list *list);
 
 #endif

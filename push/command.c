@@ -1,3 +1,4 @@
+/* Encodes and decodes the commands of the push service, and assigns a push priority to records. */
 #include "push/command.h"
 #include "base/assert.h"
 #include "base/cursor.h"
@@ -5,9 +6,9 @@
 
 #include <string.h>
 
-_Static_assert(SLEEPER_TOLD_BYTES + 64 + SLEEPER_WHY_MAX < CMD_BYTES_MAX, "one more fits");
+_Static_assert(SLEEPER_TOLD_BYTES + 64 + SLEEPER_WHY_MAX < CMD_BYTES_MAX, "the last report fits");
 
-static struct cmd of(uint64_t account, uint32_t device, const struct buf *b)
+static struct cmd make_command(uint64_t account, uint32_t device, const struct buf *b)
 {
 	return (struct cmd){ .type = CMD_PUSH,
 			     .account = account,
@@ -17,50 +18,50 @@ static struct cmd of(uint64_t account, uint32_t device, const struct buf *b)
 }
 
 void sleeper_place_cmd(struct cmd *c, uint64_t account, uint32_t device, uint32_t epoch,
-		       const void *place, uint32_t len, struct buf *out)
+		       const void *endpoint, uint32_t len, struct buf *out)
 {
 	buf_clear(out);
 	buf_u8(out, SLEEPER_PLACE);
 	buf_varint(out, epoch);
-	buf_lv(out, place, len);
-	*c = of(account, device, out);
+	buf_lv(out, endpoint, len);
+	*c = make_command(account, device, out);
 }
 
 void sleeper_retry_cmd(struct cmd *c, uint64_t account, struct buf *out)
 {
 	buf_clear(out);
 	buf_u8(out, SLEEPER_RETRY);
-	*c = of(account, 0, out);
+	*c = make_command(account, 0, out);
 }
 
-void sleeper_told_begin(uint64_t mark, struct buf *out)
+void sleeper_told_begin(uint64_t offset, struct buf *out)
 {
 	buf_clear(out);
 	buf_u8(out, SLEEPER_TOLD);
-	buf_varint(out, mark);
+	buf_varint(out, offset);
 }
 
-void sleeper_told_put(struct buf *out, const struct sleeper_told *t)
+void sleeper_told_put(struct buf *out, const struct sleeper_told *report)
 {
-	buf_u64(out, t->account);
-	buf_varint(out, t->device);
-	buf_u8(out, (uint8_t)t->outcome);
-	buf_varint(out, t->n);
-	switch (t->outcome) {
+	buf_u64(out, report->account);
+	buf_varint(out, report->device);
+	buf_u8(out, (uint8_t)report->outcome);
+	buf_varint(out, report->n);
+	switch (report->outcome) {
 	case SLEEPER_WOKEN:
-		buf_varint(out, t->unread);
+		buf_varint(out, report->unread);
 		break;
 	case SLEEPER_LATE:
 	case SLEEPER_DEAD:
-		buf_varint(out, t->tries);
-		buf_varint(out, t->since_ms);
-		if (t->outcome == SLEEPER_DEAD)
-			buf_lv(out, t->why, t->why_len);
+		buf_varint(out, report->tries);
+		buf_varint(out, report->since_ms);
+		if (report->outcome == SLEEPER_DEAD)
+			buf_lv(out, report->why, report->why_len);
 		else
-			buf_varint(out, t->newest), buf_varint(out, t->unread);
+			buf_varint(out, report->newest), buf_varint(out, report->unread);
 		break;
 	case SLEEPER_GONE:
-		buf_varint(out, t->registered_ms);
+		buf_varint(out, report->registered_ms);
 		break;
 	case SLEEPER_CAME:
 		break;
@@ -70,10 +71,10 @@ void sleeper_told_put(struct buf *out, const struct sleeper_told *t)
 void sleeper_told_end(struct cmd *c, const struct buf *out)
 {
 	AN(out->len <= CMD_BYTES_MAX);
-	*c = of(SLEEPER_ALL, 0, out);
+	*c = make_command(SLEEPER_ALL, 0, out);
 }
 
-static uint32_t small(struct cursor *c)
+static uint32_t read_varint32(struct cursor *c)
 {
 	uint64_t v = cursor_varint(c);
 
@@ -81,53 +82,53 @@ static uint32_t small(struct cursor *c)
 	return (uint32_t)v;
 }
 
-bool sleeper_told_get(struct sleeper_told *t, struct cursor *c)
+bool sleeper_told_get(struct sleeper_told *report, struct cursor *c)
 {
 	size_t len;
 
-	memset(t, 0, sizeof *t);
-	t->account = cursor_u64(c);
-	t->device = small(c);
-	t->outcome = (enum sleeper_outcome)cursor_u8(c);
-	t->n = cursor_varint(c);
-	switch (t->outcome) {
+	memset(report, 0, sizeof *report);
+	report->account = cursor_u64(c);
+	report->device = read_varint32(c);
+	report->outcome = (enum sleeper_outcome)cursor_u8(c);
+	report->n = cursor_varint(c);
+	switch (report->outcome) {
 	case SLEEPER_WOKEN:
-		t->unread = small(c);
+		report->unread = read_varint32(c);
 		break;
 	case SLEEPER_LATE:
 	case SLEEPER_DEAD:
-		t->tries = small(c);
-		t->since_ms = cursor_varint(c);
-		if (t->outcome == SLEEPER_LATE) {
-			t->newest = cursor_varint(c);
-			t->unread = small(c);
+		report->tries = read_varint32(c);
+		report->since_ms = cursor_varint(c);
+		if (report->outcome == SLEEPER_LATE) {
+			report->newest = cursor_varint(c);
+			report->unread = read_varint32(c);
 			break;
 		}
-		t->why = (const char *)cursor_lv(c, SLEEPER_WHY_MAX, &len);
-		t->why_len = (uint32_t)len;
+		report->why = (const char *)cursor_lv(c, SLEEPER_WHY_MAX, &len);
+		report->why_len = (uint32_t)len;
 		break;
 	case SLEEPER_GONE:
-		t->registered_ms = cursor_varint(c);
+		report->registered_ms = cursor_varint(c);
 		break;
 	case SLEEPER_CAME:
 		break;
 	default:
 		c->bad = true;
 	}
-	return !c->bad && t->account && t->device;
+	return !c->bad && report->account && report->device;
 }
 
 bool sleeper_cmd_get(struct sleeper_cmd *s, const struct cmd *c)
 {
-	struct cursor in = cursor_of(c->bytes, c->bytes_len), told;
-	struct sleeper_told t;
+	struct cursor in = cursor_of(c->bytes, c->bytes_len), reports;
+	struct sleeper_told report;
 	size_t len;
 
 	memset(s, 0, sizeof *s);
 	s->op = (enum sleeper_op)cursor_u8(&in);
 	switch (s->op) {
 	case SLEEPER_PLACE:
-		s->epoch = small(&in);
+		s->epoch = read_varint32(&in);
 		s->bytes = cursor_lv(&in, SLEEPER_PLACE_MAX, &len);
 		s->len = (uint32_t)len;
 		break;
@@ -135,10 +136,10 @@ bool sleeper_cmd_get(struct sleeper_cmd *s, const struct cmd *c)
 		s->mark = cursor_varint(&in);
 		s->bytes = in.p;
 		s->len = (uint32_t)cursor_left(&in);
-		for (told = in; !told.bad && cursor_left(&told);)
-			if (!sleeper_told_get(&t, &told))
+		for (reports = in; !reports.bad && cursor_left(&reports);)
+			if (!sleeper_told_get(&report, &reports))
 				return false;
-		in = told;
+		in = reports;
 		break;
 	case SLEEPER_RETRY:
 		break;
@@ -148,12 +149,12 @@ bool sleeper_cmd_get(struct sleeper_cmd *s, const struct cmd *c)
 	return cursor_done(&in);
 }
 
-/* Flags of deliveries (protocol.md). */
-#define REQUEST 2u
-#define URGENT 4u
+/* Delivery flags (docs/reference/protocol.md). */
+#define FLAG_REQUEST 2u
+#define FLAG_URGENT 4u
 
-/* A server's event has its kind where messages have their keys. */
-static bool needs_keys(const struct record *r)
+/* A server event stores its kind in the record's headers. */
+static bool is_prekey_warning(const struct record *r)
 {
 	static const char kind[] = "prekeys-low";
 
@@ -162,22 +163,22 @@ static bool needs_keys(const struct record *r)
 
 enum sleeper_call sleeper_call(const struct record *r)
 {
-	bool stranger = r->msg_flags & REQUEST;
+	bool non_contact = r->msg_flags & FLAG_REQUEST;
 
 	if (!r->n || chat_is(r->key))
 		return SLEEPER_SLEEPS;
-	/* Without new prekeys others can write less safely, or not at all. */
+	/* The device must upload prekeys, or new sessions with it become weaker or impossible. */
 	if (r->cls == CHAT_CLASS_EVENT)
-		return needs_keys(r) ? SLEEPER_QUIET : SLEEPER_SLEEPS;
+		return is_prekey_warning(r) ? SLEEPER_QUIET : SLEEPER_SLEEPS;
 	if (r->sender == r->key)
 		return SLEEPER_SLEEPS;
 	switch (r->cls) {
-	case 1:
-		return stranger ? SLEEPER_QUIET : SLEEPER_LOUD;
-	case 3:
-		return r->msg_flags & URGENT && !stranger ? SLEEPER_LOUD : SLEEPER_QUIET;
-	case 5:
-		return stranger ? SLEEPER_QUIET : SLEEPER_RINGS;
+	case 1: /* message */
+		return non_contact ? SLEEPER_QUIET : SLEEPER_LOUD;
+	case 3: /* reaction or edit */
+		return r->msg_flags & FLAG_URGENT && !non_contact ? SLEEPER_LOUD : SLEEPER_QUIET;
+	case 5: /* call */
+		return non_contact ? SLEEPER_QUIET : SLEEPER_RINGS;
 	}
 	return SLEEPER_SLEEPS;
 }

@@ -1,25 +1,19 @@
-/* The commands of family PUSH (services/service.tbl): devices that are not connected, as the log
- * knows them.
+/* Commands and queries of the push service (CMD_PUSH and QUERY_PUSH).
  *
- *   place    where the device can be woken: bytes that only the carriers read (push/push.h)
- *   mark     every record before it was looked at by the shard's leader, and what came of
- *            it is written down: woken for a number, late (it will be tried again), or dead
+ * A command starts with its enum push_op as one byte. Integers are varints unless noted, and
+ * "lv" is a length-prefixed string.
  *
- * A record for an account with places moves the end of what is to be looked at; accounts
- * without any cost nothing.  Who was woken and does not come has one row that says so: a
- * new leader begins at the mark, with what is late, whatever else sleeps.
- *
- * result.n of PLACE is the last number of the inbox: what comes behind it wakes.
- *
- * `cmd.account` and `cmd.device` are the device's, of TOLD anything.  Bytes, little endian:
- *	PLACE  1, epoch varint, place lv: empty: nowhere any more
- *	TOLD   2, mark varint, then of each device: account u64, device varint, outcome u8,
- *	       number varint, and
- *	         WOKEN  unread varint
- *	         LATE   tries, since, newest, unread varints
- *	         DEAD   tries, since varints, why lv
- *	         GONE   registered varint
- *	RETRY  3: dead letters of the account (1: of all here) are late from now on */
+ *   REGISTER  device epoch, endpoint lv
+ *             Sets the endpoint of cmd.account and cmd.device; an empty one removes it.
+ *             result.n is the end of the inbox. Only later records cause notifications.
+ *   PROGRESS  offset, then any number of reports
+ *             Commits the consumer's progress. A report is account u64, device,
+ *             outcome u8 and sequence number, followed by:
+ *               SENT       unread
+ *               RETRY      attempts, since_ms, newest, unread
+ *               ABANDONED  attempts, since_ms, reason lv
+ *               GONE       registered_ms
+ *   REQUEUE   Retries the dead letters of cmd.account, or of PUSH_ALL_ACCOUNTS. */
 #ifndef QUIPU_PUSH_COMMAND_H
 #define QUIPU_PUSH_COMMAND_H
 
@@ -28,76 +22,81 @@
 
 #define SLEEPER_PLACE_MAX 2560u
 #define SLEEPER_WHY_MAX 160u
-#define SLEEPER_DEAD_MAX 1000u	       /* dead letters of a shard: the newest ones */
-#define SLEEPER_ALL 1u		       /* in RETRY: no account is called so */
-#define SLEEPER_TOLD_BYTES (48u << 10) /* of one TOLD; the rest goes into the next */
+#define SLEEPER_DEAD_MAX 1000u	       /* per shard; the oldest are overwritten */
+#define SLEEPER_ALL 1u		       /* never the ID of a real account */
+#define SLEEPER_TOLD_BYTES (48u << 10) /* a PROGRESS command is closed at this size */
 
 enum sleeper_op { SLEEPER_PLACE = 1, SLEEPER_TOLD = 2, SLEEPER_RETRY = 3 };
 
 enum sleeper_outcome {
-	SLEEPER_WOKEN = 1, /* for everything up to `n` */
-	SLEEPER_LATE = 2,  /* no carrier took it yet */
-	SLEEPER_DEAD = 3,  /* given up: not for `n`, and what came before it */
-	SLEEPER_GONE = 4,  /* the carrier knows no such place */
-	SLEEPER_CAME = 5,  /* it was late, and came by itself */
+	SLEEPER_WOKEN = 1, /* notified of all records up to `seq` */
+	SLEEPER_LATE = 2,  /* failed temporarily */
+	SLEEPER_DEAD = 3,  /* failed permanently; creates a dead letter */
+	SLEEPER_GONE = 4,  /* the provider no longer knows the endpoint */
+	SLEEPER_CAME = 5,  /* a pending retry is no longer needed */
 };
 
+/* The outcome of a notification for one device. */
 struct sleeper_told {
 	uint64_t account, n;
-	uint64_t newest; /* LATE: there is more by now, up to this one */
+	uint64_t newest; /* RETRY: sequence number of the newest pending record */
 	uint32_t device;
 	enum sleeper_outcome outcome;
-	uint32_t unread; /* messages: WOKEN: as it was told; LATE: not told yet */
+	uint32_t unread; /* SENT: the badge; RETRY: messages not yet announced */
 	uint32_t tries;
-	uint64_t since_ms;	/* of the first try */
-	uint64_t registered_ms; /* GONE: the place of then, no newer one */
-	const char *why;	/* not terminated when decoded */
-	uint32_t why_len;	/* <= SLEEPER_WHY_MAX */
+	uint64_t since_ms;	/* Unix time of the first failure */
+	uint64_t registered_ms; /* GONE: an endpoint registered after this time is kept */
+	const char *why;	/* not NUL-terminated */
+	uint32_t why_len;	/* at most PUSH_REASON_MAX */
 };
 
-/* These clear `out`, which the command borrows. */
+/* Build a REGISTER or REQUEUE command. They overwrite `out`, into which the command points. */
 void sleeper_place_cmd(struct cmd *c, uint64_t account, uint32_t device, uint32_t epoch,
-		       const void *place, uint32_t len, struct buf *out);
+		       const void *endpoint, uint32_t len, struct buf *out);
 void sleeper_retry_cmd(struct cmd *c, uint64_t account, struct buf *out);
-/* Then sleeper_told_put() for each, and sleeper_told_end(). */
-void sleeper_told_begin(uint64_t mark, struct buf *out);
-void sleeper_told_put(struct buf *out, const struct sleeper_told *t);
+
+/* Build a PROGRESS command in `out`: begin it, add each report, and end it. */
+void sleeper_told_begin(uint64_t offset, struct buf *out);
+void sleeper_told_put(struct buf *out, const struct sleeper_told *report);
 void sleeper_told_end(struct cmd *c, const struct buf *out);
 
-/* A command as decoded.  `told` is checked whole: sleeper_told_get() then cannot fail. */
+/* A decoded command. Its reports have been validated, so decoding them cannot fail. */
 struct sleeper_cmd {
 	enum sleeper_op op;
 	uint32_t epoch;
 	uint64_t mark;
-	const uint8_t *bytes; /* the place; what was told */
+	const uint8_t *bytes; /* the endpoint or the reports */
 	uint32_t len;
 };
 struct cursor;
-bool sleeper_cmd_get(struct sleeper_cmd *s, const struct cmd *c); /* false: malformed */
-bool sleeper_told_get(struct sleeper_told *t, struct cursor *c);
+/* Decode a command or the next report, without copying. Both return false for malformed input. */
+bool sleeper_cmd_get(struct sleeper_cmd *s, const struct cmd *c);
+bool sleeper_told_get(struct sleeper_told *report, struct cursor *c);
 
-/* ---- what wakes (protocol.md 9) -------------------------------------------------- */
+/* ---- Priorities -------------------------------------------------------------------------- */
 
 enum sleeper_call {
-	SLEEPER_SLEEPS, /* receipts, keys, state, own copies, most events: it is there when
-			   the device comes */
-	SLEEPER_QUIET,	/* some time: reactions, edits, requests of strangers, few prekeys */
-	SLEEPER_LOUD,	/* a message, and what its writer calls urgent */
-	SLEEPER_RINGS,	/* a call: now, or never */
+	SLEEPER_SLEEPS, /* receipts, keys, account state, own copies, most events */
+	SLEEPER_QUIET,	/* reactions, edits, message requests, prekey warnings */
+	SLEEPER_LOUD,	/* messages, and updates that the sender marked urgent */
+	SLEEPER_RINGS,	/* incoming calls, which skip the grace period */
 };
 enum sleeper_call sleeper_call(const struct record *r);
 
-/* ---- queries --------------------------------------------------------------------- */
+/* ---- Queries ----------------------------------------------------------------------------- */
 
-/* QUERY_PUSH: the first byte of the key.  Answers, little endian. */
+/* The first byte of a QUERY_PUSH key. Responses are little endian. */
 enum sleeper_ask {
-	SLEEPER_ASK_PLACE = 'p',  /* of the device: registered ms, woken ms, woken for: u64
-				     each; place.  ST_NOT_FOUND: it has none */
-	SLEEPER_ASK_STATUS = 's', /* any account of the shard: mark, end, late, dead: u64
-				     each */
-	SLEEPER_ASK_DEAD = 'd',	  /* likewise; from: slot u32 BE -> next slot u32 (0: all
-				     were shown), then letters: account, n, since ms, given
-				     up ms: u64, device, tries u32, why lv */
+	/* Returns the device's registered_ms, notified_ms and notified_seq (u64 each) and its
+	 * endpoint, or ST_NOT_FOUND. */
+	SLEEPER_ASK_PLACE = 'p',
+	/* Returns the shard's committed offset, end offset, retry count and dead letter count
+	 * (u64 each). */
+	SLEEPER_ASK_STATUS = 's',
+	/* Takes a starting slot (big-endian u32). Returns the next slot (u32, 0 at the end),
+	 * then for each dead letter: account, sequence number, first failure and abandonment
+	 * time (u64 each), device and attempts (u32 each), reason lv. */
+	SLEEPER_ASK_DEAD = 'd',
 };
 #define SLEEPER_PLACE_HEAD 24
 #define SLEEPER_STATUS 32

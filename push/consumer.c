@@ -1,3 +1,5 @@
+/* The log side of the push consumer (consumer.h): turns records into targets, schedules them,
+ * and commits their outcomes together with the offset. delivery.c sends the notifications. */
 #include "push/consumer.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -12,199 +14,204 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define READ_RECORDS 256
-#define READ_TURN 1024 /* of all shards: after a start there may be millions */
-#define MARK_MS 1000   /* from a mark to the next one that has no other reason */
+#define READ_BATCH 256
+#define READ_BUDGET 1024	/* per loop iteration; a new leader may face millions of records */
+#define COMMIT_INTERVAL_MS 1000 /* minimum interval between commits that only advance the offset */
 
 static struct wakes *to_push_task(struct consumer_task *task)
 {
 	return container_of(task, struct wakes, task);
 }
 
-/* ---- spans ------------------------------------------------------------------------- */
+/* ---- Offset tracking --------------------------------------------------------------------- */
 
-static struct span *span_hold(struct wakes *k, uint64_t offset)
+/* Prevents the committed offset from passing `offset`. Offsets must not decrease between calls. */
+static struct span *span_hold(struct wakes *pt, uint64_t offset)
 {
-	struct span *s = list_empty(&k->spans) ? NULL :
-						 container_of(k->spans.prev, struct span, link);
+	struct span *span = list_empty(&pt->spans) ?
+				    NULL :
+				    container_of(pt->spans.prev, struct span, link);
 
-	if (!s || offset - s->from >= SPAN_RECORDS) {
-		s = xcalloc(1, sizeof *s);
-		s->from = offset;
-		list_append(&k->spans, &s->link);
+	if (!span || offset - span->from >= SPAN_RECORDS) {
+		span = xcalloc(1, sizeof *span);
+		span->from = offset;
+		list_append(&pt->spans, &span->link);
 	}
-	s->held++;
-	return s;
+	span->held++;
+	return span;
 }
 
 void span_release(struct span **p)
 {
-	struct span *s = *p;
+	struct span *span = *p;
 
 	*p = NULL;
-	if (!s || --s->held)
+	if (!span || --span->held)
 		return;
-	list_remove(&s->link);
-	free(s);
+	list_remove(&span->link);
+	free(span);
 }
 
-static uint64_t span_mark(const struct wakes *k)
+/* Returns the offset before which all records are fully handled. */
+static uint64_t committable_offset(const struct wakes *pt)
 {
-	return list_empty(&k->spans) ? k->task.read_offset :
-				       container_of(k->spans.next, struct span, link)->from;
+	return list_empty(&pt->spans) ? pt->task.read_offset :
+					container_of(pt->spans.next, struct span, link)->from;
 }
 
-/* ---- its life ---------------------------------------------------------------------- */
+/* ---- Target lifecycle -------------------------------------------------------------------- */
 
-void sleeper_free(struct sleeper *s)
+void sleeper_free(struct sleeper *target)
 {
-	struct wakes *k = s->of;
-	struct sleeper *head = map_get(&k->sleepers, s->account), **pp = &head;
+	struct wakes *pt = target->of;
+	struct sleeper *head = map_get(&pt->sleepers, target->account), **pp = &head;
 
-	while (*pp != s)
+	while (*pp != target)
 		pp = &(*pp)->next;
-	*pp = s->next;
+	*pp = target->next;
 	if (head)
-		map_put(&k->sleepers, s->account, head);
+		map_put(&pt->sleepers, target->account, head);
 	else
-		map_del(&k->sleepers, s->account);
-	flight_end(k, s, true);
-	span_release(&s->span);
-	span_release(&s->later);
-	list_remove(&s->timer.link);
-	k->n--;
+		map_del(&pt->sleepers, target->account);
+	flight_end(pt, target, true);
+	span_release(&target->span);
+	span_release(&target->later);
+	list_remove(&target->timer.link);
+	pt->n--;
 	metric_set(M_PUSH_TARGETS, metric_get(M_PUSH_TARGETS) - 1);
-	free(s->why);
-	free(s);
+	free(target->why);
+	free(target);
 }
 
-/* ---- who is to be woken, and when -------------------------------------------------- */
+/* ---- Scheduling targets from records ----------------------------------------------------- */
 
-static struct sleeper *sleeper_of(struct wakes *k, uint64_t account, uint32_t device)
+static struct sleeper *find_target(struct wakes *pt, uint64_t account, uint32_t device)
 {
-	struct sleeper *s = map_get(&k->sleepers, account);
+	struct sleeper *target = map_get(&pt->sleepers, account);
 
-	while (s && s->device != device)
-		s = s->next;
-	return s;
+	while (target && target->device != device)
+		target = target->next;
+	return target;
 }
 
-static struct sleeper *sleeper_new(struct wakes *k, uint64_t account, uint32_t device)
+static struct sleeper *add_target(struct wakes *pt, uint64_t account, uint32_t device)
 {
-	struct sleeper *s = xcalloc(1, sizeof *s);
+	struct sleeper *target = xcalloc(1, sizeof *target);
 
-	s->of = k;
-	s->account = account;
-	s->device = device;
-	s->timer.due_ms = s->want_ms = s->quiet_ms = s->edge = UINT64_MAX;
-	s->deaf_ms = clock_ms(k->task.consumer->clock) + k->waker->cfg.deaf_ms;
-	list_init(&s->timer.link);
-	s->next = map_get(&k->sleepers, account);
-	map_put(&k->sleepers, account, s);
-	k->n++;
+	target->of = pt;
+	target->account = account;
+	target->device = device;
+	target->timer.due_ms = target->want_ms = target->quiet_ms = target->edge = UINT64_MAX;
+	target->deaf_ms = clock_ms(pt->task.consumer->clock) + pt->waker->cfg.deaf_ms;
+	list_init(&target->timer.link);
+	target->next = map_get(&pt->sleepers, account);
+	map_put(&pt->sleepers, account, target);
+	pt->n++;
 	metric_set(M_PUSH_TARGETS, metric_get(M_PUSH_TARGETS) + 1);
-	return s;
+	return target;
 }
 
-/* Devices of a new leader need a while to find it. */
-static uint64_t settled_ms(const struct wakes *k)
+/* Returns the earliest time for any notification. After a leader change, connected devices need
+ * time to resubscribe. */
+static uint64_t earliest_push_ms(const struct wakes *pt)
 {
-	const struct wake_config *c = &k->waker->cfg;
+	const struct wake_config *c = &pt->waker->cfg;
 
-	return k->task.leader_since_ms + max_u64(c->settle_ms, c->grace_ms);
+	return pt->task.leader_since_ms + max_u64(c->settle_ms, c->grace_ms);
 }
 
-/* When a record wants its device woken.  Clocks of nodes differ: it is never longer from
- * now than it may be at most. */
-static uint64_t want_ms(const struct wakes *k, const struct record *r, enum sleeper_call call,
-			const struct machine_sleeper *who)
+/* Returns the monotonic time at which a record calls for a notification. The record's timestamp
+ * may come from another node's clock, so the delay is capped at its configured value. */
+static uint64_t record_due_ms(const struct wakes *pt, const struct record *r,
+			      enum sleeper_call priority, const struct machine_sleeper *state)
 {
-	const struct wake_config *c = &k->waker->cfg;
-	struct clock *clock = k->task.consumer->clock;
-	uint64_t wait = call == SLEEPER_QUIET ? c->quiet_ms : c->grace_ms, at, now, most;
+	const struct wake_config *c = &pt->waker->cfg;
+	struct clock *clock = pt->task.consumer->clock;
+	uint64_t delay_ms = priority == SLEEPER_QUIET ? c->quiet_ms : c->grace_ms, due_ms, now,
+		 max_delay_ms;
 
-	if (call == SLEEPER_RINGS &&
-	    !inbox_device_connected(k->task.consumer->node, k->task.shard, r->key, who->device))
-		wait = 0;
-	at = r->time_ms + wait;
-	most = wait;
-	if (call != SLEEPER_RINGS && who->woken_ms) {
-		uint64_t again = call == SLEEPER_QUIET ? c->quiet_ms : c->again_ms;
+	if (priority == SLEEPER_RINGS &&
+	    !inbox_device_connected(pt->task.consumer->node, pt->task.shard, r->key, state->device))
+		delay_ms = 0;
+	due_ms = r->time_ms + delay_ms;
+	max_delay_ms = delay_ms;
+	if (priority != SLEEPER_RINGS && state->woken_ms) {
+		uint64_t interval_ms = priority == SLEEPER_QUIET ? c->quiet_ms : c->again_ms;
 
-		at = max_u64(at, who->woken_ms + again);
-		most = max_u64(wait, again);
+		due_ms = max_u64(due_ms, state->woken_ms + interval_ms);
+		max_delay_ms = max_u64(delay_ms, interval_ms);
 	}
 	now = clock_wall_ms(clock);
-	at = at > now ? min_u64(at - now, most) : 0;
-	return max_u64(clock_ms(clock) + at, settled_ms(k));
+	due_ms = due_ms > now ? min_u64(due_ms - now, max_delay_ms) : 0;
+	return max_u64(clock_ms(clock) + due_ms, earliest_push_ms(pt));
 }
 
-static void sleeper_hears(struct wakes *k, const struct record *r, enum sleeper_call call,
-			  const struct machine_sleeper *who)
+static void add_record_to_target(struct wakes *pt, const struct record *r,
+				 enum sleeper_call priority, const struct machine_sleeper *state)
 {
-	struct sleeper *s = sleeper_of(k, r->key, who->device);
-	uint64_t want = want_ms(k, r, call, who), ttl = r->ttl ? r->ttl : TTL_MAX_S;
+	struct sleeper *target = find_target(pt, r->key, state->device);
+	uint64_t due_ms = record_due_ms(pt, r, priority, state), ttl = r->ttl ? r->ttl : TTL_MAX_S;
 
-	if (!s) {
-		s = sleeper_new(k, r->key, who->device);
-		s->cursor = who->cursor;
+	if (!target) {
+		target = add_target(pt, r->key, state->device);
+		target->cursor = state->cursor;
 	}
-	s->newest = r->n;
-	if (call >= SLEEPER_LOUD)
-		s->loud = r->n;
-	if (call == SLEEPER_RINGS)
-		s->rings = r->n;
-	else if (call == SLEEPER_LOUD) /* unless its row has counted it */
-		s->unread += r->n > s->row_newest;
+	target->newest = r->n;
+	if (priority >= SLEEPER_LOUD)
+		target->loud = r->n;
+	if (priority == SLEEPER_RINGS)
+		target->rings = r->n;
+	else if (priority == SLEEPER_LOUD) /* the retry row may already include this record */
+		target->unread += r->n > target->row_newest;
 	else
-		s->quiet_ms = min_u64(s->quiet_ms, want);
-	s->until_ms = max_u64(s->until_ms, r->time_ms + ttl * 1000);
-	if (r->n > s->edge && !s->later)
-		s->later = span_hold(k, r->offset);
-	else if (r->n <= s->edge && !s->span)
-		s->span = span_hold(k, r->offset);
-	s->want_ms = min_u64(s->want_ms, want);
-	if (s->state == SLEEP_WAITS && !s->tries && want < s->timer.due_ms) {
-		sleeper_wait(s, want);
+		target->quiet_ms = min_u64(target->quiet_ms, due_ms);
+	target->until_ms = max_u64(target->until_ms, r->time_ms + ttl * 1000);
+	if (r->n > target->edge && !target->later)
+		target->later = span_hold(pt, r->offset);
+	else if (r->n <= target->edge && !target->span)
+		target->span = span_hold(pt, r->offset);
+	target->want_ms = min_u64(target->want_ms, due_ms);
+	if (target->state == SLEEP_WAITS && !target->tries && due_ms < target->timer.due_ms) {
+		sleeper_wait(target, due_ms);
 	}
 }
 
 static void on_record(struct consumer_task *task, const struct record *r)
 {
-	struct machine_sleeper who[DEVICES_MAX];
-	enum sleeper_call call = sleeper_call(r);
-	struct wakes *k = to_push_task(task);
+	struct machine_sleeper state[DEVICES_MAX];
+	enum sleeper_call priority = sleeper_call(r);
+	struct wakes *pt = to_push_task(task);
 	unsigned i, n;
 
-	n = call ? machine_sleepers(k->task.fsm, r->key, who) : 0;
+	n = priority ? machine_sleepers(pt->task.fsm, r->key, state) : 0;
 	for (i = 0; i < n; i++)
-		if (who[i].cursor < r->n && who[i].n < r->n)
-			sleeper_hears(k, r, call, &who[i]);
+		if (state[i].cursor < r->n && state[i].n < r->n)
+			add_record_to_target(pt, r, priority, &state[i]);
 }
 
-/* ---- those that were late under a former leader ------------------------------------ */
+/* ---- Resuming committed retries ---------------------------------------------------------- */
 
-static void on_late(void *arg, const struct machine_late *l)
+static void on_retry_row(void *arg, const struct machine_late *retry)
 {
-	struct wakes *k = arg;
-	struct sleeper *s = sleeper_of(k, l->account, l->device);
-	uint64_t now = clock_ms(k->task.consumer->clock);
+	struct wakes *pt = arg;
+	struct sleeper *target = find_target(pt, retry->account, retry->device);
+	uint64_t now = clock_ms(pt->task.consumer->clock);
 
-	if (s && (s->late || s->state != SLEEP_WAITS))
+	if (target && (target->late || target->state != SLEEP_WAITS))
 		return;
-	if (!s)
-		s = sleeper_new(k, l->account, l->device);
-	s->late = true;
-	s->row_newest = l->newest;
-	s->unread += l->unread;
-	s->n = l->n;
-	s->newest = max_u64(s->newest, l->newest);
-	s->loud = max_u64(s->loud, l->newest);
-	s->since_ms = l->since_ms;
-	s->tries = l->tries;
-	s->until_ms = max_u64(s->until_ms, l->since_ms + WAKE_DEAD_MS);
-	sleeper_wait(s, max_u64(now, settled_ms(k)) +
-				rand_below(k->task.consumer->rand, k->waker->cfg.retry_ms));
+	if (!target)
+		target = add_target(pt, retry->account, retry->device);
+	target->late = true;
+	target->row_newest = retry->newest;
+	target->unread += retry->unread;
+	target->n = retry->n;
+	target->newest = max_u64(target->newest, retry->newest);
+	target->loud = max_u64(target->loud, retry->newest);
+	target->since_ms = retry->since_ms;
+	target->tries = retry->tries;
+	target->until_ms = max_u64(target->until_ms, retry->since_ms + WAKE_DEAD_MS);
+	sleeper_wait(target, max_u64(now, earliest_push_ms(pt)) +
+				     rand_below(pt->task.consumer->rand, pt->waker->cfg.retry_ms));
 }
 
 static int load_retries(struct consumer_task *task, uint32_t events, struct err *e)
@@ -214,84 +221,86 @@ static int load_retries(struct consumer_task *task, uint32_t events, struct err 
 	if (!(events & EVENT_PUSH_REQUEUED))
 		return 0;
 	machine_wake(task->fsm, &committed, &end, &retrying);
-	return retrying ? machine_late(task->fsm, on_late, to_push_task(task), e) : 0;
+	return retrying ? machine_late(task->fsm, on_retry_row, to_push_task(task), e) : 0;
 }
 
-/* ---- into the log ------------------------------------------------------------------ */
+/* ---- Committing outcomes ----------------------------------------------------------------- */
 
-/* Nothing is under way for it any more. */
-static void sleeper_rests(struct sleeper *s)
+static void reset_attempts(struct sleeper *target)
 {
-	s->tries = 0;
-	s->since_ms = 0;
-	s->n = 0;
+	target->tries = 0;
+	target->since_ms = 0;
+	target->n = 0;
 }
 
-/* The log has it: what comes next for this one? */
-static void sleeper_next(struct sleeper *s)
+/* Reschedules or frees a target whose outcome has been committed. */
+static void advance_target(struct sleeper *target)
 {
-	struct waker *w = s->of->waker;
-	uint64_t now = clock_ms(w->consumer.clock), wait;
+	struct waker *pc = target->of->waker;
+	uint64_t now = clock_ms(pc->consumer.clock), delay_ms;
 
-	list_remove(&s->timer.link);
-	if (s->told.outcome == SLEEPER_GONE) { /* unless it has another place by now */
-		sleeper_rests(s);
-		sleeper_wait(s, now);
+	list_remove(&target->timer.link);
+	/* recheck: the device may have registered a new endpoint. */
+	if (target->told.outcome == SLEEPER_GONE) {
+		reset_attempts(target);
+		sleeper_wait(target, now);
 		return;
 	}
-	holds_move(s);
-	if (s->told.outcome == SLEEPER_LATE) {
-		s->late = true;
-		s->row_newest = s->told.newest;
-		sleeper_wait(s, s->timer.due_ms);
+	holds_move(target);
+	if (target->told.outcome == SLEEPER_LATE) {
+		target->late = true;
+		target->row_newest = target->told.newest;
+		sleeper_wait(target, target->timer.due_ms);
 		return;
 	}
-	if (s->told.outcome == SLEEPER_CAME || s->row_newest <= s->told.n)
-		s->late = false;
-	sleeper_rests(s);
-	if (s->newest <= s->told.n ||
-	    (s->told.outcome == SLEEPER_CAME && s->newest <= s->told.newest)) {
-		sleeper_free(s);
+	if (target->told.outcome == SLEEPER_CAME || target->row_newest <= target->told.n)
+		target->late = false;
+	reset_attempts(target);
+	if (target->newest <= target->told.n ||
+	    (target->told.outcome == SLEEPER_CAME && target->newest <= target->told.newest)) {
+		sleeper_free(target);
 		return;
 	}
-	/* There is more by now. */
-	wait = s->told.outcome != SLEEPER_WOKEN || s->rings > s->told.n ? 0 :
-	       s->loud > s->told.n					? w->cfg.again_ms :
-									  w->cfg.quiet_ms;
-	sleeper_wait(s, s->want_ms == UINT64_MAX ? now + wait : max_u64(s->want_ms, now + wait));
+	/* Further records arrived during the attempt. */
+	delay_ms = target->told.outcome != SLEEPER_WOKEN || target->rings > target->told.n ? 0 :
+		   target->loud > target->told.n ? pc->cfg.again_ms :
+						   pc->cfg.quiet_ms;
+	sleeper_wait(target, target->want_ms == UINT64_MAX ?
+				     now + delay_ms :
+				     max_u64(target->want_ms, now + delay_ms));
 }
 
 static void on_committed(struct consumer_task *task, const struct fsm_result *result)
 {
-	struct wakes *k = to_push_task(task);
+	struct wakes *pt = to_push_task(task);
 
 	(void)result;
-	k->marked = k->mark;
-	k->mark_ms = clock_ms(task->consumer->clock) + MARK_MS;
-	while (!list_empty(&k->asked))
-		sleeper_next(container_of(k->asked.next, struct sleeper, timer.link));
+	pt->marked = pt->mark;
+	pt->mark_ms = clock_ms(task->consumer->clock) + COMMIT_INTERVAL_MS;
+	while (!list_empty(&pt->asked))
+		advance_target(container_of(pt->asked.next, struct sleeper, timer.link));
 }
 
 static bool commit_progress(struct consumer_task *task)
 {
-	struct wakes *k = to_push_task(task);
-	struct buf *body = &k->waker->scratch;
-	uint64_t offset = span_mark(k);
+	struct wakes *pt = to_push_task(task);
+	struct buf *body = &pt->waker->scratch;
+	uint64_t offset = committable_offset(pt);
 	struct cmd cmd;
 	unsigned n = 0;
 
 	if (!consumer_can_commit(task))
 		return false;
-	if (list_empty(&k->told) &&
-	    (offset == k->marked || consumer_must_wait(task->consumer, k->mark_ms)))
+	if (list_empty(&pt->told) &&
+	    (offset == pt->marked || consumer_must_wait(task->consumer, pt->mark_ms)))
 		return false;
-	k->mark = offset;
+	pt->mark = offset;
 	sleeper_told_begin(offset, body);
-	while (!list_empty(&k->told) && n++ < WAKE_TOLD_MAX && body->len < SLEEPER_TOLD_BYTES) {
-		struct list *l = list_pop(&k->told);
+	while (!list_empty(&pt->told) && n++ < WAKE_TOLD_MAX && body->len < SLEEPER_TOLD_BYTES) {
+		struct list *l = list_pop(&pt->told);
 
 		sleeper_told_put(body, &container_of(l, struct sleeper, timer.link)->told);
-		list_append(&k->asked, l);
+		list_append(&pt->asked, l);
 	}
 	sleeper_told_end(&cmd, body);
 	cmd_encode(consumer_commit_buffer(task), &cmd);
@@ -312,16 +321,16 @@ static bool has_work(struct consumer *consumer, struct machine *fsm,
 
 static struct consumer_task *start_task(struct consumer *consumer, uint64_t committed)
 {
-	struct wakes *k = xcalloc(1, sizeof *k);
+	struct wakes *pt = xcalloc(1, sizeof *pt);
 
-	k->waker = container_of(consumer, struct waker, consumer);
-	k->marked = committed;
-	k->mark_ms = clock_ms(consumer->clock) + MARK_MS;
-	map_init(&k->sleepers);
-	list_init(&k->spans);
-	list_init(&k->told);
-	list_init(&k->asked);
-	return &k->task;
+	pt->waker = container_of(consumer, struct waker, consumer);
+	pt->marked = committed;
+	pt->mark_ms = clock_ms(consumer->clock) + COMMIT_INTERVAL_MS;
+	map_init(&pt->sleepers);
+	list_init(&pt->spans);
+	list_init(&pt->told);
+	list_init(&pt->asked);
+	return &pt->task;
 }
 
 static bool has_room(struct consumer_task *task)
@@ -331,28 +340,28 @@ static bool has_room(struct consumer_task *task)
 
 static bool is_idle(struct consumer_task *task)
 {
-	const struct wakes *k = to_push_task(task);
+	const struct wakes *pt = to_push_task(task);
 
-	return !k->n && span_mark(k) == k->marked;
+	return !pt->n && committable_offset(pt) == pt->marked;
 }
 
 static void stop_task(struct consumer_task *task)
 {
-	struct wakes *k = to_push_task(task);
-	struct sleeper *s;
+	struct wakes *pt = to_push_task(task);
+	struct sleeper *target;
 
-	while ((s = map_any(&k->sleepers)) != NULL)
-		sleeper_free(s);
-	map_release(&k->sleepers);
-	free(k);
+	while ((target = map_any(&pt->sleepers)) != NULL)
+		sleeper_free(target);
+	map_release(&pt->sleepers);
+	free(pt);
 }
 
 static void free_consumer(struct consumer *consumer)
 {
-	struct waker *w = container_of(consumer, struct waker, consumer);
+	struct waker *pc = container_of(consumer, struct waker, consumer);
 
-	buf_release(&w->scratch);
-	free(w);
+	buf_release(&pc->scratch);
+	free(pc);
 }
 
 static const struct consumer_ops push_consumer_ops = {
@@ -367,8 +376,8 @@ static const struct consumer_ops push_consumer_ops = {
 	.stop = stop_task,
 	.has_room = has_room,
 	.record = on_record,
-	.read_batch = READ_RECORDS,
-	.read_budget = READ_TURN,
+	.read_batch = READ_BATCH,
+	.read_budget = READ_BUDGET,
 	.dispatch = wakes_go,
 	.closed = free_consumer,
 };
@@ -379,26 +388,26 @@ static void set_default(uint64_t *setting, uint64_t value)
 		*setting = value;
 }
 
-void node_wake_by(struct node *n, struct wake_out *out, const struct wake_config *cfg)
+void node_wake_by(struct node *n, struct wake_out *sender, const struct wake_config *cfg)
 {
 	struct consumer *previous = consumer_find(n, &push_consumer_ops);
-	struct waker *w;
+	struct waker *pc;
 
 	if (previous) {
 		consumer_stop(previous);
 		free_consumer(previous);
 	}
-	if (!out)
+	if (!sender)
 		return;
-	w = xcalloc(1, sizeof *w);
-	w->out = out;
-	w->cfg = *cfg;
-	set_default(&w->cfg.settle_ms, WAKE_SETTLE_MS);
-	set_default(&w->cfg.deaf_ms, WAKE_DEAF_MS);
-	set_default(&w->cfg.retry_ms, WAKE_RETRY_MS);
-	set_default(&w->cfg.retry_max_ms, WAKE_RETRY_MAX_MS);
-	set_default(&w->cfg.flying, WAKE_FLYING_MAX);
-	consumer_start(&w->consumer, &push_consumer_ops, n);
+	pc = xcalloc(1, sizeof *pc);
+	pc->out = sender;
+	pc->cfg = *cfg;
+	set_default(&pc->cfg.settle_ms, WAKE_SETTLE_MS);
+	set_default(&pc->cfg.deaf_ms, WAKE_DEAF_MS);
+	set_default(&pc->cfg.retry_ms, WAKE_RETRY_MS);
+	set_default(&pc->cfg.retry_max_ms, WAKE_RETRY_MAX_MS);
+	set_default(&pc->cfg.flying, WAKE_FLYING_MAX);
+	consumer_start(&pc->consumer, &push_consumer_ops, n);
 }
 
 void node_wake_info(struct node *n, struct wake_info *out)

@@ -1,86 +1,84 @@
-/* Waking: the leader of a shard sees to it that devices which are not connected learn
- * that there is something for them (command.h).
+/* The push consumer (consensus/consumer.h) decides when a device needs a notification.
  *
- *	records from T_WAKE's mark on -> a sleeper for each device that has not got them
- *	  the grace time is over, and no ack came, and nobody follows  -> wake_out.send()
- *	  -> what became of it, and the mark: TOLD
+ * The shard leader reads new records and creates a target for each device that has a push
+ * endpoint and has not acknowledged them. When the target is due and the device still has not
+ * acknowledged, the leader sends a notification and commits the outcome. A target is due:
  *
- * Whatever dies, the next leader begins at the mark, with those that are late.  It sends
- * again what had no answer in the log yet; such a repeat has the same id, which follows
- * from shard, account, device and number, and carriers show it as the same alert.
+ *   for a message          after grace_ms, and at least min_interval_ms after the last push
+ *   for a call             immediately, unless the device is connected
+ *   for low priority       after low_priority_delay_ms, in one combined notification
  *
- * When (protocol.md 9, sleeper_call()):
- *	a message    `grace` after it was appended; the next one not within `again`
- *	a call       at once where nobody follows
- *	quiet ones   after `quiet`, all together
- * A device that is connected gets a minute to acknowledge, then its connection is taken
- * for dead.  A new leader waits until devices have found it (WAKE_SETTLE_MS). */
+ * A connected device is notified only if it acknowledges nothing for ack_timeout_ms, which
+ * suggests a dead connection. A new leader waits settle_ms for devices to reconnect, and
+ * repeats the notifications whose outcome was not committed, with the same IDs. */
 #ifndef QUIPU_PUSH_CONSUMER_H
 #define QUIPU_PUSH_CONSUMER_H
 
 #include "consensus/node_admin.h"
-#include "push/fsm.h"
+#include "push/push.h"
 
 #include <stdbool.h>
 #include <stdint.h>
 
-#define WAKE_SLEEPERS_MAX 65536	     /* of a shard, in memory; the rest waits in the log */
-#define WAKE_FLYING_MAX 2048	     /* of a node, with carriers */
-#define WAKE_TOLD_MAX 512	     /* devices in one command */
-#define WAKE_DEAD_MS 86400000	     /* since the first try, whatever `tries` says */
-#define WAKE_TTL_MAX_S (28u * 86400) /* what carriers keep */
+#define WAKE_SLEEPERS_MAX 65536	     /* in memory per shard; further work waits in the log */
+#define WAKE_FLYING_MAX 2048	     /* notifications in flight per node */
+#define WAKE_TOLD_MAX 512	     /* outcomes per progress command */
+#define WAKE_DEAD_MS 86400000	     /* give up this long after the first failure */
+#define WAKE_TTL_MAX_S (28u * 86400) /* the longest TTL that providers accept */
 
 struct wake_config {
 	uint64_t grace_ms, again_ms, quiet_ms;
 	unsigned tries;
-	/* 0: as below */
+	/* For the remaining fields, 0 selects the default. */
 	uint64_t settle_ms, deaf_ms, retry_ms, retry_max_ms;
-	uint64_t flying; /* WAKE_FLYING_MAX */
+	uint64_t flying; /* default: PUSH_IN_FLIGHT_MAX */
 };
 #define WAKE_SETTLE_MS 5000
 #define WAKE_DEAF_MS 60000
-#define WAKE_RETRY_MS 5000 /* the first; then twice as long each time */
+#define WAKE_RETRY_MS 5000 /* first backoff; it doubles with each attempt */
 #define WAKE_RETRY_MAX_MS 300000
 
-/* As push.h has them; it lies above this folder. */
-enum wake_outcome { WAKE_SENT, WAKE_GONE, WAKE_REFUSED, WAKE_LATER };
-
+/* A notification to send. The fields and done() correspond to those of struct push_job. */
 struct wake_job {
-	const uint8_t *place; /* borrowed until done() or cancel() */
+	const uint8_t *place; /* encoded endpoint, valid until done() or cancel() */
 	uint32_t place_len;
 	uint8_t id[16];
 	bool urgent;
-	uint32_t badge; /* messages that it has not got */
+	uint32_t badge; /* number of unread messages */
 	uint32_t ttl_s;
-	void (*done)(struct wake_job *j, enum wake_outcome o, uint32_t retry_ms, uint64_t gone_ms,
-		     const char *why);
-	void *priv; /* of who sends */
+	void (*done)(struct wake_job *notification, enum push_outcome outcome, uint32_t retry_ms,
+		     uint64_t gone_ms, const char *reason);
+	void *priv; /* for use by the sender */
 };
 
-/* The way out; the owner joins it with push/push.h. */
+/* The consumer's interface to the providers. push/dispatcher.c and the simulator implement it. */
 struct wake_out {
-	/* 0: done() comes once, later.  Else it does not: ERR_FULL: not now;
-	 * ERR_NOT_FOUND: nobody wakes devices at such places. */
-	int (*send)(struct wake_out *o, struct wake_job *j);
-	void (*cancel)(struct wake_out *o, struct wake_job *j); /* no done() any more */
+	/* Returns 0 and calls done() later, exactly once. Otherwise returns ERR_FULL if the
+	 * queue is full, or ERR_NOT_FOUND if no provider handles the endpoint. */
+	int (*send)(struct wake_out *sender, struct wake_job *notification);
+	/* Abandons a notification without calling done(). */
+	void (*cancel)(struct wake_out *sender, struct wake_job *notification);
 };
 
-/* The same for the same number, whoever leads.  To who does not know the salt
- * (machine_sleeper) it says nothing. */
+/* Derives the ID of the notification for inbox sequence number `n`. Every leader derives the
+ * same ID. Without the device's salt, the ID cannot be linked to the account. */
 void wake_id(const uint8_t salt[16], uint32_t shard, uint64_t account, uint32_t device, uint64_t n,
 	     uint8_t id[16]);
 
 struct node;
 
-/* From now on, by this way, which is borrowed; NULL: no more, and what is with carriers is
- * given up.  Before the first call nobody is woken, and the log waits. */
-void node_wake_by(struct node *n, struct wake_out *out, const struct wake_config *cfg);
+/* Starts the node's push consumer, replacing any previous one. `sender` is borrowed and `cfg`
+ * is copied. A NULL sender stops the consumer and cancels the notifications in flight. While no
+ * consumer runs, the work waits in the log. */
+void node_wake_by(struct node *n, struct wake_out *sender, const struct wake_config *cfg);
 
 struct wake_info {
-	uint32_t shards; /* with something to do */
+	uint32_t shards; /* shards with pending work */
 	uint32_t sleepers, flying;
-	uint64_t lag_ms; /* how long the one that waits longest has been due */
+	uint64_t lag_ms; /* how long the oldest due target has been waiting */
 };
+
+/* Reports the consumer's load. All fields are 0 if it is not running. */
 void node_wake_info(struct node *n, struct wake_info *out);
 
 #endif

@@ -1,4 +1,5 @@
-/* A sleeper that is due: is it to be woken, by whom, and what came of it. */
+/* Handles push targets that are due: checks whether the device still needs a notification,
+ * sends it, and turns the provider's response into an outcome for consumer.c to commit. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/backoff.h"
@@ -13,168 +14,172 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define FULL_MS 50     /* carriers that take no more are asked again */
-#define LOOKS_MAX 1024 /* in one go */
+#define SENDER_FULL_DELAY_MS 50 /* delay after the sender's queue was full */
+#define DISPATCH_BATCH 1024	/* targets per call of the dispatch function */
 
-/* What a carrier has, with its own copy of the place. */
+/* A notification in flight, with its own copy of the endpoint. */
 struct flight {
 	struct wake_job job;
-	struct sleeper *sleeper;
-	uint64_t registered_ms, begun_us;
+	struct sleeper *target;
+	uint64_t registered_ms, started_us;
 	uint32_t unread;
-	uint8_t place[];
+	uint8_t endpoint[];
 };
 
-void flight_end(struct wakes *k, struct sleeper *s, bool cancel)
+void flight_end(struct wakes *pt, struct sleeper *target, bool cancel)
 {
-	struct flight *f = s->flight;
+	struct flight *attempt = target->flight;
 
-	if (!f)
+	if (!attempt)
 		return;
 	if (cancel)
-		k->waker->out->cancel(k->waker->out, &f->job);
-	k->waker->flying--;
-	s->flight = NULL;
-	free(f);
+		pt->waker->out->cancel(pt->waker->out, &attempt->job);
+	pt->waker->flying--;
+	target->flight = NULL;
+	free(attempt);
 }
 
-/* ---- what came of it --------------------------------------------------------------- */
+/* ---- Outcomes ---------------------------------------------------------------------------- */
 
-void sleeper_wait(struct sleeper *s, uint64_t due_ms)
+void sleeper_wait(struct sleeper *target, uint64_t due_ms)
 {
-	s->state = SLEEP_WAITS;
-	consumer_schedule(s->of->task.consumer, &s->timer, due_ms);
+	target->state = SLEEP_WAITS;
+	consumer_schedule(target->of->task.consumer, &target->timer, due_ms);
 }
 
-void sleeper_tell(struct sleeper *s, enum sleeper_outcome o)
+void sleeper_tell(struct sleeper *target, enum sleeper_outcome outcome)
 {
-	s->state = SLEEP_TOLD;
-	if (s->edge == UINT64_MAX)
-		s->edge = s->newest;
-	s->told = (struct sleeper_told){ .account = s->account,
-					 .device = s->device,
-					 .outcome = o,
-					 .n = s->n,
-					 .newest = s->newest,
-					 .unread = o == SLEEPER_LATE ? s->unread : s->sent,
-					 .tries = s->tries,
-					 .since_ms = s->since_ms };
-	list_remove(&s->timer.link);
-	list_append(&s->of->told, &s->timer.link);
-	consumer_wake(s->of->task.consumer);
+	target->state = SLEEP_TOLD;
+	if (target->edge == UINT64_MAX)
+		target->edge = target->newest;
+	target->told = (struct sleeper_told){ .account = target->account,
+					      .device = target->device,
+					      .outcome = outcome,
+					      .n = target->n,
+					      .newest = target->newest,
+					      .unread = outcome == SLEEPER_LATE ? target->unread :
+										  target->sent,
+					      .tries = target->tries,
+					      .since_ms = target->since_ms };
+	list_remove(&target->timer.link);
+	list_append(&target->of->told, &target->timer.link);
+	consumer_wake(target->of->task.consumer);
 }
 
-/* Records up to there need nobody any more; those behind them have a hold of their own. */
-void holds_move(struct sleeper *s)
+void holds_move(struct sleeper *target)
 {
-	span_release(&s->span);
-	s->span = s->later;
-	s->later = NULL;
-	s->edge = s->span ? s->newest : UINT64_MAX;
+	span_release(&target->span);
+	target->span = target->later;
+	target->later = NULL;
+	target->edge = target->span ? target->newest : UINT64_MAX;
 }
 
-/* All that there is by now is under way together, and the older hold is for all of it. */
-static void holds_join(struct sleeper *s)
+/* Keeps only the oldest span, because one outcome will cover all records read so far. */
+static void merge_spans(struct sleeper *target)
 {
-	if (s->span) {
-		span_release(&s->later);
+	if (target->span) {
+		span_release(&target->later);
 	} else {
-		s->span = s->later;
-		s->later = NULL;
+		target->span = target->later;
+		target->later = NULL;
 	}
-	s->edge = s->newest;
+	target->edge = target->newest;
 }
 
-/* It has them all, or there is nowhere to wake it. */
-static void sleeper_done(struct sleeper *s)
+/* Ends a target that no longer needs a notification. Its retry row, if any, must be deleted
+ * first. */
+static void finish_target(struct sleeper *target)
 {
-	if (s->late)
-		sleeper_tell(s, SLEEPER_CAME);
+	if (target->late)
+		sleeper_tell(target, SLEEPER_CAME);
 	else
-		sleeper_free(s);
+		sleeper_free(target);
 }
 
-static void dead(struct sleeper *s, const char *why)
+static void abandon_target(struct sleeper *target, const char *reason)
 {
-	struct waker *w = s->of->waker;
-	uint64_t now = clock_ms(w->consumer.clock);
+	struct waker *pc = target->of->waker;
+	uint64_t now = clock_ms(pc->consumer.clock);
 
-	free(s->why);
-	s->why = xstrdup(why);
-	sleeper_tell(s, SLEEPER_DEAD);
-	s->told.why = s->why;
-	s->told.why_len = (uint32_t)min_u64(strlen(why), SLEEPER_WHY_MAX);
-	if (now < w->log_abandoned_ms)
+	free(target->why);
+	target->why = xstrdup(reason);
+	sleeper_tell(target, SLEEPER_DEAD);
+	target->told.why = target->why;
+	target->told.why_len = (uint32_t)min_u64(strlen(reason), SLEEPER_WHY_MAX);
+	if (now < pc->log_abandoned_ms)
 		return;
-	w->log_abandoned_ms = now + 10000;
-	log_event(LOG_WARN, "push_abandoned", "shard=%u tries=%u why=%s", s->of->task.shard,
-		  s->tries, log_quote(why));
+	pc->log_abandoned_ms = now + 10000;
+	log_event(LOG_WARN, "push_abandoned", "shard=%u attempts=%u reason=%s",
+		  target->of->task.shard, target->tries, log_quote(reason));
 }
 
 /* Exponential backoff, but no shorter than the delay that the provider requested. */
-static uint64_t retry_delay_ms(struct waker *w, unsigned attempts, uint32_t requested_ms)
+static uint64_t retry_delay_ms(struct waker *pc, unsigned attempts, uint32_t requested_ms)
 {
-	uint64_t ms = backoff_delay(w->cfg.retry_ms, w->cfg.retry_max_ms, attempts - 1);
+	uint64_t ms = backoff_delay(pc->cfg.retry_ms, pc->cfg.retry_max_ms, attempts - 1);
 
-	return backoff_jitter_up(max_u64(ms, requested_ms), w->consumer.rand);
+	return backoff_jitter_up(max_u64(ms, requested_ms), pc->consumer.rand);
 }
 
-static void later(struct sleeper *s, uint32_t retry_ms, const char *why)
+static void retry_target(struct sleeper *target, uint32_t retry_ms, const char *reason)
 {
-	struct waker *w = s->of->waker;
-	uint64_t expiry_ms = clock_expiry_ms(w->consumer.clock);
+	struct waker *pc = target->of->waker;
+	uint64_t expiry_ms = clock_expiry_ms(pc->consumer.clock);
 
-	s->tries++;
-	if (!s->since_ms)
-		s->since_ms = clock_wall_ms(w->consumer.clock);
-	if (s->tries >= w->cfg.tries ||
-	    (expiry_ms > s->since_ms && expiry_ms - s->since_ms >= WAKE_DEAD_MS)) {
-		dead(s, why);
+	target->tries++;
+	if (!target->since_ms)
+		target->since_ms = clock_wall_ms(pc->consumer.clock);
+	if (target->tries >= pc->cfg.tries ||
+	    (expiry_ms > target->since_ms && expiry_ms - target->since_ms >= WAKE_DEAD_MS)) {
+		abandon_target(target, reason);
 		return;
 	}
-	s->timer.due_ms = clock_ms(w->consumer.clock) + retry_delay_ms(w, s->tries, retry_ms);
-	/* The row tells of all that came meanwhile, too. */
-	holds_join(s);
-	sleeper_tell(s, SLEEPER_LATE);
+	target->timer.due_ms = clock_ms(pc->consumer.clock) +
+			       retry_delay_ms(pc, target->tries, retry_ms);
+	/* The retry row also covers the records that arrived during the attempt. */
+	merge_spans(target);
+	sleeper_tell(target, SLEEPER_LATE);
 }
 
-static void on_sent(struct wake_job *j, enum wake_outcome o, uint32_t retry_ms, uint64_t gone_ms,
-		    const char *why)
+static void on_sent(struct wake_job *j, enum push_outcome outcome, uint32_t retry_ms,
+		    uint64_t gone_ms, const char *reason)
 {
-	static const char *const names[] = { "sent", "gone", "refused", "later" };
-	struct flight *f = container_of(j, struct flight, job);
-	struct sleeper *s = f->sleeper;
-	struct waker *w = s->of->waker;
-	uint64_t registered = f->registered_ms;
-	uint32_t unread = f->unread;
+	static const char *const names[] = { "sent", "gone", "rejected", "retry" };
+	struct flight *attempt = container_of(j, struct flight, job);
+	struct sleeper *target = attempt->target;
+	struct waker *pc = target->of->waker;
+	uint64_t registered = attempt->registered_ms;
+	uint32_t unread = attempt->unread;
 	char text[SLEEPER_WHY_MAX + 1];
 
-	snprintf(text, sizeof text, "%s", why ? why : "");
-	metric_add_label(M_PUSH_ATTEMPTS, names[o], 1);
-	metric_observe_us(M_PUSH_DISPATCH_SECONDS, clock_us(w->consumer.clock) - f->begun_us);
-	flight_end(s->of, s, false);
-	/* It was registered after the carrier had given it up: it may not know yet. */
-	if (o == WAKE_GONE && gone_ms && registered >= gone_ms)
-		o = WAKE_LATER;
-	switch (o) {
-	case WAKE_SENT:
-		s->unread -= unread;
-		sleeper_tell(s, SLEEPER_WOKEN);
+	snprintf(text, sizeof text, "%s", reason ? reason : "");
+	metric_add_label(M_PUSH_ATTEMPTS, names[outcome], 1);
+	metric_observe_us(M_PUSH_DISPATCH_SECONDS,
+			  clock_us(pc->consumer.clock) - attempt->started_us);
+	flight_end(target->of, target, false);
+	/* The device registered again after the provider invalidated the token, so the
+	 * provider's information may be stale. */
+	if (outcome == PUSH_GONE && gone_ms && registered >= gone_ms)
+		outcome = PUSH_LATER;
+	switch (outcome) {
+	case PUSH_SENT:
+		target->unread -= unread;
+		sleeper_tell(target, SLEEPER_WOKEN);
 		break;
-	case WAKE_GONE:
-		sleeper_tell(s, SLEEPER_GONE);
-		s->told.registered_ms = registered;
+	case PUSH_GONE:
+		sleeper_tell(target, SLEEPER_GONE);
+		target->told.registered_ms = registered;
 		break;
-	case WAKE_REFUSED:
-		dead(s, text);
+	case PUSH_REFUSED:
+		abandon_target(target, text);
 		break;
-	case WAKE_LATER:
-		later(s, retry_ms, text);
+	case PUSH_LATER:
+		retry_target(target, retry_ms, text);
 		break;
 	}
 }
 
-/* ---- sending ----------------------------------------------------------------------- */
+/* ---- Sending ----------------------------------------------------------------------------- */
 
 void wake_id(const uint8_t salt[16], uint32_t shard, uint64_t account, uint32_t device, uint64_t n,
 	     uint8_t id[16])
@@ -190,111 +195,120 @@ void wake_id(const uint8_t salt[16], uint32_t shard, uint64_t account, uint32_t 
 	memcpy(id, hash, 16);
 }
 
-/* ERR_FULL: later; else it is on its way, in one way or the other. */
-static int sleeper_send(struct sleeper *s, const struct machine_sleeper *who, bool urgent)
+/* Sends the target's notification. Returns ERR_FULL if the caller must try again later, and
+ * otherwise 0, even if the target was abandoned. */
+static int send_notification(struct sleeper *target, const struct machine_sleeper *state,
+			     bool urgent)
 {
-	struct waker *w = s->of->waker;
-	uint64_t wall = clock_wall_ms(w->consumer.clock), before = s->n;
-	const uint8_t *place;
-	struct flight *f;
+	struct waker *pc = target->of->waker;
+	uint64_t wall = clock_wall_ms(pc->consumer.clock), previous_seq = target->n;
+	const uint8_t *endpoint;
+	struct flight *attempt;
 	uint32_t len;
 	int rv;
 
-	place = machine_place(s->of->task.fsm, s->account, s->device, &len);
-	if (!place) {
-		sleeper_done(s);
+	endpoint = machine_place(target->of->task.fsm, target->account, target->device, &len);
+	if (!endpoint) {
+		finish_target(target);
 		return 0;
 	}
-	/* What had no answer may have been shown: the same again, by the same id.  Where there
-	 * is more by now, one alert is for all of it. */
-	s->n = s->newest;
-	f = xcalloc(1, sizeof *f + len);
-	memcpy(f->place, place, len);
-	f->sleeper = s;
-	f->registered_ms = who->registered_ms;
-	f->begun_us = clock_us(w->consumer.clock);
-	f->unread = s->unread;
-	f->job = (struct wake_job){
-		.place = f->place, .place_len = len, .urgent = urgent, .done = on_sent
+	/* An attempt without a response may have been delivered, so a retry uses the same ID.
+	 * If newer records exist, one notification with a new ID covers them all. */
+	target->n = target->newest;
+	attempt = xcalloc(1, sizeof *attempt + len);
+	memcpy(attempt->endpoint, endpoint, len);
+	attempt->target = target;
+	attempt->registered_ms = state->registered_ms;
+	attempt->started_us = clock_us(pc->consumer.clock);
+	attempt->unread = target->unread;
+	attempt->job = (struct wake_job){
+		.place = attempt->endpoint, .place_len = len, .urgent = urgent, .done = on_sent
 	};
-	wake_id(who->salt, s->of->task.shard, s->account, s->device, s->n, f->job.id);
-	s->sent = s->unread + (who->cursor < who->n ? who->unread : 0);
-	s->sent = (uint32_t)min_u64(s->sent, s->newest - who->cursor);
-	f->job.badge = s->sent;
-	if (wall > s->until_ms) /* the record has expired only by an untrusted clock */
-		wall = min_u64(clock_expiry_ms(w->consumer.clock), s->until_ms);
-	f->job.ttl_s = (uint32_t)min_u64((s->until_ms - wall) / 1000 + 1, WAKE_TTL_MAX_S);
-	rv = w->out->send(w->out, &f->job);
+	wake_id(state->salt, target->of->task.shard, target->account, target->device, target->n,
+		attempt->job.id);
+	target->sent = target->unread + (state->cursor < state->n ? state->unread : 0);
+	target->sent = (uint32_t)min_u64(target->sent, target->newest - state->cursor);
+	attempt->job.badge = target->sent;
+	if (wall > target->until_ms) /* the record has expired only by an untrusted clock */
+		wall = min_u64(clock_expiry_ms(pc->consumer.clock), target->until_ms);
+	attempt->job.ttl_s = (uint32_t)min_u64((target->until_ms - wall) / 1000 + 1,
+					       WAKE_TTL_MAX_S);
+	rv = pc->out->send(pc->out, &attempt->job);
 	if (rv) {
-		free(f);
+		free(attempt);
 		if (rv == ERR_FULL)
-			s->n = before;
+			target->n = previous_seq;
 		else
-			dead(s, "there is no carrier for such places ([push])");
+			abandon_target(target,
+				       "no provider is configured in [push] for this endpoint");
 		return rv == ERR_FULL ? rv : 0;
 	}
-	metric_observe_us(M_PUSH_QUEUE_SECONDS, f->begun_us > s->timer.due_ms * 1000 ?
-							f->begun_us - s->timer.due_ms * 1000 :
-							0);
-	s->flight = f;
-	w->flying++;
-	s->state = SLEEP_FLIES;
-	s->want_ms = s->quiet_ms = UINT64_MAX;
-	holds_join(s);
+	metric_observe_us(M_PUSH_QUEUE_SECONDS,
+			  attempt->started_us > target->timer.due_ms * 1000 ?
+				  attempt->started_us - target->timer.due_ms * 1000 :
+				  0);
+	target->flight = attempt;
+	pc->flying++;
+	target->state = SLEEP_FLIES;
+	target->want_ms = target->quiet_ms = UINT64_MAX;
+	merge_spans(target);
 	return 0;
 }
 
-static const struct machine_sleeper *who_is(struct sleeper *s, struct machine_sleeper *all)
+static const struct machine_sleeper *find_device_state(struct sleeper *target,
+						       struct machine_sleeper *devices)
 {
-	unsigned n = machine_sleepers(s->of->task.fsm, s->account, all), i;
+	unsigned n = machine_sleepers(target->of->task.fsm, target->account, devices), i;
 
 	for (i = 0; i < n; i++)
-		if (all[i].device == s->device)
-			return &all[i];
+		if (devices[i].device == target->device)
+			return &devices[i];
 	return NULL;
 }
 
-/* It is due: does it still have to be woken, and now? */
-static int sleeper_look(struct sleeper *s, uint64_t now_ms)
+/* Finishes, postpones or notifies a due target. Returns 0 or ERR_FULL. */
+static int process_target(struct sleeper *target, uint64_t now_ms)
 {
-	const struct wake_config *c = &s->of->waker->cfg;
-	struct machine_sleeper all[DEVICES_MAX];
-	const struct machine_sleeper *who = who_is(s, all);
+	const struct wake_config *c = &target->of->waker->cfg;
+	struct machine_sleeper devices[DEVICES_MAX];
+	const struct machine_sleeper *state = find_device_state(target, devices);
 
-	if (!who || who->cursor >= s->newest || who->n >= s->newest ||
-	    clock_expiry_ms(s->of->task.consumer->clock) >= s->until_ms) {
-		sleeper_done(s);
+	if (!state || state->cursor >= target->newest || state->n >= target->newest ||
+	    clock_expiry_ms(target->of->task.consumer->clock) >= target->until_ms) {
+		finish_target(target);
 		return 0;
 	}
-	if (who->cursor > s->cursor) { /* it is alive, if slow */
-		s->cursor = who->cursor;
-		s->deaf_ms = now_ms + c->deaf_ms;
-		if (s->edge == UINT64_MAX)
-			s->edge = s->newest;
-		else if (s->cursor >= s->edge)
-			holds_move(s);
+	if (state->cursor > target->cursor) { /* the device is making progress */
+		target->cursor = state->cursor;
+		target->deaf_ms = now_ms + c->deaf_ms;
+		if (target->edge == UINT64_MAX)
+			target->edge = target->newest;
+		else if (target->cursor >= target->edge)
+			holds_move(target);
 	}
-	if (inbox_device_connected(s->of->task.consumer->node, s->of->task.shard, s->account,
-				   s->device) &&
-	    now_ms < s->deaf_ms) {
-		sleeper_wait(s, min_u64(now_ms + max_u64(c->grace_ms, 1000), s->deaf_ms));
+	if (inbox_device_connected(target->of->task.consumer->node, target->of->task.shard,
+				   target->account, target->device) &&
+	    now_ms < target->deaf_ms) {
+		sleeper_wait(target, min_u64(now_ms + max_u64(c->grace_ms, 1000), target->deaf_ms));
 		return 0;
 	}
-	if (who->cursor >= s->loud && s->quiet_ms != UINT64_MAX && now_ms < s->quiet_ms) {
-		sleeper_wait(s, s->quiet_ms);
+	if (state->cursor >= target->loud && target->quiet_ms != UINT64_MAX &&
+	    now_ms < target->quiet_ms) {
+		sleeper_wait(target, target->quiet_ms);
 		return 0;
 	}
-	return sleeper_send(s, who, who->cursor < s->loud);
+	return send_notification(target, state, state->cursor < target->loud);
 }
 
-/* Not while the node leaves: the next leader would not hear what came of it. */
+/* A draining node sends nothing: it could not commit the outcome, and the next leader would
+ * send a duplicate. */
 bool wakes_go(struct consumer *consumer)
 {
-	struct waker *w = container_of(consumer, struct waker, consumer);
-	unsigned budget = LOOKS_MAX;
+	struct waker *pc = container_of(consumer, struct waker, consumer);
+	unsigned budget = DISPATCH_BATCH;
 
 	while (!list_empty(&consumer->due) && !consumer_is_draining(consumer) &&
-	       w->flying < w->cfg.flying && !consumer_must_wait(consumer, w->full_ms)) {
+	       pc->flying < pc->cfg.flying && !consumer_must_wait(consumer, pc->full_ms)) {
 		uint64_t now_ms = clock_ms(consumer->clock);
 		struct list *l;
 
@@ -303,10 +317,10 @@ bool wakes_go(struct consumer *consumer)
 			return false;
 		}
 		l = list_pop(&consumer->due);
-		if (sleeper_look(container_of(l, struct sleeper, timer.link), now_ms)) {
+		if (process_target(container_of(l, struct sleeper, timer.link), now_ms)) {
 			list_prepend(&consumer->due, l);
-			w->full_ms = now_ms + FULL_MS;
+			pc->full_ms = now_ms + SENDER_FULL_DELAY_MS;
 		}
 	}
-	return budget < LOOKS_MAX;
+	return budget < DISPATCH_BATCH;
 }

@@ -1,6 +1,9 @@
-/* The PUSH family: where devices can be woken, and what the shard's leader says became of
- * it (command.h).  The places themselves are rows of their own: they are long, and only
- * who sends reads them.  Of each account there is one short row with its sleepers. */
+/* The state machine of the push service. It stores endpoints, the consumer's offset, pending
+ * retries and dead letters (see command.h).
+ *
+ * Each account with an endpoint has one short row with the notification state of its devices.
+ * The endpoints have separate rows because they are long and are read only for sending. Records
+ * for accounts without an endpoint cause no work. */
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "push/fsm.h"
@@ -8,52 +11,53 @@
 #include "push/command.h"
 #include "services/events.h"
 
-enum sleeper_row {		      /* each of T_SLEEPER */
-		   S_DEVICE = 0,      /* u32 */
-		   S_UNREAD = 4,      /* u32, as it was told when it was woken last */
-		   S_DEAD = 8,	      /* u32, slot of its dead letter + 1; 0: none */
-		   S_REGISTERED = 16, /* u64, ms */
-		   S_N = 24,	      /* u64, woken for, or given up */
-		   S_WOKEN = 32,      /* u64, ms */
-		   S_SALT = 40,	      /* 16: nobody who knows the account knows its wake-ups' ids */
-		   SLEEPER_SIZE = 56,
+enum device_entry {			      /* one entry per device in the account's row */
+		    ENTRY_DEVICE = 0,	      /* u32 */
+		    ENTRY_UNREAD = 4,	      /* u32, badge of the last notification */
+		    ENTRY_DEAD_LETTER = 8,    /* u32, slot of its dead letter plus 1, or 0 */
+		    ENTRY_REGISTERED_MS = 16, /* u64, ms */
+		    ENTRY_NOTIFIED_SEQ = 24,  /* u64, last sequence number notified or abandoned */
+		    ENTRY_NOTIFIED_MS = 32,   /* u64, ms */
+		    ENTRY_SALT = 40,	      /* 16 bytes that make notification IDs unlinkable */
+		    DEVICE_ENTRY_SIZE = 56,
 };
 
-enum wake_row {		     /* T_WAKE, "mark" */
-		W_MARK = 0,  /* u64, what lies before it was looked at */
-		W_END = 8,   /* u64, behind the last that has to; W_MARK: nothing waits */
-		W_LATE = 16, /* u64, rows of those */
-		W_DEAD = 24, /* u64, dead letters ever: the next one's slot */
-		WAKE_ROW = 32,
+enum progress_row {			    /* one per shard, under the key "mark" */
+		    PROGRESS_COMMITTED = 0, /* u64, all earlier records have been handled */
+		    PROGRESS_END = 8,	    /* u64, offset after the last record that needs work */
+		    PROGRESS_RETRIES = 16,  /* u64, number of retry rows */
+		    PROGRESS_DEAD_LETTERS =
+			    24, /* u64, dead letters ever written; selects the next slot */
+		    PROGRESS_ROW = 32,
 };
 
-enum late_row {
-	L_N = 0, /* u64s */
-	L_SINCE = 8,
-	L_NEWEST = 16,
-	L_TRIES = 24, /* u32s */
-	L_UNREAD = 28,
-	LATE_ROW = 32,
+enum retry_row {
+	RETRY_SEQ = 0, /* three u64 fields */
+	RETRY_SINCE = 8,
+	RETRY_NEWEST = 16,
+	RETRY_ATTEMPTS = 24, /* two u32 fields */
+	RETRY_UNREAD = 28,
+	RETRY_ROW = 32,
 };
 
-enum dead_row {
-	DL_ACCOUNT = 0, /* u64s */
-	DL_N = 8,
-	DL_SINCE = 16,	/* ms, the first try */
-	DL_AT = 24,	/* ms, given up */
-	DL_DEVICE = 32, /* u32s */
-	DL_TRIES = 36,
-	DEAD_ROW = 40, /* then why */
+enum dead_letter_row {
+	DL_ACCOUNT = 0, /* four u64 fields */
+	DL_SEQ = 8,
+	DL_SINCE = 16,	/* time of the first failure */
+	DL_AT = 24,	/* time of abandonment */
+	DL_DEVICE = 32, /* two u32 fields */
+	DL_ATTEMPTS = 36,
+	DEAD_LETTER_ROW = 40, /* the reason follows */
 };
 
-/* ---- the mark ---------------------------------------------------------------------- */
+/* ---- Consumer offset --------------------------------------------------------------------- */
 
-static uint8_t *wake_row(struct machine *m, bool make)
+static uint8_t *get_progress_row(struct machine *m, bool create)
 {
 	uint32_t len;
 	uint8_t *row = row_get(m->store, T_WAKE, "mark", 4, &len);
 
-	return row || !make ? row : row_put(m->store, T_WAKE, "mark", 4, WAKE_ROW);
+	return row || !create ? row : row_put(m->store, T_WAKE, "mark", 4, PROGRESS_ROW);
 }
 
 static void on_record_appended(struct machine *m, uint32_t account_flags, uint64_t offset)
@@ -62,28 +66,28 @@ static void on_record_appended(struct machine *m, uint32_t account_flags, uint64
 
 	if (!(account_flags & ACCOUNT_PUSH))
 		return;
-	row = wake_row(m, true);
-	/* Nobody has to read through what lies between. */
-	if (get_u64(row + W_MARK) == get_u64(row + W_END))
-		put_u64(row + W_MARK, offset);
-	put_u64(row + W_END, offset + 1);
+	row = get_progress_row(m, true);
+	/* If the consumer has caught up, skip the records in between: none of them needs work. */
+	if (get_u64(row + PROGRESS_COMMITTED) == get_u64(row + PROGRESS_END))
+		put_u64(row + PROGRESS_COMMITTED, offset);
+	put_u64(row + PROGRESS_END, offset + 1);
 	row_dirty(m->store, row);
 	m->events |= EVENT_PUSH_DUE;
 }
 
-bool machine_wake(struct machine *m, uint64_t *mark, uint64_t *end, uint64_t *late)
+bool machine_wake(struct machine *m, uint64_t *committed, uint64_t *end, uint64_t *retries)
 {
-	const uint8_t *row = wake_row(m, false);
+	const uint8_t *row = get_progress_row(m, false);
 
-	*mark = row ? get_u64(row + W_MARK) : 0;
-	*end = row ? get_u64(row + W_END) : 0;
-	*late = row ? get_u64(row + W_LATE) : 0;
-	return *mark < *end || *late;
+	*committed = row ? get_u64(row + PROGRESS_COMMITTED) : 0;
+	*end = row ? get_u64(row + PROGRESS_END) : 0;
+	*retries = row ? get_u64(row + PROGRESS_RETRIES) : 0;
+	return *committed < *end || *retries;
 }
 
-/* ---- sleepers ------------------------------------------------------------------------ */
+/* ---- Device state ------------------------------------------------------------------------ */
 
-static uint8_t *sleepers(struct machine *m, uint64_t account, uint32_t *len)
+static uint8_t *get_devices_row(struct machine *m, uint64_t account, uint32_t *len)
 {
 	uint64_t key = __builtin_bswap64(account);
 
@@ -91,25 +95,25 @@ static uint8_t *sleepers(struct machine *m, uint64_t account, uint32_t *len)
 	return row_get(m->store, T_SLEEPER, &key, 8, len);
 }
 
-static uint8_t *sleeper(struct machine *m, uint64_t account, uint32_t device)
+static uint8_t *find_device_entry(struct machine *m, uint64_t account, uint32_t device)
 {
 	uint32_t len, i;
-	uint8_t *row = sleepers(m, account, &len);
+	uint8_t *row = get_devices_row(m, account, &len);
 
-	for (i = 0; i < len; i += SLEEPER_SIZE)
-		if (get_u32(row + i + S_DEVICE) == device)
+	for (i = 0; i < len; i += DEVICE_ENTRY_SIZE)
+		if (get_u32(row + i + ENTRY_DEVICE) == device)
 			return row + i;
 	return NULL;
 }
 
-static void changed(struct machine *m, uint64_t account)
+static void mark_devices_dirty(struct machine *m, uint64_t account)
 {
 	uint32_t len;
 
-	row_dirty(m->store, sleepers(m, account, &len));
+	row_dirty(m->store, get_devices_row(m, account, &len));
 }
 
-static void flag(struct machine *m, uint64_t account, bool on)
+static void set_push_flag(struct machine *m, uint64_t account, bool on)
 {
 	uint8_t *row = machine_account(m, account);
 	uint32_t flags = get_u32(row + A_FLAGS) & ~ACCOUNT_PUSH;
@@ -127,17 +131,17 @@ unsigned machine_sleepers(struct machine *m, uint64_t account,
 
 	if (!row || !(get_u32(row + A_FLAGS) & ACCOUNT_PUSH))
 		return 0;
-	row = sleepers(m, account, &len);
-	for (i = 0; i < len; i += SLEEPER_SIZE)
+	row = get_devices_row(m, account, &len);
+	for (i = 0; i < len; i += DEVICE_ENTRY_SIZE)
 		out[n++] = (struct machine_sleeper){
-			.device = get_u32(row + i + S_DEVICE),
-			.unread = get_u32(row + i + S_UNREAD),
-			.registered_ms = get_u64(row + i + S_REGISTERED),
-			.n = get_u64(row + i + S_N),
-			.woken_ms = get_u64(row + i + S_WOKEN),
+			.device = get_u32(row + i + ENTRY_DEVICE),
+			.unread = get_u32(row + i + ENTRY_UNREAD),
+			.registered_ms = get_u64(row + i + ENTRY_REGISTERED_MS),
+			.n = get_u64(row + i + ENTRY_NOTIFIED_SEQ),
+			.woken_ms = get_u64(row + i + ENTRY_NOTIFIED_MS),
 		};
 	for (i = 0; i < n; i++)
-		memcpy(out[i].salt, row + i * SLEEPER_SIZE + S_SALT, 16);
+		memcpy(out[i].salt, row + i * DEVICE_ENTRY_SIZE + ENTRY_SALT, 16);
 	for (i = 0; i < n; i++) {
 		struct result r = { 0 };
 
@@ -154,35 +158,35 @@ const uint8_t *machine_place(struct machine *m, uint64_t account, uint32_t devic
 	return row_get(m->store, T_PLACE, key, machine_device_key(key, account, device), len);
 }
 
-/* ---- late and dead --------------------------------------------------------------------- */
+/* ---- Retries and dead letters ------------------------------------------------------------ */
 
-static void late_count(struct machine *m, int by)
+static void add_retry_count(struct machine *m, int delta)
 {
-	uint8_t *row = wake_row(m, true);
+	uint8_t *row = get_progress_row(m, true);
 
-	put_u64(row + W_LATE, get_u64(row + W_LATE) + (uint64_t)by);
+	put_u64(row + PROGRESS_RETRIES, get_u64(row + PROGRESS_RETRIES) + (uint64_t)delta);
 	row_dirty(m->store, row);
 }
 
-static void late_put(struct machine *m, const struct sleeper_told *t)
+static void put_retry(struct machine *m, const struct sleeper_told *report)
 {
 	uint8_t key[12], *row;
 	uint32_t len;
-	bool was;
+	bool existed;
 
-	machine_device_key(key, t->account, t->device);
-	was = row_get(m->store, T_WAKE, key, 12, &len);
-	row = row_put(m->store, T_WAKE, key, 12, LATE_ROW);
-	put_u64(row + L_N, t->n);
-	put_u64(row + L_SINCE, t->since_ms);
-	put_u64(row + L_NEWEST, t->newest);
-	put_u32(row + L_TRIES, t->tries);
-	put_u32(row + L_UNREAD, t->unread);
-	if (!was)
-		late_count(m, 1);
+	machine_device_key(key, report->account, report->device);
+	existed = row_get(m->store, T_WAKE, key, 12, &len);
+	row = row_put(m->store, T_WAKE, key, 12, RETRY_ROW);
+	put_u64(row + RETRY_SEQ, report->n);
+	put_u64(row + RETRY_SINCE, report->since_ms);
+	put_u64(row + RETRY_NEWEST, report->newest);
+	put_u32(row + RETRY_ATTEMPTS, report->tries);
+	put_u32(row + RETRY_UNREAD, report->unread);
+	if (!existed)
+		add_retry_count(m, 1);
 }
 
-static void late_drop(struct machine *m, uint64_t account, uint32_t device)
+static void delete_retry(struct machine *m, uint64_t account, uint32_t device)
 {
 	uint8_t key[12];
 	uint32_t len;
@@ -191,219 +195,223 @@ static void late_drop(struct machine *m, uint64_t account, uint32_t device)
 	if (!row_get(m->store, T_WAKE, key, 12, &len))
 		return;
 	row_del(m->store, T_WAKE, key, 12);
-	late_count(m, -1);
+	add_retry_count(m, -1);
 }
 
-/* It is settled up to this number.  What the row tells of beyond it still waits. */
-static void late_settle(struct machine *m, const struct sleeper_told *t)
+/* Deletes the retry row, or resets it if it covers records that are newer than the report. */
+static void resolve_retry(struct machine *m, const struct sleeper_told *report)
 {
 	uint8_t key[12], *row;
 	uint32_t len;
 
-	machine_device_key(key, t->account, t->device);
+	machine_device_key(key, report->account, report->device);
 	row = row_get(m->store, T_WAKE, key, 12, &len);
-	if (!row || get_u64(row + L_NEWEST) <= t->n) {
-		late_drop(m, t->account, t->device);
+	if (!row || get_u64(row + RETRY_NEWEST) <= report->n) {
+		delete_retry(m, report->account, report->device);
 		return;
 	}
-	put_u64(row + L_N, get_u64(row + L_NEWEST));
-	put_u64(row + L_SINCE, m->time_ms);
-	put_u32(row + L_TRIES, 0);
+	put_u64(row + RETRY_SEQ, get_u64(row + RETRY_NEWEST));
+	put_u64(row + RETRY_SINCE, m->time_ms);
+	put_u32(row + RETRY_ATTEMPTS, 0);
 	row_dirty(m->store, row);
 }
 
-static uint8_t *dead_row(struct machine *m, uint32_t slot, uint32_t *len)
+static uint8_t *get_dead_letter(struct machine *m, uint32_t slot, uint32_t *len)
 {
 	uint32_t key = __builtin_bswap32(slot);
 
 	return row_get(m->store, T_DEAD, &key, 4, len);
 }
 
-/* Its letter, unless newer ones of others have pushed it out. */
-static void dead_drop(struct machine *m, uint64_t account, uint32_t device, uint32_t dead)
+/* Deletes the device's dead letter, unless its slot has been reused. `dead` is the slot plus 1. */
+static void delete_dead_letter(struct machine *m, uint64_t account, uint32_t device, uint32_t dead)
 {
 	uint32_t len, key = __builtin_bswap32(dead - 1);
-	const uint8_t *row = dead ? dead_row(m, dead - 1, &len) : NULL;
+	const uint8_t *row = dead ? get_dead_letter(m, dead - 1, &len) : NULL;
 
 	if (row && get_u64(row + DL_ACCOUNT) == account && get_u32(row + DL_DEVICE) == device)
 		row_del(m->store, T_DEAD, &key, 4);
 }
 
-static uint32_t dead_put(struct machine *m, const struct sleeper_told *t)
+static uint32_t put_dead_letter(struct machine *m, const struct sleeper_told *report)
 {
-	uint8_t *row = wake_row(m, true);
-	uint64_t n = get_u64(row + W_DEAD);
+	uint8_t *row = get_progress_row(m, true);
+	uint64_t n = get_u64(row + PROGRESS_DEAD_LETTERS);
 	uint32_t slot = (uint32_t)(n % SLEEPER_DEAD_MAX), key = __builtin_bswap32(slot);
 
-	put_u64(row + W_DEAD, n + 1);
+	put_u64(row + PROGRESS_DEAD_LETTERS, n + 1);
 	row_dirty(m->store, row);
-	row = row_put(m->store, T_DEAD, &key, 4, DEAD_ROW + t->why_len);
-	put_u64(row + DL_ACCOUNT, t->account);
-	put_u64(row + DL_N, t->n);
-	put_u64(row + DL_SINCE, t->since_ms);
+	row = row_put(m->store, T_DEAD, &key, 4, DEAD_LETTER_ROW + report->why_len);
+	put_u64(row + DL_ACCOUNT, report->account);
+	put_u64(row + DL_SEQ, report->n);
+	put_u64(row + DL_SINCE, report->since_ms);
 	put_u64(row + DL_AT, m->time_ms);
-	put_u32(row + DL_DEVICE, t->device);
-	put_u32(row + DL_TRIES, t->tries);
-	if (t->why_len)
-		memcpy(row + DEAD_ROW, t->why, t->why_len);
+	put_u32(row + DL_DEVICE, report->device);
+	put_u32(row + DL_ATTEMPTS, report->tries);
+	if (report->why_len)
+		memcpy(row + DEAD_LETTER_ROW, report->why, report->why_len);
 	return slot + 1;
 }
 
-/* ---- places ---------------------------------------------------------------------------- */
+/* ---- Endpoints --------------------------------------------------------------------------- */
 
 static void remove_endpoint(struct machine *m, uint64_t account, uint32_t device)
 {
 	uint64_t key = __builtin_bswap64(account);
-	uint8_t place[12], *row = machine_account(m, account), *s;
+	uint8_t device_key[12], *row = machine_account(m, account), *entry;
 	uint32_t len;
 
 	if (!row) {
 		store_report_missing_row(m->store, T_ACCOUNT);
 		return;
 	}
-	s = get_u32(row + A_FLAGS) & ACCOUNT_PUSH ? sleeper(m, account, device) : NULL;
-	if (!s)
+	entry = get_u32(row + A_FLAGS) & ACCOUNT_PUSH ? find_device_entry(m, account, device) :
+							NULL;
+	if (!entry)
 		return;
-	late_drop(m, account, device);
-	s = sleeper(m, account, device); /* rows move */
-	dead_drop(m, account, device, get_u32(s + S_DEAD));
-	row_del(m->store, T_PLACE, place, machine_device_key(place, account, device));
-	row = sleepers(m, account, &len);
-	s = sleeper(m, account, device);
-	if (len == SLEEPER_SIZE) {
+	delete_retry(m, account, device);
+	entry = find_device_entry(m, account, device); /* changing a row invalidates row pointers */
+	delete_dead_letter(m, account, device, get_u32(entry + ENTRY_DEAD_LETTER));
+	row_del(m->store, T_PLACE, device_key, machine_device_key(device_key, account, device));
+	row = get_devices_row(m, account, &len);
+	entry = find_device_entry(m, account, device);
+	if (len == DEVICE_ENTRY_SIZE) {
 		row_del(m->store, T_SLEEPER, &key, 8);
-		flag(m, account, false);
+		set_push_flag(m, account, false);
 		return;
 	}
-	memmove(s, s + SLEEPER_SIZE, (size_t)(row + len - s) - SLEEPER_SIZE);
-	row_put(m->store, T_SLEEPER, &key, 8, len - SLEEPER_SIZE);
+	memmove(entry, entry + DEVICE_ENTRY_SIZE, (size_t)(row + len - entry) - DEVICE_ENTRY_SIZE);
+	row_put(m->store, T_SLEEPER, &key, 8, len - DEVICE_ENTRY_SIZE);
 }
 
-/* The same again is newer: a carrier that gave it up before may know it now. */
-static int place(struct machine *m, const struct cmd *c, const struct sleeper_cmd *x,
-		 const uint8_t nonce[16], struct result *r)
+/* Registering the same endpoint again updates its timestamp, so that a GONE report about the
+ * earlier registration does not remove it. */
+static int apply_register(struct machine *m, const struct cmd *c, const struct sleeper_cmd *args,
+			  const uint8_t nonce[16], struct result *r)
 {
 	uint64_t key = __builtin_bswap64(c->account);
-	uint8_t full[12], *s;
+	uint8_t device_key[12], *entry;
 	uint32_t len;
 
 	if (!machine_account(m, c->account) || !machine_device(m, c->account, c->device, r) ||
-	    r->epoch != x->epoch)
+	    r->epoch != args->epoch)
 		return ST_DEVICE_REMOVED;
-	if (!x->len) {
+	if (!args->len) {
 		remove_endpoint(m, c->account, c->device);
 		return ST_OK;
 	}
-	s = row_put(m->store, T_PLACE, full, machine_device_key(full, c->account, c->device),
-		    x->len);
-	memcpy(s, x->bytes, x->len);
-	s = sleeper(m, c->account, c->device);
-	if (!s) {
-		sleepers(m, c->account, &len);
-		s = row_put(m->store, T_SLEEPER, &key, 8, len + SLEEPER_SIZE);
-		s += len;
-		put_u32(s + S_DEVICE, c->device);
-		memcpy(s + S_SALT, nonce, 16);
-		flag(m, c->account, true);
-		s = sleeper(m, c->account, c->device);
+	entry = row_put(m->store, T_PLACE, device_key,
+			machine_device_key(device_key, c->account, c->device), args->len);
+	memcpy(entry, args->bytes, args->len);
+	entry = find_device_entry(m, c->account, c->device);
+	if (!entry) {
+		get_devices_row(m, c->account, &len);
+		entry = row_put(m->store, T_SLEEPER, &key, 8, len + DEVICE_ENTRY_SIZE);
+		entry += len;
+		put_u32(entry + ENTRY_DEVICE, c->device);
+		memcpy(entry + ENTRY_SALT, nonce, 16);
+		set_push_flag(m, c->account, true);
+		entry = find_device_entry(m, c->account, c->device);
 	}
-	put_u64(s + S_REGISTERED, m->time_ms);
-	changed(m, c->account);
+	put_u64(entry + ENTRY_REGISTERED_MS, m->time_ms);
+	mark_devices_dirty(m, c->account);
 	r->n = machine_inbox_end(m, c->account);
 	return ST_OK;
 }
 
-/* ---- what the leader says ------------------------------------------------------------------ */
+/* ---- Progress reports -------------------------------------------------------------------- */
 
-/* `n` rises only: what a former leader says late changes nothing. */
-static void settle(struct machine *m, const struct sleeper_told *t, uint32_t dead)
+/* The sequence number only increases, so a delayed report from a former leader cannot rewind
+ * it. */
+static void record_outcome(struct machine *m, const struct sleeper_told *report, uint32_t dead)
 {
-	uint8_t *s = sleeper(m, t->account, t->device);
+	uint8_t *entry = find_device_entry(m, report->account, report->device);
 
-	if (t->n > get_u64(s + S_N))
-		put_u64(s + S_N, t->n);
-	if (t->outcome == SLEEPER_WOKEN) {
-		put_u64(s + S_WOKEN, m->time_ms);
-		put_u32(s + S_UNREAD, t->unread);
+	if (report->n > get_u64(entry + ENTRY_NOTIFIED_SEQ))
+		put_u64(entry + ENTRY_NOTIFIED_SEQ, report->n);
+	if (report->outcome == SLEEPER_WOKEN) {
+		put_u64(entry + ENTRY_NOTIFIED_MS, m->time_ms);
+		put_u32(entry + ENTRY_UNREAD, report->unread);
 	}
-	put_u32(s + S_DEAD, dead);
-	changed(m, t->account);
+	put_u32(entry + ENTRY_DEAD_LETTER, dead);
+	mark_devices_dirty(m, report->account);
 }
 
-static void told(struct machine *m, const struct sleeper_told *t)
+static void apply_report(struct machine *m, const struct sleeper_told *report)
 {
-	const uint8_t *s = sleeper(m, t->account, t->device);
+	const uint8_t *entry = find_device_entry(m, report->account, report->device);
 
-	if (!s) /* it went meanwhile, with all that is here */
+	if (!entry) /* the endpoint has been removed since */
 		return;
-	if (t->outcome == SLEEPER_GONE) {
-		if (get_u64(s + S_REGISTERED) <= t->registered_ms)
-			remove_endpoint(m, t->account, t->device);
-		return;
-	}
-	if (t->outcome == SLEEPER_LATE) {
-		late_put(m, t);
+	if (report->outcome == SLEEPER_GONE) {
+		if (get_u64(entry + ENTRY_REGISTERED_MS) <= report->registered_ms)
+			remove_endpoint(m, report->account, report->device);
 		return;
 	}
-	if (t->outcome == SLEEPER_CAME) {
-		late_drop(m, t->account, t->device);
+	if (report->outcome == SLEEPER_LATE) {
+		put_retry(m, report);
 		return;
 	}
-	dead_drop(m, t->account, t->device, get_u32(s + S_DEAD));
-	late_settle(m, t);
-	settle(m, t, t->outcome == SLEEPER_DEAD ? dead_put(m, t) : 0);
+	if (report->outcome == SLEEPER_CAME) {
+		delete_retry(m, report->account, report->device);
+		return;
+	}
+	delete_dead_letter(m, report->account, report->device, get_u32(entry + ENTRY_DEAD_LETTER));
+	resolve_retry(m, report);
+	record_outcome(m, report, report->outcome == SLEEPER_DEAD ? put_dead_letter(m, report) : 0);
 }
 
-static int apply_told(struct machine *m, const struct sleeper_cmd *x)
+static int apply_progress(struct machine *m, const struct sleeper_cmd *args)
 {
-	struct cursor in = cursor_of(x->bytes, x->len);
-	struct sleeper_told t;
-	uint8_t *row = wake_row(m, true);
+	struct cursor in = cursor_of(args->bytes, args->len);
+	struct sleeper_told report;
+	uint8_t *row = get_progress_row(m, true);
 
-	if (x->mark > get_u64(row + W_END))
+	if (args->mark > get_u64(row + PROGRESS_END))
 		return ST_BAD_REQUEST;
-	if (x->mark > get_u64(row + W_MARK)) {
-		put_u64(row + W_MARK, x->mark);
+	if (args->mark > get_u64(row + PROGRESS_COMMITTED)) {
+		put_u64(row + PROGRESS_COMMITTED, args->mark);
 		row_dirty(m->store, row);
 	}
 	while (cursor_left(&in)) {
-		AN(sleeper_told_get(&t, &in));
-		told(m, &t);
+		AN(sleeper_told_get(&report, &in));
+		apply_report(m, &report);
 	}
 	return ST_OK;
 }
 
-static void retry_one(struct machine *m, uint32_t slot, const uint8_t *row)
+static void requeue_dead_letter(struct machine *m, uint32_t slot, const uint8_t *row)
 {
-	struct sleeper_told t = { .account = get_u64(row + DL_ACCOUNT),
-				  .device = get_u32(row + DL_DEVICE),
-				  .n = get_u64(row + DL_N),
-				  .newest = get_u64(row + DL_N),
-				  .unread = 1, /* or more */
-				  .since_ms = m->time_ms };
-	uint8_t *s;
+	struct sleeper_told report = { .account = get_u64(row + DL_ACCOUNT),
+				       .device = get_u32(row + DL_DEVICE),
+				       .n = get_u64(row + DL_SEQ),
+				       .newest = get_u64(row + DL_SEQ),
+				       .unread = 1, /* a lower bound */
+				       .since_ms = m->time_ms };
+	uint8_t *entry;
 
-	dead_drop(m, t.account, t.device, slot + 1);
-	s = sleeper(m, t.account, t.device);
-	if (!s || get_u32(s + S_DEAD) != slot + 1)
-		return; /* a newer one tells of it */
-	put_u32(s + S_DEAD, 0);
-	if (get_u64(s + S_N) == t.n) /* it was not woken for it after all */
-		put_u64(s + S_N, t.n - 1);
-	changed(m, t.account);
-	late_put(m, &t);
+	delete_dead_letter(m, report.account, report.device, slot + 1);
+	entry = find_device_entry(m, report.account, report.device);
+	if (!entry || get_u32(entry + ENTRY_DEAD_LETTER) != slot + 1)
+		return; /* superseded by a newer outcome */
+	put_u32(entry + ENTRY_DEAD_LETTER, 0);
+	if (get_u64(entry + ENTRY_NOTIFIED_SEQ) ==
+	    report.n) /* make the record eligible for a notification again */
+		put_u64(entry + ENTRY_NOTIFIED_SEQ, report.n - 1);
+	mark_devices_dirty(m, report.account);
+	put_retry(m, &report);
 }
 
-static int retry(struct machine *m, uint64_t account, struct result *r)
+static int apply_requeue(struct machine *m, uint64_t account, struct result *r)
 {
 	uint32_t slot, len;
 
 	for (slot = 0; slot < SLEEPER_DEAD_MAX; slot++) {
-		const uint8_t *row = dead_row(m, slot, &len);
+		const uint8_t *row = get_dead_letter(m, slot, &len);
 
 		if (!row || (account != SLEEPER_ALL && get_u64(row + DL_ACCOUNT) != account))
 			continue;
-		retry_one(m, slot, row);
+		requeue_dead_letter(m, slot, row);
 		r->n++;
 	}
 	if (r->n)
@@ -414,52 +422,52 @@ static int retry(struct machine *m, uint64_t account, struct result *r)
 static int apply_command(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
 			 struct result *r, struct err *e)
 {
-	struct sleeper_cmd x;
+	struct sleeper_cmd args;
 
 	(void)e;
 	r->status = ST_BAD_REQUEST;
-	if (!sleeper_cmd_get(&x, c))
+	if (!sleeper_cmd_get(&args, c))
 		return 0;
-	switch (x.op) {
+	switch (args.op) {
 	case SLEEPER_PLACE:
-		r->status = place(m, c, &x, nonce, r);
+		r->status = apply_register(m, c, &args, nonce, r);
 		break;
 	case SLEEPER_TOLD:
-		r->status = apply_told(m, &x);
+		r->status = apply_progress(m, &args);
 		break;
 	case SLEEPER_RETRY:
-		r->status = retry(m, c->account, r);
+		r->status = apply_requeue(m, c->account, r);
 		break;
 	}
 	return 0;
 }
 
-/* ---- for the leader: who is late ------------------------------------------------------------- */
+/* ---- Listing retries --------------------------------------------------------------------- */
 
-struct late_walk {
+struct retry_walk {
 	void (*cb)(void *arg, const struct machine_late *l);
 	void *arg;
 };
 
-static bool late_one(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
+static bool on_retry_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
-	const struct late_walk *w = arg;
+	const struct retry_walk *w = arg;
 	const uint8_t *k = key, *v = val;
 	struct machine_late l;
 	uint64_t account;
 	uint32_t device;
 
-	if (klen != 12 || len != LATE_ROW)
+	if (klen != 12 || len != RETRY_ROW)
 		return true;
 	memcpy(&account, k, 8);
 	memcpy(&device, k + 8, 4);
 	l = (struct machine_late){ .account = __builtin_bswap64(account),
 				   .device = __builtin_bswap32(device),
-				   .n = get_u64(v + L_N),
-				   .since_ms = get_u64(v + L_SINCE),
-				   .newest = get_u64(v + L_NEWEST),
-				   .tries = get_u32(v + L_TRIES),
-				   .unread = get_u32(v + L_UNREAD) };
+				   .n = get_u64(v + RETRY_SEQ),
+				   .since_ms = get_u64(v + RETRY_SINCE),
+				   .newest = get_u64(v + RETRY_NEWEST),
+				   .tries = get_u32(v + RETRY_ATTEMPTS),
+				   .unread = get_u32(v + RETRY_UNREAD) };
 	w->cb(w->arg, &l);
 	return true;
 }
@@ -467,58 +475,59 @@ static bool late_one(void *arg, const void *key, unsigned klen, const void *val,
 int machine_late(struct machine *m, void (*cb)(void *arg, const struct machine_late *l), void *arg,
 		 struct err *e)
 {
-	struct late_walk w = { cb, arg };
+	struct retry_walk w = { cb, arg };
 
-	return row_walk(m->store, T_WAKE, late_one, &w, e);
+	return row_walk(m->store, T_WAKE, on_retry_row, &w, e);
 }
 
-/* ---- queries ----------------------------------------------------------------------------- */
+/* ---- Queries ----------------------------------------------------------------------------- */
 
-static int ask_place(struct machine *m, const struct query *q, struct result *r, struct buf *out)
+static int query_endpoint(struct machine *m, const struct query *q, struct result *r,
+			  struct buf *out)
 {
-	const uint8_t *s, *p;
+	const uint8_t *entry, *p;
 	uint32_t len;
 
 	if (!machine_account(m, q->account) || !machine_device(m, q->account, q->device, r))
 		return ST_DEVICE_REMOVED;
-	s = sleeper(m, q->account, q->device);
-	if (!s)
+	entry = find_device_entry(m, q->account, q->device);
+	if (!entry)
 		return ST_NOT_FOUND;
-	buf_u64(out, get_u64(s + S_REGISTERED));
-	buf_u64(out, get_u64(s + S_WOKEN));
-	buf_u64(out, get_u64(s + S_N));
+	buf_u64(out, get_u64(entry + ENTRY_REGISTERED_MS));
+	buf_u64(out, get_u64(entry + ENTRY_NOTIFIED_MS));
+	buf_u64(out, get_u64(entry + ENTRY_NOTIFIED_SEQ));
 	p = machine_place(m, q->account, q->device, &len);
 	if (p)
 		buf_put(out, p, len);
 	return ST_OK;
 }
 
-static void ask_status(struct machine *m, struct buf *out)
+static void query_status(struct machine *m, struct buf *out)
 {
-	uint64_t mark, end, late, dead = 0;
+	uint64_t committed, end, retries, dead = 0;
 	uint32_t slot, len;
 
-	machine_wake(m, &mark, &end, &late);
+	machine_wake(m, &committed, &end, &retries);
 	for (slot = 0; slot < SLEEPER_DEAD_MAX; slot++)
-		dead += dead_row(m, slot, &len) != NULL;
-	buf_u64(out, mark);
+		dead += get_dead_letter(m, slot, &len) != NULL;
+	buf_u64(out, committed);
 	buf_u64(out, end);
-	buf_u64(out, late);
+	buf_u64(out, retries);
 	buf_u64(out, dead);
 }
 
-static void ask_dead(struct machine *m, uint32_t slot, struct buf *out)
+static void query_dead_letters(struct machine *m, uint32_t slot, struct buf *out)
 {
 	uint32_t len;
 
 	buf_u32(out, 0);
 	for (; slot < SLEEPER_DEAD_MAX && out->len < QUERY_BYTES_MAX; slot++) {
-		const uint8_t *row = dead_row(m, slot, &len);
+		const uint8_t *row = get_dead_letter(m, slot, &len);
 
 		if (!row)
 			continue;
-		buf_put(out, row, DEAD_ROW);
-		buf_lv(out, row + DEAD_ROW, len - DEAD_ROW);
+		buf_put(out, row, DEAD_LETTER_ROW);
+		buf_lv(out, row + DEAD_LETTER_ROW, len - DEAD_LETTER_ROW);
 	}
 	put_u32(out->data, slot < SLEEPER_DEAD_MAX ? slot : 0);
 }
@@ -526,15 +535,15 @@ static void ask_dead(struct machine *m, uint32_t slot, struct buf *out)
 static int execute_query(struct machine *m, const struct query *q, struct result *r,
 			 struct buf *out, struct err *e)
 {
-	uint8_t ask = q->key_len ? q->key[0] : 0;
+	uint8_t kind = q->key_len ? q->key[0] : 0;
 
 	(void)e;
-	if (ask == SLEEPER_ASK_PLACE && q->key_len == 1)
-		r->status = ask_place(m, q, r, out);
-	else if (ask == SLEEPER_ASK_STATUS && q->key_len == 1)
-		ask_status(m, out);
-	else if (ask == SLEEPER_ASK_DEAD && q->key_len == 5)
-		ask_dead(m, __builtin_bswap32(get_u32(q->key + 1)), out);
+	if (kind == SLEEPER_ASK_PLACE && q->key_len == 1)
+		r->status = query_endpoint(m, q, r, out);
+	else if (kind == SLEEPER_ASK_STATUS && q->key_len == 1)
+		query_status(m, out);
+	else if (kind == SLEEPER_ASK_DEAD && q->key_len == 5)
+		query_dead_letters(m, __builtin_bswap32(get_u32(q->key + 1)), out);
 	else
 		r->status = ST_BAD_REQUEST;
 	r->n_records = out->len > 0;

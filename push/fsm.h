@@ -6,27 +6,31 @@
 
 extern const struct service_ops push_service;
 
-/* Records from *mark to *end may have somebody to wake, and *late devices wait for another
- * try.  false: there is nothing. */
-bool machine_wake(struct machine *m, uint64_t *mark, uint64_t *end, uint64_t *late);
+/* Reports the shard's pending work: the records in [*committed, *end), and the number of
+ * devices that await a retry. Returns false if there is none. */
+bool machine_wake(struct machine *m, uint64_t *committed, uint64_t *end, uint64_t *retries);
+
+/* The notification state of a device that has an endpoint. Times are Unix milliseconds. */
 struct machine_sleeper {
-	uint32_t device, unread; /* unread: as it was told when it was woken last */
+	uint32_t device, unread; /* `unread` is the badge of the last notification */
 	uint64_t registered_ms, woken_ms;
-	uint64_t n;	  /* woken for, or given up, up to this number */
-	uint64_t cursor;  /* acknowledged */
-	uint8_t salt[16]; /* for the ids of its wake-ups */
+	uint64_t n;	  /* last inbox sequence number notified or abandoned */
+	uint64_t cursor;  /* last sequence number that the device acknowledged */
+	uint8_t salt[16]; /* input of push_notification_id() */
 };
-/* Devices of an account that can be woken; how many. */
+/* Lists the account's devices that have an endpoint, and returns their number. */
 unsigned machine_sleepers(struct machine *m, uint64_t account,
 			  struct machine_sleeper out[DEVICES_MAX]);
-/* NULL: nowhere.  Good until the next look at a row. */
+
+/* Returns the device's encoded endpoint, or NULL. The pointer is valid until the next row
+ * access. */
 const uint8_t *machine_place(struct machine *m, uint64_t account, uint32_t device, uint32_t *len);
 struct machine_late {
-	uint64_t account, n, newest, since_ms; /* as in sleeper_told */
+	uint64_t account, n, newest, since_ms; /* as in struct push_report */
 	uint32_t device, tries, unread;
 };
-/* All of them; cb looks at no row. */
-int machine_late(struct machine *m, void (*cb)(void *arg, const struct machine_late *l), void *arg,
-		 struct err *e);
+/* Calls `cb`, which must not access rows, for each pending retry. Returns 0 or a store error. */
+int machine_late(struct machine *m, void (*cb)(void *arg, const struct machine_late *retry),
+		 void *arg, struct err *e);
 
 #endif

@@ -140,7 +140,7 @@ static void request_free(struct trip *req)
 static void complete_request(struct trip *req, enum push_outcome outcome,
 			     const struct verdict *result)
 {
-	static const char *const names[] = { "sent", "gone", "refused", "later" };
+	static const char *const names[] = { "sent", "gone", "rejected", "retry" };
 	struct push_job *job = req->job;
 	char label[METRIC_LABEL_LEN];
 

@@ -1,170 +1,177 @@
-/* HEAD of the one, which opens it -> PUT into the other.  Where there is no file to be opened,
- * it is made as if somebody uploaded the object: GET -> upload.h, which puts it. */
+/* Copies an object between two stores. If the source can provide a local file, that file is
+ * passed to the destination's PUT. Otherwise the object is first downloaded into the staging
+ * directory, in the same way as a client's upload (media/upload.h). */
 #include "media/cdn/object_copy.h"
 #include "media/upload.h"
 
 #include <string.h>
 #include <unistd.h>
 
-static void begin(struct carry *c, struct media_store *s,
-		  void (*done)(struct media_store_call *, int, const struct err *))
+static void prepare_call(struct carry *copy, struct media_store *s,
+			 void (*done)(struct media_store_call *, int, const struct err *))
 {
-	memset(&c->call, 0, sizeof c->call);
-	memcpy(c->call.name, c->name, MEDIA_NAME);
-	c->call.fd = -1;
-	c->call.done = done;
-	c->call.arg = c;
-	c->asked = s;
+	memset(&copy->call, 0, sizeof copy->call);
+	memcpy(copy->call.name, copy->name, MEDIA_NAME);
+	copy->call.fd = -1;
+	copy->call.done = done;
+	copy->call.arg = copy;
+	copy->asked = s;
 }
 
-static void release(struct carry *c, bool over)
+static void release_resources(struct carry *copy, bool remove_staged)
 {
-	if (c->fd >= 0)
-		close(c->fd);
-	if (c->down)
-		upload_end(c->down, over);
-	c->fd = -1;
-	c->down = NULL;
-	c->asked = NULL;
-	buf_release(&c->rest);
+	if (copy->fd >= 0)
+		close(copy->fd);
+	if (copy->down)
+		upload_end(copy->down, remove_staged);
+	copy->fd = -1;
+	copy->down = NULL;
+	copy->asked = NULL;
+	buf_release(&copy->rest);
 }
 
-static void end(struct carry *c, int status, bool source, const struct err *e)
+static void finish_copy(struct carry *copy, int status, bool from_source, const struct err *e)
 {
-	struct err why = { 0 }; /* `e` may go with whoever has it */
+	struct err error = { 0 }; /* `e` may point into memory that is released below */
 
 	if (e)
-		why = *e;
-	release(c, !status);
-	c->done(c, status, source, &why);
+		error = *e;
+	release_resources(copy, !status);
+	copy->done(copy, status, from_source, &error);
 }
 
-static void on_end(struct media_store_call *call, int status, const struct err *e)
+static void on_destination_done(struct media_store_call *call, int status, const struct err *e)
 {
-	end(call->arg, status, false, e);
+	finish_copy(call->arg, status, false, e);
 }
 
-/* ---- by way of a file ------------------------------------------------------------------ */
+/* ---- Copying through a staged file ------------------------------------------------------- */
 
-static void put_rest(struct carry *c)
+static void write_pending(struct carry *copy)
 {
-	size_t n = upload_put(c->down, c->rest.data, c->rest.len);
+	size_t n = upload_put(copy->down, copy->rest.data, copy->rest.len);
 
-	memmove(c->rest.data, c->rest.data + n, c->rest.len - n);
-	c->rest.len -= n;
+	memmove(copy->rest.data, copy->rest.data + n, copy->rest.len - n);
+	copy->rest.len -= n;
 }
 
-static void on_room(void *arg)
+static void on_writable(void *arg)
 {
-	struct carry *c = arg;
+	struct carry *copy = arg;
 
-	if (c->rest.len)
-		put_rest(c);
-	if (c->rest.len)
+	if (copy->rest.len)
+		write_pending(copy);
+	if (copy->rest.len)
 		return;
-	if (c->read)
-		upload_finish(c->down);
+	if (copy->read)
+		upload_finish(copy->down);
 	else
-		c->from->ops->go(c->from, &c->call);
+		copy->from->ops->go(copy->from, &copy->call);
 }
 
 static bool on_part(struct media_store_call *call, const void *p, size_t n)
 {
-	struct carry *c = call->arg;
+	struct carry *copy = call->arg;
 
-	buf_put(&c->rest, p, n);
-	put_rest(c);
-	return !c->rest.len;
+	buf_put(&copy->rest, p, n);
+	write_pending(copy);
+	return !copy->rest.len;
 }
 
-static void on_read(struct media_store_call *call, int status, const struct err *e)
+static void on_downloaded(struct media_store_call *call, int status, const struct err *e)
 {
-	struct carry *c = call->arg;
+	struct carry *copy = call->arg;
 
-	c->asked = NULL;
+	copy->asked = NULL;
 	if (status) {
-		end(c, status, true, e);
+		finish_copy(copy, status, true, e);
 		return;
 	}
-	c->read = true;
-	if (!c->rest.len)
-		upload_finish(c->down);
+	copy->read = true;
+	if (!copy->rest.len)
+		upload_finish(copy->down);
 }
 
-/* It is open, or all is done. */
-static void on_down(void *arg, int status, const struct err *e)
+/* Called when the staged file has been opened, and again when the copy has ended. */
+static void on_staging_done(void *arg, int status, const struct err *e)
 {
-	struct carry *c = arg;
-	uint64_t at = status ? 0 : upload_at(c->down);
+	struct carry *copy = arg;
+	uint64_t offset = status ? 0 : upload_at(copy->down);
 
-	if (status || c->read) {
-		end(c, status, status == ERR_CHECKSUM, e);
-	} else if (at == c->size) { /* somebody was here before */
-		c->read = true;
-		upload_finish(c->down);
+	if (status || copy->read) {
+		finish_copy(copy, status, status == ERR_CHECKSUM, e);
+	} else if (offset == copy->size) { /* an earlier attempt completed the download */
+		copy->read = true;
+		upload_finish(copy->down);
 	} else {
-		begin(c, c->from, on_read);
-		c->call.from = at;
-		c->call.len = c->size - at;
-		c->call.part = on_part;
-		c->from->ops->get(c->from, &c->call);
+		prepare_call(copy, copy->from, on_downloaded);
+		copy->call.from = offset;
+		copy->call.len = copy->size - offset;
+		copy->call.part = on_part;
+		copy->from->ops->get(copy->from, &copy->call);
 	}
 }
 
-static void go_down(struct carry *c)
+static void start_staging(struct carry *copy)
 {
-	const struct upload_user user = { .done = on_down, .room = on_room, .arg = c };
+	const struct upload_user callbacks = { .done = on_staging_done,
+					       .room = on_writable,
+					       .arg = copy };
 
-	c->asked = NULL;
-	c->down = upload_new(c->lanes, c->to, c->name, c->size, c->digest, &user);
-	upload_open(c->down);
+	copy->asked = NULL;
+	copy->down = upload_new(copy->lanes, copy->to, copy->name, copy->size, copy->digest,
+				&callbacks);
+	upload_open(copy->down);
 }
 
-/* ---- the way ----------------------------------------------------------------------------- */
+/* ---- Starting and cancelling ------------------------------------------------------------- */
 
 static void on_head(struct media_store_call *call, int status, const struct err *e)
 {
-	struct carry *c = call->arg;
-	struct err wrong = { 0 };
+	struct carry *copy = call->arg;
+	struct err mismatch = { 0 };
 
-	c->fd = status ? -1 : call->fd;
-	if (!status && (call->size != c->size || memcmp(call->digest, c->digest, 32))) {
-		status = err_set(&wrong, ERR_DAMAGED, "object %s is another one", c->name);
-		e = &wrong;
+	copy->fd = status ? -1 : call->fd;
+	if (!status && (call->size != copy->size || memcmp(call->digest, copy->digest, 32))) {
+		status = err_set(
+			&mismatch, ERR_DAMAGED,
+			"stored object %s does not match the size or digest in its metadata",
+			copy->name);
+		e = &mismatch;
 	}
 	if (status) {
-		end(c, status, true, e);
+		finish_copy(copy, status, true, e);
 		return;
 	}
-	if (c->fd < 0) {
-		go_down(c);
+	if (copy->fd < 0) {
+		start_staging(copy);
 		return;
 	}
-	begin(c, c->to, on_end);
-	c->call.fd = c->fd;
-	c->call.len = c->size;
-	memcpy(c->call.digest, c->digest, 32);
-	c->to->ops->put(c->to, &c->call);
+	prepare_call(copy, copy->to, on_destination_done);
+	copy->call.fd = copy->fd;
+	copy->call.len = copy->size;
+	memcpy(copy->call.digest, copy->digest, 32);
+	copy->to->ops->put(copy->to, &copy->call);
 }
 
-void carry_begin(struct carry *c)
+void carry_begin(struct carry *copy)
 {
-	begin(c, c->from, on_head);
-	c->fd = -1;
-	c->call.open = true;
-	c->from->ops->head(c->from, &c->call);
+	prepare_call(copy, copy->from, on_head);
+	copy->fd = -1;
+	copy->call.open = true;
+	copy->from->ops->head(copy->from, &copy->call);
 }
 
-void carry_remove(struct carry *c)
+void carry_remove(struct carry *copy)
 {
-	begin(c, c->to, on_end);
-	c->fd = -1;
-	c->to->ops->del(c->to, &c->call);
+	prepare_call(copy, copy->to, on_destination_done);
+	copy->fd = -1;
+	copy->to->ops->del(copy->to, &copy->call);
 }
 
-void carry_cancel(struct carry *c)
+void carry_cancel(struct carry *copy)
 {
-	if (c->asked)
-		c->asked->ops->cancel(c->asked, &c->call);
-	release(c, false);
+	if (copy->asked)
+		copy->asked->ops->cancel(copy->asked, &copy->call);
+	release_resources(copy, false);
 }

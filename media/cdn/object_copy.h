@@ -1,4 +1,4 @@
-/* One object out of a store into another one (media/store/store.h), or away from there. */
+/* Copies an object between two media stores, or deletes it from the destination. */
 #ifndef QUIPU_MEDIA_CDN_OBJECT_COPY_H
 #define QUIPU_MEDIA_CDN_OBJECT_COPY_H
 
@@ -6,32 +6,34 @@
 #include "media/store/store.h"
 
 struct carry {
-	/* The caller's */
+	/* Set by the caller, which zeroes the remaining fields. */
 	struct media_store *from, *to;
-	/* Where an object is put down on its way that is in no file here: the folder of
-	 * uploads (upload.h). */
+	/* Provides the staging directory for objects that have no local file. */
 	struct lanes *lanes;
 	char name[MEDIA_NAME];
 	uint64_t size;
 	uint8_t digest[32];
-	/* Once, later; `source`: it is `from` that has not given it.  ERR_DAMAGED: what lies
-	 * there is another object than this one; others as media/store/store.h has them. */
-	void (*done)(struct carry *c, int status, bool source, const struct err *e);
+	/* Called once, after the starting function has returned. `from_source` attributes an
+	 * error to the source store. ERR_DAMAGED means that the source does not match `size`
+	 * and `digest`; media/store/store.h lists the other errors. */
+	void (*done)(struct carry *copy, int status, bool from_source, const struct err *e);
 	void *arg;
-	/* object_copy.c's */
+	/* Private to object_copy.c. */
 	struct media_store_call call;
-	struct media_store *asked; /* NULL: nobody */
+	struct media_store *asked; /* the store with an outstanding call, or NULL */
 	int fd;
 	struct upload *down;
-	struct buf rest; /* of a part */
-	bool read;	 /* all has come */
+	struct buf rest; /* downloaded bytes that are not yet staged */
+	bool read;	 /* the download is complete */
 };
 
-/* Its bytes are compared with the digest on their way, by the store that takes them. */
-void carry_begin(struct carry *c);
-/* Take it away from `to`. */
-void carry_remove(struct carry *c);
-/* done() does not come. */
-void carry_cancel(struct carry *c);
+/* Starts the copy. The bytes are verified against the digest before they are stored. */
+void carry_begin(struct carry *copy);
+
+/* Starts deleting the object from `to`. */
+void carry_remove(struct carry *copy);
+
+/* Cancels the operation without calling done(). */
+void carry_cancel(struct carry *copy);
 
 #endif

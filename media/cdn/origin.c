@@ -253,7 +253,7 @@ static void handle_job_failure(struct origin_job *job, bool object_error, uint64
 {
 	struct origin *o = job->queue->origin;
 
-	metric_add_label(M_MEDIA_ORIGIN, "later", 1);
+	metric_add_label(M_MEDIA_ORIGIN, "retry", 1);
 	/* Repeated failures of one object are no evidence of an outage. */
 	if (!object_error && (!job->attempts || o->probe_at_ms))
 		record_origin_failure(o, now_ms);
@@ -405,7 +405,7 @@ static void roll_back_upload(struct origin_job *job)
 static void on_committed(struct consumer_task *task, const struct fsm_result *result)
 {
 	static const char *const labels[MEDIA_OPS] = {
-		[MEDIA_PLACED] = "placed", [MEDIA_GONE] = "removed", [MEDIA_STUCK] = "stuck"
+		[MEDIA_PLACED] = "uploaded", [MEDIA_GONE] = "removed", [MEDIA_STUCK] = "stuck"
 	};
 	struct origin_queue *queue = to_queue(task);
 	struct origin *o = queue->origin;

@@ -1,21 +1,15 @@
-/* The origin of a CDN: a second store (media/store/store.h) that has what the first one has.  Each node
- * sees to the objects of the shards that it leads, in the order in which they became final
- * there (media/command.h):
+/* Mirrors the media store to a second store, the origin of a CDN.
  *
- *	comes    the object is carried there     -> PLACED
- *	leaves   it is over, and gone here       -> GONE, when it is gone there too
+ * This is a consumer (consensus/consumer.h). The leader of a shard uploads its objects when
+ * they become final, and deletes them from the origin after they have been deleted from the
+ * main store. Both operations are idempotent, so a new leader can repeat them.
  *
- * The log knows what is not done yet, so whatever dies, the next leader does that, and no
- * more.  What had been done without anybody saying so is done again: both are no error when
- * they were done before.
+ * A failed job is retried with exponential backoff and does not block others. After
+ * max_attempts, an upload is recorded as stuck until an operator requeues it. If all jobs fail,
+ * the origin is considered down: the limit is suspended, and one job at a time probes for
+ * recovery.
  *
- * What fails waits, twice as long each time, and holds up nobody else.  After `tries` an
- * object is stuck, and the log has why; not while nothing at all gets through, for that is
- * not the object's fault.  Then the origin is left alone, and one object at a time goes to
- * see whether it is back.
- *
- * Copies that nobody answers for, of a leader that was not any more, are the collector's
- * (media/gc.h). */
+ * The orphan scan (media/gc.h) deletes any copy that a deposed leader leaves behind. */
 #ifndef QUIPU_MEDIA_CDN_ORIGIN_H
 #define QUIPU_MEDIA_CDN_ORIGIN_H
 
@@ -23,9 +17,9 @@
 #include "base/rand.h"
 #include "media/store/store.h"
 
-#define ORIGIN_KEPT_MAX 4096 /* objects that a node has in mind; the rest waits in the log */
-#define ORIGIN_FLYING_MAX 8  /* on their way at one time */
-#define ORIGIN_RETRY_MS 5000 /* the first; then twice as long each time */
+#define ORIGIN_KEPT_MAX 4096 /* jobs in memory per node; the rest stay in the queues */
+#define ORIGIN_FLYING_MAX 8  /* concurrent transfers per node */
+#define ORIGIN_RETRY_MS 5000 /* first backoff; it doubles with each attempt */
 #define ORIGIN_RETRY_MAX_MS 300000
 
 struct lanes;
@@ -37,23 +31,26 @@ struct origin_config {
 	struct clock *clock;
 	struct rand *rand;
 	struct media_store *from;
-	struct lanes *lanes; /* object_copy.h */
-	/* NULL: there is no origin any more, and what had to leave it is forgotten. */
+	struct lanes *lanes; /* for staging; see object_copy.h */
+	/* The origin. If it is NULL, uploads stay queued and queued deletions are discarded. */
 	struct media_store *to;
 	unsigned tries;
-	uint64_t retry_ms, retry_max_ms; /* 0: as above */
+	uint64_t retry_ms, retry_max_ms; /* 0 selects the default */
 };
 
 struct origin_info {
-	uint64_t comes, leaves, stuck; /* in the shards that this node leads */
-	uint64_t lag_ms;	       /* since the first that has to come is final */
-	unsigned kept, late, flying;   /* in memory; of them: to be tried again */
-	bool rests;		       /* nothing gets through */
-	uint64_t placed, removed;      /* since the start */
-	char why[160];		       /* the last failure; empty: none since all went well */
+	uint64_t comes, leaves, stuck; /* totals of the shards that this node leads */
+	uint64_t lag_ms;	       /* age of the oldest pending upload in memory */
+	unsigned kept, late, flying;   /* jobs in memory; those awaiting a retry; those running */
+	bool rests;		       /* the origin is considered down */
+	uint64_t placed, removed;      /* since startup */
+	char why[160];		       /* the latest failure, while any retry is pending */
 };
 
+/* Starts the consumer. `cfg` is copied; the objects that it points to are borrowed. */
 struct origin *origin_new(const struct origin_config *cfg);
+
+/* Cancels all transfers and frees the consumer. The node may already be closed. */
 void origin_free(struct origin *o);
 void origin_info(struct origin *o, struct origin_info *out);
 

@@ -1,113 +1,112 @@
-/* What has to be done at the origin of media (media/cdn/origin.h), in its order: objects come
- * there once they are final, and leave it when they are gone here.  Part of the MEDIA
- * family; rows of objects are media/fsm.c's.
+/* The part of the media state machine that keeps each shard's durable queue of uploads to and
+ * deletions from the CDN origin. origin.c consumes the queue. An entry is one row:
  *
- *	what u8, place BE64 -> id, since ms u64 */
+ *   key    enum origin_action u8, position (big-endian u64)
+ *   value  object ID, time at which it was queued (u64) */
 #include "services/account/account_fsm.h"
 #include "media/command.h"
 #include "media/fsm.h"
 #include "services/events.h"
 
-enum order_row { O_ID = 0, O_SINCE = 16, ORDER_ROW = 24 };
-enum todos_row {	       /* under a zero; u64 each */
-		 TS_LAST = 0,  /* place that was given */
-		 TS_COUNT = 0, /* + 8 * enum media_todo */
-		 TS_STUCK = 24,
-		 TODOS_ROW = 32,
+enum queue_row { QUEUE_ID = 0, QUEUE_SINCE = 16, QUEUE_ROW = 24 };
+enum counters_row {			/* stored under a zero byte; u64 fields */
+		    COUNTER_LAST = 0,	/* the last position that was assigned */
+		    COUNTER_QUEUED = 0, /* plus 8 * enum origin_action */
+		    COUNTER_STUCK = 24,
+		    COUNTERS_ROW = 32,
 };
-enum stuck_row { MS_AT = 0 /* u64 */, MS_TRIES = 8 /* u32 */, MS_WHY = 12 };
+enum stuck_row { STUCK_AT = 0 /* u64 */, STUCK_ATTEMPTS = 8 /* u32 */, STUCK_REASON = 12 };
 
-static uint8_t *todos_row(struct machine *m)
+static uint8_t *get_counters(struct machine *m)
 {
 	uint32_t len;
 
 	return row_get(m->store, T_MEDIA_TODO, "", 1, &len);
 }
 
-static uint64_t todos_add(struct machine *m, unsigned at, uint64_t n)
+static uint64_t add_to_counter(struct machine *m, unsigned field, uint64_t n)
 {
-	uint8_t *row = todos_row(m);
+	uint8_t *row = get_counters(m);
 
 	if (!row)
-		row = row_put(m->store, T_MEDIA_TODO, "", 1, TODOS_ROW);
-	put_u64(row + at, get_u64(row + at) + n);
+		row = row_put(m->store, T_MEDIA_TODO, "", 1, COUNTERS_ROW);
+	put_u64(row + field, get_u64(row + field) + n);
 	row_dirty(m->store, row);
 	m->events |= EVENT_ORIGIN_QUEUE;
-	return get_u64(row + at);
+	return get_u64(row + field);
 }
 
-static void todo_key(uint8_t key[9], enum media_todo what, uint64_t n)
+static void make_queue_key(uint8_t key[9], enum media_todo action, uint64_t n)
 {
 	n = __builtin_bswap64(n);
-	key[0] = (uint8_t)what;
+	key[0] = (uint8_t)action;
 	memcpy(key + 1, &n, 8);
 }
 
-static enum media_todo todo_of(const uint8_t *media_row)
+static enum media_todo action_for_row(const uint8_t *media_row)
 {
 	return get_u32(media_row + MR_STATE) == MEDIA_LEAVING ? TODO_LEAVES : TODO_COMES;
 }
 
 void machine_todo_put(struct machine *m, const uint8_t *id)
 {
-	uint64_t n = todos_add(m, TS_LAST, 1);
+	uint64_t n = add_to_counter(m, COUNTER_LAST, 1);
 	uint8_t *row = machine_media_row(m, id), key[9];
-	enum media_todo what = todo_of(row);
+	enum media_todo action = action_for_row(row);
 
 	put_u64(row + MR_TODO, n);
 	row_dirty(m->store, row);
-	todo_key(key, what, n);
-	row = row_put(m->store, T_MEDIA_TODO, key, sizeof key, ORDER_ROW);
-	memcpy(row + O_ID, id, MEDIA_ID);
-	put_u64(row + O_SINCE, m->time_ms);
-	todos_add(m, TS_COUNT + 8 * what, 1);
+	make_queue_key(key, action, n);
+	row = row_put(m->store, T_MEDIA_TODO, key, sizeof key, QUEUE_ROW);
+	memcpy(row + QUEUE_ID, id, MEDIA_ID);
+	put_u64(row + QUEUE_SINCE, m->time_ms);
+	add_to_counter(m, COUNTER_QUEUED + 8 * action, 1);
 }
 
-/* Nothing has to be done there, as far as the row knows; and it is not stuck. */
-void machine_todo_del(struct machine *m, const uint8_t *id, enum media_place place)
+void machine_todo_del(struct machine *m, const uint8_t *id, enum media_place location)
 {
 	uint8_t *row = machine_media_row(m, id), key[9];
-	enum media_todo what = todo_of(row);
+	enum media_todo action = action_for_row(row);
 	uint64_t n = get_u64(row + MR_TODO);
-	bool stuck = get_u32(row + MR_PLACE) == PLACE_STUCK;
+	bool was_stuck = get_u32(row + MR_PLACE) == PLACE_STUCK;
 
 	put_u64(row + MR_TODO, 0);
-	put_u32(row + MR_PLACE, place);
+	put_u32(row + MR_PLACE, location);
 	row_dirty(m->store, row);
 	if (n) {
-		todo_key(key, what, n);
+		make_queue_key(key, action, n);
 		row_del(m->store, T_MEDIA_TODO, key, sizeof key);
-		todos_add(m, TS_COUNT + 8 * what, UINT64_MAX);
+		add_to_counter(m, COUNTER_QUEUED + 8 * action, UINT64_MAX);
 	}
-	if (stuck) {
+	if (was_stuck) {
 		row_del(m->store, T_MEDIA_STUCK, id, MEDIA_ID);
-		todos_add(m, TS_STUCK, UINT64_MAX);
+		add_to_counter(m, COUNTER_STUCK, UINT64_MAX);
 	}
 }
 
 void machine_media_todo(struct machine *m, struct media_todos *out)
 {
-	const uint8_t *row = todos_row(m);
+	const uint8_t *row = get_counters(m);
 
 	*out = (struct media_todos){ 0 };
 	if (!row)
 		return;
-	out->last = get_u64(row + TS_LAST);
-	out->comes = get_u64(row + TS_COUNT + 8 * TODO_COMES);
-	out->leaves = get_u64(row + TS_COUNT + 8 * TODO_LEAVES);
-	out->stuck = get_u64(row + TS_STUCK);
+	out->last = get_u64(row + COUNTER_LAST);
+	out->comes = get_u64(row + COUNTER_QUEUED + 8 * TODO_COMES);
+	out->leaves = get_u64(row + COUNTER_QUEUED + 8 * TODO_LEAVES);
+	out->stuck = get_u64(row + COUNTER_STUCK);
 }
 
-bool machine_media_waits(struct machine *m, enum media_todo what, uint64_t place)
+bool machine_media_waits(struct machine *m, enum media_todo action, uint64_t position)
 {
 	uint8_t key[9];
 	uint32_t len;
 
-	todo_key(key, what, place);
+	make_queue_key(key, action, position);
 	return row_get(m->store, T_MEDIA_TODO, key, sizeof key, &len);
 }
 
-/* ---- the commands --------------------------------------------------------------------- */
+/* ---- Commands ---------------------------------------------------------------------------- */
 
 static bool is_final(struct machine *m, const uint8_t *id)
 {
@@ -116,22 +115,22 @@ static bool is_final(struct machine *m, const uint8_t *id)
 	return row && get_u32(row + MR_STATE) == MEDIA_FINAL;
 }
 
-static void stuck(struct machine *m, const struct media_cmd *x)
+static void mark_stuck(struct machine *m, const struct media_cmd *args)
 {
 	uint8_t *row;
 
-	if (!is_final(m, x->ids) || !get_u64(machine_media_row(m, x->ids) + MR_TODO))
+	if (!is_final(m, args->ids) || !get_u64(machine_media_row(m, args->ids) + MR_TODO))
 		return;
-	machine_todo_del(m, x->ids, PLACE_STUCK);
-	row = row_put(m->store, T_MEDIA_STUCK, x->ids, MEDIA_ID, MS_WHY + x->why_len);
-	put_u64(row + MS_AT, m->time_ms);
-	put_u32(row + MS_TRIES, x->objects);
-	if (x->why_len)
-		memcpy(row + MS_WHY, x->why, x->why_len);
-	todos_add(m, TS_STUCK, 1);
+	machine_todo_del(m, args->ids, PLACE_STUCK);
+	row = row_put(m->store, T_MEDIA_STUCK, args->ids, MEDIA_ID, STUCK_REASON + args->why_len);
+	put_u64(row + STUCK_AT, m->time_ms);
+	put_u32(row + STUCK_ATTEMPTS, args->objects);
+	if (args->why_len)
+		memcpy(row + STUCK_REASON, args->why, args->why_len);
+	add_to_counter(m, COUNTER_STUCK, 1);
 }
 
-static bool again(struct machine *m, const uint8_t *id)
+static bool requeue_upload(struct machine *m, const uint8_t *id)
 {
 	if (!is_final(m, id))
 		return false;
@@ -140,66 +139,66 @@ static bool again(struct machine *m, const uint8_t *id)
 	return true;
 }
 
-void machine_origin_apply(struct machine *m, const struct media_cmd *x, struct result *r)
+void machine_origin_apply(struct machine *m, const struct media_cmd *args, struct result *r)
 {
 	uint8_t wanted[MEDIA_IDS_MAX];
 	uint32_t i;
 
-	for (i = 0; i < x->n; i++) {
-		const uint8_t *id = x->ids + i * MEDIA_ID;
+	for (i = 0; i < args->n; i++) {
+		const uint8_t *id = args->ids + i * MEDIA_ID;
 
-		if (x->op == MEDIA_AGAIN) {
-			r->n += again(m, id);
-		} else if (x->op == MEDIA_PLACED) {
+		if (args->op == MEDIA_AGAIN) {
+			r->n += requeue_upload(m, id);
+		} else if (args->op == MEDIA_PLACED) {
 			wanted[i] = is_final(m, id);
 			if (wanted[i])
 				machine_todo_del(m, id, PLACE_ORIGIN);
 		}
 	}
-	if (x->op == MEDIA_PLACED)
-		machine_reply(m, r, wanted, x->n);
-	if (x->op == MEDIA_STUCK)
-		stuck(m, x);
+	if (args->op == MEDIA_PLACED)
+		machine_reply(m, r, wanted, args->n);
+	if (args->op == MEDIA_STUCK)
+		mark_stuck(m, args);
 	r->status = ST_OK;
 }
 
-/* ---- queries --------------------------------------------------------------------------- */
+/* ---- Queries ----------------------------------------------------------------------------- */
 
 struct listing {
 	struct buf *out;
-	const uint8_t *key; /* of the query */
+	const uint8_t *key; /* the query's key */
 	unsigned n;
 };
 
-static bool on_todo(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
+static bool on_queue_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct listing *l = arg;
 	uint64_t n;
 
-	if (klen != 9 || len != ORDER_ROW || memcmp(key, l->key + 1, 1))
+	if (klen != 9 || len != QUEUE_ROW || memcmp(key, l->key + 1, 1))
 		return false;
 	memcpy(&n, (const uint8_t *)key + 1, 8);
 	buf_u64(l->out, __builtin_bswap64(n));
-	buf_put(l->out, (const uint8_t *)val + O_SINCE, 8);
-	buf_put(l->out, (const uint8_t *)val + O_ID, MEDIA_ID);
+	buf_put(l->out, (const uint8_t *)val + QUEUE_SINCE, 8);
+	buf_put(l->out, (const uint8_t *)val + QUEUE_ID, MEDIA_ID);
 	memset(buf_extend(l->out, MEDIA_ROW), 0, MEDIA_ROW);
 	return ++l->n < MEDIA_IDS_MAX;
 }
 
-static int ask_todo(struct machine *m, const struct query *q, struct buf *out, struct err *e)
+static int query_queue(struct machine *m, const struct query *q, struct buf *out, struct err *e)
 {
 	struct listing l = { .out = out, .key = q->key };
-	struct media_todos all;
+	struct media_todos counts;
 	const uint8_t *row;
 	uint8_t key[9], *p;
 	unsigned i;
 	int rv;
 
-	machine_media_todo(m, &all);
-	buf_u64(out, all.last);
-	todo_key(key, (enum media_todo)q->key[1], get_u64(q->key + 2) + 1);
-	rv = row_walk_from(m->store, T_MEDIA_TODO, key, sizeof key, on_todo, &l, e);
-	/* A walk must not look at other rows. */
+	machine_media_todo(m, &counts);
+	buf_u64(out, counts.last);
+	make_queue_key(key, (enum media_todo)q->key[1], get_u64(q->key + 2) + 1);
+	rv = row_walk_from(m->store, T_MEDIA_TODO, key, sizeof key, on_queue_row, &l, e);
+	/* Add the objects' rows afterwards, because a walk must not access other rows. */
 	for (i = 0; !rv && i < l.n; i++) {
 		p = out->data + 8 + i * MEDIA_TODO;
 		row = machine_media_row(m, p + TODO_ID);
@@ -209,39 +208,40 @@ static int ask_todo(struct machine *m, const struct query *q, struct buf *out, s
 	return rv;
 }
 
-static bool on_first(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
+static bool on_oldest_upload(void *arg, const void *key, unsigned klen, const void *val,
+			     uint32_t len)
 {
-	if (klen == 9 && len == ORDER_ROW && *(const uint8_t *)key == TODO_COMES)
-		*(uint64_t *)arg = get_u64((const uint8_t *)val + O_SINCE);
+	if (klen == 9 && len == QUEUE_ROW && *(const uint8_t *)key == TODO_COMES)
+		*(uint64_t *)arg = get_u64((const uint8_t *)val + QUEUE_SINCE);
 	return false;
 }
 
-static int ask_origin(struct machine *m, struct buf *out, struct err *e)
+static int query_status(struct machine *m, struct buf *out, struct err *e)
 {
-	struct media_todos all;
+	struct media_todos counts;
 	uint64_t since = 0;
 	uint8_t key[9];
 	int rv;
 
-	machine_media_todo(m, &all);
-	todo_key(key, TODO_COMES, 0);
-	rv = row_walk_from(m->store, T_MEDIA_TODO, key, sizeof key, on_first, &since, e);
-	buf_u64(out, all.comes);
-	buf_u64(out, all.leaves);
-	buf_u64(out, all.stuck);
+	machine_media_todo(m, &counts);
+	make_queue_key(key, TODO_COMES, 0);
+	rv = row_walk_from(m->store, T_MEDIA_TODO, key, sizeof key, on_oldest_upload, &since, e);
+	buf_u64(out, counts.comes);
+	buf_u64(out, counts.leaves);
+	buf_u64(out, counts.stuck);
 	buf_u64(out, since);
 	return rv;
 }
 
-static bool on_stuck(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
+static bool on_stuck_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct listing *l = arg;
 
-	if (klen != MEDIA_ID || len < MS_WHY || !memcmp(key, l->key + 1, MEDIA_ID))
+	if (klen != MEDIA_ID || len < STUCK_REASON || !memcmp(key, l->key + 1, MEDIA_ID))
 		return true;
 	buf_put(l->out, key, MEDIA_ID);
-	buf_put(l->out, val, MS_WHY);
-	buf_lv(l->out, (const uint8_t *)val + MS_WHY, len - MS_WHY);
+	buf_put(l->out, val, STUCK_REASON);
+	buf_lv(l->out, (const uint8_t *)val + STUCK_REASON, len - STUCK_REASON);
 	return l->out->len < QUERY_BYTES_MAX;
 }
 
@@ -252,12 +252,12 @@ int machine_origin_query(struct machine *m, const struct query *q, struct result
 
 	r->status = ST_OK;
 	if (q->key[0] == MEDIA_ASK_ORIGIN)
-		return ask_origin(m, out, e);
+		return query_status(m, out, e);
 	if (q->key[0] == MEDIA_ASK_TODO && q->key_len == 10)
-		return ask_todo(m, q, out, e);
+		return query_queue(m, q, out, e);
 	if (q->key[0] == MEDIA_ASK_STUCK && q->key_len == 1 + MEDIA_ID)
-		return row_walk_from(m->store, T_MEDIA_STUCK, q->key + 1, MEDIA_ID, on_stuck, &l,
-				     e);
+		return row_walk_from(m->store, T_MEDIA_STUCK, q->key + 1, MEDIA_ID, on_stuck_row,
+				     &l, e);
 	r->status = ST_BAD_REQUEST;
 	return 0;
 }

@@ -1,3 +1,5 @@
+/* Builds download URLs for nginx secure_link and Amazon CloudFront. signed_url.h gives the
+ * formats. */
 #include "media/cdn/signed_url.h"
 #include "base/alloc.h"
 #include "base/codec/base64.h"
@@ -15,36 +17,35 @@
 
 struct site {
 	char *url;
-	const char *path; /* of it; may be empty */
-	char *key;	  /* file */
-	char *key_id;	  /* CloudFront's; may be empty */
+	const char *path; /* the path within `url`; may be empty */
+	char *key;	  /* path of the key file; empty for unsigned URLs */
+	char *key_id;	  /* CloudFront key ID, or empty */
 	struct buf secret;
-	struct jws_key *rsa; /* CloudFront's */
+	struct jws_key *rsa; /* CloudFront private key */
 	bool flat;
 };
 
-/* Nothing that would have to be quoted, in a URL or in a configuration of nginx. */
-static bool is_plain(const char *s, const char *more)
+/* Returns true if `s` needs no quoting in a URL or an nginx configuration file. */
+static bool is_safe_string(const char *s, const char *extra)
 {
 	for (; *s; s++)
 		if (!strchr("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_",
 			    *s) &&
-		    !strchr(more, *s))
+		    !strchr(extra, *s))
 			return false;
 	return true;
 }
 
-static int line_of(struct site *s, struct buf *b, struct err *e)
+static int parse_secret(struct site *s, struct buf *b, struct err *e)
 {
 	while (b->len && (b->data[b->len - 1] == '\n' || b->data[b->len - 1] == '\r'))
 		b->len--;
 	buf_u8(b, 0);
 	if (b->len <= SECRET_MIN || b->len > SECRET_MAX + 1 ||
-	    strlen((char *)b->data) != b->len - 1 || !is_plain((char *)b->data, ""))
+	    strlen((char *)b->data) != b->len - 1 || !is_safe_string((char *)b->data, ""))
 		return err_set(e, ERR_CONFIG,
-			       "%s: a line of %u to %u letters, digits, - and _ "
-			       "is wanted",
-			       s->key, SECRET_MIN, SECRET_MAX);
+			       "%s: expected one line of %u to %u letters, digits, - and _", s->key,
+			       SECRET_MIN, SECRET_MAX);
 	return 0;
 }
 
@@ -62,7 +63,7 @@ int site_reload(struct site *s, struct err *e)
 		if (rv)
 			err_wrap(e, "%s", s->key);
 	} else if (!rv) {
-		rv = line_of(s, &b, e);
+		rv = parse_secret(s, &b, e);
 	}
 	if (!rv) {
 		jws_key_free(s->rsa);
@@ -84,14 +85,14 @@ int site_open(struct site **out, const char *url, const char *key, const char *k
 	size_t n;
 	int rv;
 
-	if (!*host || *host == '/' || !is_plain(host, ".:/[]~"))
+	if (!*host || *host == '/' || !is_safe_string(host, ".:/[]~"))
 		return err_set(e, ERR_CONFIG,
-			       "media.origin_url: http://HOST/PATH or https://HOST/PATH is "
-			       "wanted, without anything that needs quotes");
-	if (!is_plain(key_id, "") || (*key_id && !*key))
+			       "media.origin_url: expected http://HOST/PATH or "
+			       "https://HOST/PATH, without a query or special characters");
+	if (!is_safe_string(key_id, "") || (*key_id && !*key))
 		return err_set(e, ERR_CONFIG,
-			       "media.origin_key_id: letters and digits are "
-			       "wanted, and the private key's file in media.origin_key");
+			       "media.origin_key_id: the ID must consist of letters and "
+			       "digits, and requires a private key file in media.origin_key");
 	s = xcalloc(1, sizeof *s);
 	s->url = xstrdup(url);
 	s->key = xstrdup(key);
@@ -123,37 +124,40 @@ void site_free(struct site *s)
 	free(s);
 }
 
-/* What nginx wants. */
-static void put_md5(const struct site *s, const struct buf *path, uint64_t until_s, struct buf *out)
+/* Appends the query string for nginx secure_link. */
+static void put_md5(const struct site *s, const struct buf *path, uint64_t expires_s,
+		    struct buf *out)
 {
 	struct digest *d = digest_new(DIGEST_MD5);
 	uint8_t sum[DIGEST_LEN];
-	char until[24];
+	char expires[24];
 
-	snprintf(until, sizeof until, "%" PRIu64, until_s);
-	digest_put(d, until, strlen(until));
+	snprintf(expires, sizeof expires, "%" PRIu64, expires_s);
+	digest_put(d, expires, strlen(expires));
 	digest_put(d, s->path, strlen(s->path));
 	digest_put(d, path->data, path->len);
 	digest_put(d, " ", 1);
 	digest_put(d, s->secret.data, s->secret.len - 1);
 	digest_end(d, sum);
-	buf_printf(out, "?expires=%s&md5=", until);
+	buf_printf(out, "?expires=%s&md5=", expires);
 	base64url_put(out, sum, MD5_LEN);
 }
 
-/* Base64 with '-', '~' and '_' for '+', '/' and '='. */
-static void put_cloudfront(const struct site *s, uint64_t until_s, size_t url, struct buf *out)
+/* Signs the URL that starts at offset url_start of `out`. CloudFront's base64 uses '-', '~' and
+ * '_' in place of '+', '/' and '='. */
+static void put_cloudfront(const struct site *s, uint64_t expires_s, size_t url_start,
+			   struct buf *out)
 {
 	struct buf policy = BUF_INIT, sig = BUF_INIT;
 	size_t at;
 
 	buf_puts(&policy, "{\"Statement\":[{\"Resource\":\"");
-	buf_put(&policy, out->data + url, out->len - url);
+	buf_put(&policy, out->data + url_start, out->len - url_start);
 	buf_printf(&policy,
 		   "\",\"Condition\":{\"DateLessThan\":{\"AWS:EpochTime\":%" PRIu64 "}}}]}",
-		   until_s);
+		   expires_s);
 	jws_sign(&sig, s->rsa, policy.data, policy.len);
-	buf_printf(out, "?Expires=%" PRIu64 "&Key-Pair-Id=%s&Signature=", until_s, s->key_id);
+	buf_printf(out, "?Expires=%" PRIu64 "&Key-Pair-Id=%s&Signature=", expires_s, s->key_id);
 	at = out->len;
 	base64_put(out, sig.data, sig.len);
 	for (; at < out->len; at++)
@@ -166,10 +170,10 @@ static void put_cloudfront(const struct site *s, uint64_t until_s, size_t url, s
 	buf_release(&policy);
 }
 
-void site_url(const struct site *s, const char *name, uint64_t until_s, struct buf *out)
+void site_url(const struct site *s, const char *name, uint64_t expires_s, struct buf *out)
 {
 	struct buf path = BUF_INIT;
-	size_t url = out->len;
+	size_t url_start = out->len;
 
 	if (s->flat)
 		buf_printf(&path, "/%s", name);
@@ -178,8 +182,8 @@ void site_url(const struct site *s, const char *name, uint64_t until_s, struct b
 	buf_puts(out, s->url);
 	buf_put(out, path.data, path.len);
 	if (s->rsa)
-		put_cloudfront(s, until_s, url, out);
+		put_cloudfront(s, expires_s, url_start, out);
 	else if (*s->key)
-		put_md5(s, &path, until_s, out);
+		put_md5(s, &path, expires_s, out);
 	buf_release(&path);
 }

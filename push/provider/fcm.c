@@ -184,7 +184,7 @@ static void on_token_response(struct fetch_req *r, unsigned status, const struct
 	verdict_why(&result, status == 400 || status == 401 || status == 403 ? V_LOCKED : V_ILL,
 		    "no access token: %u", status);
 	log_event(LOG_WARN, "push_auth_failed", "status=%u reason=%s", status,
-		  log_quote(reason ? reason : "refused"));
+		  log_quote(reason ? reason : "rejected"));
 	push_unpark(k->push, &push_fcm, &result);
 }
 

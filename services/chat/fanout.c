@@ -1,3 +1,5 @@
+/* Implements the group fan-out (fanout.h). Each record that is read becomes an item, which is
+ * split into jobs. A job is one command to one target shard. */
 #include "services/chat/fanout.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -14,54 +16,55 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define WAITS_TRIES 10	   /* some 6 s: an election is over by then */
-#define SAY_EVERY_MS 10000 /* a line of each kind in the log, from one node */
-#define MARK_EVERY 256	   /* records: while there are more, the mark is in no hurry */
+#define STALLED_ATTEMPTS 10   /* about 6 seconds of retries, longer than an election */
+#define LOG_INTERVAL_MS 10000 /* rate limit of each log event */
+#define COMMIT_INTERVAL 256   /* records between commits while there is a backlog */
 
-/* A record, for as long as somebody has to be told of it. */
-struct fan_item {
-	struct list link;      /* fan->items, by offset */
-	unsigned left;	       /* jobs */
-	bool lost;	       /* an account's groups are told, not a group's members */
-	uint64_t key;	       /* group; account */
-	struct chat_copy copy; /* its bytes are in `bytes` */
-	struct buf bytes;
+/* A record that has not yet been delivered to all of its recipients. */
+struct fanout_item {
+	struct list link;      /* in the task's `items`, ordered by offset */
+	unsigned pending_jobs; /* unfinished jobs */
+	bool is_notice;	       /* goes to the groups of an account, not the members of a group */
+	uint64_t key;	       /* the group, or the account of a notice */
+	struct chat_copy copy; /* points into `body` and `headers` */
+	struct buf body;
 	uint8_t headers[CHAT_HEADERS];
 };
 
-/* One command. */
-struct fan_job {
-	struct list link; /* target->jobs, by place */
-	struct fan *fan;  /* NULL after the task has stopped */
-	struct fan_item *item;
-	struct fan_target *target;
+/* One command, which delivers an item to some of the recipients in a target shard. */
+struct fanout_job {
+	struct list link;	    /* in target->jobs, in delivery order */
+	struct fanout_task *source; /* NULL after the task has stopped */
+	struct fanout_item *item;
+	struct fanout_target *target;
 	struct service_call call;
-	uint32_t n, raw;
+	uint32_t n_members, copy_bytes;
 	bool sent;
-	uint8_t members[]; /* 8 x n */
+	uint8_t members[]; /* n_members IDs, u64 each */
 };
 
-struct fan_target {
+/* The ordered queue of jobs for one target shard. */
+struct fanout_target {
 	struct list jobs;
-	struct list ready; /* fan->ready: may have something to send */
+	struct list ready; /* in the task's `ready` list if a job may be sendable */
 	uint32_t shard;
-	uint32_t flying, flying_raw;
-	bool broken;		  /* one failed: first all come back */
-	unsigned tries;		  /* rounds that failed since one went well */
+	uint32_t in_flight, in_flight_bytes;
+	bool failed;		  /* a job failed; wait for all responses, then resend */
+	unsigned attempts;	  /* consecutive failed attempts */
 	struct wheel_timer retry; /* armed during a backoff */
-	struct fan *fan;
+	struct fanout_task *source;
 };
 
 /* The fan-out from one source shard. */
-struct fan {
+struct fanout_task {
 	struct consumer_task task;
 	struct fanout *fanout;
 	struct list items, ready;
-	struct fan_target *targets;   /* indexed by shard */
-	uint64_t delivered;	      /* all records before this offset have been delivered */
-	uint64_t proposed, committed; /* the offsets of the last commit sent and applied */
+	struct fanout_target *targets; /* indexed by shard */
+	uint64_t delivered;	       /* all records before this offset have been delivered */
+	uint64_t proposed, committed;  /* the offsets of the last commit sent and applied */
 	unsigned n_jobs;
-	uint64_t raw;
+	uint64_t copy_bytes;
 };
 
 struct fanout {
@@ -73,162 +76,165 @@ struct fanout {
 	struct buf scratch;
 };
 
-static struct fan *to_fanout_task(struct consumer_task *task)
+static struct fanout_task *to_fanout_task(struct consumer_task *task)
 {
-	return container_of(task, struct fan, task);
+	return container_of(task, struct fanout_task, task);
 }
 
-/* ---- its life -------------------------------------------------------------------- */
+/* ---- Task lifecycle ---------------------------------------------------------------------- */
 
 static struct consumer_task *start_task(struct consumer *consumer, uint64_t committed)
 {
-	struct fan *f = xcalloc(1, sizeof *f);
+	struct fanout_task *source = xcalloc(1, sizeof *source);
 	uint32_t i;
 
-	f->fanout = container_of(consumer, struct fanout, consumer);
-	f->delivered = f->committed = committed;
-	list_init(&f->items);
-	list_init(&f->ready);
-	f->targets = xcalloc(f->fanout->n_shards, sizeof *f->targets);
-	for (i = 0; i < f->fanout->n_shards; i++) {
-		list_init(&f->targets[i].jobs);
-		list_init(&f->targets[i].ready);
-		list_init(&f->targets[i].retry.link);
-		f->targets[i].shard = i;
-		f->targets[i].fan = f;
+	source->fanout = container_of(consumer, struct fanout, consumer);
+	source->delivered = source->committed = committed;
+	list_init(&source->items);
+	list_init(&source->ready);
+	source->targets = xcalloc(source->fanout->n_shards, sizeof *source->targets);
+	for (i = 0; i < source->fanout->n_shards; i++) {
+		list_init(&source->targets[i].jobs);
+		list_init(&source->targets[i].ready);
+		list_init(&source->targets[i].retry.link);
+		source->targets[i].shard = i;
+		source->targets[i].source = source;
 	}
-	return &f->task;
+	return &source->task;
 }
 
-static void item_free(struct fan_item *it)
+static void item_free(struct fanout_item *item)
 {
-	buf_release(&it->bytes);
-	free(it);
+	buf_release(&item->body);
+	free(item);
 }
 
 /* Cancelling a request takes linear time and thousands may be in flight, so a job that was sent
  * is kept until its response arrives. */
-static void abandon_job(struct fanout *fanout, struct fan_job *j)
+static void abandon_job(struct fanout *fanout, struct fanout_job *job)
 {
-	if (!j->sent) {
-		free(j);
+	if (!job->sent) {
+		free(job);
 		return;
 	}
-	j->fan = NULL;
-	list_append(&fanout->orphans, &j->link);
+	job->source = NULL;
+	list_append(&fanout->orphans, &job->link);
 }
 
 static void stop_task(struct consumer_task *task)
 {
-	struct fan *f = to_fanout_task(task);
+	struct fanout_task *source = to_fanout_task(task);
 	struct list *l;
 	uint32_t i;
 
-	for (i = 0; i < f->fanout->n_shards; i++) {
-		list_remove(&f->targets[i].retry.link);
-		while ((l = list_pop(&f->targets[i].jobs)))
-			abandon_job(f->fanout, container_of(l, struct fan_job, link));
+	for (i = 0; i < source->fanout->n_shards; i++) {
+		list_remove(&source->targets[i].retry.link);
+		while ((l = list_pop(&source->targets[i].jobs)))
+			abandon_job(source->fanout, container_of(l, struct fanout_job, link));
 	}
-	while ((l = list_pop(&f->items)))
-		item_free(container_of(l, struct fan_item, link));
-	free(f->targets);
-	free(f);
+	while ((l = list_pop(&source->items)))
+		item_free(container_of(l, struct fanout_item, link));
+	free(source->targets);
+	free(source);
 }
 
-/* ---- reading --------------------------------------------------------------------- */
+/* ---- Turning records into jobs ----------------------------------------------------------- */
 
-static void job_new(struct fan *f, struct fan_item *it, struct fan_target *t,
-		    const uint64_t *members, uint32_t n)
+static void job_new(struct fanout_task *source, struct fanout_item *item,
+		    struct fanout_target *target, const uint64_t *members, uint32_t n)
 {
-	struct fan_job *j = xcalloc(1, sizeof *j + 8 * (size_t)n);
+	struct fanout_job *job = xcalloc(1, sizeof *job + 8 * (size_t)n);
 	uint32_t i;
 
-	j->fan = f;
-	j->item = it;
-	j->target = t;
-	j->n = n;
-	j->raw = n * (it->copy.body_len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD);
+	job->source = source;
+	job->item = item;
+	job->target = target;
+	job->n_members = n;
+	job->copy_bytes = n * (item->copy.body_len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD);
 	for (i = 0; i < n; i++)
-		put_u64(j->members + 8 * i, members[i]);
-	it->left++;
-	f->n_jobs++;
-	f->raw += j->raw;
-	list_append(&t->jobs, &j->link);
-	if (list_empty(&t->ready))
-		list_append(&f->ready, &t->ready);
+		put_u64(job->members + 8 * i, members[i]);
+	item->pending_jobs++;
+	source->n_jobs++;
+	source->copy_bytes += job->copy_bytes;
+	list_append(&target->jobs, &job->link);
+	if (list_empty(&target->ready))
+		list_append(&source->ready, &target->ready);
 }
 
-/* Members ascend, so those of each shard do too. */
-static void item_split(struct fan *f, struct fan_item *it, const uint64_t *members, unsigned n)
+/* Groups the recipients by shard and creates the jobs. The counting sort is stable, which keeps
+ * each shard's recipients in the ascending order that the commands require. */
+static void item_split(struct fanout_task *source, struct fanout_item *item,
+		       const uint64_t *members, unsigned n)
 {
-	const struct fanout *fanout = f->fanout;
-	uint32_t most = CHAT_RAW_MAX / (it->copy.body_len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD);
-	uint64_t sorted[CHAT_TOLD_MAX], mask = it->lost ? UINT64_MAX : ~CHAT_LEAVES;
+	const struct fanout *fanout = source->fanout;
+	uint32_t per_job = CHAT_RAW_MAX /
+			   (item->copy.body_len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD);
+	uint64_t sorted[CHAT_TOLD_MAX], mask = item->is_notice ? UINT64_MAX : ~CHAT_LEAVES;
 	uint16_t shard[CHAT_TOLD_MAX];
-	uint32_t first[SHARDS_MAX + 1] = { 0 }, at[SHARDS_MAX], i, k;
+	uint32_t first[SHARDS_MAX + 1] = { 0 }, next[SHARDS_MAX], i, k;
 
-	if (most > CHAT_MEMBERS_MAX)
-		most = CHAT_MEMBERS_MAX;
+	if (per_job > CHAT_MEMBERS_MAX)
+		per_job = CHAT_MEMBERS_MAX;
 	for (i = 0; i < n; i++) {
 		shard[i] = (uint16_t)shard_client_shard_of(fanout->client, members[i] & mask);
 		first[shard[i] + 1]++;
 	}
 	for (i = 0; i < fanout->n_shards; i++) {
 		first[i + 1] += first[i];
-		at[i] = first[i];
+		next[i] = first[i];
 	}
 	for (i = 0; i < n; i++)
-		sorted[at[shard[i]]++] = members[i];
+		sorted[next[shard[i]]++] = members[i];
 	for (i = 0; i < fanout->n_shards; i++)
-		for (k = first[i]; k < first[i + 1]; k += most)
-			job_new(f, it, &f->targets[i], sorted + k,
-				first[i + 1] - k < most ? first[i + 1] - k : most);
+		for (k = first[i]; k < first[i + 1]; k += per_job)
+			job_new(source, item, &source->targets[i], sorted + k,
+				first[i + 1] - k < per_job ? first[i + 1] - k : per_job);
 }
 
-static void item_new(struct fan *f, const struct record *r)
+static void item_new(struct fanout_task *source, const struct record *r)
 {
 	uint64_t members[CHAT_TOLD_MAX];
-	struct fan_item *it = xcalloc(1, sizeof *it);
-	struct chat_copy *k = &it->copy;
+	struct fanout_item *item = xcalloc(1, sizeof *item);
+	struct chat_copy *copy = &item->copy;
 	unsigned n = 0;
 
-	it->lost = !chat_is(r->key);
-	it->key = r->key;
-	chat_headers(it->headers, r->key);
+	item->is_notice = !chat_is(r->key);
+	item->key = r->key;
+	chat_headers(item->headers, r->key);
 	if (!(r->flags & RECORD_STUB))
-		buf_put(&it->bytes, r->payload, r->payload_len);
-	*k = (struct chat_copy){ .source = f->task.shard,
-				 .offset = r->offset,
-				 .lamport = r->lamport,
-				 .sender = r->sender,
-				 .seq = r->seq,
-				 .after = r->after,
-				 .device = r->device,
-				 .flags = r->msg_flags,
-				 .ttl = r->ttl,
-				 .cls = r->cls,
-				 .kind = r->kind,
-				 .list = (uint32_t)r->after,
-				 .headers = it->headers,
-				 .headers_len = CHAT_HEADERS,
-				 .body = it->bytes.data,
-				 .body_len = (uint32_t)it->bytes.len };
-	memcpy(k->mid, r->mid, 16);
-	list_append(&f->items, &it->link);
-	if (!it->lost)
-		n = machine_group_members(f->task.fsm, r->key, r->offset, members);
+		buf_put(&item->body, r->payload, r->payload_len);
+	*copy = (struct chat_copy){ .source = source->task.shard,
+				    .offset = r->offset,
+				    .lamport = r->lamport,
+				    .sender = r->sender,
+				    .seq = r->seq,
+				    .after = r->after,
+				    .device = r->device,
+				    .flags = r->msg_flags,
+				    .ttl = r->ttl,
+				    .cls = r->cls,
+				    .kind = r->kind,
+				    .list = (uint32_t)r->after,
+				    .headers = item->headers,
+				    .headers_len = CHAT_HEADERS,
+				    .body = item->body.data,
+				    .body_len = (uint32_t)item->body.len };
+	memcpy(copy->mid, r->mid, 16);
+	list_append(&source->items, &item->link);
+	if (!item->is_notice)
+		n = machine_group_members(source->task.fsm, r->key, r->offset, members);
 	else if (r->msg_flags & CHAT_FLAG_ONE_GROUP)
 		members[n++] = get_u64(r->mid);
 	else
-		n = machine_groups_of(f->task.fsm, r->key, members);
-	item_split(f, it, members, n);
+		n = machine_groups_of(source->task.fsm, r->key, members);
+	item_split(source, item, members, n);
 }
 
 static bool has_room(struct consumer_task *task)
 {
-	const struct fan *f = to_fanout_task(task);
+	const struct fanout_task *source = to_fanout_task(task);
 
-	return f->raw < FANOUT_BYTES_MAX && f->n_jobs < FANOUT_JOBS_MAX;
+	return source->copy_bytes < FANOUT_BYTES_MAX && source->n_jobs < FANOUT_JOBS_MAX;
 }
 
 static void on_record(struct consumer_task *task, const struct record *r)
@@ -238,197 +244,202 @@ static void on_record(struct consumer_task *task, const struct record *r)
 		item_new(to_fanout_task(task), r);
 }
 
-/* All before the first item with a job have arrived. */
-static void items_done(struct fan *f)
+/* Frees the leading items that are fully delivered, and advances the delivered offset. */
+static void retire_items(struct fanout_task *source)
 {
-	LIST_FOREACH_SAFE(l, &f->items) {
-		struct fan_item *it = container_of(l, struct fan_item, link);
+	LIST_FOREACH_SAFE(l, &source->items) {
+		struct fanout_item *item = container_of(l, struct fanout_item, link);
 
-		if (it->left)
+		if (item->pending_jobs)
 			break;
-		f->delivered = it->copy.offset + 1;
-		list_remove(&it->link);
-		item_free(it);
+		source->delivered = item->copy.offset + 1;
+		list_remove(&item->link);
+		item_free(item);
 	}
 }
 
-/* ---- sending --------------------------------------------------------------------- */
+/* ---- Sending ----------------------------------------------------------------------------- */
 
-static void target_due(struct fan *f, struct fan_target *t)
+static void mark_target_ready(struct fanout_task *source, struct fanout_target *target)
 {
-	if (list_empty(&t->ready))
-		list_append(&f->ready, &t->ready);
-	consumer_wake(f->task.consumer);
+	if (list_empty(&target->ready))
+		list_append(&source->ready, &target->ready);
+	consumer_wake(source->task.consumer);
 }
 
-/* Is it time for another line of that kind? */
-static bool may_say(struct fan *f, uint64_t *next_ms)
+/* Returns true at most once per LOG_INTERVAL_MS. */
+static bool may_log(struct fanout_task *source, uint64_t *next_ms)
 {
-	uint64_t now = clock_ms(f->task.consumer->clock);
+	uint64_t now = clock_ms(source->task.consumer->clock);
 
 	if (now < *next_ms)
 		return false;
-	*next_ms = now + SAY_EVERY_MS;
+	*next_ms = now + LOG_INTERVAL_MS;
 	return true;
 }
 
-/* Its members' shard would say the same each time, and hold up all that comes behind.
- * The record stays where it is, in the shard of its group. */
-static void job_drop(struct fan *f, const struct fan_job *j, int status)
+/* Reports a job that the target shard rejected permanently. Retrying would block all later
+ * jobs. The original record remains in the source shard. */
+static void report_dropped_job(struct fanout_task *source, const struct fanout_job *job, int status)
 {
-	metric_add(M_FANOUT_DROPPED, j->n);
-	if (may_say(f, &f->fanout->log_dropped_ms))
+	metric_add(M_FANOUT_DROPPED, job->n_members);
+	if (may_log(source, &source->fanout->log_dropped_ms))
 		log_event(LOG_ERROR, "fanout_dropped",
 			  "shard=%u to=%u key=%016" PRIx64 " offset=%" PRIu64
 			  " members=%u status=%d",
-			  f->task.shard, j->target->shard, j->item->key, j->item->copy.offset, j->n,
-			  status);
+			  source->task.shard, job->target->shard, job->item->key,
+			  job->item->copy.offset, job->n_members, status);
 }
 
-static void job_done(struct fan *f, struct fan_job *j)
+static void complete_job(struct fanout_task *source, struct fanout_job *job)
 {
-	list_remove(&j->link);
-	f->n_jobs--;
-	f->raw -= j->raw;
-	j->item->left--;
-	free(j);
+	list_remove(&job->link);
+	source->n_jobs--;
+	source->copy_bytes -= job->copy_bytes;
+	job->item->pending_jobs--;
+	free(job);
 }
 
-/* From the first on: those that did arrive are known there. */
-static void target_again(struct fan *f, struct fan_target *t)
+/* Resends all unacknowledged jobs after a backoff. The target shard ignores duplicates. */
+static void schedule_retry(struct fanout_task *source, struct fanout_target *target)
 {
-	struct consumer *consumer = f->task.consumer;
-	uint64_t delay_ms = consumer_proposal_backoff_ms(consumer, t->tries++);
+	struct consumer *consumer = source->task.consumer;
+	uint64_t delay_ms = consumer_proposal_backoff_ms(consumer, target->attempts++);
 
-	t->broken = false;
-	consumer_schedule(consumer, &t->retry, clock_ms(consumer->clock) + delay_ms);
-	LIST_FOREACH(l, &t->jobs)
-		container_of(l, struct fan_job, link)->sent = false;
+	target->failed = false;
+	consumer_schedule(consumer, &target->retry, clock_ms(consumer->clock) + delay_ms);
+	LIST_FOREACH(l, &target->jobs)
+		container_of(l, struct fanout_job, link)->sent = false;
 }
 
-static void on_copied(struct service_call *c, int status, const struct result *r)
+static void on_job_result(struct service_call *c, int status, const struct result *r)
 {
-	struct fan_job *j = c->arg;
-	struct fan_target *t = j->target;
-	struct fan *f = j->fan;
+	struct fanout_job *job = c->arg;
+	struct fanout_target *target = job->target;
+	struct fanout_task *source = job->source;
 
-	if (!f) {
-		list_remove(&j->link);
-		free(j);
+	if (!source) {
+		list_remove(&job->link);
+		free(job);
 		return;
 	}
-	t->flying--;
-	t->flying_raw -= j->raw;
+	target->in_flight--;
+	target->in_flight_bytes -= job->copy_bytes;
 	if (!status)
 		status = r->status;
 	if (!status) {
-		t->tries = 0;
-		job_done(f, j);
+		target->attempts = 0;
+		complete_job(source, job);
 	} else if (status == ERR_FORMAT || (status > 0 && status != ST_COPY_GAP)) {
-		job_drop(f, j, status);
-		job_done(f, j);
+		report_dropped_job(source, job, status);
+		complete_job(source, job);
 	} else {
-		j->sent = false;
-		t->broken = true;
-		if (t->tries > WAITS_TRIES && may_say(f, &f->fanout->log_stalled_ms))
-			log_event(LOG_WARN, "fanout_stalled", "shard=%u to=%u tries=%u status=%d",
-				  f->task.shard, t->shard, t->tries, status);
+		job->sent = false;
+		target->failed = true;
+		if (target->attempts > STALLED_ATTEMPTS &&
+		    may_log(source, &source->fanout->log_stalled_ms))
+			log_event(LOG_WARN, "fanout_stalled",
+				  "shard=%u to=%u attempts=%u status=%d", source->task.shard,
+				  target->shard, target->attempts, status);
 	}
-	if (t->broken && !t->flying)
-		target_again(f, t);
-	target_due(f, t);
+	if (target->failed && !target->in_flight)
+		schedule_retry(source, target);
+	mark_target_ready(source, target);
 }
 
-static struct chat_place place_of(const struct fan_job *j)
+static struct chat_place job_position(const struct fanout_job *job)
 {
-	return (struct chat_place){ j->item->copy.offset,
-				    get_u64(j->members + 8 * (j->n - 1)) &
-					    (j->item->lost ? UINT64_MAX : ~CHAT_LEAVES) };
+	return (struct chat_place){ job->item->copy.offset,
+				    get_u64(job->members + 8 * (job->n_members - 1)) &
+					    (job->item->is_notice ? UINT64_MAX : ~CHAT_LEAVES) };
 }
 
-static void job_send(struct fan *f, struct fan_job *j, const struct fan_job *before)
+static void job_send(struct fanout_task *source, struct fanout_job *job,
+		     const struct fanout_job *previous)
 {
-	struct chat_copy k = j->item->copy;
+	struct chat_copy copy = job->item->copy;
 	struct cmd cmd;
 
-	k.epoch = shard_client_epoch(f->fanout->client);
-	k.prev = before ? place_of(before) : (struct chat_place){ 0, 0 };
-	k.members = j->members;
-	k.n_members = j->n;
-	if (j->item->lost)
-		chat_lost_cmd(&cmd, j->item->key, &k, &f->fanout->scratch);
+	copy.epoch = shard_client_epoch(source->fanout->client);
+	copy.prev = previous ? job_position(previous) : (struct chat_place){ 0, 0 };
+	copy.members = job->members;
+	copy.n_members = job->n_members;
+	if (job->item->is_notice)
+		chat_lost_cmd(&cmd, job->item->key, &copy, &source->fanout->scratch);
 	else
-		chat_copy_cmd(&cmd, j->item->key, &k, &f->fanout->scratch);
-	j->sent = true;
-	j->target->flying++;
-	j->target->flying_raw += j->raw;
-	j->call = (struct service_call){ .cb = on_copied, .arg = j };
-	service_propose(f->fanout->client, j->target->shard, &cmd, &j->call);
+		chat_copy_cmd(&cmd, job->item->key, &copy, &source->fanout->scratch);
+	job->sent = true;
+	job->target->in_flight++;
+	job->target->in_flight_bytes += job->copy_bytes;
+	job->call = (struct service_call){ .cb = on_job_result, .arg = job };
+	service_propose(source->fanout->client, job->target->shard, &cmd, &job->call);
 }
 
-static bool target_send(struct fan *f, struct fan_target *t)
+static bool target_send(struct fanout_task *source, struct fanout_target *target)
 {
-	struct fan_job *before = NULL;
-	bool did = false;
+	struct fanout_job *previous = NULL;
+	bool progress = false;
 
-	if (t->broken || !list_empty(&t->retry.link))
+	if (target->failed || !list_empty(&target->retry.link))
 		return false;
-	LIST_FOREACH(l, &t->jobs) {
-		struct fan_job *j = container_of(l, struct fan_job, link);
+	LIST_FOREACH(l, &target->jobs) {
+		struct fanout_job *job = container_of(l, struct fanout_job, link);
 
-		if (!j->sent) {
-			if (t->flying && (t->flying >= FANOUT_WINDOW_JOBS ||
-					  t->flying_raw + j->raw > FANOUT_WINDOW_BYTES))
+		if (!job->sent) {
+			if (target->in_flight &&
+			    (target->in_flight >= FANOUT_WINDOW_JOBS ||
+			     target->in_flight_bytes + job->copy_bytes > FANOUT_WINDOW_BYTES))
 				break;
-			job_send(f, j, before);
-			did = true;
+			job_send(source, job, previous);
+			progress = true;
 		}
-		before = j;
+		previous = job;
 	}
-	return did;
+	return progress;
 }
 
 /* ---- Consumer interface ------------------------------------------------------------------ */
 
-static bool commit_offset(struct fan *f)
+static bool commit_offset(struct fanout_task *source)
 {
 	struct cmd cmd;
 
-	if (!consumer_can_commit(&f->task) || f->delivered == f->committed ||
-	    (!list_empty(&f->items) && f->delivered - f->committed < MARK_EVERY))
+	if (!consumer_can_commit(&source->task) || source->delivered == source->committed ||
+	    (!list_empty(&source->items) &&
+	     source->delivered - source->committed < COMMIT_INTERVAL))
 		return false;
-	f->proposed = f->delivered;
-	chat_mark_cmd(&cmd, f->proposed, &f->fanout->scratch);
-	cmd_encode(consumer_commit_buffer(&f->task), &cmd);
-	consumer_commit(&f->task);
+	source->proposed = source->delivered;
+	chat_mark_cmd(&cmd, source->proposed, &source->fanout->scratch);
+	cmd_encode(consumer_commit_buffer(&source->task), &cmd);
+	consumer_commit(&source->task);
 	return true;
 }
 
 static void on_committed(struct consumer_task *task, const struct fsm_result *result)
 {
-	struct fan *f = to_fanout_task(task);
+	struct fanout_task *source = to_fanout_task(task);
 
 	(void)result;
-	f->committed = f->proposed;
+	source->committed = source->proposed;
 }
 
 static bool poll_task(struct consumer_task *task)
 {
-	struct fan *f = to_fanout_task(task);
+	struct fanout_task *source = to_fanout_task(task);
 	bool progress = false;
 	struct list *l;
 
-	items_done(f);
-	while ((l = list_pop(&f->ready)))
-		progress |= target_send(f, container_of(l, struct fan_target, ready));
-	return commit_offset(f) || progress;
+	retire_items(source);
+	while ((l = list_pop(&source->ready)))
+		progress |= target_send(source, container_of(l, struct fanout_target, ready));
+	return commit_offset(source) || progress;
 }
 
 static bool is_idle(struct consumer_task *task)
 {
-	const struct fan *f = to_fanout_task(task);
+	const struct fanout_task *source = to_fanout_task(task);
 
-	return list_empty(&f->items) && f->delivered == f->committed;
+	return list_empty(&source->items) && source->delivered == source->committed;
 }
 
 static bool has_work(struct consumer *consumer, struct machine *fsm,
@@ -444,9 +455,9 @@ static bool retry_targets(struct consumer *consumer)
 	struct list *l;
 
 	while ((l = list_pop(&consumer->due))) {
-		struct fan_target *t = container_of(l, struct fan_target, retry.link);
+		struct fanout_target *target = container_of(l, struct fanout_target, retry.link);
 
-		progress |= target_send(t->fan, t);
+		progress |= target_send(target->source, target);
 	}
 	return progress;
 }
@@ -457,7 +468,7 @@ static void on_closed(struct consumer *consumer)
 	struct list *l;
 
 	while ((l = list_pop(&fanout->orphans)))
-		free(container_of(l, struct fan_job, link));
+		free(container_of(l, struct fanout_job, link));
 	buf_release(&fanout->scratch);
 	free(fanout);
 }
