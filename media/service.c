@@ -199,7 +199,7 @@ static int open_origin(struct depot *media, void *loop, const uint8_t cluster_id
 int depot_open(struct depot **out, void *loop, struct node *node, struct clock *clock,
 	       const struct conf *conf, struct err *e)
 {
-	struct origin_config o = { .node = node, .clock = clock, .rand = &rand_real };
+	struct origin_config o = { .node = node, .clock = clock };
 	struct depot *media;
 	uint8_t cluster_id[16];
 	char *path;

@@ -22,17 +22,13 @@ struct dispatch {
 	struct wake_job *source;
 };
 
-_Static_assert((int)PUSH_SENT == WAKE_SENT && (int)PUSH_GONE == WAKE_GONE &&
-		       (int)PUSH_REFUSED == WAKE_REFUSED && (int)PUSH_LATER == WAKE_LATER,
-	       "both enums must number the outcomes identically");
-
 static void on_done(struct push_job *j, enum push_outcome o, uint32_t retry_ms, uint64_t gone_ms,
 		    const char *reason)
 {
 	struct dispatch *d = container_of(j, struct dispatch, job);
 	struct wake_job *source = d->source;
 
-	source->done(source, (enum wake_outcome)o, retry_ms, gone_ms, reason);
+	source->done(source, o, retry_ms, gone_ms, reason);
 	free(d);
 }
 

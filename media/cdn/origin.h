@@ -14,7 +14,6 @@
 #define QUIPU_MEDIA_CDN_ORIGIN_H
 
 #include "base/clock.h"
-#include "base/rand.h"
 #include "media/store/store.h"
 
 #define ORIGIN_KEPT_MAX 4096 /* jobs in memory per node; the rest stay in the queues */
@@ -29,7 +28,6 @@ struct origin;
 struct origin_config {
 	struct node *node;
 	struct clock *clock;
-	struct rand *rand;
 	struct media_store *from;
 	struct lanes *lanes; /* for staging; see object_copy.h */
 	/* The origin. If it is NULL, uploads stay queued and queued deletions are discarded. */

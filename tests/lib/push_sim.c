@@ -7,7 +7,7 @@
 struct trip {
 	struct carrier *carrier;
 	struct wake_job *job; /* NULL: nobody waits for it */
-	enum wake_outcome outcome;
+	enum push_outcome outcome;
 };
 
 static void on_arrival(void *arg)
@@ -15,7 +15,7 @@ static void on_arrival(void *arg)
 	struct trip t = *(struct trip *)arg;
 	struct carrier *c = t.carrier;
 	struct wake_job *j = t.job;
-	uint64_t gone = t.outcome == WAKE_GONE && rand_below(&c->rand, 2) ?
+	uint64_t gone = t.outcome == PUSH_GONE && rand_below(&c->rand, 2) ?
 				clock_wall_ms(&c->sim->clock) :
 				0;
 
@@ -24,20 +24,20 @@ static void on_arrival(void *arg)
 		return;
 	j->priv = NULL;
 	j->done(j, t.outcome, (uint32_t)rand_below(&c->rand, 500), gone,
-		t.outcome == WAKE_SENT ? "" : "as the dice fell");
+		t.outcome == PUSH_SENT ? "" : "as the dice fell");
 }
 
-static enum wake_outcome outcome(struct carrier *c)
+static enum push_outcome outcome(struct carrier *c)
 {
 	uint64_t dice = rand_below(&c->rand, 1000);
 
 	if (c->down || dice < c->later)
-		return WAKE_LATER;
+		return PUSH_LATER;
 	dice -= c->later;
 	if (dice < c->refused)
-		return WAKE_REFUSED;
+		return PUSH_REFUSED;
 	dice -= c->refused;
-	return dice < c->gone ? WAKE_GONE : WAKE_SENT;
+	return dice < c->gone ? PUSH_GONE : PUSH_SENT;
 }
 
 static int on_send(struct wake_out *out, struct wake_job *j)
@@ -54,8 +54,8 @@ static int on_send(struct wake_out *out, struct wake_job *j)
 	t->outcome = outcome(c);
 	if (c->outcome)
 		c->outcome(c->arg, j, t->outcome);
-	if (t->outcome == WAKE_SENT && rand_below(&c->rand, 1000) < c->lost)
-		t->outcome = WAKE_LATER;
+	if (t->outcome == PUSH_SENT && rand_below(&c->rand, 1000) < c->lost)
+		t->outcome = PUSH_LATER;
 	j->priv = t;
 	sim_after(c->sim, (int)d->node, 1 + rand_below(&c->rand, c->delay_max_us), on_arrival, t);
 	return 0;

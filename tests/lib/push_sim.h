@@ -27,8 +27,8 @@ struct carrier {
 	bool down; /* all later */
 	/* For who looks on; NULL: nobody.  `j` is borrowed. */
 	void (*asked)(void *arg, unsigned node, const struct wake_job *j);
-	/* What became of it, whatever is answered: WAKE_SENT: the device has it. */
-	void (*outcome)(void *arg, const struct wake_job *j, enum wake_outcome o);
+	/* What became of it, whatever is answered: PUSH_SENT: the device has it. */
+	void (*outcome)(void *arg, const struct wake_job *j, enum push_outcome o);
 	void *arg;
 	uint64_t n_asked;
 };

@@ -250,7 +250,6 @@ void files_node(struct run *r, unsigned node)
 	struct world_node *wn = &r->world.nodes[node];
 	struct origin_config o = { .node = wn->node,
 				   .clock = node_clock(wn->node),
-				   .rand = &wn->rand,
 				   .retry_ms = 200,
 				   .retry_max_ms = 2000 };
 

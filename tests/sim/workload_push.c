@@ -112,16 +112,16 @@ static void on_asked(void *arg, unsigned node, const struct wake_job *j)
 		 a->account, a->device, s.cursor, s.n, end);
 }
 
-static void on_outcome(void *arg, const struct wake_job *j, enum wake_outcome o)
+static void on_outcome(void *arg, const struct wake_job *j, enum push_outcome o)
 {
 	struct run *r = arg;
 	struct napper *a = napper_of(r->sleepers, j);
 
-	if (o == WAKE_GONE && a)
+	if (o == PUSH_GONE && a)
 		a->told_gone++;
-	if (o == WAKE_REFUSED)
+	if (o == PUSH_REFUSED)
 		map_put(&r->sleepers->ids, get_u64(j->id), REFUSED);
-	if (o != WAKE_SENT)
+	if (o != PUSH_SENT)
 		return;
 	r->coverage.seen[COVER_WOKEN]++;
 	if (map_put(&r->sleepers->ids, get_u64(j->id), DELIVERED) == DELIVERED)

@@ -22,12 +22,12 @@ static unsigned n_got;
 static unsigned crowd[CROWD_N]; /* wake-ups of each */
 static unsigned n_crowd, flying_most;
 
-static void on_outcome(void *arg, const struct wake_job *j, enum wake_outcome o)
+static void on_outcome(void *arg, const struct wake_job *j, enum push_outcome o)
 {
 	struct got *g = &got[n_got];
 
 	(void)arg;
-	if (o != WAKE_SENT)
+	if (o != PUSH_SENT)
 		return;
 	if (memcmp(j->place, "here", 4)) {
 		n_crowd += !crowd[get_u32(j->place)]++;
