@@ -1,4 +1,4 @@
-/* Commands about accounts, devices, tokens and the people behind them. */
+/* Commands that manage accounts, devices and tokens, and that set up new users. */
 #include "base/alloc.h"
 #include "base/rand.h"
 #include "gateway/auth/token.h"
@@ -15,18 +15,18 @@
 #include <unistd.h>
 
 #define INVITE_TTL_S (365 * 86400)
-#define TRIES_MAX 60 /* of a step whose outcome is unknown */
-#define TRY_PAUSE_US 500000
+#define RETRIES_MAX 60 /* per request, after transient errors */
+#define RETRY_DELAY_US 500000
 
-bool ctl_account(const char *s, uint64_t *id)
+bool ctl_parse_account(const char *s, uint64_t *id)
 {
 	if (account_parse(s, id))
 		return true;
-	cli_usage_error("ACCOUNT \"%s\": 16 hex digits are expected", s);
+	cli_usage_error("invalid account ID \"%s\": expected 16 hexadecimal digits", s);
 	return false;
 }
 
-/* ---- account, device, token ----------------------------------------------- */
+/* ---- Accounts, devices and tokens -------------------------------------------------------- */
 
 int ctl_account_show(struct ctl *c)
 {
@@ -36,18 +36,19 @@ int ctl_account_show(struct ctl *c)
 	size_t i;
 	int rv;
 
-	if (!ctl_account(c->args[0], &id))
+	if (!ctl_parse_account(c->args[0], &id))
 		return CTL_USAGE;
-	rv = ctl_call(c, json_pack("{s:s,s:o}", "verb", "account", "account", ctl_id(id)), &o);
+	rv = ctl_call(c, json_pack("{s:s,s:o}", "verb", "account", "account", ctl_account_json(id)),
+		      &o);
 	if (rv)
 		return rv;
 	if (c->json)
-		return ctl_print(o);
+		return ctl_print_json(o);
 	table_init(&t, "account shard oldest end devices");
-	table_cell(&t, "%s", ctl_s(o, "account"));
-	table_cell(&t, "%" PRIu64, ctl_u(o, "shard"));
-	table_cell(&t, "%" PRIu64, ctl_u(o, "oldest"));
-	table_cell(&t, "%" PRIu64, ctl_u(o, "end"));
+	table_cell(&t, "%s", ctl_string(o, "account"));
+	table_cell(&t, "%" PRIu64, ctl_uint(o, "shard"));
+	table_cell(&t, "%" PRIu64, ctl_uint(o, "oldest"));
+	table_cell(&t, "%" PRIu64, ctl_uint(o, "end"));
 	{
 		char list[256] = "";
 		size_t n = 0;
@@ -68,17 +69,17 @@ int ctl_account_add(struct ctl *c)
 	uint64_t id = 0;
 	int rv;
 
-	if (c->n_args && !ctl_account(c->args[0], &id))
+	if (c->n_args && !ctl_parse_account(c->args[0], &id))
 		return CTL_USAGE;
 	request = ctl_request("account-add");
 	if (id)
-		json_object_set_new(request, "id", ctl_id(id));
+		json_object_set_new(request, "id", ctl_account_json(id));
 	rv = ctl_call(c, request, &o);
 	if (rv)
 		return rv;
 	if (c->json)
-		return ctl_print(o);
-	puts(ctl_s(o, "id"));
+		return ctl_print_json(o);
+	puts(ctl_string(o, "id"));
 	json_decref(o);
 	return CTL_OK;
 }
@@ -89,22 +90,22 @@ static int change_device(struct ctl *c, bool add)
 	json_t *o, *request;
 	int rv;
 
-	if (!ctl_account(c->args[0], &id) ||
-	    (!add && !ctl_number("DEVICE", c->args[1], 1, UINT32_MAX, &device)))
+	if (!ctl_parse_account(c->args[0], &id) ||
+	    (!add && !ctl_parse_number("DEVICE", c->args[1], 1, UINT32_MAX, &device)))
 		return CTL_USAGE;
 	request = json_pack("{s:s,s:o}", "verb", add ? "device-add" : "device-remove", "account",
-			    ctl_id(id));
+			    ctl_account_json(id));
 	if (!add)
 		json_object_set_new(request, "device", json_integer((json_int_t)device));
 	rv = ctl_call(c, request, &o);
 	if (rv)
 		return rv;
 	if (c->json)
-		return ctl_print(o);
+		return ctl_print_json(o);
 	if (add)
-		printf("%" PRIu64 "\n", ctl_u(o, "device"));
+		printf("%" PRIu64 "\n", ctl_uint(o, "device"));
 	else
-		printf("device %" PRIu64 " is removed\n", device);
+		printf("removed device %" PRIu64 "\n", device);
 	json_decref(o);
 	return CTL_OK;
 }
@@ -121,8 +122,8 @@ int ctl_device_remove(struct ctl *c)
 
 static json_t *token_request(uint64_t account, uint64_t device, uint64_t ttl_s)
 {
-	json_t *request = json_pack("{s:s,s:o,s:I}", "verb", "token", "account", ctl_id(account),
-				    "device", (json_int_t)device);
+	json_t *request = json_pack("{s:s,s:o,s:I}", "verb", "token", "account",
+				    ctl_account_json(account), "device", (json_int_t)device);
 
 	if (ttl_s)
 		json_object_set_new(request, "ttl", json_integer((json_int_t)ttl_s));
@@ -135,27 +136,28 @@ int ctl_token(struct ctl *c)
 	json_t *o;
 	int rv;
 
-	if (!ctl_account(c->args[0], &account) ||
-	    !ctl_number("DEVICE", c->args[1], 1, UINT32_MAX, &device))
+	if (!ctl_parse_account(c->args[0], &account) ||
+	    !ctl_parse_number("DEVICE", c->args[1], 1, UINT32_MAX, &device))
 		return CTL_USAGE;
 	rv = ctl_call(c, token_request(account, device, c->ttl_s), &o);
 	if (rv)
 		return rv;
 	if (c->json)
-		return ctl_print(o);
-	puts(ctl_s(o, "token"));
+		return ctl_print_json(o);
+	puts(ctl_string(o, "token"));
 	json_decref(o);
 	return CTL_OK;
 }
 
-/* A file, not the server: it belongs to all gateways. */
+/* Edits the key file directly, because all gateways must use copies of the same file. */
 static int change_token_keys(struct ctl *c, enum token_step step)
 {
 	static const char *const names[] = { "add", "switch", "retire" };
-	static const char *const next[] = {
-		"a next key is in the file and signs nothing yet",
-		"the newest key signs; the others go on being good",
-		"the file has the key that signs alone",
+	static const char *const messages[] = {
+		"Added a new key, which does not sign tokens yet.",
+		"The newest key now signs tokens. Tokens signed by older keys remain "
+		"valid.",
+		"Removed all keys except the signing key.",
 	};
 	struct err e = { 0 };
 	int rv = token_keys_change(c->args[0], step, &rand_real, &e);
@@ -163,10 +165,13 @@ static int change_token_keys(struct ctl *c, enum token_step step)
 	if (rv)
 		return ctl_fail(c, rv, "refused", &e);
 	if (c->json)
-		return ctl_print(json_pack("{s:b,s:s}", "ok", 1, "step", names[step]));
-	printf("%s\ncopy it to all nodes, `quipuctl reload` on each%s\n", next[step],
+		return ctl_print_json(json_pack("{s:b,s:s}", "ok", 1, "step", names[step]));
+	printf("%s\nCopy the file to all nodes and run `quipuctl reload` on each.%s\n",
+	       messages[step],
 	       step == TOKEN_KEYS_SWITCH ?
-		       "; before you retire them, wait for the longest life of a token" :
+		       "\n"
+		       "Wait until all older tokens have expired before you retire the old "
+		       "keys." :
 		       "");
 	return CTL_OK;
 }
@@ -186,15 +191,15 @@ int ctl_token_keys_retire(struct ctl *c)
 	return change_token_keys(c, TOKEN_KEYS_RETIRE);
 }
 
-/* ---- people --------------------------------------------------------------- */
+/* ---- User setup -------------------------------------------------------------------------- */
 
-static bool passes(const char *name)
+static bool is_transient_error(const char *name)
 {
 	return strcmp(name, "unavailable") == 0 || strcmp(name, "no-leader") == 0 ||
 	       strcmp(name, "busy") == 0;
 }
 
-/* The account's id is ours, so asking twice makes one account. */
+/* Creates the account. The caller chooses the ID, so a retry cannot create a second account. */
 static int add_account(struct ctl *c, uint64_t id)
 {
 	char name[ADMIN_NAME_MAX];
@@ -203,22 +208,25 @@ static int add_account(struct ctl *c, uint64_t id)
 	int rv, i;
 
 	for (i = 0;; i++) {
-		rv = ctl_try(c, json_pack("{s:s,s:o}", "verb", "account-add", "id", ctl_id(id)), &o,
-			     name, &e);
+		rv = ctl_try_call(
+			c,
+			json_pack("{s:s,s:o}", "verb", "account-add", "id", ctl_account_json(id)),
+			&o, name, &e);
 		if (!rv) {
 			json_decref(o);
 			return CTL_OK;
 		}
 		if (i && strcmp(name, "exists") == 0)
 			return CTL_OK;
-		if (!passes(name) || i == TRIES_MAX)
+		if (!is_transient_error(name) || i == RETRIES_MAX)
 			return ctl_fail(c, rv, name, &e);
-		usleep(TRY_PAUSE_US);
+		usleep(RETRY_DELAY_US);
 	}
 }
 
-/* The account is new: a device that it has is the one we asked for. */
-static uint64_t device_of(struct ctl *c, uint64_t id)
+/* Returns a device of the new account, or 0. Such a device can only come from an earlier
+ * device-add request whose outcome was unknown. */
+static uint64_t find_device(struct ctl *c, uint64_t id)
 {
 	char name[ADMIN_NAME_MAX];
 	uint64_t device = 0;
@@ -226,8 +234,9 @@ static uint64_t device_of(struct ctl *c, uint64_t id)
 	json_t *o, *d;
 	size_t i;
 
-	if (ctl_try(c, json_pack("{s:s,s:o}", "verb", "account", "account", ctl_id(id)), &o, name,
-		    &e))
+	if (ctl_try_call(c,
+			 json_pack("{s:s,s:o}", "verb", "account", "account", ctl_account_json(id)),
+			 &o, name, &e))
 		return 0;
 	json_array_foreach(json_object_get(o, "devices"), i, d)
 		device = (uint64_t)json_integer_value(d);
@@ -243,18 +252,20 @@ static int add_device(struct ctl *c, uint64_t id, uint64_t *device)
 	int rv, i;
 
 	for (i = 0;; i++) {
-		if (i && (*device = device_of(c, id)) != 0)
+		if (i && (*device = find_device(c, id)) != 0)
 			return CTL_OK;
-		rv = ctl_try(c, json_pack("{s:s,s:o}", "verb", "device-add", "account", ctl_id(id)),
-			     &o, name, &e);
+		rv = ctl_try_call(c,
+				  json_pack("{s:s,s:o}", "verb", "device-add", "account",
+					    ctl_account_json(id)),
+				  &o, name, &e);
 		if (!rv) {
-			*device = ctl_u(o, "device");
+			*device = ctl_uint(o, "device");
 			json_decref(o);
 			return CTL_OK;
 		}
-		if (!passes(name) || i == TRIES_MAX)
+		if (!is_transient_error(name) || i == RETRIES_MAX)
 			return ctl_fail(c, rv, name, &e);
-		usleep(TRY_PAUSE_US);
+		usleep(RETRY_DELAY_US);
 	}
 }
 
@@ -266,10 +277,10 @@ static int call_with_retries(struct ctl *c, json_t *request, json_t **response)
 	int rv, i;
 
 	for (i = 0;; i++) {
-		rv = ctl_try(c, json_incref(request), response, name, &e);
-		if (!rv || !passes(name) || i == TRIES_MAX)
+		rv = ctl_try_call(c, json_incref(request), response, name, &e);
+		if (!rv || !is_transient_error(name) || i == RETRIES_MAX)
 			break;
-		usleep(TRY_PAUSE_US);
+		usleep(RETRY_DELAY_US);
 	}
 	json_decref(request);
 	return rv ? ctl_fail(c, rv, name, &e) : CTL_OK;
@@ -281,7 +292,7 @@ static int protect_account(struct ctl *c, uint64_t id, uint64_t device)
 	json_t *response;
 	int rv = call_with_retries(c,
 				   json_pack("{s:s,s:o,s:I}", "verb", "account-protect", "account",
-					     ctl_id(id), "device", (json_int_t)device),
+					     ctl_account_json(id), "device", (json_int_t)device),
 				   &response);
 
 	if (rv == CTL_OK)
@@ -289,8 +300,8 @@ static int protect_account(struct ctl *c, uint64_t id, uint64_t device)
 	return rv;
 }
 
-/* Where clients connect, as the server says. */
-static int own_gateway(struct ctl *c, json_t *gateways)
+/* Appends the URL of the node's own gateway to `gateways`. */
+static int add_node_gateway(struct ctl *c, json_t *gateways)
 {
 	json_t *o, *conf = NULL;
 	int rv = ctl_call(c, ctl_request("status"), &o);
@@ -300,9 +311,9 @@ static int own_gateway(struct ctl *c, json_t *gateways)
 		return rv;
 	rv = ctl_call(c, ctl_request("config"), &conf);
 	if (rv == CTL_OK) {
-		bool tls = *ctl_s(json_object_get(conf, "config"), "gateway.tls_cert");
+		bool tls = *ctl_string(json_object_get(conf, "config"), "gateway.tls_cert");
 
-		url = xasprintf("%s://%s", tls ? "wss" : "ws", ctl_s(o, "listen"));
+		url = xasprintf("%s://%s", tls ? "wss" : "ws", ctl_string(o, "listen"));
 		json_array_append_new(gateways, json_string(url));
 		free(url);
 	}
@@ -321,15 +332,18 @@ static int write_profile(struct ctl *c, const char *home, json_t *json)
 		rv = profile_save(&p, &e);
 	if (rv)
 		return ctl_fail(c, ERR_CONFIG, "profile", &e);
-	/* Not the end of the world: `quipu` publishes keys when it first connects. */
-	if (ctl_settle(&p, &e))
-		fprintf(stderr, "quipuctl: %s can be written to after the first connection: %s\n",
+	/* A failure is not fatal: `quipu` publishes the keys when it first connects. */
+	if (ctl_publish_keys(&p, &e))
+		fprintf(stderr,
+			"quipuctl: cannot publish keys, so %s must connect once before "
+			"receiving messages: %s\n",
 			p.name, e.msg);
 	if (c->json)
-		ctl_print(json_pack("{s:b,s:s,s:s,s:o,s:I}", "ok", 1, "name", p.name, "home", home,
-				    "account", ctl_id(p.account), "device", (json_int_t)p.device));
+		ctl_print_json(json_pack("{s:b,s:s,s:s,s:o,s:I}", "ok", 1, "name", p.name, "home",
+					 home, "account", ctl_account_json(p.account), "device",
+					 (json_int_t)p.device));
 	else
-		printf("%s is account %016" PRIx64 ", device %u; profile in %s\n", p.name,
+		printf("created user %s: account %016" PRIx64 ", device %u, profile %s\n", p.name,
 		       p.account, p.device, p.path);
 	profile_release(&p);
 	return CTL_OK;
@@ -344,7 +358,7 @@ int ctl_invite(struct ctl *c)
 	int rv;
 
 	if (!person_name_ok(c->args[0]))
-		return cli_usage_error("invite takes a NAME of letters, digits, dashes");
+		return cli_usage_error("invalid NAME: use only letters, digits and dashes");
 	home = xasprintf("%s/%s", c->home, c->args[0]);
 	path = xasprintf("%s/profile.json", home);
 	gateways = json_array();
@@ -358,14 +372,14 @@ int ctl_invite(struct ctl *c)
 	if (rv == CTL_OK && access(path, F_OK) == 0) {
 		struct err e;
 
-		err_set(&e, ERR_EXISTS, "%s is there already", path);
+		err_set(&e, ERR_EXISTS, "cannot create profile: %s already exists", path);
 		rv = ctl_fail(c, ERR_EXISTS, "exists", &e);
 	}
 	for (i = 0; i < c->n_gateways; i++)
 		json_array_append_new(gateways, json_string(c->gateway[i]));
 	if (rv == CTL_OK && c->n_gateways == 0)
-		rv = own_gateway(c, gateways);
-	/* The top bit is for groups. */
+		rv = add_node_gateway(c, gateways);
+	/* IDs with the top bit set are reserved for groups. */
 	while (id == 0)
 		id = rand_u64(&rand_real) >> 1;
 	if (rv == CTL_OK)
@@ -379,8 +393,9 @@ int ctl_invite(struct ctl *c)
 			c, token_request(id, device, c->ttl_s ? c->ttl_s : INVITE_TTL_S), &token);
 	if (rv == CTL_OK) {
 		json = json_pack("{s:i,s:s,s:o,s:I,s:s,s:O,s:{}}", "version", 1, "name", c->args[0],
-				 "account", ctl_id(id), "device", (json_int_t)device, "token",
-				 ctl_s(token, "token"), "gateways", gateways, "contacts");
+				 "account", ctl_account_json(id), "device", (json_int_t)device,
+				 "token", ctl_string(token, "token"), "gateways", gateways,
+				 "contacts");
 		if (ca)
 			json_object_set_new(json, "ca", json_string(ca));
 		rv = write_profile(c, home, json);
@@ -397,7 +412,7 @@ int ctl_invite(struct ctl *c)
 static int accept_contact(const struct profile *p, const struct profile *other, struct err *e)
 {
 	static const char body[] = "{\"accepted\":true}";
-	const struct once once = { p->gateways, p->n_gateways, p->ca };
+	const struct once rest = { p->gateways, p->n_gateways, p->ca };
 	char path[40];
 	const struct request r = { .method = "PUT",
 				   .path = path,
@@ -408,13 +423,13 @@ static int accept_contact(const struct profile *p, const struct profile *other, 
 	json_t *response;
 
 	snprintf(path, sizeof path, "/v1/contacts/%016" PRIx64, other->account);
-	if (once_call(&once, &r, &status, &response, e))
+	if (once_call(&rest, &r, &status, &response, e))
 		return err_wrap(e, "cannot add %s to the contacts of %s", other->name, p->name);
 	json_decref(response);
 	return 0;
 }
 
-static int learn(struct profile *p, const struct profile *other, struct err *e)
+static int add_contact(struct profile *p, const struct profile *other, struct err *e)
 {
 	int rv = accept_contact(p, other, e);
 
@@ -432,16 +447,16 @@ int ctl_introduce(struct ctl *c)
 
 	if (!person_name_ok(c->args[0]) || !person_name_ok(c->args[1]) ||
 	    strcmp(c->args[0], c->args[1]) == 0)
-		return cli_usage_error("introduce takes two NAMEs");
+		return cli_usage_error("expected two different, valid user names");
 	home_a = xasprintf("%s/%s", c->home, c->args[0]);
 	home_b = xasprintf("%s/%s", c->home, c->args[1]);
 	rv = profile_load(&a, home_a, &e);
 	if (!rv) {
 		rv = profile_load(&b, home_b, &e);
 		if (!rv) {
-			rv = learn(&a, &b, &e);
+			rv = add_contact(&a, &b, &e);
 			if (!rv)
-				rv = learn(&b, &a, &e);
+				rv = add_contact(&b, &a, &e);
 			profile_release(&b);
 		}
 		profile_release(&a);
@@ -451,7 +466,7 @@ int ctl_introduce(struct ctl *c)
 	if (rv)
 		return ctl_fail(c, ERR_CONFIG, rv == ERR_NOT_FOUND ? "not-found" : "profile", &e);
 	if (c->json)
-		return ctl_print(json_pack("{s:b}", "ok", 1));
-	printf("%s and %s know each other\n", c->args[0], c->args[1]);
+		return ctl_print_json(json_pack("{s:b}", "ok", 1));
+	printf("%s and %s are now each other's contacts\n", c->args[0], c->args[1]);
 	return CTL_OK;
 }

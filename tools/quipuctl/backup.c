@@ -1,14 +1,14 @@
-/* Backup of a cluster that serves:
+/* quipuctl backup: takes an incremental backup of a running cluster.
  *
- *	for each shard, one after the other
- *	  backup-mark    which entry has all that is acknowledged now (its leader says)
- *	  backup-shard   a node with a sound replica: checkpoint, snapshot as of then
- *	  copy           its files, from that node's data folder; what an earlier run
- *	                 has copied is read and compared, not copied again
- *	  backup-end
- *	backup.json      names them all; then what it does not name goes
+ * Shards are copied one at a time, with three admin commands:
  *
- * A run that was broken off is begun again: files that are whole stay. */
+ *   backup-index   returns a Raft index that covers all acknowledged writes
+ *   backup-shard   makes a node with a healthy replica pin a snapshot that includes that index
+ *   backup-end     releases the snapshot, after its files are copied from the data directory
+ *
+ * A file that an earlier run copied is verified instead of being copied again, so an
+ * interrupted backup can simply be repeated. The last steps write backup.json and delete the
+ * backup files that it no longer lists. */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/clock.h"
@@ -28,25 +28,26 @@
 #include <time.h>
 #include <unistd.h>
 
-#define TRIES_MAX 5	     /* of a shard, when its replica changed meanwhile */
-#define WAIT_US 120000000ull /* for one snapshot */
-#define KEEP_US 5000000ull
+#define ATTEMPTS_MAX 5 /* per shard; a replica can change during the copy */
+#define SNAPSHOT_TIMEOUT_US 120000000ull
+#define RENEW_INTERVAL_US 5000000ull
 
-struct run {
+struct backup_job {
 	struct ctl *c;
 	struct admin_client *nodes[CTL_NODES_MAX];
-	char *folders[CTL_NODES_MAX];	 /* of data */
-	json_t *about, *shards, *before; /* before: path -> entry of the last backup */
-	json_t *named;			 /* path -> true, of this one */
+	char *data_dirs[CTL_NODES_MAX];
+	/* previous_files maps paths to their entries in the previous backup.json. */
+	json_t *cluster, *shards, *previous_files;
+	json_t *current_files; /* the set of paths in this backup */
 	struct progress progress;
-	uint64_t cut, bytes, copied, kept;
-	unsigned node; /* that answered last */
+	uint64_t min_lamport, bytes, copied, reused;
+	unsigned node; /* index of the node currently in use */
 };
 
-/* ---- asking ------------------------------------------------------------------------- */
+/* ---- Admin requests ---------------------------------------------------------------------- */
 
-static int ask(struct run *r, unsigned node, json_t *request, json_t **answer,
-	       char name[ADMIN_NAME_MAX], struct err *e)
+static int call_node(struct backup_job *r, unsigned node, json_t *request, json_t **response,
+		     char name[ADMIN_NAME_MAX], struct err *e)
 {
 	name[0] = 0;
 	if (!r->nodes[node]) {
@@ -57,26 +58,26 @@ static int ask(struct run *r, unsigned node, json_t *request, json_t **answer,
 			return rv;
 		}
 	}
-	return admin_client_call(r->nodes[node], request, answer, name, e);
+	return admin_client_call(r->nodes[node], request, response, name, e);
 }
 
-static json_t *shard_request(const char *verb, uint32_t shard)
+static json_t *shard_request(const char *command, uint32_t shard)
 {
-	return json_pack("{s:s,s:I}", "verb", verb, "shard", (json_int_t)shard);
+	return json_pack("{s:s,s:I}", "verb", command, "shard", (json_int_t)shard);
 }
 
-static void nap(void)
+static void sleep_between_polls(void)
 {
 	struct timespec t = { 0, 20000000 };
 
 	nanosleep(&t, NULL);
 }
 
-/* A snapshot of the shard as of `index`, from the first node that has one. */
-static int snapshot(struct run *r, uint32_t shard, uint64_t index, json_t **answer,
-		    char name[ADMIN_NAME_MAX], struct err *e)
+/* Waits for a snapshot of the shard that includes `index`, trying each node in turn. */
+static int wait_for_snapshot(struct backup_job *r, uint32_t shard, uint64_t index,
+			     json_t **response, char name[ADMIN_NAME_MAX], struct err *e)
 {
-	uint64_t end = clock_us(&clock_real) + WAIT_US;
+	uint64_t end = clock_us(&clock_real) + SNAPSHOT_TIMEOUT_US;
 	unsigned tried = 0;
 
 	for (;;) {
@@ -84,54 +85,54 @@ static int snapshot(struct run *r, uint32_t shard, uint64_t index, json_t **answ
 		int rv;
 
 		json_object_set_new(q, "index", json_integer((json_int_t)index));
-		rv = ask(r, r->node, q, answer, name, e);
+		rv = call_node(r, r->node, q, response, name, e);
 		if (rv) {
 			r->node = (r->node + 1) % r->c->n_sockets;
 			if (++tried >= r->c->n_sockets)
 				return rv;
 			continue;
 		}
-		if (json_is_true(json_object_get(*answer, "ready")))
+		if (json_is_true(json_object_get(*response, "ready")))
 			return 0;
-		json_decref(*answer);
+		json_decref(*response);
 		if (clock_us(&clock_real) > end)
 			return err_set(e, ERR_TIMEOUT,
-				       "shard %u: no snapshot within "
+				       "cannot back up shard %u: no snapshot was ready within "
 				       "%llu s",
-				       shard, WAIT_US / 1000000);
-		nap();
+				       shard, SNAPSHOT_TIMEOUT_US / 1000000);
+		sleep_between_polls();
 	}
 }
 
-/* ---- one shard ---------------------------------------------------------------------- */
+/* ---- Copying one shard ------------------------------------------------------------------- */
 
-struct source {
-	struct run *r;
-	uint32_t shard, incarnation;
-	uint64_t index, asked_us;
+struct shard_copy {
+	struct backup_job *r;
+	uint32_t shard, generation;
+	uint64_t index, renewed_us;
 	struct snap_manifest m;
 };
 
-/* The node keeps the files for somebody who asks. */
-static int keep(struct source *s, char name[ADMIN_NAME_MAX], struct err *e)
+/* Repeats the snapshot request periodically, because the node releases an idle snapshot. */
+static int renew_snapshot(struct shard_copy *s, char name[ADMIN_NAME_MAX], struct err *e)
 {
-	json_t *q, *answer;
+	json_t *q, *response;
 	int rv;
 
-	if (clock_us(&clock_real) - s->asked_us < KEEP_US)
+	if (clock_us(&clock_real) - s->renewed_us < RENEW_INTERVAL_US)
 		return 0;
 	q = shard_request("backup-shard", s->shard);
 	json_object_set_new(q, "index", json_integer((json_int_t)s->index));
-	rv = ask(s->r, s->r->node, q, &answer, name, e);
+	rv = call_node(s->r, s->r->node, q, &response, name, e);
 	if (!rv)
-		json_decref(answer);
-	s->asked_us = clock_us(&clock_real);
+		json_decref(response);
+	s->renewed_us = clock_us(&clock_real);
 	return rv;
 }
 
-static int copy_one(struct source *s, uint32_t file, json_t *files, struct err *e)
+static int copy_file(struct shard_copy *s, uint32_t file, json_t *files, struct err *e)
 {
-	struct run *r = s->r;
+	struct backup_job *r = s->r;
 	uint64_t bytes = snap_file_bytes(&s->m, file);
 	char name[BACKUP_PATH_MAX], from[BACKUP_PATH_MAX], sha[BACKUP_SHA];
 	char *to, *source;
@@ -141,33 +142,35 @@ static int copy_one(struct source *s, uint32_t file, json_t *files, struct err *
 	if (!bytes)
 		return 0;
 	backup_name(&s->m, file, name);
-	snap_file_path(&s->m, file, s->incarnation, from, sizeof from);
+	snap_file_path(&s->m, file, s->generation, from, sizeof from);
 	to = xasprintf("%s/%s", r->c->to, name);
-	source = xasprintf("%s/%s", r->folders[r->node], from);
-	old = json_object_get(r->before, name);
-	/* A name says what is in the file; what it was says if it still is. */
+	source = xasprintf("%s/%s", r->data_dirs[r->node], from);
+	old = json_object_get(r->previous_files, name);
+	/* The name identifies the contents. An existing file is reused unless it is incomplete
+	 * or its hash differs from the one in the previous backup. */
 	if (backup_sha(to, bytes, sha, &r->progress, e) ||
-	    (old && strcmp(sha, ctl_s(old, "sha256")))) {
+	    (old && strcmp(sha, ctl_string(old, "sha256")))) {
 		rv = backup_mkdirs(r->c->to, name, e);
 		if (!rv)
 			rv = backup_copy(source, to, bytes, sha, &r->progress, e);
 		r->copied += bytes;
 	} else {
-		r->kept += bytes;
+		r->reused += bytes;
 	}
 	if (!rv) {
 		r->bytes += bytes;
 		json_array_append_new(files, json_pack("{s:I,s:s,s:I,s:s}", "file",
 						       (json_int_t)file, "path", name, "bytes",
 						       (json_int_t)bytes, "sha256", sha));
-		json_object_set_new(r->named, name, json_true());
+		json_object_set_new(r->current_files, name, json_true());
 	}
 	free(to);
 	free(source);
 	return rv;
 }
 
-static int copy_manifest(struct source *s, const struct buf *bytes, json_t *files, struct err *e)
+static int copy_manifest(struct shard_copy *s, const struct buf *bytes, json_t *files,
+			 struct err *e)
 {
 	char name[BACKUP_PATH_MAX], sha[BACKUP_SHA], *to;
 	int rv;
@@ -181,34 +184,37 @@ static int copy_manifest(struct source *s, const struct buf *bytes, json_t *file
 		json_array_append_new(files, json_pack("{s:I,s:s,s:I,s:s}", "file", (json_int_t)-1,
 						       "path", name, "bytes",
 						       (json_int_t)bytes->len, "sha256", sha));
-		json_object_set_new(s->r->named, name, json_true());
+		json_object_set_new(s->r->current_files, name, json_true());
 	}
 	free(to);
 	return rv;
 }
 
-static int copy_shard(struct source *s, const json_t *mark, const json_t *answer,
+static int copy_shard(struct shard_copy *s, const json_t *read_index, const json_t *response,
 		      char name[ADMIN_NAME_MAX], struct err *e)
 {
-	const char *text = ctl_s(answer, "manifest");
+	const char *text = ctl_string(response, "manifest");
 	struct buf bytes = BUF_INIT;
 	json_t *files = json_array();
 	char root[65];
 	uint32_t i;
 	int rv = ERR_FORMAT;
 
-	s->incarnation = (uint32_t)ctl_u(answer, "incarnation");
-	s->asked_us = clock_us(&clock_real);
+	s->generation = (uint32_t)ctl_uint(response, "incarnation");
+	s->renewed_us = clock_us(&clock_real);
 	if (!base64url_get(&bytes, text, strlen(text)))
-		err_set(e, ERR_FORMAT, "shard %u: the answer is no manifest", s->shard);
+		err_set(e, ERR_FORMAT,
+			"cannot back up shard %u: the snapshot manifest is not valid "
+			"base64url",
+			s->shard);
 	else
 		rv = snap_decode(&s->m, bytes.data, bytes.len, e);
 	if (!rv)
 		rv = copy_manifest(s, &bytes, files, e);
 	for (i = 0; !rv && i < snap_files(&s->m); i++) {
-		rv = copy_one(s, i, files, e);
+		rv = copy_file(s, i, files, e);
 		if (!rv)
-			rv = keep(s, name, e);
+			rv = renew_snapshot(s, name, e);
 	}
 	if (!rv) {
 		hex_encode(root, s->m.root, 32);
@@ -217,9 +223,10 @@ static int copy_shard(struct source *s, const json_t *mark, const json_t *answer
 			json_pack("{s:I,s:I,s:I,s:I,s:I,s:s,s:O}", "shard", (json_int_t)s->shard,
 				  "index", (json_int_t)s->m.index, "term", (json_int_t)s->m.term,
 				  "records", (json_int_t)s->m.leaves, "clock",
-				  (json_int_t)ctl_u(mark, "clock"), "root", root, "files", files));
-		if (ctl_u(mark, "clock") < s->r->cut)
-			s->r->cut = ctl_u(mark, "clock");
+				  (json_int_t)ctl_uint(read_index, "clock"), "root", root, "files",
+				  files));
+		if (ctl_uint(read_index, "clock") < s->r->min_lamport)
+			s->r->min_lamport = ctl_uint(read_index, "clock");
 	}
 	json_decref(files);
 	buf_release(&bytes);
@@ -227,54 +234,57 @@ static int copy_shard(struct source *s, const json_t *mark, const json_t *answer
 	return rv;
 }
 
-static int shard_try(struct run *r, uint32_t shard, char name[ADMIN_NAME_MAX], struct err *e)
+static int attempt_shard(struct backup_job *r, uint32_t shard, char name[ADMIN_NAME_MAX],
+			 struct err *e)
 {
-	struct source s = { .r = r, .shard = shard };
-	json_t *mark, *answer;
-	int rv = ask(r, r->node, shard_request("backup-mark", shard), &mark, name, e);
+	struct shard_copy s = { .r = r, .shard = shard };
+	json_t *read_index, *response;
+	int rv = call_node(r, r->node, shard_request("backup-mark", shard), &read_index, name, e);
 
 	if (rv)
 		return rv;
-	s.index = ctl_u(mark, "index");
-	rv = snapshot(r, shard, s.index, &answer, name, e);
+	s.index = ctl_uint(read_index, "index");
+	rv = wait_for_snapshot(r, shard, s.index, &response, name, e);
 	if (!rv) {
 		json_t *end;
 		char other[ADMIN_NAME_MAX];
 		struct err ignored;
 
-		rv = copy_shard(&s, mark, answer, name, e);
-		json_decref(answer);
-		if (!ask(r, r->node, shard_request("backup-end", shard), &end, other, &ignored))
+		rv = copy_shard(&s, read_index, response, name, e);
+		json_decref(response);
+		if (!call_node(r, r->node, shard_request("backup-end", shard), &end, other,
+			       &ignored))
 			json_decref(end);
 	}
-	json_decref(mark);
+	json_decref(read_index);
 	return rv;
 }
 
-static int shard(struct run *r, uint32_t i)
+static int back_up_shard(struct backup_job *r, uint32_t i)
 {
 	char name[ADMIN_NAME_MAX] = "";
-	unsigned tries = 0;
+	unsigned attempts = 0;
 	struct err e;
 	int rv;
 
 	do {
-		if (tries) {
+		if (attempts) {
 			admin_client_free(r->nodes[r->node]);
 			r->nodes[r->node] = NULL;
 			r->node = (r->node + 1) % r->c->n_sockets;
 		}
-		rv = shard_try(r, i, name, &e);
-	} while (rv && rv != ERR_NOSPACE && strcmp(name, "feature-level") && ++tries < TRIES_MAX);
+		rv = attempt_shard(r, i, name, &e);
+	} while (rv && rv != ERR_NOSPACE && strcmp(name, "feature-level") &&
+		 ++attempts < ATTEMPTS_MAX);
 	return rv ? ctl_fail(r->c, rv, name, &e) : CTL_OK;
 }
 
-/* ---- the whole ------------------------------------------------------------------------ */
+/* ---- The backup directory ---------------------------------------------------------------- */
 
-/* Could it be a backup's: a file with one of its endings, a folder of its levels? */
-static bool may_be_ours(const char *name, bool is_dir, unsigned depth)
+/* Returns true if a backup could have created this directory entry at this depth. */
+static bool is_backup_entry(const char *name, bool is_dir, unsigned depth)
 {
-	static const char *const ends[] = { ".snap", ".seg", ".idx", ".part" };
+	static const char *const suffixes[] = { ".snap", ".seg", ".idx", ".part" };
 	const char *dot = strrchr(name, '.');
 	unsigned i;
 
@@ -285,29 +295,29 @@ static bool may_be_ours(const char *name, bool is_dir, unsigned depth)
 	if (!depth)
 		return !strcmp(name, "lock") || !strcmp(name, BACKUP_JSON) ||
 		       !strcmp(name, BACKUP_JSON ".part");
-	for (i = 0; i < sizeof ends / sizeof ends[0]; i++)
-		if (dot && !strcmp(dot, ends[i]))
+	for (i = 0; i < sizeof suffixes / sizeof suffixes[0]; i++)
+		if (dot && !strcmp(dot, suffixes[i]))
 			return true;
 	return false;
 }
 
-/* Left over from earlier backups and broken runs.  What somebody else has put there
- * stays. */
-static void sweep(struct run *r, const char *folder, unsigned depth)
+/* Deletes leftovers of earlier and interrupted backups. Unrelated files are kept. */
+static void delete_stale_files(struct backup_job *r, const char *subdir, unsigned depth)
 {
-	char *path = *folder ? xasprintf("%s/%s", r->c->to, folder) : xstrdup(r->c->to);
+	char *path = *subdir ? xasprintf("%s/%s", r->c->to, subdir) : xstrdup(r->c->to);
 	DIR *d = opendir(path);
 	struct dirent *de;
 
 	while (d && (de = readdir(d))) {
-		char *name = *folder ? xasprintf("%s/%s", folder, de->d_name) : xstrdup(de->d_name);
+		char *name = *subdir ? xasprintf("%s/%s", subdir, de->d_name) : xstrdup(de->d_name);
 		char *full = xasprintf("%s/%s", r->c->to, name);
 		struct stat st;
 
-		if (!lstat(full, &st) && may_be_ours(de->d_name, S_ISDIR(st.st_mode), depth)) {
+		if (!lstat(full, &st) && is_backup_entry(de->d_name, S_ISDIR(st.st_mode), depth)) {
 			if (S_ISDIR(st.st_mode))
-				sweep(r, name, depth + 1);
-			else if (S_ISREG(st.st_mode) && depth && !json_object_get(r->named, name))
+				delete_stale_files(r, name, depth + 1);
+			else if (S_ISREG(st.st_mode) && depth &&
+				 !json_object_get(r->current_files, name))
 				unlink(full);
 		}
 		free(full);
@@ -318,9 +328,9 @@ static void sweep(struct run *r, const char *folder, unsigned depth)
 	free(path);
 }
 
-/* Without a backup.json it is a new folder, or what a broken run has left; a mistyped
- * --to gets nothing mixed in and loses nothing. */
-static int folder_is_free(const char *to, struct err *e)
+/* Checks that a directory without backup.json is empty or holds only an interrupted backup.
+ * This protects unrelated data from a mistyped --to. */
+static int check_destination_unused(const char *to, struct err *e)
 {
 	DIR *d = opendir(to);
 	struct dirent *de;
@@ -333,10 +343,10 @@ static int folder_is_free(const char *to, struct err *e)
 		struct stat st;
 
 		if (de->d_name[0] != '.' && strcmp(de->d_name, "lost+found") &&
-		    (lstat(full, &st) || !may_be_ours(de->d_name, S_ISDIR(st.st_mode), 0)))
+		    (lstat(full, &st) || !is_backup_entry(de->d_name, S_ISDIR(st.st_mode), 0)))
 			rv = err_set(e, ERR_EXISTS,
-				     "%s has something else in it (%s): a "
-				     "backup begins with an empty folder",
+				     "cannot back up to %s: it contains the unrelated file "
+				     "%s; use an empty directory",
 				     to, de->d_name);
 		free(full);
 	}
@@ -344,18 +354,19 @@ static int folder_is_free(const char *to, struct err *e)
 	return rv;
 }
 
-static void names_of(const json_t *backup, json_t *names)
+static void index_files_by_path(const json_t *backup, json_t *names)
 {
 	const json_t *s, *f;
 	size_t i, k;
 
 	json_array_foreach(json_object_get(backup, "shard"), i, s)
 		json_array_foreach(json_object_get(s, "files"), k, f)
-			json_object_set(names, ctl_s(f, "path"), (json_t *)(uintptr_t)f);
+			json_object_set(names, ctl_string(f, "path"), (json_t *)(uintptr_t)f);
 }
 
-/* The folder is empty, or has a backup of this cluster, or what is left of one. */
-static int folder_open(struct run *r, int *lock, struct err *e)
+/* Creates and locks the destination, and loads the file list of a previous backup, which must
+ * belong to the same cluster. */
+static int open_destination(struct backup_job *r, int *lock, struct err *e)
 {
 	const char *to = r->c->to;
 	json_t *old = NULL;
@@ -365,7 +376,7 @@ static int folder_open(struct run *r, int *lock, struct err *e)
 	if (mkdir(to, 0700) && errno != EEXIST)
 		return err_errno(e, errno, "%s", to);
 	path = xasprintf("%s/" BACKUP_JSON, to);
-	rv = access(path, F_OK) ? folder_is_free(to, e) : 0;
+	rv = access(path, F_OK) ? check_destination_unused(to, e) : 0;
 	free(path);
 	if (rv)
 		return rv;
@@ -373,24 +384,25 @@ static int folder_open(struct run *r, int *lock, struct err *e)
 	*lock = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
 	rv = *lock < 0 ? err_errno(e, errno, "%s", path) : 0;
 	if (!rv && flock(*lock, LOCK_EX | LOCK_NB))
-		rv = err_set(e, ERR_INVALID, "%s: another backup is writing there", to);
+		rv = err_set(e, ERR_INVALID, "cannot lock %s: another backup is writing to it", to);
 	free(path);
 	if (rv)
 		return rv;
 	rv = backup_load(to, &old, e);
 	if (rv == ERR_NOT_FOUND)
 		return 0;
-	if (!rv && strcmp(ctl_s(old, "cluster_id"), ctl_s(r->about, "cluster_id")))
-		rv = err_set(e, ERR_INVALID, "%s has a backup of another cluster, %s", to,
-			     ctl_s(old, "cluster"));
+	if (!rv && strcmp(ctl_string(old, "cluster_id"), ctl_string(r->cluster, "cluster_id")))
+		rv = err_set(e, ERR_INVALID,
+			     "cannot back up to %s: it contains a backup of another cluster (%s)",
+			     to, ctl_string(old, "cluster"));
 	if (!rv)
-		names_of(old, r->before);
+		index_files_by_path(old, r->previous_files);
 	json_decref(old);
 	return rv;
 }
 
-/* What is to be copied, about. */
-static uint64_t guess(struct run *r)
+/* Estimates the size of the backup for the progress display. Returns 0 if it is unknown. */
+static uint64_t estimate_size(struct backup_job *r)
 {
 	char name[ADMIN_NAME_MAX];
 	uint64_t sum = 0;
@@ -398,75 +410,76 @@ static uint64_t guess(struct run *r)
 	struct err e;
 	size_t i;
 
-	if (ask(r, 0, ctl_request("retention"), &o, name, &e))
+	if (call_node(r, 0, ctl_request("retention"), &o, name, &e))
 		return 0;
 	json_array_foreach(json_object_get(o, "shards"), i, s)
-		sum += ctl_u(s, "bytes");
+		sum += ctl_uint(s, "bytes");
 	json_decref(o);
 	return sum;
 }
 
-static int save(struct run *r, uint64_t begun_ms, struct err *e)
+static int save_catalog(struct backup_job *r, uint64_t started_ms, struct err *e)
 {
 	json_t *o = json_pack(
 		"{s:I,s:s,s:s,s:I,s:I,s:I,s:I,s:I,s:I,s:I,s:O}", "format",
-		(json_int_t)BACKUP_FORMAT, "cluster", ctl_s(r->about, "cluster"), "cluster_id",
-		ctl_s(r->about, "cluster_id"), "shards", (json_int_t)ctl_u(r->about, "shards"),
-		"level", (json_int_t)ctl_u(r->about, "level"), "epoch",
-		(json_int_t)ctl_u(r->about, "epoch"), "begun_ms", (json_int_t)begun_ms, "ended_ms",
-		(json_int_t)clock_wall_ms(&clock_real), "cut", (json_int_t)r->cut, "bytes",
-		(json_int_t)r->bytes, "shard", r->shards);
+		(json_int_t)BACKUP_FORMAT, "cluster", ctl_string(r->cluster, "cluster"),
+		"cluster_id", ctl_string(r->cluster, "cluster_id"), "shards",
+		(json_int_t)ctl_uint(r->cluster, "shards"), "level",
+		(json_int_t)ctl_uint(r->cluster, "level"), "epoch",
+		(json_int_t)ctl_uint(r->cluster, "epoch"), "begun_ms", (json_int_t)started_ms,
+		"ended_ms", (json_int_t)clock_wall_ms(&clock_real), "cut",
+		(json_int_t)r->min_lamport, "bytes", (json_int_t)r->bytes, "shard", r->shards);
 	int rv = backup_save(r->c->to, o, e);
 
 	json_decref(o);
 	return rv;
 }
 
-static int told(struct run *r)
+static int print_summary(struct backup_job *r)
 {
 	progress_end(&r->progress);
 	if (r->c->json)
-		return ctl_print(json_pack("{s:b,s:s,s:I,s:I,s:I,s:I,s:I}", "ok", 1, "to", r->c->to,
-					   "shards", (json_int_t)json_array_size(r->shards),
-					   "bytes", (json_int_t)r->bytes, "copied",
-					   (json_int_t)r->copied, "kept", (json_int_t)r->kept,
-					   "cut", (json_int_t)r->cut));
-	printf("%zu shards, %.1f MiB, of them %.1f MiB new; everything up to Lamport %" PRIu64
-	       " is in it\n",
+		return ctl_print_json(
+			json_pack("{s:b,s:s,s:I,s:I,s:I,s:I,s:I}", "ok", 1, "to", r->c->to,
+				  "shards", (json_int_t)json_array_size(r->shards), "bytes",
+				  (json_int_t)r->bytes, "copied", (json_int_t)r->copied, "kept",
+				  (json_int_t)r->reused, "cut", (json_int_t)r->min_lamport));
+	printf("backed up %zu shards, %.1f MiB (%.1f MiB new); complete up to Lamport time %" PRIu64
+	       "\n",
 	       json_array_size(r->shards), (double)r->bytes / (1 << 20),
-	       (double)r->copied / (1 << 20), r->cut);
+	       (double)r->copied / (1 << 20), r->min_lamport);
 	return CTL_OK;
 }
 
-static int backup(struct run *r)
+static int back_up_cluster(struct backup_job *r)
 {
-	uint64_t begun_ms = clock_wall_ms(&clock_real);
+	uint64_t started_ms = clock_wall_ms(&clock_real);
 	char name[ADMIN_NAME_MAX];
 	struct err e;
 	int rv, lock = -1;
 	uint32_t i;
 
-	rv = ask(r, 0, ctl_request("backup"), &r->about, name, &e);
+	rv = call_node(r, 0, ctl_request("backup"), &r->cluster, name, &e);
 	if (rv)
 		return ctl_fail(r->c, rv, name, &e);
-	rv = folder_open(r, &lock, &e);
+	rv = open_destination(r, &lock, &e);
 	if (rv) {
 		rv = ctl_fail(r->c, ERR_INVALID, "", &e);
 		goto out;
 	}
-	progress_begin(&r->progress, "backup", guess(r), r->c->json);
-	r->cut = UINT64_MAX;
-	for (i = 0; i < ctl_u(r->about, "shards") && !rv; i++)
-		rv = shard(r, i);
+	progress_begin(&r->progress, "backup", estimate_size(r), r->c->json);
+	r->min_lamport = UINT64_MAX;
+	for (i = 0; i < ctl_uint(r->cluster, "shards") && !rv; i++)
+		rv = back_up_shard(r, i);
 	if (rv)
 		goto out;
-	rv = save(r, begun_ms, &e);
+	rv = save_catalog(r, started_ms, &e);
 	if (rv) {
 		rv = ctl_fail(r->c, ERR_INVALID, "", &e);
 		goto out;
 	}
-	sweep(r, "", 0);
-	rv = told(r);
+	delete_stale_files(r, "", 0);
+	rv = print_summary(r);
 out:
 	if (lock >= 0)
 		close(lock);
@@ -477,28 +490,28 @@ int ctl_backup_verify(struct ctl *c)
 {
 	const char *dir = c->args[0];
 	struct progress p = { 0 };
-	unsigned bad;
+	unsigned n_failed;
 	struct err e;
 	json_t *o;
 	int rv = backup_load(dir, &o, &e);
 
 	if (rv)
 		return ctl_fail(c, ERR_INVALID, "", &e);
-	progress_begin(&p, "verify", ctl_u(o, "bytes"), c->json);
-	rv = backup_verify(dir, o, &p, &bad, &e);
+	progress_begin(&p, "verify", ctl_uint(o, "bytes"), c->json);
+	rv = backup_verify(dir, o, &p, &n_failed, &e);
 	progress_end(&p);
 	if (rv) {
-		fprintf(stderr, "quipuctl: %u files are bad\n", bad);
+		fprintf(stderr, "quipuctl: %u files failed verification\n", n_failed);
 		rv = ctl_fail(c, ERR_INVALID, "", &e);
 	} else if (c->json) {
 		json_object_del(o, "shard");
 		json_object_set_new(o, "ok", json_true());
-		return ctl_print(o);
+		return ctl_print_json(o);
 	} else {
-		printf("%s: cluster %s, %" PRIu64 " shards, %.1f MiB, whole; everything "
-		       "up to Lamport %" PRIu64 " is in it\n",
-		       dir, ctl_s(o, "cluster"), ctl_u(o, "shards"),
-		       (double)ctl_u(o, "bytes") / (1 << 20), ctl_u(o, "cut"));
+		printf("%s is intact: cluster %s, %" PRIu64
+		       " shards, %.1f MiB; complete up to Lamport time %" PRIu64 "\n",
+		       dir, ctl_string(o, "cluster"), ctl_uint(o, "shards"),
+		       (double)ctl_uint(o, "bytes") / (1 << 20), ctl_uint(o, "cut"));
 	}
 	json_decref(o);
 	return rv;
@@ -506,30 +519,30 @@ int ctl_backup_verify(struct ctl *c)
 
 int ctl_backup(struct ctl *c)
 {
-	struct run r = { .c = c, .progress = { .rate = c->rate_mib << 20 } };
+	struct backup_job r = { .c = c, .progress = { .rate = c->rate_mib << 20 } };
 	unsigned i;
 	int rv;
 
 	if (!c->to)
-		return cli_usage_error("backup --to DIR, or backup verify DIR");
+		return cli_usage_error("option --to is required");
 	for (i = 0; i < c->n_sockets; i++) {
 		const char *slash = strrchr(c->sockets[i], '/');
 
-		r.folders[i] = slash ? xasprintf("%.*s", (int)(slash - c->sockets[i]),
-						 c->sockets[i]) :
-				       xstrdup(".");
+		r.data_dirs[i] = slash ? xasprintf("%.*s", (int)(slash - c->sockets[i]),
+						   c->sockets[i]) :
+					 xstrdup(".");
 	}
 	r.shards = json_array();
-	r.before = json_object();
-	r.named = json_object();
-	rv = backup(&r);
+	r.previous_files = json_object();
+	r.current_files = json_object();
+	rv = back_up_cluster(&r);
 	for (i = 0; i < c->n_sockets; i++) {
-		free(r.folders[i]);
+		free(r.data_dirs[i]);
 		admin_client_free(r.nodes[i]);
 	}
-	json_decref(r.about);
+	json_decref(r.cluster);
 	json_decref(r.shards);
-	json_decref(r.before);
-	json_decref(r.named);
+	json_decref(r.previous_files);
+	json_decref(r.current_files);
 	return rv;
 }

@@ -1,15 +1,15 @@
-/* quipuctl ca: the private CA of a cluster, in a folder of its own that no node
- * needs to see.
+/* quipuctl ca: manages a cluster's private certificate authority. The CA has its own directory,
+ * to which the nodes need no access:
  *
- *	ca.crt ca.key        what signs
- *	bundle.crt           what nodes trust (tls.ca): ca.crt, and during a rotation
- *	                     the other one too
- *	node-N.crt .key      of node N; gateway.crt .key: what clients see
- *	next.crt next.key    from `rotate begin` to `rotate switch`
- *	old.crt old.key      from `rotate switch` to `rotate finish`
+ *   ca.crt, ca.key             the signing CA
+ *   bundle.crt                 the trust bundle (tls.ca); holds both CAs during a rotation
+ *   node-N.crt, node-N.key     for peer connections of node N
+ *   gateway.crt, gateway.key   the server certificate for clients
+ *   next.crt, next.key         the new CA, between `rotate begin` and `rotate switch`
+ *   old.crt, old.key           the old CA, between `rotate switch` and `rotate finish`
  *
- * Each step of a rotation leaves files with which every node can talk to every
- * other, whichever of them has them yet. */
+ * The files of consecutive rotation steps are compatible, so nodes can be updated one at a
+ * time. */
 #include "base/alloc.h"
 #include "base/conf.h"
 #include "base/rand.h"
@@ -30,34 +30,34 @@
 
 #define CA_DAYS 3650
 #define LEAF_DAYS 365
-#define SHOW_MAX 256 /* certificates in one folder */
+#define CERTS_MAX 256 /* certificates listed per directory */
 
-static const char *place(const struct ctl *c, char out[PKI_PATH_MAX], const char *name)
+static const char *build_path(const struct ctl *c, char out[PKI_PATH_MAX], const char *name)
 {
 	snprintf(out, PKI_PATH_MAX, "%s/%s", c->dir, name);
 	return out;
 }
 
-static bool there(const struct ctl *c, const char *name)
+static bool ca_file_exists(const struct ctl *c, const char *name)
 {
 	char path[PKI_PATH_MAX];
 
-	return access(place(c, path, name), F_OK) == 0;
+	return access(build_path(c, path, name), F_OK) == 0;
 }
 
-static int failed(const struct ctl *c, int rv, const struct err *e)
+static int report_failure(const struct ctl *c, int rv, const struct err *e)
 {
 	ctl_fail(c, ERR_CONFIG,
 		 rv == ERR_EXISTS    ? "exists" :
 		 rv == ERR_NOT_FOUND ? "not-found" :
 				       "ca",
 		 e);
-	return CTL_REFUSED;
+	return CTL_FAILED;
 }
 
-static int refuse(const struct ctl *c, struct err *e)
+static int report_error(const struct ctl *c, struct err *e)
 {
-	return failed(c, e->code, e);
+	return report_failure(c, e->code, e);
 }
 
 static int read_ca(const struct ctl *c, struct pki_pair *ca, struct err *e)
@@ -66,11 +66,12 @@ static int read_ca(const struct ctl *c, struct pki_pair *ca, struct err *e)
 	int rv;
 
 	*ca = (struct pki_pair){ NULL, NULL };
-	rv = pki_read_cert(place(c, path, "ca.crt"), &ca->cert, e);
+	rv = pki_read_cert(build_path(c, path, "ca.crt"), &ca->cert, e);
 	if (!rv)
-		rv = pki_read_key(place(c, path, "ca.key"), &ca->key, e);
+		rv = pki_read_key(build_path(c, path, "ca.key"), &ca->key, e);
 	if (!rv && X509_check_private_key(ca->cert, ca->key) != 1)
-		rv = err_set(e, ERR_CONFIG, "%s/ca.key does not belong to ca.crt", c->dir);
+		rv = err_set(e, ERR_CONFIG, "cannot load the CA: %s/ca.key does not match ca.crt",
+			     c->dir);
 	if (!rv && pki_check_issuer(ca, e))
 		rv = err_wrap(e, "cannot sign with %s/ca.crt", c->dir);
 	if (rv)
@@ -78,7 +79,7 @@ static int read_ca(const struct ctl *c, struct pki_pair *ca, struct err *e)
 	return rv;
 }
 
-/* The key first: a certificate without its key is what no later try repairs. */
+/* Writes the key first, so that a crash never leaves a certificate without a key. */
 static int write_pair(const struct ctl *c, const char *name, const struct pki_pair *p, bool force,
 		      struct err *e)
 {
@@ -86,42 +87,41 @@ static int write_pair(const struct ctl *c, const char *name, const struct pki_pa
 	int rv;
 
 	snprintf(file, sizeof file, "%.100s.crt", name);
-	place(c, crt, file);
+	build_path(c, crt, file);
 	snprintf(file, sizeof file, "%.100s.key", name);
-	place(c, key, file);
+	build_path(c, key, file);
 	if (!force && access(crt, F_OK) == 0)
-		return err_set(e, ERR_EXISTS,
-			       "%s is there already; --force writes it "
-			       "anew",
+		return err_set(e, ERR_EXISTS, "%s already exists; use --force to overwrite it",
 			       crt);
 	rv = pki_write_key(key, p->key, force, e);
 	return rv ? rv : pki_write_cert(crt, &p->cert, 1, force, e);
 }
 
-static void new_ca(struct pki_pair *out, const char *cluster, unsigned days)
+static void generate_ca(struct pki_pair *out, const char *cluster, unsigned days)
 {
 	char cn[PKI_CLUSTER_MAX + 16];
 
 	snprintf(cn, sizeof cn, "%.40s CA %08x", cluster, (unsigned)rand_u64(&rand_real));
-	pki_make(out, PKI_CA, cluster, cn, NULL, days, NULL);
+	pki_generate(out, PKI_CA, cluster, cn, NULL, days, NULL);
 }
 
 static int write_bundle(const struct ctl *c, const char *other, struct err *e)
 {
 	X509 *certs[2] = { NULL, NULL };
 	char path[PKI_PATH_MAX];
-	int rv = pki_read_cert(place(c, path, "ca.crt"), &certs[0], e);
+	int rv = pki_read_cert(build_path(c, path, "ca.crt"), &certs[0], e);
 
 	if (!rv && other)
-		rv = pki_read_cert(place(c, path, other), &certs[1], e);
+		rv = pki_read_cert(build_path(c, path, other), &certs[1], e);
 	if (!rv)
-		rv = pki_write_cert(place(c, path, "bundle.crt"), certs, other ? 2 : 1, true, e);
+		rv = pki_write_cert(build_path(c, path, "bundle.crt"), certs, other ? 2 : 1, true,
+				    e);
 	X509_free(certs[0]);
 	X509_free(certs[1]);
 	return rv;
 }
 
-/* ---- init, issue ---------------------------------------------------------- */
+/* ---- Creating the CA and issuing certificates -------------------------------------------- */
 
 int ctl_ca_init(struct ctl *c)
 {
@@ -129,46 +129,47 @@ int ctl_ca_init(struct ctl *c)
 	struct err e = { 0 };
 	int rv;
 
-	if (!pki_cluster_ok(c->args[0]))
-		return cli_usage_error("ca init takes CLUSTER, the node.cluster of all nodes: "
-				       "letters, digits and dashes, at most %d",
-				       PKI_CLUSTER_MAX);
+	if (!pki_cluster_name_valid(c->args[0]))
+		return cli_usage_error(
+			"invalid CLUSTER: expected at most %d letters, digits and dashes",
+			PKI_CLUSTER_MAX);
 	if (mkdir(c->dir, 0700) && errno != EEXIST) {
 		err_errno(&e, errno, "%s", c->dir);
-		return refuse(c, &e);
+		return report_error(c, &e);
 	}
-	if (there(c, "next.crt") || there(c, "old.crt")) {
+	if (ca_file_exists(c, "next.crt") || ca_file_exists(c, "old.crt")) {
 		err_set(&e, ERR_EXISTS,
-			"%s: a rotation is under way; nothing was "
-			"written (quipuctl ca show)",
+			"cannot create a CA in %s: a rotation is in progress (see "
+			"quipuctl ca show)",
 			c->dir);
-		return refuse(c, &e);
+		return report_error(c, &e);
 	}
-	new_ca(&ca, c->args[0], c->days ? c->days : CA_DAYS);
+	generate_ca(&ca, c->args[0], c->days ? c->days : CA_DAYS);
 	rv = write_pair(c, "ca", &ca, c->force, &e);
 	pki_release(&ca);
 	if (!rv)
 		rv = write_bundle(c, NULL, &e);
 	if (rv)
-		return failed(c, rv, &e);
+		return report_failure(c, rv, &e);
 	if (c->json)
-		return ctl_print(json_pack("{s:b,s:s}", "ok", 1, "dir", c->dir));
-	printf("%s/ca.key signs for cluster %s: keep it where no node is\n"
-	       "%s/bundle.crt goes to every node as tls.ca\n",
+		return ctl_print_json(json_pack("{s:b,s:s}", "ok", 1, "dir", c->dir));
+	printf("Created %s/ca.key for cluster %s. Do not store it on a node.\n"
+	       "Copy %s/bundle.crt to every node and set tls.ca to it.\n",
 	       c->dir, c->args[0], c->dir);
 	return CTL_OK;
 }
 
-/* CN and SAN of what is asked for; the file's name without its end. */
-static int leaf_names(const struct ctl *c, bool node, const char *cluster, char name[128],
-		      char cn[128], char san[2048])
+/* Derives the file name (without suffix), common name and subject alternative names from the
+ * command's arguments. */
+static int build_leaf_names(const struct ctl *c, bool node, const char *cluster, char name[128],
+			    char cn[128], char san[2048])
 {
 	uint64_t id;
 	int i;
 
 	san[0] = 0;
 	if (node) {
-		if (!ctl_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
+		if (!ctl_parse_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
 			return CTL_USAGE;
 		snprintf(name, 128, "node-%" PRIu64, id);
 		snprintf(cn, 128, "node-%" PRIu64 ".%.40s.quipu", id, cluster);
@@ -180,8 +181,7 @@ static int leaf_names(const struct ctl *c, bool node, const char *cluster, char 
 		return CTL_OK;
 	}
 	if (c->n_args > PKI_NAMES_MAX)
-		return cli_usage_error("ca issue takes node NODE, or gateway HOST... (at most "
-				       "%d)",
+		return cli_usage_error("a gateway certificate can have at most %d host names",
 				       PKI_NAMES_MAX);
 	snprintf(name, 128, "gateway");
 	snprintf(cn, 128, "%.64s", c->args[0]);
@@ -189,17 +189,19 @@ static int leaf_names(const struct ctl *c, bool node, const char *cluster, char 
 		size_t n = strlen(c->args[i]);
 
 		if (n >= 6 && strcmp(c->args[i] + n - 6, ".quipu") == 0)
-			return cli_usage_error("\"%s\": names that end in .quipu are those of "
-					       "nodes",
-					       c->args[i]);
+			return cli_usage_error(
+				"invalid host \"%s\": names that end in .quipu are reserved "
+				"for nodes",
+				c->args[i]);
 		if (!pki_san_add(san, 2048, c->args[i]))
-			return cli_usage_error("\"%s\" is neither a host name nor an address",
-					       c->args[i]);
+			return cli_usage_error(
+				"invalid host \"%s\": expected a host name or an IP address",
+				c->args[i]);
 	}
 	return CTL_OK;
 }
 
-static int issue(struct ctl *c, bool node)
+static int issue_certificate(struct ctl *c, bool node)
 {
 	char cluster[PKI_CLUSTER_MAX + 1], name[128], cn[128], san[2048];
 	unsigned days = c->days ? c->days : LEAF_DAYS;
@@ -209,50 +211,51 @@ static int issue(struct ctl *c, bool node)
 	int rv = read_ca(c, &ca, &e);
 
 	if (rv)
-		return failed(c, rv, &e);
+		return report_failure(c, rv, &e);
 	pki_name(ca.cert, NID_organizationName, cluster, sizeof cluster);
-	rv = leaf_names(c, node, cluster, name, cn, san);
+	rv = build_leaf_names(c, node, cluster, name, cn, san);
 	if (rv) {
 		pki_release(&ca);
 		return rv;
 	}
-	ca_days = (pki_until(ca.cert) - (int64_t)time(NULL)) / 86400;
+	ca_days = (pki_expiry(ca.cert) - (int64_t)time(NULL)) / 86400;
 	if ((int64_t)days > ca_days) {
 		pki_release(&ca);
 		err_set(&e, ERR_CONFIG,
-			"the CA itself ends in %" PRId64 " days: rotate "
-			"it (quipuctl ca rotate begin), or ask for less with --days",
+			"cannot issue the certificate: the CA expires in %" PRId64
+			" days; reduce --days or run quipuctl ca rotate begin",
 			ca_days);
-		return refuse(c, &e);
+		return report_error(c, &e);
 	}
-	pki_make(&leaf, node ? PKI_NODE : PKI_GATEWAY, cluster, cn, san, days, &ca);
+	pki_generate(&leaf, node ? PKI_NODE : PKI_GATEWAY, cluster, cn, san, days, &ca);
 	rv = write_pair(c, name, &leaf, c->force, &e);
 	pki_release(&leaf);
 	pki_release(&ca);
 	if (rv)
-		return failed(c, rv, &e);
+		return report_failure(c, rv, &e);
 	if (c->json)
-		return ctl_print(json_pack("{s:b,s:s,s:s}", "ok", 1, "name", cn, "file", name));
-	printf("%s/%s.crt and .key are for %s, good for %u days\n", c->dir, name, cn, days);
+		return ctl_print_json(
+			json_pack("{s:b,s:s,s:s}", "ok", 1, "name", cn, "file", name));
+	printf("wrote %s/%s.crt and its key for %s, valid for %u days\n", c->dir, name, cn, days);
 	return CTL_OK;
 }
 
 int ctl_ca_issue_node(struct ctl *c)
 {
-	return issue(c, true);
+	return issue_certificate(c, true);
 }
 
 int ctl_ca_issue_gateway(struct ctl *c)
 {
-	return issue(c, false);
+	return issue_certificate(c, false);
 }
 
-/* ---- rotate ---------------------------------------------------------------- */
+/* ---- Rotation ---------------------------------------------------------------------------- */
 
-static int told(struct ctl *c, const char *step, const char *text)
+static int print_step_result(struct ctl *c, const char *step, const char *text)
 {
 	if (c->json)
-		return ctl_print(json_pack("{s:b,s:s}", "ok", 1, "step", step));
+		return ctl_print_json(json_pack("{s:b,s:s}", "ok", 1, "step", step));
 	puts(text);
 	return CTL_OK;
 }
@@ -265,40 +268,43 @@ int ctl_ca_rotate_begin(struct ctl *c)
 	int rv = read_ca(c, &ca, &e);
 
 	if (rv)
-		return failed(c, rv, &e);
+		return report_failure(c, rv, &e);
 	pki_name(ca.cert, NID_organizationName, cluster, sizeof cluster);
 	pki_release(&ca);
-	if (there(c, "old.crt")) {
+	if (ca_file_exists(c, "old.crt")) {
 		err_set(&e, ERR_EXISTS,
-			"the last rotation is not finished: quipuctl ca "
-			"rotate finish");
-		return refuse(c, &e);
+			"cannot begin a rotation: the previous one is not finished; "
+			"run quipuctl ca rotate finish");
+		return report_error(c, &e);
 	}
-	if (!there(c, "next.crt")) { /* else of a run that was cut off */
-		new_ca(&next, cluster, c->days ? c->days : CA_DAYS);
+	if (!ca_file_exists(c, "next.crt")) { /* an interrupted run may have created it */
+		generate_ca(&next, cluster, c->days ? c->days : CA_DAYS);
 		rv = write_pair(c, "next", &next, true, &e);
 		pki_release(&next);
 	}
 	if (!rv)
 		rv = write_bundle(c, "next.crt", &e);
 	if (rv)
-		return failed(c, rv, &e);
-	return told(c, "begin",
-		    "bundle.crt trusts both CAs: copy it to every node (tls.ca), "
-		    "`quipuctl reload` on each,\nthen `quipuctl ca rotate switch`");
+		return report_failure(c, rv, &e);
+	return print_step_result(
+		c, "begin",
+		"bundle.crt now contains both CAs. Copy it to every node (tls.ca) "
+		"and run\n"
+		"`quipuctl reload` on each. Then run `quipuctl ca rotate switch`.");
 }
 
-/* Each rename may be the last one of a run that was cut off. */
-static int step_over(const struct ctl *c, const char *end, struct err *e)
+/* Renames ca.SUFFIX to old.SUFFIX and next.SUFFIX to ca.SUFFIX, skipping any rename that an
+ * interrupted run already did. */
+static int promote_next_file(const struct ctl *c, const char *suffix, struct err *e)
 {
 	char ca[PKI_PATH_MAX], old[PKI_PATH_MAX], next[PKI_PATH_MAX], file[16];
 
-	snprintf(file, sizeof file, "ca.%s", end);
-	place(c, ca, file);
-	snprintf(file, sizeof file, "old.%s", end);
-	place(c, old, file);
-	snprintf(file, sizeof file, "next.%s", end);
-	place(c, next, file);
+	snprintf(file, sizeof file, "ca.%s", suffix);
+	build_path(c, ca, file);
+	snprintf(file, sizeof file, "old.%s", suffix);
+	build_path(c, old, file);
+	snprintf(file, sizeof file, "next.%s", suffix);
+	build_path(c, next, file);
 	if (access(next, F_OK))
 		return 0;
 	if ((access(old, F_OK) && rename(ca, old)) || rename(next, ca))
@@ -311,38 +317,40 @@ int ctl_ca_rotate_switch(struct ctl *c)
 	struct err e = { 0 };
 	int rv;
 
-	if (!there(c, "next.crt") && !there(c, "old.crt")) {
+	if (!ca_file_exists(c, "next.crt") && !ca_file_exists(c, "old.crt")) {
 		err_set(&e, ERR_NOT_FOUND,
-			"no rotation is under way: quipuctl ca rotate "
-			"begin");
-		return refuse(c, &e);
+			"cannot switch CAs: no rotation is in progress; run quipuctl "
+			"ca rotate begin");
+		return report_error(c, &e);
 	}
-	/* next.crt goes last: while it is there the switch is not done. */
-	rv = step_over(c, "key", &e);
+	/* Rename next.crt last: its presence shows that the switch is incomplete. */
+	rv = promote_next_file(c, "key", &e);
 	if (!rv)
-		rv = step_over(c, "crt", &e);
+		rv = promote_next_file(c, "crt", &e);
 	if (!rv)
 		rv = write_bundle(c, "old.crt", &e);
 	if (rv)
-		return failed(c, rv, &e);
-	return told(c, "switch",
-		    "the new CA signs: `quipuctl ca issue node N --force` for "
-		    "every node, copy, `quipuctl reload`\non each, then `quipuctl ca "
-		    "rotate finish`");
+		return report_failure(c, rv, &e);
+	return print_step_result(
+		c, "switch",
+		"The new CA now signs certificates. Reissue each one with `quipuctl "
+		"ca issue --force`,\n"
+		"install it and run `quipuctl reload`. Then run `quipuctl ca rotate "
+		"finish`.");
 }
 
-struct seen {
-	char name[64]; /* of the file */
+struct cert_file {
+	char name[64]; /* file name */
 	X509 *cert;
-	char key[24]; /* what is to be said of its key */
+	char key_status[24];
 };
 
-static int by_name(const void *a, const void *b)
+static int compare_by_name(const void *a, const void *b)
 {
-	return strcmp(((const struct seen *)a)->name, ((const struct seen *)b)->name);
+	return strcmp(((const struct cert_file *)a)->name, ((const struct cert_file *)b)->name);
 }
 
-static void look_at_key(const struct ctl *c, struct seen *s)
+static void check_key(const struct ctl *c, struct cert_file *s)
 {
 	char path[PKI_PATH_MAX], file[64];
 	EVP_PKEY *key = NULL;
@@ -350,20 +358,21 @@ static void look_at_key(const struct ctl *c, struct seen *s)
 	struct err e;
 
 	snprintf(file, sizeof file, "%.*s.key", (int)strlen(s->name) - 4, s->name);
-	if (stat(place(c, path, file), &st))
-		snprintf(s->key, sizeof s->key, "none");
+	if (stat(build_path(c, path, file), &st))
+		snprintf(s->key_status, sizeof s->key_status, "none");
 	else if (st.st_mode & 077)
-		snprintf(s->key, sizeof s->key, "mode %04o!", st.st_mode & 07777);
+		snprintf(s->key_status, sizeof s->key_status, "mode %04o!", st.st_mode & 07777);
 	else if (pki_read_key(path, &key, &e))
-		snprintf(s->key, sizeof s->key, "unreadable");
+		snprintf(s->key_status, sizeof s->key_status, "unreadable");
 	else
-		snprintf(s->key, sizeof s->key, "%s",
-			 X509_check_private_key(s->cert, key) == 1 ? "ok" : "another's!");
+		snprintf(s->key_status, sizeof s->key_status, "%s",
+			 X509_check_private_key(s->cert, key) == 1 ? "ok" : "mismatch!");
 	EVP_PKEY_free(key);
 }
 
-/* Certificates of the folder, by name; the bundle is made of others. */
-static int look(const struct ctl *c, struct seen *list, unsigned *n, struct err *e)
+/* Loads the directory's certificates, except the bundle, sorted by file name. */
+static int list_certificates(const struct ctl *c, struct cert_file *list, unsigned *n,
+			     struct err *e)
 {
 	DIR *d = opendir(c->dir);
 	struct dirent *de;
@@ -371,48 +380,48 @@ static int look(const struct ctl *c, struct seen *list, unsigned *n, struct err 
 	*n = 0;
 	if (!d)
 		return err_errno(e, errno, "%s", c->dir);
-	while (*n < SHOW_MAX && (de = readdir(d))) {
+	while (*n < CERTS_MAX && (de = readdir(d))) {
 		size_t k = strlen(de->d_name);
 		char path[PKI_PATH_MAX];
-		struct seen *s = &list[*n];
-		struct err drop;
+		struct cert_file *s = &list[*n];
+		struct err ignored;
 
 		if (k < 5 || k >= sizeof s->name || strcmp(de->d_name + k - 4, ".crt") != 0 ||
 		    strcmp(de->d_name, "bundle.crt") == 0)
 			continue;
 		snprintf(s->name, sizeof s->name, "%.63s", de->d_name);
-		if (pki_read_cert(place(c, path, s->name), &s->cert, &drop))
+		if (pki_read_cert(build_path(c, path, s->name), &s->cert, &ignored))
 			continue;
-		look_at_key(c, s);
+		check_key(c, s);
 		++*n;
 	}
 	closedir(d);
-	qsort(list, *n, sizeof *list, by_name);
+	qsort(list, *n, sizeof *list, compare_by_name);
 	return 0;
 }
 
 int ctl_ca_rotate_finish(struct ctl *c)
 {
-	struct seen *list = xcalloc(SHOW_MAX, sizeof *list);
+	struct cert_file *list = xcalloc(CERTS_MAX, sizeof *list);
 	struct err e = { 0 };
 	X509 *ca = NULL;
 	unsigned n = 0, i;
 	char path[PKI_PATH_MAX];
 	int rv = 0;
 
-	if (!there(c, "old.crt") || there(c, "next.crt"))
+	if (!ca_file_exists(c, "old.crt") || ca_file_exists(c, "next.crt"))
 		rv = err_set(&e, ERR_NOT_FOUND,
-			     "nothing is to be finished: the steps "
-			     "are begin, switch, finish");
+			     "cannot finish the rotation: run the begin and switch steps "
+			     "first");
 	if (!rv)
-		rv = pki_read_cert(place(c, path, "ca.crt"), &ca, &e);
+		rv = pki_read_cert(build_path(c, path, "ca.crt"), &ca, &e);
 	if (!rv)
-		rv = look(c, list, &n, &e);
+		rv = list_certificates(c, list, &n, &e);
 	for (i = 0; i < n; i++) {
 		if (!rv && strcmp(list[i].name, "old.crt") != 0 && !pki_signed_by(list[i].cert, ca))
 			rv = err_set(&e, ERR_CONFIG,
-				     "%s is still of the old CA: issue it "
-				     "anew with --force, copy it and reload",
+				     "cannot finish the rotation: %s is still signed by the "
+				     "old CA; reissue it with --force, install it and reload",
 				     list[i].name);
 		X509_free(list[i].cert);
 	}
@@ -420,20 +429,22 @@ int ctl_ca_rotate_finish(struct ctl *c)
 	free(list);
 	if (!rv)
 		rv = write_bundle(c, NULL, &e);
-	if (!rv && unlink(place(c, path, "old.key")) && errno != ENOENT)
+	if (!rv && unlink(build_path(c, path, "old.key")) && errno != ENOENT)
 		rv = err_errno(&e, errno, "%s", path);
-	if (!rv && unlink(place(c, path, "old.crt")))
+	if (!rv && unlink(build_path(c, path, "old.crt")))
 		rv = err_errno(&e, errno, "%s", path);
 	if (rv)
-		return failed(c, rv, &e);
-	return told(c, "finish",
-		    "bundle.crt trusts the new CA alone: copy it to every node, "
-		    "`quipuctl reload` on each");
+		return report_failure(c, rv, &e);
+	return print_step_result(
+		c, "finish",
+		"bundle.crt now contains only the new CA. Copy it to every node and "
+		"run\n"
+		"`quipuctl reload` on each.");
 }
 
-/* ---- show ------------------------------------------------------------------ */
+/* ---- Listing certificates ---------------------------------------------------------------- */
 
-static const char *issuer_of(const struct seen *list, unsigned n, X509 *x)
+static const char *find_issuer(const struct cert_file *list, unsigned n, X509 *x)
 {
 	unsigned i;
 
@@ -441,33 +452,33 @@ static const char *issuer_of(const struct seen *list, unsigned n, X509 *x)
 		if (pki_kind_of(list[i].cert) == PKI_CA && list[i].cert != x &&
 		    pki_signed_by(x, list[i].cert))
 			return list[i].name;
-	return pki_signed_by(x, x) ? "itself" : "another's";
+	return pki_signed_by(x, x) ? "itself" : "unknown";
 }
 
 int ctl_ca_show(struct ctl *c)
 {
 	static const char *const kinds[] = { "ca", "node", "gateway" };
-	struct seen *list = xcalloc(SHOW_MAX, sizeof *list);
+	struct cert_file *list = xcalloc(CERTS_MAX, sizeof *list);
 	json_t *all = json_array();
 	struct err e = { 0 };
 	struct table t;
 	unsigned n, i;
-	int rv = look(c, list, &n, &e);
+	int rv = list_certificates(c, list, &n, &e);
 
 	if (rv) {
 		json_decref(all);
 		free(list);
-		return failed(c, rv, &e);
+		return report_failure(c, rv, &e);
 	}
 	if (!c->json)
-		table_init(&t, "file name kind signed_by until days key");
+		table_init(&t, "file name kind signed_by expires days key");
 	for (i = 0; i < n; i++) {
-		struct seen *s = &list[i];
-		int64_t until = pki_until(s->cert);
-		int64_t days = (until - (int64_t)time(NULL)) / 86400;
+		struct cert_file *s = &list[i];
+		int64_t expires = pki_expiry(s->cert);
+		int64_t days = (expires - (int64_t)time(NULL)) / 86400;
 		const char *kind = kinds[pki_kind_of(s->cert)];
-		const char *issuer = issuer_of(list, n, s->cert);
-		time_t at = (time_t)until;
+		const char *issuer = find_issuer(list, n, s->cert);
+		time_t at = (time_t)expires;
 		char cn[128], date[16];
 		struct tm tm;
 
@@ -475,8 +486,8 @@ int ctl_ca_show(struct ctl *c)
 		strftime(date, sizeof date, "%F", gmtime_r(&at, &tm));
 		json_array_append_new(all, json_pack("{s:s,s:s,s:s,s:s,s:I,s:I,s:s}", "file",
 						     s->name, "name", cn, "kind", kind, "signed_by",
-						     issuer, "until", (json_int_t)until, "days",
-						     (json_int_t)days, "key", s->key));
+						     issuer, "expires", (json_int_t)expires, "days",
+						     (json_int_t)days, "key", s->key_status));
 		if (c->json)
 			continue;
 		table_cell(&t, "%s", s->name);
@@ -485,23 +496,23 @@ int ctl_ca_show(struct ctl *c)
 		table_cell(&t, "%s", issuer);
 		table_cell(&t, "%s", date);
 		table_cell(&t, "%" PRId64, days);
-		table_cell(&t, "%s", s->key);
+		table_cell(&t, "%s", s->key_status);
 	}
 	for (i = 0; i < n; i++)
 		X509_free(list[i].cert);
 	free(list);
 	if (c->json)
-		return ctl_print(json_pack("{s:b,s:o}", "ok", 1, "certificates", all));
+		return ctl_print_json(json_pack("{s:b,s:o}", "ok", 1, "certificates", all));
 	json_decref(all);
 	table_print(&t, stdout);
-	if (there(c, "next.crt"))
-		puts("\na rotation has begun; next: quipuctl ca rotate switch");
-	else if (there(c, "old.crt"))
-		puts("\na rotation is under way; next: quipuctl ca rotate finish");
+	if (ca_file_exists(c, "next.crt"))
+		puts("\nA rotation is in progress. Next step: quipuctl ca rotate switch");
+	else if (ca_file_exists(c, "old.crt"))
+		puts("\nA rotation is in progress. Next step: quipuctl ca rotate finish");
 	return CTL_OK;
 }
 
-/* ---- the server's ------------------------------------------------------------ */
+/* ---- Reloading a running node ------------------------------------------------------------ */
 
 int ctl_reload(struct ctl *c)
 {
@@ -512,8 +523,8 @@ int ctl_reload(struct ctl *c)
 	if (rv)
 		return rv;
 	if (c->json)
-		return ctl_print(o);
-	puts("certificates and token keys were read again and are in force");
+		return ctl_print_json(o);
+	puts("reloaded the certificates and token keys");
 	json_decref(o);
 	return CTL_OK;
 }

@@ -18,15 +18,15 @@ static void print_time(const char *label, uint64_t unix_ms)
 
 static void show_clock(const json_t *o)
 {
-	print_time("system clock", ctl_u(o, "system_ms"));
-	print_time("cluster time", ctl_u(o, "cluster_ms"));
-	print_time("expiry time", ctl_u(o, "expiry_ms"));
+	print_time("system clock", ctl_uint(o, "system_ms"));
+	print_time("cluster time", ctl_uint(o, "cluster_ms"));
+	print_time("expiry time", ctl_uint(o, "expiry_ms"));
 	printf("%-14s%+.3f s\n", "skew", json_number_value(json_object_get(o, "skew_ms")) / 1000);
-	printf("%-14s%s\n", "source", ctl_s(o, "source"));
+	printf("%-14s%s\n", "source", ctl_string(o, "source"));
 	if (json_is_true(json_object_get(o, "suspended")))
 		printf("Expiry is suspended: %s.\nCorrect the system clock or, if it is right, "
 		       "run `quipuctl clock accept`.\n",
-		       ctl_s(o, "reason"));
+		       ctl_string(o, "reason"));
 }
 
 int ctl_clock_status(struct ctl *c)

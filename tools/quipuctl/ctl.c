@@ -12,16 +12,16 @@ json_t *ctl_request(const char *command)
 int ctl_fail(const struct ctl *c, int rv, const char *name, const struct err *e)
 {
 	if (c->json)
-		ctl_print(json_pack("{s:b,s:s,s:s}", "ok", 0, "error", *name ? name : err_name(rv),
-				    "detail", e->msg));
+		ctl_print_json(json_pack("{s:b,s:s,s:s}", "ok", 0, "error",
+					 *name ? name : err_name(rv), "detail", e->msg));
 	fprintf(stderr, "quipuctl: %s%s%s\n", name, *name ? ": " : "", e->msg);
 	if (*name || rv == ERR_CONFIG || rv == ERR_FORMAT || rv == ERR_INVALID)
-		return CTL_REFUSED;
+		return CTL_FAILED;
 	return CTL_UNREACHABLE;
 }
 
-int ctl_try(struct ctl *c, json_t *request, json_t **answer, char name[ADMIN_NAME_MAX],
-	    struct err *e)
+int ctl_try_call(struct ctl *c, json_t *request, json_t **response, char name[ADMIN_NAME_MAX],
+		 struct err *e)
 {
 	int rv = 0;
 
@@ -32,19 +32,19 @@ int ctl_try(struct ctl *c, json_t *request, json_t **answer, char name[ADMIN_NAM
 		json_decref(request);
 		return rv;
 	}
-	return admin_client_call(c->admin, request, answer, name, e);
+	return admin_client_call(c->admin, request, response, name, e);
 }
 
-int ctl_call(struct ctl *c, json_t *request, json_t **answer)
+int ctl_call(struct ctl *c, json_t *request, json_t **response)
 {
 	char name[ADMIN_NAME_MAX];
 	struct err e;
-	int rv = ctl_try(c, request, answer, name, &e);
+	int rv = ctl_try_call(c, request, response, name, &e);
 
 	return rv ? ctl_fail(c, rv, name, &e) : CTL_OK;
 }
 
-int ctl_print(json_t *o)
+int ctl_print_json(json_t *o)
 {
 	json_dumpf(o, stdout, JSON_COMPACT);
 	putchar('\n');
@@ -60,13 +60,13 @@ int ctl_show(struct ctl *c, json_t *request, void (*show)(const json_t *o))
 	if (rv)
 		return rv;
 	if (c->json)
-		return ctl_print(o);
+		return ctl_print_json(o);
 	show(o);
 	json_decref(o);
 	return CTL_OK;
 }
 
-int ctl_done(struct ctl *c, json_t *request, const char *text)
+int ctl_execute(struct ctl *c, json_t *request, const char *text)
 {
 	json_t *o;
 	int rv = ctl_call(c, request, &o);
@@ -74,13 +74,13 @@ int ctl_done(struct ctl *c, json_t *request, const char *text)
 	if (rv)
 		return rv;
 	if (c->json)
-		return ctl_print(o);
+		return ctl_print_json(o);
 	puts(text);
 	json_decref(o);
 	return CTL_OK;
 }
 
-json_t *ctl_id(uint64_t account)
+json_t *ctl_account_json(uint64_t account)
 {
 	char text[17];
 
@@ -88,19 +88,19 @@ json_t *ctl_id(uint64_t account)
 	return json_string(text);
 }
 
-uint64_t ctl_u(const json_t *o, const char *name)
+uint64_t ctl_uint(const json_t *o, const char *name)
 {
 	return (uint64_t)json_integer_value(json_object_get(o, name));
 }
 
-const char *ctl_s(const json_t *o, const char *name)
+const char *ctl_string(const json_t *o, const char *name)
 {
 	const char *s = json_string_value(json_object_get(o, name));
 
 	return s ? s : "";
 }
 
-bool ctl_number(const char *name, const char *s, uint64_t min, uint64_t max, uint64_t *v)
+bool ctl_parse_number(const char *name, const char *s, uint64_t min, uint64_t max, uint64_t *v)
 {
 	struct err e;
 

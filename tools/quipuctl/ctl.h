@@ -1,4 +1,4 @@
-/* Insides of quipuctl: one function for each command. */
+/* State and helpers shared by the commands of quipuctl. */
 #ifndef QUIPU_TOOLS_QUIPUCTL_CTL_H
 #define QUIPU_TOOLS_QUIPUCTL_CTL_H
 
@@ -10,17 +10,17 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Exit status: */
+/* Exit statuses. */
 enum {
 	CTL_OK = 0,
-	CTL_REFUSED = 1, /* the server said no, or a file is wrong */
+	CTL_FAILED = 1, /* the node rejected the request, or a file is invalid */
 	CTL_USAGE = CLI_EXIT_USAGE,
-	CTL_UNREACHABLE = 3, /* no server, or it went away */
-	CTL_WARNINGS = 4,    /* doctor: the worst that it found */
+	CTL_UNREACHABLE = 3, /* cannot connect, or the connection was lost */
+	CTL_WARNINGS = 4,    /* a check produced warnings but no errors */
 	CTL_ERRORS = 5,
 };
 
-#define CTL_NODES_MAX 63 /* ids are 1..63 */
+#define CTL_NODES_MAX 63 /* node IDs range from 1 to 63 */
 #define CTL_GATEWAYS_MAX 8
 
 struct profile;
@@ -56,14 +56,14 @@ json_t *ctl_request(const char *command);
 int ctl_call(struct ctl *c, json_t *request, json_t **response);
 
 /* Like ctl_call(), but prints nothing and reports errors as admin_client_call() does. */
-int ctl_try(struct ctl *c, json_t *request, json_t **response, char name[ADMIN_NAME_MAX],
-	    struct err *e);
+int ctl_try_call(struct ctl *c, json_t *request, json_t **response, char name[ADMIN_NAME_MAX],
+		 struct err *e);
 
 /* Sends a request and prints `text` on success, or the response with --json.
  * Returns the exit status. */
-int ctl_done(struct ctl *c, json_t *request, const char *text);
+int ctl_execute(struct ctl *c, json_t *request, const char *text);
 
-/* Like ctl_done(), but calls `show` to print the response. */
+/* Like ctl_execute(), but calls `show` to print the response. */
 int ctl_show(struct ctl *c, json_t *request, void (*show)(const json_t *o));
 
 /* Prints an error and returns its exit status. `rv` is the error code, and `name` is the error
@@ -71,18 +71,18 @@ int ctl_show(struct ctl *c, json_t *request, void (*show)(const json_t *o));
 int ctl_fail(const struct ctl *c, int rv, const char *name, const struct err *e);
 
 /* Prints `o` as one line of JSON, releases it and returns CTL_OK. */
-int ctl_print(json_t *o);
+int ctl_print_json(json_t *o);
 
 /* These parse an argument. On failure they print a usage error and return false. */
-bool ctl_account(const char *s, uint64_t *id);
-bool ctl_number(const char *name, const char *s, uint64_t min, uint64_t max, uint64_t *v);
+bool ctl_parse_account(const char *s, uint64_t *id);
+bool ctl_parse_number(const char *name, const char *s, uint64_t min, uint64_t max, uint64_t *v);
 
 /* Returns a new JSON string with the account ID as 16 hexadecimal digits. */
-json_t *ctl_id(uint64_t account);
+json_t *ctl_account_json(uint64_t account);
 
 /* These return a field of `o`, or 0 or "" if the field is missing or has another type. */
-uint64_t ctl_u(const json_t *o, const char *name);
-const char *ctl_s(const json_t *o, const char *name);
+uint64_t ctl_uint(const json_t *o, const char *name);
+const char *ctl_string(const json_t *o, const char *name);
 
 /* Prints the response to the admin command "plan". */
 void ctl_print_plan(const json_t *o);
@@ -92,17 +92,17 @@ int ctl_dry_run(struct ctl *c, json_t *request);
 
 /* Draws a progress bar on stderr: in place on a terminal, and on a new line otherwise. The rate
  * is computed from `initial`, the value that `done` had `ms` milliseconds ago. */
-void ctl_bar(const char *unit, uint64_t done, uint64_t total, uint64_t initial, uint64_t ms);
-void ctl_bar_end(void);
+void ctl_progress(const char *unit, uint64_t done, uint64_t total, uint64_t initial, uint64_t ms);
+void ctl_progress_end(void);
 
 /* Sleeps for the interval between two progress polls. */
-void ctl_nap(void);
+void ctl_poll_delay(void);
 
 /* Appends two cells to a table: the number of the shard `s` and its leader. */
-void ctl_leader_cells(struct table *t, const json_t *s);
+void ctl_add_leader_cells(struct table *t, const json_t *s);
 
 /* Generates the encryption keys of a new user's device in the profile directory and publishes the
  * public keys through a gateway. Returns 0, ERR_TIMEOUT, or an error from the local key store. */
-int ctl_settle(const struct profile *user, struct err *e);
+int ctl_publish_keys(const struct profile *user, struct err *e);
 
 #endif

@@ -1,5 +1,5 @@
-/* quipuctl doctor: asks every node that was named, and says what is wrong, what it
- * means and what to do. */
+/* quipuctl doctor: collects the state of the given nodes, runs the checks, and prints each
+ * finding with an explanation and a remedy. */
 #include "tools/quipuctl/doctor.h"
 #include "base/alloc.h"
 #include "base/clock.h"
@@ -11,120 +11,123 @@
 #include <string.h>
 
 static const struct {
-	const char *name, *means, *what;
+	const char *name, *meaning, *action;
 } checks[] = {
-#define X(id, name, means, what) { name, means, what },
+#define X(id, name, meaning, action) { name, meaning, action },
 #include "tools/quipuctl/doctor.tbl"
 #undef X
 };
 
-#define PATIENCE_MS 5000 /* for one answer of a node */
+#define RESPONSE_TIMEOUT_MS 5000
 
-static const char *const grades[] = { "good", "warning", "error" };
+static const char *const severity_names[] = { "good", "warning", "error" };
 
-void doctor_find(struct doctor *d, enum doctor_check check, enum doctor_grade grade,
-		 const char *where, const char *fmt, ...)
+void doctor_report(struct doctor *d, enum doctor_check check, enum doctor_severity severity,
+		   const char *location, const char *fmt, ...)
 {
-	char what[512];
+	char detail[512];
 	json_t *o;
 	va_list ap;
 
 	va_start(ap, fmt);
-	vsnprintf(what, sizeof what, fmt, ap);
+	vsnprintf(detail, sizeof detail, fmt, ap);
 	va_end(ap);
-	o = json_pack("{s:s,s:s,s:s,s:s,s:s,s:s}", "id", checks[check].name, "grade", grades[grade],
-		      "where", where, "what", what, "means", checks[check].means, "do",
-		      checks[check].what);
-	if (!o) /* a path or a reason that is not UTF-8 */
+	o = json_pack("{s:s,s:s,s:s,s:s,s:s,s:s}", "id", checks[check].name, "grade",
+		      severity_names[severity], "where", location, "what", detail, "means",
+		      checks[check].meaning, "do", checks[check].action);
+	if (!o) /* the location or the detail is not valid UTF-8 */
 		o = json_pack("{s:s,s:s,s:s,s:s,s:s,s:s}", "id", checks[check].name, "grade",
-			      grades[grade], "where", "?", "what", "?", "means",
-			      checks[check].means, "do", checks[check].what);
+			      severity_names[severity], "where", "?", "what", "?", "means",
+			      checks[check].meaning, "do", checks[check].action);
 	json_array_append_new(d->findings, o);
-	if (grade > d->worst)
-		d->worst = grade;
+	if (severity > d->worst)
+		d->worst = severity;
 }
 
-/* ---- asking ------------------------------------------------------------------ */
+/* ---- Collecting node state --------------------------------------------------------------- */
 
-/* Messages of the connection begin with its path, which the row has too. */
-static void gone(struct doctor_node *nd, const struct err *e)
+/* Stores a connection error without its leading socket path, which the finding shows anyway. */
+static void mark_unreachable(struct doctor_node *nd, const struct err *e)
 {
-	size_t n = strlen(nd->where);
-	bool twice = strncmp(e->msg, nd->where, n) == 0 && e->msg[n] == ':';
+	size_t n = strlen(nd->socket);
+	bool has_path = strncmp(e->msg, nd->socket, n) == 0 && e->msg[n] == ':';
 
-	snprintf(nd->why, sizeof nd->why, "%.250s", twice ? e->msg + n + 2 : e->msg);
+	snprintf(nd->error, sizeof nd->error, "%.250s", has_path ? e->msg + n + 2 : e->msg);
 }
 
-/* Takes `request`. */
-static bool ask_for(struct admin_client *a, struct doctor_node *nd, json_t *request,
-		    json_t **answer)
+/* Takes ownership of `request`. Sends nothing if the node is already marked unreachable. */
+static bool send_request(struct admin_client *a, struct doctor_node *nd, json_t *request,
+			 json_t **response)
 {
 	char name[ADMIN_NAME_MAX];
 	struct err e = { 0 };
 
-	if (nd->why[0]) {
+	if (nd->error[0]) {
 		json_decref(request);
 		return false;
 	}
-	if (!admin_client_call(a, request, answer, name, &e))
+	if (!admin_client_call(a, request, response, name, &e))
 		return true;
-	/* An older server without the verb is no dead one. */
+	/* An error response, for example from an older version, shows that the node is
+	 * reachable. */
 	if (!name[0])
-		gone(nd, &e);
+		mark_unreachable(nd, &e);
 	return false;
 }
 
-static bool ask(struct admin_client *a, struct doctor_node *nd, const char *verb, json_t **answer)
+static bool fetch_state(struct admin_client *a, struct doctor_node *nd, const char *command,
+			json_t **response)
 {
-	return ask_for(a, nd, ctl_request(verb), answer);
+	return send_request(a, nd, ctl_request(command), response);
 }
 
-/* No answer says nothing of the node. */
-static void ask_last(struct admin_client *a, struct doctor_node *nd, const char *verb,
-		     json_t **answer)
+/* Sends a command whose failure or timeout does not mark the node unreachable. */
+static void fetch_optional_state(struct admin_client *a, struct doctor_node *nd,
+				 const char *command, json_t **response)
 {
 	char name[ADMIN_NAME_MAX];
 	struct err e = { 0 };
 
-	if (!nd->why[0])
-		admin_client_call(a, ctl_request(verb), answer, name, &e);
+	if (!nd->error[0])
+		admin_client_call(a, ctl_request(command), response, name, &e);
 }
 
-static void visit(struct doctor_node *nd, const char *socket)
+static void collect_node(struct doctor_node *nd, const char *socket)
 {
 	struct admin_client *a = NULL;
 	struct err e = { 0 };
 	uint64_t before, after;
 
 	if (admin_client_open(&a, socket, &e)) {
-		gone(nd, &e);
+		mark_unreachable(nd, &e);
 		return;
 	}
-	admin_client_patience(a, PATIENCE_MS);
+	admin_client_patience(a, RESPONSE_TIMEOUT_MS);
 	before = clock_wall_ms(&clock_real);
-	if (ask(a, nd, "status", &nd->status)) {
+	if (fetch_state(a, nd, "status", &nd->status)) {
 		after = clock_wall_ms(&clock_real);
-		/* An answer that took long says little about the clock. */
-		if (ctl_u(nd->status, "now_ms") && after - before < 200)
-			nd->skew_ms = (int64_t)ctl_u(nd->status, "now_ms") -
+		/* A slow round trip makes the skew estimate too imprecise. */
+		if (ctl_uint(nd->status, "now_ms") && after - before < 200)
+			nd->skew_ms = (int64_t)ctl_uint(nd->status, "now_ms") -
 				      (int64_t)(before + (after - before) / 2);
 	}
-	ask(a, nd, "nodes", &nd->nodes);
-	ask(a, nd, "shards", &nd->shards);
-	ask(a, nd, "stats", &nd->stats);
-	ask(a, nd, "config", &nd->config);
-	ask(a, nd, "certs", &nd->certs);
-	/* Without "status" it would begin to read. */
-	ask_for(a, nd, json_pack("{s:s,s:b}", "verb", "scrub", "status", 1), &nd->scrub);
-	/* These go around all shards: where one has no leader, that is the finding. */
+	fetch_state(a, nd, "nodes", &nd->nodes);
+	fetch_state(a, nd, "shards", &nd->shards);
+	fetch_state(a, nd, "stats", &nd->stats);
+	fetch_state(a, nd, "config", &nd->config);
+	fetch_state(a, nd, "certs", &nd->certs);
+	/* The "status" field keeps this request from starting a scrub. */
+	send_request(a, nd, json_pack("{s:s,s:b}", "verb", "scrub", "status", 1), &nd->scrub);
+	/* These commands query many shards, so they can time out when a shard has no leader. A
+	 * separate check reports that. */
 	if (nd->status && json_is_true(json_object_get(nd->status, "ready"))) {
-		ask_last(a, nd, "push-status", &nd->push);
-		ask_last(a, nd, "media", &nd->media);
+		fetch_optional_state(a, nd, "push-status", &nd->push);
+		fetch_optional_state(a, nd, "media", &nd->media);
 	}
 	admin_client_free(a);
 }
 
-static void leave(struct doctor_node *nd)
+static void release_node(struct doctor_node *nd)
 {
 	json_decref(nd->status);
 	json_decref(nd->nodes);
@@ -137,28 +140,29 @@ static void leave(struct doctor_node *nd)
 	json_decref(nd->media);
 }
 
-/* ---- telling ------------------------------------------------------------------- */
+/* ---- Output ------------------------------------------------------------------------------ */
 
-static void print(const struct doctor *d)
+static void print_findings(const struct doctor *d)
 {
 	const char *last = "";
 	json_t *f;
 	size_t i;
 
 	json_array_foreach(d->findings, i, f) {
-		printf("%s  %s  %s: %s\n", ctl_s(f, "grade"), ctl_s(f, "id"), ctl_s(f, "where"),
-		       ctl_s(f, "what"));
-		/* Findings of one check stand together; said once. */
-		if (strcmp(last, ctl_s(f, "id")) != 0)
-			printf("    means: %s\n    do:    %s\n", ctl_s(f, "means"), ctl_s(f, "do"));
-		last = ctl_s(f, "id");
+		printf("%s  %s  %s: %s\n", ctl_string(f, "grade"), ctl_string(f, "id"),
+		       ctl_string(f, "where"), ctl_string(f, "what"));
+		/* Print the explanation once for consecutive findings of the same check. */
+		if (strcmp(last, ctl_string(f, "id")) != 0)
+			printf("    meaning: %s\n    action:  %s\n", ctl_string(f, "means"),
+			       ctl_string(f, "do"));
+		last = ctl_string(f, "id");
 	}
-	printf("%s%zu finding%s, %u node%s asked, %d checks\n", i ? "\n" : "", i, i == 1 ? "" : "s",
-	       d->n, d->n == 1 ? "" : "s", DOCTOR_CHECKS);
+	printf("%s%zu finding%s, %u node%s queried, %d checks\n", i ? "\n" : "", i,
+	       i == 1 ? "" : "s", d->n, d->n == 1 ? "" : "s", DOCTOR_CHECKS);
 }
 
-/* Worst first; within a grade as they were found. */
-static void sort(struct doctor *d)
+/* Sorts by descending severity. The sort is stable. */
+static void sort_findings(struct doctor *d)
 {
 	json_t *sorted = json_array(), *f;
 	int g;
@@ -166,7 +170,7 @@ static void sort(struct doctor *d)
 
 	for (g = DOCTOR_ERROR; g >= 0; g--)
 		json_array_foreach(d->findings, i, f)
-			if (strcmp(ctl_s(f, "grade"), grades[g]) == 0)
+			if (strcmp(ctl_string(f, "grade"), severity_names[g]) == 0)
 				json_array_append(sorted, f);
 	json_decref(d->findings);
 	d->findings = sorted;
@@ -182,19 +186,20 @@ int ctl_doctor(struct ctl *c)
 	d = xcalloc(1, sizeof *d);
 	d->findings = json_array();
 	for (i = 0; i < c->n_sockets; i++) {
-		d->node[d->n].where = c->sockets[i];
-		visit(&d->node[d->n++], c->sockets[i]);
+		d->node[d->n].socket = c->sockets[i];
+		collect_node(&d->node[d->n++], c->sockets[i]);
 	}
-	doctor_checks(d);
-	sort(d);
+	doctor_run_checks(d);
+	sort_findings(d);
 	rv = status[d->worst];
 	if (c->json)
-		ctl_print(json_pack("{s:b,s:s,s:i,s:O}", "ok", 1, "worst", grades[d->worst],
-				    "asked", (int)d->n, "findings", d->findings));
+		ctl_print_json(json_pack("{s:b,s:s,s:i,s:O}", "ok", 1, "worst",
+					 severity_names[d->worst], "asked", (int)d->n, "findings",
+					 d->findings));
 	else
-		print(d);
+		print_findings(d);
 	for (i = 0; i < d->n; i++)
-		leave(&d->node[i]);
+		release_node(&d->node[i]);
 	json_decref(d->findings);
 	free(d);
 	return rv;

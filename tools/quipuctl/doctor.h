@@ -1,44 +1,48 @@
-/* quipuctl doctor: what the nodes said (doctor.c), and what is wrong with it
- * (doctor_checks.c). */
+/* Internal interface of quipuctl doctor. doctor.c collects the state of the nodes, and
+ * doctor_checks.c and doctor_services.c analyze it. */
 #ifndef QUIPU_TOOLS_QUIPUCTL_DOCTOR_H
 #define QUIPU_TOOLS_QUIPUCTL_DOCTOR_H
 
 #include <jansson.h>
 #include <stdint.h>
 
-#define DOCTOR_NODES_MAX 64 /* node ids are 1..63 */
+#define DOCTOR_NODES_MAX 64 /* node IDs range from 1 to 63 */
 
 enum doctor_check {
-#define X(id, name, means, what) DOCTOR_##id,
+#define X(id, name, meaning, action) DOCTOR_##id,
 #include "tools/quipuctl/doctor.tbl"
 #undef X
 	DOCTOR_CHECKS
 };
 
-/* How bad: the exit status is that of the worst. */
-enum doctor_grade { DOCTOR_GOOD, DOCTOR_WARN, DOCTOR_ERROR };
+/* The most severe finding determines the exit status. */
+enum doctor_severity { DOCTOR_OK, DOCTOR_WARN, DOCTOR_ERROR };
 
-/* One node, as its admin socket answered. */
+/* One node's responses to admin commands. A response is NULL if its command failed. */
 struct doctor_node {
-	const char *where; /* its data folder or socket, as it was given */
-	char why[256];	   /* it gave no answer; empty: the rest is there */
+	const char *socket;
+	char error[256]; /* the connection error, or empty if the node was reachable */
 	json_t *status, *nodes, *shards, *stats, *config, *certs, *scrub, *push, *media;
-	int64_t skew_ms; /* its clock minus ours; the way there is not in it */
+	int64_t skew_ms; /* the node's clock minus the local clock, corrected for latency */
 };
 
 struct doctor {
 	struct doctor_node node[DOCTOR_NODES_MAX];
 	unsigned n;
-	json_t *findings; /* [{id, grade, where, what}] */
-	enum doctor_grade worst;
+	json_t *findings; /* array of {id, severity, location, detail, meaning, action} */
+	enum doctor_severity worst;
 };
 
-void doctor_find(struct doctor *d, enum doctor_check check, enum doctor_grade grade,
-		 const char *where, const char *fmt, ...) __attribute__((format(printf, 5, 6)));
-/* doctor_services.c: wake-ups and files. */
-void doctor_push(struct doctor *d);
-void doctor_media(struct doctor *d);
-/* All checks, over what is there. */
-void doctor_checks(struct doctor *d);
+/* Records a finding. `location` names the affected node, socket or cluster. */
+void doctor_report(struct doctor *d, enum doctor_check check, enum doctor_severity severity,
+		   const char *location, const char *fmt, ...)
+	__attribute__((format(printf, 5, 6)));
+
+/* Check push notifications and media storage. Called by doctor_run_checks(). */
+void doctor_check_push(struct doctor *d);
+void doctor_check_media(struct doctor *d);
+
+/* Runs all checks on the collected responses. */
+void doctor_run_checks(struct doctor *d);
 
 #endif

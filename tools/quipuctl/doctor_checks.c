@@ -1,5 +1,5 @@
-/* The checks of quipuctl doctor.  Each looks at what all nodes said, and takes those
- * that said nothing as they are: absent. */
+/* The cluster, shard and node checks of quipuctl doctor. An unreachable node is reported once
+ * and skipped by all other checks. */
 #include "base/conf.h"
 #include "consensus/node.h"
 #include "gateway/router.h"
@@ -16,43 +16,43 @@
 #define CERT_WARN_S (30 * DAY_S)
 #define CERT_ERROR_S (7 * DAY_S)
 #define CLOCK_WARN_MS 500
-#define CLOCK_ERROR_MS 30000 /* a token is made for minutes */
-#define LAG_WARN 2000	     /* entries; what is in flight is at most 256 */
+#define CLOCK_ERROR_MS 30000 /* significant compared with the lifetime of a token */
+#define LAG_WARN 2000	     /* entries; at most 256 are normally in flight */
 #define ORIGIN_WARN_S 600
-#define NEAR_PERCENT 80 /* of a limit */
+#define LIMIT_WARN_PERCENT 80
 #define PINNED_PERCENT 75
-#define SETTLED_S 90	   /* after a start leaderships move by themselves */
-#define FSYNC_MIN_COUNT 50 /* writes; few say nothing */
+#define REBALANCE_GRACE_S 90 /* time that leadership needs to rebalance after a start */
+#define FSYNC_MIN_COUNT 50   /* samples needed for a meaningful percentile */
 
-#define EACH(d, nd)                                                             \
+#define FOR_EACH_REACHABLE(d, nd)                                               \
 	for (struct doctor_node *nd = (d)->node; nd < (d)->node + (d)->n; nd++) \
-		if (!nd->why[0])
+		if (!nd->error[0])
 
-static const json_t *in(const json_t *o, const char *outer, const char *name)
+static const json_t *nested_field(const json_t *o, const char *outer, const char *name)
 {
 	return json_object_get(json_object_get(o, outer), name);
 }
 
-static uint64_t number(const json_t *o, const char *outer, const char *name)
+static uint64_t nested_uint(const json_t *o, const char *outer, const char *name)
 {
-	return (uint64_t)json_integer_value(in(o, outer, name));
+	return (uint64_t)json_integer_value(nested_field(o, outer, name));
 }
 
-static uint64_t setting(const struct doctor_node *nd, const char *name)
+static uint64_t uint_setting(const struct doctor_node *nd, const char *name)
 {
-	return number(nd->config, "config", name);
+	return nested_uint(nd->config, "config", name);
 }
 
 static const char *text_setting(const struct doctor_node *nd, const char *name)
 {
-	const char *s = json_string_value(in(nd->config, "config", name));
+	const char *s = json_string_value(nested_field(nd->config, "config", name));
 
 	return s ? s : "";
 }
 
 static const char *node_name(const struct doctor_node *nd, char out[24])
 {
-	snprintf(out, 24, "node %" PRIu64, ctl_u(nd->status, "id"));
+	snprintf(out, 24, "node %" PRIu64, ctl_uint(nd->status, "id"));
 	return out;
 }
 
@@ -62,103 +62,100 @@ static const char *id_name(uint64_t id, char out[24])
 	return out;
 }
 
-/* ---- who is there ---------------------------------------------------------- */
+/* ---- Membership and connectivity --------------------------------------------------------- */
 
-/* What is known of each node id: a member, up in somebody's eyes. */
-struct people {
+/* The combined view of all queried nodes. A node is up if any of them reports it as up. */
+struct membership {
 	bool member[NET_NODE_MAX], up[NET_NODE_MAX];
-	unsigned members, ups;
+	unsigned n_members, n_up;
 };
 
-static void meet(struct doctor *d, struct people *p)
+static void merge_membership(struct doctor *d, struct membership *p)
 {
 	memset(p, 0, sizeof *p);
-	EACH(d, nd)
-	{
+	FOR_EACH_REACHABLE(d, nd) {
 		json_t *n;
 		size_t i;
 
 		json_array_foreach(json_object_get(nd->nodes, "nodes"), i, n) {
-			uint64_t id = ctl_u(n, "id");
+			uint64_t id = ctl_uint(n, "id");
 
 			if (id == 0 || id >= NET_NODE_MAX)
 				continue;
-			p->members += !p->member[id];
+			p->n_members += !p->member[id];
 			p->member[id] = true;
 			if (!json_is_true(json_object_get(n, "up")) || p->up[id])
 				continue;
 			p->up[id] = true;
-			p->ups++;
+			p->n_up++;
 		}
 	}
 }
 
-static void check_nodes(struct doctor *d, const struct people *p)
+static void check_nodes(struct doctor *d, const struct membership *p)
 {
 	char name[24];
 	unsigned i;
 
 	for (i = 0; i < d->n; i++)
-		if (d->node[i].why[0])
-			doctor_find(d, DOCTOR_UNREACHABLE, DOCTOR_ERROR, d->node[i].where, "%s",
-				    d->node[i].why);
+		if (d->node[i].error[0])
+			doctor_report(d, DOCTOR_UNREACHABLE, DOCTOR_ERROR, d->node[i].socket, "%s",
+				      d->node[i].error);
 	for (i = 1; i < NET_NODE_MAX; i++)
 		if (p->member[i] && !p->up[i])
-			doctor_find(d, DOCTOR_NODE_DOWN, DOCTOR_ERROR, id_name(i, name),
-				    "no node has a link to it");
-	EACH(d, nd)
-	{
+			doctor_report(d, DOCTOR_NODE_DOWN, DOCTOR_ERROR, id_name(i, name),
+				      "no node has a connection to it");
+	FOR_EACH_REACHABLE(d, nd) {
 		json_t *n;
 		size_t k;
 
 		json_array_foreach(json_object_get(nd->nodes, "nodes"), k, n) {
-			uint64_t id = ctl_u(n, "id");
+			uint64_t id = ctl_uint(n, "id");
 
 			if (id < NET_NODE_MAX && p->up[id] &&
 			    !json_is_true(json_object_get(n, "up")))
-				doctor_find(d, DOCTOR_NODE_DOWN, DOCTOR_WARN, node_name(nd, name),
-					    "it has no link to "
-					    "node %" PRIu64 ", others have",
-					    id);
+				doctor_report(d, DOCTOR_NODE_DOWN, DOCTOR_WARN, node_name(nd, name),
+					      "not connected to node %" PRIu64
+					      ", although other nodes are",
+					      id);
 		}
 	}
-	if (p->members && p->ups <= p->members / 2)
-		doctor_find(d, DOCTOR_NO_QUORUM, DOCTOR_ERROR, "cluster", "%u of %u nodes are up",
-			    p->ups, p->members);
+	if (p->n_members && p->n_up <= p->n_members / 2)
+		doctor_report(d, DOCTOR_NO_QUORUM, DOCTOR_ERROR, "cluster", "%u of %u nodes are up",
+			      p->n_up, p->n_members);
 }
 
-/* Each node once, by its own word or by that of one that turns it away. */
-static void check_refused(struct doctor *d)
+/* Reports each node with a rejected disk once, preferring its own report to that of a peer. */
+static void check_rejected_disks(struct doctor *d)
 {
-	bool said[NET_NODE_MAX] = { false };
+	bool reported[NET_NODE_MAX] = { false };
 	char name[24];
 
-	EACH(d, nd)
-	{
-		const char *why = json_string_value(in(nd->status, "disk_refused", "why"));
-		uint64_t id = ctl_u(nd->status, "id");
+	FOR_EACH_REACHABLE(d, nd) {
+		const char *reason =
+			json_string_value(nested_field(nd->status, "disk_refused", "why"));
+		uint64_t id = ctl_uint(nd->status, "id");
 
-		if (!number(nd->status, "disk_refused", "by"))
+		if (!nested_uint(nd->status, "disk_refused", "by"))
 			continue;
 		if (id < NET_NODE_MAX)
-			said[id] = true;
-		doctor_find(d, DOCTOR_DISK_REFUSED, DOCTOR_ERROR, node_name(nd, name), "%s",
-			    why ? why : "?");
+			reported[id] = true;
+		doctor_report(d, DOCTOR_DISK_REJECTED, DOCTOR_ERROR, node_name(nd, name), "%s",
+			      reason ? reason : "?");
 	}
-	EACH(d, nd)
-	{
+	FOR_EACH_REACHABLE(d, nd) {
 		json_t *id;
 		size_t i;
 
-		json_array_foreach(in(nd->status, "disk_refused", "peers"), i, id) {
+		json_array_foreach(nested_field(nd->status, "disk_refused", "peers"), i, id) {
 			uint64_t peer = (uint64_t)json_integer_value(id);
 
-			if (peer == 0 || peer >= NET_NODE_MAX || said[peer])
+			if (peer == 0 || peer >= NET_NODE_MAX || reported[peer])
 				continue;
-			said[peer] = true;
-			doctor_find(d, DOCTOR_DISK_REFUSED, DOCTOR_ERROR, id_name(peer, name),
-				    "node %" PRIu64 " does not let its disk in",
-				    ctl_u(nd->status, "id"));
+			reported[peer] = true;
+			doctor_report(d, DOCTOR_DISK_REJECTED, DOCTOR_ERROR, id_name(peer, name),
+				      "node %" PRIu64 " rejects its disk ID",
+				      ctl_uint(nd->status, "id"));
 		}
 	}
 }
@@ -167,40 +164,40 @@ static void check_recovered(struct doctor *d)
 {
 	char name[24];
 
-	EACH(d, nd)
-	{
+	FOR_EACH_REACHABLE(d, nd) {
 		const json_t *r = json_object_get(nd->status, "recovered");
 
 		if (r && !json_is_true(json_object_get(r, "noted")))
-			doctor_find(d, DOCTOR_RECOVERED, DOCTOR_WARN, node_name(nd, name),
-				    "%" PRIu64
-				    " shards go on without nodes %s, history epoch %" PRIu64,
-				    ctl_u(r, "shards"), ctl_s(r, "dead"), ctl_u(r, "epoch"));
+			doctor_report(
+				d, DOCTOR_RECOVERED, DOCTOR_WARN, node_name(nd, name),
+				"%" PRIu64
+				" shards were recovered without nodes %s (cluster epoch %" PRIu64
+				")",
+				ctl_uint(r, "shards"), ctl_string(r, "dead"), ctl_uint(r, "epoch"));
 	}
 }
 
-/* ---- shards ------------------------------------------------------------------ */
+/* ---- Shards ------------------------------------------------------------------------------ */
 
 static void check_leaders(struct doctor *d)
 {
 	struct {
 		bool seen, led;
 	} shard[JOURNAL_SHARDS_MAX] = { { false, false } };
-	unsigned without = 0, i;
+	unsigned leaderless = 0, i;
 	char list[128] = "";
 
-	EACH(d, nd)
-	{
+	FOR_EACH_REACHABLE(d, nd) {
 		json_t *s;
 		size_t k;
 
 		json_array_foreach(json_object_get(nd->shards, "shards"), k, s) {
-			uint64_t id = ctl_u(s, "shard");
+			uint64_t id = ctl_uint(s, "shard");
 
 			if (id >= JOURNAL_SHARDS_MAX)
 				continue;
 			shard[id].seen = true;
-			shard[id].led |= ctl_u(s, "leader") != 0;
+			shard[id].led |= ctl_uint(s, "leader") != 0;
 		}
 	}
 	for (i = 0; i < JOURNAL_SHARDS_MAX; i++) {
@@ -208,64 +205,64 @@ static void check_leaders(struct doctor *d)
 
 		if (!shard[i].seen || shard[i].led)
 			continue;
-		if (without++ < 8)
+		if (leaderless++ < 8)
 			snprintf(list + at, sizeof list - at, "%s%u", at ? " " : "", i);
 	}
-	if (without)
-		doctor_find(d, DOCTOR_NO_LEADER, DOCTOR_ERROR, "cluster", "%u shard%s: %s%s",
-			    without, without == 1 ? "" : "s", list, without > 8 ? " ..." : "");
+	if (leaderless)
+		doctor_report(d, DOCTOR_NO_LEADER, DOCTOR_ERROR, "cluster", "%u shard%s: %s%s",
+			      leaderless, leaderless == 1 ? "" : "s", list,
+			      leaderless > 8 ? " ..." : "");
 }
 
-static void check_damage(struct doctor *d, const struct people *p)
+static void check_corruption(struct doctor *d, const struct membership *p)
 {
 	char name[24];
 
-	EACH(d, nd)
-	{
+	FOR_EACH_REACHABLE(d, nd) {
 		json_t *s;
 		size_t i;
 
 		json_array_foreach(json_object_get(nd->shards, "shards"), i, s) {
-			bool split = json_is_true(json_object_get(s, "split"));
+			bool diverged = json_is_true(json_object_get(s, "split"));
 
 			if (json_is_true(json_object_get(s, "faulty")))
-				doctor_find(d, split ? DOCTOR_SPLIT : DOCTOR_FAULTY, DOCTOR_ERROR,
-					    node_name(nd, name), "shard %" PRIu64 ": %s",
-					    ctl_u(s, "shard"), ctl_s(s, "why"));
+				doctor_report(d, diverged ? DOCTOR_DIVERGED : DOCTOR_FAULTY,
+					      DOCTOR_ERROR, node_name(nd, name),
+					      "shard %" PRIu64 ": %s", ctl_uint(s, "shard"),
+					      ctl_string(s, "why"));
 		}
 		json_array_foreach(json_object_get(nd->scrub, "shards"), i, s)
 			if (json_is_true(json_object_get(s, "found")))
-				doctor_find(d, DOCTOR_SCRUB,
-					    p->members > 1 ? DOCTOR_WARN : DOCTOR_ERROR,
-					    node_name(nd, name),
-					    "shard %" PRIu64 ": the last reading found damage",
-					    ctl_u(s, "shard"));
+				doctor_report(d, DOCTOR_SCRUB,
+					      p->n_members > 1 ? DOCTOR_WARN : DOCTOR_ERROR,
+					      node_name(nd, name),
+					      "shard %" PRIu64 ": the last scrub found corruption",
+					      ctl_uint(s, "shard"));
 		s = json_object_get(nd->scrub, "node");
 		if (json_is_true(json_object_get(s, "found")))
-			doctor_find(d, DOCTOR_SCRUB, DOCTOR_WARN, node_name(nd, name), "%s%s",
-				    ctl_s(s, "why"),
-				    json_is_true(json_object_get(s, "renews")) ?
-					    "; it must not stop before that is written anew" :
-					    "; it was written anew");
+			doctor_report(d, DOCTOR_SCRUB, DOCTOR_WARN, node_name(nd, name), "%s%s",
+				      ctl_string(s, "why"),
+				      json_is_true(json_object_get(s, "renews")) ?
+					      "; do not stop the node until the file is repaired" :
+					      "; the file has been repaired");
 	}
 }
 
-static void check_replicas(struct doctor *d, const struct people *p)
+static void check_replica_lag(struct doctor *d, const struct membership *p)
 {
 	char name[24];
 
-	EACH(d, nd)
-	{
+	FOR_EACH_REACHABLE(d, nd) {
 		uint64_t behind[NET_NODE_MAX] = { 0 };
 		json_t *s, *v;
 		size_t i, k;
 
 		json_array_foreach(json_object_get(nd->shards, "shards"), i, s) {
-			if (strcmp(ctl_s(s, "role"), "leader") != 0)
+			if (strcmp(ctl_string(s, "role"), "leader") != 0)
 				continue;
 			json_array_foreach(json_object_get(s, "voters"), k, v) {
-				uint64_t id = ctl_u(v, "id");
-				uint64_t last = ctl_u(s, "last"), at = ctl_u(v, "match");
+				uint64_t id = ctl_uint(v, "id");
+				uint64_t last = ctl_uint(s, "last"), at = ctl_uint(v, "match");
 
 				if (id < NET_NODE_MAX && p->up[id] && last > at + LAG_WARN &&
 				    last - at > behind[id])
@@ -274,182 +271,189 @@ static void check_replicas(struct doctor *d, const struct people *p)
 		}
 		for (k = 1; k < NET_NODE_MAX; k++)
 			if (behind[k])
-				doctor_find(d, DOCTOR_LAG, DOCTOR_WARN, id_name(k, name),
-					    "%" PRIu64 " entries behind node %" PRIu64, behind[k],
-					    ctl_u(nd->status, "id"));
+				doctor_report(d, DOCTOR_LAG, DOCTOR_WARN, id_name(k, name),
+					      "%" PRIu64 " entries behind node %" PRIu64, behind[k],
+					      ctl_uint(nd->status, "id"));
 	}
 }
 
-static void check_evenness(struct doctor *d, const struct people *p)
+static void check_leader_balance(struct doctor *d, const struct membership *p)
 {
-	uint64_t led, shards, fair, most = 0, least = UINT64_MAX;
-	const struct doctor_node *top = NULL;
-	unsigned asked = 0;
+	uint64_t led, shards, fair_share, max_led = 0, min_led = UINT64_MAX;
+	const struct doctor_node *busiest = NULL;
+	unsigned queried = 0;
 	char name[24];
 
-	EACH(d, nd)
-	{
-		if (ctl_u(nd->status, "uptime_s") < SETTLED_S)
+	FOR_EACH_REACHABLE(d, nd) {
+		if (ctl_uint(nd->status, "uptime_s") < REBALANCE_GRACE_S)
 			return;
-		led = ctl_u(nd->status, "led");
-		asked++;
-		if (led >= most) {
-			most = led;
-			top = nd;
+		led = ctl_uint(nd->status, "led");
+		queried++;
+		if (led >= max_led) {
+			max_led = led;
+			busiest = nd;
 		}
-		if (led < least)
-			least = led;
+		if (led < min_led)
+			min_led = led;
 	}
-	if (!top || asked != p->members || asked < 2 || p->ups != p->members)
+	if (!busiest || queried != p->n_members || queried < 2 || p->n_up != p->n_members)
 		return;
-	shards = ctl_u(top->status, "shards");
-	fair = (shards + asked - 1) / asked;
-	if (most > 2 * fair || (least == 0 && shards >= 2 * asked))
-		doctor_find(d, DOCTOR_UNEVEN, DOCTOR_WARN, node_name(top, name),
-			    "leads %" PRIu64 " of %" PRIu64 " shards, another node %" PRIu64, most,
-			    shards, least);
+	shards = ctl_uint(busiest->status, "shards");
+	fair_share = (shards + queried - 1) / queried;
+	if (max_led > 2 * fair_share || (min_led == 0 && shards >= 2 * queried))
+		doctor_report(d, DOCTOR_UNEVEN, DOCTOR_WARN, node_name(busiest, name),
+			      "leads %" PRIu64 " of %" PRIu64
+			      " shards, while another node leads %" PRIu64,
+			      max_led, shards, min_led);
 }
 
-/* ---- each node -------------------------------------------------------------- */
+/* ---- Resources and settings of each node ------------------------------------------------- */
 
-static enum doctor_grade disk_grade(const char *level)
+static enum doctor_severity disk_severity(const char *level)
 {
 	if (strcmp(level, "ok") == 0)
-		return DOCTOR_GOOD;
+		return DOCTOR_OK;
 	return strcmp(level, "warn") == 0 ? DOCTOR_WARN : DOCTOR_ERROR;
 }
 
-/* A node's own word, and for one that gave none, what the others heard last. */
+/* Uses a node's own report if there is one, and otherwise the value that its peers last
+ * received. */
 static void check_disks(struct doctor *d)
 {
-	bool told[NET_NODE_MAX] = { false };
-	enum doctor_grade grade;
+	bool reported[NET_NODE_MAX] = { false };
+	enum doctor_severity severity;
 	char name[24];
 
-	EACH(d, nd)
-	{
-		const char *level = json_string_value(in(nd->status, "disk", "level"));
-		uint64_t id = ctl_u(nd->status, "id");
+	FOR_EACH_REACHABLE(d, nd) {
+		const char *level = json_string_value(nested_field(nd->status, "disk", "level"));
+		uint64_t id = ctl_uint(nd->status, "id");
 
 		if (id < NET_NODE_MAX)
-			told[id] = true;
-		grade = disk_grade(level ? level : "ok");
-		if (grade)
-			doctor_find(d, DOCTOR_DISK, grade, node_name(nd, name),
-				    "level %s, %" PRIu64 " of %" PRIu64 " MiB free", level,
-				    number(nd->status, "disk", "free_bytes") >> 20,
-				    number(nd->status, "disk", "size_bytes") >> 20);
+			reported[id] = true;
+		severity = disk_severity(level ? level : "ok");
+		if (severity)
+			doctor_report(d, DOCTOR_DISK, severity, node_name(nd, name),
+				      "disk pressure level %s, %" PRIu64 " of %" PRIu64 " MiB free",
+				      level, nested_uint(nd->status, "disk", "free_bytes") >> 20,
+				      nested_uint(nd->status, "disk", "size_bytes") >> 20);
 	}
-	EACH(d, nd)
-	{
+	FOR_EACH_REACHABLE(d, nd) {
 		json_t *n;
 		size_t i;
 
 		json_array_foreach(json_object_get(nd->nodes, "nodes"), i, n) {
-			uint64_t id = ctl_u(n, "id");
+			uint64_t id = ctl_uint(n, "id");
 
-			if (id >= NET_NODE_MAX || told[id] ||
+			if (id >= NET_NODE_MAX || reported[id] ||
 			    !json_is_true(json_object_get(n, "up")))
 				continue;
-			told[id] = true;
-			grade = disk_grade(ctl_s(n, "disk"));
-			if (grade)
-				doctor_find(d, DOCTOR_DISK, grade, id_name(id, name),
-					    "level %s, as the others heard", ctl_s(n, "disk"));
+			reported[id] = true;
+			severity = disk_severity(ctl_string(n, "disk"));
+			if (severity)
+				doctor_report(d, DOCTOR_DISK, severity, id_name(id, name),
+					      "disk pressure level %s, as reported by its peers",
+					      ctl_string(n, "disk"));
 		}
 	}
 }
 
 static void check_journal(struct doctor *d, struct doctor_node *nd, const char *name)
 {
-	uint64_t p99 = (uint64_t)json_integer_value(
-		json_object_get(in(nd->stats, "stats", "journal_fsync_seconds"), "p99_us"));
-	uint64_t count = (uint64_t)json_integer_value(
-		json_object_get(in(nd->stats, "stats", "journal_fsync_seconds"), "count"));
-	uint64_t election_us = setting(nd, "raft.election_ms") * 1000;
-	uint64_t used = number(nd->status, "journal", "files_used") *
-			setting(nd, "journal.file_size");
-	uint64_t max = setting(nd, "journal.max");
+	uint64_t p99 = (uint64_t)json_integer_value(json_object_get(
+		nested_field(nd->stats, "stats", "journal_fsync_seconds"), "p99_us"));
+	uint64_t count = (uint64_t)json_integer_value(json_object_get(
+		nested_field(nd->stats, "stats", "journal_fsync_seconds"), "count"));
+	uint64_t election_us = uint_setting(nd, "raft.election_ms") * 1000;
+	uint64_t used = nested_uint(nd->status, "journal", "files_used") *
+			uint_setting(nd, "journal.file_size");
+	uint64_t max = uint_setting(nd, "journal.max");
 
 	if (count >= FSYNC_MIN_COUNT && p99 > election_us / 4)
-		doctor_find(d, DOCTOR_FSYNC, p99 > election_us ? DOCTOR_ERROR : DOCTOR_WARN, name,
-			    "p99 is %" PRIu64 " ms since the start, raft.election_ms "
-			    "is %" PRIu64,
-			    p99 / 1000, election_us / 1000);
+		doctor_report(d, DOCTOR_FSYNC, p99 > election_us ? DOCTOR_ERROR : DOCTOR_WARN, name,
+			      "p99 fsync latency since startup is %" PRIu64
+			      " ms; raft.election_ms is %" PRIu64,
+			      p99 / 1000, election_us / 1000);
 	if (max && used > max / 100 * PINNED_PERCENT)
-		doctor_find(d, DOCTOR_PINNED, DOCTOR_WARN, name,
-			    "%" PRIu64 " of at most %" PRIu64 " MiB are in use", used >> 20,
-			    max >> 20);
+		doctor_report(d, DOCTOR_PINNED, DOCTOR_WARN, name,
+			      "%" PRIu64 " of at most %" PRIu64 " MiB are in use", used >> 20,
+			      max >> 20);
 }
 
 static void check_cert(struct doctor *d, struct doctor_node *nd, const char *name,
-		       const char *member, const char *what)
+		       const char *field, const char *label)
 {
-	uint64_t until = ctl_u(nd->certs, member), now = ctl_u(nd->certs, "now");
+	uint64_t expires = ctl_uint(nd->certs, field), now = ctl_uint(nd->certs, "now");
 
-	if (until && until <= now)
-		doctor_find(d, DOCTOR_CERT, DOCTOR_ERROR, name, "the certificate of %s has expired",
-			    what);
-	else if (until && until - now < CERT_WARN_S)
-		doctor_find(d, DOCTOR_CERT, until - now < CERT_ERROR_S ? DOCTOR_ERROR : DOCTOR_WARN,
-			    name, "the certificate of %s ends in %" PRIu64 " days", what,
-			    (until - now) / DAY_S);
+	if (expires && expires <= now)
+		doctor_report(d, DOCTOR_CERT, DOCTOR_ERROR, name, "the %s certificate has expired",
+			      label);
+	else if (expires && expires - now < CERT_WARN_S)
+		doctor_report(d, DOCTOR_CERT,
+			      expires - now < CERT_ERROR_S ? DOCTOR_ERROR : DOCTOR_WARN, name,
+			      "the %s certificate expires in %" PRIu64 " days", label,
+			      (expires - now) / DAY_S);
 }
 
-static void near(struct doctor *d, const char *name, const char *what, uint64_t is, uint64_t most)
+static void check_limit(struct doctor *d, const char *name, const char *label, uint64_t used,
+			uint64_t limit)
 {
-	if (most && is * 100 >= most * NEAR_PERCENT)
-		doctor_find(d, DOCTOR_LIMITS, DOCTOR_WARN, name,
-			    "%s: %" PRIu64 " of at most %" PRIu64, what, is, most);
+	if (limit && used * 100 >= limit * LIMIT_WARN_PERCENT)
+		doctor_report(d, DOCTOR_LIMITS, DOCTOR_WARN, name,
+			      "%s: %" PRIu64 " of at most %" PRIu64, label, used, limit);
 }
 
 static void check_limits(struct doctor *d, struct doctor_node *nd, const char *name)
 {
-	near(d, name, "clients' sockets (gateway.max_connections)",
-	     number(nd->stats, "stats", "connections"), setting(nd, "gateway.max_connections"));
-	near(d, name, "open sends and queries of clients", ctl_u(nd->status, "sends_open"),
-	     ROUTE_OPEN_MAX);
-	near(d, name, "open calls", ctl_u(nd->status, "calls"), NODE_CALLS_MAX);
-	near(d, name, "changed rows in memory (store.dirty_max a shard)",
-	     number(nd->stats, "stats", "dirty_bytes"),
-	     setting(nd, "store.dirty_max") * ctl_u(nd->status, "shards"));
-	near(d, name, "bytes that wait for the journal (journal.queue)",
-	     number(nd->status, "journal", "queued_bytes"), setting(nd, "journal.queue"));
+	check_limit(d, name, "client connections (gateway.max_connections)",
+		    nested_uint(nd->stats, "stats", "connections"),
+		    uint_setting(nd, "gateway.max_connections"));
+	check_limit(d, name, "client sends and queries in flight",
+		    ctl_uint(nd->status, "sends_open"), ROUTE_OPEN_MAX);
+	check_limit(d, name, "shard requests in flight", ctl_uint(nd->status, "calls"),
+		    NODE_CALLS_MAX);
+	check_limit(d, name, "bytes of unflushed rows (store.dirty_max per shard)",
+		    nested_uint(nd->stats, "stats", "dirty_bytes"),
+		    uint_setting(nd, "store.dirty_max") * ctl_uint(nd->status, "shards"));
+	check_limit(d, name, "bytes queued for the journal (journal.queue)",
+		    nested_uint(nd->status, "journal", "queued_bytes"),
+		    uint_setting(nd, "journal.queue"));
 }
 
-static void key_is_private(struct doctor *d, struct doctor_node *nd, const char *name,
-			   const char *member)
+static void check_key_permissions(struct doctor *d, struct doctor_node *nd, const char *name,
+				  const char *field)
 {
-	const char *path = text_setting(nd, member);
+	const char *path = text_setting(nd, field);
 	struct stat st;
 
 	if (*path && stat(path, &st) == 0 && (st.st_mode & 077))
-		doctor_find(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
-			    "%s %s can be read by others (mode %04o): chmod 600", member, path,
-			    st.st_mode & 07777);
+		doctor_report(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
+			      "%s %s is accessible to other users (mode %04o); run chmod "
+			      "600 on it",
+			      field, path, st.st_mode & 07777);
 }
 
 static void check_config(struct doctor *d, struct doctor_node *nd, const char *name)
 {
 	size_t members = json_array_size(json_object_get(nd->nodes, "nodes"));
 
-	key_is_private(d, nd, name, "tls.key");
-	key_is_private(d, nd, name, "gateway.tls_key");
+	check_key_permissions(d, nd, name, "tls.key");
+	check_key_permissions(d, nd, name, "gateway.tls_key");
 	if (members > 1 && members % 2 == 0)
-		doctor_find(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
-			    "%zu nodes survive no more failures than %zu", members, members - 1);
+		doctor_report(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
+			      "%zu nodes survive no more failures than %zu", members, members - 1);
 	if (members > 1 && !*text_setting(nd, "tls.ca"))
-		doctor_find(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
-			    "links to peers are not encrypted (tls.ca)");
-	if (json_is_true(in(nd->config, "config", "gateway.insecure")))
-		doctor_find(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
-			    "gateway.insecure: right only behind a TLS proxy");
-	if (!setting(nd, "disk.reserve"))
-		doctor_find(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
-			    "disk.reserve is 0: a full disk ends the process");
+		doctor_report(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
+			      "peer connections are not encrypted because tls.ca is not set");
+	if (json_is_true(nested_field(nd->config, "config", "gateway.insecure")))
+		doctor_report(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
+			      "gateway.insecure is enabled, which is safe only behind a "
+			      "TLS proxy");
+	if (!uint_setting(nd, "disk.reserve"))
+		doctor_report(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
+			      "disk.reserve is 0, so the process exits if the disk fills up");
 }
 
-/* ---- nodes against each other -------------------------------------------------- */
+/* ---- Clocks, CDN uploads and differences between nodes ----------------------------------- */
 
 /* Formats a skew in the largest unit of which it has at least two. Returns `out`. */
 static const char *format_skew(char out[32], int64_t ms)
@@ -474,90 +478,91 @@ static void check_clock(struct doctor *d, struct doctor_node *nd, const char *na
 	char text[32];
 
 	if (json_is_true(json_object_get(clock, "suspended")))
-		doctor_find(d, DOCTOR_EXPIRY, DOCTOR_WARN, name, "%s (skew %s)",
-			    ctl_s(clock, "reason"), format_skew(text, skew));
-	else if (!strcmp(ctl_s(clock, "source"), "no-majority"))
-		doctor_find(d, DOCTOR_CLOCK, DOCTOR_WARN, name,
-			    "no majority of the nodes currently agrees on the time");
-	if (strcmp(ctl_s(clock, "source"), "majority") || imaxabs(skew) <= CLOCK_WARN_MS) {
+		doctor_report(d, DOCTOR_EXPIRY, DOCTOR_WARN, name, "%s (skew %s)",
+			      ctl_string(clock, "reason"), format_skew(text, skew));
+	else if (!strcmp(ctl_string(clock, "source"), "no-majority"))
+		doctor_report(d, DOCTOR_CLOCK, DOCTOR_WARN, name,
+			      "no majority of the nodes currently agrees on the time");
+	if (strcmp(ctl_string(clock, "source"), "majority") || imaxabs(skew) <= CLOCK_WARN_MS) {
 		skew = nd->skew_ms;
-		baseline = "this machine's";
+		baseline = "this machine's clock";
 	}
 	if (imaxabs(skew) > CLOCK_WARN_MS)
-		doctor_find(d, DOCTOR_CLOCK,
-			    imaxabs(skew) > CLOCK_ERROR_MS ? DOCTOR_ERROR : DOCTOR_WARN, name,
-			    "%s from %s", format_skew(text, skew), baseline);
+		doctor_report(d, DOCTOR_CLOCK,
+			      imaxabs(skew) > CLOCK_ERROR_MS ? DOCTOR_ERROR : DOCTOR_WARN, name,
+			      "%s from %s", format_skew(text, skew), baseline);
 }
 
 static void check_origin(struct doctor *d, const struct doctor_node *nd, const char *name)
 {
 	const json_t *o = json_object_get(nd->media, "origin");
-	uint64_t stuck = ctl_u(o, "stuck"), lag_s = ctl_u(o, "lag_ms") / 1000;
+	uint64_t stuck = ctl_uint(o, "stuck"), lag_s = ctl_uint(o, "lag_ms") / 1000;
 
 	if (stuck)
-		doctor_find(d, DOCTOR_ORIGIN, DOCTOR_WARN, name,
-			    "%" PRIu64 " objects of its shards are stuck", stuck);
+		doctor_report(d, DOCTOR_ORIGIN, DOCTOR_WARN, name,
+			      "%" PRIu64 " objects could not be uploaded and need a manual retry",
+			      stuck);
 	if (json_is_true(json_object_get(o, "rests")) || lag_s > ORIGIN_WARN_S)
-		doctor_find(d, DOCTOR_ORIGIN, DOCTOR_WARN, name,
-			    "%" PRIu64 " objects wait, %" PRIu64 " s behind%s%s", ctl_u(o, "comes"),
-			    lag_s, *ctl_s(o, "why") ? ": " : "", ctl_s(o, "why"));
+		doctor_report(d, DOCTOR_ORIGIN, DOCTOR_WARN, name,
+			      "%" PRIu64 " objects are queued, %" PRIu64 " s behind%s%s",
+			      ctl_uint(o, "comes"), lag_s, *ctl_string(o, "why") ? ": " : "",
+			      ctl_string(o, "why"));
 }
 
-static void check_sameness(struct doctor *d)
+static void check_nodes_agree(struct doctor *d)
 {
-	static const char *const same[] = { "raft.election_ms", "raft.heartbeat_ms", "node.cluster",
-					    "shards.count" };
+	static const char *const shared_settings[] = { "raft.election_ms", "raft.heartbeat_ms",
+						       "node.cluster", "shards.count" };
 	const struct doctor_node *first = NULL;
 	char name[24];
 	unsigned i;
 
-	EACH(d, nd)
-	{
+	FOR_EACH_REACHABLE(d, nd) {
 		if (!first) {
 			first = nd;
 			continue;
 		}
-		if (strcmp(ctl_s(nd->status, "version"), ctl_s(first->status, "version")) != 0)
-			doctor_find(d, DOCTOR_VERSION, DOCTOR_WARN, node_name(nd, name),
-				    "version %s, node %" PRIu64 " has %s",
-				    ctl_s(nd->status, "version"), ctl_u(first->status, "id"),
-				    ctl_s(first->status, "version"));
-		for (i = 0; i < sizeof same / sizeof same[0]; i++)
-			if (!json_equal(in(nd->config, "config", same[i]),
-					in(first->config, "config", same[i])))
-				doctor_find(d, DOCTOR_CONFIG, DOCTOR_ERROR, node_name(nd, name),
-					    "%s is not that of node "
-					    "%" PRIu64,
-					    same[i], ctl_u(first->status, "id"));
+		if (strcmp(ctl_string(nd->status, "version"),
+			   ctl_string(first->status, "version")) != 0)
+			doctor_report(d, DOCTOR_VERSION, DOCTOR_WARN, node_name(nd, name),
+				      "runs version %s, but node %" PRIu64 " runs %s",
+				      ctl_string(nd->status, "version"),
+				      ctl_uint(first->status, "id"),
+				      ctl_string(first->status, "version"));
+		for (i = 0; i < sizeof shared_settings / sizeof shared_settings[0]; i++)
+			if (!json_equal(nested_field(nd->config, "config", shared_settings[i]),
+					nested_field(first->config, "config", shared_settings[i])))
+				doctor_report(d, DOCTOR_CONFIG, DOCTOR_ERROR, node_name(nd, name),
+					      "%s differs from its value on node %" PRIu64,
+					      shared_settings[i], ctl_uint(first->status, "id"));
 	}
 }
 
-void doctor_checks(struct doctor *d)
+void doctor_run_checks(struct doctor *d)
 {
-	struct people p;
+	struct membership p;
 	char name[24];
 
-	meet(d, &p);
+	merge_membership(d, &p);
 	check_nodes(d, &p);
-	check_refused(d);
+	check_rejected_disks(d);
 	check_recovered(d);
 	check_leaders(d);
-	check_damage(d, &p);
-	check_replicas(d, &p);
+	check_corruption(d, &p);
+	check_replica_lag(d, &p);
 	check_disks(d);
-	EACH(d, nd)
-	{
+	FOR_EACH_REACHABLE(d, nd) {
 		node_name(nd, name);
 		check_journal(d, nd, name);
 		check_clock(d, nd, name);
-		check_cert(d, nd, name, "links_until", "its links");
-		check_cert(d, nd, name, "gateway_until", "its gateway");
+		check_cert(d, nd, name, "links_until", "peer");
+		check_cert(d, nd, name, "gateway_until", "gateway");
 		check_limits(d, nd, name);
 		check_config(d, nd, name);
 		check_origin(d, nd, name);
 	}
-	check_sameness(d);
-	check_evenness(d, &p);
-	doctor_push(d);
-	doctor_media(d);
+	check_nodes_agree(d);
+	check_leader_balance(d, &p);
+	doctor_check_push(d);
+	doctor_check_media(d);
 }

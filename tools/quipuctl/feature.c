@@ -1,4 +1,5 @@
-/* Commands about the feature level of the cluster. */
+/* quipuctl feature: shows and raises the feature level, which gates new data formats during a
+ * rolling upgrade. */
 #include "consensus/cmd.h"
 #include "tools/lib/table.h"
 #include "tools/quipuctl/commands.h"
@@ -9,7 +10,7 @@
 
 int ctl_feature_status(struct ctl *c)
 {
-	uint64_t level, possible;
+	uint64_t level, supported;
 	struct table t;
 	json_t *o, *n;
 	size_t i;
@@ -18,23 +19,22 @@ int ctl_feature_status(struct ctl *c)
 	if (rv)
 		return rv;
 	if (c->json)
-		return ctl_print(o);
-	level = ctl_u(o, "level");
-	possible = ctl_u(o, "possible");
-	printf("level %" PRIu64 " is in force, all members know %" PRIu64 ", history epoch %" PRIu64
-	       "\n",
-	       level, possible, ctl_u(o, "epoch"));
-	if (level < ctl_u(o, "max") && level >= possible)
-		puts("a newer level waits for the nodes that lack it: start or upgrade "
-		     "them, or remove them");
-	else if (level < possible && !json_is_true(json_object_get(o, "auto")))
-		puts("quipuctl feature raise makes use of what is new (feature.auto_raise "
-		     "is off)");
-	table_init(&t, "node knows lacks");
+		return ctl_print_json(o);
+	level = ctl_uint(o, "level");
+	supported = ctl_uint(o, "possible");
+	printf("feature level %" PRIu64 " is active; all nodes support level %" PRIu64
+	       "; cluster epoch %" PRIu64 "\n",
+	       level, supported, ctl_uint(o, "epoch"));
+	if (level < ctl_uint(o, "max") && level >= supported)
+		puts("Some nodes block a higher level. Start, upgrade or remove them.");
+	else if (level < supported && !json_is_true(json_object_get(o, "auto")))
+		puts("feature.auto_raise is off. Run `quipuctl feature raise` to enable "
+		     "the higher level.");
+	table_init(&t, "node supports blocking");
 	json_array_foreach(json_object_get(o, "nodes"), i, n) {
-		table_cell(&t, "%" PRIu64, ctl_u(n, "id"));
-		if (ctl_u(n, "max"))
-			table_cell(&t, "%" PRIu64, ctl_u(n, "max"));
+		table_cell(&t, "%" PRIu64, ctl_uint(n, "id"));
+		if (ctl_uint(n, "max"))
+			table_cell(&t, "%" PRIu64, ctl_uint(n, "max"));
 		else
 			table_cell(&t, "-");
 		table_cell(&t, "%s", json_is_true(json_object_get(n, "lacking")) ? "yes" : "no");
@@ -51,13 +51,13 @@ int ctl_feature_raise(struct ctl *c)
 	int rv;
 
 	if (c->n_args) {
-		if (!ctl_number("LEVEL", c->args[0], 1, FEATURE_LEVEL_MAX, &level))
+		if (!ctl_parse_number("LEVEL", c->args[0], 1, FEATURE_LEVEL_MAX, &level))
 			return CTL_USAGE;
 	} else {
 		rv = ctl_call(c, ctl_request("feature"), &o);
 		if (rv)
 			return rv;
-		level = ctl_u(o, "possible");
+		level = ctl_uint(o, "possible");
 		json_decref(o);
 	}
 	rv = ctl_call(
@@ -65,8 +65,8 @@ int ctl_feature_raise(struct ctl *c)
 	if (rv)
 		return rv;
 	if (c->json)
-		return ctl_print(o);
-	printf("feature level %" PRIu64 " is in force\n", ctl_u(o, "level"));
+		return ctl_print_json(o);
+	printf("feature level %" PRIu64 " is active\n", ctl_uint(o, "level"));
 	json_decref(o);
 	return CTL_OK;
 }

@@ -1,15 +1,16 @@
+/* Drives the asynchronous journal from a blocking command by running its event loop. */
 #include "tools/quipuctl/journal_sync.h"
 
-#define ROUND_MS 20
+#define TICK_MS 20
 
 static void on_written(struct journal_req *q)
 {
-	struct pump *p = q->arg;
+	struct journal_sync *p = q->arg;
 
 	p->waiting--;
 }
 
-int pump_submit(struct pump *p, struct journal_req *q)
+int journal_sync_submit(struct journal_sync *p, struct journal_req *q)
 {
 	int rv;
 
@@ -22,12 +23,13 @@ int pump_submit(struct pump *p, struct journal_req *q)
 	return rv;
 }
 
+/* The timer only makes uv_run() return, so that the journal is ticked again. */
 static void on_timer(uv_timer_t *t)
 {
 	(void)t;
 }
 
-void pump_run(struct pump *p)
+void journal_sync_wait(struct journal_sync *p)
 {
 	uv_timer_t timer;
 	uint64_t due;
@@ -39,7 +41,7 @@ void pump_run(struct pump *p)
 		journal_flush(p->journal);
 		if (!p->waiting && due == UINT64_MAX && journal_idle(p->journal))
 			break;
-		uv_timer_start(&timer, on_timer, ROUND_MS, 0);
+		uv_timer_start(&timer, on_timer, TICK_MS, 0);
 		uv_run(p->loop, UV_RUN_ONCE);
 	}
 	uv_close((uv_handle_t *)&timer, NULL);

@@ -1,4 +1,4 @@
-/* Requests to a journal of a server that is stopped, until they are on the disk. */
+/* Blocking journal writes, for commands that modify the data directory of a stopped node. */
 #ifndef QUIPU_TOOLS_QUIPUCTL_JOURNAL_SYNC_H
 #define QUIPU_TOOLS_QUIPUCTL_JOURNAL_SYNC_H
 
@@ -6,16 +6,19 @@
 
 #include <uv.h>
 
-struct pump {
+struct journal_sync {
 	uv_loop_t *loop;
 	struct journal *journal;
-	const int *failed; /* set by the journal's fatal callback: it ends */
-	unsigned waiting;  /* requests without their callback */
+	const int *failed; /* the journal's fatal-error callback sets this to nonzero */
+	unsigned waiting;  /* submitted requests that have not completed */
 };
 
-/* The request stays put until pump_run() is over; its cb and arg are the pump's. */
-int pump_submit(struct pump *p, struct journal_req *q);
-/* Until all is written, and the empty group behind it, or it has failed. */
-void pump_run(struct pump *p);
+/* Queues a request, overwriting its `cb` and `arg`. The request must stay valid until
+ * journal_sync_wait() returns. Returns the result of journal_submit(). */
+int journal_sync_submit(struct journal_sync *p, struct journal_req *q);
+
+/* Runs the event loop until all requests and the journal's trailing empty batch are durable, or
+ * until *failed is nonzero. */
+void journal_sync_wait(struct journal_sync *p);
 
 #endif

@@ -1,5 +1,5 @@
-/* What a new person needs at the server before his device has ever connected: its keys,
- * made in its home and published, so that others can write to it. */
+/* Generates and publishes the encryption keys of an invited user, so that others can send
+ * messages to the user before the device first connects. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "client/uv/messenger.h"
@@ -12,50 +12,50 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define PUBLISH_MS 15000
+#define PUBLISH_TIMEOUT_MS 15000
 
-struct publishing {
-	bool given_up;
-	unsigned open;
-	char why[120];
+struct publish_state {
+	bool timed_out;
+	unsigned open_handles;
+	char last_error[120];
 };
 
-static void on_trouble(void *arg, const char *why)
+static void on_error(void *arg, const char *reason)
 {
-	struct publishing *p = arg;
+	struct publish_state *p = arg;
 
-	snprintf(p->why, sizeof p->why, "%s", why);
+	snprintf(p->last_error, sizeof p->last_error, "%s", reason);
 }
 
-static void on_limit(uv_timer_t *t)
+static void on_timeout(uv_timer_t *t)
 {
-	((struct publishing *)t->data)->given_up = true;
+	((struct publish_state *)t->data)->timed_out = true;
 }
 
 static void on_closed(void *arg)
 {
-	((struct publishing *)arg)->open--;
+	((struct publish_state *)arg)->open_handles--;
 }
 
 static void on_timer_closed(uv_handle_t *h)
 {
-	((struct publishing *)h->data)->open--;
+	((struct publish_state *)h->data)->open_handles--;
 }
 
-static int publish(const struct profile *person, struct crypt *x, struct err *e)
+static int publish_keys(const struct profile *user, struct crypt *messenger, struct err *e)
 {
-	struct publishing p = { .why = "no answer in time" };
+	struct publish_state p = { .last_error = "the gateway did not respond in time" };
 	struct crypt_os_config cfg = {
-		.crypt = x,
-		.gateways = person->gateways,
-		.n_gateways = person->n_gateways,
-		.ca = person->ca,
-		.token = person->token,
-		.trouble = on_trouble,
+		.crypt = messenger,
+		.gateways = user->gateways,
+		.n_gateways = user->n_gateways,
+		.ca = user->ca,
+		.token = user->token,
+		.trouble = on_error,
 		.arg = &p,
 	};
 	struct crypt_os *os;
-	uv_timer_t limit;
+	uv_timer_t timer;
 	uv_loop_t loop;
 	int rv;
 
@@ -63,46 +63,46 @@ static int publish(const struct profile *person, struct crypt *x, struct err *e)
 	cfg.loop = &loop;
 	rv = crypt_os_open(&os, &cfg, e);
 	if (!rv) {
-		AZ(uv_timer_init(&loop, &limit));
-		limit.data = &p;
-		uv_timer_start(&limit, on_limit, PUBLISH_MS, 0);
-		while (!crypt_ready(x) && !p.given_up)
+		AZ(uv_timer_init(&loop, &timer));
+		timer.data = &p;
+		uv_timer_start(&timer, on_timeout, PUBLISH_TIMEOUT_MS, 0);
+		while (!crypt_ready(messenger) && !p.timed_out)
 			uv_run(&loop, UV_RUN_ONCE);
-		p.open = 2;
+		p.open_handles = 2;
 		crypt_os_close(os, on_closed, &p);
-		uv_close((uv_handle_t *)&limit, on_timer_closed);
-		while (p.open)
+		uv_close((uv_handle_t *)&timer, on_timer_closed);
+		while (p.open_handles)
 			uv_run(&loop, UV_RUN_ONCE);
-		if (!crypt_ready(x))
-			rv = err_set(e, ERR_TIMEOUT, "%s", p.why);
+		if (!crypt_ready(messenger))
+			rv = err_set(e, ERR_TIMEOUT, "%s", p.last_error);
 	}
 	uv_run(&loop, UV_RUN_DEFAULT);
 	AZ(uv_loop_close(&loop));
 	return rv;
 }
 
-int ctl_settle(const struct profile *person, struct err *e)
+int ctl_publish_keys(const struct profile *user, struct err *e)
 {
-	struct crypt_config cfg = { .account = person->account,
-				    .device = person->device,
+	struct crypt_config cfg = { .account = user->account,
+				    .device = user->device,
 				    .clock = &clock_real,
 				    .rand = &rand_real };
-	char *path = xasprintf("%s/device.log", person->home);
+	char *path = xasprintf("%s/device.log", user->home);
 	struct store_file *store = NULL;
 	struct vault *vault = NULL;
-	struct crypt *x = NULL;
-	int rv = store_file_open(&store, path, person->account, person->device, e);
+	struct crypt *messenger = NULL;
+	int rv = store_file_open(&store, path, user->account, user->device, e);
 
 	if (!rv)
-		rv = keyfile_open(&vault, person->home, true, e);
+		rv = keyfile_open(&vault, user->home, true, e);
 	if (!rv) {
 		cfg.vault = vault;
 		cfg.store = store_file_store(store);
-		rv = crypt_open(&x, &cfg, e);
+		rv = crypt_open(&messenger, &cfg, e);
 	}
 	if (!rv)
-		rv = publish(person, x, e);
-	crypt_free(x);
+		rv = publish_keys(user, messenger, e);
+	crypt_free(messenger);
 	if (store_file_close(store, rv ? NULL : e) && !rv)
 		rv = e->code;
 	vault_free(vault);

@@ -43,7 +43,7 @@ int main(int argc, char **argv)
 		free(c.sockets[i]);
 	if (fflush(stdout) || ferror(stdout)) {
 		perror("quipuctl: cannot write to standard output");
-		return CTL_REFUSED;
+		return CTL_FAILED;
 	}
 	return rv;
 }

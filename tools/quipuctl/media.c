@@ -1,5 +1,5 @@
-/* Commands about files (docs/internals/media.md).  Each node answers for the shards that it leads; of
- * what is stuck on its way to the origin, for all. */
+/* quipuctl media: inspects attachment storage and CDN uploads (docs/internals/media.md). A node
+ * reports on the shards that it leads, except that "stuck" and "retry" cover all shards. */
 #include "tools/lib/table.h"
 #include "tools/quipuctl/commands.h"
 
@@ -7,49 +7,50 @@
 #include <stdio.h>
 #include <string.h>
 
-static double mib(const json_t *o, const char *name)
+static double get_mib(const json_t *o, const char *name)
 {
-	return (double)ctl_u(o, name) / (1 << 20);
+	return (double)ctl_uint(o, name) / (1 << 20);
 }
 
-static void show_collector(const json_t *c)
+static void show_gc_stats(const json_t *c)
 {
-	uint64_t ended = ctl_u(c, "ended_s");
+	uint64_t ended = ctl_uint(c, "ended_s");
 
-	printf("collected since the start: %" PRIu64 " due, %" PRIu64 " lost\n", ctl_u(c, "due"),
-	       ctl_u(c, "lost"));
+	printf("deleted since startup: %" PRIu64 " expired, %" PRIu64 " orphaned\n",
+	       ctl_uint(c, "due"), ctl_uint(c, "lost"));
 	if (ended)
-		printf("names last looked through: %" PRIu64 ", %" PRIu64
-		       " of nobody go when they are found again\n",
-		       ctl_u(c, "names"), ctl_u(c, "suspects"));
+		printf("last orphan scan: %" PRIu64 " objects, of which %" PRIu64
+		       " will be deleted if the next scan also finds them orphaned\n",
+		       ctl_uint(c, "names"), ctl_uint(c, "suspects"));
 }
 
 static void show_bucket(const json_t *b)
 {
-	uint64_t down_s = ctl_u(b, "down_s");
+	uint64_t down_s = ctl_uint(b, "down_s");
 
-	printf("bucket: %s/%s at %s; %" PRIu64 " requests, %" PRIu64 " sent again\n",
-	       ctl_s(b, "name"), ctl_s(b, "prefix"), ctl_s(b, "server"), ctl_u(b, "requests"),
-	       ctl_u(b, "again"));
+	printf("bucket: %s/%s at %s; %" PRIu64 " requests, %" PRIu64 " retries\n",
+	       ctl_string(b, "name"), ctl_string(b, "prefix"), ctl_string(b, "server"),
+	       ctl_uint(b, "requests"), ctl_uint(b, "again"));
 	if (down_s)
-		printf("it has not answered for %" PRIu64 " s\n", down_s);
-	if (*ctl_s(b, "why"))
-		printf("last trouble: %s\n", ctl_s(b, "why"));
+		printf("the bucket has not responded for %" PRIu64 " s\n", down_s);
+	if (*ctl_string(b, "why"))
+		printf("last error: %s\n", ctl_string(b, "why"));
 }
 
 static void show_origin(const json_t *o)
 {
 	if (!o)
 		return;
-	printf("origin: %" PRIu64 " to come, %.0f s behind; %" PRIu64 " to leave; %" PRIu64
-	       " late, %" PRIu64 " stuck\n",
-	       ctl_u(o, "comes"), (double)ctl_u(o, "lag_ms") / 1000, ctl_u(o, "leaves"),
-	       ctl_u(o, "late"), ctl_u(o, "stuck"));
-	if (*ctl_s(o, "why"))
+	printf("origin: %" PRIu64 " to upload, %.0f s behind; %" PRIu64 " to delete; %" PRIu64
+	       " retrying, %" PRIu64 " stuck\n",
+	       ctl_uint(o, "comes"), (double)ctl_uint(o, "lag_ms") / 1000, ctl_uint(o, "leaves"),
+	       ctl_uint(o, "late"), ctl_uint(o, "stuck"));
+	if (*ctl_string(o, "why"))
 		printf("%s%s\n",
-		       json_is_true(json_object_get(o, "rests")) ? "nothing gets there: " :
-								   "the last failure: ",
-		       ctl_s(o, "why"));
+		       json_is_true(json_object_get(o, "rests")) ?
+			       "uploads are paused after repeated failures: " :
+			       "last error: ",
+		       ctl_string(o, "why"));
 }
 
 static void show_stuck(const json_t *o)
@@ -58,37 +59,40 @@ static void show_stuck(const json_t *o)
 	json_t *s;
 	size_t i;
 
-	table_init(&t, "object tries why");
+	table_init(&t, "object attempts reason");
 	json_array_foreach(json_object_get(o, "stuck"), i, s) {
-		table_cell(&t, "%s", ctl_s(s, "object"));
-		table_cell(&t, "%" PRIu64, ctl_u(s, "tries"));
-		table_cell(&t, "%s", ctl_s(s, "why"));
+		table_cell(&t, "%s", ctl_string(s, "object"));
+		table_cell(&t, "%" PRIu64, ctl_uint(s, "tries"));
+		table_cell(&t, "%s", ctl_string(s, "why"));
 	}
 	table_print(&t, stdout);
 }
 
 static void show_retried(const json_t *o)
 {
-	printf("%" PRIu64 " objects are brought to the origin again\n", ctl_u(o, "retried"));
+	printf("queued %" PRIu64 " objects for upload to the CDN origin\n", ctl_uint(o, "retried"));
 }
 
 static void show_status(const json_t *o)
 {
 	printf("%" PRIu64 " objects and uploads, %.1f MiB, in the %" PRIu64
 	       " shards that this node leads\n",
-	       ctl_u(o, "objects"), mib(o, "bytes"), ctl_u(o, "shards"));
-	printf("folder: %.0f of %.0f MiB free, level %s; %" PRIu64 " up- and downloads here now\n",
-	       mib(o, "free_bytes"), mib(o, "size_bytes"), ctl_s(o, "level"), ctl_u(o, "open"));
+	       ctl_uint(o, "objects"), get_mib(o, "bytes"), ctl_uint(o, "shards"));
+	printf("storage: %.0f of %.0f MiB free, pressure level %s; %" PRIu64
+	       " active transfers on this node\n",
+	       get_mib(o, "free_bytes"), get_mib(o, "size_bytes"), ctl_string(o, "level"),
+	       ctl_uint(o, "open"));
 	if (json_object_get(o, "bucket"))
 		show_bucket(json_object_get(o, "bucket"));
-	show_collector(json_object_get(o, "collector"));
+	show_gc_stats(json_object_get(o, "collector"));
 	show_origin(json_object_get(o, "origin"));
 }
 
-static void show_gc(const json_t *o)
+static void show_gc_started(const json_t *o)
 {
 	(void)o;
-	puts("a collection has begun; what it finds without an owner goes with the next one");
+	puts("started garbage collection; newly found orphans will be deleted by the next "
+	     "run");
 }
 
 int ctl_media_verify(struct ctl *c)
@@ -97,25 +101,27 @@ int ctl_media_verify(struct ctl *c)
 	size_t i;
 	int rv = ctl_call(c, json_pack("{s:s,s:b}", "verb", "media-verify", "bytes", c->checksums),
 			  &o);
-	bool bad, silent;
+	bool has_errors, incomplete;
 
 	if (rv)
 		return rv;
-	bad = ctl_u(o, "missing") || ctl_u(o, "damaged");
-	silent = ctl_u(o, "failed") > 0;
+	has_errors = ctl_uint(o, "missing") || ctl_uint(o, "damaged");
+	incomplete = ctl_uint(o, "failed") > 0;
 	if (c->json) {
-		ctl_print(o);
-		return bad ? CTL_ERRORS : silent ? CTL_WARNINGS : CTL_OK;
+		ctl_print_json(o);
+		return has_errors ? CTL_ERRORS : incomplete ? CTL_WARNINGS : CTL_OK;
 	}
-	printf("%" PRIu64 " objects of %" PRIu64 " shards: %" PRIu64 " missing, %" PRIu64
-	       " damaged\n",
-	       ctl_u(o, "seen"), ctl_u(o, "shards"), ctl_u(o, "missing"), ctl_u(o, "damaged"));
+	printf("%" PRIu64 " objects in %" PRIu64 " shards: %" PRIu64 " missing, %" PRIu64
+	       " corrupt\n",
+	       ctl_uint(o, "seen"), ctl_uint(o, "shards"), ctl_uint(o, "missing"),
+	       ctl_uint(o, "damaged"));
 	json_array_foreach(json_object_get(o, "bad"), i, name)
 		printf("  %s\n", json_string_value(name));
-	if (silent)
-		printf("%" PRIu64 " shards did not answer: again\n", ctl_u(o, "failed"));
+	if (incomplete)
+		printf("%" PRIu64 " shards did not respond; run the command again\n",
+		       ctl_uint(o, "failed"));
 	json_decref(o);
-	return bad ? CTL_ERRORS : silent ? CTL_WARNINGS : CTL_OK;
+	return has_errors ? CTL_ERRORS : incomplete ? CTL_WARNINGS : CTL_OK;
 }
 
 int ctl_media_status(struct ctl *c)
@@ -125,7 +131,7 @@ int ctl_media_status(struct ctl *c)
 
 int ctl_media_gc(struct ctl *c)
 {
-	return ctl_show(c, ctl_request("media-gc"), show_gc);
+	return ctl_show(c, ctl_request("media-gc"), show_gc_started);
 }
 
 int ctl_media_stuck(struct ctl *c)

@@ -1,4 +1,5 @@
-/* shard move, leaders balance: what an operator asks for by name. */
+/* The commands "shard move" and "leaders balance". Both submit a request to the placement
+ * controller and, with --wait, poll until it has been carried out. */
 #include "base/clock.h"
 #include "base/conf.h"
 #include "tools/quipuctl/commands.h"
@@ -7,50 +8,52 @@
 #include <stdio.h>
 #include <string.h>
 
-#define AGAIN_MS 5000 /* a new leader of shard 0 has not heard of it */
+/* The controller loses requests when the metadata shard changes its leader. */
+#define RESUBMIT_INTERVAL_MS 5000
 
-/* ---- a move --------------------------------------------------------------------------- */
+/* ---- Moving a replica -------------------------------------------------------------------- */
 
 struct move {
 	uint64_t shard, from, to;
-	uint64_t begun_ms, asked_ms;
-	uint64_t first;	   /* entries that the new replica had when it was seen first */
-	uint64_t first_ms; /* 0: not seen */
-	const char *stage; /* said last */
+	uint64_t started_ms, submitted_ms;
+	uint64_t first_match; /* match index of the new replica when it was first observed */
+	uint64_t first_ms;    /* time of that observation, or 0 */
+	const char *stage;    /* the stage that was printed last */
 };
 
-static json_t *request(const struct move *m)
+static json_t *build_move_request(const struct move *m)
 {
 	return json_pack("{s:s,s:I,s:I,s:I}", "verb", "shard-move", "shard", (json_int_t)m->shard,
 			 "from", (json_int_t)m->from, "to", (json_int_t)m->to);
 }
 
-static const json_t *member(const json_t *s, uint64_t id)
+static const json_t *find_replica(const json_t *s, uint64_t id)
 {
 	const json_t *m;
 	size_t i;
 
 	json_array_foreach(json_object_get(s, "members"), i, m)
-		if (ctl_u(m, "id") == id)
+		if (ctl_uint(m, "id") == id)
 			return m;
 	return NULL;
 }
 
-static void say(struct move *m, const char *stage)
+static void print_stage(struct move *m, const char *stage)
 {
 	if (m->stage == stage)
 		return;
 	if (m->stage)
-		ctl_bar_end();
+		ctl_progress_end();
 	m->stage = stage;
 	fprintf(stderr, "shard %" PRIu64 ": %s\n", m->shard, stage);
 }
 
-/* s: the shard, as "places" has it.  True: it is where it should be. */
-static bool look(const struct ctl *c, struct move *m, const json_t *s, uint64_t now_ms)
+/* Prints the progress of the move and returns true when it is complete. `s` is the shard's
+ * entry in a "placement" response. */
+static bool report_progress(const struct ctl *c, struct move *m, const json_t *s, uint64_t now_ms)
 {
-	const json_t *to = member(s, m->to), *from = member(s, m->from);
-	const json_t *leader = member(s, ctl_u(s, "leader"));
+	const json_t *to = find_replica(s, m->to), *from = find_replica(s, m->from);
+	const json_t *leader = find_replica(s, ctl_uint(s, "leader"));
 	bool voter = json_is_true(json_object_get(to, "voter"));
 
 	if (voter && !from && leader)
@@ -58,68 +61,69 @@ static bool look(const struct ctl *c, struct move *m, const json_t *s, uint64_t 
 	if (c->json)
 		return false;
 	if (!leader) {
-		say(m, "no leader answers");
+		print_stage(m, "waiting for a leader");
 	} else if (!to) {
-		say(m, "an empty replica is made");
+		print_stage(m, "creating the new replica");
 	} else if (voter) {
-		say(m, ctl_u(s, "leader") == m->from ? "the leadership is handed over" :
-						       "the old replica is removed");
+		print_stage(m, ctl_uint(s, "leader") == m->from ? "transferring leadership" :
+								  "removing the old replica");
 	} else {
-		say(m, "the new replica gets the log");
+		print_stage(m, "copying the log to the new replica");
 		if (!m->first_ms) {
 			m->first_ms = now_ms;
-			m->first = ctl_u(to, "match");
+			m->first_match = ctl_uint(to, "match");
 		}
-		ctl_bar("entries", ctl_u(to, "match"), ctl_u(leader, "match"), m->first,
-			now_ms - m->first_ms);
+		ctl_progress("entries", ctl_uint(to, "match"), ctl_uint(leader, "match"),
+			     m->first_match, now_ms - m->first_ms);
 	}
 	return false;
 }
 
-static int ask_again(struct ctl *c, struct move *m, uint64_t now_ms)
+static int resubmit_move(struct ctl *c, struct move *m, uint64_t now_ms)
 {
-	json_t *o, *again = request(m);
+	json_t *o, *retry = build_move_request(m);
 	int rv;
 
-	json_object_set_new(again, "again", json_true());
-	m->asked_ms = now_ms;
-	rv = ctl_call(c, again, &o);
+	json_object_set_new(retry, "again", json_true());
+	m->submitted_ms = now_ms;
+	rv = ctl_call(c, retry, &o);
 	if (!rv)
 		json_decref(o);
 	return rv;
 }
 
-static int move_wait(struct ctl *c, struct move *m)
+static int wait_for_move(struct ctl *c, struct move *m)
 {
-	m->begun_ms = m->asked_ms = clock_ms(&clock_real);
+	m->started_ms = m->submitted_ms = clock_ms(&clock_real);
 	for (;;) {
-		json_t *o, *places = ctl_request("places");
+		json_t *o, *query = ctl_request("places");
 		uint64_t now_ms;
 		bool done;
 		int rv;
 
-		json_object_set_new(places, "shard", json_integer((json_int_t)m->shard));
-		rv = ctl_call(c, places, &o);
+		json_object_set_new(query, "shard", json_integer((json_int_t)m->shard));
+		rv = ctl_call(c, query, &o);
 		if (rv)
 			return rv;
 		now_ms = clock_ms(&clock_real);
-		done = look(c, m, json_array_get(json_object_get(o, "shards"), 0), now_ms);
+		done = report_progress(c, m, json_array_get(json_object_get(o, "shards"), 0),
+				       now_ms);
 		if (done && c->json)
-			return ctl_print(o);
+			return ctl_print_json(o);
 		json_decref(o);
 		if (done) {
 			if (m->stage)
-				ctl_bar_end();
-			printf("shard %" PRIu64 " is on node %" PRIu64 " instead of node %" PRIu64
-			       ", after %.1f s\n",
-			       m->shard, m->to, m->from, (double)(now_ms - m->begun_ms) / 1000);
+				ctl_progress_end();
+			printf("moved shard %" PRIu64 " to node %" PRIu64 " from node %" PRIu64
+			       " in %.1f s\n",
+			       m->shard, m->to, m->from, (double)(now_ms - m->started_ms) / 1000);
 			return CTL_OK;
 		}
-		if (now_ms - m->asked_ms >= AGAIN_MS)
-			rv = ask_again(c, m, now_ms);
+		if (now_ms - m->submitted_ms >= RESUBMIT_INTERVAL_MS)
+			rv = resubmit_move(c, m, now_ms);
 		if (rv)
 			return rv;
-		ctl_nap();
+		ctl_poll_delay();
 	}
 }
 
@@ -129,13 +133,13 @@ int ctl_shard_move(struct ctl *c)
 	json_t *o;
 	int rv;
 
-	if (!ctl_number("SHARD", c->args[0], 0, 65535, &m.shard) ||
-	    !ctl_number("FROM", c->args[1], 1, CONF_NODE_MAX, &m.from) ||
-	    !ctl_number("TO", c->args[2], 1, CONF_NODE_MAX, &m.to))
+	if (!ctl_parse_number("SHARD", c->args[0], 0, 65535, &m.shard) ||
+	    !ctl_parse_number("FROM", c->args[1], 1, CONF_NODE_MAX, &m.from) ||
+	    !ctl_parse_number("TO", c->args[2], 1, CONF_NODE_MAX, &m.to))
 		return CTL_USAGE;
 	if (m.from == m.to)
-		return cli_usage_error("shard move: FROM and TO are the same node");
-	o = request(&m);
+		return cli_usage_error("FROM and TO are the same node");
+	o = build_move_request(&m);
 	if (c->dry_run) {
 		json_object_set_new(o, "dry_run", json_true());
 		return ctl_dry_run(c, o);
@@ -145,18 +149,20 @@ int ctl_shard_move(struct ctl *c)
 		return rv;
 	if (c->wait) {
 		json_decref(o);
-		return move_wait(c, &m);
+		return wait_for_move(c, &m);
 	}
 	if (c->json)
-		return ctl_print(o);
+		return ctl_print_json(o);
 	json_decref(o);
-	printf("asked; `quipuctl shard replicas %" PRIu64 "` shows how far it is\n", m.shard);
+	printf("requested the move; run `quipuctl shard replicas %" PRIu64
+	       "` to see its progress\n",
+	       m.shard);
 	return CTL_OK;
 }
 
-/* ---- leaderships ------------------------------------------------------------------------ */
+/* ---- Balancing leadership ---------------------------------------------------------------- */
 
-static json_t *balance_plan(void)
+static json_t *build_balance_dry_run(void)
 {
 	json_t *o = ctl_request("leaders-balance");
 
@@ -164,40 +170,42 @@ static json_t *balance_plan(void)
 	return o;
 }
 
-/* Until no hand-over would make it more even, twice in a row. */
-static int balance_wait(struct ctl *c)
+/* Waits until two consecutive polls find no leadership transfer left to do. */
+static int wait_for_balance(struct ctl *c)
 {
-	uint64_t begun = clock_ms(&clock_real), asked = begun, all = 0, left, quiet = 0;
+	uint64_t started_ms = clock_ms(&clock_real), submitted_ms = started_ms, total = 0, left,
+		 idle_polls = 0;
 	json_t *o = NULL;
 	int rv;
 
-	while (quiet < 2) {
+	while (idle_polls < 2) {
 		json_decref(o);
-		rv = ctl_call(c, balance_plan(), &o);
+		rv = ctl_call(c, build_balance_dry_run(), &o);
 		if (rv)
 			return rv;
-		left = ctl_u(o, "total");
-		quiet = left || ctl_u(o, "unknown") ? 0 : quiet + 1;
-		if (left > all)
-			all = left;
+		left = ctl_uint(o, "total");
+		idle_polls = left || ctl_uint(o, "unknown") ? 0 : idle_polls + 1;
+		if (left > total)
+			total = left;
 		if (!c->json)
-			ctl_bar("hand-overs", all - left, all, 0, clock_ms(&clock_real) - begun);
-		if (clock_ms(&clock_real) - asked >= AGAIN_MS && left) {
+			ctl_progress("transfers", total - left, total, 0,
+				     clock_ms(&clock_real) - started_ms);
+		if (clock_ms(&clock_real) - submitted_ms >= RESUBMIT_INTERVAL_MS && left) {
 			json_decref(o);
 			o = NULL;
 			rv = ctl_call(c, ctl_request("leaders-balance"), &o);
 			if (rv)
 				return rv;
-			asked = clock_ms(&clock_real);
+			submitted_ms = clock_ms(&clock_real);
 		}
-		if (quiet < 2)
-			ctl_nap();
+		if (idle_polls < 2)
+			ctl_poll_delay();
 	}
 	if (c->json)
-		return ctl_print(o);
-	ctl_bar_end();
+		return ctl_print_json(o);
+	ctl_progress_end();
 	json_decref(o);
-	puts("leaderships are even");
+	puts("leadership is balanced");
 	return CTL_OK;
 }
 
@@ -207,15 +215,15 @@ int ctl_leaders_balance(struct ctl *c)
 	int rv;
 
 	if (c->dry_run)
-		return ctl_dry_run(c, balance_plan());
+		return ctl_dry_run(c, build_balance_dry_run());
 	rv = ctl_call(c, ctl_request("leaders-balance"), &o);
 	if (rv)
 		return rv;
 	if (!c->wait && c->json)
-		return ctl_print(o);
+		return ctl_print_json(o);
 	json_decref(o);
 	if (c->wait)
-		return balance_wait(c);
-	puts("asked; `quipuctl leaders` shows who leads");
+		return wait_for_balance(c);
+	puts("requested rebalancing; run `quipuctl leaders` to see the result");
 	return CTL_OK;
 }

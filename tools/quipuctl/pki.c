@@ -1,3 +1,4 @@
+/* X.509 certificate and key handling for quipuctl ca, implemented with OpenSSL. */
 #include "tools/quipuctl/pki.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -19,7 +20,7 @@
 #include <time.h>
 #include <unistd.h>
 
-/* ---- making --------------------------------------------------------------- */
+/* ---- Generation -------------------------------------------------------------------------- */
 
 static void add_ext(X509 *x, X509 *issuer, int nid, const char *value)
 {
@@ -29,7 +30,7 @@ static void add_ext(X509 *x, X509 *issuer, int nid, const char *value)
 	X509V3_set_ctx_nodb(&ctx);
 	X509V3_set_ctx(&ctx, issuer, x, NULL, NULL, 0);
 	ext = X509V3_EXT_conf_nid(NULL, &ctx, nid, value);
-	AN(ext); /* the caller checked what goes into a value */
+	AN(ext); /* the caller has validated the value */
 	AN(X509_add_ext(x, ext, -1));
 	X509_EXTENSION_free(ext);
 }
@@ -40,7 +41,7 @@ static void add_name(X509_NAME *name, const char *field, const char *value)
 				      -1, 0));
 }
 
-/* 127 bits by chance: no two certificates share one, whoever keeps no count. */
+/* Sets a random positive serial number, which is unique without a persistent counter. */
 static void set_serial(X509 *x)
 {
 	uint8_t bytes[16];
@@ -54,16 +55,16 @@ static void set_serial(X509 *x)
 	BN_free(n);
 }
 
-void pki_make(struct pki_pair *out, enum pki_kind kind, const char *cluster, const char *cn,
-	      const char *san, unsigned days, const struct pki_pair *by)
+void pki_generate(struct pki_pair *out, enum pki_kind kind, const char *cluster, const char *cn,
+		  const char *san, unsigned days, const struct pki_pair *ca)
 {
 	EVP_PKEY *key = EVP_EC_gen("P-256");
-	X509 *x = X509_new(), *issuer = by ? by->cert : x;
+	X509 *x = X509_new(), *issuer = ca ? ca->cert : x;
 
 	AN(key && x);
 	AN(X509_set_version(x, X509_VERSION_3));
 	set_serial(x);
-	AN(X509_gmtime_adj(X509_getm_notBefore(x), -PKI_BACK_S));
+	AN(X509_gmtime_adj(X509_getm_notBefore(x), -PKI_BACKDATE_S));
 	AN(X509_gmtime_adj(X509_getm_notAfter(x), 86400L * days));
 	AN(X509_set_pubkey(x, key));
 	add_name(X509_get_subject_name(x), "O", cluster);
@@ -79,10 +80,10 @@ void pki_make(struct pki_pair *out, enum pki_kind kind, const char *cluster, con
 			kind == PKI_NODE ? "serverAuth,clientAuth" : "serverAuth");
 		add_ext(x, issuer, NID_subject_alt_name, san);
 	}
-	/* Two CAs of one cluster are told apart by their keys. */
+	/* Key identifiers distinguish the old CA from the new one during a rotation. */
 	add_ext(x, issuer, NID_subject_key_identifier, "hash");
 	add_ext(x, issuer, NID_authority_key_identifier, "keyid:always");
-	AN(X509_sign(x, by ? by->key : key, EVP_sha256()));
+	AN(X509_sign(x, ca ? ca->key : key, EVP_sha256()));
 	*out = (struct pki_pair){ x, key };
 }
 
@@ -108,9 +109,9 @@ void pki_release(struct pki_pair *p)
 	*p = (struct pki_pair){ NULL, NULL };
 }
 
-/* ---- files ---------------------------------------------------------------- */
+/* ---- PEM files --------------------------------------------------------------------------- */
 
-static int no_password(char *p, int n, int w, void *arg)
+static int reject_password_prompt(char *p, int n, int w, void *arg)
 {
 	(void)p;
 	(void)n;
@@ -136,10 +137,11 @@ int pki_read_cert(const char *path, X509 **out, struct err *e)
 	*out = NULL;
 	if (!f)
 		return e->code;
-	*out = PEM_read_X509(f, NULL, no_password, NULL);
+	*out = PEM_read_X509(f, NULL, reject_password_prompt, NULL);
 	fclose(f);
 	if (!*out)
-		return err_set(e, ERR_CONFIG, "%s: no certificate in PEM", path);
+		return err_set(e, ERR_CONFIG, "cannot read %s: it contains no PEM certificate",
+			       path);
 	return 0;
 }
 
@@ -150,14 +152,15 @@ int pki_read_key(const char *path, EVP_PKEY **out, struct err *e)
 	*out = NULL;
 	if (!f)
 		return e->code;
-	*out = PEM_read_PrivateKey(f, NULL, no_password, NULL);
+	*out = PEM_read_PrivateKey(f, NULL, reject_password_prompt, NULL);
 	fclose(f);
 	if (!*out)
-		return err_set(e, ERR_CONFIG, "%s: no key in PEM without a password", path);
+		return err_set(e, ERR_CONFIG,
+			       "cannot read %s: it contains no unencrypted PEM private key", path);
 	return 0;
 }
 
-/* From a memory BIO to a file that is either as before or whole. */
+/* Writes the contents of a memory BIO to a file atomically. */
 static int write_file(const char *path, BIO *b, mode_t mode, bool force, struct err *e)
 {
 	char *bytes;
@@ -166,7 +169,7 @@ static int write_file(const char *path, BIO *b, mode_t mode, bool force, struct 
 				   FILE_EXACT_MODE | (force ? 0 : FILE_NO_REPLACE), e);
 
 	if (rv == ERR_EXISTS && !force)
-		return err_set(e, rv, "%s is there already; --force writes it anew", path);
+		return err_set(e, rv, "%s already exists; use --force to overwrite it", path);
 	return rv;
 }
 
@@ -196,7 +199,7 @@ int pki_write_key(const char *path, EVP_PKEY *key, bool force, struct err *e)
 	return rv;
 }
 
-/* ---- what a certificate says ------------------------------------------------ */
+/* ---- Certificate attributes -------------------------------------------------------------- */
 
 void pki_name(const X509 *x, int nid, char *out, size_t n)
 {
@@ -204,7 +207,7 @@ void pki_name(const X509 *x, int nid, char *out, size_t n)
 		*out = 0;
 }
 
-int64_t pki_until(const X509 *x)
+int64_t pki_expiry(const X509 *x)
 {
 	struct tm tm;
 
@@ -223,9 +226,9 @@ enum pki_kind pki_kind_of(X509 *x)
 	return X509_get_extended_key_usage(x) & XKU_SSL_CLIENT ? PKI_NODE : PKI_GATEWAY;
 }
 
-/* ---- names ------------------------------------------------------------------ */
+/* ---- Name validation --------------------------------------------------------------------- */
 
-static bool host_ok(const char *s)
+static bool is_valid_host(const char *s)
 {
 	size_t i, n = strlen(s);
 
@@ -237,11 +240,11 @@ static bool host_ok(const char *s)
 	return true;
 }
 
-bool pki_cluster_ok(const char *s)
+bool pki_cluster_name_valid(const char *s)
 {
 	size_t n = strlen(s);
 
-	return n <= PKI_CLUSTER_MAX && host_ok(s) && !strchr(s, '.') && s[n - 1] != '-';
+	return n <= PKI_CLUSTER_MAX && is_valid_host(s) && !strchr(s, '.') && s[n - 1] != '-';
 }
 
 bool pki_san_add(char *san, size_t n, const char *s)
@@ -251,8 +254,8 @@ bool pki_san_add(char *san, size_t n, const char *s)
 	bool ip = inet_pton(AF_INET, s, address) == 1 || inet_pton(AF_INET6, s, address) == 1;
 	int k;
 
-	/* A CN has at most 64 bytes. */
-	if (!ip && (strlen(s) > 64 || !host_ok(s)))
+	/* A common name is limited to 64 characters (RFC 5280, ub-common-name). */
+	if (!ip && (strlen(s) > 64 || !is_valid_host(s)))
 		return false;
 	k = snprintf(san + at, n - at, "%s%s:%s", at ? "," : "", ip ? "IP" : "DNS", s);
 	return k > 0 && (size_t)k < n - at;

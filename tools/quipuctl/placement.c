@@ -1,4 +1,4 @@
-/* Commands about who is in the cluster and where replicas are. */
+/* quipuctl node and quipuctl shard: manage cluster membership and show replica placement. */
 #include "base/clock.h"
 #include "base/conf.h"
 #include "tools/lib/table.h"
@@ -8,36 +8,39 @@
 #include <stdio.h>
 #include <string.h>
 
-#define TABLE_WAIT_MS 10000 /* for the node that is asked to hear of the change */
+#define TABLE_WAIT_MS 10000 /* for a node table change to reach the connected node */
 
-static const char *yes(const json_t *o, const char *name)
+static const char *yes_or_no(const json_t *o, const char *name)
 {
 	return json_is_true(json_object_get(o, name)) ? "yes" : "no";
 }
 
-/* ---- node list ----------------------------------------------------------------------- */
+/* ---- Listing nodes ----------------------------------------------------------------------- */
 
-static void list_hints(const json_t *o)
+static void print_next_steps(const json_t *o)
 {
 	const json_t *n;
 	size_t i;
 
 	json_array_foreach(json_object_get(o, "nodes"), i, n) {
-		if (*ctl_s(n, "waits"))
-			printf("node %" PRIu64 " waits with another disk (%s): "
-			       "`quipuctl node replace %" PRIu64 "` lets it in\n",
-			       ctl_u(n, "id"), ctl_s(n, "waits"), ctl_u(n, "id"));
-		if (!ctl_u(n, "replicas") &&
-		    (!strcmp(ctl_s(n, "state"), "leaving") || !strcmp(ctl_s(n, "state"), "gone")))
-			printf("node %" PRIu64 " has nothing any more: stop it, then "
-			       "`quipuctl node forget %" PRIu64 "`\n",
-			       ctl_u(n, "id"), ctl_u(n, "id"));
+		if (*ctl_string(n, "waits"))
+			printf("node %" PRIu64
+			       " is trying to connect with a new disk (%s); run `quipuctl "
+			       "node replace %" PRIu64 "` to accept it\n",
+			       ctl_uint(n, "id"), ctl_string(n, "waits"), ctl_uint(n, "id"));
+		if (!ctl_uint(n, "replicas") && (!strcmp(ctl_string(n, "state"), "leaving") ||
+						 !strcmp(ctl_string(n, "state"), "gone")))
+			printf("node %" PRIu64
+			       " has no replicas left; stop it, then run `quipuctl node "
+			       "forget %" PRIu64 "`\n",
+			       ctl_uint(n, "id"), ctl_uint(n, "id"));
 	}
-	if (ctl_u(o, "thin"))
-		printf("%" PRIu64 " shards are not whole, and would have no majority "
-		       "without one node more: stop, wipe or replace no other node "
-		       "before they are\n",
-		       ctl_u(o, "thin"));
+	if (ctl_uint(o, "thin"))
+		printf("%" PRIu64
+		       " shards are under-replicated and would lose their quorum if another "
+		       "node failed; do not stop, wipe or replace a node until they have "
+		       "recovered\n",
+		       ctl_uint(o, "thin"));
 }
 
 int ctl_node_list(struct ctl *c)
@@ -50,88 +53,91 @@ int ctl_node_list(struct ctl *c)
 	if (rv)
 		return rv;
 	if (c->json)
-		return ctl_print(o);
-	if (!ctl_u(o, "epoch"))
-		puts("the cluster has no table of nodes yet");
+		return ctl_print_json(o);
+	if (!ctl_uint(o, "epoch"))
+		puts("the cluster's node table has not been created yet");
 	table_init(&t, "node state up replicas leads rack address");
 	json_array_foreach(json_object_get(o, "nodes"), i, n) {
-		table_cell(&t, "%" PRIu64, ctl_u(n, "id"));
-		table_cell(&t, "%s", ctl_s(n, "state"));
-		table_cell(&t, "%s", yes(n, "up"));
-		table_cell(&t, "%" PRIu64, ctl_u(n, "replicas"));
-		table_cell(&t, "%" PRIu64, ctl_u(n, "leads"));
-		table_cell(&t, "%s", *ctl_s(n, "rack") ? ctl_s(n, "rack") : "-");
-		table_cell(&t, "%s", *ctl_s(n, "address") ? ctl_s(n, "address") : "-");
+		table_cell(&t, "%" PRIu64, ctl_uint(n, "id"));
+		table_cell(&t, "%s", ctl_string(n, "state"));
+		table_cell(&t, "%s", yes_or_no(n, "up"));
+		table_cell(&t, "%" PRIu64, ctl_uint(n, "replicas"));
+		table_cell(&t, "%" PRIu64, ctl_uint(n, "leads"));
+		table_cell(&t, "%s", *ctl_string(n, "rack") ? ctl_string(n, "rack") : "-");
+		table_cell(&t, "%s", *ctl_string(n, "address") ? ctl_string(n, "address") : "-");
 	}
 	table_print(&t, stdout);
-	list_hints(o);
+	print_next_steps(o);
 	json_decref(o);
 	return CTL_OK;
 }
 
-/* ---- until it is done ----------------------------------------------------------------- */
+/* ---- Waiting for completion -------------------------------------------------------------- */
 
-/* The node that is asked has heard of row `version`, or of a later one. */
-static int wait_table(struct ctl *c, uint64_t version)
+/* Waits until the connected node's copy of the node table includes the change with `version`. A
+ * timeout is not an error. */
+static int wait_for_node_table(struct ctl *c, uint64_t version)
 {
-	uint64_t end = clock_ms(&clock_real) + TABLE_WAIT_MS;
+	uint64_t deadline = clock_ms(&clock_real) + TABLE_WAIT_MS;
 	json_t *o;
 
 	for (;;) {
 		int rv = ctl_call(c, ctl_request("node-list"), &o);
-		bool heard = !rv && ctl_u(o, "epoch") >= version;
+		bool up_to_date = !rv && ctl_uint(o, "epoch") >= version;
 
 		if (rv)
 			return rv;
 		json_decref(o);
-		if (heard || clock_ms(&clock_real) >= end)
+		if (up_to_date || clock_ms(&clock_real) >= deadline)
 			return CTL_OK;
-		ctl_nap();
+		ctl_poll_delay();
 	}
 }
 
-/* Until nothing is left to do, or what is left cannot be done. */
-static int wait_done(struct ctl *c)
+/* Waits until two consecutive polls find no executable step in the placement plan. Fails if
+ * blocked steps remain. */
+static int wait_for_moves(struct ctl *c)
 {
-	uint64_t begun = clock_ms(&clock_real), all = 0, left = 1, quiet = 0;
+	uint64_t started_ms = clock_ms(&clock_real), total = 0, left = 1, idle_polls = 0;
 	json_t *o = NULL;
 	bool stuck = false;
 	int rv;
 
-	while (quiet < 2) {
+	while (idle_polls < 2) {
 		json_t *request = ctl_request("plan");
 
 		json_object_set_new(request, "max", json_integer(0));
 		rv = ctl_call(c, request, &o);
 		if (rv)
 			return rv;
-		left = ctl_u(o, "total");
-		stuck = ctl_u(o, "stuck");
-		quiet = left || ctl_u(o, "unknown") ? 0 : quiet + 1;
-		if (left > all)
-			all = left;
+		left = ctl_uint(o, "total");
+		stuck = ctl_uint(o, "stuck");
+		idle_polls = left || ctl_uint(o, "unknown") ? 0 : idle_polls + 1;
+		if (left > total)
+			total = left;
 		if (!c->json)
-			ctl_bar("steps", all - left, all, 0, clock_ms(&clock_real) - begun);
-		if (quiet == 2)
+			ctl_progress("steps", total - left, total, 0,
+				     clock_ms(&clock_real) - started_ms);
+		if (idle_polls == 2)
 			break;
 		json_decref(o);
-		ctl_nap();
+		ctl_poll_delay();
 	}
 	if (!c->json)
-		ctl_bar_end();
+		ctl_progress_end();
 	if (c->json)
-		return ctl_print(o) || stuck ? CTL_REFUSED : CTL_OK;
+		return ctl_print_json(o) || stuck ? CTL_FAILED : CTL_OK;
 	if (stuck)
 		ctl_print_plan(o);
 	else
-		puts("all is where it should be");
+		puts("all moves are complete");
 	json_decref(o);
-	return stuck ? CTL_REFUSED : CTL_OK;
+	return stuck ? CTL_FAILED : CTL_OK;
 }
 
-/* ---- node: acts --------------------------------------------------------------------------- */
+/* ---- Changing nodes ---------------------------------------------------------------------- */
 
-static int act(struct ctl *c, json_t *request, const char *said, uint64_t id)
+static int submit_change(struct ctl *c, json_t *request, const char *message, uint64_t id)
 {
 	uint64_t version;
 	json_t *o;
@@ -139,21 +145,21 @@ static int act(struct ctl *c, json_t *request, const char *said, uint64_t id)
 
 	if (rv)
 		return rv;
-	version = ctl_u(o, "version");
+	version = ctl_uint(o, "version");
 	if (c->json && !c->wait)
-		return ctl_print(o);
+		return ctl_print_json(o);
 	json_decref(o);
 	if (!c->json) {
-		printf("node %" PRIu64 " %s\n", id, said);
+		printf("node %" PRIu64 " %s\n", id, message);
 		fflush(stdout);
 	}
 	if (!c->wait)
 		return CTL_OK;
-	rv = wait_table(c, version);
-	return rv ? rv : wait_done(c);
+	rv = wait_for_node_table(c, version);
+	return rv ? rv : wait_for_moves(c);
 }
 
-static json_t *about(const char *name, uint64_t id, const char *state)
+static json_t *build_node_request(const char *name, uint64_t id, const char *state)
 {
 	return json_pack("{s:s,s:I,s:s}", "verb", name, "id", (json_int_t)id, "state", state);
 }
@@ -163,32 +169,31 @@ int ctl_node_add(struct ctl *c)
 	uint64_t id;
 	json_t *o;
 
-	if (!ctl_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
+	if (!ctl_parse_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
 		return CTL_USAGE;
 	if (!c->addr && !c->dry_run)
-		return cli_usage_error("node add: --addr HOST:PORT, where it waits for its "
-				       "peers");
-	o = about(c->dry_run ? "plan" : "node-set", id, "active");
+		return cli_usage_error("option --addr is required");
+	o = build_node_request(c->dry_run ? "plan" : "node-set", id, "active");
 	if (c->rack)
 		json_object_set_new(o, "rack", json_string(c->rack));
 	if (c->dry_run)
 		return ctl_dry_run(c, o);
 	json_object_set_new(o, "address", json_string(c->addr));
 	json_object_set_new(o, "made", json_true());
-	return act(c, o, "may join; start it with node.join = yes", id);
+	return submit_change(c, o, "was added; start it with quipud --join", id);
 }
 
-static int to_state(struct ctl *c, uint64_t id, const char *state, uint64_t successor,
-		    const char *said)
+static int set_node_state(struct ctl *c, uint64_t id, const char *state, uint64_t successor,
+			  const char *message)
 {
-	json_t *o = about(c->dry_run ? "plan" : "node-set", id, state);
+	json_t *o = build_node_request(c->dry_run ? "plan" : "node-set", id, state);
 
 	json_object_set_new(o, "successor", json_integer((json_int_t)successor));
-	return c->dry_run ? ctl_dry_run(c, o) : act(c, o, said, id);
+	return c->dry_run ? ctl_dry_run(c, o) : submit_change(c, o, message, id);
 }
 
-/* Is the node up, as the one that is asked sees it? */
-static int is_up(struct ctl *c, uint64_t id, bool *up)
+/* Sets *up to whether the connected node can reach node `id`. */
+static int query_node_up(struct ctl *c, uint64_t id, bool *up)
 {
 	json_t *o, *n;
 	size_t i;
@@ -198,7 +203,7 @@ static int is_up(struct ctl *c, uint64_t id, bool *up)
 	if (rv)
 		return rv;
 	json_array_foreach(json_object_get(o, "nodes"), i, n)
-		if (ctl_u(n, "id") == id)
+		if (ctl_uint(n, "id") == id)
 			*up = json_is_true(json_object_get(n, "up"));
 	json_decref(o);
 	return CTL_OK;
@@ -206,49 +211,52 @@ static int is_up(struct ctl *c, uint64_t id, bool *up)
 
 int ctl_node_replace(struct ctl *c)
 {
-	uint64_t id, with;
+	uint64_t id, successor;
 	json_t *o;
 	bool up;
 	int rv;
 
-	if (!ctl_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
+	if (!ctl_parse_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
 		return CTL_USAGE;
 	if (c->with) {
-		if (!ctl_number("--with", c->with, 1, CONF_NODE_MAX, &with))
+		if (!ctl_parse_number("--with", c->with, 1, CONF_NODE_MAX, &successor))
 			return CTL_USAGE;
-		rv = is_up(c, id, &up);
+		rv = query_node_up(c, id, &up);
 		if (rv)
 			return rv;
-		return to_state(c, id, up ? "leaving" : "gone", with,
-				up ? "leaves, and the other takes over" :
-				     "is given up, and the other takes over");
+		return set_node_state(c, id, up ? "leaving" : "gone", successor,
+				      up ? "is moving its replicas to its replacement" :
+					   "is marked as lost; its replicas will be rebuilt on its "
+					   "replacement");
 	}
 	o = json_pack("{s:s,s:I,s:s}", "verb", "node-set", "id", (json_int_t)id, "op", "replace");
 	if (c->disk)
 		json_object_set_new(o, "disk", json_string(c->disk));
 	if (c->dry_run) {
 		json_decref(o);
-		return cli_usage_error("node replace: --dry-run goes with --with NODE");
+		return cli_usage_error("option --dry-run requires --with");
 	}
-	return act(c, o, "is let in with its new disk; its replicas are made anew", id);
+	return submit_change(c, o, "was accepted with its new disk; its replicas will be rebuilt",
+			     id);
 }
 
 int ctl_node_forget(struct ctl *c)
 {
 	uint64_t id;
 
-	if (!ctl_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
+	if (!ctl_parse_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
 		return CTL_USAGE;
-	return act(c, about("node-set", id, "none"), "was removed from the cluster", id);
+	return submit_change(c, build_node_request("node-set", id, "none"),
+			     "was removed from the cluster", id);
 }
 
-static int run_state_command(struct ctl *c, const char *state, const char *said)
+static int run_state_command(struct ctl *c, const char *state, const char *message)
 {
 	uint64_t id;
 
-	if (!ctl_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
+	if (!ctl_parse_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
 		return CTL_USAGE;
-	return to_state(c, id, state, 0, said);
+	return set_node_state(c, id, state, 0, message);
 }
 
 int ctl_node_cordon(struct ctl *c)
@@ -276,9 +284,9 @@ int ctl_node_decommission(struct ctl *c)
 	return run_state_command(c, "leaving", "is moving its replicas to other nodes");
 }
 
-/* ---- shard ---------------------------------------------------------------------------------- */
+/* ---- Showing shard placement ------------------------------------------------------------- */
 
-static void members_cell(struct table *t, const json_t *s)
+static void add_replicas_cell(struct table *t, const json_t *s)
 {
 	char text[128] = "";
 	const json_t *m;
@@ -287,7 +295,7 @@ static void members_cell(struct table *t, const json_t *s)
 	json_array_foreach(json_object_get(s, "members"), i, m)
 		if (n < sizeof text - 8)
 			n += (size_t)snprintf(text + n, sizeof text - n, "%s%" PRIu64 "%s",
-					      i ? "," : "", ctl_u(m, "id"),
+					      i ? "," : "", ctl_uint(m, "id"),
 					      json_is_true(json_object_get(m, "voter")) ? "" : "+");
 	table_cell(t, "%s", n ? text : "-");
 }
@@ -302,15 +310,15 @@ int ctl_shard_list(struct ctl *c)
 	if (rv)
 		return rv;
 	if (c->json)
-		return ctl_print(o);
-	table_init(&t, "shard leader members busy");
+		return ctl_print_json(o);
+	table_init(&t, "shard leader replicas busy");
 	json_array_foreach(json_object_get(o, "shards"), i, s) {
-		ctl_leader_cells(&t, s);
-		members_cell(&t, s);
-		table_cell(&t, "%s", yes(s, "busy"));
+		ctl_add_leader_cells(&t, s);
+		add_replicas_cell(&t, s);
+		table_cell(&t, "%s", yes_or_no(s, "busy"));
 	}
 	table_print(&t, stdout);
-	puts("(+ is a standby: it gets the log, and does not vote)");
+	puts("(+ marks a standby, which replicates the log but does not vote)");
 	json_decref(o);
 	return CTL_OK;
 }
@@ -324,7 +332,7 @@ int ctl_shard_replicas(struct ctl *c)
 	size_t i;
 	int rv;
 
-	if (!ctl_number("SHARD", c->args[0], 0, 65535, &shard))
+	if (!ctl_parse_number("SHARD", c->args[0], 0, 65535, &shard))
 		return CTL_USAGE;
 	request = ctl_request("places");
 	json_object_set_new(request, "shard", json_integer((json_int_t)shard));
@@ -332,22 +340,22 @@ int ctl_shard_replicas(struct ctl *c)
 	if (rv)
 		return rv;
 	if (c->json)
-		return ctl_print(o);
+		return ctl_print_json(o);
 	s = json_array_get(json_object_get(o, "shards"), 0);
 	table_init(&t, "node role caught_up match");
 	json_array_foreach(json_object_get(s, "members"), i, m) {
-		table_cell(&t, "%" PRIu64, ctl_u(m, "id"));
+		table_cell(&t, "%" PRIu64, ctl_uint(m, "id"));
 		table_cell(&t, "%s",
-			   ctl_u(m, "id") == ctl_u(s, "leader")	     ? "leader" :
-			   json_is_true(json_object_get(m, "voter")) ? "voter" :
-								       "standby");
-		table_cell(&t, "%s", yes(m, "ready"));
-		table_cell(&t, "%" PRIu64, ctl_u(m, "match"));
+			   ctl_uint(m, "id") == ctl_uint(s, "leader") ? "leader" :
+			   json_is_true(json_object_get(m, "voter"))  ? "voter" :
+									"standby");
+		table_cell(&t, "%s", yes_or_no(m, "ready"));
+		table_cell(&t, "%" PRIu64, ctl_uint(m, "match"));
 	}
 	if (i)
 		table_print(&t, stdout);
 	else
-		puts("no leader of it answers");
+		puts("the shard has no reachable leader");
 	json_decref(o);
 	return CTL_OK;
 }

@@ -1,4 +1,4 @@
-/* Plans, and how far what takes long has got. */
+/* Prints replica placement plans and the progress bar shown while a plan is executed. */
 #include "tools/lib/table.h"
 #include "tools/quipuctl/ctl.h"
 
@@ -8,9 +8,9 @@
 #include <unistd.h>
 
 #define POLL_MS 500
-#define BAR 30
+#define BAR_WIDTH 30
 
-void ctl_nap(void)
+void ctl_poll_delay(void)
 {
 	struct timespec ts = { POLL_MS / 1000, POLL_MS % 1000 * 1000000 };
 
@@ -23,24 +23,23 @@ void ctl_print_plan(const json_t *o)
 	json_t *s;
 	size_t i;
 
-	table_init(&t, "step op shard node why");
+	table_init(&t, "step op shard node reason");
 	json_array_foreach(json_object_get(o, "steps"), i, s) {
 		table_cell(&t, "%zu", i + 1);
-		table_cell(&t, "%s", ctl_s(s, "op"));
-		table_cell(&t, "%" PRIu64, ctl_u(s, "shard"));
-		table_cell(&t, "%" PRIu64, ctl_u(s, "node"));
-		table_cell(&t, "%s", ctl_s(s, "why"));
+		table_cell(&t, "%s", ctl_string(s, "op"));
+		table_cell(&t, "%" PRIu64, ctl_uint(s, "shard"));
+		table_cell(&t, "%" PRIu64, ctl_uint(s, "node"));
+		table_cell(&t, "%s", ctl_string(s, "why"));
 	}
 	if (i)
 		table_print(&t, stdout);
-	printf("%" PRIu64 " steps\n", ctl_u(o, "total"));
-	if (ctl_u(o, "unknown"))
-		printf("%" PRIu64 " shards have no leader that answers, and are not in "
-		       "this\n",
-		       ctl_u(o, "unknown"));
+	printf("%" PRIu64 " steps\n", ctl_uint(o, "total"));
+	if (ctl_uint(o, "unknown"))
+		printf("the plan omits %" PRIu64 " shards that have no reachable leader\n",
+		       ctl_uint(o, "unknown"));
 	json_array_foreach(json_object_get(o, "why"), i, s)
-		printf("cannot be done: shard %" PRIu64 ": %s\n", ctl_u(s, "shard"),
-		       ctl_s(s, "why"));
+		printf("blocked: shard %" PRIu64 ": %s\n", ctl_uint(s, "shard"),
+		       ctl_string(s, "why"));
 }
 
 int ctl_dry_run(struct ctl *c, json_t *request)
@@ -48,25 +47,25 @@ int ctl_dry_run(struct ctl *c, json_t *request)
 	return ctl_show(c, request, ctl_print_plan);
 }
 
-void ctl_bar(const char *unit, uint64_t done, uint64_t all, uint64_t from, uint64_t ms)
+void ctl_progress(const char *unit, uint64_t done, uint64_t total, uint64_t initial, uint64_t ms)
 {
-	double rate = ms && done > from ? (double)(done - from) * 1000 / (double)ms : 0;
+	double rate = ms && done > initial ? (double)(done - initial) * 1000 / (double)ms : 0;
 	bool tty = isatty(2);
-	unsigned full, i;
+	unsigned filled, i;
 
-	if (done > all)
-		done = all;
-	full = all ? (unsigned)(BAR * done / all) : BAR;
+	if (done > total)
+		done = total;
+	filled = total ? (unsigned)(BAR_WIDTH * done / total) : BAR_WIDTH;
 	fprintf(stderr, tty ? "\r[" : "[");
-	for (i = 0; i < BAR; i++)
-		fputc(i < full ? '#' : '.', stderr);
-	fprintf(stderr, "] %" PRIu64 " of %" PRIu64 " %s, %.1f/s", done, all, unit, rate);
+	for (i = 0; i < BAR_WIDTH; i++)
+		fputc(i < filled ? '#' : '.', stderr);
+	fprintf(stderr, "] %" PRIu64 " of %" PRIu64 " %s, %.1f/s", done, total, unit, rate);
 	if (rate > 0)
-		fprintf(stderr, ", %.0f s left", (double)(all - done) / rate);
+		fprintf(stderr, ", %.0f s left", (double)(total - done) / rate);
 	fprintf(stderr, tty ? "   " : "\n");
 }
 
-void ctl_bar_end(void)
+void ctl_progress_end(void)
 {
 	if (isatty(2))
 		fputc('\n', stderr);

@@ -1,4 +1,4 @@
-/* Commands about devices that are woken. */
+/* quipuctl push: inspects, retries and tests push notifications. */
 #include "tools/lib/table.h"
 #include "tools/quipuctl/commands.h"
 
@@ -10,33 +10,36 @@
 static void show_status(const json_t *o)
 {
 	struct table t;
-	uint64_t late = 0, dead = 0;
-	json_t *s, *carriers = json_object_get(o, "carriers");
+	uint64_t retrying = 0, abandoned = 0;
+	json_t *s, *providers = json_object_get(o, "carriers");
 	size_t i;
 
-	fputs("carriers:", stdout);
-	json_array_foreach(carriers, i, s)
+	fputs("providers:", stdout);
+	json_array_foreach(providers, i, s)
 		printf(" %s", json_string_value(s));
-	puts(json_array_size(carriers) ? "" : " none ([push]): nobody is woken by this node");
-	printf("this node's leaders: %" PRIu64 " devices may have to be woken, %" PRIu64
-	       " with carriers, %" PRIu64 " ms behind\n",
-	       ctl_u(o, "waiting"), ctl_u(o, "flying"), ctl_u(o, "lag_ms"));
-	table_init(&t, "shard records late dead");
+	puts(json_array_size(providers) ?
+		     "" :
+		     " none configured in [push]; this node sends no notifications");
+	printf("shards led by this node: %" PRIu64 " devices pending, %" PRIu64
+	       " requests in flight, %" PRIu64 " ms behind\n",
+	       ctl_uint(o, "waiting"), ctl_uint(o, "flying"), ctl_uint(o, "lag_ms"));
+	table_init(&t, "shard backlog retrying abandoned");
 	json_array_foreach(json_object_get(o, "shards"), i, s) {
-		late += ctl_u(s, "late");
-		dead += ctl_u(s, "dead");
-		if (ctl_u(s, "mark") == ctl_u(s, "end") && !ctl_u(s, "late") && !ctl_u(s, "dead"))
+		retrying += ctl_uint(s, "late");
+		abandoned += ctl_uint(s, "dead");
+		if (ctl_uint(s, "mark") == ctl_uint(s, "end") && !ctl_uint(s, "late") &&
+		    !ctl_uint(s, "dead"))
 			continue;
-		table_cell(&t, "%" PRIu64, ctl_u(s, "shard"));
-		table_cell(&t, "%" PRIu64, ctl_u(s, "end") - ctl_u(s, "mark"));
-		table_cell(&t, "%" PRIu64, ctl_u(s, "late"));
-		table_cell(&t, "%" PRIu64, ctl_u(s, "dead"));
+		table_cell(&t, "%" PRIu64, ctl_uint(s, "shard"));
+		table_cell(&t, "%" PRIu64, ctl_uint(s, "end") - ctl_uint(s, "mark"));
+		table_cell(&t, "%" PRIu64, ctl_uint(s, "late"));
+		table_cell(&t, "%" PRIu64, ctl_uint(s, "dead"));
 	}
 	table_print(&t, stdout);
-	printf("%" PRIu64 " devices late, %" PRIu64 " given up\n", late, dead);
+	printf("%" PRIu64 " devices retrying, %" PRIu64 " abandoned\n", retrying, abandoned);
 }
 
-static void when_cell(struct table *t, uint64_t ms)
+static void add_time_cell(struct table *t, uint64_t ms)
 {
 	time_t s = (time_t)(ms / 1000);
 	struct tm tm;
@@ -47,32 +50,32 @@ static void when_cell(struct table *t, uint64_t ms)
 	table_cell(t, "%s", text);
 }
 
-static void show_dead(const json_t *o)
+static void show_abandoned(const json_t *o)
 {
 	struct table t;
 	json_t *s;
 	size_t i;
 
-	table_init(&t, "account device given_up tries why");
+	table_init(&t, "account device abandoned_at attempts reason");
 	json_array_foreach(json_object_get(o, "dead"), i, s) {
-		table_cell(&t, "%s", ctl_s(s, "account"));
-		table_cell(&t, "%" PRIu64, ctl_u(s, "device"));
-		when_cell(&t, ctl_u(s, "at_ms"));
-		table_cell(&t, "%" PRIu64, ctl_u(s, "tries"));
-		table_cell(&t, "%s", ctl_s(s, "why"));
+		table_cell(&t, "%s", ctl_string(s, "account"));
+		table_cell(&t, "%" PRIu64, ctl_uint(s, "device"));
+		add_time_cell(&t, ctl_uint(s, "at_ms"));
+		table_cell(&t, "%" PRIu64, ctl_uint(s, "tries"));
+		table_cell(&t, "%s", ctl_string(s, "why"));
 	}
 	table_print(&t, stdout);
 }
 
 static void show_retried(const json_t *o)
 {
-	printf("%" PRIu64 " devices are tried again\n", ctl_u(o, "retried"));
+	printf("retrying notifications to %" PRIu64 " devices\n", ctl_uint(o, "retried"));
 }
 
-static void show_tried(const json_t *o)
+static void show_test_result(const json_t *o)
 {
-	printf("%s after %" PRIu64 " ms%s%s\n", ctl_s(o, "outcome"), ctl_u(o, "ms"),
-	       *ctl_s(o, "why") ? ": " : "", ctl_s(o, "why"));
+	printf("%s after %" PRIu64 " ms%s%s\n", ctl_string(o, "outcome"), ctl_uint(o, "ms"),
+	       *ctl_string(o, "why") ? ": " : "", ctl_string(o, "why"));
 }
 
 int ctl_push_status(struct ctl *c)
@@ -82,7 +85,7 @@ int ctl_push_status(struct ctl *c)
 
 int ctl_push_abandoned(struct ctl *c)
 {
-	return ctl_show(c, ctl_request("push-dead"), show_dead);
+	return ctl_show(c, ctl_request("push-dead"), show_abandoned);
 }
 
 int ctl_push_retry(struct ctl *c)
@@ -90,11 +93,11 @@ int ctl_push_retry(struct ctl *c)
 	uint64_t account = 0;
 	json_t *o;
 
-	if (c->n_args && !ctl_account(c->args[0], &account))
+	if (c->n_args && !ctl_parse_account(c->args[0], &account))
 		return CTL_USAGE;
 	o = ctl_request("push-retry");
 	if (c->n_args)
-		json_object_set_new(o, "account", ctl_id(account));
+		json_object_set_new(o, "account", ctl_account_json(account));
 	return ctl_show(c, o, show_retried);
 }
 
@@ -103,11 +106,11 @@ int ctl_push_test(struct ctl *c)
 	uint64_t account, device;
 	json_t *o;
 
-	if (!ctl_account(c->args[0], &account) ||
-	    !ctl_number("DEVICE", c->args[1], 1, UINT32_MAX, &device))
+	if (!ctl_parse_account(c->args[0], &account) ||
+	    !ctl_parse_number("DEVICE", c->args[1], 1, UINT32_MAX, &device))
 		return CTL_USAGE;
 	o = ctl_request("push-test");
-	json_object_set_new(o, "account", ctl_id(account));
+	json_object_set_new(o, "account", ctl_account_json(account));
 	json_object_set_new(o, "device", json_integer((json_int_t)device));
-	return ctl_show(c, o, show_tried);
+	return ctl_show(c, o, show_test_result);
 }

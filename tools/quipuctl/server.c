@@ -1,4 +1,5 @@
-/* Commands about the server and the cluster. */
+/* Commands that show a node's status, shards and configuration, transfer leadership, and shut
+ * the node down. */
 #include "base/alloc.h"
 #include "base/conf.h"
 #include "tools/lib/table.h"
@@ -8,17 +9,17 @@
 #include <stdio.h>
 #include <string.h>
 
-void ctl_leader_cells(struct table *t, const json_t *s)
+void ctl_add_leader_cells(struct table *t, const json_t *s)
 {
-	table_cell(t, "%" PRIu64, ctl_u(s, "shard"));
-	if (ctl_u(s, "leader"))
-		table_cell(t, "%" PRIu64, ctl_u(s, "leader"));
+	table_cell(t, "%" PRIu64, ctl_uint(s, "shard"));
+	if (ctl_uint(s, "leader"))
+		table_cell(t, "%" PRIu64, ctl_uint(s, "leader"));
 	else
 		table_cell(t, "unknown");
 }
 
-/* One value as people read it. */
-static void cell(struct table *t, const json_t *v)
+/* Appends a JSON scalar to the table in human-readable form. */
+static void add_value_cell(struct table *t, const json_t *v)
 {
 	if (json_is_integer(v))
 		table_cell(t, "%" JSON_INTEGER_FORMAT, json_integer_value(v));
@@ -30,32 +31,32 @@ static void cell(struct table *t, const json_t *v)
 		table_cell(t, "%s", json_string_value(v) ? json_string_value(v) : "-");
 }
 
-/* All members of an object, one a line; those of objects inside as outer.inner. */
-static void members(struct table *t, json_t *o, const char *prefix)
+/* Appends one row per field of `o`. Fields of nested objects are named "outer.inner". */
+static void add_field_rows(struct table *t, json_t *o, const char *prefix)
 {
 	const char *name;
 	json_t *v;
 
 	json_object_foreach(o, name, v) {
 		if (json_is_object(v)) {
-			members(t, v, name);
+			add_field_rows(t, v, name);
 			continue;
 		}
 		if (!*prefix && strcmp(name, "ok") == 0)
 			continue;
 		table_cell(t, "%s%s%s", prefix, *prefix ? "." : "", name);
-		cell(t, v);
+		add_value_cell(t, v);
 	}
 }
 
-static int print_members(struct ctl *c, json_t *o, const char *inner)
+static int print_fields(struct ctl *c, json_t *o, const char *inner)
 {
 	struct table t;
 
 	if (c->json)
-		return ctl_print(o);
+		return ctl_print_json(o);
 	table_init(&t, "name value");
-	members(&t, inner ? json_object_get(o, inner) : o, "");
+	add_field_rows(&t, inner ? json_object_get(o, inner) : o, "");
 	table_print(&t, stdout);
 	json_decref(o);
 	return CTL_OK;
@@ -67,7 +68,7 @@ int ctl_status(struct ctl *c)
 	int rv;
 
 	rv = ctl_call(c, ctl_request("status"), &o);
-	return rv ? rv : print_members(c, o, NULL);
+	return rv ? rv : print_fields(c, o, NULL);
 }
 
 int ctl_stats(struct ctl *c)
@@ -76,10 +77,10 @@ int ctl_stats(struct ctl *c)
 	int rv;
 
 	rv = ctl_call(c, ctl_request("stats"), &o);
-	return rv ? rv : print_members(c, o, "stats");
+	return rv ? rv : print_fields(c, o, "stats");
 }
 
-/* ---- nodes and shards ----------------------------------------------------- */
+/* ---- Nodes and shards -------------------------------------------------------------------- */
 
 int ctl_nodes(struct ctl *c)
 {
@@ -92,46 +93,47 @@ int ctl_nodes(struct ctl *c)
 	if (rv)
 		return rv;
 	if (c->json)
-		return ctl_print(o);
+		return ctl_print_json(o);
 	table_init(&t, "node up self disk");
 	json_array_foreach(json_object_get(o, "nodes"), i, n) {
-		table_cell(&t, "%" PRIu64, ctl_u(n, "id"));
-		cell(&t, json_object_get(n, "up"));
-		cell(&t, json_object_get(n, "self"));
-		cell(&t, json_object_get(n, "disk"));
+		table_cell(&t, "%" PRIu64, ctl_uint(n, "id"));
+		add_value_cell(&t, json_object_get(n, "up"));
+		add_value_cell(&t, json_object_get(n, "self"));
+		add_value_cell(&t, json_object_get(n, "disk"));
 	}
 	table_print(&t, stdout);
 	json_decref(o);
 	return CTL_OK;
 }
 
-static void shard_row(struct table *t, const json_t *s)
+static void add_shard_row(struct table *t, const json_t *s)
 {
-	table_cell(t, "%" PRIu64, ctl_u(s, "shard"));
-	table_cell(t, "%s", ctl_s(s, "role"));
-	table_cell(t, "%" PRIu64, ctl_u(s, "leader"));
-	table_cell(t, "%" PRIu64, ctl_u(s, "term"));
-	table_cell(t, "%" PRIu64, ctl_u(s, "applied"));
-	table_cell(t, "%" PRIu64, ctl_u(s, "commit"));
-	table_cell(t, "%" PRIu64, ctl_u(s, "last"));
-	table_cell(t, "%" PRIu64, ctl_u(s, "durable"));
-	table_cell(t, "%" PRIu64, ctl_u(s, "records"));
-	table_cell(t, "%" PRIu64, ctl_u(s, "subs"));
-	table_cell(t, "%s", json_is_true(json_object_get(s, "faulty")) ? ctl_s(s, "why") : "ok");
+	table_cell(t, "%" PRIu64, ctl_uint(s, "shard"));
+	table_cell(t, "%s", ctl_string(s, "role"));
+	table_cell(t, "%" PRIu64, ctl_uint(s, "leader"));
+	table_cell(t, "%" PRIu64, ctl_uint(s, "term"));
+	table_cell(t, "%" PRIu64, ctl_uint(s, "applied"));
+	table_cell(t, "%" PRIu64, ctl_uint(s, "commit"));
+	table_cell(t, "%" PRIu64, ctl_uint(s, "last"));
+	table_cell(t, "%" PRIu64, ctl_uint(s, "durable"));
+	table_cell(t, "%" PRIu64, ctl_uint(s, "records"));
+	table_cell(t, "%" PRIu64, ctl_uint(s, "subs"));
+	table_cell(t, "%s",
+		   json_is_true(json_object_get(s, "faulty")) ? ctl_string(s, "why") : "ok");
 }
 
-/* One shard: also its voters, and the Merkle root that proves its records. */
-static void shard_details(const json_t *s)
+/* Prints a shard's Merkle root and the match index of each voter. */
+static void print_shard_details(const json_t *s)
 {
 	struct table t;
 	json_t *v;
 	size_t i;
 
-	printf("\nroot %s\n\n", ctl_s(s, "root"));
+	printf("\nroot %s\n\n", ctl_string(s, "root"));
 	table_init(&t, "voter match");
 	json_array_foreach(json_object_get(s, "voters"), i, v) {
-		table_cell(&t, "%" PRIu64, ctl_u(v, "id"));
-		table_cell(&t, "%" PRIu64, ctl_u(v, "match"));
+		table_cell(&t, "%" PRIu64, ctl_uint(v, "id"));
+		table_cell(&t, "%" PRIu64, ctl_uint(v, "match"));
 	}
 	table_print(&t, stdout);
 }
@@ -144,7 +146,7 @@ int ctl_shards(struct ctl *c)
 	size_t i;
 	int rv;
 
-	if (c->n_args && !ctl_number("SHARD", c->args[0], 0, 65535, &shard)) {
+	if (c->n_args && !ctl_parse_number("SHARD", c->args[0], 0, 65535, &shard)) {
 		json_decref(request);
 		return CTL_USAGE;
 	}
@@ -154,14 +156,14 @@ int ctl_shards(struct ctl *c)
 	if (rv)
 		return rv;
 	if (c->json)
-		return ctl_print(o);
+		return ctl_print_json(o);
 	table_init(&t, "shard role leader term applied commit last durable records "
 		       "subs state");
 	json_array_foreach(json_object_get(o, "shards"), i, s)
-		shard_row(&t, s);
+		add_shard_row(&t, s);
 	table_print(&t, stdout);
 	if (c->n_args)
-		shard_details(json_array_get(json_object_get(o, "shards"), 0));
+		print_shard_details(json_array_get(json_object_get(o, "shards"), 0));
 	json_decref(o);
 	return CTL_OK;
 }
@@ -177,37 +179,39 @@ int ctl_leaders(struct ctl *c)
 	if (rv)
 		return rv;
 	if (c->json)
-		return ctl_print(o);
+		return ctl_print_json(o);
 	table_init(&t, "shard leader");
 	json_array_foreach(json_object_get(o, "leaders"), i, s)
-		ctl_leader_cells(&t, s);
+		ctl_add_leader_cells(&t, s);
 	table_print(&t, stdout);
 	json_decref(o);
 	return CTL_OK;
 }
 
-/* ---- acts ----------------------------------------------------------------- */
+/* ---- Leadership transfer and shutdown ---------------------------------------------------- */
 
 int ctl_transfer(struct ctl *c)
 {
 	uint64_t shard, to;
 
-	if (!ctl_number("SHARD", c->args[0], 0, 65535, &shard) ||
-	    !ctl_number("NODE", c->args[1], 1, CONF_NODE_MAX, &to))
+	if (!ctl_parse_number("SHARD", c->args[0], 0, 65535, &shard) ||
+	    !ctl_parse_number("NODE", c->args[1], 1, CONF_NODE_MAX, &to))
 		return CTL_USAGE;
-	return ctl_done(c,
-			json_pack("{s:s,s:I,s:I}", "verb", "transfer", "shard", (json_int_t)shard,
-				  "to", (json_int_t)to),
-			"asked; `quipuctl leaders` shows who leads");
+	return ctl_execute(c,
+			   json_pack("{s:s,s:I,s:I}", "verb", "transfer", "shard",
+				     (json_int_t)shard, "to", (json_int_t)to),
+			   "requested the transfer; run `quipuctl leaders` to see the "
+			   "result");
 }
 
 int ctl_drain(struct ctl *c)
 {
-	return ctl_done(c, ctl_request("drain"),
-			"draining; the server stops when its clients left");
+	return ctl_execute(c, ctl_request("drain"),
+			   "draining; the node will exit after its clients have "
+			   "disconnected");
 }
 
-/* ---- configuration -------------------------------------------------------- */
+/* ---- Configuration ----------------------------------------------------------------------- */
 
 int ctl_config_check(struct ctl *c)
 {
@@ -221,8 +225,8 @@ int ctl_config_check(struct ctl *c)
 	if (rv)
 		return ctl_fail(c, rv < 0 ? ERR_CONFIG : rv, "config", &e);
 	if (c->json)
-		return ctl_print(json_pack("{s:b,s:s}", "ok", 1, "file", path));
-	printf("%s is good\n", path);
+		return ctl_print_json(json_pack("{s:b,s:s}", "ok", 1, "file", path));
+	printf("%s is valid\n", path);
 	return CTL_OK;
 }
 
@@ -232,5 +236,5 @@ int ctl_config(struct ctl *c)
 	int rv;
 
 	rv = ctl_call(c, ctl_request("config"), &o);
-	return rv ? rv : print_members(c, o, "config");
+	return rv ? rv : print_fields(c, o, "config");
 }

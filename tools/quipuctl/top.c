@@ -1,4 +1,5 @@
-/* quipuctl top: what the nodes do now, every two seconds, from two samples of each. */
+/* quipuctl top: shows live throughput and latency per node. Rates and percentiles are computed
+ * from the difference between two consecutive samples. */
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/hist.h"
@@ -12,33 +13,33 @@
 #include <string.h>
 #include <unistd.h>
 
-#define EVERY_MS 2000
+#define REFRESH_MS 2000
 #define ONCE_MS 1000
-#define PATIENCE_MS 3000 /* for one answer of a node; then it is "down" */
+#define RESPONSE_TIMEOUT_MS 3000 /* a slower node is shown as "down" */
 #define IDS_MAX 64
 
-/* What one node said at one time. */
+/* One node's responses at one point in time. */
 struct sample {
-	uint64_t at_us; /* 0: it gave no answer */
+	uint64_t at_us; /* 0 if the node did not respond */
 	json_t *status, *stats, *histograms;
 };
 
 struct node_row {
 	const char *socket;
 	struct admin_client *admin;
-	struct sample then, now;
-	uint64_t id; /* as it said once; 0: never */
+	struct sample previous, current;
+	uint64_t id; /* 0 until the node has responded once */
 };
 
 struct top {
 	struct node_row node[CTL_NODES_MAX];
 	unsigned n;
-	uint64_t behind[IDS_MAX]; /* entries, by the word of the leaders asked */
+	uint64_t lag[IDS_MAX]; /* largest replication lag per node ID, in entries */
 };
 
-/* ---- asking ------------------------------------------------------------------ */
+/* ---- Sampling ---------------------------------------------------------------------------- */
 
-static void sample_drop(struct sample *s)
+static void release_sample(struct sample *s)
 {
 	json_decref(s->status);
 	json_decref(s->stats);
@@ -46,7 +47,7 @@ static void sample_drop(struct sample *s)
 	memset(s, 0, sizeof *s);
 }
 
-static bool ask(struct node_row *r, const char *verb, json_t **answer)
+static bool call_node(struct node_row *r, const char *command, json_t **response)
 {
 	char name[ADMIN_NAME_MAX];
 	struct err e;
@@ -54,112 +55,115 @@ static bool ask(struct node_row *r, const char *verb, json_t **answer)
 	if (!r->admin) {
 		if (admin_client_open(&r->admin, r->socket, &e))
 			return false;
-		admin_client_patience(r->admin, PATIENCE_MS);
+		admin_client_patience(r->admin, RESPONSE_TIMEOUT_MS);
 	}
-	if (!admin_client_call(r->admin, ctl_request(verb), answer, name, &e))
+	if (!admin_client_call(r->admin, ctl_request(command), response, name, &e))
 		return true;
-	if (!name[0]) { /* the connection's end; a refusal is none */
+	if (!name[0]) { /* a connection failure, not an error response */
 		admin_client_free(r->admin);
 		r->admin = NULL;
 	}
 	return false;
 }
 
-/* How far behind its followers are, says each leader. */
-static void look_behind(struct top *t, const json_t *shards)
+/* Updates the followers' lag from the shards that the sampled node leads. */
+static void update_lag(struct top *t, const json_t *shards)
 {
 	json_t *s, *v;
 	size_t i, k;
 
 	json_array_foreach(json_object_get(shards, "shards"), i, s) {
-		if (strcmp(ctl_s(s, "role"), "leader") != 0)
+		if (strcmp(ctl_string(s, "role"), "leader") != 0)
 			continue;
 		json_array_foreach(json_object_get(s, "voters"), k, v) {
-			uint64_t id = ctl_u(v, "id"), last = ctl_u(s, "last");
-			uint64_t match = ctl_u(v, "match");
+			uint64_t id = ctl_uint(v, "id"), last = ctl_uint(s, "last");
+			uint64_t match = ctl_uint(v, "match");
 
-			if (id < IDS_MAX && last > match && last - match > t->behind[id])
-				t->behind[id] = last - match;
+			if (id < IDS_MAX && last > match && last - match > t->lag[id])
+				t->lag[id] = last - match;
 		}
 	}
 }
 
-static void look(struct top *t, struct node_row *r)
+static void sample_node(struct top *t, struct node_row *r)
 {
 	json_t *shards = NULL;
 
-	sample_drop(&r->then);
-	r->then = r->now;
-	memset(&r->now, 0, sizeof r->now);
-	if (!ask(r, "status", &r->now.status) || !ask(r, "stats", &r->now.stats)) {
-		sample_drop(&r->now);
+	release_sample(&r->previous);
+	r->previous = r->current;
+	memset(&r->current, 0, sizeof r->current);
+	if (!call_node(r, "status", &r->current.status) ||
+	    !call_node(r, "stats", &r->current.stats)) {
+		release_sample(&r->current);
 		return;
 	}
-	r->now.at_us = clock_us(&clock_real);
-	r->id = ctl_u(r->now.status, "id");
-	ask(r, "histograms", &r->now.histograms); /* an older server has none */
-	if (ask(r, "shards", &shards))
-		look_behind(t, shards);
+	r->current.at_us = clock_us(&clock_real);
+	r->id = ctl_uint(r->current.status, "id");
+	call_node(r, "histograms", &r->current.histograms); /* optional */
+	if (call_node(r, "shards", &shards))
+		update_lag(t, shards);
 	json_decref(shards);
 }
 
-/* ---- figures ------------------------------------------------------------------- */
+/* ---- Statistics -------------------------------------------------------------------------- */
 
-static uint64_t stat_of(const struct sample *s, const char *name)
+static uint64_t get_stat(const struct sample *s, const char *name)
 {
-	return ctl_u(json_object_get(s->stats, "stats"), name);
+	return ctl_uint(json_object_get(s->stats, "stats"), name);
 }
 
-/* Two samples of one life of the process? */
-static bool comparable(const struct node_row *r)
+/* Returns true if both samples exist and the process did not restart between them. */
+static bool samples_comparable(const struct node_row *r)
 {
-	return r->then.at_us && r->now.at_us > r->then.at_us &&
-	       ctl_u(r->now.status, "uptime_s") >= ctl_u(r->then.status, "uptime_s") &&
-	       stat_of(&r->now, "sends") >= stat_of(&r->then, "sends");
+	return r->previous.at_us && r->current.at_us > r->previous.at_us &&
+	       ctl_uint(r->current.status, "uptime_s") >=
+		       ctl_uint(r->previous.status, "uptime_s") &&
+	       get_stat(&r->current, "sends") >= get_stat(&r->previous, "sends");
 }
 
-/* A second; -1: not known. */
-static double rate(const struct node_row *r, const char *name)
+/* Returns a counter's increase per second, or -1 if it is unknown. */
+static double counter_rate(const struct node_row *r, const char *name)
 {
-	if (!comparable(r))
+	if (!samples_comparable(r))
 		return -1;
-	return (double)(stat_of(&r->now, name) - stat_of(&r->then, name)) * 1e6 /
-	       (double)(r->now.at_us - r->then.at_us);
+	return (double)(get_stat(&r->current, name) - get_stat(&r->previous, name)) * 1e6 /
+	       (double)(r->current.at_us - r->previous.at_us);
 }
 
-static const json_t *cells_of(const struct sample *s, const char *name)
+static const json_t *get_buckets(const struct sample *s, const char *name)
 {
 	return json_object_get(json_object_get(json_object_get(s->histograms, "histograms"), name),
 			       "cells");
 }
 
-static void add_cells(struct hist *h, const json_t *cells, bool minus)
+static void add_buckets(struct hist *h, const json_t *buckets, bool subtract)
 {
-	json_t *cell;
+	json_t *bucket;
 	size_t i;
 
-	json_array_foreach(cells, i, cell) {
-		json_int_t at = json_integer_value(json_array_get(cell, 0));
-		json_int_t n = json_integer_value(json_array_get(cell, 1));
+	json_array_foreach(buckets, i, bucket) {
+		json_int_t at = json_integer_value(json_array_get(bucket, 0));
+		json_int_t n = json_integer_value(json_array_get(bucket, 1));
 
 		if (at < 0 || at >= (json_int_t)HIST_CELLS)
 			continue;
-		h->cells[at] += minus ? -(uint64_t)n : (uint64_t)n;
-		h->count += minus ? -(uint64_t)n : (uint64_t)n;
+		h->cells[at] += subtract ? -(uint64_t)n : (uint64_t)n;
+		h->count += subtract ? -(uint64_t)n : (uint64_t)n;
 	}
 }
 
-/* p99 in ms of what came between the two samples; -1: nothing, or not known. */
-static double p99(const struct node_row *r, const char *name)
+/* Returns the 99th percentile, in milliseconds, of the values recorded between the two samples,
+ * or -1 if there is no data. */
+static double interval_p99(const struct node_row *r, const char *name)
 {
 	struct hist *h;
 	double ms = -1;
 
-	if (!comparable(r) || !cells_of(&r->now, name))
+	if (!samples_comparable(r) || !get_buckets(&r->current, name))
 		return -1;
 	h = xcalloc(1, sizeof *h);
-	add_cells(h, cells_of(&r->now, name), false);
-	add_cells(h, cells_of(&r->then, name), true);
+	add_buckets(h, get_buckets(&r->current, name), false);
+	add_buckets(h, get_buckets(&r->previous, name), true);
 	h->max = UINT64_MAX;
 	if (h->count)
 		ms = (double)hist_percentile(h, 0.99) / 1000;
@@ -167,26 +171,26 @@ static double p99(const struct node_row *r, const char *name)
 	return ms;
 }
 
-static const char *state(const struct node_row *r)
+static const char *state_name(const struct node_row *r)
 {
-	if (!r->now.at_us)
+	if (!r->current.at_us)
 		return "down";
-	if (json_is_true(json_object_get(r->now.status, "draining")))
+	if (json_is_true(json_object_get(r->current.status, "draining")))
 		return "draining";
-	return json_is_true(json_object_get(r->now.status, "ready")) ? "ready" : "not ready";
+	return json_is_true(json_object_get(r->current.status, "ready")) ? "ready" : "not ready";
 }
 
 static uint64_t disk_percent(const struct node_row *r)
 {
-	const json_t *d = json_object_get(r->now.status, "disk");
-	uint64_t size = ctl_u(d, "size_bytes"), left = ctl_u(d, "free_bytes");
+	const json_t *d = json_object_get(r->current.status, "disk");
+	uint64_t size = ctl_uint(d, "size_bytes"), left = ctl_uint(d, "free_bytes");
 
 	return size && left <= size ? (size - left) * 100 / size : 0;
 }
 
-/* ---- showing ------------------------------------------------------------------- */
+/* ---- Output ------------------------------------------------------------------------------ */
 
-static void figure(struct table *t, double v, int digits)
+static void add_number_cell(struct table *t, double v, int digits)
 {
 	if (v < 0)
 		table_cell(t, "-");
@@ -196,34 +200,34 @@ static void figure(struct table *t, double v, int digits)
 
 static void show_row(struct top *t, struct table *out, const struct node_row *r)
 {
-	const json_t *disk = json_object_get(r->now.status, "disk");
+	const json_t *disk = json_object_get(r->current.status, "disk");
 
 	if (r->id)
 		table_cell(out, "%" PRIu64, r->id);
 	else
 		table_cell(out, "?");
-	table_cell(out, "%s", state(r));
-	if (!r->now.at_us) {
+	table_cell(out, "%s", state_name(r));
+	if (!r->current.at_us) {
 		unsigned i;
 
 		for (i = 0; i < 9; i++)
 			table_cell(out, "-");
 	} else {
-		figure(out, rate(r, "acks"), 0);
-		figure(out, rate(r, "sends"), 0);
-		figure(out, rate(r, "deliveries"), 0);
-		figure(out, p99(r, "ack_seconds"), 1);
-		figure(out, p99(r, "journal_fsync_seconds"), 1);
-		table_cell(out, "%" PRIu64, stat_of(&r->now, "connections"));
-		table_cell(out, "%" PRIu64 "/%" PRIu64, ctl_u(r->now.status, "led"),
-			   ctl_u(r->now.status, "shards"));
-		table_cell(out, "%" PRIu64 "%% %s", disk_percent(r), ctl_s(disk, "level"));
-		table_cell(out, "%" PRIu64, ctl_u(r->now.status, "faulty"));
+		add_number_cell(out, counter_rate(r, "acks"), 0);
+		add_number_cell(out, counter_rate(r, "sends"), 0);
+		add_number_cell(out, counter_rate(r, "deliveries"), 0);
+		add_number_cell(out, interval_p99(r, "ack_seconds"), 1);
+		add_number_cell(out, interval_p99(r, "journal_fsync_seconds"), 1);
+		table_cell(out, "%" PRIu64, get_stat(&r->current, "connections"));
+		table_cell(out, "%" PRIu64 "/%" PRIu64, ctl_uint(r->current.status, "led"),
+			   ctl_uint(r->current.status, "shards"));
+		table_cell(out, "%" PRIu64 "%% %s", disk_percent(r), ctl_string(disk, "level"));
+		table_cell(out, "%" PRIu64, ctl_uint(r->current.status, "faulty"));
 	}
-	table_cell(out, "%" PRIu64, r->id < IDS_MAX ? t->behind[r->id] : 0);
+	table_cell(out, "%" PRIu64, r->id < IDS_MAX ? t->lag[r->id] : 0);
 }
 
-static void show(struct top *t, FILE *f, const char *hint)
+static void show_table(struct top *t, FILE *f, const char *hint)
 {
 	double acks = 0;
 	struct table out;
@@ -232,16 +236,16 @@ static void show(struct top *t, FILE *f, const char *hint)
 	table_init(&out, "node state acks/s sends/s deliv/s ack_p99_ms fsync_p99_ms conns led "
 			 "disk faulty behind");
 	for (i = 0; i < t->n; i++) {
-		double a = rate(&t->node[i], "acks");
+		double a = counter_rate(&t->node[i], "acks");
 
 		show_row(t, &out, &t->node[i]);
 		acks += a > 0 ? a : 0;
 	}
 	table_print(&out, f);
-	fprintf(f, "%.0f acks/s in all%s\n", acks, hint);
+	fprintf(f, "%.0f acks/s in total%s\n", acks, hint);
 }
 
-static void set_figure(json_t *o, const char *name, double v)
+static void set_number_or_null(json_t *o, const char *name, double v)
 {
 	json_object_set_new(o, name, v < 0 ? json_null() : json_real(v));
 }
@@ -253,51 +257,51 @@ static int show_json(struct top *t)
 
 	for (i = 0; i < t->n; i++) {
 		struct node_row *r = &t->node[i];
-		json_t *o = json_pack("{s:I,s:s}", "id", (json_int_t)r->id, "state", state(r));
+		json_t *o = json_pack("{s:I,s:s}", "id", (json_int_t)r->id, "state", state_name(r));
 
-		set_figure(o, "acks_s", rate(r, "acks"));
-		set_figure(o, "sends_s", rate(r, "sends"));
-		set_figure(o, "deliveries_s", rate(r, "deliveries"));
-		set_figure(o, "ack_p99_ms", p99(r, "ack_seconds"));
-		set_figure(o, "fsync_p99_ms", p99(r, "journal_fsync_seconds"));
-		if (r->now.at_us) {
+		set_number_or_null(o, "acks_s", counter_rate(r, "acks"));
+		set_number_or_null(o, "sends_s", counter_rate(r, "sends"));
+		set_number_or_null(o, "deliveries_s", counter_rate(r, "deliveries"));
+		set_number_or_null(o, "ack_p99_ms", interval_p99(r, "ack_seconds"));
+		set_number_or_null(o, "fsync_p99_ms", interval_p99(r, "journal_fsync_seconds"));
+		if (r->current.at_us) {
 			json_object_set_new(
 				o, "connections",
-				json_integer((json_int_t)stat_of(&r->now, "connections")));
-			json_object_set(o, "led", json_object_get(r->now.status, "led"));
-			json_object_set(o, "faulty", json_object_get(r->now.status, "faulty"));
+				json_integer((json_int_t)get_stat(&r->current, "connections")));
+			json_object_set(o, "led", json_object_get(r->current.status, "led"));
+			json_object_set(o, "faulty", json_object_get(r->current.status, "faulty"));
 			json_object_set_new(o, "disk_percent",
 					    json_integer((json_int_t)disk_percent(r)));
 		}
 		json_object_set_new(
 			o, "behind",
-			json_integer((json_int_t)(r->id < IDS_MAX ? t->behind[r->id] : 0)));
+			json_integer((json_int_t)(r->id < IDS_MAX ? t->lag[r->id] : 0)));
 		json_array_append_new(rows, o);
 	}
-	ctl_print(json_pack("{s:b,s:o}", "ok", 1, "nodes", rows));
-	return fflush(stdout) ? CTL_REFUSED : CTL_OK;
+	ctl_print_json(json_pack("{s:b,s:o}", "ok", 1, "nodes", rows));
+	return fflush(stdout) ? CTL_FAILED : CTL_OK;
 }
 
-/* Over the old picture, line by line, so that nothing flickers. */
+/* Overwrites the screen line by line, because clearing it first would flicker. */
 static int redraw(struct top *t)
 {
 	char *text = NULL, *p, *nl;
 	size_t n;
 	FILE *f = open_memstream(&text, &n);
 
-	show(t, f, "; ctrl-c ends");
+	show_table(t, f, "; press Ctrl-C to quit");
 	fclose(f);
 	fputs("\033[H", stdout);
 	for (p = text; (nl = strchr(p, '\n')); p = nl + 1)
 		printf("%.*s\033[K\n", (int)(nl - p), p);
 	fputs("\033[J", stdout);
 	free(text);
-	return fflush(stdout) ? CTL_REFUSED : CTL_OK;
+	return fflush(stdout) ? CTL_FAILED : CTL_OK;
 }
 
 int ctl_top(struct ctl *c)
 {
-	bool tty = isatty(1) && !c->json && !c->once, any = false;
+	bool tty = isatty(1) && !c->json && !c->once, any_reachable = false;
 	struct top *t;
 	unsigned i;
 	int rv = CTL_OK;
@@ -308,27 +312,27 @@ int ctl_top(struct ctl *c)
 	if (tty)
 		fputs("\033[2J", stdout);
 	for (i = 0; i < t->n; i++)
-		look(t, &t->node[i]);
+		sample_node(t, &t->node[i]);
 	do {
-		poll(NULL, 0, c->once ? ONCE_MS : EVERY_MS);
-		memset(t->behind, 0, sizeof t->behind);
+		poll(NULL, 0, c->once ? ONCE_MS : REFRESH_MS);
+		memset(t->lag, 0, sizeof t->lag);
 		for (i = 0; i < t->n; i++)
-			look(t, &t->node[i]);
+			sample_node(t, &t->node[i]);
 		if (c->json)
 			rv = show_json(t);
 		else if (tty)
 			rv = redraw(t);
 		else
-			show(t, stdout, "");
+			show_table(t, stdout, "");
 		if (!tty && !c->once && fflush(stdout))
-			rv = CTL_REFUSED;
+			rv = CTL_FAILED;
 	} while (!c->once && rv == CTL_OK);
 	for (i = 0; i < t->n; i++) {
-		any |= t->node[i].now.at_us != 0;
-		sample_drop(&t->node[i].then);
-		sample_drop(&t->node[i].now);
+		any_reachable |= t->node[i].current.at_us != 0;
+		release_sample(&t->node[i].previous);
+		release_sample(&t->node[i].current);
 		admin_client_free(t->node[i].admin);
 	}
 	free(t);
-	return rv || any ? rv : CTL_UNREACHABLE;
+	return rv || any_reachable ? rv : CTL_UNREACHABLE;
 }

@@ -1,14 +1,15 @@
-/* unsafe-recover: survivors go on where a majority was lost for good (consensus/replica/unsafe_recovery.h,
- * docs/decisions/0019).  The servers are stopped; the folders are this machine's.
+/* quipuctl unsafe-recover: makes shards available again after a permanent loss of quorum
+ * (consensus/replica/unsafe_recovery.h, docs/decisions/0019). It edits the local data
+ * directories of the surviving nodes, which must be stopped:
  *
- *   1  `recovered` in every folder says what is to be done
- *   2  node.meta of every folder has the new epoch: who was given up is not heard
- *   3  replicas that give way are marked, those that are taken get their configuration
- *   4  `recovered` says that it is done
+ *   1. Write the plan to the file `recovered`.
+ *   2. Write a new cluster epoch to node.meta, which fences off the dead nodes.
+ *   3. Make the selected replica of each shard its only voter, and mark the others as lost.
+ *   4. Record completion in `recovered`.
  *
- * Each step is durable in all folders before the next.  A run that was broken off before
- * step 1 is over has changed nothing; later, the same command goes on by what the files
- * say.  No server starts on a folder in between. */
+ * Each step is durable in all directories before the next begins. A run that is interrupted
+ * during step 1 has changed no data. After that, repeating the command resumes the saved plan.
+ * quipud does not start while a recovery is incomplete. */
 #include "base/alloc.h"
 #include "base/conf.h"
 #include "consensus/cluster/node_table.h"
@@ -27,7 +28,7 @@
 
 #define TEXT_MAX 1024
 
-struct folder {
+struct survivor {
 	char *path;
 	struct disk *disk;
 	struct journal *journal;
@@ -35,28 +36,30 @@ struct folder {
 	struct replicameta replicas;
 	struct recovered rec;
 	struct members table;
-	struct recover_replica *shard; /* meta.shards of them */
+	struct recover_replica *shard; /* one per shard */
 };
 
-struct run {
+struct recovery {
 	struct ctl *c;
 	struct conf conf;
 	uv_loop_t loop;
-	struct folder f[CTL_NODES_MAX];
+	struct survivor nodes[CTL_NODES_MAX];
 	unsigned n;
-	uint64_t here, dead;
-	bool resumes;
+	uint64_t alive, dead;
+	bool resuming;
 	uint32_t epoch, shards, lost;
-	int *taker;	/* per shard: the folder that is taken; -1: a majority is here */
-	uint64_t *term; /* per shard: the highest that is known */
+	/* Per shard: index of the survivor whose replica is kept, or -1 if the quorum is
+	 * intact. */
+	int *selected;
+	uint64_t *term; /* per shard: the highest term on any survivor */
 	int failed;
 	struct err err;
 };
 
-/* ---- small ------------------------------------------------------------------------- */
+/* ---- Helpers ----------------------------------------------------------------------------- */
 
-/* "2,3" */
-static const char *ids(uint64_t bits, char out[256])
+/* Formats a bit mask of node IDs as a list such as "2,3". Returns `out`. */
+static const char *format_ids(uint64_t bits, char out[256])
 {
 	unsigned id;
 
@@ -67,7 +70,7 @@ static const char *ids(uint64_t bits, char out[256])
 	return out;
 }
 
-static int read_dead(const char *s, uint64_t *dead)
+static int parse_dead_nodes(const char *s, uint64_t *dead)
 {
 	char *copy = xstrdup(s ? s : ""), *save = NULL, *p;
 	uint64_t id;
@@ -75,375 +78,378 @@ static int read_dead(const char *s, uint64_t *dead)
 
 	*dead = 0;
 	for (p = strtok_r(copy, ",", &save); p && !rv; p = strtok_r(NULL, ",", &save)) {
-		if (ctl_number("--dead", p, 1, NET_NODE_MAX - 1, &id))
+		if (ctl_parse_number("--dead", p, 1, NET_NODE_MAX - 1, &id))
 			*dead |= 1ull << id;
 		else
 			rv = CTL_USAGE;
 	}
 	free(copy);
 	if (!rv && !*dead)
-		rv = cli_usage_error("unsafe-recover needs --dead N,N: the nodes that are lost "
-				     "for good");
+		rv = cli_usage_error(
+			"option --dead is required and must list the permanently lost nodes");
 	return rv;
 }
 
 static void on_fatal(void *arg, const struct err *e)
 {
-	struct run *r = arg;
+	struct recovery *r = arg;
 
 	if (!r->failed)
 		r->err = *e;
 	r->failed = e->code;
 }
 
-/* ---- the folders --------------------------------------------------------------------- */
+/* ---- Reading the data directories -------------------------------------------------------- */
 
-static int open_journal(struct run *r, struct folder *f, struct err *e)
+static int open_journal(struct recovery *r, struct survivor *node, struct err *e)
 {
-	struct journal_config jc = { .node_id = f->meta.node_id,
+	struct journal_config jc = { .node_id = node->meta.node_id,
 				     .file_size = r->conf.journal.file_size,
 				     .max_bytes = r->conf.journal.max,
 				     .queue_bytes = r->conf.journal.queue };
 
-	memcpy(jc.cluster_id, f->meta.cluster_id, 16);
-	return journal_open(&f->journal, f->disk, &clock_real, &jc, on_fatal, r, e);
+	memcpy(jc.cluster_id, node->meta.cluster_id, 16);
+	return journal_open(&node->journal, node->disk, &clock_real, &jc, on_fatal, r, e);
 }
 
-static int whose(struct run *r, struct folder *f, struct err *e)
+static int check_identity(struct recovery *r, struct survivor *node, struct err *e)
 {
 	uint64_t id;
 	uint8_t cluster[16];
-	int rv = nodemeta_read(f->disk, &f->meta, e);
+	int rv = nodemeta_read(node->disk, &node->meta, e);
 
 	if (rv)
 		return rv;
-	id = f->meta.node_id;
+	id = node->meta.node_id;
 	conf_cluster_id(&r->conf, cluster);
-	if (memcmp(cluster, f->meta.cluster_id, 16))
+	if (memcmp(cluster, node->meta.cluster_id, 16))
 		return err_set(e, ERR_CONFIG,
-			       "it is of another cluster than \"%s\"; "
-			       "--config FILE says which",
+			       "it belongs to a cluster other than \"%s\"; pass the node's "
+			       "configuration with --config",
 			       r->conf.node.cluster);
-	if (id < 1 || id >= NET_NODE_MAX || r->here >> id & 1)
+	if (id < 1 || id >= NET_NODE_MAX || r->alive >> id & 1)
 		return err_set(e, ERR_INVALID, "node %" PRIu64 " is given twice", id);
 	if (r->dead >> id & 1)
 		return err_set(e, ERR_INVALID,
-			       "it is the folder of node %" PRIu64 ", which --dead says is lost",
-			       id);
-	if (!f->meta.shards || f->meta.shards > JOURNAL_SHARDS_MAX)
+			       "it belongs to node %" PRIu64 ", which is listed in --dead", id);
+	if (!node->meta.shards || node->meta.shards > JOURNAL_SHARDS_MAX)
 		return err_set(e, ERR_INVALID,
-			       "it does not know how many shards the "
-			       "cluster has: a server of this version has not begun on "
-			       "it");
-	if (r->shards && r->shards != f->meta.shards)
-		return err_set(e, ERR_INVALID, "it has %u shards, another folder %u",
-			       f->meta.shards, r->shards);
-	r->shards = f->meta.shards;
-	r->here |= 1ull << id;
+			       "node.meta has no valid shard count; this version of quipud "
+			       "has never run on it");
+	if (r->shards && r->shards != node->meta.shards)
+		return err_set(e, ERR_INVALID, "it has %u shards, but another directory has %u",
+			       node->meta.shards, r->shards);
+	r->shards = node->meta.shards;
+	r->alive |= 1ull << id;
 	return 0;
 }
 
-static int open_folder(struct run *r, struct folder *f, struct err *e)
+static int open_survivor(struct recovery *r, struct survivor *node, struct err *e)
 {
 	struct stat st;
-	bool data = false;
+	bool has_data = false;
 	int rv;
 
-	if (stat(f->path, &st) || !S_ISDIR(st.st_mode))
-		return err_set(e, ERR_INVALID, "there is no such folder");
-	rv = disk_uv_open(&f->disk, &r->loop, f->path, e);
+	if (stat(node->path, &st) || !S_ISDIR(st.st_mode))
+		return err_set(e, ERR_INVALID, "no such directory");
+	rv = disk_uv_open(&node->disk, &r->loop, node->path, e);
 	if (!rv)
-		rv = nodemeta_data(f->disk, &data, e);
-	if (!rv && !data)
-		return err_set(e, ERR_INVALID, "it is no node's data folder");
+		rv = nodemeta_data(node->disk, &has_data, e);
+	if (!rv && !has_data)
+		return err_set(e, ERR_INVALID, "it contains no node data");
 	if (!rv)
-		rv = whose(r, f, e); /* a folder twice is no running server */
+		/* Check this before locking, so that a duplicate is not reported as a running
+		 * server. */
+		rv = check_identity(r, node, e);
 	if (!rv) {
-		rv = f->disk->ops->lock(f->disk, "lock", e);
+		rv = node->disk->ops->lock(node->disk, "lock", e);
 		if (rv == ERR_LOCKED)
 			return err_wrap(e, "stop the server first");
 	}
 	if (rv)
 		return rv;
-	f->replicas.node_id = f->rec.node_id = f->meta.node_id;
-	memcpy(f->replicas.cluster_id, f->meta.cluster_id, 16);
-	memcpy(f->rec.cluster_id, f->meta.cluster_id, 16);
-	rv = replicameta_open(f->disk, &f->replicas, e);
+	node->replicas.node_id = node->rec.node_id = node->meta.node_id;
+	memcpy(node->replicas.cluster_id, node->meta.cluster_id, 16);
+	memcpy(node->rec.cluster_id, node->meta.cluster_id, 16);
+	rv = replicameta_open(node->disk, &node->replicas, e);
 	if (!rv)
-		rv = recovered_open(f->disk, &f->rec, e);
+		rv = recovered_open(node->disk, &node->rec, e);
 	if (!rv)
-		rv = members_load(&f->table, f->disk, f->meta.cluster_id, e);
-	return rv ? rv : open_journal(r, f, e);
+		rv = members_load(&node->table, node->disk, node->meta.cluster_id, e);
+	return rv ? rv : open_journal(r, node, e);
 }
 
-static int look(struct run *r, struct folder *f, struct err *e)
+static int inspect_replicas(struct recovery *r, struct survivor *node, struct err *e)
 {
 	struct recover_env env = {
-		.disk = f->disk,
+		.disk = node->disk,
 		.kv = &kv_lmdb,
-		.journal = f->journal,
+		.journal = node->journal,
 		.store = { .segment_bytes = r->conf.store.segment_size,
 			   .dirty_max_bytes = r->conf.store.dirty_max,
 			   .tail_cache_bytes = r->conf.store.tail_cache,
 			   .row_cache_max = (uint32_t)r->conf.store.row_cache },
-		.meta = &f->meta,
-		.replicas = &f->replicas,
+		.meta = &node->meta,
+		.replicas = &node->replicas,
 	};
 	uint32_t i;
 	int rv = 0;
 
-	f->shard = xcalloc(r->shards, sizeof *f->shard);
+	node->shard = xcalloc(r->shards, sizeof *node->shard);
 	for (i = 0; i < r->shards && !rv; i++) {
-		rv = recover_look(&env, i, &f->shard[i], e);
-		if (f->shard[i].term > r->term[i])
-			r->term[i] = f->shard[i].term;
-		if (f->shard[i].last_term > r->term[i])
-			r->term[i] = f->shard[i].last_term;
+		rv = recover_look(&env, i, &node->shard[i], e);
+		if (node->shard[i].term > r->term[i])
+			r->term[i] = node->shard[i].term;
+		if (node->shard[i].last_term > r->term[i])
+			r->term[i] = node->shard[i].last_term;
 	}
 	return rv;
 }
 
-/* ---- what is to be done ---------------------------------------------------------------- */
+/* ---- Planning ---------------------------------------------------------------------------- */
 
-/* A run before this one had written in every folder what is to be done. */
-static int resume(struct run *r, struct err *e)
+/* Sets r->resuming if an earlier run saved its plan in every directory. */
+static int detect_interrupted_run(struct recovery *r, struct err *e)
 {
 	const struct recovered *first = NULL;
 	char a[256], b[256];
 	unsigned i, same = 0;
 
 	for (i = 0; i < r->n; i++)
-		if (r->f[i].rec.phase == RECOVERED_BEGUN)
-			first = &r->f[i].rec;
+		if (r->nodes[i].rec.phase == RECOVERED_BEGUN)
+			first = &r->nodes[i].rec;
 	if (!first)
 		return 0;
-	if (first->survivors != r->here)
+	if (first->survivors != r->alive)
 		return err_set(e, ERR_INVALID,
-			       "a recovery has begun on these folders that "
-			       "is of the survivors %s, and the folders of %s are given: "
-			       "give those of all of them",
-			       ids(first->survivors, a), ids(r->here, b));
+			       "cannot resume the interrupted recovery: it needs the "
+			       "directories of nodes %s, but those of nodes %s were given",
+			       format_ids(first->survivors, a), format_ids(r->alive, b));
 	for (i = 0; i < r->n; i++)
-		same += r->f[i].rec.phase != RECOVERED_NONE && r->f[i].rec.epoch == first->epoch;
+		same += r->nodes[i].rec.phase != RECOVERED_NONE &&
+			r->nodes[i].rec.epoch == first->epoch;
 	if (same < r->n)
-		return 0; /* not in all of them: nothing has been done, it begins anew */
+		return 0; /* step 1 was incomplete, so start over */
 	if (first->dead != r->dead)
 		return err_set(e, ERR_INVALID,
-			       "a recovery has begun on these folders that "
-			       "gives up nodes %s: end that one first",
-			       ids(first->dead, a));
-	r->resumes = true;
+			       "an interrupted recovery exists; finish it first with --dead "
+			       "%s",
+			       format_ids(first->dead, a));
+	r->resuming = true;
 	r->epoch = first->epoch;
 	return 0;
 }
 
-/* Nobody may be left out: who is neither here nor dead would go on by the old history. */
-static int check_nodes(struct run *r, struct err *e)
+/* Checks that every node is either a survivor or dead. An omitted node would keep running in
+ * the old cluster epoch. */
+static int check_nodes(struct recovery *r, struct err *e)
 {
-	uint64_t known = r->here, known_here = r->here;
+	uint64_t known = r->alive, required = r->alive;
 	unsigned i, k;
 	uint32_t s;
 	char a[256];
 
 	for (i = 0; i < r->n; i++) {
-		const struct folder *f = &r->f[i];
+		const struct survivor *node = &r->nodes[i];
 
-		known |= f->meta.founders;
+		known |= node->meta.founders;
 		for (k = 1; k < NET_NODE_MAX; k++) {
-			if (f->table.m[k].state == PLACE_NONE)
+			if (node->table.m[k].state == PLACE_NONE)
 				continue;
 			known |= 1ull << k;
-			if (f->table.m[k].state != PLACE_GONE)
-				known_here |= 1ull << k;
+			if (node->table.m[k].state != PLACE_GONE)
+				required |= 1ull << k;
 		}
-		if (!f->table.epoch)
-			known_here |= f->meta.founders;
+		if (!node->table.epoch)
+			required |= node->meta.founders;
 		for (s = 0; s < r->shards; s++)
-			for (k = 0; k < f->shard[s].conf.n; k++) {
-				known |= 1ull << f->shard[s].conf.members[k].id;
-				known_here |= 1ull << f->shard[s].conf.members[k].id;
+			for (k = 0; k < node->shard[s].conf.n; k++) {
+				known |= 1ull << node->shard[s].conf.members[k].id;
+				required |= 1ull << node->shard[s].conf.members[k].id;
 			}
 	}
 	if (r->dead & ~known)
-		return err_set(e, ERR_INVALID, "--dead: no node %s is known here",
-			       ids(r->dead & ~known, a));
-	if (known_here & ~r->dead & ~r->here)
+		return err_set(e, ERR_INVALID, "--dead lists unknown node %s",
+			       format_ids(r->dead & ~known, a));
+	if (required & ~r->dead & ~r->alive)
 		return err_set(e, ERR_INVALID,
-			       "node %s is neither named dead nor given with "
-			       "--data. If it lives: give its folder too, or, where that is on "
-			       "another machine, name it dead, and let it join with an empty "
-			       "one afterwards",
-			       ids(known_here & ~r->dead & ~r->here, a));
+			       "node %s is neither listed in --dead nor given with --data. "
+			       "If it is alive, pass its directory too. If that is on "
+			       "another machine, list the node as dead and rejoin it later "
+			       "with an empty directory",
+			       format_ids(required & ~r->dead & ~r->alive, a));
 	return 0;
 }
 
-/* Of the folders given, whose replica of the shard has the longest log; -1: none. */
-static int longest(const struct run *r, uint32_t s)
+/* Returns the index of the survivor with the most up-to-date usable replica of shard `s`, or
+ * -1. */
+static int find_best_replica(const struct recovery *r, uint32_t s)
 {
 	int best = -1;
 	unsigned i;
 
 	for (i = 0; i < r->n; i++) {
-		const struct recover_replica *x = &r->f[i].shard[s];
+		const struct recover_replica *x = &r->nodes[i].shard[s];
 
 		if (x->here && !x->why[0] &&
-		    (best < 0 || recover_compare(x, &r->f[best].shard[s]) > 0))
+		    (best < 0 || recover_compare(x, &r->nodes[best].shard[s]) > 0))
 			best = (int)i;
 	}
 	return best;
 }
 
-static int cannot_take(const struct run *r, unsigned i, uint32_t s, struct err *e)
+static int reject_replica(const struct recovery *r, unsigned i, uint32_t s, struct err *e)
 {
 	return err_set(e, ERR_FAULTY,
-		       "shard %u: the replica of node %" PRIu64 " cannot be "
-		       "taken: %s%s",
-		       s, r->f[i].meta.node_id, r->f[i].shard[s].why,
-		       r->n > 1 ? ". To go on without it, name that node dead and leave its "
-				  "folder out" :
+		       "cannot recover shard %u: the replica on node %" PRIu64 " is unusable: %s%s",
+		       s, r->nodes[i].meta.node_id, r->nodes[i].shard[s].why,
+		       r->n > 1 ? ". To continue without it, list that node in --dead and omit its "
+				  "directory" :
 				  "");
 }
 
-static int choose(struct run *r, uint32_t s, struct err *e)
+static int select_replica(struct recovery *r, uint32_t s, struct err *e)
 {
 	const struct group_conf *c;
 	unsigned i, voters = 0, alive = 0;
-	int best = longest(r, s);
+	int best = find_best_replica(r, s);
 
-	r->taker[s] = -1;
+	r->selected[s] = -1;
 	if (best < 0) {
 		for (i = 0; i < r->n; i++)
-			if (r->f[i].shard[s].here)
-				return cannot_take(r, i, s, e);
+			if (r->nodes[i].shard[s].here)
+				return reject_replica(r, i, s, e);
 		return err_set(e, ERR_NOT_FOUND,
-			       "shard %u has no replica in the folders "
-			       "given: what was in it is lost with the dead nodes, and only "
-			       "a backup has it (quipuctl restore)",
+			       "cannot recover shard %u: no surviving node has a replica; "
+			       "restore a backup with quipuctl restore",
 			       s);
 	}
-	c = &r->f[best].shard[s].conf;
+	c = &r->nodes[best].shard[s].conf;
 	for (i = 0; i < c->n; i++) {
 		voters += c->members[i].voter;
 		alive += c->members[i].voter && !(r->dead >> c->members[i].id & 1);
 	}
 	if (2 * alive > voters)
-		return 0; /* its majority is here, and goes on */
-	/* One that cannot be read may have what the others lack. */
+		return 0; /* the quorum is intact */
+	/* An unreadable replica might contain entries that the others lack. */
 	for (i = 0; i < r->n; i++)
-		if (r->f[i].shard[s].here && r->f[i].shard[s].unsure)
-			return cannot_take(r, i, s, e);
-	r->taker[s] = best;
+		if (r->nodes[i].shard[s].here && r->nodes[i].shard[s].unsure)
+			return reject_replica(r, i, s, e);
+	r->selected[s] = best;
 	r->lost++;
 	return 0;
 }
 
-static int plan(struct run *r, struct err *e)
+static int build_plan(struct recovery *r, struct err *e)
 {
 	uint32_t s;
 	char a[256];
 	int rv = check_nodes(r, e);
 
 	for (s = 0; s < r->shards && !rv; s++)
-		rv = choose(r, s, e);
+		rv = select_replica(r, s, e);
 	if (!rv && !r->lost)
 		rv = err_set(e, ERR_INVALID,
-			     "no shard has lost its majority with node %s: "
-			     "there is nothing to do; start the servers",
-			     ids(r->dead, a));
+			     "nothing to recover: every shard has a quorum without node "
+			     "%s; start the surviving nodes",
+			     format_ids(r->dead, a));
 	return rv;
 }
 
-/* The same in all folders, and not that of a run that was broken off. */
-static void choose_epoch(struct run *r)
+/* Chooses one epoch for all survivors, above any that an interrupted run has used. */
+static void choose_epoch(struct recovery *r)
 {
 	uint64_t old = 1;
 	uint8_t salt[16];
 	unsigned i;
 
 	for (i = 0; i < r->n; i++) {
-		if (r->f[i].meta.history_epoch > old)
-			old = r->f[i].meta.history_epoch;
-		if (r->f[i].rec.epoch > old)
-			old = r->f[i].rec.epoch;
+		if (r->nodes[i].meta.history_epoch > old)
+			old = r->nodes[i].meta.history_epoch;
+		if (r->nodes[i].rec.epoch > old)
+			old = r->nodes[i].rec.epoch;
 	}
 	rand_fill(&rand_real, salt, sizeof salt);
 	r->epoch = restore_epoch((uint32_t)old, salt, sizeof salt);
 }
 
-static void tell_files(struct run *r, struct folder *f)
+static void fill_recovery_record(struct recovery *r, struct survivor *node)
 {
-	struct recovered *rec = &f->rec;
-	unsigned me = (unsigned)(f - r->f);
+	struct recovered *rec = &node->rec;
+	unsigned self = (unsigned)(node - r->nodes);
 	uint32_t s;
 
 	rec->phase = RECOVERED_BEGUN;
 	rec->epoch = r->epoch;
 	rec->dead = r->dead;
-	rec->survivors = r->here;
+	rec->survivors = r->alive;
 	rec->marked = 0;
 	rec->time_ms = clock_wall_ms(&clock_real);
 	memset(rec->takes, 0, sizeof rec->takes);
 	memset(rec->yields, 0, sizeof rec->yields);
 	for (s = 0; s < r->shards; s++) {
-		if (r->taker[s] < 0)
+		if (r->selected[s] < 0)
 			continue;
-		if (r->taker[s] == (int)me)
+		if (r->selected[s] == (int)self)
 			recovered_bit_set(rec->takes, s);
-		else if (f->shard[s].here)
+		else if (node->shard[s].here)
 			recovered_bit_set(rec->yields, s);
 	}
 }
 
-/* ---- doing it ---------------------------------------------------------------------------- */
+/* ---- Execution --------------------------------------------------------------------------- */
 
-static int tell_replicas(struct run *r, struct folder *f, struct err *e)
+static int update_replica_states(struct recovery *r, struct survivor *node, struct err *e)
 {
 	bool changed = false;
 	uint32_t s;
 
 	for (s = 0; s < r->shards; s++) {
-		/* Nobody is left who could give it a better one. */
-		if (recovered_bit(f->rec.takes, s) && f->replicas.shard[s].damaged) {
-			f->replicas.shard[s].damaged = 0;
+		/* No other replica remains from which this one could be repaired. */
+		if (recovered_bit(node->rec.takes, s) && node->replicas.shard[s].damaged) {
+			node->replicas.shard[s].damaged = 0;
 			changed = true;
 		}
-		if (!recovered_bit(f->rec.yields, s) ||
-		    f->replicas.shard[s].state == REPLICA_FORGOT)
+		if (!recovered_bit(node->rec.yields, s) ||
+		    node->replicas.shard[s].state == REPLICA_FORGOT)
 			continue;
-		f->replicas.shard[s].state = REPLICA_FORGOT;
+		node->replicas.shard[s].state = REPLICA_FORGOT;
 		changed = true;
 	}
 	if (!changed)
 		return 0;
-	f->replicas.generation++;
-	return replicameta_save(f->disk, &f->replicas, e);
+	node->replicas.generation++;
+	return replicameta_save(node->disk, &node->replicas, e);
 }
 
-static int take_replicas(struct run *r, struct folder *f, struct err *e)
+static int force_single_voter(struct recovery *r, struct survivor *node, struct err *e)
 {
 	struct journal_req *reqs = xcalloc(r->shards, sizeof *reqs);
 	struct entry **entries = xcalloc(r->shards, sizeof *entries);
-	struct pump p = { .loop = &r->loop, .journal = f->journal, .failed = &r->failed };
+	struct journal_sync p = { .loop = &r->loop,
+				  .journal = node->journal,
+				  .failed = &r->failed };
 	uint32_t s;
 	int rv = 0;
 
 	for (s = 0; s < r->shards && !rv; s++) {
-		/* So it is already, where a run was broken off behind it. */
-		if (!recovered_bit(f->rec.takes, s) || recover_alone(&f->shard[s], f->meta.node_id))
+		/* An interrupted run may already have made this replica the only voter. */
+		if (!recovered_bit(node->rec.takes, s) ||
+		    recover_alone(&node->shard[s], node->meta.node_id))
 			continue;
-		if (f->shard[s].why[0] || !f->shard[s].here) {
-			rv = err_set(e, ERR_FAULTY, "shard %u: %s", s, f->shard[s].why);
+		if (node->shard[s].why[0] || !node->shard[s].here) {
+			rv = err_set(e, ERR_FAULTY, "shard %u: %s", s, node->shard[s].why);
 			break;
 		}
-		recover_request(&f->shard[s], s, f->meta.node_id, r->term[s], &reqs[s],
+		recover_request(&node->shard[s], s, node->meta.node_id, r->term[s], &reqs[s],
 				&entries[s]);
-		rv = pump_submit(&p, &reqs[s]);
+		rv = journal_sync_submit(&p, &reqs[s]);
 		if (rv)
 			err_set(e, rv,
-				"the journal has no room: a larger journal.max, with "
-				"--config");
+				"cannot append to the journal: it is full; increase "
+				"journal.max in the --config file");
 	}
-	pump_run(&p);
+	journal_sync_wait(&p);
 	if (r->failed)
 		*e = r->err;
 	for (s = 0; s < r->shards; s++)
@@ -453,214 +459,222 @@ static int take_replicas(struct run *r, struct folder *f, struct err *e)
 	return r->failed ? r->failed : rv;
 }
 
-static int carry_out(struct run *r, struct err *e)
+static int execute_plan(struct recovery *r, struct err *e)
 {
 	unsigned i;
 	int rv = 0;
 
-	for (i = 0; i < r->n && !rv && !r->resumes; i++) {
-		tell_files(r, &r->f[i]);
-		rv = recovered_save(r->f[i].disk, &r->f[i].rec, e);
+	for (i = 0; i < r->n && !rv && !r->resuming; i++) {
+		fill_recovery_record(r, &r->nodes[i]);
+		rv = recovered_save(r->nodes[i].disk, &r->nodes[i].rec, e);
 	}
 	for (i = 0; i < r->n && !rv; i++) {
-		r->f[i].meta.history_epoch = r->epoch;
-		if (r->f[i].rec.phase == RECOVERED_BEGUN)
-			rv = nodemeta_save(r->f[i].disk, &r->f[i].meta, e);
+		r->nodes[i].meta.history_epoch = r->epoch;
+		if (r->nodes[i].rec.phase == RECOVERED_BEGUN)
+			rv = nodemeta_save(r->nodes[i].disk, &r->nodes[i].meta, e);
 	}
 	for (i = 0; i < r->n && !rv; i++) {
-		struct folder *f = &r->f[i];
+		struct survivor *node = &r->nodes[i];
 
-		if (f->rec.phase != RECOVERED_BEGUN)
+		if (node->rec.phase != RECOVERED_BEGUN)
 			continue;
-		rv = tell_replicas(r, f, e);
+		rv = update_replica_states(r, node, e);
 		if (!rv)
-			rv = take_replicas(r, f, e);
+			rv = force_single_voter(r, node, e);
 	}
 	for (i = 0; i < r->n && !rv; i++) {
-		if (r->f[i].rec.phase != RECOVERED_BEGUN)
+		if (r->nodes[i].rec.phase != RECOVERED_BEGUN)
 			continue;
-		r->f[i].rec.phase = RECOVERED_DONE;
-		rv = recovered_save(r->f[i].disk, &r->f[i].rec, e);
+		r->nodes[i].rec.phase = RECOVERED_DONE;
+		rv = recovered_save(r->nodes[i].disk, &r->nodes[i].rec, e);
 	}
 	return rv;
 }
 
-/* ---- what it says ---------------------------------------------------------------------- */
+/* ---- Output and confirmation ------------------------------------------------------------- */
 
-static json_t *shard_json(const struct run *r, uint32_t s)
+static json_t *shard_json(const struct recovery *r, uint32_t s)
 {
 	const struct recover_replica *x;
 	json_t *replicas = json_array(), *members = json_array();
-	int t = r->taker[s] < 0 ? longest(r, s) : r->taker[s];
+	int t = r->selected[s] < 0 ? find_best_replica(r, s) : r->selected[s];
 	unsigned i;
 
 	for (i = 0; i < r->n; i++) {
-		x = &r->f[i].shard[s];
+		x = &r->nodes[i].shard[s];
 		if (x->here)
 			json_array_append_new(replicas,
 					      json_pack("{s:I,s:I,s:I,s:I,s:s}", "node",
-							(json_int_t)r->f[i].meta.node_id, "last",
-							(json_int_t)x->last_index, "term",
+							(json_int_t)r->nodes[i].meta.node_id,
+							"last", (json_int_t)x->last_index, "term",
 							(json_int_t)x->last_term, "applied",
 							(json_int_t)x->applied, "why", x->why));
 	}
-	for (i = 0; t >= 0 && i < r->f[t].shard[s].conf.n; i++) {
-		const struct group_member *m = &r->f[t].shard[s].conf.members[i];
+	for (i = 0; t >= 0 && i < r->nodes[t].shard[s].conf.n; i++) {
+		const struct group_member *m = &r->nodes[t].shard[s].conf.members[i];
 
 		json_array_append_new(members,
 				      json_pack("{s:I,s:b,s:b}", "node", (json_int_t)m->id, "voter",
 						m->voter, "dead", (int)(r->dead >> m->id & 1)));
 	}
-	return json_pack("{s:I,s:o,s:o,s:I}", "shard", (json_int_t)s, "replicas", replicas,
-			 "members", members, "taken",
-			 (json_int_t)(r->taker[s] < 0 ? 0 : r->f[r->taker[s]].meta.node_id));
+	return json_pack(
+		"{s:I,s:o,s:o,s:I}", "shard", (json_int_t)s, "replicas", replicas, "members",
+		members, "taken",
+		(json_int_t)(r->selected[s] < 0 ? 0 : r->nodes[r->selected[s]].meta.node_id));
 }
 
-static void print_shard(const struct run *r, uint32_t s)
+static void print_shard(const struct recovery *r, uint32_t s)
 {
 	const struct recover_replica *x;
-	int t = r->taker[s];
+	int t = r->selected[s];
 	unsigned i;
 
 	if (t < 0) {
-		printf("shard %u: has its majority, stays as it is\n", s);
+		printf("shard %u: still has a quorum and is not changed\n", s);
 		return;
 	}
-	x = &r->f[t].shard[s];
-	printf("shard %u: node %" PRIu64 " goes on alone from index %" PRIu64 " of term %" PRIu64
-	       " (applied %" PRIu64 "); members were",
-	       s, r->f[t].meta.node_id, x->last_index, x->last_term, x->applied);
+	x = &r->nodes[t].shard[s];
+	printf("shard %u: node %" PRIu64 " becomes the only voter at index %" PRIu64
+	       ", term %" PRIu64 " (applied %" PRIu64 "); previous replicas:",
+	       s, r->nodes[t].meta.node_id, x->last_index, x->last_term, x->applied);
 	for (i = 0; i < x->conf.n; i++)
 		printf(" %" PRIu64 "%s%s", x->conf.members[i].id,
 		       x->conf.members[i].voter ? "" : " (standby)",
 		       r->dead >> x->conf.members[i].id & 1 ? " (dead)" : "");
 	for (i = 0; i < r->n; i++)
-		if ((int)i != t && r->f[i].shard[s].here)
-			printf("; node %" PRIu64 " gives way with %" PRIu64 " of term %" PRIu64,
-			       r->f[i].meta.node_id, r->f[i].shard[s].last_index,
-			       r->f[i].shard[s].last_term);
+		if ((int)i != t && r->nodes[i].shard[s].here)
+			printf("; node %" PRIu64 " discards its replica at index %" PRIu64
+			       ", term %" PRIu64,
+			       r->nodes[i].meta.node_id, r->nodes[i].shard[s].last_index,
+			       r->nodes[i].shard[s].last_term);
 	putchar('\n');
 }
 
-static void print_plan(const struct run *r)
+static void print_plan(const struct recovery *r)
 {
 	char a[256];
 	uint32_t s;
 
-	if (r->resumes) {
-		puts("a recovery has begun here and goes on where it was broken off");
+	if (r->resuming) {
+		puts("resuming an interrupted recovery");
 		return;
 	}
 	for (s = 0; s < r->shards; s++)
 		print_shard(r, s);
-	printf("\n%u of %u shards have lost their majority with node %s.\n"
-	       "What these dead nodes alone had acknowledged is lost. How much that is, nobody "
-	       "can know.\nWhat is in the logs here and was never acknowledged becomes true.\n"
-	       "No node that is named dead may ever start again with its old disk.\n",
-	       r->lost, r->shards, ids(r->dead, a));
+	printf("\n"
+	       "%u of %u shards have no quorum without node %s.\n"
+	       "Acknowledged writes that reached only the dead nodes will be lost. Their "
+	       "number is unknown.\n"
+	       "Unacknowledged writes in the selected logs will be committed.\n"
+	       "Never start a dead node with its old disk again.\n",
+	       r->lost, r->shards, format_ids(r->dead, a));
 }
 
-/* 1: yes; 0: no more than a dry run; else the exit status and a message. */
-static bool confirmed(struct run *r, struct err *e)
+/* Returns true if the operator confirmed the plan and this is not a dry run. Sets `e` if the
+ * confirmation text is wrong. */
+static bool confirm_plan(struct recovery *r, struct err *e)
 {
-	char want[TEXT_MAX], got[TEXT_MAX] = "", a[256];
+	char expected[TEXT_MAX], typed[TEXT_MAX] = "", a[256];
 
-	snprintf(want, sizeof want, "cluster %s loses nodes %s", r->conf.node.cluster,
-		 ids(r->dead, a));
+	snprintf(expected, sizeof expected, "cluster %s loses nodes %s", r->conf.node.cluster,
+		 format_ids(r->dead, a));
 	if (r->c->confirm) {
-		snprintf(got, sizeof got, "%s", r->c->confirm);
+		snprintf(typed, sizeof typed, "%s", r->c->confirm);
 	} else if (!r->c->dry_run && !r->c->json && isatty(STDIN_FILENO)) {
-		printf("\nTo do it, type: %s\n> ", want);
+		printf("\nTo proceed, type: %s\n> ", expected);
 		fflush(stdout);
-		if (!fgets(got, sizeof got, stdin))
-			got[0] = 0;
-		got[strcspn(got, "\n")] = 0;
+		if (!fgets(typed, sizeof typed, stdin))
+			typed[0] = 0;
+		typed[strcspn(typed, "\n")] = 0;
 	} else {
 		if (!r->c->json)
-			printf("\nNothing was changed. To do it: --confirm \"%s\"\n", want);
+			printf("\nNothing was changed. To proceed, add --confirm \"%s\"\n",
+			       expected);
 		return false;
 	}
-	if (strcmp(got, want))
-		err_set(e, ERR_INVALID, "nothing was changed: to confirm, say exactly \"%s\"",
-			want);
+	if (strcmp(typed, expected))
+		err_set(e, ERR_INVALID,
+			"nothing was changed: the confirmation must be exactly \"%s\"", expected);
 	else if (!r->c->dry_run)
 		return true;
 	return false;
 }
 
-static int work(struct run *r, bool *done, struct err *e)
+static int run_recovery(struct recovery *r, bool *done, struct err *e)
 {
 	unsigned i;
 	int rv = 0;
 
 	for (i = 0; i < r->n && !rv; i++) {
-		rv = open_folder(r, &r->f[i], e);
+		rv = open_survivor(r, &r->nodes[i], e);
 		if (rv)
-			err_wrap(e, "data folder %s", r->f[i].path);
+			err_wrap(e, "cannot use data directory %s", r->nodes[i].path);
 	}
 	if (rv)
 		return rv;
-	r->taker = xcalloc(r->shards, sizeof *r->taker);
+	r->selected = xcalloc(r->shards, sizeof *r->selected);
 	r->term = xcalloc(r->shards, sizeof *r->term);
 	for (i = 0; i < r->n && !rv; i++)
-		rv = look(r, &r->f[i], e);
+		rv = inspect_replicas(r, &r->nodes[i], e);
 	if (!rv)
-		rv = resume(r, e);
-	if (!rv && !r->resumes)
-		rv = plan(r, e);
+		rv = detect_interrupted_run(r, e);
+	if (!rv && !r->resuming)
+		rv = build_plan(r, e);
 	if (rv)
 		return rv;
-	if (!r->resumes)
+	if (!r->resuming)
 		choose_epoch(r);
 	if (!r->c->json)
 		print_plan(r);
 	e->code = 0;
-	*done = confirmed(r, e);
+	*done = confirm_plan(r, e);
 	if (e->code || !*done)
 		return e->code;
-	return carry_out(r, e);
+	return execute_plan(r, e);
 }
 
-static void finish(struct run *r)
+static void close_survivors(struct recovery *r)
 {
 	unsigned i;
 
 	for (i = 0; i < r->n; i++) {
-		if (r->f[i].journal)
-			journal_close(r->f[i].journal);
-		if (r->f[i].disk)
-			disk_uv_close(r->f[i].disk);
+		if (r->nodes[i].journal)
+			journal_close(r->nodes[i].journal);
+		if (r->nodes[i].disk)
+			disk_uv_close(r->nodes[i].disk);
 	}
 	uv_run(&r->loop, UV_RUN_DEFAULT);
 	uv_loop_close(&r->loop);
 }
 
-static int report(struct run *r, bool done)
+static int print_result(struct recovery *r, bool done)
 {
 	json_t *list = json_array();
 	char a[256];
 	uint32_t s;
 
 	if (r->c->json) {
-		for (s = 0; s < r->shards && !r->resumes; s++)
+		for (s = 0; s < r->shards && !r->resuming; s++)
 			json_array_append_new(list, shard_json(r, s));
-		return ctl_print(json_pack("{s:b,s:b,s:s,s:s,s:I,s:o}", "ok", 1, "done", (int)done,
-					   "cluster", r->conf.node.cluster, "dead", ids(r->dead, a),
-					   "epoch", (json_int_t)(done ? r->epoch : 0), "shard",
-					   list));
+		return ctl_print_json(json_pack("{s:b,s:b,s:s,s:s,s:I,s:o}", "ok", 1, "done",
+						(int)done, "cluster", r->conf.node.cluster, "dead",
+						format_ids(r->dead, a), "epoch",
+						(json_int_t)(done ? r->epoch : 0), "shard", list));
 	}
 	json_decref(list);
 	if (done)
-		printf("done: history epoch %u. Start the server; then `quipuctl node add` or "
-		       "`node replace` for new nodes, and\n`quipuctl unsafe-recover noted` when "
-		       "whoever has to know of the loss does\n",
+		printf("Recovery is complete (cluster epoch %u). Start the surviving nodes, "
+		       "then restore\n"
+		       "redundancy with `quipuctl node add` or `quipuctl node replace`. "
+		       "After reporting the\n"
+		       "possible data loss, run `quipuctl unsafe-recover acknowledge`.\n",
 		       r->epoch);
 	return CTL_OK;
 }
 
 int ctl_unsafe_recover(struct ctl *c)
 {
-	struct run *r;
+	struct recovery *r;
 	struct err e = { 0 };
 	bool done = false;
 	unsigned i;
@@ -669,7 +683,7 @@ int ctl_unsafe_recover(struct ctl *c)
 
 	r = xcalloc(1, sizeof *r);
 	r->c = c;
-	rv = read_dead(c->dead, &r->dead);
+	rv = parse_dead_nodes(c->dead, &r->dead);
 	if (rv) {
 		free(r);
 		return rv;
@@ -678,21 +692,21 @@ int ctl_unsafe_recover(struct ctl *c)
 	if (!rv) {
 		uv_loop_init(&r->loop);
 		for (i = 0; i < c->n_sockets; i++) {
-			r->f[i].path = xstrdup(c->sockets[i]);
-			slash = strrchr(r->f[i].path, '/');
+			r->nodes[i].path = xstrdup(c->sockets[i]);
+			slash = strrchr(r->nodes[i].path, '/');
 			if (slash)
 				*slash = 0;
 		}
 		r->n = c->n_sockets;
-		rv = work(r, &done, &e);
-		finish(r);
+		rv = run_recovery(r, &done, &e);
+		close_survivors(r);
 	}
-	rv = rv ? ctl_fail(c, ERR_INVALID, "", &e) : report(r, done);
+	rv = rv ? ctl_fail(c, ERR_INVALID, "", &e) : print_result(r, done);
 	for (i = 0; i < r->n; i++) {
-		free(r->f[i].shard);
-		free(r->f[i].path);
+		free(r->nodes[i].shard);
+		free(r->nodes[i].path);
 	}
-	free(r->taker);
+	free(r->selected);
 	free(r->term);
 	free(r);
 	return rv;
@@ -700,6 +714,6 @@ int ctl_unsafe_recover(struct ctl *c)
 
 int ctl_unsafe_recover_acknowledge(struct ctl *c)
 {
-	return ctl_done(c, ctl_request("recovered-noted"),
-			"acknowledged the unsafe recovery and cleared its warning");
+	return ctl_execute(c, ctl_request("recovered-noted"),
+			   "acknowledged the unsafe recovery and cleared its warning");
 }
