@@ -1,4 +1,5 @@
-/* The admin socket: connections, lines, answers in order. */
+/* The transport of the admin server: accepts connections, splits their input into lines, and
+ * writes the responses in request order. commands.c executes the requests. */
 #include "gateway/admin/admin.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -31,27 +32,27 @@ struct admin_conn {
 	struct buf in;
 	struct list reqs;
 	unsigned n_reqs, n_writes;
-	bool reading, ended, closing; /* ended: nothing more will be read */
+	bool reading, input_ended, closing;
 	char chunk[ADMIN_LINE_MAX];
 };
 
-struct write {
+struct response_write {
 	uv_write_t req;
 	struct admin_conn *conn;
 	char *bytes;
 };
 
-/* ---- answers ---------------------------------------------------------------- */
+/* ---- Responses --------------------------------------------------------------------------- */
 
-static void conn_close_admin(struct admin_conn *c);
+static void close_connection(struct admin_conn *c);
 static void read_more(struct admin_conn *c);
 
 static void req_free(struct admin_req *r)
 {
 	if (r->call)
 		route_cancel(r->env->route, r->call);
-	if (r->drop)
-		r->drop(r);
+	if (r->cleanup)
+		r->cleanup(r);
 	list_remove(&r->link);
 	r->conn->n_reqs--;
 	json_decref(r->in);
@@ -61,7 +62,7 @@ static void req_free(struct admin_req *r)
 
 static void on_written(uv_write_t *req, int status)
 {
-	struct write *w = (struct write *)(void *)req;
+	struct response_write *w = (struct response_write *)(void *)req;
 	struct admin_conn *c = w->conn;
 
 	c->n_writes--;
@@ -69,18 +70,18 @@ static void on_written(uv_write_t *req, int status)
 	free(w);
 	if (c->closing)
 		return;
-	if (status < 0 || (c->ended && !c->n_writes && !c->n_reqs))
-		conn_close_admin(c);
+	if (status < 0 || (c->input_ended && !c->n_writes && !c->n_reqs))
+		close_connection(c);
 	else
 		read_more(c);
 }
 
-/* What is answered at the head of the queue leaves. */
-static void answers_write(struct admin_conn *c)
+/* Writes the completed responses at the head of the request queue. */
+static void flush_responses(struct admin_conn *c)
 {
 	while (!list_empty(&c->reqs)) {
 		struct admin_req *r = container_of(c->reqs.next, struct admin_req, link);
-		struct write *w;
+		struct response_write *w;
 		uv_buf_t b;
 
 		if (!r->out)
@@ -96,13 +97,13 @@ static void answers_write(struct admin_conn *c)
 			c->n_writes--;
 			free(w->bytes);
 			free(w);
-			conn_close_admin(c);
+			close_connection(c);
 			return;
 		}
 	}
 }
 
-static void answer(struct admin_req *r, json_t *o)
+static void complete_request(struct admin_req *r, json_t *o)
 {
 	char *text = json_dumps(o, JSON_COMPACT);
 
@@ -114,19 +115,19 @@ static void answer(struct admin_req *r, json_t *o)
 	r->out[r->out_len - 1] = '\n';
 	free(text);
 	if (!r->conn->closing)
-		answers_write(r->conn);
+		flush_responses(r->conn);
 }
 
-void admin_ok(struct admin_req *r, json_t *members)
+void admin_ok(struct admin_req *r, json_t *fields)
 {
 	json_t *o = json_pack("{s:b}", "ok", 1);
 
 	AN(o);
-	if (members) {
-		AZ(json_object_update(o, members));
-		json_decref(members);
+	if (fields) {
+		AZ(json_object_update(o, fields));
+		json_decref(fields);
 	}
-	answer(r, o);
+	complete_request(r, o);
 }
 
 void admin_fail(struct admin_req *r, const char *error, const char *fmt, ...)
@@ -139,20 +140,22 @@ void admin_fail(struct admin_req *r, const char *error, const char *fmt, ...)
 	vsnprintf(text, sizeof text, fmt, ap);
 	va_end(ap);
 	o = json_pack("{s:b,s:s,s:s}", "ok", 0, "error", error, "detail", text);
-	if (!o) /* the text was cut inside a character, or never was UTF-8 */
+	if (!o) /* the text is not valid UTF-8, possibly because it was truncated */
 		o = json_pack("{s:b,s:s,s:s}", "ok", 0, "error", error, "detail",
-			      "not to be shown");
-	answer(r, o);
+			      "(invalid UTF-8)");
+	complete_request(r, o);
 }
 
-void admin_fail_later(struct admin_req *r, const char *error, unsigned retry_ms, const char *detail)
+void admin_fail_retryable(struct admin_req *r, const char *error, unsigned retry_ms,
+			  const char *detail)
 {
-	answer(r, json_pack("{s:b,s:s,s:o,s:I}", "ok", 0, "error", error, "detail",
-			    json_sprintf("%s; try again in %u s", detail, retry_ms / 1000),
-			    "retry_ms", (json_int_t)retry_ms));
+	complete_request(r,
+			 json_pack("{s:b,s:s,s:o,s:I}", "ok", 0, "error", error, "detail",
+				   json_sprintf("%s; try again in %u s", detail, retry_ms / 1000),
+				   "retry_ms", (json_int_t)retry_ms));
 }
 
-/* ---- lines ------------------------------------------------------------------ */
+/* ---- Requests ---------------------------------------------------------------------------- */
 
 static struct admin_req *req_new(struct admin_conn *c)
 {
@@ -165,54 +168,56 @@ static struct admin_req *req_new(struct admin_conn *c)
 	return r;
 }
 
-static void line(struct admin_conn *c, const char *p, size_t n)
+static void handle_line(struct admin_conn *c, const char *p, size_t n)
 {
 	struct admin_req *r = req_new(c);
-	json_error_t why;
+	json_error_t parse_error;
 
-	r->in = json_loadb(p, n, JSON_REJECT_DUPLICATES, &why);
+	r->in = json_loadb(p, n, JSON_REJECT_DUPLICATES, &parse_error);
 	if (!r->in)
-		admin_fail(r, "bad-request", "not JSON: %s", why.text);
+		admin_fail(r, "bad-request", "cannot parse the request as JSON: %s",
+			   parse_error.text);
 	else if (!json_is_object(r->in))
-		admin_fail(r, "bad-request", "not a JSON object");
+		admin_fail(r, "bad-request", "the request is not a JSON object");
 	else
-		admin_verb(r);
+		admin_dispatch(r);
 }
 
-/* Requests without an answer, and answers that nobody has read. */
-static bool is_full(const struct admin_conn *c)
+/* Counts unsent responses too, so a client that does not read cannot make the queue grow. */
+static bool pipeline_is_full(const struct admin_conn *c)
 {
 	return c->n_reqs + c->n_writes >= ADMIN_PIPELINE_MAX;
 }
 
-static void lines(struct admin_conn *c)
+static void handle_lines(struct admin_conn *c)
 {
 	size_t at = 0;
 
-	while (!c->closing && !c->ended && !is_full(c)) {
+	while (!c->closing && !c->input_ended && !pipeline_is_full(c)) {
 		const char *p = (const char *)c->in.data + at;
 		const char *nl = c->in.len > at ? memchr(p, '\n', c->in.len - at) : NULL;
 
 		if ((nl ? (size_t)(nl - p) : c->in.len - at) > ADMIN_LINE_MAX) {
-			c->ended = true;
-			admin_fail(req_new(c), "bad-request", "a line is at most %d bytes",
+			c->input_ended = true;
+			admin_fail(req_new(c), "bad-request",
+				   "the request is longer than the limit of %d bytes",
 				   ADMIN_LINE_MAX);
 			break;
 		}
 		if (!nl)
 			break;
 		at += (size_t)(nl - p) + 1;
-		line(c, p, (size_t)(nl - p));
+		handle_line(c, p, (size_t)(nl - p));
 	}
 	if (!c->closing)
 		buf_consume(&c->in, at);
 }
 
-static void on_alloc(uv_handle_t *h, size_t want, uv_buf_t *b)
+static void on_alloc(uv_handle_t *h, size_t suggested, uv_buf_t *b)
 {
 	struct admin_conn *c = h->data;
 
-	(void)want;
+	(void)suggested;
 	*b = uv_buf_init(c->chunk, sizeof c->chunk);
 }
 
@@ -228,24 +233,25 @@ static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 	struct admin_conn *c = s->data;
 
 	if (n < 0) {
-		/* A peer that only ended its side still gets its answers. */
-		c->ended = true;
+		/* A client that has only shut down its sending side still receives its
+		 * responses. */
+		c->input_ended = true;
 		stop_reading(c);
 		if (n != UV_EOF || (!c->n_reqs && !c->n_writes))
-			conn_close_admin(c);
+			close_connection(c);
 		return;
 	}
 	buf_put(&c->in, b->base, (size_t)n);
 	read_more(c);
 }
 
-/* The lines that are here, then more of them as long as few are open. */
+/* Executes the buffered lines, then reads from the socket unless the pipeline is full. */
 static void read_more(struct admin_conn *c)
 {
-	lines(c);
+	handle_lines(c);
 	if (c->closing)
 		return;
-	if (c->ended || is_full(c)) {
+	if (c->input_ended || pipeline_is_full(c)) {
 		stop_reading(c);
 	} else if (!c->reading) {
 		c->reading = true;
@@ -253,7 +259,7 @@ static void read_more(struct admin_conn *c)
 	}
 }
 
-/* ---- connections ------------------------------------------------------------ */
+/* ---- Connections ------------------------------------------------------------------------- */
 
 static void on_conn_closed(uv_handle_t *h)
 {
@@ -263,7 +269,7 @@ static void on_conn_closed(uv_handle_t *h)
 	free(c);
 }
 
-static void conn_close_admin(struct admin_conn *c)
+static void close_connection(struct admin_conn *c)
 {
 	struct list *l;
 
@@ -292,20 +298,20 @@ static void on_connection(uv_stream_t *s, int status)
 	list_append(&a->conns, &c->link);
 	a->n_conns++;
 	if (uv_accept(s, (uv_stream_t *)&c->pipe) || a->n_conns > ADMIN_CONNS_MAX) {
-		conn_close_admin(c);
+		close_connection(c);
 		return;
 	}
 	read_more(c);
 }
 
-/* ---- open and close --------------------------------------------------------- */
+/* ---- Listener ---------------------------------------------------------------------------- */
 
-/* A socket's address holds 107 bytes, a data folder's path may hold more: the way
- * through an open folder is always short. */
-static int address(struct sockaddr_un *sa, const char *path, int *dir, struct err *e)
+/* Builds the socket address. A path longer than sun_path (107 bytes) is reached through
+ * /proc/self/fd. In that case *dir is a directory descriptor that the caller must close. */
+static int build_address(struct sockaddr_un *sa, const char *path, int *dir, struct err *e)
 {
 	const char *slash = strrchr(path, '/');
-	char *folder;
+	char *parent;
 
 	*dir = -1;
 	memset(sa, 0, sizeof *sa);
@@ -314,12 +320,12 @@ static int address(struct sockaddr_un *sa, const char *path, int *dir, struct er
 		memcpy(sa->sun_path, path, strlen(path) + 1);
 		return 0;
 	}
-	folder = xstrdup(path);
-	folder[slash - path] = 0;
-	*dir = open(folder, O_PATH | O_DIRECTORY | O_CLOEXEC);
-	free(folder);
+	parent = xstrdup(path);
+	parent[slash - path] = 0;
+	*dir = open(parent, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	free(parent);
 	if (*dir < 0)
-		return err_errno(e, errno, "admin socket %s", path);
+		return err_errno(e, errno, "cannot open the directory of admin socket %s", path);
 	snprintf(sa->sun_path, sizeof sa->sun_path, "/proc/self/fd/%d/%.60s", *dir, slash + 1);
 	return 0;
 }
@@ -329,27 +335,27 @@ static int bind_socket(int fd, const char *path, struct err *e)
 	struct sockaddr_un sa;
 	struct stat st;
 	mode_t mask;
-	int dir, rv = address(&sa, path, &dir, e);
+	int dir, rv = build_address(&sa, path, &dir, e);
 
 	if (rv)
 		return rv;
 	if (lstat(path, &st) == 0 && S_ISSOCK(st.st_mode)) {
 		int probe = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-		bool served = probe >= 0 && connect(probe, (struct sockaddr *)&sa, sizeof sa) == 0;
+		bool in_use = probe >= 0 && connect(probe, (struct sockaddr *)&sa, sizeof sa) == 0;
 
 		if (probe >= 0)
 			close(probe);
-		if (served)
+		if (in_use)
 			rv = err_set(e, ERR_EXISTS,
-				     "admin socket %s: another process "
-				     "serves it",
+				     "cannot listen on admin socket %s: another process is "
+				     "using it",
 				     path);
 		else
 			unlink(path);
 	}
 	mask = umask(0177);
 	if (!rv && (bind(fd, (struct sockaddr *)&sa, sizeof sa) || listen(fd, ADMIN_CONNS_MAX)))
-		rv = err_errno(e, errno, "admin socket %s", path);
+		rv = err_errno(e, errno, "cannot listen on admin socket %s", path);
 	umask(mask);
 	if (dir >= 0)
 		close(dir);
@@ -363,7 +369,7 @@ int admin_open(struct admin **out, const struct admin_env *env, const char *path
 	int rv;
 
 	if (fd < 0)
-		return err_errno(e, errno, "admin socket %s", path);
+		return err_errno(e, errno, "cannot create admin socket %s", path);
 	rv = bind_socket(fd, path, e);
 	if (rv) {
 		close(fd);
@@ -394,7 +400,7 @@ void admin_close(struct admin *a)
 	if (!a)
 		return;
 	while (!list_empty(&a->conns))
-		conn_close_admin(container_of(a->conns.next, struct admin_conn, link));
+		close_connection(container_of(a->conns.next, struct admin_conn, link));
 	unlink(a->path);
 	uv_close((uv_handle_t *)&a->listener, on_listener_closed);
 }

@@ -1,4 +1,8 @@
-/* Insides of the admin socket: admin.c carries lines, commands.c answers. */
+/* Internal interface between the admin transport (admin.c) and the command handlers.
+ *
+ * A handler takes a struct admin_req and must complete it exactly once, immediately or from a
+ * callback. A helper that returns false or NULL has already completed the request with an
+ * error. A completed request may have been freed and must not be used again. */
 #ifndef QUIPU_GATEWAY_ADMIN_ADMIN_IMPL_H
 #define QUIPU_GATEWAY_ADMIN_ADMIN_IMPL_H
 
@@ -14,37 +18,42 @@
 
 struct admin_conn;
 
-/* One request, until its answer has been written; answers leave in the order of
- * the requests. */
+/* A request whose response has not been written yet. */
 struct admin_req {
 	struct list link; /* admin_conn->reqs */
 	struct admin_conn *conn;
 	const struct admin_env *env;
-	json_t *in; /* the request, an object */
-	char *out;  /* the answer's line, allocated; NULL: not yet */
+	json_t *in; /* the request object */
+	char *out;  /* the encoded response, or NULL until the request is complete */
 	size_t out_len;
-	struct route_call *call; /* what it waits for */
+	struct route_call *call; /* the shard request in flight, if any */
 	uint64_t account;
 	uint32_t device;
-	bool chosen;			   /* we drew the account's id */
-	void *aside;			   /* of a verb that waits for the node: gone with the */
-	void (*drop)(struct admin_req *r); /* request by this */
+	bool generated_id; /* the account ID was generated here */
+	void *state;	   /* private to an asynchronous handler */
+	void (*cleanup)(
+		struct admin_req *r); /* if set, releases `state` when the request is freed */
 };
 
-/* Takes over `members` (NULL: none) and adds "ok". */
-void admin_ok(struct admin_req *r, json_t *members);
+/* Completes the request successfully. Takes ownership of `fields`, which may be NULL. */
+void admin_ok(struct admin_req *r, json_t *fields);
+
+/* Completes the request with an error name and a human-readable explanation. */
 void admin_fail(struct admin_req *r, const char *error, const char *fmt, ...)
 	__attribute__((format(printf, 3, 4)));
-void admin_fail_later(struct admin_req *r, const char *error, unsigned retry_ms,
-		      const char *detail);
-/* node.c: verbs about this process. */
+
+/* Like admin_fail(), but also tells the client when to retry. */
+void admin_fail_retryable(struct admin_req *r, const char *error, unsigned retry_ms,
+			  const char *detail);
+
+/* node.c */
 void admin_reload(struct admin_req *r);
 void admin_certs(struct admin_req *r);
 void admin_histograms(struct admin_req *r);
 
 /* backup.c */
 void admin_backup(struct admin_req *r);
-void admin_backup_mark(struct admin_req *r);
+void admin_backup_index(struct admin_req *r);
 void admin_backup_shard(struct admin_req *r);
 void admin_backup_end(struct admin_req *r);
 
@@ -79,7 +88,7 @@ void admin_media_retry(struct admin_req *r);
 
 /* push.c */
 void admin_push_status(struct admin_req *r);
-void admin_push_dead(struct admin_req *r);
+void admin_push_abandoned(struct admin_req *r);
 void admin_push_retry(struct admin_req *r);
 void admin_push_test(struct admin_req *r);
 
@@ -88,40 +97,56 @@ void admin_scrub(struct admin_req *r);
 void admin_repair(struct admin_req *r);
 void admin_verify(struct admin_req *r);
 
-/* placement.c: who is in the cluster, and where replicas are. */
+/* placement.c */
 void admin_node_list(struct admin_req *r);
 void admin_node_set(struct admin_req *r);
-void admin_places(struct admin_req *r);
+void admin_placement(struct admin_req *r);
 void admin_plan(struct admin_req *r);
-/* For move.c: `then` after a look at all nodes, unless the request goes first. */
-void admin_see(struct admin_req *r, void (*then)(struct admin_req *r));
-const struct reconcile_config *admin_placement(const struct admin_env *env);
-/* The steps of a plan, as JSON, at most `max`: admin_step is for reconcile_foresee(). */
+
+/* Polls all nodes for their replica state and then calls `then`, unless the request has been
+ * cancelled in the meantime. */
+void admin_poll_replicas(struct admin_req *r, void (*then)(struct admin_req *r));
+const struct reconcile_config *admin_placement_config(const struct admin_env *env);
+
+/* Collects the steps of a placement plan. admin_collect_step() is the planner's callback: it
+ * counts every step and appends the first `max` to `list`. */
 struct admin_steps {
 	json_t *list;
-	uint64_t max, seen;
+	uint64_t max, total;
 	bool transfers_only;
 };
-void admin_step(void *arg, const struct place_step *s);
-/* The picture of the last look, its shards to be freed; how many are not known. */
-uint64_t admin_world(struct admin_req *r, const struct members *t, uint64_t up,
-		     struct place_world *w);
+void admin_collect_step(void *arg, const struct place_step *s);
 
-/* move.c: what operators ask for by name. */
+/* Builds the planner's input from the last poll. `up` is a bit mask of reachable node IDs.
+ * Returns the number of shards whose state is unknown. The caller frees w->shard. */
+uint64_t admin_planner_input(struct admin_req *r, const struct members *t, uint64_t up,
+			     struct place_world *w);
+
+/* move.c */
 void admin_shard_move(struct admin_req *r);
 void admin_leaders_balance(struct admin_req *r);
 
-/* A number of the request; false: answered. */
-bool admin_want_num(struct admin_req *r, const char *name, uint64_t min, uint64_t max, uint64_t *n);
-/* commands.c, for verbs elsewhere.  "account" into r->account; false: answered. */
-bool admin_want_account(struct admin_req *r);
-/* A call for that account's shard; NULL: answered. */
-struct route_call *admin_call(struct admin_req *r, route_cb *cb);
-/* Gives the call back; false: answered. */
-bool admin_came_through(struct admin_req *r, int err, const struct result *res);
-void admin_refused(struct admin_req *r, int status);
+/* Sets an integer field of a response object. */
+void admin_set_uint(json_t *o, const char *name, uint64_t n);
 
-/* Runs the verb: answers now, or later from a callback. */
-void admin_verb(struct admin_req *r);
+/* Reads the request field `name`, which must be an integer from `min` to `max`. */
+bool admin_require_uint(struct admin_req *r, const char *name, uint64_t min, uint64_t max,
+			uint64_t *n);
+
+/* Reads the request field "account" into r->account. */
+bool admin_require_account(struct admin_req *r);
+
+/* Allocates a call to the shard of r->account. The caller fills it in and submits it. */
+struct route_call *admin_new_call(struct admin_req *r, route_cb *cb);
+
+/* Releases r->call from its callback. Returns true if the shard responded; the caller must
+ * still check res->status. */
+bool admin_finish_call(struct admin_req *r, int err, const struct result *res);
+
+/* Completes the request with the error that corresponds to an ST_* status. */
+void admin_fail_status(struct admin_req *r, int status);
+
+/* Runs the handler that the request's "command" field names. */
+void admin_dispatch(struct admin_req *r);
 
 #endif

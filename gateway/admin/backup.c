@@ -1,6 +1,6 @@
-/* Verbs of a backup (tools/quipuctl/backup.c): the server says which files a snapshot
- * of a shard consists of and keeps them; who asks copies them from the data folder, as
- * the socket lies in it too. */
+/* Admin commands for online backups. The node pins a snapshot of a shard and returns its
+ * manifest. The client (tools/quipuctl/backup.c) copies the files directly from the data
+ * directory. */
 #include "base/codec/base64.h"
 #include "base/codec/hex.h"
 #include "base/metric.h"
@@ -9,12 +9,7 @@
 
 #include <string.h>
 
-static void put(json_t *o, const char *name, uint64_t n)
-{
-	json_object_set_new(o, name, json_integer((json_int_t)n));
-}
-
-static bool want_shard(struct admin_req *r, uint32_t *shard)
+static bool require_shard(struct admin_req *r, uint32_t *shard)
 {
 	const json_t *v = json_object_get(r->in, "shard");
 	json_int_t n = json_integer_value(v);
@@ -43,29 +38,29 @@ void admin_backup(struct admin_req *r)
 	hex_encode(hex, id, 16);
 	json_object_set_new(o, "cluster", json_string(r->env->conf->node.cluster));
 	json_object_set_new(o, "cluster_id", json_string(hex));
-	put(o, "shards", node_shards(r->env->node));
-	put(o, "level", fi.level);
-	put(o, "epoch", fi.epoch);
+	admin_set_uint(o, "shards", node_shards(r->env->node));
+	admin_set_uint(o, "level", fi.level);
+	admin_set_uint(o, "epoch", fi.epoch);
 	for (i = 0; i < ni.n_members; i++)
 		json_array_append_new(nodes, json_integer((json_int_t)ni.members[i]));
 	json_object_set_new(o, "nodes", nodes);
 	admin_ok(r, o);
 }
 
-static void marked(struct route_call *c, int err, const struct result *res)
+static void on_read_index(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 
-	if (!admin_came_through(r, err, res))
+	if (!admin_finish_call(r, err, res))
 		return;
 	if (res->status)
-		admin_refused(r, res->status);
+		admin_fail_status(r, res->status);
 	else
 		admin_ok(r, json_pack("{s:I,s:I}", "index", (json_int_t)res->n, "clock",
 				      (json_int_t)res->lamport));
 }
 
-void admin_backup_mark(struct admin_req *r)
+void admin_backup_index(struct admin_req *r)
 {
 	struct node_feature_info fi;
 	struct route_call *c;
@@ -73,18 +68,18 @@ void admin_backup_mark(struct admin_req *r)
 	uint64_t id = 1;
 
 	node_feature_info(r->env->node, &fi);
-	if (!want_shard(r, &shard))
+	if (!require_shard(r, &shard))
 		return;
 	if (fi.level < 2) {
 		admin_fail(r, "feature-level",
-			   "a backup needs feature level 2: "
-			   "quipuctl feature status");
+			   "cannot back up: the cluster needs feature level 2 (see "
+			   "quipuctl feature status)");
 		return;
 	}
-	c = admin_call(r, marked);
+	c = admin_new_call(r, on_read_index);
 	if (!c)
 		return;
-	/* Calls find their shard by an id: any that lives there. */
+	/* Calls are routed by account ID, so find an ID that maps to the shard. */
 	while (node_shard_of(r->env->node, id) != shard)
 		id++;
 	c->id = id;
@@ -103,10 +98,11 @@ void admin_backup_shard(struct admin_req *r)
 	uint32_t shard;
 	int rv;
 
-	if (!want_shard(r, &shard))
+	if (!require_shard(r, &shard))
 		return;
 	if (!json_is_integer(v) || json_integer_value(v) < 1) {
-		admin_fail(r, "bad-request", "\"index\" must be what backup-mark said");
+		admin_fail(r, "bad-request",
+			   "\"index\" must be the index that backup-index returned");
 		return;
 	}
 	rv = node_backup(r->env->node, shard, (uint64_t)json_integer_value(v), &bi, &e);
@@ -118,13 +114,13 @@ void admin_backup_shard(struct admin_req *r)
 		admin_fail(r,
 			   rv == ERR_NOT_FOUND	 ? "not-found" :
 			   rv == ERR_UNAVAILABLE ? "unavailable" :
-						   "refused",
+						   "rejected",
 			   "%s", e.msg);
 		return;
 	}
 	base64url_put(&text, bi.bytes, bi.len);
 	o = json_pack("{s:b,s:s#}", "ready", 1, "manifest", (char *)text.data, (int)text.len);
-	put(o, "incarnation", bi.incarnation);
+	admin_set_uint(o, "generation", bi.incarnation);
 	buf_release(&text);
 	admin_ok(r, o);
 }
@@ -133,7 +129,7 @@ void admin_backup_end(struct admin_req *r)
 {
 	uint32_t shard;
 
-	if (!want_shard(r, &shard))
+	if (!require_shard(r, &shard))
 		return;
 	node_backup_end(r->env->node, shard);
 	metric_set(M_BACKUP_LAST, clock_wall_ms(r->env->clock) / 1000);

@@ -1,4 +1,5 @@
-/* What each verb of the admin socket does (the table is in admin.h). */
+/* The admin command table, and the handlers for node status, accounts, devices and tokens.
+ * docs/reference/admin-api.md describes the requests and responses. */
 #include "base/version.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -14,7 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* ---- members of requests ---------------------------------------------------- */
+/* ---- Request and response fields --------------------------------------------------------- */
 
 static json_t *id_json(uint64_t id)
 {
@@ -24,7 +25,7 @@ static json_t *id_json(uint64_t id)
 	return json_string(text);
 }
 
-static bool id_read(const json_t *v, uint64_t *id)
+static bool parse_id(const json_t *v, uint64_t *id)
 {
 	const char *s = json_string_value(v);
 	unsigned i;
@@ -43,15 +44,22 @@ static bool id_read(const json_t *v, uint64_t *id)
 	return *id != 0;
 }
 
-static bool want_id(struct admin_req *r, const char *name, uint64_t *id)
+static bool require_id(struct admin_req *r, const char *name, uint64_t *id)
 {
-	if (id_read(json_object_get(r->in, name), id))
+	if (parse_id(json_object_get(r->in, name), id))
 		return true;
-	admin_fail(r, "bad-request", "\"%s\" must be 16 hex digits, not 0", name);
+	admin_fail(r, "bad-request", "\"%s\" must be a nonzero ID of 16 lowercase hex digits",
+		   name);
 	return false;
 }
 
-static bool want_num(struct admin_req *r, const char *name, uint64_t min, uint64_t max, uint64_t *n)
+bool admin_require_account(struct admin_req *r)
+{
+	return require_id(r, "account", &r->account);
+}
+
+bool admin_require_uint(struct admin_req *r, const char *name, uint64_t min, uint64_t max,
+			uint64_t *n)
 {
 	const json_t *v = json_object_get(r->in, name);
 	json_int_t i = json_integer_value(v);
@@ -65,25 +73,26 @@ static bool want_num(struct admin_req *r, const char *name, uint64_t min, uint64
 	return false;
 }
 
-static void set_num(json_t *o, const char *name, uint64_t n)
+void admin_set_uint(json_t *o, const char *name, uint64_t n)
 {
 	json_object_set_new(o, name, json_integer((json_int_t)n));
 }
 
-/* ---- the node --------------------------------------------------------------- */
+/* ---- Node status and control ------------------------------------------------------------- */
 
-/* Peers that turn this node away for its disk, and those that it turns away. */
-static void disks_refused(const struct admin_env *env, json_t *o)
+/* Adds the number of peers that reject this node's disk ID, and the peers whose disk IDs this
+ * node rejects. */
+static void add_disk_rejections(const struct admin_env *env, json_t *o)
 {
 	json_t *list = json_array();
 	struct link_stats st;
-	char why[160] = "";
+	char reason[160] = "";
 	unsigned by, i;
 
-	by = env->links ? link_refused(env->links, why) : 0;
-	set_num(o, "by", by);
+	by = env->links ? link_refused(env->links, reason) : 0;
+	admin_set_uint(o, "by", by);
 	if (by)
-		json_object_set_new(o, "why", json_string(why));
+		json_object_set_new(o, "reason", json_string(reason));
 	for (i = 1; env->links && i < NET_NODE_MAX; i++)
 		if (link_stats(env->links, i, &st) == 0 && st.refused_here)
 			json_array_append_new(list, json_integer(i));
@@ -92,11 +101,11 @@ static void disks_refused(const struct admin_env *env, json_t *o)
 	json_decref(list);
 }
 
-/* Only where an operator had this node go on without a majority. */
-static void recovered(const struct admin_env *env, json_t *o)
+/* Adds the details of an unsafe recovery, if this node has been through one. */
+static void add_recovery_status(const struct admin_env *env, json_t *o)
 {
 	const struct recovered *rec = node_recovered(env->node);
-	json_t *it;
+	json_t *info;
 	char dead[256] = "";
 	unsigned id;
 
@@ -106,17 +115,17 @@ static void recovered(const struct admin_env *env, json_t *o)
 		if (rec->dead >> id & 1)
 			snprintf(dead + strlen(dead), sizeof dead - strlen(dead), "%s%u",
 				 *dead ? "," : "", id);
-	it = json_object();
-	set_num(it, "epoch", rec->epoch);
-	json_object_set_new(it, "dead", json_string(dead));
-	set_num(it, "shards", recovered_count(rec->takes));
-	set_num(it, "yielded", recovered_count(rec->yields));
-	set_num(it, "time_ms", rec->time_ms);
-	json_object_set_new(it, "noted", json_boolean(rec->phase == RECOVERED_NOTED));
-	json_object_set_new(o, "recovered", it);
+	info = json_object();
+	admin_set_uint(info, "epoch", rec->epoch);
+	json_object_set_new(info, "dead", json_string(dead));
+	admin_set_uint(info, "shards", recovered_count(rec->takes));
+	admin_set_uint(info, "discarded", recovered_count(rec->yields));
+	admin_set_uint(info, "time_ms", rec->time_ms);
+	json_object_set_new(info, "acknowledged", json_boolean(rec->phase == RECOVERED_NOTED));
+	json_object_set_new(o, "recovered", info);
 }
 
-static void recovered_noted(struct admin_req *r)
+static void handle_recovery_acknowledge(struct admin_req *r)
 {
 	struct err e = { 0 };
 
@@ -126,55 +135,55 @@ static void recovered_noted(struct admin_req *r)
 		admin_ok(r, NULL);
 }
 
-static void status(struct admin_req *r)
+static void handle_status(struct admin_req *r)
 {
 	const struct admin_env *env = r->env;
 	struct node_info ni;
 	json_t *o = json_object(), *j = json_object(), *d = json_object();
-	json_t *refused = json_object();
+	json_t *rejected = json_object();
 	struct gateway_info gi = gateway_info(env->gateway);
 
 	node_info(env->node, &ni);
-	set_num(o, "id", ni.id);
+	admin_set_uint(o, "id", ni.id);
 	json_object_set_new(o, "version", json_string(QUIPU_VERSION));
-	set_num(o, "uptime_s", gi.uptime_s);
-	set_num(o, "now_ms", clock_wall_ms(&clock_real));
+	admin_set_uint(o, "uptime_s", gi.uptime_s);
+	admin_set_uint(o, "now_ms", clock_wall_ms(&clock_real));
 	json_object_set_new(o, "clock", admin_clock_status(env->node));
 	json_object_set_new(o, "ready",
 			    json_boolean(!env->is_stopping(env->arg) && node_ready(env->node)));
 	json_object_set_new(o, "draining", json_boolean(env->is_stopping(env->arg)));
-	set_num(o, "shards", ni.shards);
-	set_num(o, "present", ni.present);
-	set_num(o, "led", ni.led);
-	set_num(o, "faulty", ni.faulty);
-	set_num(o, "calls", ni.calls);
-	set_num(o, "subs", ni.subs);
-	set_num(o, "sessions", gi.sessions);
-	set_num(o, "http", gi.http_connections);
-	set_num(o, "sends_open", env->route->n_open);
+	admin_set_uint(o, "shards", ni.shards);
+	admin_set_uint(o, "present", ni.present);
+	admin_set_uint(o, "led", ni.led);
+	admin_set_uint(o, "faulty", ni.faulty);
+	admin_set_uint(o, "calls", ni.calls);
+	admin_set_uint(o, "subs", ni.subs);
+	admin_set_uint(o, "sessions", gi.sessions);
+	admin_set_uint(o, "http", gi.http_connections);
+	admin_set_uint(o, "sends_open", env->route->n_open);
 	json_object_set_new(o, "listen", json_string(gi.address));
 	json_object_set_new(d, "level", json_string(level_name(ni.level)));
-	set_num(d, "free_bytes", ni.disk_free);
-	set_num(d, "size_bytes", ni.disk_total);
+	admin_set_uint(d, "free_bytes", ni.disk_free);
+	admin_set_uint(d, "size_bytes", ni.disk_total);
 	json_object_set_new(o, "disk", d);
-	disks_refused(env, refused);
-	json_object_set_new(o, "disk_refused", refused);
-	recovered(env, o);
-	set_num(j, "groups", ni.journal.groups);
-	set_num(j, "requests", ni.journal.requests);
-	set_num(j, "entries", ni.journal.entries);
-	set_num(j, "bytes", ni.journal.bytes);
-	set_num(j, "syncs", ni.journal.syncs);
-	set_num(j, "sync_us_last", ni.journal.sync_us_last);
-	set_num(j, "files", ni.journal.files);
-	set_num(j, "files_used", ni.journal.files_used);
-	set_num(j, "queued_bytes", ni.journal.queued_bytes);
-	set_num(j, "torn_tails", ni.journal.torn_tails);
+	add_disk_rejections(env, rejected);
+	json_object_set_new(o, "disk_rejected", rejected);
+	add_recovery_status(env, o);
+	admin_set_uint(j, "batches", ni.journal.groups);
+	admin_set_uint(j, "requests", ni.journal.requests);
+	admin_set_uint(j, "entries", ni.journal.entries);
+	admin_set_uint(j, "bytes", ni.journal.bytes);
+	admin_set_uint(j, "syncs", ni.journal.syncs);
+	admin_set_uint(j, "sync_us_last", ni.journal.sync_us_last);
+	admin_set_uint(j, "files", ni.journal.files);
+	admin_set_uint(j, "files_used", ni.journal.files_used);
+	admin_set_uint(j, "queued_bytes", ni.journal.queued_bytes);
+	admin_set_uint(j, "torn_tails", ni.journal.torn_tails);
 	json_object_set_new(o, "journal", j);
 	admin_ok(r, o);
 }
 
-static void nodes(struct admin_req *r)
+static void handle_nodes(struct admin_req *r)
 {
 	struct node_info ni;
 	json_t *list = json_array();
@@ -184,7 +193,7 @@ static void nodes(struct admin_req *r)
 	for (i = 0; i < ni.n_members; i++) {
 		json_t *o = json_object();
 
-		set_num(o, "id", ni.members[i]);
+		admin_set_uint(o, "id", ni.members[i]);
 		json_object_set_new(o, "self", json_boolean(ni.members[i] == ni.id));
 		json_object_set_new(o, "up", json_boolean(ni.member_up[i]));
 		json_object_set_new(o, "disk", json_string(level_name(ni.member_level[i])));
@@ -213,45 +222,45 @@ static json_t *shard_json(struct node *n, uint32_t shard)
 	unsigned i;
 
 	node_shard_info(n, shard, &si);
-	set_num(o, "shard", shard);
+	admin_set_uint(o, "shard", shard);
 	json_object_set_new(o, "role",
 			    json_string(si.present ? role_name(si.raft.role) : "absent"));
-	set_num(o, "term", si.raft.term);
-	set_num(o, "leader", si.raft.leader);
-	set_num(o, "commit", si.raft.commit_index);
-	set_num(o, "applied", si.raft.applied_index);
-	set_num(o, "last", si.raft.last_index);
-	set_num(o, "durable", si.durable_index);
-	set_num(o, "records", si.records);
+	admin_set_uint(o, "term", si.raft.term);
+	admin_set_uint(o, "leader", si.raft.leader);
+	admin_set_uint(o, "commit", si.raft.commit_index);
+	admin_set_uint(o, "applied", si.raft.applied_index);
+	admin_set_uint(o, "last", si.raft.last_index);
+	admin_set_uint(o, "durable", si.durable_index);
+	admin_set_uint(o, "records", si.records);
 	hex_encode(root, si.root, 32);
 	json_object_set_new(o, "root", json_string(root));
 	json_object_set_new(o, "digest", id_json(si.digest));
-	set_num(o, "subs", si.subs);
+	admin_set_uint(o, "subs", si.subs);
 	json_object_set_new(o, "faulty", json_boolean(si.faulty));
-	json_object_set_new(o, "split", json_boolean(si.split));
-	json_object_set_new(o, "why", json_string(si.why));
+	json_object_set_new(o, "diverged", json_boolean(si.split));
+	json_object_set_new(o, "reason", json_string(si.why));
 	for (i = 0; i < si.raft.n_voters; i++) {
 		json_t *v = json_object();
 
-		set_num(v, "id", si.raft.voters[i]);
-		set_num(v, "match", si.raft.match[i]);
+		admin_set_uint(v, "id", si.raft.voters[i]);
+		admin_set_uint(v, "match", si.raft.match[i]);
 		json_array_append_new(voters, v);
 	}
 	json_object_set_new(o, "voters", voters);
 	return o;
 }
 
-static void shards(struct admin_req *r)
+static void handle_shards(struct admin_req *r)
 {
 	uint32_t n = node_shards(r->env->node), i;
 	json_t *list;
-	uint64_t one;
+	uint64_t shard;
 
 	if (json_object_get(r->in, "shard")) {
-		if (!want_num(r, "shard", 0, n - 1, &one))
+		if (!admin_require_uint(r, "shard", 0, n - 1, &shard))
 			return;
 		list = json_array();
-		json_array_append_new(list, shard_json(r->env->node, (uint32_t)one));
+		json_array_append_new(list, shard_json(r->env->node, (uint32_t)shard));
 	} else {
 		list = json_array();
 		for (i = 0; i < n; i++)
@@ -260,7 +269,7 @@ static void shards(struct admin_req *r)
 	admin_ok(r, json_pack("{s:o}", "shards", list));
 }
 
-static void leaders(struct admin_req *r)
+static void handle_leaders(struct admin_req *r)
 {
 	uint32_t n = node_shards(r->env->node), i;
 	json_t *list = json_array();
@@ -270,20 +279,20 @@ static void leaders(struct admin_req *r)
 		json_t *o = json_object();
 
 		node_shard_info(r->env->node, i, &si);
-		set_num(o, "shard", i);
-		set_num(o, "leader", si.raft.leader);
+		admin_set_uint(o, "shard", i);
+		admin_set_uint(o, "leader", si.raft.leader);
 		json_array_append_new(list, o);
 	}
 	admin_ok(r, json_pack("{s:o}", "leaders", list));
 }
 
-static void transfer(struct admin_req *r)
+static void handle_transfer(struct admin_req *r)
 {
 	uint64_t shard, to;
 	int rv;
 
-	if (!want_num(r, "shard", 0, node_shards(r->env->node) - 1, &shard) ||
-	    !want_num(r, "to", 1, CONF_NODE_MAX, &to))
+	if (!admin_require_uint(r, "shard", 0, node_shards(r->env->node) - 1, &shard) ||
+	    !admin_require_uint(r, "to", 1, CONF_NODE_MAX, &to))
 		return;
 	rv = node_transfer(r->env->node, (uint32_t)shard, to);
 	switch (rv) {
@@ -295,19 +304,21 @@ static void transfer(struct admin_req *r)
 		break;
 	case ERR_NOT_FOUND:
 		admin_fail(r, "not-found",
-			   "node %" PRIu64 " is no other voter of "
-			   "shard %" PRIu64 ", or the replica is faulty",
+			   "cannot transfer leadership: node %" PRIu64
+			   " is not another voter of shard %" PRIu64 ", or the replica is faulty",
 			   to, shard);
 		break;
 	case ERR_BUSY:
-		admin_fail(r, "busy", "a transfer of shard %" PRIu64 " is going on", shard);
+		admin_fail(r, "busy",
+			   "a leadership transfer of shard %" PRIu64 " is already in progress",
+			   shard);
 		break;
 	default:
 		admin_fail(r, "internal", "%s", err_text(rv));
 	}
 }
 
-static void drain(struct admin_req *r)
+static void handle_drain(struct admin_req *r)
 {
 	const struct admin_env *env = r->env;
 
@@ -316,15 +327,16 @@ static void drain(struct admin_req *r)
 		env->stop(env->arg);
 }
 
-/* Secrets are files, and no value is one: all can be shown. */
-static json_t *level(enum log_level l)
+static json_t *log_level_json(enum log_level l)
 {
 	static const char *const names[] = { "debug", "info", "warn", "error" };
 
 	return json_string(names[l]);
 }
 
-static void config(struct admin_req *r)
+/* All settings are safe to show, because they contain the paths of secrets and never the
+ * secrets themselves. */
+static void handle_config(struct admin_req *r)
 {
 	const struct conf *c = r->env->conf;
 	json_t *o = json_object();
@@ -337,7 +349,7 @@ static void config(struct admin_req *r)
 #define VALUE_LIST(v) json_string(v)
 #define VALUE_U64(v) json_integer((json_int_t)(v))
 #define VALUE_BOOL(v) json_boolean(v)
-#define VALUE_LEVEL(v) level(v)
+#define VALUE_LEVEL(v) log_level_json(v)
 #define X(section, key, type, def, min, max, unit, doc) \
 	json_object_set_new(o, #section "." #key, VALUE_##type(c->section.key));
 #include "base/conf.tbl"
@@ -354,7 +366,7 @@ static void config(struct admin_req *r)
 static void stat_COUNTER(json_t *o, const char *name, enum metric m, const char *label)
 {
 	if (!label[0])
-		set_num(o, name, metric_get(m));
+		admin_set_uint(o, name, metric_get(m));
 }
 
 static void stat_HISTOGRAM(json_t *o, const char *name, enum metric m, const char *label)
@@ -371,8 +383,8 @@ static void stat_HISTOGRAM(json_t *o, const char *name, enum metric m, const cha
 }
 #define stat_GAUGE stat_COUNTER
 
-/* Labelled rows are shown by /metrics alone. */
-static void stats(struct admin_req *r)
+/* Omits labelled metrics, which only /metrics reports. */
+static void handle_stats(struct admin_req *r)
 {
 	json_t *o = json_object();
 
@@ -380,27 +392,29 @@ static void stats(struct admin_req *r)
 #define X(kind, id, name, help, label) stat_##kind(o, name, id, label);
 #include "base/metric.tbl"
 #undef X
-	set_num(o, "route_retries", r->env->route->retries);
-	set_num(o, "route_timeouts", r->env->route->timeouts);
-	set_num(o, "route_full", r->env->route->full);
+	admin_set_uint(o, "route_retries", r->env->route->retries);
+	admin_set_uint(o, "route_timeouts", r->env->route->timeouts);
+	admin_set_uint(o, "route_full", r->env->route->full);
 	admin_ok(r, json_pack("{s:o}", "stats", o));
 }
 
-/* ---- accounts --------------------------------------------------------------- */
+/* ---- Accounts and devices ---------------------------------------------------------------- */
 
-static void no_answer(struct admin_req *r, int err)
+static void fail_unavailable(struct admin_req *r, int err)
 {
 	admin_fail(r, "unavailable", "%s",
 		   err == ERR_UNKNOWN_OUTCOME ?
-			   "no leader answered in time; the outcome is unknown" :
-			   "no leader answered in time; nothing was done");
+			   "timed out waiting for the shard's leader; the outcome is "
+			   "unknown" :
+			   "timed out waiting for the shard's leader; nothing was "
+			   "changed");
 }
 
-static void refused(struct admin_req *r, int st)
+void admin_fail_status(struct admin_req *r, int status)
 {
 	const char *error = "internal";
 
-	switch (st) {
+	switch (status) {
 	case ST_EXISTS:
 		error = "exists";
 		break;
@@ -415,36 +429,36 @@ static void refused(struct admin_req *r, int st)
 		error = "too-many-devices";
 		break;
 	case ST_CHANGED:
-		error = "changed-meanwhile";
+		error = "version-conflict";
 		break;
 	case ST_WRONG_STATE:
 		error = "wrong-state";
 		break;
 	case ST_DISK_FULL:
-		admin_fail_later(r, status_problem(st), DISK_FULL_RETRY_MS, status_title(st));
+		admin_fail_retryable(r, status_problem(status), DISK_FULL_RETRY_MS,
+				     status_title(status));
 		return;
 	default:
 		break;
 	}
-	admin_fail(r, error, "%s", status_title(st));
+	admin_fail(r, error, "%s", status_title(status));
 }
 
-/* Gives the call back; false: answered already. */
-static bool came_through(struct admin_req *r, int err, const struct result *res)
+bool admin_finish_call(struct admin_req *r, int err, const struct result *res)
 {
 	route_put(r->env->route, r->call);
 	r->call = NULL;
 	if (err)
-		no_answer(r, err);
+		fail_unavailable(r, err);
 	return !err && res;
 }
 
-static struct route_call *call_new(struct admin_req *r, route_cb *cb)
+struct route_call *admin_new_call(struct admin_req *r, route_cb *cb)
 {
 	struct route_call *c = route_get(r->env->route);
 
 	if (!c) {
-		admin_fail(r, "busy", "too many calls are open");
+		admin_fail(r, "busy", "too many shard requests are in flight");
 		return NULL;
 	}
 	c->id = r->account;
@@ -454,23 +468,23 @@ static struct route_call *call_new(struct admin_req *r, route_cb *cb)
 	return c;
 }
 
-static void propose(struct admin_req *r, enum cmd_type type, route_cb *cb)
+static void propose_command(struct admin_req *r, enum cmd_type type, route_cb *cb)
 {
-	struct route_call *c = call_new(r, cb);
+	struct route_call *c = admin_new_call(r, cb);
 
 	if (!c)
 		return;
 	c->cmd.type = type;
 	c->cmd.account = r->account;
 	c->cmd.device = r->device;
-	/* A new account under a number that we drew may be made twice. */
-	c->once = !r->chosen;
+	/* Only the creation of an account with a generated ID is safe to retry. */
+	c->once = !r->generated_id;
 	AZ(route_propose(r->env->route, c));
 }
 
-static void ask_account(struct admin_req *r, route_cb *cb)
+static void query_account(struct admin_req *r, route_cb *cb)
 {
-	struct route_call *c = call_new(r, cb);
+	struct route_call *c = admin_new_call(r, cb);
 
 	if (!c)
 		return;
@@ -481,121 +495,123 @@ static void ask_account(struct admin_req *r, route_cb *cb)
 	route_query(r->env->route, c);
 }
 
-static void account_added(struct route_call *c, int err, const struct result *res)
+static void on_account_added(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
-	/* An earlier try of ours may have made it: then it is there, and nobody
-	 * else can have drawn the same 63 bits. */
-	bool ours = r->chosen && c->tries > 0;
+	/* After a retry, ST_EXISTS means that an earlier attempt succeeded: a collision of 63
+	 * random bits is negligible. */
+	bool retried = r->generated_id && c->tries > 0;
 
-	if (!came_through(r, err, res))
+	if (!admin_finish_call(r, err, res))
 		return;
-	if (res->status && !(res->status == ST_EXISTS && ours))
-		refused(r, res->status);
+	if (res->status && !(res->status == ST_EXISTS && retried))
+		admin_fail_status(r, res->status);
 	else
 		admin_ok(r, json_pack("{s:o}", "id", id_json(r->account)));
 }
 
-static void account_add(struct admin_req *r)
+static void handle_account_add(struct admin_req *r)
 {
 	if (json_object_get(r->in, "id")) {
-		if (!want_id(r, "id", &r->account))
+		if (!require_id(r, "id", &r->account))
 			return;
 		if (r->account >> 63) {
-			admin_fail(r, "bad-request", "ids with the top bit are those of groups");
+			admin_fail(r, "bad-request",
+				   "account IDs with the top bit set are reserved for groups");
 			return;
 		}
 	} else {
-		r->chosen = true;
+		r->generated_id = true;
 		do
 			r->account = rand_u64(r->env->rand) >> 1;
 		while (!r->account);
 	}
-	propose(r, CMD_ACCOUNT_ADD, account_added);
+	propose_command(r, CMD_ACCOUNT_ADD, on_account_added);
 }
 
-static void device_added(struct route_call *c, int err, const struct result *res)
+static void on_device_added(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 
-	if (!came_through(r, err, res))
+	if (!admin_finish_call(r, err, res))
 		return;
 	if (res->status)
-		refused(r, res->status);
+		admin_fail_status(r, res->status);
 	else
 		admin_ok(r, json_pack("{s:o,s:I,s:I}", "account", id_json(r->account), "device",
 				      (json_int_t)res->device, "epoch", (json_int_t)res->epoch));
 }
 
-static void device_add(struct admin_req *r)
+static void handle_device_add(struct admin_req *r)
 {
-	if (want_id(r, "account", &r->account))
-		propose(r, CMD_DEVICE_ADD, device_added);
+	if (require_id(r, "account", &r->account))
+		propose_command(r, CMD_DEVICE_ADD, on_device_added);
 }
 
-static void device_removed(struct route_call *c, int err, const struct result *res)
+static void on_device_removed(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 
-	if (!came_through(r, err, res))
+	if (!admin_finish_call(r, err, res))
 		return;
 	if (res->status)
-		refused(r, res->status);
+		admin_fail_status(r, res->status);
 	else
 		admin_ok(r, json_pack("{s:o,s:I}", "account", id_json(r->account), "device",
 				      (json_int_t)r->device));
 }
 
-static bool want_device(struct admin_req *r)
+static bool require_device(struct admin_req *r)
 {
 	uint64_t device;
 
-	if (!want_id(r, "account", &r->account) || !want_num(r, "device", 1, UINT32_MAX, &device))
+	if (!require_id(r, "account", &r->account) ||
+	    !admin_require_uint(r, "device", 1, UINT32_MAX, &device))
 		return false;
 	r->device = (uint32_t)device;
 	return true;
 }
 
-static void device_remove(struct admin_req *r)
+static void handle_device_remove(struct admin_req *r)
 {
-	if (want_device(r))
-		propose(r, CMD_DEVICE_REMOVE, device_removed);
+	if (require_device(r))
+		propose_command(r, CMD_DEVICE_REMOVE, on_device_removed);
 }
 
-static void account_seen(struct route_call *c, int err, const struct result *res)
+static void on_account_read(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 	json_t *o, *devices;
 	unsigned i;
 
-	if (!came_through(r, err, res))
+	if (!admin_finish_call(r, err, res))
 		return;
 	if (res->status) {
-		refused(r, res->status);
+		admin_fail_status(r, res->status);
 		return;
 	}
 	o = json_object();
 	devices = json_array();
 	json_object_set_new(o, "account", id_json(r->account));
-	set_num(o, "shard", res->shard);
-	set_num(o, "end", res->inbox_end);
-	set_num(o, "oldest", res->inbox_oldest);
-	set_num(o, "n_devices", res->n_devices);
+	admin_set_uint(o, "shard", res->shard);
+	admin_set_uint(o, "end", res->inbox_end);
+	admin_set_uint(o, "oldest", res->inbox_oldest);
+	admin_set_uint(o, "n_devices", res->n_devices);
 	for (i = 0; i < DEVICES_MAX && res->devices[i]; i++)
 		json_array_append_new(devices, json_integer(res->devices[i]));
 	json_object_set_new(o, "devices", devices);
 	admin_ok(r, o);
 }
 
-static void account(struct admin_req *r)
+static void handle_account(struct admin_req *r)
 {
-	if (want_id(r, "account", &r->account))
-		ask_account(r, account_seen);
+	if (require_id(r, "account", &r->account))
+		query_account(r, on_account_read);
 }
 
-/* ---- tokens ----------------------------------------------------------------- */
+/* ---- Tokens ------------------------------------------------------------------------------ */
 
-static void token_answer(struct admin_req *r, uint32_t epoch)
+static void respond_with_token(struct admin_req *r, uint32_t epoch)
 {
 	const json_t *ttl = json_object_get(r->in, "ttl");
 	uint64_t seconds = ttl ? (uint64_t)json_integer_value(ttl) : TOKEN_TTL_S;
@@ -610,81 +626,54 @@ static void token_answer(struct admin_req *r, uint32_t epoch)
 	buf_release(&b);
 }
 
-static void token_asked(struct route_call *c, int err, const struct result *res)
+static void on_device_epoch(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 
-	if (!came_through(r, err, res))
+	if (!admin_finish_call(r, err, res))
 		return;
 	if (res->status)
-		refused(r, res->status);
+		admin_fail_status(r, res->status);
 	else
-		token_answer(r, res->epoch);
+		respond_with_token(r, res->epoch);
 }
 
-static void token(struct admin_req *r)
+static void handle_token(struct admin_req *r)
 {
 	uint64_t n;
 
-	if (!want_device(r))
+	if (!require_device(r))
 		return;
-	if (json_object_get(r->in, "ttl") && !want_num(r, "ttl", 1, TOKEN_TTL_MAX_S, &n))
+	if (json_object_get(r->in, "ttl") && !admin_require_uint(r, "ttl", 1, TOKEN_TTL_MAX_S, &n))
 		return;
 	if (!json_object_get(r->in, "epoch"))
-		ask_account(r, token_asked);
-	else if (want_num(r, "epoch", 0, UINT32_MAX, &n))
-		token_answer(r, (uint32_t)n);
+		query_account(r, on_device_epoch);
+	else if (admin_require_uint(r, "epoch", 0, UINT32_MAX, &n))
+		respond_with_token(r, (uint32_t)n);
 }
 
-/* ---- for verbs elsewhere ------------------------------------------------------ */
-
-bool admin_want_num(struct admin_req *r, const char *name, uint64_t min, uint64_t max, uint64_t *n)
-{
-	return want_num(r, name, min, max, n);
-}
-
-bool admin_want_account(struct admin_req *r)
-{
-	return want_id(r, "account", &r->account);
-}
-
-struct route_call *admin_call(struct admin_req *r, route_cb *cb)
-{
-	return call_new(r, cb);
-}
-
-bool admin_came_through(struct admin_req *r, int err, const struct result *res)
-{
-	return came_through(r, err, res);
-}
-
-void admin_refused(struct admin_req *r, int status_no)
-{
-	refused(r, status_no);
-}
-
-/* ---- the table -------------------------------------------------------------- */
+/* ---- Dispatch ---------------------------------------------------------------------------- */
 
 static const struct {
 	const char *name;
 	void (*run)(struct admin_req *r);
-} verbs[] = {
-	{ "status", status },
-	{ "nodes", nodes },
-	{ "shards", shards },
-	{ "leaders", leaders },
-	{ "account-add", account_add },
+} commands[] = {
+	{ "status", handle_status },
+	{ "nodes", handle_nodes },
+	{ "shards", handle_shards },
+	{ "leaders", handle_leaders },
+	{ "account-add", handle_account_add },
 	{ "account-protect", admin_account_protect },
-	{ "device-add", device_add },
-	{ "device-remove", device_remove },
-	{ "account", account },
-	{ "transfer", transfer },
-	{ "drain", drain },
+	{ "device-add", handle_device_add },
+	{ "device-remove", handle_device_remove },
+	{ "account", handle_account },
+	{ "transfer", handle_transfer },
+	{ "drain", handle_drain },
 	{ "reload", admin_reload },
 	{ "certs", admin_certs },
 	{ "histograms", admin_histograms },
 	{ "backup", admin_backup },
-	{ "backup-mark", admin_backup_mark },
+	{ "backup-index", admin_backup_index },
 	{ "backup-shard", admin_backup_shard },
 	{ "backup-end", admin_backup_end },
 	{ "clock", admin_clock },
@@ -701,38 +690,38 @@ static const struct {
 	{ "account-erase", admin_account_erase },
 	{ "account-hold", admin_account_hold },
 	{ "push-status", admin_push_status },
-	{ "push-dead", admin_push_dead },
+	{ "push-abandoned", admin_push_abandoned },
 	{ "push-retry", admin_push_retry },
 	{ "push-test", admin_push_test },
 	{ "scrub", admin_scrub },
 	{ "repair", admin_repair },
 	{ "verify", admin_verify },
-	{ "recovered-noted", recovered_noted },
+	{ "recovery-acknowledge", handle_recovery_acknowledge },
 	{ "node-list", admin_node_list },
 	{ "node-set", admin_node_set },
-	{ "places", admin_places },
+	{ "placement", admin_placement },
 	{ "plan", admin_plan },
 	{ "shard-move", admin_shard_move },
 	{ "leaders-balance", admin_leaders_balance },
-	{ "config", config },
-	{ "stats", stats },
-	{ "token", token },
+	{ "config", handle_config },
+	{ "stats", handle_stats },
+	{ "token", handle_token },
 };
 
-void admin_verb(struct admin_req *r)
+void admin_dispatch(struct admin_req *r)
 {
-	const char *name = json_string_value(json_object_get(r->in, "verb"));
+	const char *name = json_string_value(json_object_get(r->in, "command"));
 	unsigned i;
 
 	if (!name) {
-		admin_fail(r, "bad-request", "no \"verb\"");
+		admin_fail(r, "bad-request", "the request has no \"command\" field");
 		return;
 	}
-	for (i = 0; i < sizeof verbs / sizeof verbs[0]; i++) {
-		if (strcmp(name, verbs[i].name) == 0) {
-			verbs[i].run(r);
+	for (i = 0; i < sizeof commands / sizeof commands[0]; i++) {
+		if (strcmp(name, commands[i].name) == 0) {
+			commands[i].run(r);
 			return;
 		}
 	}
-	admin_fail(r, "bad-request", "unknown verb");
+	admin_fail(r, "bad-request", "unknown command");
 }

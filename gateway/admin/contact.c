@@ -9,10 +9,10 @@ static void on_protected(struct route_call *c, int err, const struct result *res
 	struct admin_req *r = c->arg;
 
 	gateway_invalidate_contacts(r->env->gateway, r->account);
-	if (!admin_came_through(r, err, res))
+	if (!admin_finish_call(r, err, res))
 		return;
 	if (res->status && res->status != ST_IF_MATCH)
-		admin_refused(r, res->status);
+		admin_fail_status(r, res->status);
 	else
 		admin_ok(r, NULL);
 }
@@ -25,14 +25,14 @@ void admin_account_protect(struct admin_req *r)
 	struct route_call *c;
 	uint64_t device;
 
-	if (!admin_want_account(r) || !admin_want_num(r, "device", 1, UINT32_MAX, &device))
+	if (!admin_require_account(r) || !admin_require_uint(r, "device", 1, UINT32_MAX, &device))
 		return;
-	c = admin_call(r, on_protected);
+	c = admin_new_call(r, on_protected);
 	if (!c)
 		return;
 	contact_encode(&bytes, &defaults);
 	if (route_keep(c->route, c, bytes.data, bytes.len)) {
-		admin_came_through(r, ERR_UNAVAILABLE, NULL);
+		admin_finish_call(r, ERR_UNAVAILABLE, NULL);
 	} else {
 		c->cmd = (struct cmd){ .type = CMD_CONTACT,
 				       .account = r->account,

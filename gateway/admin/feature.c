@@ -1,4 +1,4 @@
-/* Verbs about the feature level (consensus/cluster/feature.h). */
+/* Admin commands that show and raise the cluster's feature level (consensus/cluster/feature.h). */
 #include "base/assert.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/node_admin.h"
@@ -6,11 +6,6 @@
 
 #include <inttypes.h>
 #include <string.h>
-
-static void put(json_t *o, const char *name, uint64_t n)
-{
-	json_object_set_new(o, name, json_integer((json_int_t)n));
-}
 
 void admin_feature(struct admin_req *r)
 {
@@ -21,11 +16,11 @@ void admin_feature(struct admin_req *r)
 
 	node_feature_info(r->env->node, &fi);
 	node_info(r->env->node, &ni);
-	put(o, "level", fi.level);
-	put(o, "max", fi.max);
-	put(o, "possible", fi.possible);
+	admin_set_uint(o, "level", fi.level);
+	admin_set_uint(o, "max", fi.max);
+	admin_set_uint(o, "supported", fi.possible);
 	json_object_set_new(o, "auto", json_boolean(fi.automatic));
-	put(o, "epoch", fi.epoch);
+	admin_set_uint(o, "epoch", fi.epoch);
 	for (id = 1; id < NET_NODE_MAX; id++) {
 		uint32_t max = id == ni.id ? fi.max : fi.peer_max[id];
 		json_t *n;
@@ -33,24 +28,24 @@ void admin_feature(struct admin_req *r)
 		if (!max && !(fi.lacking >> id & 1))
 			continue;
 		n = json_object();
-		put(n, "id", id);
-		put(n, "max", max);
-		json_object_set_new(n, "lacking", json_boolean(fi.lacking >> id & 1));
+		admin_set_uint(n, "id", id);
+		admin_set_uint(n, "max", max);
+		json_object_set_new(n, "blocking", json_boolean(fi.lacking >> id & 1));
 		json_array_append_new(list, n);
 	}
 	json_object_set_new(o, "nodes", list);
 	admin_ok(r, o);
 }
 
-static void raised(struct route_call *c, int err, const struct result *res)
+static void on_level_raised(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 	uint32_t level = c->cmd.level;
 
-	if (!admin_came_through(r, err, res))
+	if (!admin_finish_call(r, err, res))
 		return;
 	if (res->status && res->status != ST_EXISTS)
-		admin_refused(r, res->status);
+		admin_fail_status(r, res->status);
 	else
 		admin_ok(r, json_pack("{s:I}", "level", (json_int_t)level));
 }
@@ -58,37 +53,39 @@ static void raised(struct route_call *c, int err, const struct result *res)
 void admin_feature_raise(struct admin_req *r)
 {
 	const json_t *v = json_object_get(r->in, "level");
-	json_int_t want = json_integer_value(v);
+	json_int_t target = json_integer_value(v);
 	struct node_feature_info fi;
 	struct route_call *c;
 	uint64_t id = 1;
 
 	node_feature_info(r->env->node, &fi);
-	if (!json_is_integer(v) || want < 1 || want > FEATURE_LEVEL_MAX) {
+	if (!json_is_integer(v) || target < 1 || target > FEATURE_LEVEL_MAX) {
 		admin_fail(r, "bad-request", "\"level\" must be a number from 1 to %u",
 			   FEATURE_LEVEL_MAX);
 		return;
 	}
-	if (want <= fi.level) {
+	if (target <= fi.level) {
 		admin_ok(r, json_pack("{s:I}", "level", (json_int_t)fi.level));
 		return;
 	}
-	/* A member that is down may come back as an older program. */
-	if (want > fi.possible) {
+	/* Every node must have reported support: a node that is down might restart with an
+	 * older version. */
+	if (target > fi.possible) {
 		admin_fail(r, "feature-level",
-			   "level %" PRIu64 " is not known to all members: all that "
-			   "are up and said so know %u",
-			   (uint64_t)want, fi.possible);
+			   "cannot raise the feature level to %" PRIu64
+			   ": the highest level that all nodes are known to support is "
+			   "%u",
+			   (uint64_t)target, fi.possible);
 		return;
 	}
-	c = admin_call(r, raised);
+	c = admin_new_call(r, on_level_raised);
 	if (!c)
 		return;
 	while (node_shard_of(r->env->node, id) != 0)
-		id++; /* calls find their shard by an id: any that lives there */
+		id++; /* find an ID that routes to the metadata shard */
 	c->id = id;
 	memset(&c->cmd, 0, sizeof c->cmd);
 	c->cmd.type = CMD_FEATURE;
-	c->cmd.level = (uint32_t)want;
+	c->cmd.level = (uint32_t)target;
 	AZ(route_propose(r->env->route, c));
 }

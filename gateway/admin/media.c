@@ -1,4 +1,5 @@
-/* Verbs about files (docs/internals/media.md): what there is, what goes, whether it is all there. */
+/* Admin commands for media storage: usage, garbage collection and integrity checks. See
+ * docs/internals/media.md. */
 #include "base/alloc.h"
 #include "gateway/admin/admin_impl.h"
 #include "media/check.h"
@@ -8,24 +9,19 @@
 
 #include <stdlib.h>
 
-static void put(json_t *o, const char *name, uint64_t n)
-{
-	json_object_set_new(o, name, json_integer((json_int_t)n));
-}
-
-static json_t *collector_json(const struct depot *d)
+static json_t *gc_json(const struct depot *d)
 {
 	struct collector_info ci;
 	json_t *o = json_object();
 
 	collector_info(d->collector, &ci);
-	json_object_set_new(o, "runs", json_boolean(ci.running));
-	put(o, "passes", ci.passes);
-	put(o, "ended_s", ci.ended_ms / 1000);
-	put(o, "names", ci.names);
-	put(o, "suspects", ci.suspects);
-	put(o, "due", ci.due);
-	put(o, "lost", ci.lost);
+	json_object_set_new(o, "running", json_boolean(ci.running));
+	admin_set_uint(o, "passes", ci.passes);
+	admin_set_uint(o, "ended_s", ci.ended_ms / 1000);
+	admin_set_uint(o, "scanned", ci.names);
+	admin_set_uint(o, "orphan_candidates", ci.suspects);
+	admin_set_uint(o, "expired", ci.due);
+	admin_set_uint(o, "orphans", ci.lost);
 	return o;
 }
 
@@ -38,103 +34,103 @@ static json_t *bucket_json(const struct depot *d)
 	json_object_set_new(o, "name", json_string(si.place->bucket));
 	json_object_set_new(o, "prefix", json_string(si.place->prefix));
 	json_object_set_new(o, "server", json_string(si.place->server));
-	put(o, "calls", si.calls);
-	put(o, "requests", si.requests);
-	put(o, "failed", si.failed);
-	put(o, "again", si.again);
-	put(o, "down_s", (si.down_ms + 999) / 1000);
-	json_object_set_new(o, "why", json_string(si.why));
+	admin_set_uint(o, "calls", si.calls);
+	admin_set_uint(o, "requests", si.requests);
+	admin_set_uint(o, "failed", si.failed);
+	admin_set_uint(o, "retries", si.again);
+	admin_set_uint(o, "down_s", (si.down_ms + 999) / 1000);
+	json_object_set_new(o, "reason", json_string(si.why));
 	return o;
 }
 
-static void checked(struct check *c)
+static void on_check_done(struct check *c)
 {
 	struct admin_req *r = c->arg;
 	const struct depot *d = r->env->depot;
 	json_t *o = json_object(), *names = json_array();
 	size_t i;
 
-	put(o, "shards", c->shards);
-	put(o, "failed", c->failed);
-	put(o, "objects", c->objects);
-	put(o, "bytes", c->bytes);
+	admin_set_uint(o, "shards", c->shards);
+	admin_set_uint(o, "failed", c->failed);
+	admin_set_uint(o, "objects", c->objects);
+	admin_set_uint(o, "bytes", c->bytes);
 	if (c->depth == CHECK_COUNT) {
 		json_object_set_new(o, "level", json_string(level_name(d->level)));
-		put(o, "free_bytes", d->left);
-		put(o, "size_bytes", d->total);
-		put(o, "open", gateway_info(r->env->gateway).media_transfers);
-		put(o, "folder", d->folder);
+		admin_set_uint(o, "free_bytes", d->left);
+		admin_set_uint(o, "size_bytes", d->total);
+		admin_set_uint(o, "open", gateway_info(r->env->gateway).media_transfers);
+		admin_set_uint(o, "directory_id", d->folder);
 		json_object_set_new(o, "readonly", json_boolean(d->readonly));
-		json_object_set_new(o, "collector", collector_json(d));
+		json_object_set_new(o, "gc", gc_json(d));
 		if (d->bucket)
 			json_object_set_new(o, "bucket", bucket_json(d));
 		if (d->origin_store)
 			json_object_set_new(o, "origin", admin_origin_json(d));
 	} else {
-		put(o, "seen", c->seen);
-		put(o, "missing", c->missing);
-		put(o, "damaged", c->damaged);
+		admin_set_uint(o, "checked", c->seen);
+		admin_set_uint(o, "missing", c->missing);
+		admin_set_uint(o, "corrupt", c->damaged);
 		for (i = 0; i < c->bad.len; i += MEDIA_NAME)
 			json_array_append_new(names, json_string((char *)c->bad.data + i));
-		json_object_set(o, "bad", names);
+		json_object_set(o, "failed_objects", names);
 	}
 	json_decref(names);
-	r->drop = NULL;
-	r->aside = NULL;
+	r->cleanup = NULL;
+	r->state = NULL;
 	check_release(c);
 	free(c);
 	admin_ok(r, o);
 }
 
-static void dropped(struct admin_req *r)
+static void cancel_check(struct admin_req *r)
 {
-	check_release(r->aside);
-	free(r->aside);
+	check_release(r->state);
+	free(r->state);
 }
 
-static bool enabled(struct admin_req *r)
+static bool require_media(struct admin_req *r)
 {
 	if (!r->env->depot)
 		admin_fail(r, "not-enabled",
-			   "this cluster takes no files: set media.path or media.store on all "
-			   "nodes");
+			   "media storage is disabled: set media.path or media.store on "
+			   "all nodes");
 	return r->env->depot != NULL;
 }
 
-static void check(struct admin_req *r, enum check_depth depth)
+static void start_check(struct admin_req *r, enum check_depth depth)
 {
 	struct check *c = xcalloc(1, sizeof *c);
 
 	c->depth = depth;
-	c->done = checked;
+	c->done = on_check_done;
 	c->arg = r;
-	r->aside = c;
-	r->drop = dropped;
+	r->state = c;
+	r->cleanup = cancel_check;
 	check_begin(c, r->env->depot);
 }
 
 void admin_media(struct admin_req *r)
 {
-	if (enabled(r))
-		check(r, CHECK_COUNT);
+	if (require_media(r))
+		start_check(r, CHECK_COUNT);
 }
 
 void admin_media_verify(struct admin_req *r)
 {
 	const json_t *bytes = json_object_get(r->in, "bytes");
 
-	if (!enabled(r))
+	if (!require_media(r))
 		return;
 	if (bytes && !json_is_boolean(bytes))
 		admin_fail(r, "bad-request", "\"bytes\" must be true or false");
 	else
-		check(r, json_is_true(bytes) ? CHECK_BYTES : CHECK_FILES);
+		start_check(r, json_is_true(bytes) ? CHECK_BYTES : CHECK_FILES);
 }
 
 void admin_media_gc(struct admin_req *r)
 {
-	if (!enabled(r))
+	if (!require_media(r))
 		return;
 	collector_ask(r->env->depot->collector, true);
-	admin_ok(r, json_pack("{s:o}", "collector", collector_json(r->env->depot)));
+	admin_ok(r, json_pack("{s:o}", "gc", gc_json(r->env->depot)));
 }

@@ -1,6 +1,6 @@
-/* Verbs of the admin socket that move what an operator names: one replica, or as many
- * leaderships as it takes.  They are looked at here, with a picture of all nodes, and
- * carried out by the meta shard's leader (consensus/cluster/reconcile.h). */
+/* The admin commands shard-move and leaders-balance. A request is validated here against a
+ * fresh view of the cluster. It is then forwarded to the placement controller, which runs on
+ * the metadata shard's leader (consensus/cluster/reconcile.h). */
 #include "base/alloc.h"
 #include "consensus/cluster/replica_report.h"
 #include "consensus/cluster/controller.h"
@@ -13,23 +13,23 @@
 
 #define STEPS_SHOWN 500
 
-/* ---- the order, on its way ------------------------------------------------------------ */
+/* ---- Requests to the controller ---------------------------------------------------------- */
 
-struct order {
+struct controller_call {
 	struct node_change_call call;
-	struct admin_req *r; /* NULL: it has gone */
+	struct admin_req *r; /* NULL if the admin request was cancelled */
 };
 
-static void order_drop(struct admin_req *r)
+static void detach_call(struct admin_req *r)
 {
-	struct order *o = r->aside;
+	struct controller_call *o = r->state;
 
-	o->r = NULL; /* the node has it until its callback */
-	r->aside = NULL;
-	r->drop = NULL;
+	o->r = NULL; /* the call cannot be cancelled, so its callback frees `o` */
+	r->state = NULL;
+	r->cleanup = NULL;
 }
 
-static const char *name_of(int status)
+static const char *error_name(int status)
 {
 	switch (status) {
 	case ERR_EXISTS:
@@ -39,79 +39,80 @@ static const char *name_of(int status)
 	case ERR_BUSY:
 		return "busy";
 	case ERR_INVALID:
-		return "refused";
+		return "rejected";
 	default:
 		return "unavailable";
 	}
 }
 
-static void ordered(struct node_change_call *c, int status, const char *why)
+static void on_controller_response(struct node_change_call *c, int status, const char *reason)
 {
-	struct order *o = c->arg;
+	struct controller_call *o = c->arg;
 	struct admin_req *r = o->r;
 
 	free(o);
 	if (!r)
 		return;
-	r->aside = NULL;
-	r->drop = NULL;
+	r->state = NULL;
+	r->cleanup = NULL;
 	if (status)
-		admin_fail(r, name_of(status), "%s", why);
+		admin_fail(r, error_name(status), "%s", reason);
 	else
-		admin_ok(r, json_pack("{s:b}", "asked", 1));
+		admin_ok(r, json_pack("{s:b}", "submitted", 1));
 }
 
-static struct node_change_call *order_new(struct admin_req *r)
+static struct node_change_call *new_controller_call(struct admin_req *r)
 {
-	struct order *o = xcalloc(1, sizeof *o);
+	struct controller_call *o = xcalloc(1, sizeof *o);
 
 	o->r = r;
-	o->call = (struct node_change_call){ .cb = ordered, .arg = o };
-	r->aside = o;
-	r->drop = order_drop;
+	o->call = (struct node_change_call){ .cb = on_controller_response, .arg = o };
+	r->state = o;
+	r->cleanup = detach_call;
 	return &o->call;
 }
 
-/* ---- what would be done ----------------------------------------------------------------- */
+/* ---- Validation and dry runs ------------------------------------------------------------- */
 
-static enum reconcile_mode mode_of(const struct admin_req *r)
+static enum reconcile_mode placement_mode(const struct admin_req *r)
 {
-	return admin_placement(r->env)->automatic ? RECONCILE_ALL : RECONCILE_DEMANDED;
+	return admin_placement_config(r->env)->automatic ? RECONCILE_ALL : RECONCILE_DEMANDED;
 }
 
-static bool wants(const struct admin_req *r, const char *name)
+static bool get_flag(const struct admin_req *r, const char *name)
 {
 	return json_is_true(json_object_get(r->in, name));
 }
 
-/* Nothing moves where each shard is where its number says. */
-static bool is_kept(struct admin_req *r)
+/* Fails the request unless the controller manages placement. Until the initial membership
+ * changes, replicas and leaders are assigned statically by shard number. */
+static bool require_managed_placement(struct admin_req *r)
 {
 	const struct members *t = node_members(r->env->node);
 
 	if (!t->epoch)
 		admin_fail(r, "unavailable",
-			   "the cluster has no table of nodes yet: "
-			   "see `quipuctl feature`, then try again in a second");
+			   "the cluster's node table has not been created yet; retry, "
+			   "or see `quipuctl feature status`");
 	else if (!reconcile_needed(t))
-		admin_fail(r, "refused",
-			   "the nodes are the founders, all of them "
-			   "active: each shard is, and is led, where its number says");
+		admin_fail(r, "rejected",
+			   "cannot change placement: it is fixed while the cluster "
+			   "consists of its bootstrap nodes and all of them are active");
 	else
 		return true;
 	return false;
 }
 
-static void foreseen(struct admin_req *r, struct admin_steps *sh, uint64_t unknown)
+static void respond_with_plan(struct admin_req *r, struct admin_steps *plan, uint64_t unknown)
 {
-	admin_ok(r, json_pack("{s:I,s:I,s:I,s:o,s:[]}", "total", (json_int_t)sh->seen, "stuck",
-			      (json_int_t)0, "unknown", (json_int_t)unknown, "steps", sh->list,
-			      "why"));
+	admin_ok(r, json_pack("{s:I,s:I,s:I,s:o,s:[]}", "total", (json_int_t)plan->total, "stuck",
+			      (json_int_t)0, "unknown", (json_int_t)unknown, "steps", plan->list,
+			      "blocked"));
 }
 
-/* ---- a move ------------------------------------------------------------------------------ */
+/* ---- Moving a replica -------------------------------------------------------------------- */
 
-static bool has(const struct shard_picture *p, uint64_t id, bool voter)
+static bool has_replica(const struct shard_picture *p, uint64_t id, bool voter)
 {
 	unsigned i;
 
@@ -124,95 +125,98 @@ static bool has(const struct shard_picture *p, uint64_t id, bool voter)
 struct move {
 	uint32_t shard;
 	uint8_t from, to;
-	bool dry_run, again;
+	bool dry_run, resume;
 };
 
-static uint64_t num(const struct admin_req *r, const char *name)
+static uint64_t get_uint(const struct admin_req *r, const char *name)
 {
 	return (uint64_t)json_integer_value(json_object_get(r->in, name));
 }
 
-/* Whoever waits asks again, lest a new leader of shard 0 does not know of it: half of it
- * may be done, or all. */
-static void move_again(struct admin_req *r, const struct move *m, const struct shard_picture *p)
+/* Handles a repeated request for a move that is partly or fully done. A waiting client repeats
+ * its request because the controller loses it when the metadata shard changes its leader. */
+static void resume_move(struct admin_req *r, const struct move *m, const struct shard_picture *p)
 {
-	if (has(p, m->to, true) && !has(p, m->from, false))
-		admin_ok(r, json_pack("{s:b}", "there", 1));
-	else if (is_kept(r))
-		node_move(r->env->node, m->shard, m->from, m->to, order_new(r));
+	if (has_replica(p, m->to, true) && !has_replica(p, m->from, false))
+		admin_ok(r, json_pack("{s:b}", "complete", 1));
+	else if (require_managed_placement(r))
+		node_move(r->env->node, m->shard, m->from, m->to, new_controller_call(r));
 }
 
-static void move_seen(struct admin_req *r)
+static void start_move(struct admin_req *r)
 {
 	struct node *n = r->env->node;
-	const struct move m = { (uint32_t)num(r, "shard"), (uint8_t)num(r, "from"),
-				(uint8_t)num(r, "to"), wants(r, "dry_run"), wants(r, "again") };
+	const struct move m = { (uint32_t)get_uint(r, "shard"), (uint8_t)get_uint(r, "from"),
+				(uint8_t)get_uint(r, "to"), get_flag(r, "dry_run"),
+				get_flag(r, "resume") };
 	const struct shard_picture *p = node_picture(n, m.shard);
-	struct admin_steps sh = { .max = STEPS_SHOWN };
+	struct admin_steps plan = { .max = STEPS_SHOWN };
 	struct place_world w;
 	struct err e = { 0 };
 	uint64_t unknown;
 	unsigned steps;
 	int rv;
 
-	if (m.again && has(p, m.to, false)) {
-		move_again(r, &m, p);
+	if (m.resume && has_replica(p, m.to, false)) {
+		resume_move(r, &m, p);
 		return;
 	}
-	sh.list = json_array();
-	unknown = admin_world(r, node_members(n), node_reach(n), &w);
-	rv = reconcile_may_move(&w, mode_of(r), m.shard, m.from, m.to, admin_step, &sh, &steps, &e);
+	plan.list = json_array();
+	unknown = admin_planner_input(r, node_members(n), node_reach(n), &w);
+	rv = reconcile_may_move(&w, placement_mode(r), m.shard, m.from, m.to, admin_collect_step,
+				&plan, &steps, &e);
 	free(w.shard);
 	if (!rv && m.dry_run && reconcile_needed(node_members(n))) {
-		foreseen(r, &sh, unknown);
+		respond_with_plan(r, &plan, unknown);
 		return;
 	}
-	json_decref(sh.list);
+	json_decref(plan.list);
 	if (rv)
-		admin_fail(r, name_of(rv), "%s", e.msg);
-	else if (is_kept(r))
-		node_move(n, m.shard, m.from, m.to, order_new(r));
+		admin_fail(r, error_name(rv), "%s", e.msg);
+	else if (require_managed_placement(r))
+		node_move(n, m.shard, m.from, m.to, new_controller_call(r));
 }
 
 void admin_shard_move(struct admin_req *r)
 {
 	uint64_t shard, from, to;
 
-	if (!admin_want_num(r, "shard", 0, node_shards(r->env->node) - 1, &shard) ||
-	    !admin_want_num(r, "from", 1, CONF_NODE_MAX, &from) ||
-	    !admin_want_num(r, "to", 1, CONF_NODE_MAX, &to))
+	if (!admin_require_uint(r, "shard", 0, node_shards(r->env->node) - 1, &shard) ||
+	    !admin_require_uint(r, "from", 1, CONF_NODE_MAX, &from) ||
+	    !admin_require_uint(r, "to", 1, CONF_NODE_MAX, &to))
 		return;
 	if (from == to)
 		admin_fail(r, "bad-request", "\"from\" and \"to\" are the same node");
 	else
-		admin_see(r, move_seen);
+		admin_poll_replicas(r, start_move);
 }
 
-/* ---- leaderships --------------------------------------------------------------------------- */
+/* ---- Balancing leadership ---------------------------------------------------------------- */
 
-static void balance_seen(struct admin_req *r)
+static void start_balance(struct admin_req *r)
 {
 	struct node *n = r->env->node;
-	struct admin_steps sh = { .max = STEPS_SHOWN, .transfers_only = true };
+	struct admin_steps plan = { .max = STEPS_SHOWN, .transfers_only = true };
 	struct place_plan last;
 	struct place_world w;
 	uint64_t unknown;
 
-	if (!is_kept(r))
+	if (!require_managed_placement(r))
 		return;
-	if (!wants(r, "dry_run")) {
-		node_balance(n, order_new(r));
+	if (!get_flag(r, "dry_run")) {
+		node_balance(n, new_controller_call(r));
 		return;
 	}
-	sh.list = json_array();
-	unknown = admin_world(r, node_members(n), node_reach(n), &w);
-	reconcile_foresee(&w, mode_of(r) == RECONCILE_ALL ? RECONCILE_ALL : RECONCILE_LEADERS,
-			  admin_step, &sh, &last);
+	plan.list = json_array();
+	unknown = admin_planner_input(r, node_members(n), node_reach(n), &w);
+	reconcile_foresee(&w,
+			  placement_mode(r) == RECONCILE_ALL ? RECONCILE_ALL : RECONCILE_LEADERS,
+			  admin_collect_step, &plan, &last);
 	free(w.shard);
-	foreseen(r, &sh, unknown);
+	respond_with_plan(r, &plan, unknown);
 }
 
 void admin_leaders_balance(struct admin_req *r)
 {
-	admin_see(r, balance_seen);
+	admin_poll_replicas(r, start_balance);
 }

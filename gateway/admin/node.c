@@ -1,4 +1,4 @@
-/* Verbs of the admin socket about this process: its certificates, its histograms. */
+/* Admin commands for the local process: certificate expiry, reloading and latency histograms. */
 #include "base/alloc.h"
 #include "base/metric.h"
 #include "gateway/admin/admin_impl.h"
@@ -6,17 +6,17 @@
 
 #include <stdlib.h>
 
-static json_t *untils(const struct admin_env *env)
+static json_t *cert_expiry_json(const struct admin_env *env)
 {
 	int64_t peer_s = env->links ? link_cert_expires(env->links) : 0;
 
-	return json_pack("{s:I,s:I}", "links_until", (json_int_t)(peer_s > 0 ? peer_s : 0),
-			 "gateway_until", (json_int_t)gateway_info(env->gateway).cert_expires_s);
+	return json_pack("{s:I,s:I}", "peer_expires", (json_int_t)(peer_s > 0 ? peer_s : 0),
+			 "gateway_expires", (json_int_t)gateway_info(env->gateway).cert_expires_s);
 }
 
 void admin_certs(struct admin_req *r)
 {
-	json_t *o = untils(r->env);
+	json_t *o = cert_expiry_json(r->env);
 
 	json_object_set_new(o, "now",
 			    json_integer((json_int_t)(clock_wall_ms(r->env->clock) / 1000)));
@@ -28,12 +28,12 @@ void admin_reload(struct admin_req *r)
 	struct err e = { 0 };
 
 	if (r->env->reload(r->env->arg, &e))
-		admin_fail(r, "refused", "%s", e.msg);
+		admin_fail(r, "rejected", "%s", e.msg);
 	else
-		admin_ok(r, untils(r->env));
+		admin_ok(r, cert_expiry_json(r->env));
 }
 
-static json_t *cells(const struct hist *h)
+static json_t *buckets_json(const struct hist *h)
 {
 	json_t *list = json_array();
 	unsigned i;
@@ -55,16 +55,17 @@ static void hist_COUNTER(json_t *o, const char *name, enum metric m)
 
 static void hist_HISTOGRAM(json_t *o, const char *name, enum metric m)
 {
-	/* Another thread may be writing: a copy is read as hist.h allows. */
+	/* Work on a copy, because another thread may be recording values (see base/hist.h). */
 	struct hist *h = xcalloc(1, sizeof *h);
 
 	metric_hist(m, h);
 	json_object_set_new(
-		o, name, json_pack("{s:I,s:o}", "count", (json_int_t)h->count, "cells", cells(h)));
+		o, name,
+		json_pack("{s:I,s:o}", "count", (json_int_t)h->count, "cells", buckets_json(h)));
 	free(h);
 }
 
-/* As they are since the start: the difference of two answers is what came between. */
+/* The counts are cumulative since startup. A client subtracts two responses to get an interval. */
 void admin_histograms(struct admin_req *r)
 {
 	json_t *o = json_object();

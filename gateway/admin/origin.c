@@ -1,5 +1,6 @@
-/* Verbs about the origin of media (media/cdn/origin.h): how far it is, what does not get there,
- * and another try.  Shards are asked one after the other, wherever they are led. */
+/* Admin commands for uploads to the CDN origin (media/cdn/origin.h). An object is "stuck" when
+ * it has used up its upload attempts. Listing and retrying such objects queries every shard in
+ * turn. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/cursor.h"
@@ -11,9 +12,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define SHOWN_MAX 1000 /* objects in one answer */
+#define RESULTS_MAX 1000 /* objects per response */
 
-static json_t *num(uint64_t n)
+static json_t *uint_json(uint64_t n)
 {
 	return json_integer((json_int_t)n);
 }
@@ -21,113 +22,115 @@ static json_t *num(uint64_t n)
 json_t *admin_origin_json(const struct depot *d)
 {
 	struct origin_info oi;
-	json_t *o = json_object(), *why;
+	json_t *o = json_object(), *reason;
 
 	origin_info(d->origin, &oi);
-	why = json_string(oi.why);
-	json_object_set_new(o, "comes", num(oi.comes));
-	json_object_set_new(o, "leaves", num(oi.leaves));
-	json_object_set_new(o, "stuck", num(oi.stuck));
-	json_object_set_new(o, "late", num(oi.late));
-	json_object_set_new(o, "flying", num(oi.flying));
-	json_object_set_new(o, "lag_ms", num(oi.lag_ms));
-	json_object_set_new(o, "rests", json_boolean(oi.rests));
-	json_object_set_new(o, "placed", num(oi.placed));
-	json_object_set_new(o, "removed", num(oi.removed));
-	json_object_set_new(o, "why", why ? why : json_string("not to be shown"));
+	reason = json_string(oi.why);
+	json_object_set_new(o, "to_upload", uint_json(oi.comes));
+	json_object_set_new(o, "to_delete", uint_json(oi.leaves));
+	json_object_set_new(o, "stuck", uint_json(oi.stuck));
+	json_object_set_new(o, "retrying", uint_json(oi.late));
+	json_object_set_new(o, "in_flight", uint_json(oi.flying));
+	json_object_set_new(o, "lag_ms", uint_json(oi.lag_ms));
+	json_object_set_new(o, "backing_off", json_boolean(oi.rests));
+	json_object_set_new(o, "uploaded", uint_json(oi.placed));
+	json_object_set_new(o, "removed", uint_json(oi.removed));
+	json_object_set_new(o, "reason", reason ? reason : json_string("(invalid UTF-8)"));
 	return o;
 }
 
-static bool enabled(struct admin_req *r)
+static bool require_origin(struct admin_req *r)
 {
-	bool yes = r->env->depot && r->env->depot->origin_store;
+	bool configured = r->env->depot && r->env->depot->origin_store;
 
-	if (!yes)
-		admin_fail(r, "not-enabled", "there is no media.origin");
-	return yes;
+	if (!configured)
+		admin_fail(r, "not-enabled", "no CDN origin is configured (media.origin)");
+	return configured;
 }
 
-/* ---- around the shards ----------------------------------------------------------------- */
+/* ---- Scanning all shards ----------------------------------------------------------------- */
 
-struct round {
+struct shard_scan {
 	uint32_t shard;
-	uint64_t id;		/* some id there */
-	uint8_t last[MEDIA_ID]; /* object that was seen last */
+	uint64_t id;		/* an account ID that routes to `shard` */
+	uint8_t last[MEDIA_ID]; /* the next page starts after this object */
 	uint8_t ids[MEDIA_IDS_MAX * MEDIA_ID];
 	uint32_t n;
-	bool all; /* retry: not only what is stuck */
+	bool all; /* retry all objects, not only the stuck ones */
 	json_t *list;
 	uint64_t retried;
 };
 
-static void round_drop(struct admin_req *r)
+static void free_scan(struct admin_req *r)
 {
-	struct round *a = r->aside;
+	struct shard_scan *scan = r->state;
 
-	json_decref(a->list);
-	free(a);
-	r->aside = NULL;
-	r->drop = NULL;
+	json_decref(scan->list);
+	free(scan);
+	r->state = NULL;
+	r->cleanup = NULL;
 }
 
-static struct round *round_begin(struct admin_req *r)
+static struct shard_scan *start_scan(struct admin_req *r)
 {
-	struct round *a = xcalloc(1, sizeof *a);
+	struct shard_scan *scan = xcalloc(1, sizeof *scan);
 
-	a->list = json_array();
-	r->aside = a;
-	r->drop = round_drop;
-	return a;
+	scan->list = json_array();
+	r->state = scan;
+	r->cleanup = free_scan;
+	return scan;
 }
 
-static void ask(struct admin_req *r, enum media_ask what, route_cb *cb)
+static void query_shard(struct admin_req *r, enum media_ask kind, route_cb *cb)
 {
-	struct round *a = r->aside;
-	struct route_call *c = admin_call(r, cb);
+	struct shard_scan *scan = r->state;
+	struct route_call *c = admin_new_call(r, cb);
 
 	if (!c)
 		return;
-	for (a->id = 2; node_shard_of(r->env->node, a->id) != a->shard;)
-		a->id++;
-	c->id = a->id;
+	for (scan->id = 2; node_shard_of(r->env->node, scan->id) != scan->shard;)
+		scan->id++;
+	c->id = scan->id;
 	memset(&c->query, 0, sizeof c->query);
 	c->query.type = QUERY_MEDIA;
-	c->query.account = a->id;
+	c->query.account = scan->id;
 	c->query.key_len = 1 + MEDIA_ID;
-	c->query.key[0] = (uint8_t)what;
-	memcpy(c->query.key + 1, a->last, MEDIA_ID);
+	c->query.key[0] = (uint8_t)kind;
+	memcpy(c->query.key + 1, scan->last, MEDIA_ID);
 	route_query(r->env->route, c);
 }
 
-/* Another page, another shard; false: those were all. */
-static bool round_goes_on(struct admin_req *r, struct round *a, bool more)
+/* Moves to the next shard unless the current one has `more` pages. Returns false after the last
+ * shard. */
+static bool advance_scan(struct admin_req *r, struct shard_scan *scan, bool more)
 {
 	if (!more) {
-		a->shard++;
-		memset(a->last, 0, sizeof a->last);
+		scan->shard++;
+		memset(scan->last, 0, sizeof scan->last);
 	}
-	return a->shard < node_shards(r->env->node);
+	return scan->shard < node_shards(r->env->node);
 }
 
-static bool came(struct admin_req *r, int err, const struct result *res)
+static bool call_succeeded(struct admin_req *r, int err, const struct result *res)
 {
-	if (!admin_came_through(r, err, res))
+	if (!admin_finish_call(r, err, res))
 		return false;
 	if (res->status)
-		admin_refused(r, res->status);
+		admin_fail_status(r, res->status);
 	return !res->status;
 }
 
-/* ---- what is stuck ------------------------------------------------------------------------ */
+/* ---- Listing stuck objects --------------------------------------------------------------- */
 
-/* One entry of the answer to MEDIA_ASK_STUCK; its id, NULL: it is malformed. */
-static const uint8_t *stuck_next(struct cursor *in, json_t **out)
+/* Decodes one stuck object from a query result, also as JSON if `out` is not NULL. Returns the
+ * object's ID, or NULL if the entry is malformed. */
+static const uint8_t *decode_stuck_object(struct cursor *in, json_t **out)
 {
 	const uint8_t *id = cursor_bytes(in, MEDIA_ID);
 	uint64_t at_ms = cursor_u64(in);
-	uint32_t tries = cursor_u32(in);
+	uint32_t attempts = cursor_u32(in);
 	size_t len;
-	const char *why = (const char *)cursor_lv(in, MEDIA_WHY_MAX, &len);
+	const char *reason = (const char *)cursor_lv(in, MEDIA_WHY_MAX, &len);
 	char name[2 * MEDIA_ID + 1];
 	json_t *text;
 
@@ -135,89 +138,89 @@ static const uint8_t *stuck_next(struct cursor *in, json_t **out)
 		return NULL;
 	if (out) {
 		media_name(name, id);
-		text = json_stringn(why ? why : "", len);
+		text = json_stringn(reason ? reason : "", len);
 		*out = json_object();
 		json_object_set_new(*out, "object", json_string(name));
-		json_object_set_new(*out, "at_ms", num(at_ms));
-		json_object_set_new(*out, "tries", num(tries));
-		json_object_set_new(*out, "why", text ? text : json_string("not to be shown"));
+		json_object_set_new(*out, "at_ms", uint_json(at_ms));
+		json_object_set_new(*out, "attempts", uint_json(attempts));
+		json_object_set_new(*out, "reason", text ? text : json_string("(invalid UTF-8)"));
 	}
 	return id;
 }
 
-static void stuck_seen(struct route_call *c, int err, const struct result *res)
+static void on_stuck_page(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
-	struct round *a = r->aside;
+	struct shard_scan *scan = r->state;
 	struct cursor in;
 	const uint8_t *id;
 	json_t *o;
 
-	if (!came(r, err, res))
+	if (!call_succeeded(r, err, res))
 		return;
 	in = cursor_of(res->records, res->records_len);
-	while (cursor_left(&in) && json_array_size(a->list) < SHOWN_MAX &&
-	       (id = stuck_next(&in, &o))) {
-		json_array_append_new(a->list, o);
-		memcpy(a->last, id, MEDIA_ID);
+	while (cursor_left(&in) && json_array_size(scan->list) < RESULTS_MAX &&
+	       (id = decode_stuck_object(&in, &o))) {
+		json_array_append_new(scan->list, o);
+		memcpy(scan->last, id, MEDIA_ID);
 	}
-	if (json_array_size(a->list) < SHOWN_MAX && round_goes_on(r, a, res->records_len)) {
-		ask(r, MEDIA_ASK_STUCK, stuck_seen);
+	if (json_array_size(scan->list) < RESULTS_MAX && advance_scan(r, scan, res->records_len)) {
+		query_shard(r, MEDIA_ASK_STUCK, on_stuck_page);
 		return;
 	}
 	o = json_object();
-	json_object_set(o, "stuck", a->list);
-	round_drop(r);
+	json_object_set(o, "stuck", scan->list);
+	free_scan(r);
 	admin_ok(r, o);
 }
 
 void admin_media_stuck(struct admin_req *r)
 {
-	if (!enabled(r))
+	if (!require_origin(r))
 		return;
-	round_begin(r);
-	ask(r, MEDIA_ASK_STUCK, stuck_seen);
+	start_scan(r);
+	query_shard(r, MEDIA_ASK_STUCK, on_stuck_page);
 }
 
-/* ---- another try -------------------------------------------------------------------------- */
+/* ---- Retrying uploads -------------------------------------------------------------------- */
 
-static void retry_seen(struct route_call *c, int err, const struct result *res);
+static void on_retry_page(struct route_call *c, int err, const struct result *res);
 
-static void retry_end(struct admin_req *r)
+static void finish_retry(struct admin_req *r)
 {
-	struct round *a = r->aside;
-	json_t *o = json_pack("{s:I}", "retried", (json_int_t)a->retried);
+	struct shard_scan *scan = r->state;
+	json_t *o = json_pack("{s:I}", "retried", (json_int_t)scan->retried);
 
-	round_drop(r);
+	free_scan(r);
 	admin_ok(r, o);
 }
 
-static void retry_next(struct admin_req *r, bool more)
+static void continue_retry(struct admin_req *r, bool more)
 {
-	struct round *a = r->aside;
+	struct shard_scan *scan = r->state;
 
-	if (round_goes_on(r, a, more))
-		ask(r, a->all ? MEDIA_ASK_LIST : MEDIA_ASK_STUCK, retry_seen);
+	if (advance_scan(r, scan, more))
+		query_shard(r, scan->all ? MEDIA_ASK_LIST : MEDIA_ASK_STUCK, on_retry_page);
 	else
-		retry_end(r);
+		finish_retry(r);
 }
 
-static void retried(struct route_call *c, int err, const struct result *res)
+static void on_page_retried(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
-	struct round *a = r->aside;
+	struct shard_scan *scan = r->state;
 
-	if (!came(r, err, res))
+	if (!call_succeeded(r, err, res))
 		return;
-	a->retried += res->n;
-	retry_next(r, true);
+	scan->retried += res->n;
+	continue_retry(r, true);
 }
 
-static void again(struct admin_req *r, route_cb *cb)
+static void propose_retry(struct admin_req *r, route_cb *cb)
 {
-	struct round *a = r->aside;
-	struct media_cmd x = { .op = MEDIA_AGAIN, .ids = a->ids, .n = a->n };
-	struct route_call *c = admin_call(r, cb);
+	struct shard_scan *scan = r->state;
+	struct media_cmd x = { .op = MEDIA_AGAIN, .ids = scan->ids, .n = scan->n };
+	struct route_call *c = admin_new_call(r, cb);
 	struct buf b = BUF_INIT;
 	int rv;
 
@@ -226,11 +229,11 @@ static void again(struct admin_req *r, route_cb *cb)
 	media_encode(&b, &x);
 	rv = route_keep(r->env->route, c, b.data, b.len);
 	buf_release(&b);
-	if (rv) { /* requests of clients fill the route's buffers */
-		admin_came_through(r, ERR_UNAVAILABLE, NULL);
+	if (rv) { /* client requests have used up the router's buffer space */
+		admin_finish_call(r, ERR_UNAVAILABLE, NULL);
 		return;
 	}
-	c->id = media_home(a->ids);
+	c->id = media_home(scan->ids);
 	memset(&c->cmd, 0, sizeof c->cmd);
 	c->cmd.type = CMD_MEDIA;
 	c->cmd.account = c->id;
@@ -239,41 +242,41 @@ static void again(struct admin_req *r, route_cb *cb)
 	AZ(route_propose(r->env->route, c));
 }
 
-static void retry_seen(struct route_call *c, int err, const struct result *res)
+static void on_retry_page(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
-	struct round *a = r->aside;
+	struct shard_scan *scan = r->state;
 	struct cursor in;
 	const uint8_t *id, *row;
 
-	if (!came(r, err, res))
+	if (!call_succeeded(r, err, res))
 		return;
 	in = cursor_of(res->records, res->records_len);
-	a->n = 0;
-	while (cursor_left(&in) && a->n < MEDIA_IDS_MAX) {
-		id = a->all ? cursor_bytes(&in, MEDIA_ID) : stuck_next(&in, NULL);
-		row = a->all ? cursor_bytes(&in, MEDIA_ROW) : NULL;
+	scan->n = 0;
+	while (cursor_left(&in) && scan->n < MEDIA_IDS_MAX) {
+		id = scan->all ? cursor_bytes(&in, MEDIA_ID) : decode_stuck_object(&in, NULL);
+		row = scan->all ? cursor_bytes(&in, MEDIA_ROW) : NULL;
 		if (in.bad || !id)
 			break;
-		memcpy(a->last, id, MEDIA_ID);
+		memcpy(scan->last, id, MEDIA_ID);
 		if (!row || get_u32(row + MR_STATE) == MEDIA_FINAL)
-			memcpy(a->ids + a->n++ * MEDIA_ID, id, MEDIA_ID);
+			memcpy(scan->ids + scan->n++ * MEDIA_ID, id, MEDIA_ID);
 	}
-	if (a->n)
-		again(r, retried);
+	if (scan->n)
+		propose_retry(r, on_page_retried);
 	else
-		retry_next(r, res->records_len);
+		continue_retry(r, res->records_len);
 }
 
-static void retried_one(struct route_call *c, int err, const struct result *res)
+static void on_object_retried(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
-	struct round *a = r->aside;
+	struct shard_scan *scan = r->state;
 
-	if (!came(r, err, res))
+	if (!call_succeeded(r, err, res))
 		return;
-	a->retried = res->n;
-	retry_end(r);
+	scan->retried = res->n;
+	finish_retry(r);
 }
 
 void admin_media_retry(struct admin_req *r)
@@ -281,22 +284,22 @@ void admin_media_retry(struct admin_req *r)
 	const json_t *all = json_object_get(r->in, "all"),
 		     *object = json_object_get(r->in, "object");
 	const char *name = json_string_value(object);
-	struct round *a;
+	struct shard_scan *scan;
 
-	if (!enabled(r))
+	if (!require_origin(r))
 		return;
-	a = round_begin(r);
-	a->all = json_is_true(all);
-	a->n = 1;
+	scan = start_scan(r);
+	scan->all = json_is_true(all);
+	scan->n = 1;
 	if ((all && !json_is_boolean(all)) ||
-	    (object && (!name || strlen(name) != 2 * MEDIA_ID || !media_id(a->ids, name)))) {
-		round_drop(r);
+	    (object && (!name || strlen(name) != 2 * MEDIA_ID || !media_id(scan->ids, name)))) {
+		free_scan(r);
 		admin_fail(r, "bad-request",
-			   "\"all\" is true or false, \"object\" 32 hex "
-			   "digits");
+			   "\"all\" must be true or false, and \"object\" must be 32 "
+			   "hex digits");
 	} else if (object) {
-		again(r, retried_one);
+		propose_retry(r, on_object_retried);
 	} else {
-		ask(r, a->all ? MEDIA_ASK_LIST : MEDIA_ASK_STUCK, retry_seen);
+		query_shard(r, scan->all ? MEDIA_ASK_LIST : MEDIA_ASK_STUCK, on_retry_page);
 	}
 }

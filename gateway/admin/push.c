@@ -1,5 +1,5 @@
-/* Verbs about devices that are woken: how far each shard is, who was given up, and a try
- * by hand.  Shards are asked one after the other, wherever they are led. */
+/* Admin commands for push notifications: report the backlog, list and retry abandoned
+ * notifications, and send a test notification. Cluster-wide commands query every shard in turn. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/cursor.h"
@@ -13,81 +13,81 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define SHOWN_MAX 1000 /* dead letters in one answer */
-#define DEAD_HEAD 40   /* of a letter: push/command.h */
+#define RESULTS_MAX 1000    /* abandoned notifications per response */
+#define ABANDONED_HEADER 40 /* size of an entry's fixed fields; see push/command.h */
 #define TEST_TTL_S 600
 
-/* Of a request that goes around: r->aside. */
-struct round {
+/* The state of a request that visits every shard. */
+struct shard_scan {
 	uint32_t shard, slot;
-	uint64_t id; /* some account there */
+	uint64_t id; /* an account ID that routes to `shard` */
 	json_t *list;
 	uint64_t retried;
 };
 
-static void round_drop(struct admin_req *r)
+static void free_scan(struct admin_req *r)
 {
-	struct round *a = r->aside;
+	struct shard_scan *scan = r->state;
 
-	json_decref(a->list);
-	free(a);
-	r->aside = NULL;
-	r->drop = NULL;
+	json_decref(scan->list);
+	free(scan);
+	r->state = NULL;
+	r->cleanup = NULL;
 }
 
-static struct round *round_begin(struct admin_req *r)
+static struct shard_scan *start_scan(struct admin_req *r)
 {
-	struct round *a = xcalloc(1, sizeof *a);
+	struct shard_scan *scan = xcalloc(1, sizeof *scan);
 
-	a->list = json_array();
-	r->aside = a;
-	r->drop = round_drop;
-	return a;
+	scan->list = json_array();
+	r->state = scan;
+	r->cleanup = free_scan;
+	return scan;
 }
 
-/* Calls find their shard by an id: any that lives there. */
-static bool round_goes_on(struct admin_req *r, struct round *a)
+/* Finds an ID that routes to the current shard. Returns false after the last shard. */
+static bool select_shard(struct admin_req *r, struct shard_scan *scan)
 {
-	if (a->shard >= node_shards(r->env->node))
+	if (scan->shard >= node_shards(r->env->node))
 		return false;
-	for (a->id = 2; node_shard_of(r->env->node, a->id) != a->shard;)
-		a->id++;
+	for (scan->id = 2; node_shard_of(r->env->node, scan->id) != scan->shard;)
+		scan->id++;
 	return true;
 }
 
-static void ask(struct admin_req *r, const void *key, uint8_t len, route_cb *cb)
+static void query_shard(struct admin_req *r, const void *key, uint8_t len, route_cb *cb)
 {
-	struct round *a = r->aside;
-	struct route_call *c = admin_call(r, cb);
+	struct shard_scan *scan = r->state;
+	struct route_call *c = admin_new_call(r, cb);
 
 	if (!c)
 		return;
-	c->id = a->id;
+	c->id = scan->id;
 	memset(&c->query, 0, sizeof c->query);
 	c->query.type = QUERY_PUSH;
-	c->query.account = a->id;
+	c->query.account = scan->id;
 	c->query.key_len = len;
 	memcpy(c->query.key, key, len);
 	route_query(r->env->route, c);
 }
 
-static json_t *num(uint64_t n)
+static json_t *uint_json(uint64_t n)
 {
 	return json_integer((json_int_t)n);
 }
 
-static json_t *id_text(uint64_t account)
+static json_t *account_json(uint64_t account)
 {
 	return json_sprintf("%016" PRIx64, account);
 }
 
-/* ---- status --------------------------------------------------------------------------- */
+/* ---- push-status ------------------------------------------------------------------------- */
 
-static void status_next(struct admin_req *r);
+static void query_next_status(struct admin_req *r);
 
-/* What has to be the same on all nodes, in one word: who we are for carriers, and when
- * devices are woken.  Files of keys may lie elsewhere. */
-static json_t *settings(const struct admin_env *env)
+/* Returns a short hash of the provider identities and timing settings, which must be equal on
+ * all nodes. Key file paths may differ and are not included. */
+static json_t *settings_fingerprint(const struct admin_env *env)
 {
 	const struct conf *c = env->conf;
 	uint8_t hash[SHA256_LEN], web[65] = { 0 };
@@ -107,179 +107,179 @@ static json_t *settings(const struct admin_env *env)
 	return o;
 }
 
-static void status_end(struct admin_req *r)
+static void respond_with_status(struct admin_req *r)
 {
 	static const struct {
 		enum push_kind kind;
 		const char *name;
 	} all[] = { { PUSH_APNS, "apns" }, { PUSH_FCM, "fcm" }, { PUSH_WEB, "web" } };
-	struct round *a = r->aside;
-	json_t *o = json_object(), *carriers = json_array(), *rest = json_array();
+	struct shard_scan *scan = r->state;
+	json_t *o = json_object(), *providers = json_array(), *open_circuits = json_array();
 	struct wake_info wi;
 	unsigned i;
 
 	for (i = 0; i < 3; i++) {
 		if (push_has(r->env->push, all[i].kind))
-			json_array_append_new(carriers, json_string(all[i].name));
+			json_array_append_new(providers, json_string(all[i].name));
 		if (push_rests(r->env->push, all[i].kind))
-			json_array_append_new(rest, json_string(all[i].name));
+			json_array_append_new(open_circuits, json_string(all[i].name));
 	}
 	node_wake_info(r->env->node, &wi);
-	json_object_set_new(o, "carriers", carriers);
-	json_object_set_new(o, "resting", rest);
-	json_object_set_new(o, "settings", settings(r->env));
-	json_object_set_new(o, "waiting", num(wi.sleepers));
-	json_object_set_new(o, "flying", num(wi.flying));
-	json_object_set_new(o, "lag_ms", num(wi.lag_ms));
-	json_object_set(o, "shards", a->list);
-	round_drop(r);
+	json_object_set_new(o, "providers", providers);
+	json_object_set_new(o, "open_circuits", open_circuits);
+	json_object_set_new(o, "settings", settings_fingerprint(r->env));
+	json_object_set_new(o, "waiting", uint_json(wi.sleepers));
+	json_object_set_new(o, "in_flight", uint_json(wi.flying));
+	json_object_set_new(o, "lag_ms", uint_json(wi.lag_ms));
+	json_object_set(o, "shards", scan->list);
+	free_scan(r);
 	admin_ok(r, o);
 }
 
-static void status_seen(struct route_call *c, int err, const struct result *res)
+static void on_shard_status(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
-	struct round *a = r->aside;
+	struct shard_scan *scan = r->state;
 	json_t *s;
 
-	if (!admin_came_through(r, err, res))
+	if (!admin_finish_call(r, err, res))
 		return;
 	if (res->status || res->records_len < SLEEPER_STATUS) {
-		admin_refused(r, res->status ? res->status : ST_BAD_REQUEST);
+		admin_fail_status(r, res->status ? res->status : ST_BAD_REQUEST);
 		return;
 	}
 	s = json_object();
-	json_object_set_new(s, "shard", num(a->shard));
-	json_object_set_new(s, "mark", num(get_u64(res->records)));
-	json_object_set_new(s, "end", num(get_u64(res->records + 8)));
-	json_object_set_new(s, "late", num(get_u64(res->records + 16)));
-	json_object_set_new(s, "dead", num(get_u64(res->records + 24)));
-	json_array_append_new(a->list, s);
-	a->shard++;
-	status_next(r);
+	json_object_set_new(s, "shard", uint_json(scan->shard));
+	json_object_set_new(s, "offset", uint_json(get_u64(res->records)));
+	json_object_set_new(s, "end", uint_json(get_u64(res->records + 8)));
+	json_object_set_new(s, "retrying", uint_json(get_u64(res->records + 16)));
+	json_object_set_new(s, "abandoned", uint_json(get_u64(res->records + 24)));
+	json_array_append_new(scan->list, s);
+	scan->shard++;
+	query_next_status(r);
 }
 
-static void status_next(struct admin_req *r)
+static void query_next_status(struct admin_req *r)
 {
-	if (round_goes_on(r, r->aside))
-		ask(r, "s", 1, status_seen);
+	if (select_shard(r, r->state))
+		query_shard(r, "s", 1, on_shard_status);
 	else
-		status_end(r);
+		respond_with_status(r);
 }
 
 void admin_push_status(struct admin_req *r)
 {
-	round_begin(r);
-	status_next(r);
+	start_scan(r);
+	query_next_status(r);
 }
 
-/* ---- dead letters ------------------------------------------------------------------------ */
+/* ---- push-abandoned ---------------------------------------------------------------------- */
 
-static void dead_next(struct admin_req *r);
+static void query_next_abandoned(struct admin_req *r);
 
-static void dead_add(struct round *a, struct cursor *in)
+static void append_abandoned(struct shard_scan *scan, struct cursor *in)
 {
-	const uint8_t *p = cursor_bytes(in, DEAD_HEAD);
+	const uint8_t *p = cursor_bytes(in, ABANDONED_HEADER);
 	size_t len;
-	const char *why = (const char *)cursor_lv(in, SLEEPER_WHY_MAX, &len);
+	const char *reason = (const char *)cursor_lv(in, SLEEPER_WHY_MAX, &len);
 	json_t *o = json_object(), *text;
 
 	if (!in->bad) {
-		text = json_stringn(why ? why : "", len);
-		json_object_set_new(o, "shard", num(a->shard));
-		json_object_set_new(o, "account", id_text(get_u64(p)));
-		json_object_set_new(o, "device", num(get_u32(p + 32)));
-		json_object_set_new(o, "n", num(get_u64(p + 8)));
-		json_object_set_new(o, "since_ms", num(get_u64(p + 16)));
-		json_object_set_new(o, "at_ms", num(get_u64(p + 24)));
-		json_object_set_new(o, "tries", num(get_u32(p + 36)));
-		json_object_set_new(o, "why", text ? text : json_string("not to be shown"));
-		json_array_append(a->list, o);
+		text = json_stringn(reason ? reason : "", len);
+		json_object_set_new(o, "shard", uint_json(scan->shard));
+		json_object_set_new(o, "account", account_json(get_u64(p)));
+		json_object_set_new(o, "device", uint_json(get_u32(p + 32)));
+		json_object_set_new(o, "n", uint_json(get_u64(p + 8)));
+		json_object_set_new(o, "since_ms", uint_json(get_u64(p + 16)));
+		json_object_set_new(o, "at_ms", uint_json(get_u64(p + 24)));
+		json_object_set_new(o, "attempts", uint_json(get_u32(p + 36)));
+		json_object_set_new(o, "reason", text ? text : json_string("(invalid UTF-8)"));
+		json_array_append(scan->list, o);
 	}
 	json_decref(o);
 }
 
-static void dead_seen(struct route_call *c, int err, const struct result *res)
+static void on_abandoned_page(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
-	struct round *a = r->aside;
+	struct shard_scan *scan = r->state;
 	struct cursor in;
 
-	if (!admin_came_through(r, err, res))
+	if (!admin_finish_call(r, err, res))
 		return;
 	if (res->status || res->records_len < 4) {
-		admin_refused(r, res->status ? res->status : ST_BAD_REQUEST);
+		admin_fail_status(r, res->status ? res->status : ST_BAD_REQUEST);
 		return;
 	}
 	in = cursor_of(res->records, res->records_len);
-	a->slot = cursor_u32(&in);
-	while (cursor_left(&in) && !in.bad && json_array_size(a->list) < SHOWN_MAX)
-		dead_add(a, &in);
-	a->shard += !a->slot;
-	dead_next(r);
+	scan->slot = cursor_u32(&in);
+	while (cursor_left(&in) && !in.bad && json_array_size(scan->list) < RESULTS_MAX)
+		append_abandoned(scan, &in);
+	scan->shard += !scan->slot;
+	query_next_abandoned(r);
 }
 
-static void dead_next(struct admin_req *r)
+static void query_next_abandoned(struct admin_req *r)
 {
-	struct round *a = r->aside;
+	struct shard_scan *scan = r->state;
 	uint8_t key[5] = { SLEEPER_ASK_DEAD };
 	json_t *o;
 
-	if (json_array_size(a->list) < SHOWN_MAX && round_goes_on(r, a)) {
-		put_u32(key + 1, __builtin_bswap32(a->slot));
-		ask(r, key, sizeof key, dead_seen);
+	if (json_array_size(scan->list) < RESULTS_MAX && select_shard(r, scan)) {
+		put_u32(key + 1, __builtin_bswap32(scan->slot));
+		query_shard(r, key, sizeof key, on_abandoned_page);
 		return;
 	}
 	o = json_object();
-	json_object_set(o, "dead", a->list);
-	round_drop(r);
+	json_object_set(o, "abandoned", scan->list);
+	free_scan(r);
 	admin_ok(r, o);
 }
 
-void admin_push_dead(struct admin_req *r)
+void admin_push_abandoned(struct admin_req *r)
 {
-	round_begin(r);
-	dead_next(r);
+	start_scan(r);
+	query_next_abandoned(r);
 }
 
-/* ---- retry --------------------------------------------------------------------------------- */
+/* ---- push-retry -------------------------------------------------------------------------- */
 
-static void retry_next(struct admin_req *r);
+static void retry_next_shard(struct admin_req *r);
 
-static void retry_done(struct route_call *c, int err, const struct result *res)
+static void on_shard_retried(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
-	struct round *a = r->aside;
+	struct shard_scan *scan = r->state;
 
-	if (!admin_came_through(r, err, res))
+	if (!admin_finish_call(r, err, res))
 		return;
 	if (res->status) {
-		admin_refused(r, res->status);
+		admin_fail_status(r, res->status);
 		return;
 	}
-	a->retried += res->n;
-	a->shard = r->account ? UINT32_MAX : a->shard + 1;
-	retry_next(r);
+	scan->retried += res->n;
+	scan->shard = r->account ? UINT32_MAX : scan->shard + 1;
+	retry_next_shard(r);
 }
 
-static void retry_next(struct admin_req *r)
+static void retry_next_shard(struct admin_req *r)
 {
 	static const uint8_t bytes = SLEEPER_RETRY;
-	struct round *a = r->aside;
+	struct shard_scan *scan = r->state;
 	struct route_call *c;
 	json_t *o;
 
-	if (!round_goes_on(r, a)) {
+	if (!select_shard(r, scan)) {
 		o = json_object();
-		json_object_set_new(o, "retried", num(a->retried));
-		round_drop(r);
+		json_object_set_new(o, "retried", uint_json(scan->retried));
+		free_scan(r);
 		admin_ok(r, o);
 		return;
 	}
-	c = admin_call(r, retry_done);
+	c = admin_new_call(r, on_shard_retried);
 	if (!c)
 		return;
-	c->id = r->account ? r->account : a->id;
+	c->id = r->account ? r->account : scan->id;
 	memset(&c->cmd, 0, sizeof c->cmd);
 	c->cmd.type = CMD_PUSH;
 	c->cmd.account = r->account ? r->account : SLEEPER_ALL;
@@ -290,94 +290,95 @@ static void retry_next(struct admin_req *r)
 
 void admin_push_retry(struct admin_req *r)
 {
-	if (json_object_get(r->in, "account") && !admin_want_account(r))
+	if (json_object_get(r->in, "account") && !admin_require_account(r))
 		return;
-	round_begin(r);
-	retry_next(r);
+	start_scan(r);
+	retry_next_shard(r);
 }
 
-/* ---- a try by hand --------------------------------------------------------------------------- */
+/* ---- push-test --------------------------------------------------------------------------- */
 
-struct trial {
+struct test_push {
 	struct push_job job;
 	struct admin_req *req;
-	struct buf place;
-	uint64_t begun_us;
+	struct buf endpoint;
+	uint64_t started_us;
 };
 
-static void trial_drop(struct admin_req *r)
+static void cancel_test(struct admin_req *r)
 {
-	struct trial *t = r->aside;
+	struct test_push *t = r->state;
 
 	push_cancel(&t->job);
-	buf_release(&t->place);
+	buf_release(&t->endpoint);
 	free(t);
 }
 
-static void tried(struct push_job *j, enum push_outcome o, uint32_t retry_ms, uint64_t gone_ms,
-		  const char *why)
+static void on_test_done(struct push_job *j, enum push_outcome o, uint32_t retry_ms,
+			 uint64_t gone_ms, const char *reason)
 {
-	static const char *const names[] = { "sent", "gone", "refused", "later" };
-	struct trial *t = container_of(j, struct trial, job);
+	static const char *const names[] = { "sent", "gone", "rejected", "retry" };
+	struct test_push *t = container_of(j, struct test_push, job);
 	struct admin_req *r = t->req;
-	json_t *a = json_object(), *text = json_string(why ? why : "");
+	json_t *response = json_object(), *text = json_string(reason ? reason : "");
 
 	(void)retry_ms;
-	(void)gone_ms; /* the log hears of it when somebody writes */
-	json_object_set_new(a, "outcome", json_string(names[o]));
-	json_object_set_new(a, "why", text ? text : json_string("not to be shown"));
-	json_object_set_new(a, "ms", num((clock_us(r->env->clock) - t->begun_us) / 1000));
-	r->aside = NULL;
-	r->drop = NULL;
-	buf_release(&t->place);
+	(void)gone_ms; /* the next real notification removes an invalid endpoint */
+	json_object_set_new(response, "outcome", json_string(names[o]));
+	json_object_set_new(response, "reason", text ? text : json_string("(invalid UTF-8)"));
+	json_object_set_new(response, "ms",
+			    uint_json((clock_us(r->env->clock) - t->started_us) / 1000));
+	r->state = NULL;
+	r->cleanup = NULL;
+	buf_release(&t->endpoint);
 	free(t);
-	admin_ok(r, a);
+	admin_ok(r, response);
 }
 
-static void trial_begin(struct admin_req *r, const uint8_t *place, size_t len)
+static void send_test(struct admin_req *r, const uint8_t *endpoint, size_t len)
 {
-	struct trial *t = xcalloc(1, sizeof *t);
+	struct test_push *t = xcalloc(1, sizeof *t);
 	struct err e = { 0 };
 	int rv;
 
 	t->req = r;
-	t->begun_us = clock_us(r->env->clock);
-	buf_put(&t->place, place, len);
+	t->started_us = clock_us(r->env->clock);
+	buf_put(&t->endpoint, endpoint, len);
 	t->job = (struct push_job){
-		.urgent = true, .badge = UINT32_MAX, .ttl_s = TEST_TTL_S, .done = tried
+		.urgent = true, .badge = UINT32_MAX, .ttl_s = TEST_TTL_S, .done = on_test_done
 	};
 	rand_fill(r->env->rand, t->job.id, sizeof t->job.id);
-	rv = push_place_get(&t->job.place, t->place.data, t->place.len, &e);
+	rv = push_place_get(&t->job.place, t->endpoint.data, t->endpoint.len, &e);
 	if (!rv)
 		rv = push_send(r->env->push, &t->job);
 	if (!rv) {
-		r->aside = t;
-		r->drop = trial_drop;
+		r->state = t;
+		r->cleanup = cancel_test;
 		return;
 	}
-	buf_release(&t->place);
+	buf_release(&t->endpoint);
 	free(t);
 	if (rv == ERR_FULL)
-		admin_fail(r, "busy", "carriers have as much as they take");
+		admin_fail(r, "busy", "too many requests to push providers are in flight");
 	else
-		admin_fail(r, "not-enabled", "there is no carrier for this device's place: [push]");
+		admin_fail(r, "not-enabled",
+			   "the device's push provider is not configured in [push]");
 }
 
-static void place_seen(struct route_call *c, int err, const struct result *res)
+static void on_endpoint_read(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 
-	if (!admin_came_through(r, err, res))
+	if (!admin_finish_call(r, err, res))
 		return;
 	if (res->status == ST_NOT_FOUND)
 		admin_fail(r, "not-found",
-			   "the device has not said where it can be woken "
-			   "(PUT /v1/push)");
+			   "the device has not registered a push endpoint (PUT /v1/push)");
 	else if (res->status || res->records_len < SLEEPER_PLACE_HEAD)
-		admin_refused(r, res->status ? res->status : ST_BAD_REQUEST);
+		admin_fail_status(r, res->status ? res->status : ST_BAD_REQUEST);
 	else
-		trial_begin(r, res->records + SLEEPER_PLACE_HEAD,
-			    res->records_len - SLEEPER_PLACE_HEAD);
+		send_test(r, res->records + SLEEPER_PLACE_HEAD,
+			  res->records_len - SLEEPER_PLACE_HEAD);
 }
 
 void admin_push_test(struct admin_req *r)
@@ -385,9 +386,9 @@ void admin_push_test(struct admin_req *r)
 	struct route_call *c;
 	uint64_t device;
 
-	if (!admin_want_account(r) || !admin_want_num(r, "device", 1, UINT32_MAX, &device))
+	if (!admin_require_account(r) || !admin_require_uint(r, "device", 1, UINT32_MAX, &device))
 		return;
-	c = admin_call(r, place_seen);
+	c = admin_new_call(r, on_endpoint_read);
 	if (!c)
 		return;
 	c->id = r->account;

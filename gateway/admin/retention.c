@@ -1,4 +1,4 @@
-/* Verbs about retention: what stays, what goes, and for how long. */
+/* Admin commands for retention: status, the default TTL, audit holds and account erasure. */
 #include "base/assert.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/node_admin.h"
@@ -9,8 +9,9 @@
 
 #define TTL_MAX_ADMIN_S 2592000
 
-/* What nobody would carry out is not promised; older programs stop at it. */
-static bool enabled(struct admin_req *r)
+/* Fails the request if retention is disabled, because the change would have no effect, or if
+ * the feature level is too low, because older nodes could not apply the command. */
+static bool require_retention(struct admin_req *r)
 {
 	struct node_retain_info ri;
 	struct node_feature_info fi;
@@ -18,18 +19,14 @@ static bool enabled(struct admin_req *r)
 	node_retain_info(r->env->node, 0, &ri);
 	node_feature_info(r->env->node, &fi);
 	if (!ri.enabled)
-		admin_fail(r, "not-enabled", "retain.enabled is off: set it on all nodes first");
+		admin_fail(r, "not-enabled",
+			   "retention is disabled: set retain.enabled on all nodes first");
 	else if (fi.level < feature_of_cmd(CMD_RETAIN))
 		admin_fail(r, "feature-level",
-			   "the cluster is at feature level %u, retention is of "
-			   "level %u: quipuctl feature status",
+			   "the cluster is at feature level %u, but retention needs "
+			   "level %u (see quipuctl feature status)",
 			   fi.level, feature_of_cmd(CMD_RETAIN));
 	return ri.enabled && fi.level >= feature_of_cmd(CMD_RETAIN);
-}
-
-static void put(json_t *o, const char *name, uint64_t n)
-{
-	json_object_set_new(o, name, json_integer((json_int_t)n));
 }
 
 void admin_retention(struct admin_req *r)
@@ -42,19 +39,19 @@ void admin_retention(struct admin_req *r)
 		json_t *s = json_object();
 
 		node_retain_info(r->env->node, i, &ri);
-		put(s, "shard", i);
+		admin_set_uint(s, "shard", i);
 		json_object_set_new(s, "leader", json_boolean(ri.leader));
-		put(s, "oldest", ri.trimmed);
-		put(s, "records", ri.records);
-		put(s, "segments", ri.segments);
-		put(s, "bytes", ri.bytes);
-		put(s, "content", ri.content);
-		put(s, "live", ri.live);
-		put(s, "held", ri.held);
-		put(s, "doomed", ri.doomed);
-		put(s, "waiting", ri.waiting);
-		put(s, "freed", ri.freed);
-		put(s, "ttl_s", ri.ttl_ms / 1000);
+		admin_set_uint(s, "oldest", ri.trimmed);
+		admin_set_uint(s, "records", ri.records);
+		admin_set_uint(s, "segments", ri.segments);
+		admin_set_uint(s, "bytes", ri.bytes);
+		admin_set_uint(s, "content", ri.content);
+		admin_set_uint(s, "live", ri.live);
+		admin_set_uint(s, "held", ri.held);
+		admin_set_uint(s, "pending_delete", ri.doomed);
+		admin_set_uint(s, "waiting", ri.waiting);
+		admin_set_uint(s, "freed", ri.freed);
+		admin_set_uint(s, "ttl_s", ri.ttl_ms / 1000);
 		json_array_append_new(list, s);
 	}
 	json_object_set_new(o, "enabled", json_boolean(ri.enabled));
@@ -62,10 +59,10 @@ void admin_retention(struct admin_req *r)
 	admin_ok(r, o);
 }
 
-static void propose(struct admin_req *r, unsigned op, bool on, uint64_t ttl_s, uint64_t id,
-		    route_cb *cb)
+static void propose_retention(struct admin_req *r, unsigned op, bool on, uint64_t ttl_s,
+			      uint64_t id, route_cb *cb)
 {
-	struct route_call *c = admin_call(r, cb);
+	struct route_call *c = admin_new_call(r, cb);
 
 	if (!c)
 		return;
@@ -79,57 +76,58 @@ static void propose(struct admin_req *r, unsigned op, bool on, uint64_t ttl_s, u
 	AZ(route_propose(r->env->route, c));
 }
 
-/* Done twice is done. */
-static void answered(struct route_call *c, int err, const struct result *res)
+/* After a retried erasure, ST_EXISTS means that an earlier attempt succeeded. */
+static void on_account_updated(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
-	bool erased = c->cmd.retain.op == RETAIN_ERASE && c->tries > 0;
+	bool retried_erase = c->cmd.retain.op == RETAIN_ERASE && c->tries > 0;
 
-	if (!admin_came_through(r, err, res))
+	if (!admin_finish_call(r, err, res))
 		return;
-	if (res->status && !(res->status == ST_EXISTS && erased))
-		admin_refused(r, res->status);
+	if (res->status && !(res->status == ST_EXISTS && retried_erase))
+		admin_fail_status(r, res->status);
 	else
 		admin_ok(r, NULL);
 }
 
 void admin_account_erase(struct admin_req *r)
 {
-	if (enabled(r) && admin_want_account(r))
-		propose(r, RETAIN_ERASE, false, 0, r->account, answered);
+	if (require_retention(r) && admin_require_account(r))
+		propose_retention(r, RETAIN_ERASE, false, 0, r->account, on_account_updated);
 }
 
 void admin_account_hold(struct admin_req *r)
 {
 	const json_t *on = json_object_get(r->in, "on");
 
-	if (!enabled(r) || !admin_want_account(r))
+	if (!require_retention(r) || !admin_require_account(r))
 		return;
 	if (!json_is_boolean(on))
 		admin_fail(r, "bad-request", "\"on\" must be true or false");
 	else
-		propose(r, RETAIN_HOLD, json_is_true(on), 0, r->account, answered);
+		propose_retention(r, RETAIN_HOLD, json_is_true(on), 0, r->account,
+				  on_account_updated);
 }
 
-/* ---- the time of all shards, one after the other ------------------------------- */
+/* ---- Setting the TTL, one shard at a time; r->device holds the current shard ------------- */
 
-static void ttl_next(struct admin_req *r);
+static void set_next_shard_ttl(struct admin_req *r);
 
-static void ttl_answered(struct route_call *c, int err, const struct result *res)
+static void on_ttl_set(struct route_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 
-	if (!admin_came_through(r, err, res))
+	if (!admin_finish_call(r, err, res))
 		return;
 	if (res->status) {
-		admin_refused(r, res->status);
+		admin_fail_status(r, res->status);
 		return;
 	}
 	r->device++;
-	ttl_next(r);
+	set_next_shard_ttl(r);
 }
 
-static void ttl_next(struct admin_req *r)
+static void set_next_shard_ttl(struct admin_req *r)
 {
 	uint64_t id = 1, ttl = (uint64_t)json_integer_value(json_object_get(r->in, "seconds"));
 
@@ -137,10 +135,10 @@ static void ttl_next(struct admin_req *r)
 		admin_ok(r, NULL);
 		return;
 	}
-	/* Calls find their shard by an id: any that lives there. */
+	/* Calls are routed by account ID, so find an ID that maps to the shard. */
 	while (node_shard_of(r->env->node, id) != r->device)
 		id++;
-	propose(r, RETAIN_POLICY, false, ttl, id, ttl_answered);
+	propose_retention(r, RETAIN_POLICY, false, ttl, id, on_ttl_set);
 }
 
 void admin_retention_ttl(struct admin_req *r)
@@ -148,7 +146,7 @@ void admin_retention_ttl(struct admin_req *r)
 	const json_t *v = json_object_get(r->in, "seconds");
 	json_int_t s = json_integer_value(v);
 
-	if (!enabled(r))
+	if (!require_retention(r))
 		return;
 	if (!json_is_integer(v) || s < 1 || s > TTL_MAX_ADMIN_S) {
 		admin_fail(r, "bad-request", "\"seconds\" must be a number from 1 to %d",
@@ -156,5 +154,5 @@ void admin_retention_ttl(struct admin_req *r)
 		return;
 	}
 	r->device = 0;
-	ttl_next(r);
+	set_next_shard_ttl(r);
 }

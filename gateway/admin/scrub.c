@@ -1,21 +1,22 @@
-/* Verbs about damage: what looks for it, what compares, what cures. */
+/* Admin commands that detect and repair corruption: "scrub" checks local files, "verify"
+ * compares a shard's replicas, and "repair" rebuilds the local replica. */
 #include "base/alloc.h"
 #include "consensus/node_admin.h"
 #include "gateway/admin/admin_impl.h"
 
 #include <stdlib.h>
 
-static bool want_shard(struct admin_req *r, uint32_t *shard)
+static bool require_shard(struct admin_req *r, uint32_t *shard)
 {
 	uint64_t n;
 
-	if (!admin_want_num(r, "shard", 0, node_shards(r->env->node) - 1, &n))
+	if (!admin_require_uint(r, "shard", 0, node_shards(r->env->node) - 1, &n))
 		return false;
 	*shard = (uint32_t)n;
 	return true;
 }
 
-static void answer(struct admin_req *r, int rv, const char *why)
+static void respond(struct admin_req *r, int rv, const char *reason)
 {
 	if (!rv)
 		admin_ok(r, NULL);
@@ -23,17 +24,17 @@ static void answer(struct admin_req *r, int rv, const char *why)
 		admin_fail(r,
 			   rv == ERR_NOT_FOUND ? "not-found" :
 			   rv == ERR_BUSY      ? "busy" :
-						 "refused",
-			   "%s", why);
+						 "rejected",
+			   "%s", reason);
 }
 
 static json_t *info_json(const struct node_scrub_info *si)
 {
-	json_t *o = json_pack("{s:b,s:b,s:I,s:I}", "waits", si->waits, "runs", si->runs, "bytes",
-			      (json_int_t)si->bytes, "ms", (json_int_t)si->ms);
+	json_t *o = json_pack("{s:b,s:b,s:I,s:I}", "pending", si->waits, "running", si->runs,
+			      "bytes", (json_int_t)si->bytes, "ms", (json_int_t)si->ms);
 
 	json_object_set_new(o, "ended_s", json_integer((json_int_t)si->ended_s));
-	json_object_set_new(o, "found", json_boolean(si->found));
+	json_object_set_new(o, "corrupt", json_boolean(si->found));
 	return o;
 }
 
@@ -46,56 +47,56 @@ static json_t *scrub_json(struct node *n, uint32_t shard)
 	o = info_json(&si);
 	json_object_set_new(o, "shard", json_integer((json_int_t)shard));
 	json_object_set_new(o, "records", json_integer((json_int_t)si.records));
-	json_object_set_new(o, "of", json_integer((json_int_t)si.of));
+	json_object_set_new(o, "total_records", json_integer((json_int_t)si.of));
 	return o;
 }
 
-static json_t *own_json(struct node *n)
+static json_t *node_files_json(struct node *n)
 {
 	struct node_scrub_info si;
-	const char *why;
-	bool renews;
+	const char *reason;
+	bool repairing;
 	json_t *o;
 
-	node_scrub_own_info(n, &si, &why, &renews);
+	node_scrub_own_info(n, &si, &reason, &repairing);
 	o = info_json(&si);
-	json_object_set_new(o, "why", json_string(why));
-	json_object_set_new(o, "renews", json_boolean(renews));
+	json_object_set_new(o, "reason", json_string(reason));
+	json_object_set_new(o, "repairing", json_boolean(repairing));
 	return o;
 }
 
-/* Of all shards, those that cannot be read are passed over. */
+/* When no shard is given, shards that cannot be scrubbed are skipped without an error. */
 void admin_scrub(struct admin_req *r)
 {
-	bool one = json_object_get(r->in, "shard") != NULL;
-	bool own = json_is_true(json_object_get(r->in, "node"));
-	bool look = json_is_true(json_object_get(r->in, "status"));
-	uint32_t i = 0, end = own ? 0 : node_shards(r->env->node);
+	bool single_shard = json_object_get(r->in, "shard") != NULL;
+	bool node_files_only = json_is_true(json_object_get(r->in, "node"));
+	bool status_only = json_is_true(json_object_get(r->in, "status"));
+	uint32_t i = 0, end = node_files_only ? 0 : node_shards(r->env->node);
 	struct err e = { 0 };
 	json_t *list, *o;
 	int rv;
 
-	if (one) {
-		if (!want_shard(r, &i))
+	if (single_shard) {
+		if (!require_shard(r, &i))
 			return;
 		end = i + 1;
 	}
 	list = json_array();
 	for (; i < end; i++) {
-		rv = look ? 0 : node_scrub(r->env->node, i, &e);
-		if (rv && one) {
+		rv = status_only ? 0 : node_scrub(r->env->node, i, &e);
+		if (rv && single_shard) {
 			json_decref(list);
-			answer(r, rv, e.msg);
+			respond(r, rv, e.msg);
 			return;
 		}
 		if (!rv)
 			json_array_append_new(list, scrub_json(r->env->node, i));
 	}
 	o = json_pack("{s:o}", "shards", list);
-	if (!one && !look)
+	if (!single_shard && !status_only)
 		node_scrub_own(r->env->node);
-	if (!one)
-		json_object_set_new(o, "node", own_json(r->env->node));
+	if (!single_shard)
+		json_object_set_new(o, "node", node_files_json(r->env->node));
 	admin_ok(r, o);
 }
 
@@ -105,20 +106,20 @@ void admin_repair(struct admin_req *r)
 	struct err e = { 0 };
 	uint32_t shard;
 
-	if (!want_shard(r, &shard))
+	if (!require_shard(r, &shard))
 		return;
 	if (force && !json_is_boolean(force))
 		admin_fail(r, "bad-request", "\"force\" must be true or false");
 	else
-		answer(r,
-		       json_is_true(force) ? node_believe(r->env->node, shard, &e) :
-					     node_repair(r->env->node, shard, &e),
-		       e.msg);
+		respond(r,
+			json_is_true(force) ? node_believe(r->env->node, shard, &e) :
+					      node_repair(r->env->node, shard, &e),
+			e.msg);
 }
 
-/* ---- comparing ---------------------------------------------------------------------- */
+/* ---- Replica consistency check ----------------------------------------------------------- */
 
-static json_t *nodes_of(uint64_t bits)
+static json_t *node_ids_json(uint64_t bits)
 {
 	json_t *list = json_array();
 	unsigned i;
@@ -129,13 +130,13 @@ static json_t *nodes_of(uint64_t bits)
 	return list;
 }
 
-static void verified(struct node_verify *v, int status, const struct compare_result *res)
+static void on_verified(struct node_verify *v, int status, const struct compare_result *res)
 {
 	struct admin_req *r = v->arg;
 	json_t *o;
 
-	r->drop = NULL;
-	r->aside = NULL;
+	r->cleanup = NULL;
+	r->state = NULL;
 	free(v);
 	if (status) {
 		admin_fail(r,
@@ -144,23 +145,24 @@ static void verified(struct node_verify *v, int status, const struct compare_res
 						      "unavailable",
 			   "%s",
 			   status == ERR_TIMEOUT ?
-				   "the leader gives no answer, or is of an older version" :
+				   "the shard's leader did not respond, or its version does "
+				   "not support consistency checks" :
 				   err_text(status));
 		return;
 	}
 	o = json_object();
 	json_object_set_new(o, "index", json_integer((json_int_t)res->index));
-	json_object_set_new(o, "same", nodes_of(res->same));
-	json_object_set_new(o, "differ", nodes_of(res->differ));
-	json_object_set_new(o, "silent", nodes_of(res->silent));
-	json_object_set_new(o, "split", json_boolean(res->split));
+	json_object_set_new(o, "same", node_ids_json(res->same));
+	json_object_set_new(o, "differ", node_ids_json(res->differ));
+	json_object_set_new(o, "unreachable", node_ids_json(res->silent));
+	json_object_set_new(o, "diverged", json_boolean(res->split));
 	admin_ok(r, o);
 }
 
-static void verify_dropped(struct admin_req *r)
+static void cancel_verify(struct admin_req *r)
 {
-	node_verify_cancel(r->env->node, r->aside);
-	free(r->aside);
+	node_verify_cancel(r->env->node, r->state);
+	free(r->state);
 }
 
 void admin_verify(struct admin_req *r)
@@ -168,12 +170,12 @@ void admin_verify(struct admin_req *r)
 	struct node_verify *v;
 	uint32_t shard;
 
-	if (!want_shard(r, &shard))
+	if (!require_shard(r, &shard))
 		return;
 	v = xcalloc(1, sizeof *v);
-	v->cb = verified;
+	v->cb = on_verified;
 	v->arg = r;
-	r->aside = v;
-	r->drop = verify_dropped;
+	r->state = v;
+	r->cleanup = cancel_verify;
 	node_verify(r->env->node, shard, v);
 }

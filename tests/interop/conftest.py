@@ -88,7 +88,7 @@ class Quipud:
         with socket.socket(socket.AF_UNIX) as s:
             s.settimeout(WAIT_S)
             s.connect(str(self.data / "admin.sock"))
-            s.sendall(json.dumps({"verb": verb, **members}).encode() + b"\n")
+            s.sendall(json.dumps({"command": verb, **members}).encode() + b"\n")
             answer = json.loads(s.makefile().readline())
         assert answer["ok"], (verb, members, answer)
         return answer

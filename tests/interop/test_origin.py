@@ -78,7 +78,7 @@ def test_our_client_goes_there_and_back(origin, tmp_path):
         people.run("bob", "--output", tmp_path / folder, "get", number)
         assert (tmp_path / folder / sent.name).read_bytes() == sent.read_bytes()
 
-    until(lambda: node.admin("media")["origin"]["placed"] == 1, "the file at the origin")
+    until(lambda: node.admin("media")["origin"]["uploaded"] == 1, "the file at the origin")
     fetch("there")
     assert counts("redirects") == 1 and counts("out_bytes") == 0
     # The web server has lost it, and nobody knows yet.

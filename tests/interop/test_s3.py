@@ -88,7 +88,7 @@ def test_objects_of_any_size(site):
                 assert (answer.status, answer.content) == (206, u.data[start:end + 1])
     assert len(site.parts()) == 3 * site.service.keeps_parts    # of the last one alone
     assert not list((site.node.data / "media/staging").iterdir())
-    assert site.node.admin("media-verify", bytes=True)["seen"] == 5
+    assert site.node.admin("media-verify", bytes=True)["checked"] == 5
     assert u.call("DELETE").status == 204
     until(lambda: name_of(u) not in site.names() and not site.parts(), "its end")
 
@@ -99,7 +99,7 @@ def test_a_wrong_secret(site):
     u = site.upload(1000)
     answer = u.patch()
     assert answer.status == 503 and "media store" in answer.content.decode()
-    assert "SignatureDoesNotMatch" in site.node.admin("media")["bucket"]["why"]
+    assert "SignatureDoesNotMatch" in site.node.admin("media")["bucket"]["reason"]
     site.write_key(site.service.secret)
     site.node.admin("reload")
     assert u.offset() == 1000
@@ -184,7 +184,7 @@ def test_a_bucket_that_is_down(site, service):
         assert "event=media_bucket_down" in site.node.process.log
         found = subprocess.run([BUILD / "quipuctl", "-d", site.node.data, "doctor"],
                                capture_output=True, text=True, timeout=WAIT_S).stdout
-        assert "the bucket has not answered" in found
+        assert "the bucket has not responded" in found
     finally:
         service.resume()
     assert u.offset() == 100_000
@@ -220,7 +220,7 @@ def test_what_belongs_to_nobody(site, service):
     service.put(site.bucket, orphan, b"?")    # beside our prefix
 
     def passes():
-        return site.node.admin("media")["collector"]["passes"]
+        return site.node.admin("media")["gc"]["passes"]
 
     for _ in range(2):
         assert orphan in site.names()

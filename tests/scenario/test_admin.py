@@ -57,7 +57,7 @@ def test_shards(admin):
     for s in shards:
         assert s["role"] == "leader" and s["leader"] == 1 and not s["faulty"]
         assert s["applied"] <= s["commit"] <= s["last"]
-        assert s["durable"] <= s["applied"] and s["why"] == ""
+        assert s["durable"] <= s["applied"] and s["reason"] == ""
         assert len(s["root"]) == 64 and int(s["root"], 16) >= 0
         assert [v["id"] for v in s["voters"]] == [1]
     assert [s["shard"] for s in admin("shards", shard=7)["shards"]] == [7]
@@ -136,9 +136,9 @@ def test_transfer_needs_another_node(admin):
 
 
 @pytest.mark.parametrize("line", [
-    b"", b"nope", b"[]", b'"status"', b"{}", b'{"verb":1}', b'{"verb":"fly"}',
-    b'{"verb":"status","verb":"status"}', b'{"verb":"status"', b"\xff\xfe",
-    b'{"verb":"status\0"}'])
+    b"", b"nope", b"[]", b'"status"', b"{}", b'{"command":1}', b'{"command":"fly"}',
+    b'{"command":"status","command":"status"}', b'{"command":"status"', b"\xff\xfe",
+    b'{"command":"status\0"}'])
 def test_a_bad_line_is_answered_and_the_next_one_too(admin, line):
     answer = admin.raw(line)
     assert answer["ok"] is False and answer["error"] == "bad-request"
@@ -152,13 +152,13 @@ def test_answers_keep_the_order_of_requests(admin):
     lines, want = [], []
     for i in range(200):
         if i % 3 == 0:
-            lines.append({"verb": "account", "account": account})
+            lines.append({"command": "account", "account": account})
             want.append("shard")
         elif i % 3 == 1:
-            lines.append({"verb": "nodes"})
+            lines.append({"command": "nodes"})
             want.append("nodes")
         else:
-            lines.append({"verb": "account-add"})
+            lines.append({"command": "account-add"})
             want.append("id")
 
     def write():
@@ -175,7 +175,7 @@ def test_answers_keep_the_order_of_requests(admin):
 
 def test_what_was_asked_before_the_end_is_answered(node):
     with Admin(node.data) as admin:
-        admin.file.write(b'{"verb":"account-add"}\n' * 20)
+        admin.file.write(b'{"command":"account-add"}\n' * 20)
         admin.file.flush()
         admin.sock.shutdown(socket.SHUT_WR)
         answers = [json.loads(line) for line in admin.file]
@@ -183,7 +183,7 @@ def test_what_was_asked_before_the_end_is_answered(node):
 
 
 def test_who_does_not_read_is_not_read(admin):
-    line = b'{"verb":"status","x":"%s"}\n' % (b"x" * 1000)
+    line = b'{"command":"status","x":"%s"}\n' % (b"x" * 1000)
     admin.sock.settimeout(2)
     with pytest.raises(TimeoutError):
         admin.sock.sendall(line * 4000)

@@ -80,7 +80,7 @@ def test_it_is_whole(loaded):
     cluster, to, told, *_ = loaded
     times = [node.admin("stats")["stats"]["backup_last_seconds"] for node in cluster.running()]
     assert time.time() - 600 < max(times) <= time.time()
-    assert told["shards"] == 8 and told["bytes"] > 0 and told["kept"] == 0
+    assert told["shards"] == 8 and told["bytes"] > 0 and told["reused"] == 0
     shown = verified(to)
     assert shown["cut"] == told["cut"] and shown["cluster"] == "quipu"
     assert not list(to.rglob("*.part"))
@@ -92,7 +92,7 @@ def test_the_next_one_copies_what_is_new(loaded, tmp_path):
     shutil.copytree(first, to)
     backup(cluster, to)
     quiet = backup(cluster, to)     # nothing was written in between
-    assert quiet["kept"] > 0
+    assert quiet["reused"] > 0
     verified(to)
     named = {f["path"] for s in json.loads((to / "backup.json").read_text())["shard"]
              for f in s["files"]}
@@ -107,7 +107,7 @@ def test_a_run_that_was_broken_off_goes_on(loaded, tmp_path):
     victim = max(to.glob("*/seg/*.seg"), key=lambda p: p.stat().st_size)
     victim.rename(f"{victim}.part")
     again = backup(cluster, to)
-    assert 0 < again["kept"] < whole["bytes"]
+    assert 0 < again["reused"] < whole["bytes"]
     verified(to)
     assert not list(to.rglob("*.part"))
 
@@ -142,7 +142,7 @@ def test_what_it_does_not_know_stays(loaded, tmp_path):
     home = files(tmp_path / "home")
     for to in (tmp_path / "home", cluster.any().data):
         done = quipuctl(*data, "--to", to, "backup")
-        assert done.returncode == 1 and "something else in it" in done.stderr
+        assert done.returncode == 1 and "unrelated file" in done.stderr
     assert files(tmp_path / "home") == home
     to = tmp_path / "to"
     backup(cluster, to)
@@ -175,14 +175,14 @@ def test_a_backup_json_that_is_not_whole(loaded, tmp_path):
         return lambda b: b["shard"][0]["files"][1].update(path=path)
 
     for path in ("../outside", "/etc/passwd", "0000/../../x", "", 7):
-        refused(with_path(path), "files ascend")
-    refused(lambda b: b["shard"].pop(), "as many shards")
-    refused(lambda b: b["shard"].append(b["shard"].pop(0) | {"shard": 1}), "there once")
-    refused(lambda b: b["shard"][0]["files"].pop(0), "first file is its manifest")
-    refused(lambda b: b["shard"][0]["files"].reverse(), "first file is its manifest")
+        refused(with_path(path), "ascending order")
+    refused(lambda b: b["shard"].pop(), "number of shard entries")
+    refused(lambda b: b["shard"].append(b["shard"].pop(0) | {"shard": 1}), "exactly once")
+    refused(lambda b: b["shard"][0]["files"].pop(0), "first file must be its manifest")
+    refused(lambda b: b["shard"][0]["files"].reverse(), "first file must be its manifest")
     # Named is what is there, but not all that the manifest has.
-    refused(lambda b: max((s["files"] for s in b["shard"]), key=len).pop(), "no whole")
-    refused(lambda b: b["shard"][0].update(files=b["shard"][1]["files"]), "is another's")
+    refused(lambda b: max((s["files"] for s in b["shard"]), key=len).pop(), "does not list")
+    refused(lambda b: b["shard"][0].update(files=b["shard"][1]["files"]), "another shard")
     (copy / "backup.json").write_text(text[:len(text) // 2])
     assert quipuctl("backup", "verify", copy).returncode == 1
 
@@ -326,7 +326,7 @@ def test_a_damaged_backup_makes_no_node(loaded, tmp_path):
 def test_what_restore_refuses(loaded, tmp_path):
     _, to, *_ = loaded
     assert quipuctl("restore").returncode == 2
-    for text, why in (("[node]\ncluster = other\n", "keeps its name"),
+    for text, why in (("[node]\ncluster = other\n", "node.cluster is other"),
                       ("[shards]\ncount = 9\n", "has 8 shards")):
         path = tmp_path / "n.ini"
         path.write_text(text + f"[node]\ndata = {tmp_path}/data\n")

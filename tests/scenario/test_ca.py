@@ -100,7 +100,7 @@ def test_nothing_is_written_over(folder):
     ca(pki, "init", "prod", fails="--force")
     ca(pki, "issue", "node", 1, fails="--force")
     (pki / "node-2.key").write_text("mine")
-    ca(pki, "issue", "node", 2, fails="node-2.key is there")
+    ca(pki, "issue", "node", 2, fails="node-2.key already exists")
     assert (pki / "node-2.key").read_text() == "mine"
     assert not (pki / "node-2.crt").exists()
     (pki / "node-2.key").unlink()
@@ -114,13 +114,13 @@ def test_nothing_is_written_over(folder):
     (("init", "a,CA:TRUE"), "letters"),
     (("issue", "node", "0"), "1 to 63"),
     (("issue", "node", "64"), "1 to 63"),
-    (("issue", "gateway", "a,DNS:b"), "neither"),
-    (("issue", "gateway", "node-1.prod.quipu"), "those of nodes"),
-    (("issue", "gateway", "*.example.com"), "neither"),
+    (("issue", "gateway", "a,DNS:b"), "invalid host"),
+    (("issue", "gateway", "node-1.prod.quipu"), "reserved for nodes"),
+    (("issue", "gateway", "*.example.com"), "invalid host"),
     (("issue", "node", "1", "--days", "3651"), "rotate"),
     (("rotate", "switch"), "begin"),
-    (("rotate", "finish"), "begin, switch, finish"),
-    (("rotate",), "begin, switch or finish"),
+    (("rotate", "finish"), "begin and switch steps first"),
+    (("rotate",), "begin, switch and finish"),
 ])
 def test_refusals(folder, args, why):
     ca(folder / "ca", "init", "prod")
@@ -273,7 +273,7 @@ def test_bad_files_change_nothing():
             path.write_bytes(content)
             with pytest.raises(AdminError, match=why) as refused:
                 node.admin("reload")
-            assert refused.value.error == "refused"
+            assert refused.value.error == "rejected"
             assert pki.shake(1, *as2) == serial
             path.write_bytes(good[path])
         cert.unlink()
@@ -347,7 +347,7 @@ def test_the_gateway_reads_its_certificate_again(folder):
         assert await asyncio.to_thread(shown) == before
         done = subprocess.run([QUIPUCTL, "-d", node.data, "reload"],
                               capture_output=True, text=True, timeout=WAIT_S)
-        assert done.returncode == 0 and "in force" in done.stdout, done
+        assert done.returncode == 0 and "reloaded" in done.stdout, done
         after = load(pki / "gateway.crt").serial_number
         assert after != before and await asyncio.to_thread(shown) == after
         assert metric(node, "gateway_cert_seconds") > 59 * 86400

@@ -332,7 +332,7 @@ def test_replicas_end_with_equal_logs(cluster):
         per_shard = {}
         for node in cluster.running():
             for s in node.admin("shards")["shards"]:
-                assert not s["faulty"], s["why"]
+                assert not s["faulty"], s["reason"]
                 per_shard.setdefault(s["shard"], set()).add(
                     (s["records"], s["root"]))
         return all(len(x) == 1 for x in per_shard.values())

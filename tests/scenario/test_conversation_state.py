@@ -88,4 +88,4 @@ def test_what_is_not_understood_is_said(people):
     for args, words in ((("mute", "bob", "soon"), "8h"), (("pin", "bob", "on"), "off"),
                         (("label", "bob", ""), "label"), (("read",), "WHO")):
         assert words in people.run("alice", *args, want=2).stderr
-    assert "knows no" in people.run("alice", "pin", "nobody", want=1).stderr
+    assert "no contact named" in people.run("alice", "pin", "nobody", want=1).stderr

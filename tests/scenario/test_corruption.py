@@ -79,7 +79,7 @@ def expect_faulty(node, *words):
     for word in words:
         assert word in line
     bad = faulty_shards(node)
-    assert bad and all(s["why"] for s in bad)
+    assert bad and all(s["reason"] for s in bad)
     assert not node.admin("status")["ready"] and readyz(node) == 503
     assert node.admin("status")["faulty"] == len(bad)
     return bad
@@ -309,7 +309,7 @@ def compared(node, shard):
 
 def all_same(node, shard):
     found = compared(node, shard)
-    assert not found or not (found["differ"] or found["split"])
+    assert not found or not (found["differ"] or found["diverged"])
     return found and found["index"] and found["same"] == [1, 2, 3]
 
 
@@ -329,18 +329,18 @@ def test_replicas_are_compared_and_one_is_made_anew():
                 until(lambda n=node, s=shard: all_same(n, s), "three that are equal")
         status, answer = told(cluster.nodes[2], "verify", "all")
         assert (status, answer["ok"]) == (0, True)
-        assert [(s["shard"], s["same"], s["differ"], s["silent"], s["split"])
+        assert [(s["shard"], s["same"], s["differ"], s["unreachable"], s["diverged"])
                 for s in answer["shards"]] == [(i, [1, 2, 3], [], [], False)
                                                for i in (0, 1)]
         assert all(s["index"] for s in answer["shards"])
         cluster.nodes[3].kill()
-        until(lambda: (compared(cluster.nodes[1], 1) or {}).get("silent") == [3],
+        until(lambda: (compared(cluster.nodes[1], 1) or {}).get("unreachable") == [3],
               "a comparison without the third")
         status, answer = told(cluster.nodes[1], "verify", "1")
-        assert (status, answer["shards"][0]["silent"]) == (4, [3])
+        assert (status, answer["shards"][0]["unreachable"]) == (4, [3])
         cluster.nodes[3].start()
         for node in cluster.nodes.values():
-            with pytest.raises(AdminError, match="refused"):
+            with pytest.raises(AdminError, match="rejected"):
                 node.admin("repair", shard=1, force=True)
             with pytest.raises(AdminError, match="bad-request"):
                 node.admin("repair", shard=2)
@@ -382,13 +382,13 @@ def test_damage_that_nobody_reads_is_found_by_the_scrubber(what):
         shard = broken.admin("account", account=f"{b.account:016x}")["shard"]
 
         until(lambda: is_durable(broken, shard), "a checkpoint of everything")
-        assert broken.admin("scrub", shard=shard)["shards"][0]["waits"]
+        assert broken.admin("scrub", shard=shard)["shards"][0]["pending"]
         until(lambda: not broken.admin("scrub", shard=shard, status=True)
-              ["shards"][0]["waits"], "the end of a pass")
+              ["shards"][0]["pending"], "the end of a pass")
         found = broken.admin("scrub", shard=shard, status=True)["shards"][0]
-        assert found["ended_s"] and found["bytes"] and not found["found"]
+        assert found["ended_s"] and found["bytes"] and not found["corrupt"]
         status, answer = told(broken, "scrub", str(shard), "--wait")
-        assert status == 0 and [s["found"] for s in answer["shards"]] == [False]
+        assert status == 0 and [s["corrupt"] for s in answer["shards"]] == [False]
         folder = broken.data / "shards" / f"{shard:04d}-1"
         if what == "state":
             path = folder / "state.mdb"
@@ -411,10 +411,10 @@ def test_damage_that_nobody_reads_is_found_by_the_scrubber(what):
         status, answer = told(broken, "scrub", "all", "--wait")
         broken.process.wait_line(f"event=scrub_corruption shard={shard}")
         assert status == 5 and answer["ok"]
-        assert [s["shard"] for s in answer["shards"] if s["found"]] == [shard]
-        assert all(s["ended_s"] and not s["waits"] for s in answer["shards"])
+        assert [s["shard"] for s in answer["shards"] if s["corrupt"]] == [shard]
+        assert all(s["ended_s"] and not s["pending"] for s in answer["shards"])
         status, answer = told(broken, "doctor")
-        assert [f["where"] for f in answer["findings"] if f["id"] == "scrub-damage"] == [
+        assert [f["location"] for f in answer["findings"] if f["id"] == "scrub-corruption"] == [
             "node 3"]
         broken.process.wait_line("event=shard_repaired")
         until(lambda: broken.admin("status")["ready"], "ready")
@@ -434,7 +434,7 @@ def test_damage_of_what_is_no_shards_is_cured():
               cluster.nodes[1].admin("shards", shard=shard)["shards"][0]["applied"],
               "all records")
         status, answer = told(broken, "scrub", "node", "--wait")
-        assert status == 0 and not answer["node"]["found"] and answer["node"]["bytes"]
+        assert status == 0 and not answer["node"]["corrupt"] and answer["node"]["bytes"]
 
         journal = next(p for p in (broken.data / "journal").iterdir()
                        if b"message 0020 " in p.read_bytes())
@@ -449,19 +449,19 @@ def test_damage_of_what_is_no_shards_is_cured():
                 f.seek(at)
                 f.write(bytes([byte ^ 0x10]))
         status, answer = told(broken, "scrub", "node", "--wait")
-        assert status == 5 and journal.name[:8] in answer["node"]["why"]
+        assert status == 5 and journal.name[:8] in answer["node"]["reason"]
         broken.process.wait_line("event=scrub_mirror_repaired file=node.meta ")
         broken.process.wait_line("event=scrub_mirror_repaired file=known ")
         broken.process.wait_line(f"event=scrub_journal_corrupt why=.*{journal.name[:8]}")
         broken.process.wait_line("event=journal_repaired")
         assert [p.read_bytes() for p in metas] == whole
         status, answer = told(broken, "doctor")
-        assert [f["where"] for f in answer["findings"] if f["id"] == "scrub-damage"] == [
+        assert [f["location"] for f in answer["findings"] if f["id"] == "scrub-corruption"] == [
             "node 3"]
         for name in ["node.meta", "node.meta.2", "known", "known.2"]:
             (broken.data / name).unlink()
         status, answer = told(broken, "scrub", "node", "--wait")
-        assert status == 5 and "missing" in answer["node"]["why"]
+        assert status == 5 and "missing" in answer["node"]["reason"]
         assert metas[0].read_bytes() == whole[0]
         broken.kill()
         broken.start()

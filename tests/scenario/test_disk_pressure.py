@@ -119,7 +119,7 @@ def test_refused_then_read_only_then_back(small, node):
         # So are new accounts and devices, by whatever door.
         for verb, members in (("account-add", {}),
                               ("device-add", {"account": f"{a.account:016x}"})):
-            answer = node_admin.raw(json.dumps({"verb": verb, **members}).encode())
+            answer = node_admin.raw(json.dumps({"command": verb, **members}).encode())
             assert not answer["ok"] and answer["error"] == "disk-full"
             assert answer["retry_ms"] >= 1000
             assert "try again in 2 s" in answer["detail"]

@@ -27,7 +27,7 @@ def doctor(*where):
                           text=True, timeout=2 * WAIT_S)
     assert done.returncode in (GOOD, WARN, ERROR), done.stderr
     answer = json.loads(done.stdout)
-    assert answer["worst"] == {GOOD: "good", WARN: "warning", ERROR: "error"}[
+    assert answer["worst"] == {GOOD: "ok", WARN: "warning", ERROR: "error"}[
         done.returncode]
     return done.returncode, answer["findings"]
 
@@ -63,8 +63,8 @@ def test_a_cluster_by_and_by_less_well():
         cluster.nodes[1].admin("reload")
         status, found = doctor("-d", cluster.nodes[1].data)
         assert status == ERROR
-        told = {f["id"]: f["what"] for f in found}
-        assert "its links ends in" in told["cert-expiry"]
+        told = {f["id"]: f["detail"] for f in found}
+        assert "peer certificate expires in" in told["cert-expiry"]
         assert "node-1.key" in told["config"] and "0644" in told["config"]
 
         cluster.nodes[3].kill()
@@ -72,7 +72,7 @@ def test_a_cluster_by_and_by_less_well():
         status, found = doctor(*all_of(cluster))
         assert status == ERROR
         assert {"unreachable", "node-down"} <= ids(found) and "no-quorum" not in ids(found)
-        assert [f["where"] for f in found if f["id"] == "node-down"] == ["node 3"]
+        assert [f["location"] for f in found if f["id"] == "node-down"] == ["node 3"]
         # Asked alone it knows of its peers what it sees.
         assert "node-down" in ids(doctor("-d", cluster.nodes[2].data)[1])
 
@@ -87,7 +87,7 @@ def test_a_cluster_by_and_by_less_well():
         assert status == ERROR and ids(found) == {"unreachable"} and len(found) == 3
         text = subprocess.run([QUIPUCTL, *all_of(cluster), "doctor"], text=True,
                               capture_output=True, timeout=WAIT_S).stdout
-        assert "means: " in text and "do: " in text and "3 findings, 3 nodes" in text
+        assert "meaning: " in text and "action: " in text and "3 findings, 3 nodes" in text
 
 
 # ---- forged answers --------------------------------------------------------------------
@@ -103,7 +103,7 @@ def healthy(n):
                             for i in (1, 2, 3)]},
         "shards": {"shards": [
             {"shard": s, "role": "leader" if s % 3 + 1 == n else "follower",
-             "leader": s % 3 + 1, "last": 9000, "faulty": False, "why": "",
+             "leader": s % 3 + 1, "last": 9000, "faulty": False, "reason": "",
              "voters": [{"id": i, "match": 9000} for i in (1, 2, 3)]}
             for s in range(6)]},
         "stats": {"stats": {"connections": 10, "dirty_bytes": 0, "journal_fsync_seconds":
@@ -115,12 +115,12 @@ def healthy(n):
             "gateway.max_connections": 1000, "gateway.insecure": False,
             "disk.reserve": 1 << 29, "tls.ca": "x", "tls.key": "", "gateway.tls_key": "",
             "media.orphan_scan_interval_s": 21600}},
-        "certs": {"now": int(now), "links_until": int(now) + 90 * 86400,
-                  "gateway_until": 0},
-        "push-status": {"carriers": ["apns"], "resting": [], "settings": "0123abcd",
-                        "lag_ms": 0, "shards": [{"shard": s, "dead": 1} for s in range(6)]},
-        "media": {"level": "ok", "free_bytes": 1 << 40, "size_bytes": 2 << 40, "folder": 77,
-                  "readonly": False, "collector": {"ended_s": int(now) - 60}},
+        "certs": {"now": int(now), "peer_expires": int(now) + 90 * 86400,
+                  "gateway_expires": 0},
+        "push-status": {"providers": ["apns"], "open_circuits": [], "settings": "0123abcd",
+                        "lag_ms": 0, "shards": [{"shard": s, "abandoned": 1} for s in range(6)]},
+        "media": {"level": "ok", "free_bytes": 1 << 40, "size_bytes": 2 << 40, "directory_id": 77,
+                  "readonly": False, "gc": {"ended_s": int(now) - 60}},
     }
 
 
@@ -145,7 +145,7 @@ class Forged:
         class Handler(socketserver.StreamRequestHandler):
             def handle(self):
                 for line in self.rfile:
-                    verb = json.loads(line)["verb"]
+                    verb = json.loads(line)["command"]
                     answer = forged.says[n].get(verb)
                     if verb == "status" and isinstance(answer, dict):
                         answer = {"now_ms": int(time.time() * 1000) +
@@ -207,13 +207,13 @@ def lone_damage(says):
     """Node 2 is all there is; the others tell of nobody but it."""
     for n in says:
         says[n]["nodes"]["nodes"] = [{"id": 2, "self": n == 2, "up": True, "disk": "ok"}]
-    says[2]["scrub"] = {"shards": [{"shard": 5, "found": True}]}
+    says[2]["scrub"] = {"shards": [{"shard": 5, "corrupt": True}]}
 
 
 def no_pass(says):
     """It runs for two days and has ended none."""
     says[2]["status"]["uptime_s"] = 2 * 86400
-    says[2]["media"]["collector"]["ended_s"] = 0
+    says[2]["media"]["gc"]["ended_s"] = 0
 
 
 def old_server(says):
@@ -224,26 +224,26 @@ def old_server(says):
 HOUR = 3600_000
 CASES = [
     ("unreachable", ERROR, put(["shards"], "gone"), "closed the connection"),
-    ("node-down", WARN, put(["nodes", "nodes", 0, "up"], False), "node 1, others have"),
+    ("node-down", WARN, put(["nodes", "nodes", 0, "up"], False), "node 1, although"),
     ("node-down", ERROR, everywhere(["nodes", "nodes", 2, "up"], False), "no node has"),
-    ("disk-refused", ERROR, put(["status", "disk_refused"], {"by": 2, "why": "empty"}),
+    ("disk-rejected", ERROR, put(["status", "disk_rejected"], {"by": 2, "reason": "empty"}),
      "empty"),
-    ("disk-refused", ERROR, put(["status", "disk_refused"], {"by": 0, "peers": [3]}),
-     "node 2 does not let its disk in"),
+    ("disk-rejected", ERROR, put(["status", "disk_rejected"], {"by": 0, "peers": [3]}),
+     "node 2 rejects its disk ID"),
     ("unsafe-recovered", WARN, put(["status", "recovered"], {
-        "epoch": 65543, "dead": "2,3", "shards": 6, "noted": False}),
-     "6 shards go on without nodes 2,3"),
+        "epoch": 65543, "dead": "2,3", "shards": 6, "acknowledged": False}),
+     "6 shards were recovered without nodes 2,3"),
     ("no-leader", ERROR, no_leader, "1 shard: 4"),
     ("faulty", ERROR, lambda s: s[2]["shards"]["shards"][3].update(
-        faulty=True, why="rot"), "shard 3: rot"),
-    ("split", ERROR, lambda s: s[2]["shards"]["shards"][3].update(
-        faulty=True, split=True, why="no two alike"), "shard 3: no two alike"),
-    ("scrub-damage", WARN, put(["scrub"], {"shards": [
-        {"shard": 4, "found": False}, {"shard": 5, "found": True}]}), "shard 5: the last"),
-    ("scrub-damage", ERROR, lone_damage, "shard 5: the last"),
-    ("scrub-damage", WARN, put(["scrub"], {"node": {
-        "found": True, "why": "journal file 00000002 at 0: bad", "renews": True}}),
-     "at 0: bad; it must not stop"),
+        faulty=True, reason="rot"), "shard 3: rot"),
+    ("diverged", ERROR, lambda s: s[2]["shards"]["shards"][3].update(
+        faulty=True, diverged=True, reason="no two alike"), "shard 3: no two alike"),
+    ("scrub-corruption", WARN, put(["scrub"], {"shards": [
+        {"shard": 4, "corrupt": False}, {"shard": 5, "corrupt": True}]}), "shard 5: the last"),
+    ("scrub-corruption", ERROR, lone_damage, "shard 5: the last"),
+    ("scrub-corruption", WARN, put(["scrub"], {"node": {
+        "corrupt": True, "reason": "journal file 00000002 at 0: bad", "repairing": True}}),
+     "at 0: bad; do not stop"),
     ("disk", WARN, put(["status", "disk", "level"], "warn"), "level warn"),
     ("disk", ERROR, put(["status", "disk", "level"], "readonly"), "level readonly"),
     ("fsync-slow", WARN, put(["stats", "stats", "journal_fsync_seconds", "p99_us"],
@@ -258,8 +258,8 @@ CASES = [
     ("expiry-suspended", WARN, put(["status", "clock"], {
         "suspended": True, "reason": "stepped", "skew_ms": HOUR}), "stepped (skew +60.0 min)"),
     ("cert-expiry", WARN, lambda s: s[2]["certs"].update(
-        gateway_until=int(time.time()) + 20 * 86400), "its gateway ends in"),
-    ("cert-expiry", ERROR, lambda s: s[2]["certs"].update(links_until=5), "has expired"),
+        gateway_expires=int(time.time()) + 20 * 86400), "gateway certificate expires in"),
+    ("cert-expiry", ERROR, lambda s: s[2]["certs"].update(peer_expires=5), "has expired"),
     ("version-skew", WARN, old_server, "version 0.9"),
     ("journal-pinned", WARN, put(["status", "journal", "files_used"], 60),
      "3840 of at most 4096 MiB"),
@@ -268,20 +268,21 @@ CASES = [
     ("uneven-leaders", WARN, uneven, "6 of 6"),
     ("media-origin", WARN, put(["media", "origin"], {"stuck": 3}), "3 objects"),
     ("media-origin", WARN, put(["media", "origin"], {
-        "comes": 7, "lag_ms": 700_000, "why": "no way"}), "7 objects wait, 700 s behind: no"),
-    ("media-origin", WARN, put(["media", "origin"], {"rests": True}), "0 objects"),
+        "to_upload": 7, "lag_ms": 700_000, "reason": "no way"}),
+     "7 objects are queued, 700 s behind: no"),
+    ("media-origin", WARN, put(["media", "origin"], {"backing_off": True}), "0 objects"),
     ("limits", WARN, put(["stats", "stats", "connections"], 900), "900 of at most 1000"),
     ("limits", WARN, put(["status", "sends_open"], 30000), "30000"),
-    ("push", WARN, put(["push-status", "resting"], ["apns"]), "apns failed again"),
-    ("push", WARN, put(["push-status", "lag_ms"], 90_000), "90 s late"),
-    ("push", WARN, lambda s: s[1]["push-status"]["shards"][3].update(dead=500),
-     "505 devices were given up"),
-    ("push-differs", ERROR, put(["push-status", "settings"], "0123abce"), "that of node 1"),
-    ("media", ERROR, put(["media", "readonly"], True), "cannot be written"),
+    ("push", WARN, put(["push-status", "open_circuits"], ["apns"]), "apns failed repeatedly"),
+    ("push", WARN, put(["push-status", "lag_ms"], 90_000), "90 s overdue"),
+    ("push", WARN, lambda s: s[1]["push-status"]["shards"][3].update(abandoned=500),
+     "505 devices were abandoned"),
+    ("push-differs", ERROR, put(["push-status", "settings"], "0123abce"), "those of node 1"),
+    ("media", ERROR, put(["media", "readonly"], True), "not writable"),
     ("media", WARN, put(["media", "level"], "warn"), "level warn"),
     ("media", ERROR, put(["media", "level"], "refuse"), "level refuse"),
-    ("media", WARN, no_pass, "no pass for 48 h"),
-    ("media-folder", ERROR, put(["media", "folder"], 78), "not that of node 1"),
+    ("media", WARN, no_pass, "no orphan scan has completed for 48 h"),
+    ("media-directory", ERROR, put(["media", "directory_id"], 78), "from that of node 1"),
     ("config", WARN, put(["config", "config", "gateway.insecure"], True), "insecure"),
     ("config", WARN, put(["config", "config", "disk.reserve"], 0), "disk.reserve"),
     ("config", WARN, put(["config", "config", "tls.ca"], ""), "not encrypted"),
@@ -294,13 +295,13 @@ def test_all_is_well(forged):
     assert doctor(*forged.where) == (GOOD, [])
     text = subprocess.run([QUIPUCTL, *forged.where, "doctor"], text=True,
                           capture_output=True, timeout=WAIT_S).stdout
-    assert text == f"0 findings, 3 nodes asked, {len(IDS)} checks\n"
+    assert text == f"0 findings, 3 nodes queried, {len(IDS)} checks\n"
 
 
 def test_a_node_that_says_less(forged):
     """As an older program does, in a rolling upgrade."""
-    del forged.says[2]["push-status"]["settings"], forged.says[2]["push-status"]["resting"]
-    del forged.says[3]["media"]["folder"], forged.says[3]["media"]["readonly"]
+    del forged.says[2]["push-status"]["settings"], forged.says[2]["push-status"]["open_circuits"]
+    del forged.says[3]["media"]["directory_id"], forged.says[3]["media"]["readonly"]
     del forged.says[1]["media"]
     assert doctor(*forged.where) == (GOOD, [])
 
@@ -313,7 +314,7 @@ def test_one_thing_is_wrong(forged, check, grade, change, what):
         change(forged.says)
     status, found = doctor(*forged.where)
     assert status == grade and ids(found) == {check}, found
-    assert what in found[0]["what"] and found[0]["do"] and found[0]["means"]
+    assert what in found[0]["detail"] and found[0]["action"] and found[0]["meaning"]
 
 
 def test_every_check_has_a_case():

@@ -51,7 +51,7 @@ def test_the_oldest_program_is_waited_for():
             cluster.any().admin("retention-ttl", seconds=1000)
         assert refused.value.error == "feature-level"
         shown = ctl(cluster.any(), "feature", "status")
-        assert "level 1 is in force, all members know 1" in shown.stdout
+        assert "level 1 is active; all nodes support level 1" in shown.stdout
         assert ctl(cluster.any(), "feature", "raise", "2").returncode == 1
         node.stop()
         node.args = args
@@ -60,7 +60,7 @@ def test_the_oldest_program_is_waited_for():
             until(lambda n=n: level(n) == NEWEST, "the level")
         cluster.any().admin("retention-ttl", seconds=1000)
         shown = json.loads(ctl(cluster.any(), "--json", "feature", "status").stdout)
-        assert shown["possible"] == NEWEST and not any(n["lacking"] for n in shown["nodes"])
+        assert shown["supported"] == NEWEST and not any(n["blocking"] for n in shown["nodes"])
 
 
 def test_an_older_program_changes_nothing(fresh_node):

@@ -76,8 +76,8 @@ def wait_for_expiry_passes(node):
         shard = node.admin("retention")["shards"][0]
         return shard["live"] or shard["oldest"]
     until(scanned, "a retention scan")
-    passes = node.admin("media-gc")["collector"]["passes"]
-    until(lambda: node.admin("media")["collector"]["passes"] > passes, "a media collection")
+    passes = node.admin("media-gc")["gc"]["passes"]
+    until(lambda: node.admin("media")["gc"]["passes"] > passes, "a media collection")
 
 
 def ctl(node, *args):

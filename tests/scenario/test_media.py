@@ -496,7 +496,7 @@ def test_what_is_missing_or_damaged_is_named(tmp_path):
         (tmp_path / "elsewhere").rename(path(missing))      # nobody gave it up
         assert missing.get().content == missing.data
         assert ctl(node, "gc").returncode == 0
-        until(lambda: node.admin("media")["collector"]["passes"], "a collection")
+        until(lambda: node.admin("media")["gc"]["passes"], "a collection")
     finally:
         node.finish()
 

@@ -126,7 +126,7 @@ def moved_under_load(four, led, tmp_note):
         # Asked of any node, not only of the one that leads shard 0.
         text = await asyncio.to_thread(ctl, four.nodes[4], "shard", "move", shard, there,
                                        onto, "--wait")
-        assert f"shard {shard} is on node {onto} instead of node {there}" in text
+        assert f"moved shard {shard} to node {onto} from node {there}" in text
         for s in senders:
             await s.more(10)
         for s in senders:
@@ -164,5 +164,5 @@ def test_founders_alone_are_where_their_numbers_say(cluster):
     cluster.wait_ready()
     node = cluster.nodes[1]
     until(lambda: len(as_json(node, "node", "list")["nodes"]) == 3, "a table of three")
-    assert "founders" in ctl(node, "leaders", "balance", status=1)
+    assert "bootstrap nodes" in ctl(node, "leaders", "balance", status=1)
     assert "node 2 already has a replica" in ctl(node, "shard", "move", 0, 1, 2, status=1)

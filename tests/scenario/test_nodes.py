@@ -65,7 +65,7 @@ def test_what_is_refused(three):
     assert "already" in ctl(node, "node", "add", "2", "--addr", "h:1", status=1)
     assert "--addr" in ctl(node, "node", "add", "4", status=2)
     assert "in-use" in ctl(node, "node", "forget", "2", status=1)
-    assert "another disk" in ctl(node, "node", "replace", "2", status=1)
+    assert "new disk" in ctl(node, "node", "replace", "2", status=1)
     assert "rack" in ctl(node, "node", "add", "5", "--addr", "h:1", "--rack", "a b",
                          status=1)
     assert "node" in ctl(node, "node", "explode", "2", status=2)
@@ -75,7 +75,7 @@ def test_what_is_refused(three):
         assert admin("node-set", id=3, state="cordoned", version=version)["version"]
         with pytest.raises(AdminError) as e:
             admin("node-set", id=3, state="active", version=version)
-        assert e.value.error == "changed-meanwhile"
+        assert e.value.error == "version-conflict"
         admin("node-set", id=3, state="active")
 
 
@@ -106,7 +106,7 @@ def test_who_is_expected_to_be_up(three):
         return {n["id"]: n["up"] for n in node.admin("nodes")["nodes"]}
     ctl(node, "node", "add", "4", "--addr", "127.0.0.1:1")
     until(lambda: up() == {1: True, 2: True, 3: True, 4: False}, "a node that is down")
-    assert "node 4: no node has a link to it" in ctl(node, "doctor", status=5)
+    assert "node 4: no node has a connection to it" in ctl(node, "doctor", status=5)
     ctl(node, "node", "decommission", "4")
     ctl(node, "node", "forget", "4")
     until(lambda: sorted(up()) == [1, 2, 3], "nobody to wait for it")
@@ -141,7 +141,7 @@ def test_a_drained_node_leads_nothing(three):
     until(lambda: nodes(one)[2]["leads"] > 0, "node 2 to lead something")
     plan = json.loads(ctl(one, "--json", "node", "drain", "2", "--dry-run"))
     assert {s["op"] for s in plan["steps"]} == {"transfer"}
-    assert "where it should be" in ctl(one, "node", "drain", "2", "--wait")
+    assert "moves are complete" in ctl(one, "node", "drain", "2", "--wait")
     until(lambda: nodes(one)[2]["leads"] == 0, "nothing to be led by node 2")
     assert sum(n["leads"] for n in nodes(two).values()) == 8
     ctl(two, "node", "undrain", "2", "--wait")

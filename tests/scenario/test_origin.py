@@ -67,7 +67,7 @@ def test_objects_come_and_leave(node, origin):
     (origin / "objects/ab" / ("ab" * 16)).write_text("of a leader that was not any more")
     (origin / "objects/ab/README").write_text("somebody's note")
     until(lambda: len(held(origin)) == 4, "two collections")
-    assert "origin: 0 to come" in media(node, "status").stdout
+    assert "origin: 0 to upload" in media(node, "status").stdout
 
 
 def test_downloads_are_sent_there(node, origin):
@@ -96,8 +96,8 @@ def test_an_origin_that_is_away(node, origin):
     until(lambda: same(origin, [there]), "the first")
     folders = [f.rename(origin / f.name) for f in list((origin / "objects").iterdir())]
     late = [upload(node, 1000).whole() for _ in range(8)]
-    status = until(lambda: (o := node.admin("media")["origin"])["rests"] and o, "a rest")
-    assert status["comes"] == 8 and status["stuck"] == 0 and status["why"]
+    status = until(lambda: (o := node.admin("media")["origin"])["backing_off"] and o, "a rest")
+    assert status["to_upload"] == 8 and status["stuck"] == 0 and status["reason"]
     assert all(u.get().content == u.data for u in late)     # the gateway has them
     doctor = subprocess.run([BUILD / "quipuctl", "--data", node.data, "doctor"],
                             capture_output=True, text=True, timeout=WAIT_S)
@@ -107,7 +107,7 @@ def test_an_origin_that_is_away(node, origin):
     for f in folders:
         f.rename(origin / "objects" / f.name)
     until(lambda: same(origin, late), "all of them", 2 * WAIT_S)
-    assert not node.admin("media")["origin"]["rests"]
+    assert not node.admin("media")["origin"]["backing_off"]
 
 
 def test_one_that_does_not_get_there(node, origin):

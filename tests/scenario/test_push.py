@@ -57,7 +57,7 @@ def registered(node, device, place):
 
 
 def all_told(node):
-    return all(s["mark"] == s["end"] and not s["late"] for s in ctl(node, "status")["shards"])
+    return all(s["offset"] == s["end"] and not s["retrying"] for s in ctl(node, "status")["shards"])
 
 
 def test_a_browser_is_woken(node, service):
@@ -96,14 +96,14 @@ def test_what_services_answer(node, service):
     service.status = 400
     writer.say()
     service.got.get(timeout=WAIT_S)
-    dead = until(lambda: ctl(node, "abandoned")["dead"], "a dead letter")
-    assert [(d["account"], d["device"], d["why"]) for d in dead] == [
+    dead = until(lambda: ctl(node, "abandoned")["abandoned"], "a dead letter")
+    assert [(d["account"], d["device"], d["reason"]) for d in dead] == [
         (f"{bob.account:016x}", 1, "400")]
 
     service.status = 201
     assert ctl(node, "retry")["retried"] == 1
     service.got.get(timeout=WAIT_S)
-    until(lambda: not ctl(node, "abandoned")["dead"] and all_told(node), "it was woken")
+    until(lambda: not ctl(node, "abandoned")["abandoned"] and all_told(node), "it was woken")
 
     # It has unsubscribed.
     service.status = 410

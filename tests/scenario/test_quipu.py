@@ -382,7 +382,7 @@ def test_a_sender_goes_on_at_another_gateway(cluster, folder):
 
 def test_refusals_have_a_message_and_a_status(two, folder):
     done = two.run("alice", "send", "nobody", "x", want=1)
-    assert "knows no \"nobody\"" in done.stderr
+    assert "no contact named \"nobody\"" in done.stderr
     (event,) = two.json("alice", "send", "0123456789abcdef", "x", want=1)
     assert (event["outcome"], event["problem"]) == ("refused", "no-keys")
     (event,) = two.json("alice", "--plain", "send", "0123456789abcdef", "x", want=1)
@@ -547,7 +547,7 @@ def test_quipuctl_of_a_node(node, folder):
     ctl(node, "transfer", "x", 1, want=2)
     ctl(node, "shards", 999, want=1)
     ctl(node, "-H", folder, "invite", "eve")
-    assert "there already" in ctl(node, "-H", folder, "invite", "eve", want=1).stderr
+    assert "already exists" in ctl(node, "-H", folder, "invite", "eve", want=1).stderr
     assert "no profile" in ctl(node, "-H", folder, "introduce", "eve", "adam",
                                want=1).stderr
     done = run([CTL, "--data", folder / "none", "status"], want=3)

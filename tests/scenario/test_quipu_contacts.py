@@ -88,7 +88,7 @@ def test_no_group_takes_the_name_of_a_person(met):
     us, them, alice, eve = met
     them.run("eve", "group", "create", "carol", alice)
     us.run("alice", "-q", "--sync", "follow")
-    assert "knows no" in us.run("alice", "send", "carol", "a secret", want=1).stderr
+    assert "no contact named" in us.run("alice", "send", "carol", "a secret", want=1).stderr
     us.run("alice", "send", "carol-group", "who are you?")
     # What Bob calls so may have the name, until she knows a Carol.
     us.run("bob", "group", "create", "carol", "alice")

@@ -112,7 +112,7 @@ def test_a_group_gets_another_name_everywhere(four, node):
     four.run("carol", "-q", "follow", "--sync")
     assert [m["text"] for m in four.json("carol", "history", "enemies")
             if m["event"] == "message"] == ["hello"]
-    assert "knows no" in four.run("carol", "history", "friends", want=1).stderr
+    assert "no contact named" in four.run("carol", "history", "friends", want=1).stderr
     assert not [path for path in node.data.rglob("*") if path.is_file() and
                 b"enemies" in path.read_bytes()]
 

@@ -90,7 +90,7 @@ def test_a_node_that_hangs(cluster):
                               capture_output=True, text=True, timeout=WAIT_S)
         assert done.returncode == 5
         found, = json.loads(done.stdout)["findings"]
-        assert found["id"] == "unreachable" and "no answer in 5 s" in found["what"]
+        assert found["id"] == "unreachable" and "no response within 5 s" in found["detail"]
     finally:
         os.kill(pid, signal.SIGCONT)
         cluster.wait_ready()
@@ -118,7 +118,7 @@ def test_pictures_on_a_terminal_and_lines_in_a_pipe(cluster):
         process.wait(WAIT_S)
         reader.join(WAIT_S)
         os.close(main)
-    assert shown.startswith(b"\x1b[2J\x1b[H") and shown.count(b"acks/s in all") >= 2
+    assert shown.startswith(b"\x1b[2J\x1b[H") and shown.count(b"acks/s in total") >= 2
 
     process = subprocess.Popen(command(nodes), stdout=subprocess.PIPE, text=True)
     try:

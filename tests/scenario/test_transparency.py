@@ -107,7 +107,7 @@ def test_a_log_for_one_alone_is_found_by_a_message(folder):
         assert "3 entries in 1 log" in run([AUDIT, f"ws://{twin.address}"]).stdout
         run([AUDIT, *state, f"ws://{node.address}"])
         run([AUDIT, *state, f"ws://{node.address}"])
-        assert "than those of the last run" in run(
+        assert "differ from the previous audit" in run(
             [AUDIT, *state, f"ws://{twin.address}"], want=1).stderr
         proxy = Proxy(node.address)
         proxy.route = lambda path: twin.address

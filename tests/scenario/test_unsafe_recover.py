@@ -85,7 +85,7 @@ def test_one_of_three_goes_on(three):
     (a,), (b,) = people(left, 2)
     said = [b"%d" % i for i in range(30)]
     run(talk(left, a, b, said))
-    until(lambda: left.admin("node-list")["thin"] == 0, "nothing is missing")
+    until(lambda: left.admin("node-list")["at_risk"] == 0, "nothing is missing")
     # What follows is of one place: all that was said is in the log of the survivor.
     left.process.wait_line("event=node_table_changed")
     for s in range(SHARDS):
@@ -101,21 +101,21 @@ def test_one_of_three_goes_on(three):
     left.kill()
 
     # Refusals change nothing.
-    assert "which --dead says is lost" in recover(left, dead="1,3", fails=True)
-    assert "neither named dead nor given" in recover(left, dead="2", fails=True)
-    assert "no node 9 is known" in recover(left, dead="1,2,9", fails=True)
-    assert "say exactly" in recover(left, dead="1,2", confirm="yes", fails=True)
-    assert "another cluster" in ctl("-d", left.data, "unsafe-recover", "--dead", "1,2",
+    assert "which is listed in --dead" in recover(left, dead="1,3", fails=True)
+    assert "neither listed in --dead nor given" in recover(left, dead="2", fails=True)
+    assert "unknown node 9" in recover(left, dead="1,2,9", fails=True)
+    assert "must be exactly" in recover(left, dead="1,2", confirm="yes", fails=True)
+    assert "a cluster other" in ctl("-d", left.data, "unsafe-recover", "--dead", "1,2",
                                     "--config", other_cluster(three.folder), fails=True)
     plan = recover(left, dead="1,2", confirm="")
-    assert "4 of 4 shards have lost their majority" in plan
-    assert "members were 1 (dead) 2 (dead) 3" in plan and "Nothing was changed" in plan
+    assert "4 of 4 shards have no quorum" in plan
+    assert "previous replicas: 1 (dead) 2 (dead) 3" in plan and "Nothing was changed" in plan
     assert not (left.data / "recovered").exists()
 
-    assert "done: history epoch" in recover(left, dead="1,2")
+    assert "Recovery is complete" in recover(left, dead="1,2")
     assert "phase=done" in dump(left.data / "recovered")
     # Once more: they have their majority now.
-    assert "there is nothing to do" in recover(left, dead="1,2", fails=True)
+    assert "nothing to recover" in recover(left, dead="1,2", fails=True)
 
     left.start()
     left.process.wait_line("event=unsafe_recovered .*dead=6 shards=4")
@@ -148,9 +148,9 @@ def test_one_of_three_goes_on(three):
     left.start()
     left.process.wait_line("event=unsafe_recovered")
     ctl("-d", left.data, "unsafe-recover", "acknowledge")
-    assert left.admin("status")["recovered"]["noted"]
+    assert left.admin("status")["recovered"]["acknowledged"]
     left.stop()
-    assert "phase=noted" in dump(left.data / "recovered")
+    assert "phase=acknowledged" in dump(left.data / "recovered")
     left.start()
     assert "event=unsafe_recovered" not in left.process.log
 
@@ -200,7 +200,7 @@ def test_who_has_its_majority_is_left_alone(three):
     one, two, three_ = three.nodes.values()
     for node in three.nodes.values():
         node.stop()
-    assert "there is nothing to do" in recover(one, two, dead="3", fails=True)
+    assert "nothing to recover" in recover(one, two, dead="3", fails=True)
     assert "is given twice" in recover(one, one, dead="2,3", fails=True)
     assert not (one.data / "recovered").exists()
 
@@ -227,13 +227,13 @@ def test_a_recovery_that_was_broken_off(three):
         assert p.returncode == 1 and "run it again" in p.stderr, p.stderr
 
     ends(one)
-    assert "end that one first" in recover(one, dead="2", fails=True)
-    assert "done: history epoch" in recover(one, dead="2,3")
+    assert "finish it first" in recover(one, dead="2", fails=True)
+    assert "Recovery is complete" in recover(one, dead="2,3")
     # From right behind the first step.
     shutil.rmtree(one.data)
     (three.folder / "copy").rename(one.data)
     ends(one)
-    assert "goes on where it was broken off" in recover(one, dead="2,3")
+    assert "resuming an interrupted recovery" in recover(one, dead="2,3")
     assert "phase=done" in dump(one.data / "recovered")
     three.nodes = {1: one}
     one.start()
@@ -270,13 +270,13 @@ def test_two_survivors_of_five():
             five.nodes[i].kill()
         for i in (3, 4, 5):
             shutil.rmtree(five.nodes.pop(i).data)
-        assert "neither named dead nor given" in recover(one, dead="3,4,5", fails=True)
+        assert "neither listed in --dead nor given" in recover(one, dead="3,4,5", fails=True)
         plan = recover(one, two, dead="3,4,5", confirm="")
-        assert f"shard {shard}: node 1 goes on alone" in plan
-        assert "node 2 gives way with" in plan
+        assert f"shard {shard}: node 1 becomes the only voter" in plan
+        assert "node 2 discards its replica at" in plan
         recover(one, two, dead="3,4,5")
         # What gave way is no survivor any more.
-        assert "cannot be taken" in recover(two, dead="1,3,4,5", fails=True)
+        assert "is unusable" in recover(two, dead="1,3,4,5", fails=True)
         for node in (one, two):
             node.start(wait=False)
         five.wait_ready()

@@ -51,7 +51,8 @@ def all_equal(cluster):
                 v = node.admin("verify", shard=s)
             except AdminError:      # busy, or without a leader just now
                 return False
-            assert not v["differ"] and not v["split"], (s, v)
+            diverged = v["diverged"] if "diverged" in v else v["split"]  # the old build's name
+            assert not v["differ"] and not diverged, (s, v)
             return len(v["same"]) == len(cluster.nodes)
         until(equal, f"equal replicas of shard {shard}")
 

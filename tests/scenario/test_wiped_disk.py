@@ -26,11 +26,11 @@ def three():
 
 
 def refused_by(node):
-    return node.admin("status")["disk_refused"]["by"]
+    return node.admin("status")["disk_rejected"]["by"]
 
 
 def refuses(node):
-    return node.admin("status")["disk_refused"].get("peers", [])
+    return node.admin("status")["disk_rejected"].get("peers", [])
 
 
 def readyz(node):
@@ -82,7 +82,7 @@ def test_a_wiped_disk_is_heard_by_nobody(three):
     (a,), (b,) = people(one, 2)
     said = [b"%d" % i for i in range(20)]
     run(talk(one, a, b, said))
-    until(lambda: one.admin("node-list")["thin"] == 0, "nothing is missing")
+    until(lambda: one.admin("node-list")["at_risk"] == 0, "nothing is missing")
 
     wipe(three, 3).start(wait=False)
     three_.process.wait_line("event=data_dir_initialized node=3 joins=no")
@@ -94,8 +94,8 @@ def test_a_wiped_disk_is_heard_by_nobody(three):
     assert status == 503 and "disk-refused" in text and "node replace 3" in text
     found = subprocess.run([BUILD / "quipuctl", "-d", one.data, "-d", three_.data, "--json",
                             "doctor"], capture_output=True, text=True, timeout=2 * WAIT_S)
-    wheres = [f["where"] for f in json.loads(found.stdout)["findings"]
-              if f["id"] == "disk-refused"]
+    wheres = [f["location"] for f in json.loads(found.stdout)["findings"]
+              if f["id"] == "disk-rejected"]
     assert wheres == ["node 3"]
 
     # The others go on, also after the wiped one started again.
@@ -107,7 +107,7 @@ def test_a_wiped_disk_is_heard_by_nobody(three):
     three.wait_ready()
     run(talk(two, a, b, more))
     # Who lists the nodes is told that no other one may go now.
-    assert one.admin("node-list")["thin"] == len(one.admin("shards")["shards"])
+    assert one.admin("node-list")["at_risk"] == len(one.admin("shards")["shards"])
 
     # One of two with a memory is no majority, whatever the wiped one would say.
     two.kill()

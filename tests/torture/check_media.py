@@ -120,11 +120,11 @@ def _collect(run):
     if not began:
         return False
     # One that is under way has not seen all, and what is asked for comes behind it.
-    want = [n["collector"]["passes"] + 1 + n["collector"]["runs"] for n in began]
+    want = [n["gc"]["passes"] + 1 + n["gc"]["running"] for n in began]
 
     def done():
         said = _all(run, "media")
-        return said and all(n["collector"]["passes"] >= passes and not n["collector"]["runs"]
+        return said and all(n["gc"]["passes"] >= passes and not n["gc"]["running"]
                             for n, passes in zip(said, want))
     return run.until(done, 60)
 
@@ -165,12 +165,12 @@ def after(run, folder):
     if not rows:
         return store, [*wrong, ("unowned", "the nodes do not say what they have")]
     n = {name: sum(said[name] for said in rows)
-         for name in ("shards", "failed", "objects", "seen", "missing", "damaged")}
+         for name in ("shards", "failed", "objects", "checked", "missing", "corrupt")}
     if n["shards"] != run.args.shards or n["failed"]:
         wrong.append(("unowned", f"not all shards could be looked at: {n}"))
-    if n["missing"] or n["damaged"]:
-        wrong.append(("unowned", f"{n}: {[x for said in rows for x in said['bad']][:5]}"))
-    if not n["objects"] == n["seen"] == len(store):
-        wrong.append(("orphan", f"{n['objects']} rows, {n['seen']} final ones, and "
+    if n["missing"] or n["corrupt"]:
+        wrong.append(("unowned", f"{n}: {[x for said in rows for x in said['failed_objects']][:5]}"))
+    if not n["objects"] == n["checked"] == len(store):
+        wrong.append(("orphan", f"{n['objects']} rows, {n['checked']} final ones, and "
                       f"{len(store)} files"))
     return store, wrong

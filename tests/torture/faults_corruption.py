@@ -25,7 +25,7 @@ def has_verb(run, verb):
             node.ask(verb)
             return True
         except AdminError as e:
-            return "unknown verb" not in str(e)
+            return "unknown command" not in str(e)
         except Silent:
             continue
     return False

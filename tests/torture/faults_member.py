@@ -27,7 +27,7 @@ def written(run, node, **row):
         ask_another(run, node, "node-set", id=node.n, **row)
     except AdminError as e:
         # It was made by a call before, whose answer was lost.
-        return e.error == "exists" and "made" in row
+        return e.error == "exists" and "create" in row
     except Silent:
         return False
     return True
@@ -70,7 +70,7 @@ class WipedDisk(Fault):
 
         def announced():
             nonlocal new_disk
-            new_disk = (row_of(run, node) or {}).get("waits")
+            new_disk = (row_of(run, node) or {}).get("pending_disk")
             return new_disk
 
         if not run.until(announced, self.ASKS_S):
@@ -157,7 +157,7 @@ class Visit(Fault):
         pass            # it goes when the fault of the pair is over, too
 
     def _add(self):
-        return written(self.run, self.guest, made=True, state="active",
+        return written(self.run, self.guest, create=True, state="active",
                        address=f"{address(self.guest.n)}:{PEER}")
 
     def _votes(self):

@@ -149,7 +149,7 @@ class Node:
             with socket.socket(socket.AF_UNIX) as s:
                 s.settimeout(timeout)
                 s.connect(str(self.data / "admin.sock"))
-                s.sendall(json.dumps({"verb": verb, **members}).encode() + b"\n")
+                s.sendall(json.dumps({"command": verb, **members}).encode() + b"\n")
                 got = b""
                 while not got.endswith(b"\n"):
                     more = s.recv(1 << 20)

@@ -394,14 +394,14 @@ class Run:
                 at = line.find('"mid":"')
                 if at > 0:
                     left.discard(line[at + 7:at + 39])
-                elif '"what":"DAMAGE"' in line:
+                elif '"type":"CORRUPTION"' in line:
                     damage.append(json.loads(line))
             dump.wait(60)
             for d in damage:
                 # An index is not synced: who finds it damaged makes it again.
                 if not d["file"].endswith(".idx"):
                     self.fault_of_product("damage", f"node {node.n} {d['file']} at "
-                                          f"{d['at']}: {d['why']}")
+                                          f"{d['at']}: {d['reason']}")
             if left:
                 self.fault_of_product(
                     "lost", f"{len(left)} acked messages are not on the disk of node "

@@ -87,7 +87,7 @@ class Watch(threading.Thread):
                     lines.append(f"node {n} is not ready")
                 for shard, s in said.items():
                     if s["faulty"]:
-                        lines.append(f"node {n} shard {shard} faulty: {s['why']}")
+                        lines.append(f"node {n} shard {shard} faulty: {s['reason']}")
                     elif s["applied"] < self.floor.get(shard, 0):
                         lines.append(f"node {n} shard {shard} applied {s['applied']} "
                                      f"of {self.floor[shard]}")

@@ -101,7 +101,7 @@ class Clerk(Worker):
             s.settimeout(PATIENCE_S)
             try:
                 s.connect(path)
-                s.sendall(json.dumps({"verb": verb, **members}).encode() + b"\n")
+                s.sendall(json.dumps({"command": verb, **members}).encode() + b"\n")
             except OSError as e:
                 # Half a request is none: the server waits for its line's end.
                 raise Failed(type(e).__name__) from None

@@ -91,7 +91,7 @@ admin() { # node, request
 random_leader() {
 	local n
 	for n in $(seq "$SIZE" | shuf); do
-		admin "$n" '{"verb":"leaders"}' 2>/dev/null | python3 -c '
+		admin "$n" '{"command":"leaders"}' 2>/dev/null | python3 -c '
 import json, random, sys
 known = [l["leader"] for l in json.load(sys.stdin)["leaders"] if l["leader"]]
 print(random.choice(known))' 2>/dev/null && return

@@ -1,3 +1,4 @@
+/* A blocking client for the line-based JSON protocol of the admin socket. */
 #include "base/alloc.h"
 #include "base/buf.h"
 #include "tools/lib/admin_client.h"
@@ -13,7 +14,7 @@
 
 struct admin_client {
 	int fd;
-	unsigned wait_ms;
+	unsigned timeout_ms;
 	char *path;
 	struct buf in;
 };
@@ -26,24 +27,24 @@ int admin_client_open(struct admin_client **out, const char *path, struct err *e
 
 	if (strlen(path) >= sizeof sa.sun_path)
 		return err_set(e, ERR_CONFIG,
-			       "%s: a socket's path has at most %zu "
-			       "bytes",
-			       path, sizeof sa.sun_path - 1);
+			       "%s: cannot connect: a socket path is limited to %zu bytes", path,
+			       sizeof sa.sun_path - 1);
 	memcpy(sa.sun_path, path, strlen(path));
 	fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	if (fd < 0)
 		return err_errno(e, errno, "socket");
 	if (connect(fd, (struct sockaddr *)&sa, sizeof sa)) {
-		int no = errno;
+		int saved_errno = errno;
 
 		close(fd);
-		if (no == ENOENT || no == ECONNREFUSED)
-			return err_set(e, ERR_UNAVAILABLE, "%s: no server: %s", path, strerror(no));
-		return err_errno(e, no, "%s", path);
+		if (saved_errno == ENOENT || saved_errno == ECONNREFUSED)
+			return err_set(e, ERR_UNAVAILABLE, "%s: no server is listening: %s", path,
+				       strerror(saved_errno));
+		return err_errno(e, saved_errno, "%s", path);
 	}
 	a = xcalloc(1, sizeof *a);
 	a->fd = fd;
-	a->wait_ms = ADMIN_WAIT_MS;
+	a->timeout_ms = ADMIN_WAIT_MS;
 	a->path = xstrdup(path);
 	*out = a;
 	return 0;
@@ -61,7 +62,7 @@ void admin_client_free(struct admin_client *a)
 
 void admin_client_patience(struct admin_client *a, unsigned ms)
 {
-	a->wait_ms = ms;
+	a->timeout_ms = ms;
 }
 
 static int send_all(struct admin_client *a, const char *p, size_t n, struct err *e)
@@ -79,21 +80,21 @@ static int send_all(struct admin_client *a, const char *p, size_t n, struct err 
 	return 0;
 }
 
-/* One line into a->in, without its newline. */
+/* Reads one response line into a->in, without the newline. */
 static int read_line(struct admin_client *a, struct err *e)
 {
 	buf_clear(&a->in);
 	for (;;) {
 		struct pollfd p = { .fd = a->fd, .events = POLLIN };
-		int n = poll(&p, 1, (int)a->wait_ms);
+		int n = poll(&p, 1, (int)a->timeout_ms);
 		uint8_t *to;
 		ssize_t r;
 
 		if (n < 0 && errno != EINTR)
 			return err_errno(e, errno, "%s: poll", a->path);
 		if (n == 0)
-			return err_set(e, ERR_TIMEOUT, "%s: no answer in %u s", a->path,
-				       a->wait_ms / 1000);
+			return err_set(e, ERR_TIMEOUT, "%s: no response within %u s", a->path,
+				       a->timeout_ms / 1000);
 		to = buf_reserve(&a->in, 65536);
 		r = n < 0 ? -1 : recv(a->fd, to, 65536, 0);
 		if (r < 0 && errno == EINTR)
@@ -102,8 +103,7 @@ static int read_line(struct admin_client *a, struct err *e)
 			return err_errno(e, errno, "%s", a->path);
 		if (r == 0)
 			return err_set(e, ERR_CLOSED,
-				       "%s: the server closed the "
-				       "connection before it answered",
+				       "%s: the server closed the connection before responding",
 				       a->path);
 		a->in.len += (size_t)r;
 		if (a->in.data[a->in.len - 1] == '\n') {
@@ -111,11 +111,12 @@ static int read_line(struct admin_client *a, struct err *e)
 			return 0;
 		}
 		if (a->in.len > ADMIN_ANSWER_MAX)
-			return err_set(e, ERR_TOO_LARGE, "%s: endless answer", a->path);
+			return err_set(e, ERR_TOO_LARGE, "%s: the response exceeds the size limit",
+				       a->path);
 	}
 }
 
-int admin_client_call(struct admin_client *a, json_t *request, json_t **answer,
+int admin_client_call(struct admin_client *a, json_t *request, json_t **response,
 		      char name[ADMIN_NAME_MAX], struct err *e)
 {
 	char *line = json_dumps(request, JSON_COMPACT);
@@ -125,7 +126,8 @@ int admin_client_call(struct admin_client *a, json_t *request, json_t **answer,
 	json_decref(request);
 	name[0] = 0;
 	if (!line)
-		return err_set(e, ERR_INVALID, "a name that is not UTF-8");
+		return err_set(e, ERR_INVALID,
+			       "cannot encode the request: an argument is not valid UTF-8");
 	rv = send_all(a, line, strlen(line), e);
 	if (rv == 0)
 		rv = send_all(a, "\n", 1, e);
@@ -138,19 +140,19 @@ int admin_client_call(struct admin_client *a, json_t *request, json_t **answer,
 	if (!json_is_boolean(json_object_get(o, "ok"))) {
 		json_decref(o);
 		return err_set(e, ERR_PROTOCOL,
-			       "%s: the answer is not one of a Quipu "
-			       "server",
+			       "%s: invalid response: expected a JSON object with an \"ok\" "
+			       "field",
 			       a->path);
 	}
 	if (json_is_true(json_object_get(o, "ok"))) {
-		*answer = o;
+		*response = o;
 		return 0;
 	}
 	{
-		const char *why = json_string_value(json_object_get(o, "error"));
+		const char *error = json_string_value(json_object_get(o, "error"));
 		const char *detail = json_string_value(json_object_get(o, "detail"));
 
-		snprintf(name, ADMIN_NAME_MAX, "%s", why ? why : "internal");
+		snprintf(name, ADMIN_NAME_MAX, "%s", error ? error : "internal");
 		err_set(e, ERR_INVALID, "%s", detail ? detail : name);
 	}
 	json_decref(o);

@@ -1,3 +1,4 @@
+/* Reads, writes and verifies the files of a backup directory. */
 #include "tools/lib/backup_dir.h"
 #include "base/alloc.h"
 #include "base/codec/hex.h"
@@ -15,9 +16,9 @@
 #include <unistd.h>
 
 #define CHUNK (1u << 20)
-#define FILE_MAX (256 << 20) /* backup.json, a manifest */
+#define FILE_MAX (256 << 20) /* size limit for backup.json and manifests */
 
-/* ---- names ------------------------------------------------------------------------ */
+/* ---- File names -------------------------------------------------------------------------- */
 
 void backup_manifest_name(const struct snap_manifest *m, char out[BACKUP_PATH_MAX])
 {
@@ -38,7 +39,7 @@ void backup_name(const struct snap_manifest *m, uint32_t file, char out[BACKUP_P
 		 file % 2 ? "seg" : "idx");
 }
 
-/* ---- files ------------------------------------------------------------------------ */
+/* ---- Copying and hashing ----------------------------------------------------------------- */
 
 int backup_mkdirs(const char *dir, const char *name, struct err *e)
 {
@@ -59,59 +60,61 @@ int backup_mkdirs(const char *dir, const char *name, struct err *e)
 	return rv;
 }
 
-/* Reads a source from its beginning; writes and hashes what it gives. */
-struct pump {
-	int in, out; /* -1: none */
+/* Hashes a file while optionally copying it. */
+struct hash_stream {
+	int in, out; /* `out` is -1 when only hashing */
 	const char *from, *to;
 	EVP_MD_CTX *md;
 	struct progress *p;
-	bool moved;
 };
 
-static int pump_run(struct pump *x, uint64_t bytes, struct err *e)
+static int process_stream(struct hash_stream *stream, uint64_t bytes, struct err *e)
 {
 	uint8_t *buf = xmalloc(CHUNK);
 	int rv = 0;
 
 	while (bytes && !rv) {
 		size_t want = bytes < CHUNK ? (size_t)bytes : CHUNK;
-		ssize_t got = read(x->in, buf, want);
+		ssize_t got = read(stream->in, buf, want);
 
 		if (got < 0 && errno == EINTR)
 			continue;
 		if (got < 0) {
-			rv = err_errno(e, errno, "%s", x->from);
+			rv = err_errno(e, errno, "%s", stream->from);
 		} else if (!got) {
-			rv = err_set(e, ERR_DAMAGED, "%s is too short", x->from);
-		} else if (!EVP_DigestUpdate(x->md, buf, (size_t)got)) {
+			rv = err_set(e, ERR_DAMAGED,
+				     "cannot read %s: the file is shorter than expected",
+				     stream->from);
+		} else if (!EVP_DigestUpdate(stream->md, buf, (size_t)got)) {
 			rv = err_set(e, ERR_INVALID, "SHA-256 failed");
 		} else {
-			if (x->out >= 0)
-				rv = file_write_all(x->out, buf, (size_t)got, x->to, e);
+			if (stream->out >= 0)
+				rv = file_write_all(stream->out, buf, (size_t)got, stream->to, e);
 			bytes -= (uint64_t)got;
-			if (!rv && x->p)
-				progress_add(x->p, (uint64_t)got, x->out >= 0);
+			if (!rv && stream->p)
+				progress_add(stream->p, (uint64_t)got, stream->out >= 0);
 		}
 	}
 	free(buf);
 	return rv;
 }
 
-static int digest(struct pump *x, uint64_t bytes, char sha[BACKUP_SHA], struct err *e)
+static int compute_digest(struct hash_stream *stream, uint64_t bytes, char sha[BACKUP_SHA],
+			  struct err *e)
 {
 	uint8_t sum[EVP_MAX_MD_SIZE];
 	int rv;
 
-	x->md = EVP_MD_CTX_new();
-	if (!x->md || !EVP_DigestInit_ex(x->md, EVP_sha256(), NULL))
+	stream->md = EVP_MD_CTX_new();
+	if (!stream->md || !EVP_DigestInit_ex(stream->md, EVP_sha256(), NULL))
 		rv = err_set(e, ERR_INVALID, "SHA-256 failed");
 	else
-		rv = pump_run(x, bytes, e);
-	if (!rv && !EVP_DigestFinal_ex(x->md, sum, NULL))
+		rv = process_stream(stream, bytes, e);
+	if (!rv && !EVP_DigestFinal_ex(stream->md, sum, NULL))
 		rv = err_set(e, ERR_INVALID, "SHA-256 failed");
 	if (!rv)
 		hex_encode(sha, sum, 32);
-	EVP_MD_CTX_free(x->md);
+	EVP_MD_CTX_free(stream->md);
 	return rv;
 }
 
@@ -119,22 +122,23 @@ int backup_copy(const char *from, const char *to, uint64_t bytes, char sha[BACKU
 		struct progress *p, struct err *e)
 {
 	char *part = xasprintf("%s.part", to);
-	struct pump x = { .from = from, .to = part, .out = -1, .p = p };
+	struct hash_stream stream = { .from = from, .to = part, .out = -1, .p = p };
 	int rv;
 
-	x.in = open(from, O_RDONLY | O_CLOEXEC);
-	if (x.in < 0) {
+	stream.in = open(from, O_RDONLY | O_CLOEXEC);
+	if (stream.in < 0) {
 		rv = err_errno(e, errno, "%s", from);
 	} else {
-		x.out = open(part, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-		rv = x.out < 0 ? err_errno(e, errno, "%s", part) : digest(&x, bytes, sha, e);
+		stream.out = open(part, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+		rv = stream.out < 0 ? err_errno(e, errno, "%s", part) :
+				      compute_digest(&stream, bytes, sha, e);
 	}
-	if (x.in >= 0)
-		close(x.in);
+	if (stream.in >= 0)
+		close(stream.in);
 	if (!rv)
-		rv = file_install(x.out, part, to, 0, e);
-	else if (x.out >= 0)
-		close(x.out);
+		rv = file_install(stream.out, part, to, 0, e);
+	else if (stream.out >= 0)
+		close(stream.out);
 	free(part);
 	return rv;
 }
@@ -155,41 +159,41 @@ int backup_put(const char *to, const void *p, size_t n, char sha[BACKUP_SHA], st
 int backup_sha(const char *path, uint64_t bytes, char sha[BACKUP_SHA], struct progress *p,
 	       struct err *e)
 {
-	struct pump x = { .from = path, .out = -1, .p = p };
+	struct hash_stream stream = { .from = path, .out = -1, .p = p };
 	struct stat st;
 	int rv;
 
-	x.in = open(path, O_RDONLY | O_CLOEXEC);
-	if (x.in < 0)
+	stream.in = open(path, O_RDONLY | O_CLOEXEC);
+	if (stream.in < 0)
 		return errno == ENOENT ? err_set(e, ERR_NOT_FOUND, "%s is missing", path) :
 					 err_errno(e, errno, "%s", path);
-	if (fstat(x.in, &st))
+	if (fstat(stream.in, &st))
 		rv = err_errno(e, errno, "%s", path);
 	else if ((uint64_t)st.st_size != bytes)
-		rv = err_set(e, ERR_DAMAGED, "%s has %" PRIu64 " bytes and not %" PRIu64, path,
+		rv = err_set(e, ERR_DAMAGED, "%s has %" PRIu64 " bytes, expected %" PRIu64, path,
 			     (uint64_t)st.st_size, bytes);
 	else
-		rv = digest(&x, bytes, sha, e);
-	close(x.in);
+		rv = compute_digest(&stream, bytes, sha, e);
+	close(stream.in);
 	return rv;
 }
 
 /* ---- backup.json ------------------------------------------------------------------- */
 
-/* A name may not lead out of the folder. */
-static const char *name_of(const json_t *f)
+/* Returns the path of a file entry, or NULL if it is invalid or could escape the directory. */
+static const char *entry_path(const json_t *f)
 {
 	const char *s = json_string_value(json_object_get(f, "path"));
 
 	return s && *s && *s != '/' && !strstr(s, "..") && strlen(s) < BACKUP_PATH_MAX ? s : NULL;
 }
 
-static bool file_fits(const json_t *f, json_int_t *last)
+static bool validate_file_entry(const json_t *f, json_int_t *last)
 {
 	const json_t *n = json_object_get(f, "file"), *bytes = json_object_get(f, "bytes");
 	const char *sha = json_string_value(json_object_get(f, "sha256"));
 
-	if (!json_is_integer(n) || json_integer_value(n) <= *last || !name_of(f) ||
+	if (!json_is_integer(n) || json_integer_value(n) <= *last || !entry_path(f) ||
 	    !json_is_integer(bytes) || json_integer_value(bytes) < 1 || !sha ||
 	    strlen(sha) != BACKUP_SHA - 1)
 		return false;
@@ -197,20 +201,21 @@ static bool file_fits(const json_t *f, json_int_t *last)
 	return true;
 }
 
-static const char *shard_fits(const json_t *s, bool seen[SHARDS_MAX], json_int_t shards)
+static const char *validate_shard_entry(const json_t *s, bool seen[SHARDS_MAX], json_int_t shards)
 {
 	const json_t *n = json_object_get(s, "shard"), *list = json_object_get(s, "files"), *f;
 	json_int_t id = json_integer_value(n), last = -2;
 	size_t i;
 
 	if (!json_is_integer(n) || id < 0 || id >= shards || seen[id])
-		return "each shard is there once";
+		return "each shard must be listed exactly once";
 	seen[id] = true;
 	if (json_integer_value(json_object_get(json_array_get(list, 0), "file")) != -1)
-		return "each shard's first file is its manifest";
+		return "each shard's first file must be its manifest";
 	json_array_foreach(list, i, f)
-		if (!file_fits(f, &last))
-			return "files ascend, with path, bytes and sha256";
+		if (!validate_file_entry(f, &last))
+			return "files must be in ascending order and have path, bytes and "
+			       "sha256";
 	return NULL;
 }
 
@@ -220,48 +225,50 @@ static bool is_u32(const json_t *n)
 	       json_integer_value(n) <= (json_int_t)UINT32_MAX;
 }
 
-/* What does not hold; NULL: all does. */
-static const char *shape(const json_t *o)
+/* Returns a description of the first violated rule, or NULL if the catalog is valid. */
+static const char *validate_catalog(const json_t *o)
 {
 	const json_t *list = json_object_get(o, "shard"), *s,
 		     *shards = json_object_get(o, "shards");
 	json_int_t n = json_integer_value(shards);
 	bool seen[SHARDS_MAX] = { false };
-	const char *why;
+	const char *error;
 	size_t i;
 
 	if (!json_is_integer(shards) || n < 1 || n > SHARDS_MAX ||
 	    json_array_size(list) != (size_t)n)
-		return "as many shards as \"shards\" says";
+		return "the number of shard entries must equal \"shards\"";
 	if (!is_u32(json_object_get(o, "level")) || !is_u32(json_object_get(o, "epoch")))
-		return "level and epoch are numbers";
+		return "level and epoch must be unsigned 32-bit numbers";
 	json_array_foreach(list, i, s) {
-		why = shard_fits(s, seen, n);
-		if (why)
-			return why;
+		error = validate_shard_entry(s, seen, n);
+		if (error)
+			return error;
 	}
 	return NULL;
 }
 
 int backup_parse(const void *p, size_t n, json_t **out, struct err *e)
 {
-	json_error_t why;
-	json_t *o = json_loadb(p, n, JSON_REJECT_DUPLICATES, &why), *format;
+	json_error_t error;
+	json_t *o = json_loadb(p, n, JSON_REJECT_DUPLICATES, &error), *format;
 	const char *rule;
 	int rv = 0;
 
 	*out = NULL;
 	format = json_object_get(o, "format");
 	if (!o)
-		rv = err_set(e, ERR_FORMAT, "line %d: %s", why.line, why.text);
+		rv = err_set(e, ERR_FORMAT, "line %d: %s", error.line, error.text);
 	else if (!json_is_integer(format) || !json_is_array(json_object_get(o, "shard")))
-		rv = err_set(e, ERR_FORMAT, "no backup's");
+		rv = err_set(e, ERR_FORMAT,
+			     "not a backup catalog: \"format\" or \"shard\" is missing");
 	else if (json_integer_value(format) != BACKUP_FORMAT)
 		rv = err_set(e, ERR_VERSION,
-			     "of format %" JSON_INTEGER_FORMAT ", this program knows %d",
+			     "unsupported backup format %" JSON_INTEGER_FORMAT
+			     "; this version supports format %d",
 			     json_integer_value(format), BACKUP_FORMAT);
-	else if ((rule = shape(o)))
-		rv = err_set(e, ERR_FORMAT, "not so: %s", rule);
+	else if ((rule = validate_catalog(o)))
+		rv = err_set(e, ERR_FORMAT, "invalid backup catalog: %s", rule);
 	if (rv)
 		json_decref(o);
 	else
@@ -269,8 +276,8 @@ int backup_parse(const void *p, size_t n, json_t **out, struct err *e)
 	return rv;
 }
 
-/* A whole file; the caller frees it. */
-static int read_whole(const char *path, uint8_t **p, size_t *n, struct err *e)
+/* Reads an entire file. The caller frees *p, even after an error. */
+static int read_file(const char *path, uint8_t **p, size_t *n, struct err *e)
 {
 	int fd = open(path, O_RDONLY | O_CLOEXEC), rv = 0;
 	struct stat st;
@@ -284,7 +291,8 @@ static int read_whole(const char *path, uint8_t **p, size_t *n, struct err *e)
 	if (fstat(fd, &st))
 		rv = err_errno(e, errno, "%s", path);
 	else if (!S_ISREG(st.st_mode) || st.st_size > FILE_MAX)
-		rv = err_set(e, ERR_FORMAT, "%s is no file of at most %u MiB", path,
+		rv = err_set(e, ERR_FORMAT,
+			     "cannot read %s: expected a regular file of at most %u MiB", path,
 			     FILE_MAX >> 20);
 	else
 		*p = xmalloc((size_t)st.st_size + 1);
@@ -304,7 +312,7 @@ int backup_load(const char *dir, json_t **out, struct err *e)
 	char *path = xasprintf("%s/" BACKUP_JSON, dir);
 	uint8_t *p;
 	size_t n;
-	int rv = read_whole(path, &p, &n, e);
+	int rv = read_file(path, &p, &n, e);
 
 	*out = NULL;
 	if (!rv && backup_parse(p, n, out, e))
@@ -330,7 +338,7 @@ const json_t *backup_file(const json_t *shard, uint32_t file)
 	const json_t *list = json_object_get(shard, "files"), *f;
 	size_t low = 1, high = json_array_size(list);
 
-	while (low < high) { /* they ascend behind the manifest */
+	while (low < high) { /* entry 0 is the manifest; the rest are sorted by number */
 		size_t mid = low + (high - low) / 2;
 		json_int_t n;
 
@@ -348,18 +356,19 @@ const json_t *backup_file(const json_t *shard, uint32_t file)
 
 static int check_file(const char *dir, const json_t *f, struct progress *p, struct err *e)
 {
-	const char *want = json_string_value(json_object_get(f, "sha256"));
-	char *path = xasprintf("%s/%s", dir, name_of(f)), sha[BACKUP_SHA];
+	const char *expected = json_string_value(json_object_get(f, "sha256"));
+	char *path = xasprintf("%s/%s", dir, entry_path(f)), sha[BACKUP_SHA];
 	int rv = backup_sha(path, (uint64_t)json_integer_value(json_object_get(f, "bytes")), sha, p,
 			    e);
 
-	if (!rv && strcmp(sha, want))
-		rv = err_set(e, ERR_DAMAGED, "%s has other bytes", path);
+	if (!rv && strcmp(sha, expected))
+		rv = err_set(e, ERR_DAMAGED,
+			     "%s is corrupt: its checksum does not match backup.json", path);
 	free(path);
 	return rv;
 }
 
-/* Its manifest is the shard's, and names no file that the entry does not. */
+/* Checks that the manifest belongs to the shard and that backup.json lists all of its files. */
 static int check_shard(const char *dir, const json_t *shard, struct err *e)
 {
 	json_int_t id = json_integer_value(json_object_get(shard, "shard"));
@@ -372,7 +381,9 @@ static int check_shard(const char *dir, const json_t *shard, struct err *e)
 		return rv;
 	if (m.shard != (uint64_t)id)
 		rv = err_set(e, ERR_DAMAGED,
-			     "the manifest of shard %" JSON_INTEGER_FORMAT " is another's", id);
+			     "the manifest of shard %" JSON_INTEGER_FORMAT
+			     " belongs to another shard",
+			     id);
 	for (i = 0; !rv && i < snap_files(&m); i++) {
 		const json_t *f = backup_file(shard, i);
 		uint64_t bytes = snap_file_bytes(&m, i);
@@ -380,32 +391,33 @@ static int check_shard(const char *dir, const json_t *shard, struct err *e)
 		if (!bytes)
 			continue;
 		backup_name(&m, i, name);
-		if (!f || strcmp(name_of(f), name) ||
+		if (!f || strcmp(entry_path(f), name) ||
 		    (uint64_t)json_integer_value(json_object_get(f, "bytes")) != bytes)
-			rv = err_set(e, ERR_DAMAGED, "the backup has no whole %s", name);
+			rv = err_set(e, ERR_DAMAGED,
+				     "backup.json does not list %s with the expected size", name);
 	}
 	snap_release(&m);
 	return rv;
 }
 
-int backup_verify(const char *dir, const json_t *o, struct progress *p, unsigned *bad,
+int backup_verify(const char *dir, const json_t *o, struct progress *p, unsigned *n_failed,
 		  struct err *e)
 {
 	const json_t *s, *f;
-	struct err one;
+	struct err failure;
 	size_t i, k;
 
-	*bad = 0;
+	*n_failed = 0;
 	json_array_foreach(json_object_get(o, "shard"), i, s) {
-		unsigned was = *bad;
+		unsigned failed_before = *n_failed;
 
 		json_array_foreach(json_object_get(s, "files"), k, f)
-			if (check_file(dir, f, p, &one) && !(*bad)++)
-				*e = one;
-		if (*bad == was && check_shard(dir, s, &one) && !(*bad)++)
-			*e = one;
+			if (check_file(dir, f, p, &failure) && !(*n_failed)++)
+				*e = failure;
+		if (*n_failed == failed_before && check_shard(dir, s, &failure) && !(*n_failed)++)
+			*e = failure;
 	}
-	return *bad ? ERR_DAMAGED : 0;
+	return *n_failed ? ERR_DAMAGED : 0;
 }
 
 int backup_manifest(const char *dir, const json_t *shard, struct snap_manifest *m, struct err *e)
@@ -418,8 +430,8 @@ int backup_manifest(const char *dir, const json_t *shard, struct snap_manifest *
 
 	if (rv)
 		return rv;
-	path = xasprintf("%s/%s", dir, name_of(f));
-	rv = read_whole(path, &p, &n, e);
+	path = xasprintf("%s/%s", dir, entry_path(f));
+	rv = read_file(path, &p, &n, e);
 	if (!rv && snap_decode(m, p, n, e))
 		rv = err_wrap(e, "%s", path);
 	free(p);

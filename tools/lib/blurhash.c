@@ -1,3 +1,4 @@
+/* A BlurHash encoder, following Algorithm.md in https://github.com/woltapp/blurhash. */
 #include "tools/lib/blurhash.h"
 #include "base/assert.h"
 
@@ -7,29 +8,29 @@ struct colour {
 	double c[3];
 };
 
-static double linear_of(uint8_t v)
+static double srgb_to_linear(uint8_t v)
 {
 	double x = v / 255.0;
 
 	return x <= 0.04045 ? x / 12.92 : pow((x + 0.055) / 1.055, 2.4);
 }
 
-static unsigned srgb_of(double x)
+static unsigned linear_to_srgb(double x)
 {
 	x = fmin(fmax(x, 0), 1);
 	x = x <= 0.0031308 ? x * 12.92 : 1.055 * pow(x, 1 / 2.4) - 0.055;
 	return (unsigned)(x * 255 + 0.5);
 }
 
-/* Field 4: where `max` is 1 and 0 is 9. */
-static unsigned quantised(double v, double max)
+/* Maps an AC coefficient from [-max, max] to [0, 18] on a square-root scale. */
+static unsigned quantise_ac(double v, double max)
 {
 	double root = copysign(sqrt(fabs(v / max)), v);
 
 	return (unsigned)fmin(fmax(floor(root * 9 + 9.5), 0), 18);
 }
 
-static char *digits(char *out, unsigned v, unsigned n)
+static char *put_base83(char *out, unsigned v, unsigned n)
 {
 	static const char base83[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopq"
 				     "rstuvwxyz#$%*+,-.:;=?@[]^_{|}~";
@@ -40,9 +41,9 @@ static char *digits(char *out, unsigned v, unsigned n)
 	return out + n;
 }
 
-/* How much of the picture is cos(x i pi) cos(y j pi). */
-static struct colour component(const uint8_t *rgb, unsigned width, unsigned height,
-			       const double linear[256], unsigned i, unsigned j)
+/* Computes the coefficient of the basis function cos(pi i x / width) * cos(pi j y / height). */
+static struct colour compute_component(const uint8_t *rgb, unsigned width, unsigned height,
+				       const double linear[256], unsigned i, unsigned j)
 {
 	double norm = (i || j ? 2.0 : 1.0) / ((double)width * height), row, f;
 	struct colour sum = { { 0 } };
@@ -62,32 +63,35 @@ static struct colour component(const uint8_t *rgb, unsigned width, unsigned heig
 void blurhash(char out[BLURHASH_MAX], const uint8_t *rgb, unsigned width, unsigned height,
 	      unsigned nx, unsigned ny)
 {
-	struct colour all[BLURHASH_SIDE_MAX * BLURHASH_SIDE_MAX];
-	unsigned n = 0, i, j, k, quantum = 0;
+	struct colour components[BLURHASH_SIDE_MAX * BLURHASH_SIDE_MAX];
+	unsigned n = 0, i, j, k, quantised_max = 0;
 	double linear[256], max = 0;
 
 	AN(width && height && nx && ny && nx <= BLURHASH_SIDE_MAX && ny <= BLURHASH_SIDE_MAX);
 	for (i = 0; i < 256; i++)
-		linear[i] = linear_of((uint8_t)i);
+		linear[i] = srgb_to_linear((uint8_t)i);
 	for (j = 0; j < ny; j++)
 		for (i = 0; i < nx; i++)
-			all[n++] = component(rgb, width, height, linear, i, j);
+			components[n++] = compute_component(rgb, width, height, linear, i, j);
 	for (i = 1; i < n; i++)
 		for (k = 0; k < 3; k++)
-			max = fmax(max, fabs(all[i].c[k]));
+			max = fmax(max, fabs(components[i].c[k]));
 	if (n > 1)
-		quantum = (unsigned)fmin(fmax(floor(max * 166 - 0.5), 0), 82);
-	max = n > 1 ? (quantum + 1) / 166.0 : 1;
+		quantised_max = (unsigned)fmin(fmax(floor(max * 166 - 0.5), 0), 82);
+	max = n > 1 ? (quantised_max + 1) / 166.0 : 1;
 
-	out = digits(out, nx - 1 + (ny - 1) * 9, 1);
-	out = digits(out, quantum, 1);
-	out = digits(out,
-		     srgb_of(all[0].c[0]) << 16 | srgb_of(all[0].c[1]) << 8 | srgb_of(all[0].c[2]),
-		     4);
+	out = put_base83(out, nx - 1 + (ny - 1) * 9, 1);
+	out = put_base83(out, quantised_max, 1);
+	out = put_base83(out,
+			 linear_to_srgb(components[0].c[0]) << 16 |
+				 linear_to_srgb(components[0].c[1]) << 8 |
+				 linear_to_srgb(components[0].c[2]),
+			 4);
 	for (i = 1; i < n; i++)
-		out = digits(out,
-			     quantised(all[i].c[0], max) * 361 + quantised(all[i].c[1], max) * 19 +
-				     quantised(all[i].c[2], max),
-			     2);
+		out = put_base83(out,
+				 quantise_ac(components[i].c[0], max) * 361 +
+					 quantise_ac(components[i].c[1], max) * 19 +
+					 quantise_ac(components[i].c[2], max),
+				 2);
 	*out = 0;
 }

@@ -1,6 +1,6 @@
-/* BlurHash: a picture as some 28 characters, to be seen while the picture comes
- * (https://github.com/woltapp/blurhash, Algorithm.md): the lowest frequencies of its
- * cosine transform in linear light, base 83. */
+/* BlurHash (https://github.com/woltapp/blurhash) encodes a blurred preview of an image in about
+ * 28 characters, which a client can show during the download. It stores the lowest frequencies
+ * of the image's cosine transform in base 83. */
 #ifndef QUIPU_TOOLS_LIB_BLURHASH_H
 #define QUIPU_TOOLS_LIB_BLURHASH_H
 
@@ -10,9 +10,12 @@
 #define BLURHASH_SIDE_MAX 9
 #define BLURHASH_MAX (6 + 2 * (BLURHASH_SIDE_MAX * BLURHASH_SIDE_MAX - 1) + 1)
 
-/* `rgb`: width * height * 3 bytes, sRGB.  nx, ny: components, 1 to BLURHASH_SIDE_MAX;
- * 6 + 2 (nx ny - 1) characters and a NUL come out.  Its work grows with the pixels, and
- * a picture of 32 pixels gives nearly the same as the one it was made from. */
+/* Encodes `rgb`, which holds width * height sRGB pixels of 3 bytes each. `nx` and `ny` are the
+ * numbers of horizontal and vertical components, from 1 to BLURHASH_SIDE_MAX. Writes 4 + 2 * nx
+ * * ny characters and a NUL.
+ *
+ * The cost is proportional to the pixel count, so scale the image down first. A width of 32
+ * pixels gives almost the same result as the original. */
 void blurhash(char out[BLURHASH_MAX], const uint8_t *rgb, unsigned width, unsigned height,
 	      unsigned nx, unsigned ny);
 

@@ -1,3 +1,4 @@
+/* Loads and creates master.key, the key that encrypts a client's local data. */
 #include "tools/lib/keyfile.h"
 #include "base/alloc.h"
 #include "base/os/file.h"
@@ -11,7 +12,7 @@
 
 #define FILE_MAX 4096
 
-static const struct span *passphrase(struct span *s)
+static const struct span *get_passphrase(struct span *s)
 {
 	const char *p = getenv("QUIPU_PASSPHRASE");
 
@@ -29,28 +30,28 @@ static int read_key(struct vault **out, const char *path, struct err *e)
 	ssize_t n;
 
 	if (fd < 0)
-		return errno == ENOENT ? err_set(e, ERR_NOT_FOUND, "%s is not there", path) :
-					 err_errno(e, errno, "%s", path);
+		return errno == ENOENT ?
+			       err_set(e, ERR_NOT_FOUND,
+				       "cannot read the master key: %s does not exist", path) :
+			       err_errno(e, errno, "%s", path);
 	n = read(fd, p, sizeof p);
 	rv = n < 0 ? err_errno(e, errno, "%s", path) :
-		     vault_key_get(out, p, (size_t)n, passphrase(&phrase), e);
+		     vault_key_get(out, p, (size_t)n, get_passphrase(&phrase), e);
 	close(fd);
 	explicit_bzero(p, sizeof p);
 	if (rv == ERR_PERM)
-		return err_set(e, rv,
-			       "%s: QUIPU_PASSPHRASE is missing, or not the one that "
-			       "it was closed with",
+		return err_set(e, rv, "cannot decrypt %s: QUIPU_PASSPHRASE is unset or wrong",
 			       path);
 	return rv;
 }
 
-/* The name appears when the bytes are on the disk: what is sealed with a key that a
- * crash took is lost. */
+/* The key must be durable before it is used, because data encrypted with a lost key is
+ * unrecoverable. */
 static int write_key(const struct vault *v, const char *path, struct err *e)
 {
 	struct buf b = BUF_INIT;
 	struct span phrase;
-	int rv = vault_key_put(v, passphrase(&phrase), passbox_moderate, &rand_real, &b, e);
+	int rv = vault_key_put(v, get_passphrase(&phrase), passbox_moderate, &rand_real, &b, e);
 
 	if (!rv)
 		rv = file_write_atomic(path, ".new", b.data, b.len, 0600, 0, e);
@@ -58,12 +59,12 @@ static int write_key(const struct vault *v, const char *path, struct err *e)
 	return rv;
 }
 
-int keyfile_open(struct vault **out, const char *home, bool make, struct err *e)
+int keyfile_open(struct vault **out, const char *home, bool create, struct err *e)
 {
 	char *path = xasprintf("%s/master.key", home);
 	int rv = read_key(out, path, e);
 
-	if (rv == ERR_NOT_FOUND && make) {
+	if (rv == ERR_NOT_FOUND && create) {
 		*out = vault_new(&rand_real);
 		rv = write_key(*out, path, e);
 		if (rv) {

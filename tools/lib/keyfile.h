@@ -1,12 +1,14 @@
-/* HOME/master.key: what a person's key store and history are sealed with (client/e2ee/
- * vault.h), mode 0600.  With QUIPU_PASSPHRASE in the environment it lies behind that. */
+/* HOME/master.key (mode 0600) holds the key that encrypts a client's key store and message
+ * history (client/e2ee/vault.h). If QUIPU_PASSPHRASE is set when the file is created, the key
+ * is itself encrypted with that passphrase. */
 #ifndef QUIPU_TOOLS_LIB_KEYFILE_H
 #define QUIPU_TOOLS_LIB_KEYFILE_H
 
 #include "client/e2ee/vault.h"
 
-/* ERR_NOT_FOUND when there is none and `make` is false; ERR_PERM: the passphrase is
- * missing or another. */
-int keyfile_open(struct vault **out, const char *home, bool make, struct err *e);
+/* Loads the master key, or generates one if the file is missing and `create` is true. Free *out
+ * with vault_free(). Errors include ERR_NOT_FOUND, and ERR_PERM for a missing or wrong
+ * passphrase. */
+int keyfile_open(struct vault **out, const char *home, bool create, struct err *e);
 
 #endif

@@ -1,3 +1,5 @@
+/* Rebuilds the two Merkle trees of a key transparency log in memory: the append-only log (RFC
+ * 6962) and the prefix tree that maps each account to its latest device list. */
 #include "tools/lib/keylog_replay.h"
 #include "base/alloc.h"
 
@@ -5,11 +7,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Of the map's tree: a leaf, or a node with at least one child. */
-struct place {
-	struct place *child[2];
+/* A node of the prefix tree: a leaf, or an inner node with at least one child. */
+struct replay_node {
+	struct replay_node *child[2];
 	tlog_hash hash;
-	struct keymap_leaf leaf; /* epoch 0: none */
+	struct keymap_leaf leaf; /* leaf.epoch is 0 in an inner node */
 };
 
 void replay_init(struct replay *r)
@@ -17,45 +19,45 @@ void replay_init(struct replay *r)
 	memset(r, 0, sizeof *r);
 }
 
-static void drop(struct place *p)
+static void free_tree(struct replay_node *p)
 {
 	if (!p)
 		return;
-	drop(p->child[0]);
-	drop(p->child[1]);
+	free_tree(p->child[0]);
+	free_tree(p->child[1]);
 	free(p);
 }
 
 void replay_release(struct replay *r)
 {
-	drop(r->map);
+	free_tree(r->map);
 	r->map = NULL;
 }
 
-/* ---- the map --------------------------------------------------------------------------- */
+/* ---- Prefix tree ------------------------------------------------------------------------- */
 
-static const uint8_t *hash_of(const struct place *p)
+static const uint8_t *subtree_hash(const struct replay_node *p)
 {
 	static const tlog_hash none;
 
 	return p ? p->hash : none;
 }
 
-static struct place *new_leaf(const struct keymap_leaf *l)
+static struct replay_node *new_leaf(const struct keymap_leaf *l)
 {
-	struct place *p = xcalloc(1, sizeof *p);
+	struct replay_node *p = xcalloc(1, sizeof *p);
 
 	p->leaf = *l;
 	keymap_leaf_hash(l, p->hash);
 	return p;
 }
 
-static void put(struct place **at, const struct keymap_leaf *l, unsigned depth)
+static void insert_leaf(struct replay_node **slot, const struct keymap_leaf *l, unsigned depth)
 {
-	struct place *p = *at, *inner;
+	struct replay_node *p = *slot, *inner;
 
 	if (!p) {
-		*at = new_leaf(l);
+		*slot = new_leaf(l);
 		return;
 	}
 	if (p->leaf.epoch && memcmp(p->leaf.path, l->path, sizeof l->path) == 0) {
@@ -63,16 +65,16 @@ static void put(struct place **at, const struct keymap_leaf *l, unsigned depth)
 		keymap_leaf_hash(l, p->hash);
 		return;
 	}
-	if (p->leaf.epoch) { /* somebody else's moves down */
+	if (p->leaf.epoch) { /* move the other account's leaf down one level */
 		inner = xcalloc(1, sizeof *inner);
 		inner->child[keymap_bit(p->leaf.path, depth)] = p;
-		*at = p = inner;
+		*slot = p = inner;
 	}
-	put(&p->child[keymap_bit(l->path, depth)], l, depth + 1);
-	keymap_node(hash_of(p->child[0]), hash_of(p->child[1]), p->hash);
+	insert_leaf(&p->child[keymap_bit(l->path, depth)], l, depth + 1);
+	keymap_node(subtree_hash(p->child[0]), subtree_hash(p->child[1]), p->hash);
 }
 
-static const struct keymap_leaf *find(const struct place *p, const uint8_t *path)
+static const struct keymap_leaf *find_leaf(const struct replay_node *p, const uint8_t *path)
 {
 	unsigned depth = 0;
 
@@ -81,9 +83,9 @@ static const struct keymap_leaf *find(const struct place *p, const uint8_t *path
 	return p && memcmp(p->leaf.path, path, SHA256_LEN) == 0 ? &p->leaf : NULL;
 }
 
-/* ---- the log --------------------------------------------------------------------------- */
+/* ---- Log --------------------------------------------------------------------------------- */
 
-static void grow(struct replay *r, const uint8_t *entry)
+static void append_to_log(struct replay *r, const uint8_t *entry)
 {
 	tlog_hash h;
 	unsigned i;
@@ -97,48 +99,48 @@ static void grow(struct replay *r, const uint8_t *entry)
 
 void replay_root(const struct replay *r, tlog_hash root)
 {
-	bool any = false;
+	bool has_root = false;
 	unsigned i;
 
 	keylog_no_root(root);
 	for (i = 0; i < 64; i++) {
 		if (!(r->size >> i & 1))
 			continue;
-		if (any)
+		if (has_root)
 			tlog_node(r->peak[i], root, root);
 		else
 			memcpy(root, r->peak[i], SHA256_LEN);
-		any = true;
+		has_root = true;
 	}
 }
 
 int replay_add(struct replay *r, const uint8_t entry[KEYLOG_ENTRY_LEN], struct err *e)
 {
 	struct keymap_leaf l = { .index = r->size };
-	const struct keymap_leaf *before;
+	const struct keymap_leaf *previous;
 	struct keylog_entry x;
-	const char *wrong = NULL;
+	const char *violation = NULL;
 
 	keylog_entry_get(&x, entry);
-	before = find(r->map, x.path);
-	if (x.epoch != (before ? before->epoch : 0) + 1)
-		wrong = "an epoch that does not follow the account's last one";
-	else if (x.before != (before ? before->index + 1 : 0))
-		wrong = "it names another entry than the account's last one";
+	previous = find_leaf(r->map, x.path);
+	if (x.epoch != (previous ? previous->epoch : 0) + 1)
+		violation = "its epoch does not follow the account's previous epoch";
+	else if (x.before != (previous ? previous->index + 1 : 0))
+		violation = "it does not refer to the account's previous entry";
 	else if (x.time_ms < r->time_ms)
-		wrong = "it is older than the one before it";
-	if (!wrong) {
+		violation = "its timestamp is older than that of the preceding entry";
+	if (!violation) {
 		memcpy(l.path, x.path, sizeof l.path);
 		memcpy(l.list, x.list, sizeof l.list);
 		l.epoch = x.epoch;
-		r->accounts += !before;
-		put(&r->map, &l, 0);
-		if (memcmp(hash_of(r->map), x.map, sizeof x.map))
-			wrong = "its map is not the one that follows from the entries";
+		r->accounts += !previous;
+		insert_leaf(&r->map, &l, 0);
+		if (memcmp(subtree_hash(r->map), x.map, sizeof x.map))
+			violation = "its map root does not match the recomputed root";
 	}
-	if (wrong)
-		return err_set(e, ERR_DAMAGED, "entry %" PRIu64 ": %s", r->size, wrong);
+	if (violation)
+		return err_set(e, ERR_DAMAGED, "entry %" PRIu64 ": %s", r->size, violation);
 	r->time_ms = x.time_ms;
-	grow(r, entry);
+	append_to_log(r, entry);
 	return 0;
 }

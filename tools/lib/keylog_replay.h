@@ -1,23 +1,29 @@
-/* A key log made again from its entries (base/proto/keylog.h), for somebody who believes nobody:
- * each entry's map root is computed anew, and nobody's epochs may skip or go back.  Not a
- * line is shared with the shard's rows; in memory, some 200 bytes an account. */
+/* Verifies a key transparency log (base/proto/keylog.h) by replaying its entries. It recomputes
+ * the map root of every entry and checks that each account's epochs are consecutive. The trees
+ * are implemented independently of the server's, and need about 200 bytes of memory per
+ * account. */
 #ifndef QUIPU_TOOLS_LIB_KEYLOG_REPLAY_H
 #define QUIPU_TOOLS_LIB_KEYLOG_REPLAY_H
 
 #include "base/proto/keylog.h"
 
-struct place;
+struct replay_node;
 
 struct replay {
 	uint64_t size, accounts, time_ms;
-	tlog_hash peak[64]; /* of the perfect tree of 2^i leaves, where size has bit i */
-	struct place *map;
+	/* peak[i] is the root of a subtree of 2^i leaves, valid if bit i of `size` is set. */
+	tlog_hash peak[64];
+	struct replay_node *map;
 };
 
 void replay_init(struct replay *r);
 void replay_release(struct replay *r);
-/* ERR_DAMAGED: it cannot follow those before it, and `e` says why. */
+
+/* Verifies and appends the next entry. Returns 0, or an error that describes how the entry
+ * contradicts the earlier ones. Do not add more entries after an error. */
 int replay_add(struct replay *r, const uint8_t entry[KEYLOG_ENTRY_LEN], struct err *e);
+
+/* Computes the Merkle root of the entries added so far. */
 void replay_root(const struct replay *r, tlog_hash root);
 
 #endif

@@ -1,3 +1,4 @@
+/* Encodes unencrypted receipts, derives message IDs and escapes untrusted text for terminals. */
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
 #include "tools/lib/plain.h"
@@ -22,8 +23,9 @@ bool plain_receipt_parse(const uint8_t *p, size_t n, enum receipt_kind *kind, co
 	return true;
 }
 
-/* Length of the well-formed character at p (Unicode 3.9, table 3-7); 0: none. */
-static unsigned character(const uint8_t *p, size_t n)
+/* Returns the length of the UTF-8 sequence at `p`, or 0 if it is malformed (Unicode Standard,
+ * table 3-7). */
+static unsigned sequence_length(const uint8_t *p, size_t n)
 {
 	unsigned len = p[0] < 0x80 ? 1 :
 		       p[0] < 0xc2 ? 0 :
@@ -44,11 +46,11 @@ static unsigned character(const uint8_t *p, size_t n)
 	return len;
 }
 
-/* Also C1 controls (U+0080..9F) and what turns the direction of the line round. */
-static bool harmless(const uint8_t *p, unsigned len, bool lines)
+/* Rejects C0 and C1 control characters, and bidirectional embeddings, overrides and isolates. */
+static bool is_safe_to_print(const uint8_t *p, unsigned len, bool multiline)
 {
 	if (len == 1)
-		return (p[0] >= 0x20 && p[0] != 0x7f) || (lines && p[0] == '\n');
+		return (p[0] >= 0x20 && p[0] != 0x7f) || (multiline && p[0] == '\n');
 	if (len == 2 && p[0] == 0xc2 && p[1] < 0xa0)
 		return false;
 	if (len == 3 && p[0] == 0xe2 && p[1] == 0x80 && p[2] >= 0xaa && p[2] <= 0xae)
@@ -58,14 +60,14 @@ static bool harmless(const uint8_t *p, unsigned len, bool lines)
 	return true;
 }
 
-void plain_printable(struct buf *b, const void *text, size_t n, bool lines)
+void plain_printable(struct buf *b, const void *text, size_t n, bool multiline)
 {
 	const uint8_t *p = text;
 
 	while (n) {
-		unsigned len = character(p, n), i;
+		unsigned len = sequence_length(p, n), i;
 
-		if (len && harmless(p, len, lines)) {
+		if (len && is_safe_to_print(p, len, multiline)) {
 			buf_put(b, p, len);
 			if (*p == '\n')
 				buf_puts(b, "  ");

@@ -1,11 +1,8 @@
-/* Messages that are not encrypted, for accounts without keys (`quipu --plain`, tests of
- * the server), and what terminals may show of a stranger's text.
+/* The format of unencrypted messages, which `quipu --plain` and server tests use, and escaping
+ * of untrusted text. For encrypted messages, see client/e2ee/content.h.
  *
- *   class 1   the text, UTF-8
- *   class 2   u8 kind (1 delivered, 2 read), then 1..PLAIN_RECEIPT_MAX message
- *             ids of 16 bytes, sent by who received them to who wrote them
- *
- * What people say to each other is client/e2ee/content.h. */
+ *   CLASS_MESSAGE   UTF-8 text
+ *   CLASS_RECEIPT   u8 receipt_kind, then 1 to PLAIN_RECEIPT_MAX message IDs of 16 bytes each */
 #ifndef QUIPU_TOOLS_LIB_PLAIN_H
 #define QUIPU_TOOLS_LIB_PLAIN_H
 
@@ -21,16 +18,20 @@
 enum message_class { CLASS_VOID = 0, CLASS_MESSAGE = 1, CLASS_RECEIPT = 2, CLASS_EVENT = 7 };
 enum receipt_kind { RECEIPT_DELIVERED = 1, RECEIPT_READ = 2 };
 
+/* Appends a receipt for `n` message IDs to `b`. */
 void plain_receipt(struct buf *b, enum receipt_kind kind, const uint8_t *mids, unsigned n);
-/* *mids: n ids, borrowed. */
+
+/* Decodes a receipt. *mids points to *count IDs inside `p`. Returns false if it is malformed. */
 bool plain_receipt_parse(const uint8_t *p, size_t n, enum receipt_kind *kind, const uint8_t **mids,
 			 unsigned *count);
-/* A stranger's text for a terminal: broken UTF-8 and control characters (but not
- * newlines, when `lines`) are shown as \xNN.  What follows a newline is moved in, or
- * a text could pretend to be several messages.  Appended with a zero that is not
- * counted. */
-void plain_printable(struct buf *b, const void *p, size_t n, bool lines);
-/* Message id of what the user named: sending it twice sends it once. */
+
+/* Appends untrusted text to `b`, escaping invalid UTF-8 and control characters as \xNN. With
+ * `multiline`, newlines are kept and the next line is indented, so that one message cannot
+ * imitate several. The result is NUL-terminated, but b->len excludes the NUL. */
+void plain_printable(struct buf *b, const void *p, size_t n, bool multiline);
+
+/* Derives a message ID from a user-chosen idempotency key `name` and a line number, so that a
+ * repeated send is deduplicated. */
 void plain_mid(uint8_t mid[16], uint64_t from, uint64_t to, const char *name, uint64_t line);
 
 #endif

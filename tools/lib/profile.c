@@ -1,3 +1,4 @@
+/* Loads, validates and saves a client's profile.json, and looks up its contacts. */
 #include "base/alloc.h"
 #include "base/os/file.h"
 #include "client/engine/upgrade.h"
@@ -49,36 +50,38 @@ bool person_name_ok(const char *s)
 	return true;
 }
 
-/* ---- members -------------------------------------------------------------- */
+/* ---- Validation and loading -------------------------------------------------------------- */
 
-static int wrong(const struct profile *p, const char *member, const char *why, struct err *e)
+static int invalid_field(const struct profile *p, const char *field, const char *reason,
+			 struct err *e)
 {
-	return err_set(e, ERR_FORMAT, "%s: \"%s\" %s", p->path, member, why);
+	return err_set(e, ERR_FORMAT, "%s: \"%s\" %s", p->path, field, reason);
 }
 
-static int gateways(struct profile *p, struct err *e)
+static int parse_gateways(struct profile *p, struct err *e)
 {
 	const json_t *list = json_object_get(p->json, "gateways");
 	size_t i, n = json_array_size(list);
 
 	if (!json_is_array(list) || n < 1 || n > PROFILE_GATEWAYS_MAX)
-		return wrong(p, "gateways", "must be 1 to 8 of ws://HOST:PORT", e);
+		return invalid_field(p, "gateways",
+				     "must list 1 to 8 URLs of the form ws://HOST:PORT", e);
 	for (i = 0; i < n; i++) {
 		const char *s = json_string_value(json_array_get(list, i));
 		struct gateway_url u;
-		struct err why;
+		struct err reason;
 
 		if (!s)
-			return wrong(p, "gateways", "must be texts", e);
-		if (gateway_url_parse(&u, s, &why))
-			return wrong(p, "gateways", why.msg, e);
+			return invalid_field(p, "gateways", "must contain only strings", e);
+		if (gateway_url_parse(&u, s, &reason))
+			return invalid_field(p, "gateways", reason.msg, e);
 		p->gateways[i] = s;
 	}
 	p->n_gateways = (unsigned)n;
 	return 0;
 }
 
-static int contacts(struct profile *p, struct err *e)
+static int validate_contacts(struct profile *p, struct err *e)
 {
 	json_t *o = json_object_get(p->json, "contacts"), *v;
 	const char *name;
@@ -89,11 +92,13 @@ static int contacts(struct profile *p, struct err *e)
 		return 0;
 	}
 	if (!json_is_object(o))
-		return wrong(p, "contacts", "must be an object", e);
+		return invalid_field(p, "contacts", "must be an object", e);
 	json_object_foreach(o, name, v)
 		if (!person_name_ok(name) || !json_string_value(v) ||
 		    !account_parse(json_string_value(v), &id))
-			return wrong(p, "contacts", "must be names with 16 hex digits", e);
+			return invalid_field(p, "contacts",
+					     "must map valid names to account IDs of 16 hex digits",
+					     e);
 	return 0;
 }
 
@@ -109,28 +114,30 @@ int profile_make(struct profile *p, const char *home, json_t *json, struct err *
 	p->json = json;
 	v = json_object_get(json, "version");
 	if (!json_is_integer(v) || json_integer_value(v) != 1)
-		rv = wrong(p, "version", "must be 1: this program knows no other", e);
+		rv = invalid_field(p, "version", "must be 1, the only supported version", e);
 	p->name = json_string_value(json_object_get(json, "name"));
 	if (!rv && (!p->name || !person_name_ok(p->name)))
-		rv = wrong(p, "name", "must be a name without blanks", e);
+		rv = invalid_field(p, "name",
+				   "must consist of letters, digits, dashes, underscores and dots",
+				   e);
 	s = json_string_value(json_object_get(json, "account"));
 	if (!rv && (!s || !account_parse(s, &p->account)))
-		rv = wrong(p, "account", "must be 16 hex digits", e);
+		rv = invalid_field(p, "account", "must be 16 hex digits", e);
 	v = json_object_get(json, "device");
 	if (!rv && (!json_is_integer(v) || json_integer_value(v) < 1 ||
 		    json_integer_value(v) > UINT32_MAX))
-		rv = wrong(p, "device", "must be a number from 1", e);
+		rv = invalid_field(p, "device", "must be a positive 32-bit number", e);
 	p->device = (uint32_t)json_integer_value(v);
 	p->token = json_string_value(json_object_get(json, "token"));
 	if (!rv && (!p->token || strlen(p->token) > 2048))
-		rv = wrong(p, "token", "must be a text of at most 2048 bytes", e);
+		rv = invalid_field(p, "token", "must be a string of at most 2048 bytes", e);
 	s = json_string_value(json_object_get(json, "ca"));
 	if (s)
 		p->ca = *s == '/' ? xstrdup(s) : xasprintf("%s/%s", home, s);
 	if (!rv)
-		rv = gateways(p, e);
+		rv = parse_gateways(p, e);
 	if (!rv)
-		rv = contacts(p, e);
+		rv = validate_contacts(p, e);
 	if (rv)
 		profile_release(p);
 	return rv;
@@ -147,14 +154,16 @@ int profile_load(struct profile *p, const char *home, struct err *e)
 
 	memset(p, 0, sizeof *p);
 	if (!f || fstat(fileno(f), &st))
-		rv = errno == ENOENT ? err_set(e, ERR_NOT_FOUND,
-					       "%s: no profile; "
-					       "`quipuctl invite` makes one, `quipu "
-					       "login` imports one",
-					       path) :
-				       err_errno(e, errno, "%s", path);
+		rv = errno == ENOENT ?
+			     err_set(e, ERR_NOT_FOUND,
+				     "no profile at %s: create one with `quipu register` or "
+				     "`quipuctl invite`, or import one with `quipu login`",
+				     path) :
+			     err_errno(e, errno, "%s", path);
 	else if (!S_ISREG(st.st_mode) || st.st_size > FILE_MAX)
-		rv = err_set(e, ERR_FORMAT, "%s: not a profile", path);
+		rv = err_set(e, ERR_FORMAT,
+			     "cannot read profile %s: expected a regular file of at most 1 MiB",
+			     path);
 	if (!rv) {
 		json = json_loadf(f, JSON_REJECT_DUPLICATES, &je);
 		if (json)
@@ -169,7 +178,7 @@ int profile_load(struct profile *p, const char *home, struct err *e)
 	return rv;
 }
 
-/* ---- writing -------------------------------------------------------------- */
+/* ---- Saving ------------------------------------------------------------------------------ */
 
 int profile_make_home(const char *home, struct err *e)
 {
@@ -180,12 +189,12 @@ int profile_make_home(const char *home, struct err *e)
 		p += strspn(p, "/");
 		p += strcspn(p, "/");
 		{
-			char kept = *p;
+			char saved = *p;
 
 			*p = 0;
 			if (*path && mkdir(path, 0700) && errno != EEXIST)
 				rv = err_errno(e, errno, "%s", path);
-			*p = kept;
+			*p = saved;
 		}
 	}
 	free(path);
@@ -202,9 +211,10 @@ int profile_save(struct profile *p, struct err *e)
 		return rv;
 	text = json_dumps(p->json, JSON_INDENT(1) | JSON_SORT_KEYS);
 	if (!text)
-		return err_set(e, ERR_FORMAT, "%s: not UTF-8", p->path);
+		return err_set(e, ERR_FORMAT, "cannot save %s: a value is not valid UTF-8",
+			       p->path);
 	n = strlen(text);
-	text[n++] = '\n'; /* in the place of its zero */
+	text[n++] = '\n'; /* replaces the terminating NUL */
 	rv = file_write_atomic(p->path, ".new", text, n, 0600, FILE_NO_DIR_SYNC, e);
 	free(text);
 	return rv;
@@ -212,17 +222,17 @@ int profile_save(struct profile *p, struct err *e)
 
 void profile_reread(struct profile *p)
 {
-	static const char *const member[] = { "contacts", "blocked" };
-	struct profile now;
+	static const char *const field[] = { "contacts", "blocked" };
+	struct profile on_disk;
 	json_t *v;
 	size_t i;
 
-	if (profile_load(&now, p->home, NULL))
-		return; /* saving will say what is wrong */
-	for (i = 0; i < sizeof member / sizeof member[0]; i++)
-		if ((v = json_object_get(now.json, member[i])))
-			json_object_set(p->json, member[i], v);
-	profile_release(&now);
+	if (profile_load(&on_disk, p->home, NULL))
+		return; /* keep the lists that are in memory */
+	for (i = 0; i < sizeof field / sizeof field[0]; i++)
+		if ((v = json_object_get(on_disk.json, field[i])))
+			json_object_set(p->json, field[i], v);
+	profile_release(&on_disk);
 }
 
 void profile_release(struct profile *p)
@@ -234,19 +244,19 @@ void profile_release(struct profile *p)
 	memset(p, 0, sizeof *p);
 }
 
-/* ---- contacts ------------------------------------------------------------- */
+/* ---- Contacts ---------------------------------------------------------------------------- */
 
-int profile_contact(const struct profile *p, const char *who, uint64_t *account, struct err *e)
+int profile_contact(const struct profile *p, const char *name, uint64_t *account, struct err *e)
 {
 	const char *s =
-		json_string_value(json_object_get(json_object_get(p->json, "contacts"), who));
+		json_string_value(json_object_get(json_object_get(p->json, "contacts"), name));
 
-	if (account_parse(s ? s : who, account))
+	if (account_parse(s ? s : name, account))
 		return 0;
 	return err_set(e, ERR_NOT_FOUND,
-		       "%s knows no \"%s\": `quipu --home %s contacts "
-		       "add %s ACCOUNT`, or give the account's 16 hex digits",
-		       p->name, who, p->home, who);
+		       "%s has no contact named \"%s\": add it with `quipu --home %s "
+		       "contacts add %s ACCOUNT`, or use the 16-digit account ID",
+		       p->name, name, p->home, name);
 }
 
 static const char *contact_name(const struct profile *p, const char *id)
@@ -288,8 +298,8 @@ int profile_add_contact(struct profile *p, const char *name, uint64_t account, s
 
 	if (!person_name_ok(name))
 		return err_set(e, ERR_INVALID,
-			       "\"%s\": a name has letters, digits, "
-			       "dashes, dots, and is not an account's id",
+			       "invalid contact name \"%s\": use letters, digits, dashes, "
+			       "underscores and dots, and not an account ID",
 			       name);
 	snprintf(id, sizeof id, "%016" PRIx64, account);
 	json_object_set_new(json_object_get(p->json, "contacts"), name, json_string(id));

@@ -1,12 +1,11 @@
-/* A person's profile, HOME/profile.json (0600): who they are, where the gateways
- * are, and the names of those they talk to.
+/* A client's profile, HOME/profile.json (mode 0600), holds the user's identity and access
+ * token, the gateway addresses and the contact names:
  *
- *	{"version":1, "name":"alice", "account":"4f0c9a1be2d37715", "device":1,
- *	 "token":"eyJ...", "gateways":["ws://127.0.0.1:8080"], "ca":"ca.pem",
- *	 "contacts":{"bob":"8d11..."}, "blocked":["77ab..."]}
+ *   {"version":1, "name":"alice", "account":"4f0c9a1be2d37715", "device":1,
+ *    "token":"eyJ...", "gateways":["ws://127.0.0.1:8080"], "ca":"ca.pem",
+ *    "contacts":{"bob":"8d11..."}, "blocked":["77ab..."]}
  *
- * `ca` is there only when wss:// gateways have certificates of a CA of their own; a
- * path that is not absolute starts at HOME. */
+ * "ca" is needed only for wss:// gateways with a private CA. A relative path starts at HOME. */
 #ifndef QUIPU_TOOLS_LIB_PROFILE_H
 #define QUIPU_TOOLS_LIB_PROFILE_H
 
@@ -17,45 +16,57 @@
 #include <stdint.h>
 
 #define PROFILE_GATEWAYS_MAX 8
-#define PROFILE_NAME_MAX 64 /* of people, with the zero */
+#define PROFILE_NAME_MAX 64 /* buffer size for a user name, including the NUL */
 
 struct profile {
 	char *home, *path;
-	json_t *json;		  /* the whole file; owned */
-	const char *name, *token; /* borrowed from it */
-	char *ca;		  /* absolute or from the working folder; NULL */
+	json_t *json;		  /* the parsed file; owned */
+	const char *name, *token; /* borrowed from `json` */
+	char *ca;		  /* resolved path of the CA file, or NULL */
 	uint64_t account;
 	uint32_t device;
 	const char *gateways[PROFILE_GATEWAYS_MAX];
 	unsigned n_gateways;
 };
 
-/* ERR_NOT_FOUND: no profile there; ERR_FORMAT: which member is wrong. */
+/* Loads and validates the profile in `home`. Returns 0, ERR_NOT_FOUND, ERR_FORMAT or an I/O
+ * error. On success, release `p` with profile_release(). */
 int profile_load(struct profile *p, const char *home, struct err *e);
-/* Check `json` and make it the profile of `home`; takes it.  Nothing is written. */
+
+/* Initializes `p` from `json` without writing a file. Takes ownership of `json` even on
+ * failure. Returns 0 or ERR_FORMAT. */
 int profile_make(struct profile *p, const char *home, json_t *json, struct err *e);
-/* mkdir -p, for the owner alone. */
+
+/* Creates `home` and any missing parent directories with mode 0700. */
 int profile_make_home(const char *home, struct err *e);
-/* Write it, all or nothing; makes the folder. */
+
+/* Replaces profile.json atomically, creating its directory if necessary. */
 int profile_save(struct profile *p, struct err *e);
-/* Whom the file knows by now: another program may have written it since.  For who has had
- * the profile open for long, before changing and saving it. */
+
+/* Reloads the contact and block lists, which another process may have changed. A long-running
+ * program calls this before it modifies and saves the profile. */
 void profile_reread(struct profile *p);
 void profile_release(struct profile *p);
 
-/* Of a contact's name, or 16 hex digits; ERR_NOT_FOUND. */
-int profile_contact(const struct profile *p, const char *who, uint64_t *account, struct err *e);
-/* Name of an account: a contact's, "me" for one's own, or its 16 digits; one of four
- * static buffers. */
+/* Resolves a contact name or a hexadecimal account ID. Returns 0 or ERR_NOT_FOUND. */
+int profile_contact(const struct profile *p, const char *name, uint64_t *account, struct err *e);
+
+/* Returns the contact's name, "me" for the user's own account, or the ID in hexadecimal. The
+ * result is borrowed from the profile or from one of four rotating static buffers. */
 const char *profile_who(const struct profile *p, uint64_t account);
-/* Is the account a contact? */
+
+/* Returns true if the account is in the contact list. */
 bool profile_knows(const struct profile *p, uint64_t account);
-/* Add or replace; profile_save() keeps it.  ERR_INVALID: not a name. */
+
+/* Adds or replaces a contact in memory. Returns 0, or ERR_INVALID for an invalid name. */
 int profile_add_contact(struct profile *p, const char *name, uint64_t account, struct err *e);
 
-/* 16 lower-case hex digits, not all zero. */
+/* Parses a nonzero account ID of exactly 16 lowercase hexadecimal digits. */
 bool account_parse(const char *s, uint64_t *id);
-/* Letters, digits, '-', '_', '.': what can be a folder too; not 16 hex digits. */
+
+/* Returns true if `s` is a valid user name, which is also safe as a directory name. It may
+ * contain letters, digits, '-', '_' and '.', but must not start with '-' or '.' or be an
+ * account ID. */
 bool person_name_ok(const char *s);
 
 #endif

@@ -1,5 +1,5 @@
-/* How far a command is that takes its time: a bar with rate and remaining time on a
- * terminal, nothing elsewhere; and a limit of the rate. */
+/* Progress reporting and rate limiting for long file copies. The bar shows throughput and
+ * remaining time, and is drawn only if stderr is a terminal. */
 #ifndef QUIPU_TOOLS_LIB_PROGRESS_H
 #define QUIPU_TOOLS_LIB_PROGRESS_H
 
@@ -8,16 +8,18 @@
 
 struct progress {
 	const char *what;
-	uint64_t total, done; /* bytes; the total may be a guess that is bettered */
-	uint64_t rate;	      /* bytes a second at most; 0: as fast as it goes */
-	uint64_t limited;     /* bytes that the rate counts */
+	uint64_t total, done; /* bytes; `total` may be an estimate */
+	uint64_t rate;	      /* limit in bytes per second, or 0 for none */
+	uint64_t limited;     /* bytes counted against the limit */
 	uint64_t begun_us, shown_us;
 	bool quiet, shown;
 };
 
-void progress_begin(struct progress *p, const char *what, uint64_t total, bool quiet);
-/* So much more; `moved`: it counts for the rate, and the call may sleep for it. */
-void progress_add(struct progress *p, uint64_t bytes, bool moved);
+/* Resets everything except p->rate, which the caller sets first. `quiet` hides the bar. */
+void progress_begin(struct progress *p, const char *label, uint64_t total, bool quiet);
+
+/* Records progress. With `throttle`, sleeps as long as the rate limit requires. */
+void progress_add(struct progress *p, uint64_t bytes, bool throttle);
 void progress_end(struct progress *p);
 
 #endif

@@ -1,3 +1,4 @@
+/* Blocking REST calls. Each call runs the asynchronous client on a private event loop. */
 #include "tools/lib/rest_sync.h"
 #include "base/assert.h"
 #include "client/uv/rest.h"
@@ -7,34 +8,34 @@
 #define RATE_RETRIES_MAX 5
 #define RATE_WAIT_MAX_S 10
 
-struct waiting {
+struct call_state {
 	unsigned status;
 	uint64_t retry_s;
 	json_t *json;
-	char why[200], tag[24];
+	char error[200], etag[24];
 	bool done;
 };
 
-static void on_answer(void *arg, const struct answer *a, const char *why)
+static void on_response(void *arg, const struct answer *a, const char *error)
 {
-	struct waiting *w = arg;
-	const char *tag;
+	struct call_state *w = arg;
+	const char *etag;
 	size_t n;
 
 	w->done = true;
 	if (a) {
-		tag = answer_field(a, "ETag", &n);
-		if (tag && n < sizeof w->tag)
-			memcpy(w->tag, tag, n);
+		etag = answer_field(a, "ETag", &n);
+		if (etag && n < sizeof w->etag)
+			memcpy(w->etag, etag, n);
 		w->status = a->status;
 		w->retry_s = a->retry_s;
 		w->json = json_loadb(answer_body(a), a->length, JSON_REJECT_DUPLICATES, NULL);
 	} else {
-		snprintf(w->why, sizeof w->why, "%s", why);
+		snprintf(w->error, sizeof w->error, "%s", error);
 	}
 }
 
-static int refused(const struct waiting *w, struct err *e)
+static int problem_to_error(const struct call_state *w, struct err *e)
 {
 	const char *type = json_string_value(json_object_get(w->json, "type"));
 	const char *title = json_string_value(json_object_get(w->json, "title"));
@@ -46,7 +47,7 @@ static int refused(const struct waiting *w, struct err *e)
 }
 
 /* The account's byte rate refills within seconds, unlike the other rate limits. */
-static bool should_retry(const struct waiting *w)
+static bool should_retry(const struct call_state *w)
 {
 	const char *bucket = json_string_value(json_object_get(w->json, "bucket"));
 
@@ -55,12 +56,12 @@ static bool should_retry(const struct waiting *w)
 }
 
 static void call_with_retries(uv_loop_t *loop, struct client_rest *rest, const struct request *r,
-			      struct waiting *w)
+			      struct call_state *w)
 {
 	unsigned retries;
 
 	for (retries = 0;; retries++) {
-		AN(client_rest_call(rest, r, on_answer, w));
+		AN(client_rest_call(rest, r, on_response, w));
 		while (!w->done)
 			uv_run(loop, UV_RUN_ONCE);
 		if (retries == RATE_RETRIES_MAX || !should_retry(w))
@@ -68,64 +69,64 @@ static void call_with_retries(uv_loop_t *loop, struct client_rest *rest, const s
 		uv_sleep((unsigned)w->retry_s * 1000);
 		uv_update_time(loop);
 		json_decref(w->json);
-		*w = (struct waiting){ 0 };
+		*w = (struct call_state){ 0 };
 	}
 }
 
-/* *answer is what came with any status. */
-static int ask(const struct once *o, const struct request *r, unsigned *status, json_t **answer,
-	       char tag[24], struct err *e)
+/* Sets *response even if the HTTP status is an error. */
+static int perform_call(const struct once *o, const struct request *r, unsigned *status,
+			json_t **response, char etag[24], struct err *e)
 {
-	struct waiting w = { 0 };
+	struct call_state w = { 0 };
 	struct client_rest *rest;
 	uv_loop_t loop;
 	int rv;
 
-	*answer = NULL;
+	*response = NULL;
 	*status = 0;
-	*tag = 0;
+	*etag = 0;
 	AZ(uv_loop_init(&loop));
 	rv = client_rest_open(&rest, &loop, o->gateways, o->n_gateways, o->ca, e);
 	if (!rv) {
 		call_with_retries(&loop, rest, r, &w);
 		client_rest_close(rest, NULL, NULL);
 		*status = w.status;
-		memcpy(tag, w.tag, sizeof w.tag);
+		memcpy(etag, w.etag, sizeof w.etag);
 		if (!w.status)
-			rv = err_set(e, ERR_UNAVAILABLE, "%s", w.why);
+			rv = err_set(e, ERR_UNAVAILABLE, "%s", w.error);
 		else if (w.status > 299)
-			rv = refused(&w, e);
+			rv = problem_to_error(&w, e);
 	}
 	uv_run(&loop, UV_RUN_DEFAULT);
 	AZ(uv_loop_close(&loop));
-	*answer = w.json;
+	*response = w.json;
 	return rv;
 }
 
-int once_call_tag(const struct once *o, const struct request *r, unsigned *status, json_t **answer,
-		  char tag[24], struct err *e)
+int once_call_tag(const struct once *o, const struct request *r, unsigned *status,
+		  json_t **response, char etag[24], struct err *e)
 {
-	int rv = ask(o, r, status, answer, tag, e);
+	int rv = perform_call(o, r, status, response, etag, e);
 
 	if (rv) {
-		json_decref(*answer);
-		*answer = NULL;
+		json_decref(*response);
+		*response = NULL;
 	}
 	return rv;
 }
 
-int once_call(const struct once *o, const struct request *r, unsigned *status, json_t **answer,
+int once_call(const struct once *o, const struct request *r, unsigned *status, json_t **response,
 	      struct err *e)
 {
-	char tag[24];
+	char etag[24];
 
-	return once_call_tag(o, r, status, answer, tag, e);
+	return once_call_tag(o, r, status, response, etag, e);
 }
 
-int once_ask(const struct once *o, const struct request *r, unsigned *status, json_t **answer,
+int once_ask(const struct once *o, const struct request *r, unsigned *status, json_t **response,
 	     struct err *e)
 {
-	char tag[24];
+	char etag[24];
 
-	return ask(o, r, status, answer, tag, e);
+	return perform_call(o, r, status, response, etag, e);
 }

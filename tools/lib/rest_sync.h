@@ -1,5 +1,5 @@
-/* One REST call, waited for: for the steps of `quipu register` and for a token that is
- * over.  Nothing else happens meanwhile. */
+/* Blocking REST calls for command-line tools, used for example to register or to refresh a
+ * token. */
 #ifndef QUIPU_TOOLS_LIB_REST_SYNC_H
 #define QUIPU_TOOLS_LIB_REST_SYNC_H
 
@@ -13,16 +13,21 @@ struct once {
 	const char *ca;
 };
 
-/* 0 and the answer's JSON (may be NULL) for a status of 200 to 299.  ERR_UNAVAILABLE: no
- * gateway answered; ERR_INVALID: refused, with the problem's name in front of the
- * message and the status in *status. */
-int once_call(const struct once *o, const struct request *r, unsigned *status, json_t **answer,
+/* Sends a request to one of the gateways and waits for the response. *status is the HTTP
+ * status, or 0 if there was no response.
+ *
+ * Returns 0 for a 2xx status; the caller owns *response, which is NULL unless the body is JSON.
+ * Returns ERR_UNAVAILABLE if no gateway responded, or ERR_INVALID for any other status, with a
+ * message that starts with the problem type (RFC 9457). */
+int once_call(const struct once *o, const struct request *r, unsigned *status, json_t **response,
 	      struct err *e);
-/* The same, with the answer's ETag; empty: it has none. */
-int once_call_tag(const struct once *o, const struct request *r, unsigned *status, json_t **answer,
-		  char tag[24], struct err *e);
-/* The same, and *answer is there for a refusal, too. */
-int once_ask(const struct once *o, const struct request *r, unsigned *status, json_t **answer,
+
+/* Like rest_sync_call(), but also returns the ETag header, or "" if there is none. */
+int once_call_tag(const struct once *o, const struct request *r, unsigned *status,
+		  json_t **response, char etag[24], struct err *e);
+
+/* Like rest_sync_call(), but also returns the body of an error response, which the caller owns. */
+int once_ask(const struct once *o, const struct request *r, unsigned *status, json_t **response,
 	     struct err *e);
 
 #endif

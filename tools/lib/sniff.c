@@ -1,15 +1,16 @@
+/* Detects a file's media type from magic numbers, ISO base media brands or leading markup. */
 #include "tools/lib/sniff.h"
 #include "base/cursor.h"
 
 #include <string.h>
 #include <strings.h>
 
-#define TEXT_LOOK 1024 /* of a text file, for its first element */
+#define MARKUP_SCAN_MAX 1024 /* bytes searched for an svg or html element */
 #define BRANDS_MAX 32
 
 struct magic {
 	const char *type;
-	unsigned at, n;
+	unsigned offset, n;
 	const char *bytes;
 };
 
@@ -47,7 +48,7 @@ static const struct {
 	{ "hevc", "image/heic" }, { "hevx", "image/heic" },
 };
 
-static const char *of_brand(const uint8_t *b)
+static const char *lookup_brand(const uint8_t *b)
 {
 	size_t i;
 
@@ -57,8 +58,8 @@ static const char *of_brand(const uint8_t *b)
 	return NULL;
 }
 
-/* Box: size (big endian), "ftyp", major brand, version, compatible brands. */
-static const char *of_container(const void *p, size_t n)
+/* Parses an ftyp box: big-endian size, "ftyp", major brand, minor version, compatible brands. */
+static const char *sniff_container(const void *p, size_t n)
 {
 	struct cursor c = cursor_of(p, n);
 	uint32_t size = __builtin_bswap32(cursor_u32(&c)), i;
@@ -67,18 +68,19 @@ static const char *of_container(const void *p, size_t n)
 
 	if (!b || memcmp(name, "ftyp", 4) != 0 || size < 16)
 		return NULL;
-	type = of_brand(b);
+	type = lookup_brand(b);
 	cursor_bytes(&c, 4);
 	for (i = 16; !type && i + 4 <= size && i < 16 + 4 * BRANDS_MAX; i += 4)
 		if ((b = cursor_bytes(&c, 4)) != NULL)
-			type = of_brand(b);
+			type = lookup_brand(b);
 	return type ? type : "video/mp4";
 }
 
-/* Text whose first element, behind comments and declarations, is one of these. */
-static const char *of_text(const char *p, size_t n)
+/* Classifies text that starts with '<' as SVG, HTML or other XML. Returns NULL for anything
+ * else. */
+static const char *sniff_markup(const char *p, size_t n)
 {
-	const char *end = p + (n < TEXT_LOOK ? n : TEXT_LOOK);
+	const char *end = p + (n < MARKUP_SCAN_MAX ? n : MARKUP_SCAN_MAX);
 
 	if (n >= 3 && !memcmp(p, "\xef\xbb\xbf", 3))
 		p += 3;
@@ -103,29 +105,29 @@ const char *sniff(const void *p, size_t n)
 	for (i = 0; i < sizeof magics / sizeof magics[0]; i++) {
 		const struct magic *m = &magics[i];
 
-		if (n >= m->at + m->n && !memcmp((const char *)p + m->at, m->bytes, m->n))
+		if (n >= m->offset + m->n && !memcmp((const char *)p + m->offset, m->bytes, m->n))
 			return m->type;
 	}
-	type = of_container(p, n);
+	type = sniff_container(p, n);
 	if (!type)
-		type = of_text(p, n);
+		type = sniff_markup(p, n);
 	return type ? type : "application/octet-stream";
 }
 
-bool sniff_same(const char *said, const char *type)
+bool sniff_same(const char *declared, const char *type)
 {
-	static const char *const others[][2] = {
+	static const char *const aliases[][2] = {
 		{ "image/jpg", "image/jpeg" },	{ "image/pjpeg", "image/jpeg" },
 		{ "image/x-png", "image/png" }, { "image/heif", "image/heic" },
 		{ "image/heif", "image/avif" },
 	};
-	size_t n = strcspn(said, "; "), i;
+	size_t n = strcspn(declared, "; "), i;
 
-	if (strlen(type) == n && !strncasecmp(said, type, n))
+	if (strlen(type) == n && !strncasecmp(declared, type, n))
 		return true;
-	for (i = 0; i < sizeof others / sizeof others[0]; i++)
-		if (strlen(others[i][0]) == n && !strncasecmp(said, others[i][0], n) &&
-		    !strcmp(others[i][1], type))
+	for (i = 0; i < sizeof aliases / sizeof aliases[0]; i++)
+		if (strlen(aliases[i][0]) == n && !strncasecmp(declared, aliases[i][0], n) &&
+		    !strcmp(aliases[i][1], type))
 			return true;
 	return false;
 }

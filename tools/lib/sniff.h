@@ -1,17 +1,18 @@
-/* What kind of picture (or of something else) bytes are, by how they begin.  It is the
- * gate in front of the decoders: one that no row names gets no decoder at all.  Signatures
- * are those of https://mimesniff.spec.whatwg.org, ISO/IEC 14496-12 (4.3, ftyp) and the
- * formats' own pages. */
+/* Media type detection from a file's first bytes. It runs before any image decoder, so that
+ * unrecognized input never reaches one. The signatures come from
+ * https://mimesniff.spec.whatwg.org, ISO/IEC 14496-12 section 4.3, and the formats'
+ * specifications. */
 #ifndef QUIPU_TOOLS_LIB_SNIFF_H
 #define QUIPU_TOOLS_LIB_SNIFF_H
 
 #include <stdbool.h>
 #include <stddef.h>
 
-/* A media type; "application/octet-stream" where nothing fits. */
+/* Returns the media type as a static string, or "application/octet-stream" if it is unknown. */
 const char *sniff(const void *p, size_t n);
-/* Is `said`, a stranger's words, another name of `type`, which sniff() gave?  Parameters
- * behind a semicolon and the case do not matter. */
-bool sniff_same(const char *said, const char *type);
+
+/* Returns true if the untrusted media type `declared` equals `type`, a result of sniff(), or is
+ * an alias of it. Case and parameters are ignored. */
+bool sniff_same(const char *declared, const char *type);
 
 #endif

@@ -1,3 +1,4 @@
+/* Buffers the cells of a text table and prints them in aligned columns. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "tools/lib/table.h"
@@ -7,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-static void add(struct table *t, char *text)
+static void append_cell(struct table *t, char *text)
 {
 	if (t->n == t->cap) {
 		t->cap = t->cap ? 2 * t->cap : 64;
@@ -16,16 +17,16 @@ static void add(struct table *t, char *text)
 	t->cell[t->n++] = text;
 }
 
-void table_init(struct table *t, const char *heads)
+void table_init(struct table *t, const char *headings)
 {
 	memset(t, 0, sizeof *t);
-	while (*heads) {
-		size_t n = strcspn(heads, " ");
+	while (*headings) {
+		size_t n = strcspn(headings, " ");
 
 		AN(t->columns < TABLE_COLUMNS_MAX);
-		add(t, xasprintf("%.*s", (int)n, heads));
+		append_cell(t, xasprintf("%.*s", (int)n, headings));
 		t->columns++;
-		heads += n + strspn(heads + n, " ");
+		headings += n + strspn(headings + n, " ");
 	}
 }
 
@@ -38,11 +39,11 @@ void table_cell(struct table *t, const char *fmt, ...)
 	if (vasprintf(&text, fmt, ap) < 0) /* style: alloc, fails below */
 		WRONG("vasprintf");
 	va_end(ap);
-	add(t, text);
+	append_cell(t, text);
 }
 
-/* Columns, not bytes: UTF-8's following bytes take no room. */
-static unsigned width(const char *s)
+/* Approximates the display width by the number of UTF-8 code points. */
+static unsigned display_width(const char *s)
 {
 	unsigned n = 0;
 
@@ -68,16 +69,16 @@ void table_drop(struct table *t)
 
 void table_print(struct table *t, FILE *f)
 {
-	unsigned wide[TABLE_COLUMNS_MAX] = { 0 };
+	unsigned widths[TABLE_COLUMNS_MAX] = { 0 };
 	bool right[TABLE_COLUMNS_MAX];
 	size_t i;
 
 	AZ(t->n % t->columns);
 	for (i = 0; i < t->n; i++) {
-		unsigned c = (unsigned)(i % t->columns), w = width(t->cell[i]);
+		unsigned c = (unsigned)(i % t->columns), w = display_width(t->cell[i]);
 
-		if (w > wide[c])
-			wide[c] = w;
+		if (w > widths[c])
+			widths[c] = w;
 		if (i < t->columns)
 			right[c] = t->n > t->columns;
 		else
@@ -85,7 +86,7 @@ void table_print(struct table *t, FILE *f)
 	}
 	for (i = 0; i < t->n; i++) {
 		unsigned c = (unsigned)(i % t->columns);
-		int pad = (int)(wide[c] - width(t->cell[i]));
+		int pad = (int)(widths[c] - display_width(t->cell[i]));
 		bool last = c + 1 == t->columns;
 
 		fprintf(f, "%*s%s%*s%s", right[c] ? pad : 0, "", t->cell[i],

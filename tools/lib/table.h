@@ -1,4 +1,5 @@
-/* A table for people: columns as wide as their widest cell, numbers to the right. */
+/* Text tables for terminal output. Each column is as wide as its widest cell, and numeric
+ * columns are right-aligned. */
 #ifndef QUIPU_TOOLS_LIB_TABLE_H
 #define QUIPU_TOOLS_LIB_TABLE_H
 
@@ -12,13 +13,16 @@ struct table {
 	size_t n, cap;
 };
 
-/* Names in one text, with blanks between. */
-void table_init(struct table *t, const char *heads);
-/* The next cell, row by row. */
+/* Starts a table with at most TABLE_COLUMNS_MAX space-separated column headings. */
+void table_init(struct table *t, const char *headings);
+
+/* Appends a cell. Cells fill the table row by row. */
 void table_cell(struct table *t, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-/* Print and release. */
+
+/* Prints and releases the table. The last row must be complete. */
 void table_print(struct table *t, FILE *f);
-/* Release: nobody wants to see it. */
+
+/* Releases the table without printing it. */
 void table_drop(struct table *t);
 
 #endif

@@ -1,10 +1,6 @@
-/* Films that nobody trusts, copied and looked at by quipu-video (tools/quipu-video/main.c): a
- * process that may open nothing and talk to nobody.
- *
- *	clip_run(cs, c)  -> c->done(c, ...), once, later, never inside the call
- *	clip_cancel(c)
- *
- * Where the program was not built (no ffmpeg), clip_there() is false. */
+/* Extracts a preview frame from an untrusted video, or strips its metadata. The work runs
+ * asynchronously in quipu-video, a sandboxed child process without file system or network
+ * access. */
 #ifndef QUIPU_TOOLS_LIB_VIDEO_H
 #define QUIPU_TOOLS_LIB_VIDEO_H
 
@@ -12,39 +8,44 @@
 
 #include <stdbool.h>
 
-#define CLIP_FRAME_MAX (4u << 20) /* bytes of the PNG: 640 pixels each way have less */
-#define CLIP_LOOK_MS 60000	  /* its own end is 20 s of work */
+#define CLIP_FRAME_MAX (4u << 20) /* bytes; enough for a PNG of 640 by 640 pixels */
+#define CLIP_LOOK_MS 60000	  /* the child also limits itself to 20 s of CPU time */
 
 struct clip {
-	/* The caller's, borrowed until done() or clip_cancel() */
-	const char *program; /* its path; NULL: beside the program that runs */
-	int fd;		     /* a file, read from its start */
-	int clean_fd;	     /* 0: look at it.  Else an empty file, which gets the same
-				  * film without a word of where, when and with what it was
-				  * made */
-	/* ERR_INVALID: no film, or not of a kind that is let through.  ERR_FORMAT: a broken
-	 * one.  ERR_TOO_LARGE, ERR_TIMEOUT, ERR_DAMAGED (it crashed).  ERR_NOT_FOUND: no
-	 * program; ERR_UNAVAILABLE: no sandbox.  The message is for people. */
+	/* Input, borrowed until done() is called or the job is cancelled. */
+	const char *program; /* path of quipu-video, or NULL if it is next to this executable */
+	int fd;		     /* the video file, which is read from its start */
+	int clean_fd; /* an empty file for the copy without metadata, or 0 to extract a preview */
+	/* Called once with 0 or an error: ERR_INVALID for an unsupported file type, ERR_FORMAT
+	 * for a corrupt video, ERR_NOT_FOUND if the program is missing, ERR_UNAVAILABLE if the
+	 * sandbox is unavailable, ERR_TOO_LARGE or ERR_TIMEOUT. Any other error means that the
+	 * child crashed or misbehaved. */
 	void (*done)(struct clip *c, int status, const struct err *e);
 	void *arg;
-	/* There in done(), and until it returns, when it was looked at */
-	uint32_t width, height; /* upright, in square pixels */
-	uint32_t duration_ms;	/* 0: unknown */
+	/* The preview, valid only during done(). */
+	uint32_t width, height; /* display size, after rotation and aspect correction */
+	uint32_t duration_ms;	/* 0 if unknown */
 	const uint8_t *frame;	/* PNG */
-	size_t frame_len;	/* 0: none, and `why`, in ASCII */
+	size_t frame_len;	/* 0 if no frame could be decoded; see `reason` */
 	char why[200];
-	/* video.c's */
+	/* Private to video.c. */
 	struct child child;
 	const char *argv[3];
 	char *path;
 };
 
+/* Returns true if quipu-video is installed. It is built only if FFmpeg is available. */
 bool clip_there(void);
-/* ERR_FULL: too many wait; no callback then. */
+
+/* Queues the job. Returns 0 and calls done() later, never from within this call. Returns
+ * ERR_FULL, without a callback, if the queue is full. */
 int clip_run(struct children *cs, struct clip *c);
+
+/* Cancels a job. done() is not called. */
 void clip_cancel(struct clip *c);
-/* What the program answers, borrowed: a line of JSON, the frame, and nothing else.
- * false: it is not that. */
-bool clip_read(struct clip *c, const uint8_t *answer, size_t n);
+
+/* Parses the child's output: one line of JSON followed by the frame. c->frame points into
+ * `output`. Returns false if the output is malformed. */
+bool clip_read(struct clip *c, const uint8_t *output, size_t n);
 
 #endif

@@ -1,5 +1,6 @@
-/* The headers of Vorbis and Theora: who made it, how it is coded, and between them comments:
- * a film's title, date and place.  Containers keep the three together beside the stream. */
+/* Removes metadata from Vorbis and Theora codec headers. A container stores three header
+ * packets per stream: identification, comments and setup. The comments can reveal a video's
+ * title, date and location. */
 #ifndef QUIPU_TOOLS_LIB_XIPH_H
 #define QUIPU_TOOLS_LIB_XIPH_H
 
@@ -7,9 +8,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Blanks the comments; all lengths stay.  `headers` are either in Xiph's lacing (RFC 9559,
- * 5.1.4.1: a 2, two lengths, three packets) or each behind two bytes of length, as ffmpeg
- * has those of Ogg.  false: they are not that, and untouched. */
+/* Erases the comments in place, without changing the size of any packet. `headers` uses either
+ * Xiph lacing (RFC 9559) or a 16-bit length before each packet, as FFmpeg does for Ogg. Returns
+ * false and changes nothing if the headers are malformed. */
 bool xiph_forget(uint8_t *headers, size_t n);
 
 #endif

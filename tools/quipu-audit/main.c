@@ -1,4 +1,5 @@
-/* quipu-audit: reads the key logs of a cluster as anybody may, and makes them again. */
+/* quipu-audit: downloads a cluster's public key transparency logs, replays them and checks the
+ * result against the signed tree heads. */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/os/stdfd.h"
@@ -13,52 +14,54 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { GOOD = 0, BAD = 1, USAGE = 2, NO_ANSWER = 3 };
+enum { AUDIT_OK = 0, AUDIT_FAILED = 1, AUDIT_USAGE = 2, AUDIT_UNREACHABLE = 3 };
 #define RATE_PAUSE_S 15
 
 struct audit {
-	struct once once;
+	struct once rest;
 	const char *state;
 	bool json;
-	json_t *seen, *now; /* "key": text, shard: [size, root] */
+	/* The state file's old and new contents: {"key": signing key, SHARD: [size, root],
+	 * ...}. */
+	json_t *previous, *current;
 	uint8_t key[SIGN_PUBLIC_LEN];
 	bool has_key;
 	uint32_t shards;
 	uint64_t entries;
 };
 
-static int complain(const struct audit *a, uint32_t shard, int status, const char *why)
+static int report_failure(const struct audit *a, uint32_t shard, int status, const char *error)
 {
-	fprintf(stderr, "quipu-audit: shard %u: %s\n", shard, why);
+	fprintf(stderr, "quipu-audit: shard %u: %s\n", shard, error);
 	if (a->json)
-		printf("{\"shard\":%u,\"good\":false}\n", shard);
+		printf("{\"shard\":%u,\"valid\":false}\n", shard);
 	return status;
 }
 
-static int call(const struct audit *a, const char *path, json_t **o, struct err *e)
+static int get_json(const struct audit *a, const char *path, json_t **o, struct err *e)
 {
 	struct request r = { .method = "GET", .path = path };
 	unsigned status;
 	int rv;
 
-	while ((rv = once_call(&a->once, &r, &status, o, e)) && status == 429)
+	while ((rv = once_call(&a->rest, &r, &status, o, e)) && status == 429)
 		sleep(RATE_PAUSE_S);
 	return rv;
 }
 
-static bool fixed(const json_t *v, void *out, size_t n)
+static bool decode_exact(const json_t *v, void *out, size_t n)
 {
 	struct buf b = BUF_INIT;
-	bool good = json_is_string(v) &&
-		    base64url_get(&b, json_string_value(v), json_string_length(v)) && b.len == n;
+	bool ok = json_is_string(v) &&
+		  base64url_get(&b, json_string_value(v), json_string_length(v)) && b.len == n;
 
-	if (good)
+	if (ok)
 		memcpy(out, b.data, n);
 	buf_release(&b);
-	return good;
+	return ok;
 }
 
-static json_t *text_of(const void *p, size_t n)
+static json_t *encode_base64(const void *p, size_t n)
 {
 	struct buf b = BUF_INIT;
 	json_t *v;
@@ -69,27 +72,29 @@ static json_t *text_of(const void *p, size_t n)
 	return v;
 }
 
-/* ---- heads -------------------------------------------------------------------------------- */
+/* ---- Tree heads -------------------------------------------------------------------------- */
 
-/* One key for all shards, and for all runs that share a state file. */
-static int key_is(struct audit *a, const json_t *o, struct err *e)
+/* Pins the signing key on first use. It must be the same for all shards, and for all runs that
+ * share a state file. */
+static int check_signing_key(struct audit *a, const json_t *o, struct err *e)
 {
 	uint8_t key[SIGN_PUBLIC_LEN], last[SIGN_PUBLIC_LEN];
 
-	if (!fixed(json_object_get(o, "key"), key, sizeof key))
-		return err_set(e, ERR_FORMAT, "a head without its key");
-	if (!a->has_key && fixed(json_object_get(a->seen, "key"), last, sizeof last))
+	if (!decode_exact(json_object_get(o, "key"), key, sizeof key))
+		return err_set(e, ERR_FORMAT, "the tree head response has no valid \"key\" field");
+	if (!a->has_key && decode_exact(json_object_get(a->previous, "key"), last, sizeof last))
 		memcpy(a->key, last, sizeof last);
 	else if (!a->has_key)
 		memcpy(a->key, key, sizeof key);
 	a->has_key = true;
-	json_object_set_new(a->now, "key", text_of(a->key, sizeof a->key));
+	json_object_set_new(a->current, "key", encode_base64(a->key, sizeof a->key));
 	return memcmp(a->key, key, sizeof key) ?
-		       err_set(e, ERR_SIGNATURE, "the log is signed by another key") :
+		       err_set(e, ERR_SIGNATURE,
+			       "the log is signed by another key, not the pinned one") :
 		       0;
 }
 
-static int head_of(struct audit *a, uint32_t shard, struct keylog_head *h, struct err *e)
+static int fetch_tree_head(struct audit *a, uint32_t shard, struct keylog_head *h, struct err *e)
 {
 	const json_t *text;
 	char path[64];
@@ -97,39 +102,42 @@ static int head_of(struct audit *a, uint32_t shard, struct keylog_head *h, struc
 	int rv;
 
 	snprintf(path, sizeof path, "/v1/transparency/head?shard=%u", shard);
-	rv = call(a, path, &o, e);
+	rv = get_json(a, path, &o, e);
 	if (rv)
 		return rv;
 	text = json_object_get(o, "head");
-	rv = key_is(a, o, e);
+	rv = check_signing_key(a, o, e);
 	if (!rv && !json_is_string(text))
-		rv = err_set(e, ERR_FORMAT, "no head");
+		rv = err_set(e, ERR_FORMAT, "the tree head response has no \"head\" field");
 	if (!rv)
 		rv = keylog_head_open(h, json_string_value(text), json_string_length(text), a->key,
 				      e);
 	if (!rv && (h->shard != shard || (a->shards && h->shards != a->shards)))
-		rv = err_set(e, ERR_SIGNATURE, "the head of another shard's log");
+		rv = err_set(e, ERR_SIGNATURE,
+			     "the tree head has the wrong shard number or shard count");
 	if (!rv)
 		a->shards = h->shards;
 	json_decref(o);
 	return rv;
 }
 
-/* ---- entries ------------------------------------------------------------------------------- */
+/* ---- Entries ----------------------------------------------------------------------------- */
 
-/* What the last run has seen: is it the beginning of this log? */
-static int as_before(const struct replay *r, const json_t *last, struct err *e)
+/* When the replay reaches the size that the previous run saved, checks that the roots match.
+ * This proves that the log has only been appended to. */
+static int check_previous_root(const struct replay *r, const json_t *last, struct err *e)
 {
-	tlog_hash root, was;
+	tlog_hash root, saved;
 
 	if (!last || (uint64_t)json_integer_value(json_array_get(last, 0)) != r->size)
 		return 0;
 	replay_root(r, root);
-	if (fixed(json_array_get(last, 1), was, sizeof was) && memcmp(root, was, sizeof was) == 0)
+	if (decode_exact(json_array_get(last, 1), saved, sizeof saved) &&
+	    memcmp(root, saved, sizeof saved) == 0)
 		return 0;
 	return err_set(e, ERR_DAMAGED,
-		       "the first %" PRIu64 " entries are others than those of "
-		       "the last run",
+		       "the log was rewritten: its first %" PRIu64
+		       " entries differ from the previous audit",
 		       r->size);
 }
 
@@ -145,37 +153,39 @@ static int read_page(struct audit *a, const struct keylog_head *h, struct replay
 
 	snprintf(path, sizeof path, "/v1/transparency/entries?shard=%u&from=%" PRIu64, h->shard,
 		 from);
-	rv = call(a, path, &o, e);
+	rv = get_json(a, path, &o, e);
 	if (rv)
 		return rv;
 	json_array_foreach(json_object_get(o, "entries"), i, v) {
 		if (rv || r->size == h->size)
 			break;
-		if (!fixed(v, entry, sizeof entry))
+		if (!decode_exact(v, entry, sizeof entry))
 			rv = err_set(e, ERR_DAMAGED, "entry %" PRIu64 " is malformed", r->size);
 		else
 			rv = replay_add(r, entry, e);
 		if (!rv)
-			rv = as_before(r, last, e);
+			rv = check_previous_root(r, last, e);
 	}
 	json_decref(o);
 	if (!rv && r->size == from)
-		rv = err_set(e, ERR_DAMAGED, "entries end at %" PRIu64 " of %" PRIu64, from,
-			     h->size);
+		rv = err_set(e, ERR_DAMAGED,
+			     "the server returned only %" PRIu64 " of the %" PRIu64
+			     " entries in the tree head",
+			     from, h->size);
 	return rv;
 }
 
-static void report(struct audit *a, const struct keylog_head *h, const struct replay *r)
+static void record_success(struct audit *a, const struct keylog_head *h, const struct replay *r)
 {
 	char name[16];
 
 	a->entries += r->size;
 	snprintf(name, sizeof name, "%u", h->shard);
 	json_object_set_new(
-		a->now, name,
-		json_pack("[I,o]", (json_int_t)h->size, text_of(h->root, sizeof h->root)));
+		a->current, name,
+		json_pack("[I,o]", (json_int_t)h->size, encode_base64(h->root, sizeof h->root)));
 	if (a->json)
-		printf("{\"shard\":%u,\"good\":true,\"entries\":%" PRIu64 ",\"accounts\":%" PRIu64
+		printf("{\"shard\":%u,\"valid\":true,\"entries\":%" PRIu64 ",\"accounts\":%" PRIu64
 		       "}\n",
 		       h->shard, r->size, r->accounts);
 }
@@ -188,65 +198,70 @@ static int audit_shard(struct audit *a, uint32_t shard)
 	tlog_hash root;
 	char name[16];
 	const json_t *last;
-	int rv = head_of(a, shard, &h, &e);
+	int rv = fetch_tree_head(a, shard, &h, &e);
 
 	replay_init(&r);
 	snprintf(name, sizeof name, "%u", shard);
-	last = json_object_get(a->seen, name);
+	last = json_object_get(a->previous, name);
 	if (!rv && (uint64_t)json_integer_value(json_array_get(last, 0)) > h.size)
-		rv = err_set(&e, ERR_DAMAGED, "the log is shorter than at the last run");
+		rv = err_set(&e, ERR_DAMAGED,
+			     "the log is shorter than it was at the previous audit");
 	while (!rv && r.size < h.size)
 		rv = read_page(a, &h, &r, last, &e);
 	replay_root(&r, root);
 	if (!rv && memcmp(root, h.root, sizeof root))
-		rv = err_set(&e, ERR_DAMAGED, "the signed head is not that of the entries");
+		rv = err_set(&e, ERR_DAMAGED,
+			     "the signed tree head does not match the root computed from the "
+			     "entries");
 	if (!rv)
-		report(a, &h, &r);
+		record_success(a, &h, &r);
 	replay_release(&r);
 	if (!rv)
-		return GOOD;
-	return complain(a, shard, rv == ERR_UNAVAILABLE || rv == ERR_INVALID ? NO_ANSWER : BAD,
-			e.msg);
+		return AUDIT_OK;
+	return report_failure(a, shard,
+			      rv == ERR_UNAVAILABLE || rv == ERR_INVALID ? AUDIT_UNREACHABLE :
+									   AUDIT_FAILED,
+			      e.msg);
 }
 
-/* ---- the program ---------------------------------------------------------------------------- */
+/* ---- State file and command line --------------------------------------------------------- */
 
-static int keep(const struct audit *a)
+static int save_state(const struct audit *a)
 {
-	char *next = xasprintf("%s.new", a->state);
-	bool good = json_dump_file(a->now, next, JSON_INDENT(1) | JSON_SORT_KEYS) == 0 &&
-		    rename(next, a->state) == 0;
+	char *temp_path = xasprintf("%s.new", a->state);
+	bool ok = json_dump_file(a->current, temp_path, JSON_INDENT(1) | JSON_SORT_KEYS) == 0 &&
+		  rename(temp_path, a->state) == 0;
 
-	if (!good)
-		fprintf(stderr, "quipu-audit: %s: cannot be written\n", a->state);
-	free(next);
-	return good ? GOOD : USAGE;
+	if (!ok)
+		fprintf(stderr, "quipu-audit: cannot write state file %s\n", a->state);
+	free(temp_path);
+	return ok ? AUDIT_OK : AUDIT_USAGE;
 }
 
-static int run(struct audit *a)
+static int audit_cluster(struct audit *a)
 {
-	int rv = GOOD, one;
+	int rv = AUDIT_OK, status;
 	uint32_t i = 0;
-	json_error_t why;
+	json_error_t error;
 
 	if (a->state && access(a->state, F_OK) == 0) {
-		a->seen = json_load_file(a->state, JSON_REJECT_DUPLICATES, &why);
-		if (!a->seen) {
-			fprintf(stderr, "quipu-audit: %s: %s\n", a->state, why.text);
-			return USAGE;
+		a->previous = json_load_file(a->state, JSON_REJECT_DUPLICATES, &error);
+		if (!a->previous) {
+			fprintf(stderr, "quipu-audit: cannot parse state file %s: %s\n", a->state,
+				error.text);
+			return AUDIT_USAGE;
 		}
 	}
-	a->now = json_object();
+	a->current = json_object();
 	do {
-		one = audit_shard(a, i);
-		rv = rv == BAD || one == GOOD ? rv : one;
+		status = audit_shard(a, i);
+		rv = rv == AUDIT_FAILED || status == AUDIT_OK ? rv : status;
 	} while (++i < a->shards);
-	/* What was wrong stays to be compared with. */
-	if (rv == GOOD && a->state)
-		rv = keep(a);
-	if (rv == GOOD && !a->json)
-		printf("%" PRIu64 " entries in %u logs: all as they must be\n", a->entries,
-		       a->shards);
+	/* After a failure, keep the last verified tree heads for the next comparison. */
+	if (rv == AUDIT_OK && a->state)
+		rv = save_state(a);
+	if (rv == AUDIT_OK && !a->json)
+		printf("verified %" PRIu64 " entries in %u logs\n", a->entries, a->shards);
 	return rv;
 }
 
@@ -256,7 +271,7 @@ static const struct cli_option options[] = {
 	  "the current tree heads there.",
 	  CLI_STRING(struct audit, state) },
 	{ "ca", 0, "FILE", "CA certificate for verifying wss:// gateways.",
-	  CLI_STRING(struct audit, once.ca) },
+	  CLI_STRING(struct audit, rest.ca) },
 	{ "json", 0, NULL, "Print one JSON object per shard.", CLI_FLAG(struct audit, json) },
 	{ 0 },
 };
@@ -288,14 +303,14 @@ int main(int argc, char **argv)
 
 	stdfd_reserve();
 	args = cli_parse(&program, argc, argv, &a);
-	a.once.gateways = (const char *const *)args.argv;
-	a.once.n_gateways = (unsigned)args.argc;
-	if (gateway_urls_check(a.once.gateways, a.once.n_gateways, &e)) {
+	a.rest.gateways = (const char *const *)args.argv;
+	a.rest.n_gateways = (unsigned)args.argc;
+	if (gateway_urls_check(a.rest.gateways, a.rest.n_gateways, &e)) {
 		fprintf(stderr, "quipu-audit: cannot use gateway %s\n", e.msg);
-		return USAGE;
+		return AUDIT_USAGE;
 	}
-	rv = run(&a);
-	json_decref(a.seen);
-	json_decref(a.now);
+	rv = audit_cluster(&a);
+	json_decref(a.previous);
+	json_decref(a.current);
 	return rv;
 }

@@ -117,8 +117,9 @@ static int ask(struct maker *m, struct door *d, size_t what)
 	const struct user *u = &m->u[what / 2];
 	char line[128];
 	int n = snprintf(line, sizeof line,
-			 what & 1 ? "{\"verb\":\"device-add\",\"account\":\"%016" PRIx64 "\"}\n" :
-				    "{\"verb\":\"account-add\",\"id\":\"%016" PRIx64 "\"}\n",
+			 what & 1 ? "{\"command\":\"device-add\",\"account\":\"%016" PRIx64
+				    "\"}\n" :
+				    "{\"command\":\"account-add\",\"id\":\"%016" PRIx64 "\"}\n",
 			 u->account);
 
 	d->asked[(d->first + d->n++) % DEPTH] = what;

@@ -108,7 +108,7 @@ static int operator_token(struct hand *w, struct home *h)
 	snprintf(id, sizeof id, "%016" PRIx64, h->account);
 	pthread_mutex_lock(&d->lock);
 	rv = admin_client_call(d->admin,
-			       json_pack("{s:s,s:s,s:i,s:i}", "verb", "token", "account", id,
+			       json_pack("{s:s,s:s,s:i,s:i}", "command", "token", "account", id,
 					 "device", (int)h->device, "ttl", TOKEN_S),
 			       &o, name, &w->err);
 	pthread_mutex_unlock(&d->lock);

@@ -103,7 +103,7 @@ static void ask_status(struct server *s)
 	if (!s->path[0])
 		return;
 	json_decref(s->status);
-	s->status = admin_call(s->path, "{\"verb\":\"status\"}", &e);
+	s->status = admin_call(s->path, "{\"command\":\"status\"}", &e);
 }
 
 void servers_mark(struct servers *v)
@@ -161,7 +161,7 @@ static void ask_shape(struct servers *v, const char *path)
 	json_t *j, *shards;
 	struct err e;
 
-	j = admin_call(path, "{\"verb\":\"shards\"}", &e);
+	j = admin_call(path, "{\"command\":\"shards\"}", &e);
 	shards = json_object_get(j, "shards");
 	v->shards = (unsigned)json_array_size(shards);
 	v->replicas =
@@ -170,7 +170,7 @@ static void ask_shape(struct servers *v, const char *path)
 	if (v->replicas)
 		return;
 	/* A follower may not know the others' progress; it knows who they are. */
-	j = admin_call(path, "{\"verb\":\"nodes\"}", &e);
+	j = admin_call(path, "{\"command\":\"nodes\"}", &e);
 	v->replicas = (unsigned)json_array_size(json_object_get(j, "nodes"));
 	json_decref(j);
 }
@@ -317,7 +317,7 @@ void report_ground(struct report *r, const struct servers *v, uint64_t messages)
 
 		if (!v->s[i].path[0])
 			continue;
-		st = admin_call(v->s[i].path, "{\"verb\":\"status\"}", &e);
+		st = admin_call(v->s[i].path, "{\"command\":\"status\"}", &e);
 		now = (uint64_t)json_integer_value(
 			json_object_get(json_object_get(st, "journal"), "syncs"));
 		if (now > v->s[i].last_syncs)

@@ -1,4 +1,4 @@
-/* Insides of quipu-dump: every file kind as lines for people or JSON. */
+/* Internal interface of quipu-dump: one decoder per file type, and their text or JSON output. */
 #ifndef QUIPU_TOOLS_QUIPU_DUMP_DUMP_H
 #define QUIPU_TOOLS_QUIPU_DUMP_DUMP_H
 
@@ -10,35 +10,38 @@
 #include <stdint.h>
 
 struct dump {
-	struct disk *disk;	   /* rooted at the folder of what is dumped */
-	bool json, payload, quiet; /* quiet: damage and totals only */
-	uint64_t damaged;	   /* things that were reported as such */
-	bool first;
+	struct disk *disk;	   /* rooted at the directory being dumped */
+	bool json, payload, quiet; /* command-line options */
+	uint64_t corruptions;	   /* number of corruptions reported */
 };
 
-/* One line: out_begin(), members, out_end(). */
-void out_begin(struct dump *d, const char *what, const char *file, uint64_t offset);
-void out_u(struct dump *d, const char *name, uint64_t v);
+/* To print a line, call out_begin(), then one function per field, then out_end(). */
+void out_begin(struct dump *d, const char *type, const char *file, uint64_t offset);
+void out_uint(struct dump *d, const char *name, uint64_t v);
 void out_id(struct dump *d, const char *name, uint64_t v); /* 16 hex digits */
-void out_s(struct dump *d, const char *name, const char *s);
+void out_string(struct dump *d, const char *name, const char *s);
 void out_hex(struct dump *d, const char *name, const void *p, size_t n);
 void out_end(struct dump *d);
-/* Damage, with a sentence; counted. */
-void out_damage(struct dump *d, const char *file, uint64_t offset, const char *why);
 
-/* Paths are relative to the disk.  0, or ERR_ when the file cannot be read. */
+/* Prints and counts a corruption report. */
+void out_corruption(struct dump *d, const char *file, uint64_t offset, const char *reason);
+
+/* Each function dumps one file, whose path is relative to d->disk. It returns an error only if
+ * the file cannot be read; corruption is reported through out_corruption(). */
 int dump_replicameta(struct dump *d, const char *path, struct err *e);
 int dump_recovered(struct dump *d, const char *path, struct err *e);
 int dump_nodemeta(struct dump *d, const char *path, struct err *e);
-int dump_members(struct dump *d, const char *path, struct err *e);
-int dump_known(struct dump *d, const char *path, struct err *e);
+int dump_node_table(struct dump *d, const char *path, struct err *e);
+int dump_peer_disks(struct dump *d, const char *path, struct err *e);
+
+/* Dumps the journal in `dir`, restricted to the file named `only` unless that is NULL. */
 int dump_journal(struct dump *d, const char *dir, const char *only, struct err *e);
 int dump_segment(struct dump *d, const char *path, struct err *e);
 int dump_index(struct dump *d, const char *path, struct err *e);
 int dump_state(struct dump *d, const char *path, struct err *e);
 int dump_device(struct dump *d, const char *path, struct err *e);
 
-/* Whole file into memory (free()); at most `max` bytes. */
+/* Reads an entire file. The caller frees *out. Returns ERR_TOO_LARGE above `max` bytes. */
 int dump_read(struct dump *d, const char *path, uint64_t max, uint8_t **out, size_t *n,
 	      struct err *e);
 

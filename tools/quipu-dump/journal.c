@@ -1,4 +1,4 @@
-/* node.meta, members, known peers and the journal. */
+/* Dumps a node's metadata files and its journal, including the commands inside Raft entries. */
 #include "base/alloc.h"
 #include "base/cursor.h"
 #include "services/command.h"
@@ -27,18 +27,18 @@ int dump_nodemeta(struct dump *d, const char *path, struct err *e)
 		return rv;
 	rv = nodemeta_decode(&m, p, n, e);
 	if (rv) {
-		out_damage(d, path, 0, e->msg);
+		out_corruption(d, path, 0, e->msg);
 	} else if (!d->quiet) {
 		out_begin(d, "node", path, 0);
-		out_u(d, "node", m.node_id);
+		out_uint(d, "node", m.node_id);
 		out_hex(d, "cluster", m.cluster_id, 16);
 		out_hex(d, "disk", m.disk_id, 16);
 		if (m.version >= 2) {
-			out_u(d, "joined", m.joined);
-			out_u(d, "level", m.feature_level);
-			out_u(d, "epoch", m.history_epoch);
-			out_u(d, "founders", m.founders);
-			out_u(d, "shards", m.shards);
+			out_uint(d, "joined", m.joined);
+			out_uint(d, "level", m.feature_level);
+			out_uint(d, "epoch", m.history_epoch);
+			out_uint(d, "bootstrap_nodes", m.founders);
+			out_uint(d, "shards", m.shards);
 		}
 		out_end(d);
 	}
@@ -59,25 +59,25 @@ int dump_replicameta(struct dump *d, const char *path, struct err *e)
 		return rv;
 	}
 	if (replicameta_decode(m, p, n, e)) {
-		out_damage(d, path, 0, e->msg);
+		out_corruption(d, path, 0, e->msg);
 	} else if (!d->quiet) {
 		out_begin(d, "replicas", path, 0);
-		out_u(d, "node", m->node_id);
-		out_u(d, "generation", m->generation);
+		out_uint(d, "node", m->node_id);
+		out_uint(d, "generation", m->generation);
 		out_end(d);
 		for (i = 0; i < JOURNAL_SHARDS_MAX; i++) {
 			if (m->shard[i].state == REPLICA_UNTOLD && !m->shard[i].damaged)
 				continue;
 			out_begin(d, "replica", path, 64 + 16 * i);
-			out_u(d, "shard", i);
-			out_s(d, "state",
-			      m->shard[i].state == REPLICA_HERE	  ? "here" :
-			      m->shard[i].state == REPLICA_FORGOT ? "forgot" :
-			      m->shard[i].state == REPLICA_ABSENT ? "absent" :
-								    "untold");
-			out_id(d, "life", m->shard[i].life);
+			out_uint(d, "shard", i);
+			out_string(d, "state",
+				   m->shard[i].state == REPLICA_HERE   ? "present" :
+				   m->shard[i].state == REPLICA_FORGOT ? "state-lost" :
+				   m->shard[i].state == REPLICA_ABSENT ? "absent" :
+									 "unspecified");
+			out_id(d, "replica_id", m->shard[i].life);
 			if (m->shard[i].damaged)
-				out_u(d, "damaged", m->shard[i].damaged);
+				out_uint(d, "corrupt", m->shard[i].damaged);
 			out_end(d);
 		}
 	}
@@ -97,12 +97,12 @@ static void out_shards(struct dump *d, const char *name, const uint8_t *bits)
 			at += (size_t)snprintf(list + at, sizeof list - at, "%s%u", at ? "," : "",
 					       i);
 	if (at)
-		out_s(d, name, list);
+		out_string(d, name, list);
 }
 
 int dump_recovered(struct dump *d, const char *path, struct err *e)
 {
-	static const char *const phases[] = { "none", "begun", "done", "noted" };
+	static const char *const phases[] = { "none", "begun", "done", "acknowledged" };
 	struct recovered r;
 	uint8_t *p;
 	size_t n;
@@ -111,26 +111,26 @@ int dump_recovered(struct dump *d, const char *path, struct err *e)
 	if (rv)
 		return rv;
 	if (recovered_decode(&r, p, n, e)) {
-		out_damage(d, path, 0, e->msg);
+		out_corruption(d, path, 0, e->msg);
 	} else if (!d->quiet) {
 		out_begin(d, "recovered", path, 0);
-		out_u(d, "node", r.node_id);
-		out_u(d, "seq", r.seq);
-		out_s(d, "phase", phases[r.phase]);
-		out_u(d, "epoch", r.epoch);
-		out_u(d, "dead", r.dead);
-		out_u(d, "survivors", r.survivors);
-		out_u(d, "marked", r.marked);
-		out_u(d, "time", r.time_ms);
-		out_shards(d, "takes", r.takes);
-		out_shards(d, "yields", r.yields);
+		out_uint(d, "node", r.node_id);
+		out_uint(d, "seq", r.seq);
+		out_string(d, "phase", phases[r.phase]);
+		out_uint(d, "epoch", r.epoch);
+		out_uint(d, "dead", r.dead);
+		out_uint(d, "survivors", r.survivors);
+		out_uint(d, "marked", r.marked);
+		out_uint(d, "time", r.time_ms);
+		out_shards(d, "kept", r.takes);
+		out_shards(d, "discarded", r.yields);
 		out_end(d);
 	}
 	free(p);
 	return 0;
 }
 
-int dump_members(struct dump *d, const char *path, struct err *e)
+int dump_node_table(struct dump *d, const char *path, struct err *e)
 {
 	struct members *t = xcalloc(1, sizeof *t);
 	uint8_t *p;
@@ -143,26 +143,26 @@ int dump_members(struct dump *d, const char *path, struct err *e)
 		return rv;
 	}
 	if (members_decode(t, NULL, p, n, e))
-		out_damage(d, path, 0, e->msg);
+		out_corruption(d, path, 0, e->msg);
 	for (id = 1; id < NET_NODE_MAX && !d->quiet; id++) {
 		const struct member *m = &t->m[id];
 
 		if (m->state == PLACE_NONE)
 			continue;
 		out_begin(d, "member", path, 0);
-		out_u(d, "node", id);
-		out_s(d, "state", place_state_name(m->state));
-		out_u(d, "version", m->version);
-		out_u(d, "since", m->since_ms);
-		out_u(d, "successor", m->successor);
-		out_s(d, "address", m->address);
-		out_s(d, "rack", m->rack);
+		out_uint(d, "node", id);
+		out_string(d, "state", place_state_name(m->state));
+		out_uint(d, "version", m->version);
+		out_uint(d, "since", m->since_ms);
+		out_uint(d, "successor", m->successor);
+		out_string(d, "address", m->address);
+		out_string(d, "rack", m->rack);
 		out_hex(d, "disk", m->disk_id, 16);
 		out_end(d);
 	}
 	if (t->epoch) {
 		out_begin(d, "total", path, 0);
-		out_u(d, "epoch", t->epoch);
+		out_uint(d, "epoch", t->epoch);
 		out_end(d);
 	}
 	free(t);
@@ -170,7 +170,7 @@ int dump_members(struct dump *d, const char *path, struct err *e)
 	return 0;
 }
 
-int dump_known(struct dump *d, const char *path, struct err *e)
+int dump_peer_disks(struct dump *d, const char *path, struct err *e)
 {
 	struct known k = { 0 };
 	uint8_t *p;
@@ -183,38 +183,38 @@ int dump_known(struct dump *d, const char *path, struct err *e)
 	rv = known_decode(&k, p, n, e);
 	free(p);
 	if (rv) {
-		out_damage(d, path, 0, e->msg);
+		out_corruption(d, path, 0, e->msg);
 		return 0;
 	}
 	if (d->quiet)
 		return 0;
-	out_begin(d, "known", path, 0);
-	out_u(d, "seq", k.seq);
-	out_u(d, "node", k.self);
+	out_begin(d, "peer_disks", path, 0);
+	out_uint(d, "seq", k.seq);
+	out_uint(d, "node", k.self);
 	out_hex(d, "cluster", k.cluster_id, 16);
 	if (k.refused_by)
-		out_u(d, "refused_by", k.refused_by);
+		out_uint(d, "rejected_by", k.refused_by);
 	out_end(d);
 	for (i = 0; i < NET_NODE_MAX; i++) {
-		const struct known_peer *it = &k.peers[i];
+		const struct known_peer *peer = &k.peers[i];
 
-		if (!it->seen && !it->serial)
+		if (!peer->seen && !peer->serial)
 			continue;
 		out_begin(d, "peer", path, KNOWN_ROWS + i * KNOWN_ROW);
-		out_u(d, "node", i);
-		if (it->seen)
-			out_hex(d, "disk", it->disk_id, 16);
-		out_u(d, "joined", it->joined);
-		if (it->any)
-			out_u(d, "any", 1);
-		if (it->serial)
-			out_u(d, "serial", it->serial);
+		out_uint(d, "node", i);
+		if (peer->seen)
+			out_hex(d, "disk", peer->disk_id, 16);
+		out_uint(d, "joined", peer->joined);
+		if (peer->any)
+			out_uint(d, "any", 1);
+		if (peer->serial)
+			out_uint(d, "serial", peer->serial);
 		out_end(d);
 	}
 	return 0;
 }
 
-/* ---- commands in an entry --------------------------------------------------------- */
+/* ---- Commands in a Raft entry ------------------------------------------------------------ */
 
 static const char *cmd_name(enum cmd_type t)
 {
@@ -234,49 +234,49 @@ static void dump_command(struct dump *d, const char *file, uint64_t at, const ui
 	struct err e;
 
 	if (cmd_decode(&c, p, n, &e)) {
-		out_damage(d, file, at, e.msg);
+		out_corruption(d, file, at, e.msg);
 		return;
 	}
 	out_begin(d, "command", file, at);
-	out_s(d, "cmd", cmd_name(c.type));
+	out_string(d, "cmd", cmd_name(c.type));
 	if (c.type == CMD_SEND) {
 		out_id(d, "to", c.send.to);
 		out_id(d, "from", c.send.from);
-		out_u(d, "device", c.send.device);
-		out_u(d, "part", c.send.part);
-		out_u(d, "seq", c.send.seq);
-		out_u(d, "after", c.send.after);
-		out_u(d, "class", c.send.cls);
+		out_uint(d, "device", c.send.device);
+		out_uint(d, "part", c.send.part);
+		out_uint(d, "seq", c.send.seq);
+		out_uint(d, "after", c.send.after);
+		out_uint(d, "class", c.send.cls);
 		out_hex(d, "mid", c.send.mid, 16);
-		out_u(d, "body_len", c.send.body_len);
+		out_uint(d, "body_len", c.send.body_len);
 		if (d->payload)
 			out_hex(d, "body", c.send.body, c.send.body_len);
 	} else if (c.type == CMD_NODE_SET) {
-		static const char *const ops[] = { "?", "set", "founder", "replace" };
+		static const char *const ops[] = { "?", "set", "bootstrap", "replace" };
 
-		out_s(d, "op", ops[c.node.op]);
-		out_u(d, "node", c.node.id);
-		out_s(d, "state", place_state_name(c.node.state));
-		out_u(d, "version", c.node.expect);
-		out_u(d, "successor", c.node.successor);
+		out_string(d, "op", ops[c.node.op]);
+		out_uint(d, "node", c.node.id);
+		out_string(d, "state", place_state_name(c.node.state));
+		out_uint(d, "version", c.node.expect);
+		out_uint(d, "successor", c.node.successor);
 		out_hex(d, "disk", c.node.disk_id, 16);
 	} else if (c.type == CMD_RETAIN) {
-		static const char *const ops[] = { "?",	       "trim",	 "dead", "want", "roll",
+		static const char *const ops[] = { "?",	       "trim",	 "dead", "compact", "roll",
 						   "receipts", "policy", "hold", "erase" };
 
-		out_s(d, "op", ops[c.retain.op]);
+		out_string(d, "op", ops[c.retain.op]);
 		if (c.account)
 			out_id(d, "account", c.account);
-		out_u(d, "base", c.retain.base);
-		out_u(d, "end", c.retain.end);
-		out_u(d, "epoch", c.retain.epoch);
-		out_u(d, "generation", c.retain.gen);
-		out_u(d, "bytes", c.retain.bytes_len);
+		out_uint(d, "base", c.retain.base);
+		out_uint(d, "end", c.retain.end);
+		out_uint(d, "epoch", c.retain.epoch);
+		out_uint(d, "generation", c.retain.gen);
+		out_uint(d, "bytes", c.retain.bytes_len);
 	} else {
 		out_id(d, "account", c.account);
-		out_u(d, "device", c.device);
+		out_uint(d, "device", c.device);
 		if (c.type == CMD_CURSOR)
-			out_u(d, "cursor", c.cursor);
+			out_uint(d, "cursor", c.cursor);
 	}
 	out_end(d);
 }
@@ -289,13 +289,13 @@ static void dump_batch(struct dump *d, const char *file, uint64_t at, const uint
 
 	batch_header_decode(&h, &c);
 	out_begin(d, "batch", file, at);
-	out_u(d, "time_ms", h.time_ms);
+	out_uint(d, "time_ms", h.time_ms);
 	if (h.level) {
-		out_u(d, "level", h.level);
-		out_u(d, "expiry_ms", h.expiry_ms);
-		out_u(d, "lamport_ceiling", h.lamport_ceiling);
+		out_uint(d, "level", h.level);
+		out_uint(d, "expiry_ms", h.expiry_ms);
+		out_uint(d, "lamport_ceiling", h.lamport_ceiling);
 	}
-	out_u(d, "commands", h.count);
+	out_uint(d, "commands", h.count);
 	out_end(d);
 	for (i = 0; i < h.count && !c.bad; i++) {
 		const uint8_t *cmd;
@@ -307,37 +307,37 @@ static void dump_batch(struct dump *d, const char *file, uint64_t at, const uint
 			dump_command(d, file, at + (uint64_t)(cmd - p), cmd, len);
 	}
 	if (!cursor_done(&c))
-		out_damage(d, file, at, "the batch does not end where it should");
+		out_corruption(d, file, at, "the command batch is truncated or has trailing bytes");
 }
 
-/* ---- journal ---------------------------------------------------------------------- */
+/* ---- Journal ----------------------------------------------------------------------------- */
 
-struct jdump {
+struct journal_dump {
 	struct dump *d;
 	const char *only;
-	uint64_t groups, records;
+	uint64_t batches, records;
 };
 
 static void on_record(struct dump *d, const struct journal_walk_event *ev)
 {
-	static const char *const names[] = { "?",    "entry",	"vote",	  "truncate",
-					     "mark", "install", "signed", "repair" };
+	static const char *const names[] = { "?",	   "entry",   "vote",	"truncate",
+					     "checkpoint", "install", "signed", "repair" };
 
 	out_begin(d, ev->type < 8 ? names[ev->type] : "?", ev->file, ev->offset);
-	out_u(d, "shard", ev->shard);
-	out_u(d, "term", ev->term);
+	out_uint(d, "shard", ev->shard);
+	out_uint(d, "term", ev->term);
 	if (ev->type == JR_VOTE && ev->len == 8)
-		out_u(d, "vote", get_u64(ev->payload));
+		out_uint(d, "vote", get_u64(ev->payload));
 	else
-		out_u(d, "index", ev->index);
+		out_uint(d, "index", ev->index);
 	if (ev->type == JR_ENTRY) {
-		out_u(d, "len", ev->len);
+		out_uint(d, "len", ev->len);
 		if (ev->len)
-			out_s(d, "kind",
-			      ev->payload[0] == GROUP_COMMAND ? "command" :
-			      ev->payload[0] == GROUP_BARRIER ? "barrier" :
-			      ev->payload[0] == GROUP_CHANGE  ? "change" :
-								"?");
+			out_string(d, "kind",
+				   ev->payload[0] == GROUP_COMMAND ? "command" :
+				   ev->payload[0] == GROUP_BARRIER ? "barrier" :
+				   ev->payload[0] == GROUP_CHANGE  ? "change" :
+								     "?");
 	}
 	out_end(d);
 	if (ev->type == JR_ENTRY && ev->len && ev->payload[0] == GROUP_COMMAND)
@@ -346,59 +346,60 @@ static void on_record(struct dump *d, const struct journal_walk_event *ev)
 
 static void on_event(void *arg, const struct journal_walk_event *ev)
 {
-	struct jdump *j = arg;
+	struct journal_dump *j = arg;
 	struct dump *d = j->d;
 
 	if (j->only && strcmp(j->only, ev->file))
 		return;
 	switch (ev->what) {
 	case JW_FILE:
-		/* A file that was never used has no header: that is no damage. */
+		/* A preallocated file that was never used has no header, which is not
+		 * corruption. */
 		if (ev->damage && strncmp(ev->damage, "no header", 9))
-			out_damage(d, ev->file, 0, ev->damage);
+			out_corruption(d, ev->file, 0, ev->damage);
 		if (d->quiet)
 			break;
 		out_begin(d, "journal", ev->file, 0);
 		if (ev->damage) {
-			out_s(d, "state", ev->damage);
+			out_string(d, "state", ev->damage);
 		} else {
-			out_u(d, "use", ev->use);
-			out_u(d, "groups_before", ev->group);
+			out_uint(d, "use", ev->use);
+			out_uint(d, "batches_before", ev->group);
 		}
 		out_end(d);
 		break;
 	case JW_GROUP:
-		j->groups++;
+		j->batches++;
 		if (d->quiet)
 			break;
-		out_begin(d, "group", ev->file, ev->offset);
-		out_u(d, "use", ev->use);
-		out_u(d, "group", ev->group);
-		out_u(d, "len", ev->len);
+		out_begin(d, "commit_batch", ev->file, ev->offset);
+		out_uint(d, "use", ev->use);
+		out_uint(d, "commit_batch", ev->group);
+		out_uint(d, "len", ev->len);
 		out_end(d);
 		break;
 	case JW_RECORD:
 		j->records++;
 		if (ev->damage)
-			out_damage(d, ev->file, ev->offset, ev->damage);
+			out_corruption(d, ev->file, ev->offset, ev->damage);
 		else if (!d->quiet)
 			on_record(d, ev);
 		break;
 	case JW_DAMAGE:
-		out_damage(d, ev->file, ev->offset, ev->damage);
+		out_corruption(d, ev->file, ev->offset, ev->damage);
 		break;
 	}
 }
 
 int dump_journal(struct dump *d, const char *dir, const char *only, struct err *e)
 {
-	struct jdump j = { .d = d, .only = only };
+	struct journal_dump j = { .d = d, .only = only };
 	int rv = journal_walk(d->disk, dir, on_event, &j, e);
 
 	if (!rv) {
 		out_begin(d, "total", only ? only : "journal", 0);
-		out_u(d, "groups", j.groups);
-		out_u(d, "records", j.records);
+		out_uint(d, "commit_batches", j.batches);
+		out_uint(d, "records", j.records);
 		out_end(d);
 	}
 	return rv;

@@ -1,4 +1,5 @@
-/* quipu-dump: what is in the files of a node, damaged ones too. */
+/* quipu-dump: prints and verifies data files offline. This file walks the given paths and
+ * selects a decoder by file name. */
 #include "base/alloc.h"
 #include "base/os/stdfd.h"
 #include "tools/lib/cli.h"
@@ -40,21 +41,21 @@ static const struct cli_program program = {
 	.options = options,
 };
 
-static bool ends(const char *s, const char *end)
+static bool has_suffix(const char *s, const char *suffix)
 {
-	size_t n = strlen(s), m = strlen(end);
+	size_t n = strlen(s), m = strlen(suffix);
 
-	return n >= m && !strcmp(s + n - m, end);
+	return n >= m && !strcmp(s + n - m, suffix);
 }
 
-struct folder {
+struct listing {
 	char **names;
 	size_t n;
 };
 
 static void on_name(void *arg, const char *name, bool is_dir)
 {
-	struct folder *f = arg;
+	struct listing *f = arg;
 
 	f->names = xrealloc(f->names, (f->n + 1) * sizeof *f->names);
 	f->names[f->n++] = xasprintf("%c%s", is_dir ? 'd' : 'f', name);
@@ -69,18 +70,18 @@ static int dump_file(struct dump *d, const char *path, const char *name, struct 
 	if (!strcmp(name, "recovered") || !strcmp(name, "recovered.2"))
 		return dump_recovered(d, path, e);
 	if (!strcmp(name, "members"))
-		return dump_members(d, path, e);
+		return dump_node_table(d, path, e);
 	if (!strcmp(name, "known") || !strcmp(name, "known.2"))
-		return dump_known(d, path, e);
-	if (ends(name, ".seg"))
+		return dump_peer_disks(d, path, e);
+	if (has_suffix(name, ".seg"))
 		return dump_segment(d, path, e);
-	if (ends(name, ".idx"))
+	if (has_suffix(name, ".idx"))
 		return dump_index(d, path, e);
-	if (ends(name, ".mdb"))
+	if (has_suffix(name, ".mdb"))
 		return dump_state(d, path, e);
-	if (ends(name, "device.log"))
+	if (has_suffix(name, "device.log"))
 		return dump_device(d, path, e);
-	if (ends(name, ".jnl")) {
+	if (has_suffix(name, ".jnl")) {
 		char *dir = xstrdup(path), *slash = strrchr(dir, '/');
 		int rv;
 
@@ -90,50 +91,50 @@ static int dump_file(struct dump *d, const char *path, const char *name, struct 
 		free(dir);
 		return rv;
 	}
-	return err_set(e, ERR_FORMAT, "%s: not a file that quipu-dump knows", name);
+	return err_set(e, ERR_FORMAT, "cannot dump %s: unrecognized file name", name);
 }
 
-static bool known(const char *name)
+static bool is_supported_file(const char *name)
 {
 	return !strncmp(name, "node.meta", 9) || !strcmp(name, "members") ||
 	       !strncmp(name, "replicas.meta", 13) || !strcmp(name, "recovered") ||
 	       !strcmp(name, "recovered.2") || !strcmp(name, "known") || !strcmp(name, "known.2") ||
-	       ends(name, ".seg") || ends(name, ".idx") || ends(name, ".hash") ||
-	       ends(name, ".mdb") || ends(name, "device.log");
+	       has_suffix(name, ".seg") || has_suffix(name, ".idx") || has_suffix(name, ".mdb") ||
+	       has_suffix(name, "device.log");
 }
 
-static int dump_folder(struct dump *d, const char *dir, struct err *e)
+static int dump_directory(struct dump *d, const char *dir, struct err *e)
 {
-	struct folder f = { NULL, 0 };
-	bool journal = false;
+	struct listing f = { NULL, 0 };
+	bool journal_dumped = false;
 	size_t i;
-	int rv = d->disk->ops->list(d->disk, dir, on_name, &f, e), worst = 0;
+	int rv = d->disk->ops->list(d->disk, dir, on_name, &f, e), last_error = 0;
 
 	for (i = 0; i < f.n; i++) {
 		const char *name = f.names[i] + 1;
 		char *path = *dir ? xasprintf("%s/%s", dir, name) : xstrdup(name);
 
 		if (rv == 0 && f.names[i][0] == 'd') {
-			rv = dump_folder(d, path, e);
-		} else if (rv == 0 && ends(name, ".jnl")) {
-			if (!journal)
+			rv = dump_directory(d, path, e);
+		} else if (rv == 0 && has_suffix(name, ".jnl")) {
+			if (!journal_dumped)
 				rv = dump_journal(d, dir, NULL, e);
-			journal = true;
-		} else if (rv == 0 && known(name)) {
+			journal_dumped = true;
+		} else if (rv == 0 && is_supported_file(name)) {
 			rv = dump_file(d, path, name, e);
 		}
 		if (rv) {
 			fprintf(stderr, "quipu-dump: %s: %s\n", path, e->msg);
-			worst = rv;
+			last_error = rv;
 			rv = 0;
 		}
 		free(path);
 		free(f.names[i]);
 	}
 	free(f.names);
-	if (worst)
-		err_set(e, worst, "some files could not be read");
-	return rv ? rv : worst;
+	if (last_error)
+		err_set(e, last_error, "some files could not be read");
+	return rv ? rv : last_error;
 }
 
 static int dump_path(struct dump *d, const char *arg, uv_loop_t *loop, struct err *e)
@@ -151,7 +152,7 @@ static int dump_path(struct dump *d, const char *arg, uv_loop_t *loop, struct er
 	if (rv)
 		return rv;
 	if (S_ISDIR(st.st_mode))
-		rv = dump_folder(d, "", e);
+		rv = dump_directory(d, "", e);
 	else
 		rv = dump_file(d, slash + 1, slash + 1, e);
 	disk_uv_close(d->disk);
@@ -165,20 +166,20 @@ int main(int argc, char **argv)
 	struct dump d = { 0 };
 	struct err e = { 0 };
 	uv_loop_t loop;
-	int i, bad = 0;
+	int i, unreadable = 0;
 
 	stdfd_reserve();
 	call = cli_parse(&program, argc, argv, &d);
 	if (uv_loop_init(&loop)) {
-		fputs("quipu-dump: no event loop\n", stderr);
+		fputs("quipu-dump: cannot initialize the event loop\n", stderr);
 		return 3;
 	}
 	for (i = 0; i < call.argc; i++) {
 		if (dump_path(&d, call.argv[i], &loop, &e)) {
 			fprintf(stderr, "quipu-dump: %s\n", e.msg);
-			bad = 1;
+			unreadable = 1;
 		}
 	}
 	uv_loop_close(&loop);
-	return bad ? 3 : d.damaged ? 1 : 0;
+	return unreadable ? 3 : d.corruptions ? 1 : 0;
 }

@@ -1,3 +1,4 @@
+/* Output formatting (text or JSON lines) and file reading for quipu-dump. */
 #include "base/alloc.h"
 #include "tools/quipu-dump/dump.h"
 
@@ -6,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-static void quoted(const char *s)
+static void print_json_string(const char *s)
 {
 	putchar('"');
 	for (; *s; s++) {
@@ -22,18 +23,18 @@ static void quoted(const char *s)
 	putchar('"');
 }
 
-void out_begin(struct dump *d, const char *what, const char *file, uint64_t offset)
+void out_begin(struct dump *d, const char *type, const char *file, uint64_t offset)
 {
 	if (d->json) {
-		printf("{\"what\":\"%s\",\"file\":", what);
-		quoted(file);
+		printf("{\"type\":\"%s\",\"file\":", type);
+		print_json_string(file);
 		printf(",\"at\":%" PRIu64, offset);
 	} else {
-		printf("%s @%" PRIu64 " %s", file, offset, what);
+		printf("%s @%" PRIu64 " %s", file, offset, type);
 	}
 }
 
-void out_u(struct dump *d, const char *name, uint64_t v)
+void out_uint(struct dump *d, const char *name, uint64_t v)
 {
 	if (d->json)
 		printf(",\"%s\":%" PRIu64, name, v);
@@ -49,11 +50,11 @@ void out_id(struct dump *d, const char *name, uint64_t v)
 		printf(" %s=%016" PRIx64, name, v);
 }
 
-void out_s(struct dump *d, const char *name, const char *s)
+void out_string(struct dump *d, const char *name, const char *s)
 {
 	if (d->json) {
 		printf(",\"%s\":", name);
-		quoted(s);
+		print_json_string(s);
 	} else {
 		printf(" %s=%s", name, s);
 	}
@@ -76,12 +77,12 @@ void out_end(struct dump *d)
 	puts(d->json ? "}" : "");
 }
 
-void out_damage(struct dump *d, const char *file, uint64_t offset, const char *why)
+void out_corruption(struct dump *d, const char *file, uint64_t offset, const char *reason)
 {
-	out_begin(d, "DAMAGE", file, offset);
-	out_s(d, "why", why);
+	out_begin(d, "CORRUPTION", file, offset);
+	out_string(d, "reason", reason);
 	out_end(d);
-	d->damaged++;
+	d->corruptions++;
 }
 
 int dump_read(struct dump *d, const char *path, uint64_t max, uint8_t **out, size_t *n,
@@ -97,8 +98,8 @@ int dump_read(struct dump *d, const char *path, uint64_t max, uint8_t **out, siz
 	rv = d->disk->ops->size(f, &size, e);
 	if (!rv && size > max)
 		rv = err_set(e, ERR_TOO_LARGE,
-			     "%s: %" PRIu64 " bytes, at most %" PRIu64 " are read", path, size,
-			     max);
+			     "cannot read %s: the file is %" PRIu64 " bytes, the limit is %" PRIu64,
+			     path, size, max);
 	if (!rv) {
 		*out = xmalloc(size + 1);
 		rv = d->disk->ops->pread(f, *out, size, 0, n, e);

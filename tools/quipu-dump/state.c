@@ -1,5 +1,5 @@
-/* The rows of a shard (state.mdb), read in a child process: LMDB checks nothing, and
- * a damaged file may crash its reader. */
+/* Dumps the rows of a shard's state store (state.mdb). A child process reads them, because LMDB
+ * does not validate its pages and can crash on a corrupt file. */
 #include "base/bytes.h"
 #include "services/service.h"
 #include "log/store/store_impl.h"
@@ -29,7 +29,7 @@ static const char *table_name(unsigned t)
 	case T_STORE_DEAD:
 		return "dead";
 	case T_STORE_DOOMED:
-		return "doomed";
+		return "pending_delete";
 #define X(NAME, number, name, key, value) \
 	case T_##NAME:                    \
 		return name;
@@ -42,32 +42,32 @@ static const char *table_name(unsigned t)
 	}
 }
 
-static bool one_row(struct dump *d, const char *path, const uint8_t *k, size_t klen,
-		    const uint8_t *v, size_t vlen)
+static bool dump_row(struct dump *d, const char *path, const uint8_t *k, size_t klen,
+		     const uint8_t *v, size_t vlen)
 {
 	uint32_t len = (uint32_t)vlen - 8;
 
 	if (klen < 1 || klen > 1 + ROW_KEY_MAX || vlen < 8 ||
 	    row_sum(k[0], k + 1, (unsigned)klen - 1, v, len) != get_u64(v + len)) {
-		out_damage(d, path, 0, "a row's checksum does not match");
+		out_corruption(d, path, 0, "a row's checksum does not match");
 		return false;
 	}
 	if (d->quiet)
 		return true;
 	out_begin(d, "row", path, 0);
-	out_s(d, "table", table_name(k[0]));
+	out_string(d, "table", table_name(k[0]));
 	out_hex(d, "key", k + 1, klen - 1);
-	out_u(d, "len", len);
+	out_uint(d, "len", len);
 	if (k[0] == T_STORE_META && len >= 88) {
-		out_u(d, "version", get_u32(v));
-		out_u(d, "applied_index", get_u64(v + 8));
-		out_u(d, "applied_term", get_u64(v + 16));
-		out_u(d, "clock", get_u64(v + 24));
-		out_u(d, "next_offset", get_u64(v + 32));
+		out_uint(d, "version", get_u32(v));
+		out_uint(d, "applied_index", get_u64(v + 8));
+		out_uint(d, "applied_term", get_u64(v + 16));
+		out_uint(d, "clock", get_u64(v + 24));
+		out_uint(d, "next_offset", get_u64(v + 32));
 		out_id(d, "digest", get_u64(v + 48));
 	} else if (k[0] == T_STORE_KEY && len == 32) {
-		out_u(d, "last_n", get_u64(v));
-		out_u(d, "offset", get_u64(v + 8));
+		out_uint(d, "last_n", get_u64(v));
+		out_uint(d, "offset", get_u64(v + 8));
 		out_id(d, "segment", get_u64(v + 16));
 	} else if (len <= 256 || d->payload) {
 		out_hex(d, "value", v, len);
@@ -84,7 +84,7 @@ static int read_rows(struct dump *d, const char *path)
 	MDB_dbi dbi;
 	MDB_cursor *c;
 	MDB_val k, v;
-	uint64_t rows = 0, digest = 0, want = 0;
+	uint64_t rows = 0, digest = 0, expected = 0;
 	int rc;
 
 	snprintf(full, sizeof full, "%s/%s", d->disk->root, path);
@@ -92,32 +92,33 @@ static int read_rows(struct dump *d, const char *path)
 	    (rc = mdb_env_open(env, full, MDB_NOSUBDIR | MDB_RDONLY | MDB_NOTLS, 0)) ||
 	    (rc = mdb_txn_begin(env, NULL, MDB_RDONLY, &txn)) ||
 	    (rc = mdb_dbi_open(txn, NULL, 0, &dbi)) || (rc = mdb_cursor_open(txn, dbi, &c))) {
-		out_damage(d, path, 0, mdb_strerror(rc));
+		out_corruption(d, path, 0, mdb_strerror(rc));
 		return 1;
 	}
 	while (!(rc = mdb_cursor_get(c, &k, &v, MDB_NEXT))) {
 		const uint8_t *key = k.mv_data, *val = v.mv_data;
 
 		rows++;
-		if (!one_row(d, path, key, k.mv_size, val, v.mv_size))
+		if (!dump_row(d, path, key, k.mv_size, val, v.mv_size))
 			continue;
 		if (key[0] == T_STORE_META && v.mv_size > 56)
-			want = get_u64(val + 48);
+			expected = get_u64(val + 48);
 		else if (key[0] != T_STORE_SEGMENT && key[0] != T_STORE_DOOMED)
 			digest += get_u64(val + v.mv_size - 8);
 	}
 	if (rc != MDB_NOTFOUND)
-		out_damage(d, path, 0, mdb_strerror(rc));
-	if (digest != want)
-		out_damage(d, path, 0, "the rows' digest is not the meta row's");
+		out_corruption(d, path, 0, mdb_strerror(rc));
+	if (digest != expected)
+		out_corruption(d, path, 0,
+			       "the digest of the rows does not match the one in the metadata row");
 	out_begin(d, "total", path, 0);
-	out_u(d, "rows", rows);
+	out_uint(d, "rows", rows);
 	out_id(d, "digest", digest);
 	out_end(d);
 	mdb_cursor_close(c);
 	mdb_txn_abort(txn);
 	mdb_env_close(env);
-	return d->damaged ? 1 : 0;
+	return d->corruptions ? 1 : 0;
 }
 
 int dump_state(struct dump *d, const char *path, struct err *e)
@@ -130,7 +131,7 @@ int dump_state(struct dump *d, const char *path, struct err *e)
 	if (pid < 0)
 		return err_errno(e, errno, "fork");
 	if (!pid) {
-		d->damaged = 0;
+		d->corruptions = 0;
 		status = read_rows(d, path);
 		fflush(stdout);
 		_exit(status);
@@ -139,8 +140,8 @@ int dump_state(struct dump *d, const char *path, struct err *e)
 		if (errno != EINTR)
 			return err_errno(e, errno, "waitpid");
 	if (WIFSIGNALED(status))
-		out_damage(d, path, 0, "reading the rows crashed");
+		out_corruption(d, path, 0, "the process that read the rows crashed");
 	else if (WEXITSTATUS(status))
-		d->damaged++;
+		d->corruptions++;
 	return 0;
 }

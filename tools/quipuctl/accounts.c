@@ -38,7 +38,8 @@ int ctl_account_show(struct ctl *c)
 
 	if (!ctl_parse_account(c->args[0], &id))
 		return CTL_USAGE;
-	rv = ctl_call(c, json_pack("{s:s,s:o}", "verb", "account", "account", ctl_account_json(id)),
+	rv = ctl_call(c,
+		      json_pack("{s:s,s:o}", "command", "account", "account", ctl_account_json(id)),
 		      &o);
 	if (rv)
 		return rv;
@@ -93,7 +94,7 @@ static int change_device(struct ctl *c, bool add)
 	if (!ctl_parse_account(c->args[0], &id) ||
 	    (!add && !ctl_parse_number("DEVICE", c->args[1], 1, UINT32_MAX, &device)))
 		return CTL_USAGE;
-	request = json_pack("{s:s,s:o}", "verb", add ? "device-add" : "device-remove", "account",
+	request = json_pack("{s:s,s:o}", "command", add ? "device-add" : "device-remove", "account",
 			    ctl_account_json(id));
 	if (!add)
 		json_object_set_new(request, "device", json_integer((json_int_t)device));
@@ -122,7 +123,7 @@ int ctl_device_remove(struct ctl *c)
 
 static json_t *token_request(uint64_t account, uint64_t device, uint64_t ttl_s)
 {
-	json_t *request = json_pack("{s:s,s:o,s:I}", "verb", "token", "account",
+	json_t *request = json_pack("{s:s,s:o,s:I}", "command", "token", "account",
 				    ctl_account_json(account), "device", (json_int_t)device);
 
 	if (ttl_s)
@@ -163,7 +164,7 @@ static int change_token_keys(struct ctl *c, enum token_step step)
 	int rv = token_keys_change(c->args[0], step, &rand_real, &e);
 
 	if (rv)
-		return ctl_fail(c, rv, "refused", &e);
+		return ctl_fail(c, rv, "rejected", &e);
 	if (c->json)
 		return ctl_print_json(json_pack("{s:b,s:s}", "ok", 1, "step", names[step]));
 	printf("%s\nCopy the file to all nodes and run `quipuctl reload` on each.%s\n",
@@ -208,10 +209,10 @@ static int add_account(struct ctl *c, uint64_t id)
 	int rv, i;
 
 	for (i = 0;; i++) {
-		rv = ctl_try_call(
-			c,
-			json_pack("{s:s,s:o}", "verb", "account-add", "id", ctl_account_json(id)),
-			&o, name, &e);
+		rv = ctl_try_call(c,
+				  json_pack("{s:s,s:o}", "command", "account-add", "id",
+					    ctl_account_json(id)),
+				  &o, name, &e);
 		if (!rv) {
 			json_decref(o);
 			return CTL_OK;
@@ -234,9 +235,10 @@ static uint64_t find_device(struct ctl *c, uint64_t id)
 	json_t *o, *d;
 	size_t i;
 
-	if (ctl_try_call(c,
-			 json_pack("{s:s,s:o}", "verb", "account", "account", ctl_account_json(id)),
-			 &o, name, &e))
+	if (ctl_try_call(
+		    c,
+		    json_pack("{s:s,s:o}", "command", "account", "account", ctl_account_json(id)),
+		    &o, name, &e))
 		return 0;
 	json_array_foreach(json_object_get(o, "devices"), i, d)
 		device = (uint64_t)json_integer_value(d);
@@ -255,7 +257,7 @@ static int add_device(struct ctl *c, uint64_t id, uint64_t *device)
 		if (i && (*device = find_device(c, id)) != 0)
 			return CTL_OK;
 		rv = ctl_try_call(c,
-				  json_pack("{s:s,s:o}", "verb", "device-add", "account",
+				  json_pack("{s:s,s:o}", "command", "device-add", "account",
 					    ctl_account_json(id)),
 				  &o, name, &e);
 		if (!rv) {
@@ -291,8 +293,9 @@ static int protect_account(struct ctl *c, uint64_t id, uint64_t device)
 {
 	json_t *response;
 	int rv = call_with_retries(c,
-				   json_pack("{s:s,s:o,s:I}", "verb", "account-protect", "account",
-					     ctl_account_json(id), "device", (json_int_t)device),
+				   json_pack("{s:s,s:o,s:I}", "command", "account-protect",
+					     "account", ctl_account_json(id), "device",
+					     (json_int_t)device),
 				   &response);
 
 	if (rv == CTL_OK)

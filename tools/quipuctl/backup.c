@@ -63,7 +63,7 @@ static int call_node(struct backup_job *r, unsigned node, json_t *request, json_
 
 static json_t *shard_request(const char *command, uint32_t shard)
 {
-	return json_pack("{s:s,s:I}", "verb", command, "shard", (json_int_t)shard);
+	return json_pack("{s:s,s:I}", "command", command, "shard", (json_int_t)shard);
 }
 
 static void sleep_between_polls(void)
@@ -200,7 +200,7 @@ static int copy_shard(struct shard_copy *s, const json_t *read_index, const json
 	uint32_t i;
 	int rv = ERR_FORMAT;
 
-	s->generation = (uint32_t)ctl_uint(response, "incarnation");
+	s->generation = (uint32_t)ctl_uint(response, "generation");
 	s->renewed_us = clock_us(&clock_real);
 	if (!base64url_get(&bytes, text, strlen(text)))
 		err_set(e, ERR_FORMAT,
@@ -239,7 +239,7 @@ static int attempt_shard(struct backup_job *r, uint32_t shard, char name[ADMIN_N
 {
 	struct shard_copy s = { .r = r, .shard = shard };
 	json_t *read_index, *response;
-	int rv = call_node(r, r->node, shard_request("backup-mark", shard), &read_index, name, e);
+	int rv = call_node(r, r->node, shard_request("backup-index", shard), &read_index, name, e);
 
 	if (rv)
 		return rv;
@@ -442,7 +442,7 @@ static int print_summary(struct backup_job *r)
 		return ctl_print_json(
 			json_pack("{s:b,s:s,s:I,s:I,s:I,s:I,s:I}", "ok", 1, "to", r->c->to,
 				  "shards", (json_int_t)json_array_size(r->shards), "bytes",
-				  (json_int_t)r->bytes, "copied", (json_int_t)r->copied, "kept",
+				  (json_int_t)r->bytes, "copied", (json_int_t)r->copied, "reused",
 				  (json_int_t)r->reused, "cut", (json_int_t)r->min_lamport));
 	printf("backed up %zu shards, %.1f MiB (%.1f MiB new); complete up to Lamport time %" PRIu64
 	       "\n",

@@ -6,7 +6,7 @@
 
 json_t *ctl_request(const char *command)
 {
-	return json_pack("{s:s}", "verb", command);
+	return json_pack("{s:s}", "command", command);
 }
 
 int ctl_fail(const struct ctl *c, int rv, const char *name, const struct err *e)

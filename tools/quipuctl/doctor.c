@@ -20,7 +20,7 @@ static const struct {
 
 #define RESPONSE_TIMEOUT_MS 5000
 
-static const char *const severity_names[] = { "good", "warning", "error" };
+static const char *const severity_names[] = { "ok", "warning", "error" };
 
 void doctor_report(struct doctor *d, enum doctor_check check, enum doctor_severity severity,
 		   const char *location, const char *fmt, ...)
@@ -32,13 +32,13 @@ void doctor_report(struct doctor *d, enum doctor_check check, enum doctor_severi
 	va_start(ap, fmt);
 	vsnprintf(detail, sizeof detail, fmt, ap);
 	va_end(ap);
-	o = json_pack("{s:s,s:s,s:s,s:s,s:s,s:s}", "id", checks[check].name, "grade",
-		      severity_names[severity], "where", location, "what", detail, "means",
-		      checks[check].meaning, "do", checks[check].action);
+	o = json_pack("{s:s,s:s,s:s,s:s,s:s,s:s}", "id", checks[check].name, "severity",
+		      severity_names[severity], "location", location, "detail", detail, "meaning",
+		      checks[check].meaning, "action", checks[check].action);
 	if (!o) /* the location or the detail is not valid UTF-8 */
-		o = json_pack("{s:s,s:s,s:s,s:s,s:s,s:s}", "id", checks[check].name, "grade",
-			      severity_names[severity], "where", "?", "what", "?", "means",
-			      checks[check].meaning, "do", checks[check].action);
+		o = json_pack("{s:s,s:s,s:s,s:s,s:s,s:s}", "id", checks[check].name, "severity",
+			      severity_names[severity], "location", "?", "detail", "?", "meaning",
+			      checks[check].meaning, "action", checks[check].action);
 	json_array_append_new(d->findings, o);
 	if (severity > d->worst)
 		d->worst = severity;
@@ -117,7 +117,7 @@ static void collect_node(struct doctor_node *nd, const char *socket)
 	fetch_state(a, nd, "config", &nd->config);
 	fetch_state(a, nd, "certs", &nd->certs);
 	/* The "status" field keeps this request from starting a scrub. */
-	send_request(a, nd, json_pack("{s:s,s:b}", "verb", "scrub", "status", 1), &nd->scrub);
+	send_request(a, nd, json_pack("{s:s,s:b}", "command", "scrub", "status", 1), &nd->scrub);
 	/* These commands query many shards, so they can time out when a shard has no leader. A
 	 * separate check reports that. */
 	if (nd->status && json_is_true(json_object_get(nd->status, "ready"))) {
@@ -149,12 +149,12 @@ static void print_findings(const struct doctor *d)
 	size_t i;
 
 	json_array_foreach(d->findings, i, f) {
-		printf("%s  %s  %s: %s\n", ctl_string(f, "grade"), ctl_string(f, "id"),
-		       ctl_string(f, "where"), ctl_string(f, "what"));
+		printf("%s  %s  %s: %s\n", ctl_string(f, "severity"), ctl_string(f, "id"),
+		       ctl_string(f, "location"), ctl_string(f, "detail"));
 		/* Print the explanation once for consecutive findings of the same check. */
 		if (strcmp(last, ctl_string(f, "id")) != 0)
-			printf("    meaning: %s\n    action:  %s\n", ctl_string(f, "means"),
-			       ctl_string(f, "do"));
+			printf("    meaning: %s\n    action:  %s\n", ctl_string(f, "meaning"),
+			       ctl_string(f, "action"));
 		last = ctl_string(f, "id");
 	}
 	printf("%s%zu finding%s, %u node%s queried, %d checks\n", i ? "\n" : "", i,
@@ -170,7 +170,7 @@ static void sort_findings(struct doctor *d)
 
 	for (g = DOCTOR_ERROR; g >= 0; g--)
 		json_array_foreach(d->findings, i, f)
-			if (strcmp(ctl_string(f, "grade"), severity_names[g]) == 0)
+			if (strcmp(ctl_string(f, "severity"), severity_names[g]) == 0)
 				json_array_append(sorted, f);
 	json_decref(d->findings);
 	d->findings = sorted;
@@ -194,7 +194,7 @@ int ctl_doctor(struct ctl *c)
 	rv = status[d->worst];
 	if (c->json)
 		ctl_print_json(json_pack("{s:b,s:s,s:i,s:O}", "ok", 1, "worst",
-					 severity_names[d->worst], "asked", (int)d->n, "findings",
+					 severity_names[d->worst], "queried", (int)d->n, "findings",
 					 d->findings));
 	else
 		print_findings(d);

@@ -133,10 +133,10 @@ static void check_rejected_disks(struct doctor *d)
 
 	FOR_EACH_REACHABLE(d, nd) {
 		const char *reason =
-			json_string_value(nested_field(nd->status, "disk_refused", "why"));
+			json_string_value(nested_field(nd->status, "disk_rejected", "reason"));
 		uint64_t id = ctl_uint(nd->status, "id");
 
-		if (!nested_uint(nd->status, "disk_refused", "by"))
+		if (!nested_uint(nd->status, "disk_rejected", "by"))
 			continue;
 		if (id < NET_NODE_MAX)
 			reported[id] = true;
@@ -147,7 +147,7 @@ static void check_rejected_disks(struct doctor *d)
 		json_t *id;
 		size_t i;
 
-		json_array_foreach(nested_field(nd->status, "disk_refused", "peers"), i, id) {
+		json_array_foreach(nested_field(nd->status, "disk_rejected", "peers"), i, id) {
 			uint64_t peer = (uint64_t)json_integer_value(id);
 
 			if (peer == 0 || peer >= NET_NODE_MAX || reported[peer])
@@ -167,7 +167,7 @@ static void check_recovered(struct doctor *d)
 	FOR_EACH_REACHABLE(d, nd) {
 		const json_t *r = json_object_get(nd->status, "recovered");
 
-		if (r && !json_is_true(json_object_get(r, "noted")))
+		if (r && !json_is_true(json_object_get(r, "acknowledged")))
 			doctor_report(
 				d, DOCTOR_RECOVERED, DOCTOR_WARN, node_name(nd, name),
 				"%" PRIu64
@@ -223,26 +223,26 @@ static void check_corruption(struct doctor *d, const struct membership *p)
 		size_t i;
 
 		json_array_foreach(json_object_get(nd->shards, "shards"), i, s) {
-			bool diverged = json_is_true(json_object_get(s, "split"));
+			bool diverged = json_is_true(json_object_get(s, "diverged"));
 
 			if (json_is_true(json_object_get(s, "faulty")))
 				doctor_report(d, diverged ? DOCTOR_DIVERGED : DOCTOR_FAULTY,
 					      DOCTOR_ERROR, node_name(nd, name),
 					      "shard %" PRIu64 ": %s", ctl_uint(s, "shard"),
-					      ctl_string(s, "why"));
+					      ctl_string(s, "reason"));
 		}
 		json_array_foreach(json_object_get(nd->scrub, "shards"), i, s)
-			if (json_is_true(json_object_get(s, "found")))
+			if (json_is_true(json_object_get(s, "corrupt")))
 				doctor_report(d, DOCTOR_SCRUB,
 					      p->n_members > 1 ? DOCTOR_WARN : DOCTOR_ERROR,
 					      node_name(nd, name),
 					      "shard %" PRIu64 ": the last scrub found corruption",
 					      ctl_uint(s, "shard"));
 		s = json_object_get(nd->scrub, "node");
-		if (json_is_true(json_object_get(s, "found")))
+		if (json_is_true(json_object_get(s, "corrupt")))
 			doctor_report(d, DOCTOR_SCRUB, DOCTOR_WARN, node_name(nd, name), "%s%s",
-				      ctl_string(s, "why"),
-				      json_is_true(json_object_get(s, "renews")) ?
+				      ctl_string(s, "reason"),
+				      json_is_true(json_object_get(s, "repairing")) ?
 					      "; do not stop the node until the file is repaired" :
 					      "; the file has been repaired");
 	}
@@ -502,11 +502,11 @@ static void check_origin(struct doctor *d, const struct doctor_node *nd, const c
 		doctor_report(d, DOCTOR_ORIGIN, DOCTOR_WARN, name,
 			      "%" PRIu64 " objects could not be uploaded and need a manual retry",
 			      stuck);
-	if (json_is_true(json_object_get(o, "rests")) || lag_s > ORIGIN_WARN_S)
+	if (json_is_true(json_object_get(o, "backing_off")) || lag_s > ORIGIN_WARN_S)
 		doctor_report(d, DOCTOR_ORIGIN, DOCTOR_WARN, name,
 			      "%" PRIu64 " objects are queued, %" PRIu64 " s behind%s%s",
-			      ctl_uint(o, "comes"), lag_s, *ctl_string(o, "why") ? ": " : "",
-			      ctl_string(o, "why"));
+			      ctl_uint(o, "to_upload"), lag_s, *ctl_string(o, "reason") ? ": " : "",
+			      ctl_string(o, "reason"));
 }
 
 static void check_nodes_agree(struct doctor *d)
@@ -555,8 +555,8 @@ void doctor_run_checks(struct doctor *d)
 		node_name(nd, name);
 		check_journal(d, nd, name);
 		check_clock(d, nd, name);
-		check_cert(d, nd, name, "links_until", "peer");
-		check_cert(d, nd, name, "gateway_until", "gateway");
+		check_cert(d, nd, name, "peer_expires", "peer");
+		check_cert(d, nd, name, "gateway_expires", "gateway");
 		check_limits(d, nd, name);
 		check_config(d, nd, name);
 		check_origin(d, nd, name);

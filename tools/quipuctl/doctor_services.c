@@ -8,7 +8,7 @@
 
 #define PUSH_LAG_WARN_MS 60000
 #define ABANDONED_WARN 100  /* across all shards; a few are normal when users leave */
-#define MISSED_SCANS_WARN 3 /* times media.orphan_scan_interval_s without a whole pass */
+#define MISSED_SCANS_WARN 3 /* scan intervals without a completed orphan scan */
 
 static const char *node_name(const struct doctor_node *nd, char out[24])
 {
@@ -23,7 +23,7 @@ static uint64_t count_abandoned(const struct doctor_node *nd)
 	size_t i;
 
 	json_array_foreach(json_object_get(nd->push, "shards"), i, s)
-		n += ctl_uint(s, "dead");
+		n += ctl_uint(s, "abandoned");
 	return n;
 }
 
@@ -41,7 +41,7 @@ void doctor_check_push(struct doctor *d)
 		if (nd->error[0] || !json_is_string(json_object_get(nd->push, "settings")))
 			continue;
 		node_name(nd, name);
-		json_array_foreach(json_object_get(nd->push, "resting"), i, c)
+		json_array_foreach(json_object_get(nd->push, "open_circuits"), i, c)
 			if (json_is_string(c))
 				doctor_report(
 					d, DOCTOR_PUSH, DOCTOR_WARN, name,
@@ -74,7 +74,7 @@ static void check_media_gc(struct doctor *d, const struct doctor_node *nd, const
 				     "media.orphan_scan_interval_s");
 	uint64_t uptime = ctl_uint(nd->status, "uptime_s"),
 		 now = ctl_uint(nd->status, "now_ms") / 1000;
-	uint64_t ended = ctl_uint(json_object_get(nd->media, "collector"), "ended_s");
+	uint64_t ended = ctl_uint(json_object_get(nd->media, "gc"), "ended_s");
 	uint64_t since = ended && now > ended && now - ended < uptime ? now - ended :
 			 ended					      ? 0 :
 									uptime;
@@ -104,7 +104,7 @@ void doctor_check_media(struct doctor *d)
 		if (bucket && ctl_uint(bucket, "down_s"))
 			doctor_report(d, DOCTOR_MEDIA, DOCTOR_ERROR, name,
 				      "the bucket has not responded for %" PRIu64 " s: %.200s",
-				      ctl_uint(bucket, "down_s"), ctl_string(bucket, "why"));
+				      ctl_uint(bucket, "down_s"), ctl_string(bucket, "reason"));
 		level = ctl_string(nd->media, "level");
 		if (json_is_true(json_object_get(nd->media, "readonly")))
 			doctor_report(d, DOCTOR_MEDIA, DOCTOR_ERROR, name,
@@ -117,11 +117,12 @@ void doctor_check_media(struct doctor *d)
 				      level, ctl_uint(nd->media, "free_bytes") >> 20,
 				      ctl_uint(nd->media, "size_bytes") >> 20);
 		check_media_gc(d, nd, name);
-		if (!ctl_uint(nd->media, "folder"))
+		if (!ctl_uint(nd->media, "directory_id"))
 			continue;
 		if (!first)
 			first = nd;
-		else if (ctl_uint(first->media, "folder") != ctl_uint(nd->media, "folder"))
+		else if (ctl_uint(first->media, "directory_id") !=
+			 ctl_uint(nd->media, "directory_id"))
 			doctor_report(d, DOCTOR_MEDIA_DIRECTORY, DOCTOR_ERROR, name,
 				      "the media directory differs from that of node %" PRIu64,
 				      ctl_uint(first->status, "id"));

@@ -21,7 +21,7 @@ int ctl_feature_status(struct ctl *c)
 	if (c->json)
 		return ctl_print_json(o);
 	level = ctl_uint(o, "level");
-	supported = ctl_uint(o, "possible");
+	supported = ctl_uint(o, "supported");
 	printf("feature level %" PRIu64 " is active; all nodes support level %" PRIu64
 	       "; cluster epoch %" PRIu64 "\n",
 	       level, supported, ctl_uint(o, "epoch"));
@@ -37,7 +37,7 @@ int ctl_feature_status(struct ctl *c)
 			table_cell(&t, "%" PRIu64, ctl_uint(n, "max"));
 		else
 			table_cell(&t, "-");
-		table_cell(&t, "%s", json_is_true(json_object_get(n, "lacking")) ? "yes" : "no");
+		table_cell(&t, "%s", json_is_true(json_object_get(n, "blocking")) ? "yes" : "no");
 	}
 	table_print(&t, stdout);
 	json_decref(o);
@@ -57,11 +57,12 @@ int ctl_feature_raise(struct ctl *c)
 		rv = ctl_call(c, ctl_request("feature"), &o);
 		if (rv)
 			return rv;
-		level = ctl_uint(o, "possible");
+		level = ctl_uint(o, "supported");
 		json_decref(o);
 	}
 	rv = ctl_call(
-		c, json_pack("{s:s,s:I}", "verb", "feature-raise", "level", (json_int_t)level), &o);
+		c, json_pack("{s:s,s:I}", "command", "feature-raise", "level", (json_int_t)level),
+		&o);
 	if (rv)
 		return rv;
 	if (c->json)

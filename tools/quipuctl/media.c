@@ -17,11 +17,11 @@ static void show_gc_stats(const json_t *c)
 	uint64_t ended = ctl_uint(c, "ended_s");
 
 	printf("deleted since startup: %" PRIu64 " expired, %" PRIu64 " orphaned\n",
-	       ctl_uint(c, "due"), ctl_uint(c, "lost"));
+	       ctl_uint(c, "expired"), ctl_uint(c, "orphans"));
 	if (ended)
 		printf("last orphan scan: %" PRIu64 " objects, of which %" PRIu64
 		       " will be deleted if the next scan also finds them orphaned\n",
-		       ctl_uint(c, "names"), ctl_uint(c, "suspects"));
+		       ctl_uint(c, "scanned"), ctl_uint(c, "orphan_candidates"));
 }
 
 static void show_bucket(const json_t *b)
@@ -30,11 +30,11 @@ static void show_bucket(const json_t *b)
 
 	printf("bucket: %s/%s at %s; %" PRIu64 " requests, %" PRIu64 " retries\n",
 	       ctl_string(b, "name"), ctl_string(b, "prefix"), ctl_string(b, "server"),
-	       ctl_uint(b, "requests"), ctl_uint(b, "again"));
+	       ctl_uint(b, "requests"), ctl_uint(b, "retries"));
 	if (down_s)
 		printf("the bucket has not responded for %" PRIu64 " s\n", down_s);
-	if (*ctl_string(b, "why"))
-		printf("last error: %s\n", ctl_string(b, "why"));
+	if (*ctl_string(b, "reason"))
+		printf("last error: %s\n", ctl_string(b, "reason"));
 }
 
 static void show_origin(const json_t *o)
@@ -43,14 +43,14 @@ static void show_origin(const json_t *o)
 		return;
 	printf("origin: %" PRIu64 " to upload, %.0f s behind; %" PRIu64 " to delete; %" PRIu64
 	       " retrying, %" PRIu64 " stuck\n",
-	       ctl_uint(o, "comes"), (double)ctl_uint(o, "lag_ms") / 1000, ctl_uint(o, "leaves"),
-	       ctl_uint(o, "late"), ctl_uint(o, "stuck"));
-	if (*ctl_string(o, "why"))
+	       ctl_uint(o, "to_upload"), (double)ctl_uint(o, "lag_ms") / 1000,
+	       ctl_uint(o, "to_delete"), ctl_uint(o, "retrying"), ctl_uint(o, "stuck"));
+	if (*ctl_string(o, "reason"))
 		printf("%s%s\n",
-		       json_is_true(json_object_get(o, "rests")) ?
+		       json_is_true(json_object_get(o, "backing_off")) ?
 			       "uploads are paused after repeated failures: " :
 			       "last error: ",
-		       ctl_string(o, "why"));
+		       ctl_string(o, "reason"));
 }
 
 static void show_stuck(const json_t *o)
@@ -62,8 +62,8 @@ static void show_stuck(const json_t *o)
 	table_init(&t, "object attempts reason");
 	json_array_foreach(json_object_get(o, "stuck"), i, s) {
 		table_cell(&t, "%s", ctl_string(s, "object"));
-		table_cell(&t, "%" PRIu64, ctl_uint(s, "tries"));
-		table_cell(&t, "%s", ctl_string(s, "why"));
+		table_cell(&t, "%" PRIu64, ctl_uint(s, "attempts"));
+		table_cell(&t, "%s", ctl_string(s, "reason"));
 	}
 	table_print(&t, stdout);
 }
@@ -84,7 +84,7 @@ static void show_status(const json_t *o)
 	       ctl_uint(o, "open"));
 	if (json_object_get(o, "bucket"))
 		show_bucket(json_object_get(o, "bucket"));
-	show_gc_stats(json_object_get(o, "collector"));
+	show_gc_stats(json_object_get(o, "gc"));
 	show_origin(json_object_get(o, "origin"));
 }
 
@@ -99,13 +99,13 @@ int ctl_media_verify(struct ctl *c)
 {
 	json_t *o, *name;
 	size_t i;
-	int rv = ctl_call(c, json_pack("{s:s,s:b}", "verb", "media-verify", "bytes", c->checksums),
-			  &o);
+	int rv = ctl_call(
+		c, json_pack("{s:s,s:b}", "command", "media-verify", "bytes", c->checksums), &o);
 	bool has_errors, incomplete;
 
 	if (rv)
 		return rv;
-	has_errors = ctl_uint(o, "missing") || ctl_uint(o, "damaged");
+	has_errors = ctl_uint(o, "missing") || ctl_uint(o, "corrupt");
 	incomplete = ctl_uint(o, "failed") > 0;
 	if (c->json) {
 		ctl_print_json(o);
@@ -113,9 +113,9 @@ int ctl_media_verify(struct ctl *c)
 	}
 	printf("%" PRIu64 " objects in %" PRIu64 " shards: %" PRIu64 " missing, %" PRIu64
 	       " corrupt\n",
-	       ctl_uint(o, "seen"), ctl_uint(o, "shards"), ctl_uint(o, "missing"),
-	       ctl_uint(o, "damaged"));
-	json_array_foreach(json_object_get(o, "bad"), i, name)
+	       ctl_uint(o, "checked"), ctl_uint(o, "shards"), ctl_uint(o, "missing"),
+	       ctl_uint(o, "corrupt"));
+	json_array_foreach(json_object_get(o, "failed_objects"), i, name)
 		printf("  %s\n", json_string_value(name));
 	if (incomplete)
 		printf("%" PRIu64 " shards did not respond; run the command again\n",

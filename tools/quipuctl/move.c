@@ -23,8 +23,9 @@ struct move {
 
 static json_t *build_move_request(const struct move *m)
 {
-	return json_pack("{s:s,s:I,s:I,s:I}", "verb", "shard-move", "shard", (json_int_t)m->shard,
-			 "from", (json_int_t)m->from, "to", (json_int_t)m->to);
+	return json_pack("{s:s,s:I,s:I,s:I}", "command", "shard-move", "shard",
+			 (json_int_t)m->shard, "from", (json_int_t)m->from, "to",
+			 (json_int_t)m->to);
 }
 
 static const json_t *find_replica(const json_t *s, uint64_t id)
@@ -84,7 +85,7 @@ static int resubmit_move(struct ctl *c, struct move *m, uint64_t now_ms)
 	json_t *o, *retry = build_move_request(m);
 	int rv;
 
-	json_object_set_new(retry, "again", json_true());
+	json_object_set_new(retry, "resume", json_true());
 	m->submitted_ms = now_ms;
 	rv = ctl_call(c, retry, &o);
 	if (!rv)
@@ -96,7 +97,7 @@ static int wait_for_move(struct ctl *c, struct move *m)
 {
 	m->started_ms = m->submitted_ms = clock_ms(&clock_real);
 	for (;;) {
-		json_t *o, *query = ctl_request("places");
+		json_t *o, *query = ctl_request("placement");
 		uint64_t now_ms;
 		bool done;
 		int rv;

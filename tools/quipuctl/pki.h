@@ -28,7 +28,7 @@ struct pki_pair {
  * `cluster` and `cn` become the subject's organization and common name. `san` is a list built
  * with pki_san_add(), or NULL for a CA. Release `out` with pki_release(). */
 void pki_generate(struct pki_pair *out, enum pki_kind kind, const char *cluster, const char *cn,
-		  const char *san, unsigned days, const struct pki_pair *by);
+		  const char *san, unsigned days, const struct pki_pair *ca);
 /* Returns 0 if pki_generate() can sign with `ca`, or ERR_CONFIG with the reason. */
 int pki_check_issuer(const struct pki_pair *ca, struct err *e);
 void pki_release(struct pki_pair *p);

@@ -23,11 +23,11 @@ static void print_next_steps(const json_t *o)
 	size_t i;
 
 	json_array_foreach(json_object_get(o, "nodes"), i, n) {
-		if (*ctl_string(n, "waits"))
+		if (*ctl_string(n, "pending_disk"))
 			printf("node %" PRIu64
 			       " is trying to connect with a new disk (%s); run `quipuctl "
 			       "node replace %" PRIu64 "` to accept it\n",
-			       ctl_uint(n, "id"), ctl_string(n, "waits"), ctl_uint(n, "id"));
+			       ctl_uint(n, "id"), ctl_string(n, "pending_disk"), ctl_uint(n, "id"));
 		if (!ctl_uint(n, "replicas") && (!strcmp(ctl_string(n, "state"), "leaving") ||
 						 !strcmp(ctl_string(n, "state"), "gone")))
 			printf("node %" PRIu64
@@ -35,12 +35,12 @@ static void print_next_steps(const json_t *o)
 			       "forget %" PRIu64 "`\n",
 			       ctl_uint(n, "id"), ctl_uint(n, "id"));
 	}
-	if (ctl_uint(o, "thin"))
+	if (ctl_uint(o, "at_risk"))
 		printf("%" PRIu64
 		       " shards are under-replicated and would lose their quorum if another "
 		       "node failed; do not stop, wipe or replace a node until they have "
 		       "recovered\n",
-		       ctl_uint(o, "thin"));
+		       ctl_uint(o, "at_risk"));
 }
 
 int ctl_node_list(struct ctl *c)
@@ -161,7 +161,7 @@ static int submit_change(struct ctl *c, json_t *request, const char *message, ui
 
 static json_t *build_node_request(const char *name, uint64_t id, const char *state)
 {
-	return json_pack("{s:s,s:I,s:s}", "verb", name, "id", (json_int_t)id, "state", state);
+	return json_pack("{s:s,s:I,s:s}", "command", name, "id", (json_int_t)id, "state", state);
 }
 
 int ctl_node_add(struct ctl *c)
@@ -179,7 +179,7 @@ int ctl_node_add(struct ctl *c)
 	if (c->dry_run)
 		return ctl_dry_run(c, o);
 	json_object_set_new(o, "address", json_string(c->addr));
-	json_object_set_new(o, "made", json_true());
+	json_object_set_new(o, "create", json_true());
 	return submit_change(c, o, "was added; start it with quipud --join", id);
 }
 
@@ -229,7 +229,8 @@ int ctl_node_replace(struct ctl *c)
 					   "is marked as lost; its replicas will be rebuilt on its "
 					   "replacement");
 	}
-	o = json_pack("{s:s,s:I,s:s}", "verb", "node-set", "id", (json_int_t)id, "op", "replace");
+	o = json_pack("{s:s,s:I,s:s}", "command", "node-set", "id", (json_int_t)id, "op",
+		      "replace");
 	if (c->disk)
 		json_object_set_new(o, "disk", json_string(c->disk));
 	if (c->dry_run) {
@@ -305,7 +306,7 @@ int ctl_shard_list(struct ctl *c)
 	struct table t;
 	json_t *o, *s;
 	size_t i;
-	int rv = ctl_call(c, ctl_request("places"), &o);
+	int rv = ctl_call(c, ctl_request("placement"), &o);
 
 	if (rv)
 		return rv;
@@ -334,7 +335,7 @@ int ctl_shard_replicas(struct ctl *c)
 
 	if (!ctl_parse_number("SHARD", c->args[0], 0, 65535, &shard))
 		return CTL_USAGE;
-	request = ctl_request("places");
+	request = ctl_request("placement");
 	json_object_set_new(request, "shard", json_integer((json_int_t)shard));
 	rv = ctl_call(c, request, &o);
 	if (rv)

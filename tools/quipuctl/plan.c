@@ -29,7 +29,7 @@ void ctl_print_plan(const json_t *o)
 		table_cell(&t, "%s", ctl_string(s, "op"));
 		table_cell(&t, "%" PRIu64, ctl_uint(s, "shard"));
 		table_cell(&t, "%" PRIu64, ctl_uint(s, "node"));
-		table_cell(&t, "%s", ctl_string(s, "why"));
+		table_cell(&t, "%s", ctl_string(s, "reason"));
 	}
 	if (i)
 		table_print(&t, stdout);
@@ -37,9 +37,9 @@ void ctl_print_plan(const json_t *o)
 	if (ctl_uint(o, "unknown"))
 		printf("the plan omits %" PRIu64 " shards that have no reachable leader\n",
 		       ctl_uint(o, "unknown"));
-	json_array_foreach(json_object_get(o, "why"), i, s)
+	json_array_foreach(json_object_get(o, "blocked"), i, s)
 		printf("blocked: shard %" PRIu64 ": %s\n", ctl_uint(s, "shard"),
-		       ctl_string(s, "why"));
+		       ctl_string(s, "reason"));
 }
 
 int ctl_dry_run(struct ctl *c, json_t *request)

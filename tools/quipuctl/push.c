@@ -11,7 +11,7 @@ static void show_status(const json_t *o)
 {
 	struct table t;
 	uint64_t retrying = 0, abandoned = 0;
-	json_t *s, *providers = json_object_get(o, "carriers");
+	json_t *s, *providers = json_object_get(o, "providers");
 	size_t i;
 
 	fputs("providers:", stdout);
@@ -22,18 +22,18 @@ static void show_status(const json_t *o)
 		     " none configured in [push]; this node sends no notifications");
 	printf("shards led by this node: %" PRIu64 " devices pending, %" PRIu64
 	       " requests in flight, %" PRIu64 " ms behind\n",
-	       ctl_uint(o, "waiting"), ctl_uint(o, "flying"), ctl_uint(o, "lag_ms"));
+	       ctl_uint(o, "waiting"), ctl_uint(o, "in_flight"), ctl_uint(o, "lag_ms"));
 	table_init(&t, "shard backlog retrying abandoned");
 	json_array_foreach(json_object_get(o, "shards"), i, s) {
-		retrying += ctl_uint(s, "late");
-		abandoned += ctl_uint(s, "dead");
-		if (ctl_uint(s, "mark") == ctl_uint(s, "end") && !ctl_uint(s, "late") &&
-		    !ctl_uint(s, "dead"))
+		retrying += ctl_uint(s, "retrying");
+		abandoned += ctl_uint(s, "abandoned");
+		if (ctl_uint(s, "offset") == ctl_uint(s, "end") && !ctl_uint(s, "retrying") &&
+		    !ctl_uint(s, "abandoned"))
 			continue;
 		table_cell(&t, "%" PRIu64, ctl_uint(s, "shard"));
-		table_cell(&t, "%" PRIu64, ctl_uint(s, "end") - ctl_uint(s, "mark"));
-		table_cell(&t, "%" PRIu64, ctl_uint(s, "late"));
-		table_cell(&t, "%" PRIu64, ctl_uint(s, "dead"));
+		table_cell(&t, "%" PRIu64, ctl_uint(s, "end") - ctl_uint(s, "offset"));
+		table_cell(&t, "%" PRIu64, ctl_uint(s, "retrying"));
+		table_cell(&t, "%" PRIu64, ctl_uint(s, "abandoned"));
 	}
 	table_print(&t, stdout);
 	printf("%" PRIu64 " devices retrying, %" PRIu64 " abandoned\n", retrying, abandoned);
@@ -57,12 +57,12 @@ static void show_abandoned(const json_t *o)
 	size_t i;
 
 	table_init(&t, "account device abandoned_at attempts reason");
-	json_array_foreach(json_object_get(o, "dead"), i, s) {
+	json_array_foreach(json_object_get(o, "abandoned"), i, s) {
 		table_cell(&t, "%s", ctl_string(s, "account"));
 		table_cell(&t, "%" PRIu64, ctl_uint(s, "device"));
 		add_time_cell(&t, ctl_uint(s, "at_ms"));
-		table_cell(&t, "%" PRIu64, ctl_uint(s, "tries"));
-		table_cell(&t, "%s", ctl_string(s, "why"));
+		table_cell(&t, "%" PRIu64, ctl_uint(s, "attempts"));
+		table_cell(&t, "%s", ctl_string(s, "reason"));
 	}
 	table_print(&t, stdout);
 }
@@ -75,7 +75,7 @@ static void show_retried(const json_t *o)
 static void show_test_result(const json_t *o)
 {
 	printf("%s after %" PRIu64 " ms%s%s\n", ctl_string(o, "outcome"), ctl_uint(o, "ms"),
-	       *ctl_string(o, "why") ? ": " : "", ctl_string(o, "why"));
+	       *ctl_string(o, "reason") ? ": " : "", ctl_string(o, "reason"));
 }
 
 int ctl_push_status(struct ctl *c)
@@ -85,7 +85,7 @@ int ctl_push_status(struct ctl *c)
 
 int ctl_push_abandoned(struct ctl *c)
 {
-	return ctl_show(c, ctl_request("push-dead"), show_abandoned);
+	return ctl_show(c, ctl_request("push-abandoned"), show_abandoned);
 }
 
 int ctl_push_retry(struct ctl *c)

@@ -41,7 +41,7 @@ int ctl_retention_status(struct ctl *c)
 			table_cell(&t, "-");
 		add_mib_cell(&t, ctl_uint(s, "held"));
 		table_cell(&t, "%" PRIu64, ctl_uint(s, "waiting"));
-		table_cell(&t, "%" PRIu64, ctl_uint(s, "doomed"));
+		table_cell(&t, "%" PRIu64, ctl_uint(s, "pending_delete"));
 		add_mib_cell(&t, ctl_uint(s, "freed"));
 		table_cell(&t, "%" PRIu64, ctl_uint(s, "ttl_s"));
 	}
@@ -57,7 +57,7 @@ int ctl_retention_ttl(struct ctl *c)
 	if (!ctl_parse_number("SECONDS", c->args[0], 1, 2592000, &s))
 		return CTL_USAGE;
 	return ctl_execute(
-		c, json_pack("{s:s,s:I}", "verb", "retention-ttl", "seconds", (json_int_t)s),
+		c, json_pack("{s:s,s:I}", "command", "retention-ttl", "seconds", (json_int_t)s),
 		"set the default TTL on all shards");
 }
 
@@ -71,7 +71,8 @@ int ctl_account_erase(struct ctl *c)
 	if (!ctl_parse_account(c->args[0], &id))
 		return CTL_USAGE;
 	return ctl_execute(
-		c, json_pack("{s:s,s:o}", "verb", "account-erase", "account", ctl_account_json(id)),
+		c,
+		json_pack("{s:s,s:o}", "command", "account-erase", "account", ctl_account_json(id)),
 		"erased the account; its records will be deleted in the "
 		"background");
 }
@@ -87,7 +88,7 @@ int ctl_account_hold(struct ctl *c)
 		return CTL_USAGE;
 	on = !strcmp(c->args[1], "on");
 	return ctl_execute(c,
-			   json_pack("{s:s,s:o,s:b}", "verb", "account-hold", "account",
+			   json_pack("{s:s,s:o,s:b}", "command", "account-hold", "account",
 				     ctl_account_json(id), "on", on),
 			   on ? "placed the account on hold; its records will not be deleted" :
 				"released the hold");

@@ -61,8 +61,8 @@ static int verify_shard(struct ctl *c, uint64_t shard, json_t **o)
 
 	for (attempts = 0; attempts < VERIFY_ATTEMPTS; attempts++) {
 		rv = ctl_try_call(
-			c, json_pack("{s:s,s:I}", "verb", "verify", "shard", (json_int_t)shard), o,
-			name, &e);
+			c, json_pack("{s:s,s:I}", "command", "verify", "shard", (json_int_t)shard),
+			o, name, &e);
 		if (!rv)
 			return CTL_OK;
 		if (strcmp(name, "busy") && strcmp(name, "no-leader"))
@@ -94,15 +94,15 @@ int ctl_verify(struct ctl *c)
 			json_decref(all);
 			return rv;
 		}
-		diverged = json_is_true(json_object_get(o, "split"));
+		diverged = json_is_true(json_object_get(o, "diverged"));
 		differ = json_array_size(json_object_get(o, "differ")) > 0;
 		mismatch |= diverged || differ;
-		incomplete |= json_array_size(json_object_get(o, "silent")) > 0;
+		incomplete |= json_array_size(json_object_get(o, "unreachable")) > 0;
 		table_cell(&t, "%" PRIu64, i);
 		table_cell(&t, "%" PRIu64, ctl_uint(o, "index"));
 		add_node_ids_cell(&t, json_object_get(o, "same"));
 		add_node_ids_cell(&t, json_object_get(o, "differ"));
-		add_node_ids_cell(&t, json_object_get(o, "silent"));
+		add_node_ids_cell(&t, json_object_get(o, "unreachable"));
 		table_cell(&t, "%s", diverged ? "no-majority" : differ ? "differs" : "equal");
 		json_object_set_new(o, "shard", json_integer((json_int_t)i));
 		json_object_del(o, "ok");
@@ -120,8 +120,8 @@ int ctl_verify(struct ctl *c)
 
 static void add_scrub_row(struct table *t, const json_t *s)
 {
-	bool running = json_is_true(json_object_get(s, "runs"));
-	uint64_t ms = ctl_uint(s, "ms"), total = ctl_uint(s, "of"),
+	bool running = json_is_true(json_object_get(s, "running"));
+	uint64_t ms = ctl_uint(s, "ms"), total = ctl_uint(s, "total_records"),
 		 checked = ctl_uint(s, "records");
 	time_t ended = (time_t)ctl_uint(s, "ended_s");
 	char end_time[32] = "never";
@@ -134,9 +134,9 @@ static void add_scrub_row(struct table *t, const json_t *s)
 	else
 		table_cell(t, "node");
 	table_cell(t, "%s",
-		   running				     ? "running" :
-		   json_is_true(json_object_get(s, "waits")) ? "waits" :
-							       "-");
+		   running				       ? "running" :
+		   json_is_true(json_object_get(s, "pending")) ? "pending" :
+								 "-");
 	table_cell(t, "%.1f", (double)ctl_uint(s, "bytes") / (1 << 20));
 	if (running && ms)
 		table_cell(t, "%.1f", (double)ctl_uint(s, "bytes") / 1048.576 / (double)ms);
@@ -148,7 +148,7 @@ static void add_scrub_row(struct table *t, const json_t *s)
 	else
 		table_cell(t, "-");
 	table_cell(t, "%s", end_time);
-	table_cell(t, "%s", json_is_true(json_object_get(s, "found")) ? "yes" : "no");
+	table_cell(t, "%s", json_is_true(json_object_get(s, "corrupt")) ? "yes" : "no");
 }
 
 static int print_scrub_status(struct ctl *c, json_t *o)
@@ -165,9 +165,9 @@ static int print_scrub_status(struct ctl *c, json_t *o)
 	if (node)
 		add_scrub_row(&t, node);
 	table_print(&t, stdout);
-	if (node && *ctl_string(node, "why"))
-		printf("node: %s: %s\n", ctl_string(node, "why"),
-		       json_is_true(json_object_get(node, "renews")) ?
+	if (node && *ctl_string(node, "reason"))
+		printf("node: %s: %s\n", ctl_string(node, "reason"),
+		       json_is_true(json_object_get(node, "repairing")) ?
 			       "do not stop this node until the file is repaired" :
 			       "the file has been repaired");
 	json_decref(o);
@@ -188,21 +188,21 @@ static int run_scrub(struct ctl *c, const char *target, bool status_only)
 	if (!all && !ctl_parse_number("SHARD", target, 0, 65535, &shard))
 		return CTL_USAGE;
 	for (;;) {
-		request = json_pack("{s:s,s:b,s:b}", "verb", "scrub", "status", status_only, "node",
-				    node_files);
+		request = json_pack("{s:s,s:b,s:b}", "command", "scrub", "status", status_only,
+				    "node", node_files);
 		if (!all)
 			json_object_set_new(request, "shard", json_integer((json_int_t)shard));
 		rv = ctl_call(c, request, &o);
 		if (rv)
 			return rv;
 		node = json_object_get(o, "node"); /* NULL for a single shard */
-		in_progress = json_is_true(json_object_get(node, "waits")) ||
-			      (json_is_true(json_object_get(node, "renews")) &&
+		in_progress = json_is_true(json_object_get(node, "pending")) ||
+			      (json_is_true(json_object_get(node, "repairing")) &&
 			       attempts++ < REPAIR_POLLS_MAX);
-		corrupt = json_is_true(json_object_get(node, "found"));
+		corrupt = json_is_true(json_object_get(node, "corrupt"));
 		json_array_foreach(json_object_get(o, "shards"), i, s) {
-			in_progress |= json_is_true(json_object_get(s, "waits"));
-			corrupt |= json_is_true(json_object_get(s, "found"));
+			in_progress |= json_is_true(json_object_get(s, "pending"));
+			corrupt |= json_is_true(json_object_get(s, "corrupt"));
 		}
 		status_only = true;
 		if (!c->wait || !in_progress)
@@ -233,8 +233,8 @@ int ctl_repair(struct ctl *c)
 	if (!ctl_parse_number("SHARD", c->args[0], 0, 65535, &shard))
 		return CTL_USAGE;
 	return ctl_execute(c,
-			   json_pack("{s:s,s:I,s:b}", "verb", "repair", "shard", (json_int_t)shard,
-				     "force", c->force),
+			   json_pack("{s:s,s:I,s:b}", "command", "repair", "shard",
+				     (json_int_t)shard, "force", c->force),
 			   c->force ? "declared this replica correct and resumed it" :
 				      "rebuilding this replica from another node; run "
 				      "`quipuctl shards` to see its progress");

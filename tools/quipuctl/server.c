@@ -119,7 +119,7 @@ static void add_shard_row(struct table *t, const json_t *s)
 	table_cell(t, "%" PRIu64, ctl_uint(s, "records"));
 	table_cell(t, "%" PRIu64, ctl_uint(s, "subs"));
 	table_cell(t, "%s",
-		   json_is_true(json_object_get(s, "faulty")) ? ctl_string(s, "why") : "ok");
+		   json_is_true(json_object_get(s, "faulty")) ? ctl_string(s, "reason") : "ok");
 }
 
 /* Prints a shard's Merkle root and the match index of each voter. */
@@ -198,7 +198,7 @@ int ctl_transfer(struct ctl *c)
 	    !ctl_parse_number("NODE", c->args[1], 1, CONF_NODE_MAX, &to))
 		return CTL_USAGE;
 	return ctl_execute(c,
-			   json_pack("{s:s,s:I,s:I}", "verb", "transfer", "shard",
+			   json_pack("{s:s,s:I,s:I}", "command", "transfer", "shard",
 				     (json_int_t)shard, "to", (json_int_t)to),
 			   "requested the transfer; run `quipuctl leaders` to see the "
 			   "result");

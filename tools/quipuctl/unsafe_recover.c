@@ -508,7 +508,7 @@ static json_t *shard_json(const struct recovery *r, uint32_t s)
 							(json_int_t)r->nodes[i].meta.node_id,
 							"last", (json_int_t)x->last_index, "term",
 							(json_int_t)x->last_term, "applied",
-							(json_int_t)x->applied, "why", x->why));
+							(json_int_t)x->applied, "reason", x->why));
 	}
 	for (i = 0; t >= 0 && i < r->nodes[t].shard[s].conf.n; i++) {
 		const struct group_member *m = &r->nodes[t].shard[s].conf.members[i];
@@ -519,7 +519,7 @@ static json_t *shard_json(const struct recovery *r, uint32_t s)
 	}
 	return json_pack(
 		"{s:I,s:o,s:o,s:I}", "shard", (json_int_t)s, "replicas", replicas, "members",
-		members, "taken",
+		members, "selected",
 		(json_int_t)(r->selected[s] < 0 ? 0 : r->nodes[r->selected[s]].meta.node_id));
 }
 
@@ -714,6 +714,6 @@ int ctl_unsafe_recover(struct ctl *c)
 
 int ctl_unsafe_recover_acknowledge(struct ctl *c)
 {
-	return ctl_execute(c, ctl_request("recovered-noted"),
+	return ctl_execute(c, ctl_request("recovery-acknowledge"),
 			   "acknowledged the unsafe recovery and cleared its warning");
 }

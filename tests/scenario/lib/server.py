@@ -57,7 +57,8 @@ class Admin:
         return json.loads(self.file.readline())
 
     def __call__(self, verb, **members):
-        answer = self.raw(json.dumps({"verb": verb, **members}).encode())
+        # The old build that test_upgrade.py starts expects the command name in "verb".
+        answer = self.raw(json.dumps({"command": verb, "verb": verb, **members}).encode())
         if not answer["ok"]:
             raise AdminError(answer)
         return answer

@@ -61,7 +61,7 @@ static int sum_terms(const struct servers *v, uint64_t *sum, struct err *e)
 
 	*sum = 0;
 	for (i = 0; i < v->n; i++) {
-		json_t *response = admin_call(v->s[i].path, "{\"verb\":\"shards\"}", e), *shard;
+		json_t *response = admin_call(v->s[i].path, "{\"command\":\"shards\"}", e), *shard;
 		size_t k;
 
 		if (!response)

@@ -197,7 +197,7 @@ static uint64_t member(const json_t *o, const char *name)
 /* What is committed now, by shard. */
 static int set_goals(struct catchup *v, struct err *e)
 {
-	json_t *j = admin_call(v->v.s[0].path, "{\"verb\":\"shards\"}", e), *s;
+	json_t *j = admin_call(v->v.s[0].path, "{\"command\":\"shards\"}", e), *s;
 	size_t i;
 
 	if (!j)
@@ -215,7 +215,7 @@ static int set_goals(struct catchup *v, struct err *e)
 static int level(const struct catchup *v)
 {
 	struct err e;
-	json_t *j = admin_call(v->v.s[v->v.n - 1].path, "{\"verb\":\"shards\"}", &e), *s;
+	json_t *j = admin_call(v->v.s[v->v.n - 1].path, "{\"command\":\"shards\"}", &e), *s;
 	int there = 0;
 	size_t i;
 

@@ -249,7 +249,7 @@ static int prepare(struct soak *s, struct err *e)
 		csv_head(s);
 	}
 	if (s->o->ttl_s) {
-		snprintf(ask, sizeof ask, "{\"verb\":\"retention-ttl\",\"seconds\":%u}",
+		snprintf(ask, sizeof ask, "{\"command\":\"retention-ttl\",\"seconds\":%u}",
 			 s->o->ttl_s);
 		j = admin_call(s->v.s[0].path, ask, e);
 		if (!json_is_true(json_object_get(j, "ok"))) {

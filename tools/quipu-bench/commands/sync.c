@@ -117,7 +117,7 @@ static int add_devices(const struct options *o, struct inbox *b, struct err *e)
 	int rv = 0;
 
 	first[strcspn(first, ",")] = 0;
-	snprintf(line, sizeof line, "{\"verb\":\"device-add\",\"account\":\"%016" PRIx64 "\"}",
+	snprintf(line, sizeof line, "{\"command\":\"device-add\",\"account\":\"%016" PRIx64 "\"}",
 		 b->account);
 	while (!rv && b->n < DEVICES) {
 		json_t *j = admin_call(first, line, e);
