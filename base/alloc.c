@@ -1,3 +1,4 @@
+/* Allocation wrappers that abort when memory is exhausted, and the assertion failure handler. */
 #include "base/alloc.h"
 #include "base/assert.h"
 

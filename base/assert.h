@@ -1,6 +1,9 @@
-/* Assertions stay on in every build: a broken invariant ends the process, and
- * the journal makes the next one whole again.
- *   AN(x)  x must be true     AZ(x)  x must be zero     WRONG(why)  never here */
+/* Assertions, enabled in every build. A violated invariant aborts the process, which recovers
+ * its state from the journal when it restarts.
+ *
+ *   AN(x)           asserts that x is non-zero
+ *   AZ(x)           asserts that x is zero
+ *   WRONG(message)  marks unreachable code */
 #ifndef QUIPU_BASE_ASSERT_H
 #define QUIPU_BASE_ASSERT_H
 
@@ -17,6 +20,6 @@ void assert_fail(const char *expr, const char *file, int line, const char *func)
 		if (__builtin_expect(!!(x), 0))                                 \
 			assert_fail("!(" #x ")", __FILE__, __LINE__, __func__); \
 	} while (0)
-#define WRONG(why) assert_fail(why, __FILE__, __LINE__, __func__)
+#define WRONG(message) assert_fail(message, __FILE__, __LINE__, __func__)
 
 #endif

@@ -1,3 +1,4 @@
+/* A growable byte buffer that doubles its capacity when it is full. */
 #include "base/buf.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -23,7 +24,7 @@ uint8_t *buf_reserve(struct buf *b, size_t n)
 		b->data = xrealloc(b->data, cap);
 		b->cap = cap;
 	}
-	return b->len ? b->data + b->len : b->data; /* null when nothing was asked */
+	return b->len ? b->data + b->len : b->data; /* Avoids NULL + 0, which is undefined. */
 }
 
 uint8_t *buf_extend(struct buf *b, size_t n)

@@ -1,13 +1,11 @@
-/* Little-endian loads and stores.  Every file format and the peer protocol are
- * little endian; these compile to single moves. */
+/* Unaligned little-endian loads and stores, as used by the file formats and the peer protocol. */
 #ifndef QUIPU_BASE_BYTES_H
 #define QUIPU_BASE_BYTES_H
 
 #include <stdint.h>
 #include <string.h>
 
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
-	       "hosts are little endian; add byte swaps here for others");
+_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "only little-endian hosts are supported");
 
 static inline uint16_t get_u16(const void *p)
 {
@@ -40,6 +38,7 @@ static inline void put_u64(void *p, uint64_t v)
 	memcpy(p, &v, 8);
 }
 
+/* ZigZag encoding, as in Protocol Buffers: small negative numbers become small unsigned ones. */
 static inline uint64_t zigzag(int64_t v)
 {
 	return ((uint64_t)v << 1) ^ (uint64_t)(v >> 63);

@@ -1,17 +1,17 @@
-/* Time.  The core asks a clock that it was given: the real one, or the
- * simulator's. */
+/* The clock interface. Core code reads time only through it, so that tests and the simulator
+ * can substitute their own clock for clock_real. */
 #ifndef QUIPU_BASE_CLOCK_H
 #define QUIPU_BASE_CLOCK_H
 
 #include <stdint.h>
 
-#define CLOCK_STEP_MS 60000	       /* a larger change of a wall clock is a step, not drift */
-#define CLOCK_UNIX_MAX_MS (1ull << 48) /* later Unix times (after 10889) are invalid */
+#define CLOCK_STEP_MS 60000	       /* A larger wall-clock change is a step rather than drift. */
+#define CLOCK_UNIX_MAX_MS (1ull << 48) /* Unix times beyond this (the year 10889) are invalid. */
 
 struct clock {
-	uint64_t (*mono_us)(struct clock *c);	/* never goes back */
-	uint64_t (*wall_ms)(struct clock *c);	/* Unix time, may jump */
-	uint64_t (*expiry_ms)(struct clock *c); /* optional, see clock_expiry_ms() */
+	uint64_t (*mono_us)(struct clock *c);	/* Monotonic time. */
+	uint64_t (*wall_ms)(struct clock *c);	/* Unix time, which may jump. */
+	uint64_t (*expiry_ms)(struct clock *c); /* Optional; see clock_expiry_ms(). */
 };
 
 static inline uint64_t clock_us(struct clock *c)

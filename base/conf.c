@@ -1,3 +1,4 @@
+/* Parses, validates and prints the server configuration. The settings are declared in conf.tbl. */
 #include "base/conf.h"
 #include "base/os/addr.h"
 #include "base/alloc.h"
@@ -14,12 +15,12 @@
 
 extern char **environ;
 
-#define CONF_FILE_MAX (1u << 20) /* bytes of a configuration file */
+#define CONF_FILE_MAX (1u << 20) /* Maximum size of a configuration file, in bytes. */
 
 enum type { T_STR, T_LIST, T_U64, T_BOOL, T_LEVEL };
 enum unit { U_NONE, U_SIZE, U_MS, U_S };
 
-struct row {
+struct setting {
 	const char *section, *key;
 	enum type type;
 	enum unit unit;
@@ -29,7 +30,7 @@ struct row {
 	const char *doc;
 };
 
-static const struct row rows[] = {
+static const struct setting settings[] = {
 #define SECTION(name, doc)
 #define END(name)
 #define X(section, key, type, def, min, max, unit, doc)                       \
@@ -56,7 +57,7 @@ static const struct {
 #undef END
 };
 
-#define N_ROWS (sizeof rows / sizeof rows[0])
+#define N_SETTINGS (sizeof settings / sizeof settings[0])
 #define N_SECTIONS (sizeof sections / sizeof sections[0])
 
 static const char *const levels[] = { "debug", "info", "warn", "error" };
@@ -64,7 +65,7 @@ static const char *const levels[] = { "debug", "info", "warn", "error" };
 static const struct unit_name {
 	enum unit unit;
 	const char *name;
-	uint64_t factor; /* in the smallest unit: bytes, milliseconds */
+	uint64_t factor; /* Multiplier to bytes or milliseconds. */
 } unit_names[] = {
 	{ U_SIZE, "B", 1 },
 	{ U_SIZE, "KiB", 1ull << 10 },
@@ -89,19 +90,19 @@ static bool section_known(const char *name)
 	return false;
 }
 
-static const struct row *row_find(const char *section, const char *key)
+static const struct setting *find_setting(const char *section, const char *key)
 {
 	size_t i;
 
-	for (i = 0; i < N_ROWS; i++)
-		if (strcmp(rows[i].section, section) == 0 && strcmp(rows[i].key, key) == 0)
-			return &rows[i];
+	for (i = 0; i < N_SETTINGS; i++)
+		if (strcmp(settings[i].section, section) == 0 && strcmp(settings[i].key, key) == 0)
+			return &settings[i];
 	return NULL;
 }
 
-/* ---- values --------------------------------------------------------------- */
+/* ---- Parsing values ---------------------------------------------------------------------- */
 
-static int parse_number(const struct row *r, const char *text, uint64_t *out, struct err *e)
+static int parse_number(const struct setting *r, const char *text, uint64_t *out, struct err *e)
 {
 	enum unit unit = r->unit == U_S ? U_MS : r->unit;
 	uint64_t v = 0, factor = r->unit == U_S ? 1000 : 1;
@@ -121,10 +122,7 @@ static int parse_number(const struct row *r, const char *text, uint64_t *out, st
 			if (unit_names[i].unit == unit && strcmp(unit_names[i].name, p) == 0)
 				break;
 		if (i == N_UNITS)
-			return err_set(e, ERR_CONFIG,
-				       "\"%s\" is no unit here "
-				       "(%s)",
-				       p,
+			return err_set(e, ERR_CONFIG, "invalid unit \"%s\" (expected %s)", p,
 				       unit == U_SIZE ? "B, KiB, MiB, GiB, TiB" :
 				       unit == U_MS   ? "ms, s, min, h" :
 							"a plain number");
@@ -134,15 +132,15 @@ static int parse_number(const struct row *r, const char *text, uint64_t *out, st
 		return err_set(e, ERR_CONFIG, "%s is too large", text);
 	if (r->unit == U_S) {
 		if (v % 1000)
-			return err_set(e, ERR_CONFIG, "%s is not in whole seconds", text);
+			return err_set(e, ERR_CONFIG, "%s is not a whole number of seconds", text);
 		v /= 1000;
 	}
 	*out = v;
 	return 0;
 }
 
-/* A number with the largest unit that divides it. */
-static const char *number_text(const struct row *r, uint64_t v, char *out, size_t n)
+/* Formats `v` using the largest unit that divides it exactly. */
+static const char *format_number(const struct setting *r, uint64_t v, char *out, size_t n)
 {
 	const struct unit_name *best = NULL;
 	size_t i;
@@ -161,9 +159,9 @@ static const char *number_text(const struct row *r, uint64_t v, char *out, size_
 	return out;
 }
 
-/* Can a file say it?  What begins like a remark or holds control characters is
- * refused wherever it comes from, so that conf_print() never changes a meaning. */
-static bool text_fits(const char *value)
+/* Returns true if `value` can be written to an INI file and read back unchanged. Values from
+ * the environment and the command line must also pass, so that conf_print() is lossless. */
+static bool is_ini_safe(const char *value)
 {
 	const char *p;
 
@@ -174,75 +172,78 @@ static bool text_fits(const char *value)
 	return p == value || (*value != ' ' && p[-1] != ' ');
 }
 
-static int set_text(const struct row *r, char *at, const char *value, bool append, struct err *e)
+static int set_text(const struct setting *r, char *field, const char *value, bool append,
+		    struct err *e)
 {
-	size_t have = append ? strlen(at) : 0, n = strlen(value);
-	size_t comma = have ? 1 : 0;
+	size_t used = append ? strlen(field) : 0, n = strlen(value);
+	size_t comma = used ? 1 : 0;
 
-	if (!text_fits(value))
+	if (!is_ini_safe(value))
 		return err_set(e, ERR_CONFIG,
-			       "a remark (;), a control character "
-			       "or a space at an end cannot be part of a value");
-	if (have + comma + n > r->max)
-		return err_set(e, ERR_CONFIG, "longer than %llu bytes", (unsigned long long)r->max);
-	if (have + comma + n < r->min)
-		return err_set(e, ERR_CONFIG, "may not be empty");
+			       "the value must not contain a comment (;), a control "
+			       "character, or a leading or trailing space");
+	if (used + comma + n > r->max)
+		return err_set(e, ERR_CONFIG, "the value is longer than %llu bytes",
+			       (unsigned long long)r->max);
+	if (used + comma + n < r->min)
+		return err_set(e, ERR_CONFIG, "the value must not be empty");
 	AN(r->max < CONF_STRING_MAX);
 	if (comma)
-		at[have] = ',';
-	memcpy(at + have + comma, value, n + 1);
+		field[used] = ',';
+	memcpy(field + used + comma, value, n + 1);
 	return 0;
 }
 
-static int set_row(struct conf *c, const struct row *r, const char *value, bool append,
-		   struct err *e)
+static int set_value(struct conf *c, const struct setting *r, const char *value, bool append,
+		     struct err *e)
 {
-	char *at = (char *)c + r->offset, lo[32], hi[32];
+	char *field = (char *)c + r->offset, lo[32], hi[32];
 	uint64_t v = 0;
 	size_t i;
 	int rv;
 
 	switch (r->type) {
 	case T_STR:
-		return set_text(r, at, value, false, e);
+		return set_text(r, field, value, false, e);
 	case T_LIST:
-		return set_text(r, at, value, append, e);
+		return set_text(r, field, value, append, e);
 	case T_U64:
 		rv = parse_number(r, value, &v, e);
 		if (rv)
 			return rv;
 		if (v < r->min || v > r->max)
 			return err_set(e, ERR_CONFIG, "%s is not between %s and %s", value,
-				       number_text(r, r->min, lo, sizeof lo),
-				       number_text(r, r->max, hi, sizeof hi));
-		memcpy(at, &v, sizeof v);
+				       format_number(r, r->min, lo, sizeof lo),
+				       format_number(r, r->max, hi, sizeof hi));
+		memcpy(field, &v, sizeof v);
 		return 0;
 	case T_BOOL:
 		if (!strcmp(value, "yes") || !strcmp(value, "true"))
-			*(bool *)at = true;
+			*(bool *)field = true;
 		else if (!strcmp(value, "no") || !strcmp(value, "false"))
-			*(bool *)at = false;
+			*(bool *)field = false;
 		else
-			return err_set(e, ERR_CONFIG, "\"%s\" is neither yes nor no", value);
+			return err_set(e, ERR_CONFIG, "invalid boolean \"%s\" (expected yes or no)",
+				       value);
 		return 0;
 	case T_LEVEL:
 		for (i = 0; i < sizeof levels / sizeof levels[0]; i++)
 			if (strcmp(levels[i], value) == 0) {
 				enum log_level l = (enum log_level)i;
 
-				memcpy(at, &l, sizeof l);
+				memcpy(field, &l, sizeof l);
 				return 0;
 			}
 		return err_set(e, ERR_CONFIG,
-			       "\"%s\" is none of debug, info, "
-			       "warn, error",
+			       "invalid log level \"%s\" (expected debug, info, warn or "
+			       "error)",
 			       value);
 	}
-	WRONG("type of a parameter");
+	WRONG("unknown setting type");
 }
 
-/* Key of a row `N = host:port`: the node id; 0 if it is none. */
-static uint64_t peer_key(const char *key)
+/* Parses the N of a [peers] entry `N = host:port`. Returns 0 if it is not a valid node ID. */
+static uint64_t parse_node_id(const char *key)
 {
 	uint64_t id = 0;
 	const char *p;
@@ -263,14 +264,15 @@ static int set_peer(struct conf *c, uint64_t id, const char *value, struct err *
 
 	if (rv)
 		return rv;
-	if (a.port == 0 || !text_fits(value))
-		return err_set(e, ERR_CONFIG, "a peer cannot have %s",
-			       a.port ? "a remark (;) in its name" : "port 0");
+	if (a.port == 0 || !is_ini_safe(value))
+		return err_set(e, ERR_CONFIG, "a peer address must not contain %s",
+			       a.port ? "a comment (;)" : "port 0");
 	for (i = 0; i < c->n_peers && c->peer[i].id < id; i++)
 		;
 	if (i == c->n_peers || c->peer[i].id != id) {
 		if (c->n_peers == CONF_PEERS_MAX)
-			return err_set(e, ERR_CONFIG, "more than %d nodes", CONF_PEERS_MAX);
+			return err_set(e, ERR_CONFIG, "cannot list more than %d nodes",
+				       CONF_PEERS_MAX);
 		memmove(&c->peer[i + 1], &c->peer[i], (c->n_peers - i) * sizeof c->peer[0]);
 		c->n_peers++;
 		c->peer[i].id = id;
@@ -282,25 +284,25 @@ static int set_peer(struct conf *c, uint64_t id, const char *value, struct err *
 static int set_key(struct conf *c, const char *section, const char *key, const char *value,
 		   bool append, struct err *e)
 {
-	const struct row *r;
+	const struct setting *r;
 	int rv;
 
 	if (!section_known(section))
 		return err_set(e, ERR_CONFIG, "unknown section [%s]", section);
-	r = row_find(section, key);
+	r = find_setting(section, key);
 	if (!r && strcmp(section, "peers") == 0) {
-		uint64_t id = peer_key(key);
+		uint64_t id = parse_node_id(key);
 
 		if (!id)
 			return err_set(e, ERR_CONFIG,
-				       "unknown key %s.%s (a "
-				       "node is a number, 1 to %d)",
+				       "unknown key %s.%s (expected a setting or a node ID from "
+				       "1 to %d)",
 				       section, key, CONF_NODE_MAX);
 		rv = set_peer(c, id, value, e);
 	} else if (!r) {
 		return err_set(e, ERR_CONFIG, "unknown key %s.%s", section, key);
 	} else {
-		rv = set_row(c, r, value, append, e);
+		rv = set_value(c, r, value, append, e);
 	}
 	return rv ? err_wrap(e, "%s.%s", section, key) : 0;
 }
@@ -311,10 +313,10 @@ void conf_init(struct conf *c)
 	size_t i;
 
 	memset(c, 0, sizeof *c);
-	/* A minimum length holds for what people write; "" as the default of an
-	 * optional text is fine, as its minimum is 0. */
-	for (i = 0; i < N_ROWS; i++)
-		AZ(set_row(c, &rows[i], rows[i].def, false, &e));
+	/* Defaults are validated like any other value, so an optional string needs a minimum
+	 * length of 0. */
+	for (i = 0; i < N_SETTINGS; i++)
+		AZ(set_value(c, &settings[i], settings[i].def, false, &e));
 }
 
 int conf_set(struct conf *c, const char *name, const char *value, struct err *e)
@@ -330,21 +332,21 @@ int conf_set(struct conf *c, const char *name, const char *value, struct err *e)
 	return set_key(c, section, dot + 1, value, false, e);
 }
 
-/* ---- the file ------------------------------------------------------------- */
+/* ---- Reading the INI file ---------------------------------------------------------------- */
 
-/* inih tells the handler no line number, so the reader that feeds it counts.
- * The first error stops the reading. */
-struct reading {
+/* inih does not pass line numbers to its handler, so read_line() counts them. Parsing stops at
+ * the first error. */
+struct ini_reader {
 	struct conf *c;
 	const char *path, *p, *end;
 	unsigned line;
-	bool seen[N_ROWS], seen_peer[CONF_NODE_MAX + 1];
+	bool seen[N_SETTINGS], seen_peer[CONF_NODE_MAX + 1];
 	struct err err;
 };
 
 static char *read_line(char *str, int num, void *stream)
 {
-	struct reading *rd = stream;
+	struct ini_reader *rd = stream;
 	const char *nl;
 	size_t n;
 
@@ -353,7 +355,7 @@ static char *read_line(char *str, int num, void *stream)
 	nl = memchr(rd->p, '\n', (size_t)(rd->end - rd->p));
 	n = (size_t)((nl ? nl + 1 : rd->end) - rd->p);
 	rd->line++;
-	/* A last line without its end may not be longer than others. */
+	/* The same limit applies to a final line that has no newline. */
 	if (n - (nl != NULL) > (size_t)num - 2) {
 		err_set(&rd->err, ERR_CONFIG,
 			"%s:%u: the line is longer than "
@@ -362,10 +364,8 @@ static char *read_line(char *str, int num, void *stream)
 		return NULL;
 	}
 	if (memchr(rd->p, 0, n)) {
-		err_set(&rd->err, ERR_CONFIG,
-			"%s:%u: a zero byte: this is not "
-			"a text file",
-			rd->path, rd->line);
+		err_set(&rd->err, ERR_CONFIG, "%s:%u: the line contains a NUL byte", rd->path,
+			rd->line);
 		return NULL;
 	}
 	memcpy(str, rd->p, n);
@@ -376,23 +376,20 @@ static char *read_line(char *str, int num, void *stream)
 
 static int on_key(void *user, const char *section, const char *key, const char *value)
 {
-	struct reading *rd = user;
-	const struct row *r = row_find(section, key);
-	uint64_t id = !r && !strcmp(section, "peers") ? peer_key(key) : 0;
-	bool *seen = r ? &rd->seen[r - rows] : id ? &rd->seen_peer[id] : NULL;
-	bool again = (r || id) && *seen;
+	struct ini_reader *rd = user;
+	const struct setting *r = find_setting(section, key);
+	uint64_t id = !r && !strcmp(section, "peers") ? parse_node_id(key) : 0;
+	bool *seen = r ? &rd->seen[r - settings] : id ? &rd->seen_peer[id] : NULL;
+	bool repeated = (r || id) && *seen;
 
 	if (rd->err.code)
 		return 0;
 	if (!*section)
-		err_set(&rd->err, ERR_CONFIG,
-			"\"%s\" stands before the first "
-			"[section]",
-			key);
-	else if (again && (!r || r->type != T_LIST))
-		err_set(&rd->err, ERR_CONFIG, "%s.%s is given twice", section, key);
+		err_set(&rd->err, ERR_CONFIG, "key \"%s\" appears before the first [section]", key);
+	else if (repeated && (!r || r->type != T_LIST))
+		err_set(&rd->err, ERR_CONFIG, "%s.%s is set more than once", section, key);
 	else
-		set_key(rd->c, section, key, value, again, &rd->err);
+		set_key(rd->c, section, key, value, repeated, &rd->err);
 	if (rd->err.code) {
 		err_wrap(&rd->err, "%s:%u", rd->path, rd->line);
 		return 0;
@@ -404,7 +401,7 @@ static int on_key(void *user, const char *section, const char *key, const char *
 
 int conf_parse(struct conf *c, const char *text, size_t len, const char *path, struct err *e)
 {
-	struct reading rd = { .c = c, .path = path, .p = text, .end = text + len };
+	struct ini_reader rd = { .c = c, .path = path, .p = text, .end = text + len };
 	int line = ini_parse_stream(read_line, &rd, on_key, &rd);
 
 	if (rd.err.code) {
@@ -414,9 +411,8 @@ int conf_parse(struct conf *c, const char *text, size_t len, const char *path, s
 	}
 	if (line)
 		return err_set(e, ERR_CONFIG,
-			       "%s:%d: neither [section] nor "
-			       "key = value",
-			       path, line);
+			       "%s:%d: syntax error: expected [section] or key = value", path,
+			       line);
 	return 0;
 }
 
@@ -442,10 +438,10 @@ static int load_file(struct conf *c, const char *path, struct err *e)
 	return rv;
 }
 
-/* ---- the environment ------------------------------------------------------ */
+/* ---- Reading the environment ------------------------------------------------------------- */
 
-/* QUIPU_GATEWAY_LISTEN=... Variables of other programs of ours (QUIPU_TOKEN)
- * have no section's name in second place and are left alone. */
+/* Applies variables named QUIPU_SECTION_KEY. Variables that do not name a section, such as
+ * QUIPU_TOKEN, belong to other programs and are ignored. */
 static int load_env(struct conf *c, struct err *e)
 {
 	char **v;
@@ -493,7 +489,7 @@ int conf_load(struct conf *c, const char *path, struct err *e)
 	return rv ? rv : load_env(c, e);
 }
 
-/* ---- rules over several rows ---------------------------------------------- */
+/* ---- Derived values and validation across settings --------------------------------------- */
 
 const char *conf_peer_addr(const struct conf *c, uint64_t id)
 {
@@ -512,9 +508,9 @@ const char *conf_peer_listen(const struct conf *c)
 
 void conf_cluster_id(const struct conf *c, uint8_t out[16])
 {
-	static const char what[] = "quipu cluster";
+	static const char label[] = "quipu cluster";
 	struct hash_part parts[2] = {
-		{ what, sizeof what }, /* with its zero */
+		{ label, sizeof label }, /* Includes the NUL. */
 		{ c->node.cluster, strlen(c->node.cluster) },
 	};
 	uint8_t sum[SHA256_LEN];
@@ -530,7 +526,7 @@ static int check_peers(const struct conf *c, struct err *e)
 	int rv;
 
 	if (n_tls != 0 && n_tls != 3)
-		return err_set(e, ERR_CONFIG, "tls.ca, tls.cert and tls.key belong together");
+		return err_set(e, ERR_CONFIG, "tls.ca, tls.cert and tls.key must be set together");
 	if (*c->peers.listen) {
 		rv = addr_parse(&a, c->peers.listen, e);
 		if (rv)
@@ -538,14 +534,13 @@ static int check_peers(const struct conf *c, struct err *e)
 	}
 	if (c->node.join && c->n_peers < 2)
 		return err_set(e, ERR_CONFIG,
-			       "node.join needs [peers]: this "
-			       "node's own row and one of a node that is there");
+			       "node.join requires [peers] to list this node and at least "
+			       "one existing node");
 	if (c->n_peers == 0)
 		return 0;
 	if (!conf_peer_addr(c, c->node.id))
 		return err_set(e, ERR_CONFIG,
-			       "node.id is %llu, but [peers] has"
-			       " no row for it",
+			       "node.id is %llu, but [peers] has no entry for that node",
 			       (unsigned long long)c->node.id);
 	if (c->peers.timeout_ms < 2 * c->peers.keepalive_ms)
 		return err_set(e, ERR_CONFIG,
@@ -561,9 +556,8 @@ static int check_peers(const struct conf *c, struct err *e)
 			return rv;
 		if (!addr_is_loopback(&a))
 			return err_set(e, ERR_CONFIG,
-				       "links to %s need [tls] "
-				       "ca, cert and key: plain ones are for "
-				       "loopback only",
+				       "peer address %s requires tls.ca, tls.cert and tls.key: "
+				       "unencrypted connections are allowed on loopback only",
 				       text);
 	}
 	return 0;
@@ -592,8 +586,7 @@ static int check_gateway(const struct conf *c, struct err *e)
 		return err_wrap(e, "gateway.listen");
 	if (!*c->gateway.tls_cert != !*c->gateway.tls_key)
 		return err_set(e, ERR_CONFIG,
-			       "gateway.tls_cert and "
-			       "gateway.tls_key belong together");
+			       "gateway.tls_cert and gateway.tls_key must be set together");
 	if (!*c->gateway.tls_cert && !addr_is_loopback(&a) && !c->gateway.insecure)
 		return err_set(e, ERR_CONFIG,
 			       "gateway.listen = %s would serve "
@@ -616,19 +609,18 @@ int conf_check(const struct conf *c, struct err *e)
 	for (p = c->node.cluster; *p; p++)
 		if (!isalnum((unsigned char)*p) && (*p != '-' || p == c->node.cluster || !p[1]))
 			return err_set(e, ERR_CONFIG,
-				       "node.cluster \"%s\": "
-				       "only letters, digits and inner dashes",
+				       "node.cluster \"%s\" must contain only letters, digits "
+				       "and hyphens, and must not start or end with a hyphen",
 				       c->node.cluster);
 	if (c->journal.file_size % 4096)
-		return err_set(e, ERR_CONFIG, "journal.file_size is no multiple of 4096");
+		return err_set(e, ERR_CONFIG, "journal.file_size must be a multiple of 4096");
 	if (c->journal.max < 2 * c->journal.file_size)
 		return err_set(e, ERR_CONFIG,
-			       "journal.max must hold at least "
-			       "two files of journal.file_size");
+			       "journal.max must be at least twice journal.file_size");
 	if (c->disk.warn > c->disk.refuse || c->disk.refuse > c->disk.readonly)
 		return err_set(e, ERR_CONFIG,
-			       "disk.warn, disk.refuse and "
-			       "disk.readonly must not fall");
+			       "the disk thresholds must satisfy disk.warn <= disk.refuse "
+			       "<= disk.readonly");
 	if (c->raft.election_ms < 3 * c->raft.heartbeat_ms)
 		return err_set(e, ERR_CONFIG,
 			       "raft.election_ms must be at "
@@ -636,43 +628,43 @@ int conf_check(const struct conf *c, struct err *e)
 	return 0;
 }
 
-/* ---- output --------------------------------------------------------------- */
+/* ---- Printing ---------------------------------------------------------------------------- */
 
-static const char *value_text(const struct conf *c, const struct row *r, char *out, size_t n)
+static const char *format_value(const struct conf *c, const struct setting *r, char *out, size_t n)
 {
-	const char *at = (const char *)c + r->offset;
+	const char *field = (const char *)c + r->offset;
 	enum log_level level;
 	uint64_t v;
 
 	switch (r->type) {
 	case T_STR:
 	case T_LIST:
-		return at;
+		return field;
 	case T_U64:
-		memcpy(&v, at, sizeof v);
-		return number_text(r, v, out, n);
+		memcpy(&v, field, sizeof v);
+		return format_number(r, v, out, n);
 	case T_BOOL:
-		return *(const bool *)at ? "yes" : "no";
+		return *(const bool *)field ? "yes" : "no";
 	case T_LEVEL:
-		memcpy(&level, at, sizeof level);
+		memcpy(&level, field, sizeof level);
 		return levels[level];
 	}
-	WRONG("type of a parameter");
+	WRONG("unknown setting type");
 }
 
-/* As it may have come: the reader's lines are short (INI_MAX_LINE). */
-static void print_row(const char *key, const char *value, int len, FILE *f)
+/* Omits the spaces around "=" on a long line, so that it still fits the parser's INI_MAX_LINE. */
+static void print_setting(const char *key, const char *value, int len, FILE *f)
 {
-	bool tight = strlen(key) + (size_t)len > 150;
+	bool omit_spaces = strlen(key) + (size_t)len > 150;
 
-	fprintf(f, "%s%s%.*s\n", key, tight ? "=" : " = ", len, value);
+	fprintf(f, "%s%s%.*s\n", key, omit_spaces ? "=" : " = ", len, value);
 }
 
-/* A row for each part of a list. */
+/* Prints one line per list element. */
 static void print_list(const char *key, const char *list, FILE *f)
 {
 	const char *end;
-	bool none = true;
+	bool empty = true;
 	size_t len;
 
 	for (; *list; list = *end ? end + 1 : end) {
@@ -680,11 +672,11 @@ static void print_list(const char *key, const char *list, FILE *f)
 		for (len = strcspn(list, ","), end = list + len; len && list[len - 1] == ' ';)
 			len--;
 		if (len)
-			print_row(key, list, (int)len, f);
-		none = none && !len;
+			print_setting(key, list, (int)len, f);
+		empty = empty && !len;
 	}
-	if (none)
-		print_row(key, "", 0, f);
+	if (empty)
+		print_setting(key, "", 0, f);
 }
 
 void conf_print(const struct conf *c, FILE *f)
@@ -695,14 +687,14 @@ void conf_print(const struct conf *c, FILE *f)
 
 	for (s = 0; s < N_SECTIONS; s++) {
 		fprintf(f, "%s[%s]\n", s ? "\n" : "", sections[s].name);
-		for (i = 0; i < N_ROWS; i++) {
-			if (strcmp(rows[i].section, sections[s].name))
+		for (i = 0; i < N_SETTINGS; i++) {
+			if (strcmp(settings[i].section, sections[s].name))
 				continue;
-			value = value_text(c, &rows[i], num, sizeof num);
-			if (rows[i].type == T_LIST)
-				print_list(rows[i].key, value, f);
+			value = format_value(c, &settings[i], num, sizeof num);
+			if (settings[i].type == T_LIST)
+				print_list(settings[i].key, value, f);
 			else
-				print_row(rows[i].key, value, (int)strlen(value), f);
+				print_setting(settings[i].key, value, (int)strlen(value), f);
 		}
 		if (!strcmp(sections[s].name, "peers"))
 			for (i = 0; i < c->n_peers; i++)
@@ -717,11 +709,11 @@ void conf_help(FILE *f)
 
 	for (s = 0; s < N_SECTIONS; s++) {
 		fprintf(f, "%s[%s] %s\n", s ? "\n" : "", sections[s].name, sections[s].doc);
-		for (i = 0; i < N_ROWS; i++)
-			if (!strcmp(rows[i].section, sections[s].name))
-				fprintf(f, "  %-16s %s%s%s%s\n", rows[i].key, rows[i].doc,
-					*rows[i].def ? " (" : "", rows[i].def,
-					*rows[i].def ? ")" : "");
+		for (i = 0; i < N_SETTINGS; i++)
+			if (!strcmp(settings[i].section, sections[s].name))
+				fprintf(f, "  %-16s %s%s%s%s\n", settings[i].key, settings[i].doc,
+					*settings[i].def ? " (" : "", settings[i].def,
+					*settings[i].def ? ")" : "");
 	}
 }
 
@@ -732,21 +724,28 @@ void conf_doc(FILE *f)
 	char lo[32], hi[32];
 	size_t s, i;
 
-	fprintf(f, "# Parameters of quipud\n\n"
-		   "Made from base/conf.tbl by `make docs`; do not edit.\n\n"
-		   "An INI file (`quipud --config FILE`), then the environment "
-		   "(`QUIPU_SECTION_KEY`), then the\ncommand line "
-		   "(`--set section.key=value`); later ones win. An unknown "
-		   "section or key is an error.\nSizes take B, KiB, MiB, GiB, "
-		   "TiB; times take ms, s, min, h; a number alone counts in "
-		   "the unit at\nthe end of the key's name, or in bytes.\n");
+	fprintf(f, "# Configuration reference\n\n"
+		   "Generated from base/conf.tbl by `make docs`; do not edit.\n\n"
+		   "quipud reads its settings from an INI file (`quipud --config FILE`), the "
+		   "environment\n"
+		   "(`QUIPU_SECTION_KEY`) and the command line (`--set section.key=value`). "
+		   "Later sources override\n"
+		   "earlier ones. An unknown section or key is an error.\n\n"
+		   "Sizes accept the units B, KiB, MiB, GiB and TiB, and default to bytes. "
+		   "Durations accept ms, s, min\n"
+		   "and h, and default to the unit at the end of the setting's name.\n");
 	for (s = 0; s < N_SECTIONS; s++) {
 		fprintf(f,
-			"\n## [%s]\n\n%s.\n\n| key | kind | default | range |"
-			" meaning |\n|---|---|---|---|---|\n",
+			"\n"
+			"## [%s]\n"
+			"\n"
+			"%s.\n"
+			"\n"
+			"| key | type | default | range | description |\n"
+			"|---|---|---|---|---|\n",
 			sections[s].name, sections[s].doc);
-		for (i = 0; i < N_ROWS; i++) {
-			const struct row *r = &rows[i];
+		for (i = 0; i < N_SETTINGS; i++) {
+			const struct setting *r = &settings[i];
 			bool num = r->type == T_U64;
 
 			if (strcmp(r->section, sections[s].name))
@@ -754,16 +753,16 @@ void conf_doc(FILE *f)
 			fprintf(f, "| %s | %s | %s | ", r->key,
 				num ? units[r->unit] : kinds[r->type], r->def);
 			if (num)
-				fprintf(f, "%s to %s", number_text(r, r->min, lo, sizeof lo),
-					number_text(r, r->max, hi, sizeof hi));
+				fprintf(f, "%s to %s", format_number(r, r->min, lo, sizeof lo),
+					format_number(r, r->max, hi, sizeof hi));
 			else if (r->type == T_STR || r->type == T_LIST)
 				fprintf(f, "up to %llu bytes", (unsigned long long)r->max);
 			fprintf(f, " | %s |\n", r->doc);
 		}
 		if (!strcmp(sections[s].name, "peers"))
 			fprintf(f,
-				"| 1 .. %d | host:port | | up to %d rows | "
-				"Address of that node |\n",
+				"| 1 .. %d | host:port | | up to %d entries | Address of "
+				"the node with this ID. |\n",
 				CONF_NODE_MAX, CONF_PEERS_MAX);
 	}
 }

@@ -1,12 +1,9 @@
-/* Configuration of quipud: defaults, then an INI file, then the environment
- * (QUIPU_SECTION_KEY), then the command line (conf_set).  The parameters are the
- * rows of conf.tbl; docs/reference/configuration.md is made from them.
+/* The configuration of quipud. Sources, in increasing precedence: defaults, an INI file, the
+ * environment (QUIPU_SECTION_KEY) and the command line (conf_set()). The settings are declared
+ * in conf.tbl, and each becomes a field such as c.raft.election_ms.
  *
- *   struct conf c;
- *   if (conf_load(&c, path, &e) || conf_check(&c, &e)) ...
- *   c.gateway.max_connections, c.raft.election_ms ...
- *
- * A struct conf owns nothing and may be copied. */
+ * Call conf_load(), then conf_set() for each override, then conf_check(). They return
+ * ERR_CONFIG for invalid input. A struct conf owns no memory and may be copied. */
 #ifndef QUIPU_BASE_CONF_H
 #define QUIPU_BASE_CONF_H
 
@@ -42,22 +39,26 @@ struct conf {
 #undef SECTION
 #undef X
 #undef END
-	/* Rows `N = host:port` of [peers], ascending by id; this node too. */
+	/* The `N = host:port` entries of [peers], including this node, sorted by ID. */
 	struct conf_peer peer[CONF_PEERS_MAX];
 	unsigned n_peers;
 };
 
-/* Defaults only. */
+/* Sets every setting to its default. */
 void conf_init(struct conf *c);
-/* Defaults, then the file (NULL: none), then the environment.  The message of an
- * error begins with file:line or the variable's name. */
+
+/* Applies the defaults, the file at `path` (unless NULL) and the environment. The message for
+ * an invalid setting starts with file:line or names the variable. */
 int conf_load(struct conf *c, const char *path, struct err *e);
-/* "gateway.listen", "127.0.0.1:9000" */
+
+/* Sets one setting by its full name, for example "gateway.listen". */
 int conf_set(struct conf *c, const char *name, const char *value, struct err *e);
-/* Parse the text of a file; `path` is only for messages. */
+
+/* Applies INI text to `c`. `path` is used only in error messages. */
 int conf_parse(struct conf *c, const char *text, size_t len, const char *path, struct err *e);
-/* What rows cannot say alone: peers, certificates that belong together, plain
- * text on other addresses than loopback.  Opens no file. */
+
+/* Validates constraints that span several settings, such as requiring TLS on non-loopback
+ * addresses. Does not open any file. */
 int conf_check(const struct conf *c, struct err *e);
 
 /* Fills *out with the ranges of the trusted proxies. The list is empty unless
@@ -65,19 +66,24 @@ int conf_check(const struct conf *c, struct err *e);
 struct cidr_list;
 int conf_trusted_proxies(const struct conf *c, struct cidr_list *out, struct err *e);
 
-/* Address of a node, NULL if it has no row. */
+/* Returns the address of node `id`, or NULL if [peers] does not list it. */
 const char *conf_peer_addr(const struct conf *c, uint64_t id);
-/* Where this node waits for its peers: peers.listen or its own row. */
+
+/* Returns the listen address for peer connections: peers.listen, or else this node's entry in
+ * [peers], or else NULL. */
 const char *conf_peer_listen(const struct conf *c);
-/* The 16 bytes that stand for the cluster in files and links: SHA-256 of its
- * name, cut. */
+
+/* Derives the cluster ID, used in file headers and peer handshakes, as a truncated SHA-256 hash
+ * of the cluster name. */
 void conf_cluster_id(const struct conf *c, uint8_t out[16]);
 
-/* All parameters with defaults and docs, for --help. */
+/* Prints every setting with its description and default, for --help. */
 void conf_help(FILE *f);
-/* As an INI file that conf_load reads back. */
+
+/* Prints `c` as an INI file that conf_load() accepts. */
 void conf_print(const struct conf *c, FILE *f);
-/* One page of Markdown (docs/reference/configuration.md). */
+
+/* Prints the Markdown page docs/reference/configuration.md. */
 void conf_doc(FILE *f);
 
 #endif

@@ -1,6 +1,8 @@
-/* Bytes are read only through a cursor that knows its end.  A read past the end
- * sets `bad` and yields zeros, so a decoder checks once, at its end:
- * cursor_done() is true when nothing failed and nothing is left over. */
+/* A bounds-checked reader for binary input. Fixed-size integers are little-endian.
+ *
+ * A read past the end sets the sticky `bad` flag and returns zero or NULL. A decoder therefore
+ * needs only one check, at the end: cursor_done() is true if every read succeeded and no input
+ * remains. */
 #ifndef QUIPU_BASE_CURSOR_H
 #define QUIPU_BASE_CURSOR_H
 
@@ -16,7 +18,7 @@ struct cursor {
 
 static inline struct cursor cursor_of(const void *p, size_t n)
 {
-	/* Nothing may be NULL, and NULL + 0 is undefined. */
+	/* Empty input may be NULL, and NULL + 0 is undefined. */
 	struct cursor c = { p, n ? (const uint8_t *)p + n : p, false };
 	return c;
 }
@@ -28,7 +30,7 @@ static inline bool cursor_done(const struct cursor *c)
 {
 	return !c->bad && c->p == c->end;
 }
-/* n bytes, borrowed from the input; NULL and bad when there are fewer. */
+/* Consumes n bytes and returns a pointer into the input, or NULL if fewer remain. */
 static inline const uint8_t *cursor_bytes(struct cursor *c, size_t n)
 {
 	const uint8_t *p = c->p;
@@ -60,7 +62,7 @@ static inline uint64_t cursor_u64(struct cursor *c)
 	const uint8_t *p = cursor_bytes(c, 8);
 	return p ? get_u64(p) : 0;
 }
-/* LEB128; over-long and overflowing forms are bad. */
+/* Reads an unsigned LEB128 integer. Rejects non-minimal encodings and overflow. */
 static inline uint64_t cursor_varint(struct cursor *c)
 {
 	uint64_t v = 0;
@@ -83,7 +85,7 @@ static inline uint64_t cursor_varint(struct cursor *c)
 	c->bad = true;
 	return 0;
 }
-/* varint length, then bytes; more than `max` is bad. */
+/* Reads a length-prefixed value written by buf_lv(). Rejects a length greater than `max`. */
 static inline const uint8_t *cursor_lv(struct cursor *c, size_t max, size_t *len)
 {
 	uint64_t n = cursor_varint(c);

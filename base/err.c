@@ -1,3 +1,4 @@
+/* Error code names and error message formatting. */
 #include "base/err.h"
 
 #include <errno.h>
@@ -7,13 +8,13 @@
 
 static const struct {
 	const char *name, *text;
-} err_rows[] = {
+} err_table[] = {
 #define X(name, text) { #name, text },
 #include "base/err.tbl"
 #undef X
 };
 
-/* base/err.h has words about these for the analyzer. */
+/* base/err.h defines these as macros for the static analyzer. */
 #undef err_set
 #undef err_errno
 #undef err_wrap
@@ -26,7 +27,7 @@ const char *err_name(int code)
 		return "OK";
 	if (code < ERR_FIRST || code >= ERR_END)
 		return "?";
-	return err_rows[code - ERR_FIRST].name;
+	return err_table[code - ERR_FIRST].name;
 }
 
 const char *err_text(int code)
@@ -35,7 +36,7 @@ const char *err_text(int code)
 		return "ok";
 	if (code < ERR_FIRST || code >= ERR_END)
 		return "?";
-	return err_rows[code - ERR_FIRST].text;
+	return err_table[code - ERR_FIRST].text;
 }
 
 int err_set(struct err *e, int code, const char *fmt, ...)
@@ -52,7 +53,7 @@ int err_set(struct err *e, int code, const char *fmt, ...)
 	return code;
 }
 
-static int code_of_errno(int sys_errno)
+static int errno_to_code(int sys_errno)
 {
 	switch (sys_errno) {
 	case ENOSPC:
@@ -77,7 +78,7 @@ int err_errno(struct err *e, int sys_errno, const char *fmt, ...)
 {
 	va_list ap;
 	size_t n;
-	int code = code_of_errno(sys_errno);
+	int code = errno_to_code(sys_errno);
 
 	if (!e)
 		return code;

@@ -1,5 +1,5 @@
-/* Errors of the world: a negative code and a message to which every layer
- * adds its words on the way up.  Our own bugs are asserts (base/assert.h). */
+/* Run-time errors: a negative code and a message to which each calling layer can add context.
+ * Programming errors are handled by assertions instead (base/assert.h). */
 #ifndef QUIPU_BASE_ERR_H
 #define QUIPU_BASE_ERR_H
 
@@ -16,26 +16,28 @@ enum err_code {
 #define ERR_MSG_MAX 400
 
 struct err {
-	int code; /* 0 or one of enum err_code */
-	int sys;  /* errno behind it; 0: none */
+	int code; /* 0, or an enum err_code. */
+	int sys;  /* The underlying errno, or 0. */
 	char msg[ERR_MSG_MAX];
 };
 
-/* Name ("ERR_FULL") and plain text of a code; "?" for a foreign number. */
+/* Return the name ("ERR_FULL") or the description of a code, or "?" if the code is unknown. */
 const char *err_name(int code);
 const char *err_text(int code);
 
-/* Set code and message; returns `code`, so that `return err_set(...)` works.
- * `e` may be NULL. */
+/* Sets the code and message of `e`, which may be NULL. Returns `code`. */
 int err_set(struct err *e, int code, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
-/* The same from errno: code chosen by it, its text appended. */
+
+/* Like err_set(), but derives the code from sys_errno and appends its strerror() text. */
 int err_errno(struct err *e, int sys_errno, const char *fmt, ...)
 	__attribute__((format(printf, 3, 4)));
-/* Put "fmt: " in front of the message; returns e->code. */
+
+/* Prepends the formatted text and ": " to the message. Returns e->code, or ERR_INVALID if `e`
+ * is NULL. */
 int err_wrap(struct err *e, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
-/* The static analyzer sees one file at a time: tell it that none of these
- * answers 0. */
+/* The static analyzer works on one file at a time. These macros show it that the functions
+ * never return 0. */
 #ifdef __clang_analyzer__
 #define err_set(e, code, ...) ((void)(err_set)(e, code, __VA_ARGS__), -1)
 #define err_errno(e, n, ...) ((void)(err_errno)(e, n, __VA_ARGS__), -1)

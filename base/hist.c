@@ -1,3 +1,4 @@
+/* A log-linear histogram. Relaxed atomic accesses let other threads read it without a lock. */
 #include "base/hist.h"
 
 #include <string.h>
@@ -5,9 +6,9 @@
 #define GET(p) __atomic_load_n((p), __ATOMIC_RELAXED)
 #define SET(p, v) __atomic_store_n((p), (v), __ATOMIC_RELAXED)
 
-/* Values below HIST_STEPS have a cell each; a value with its highest bit at b
- * lies in cell (b - STEP_BITS + 1) * STEPS + the next STEP_BITS bits. */
-static unsigned cell_of(uint64_t v)
+/* Each value below HIST_STEPS has its own bucket. A larger value is indexed by the position of
+ * its highest set bit and the HIST_STEP_BITS bits that follow. */
+static unsigned bucket_index(uint64_t v)
 {
 	unsigned b;
 
@@ -18,8 +19,8 @@ static unsigned cell_of(uint64_t v)
 	       (unsigned)((v >> (b - HIST_STEP_BITS)) & (HIST_STEPS - 1));
 }
 
-/* Greatest value of a cell. */
-static uint64_t cell_top(unsigned i)
+/* Returns the largest value that falls into bucket i. */
+static uint64_t bucket_upper_bound(unsigned i)
 {
 	unsigned shift = i / HIST_STEPS;
 	uint64_t step = i % HIST_STEPS;
@@ -37,13 +38,13 @@ void hist_clear(struct hist *h)
 
 void hist_add(struct hist *h, uint64_t v)
 {
-	uint64_t *cell = &h->cells[cell_of(v)];
+	uint64_t *bucket = &h->cells[bucket_index(v)];
 
 	if (h->count == 0 || v < h->min)
 		SET(&h->min, v);
 	if (v > h->max)
 		SET(&h->max, v);
-	SET(cell, *cell + 1);
+	SET(bucket, *bucket + 1);
 	SET(&h->sum, h->sum + v);
 	SET(&h->count, h->count + 1);
 }
@@ -77,7 +78,7 @@ uint64_t hist_percentile(const struct hist *h, double p)
 	for (i = 0; i < HIST_CELLS; i++) {
 		seen += GET(&h->cells[i]);
 		if (seen >= rank) {
-			uint64_t top = cell_top(i);
+			uint64_t top = bucket_upper_bound(i);
 
 			return top < max ? top : max;
 		}
@@ -94,7 +95,7 @@ double hist_mean(const struct hist *h)
 
 uint64_t hist_below_pow2(const struct hist *h, unsigned bits)
 {
-	unsigned i, end = bits >= 64 ? HIST_CELLS : cell_of(1ull << bits);
+	unsigned i, end = bits >= 64 ? HIST_CELLS : bucket_index(1ull << bits);
 	uint64_t n = 0;
 
 	for (i = 0; i < end; i++)

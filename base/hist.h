@@ -1,7 +1,8 @@
-/* Histogram of u64 values (microseconds, bytes), log-linear: every power of two
- * is cut into 32 steps, so a percentile is at most 1/32 too high.  15 KiB, no
- * allocation.  One writer; another thread may read at the same time and sees
- * each cell as of some moment. */
+/* A log-linear histogram of 64-bit values, similar to HdrHistogram. Each power of two is
+ * divided into 32 buckets, so a percentile is overestimated by at most 1/32.
+ *
+ * It occupies 15 KiB and never allocates. Only one thread may write. Other threads may read
+ * concurrently, but do not get a consistent snapshot across buckets. */
 #ifndef QUIPU_BASE_HIST_H
 #define QUIPU_BASE_HIST_H
 
@@ -12,19 +13,22 @@
 #define HIST_CELLS ((64 - HIST_STEP_BITS + 1) * HIST_STEPS)
 
 struct hist {
-	uint64_t count, sum, min, max; /* min is valid if count > 0 */
+	uint64_t count, sum, min, max; /* min is valid only if count > 0. */
 	uint64_t cells[HIST_CELLS];
 };
 
-void hist_clear(struct hist *h); /* all zeros is clear too */
+void hist_clear(struct hist *h); /* Equivalent to zero-initialising `h`. */
 void hist_add(struct hist *h, uint64_t v);
-/* Add all of `from`. */
+
+/* Adds all samples of `from` to `h`. */
 void hist_merge(struct hist *h, const struct hist *from);
-/* Smallest value such that p (0..1) of all are not above it; the upper end of
- * its step, never above max.  0 when empty. */
+
+/* Returns the p-quantile (0 <= p <= 1), rounded up to the end of its bucket and capped at the
+ * largest sample. Returns 0 if the histogram is empty. */
 uint64_t hist_percentile(const struct hist *h, double p);
 double hist_mean(const struct hist *h);
-/* How many values lie below 2^bits. */
+
+/* Returns the number of samples below 2^bits. */
 uint64_t hist_below_pow2(const struct hist *h, unsigned bits);
 
 #endif

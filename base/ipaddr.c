@@ -1,9 +1,10 @@
+/* Parses and classifies numeric IP addresses, and matches them against CIDR ranges. */
 #include "base/ipaddr.h"
 
 #include <arpa/inet.h>
 #include <string.h>
 
-#define V4_OFFSET 12 /* of the IPv4 address within its mapped form */
+#define V4_OFFSET 12 /* Offset of the IPv4 address within its mapped form. */
 #define V4_PREFIX_BITS (8 * V4_OFFSET)
 
 struct in6_addr ipaddr_from_v4(const void *bytes)
@@ -121,12 +122,14 @@ int cidr_list_parse(struct cidr_list *list, const char *text, struct err *e)
 
 static bool range_contains(const struct cidr *range, const struct in6_addr *a)
 {
-	unsigned whole = range->bits / 8, rest = range->bits % 8;
+	unsigned full_bytes = range->bits / 8, extra_bits = range->bits % 8;
 
 	if (IN6_IS_ADDR_V4MAPPED(a) && range->bits < V4_PREFIX_BITS)
 		return false;
-	return memcmp(range->network.s6_addr, a->s6_addr, whole) == 0 &&
-	       (!rest || (range->network.s6_addr[whole] ^ a->s6_addr[whole]) >> (8 - rest) == 0);
+	return memcmp(range->network.s6_addr, a->s6_addr, full_bytes) == 0 &&
+	       (!extra_bits ||
+		(range->network.s6_addr[full_bytes] ^ a->s6_addr[full_bytes]) >> (8 - extra_bits) ==
+			0);
 }
 
 bool cidr_list_contains(const struct cidr_list *list, const struct in6_addr *a)

@@ -13,7 +13,7 @@ struct list {
 
 #define container_of(ptr, type, member) ((type *)(void *)((char *)(ptr) - offsetof(type, member)))
 #define LIST_FOREACH(it, head) for (struct list *it = (head)->next; it != (head); it = it->next)
-/* `it` may be removed inside */
+/* Like LIST_FOREACH, but the loop body may remove `it`. */
 #define LIST_FOREACH_SAFE(it, head)                                            \
 	for (struct list *it = (head)->next, *it##_n = it->next; it != (head); \
 	     it = it##_n, it##_n = it->next)
@@ -37,13 +37,14 @@ static inline void list_prepend(struct list *head, struct list *n)
 {
 	list_append(head->next, n);
 }
-/* Leaves `n` empty, so removing twice is harmless. */
+/* Unlinks and reinitialises `n`, so removing it twice is harmless. */
 static inline void list_remove(struct list *n)
 {
 	n->prev->next = n->next;
 	n->next->prev = n->prev;
 	list_init(n);
 }
+/* Removes and returns the first element, or returns NULL if the list is empty. */
 static inline struct list *list_pop(struct list *head)
 {
 	struct list *n = head->next;
@@ -51,7 +52,8 @@ static inline struct list *list_pop(struct list *head)
 	if (n == head)
 		return NULL;
 	AN(n->prev == head);
-	head->next = n->next; /* as list_remove(), but the analyzer follows */
+	/* list_remove(), written out so that the static analyzer can follow it. */
+	head->next = n->next;
 	n->next->prev = head;
 	list_init(n);
 	return n;

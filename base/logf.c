@@ -1,3 +1,4 @@
+/* Formats log events as logfmt lines. Lines longer than LINE_MAX_BYTES are truncated. */
 #include "base/logf.h"
 #include "base/clock.h"
 

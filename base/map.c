@@ -1,11 +1,14 @@
+/* An open-addressing hash map. The capacity is a power of two and the load factor is at most
+ * 3/4. */
 #include "base/map.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 
 #include <stdlib.h>
 
-/* Finalizer of splitmix64: ids may be small and dense. */
-static size_t map_home(const struct map *m, uint64_t k)
+/* Returns the first slot to probe for a key. Keys are often small consecutive IDs, so they are
+ * mixed with the splitmix64 finalizer. */
+static size_t home_slot(const struct map *m, uint64_t k)
 {
 	k ^= k >> 30;
 	k *= 0xbf58476d1ce4e5b9ull;
@@ -29,7 +32,7 @@ void map_release(struct map *m)
 
 static struct map_slot *map_find(const struct map *m, uint64_t key)
 {
-	size_t i = map_home(m, key);
+	size_t i = home_slot(m, key);
 
 	while (m->slots[i].val && m->slots[i].key != key)
 		i = (i + 1) & (m->cap - 1);
@@ -78,9 +81,9 @@ void *map_del(struct map *m, uint64_t key)
 		return NULL;
 	hole = (size_t)(s - m->slots);
 	for (i = (hole + 1) & (m->cap - 1); m->slots[i].val; i = (i + 1) & (m->cap - 1)) {
-		size_t home = map_home(m, m->slots[i].key);
+		size_t home = home_slot(m, m->slots[i].key);
 
-		/* may move back unless its home lies behind the hole */
+		/* Move the entry into the hole if the hole lies on its probe path. */
 		if (((i - home) & (m->cap - 1)) >= ((i - hole) & (m->cap - 1))) {
 			m->slots[hole] = m->slots[i];
 			hole = i;

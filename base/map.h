@@ -1,6 +1,6 @@
-/* Hash map from a u64 to a pointer: open addressing, linear probing, backward
- * shift on removal.  Iteration order depends on the table's history and must
- * never decide what apply does. */
+/* A hash map from uint64_t to non-NULL pointers, with linear probing and backward-shift
+ * deletion. Iteration order depends on the history of the map, so replicated state machines
+ * must not depend on it. */
 #ifndef QUIPU_BASE_MAP_H
 #define QUIPU_BASE_MAP_H
 
@@ -10,7 +10,7 @@
 
 struct map_slot {
 	uint64_t key;
-	void *val; /* NULL: free */
+	void *val; /* NULL if the slot is free. */
 };
 
 struct map {
@@ -19,12 +19,17 @@ struct map {
 };
 
 void map_init(struct map *m);
-void map_release(struct map *m); /* values are the caller's */
+void map_release(struct map *m); /* Does not free the values. */
+/* Returns the value for `key`, or NULL. */
 void *map_get(const struct map *m, uint64_t key);
-/* Returns the value replaced, or NULL. `val` is not NULL. */
+
+/* Inserts or replaces an entry. `val` must not be NULL. Returns the previous value, or NULL. */
 void *map_put(struct map *m, uint64_t key, void *val);
+
+/* Removes `key` and returns its value, or NULL if it was absent. */
 void *map_del(struct map *m, uint64_t key);
-/* Some value, NULL when there is none: for taking all out one by one. */
+
+/* Returns an arbitrary value, or NULL if the map is empty. Useful for draining a map. */
 void *map_any(const struct map *m);
 
 #define MAP_FOREACH(slot, m)                                                                       \

@@ -1,11 +1,10 @@
+/* The kernel-backed and the seeded random number generators. */
 #include "base/rand.h"
 #include "base/assert.h"
-#include "base/clock.h"
 
 #include <errno.h>
 #include <string.h>
 #include <sys/random.h>
-#include <time.h>
 
 static void fill_kernel(struct rand *r, void *p, size_t n)
 {
@@ -101,23 +100,3 @@ int rand_permille(struct rand *r, unsigned p)
 {
 	return rand_below(r, 1000) < p;
 }
-
-static uint64_t real_mono_us(struct clock *c)
-{
-	struct timespec t;
-
-	(void)c;
-	clock_gettime(CLOCK_MONOTONIC, &t);
-	return (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
-}
-
-static uint64_t real_wall_ms(struct clock *c)
-{
-	struct timespec t;
-
-	(void)c;
-	clock_gettime(CLOCK_REALTIME, &t);
-	return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
-}
-
-struct clock clock_real = { .mono_us = real_mono_us, .wall_ms = real_wall_ms };

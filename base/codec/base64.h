@@ -1,5 +1,5 @@
-/* base64url without padding (RFC 4648 5), strict: no other characters, no padding,
- * no bits left over (RFC 7515 2). */
+/* Base64 and base64url (RFC 4648). The decoders accept only the canonical encoding: they reject
+ * whitespace, incorrect padding and non-zero trailing bits. */
 #ifndef QUIPU_BASE_CODEC_BASE64_H
 #define QUIPU_BASE_CODEC_BASE64_H
 
@@ -7,11 +7,14 @@
 
 #include <stdbool.h>
 
+/* Appends n bytes as unpadded base64url. */
 void base64url_put(struct buf *out, const void *p, size_t n);
-/* Appends what `n` characters stand for; false (and nothing appended) when they are
- * not base64url. */
+
+/* Decodes n characters of unpadded base64url and appends the bytes. Returns false, appending
+ * nothing, if the input is invalid. */
 bool base64url_get(struct buf *out, const char *s, size_t n);
-/* With padding and the standard alphabet: Sec-WebSocket-Accept, fields of tus.  As strict. */
+
+/* Like the functions above, but with the standard alphabet and padding. */
 void base64_put(struct buf *out, const void *p, size_t n);
 bool base64_get(struct buf *out, const char *s, size_t n);
 

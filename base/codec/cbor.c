@@ -1,7 +1,8 @@
+/* Encodes, decodes and validates deterministic CBOR (RFC 8949, section 4.2). */
 #include "base/codec/cbor.h"
 #include "base/codec/utf8.h"
 
-#define PLAIN_MAX ((1ull << 53) - 1)
+#define JSON_INTEGER_MAX ((1ull << 53) - 1)
 
 void cbor_put_bytes(struct buf *b, enum cbor_major major, const void *p, size_t n)
 {
@@ -24,7 +25,7 @@ uint64_t cbor_want(struct cursor *c, enum cbor_major major)
 
 	if (cbor_head(c, &v) != major)
 		c->bad = true;
-	/* A member has two values of at least a byte each. */
+	/* An array element takes at least one byte, and a map entry at least two. */
 	if ((major == CBOR_ARRAY && v > cursor_left(c)) ||
 	    (major == CBOR_MAP && v > cursor_left(c) / 2))
 		c->bad = true;
@@ -82,18 +83,18 @@ uint64_t cbor_uint_at(struct cursor *c, unsigned key, uint64_t max)
 void cbor_bytes_at(struct cursor *c, unsigned key, void *out, size_t n)
 {
 	const uint8_t *p;
-	size_t got;
+	size_t len;
 
 	cbor_want_key(c, key);
-	p = cbor_string(c, CBOR_BYTES, n, &got);
-	if (p && got == n)
+	p = cbor_string(c, CBOR_BYTES, n, &len);
+	if (p && len == n)
 		memcpy(out, p, n);
 	else
 		c->bad = true;
 }
 
-/* Bytewise order of the encoded keys (RFC 8949 4.2.1); equal ones are not above. */
-static bool above(const uint8_t *a, size_t a_len, const uint8_t *b, size_t b_len)
+/* Returns true if encoded key `a` sorts strictly after `b` (RFC 8949, section 4.2.1). */
+static bool key_sorts_after(const uint8_t *a, size_t a_len, const uint8_t *b, size_t b_len)
 {
 	int rv = memcmp(a, b, a_len < b_len ? a_len : b_len);
 
@@ -113,7 +114,7 @@ static void skip_map(struct cursor *c, uint64_t n, enum cbor_kind kind, unsigned
 		if (c->bad)
 			return;
 		len = (size_t)(c->p - key);
-		if (last && !above(key, len, last, last_len)) {
+		if (last && !key_sorts_after(key, len, last, last_len)) {
 			c->bad = true;
 			return;
 		}
@@ -131,7 +132,7 @@ void cbor_skip(struct cursor *c, enum cbor_kind kind, unsigned depth)
 
 	switch (cbor_head(c, &v)) {
 	case CBOR_UINT:
-		if (kind == CBOR_PLAIN && v > PLAIN_MAX)
+		if (kind == CBOR_PLAIN && v > JSON_INTEGER_MAX)
 			c->bad = true;
 		return;
 	case CBOR_NINT:

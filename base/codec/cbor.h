@@ -1,7 +1,10 @@
-/* The subset of CBOR that Quipu speaks (RFC 8949 4.2, deterministic): lengths and
- * numbers in their shortest form, definite lengths, map keys ascending bytewise and
- * unique, text in UTF-8, no tags, no floats; simple values false, true, null.
- * Reading is strict: what these functions accept has no second spelling. */
+/* A deterministic subset of CBOR (RFC 8949, section 4.2): shortest-form integers, definite
+ * lengths, unique map keys in bytewise order, and valid UTF-8. There are no tags or floats, and
+ * the only simple values are false, true and null.
+ *
+ * The decoders accept exactly one encoding of each value, and report errors by setting the
+ * cursor's `bad` flag. As in the RFC, the "head" of an item is its major type and integer
+ * argument. */
 #ifndef QUIPU_BASE_CODEC_CBOR_H
 #define QUIPU_BASE_CODEC_CBOR_H
 
@@ -20,7 +23,8 @@ enum cbor_major {
 enum { CBOR_FALSE = 20, CBOR_TRUE = 21, CBOR_NULL = 22 };
 #define CBOR_HEAD_MAX 9
 
-/* Write a head where CBOR_HEAD_MAX bytes are free; returns its end. */
+/* Writes a head at `p`, which must have space for CBOR_HEAD_MAX bytes. Returns the end of the
+ * head. */
 static inline uint8_t *cbor_head_at(uint8_t *p, enum cbor_major major, uint64_t v)
 {
 	uint8_t m = (uint8_t)(major << 5);
@@ -45,8 +49,8 @@ static inline void cbor_put_head(struct buf *b, enum cbor_major major, uint64_t 
 void cbor_put_text(struct buf *b, const char *s);
 void cbor_put_bytes(struct buf *b, enum cbor_major major, const void *p, size_t n);
 
-/* A head: what it is, and its number, length or count.  Anything outside the
- * subset makes the cursor bad. */
+/* Reads a head. Returns the major type and stores the argument (a value, length or count) in
+ * *v. */
 static inline enum cbor_major cbor_head(struct cursor *c, uint64_t *v)
 {
 	uint8_t first = cursor_u8(c);
@@ -57,38 +61,39 @@ static inline enum cbor_major cbor_head(struct cursor *c, uint64_t *v)
 		if (major == 6 || info < CBOR_FALSE || info > CBOR_NULL)
 			c->bad = true;
 	} else if (info >= 24) {
-		static const uint64_t least[] = { 24, 1u << 8, 1u << 16, 1ull << 32 };
+		static const uint64_t min_value[] = { 24, 1u << 8, 1u << 16, 1ull << 32 };
 		const uint8_t *p = info > 27 ? NULL : cursor_bytes(c, 1u << (info - 24));
 		unsigned i;
 
 		*v = 0;
 		for (i = 0; p && i < 1u << (info - 24); i++)
 			*v = *v << 8 | p[i];
-		if (!p || *v < least[info - 24])
+		if (!p || *v < min_value[info - 24])
 			c->bad = true;
 	}
 	return (enum cbor_major)major;
 }
-/* The same when one kind is wanted; anything else is bad.  Counts are not larger
- * than the bytes left could hold. */
+/* Reads a head that must have type `major`, and returns its argument, or 0 on error. Rejects an
+ * array or map count that cannot fit in the remaining input. */
 uint64_t cbor_want(struct cursor *c, enum cbor_major major);
-/* Bytes or text (checked to be UTF-8) of at most `max`; NULL and bad else. */
+
+/* Reads a byte or text string of at most `max` bytes. Returns a pointer into the input, or NULL
+ * on error. */
 const uint8_t *cbor_string(struct cursor *c, enum cbor_major major, size_t max, size_t *n);
 
-/* Members of maps whose keys are small numbers in a fixed order: written, and wanted
- * where they have to be.  Anything else there makes the cursor bad. */
+/* Write and read the entries of a map with integer keys in a fixed order. A read fails unless
+ * the next key is `key`. */
 void cbor_put_uint_at(struct buf *b, unsigned key, uint64_t v);
 void cbor_put_bytes_at(struct buf *b, unsigned key, const void *p, size_t n);
 void cbor_want_key(struct cursor *c, unsigned key);
 uint64_t cbor_uint_at(struct cursor *c, unsigned key, uint64_t max);
-void cbor_bytes_at(struct cursor *c, unsigned key, void *out, size_t n); /* exactly n */
+void cbor_bytes_at(struct cursor *c, unsigned key, void *out, size_t n); /* Exactly n bytes. */
 
 enum cbor_kind {
 	CBOR_ANY,
-	CBOR_PLAIN /* what JSON can say too: text keys, numbers <= 2^53 - 1 */
+	CBOR_PLAIN /* Text keys, unsigned integers below 2^53, and no byte strings. */
 };
-/* Over one whole value with at most `depth` levels of arrays and maps; bad when it
- * is not well formed. */
+/* Validates and skips one complete value, which may nest arrays and maps up to `depth` levels. */
 void cbor_skip(struct cursor *c, enum cbor_kind kind, unsigned depth);
 
 #endif

@@ -1,11 +1,13 @@
+/* Incremental UTF-8 validation, with a fast path for ASCII. */
 #include "base/codec/utf8.h"
 #include "base/bytes.h"
 
 #define HIGH_BITS 0x8080808080808080ull
 
-/* What may follow a lead byte: how many bytes, and the range of the first of
- * them (RFC 3629 4: no overlong forms, no surrogates, nothing over U+10FFFF). */
-static bool lead(struct utf8 *u, uint8_t b)
+/* Derives from a lead byte the number of continuation bytes and the valid range of the first
+ * one. This excludes overlong forms, surrogates and code points above U+10FFFF (RFC 3629,
+ * section 4). */
+static bool begin_sequence(struct utf8 *u, uint8_t b)
 {
 	u->lo = 0x80;
 	u->hi = 0xbf;
@@ -50,7 +52,7 @@ bool utf8_feed(struct utf8 *u, const void *data, size_t n)
 			p += 8;
 		while (p < end && *p < 0x80)
 			p++;
-		if (p < end && !lead(u, *p++))
+		if (p < end && !begin_sequence(u, *p++))
 			return false;
 	}
 	return true;

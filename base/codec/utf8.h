@@ -1,4 +1,4 @@
-/* UTF-8 (RFC 3629), also in pieces: WebSocket text fragments. */
+/* UTF-8 validation (RFC 3629), of a complete string or incrementally. */
 #ifndef QUIPU_BASE_CODEC_UTF8_H
 #define QUIPU_BASE_CODEC_UTF8_H
 
@@ -7,9 +7,11 @@
 #include <stdint.h>
 
 struct utf8 {
-	uint8_t need, lo, hi; /* zeroed at the start */
+	/* Continuation bytes still needed, and the valid range of the next one. */
+	uint8_t need, lo, hi;
 };
-/* false: not UTF-8.  At the end u->need must be 0. */
+/* Validates the next n bytes and returns false if they are invalid. Zero-initialise `u` first.
+ * The text is complete only if u->need is 0 after the last call. */
 bool utf8_feed(struct utf8 *u, const void *p, size_t n);
 bool utf8_valid(const void *p, size_t n);
 

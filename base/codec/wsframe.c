@@ -1,6 +1,8 @@
-/* One way in: parse a header; wait for the whole frame (in `part` when the input
- * ends too early); unmask it where it lies; then a control frame or an unfragmented
- * message is given out as it is, and a fragment is appended to `message`. */
+/* Reads and writes WebSocket frames (RFC 6455).
+ *
+ * The reader parses a header, waits for the complete frame, and unmasks it in place. A frame is
+ * copied only if it spans several reads. Control frames and unfragmented messages are returned
+ * directly; fragments are reassembled in a buffer. */
 #include "base/codec/wsframe.h"
 #include "base/assert.h"
 #include "base/codec/base64.h"
@@ -10,12 +12,12 @@
 #define FIN 0x80
 #define RESERVED 0x70
 #define MASKED 0x80
-#define SHORT_MAX 125 /* payload lengths that stand in the second byte */
+#define SHORT_MAX 125 /* Largest payload that needs no extended length field. */
 
 struct header {
 	enum ws_op op;
 	bool fin;
-	unsigned size; /* of the header itself */
+	unsigned size; /* Header size in bytes; n is the payload size. */
 	uint64_t n;
 	uint8_t mask[4];
 };
@@ -27,7 +29,7 @@ static unsigned header_size(uint8_t second)
 	return 2 + (n == 126 ? 2 : n == 127 ? 8 : 0) + (second & MASKED ? 4 : 0);
 }
 
-static uint64_t big_endian(const uint8_t *p, unsigned n)
+static uint64_t read_big_endian(const uint8_t *p, unsigned n)
 {
 	uint64_t v = 0;
 
@@ -36,19 +38,19 @@ static uint64_t big_endian(const uint8_t *p, unsigned n)
 	return v;
 }
 
-static int refuse(struct ws_reader *r, unsigned *code, const char **why, unsigned c,
-		  const char *text)
+static int protocol_error(struct ws_reader *r, unsigned *code, const char **reason, unsigned c,
+			  const char *text)
 {
 	r->closed = true;
 	*code = c;
-	*why = text;
+	*reason = text;
 	return -1;
 }
 
-/* What the first two bytes say is checked before the rest is waited for.  1: whole,
- * 0: more bytes are wanted, -1: refused. */
-static int header_parse(struct ws_reader *r, const uint8_t *p, size_t n, struct header *h,
-			unsigned *code, const char **why)
+/* Returns 1 for a complete header, 0 if more input is needed, or -1 on a protocol error. The
+ * first two bytes are validated as soon as they arrive. */
+static int parse_header(struct ws_reader *r, const uint8_t *p, size_t n, struct header *h,
+			unsigned *code, const char **reason)
 {
 	if (n < 2)
 		return 0;
@@ -56,49 +58,55 @@ static int header_parse(struct ws_reader *r, const uint8_t *p, size_t n, struct 
 	h->op = (enum ws_op)(p[0] & 0x0f);
 	h->size = header_size(p[1]);
 	if (p[0] & RESERVED)
-		return refuse(r, code, why, 1002, "reserved bit");
+		return protocol_error(r, code, reason, 1002, "reserved bit is set");
 	if (!!(p[1] & MASKED) != r->masked)
-		return refuse(r, code, why, 1002,
-			      r->masked ? "frame without mask" : "masked frame");
+		return protocol_error(r, code, reason, 1002,
+				      r->masked ? "client frame is not masked" :
+						  "server frame is masked");
 	switch (h->op) {
 	case WS_CONT:
 		if (!r->op)
-			return refuse(r, code, why, 1002, "nothing to continue");
+			return protocol_error(r, code, reason, 1002,
+					      "unexpected continuation frame");
 		break;
 	case WS_TEXT:
 	case WS_BINARY:
 		if (r->op)
-			return refuse(r, code, why, 1002, "message inside another");
+			return protocol_error(r, code, reason, 1002,
+					      "expected a continuation frame");
 		break;
 	case WS_CLOSE:
 	case WS_PING:
 	case WS_PONG:
 		if (!h->fin || (p[1] & 0x7f) > WS_CONTROL_MAX)
-			return refuse(r, code, why, 1002, "control frame");
+			return protocol_error(r, code, reason, 1002,
+					      "control frame is fragmented or too long");
 		break;
 	default:
-		return refuse(r, code, why, 1002, "reserved opcode");
+		return protocol_error(r, code, reason, 1002, "reserved opcode");
 	}
 	if (n < h->size)
 		return 0;
 	h->n = p[1] & 0x7f;
 	if (h->n == 126) {
-		h->n = big_endian(p + 2, 2);
+		h->n = read_big_endian(p + 2, 2);
 		if (h->n <= SHORT_MAX)
-			return refuse(r, code, why, 1002, "length form");
+			return protocol_error(r, code, reason, 1002,
+					      "invalid payload length encoding");
 	} else if (h->n == 127) {
-		h->n = big_endian(p + 2, 8);
+		h->n = read_big_endian(p + 2, 8);
 		if (h->n <= UINT16_MAX || h->n >> 63)
-			return refuse(r, code, why, 1002, "length form");
+			return protocol_error(r, code, reason, 1002,
+					      "invalid payload length encoding");
 	}
 	if (h->op < WS_CLOSE && h->n > r->message_max - r->message.len)
-		return refuse(r, code, why, 1009, "message too large");
+		return protocol_error(r, code, reason, 1009, "message too large");
 	if (r->masked)
 		memcpy(h->mask, p + h->size - 4, 4);
 	return 1;
 }
 
-/* Eight bytes at a time: the compiler makes vectors of it. */
+/* Applies the mask eight bytes at a time, which the compiler can vectorise. */
 static void mask_copy(uint8_t *to, const uint8_t *from, size_t n, const uint8_t mask[4])
 {
 	uint64_t m = get_u32(mask) * 0x100000001ull;
@@ -123,13 +131,15 @@ void ws_reader_release(struct ws_reader *r)
 	buf_release(&r->message);
 }
 
-/* Codes that may stand in a close frame (7.4.2 and the IANA registry). */
+/* Returns true if a close frame may carry this code (RFC 6455, section 7.4, and the IANA
+ * registry). */
 static bool close_code_ok(unsigned c)
 {
 	return (c >= 1000 && c <= 1003) || (c >= 1007 && c <= 1014) || (c >= 3000 && c <= 4999);
 }
 
-static int control(struct ws_reader *r, struct ws_message *m, unsigned *code, const char **why)
+static int handle_control_frame(struct ws_reader *r, struct ws_message *m, unsigned *code,
+				const char **reason)
 {
 	if (m->op != WS_CLOSE)
 		return 1;
@@ -138,30 +148,31 @@ static int control(struct ws_reader *r, struct ws_message *m, unsigned *code, co
 	if (m->n == 0)
 		return 1;
 	if (m->n == 1)
-		return refuse(r, code, why, 1002, "close code");
-	m->code = (unsigned)big_endian(m->p, 2);
+		return protocol_error(r, code, reason, 1002, "truncated close code");
+	m->code = (unsigned)read_big_endian(m->p, 2);
 	m->p += 2;
 	m->n -= 2;
 	if (!close_code_ok(m->code))
-		return refuse(r, code, why, 1002, "close code");
+		return protocol_error(r, code, reason, 1002, "invalid close code");
 	if (!utf8_valid(m->p, m->n))
-		return refuse(r, code, why, 1007, "close reason is not UTF-8");
+		return protocol_error(r, code, reason, 1007, "close reason is not UTF-8");
 	return 1;
 }
 
-/* A whole frame, unmasked, in m->p and m->n.  0: part of a message. */
-static int frame(struct ws_reader *r, const struct header *h, struct ws_message *m, unsigned *code,
-		 const char **why)
+/* Handles the complete, unmasked frame in `m`. Returns 1 for a complete message, 0 for a
+ * non-final fragment, or -1 on a protocol error. */
+static int handle_frame(struct ws_reader *r, const struct header *h, struct ws_message *m,
+			unsigned *code, const char **reason)
 {
 	enum ws_op op = h->op == WS_CONT ? (enum ws_op)r->op : h->op;
 
 	m->op = op;
 	m->code = 0;
 	if (h->op >= WS_CLOSE)
-		return control(r, m, code, why);
+		return handle_control_frame(r, m, code, reason);
 	if (op == WS_TEXT) {
 		if (!utf8_feed(&r->utf8, m->p, m->n) || (h->fin && r->utf8.need))
-			return refuse(r, code, why, 1007, "text is not UTF-8");
+			return protocol_error(r, code, reason, 1007, "text is not UTF-8");
 	}
 	if (h->op == WS_CONT || !h->fin) {
 		buf_put(&r->message, m->p, m->n);
@@ -172,16 +183,16 @@ static int frame(struct ws_reader *r, const struct header *h, struct ws_message 
 	if (h->op == WS_CONT) {
 		m->p = r->message.data;
 		m->n = r->message.len;
-		r->message.len = 0; /* freed at the next call */
+		r->message.len = 0; /* The next ws_read() frees the buffer. */
 		r->op = 0;
 	}
 	return 1;
 }
 
-/* Move up to `want` bytes in all into the unfinished frame. */
-static void part_fill(struct ws_reader *r, uint8_t **p, size_t *n, size_t want)
+/* Moves input into the partial frame until it holds target_len bytes or the input ends. */
+static void fill_partial_frame(struct ws_reader *r, uint8_t **p, size_t *n, size_t target_len)
 {
-	size_t take = want > r->part.len ? want - r->part.len : 0;
+	size_t take = target_len > r->part.len ? target_len - r->part.len : 0;
 
 	if (take > *n)
 		take = *n;
@@ -191,7 +202,7 @@ static void part_fill(struct ws_reader *r, uint8_t **p, size_t *n, size_t want)
 }
 
 int ws_read(struct ws_reader *r, uint8_t **p, size_t *n, struct ws_message *m, unsigned *code,
-	    const char **why)
+	    const char **reason)
 {
 	struct header h;
 	uint8_t *at;
@@ -203,7 +214,7 @@ int ws_read(struct ws_reader *r, uint8_t **p, size_t *n, struct ws_message *m, u
 		buf_release(&r->message);
 	while (!r->closed && *n) {
 		if (!r->part.len) {
-			rv = header_parse(r, *p, *n, &h, code, why);
+			rv = parse_header(r, *p, *n, &h, code, reason);
 			if (rv < 0)
 				return rv;
 			if (rv == 0 || *n - h.size < h.n) {
@@ -214,26 +225,26 @@ int ws_read(struct ws_reader *r, uint8_t **p, size_t *n, struct ws_message *m, u
 			*p = at + h.n;
 			*n -= h.size + (size_t)h.n;
 		} else {
-			/* First the header's bytes, then the payload's. */
-			part_fill(r, p, n, 2);
+			/* Complete the header first, because it gives the payload length. */
+			fill_partial_frame(r, p, n, 2);
 			if (r->part.len >= 2)
-				part_fill(r, p, n, header_size(r->part.data[1]));
-			rv = header_parse(r, r->part.data, r->part.len, &h, code, why);
+				fill_partial_frame(r, p, n, header_size(r->part.data[1]));
+			rv = parse_header(r, r->part.data, r->part.len, &h, code, reason);
 			if (rv < 0)
 				return rv;
 			if (rv == 0)
 				break;
-			part_fill(r, p, n, h.size + (size_t)h.n);
+			fill_partial_frame(r, p, n, h.size + (size_t)h.n);
 			if (r->part.len < h.size + h.n)
 				break;
 			at = r->part.data + h.size;
-			r->part.len = 0; /* freed at the next call */
+			r->part.len = 0; /* The next ws_read() frees the buffer. */
 		}
 		if (r->masked)
 			mask_copy(at, at, (size_t)h.n, h.mask);
 		m->p = at;
 		m->n = (size_t)h.n;
-		rv = frame(r, &h, m, code, why);
+		rv = handle_frame(r, &h, m, code, reason);
 		if (rv)
 			return rv;
 	}
@@ -242,47 +253,47 @@ int ws_read(struct ws_reader *r, uint8_t **p, size_t *n, struct ws_message *m, u
 	return 0;
 }
 
-/* ---- out ------------------------------------------------------------------------ */
+/* ---- Writing frames ---------------------------------------------------------------------- */
 
-static unsigned header_put(uint8_t *p, enum ws_op op, size_t n, uint8_t masked)
+static unsigned write_header(uint8_t *p, enum ws_op op, size_t n, uint8_t masked)
 {
-	unsigned i, wide = n <= SHORT_MAX ? 0 : n <= UINT16_MAX ? 2 : 8;
+	unsigned i, length_bytes = n <= SHORT_MAX ? 0 : n <= UINT16_MAX ? 2 : 8;
 
 	p[0] = (uint8_t)(FIN | op);
-	p[1] = (uint8_t)(masked | (wide == 0 ? n : wide == 2 ? 126 : 127));
-	for (i = 0; i < wide; i++)
-		p[2 + i] = (uint8_t)((uint64_t)n >> 8 * (wide - 1 - i));
-	return 2 + wide;
+	p[1] = (uint8_t)(masked | (length_bytes == 0 ? n : length_bytes == 2 ? 126 : 127));
+	for (i = 0; i < length_bytes; i++)
+		p[2 + i] = (uint8_t)((uint64_t)n >> 8 * (length_bytes - 1 - i));
+	return 2 + length_bytes;
 }
 
-#define ROOM 4u /* for a header of 126..65,535 bytes */
+#define RESERVED_HEADER_SIZE 4u /* Header size for a payload of 126 to 65,535 bytes. */
 
 size_t ws_begin(struct buf *out)
 {
 	size_t at = out->len;
 
-	buf_extend(out, ROOM);
+	buf_extend(out, RESERVED_HEADER_SIZE);
 	return at;
 }
 
 void ws_end(struct buf *out, size_t at, enum ws_op op)
 {
-	size_t n = out->len - at - ROOM;
-	uint8_t head[WS_HEADER_MAX];
-	unsigned size = header_put(head, op, n, 0);
+	size_t n = out->len - at - RESERVED_HEADER_SIZE;
+	uint8_t header[WS_HEADER_MAX];
+	unsigned size = write_header(header, op, n, 0);
 
-	if (size > ROOM)
-		buf_extend(out, size - ROOM);
-	if (size != ROOM)
-		memmove(out->data + at + size, out->data + at + ROOM, n);
-	memcpy(out->data + at, head, size);
+	if (size > RESERVED_HEADER_SIZE)
+		buf_extend(out, size - RESERVED_HEADER_SIZE);
+	if (size != RESERVED_HEADER_SIZE)
+		memmove(out->data + at + size, out->data + at + RESERVED_HEADER_SIZE, n);
+	memcpy(out->data + at, header, size);
 	out->len = at + size + n;
 }
 
 void ws_frame(struct buf *out, enum ws_op op, const void *p, size_t n, const uint8_t mask[4])
 {
 	uint8_t *o = buf_reserve(out, WS_HEADER_MAX + n);
-	unsigned size = header_put(o, op, n, mask ? MASKED : 0);
+	unsigned size = write_header(o, op, n, mask ? MASKED : 0);
 
 	AN(op < WS_CLOSE || n <= WS_CONTROL_MAX);
 	if (mask) {
@@ -300,13 +311,13 @@ void ws_close_frame(struct buf *out, unsigned code, const char *reason, const ui
 	uint8_t p[WS_CONTROL_MAX];
 	size_t n = reason ? strlen(reason) : 0;
 
-	if (code == 0 || code == 1005) { /* may not stand in a frame */
+	if (code == 0 || code == 1005) { /* 1005 means "no code" and must not be sent. */
 		ws_frame(out, WS_CLOSE, NULL, 0, mask);
 		return;
 	}
 	if (n > sizeof p - 2)
 		n = sizeof p - 2;
-	while (n && !utf8_valid(reason, n)) /* cut between characters */
+	while (n && !utf8_valid(reason, n)) /* Truncate at a character boundary. */
 		n--;
 	p[0] = (uint8_t)(code >> 8);
 	p[1] = (uint8_t)code;

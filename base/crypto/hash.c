@@ -1,3 +1,4 @@
+/* Hash functions, implemented with xxHash and OpenSSL. */
 #include "base/crypto/hash.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -27,21 +28,21 @@ uint64_t xxh3_parts(const struct hash_part *parts, size_t n)
 	return XXH3_64bits_digest(&st);
 }
 
-/* One EVP context and one fetched digest per thread: fetching by name costs
- * more than hashing a record. */
+/* The algorithm is fetched once and each thread reuses one context, because an OpenSSL lookup
+ * by name costs more than hashing a record. */
 static __thread EVP_MD_CTX *sha_ctx;
 static EVP_MD *sha_md;
-static pthread_key_t sha_key; /* frees the context of a thread that ends */
+static pthread_key_t sha_key; /* Frees a thread's context when the thread exits. */
 static pthread_once_t sha_once = PTHREAD_ONCE_INIT;
 
-static void sha_drop(void *ctx)
+static void free_sha_context(void *ctx)
 {
 	EVP_MD_CTX_free(ctx);
 }
 
-static void sha_fetch(void)
+static void init_sha256(void)
 {
-	AZ(pthread_key_create(&sha_key, sha_drop));
+	AZ(pthread_key_create(&sha_key, free_sha_context));
 	sha_md = EVP_MD_fetch(NULL, "SHA256", NULL);
 	AN(sha_md);
 }
@@ -51,7 +52,7 @@ void sha256_parts(const struct hash_part *parts, size_t n, uint8_t out[SHA256_LE
 	size_t i;
 
 	if (!sha_ctx) {
-		pthread_once(&sha_once, sha_fetch);
+		pthread_once(&sha_once, init_sha256);
 		sha_ctx = EVP_MD_CTX_new();
 		AN(sha_ctx);
 		AZ(pthread_setspecific(sha_key, sha_ctx));
@@ -71,8 +72,8 @@ void sha256(const void *p, size_t n, uint8_t out[SHA256_LEN])
 	sha256_parts(&part, 1, out);
 }
 
-/* Over the context that is there already: half of what libsodium's portable one costs.
- * It keeps the last result, so the hash of nothing goes over it. */
+/* Uses the thread's SHA-256 context, which is twice as fast as libsodium's portable HMAC. The
+ * final hash of an empty string wipes the result from that context. */
 void hmac_sha256(uint8_t out[SHA256_LEN], const void *key, size_t key_len,
 		 const struct hash_part *parts, size_t n)
 {
@@ -113,7 +114,7 @@ void sha1_parts(const struct hash_part *parts, size_t n, uint8_t out[SHA1_LEN])
 	EVP_MD_CTX_free(ctx);
 }
 
-/* ---- in pieces ------------------------------------------------------------------- */
+/* ---- Incremental hashing ----------------------------------------------------------------- */
 
 struct digest {
 	EVP_MD_CTX *ctx;

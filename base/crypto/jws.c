@@ -1,3 +1,4 @@
+/* Creates ES256 and RS256 JSON Web Signatures with OpenSSL. */
 #include "base/crypto/jws.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -12,23 +13,23 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define SIG_MAX 1024 /* bytes; RSA of 8192 bits */
+#define SIG_MAX 1024 /* Size in bytes of an 8192-bit RSA signature. */
 
 struct jws_key {
 	enum jws_alg alg;
 	EVP_PKEY *pkey;
 };
 
-static int no_password(char *buf, int size, int writing, void *arg)
+static int reject_password_prompt(char *buf, int size, int writing, void *arg)
 {
 	(void)buf;
 	(void)size;
 	(void)writing;
 	(void)arg;
-	return -1; /* never ask on the terminal */
+	return -1; /* Fail instead of prompting on the terminal. */
 }
 
-static bool on_p256(const EVP_PKEY *pkey)
+static bool is_p256_key(const EVP_PKEY *pkey)
 {
 	char group[32];
 
@@ -40,21 +41,20 @@ static bool on_p256(const EVP_PKEY *pkey)
 int jws_key_read(struct jws_key **out, enum jws_alg alg, const void *pem, size_t n, struct err *e)
 {
 	BIO *bio = BIO_new_mem_buf(pem, (int)n);
-	EVP_PKEY *pkey = bio ? PEM_read_bio_PrivateKey(bio, NULL, no_password, NULL) : NULL;
+	EVP_PKEY *pkey = bio ? PEM_read_bio_PrivateKey(bio, NULL, reject_password_prompt, NULL) :
+			       NULL;
 	int bits = pkey ? EVP_PKEY_get_bits(pkey) : 0;
 
 	BIO_free(bio);
 	ERR_clear_error();
 	if (!pkey)
-		return err_set(e, ERR_FORMAT,
-			       "no private key in PEM, or one behind a "
-			       "password");
-	if (alg == JWS_ES256 ? !on_p256(pkey) :
+		return err_set(e, ERR_FORMAT, "expected an unencrypted private key in PEM format");
+	if (alg == JWS_ES256 ? !is_p256_key(pkey) :
 			       !EVP_PKEY_is_a(pkey, "RSA") || bits < 2048 || bits > 8192) {
 		EVP_PKEY_free(pkey);
 		return err_set(e, ERR_FORMAT,
 			       alg == JWS_ES256 ? "the key is not on the curve P-256 (prime256v1)" :
-						  "the key is not RSA of 2048 to 8192 bits");
+						  "expected an RSA key of 2048 to 8192 bits");
 	}
 	*out = xcalloc(1, sizeof **out);
 	(*out)->alg = alg;
@@ -75,14 +75,14 @@ void jws_key_point(const struct jws_key *k, uint8_t out[65])
 	size_t n = 0;
 
 	AN(k->alg == JWS_ES256);
-	/* Keys say their point as they were read: perhaps compressed. */
+	/* By default OpenSSL exports the point as it was loaded, which may be compressed. */
 	AN(EVP_PKEY_set_utf8_string_param(k->pkey, OSSL_PKEY_PARAM_EC_POINT_CONVERSION_FORMAT,
 					  "uncompressed") == 1);
 	AN(EVP_PKEY_get_octet_string_param(k->pkey, OSSL_PKEY_PARAM_PUB_KEY, out, 65, &n) == 1 &&
 	   n == 65 && out[0] == 4);
 }
 
-/* RFC 7518, 3.4: r and s, 32 bytes each, where OpenSSL has them in DER. */
+/* Converts OpenSSL's DER signature to R and S of 32 bytes each (RFC 7518, section 3.4). */
 static void put_es256(struct buf *out, const uint8_t *der, size_t n)
 {
 	uint8_t rs[64];
@@ -94,7 +94,7 @@ static void put_es256(struct buf *out, const uint8_t *der, size_t n)
 	base64url_put(out, rs, sizeof rs);
 }
 
-static size_t sign(const struct jws_key *k, const void *p, size_t len, uint8_t sig[SIG_MAX])
+static size_t sign_bytes(const struct jws_key *k, const void *p, size_t len, uint8_t sig[SIG_MAX])
 {
 	EVP_MD_CTX *md = EVP_MD_CTX_new();
 	size_t n = SIG_MAX;
@@ -108,7 +108,7 @@ static size_t sign(const struct jws_key *k, const void *p, size_t len, uint8_t s
 void jws_sign(struct buf *out, const struct jws_key *k, const void *p, size_t n)
 {
 	uint8_t sig[SIG_MAX];
-	size_t len = sign(k, p, n, sig);
+	size_t len = sign_bytes(k, p, n, sig);
 
 	AN(k->alg == JWS_RS256);
 	buf_put(out, sig, len);
@@ -126,7 +126,7 @@ void jws_put(struct buf *out, const struct jws_key *k, const char *header, const
 	buf_release(&part);
 	buf_u8(out, '.');
 	base64url_put(out, claims, strlen(claims));
-	n = sign(k, out->data + start, out->len - start, sig);
+	n = sign_bytes(k, out->data + start, out->len - start, sig);
 	buf_u8(out, '.');
 	if (k->alg == JWS_ES256)
 		put_es256(out, sig, n);

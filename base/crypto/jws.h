@@ -1,5 +1,6 @@
-/* Signed tokens by which push carriers and CDNs know us: JWS compact (RFC 7515) with ES256 or RS256
- * (RFC 7518, 3.3 and 3.4), as the key is.  We only make them. */
+/* Creates the signed tokens that authenticate the server to push providers and CDNs: JWS
+ * compact serialization (RFC 7515) with ES256 or RS256 (RFC 7518). Verification is not
+ * implemented. */
 #ifndef QUIPU_BASE_CRYPTO_JWS_H
 #define QUIPU_BASE_CRYPTO_JWS_H
 
@@ -10,17 +11,19 @@ enum jws_alg { JWS_ES256, JWS_RS256 };
 
 struct jws_key;
 
-/* A private key in PEM, of the kind that `alg` wants: P-256, or RSA of 2048 to 8192
- * bits.  ERR_FORMAT says what it is instead.  `pem` is not kept. */
+/* Parses an unencrypted PEM private key: P-256 for ES256, or RSA of 2048 to 8192 bits for
+ * RS256. Returns 0 or ERR_FORMAT. `pem` is not retained; free the key with jws_key_free(). */
 int jws_key_read(struct jws_key **out, enum jws_alg alg, const void *pem, size_t n, struct err *e);
 void jws_key_free(struct jws_key *k);
-/* The public key of ES256 as a point, uncompressed. */
+
+/* Writes the public key of an ES256 key as an uncompressed point. */
 void jws_key_point(const struct jws_key *k, uint8_t out[65]);
 
-/* Appends the token: {"alg":..,"typ":"JWT" `header`} and `claims`, both JSON as they
- * are; `header` begins with a comma, or is empty. */
+/* Appends a signed JWT. `claims` is a JSON object. `header` is empty, or holds additional JSON
+ * header fields starting with a comma. Neither is validated. */
 void jws_put(struct buf *out, const struct jws_key *k, const char *header, const char *claims);
-/* Appends the bare signature of RS256 over something else than a token. */
+
+/* Appends the raw signature of arbitrary bytes. The key must be RS256. */
 void jws_sign(struct buf *out, const struct jws_key *k, const void *p, size_t n);
 
 #endif

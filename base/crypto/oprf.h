@@ -1,15 +1,13 @@
-/* An oblivious pseudorandom function: two parties compute a keyed hash of an input that
- * only the one knows, with a key that only the other has (RFC 9497, mode OPRF, suite
- * ristretto255-SHA512).
+/* An oblivious pseudorandom function (RFC 9497, base mode, ristretto255-SHA512). The client
+ * obtains a keyed hash of its input without learning the key, and the server does not learn the
+ * input.
  *
- *	client                                   server
- *	oprf_blind(input) -> blind, element --->
- *	                                 <------ oprf_evaluate(key, element)
- *	oprf_finish(input, blind, answer) == oprf(key, input)
+ *   client:  oprf_blind(input)                       -> blind, element
+ *   server:  oprf_evaluate(key, element)             -> evaluated
+ *   client:  oprf_finalize(input, blind, evaluated)  == oprf(key, input)
  *
- * An element is a random point to whoever has not its blind: it tells nothing of the
- * input, and what the client learns is this one output.  Which key the server used it
- * does not prove (that would be mode VOPRF): a client has no other source for it. */
+ * The server does not prove which key it used. The verifiable mode would not help, because
+ * clients have no independent source for the public key. */
 #ifndef QUIPU_BASE_CRYPTO_OPRF_H
 #define QUIPU_BASE_CRYPTO_OPRF_H
 
@@ -20,28 +18,35 @@
 #include <stdint.h>
 
 enum {
-	OPRF_KEY = 32,	   /* a scalar, not 0 */
-	OPRF_ELEMENT = 32, /* a point of ristretto255, not the identity */
+	OPRF_KEY = 32,	   /* Size of a non-zero scalar. */
+	OPRF_ELEMENT = 32, /* Size of a ristretto255 element. */
 	OPRF_OUTPUT = 64,
 	OPRF_INPUT_MAX = 65535
 };
 
-/* DeriveKeyPair: the same seed and info give the same key. */
+/* DeriveKeyPair: derives a key deterministically. `info` is at most 64 bytes. */
 void oprf_key(uint8_t key[OPRF_KEY], const uint8_t seed[32], const char *info);
-/* `blind` is secret, and good for one use.  false: an input that hashes to the identity,
- * which nobody can find. */
+
+/* Blind: generates a secret, single-use `blind` and the element to send to the server. n must
+ * not exceed OPRF_INPUT_MAX. Returns false if the input hashes to the identity, which has
+ * negligible probability. */
 bool oprf_blind(const void *input, size_t n, struct rand *r, uint8_t blind[OPRF_KEY],
 		uint8_t element[OPRF_ELEMENT]);
-/* The same with a given blind: for test vectors. */
+
+/* Like oprf_blind(), but with a given blind, for test vectors. */
 bool oprf_blind_with(const void *input, size_t n, const uint8_t blind[OPRF_KEY],
 		     uint8_t element[OPRF_ELEMENT]);
-/* false: no element.  About 0.1 ms; in constant time over the key. */
+
+/* BlindEvaluate. Returns false if `element` is invalid. Takes about 0.1 ms, independent of the
+ * key. */
 bool oprf_evaluate(const uint8_t key[OPRF_KEY], const uint8_t element[OPRF_ELEMENT],
 		   uint8_t out[OPRF_ELEMENT]);
-/* false: the answer is no element. */
+
+/* Finalize. Returns false if `evaluated` is not a valid element or the input is too long. */
 bool oprf_finish(const void *input, size_t n, const uint8_t blind[OPRF_KEY],
-		 const uint8_t answer[OPRF_ELEMENT], uint8_t out[OPRF_OUTPUT]);
-/* What the client ends with, for who has the key and the input. */
+		 const uint8_t evaluated[OPRF_ELEMENT], uint8_t out[OPRF_OUTPUT]);
+
+/* Evaluate: computes the output directly from the key and the input. */
 bool oprf(const uint8_t key[OPRF_KEY], const void *input, size_t n, uint8_t out[OPRF_OUTPUT]);
 
 #endif

@@ -1,3 +1,4 @@
+/* Reads and atomically writes files that contain keys or credentials. */
 #include "base/crypto/secret.h"
 #include "base/alloc.h"
 #include "base/codec/base64.h"
@@ -19,7 +20,7 @@ void secret_release(struct buf *b)
 	buf_release(b);
 }
 
-static int put(const char *path, const void *p, size_t n, bool replace, struct err *e)
+static int write_secret(const char *path, const void *p, size_t n, bool replace, struct err *e)
 {
 	char *dir = file_parent_dir(path);
 	int rv, lock = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -40,12 +41,12 @@ static int put(const char *path, const void *p, size_t n, bool replace, struct e
 
 int secret_make(const char *path, const void *p, size_t n, struct err *e)
 {
-	return put(path, p, n, false, e);
+	return write_secret(path, p, n, false, e);
 }
 
 int secret_replace(const char *path, const void *p, size_t n, struct err *e)
 {
-	return put(path, p, n, true, e);
+	return write_secret(path, p, n, true, e);
 }
 
 int secret_read(const char *path, struct buf *out, struct err *e)
@@ -55,23 +56,24 @@ int secret_read(const char *path, struct buf *out, struct err *e)
 
 	if (fd < 0)
 		return errno == ENOENT ? err_set(e, ERR_NOT_FOUND, "%s: no such file", path) :
-					 err_errno(e, errno, "open %s", path);
+					 err_errno(e, errno, "cannot open %s", path);
 	if (fstat(fd, &st))
-		rv = err_errno(e, errno, "stat %s", path);
+		rv = err_errno(e, errno, "cannot stat %s", path);
 	else if (!S_ISREG(st.st_mode) || (st.st_mode & 077))
 		rv = err_set(e, ERR_PERM,
-			     "%s: must be a file of mode 0600, for "
-			     "secrets are in it",
+			     "%s contains secrets and must be a regular file with mode "
+			     "0600",
 			     path);
 	else if (st.st_size <= 0 || st.st_size > SECRET_FILE_MAX)
-		rv = err_set(e, ERR_FORMAT, "%s: empty or over %d bytes", path, SECRET_FILE_MAX);
+		rv = err_set(e, ERR_FORMAT, "%s is empty or larger than %d bytes", path,
+			     SECRET_FILE_MAX);
 	else if (read(fd, buf_extend(out, (size_t)st.st_size), (size_t)st.st_size) != st.st_size)
-		rv = err_set(e, ERR_IO, "%s: read cut short", path);
+		rv = err_set(e, ERR_IO, "cannot read %s: the read failed or was incomplete", path);
 	close(fd);
 	return rv;
 }
 
-static int key_make(const char *path, struct rand *rand, struct err *e)
+static int generate_key_file(const char *path, struct rand *rand, struct err *e)
 {
 	struct buf b = BUF_INIT;
 	uint8_t key[32];
@@ -92,14 +94,14 @@ int secret_key(const char *path, uint8_t out[32], bool create, struct rand *rand
 	int rv = secret_read(path, &text, e);
 
 	if (rv == ERR_NOT_FOUND && create) {
-		rv = key_make(path, rand, e);
+		rv = generate_key_file(path, rand, e);
 		if (!rv)
 			rv = secret_read(path, &text, e);
 	}
 	while (!rv && text.len && strchr(" \r\n", text.data[text.len - 1]))
 		text.len--;
 	if (!rv && (!base64url_get(&key, (const char *)text.data, text.len) || key.len != 32))
-		rv = err_set(e, ERR_FORMAT, "%s: not 32 bytes in base64url", path);
+		rv = err_set(e, ERR_FORMAT, "%s must contain 32 bytes in base64url", path);
 	if (!rv)
 		memcpy(out, key.data, 32);
 	secret_release(&text);

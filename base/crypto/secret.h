@@ -1,5 +1,5 @@
-/* Small files with secrets: keys, and what providers know us by.  Mode 0600, a regular
- * file; one that others may read is refused, for it may have been read. */
+/* Small files that contain keys or credentials. They are created with mode 0600, and rejected
+ * if other users can access them. The functions block. */
 #ifndef QUIPU_BASE_CRYPTO_SECRET_H
 #define QUIPU_BASE_CRYPTO_SECRET_H
 
@@ -11,18 +11,22 @@
 
 #define SECRET_FILE_MAX 16384
 
-/* Append what the file holds: 1 to SECRET_FILE_MAX bytes.  ERR_NOT_FOUND, ERR_PERM,
- * ERR_FORMAT. */
+/* Appends the contents of the file to `out`. Returns 0, ERR_NOT_FOUND, ERR_PERM (wrong mode or
+ * file type), ERR_FORMAT (empty or larger than SECRET_FILE_MAX), or an I/O error. */
 int secret_read(const char *path, struct buf *out, struct err *e);
-/* Make the file, whole or not at all, synced.  One that is there already stays, and
- * that is no error: two starts at once end up with the same. */
+
+/* Creates the file atomically and durably. If it already exists, it is kept and the call
+ * succeeds, so processes that start concurrently agree on one secret. */
 int secret_make(const char *path, const void *p, size_t n, struct err *e);
-/* The same in the place of what is there, whose owner it keeps. */
+
+/* Creates or replaces the file atomically and durably, preserving its owner. */
 int secret_replace(const char *path, const void *p, size_t n, struct err *e);
-/* A secret of 32 bytes, which stands in its file in base64url; with `create` it is made
- * where there is none. */
+
+/* Reads a 32-byte key stored as base64url. If the file is missing and `create` is set,
+ * generates it first. Fails like secret_read(). */
 int secret_key(const char *path, uint8_t out[32], bool create, struct rand *rand, struct err *e);
-/* Wipe, then release. */
+
+/* Wipes and frees a buffer. */
 void secret_release(struct buf *b);
 
 #endif

@@ -1,3 +1,4 @@
+/* Domain-separated Ed25519 signatures, built on libsodium. */
 #include "base/crypto/sign.h"
 #include "base/assert.h"
 #include "base/codec/big_endian.h"
@@ -8,7 +9,7 @@
 _Static_assert(crypto_sign_PUBLICKEYBYTES == SIGN_PUBLIC_LEN &&
 		       crypto_sign_SEEDBYTES == SIGN_SEED_LEN && crypto_sign_BYTES == SIGN_LEN &&
 		       crypto_sign_SECRETKEYBYTES == SIGN_SEED_LEN + SIGN_PUBLIC_LEN,
-	       "sizes of RFC 8032");
+	       "the Ed25519 sizes must match libsodium");
 
 void sign_key_from_seed(struct sign_key *k, const uint8_t seed[SIGN_SEED_LEN])
 {
@@ -34,16 +35,16 @@ bool sign_public_ok(const uint8_t public[SIGN_PUBLIC_LEN])
 	return crypto_core_ed25519_is_valid_point(public) == 1;
 }
 
-/* Ed25519 without prehash reads its message twice, so the parts are put together. */
-static void labelled(struct buf *m, const char *label, const void *body, size_t n)
+/* Ed25519 makes two passes over its message, so the label and body must be in one buffer. */
+static void build_message(struct buf *m, const char *label, const void *body, size_t n)
 {
 	buf_init(m);
 	buf_put(m, label, strlen(label) + 1);
 	buf_put(m, body, n);
 }
 
-/* A refresh token may be in it. */
-static void forget(struct buf *m)
+/* The message may contain a secret, such as a refresh token. */
+static void wipe_message(struct buf *m)
 {
 	sodium_memzero(m->data, m->len);
 	buf_release(m);
@@ -54,10 +55,10 @@ void sign_make(uint8_t sig[SIGN_LEN], const char *label, const void *body, size_
 {
 	struct buf m;
 
-	labelled(&m, label, body, n);
+	build_message(&m, label, body, n);
 	AN(m.len != 32);
 	AZ(crypto_sign_detached(sig, NULL, m.data, m.len, k->secret));
-	forget(&m);
+	wipe_message(&m);
 }
 
 bool sign_ok(const uint8_t sig[SIGN_LEN], const char *label, const void *body, size_t n,
@@ -66,9 +67,9 @@ bool sign_ok(const uint8_t sig[SIGN_LEN], const char *label, const void *body, s
 	struct buf m;
 	bool ok;
 
-	labelled(&m, label, body, n);
+	build_message(&m, label, body, n);
 	ok = m.len != 32 && crypto_sign_verify_detached(sig, m.data, m.len, public) == 0;
-	forget(&m);
+	wipe_message(&m);
 	return ok;
 }
 
@@ -89,7 +90,7 @@ void sign_text_make(uint8_t sig[SIGN_LEN], const void *text, size_t n, const str
 	AZ(crypto_sign_detached(sig, NULL, text, n, k->secret));
 }
 
-/* No zero byte, no label: it can be taken for nothing that sign_make() makes. */
+/* Every labelled message contains a NUL, so a text without one cannot be confused with it. */
 bool sign_text_ok(const uint8_t sig[SIGN_LEN], const void *text, size_t n,
 		  const uint8_t public[SIGN_PUBLIC_LEN])
 {

@@ -1,14 +1,12 @@
-/* Ed25519 (RFC 8032) for what devices and accounts vouch for.
+/* Ed25519 signatures (RFC 8032) with domain separation.
  *
- * Every signature but one is over LABEL, a zero byte and the body, so that one made
- * for a purpose says nothing for another.  The exception is the signed prekey of
- * suite 1: OMEMO wants the bare 32 bytes of the key signed (sign_key32_make).  A label
- * with its zero byte is never 32 bytes together with a body, so neither can be taken
- * for the other.  Integers in signed bodies are big endian (sign_u32, sign_u64), those
- * inside of CBOR as CBOR has them.
+ * A signature normally covers a label, a NUL byte and the body, so it is valid for only one
+ * purpose. External specifications require two unlabelled forms: a bare 32-byte key, and text.
+ * The three forms cannot collide, because only a bare key is 32 bytes long and text contains no
+ * NUL.
  *
- * Verification is strict, hence the same everywhere: S below the group's order, the
- * point canonical, no key or R of small order. */
+ * Verification is strict, so that all implementations agree: S must be below the group order,
+ * points must be canonical, and neither the key nor R may have small order. */
 #ifndef QUIPU_BASE_CRYPTO_SIGN_H
 #define QUIPU_BASE_CRYPTO_SIGN_H
 
@@ -32,34 +30,37 @@
 #define SIGN_REQUEST "quipu/1 request"
 
 struct sign_key {
-	uint8_t secret[SIGN_SEED_LEN + SIGN_PUBLIC_LEN]; /* seed, then public key */
+	uint8_t secret[SIGN_SEED_LEN + SIGN_PUBLIC_LEN]; /* The seed, then the public key. */
 	uint8_t public[SIGN_PUBLIC_LEN];
 };
 
-/* The pair that belongs to a seed; a new pair.  Wiped by sign_key_wipe(). */
+/* Derive a key pair from a seed, or generate a random one. Call sign_key_wipe() after use. */
 void sign_key_from_seed(struct sign_key *k, const uint8_t seed[SIGN_SEED_LEN]);
 void sign_key_make(struct sign_key *k, struct rand *r);
 void sign_key_wipe(struct sign_key *k);
-/* A key that can be listed: canonical, on the curve, in the prime-order subgroup, so
- * that it can be converted for X25519 too. */
+
+/* Returns true if the key is a canonical point in the prime-order subgroup, and can therefore
+ * also be converted to X25519. */
 bool sign_public_ok(const uint8_t public[SIGN_PUBLIC_LEN]);
 
+/* Sign or verify `body` under one of the labels above. */
 void sign_make(uint8_t sig[SIGN_LEN], const char *label, const void *body, size_t n,
 	       const struct sign_key *k);
 bool sign_ok(const uint8_t sig[SIGN_LEN], const char *label, const void *body, size_t n,
 	     const uint8_t public[SIGN_PUBLIC_LEN]);
-/* The signature over 32 bare bytes (suite 1, XEP-0384 5.2). */
+
+/* Sign or verify a bare 32-byte key: the signed prekey of suite 1 (OMEMO, XEP-0384). */
 void sign_key32_make(uint8_t sig[SIGN_LEN], const uint8_t key[32], const struct sign_key *k);
 bool sign_key32_ok(const uint8_t sig[SIGN_LEN], const uint8_t key[32],
 		   const uint8_t public[SIGN_PUBLIC_LEN]);
 
-/* A text whose first line says what it is for, where another specification has the bytes
- * (heads of the key log, base/proto/keylog.h). */
+/* Sign or verify text whose first line identifies its purpose, such as a C2SP cosignature. The
+ * text must contain no NUL and must not be 32 bytes long. */
 void sign_text_make(uint8_t sig[SIGN_LEN], const void *text, size_t n, const struct sign_key *k);
 bool sign_text_ok(const uint8_t sig[SIGN_LEN], const void *text, size_t n,
 		  const uint8_t public[SIGN_PUBLIC_LEN]);
 
-/* Big endian, for signed bodies. */
+/* Append a big-endian integer to a body that will be signed. */
 void sign_u32(struct buf *body, uint32_t v);
 void sign_u64(struct buf *body, uint64_t v);
 

@@ -1,3 +1,4 @@
+/* Generates and verifies Merkle inclusion and consistency proofs (RFC 9162, section 2.1). */
 #include "base/crypto/tlog.h"
 #include "base/assert.h"
 
@@ -21,17 +22,17 @@ void tlog_node(const tlog_hash left, const tlog_hash right, tlog_hash out)
 	sha256_parts(parts, 3, out);
 }
 
-/* ---- who keeps the tree -------------------------------------------------------------- */
+/* ---- Generating proofs ------------------------------------------------------------------- */
 
-/* The largest power of two below n; n > 1. */
-static uint64_t split(uint64_t n)
+/* Returns the largest power of two below n, which must be greater than 1. */
+static uint64_t split_point(uint64_t n)
 {
 	return 1ull << (63 - __builtin_clzll(n - 1));
 }
 
-/* Leaves [lo, hi), a subtree of the RFC's recursion: perfect, or split as a whole tree is.
- * Its left parts are perfect, so the depth is that of the right edge. */
-static void range(uint64_t lo, uint64_t hi, tlog_read *read, void *arg, tlog_hash out)
+/* Computes MTH(D[lo:hi]). Left subtrees are always perfect and are read directly, so the
+ * recursion follows only the right edge. */
+static void subtree_hash(uint64_t lo, uint64_t hi, tlog_read *read, void *arg, tlog_hash out)
 {
 	uint64_t n = hi - lo, k;
 	tlog_hash left, right;
@@ -42,20 +43,20 @@ static void range(uint64_t lo, uint64_t hi, tlog_read *read, void *arg, tlog_has
 		read(arg, level, lo >> level, out);
 		return;
 	}
-	k = split(n);
-	range(lo, lo + k, read, arg, left);
-	range(lo + k, hi, read, arg, right);
+	k = split_point(n);
+	subtree_hash(lo, lo + k, read, arg, left);
+	subtree_hash(lo + k, hi, read, arg, right);
 	tlog_node(left, right, out);
 }
 
 void tlog_root(uint64_t size, tlog_read *read, void *arg, tlog_hash out)
 {
 	AN(size && size <= TLOG_SIZE_MAX);
-	range(0, size, read, arg, out);
+	subtree_hash(0, size, read, arg, out);
 }
 
-/* Proofs are found from the root down and told from the leaf up. */
-static void turn(tlog_hash *proof, unsigned n)
+/* Proofs are computed from the root down, but the RFC lists them from the leaf up. */
+static void reverse_proof(tlog_hash *proof, unsigned n)
 {
 	tlog_hash t;
 	unsigned i;
@@ -75,17 +76,17 @@ unsigned tlog_prove_included(uint64_t index, uint64_t size, tlog_read *read, voi
 
 	AN(index < size && size <= TLOG_SIZE_MAX);
 	while (hi - lo > 1) {
-		uint64_t k = split(hi - lo);
+		uint64_t k = split_point(hi - lo);
 
 		if (index - lo < k) {
-			range(lo + k, hi, read, arg, proof[n++]);
+			subtree_hash(lo + k, hi, read, arg, proof[n++]);
 			hi = lo + k;
 		} else {
-			range(lo, lo + k, read, arg, proof[n++]);
+			subtree_hash(lo, lo + k, read, arg, proof[n++]);
 			lo += k;
 		}
 	}
-	turn(proof, n);
+	reverse_proof(proof, n);
 	return n;
 }
 
@@ -97,44 +98,44 @@ unsigned tlog_prove_extends(uint64_t from, uint64_t size, tlog_read *read, void 
 
 	AN(from && from <= size && size <= TLOG_SIZE_MAX);
 	while (from != hi) {
-		uint64_t k = split(hi - lo);
+		uint64_t k = split_point(hi - lo);
 
 		if (from - lo <= k) {
-			range(lo + k, hi, read, arg, proof[n++]);
+			subtree_hash(lo + k, hi, read, arg, proof[n++]);
 			hi = lo + k;
 		} else {
-			range(lo, lo + k, read, arg, proof[n++]);
+			subtree_hash(lo, lo + k, read, arg, proof[n++]);
 			lo += k;
 		}
 	}
-	/* Where the old tree is a subtree of the new one its root is known. */
+	/* If lo is 0, this subtree is the old tree, whose root the verifier already has. */
 	if (lo)
-		range(lo, hi, read, arg, proof[n++]);
-	turn(proof, n);
+		subtree_hash(lo, hi, read, arg, proof[n++]);
+	reverse_proof(proof, n);
 	return n;
 }
 
-/* ---- who checks ------------------------------------------------------------------------ */
+/* ---- Verifying proofs -------------------------------------------------------------------- */
 
-/* A place on the way up: the node and the last one of its level. */
-struct climb {
-	uint64_t at, last;
+/* The index of the current node and of the last node on its level (fn and sn in the RFC). */
+struct tree_position {
+	uint64_t index, last;
 };
 
-static void up(struct climb *c)
+static void move_to_parent(struct tree_position *c)
 {
-	c->at >>= 1;
+	c->index >>= 1;
 	c->last >>= 1;
 }
 
-/* Is the next hash the left neighbour?  Where the right edge has none on a level, the
- * levels are passed over. */
-static bool from_left(struct climb *c)
+/* Returns true if the next proof hash is a left sibling. On the right edge of the tree, first
+ * skips the levels at which the node has no sibling. */
+static bool next_sibling_is_left(struct tree_position *c)
 {
-	if (!(c->at & 1) && c->at != c->last)
+	if (!(c->index & 1) && c->index != c->last)
 		return false;
-	while (c->at && !(c->at & 1))
-		up(c);
+	while (c->index && !(c->index & 1))
+		move_to_parent(c);
 	return true;
 }
 
@@ -142,7 +143,7 @@ static bool from_left(struct climb *c)
 bool tlog_included(const tlog_hash leaf, uint64_t index, uint64_t size, const tlog_hash root,
 		   const tlog_hash *proof, unsigned n)
 {
-	struct climb c = { index, size - 1 };
+	struct tree_position c = { index, size - 1 };
 	tlog_hash r;
 	unsigned i;
 
@@ -152,11 +153,11 @@ bool tlog_included(const tlog_hash leaf, uint64_t index, uint64_t size, const tl
 	for (i = 0; i < n; i++) {
 		if (c.last == 0)
 			return false;
-		if (from_left(&c))
+		if (next_sibling_is_left(&c))
 			tlog_node(proof[i], r, r);
 		else
 			tlog_node(r, proof[i], r);
-		up(&c);
+		move_to_parent(&c);
 	}
 	return c.last == 0 && memcmp(r, root, sizeof r) == 0;
 }
@@ -165,8 +166,8 @@ bool tlog_included(const tlog_hash leaf, uint64_t index, uint64_t size, const tl
 bool tlog_extends(uint64_t from, const tlog_hash from_root, uint64_t size, const tlog_hash root,
 		  const tlog_hash *proof, unsigned n)
 {
-	struct climb c = { from - 1, size - 1 };
-	tlog_hash old, now;
+	struct tree_position c = { from - 1, size - 1 };
+	tlog_hash old_hash, new_hash;
 	unsigned i = 0;
 
 	if (from > size || size > TLOG_SIZE_MAX)
@@ -177,22 +178,22 @@ bool tlog_extends(uint64_t from, const tlog_hash from_root, uint64_t size, const
 		return n == 0 && memcmp(from_root, root, SHA256_LEN) == 0;
 	if (n == 0)
 		return false;
-	while (c.at & 1)
-		up(&c);
-	/* at 0: the old tree is perfect, and is its own first hash. */
-	memcpy(old, c.at ? proof[i++] : from_root, sizeof old);
-	memcpy(now, old, sizeof now);
+	while (c.index & 1)
+		move_to_parent(&c);
+	/* At index 0 the old tree is perfect, and the proof omits its root. */
+	memcpy(old_hash, c.index ? proof[i++] : from_root, sizeof old_hash);
+	memcpy(new_hash, old_hash, sizeof new_hash);
 	for (; i < n; i++) {
 		if (c.last == 0)
 			return false;
-		if (from_left(&c)) {
-			tlog_node(proof[i], old, old);
-			tlog_node(proof[i], now, now);
+		if (next_sibling_is_left(&c)) {
+			tlog_node(proof[i], old_hash, old_hash);
+			tlog_node(proof[i], new_hash, new_hash);
 		} else {
-			tlog_node(now, proof[i], now);
+			tlog_node(new_hash, proof[i], new_hash);
 		}
-		up(&c);
+		move_to_parent(&c);
 	}
-	return c.last == 0 && memcmp(old, from_root, sizeof old) == 0 &&
-	       memcmp(now, root, sizeof now) == 0;
+	return c.last == 0 && memcmp(old_hash, from_root, sizeof old_hash) == 0 &&
+	       memcmp(new_hash, root, sizeof new_hash) == 0;
 }

@@ -1,9 +1,8 @@
-/* The Merkle tree of a transparency log (RFC 9162 2.1): a list of leaves that only grows.
- * Its root says what all of them are; a few hashes prove that one is in it (inclusion),
- * or that a later tree has all of an earlier one (consistency).
+/* The Merkle tree of an append-only transparency log (RFC 9162, section 2.1). An inclusion
+ * proof shows that a leaf is in a tree. A consistency proof shows that an earlier tree is a
+ * prefix of a later one.
  *
- * Who keeps the tree gives hashes of perfect subtrees by a callback; who checks a proof
- * needs nothing but the roots. */
+ * This module stores nothing: the prover supplies subtree hashes through a callback. */
 #ifndef QUIPU_BASE_CRYPTO_TLOG_H
 #define QUIPU_BASE_CRYPTO_TLOG_H
 
@@ -12,32 +11,37 @@
 #include <stdbool.h>
 
 #define TLOG_SIZE_MAX (1ull << 62)
-#define TLOG_PROOF_MAX 64 /* hashes of a proof of either kind */
+#define TLOG_PROOF_MAX 64 /* Maximum number of hashes in a proof. */
 
 typedef uint8_t tlog_hash[SHA256_LEN];
 
+/* Compute the hash of a leaf or of an interior node. */
 void tlog_leaf(const void *p, size_t n, tlog_hash out);
 void tlog_node(const tlog_hash left, const tlog_hash right, tlog_hash out);
 
-/* ---- who keeps the tree.  0 < size <= TLOG_SIZE_MAX */
+/* ---- Generating proofs (0 < size <= TLOG_SIZE_MAX) --------------------------------------- */
 
-/* The hash of leaves [i << level, (i + 1) << level), which are all there. */
+/* Reads the hash of the perfect subtree over the leaves [i << level, (i + 1) << level). */
 typedef void tlog_read(void *arg, unsigned level, uint64_t i, tlog_hash out);
 
 void tlog_root(uint64_t size, tlog_read *read, void *arg, tlog_hash out);
-/* Hashes in the order of the RFC, at most TLOG_PROOF_MAX; how many.  index < size;
- * 0 < from <= size. */
+
+/* Write a proof of at most TLOG_PROOF_MAX hashes and return its length. They require index <
+ * size and 0 < from <= size, respectively. */
 unsigned tlog_prove_included(uint64_t index, uint64_t size, tlog_read *read, void *arg,
 			     tlog_hash *proof);
 unsigned tlog_prove_extends(uint64_t from, uint64_t size, tlog_read *read, void *arg,
 			    tlog_hash *proof);
 
-/* ---- who checks */
+/* ---- Verifying proofs -------------------------------------------------------------------- */
 
+/* Returns true if the proof shows that `leaf` is at `index` in the tree with this size and
+ * root. */
 bool tlog_included(const tlog_hash leaf, uint64_t index, uint64_t size, const tlog_hash root,
 		   const tlog_hash *proof, unsigned n);
-/* The tree of `size` leaves begins with that of `from`.  An empty one is the beginning of
- * all. */
+
+/* Returns true if the proof shows that the tree of `from` leaves is a prefix of the tree of
+ * `size` leaves. The empty tree is a prefix of every tree. */
 bool tlog_extends(uint64_t from, const tlog_hash from_root, uint64_t size, const tlog_hash root,
 		  const tlog_hash *proof, unsigned n);
 

@@ -14,17 +14,17 @@
 #include <string.h>
 #include <time.h>
 
-/* One process may hold many thousand connections, so nothing is kept beside
- * OpenSSL's own state: its BIO reads from the caller's bytes and writes to the
- * caller's buffer, both lent only for the time of a call. */
+/* Sans-I/O TLS on top of OpenSSL. A process may hold many thousands of connections, so this
+ * layer has no buffers of its own: a custom BIO reads and writes the caller's buffers for the
+ * duration of each call. */
 struct tls {
 	SSL *ssl;
-	const uint8_t *in; /* lent by tls_feed() */
+	const uint8_t *in; /* Borrowed during tls_feed(). */
 	size_t in_len;
-	size_t received; /* bytes passed to tls_feed() in total */
-	struct buf *out; /* lent by every call */
+	size_t received; /* Total bytes passed to tls_feed(). */
+	struct buf *out; /* Borrowed during each call. */
 	bool client, failed;
-	bool closed; /* their close_notify has come: nothing more to read */
+	bool closed; /* The peer has sent close_notify. */
 };
 
 struct tls_ctx {
@@ -42,8 +42,8 @@ static bool is_client(enum tls_role r)
 	return r == TLS_CLIENT || r == TLS_MUTUAL_CLIENT;
 }
 
-/* Reason of the oldest error in OpenSSL's queue, which is emptied. */
-static const char *reason(void)
+/* Describes the oldest error in OpenSSL's error queue, and clears the queue. */
+static const char *openssl_error(void)
 {
 	static __thread char text[160];
 	unsigned long code = ERR_get_error();
@@ -60,7 +60,7 @@ static const char *reason(void)
 	return text;
 }
 
-/* ---- BIO over lent bytes -------------------------------------------------- */
+/* ---- A BIO over the caller's buffers ----------------------------------------------------- */
 
 static int bio_read(BIO *b, char *p, int n)
 {
@@ -98,9 +98,9 @@ static long bio_ctrl(BIO *b, int cmd, long num, void *ptr)
 
 static BIO_METHOD *method;
 
-static void method_make(void)
+static void init_bio_method(void)
 {
-	method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "lent bytes");
+	method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "caller buffers");
 	AN(method);
 	BIO_meth_set_read(method, bio_read);
 	BIO_meth_set_write(method, bio_write);
@@ -111,14 +111,14 @@ static BIO_METHOD *bio_method(void)
 {
 	static CRYPTO_ONCE once = CRYPTO_ONCE_STATIC_INIT;
 
-	AN(CRYPTO_THREAD_run_once(&once, method_make));
+	AN(CRYPTO_THREAD_run_once(&once, init_bio_method));
 	return method;
 }
 
-/* ---- contexts ------------------------------------------------------------- */
+/* ---- Contexts ---------------------------------------------------------------------------- */
 
-/* A key with a password would make OpenSSL ask on the terminal. */
-static int no_password(char *p, int n, int w, void *arg)
+/* Stops OpenSSL from prompting on the terminal, and records that the key is encrypted. */
+static int reject_password_prompt(char *p, int n, int w, void *arg)
 {
 	(void)p;
 	(void)n;
@@ -127,41 +127,41 @@ static int no_password(char *p, int n, int w, void *arg)
 	return -1;
 }
 
-/* OpenSSL tells little about files it cannot open; the system does. */
-static int check_file(const char *what, const char *path, struct err *e)
+/* Opens the file first, because errno explains a failure better than OpenSSL does. */
+static int check_file(const char *kind, const char *path, struct err *e)
 {
 	FILE *f;
 
 	if (!path || !*path)
-		return err_set(e, ERR_CONFIG, "no %s file is given", what);
+		return err_set(e, ERR_CONFIG, "no %s file is configured", kind);
 	f = fopen(path, "r");
 	if (!f)
-		return err_errno(e, errno, "cannot open %s file %s", what, path);
+		return err_errno(e, errno, "cannot open %s file %s", kind, path);
 	fclose(f);
 	return 0;
 }
 
-static int load_own(SSL_CTX *c, const struct tls_files *f, struct err *e)
+static int load_cert_and_key(SSL_CTX *c, const struct tls_files *f, struct err *e)
 {
-	bool asked = false;
+	bool encrypted = false;
 	int rv = check_file("certificate", f->cert, e);
 
 	if (!rv)
 		rv = check_file("key", f->key, e);
 	if (rv)
 		return rv;
-	SSL_CTX_set_default_passwd_cb(c, no_password);
-	SSL_CTX_set_default_passwd_cb_userdata(c, &asked);
+	SSL_CTX_set_default_passwd_cb(c, reject_password_prompt);
+	SSL_CTX_set_default_passwd_cb_userdata(c, &encrypted);
 	if (SSL_CTX_use_certificate_chain_file(c, f->cert) != 1)
-		rv = err_set(e, ERR_TLS, "certificate file %s: %s", f->cert, reason());
+		rv = err_set(e, ERR_TLS, "cannot load certificate file %s: %s", f->cert,
+			     openssl_error());
 	else if (SSL_CTX_use_PrivateKey_file(c, f->key, SSL_FILETYPE_PEM) != 1)
-		rv = err_set(e, ERR_TLS, "key file %s: %s", f->key,
-			     asked ? "it has a password" : reason());
+		rv = err_set(e, ERR_TLS, "cannot load key file %s: %s", f->key,
+			     encrypted ? "password-protected keys are not supported" :
+					 openssl_error());
 	else if (SSL_CTX_check_private_key(c) != 1)
-		rv = err_set(e, ERR_TLS,
-			     "key file %s does not belong to the "
-			     "certificate %s",
-			     f->key, f->cert);
+		rv = err_set(e, ERR_TLS, "key file %s does not match the certificate %s", f->key,
+			     f->cert);
 	ERR_clear_error();
 	SSL_CTX_set_default_passwd_cb_userdata(c, NULL);
 	SSL_CTX_set_default_passwd_cb(c, NULL);
@@ -174,16 +174,18 @@ static int load_ca(SSL_CTX *c, const struct tls_files *f, bool required, struct 
 
 	if (!f->ca && !required) {
 		if (SSL_CTX_set_default_verify_paths(c) != 1)
-			return err_set(e, ERR_TLS, "the system's CAs: %s", reason());
+			return err_set(e, ERR_TLS, "cannot load the system CA certificates: %s",
+				       openssl_error());
 		return 0;
 	}
 	rv = check_file("CA", f->ca, e);
 	if (rv)
 		return rv;
 	if (SSL_CTX_load_verify_locations(c, f->ca, NULL) != 1)
-		return err_set(e, ERR_TLS, "CA file %s: %s", f->ca, reason());
+		return err_set(e, ERR_TLS, "cannot load CA file %s: %s", f->ca, openssl_error());
 	if (f->system && SSL_CTX_set_default_verify_paths(c) != 1)
-		return err_set(e, ERR_TLS, "the system's CAs: %s", reason());
+		return err_set(e, ERR_TLS, "cannot load the system CA certificates: %s",
+			       openssl_error());
 	return 0;
 }
 
@@ -200,7 +202,7 @@ int tls_ctx_new(struct tls_ctx **out, enum tls_role role, const struct tls_files
 	ctx->ssl = c = SSL_CTX_new(TLS_method());
 	AN(c);
 	AN(SSL_CTX_set_min_proto_version(c, TLS1_3_VERSION));
-	/* AES-128-GCM first: the cheapest per byte, and enough. */
+	/* Prefer AES-128-GCM, which is the fastest and is sufficiently strong. */
 	AN(SSL_CTX_set_ciphersuites(c, "TLS_AES_128_GCM_SHA256:"
 				       "TLS_CHACHA20_POLY1305_SHA256:"
 				       "TLS_AES_256_GCM_SHA384"));
@@ -208,10 +210,10 @@ int tls_ctx_new(struct tls_ctx **out, enum tls_role role, const struct tls_files
 				       SSL_OP_NO_COMPRESSION);
 	SSL_CTX_set_mode(c, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
 	SSL_CTX_set_session_cache_mode(c, SSL_SESS_CACHE_OFF);
-	/* Links live long: tickets would be bytes for nothing. */
+	/* Connections between nodes are long-lived and do not need session tickets. */
 	SSL_CTX_set_num_tickets(c, role == TLS_SERVER ? 1 : 0);
 	if (role != TLS_CLIENT)
-		rv = load_own(c, files, e);
+		rv = load_cert_and_key(c, files, e);
 	if (!rv && role != TLS_SERVER)
 		rv = load_ca(c, files, is_mutual(role), e);
 	if (rv) {
@@ -234,7 +236,7 @@ void tls_ctx_free(struct tls_ctx *ctx)
 	free(ctx);
 }
 
-/* ---- names ---------------------------------------------------------------- */
+/* ---- Certificate validation -------------------------------------------------------------- */
 
 static int cert_name(X509 *x, char name[TLS_NAME_MAX], struct err *e)
 {
@@ -247,18 +249,14 @@ static int cert_name(X509 *x, char name[TLS_NAME_MAX], struct err *e)
 	if (at < 0)
 		return err_set(e, ERR_TLS, "the certificate has no CN");
 	if (X509_NAME_get_index_by_NID(subject, NID_commonName, at) >= 0)
-		return err_set(e, ERR_TLS, "the certificate has two CNs");
+		return err_set(e, ERR_TLS, "the certificate has more than one CN");
 	n = X509_NAME_get_text_by_NID(subject, NID_commonName, name, TLS_NAME_MAX);
-	/* It is cut when too long and may hold zeros or wildcards. */
+	/* OpenSSL truncates a long name, and allows embedded NULs and wildcards. */
 	if (n <= 0 || n >= TLS_NAME_MAX - 1 || strlen(name) != (size_t)n || strchr(name, '*'))
-		return err_set(e, ERR_TLS,
-			       "the certificate's CN is no plain "
-			       "host name");
+		return err_set(e, ERR_TLS, "the certificate's CN is not a plain host name");
 	for (i = 0; i < n; i++)
 		if (name[i] <= ' ' || name[i] > '~')
-			return err_set(e, ERR_TLS,
-				       "the certificate's CN is no "
-				       "plain host name");
+			return err_set(e, ERR_TLS, "the certificate's CN is not a plain host name");
 	alts = X509_get_ext_d2i(x, NID_subject_alt_name, NULL, NULL);
 	for (i = 0; i < sk_GENERAL_NAME_num(alts); i++) {
 		const GENERAL_NAME *g = sk_GENERAL_NAME_value(alts, i);
@@ -286,15 +284,15 @@ int tls_peer_name(struct tls *t, char name[TLS_NAME_MAX], struct err *e)
 	int rv;
 
 	if (!x)
-		return err_set(e, ERR_TLS, "the peer showed no certificate");
+		return err_set(e, ERR_TLS, "the peer presented no certificate");
 	rv = cert_name(x, name, e);
 	X509_free(x);
 	return rv;
 }
 
-/* One time as every peer of a link will: by the store, for this purpose. */
-static int verify_own(const struct tls_ctx *ctx, X509 *x, const char *purpose, const char *own,
-		      struct err *e)
+/* Verifies the local certificate as a peer would: against the CA store, for the given purpose. */
+static int verify_local_cert(const struct tls_ctx *ctx, X509 *x, const char *purpose,
+			     const char *local_name, struct err *e)
 {
 	STACK_OF(X509) *chain = NULL;
 	X509_STORE_CTX *sc = X509_STORE_CTX_new();
@@ -305,7 +303,7 @@ static int verify_own(const struct tls_ctx *ctx, X509 *x, const char *purpose, c
 	AN(X509_STORE_CTX_init(sc, SSL_CTX_get_cert_store(ctx->ssl), x, chain));
 	AN(X509_STORE_CTX_set_default(sc, purpose));
 	if (X509_verify_cert(sc) != 1)
-		rv = err_set(e, ERR_TLS, "the certificate of %s: %s", own,
+		rv = err_set(e, ERR_TLS, "cannot verify the certificate of %s: %s", local_name,
 			     X509_verify_cert_error_string(X509_STORE_CTX_get_error(sc)));
 	X509_STORE_CTX_free(sc);
 	ERR_clear_error();
@@ -315,25 +313,25 @@ static int verify_own(const struct tls_ctx *ctx, X509 *x, const char *purpose, c
 int tls_ctx_check_own(const struct tls_ctx *ctx, const char *name, struct err *e)
 {
 	X509 *x = SSL_CTX_get0_certificate(ctx->ssl);
-	char own[TLS_NAME_MAX];
+	char local_name[TLS_NAME_MAX];
 	int rv;
 
 	AN(x);
-	rv = cert_name(x, own, e);
+	rv = cert_name(x, local_name, e);
 	if (rv)
 		return rv;
-	if (strcmp(own, name) != 0)
+	if (strcmp(local_name, name) != 0)
 		return err_set(e, ERR_TLS,
 			       "the certificate is for %s, not for "
 			       "%s",
-			       own, name);
+			       local_name, name);
 	if (is_mutual(ctx->role)) {
-		/* A node is the server of some links and the client of others. */
-		rv = verify_own(ctx, x, "ssl_server", own, e);
-		return rv ? rv : verify_own(ctx, x, "ssl_client", own, e);
+		/* A node both accepts and initiates peer connections. */
+		rv = verify_local_cert(ctx, x, "ssl_server", local_name, e);
+		return rv ? rv : verify_local_cert(ctx, x, "ssl_client", local_name, e);
 	}
 	if (X509_cmp_current_time(X509_get0_notAfter(x)) < 0)
-		return err_set(e, ERR_TLS, "the certificate of %s has expired", own);
+		return err_set(e, ERR_TLS, "the certificate of %s has expired", local_name);
 	return 0;
 }
 
@@ -342,27 +340,27 @@ static int64_t cert_expires(const X509 *x)
 	struct tm tm;
 
 	if (ASN1_TIME_to_tm(X509_get0_notAfter(x), &tm) != 1)
-		return 0; /* as good as expired */
+		return 0; /* Treat an invalid date as expired. */
 	return timegm(&tm);
 }
 
 int64_t tls_ctx_expires(const struct tls_ctx *ctx)
 {
 	STACK_OF(X509) *chain = NULL;
-	int64_t first = cert_expires(SSL_CTX_get0_certificate(ctx->ssl));
+	int64_t earliest = cert_expires(SSL_CTX_get0_certificate(ctx->ssl));
 	int i;
 
 	SSL_CTX_get0_chain_certs(ctx->ssl, &chain);
 	for (i = 0; i < sk_X509_num(chain); i++) {
 		int64_t t = cert_expires(sk_X509_value(chain, i));
 
-		if (t < first)
-			first = t;
+		if (t < earliest)
+			earliest = t;
 	}
-	return first;
+	return earliest;
 }
 
-/* ---- connections ---------------------------------------------------------- */
+/* ---- Connections ------------------------------------------------------------------------- */
 
 static int expect_host(SSL *s, const char *host, struct err *e)
 {
@@ -373,7 +371,7 @@ static int expect_host(SSL *s, const char *host, struct err *e)
 	ERR_clear_error();
 	SSL_set_hostflags(s, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
 	if (SSL_set1_host(s, host) != 1 || SSL_set_tlsext_host_name(s, host) != 1)
-		return err_set(e, ERR_TLS, "host name \"%s\": %s", host, reason());
+		return err_set(e, ERR_TLS, "invalid host name \"%s\": %s", host, openssl_error());
 	return 0;
 }
 
@@ -397,7 +395,7 @@ int tls_new(struct tls **out, struct tls_ctx *ctx, const char *host, struct err 
 	else
 		SSL_set_accept_state(t->ssl);
 	if (ctx->role == TLS_CLIENT) {
-		AN(host); /* a client that checks no name checks nothing */
+		AN(host); /* Without a host name, any valid certificate would be accepted. */
 		rv = expect_host(t->ssl, host, e);
 		if (rv) {
 			tls_free(t);
@@ -410,13 +408,13 @@ int tls_new(struct tls **out, struct tls_ctx *ctx, const char *host, struct err 
 
 void tls_free(struct tls *t)
 {
-	struct buf drop = BUF_INIT;
+	struct buf discarded = BUF_INIT;
 
 	if (!t)
 		return;
-	t->out = &drop; /* should OpenSSL want to say good-bye */
+	t->out = &discarded; /* Discards anything that OpenSSL writes during cleanup. */
 	SSL_free(t->ssl);
-	buf_release(&drop);
+	buf_release(&discarded);
 	free(t);
 }
 
@@ -425,15 +423,15 @@ bool tls_is_up(const struct tls *t)
 	return !t->failed && SSL_is_init_finished(t->ssl);
 }
 
-/* What a call that failed means: 0 for "more bytes, please". */
-static int outcome(struct tls *t, int ret, struct err *e)
+/* Converts a failed OpenSSL call to an error code. Returns 0 if it only needs more input. */
+static int translate_error(struct tls *t, int ret, struct err *e)
 {
-	int why = SSL_get_error(t->ssl, ret);
+	int ssl_error = SSL_get_error(t->ssl, ret);
 	long verify;
 
-	if (why == SSL_ERROR_WANT_READ)
+	if (ssl_error == SSL_ERROR_WANT_READ)
 		return 0;
-	if (why == SSL_ERROR_ZERO_RETURN) {
+	if (ssl_error == SSL_ERROR_ZERO_RETURN) {
 		t->closed = true;
 		return err_set(e, ERR_CLOSED, "closed by the peer");
 	}
@@ -441,19 +439,19 @@ static int outcome(struct tls *t, int ret, struct err *e)
 	verify = SSL_get_verify_result(t->ssl);
 	if (verify != X509_V_OK) {
 		ERR_clear_error();
-		return err_set(e, ERR_TLS, "the peer's certificate: %s",
+		return err_set(e, ERR_TLS, "cannot verify the peer's certificate: %s",
 			       X509_verify_cert_error_string(verify));
 	}
-	return err_set(e, ERR_TLS, "%s", reason());
+	return err_set(e, ERR_TLS, "%s", openssl_error());
 }
 
-static int handshake(struct tls *t, struct err *e)
+static int advance_handshake(struct tls *t, struct err *e)
 {
 	int ret;
 
 	ERR_clear_error();
 	ret = SSL_do_handshake(t->ssl);
-	return ret == 1 ? 0 : outcome(t, ret, e);
+	return ret == 1 ? 0 : translate_error(t, ret, e);
 }
 
 int tls_start(struct tls *t, struct buf *out, struct err *e)
@@ -461,34 +459,34 @@ int tls_start(struct tls *t, struct buf *out, struct err *e)
 	int rv;
 
 	t->out = out;
-	rv = handshake(t, e);
+	rv = advance_handshake(t, e);
 	t->out = NULL;
 	return rv;
 }
 
-static int feed(struct tls *t, struct buf *plain, struct err *e)
+static int process_input(struct tls *t, struct buf *plain, struct err *e)
 {
 	if (t->failed)
-		return err_set(e, ERR_TLS, "the connection has failed before");
+		return err_set(e, ERR_TLS, "the TLS connection has already failed");
 	if (t->closed)
 		return err_set(e, ERR_CLOSED, "closed by the peer");
 	if (!SSL_is_init_finished(t->ssl)) {
-		int rv = handshake(t, e);
+		int rv = advance_handshake(t, e);
 
 		if (rv || !SSL_is_init_finished(t->ssl))
 			return rv;
 	}
 	for (;;) {
-		/* A record at a time, without more room than could come. */
-		size_t room = t->in_len + (size_t)SSL_pending(t->ssl) + 1;
+		/* Read one record at a time, reserving no more space than the input can fill. */
+		size_t space = t->in_len + (size_t)SSL_pending(t->ssl) + 1;
 		int ret;
 
-		if (room > TLS_RECORD_MAX)
-			room = TLS_RECORD_MAX;
+		if (space > TLS_RECORD_MAX)
+			space = TLS_RECORD_MAX;
 		ERR_clear_error();
-		ret = SSL_read(t->ssl, buf_reserve(plain, room), (int)room);
+		ret = SSL_read(t->ssl, buf_reserve(plain, space), (int)space);
 		if (ret <= 0)
-			return outcome(t, ret, e);
+			return translate_error(t, ret, e);
 		plain->len += (size_t)ret;
 	}
 }
@@ -502,7 +500,7 @@ int tls_feed(struct tls *t, const void *p, size_t n, struct buf *plain, struct b
 	t->in_len = n;
 	t->received += n;
 	t->out = out;
-	rv = feed(t, plain, e);
+	rv = process_input(t, plain, e);
 	AN(rv || t->in_len == 0);
 	t->in = NULL;
 	t->in_len = 0;
@@ -527,7 +525,7 @@ int tls_write(struct tls *t, const void *p, size_t n, struct buf *out, struct er
 
 	AN(tls_is_up(t) || t->failed);
 	if (t->failed)
-		return err_set(e, ERR_TLS, "the connection has failed before");
+		return err_set(e, ERR_TLS, "the TLS connection has already failed");
 	t->out = out;
 	buf_reserve(out, n + (n / TLS_RECORD_MAX + 1) * 32);
 	while (n) {
@@ -536,8 +534,8 @@ int tls_write(struct tls *t, const void *p, size_t n, struct buf *out, struct er
 		ERR_clear_error();
 		ret = SSL_write(t->ssl, q, k);
 		if (ret <= 0) {
-			rv = outcome(t, ret, e);
-			AN(rv); /* nothing that writing could wait for */
+			rv = translate_error(t, ret, e);
+			AN(rv); /* A write never waits for input. */
 			break;
 		}
 		q += ret;

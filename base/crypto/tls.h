@@ -1,11 +1,11 @@
-/* TLS 1.3 without sockets: bytes in, bytes out.  Links (mutual, own CA), the
- * gateway (server) and clients wrap their own sockets around it.
+/* Sans-I/O TLS 1.3, used between nodes (mutual TLS with a private CA), by the gateway and by
+ * clients.
  *
- *   bytes from the socket -> tls_feed() -> plain bytes, and bytes to send
- *   plain bytes           -> tls_write() -> bytes to send
+ *   received bytes -> tls_feed()  -> plaintext, and bytes to send
+ *   plaintext      -> tls_write() -> bytes to send
  *
- * The caller owns all buffers.  Whatever these calls append to `out` must go to
- * the socket, also after an error (the alert tells the peer why). */
+ * The caller owns the socket and all buffers. It must send everything that is appended to
+ * `out`, even after an error, so that the peer receives the TLS alert. */
 #ifndef QUIPU_BASE_CRYPTO_TLS_H
 #define QUIPU_BASE_CRYPTO_TLS_H
 
@@ -15,61 +15,72 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define TLS_RECORD_MAX 16384 /* plain bytes of one record */
-#define TLS_NAME_MAX 128     /* a certificate's name, with the zero */
+#define TLS_RECORD_MAX 16384 /* Maximum plaintext bytes in a record. */
+#define TLS_NAME_MAX 128     /* Size of a certificate name, including the NUL. */
 
 struct tls_ctx;
 struct tls;
 
 enum tls_role {
-	TLS_CLIENT,	   /* checks the server by `ca` and its host name */
-	TLS_SERVER,	   /* shows its certificate, asks for none */
-	TLS_MUTUAL_CLIENT, /* both show a certificate of `ca`; the caller */
-	TLS_MUTUAL_SERVER, /* checks the peer's name (tls_peer_name) */
+	TLS_CLIENT,	   /* Verifies the server's certificate and host name. */
+	TLS_SERVER,	   /* Does not request a client certificate. */
+	TLS_MUTUAL_CLIENT, /* Both sides present a certificate issued by `ca`. */
+	TLS_MUTUAL_SERVER, /* In both mutual roles, the caller checks tls_peer_name(). */
 };
 
 struct tls_files {
-	const char *ca;	  /* PEM; clients: NULL for the system's */
-	const char *cert; /* PEM chain; not for TLS_CLIENT */
-	const char *key;  /* PEM */
-	bool system;	  /* clients: the system's beside `ca` */
+	const char *ca;	  /* PEM file. TLS_CLIENT may pass NULL to use the system CAs. */
+	const char *cert; /* PEM certificate chain; unused by TLS_CLIENT. */
+	const char *key;  /* PEM private key; unused by TLS_CLIENT. */
+	bool system;	  /* Trust the system CAs in addition to `ca`. */
 };
 
-/* ERR_TLS, or what opening a file gave; the message names the file and the
- * reason.  Paths are not kept. */
+/* Loads the files into a new context. `files` is not retained. Returns 0, ERR_TLS, ERR_CONFIG
+ * (a required path is missing), or the error from opening a file. */
 int tls_ctx_new(struct tls_ctx **out, enum tls_role role, const struct tls_files *files,
 		struct err *e);
-/* Connections keep what they need; NULL is fine. */
+
+/* Frees a context; its existing connections remain usable. Accepts NULL. */
 void tls_ctx_free(struct tls_ctx *ctx);
-/* Is the context's own certificate named `name` (CN and dNSName), in date and,
- * with a mutual role, of its own CA and good for both ends of a link? */
+
+/* Checks that the local certificate is for `name` (as both CN and dNSName) and has not expired.
+ * In a mutual role it must also verify against `ca` for both client and server use. Returns 0
+ * or ERR_TLS. */
 int tls_ctx_check_own(const struct tls_ctx *ctx, const char *name, struct err *e);
-/* Unix time in seconds at which the first certificate of the context's own chain
- * expires; not for TLS_CLIENT. */
+
+/* Returns the earliest expiry in the local certificate chain, in Unix seconds. Not for
+ * TLS_CLIENT. */
 int64_t tls_ctx_expires(const struct tls_ctx *ctx);
 
-/* `host` is what a TLS_CLIENT expects: a DNS name or an address; else NULL. */
+/* Creates a connection. For TLS_CLIENT, `host` is the expected DNS name or IP address;
+ * otherwise it is NULL. Returns 0 or ERR_TLS. */
 int tls_new(struct tls **out, struct tls_ctx *ctx, const char *host, struct err *e);
-void tls_free(struct tls *t); /* NULL is fine */
-/* Clients begin: the first bytes to send. */
+void tls_free(struct tls *t); /* Accepts NULL. */
+/* Starts a client's handshake by appending the ClientHello to `out`. */
 int tls_start(struct tls *t, struct buf *out, struct err *e);
-/* Take n bytes from the peer: plain bytes are appended to `plain` (at most n and
- * what an unfinished record held, TLS_RECORD_MAX), answers to `out`.  0;
- * ERR_CLOSED after the peer's close_notify, which ends one direction only: writing
- * goes on; ERR_TLS with the reason, after which the connection is of no more use. */
+
+/* Consumes n received bytes. Appends at most n + TLS_RECORD_MAX bytes of plaintext to `plain`,
+ * and protocol responses to `out`.
+ *
+ * Returns 0, ERR_CLOSED after the peer's close_notify (writing is still possible), or ERR_TLS,
+ * after which the connection is unusable. */
 int tls_feed(struct tls *t, const void *p, size_t n, struct buf *plain, struct buf *out,
 	     struct err *e);
-/* The handshake is over; writing is allowed. */
+
+/* Returns true if the handshake has completed and the connection has not failed. */
 bool tls_is_up(const struct tls *t);
 /* Estimates the memory that the peer's handshake messages occupy; 0 after the handshake. */
 size_t tls_handshake_bytes(const struct tls *t);
-/* Encrypt.  Full records of TLS_RECORD_MAX are cheapest. */
+
+/* Encrypts n bytes and appends them to `out`. Call it only after the handshake. Writes of
+ * TLS_RECORD_MAX bytes are the most efficient. */
 int tls_write(struct tls *t, const void *p, size_t n, struct buf *out, struct err *e);
-/* close_notify */
+
+/* Appends a close_notify alert, if the connection is established. */
 void tls_close(struct tls *t, struct buf *out);
 
-/* Name in the peer's certificate: its CN, which must be one of its dNSNames too
- * and free of wildcards.  ERR_TLS otherwise. */
+/* Copies the CN of the peer's certificate. Returns ERR_TLS if the CN contains a wildcard or is
+ * not also one of the certificate's dNSNames. */
 int tls_peer_name(struct tls *t, char name[TLS_NAME_MAX], struct err *e);
 
 #endif

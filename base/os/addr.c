@@ -1,3 +1,4 @@
+/* Parses "host:port" strings. */
 #include "base/os/addr.h"
 
 #include <arpa/inet.h>
@@ -29,7 +30,7 @@ int addr_parse(struct addr *a, const char *text, struct err *e)
 				       text);
 	}
 	if (len == 0)
-		return err_set(e, ERR_CONFIG, "\"%s\": no host before the port", text);
+		return err_set(e, ERR_CONFIG, "\"%s\": the host is missing", text);
 	if (len >= sizeof a->host)
 		return err_set(e, ERR_CONFIG,
 			       "host name of %zu bytes is too "
@@ -37,10 +38,12 @@ int addr_parse(struct addr *a, const char *text, struct err *e)
 			       len);
 	for (p = host; p < host + len; p++)
 		if ((unsigned char)*p <= ' ' || *p == 0x7f)
-			return err_set(e, ERR_CONFIG, "\"%s\": blank in the host", text);
+			return err_set(e, ERR_CONFIG,
+				       "\"%s\": the host contains a space or a control character",
+				       text);
 	p = colon + 1;
 	if (!*p)
-		return err_set(e, ERR_CONFIG, "\"%s\": no port", text);
+		return err_set(e, ERR_CONFIG, "\"%s\": the port is missing", text);
 	for (; *p; p++) {
 		if (*p < '0' || *p > '9')
 			return err_set(e, ERR_CONFIG, "\"%s\": the port is not a number", text);
@@ -56,14 +59,14 @@ int addr_parse(struct addr *a, const char *text, struct err *e)
 
 bool addr_is_loopback(const struct addr *a)
 {
-	struct in6_addr six;
-	struct in_addr four;
+	struct in6_addr v6;
+	struct in_addr v4;
 
 	if (strcmp(a->host, "localhost") == 0)
 		return true;
-	if (inet_pton(AF_INET, a->host, &four) == 1)
-		return ntohl(four.s_addr) >> 24 == 127;
-	if (inet_pton(AF_INET6, a->host, &six) == 1)
-		return IN6_IS_ADDR_LOOPBACK(&six);
+	if (inet_pton(AF_INET, a->host, &v4) == 1)
+		return ntohl(v4.s_addr) >> 24 == 127;
+	if (inet_pton(AF_INET6, a->host, &v6) == 1)
+		return IN6_IS_ADDR_LOOPBACK(&v6);
 	return false;
 }

@@ -1,5 +1,5 @@
-/* "host:port" as people write it: "127.0.0.1:8080", "[::1]:8080",
- * "node-2.example:7001".  Text only; nothing is resolved here. */
+/* Parses addresses such as "127.0.0.1:8080", "[::1]:8080" and "node-2.example:7001". Host names
+ * are not resolved. */
 #ifndef QUIPU_BASE_OS_ADDR_H
 #define QUIPU_BASE_OS_ADDR_H
 
@@ -8,16 +8,17 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define ADDR_HOST_MAX 256 /* with the zero at its end */
+#define ADDR_HOST_MAX 256 /* Including the terminating NUL. */
 
 struct addr {
-	char host[ADDR_HOST_MAX]; /* without brackets */
+	char host[ADDR_HOST_MAX]; /* IPv6 brackets are removed. */
 	uint16_t port;
 };
 
-/* ERR_CONFIG with the reason.  Port 0 is good (the system chooses one). */
+/* Returns 0, or ERR_CONFIG if `text` is malformed. Port 0 (any free port) is accepted. */
 int addr_parse(struct addr *a, const char *text, struct err *e);
-/* 127/8, ::1 or "localhost" */
+
+/* Returns true for 127.0.0.0/8, ::1 and "localhost". */
 bool addr_is_loopback(const struct addr *a);
 
 #endif

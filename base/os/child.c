@@ -1,10 +1,12 @@
-/* One run is a process, three pipes and a timer, which outlive a cancelled job.
+/* Runs child processes on a libuv loop.
  *
- *   - children_run puts a job behind the others; the timer starts it
- *   - the job has ended when the process has, and both its outputs are read to their end
- *   - what goes wrong is kept (the first thing counts), the process is killed, and its
- *     end ends the run, so that no zombie is left
- *   - a process of its own that holds a pipe open cannot hold us: time ends that too */
+ * Jobs are queued, and started from a timer callback. A running job has a struct child_process,
+ * which owns the process, three pipes and a deadline timer, and outlives the job if that is
+ * cancelled.
+ *
+ * A job normally completes once the process has exited and its output pipes have reached EOF.
+ * On failure, the first error is recorded and the process is killed and reaped. The deadline
+ * also covers a grandchild that keeps a pipe open. */
 #include "base/os/child.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -17,80 +19,81 @@
 struct children {
 	uv_loop_t *loop;
 	uv_timer_t timer;
-	struct list waiting, runs;
-	unsigned at_once, n_waiting, n_runs;
+	struct list waiting, running;
+	unsigned max_running, n_waiting, n_running;
 	bool closing, closed;
 };
 
-struct run {
-	struct children *of;
-	struct child *child; /* NULL: cancelled */
+struct child_process {
+	struct children *pool;
+	struct child *child; /* NULL once cancelled or completed. */
 	struct list link;
 	uint64_t owner;
 	uv_process_t process;
 	uv_pipe_t in, out, err;
 	uv_timer_t deadline;
 	uv_write_t write;
-	struct err why;	  /* code 0: nothing went wrong */
-	unsigned handles; /* not closed yet */
-	unsigned reading; /* of out and err, those not at their end */
-	size_t said;
+	struct err error;      /* The first error; its code is 0 if there is none. */
+	unsigned handles;      /* libuv handles that are still open. */
+	unsigned open_outputs; /* Output pipes that have not reached EOF. */
+	size_t stderr_len;
 	int64_t code;
 	int signal;
 	bool exited, ended;
 	char chunk[65536];
 };
 
-static void start_next(struct children *cs);
+static void start_next(struct children *pool);
 
 static void on_timer(uv_timer_t *t)
 {
 	start_next(t->data);
 }
 
-static void wake(struct children *cs)
+static void schedule_start(struct children *pool)
 {
-	if (!cs->closing)
-		uv_timer_start(&cs->timer, on_timer, 0, 0);
+	if (!pool->closing)
+		uv_timer_start(&pool->timer, on_timer, 0, 0);
 }
 
-static void free_if_over(struct children *cs)
+static void free_pool_if_closed(struct children *pool)
 {
-	if (cs->closed && !cs->n_runs)
-		free(cs);
+	if (pool->closed && !pool->n_running)
+		free(pool);
 }
 
-/* ---- the end of a run ----------------------------------------------------------- */
+/* ---- Completion -------------------------------------------------------------------------- */
 
 static void on_handle_closed(uv_handle_t *h)
 {
-	struct run *r = h->data;
-	struct children *cs = r->of;
+	struct child_process *r = h->data;
+	struct children *pool = r->pool;
 
 	if (--r->handles)
 		return;
 	list_remove(&r->link);
 	free(r);
-	cs->n_runs--;
-	wake(cs);
-	free_if_over(cs);
+	pool->n_running--;
+	schedule_start(pool);
+	free_pool_if_closed(pool);
 }
 
-static void judge(struct run *r)
+static void record_exit_status(struct child_process *r)
 {
 	struct child *c = r->child;
 
-	if (!r->why.code && r->signal == SIGXCPU)
-		err_set(&r->why, ERR_TIMEOUT, "it took too much work");
-	else if (!r->why.code && r->signal)
-		err_set(&r->why, ERR_DAMAGED, "it crashed: %s", strsignal(r->signal));
+	if (!r->error.code && r->signal == SIGXCPU)
+		err_set(&r->error, ERR_TIMEOUT, "the child process exceeded its CPU time limit");
+	else if (!r->error.code && r->signal)
+		err_set(&r->error, ERR_DAMAGED, "the child process crashed: %s",
+			strsignal(r->signal));
 	c->code = (int)r->code;
-	while (r->said && c->said[r->said - 1] == '\n')
-		r->said--;
-	c->said[r->said] = 0;
+	while (r->stderr_len && c->said[r->stderr_len - 1] == '\n')
+		r->stderr_len--;
+	c->said[r->stderr_len] = 0;
 }
 
-static void end_if_over(struct run *r)
+static void complete_if_finished(struct child_process *r)
 {
 	struct child *c = r->child;
 	uv_handle_t *all[] = { (uv_handle_t *)&r->process, (uv_handle_t *)&r->in,
@@ -98,7 +101,7 @@ static void end_if_over(struct run *r)
 			       (uv_handle_t *)&r->deadline };
 	unsigned i;
 
-	if (r->ended || !r->exited || (r->reading && !r->why.code && c))
+	if (r->ended || !r->exited || (r->open_outputs && !r->error.code && c))
 		return;
 	r->ended = true;
 	for (i = 0; i < sizeof all / sizeof all[0]; i++)
@@ -106,92 +109,94 @@ static void end_if_over(struct run *r)
 			uv_close(all[i], on_handle_closed);
 	if (!c)
 		return;
-	judge(r);
+	record_exit_status(r);
 	r->child = NULL;
 	c->run = NULL;
 	c->of = NULL;
-	if (r->why.code)
+	if (r->error.code)
 		buf_release(&c->out);
-	c->done(c, r->why.code, &r->why);
+	c->done(c, r->error.code, &r->error);
 }
 
-static void stop(struct run *r)
+static void kill_process(struct child_process *r)
 {
-	/* What it has not read yet is the caller's, who may free it now. */
+	/* Cancel the pending write, because the caller may now free the input buffer. */
 	if (!uv_is_closing((uv_handle_t *)&r->in))
 		uv_close((uv_handle_t *)&r->in, on_handle_closed);
 	if (!r->exited)
 		uv_process_kill(&r->process, SIGKILL);
-	end_if_over(r);
+	complete_if_finished(r);
 }
 
-static void on_exit_of(uv_process_t *p, int64_t code, int sig)
+static void on_process_exit(uv_process_t *p, int64_t code, int sig)
 {
-	struct run *r = p->data;
+	struct child_process *r = p->data;
 
 	r->exited = true;
 	r->code = code;
 	r->signal = sig;
-	end_if_over(r);
+	complete_if_finished(r);
 }
 
 static void on_deadline(uv_timer_t *t)
 {
-	struct run *r = t->data;
+	struct child_process *r = t->data;
 
-	if (!r->why.code)
-		err_set(&r->why, ERR_TIMEOUT, "it was not ready in time");
-	stop(r);
+	if (!r->error.code)
+		err_set(&r->error, ERR_TIMEOUT, "the child process timed out");
+	kill_process(r);
 }
 
-/* ---- what goes in and comes out ---------------------------------------------------- */
+/* ---- Input and output -------------------------------------------------------------------- */
 
-static void on_room(uv_handle_t *h, size_t size, uv_buf_t *b)
+static void on_alloc(uv_handle_t *h, size_t size, uv_buf_t *b)
 {
-	struct run *r = h->data;
+	struct child_process *r = h->data;
 
 	(void)size;
 	*b = uv_buf_init(r->chunk, sizeof r->chunk);
 }
 
-static void at_end(struct run *r, uv_stream_t *s)
+static void handle_eof(struct child_process *r, uv_stream_t *s)
 {
 	uv_read_stop(s);
-	r->reading--;
-	end_if_over(r);
+	r->open_outputs--;
+	complete_if_finished(r);
 }
 
-static void on_out(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
+static void on_stdout(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 {
-	struct run *r = s->data;
+	struct child_process *r = s->data;
 	struct child *c = r->child;
 
 	if (n < 0) {
-		at_end(r, s);
-	} else if (c && !r->why.code && c->out.len + (size_t)n > c->out_max) {
-		err_set(&r->why, ERR_TOO_LARGE, "it answered more than %zu bytes", c->out_max);
-		stop(r);
-	} else if (c && !r->why.code) {
+		handle_eof(r, s);
+	} else if (c && !r->error.code && c->out.len + (size_t)n > c->out_max) {
+		err_set(&r->error, ERR_TOO_LARGE, "the child process wrote more than %zu bytes",
+			c->out_max);
+		kill_process(r);
+	} else if (c && !r->error.code) {
 		buf_put(&c->out, b->base, (size_t)n);
 	}
 }
 
-/* What is too much is read and dropped: it is for people. */
-static void on_err(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
+/* Standard error is only diagnostic, so excess output is discarded rather than treated as a
+ * failure. */
+static void on_stderr(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 {
-	struct run *r = s->data;
-	size_t room = CHILD_SAID_MAX - r->said;
+	struct child_process *r = s->data;
+	size_t space = CHILD_SAID_MAX - r->stderr_len;
 
 	if (n < 0) {
-		at_end(r, s);
+		handle_eof(r, s);
 	} else if (r->child) {
-		room = room < (size_t)n ? room : (size_t)n;
-		memcpy(r->child->said + r->said, b->base, room);
-		r->said += room;
+		space = space < (size_t)n ? space : (size_t)n;
+		memcpy(r->child->said + r->stderr_len, b->base, space);
+		r->stderr_len += space;
 	}
 }
 
-/* It may end without reading all of it: no matter, its answer counts. */
+/* Write errors are ignored, because the process may exit without reading all of its input. */
 static void on_written(uv_write_t *w, int status)
 {
 	(void)status;
@@ -199,15 +204,15 @@ static void on_written(uv_write_t *w, int status)
 		uv_close((uv_handle_t *)w->handle, on_handle_closed);
 }
 
-/* ---- the start ----------------------------------------------------------------------- */
+/* ---- Starting jobs ----------------------------------------------------------------------- */
 
-static void add(struct run *r, void *handle)
+static void track_handle(struct child_process *r, void *handle)
 {
 	((uv_handle_t *)handle)->data = r;
 	r->handles++;
 }
 
-static int spawn(struct run *r)
+static int spawn_process(struct child_process *r)
 {
 	const struct child *c = r->child;
 	char *env[] = { NULL };
@@ -219,7 +224,7 @@ static int spawn(struct run *r)
 		{ .flags = UV_CREATE_PIPE | UV_WRITABLE_PIPE,
 		  .data.stream = (uv_stream_t *)&r->err },
 	};
-	uv_process_options_t o = { .exit_cb = on_exit_of,
+	uv_process_options_t o = { .exit_cb = on_process_exit,
 				   .file = c->argv[0],
 				   .args = (char **)c->argv,
 				   .env = env,
@@ -231,10 +236,10 @@ static int spawn(struct run *r)
 		io[0] = (uv_stdio_container_t){ .flags = UV_INHERIT_FD, .data.fd = c->fd };
 	if (c->out_fd)
 		io[1] = (uv_stdio_container_t){ .flags = UV_INHERIT_FD, .data.fd = c->out_fd };
-	return uv_spawn(r->of->loop, &r->process, &o);
+	return uv_spawn(r->pool->loop, &r->process, &o);
 }
 
-static void feed(struct run *r)
+static void write_input(struct child_process *r)
 {
 	const struct child *c = r->child;
 	uv_buf_t b = uv_buf_init((char *)c->in, (unsigned)c->in_len);
@@ -246,109 +251,109 @@ static void feed(struct run *r)
 		uv_close((uv_handle_t *)&r->in, on_handle_closed);
 }
 
-static void start(struct children *cs, struct child *c)
+static void start_job(struct children *pool, struct child *c)
 {
-	struct run *r = xcalloc(1, sizeof *r);
+	struct child_process *r = xcalloc(1, sizeof *r);
 	int rv;
 
-	r->of = cs;
+	r->pool = pool;
 	r->child = c;
 	r->owner = c->owner;
 	c->run = r;
-	cs->n_runs++;
-	list_append(&cs->runs, &r->link);
-	AZ(uv_pipe_init(cs->loop, &r->in, 0));
-	AZ(uv_pipe_init(cs->loop, &r->out, 0));
-	AZ(uv_pipe_init(cs->loop, &r->err, 0));
-	AZ(uv_timer_init(cs->loop, &r->deadline));
-	rv = spawn(r);
-	add(r, &r->process);
-	add(r, &r->in);
-	add(r, &r->out);
-	add(r, &r->err);
-	add(r, &r->deadline);
+	pool->n_running++;
+	list_append(&pool->running, &r->link);
+	AZ(uv_pipe_init(pool->loop, &r->in, 0));
+	AZ(uv_pipe_init(pool->loop, &r->out, 0));
+	AZ(uv_pipe_init(pool->loop, &r->err, 0));
+	AZ(uv_timer_init(pool->loop, &r->deadline));
+	rv = spawn_process(r);
+	track_handle(r, &r->process);
+	track_handle(r, &r->in);
+	track_handle(r, &r->out);
+	track_handle(r, &r->err);
+	track_handle(r, &r->deadline);
 	if (rv) {
 		r->exited = true;
-		err_errno(&r->why, -rv, "%s", c->argv[0]);
-		end_if_over(r);
+		err_errno(&r->error, -rv, "%s", c->argv[0]);
+		complete_if_finished(r);
 		return;
 	}
-	r->reading = c->out_fd ? 1 : 2;
+	r->open_outputs = c->out_fd ? 1 : 2;
 	if (!c->out_fd)
-		AZ(uv_read_start((uv_stream_t *)&r->out, on_room, on_out));
-	AZ(uv_read_start((uv_stream_t *)&r->err, on_room, on_err));
+		AZ(uv_read_start((uv_stream_t *)&r->out, on_alloc, on_stdout));
+	AZ(uv_read_start((uv_stream_t *)&r->err, on_alloc, on_stderr));
 	AZ(uv_timer_start(&r->deadline, on_deadline,
 			  c->timeout_ms ? c->timeout_ms : CHILD_TIMEOUT_MS, 0));
-	feed(r);
+	write_input(r);
 }
 
-static bool owner_is_running(struct children *cs, uint64_t owner)
+static bool owner_is_running(struct children *pool, uint64_t owner)
 {
-	LIST_FOREACH(l, &cs->runs)
-		if (owner && container_of(l, struct run, link)->owner == owner)
+	LIST_FOREACH(l, &pool->running)
+		if (owner && container_of(l, struct child_process, link)->owner == owner)
 			return true;
 	return false;
 }
 
 /* A job whose owner is busy goes to the back of the queue, behind other owners' jobs. */
-static void start_next(struct children *cs)
+static void start_next(struct children *pool)
 {
-	unsigned n = cs->n_waiting;
+	unsigned n = pool->n_waiting;
 
-	while (n-- && !cs->closing && !list_empty(&cs->waiting)) {
-		struct child *c = container_of(cs->waiting.next, struct child, link);
+	while (n-- && !pool->closing && !list_empty(&pool->waiting)) {
+		struct child *c = container_of(pool->waiting.next, struct child, link);
 
-		if (owner_is_running(cs, c->owner)) {
-			list_append(&cs->waiting, list_pop(&cs->waiting));
-		} else if (cs->n_runs < cs->at_once) {
-			list_pop(&cs->waiting);
-			cs->n_waiting--;
-			start(cs, c);
+		if (owner_is_running(pool, c->owner)) {
+			list_append(&pool->waiting, list_pop(&pool->waiting));
+		} else if (pool->n_running < pool->max_running) {
+			list_pop(&pool->waiting);
+			pool->n_waiting--;
+			start_job(pool, c);
 		}
 	}
 }
 
-/* ---- for callers ------------------------------------------------------------------------ */
+/* ---- Public interface -------------------------------------------------------------------- */
 
-struct children *children_open(void *loop, unsigned at_once)
+struct children *children_open(void *loop, unsigned max_running)
 {
-	struct children *cs = xcalloc(1, sizeof *cs);
+	struct children *pool = xcalloc(1, sizeof *pool);
 
-	AN(at_once);
-	cs->loop = loop;
-	cs->at_once = at_once;
-	list_init(&cs->waiting);
-	list_init(&cs->runs);
-	AZ(uv_timer_init(cs->loop, &cs->timer));
-	cs->timer.data = cs;
-	return cs;
+	AN(max_running);
+	pool->loop = loop;
+	pool->max_running = max_running;
+	list_init(&pool->waiting);
+	list_init(&pool->running);
+	AZ(uv_timer_init(pool->loop, &pool->timer));
+	pool->timer.data = pool;
+	return pool;
 }
 
-int children_run(struct children *cs, struct child *c)
+int children_run(struct children *pool, struct child *c)
 {
-	if (cs->n_waiting == CHILD_WAIT_MAX)
+	if (pool->n_waiting == CHILD_WAIT_MAX)
 		return ERR_FULL;
 	AN(c->in_len <= UINT32_MAX);
 	buf_init(&c->out);
-	c->of = cs;
+	c->of = pool;
 	c->run = NULL;
 	c->code = 0;
 	c->said[0] = 0;
-	list_append(&cs->waiting, &c->link);
-	cs->n_waiting++;
-	wake(cs);
+	list_append(&pool->waiting, &c->link);
+	pool->n_waiting++;
+	schedule_start(pool);
 	return 0;
 }
 
 void child_cancel(struct child *c)
 {
-	struct run *r = c->run;
+	struct child_process *r = c->run;
 
 	if (!c->of)
 		return;
 	if (r) {
 		r->child = NULL;
-		stop(r);
+		kill_process(r);
 	} else {
 		list_remove(&c->link);
 		c->of->n_waiting--;
@@ -360,24 +365,24 @@ void child_cancel(struct child *c)
 
 static void on_closed(uv_handle_t *h)
 {
-	struct children *cs = h->data;
+	struct children *pool = h->data;
 
-	cs->closed = true;
-	free_if_over(cs);
+	pool->closed = true;
+	free_pool_if_closed(pool);
 }
 
-void children_close(struct children *cs)
+void children_close(struct children *pool)
 {
-	if (!cs)
+	if (!pool)
 		return;
-	cs->closing = true;
-	while (!list_empty(&cs->waiting))
-		child_cancel(container_of(cs->waiting.next, struct child, link));
-	LIST_FOREACH_SAFE(at, &cs->runs) {
-		struct run *r = container_of(at, struct run, link);
+	pool->closing = true;
+	while (!list_empty(&pool->waiting))
+		child_cancel(container_of(pool->waiting.next, struct child, link));
+	LIST_FOREACH_SAFE(at, &pool->running) {
+		struct child_process *r = container_of(at, struct child_process, link);
 
 		if (r->child)
 			child_cancel(r->child);
 	}
-	uv_close((uv_handle_t *)&cs->timer, on_closed);
+	uv_close((uv_handle_t *)&pool->timer, on_closed);
 }

@@ -1,13 +1,9 @@
-/* Programs that do one job each and end.  What strangers sent is read by them, so that a
- * crash, a hang or a burglar costs that one job.
+/* A pool that runs each job in a new child process. Untrusted files are parsed this way, so
+ * that a crash, hang or exploit affects only one job.
  *
- *	children_run(cs, c)  -> c->done(c, ...), once, later, never inside the call
- *	child_cancel(c)         killed; no callback any more
- *
- * A child has an empty environment, "/" as its folder, and an end: of its time and of
- * what it may say.  More than `at_once` of them wait for each other, first come, first
- * served, except that jobs with an `owner` take turns.
- * SIGPIPE is ignored by programs that have children. */
+ * A child has an empty environment, "/" as its working directory, and limits on its run time
+ * and output size. Jobs start in FIFO order, except that each owner runs one job at a time. The
+ * calling program must ignore SIGPIPE, and use a pool only from its event loop. */
 #ifndef QUIPU_BASE_OS_CHILD_H
 #define QUIPU_BASE_OS_CHILD_H
 
@@ -18,42 +14,48 @@
 #include <stdint.h>
 
 #define CHILD_WAIT_MAX 256
-#define CHILD_SAID_MAX 400 /* of its standard error */
+#define CHILD_SAID_MAX 400 /* Bytes of standard error that are kept. */
 #define CHILD_TIMEOUT_MS 30000
 
 struct children;
 
 struct child {
-	/* The caller's, borrowed until done() or child_cancel() */
-	const char *const *argv; /* argv[0] is the program's path; ends with NULL */
-	int fd;			 /* its input: a file, read from where it stands ... */
-	const void *in;		 /* ... or, where fd is -1, these bytes */
+	/* Set by the caller. Pointers must stay valid until done() or child_cancel(). */
+	const char *const *argv; /* NULL-terminated; argv[0] is the program's path. */
+	int fd;			 /* Standard input, read from its current position, or -1. */
+	const void *in;		 /* Bytes for standard input when fd is -1. */
 	size_t in_len;
-	int out_fd;	     /* its output goes into this file; 0: into `out` */
-	size_t out_max;	     /* bytes that `out` may have */
-	uint32_t timeout_ms; /* from its start; CHILD_TIMEOUT_MS where 0 */
-	uint64_t owner;	     /* owners take turns, with one job at a time each; 0: none */
-	/* status 0: it ran to its end, whatever it says of that in `code`.  Else
-	 * ERR_TIMEOUT, ERR_TOO_LARGE (it said more than out_max), ERR_DAMAGED (it crashed
-	 * or was killed), ERR_NOT_FOUND and others: it did not start. */
+	int out_fd;	     /* Standard output, or 0 to capture it in `out`. */
+	size_t out_max;	     /* Maximum size of `out`, in bytes. */
+	uint32_t timeout_ms; /* Measured from process start; 0 means CHILD_TIMEOUT_MS. */
+	uint64_t owner;	     /* Jobs with the same non-zero owner run one at a time. */
+	/* `status` is 0 if the process exited, whatever its exit code. Otherwise it is
+	 * ERR_TIMEOUT, ERR_TOO_LARGE (output exceeded out_max), ERR_DAMAGED (killed by a
+	 * signal), or a spawn error such as ERR_NOT_FOUND. */
 	void (*done)(struct child *c, int status, const struct err *e);
 	void *arg;
-	/* There in done() */
-	struct buf out;		       /* the caller's to release, when the status is 0 */
-	int code;		       /* exit status */
-	char said[CHILD_SAID_MAX + 1]; /* its standard error, without the last newline */
-	/* child.c's */
+	/* Results, valid in done(). */
+	struct buf out;		       /* If status is 0, the caller must release it. */
+	int code;		       /* Exit code. */
+	char said[CHILD_SAID_MAX + 1]; /* Trailing newlines are removed. */
+	/* Private to child.c. */
 	struct list link;
 	struct children *of;
-	struct run *run;
+	struct child_process *run;
 };
 
-/* `loop`: uv_loop_t. */
-struct children *children_open(void *loop, unsigned at_once);
-/* ERR_FULL: CHILD_WAIT_MAX wait; no callback then. */
-int children_run(struct children *cs, struct child *c);
+/* Creates a pool on `loop` (a uv_loop_t) that runs up to max_running processes, which must be
+ * at least 1. */
+struct children *children_open(void *loop, unsigned max_running);
+
+/* Queues a job. c->done() is called once, never from inside this call. Returns 0, or ERR_FULL
+ * without a callback if CHILD_WAIT_MAX jobs are queued. */
+int children_run(struct children *pool, struct child *c);
+
+/* Dequeues or kills a job without calling done(). Does nothing if the job has completed. */
 void child_cancel(struct child *c);
-/* All are killed, without a callback.  Handles end in the loop's next turns. */
-void children_close(struct children *cs);
+
+/* Cancels all jobs. The pool is freed during later loop iterations. Accepts NULL. */
+void children_close(struct children *pool);
 
 #endif

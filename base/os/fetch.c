@@ -1,10 +1,9 @@
-/* libcurl's multi interface says which sockets to watch and when to wake it; uv does
- * (https://curl.se/libcurl/c/curl_multi_socket_action.html).
+/* Drives libcurl's multi interface from a libuv loop; see
+ * https://curl.se/libcurl/c/curl_multi_socket_action.html.
  *
- *   - fetch_send puts a request behind the others; the timer starts it
- *   - curl resolves the name in a thread of its own, and asks us for a socket to the
- *     address: there the address is judged
- *   - sockets and the timer drive it; finished() tells who is done */
+ * fetch_send() queues a request and a timer callback starts it. libcurl resolves the host name
+ * on its own thread and calls on_socket_open(), which validates the address. Socket and timer
+ * events then advance the transfer, and collect_completed() runs the callbacks. */
 #include "base/os/fetch.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -18,13 +17,13 @@
 #include <uv.h>
 
 #define TIMEOUT_MS 10000
-#define CONNECTIONS_MAX 256 /* of each pool */
-#define DESCRIPTOR_SHARE 16 /* and at most 1/16 of the limit on open files */
+#define CONNECTIONS_MAX 256 /* Per pool. */
+#define DESCRIPTOR_SHARE 16 /* A pool uses at most 1/16 of the open file limit. */
 #define HOST_CONNECTIONS_MAX 16
-#define STREAMS_MAX 100 /* on one connection: curl wakes all of them at once */
+#define STREAMS_MAX 100 /* Per connection; libcurl wakes all of its streams at once. */
 
-/* Connections that requests may share.  Near ones have their own: their addresses were
- * not judged, and no other request may come to have one. */
+/* A connection pool. Requests with allow_private use a separate pool, so that other requests
+ * cannot reuse a connection whose address was never validated. */
 struct pool {
 	struct fetch *fetch;
 	uv_timer_t timer;
@@ -34,33 +33,33 @@ struct pool {
 
 struct fetch {
 	uv_loop_t *loop;
-	struct pool *far, *near;
+	struct pool *public_pool, *private_pool;
 	struct list waiting, open;
-	struct list resuming; /* those that fetch_go() woke */
+	struct list resuming; /* Requests to unpause after fetch_resume(). */
 	unsigned n_waiting, n_open;
 };
 
-/* One that curl watches. */
-struct watch {
+/* A socket that is polled on behalf of libcurl. */
+struct socket_watcher {
 	uv_poll_t poll;
 	struct pool *pool;
 	curl_socket_t fd;
 };
 
-/* ---- addresses ---------------------------------------------------------------- */
+/* ---- Address validation ------------------------------------------------------------------ */
 
-static bool near4(uint32_t a) /* host order */
+static bool is_private_v4(uint32_t a) /* Host byte order. */
 {
 	static const struct {
 		uint32_t net;
 		unsigned bits;
 	} nets[] = {
-		{ 0x00000000, 8 },  { 0x0a000000, 8 },	/* this, private */
+		{ 0x00000000, 8 },  { 0x0a000000, 8 },	/* "this network", private */
 		{ 0x64400000, 10 }, { 0x7f000000, 8 },	/* shared, loopback */
 		{ 0xa9fe0000, 16 }, { 0xac100000, 12 }, /* link-local, private */
-		{ 0xc0000000, 24 }, { 0xc0000200, 24 }, /* protocols, examples */
+		{ 0xc0000000, 24 }, { 0xc0000200, 24 }, /* IETF protocols, documentation */
 		{ 0xc0a80000, 16 }, { 0xc6120000, 15 }, /* private, benchmarks */
-		{ 0xc6336400, 24 }, { 0xcb007100, 24 }, /* examples */
+		{ 0xc6336400, 24 }, { 0xcb007100, 24 }, /* documentation */
 		{ 0xe0000000, 3 },			/* multicast, reserved */
 	};
 	unsigned i;
@@ -71,25 +70,25 @@ static bool near4(uint32_t a) /* host order */
 	return false;
 }
 
-/* RFC 6890: of IPv6 only global unicast, 2000::/3, is far, and there not what has an
- * IPv4 address inside (6to4, Teredo) or is for examples. */
+/* Follows RFC 6890. In IPv6, only global unicast (2000::/3) is public, excluding 6to4, IETF
+ * protocol assignments such as Teredo, and the documentation prefix. */
 bool fetch_is_near(const struct sockaddr *sa)
 {
-	struct sockaddr_in6 six;
-	struct sockaddr_in four;
-	const uint8_t *a = six.sin6_addr.s6_addr;
+	struct sockaddr_in6 sin6;
+	struct sockaddr_in sin;
+	const uint8_t *a = sin6.sin6_addr.s6_addr;
 	uint32_t v4;
 
 	if (sa->sa_family == AF_INET) {
-		memcpy(&four, sa, sizeof four);
-		return near4(ntohl(four.sin_addr.s_addr));
+		memcpy(&sin, sa, sizeof sin);
+		return is_private_v4(ntohl(sin.sin_addr.s_addr));
 	}
 	if (sa->sa_family != AF_INET6)
 		return true;
-	memcpy(&six, sa, sizeof six);
-	if (IN6_IS_ADDR_V4MAPPED(&six.sin6_addr)) {
+	memcpy(&sin6, sa, sizeof sin6);
+	if (IN6_IS_ADDR_V4MAPPED(&sin6.sin6_addr)) {
 		memcpy(&v4, a + 12, 4);
-		return near4(ntohl(v4));
+		return is_private_v4(ntohl(v4));
 	}
 	return a[0] >> 5 != 1 || (a[0] == 0x20 && a[1] == 0x02) ||
 	       (a[0] == 0x20 && a[1] == 0x01 && a[2] < 2) ||
@@ -108,17 +107,17 @@ static curl_socket_t on_socket_open(void *arg, curlsocktype purpose, struct curl
 	return socket(a->family, a->socktype | SOCK_CLOEXEC, a->protocol);
 }
 
-/* ---- requests ----------------------------------------------------------------- */
+/* ---- Requests ---------------------------------------------------------------------------- */
 
 static void on_timer(uv_timer_t *t);
 
-static size_t on_part(struct fetch_req *r, const void *p, size_t n)
+static size_t deliver_chunk(struct fetch_req *r, const void *p, size_t n)
 {
 	if (r->held) {
 		r->paused = true;
 		return CURL_WRITEFUNC_PAUSE;
 	}
-	r->held = true; /* fetch_go() in there is heard */
+	r->held = true; /* Set first, because the callback may call fetch_resume(). */
 	switch (r->part(r, p, n)) {
 	case FETCH_MORE:
 		r->held = false;
@@ -131,7 +130,7 @@ static size_t on_part(struct fetch_req *r, const void *p, size_t n)
 	return n;
 }
 
-static size_t on_answer(char *p, size_t size, size_t n, void *arg)
+static size_t on_response_data(char *p, size_t size, size_t n, void *arg)
 {
 	struct fetch_req *r = arg;
 	size_t max = r->answer_max ? r->answer_max : FETCH_ANSWER_MAX;
@@ -139,7 +138,7 @@ static size_t on_answer(char *p, size_t size, size_t n, void *arg)
 
 	curl_easy_getinfo(r->curl, CURLINFO_RESPONSE_CODE, &status);
 	if (r->part && status / 100 == 2)
-		return on_part(r, p, size * n);
+		return deliver_chunk(r, p, size * n);
 	if (r->answer.len + size * n > max) {
 		r->over = true;
 		return 0;
@@ -148,7 +147,7 @@ static size_t on_answer(char *p, size_t size, size_t n, void *arg)
 	return size * n;
 }
 
-static size_t on_give(char *to, size_t size, size_t n, void *arg)
+static size_t on_read_body(char *to, size_t size, size_t n, void *arg)
 {
 	struct fetch_req *r = arg;
 	size_t got = r->give(r, to, size * n);
@@ -157,7 +156,7 @@ static size_t on_give(char *to, size_t size, size_t n, void *arg)
 	return got ? got : CURL_READFUNC_PAUSE;
 }
 
-static void set(CURL *c, CURLoption option, const char *text)
+static void set_string(CURL *c, CURLoption option, const char *text)
 {
 	AZ(curl_easy_setopt(c, option, text));
 }
@@ -167,7 +166,8 @@ static void set_num(CURL *c, CURLoption option, long n)
 	AZ(curl_easy_setopt(c, option, n));
 }
 
-/* A body or an answer of any size: what is bounded is how long nothing moves. */
+/* A streamed body can have any size, so the timeout limits inactivity rather than total
+ * duration. */
 static void prepare_stream(CURL *c, struct fetch_req *r, long timeout_ms)
 {
 	set_num(c, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1);
@@ -178,39 +178,39 @@ static void prepare_stream(CURL *c, struct fetch_req *r, long timeout_ms)
 		return;
 	set_num(c, CURLOPT_UPLOAD, 1);
 	AZ(curl_easy_setopt(c, CURLOPT_INFILESIZE_LARGE, (curl_off_t)r->body_len));
-	AZ(curl_easy_setopt(c, CURLOPT_READFUNCTION, on_give));
+	AZ(curl_easy_setopt(c, CURLOPT_READFUNCTION, on_read_body));
 	AZ(curl_easy_setopt(c, CURLOPT_READDATA, r));
 }
 
-static CURL *prepare(struct fetch_req *r)
+static CURL *create_handle(struct fetch_req *r)
 {
 	long timeout_ms = r->timeout_ms ? r->timeout_ms : TIMEOUT_MS;
-	struct curl_slist *fields = NULL;
+	struct curl_slist *header_list = NULL;
 	CURL *c = curl_easy_init();
 	unsigned i;
 
 	AN(c);
-	set(c, CURLOPT_URL, r->url);
-	set(c, CURLOPT_PROTOCOLS_STR, r->near ? "http,https" : "https");
-	set(c, CURLOPT_PROXY, ""); /* whatever the environment says */
-	set(c, CURLOPT_USERAGENT, "quipu");
+	set_string(c, CURLOPT_URL, r->url);
+	set_string(c, CURLOPT_PROTOCOLS_STR, r->near ? "http,https" : "https");
+	set_string(c, CURLOPT_PROXY, ""); /* Ignore proxy environment variables. */
+	set_string(c, CURLOPT_USERAGENT, "quipu");
 	set_num(c, CURLOPT_FOLLOWLOCATION, 0);
 	set_num(c, CURLOPT_NOSIGNAL, 1);
 	if (r->give || r->part)
 		prepare_stream(c, r, timeout_ms);
 	else
 		set_num(c, CURLOPT_TIMEOUT_MS, timeout_ms);
-	/* Rather wait for a connection that may take many than make one more. */
+	/* Prefer waiting for a connection that can be multiplexed to opening another. */
 	set_num(c, CURLOPT_PIPEWAIT, 1);
 	if (r->ca)
-		set(c, CURLOPT_CAINFO, r->ca);
+		set_string(c, CURLOPT_CAINFO, r->ca);
 	for (i = 0; i < FETCH_HEADERS_MAX && r->headers[i]; i++)
-		fields = curl_slist_append(fields, r->headers[i]);
-	/* No question whether the body may come, unless it is large. */
+		header_list = curl_slist_append(header_list, r->headers[i]);
+	/* Allow "Expect: 100-continue" only for streamed uploads. */
 	if (!r->give)
-		fields = curl_slist_append(fields, "Expect:");
-	r->fields = fields;
-	AZ(curl_easy_setopt(c, CURLOPT_HTTPHEADER, fields));
+		header_list = curl_slist_append(header_list, "Expect:");
+	r->fields = header_list;
+	AZ(curl_easy_setopt(c, CURLOPT_HTTPHEADER, header_list));
 	if (r->body) {
 		set_num(c, CURLOPT_POSTFIELDSIZE, (long)r->body_len);
 		AZ(curl_easy_setopt(c, CURLOPT_POSTFIELDS, r->body));
@@ -218,12 +218,12 @@ static CURL *prepare(struct fetch_req *r)
 	if (r->method && strcmp(r->method, "HEAD") == 0)
 		set_num(c, CURLOPT_NOBODY, 1);
 	else if (r->method)
-		set(c, CURLOPT_CUSTOMREQUEST, r->method);
+		set_string(c, CURLOPT_CUSTOMREQUEST, r->method);
 	if (r->user) {
 		set_num(c, CURLOPT_HTTPAUTH, (long)CURLAUTH_BASIC);
-		set(c, CURLOPT_USERPWD, r->user);
+		set_string(c, CURLOPT_USERPWD, r->user);
 	}
-	AZ(curl_easy_setopt(c, CURLOPT_WRITEFUNCTION, on_answer));
+	AZ(curl_easy_setopt(c, CURLOPT_WRITEFUNCTION, on_response_data));
 	AZ(curl_easy_setopt(c, CURLOPT_WRITEDATA, r));
 	AZ(curl_easy_setopt(c, CURLOPT_OPENSOCKETFUNCTION, on_socket_open));
 	AZ(curl_easy_setopt(c, CURLOPT_OPENSOCKETDATA, r));
@@ -234,12 +234,12 @@ static CURL *prepare(struct fetch_req *r)
 
 static struct pool *pool_of(const struct fetch_req *r)
 {
-	return r->near ? r->fetch->near : r->fetch->far;
+	return r->near ? r->fetch->private_pool : r->fetch->public_pool;
 }
 
-/* Off all lists; what it holds goes, but for curl's handle, which has the answer's
- * fields. */
-static CURL *drop(struct fetch_req *r)
+/* Detaches a request from the client. Returns its curl handle, which still holds the response
+ * headers and which the caller must clean up. */
+static CURL *detach_request(struct fetch_req *r)
 {
 	struct fetch *f = r->fetch;
 	CURL *c = r->curl;
@@ -247,7 +247,7 @@ static CURL *drop(struct fetch_req *r)
 	list_remove(&r->link);
 	list_remove(&r->resume);
 	if (c) {
-		/* Not inside of give() or part(): it would still be used. */
+		/* This fails inside a streaming callback, where the handle is in use. */
 		AZ(curl_multi_remove_handle(pool_of(r)->multi, c));
 		curl_slist_free_all(r->fields);
 		r->fields = NULL;
@@ -263,7 +263,7 @@ void fetch_cancel(struct fetch_req *r)
 {
 	if (!r->fetch)
 		return;
-	curl_easy_cleanup(drop(r));
+	curl_easy_cleanup(detach_request(r));
 	r->curl = NULL;
 	buf_release(&r->answer);
 }
@@ -288,24 +288,24 @@ const char *fetch_field(const struct fetch_req *r, const char *name)
 										      NULL;
 }
 
-static void begin_next(struct fetch *f)
+static void start_queued(struct fetch *f)
 {
 	while (f->n_open < FETCH_OPEN_MAX && !list_empty(&f->waiting)) {
 		struct fetch_req *r = container_of(list_pop(&f->waiting), struct fetch_req, link);
 
 		f->n_waiting--;
 		f->n_open++;
-		r->curl = prepare(r);
+		r->curl = create_handle(r);
 		list_append(&f->open, &r->link);
 		AZ(curl_multi_add_handle(pool_of(r)->multi, r->curl));
 	}
 }
 
-/* Did the connection end, rather than the request? */
-static bool is_broken(CURLcode rv)
+/* Returns true if the transfer failed because the connection was lost. */
+static bool is_connection_error(CURLcode rv)
 {
 	switch (rv) {
-	case CURLE_HTTP2: /* also GOAWAY, which servers send now and then */
+	case CURLE_HTTP2: /* Includes a routine GOAWAY from the server. */
 	case CURLE_HTTP2_STREAM:
 	case CURLE_SEND_ERROR:
 	case CURLE_RECV_ERROR:
@@ -317,10 +317,10 @@ static bool is_broken(CURLcode rv)
 	}
 }
 
-static void tell(struct fetch_req *r, CURLcode rv)
+static void complete_request(struct fetch_req *r, CURLcode rv)
 {
-	CURL *c = drop(r);
-	struct buf answer = r->answer;
+	CURL *c = detach_request(r);
+	struct buf response = r->answer;
 	curl_off_t after = 0;
 	long status = 0;
 
@@ -330,18 +330,18 @@ static void tell(struct fetch_req *r, CURLcode rv)
 		curl_easy_getinfo(c, CURLINFO_RETRY_AFTER, &after);
 	}
 	r->retry_after_s = after > UINT32_MAX ? UINT32_MAX : (uint32_t)after;
-	r->broken = is_broken(rv);
+	r->broken = is_connection_error(rv);
 	if (r->over)
-		snprintf(r->error, sizeof r->error, "the answer is too large");
+		snprintf(r->error, sizeof r->error, "the response is too large");
 	else if (!r->error[0])
 		snprintf(r->error, sizeof r->error, "%s", curl_easy_strerror(rv));
-	/* done() may free `r`, or send it again. */
+	/* done() may free or resend `r`. */
 	AZ(curl_easy_setopt(c, CURLOPT_ERRORBUFFER, NULL));
-	r->done(r, (unsigned)status, &answer,
+	r->done(r, (unsigned)status, &response,
 		status	   ? NULL :
-		r->refused ? "an address of this machine or its neighbours" :
+		r->refused ? "the host resolves to a private or reserved address" :
 			     r->error);
-	buf_release(&answer);
+	buf_release(&response);
 	curl_easy_cleanup(c);
 }
 
@@ -352,12 +352,13 @@ static void resume_all(struct fetch *f)
 						   resume);
 		CURLcode rv = curl_easy_pause(r->curl, CURLPAUSE_CONT);
 
-		if (rv) /* part() said stop in there, and the multi handle was not told */
-			tell(r, rv);
+		/* on_data() returned FETCH_STOP, which the multi handle will not report. */
+		if (rv)
+			complete_request(r, rv);
 	}
 }
 
-static void finished(struct pool *p)
+static void collect_completed(struct pool *p)
 {
 	CURLMsg *m;
 	int left;
@@ -368,9 +369,9 @@ static void finished(struct pool *p)
 		if (m->msg != CURLMSG_DONE)
 			continue;
 		AZ(curl_easy_getinfo(m->easy_handle, CURLINFO_PRIVATE, &r));
-		tell(r, m->data.result);
+		complete_request(r, m->data.result);
 	}
-	begin_next(p->fetch);
+	start_queued(p->fetch);
 }
 
 int fetch_send(struct fetch *f, struct fetch_req *r)
@@ -391,17 +392,17 @@ int fetch_send(struct fetch *f, struct fetch_req *r)
 	return 0;
 }
 
-/* ---- the loop ------------------------------------------------------------------- */
+/* ---- Event loop integration -------------------------------------------------------------- */
 
 static void on_timer(uv_timer_t *t)
 {
 	struct pool *p = t->data;
 	int running;
 
-	begin_next(p->fetch);
+	start_queued(p->fetch);
 	resume_all(p->fetch);
 	curl_multi_socket_action(p->multi, CURL_SOCKET_TIMEOUT, 0, &running);
-	finished(p);
+	collect_completed(p);
 }
 
 static int on_timeout(CURLM *multi, long ms, void *arg)
@@ -420,7 +421,7 @@ static int on_timeout(CURLM *multi, long ms, void *arg)
 
 static void on_ready(uv_poll_t *poll, int status, int events)
 {
-	struct watch *w = poll->data;
+	struct socket_watcher *w = poll->data;
 	struct pool *p = w->pool;
 	int running, flags = 0;
 
@@ -431,7 +432,7 @@ static void on_ready(uv_poll_t *poll, int status, int events)
 	if (events & UV_WRITABLE)
 		flags |= CURL_CSELECT_OUT;
 	curl_multi_socket_action(p->multi, w->fd, flags, &running);
-	finished(p);
+	collect_completed(p);
 }
 
 static void on_watch_closed(uv_handle_t *h)
@@ -439,15 +440,15 @@ static void on_watch_closed(uv_handle_t *h)
 	free(h->data);
 }
 
-static int on_socket(CURL *c, curl_socket_t fd, int what, void *arg, void *of_socket)
+static int on_socket(CURL *c, curl_socket_t fd, int action, void *arg, void *socket_data)
 {
 	struct pool *p = arg;
-	struct watch *w = of_socket;
-	int events = (what & CURL_POLL_IN ? UV_READABLE : 0) |
-		     (what & CURL_POLL_OUT ? UV_WRITABLE : 0);
+	struct socket_watcher *w = socket_data;
+	int events = (action & CURL_POLL_IN ? UV_READABLE : 0) |
+		     (action & CURL_POLL_OUT ? UV_WRITABLE : 0);
 
 	(void)c;
-	if (what == CURL_POLL_REMOVE) {
+	if (action == CURL_POLL_REMOVE) {
 		if (w) {
 			uv_poll_stop(&w->poll);
 			uv_close((uv_handle_t *)&w->poll, on_watch_closed);
@@ -517,7 +518,7 @@ static void pool_close(struct pool *p)
 	if (!p)
 		return;
 	p->closing = true;
-	/* Connections that were kept for later: on_socket() is told of each. */
+	/* Calls on_socket() for the cached connections. */
 	curl_multi_cleanup(p->multi);
 	uv_close((uv_handle_t *)&p->timer, on_closed);
 }
@@ -530,11 +531,11 @@ int fetch_open(struct fetch **out, void *loop, struct err *e)
 	list_init(&f->waiting);
 	list_init(&f->open);
 	list_init(&f->resuming);
-	if (curl_global_init(CURL_GLOBAL_DEFAULT) || !(f->far = pool_open(f)) ||
-	    !(f->near = pool_open(f))) {
-		pool_close(f->far);
+	if (curl_global_init(CURL_GLOBAL_DEFAULT) || !(f->public_pool = pool_open(f)) ||
+	    !(f->private_pool = pool_open(f))) {
+		pool_close(f->public_pool);
 		free(f);
-		return err_set(e, ERR_IO, "libcurl did not start");
+		return err_set(e, ERR_IO, "cannot initialise libcurl");
 	}
 	*out = f;
 	return 0;
@@ -542,7 +543,7 @@ int fetch_open(struct fetch **out, void *loop, struct err *e)
 
 void fetch_connections(struct fetch *f, unsigned n)
 {
-	struct pool *pools[] = { f->far, f->near };
+	struct pool *pools[] = { f->public_pool, f->private_pool };
 	unsigned i;
 
 	for (i = 0; i < 2; i++) {
@@ -559,8 +560,8 @@ void fetch_close(struct fetch *f)
 		fetch_cancel(container_of(f->open.next, struct fetch_req, link));
 	while (!list_empty(&f->waiting))
 		fetch_cancel(container_of(f->waiting.next, struct fetch_req, link));
-	pool_close(f->far);
-	pool_close(f->near);
+	pool_close(f->public_pool);
+	pool_close(f->private_pool);
 	free(f);
 	curl_global_cleanup();
 }

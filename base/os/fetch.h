@@ -1,20 +1,15 @@
-/* HTTP requests that the server makes itself: to who carries text messages, wakes
- * phones or takes reports.  libcurl does the talking, on the gateway's loop: HTTP/2
- * where the server has it, then many requests at once on one connection.
+/* An asynchronous HTTP client for the server's outgoing requests, such as those to SMS and push
+ * providers and S3. It runs libcurl on a libuv loop and uses HTTP/2 where available. Call it
+ * only from that loop.
  *
- *	fetch_send(f, r)  -> r->done(r, ...), once, later, never inside the call
- *	fetch_cancel(r)      no callback any more
+ * To prevent server-side request forgery, every URL is treated as untrusted. Redirects are not
+ * followed and certificates are verified. Unless a request sets allow_private, it must use
+ * HTTPS and a public address. The address is validated when connecting, which defeats DNS
+ * rebinding.
  *
- * A URL may come from a client one day, so all are treated as if: only http and https;
- * no redirects; never to an address of this machine or its neighbours (loopback,
- * private, link-local, shared, multicast: judged at the connect, so that a name cannot
- * change in between), unless the owner said `near`; plain http to those only.
- * Certificates are checked.  A time for the whole, a size for the answer, a number for
- * those under way and for those that wait.
- *
- * What is too large for memory goes through it: give() has the body in pieces, part()
- * gets the answer so, and each may ask for a rest until fetch_go().  HTTP/1.1 then, whose
- * connections can wait without gathering. */
+ * Large bodies are streamed through the read_body() and on_data() callbacks, either of which
+ * can pause the transfer until fetch_resume(). Streaming uses HTTP/1.1, because libcurl buffers
+ * the data of a paused HTTP/2 stream. */
 #ifndef QUIPU_BASE_OS_FETCH_H
 #define QUIPU_BASE_OS_FETCH_H
 
@@ -26,7 +21,7 @@
 #include <stdint.h>
 #include <sys/socket.h>
 
-#define FETCH_OPEN_MAX 1000 /* requests under way */
+#define FETCH_OPEN_MAX 1000 /* Maximum requests in flight. */
 #define FETCH_WAIT_MAX 8192
 #define FETCH_ANSWER_MAX (64u << 10)
 #define FETCH_HEADERS_MAX 12
@@ -35,67 +30,78 @@ struct fetch;
 
 enum fetch_part {
 	FETCH_MORE,
-	FETCH_HOLD, /* this was taken, and the next one comes after fetch_go() */
-	FETCH_STOP, /* done() is next, without a status */
+	FETCH_HOLD, /* The chunk was consumed; pause until fetch_resume(). */
+	FETCH_STOP, /* Abort the transfer; done() receives status 0. */
 };
 
 struct fetch_req {
-	/* The caller's, borrowed until done() or fetch_cancel() */
+	/* Set by the caller. Pointers must stay valid until done() or fetch_cancel(). */
 	const char *url;
-	const char *headers[FETCH_HEADERS_MAX]; /* "Name: value", then NULL */
-	const char *user;			/* "name:password", or NULL */
-	const char *method;			/* NULL: POST with a body, GET without */
-	const char *ca; /* PEM file of authorities besides the system's, or NULL */
+	const char *headers[FETCH_HEADERS_MAX]; /* "Name: value"; unused entries are NULL. */
+	const char *user;   /* "name:password" for Basic authentication, or NULL. */
+	const char *method; /* NULL means POST if there is a body, otherwise GET. */
+	const char *ca;	    /* PEM file of trusted CA certificates, or NULL for the default. */
 	const void *body;
 	size_t body_len;
-	/* Without `body`: write up to `n` of its next bytes, body_len in all; 0: none yet. */
+	/* Alternative to `body` that streams body_len bytes. Copies up to n bytes to `to` and
+	 * returns the count; returning 0 pauses the upload. */
 	size_t (*give)(struct fetch_req *r, void *to, size_t n);
-	/* Instead of `answer`, when the status is 200 to 299; fields can be read.  Neither
-	 * may cancel a request. */
+	/* If set, receives the body of a 2xx response in chunks. Neither streaming callback may
+	 * cancel a request. */
 	enum fetch_part (*part)(struct fetch_req *r, const void *p, size_t n);
-	size_t answer_max; /* FETCH_ANSWER_MAX where 0 */
-	/* 10 s where 0; with give() or part() not for the whole, but of silence */
+	size_t answer_max; /* In bytes; 0 means FETCH_RESPONSE_MAX. */
+	/* Total timeout, or inactivity timeout when streaming. 0 means 10 seconds. */
 	uint32_t timeout_ms;
 	bool near;
-	/* status: of HTTP; 0: none, and `why` says what went wrong.  `answer` is
-	 * borrowed. */
-	void (*done)(struct fetch_req *r, unsigned status, const struct buf *answer,
-		     const char *why);
+	/* `status` is the HTTP status, or 0 if the transfer failed, in which case `reason`
+	 * describes the failure. `response` is valid only during the call. */
+	void (*done)(struct fetch_req *r, unsigned status, const struct buf *response,
+		     const char *reason);
 	void *arg;
-	/* For done() */
-	uint32_t retry_after_s; /* Retry-After of the answer, either form; 0: none */
-	bool refused;		/* no answer: an address of this machine or its neighbours */
-	bool broken;		/* no answer: the connection ended; the same may help */
-	/* fetch.c's */
+	/* Results, valid in done(). */
+	uint32_t retry_after_s; /* From the Retry-After header, or 0. */
+	bool refused;		/* The address was rejected because it is not public. */
+	bool broken;		/* The connection was lost; a retry may succeed. */
+	/* Private to fetch.c. */
 	struct list link;
 	struct fetch *fetch;
 	void *curl, *fields;
 	struct buf answer;
 	struct list resume;
-	bool held, paused; /* no part() wanted; curl waits for fetch_go() */
-	bool over;	   /* answer_max */
+	bool held, paused; /* held: the caller requested a pause. paused: libcurl has paused. */
+	bool over;	   /* The response exceeded response_max. */
 	char error[256];
 };
 
-/* `loop`: uv_loop_t. */
+/* Creates a client on `loop` (a uv_loop_t). Returns 0, or ERR_IO if libcurl cannot be
+ * initialised. */
 int fetch_open(struct fetch **out, void *loop, struct err *e);
-/* What is under way gets no callback.  Handles end in the loop's next turns. */
+
+/* Cancels all requests and frees the client. Its handles close during later loop iterations. */
 void fetch_close(struct fetch *f);
-/* ERR_FULL: FETCH_WAIT_MAX wait; no callback then. */
+
+/* Queues a request. r->done() is called once, never from inside this call. Returns 0, or
+ * ERR_FULL without a callback if FETCH_WAIT_MAX requests are queued. */
 int fetch_send(struct fetch *f, struct fetch_req *r);
+
+/* Aborts a request without calling done(). Does nothing if the request has completed. */
 void fetch_cancel(struct fetch_req *r);
-/* give() has more, part() wants more: they are called from the loop.  Too often is no
- * harm, nor when the request is over. */
+
+/* Resumes a paused transfer in a later loop iteration. Harmless if the request is not paused or
+ * has completed. */
 void fetch_go(struct fetch_req *r);
 /* Returns the default connection limit of a pool: 256, or less if the process may open fewer
  * than 4,096 files. Further requests wait for a connection. */
 unsigned fetch_pool_size(void);
-/* As many to one server at once, instead of 16: for those that last. */
+
+/* Sets both the per-host (default 16) and the total connection limit of each pool to n. */
 void fetch_connections(struct fetch *f, unsigned n);
-/* Inside part(), or done() before `r` is used again: a field of the answer, NULL: it has none. */
+
+/* Returns a response header, or NULL if it is absent. Call it only from on_data(), or from
+ * done() before `r` is reused. */
 const char *fetch_field(const struct fetch_req *r, const char *name);
 
-/* An address that only this machine, its site or nobody has. */
+/* Returns true for loopback, private, link-local, multicast and reserved addresses. */
 bool fetch_is_near(const struct sockaddr *sa);
 
 #endif

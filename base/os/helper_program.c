@@ -1,3 +1,4 @@
+/* Locates the helper programs and converts between their exit codes and error codes. */
 #include "base/os/helper_program.h"
 #include "base/alloc.h"
 
@@ -7,7 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
-static const int meaning[] = {
+static const int exit_errors[] = {
 	[HELPER_DONE] = 0,
 	[HELPER_BROKEN] = ERR_FORMAT,
 	[HELPER_USAGE] = ERR_CONFIG,
@@ -15,14 +16,14 @@ static const int meaning[] = {
 	[HELPER_TOO_LARGE] = ERR_TOO_LARGE,
 	[HELPER_NO_SANDBOX] = ERR_UNAVAILABLE,
 };
-#define MEANINGS (sizeof meaning / sizeof meaning[0])
+#define N_EXIT_ERRORS (sizeof exit_errors / sizeof exit_errors[0])
 
 enum helper_status helper_status(const struct err *e)
 {
 	unsigned i;
 
-	for (i = 1; i < MEANINGS; i++)
-		if (meaning[i] == e->code)
+	for (i = 1; i < N_EXIT_ERRORS; i++)
+		if (exit_errors[i] == e->code)
 			return (enum helper_status)i;
 	return HELPER_NO_SANDBOX;
 }
@@ -41,14 +42,15 @@ char *helper_path(const char *name)
 bool helper_there(const char *name)
 {
 	char *path = helper_path(name);
-	bool there = access(path, X_OK) == 0;
+	bool installed = access(path, X_OK) == 0;
 
 	free(path);
-	return there;
+	return installed;
 }
 
-/* Its first line, without the program's name and what terminals would obey. */
-static const char *said(struct child *c)
+/* Returns the first line of the child's standard error without the program name. Unprintable
+ * bytes are replaced, to prevent terminal escape injection. */
+static const char *first_stderr_line(struct child *c)
 {
 	char *at = strstr(c->said, ": "), *p;
 
@@ -61,16 +63,17 @@ static const char *said(struct child *c)
 }
 
 int helper_judge(struct child *c, int status, const struct err *e, const char *name,
-		 const char *what, struct err *why)
+		 const char *input_name, struct err *result)
 {
 	unsigned code = (unsigned)c->code;
 
-	*why = *e;
+	*result = *e;
 	if (status)
-		err_wrap(why, "%s cannot be read", what);
-	else if (code >= MEANINGS)
-		err_set(why, ERR_DAMAGED, "%s ended with %u: %s", name, code, said(c));
+		err_wrap(result, "cannot process %s", input_name);
+	else if (code >= N_EXIT_ERRORS)
+		err_set(result, ERR_DAMAGED, "%s exited with status %u: %s", name, code,
+			first_stderr_line(c));
 	else if (code)
-		err_set(why, meaning[code], "%s", said(c));
-	return why->code;
+		err_set(result, exit_errors[code], "%s", first_stderr_line(c));
+	return result->code;
 }

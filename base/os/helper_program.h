@@ -1,6 +1,6 @@
-/* Programs of ours that work for others: quipu-image, quipu-video.  They lie beside the
- * program that runs, and end with one of these statuses and a line on standard error that
- * says why; base/os/child.h runs them. */
+/* Conventions for the sandboxed helper programs quipu-image and quipu-video, which are run
+ * through base/os/child.h. A helper is installed in the same directory as the calling program.
+ * It exits with an enum helper_status and explains a failure in one line on standard error. */
 #ifndef QUIPU_BASE_OS_HELPER_PROGRAM_H
 #define QUIPU_BASE_OS_HELPER_PROGRAM_H
 
@@ -17,18 +17,20 @@ enum helper_status {
 	HELPER_NO_SANDBOX
 };
 
-/* The status that a helper ends with, for what went wrong in it. */
+/* Returns the exit code with which a helper reports the error `e`. */
 enum helper_status helper_status(const struct err *e);
 
-/* Its path, for the caller to free. */
+/* Returns the path of the helper called `name`. The caller frees it. */
 char *helper_path(const char *name);
 bool helper_there(const char *name);
 
-/* In child.done(): what became of `name`, with a message for people, who know the file as
- * `what` ("this picture").  0: it is done.  ERR_INVALID: refused.  ERR_FORMAT: broken.
- * ERR_TOO_LARGE, ERR_TIMEOUT, ERR_DAMAGED (it crashed).  ERR_NOT_FOUND: no program;
- * ERR_UNAVAILABLE: no sandbox. */
+/* Converts the arguments of a child's done() callback into an error for the user, in *result.
+ * input_name describes the file, for example "this image".
+ *
+ * Returns 0, ERR_INVALID (input rejected), ERR_FORMAT (input malformed), ERR_TOO_LARGE,
+ * ERR_TIMEOUT, ERR_CONFIG (usage error), ERR_DAMAGED (the helper crashed), ERR_NOT_FOUND (not
+ * installed) or ERR_UNAVAILABLE (no sandbox). */
 int helper_judge(struct child *c, int status, const struct err *e, const char *name,
-		 const char *what, struct err *why);
+		 const char *input_name, struct err *result);
 
 #endif

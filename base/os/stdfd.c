@@ -1,3 +1,4 @@
+/* Reserves the standard file descriptors at startup. */
 #include "base/os/stdfd.h"
 
 #include <fcntl.h>

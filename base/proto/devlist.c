@@ -1,11 +1,12 @@
+/* Encodes, signs and verifies device lists. The format is described in devlist.h. */
 #include "base/proto/devlist.h"
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/codec/cbor.h"
 
-/* ---- bytes --------------------------------------------------------------------------- */
+/* ---- Encoding and decoding --------------------------------------------------------------- */
 
-static unsigned suites_of(const struct devlist_device *d)
+static unsigned count_suites(const struct devlist_device *d)
 {
 	unsigned n = 0;
 
@@ -16,7 +17,7 @@ static unsigned suites_of(const struct devlist_device *d)
 
 static void put_device(struct buf *b, const struct devlist_device *d)
 {
-	unsigned i, n = suites_of(d);
+	unsigned i, n = count_suites(d);
 
 	cbor_put_head(b, CBOR_MAP, 6);
 	cbor_put_uint_at(b, 1, d->device);
@@ -110,32 +111,32 @@ static void get_body(struct cursor *c, struct devlist *l)
 		cbor_bytes_at(c, 7, l->succession, sizeof l->succession);
 }
 
-/* What is wrong with the numbers and names in it; NULL: nothing. */
-static const char *complaint(const struct devlist *l)
+/* Returns a description of the first invalid field, or NULL if the list is valid. */
+static const char *validate_fields(const struct devlist *l)
 {
 	static const uint8_t zeros[SHA256_LEN];
 	bool primary = false, first = memcmp(l->previous, zeros, sizeof zeros) == 0;
 	uint32_t i, k;
 
 	if (l->account == 0 || l->account >> 63)
-		return "no account's number";
+		return "the account ID is out of range";
 	if (l->epoch == 0 || first != (l->epoch == 1))
-		return "the first list, and no other, has epoch 1 and no previous one";
+		return "the epoch is 0 or inconsistent with the previous-list hash";
 	if (l->succeeds && first)
-		return "the first list succeeds nobody";
+		return "the first list must not have a succession signature";
 	if (l->n == 0)
-		return "no device";
+		return "no devices are listed";
 	for (i = 0; i < l->n; i++) {
 		const struct devlist_device *d = &l->devices[i];
 
 		if (d->device <= (i ? l->devices[i - 1].device : 0))
-			return "device numbers do not ascend";
+			return "the device IDs are not in ascending order";
 		if (d->flags & DEVLIST_PRIMARY)
 			primary = true;
 		for (k = 0; k < i; k++)
 			if (!memcmp(d->identity, l->devices[k].identity, 32) ||
 			    !memcmp(d->auth, l->devices[k].auth, 32))
-				return "two devices with one key";
+				return "two devices share a key";
 	}
 	return primary ? NULL : "no primary device";
 }
@@ -144,26 +145,28 @@ int devlist_decode(struct devlist *l, const void *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
 	const uint8_t *sig;
-	const char *why;
+	const char *reason;
 
 	memset(l, 0, sizeof *l);
 	if (n > DEVLIST_BYTES_MAX)
-		return err_set(e, ERR_FORMAT, "device list: %zu bytes", n);
+		return err_set(e, ERR_FORMAT,
+			       "invalid device list: %zu bytes exceeds the size limit", n);
 	get_body(&c, l);
 	sig = cursor_bytes(&c, SIGN_LEN);
-	why = cursor_done(&c) ? complaint(l) : "not in its one form";
-	if (why) {
+	reason = cursor_done(&c) ? validate_fields(l) : "malformed or non-canonical encoding";
+	if (reason) {
 		memset(l, 0, sizeof *l);
-		return err_set(e, ERR_FORMAT, "device list: %s", why);
+		return err_set(e, ERR_FORMAT, "invalid device list: %s", reason);
 	}
 	memcpy(l->signature, sig, SIGN_LEN);
 	sha256(p, n, l->hash);
 	return 0;
 }
 
-/* ---- making one ---------------------------------------------------------------------- */
+/* ---- Signing ----------------------------------------------------------------------------- */
 
-static void proof_body(struct buf *b, uint64_t account, const uint8_t *aik, const uint8_t *auth)
+static void build_proof_body(struct buf *b, uint64_t account, const uint8_t *aik,
+			     const uint8_t *auth)
 {
 	buf_init(b);
 	sign_u64(b, account);
@@ -176,13 +179,13 @@ void devlist_prove(uint8_t proof[SIGN_LEN], uint64_t account, const uint8_t aik[
 {
 	struct buf b;
 
-	proof_body(&b, account, aik, auth);
+	build_proof_body(&b, account, aik, auth);
 	sign_make(proof, SIGN_DEVICE, b.data, b.len, identity);
 	buf_release(&b);
 }
 
-/* The previous list is in it: a succession cannot be brought up again later. */
-static void succession_body(struct buf *b, const struct devlist *l, const uint8_t *old_aik)
+/* Includes the hash of the previous list, so that the signature cannot be replayed later. */
+static void build_succession_body(struct buf *b, const struct devlist *l, const uint8_t *old_aik)
 {
 	buf_init(b);
 	sign_u64(b, l->account);
@@ -195,7 +198,7 @@ void devlist_succeed(struct devlist *l, const struct sign_key *old_aik)
 {
 	struct buf b;
 
-	succession_body(&b, l, old_aik->public);
+	build_succession_body(&b, l, old_aik->public);
 	sign_make(l->succession, SIGN_SUCCESSION, b.data, b.len, old_aik);
 	l->succeeds = true;
 	buf_release(&b);
@@ -212,16 +215,16 @@ void devlist_sign(struct devlist *l, const struct sign_key *aik)
 	buf_release(&b);
 }
 
-/* ---- judging one --------------------------------------------------------------------- */
+/* ---- Verification ------------------------------------------------------------------------ */
 
-static bool device_ok(const struct devlist *l, const struct devlist_device *d)
+static bool verify_device(const struct devlist *l, const struct devlist_device *d)
 {
 	struct buf b;
 	bool ok;
 
 	if (!sign_public_ok(d->identity) || !sign_public_ok(d->auth))
 		return false;
-	proof_body(&b, l->account, l->aik, d->auth);
+	build_proof_body(&b, l->account, l->aik, d->auth);
 	ok = sign_ok(d->proof, SIGN_DEVICE, b.data, b.len, d->identity);
 	buf_release(&b);
 	return ok;
@@ -238,21 +241,23 @@ int devlist_verify(const struct devlist *l, struct err *e)
 	     sign_ok(l->signature, SIGN_DEVICE_LIST, b.data, b.len, l->aik);
 	buf_release(&b);
 	if (!ok)
-		return err_set(e, ERR_SIGNATURE, "device list: not signed by its AIK");
+		return err_set(e, ERR_SIGNATURE,
+			       "the device list is not signed by its account identity key");
 	for (i = 0; i < l->n; i++)
-		if (!device_ok(l, &l->devices[i]))
+		if (!verify_device(l, &l->devices[i]))
 			return err_set(e, ERR_SIGNATURE,
-				       "device list: device %u does not prove its keys",
+				       "invalid device list: device %u has an invalid key or "
+				       "ownership proof",
 				       l->devices[i].device);
 	return 0;
 }
 
-static bool succession_ok(const struct devlist *old, const struct devlist *l)
+static bool verify_succession(const struct devlist *old, const struct devlist *l)
 {
 	struct buf b;
 	bool ok;
 
-	succession_body(&b, l, old->aik);
+	build_succession_body(&b, l, old->aik);
 	ok = sign_ok(l->succession, SIGN_SUCCESSION, b.data, b.len, old->aik);
 	buf_release(&b);
 	return ok;
@@ -273,14 +278,14 @@ enum devlist_step devlist_follows(const struct devlist *old, const struct devlis
 		return DEVLIST_GAP;
 	if (memcmp(l->previous, old->hash, SHA256_LEN))
 		return DEVLIST_FORKED;
-	if (l->succeeds && (same_aik || !succession_ok(old, l)))
+	if (l->succeeds && (same_aik || !verify_succession(old, l)))
 		return DEVLIST_FOREIGN;
 	for (i = 0; i < l->n; i++) {
 		const struct devlist_device *d = &l->devices[i];
-		const struct devlist_device *was = devlist_device(old, d->device);
+		const struct devlist_device *old_device = devlist_device(old, d->device);
 
-		if (was && (memcmp(was->identity, d->identity, SIGN_PUBLIC_LEN) ||
-			    memcmp(was->auth, d->auth, SIGN_PUBLIC_LEN)))
+		if (old_device && (memcmp(old_device->identity, d->identity, SIGN_PUBLIC_LEN) ||
+				   memcmp(old_device->auth, d->auth, SIGN_PUBLIC_LEN)))
 			return DEVLIST_REUSED;
 	}
 	return same_aik ? DEVLIST_NEXT : l->succeeds ? DEVLIST_SUCCEEDED : DEVLIST_REPLACED;

@@ -1,22 +1,25 @@
-/* The signed device list: which devices an account has, and by which keys they are
- * known.  The account identity (AIK) signs it, each device proves that it owns the keys
- * listed for it, and each list names the hash of the one before.  The account's shard
- * keeps and hands out lists but cannot make one.
+/* The signed list of an account's devices and their public keys.
  *
- * Bytes: deterministic CBOR, then the signature (64 bytes).
+ * The account identity key (AIK) signs the list, and each device signs an ownership proof with
+ * its own identity key (IK). Each list includes the hash of its predecessor. The server stores
+ * and serves lists but cannot forge them.
  *
- *   { 1: account u64, 2: epoch u32, from 1, 3: hash of the previous list (zeros in the
- *     first), 4: day since 1970, 5: AIK, 6: [ device ... ], 7: succession, or absent }
- *   device = { 1: number u32, 2: IK, 3: auth key, 4: [ suite ... ], 5: flags, 6: proof }
+ * The encoding is deterministic CBOR followed by a 64-byte signature:
  *
- *   signature   AIK, "quipu/1 device-list", the CBOR
- *   proof       IK, "quipu/1 device", account u64 | AIK | auth key
- *   succession  the AIK of the previous list, "quipu/1 succession",
- *               account u64 | old AIK | new AIK | hash of the previous list
- *   hash        SHA-256 of all bytes, signature included
+ *   { 1: account u64, 2: epoch u32 (from 1), 3: hash of the previous list (zeros in the first),
+ *     4: days since 1970, 5: AIK, 6: [ device ... ], 7: succession (optional) }
+ *   device = { 1: ID u32, 2: IK, 3: auth key, 4: [ suite ... ], 5: flags, 6: proof }
  *
- * A list of another AIK without field 7 is well formed too (the old key is lost): who
- * may publish such a one is the shard's question, and contacts must be told. */
+ *               key      label                  signed data
+ *   signature   AIK      "quipu/1 device-list"  the CBOR
+ *   proof       IK       "quipu/1 device"       account u64 | AIK | auth key
+ *   succession  old AIK  "quipu/1 succession"   account u64 | old AIK | new AIK | previous hash
+ *
+ * The hash of a list is the SHA-256 of its encoding, including the signature.
+ *
+ * The succession signature authorises a change of AIK. A list may also change the AIK without
+ * one, because the old key may be lost. The server decides whether to accept such a list, and
+ * clients must warn about the change. */
 #ifndef QUIPU_BASE_PROTO_DEVLIST_H
 #define QUIPU_BASE_PROTO_DEVLIST_H
 
@@ -28,70 +31,75 @@
 #define DEVLIST_SUITES_MAX 4
 #define DEVLIST_BYTES_MAX 1186
 
-enum { DEVLIST_PRIMARY = 1 }; /* flags; others are kept and mean nothing yet */
+enum { DEVLIST_PRIMARY = 1 }; /* Device flags. Unknown bits are preserved and ignored. */
 
 struct devlist_device {
-	uint32_t device; /* number given by the shard, not 0, never used twice */
+	uint32_t device; /* Non-zero ID, assigned by the server and never reused. */
 	uint32_t flags;
 	uint8_t identity[SIGN_PUBLIC_LEN]; /* IK */
 	uint8_t auth[SIGN_PUBLIC_LEN];
 	uint8_t proof[SIGN_LEN];
-	uint8_t suites[DEVLIST_SUITES_MAX]; /* in order of preference, then 0 */
+	uint8_t suites[DEVLIST_SUITES_MAX]; /* In order of preference, zero-padded. */
 };
 
 struct devlist {
-	uint64_t account; /* not 0, top bit clear */
+	uint64_t account; /* Non-zero, with the top bit clear. */
 	uint32_t epoch;
 	uint32_t day;
-	uint32_t n;    /* of devices, 1 to 6 */
-	bool succeeds; /* `succession` is there */
+	uint32_t n;    /* Number of devices; at least 1. */
+	bool succeeds; /* Whether `succession` is present. */
 	uint8_t previous[SHA256_LEN];
 	uint8_t aik[SIGN_PUBLIC_LEN];
 	uint8_t succession[SIGN_LEN];
-	struct devlist_device devices[DEVLIST_DEVICES_MAX]; /* ascending by number */
+	struct devlist_device devices[DEVLIST_DEVICES_MAX]; /* Sorted by ID. */
 	uint8_t signature[SIGN_LEN];
-	uint8_t hash[SHA256_LEN]; /* made by devlist_sign() and devlist_decode() */
+	uint8_t hash[SHA256_LEN]; /* Set by devlist_sign() and devlist_decode(). */
 };
 
-/* ---- bytes.  Only the one spelling is accepted: ERR_FORMAT. */
-
+/* Decodes a list without verifying its signatures. Returns 0, or ERR_FORMAT if it is invalid or
+ * not canonically encoded. */
 int devlist_decode(struct devlist *l, const void *p, size_t n, struct err *e);
 void devlist_encode(struct buf *out, const struct devlist *l);
 
-/* ---- making one: fill in, let each device prove, succeed if AIK is new, sign */
+/* ---- Signing ----------------------------------------------------------------------------- */
 
+/* Creates a device's ownership proof, which binds its keys to the account. */
 void devlist_prove(uint8_t proof[SIGN_LEN], uint64_t account, const uint8_t aik[SIGN_PUBLIC_LEN],
 		   const uint8_t auth[SIGN_PUBLIC_LEN], const struct sign_key *identity);
-/* `l` has account, aik and previous. */
+
+/* Authorises a new AIK with the old one. Set l->account, l->aik and l->previous first. */
 void devlist_succeed(struct devlist *l, const struct sign_key *old_aik);
+
+/* Sets the signature and hash. Call it after all other fields are final. */
 void devlist_sign(struct devlist *l, const struct sign_key *aik);
 
-/* ---- judging one */
+/* ---- Verification ------------------------------------------------------------------------ */
 
-/* Signature and proofs, and that all keys are good ones: ERR_SIGNATURE.  It says
- * nothing of whether this AIK is the account's: that is devlist_follows(). */
+/* Verifies the signature, the public keys and the ownership proofs. Returns 0 or ERR_SIGNATURE.
+ * Use devlist_compare() to check that the AIK is the one known for the account. */
 int devlist_verify(const struct devlist *l, struct err *e);
 
 enum devlist_step {
-	DEVLIST_SAME,	   /* the very same bytes */
-	DEVLIST_NEXT,	   /* the next one, by the same AIK */
-	DEVLIST_SUCCEEDED, /* the next one, by a new AIK that the old one signed */
-	DEVLIST_REPLACED,  /* the next one, by a new AIK that nobody vouches for */
-	DEVLIST_OLDER,	   /* an epoch that is over */
-	DEVLIST_GAP,	   /* lists between the two are missing */
-	DEVLIST_FORKED,	   /* equal epoch with other bytes, or the next one on top of
-			    * another history: proof of a lying server; keep both */
-	DEVLIST_REUSED,	   /* a device's number with other keys */
-	DEVLIST_FOREIGN	   /* another account's, or a succession that is not signed */
+	DEVLIST_SAME,	   /* The identical list. */
+	DEVLIST_NEXT,	   /* The next epoch, with the same AIK. */
+	DEVLIST_SUCCEEDED, /* The next epoch, with a new AIK signed by the old one. */
+	DEVLIST_REPLACED,  /* The next epoch, with a new AIK and no succession signature. */
+	DEVLIST_OLDER,	   /* An earlier epoch. */
+	DEVLIST_GAP,	   /* Intermediate lists are missing. */
+	/* A conflicting history. Keep both lists as evidence of server equivocation. */
+	DEVLIST_FORKED,
+	DEVLIST_REUSED, /* An existing device ID has different keys. */
+	DEVLIST_FOREIGN /* A different account, or an invalid succession signature. */
 };
-/* What `l` is after `old`.  Both have passed devlist_verify(). */
+/* Classifies `l` relative to the known list `old`. Both must have passed devlist_verify(). */
 enum devlist_step devlist_follows(const struct devlist *old, const struct devlist *l);
 const char *devlist_step_name(enum devlist_step s);
 
-/* NULL when it is not listed. */
+/* Returns the entry for `device`, or NULL if it is not listed. */
 const struct devlist_device *devlist_device(const struct devlist *l, uint32_t device);
-/* The suite that two devices speak: the highest that both list, so that nobody is
- * talked down; 0: none. */
+
+/* Returns the highest cipher suite that both devices list, or 0 if there is none. Deriving it
+ * from signed lists prevents downgrade attacks. */
 unsigned devlist_suite(const struct devlist_device *a, const struct devlist_device *b);
 
 #endif

@@ -1,29 +1,31 @@
+/* Encodes, signs and verifies changes to a chat group. The format is described in
+ * group_change.h. */
 #include "base/proto/group_change.h"
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/codec/cbor.h"
 
-/* What an action has; the table of the header. */
-static const struct shape {
+/* The fields that each action allows. */
+static const struct action_schema {
 	uint16_t targets_min, targets_max, data_max;
 	bool role, number;
-} shapes[] = { [GROUPCHANGE_CREATE] = { .targets_max = GROUPCHANGE_TARGETS_MAX,
-					.data_max = GROUPCHANGE_DATA_MAX },
-	       [GROUPCHANGE_ADD] = { .targets_min = 1, .targets_max = GROUPCHANGE_TARGETS_MAX },
-	       [GROUPCHANGE_REMOVE] = { .targets_min = 1, .targets_max = GROUPCHANGE_TARGETS_MAX },
-	       [GROUPCHANGE_LEAVE] = { 0 },
-	       [GROUPCHANGE_ROLE] = { .targets_min = 1, .targets_max = 1, .role = true },
-	       [GROUPCHANGE_TITLE] = { .data_max = GROUPCHANGE_DATA_MAX },
-	       [GROUPCHANGE_TIMER] = { .number = true },
-	       [GROUPCHANGE_RULES] = { .number = true },
-	       [GROUPCHANGE_LINK] = { .data_max = SIGN_PUBLIC_LEN },
-	       [GROUPCHANGE_JOIN] = { 0 },
-	       [GROUPCHANGE_DEVICE] = { .number = true },
-	       [GROUPCHANGE_GONE] = { 0 },
-	       [GROUPCHANGE_REREGISTERED] = { .number = true },
-	       [GROUPCHANGE_APPROVE] = { .targets_min = 1, .targets_max = 1 } };
+} schemas[] = { [GROUPCHANGE_CREATE] = { .targets_max = GROUPCHANGE_TARGETS_MAX,
+					 .data_max = GROUPCHANGE_DATA_MAX },
+		[GROUPCHANGE_ADD] = { .targets_min = 1, .targets_max = GROUPCHANGE_TARGETS_MAX },
+		[GROUPCHANGE_REMOVE] = { .targets_min = 1, .targets_max = GROUPCHANGE_TARGETS_MAX },
+		[GROUPCHANGE_LEAVE] = { 0 },
+		[GROUPCHANGE_ROLE] = { .targets_min = 1, .targets_max = 1, .role = true },
+		[GROUPCHANGE_TITLE] = { .data_max = GROUPCHANGE_DATA_MAX },
+		[GROUPCHANGE_TIMER] = { .number = true },
+		[GROUPCHANGE_RULES] = { .number = true },
+		[GROUPCHANGE_LINK] = { .data_max = SIGN_PUBLIC_LEN },
+		[GROUPCHANGE_JOIN] = { 0 },
+		[GROUPCHANGE_DEVICE] = { .number = true },
+		[GROUPCHANGE_GONE] = { 0 },
+		[GROUPCHANGE_REREGISTERED] = { .number = true },
+		[GROUPCHANGE_APPROVE] = { .targets_min = 1, .targets_max = 1 } };
 
-/* ---- bytes --------------------------------------------------------------------------- */
+/* ---- Encoding and decoding --------------------------------------------------------------- */
 
 static void put_body(struct buf *b, const struct groupchange *c)
 {
@@ -66,8 +68,8 @@ void groupchange_encode(struct buf *out, const struct groupchange *c)
 	put_signatures(out, c);
 }
 
-/* Is this optional member the next one?  Keys below 24 are one byte. */
-static bool at_key(const struct cursor *c, unsigned key)
+/* Returns true if the next map key is `key`, which must be below 24 (a one-byte encoding). */
+static bool next_key_is(const struct cursor *c, unsigned key)
 {
 	return !c->bad && cursor_left(c) && *c->p == key;
 }
@@ -111,21 +113,22 @@ static void get_body(struct cursor *c, struct groupchange *g)
 	g->epoch = (uint32_t)cbor_uint_at(c, 2, UINT32_MAX);
 	cbor_bytes_at(c, 3, g->previous, sizeof g->previous);
 	g->action = (uint8_t)cbor_uint_at(c, 4, GROUPCHANGE_APPROVE);
-	if (at_key(c, 5))
+	if (next_key_is(c, 5))
 		get_targets(c, g);
-	if (at_key(c, 6)) {
+	if (next_key_is(c, 6)) {
 		g->role = (uint8_t)cbor_uint_at(c, 6, GROUP_OWNER);
 		c->bad |= g->role == 0;
 	}
 	g->actor = cbor_uint_at(c, 7, UINT64_MAX >> 1);
 	g->device = (uint32_t)cbor_uint_at(c, 8, UINT32_MAX);
-	/* The signatures follow: only the count says that the map goes on. */
+	/* A signature byte could resemble a key, so use the entry count to find the end of the
+	 * map. */
 	fields -= 6u + (g->n != 0) + (g->role != 0);
-	if (fields && at_key(c, 9)) {
+	if (fields && next_key_is(c, 9)) {
 		get_data(c, g);
 		fields--;
 	}
-	if (fields && at_key(c, 10)) {
+	if (fields && next_key_is(c, 10)) {
 		g->number = (uint32_t)cbor_uint_at(c, 10, UINT32_MAX);
 		c->bad |= g->number == 0;
 		fields--;
@@ -134,78 +137,79 @@ static void get_body(struct cursor *c, struct groupchange *g)
 		c->bad = true;
 }
 
-/* What is wrong with what it says; NULL: nothing. */
-static const char *complaint(const struct groupchange *g)
+/* Returns a description of the first invalid field, or NULL if the change is valid. */
+static const char *validate_fields(const struct groupchange *g)
 {
 	static const uint8_t zeros[SHA256_LEN];
-	const struct shape *s = &shapes[g->action];
+	const struct action_schema *s = &schemas[g->action];
 	bool first = memcmp(g->previous, zeros, sizeof zeros) == 0;
 
 	if (g->action == 0)
-		return "no action";
+		return "the action is missing";
 	if (!(g->group >> 63) || g->actor == 0)
-		return "no group's or no account's number";
+		return "the group or account ID is out of range";
 	if ((g->device == 0) != groupchange_is_statement(g))
-		return "a device's change without one, or a statement with one";
+		return "the device ID must be 0 if and only if the server issued the change";
 	if (g->epoch == 0 || first != (g->epoch == 1) || first != (g->action == GROUPCHANGE_CREATE))
-		return "create, and nothing else, is the first change";
+		return "the epoch or previous hash is inconsistent with the action";
 	if (g->n < s->targets_min || g->n > s->targets_max)
-		return "targets";
+		return "wrong number of targets for the action";
 	if (g->data_len > s->data_max ||
 	    (g->action == GROUPCHANGE_LINK && g->data_len % SIGN_PUBLIC_LEN))
-		return "bytes";
+		return "wrong data length for the action";
 	if ((g->role != 0) != s->role || (g->number && !s->number))
-		return "a field that the action has not, or one is missing";
+		return "the role or number field does not match the action";
 	return NULL;
 }
 
 int groupchange_decode(struct groupchange *g, const void *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
-	const uint8_t *sig = NULL, *link = NULL;
-	const char *why;
+	const uint8_t *sig = NULL, *invite = NULL;
+	const char *reason;
 
 	memset(g, 0, sizeof *g);
 	if (n > GROUPCHANGE_BYTES_MAX)
-		return err_set(e, ERR_FORMAT, "group change: %zu bytes", n);
+		return err_set(e, ERR_FORMAT,
+			       "invalid group change: %zu bytes exceeds the size limit", n);
 	get_body(&c, g);
 	if (!groupchange_is_statement(g))
 		sig = cursor_bytes(&c, SIGN_LEN);
 	if (g->action == GROUPCHANGE_JOIN)
-		link = cursor_bytes(&c, SIGN_LEN);
-	why = cursor_done(&c) ? complaint(g) : "not in its one form";
-	if (why) {
+		invite = cursor_bytes(&c, SIGN_LEN);
+	reason = cursor_done(&c) ? validate_fields(g) : "malformed or non-canonical encoding";
+	if (reason) {
 		memset(g, 0, sizeof *g);
-		return err_set(e, ERR_FORMAT, "group change: %s", why);
+		return err_set(e, ERR_FORMAT, "invalid group change: %s", reason);
 	}
 	if (sig)
 		memcpy(g->signature, sig, SIGN_LEN);
-	if (link)
-		memcpy(g->link_signature, link, SIGN_LEN);
+	if (invite)
+		memcpy(g->link_signature, invite, SIGN_LEN);
 	sha256(p, n, g->hash);
 	return 0;
 }
 
-/* ---- signatures ---------------------------------------------------------------------- */
+/* ---- Signatures -------------------------------------------------------------------------- */
 
 void groupchange_seal(struct groupchange *c, const struct sign_key *identity,
-		      const struct sign_key *link)
+		      const struct sign_key *invite)
 {
 	struct buf b = BUF_INIT;
 
 	AN(!identity == groupchange_is_statement(c));
-	AN(!link == (c->action != GROUPCHANGE_JOIN));
+	AN(!invite == (c->action != GROUPCHANGE_JOIN));
 	put_body(&b, c);
 	if (identity)
 		sign_make(c->signature, SIGN_GROUP_CHANGE, b.data, b.len, identity);
-	if (link)
-		sign_make(c->link_signature, SIGN_GROUP_CHANGE, b.data, b.len, link);
+	if (invite)
+		sign_make(c->link_signature, SIGN_GROUP_CHANGE, b.data, b.len, invite);
 	put_signatures(&b, c);
 	sha256(b.data, b.len, c->hash);
 	buf_release(&b);
 }
 
-static bool signed_by(const struct groupchange *c, const uint8_t *sig, const uint8_t *key)
+static bool verify_signature(const struct groupchange *c, const uint8_t *sig, const uint8_t *key)
 {
 	struct buf b = BUF_INIT;
 	bool ok;
@@ -219,12 +223,12 @@ static bool signed_by(const struct groupchange *c, const uint8_t *sig, const uin
 int groupchange_verify(const struct groupchange *c, const uint8_t identity[SIGN_PUBLIC_LEN],
 		       struct err *e)
 {
-	if (groupchange_is_statement(c) || signed_by(c, c->signature, identity))
+	if (groupchange_is_statement(c) || verify_signature(c, c->signature, identity))
 		return 0;
-	return err_set(e, ERR_SIGNATURE, "group change: not signed by device %u", c->device);
+	return err_set(e, ERR_SIGNATURE, "the group change is not signed by device %u", c->device);
 }
 
-bool groupchange_link_ok(const struct groupchange *c, const uint8_t link[SIGN_PUBLIC_LEN])
+bool groupchange_link_ok(const struct groupchange *c, const uint8_t invite[SIGN_PUBLIC_LEN])
 {
-	return c->action == GROUPCHANGE_JOIN && signed_by(c, c->link_signature, link);
+	return c->action == GROUPCHANGE_JOIN && verify_signature(c, c->link_signature, invite);
 }

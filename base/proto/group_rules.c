@@ -1,15 +1,17 @@
+/* Authorises group changes and applies them to the group state. The rules are in group_rules.h. */
 #include "base/proto/group_rules.h"
 #include "base/assert.h"
 #include "base/cursor.h"
 
-#define UNAPPROVED_BIT 0x80u /* in the encoded role of a member */
+#define UNAPPROVED_BIT 0x80u /* Set in a member's encoded role. */
 
 static const uint8_t zeros[SIGN_PUBLIC_LEN];
 
-/* ---- members ------------------------------------------------------------------------- */
+/* ---- Membership -------------------------------------------------------------------------- */
 
-/* Where the account is, or would be. */
-static uint32_t place(const struct groupstate *s, uint64_t account)
+/* Returns the index of `account` in the sorted member array, or the index at which to insert
+ * it. */
+static uint32_t member_index(const struct groupstate *s, uint64_t account)
 {
 	uint32_t lo = 0, hi = s->n;
 
@@ -26,7 +28,7 @@ static uint32_t place(const struct groupstate *s, uint64_t account)
 
 enum group_standing groupstate_standing(const struct groupstate *s, uint64_t account)
 {
-	uint32_t i = place(s, account);
+	uint32_t i = member_index(s, account);
 
 	return i < s->n && s->members[i] == account ? (enum group_standing)s->standing[i] :
 						      GROUP_NOBODY;
@@ -34,7 +36,7 @@ enum group_standing groupstate_standing(const struct groupstate *s, uint64_t acc
 
 bool groupstate_unapproved(const struct groupstate *s, uint64_t account)
 {
-	uint32_t i = place(s, account);
+	uint32_t i = member_index(s, account);
 
 	return i < s->n && s->members[i] == account && s->unapproved[i];
 }
@@ -45,72 +47,72 @@ bool groupstate_may_send(const struct groupstate *s, uint64_t account)
 	       (s->rules & GROUPRULES_SEND ? GROUP_ADMIN : GROUP_PLAIN);
 }
 
-static void enter(struct groupstate *s, uint64_t account, enum group_standing standing)
+static void add_member(struct groupstate *s, uint64_t account, enum group_standing role)
 {
-	uint32_t i = place(s, account), after = s->n - i;
+	uint32_t i = member_index(s, account), after = s->n - i;
 
 	AN(s->n < GROUPSTATE_MEMBERS_MAX);
 	memmove(&s->members[i + 1], &s->members[i], after * sizeof *s->members);
 	memmove(&s->standing[i + 1], &s->standing[i], after);
 	memmove(&s->unapproved[i + 1], &s->unapproved[i], after * sizeof *s->unapproved);
 	s->members[i] = account;
-	s->standing[i] = (uint8_t)standing;
+	s->standing[i] = (uint8_t)role;
 	s->unapproved[i] = false;
 	s->n++;
 }
 
-static void take_out(struct groupstate *s, uint64_t account)
+static void remove_member(struct groupstate *s, uint64_t account)
 {
-	uint32_t i = place(s, account), after = s->n - i - 1;
+	uint32_t i = member_index(s, account), after = s->n - i - 1;
 
 	memmove(&s->members[i], &s->members[i + 1], after * sizeof *s->members);
 	memmove(&s->standing[i], &s->standing[i + 1], after);
 	memmove(&s->unapproved[i], &s->unapproved[i + 1], after * sizeof *s->unapproved);
 	s->n--;
-	s->members[s->n] = 0; /* equal states are equal bytes */
+	s->members[s->n] = 0; /* Clear the unused slot, so that states can be compared bytewise. */
 	s->standing[s->n] = 0;
 	s->unapproved[s->n] = false;
 }
 
-static void set(struct groupstate *s, uint64_t account, enum group_standing standing)
+static void set_role(struct groupstate *s, uint64_t account, enum group_standing role)
 {
-	uint32_t i = place(s, account);
+	uint32_t i = member_index(s, account);
 
-	s->standing[i] = (uint8_t)standing;
-	if (standing > GROUP_PLAIN)
+	s->standing[i] = (uint8_t)role;
+	if (role > GROUP_PLAIN)
 		s->unapproved[i] = false;
 }
 
-/* Someone went of their own accord: a group that has members has an owner. */
-static void go(struct groupstate *s, uint64_t account)
+/* Removes a departing member. If that member was the owner, transfers ownership. */
+static void leave_group(struct groupstate *s, uint64_t account)
 {
-	bool owned = groupstate_standing(s, account) == GROUP_OWNER;
-	uint32_t i, heir = 0;
+	bool was_owner = groupstate_standing(s, account) == GROUP_OWNER;
+	uint32_t i, successor = 0;
 
-	take_out(s, account);
-	if (s->n == 0) /* nobody comes back into an empty group */
+	remove_member(s, account);
+	if (s->n == 0) /* An empty group cannot be joined. */
 		memset(s->link, 0, sizeof s->link);
-	if (!owned || s->n == 0)
+	if (!was_owner || s->n == 0)
 		return;
 	for (i = 1; i < s->n; i++)
-		if (s->standing[i] > s->standing[heir] ||
-		    (s->unapproved[heir] && !s->unapproved[i]))
-			heir = i;
-	set(s, s->members[heir], GROUP_OWNER);
+		if (s->standing[i] > s->standing[successor] ||
+		    (s->unapproved[successor] && !s->unapproved[i]))
+			successor = i;
+	set_role(s, s->members[successor], GROUP_OWNER);
 }
 
-/* The previous holder of the account leaves, and the new holder enters. */
+/* Handles re-registration as if the account's previous holder left and its new holder joined. */
 static void replace_holder(struct groupstate *s, uint64_t account)
 {
-	go(s, account);
-	enter(s, account, s->n ? GROUP_PLAIN : GROUP_OWNER);
-	s->unapproved[place(s, account)] = s->n > 1 && s->rules & GROUPRULES_APPROVAL;
+	leave_group(s, account);
+	add_member(s, account, s->n ? GROUP_PLAIN : GROUP_OWNER);
+	s->unapproved[member_index(s, account)] = s->n > 1 && s->rules & GROUPRULES_APPROVAL;
 }
 
-/* ---- rules --------------------------------------------------------------------------- */
+/* ---- Authorisation ----------------------------------------------------------------------- */
 
-static enum group_verdict may_enter(const struct groupstate *s, const uint64_t *accounts,
-				    uint32_t n)
+static enum group_verdict check_new_members(const struct groupstate *s, const uint64_t *accounts,
+					    uint32_t n)
 {
 	uint32_t i;
 
@@ -120,9 +122,10 @@ static enum group_verdict may_enter(const struct groupstate *s, const uint64_t *
 	return n > GROUPSTATE_MEMBERS_MAX - s->n ? GROUP_FULL : GROUP_ACCEPTED;
 }
 
-/* Are all targets members, and below the actor? */
-static enum group_verdict are_below(const struct groupstate *s, const struct groupchange *c,
-				    enum group_standing actor)
+/* Checks that every target is a member with a lower role than the actor. */
+static enum group_verdict check_targets_outranked(const struct groupstate *s,
+						  const struct groupchange *c,
+						  enum group_standing actor)
 {
 	uint32_t i;
 
@@ -137,17 +140,17 @@ static enum group_verdict are_below(const struct groupstate *s, const struct gro
 	return GROUP_ACCEPTED;
 }
 
-static enum group_verdict may_give_role(const struct groupstate *s, const struct groupchange *c,
-					enum group_standing actor)
+static enum group_verdict check_role_change(const struct groupstate *s, const struct groupchange *c,
+					    enum group_standing actor)
 {
-	if (c->targets[0] == c->actor) /* the owner hands over instead */
+	if (c->targets[0] == c->actor) /* An owner steps down only by transferring ownership. */
 		return actor == GROUP_ADMIN && c->role < actor ? GROUP_ACCEPTED : GROUP_LOW;
 	if (c->role > actor)
 		return GROUP_LOW;
-	return are_below(s, c, actor);
+	return check_targets_outranked(s, c, actor);
 }
 
-static bool names_itself(const struct groupchange *c)
+static bool targets_actor(const struct groupchange *c)
 {
 	uint32_t i;
 
@@ -157,8 +160,8 @@ static bool names_itself(const struct groupchange *c)
 	return false;
 }
 
-/* What the actor must be at least. */
-static enum group_standing needed(const struct groupstate *s, const struct groupchange *c)
+/* Returns the minimum role that the actor needs for this change. */
+static enum group_standing required_role(const struct groupstate *s, const struct groupchange *c)
 {
 	switch (c->action) {
 	case GROUPCHANGE_ADD:
@@ -175,15 +178,15 @@ static enum group_standing needed(const struct groupstate *s, const struct group
 	case GROUPCHANGE_CREATE:
 	case GROUPCHANGE_JOIN:
 		return GROUP_NOBODY;
-	default: /* leave, and what the shard says of a member */
+	default: /* Leave, and server-issued changes. */
 		return GROUP_PLAIN;
 	}
 }
 
-static enum group_verdict judge(const struct groupstate *s, const struct groupchange *c)
+static enum group_verdict validate_change(const struct groupstate *s, const struct groupchange *c)
 {
 	enum group_standing actor = groupstate_standing(s, c->actor);
-	enum group_standing least = needed(s, c);
+	enum group_standing required = required_role(s, c);
 
 	if (c->action == GROUPCHANGE_CREATE) {
 		if (s->group)
@@ -195,7 +198,7 @@ static enum group_verdict judge(const struct groupstate *s, const struct groupch
 		return GROUP_STALE;
 	if (memcmp(c->previous, s->hash, SHA256_LEN))
 		return GROUP_FORKED;
-	if (actor < least)
+	if (actor < required)
 		return actor == GROUP_NOBODY ? GROUP_NOT_MEMBER : GROUP_LOW;
 	/* Otherwise an unapproved member could add a second account and read through it. */
 	if (groupstate_unapproved(s, c->actor) && c->action != GROUPCHANGE_LEAVE &&
@@ -203,18 +206,18 @@ static enum group_verdict judge(const struct groupstate *s, const struct groupch
 		return GROUP_LOW;
 	switch (c->action) {
 	case GROUPCHANGE_CREATE:
-		return names_itself(c) ? GROUP_MEMBER : GROUP_ACCEPTED;
+		return targets_actor(c) ? GROUP_MEMBER : GROUP_ACCEPTED;
 	case GROUPCHANGE_ADD:
-		return may_enter(s, c->targets, c->n);
+		return check_new_members(s, c->targets, c->n);
 	case GROUPCHANGE_JOIN:
 		if (!memcmp(s->link, zeros, sizeof zeros) || !groupchange_link_ok(c, s->link))
 			return GROUP_NO_LINK;
-		return may_enter(s, &c->actor, 1);
+		return check_new_members(s, &c->actor, 1);
 	case GROUPCHANGE_REMOVE:
 	case GROUPCHANGE_APPROVE:
-		return are_below(s, c, actor);
+		return check_targets_outranked(s, c, actor);
 	case GROUPCHANGE_ROLE:
-		return may_give_role(s, c, actor);
+		return check_role_change(s, c, actor);
 	case GROUPCHANGE_RULES:
 		return c->number & ~(uint32_t)GROUPRULES_ALL ? GROUP_BAD_RULES : GROUP_ACCEPTED;
 	default:
@@ -222,37 +225,37 @@ static enum group_verdict judge(const struct groupstate *s, const struct groupch
 	}
 }
 
-static void change(struct groupstate *s, const struct groupchange *c)
+static void apply_change(struct groupstate *s, const struct groupchange *c)
 {
 	uint32_t i;
 
 	switch (c->action) {
 	case GROUPCHANGE_CREATE:
 		s->group = c->group;
-		enter(s, c->actor, GROUP_OWNER);
+		add_member(s, c->actor, GROUP_OWNER);
 		for (i = 0; i < c->n; i++)
-			enter(s, c->targets[i], GROUP_PLAIN);
+			add_member(s, c->targets[i], GROUP_PLAIN);
 		break;
 	case GROUPCHANGE_ADD:
 		for (i = 0; i < c->n; i++)
-			enter(s, c->targets[i], GROUP_PLAIN);
+			add_member(s, c->targets[i], GROUP_PLAIN);
 		return;
 	case GROUPCHANGE_JOIN:
-		enter(s, c->actor, GROUP_PLAIN);
+		add_member(s, c->actor, GROUP_PLAIN);
 		return;
 	case GROUPCHANGE_REMOVE:
 		for (i = 0; i < c->n; i++)
-			take_out(s, c->targets[i]);
+			remove_member(s, c->targets[i]);
 		memset(s->link, 0, sizeof s->link);
 		return;
 	case GROUPCHANGE_LEAVE:
 	case GROUPCHANGE_GONE:
-		go(s, c->actor);
+		leave_group(s, c->actor);
 		return;
 	case GROUPCHANGE_ROLE:
 		if (c->role == GROUP_OWNER)
-			set(s, c->actor, GROUP_ADMIN);
-		set(s, c->targets[0], (enum group_standing)c->role);
+			set_role(s, c->actor, GROUP_ADMIN);
+		set_role(s, c->targets[0], (enum group_standing)c->role);
 		return;
 	case GROUPCHANGE_TIMER:
 		s->timer = c->number;
@@ -266,18 +269,19 @@ static void change(struct groupstate *s, const struct groupchange *c)
 		replace_holder(s, c->actor);
 		return;
 	case GROUPCHANGE_APPROVE:
-		s->unapproved[place(s, c->targets[0])] = false;
+		s->unapproved[member_index(s, c->targets[0])] = false;
 		return;
 	case GROUPCHANGE_LINK:
 		memset(s->link, 0, sizeof s->link);
 		memcpy(s->link, c->data, c->data_len);
 		return;
-	case GROUPCHANGE_DEVICE: /* the epoch alone: senders make new keys */
+	/* Only the epoch changes, which makes senders rotate their keys. */
+	case GROUPCHANGE_DEVICE:
 		return;
 	default:
 		break;
 	}
-	/* Create and title. */
+	/* Both create and title changes set the title. */
 	memset(s->title, 0, sizeof s->title);
 	memcpy(s->title, c->data, c->data_len);
 	s->title_len = c->data_len;
@@ -285,11 +289,11 @@ static void change(struct groupstate *s, const struct groupchange *c)
 
 enum group_verdict group_rules(struct groupstate *s, const struct groupchange *c)
 {
-	enum group_verdict v = judge(s, c);
+	enum group_verdict v = validate_change(s, c);
 
 	if (v != GROUP_ACCEPTED)
 		return v;
-	change(s, c);
+	apply_change(s, c);
 	s->epoch = c->epoch;
 	memcpy(s->hash, c->hash, SHA256_LEN);
 	return GROUP_ACCEPTED;
@@ -318,7 +322,7 @@ void groupstate_next(const struct groupstate *s, struct groupchange *c,
 	c->device = device;
 }
 
-/* ---- bytes --------------------------------------------------------------------------- */
+/* ---- Encoding and decoding --------------------------------------------------------------- */
 
 void groupstate_encode(struct buf *out, const struct groupstate *s)
 {
@@ -338,7 +342,7 @@ void groupstate_encode(struct buf *out, const struct groupstate *s)
 	}
 }
 
-static void get(struct cursor *c, void *out, size_t n)
+static void read_bytes(struct cursor *c, void *out, size_t n)
 {
 	const uint8_t *p = cursor_bytes(c, n);
 
@@ -379,10 +383,10 @@ int groupstate_decode(struct groupstate *s, const void *p, size_t n, struct err 
 	memset(s, 0, sizeof *s);
 	s->group = cursor_u64(&c);
 	s->epoch = cursor_u32(&c);
-	get(&c, s->hash, sizeof s->hash);
+	read_bytes(&c, s->hash, sizeof s->hash);
 	s->rules = cursor_u32(&c);
 	s->timer = cursor_u32(&c);
-	get(&c, s->link, sizeof s->link);
+	read_bytes(&c, s->link, sizeof s->link);
 	title = cursor_lv(&c, sizeof s->title, &len);
 	if (len)
 		memcpy(s->title, title, len);
@@ -391,5 +395,5 @@ int groupstate_decode(struct groupstate *s, const void *p, size_t n, struct err 
 	if (cursor_done(&c) && s->group >> 63 && s->epoch && s->rules <= GROUPRULES_ALL)
 		return 0;
 	memset(s, 0, sizeof *s);
-	return err_set(e, ERR_FORMAT, "group state: malformed");
+	return err_set(e, ERR_FORMAT, "malformed group state");
 }

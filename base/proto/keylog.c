@@ -1,3 +1,4 @@
+/* Encodes and verifies the entries, signed tree heads and proofs of the key transparency log. */
 #include "base/proto/keylog.h"
 #include "base/codec/base64.h"
 #include "base/codec/big_endian.h"
@@ -9,9 +10,9 @@
 #include <string.h>
 
 #define ORIGIN_MAX 80
-#define COSIGNED 4 /* signature type of C2SP's tlog-cosignature */
+#define COSIGNATURE_TYPE 4 /* The signature type defined by C2SP tlog-cosignature. */
 
-/* ---- entries ------------------------------------------------------------------------- */
+/* ---- Entries ----------------------------------------------------------------------------- */
 
 void keylog_entry_put(uint8_t out[KEYLOG_ENTRY_LEN], const struct keylog_entry *e)
 {
@@ -40,14 +41,14 @@ uint32_t keylog_shard(uint64_t account, uint32_t shards)
 	return slot_initial_shard(slot_of_key(account), shards);
 }
 
-/* ---- heads --------------------------------------------------------------------------- */
+/* ---- Signed tree heads ------------------------------------------------------------------- */
 
 void keylog_no_root(tlog_hash out)
 {
 	sha256("", 0, out);
 }
 
-static int origin_put(char out[ORIGIN_MAX], const struct keylog_head *h)
+static int format_origin(char out[ORIGIN_MAX], const struct keylog_head *h)
 {
 	char cluster[33];
 
@@ -57,7 +58,7 @@ static int origin_put(char out[ORIGIN_MAX], const struct keylog_head *h)
 
 static void key_id(uint8_t id[SHA256_LEN], const char *name, const uint8_t *public)
 {
-	static const uint8_t type[] = { '\n', COSIGNED };
+	static const uint8_t type[] = { '\n', COSIGNATURE_TYPE };
 	const struct hash_part parts[] = { { name, strlen(name) },
 					   { type, sizeof type },
 					   { public, SIGN_PUBLIC_LEN } };
@@ -65,8 +66,8 @@ static void key_id(uint8_t id[SHA256_LEN], const char *name, const uint8_t *publ
 	sha256_parts(parts, 3, id);
 }
 
-/* What is signed: when, then the text. */
-static void signed_text(struct buf *b, uint64_t time_s, const void *text, size_t n)
+/* Builds the message that a cosignature covers: a timestamp followed by the checkpoint text. */
+static void build_signed_text(struct buf *b, uint64_t time_s, const void *text, size_t n)
 {
 	buf_init(b);
 	buf_printf(b, "cosignature/v1\ntime %" PRIu64 "\n", time_s);
@@ -79,14 +80,14 @@ void keylog_head_sign(struct buf *out, const struct keylog_head *h, const struct
 	struct buf text = BUF_INIT, b;
 	uint8_t id[SHA256_LEN], sig[4 + 8 + SIGN_LEN];
 
-	origin_put(origin, h);
+	format_origin(origin, h);
 	buf_printf(&text, "%s\n%" PRIu64 "\n", origin, h->size);
 	base64_put(&text, h->root, sizeof h->root);
 	buf_u8(&text, '\n');
 	key_id(id, origin, k->public);
 	memcpy(sig, id, 4);
 	put_be64(sig + 4, h->time_s);
-	signed_text(&b, h->time_s, text.data, text.len);
+	build_signed_text(&b, h->time_s, text.data, text.len);
 	sign_text_make(sig + 12, b.data, b.len, k);
 	buf_put(out, text.data, text.len);
 	buf_printf(out, "\n\xe2\x80\x94 %s ", origin);
@@ -96,8 +97,8 @@ void keylog_head_sign(struct buf *out, const struct keylog_head *h, const struct
 	buf_release(&b);
 }
 
-/* The next line without its end; false: there is none. */
-static bool line(struct cursor *c, const char **s, size_t *n)
+/* Reads the next line, excluding its newline. Returns false if no complete line remains. */
+static bool read_line(struct cursor *c, const char **s, size_t *n)
 {
 	const uint8_t *end = memchr(c->p, '\n', cursor_left(c));
 
@@ -109,7 +110,7 @@ static bool line(struct cursor *c, const char **s, size_t *n)
 	return true;
 }
 
-static bool number(const char **s, const char *end, uint64_t max, uint64_t *v)
+static bool parse_number(const char **s, const char *end, uint64_t max, uint64_t *v)
 {
 	const char *p = *s;
 
@@ -124,7 +125,7 @@ static bool number(const char **s, const char *end, uint64_t max, uint64_t *v)
 	return true;
 }
 
-static bool word(const char **s, const char *end, const char *w)
+static bool skip_literal(const char **s, const char *end, const char *w)
 {
 	size_t n = strlen(w);
 
@@ -134,12 +135,12 @@ static bool word(const char **s, const char *end, const char *w)
 	return true;
 }
 
-static bool origin_get(struct keylog_head *h, const char *s, const char *end)
+static bool parse_origin(struct keylog_head *h, const char *s, const char *end)
 {
 	uint64_t shard, shards;
 	unsigned i;
 
-	if (!word(&s, end, "quipu/") || end - s < 32)
+	if (!skip_literal(&s, end, "quipu/") || end - s < 32)
 		return false;
 	for (i = 0; i < 32; i++, s++) {
 		unsigned v = *s >= '0' && *s <= '9' ? (unsigned)(*s - '0') :
@@ -150,63 +151,64 @@ static bool origin_get(struct keylog_head *h, const char *s, const char *end)
 			return false;
 		h->cluster[i / 2] = (uint8_t)(h->cluster[i / 2] << 4 | v);
 	}
-	if (!word(&s, end, "/keys/") || !number(&s, end, KEYLOG_SHARDS_MAX, &shard) ||
-	    !word(&s, end, "-of-") || !number(&s, end, KEYLOG_SHARDS_MAX, &shards) || s != end ||
-	    shard >= shards)
+	if (!skip_literal(&s, end, "/keys/") || !parse_number(&s, end, KEYLOG_SHARDS_MAX, &shard) ||
+	    !skip_literal(&s, end, "-of-") || !parse_number(&s, end, KEYLOG_SHARDS_MAX, &shards) ||
+	    s != end || shard >= shards)
 		return false;
 	h->shard = (uint32_t)shard;
 	h->shards = (uint32_t)shards;
 	return true;
 }
 
-/* base64 with padding of exactly n bytes. */
-static bool bytes_get(const char *s, size_t len, void *out, size_t n)
+/* Decodes padded base64 that must contain exactly n bytes. */
+static bool decode_base64(const char *s, size_t len, void *out, size_t n)
 {
-	struct buf b = BUF_INIT, again = BUF_INIT;
-	size_t bare = len, i;
-	bool good;
+	struct buf b = BUF_INIT, translated = BUF_INIT;
+	size_t unpadded_len = len, i;
+	bool valid;
 	char *url;
 
 	if (len != (n + 2) / 3 * 4)
 		return false;
-	while (bare && s[bare - 1] == '=')
-		bare--;
-	url = (char *)buf_extend(&again, bare);
-	for (i = 0; i < bare; i++)
+	while (unpadded_len && s[unpadded_len - 1] == '=')
+		unpadded_len--;
+	url = (char *)buf_extend(&translated, unpadded_len);
+	for (i = 0; i < unpadded_len; i++)
 		url[i] = s[i] == '+'		    ? '-' :
 			 s[i] == '/'		    ? '_' :
 			 s[i] == '-' || s[i] == '_' ? '=' :
 						      s[i];
-	good = base64url_get(&b, url, bare) && b.len == n;
-	if (good)
+	valid = base64url_get(&b, url, unpadded_len) && b.len == n;
+	if (valid)
 		memcpy(out, b.data, n);
 	buf_release(&b);
-	buf_release(&again);
-	return good;
+	buf_release(&translated);
+	return valid;
 }
 
-/* Of the signatures only ours matters; those of witnesses may stand beside it. */
-static bool signed_by(struct keylog_head *h, struct cursor *c, const char *text, size_t text_len,
-		      const char *origin, const uint8_t *key)
+/* Finds and verifies the signature by `key`. Other signatures, such as those of witnesses, are
+ * ignored. */
+static bool verify_cosignature(struct keylog_head *h, struct cursor *c, const char *text,
+			       size_t text_len, const char *origin, const uint8_t *key)
 {
 	uint8_t id[SHA256_LEN], sig[4 + 8 + SIGN_LEN];
 	const char *s, *end;
 	struct buf b;
 	size_t n;
-	bool good;
+	bool valid;
 
 	key_id(id, origin, key);
-	while (line(c, &s, &n)) {
+	while (read_line(c, &s, &n)) {
 		end = s + n;
-		if (!word(&s, end, "\xe2\x80\x94 ") || !word(&s, end, origin) ||
-		    !word(&s, end, " ") || !bytes_get(s, (size_t)(end - s), sig, sizeof sig) ||
-		    memcmp(sig, id, 4))
+		if (!skip_literal(&s, end, "\xe2\x80\x94 ") || !skip_literal(&s, end, origin) ||
+		    !skip_literal(&s, end, " ") ||
+		    !decode_base64(s, (size_t)(end - s), sig, sizeof sig) || memcmp(sig, id, 4))
 			continue;
 		h->time_s = get_be64(sig + 4);
-		signed_text(&b, h->time_s, text, text_len);
-		good = sign_text_ok(sig + 12, b.data, b.len, key);
+		build_signed_text(&b, h->time_s, text, text_len);
+		valid = sign_text_ok(sig + 12, b.data, b.len, key);
 		buf_release(&b);
-		return good;
+		return valid;
 	}
 	return false;
 }
@@ -220,28 +222,32 @@ int keylog_head_open(struct keylog_head *h, const void *p, size_t n,
 	size_t len, text_len;
 
 	memset(h, 0, sizeof *h);
-	if (n > KEYLOG_HEAD_MAX || !line(&c, &s, &len) || len >= ORIGIN_MAX ||
-	    !origin_get(h, s, s + len))
-		return err_set(e, ERR_FORMAT, "head of the key log: its origin");
+	if (n > KEYLOG_HEAD_MAX || !read_line(&c, &s, &len) || len >= ORIGIN_MAX ||
+	    !parse_origin(h, s, s + len))
+		return err_set(e, ERR_FORMAT,
+			       "invalid key log tree head: too large or malformed origin line");
 	memcpy(origin, s, len);
 	origin[len] = 0;
-	if (!line(&c, &s, &len))
-		return err_set(e, ERR_FORMAT, "head of the key log: cut short");
+	if (!read_line(&c, &s, &len))
+		return err_set(e, ERR_FORMAT,
+			       "invalid key log tree head: the tree size is missing");
 	end = s + len;
-	if (!number(&s, end, TLOG_SIZE_MAX, &h->size) || s != end)
-		return err_set(e, ERR_FORMAT, "head of the key log: its size");
-	if (!line(&c, &s, &len) || !bytes_get(s, len, h->root, sizeof h->root))
-		return err_set(e, ERR_FORMAT, "head of the key log: its root");
+	if (!parse_number(&s, end, TLOG_SIZE_MAX, &h->size) || s != end)
+		return err_set(e, ERR_FORMAT, "invalid key log tree head: malformed tree size");
+	if (!read_line(&c, &s, &len) || !decode_base64(s, len, h->root, sizeof h->root))
+		return err_set(e, ERR_FORMAT, "invalid key log tree head: malformed root hash");
 	text_len = (size_t)((const char *)c.p - text);
-	if (!line(&c, &s, &len) || len)
-		return err_set(e, ERR_FORMAT, "head of the key log: more than we know");
-	if (!signed_by(h, &c, text, text_len, origin, key))
+	if (!read_line(&c, &s, &len) || len)
+		return err_set(e, ERR_FORMAT,
+			       "invalid key log tree head: expected an empty line after the root "
+			       "hash");
+	if (!verify_cosignature(h, &c, text, text_len, origin, key))
 		return err_set(e, ERR_SIGNATURE,
-			       "the head of the key log is not signed by the known key");
+			       "the key log tree head is not signed by the known key");
 	return 0;
 }
 
-/* ---- proofs --------------------------------------------------------------------------- */
+/* ---- Proofs ------------------------------------------------------------------------------ */
 
 static void hashes_put(struct buf *out, const tlog_hash *h, unsigned n)
 {
@@ -297,7 +303,7 @@ static void leaf_get(struct cursor *c, struct keymap_leaf *l)
 		c->bad = true;
 }
 
-static void growth_get(struct cursor *c, struct keylog_proof *p)
+static void consistency_get(struct cursor *c, struct keylog_proof *p)
 {
 	const uint8_t *head = cursor_bytes(c, 8 + SHA256_LEN + 8);
 
@@ -314,9 +320,9 @@ int keylog_growth_get(struct keylog_proof *p, const void *in, size_t n, struct e
 {
 	struct cursor c = cursor_of(in, n);
 
-	growth_get(&c, p);
+	consistency_get(&c, p);
 	if (!cursor_done(&c))
-		return err_set(e, ERR_FORMAT, "malformed growth of the key log");
+		return err_set(e, ERR_FORMAT, "malformed key log consistency proof");
 	return 0;
 }
 
@@ -325,7 +331,7 @@ int keylog_proof_get(struct keylog_proof *p, const void *in, size_t n, struct er
 	struct cursor c = cursor_of(in, n);
 	uint8_t kind = 0;
 
-	growth_get(&c, p);
+	consistency_get(&c, p);
 	if (p->size) {
 		p->entry = cursor_bytes(&c, KEYLOG_ENTRY_LEN);
 		p->included = hashes_get(&c, TLOG_PROOF_MAX, &p->n_included);
@@ -336,23 +342,24 @@ int keylog_proof_get(struct keylog_proof *p, const void *in, size_t n, struct er
 		leaf_get(&c, &p->map.leaf);
 	p->map.has_leaf = kind == 1;
 	if (!cursor_done(&c) || kind > 1)
-		return err_set(e, ERR_FORMAT, "malformed proof of the key log");
+		return err_set(e, ERR_FORMAT, "malformed key log proof");
 	return 0;
 }
 
-static int refuse(struct err *e, const char *why)
+static int reject_proof(struct err *e, const char *reason)
 {
-	return err_set(e, ERR_SIGNATURE, "%s", why);
+	return err_set(e, ERR_SIGNATURE, "%s", reason);
 }
 
-static int same_log(const struct keylog_head *head, const struct keylog_head *known,
-		    uint64_t account, struct err *e)
+static int check_log_identity(const struct keylog_head *head, const struct keylog_head *known,
+			      uint64_t account, struct err *e)
 {
 	if (known && (memcmp(head->cluster, known->cluster, sizeof head->cluster) ||
 		      head->shards != known->shards))
-		return refuse(e, "the server shows the key log of another cluster");
+		return reject_proof(e, "the server returned the key log of another cluster");
 	if (!head->shards || head->shard != keylog_shard(account, head->shards))
-		return refuse(e, "the server shows a key log where the account is not");
+		return reject_proof(
+			e, "the server returned the key log of the wrong shard for this account");
 	return 0;
 }
 
@@ -366,21 +373,23 @@ int keylog_check(const struct keylog_proof *p, const struct keylog_head *head,
 	tlog_hash leaf;
 
 	memset(out, 0, sizeof *out);
-	if (same_log(head, known, account, e))
+	if (check_log_identity(head, known, account, e))
 		return ERR_SIGNATURE;
 	if (p->size != head->size || memcmp(p->root, head->root, sizeof head->root))
-		return refuse(e, "the proof is for another head of the key log");
+		return reject_proof(e, "the key log proof does not match the signed tree head");
 	if (head->size < from)
-		return refuse(e, "the key log is shorter than it was");
+		return reject_proof(e, "the key log is shorter than at the last verification");
 	if (p->from != from || !tlog_extends(from, known ? known->root : head->root, head->size,
 					     head->root, p->extends, p->n_extends))
-		return refuse(e, "the key log is not the one that was seen before");
+		return reject_proof(
+			e, "the key log is inconsistent with the previously verified tree head");
 	if (!head->size)
 		return 0;
 	tlog_leaf(p->entry, KEYLOG_ENTRY_LEN, leaf);
 	if (!tlog_included(leaf, head->size - 1, head->size, head->root, p->included,
 			   p->n_included))
-		return refuse(e, "the newest entry is not in the key log");
+		return reject_proof(e,
+				    "the inclusion proof for the newest key log entry is invalid");
 	keylog_entry_get(&newest, p->entry);
 	keymap_path(account, path);
 	switch (keymap_check(&p->map, path, newest.map)) {
@@ -392,5 +401,5 @@ int keylog_check(const struct keylog_proof *p, const struct keylog_head *head,
 	case KEYMAP_WRONG:
 		break;
 	}
-	return refuse(e, "the key log says something else about this account");
+	return reject_proof(e, "the key log's map proof for this account is invalid");
 }

@@ -1,28 +1,26 @@
-/* The key log of a shard: every device list that an account of it ever published, in the
- * order in which they came, for all to check (docs/decisions/0023).  A server that shows
- * somebody another list than others must keep two logs, and whoever compares their heads
- * has its signature under both.
+/* The key transparency log (decision 0023). Each shard keeps a Merkle log (RFC 9162) of all
+ * device lists that its accounts have published. To give different lists to different clients,
+ * the server must fork the log, and the two signed tree heads are then evidence of the fork.
  *
- *   entry  path 32, epoch u32, time u64 (ms), before u64, list 32, map 32
- *   leaf   RFC 9162 over the entry: SHA-256(0 entry)
+ * An entry has these fields, with big-endian integers:
  *
- * `path` is the account's in the map (base/proto/keymap.h), so that the log tells ids only to
- * those who know them.  `before` is 1 + the index of the account's entry before this one,
- * 0 for its first.  `map` is the root of the map with this entry in it: the head of the
- * log speaks for the map too.  Epochs of an account rise by one; one with zeros for a
- * list says that the account is erased.  Integers are big endian.
+ *   path[32]      the hashed account ID, which is its path in the map (keymap.h)
+ *   epoch u32     the device list's epoch, which increases by one with each entry of the account
+ *   time u64      Unix time in milliseconds
+ *   previous u64  1 + the index of the account's previous entry, or 0
+ *   list[32]      the hash of the device list, or zeros if the account was erased
+ *   map[32]       the map's root after this entry, so a tree head also commits to the map
  *
- * A head is a checkpoint of C2SP (tlog-checkpoint) under a timestamped Ed25519 signature
- * (tlog-cosignature), which any program for such logs can read:
+ * A tree head is a C2SP tlog-checkpoint with a timestamped Ed25519 tlog-cosignature:
  *
- *	quipu/8d1f...c2/keys/3-of-8
- *	20852163
- *	CsUYapGGPo4dkMgIAUqom/Xajj7h2fB2MPA3j2jxq2I=
+ *   quipu/8d1f...c2/keys/3-of-8
+ *   20852163
+ *   CsUYapGGPo4dkMgIAUqom/Xajj7h2fB2MPA3j2jxq2I=
  *
- *	— quipu/8d1f...c2/keys/3-of-8 Az3grlgtzPICa5OS8npVmf1M...
+ *   — quipu/8d1f...c2/keys/3-of-8 Az3grlgtzPICa5OS8npVmf1M...
  *
- * Whose entries are in which shard's log is not for the server to say: it follows from the
- * account's number and the number of shards (keylog_shard). */
+ * The server cannot choose which log holds an account: clients compute that with
+ * keylog_shard(). */
 #ifndef QUIPU_BASE_PROTO_KEYLOG_H
 #define QUIPU_BASE_PROTO_KEYLOG_H
 
@@ -46,31 +44,27 @@ void keylog_entry_get(struct keylog_entry *e, const uint8_t in[KEYLOG_ENTRY_LEN]
 
 uint32_t keylog_shard(uint64_t account, uint32_t shards);
 
-/* ---- heads --------------------------------------------------------------------------- */
+/* ---- Signed tree heads ------------------------------------------------------------------- */
 
-#define KEYLOG_HEAD_MAX 4096 /* bytes: signatures of others may follow ours */
+#define KEYLOG_HEAD_MAX 4096 /* In bytes, with space for witness signatures. */
 
 struct keylog_head {
 	uint8_t cluster[16];
 	uint32_t shard, shards;
 	uint64_t size;
-	tlog_hash root;	 /* size 0: SHA-256 of nothing, as the RFC has it */
-	uint64_t time_s; /* when it was signed */
+	tlog_hash root;	 /* For an empty tree, the SHA-256 of the empty string. */
+	uint64_t time_s; /* Unix time of the signature. */
 };
+
+/* Appends `h` as a signed checkpoint. */
 void keylog_head_sign(struct buf *out, const struct keylog_head *h, const struct sign_key *k);
-/* ERR_FORMAT; ERR_SIGNATURE: not signed by `key`. */
+
+/* Parses and verifies a signed checkpoint. Returns 0, ERR_FORMAT, or ERR_SIGNATURE if it is not
+ * signed by `key`. */
 int keylog_head_open(struct keylog_head *h, const void *p, size_t n,
 		     const uint8_t key[SIGN_PUBLIC_LEN], struct err *e);
 void keylog_no_root(tlog_hash out);
 
-/* ---- what is proved about an account --------------------------------------------------
- *
- *   growth    size u64, root 32
- *             from u64, hashes of consistency; 0 and none: nothing was known
- *   size > 0: newest entry 116, hashes of its inclusion
- *             hashes of the map, u8 1: the leaf (path 32, index u64, epoch u32, list 32);
- *             0: there is none
- *   hashes = n u8, n x 32 */
 struct keylog_proof {
 	uint64_t size;
 	const uint8_t *root;
@@ -80,17 +74,27 @@ struct keylog_proof {
 	const uint8_t *entry;
 	struct keymap_proof map;
 };
+
+/* Appends the proof of an account's current device list. Each hash list is a u8 count followed
+ * by 32-byte hashes.
+ *
+ *   always       size u64, root[32], from u64 (the client's known size, or 0), consistency hashes
+ *   if size > 0  newest entry[116], its inclusion hashes, map sibling hashes, has_leaf u8
+ *   if has_leaf  path[32], index u64, epoch u32, list[32] */
 void keylog_proof_put(struct buf *out, const struct keylog_proof *p);
-/* Borrows from the input.  ERR_FORMAT */
+
+/* Decodes a proof, which then points into the input. Returns 0 or ERR_FORMAT. */
 int keylog_proof_get(struct keylog_proof *p, const void *in, size_t n, struct err *e);
-/* The first part alone. */
+
+/* Encode and decode only the first part of a proof, up to the consistency hashes. */
 void keylog_growth_put(struct buf *out, const struct keylog_proof *p);
 int keylog_growth_get(struct keylog_proof *p, const void *in, size_t n, struct err *e);
 
-/* Does all of it hold?  `head` is the signed one that came with the proof, `known` the
- * last one that was seen of this log; NULL: none was.  Then `*out` is the account's leaf;
- * epoch 0: the log has nothing of it.  ERR_SIGNATURE: the server has proved nothing, and
- * `e` says in what. */
+/* Verifies a proof for `account`. `head` is the verified tree head that accompanied the proof,
+ * and `known` is the previous tree head of this log, or NULL.
+ *
+ * Returns 0 or ERR_SIGNATURE. On success *out is the account's map leaf, with epoch 0 if the
+ * account is not in the log. */
 int keylog_check(const struct keylog_proof *p, const struct keylog_head *head,
 		 const struct keylog_head *known, uint64_t account, struct keymap_leaf *out,
 		 struct err *e);

@@ -1,10 +1,11 @@
+/* Hashing and proof verification for the sparse Merkle tree described in keymap.h. */
 #include "base/proto/keymap.h"
 
 #include <string.h>
 
 void keymap_path(uint64_t account, uint8_t path[SHA256_LEN])
 {
-	static const char label[] = "quipu/1 map"; /* with its zero byte */
+	static const char label[] = "quipu/1 map"; /* The terminating NUL is hashed too. */
 	uint64_t id = __builtin_bswap64(account);
 	const struct hash_part parts[] = { { label, sizeof label }, { &id, 8 } };
 
@@ -37,12 +38,12 @@ void keymap_node(const tlog_hash left, const tlog_hash right, tlog_hash out)
 
 bool keymap_is_empty(const tlog_hash h)
 {
-	static const tlog_hash none;
+	static const tlog_hash zeros;
 
-	return memcmp(h, none, sizeof none) == 0;
+	return memcmp(h, zeros, sizeof zeros) == 0;
 }
 
-static bool same_way(const uint8_t *a, const uint8_t *b, unsigned bits)
+static bool share_prefix(const uint8_t *a, const uint8_t *b, unsigned bits)
 {
 	unsigned i;
 
@@ -55,23 +56,23 @@ static bool same_way(const uint8_t *a, const uint8_t *b, unsigned bits)
 enum keymap_answer keymap_check(const struct keymap_proof *p, const uint8_t path[SHA256_LEN],
 				const tlog_hash root)
 {
-	tlog_hash at = { 0 };
+	tlog_hash hash = { 0 };
 	unsigned i;
 
 	if (p->n > KEYMAP_DEPTH_MAX)
 		return KEYMAP_WRONG;
 	if (p->has_leaf) {
-		if (!same_way(p->leaf.path, path, p->n))
+		if (!share_prefix(p->leaf.path, path, p->n))
 			return KEYMAP_WRONG;
-		keymap_leaf_hash(&p->leaf, at);
+		keymap_leaf_hash(&p->leaf, hash);
 	}
 	for (i = p->n; i-- > 0;) {
 		if (keymap_bit(path, i))
-			keymap_node(p->beside[i], at, at);
+			keymap_node(p->beside[i], hash, hash);
 		else
-			keymap_node(at, p->beside[i], at);
+			keymap_node(hash, p->beside[i], hash);
 	}
-	if (memcmp(at, root, sizeof at))
+	if (memcmp(hash, root, sizeof hash))
 		return KEYMAP_WRONG;
 	return p->has_leaf && memcmp(p->leaf.path, path, SHA256_LEN) == 0 ? KEYMAP_THERE :
 									    KEYMAP_ABSENT;

@@ -1,14 +1,14 @@
-/* The map of a key log (base/proto/keylog.h): for each account which device list is its newest,
- * under one root, so that there is one answer for everybody who looks.
+/* A sparse Merkle tree that maps each account to its latest device list. The key transparency
+ * log (keylog.h) commits to its root, so all clients see the same mapping.
  *
- * A binary tree over the bits of SHA-256 of the account's number, the first bit at the
- * root.  Where only one account is left the tree ends with its leaf; where there is none
- * the hash is 32 zeros.  So the bits of a path lead from a root to one place and no
- * other: to its leaf, or to nothing or another's leaf, which proves that it is not there.
+ * The bits of an account's path select a branch at each level, starting at the root. A subtree
+ * with one account is replaced by its leaf, and an empty subtree hashes to 32 zeros. A path
+ * that ends at an empty subtree or at another account's leaf proves that the account is absent.
+ * Integers are big-endian.
  *
- *   path   SHA-256("quipu/1 map" 0 account u64)         integers are big endian
- *   leaf   SHA-256(2 path index u64 epoch u32 list)
- *   node   SHA-256(3 left right) */
+ *   path = SHA-256("quipu/1 map" | 0x00 | account u64)
+ *   leaf = SHA-256(0x02 | path | index u64 | epoch u32 | list)
+ *   node = SHA-256(0x03 | left | right) */
 #ifndef QUIPU_BASE_PROTO_KEYMAP_H
 #define QUIPU_BASE_PROTO_KEYMAP_H
 
@@ -18,16 +18,15 @@
 
 struct keymap_leaf {
 	uint8_t path[SHA256_LEN];
-	uint64_t index; /* of the log's entry that made it */
-	uint32_t epoch; /* of the newest list */
-	uint8_t list
-		[SHA256_LEN]; /* its hash (base/proto/devlist.h); zeros: the account is erased */
+	uint64_t index;		  /* Index of the account's latest log entry. */
+	uint32_t epoch;		  /* Epoch of its latest device list. */
+	uint8_t list[SHA256_LEN]; /* Hash of that list, or zeros if erased. */
 };
 
 struct keymap_proof {
-	unsigned n; /* hashes beside the way, from the root down */
+	unsigned n; /* Number of sibling hashes, ordered from the root down. */
 	const tlog_hash *beside;
-	bool has_leaf; /* the way ends at a leaf; else at nothing */
+	bool has_leaf; /* False if the path ends at an empty subtree. */
 	struct keymap_leaf leaf;
 };
 
@@ -41,10 +40,12 @@ static inline unsigned keymap_bit(const uint8_t path[SHA256_LEN], unsigned i)
 }
 
 enum keymap_answer {
-	KEYMAP_WRONG, /* it does not lead to this root */
+	KEYMAP_WRONG, /* The proof does not match the root. */
 	KEYMAP_ABSENT,
-	KEYMAP_THERE, /* p->leaf is the account's */
+	KEYMAP_THERE, /* The proof's leaf belongs to the account. */
 };
+
+/* Verifies a proof that `path` is present in, or absent from, the tree with this root. */
 enum keymap_answer keymap_check(const struct keymap_proof *p, const uint8_t path[SHA256_LEN],
 				const tlog_hash root);
 

@@ -1,13 +1,15 @@
+/* Encodes, signs and validates prekeys and prekey bundles. The formats are described in
+ * prekey.h. */
 #include "base/proto/prekey.h"
 #include "base/assert.h"
 
-enum { HAS_ONE = 1, HAS_KEM = 2 };
+enum { HAS_ONE_TIME = 1, HAS_KEM = 2 };
 
-/* ---- keys ---------------------------------------------------------------------------- */
+/* ---- Key validation ---------------------------------------------------------------------- */
 
 bool prekey_dh_key_ok(const uint8_t key[PREKEY_DH_LEN])
 {
-	/* Points of small order, on the curve or its twist; the fifth is p - 1. */
+	/* Small-order points on the curve or its twist. The range check below excludes p - 1. */
 	static const uint8_t small[][PREKEY_DH_LEN] = {
 		{ 0 },
 		{ 1 },
@@ -23,7 +25,7 @@ bool prekey_dh_key_ok(const uint8_t key[PREKEY_DH_LEN])
 	for (i = 0; i < sizeof small / sizeof *small; i++)
 		if (memcmp(key, small[i], PREKEY_DH_LEN) == 0)
 			return false;
-	/* Below p - 1 = 2^255 - 20, that is 7f, ff ..., ec from the top. */
+	/* The little-endian value must be below p - 1 = 2^255 - 20 = 0x7fff...ffec. */
 	if (key[31] != 0x7f)
 		return key[31] < 0x7f;
 	for (i = 30; i > 0; i--)
@@ -34,10 +36,10 @@ bool prekey_dh_key_ok(const uint8_t key[PREKEY_DH_LEN])
 
 bool prekey_kem_key_ok(const uint8_t key[PREKEY_KEM_LEN])
 {
-	enum { Q = 3329, COEFFICIENTS = 1152 }; /* the rest is the seed of the matrix */
+	enum { Q = 3329, COEFFICIENT_BYTES = 1152 }; /* The matrix seed follows the coefficients. */
 	unsigned i;
 
-	for (i = 0; i < COEFFICIENTS; i += 3) {
+	for (i = 0; i < COEFFICIENT_BYTES; i += 3) {
 		unsigned a = key[i] | (key[i + 1] & 15u) << 8;
 		unsigned b = key[i + 1] >> 4 | (unsigned)key[i + 2] << 4;
 
@@ -47,9 +49,9 @@ bool prekey_kem_key_ok(const uint8_t key[PREKEY_KEM_LEN])
 	return true;
 }
 
-/* ---- bytes --------------------------------------------------------------------------- */
+/* ---- Encoding and decoding --------------------------------------------------------------- */
 
-static void get(struct cursor *c, void *out, size_t n)
+static void read_bytes(struct cursor *c, void *out, size_t n)
 {
 	const uint8_t *p = cursor_bytes(c, n);
 
@@ -71,8 +73,8 @@ void prekey_signed_get(struct cursor *c, struct prekey_signed *k)
 {
 	k->suite = cursor_u8(c);
 	k->id = cursor_u32(c);
-	get(c, k->key, sizeof k->key);
-	get(c, k->signature, sizeof k->signature);
+	read_bytes(c, k->key, sizeof k->key);
+	read_bytes(c, k->signature, sizeof k->signature);
 	if (k->id == 0 || !prekey_dh_key_ok(k->key) ||
 	    (k->suite != PREKEY_SUITE_CLASSIC && k->suite != PREKEY_SUITE_HYBRID))
 		c->bad = true;
@@ -87,7 +89,7 @@ void prekey_one_put(struct buf *out, const struct prekey_one *k)
 void prekey_one_get(struct cursor *c, struct prekey_one *k)
 {
 	k->id = cursor_u32(c);
-	get(c, k->key, sizeof k->key);
+	read_bytes(c, k->key, sizeof k->key);
 	if (k->id == 0 || !prekey_dh_key_ok(k->key))
 		c->bad = true;
 }
@@ -104,8 +106,8 @@ void prekey_kem_get(struct cursor *c, struct prekey_kem *k)
 {
 	k->kind = cursor_u8(c);
 	k->id = cursor_u32(c);
-	get(c, k->key, sizeof k->key);
-	get(c, k->signature, sizeof k->signature);
+	read_bytes(c, k->key, sizeof k->key);
+	read_bytes(c, k->signature, sizeof k->signature);
 	if (k->id == 0 || !prekey_kem_key_ok(k->key) ||
 	    (k->kind != PREKEY_ONE_TIME && k->kind != PREKEY_LAST_RESORT))
 		c->bad = true;
@@ -120,8 +122,9 @@ static unsigned get_count(struct cursor *c, unsigned max)
 	return c->bad ? 0 : n;
 }
 
-/* Kinds ascend, ids inside a kind too, and there is one last resort. */
-static bool kem_after(const struct prekey_kem *a, const struct prekey_kem *b)
+/* Returns true if `b` may follow `a`: keys are sorted by kind and ID, with at most one
+ * last-resort key. */
+static bool kem_keys_ordered(const struct prekey_kem *a, const struct prekey_kem *b)
 {
 	if (a->kind != b->kind)
 		return a->kind < b->kind;
@@ -143,7 +146,7 @@ int prekeys_decode(struct prekeys *k, const void *p, size_t n, struct err *e)
 	k->n_kem = get_count(&c, PREKEYS_KEM_MAX);
 	for (i = 0; i < k->n_kem && !c.bad; i++) {
 		prekey_kem_get(&c, &k->kem[i]);
-		if (i && !kem_after(&k->kem[i - 1], &k->kem[i]))
+		if (i && !kem_keys_ordered(&k->kem[i - 1], &k->kem[i]))
 			c.bad = true;
 	}
 	k->n_one = get_count(&c, PREKEYS_ONE_MAX);
@@ -155,7 +158,7 @@ int prekeys_decode(struct prekeys *k, const void *p, size_t n, struct err *e)
 	if (cursor_done(&c))
 		return 0;
 	memset(k, 0, sizeof *k);
-	return err_set(e, ERR_FORMAT, "prekeys: malformed, or keys that nobody can use");
+	return err_set(e, ERR_FORMAT, "the prekeys are malformed or contain an invalid key");
 }
 
 void prekeys_encode(struct buf *out, const struct prekeys *k)
@@ -178,27 +181,27 @@ void prekeys_encode(struct buf *out, const struct prekeys *k)
 int prekey_bundle_decode(struct prekey_bundle *b, const void *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
-	uint8_t has;
+	uint8_t flags;
 
 	memset(b, 0, sizeof *b);
 	b->device = cursor_u32(&c);
 	b->list = cursor_u32(&c);
-	get(&c, b->identity, sizeof b->identity);
+	read_bytes(&c, b->identity, sizeof b->identity);
 	prekey_signed_get(&c, &b->sign);
-	has = cursor_u8(&c);
-	b->has_one = has & HAS_ONE;
-	b->has_kem = has & HAS_KEM;
+	flags = cursor_u8(&c);
+	b->has_one = flags & HAS_ONE_TIME;
+	b->has_kem = flags & HAS_KEM;
 	if (b->has_one)
 		prekey_one_get(&c, &b->one);
 	if (b->has_kem)
 		prekey_kem_get(&c, &b->kem);
-	if (has > (HAS_ONE | HAS_KEM) || b->device == 0 || b->list == 0 ||
-	    (b->sign.suite == PREKEY_SUITE_CLASSIC ? has != HAS_ONE : !b->has_kem))
+	if (flags > (HAS_ONE_TIME | HAS_KEM) || b->device == 0 || b->list == 0 ||
+	    (b->sign.suite == PREKEY_SUITE_CLASSIC ? flags != HAS_ONE_TIME : !b->has_kem))
 		c.bad = true;
 	if (cursor_done(&c))
 		return 0;
 	memset(b, 0, sizeof *b);
-	return err_set(e, ERR_FORMAT, "prekey bundle: malformed");
+	return err_set(e, ERR_FORMAT, "malformed prekey bundle");
 }
 
 void prekey_bundle_encode(struct buf *out, const struct prekey_bundle *b)
@@ -207,20 +210,20 @@ void prekey_bundle_encode(struct buf *out, const struct prekey_bundle *b)
 	buf_u32(out, b->list);
 	buf_put(out, b->identity, sizeof b->identity);
 	prekey_signed_put(out, &b->sign);
-	buf_u8(out, (uint8_t)((b->has_one ? HAS_ONE : 0) | (b->has_kem ? HAS_KEM : 0)));
+	buf_u8(out, (uint8_t)((b->has_one ? HAS_ONE_TIME : 0) | (b->has_kem ? HAS_KEM : 0)));
 	if (b->has_one)
 		prekey_one_put(out, &b->one);
 	if (b->has_kem)
 		prekey_kem_put(out, &b->kem);
 }
 
-/* ---- signatures ---------------------------------------------------------------------- */
+/* ---- Signatures -------------------------------------------------------------------------- */
 
-/* Suite or kind, id, key. */
-static void signed_body(struct buf *b, uint8_t what, uint32_t id, const void *key, size_t n)
+/* `type` is the suite of a signed prekey or the kind of a KEM prekey. */
+static void build_signed_body(struct buf *b, uint8_t type, uint32_t id, const void *key, size_t n)
 {
 	buf_init(b);
-	buf_u8(b, what);
+	buf_u8(b, type);
 	sign_u32(b, id);
 	buf_put(b, key, n);
 }
@@ -233,7 +236,7 @@ void prekey_signed_sign(struct prekey_signed *k, const struct sign_key *identity
 		sign_key32_make(k->signature, k->key, identity);
 		return;
 	}
-	signed_body(&b, k->suite, k->id, k->key, sizeof k->key);
+	build_signed_body(&b, k->suite, k->id, k->key, sizeof k->key);
 	sign_make(k->signature, SIGN_SPK, b.data, b.len, identity);
 	buf_release(&b);
 }
@@ -245,7 +248,7 @@ bool prekey_signed_ok(const struct prekey_signed *k, const uint8_t identity[SIGN
 
 	if (k->suite == PREKEY_SUITE_CLASSIC)
 		return sign_key32_ok(k->signature, k->key, identity);
-	signed_body(&b, k->suite, k->id, k->key, sizeof k->key);
+	build_signed_body(&b, k->suite, k->id, k->key, sizeof k->key);
 	ok = sign_ok(k->signature, SIGN_SPK, b.data, b.len, identity);
 	buf_release(&b);
 	return ok;
@@ -255,7 +258,7 @@ void prekey_kem_sign(struct prekey_kem *k, const struct sign_key *identity)
 {
 	struct buf b;
 
-	signed_body(&b, k->kind, k->id, k->key, sizeof k->key);
+	build_signed_body(&b, k->kind, k->id, k->key, sizeof k->key);
 	sign_make(k->signature, SIGN_KEM_PREKEY, b.data, b.len, identity);
 	buf_release(&b);
 }
@@ -265,7 +268,7 @@ bool prekey_kem_ok(const struct prekey_kem *k, const uint8_t identity[SIGN_PUBLI
 	struct buf b;
 	bool ok;
 
-	signed_body(&b, k->kind, k->id, k->key, sizeof k->key);
+	build_signed_body(&b, k->kind, k->id, k->key, sizeof k->key);
 	ok = sign_ok(k->signature, SIGN_KEM_PREKEY, b.data, b.len, identity);
 	buf_release(&b);
 	return ok;
@@ -277,29 +280,36 @@ int prekeys_verify(const struct prekeys *k, const uint8_t identity[SIGN_PUBLIC_L
 
 	for (i = 0; i < k->n_signed; i++)
 		if (!prekey_signed_ok(&k->sign[i], identity))
-			return err_set(e, ERR_SIGNATURE, "signed prekey of suite %u",
+			return err_set(e, ERR_SIGNATURE,
+				       "invalid signature on the signed prekey of suite %u",
 				       k->sign[i].suite);
 	for (i = 0; i < k->n_kem; i++)
 		if (!prekey_kem_ok(&k->kem[i], identity))
-			return err_set(e, ERR_SIGNATURE, "KEM prekey %u", k->kem[i].id);
+			return err_set(e, ERR_SIGNATURE, "invalid signature on KEM prekey %u",
+				       k->kem[i].id);
 	return 0;
 }
 
 int prekey_bundle_verify(const struct prekey_bundle *b, const struct devlist *l,
-			 const struct devlist_device *mine, struct err *e)
+			 const struct devlist_device *local, struct err *e)
 {
 	const struct devlist_device *d = devlist_device(l, b->device);
-	unsigned suite = d ? devlist_suite(d, mine) : 0;
+	unsigned suite = d ? devlist_suite(d, local) : 0;
 
 	if (!d)
-		return err_set(e, ERR_NOT_FOUND, "prekey bundle: no device %u in the list",
+		return err_set(e, ERR_NOT_FOUND,
+			       "invalid prekey bundle: device %u is not in the device list",
 			       b->device);
 	if (b->sign.suite != suite)
-		return err_set(e, ERR_VERSION, "prekey bundle: suite %u instead of %u",
+		return err_set(e, ERR_VERSION,
+			       "invalid prekey bundle: it uses suite %u instead of %u",
 			       b->sign.suite, suite);
 	if (memcmp(d->identity, b->identity, SIGN_PUBLIC_LEN) ||
 	    !prekey_signed_ok(&b->sign, d->identity) ||
 	    (b->has_kem && !prekey_kem_ok(&b->kem, d->identity)))
-		return err_set(e, ERR_SIGNATURE, "prekey bundle: not device %u's", b->device);
+		return err_set(e, ERR_SIGNATURE,
+			       "invalid prekey bundle: the identity key or a signature does not "
+			       "match device %u",
+			       b->device);
 	return 0;
 }

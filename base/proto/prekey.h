@@ -1,24 +1,24 @@
-/* Prekeys: what a device publishes so that others can write to it while it sleeps, how
- * its shard stores them, and the bundle that is handed out.
+/* Prekeys and prekey bundles, as in X3DH and PQXDH. A device publishes prekeys so that other
+ * devices can start a session with it while it is offline.
  *
- * Bytes, numbers little endian as in all rows and commands:
+ * Encodings, with little-endian integers:
  *
- *   signed    suite u8, id u32, X25519 key 32, signature 64                      101
- *   one-time  id u32, X25519 key 32                                               36
- *   kem       kind u8, id u32, ML-KEM-768 key 1,184, signature 64              1,253
- *   prekeys   n u8, n signed, n u8, n kem, n u8, n one-time
- *   bundle    device u32, list epoch u32, IK 32, signed, has u8 (1 one-time, 2 kem),
- *             [one-time], [kem]
+ *   signed    suite u8, id u32, X25519 key[32], signature[64]
+ *   one-time  id u32, X25519 key[32]
+ *   kem       kind u8, id u32, ML-KEM-768 key[1184], signature[64]
+ *   prekeys   n u8, n x signed, n u8, n x kem, n u8, n x one-time
+ *   bundle    device u32, device list epoch u32, identity key[32], signed, flags u8,
+ *             one-time (if flags & 1), kem (if flags & 2)
  *
- * Signatures are by the device's identity key IK, numbers in them big endian:
+ * The device's identity key signs the following data, with big-endian integers:
  *
- *   signed, suite 1   the 32 bytes of the key, as OMEMO wants it
+ *   signed, suite 1   the bare 32-byte key, as OMEMO requires
  *   signed, suite 2   "quipu/1 spk", suite u8 | id u32 | key
  *   kem               "quipu/1 kem-prekey", kind u8 | id u32 | key
  *
- * Ids are the device's own numbers, from 1 and ascending; 0 says "none" in a first
- * message.  One-time keys serve both suites and carry no signature: the shard could
- * withhold one anyway, and a forged one leads to no session. */
+ * The device assigns ascending IDs from 1; in an initial message, 0 means that no prekey was
+ * used. One-time prekeys serve both suites and are unsigned: a forged one only makes the
+ * handshake fail, and the server could withhold it anyway. */
 #ifndef QUIPU_BASE_PROTO_PREKEY_H
 #define QUIPU_BASE_PROTO_PREKEY_H
 
@@ -30,8 +30,7 @@
 #define PREKEY_SUITE_CLASSIC 1
 #define PREKEY_SUITE_HYBRID 2
 
-/* One publishing, hence one command: a full set and some room for a refill that
- * crosses takes. */
+/* Maximum number of keys of each type in one upload. */
 #define PREKEYS_SIGNED_MAX 2
 #define PREKEYS_KEM_MAX 21
 #define PREKEYS_ONE_MAX 100
@@ -65,8 +64,8 @@ struct prekey_kem {
 	uint8_t signature[SIGN_LEN];
 };
 
-/* What a device publishes at once; each part may be empty.  Ascending: `sign` by
- * suite, `kem` by kind and id, `one` by id.  At most one last-resort key. */
+/* One upload of prekeys. Any array may be empty. Signed prekeys are sorted by suite, KEM
+ * prekeys by kind and ID, and one-time prekeys by ID. There is at most one last-resort key. */
 struct prekeys {
 	unsigned n_signed, n_kem, n_one;
 	struct prekey_signed sign[PREKEYS_SIGNED_MAX];
@@ -76,17 +75,18 @@ struct prekeys {
 
 struct prekey_bundle {
 	uint32_t device;
-	uint32_t list; /* epoch of the device list that the shard had */
+	uint32_t list; /* Epoch of the server's current device list. */
 	uint8_t identity[SIGN_PUBLIC_LEN];
-	struct prekey_signed sign; /* its suite is the bundle's */
+	struct prekey_signed sign; /* Determines the suite of the bundle. */
 	bool has_one, has_kem;
 	struct prekey_one one;
 	struct prekey_kem kem;
 };
 
-/* ---- bytes.  A getter makes the cursor bad at what is no prekey: id 0, an unknown
- * suite or kind, a key that no handshake takes. */
+/* ---- Encoding and decoding --------------------------------------------------------------- */
 
+/* Encode and decode single prekeys. The decoders set c->bad for ID 0, an unknown suite or kind,
+ * or an invalid public key. */
 void prekey_signed_put(struct buf *out, const struct prekey_signed *k);
 void prekey_signed_get(struct cursor *c, struct prekey_signed *k);
 void prekey_one_put(struct buf *out, const struct prekey_one *k);
@@ -94,35 +94,40 @@ void prekey_one_get(struct cursor *c, struct prekey_one *k);
 void prekey_kem_put(struct buf *out, const struct prekey_kem *k);
 void prekey_kem_get(struct cursor *c, struct prekey_kem *k);
 
-/* ERR_FORMAT. */
+/* Decodes an upload without verifying its signatures. Returns 0 or ERR_FORMAT. */
 int prekeys_decode(struct prekeys *k, const void *p, size_t n, struct err *e);
 void prekeys_encode(struct buf *out, const struct prekeys *k);
-/* ERR_FORMAT too when parts are missing or too many: suite 1 has a one-time key and no
- * KEM key, suite 2 has a KEM key and maybe a one-time key. */
+
+/* Decodes a bundle without verifying its signatures. Returns 0 or ERR_FORMAT. Suite 1 requires
+ * a one-time prekey and forbids a KEM prekey. Suite 2 requires a KEM prekey. */
 int prekey_bundle_decode(struct prekey_bundle *b, const void *p, size_t n, struct err *e);
 void prekey_bundle_encode(struct buf *out, const struct prekey_bundle *b);
 
-/* ---- signatures */
+/* ---- Signatures -------------------------------------------------------------------------- */
 
-/* Fill in `signature`. */
+/* Set or verify k->signature with the device's identity key. */
 void prekey_signed_sign(struct prekey_signed *k, const struct sign_key *identity);
 void prekey_kem_sign(struct prekey_kem *k, const struct sign_key *identity);
 bool prekey_signed_ok(const struct prekey_signed *k, const uint8_t identity[SIGN_PUBLIC_LEN]);
 bool prekey_kem_ok(const struct prekey_kem *k, const uint8_t identity[SIGN_PUBLIC_LEN]);
-/* All of them: ERR_SIGNATURE. */
+
+/* Verifies all signatures in an upload. Returns 0 or ERR_SIGNATURE. */
 int prekeys_verify(const struct prekeys *k, const uint8_t identity[SIGN_PUBLIC_LEN], struct err *e);
-/* For whoever writes to the device: the identity is the one that the verified list has
- * for it and the suite the one that both sides must speak (`mine`: the own entry), so
- * that neither is the server's choice; then the signatures.  ERR_NOT_FOUND: the list
- * has no such device; ERR_VERSION: another suite; ERR_SIGNATURE. */
+
+/* Verifies a bundle before starting a session. `l` is the recipient's verified device list and
+ * `local` is the sender's entry in its own list. They determine the identity key and suite, so
+ * the server can choose neither.
+ *
+ * Returns 0, ERR_NOT_FOUND (device not listed), ERR_VERSION (wrong suite) or ERR_SIGNATURE. */
 int prekey_bundle_verify(const struct prekey_bundle *b, const struct devlist *l,
-			 const struct devlist_device *mine, struct err *e);
+			 const struct devlist_device *local, struct err *e);
 
-/* ---- keys */
+/* ---- Key validation ---------------------------------------------------------------------- */
 
-/* An X25519 key in its one spelling that is not of small order (RFC 7748, 6.1). */
+/* Returns true for a canonical X25519 key that is not of small order (RFC 7748, section 6.1). */
 bool prekey_dh_key_ok(const uint8_t key[PREKEY_DH_LEN]);
-/* FIPS 203, 7.2: all coefficients are below q. */
+
+/* Returns true if all coefficients are below q (the modulus check of FIPS 203, section 7.2). */
 bool prekey_kem_key_ok(const uint8_t key[PREKEY_KEM_LEN]);
 
 #endif

@@ -1,3 +1,4 @@
+/* Signs and verifies REST requests with a device's auth key. */
 #include "base/proto/signed_request.h"
 #include "base/crypto/hash.h"
 

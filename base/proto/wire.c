@@ -1,6 +1,6 @@
-/* The CBOR of quipu.v1.cbor: a map of fields in ascending order, driven by the rows
- * of base/proto/wire.tbl.  JSON is transcoded to these bytes first (base/proto/wire_json.c), so
- * there is one place where a frame is judged. */
+/* Encodes and decodes quipu.v1.cbor frames, driven by wire.tbl. A frame is a CBOR map with
+ * ascending integer keys. JSON input is first transcoded to CBOR (wire_json.c), so both formats
+ * share the validation in this file. */
 #include "base/proto/wire.h"
 #include "base/assert.h"
 #include "base/codec/utf8.h"
@@ -19,7 +19,7 @@ const struct wire_frame_row wire_frames[WIRE_FRAMES] = {
 };
 #undef F
 
-/* Fields whose value is in b[]. */
+/* True for types whose value is stored in wire.b rather than wire.u. */
 #define IN_BYTES(t) ((t) >= WT_S)
 
 const char *wire_frame_name(unsigned t)
@@ -37,12 +37,12 @@ void wire_puts(struct wire *w, enum wire_field k, const char *s)
 	wire_put(w, k, s, strlen(s));
 }
 
-/* ---- out ------------------------------------------------------------------------ */
+/* ---- Encoding ---------------------------------------------------------------------------- */
 
-/* Key and head of a field, at most. */
+/* Maximum size of a field's key plus the CBOR head of its value. */
 #define FIELD_HEADS_MAX (2 + CBOR_HEAD_MAX)
 
-static size_t size_max(const struct wire *w)
+static size_t encoded_size_bound(const struct wire *w)
 {
 	size_t n = CBOR_HEAD_MAX;
 	uint64_t has;
@@ -57,14 +57,14 @@ static size_t size_max(const struct wire *w)
 	return n;
 }
 
-static uint8_t *bytes_at(uint8_t *p, const struct wire_bytes *b)
+static uint8_t *write_bytes(uint8_t *p, const struct wire_bytes *b)
 {
 	if (b->n)
 		memcpy(p, b->p, b->n);
 	return p + b->n;
 }
 
-static uint8_t *field_at(uint8_t *p, const struct wire *w, unsigned k)
+static uint8_t *write_field(uint8_t *p, const struct wire *w, unsigned k)
 {
 	const struct wire_field_row *f = &wire_fields[k];
 
@@ -76,36 +76,36 @@ static uint8_t *field_at(uint8_t *p, const struct wire *w, unsigned k)
 		return cbor_head_at(p, CBOR_SIMPLE, w->u[k] ? CBOR_TRUE : CBOR_FALSE);
 	case WT_S:
 		p = cbor_head_at(p, CBOR_TEXT, w->b[k].n);
-		return bytes_at(p, &w->b[k]);
+		return write_bytes(p, &w->b[k]);
 	case WT_B16:
 	case WT_B:
 		p = cbor_head_at(p, CBOR_BYTES, w->b[k].n);
-		return bytes_at(p, &w->b[k]);
+		return write_bytes(p, &w->b[k]);
 	case WT_IDS:
 	case WT_KEY:
 	case WT_KEYS:
 	case WT_ITEMS:
 	case WT_PROBLEM:
 	case WT_LIMITS:
-	case WT_WORDS: /* made by wire_make_*, or read: CBOR already */
-		return bytes_at(p, &w->b[k]);
+	case WT_WORDS: /* Composite values are already encoded as CBOR. */
+		return write_bytes(p, &w->b[k]);
 	case WT_NONE:
 		break;
 	}
 	WRONG("no such field");
 }
 
-void wire_fields_put(const struct wire *w, struct buf *out, bool t)
+void wire_fields_put(const struct wire *w, struct buf *out, bool with_type)
 {
-	uint8_t *start = buf_reserve(out, size_max(w)), *p = start;
-	uint64_t has = t ? w->has : w->has & ~BIT(W_T);
+	uint8_t *start = buf_reserve(out, encoded_size_bound(w)), *p = start;
+	uint64_t has = with_type ? w->has : w->has & ~BIT(W_T);
 
 	for (p = cbor_head_at(p, CBOR_MAP, (unsigned)__builtin_popcountll(has)); has;
 	     has &= has - 1) {
 		unsigned k = (unsigned)__builtin_ctzll(has);
 
 		p = cbor_head_at(p, CBOR_UINT, k);
-		p = field_at(p, w, k);
+		p = write_field(p, w, k);
 	}
 	out->len += (size_t)(p - start);
 }
@@ -162,9 +162,9 @@ void wire_encode(const struct wire *w, enum wire_format f, struct buf *out)
 	AZ(wire_try_encode(w, f, out));
 }
 
-/* ---- in ------------------------------------------------------------------------- */
+/* ---- Decoding ---------------------------------------------------------------------------- */
 
-static void key_check(struct cursor *c, unsigned depth)
+static void validate_key(struct cursor *c, unsigned depth)
 {
 	uint64_t n = cbor_want(c, CBOR_MAP), k, last = 0, has = 0, v;
 	size_t len;
@@ -193,23 +193,23 @@ static void key_check(struct cursor *c, unsigned depth)
 	c->bad |= has != 7;
 }
 
-static void map_of_text_check(struct cursor *c, uint64_t max)
+static void validate_limits(struct cursor *c, uint64_t max)
 {
-	struct cursor whole = *c;
+	struct cursor copy = *c;
 	uint64_t n = cbor_want(c, CBOR_MAP);
 	size_t len;
 
-	cbor_skip(&whole, CBOR_PLAIN, 1); /* order of the keys */
-	c->bad |= whole.bad || n > max;
+	cbor_skip(&copy, CBOR_PLAIN, 1); /* Validates the key order. */
+	c->bad |= copy.bad || n > max;
 	for (; n && !c->bad; n--) {
 		cbor_string(c, CBOR_TEXT, WORD_MAX, &len);
 		cbor_want(c, CBOR_UINT);
 	}
 }
 
-/* A composite; `depth` levels are allowed for it. */
-static void composite_check(struct cursor *c, const struct wire_field_row *f, unsigned depth,
-			    struct err *e)
+/* Validates and skips a composite value that may nest up to `depth` levels. */
+static void validate_composite(struct cursor *c, const struct wire_field_row *f, unsigned depth,
+			       struct err *e)
 {
 	uint64_t n = 1;
 	struct wire item;
@@ -222,7 +222,7 @@ static void composite_check(struct cursor *c, const struct wire_field_row *f, un
 		return;
 	}
 	if (f->type == WT_LIMITS) {
-		map_of_text_check(c, f->max);
+		validate_limits(c, f->max);
 		return;
 	}
 	if (f->type != WT_KEY) {
@@ -238,12 +238,13 @@ static void composite_check(struct cursor *c, const struct wire_field_row *f, un
 		else if (f->type == WT_ITEMS)
 			wire_item_get(&item, c, e);
 		else
-			key_check(c, depth - 1);
+			validate_key(c, depth - 1);
 	}
 }
 
-/* The value of field k, checked by its row.  `depth` as above. */
-static void value_get(struct wire *w, unsigned k, struct cursor *c, unsigned depth, struct err *e)
+/* Decodes field k and validates it against its declared type and limit. */
+static void decode_value(struct wire *w, unsigned k, struct cursor *c, unsigned depth,
+			 struct err *e)
 {
 	const struct wire_field_row *f = &wire_fields[k];
 	const uint8_t *p = c->p;
@@ -273,7 +274,7 @@ static void value_get(struct wire *w, unsigned k, struct cursor *c, unsigned dep
 		w->b[k].n = (uint32_t)n;
 		break;
 	default:
-		composite_check(c, f, depth, e);
+		validate_composite(c, f, depth, e);
 		w->b[k].p = p;
 		w->b[k].n = (uint32_t)(c->p - p);
 		break;
@@ -281,10 +282,10 @@ static void value_get(struct wire *w, unsigned k, struct cursor *c, unsigned dep
 	w->has |= BIT(k);
 }
 
-/* `n` members, of which those in `allowed` are kept and the rest is skipped; keys
- * ascend from above `last`. */
-static void fields_get(struct wire *w, struct cursor *c, uint64_t n, int64_t last, uint64_t allowed,
-		       unsigned depth, struct err *e)
+/* Decodes n map entries, skipping fields that are not in the `allowed` mask. Keys must be
+ * ascending and greater than `last`. */
+static void decode_fields(struct wire *w, struct cursor *c, uint64_t n, int64_t last,
+			  uint64_t allowed, unsigned depth, struct err *e)
 {
 	for (; n; n--) {
 		uint64_t k = cbor_want(c, CBOR_UINT);
@@ -295,12 +296,12 @@ static void fields_get(struct wire *w, struct cursor *c, uint64_t n, int64_t las
 			c->bad = true;
 		if (c->bad) {
 			if (!e->code)
-				err_set(e, ERR_FORMAT, "field key");
+				err_set(e, ERR_FORMAT, "a field key is malformed or out of order");
 			return;
 		}
 		last = (int64_t)k;
 		if (k < WIRE_FIELDS && allowed >> k & 1)
-			value_get(w, (unsigned)k, c, depth, e);
+			decode_value(w, (unsigned)k, c, depth, e);
 		else
 			cbor_skip(c, CBOR_ANY, depth);
 		if (c->bad) {
@@ -311,22 +312,23 @@ static void fields_get(struct wire *w, struct cursor *c, uint64_t n, int64_t las
 				err_wrap(e, "%s", name);
 			else
 				err_set(e, ERR_FORMAT,
-					"%s: malformed, of another "
-					"type or out of range",
+					"%s: the value is malformed, out of range or of the "
+					"wrong type",
 					name ? name : "unknown field");
 			return;
 		}
 	}
 }
 
-static void needed_check(const struct wire *w, struct cursor *c, struct err *e)
+static void check_required_fields(const struct wire *w, struct cursor *c, struct err *e)
 {
 	uint64_t missing = wire_needed(w) & ~w->has;
 
 	if (c->bad || !missing)
 		return;
 	c->bad = true;
-	err_set(e, ERR_FORMAT, "%s: missing", wire_field_name((unsigned)__builtin_ctzll(missing)));
+	err_set(e, ERR_FORMAT, "%s: missing required field",
+		wire_field_name((unsigned)__builtin_ctzll(missing)));
 }
 
 void wire_item_get(struct wire *w, struct cursor *c, struct err *e)
@@ -336,52 +338,53 @@ void wire_item_get(struct wire *w, struct cursor *c, struct err *e)
 
 	w->has = 0;
 	w->u[W_T] = WIRE_DELIVER;
-	/* message, list, item: two levels of eight are left besides the item's */
-	fields_get(w, c, n, 0, f->needed | f->optional, WIRE_DEPTH_MAX - 3, e);
-	needed_check(w, c, e);
+	/* The frame, the array and the item itself use three nesting levels. */
+	decode_fields(w, c, n, 0, f->needed | f->optional, WIRE_DEPTH_MAX - 3, e);
+	check_required_fields(w, c, e);
 }
 
-static int decode(struct wire *w, enum wire_side from, const void *p, size_t n, struct err *e)
+static int decode_frame(struct wire *w, enum wire_side from, const void *p, size_t n, struct err *e)
 {
 	const struct wire_frame_row *f;
 	struct cursor c = cursor_of(p, n);
-	uint64_t members = cbor_want(&c, CBOR_MAP), allowed = BIT(W_ID);
+	uint64_t n_fields = cbor_want(&c, CBOR_MAP), allowed = BIT(W_ID);
 	bool known;
 
 	w->has = 0;
-	if (!members || cbor_want(&c, CBOR_UINT) != W_T || c.bad)
-		return err_set(e, ERR_FORMAT, "not a map that starts with t");
-	value_get(w, W_T, &c, 0, e);
+	if (!n_fields || cbor_want(&c, CBOR_UINT) != W_T || c.bad)
+		return err_set(e, ERR_FORMAT,
+			       "a frame must be a map whose first field is the type \"t\"");
+	decode_value(w, W_T, &c, 0, e);
 	if (c.bad)
-		return err_set(e, ERR_FORMAT, "t: out of range");
+		return err_set(e, ERR_FORMAT, "t: invalid frame type");
 	f = w->u[W_T] < WIRE_FRAMES ? &wire_frames[w->u[W_T]] : NULL;
 	known = f && f->name && f->side & from;
 	if (known)
 		allowed = f->needed | f->optional;
-	fields_get(w, &c, members - 1, 0, allowed, WIRE_DEPTH_MAX - 1, e);
+	decode_fields(w, &c, n_fields - 1, 0, allowed, WIRE_DEPTH_MAX - 1, e);
 	if (known)
-		needed_check(w, &c, e);
+		check_required_fields(w, &c, e);
 	if (!c.bad && c.p != c.end)
-		err_set(e, ERR_FORMAT, "bytes after the frame");
+		err_set(e, ERR_FORMAT, "unexpected bytes after the frame");
 	if (e->code)
 		return e->code;
 	if (!known)
-		return err_set(e, ERR_NOT_FOUND, "unknown frame %u", (unsigned)w->u[W_T]);
+		return err_set(e, ERR_NOT_FOUND, "unknown frame type %u", (unsigned)w->u[W_T]);
 	return 0;
 }
 
 int wire_decode(struct wire *w, enum wire_format f, enum wire_side from, const void *p, size_t n,
 		struct buf *scratch, struct err *e)
 {
-	struct err own;
+	struct err local_err;
 	int rv;
 
 	if (!e)
-		e = &own;
+		e = &local_err;
 	e->code = 0;
 	w->has = 0;
 	if (n > UINT32_MAX)
-		return err_set(e, ERR_FORMAT, "too large");
+		return err_set(e, ERR_FORMAT, "the frame is too large");
 	if (f == WIRE_JSON) {
 		AN(scratch);
 		buf_clear(scratch);
@@ -391,5 +394,5 @@ int wire_decode(struct wire *w, enum wire_format f, enum wire_side from, const v
 		p = scratch->data;
 		n = scratch->len;
 	}
-	return decode(w, from, p, n, e);
+	return decode_frame(w, from, p, n, e);
 }

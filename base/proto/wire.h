@@ -1,12 +1,13 @@
-/* Frames of the client protocol, quipu.v1.cbor and quipu.v1.json, from one table
- * (base/proto/wire.tbl; docs/reference/protocol.md).  CBOR is the deterministic subset of RFC 8949
- * 4.2 with integer keys: no tags, floats, open lengths, double keys; depth <= 8.
- * JSON is RFC 8259 with the table's names: ids as 16 hex digits, bytes as base64url
- * without padding, double keys refused.
+/* The frames of the WebSocket client protocol, declared in wire.tbl and specified in
+ * docs/reference/protocol.md.
  *
- * A frame in memory is an array of values by field number.  Composite values are
- * always kept as CBOR, whatever the message's format; the iterators and makers
- * below read and write them, so a caller never sees the difference. */
+ * quipu.v1.cbor uses deterministic CBOR (base/codec/cbor.h) with integer keys. quipu.v1.json
+ * uses JSON (RFC 8259) with field names, IDs as 16 hex digits, and bytes as unpadded base64url.
+ * Both reject duplicate keys and nesting deeper than WIRE_DEPTH_MAX.
+ *
+ * In memory, a frame is a struct wire indexed by field number. Composite values (arrays and
+ * maps) are held as CBOR in either format, and accessed through the iterators and builders
+ * below. */
 #ifndef QUIPU_BASE_PROTO_WIRE_H
 #define QUIPU_BASE_PROTO_WIRE_H
 
@@ -25,13 +26,13 @@
 enum wire_format { WIRE_CBOR, WIRE_JSON };
 enum wire_side { WIRE_CLIENT = 1, WIRE_SERVER = 2, WIRE_BOTH = 3 };
 
-/* W_TOKEN = 2 ... */
+/* Field numbers, such as W_TOKEN. W_T is the frame type. */
 enum wire_field {
 #define FIELD(key, NAME, name, type, max) W_##NAME = key,
 #include "base/proto/wire.tbl"
 	WIRE_FIELDS = 52
 };
-/* WIRE_HELLO = 1 ... */
+/* Frame types, such as WIRE_HELLO. */
 enum wire_frame {
 #define FRAME(num, NAME, name, side, needed, optional) WIRE_##NAME = num,
 #include "base/proto/wire.tbl"
@@ -44,11 +45,12 @@ struct wire_bytes {
 };
 
 struct wire {
-	uint64_t has;			  /* bit per field */
-	uint64_t u[WIRE_FIELDS];	  /* U, T, ID */
-	struct wire_bytes b[WIRE_FIELDS]; /* S, B; composites as CBOR */
+	uint64_t has;			  /* Bit k is set if field k is present. */
+	uint64_t u[WIRE_FIELDS];	  /* Integers, booleans and IDs. */
+	struct wire_bytes b[WIRE_FIELDS]; /* Text, bytes and composite values. */
 };
 
+/* Initialises an empty frame of type `t`. */
 static inline void wire_start(struct wire *w, enum wire_frame t)
 {
 	w->has = 1;
@@ -58,7 +60,7 @@ static inline bool wire_has(const struct wire *w, enum wire_field k)
 {
 	return w->has >> k & 1;
 }
-/* Its value, 0 when absent. */
+/* Returns an integer field, or 0 if it is absent. */
 static inline uint64_t wire_u(const struct wire *w, enum wire_field k)
 {
 	return wire_has(w, k) ? w->u[k] : 0;
@@ -68,7 +70,7 @@ static inline void wire_set(struct wire *w, enum wire_field k, uint64_t v)
 	w->has |= 1ull << k;
 	w->u[k] = v;
 }
-/* Borrowed until the frame was encoded. */
+/* Sets a text, bytes or composite field. `p` must stay valid until the frame is encoded. */
 static inline void wire_put(struct wire *w, enum wire_field k, const void *p, size_t n)
 {
 	w->has |= 1ull << k;
@@ -87,41 +89,46 @@ int wire_try_encode(const struct wire *w, enum wire_format f, struct buf *out);
 /* Like wire_try_encode(), for a frame whose validity is an invariant of the caller. */
 void wire_encode(const struct wire *w, enum wire_format f, struct buf *out);
 
-/* One whole message that `from` sent.  Borrows from the input, and for JSON from
- * `scratch` (cleared first; may be NULL for CBOR).  Unknown fields are skipped.
- * Errors: ERR_FORMAT, with the field or place in e->msg: not well formed, wrong
- * type, out of range, missing field; ERR_NOT_FOUND: a frame number that `from`
- * does not send (`w` has its t and, if there, id). */
+/* Decodes one complete frame sent by the side `from`, skipping unknown fields. `w` points into
+ * the input for CBOR, or into `scratch` for JSON. `scratch` is overwritten, and may be NULL for
+ * CBOR.
+ *
+ * Returns 0, ERR_FORMAT for an invalid frame, or ERR_NOT_FOUND for a frame type that `from`
+ * does not send. In the last case `w` holds the type and any request ID. */
 int wire_decode(struct wire *w, enum wire_format f, enum wire_side from, const void *p, size_t n,
 		struct buf *scratch, struct err *e);
 
-const char *wire_frame_name(unsigned t); /* "hello"; NULL: unknown */
+/* Return the name of a frame type or field, or NULL if it is unknown. */
+const char *wire_frame_name(unsigned t);
 const char *wire_field_name(unsigned k);
-/* Bytes that a deliver frame with so many bytes of body and of key has at most, in
- * either format. */
+
+/* Returns an upper bound on the size of a deliver frame in either format, given the sizes of
+ * its body and key in bytes. */
 size_t wire_deliver_max(size_t body, size_t keys);
 
-/* ---- composites ----------------------------------------------------------------- */
+/* ---- Composite values -------------------------------------------------------------------- */
 
 struct wire_key {
 	uint32_t device;
-	uint8_t kind;		 /* 1 key exchange, 2 ratchet message */
-	struct wire_bytes bytes; /* <= WIRE_KEY_BYTES_MAX */
+	uint8_t kind;		 /* 1 for a key exchange, 2 for a ratchet message. */
+	struct wire_bytes bytes; /* At most WIRE_KEY_BYTES_MAX. */
 };
 struct wire_iter {
 	const uint8_t *p, *end;
 	uint32_t left;
 };
-/* Over KEYS, KEY (one), IDS, ITEMS, WORDS of a decoded frame. */
+/* Starts iterating over a field of type KEYS, KEY, IDS, ITEMS or WORDS. The functions below
+ * read the next element, and return false at the end or on a malformed element. */
 void wire_iter_init(struct wire_iter *it, const struct wire *w, enum wire_field k);
 bool wire_iter_key(struct wire_iter *it, struct wire_key *key);
 bool wire_iter_id(struct wire_iter *it, uint64_t *id);
 bool wire_iter_word(struct wire_iter *it, struct wire_bytes *word);
-/* Items are deliver frames without t (w->u[W_T] is set all the same). */
+
+/* An item is a deliver frame encoded without its type. item->u[W_T] is still set. */
 bool wire_iter_item(struct wire_iter *it, struct wire *item);
 
-/* Makers: append one CBOR value to `b`, to be given to wire_put(). */
-void wire_make_array(struct buf *b, uint32_t n); /* then n values: */
+/* Builders. Each appends a CBOR value to `b`; pass the result to wire_put(). */
+void wire_make_array(struct buf *b, uint32_t n); /* The caller then appends n elements. */
 void wire_make_key(struct buf *b, const struct wire_key *key);
 void wire_make_id(struct buf *b, uint64_t id);
 void wire_make_word(struct buf *b, const char *s);
@@ -133,35 +140,43 @@ struct wire_limit {
 };
 void wire_make_limits(struct buf *b, const struct wire_limit *l, unsigned n);
 
-/* RFC 9457's members; `type` is the bare NAME here and /problems/NAME on the wire.
- * `outcome`, `instance`, `detail` may be NULL. */
+/* A list of device IDs in a problem. */
 struct wire_numbers {
 	const uint32_t *v;
-	uint32_t n; /* 0: the member is not there */
+	uint32_t n; /* An empty list is omitted. */
 };
+
+/* Problem details (RFC 9457). `type` is encoded with the prefix "/problems/". Fields other
+ * than `type` and `status` are omitted if NULL or 0. */
 struct wire_problem {
 	const char *type, *title, *detail, *instance, *outcome;
 	unsigned status;
-	/* How a send can be mended (docs/reference/protocol.md): */
-	bool own;      /* it is about the own copy's keys */
-	uint32_t list; /* epoch of the newest device list; 0: not said */
-	struct wire_numbers missing, extra, stale; /* devices */
-	uint32_t gepoch;			   /* the group's present one; 0: not said */
-	const char *bucket;			   /* of `rate`: which limit */
+	/* Extensions that let the client correct a rejected send: */
+	bool own;      /* The problem concerns the sender's own devices. */
+	uint32_t list; /* Current device list epoch. */
+	struct wire_numbers missing, extra, stale; /* Mismatched devices. */
+	uint32_t gepoch;			   /* Current group epoch. */
+	const char *bucket;			   /* The rate limit that was exceeded. */
 };
 void wire_make_problem(struct buf *b, const struct wire_problem *p);
-/* The same as JSON, as it stands in REST answers. */
+
+/* Appends a problem as JSON, for a REST response. */
 void wire_problem_json(struct buf *out, const struct wire_problem *p);
-/* Name without the prefix, copied with its zero, cut to size; "internal" when it
- * has none.  `status` may be NULL. */
+
+/* Copies the problem type, without its prefix, into `name` as a possibly truncated C string. A
+ * missing or invalid type becomes "internal". `status` may be NULL. */
 void wire_problem_name(const struct wire *w, char *name, size_t size, unsigned *status);
-/* An extra text member ("outcome", "detail"); empty when absent. */
+
+/* Returns a text field of the problem, such as "detail". The result is empty if it is absent. */
 struct wire_bytes wire_problem_member(const struct wire *w, const char *name);
-/* A number ("list"), 0 when absent; a list of them ("missing"): how many, at most
- * `max`. */
+
+/* Returns an integer field of the problem, or 0 if it is absent. */
 uint64_t wire_problem_number(const struct wire *w, const char *name);
+
+/* Copies up to `max` elements of an integer array field to `v`, and returns their count. */
 uint32_t wire_problem_numbers(const struct wire *w, const char *name, uint32_t *v, uint32_t max);
-/* Is the member there, and true ("own")? */
+
+/* Returns true if a boolean field of the problem is present and true. */
 bool wire_problem_flag(const struct wire *w, const char *name);
 
 #endif

@@ -1,4 +1,5 @@
-/* Shared by the codec's files: rows of base/proto/wire.tbl and the two text forms. */
+/* Private declarations shared by the CBOR and JSON frame codecs. See wire.tbl for the field
+ * types. */
 #ifndef QUIPU_BASE_PROTO_WIRE_IMPL_H
 #define QUIPU_BASE_PROTO_WIRE_IMPL_H
 
@@ -29,17 +30,17 @@ struct wire_field_row {
 struct wire_frame_row {
 	const char *name;
 	enum wire_side side;
-	uint64_t needed, optional; /* bits by field, without t */
+	uint64_t needed, optional; /* Field masks, excluding the frame type. */
 };
 extern const struct wire_field_row wire_fields[WIRE_FIELDS];
 extern const struct wire_frame_row wire_frames[WIRE_FRAMES];
 
 #define BIT(k) (1ull << (k))
-#define GONE 16u /* flag: a record that left only its number */
+#define GONE 16u /* In W_FLAGS: the record's contents were deleted. */
 #define WORD_MAX 64u
 
-/* What a frame (or an item, which has no t) must have.  Of a gone record only its
- * number is known for sure. */
+/* Returns the mask of required fields. The deliver frame of a deleted record needs only its
+ * inbox sequence number and flags. */
 static inline uint64_t wire_needed(const struct wire *w)
 {
 	uint64_t needed = wire_frames[w->u[W_T]].needed;
@@ -49,13 +50,14 @@ static inline uint64_t wire_needed(const struct wire *w)
 	return needed;
 }
 
-/* Append the map of w's fields; `t` tells whether t is one of them. */
-void wire_fields_put(const struct wire *w, struct buf *out, bool t);
-/* One deliver frame without t. */
+/* Appends the fields of `w` as a CBOR map, including the frame type if with_type is set. */
+void wire_fields_put(const struct wire *w, struct buf *out, bool with_type);
+
+/* Decodes an element of an ITEMS array: a deliver frame without its type. Sets c->bad on
+ * failure. */
 void wire_item_get(struct wire *w, struct cursor *c, struct err *e);
 
-/* A message as JSON (wire_json_out.c), and JSON as the CBOR of the same message
- * (wire_json.c).  Both return 0 or ERR_FORMAT. */
+/* Encode a frame as JSON, and transcode a JSON frame to CBOR. Both return 0 or ERR_FORMAT. */
 int wire_json_put(const struct wire *w, struct buf *out);
 int wire_json_to_cbor(const void *p, size_t n, struct buf *out, struct err *e);
 

@@ -1,11 +1,10 @@
-/* quipu.v1.json, in: a message of RFC 8259 becomes the deterministic CBOR of the
- * same message, field by field of base/proto/wire.tbl, and is judged there.  An object's
- * members are written behind its place one by one, then put in order and moved
- * down, so all memory is the output's.
+/* Transcodes a quipu.v1.json frame to deterministic CBOR, which wire.c then validates. Each
+ * parse_*() function consumes JSON and appends CBOR. The fields of an object are written in
+ * input order and then sorted within the output buffer, so no other memory is allocated.
  *
- * Stricter than JSON: numbers are unsigned integers < 2^53; double names are
- * refused at every depth, also among unknown members; at most MEMBERS_MAX members
- * in an object; names are at most NAME_MAX_BYTES long; depth <= WIRE_DEPTH_MAX. */
+ * The parser is stricter than RFC 8259. Numbers must be unsigned integers below 2^53, and
+ * duplicate names are rejected, even in unknown fields. FIELDS_MAX, NAME_MAX_BYTES and
+ * WIRE_DEPTH_MAX limit the size of objects. */
 #include "base/assert.h"
 #include "base/codec/base64.h"
 #include "base/codec/utf8.h"
@@ -13,45 +12,45 @@
 
 #include <stdlib.h>
 
-enum { MEMBERS_MAX = 64, NAME_MAX_BYTES = 64 };
+enum { FIELDS_MAX = 64, NAME_MAX_BYTES = 64 };
 
-struct json {
+struct json_parser {
 	const char *p, *end;
 	struct buf *out;
 	struct err *e;
 };
 
-/* What an object's members mean. */
-enum object { O_FRAME, O_ITEM, O_KEY, O_PLAIN };
+/* Determines how an object's field names map to CBOR keys. */
+enum object_kind { O_FRAME, O_ITEM, O_KEY, O_PLAIN };
 
-/* A member where it was written: the key's encoding, then the value's. */
-struct member {
+/* The location of an encoded key and value in the output buffer. */
+struct encoded_field {
 	uint32_t at, key_len, len;
-	bool unknown; /* checked, then left out */
+	bool unknown; /* Unknown fields are validated and then dropped. */
 };
 
-static int value(struct json *j, unsigned depth);
-static int object(struct json *j, enum object kind, unsigned depth);
+static int parse_value(struct json_parser *j, unsigned depth);
+static int parse_object(struct json_parser *j, enum object_kind kind, unsigned depth);
 
-static int bad(struct json *j, const char *why)
+static int syntax_error(struct json_parser *j, const char *reason)
 {
-	return err_set(j->e, ERR_FORMAT, "JSON: %s", why);
+	return err_set(j->e, ERR_FORMAT, "invalid JSON: %s", reason);
 }
 
-static void space(struct json *j)
+static void skip_space(struct json_parser *j)
 {
 	while (j->p < j->end && (*j->p == ' ' || *j->p == '\t' || *j->p == '\n' || *j->p == '\r'))
 		j->p++;
 }
 
-/* The next byte that is not space, 0 at the end. */
-static char peek(struct json *j)
+/* Skips whitespace and returns the next byte, or 0 at the end of the input. */
+static char peek(struct json_parser *j)
 {
-	space(j);
+	skip_space(j);
 	return j->p < j->end ? *j->p : 0;
 }
 
-static bool take(struct json *j, char ch)
+static bool accept_char(struct json_parser *j, char ch)
 {
 	if (peek(j) != ch)
 		return false;
@@ -59,7 +58,7 @@ static bool take(struct json *j, char ch)
 	return true;
 }
 
-static bool word(struct json *j, const char *w)
+static bool accept_literal(struct json_parser *j, const char *w)
 {
 	size_t n = strlen(w);
 
@@ -69,15 +68,15 @@ static bool word(struct json *j, const char *w)
 	return true;
 }
 
-/* ---- text ------------------------------------------------------------------------ */
+/* ---- Strings ----------------------------------------------------------------------------- */
 
-static int hex4(struct json *j, uint32_t *out)
+static int parse_hex4(struct json_parser *j, uint32_t *out)
 {
 	unsigned i;
 
 	*out = 0;
 	if (j->end - j->p < 4)
-		return bad(j, "cut escape");
+		return syntax_error(j, "truncated escape sequence");
 	for (i = 0; i < 4; i++) {
 		char ch = *j->p++, low = (char)(ch | 0x20);
 
@@ -86,7 +85,7 @@ static int hex4(struct json *j, uint32_t *out)
 		else if (low >= 'a' && low <= 'f')
 			*out = *out << 4 | (uint32_t)(low - 'a' + 10);
 		else
-			return bad(j, "escape");
+			return syntax_error(j, "invalid escape sequence");
 	}
 	return 0;
 }
@@ -110,8 +109,8 @@ static void utf8_put(struct buf *b, uint32_t u)
 	}
 }
 
-/* After a backslash. */
-static int escape(struct json *j)
+/* Decodes the escape sequence that follows a backslash. */
+static int parse_escape(struct json_parser *j)
 {
 	static const char from[] = "\"\\/bfnrt", to[] = "\"\\/\b\f\n\r\t";
 	uint32_t u, low;
@@ -119,61 +118,61 @@ static int escape(struct json *j)
 	char ch;
 
 	if (j->p == j->end)
-		return bad(j, "cut escape");
+		return syntax_error(j, "truncated escape sequence");
 	ch = *j->p++;
 	if (ch != 'u') {
 		at = ch ? strchr(from, ch) : NULL;
 		if (!at)
-			return bad(j, "escape");
+			return syntax_error(j, "invalid escape sequence");
 		buf_u8(j->out, (uint8_t)to[at - from]);
 		return 0;
 	}
-	if (hex4(j, &u))
+	if (parse_hex4(j, &u))
 		return j->e->code;
-	if (u >= 0xd800 && u < 0xdc00) { /* RFC 8259 7: the pair of a surrogate */
-		if (!word(j, "\\u"))
-			return bad(j, "half a surrogate pair");
-		if (hex4(j, &low))
+	if (u >= 0xd800 && u < 0xdc00) { /* A low surrogate must follow (RFC 8259, section 7). */
+		if (!accept_literal(j, "\\u"))
+			return syntax_error(j, "unpaired surrogate");
+		if (parse_hex4(j, &low))
 			return j->e->code;
 		if (low < 0xdc00 || low > 0xdfff)
-			return bad(j, "half a surrogate pair");
+			return syntax_error(j, "unpaired surrogate");
 		u = 0x10000 + ((u - 0xd800) << 10) + (low - 0xdc00);
 	} else if (u >= 0xdc00 && u < 0xe000) {
-		return bad(j, "half a surrogate pair");
+		return syntax_error(j, "unpaired surrogate");
 	}
 	utf8_put(j->out, u);
 	return 0;
 }
 
-/* Append a string's characters, unescaped, without a head. */
-static int characters(struct json *j)
+/* Appends the unescaped contents of a string, without a CBOR head. */
+static int unescape_string(struct json_parser *j)
 {
 	const char *run;
 
-	if (!take(j, '"'))
-		return bad(j, "a string was expected");
+	if (!accept_char(j, '"'))
+		return syntax_error(j, "expected a string");
 	for (;;) {
 		run = j->p;
 		while (j->p < j->end && *j->p != '"' && *j->p != '\\' && (uint8_t)*j->p >= 0x20)
 			j->p++;
 		if (!utf8_valid(run, (size_t)(j->p - run)))
-			return bad(j, "text is not UTF-8");
+			return syntax_error(j, "text is not UTF-8");
 		buf_put(j->out, run, (size_t)(j->p - run));
 		if (j->p == j->end)
-			return bad(j, "cut string");
+			return syntax_error(j, "unterminated string");
 		if (*j->p == '"') {
 			j->p++;
 			return 0;
 		}
 		if (*j->p++ != '\\')
-			return bad(j, "control character");
-		if (escape(j))
+			return syntax_error(j, "unescaped control character in a string");
+		if (parse_escape(j))
 			return j->e->code;
 	}
 }
 
-/* Put a head in front of what was written since `at`. */
-static void head_before(struct buf *out, size_t at, enum cbor_major major, uint64_t v)
+/* Inserts a CBOR head at offset `at`. */
+static void insert_head(struct buf *out, size_t at, enum cbor_major major, uint64_t v)
 {
 	uint8_t head[CBOR_HEAD_MAX];
 	size_t size = (size_t)(cbor_head_at(head, major, v) - head);
@@ -184,186 +183,186 @@ static void head_before(struct buf *out, size_t at, enum cbor_major major, uint6
 	memcpy(out->data + at, head, size);
 }
 
-static int text(struct json *j)
+static int parse_text(struct json_parser *j)
 {
 	size_t at = j->out->len;
 
-	if (characters(j))
+	if (unescape_string(j))
 		return j->e->code;
-	head_before(j->out, at, CBOR_TEXT, j->out->len - at);
+	insert_head(j->out, at, CBOR_TEXT, j->out->len - at);
 	return 0;
 }
 
-static int bytes(struct json *j)
+static int parse_bytes(struct json_parser *j)
 {
 	size_t at = j->out->len;
 	const char *run;
 
-	if (!take(j, '"'))
-		return bad(j, "a string was expected");
-	run = j->p; /* the alphabet has no escapes */
+	if (!accept_char(j, '"'))
+		return syntax_error(j, "expected a string");
+	run = j->p; /* Base64url never needs escape sequences. */
 	while (j->p < j->end && *j->p != '"')
 		j->p++;
 	if (j->p == j->end)
-		return bad(j, "cut string");
+		return syntax_error(j, "unterminated string");
 	if (!base64url_get(j->out, run, (size_t)(j->p - run)))
-		return bad(j, "not base64url");
+		return syntax_error(j, "expected unpadded base64url");
 	j->p++;
-	head_before(j->out, at, CBOR_BYTES, j->out->len - at);
+	insert_head(j->out, at, CBOR_BYTES, j->out->len - at);
 	return 0;
 }
 
-/* ---- numbers --------------------------------------------------------------------- */
+/* ---- Numbers and literals ---------------------------------------------------------------- */
 
-static int id(struct json *j)
+static int parse_id(struct json_parser *j)
 {
 	uint32_t part[4];
 	unsigned i;
 
-	if (!take(j, '"'))
-		return bad(j, "an id of 16 hex digits was expected");
+	if (!accept_char(j, '"'))
+		return syntax_error(j, "expected an ID of 16 hex digits");
 	for (i = 0; i < 4; i++)
-		if (hex4(j, &part[i]))
-			return bad(j, "an id has 16 hex digits");
+		if (parse_hex4(j, &part[i]))
+			return syntax_error(j, "expected an ID of 16 hex digits");
 	if (j->p == j->end || *j->p++ != '"')
-		return bad(j, "an id has 16 hex digits");
+		return syntax_error(j, "expected an ID of 16 hex digits");
 	cbor_put_head(j->out, CBOR_UINT,
 		      (uint64_t)part[0] << 48 | (uint64_t)part[1] << 32 | (uint64_t)part[2] << 16 |
 			      part[3]);
 	return 0;
 }
 
-static int number(struct json *j)
+static int parse_number(struct json_parser *j)
 {
 	const char *start;
 	uint64_t v = 0;
 
 	if (!peek(j) || *j->p < '0' || *j->p > '9')
-		return bad(j, "an unsigned integer was expected");
+		return syntax_error(j, "expected an unsigned integer");
 	start = j->p;
 	for (; j->p < j->end && *j->p >= '0' && *j->p <= '9'; j->p++) {
 		v = v * 10 + (uint64_t)(*j->p - '0');
 		if (v > WIRE_U_MAX)
-			return bad(j, "number above 2^53 - 1");
+			return syntax_error(j, "number above 2^53 - 1");
 	}
 	if (*start == '0' && j->p - start > 1)
-		return bad(j, "number with a leading zero");
+		return syntax_error(j, "number with a leading zero");
 	if (j->p < j->end && (*j->p == '.' || *j->p == 'e' || *j->p == 'E'))
-		return bad(j, "not an integer");
+		return syntax_error(j, "the number is not an integer");
 	cbor_put_head(j->out, CBOR_UINT, v);
 	return 0;
 }
 
-static int simple(struct json *j, bool null_too)
+static int parse_literal(struct json_parser *j, bool allow_null)
 {
 	unsigned v = 0;
 
-	space(j);
-	if (word(j, "false"))
+	skip_space(j);
+	if (accept_literal(j, "false"))
 		v = CBOR_FALSE;
-	else if (word(j, "true"))
+	else if (accept_literal(j, "true"))
 		v = CBOR_TRUE;
-	else if (null_too && word(j, "null"))
+	else if (allow_null && accept_literal(j, "null"))
 		v = CBOR_NULL;
 	else
-		return bad(j, "true or false was expected");
+		return syntax_error(j, "expected true or false");
 	cbor_put_head(j->out, CBOR_SIMPLE, v);
 	return 0;
 }
 
-/* ---- objects and arrays ---------------------------------------------------------- */
+/* ---- Objects and arrays ------------------------------------------------------------------ */
 
-static int array(struct json *j, enum wire_type of, unsigned depth)
+static int parse_array(struct json_parser *j, enum wire_type type, unsigned depth)
 {
 	size_t at = j->out->len;
 	uint32_t n = 0;
 	int rv;
 
-	if (!take(j, '['))
-		return bad(j, "an array was expected");
+	if (!accept_char(j, '['))
+		return syntax_error(j, "expected an array");
 	if (depth == 0)
-		return bad(j, "too deep");
-	if (!take(j, ']')) {
+		return syntax_error(j, "nesting is too deep");
+	if (!accept_char(j, ']')) {
 		do {
 			n++;
-			switch (of) {
+			switch (type) {
 			case WT_IDS:
-				rv = id(j);
+				rv = parse_id(j);
 				break;
 			case WT_WORDS:
-				rv = text(j);
+				rv = parse_text(j);
 				break;
 			case WT_KEYS:
-				rv = object(j, O_KEY, depth - 1);
+				rv = parse_object(j, O_KEY, depth - 1);
 				break;
 			case WT_ITEMS:
-				rv = object(j, O_ITEM, depth - 1);
+				rv = parse_object(j, O_ITEM, depth - 1);
 				break;
 			default:
-				rv = value(j, depth - 1);
+				rv = parse_value(j, depth - 1);
 				break;
 			}
 			if (rv)
 				return rv;
-		} while (take(j, ','));
-		if (!take(j, ']'))
-			return bad(j, "a comma or ] was expected");
+		} while (accept_char(j, ','));
+		if (!accept_char(j, ']'))
+			return syntax_error(j, "expected a comma or ]");
 	}
-	head_before(j->out, at, CBOR_ARRAY, n);
+	insert_head(j->out, at, CBOR_ARRAY, n);
 	return 0;
 }
 
-/* Any value that CBOR_PLAIN allows. */
-static int value(struct json *j, unsigned depth)
+/* Parses a value that has no declared type. */
+static int parse_value(struct json_parser *j, unsigned depth)
 {
 	switch (peek(j)) {
 	case '{':
-		return object(j, O_PLAIN, depth);
+		return parse_object(j, O_PLAIN, depth);
 	case '[':
-		return array(j, WT_NONE, depth);
+		return parse_array(j, WT_NONE, depth);
 	case '"':
-		return text(j);
+		return parse_text(j);
 	case 't':
 	case 'f':
 	case 'n':
-		return simple(j, true);
+		return parse_literal(j, true);
 	default:
-		return number(j);
+		return parse_number(j);
 	}
 }
 
-static int field(struct json *j, enum wire_type type, unsigned depth)
+static int parse_typed_value(struct json_parser *j, enum wire_type type, unsigned depth)
 {
 	switch (type) {
 	case WT_U:
-		return number(j);
+		return parse_number(j);
 	case WT_T:
-		return simple(j, false);
+		return parse_literal(j, false);
 	case WT_ID:
-		return id(j);
+		return parse_id(j);
 	case WT_S:
-		return text(j);
+		return parse_text(j);
 	case WT_B:
 	case WT_B16:
-		return bytes(j);
+		return parse_bytes(j);
 	case WT_KEY:
-		return object(j, O_KEY, depth);
+		return parse_object(j, O_KEY, depth);
 	case WT_PROBLEM:
 	case WT_LIMITS:
-		return object(j, O_PLAIN, depth);
+		return parse_object(j, O_PLAIN, depth);
 	case WT_IDS:
 	case WT_KEYS:
 	case WT_ITEMS:
 	case WT_WORDS:
-		return array(j, type, depth);
+		return parse_array(j, type, depth);
 	case WT_NONE:
 		break;
 	}
 	WRONG("no such field");
 }
 
-/* The number of a name, -1 for an unknown one, and the type of its value. */
-static int64_t name_lookup(enum object kind, const void *name, size_t n, enum wire_type *type)
+/* Returns the CBOR key for a field name and sets *type, or returns -1 if the name is unknown. */
+static int64_t name_lookup(enum object_kind kind, const void *name, size_t n, enum wire_type *type)
 {
 	static const struct {
 		const char *name;
@@ -389,7 +388,8 @@ static int64_t name_lookup(enum object kind, const void *name, size_t n, enum wi
 	return -1;
 }
 
-static int member(struct json *j, enum object kind, struct member *m, unsigned depth)
+static int parse_field(struct json_parser *j, enum object_kind kind, struct encoded_field *m,
+		       unsigned depth)
 {
 	struct buf *out = j->out;
 	enum wire_type type = WT_NONE;
@@ -398,33 +398,34 @@ static int member(struct json *j, enum object kind, struct member *m, unsigned d
 	int rv;
 
 	if (peek(j) != '"')
-		return bad(j, "a name was expected");
-	if (characters(j))
+		return syntax_error(j, "expected a field name");
+	if (unescape_string(j))
 		return j->e->code;
 	n = out->len - at;
 	if (n > NAME_MAX_BYTES)
-		return bad(j, "name too long");
+		return syntax_error(j, "field name too long");
 	k = name_lookup(kind, out->data + at, n, &type);
 	if (k >= 0) {
 		out->len = at;
 		cbor_put_head(out, CBOR_UINT, (uint64_t)k);
 	} else {
-		head_before(out, at, CBOR_TEXT, n);
+		insert_head(out, at, CBOR_TEXT, n);
 	}
 	m->at = (uint32_t)at;
 	m->key_len = (uint32_t)(out->len - at);
 	m->unknown = k < 0 && kind != O_PLAIN;
-	if (!take(j, ':'))
-		return bad(j, "a colon was expected");
-	rv = k >= 0 ? field(j, type, depth) : value(j, depth);
+	if (!accept_char(j, ':'))
+		return syntax_error(j, "expected a colon");
+	rv = k >= 0 ? parse_typed_value(j, type, depth) : parse_value(j, depth);
 	if (rv && k >= 0)
 		return err_wrap(j->e, "%s", kind == O_KEY ? "key" : wire_fields[k].name);
 	m->len = (uint32_t)(out->len - at);
 	return rv;
 }
 
-/* Bytewise, as base/codec/cbor.h wants map keys; 0: the same name twice. */
-static int order(const uint8_t *base, const struct member *a, const struct member *b)
+/* Compares encoded keys bytewise, which is the order of deterministic CBOR. */
+static int compare_keys(const uint8_t *base, const struct encoded_field *a,
+			const struct encoded_field *b)
 {
 	uint32_t n = a->key_len < b->key_len ? a->key_len : b->key_len;
 	int rv = memcmp(base + a->at, base + b->at, n);
@@ -432,75 +433,77 @@ static int order(const uint8_t *base, const struct member *a, const struct membe
 	return rv ? rv : (a->key_len > b->key_len) - (a->key_len < b->key_len);
 }
 
-static int members(struct json *j, enum object kind, struct member *m, unsigned *n, unsigned depth)
+static int parse_fields(struct json_parser *j, enum object_kind kind, struct encoded_field *m,
+			unsigned *n, unsigned depth)
 {
 	*n = 0;
-	if (take(j, '}'))
+	if (accept_char(j, '}'))
 		return 0;
 	do {
-		struct member next = { 0 };
+		struct encoded_field next = { 0 };
 		unsigned i;
 		int rv;
 
-		if (*n == MEMBERS_MAX)
-			return bad(j, "too many members");
-		rv = member(j, kind, &next, depth);
+		if (*n == FIELDS_MAX)
+			return syntax_error(j, "too many fields in an object");
+		rv = parse_field(j, kind, &next, depth);
 		if (rv)
 			return rv;
 		for (i = *n; i > 0; i--) {
-			rv = order(j->out->data, &m[i - 1], &next);
+			rv = compare_keys(j->out->data, &m[i - 1], &next);
 			if (rv == 0)
-				return bad(j, "a name stands twice");
+				return syntax_error(j, "duplicate field name");
 			if (rv < 0)
 				break;
 			m[i] = m[i - 1];
 		}
 		m[i] = next;
 		++*n;
-	} while (take(j, ','));
-	return take(j, '}') ? 0 : bad(j, "a comma or } was expected");
+	} while (accept_char(j, ','));
+	return accept_char(j, '}') ? 0 : syntax_error(j, "expected a comma or }");
 }
 
-static int object(struct json *j, enum object kind, unsigned depth)
+static int parse_object(struct json_parser *j, enum object_kind kind, unsigned depth)
 {
-	struct member m[MEMBERS_MAX];
+	struct encoded_field m[FIELDS_MAX];
 	struct buf *out = j->out;
-	size_t at = out->len, loose, size = 0;
+	size_t at = out->len, unsorted_end, size = 0;
 	unsigned i, n, known = 0;
 
-	if (!take(j, '{'))
-		return bad(j, "an object was expected");
+	if (!accept_char(j, '{'))
+		return syntax_error(j, "expected an object");
 	if (depth == 0)
-		return bad(j, "too deep");
-	if (members(j, kind, m, &n, depth - 1))
+		return syntax_error(j, "nesting is too deep");
+	if (parse_fields(j, kind, m, &n, depth - 1))
 		return j->e->code;
 	for (i = 0; i < n; i++)
 		if (!m[i].unknown) {
 			known++;
 			size += m[i].len;
 		}
-	loose = out->len;
-	buf_reserve(out, CBOR_HEAD_MAX + size); /* m points into it from now on */
+	unsorted_end = out->len;
+	/* The buffer is copied into itself below, so it must not move. */
+	buf_reserve(out, CBOR_HEAD_MAX + size);
 	cbor_put_head(out, CBOR_MAP, known);
 	for (i = 0; i < n; i++)
 		if (!m[i].unknown)
 			buf_put(out, out->data + m[i].at, m[i].len);
-	memmove(out->data + at, out->data + loose, out->len - loose);
-	out->len = at + (out->len - loose);
+	memmove(out->data + at, out->data + unsorted_end, out->len - unsorted_end);
+	out->len = at + (out->len - unsorted_end);
 	return 0;
 }
 
 int wire_json_to_cbor(const void *p, size_t n, struct buf *out, struct err *e)
 {
-	struct json j = { (const char *)p, (const char *)p + n, out, e };
+	struct json_parser j = { (const char *)p, (const char *)p + n, out, e };
 
-	/* The output is at most a little larger than the input, the loose members
-	 * once more: offsets fit 32 bits. */
+	/* Offsets must fit in 32 bits. The output is at most slightly larger than the input,
+	 * and sorting temporarily doubles it. */
 	if (n > UINT32_MAX / 4)
-		return bad(&j, "too large");
+		return syntax_error(&j, "the frame is too large");
 	buf_reserve(out, n + CBOR_HEAD_MAX);
-	if (object(&j, O_FRAME, WIRE_DEPTH_MAX))
+	if (parse_object(&j, O_FRAME, WIRE_DEPTH_MAX))
 		return e->code;
-	space(&j);
-	return j.p == j.end ? 0 : bad(&j, "something follows the object");
+	skip_space(&j);
+	return j.p == j.end ? 0 : syntax_error(&j, "unexpected data after the object");
 }

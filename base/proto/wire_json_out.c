@@ -1,6 +1,5 @@
-/* quipu.v1.json, out: a frame in memory as one JSON object in the order of its
- * field numbers.  Members of composites that this version does not know are left
- * out. */
+/* Encodes a frame as quipu.v1.json: one object, with its fields in numeric order. Unknown
+ * fields in keys and items are omitted. */
 #include "base/assert.h"
 #include "base/codec/base64.h"
 #include "base/proto/wire_impl.h"
@@ -66,8 +65,8 @@ static void name_put(struct buf *out, const char *name, bool first)
 	buf_u8(out, ':');
 }
 
-/* Any CBOR_PLAIN value: what a problem or the limits hold.  Sets c->bad on failure. */
-static void plain_put(struct buf *out, struct cursor *c, unsigned depth)
+/* Converts a JSON-compatible CBOR value, such as a problem, to JSON. Sets c->bad on failure. */
+static void cbor_to_json(struct buf *out, struct cursor *c, unsigned depth)
 {
 	static const char *const simple[] = { "false", "true", "null" };
 	const uint8_t *start = c->p;
@@ -99,10 +98,10 @@ static void plain_put(struct buf *out, struct cursor *c, unsigned depth)
 			if (i)
 				buf_u8(out, ',');
 			if (major == CBOR_MAP) {
-				plain_put(out, c, depth - 1);
+				cbor_to_json(out, c, depth - 1);
 				buf_u8(out, ':');
 			}
-			plain_put(out, c, depth - 1);
+			cbor_to_json(out, c, depth - 1);
 		}
 		buf_u8(out, major == CBOR_MAP ? '}' : ']');
 		break;
@@ -119,8 +118,8 @@ void wire_problem_json(struct buf *out, const struct wire_problem *p)
 
 	wire_make_problem(&b, p);
 	c = cursor_of(b.data, b.len);
-	plain_put(out, &c, WIRE_DEPTH_MAX);
-	AZ(c.bad); /* the texts of a REST problem are literals */
+	cbor_to_json(out, &c, WIRE_DEPTH_MAX);
+	AZ(c.bad); /* The strings in a REST problem are literals, so they are valid UTF-8. */
 	buf_release(&b);
 }
 
@@ -186,7 +185,7 @@ static bool field_put(const struct wire *w, struct buf *out, unsigned k)
 	case WT_PROBLEM:
 	case WT_LIMITS:
 		c = cursor_of(b->p, b->n);
-		plain_put(out, &c, WIRE_DEPTH_MAX);
+		cbor_to_json(out, &c, WIRE_DEPTH_MAX);
 		return !c.bad;
 	case WT_KEY:
 		wire_iter_init(&it, w, (enum wire_field)k);

@@ -1,4 +1,4 @@
-/* Composite values: read by iterators, written by makers, always as CBOR. */
+/* Iterators and builders for the composite fields of a frame, which are held as CBOR. */
 #include "base/assert.h"
 #include "base/proto/wire_impl.h"
 
@@ -6,15 +6,16 @@
 
 #define PROBLEM_PREFIX "/problems/"
 
-static struct cursor cursor_in(const struct wire_iter *it)
+static struct cursor iter_cursor(const struct wire_iter *it)
 {
 	struct cursor c = { it->p, it->end, false };
 
 	return c;
 }
 
-/* One value less; false: it was not what was asked for, and the rest is dropped. */
-static bool step(struct wire_iter *it, const struct cursor *c)
+/* Advances past the element that `c` has read. If it was malformed, ends the iteration and
+ * returns false. */
+static bool iter_advance(struct wire_iter *it, const struct cursor *c)
 {
 	if (c->bad) {
 		it->left = 0;
@@ -43,7 +44,7 @@ void wire_iter_init(struct wire_iter *it, const struct wire *w, enum wire_field 
 
 bool wire_iter_key(struct wire_iter *it, struct wire_key *key)
 {
-	struct cursor c = cursor_in(it);
+	struct cursor c = iter_cursor(it);
 	uint64_t n, k;
 	size_t len;
 
@@ -63,43 +64,43 @@ bool wire_iter_key(struct wire_iter *it, struct wire_key *key)
 			cbor_skip(&c, CBOR_ANY, WIRE_DEPTH_MAX);
 		}
 	}
-	return step(it, &c);
+	return iter_advance(it, &c);
 }
 
 bool wire_iter_id(struct wire_iter *it, uint64_t *id)
 {
-	struct cursor c = cursor_in(it);
+	struct cursor c = iter_cursor(it);
 
 	if (!it->left)
 		return false;
 	*id = cbor_want(&c, CBOR_UINT);
-	return step(it, &c);
+	return iter_advance(it, &c);
 }
 
 bool wire_iter_word(struct wire_iter *it, struct wire_bytes *word)
 {
-	struct cursor c = cursor_in(it);
+	struct cursor c = iter_cursor(it);
 	size_t n;
 
 	if (!it->left)
 		return false;
 	word->p = cbor_string(&c, CBOR_TEXT, WORD_MAX, &n);
 	word->n = (uint32_t)n;
-	return step(it, &c);
+	return iter_advance(it, &c);
 }
 
 bool wire_iter_item(struct wire_iter *it, struct wire *item)
 {
-	struct cursor c = cursor_in(it);
+	struct cursor c = iter_cursor(it);
 	struct err e = { 0 };
 
 	if (!it->left)
 		return false;
 	wire_item_get(item, &c, &e);
-	return step(it, &c);
+	return iter_advance(it, &c);
 }
 
-/* ---- makers --------------------------------------------------------------------- */
+/* ---- Builders ---------------------------------------------------------------------------- */
 
 void wire_make_array(struct buf *b, uint32_t n)
 {
@@ -139,9 +140,9 @@ int wire_make_item(struct buf *b, const struct wire *deliver)
 	return 0;
 }
 
-/* Of two texts' encodings the shorter is below (RFC 8949 4.2.1, for < 24 bytes of
- * equal head size as for longer ones). */
-static int text_order(const char *a, const char *b)
+/* Orders text keys as deterministic CBOR does: by length, then bytewise (RFC 8949, section
+ * 4.2.1). */
+static int compare_text_keys(const char *a, const char *b)
 {
 	size_t x = strlen(a), y = strlen(b);
 
@@ -158,12 +159,12 @@ void wire_make_limits(struct buf *b, const struct wire_limit *l, unsigned n)
 	for (done = 0; done < n; done++) {
 		next = NULL;
 		for (i = 0; i < n; i++)
-			if (text_order(l[i].name, last) > 0 &&
-			    (!next || text_order(l[i].name, next) < 0)) {
+			if (compare_text_keys(l[i].name, last) > 0 &&
+			    (!next || compare_text_keys(l[i].name, next) < 0)) {
 				next = l[i].name;
 				at = i;
 			}
-		AN(next); /* two limits of one name, or one without */
+		AN(next); /* Names must be unique and non-empty. */
 		AN(strlen(next) <= WORD_MAX && l[at].value <= WIRE_U_MAX);
 		cbor_put_text(b, next);
 		cbor_put_head(b, CBOR_UINT, l[at].value);
@@ -171,7 +172,7 @@ void wire_make_limits(struct buf *b, const struct wire_limit *l, unsigned n)
 	}
 }
 
-static void member_put(struct buf *b, const char *name, const char *text)
+static void text_put(struct buf *b, const char *name, const char *text)
 {
 	if (text) {
 		cbor_put_text(b, name);
@@ -199,7 +200,7 @@ static void numbers_put(struct buf *b, const char *name, const struct wire_numbe
 		cbor_put_head(b, CBOR_UINT, l->v[i]);
 }
 
-/* In the order of their encodings, see text_order(). */
+/* The fields must be written in compare_text_keys() order. */
 void wire_make_problem(struct buf *b, const struct wire_problem *p)
 {
 	cbor_put_head(b, CBOR_MAP,
@@ -217,19 +218,19 @@ void wire_make_problem(struct buf *b, const struct wire_problem *p)
 	buf_puts(b, p->type);
 	numbers_put(b, "extra", &p->extra);
 	numbers_put(b, "stale", &p->stale);
-	member_put(b, "title", p->title);
-	member_put(b, "bucket", p->bucket);
-	member_put(b, "detail", p->detail);
+	text_put(b, "title", p->title);
+	text_put(b, "bucket", p->bucket);
+	text_put(b, "detail", p->detail);
 	number_put(b, "gepoch", p->gepoch);
 	cbor_put_text(b, "status");
 	cbor_put_head(b, CBOR_UINT, p->status);
 	numbers_put(b, "missing", &p->missing);
-	member_put(b, "outcome", p->outcome);
-	member_put(b, "instance", p->instance);
+	text_put(b, "outcome", p->outcome);
+	text_put(b, "instance", p->instance);
 }
 
-/* Place a cursor on the value of a member; false: there is none. */
-static bool member_find(const struct wire *w, const char *name, struct cursor *c)
+/* Positions `c` at the value of a problem field. Returns false if the field is absent. */
+static bool find_problem_field(const struct wire *w, const char *name, struct cursor *c)
 {
 	uint64_t n;
 	size_t len;
@@ -255,7 +256,7 @@ struct wire_bytes wire_problem_member(const struct wire *w, const char *name)
 	struct cursor c;
 	size_t n;
 
-	if (member_find(w, name, &c)) {
+	if (find_problem_field(w, name, &c)) {
 		text.p = cbor_string(&c, CBOR_TEXT, SIZE_MAX, &n);
 		text.n = (uint32_t)n;
 	}
@@ -267,7 +268,7 @@ uint64_t wire_problem_number(const struct wire *w, const char *name)
 	struct cursor c;
 	uint64_t v;
 
-	if (!member_find(w, name, &c))
+	if (!find_problem_field(w, name, &c))
 		return 0;
 	v = cbor_want(&c, CBOR_UINT);
 	return c.bad ? 0 : v;
@@ -276,17 +277,17 @@ uint64_t wire_problem_number(const struct wire *w, const char *name)
 uint32_t wire_problem_numbers(const struct wire *w, const char *name, uint32_t *v, uint32_t max)
 {
 	struct cursor c;
-	uint64_t n, one;
+	uint64_t n, value;
 	uint32_t i;
 
-	if (!member_find(w, name, &c))
+	if (!find_problem_field(w, name, &c))
 		return 0;
 	n = cbor_want(&c, CBOR_ARRAY);
 	for (i = 0; i < n && i < max; i++) {
-		one = cbor_want(&c, CBOR_UINT);
-		if (c.bad || one > UINT32_MAX)
+		value = cbor_want(&c, CBOR_UINT);
+		if (c.bad || value > UINT32_MAX)
 			return 0;
-		v[i] = (uint32_t)one;
+		v[i] = (uint32_t)value;
 	}
 	return i;
 }
@@ -295,11 +296,12 @@ bool wire_problem_flag(const struct wire *w, const char *name)
 {
 	struct cursor c;
 
-	return member_find(w, name, &c) && cbor_want(&c, CBOR_SIMPLE) == CBOR_TRUE && !c.bad;
+	return find_problem_field(w, name, &c) && cbor_want(&c, CBOR_SIMPLE) == CBOR_TRUE && !c.bad;
 }
 
-/* Names are shown to people and end in logs: nothing but what ours are made of. */
-static bool is_name(const uint8_t *p, size_t n)
+/* Problem types are displayed and logged, so only lowercase letters, digits and hyphens are
+ * accepted. */
+static bool is_valid_problem_type(const uint8_t *p, size_t n)
 {
 	size_t i;
 
@@ -317,22 +319,22 @@ void wire_problem_name(const struct wire *w, char *name, size_t size, unsigned *
 
 	if (status) {
 		*status = 0;
-		if (member_find(w, "status", &c))
+		if (find_problem_field(w, "status", &c))
 			*status = (unsigned)cbor_want(&c, CBOR_UINT);
 	}
 	if (type.n > skip && memcmp(type.p, PROBLEM_PREFIX, skip) == 0 &&
-	    is_name(type.p + skip, type.n - skip))
+	    is_valid_problem_type(type.p + skip, type.n - skip))
 		snprintf(name, size, "%.*s", (int)(type.n - skip), (const char *)type.p + skip);
 	else
 		snprintf(name, size, "internal");
 }
 
-/* ---- sizes ---------------------------------------------------------------------- */
+/* ---- Size bounds ------------------------------------------------------------------------- */
 
 size_t wire_deliver_max(size_t body, size_t keys)
 {
-	/* Names, numbers of up to 20 digits, quotes and commas of every field of
-	 * the frame as JSON, with its text (kind, every byte escaped). */
+	/* JSON is the larger format. This covers every field's name, digits and punctuation,
+	 * and a fully escaped `kind`. */
 	enum { FIXED = 16 * (12 + 24) + 6 * 32 + 96 };
 
 	return FIXED + (body + 2) / 3 * 4 + (keys + 2) / 3 * 4;
