@@ -1,3 +1,4 @@
+/* Writes and verifies the header and checksum of small metadata files. */
 #include "log/checked_header.h"
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
@@ -21,15 +22,15 @@ int seal_check(const struct seal *s, const uint8_t *p, size_t n, size_t size, st
 {
 	if (n < 16 || memcmp(p, s->magic, 8))
 		return err_set(e, ERR_FORMAT, "not a %s", s->what);
-	/* Before the checksum: a later version may place it elsewhere. */
+	/* Check the version first, because a newer format may store its checksum elsewhere. */
 	if (get_u32(p + 8) > s->version)
 		return err_set(e, ERR_VERSION,
-			       "format version %u is newer than this program's "
-			       "(%u); nothing was changed",
+			       "format version %u is newer than the supported version %u; "
+			       "nothing was changed",
 			       get_u32(p + 8), s->version);
 	if (n < 24 || n != size || get_u32(p + 12) != size || get_u64(p + n - 8) != xxh3(p, n - 8))
 		return err_set(e, ERR_CHECKSUM, "checksum mismatch");
 	if (!get_u32(p + 8))
-		return err_set(e, ERR_FORMAT, "format version 0");
+		return err_set(e, ERR_FORMAT, "invalid format version 0");
 	return 0;
 }

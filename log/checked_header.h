@@ -1,7 +1,10 @@
-/* Head and tail that small files have in common, and how they are checked:
+/* The header and trailing checksum shared by the small metadata files.
  *
- *     0  8 magic       8  4 version      12  4 length of the file
- * end-8  8 XXH3-64 over all before it */
+ *   offset  size  field
+ *        0     8  magic
+ *        8     4  format version
+ *       12     4  file size
+ *    end-8     8  XXH3-64 of all preceding bytes */
 #ifndef QUIPU_LOG_CHECKED_HEADER_H
 #define QUIPU_LOG_CHECKED_HEADER_H
 
@@ -11,16 +14,19 @@
 #include <stdint.h>
 
 struct seal {
-	const char *magic; /* 8 characters */
-	const char *what;  /* "not a WHAT" */
-	uint32_t version;  /* the newest that this program reads */
+	const char *magic; /* Exactly 8 characters. */
+	const char *what;  /* The file type, for error messages. */
+	uint32_t version;  /* The newest supported format version. */
 };
 
-/* All zero but for the head; a version of an earlier program may be asked for. */
+/* Zeroes `size` bytes and writes the header. `version` may be older than s->version. */
 void seal_begin(const struct seal *s, uint32_t version, uint8_t *p, uint32_t size);
+
+/* Writes the trailing checksum. Call it after filling in the contents. */
 void seal_end(uint8_t *p, uint32_t size);
-/* The n bytes at p are of this kind, sound, and `size` long.  ERR_FORMAT: something
- * else; ERR_VERSION: newer, touch nothing; ERR_CHECKSUM. */
+
+/* Validates n bytes as a file of format `s` and the expected `size`. Returns 0, ERR_FORMAT,
+ * ERR_CHECKSUM, or ERR_VERSION for a newer format, which the caller must not modify. */
 int seal_check(const struct seal *s, const uint8_t *p, size_t n, size_t size, struct err *e);
 
 #endif

@@ -1,12 +1,11 @@
-/* What the core wants of a file system, as a vtable with two twins: disk_uv
- * (real files, one writer thread, one helper thread) and the simulator's
- * (page cache against durable image).
+/* The file system interface of the storage layer. disk_uv.c implements it with real files; the
+ * simulator's implementation models the page cache and power failures.
  *
- * Paths are relative to the disk's root folder, '/' separated.  Synchronous
- * calls run in the caller's thread.  They return 0 or a negative ERR_ code with
- * `e` filled.  A failed write or sync of data that was promised (write_sync,
- * fdatasync) is fatal for the process: callers end it (log-engine 10), nobody
- * retries an fsync. */
+ * Paths are relative to the disk's root directory. All operations except write_sync() and
+ * work() block the calling thread, and return 0 or an error code with `e` set.
+ *
+ * The caller must treat a failed write_sync() or fdatasync() as fatal. A sync is never retried,
+ * because the kernel may already have discarded the dirty pages. */
 #ifndef QUIPU_LOG_DISK_H
 #define QUIPU_LOG_DISK_H
 
@@ -18,18 +17,18 @@
 #include <sys/uio.h>
 
 struct disk;
-struct disk_file; /* opaque, one per open file */
+struct disk_file; /* An open file. */
 
 enum disk_open_flags {
 	DISK_READ = 0,
-	DISK_WRITE = 1,	 /* read and write */
-	DISK_CREATE = 2, /* with DISK_WRITE: create if absent */
-	DISK_EXCL = 4,	 /* with DISK_CREATE: fail with ERR_EXISTS if there */
+	DISK_WRITE = 1,	 /* Open for reading and writing. */
+	DISK_CREATE = 2, /* With DISK_WRITE: create the file if it is missing. */
+	DISK_EXCL = 4,	 /* With DISK_CREATE: fail with ERR_EXISTS if it exists. */
 };
 
-/* One asynchronous pwritev + fdatasync, done by the disk's single writer thread
- * in submission order.  The struct and the iov stay put until `cb`, which runs
- * on the loop, exactly once, never inside write_sync().  status: 0 or ERR_. */
+/* An asynchronous pwritev() followed by fdatasync(). The writer thread executes requests in
+ * submission order. The request and its buffers must stay valid until `cb`, which runs once on
+ * the event loop, never from inside write_sync(). `status` is 0 or an error code. */
 struct disk_write {
 	struct disk_file *file;
 	struct iovec *iov;
@@ -37,12 +36,11 @@ struct disk_write {
 	uint64_t offset;
 	void (*cb)(struct disk_write *w, int status, const struct err *e);
 	void *arg;
-	void *priv[4]; /* the twin's */
+	void *priv[4]; /* Private to the implementation. */
 };
 
-/* Work for the helper thread (checkpoints): run() there, then done() on the
- * loop.  One at a time, in submission order. The simulator runs run() at a
- * later simulated time on its only thread. */
+/* A background job, such as a checkpoint. run() executes on the disk's helper thread, and
+ * done() then runs on the event loop. Jobs run one at a time, in submission order. */
 struct disk_work {
 	void (*run)(struct disk_work *w);
 	void (*done)(struct disk_work *w);
@@ -55,24 +53,26 @@ struct disk_ops {
 		    struct err *e);
 	void (*close)(struct disk_file *f);
 	int (*size)(struct disk_file *f, uint64_t *size, struct err *e);
-	/* All n bytes or ERR_; *got < n only at the end of the file. */
-	int (*pread)(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *got,
+	/* Reads n bytes. On success, *n_read is less than n only at the end of the file. */
+	int (*pread)(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *n_read,
 		     struct err *e);
-	/* Buffered: in the page cache on return, durable after fdatasync. */
+	/* Writes to the page cache. The data is durable only after fdatasync(). */
 	int (*pwritev)(struct disk_file *f, const struct iovec *iov, int iovcnt, uint64_t off,
 		       struct err *e);
 	int (*fdatasync)(struct disk_file *f, struct err *e);
 	int (*truncate)(struct disk_file *f, uint64_t size, struct err *e);
-	/* Drop cached pages of the file where the system can (benchmarks). */
+	/* Evicts the file from the page cache if possible, for benchmarks. */
 	void (*drop_cache)(struct disk_file *f);
-	/* Entries of a folder by callback, sorted by name; no "." and "..". */
+	/* Calls `cb` for each directory entry except "." and "..", in name order. */
 	int (*list)(struct disk *d, const char *dir,
 		    void (*cb)(void *arg, const char *name, bool is_dir), void *arg, struct err *e);
-	int (*mkdir)(struct disk *d, const char *dir, struct err *e); /* ok if there */
+	/* Succeeds if the directory exists. */
+	int (*mkdir)(struct disk *d, const char *dir, struct err *e);
 	int (*unlink)(struct disk *d, const char *path, struct err *e);
 	int (*rename)(struct disk *d, const char *from, const char *to, struct err *e);
 	int (*fsync_dir)(struct disk *d, const char *dir, struct err *e);
-	/* Exclusive lock of the whole root; ERR_LOCKED names the holder's pid. */
+	/* Takes an exclusive lock on the file `path` until the disk is closed. Returns
+	 * ERR_LOCKED, with the holder's PID in the message, if it is already locked. */
 	int (*lock)(struct disk *d, const char *path, struct err *e);
 	int (*space)(struct disk *d, uint64_t *free_bytes, uint64_t *total_bytes, struct err *e);
 	void (*write_sync)(struct disk *d, struct disk_write *w);
@@ -81,7 +81,7 @@ struct disk_ops {
 
 struct disk {
 	const struct disk_ops *ops;
-	char *root; /* absolute folder of the real twin; NULL in the simulator */
+	char *root; /* Absolute path of the root directory; NULL in the simulator. */
 };
 
 /* Atomically replaces the file `name` in the root directory by writing and renaming
@@ -89,15 +89,16 @@ struct disk {
 int disk_replace_file(struct disk *d, const char *name, const char *temporary, void *bytes,
 		      size_t len, struct err *e);
 
-/* The real twin: root is created if absent.  Threads start on demand; callbacks
- * come through uv_async on `loop` (a uv_loop_t *, passed as void * so that this
- * header stays free of uv.h). */
+/* Opens a disk backed by the directory `root`, creating it if necessary. Threads start on
+ * demand. Callbacks run on `loop`, which is a uv_loop_t. */
 int disk_uv_open(struct disk **out, void *loop, const char *root, struct err *e);
-/* Waits for all that was submitted.  What has not come back then never does, and
- * nothing may be submitted any more: whoever waits may be freed, as after a crash.
- * Calls that return at once still work. */
+
+/* Waits for all submitted requests and discards their pending callbacks, so that their owners
+ * can be freed. Only blocking operations may be used afterwards. */
 void disk_uv_stop(struct disk *d);
-/* Waits for running work; the uv handles close asynchronously on the loop. */
+
+/* Waits for submitted requests, runs their callbacks and releases the lock. The disk is freed
+ * in a later loop iteration. */
 void disk_uv_close(struct disk *d);
 
 #endif

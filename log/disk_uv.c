@@ -1,10 +1,8 @@
-/* struct disk over real files.
+/* Implements struct disk with real files and a libuv loop.
  *
- * One writer thread does pwritev + fdatasync in submission order, one helper
- * thread does checkpoints; both start with the first piece of work.  Completions
- * queue under a mutex and come to the loop through one uv_async, so a burst costs
- * one wake-up.  A finished thread first looks for more work, then sleeps on a
- * condition variable. */
+ * A writer thread executes write_sync() requests and a helper thread runs background jobs. Each
+ * starts on first use. Completed jobs are queued under a mutex and signalled through one
+ * uv_async handle, so a burst of completions wakes the loop once. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/os/file.h"
@@ -26,10 +24,10 @@
 
 struct disk_file {
 	int fd;
-	char *path; /* for messages */
+	char *path; /* For error messages. */
 };
 
-/* What travels between the loop and a thread: exactly one of the two. */
+/* A request for a worker thread. Exactly one of `write` and `work` is set. */
 struct job {
 	struct job *next;
 	struct disk_write *write;
@@ -47,23 +45,23 @@ struct worker {
 };
 
 struct disk_uv {
-	struct disk disk; /* first */
+	struct disk disk; /* Must be first; see to_disk_uv(). */
 	uv_loop_t *loop;
 	uv_async_t async;
 	pthread_mutex_t mutex;
 	struct worker writer, helper;
 	struct job *done, **done_tail;
-	unsigned pending; /* jobs not yet given back; keeps the loop alive */
+	unsigned pending; /* Jobs whose callback has not run. They keep the loop alive. */
 	int lock_fd;
 	bool closing;
 };
 
-static struct disk_uv *uv_of(struct disk *d)
+static struct disk_uv *to_disk_uv(struct disk *d)
 {
 	return (struct disk_uv *)(void *)d;
 }
 
-/* The path under the root; in a buffer of the caller. */
+/* Resolves `path` against the root directory. */
 static int full_path(struct disk *d, const char *path, char out[PATH_MAX], struct err *e)
 {
 	int n = snprintf(out, PATH_MAX, "%s/%s", d->root, path);
@@ -73,7 +71,7 @@ static int full_path(struct disk *d, const char *path, char out[PATH_MAX], struc
 	return 0;
 }
 
-/* ---- files ------------------------------------------------------------------- */
+/* ---- Files ------------------------------------------------------------------------------- */
 
 static int uv_open_file(struct disk *d, const char *path, int flags, struct disk_file **out,
 			struct err *e)
@@ -90,7 +88,7 @@ static int uv_open_file(struct disk *d, const char *path, int flags, struct disk
 		return rv;
 	fd = open(full, fl | O_CLOEXEC, 0600);
 	if (fd < 0)
-		return err_errno(e, errno, "open %s", full);
+		return err_errno(e, errno, "cannot open %s", full);
 	*out = xmalloc(sizeof **out);
 	(*out)->fd = fd;
 	(*out)->path = xstrdup(full);
@@ -111,34 +109,34 @@ static int uv_size(struct disk_file *f, uint64_t *size, struct err *e)
 	struct stat st;
 
 	if (fstat(f->fd, &st) < 0)
-		return err_errno(e, errno, "stat %s", f->path);
+		return err_errno(e, errno, "cannot stat %s", f->path);
 	*size = (uint64_t)st.st_size;
 	return 0;
 }
 
-static int uv_pread(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *got,
+static int uv_pread(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *n_read,
 		    struct err *e)
 {
 	uint8_t *q = p;
 
-	*got = 0;
-	while (*got < n) {
-		ssize_t k = pread(f->fd, q + *got, n - *got, (off_t)(off + *got));
+	*n_read = 0;
+	while (*n_read < n) {
+		ssize_t k = pread(f->fd, q + *n_read, n - *n_read, (off_t)(off + *n_read));
 
 		if (k < 0 && errno == EINTR)
 			continue;
 		if (k < 0)
-			return err_errno(e, errno, "read %s at %llu", f->path,
+			return err_errno(e, errno, "cannot read %s at offset %llu", f->path,
 					 (unsigned long long)off);
 		if (k == 0)
 			break;
-		*got += (size_t)k;
+		*n_read += (size_t)k;
 	}
 	return 0;
 }
 
-/* Write all, however the kernel cuts it.  Copies the iov only when it must go on
- * in the middle of it. */
+/* Writes all buffers. After a short write, finishes the partial buffer separately so that the
+ * caller's iovec array is not modified. */
 static int write_vectored(struct disk_file *f, const struct iovec *iov, int iovcnt, uint64_t off,
 			  struct err *e)
 {
@@ -151,7 +149,7 @@ static int write_vectored(struct disk_file *f, const struct iovec *iov, int iovc
 		if (k < 0 && errno == EINTR)
 			continue;
 		if (k < 0)
-			return err_errno(e, errno, "write %s at %llu", f->path,
+			return err_errno(e, errno, "cannot write %s at offset %llu", f->path,
 					 (unsigned long long)off);
 		off += (uint64_t)k;
 		while (iovcnt > 0 && (size_t)k >= iov->iov_len) {
@@ -168,7 +166,7 @@ static int write_vectored(struct disk_file *f, const struct iovec *iov, int iovc
 			if (k < 0 && errno == EINTR)
 				continue;
 			if (k < 0)
-				return err_errno(e, errno, "write %s", f->path);
+				return err_errno(e, errno, "cannot write %s", f->path);
 			off += (uint64_t)k;
 			part.iov_base = (uint8_t *)part.iov_base + k;
 			part.iov_len -= (size_t)k;
@@ -188,14 +186,14 @@ static int uv_pwritev(struct disk_file *f, const struct iovec *iov, int iovcnt, 
 static int uv_fdatasync(struct disk_file *f, struct err *e)
 {
 	if (fdatasync(f->fd) < 0)
-		return err_errno(e, errno, "fdatasync %s", f->path);
+		return err_errno(e, errno, "cannot fdatasync %s", f->path);
 	return 0;
 }
 
 static int uv_truncate(struct disk_file *f, uint64_t size, struct err *e)
 {
 	if (ftruncate(f->fd, (off_t)size) < 0)
-		return err_errno(e, errno, "truncate %s", f->path);
+		return err_errno(e, errno, "cannot truncate %s", f->path);
 	return 0;
 }
 
@@ -204,9 +202,9 @@ static void uv_drop_cache(struct disk_file *f)
 	posix_fadvise(f->fd, 0, 0, POSIX_FADV_DONTNEED);
 }
 
-/* ---- folders ------------------------------------------------------------------- */
+/* ---- Directories ------------------------------------------------------------------------- */
 
-static int by_name(const void *a, const void *b)
+static int compare_names(const void *a, const void *b)
 {
 	return strcmp(*(char *const *)a, *(char *const *)b);
 }
@@ -224,8 +222,8 @@ static int uv_list(struct disk *d, const char *dir,
 		return rv;
 	dp = opendir(full);
 	if (!dp)
-		return err_errno(e, errno, "list %s", full);
-	/* A folder that could be read only in part must not look like a whole one. */
+		return err_errno(e, errno, "cannot list directory %s", full);
+	/* Only errno distinguishes a read error from the end of the directory. */
 	while ((void)(errno = 0), (de = readdir(dp))) {
 		if (!strcmp(de->d_name, ".") || !strcmp(de->d_name, ".."))
 			continue;
@@ -236,9 +234,9 @@ static int uv_list(struct disk *d, const char *dir,
 		names[n++] = xstrdup(de->d_name);
 	}
 	if (errno)
-		rv = err_errno(e, errno, "list %s", full);
+		rv = err_errno(e, errno, "cannot list directory %s", full);
 	if (n)
-		qsort(names, n, sizeof *names, by_name);
+		qsort(names, n, sizeof *names, compare_names);
 	for (i = 0; i < n; i++) {
 		struct stat st;
 
@@ -268,9 +266,9 @@ static int uv_mkdir(struct disk *d, const char *dir, struct err *e)
 	if (rv)
 		return rv;
 	if (mkdir(full, 0700) < 0 && errno != EEXIST)
-		return err_errno(e, errno, "make folder %s", full);
-	/* A name lasts only when its folder is synced; whoever made it before
-	 * may have ended in between. */
+		return err_errno(e, errno, "cannot create directory %s", full);
+	/* Sync the parent even if the directory existed: an earlier process may have crashed
+	 * between creating and syncing it. */
 	slash = strrchr(dir, '/');
 	if (!slash)
 		return uv_fsync_dir(d, ".", e);
@@ -284,7 +282,7 @@ static int uv_unlink_file(struct disk *d, const char *path, struct err *e)
 	int rv = full_path(d, path, full, e);
 
 	if (!rv && unlink(full) < 0)
-		rv = err_errno(e, errno, "remove %s", full);
+		rv = err_errno(e, errno, "cannot remove %s", full);
 	return rv;
 }
 
@@ -296,13 +294,13 @@ static int uv_rename_file(struct disk *d, const char *from, const char *to, stru
 	if (!rv)
 		rv = full_path(d, to, b, e);
 	if (!rv && rename(a, b) < 0)
-		rv = err_errno(e, errno, "rename %s to %s", a, b);
+		rv = err_errno(e, errno, "cannot rename %s to %s", a, b);
 	return rv;
 }
 
 static int uv_lock(struct disk *d, const char *path, struct err *e)
 {
-	struct disk_uv *u = uv_of(d);
+	struct disk_uv *u = to_disk_uv(d);
 	char full[PATH_MAX], pid[24] = "";
 	int fd, rv = full_path(d, path, full, e);
 	ssize_t n;
@@ -311,7 +309,7 @@ static int uv_lock(struct disk *d, const char *path, struct err *e)
 		return rv;
 	fd = open(full, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
 	if (fd < 0)
-		return err_errno(e, errno, "open %s", full);
+		return err_errno(e, errno, "cannot open %s", full);
 	if (flock(fd, LOCK_EX | LOCK_NB) < 0) {
 		n = read(fd, pid, sizeof pid - 1);
 		pid[n > 0 ? strcspn(pid, "\n") : 0] = 0;
@@ -320,7 +318,7 @@ static int uv_lock(struct disk *d, const char *path, struct err *e)
 	}
 	snprintf(pid, sizeof pid, "%d\n", (int)getpid());
 	if (ftruncate(fd, 0) < 0 || write(fd, pid, strlen(pid)) < 0) {
-		rv = err_errno(e, errno, "write %s", full);
+		rv = err_errno(e, errno, "cannot write %s", full);
 		close(fd);
 		return rv;
 	}
@@ -333,14 +331,14 @@ static int uv_space(struct disk *d, uint64_t *free_bytes, uint64_t *total_bytes,
 	struct statvfs st;
 
 	if (statvfs(d->root, &st) < 0)
-		return err_errno(e, errno, "statvfs %s", d->root);
+		return err_errno(e, errno, "cannot get the free space of %s", d->root);
 	*free_bytes = (uint64_t)st.f_bavail * st.f_frsize;
-	/* As df: what is reserved for root is not ours and not used either. */
+	/* Like df, exclude the blocks that are reserved for root. */
 	*total_bytes = (uint64_t)(st.f_blocks - st.f_bfree + st.f_bavail) * st.f_frsize;
 	return 0;
 }
 
-/* ---- threads --------------------------------------------------------------------- */
+/* ---- Worker threads ---------------------------------------------------------------------- */
 
 static void job_run(struct job *j)
 {
@@ -434,7 +432,7 @@ static void uv_write_sync(struct disk *d, struct disk_write *w)
 	struct job *j = xcalloc(1, sizeof *j);
 
 	j->write = w;
-	worker_submit(uv_of(d), &uv_of(d)->writer, j);
+	worker_submit(to_disk_uv(d), &to_disk_uv(d)->writer, j);
 }
 
 static void uv_work_submit(struct disk *d, struct disk_work *w)
@@ -442,7 +440,7 @@ static void uv_work_submit(struct disk *d, struct disk_work *w)
 	struct job *j = xcalloc(1, sizeof *j);
 
 	j->work = w;
-	worker_submit(uv_of(d), &uv_of(d)->helper, j);
+	worker_submit(to_disk_uv(d), &to_disk_uv(d)->helper, j);
 }
 
 static const struct disk_ops disk_uv_ops = {
@@ -465,9 +463,9 @@ static const struct disk_ops disk_uv_ops = {
 	.work = uv_work_submit,
 };
 
-/* The root's own name must last too.  A parent that may not be read is somebody
- * else's, who made the root. */
-static int sync_parent(const char *root, bool made, struct err *e)
+/* Makes the root's own directory entry durable. If the root already existed, its parent may be
+ * inaccessible to this user, so only an I/O error is reported. */
+static int sync_parent(const char *root, bool created, struct err *e)
 {
 	char parent[PATH_MAX + 4];
 	int fd, rv = 0;
@@ -475,9 +473,9 @@ static int sync_parent(const char *root, bool made, struct err *e)
 	snprintf(parent, sizeof parent, "%s/..", root);
 	fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (fd < 0)
-		return made ? err_errno(e, errno, "open folder %s", parent) : 0;
-	if (fsync(fd) < 0 && (made || errno == EIO))
-		rv = err_errno(e, errno, "fsync folder %s", parent);
+		return created ? err_errno(e, errno, "cannot open directory %s", parent) : 0;
+	if (fsync(fd) < 0 && (created || errno == EIO))
+		rv = err_errno(e, errno, "cannot fsync directory %s", parent);
 	close(fd);
 	return rv;
 }
@@ -487,18 +485,18 @@ int disk_uv_open(struct disk **out, void *loop, const char *root, struct err *e)
 	struct disk_uv *u;
 	struct stat st;
 	char full[PATH_MAX];
-	bool made = mkdir(root, 0700) == 0;
+	bool created = mkdir(root, 0700) == 0;
 	int rv;
 
-	if (!made && errno != EEXIST)
-		return err_errno(e, errno, "make folder %s", root);
+	if (!created && errno != EEXIST)
+		return err_errno(e, errno, "cannot create directory %s", root);
 	if (!realpath(root, full))
-		return err_errno(e, errno, "open folder %s", root);
+		return err_errno(e, errno, "cannot open directory %s", root);
 	if (stat(full, &st) == 0 && !S_ISDIR(st.st_mode))
-		return err_errno(e, ENOTDIR, "folder %s", full);
+		return err_errno(e, ENOTDIR, "cannot use directory %s", full);
 	if (access(full, R_OK | W_OK | X_OK) < 0)
-		return err_errno(e, errno, "folder %s", full);
-	rv = sync_parent(full, made, e);
+		return err_errno(e, errno, "cannot access directory %s", full);
+	rv = sync_parent(full, created, e);
 	if (rv)
 		return rv;
 	u = xcalloc(1, sizeof *u);
@@ -510,7 +508,7 @@ int disk_uv_open(struct disk **out, void *loop, const char *root, struct err *e)
 	AZ(pthread_mutex_init(&u->mutex, NULL));
 	AZ(uv_async_init(u->loop, &u->async, on_async));
 	u->async.data = u;
-	uv_unref((uv_handle_t *)&u->async); /* idle disks keep no loop alive */
+	uv_unref((uv_handle_t *)&u->async); /* An idle disk must not keep the loop alive. */
 	*out = &u->disk;
 	return 0;
 }
@@ -539,7 +537,7 @@ static void on_closed(uv_handle_t *h)
 
 void disk_uv_stop(struct disk *d)
 {
-	struct disk_uv *u = uv_of(d);
+	struct disk_uv *u = to_disk_uv(d);
 	struct job *j;
 
 	worker_stop(u, &u->writer);
@@ -556,11 +554,11 @@ void disk_uv_stop(struct disk *d)
 
 void disk_uv_close(struct disk *d)
 {
-	struct disk_uv *u = uv_of(d);
+	struct disk_uv *u = to_disk_uv(d);
 
 	worker_stop(u, &u->writer);
 	worker_stop(u, &u->helper);
-	while (u->done) { /* what finished last: its callback is still due */
+	while (u->done) { /* Run the callbacks of the last completed jobs. */
 		on_async(&u->async);
 	}
 	if (u->lock_fd >= 0)

@@ -1,3 +1,4 @@
+/* Allocation and reference counting of Raft log entries. */
 #include "log/entry.h"
 #include "base/alloc.h"
 #include "base/assert.h"

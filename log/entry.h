@@ -1,16 +1,14 @@
-/* A raft entry in memory: one allocation that the proposer, the journal writer
- * and the links share by reference, never by copy.  The bytes in front of the
- * payload are reserved for the journal's record header, so that the writer can
- * hand header and payload to the kernel as one piece.
+/* A Raft log entry in memory. The proposer, the journal and the peer transport share one
+ * allocation through an atomic reference count.
  *
- *   rec[0 .. JOURNAL_RECORD_HEADER)   journal record header (journal's to fill)
- *   rec[JOURNAL_RECORD_HEADER ..)     payload, `len` bytes; byte 0 is the raft
- *                                     entry type (enum raft_entry_type)
- *   ... zero padding to a multiple of 8
+ * Space for the journal's record header precedes the payload, so the journal can write an entry
+ * without copying it. `rec` contains:
  *
- * An entry is immutable once submitted to anybody, save for the record header,
- * which belongs to the journal writer of this node.  References are counted
- * atomically: writer thread and loop both drop them. */
+ *   JOURNAL_RECORD_HEADER bytes  filled in by the journal
+ *   len bytes                    the payload; its first byte is the enum raft_entry_type
+ *   0 to 7 bytes                 zero padding to a multiple of 8
+ *
+ * Once an entry is shared it is immutable, except that the journal writes the record header. */
 #ifndef QUIPU_LOG_ENTRY_H
 #define QUIPU_LOG_ENTRY_H
 
@@ -18,22 +16,21 @@
 #include <stdint.h>
 
 #define JOURNAL_RECORD_HEADER 56
-#define ENTRY_PAYLOAD_MAX (4u << 20) /* 4 MiB; a batch is 128 KiB */
+#define ENTRY_PAYLOAD_MAX (4u << 20)
 
 struct entry {
-	uint32_t refs; /* atomic */
+	uint32_t refs; /* Updated atomically. */
 	uint32_t shard;
 	uint64_t term, index;
-	uint32_t len;	  /* payload bytes, type byte included; 1..ENTRY_PAYLOAD_MAX */
-	uint32_t rec_len; /* header + payload + padding */
+	uint32_t len;	  /* Payload size, from 1 to ENTRY_PAYLOAD_MAX. */
+	uint32_t rec_len; /* Total size of `rec`. */
 	uint8_t rec[];
 };
 
-/* New entry with one reference and an uninitialised payload of `len` bytes
- * (padding zeroed). */
+/* Allocates an entry with one reference and an uninitialised payload of `len` bytes. */
 struct entry *entry_new(uint32_t shard, uint32_t len);
 struct entry *entry_ref(struct entry *e);
-void entry_unref(struct entry *e); /* frees at zero; NULL is fine */
+void entry_unref(struct entry *e); /* Frees the entry with its last reference. Accepts NULL. */
 
 static inline uint8_t *entry_payload(struct entry *e)
 {

@@ -1,3 +1,4 @@
+/* Reads, writes and repairs small files that are stored in two copies. */
 #include "log/mirrored_file.h"
 #include "base/assert.h"
 
@@ -6,36 +7,36 @@
 static int read_copy(struct twin *t, int i, uint64_t *seq, struct err *e)
 {
 	const struct disk_ops *ops = t->disk->ops;
-	const struct twin_kind *k = t->kind;
+	const struct twin_kind *format = t->kind;
 	struct disk_file *f;
-	size_t got;
-	int rv = ops->open(t->disk, k->names[i], DISK_READ, &f, e);
+	size_t n_read;
+	int rv = ops->open(t->disk, format->names[i], DISK_READ, &f, e);
 
 	if (rv)
 		return rv;
-	/* One byte more, so that a longer file is seen to be one. */
-	rv = ops->pread(f, t->bytes[i], k->size + 1, 0, &got, e);
+	/* Read one extra byte to detect an oversized file. */
+	rv = ops->pread(f, t->bytes[i], format->size + 1, 0, &n_read, e);
 	ops->close(f);
 	if (rv)
 		return rv;
-	rv = k->look(t->bytes[i], got, seq, e);
-	return rv ? err_wrap(e, "%s", k->names[i]) : 0;
+	rv = format->look(t->bytes[i], n_read, seq, e);
+	return rv ? err_wrap(e, "%s", format->names[i]) : 0;
 }
 
-static int write_copy(const struct twin_kind *k, struct disk *d, int i, const uint8_t *bytes,
+static int write_copy(const struct twin_kind *format, struct disk *d, int i, const uint8_t *bytes,
 		      struct err *e)
 {
-	struct iovec iov = { (void *)(uintptr_t)bytes, k->size };
+	struct iovec iov = { (void *)(uintptr_t)bytes, format->size };
 	struct disk_file *f;
 	uint64_t size;
-	int rv = d->ops->open(d, k->names[i], DISK_WRITE | DISK_CREATE, &f, e);
+	int rv = d->ops->open(d, format->names[i], DISK_WRITE | DISK_CREATE, &f, e);
 
 	if (rv)
 		return rv;
-	/* In place; what is longer than it ought to be would stay bad. */
+	/* An oversized file would remain invalid after being overwritten in place. */
 	rv = d->ops->size(f, &size, e);
-	if (!rv && size > k->size)
-		rv = d->ops->truncate(f, k->size, e);
+	if (!rv && size > format->size)
+		rv = d->ops->truncate(f, format->size, e);
 	if (!rv)
 		rv = d->ops->pwritev(f, &iov, 1, 0, e);
 	if (!rv)
@@ -44,13 +45,13 @@ static int write_copy(const struct twin_kind *k, struct disk *d, int i, const ui
 	return rv ? rv : d->ops->fsync_dir(d, "", e);
 }
 
-int twin_read(struct twin *t, const struct twin_kind *k, struct disk *d, struct err *e)
+int twin_read(struct twin *t, const struct twin_kind *format, struct disk *d, struct err *e)
 {
 	uint64_t seq[2] = { 0, 0 };
 	int i;
 
-	AN(k->size <= TWIN_SIZE_MAX);
-	t->kind = k;
+	AN(format->size <= TWIN_SIZE_MAX);
+	t->kind = format;
 	t->disk = d;
 	for (i = 0; i < 2; i++) {
 		t->status[i] = read_copy(t, i, &seq[i], e);
@@ -81,31 +82,31 @@ int twin_mend(const struct twin *t, struct err *e)
 	return write_copy(t->kind, t->disk, other, best, e);
 }
 
-bool twin_whole(const struct twin_kind *k, struct disk *d, bool there, struct err *why)
+bool twin_whole(const struct twin_kind *format, struct disk *d, bool required, struct err *e)
 {
 	struct twin t;
 	int i;
 
-	if (twin_read(&t, k, d, why))
+	if (twin_read(&t, format, d, e))
 		return false;
-	if (!there && t.status[0] == ERR_NOT_FOUND && t.status[1] == ERR_NOT_FOUND)
+	if (!required && t.status[0] == ERR_NOT_FOUND && t.status[1] == ERR_NOT_FOUND)
 		return true;
 	for (i = 0; i < 2; i++)
 		if (t.status[i]) {
-			err_set(why, t.status[i], "%s: %s", k->names[i],
-				t.status[i] == ERR_NOT_FOUND ? "missing" : "damaged");
+			err_set(e, t.status[i], "%s: %s", format->names[i],
+				t.status[i] == ERR_NOT_FOUND ? "missing" : "corrupt");
 			return false;
 		}
-	if (memcmp(t.bytes[0], t.bytes[1], k->size)) {
-		err_set(why, ERR_DAMAGED, "%s and %s differ", k->names[0], k->names[1]);
+	if (memcmp(t.bytes[0], t.bytes[1], format->size)) {
+		err_set(e, ERR_DAMAGED, "%s and %s differ", format->names[0], format->names[1]);
 		return false;
 	}
 	return true;
 }
 
-int twin_write(const struct twin_kind *k, struct disk *d, const uint8_t *bytes, struct err *e)
+int twin_write(const struct twin_kind *format, struct disk *d, const uint8_t *bytes, struct err *e)
 {
-	int rv = write_copy(k, d, 0, bytes, e);
+	int rv = write_copy(format, d, 0, bytes, e);
 
-	return rv ? rv : write_copy(k, d, 1, bytes, e);
+	return rv ? rv : write_copy(format, d, 1, bytes, e);
 }

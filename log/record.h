@@ -1,5 +1,5 @@
-/* A record: one event in a shard's log, what apply made of a command.  The
- * in-memory form borrows all bytes.  Wire form: docs/reference/disk-format.md, log-engine 5. */
+/* A record: one event in a shard's log, produced by applying a command. The struct does not own
+ * the memory that it points to. log/segment/frame.c defines the encoding. */
 #ifndef QUIPU_LOG_RECORD_H
 #define QUIPU_LOG_RECORD_H
 
@@ -17,29 +17,30 @@ enum record_kind {
 enum record_flags { RECORD_STUB = 1, RECORD_HAS_ORIGIN = 2 };
 
 struct record {
-	uint8_t kind, flags; /* enum record_kind, record_flags */
-	uint8_t cls;	     /* message class, protocol.md 9 */
-	uint32_t msg_flags;  /* protocol flags (own copy, request, urgent) */
-	uint32_t ttl;	     /* seconds, 0: default */
-	uint64_t offset;     /* dense in the shard, from 0 */
-	uint64_t time_ms;    /* falls only when a clock step is corrected */
-	uint64_t lamport;    /* stamp: own Lamport in this shard */
-	uint64_t key;	     /* account or group; 0: none */
-	uint64_t n;	     /* inbox number, 1.. ; 0: not in the inbox */
-	uint64_t sender;     /* account */
+	uint8_t kind, flags; /* enum record_kind and enum record_flags. */
+	uint8_t cls;	     /* Message class (docs/reference/protocol.md). */
+	uint32_t msg_flags;  /* Message flags of the client protocol. */
+	uint32_t ttl;	     /* In seconds; 0 selects the default. */
+	uint64_t offset;     /* Position in the shard's log, consecutive from 0. */
+	uint64_t time_ms;    /* Decreases only when a clock step is corrected. */
+	uint64_t lamport;    /* Lamport timestamp assigned by this shard. */
+	uint64_t key;	     /* The account or group whose inbox holds it, or 0. */
+	uint64_t n;	     /* Inbox sequence number from 1, or 0 if not in an inbox. */
+	uint64_t sender;     /* Account ID. */
 	uint32_t device;
 	uint64_t seq, after;
 	uint8_t part;
 	uint8_t mid[16];
-	uint64_t origin_offset, origin_lamport; /* RECORD_HAS_ORIGIN: copies */
+	/* With RECORD_HAS_SOURCE: the record that was copied. */
+	uint64_t origin_offset, origin_lamport;
 	uint32_t origin_shard;
-	const uint8_t *headers; /* opaque, <= 16 KiB */
+	const uint8_t *headers; /* Opaque; at most RECORD_HEADERS_MAX bytes. */
 	uint32_t headers_len;
 	uint8_t nonce[16];
-	const uint8_t *payload; /* <= 64 KiB less the rest (leaf input < 64 KiB) */
+	const uint8_t *payload; /* At most RECORD_PAYLOAD_MAX bytes. */
 	uint32_t payload_len;
-	/* RECORD_STUB: nonce and payload are gone, these 32 bytes are
-	 * SHA-256(nonce, payload).  Others: not looked at. */
+	/* With RECORD_REDACTED, the nonce and payload have been deleted and this points to
+	 * SHA-256(nonce | payload). Otherwise unused. */
 	const uint8_t *content;
 };
 

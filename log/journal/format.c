@@ -1,3 +1,4 @@
+/* Encodes and decodes journal file headers, batches and records. The layouts are in format.h. */
 #include "log/journal/format.h"
 
 static const char file_magic[8] = { 'Q', 'U', 'I', 'P', 'U', 'J', 'N', '1' };
@@ -37,7 +38,8 @@ int jf_get_header(struct jf_header *h, const uint8_t *p)
 {
 	if (memcmp(p, file_magic, 8))
 		return ERR_FORMAT;
-	/* A newer version may keep its checksum elsewhere: say so first. */
+	/* Check the version first, because a newer format may store its checksum elsewhere. An
+	 * implausibly high version is treated as corruption. */
 	if (get_u32(p + 8) > JF_VERSION && get_u32(p + 8) < 1000)
 		return ERR_VERSION;
 	if (get_u64(p + JF_HEADER - 8) != xxh3(p, JF_HEADER - 8))
@@ -90,15 +92,15 @@ int jg_get(struct jg_header *h, const uint8_t *p, size_t avail)
 	return 0;
 }
 
-void jr_put(uint8_t *p, uint8_t type, uint64_t use, uint32_t shard, uint64_t term, uint64_t index,
-	    const void *payload, uint32_t len)
+void jr_put(uint8_t *p, uint8_t type, uint64_t file_seq, uint32_t shard, uint64_t term,
+	    uint64_t index, const void *payload, uint32_t len)
 {
 	memcpy(p, "QJR1", 4);
 	put_u32(p + 8, len);
 	p[12] = type;
 	p[13] = 0;
 	put_u16(p + 14, JOURNAL_RECORD_HEADER);
-	put_u64(p + 16, use);
+	put_u64(p + 16, file_seq);
 	put_u32(p + 24, shard);
 	put_u32(p + 28, 0);
 	put_u64(p + 32, term);

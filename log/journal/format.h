@@ -1,27 +1,28 @@
-/* Bytes of the journal, internal to log/ (docs/reference/disk-format.md, journal).
+/* The on-disk format of the journal (docs/reference/disk-format.md). The prefixes jf_, jb_ and
+ * jr_ stand for journal file, batch and record. Each field below is given as offset, size and
+ * name.
  *
  * File header, JF_HEADER bytes:
- *    0   8  magic QUIPUJN1        8  4  version       12  4  header length
- *   16   8  use                  24 16  cluster id    40  8  node id
- *   48   8  group written with it 56  4  shards        60  4  zero
- *   64  64 each: shard u32, incarnation u32, term, vote, last index, last term,
- *       mark index, mark term, zero (u64 each)
- *  end-8  8  XXH3-64 of all before it
+ *    0   8  magic QUIPUJN1        8   4  version       12  4  header length
+ *   16   8  file sequence number 24  16  cluster ID    40  8  node ID
+ *   48   8  first batch number   56   4  shard count   60  4  zero
+ *   64  64  per shard: ID u32, generation u32, then as u64: term, vote, last index, last term,
+ *           checkpoint index, checkpoint term, zero
+ *   end-8   XXH3-64 of all preceding bytes
  *
- * Group, on a 4,096 boundary:
- *    0   4  magic QJG1            4  4  low 32 bits of XXH3-64 over 8..39
- *    8   8  use                  16  8  group number
- *   24   4  length, all of it    28  2  records       30  2  rows
- *   32   8  XXH3-64 of the rows
- *   40  24 each row: shard u32, entries u32, last index u64, last term u64
- *  then records
+ * Commit batch, aligned to JF_BLOCK and followed by its records:
+ *    0   4  magic QJG1            4   4  low 32 bits of XXH3-64 of bytes 8..39
+ *    8   8  file sequence number 16   8  batch number
+ *   24   4  total length         28   2  record count  30  2  summary row count
+ *   32   8  XXH3-64 of the summary rows
+ *   40  24  per summary row: shard u32, entry count u32, last index u64, last term u64
  *
- * Record, 56 bytes and the payload, padded to 8:
- *    0   4  magic QJR1            4  4  low 32 bits of XXH3-64 over 8..55
- *    8   4  payload length       12  1  type          13  1  zero
- *   14   2  header length        16  8  use
- *   24   4  shard                28  4  zero          32  8  term
- *   40   8  index                48  8  XXH3-64 of the payload */
+ * Record header, followed by the payload and padding to a multiple of 8:
+ *    0   4  magic QJR1            4   4  low 32 bits of XXH3-64 of bytes 8..55
+ *    8   4  payload length       12   1  type          13  1  zero
+ *   14   2  header length        16   8  file sequence number
+ *   24   4  shard                28   4  zero          32  8  term
+ *   40   8  index                48   8  XXH3-64 of the payload */
 #ifndef QUIPU_LOG_JOURNAL_FORMAT_H
 #define QUIPU_LOG_JOURNAL_FORMAT_H
 
@@ -39,7 +40,7 @@
 #define JG_RECORDS_MAX 16384u
 
 _Static_assert(JF_SHARDS_AT + JOURNAL_SHARDS_MAX * JF_SHARD + 8 <= JF_HEADER,
-	       "all shards fit the file header");
+	       "all shards must fit in the file header");
 
 struct jf_header {
 	uint64_t use, node_id, last_group;
@@ -58,28 +59,38 @@ static inline uint64_t jf_round(uint64_t n)
 	return (n + JF_BLOCK - 1) & ~(uint64_t)(JF_BLOCK - 1);
 }
 
-/* What a header holds of a shard. */
+/* To encode a file header, call jf_put_header(), then jf_put_shard() for each shard, then
+ * jf_put_checksum(). */
 void jf_put_shard(uint8_t *p, uint32_t id, const struct journal_shard *s);
 void jf_put_header(uint8_t *p, const struct jf_header *h);
 void jf_seal_header(uint8_t *p);
-/* 0, ERR_FORMAT (no header: never used, or not ours), ERR_CHECKSUM, ERR_VERSION */
+
+/* Decodes JF_HEADER bytes. Returns 0, ERR_FORMAT (no magic, as in an unused file), ERR_CHECKSUM
+ * or ERR_VERSION. */
 int jf_get_header(struct jf_header *h, const uint8_t *p);
 
+/* Encodes a batch header. The summary rows that follow it must already be written. */
 void jg_put(uint8_t *p, const struct jg_header *h);
-/* How long the group is that begins with these JG_HEADER bytes; 0: they are no good
- * header. */
+
+/* Returns the total length of the batch whose header is at `p`, or 0 if the header is invalid. */
 uint32_t jg_length(const uint8_t *p);
-/* Header and rows; `avail` bytes lie at p.  0, ERR_FORMAT, ERR_CHECKSUM. */
+
+/* Decodes a batch header and verifies its summary rows. Returns 0, ERR_FORMAT, or ERR_CHECKSUM,
+ * which includes a batch longer than `avail` bytes. */
 int jg_get(struct jg_header *h, const uint8_t *p, size_t avail);
 
-void jr_put(uint8_t *p, uint8_t type, uint64_t use, uint32_t shard, uint64_t term, uint64_t index,
-	    const void *payload, uint32_t len);
+/* Encodes a record header. The payload is checksummed but not copied. */
+void jr_put(uint8_t *p, uint8_t type, uint64_t file_seq, uint32_t shard, uint64_t term,
+	    uint64_t index, const void *payload, uint32_t len);
 struct jr {
 	uint8_t type;
-	uint32_t shard, len, total; /* total with header and padding */
+	uint32_t shard, len, total; /* `total` includes the header and padding. */
 	uint64_t use, term, index;
 	const uint8_t *payload;
 };
+
+/* Decodes and verifies a record, which then points into `p`. Returns 0, ERR_FORMAT or
+ * ERR_CHECKSUM. */
 int jr_get(struct jr *r, const uint8_t *p, size_t avail);
 
 #endif

@@ -1,5 +1,4 @@
-/* Where the entries of a shard lie in the journal: what is readable, and what of it
- * a later record has replaced or voided. */
+/* The in-memory index that maps a shard's Raft log indexes to locations in the journal files. */
 #include "base/alloc.h"
 #include "log/journal/journal_impl.h"
 
@@ -28,8 +27,8 @@ void jindex_truncate(struct jindex *x, uint64_t from)
 	x->s.last_term = jindex_place(x, from - 1)->term;
 }
 
-/* A vote that came alone may have passed an older one that waits with entries:
- * terms only rise, and a vote once given in a term stands. */
+/* A vote can overtake an older one that is queued together with entries. Ignore a record that
+ * would lower the term or clear the vote of the current term. */
 void jindex_vote(struct jindex *x, uint64_t term, uint64_t vote)
 {
 	if (term < x->s.term || (term == x->s.term && !vote))
@@ -67,9 +66,10 @@ void jindex_moved(struct jindex *x, uint32_t from, uint32_t to)
 
 void jindex_append(struct jindex *x, uint64_t index, const struct jplace *p)
 {
-	jindex_truncate(x, index); /* a later entry replaces the earlier one */
+	jindex_truncate(x, index); /* A new entry replaces any conflicting suffix. */
 	if (!x->n || index != x->s.last_index + 1) {
-		/* Older files may reach back over a hole that marks cover. */
+		/* Restart the index after a gap. Older files may hold entries from before a
+		 * checkpoint. */
 		x->head = x->n = 0;
 		x->s.first_index = index;
 	}

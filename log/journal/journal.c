@@ -1,10 +1,9 @@
-/* The writer: one group at a time, everything that waits is the next group.
+/* The journal's write path.
  *
- *   submit -> queue -> group (header, rows, records as one iov) -> write_sync
- *          -> index of entries -> callbacks -> next group at once
- *
- * Which file it goes to is ring.c's, which requests are a group
- * queue.c's. */
+ * One commit batch is in flight at a time, and requests that arrive meanwhile form the next
+ * one. A batch is a single vectored write followed by fdatasync. When it completes, the journal
+ * updates its index, runs the callbacks and starts the next batch. queue.c selects the requests
+ * of a batch and ring.c selects the file. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/logf.h"
@@ -18,7 +17,7 @@
 
 #define NONE JOURNAL_NO_FILE
 #define IDLE_US 100000
-#define STALLED_US 100000 /* from a look at what has no room to the next */
+#define STALLED_US 100000 /* Retry interval while the ring is full. */
 
 static const uint8_t zeros[JF_BLOCK];
 
@@ -30,28 +29,28 @@ void journal_fail(struct journal *j, const struct err *e)
 	j->fatal(j->fatal_arg, e);
 }
 
-/* ---- a group --------------------------------------------------------------------- */
+/* ---- Writing a batch --------------------------------------------------------------------- */
 
-/* Rows: one for each shard touched, in order of first touch. */
-struct rows {
-	uint16_t of[JOURNAL_SHARDS_MAX]; /* row + 1 */
+/* A batch has one summary row per shard, in order of first appearance. */
+struct summary_rows {
+	uint16_t by_shard[JOURNAL_SHARDS_MAX]; /* Row number + 1, or 0 if none. */
 	uint16_t n;
 };
 
-static uint8_t *row_of(struct rows *rows, uint8_t *base, uint32_t shard,
-		       const struct journal_shard *s)
+static uint8_t *get_summary_row(struct summary_rows *rows, uint8_t *base, uint32_t shard,
+				const struct journal_shard *s)
 {
 	uint8_t *p;
 
-	if (!rows->of[shard]) {
-		rows->of[shard] = ++rows->n;
+	if (!rows->by_shard[shard]) {
+		rows->by_shard[shard] = ++rows->n;
 		p = base + (size_t)(rows->n - 1) * JG_ROW;
 		put_u32(p, shard);
 		put_u32(p + 4, 0);
 		put_u64(p + 8, s->last_index);
 		put_u64(p + 16, s->last_term);
 	}
-	return base + (size_t)(rows->of[shard] - 1) * JG_ROW;
+	return base + (size_t)(rows->by_shard[shard] - 1) * JG_ROW;
 }
 
 static void iov_add(struct journal *j, unsigned *n, const void *p, size_t len)
@@ -84,9 +83,9 @@ static void put_file_header(struct journal *j, uint8_t *p)
 	}
 }
 
-/* One small record into the scratch buffer; its bytes stay put. */
-static void put_small(struct journal *j, unsigned *n, uint8_t type, uint32_t shard, uint64_t term,
-		      uint64_t index, const void *payload, uint32_t len)
+/* Appends a control record (any record but an entry) to the scratch buffer and the I/O vector. */
+static void put_control_record(struct journal *j, unsigned *n, uint8_t type, uint32_t shard,
+			       uint64_t term, uint64_t index, const void *payload, uint32_t len)
 {
 	uint8_t *p = buf_extend(&j->scratch, JOURNAL_RECORD_HEADER + len);
 
@@ -97,20 +96,20 @@ static void put_small(struct journal *j, unsigned *n, uint8_t type, uint32_t sha
 }
 
 static void put_request(struct journal *j, struct journal_req *r, unsigned *n, uint64_t *off,
-			struct rows *rows, uint8_t *base)
+			struct summary_rows *rows, uint8_t *base)
 {
 	struct jreq_priv *rp = jreq_priv(r);
-	uint8_t *row = row_of(rows, base, r->shard, &j->shards[r->shard].s);
+	uint8_t *row = get_summary_row(rows, base, r->shard, &j->shards[r->shard].s);
 	uint8_t vote[8];
 	unsigned i;
 
 	if (r->has_vote) {
 		put_u64(vote, r->vote);
-		put_small(j, n, JR_VOTE, r->shard, r->term, 0, vote, 8);
+		put_control_record(j, n, JR_VOTE, r->shard, r->term, 0, vote, 8);
 		*off += 64;
 	}
 	if (r->truncate_from) {
-		put_small(j, n, JR_TRUNCATE, r->shard, 0, r->truncate_from, NULL, 0);
+		put_control_record(j, n, JR_TRUNCATE, r->shard, 0, r->truncate_from, NULL, 0);
 		*off += 56;
 		put_u64(row + 8, r->truncate_from - 1);
 	}
@@ -132,8 +131,8 @@ static void put_request(struct journal *j, struct journal_req *r, unsigned *n, u
 	}
 	if (r->install) {
 		put_u64(vote, r->install);
-		put_small(j, n, r->install_keeps ? JR_REPAIR : JR_INSTALL, r->shard,
-			  r->install_term, r->install_index, vote, 8);
+		put_control_record(j, n, r->install_keeps ? JR_REPAIR : JR_INSTALL, r->shard,
+				   r->install_term, r->install_index, vote, 8);
 		*off += 64;
 		if (!r->install_keeps) {
 			put_u64(row + 8, r->install_index);
@@ -141,21 +140,21 @@ static void put_request(struct journal *j, struct journal_req *r, unsigned *n, u
 		}
 	}
 	if (r->has_mark) {
-		put_small(j, n, JR_MARK, r->shard, r->mark_term, r->mark_index, NULL, 0);
+		put_control_record(j, n, JR_MARK, r->shard, r->mark_term, r->mark_index, NULL, 0);
 		*off += 56;
 	}
 }
 
 static void on_written(struct disk_write *w, int status, const struct err *e);
 
-static void group_write(struct journal *j, unsigned records, unsigned small)
+static void write_batch(struct journal *j, unsigned records, unsigned n_control)
 {
-	struct rows rows = { { 0 }, 0 };
+	struct summary_rows rows = { { 0 }, 0 };
 	bool first = j->cur_off == 0;
-	uint32_t head = first ? JF_HEADER : 0, n_rows = 0;
-	struct jg_header g = { .use = j->files[j->cur].use,
-			       .group = j->next_group++,
-			       .records = (uint16_t)records };
+	uint32_t header_len = first ? JF_HEADER : 0, n_rows = 0;
+	struct jg_header batch = { .use = j->files[j->cur].use,
+				   .group = j->next_group++,
+				   .records = (uint16_t)records };
 	uint8_t seen[JOURNAL_SHARDS_MAX] = { 0 };
 	struct journal_req *r;
 	uint64_t off, end;
@@ -166,23 +165,24 @@ static void group_write(struct journal *j, unsigned records, unsigned small)
 		n_rows += !seen[r->shard];
 		seen[r->shard] = 1;
 	}
-	/* Reserved at once, since the iov points into it. */
+	/* Reserve all space now: the I/O vector points into the buffer, so it must not move. */
 	buf_clear(&j->scratch);
-	buf_reserve(&j->scratch, head + JG_HEADER + (size_t)n_rows * JG_ROW + small * 64u);
-	base = buf_extend(&j->scratch, head + JG_HEADER + n_rows * JG_ROW);
+	buf_reserve(&j->scratch,
+		    header_len + JG_HEADER + (size_t)n_rows * JG_ROW + n_control * 64u);
+	base = buf_extend(&j->scratch, header_len + JG_HEADER + n_rows * JG_ROW);
 	if (first)
 		put_file_header(j, base);
-	iov_add(j, &n, base, head + JG_HEADER + (size_t)n_rows * JG_ROW);
-	off = j->cur_off + head + JG_HEADER + (uint64_t)n_rows * JG_ROW;
+	iov_add(j, &n, base, header_len + JG_HEADER + (size_t)n_rows * JG_ROW);
+	off = j->cur_off + header_len + JG_HEADER + (uint64_t)n_rows * JG_ROW;
 	j->held_n = 0;
 	for (r = j->w_head; r; r = jreq_priv(r)->next)
-		put_request(j, r, &n, &off, &rows, base + head + JG_HEADER);
+		put_request(j, r, &n, &off, &rows, base + header_len + JG_HEADER);
 	AN(rows.n == n_rows);
 	if (first)
 		jf_seal_header(base);
-	g.length = (uint32_t)(off - j->cur_off - head);
-	g.rows = (uint16_t)n_rows;
-	jg_put(base + head, &g);
+	batch.length = (uint32_t)(off - j->cur_off - header_len);
+	batch.rows = (uint16_t)n_rows;
+	jg_put(base + header_len, &batch);
 	end = jf_round(off);
 	if (end > off)
 		iov_add(j, &n, zeros, end - off);
@@ -203,9 +203,9 @@ static void group_write(struct journal *j, unsigned records, unsigned small)
 	j->disk->ops->write_sync(j->disk, &j->write);
 }
 
-/* Header and rows of a group of what waits.  No row too many is counted: the last
- * page of a full ring may have to hold the mark that makes room. */
-static uint64_t group_head(const struct journal *j)
+/* Returns an upper bound on the header size of the next batch. The bound is kept tight because
+ * the last page of a full ring may have to hold the checkpoint record that frees a file. */
+static uint64_t batch_header_size(const struct journal *j)
 {
 	const struct journal_req *r = j->q_head;
 	uint32_t rows = 0;
@@ -216,14 +216,14 @@ static uint64_t group_head(const struct journal *j)
 	return JG_HEADER + (uint64_t)rows * JG_ROW;
 }
 
-/* Room for a group of so many bytes in the current file, or the next one. */
-static bool make_room(struct journal *j, uint64_t bytes)
+/* Returns true if a batch with `bytes` of records can be written, switching files if necessary. */
+static bool ensure_space(struct journal *j, uint64_t bytes)
 {
-	uint64_t need = jf_round(bytes + group_head(j));
+	uint64_t need = jf_round(bytes + batch_header_size(j));
 	uint32_t next;
 
 	if (j->cur != NONE && j->cur_off + need <= j->cfg.file_size) {
-		/* The last quarter of the last file is for marks and votes. */
+		/* The last quarter of the last available file is reserved for control records. */
 		return j->cur_off + need <= j->cfg.file_size / 4 * 3 || jring_may_grow(j) ||
 		       jring_next(j) != NONE;
 	}
@@ -236,47 +236,48 @@ static bool make_room(struct journal *j, uint64_t bytes)
 	return true;
 }
 
-/* Bytes that the last file of a full ring still takes of a group.  What waits first
- * may be what makes room: without it nothing is applied and marked. */
-static uint64_t last_room(const struct journal *j)
+/* Returns the record bytes that still fit before the reserved space of a full ring. Writing a
+ * partial batch there may let a shard commit, checkpoint and free a file. */
+static uint64_t space_before_reserve(const struct journal *j)
 {
 	uint64_t end = (j->cfg.file_size / 4 * 3) & ~(uint64_t)(JF_BLOCK - 1);
-	uint64_t begin = j->cur_off + group_head(j);
+	uint64_t begin = j->cur_off + batch_header_size(j);
 
 	return j->cur != NONE && begin < end ? end - begin : 0;
 }
 
-static void group_start(struct journal *j)
+static void start_batch(struct journal *j)
 {
-	unsigned records = 0, small = 0;
-	uint64_t bytes = 0, room;
+	unsigned records = 0, n_control = 0;
+	uint64_t bytes = 0, space;
 	bool fits;
 
 	if (j->writing || j->failed || !j->q_head)
 		return;
 	j->w_head = NULL;
 	jring_renew(j);
-	if (make_room(j, jqueue_group(j))) {
-		bytes = jqueue_take(j, UINT64_MAX, &records, &small);
+	if (ensure_space(j, jqueue_group(j))) {
+		bytes = jqueue_take(j, UINT64_MAX, &records, &n_control);
 	} else {
-		/* What the oldest file waits for goes first. */
-		room = last_room(j);
-		fits = room && room >= jreq_priv(j->q_head)->bytes;
+		/* Give priority to requests that can unpin the oldest file. */
+		space = space_before_reserve(j);
+		fits = space && space >= jreq_priv(j->q_head)->bytes;
 		if (!fits || jqueue_pinned_waits(j))
-			bytes = jqueue_take_small(j, &records, &small);
+			bytes = jqueue_take_small(j, &records, &n_control);
 		if (!j->w_head && fits)
-			bytes = jqueue_take(j, room, &records, &small);
+			bytes = jqueue_take(j, space, &records, &n_control);
 	}
 	if (!j->w_head)
 		return;
 	j->q_bytes -= bytes;
-	group_write(j, records, small);
-	/* The next file is made ready while this one fills. */
+	write_batch(j, records, n_control);
+	/* Preallocate the next file once the current one is half full. */
 	if (j->cur_off * 2 > j->cfg.file_size && jring_next(j) == NONE)
 		jring_grow(j);
 }
 
-static void durable(struct journal *j, struct journal_req *r, unsigned *at)
+/* Applies a request that has become durable to the in-memory state. */
+static void apply_durable_request(struct journal *j, struct journal_req *r, unsigned *at)
 {
 	struct jindex *x = &j->shards[r->shard];
 	struct jreq_priv *rp = jreq_priv(r);
@@ -304,7 +305,7 @@ static void durable(struct journal *j, struct journal_req *r, unsigned *at)
 	if (r->install) {
 		(r->install_keeps ? journal_repaired : journal_installed)(
 			j, r->shard, r->install, r->install_index, r->install_term);
-		/* The replica is gone, and with it what the damage may have hit. */
+		/* The replica was removed, so corruption of its old state no longer matters. */
 		if (!r->install_keeps && !r->install_index) {
 			x->s.faulty = false;
 			x->s.why[0] = 0;
@@ -328,7 +329,7 @@ static void on_written(struct disk_write *w, int status, const struct err *e)
 
 	j->writing = false;
 	if (status) {
-		/* The first failed write or sync is the last (log-engine 10). */
+		/* A failed write or sync cannot be retried safely. */
 		journal_fail(j, e);
 		return;
 	}
@@ -343,19 +344,19 @@ static void on_written(struct disk_write *w, int status, const struct err *e)
 	if (r)
 		j->idle_at_us = clock_us(j->clock) + IDLE_US;
 	for (next = r; next; next = jreq_priv(next)->next)
-		durable(j, next, &at);
+		apply_durable_request(j, next, &at);
 	for (; r; r = next) {
 		next = jreq_priv(r)->next;
 		r->cb(r);
 	}
 	jring_shrink(j);
 	if (j->q_head)
-		group_start(j);
+		start_batch(j);
 }
 
-/* ---- the owner's side ---------------------------------------------------------------- */
+/* ---- Public interface -------------------------------------------------------------------- */
 
-/* Entries have no space; marks and votes keep a quarter file. */
+/* Returns true if only the quarter file that is reserved for control records remains. */
 static bool ring_full(const struct journal *j)
 {
 	if (j->cur == NONE || jring_may_grow(j) || jring_next(j) != NONE)
@@ -402,7 +403,7 @@ uint64_t journal_request_max(const struct journal *j)
 
 void journal_flush(struct journal *j)
 {
-	group_start(j);
+	start_batch(j);
 }
 
 uint64_t journal_tick(struct journal *j, uint64_t now_us)
@@ -410,7 +411,7 @@ uint64_t journal_tick(struct journal *j, uint64_t now_us)
 	if (j->failed)
 		return UINT64_MAX;
 	if (!j->writing && j->q_head)
-		group_start(j);
+		start_batch(j);
 	jring_outgrow(j, now_us);
 	if (j->full_us && !j->writing)
 		return now_us + STALLED_US;
@@ -418,11 +419,12 @@ uint64_t journal_tick(struct journal *j, uint64_t now_us)
 		return j->q_head && !j->writing ? now_us + STALLED_US : UINT64_MAX;
 	if (now_us < j->idle_at_us)
 		return j->idle_at_us;
-	/* Something valid follows all that was acknowledged.  In a full ring
-	 * there is no room but for the marks that will make some. */
-	if (!ring_full(j) && make_room(j, 0)) {
+	/* Write an empty batch, so that recovery cannot mistake corruption of the last
+	 * acknowledged batch for a torn write. A full ring needs the space for checkpoint
+	 * records instead. */
+	if (!ring_full(j) && ensure_space(j, 0)) {
 		j->w_head = NULL;
-		group_write(j, 0, 0);
+		write_batch(j, 0, 0);
 	}
 	j->idle_at_us = UINT64_MAX;
 	return UINT64_MAX;
@@ -432,9 +434,9 @@ void journal_renew(struct journal *j)
 {
 	if (j->writing || j->failed || j->closing || j->q_head || !jring_renew(j))
 		return;
-	/* The use counts from its first group on. */
+	/* A file's new sequence number takes effect only when a batch is written to it. */
 	j->w_head = NULL;
-	group_write(j, 0, 0);
+	write_batch(j, 0, 0);
 }
 
 bool journal_idle(const struct journal *j)
@@ -466,7 +468,7 @@ int journal_read(struct journal *j, uint32_t shard, uint64_t index, struct entry
 	const struct jplace *p = jindex_place(&j->shards[shard], index);
 	struct entry *en;
 	struct jr r;
-	size_t got;
+	size_t n_read;
 	int rv;
 
 	if (!p)
@@ -475,12 +477,12 @@ int journal_read(struct journal *j, uint32_t shard, uint64_t index, struct entry
 			       "journal",
 			       shard, index);
 	en = entry_new(shard, p->len);
-	rv = j->disk->ops->pread(j->files[p->file].file, en->rec, en->rec_len, p->off, &got, e);
-	if (!rv && (got != en->rec_len || jr_get(&r, en->rec, got) || r.shard != shard ||
+	rv = j->disk->ops->pread(j->files[p->file].file, en->rec, en->rec_len, p->off, &n_read, e);
+	if (!rv && (n_read != en->rec_len || jr_get(&r, en->rec, n_read) || r.shard != shard ||
 		    r.index != index || r.term != p->term || r.len != p->len))
 		rv = err_set(e, ERR_DAMAGED,
-			     "journal file %08u at %" PRIu64 ": entry %" PRIu64
-			     " of shard %u is damaged",
+			     "journal file %08u at offset %" PRIu64 ": entry %" PRIu64
+			     " of shard %u is corrupt",
 			     j->files[p->file].number, p->off, index, shard);
 	if (rv) {
 		entry_unref(en);
@@ -551,7 +553,7 @@ void journal_close(struct journal *j)
 	uint32_t i;
 
 	j->closing = true;
-	while (j->q_head) { /* stalled, or a simulated crash */
+	while (j->q_head) { /* Requests remain after a stall or a simulated crash. */
 		struct journal_req *r = j->q_head;
 		unsigned k;
 

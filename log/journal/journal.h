@@ -1,15 +1,18 @@
-/* The journal holds the commands of all shards of a node: one ring of files, one
- * writer, one fdatasync per group (docs/reference/disk-format.md, log-engine 4).
+/* The journal: the write-ahead log that holds the Raft entries and votes of all shards on a
+ * node. See docs/reference/disk-format.md for the format.
  *
- * Invariants
- *   synced <= written <= queued     group numbers
- *   group g+1 is written only after the fdatasync of g returned
- *   a file is used again only after every shard's durable applied index has
- *   passed its last entry there
+ * Queued requests are written together as a commit batch with one fdatasync (group commit). A
+ * batch is written only after the previous one is durable.
  *
- * Damage: a bad group with no valid group of a greater number anywhere is a torn
- * tail and is cut (reported).  Everything else is rot: the shards it may hit are
- * FAULTY, nothing is cut. */
+ * The files form a ring, and a file gets a new sequence number each time it is recycled. A
+ * shard "pins" a file, preventing its reuse, while the file holds entries above the shard's
+ * checkpoint index (its durable applied index).
+ *
+ * During recovery, an invalid batch with no valid batch after it is a torn write and is
+ * discarded. Any other invalid batch is corruption, and the shards that it may affect are
+ * marked faulty.
+ *
+ * Unless noted otherwise, call these functions only from the disk's event loop. */
 #ifndef QUIPU_LOG_JOURNAL_JOURNAL_H
 #define QUIPU_LOG_JOURNAL_JOURNAL_H
 
@@ -19,174 +22,190 @@
 
 #include <stdbool.h>
 
-#define JOURNAL_SHARDS_MAX 256	     /* shard numbers are < this */
-#define JOURNAL_REQ_ENTRIES_MAX 1024 /* entries in one request */
+#define JOURNAL_SHARDS_MAX 256	     /* Exclusive upper bound on shard IDs. */
+#define JOURNAL_REQ_ENTRIES_MAX 1024 /* Maximum entries per request. */
 
 struct journal;
 
 struct journal_config {
 	uint8_t cluster_id[16];
 	uint64_t node_id;
-	uint64_t file_size;   /* bytes, multiple of 4096; default 64 MiB */
-	uint64_t max_bytes;   /* of all files; default 4 GiB.  A ring that is full
-			       * and gets no room for seconds grows on, to twice
-			       * of it at most: what it waits for may be waiting
-			       * for it; and gives that back later, file by file */
-	uint64_t queue_bytes; /* waiting for the writer; default 64 MiB */
+	uint64_t file_size; /* In bytes; a multiple of 4096. */
+	/* Total size of all files. To break a deadlock, a ring that stays full for several
+	 * seconds may temporarily grow to about twice this size. */
+	uint64_t max_bytes;
+	uint64_t queue_bytes; /* Limit on queued bytes. */
 };
 
-/* What recovery (and later the running journal) knows of a shard.  Entries
- * [first_index, last_index] are readable by journal_read(); last_index ==
- * first_index - 1 means none. */
+/* The durable state of one shard. Entries [first_index, last_index] can be read; the range is
+ * empty if last_index == first_index - 1. */
 struct journal_shard {
-	bool present; /* the journal has heard of the shard */
-	bool faulty;  /* rot: must not vote, ack or lead; see `why` */
+	bool present; /* The journal has state for this shard. */
+	bool faulty;  /* Corrupt: the replica must not vote, acknowledge or lead. */
 	char why[160];
-	uint64_t term, vote; /* last durable VOTE; 0, 0 if none */
+	uint64_t term, vote; /* 0 if none was recorded. */
 	uint64_t first_index, last_index;
-	uint64_t last_term;		/* of last_index */
-	uint64_t mark_index, mark_term; /* last MARK: durable applied index */
-	uint32_t incarnation;		/* of its folder; 0: none was ever installed */
+	uint64_t last_term;		/* Term of the entry at last_index. */
+	uint64_t mark_index, mark_term; /* The last recorded checkpoint. */
+	uint32_t incarnation;		/* Of the shard's directory; 0 before any install. */
 };
 
-/* One request: any of a vote, a truncation, entries, a mark, or an install with no
- * more than a vote, written in this order as one piece of one group.  The struct is
- * the caller's and stays put until cb, which runs exactly once on the loop, never
- * inside the submitting call, after the fdatasync that covers it.  References on the
- * entries are taken by the journal and dropped by it. The entries array may go at once. */
+/* A write request for one shard. It may combine a vote, a truncation, entries and a checkpoint
+ * index, which are written in that order within one batch. An install may be combined only with
+ * a vote.
+ *
+ * The caller keeps the struct valid until `cb`, which runs once, after the fdatasync and never
+ * from inside journal_submit(). The journal copies the `entries` array and takes its own
+ * references. */
 struct journal_req {
 	uint32_t shard;
 	bool has_vote;
 	uint64_t term, vote;
-	uint64_t truncate_from;	      /* entries from this index on are void; 0: none */
-	struct entry *const *entries; /* ascending, consecutive indexes */
+	uint64_t truncate_from;	      /* Discard entries from this index on; 0 for none. */
+	struct entry *const *entries; /* Indexes must be consecutive. */
 	unsigned n_entries;
 	bool has_mark;
 	uint64_t mark_index, mark_term;
-	/* A snapshot is in force: the folder's incarnation, applied index and
-	 * term are these; all entries before are void, also those that wait,
-	 * and the next is index + 1.  Index 0: the replica is gone, and what comes
-	 * next begins with nothing, save for the vote.  With `keeps` no entry is void:
-	 * the log goes on as it is, and has the one at install_index or those right
-	 * behind it. */
+	/* A non-zero install_generation switches the shard to that directory generation, which
+	 * holds a snapshot at install_index and install_term. All earlier entries, including
+	 * queued ones, are discarded, and the log resumes at install_index + 1. An index of 0
+	 * records that the replica was removed; only its vote is kept.
+	 *
+	 * With install_keeps_log (a repair), no entries are discarded. The log must then
+	 * contain install_index or start immediately after it. */
 	uint32_t install;
 	bool install_keeps;
 	uint64_t install_index, install_term;
 	void (*cb)(struct journal_req *r);
 	void *arg;
-	void *priv[6]; /* the journal's */
+	void *priv[6]; /* Private to the journal. */
 };
 
-/* Called once when the writer failed: the owner ends the process. */
+/* Called once, after a write or sync has failed. The owner must terminate the process. */
 typedef void (*journal_fatal_cb)(void *arg, const struct err *e);
 
-/* Opens or creates journal/ on `disk`, scans all files.  Errors: ERR_VERSION
- * (newer format: nothing is changed), ERR_DAMAGED (file headers of this node all
- * bad), ERR_CONFIG (other cluster or node id), ERR_NOSPACE, ERR_IO. */
+/* Opens or creates the directory journal/ and recovers its contents. Blocks. Returns 0,
+ * ERR_VERSION (newer format; nothing is modified), ERR_DAMAGED (all file headers are corrupt),
+ * ERR_CONFIG (different cluster or node ID), ERR_NOSPACE or ERR_IO. */
 int journal_open(struct journal **out, struct disk *disk, struct clock *clock,
 		 const struct journal_config *cfg, journal_fatal_cb fatal, void *fatal_arg,
 		 struct err *e);
-/* Nothing may be being written, save after a simulated crash.  Requests that still
- * wait (journal_stalled) are given up: no callback. */
+
+/* Frees the journal and drops queued requests without calling them back. No write may be in
+ * flight, unless the disk has been stopped. */
 void journal_close(struct journal *j);
 
 const struct journal_shard *journal_shard(const struct journal *j, uint32_t shard);
-/* Read an entry back (recovery, lagging followers): new reference, checksum
- * verified.  ERR_NOT_FOUND outside [first, last]; ERR_DAMAGED on rot. */
+
+/* Reads and verifies an entry, blocking on the disk. The caller owns the reference in *out.
+ * Returns 0, ERR_NOT_FOUND if the index is out of range, ERR_DAMAGED, or a read error. */
 int journal_read(struct journal *j, uint32_t shard, uint64_t index, struct entry **out,
 		 struct err *e);
-/* Term of an entry in range without reading it; 0 if out of range. */
+
+/* Returns the term of an entry from memory, or 0 if the index is out of range. */
 uint64_t journal_term(const struct journal *j, uint32_t shard, uint64_t index);
 
-/* Queue a request.  ERR_FULL (and no callback) when queue_bytes wait or the ring
- * is at max_bytes; the pinning shard is then journal_pinned_by().  Requests with
- * only votes, truncations, marks and installs are never refused as full, nor is a barrier
- * (one entry of its type byte).  A truncation alone makes room, where what it voids is
- * what fills the ring.  Entries of the shard that pins the oldest file are taken at
- * max_bytes too, as far as a part of the space kept for votes and marks goes. */
+/* Queues a request. Returns 0, or ERR_FULL without a callback if the queue or the ring is full.
+ *
+ * Requests that may be needed to free space are exempt: those without entries, and Raft
+ * barriers, are always accepted. Entries of a shard that pins the oldest file may use part of
+ * the space that is reserved for these requests. */
 int journal_submit(struct journal *j, struct journal_req *r);
-/* Bytes of entries that one request should not exceed (a single entry may): several
- * fit a file, so that what marks and votes need is never taken by one. */
+
+/* Returns the recommended limit on entry bytes per request, which keeps one request from
+ * consuming the reserved space. A request with a single entry may exceed it. */
 uint64_t journal_request_max(const struct journal *j);
-/* Hand the queue to the writer now if it is idle; call at the end of each turn
- * of the loop.  While a group is being written, the queue gathers the next. */
+
+/* Starts writing the queued requests, unless a write is in flight. Call it at the end of each
+ * event loop iteration. */
 void journal_flush(struct journal *j);
-/* Timed work: the empty group that follows within 100 ms after the queue ran
- * empty.  Returns the next deadline, monotonic us, UINT64_MAX for none. */
+
+/* Retries stalled writes, and writes an empty batch after 100 ms of idleness. Returns the next
+ * deadline in monotonic microseconds, or UINT64_MAX. */
 uint64_t journal_tick(struct journal *j, uint64_t now_us);
-/* Nothing is queued or in flight, also no file that comes or goes. */
+
+/* Returns true if no request is queued or in flight and no file is being created or removed. */
 bool journal_idle(const struct journal *j);
-/* After journal_tick(): what is queued finds no room, and nothing runs that makes
- * some. */
+
+/* Returns true if queued requests do not fit and no operation in progress will free space.
+ * Meaningful after journal_tick(). */
 bool journal_stalled(const struct journal *j);
 
-/* Less than an eighth of the ring is free: time to take no new work from clients.
- * What is left is for entries of other leaders and for those by which a new
- * leader commits what it finds: a ring that is full of entries of which nobody
- * knows that they are committed would never empty. */
+/* Returns true if less than an eighth of the ring is free, in which case new client writes
+ * should be rejected. The remainder is for replication and for the entries that a new leader
+ * needs to commit its log; a ring full of uncommitted entries could never be recycled. */
 bool journal_crowded(const struct journal *j);
-/* Shard whose durable applied index keeps the oldest used file from being
- * recycled, when files in use are above 3/4 of max or a damaged one waits for it;
- * UINT32_MAX if none. */
+
+/* Returns a shard that should checkpoint because it pins the oldest file, or UINT32_MAX. A
+ * shard is reported only if the ring is 3/4 used or a corrupt file needs recycling. */
 uint32_t journal_pinned_by(const struct journal *j);
-/* Hold entries from `index` on for a lagging follower as long as the ring stays
- * under 3/4 of max_bytes (UINT64_MAX: no hold). */
+
+/* Retains entries from `index` on for a lagging follower, while the ring is within 3/4 of
+ * max_bytes. UINT64_MAX releases the hold. */
 void journal_hold(struct journal *j, uint32_t shard, uint64_t index);
-/* What the disk has room for, everything at first: so many bytes of new files, and
- * entries at all; without that journal_submit() refuses them as a full ring does. */
+
+/* Applies disk pressure limits: the ring may grow by at most grow_bytes, and unless
+ * accept_entries is set, journal_submit() rejects entries other than barriers. Initially there
+ * are no limits. */
 void journal_limit(struct journal *j, uint64_t grow_bytes, bool entries);
-uint64_t journal_grown(const struct journal *j); /* bytes of files since then */
+uint64_t journal_grown(const struct journal *j); /* Bytes added since journal_set_disk_limits(). */
 
 struct journal_stats {
 	uint64_t groups, requests, entries, bytes, syncs;
 	uint64_t files, files_used, queued_bytes;
 	uint64_t torn_tails, sync_us_last;
-	uint64_t sync_us_hist[32]; /* log2 buckets of fdatasync+write, us */
+	uint64_t sync_us_hist[32]; /* Write plus sync latency, in log2 microsecond buckets. */
 };
 void journal_stats(const struct journal *j, struct journal_stats *out);
 
-/* ---- damage that nobody reads (check.c) -------------------------------
+/* The state of a scrub pass, which re-reads the durable journal from oldest file to newest.
  *
- * All that is durable is read again and checked as the next start would, file by file in
- * the order in which they were written.  journal_check_next() on the loop says what,
- * journal_check_read() reads it on the helper thread, journal_check_judge() on the loop
- * says whether that was damage. */
+ * After journal_check_begin(), repeat journal_check_next() on the loop, journal_check_read() on
+ * the helper thread, and journal_check_result() on the loop. */
 struct journal_check {
 	struct disk_file *file;
-	uint32_t number;       /* of the file's name */
-	uint64_t use, at, end; /* of the file; read up to; what of it is durable */
-	uint64_t group;	       /* the next one's number; 0: the header tells */
-	uint64_t last_use;     /* the pass ends with it */
-	uint64_t bytes;	       /* read so far, of all files */
-	struct err bad;	       /* code 0: all was good */
+	uint32_t number;       /* The number in the file's name. */
+	uint64_t use, at, end; /* The file's sequence number, read position and durable length. */
+	uint64_t group;	       /* The expected number of the next batch. */
+	uint64_t last_use;     /* The last file of this pass. */
+	uint64_t bytes;	       /* Total bytes verified. */
+	struct err bad;	       /* Its code is 0 if the last read was valid. */
 };
 void journal_check_begin(const struct journal *j, struct journal_check *c);
-/* false: the pass is over. */
-bool journal_check_next(const struct journal *j, struct journal_check *c);
-void journal_check_read(struct journal_check *c, const struct disk *disk, uint64_t budget);
-/* true: `bad` names it.  What the journal knows is in memory, and better than that file:
- * it is used anew as soon as no shard needs it, and so are those written before it. */
-bool journal_check_judge(struct journal *j, struct journal_check *c);
-/* With ticks: a file that waits for that is begun, if it may be.  Shards that keep it
- * are journal_pinned_by(), one after the other. */
-void journal_renew(struct journal *j);
-bool journal_renews(const struct journal *j); /* some file waits */
 
-/* Read-only walk for quipu-dump: never writes, goes on after
- * damage.  Events are given in file order; `damage` is NULL or says what is
- * wrong with the thing at (file, offset). */
+/* Selects the next range to read. Returns false when the pass is complete. */
+bool journal_check_next(const struct journal *j, struct journal_check *c);
+
+/* Reads and verifies about `budget` bytes. */
+void journal_check_read(struct journal_check *c, const struct disk *disk, uint64_t budget);
+
+/* Returns true if the last read found corruption, which c->error describes. The in-memory state
+ * is still correct, so the file and all older ones are scheduled for recycling. */
+bool journal_check_judge(struct journal *j, struct journal_check *c);
+
+/* Recycles the next file that is scheduled because of corruption, unless it is pinned. Call it
+ * periodically. */
+void journal_renew(struct journal *j);
+bool journal_renews(const struct journal *j); /* True while such a file remains. */
+
+/* A file, batch, record or corrupt region found by journal_walk(). `corruption` is NULL or
+ * describes the problem at this offset. */
 struct journal_walk_event {
 	const char *file;
 	uint64_t offset;
 	enum { JW_FILE, JW_GROUP, JW_RECORD, JW_DAMAGE } what;
 	uint64_t use, group;
 	uint32_t shard;
-	uint8_t type; /* enum journal_record_type */
+	uint8_t type; /* An enum journal_record_type. */
 	uint64_t term, index;
 	const uint8_t *payload;
 	uint32_t len;
 	const char *damage;
 };
+
+/* Reports the contents of the journal files in `dir` in file name order, for offline
+ * inspection. Never writes, and continues past corruption. Returns 0 or the error from reading
+ * a file. */
 int journal_walk(struct disk *disk, const char *dir,
 		 void (*cb)(void *arg, const struct journal_walk_event *ev), void *arg,
 		 struct err *e);

@@ -1,5 +1,5 @@
-/* Insides of the journal, shared by journal.c (writer), ring.c (files),
- * queue.c, scan.c (recovery) and check.c (the scrubber). */
+/* Private declarations of the journal. A "control record" is any record other than a Raft
+ * entry: a vote, truncation, checkpoint index or snapshot install. */
 #ifndef QUIPU_LOG_JOURNAL_JOURNAL_IMPL_H
 #define QUIPU_LOG_JOURNAL_JOURNAL_IMPL_H
 
@@ -9,28 +9,28 @@
 #define JOURNAL_FILES_MAX 4096
 #define JOURNAL_DIR "journal"
 
-/* Where an entry lies. */
+/* The location of an entry. */
 struct jplace {
-	uint64_t term, off; /* off: of its record header */
+	uint64_t term, off; /* `off` is the file offset of the record header. */
 	uint32_t file, len;
 };
 
-/* Entries [first, first + n) of a shard; `head` of the array may be unused. */
+/* The index of one shard. locations[head + i] describes entry s.first_index + i, for i < n. */
 struct jindex {
-	struct journal_shard s; /* what others see */
+	struct journal_shard s; /* Returned by journal_shard(). */
 	struct jplace *at;
 	uint32_t head, n, cap;
-	uint64_t hold; /* keep entries from here on */
+	uint64_t hold; /* See journal_hold(). */
 };
 
 #define JOURNAL_NO_FILE UINT32_MAX
 
 struct jfile {
 	struct disk_file *file;
-	uint32_t number; /* of its name */
-	uint64_t use;	 /* 0: never used, or free again */
-	uint64_t end;	 /* of what is durable in this use */
-	uint64_t *last;	 /* per shard: highest entry index in it */
+	uint32_t number; /* The number in the file's name. */
+	uint64_t use;	 /* 0 if the file holds no data. */
+	uint64_t end;	 /* Durable length since the file was last recycled. */
+	uint64_t *last;	 /* The highest entry index in this file, per shard. */
 };
 
 struct journal {
@@ -43,13 +43,13 @@ struct journal {
 
 	struct jfile files[JOURNAL_FILES_MAX];
 	uint32_t n_files;
-	uint32_t n_free; /* of them, that could be written next */
+	uint32_t n_free; /* Files that can be recycled now. */
 	uint32_t next_number;
 	uint64_t next_use, next_group;
-	uint32_t cur; /* file being written; UINT32_MAX before the first */
+	uint32_t cur; /* The file being written, or JOURNAL_NO_FILE. */
 	uint64_t cur_off;
 
-	/* queue of requests, then the group being written */
+	/* The queued requests (q_) and those in the batch being written (w_). */
 	struct journal_req *q_head, **q_tail;
 	struct journal_req *w_head;
 	uint64_t q_bytes;
@@ -57,29 +57,30 @@ struct journal {
 	struct disk_write write;
 	struct iovec *iov;
 	unsigned iov_cap;
-	struct buf scratch; /* headers, rows, small records of the group */
+	struct buf scratch; /* Headers and control records of the batch in flight. */
 	uint64_t write_start_us;
-	uint64_t *held_off; /* places of the entries of the group being written */
+	uint64_t *held_off; /* File offsets of the entries in that batch. */
 	unsigned held_n, held_cap;
-	uint64_t idle_at_us; /* due time of the empty group, UINT64_MAX none */
-	uint64_t full_us;    /* no room for what waits or was refused, since; 0: no */
-	uint64_t refused_us; /* when entries last found a full ring */
-	uint64_t outgrown;   /* bytes that the ring may have above max_bytes */
+	uint64_t idle_at_us; /* When to write an empty batch, or UINT64_MAX. */
+	uint64_t full_us;    /* When the ring became full, or 0. */
+	uint64_t refused_us; /* When entries were last rejected for lack of space. */
+	uint64_t outgrown;   /* Bytes by which the ring may exceed max_bytes. */
 
 	struct disk_work grow;
 	bool growing;
-	uint64_t grow_left, grown_bytes; /* by journal_limit(), and since then */
+	uint64_t grow_left, grown_bytes; /* See journal_set_disk_limits(). */
 	bool no_entries;
 	int grow_status;
 	struct err grow_err;
 	struct disk_file *grown;
 	uint64_t grow_retry_us;
 
-	uint64_t renew; /* files up to this use are to be used anew; 0: none */
+	/* Recycle files up to this sequence number because of corruption; 0 for none. */
+	uint64_t renew;
 
 	struct disk_work shrink;
-	bool shrinking, marked; /* marked: since the last look at what is too much */
-	struct jfile gone;	/* the file that is being removed */
+	bool shrinking, marked; /* `checkpointed` is cleared by each attempt to shrink. */
+	struct jfile gone;
 	int shrink_status;
 	bool unlinked;
 	struct err shrink_err;
@@ -90,86 +91,102 @@ struct journal {
 
 struct jreq_priv {
 	struct journal_req *next;
-	struct entry **entries; /* own copy of the array, with references */
+	struct entry **entries; /* A private copy of the array, holding references. */
 	uint64_t bytes;
 };
 _Static_assert(sizeof(struct jreq_priv) <= sizeof(((struct journal_req *)0)->priv),
-	       "jreq_priv fits");
+	       "struct jreq_priv must fit in journal_req.priv");
 static inline struct jreq_priv *jreq_priv(struct journal_req *r)
 {
 	return (struct jreq_priv *)(void *)r->priv;
 }
 
-/* index.c: the index of a shard; used by recovery in the same order */
-/* NULL: not here. */
+/* index.c: updated in log order, both by the writer and by recovery. */
+/* Returns the location of an entry, or NULL if the index is out of range. */
 struct jplace *jindex_place(const struct jindex *x, uint64_t index);
 void jindex_append(struct jindex *x, uint64_t index, const struct jplace *p);
 void jindex_truncate(struct jindex *x, uint64_t from);
 void jindex_drop_below(struct jindex *x, uint64_t index);
-/* The file has another place in the list. */
+
+/* Updates the locations after a file has moved within journal.files. */
 void jindex_moved(struct jindex *x, uint32_t from, uint32_t to);
 void jindex_vote(struct jindex *x, uint64_t term, uint64_t vote);
 
-/* journal.c.  The first failed write or sync is the last. */
+/* Stops all further writes and calls the fatal error callback, once. */
 void journal_fail(struct journal *j, const struct err *e);
 
-/* ring.c: of the index and of the files */
-/* Entries from `from` on are void, and what is void pins no file. */
+/* ring.c */
+/* Discards the shard's entries from index `from` on, so that they no longer pin files. */
 void journal_truncated(struct journal *j, uint32_t shard, uint64_t from);
-/* A snapshot at `index` takes the place of all entries of the shard. */
-void journal_installed(struct journal *j, uint32_t shard, uint32_t incarnation, uint64_t index,
+
+/* Replaces all entries of the shard with a snapshot at `index`. */
+void journal_installed(struct journal *j, uint32_t shard, uint32_t generation, uint64_t index,
 		       uint64_t term);
-/* Another folder with the state at `index`; entries stay. */
-void journal_repaired(struct journal *j, uint32_t shard, uint32_t incarnation, uint64_t index,
+
+/* Switches the shard to a repaired directory whose state is at `index`, keeping its entries. */
+void journal_repaired(struct journal *j, uint32_t shard, uint32_t generation, uint64_t index,
 		      uint64_t term);
 
-/* The file that is used again next, or was never used; JOURNAL_NO_FILE: there is one
- * file.  A never used one pins nothing. */
+/* Returns the next file in recycling order (unused files first), or JOURNAL_NO_FILE if there is
+ * only the current file. */
 uint32_t jring_oldest(const struct journal *j);
-/* The same if it may be written now. */
+
+/* Like jring_oldest(), but returns JOURNAL_NO_FILE unless that file can be overwritten now. */
 uint32_t jring_next(const struct journal *j);
-/* After whatever may free a file or take one. */
+
+/* Recomputes n_free. Call it after any change that can pin or unpin a file. */
 void jring_count_free(struct journal *j);
-void jring_begin(struct journal *j, uint32_t file); /* it is the current one */
+void jring_begin(struct journal *j, uint32_t file); /* Recycles `file` and makes it current. */
 bool jring_may_grow(const struct journal *j);
-void jring_grow(struct journal *j); /* if it may, by the helper thread */
-/* After marks: if the ring is larger than it should be and half of it is free, its oldest
- * file goes.  Nothing is being written. */
+void jring_grow(struct journal *j); /* Adds a file in the background, if the limits allow. */
+/* Removes the oldest file if the ring is oversized and at least half free. No write may be in
+ * flight. */
 void jring_shrink(struct journal *j);
-/* The next file is begun where a damaged one waits for it, and may be had.  Nothing is
- * being written. */
+
+/* Switches to the next file early if a corrupt file needs recycling. Returns true if it
+ * switched. No write may be in flight. */
 bool jring_renew(struct journal *j);
-/* With each tick. */
+
+/* Lets a ring that has been full for too long exceed max_bytes. Called on every tick. */
 void jring_outgrow(struct journal *j, uint64_t now_us);
-/* Of a new journal; waits for the disk. */
+
+/* Creates the first file of a new journal. Blocks. */
 int jring_first(struct journal *j, struct err *e);
 
-/* queue.c.  Each takes requests off the queue into the group (w_head) and
- * returns their bytes. */
+/* Returns an upper bound on the size of a request's records. */
 uint64_t jqueue_bytes(struct journal_req *r);
-/* Entries and truncations of the shard that wait will not be written: an install
- * takes their place, and may need the room that they wait for. */
+
+/* Drops the shard's queued entries and truncations, which a snapshot install supersedes. The
+ * install may need the space that they are waiting for. */
 void jqueue_void(struct journal *j, uint32_t shard);
-/* One entry of a type byte alone. */
+
+/* Returns true for a lone Raft barrier: one entry that has only its type byte. */
 bool jqueue_is_barrier(struct entry *const *entries, unsigned n);
-/* Bytes of the group that may be made now; the queue is not empty. */
+
+/* Returns an upper bound on the record bytes of the next batch. The queue must not be empty. */
 uint64_t jqueue_group(const struct journal *j);
-/* In order until the group is full, or so many bytes; at least one. */
-uint64_t jqueue_take(struct journal *j, uint64_t room, unsigned *records, unsigned *small);
-/* There is no room for what is first.  Votes and marks pass it, as far as the
- * current file has room: a mark may be what frees the next file, and neither
- * depends on entries in front of it.  So do barriers and truncations alone, unless
- * something of their shard waits in front: by its barrier a new leader commits what
- * fills the ring, and a truncation voids it.  So do, in the same way, entries of the
- * shard that pins the oldest file: what pins it may be committed only with them, here
- * or by a leader elsewhere that counts on this node. */
-uint64_t jqueue_take_small(struct journal *j, unsigned *records, unsigned *small);
-/* Entries of that shard wait. */
+
+/* Moves requests from the head of the queue to w_head, up to `space` bytes or the batch limit,
+ * but always at least one. Returns their size in bytes. */
+uint64_t jqueue_take(struct journal *j, uint64_t space, unsigned *records, unsigned *n_control);
+
+/* Like jqueue_take(), but for a full ring: selects the requests that may use the reserved space
+ * because they help to free a file.
+ *
+ * Votes and checkpoint records may overtake any request. The following may overtake only
+ * requests of other shards: barriers, with which a new leader commits its log; truncations; and
+ * entries of a shard that pins the oldest file, whose older entries may be able to commit only
+ * together with them. */
+uint64_t jqueue_take_small(struct journal *j, unsigned *records, unsigned *n_control);
+
+/* Returns true if entries are queued for a shard that pins the oldest file. */
 bool jqueue_pinned_waits(const struct journal *j);
-/* These are such, and jqueue_take_small() has room for them now. */
+
+/* Returns true if the shard of `r` pins the oldest file and its entries fit in the reserved
+ * space. */
 bool jqueue_reserve_takes(const struct journal *j, const struct journal_req *r);
 
-/* scan.c */
+/* Recovers the in-memory state from the files (scan.c). Fails like journal_open(). */
 int journal_scan(struct journal *j, struct err *e);
 
 #endif

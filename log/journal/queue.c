@@ -1,19 +1,20 @@
-/* The journal's queue: which of the waiting requests make the next group. */
+/* Selects the queued journal requests that form the next commit batch. Requests are normally
+ * taken in FIFO order. When the ring of files is full, those that help to free a file go first. */
 #include "log/journal/journal_impl.h"
 
 #include <stdlib.h>
 
-#define GROUP_BYTES_MAX (8u << 20)
+#define BATCH_BYTES_MAX (8u << 20)
 
-/* Small records of a request: vote, truncation, mark. */
-static unsigned small_records(const struct journal_req *r)
+/* Counts the records of a request other than its entries. */
+static unsigned count_control_records(const struct journal_req *r)
 {
 	return r->has_vote + (r->truncate_from != 0) + r->has_mark + (r->install != 0);
 }
 
 uint64_t jqueue_bytes(struct journal_req *r)
 {
-	uint64_t n = small_records(r) * 64;
+	uint64_t n = count_control_records(r) * 64;
 	unsigned i;
 
 	for (i = 0; i < r->n_entries; i++)
@@ -48,36 +49,36 @@ void jqueue_void(struct journal *j, uint32_t shard)
 	}
 }
 
-static uint64_t group_max(const struct journal *j)
+static uint64_t max_batch_bytes(const struct journal *j)
 {
 	uint64_t half = (j->cfg.file_size - JF_HEADER) / 2;
 
-	return half < GROUP_BYTES_MAX ? half : GROUP_BYTES_MAX;
+	return half < BATCH_BYTES_MAX ? half : BATCH_BYTES_MAX;
 }
 
 uint64_t jqueue_group(const struct journal *j)
 {
-	uint64_t first = jreq_priv(j->q_head)->bytes, max = group_max(j);
+	uint64_t first = jreq_priv(j->q_head)->bytes, max = max_batch_bytes(j);
 	uint64_t n = j->q_bytes < max ? j->q_bytes : max;
 
 	return n > first ? n : first;
 }
 
-struct taking {
+struct batch_builder {
 	struct journal_req **tail;
-	unsigned *records, *small;
+	unsigned *records, *n_control;
 	uint64_t bytes;
 };
 
-static struct taking take_begin(struct journal *j, unsigned *records, unsigned *small)
+static struct batch_builder begin_batch(struct journal *j, unsigned *records, unsigned *n_control)
 {
-	*records = *small = 0;
+	*records = *n_control = 0;
 	j->w_head = NULL;
-	return (struct taking){ &j->w_head, records, small, 0 };
+	return (struct batch_builder){ &j->w_head, records, n_control, 0 };
 }
 
-/* Out of the queue at *pp, into the group. */
-static void take_one(struct journal *j, struct taking *t, struct journal_req **pp)
+/* Moves the request at *pp from the queue to the batch. */
+static void move_to_batch(struct journal *j, struct batch_builder *t, struct journal_req **pp)
 {
 	struct journal_req *r = *pp;
 	struct jreq_priv *rp = jreq_priv(r);
@@ -89,94 +90,101 @@ static void take_one(struct journal *j, struct taking *t, struct journal_req **p
 	*t->tail = r;
 	t->tail = &rp->next;
 	t->bytes += rp->bytes;
-	*t->records += r->n_entries + small_records(r);
-	*t->small += small_records(r);
+	*t->records += r->n_entries + count_control_records(r);
+	*t->n_control += count_control_records(r);
 }
 
-uint64_t jqueue_take(struct journal *j, uint64_t room, unsigned *records, unsigned *small)
+uint64_t jqueue_take(struct journal *j, uint64_t space, unsigned *records, unsigned *n_control)
 {
-	struct taking t = take_begin(j, records, small);
-	uint64_t max = group_max(j);
+	struct batch_builder t = begin_batch(j, records, n_control);
+	uint64_t max = max_batch_bytes(j);
 
-	if (room < max)
-		max = room;
+	if (space < max)
+		max = space;
 
 	while (j->q_head) {
 		const struct journal_req *r = j->q_head;
-		unsigned n = r->n_entries + small_records(r);
+		unsigned n = r->n_entries + count_control_records(r);
 
 		if (j->w_head &&
 		    (t.bytes + jreq_priv(j->q_head)->bytes > max || *records + n > JG_RECORDS_MAX))
 			break;
-		take_one(j, &t, &j->q_head);
+		move_to_batch(j, &t, &j->q_head);
 	}
 	return t.bytes;
 }
 
-/* It waits for this shard: what it holds of it is above its mark. */
-static bool pins(const struct journal *j, uint32_t old, uint32_t shard)
+/* Returns true if the oldest file holds entries above the shard's checkpoint index. */
+static bool shard_pins_file(const struct journal *j, uint32_t oldest, uint32_t shard)
 {
-	return old != JOURNAL_NO_FILE && j->files[old].last[shard] > j->shards[shard].s.mark_index;
+	return oldest != JOURNAL_NO_FILE &&
+	       j->files[oldest].last[shard] > j->shards[shard].s.mark_index;
 }
 
-/* How much of the last file a request may take.  Each is a page at the worst, and
- * other shards may vote, mark and install any number of times while one of them pins
- * the oldest file: entries of that one leave the last three sixteenths, votes and
- * barriers of others the last eighth, and all but what that one marks, voids or
- * installs the last sixteenth.  Its votes are of more use than others': with one
- * that waits it answers nobody, and is not even offered the snapshot that would make
- * room. */
-static uint64_t small_room(const struct journal *j, uint32_t old, const struct journal_req *r,
-			   bool entries)
+/* Returns how many bytes of a full ring's last file a request may use. Other shards can write
+ * any number of control records while one shard pins the oldest file, so each kind of request
+ * must leave part of the file for more urgent ones:
+ *
+ *                                    pinning shard   other shards
+ *   entries                          3/16            not written
+ *   vote, barrier                    1/16            2/16
+ *   checkpoint, truncation, install  0               1/16
+ *
+ * The pinning shard's votes take priority because a replica with an unwritten vote cannot
+ * respond to the leader, and so would never receive the snapshot that frees the file. */
+static uint64_t usable_reserve(const struct journal *j, uint32_t oldest,
+			       const struct journal_req *r, bool entries)
 {
-	uint64_t room, keep;
+	uint64_t space, reserved;
 
 	if (j->cur == JOURNAL_NO_FILE)
 		return 0;
-	room = j->cfg.file_size - j->cur_off;
+	space = j->cfg.file_size - j->cur_off;
 	if (entries)
-		keep = j->cfg.file_size / 16 * 3;
+		reserved = j->cfg.file_size / 16 * 3;
 	else if (r->has_mark || r->install || r->truncate_from)
-		keep = pins(j, old, r->shard) ? 0 : j->cfg.file_size / 16;
+		reserved = shard_pins_file(j, oldest, r->shard) ? 0 : j->cfg.file_size / 16;
 	else
-		keep = pins(j, old, r->shard) ? j->cfg.file_size / 16 : j->cfg.file_size / 8;
-	return room > keep ? room - keep : 0;
+		reserved = shard_pins_file(j, oldest, r->shard) ? j->cfg.file_size / 16 :
+								  j->cfg.file_size / 8;
+	return space > reserved ? space - reserved : 0;
 }
 
 bool jqueue_reserve_takes(const struct journal *j, const struct journal_req *r)
 {
-	uint64_t bytes = JG_HEADER + 2 * JG_ROW + small_records(r) * 64;
-	uint32_t old = jring_oldest(j);
+	uint64_t bytes = JG_HEADER + 2 * JG_ROW + count_control_records(r) * 64;
+	uint32_t oldest = jring_oldest(j);
 	struct journal_req *q;
 	unsigned i;
 
-	if (!pins(j, old, r->shard))
+	if (!shard_pins_file(j, oldest, r->shard))
 		return false;
 	for (i = 0; i < r->n_entries; i++)
 		bytes += r->entries[i]->rec_len;
 	for (q = j->q_head; q; q = jreq_priv(q)->next)
 		if (q->shard == r->shard)
 			bytes += jreq_priv(q)->bytes;
-	return bytes <= small_room(j, old, r, true);
+	return bytes <= usable_reserve(j, oldest, r, true);
 }
 
 bool jqueue_pinned_waits(const struct journal *j)
 {
-	uint32_t old = jring_oldest(j);
+	uint32_t oldest = jring_oldest(j);
 	struct journal_req *r;
 
 	for (r = j->q_head; r; r = jreq_priv(r)->next)
-		if (r->n_entries && pins(j, old, r->shard))
+		if (r->n_entries && shard_pins_file(j, oldest, r->shard))
 			return true;
 	return false;
 }
 
-uint64_t jqueue_take_small(struct journal *j, unsigned *records, unsigned *small)
+uint64_t jqueue_take_small(struct journal *j, unsigned *records, unsigned *n_control)
 {
-	struct taking t = take_begin(j, records, small);
+	struct batch_builder t = begin_batch(j, records, n_control);
 	struct journal_req **pp = &j->q_head;
-	uint64_t behind[JOURNAL_SHARDS_MAX / 64] = { 0 }; /* bits of shards */
-	uint32_t old = jring_oldest(j);
+	/* Bitmap of shards with a skipped request. */
+	uint64_t blocked[JOURNAL_SHARDS_MAX / 64] = { 0 };
+	uint32_t oldest = jring_oldest(j);
 	unsigned rows = 2;
 
 	while (*pp) {
@@ -184,17 +192,19 @@ uint64_t jqueue_take_small(struct journal *j, unsigned *records, unsigned *small
 		uint64_t bit = 1ull << (r->shard & 63);
 		bool barrier = jqueue_is_barrier(jreq_priv(*pp)->entries, r->n_entries);
 		bool entries = r->n_entries && (!barrier || r->truncate_from);
-		bool waits = (entries && !pins(j, old, r->shard)) ||
-			     ((r->n_entries || r->truncate_from) && behind[r->shard / 64] & bit);
+		bool must_wait = (entries && !shard_pins_file(j, oldest, r->shard)) ||
+				 ((r->n_entries || r->truncate_from) &&
+				  blocked[r->shard / 64] & bit);
 
-		/* Each with a row of its own, at the worst. */
-		if (waits || *records + r->n_entries + small_records(r) > JG_RECORDS_MAX ||
+		/* Assume the worst case of one summary row per request. */
+		if (must_wait ||
+		    *records + r->n_entries + count_control_records(r) > JG_RECORDS_MAX ||
 		    JG_HEADER + t.bytes + jreq_priv(*pp)->bytes + rows * JG_ROW >
-			    small_room(j, old, r, entries)) {
-			behind[r->shard / 64] |= bit;
+			    usable_reserve(j, oldest, r, entries)) {
+			blocked[r->shard / 64] |= bit;
 			pp = &jreq_priv(*pp)->next;
 		} else {
-			take_one(j, &t, pp);
+			move_to_batch(j, &t, pp);
 			rows++;
 		}
 	}

@@ -1,12 +1,11 @@
-/* The ring of files: which may be written next, and how many there are.
+/* Manages the journal's ring of files: recycling, growing and shrinking.
  *
- * Files are used in turn.  One that holds nothing above any shard's mark (and
- * hold) is used again, the oldest first, so the uses in force are consecutive.
- * A new one is written full of zeros by the helper thread ahead of need.
+ * Files are recycled oldest first, so the live sequence numbers are consecutive. A file can be
+ * recycled once every shard has checkpointed past its entries and no follower hold covers them.
+ * The helper thread preallocates new files by filling them with zeros.
  *
- * A ring above its size gets smaller by its oldest file, which is the beginning of the
- * log: the log is as good without it as with it.  But not with it and without the file
- * behind it: none is used again until the folder that has lost the name is synced. */
+ * An oversized ring shrinks by removing its oldest file. No file is recycled until the removal
+ * is durable: if the removed file reappeared after a crash, recovery would find a gap after it. */
 #include "base/alloc.h"
 #include "base/logf.h"
 #include "log/journal/journal_impl.h"
@@ -21,13 +20,13 @@
 /* Larger writes get larger page cache folios, which every later small sync has to scan. */
 #define GROW_CHUNK (128u << 10)
 #define GROW_SYNC_BYTES (2u << 20)
-#define REFUSED_US 200000 /* whoever was refused asks again sooner */
+#define RECENT_REJECTION_US 200000 /* Longer than the retry interval of a rejected caller. */
 #define SHRINK_RETRY_US 60000000
-#define FULL_US 5000000 /* a ring that is full for so long may outgrow its size */
+#define FULL_US 5000000 /* A ring that is full for this long may exceed max_bytes. */
 
-/* ---- which file ----------------------------------------------------------------- */
+/* ---- Recycling files --------------------------------------------------------------------- */
 
-void journal_installed(struct journal *j, uint32_t shard, uint32_t incarnation, uint64_t index,
+void journal_installed(struct journal *j, uint32_t shard, uint32_t generation, uint64_t index,
 		       uint64_t term)
 {
 	struct jindex *x = &j->shards[shard];
@@ -37,23 +36,22 @@ void journal_installed(struct journal *j, uint32_t shard, uint32_t incarnation, 
 	x->s.first_index = index + 1;
 	x->s.last_index = index;
 	x->s.last_term = term;
-	x->s.incarnation = incarnation;
-	/* Above the mark, save for a replica that is gone: the next one on this node
-	 * begins with nothing. */
+	x->s.incarnation = generation;
+	/* This raises the checkpoint index, except that removing a replica resets it to 0. */
 	x->s.mark_index = index;
 	x->s.mark_term = term;
-	/* What it voids pins no file. */
+	/* The discarded entries no longer pin any file. */
 	for (i = 0; i < j->n_files; i++)
 		j->files[i].last[shard] = 0;
 }
 
-/* The log is what it was, and replay begins behind the new folder's state. */
-void journal_repaired(struct journal *j, uint32_t shard, uint32_t incarnation, uint64_t index,
+/* The entries are kept, and replay starts after the repaired state. */
+void journal_repaired(struct journal *j, uint32_t shard, uint32_t generation, uint64_t index,
 		      uint64_t term)
 {
 	struct journal_shard *s = &j->shards[shard].s;
 
-	s->incarnation = incarnation;
+	s->incarnation = generation;
 	if (index >= s->mark_index) {
 		s->mark_index = index;
 		s->mark_term = term;
@@ -70,7 +68,7 @@ void journal_truncated(struct journal *j, uint32_t shard, uint64_t from)
 			j->files[i].last[shard] = from - 1;
 }
 
-static bool file_free(const struct journal *j, const struct jfile *f, bool force)
+static bool file_is_recyclable(const struct journal *j, const struct jfile *f, bool ignore_holds)
 {
 	uint32_t s;
 
@@ -79,7 +77,8 @@ static bool file_free(const struct journal *j, const struct jfile *f, bool force
 	for (s = 0; s < JOURNAL_SHARDS_MAX; s++) {
 		const struct jindex *x = &j->shards[s];
 
-		if (f->last[s] > x->s.mark_index || (!force && f->last[s] >= x->hold && f->last[s]))
+		if (f->last[s] > x->s.mark_index ||
+		    (!ignore_holds && f->last[s] >= x->hold && f->last[s]))
 			return false;
 	}
 	return true;
@@ -96,53 +95,55 @@ static bool below_max(const struct journal *j)
 	       ring_bytes(j) + j->cfg.file_size <= j->cfg.max_bytes + j->outgrown;
 }
 
-/* Below two there is no ring: the file that is written is never the next one. */
+/* A second file is allowed even under disk pressure, because recycling needs at least two. */
 bool jring_may_grow(const struct journal *j)
 {
 	return below_max(j) && (j->grow_left >= j->cfg.file_size || j->n_files < 2);
 }
 
-/* How large the ring may get as things are. */
+/* Returns the size in bytes that the ring can reach under the current limits. */
 static uint64_t ring_max(const struct journal *j)
 {
-	uint64_t has = ring_bytes(j), max = j->cfg.max_bytes;
+	uint64_t size = ring_bytes(j), max = j->cfg.max_bytes;
 
-	if (has >= max)
-		return has;
-	if (has + j->grow_left < has)
+	if (size >= max)
+		return size;
+	if (size + j->grow_left < size)
 		return max;
-	return has + j->grow_left < max ? has + j->grow_left : max;
+	return size + j->grow_left < max ? size + j->grow_left : max;
 }
 
 uint32_t jring_oldest(const struct journal *j)
 {
-	uint32_t i, old = NONE;
+	uint32_t i, oldest = NONE;
 
 	for (i = 0; i < j->n_files; i++)
-		if (i != j->cur && (old == NONE || j->files[i].use < j->files[old].use))
-			old = i;
-	return old;
+		if (i != j->cur && (oldest == NONE || j->files[i].use < j->files[oldest].use))
+			oldest = i;
+	return oldest;
 }
 
 uint32_t jring_next(const struct journal *j)
 {
-	uint32_t old = jring_oldest(j);
-	/* Behind three quarters of the ring a lagging follower loses its hold; not
-	 * for a full disk, which may have room again before it is too late. */
-	bool force = !below_max(j) || ring_bytes(j) * 4 > j->cfg.max_bytes * 3;
+	uint32_t oldest = jring_oldest(j);
+	/* Ignore follower holds once the ring exceeds 3/4 of max_bytes. Disk pressure alone
+	 * does not override them, because it may be temporary. */
+	bool ignore_holds = !below_max(j) || ring_bytes(j) * 4 > j->cfg.max_bytes * 3;
 
-	return old != NONE && !j->shrinking && file_free(j, &j->files[old], force) ? old : NONE;
+	return oldest != NONE && !j->shrinking &&
+			       file_is_recyclable(j, &j->files[oldest], ignore_holds) ?
+		       oldest :
+		       NONE;
 }
 
-/* After whatever may free a file or take one.  Files are used again in the order
- * of their uses: one behind a file that is not free is of no use yet. */
+/* Files are recycled in order, so only those older than every pinned file count as free. */
 void jring_count_free(struct journal *j)
 {
 	uint64_t stop = UINT64_MAX;
 	uint32_t i;
 
 	for (i = 0; i < j->n_files; i++)
-		if (i == j->cur || !file_free(j, &j->files[i], true))
+		if (i == j->cur || !file_is_recyclable(j, &j->files[i], true))
 			if (j->files[i].use < stop)
 				stop = j->files[i].use;
 	j->n_free = 0;
@@ -167,12 +168,12 @@ void jring_begin(struct journal *j, uint32_t i)
 	jring_count_free(j);
 }
 
-/* Of files. */
-static uint64_t ring_room(const struct journal *j)
+/* Returns the bytes in free files, plus the bytes by which the ring can still grow. */
+static uint64_t ring_free_bytes(const struct journal *j)
 {
-	uint64_t room = j->n_free * j->cfg.file_size;
+	uint64_t space = j->n_free * j->cfg.file_size;
 
-	return jring_may_grow(j) ? room + ring_max(j) - ring_bytes(j) : room;
+	return jring_may_grow(j) ? space + ring_max(j) - ring_bytes(j) : space;
 }
 
 bool journal_renews(const struct journal *j)
@@ -185,9 +186,9 @@ bool journal_renews(const struct journal *j)
 	return false;
 }
 
-/* Of a replica that this start found to have forgotten something, the damage is all that
- * says so, until it is replaced. */
-static bool is_witness(const struct journal *j)
+/* A corrupt file may be the only durable evidence that a replica has lost state, so it must not
+ * be overwritten early while any shard is faulty. */
+static bool any_shard_faulty(const struct journal *j)
 {
 	uint32_t i;
 
@@ -197,62 +198,62 @@ static bool is_witness(const struct journal *j)
 	return false;
 }
 
-/* Files are used in turn, so those in front of it have to go by, too: each with one
- * group.  That costs room until they are free again, which a ring has that is not full;
- * and one that is full comes to this file soon enough. */
+/* To reach the corrupt file, every older file is recycled too, each receiving one batch. That
+ * wastes space temporarily, so it is skipped in a nearly full ring, which will wrap around soon
+ * anyway. */
 bool jring_renew(struct journal *j)
 {
-	uint32_t old = jring_oldest(j);
+	uint32_t oldest = jring_oldest(j);
 
-	/* The last one that was begun may not be written yet. */
-	if (!journal_renews(j) || is_witness(j) || j->shrinking || !j->cur_off)
+	/* If cur_off is 0, the previous switch has not been written yet. */
+	if (!journal_renews(j) || any_shard_faulty(j) || j->shrinking || !j->cur_off)
 		return false;
-	if (old == NONE || !file_free(j, &j->files[old], true)) {
-		/* What is being written has to be an old one first. */
+	if (oldest == NONE || !file_is_recyclable(j, &j->files[oldest], true)) {
+		/* If the current file is the corrupt one, add a file to switch to. */
 		if (j->files[j->cur].use <= j->renew)
 			jring_grow(j);
 		return false;
 	}
-	if (j->n_free + 1 < j->n_files && ring_room(j) < j->cfg.file_size + ring_max(j) / 4)
+	if (j->n_free + 1 < j->n_files && ring_free_bytes(j) < j->cfg.file_size + ring_max(j) / 4)
 		return false;
-	jring_begin(j, old);
+	jring_begin(j, oldest);
 	return true;
 }
 
 bool journal_crowded(const struct journal *j)
 {
-	uint64_t room = ring_room(j);
+	uint64_t space = ring_free_bytes(j);
 
 	if (j->cur != NONE && j->cur_off < j->cfg.file_size / 4 * 3)
-		room += j->cfg.file_size / 4 * 3 - j->cur_off;
-	return room < ring_max(j) / 8;
+		space += j->cfg.file_size / 4 * 3 - j->cur_off;
+	return space < ring_max(j) / 8;
 }
 
 uint32_t journal_pinned_by(const struct journal *j)
 {
-	uint32_t i, s, old = NONE, used = 0;
+	uint32_t i, s, oldest = NONE, used = 0;
 
 	for (i = 0; i < j->n_files; i++) {
 		if (!j->files[i].use || i == j->cur)
 			continue;
 		used++;
-		if (old == NONE || j->files[i].use < j->files[old].use)
-			old = i;
+		if (oldest == NONE || j->files[i].use < j->files[oldest].use)
+			oldest = i;
 	}
-	if (old == NONE || (j->files[old].use > j->renew &&
-			    (uint64_t)(used + 1) * j->cfg.file_size * 4 < ring_max(j) * 3))
+	if (oldest == NONE || (j->files[oldest].use > j->renew &&
+			       (uint64_t)(used + 1) * j->cfg.file_size * 4 < ring_max(j) * 3))
 		return NONE;
 	for (s = 0; s < JOURNAL_SHARDS_MAX; s++)
-		if (j->files[old].last[s] > j->shards[s].s.mark_index)
+		if (j->files[oldest].last[s] > j->shards[s].s.mark_index)
 			return s;
 	return NONE;
 }
 
-/* ---- how many --------------------------------------------------------------------- */
+/* ---- Growing and shrinking --------------------------------------------------------------- */
 
-/* Syncs as it goes. One sync of the whole file would occupy the device for
- * hundreds of milliseconds, and the syncs of appended entries would queue behind it. */
-static int file_fill(struct journal *j, struct disk_file *f, struct err *e)
+/* Fills a file with zeros, syncing periodically. A single sync at the end would occupy the
+ * device for hundreds of milliseconds and delay the syncs of appended entries. */
+static int zero_file(struct journal *j, struct disk_file *f, struct err *e)
 {
 	uint64_t off;
 	uint8_t *chunk = xcalloc(1, GROW_CHUNK);
@@ -281,7 +282,7 @@ static void grow_run(struct disk_work *w)
 	j->grow_status = j->disk->ops->open(j->disk, path, DISK_WRITE | DISK_CREATE, &j->grown,
 					    &j->grow_err);
 	if (!j->grow_status)
-		j->grow_status = file_fill(j, j->grown, &j->grow_err);
+		j->grow_status = zero_file(j, j->grown, &j->grow_err);
 	if (!j->grow_status)
 		j->grow_status = j->disk->ops->fsync_dir(j->disk, JOURNAL_DIR, &j->grow_err);
 	if (j->grow_status && j->grown) {
@@ -311,7 +312,7 @@ static void grow_done(struct disk_work *w)
 	if (j->failed || j->closing)
 		return;
 	if (j->grow_status == ERR_NOSPACE) {
-		/* An answer, not an end: the ring stays as it is. */
+		/* A full disk is not fatal here; keep the current size and retry later. */
 		log_event(LOG_WARN, "journal_nospace", "why=%s", log_quote(j->grow_err.msg));
 		j->grow_retry_us = clock_us(j->clock) + GROW_RETRY_US;
 		return;
@@ -366,7 +367,7 @@ static void shrink_done(struct disk_work *w)
 		j->disk->ops->close(j->gone.file);
 		free(j->gone.last);
 	} else {
-		/* It is a part of the log still, and the oldest one. */
+		/* The file still exists, so return it to the ring as the oldest one. */
 		log_event(LOG_WARN, "journal_shrink_failed", "why=%s",
 			  log_quote(j->shrink_err.msg));
 		j->shrink_retry_us = clock_us(j->clock) + SHRINK_RETRY_US;
@@ -377,8 +378,8 @@ static void shrink_done(struct disk_work *w)
 	journal_flush(j);
 }
 
-/* Out of the list; the last one takes its place. */
-static void file_take(struct journal *j, uint32_t i)
+/* Removes file i from the array and moves the last file into its slot. */
+static void detach_file(struct journal *j, uint32_t i)
 {
 	struct jfile *f = &j->files[i];
 	uint32_t s, last = j->n_files - 1;
@@ -404,7 +405,7 @@ void jring_shrink(struct journal *j)
 	uint64_t left = ring_bytes(j) - j->cfg.file_size;
 	uint32_t i = jring_oldest(j);
 
-	/* What waits finds room meanwhile in the file that is being written. */
+	/* Recycling pauses during the removal, so the current file must be at least half empty. */
 	if (!j->marked || j->shrinking || j->growing || j->failed || j->closing || i == NONE ||
 	    left < j->cfg.max_bytes || j->n_files < 3 || j->n_free * 2 < j->n_files ||
 	    j->cur_off * 2 > j->cfg.file_size || clock_us(j->clock) < j->shrink_retry_us)
@@ -413,20 +414,19 @@ void jring_shrink(struct journal *j)
 	if (jring_next(j) != i)
 		return;
 	j->outgrown = left - j->cfg.max_bytes;
-	file_take(j, i);
+	detach_file(j, i);
 	j->shrinking = true;
 	j->shrink = (struct disk_work){ .run = shrink_run, .done = shrink_done, .arg = j };
 	j->disk->ops->work(j->disk, &j->shrink);
 }
 
-/* Rings of several nodes may wait for one another: each is full of entries of a shard
- * that are committed only when a node has room whose ring is full of another shard's.
- * Nobody but time can tell, and nothing helps but room.  A crowded ring accepts nothing new
- * from clients, but entries that are already queued must still fit. */
+/* Full journals can deadlock across nodes: each is pinned by entries that can commit only when
+ * another full node accepts them. This is detected by a timeout and resolved by adding a file.
+ * New client writes are already being rejected, but the queued entries must still fit. */
 void jring_outgrow(struct journal *j, uint64_t now_us)
 {
 	bool full = (j->q_head && !j->writing && !j->growing && !j->shrinking) ||
-		    (j->refused_us && now_us - j->refused_us < REFUSED_US);
+		    (j->refused_us && now_us - j->refused_us < RECENT_REJECTION_US);
 
 	if (!full) {
 		j->full_us = 0;
@@ -443,14 +443,14 @@ void jring_outgrow(struct journal *j, uint64_t now_us)
 	}
 }
 
-void journal_limit(struct journal *j, uint64_t grow_bytes, bool entries)
+void journal_limit(struct journal *j, uint64_t grow_bytes, bool accept_entries)
 {
-	/* The one that is being filled is not all on the disk yet. */
+	/* The file being preallocated is not yet fully reflected in the free space. */
 	if (j->growing)
 		grow_bytes -= grow_bytes < j->cfg.file_size ? grow_bytes : j->cfg.file_size;
 	j->grow_left = grow_bytes;
 	j->grown_bytes = 0;
-	j->no_entries = !entries;
+	j->no_entries = !accept_entries;
 }
 
 uint64_t journal_grown(const struct journal *j)

@@ -1,16 +1,16 @@
-/* Recovery of the journal: read all files, find all groups, tell a torn tail from
- * rot, rebuild votes, marks and the index of entries (log-engine 4, 10).
+/* Journal recovery: rebuilds each shard's vote, checkpoint index and entry index at startup.
  *
- *  1. every file: header, then groups from boundary to boundary.  Where no valid
- *     group starts, the rest of the file is searched for one of the same use:
- *     there is none behind the end of the log.
- *  2. groups in order of their numbers.  A bad one behind all valid ones is the
- *     torn tail; any other, or a number that is missing, is rot: its shards are
- *     FAULTY unless all it held lies below their marks, or in front of the record
- *     that their replica is gone.
- *  3. records of the valid groups are replayed in order.
+ * First, every file is scanned for commit batches. After an invalid block the scan continues,
+ * because a later batch with the same file sequence number shows that the log did not end
+ * there.
  *
- * Nothing is written here, but the end of the log is synced. */
+ * The batches are then sorted by number. Invalid batches after the last valid one are a torn
+ * write and are discarded. Any other invalid or missing batch is corruption. It makes the
+ * affected shards faulty, unless their entries in it are already checkpointed or belong to a
+ * removed replica.
+ *
+ * Finally, the records of the valid batches are replayed in order. Recovery modifies no file,
+ * but it syncs the end of the log. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/logf.h"
@@ -21,131 +21,133 @@
 #include <stdlib.h>
 #include <string.h>
 
-struct found {
-	uint64_t group, use, off;
+struct scanned_batch {
+	uint64_t number, file_seq, off;
 	uint32_t file, length;
-	bool bad;	    /* header and rows are good, a record is not */
-	bool unknown;	    /* not even the header */
-	bool weak;	    /* good, but the file's header is not */
-	size_t rec, n_recs; /* in scan->recs, when it is good */
+	bool bad_record;      /* The batch header is valid, but a record is not. */
+	bool unreadable;      /* The batch is inferred from a gap. */
+	bool bad_file_header; /* The header of the containing file is invalid. */
+	size_t rec, n_recs;   /* Range in scan.recs; empty unless the batch is valid. */
 };
 
-/* What replay needs of a record, so that no byte is read twice. */
-struct srec {
-	uint64_t term, index, off, vote; /* vote: or incarnation */
+/* The fields of a record that replay needs, kept to avoid reading the file twice. */
+struct scanned_record {
+	uint64_t term, index, off, value; /* `value` is a vote or a directory generation. */
 	uint32_t shard, len;
 	uint8_t type;
 };
 
 struct scan {
 	struct journal *j;
-	struct found *found;
-	struct srec *recs;
+	struct scanned_batch *batches;
+	struct scanned_record *recs;
 	size_t n, cap, n_recs, cap_recs;
-	struct buf file;      /* the one being looked at */
-	uint32_t bad_headers; /* of files that hold groups */
-	/* The newest file header's last indexes, moved by what follows it. */
-	uint64_t newest_use, ends[JOURNAL_SHARDS_MAX];
-	/* Group of the last record that a shard's replica is gone: what lies before
-	 * it was promised under a life that is over. */
-	uint64_t forgotten[JOURNAL_SHARDS_MAX];
+	struct buf file;      /* Contents of the file being scanned. */
+	uint32_t bad_headers; /* Files with several batches but an invalid header. */
+	/* Each shard's expected last index, from the newest file's header and the records after
+	 * it. */
+	uint64_t newest_file_seq, expected_last[JOURNAL_SHARDS_MAX];
+	/* Per shard, the last batch that recorded the removal of its replica. Corruption in
+	 * earlier batches affects only the removed replica. */
+	uint64_t removed_at_batch[JOURNAL_SHARDS_MAX];
 	struct err *e;
 };
 
-static void found_add(struct scan *sc, struct found f)
+static void add_batch(struct scan *sc, struct scanned_batch f)
 {
 	if (sc->n == sc->cap) {
 		sc->cap = sc->cap ? 2 * sc->cap : 256;
-		sc->found = xrealloc(sc->found, sc->cap * sizeof *sc->found);
+		sc->batches = xrealloc(sc->batches, sc->cap * sizeof *sc->batches);
 	}
-	sc->found[sc->n++] = f;
+	sc->batches[sc->n++] = f;
 }
 
-static void rec_add(struct scan *sc, const struct jr *r, uint64_t off)
+static void add_record(struct scan *sc, const struct jr *r, uint64_t off)
 {
 	if (sc->n_recs == sc->cap_recs) {
 		sc->cap_recs = sc->cap_recs ? 2 * sc->cap_recs : 1024;
 		sc->recs = xrealloc(sc->recs, sc->cap_recs * sizeof *sc->recs);
 	}
-	sc->recs[sc->n_recs++] = (struct srec){
+	sc->recs[sc->n_recs++] = (struct scanned_record){
 		.term = r->term,
 		.index = r->index,
 		.off = off,
-		.vote = (r->type == JR_VOTE || r->type == JR_INSTALL || r->type == JR_REPAIR) &&
-					r->len == 8 ?
-				get_u64(r->payload) :
-				0,
+		.value = (r->type == JR_VOTE || r->type == JR_INSTALL || r->type == JR_REPAIR) &&
+					 r->len == 8 ?
+				 get_u64(r->payload) :
+				 0,
 		.shard = r->shard,
 		.len = r->len,
 		.type = r->type,
 	};
 }
 
-static bool records_good(struct scan *sc, const uint8_t *p, const struct jg_header *g, uint64_t off)
+static bool scan_records(struct scan *sc, const uint8_t *p, const struct jg_header *header,
+			 uint64_t off)
 {
-	uint32_t at = JG_HEADER + (uint32_t)g->rows * JG_ROW;
+	uint32_t at = JG_HEADER + (uint32_t)header->rows * JG_ROW;
 	size_t before = sc->n_recs;
 	unsigned i;
 
-	for (i = 0; i < g->records; i++) {
+	for (i = 0; i < header->records; i++) {
 		struct jr r;
 
-		if (jr_get(&r, p + at, g->length - at) || r.use != g->use) {
+		if (jr_get(&r, p + at, header->length - at) || r.use != header->use) {
 			sc->n_recs = before;
 			return false;
 		}
-		rec_add(sc, &r, off + at);
+		add_record(sc, &r, off + at);
 		at += r.total;
 	}
 	return true;
 }
 
-/* All groups of one file's image. */
-static void scan_groups(struct scan *sc, uint32_t file, const uint8_t *p, uint64_t size,
-			uint64_t use)
+/* Finds all batches in the contents of one file. file_seq is 0 if its header is invalid. */
+static void scan_batches(struct scan *sc, uint32_t file, const uint8_t *p, uint64_t size,
+			 uint64_t file_seq)
 {
 	uint64_t off = JF_HEADER;
 	bool gap = false;
 	uint64_t gap_at = 0;
 
 	while (off + JG_HEADER <= size) {
-		struct jg_header g;
-		int rv = jg_get(&g, p + off, size - off);
+		struct jg_header header;
+		int rv = jg_get(&header, p + off, size - off);
 		size_t rec = sc->n_recs;
 		bool ok;
 
-		if (rv || (use && g.use != use)) {
-			/* An older use ends here; or damage, if a group of this
-			 * use follows. */
+		if (rv || (file_seq && header.use != file_seq)) {
+			/* Either the data ends here, or this block is corrupt and a valid batch
+			 * follows. */
 			if (!gap)
 				gap_at = off;
 			gap = true;
 			off += JF_BLOCK;
 			continue;
 		}
-		if (!use)
-			use = g.use; /* the header is lost, groups tell */
+		if (!file_seq)
+			file_seq = header.use; /* Take it from the first valid batch. */
 		if (gap)
-			found_add(sc, (struct found){ .group = g.group - 1,
-						      .use = use,
-						      .off = gap_at,
-						      .file = file,
-						      .unknown = true });
+			add_batch(sc, (struct scanned_batch){ .number = header.group - 1,
+							      .file_seq = file_seq,
+							      .off = gap_at,
+							      .file = file,
+							      .unreadable = true });
 		gap = false;
-		ok = records_good(sc, p + off, &g, off);
-		found_add(sc, (struct found){ .group = g.group,
-					      .use = use,
-					      .off = off,
-					      .file = file,
-					      .length = g.length,
-					      .bad = !ok,
-					      .rec = rec,
-					      .n_recs = sc->n_recs - rec });
-		off += jf_round(g.length);
+		ok = scan_records(sc, p + off, &header, off);
+		add_batch(sc, (struct scanned_batch){ .number = header.group,
+						      .file_seq = file_seq,
+						      .off = off,
+						      .file = file,
+						      .length = header.length,
+						      .bad_record = !ok,
+						      .rec = rec,
+						      .n_recs = sc->n_recs - rec });
+		off += jf_round(header.length);
 	}
 }
 
-static void header_shards(struct journal *j, const uint8_t *p, uint32_t n)
+static void load_header_shards(struct journal *j, const uint8_t *p, uint32_t n)
 {
 	uint32_t i;
 
@@ -158,13 +160,13 @@ static void header_shards(struct journal *j, const uint8_t *p, uint32_t n)
 			continue;
 		s = &j->shards[id].s;
 		s->present = true;
-		/* The newest statement wins; terms and marks only rise. */
+		/* Files are read in name order, so keep the highest term. */
 		if (get_u64(q + 8) > s->term || (get_u64(q + 8) == s->term && get_u64(q + 16))) {
 			s->term = get_u64(q + 8);
 			s->vote = get_u64(q + 16);
 		}
-		/* Marks are of an incarnation: one that began with nothing has
-		 * lower ones. */
+		/* Compare generations first, because a new replica restarts at checkpoint index
+		 * 0. */
 		if (get_u32(q + 4) < s->incarnation)
 			continue;
 		if (get_u32(q + 4) > s->incarnation || get_u64(q + 40) > s->mark_index) {
@@ -178,17 +180,17 @@ static void header_shards(struct journal *j, const uint8_t *p, uint32_t n)
 static int file_read(struct scan *sc, struct jfile *f, uint64_t *size)
 {
 	struct disk *d = sc->j->disk;
-	size_t got;
+	size_t n_read;
 	int rv = d->ops->size(f->file, size, sc->e);
 
 	if (rv)
 		return rv;
 	buf_clear(&sc->file);
 	buf_reserve(&sc->file, *size + JF_HEADER);
-	rv = d->ops->pread(f->file, sc->file.data, *size, 0, &got, sc->e);
-	if (!rv && got != *size)
-		rv = err_set(sc->e, ERR_IO, "short read");
-	/* A file cut short has a header of zeros all the same. */
+	rv = d->ops->pread(f->file, sc->file.data, *size, 0, &n_read, sc->e);
+	if (!rv && n_read != *size)
+		rv = err_set(sc->e, ERR_IO, "unexpected end of journal file");
+	/* Pad with zeros, so that the header of a truncated file can be parsed safely. */
 	if (!rv)
 		memset(sc->file.data + *size, 0, JF_HEADER);
 	return rv;
@@ -212,23 +214,23 @@ static int scan_file(struct scan *sc, uint32_t i)
 		uint32_t version = get_u32(p + 8);
 
 		return err_set(sc->e, ERR_VERSION,
-			       "journal file %08u has a newer format (version "
-			       "%u, this program knows %u); nothing was changed",
+			       "journal file %08u has a newer format (version %u, supported "
+			       "version %u); nothing was changed",
 			       f->number, version, JF_VERSION);
 	}
 	if (!rv) {
 		if (memcmp(h.cluster_id, j->cfg.cluster_id, 16) || h.node_id != j->cfg.node_id) {
 			return err_set(sc->e, ERR_CONFIG,
-				       "journal file %08u belongs to node %" PRIu64
-				       " of another cluster or node",
+				       "journal file %08u belongs to another cluster or node "
+				       "(its node ID is %" PRIu64 ")",
 				       f->number, h.node_id);
 		}
-		header_shards(j, p, h.n_shards);
+		load_header_shards(j, p, h.n_shards);
 	}
-	scan_groups(sc, i, p, size, h.use);
-	/* A use counts from its first group on, which is written together with
-	 * the header. */
-	f->use = sc->n > before ? sc->found[sc->n - 1].use : 0;
+	scan_batches(sc, i, p, size, h.use);
+	/* A file is in use only if it has a batch; the first one is written together with the
+	 * header. */
+	f->use = sc->n > before ? sc->batches[sc->n - 1].file_seq : 0;
 	if (h.use >= j->next_use)
 		j->next_use = h.use + 1;
 	if (f->use >= j->next_use)
@@ -238,73 +240,79 @@ static int scan_file(struct scan *sc, uint32_t i)
 	log_event(LOG_WARN, "journal_header_corrupt", "file=%08u", f->number);
 	sc->bad_headers += sc->n > before + 1;
 	for (; before < sc->n; before++)
-		sc->found[before].weak = true;
+		sc->batches[before].bad_file_header = true;
 	return 0;
 }
 
-static int rank(const struct found *f)
+/* Orders batches with the same number from most to least intact. */
+static int corruption_rank(const struct scanned_batch *f)
 {
-	return f->unknown ? 3 : f->bad ? 2 : f->weak;
+	return f->unreadable ? 3 : f->bad_record ? 2 : f->bad_file_header;
 }
 
-static int by_group(const void *a, const void *b)
+static int compare_batches(const void *a, const void *b)
 {
-	const struct found *x = a, *y = b;
+	const struct scanned_batch *x = a, *y = b;
 
-	if (x->group != y->group)
-		return x->group < y->group ? -1 : 1;
-	return rank(x) - rank(y);
+	if (x->number != y->number)
+		return x->number < y->number ? -1 : 1;
+	return corruption_rank(x) - corruption_rank(y);
 }
 
-/* ---- damage --------------------------------------------------------------------- */
+/* ---- Handling corruption ----------------------------------------------------------------- */
 
-static void faulty(struct scan *sc, uint32_t shard, uint64_t last, const char *what, uint64_t group)
+/* Marks a shard faulty unless the corruption is harmless. `last` is the highest affected entry
+ * index, or 0 if unknown. */
+static void mark_faulty(struct scan *sc, uint32_t shard, uint64_t last, const char *reason,
+			uint64_t batch)
 {
 	struct journal_shard *s = &sc->j->shards[shard].s;
 
-	if (group && group < sc->forgotten[shard])
+	if (batch && batch < sc->removed_at_batch[shard])
 		return;
 	if (last && last <= s->mark_index) {
 		log_event(LOG_WARN, "journal_corrupt_harmless",
-			  "shard=%u group=%" PRIu64 " mark=%" PRIu64, shard, group, s->mark_index);
+			  "shard=%u group=%" PRIu64 " mark=%" PRIu64, shard, batch, s->mark_index);
 		return;
 	}
 	if (s->faulty)
 		return;
 	s->faulty = true;
-	snprintf(s->why, sizeof s->why, "journal: %s in group %" PRIu64, what, group);
+	snprintf(s->why, sizeof s->why, "journal: %s (batch %" PRIu64 ")", reason, batch);
 	log_event(LOG_ERROR, "journal_corrupt", "shard=%u why=%s", shard, log_quote(s->why));
 }
 
-static void faulty_all(struct scan *sc, const char *what, uint64_t group)
+static void mark_all_faulty(struct scan *sc, const char *reason, uint64_t batch)
 {
 	uint32_t i;
 
 	for (i = 0; i < JOURNAL_SHARDS_MAX; i++)
-		faulty(sc, i, 0, what, group);
+		mark_faulty(sc, i, 0, reason, batch);
 }
 
-/* A group whose rows are good tells whom its damage may hit. */
-static void faulty_rows(struct scan *sc, const uint8_t *p, const struct jg_header *g)
+/* Uses the intact summary rows of a corrupt batch to find the affected shards. */
+static void mark_batch_shards_faulty(struct scan *sc, const uint8_t *p,
+				     const struct jg_header *header)
 {
 	unsigned i;
 
-	for (i = 0; i < g->rows; i++) {
+	for (i = 0; i < header->rows; i++) {
 		const uint8_t *row = p + JG_HEADER + i * JG_ROW;
 
 		if (get_u32(row) < JOURNAL_SHARDS_MAX)
-			faulty(sc, get_u32(row), get_u32(row + 4) ? get_u64(row + 8) : 0,
-			       "damaged record", g->group);
+			mark_faulty(sc, get_u32(row), get_u32(row + 4) ? get_u64(row + 8) : 0,
+				    "corrupt record", header->group);
 	}
 }
 
-/* ---- replay ---------------------------------------------------------------------- */
+/* ---- Replay ------------------------------------------------------------------------------ */
 
-static void replay_record(struct scan *sc, const struct srec *r, const struct found *f)
+static void replay_record(struct scan *sc, const struct scanned_record *r,
+			  const struct scanned_batch *f)
 {
 	struct journal *j = sc->j;
 	struct jindex *x = &j->shards[r->shard];
-	bool newest = f->use == sc->newest_use;
+	bool newest = f->file_seq == sc->newest_file_seq;
 	struct jplace at = { r->term, r->off, f->file, r->len };
 
 	x->s.present = true;
@@ -312,18 +320,18 @@ static void replay_record(struct scan *sc, const struct srec *r, const struct fo
 	case JR_ENTRY:
 		jindex_append(x, r->index, &at);
 		if (newest)
-			sc->ends[r->shard] = r->index;
+			sc->expected_last[r->shard] = r->index;
 		if (r->index > j->files[f->file].last[r->shard])
 			j->files[f->file].last[r->shard] = r->index;
 		break;
 	case JR_VOTE:
 		if (r->len == 8)
-			jindex_vote(x, r->term, r->vote);
+			jindex_vote(x, r->term, r->value);
 		break;
 	case JR_TRUNCATE:
 		journal_truncated(j, r->shard, r->index);
-		if (newest && sc->ends[r->shard] >= r->index)
-			sc->ends[r->shard] = r->index - 1;
+		if (newest && sc->expected_last[r->shard] >= r->index)
+			sc->expected_last[r->shard] = r->index - 1;
 		break;
 	case JR_MARK:
 		if (r->index >= x->s.mark_index) {
@@ -332,39 +340,41 @@ static void replay_record(struct scan *sc, const struct srec *r, const struct fo
 		}
 		break;
 	case JR_INSTALL:
-		if (!r->index && f->group > sc->forgotten[r->shard])
-			sc->forgotten[r->shard] = f->group;
-		/* One that a later file's header has left behind is history. */
-		if (r->len != 8 || r->vote < x->s.incarnation || r->vote > UINT32_MAX)
+		if (!r->index && f->number > sc->removed_at_batch[r->shard])
+			sc->removed_at_batch[r->shard] = f->number;
+		/* Skip an install that a later generation has superseded. */
+		if (r->len != 8 || r->value < x->s.incarnation || r->value > UINT32_MAX)
 			break;
-		journal_installed(j, r->shard, (uint32_t)r->vote, r->index, r->term);
+		journal_installed(j, r->shard, (uint32_t)r->value, r->index, r->term);
 		if (newest)
-			sc->ends[r->shard] = r->index;
+			sc->expected_last[r->shard] = r->index;
 		break;
 	case JR_REPAIR:
-		if (r->len == 8 && r->vote >= x->s.incarnation && r->vote <= UINT32_MAX)
-			journal_repaired(j, r->shard, (uint32_t)r->vote, r->index, r->term);
+		if (r->len == 8 && r->value >= x->s.incarnation && r->value <= UINT32_MAX)
+			journal_repaired(j, r->shard, (uint32_t)r->value, r->index, r->term);
 		break;
 	default:
 		break;
 	}
 }
 
-static int group_read(struct journal *j, const struct found *f, struct buf *b, struct err *e)
+static int read_batch(struct journal *j, const struct scanned_batch *f, struct buf *b,
+		      struct err *e)
 {
-	size_t got;
+	size_t n_read;
 	int rv;
 
 	buf_clear(b);
 	rv = j->disk->ops->pread(j->files[f->file].file, buf_extend(b, f->length), f->length,
-				 f->off, &got, e);
-	if (!rv && got != f->length)
-		rv = err_set(e, ERR_IO, "short read");
+				 f->off, &n_read, e);
+	if (!rv && n_read != f->length)
+		rv = err_set(e, ERR_IO, "unexpected end of journal file");
 	return rv;
 }
 
-/* Marks first: they decide what damage is harmless. */
-static int replay(struct scan *sc, size_t n, bool marks)
+/* Replays the first n batches. A preliminary pass with checkpoints_only establishes the
+ * checkpoint indexes, which determine whether corruption is harmless. */
+static int replay_batches(struct scan *sc, size_t n, bool checkpoints_only)
 {
 	struct journal *j = sc->j;
 	struct buf b = BUF_INIT;
@@ -372,86 +382,87 @@ static int replay(struct scan *sc, size_t n, bool marks)
 	int rv = 0;
 
 	for (i = 0; i < n && !rv; i++) {
-		const struct found *f = &sc->found[i];
-		struct jg_header g;
+		const struct scanned_batch *f = &sc->batches[i];
+		struct jg_header header;
 
 		for (k = 0; k < f->n_recs; k++)
-			if (!marks || sc->recs[f->rec + k].type == JR_MARK ||
+			if (!checkpoints_only || sc->recs[f->rec + k].type == JR_MARK ||
 			    sc->recs[f->rec + k].type == JR_INSTALL ||
 			    sc->recs[f->rec + k].type == JR_REPAIR)
 				replay_record(sc, &sc->recs[f->rec + k], f);
-		if (marks || !f->bad)
+		if (checkpoints_only || !f->bad_record)
 			continue;
-		rv = group_read(j, f, &b, sc->e);
-		if (!rv && !jg_get(&g, b.data, b.len))
-			faulty_rows(sc, b.data, &g);
+		rv = read_batch(j, f, &b, sc->e);
+		if (!rv && !jg_get(&header, b.data, b.len))
+			mark_batch_shards_faulty(sc, b.data, &header);
 	}
 	buf_release(&b);
 	return rv;
 }
 
-/* The remains of torn groups whose numbers were given again: after a crash the
- * next group may go to another file, so that they stay. */
-static void drop_torn_before(struct scan *sc)
+/* Keeps the most intact batch of each number. After a crash, a torn batch's number is reused,
+ * possibly in another file, so its remains can survive. */
+static void drop_duplicate_batches(struct scan *sc)
 {
 	size_t i, n = 0;
 
 	for (i = 0; i < sc->n; i++)
-		if (!n || sc->found[i].group != sc->found[n - 1].group)
-			sc->found[n++] = sc->found[i];
+		if (!n || sc->batches[i].number != sc->batches[n - 1].number)
+			sc->batches[n++] = sc->batches[i];
 	sc->n = n;
 }
 
-static bool good(const struct found *f)
+static bool batch_is_valid(const struct scanned_batch *f)
 {
-	return !f->bad && !f->unknown;
+	return !f->bad_record && !f->unreadable;
 }
 
-/* Where the log ends.  The first write of a use is header and group in one: if
- * the log ends with such a group whose header is torn, nothing was promised of
- * either. */
+/* Returns the number of batches up to the end of the log. A file's header and first batch are
+ * one write, so if the log ends with such a batch and the header is torn, it was never
+ * acknowledged. */
 static size_t find_end(struct scan *sc)
 {
-	size_t i, end = 0, of_file = 0;
+	size_t i, end = 0, n_in_file = 0;
 	uint32_t file;
 
 	for (i = 0; i < sc->n; i++)
-		if (good(&sc->found[i]))
+		if (batch_is_valid(&sc->batches[i]))
 			end = i + 1;
-	if (!end || !sc->found[end - 1].weak)
+	if (!end || !sc->batches[end - 1].bad_file_header)
 		return end;
-	file = sc->found[end - 1].file;
+	file = sc->batches[end - 1].file;
 	for (i = 0; i < end; i++)
-		of_file += sc->found[i].file == file;
-	return of_file == 1 ? end - 1 : end;
+		n_in_file += sc->batches[i].file == file;
+	return n_in_file == 1 ? end - 1 : end;
 }
 
-/* Files of which only a torn tail is left are free. */
-static void free_torn(struct scan *sc, size_t end)
+/* Marks as unused the files that contain only torn batches. */
+static void release_torn_files(struct scan *sc, size_t end)
 {
 	size_t i, k;
 
 	for (i = end; i < sc->n; i++) {
 		for (k = 0; k < end; k++)
-			if (sc->found[k].file == sc->found[i].file)
+			if (sc->batches[k].file == sc->batches[i].file)
 				break;
 		if (k == end)
-			sc->j->files[sc->found[i].file].use = 0;
+			sc->j->files[sc->batches[i].file].use = 0;
 	}
 }
 
-/* Do all entries that a group's rows tell of lie at or below the marks? */
-static bool below_marks(const struct scan *sc, const uint8_t *p, const struct jg_header *g)
+/* Returns true if every entry in a batch is checkpointed or belongs to a removed replica. */
+static bool batch_is_checkpointed(const struct scan *sc, const uint8_t *p,
+				  const struct jg_header *header)
 {
 	const struct journal *j = sc->j;
 	unsigned i;
 
-	for (i = 0; i < g->rows; i++) {
+	for (i = 0; i < header->rows; i++) {
 		const uint8_t *row = p + JG_HEADER + i * JG_ROW;
 		uint32_t shard = get_u32(row);
 
 		if (shard < JOURNAL_SHARDS_MAX && get_u32(row + 4) &&
-		    g->group >= sc->forgotten[shard] &&
+		    header->group >= sc->removed_at_batch[shard] &&
 		    get_u64(row + 8) > j->shards[shard].s.mark_index)
 			return false;
 	}
@@ -463,57 +474,59 @@ static void drop_file(struct scan *sc, uint32_t file, size_t *end)
 	size_t i, n = 0, cut = 0;
 
 	for (i = 0; i < sc->n; i++) {
-		cut += i < *end && sc->found[i].file == file;
-		if (sc->found[i].file != file)
-			sc->found[n++] = sc->found[i];
+		cut += i < *end && sc->batches[i].file == file;
+		if (sc->batches[i].file != file)
+			sc->batches[n++] = sc->batches[i];
 	}
 	sc->n = n;
 	*end -= cut;
 	sc->j->files[file].use = 0;
 }
 
-/* Is the oldest file, that of found[0], only the remains of torn writes?
+/* Determines whether torn writes explain the invalid data in the oldest file. There are two
+ * cases.
  *
- * - No group in it is good: a first write that was torn once.  The good group of
- *   its number was written elsewhere, and that file is in a new use by now.
- * - It was about to be used again: the torn write lies over some of its groups,
- *   under its old header, a torn one or the new one.  It was free then: what is
- *   readable in it lies below the marks.
+ * If the file has no valid batch, its first write was torn. That batch was rewritten in another
+ * file, which has since been recycled.
  *
- * Should it be rot after all, entries above the marks that it took away are missed
- * in front of those in later files or by the newest header. */
+ * If all its readable batches are checkpointed, the file was being recycled and a torn write
+ * overwrote part of its old contents.
+ *
+ * If the cause was really corruption, any lost entries above a checkpoint are still detected:
+ * as a gap before the entries in later files, or by check_last_indexes(). */
 static int oldest_is_torn(struct scan *sc, size_t end, bool *torn)
 {
 	struct journal *j = sc->j;
-	uint32_t file = sc->found[0].file;
-	bool damage = false, below = true, any_good = false;
+	uint32_t file = sc->batches[0].file;
+	bool any_invalid = false, checkpointed = true, any_valid = false;
 	struct buf b = BUF_INIT;
 	size_t i;
 	int rv = 0;
 
 	for (i = 0; i < end && !rv; i++) {
-		const struct found *f = &sc->found[i];
-		struct jg_header g;
+		const struct scanned_batch *f = &sc->batches[i];
+		struct jg_header header;
 
 		if (f->file != file)
 			continue;
-		/* Its last groups may be gone without a trace in the file. */
-		damage |= !good(f) || f[1].group > f->group + 1;
-		any_good |= good(f);
-		if (f->unknown || !below)
+		/* Missing trailing batches show only as a gap in the numbering. */
+		any_invalid |= !batch_is_valid(f) || f[1].number > f->number + 1;
+		any_valid |= batch_is_valid(f);
+		if (f->unreadable || !checkpointed)
 			continue;
-		rv = group_read(j, f, &b, sc->e);
-		below = !rv && !jg_get(&g, b.data, b.len) && below_marks(sc, b.data, &g);
+		rv = read_batch(j, f, &b, sc->e);
+		checkpointed = !rv && !jg_get(&header, b.data, b.len) &&
+			       batch_is_checkpointed(sc, b.data, &header);
 	}
 	buf_release(&b);
-	*torn = !rv && damage && (below || !any_good);
+	*torn = !rv && any_invalid && (checkpointed || !any_valid);
 	return rv;
 }
 
-static int drop_reused(struct scan *sc, size_t *end)
+static int drop_torn_oldest_files(struct scan *sc, size_t *end)
 {
-	while (*end && sc->found[0].file != sc->found[*end - 1].file) {
-		uint32_t file = sc->found[0].file;
+	while (*end && sc->batches[0].file != sc->batches[*end - 1].file) {
+		uint32_t file = sc->batches[0].file;
 		bool torn;
 		int rv = oldest_is_torn(sc, *end, &torn);
 
@@ -527,62 +540,63 @@ static int drop_reused(struct scan *sc, size_t *end)
 	return 0;
 }
 
-static int judge(struct scan *sc)
+/* Classifies the scanned batches, replays them, and sets the write position. */
+static int recover_log(struct scan *sc)
 {
 	struct journal *j = sc->j;
 	size_t i, end = 0;
 	int rv;
 
 	if (sc->n)
-		qsort(sc->found, sc->n, sizeof *sc->found, by_group);
-	drop_torn_before(sc);
+		qsort(sc->batches, sc->n, sizeof *sc->batches, compare_batches);
+	drop_duplicate_batches(sc);
 	end = find_end(sc);
 	if (end < sc->n) {
-		free_torn(sc, end);
+		release_torn_files(sc, end);
 		j->stats.torn_tails++;
 		log_event(LOG_WARN, "journal_torn_tail",
-			  "group=%" PRIu64 " file=%08u offset=%" PRIu64, sc->found[end].group,
-			  j->files[sc->found[end].file].number, sc->found[end].off);
+			  "group=%" PRIu64 " file=%08u offset=%" PRIu64, sc->batches[end].number,
+			  j->files[sc->batches[end].file].number, sc->batches[end].off);
 	}
-	rv = replay(sc, end, true);
+	rv = replay_batches(sc, end, true);
 	if (!rv)
-		rv = drop_reused(sc, &end);
+		rv = drop_torn_oldest_files(sc, &end);
 	if (rv)
 		return rv;
 	for (i = 1; i < end; i++) {
-		if (sc->found[i].unknown)
+		if (sc->batches[i].unreadable)
 			continue;
-		if (sc->found[i].group > sc->found[i - 1].group + 1 || sc->found[i - 1].unknown)
-			faulty_all(sc, "a group is missing", sc->found[i].group - 1);
+		if (sc->batches[i].number > sc->batches[i - 1].number + 1 ||
+		    sc->batches[i - 1].unreadable)
+			mark_all_faulty(sc, "a batch is missing", sc->batches[i].number - 1);
 	}
-	rv = replay(sc, end, false);
+	rv = replay_batches(sc, end, false);
 	if (rv)
 		return rv;
 	for (i = 0; i < end; i++) {
-		const struct found *f = &sc->found[i];
+		const struct scanned_batch *f = &sc->batches[i];
 		uint64_t to = f->off + jf_round(f->length);
 
 		if (to > j->files[f->file].end)
 			j->files[f->file].end = to;
 	}
-	/* The log goes on where it ended: the next group takes the place and the
-	 * number of a torn one. */
+	/* Resume at the end of the log, reusing the position and number of any torn batch. */
 	j->next_group = 1;
 	if (end) {
-		const struct found *f = &sc->found[end - 1];
+		const struct scanned_batch *f = &sc->batches[end - 1];
 
-		j->next_group = f->group + 1;
+		j->next_group = f->number + 1;
 		j->cur = f->file;
 		j->cur_off = f->off + jf_round(f->length);
-		/* A process may have ended between write and sync: what it left
-		 * in the page cache is believed now, so it must be durable. */
+		/* The previous process may have crashed between write and sync. Its data is now
+		 * treated as part of the log, so make it durable. */
 		rv = j->disk->ops->fdatasync(j->files[j->cur].file, sc->e);
 	}
 	return rv;
 }
 
-/* What the newest header says was there, must be there or below the mark. */
-static void check_ends(struct scan *sc)
+/* Checks that each shard's expected last entry was either recovered or checkpointed. */
+static void check_last_indexes(struct scan *sc)
 {
 	struct journal *j = sc->j;
 	uint32_t i;
@@ -590,11 +604,8 @@ static void check_ends(struct scan *sc)
 	for (i = 0; i < JOURNAL_SHARDS_MAX; i++) {
 		struct journal_shard *s = &j->shards[i].s;
 
-		if (sc->ends[i] > s->last_index && sc->ends[i] > s->mark_index)
-			faulty(sc, i, 0,
-			       "entries end below a file header's "
-			       "last index",
-			       0);
+		if (sc->expected_last[i] > s->last_index && sc->expected_last[i] > s->mark_index)
+			mark_faulty(sc, i, 0, "entries listed in a file header are missing", 0);
 	}
 }
 
@@ -604,7 +615,7 @@ struct listing {
 	int rv;
 };
 
-static void on_name(void *arg, const char *name, bool is_dir)
+static void on_dir_entry(void *arg, const char *name, bool is_dir)
 {
 	struct listing *l = arg;
 	struct journal *j = l->j;
@@ -629,15 +640,15 @@ static void on_name(void *arg, const char *name, bool is_dir)
 	l->rv = j->disk->ops->open(j->disk, path, DISK_WRITE, &f->file, l->e);
 }
 
-/* Last indexes of the newest header only: older ones may name what a later
- * truncation took away. */
-static int newest_ends(struct scan *sc)
+/* Loads the expected last indexes from the newest file header. Older headers may list entries
+ * that were truncated later. */
+static int load_expected_indexes(struct scan *sc)
 {
 	struct journal *j = sc->j;
 	uint32_t i, best = UINT32_MAX;
 	struct jf_header h;
 	uint8_t *p;
-	size_t got;
+	size_t n_read;
 	int rv = 0;
 
 	for (i = 0; i < j->n_files; i++)
@@ -645,15 +656,15 @@ static int newest_ends(struct scan *sc)
 			best = i;
 	if (best == UINT32_MAX)
 		return 0;
-	sc->newest_use = j->files[best].use;
+	sc->newest_file_seq = j->files[best].use;
 	p = xmalloc(JF_HEADER);
-	rv = j->disk->ops->pread(j->files[best].file, p, JF_HEADER, 0, &got, sc->e);
-	if (!rv && got == JF_HEADER && !jf_get_header(&h, p))
+	rv = j->disk->ops->pread(j->files[best].file, p, JF_HEADER, 0, &n_read, sc->e);
+	if (!rv && n_read == JF_HEADER && !jf_get_header(&h, p))
 		for (i = 0; i < h.n_shards; i++) {
 			const uint8_t *q = p + JF_SHARDS_AT + i * JF_SHARD;
 
 			if (get_u32(q) < JOURNAL_SHARDS_MAX)
-				sc->ends[get_u32(q)] = get_u64(q + 24);
+				sc->expected_last[get_u32(q)] = get_u64(q + 24);
 		}
 	free(p);
 	return rv;
@@ -667,10 +678,10 @@ int journal_scan(struct journal *j, struct err *e)
 	int rv;
 
 	j->next_use = 1;
-	rv = j->disk->ops->list(j->disk, JOURNAL_DIR, on_name, &l, e);
+	rv = j->disk->ops->list(j->disk, JOURNAL_DIR, on_dir_entry, &l, e);
 	if (rv || l.rv)
 		return rv ? rv : l.rv;
-	/* A process may have ended before it synced the name of a new file. */
+	/* The previous process may have crashed before syncing a new file's directory entry. */
 	rv = j->disk->ops->fsync_dir(j->disk, JOURNAL_DIR, e);
 	for (i = 0; i < j->n_files && !rv; i++) {
 		rv = scan_file(&sc, i);
@@ -678,15 +689,15 @@ int journal_scan(struct journal *j, struct err *e)
 			j->next_use = j->files[i].use + 1;
 	}
 	if (!rv && sc.bad_headers && sc.bad_headers == j->n_files)
-		rv = err_set(e, ERR_DAMAGED, "all %u journal file headers are damaged",
+		rv = err_set(e, ERR_DAMAGED, "all %u journal file headers are corrupt",
 			     sc.bad_headers);
 	if (!rv)
-		rv = newest_ends(&sc);
+		rv = load_expected_indexes(&sc);
 	if (!rv)
-		rv = judge(&sc);
+		rv = recover_log(&sc);
 	if (!rv)
-		check_ends(&sc);
-	free(sc.found);
+		check_last_indexes(&sc);
+	free(sc.batches);
 	free(sc.recs);
 	buf_release(&sc.file);
 	return rv;

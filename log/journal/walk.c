@@ -1,5 +1,5 @@
-/* Reading journal files without owning them, for quipu-dump.  Goes on after damage,
- * writes nothing, keeps one file in memory. */
+/* Read-only traversal of journal files, for quipu-dump. It holds one file in memory at a time
+ * and continues past corruption. */
 #include "base/alloc.h"
 #include "log/journal/format.h"
 
@@ -20,26 +20,27 @@ struct walk {
 };
 
 static void walk_records(struct walk *w, struct journal_walk_event *ev, const uint8_t *p,
-			 const struct jg_header *g)
+			 const struct jg_header *batch)
 {
-	uint32_t at = JG_HEADER + (uint32_t)g->rows * JG_ROW;
+	uint32_t at = JG_HEADER + (uint32_t)batch->rows * JG_ROW;
 	uint64_t start = ev->offset;
 	unsigned i;
 
-	for (i = 0; i < g->records; i++) {
+	for (i = 0; i < batch->records; i++) {
 		struct jr r;
-		int rv = jr_get(&r, p + at, g->length - at);
+		int rv = jr_get(&r, p + at, batch->length - at);
 
 		ev->offset = start + at;
 		if (rv) {
-			/* Where the next record starts is not known any more. */
+			/* The record's length cannot be trusted, so skip the rest of the batch. */
 			ev->what = JW_DAMAGE;
 			ev->damage = "a record's checksum does not match";
 			w->cb(w->arg, ev);
 			break;
 		}
 		ev->what = JW_RECORD;
-		ev->damage = r.use == g->use ? NULL : "the record is of another use";
+		ev->damage = r.use == batch->use ? NULL :
+						   "the record has the wrong file sequence number";
 		ev->shard = r.shard;
 		ev->type = r.type;
 		ev->term = r.term;
@@ -51,18 +52,19 @@ static void walk_records(struct walk *w, struct journal_walk_event *ev, const ui
 	}
 }
 
-static void walk_groups(struct walk *w, const char *name, const uint8_t *p, uint64_t size,
-			uint64_t use)
+static void walk_batches(struct walk *w, const char *name, const uint8_t *p, uint64_t size,
+			 uint64_t file_seq)
 {
 	uint64_t off = JF_HEADER, gap = 0;
 
 	while (off + JG_HEADER <= size) {
-		struct journal_walk_event ev = { .file = name, .use = use, .offset = off };
-		struct jg_header g;
-		int rv = jg_get(&g, p + off, size - off);
+		struct journal_walk_event ev = { .file = name, .use = file_seq, .offset = off };
+		struct jg_header batch;
+		int rv = jg_get(&batch, p + off, size - off);
 
-		if (rv || (use && g.use != use)) {
-			/* The end of this use, or damage if one follows. */
+		if (rv || (file_seq && batch.use != file_seq)) {
+			/* Either the data ends here, or this block is corrupt and a valid batch
+			 * follows. */
 			if (!gap)
 				gap = off;
 			off += JF_BLOCK;
@@ -71,19 +73,19 @@ static void walk_groups(struct walk *w, const char *name, const uint8_t *p, uint
 		if (gap) {
 			ev.offset = gap;
 			ev.what = JW_DAMAGE;
-			ev.damage = "no group can be read here, but one follows";
+			ev.damage = "unreadable data before a valid batch";
 			w->cb(w->arg, &ev);
 			ev.offset = off;
 			gap = 0;
 		}
-		use = ev.use = g.use;
+		file_seq = ev.use = batch.use;
 		ev.damage = NULL;
 		ev.what = JW_GROUP;
-		ev.group = g.group;
-		ev.len = g.length;
+		ev.group = batch.group;
+		ev.len = batch.length;
 		w->cb(w->arg, &ev);
-		walk_records(w, &ev, p + off, &g);
-		off += jf_round(g.length);
+		walk_records(w, &ev, p + off, &batch);
+		off += jf_round(batch.length);
 	}
 }
 
@@ -94,7 +96,7 @@ static void walk_file(struct walk *w, const char *name)
 	struct disk_file *f;
 	uint64_t size;
 	uint8_t *p;
-	size_t got;
+	size_t n_read;
 	char path[400];
 	int rv;
 
@@ -104,27 +106,29 @@ static void walk_file(struct walk *w, const char *name)
 		return;
 	w->rv = w->disk->ops->size(f, &size, w->e);
 	if (!w->rv && size > WALK_FILE_MAX)
-		w->rv = err_set(w->e, ERR_TOO_LARGE, "%s: %" PRIu64 " bytes", path, size);
+		w->rv = err_set(w->e, ERR_TOO_LARGE, "%s is too large to read (%" PRIu64 " bytes)",
+				path, size);
 	p = w->rv ? NULL : xcalloc(1, size + JF_HEADER);
 	if (!w->rv)
-		w->rv = w->disk->ops->pread(f, p, size, 0, &got, w->e);
+		w->rv = w->disk->ops->pread(f, p, size, 0, &n_read, w->e);
 	w->disk->ops->close(f);
 	if (!w->rv) {
 		rv = jf_get_header(&h, p);
 		ev.use = h.use;
 		ev.group = h.last_group;
 		if (rv)
-			ev.damage = rv == ERR_VERSION ? "format is newer than this program" :
-				    rv == ERR_FORMAT  ? "no header: never used" :
-							"the header's checksum does not match";
+			ev.damage = rv == ERR_VERSION ?
+					    "the format is newer than this program supports" :
+				    rv == ERR_FORMAT ? "no header: never used" :
+						       "the header's checksum does not match";
 		w->cb(w->arg, &ev);
 		if (rv != ERR_VERSION)
-			walk_groups(w, name, p, size, h.use);
+			walk_batches(w, name, p, size, h.use);
 	}
 	free(p);
 }
 
-static void on_name(void *arg, const char *name, bool is_dir)
+static void on_dir_entry(void *arg, const char *name, bool is_dir)
 {
 	struct walk *w = arg;
 	unsigned number;
@@ -139,7 +143,7 @@ int journal_walk(struct disk *disk, const char *dir,
 		 struct err *e)
 {
 	struct walk w = { disk, dir, cb, arg, e, 0 };
-	int rv = disk->ops->list(disk, dir, on_name, &w, e);
+	int rv = disk->ops->list(disk, dir, on_dir_entry, &w, e);
 
 	return rv ? rv : w.rv;
 }

@@ -1,3 +1,4 @@
+/* Encodes and decodes the file `clock`, which stores a node's time state. */
 #include "log/meta/clock_file.h"
 #include "base/bytes.h"
 #include "base/clock.h"

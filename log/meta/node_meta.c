@@ -7,22 +7,25 @@
 #include <inttypes.h>
 #include <string.h>
 
-/*   0  8 magic QUIPUNM1       8  4 version         12  4 length 512
- *  16  8 node id             24 16 cluster id      40 16 disk id
- * since version 2, zero before:
- *  56  4 flags, 1: joined    60  4 feature level   64  8 history epoch
- *  72  8 founders            80  4 shards
- * 504  8 XXH3-64 over 0..503 */
+/* Reads and writes node.meta. Layout, as offset, size and field:
+ *
+ *     0  8 magic QUIPUNM1       8  4 version         12  4 file size (512)
+ *    16  8 node ID             24 16 cluster ID      40 16 disk ID
+ *    56  4 flags (1: joined)   60  4 feature level   64  8 cluster epoch
+ *    72  8 bootstrap nodes     80  4 shard count
+ *   504  8 XXH3-64 of bytes 0..503
+ *
+ * Bytes 56 to 83 are zero in version 1. */
 
 #define JOINED 1u
 
-static const struct seal form = { "QUIPUNM1", "node.meta file", NODEMETA_VERSION };
+static const struct seal format = { "QUIPUNM1", "node.meta file", NODEMETA_VERSION };
 
 void nodemeta_encode(const struct nodemeta *m, uint8_t out[NODEMETA_SIZE])
 {
 	uint32_t version = m->version ? m->version : NODEMETA_VERSION;
 
-	seal_begin(&form, version, out, NODEMETA_SIZE);
+	seal_begin(&format, version, out, NODEMETA_SIZE);
 	put_u64(out + 16, m->node_id);
 	memcpy(out + 24, m->cluster_id, 16);
 	memcpy(out + 40, m->disk_id, 16);
@@ -38,7 +41,7 @@ void nodemeta_encode(const struct nodemeta *m, uint8_t out[NODEMETA_SIZE])
 
 int nodemeta_decode(struct nodemeta *m, const uint8_t *p, size_t n, struct err *e)
 {
-	int rv = seal_check(&form, p, n, NODEMETA_SIZE, e);
+	int rv = seal_check(&format, p, n, NODEMETA_SIZE, e);
 
 	if (rv)
 		return rv;
@@ -50,7 +53,7 @@ int nodemeta_decode(struct nodemeta *m, const uint8_t *p, size_t n, struct err *
 	if (m->version < 2)
 		return 0;
 	if (get_u32(p + 56) & ~JOINED)
-		return err_set(e, ERR_FORMAT, "unknown flags %x", get_u32(p + 56));
+		return err_set(e, ERR_FORMAT, "unknown flags 0x%x", get_u32(p + 56));
 	m->joined = get_u32(p + 56) & JOINED;
 	m->feature_level = get_u32(p + 60);
 	m->history_epoch = get_u64(p + 64);
@@ -59,28 +62,30 @@ int nodemeta_decode(struct nodemeta *m, const uint8_t *p, size_t n, struct err *
 	return 0;
 }
 
-static int look(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
+static int validate_copy(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 {
 	struct nodemeta m;
 
-	*seq = 0; /* the first is the newer one */
+	*seq = 0; /* There is no sequence number, so the first copy takes precedence. */
 	return nodemeta_decode(&m, p, n, e);
 }
 
-const struct twin_kind nodemeta_twin = { { "node.meta", "node.meta.2" }, NODEMETA_SIZE, look };
+const struct twin_kind nodemeta_twin = { { "node.meta", "node.meta.2" },
+					 NODEMETA_SIZE,
+					 validate_copy };
 
-static void see_name(void *arg, const char *name, bool is_dir)
+static void on_dir_entry(void *arg, const char *name, bool is_dir)
 {
-	bool *data = arg;
+	bool *has_data = arg;
 
 	if (is_dir && (!strcmp(name, "journal") || !strcmp(name, "shards")))
-		*data = true;
+		*has_data = true;
 }
 
-int nodemeta_data(struct disk *disk, bool *data, struct err *e)
+int nodemeta_data(struct disk *disk, bool *has_data, struct err *e)
 {
-	*data = false;
-	return disk->ops->list(disk, "", see_name, data, e);
+	*has_data = false;
+	return disk->ops->list(disk, "", on_dir_entry, has_data, e);
 }
 
 int nodemeta_save(struct disk *disk, struct nodemeta *m, struct err *e)
@@ -101,53 +106,54 @@ int nodemeta_read(struct disk *disk, struct nodemeta *m, struct err *e)
 		return rv;
 	if (t.best < 0)
 		return t.status[0] == ERR_NOT_FOUND && t.status[1] == ERR_NOT_FOUND ?
-			       err_set(e, ERR_NOT_FOUND, "there is no node.meta") :
-			       err_set(e, ERR_DAMAGED, "no copy of node.meta is good");
+			       err_set(e, ERR_NOT_FOUND, "node.meta does not exist") :
+			       err_set(e, ERR_DAMAGED, "no valid copy of node.meta exists");
 	AZ(nodemeta_decode(m, twin_best(&t), NODEMETA_SIZE, e));
 	return 0;
 }
 
-int nodemeta_open(struct disk *disk, struct nodemeta *m, struct rand *rand, bool *made,
+int nodemeta_open(struct disk *disk, struct nodemeta *m, struct rand *rand, bool *created,
 		  struct err *e)
 {
-	struct nodemeta it;
+	struct nodemeta stored;
 	struct twin t;
-	bool data;
+	bool has_data;
 	int rv;
 
-	*made = false;
+	*created = false;
 	rv = twin_read(&t, &nodemeta_twin, disk, e);
 	if (rv)
 		return rv;
 	if (t.best < 0) {
-		rv = nodemeta_data(disk, &data, e);
+		rv = nodemeta_data(disk, &has_data, e);
 		if (rv)
 			return rv;
-		/* The second copy is written when the first is durable.  Without
-		 * it and without data, the power went while this node was made. */
-		if (data || t.status[1] != ERR_NOT_FOUND)
+		/* The second copy is written after the first is durable. If there is neither a
+		 * second copy nor data, the directory is new or its initialisation was
+		 * interrupted. */
+		if (has_data || t.status[1] != ERR_NOT_FOUND)
 			return err_set(e, ERR_DAMAGED,
-				       "node.meta is %s, but the folder is not "
-				       "new; nothing was changed",
-				       t.status[0] == ERR_NOT_FOUND ? "missing" : "damaged");
+				       "node.meta is %s, but the data directory has been used "
+				       "before; nothing was changed",
+				       t.status[0] == ERR_NOT_FOUND ? "missing" : "corrupt");
 		rand_fill(rand, m->disk_id, sizeof m->disk_id);
-		*made = true;
+		*created = true;
 		return nodemeta_save(disk, m, e);
 	}
-	AZ(nodemeta_decode(&it, twin_best(&t), NODEMETA_SIZE, e));
-	if (it.node_id != m->node_id)
+	AZ(nodemeta_decode(&stored, twin_best(&t), NODEMETA_SIZE, e));
+	if (stored.node_id != m->node_id)
 		return err_set(e, ERR_CONFIG,
-			       "the data is of node %" PRIu64
-			       ", the configuration says node %" PRIu64,
-			       it.node_id, m->node_id);
-	if (memcmp(it.cluster_id, m->cluster_id, 16))
+			       "the data directory belongs to node %" PRIu64
+			       ", but node.id is %" PRIu64,
+			       stored.node_id, m->node_id);
+	if (memcmp(stored.cluster_id, m->cluster_id, 16))
 		return err_set(e, ERR_CONFIG,
-			       "the data is of another cluster than the "
-			       "configuration says");
-	if (it.version < 2) {
-		it.founders = m->founders;
-		it.shards = m->shards;
+			       "the data directory belongs to another cluster; check "
+			       "node.cluster");
+	if (stored.version < 2) {
+		stored.founders = m->founders;
+		stored.shards = m->shards;
 	}
-	*m = it;
+	*m = stored;
 	return twin_mend(&t, e);
 }

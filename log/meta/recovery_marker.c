@@ -7,16 +7,18 @@
 #include <inttypes.h>
 #include <string.h>
 
-/*   0  8 magic QUIPURC1       8  4 version         12  4 length 512
- *  16  8 sequence            24 16 cluster id      40  8 node id
- *  48  4 phase               52  4 epoch           56  8 dead
- *  64  8 survivors           72  8 marked          80  8 time
- *  96 32 shards taken       128 32 shards yielded
- * 504  8 XXH3-64 over 0..503 */
-#define TAKES_AT 96
-#define YIELDS_AT 128
+/* Reads and writes the unsafe-recovery marker. Layout, as offset, size and field:
+ *
+ *     0  8 magic QUIPURC1       8  4 version         12  4 file size (512)
+ *    16  8 sequence number     24 16 cluster ID      40  8 node ID
+ *    48  4 phase               52  4 cluster epoch   56  8 dead nodes
+ *    64  8 surviving nodes     72  8 marked nodes    80  8 time
+ *    96 32 kept shards        128 32 discarded shards
+ *   504  8 XXH3-64 of bytes 0..503 */
+#define KEPT_AT 96
+#define DISCARDED_AT 128
 
-static const struct seal form = { "QUIPURC1", "recovered file", RECOVERED_VERSION };
+static const struct seal format = { "QUIPURC1", "recovery marker file", RECOVERED_VERSION };
 
 unsigned recovered_count(const uint8_t *bits)
 {
@@ -29,7 +31,7 @@ unsigned recovered_count(const uint8_t *bits)
 
 void recovered_encode(const struct recovered *r, uint8_t out[RECOVERED_SIZE])
 {
-	seal_begin(&form, RECOVERED_VERSION, out, RECOVERED_SIZE);
+	seal_begin(&format, RECOVERED_VERSION, out, RECOVERED_SIZE);
 	put_u64(out + 16, r->seq);
 	memcpy(out + 24, r->cluster_id, 16);
 	put_u64(out + 40, r->node_id);
@@ -39,22 +41,22 @@ void recovered_encode(const struct recovered *r, uint8_t out[RECOVERED_SIZE])
 	put_u64(out + 64, r->survivors);
 	put_u64(out + 72, r->marked);
 	put_u64(out + 80, r->time_ms);
-	memcpy(out + TAKES_AT, r->takes, RECOVERED_BITS);
-	memcpy(out + YIELDS_AT, r->yields, RECOVERED_BITS);
+	memcpy(out + KEPT_AT, r->takes, RECOVERED_BITS);
+	memcpy(out + DISCARDED_AT, r->yields, RECOVERED_BITS);
 	seal_end(out, RECOVERED_SIZE);
 }
 
 int recovered_decode(struct recovered *r, const uint8_t *p, size_t n, struct err *e)
 {
 	uint32_t phase, i;
-	int rv = seal_check(&form, p, n, RECOVERED_SIZE, e);
+	int rv = seal_check(&format, p, n, RECOVERED_SIZE, e);
 
 	memset(r, 0, sizeof *r);
 	if (rv)
 		return rv;
 	phase = get_u32(p + 48);
 	if (phase < RECOVERED_BEGUN || phase > RECOVERED_NOTED)
-		return err_set(e, ERR_FORMAT, "phase %u", phase);
+		return err_set(e, ERR_FORMAT, "invalid recovery phase %u", phase);
 	r->phase = (enum recovered_phase)phase;
 	r->seq = get_u64(p + 16);
 	memcpy(r->cluster_id, p + 24, 16);
@@ -64,18 +66,19 @@ int recovered_decode(struct recovered *r, const uint8_t *p, size_t n, struct err
 	r->survivors = get_u64(p + 64);
 	r->marked = get_u64(p + 72);
 	r->time_ms = get_u64(p + 80);
-	memcpy(r->takes, p + TAKES_AT, RECOVERED_BITS);
-	memcpy(r->yields, p + YIELDS_AT, RECOVERED_BITS);
+	memcpy(r->takes, p + KEPT_AT, RECOVERED_BITS);
+	memcpy(r->yields, p + DISCARDED_AT, RECOVERED_BITS);
 	if (!r->seq || r->epoch < 2 || !r->dead || r->dead & r->survivors || r->marked & ~r->dead ||
 	    r->node_id < 1 || r->node_id > 63 || !(r->survivors >> r->node_id & 1))
-		return err_set(e, ERR_FORMAT, "sequence, epoch or nodes make no sense");
+		return err_set(e, ERR_FORMAT, "invalid sequence number, cluster epoch or node set");
 	for (i = 0; i < RECOVERED_BITS; i++)
 		if (r->takes[i] & r->yields[i])
-			return err_set(e, ERR_FORMAT, "a shard is taken and yielded");
+			return err_set(e, ERR_FORMAT,
+				       "a shard is marked as both kept and discarded");
 	return 0;
 }
 
-static int look(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
+static int validate_copy(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 {
 	struct recovered r;
 	int rv = recovered_decode(&r, p, n, e);
@@ -84,7 +87,9 @@ static int look(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 	return rv;
 }
 
-const struct twin_kind recovered_twin = { { "recovered", "recovered.2" }, RECOVERED_SIZE, look };
+const struct twin_kind recovered_twin = { { "recovered", "recovered.2" },
+					  RECOVERED_SIZE,
+					  validate_copy };
 
 int recovered_save(struct disk *disk, struct recovered *r, struct err *e)
 {
@@ -97,29 +102,30 @@ int recovered_save(struct disk *disk, struct recovered *r, struct err *e)
 
 int recovered_open(struct disk *disk, struct recovered *r, struct err *e)
 {
-	struct recovered got;
+	struct recovered stored;
 	struct twin t;
 	int rv = twin_read(&t, &recovered_twin, disk, e);
 
 	if (rv)
 		return rv;
 	if (t.best < 0) {
-		/* The second copy is begun when the first is durable: without it
-		 * the power went before anything was done. */
+		/* The second copy is written after the first is durable. If it is missing, no
+		 * recovery has modified this directory. */
 		if (t.status[1] != ERR_NOT_FOUND)
 			return err_set(e, ERR_DAMAGED,
-				       "no copy of the file `recovered` is good: "
-				       "nobody knows whether a recovery came to its "
-				       "end here; nothing was changed");
+				       "cannot determine whether an unsafe recovery completed: "
+				       "no valid copy of the file `recovered` exists; nothing "
+				       "was changed");
 		r->seq = 0;
 		r->phase = RECOVERED_NONE;
 		return 0;
 	}
-	AZ(recovered_decode(&got, twin_best(&t), RECOVERED_SIZE, e));
-	if (got.node_id != r->node_id || memcmp(got.cluster_id, r->cluster_id, 16))
+	AZ(recovered_decode(&stored, twin_best(&t), RECOVERED_SIZE, e));
+	if (stored.node_id != r->node_id || memcmp(stored.cluster_id, r->cluster_id, 16))
 		return err_set(e, ERR_CONFIG,
-			       "the file `recovered` is of node %" PRIu64 " or of another cluster",
-			       got.node_id);
-	*r = got;
+			       "the file `recovered` belongs to another cluster or node "
+			       "(its node ID is %" PRIu64 ")",
+			       stored.node_id);
+	*r = stored;
 	return twin_mend(&t, e);
 }

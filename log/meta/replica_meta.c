@@ -7,35 +7,38 @@
 #include <inttypes.h>
 #include <string.h>
 
-/*    0  8 magic QUIPURP1       8  4 version         12  4 length 4608
- *   16  8 generation          24 16 cluster id      40  8 node id
- *   64 16 each shard, 256: state u8, zero, damaged u32, life u64
- * 4600  8 XXH3-64 over 0..4599 */
+/* Reads and writes replicas.meta. Layout, as offset, size and field:
+ *
+ *      0  8 magic QUIPURP1       8  4 version         12  4 file size (4608)
+ *     16  8 sequence number     24 16 cluster ID      40  8 node ID
+ *     64 16 for each of 256 shards: state u8, 3 zeros, corrupt generation u32, replica ID u64
+ *   4600  8 XXH3-64 of bytes 0..4599 */
 #define SHARDS_AT 64u
-#define ROW 16u
-#define SUM_AT (REPLICAMETA_SIZE - 8)
+#define ROW_SIZE 16u
+#define CHECKSUM_AT (REPLICAMETA_SIZE - 8)
 
-_Static_assert(SHARDS_AT + JOURNAL_SHARDS_MAX * ROW <= SUM_AT, "all shards fit");
+_Static_assert(SHARDS_AT + JOURNAL_SHARDS_MAX * ROW_SIZE <= CHECKSUM_AT,
+	       "all shards must fit in the file");
 
-_Static_assert(REPLICAMETA_SIZE <= TWIN_SIZE_MAX, "twin.c reads it");
+_Static_assert(REPLICAMETA_SIZE <= TWIN_SIZE_MAX, "the file must fit in a struct mirrored_file");
 
-static const struct seal form = { "QUIPURP1", "replicas.meta file", REPLICAMETA_VERSION };
+static const struct seal format = { "QUIPURP1", "replicas.meta file", REPLICAMETA_VERSION };
 
 void replicameta_encode(const struct replicameta *m, uint8_t out[REPLICAMETA_SIZE])
 {
 	uint32_t i;
 
-	seal_begin(&form, 1, out, REPLICAMETA_SIZE);
+	seal_begin(&format, 1, out, REPLICAMETA_SIZE);
 	put_u64(out + 16, m->generation);
 	memcpy(out + 24, m->cluster_id, 16);
 	put_u64(out + 40, m->node_id);
 	for (i = 0; i < JOURNAL_SHARDS_MAX; i++) {
-		out[SHARDS_AT + i * ROW] = (uint8_t)m->shard[i].state;
-		/* An older program would open it, and let it vote. */
+		out[SHARDS_AT + i * ROW_SIZE] = (uint8_t)m->shard[i].state;
+		/* Version 2 keeps an older server from opening the replica and letting it vote. */
 		if (m->shard[i].state == REPLICA_FORGOT)
 			put_u32(out + 8, 2);
-		put_u32(out + SHARDS_AT + i * ROW + 4, m->shard[i].damaged);
-		put_u64(out + SHARDS_AT + i * ROW + 8, m->shard[i].life);
+		put_u32(out + SHARDS_AT + i * ROW_SIZE + 4, m->shard[i].damaged);
+		put_u64(out + SHARDS_AT + i * ROW_SIZE + 8, m->shard[i].life);
 	}
 	seal_end(out, REPLICAMETA_SIZE);
 }
@@ -43,7 +46,7 @@ void replicameta_encode(const struct replicameta *m, uint8_t out[REPLICAMETA_SIZ
 int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n, struct err *e)
 {
 	uint32_t i;
-	int rv = seal_check(&form, p, n, REPLICAMETA_SIZE, e);
+	int rv = seal_check(&format, p, n, REPLICAMETA_SIZE, e);
 
 	memset(m, 0, sizeof *m);
 	if (rv)
@@ -52,23 +55,24 @@ int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n, struct
 	memcpy(m->cluster_id, p + 24, 16);
 	m->node_id = get_u64(p + 40);
 	if (!m->generation)
-		return err_set(e, ERR_FORMAT, "generation 0");
+		return err_set(e, ERR_FORMAT, "invalid sequence number 0");
 	for (i = 0; i < JOURNAL_SHARDS_MAX; i++) {
-		uint8_t state = p[SHARDS_AT + i * ROW];
-		uint64_t life = get_u64(p + SHARDS_AT + i * ROW + 8);
+		uint8_t state = p[SHARDS_AT + i * ROW_SIZE];
+		uint64_t replica_id = get_u64(p + SHARDS_AT + i * ROW_SIZE + 8);
 
 		if (state > REPLICA_FORGOT || (state == REPLICA_FORGOT && get_u32(p + 8) < 2) ||
-		    (state != REPLICA_FORGOT && (state == REPLICA_HERE) != (life != 0)))
-			return err_set(e, ERR_FORMAT, "shard %u: state %u with life %016" PRIx64, i,
-				       state, life);
+		    (state != REPLICA_FORGOT && (state == REPLICA_HERE) != (replica_id != 0)))
+			return err_set(e, ERR_FORMAT,
+				       "shard %u: invalid state %u for replica ID %016" PRIx64, i,
+				       state, replica_id);
 		m->shard[i].state = (enum replica_state)state;
-		m->shard[i].life = life;
-		m->shard[i].damaged = get_u32(p + SHARDS_AT + i * ROW + 4);
+		m->shard[i].life = replica_id;
+		m->shard[i].damaged = get_u32(p + SHARDS_AT + i * ROW_SIZE + 4);
 	}
 	return 0;
 }
 
-static int look(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
+static int validate_copy(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 {
 	struct replicameta m;
 	int rv = replicameta_decode(&m, p, n, e);
@@ -79,7 +83,7 @@ static int look(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 
 const struct twin_kind replicameta_twin = { { "replicas.meta", "replicas.meta.2" },
 					    REPLICAMETA_SIZE,
-					    look };
+					    validate_copy };
 
 int replicameta_save(struct disk *disk, const struct replicameta *m, struct err *e)
 {
@@ -91,29 +95,29 @@ int replicameta_save(struct disk *disk, const struct replicameta *m, struct err 
 
 int replicameta_open(struct disk *disk, struct replicameta *m, struct err *e)
 {
-	struct replicameta got;
+	struct replicameta stored;
 	struct twin t;
 	int rv = twin_read(&t, &replicameta_twin, disk, e);
 
 	if (rv)
 		return rv;
 	if (t.best < 0) {
-		/* The second copy is begun when the first is durable: without
-		 * it the power went while the first was made, of which nobody
-		 * was told. */
+		/* The second copy is written after the first is durable. If it is missing, no
+		 * save has ever completed and the initial state applies. */
 		if (t.status[1] != ERR_NOT_FOUND)
 			return err_set(e, ERR_DAMAGED,
-				       "no copy of replicas.meta is good; "
-				       "nothing was changed");
+				       "no valid copy of replicas.meta exists; nothing was "
+				       "changed");
 		m->generation = 0;
 		memset(m->shard, 0, sizeof m->shard);
 		return 0;
 	}
-	AZ(replicameta_decode(&got, twin_best(&t), REPLICAMETA_SIZE, e));
-	if (got.node_id != m->node_id || memcmp(got.cluster_id, m->cluster_id, 16))
+	AZ(replicameta_decode(&stored, twin_best(&t), REPLICAMETA_SIZE, e));
+	if (stored.node_id != m->node_id || memcmp(stored.cluster_id, m->cluster_id, 16))
 		return err_set(e, ERR_CONFIG,
-			       "replicas.meta is of node %" PRIu64 " or of another cluster",
-			       got.node_id);
-	*m = got;
+			       "replicas.meta belongs to another cluster or node (its node "
+			       "ID is %" PRIu64 ")",
+			       stored.node_id);
+	*m = stored;
 	return twin_mend(&t, e);
 }

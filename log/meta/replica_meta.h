@@ -1,7 +1,6 @@
-/* replicas.meta and replicas.meta.2: which shards have a replica in this data folder,
- * and under which life (docs/reference/disk-format.md, docs/decisions/0012).  There is none as long as
- * the founders' replicas are the only ones.  Two copies, written one after the other;
- * the one of the higher generation counts. */
+/* The file replicas.meta, which records the shards that have a replica in this data directory,
+ * and their replica IDs (decision 0012). It is mirrored in replicas.meta.2, and does not exist
+ * until a shard leaves its initial state. */
 #ifndef QUIPU_LOG_META_REPLICA_META_H
 #define QUIPU_LOG_META_REPLICA_META_H
 
@@ -9,25 +8,26 @@
 #include "log/journal/journal.h"
 
 #define REPLICAMETA_SIZE 4608u
-#define REPLICAMETA_VERSION 2 /* written where a replica forgot, else 1 */
+#define REPLICAMETA_VERSION 2 /* Version 1 is written unless a replica has lost state. */
 
 enum replica_state {
-	REPLICA_UNTOLD = 0, /* as the node was born: a founder's, or none */
-	REPLICA_HERE = 1,   /* made at run time: has a life */
-	REPLICA_ABSENT = 2, /* gone; what lies there of it is to be removed */
-	REPLICA_FORGOT = 3, /* what it promised may be lost: it never speaks again
-			     * under this life, and waits to be replaced */
+	REPLICA_UNTOLD = 0, /* A bootstrap replica, or none on a node that joined. */
+	REPLICA_HERE = 1,   /* Created at run time, with a replica ID. */
+	REPLICA_ABSENT = 2, /* Removed; any remaining files must be deleted. */
+	/* Durable Raft state may be lost. The replica must not take part in Raft under this ID,
+	 * and waits to be replaced. */
+	REPLICA_FORGOT = 3,
 };
 
 struct replicameta {
-	uint64_t generation; /* 0: no file yet */
+	uint64_t generation; /* The copy with the higher value wins; 0 if no file exists. */
 	uint64_t node_id;
 	uint8_t cluster_id[16];
 	struct {
 		enum replica_state state;
-		uint64_t life; /* of HERE, never 0; of FORGOT, 0: a founder's */
-		/* Incarnation whose folder was found damaged: it is not believed again;
-		 * 0: none.  Older programs do not look at it. */
+		uint64_t life; /* Non-zero for a replica created at run time, otherwise 0. */
+		/* The generation of a shard directory that was found corrupt and must not be
+		 * used again, or 0. Older versions ignore this field. */
 		uint32_t damaged;
 	} shard[JOURNAL_SHARDS_MAX];
 };
@@ -35,13 +35,17 @@ struct replicameta {
 extern const struct twin_kind replicameta_twin;
 
 void replicameta_encode(const struct replicameta *m, uint8_t out[REPLICAMETA_SIZE]);
-/* ERR_FORMAT, ERR_CHECKSUM, ERR_VERSION (newer: touch nothing) */
+
+/* Returns 0, ERR_FORMAT, ERR_CHECKSUM, or ERR_VERSION for a newer format. */
 int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n, struct err *e);
-/* node_id and cluster_id are the caller's, the rest is filled; a bad or older copy is
- * written anew.  ERR_CONFIG: another node's; ERR_VERSION; ERR_DAMAGED: no copy is
- * good; ERR_NOSPACE, ERR_IO. */
+
+/* Loads the file, if it exists, and repairs an invalid or outdated copy. The caller sets
+ * node_id and cluster_id. Returns 0, ERR_CONFIG (different node or cluster), ERR_VERSION,
+ * ERR_DAMAGED (no valid copy), or a disk error. */
 int replicameta_open(struct disk *disk, struct replicameta *m, struct err *e);
-/* Both copies, durable on return; for the helper thread. */
+
+/* Durably writes both copies; the caller increments m->seq first. Blocks, so use the helper
+ * thread. */
 int replicameta_save(struct disk *disk, const struct replicameta *m, struct err *e);
 
 #endif

@@ -1,11 +1,11 @@
-/* A sealed segment written anew with stubs for what may go (log-engine 11): nonce and
- * payload of those records are destroyed, everything that is chained stays bit by
- * bit.  Frame roots, chain and the shard's root are the same before and after, and
- * the whole new file is read again to prove it before it counts.
+/* Segment compaction: copies a sealed segment while redacting its dead records. Redaction
+ * replaces a record's nonce and payload with their hash, so Merkle roots and the hash chain do
+ * not change.
  *
- * Works on files only, in slices for the helper thread; whoever reads the old file
- * goes on.  The new file BASE.(GEN+1) stands aside until store_rewrite_commit(); what
- * a crash leaves of it is written over by the next try. */
+ * A compaction touches only files, and runs in steps on the helper thread while readers keep
+ * using the old file. The new file has a higher generation, is verified by reading it back, and
+ * takes effect with store_compaction_commit(). A partial file left by a crash is overwritten by
+ * the next attempt. */
 #ifndef QUIPU_LOG_SEGMENT_COMPACT_H
 #define QUIPU_LOG_SEGMENT_COMPACT_H
 
@@ -14,49 +14,58 @@
 #include "log/segment/segment.h"
 
 struct rewrite_plan {
-	char dir[32]; /* the shard's folder */
+	char dir[32]; /* The shard's directory. */
 	uint8_t cluster_id[16];
-	uint32_t shard, from, to; /* generations */
-	uint64_t base, end;	  /* records [base, end) */
-	uint64_t bytes;		  /* of header and frames of the old file */
-	/* Bit i of byte i / 8: record base + i becomes a stub.  Those that are stubs
-	 * stay stubs. */
+	uint32_t shard, from, to; /* `from` and `to` are the old and new generation. */
+	uint64_t base, end;	  /* Record offsets [base, end). */
+	uint64_t bytes;		  /* Size of the old file without its footer. */
+	/* Bitmap, least significant bit first: bit i redacts record base + i. Records that are
+	 * already redacted stay so. */
 	const uint8_t *dead;
 };
 
 struct rewrite_result {
-	uint64_t bytes, logical; /* header and frames; frame headers and bodies */
-	uint64_t stubs;		 /* records that are stubs in it */
+	/* File size without the footer; uncompressed size of the frames. */
+	uint64_t bytes, logical;
+	uint64_t stubs; /* Redacted records in the new file. */
 };
 
-/* A frame with the same chained bytes, appended to `out`: records whose bit is set
- * (numbered from `first` in `dead`) become stubs.  `head` are the old FRAME_HEADER
- * bytes, `raw` the old body, `before` the chain in front of it.  ERR_DAMAGED: the
- * records are not what root and chain say, so nothing may be made of them. */
+/* Reusable buffers for frame_compact(). Zero-initialise before use. */
 struct frame_rewriter {
 	struct record *recs;
 	uint8_t *leaves, *content;
 	uint32_t cap;
 	struct buf raw;
-	uint64_t stubs; /* counted up */
+	uint64_t stubs; /* Running total. */
 };
+
+/* Appends a copy of a frame to `out`, redacting record i if bit first + i of `dead` is set.
+ * `header` and `raw` are the old header and uncompressed body, and prev_chain is the chain hash
+ * before the frame.
+ *
+ * Returns 0, ERR_DAMAGED if the records do not match the header's hashes, or ERR_FULL if the
+ * new body would exceed FRAME_RAW_MAX. */
 int frame_rewrite(struct frame_rewriter *fr, struct buf *out, const struct frame *f,
-		  const uint8_t head[FRAME_HEADER], const struct buf *raw,
-		  const uint8_t before[SHA256_LEN], const uint8_t *dead, uint64_t first,
-		  struct frame *made);
+		  const uint8_t header[FRAME_HEADER], const struct buf *raw,
+		  const uint8_t prev_chain[SHA256_LEN], const uint8_t *dead, uint64_t first,
+		  struct frame *new_frame);
 void frame_rewriter_release(struct frame_rewriter *fr);
 
 struct rewrite;
-/* `dead` is copied. */
+/* Creates a compaction. The plan and its bitmap are copied. */
 struct rewrite *rewrite_new(struct disk *disk, const struct rewrite_plan *p);
 void rewrite_free(struct rewrite *r);
 const struct rewrite_plan *rewrite_plan(const struct rewrite *r);
-/* One slice: about `budget` bytes are read.  *done: the new files are whole, proven
- * and durable.  ERR_DAMAGED: the old file, or what was read back; ERR_NOSPACE: later;
- * anything else is fatal as everywhere. */
+
+/* Processes about `budget` bytes. Sets *done once the new files are complete, verified and
+ * durable.
+ *
+ * Returns 0, ERR_DAMAGED (either file is corrupt), ERR_FULL (see frame_compact()), ERR_NOSPACE
+ * (retry later), or a fatal disk error. */
 int rewrite_step(struct rewrite *r, uint64_t budget, bool *done, struct err *e);
 void rewrite_result(const struct rewrite *r, struct rewrite_result *out);
-/* Remove what was written (it will not be put in place). */
+
+/* Deletes the output files of a compaction that will not be committed. */
 void rewrite_drop(struct rewrite *r);
 
 #endif

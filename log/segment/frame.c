@@ -1,19 +1,22 @@
+/* Encodes and decodes records and frames, and computes their Merkle hashes. */
 #include "log/segment/frame.h"
 #include "base/assert.h"
 #include "base/cursor.h"
 
 #include <lz4.h>
 
-/* ---- records --------------------------------------------------------------------
- * length u32, then
- *   kind u8, flags u8, class u8, part u8, time - frame's varint,
- *   lamport - previous varint, key u64, n varint, sender u64, device varint,
- *   seq varint, after varint, mid 16, message flags varint, ttl varint,
- *   [origin: shard, offset, Lamport varints], headers lv          <- canonical
- *   nonce 16, payload lv; of a stub instead: SHA-256(nonce, payload) 32
- * Leaf = SHA-256(0x00, canonical part without the stub flag, SHA-256(nonce,
- * payload)): it outlives the content. */
-
+/* Appends the canonical part of a record, which survives redaction. The full encoding is:
+ *
+ *   length     u32
+ *   canonical  kind u8, flags u8, class u8, part u8, time since the frame's time varint,
+ *              Lamport delta from the previous record varint, key u64, n varint, sender u64,
+ *              device varint, seq varint, after varint, message ID[16], message flags varint,
+ *              TTL varint, optional source shard, offset and Lamport varints,
+ *              length-prefixed headers
+ *   content    nonce[16] and length-prefixed payload, or their SHA-256 if redacted
+ *
+ * The leaf hash is SHA-256(0x00 | canonical | SHA-256(nonce | payload)), with RECORD_REDACTED
+ * cleared, so redaction does not change it. */
 static void put_canonical(struct buf *b, const struct record *r, uint64_t time_ms, uint64_t lamport)
 {
 	uint8_t *p = buf_extend(b, 4);
@@ -60,12 +63,14 @@ static void leaf_hash(const uint8_t *canonical, size_t n, const uint8_t content[
 	sha256_parts(leaf, 3, out);
 }
 
-/* Copies for a group's members lie at one place in memory. */
-static bool content_again(const struct record *r, const struct record *before)
+/* The fan-out copies of a group message share one payload buffer, which needs hashing only
+ * once. */
+static bool has_same_content(const struct record *r, const struct record *previous)
 {
-	return r->payload && r->payload == before->payload &&
-	       r->payload_len == before->payload_len &&
-	       !((r->flags | before->flags) & RECORD_STUB) && !memcmp(r->nonce, before->nonce, 16);
+	return r->payload && r->payload == previous->payload &&
+	       r->payload_len == previous->payload_len &&
+	       !((r->flags | previous->flags) & RECORD_STUB) &&
+	       !memcmp(r->nonce, previous->nonce, 16);
 }
 
 void frame_body(struct buf *raw, const struct record *recs, unsigned n, uint8_t *leaves)
@@ -77,23 +82,23 @@ void frame_body(struct buf *raw, const struct record *recs, unsigned n, uint8_t 
 	buf_clear(raw);
 	for (i = 0; i < n; i++) {
 		const struct record *r = &recs[i];
-		size_t at = raw->len, head, len;
+		size_t at = raw->len, start, len;
 
-		/* The length goes in front once it is known; 4 bytes hold it. */
+		/* Reserve the length prefix, which is filled in below. */
 		buf_extend(raw, 4);
-		head = raw->len;
+		start = raw->len;
 		put_canonical(raw, r, recs[0].time_ms, lamport);
-		if (!i || !content_again(r, &recs[i - 1]))
+		if (!i || !has_same_content(r, &recs[i - 1]))
 			record_content(r, content);
-		leaf_hash(raw->data + head, raw->len - head, content, leaves + 32 * (size_t)i);
+		leaf_hash(raw->data + start, raw->len - start, content, leaves + 32 * (size_t)i);
 		if (r->flags & RECORD_STUB) {
-			raw->data[head + 1] |= RECORD_STUB;
+			raw->data[start + 1] |= RECORD_STUB;
 			buf_put(raw, r->content, SHA256_LEN);
 		} else {
 			buf_put(raw, r->nonce, 16);
 			buf_lv(raw, r->payload, r->payload_len);
 		}
-		len = raw->len - head;
+		len = raw->len - start;
 		put_u32(raw->data + at, (uint32_t)len);
 		lamport = r->lamport;
 	}
@@ -103,13 +108,13 @@ void frame_iter_init(struct frame_iter *it, const struct frame *f, const struct 
 {
 	it->f = f;
 	it->p = raw->data;
-	it->end = raw->len ? raw->data + raw->len : raw->data; /* or null */
+	it->end = raw->len ? raw->data + raw->len : raw->data; /* Avoids NULL + 0. */
 	it->lamport = f->lamport_first;
 	it->i = 0;
 }
 
-/* A larger number would be a second spelling of its low half. */
-static uint32_t varint32(struct cursor *c)
+/* Rejects values above 32 bits, which would otherwise give a number several encodings. */
+static uint32_t read_varint32(struct cursor *c)
 {
 	uint64_t v = cursor_varint(c);
 
@@ -141,18 +146,18 @@ int frame_next(struct frame_iter *it, struct record *r)
 	r->key = cursor_u64(&c);
 	r->n = cursor_varint(&c);
 	r->sender = cursor_u64(&c);
-	r->device = varint32(&c);
+	r->device = read_varint32(&c);
 	r->seq = cursor_varint(&c);
 	r->after = cursor_varint(&c);
 	p = cursor_bytes(&c, 16);
 	if (p)
 		memcpy(r->mid, p, 16);
-	r->msg_flags = varint32(&c);
-	r->ttl = varint32(&c);
+	r->msg_flags = read_varint32(&c);
+	r->ttl = read_varint32(&c);
 	r->origin_shard = 0;
 	r->origin_offset = r->origin_lamport = 0;
 	if (r->flags & RECORD_HAS_ORIGIN) {
-		r->origin_shard = varint32(&c);
+		r->origin_shard = read_varint32(&c);
 		r->origin_offset = cursor_varint(&c);
 		r->origin_lamport = cursor_varint(&c);
 	}
@@ -182,22 +187,22 @@ int frame_next(struct frame_iter *it, struct record *r)
 	return 1;
 }
 
-/* ---- frames ------------------------------------------------------------------------
- *   0  4 magic QFR1           4  4 low 32 bits of XXH3-64 over 8..151
- *   8  4 frame length        12  2 header length    14  2 flags
- *  16  4 raw length          20  4 stored length    24  8 XXH3-64 of stored body
- *  32  8 term                40  8 index            48  8 base offset
- *  56  4 records             60  4 kind             64  8 first Lamport
- *  72  8 last Lamport        80  8 time             88 32 batch root
- * 120 32 chain = SHA-256(chain before, 32..119) */
-
+/* The frame header, as offset, size and field:
+ *
+ *     0  4 magic QFR1           4  4 low 32 bits of XXH3-64 of bytes 8..151
+ *     8  4 frame length        12  2 header length    14  2 flags
+ *    16  4 raw body length     20  4 stored length    24  8 XXH3-64 of the stored body
+ *    32  8 Raft term           40  8 Raft index       48  8 base offset
+ *    56  4 record count        60  4 kind (0)         64  8 first Lamport timestamp
+ *    72  8 last Lamport        80  8 time             88 32 Merkle root
+ *   120 32 chain hash: SHA-256(previous chain hash | bytes 32..119) */
 void frame_encode(struct buf *out, struct frame *f, const struct buf *raw,
 		  const struct record *recs, unsigned n, const uint8_t *leaves,
 		  const uint8_t chain[SHA256_LEN])
 {
 	size_t start = out->len;
 	uint8_t *p = buf_extend(out, FRAME_HEADER);
-	struct hash_part link[] = { { chain, 32 }, { NULL, 88 } };
+	struct hash_part chain_input[] = { { chain, 32 }, { NULL, 88 } };
 	uint16_t flags = 0;
 	int packed = 0;
 	unsigned i;
@@ -213,7 +218,8 @@ void frame_encode(struct buf *out, struct frame *f, const struct buf *raw,
 	f->lamport_first = recs[0].lamport;
 	f->lamport_last = recs[n - 1].lamport;
 	f->time_ms = recs[0].time_ms;
-	/* Compressed only where it saves an eighth: ciphertext does not. */
+	/* Use compression only if it saves at least an eighth, which it does not for
+	 * ciphertext. */
 	if (raw->len >= 128) {
 		int max = (int)(raw->len - raw->len / 8);
 
@@ -248,8 +254,8 @@ void frame_encode(struct buf *out, struct frame *f, const struct buf *raw,
 	put_u64(p + 72, f->lamport_last);
 	put_u64(p + 80, f->time_ms);
 	memcpy(p + 88, f->root, 32);
-	link[1].p = p + 32;
-	sha256_parts(link, 2, f->chain);
+	chain_input[1].p = p + 32;
+	sha256_parts(chain_input, 2, f->chain);
 	memcpy(p + 120, f->chain, 32);
 	put_u32(p + 4, (uint32_t)xxh3(p + 8, FRAME_HEADER - 8));
 }
@@ -301,14 +307,14 @@ int frame_unpack(const struct frame *f, const uint8_t *p, struct buf *raw)
 
 bool frame_follows(const uint8_t *header, const uint8_t chain[SHA256_LEN])
 {
-	struct hash_part link[] = { { chain, 32 }, { header + 32, 88 } };
-	uint8_t want[32];
+	struct hash_part chain_input[] = { { chain, 32 }, { header + 32, 88 } };
+	uint8_t expected[32];
 
-	sha256_parts(link, 2, want);
-	return !memcmp(want, header + 120, 32);
+	sha256_parts(chain_input, 2, expected);
+	return !memcmp(expected, header + 120, 32);
 }
 
-/* ---- Merkle --------------------------------------------------------------------------- */
+/* ---- Merkle trees ------------------------------------------------------------------------ */
 
 void merkle_node(const uint8_t l[32], const uint8_t r[32], uint8_t out[32])
 {
@@ -333,7 +339,7 @@ void frontier_add(struct frontier *t, const uint8_t leaf[32])
 	uint64_t bits = t->size++;
 
 	memcpy(t->peak[t->n++], leaf, 32);
-	/* Each one bit of the old size is a subtree that this leaf completes. */
+	/* Each trailing one bit of the old size is a subtree that merges with the new leaf. */
 	for (; bits & 1; bits >>= 1) {
 		t->n--;
 		merkle_node(t->peak[t->n - 1], t->peak[t->n], t->peak[t->n - 1]);

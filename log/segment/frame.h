@@ -1,5 +1,6 @@
-/* Frames and the records in them: bytes <-> struct record (docs/reference/disk-format.md).
- * XXH3 finds accidents, chain and leaves find tampering (RFC 6962). */
+/* Segment frames. A frame holds the records produced by one Raft entry
+ * (docs/reference/disk-format.md). XXH3 checksums detect accidental corruption. A Merkle root
+ * over the records (RFC 6962) and a hash chain across frames detect tampering. */
 #ifndef QUIPU_LOG_SEGMENT_FRAME_H
 #define QUIPU_LOG_SEGMENT_FRAME_H
 
@@ -11,38 +12,44 @@
 #include <stdbool.h>
 
 #define FRAME_HEADER 152u
-#define FRAME_LZ4 1u   /* flags: codec */
-#define FRAME_STUBS 2u /* some records have lost nonce and payload */
+#define FRAME_LZ4 1u   /* Flag: the body is LZ4-compressed. */
+#define FRAME_STUBS 2u /* Flag: some records are redacted. */
 
 struct frame {
-	uint32_t length; /* stored: header, body, padding to 8 */
+	uint32_t length; /* Size on disk: header, body and padding to a multiple of 8. */
 	uint32_t raw_len, stored_len, count;
 	uint16_t flags;
-	uint64_t term, index, base; /* base: offset of the first record */
+	uint64_t term, index, base; /* Raft term and index; offset of the first record. */
 	uint64_t lamport_first, lamport_last, time_ms;
-	uint8_t root[SHA256_LEN];  /* batch root */
-	uint8_t chain[SHA256_LEN]; /* after this frame */
+	uint8_t root[SHA256_LEN];  /* Merkle root of this frame's records. */
+	uint8_t chain[SHA256_LEN]; /* Chain hash including this frame. */
 };
 
-/* SHA-256(nonce, payload): what stays of a record's content. */
+/* Computes SHA-256(nonce | payload), or copies the stored hash of a redacted record. */
 void record_content(const struct record *r, uint8_t out[SHA256_LEN]);
 
-/* Encode records as a raw body, their leaf hashes into `leaves` (n x 32).  time_ms
- * and lamport_first of the frame are its first record's. */
+/* Replaces `raw` with the uncompressed encoding of n records, and writes their 32-byte leaf
+ * hashes to `leaves`. */
 void frame_body(struct buf *raw, const struct record *recs, unsigned n, uint8_t *leaves);
-/* Header and stored body appended to `out`.  `f` has term, index, base, and gets
- * the rest; `chain` is the chain before it. */
+
+/* Appends a frame to `out`, given the results of frame_encode_body() and the previous chain
+ * hash. The caller sets f->term, f->index and f->base; the other fields are filled in. Requires
+ * n > 0 and raw->len <= FRAME_RAW_MAX. */
 void frame_encode(struct buf *out, struct frame *f, const struct buf *raw,
 		  const struct record *recs, unsigned n, const uint8_t *leaves,
 		  const uint8_t chain[SHA256_LEN]);
-/* Check a header: 0, ERR_FORMAT, ERR_CHECKSUM. */
+
+/* Decodes and verifies a frame header. Returns 0, ERR_FORMAT or ERR_CHECKSUM. */
 int frame_header(struct frame *f, const uint8_t *p, size_t avail);
-/* Check and unpack the stored body that follows the header into `raw`. */
+
+/* Verifies the body of the complete frame at `p` and decompresses it into `raw`. Returns 0 or
+ * ERR_CHECKSUM. */
 int frame_unpack(const struct frame *f, const uint8_t *p, struct buf *raw);
-/* Does `chain` lead to this frame's chain? */
+
+/* Returns true if the frame's chain hash is correct, given the previous one in `chain`. */
 bool frame_follows(const uint8_t *header, const uint8_t chain[SHA256_LEN]);
 
-/* Walk the records of a raw body; borrowed from it. */
+/* Iterates over the records of an uncompressed body. The records point into the body. */
 struct frame_iter {
 	const struct frame *f;
 	const uint8_t *p, *end;
@@ -50,16 +57,18 @@ struct frame_iter {
 	uint32_t i;
 };
 void frame_iter_init(struct frame_iter *it, const struct frame *f, const struct buf *raw);
-/* 1: a record; 0: the end; ERR_DAMAGED. */
+
+/* Returns 1 with the next record in *r, 0 at the end, or ERR_DAMAGED. */
 int frame_next(struct frame_iter *it, struct record *r);
 
-/* RFC 6962 hashes. */
+/* Computes the hash of an interior Merkle node. */
 void merkle_node(const uint8_t l[32], const uint8_t r[32], uint8_t out[32]);
-/* Hash of n >= 0 leaves (section 2.1). */
+
+/* Computes the root over n leaf hashes (RFC 6962, section 2.1). n may be 0. */
 void merkle_root(const uint8_t *leaves, uint64_t n, uint8_t out[32]);
 
-/* The right edge of a growing tree: hashes of its perfect subtrees, largest
- * first. */
+/* The right edge of an append-only Merkle tree: the roots of its perfect subtrees, largest
+ * first. That suffices to append leaves and compute the root. All zeros is the empty tree. */
 struct frontier {
 	uint64_t size;
 	unsigned n;

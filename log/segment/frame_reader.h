@@ -1,6 +1,5 @@
-/* Frames of a segment file one after the other, with their checksums proven: for
- * whoever reads a whole segment (start, survey, rewrite, a snapshot's check).  Reads
- * ahead in large pieces and past all caches, in any thread. */
+/* Reads the frames of a segment file sequentially and verifies their checksums. It reads ahead
+ * in large chunks and bypasses the store's frame cache, so it can run on any thread. */
 #ifndef QUIPU_LOG_SEGMENT_FRAME_READER_H
 #define QUIPU_LOG_SEGMENT_FRAME_READER_H
 
@@ -9,18 +8,21 @@
 
 struct segment_walk {
 	struct disk *disk;
-	struct disk_file *file; /* the caller's */
-	uint64_t off, end;	/* of the next frame; frames end here */
-	uint64_t at;		/* where `in` begins in the file */
+	struct disk_file *file; /* Owned by the caller. */
+	uint64_t off, end;	/* File offsets of the next frame and of the end of the last one. */
+	uint64_t at;		/* File offset of the first byte of `in`. */
 	struct buf in, raw;
 };
-/* `end`: bytes of header and frames.  Release it whatever next() says. */
+/* Starts at the first frame. `end` is the file size without the footer. The reader must be
+ * released even after an error. */
 void segment_walk_init(struct segment_walk *w, struct disk *disk, struct disk_file *file,
 		       uint64_t end);
 void segment_walk_release(struct segment_walk *w);
-/* 1: a frame; *head are its FRAME_HEADER bytes, w->raw its body, both borrowed until
- * the next call.  0: the end.  ERR_DAMAGED (nothing is said in `e`: w->off is the
- * byte); ERR_IO. */
-int segment_walk_next(struct segment_walk *w, struct frame *f, const uint8_t **head, struct err *e);
+
+/* Returns 1 with the next frame in *f, its encoded header in *header and its uncompressed body
+ * in w->raw, valid until the next call. Otherwise returns 0 at the end, a read error, or
+ * ERR_DAMAGED. For ERR_DAMAGED, `e` is not set and w->off locates the corrupt frame. */
+int segment_walk_next(struct segment_walk *w, struct frame *f, const uint8_t **header,
+		      struct err *e);
 
 #endif

@@ -1,3 +1,4 @@
+/* Scans a sealed segment and summarises each record for the retention policy. */
 #include "log/segment/scan.h"
 #include "base/alloc.h"
 #include "log/segment/frame_reader.h"
@@ -9,8 +10,8 @@
 struct survey {
 	struct disk *disk;
 	struct disk_file *file;
-	struct segment_walk walk;
-	struct survey_fact *facts;
+	struct segment_walk reader;
+	struct survey_fact *summaries;
 	unsigned n, cap;
 };
 
@@ -25,7 +26,7 @@ int survey_open(struct survey **out, struct disk *disk, const char *path, uint64
 		return rv;
 	}
 	s->disk = disk;
-	segment_walk_init(&s->walk, disk, s->file, bytes);
+	segment_walk_init(&s->reader, disk, s->file, bytes);
 	*out = s;
 	return 0;
 }
@@ -34,21 +35,21 @@ void survey_free(struct survey *s)
 {
 	if (!s)
 		return;
-	segment_walk_release(&s->walk);
+	segment_walk_release(&s->reader);
 	s->disk->ops->close(s->file);
-	free(s->facts);
+	free(s->summaries);
 	free(s);
 }
 
-static void fact(struct survey *s, const struct record *r)
+static void add_summary(struct survey *s, const struct record *r)
 {
 	struct survey_fact *f;
 
 	if (s->n == s->cap) {
 		s->cap = s->cap ? 2 * s->cap : 1024;
-		s->facts = xrealloc(s->facts, s->cap * sizeof *s->facts);
+		s->summaries = xrealloc(s->summaries, s->cap * sizeof *s->summaries);
 	}
-	f = &s->facts[s->n++];
+	f = &s->summaries[s->n++];
 	*f = (struct survey_fact){
 		.offset = r->offset,
 		.key = r->key,
@@ -70,34 +71,34 @@ static void fact(struct survey *s, const struct record *r)
 		f->content = 0;
 }
 
-int survey_step(struct survey *s, uint64_t budget, const struct survey_fact **facts, unsigned *n,
-		struct err *e)
+int survey_step(struct survey *s, uint64_t budget, const struct survey_fact **summaries,
+		unsigned *n, struct err *e)
 {
-	uint64_t until = s->walk.off + budget, at;
+	uint64_t until = s->reader.off + budget, at;
 	int rv;
 
 	s->n = 0;
 	do {
 		struct frame_iter it;
-		const uint8_t *head;
+		const uint8_t *header;
 		struct record r;
 		struct frame f;
 
-		at = s->walk.off;
-		rv = segment_walk_next(&s->walk, &f, &head, e);
+		at = s->reader.off;
+		rv = segment_walk_next(&s->reader, &f, &header, e);
 		if (rv == 1) {
-			int one;
+			int status;
 
-			frame_iter_init(&it, &f, &s->walk.raw);
-			while ((one = frame_next(&it, &r)) == 1)
-				fact(s, &r);
-			if (one)
+			frame_iter_init(&it, &f, &s->reader.raw);
+			while ((status = frame_next(&it, &r)) == 1)
+				add_summary(s, &r);
+			if (status)
 				rv = ERR_DAMAGED;
 		}
-	} while (rv == 1 && s->walk.off < until);
-	*facts = s->facts;
+	} while (rv == 1 && s->reader.off < until);
+	*summaries = s->summaries;
 	*n = s->n;
 	if (rv == ERR_DAMAGED)
-		return err_set(e, ERR_DAMAGED, "a segment is damaged at byte %" PRIu64, at);
+		return err_set(e, ERR_DAMAGED, "the segment is corrupt at byte %" PRIu64, at);
 	return rv < 0 ? rv : 0;
 }

@@ -1,5 +1,5 @@
-/* What is in a sealed segment, record by record, for whoever decides what may go.
- * Reads the file only, in slices for the helper thread. */
+/* Lists the metadata of the records in a sealed segment, from which retention decides what to
+ * delete. A scan only reads the file, and runs in steps on the helper thread. */
 #ifndef QUIPU_LOG_SEGMENT_SCAN_H
 #define QUIPU_LOG_SEGMENT_SCAN_H
 
@@ -8,22 +8,25 @@
 
 struct survey_fact {
 	uint64_t offset, key, n, time_ms, sender, seq;
-	uint64_t lamport, stamp; /* as in its ack, and its own in the shard */
-	uint32_t device, ttl;	 /* ttl: seconds, 0: the default */
-	uint32_t content;	 /* bytes that a stub would not have */
+	/* Lamport timestamps: as acknowledged to the sender, and in this shard. */
+	uint64_t lamport, stamp;
+	uint32_t device, ttl; /* The TTL is in seconds; 0 selects the default. */
+	uint32_t content;     /* Size of the nonce and payload; 0 if redacted. */
 	uint8_t kind, part, mid[16];
 	bool stub;
 };
-#define SURVEY_STUB_BYTES 32u /* of a stub instead of its content */
+#define SURVEY_STUB_BYTES 32u /* Size of the hash that replaces redacted content. */
 
 struct survey;
-/* `bytes`: of header and frames. */
+/* Opens a segment file for scanning. `bytes` is its size without the footer. Returns 0 or a
+ * disk error. */
 int survey_open(struct survey **out, struct disk *disk, const char *path, uint64_t bytes,
 		struct err *e);
 void survey_free(struct survey *s);
-/* The records of about `budget` bytes of file: *facts are borrowed until the next
- * step.  *n == 0: the end.  ERR_DAMAGED: what comes is not readable. */
-int survey_step(struct survey *s, uint64_t budget, const struct survey_fact **facts, unsigned *n,
-		struct err *e);
+
+/* Scans about `budget` bytes and returns *n summaries, valid until the next step. *n is 0 at
+ * the end. Returns 0, ERR_DAMAGED or a read error. */
+int survey_step(struct survey *s, uint64_t budget, const struct survey_fact **summaries,
+		unsigned *n, struct err *e);
 
 #endif

@@ -1,3 +1,4 @@
+/* Encodes and decodes segment headers, footers and index files. */
 #include "log/segment/segment.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -5,24 +6,25 @@
 
 #include <string.h>
 
-static void seal(uint8_t *p)
+static void put_page_checksum(uint8_t *p)
 {
 	put_u64(p + 4088, xxh3(p, 4088));
 }
 
-static int check(const uint8_t *p, const char *magic, const char *what, struct err *e)
+static int verify_page(const uint8_t *p, const char *magic, const char *page_name, struct err *e)
 {
 	if (memcmp(p, magic, 8))
-		return err_set(e, ERR_FORMAT, "not a segment %s", what);
+		return err_set(e, ERR_FORMAT, "not a segment %s", page_name);
 	if (get_u32(p + 8) != SEGMENT_VERSION)
-		return err_set(e, ERR_VERSION, "segment format %u is not this program's (%d)",
+		return err_set(e, ERR_VERSION,
+			       "unsupported segment format version %u (expected %d)",
 			       get_u32(p + 8), SEGMENT_VERSION);
 	if (get_u64(p + 4088) != xxh3(p, 4088) || get_u32(p + 12) != 4096)
-		return err_set(e, ERR_CHECKSUM, "checksum mismatch in the %s", what);
+		return err_set(e, ERR_CHECKSUM, "checksum mismatch in the %s", page_name);
 	return 0;
 }
 
-#define HEAD_TREE 136u /* behind the room for an at-rest key */
+#define HEADER_TREE_OFFSET 136u /* Bytes 120 to 135 are reserved for encryption at rest. */
 
 void segment_head_encode(const struct segment_head *h, uint8_t out[SEGMENT_HEADER])
 {
@@ -41,13 +43,13 @@ void segment_head_encode(const struct segment_head *h, uint8_t out[SEGMENT_HEADE
 	put_u64(out + 80, h->term);
 	memcpy(out + 88, h->chain, 32);
 	AN(h->tree.size == h->base);
-	memcpy(out + HEAD_TREE, h->tree.peak, 32 * (size_t)h->tree.n);
-	seal(out);
+	memcpy(out + HEADER_TREE_OFFSET, h->tree.peak, 32 * (size_t)h->tree.n);
+	put_page_checksum(out);
 }
 
 int segment_head_decode(struct segment_head *h, const uint8_t p[SEGMENT_HEADER], struct err *e)
 {
-	int rv = check(p, "QUIPUSG1", "header", e);
+	int rv = verify_page(p, "QUIPUSG1", "header", e);
 
 	if (rv)
 		return rv;
@@ -63,7 +65,7 @@ int segment_head_decode(struct segment_head *h, const uint8_t p[SEGMENT_HEADER],
 	memcpy(h->chain, p + 88, 32);
 	h->tree.size = h->base;
 	h->tree.n = (unsigned)__builtin_popcountll(h->base);
-	memcpy(h->tree.peak, p + HEAD_TREE, 32 * (size_t)h->tree.n);
+	memcpy(h->tree.peak, p + HEADER_TREE_OFFSET, 32 * (size_t)h->tree.n);
 	return 0;
 }
 
@@ -86,12 +88,12 @@ void segment_foot_encode(const struct segment_foot *f, uint8_t out[SEGMENT_FOOTE
 	memcpy(out + 88, f->chain, 32);
 	memcpy(out + 120, f->root, 32);
 	put_u64(out + 152, f->index_sum);
-	seal(out);
+	put_page_checksum(out);
 }
 
 int segment_foot_decode(struct segment_foot *f, const uint8_t p[SEGMENT_FOOTER], struct err *e)
 {
-	int rv = check(p, "QUIPUSF1", "footer", e);
+	int rv = verify_page(p, "QUIPUSF1", "footer", e);
 
 	if (rv)
 		return rv;
@@ -111,14 +113,14 @@ int segment_foot_decode(struct segment_foot *f, const uint8_t p[SEGMENT_FOOTER],
 	return 0;
 }
 
-/* ---- index -------------------------------------------------------------------- */
+/* ---- Index files ------------------------------------------------------------------------- */
 
-#define INDEX_HEAD 40u
-#define INDEX_PLACE 16u
+#define INDEX_HEADER 40u
+#define INDEX_LOCATION 16u
 #define INDEX_KEY 40u
 #define INDEX_FRAME 12u
 
-void index_head_put(struct buf *b, uint32_t shard, uint64_t base, uint64_t end, uint32_t places,
+void index_head_put(struct buf *b, uint32_t shard, uint64_t base, uint64_t end, uint32_t n_frames,
 		    uint32_t keys)
 {
 	buf_put(b, "QUIPUIX1", 8);
@@ -126,7 +128,7 @@ void index_head_put(struct buf *b, uint32_t shard, uint64_t base, uint64_t end, 
 	buf_u32(b, shard);
 	buf_u64(b, base);
 	buf_u64(b, end);
-	buf_u32(b, places);
+	buf_u32(b, n_frames);
 	buf_u32(b, keys);
 }
 
@@ -155,20 +157,21 @@ void index_key_put(struct buf *b, const struct kidx *k)
 
 uint64_t index_end_put(struct buf *b)
 {
-	uint64_t sum = xxh3(b->data, b->len);
+	uint64_t checksum = xxh3(b->data, b->len);
 
-	buf_u64(b, sum);
-	return sum;
+	buf_u64(b, checksum);
+	return checksum;
 }
 
 int index_open(struct index_reader *r, const uint8_t *p, size_t n, struct err *e)
 {
 	uint64_t left;
 
-	if (n < INDEX_HEAD + 8 || memcmp(p, "QUIPUIX1", 8))
+	if (n < INDEX_HEADER + 8 || memcmp(p, "QUIPUIX1", 8))
 		return err_set(e, ERR_FORMAT, "not an index file");
 	if (get_u32(p + 8) > INDEX_VERSION)
-		return err_set(e, ERR_VERSION, "index format %u is newer than this program's",
+		return err_set(e, ERR_VERSION,
+			       "index format version %u is newer than this program supports",
 			       get_u32(p + 8));
 	r->sum = get_u64(p + n - 8);
 	if (r->sum != xxh3(p, n - 8))
@@ -178,20 +181,20 @@ int index_open(struct index_reader *r, const uint8_t *p, size_t n, struct err *e
 	r->end = get_u64(p + 24);
 	r->n_places = get_u32(p + 32);
 	r->n_keys = r->left = get_u32(p + 36);
-	left = n - INDEX_HEAD - 8;
-	if ((uint64_t)r->n_places * INDEX_PLACE > left)
-		return err_set(e, ERR_DAMAGED, "more frames than bytes");
-	r->places = p + INDEX_HEAD;
-	r->p = r->places + (size_t)r->n_places * INDEX_PLACE;
+	left = n - INDEX_HEADER - 8;
+	if ((uint64_t)r->n_places * INDEX_LOCATION > left)
+		return err_set(e, ERR_DAMAGED, "the index file is too short for its frame count");
+	r->places = p + INDEX_HEADER;
+	r->p = r->places + (size_t)r->n_places * INDEX_LOCATION;
 	r->limit = p + n - 8;
 	if ((uint64_t)r->n_keys * INDEX_KEY > (uint64_t)(r->limit - r->p))
-		return err_set(e, ERR_DAMAGED, "more keys than bytes");
+		return err_set(e, ERR_DAMAGED, "the index file is too short for its key count");
 	return 0;
 }
 
 void index_place(const struct index_reader *r, uint32_t i, struct place *out)
 {
-	const uint8_t *p = r->places + (size_t)i * INDEX_PLACE;
+	const uint8_t *p = r->places + (size_t)i * INDEX_LOCATION;
 
 	out->base = get_u64(p);
 	out->off = get_u32(p + 8);

@@ -1,6 +1,8 @@
-/* Bytes of segment files around their frames: header, footer, and the index file of
- * a sealed one (docs/reference/disk-format.md).  Files: seg/BASE.GEN.seg and .idx, BASE 16 hex
- * digits.  Header and footer have 4,096 bytes and end in their XXH3-64. */
+/* The formats of a segment's header, footer and index file (docs/reference/disk-format.md).
+ *
+ * A segment is stored as seg/BASE.GENERATION.seg, where BASE is the offset of its first record
+ * in 16 hex digits. Sealing it adds the footer and an .idx file. The header and footer each end
+ * in an XXH3-64 checksum. */
 #ifndef QUIPU_LOG_SEGMENT_SEGMENT_H
 #define QUIPU_LOG_SEGMENT_SEGMENT_H
 
@@ -13,61 +15,67 @@
 
 #define SEGMENT_HEADER 4096u
 #define SEGMENT_FOOTER 4096u
-#define SEGMENT_VERSION 3 /* 1 and 2 had no tree in the header: never released */
+#define SEGMENT_VERSION 3 /* Versions 1 and 2 were never released. */
 #define INDEX_VERSION 1
 
 struct segment_head {
 	uint8_t cluster_id[16];
 	uint32_t shard, generation;
-	uint64_t number, base;	   /* ordinal; offset of the first record */
-	uint64_t clock, time_ms;   /* shard clock before, time of the first frame */
-	uint64_t index, term;	   /* of the first frame */
-	uint8_t chain[SHA256_LEN]; /* before it */
-	/* The shard's tree over the `base` records before: with it roots and proofs go on
-	 * when those are trimmed. */
+	uint64_t number, base;	   /* Ordinal within the shard; offset of the first record. */
+	uint64_t clock, time_ms;   /* Lamport clock before the segment; time of its first frame. */
+	uint64_t index, term;	   /* Raft entry of the first frame. */
+	uint8_t chain[SHA256_LEN]; /* Chain hash before the first frame. */
+	/* The Merkle frontier of all earlier records, so that roots can still be computed after
+	 * they are trimmed. */
 	struct frontier tree;
 };
 void segment_head_encode(const struct segment_head *h, uint8_t out[SEGMENT_HEADER]);
-/* ERR_FORMAT, ERR_VERSION, ERR_CHECKSUM */
+
+/* Returns 0, ERR_FORMAT, ERR_VERSION or ERR_CHECKSUM, as does segment_footer_decode(). */
 int segment_head_decode(struct segment_head *h, const uint8_t p[SEGMENT_HEADER], struct err *e);
 
 struct segment_foot {
 	uint32_t shard, generation;
-	uint64_t number, base, end; /* records [base, end) */
-	uint64_t bytes;		    /* of header and frames */
+	uint64_t number, base, end; /* Record offsets [base, end). */
+	uint64_t bytes;		    /* File size without the footer. */
 	uint64_t logical, frames;
-	uint64_t lamport, time_ms;		     /* of the last record */
-	uint8_t chain[SHA256_LEN], root[SHA256_LEN]; /* tree of `end` leaves */
-	uint64_t index_sum;			     /* XXH3-64 at the end of the .idx file */
+	uint64_t lamport, time_ms; /* The shard's clocks when the segment was sealed. */
+	uint8_t chain[SHA256_LEN], root[SHA256_LEN]; /* After the last record. */
+	uint64_t index_sum;			     /* Checksum of the .idx file. */
 };
 void segment_foot_encode(const struct segment_foot *f, uint8_t out[SEGMENT_FOOTER]);
 int segment_foot_decode(struct segment_foot *f, const uint8_t p[SEGMENT_FOOTER], struct err *e);
 
-/* ---- index -------------------------------------------------------------------- */
+/* ---- Index files ------------------------------------------------------------------------- */
 
-/* A frame of a segment. */
+/* The location of a frame within a segment. */
 struct place {
-	uint64_t base;	     /* offset of its first record */
-	uint32_t off, count; /* byte in the file, records */
+	uint64_t base;	     /* Offset of its first record. */
+	uint32_t off, count; /* Byte position in the file; number of records. */
 };
-/* A key in a segment. */
+/* The frames of one segment that hold the records of a key, with inbox sequence numbers first_n
+ * to last_n. */
 struct kidx {
 	uint64_t key, first_n, last_n;
-	uint64_t prev;	  /* base of the segment with its records before */
-	uint32_t *frames; /* indexes into places, ascending */
-	uint64_t *firsts; /* its first number in each of them */
+	uint64_t prev;	  /* Base of the previous segment with this key, or KEY_INDEX_NO_PREV. */
+	uint32_t *frames; /* Frame numbers, ascending. */
+	uint64_t *firsts; /* The key's first sequence number in each frame. */
 	uint32_t n, cap;
 };
 #define KIDX_NO_PREV UINT64_MAX
 
-/* File: magic QUIPUIX1, version u32, shard u32, base u64, end u64, places u32, keys
- * u32; places (16 bytes each); keys ascending: key, first, last, prev u64, frames
- * u32, zero u32; then per frame first u64, frame u32 packed; XXH3-64. */
-void index_head_put(struct buf *b, uint32_t shard, uint64_t base, uint64_t end, uint32_t places,
+/* Append the parts of an index file, in this order:
+ *
+ *   header     magic QUIPUIX1, version u32, shard u32, base u64, end u64, frames u32, keys u32
+ *   locations  per frame: base u64, byte position u32, record count u32
+ *   keys       ascending: key, first_n, last_n, prev (u64 each), n u32, zero u32,
+ *              n x { first sequence number u64, frame number u32 }
+ *   checksum   XXH3-64 of all preceding bytes */
+void index_head_put(struct buf *b, uint32_t shard, uint64_t base, uint64_t end, uint32_t n_frames,
 		    uint32_t keys);
 void index_place_put(struct buf *b, const struct place *p);
 void index_key_put(struct buf *b, const struct kidx *k);
-uint64_t index_end_put(struct buf *b); /* returns the sum */
+uint64_t index_end_put(struct buf *b); /* Returns the checksum. */
 
 struct index_reader {
 	uint32_t shard, n_places, n_keys;
@@ -75,11 +83,13 @@ struct index_reader {
 	const uint8_t *places, *p, *limit;
 	uint32_t left;
 };
-/* Checks magic, version, sum and sizes. */
+/* Validates an index file in memory and initialises `r` to point into it. Returns 0,
+ * ERR_FORMAT, ERR_VERSION, ERR_CHECKSUM or ERR_DAMAGED. */
 int index_open(struct index_reader *r, const uint8_t *p, size_t n, struct err *e);
 void index_place(const struct index_reader *r, uint32_t i, struct place *out);
-/* 1: a key, with `k->n` frames at *frames (12 bytes each: first, frame); 0: the end;
- * ERR_DAMAGED. */
+
+/* Reads the next key and points *frames at its k->n encoded 12-byte frame entries. Returns 1, 0
+ * at the end, or ERR_DAMAGED. */
 int index_key(struct index_reader *r, struct kidx *k, const uint8_t **frames);
 
 #endif

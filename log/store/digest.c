@@ -1,11 +1,11 @@
-/* What a replica holds, in a few numbers (store.h). */
+/* Computes the hashes with which the replicas of a shard are checked for consistency. */
 #include "base/crypto/hash.h"
 #include "log/store/store_impl.h"
 
 #include <string.h>
 
-/* As the next checkpoint would make it. */
-static uint64_t digest_now(const struct store *s)
+/* Returns the row digest, including changes that have not been checkpointed. */
+static uint64_t current_digest(const struct store *s)
 {
 	uint64_t digest = s->meta.digest;
 
@@ -31,11 +31,11 @@ void store_roots(const struct store *s, struct store_roots *out)
 	out->leaves = s->meta.next_offset;
 	store_root(s, out->root);
 	memcpy(out->chain, s->meta.chain, 32);
-	out->digest = digest_now(s);
+	out->digest = current_digest(s);
 	for (i = 0; i < s->n_segs; i++) {
-		uint64_t both[2] = { layout, s->segs[i].base };
+		uint64_t pair[2] = { layout, s->segs[i].base };
 
-		layout = xxh3(both, sizeof both);
+		layout = xxh3(pair, sizeof pair);
 	}
 	out->layout = layout;
 }

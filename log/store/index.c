@@ -1,9 +1,12 @@
-/* Who is where: for every key of a segment its frames, and the row of each key that
- * names the last segment with its records.  From there the way back goes over
- * `prev`, so a read touches only segments that hold the key. */
+/* The per-key index of a shard's records.
+ *
+ * Each segment's index maps a key to the frames that contain it, and links to the previous
+ * segment with that key. A state row per key points to the newest such segment. A read by key
+ * therefore visits only the segments that contain the key. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/codec/big_endian.h"
 #include "log/store/store_impl.h"
 
 #include <inttypes.h>
@@ -11,15 +14,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Row of a key (table 31): last number, its offset, base of the last segment with a
- * record of it, base of the one before (KIDX_NO_PREV: none). */
+/* A T_STORE_KEY row holds four u64 values: the key's last sequence number, that record's
+ * offset, the base of its segment, and the base of the previous segment with the key (or
+ * KEY_INDEX_NO_PREV). */
 #define KEY_ROW 32u
-
-static void key_of(uint8_t out[8], uint64_t key)
-{
-	key = __builtin_bswap64(key);
-	memcpy(out, &key, 8);
-}
 
 struct sindex *sindex_new(void)
 {
@@ -45,7 +43,7 @@ void sindex_free(struct sindex *x)
 	free(x);
 }
 
-static uint32_t place_add(struct sindex *x, uint64_t base, uint32_t off, uint32_t count)
+static uint32_t add_location(struct sindex *x, uint64_t base, uint32_t off, uint32_t count)
 {
 	if (x->n_places == x->cap_places) {
 		x->cap_places = x->cap_places ? 2 * x->cap_places : 64;
@@ -55,7 +53,7 @@ static uint32_t place_add(struct sindex *x, uint64_t base, uint32_t off, uint32_
 	return x->n_places++;
 }
 
-static struct kidx *key_add(struct sindex *x, uint64_t key, uint64_t first, uint64_t prev)
+static struct kidx *add_key(struct sindex *x, uint64_t key, uint64_t first, uint64_t prev)
 {
 	struct kidx *k = xcalloc(1, sizeof *k);
 
@@ -66,7 +64,7 @@ static struct kidx *key_add(struct sindex *x, uint64_t key, uint64_t first, uint
 	return k;
 }
 
-static void key_frame(struct kidx *k, uint32_t frame, uint64_t first)
+static void add_key_frame(struct kidx *k, uint32_t frame, uint64_t first)
 {
 	if (k->n == k->cap) {
 		k->cap = k->cap ? 2 * k->cap : 2;
@@ -77,13 +75,13 @@ static void key_frame(struct kidx *k, uint32_t frame, uint64_t first)
 	k->firsts[k->n++] = first;
 }
 
-/* The row of a key gets this record; returns the segment before. */
-static uint64_t row_note(struct store *s, uint64_t seg, const struct record *r)
+/* Records `r` as the latest record of its key. Returns the base of the key's previous segment. */
+static uint64_t update_key_row(struct store *s, uint64_t seg, const struct record *r)
 {
 	uint8_t key[8], *row;
 	uint32_t len;
 
-	key_of(key, r->key);
+	put_be64(key, r->key);
 	row = row_get(s, T_STORE_KEY, key, 8, &len);
 	if (!row) {
 		row = row_put(s, T_STORE_KEY, key, 8, KEY_ROW);
@@ -102,14 +100,15 @@ static uint64_t row_note(struct store *s, uint64_t seg, const struct record *r)
 	return get_u64(row + 24);
 }
 
-/* After a crash the rows are as of the same durable end as the segment. */
-static uint64_t row_prev(struct store *s, uint64_t seg, uint64_t key)
+/* Reads the link to the previous segment from the key's row. After a restart, the rows and the
+ * open segment reflect the same checkpoint. */
+static uint64_t lookup_prev_segment(struct store *s, uint64_t seg, uint64_t key)
 {
 	uint8_t k[8];
 	const uint8_t *row;
 	uint32_t len;
 
-	key_of(k, key);
+	put_be64(k, key);
 	row = row_get(s, T_STORE_KEY, k, 8, &len);
 	if (!row || len != KEY_ROW || get_u64(row + 16) != seg)
 		return KIDX_NO_PREV;
@@ -119,7 +118,7 @@ static uint64_t row_prev(struct store *s, uint64_t seg, uint64_t key)
 void sindex_add(struct store *s, struct sindex *x, uint64_t seg, const struct frame *f,
 		uint32_t off, const struct record *recs, unsigned n, bool rebuild)
 {
-	uint32_t frame = place_add(x, f->base, off, f->count);
+	uint32_t frame = add_location(x, f->base, off, f->count);
 	unsigned i;
 
 	for (i = 0; i < n; i++) {
@@ -128,28 +127,29 @@ void sindex_add(struct store *s, struct sindex *x, uint64_t seg, const struct fr
 		uint64_t prev = 0;
 
 		if (!r->n)
-			continue; /* in nobody's inbox */
+			continue; /* The record is not in an inbox. */
 		if (!rebuild)
-			prev = row_note(s, seg, r);
+			prev = update_key_row(s, seg, r);
 		k = map_get(&x->keys, r->key);
 		if (!k)
-			k = key_add(x, r->key, r->n, rebuild ? row_prev(s, seg, r->key) : prev);
+			k = add_key(x, r->key, r->n,
+				    rebuild ? lookup_prev_segment(s, seg, r->key) : prev);
 		k->last_n = r->n;
 		if (!k->n || k->frames[k->n - 1] != frame)
-			key_frame(k, frame, r->n);
+			add_key_frame(k, frame, r->n);
 	}
 }
 
-/* ---- files ------------------------------------------------------------------------- */
+/* ---- Index files ------------------------------------------------------------------------- */
 
-static int by_key(const void *a, const void *b)
+static int compare_keys(const void *a, const void *b)
 {
 	const struct kidx *x = *(struct kidx *const *)a, *y = *(struct kidx *const *)b;
 
 	return x->key < y->key ? -1 : x->key > y->key;
 }
 
-int sindex_write(struct store *s, struct segment *g, uint64_t *sum, struct err *e)
+int sindex_write(struct store *s, struct segment *g, uint64_t *checksum, struct err *e)
 {
 	struct sindex *x = g->index;
 	struct kidx **keys = xmalloc((x->keys.len + 1) * sizeof(void *));
@@ -162,14 +162,14 @@ int sindex_write(struct store *s, struct segment *g, uint64_t *sum, struct err *
 
 	MAP_FOREACH(slot, &x->keys)
 		keys[n++] = slot->val;
-	qsort(keys, n, sizeof *keys, by_key);
+	qsort(keys, n, sizeof *keys, compare_keys);
 	index_head_put(&b, s->cfg.shard, g->base, g->end, x->n_places, n);
 	for (i = 0; i < x->n_places; i++)
 		index_place_put(&b, &x->places[i]);
 	for (i = 0; i < n; i++)
 		index_key_put(&b, keys[i]);
 	free(keys);
-	*sum = index_end_put(&b);
+	*checksum = index_end_put(&b);
 	segment_path(s, g, "idx", path, sizeof path);
 	rv = s->disk->ops->open(s->disk, path, DISK_WRITE | DISK_CREATE, &file, e);
 	if (!rv) {
@@ -191,29 +191,30 @@ static int index_fill(struct sindex *x, struct index_reader *r)
 	int rv;
 
 	for (i = 0; i < r->n_places; i++) {
-		struct place pl;
+		struct place location;
 
-		index_place(r, i, &pl);
-		place_add(x, pl.base, pl.off, pl.count);
+		index_place(r, i, &location);
+		add_location(x, location.base, location.off, location.count);
 	}
 	while ((rv = index_key(r, &k, &p)) == 1) {
-		struct kidx *to = key_add(x, k.key, k.first_n, k.prev);
+		struct kidx *to = add_key(x, k.key, k.first_n, k.prev);
 
 		to->last_n = k.last_n;
 		for (i = 0; i < k.n; i++)
-			key_frame(to, get_u32(p + 12 * (size_t)i + 8), get_u64(p + 12 * (size_t)i));
+			add_key_frame(to, get_u32(p + 12 * (size_t)i + 8),
+				      get_u64(p + 12 * (size_t)i));
 	}
 	return rv;
 }
 
-/* ERR_* when the file is missing or damaged: it can be made again. */
+/* Loads a segment's .idx file. If that fails, the caller rebuilds the index. */
 static int index_load(struct store *s, const struct segment *g, struct sindex **out)
 {
 	struct index_reader r;
 	struct sindex *x;
 	struct disk_file *file;
 	uint64_t size;
-	size_t got = 0;
+	size_t n_read = 0;
 	uint8_t *p;
 	char path[96];
 	int rv;
@@ -227,10 +228,10 @@ static int index_load(struct store *s, const struct segment *g, struct sindex **
 		rv = ERR_DAMAGED;
 	p = rv ? NULL : xmalloc(size + 1);
 	if (!rv)
-		rv = s->disk->ops->pread(file, p, size, 0, &got, NULL);
+		rv = s->disk->ops->pread(file, p, size, 0, &n_read, NULL);
 	s->disk->ops->close(file);
 	if (!rv)
-		rv = index_open(&r, p, got, NULL);
+		rv = index_open(&r, p, n_read, NULL);
 	if (!rv && (r.base != g->base || r.end != g->end || r.shard != s->cfg.shard))
 		rv = ERR_DAMAGED;
 	if (!rv) {
@@ -252,7 +253,7 @@ struct rebuild {
 	struct record *recs;
 	uint32_t cap;
 	uint64_t clock;
-	bool open; /* the rows know it as the last segment */
+	bool open; /* This is the open segment, to which the key rows refer. */
 };
 
 static int rebuild_frame(void *arg, const struct frame *f, uint32_t off, const struct buf *raw,
@@ -264,20 +265,20 @@ static int rebuild_frame(void *arg, const struct frame *f, uint32_t off, const s
 
 	if (f->count > b->cap) {
 		if (f->count > raw->len)
-			goto damaged;
+			goto corrupt;
 		b->cap = f->count;
 		b->recs = xrealloc(b->recs, b->cap * sizeof *b->recs);
 	}
 	frame_iter_init(&it, f, raw);
 	for (i = 0; i < f->count; i++)
 		if (frame_next(&it, &b->recs[i]) != 1)
-			goto damaged;
+			goto corrupt;
 	sindex_add(b->s, b->x, b->open ? b->g->base : UINT64_MAX - 1, f, off, b->recs, f->count,
 		   true);
 	return 0;
-damaged:
+corrupt:
 	return err_set(e, ERR_DAMAGED,
-		       "shard %u: segment %016" PRIx64 " has a damaged record at byte %u",
+		       "shard %u: segment %016" PRIx64 " has a corrupt record at byte %u",
 		       b->s->cfg.shard, b->g->base, off);
 }
 
@@ -286,8 +287,8 @@ int sindex_recover(struct store *s, struct segment *g, struct err *e)
 	struct rebuild b = { .s = s, .g = g, .x = sindex_new(), .open = true };
 	uint8_t bytes[SEGMENT_HEADER];
 	struct segment_head h;
-	size_t got;
-	int rv = s->disk->ops->pread(g->file, bytes, sizeof bytes, 0, &got, e);
+	size_t n_read;
+	int rv = s->disk->ops->pread(g->file, bytes, sizeof bytes, 0, &n_read, e);
 
 	if (!rv)
 		rv = segment_head_decode(&h, bytes, e);
@@ -296,8 +297,8 @@ int sindex_recover(struct store *s, struct segment *g, struct err *e)
 	free(b.recs);
 	if (!rv && memcmp(h.chain, s->meta.chain, 32))
 		rv = err_set(e, ERR_DAMAGED,
-			     "shard %u: the chain of segment %016" PRIx64
-			     " does not lead to the state's",
+			     "shard %u: the hash chain of segment %016" PRIx64
+			     " does not match the checkpoint",
 			     s->cfg.shard, g->base);
 	if (rv) {
 		sindex_free(b.x);
@@ -307,8 +308,8 @@ int sindex_recover(struct store *s, struct segment *g, struct err *e)
 	return 0;
 }
 
-/* A sealed segment's index from its frames.  Which segment was before is not known
- * any more: the reader tries the one in front. */
+/* Rebuilds a sealed segment's index from its frames. The links to previous segments cannot be
+ * recovered, so every key links to the immediately preceding segment. */
 static int index_rebuild(struct store *s, struct segment *g, struct sindex **out, struct err *e)
 {
 	struct rebuild b = { .s = s, .g = g, .x = sindex_new() };
@@ -328,7 +329,7 @@ static int index_rebuild(struct store *s, struct segment *g, struct sindex **out
 
 int segment_index(struct store *s, struct segment *g, struct sindex **out, struct err *e)
 {
-	struct segment *old = NULL;
+	struct segment *lru = NULL;
 	unsigned loaded = 0;
 	uint32_t i;
 	int rv;
@@ -349,12 +350,12 @@ int segment_index(struct store *s, struct segment *g, struct sindex **out, struc
 		if (!x->sealed || !x->index || x == g)
 			continue;
 		loaded++;
-		if (!old || x->used < old->used)
-			old = x;
+		if (!lru || x->used < lru->used)
+			lru = x;
 	}
 	if (loaded >= SEALED_INDEXES_MAX) {
-		sindex_free(old->index);
-		old->index = NULL;
+		sindex_free(lru->index);
+		lru->index = NULL;
 	}
 	*out = g->index;
 	return 0;

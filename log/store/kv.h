@@ -1,6 +1,6 @@
-/* The durable rows of a shard behind a vtable: LMDB (kv_lmdb.c) and the
- * simulator's in-memory twin.  Values carry their own checksum (the store adds
- * it).  One write transaction at a time; a commit is atomic and durable. */
+/* The key-value interface beneath a shard's state rows. The server uses LMDB (kv_lmdb.c) and
+ * the simulator an in-memory implementation. There is one write transaction at a time, and a
+ * commit is atomic and durable. The store adds its own checksum to each value. */
 #ifndef QUIPU_LOG_STORE_KV_H
 #define QUIPU_LOG_STORE_KV_H
 
@@ -14,33 +14,34 @@
 struct kv;
 
 struct kv_ops {
-	/* `path` relative to the disk's root; created if absent.  What is there and cannot
-	 * be read, for the medium has it no more, is ERR_DAMAGED. */
+	/* Opens or creates the database at `path`, relative to the disk's root. Returns
+	 * ERR_DAMAGED if an existing database is corrupt or unreadable. */
 	int (*open)(void *arg, struct disk *disk, const char *path, struct kv **out, struct err *e);
 	void (*close)(struct kv *kv);
-	/* Borrowed until the next call on the reading side; ERR_NOT_FOUND. */
+	/* Looks up a key, or returns ERR_NOT_FOUND. *val is valid until the next read or
+	 * renew(). */
 	int (*get)(struct kv *kv, const void *key, size_t klen, const void **val, size_t *vlen,
 		   struct err *e);
-	/* In key order from >= key; cb returns false to stop. */
+	/* Visits the rows from `key` on, in key order, until `cb` returns false. */
 	int (*walk)(struct kv *kv, const void *key, size_t klen,
 		    bool (*cb)(void *arg, const void *key, size_t klen, const void *val,
 			       size_t vlen),
 		    void *arg, struct err *e);
-	/* All rows as of the last commit, in key order, in a reading view of its
-	 * own: for the helper thread, which no commit overtakes. */
+	/* Visits all committed rows in key order, in a separate read transaction. Call it on
+	 * the helper thread, where no commit can run concurrently. */
 	int (*walk_all)(struct kv *kv,
 			bool (*cb)(void *arg, const void *key, size_t klen, const void *val,
 				   size_t vlen),
 			void *arg, struct err *e);
-	/* Writing side, may run on the helper thread while get() is used on the
-	 * loop: begin, any put/del, commit (durable on return) or abort. */
+	/* A write transaction: begin(), any number of put() and del(), then commit() or
+	 * abort(). It may run on the helper thread while the event loop reads. */
 	int (*begin)(struct kv *kv, struct err *e);
 	int (*put)(struct kv *kv, const void *key, size_t klen, const void *val, size_t vlen,
 		   struct err *e);
 	int (*del)(struct kv *kv, const void *key, size_t klen, struct err *e);
 	int (*commit)(struct kv *kv, struct err *e);
 	void (*abort)(struct kv *kv);
-	/* On the loop after a commit: reads see it from now on. */
+	/* Makes the latest commit visible to get() and walk(). Call it on the event loop. */
 	void (*renew)(struct kv *kv);
 };
 

@@ -1,6 +1,6 @@
-/* Rows in LMDB: one environment per shard, default durability (a commit is an
- * fdatasync and then the meta page).  The loop reads in one read transaction,
- * renewed after each checkpoint, so no reader outlives one. */
+/* Implements struct kv_ops with one LMDB environment per shard and synchronous commits. The
+ * event loop keeps one read transaction open and renews it after each checkpoint, so LMDB can
+ * reuse old pages. */
 #include "base/alloc.h"
 #include "log/store/kv.h"
 
@@ -15,7 +15,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define MAP_BYTES (16ull << 30) /* address space only */
+#define MAP_BYTES (16ull << 30) /* Reserves address space, not memory or disk. */
 #define FREE_LIST_DBI 0		/* LMDB's own database of free pages */
 
 struct kv {
@@ -25,7 +25,7 @@ struct kv {
 	char path[PATH_MAX];
 };
 
-static int lmdb_err(const struct kv *kv, int rc, const char *what, struct err *e)
+static int lmdb_err(const struct kv *kv, int rc, const char *operation, struct err *e)
 {
 	int code = rc == ENOSPC		      ? ERR_NOSPACE :
 		   rc == MDB_MAP_FULL	      ? ERR_NOSPACE :
@@ -36,7 +36,7 @@ static int lmdb_err(const struct kv *kv, int rc, const char *what, struct err *e
 		   rc == MDB_VERSION_MISMATCH ? ERR_VERSION :
 						ERR_IO;
 
-	err_set(e, code, "%s: %s: %s", kv->path, what, mdb_strerror(rc));
+	err_set(e, code, "%s: LMDB %s failed: %s", kv->path, operation, mdb_strerror(rc));
 	if (e && rc > 0)
 		e->sys = rc;
 	return code;
@@ -101,12 +101,12 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv
 	size_t map = getenv("QUIPU_SMALL_MAPS") ? 256u << 20 : MAP_BYTES;
 	MDB_txn *txn = NULL;
 	struct stat st;
-	bool there;
+	bool exists;
 	int rc;
 
 	(void)arg;
 	snprintf(kv->path, sizeof kv->path, "%s/%s", disk->root, path);
-	there = !stat(kv->path, &st) && st.st_size;
+	exists = !stat(kv->path, &st) && st.st_size;
 	rc = mdb_env_create(&kv->env);
 	if (!rc)
 		rc = mdb_env_set_mapsize(kv->env, map);
@@ -122,11 +122,11 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv
 	}
 	if (!rc)
 		rc = mdb_txn_begin(kv->env, NULL, MDB_RDONLY, &kv->read);
-	if (!rc && there)
+	if (!rc && exists)
 		rc = check_truncation(kv, (uint64_t)st.st_size);
 	if (rc) {
-		/* Nothing is written where there is an environment. */
-		bool unreadable = rc == EIO && there;
+		/* Opening an existing database writes nothing, so EIO means that a read failed. */
+		bool unreadable = rc == EIO && exists;
 
 		if (txn)
 			mdb_txn_abort(txn);
@@ -240,7 +240,7 @@ static void kv_renew(struct kv *kv)
 {
 	mdb_txn_reset(kv->read);
 	if (mdb_txn_renew(kv->read))
-		abort(); /* only misuse can fail here */
+		abort(); /* Fails only if the API is misused. */
 }
 
 const struct kv_ops kv_lmdb = {

@@ -1,5 +1,5 @@
-/* Reading: by offset, and by key forwards and backwards.  Bytes come from the cache
- * of decoded frames or by one pread a frame. */
+/* Reads records by offset, or by key in either direction. Each frame comes from the cache of
+ * decoded frames or from a single pread(). */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "log/store/store_impl.h"
@@ -8,20 +8,20 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define RECORD_COST 256 /* bytes charged for handling a record, whatever its size */
+#define RECORD_COST 256 /* Fixed cost per record, in bytes; see store_read_cost(). */
 
 uint64_t store_read_cost(const struct store *s)
 {
 	return s->stats.read_cost;
 }
 
-static uint64_t place_end(const struct segment *g, const struct sindex *x, uint32_t i)
+static uint64_t frame_end(const struct segment *g, const struct sindex *x, uint32_t i)
 {
 	return i + 1 < x->n_places ? x->places[i + 1].off : g->bytes;
 }
 
-/* Record i of a decoded frame. */
-static void slot_record(const struct cached_frame *c, uint32_t i, struct record *r)
+/* Decodes record i of a cached frame. */
+static void decode_cached_record(const struct cached_frame *c, uint32_t i, struct record *r)
 {
 	struct frame_iter it = { .f = &c->f,
 				 .p = c->raw.data + c->slots[i].off,
@@ -29,7 +29,7 @@ static void slot_record(const struct cached_frame *c, uint32_t i, struct record 
 				 .lamport = c->slots[i].prev_lamport,
 				 .i = i };
 
-	/* It was decoded once when the frame came into the cache. */
+	/* Cannot fail: the frame was validated when it entered the cache. */
 	frame_next(&it, r);
 }
 
@@ -46,7 +46,9 @@ int store_read(struct store *s, uint64_t from_offset, unsigned limit,
 		int rv;
 
 		if (!g)
-			return err_set(e, ERR_TRUNCATED, "record %" PRIu64 " is gone", from_offset);
+			return err_set(e, ERR_TRUNCATED,
+				       "record %" PRIu64 " has been deleted by retention",
+				       from_offset);
 		rv = segment_index(s, g, &x, e);
 		if (rv)
 			return rv;
@@ -61,7 +63,7 @@ int store_read(struct store *s, uint64_t from_offset, unsigned limit,
 		for (; lo < x->n_places && limit; lo++) {
 			const struct place *p = &x->places[lo];
 
-			rv = segment_frame(s, g, p, place_end(g, x, lo), &c, e);
+			rv = segment_frame(s, g, p, frame_end(g, x, lo), &c, e);
 			if (rv)
 				return rv;
 			if (from_offset < p->base || from_offset >= p->base + p->count)
@@ -71,7 +73,7 @@ int store_read(struct store *s, uint64_t from_offset, unsigned limit,
 					       s->cfg.shard, g->base);
 			for (i = (uint32_t)(from_offset - p->base); i < p->count && limit;
 			     i++, limit--) {
-				slot_record(c, i, &r);
+				decode_cached_record(c, i, &r);
 				from_offset++;
 				if (!cb(arg, &r))
 					return 0;
@@ -81,7 +83,7 @@ int store_read(struct store *s, uint64_t from_offset, unsigned limit,
 	return 0;
 }
 
-/* ---- by key ----------------------------------------------------------------------- */
+/* ---- Reading by key ---------------------------------------------------------------------- */
 
 static const uint8_t *key_row(struct store *s, uint64_t key)
 {
@@ -102,8 +104,8 @@ struct key_read {
 	uint64_t key, from, before;
 	uint64_t cost_before; /* store_read_cost() at the start */
 	unsigned limit;
-	size_t left;
-	bool any, stop;
+	size_t bytes_left;
+	bool emitted, stop;
 	bool (*cb)(void *arg, const struct record *r);
 	void *arg;
 };
@@ -112,26 +114,26 @@ static void emit_record(struct store *s, struct key_read *k, const struct record
 {
 	size_t bytes = (size_t)r->payload_len + r->headers_len;
 
-	if (k->any && bytes > k->left) {
+	if (k->emitted && bytes > k->bytes_left) {
 		k->stop = true;
 		return;
 	}
-	k->left -= bytes < k->left ? bytes : k->left;
-	k->any = true;
+	k->bytes_left -= bytes < k->bytes_left ? bytes : k->bytes_left;
+	k->emitted = true;
 	s->stats.read_cost += RECORD_COST + bytes;
 	k->stop = !k->cb(k->arg, r) || !--k->limit ||
 		  s->stats.read_cost - k->cost_before >= STORE_READ_COST_MAX;
 }
 
-static int damaged(struct store *s, struct segment *g, uint64_t n, struct err *e)
+static int index_mismatch_error(struct store *s, struct segment *g, uint64_t n, struct err *e)
 {
 	return err_set(e, ERR_DAMAGED,
-		       "shard %u: number %" PRIu64 " of an inbox is not where segment %016" PRIx64
-		       " says",
+		       "shard %u: inbox sequence number %" PRIu64
+		       " is not at its indexed location in segment %016" PRIx64,
 		       s->cfg.shard, n, g->base);
 }
 
-/* The records of one segment from k->from on. */
+/* Emits the key's records in one segment, starting at sequence number k->from. */
 static int read_segment(struct store *s, struct segment *g, const struct sindex *x,
 			const struct kidx *ki, struct key_read *k, struct err *e)
 {
@@ -149,18 +151,18 @@ static int read_segment(struct store *s, struct segment *g, const struct sindex 
 	}
 	for (; lo < ki->n && !k->stop; lo++) {
 		uint32_t at = ki->frames[lo];
-		int rv = segment_frame(s, g, &x->places[at], place_end(g, x, at), &c, e);
+		int rv = segment_frame(s, g, &x->places[at], frame_end(g, x, at), &c, e);
 
 		if (rv)
 			return rv;
 		for (i = 0; i < c->f.count && !k->stop; i++) {
 			if (c->slots[i].key != k->key)
 				continue;
-			slot_record(c, i, &r);
+			decode_cached_record(c, i, &r);
 			if (!r.n || r.n < k->from)
 				continue;
 			if (r.n != k->from)
-				return damaged(s, g, k->from, e);
+				return index_mismatch_error(s, g, k->from, e);
 			k->from++;
 			emit_record(s, k, &r);
 		}
@@ -168,10 +170,10 @@ static int read_segment(struct store *s, struct segment *g, const struct sindex 
 	return 0;
 }
 
-/* The first number of a key in a segment that is not trimmed; 0: none.  Trim points
- * are between frames. */
-static uint64_t first_kept(const struct store *s, const struct segment *g, const struct sindex *x,
-			   const struct kidx *ki)
+/* Returns the key's first untrimmed sequence number in a segment, or 0 if there is none. The
+ * trim offset always lies on a frame boundary. */
+static uint64_t first_retained_seq(const struct store *s, const struct segment *g,
+				   const struct sindex *x, const struct kidx *ki)
 {
 	uint32_t i;
 
@@ -183,7 +185,8 @@ static uint64_t first_kept(const struct store *s, const struct segment *g, const
 	return 0;
 }
 
-/* The segment with number n of a key, from the row's back along the links. */
+/* Finds the segment that holds sequence number n of a key, following the links back from its
+ * newest segment. */
 static int find_segment(struct store *s, uint64_t key, uint64_t n, struct segment **out,
 			struct sindex **x, struct kidx **ki, struct err *e)
 {
@@ -201,14 +204,14 @@ static int find_segment(struct store *s, uint64_t key, uint64_t n, struct segmen
 		if (rv)
 			return rv;
 		*ki = map_get(&(*x)->keys, key);
-		first = *ki ? first_kept(s, g, *x, *ki) : 0;
+		first = *ki ? first_retained_seq(s, g, *x, *ki) : 0;
 		if (first && first <= n) {
 			*out = g;
 			return 0;
 		}
 		if (g->base < s->trim)
 			return ERR_TRUNCATED;
-		/* After a rebuild the link may lead to one without the key. */
+		/* A rebuilt index may link to a segment that does not contain the key. */
 		if (*ki)
 			base = (*ki)->prev;
 		else
@@ -239,7 +242,7 @@ int store_key_oldest(struct store *s, uint64_t key, uint64_t from, uint64_t *old
 		if (rv)
 			return rv;
 		ki = map_get(&x->keys, key);
-		first = ki ? first_kept(s, g, x, ki) : 0;
+		first = ki ? first_retained_seq(s, g, x, ki) : 0;
 		if (first)
 			*oldest = first;
 		if (g->base < s->trim)
@@ -252,15 +255,20 @@ int store_key_oldest(struct store *s, uint64_t key, uint64_t from, uint64_t *old
 	return 0;
 }
 
-static int truncated(struct store *s, uint64_t key, uint64_t from, uint64_t *oldest, struct err *e)
+static int missing_record_error(struct store *s, uint64_t key, uint64_t from, uint64_t *oldest,
+				struct err *e)
 {
 	int rv = store_key_oldest(s, key, from, oldest, e);
 
-	if (!rv && *oldest <= from) /* no trim explains the hole */
+	if (!rv && *oldest <= from) /* Trimming does not explain the gap. */
 		return err_set(e, ERR_DAMAGED,
-			       "shard %u: number %" PRIu64 " of an inbox is missing", s->cfg.shard,
-			       from);
-	return rv ? rv : err_set(e, ERR_TRUNCATED, "numbers below %" PRIu64 " are gone", *oldest);
+			       "shard %u: inbox sequence number %" PRIu64 " is missing",
+			       s->cfg.shard, from);
+	return rv ? rv :
+		    err_set(e, ERR_TRUNCATED,
+			    "inbox records before sequence number %" PRIu64
+			    " have been deleted by retention",
+			    *oldest);
 }
 
 int store_read_key(struct store *s, uint64_t key, uint64_t from, unsigned limit, size_t max_bytes,
@@ -270,7 +278,7 @@ int store_read_key(struct store *s, uint64_t key, uint64_t from, unsigned limit,
 	struct key_read k = { .key = key,
 			      .from = from ? from : 1,
 			      .limit = limit,
-			      .left = max_bytes,
+			      .bytes_left = max_bytes,
 			      .cb = cb,
 			      .arg = arg,
 			      .cost_before = store_read_cost(s) };
@@ -285,36 +293,36 @@ int store_read_key(struct store *s, uint64_t key, uint64_t from, unsigned limit,
 		int rv = find_segment(s, key, k.from, &g, &x, &ki, e);
 
 		if (rv == ERR_TRUNCATED)
-			return truncated(s, key, k.from, oldest, e);
+			return missing_record_error(s, key, k.from, oldest, e);
 		if (!rv)
 			rv = read_segment(s, g, x, ki, &k, e);
 		if (rv)
 			return rv;
 		if (k.from == before && !k.stop)
-			return damaged(s, g, k.from, e);
+			return index_mismatch_error(s, g, k.from, e);
 	}
 	return 0;
 }
 
-/* Places of a key's records in a frame, so that they can be given newest first. */
-static int back_frame(struct store *s, struct segment *g, const struct sindex *x, uint32_t at,
-		      struct key_read *k, struct err *e)
+/* Emits the key's records in one frame, newest first. */
+static int read_frame_backwards(struct store *s, struct segment *g, const struct sindex *x,
+				uint32_t at, struct key_read *k, struct err *e)
 {
 	const struct cached_frame *c;
 	struct record r;
 	uint32_t i;
-	int rv = segment_frame(s, g, &x->places[at], place_end(g, x, at), &c, e);
+	int rv = segment_frame(s, g, &x->places[at], frame_end(g, x, at), &c, e);
 
 	if (rv)
 		return rv;
 	for (i = c->f.count; i-- > 0 && !k->stop;) {
 		if (c->slots[i].key != k->key)
 			continue;
-		slot_record(c, i, &r);
+		decode_cached_record(c, i, &r);
 		if (!r.n || r.n >= k->before)
 			continue;
 		if (r.n != k->before - 1)
-			return damaged(s, g, k->before - 1, e);
+			return index_mismatch_error(s, g, k->before - 1, e);
 		k->before--;
 		emit_record(s, k, &r);
 	}
@@ -328,7 +336,7 @@ int store_read_key_back(struct store *s, uint64_t key, uint64_t before, unsigned
 	uint64_t last = store_key_last(s, key);
 	struct key_read k = { .key = key,
 			      .limit = limit,
-			      .left = max_bytes,
+			      .bytes_left = max_bytes,
 			      .cb = cb,
 			      .arg = arg,
 			      .cost_before = store_read_cost(s) };
@@ -339,21 +347,21 @@ int store_read_key_back(struct store *s, uint64_t key, uint64_t before, unsigned
 		struct segment *g;
 		struct sindex *x;
 		struct kidx *ki;
-		uint64_t was = k.before;
+		uint64_t start = k.before;
 		uint32_t i;
 		int rv = find_segment(s, key, k.before - 1, &g, &x, &ki, e);
 
 		if (rv == ERR_TRUNCATED)
-			return truncated(s, key, k.before - 1, oldest, e);
+			return missing_record_error(s, key, k.before - 1, oldest, e);
 		for (i = rv ? 0 : ki->n; i-- > 0 && !k.stop && !rv;)
 			if (x->places[ki->frames[i]].base < s->trim)
 				break;
 			else if (ki->firsts[i] < k.before)
-				rv = back_frame(s, g, x, ki->frames[i], &k, e);
+				rv = read_frame_backwards(s, g, x, ki->frames[i], &k, e);
 		if (rv)
 			return rv;
-		if (k.before == was && !k.stop)
-			return damaged(s, g, was - 1, e);
+		if (k.before == start && !k.stop)
+			return index_mismatch_error(s, g, start - 1, e);
 	}
 	return 0;
 }

@@ -1,54 +1,55 @@
-/* What leaves the store: the trim point, whole segments, rewritten ones, and the files
- * that are doomed by that.
+/* Deletes data from a store, by trimming the start of the log and by compacting segments.
  *
- * Trim point and marks of what is dead are rows, the same on all replicas.  Files are
- * a replica's own: a segment leaves the list at apply, but its file goes only after
- * the checkpoint that names it as doomed is durable, since the checkpoint before
- * still needs it; and not while somebody ships it (store_hold). */
+ * The trim offset and the bitmaps of dead records are replicated rows, but each replica manages
+ * its own files. An obsolete file is first recorded as a pending delete. It is unlinked only
+ * after a checkpoint has made that durable, because the previous checkpoint still refers to it,
+ * and never during a store_hold().
+ *
+ * The rows, with big-endian integers in their keys:
+ *
+ *   table                   key                                  value
+ *   T_STORE_TRIM            "trim"                               offset u64
+ *   T_STORE_DEAD            base u64                             target generation u32, 0, end u64
+ *                           base u64, generation u32, block u32  bitmap of DEAD_BLOCK records
+ *   T_STORE_PENDING_DELETE  base u64, generation u32             bytes to be freed u64
+ *                           "number"                             next segment number u64 */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/codec/big_endian.h"
 #include "log/store/store_impl.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
-/* ---- keys -------------------------------------------------------------------------
- * trim     "trim"                            -> offset u64
- * dead     base BE64                         -> generation u32, zero u32, end u64
- *          base BE64, gen BE32, block BE32   -> bits of DEAD_BLOCK records
- * doomed   base BE64, gen BE32               -> bytes u64
- *          "number"                          -> of the next segment, u64 */
+/* ---- Row keys ---------------------------------------------------------------------------- */
 
-#define WANT_ROW 16u
+#define TARGET_ROW_SIZE 16u
 
-static unsigned key_base(uint8_t key[16], uint64_t base)
+static unsigned segment_key(uint8_t key[16], uint64_t base)
 {
-	base = __builtin_bswap64(base);
-	memcpy(key, &base, 8);
+	put_be64(key, base);
 	return 8;
 }
 
-static unsigned key_gen(uint8_t key[16], uint64_t base, uint32_t gen)
+static unsigned generation_key(uint8_t key[16], uint64_t base, uint32_t gen)
 {
-	key_base(key, base);
-	gen = __builtin_bswap32(gen);
-	memcpy(key + 8, &gen, 4);
+	segment_key(key, base);
+	put_be32(key + 8, gen);
 	return 12;
 }
 
-static unsigned key_block(uint8_t key[16], uint64_t base, uint32_t gen, uint32_t block)
+static unsigned bitmap_key(uint8_t key[16], uint64_t base, uint32_t gen, uint32_t block)
 {
-	key_gen(key, base, gen);
-	block = __builtin_bswap32(block);
-	memcpy(key + 12, &block, 4);
+	generation_key(key, base, gen);
+	put_be32(key + 12, block);
 	return 16;
 }
 
-/* ---- files that must go ----------------------------------------------------------- */
+/* ---- Pending deletes --------------------------------------------------------------------- */
 
-static void doom_add(struct store *s, uint64_t base, uint32_t gen, uint64_t bytes)
+static void add_pending_delete(struct store *s, uint64_t base, uint32_t gen, uint64_t bytes)
 {
 	if (s->n_doomed == s->cap_doomed) {
 		s->cap_doomed = s->cap_doomed ? 2 * s->cap_doomed : 8;
@@ -57,13 +58,13 @@ static void doom_add(struct store *s, uint64_t base, uint32_t gen, uint64_t byte
 	s->doomed[s->n_doomed++] = (struct doomed){ base, bytes, gen };
 }
 
-static void doom(struct store *s, uint64_t base, uint32_t gen, uint64_t bytes)
+static void schedule_delete(struct store *s, uint64_t base, uint32_t gen, uint64_t bytes)
 {
 	uint8_t key[16];
-	uint8_t *row = row_put(s, T_STORE_DOOMED, key, key_gen(key, base, gen), 8);
+	uint8_t *row = row_put(s, T_STORE_DOOMED, key, generation_key(key, base, gen), 8);
 
 	put_u64(row, bytes);
-	doom_add(s, base, gen, bytes);
+	add_pending_delete(s, base, gen, bytes);
 }
 
 void doomed_gone(struct store *s, uint64_t base, uint32_t gen)
@@ -78,10 +79,10 @@ void doomed_gone(struct store *s, uint64_t base, uint32_t gen)
 		s->doomed[i] = s->doomed[--s->n_doomed];
 		break;
 	}
-	row_del(s, T_STORE_DOOMED, key, key_gen(key, base, gen));
+	row_del(s, T_STORE_DOOMED, key, generation_key(key, base, gen));
 }
 
-/* A checkpoint that runs may be syncing it. */
+/* Defers the close while a checkpoint is running, because it may be syncing the file. */
 static void file_close(struct store *s, struct segment *g)
 {
 	if (g->file && s->ckpt) {
@@ -101,8 +102,8 @@ void closing_close(struct store *s)
 	s->closing = NULL;
 }
 
-/* Nothing of it is in memory any more. */
-static void forget(struct store *s, struct segment *g)
+/* Releases a segment's file, index and cached frames. */
+static void unload_segment(struct store *s, struct segment *g)
 {
 	file_close(s, g);
 	sindex_free(g->index);
@@ -131,38 +132,38 @@ void store_hold(struct store *s, bool on)
 	s->hold += on ? 1 : -1u;
 }
 
-/* ---- trim ------------------------------------------------------------------------- */
+/* ---- Trimming ---------------------------------------------------------------------------- */
 
 uint64_t store_trimmed(const struct store *s)
 {
 	return s->trim;
 }
 
-/* Bits of one generation. */
-static void dead_forget(struct store *s, uint64_t base, uint64_t end, uint32_t gen)
+/* Deletes the dead-record bitmap of one segment generation. */
+static void delete_dead_bitmap(struct store *s, uint64_t base, uint64_t end, uint32_t gen)
 {
 	uint64_t blocks = (end - base + DEAD_BLOCK - 1) / DEAD_BLOCK, i;
 	uint8_t key[16];
 
 	for (i = 0; i < blocks; i++)
-		row_del(s, T_STORE_DEAD, key, key_block(key, base, gen, (uint32_t)i));
+		row_del(s, T_STORE_DEAD, key, bitmap_key(key, base, gen, (uint32_t)i));
 }
 
-static void drop_first(struct store *s)
+static void drop_first_segment(struct store *s)
 {
 	struct segment *g = &s->segs[0];
 	uint8_t key[16], *row;
 
-	doom(s, g->base, g->generation, file_bytes(g));
-	if (g->wanted > g->generation) /* part of it may lie there */
-		doom(s, g->base, g->wanted, 0);
-	row_del(s, T_STORE_SEGMENT, key, key_base(key, g->base));
+	schedule_delete(s, g->base, g->generation, file_bytes(g));
+	if (g->wanted > g->generation) /* A compaction may have left a partial file. */
+		schedule_delete(s, g->base, g->wanted, 0);
+	row_del(s, T_STORE_SEGMENT, key, segment_key(key, g->base));
 	if (s->n_segs == 1) {
 		row = row_put(s, T_STORE_DOOMED, "number", 6, 8);
 		put_u64(row, g->number + 1);
 		s->next_number = g->number + 1;
 	}
-	forget(s, g);
+	unload_segment(s, g);
 	memmove(s->segs, s->segs + 1, --s->n_segs * sizeof *s->segs);
 	s->stats.trimmed_segments++;
 }
@@ -174,16 +175,16 @@ void store_trim(struct store *s, uint64_t base, uint64_t end, uint64_t offset)
 
 	AN(base <= end && end <= s->meta.next_offset && offset <= s->meta.next_offset);
 	gen = store_wanted(s, base);
-	dead_forget(s, base, end, gen);
-	dead_forget(s, base, end, gen + 1);
-	row_del(s, T_STORE_DEAD, key, key_base(key, base));
+	delete_dead_bitmap(s, base, end, gen);
+	delete_dead_bitmap(s, base, end, gen + 1);
+	row_del(s, T_STORE_DEAD, key, segment_key(key, base));
 	if (offset <= s->trim)
 		return;
 	s->trim = offset;
 	row = row_put(s, T_STORE_TRIM, "trim", 4, 8);
 	put_u64(row, offset);
 	while (s->n_segs && s->segs[0].sealed && s->segs[0].end <= offset)
-		drop_first(s);
+		drop_first_segment(s);
 }
 
 int store_roll(struct store *s, struct err *e)
@@ -195,15 +196,15 @@ int store_roll(struct store *s, struct err *e)
 	return segment_seal(s, g, e);
 }
 
-/* ---- what is dead in a segment ---------------------------------------------------- */
+/* ---- Marking dead records ---------------------------------------------------------------- */
 
 uint32_t store_wanted(struct store *s, uint64_t base)
 {
 	uint8_t key[16];
 	uint32_t len;
-	const uint8_t *row = row_get(s, T_STORE_DEAD, key, key_base(key, base), &len);
+	const uint8_t *row = row_get(s, T_STORE_DEAD, key, segment_key(key, base), &len);
 
-	return row && len == WANT_ROW ? get_u32(row) : 0;
+	return row && len == TARGET_ROW_SIZE ? get_u32(row) : 0;
 }
 
 void store_dead(struct store *s, uint64_t base, uint32_t gen, uint32_t block, const uint8_t *bits,
@@ -212,20 +213,20 @@ void store_dead(struct store *s, uint64_t base, uint32_t gen, uint32_t block, co
 	uint8_t key[16], *row;
 
 	AN(len && len <= DEAD_BLOCK / 8);
-	row = row_put(s, T_STORE_DEAD, key, key_block(key, base, gen, block), len);
+	row = row_put(s, T_STORE_DEAD, key, bitmap_key(key, base, gen, block), len);
 	memcpy(row, bits, len);
 }
 
 void store_want(struct store *s, uint64_t base, uint64_t end, uint32_t gen)
 {
-	uint32_t was = store_wanted(s, base);
+	uint32_t previous = store_wanted(s, base);
 	uint8_t key[16], *row;
 	struct segment *g;
 
-	AN(gen > was && base < end);
-	if (was)
-		dead_forget(s, base, end, was);
-	row = row_put(s, T_STORE_DEAD, key, key_base(key, base), WANT_ROW);
+	AN(gen > previous && base < end);
+	if (previous)
+		delete_dead_bitmap(s, base, end, previous);
+	row = row_put(s, T_STORE_DEAD, key, segment_key(key, base), TARGET_ROW_SIZE);
 	put_u32(row, gen);
 	put_u64(row + 8, end);
 	g = segment_by_base(s, base);
@@ -233,9 +234,9 @@ void store_want(struct store *s, uint64_t base, uint64_t end, uint32_t gen)
 		g->wanted = gen;
 }
 
-/* ---- rewriting -------------------------------------------------------------------- */
+/* ---- Compaction -------------------------------------------------------------------------- */
 
-static struct segment *next_rewrite(struct store *s)
+static struct segment *next_segment_to_compact(struct store *s)
 {
 	uint32_t i;
 
@@ -250,7 +251,7 @@ static struct segment *next_rewrite(struct store *s)
 
 struct rewrite *store_rewrite_begin(struct store *s)
 {
-	struct segment *g = s->ckpt || s->bad.code ? NULL : next_rewrite(s);
+	struct segment *g = s->ckpt || s->bad.code ? NULL : next_segment_to_compact(s);
 	struct rewrite_plan p = { .shard = s->cfg.shard };
 	struct rewrite *r;
 	uint64_t n, i;
@@ -269,13 +270,14 @@ struct rewrite *store_rewrite_begin(struct store *s)
 	dead = xcalloc(1, n / 8 + 1);
 	for (i = 0; i < n; i += DEAD_BLOCK) {
 		uint8_t key[16];
-		uint32_t len, room = (uint32_t)((n - i < DEAD_BLOCK ? n - i : DEAD_BLOCK) + 7) / 8;
+		uint32_t len,
+			block_bytes = (uint32_t)((n - i < DEAD_BLOCK ? n - i : DEAD_BLOCK) + 7) / 8;
 		const uint8_t *row =
 			row_get(s, T_STORE_DEAD, key,
-				key_block(key, p.base, p.to, (uint32_t)(i / DEAD_BLOCK)), &len);
+				bitmap_key(key, p.base, p.to, (uint32_t)(i / DEAD_BLOCK)), &len);
 
 		if (row)
-			memcpy(dead + i / 8, row, len < room ? len : room);
+			memcpy(dead + i / 8, row, len < block_bytes ? len : block_bytes);
 	}
 	p.dead = dead;
 	r = rewrite_new(s->disk, &p);
@@ -283,7 +285,7 @@ struct rewrite *store_rewrite_begin(struct store *s)
 	return r;
 }
 
-static struct segment *rewrite_of(struct store *s, const struct rewrite *r)
+static struct segment *find_compacted_segment(struct store *s, const struct rewrite *r)
 {
 	const struct rewrite_plan *p = rewrite_plan(r);
 	struct segment *g = segment_by_base(s, p->base);
@@ -293,19 +295,19 @@ static struct segment *rewrite_of(struct store *s, const struct rewrite *r)
 
 bool store_rewrite_commit(struct store *s, struct rewrite *r)
 {
-	struct segment *g = rewrite_of(s, r);
+	struct segment *g = find_compacted_segment(s, r);
 	struct rewrite_result res;
 
-	if (!g) { /* trimmed meanwhile, which doomed this file too, or out of date */
+	if (!g) { /* The segment was trimmed, or the compaction was superseded. */
 		if (!segment_by_base(s, rewrite_plan(r)->base) ||
 		    segment_by_base(s, rewrite_plan(r)->base)->generation != rewrite_plan(r)->to)
 			rewrite_drop(r);
 		return false;
 	}
 	rewrite_result(r, &res);
-	doom(s, g->base, g->generation, g->bytes > res.bytes ? g->bytes - res.bytes : 0);
+	schedule_delete(s, g->base, g->generation, g->bytes > res.bytes ? g->bytes - res.bytes : 0);
 	s->stats.rewritten_segments++;
-	forget(s, g);
+	unload_segment(s, g);
 	g->generation = rewrite_plan(r)->to;
 	g->bytes = res.bytes;
 	g->logical = res.logical;
@@ -315,13 +317,13 @@ bool store_rewrite_commit(struct store *s, struct rewrite *r)
 
 void store_rewrite_refuse(struct store *s, const struct rewrite *r)
 {
-	struct segment *g = rewrite_of(s, r);
+	struct segment *g = find_compacted_segment(s, r);
 
 	if (g)
 		g->refused = true;
 }
 
-/* ---- list ------------------------------------------------------------------------- */
+/* ---- Listing segments -------------------------------------------------------------------- */
 
 uint32_t store_segments(const struct store *s)
 {
@@ -348,35 +350,33 @@ void store_segment_path(const struct store *s, uint32_t i, char *path, size_t si
 	segment_path(s, &s->segs[i], "seg", path, size);
 }
 
-/* ---- open ------------------------------------------------------------------------- */
+/* ---- Loading at startup ------------------------------------------------------------------ */
 
 struct load {
 	struct store *s;
 	bool bad;
 };
 
-static bool load_want(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
+static bool load_compaction_target(void *arg, const void *key, unsigned klen, const void *val,
+				   uint32_t len)
 {
 	struct load *l = arg;
 	struct segment *g;
-	uint64_t base;
 
 	if (klen != 8)
 		return true;
-	if (len != WANT_ROW)
+	if (len != TARGET_ROW_SIZE)
 		return !(l->bad = true);
-	memcpy(&base, key, 8);
-	g = segment_by_base(l->s, __builtin_bswap64(base));
+	g = segment_by_base(l->s, get_be64(key));
 	if (g && g->sealed && g->end == get_u64((const uint8_t *)val + 8))
 		g->wanted = get_u32(val);
 	return true;
 }
 
-static bool load_doomed(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
+static bool load_pending_delete(void *arg, const void *key, unsigned klen, const void *val,
+				uint32_t len)
 {
 	struct load *l = arg;
-	uint64_t base;
-	uint32_t gen;
 
 	if (len != 8 || (klen != 12 && klen != 6))
 		return !(l->bad = true);
@@ -384,9 +384,7 @@ static bool load_doomed(void *arg, const void *key, unsigned klen, const void *v
 		l->s->next_number = get_u64(val);
 		return true;
 	}
-	memcpy(&base, key, 8);
-	memcpy(&gen, (const uint8_t *)key + 8, 4);
-	doom_add(l->s, __builtin_bswap64(base), __builtin_bswap32(gen), get_u64(val));
+	add_pending_delete(l->s, get_be64(key), get_be32((const uint8_t *)key + 8), get_u64(val));
 	return true;
 }
 
@@ -406,12 +404,12 @@ int trim_load(struct store *s)
 int retain_load(struct store *s, struct err *e)
 {
 	struct load l = { .s = s };
-	int rv = row_walk(s, T_STORE_DEAD, load_want, &l, e);
+	int rv = row_walk(s, T_STORE_DEAD, load_compaction_target, &l, e);
 
 	if (!rv)
-		rv = row_walk(s, T_STORE_DOOMED, load_doomed, &l, e);
+		rv = row_walk(s, T_STORE_DOOMED, load_pending_delete, &l, e);
 	if (!rv && l.bad)
-		rv = err_set(e, ERR_DAMAGED, "shard %u: a row of what is to go is damaged",
+		rv = err_set(e, ERR_DAMAGED, "shard %u: a retention state row is corrupt",
 			     s->cfg.shard);
 	return rv;
 }

@@ -1,9 +1,9 @@
-/* Rows in memory, and the checkpoint that makes them durable.
+/* The write-back cache of state rows, and the checkpoints that make them durable.
  *
- * A row is changed in place and joins the dirty list.  A checkpoint copies dirty
- * rows into one buffer on the loop and pins them (kv does not have them yet, so
- * they may not be evicted); the helper thread syncs segments, then
- * writes rows, meta row and applied index in one transaction. */
+ * Rows are modified in place and added to a dirty list. A checkpoint copies the dirty rows into
+ * a buffer on the event loop, and pins them in the cache until the key-value store has them.
+ * The helper thread then syncs the segment files, and commits the rows together with the
+ * applied index in one transaction. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/cursor.h"
@@ -18,23 +18,23 @@
 
 uint64_t row_sum(uint8_t table, const void *key, unsigned klen, const void *val, uint32_t len)
 {
-	uint8_t head[1 + ROW_KEY_MAX];
-	struct hash_part parts[] = { { head, 1 + klen }, { val, len } };
-	uint64_t sum;
+	uint8_t full_key[1 + ROW_KEY_MAX];
+	struct hash_part parts[] = { { full_key, 1 + klen }, { val, len } };
+	uint64_t checksum;
 
-	head[0] = table;
-	memcpy(head + 1, key, klen);
-	sum = xxh3_parts(parts, 2);
-	return sum ? sum : 1;
+	full_key[0] = table;
+	memcpy(full_key + 1, key, klen);
+	checksum = xxh3_parts(parts, 2);
+	return checksum ? checksum : 1;
 }
 
 static uint64_t row_hash(unsigned table, const void *key, unsigned klen)
 {
-	uint8_t head[1 + ROW_KEY_MAX];
+	uint8_t full_key[1 + ROW_KEY_MAX];
 
-	head[0] = (uint8_t)table;
-	memcpy(head + 1, key, klen);
-	return xxh3(head, 1 + klen);
+	full_key[0] = (uint8_t)table;
+	memcpy(full_key + 1, key, klen);
+	return xxh3(full_key, 1 + klen);
 }
 
 static struct row *row_find(const struct store *s, uint64_t hash, unsigned table, const void *key,
@@ -49,13 +49,13 @@ static struct row *row_find(const struct store *s, uint64_t hash, unsigned table
 
 static void row_unlink(struct store *s, struct row *r)
 {
-	struct row *head = map_get(&s->rows, r->hash), **pp = &head;
+	struct row *full_key = map_get(&s->rows, r->hash), **pp = &full_key;
 
 	while (*pp != r)
 		pp = &(*pp)->next;
 	*pp = r->next;
-	if (head)
-		map_put(&s->rows, r->hash, head);
+	if (full_key)
+		map_put(&s->rows, r->hash, full_key);
 	else
 		map_del(&s->rows, r->hash);
 	list_remove(&r->all);
@@ -74,7 +74,7 @@ static void row_link(struct store *s, struct row *r)
 
 /* Evicts clean rows with the CLOCK algorithm. The scan is bounded: while most rows are dirty,
  * a full scan on every lookup would take quadratic time. */
-static void evict(struct store *s)
+static void evict_rows(struct store *s)
 {
 	uint64_t tries = s->n_rows < EVICT_SCAN_MAX ? s->n_rows : EVICT_SCAN_MAX;
 
@@ -109,9 +109,9 @@ static struct row *row_new(struct store *s, uint64_t hash, unsigned table, const
 	return r;
 }
 
-/* From kv into memory; NULL when kv has none.  Apply has no way to refuse a damaged
- * row: it goes on without it, store_append() and store_check() say so before
- * anybody is told, and no checkpoint makes it durable. */
+/* Loads a row into the cache, or returns NULL if it does not exist. A corrupt row is also
+ * reported as absent, but sets s->corruption. store_check() and store_append() then fail before
+ * any result is returned to a client, and no further checkpoint is written. */
 static struct row *row_load(struct store *s, uint64_t hash, unsigned table, const void *key,
 			    unsigned klen)
 {
@@ -131,7 +131,7 @@ static struct row *row_load(struct store *s, uint64_t hash, unsigned table, cons
 	    get_u64((const uint8_t *)val + len - 8) !=
 		    row_sum((uint8_t)table, key, klen, val, (uint32_t)len - 8)) {
 		if (!s->bad.code)
-			err_set(&s->bad, ERR_DAMAGED, "shard %u: a row of table %u is damaged%s%s",
+			err_set(&s->bad, ERR_DAMAGED, "shard %u: a row of table %u is corrupt%s%s",
 				s->cfg.shard, table, rv ? ": " : "", rv ? e.msg : "");
 		return NULL;
 	}
@@ -152,7 +152,7 @@ static struct row *row_fetch(struct store *s, unsigned table, const void *key, u
 		r->referenced = true;
 	s->keep = r;
 	if (s->n_rows > s->cfg.row_cache_max)
-		evict(s);
+		evict_rows(s);
 	return r;
 }
 
@@ -251,19 +251,19 @@ bool store_checkpoint_running(const struct store *s)
 	return s->ckpt != NULL;
 }
 
-/* ---- walking ----------------------------------------------------------------- */
+/* ---- Iteration: merges cached and stored rows -------------------------------------------- */
 
 struct walk {
 	struct store *s;
 	unsigned table;
 	bool (*cb)(void *arg, const void *key, unsigned klen, const void *val, uint32_t len);
 	void *arg;
-	struct row **mem; /* rows in memory of the table, in key order */
+	struct row **cached; /* The table's cached rows, in key order. */
 	size_t n, i;
-	bool stopped, damaged;
+	bool stopped, corrupt;
 };
 
-static int by_key(const void *a, const void *b)
+static int compare_rows(const void *a, const void *b)
 {
 	const struct row *x = *(struct row *const *)a, *y = *(struct row *const *)b;
 	unsigned n = x->klen < y->klen ? x->klen : y->klen;
@@ -272,7 +272,7 @@ static int by_key(const void *a, const void *b)
 	return c ? c : x->klen - y->klen;
 }
 
-static int mem_against(const struct row *r, const void *key, size_t klen)
+static int compare_row_key(const struct row *r, const void *key, size_t klen)
 {
 	size_t n = r->klen < klen ? r->klen : klen;
 	int c = memcmp(r->key, key, n);
@@ -280,32 +280,32 @@ static int mem_against(const struct row *r, const void *key, size_t klen)
 	return c ? c : (int)r->klen - (int)klen;
 }
 
-static bool give_mem(struct walk *w)
+static bool emit_cached_row(struct walk *w)
 {
-	const struct row *r = w->mem[w->i++];
+	const struct row *r = w->cached[w->i++];
 
 	return r->absent || w->cb(w->arg, r->key, r->klen, r->val, r->len);
 }
 
-static bool walk_kv(void *arg, const void *key, size_t klen, const void *val, size_t vlen)
+static bool on_stored_row(void *arg, const void *key, size_t klen, const void *val, size_t vlen)
 {
 	struct walk *w = arg;
 	const uint8_t *k = key;
 
 	if (klen < 1 || k[0] != w->table)
 		return false;
-	while (w->i < w->n && mem_against(w->mem[w->i], k + 1, klen - 1) < 0)
-		if (!give_mem(w))
+	while (w->i < w->n && compare_row_key(w->cached[w->i], k + 1, klen - 1) < 0)
+		if (!emit_cached_row(w))
 			return !(w->stopped = true);
-	if (w->i < w->n && !mem_against(w->mem[w->i], k + 1, klen - 1)) {
-		if (!give_mem(w))
+	if (w->i < w->n && !compare_row_key(w->cached[w->i], k + 1, klen - 1)) {
+		if (!emit_cached_row(w))
 			return !(w->stopped = true);
 		return true;
 	}
 	if (vlen < 8 || get_u64((const uint8_t *)val + vlen - 8) !=
 				row_sum((uint8_t)w->table, k + 1, (unsigned)klen - 1, val,
 					(uint32_t)vlen - 8)) {
-		w->damaged = true;
+		w->corrupt = true;
 		return false;
 	}
 	if (!w->cb(w->arg, k + 1, (unsigned)klen - 1, val, (uint32_t)vlen - 8))
@@ -325,24 +325,22 @@ int row_walk_from(struct store *s, unsigned table, const void *from, unsigned fl
 	AN(flen <= ROW_KEY_MAX);
 	if (flen)
 		memcpy(first + 1, from, flen);
-	w.mem = xmalloc((s->n_rows + 1) * sizeof *w.mem);
+	w.cached = xmalloc((s->n_rows + 1) * sizeof *w.cached);
 	LIST_FOREACH(it, &s->all) {
 		struct row *r = container_of(it, struct row, all);
 
-		if (r->table == table && mem_against(r, first + 1, flen) >= 0)
-			w.mem[w.n++] = r;
+		if (r->table == table && compare_row_key(r, first + 1, flen) >= 0)
+			w.cached[w.n++] = r;
 	}
-	qsort(w.mem, w.n, sizeof *w.mem, by_key);
-	rv = s->kv_ops->walk(s->kv, first, 1 + flen, walk_kv, &w, e);
-	while (!rv && !w.stopped && !w.damaged && w.i < w.n)
-		if (!give_mem(&w))
+	qsort(w.cached, w.n, sizeof *w.cached, compare_rows);
+	rv = s->kv_ops->walk(s->kv, first, 1 + flen, on_stored_row, &w, e);
+	while (!rv && !w.stopped && !w.corrupt && w.i < w.n)
+		if (!emit_cached_row(&w))
 			break;
-	free(w.mem);
-	if (!rv && w.damaged)
-		rv = err_set(e, ERR_DAMAGED,
-			     "shard %u: a row of table %u is "
-			     "damaged",
-			     s->cfg.shard, table);
+	free(w.cached);
+	if (!rv && w.corrupt)
+		rv = err_set(e, ERR_DAMAGED, "shard %u: a row of table %u is corrupt", s->cfg.shard,
+			     table);
 	return rv;
 }
 
@@ -353,13 +351,14 @@ int row_walk(struct store *s, unsigned table,
 	return row_walk_from(s, table, NULL, 0, cb, arg, e);
 }
 
-/* ---- checkpoints -------------------------------------------------------------- */
+/* ---- Checkpoints ------------------------------------------------------------------------- */
 
-/* table u8, klen u8, absent u8, zero u8, len u32, key, value, sum u64 */
-static void ckpt_add(struct store *s, struct checkpoint *c, struct row *r)
+/* Updates the digest and appends a row to the checkpoint buffer, as: table u8, key length u8,
+ * deleted u8, zero u8, value length u32, key, value, checksum u64. */
+static void checkpoint_add_row(struct store *s, struct checkpoint *c, struct row *r)
 {
 	uint8_t *p = buf_extend(&c->rows, 8);
-	uint64_t sum = r->absent ? 0 : row_sum(r->table, r->key, r->klen, r->val, r->len);
+	uint64_t checksum = r->absent ? 0 : row_sum(r->table, r->key, r->klen, r->val, r->len);
 
 	p[0] = r->table;
 	p[1] = r->klen;
@@ -369,13 +368,13 @@ static void ckpt_add(struct store *s, struct checkpoint *c, struct row *r)
 	buf_put(&c->rows, r->key, r->klen);
 	if (!r->absent)
 		buf_put(&c->rows, r->val, r->len);
-	buf_u64(&c->rows, sum);
+	buf_u64(&c->rows, checksum);
 	if (!row_is_local(r->table))
-		s->meta.digest += sum - r->sum;
-	r->sum = sum;
+		s->meta.digest += checksum - r->sum;
+	r->sum = checksum;
 }
 
-static int ckpt_rows(struct store *s, struct checkpoint *c)
+static int checkpoint_commit_rows(struct store *s, struct checkpoint *c)
 {
 	struct cursor in = cursor_of(c->rows.data, c->rows.len);
 	uint8_t key[1 + ROW_KEY_MAX];
@@ -388,7 +387,7 @@ static int ckpt_rows(struct store *s, struct checkpoint *c)
 		uint32_t len = get_u32(h + 4);
 
 		k = cursor_bytes(&in, h[1]);
-		v = cursor_bytes(&in, len + 8); /* the sum follows the value */
+		v = cursor_bytes(&in, len + 8); /* The checksum follows the value. */
 		key[0] = h[0];
 		memcpy(key + 1, k, h[1]);
 		if (h[2])
@@ -403,9 +402,9 @@ static int ckpt_rows(struct store *s, struct checkpoint *c)
 	return s->kv_ops->commit(s->kv, &c->err);
 }
 
-/* Those that the rows just committed call doomed.  What cannot be removed is tried
- * again with the next checkpoint. */
-static void ckpt_unlink(struct store *s, struct checkpoint *c)
+/* Unlinks the files whose pending deletes have just been committed. The next checkpoint retries
+ * any that fail. */
+static void checkpoint_delete_files(struct store *s, struct checkpoint *c)
 {
 	static const char *const ext[] = { "seg", "idx" };
 	char path[96];
@@ -431,7 +430,7 @@ static void ckpt_unlink(struct store *s, struct checkpoint *c)
 		c->status = s->disk->ops->fsync_dir(s->disk, path, &c->err);
 }
 
-static void ckpt_run(struct disk_work *w)
+static void checkpoint_run(struct disk_work *w)
 {
 	struct store *s = w->arg;
 	struct checkpoint *c = container_of(w, struct checkpoint, work);
@@ -444,16 +443,16 @@ static void ckpt_run(struct disk_work *w)
 		snprintf(path, sizeof path, "%s/seg", s->dir);
 		c->status = s->disk->ops->fsync_dir(s->disk, path, &c->err);
 	}
-	/* A failed sync of files must not be taken for a full disk. */
+	/* The caller retries after ERR_NOSPACE, but a failed sync must be fatal. */
 	if (c->status == ERR_NOSPACE)
 		c->status = ERR_IO;
 	if (!c->status)
-		c->status = ckpt_rows(s, c);
+		c->status = checkpoint_commit_rows(s, c);
 	if (!c->status && c->n_gone)
-		ckpt_unlink(s, c);
+		checkpoint_delete_files(s, c);
 }
 
-static void ckpt_free(struct checkpoint *c)
+static void checkpoint_free(struct checkpoint *c)
 {
 	free(c->gone);
 	buf_release(&c->rows);
@@ -464,11 +463,11 @@ static void ckpt_free(struct checkpoint *c)
 void ckpt_abandon(struct store *s)
 {
 	if (s->ckpt)
-		ckpt_free(s->ckpt);
+		checkpoint_free(s->ckpt);
 	s->ckpt = NULL;
 }
 
-static void ckpt_done(struct disk_work *w)
+static void on_checkpoint_done(struct disk_work *w)
 {
 	struct store *s = w->arg;
 	struct checkpoint *c = container_of(w, struct checkpoint, work);
@@ -485,13 +484,14 @@ static void ckpt_done(struct disk_work *w)
 			continue;
 		r->pinned = 0;
 		if (c->status)
-			mark_dirty(s, r); /* still only in memory */
+			mark_dirty(s, r); /* The row is still not durable. */
 		else if (r->absent && !r->is_dirty) {
 			row_unlink(s, r);
 			free(r);
 		}
 	}
-	/* Files were synced before the transaction could fail. */
+	/* The segment files stay marked as synced, because only the later transaction can fail
+	 * without being fatal. */
 	if (c->status)
 		s->new_files |= c->new_files;
 	if (!c->status)
@@ -502,10 +502,10 @@ static void ckpt_done(struct disk_work *w)
 	s->ckpt = NULL;
 	closing_close(s);
 	c->done(c->arg, c->status, c->index, c->term, c->status ? &c->err : NULL);
-	ckpt_free(c);
+	checkpoint_free(c);
 }
 
-static void ckpt_sync(struct checkpoint *c, struct disk_file *f)
+static void checkpoint_add_file(struct checkpoint *c, struct disk_file *f)
 {
 	c->sync = xrealloc(c->sync, (c->n_sync + 1) * sizeof *c->sync);
 	c->sync[c->n_sync++] = f;
@@ -535,7 +535,7 @@ int store_checkpoint(struct store *s,
 	while ((it = list_pop(&s->dirty))) {
 		struct row *r = container_of(it, struct row, dirty);
 
-		ckpt_add(s, c, r);
+		checkpoint_add_row(s, c, r);
 		r->is_dirty = false;
 		r->pinned = c->gen;
 	}
@@ -556,7 +556,7 @@ int store_checkpoint(struct store *s,
 
 		if (g->synced || !g->file)
 			continue;
-		ckpt_sync(c, g->file);
+		checkpoint_add_file(c, g->file);
 		g->synced = g->sealed;
 	}
 	c->new_files = s->new_files;
@@ -566,12 +566,12 @@ int store_checkpoint(struct store *s,
 		c->gone = xmalloc(c->n_gone * sizeof *c->gone);
 		memcpy(c->gone, s->doomed, c->n_gone * sizeof *c->gone);
 	}
-	c->work = (struct disk_work){ .run = ckpt_run, .done = ckpt_done, .arg = s };
+	c->work = (struct disk_work){ .run = checkpoint_run, .done = on_checkpoint_done, .arg = s };
 	s->disk->ops->work(s->disk, &c->work);
 	return 0;
 }
 
-/* ---- open and close -------------------------------------------------------------- */
+/* ---- Opening and closing ----------------------------------------------------------------- */
 
 void rows_init(struct store *s)
 {
@@ -590,15 +590,15 @@ int rows_open(struct store *s, void *kv_arg, struct buf *meta, struct err *e)
 
 	snprintf(path, sizeof path, "%s/state.mdb", s->dir);
 	rv = s->kv_ops->open(kv_arg, s->disk, path, &s->kv, e);
-	/* For the caller "not found" is a new store, and this is none. */
+	/* The caller would take ERR_NOT_FOUND to mean a new, empty store. */
 	if (rv == ERR_NOT_FOUND)
-		return err_set(e, ERR_IO, "%s: its folder went while it was opened", path);
+		return err_set(e, ERR_IO, "cannot open %s: its directory no longer exists", path);
 	if (rv)
 		return rv;
 	rv = unreadable_is_damage(s->kv_ops->get(s->kv, key, 5, &val, &len, e), e);
 	if (rv == ERR_NOT_FOUND) {
-		/* Before the first commit, or it could lose its name with the
-		 * power, and the journal has forgotten what it held. */
+		/* Make the new file's directory entry durable before the first checkpoint lets
+		 * the journal discard entries. */
 		rv = s->disk->ops->fsync_dir(s->disk, s->dir, e);
 		return rv ? rv : ERR_NOT_FOUND;
 	}
@@ -606,7 +606,7 @@ int rows_open(struct store *s, void *kv_arg, struct buf *meta, struct err *e)
 		return rv;
 	if (len < 8 || get_u64((const uint8_t *)val + len - 8) !=
 			       row_sum(T_STORE_META, "meta", 4, val, (uint32_t)len - 8))
-		return err_set(e, ERR_DAMAGED, "%s: the meta row is damaged", path);
+		return err_set(e, ERR_DAMAGED, "%s: the metadata row is corrupt", path);
 	buf_put(meta, val, len - 8);
 	return 0;
 }

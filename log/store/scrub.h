@@ -1,14 +1,10 @@
-/* One pass over all that a shard's last checkpoint says is on the disk: rows, segments
- * and their indexes, read again and checked against each other.
+/* The store scrubber, which re-reads a shard's last checkpoint to detect corruption. It
+ * verifies the row checksums and digest; each segment's header, frames, hash chain, Merkle
+ * roots and footer; and the final hashes against the metadata row. It modifies nothing, except
+ * that it deletes an invalid index file, which readers can rebuild.
  *
- *   rows       checksum of each, the digest over all, the meta row
- *   segments   header, frames and their chain, leaves against each frame's root,
- *              footer with the tree's root
- *   the end    chain and root as the meta row has them
- *
- * Nothing is written, but for a bad index, which is removed: readers make it again.
- * scrub_next() on the loop, then scrub_step() on the helper thread, until there is
- * nothing next.  The store stays open for as long. */
+ * Alternate scrub_next() on the event loop with scrub_step() on the helper thread. The store
+ * must stay open until scrub_free(). */
 #ifndef QUIPU_LOG_STORE_SCRUB_H
 #define QUIPU_LOG_STORE_SCRUB_H
 
@@ -17,17 +13,19 @@
 struct scrub;
 
 struct scrub *scrub_new(struct store *s);
-/* false: the pass is over. */
+
+/* Selects the data for the next step. Returns false when the pass is complete. */
 bool scrub_next(struct scrub *x);
-/* So many bytes, about; all rows at once.  ERR_DAMAGED: `e` names file, place, and what
- * is wrong; what cannot be read counts as that. */
+
+/* Verifies about `budget` bytes of a segment; the first step verifies all rows instead. Returns
+ * ERR_DAMAGED, with the file and position in `e`, for corrupt or unreadable data. */
 int scrub_step(struct scrub *x, uint64_t budget, struct err *e);
 void scrub_free(struct scrub *x);
 
 struct scrub_progress {
-	uint64_t bytes;	      /* read so far */
-	uint64_t records, of; /* checked, and how many there are; of 0: not known yet */
-	unsigned indexes;     /* bad ones, removed */
+	uint64_t bytes;	      /* Bytes read so far. */
+	uint64_t records, of; /* Records verified, and their total (0 until known). */
+	unsigned indexes;     /* Invalid index files that were deleted. */
 };
 void scrub_progress(const struct scrub *x, struct scrub_progress *out);
 

@@ -1,7 +1,8 @@
-/* Segment files of a shard, and the cache of decoded frames. */
+/* Creates, seals and opens the segment files of a shard, and caches their decoded frames. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/codec/big_endian.h"
 #include "log/store/store_impl.h"
 #include "log/segment/frame_reader.h"
 
@@ -10,13 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define SEGMENT_ROW 48u /* number, end, bytes, logical u64, generation, sealed u32 */
-
-static void base_key(uint8_t key[8], uint64_t base)
-{
-	base = __builtin_bswap64(base);
-	memcpy(key, &base, 8);
-}
+#define SEGMENT_ROW 48u /* Size of a T_STORE_SEGMENT row; see segment_save_row(). */
 
 void segment_path(const struct store *s, const struct segment *g, const char *ext, char *path,
 		  size_t size)
@@ -24,7 +19,7 @@ void segment_path(const struct store *s, const struct segment *g, const char *ex
 	snprintf(path, size, "%s/seg/%016" PRIx64 ".%u.%s", s->dir, g->base, g->generation, ext);
 }
 
-/* ---- list ---------------------------------------------------------------------- */
+/* ---- The segment list -------------------------------------------------------------------- */
 
 struct segment *segment_of(struct store *s, uint64_t offset)
 {
@@ -56,7 +51,7 @@ struct segment *segment_by_base(struct store *s, uint64_t base)
 	return lo < s->n_segs && s->segs[lo].base == base ? &s->segs[lo] : NULL;
 }
 
-static struct segment *list_add(struct store *s)
+static struct segment *append_segment(struct store *s)
 {
 	struct segment *g;
 
@@ -73,7 +68,7 @@ void segment_row(struct store *s, const struct segment *g)
 {
 	uint8_t key[8], *row;
 
-	base_key(key, g->base);
+	put_be64(key, g->base);
 	row = row_put(s, T_STORE_SEGMENT, key, 8, SEGMENT_ROW);
 	put_u64(row, g->number);
 	put_u64(row + 8, g->end);
@@ -84,29 +79,29 @@ void segment_row(struct store *s, const struct segment *g)
 	row_dirty(s, row);
 }
 
-/* ---- files ---------------------------------------------------------------------- */
+/* ---- Segment files ----------------------------------------------------------------------- */
 
-/* Descriptors of sealed segments are few and given back, oldest use first. */
+/* Closes the least recently used sealed segment if more than SEALED_FILES_MAX are open. */
 static void close_idle_file(struct store *s)
 {
-	struct segment *old = NULL;
+	struct segment *victim = NULL;
 	unsigned open = 0;
 	uint32_t i;
 
 	if (s->ckpt)
-		return; /* it may be syncing one of them */
+		return; /* The checkpoint may be syncing one of the files. */
 	for (i = 0; i < s->n_segs; i++) {
 		struct segment *g = &s->segs[i];
 
 		if (!g->file || !g->sealed || !g->synced)
 			continue;
 		open++;
-		if (!old || g->used < old->used)
-			old = g;
+		if (!victim || g->used < victim->used)
+			victim = g;
 	}
 	if (open > SEALED_FILES_MAX) {
-		s->disk->ops->close(old->file);
-		old->file = NULL;
+		s->disk->ops->close(victim->file);
+		victim->file = NULL;
 	}
 }
 
@@ -130,7 +125,7 @@ struct segment *segment_new(struct store *s, uint64_t term, uint64_t index, uint
 			    struct err *e)
 {
 	struct segment_head h = { .shard = s->cfg.shard };
-	struct segment *g = list_add(s);
+	struct segment *g = append_segment(s);
 	uint8_t bytes[SEGMENT_HEADER];
 	struct iovec iov = { bytes, sizeof bytes };
 	char path[96];
@@ -181,7 +176,7 @@ int segment_seal(struct store *s, struct segment *g, struct err *e)
 	frontier_root(&s->tree, f.root);
 	segment_foot_encode(&f, bytes);
 	rv = s->disk->ops->pwritev(g->file, &iov, 1, g->bytes, e);
-	/* What replay after a crash overwrote may have been longer. */
+	/* Remove any stale data that was written before a crash. */
 	if (!rv)
 		rv = s->disk->ops->truncate(g->file, g->bytes + SEGMENT_FOOTER, e);
 	if (rv)
@@ -197,7 +192,8 @@ struct list_arg {
 	bool bad;
 };
 
-static bool list_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
+static bool load_segment_row(void *arg, const void *key, unsigned klen, const void *val,
+			     uint32_t len)
 {
 	struct list_arg *a = arg;
 	const uint8_t *p = val;
@@ -207,9 +203,8 @@ static bool list_row(void *arg, const void *key, unsigned klen, const void *val,
 		a->bad = true;
 		return false;
 	}
-	g = list_add(a->s);
-	memcpy(&g->base, key, 8);
-	g->base = __builtin_bswap64(g->base);
+	g = append_segment(a->s);
+	g->base = get_be64(key);
 	g->number = get_u64(p);
 	g->end = get_u64(p + 8);
 	g->bytes = get_u64(p + 16);
@@ -219,35 +214,36 @@ static bool list_row(void *arg, const void *key, unsigned klen, const void *val,
 	return true;
 }
 
-/* Header of the open segment, footer of a sealed one. */
-static int check_ends(struct store *s, struct segment *g, struct err *e)
+/* Verifies the footer of a sealed segment, or the header of the open one. */
+static int verify_segment_identity(struct store *s, struct segment *g, struct err *e)
 {
 	uint8_t bytes[SEGMENT_HEADER];
 	struct segment_head h;
 	struct segment_foot f;
 	char path[96];
-	size_t got;
+	size_t n_read;
 	int rv = segment_file(s, g, e);
 
 	if (rv)
 		return rv;
 	segment_path(s, g, "seg", path, sizeof path);
-	rv = s->disk->ops->pread(g->file, bytes, sizeof bytes, g->sealed ? g->bytes : 0, &got, e);
-	if (!rv && got != sizeof bytes)
+	rv = s->disk->ops->pread(g->file, bytes, sizeof bytes, g->sealed ? g->bytes : 0, &n_read,
+				 e);
+	if (!rv && n_read != sizeof bytes)
 		rv = err_set(e, ERR_DAMAGED, "the file is too short");
 	if (!rv && g->sealed) {
 		rv = segment_foot_decode(&f, bytes, e);
 		if (!rv && (f.shard != s->cfg.shard || f.base != g->base || f.end != g->end ||
 			    f.bytes != g->bytes))
-			rv = err_set(e, ERR_DAMAGED, "the footer is another segment's");
+			rv = err_set(e, ERR_DAMAGED, "the footer belongs to another segment");
 	} else if (!rv) {
 		rv = segment_head_decode(&h, bytes, e);
 		if (!rv && (h.shard != s->cfg.shard || h.base != g->base ||
 			    memcmp(h.cluster_id, s->cfg.cluster_id, 16)))
-			rv = err_set(e, ERR_DAMAGED, "the header is another segment's");
+			rv = err_set(e, ERR_DAMAGED, "the header belongs to another segment");
 	}
-	/* A program that writes newer segments gives the state a newer version, which
-	 * was seen before this. */
+	/* An unknown version is corruption here: a newer segment format would come with a newer
+	 * STATE_VERSION, which was already checked. */
 	if (rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION)
 		e->code = rv = ERR_DAMAGED;
 	if (rv)
@@ -255,21 +251,21 @@ static int check_ends(struct store *s, struct segment *g, struct err *e)
 	return rv;
 }
 
-int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint64_t open_logical,
+int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint64_t open_raw_bytes,
 		  struct err *e)
 {
 	struct list_arg a = { .s = s };
 	struct segment *g;
 	uint64_t next;
 	uint32_t i;
-	int rv = row_walk(s, T_STORE_SEGMENT, list_row, &a, e);
+	int rv = row_walk(s, T_STORE_SEGMENT, load_segment_row, &a, e);
 
 	if (!rv && trim_load(s))
-		rv = err_set(e, ERR_DAMAGED, "shard %u: the row of the trim point is damaged",
+		rv = err_set(e, ERR_DAMAGED, "shard %u: the trim offset row is corrupt",
 			     s->cfg.shard);
 	if (rv)
 		return rv;
-	/* What was trimmed has left the list from the front. */
+	/* The segments must be contiguous, starting at or before the trim offset. */
 	next = s->n_segs && s->segs[0].base <= s->trim ? s->segs[0].base : s->trim;
 	for (i = 0; i < s->n_segs && !a.bad; i++) {
 		g = &s->segs[i];
@@ -278,7 +274,7 @@ int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint
 		if (!g->sealed) {
 			a.bad |= g->base != open_base;
 			g->bytes = open_bytes;
-			g->logical = open_logical;
+			g->logical = open_raw_bytes;
 			g->end = s->meta.next_offset;
 		}
 		next = g->end;
@@ -289,7 +285,7 @@ int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint
 			       "record %" PRIu64,
 			       s->cfg.shard, next);
 	for (i = 0; i < s->n_segs; i++) {
-		rv = check_ends(s, &s->segs[i], e);
+		rv = verify_segment_identity(s, &s->segs[i], e);
 		if (rv)
 			return rv;
 		close_idle_file(s);
@@ -321,7 +317,7 @@ void segments_close(struct store *s)
 	}
 }
 
-/* ---- frames ------------------------------------------------------------------------ */
+/* ---- The frame cache --------------------------------------------------------------------- */
 
 static struct cached_frame *cache_slot(struct store *s, uint64_t seg, uint32_t off)
 {
@@ -342,7 +338,7 @@ static void cache_drop(struct store *s, struct cached_frame *c)
 	c->seg = 0;
 }
 
-/* Where each record starts; false: the body is damaged. */
+/* Records the position and key of each record. Returns false if the body is corrupt. */
 static bool fill_slots(struct cached_frame *c)
 {
 	struct frame_iter it;
@@ -371,12 +367,12 @@ static struct cached_frame *cache_fill(struct store *s, uint64_t seg, uint32_t o
 				       const struct frame *f, struct buf *raw)
 {
 	struct cached_frame *c = cache_slot(s, seg, off);
-	struct buf old = c->raw;
+	struct buf victim = c->raw;
 
-	/* The slot's old memory is the next body's. */
+	/* Swap buffers, so that the caller reuses the evicted frame's memory. */
 	s->cache_bytes -= c->raw.cap + c->cap_slots * sizeof *c->slots;
 	c->raw = *raw;
-	*raw = old;
+	*raw = victim;
 	buf_clear(raw);
 	c->f = *f;
 	c->off = off;
@@ -393,7 +389,7 @@ static struct cached_frame *cache_fill(struct store *s, uint64_t seg, uint32_t o
 		if (v != c && (v->raw.cap || v->cap_slots))
 			cache_drop(s, v);
 		else if (s->cache_bytes == c->raw.cap + c->cap_slots * sizeof *c->slots)
-			break; /* nothing else is left */
+			break; /* Only the new frame remains. */
 	}
 	return c;
 }
@@ -413,16 +409,16 @@ void frame_cache_put(struct store *s, uint64_t seg, uint32_t off, const struct f
 	AN(cache_fill(s, seg, off, f, raw));
 }
 
-int segment_frame(struct store *s, struct segment *g, const struct place *pl, uint64_t next,
+int segment_frame(struct store *s, struct segment *g, const struct place *location, uint64_t next,
 		  const struct cached_frame **out, struct err *e)
 {
-	struct cached_frame *c = cache_slot(s, g->base, pl->off);
+	struct cached_frame *c = cache_slot(s, g->base, location->off);
 	struct frame f;
-	size_t n, got;
+	size_t n, n_read;
 	uint8_t *p;
 	int rv;
 
-	if (c->seg == g->base + 1 && c->off == pl->off) {
+	if (c->seg == g->base + 1 && c->off == location->off) {
 		s->stats.tail_hits++;
 		*out = c;
 		return 0;
@@ -431,27 +427,27 @@ int segment_frame(struct store *s, struct segment *g, const struct place *pl, ui
 	rv = segment_file(s, g, e);
 	if (rv)
 		return rv;
-	if (next <= pl->off || next > g->bytes || next - pl->off > 2u << 20)
+	if (next <= location->off || next > g->bytes || next - location->off > 2u << 20)
 		return err_set(e, ERR_DAMAGED,
-			       "shard %u: the index of segment %016" PRIx64 " is damaged",
+			       "shard %u: the index of segment %016" PRIx64 " is corrupt",
 			       s->cfg.shard, g->base);
-	n = next - pl->off;
+	n = next - location->off;
 	buf_clear(&s->io);
 	p = buf_extend(&s->io, n);
-	rv = s->disk->ops->pread(g->file, p, n, pl->off, &got, e);
+	rv = s->disk->ops->pread(g->file, p, n, location->off, &n_read, e);
 	if (rv)
 		return rv;
-	rv = got == n ? frame_header(&f, p, n) : ERR_CHECKSUM;
-	if (!rv && (f.length != n || f.base != pl->base || f.count != pl->count))
+	rv = n_read == n ? frame_header(&f, p, n) : ERR_CHECKSUM;
+	if (!rv && (f.length != n || f.base != location->base || f.count != location->count))
 		rv = ERR_CHECKSUM;
 	if (!rv)
 		rv = frame_unpack(&f, p, &s->raw);
-	c = rv ? NULL : cache_fill(s, g->base, pl->off, &f, &s->raw);
+	c = rv ? NULL : cache_fill(s, g->base, location->off, &f, &s->raw);
 	if (!c)
 		return err_set(e, ERR_DAMAGED,
 			       "shard %u: segment %016" PRIx64
-			       " is damaged at byte %u (records from %" PRIu64 " on)",
-			       s->cfg.shard, g->base, pl->off, pl->base);
+			       " is corrupt at byte %u (record offset %" PRIu64 ")",
+			       s->cfg.shard, g->base, location->off, location->base);
 	s->stats.read_cost += c->raw.len;
 	*out = c;
 	return 0;
@@ -463,7 +459,7 @@ int segment_scan(struct store *s, struct segment *g, uint64_t end, uint8_t *chai
 		 void *arg, struct err *e)
 {
 	struct segment_walk w;
-	const uint8_t *head;
+	const uint8_t *header;
 	struct frame f;
 	uint64_t off;
 	int rv = segment_file(s, g, e);
@@ -473,12 +469,12 @@ int segment_scan(struct store *s, struct segment *g, uint64_t end, uint8_t *chai
 	segment_walk_init(&w, s->disk, g->file, end);
 	for (;;) {
 		off = w.off;
-		rv = segment_walk_next(&w, &f, &head, e);
-		if (rv == 1 && chain && !frame_follows(head, chain))
+		rv = segment_walk_next(&w, &f, &header, e);
+		if (rv == 1 && chain && !frame_follows(header, chain))
 			rv = ERR_DAMAGED;
 		if (rv == ERR_DAMAGED)
 			err_set(e, ERR_DAMAGED,
-				"shard %u: segment %016" PRIx64 " is damaged at byte %" PRIu64,
+				"shard %u: segment %016" PRIx64 " is corrupt at byte %" PRIu64,
 				s->cfg.shard, g->base, off);
 		if (rv != 1)
 			break;

@@ -1,8 +1,16 @@
-/* Manifests, and the leader's side of a snapshot: the row stream.  snapshot_check.c has
- * the other side. */
+/* Encodes and decodes snapshot manifests, and exports a snapshot. snapshot_check.c imports one.
+ *
+ *   manifest    magic QUIPUSM1, version u32, shard u32, cluster ID[16], index u64, term u64,
+ *               configuration index u64, leaves u64, chain[32], root[32], digest u64, rows u64,
+ *               row bytes u64, configuration length u32, segment count u32, configuration,
+ *               base u64, segments, XXH3-64 of all preceding bytes
+ *   segment     base, end, bytes, index bytes (u64 each), generation u32, sealed u32, chain[32]
+ *   row stream  magic QUIPURS1, then for each row, starting with the metadata row:
+ *               key length u32, value length u32, key, value including its checksum */
 #include "log/store/snapshot.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/codec/big_endian.h"
 #include "base/cursor.h"
 #include "log/store/snapshot_impl.h"
 
@@ -13,15 +21,11 @@
 
 static const uint8_t magic[8] = { 'Q', 'U', 'I', 'P', 'U', 'S', 'M', '1' };
 
-#define SNAP_VERSION 3	 /* 1 and 2 shipped leaves: never released */
-#define SNAP_SEGMENT 72u /* bytes of one in the manifest */
+#define SNAP_VERSION 3	 /* Versions 1 and 2 were never released. */
+#define SNAP_SEGMENT 72u /* Encoded size of a segment entry. */
 #define EXPORT_CHUNK (256u << 10)
 
-/* ---- manifest ---------------------------------------------------------------------
- * magic QUIPUSM1, version u32, shard u32, cluster id 16, index, term, conf index,
- * leaves u64, chain 32, root 32, digest, rows, row bytes u64, conf length u32,
- * segments u32, conf, first record u64; per segment base, end, bytes,
- * index bytes u64, generation u32, flags u32 (1 sealed), chain 32; XXH3 of all before */
+/* ---- Manifests --------------------------------------------------------------------------- */
 
 void snap_encode(struct snap_manifest *m, struct buf *b)
 {
@@ -60,9 +64,9 @@ void snap_encode(struct snap_manifest *m, struct buf *b)
 	buf_u64(b, m->id);
 }
 
-/* Segments follow each other without a gap, only the last is open, and the last
- * one's chain is the shard's. */
-static bool consistent(const struct snap_manifest *m)
+/* Checks that sizes are in range, that the segments are contiguous, that only the last is
+ * unsealed, and that it ends with the shard's chain hash. */
+static bool manifest_is_consistent(const struct snap_manifest *m)
 {
 	uint64_t next = m->base;
 	uint32_t i;
@@ -81,7 +85,7 @@ static bool consistent(const struct snap_manifest *m)
 	       (!m->n_segments || !memcmp(m->segments[m->n_segments - 1].chain, m->chain, 32));
 }
 
-static void copy(struct cursor *c, uint8_t *to, size_t n)
+static void read_bytes(struct cursor *c, uint8_t *to, size_t n)
 {
 	const uint8_t *p = cursor_bytes(c, n);
 
@@ -97,20 +101,20 @@ int snap_decode(struct snap_manifest *m, const void *p, size_t n, struct err *e)
 
 	memset(m, 0, sizeof *m);
 	if (!q || memcmp(q, magic, 8))
-		return err_set(e, ERR_FORMAT, "no manifest of a snapshot");
+		return err_set(e, ERR_FORMAT, "not a snapshot manifest");
 	version = cursor_u32(&c);
 	if (version != SNAP_VERSION)
-		return err_set(e, ERR_VERSION, "manifest format %u is unknown", version);
+		return err_set(e, ERR_VERSION, "unsupported snapshot manifest version %u", version);
 	if (n < 16 || get_u64((const uint8_t *)p + n - 8) != xxh3(p, n - 8))
-		return err_set(e, ERR_CHECKSUM, "the manifest is damaged");
+		return err_set(e, ERR_CHECKSUM, "checksum mismatch in the snapshot manifest");
 	m->shard = cursor_u32(&c);
-	copy(&c, m->cluster_id, 16);
+	read_bytes(&c, m->cluster_id, 16);
 	m->index = cursor_u64(&c);
 	m->term = cursor_u64(&c);
 	m->conf_index = cursor_u64(&c);
 	m->leaves = cursor_u64(&c);
-	copy(&c, m->chain, 32);
-	copy(&c, m->root, 32);
+	read_bytes(&c, m->chain, 32);
+	read_bytes(&c, m->root, 32);
 	m->digest = cursor_u64(&c);
 	m->rows = cursor_u64(&c);
 	m->rows_bytes = cursor_u64(&c);
@@ -118,8 +122,8 @@ int snap_decode(struct snap_manifest *m, const void *p, size_t n, struct err *e)
 	m->n_segments = cursor_u32(&c);
 	if (c.bad || m->conf_len > sizeof m->conf || m->n_segments > SNAP_SEGMENTS_MAX ||
 	    cursor_left(&c) != m->conf_len + 8 + (size_t)m->n_segments * SNAP_SEGMENT + 8)
-		return err_set(e, ERR_FORMAT, "the manifest's sizes differ");
-	copy(&c, m->conf, m->conf_len);
+		return err_set(e, ERR_FORMAT, "the snapshot manifest has invalid length fields");
+	read_bytes(&c, m->conf, m->conf_len);
 	m->base = cursor_u64(&c);
 	m->segments = xcalloc(m->n_segments + 1, sizeof *m->segments);
 	for (i = 0; i < m->n_segments; i++) {
@@ -133,13 +137,13 @@ int snap_decode(struct snap_manifest *m, const void *p, size_t n, struct err *e)
 		g->generation = cursor_u32(&c);
 		flags = cursor_u32(&c);
 		g->sealed = flags & 1;
-		copy(&c, g->chain, 32);
+		read_bytes(&c, g->chain, 32);
 		c.bad |= flags > 1;
 	}
 	m->id = cursor_u64(&c);
-	if (!cursor_done(&c) || !consistent(m)) {
+	if (!cursor_done(&c) || !manifest_is_consistent(m)) {
 		snap_release(m);
-		return err_set(e, ERR_FORMAT, "the manifest contradicts itself");
+		return err_set(e, ERR_FORMAT, "the snapshot manifest is inconsistent");
 	}
 	return 0;
 }
@@ -163,13 +167,13 @@ uint64_t snap_file_bytes(const struct snap_manifest *m, uint32_t file)
 	return g->idx_bytes;
 }
 
-void snap_file_path(const struct snap_manifest *m, uint32_t file, uint32_t incarnation, char *path,
+void snap_file_path(const struct snap_manifest *m, uint32_t file, uint32_t generation, char *path,
 		    size_t size)
 {
 	const struct snap_segment *g;
 	char dir[32];
 
-	store_folder(dir, m->shard, incarnation);
+	store_folder(dir, m->shard, generation);
 	if (!file) {
 		snprintf(path, size, "%s/" SNAP_ROWS, dir);
 		return;
@@ -179,15 +183,13 @@ void snap_file_path(const struct snap_manifest *m, uint32_t file, uint32_t incar
 		 file % 2 ? "seg" : "idx");
 }
 
-/* ---- export -------------------------------------------------------------------------
- * Rows: magic QUIPURS1, then per row key length u32, value length u32, key, value as
- * in the state (its checksum included), in key order, the meta row first. */
+/* ---- Export ------------------------------------------------------------------------------ */
 
 struct export
 {
 	struct store *s;
 	struct snap_manifest *m;
-	struct store *meta; /* for what the meta row says */
+	struct store *meta; /* Holds the decoded metadata row. */
 	struct open_segment open;
 	struct disk_file *file;
 	struct buf out;
@@ -210,15 +212,13 @@ static void export_segment(struct export *x, const uint8_t *key, const uint8_t *
 {
 	struct snap_manifest *m = x->m;
 	struct snap_segment *g;
-	uint64_t base;
 
 	if (!(m->n_segments & (m->n_segments + 1)))
 		m->segments = xrealloc(m->segments,
 				       (2 * (size_t)m->n_segments + 2) * sizeof *m->segments);
 	g = &m->segments[m->n_segments++];
 	memset(g, 0, sizeof *g);
-	memcpy(&base, key + 1, 8);
-	g->base = __builtin_bswap64(base);
+	g->base = get_be64(key + 1);
 	g->end = get_u64(val + 8);
 	g->bytes = get_u64(val + 16);
 	g->generation = get_u32(val + 32);
@@ -233,7 +233,8 @@ static bool export_row(void *arg, const void *key, size_t klen, const void *val,
 	if (klen < 1 || klen > 1 + ROW_KEY_MAX || vlen < 8 ||
 	    get_u64(v + vlen - 8) !=
 		    row_sum(k[0], k + 1, (unsigned)klen - 1, v, (uint32_t)vlen - 8)) {
-		x->rv = err_set(x->e, ERR_DAMAGED, "a row is damaged");
+		x->rv = err_set(x->e, ERR_DAMAGED,
+				"cannot export a snapshot: a state row is corrupt");
 		return false;
 	}
 	if (k[0] == T_STORE_META && klen == 5 && !memcmp(k + 1, "meta", 4)) {
@@ -242,7 +243,7 @@ static bool export_row(void *arg, const void *key, size_t klen, const void *val,
 	} else if (k[0] == T_STORE_SEGMENT && klen == 9 && vlen >= 48) {
 		export_segment(x, k, v);
 	} else if (k[0] == T_STORE_DOOMED) {
-		return true; /* files of this node */
+		return true; /* Pending deletes concern only this replica's files. */
 	}
 	buf_u32(&x->out, (uint32_t)klen);
 	buf_u32(&x->out, (uint32_t)vlen);
@@ -254,9 +255,9 @@ static bool export_row(void *arg, const void *key, size_t klen, const void *val,
 	return !x->rv;
 }
 
-/* End chains from the footers, sizes of the index files; the open one from the meta
- * row. */
-static int export_chains(struct export *x, uint32_t incarnation)
+/* Completes the segment entries with chain hashes and index sizes. Sealed segments supply them
+ * from their files, and the open segment from the metadata row. */
+static int export_chains(struct export *x, uint32_t generation)
 {
 	const struct disk_ops *ops = x->s->disk->ops;
 	struct snap_manifest *m = x->m;
@@ -269,7 +270,7 @@ static int export_chains(struct export *x, uint32_t incarnation)
 		struct segment_foot f;
 		struct disk_file *file;
 		char path[96];
-		size_t got;
+		size_t n_read;
 
 		if (!g->sealed) {
 			g->bytes = x->open.bytes;
@@ -277,19 +278,19 @@ static int export_chains(struct export *x, uint32_t incarnation)
 			memcpy(g->chain, m->chain, 32);
 			continue;
 		}
-		snap_file_path(m, 1 + 2 * i, incarnation, path, sizeof path);
+		snap_file_path(m, 1 + 2 * i, generation, path, sizeof path);
 		rv = ops->open(x->s->disk, path, DISK_READ, &file, x->e);
 		if (rv)
 			break;
-		rv = ops->pread(file, bytes, sizeof bytes, g->bytes, &got, x->e);
+		rv = ops->pread(file, bytes, sizeof bytes, g->bytes, &n_read, x->e);
 		ops->close(file);
-		if (!rv && got != sizeof bytes)
+		if (!rv && n_read != sizeof bytes)
 			rv = err_set(x->e, ERR_DAMAGED, "%s is too short", path);
 		if (!rv)
 			rv = segment_foot_decode(&f, bytes, x->e);
 		if (!rv)
 			memcpy(g->chain, f.chain, 32);
-		snap_file_path(m, 2 + 2 * i, incarnation, path, sizeof path);
+		snap_file_path(m, 2 + 2 * i, generation, path, sizeof path);
 		if (rv || ops->open(x->s->disk, path, DISK_READ, &file, NULL))
 			continue;
 		rv = ops->size(file, &g->idx_bytes, x->e);
@@ -303,7 +304,7 @@ static int export_chains(struct export *x, uint32_t incarnation)
 int snap_export(struct store *s, struct snap_manifest *m, struct err *e)
 {
 	struct export x = { .s = s, .m = m, .e = e };
-	uint32_t inc = s->cfg.incarnation ? s->cfg.incarnation : 1;
+	uint32_t generation = s->cfg.incarnation ? s->cfg.incarnation : 1;
 	char path[96];
 	int rv;
 
@@ -313,7 +314,7 @@ int snap_export(struct store *s, struct snap_manifest *m, struct err *e)
 	memcpy(m->cluster_id, s->cfg.cluster_id, 16);
 	x.meta = xcalloc(1, sizeof *x.meta);
 	x.meta->cfg = s->cfg;
-	snap_file_path(m, 0, inc, path, sizeof path);
+	snap_file_path(m, 0, generation, path, sizeof path);
 	rv = s->disk->ops->open(s->disk, path, DISK_WRITE | DISK_CREATE, &x.file, e);
 	if (!rv)
 		rv = s->disk->ops->truncate(x.file, 0, e);
@@ -326,7 +327,8 @@ int snap_export(struct store *s, struct snap_manifest *m, struct err *e)
 	if (!rv)
 		rv = export_flush(&x);
 	if (!rv && (!x.any || !x.meta->meta.applied_index))
-		rv = err_set(e, ERR_NOT_FOUND, "no checkpoint yet");
+		rv = err_set(e, ERR_NOT_FOUND,
+			     "cannot export a snapshot: the shard has no checkpoint yet");
 	if (!rv) {
 		const struct store_meta *sm = &x.meta->meta;
 
@@ -340,26 +342,27 @@ int snap_export(struct store *s, struct snap_manifest *m, struct err *e)
 		memcpy(m->root, sm->root, 32);
 		m->base = m->n_segments ? m->segments[0].base : m->leaves;
 		m->digest = sm->digest;
-		rv = export_chains(&x, inc);
+		rv = export_chains(&x, generation);
 	}
-	if (!rv && !consistent(m))
-		rv = err_set(e, ERR_DAMAGED, "the segment list has a gap");
+	if (!rv && !manifest_is_consistent(m))
+		rv = err_set(e, ERR_DAMAGED,
+			     "cannot export a snapshot: the segment list is inconsistent");
 	if (x.file)
 		s->disk->ops->close(x.file);
 	buf_release(&x.out);
 	free(x.meta);
 	if (rv) {
 		snap_release(m);
-		snap_export_drop(s->disk, s->cfg.shard, inc);
+		snap_export_drop(s->disk, s->cfg.shard, generation);
 	}
 	return rv;
 }
 
-void snap_export_drop(struct disk *disk, uint32_t shard, uint32_t incarnation)
+void snap_export_drop(struct disk *disk, uint32_t shard, uint32_t generation)
 {
 	char dir[32], path[64];
 
-	store_folder(dir, shard, incarnation);
+	store_folder(dir, shard, generation);
 	snprintf(path, sizeof path, "%s/" SNAP_ROWS, dir);
 	disk->ops->unlink(disk, path, NULL);
 }

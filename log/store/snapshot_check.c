@@ -1,11 +1,11 @@
-/* The receiving side of a snapshot: everything is read before anything is believed.
+/* Verifies and imports a received snapshot.
  *
- *   segments, one a step:  header, frames, chain, leaves against each frame's root
- *   then the rows:         checksums, digest, meta row against the manifest
- *   at the end:            chain and root of the whole, everything synced
+ * The segments are verified first: headers, frames, hash chain and Merkle roots. The rows are
+ * then verified and loaded into a new state database. Finally, the resulting hashes and the
+ * metadata row are compared with the manifest, and the directory is synced.
  *
- * Chain and tree over what was trimmed come from the first header; the ends prove
- * them.  Rows go into a new state file. */
+ * The hashes of trimmed records come from the first segment's header, and the final comparison
+ * verifies them. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -25,13 +25,13 @@ struct snap_check {
 	const struct kv_ops *kv_ops;
 	void *kv_arg;
 	const struct snap_manifest *m;
-	struct store *s;    /* the tree, as far as segments were read */
-	struct store *meta; /* what the meta row says */
+	struct store *s;    /* Accumulates the Merkle tree of the verified segments. */
+	struct store *meta; /* Holds the decoded metadata row. */
 	struct open_segment open;
-	uint32_t segment; /* next to be read */
-	struct err bad;	  /* the first that was not as it should be */
+	uint32_t segment;	/* The next segment to verify. */
+	struct err first_error; /* The error for the first corrupt segment. */
 	uint8_t chain[32];
-	uint64_t next; /* record */
+	uint64_t next; /* Offset of the next record. */
 	struct record *recs;
 	uint8_t *leaves;
 	uint32_t cap;
@@ -40,13 +40,13 @@ struct snap_check {
 	struct kv *kv;
 	struct disk_file *rows;
 	struct buf in;
-	uint64_t rows_at; /* bytes read of the stream */
+	uint64_t rows_at; /* Read position in the row stream. */
 	uint64_t n_rows, digest;
 	bool meta_seen;
 };
 
 struct snap_check *snap_check_new(struct disk *disk, const struct kv_ops *kv, void *kv_arg,
-				  const struct snap_manifest *m, uint32_t incarnation)
+				  const struct snap_manifest *m, uint32_t generation)
 {
 	struct snap_check *c = xcalloc(1, sizeof *c);
 	uint8_t shard[4];
@@ -59,9 +59,9 @@ struct snap_check *snap_check_new(struct disk *disk, const struct kv_ops *kv, vo
 	c->s = xcalloc(1, sizeof *c->s);
 	c->s->disk = disk;
 	c->s->cfg.shard = m->shard;
-	c->s->cfg.incarnation = incarnation;
+	c->s->cfg.incarnation = generation;
 	memcpy(c->s->cfg.cluster_id, m->cluster_id, 16);
-	store_folder(c->s->dir, m->shard, incarnation);
+	store_folder(c->s->dir, m->shard, generation);
 	c->meta = xcalloc(1, sizeof *c->meta);
 	c->meta->cfg = c->s->cfg;
 	put_u32(shard, m->shard);
@@ -89,9 +89,9 @@ void snap_check_free(struct snap_check *c)
 	free(c);
 }
 
-/* ---- segments --------------------------------------------------------------------- */
+/* ---- Segments ---------------------------------------------------------------------------- */
 
-/* Encoding the records again gives the leaves. */
+/* Re-encodes a frame's records to obtain their leaf hashes, and checks its Merkle root. */
 static int check_frame(void *arg, const struct frame *f, uint32_t off, const struct buf *raw,
 		       struct err *e)
 {
@@ -101,7 +101,7 @@ static int check_frame(void *arg, const struct frame *f, uint32_t off, const str
 	uint32_t i;
 
 	if (f->base != c->next || !f->count || f->count > raw->len)
-		goto damaged;
+		goto corrupt;
 	if (f->count > c->cap) {
 		c->cap = f->count;
 		c->recs = xrealloc(c->recs, c->cap * sizeof *c->recs);
@@ -110,29 +110,30 @@ static int check_frame(void *arg, const struct frame *f, uint32_t off, const str
 	frame_iter_init(&it, f, raw);
 	for (i = 0; i < f->count; i++)
 		if (frame_next(&it, &c->recs[i]) != 1)
-			goto damaged;
+			goto corrupt;
 	frame_body(&c->raw, c->recs, f->count, c->leaves);
 	merkle_root(c->leaves, f->count, root);
 	if (memcmp(root, f->root, 32))
-		goto damaged;
-	for (i = 0; i < f->count && !c->bad.code; i++)
+		goto corrupt;
+	for (i = 0; i < f->count && !c->first_error.code; i++)
 		frontier_add(&c->s->tree, c->leaves + 32 * (size_t)i);
 	c->next += f->count;
 	return 0;
-damaged:
-	return err_set(e, ERR_DAMAGED, "a frame at byte %u has other records", off);
+corrupt:
+	return err_set(e, ERR_DAMAGED,
+		       "the records of the frame at byte %u do not match its header", off);
 }
 
-/* Derived: a bad one is made again by whoever needs it. */
-static int check_index(struct snap_check *c, uint32_t k, uint64_t sum, const char *path,
+/* Syncs a valid index file, or deletes an invalid one, which readers can rebuild. */
+static int check_index(struct snap_check *c, uint32_t k, uint64_t checksum, const char *path,
 		       struct err *e)
 {
 	const struct snap_segment *g = &c->m->segments[k];
 	struct index_reader r;
 	struct disk_file *f;
 	uint8_t *p;
-	size_t got = 0;
-	int rv, good;
+	size_t n_read = 0;
+	int rv, valid;
 
 	if (!g->idx_bytes)
 		return 0;
@@ -140,14 +141,14 @@ static int check_index(struct snap_check *c, uint32_t k, uint64_t sum, const cha
 	if (rv)
 		return rv;
 	p = xmalloc(g->idx_bytes);
-	rv = c->disk->ops->pread(f, p, g->idx_bytes, 0, &got, e);
-	good = !rv && got == g->idx_bytes && !index_open(&r, p, got, NULL) && r.sum == sum &&
-	       r.base == g->base && r.end == g->end;
+	rv = c->disk->ops->pread(f, p, g->idx_bytes, 0, &n_read, e);
+	valid = !rv && n_read == g->idx_bytes && !index_open(&r, p, n_read, NULL) &&
+		r.sum == checksum && r.base == g->base && r.end == g->end;
 	free(p);
-	if (!rv && good)
+	if (!rv && valid)
 		rv = c->disk->ops->fdatasync(f, e);
 	c->disk->ops->close(f);
-	if (!rv && !good)
+	if (!rv && !valid)
 		rv = c->disk->ops->unlink(c->disk, path, e);
 	return rv;
 }
@@ -165,10 +166,11 @@ static int check_segment(struct snap_check *c, uint32_t k, struct err *e)
 	struct segment_head h;
 	struct segment_foot f = { 0 };
 	char path[96];
-	size_t got;
+	size_t n_read;
 	int rv;
 
-	if (c->bad.code && k) { /* what came before says nothing of this one */
+	if (c->first_error.code &&
+	    k) { /* After a corrupt segment, resume from the manifest's values. */
 		c->next = g->base;
 		memcpy(c->chain, g[-1].chain, 32);
 	}
@@ -176,8 +178,8 @@ static int check_segment(struct snap_check *c, uint32_t k, struct err *e)
 	rv = ops->open(c->disk, path, DISK_WRITE, &seg.file, e);
 	if (rv)
 		return rv;
-	rv = ops->pread(seg.file, bytes, sizeof bytes, 0, &got, e);
-	if (!rv && got != sizeof bytes)
+	rv = ops->pread(seg.file, bytes, sizeof bytes, 0, &n_read, e);
+	if (!rv && n_read != sizeof bytes)
 		rv = ERR_DAMAGED;
 	if (!rv)
 		rv = segment_head_decode(&h, bytes, e);
@@ -188,28 +190,28 @@ static int check_segment(struct snap_check *c, uint32_t k, struct err *e)
 	if (!rv &&
 	    (memcmp(h.cluster_id, c->m->cluster_id, 16) || h.shard != c->m->shard ||
 	     h.base != g->base || h.generation != g->generation || memcmp(h.chain, c->chain, 32) ||
-	     (!c->bad.code && memcmp(h.tree.peak, c->s->tree.peak, 32 * (size_t)h.tree.n))))
+	     (!c->first_error.code && memcmp(h.tree.peak, c->s->tree.peak, 32 * (size_t)h.tree.n))))
 		rv = ERR_DAMAGED;
 	if (!rv)
 		rv = segment_scan(c->s, &seg, g->bytes, c->chain, check_frame, c, e);
 	if (!rv && (c->next != g->end || memcmp(c->chain, g->chain, 32)))
 		rv = ERR_DAMAGED;
 	if (!rv && g->sealed) {
-		rv = ops->pread(seg.file, bytes, sizeof bytes, g->bytes, &got, e);
+		rv = ops->pread(seg.file, bytes, sizeof bytes, g->bytes, &n_read, e);
 		frontier_root(&c->s->tree, root);
-		if (!rv && (got != sizeof bytes || segment_foot_decode(&f, bytes, NULL) ||
+		if (!rv && (n_read != sizeof bytes || segment_foot_decode(&f, bytes, NULL) ||
 			    f.shard != c->m->shard || f.base != g->base || f.end != g->end ||
 			    f.bytes != g->bytes || memcmp(f.chain, g->chain, 32) ||
-			    (!c->bad.code && memcmp(f.root, root, 32))))
+			    (!c->first_error.code && memcmp(f.root, root, 32))))
 			rv = ERR_DAMAGED;
 	}
 	if (!rv)
 		rv = ops->fdatasync(seg.file, e);
 	ops->close(seg.file);
 	if (rv == ERR_DAMAGED || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION) {
-		/* It comes again, the others need not. */
+		/* Delete the file, so that the next attempt fetches only the corrupt segments. */
 		ops->unlink(c->disk, path, NULL);
-		return err_set(e, ERR_DAMAGED, "%s is not what the manifest says", path);
+		return err_set(e, ERR_DAMAGED, "%s does not match the snapshot manifest", path);
 	}
 	if (rv || !g->sealed)
 		return rv;
@@ -217,13 +219,13 @@ static int check_segment(struct snap_check *c, uint32_t k, struct err *e)
 	return check_index(c, k, f.index_sum, path, e);
 }
 
-/* ---- rows --------------------------------------------------------------------------- */
+/* ---- Rows -------------------------------------------------------------------------------- */
 
 static int rows_begin(struct snap_check *c, struct err *e)
 {
 	const struct disk_ops *ops = c->disk->ops;
 	char path[64];
-	size_t got;
+	size_t n_read;
 	uint8_t *p;
 	int rv;
 
@@ -232,11 +234,11 @@ static int rows_begin(struct snap_check *c, struct err *e)
 	if (rv)
 		return rv;
 	p = buf_extend(&c->in, SNAP_ROWS_HEAD);
-	rv = ops->pread(c->rows, p, SNAP_ROWS_HEAD, 0, &got, e);
+	rv = ops->pread(c->rows, p, SNAP_ROWS_HEAD, 0, &n_read, e);
 	if (rv)
 		return rv;
-	if (got != SNAP_ROWS_HEAD || memcmp(p, SNAP_ROWS_MAGIC, SNAP_ROWS_HEAD))
-		return err_set(e, ERR_DAMAGED, "%s is no stream of rows", path);
+	if (n_read != SNAP_ROWS_HEAD || memcmp(p, SNAP_ROWS_MAGIC, SNAP_ROWS_HEAD))
+		return err_set(e, ERR_DAMAGED, "%s is not a snapshot row stream", path);
 	buf_clear(&c->in);
 	c->rows_at = SNAP_ROWS_HEAD;
 	snprintf(path, sizeof path, "%s/state.mdb", c->s->dir);
@@ -246,66 +248,70 @@ static int rows_begin(struct snap_check *c, struct err *e)
 	return ops->fsync_dir(c->disk, c->s->dir, e);
 }
 
-/* One row of what is in memory.  0: *used bytes; ERR_AGAIN: it needs more. */
+/* Imports the row at `p` and sets *used to its size. Returns ERR_AGAIN if the row is
+ * incomplete. */
 static int row_import(struct snap_check *c, const uint8_t *p, size_t n, size_t *used, struct err *e)
 {
 	uint32_t klen, vlen;
 	const uint8_t *k, *v;
-	uint64_t sum;
+	uint64_t checksum;
 
 	if (n < 8)
 		return ERR_AGAIN;
 	klen = get_u32(p);
 	vlen = get_u32(p + 4);
 	if (klen < 1 || klen > 1 + ROW_KEY_MAX || vlen < 8 || vlen > (64u << 10))
-		goto damaged;
+		goto corrupt;
 	if (n < 8 + (size_t)klen + vlen)
 		return ERR_AGAIN;
 	k = p + 8;
 	v = k + klen;
-	sum = get_u64(v + vlen - 8);
-	if (sum != row_sum(k[0], k + 1, klen - 1, v, vlen - 8))
-		goto damaged;
+	checksum = get_u64(v + vlen - 8);
+	if (checksum != row_sum(k[0], k + 1, klen - 1, v, vlen - 8))
+		goto corrupt;
 	if (k[0] == T_STORE_META) {
 		if (klen != 5 || memcmp(k + 1, "meta", 4) || c->meta_seen ||
 		    meta_decode(c->meta, v, vlen - 8, &c->open, e))
-			goto damaged;
+			goto corrupt;
 		c->meta_seen = true;
 	} else if (k[0] != T_STORE_SEGMENT && k[0] != T_STORE_DOOMED) {
-		c->digest += sum;
+		c->digest += checksum;
 	}
 	c->n_rows++;
 	*used = 8 + (size_t)klen + vlen;
 	return c->kv_ops->put(c->kv, k, klen, v, vlen, e);
-damaged:
-	return err_set(e, ERR_DAMAGED, "row %" PRIu64 " of the stream is damaged", c->n_rows);
+corrupt:
+	return err_set(e, ERR_DAMAGED, "row %" PRIu64 " of the snapshot is corrupt", c->n_rows);
 }
 
-static int rows_more(struct snap_check *c, size_t *at, struct err *e)
+static int refill_rows(struct snap_check *c, size_t *at, struct err *e)
 {
 	uint64_t left = c->m->rows_bytes - c->rows_at;
-	size_t want = left < READ_CHUNK ? (size_t)left : READ_CHUNK, got = 0;
+	size_t to_read = left < READ_CHUNK ? (size_t)left : READ_CHUNK, n_read = 0;
 	int rv;
 
 	buf_consume(&c->in, *at);
 	*at = 0;
-	if (!want)
-		return err_set(e, ERR_DAMAGED, "the stream of rows ends early");
-	rv = c->disk->ops->pread(c->rows, buf_reserve(&c->in, want), want, c->rows_at, &got, e);
-	if (!rv && got != want)
-		rv = err_set(e, ERR_DAMAGED, "the stream of rows is too short");
-	c->in.len += got;
-	c->rows_at += got;
+	if (!to_read)
+		return err_set(e, ERR_DAMAGED,
+			       "the snapshot row stream ends in the middle of a row");
+	rv = c->disk->ops->pread(c->rows, buf_reserve(&c->in, to_read), to_read, c->rows_at,
+				 &n_read, e);
+	if (!rv && n_read != to_read)
+		rv = err_set(e, ERR_DAMAGED,
+			     "the snapshot row stream is shorter than its size in the manifest");
+	c->in.len += n_read;
+	c->rows_at += n_read;
 	return rv;
 }
 
-static bool rows_end(const struct snap_check *c)
+static bool all_rows_imported(const struct snap_check *c)
 {
 	return !c->in.len && c->rows_at == c->m->rows_bytes;
 }
 
-/* Some rows in one transaction.  The meta row comes first, so it stands before the
- * others are complete: the INSTALL record is what makes the folder count. */
+/* Imports up to STEP_ROWS rows in one transaction. A partial import is harmless, because the
+ * directory is not used until the journal records the install. */
 static int rows_step(struct snap_check *c, struct err *e)
 {
 	size_t at = 0, used = 0;
@@ -322,7 +328,7 @@ static int rows_step(struct snap_check *c, struct err *e)
 			break;
 		rv = row_import(c, c->in.data + at, c->in.len - at, &used, e);
 		if (rv == ERR_AGAIN)
-			rv = rows_more(c, &at, e);
+			rv = refill_rows(c, &at, e);
 		else if (!rv)
 			at += used;
 	}
@@ -334,9 +340,9 @@ static int rows_step(struct snap_check *c, struct err *e)
 	return c->kv_ops->commit(c->kv, e);
 }
 
-/* ---- the whole ------------------------------------------------------------------------ */
+/* ---- Final verification ------------------------------------------------------------------ */
 
-static int finish(struct snap_check *c, struct err *e)
+static int finish_import(struct snap_check *c, struct err *e)
 {
 	static const char *const dirs[] = { "/seg", "" };
 	const struct snap_manifest *m = c->m;
@@ -353,7 +359,8 @@ static int finish(struct snap_check *c, struct err *e)
 	    sm->conf_len != m->conf_len || memcmp(sm->conf, m->conf, m->conf_len) ||
 	    memcmp(sm->chain, m->chain, 32) || memcmp(sm->root, m->root, 32) ||
 	    memcmp(c->chain, m->chain, 32) || memcmp(root, m->root, 32))
-		return err_set(e, ERR_DAMAGED, "rows, records and manifest disagree");
+		return err_set(e, ERR_DAMAGED,
+			       "the snapshot's rows or records do not match its manifest");
 	c->kv_ops->close(c->kv);
 	c->kv = NULL;
 	c->disk->ops->close(c->rows);
@@ -377,40 +384,39 @@ int snap_check_step(struct snap_check *c, bool *done, struct err *e)
 	while (c->segment < c->m->n_segments && !rv) {
 		bytes += c->m->segments[c->segment].bytes;
 		rv = check_segment(c, c->segment++, e);
-		/* All that is bad goes in one pass: after a power cut half of
-		 * what was fetched may be, and each pass reads the whole. */
+		/* Continue, to find all corrupt segments in one pass. A power failure during
+		 * the transfer can corrupt many, and every pass reads the entire snapshot. */
 		if (rv == ERR_DAMAGED) {
-			if (!c->bad.code)
-				c->bad = *e;
+			if (!c->first_error.code)
+				c->first_error = *e;
 			rv = 0;
 		}
 		if (rv || bytes >= STEP_BYTES)
 			return rv;
 	}
-	if (c->bad.code) {
-		*e = c->bad;
+	if (c->first_error.code) {
+		*e = c->first_error;
 		return e->code;
 	}
-	if (!c->rows || !rows_end(c))
+	if (!c->rows || !all_rows_imported(c))
 		return rows_step(c, e);
-	rv = finish(c, e);
+	rv = finish_import(c, e);
 	*done = !rv;
 	return rv;
 }
 
-/* ---- folders --------------------------------------------------------------------------- */
+/* ---- Shard directories ------------------------------------------------------------------- */
 
-struct clear {
+struct clear_context {
 	struct disk *disk;
 	const char *dir;
-	bool keep;
 	int rv;
 	struct err *e;
 };
 
-static void clear_one(void *arg, const char *name, bool is_dir)
+static void unlink_entry(void *arg, const char *name, bool is_dir)
 {
-	struct clear *x = arg;
+	struct clear_context *x = arg;
 	char path[400];
 
 	if (is_dir || x->rv)
@@ -419,21 +425,21 @@ static void clear_one(void *arg, const char *name, bool is_dir)
 	x->rv = x->disk->ops->unlink(x->disk, path, x->e);
 }
 
-int snap_folder_clear(struct disk *disk, uint32_t shard, uint32_t incarnation, bool keep,
+int snap_folder_clear(struct disk *disk, uint32_t shard, uint32_t generation, bool keep_segments,
 		      struct err *e)
 {
 	static const char *const dirs[] = { "", "/seg" };
 	char dir[32], path[48];
-	struct clear x = { .disk = disk, .dir = path, .e = e };
+	struct clear_context x = { .disk = disk, .dir = path, .e = e };
 	unsigned i;
 
-	store_folder(dir, shard, incarnation);
+	store_folder(dir, shard, generation);
 	for (i = 0; i < 2; i++) {
-		if (keep && i == 1)
+		if (keep_segments && i == 1)
 			continue;
 		snprintf(path, sizeof path, "%s%s", dir, dirs[i]);
-		if (disk->ops->list(disk, path, clear_one, &x, NULL))
-			continue; /* no such folder */
+		if (disk->ops->list(disk, path, unlink_entry, &x, NULL))
+			continue; /* The directory does not exist. */
 		if (x.rv)
 			return x.rv;
 		x.rv = disk->ops->fsync_dir(disk, path, e);
@@ -441,14 +447,14 @@ int snap_folder_clear(struct disk *disk, uint32_t shard, uint32_t incarnation, b
 	return x.rv;
 }
 
-int snap_folder_make(struct disk *disk, uint32_t shard, uint32_t incarnation, struct err *e)
+int snap_folder_make(struct disk *disk, uint32_t shard, uint32_t generation, struct err *e)
 {
 	static const char *const dirs[] = { "", "/seg" };
 	char dir[32], path[48];
 	unsigned i;
 	int rv = 0;
 
-	store_folder(dir, shard, incarnation);
+	store_folder(dir, shard, generation);
 	for (i = 0; i < 2 && !rv; i++) {
 		snprintf(path, sizeof path, "%s%s", dir, dirs[i]);
 		rv = disk->ops->mkdir(disk, path, e);

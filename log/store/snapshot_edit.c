@@ -1,6 +1,6 @@
-/* The rows of a snapshot for another cluster than the one that made it: some go, some
- * are new, and the meta row has another configuration.  One pass; the meta row, which
- * comes first and has the digest of all, is written last, in its place. */
+/* Rewrites a snapshot's row stream for restore into another cluster: drops and adds rows, and
+ * replaces the Raft configuration. The metadata row comes first but contains the digest of the
+ * other rows, so it is patched in place after the single pass. */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "log/store/snapshot_impl.h"
@@ -11,21 +11,21 @@
 #include <string.h>
 
 #define CHUNK (256u << 10)
-#define META_DIGEST 48u /* place in the meta row (meta_encode) */
+#define META_DIGEST 48u /* Offset of the digest in the metadata row; see meta_encode(). */
 
 struct edit {
 	struct disk *disk;
 	struct snap_manifest *m;
-	const struct snap_edit *how;
+	const struct snap_edit *edits;
 	struct disk_file *in, *out_file;
 	uint64_t in_at, in_size, out_at;
 	struct buf in_buf, out;
-	uint8_t *meta; /* the first row as it will be; its sum is behind */
+	uint8_t *meta; /* The new metadata row, without its checksum. */
 	uint32_t meta_len;
 	uint64_t digest, rows;
 };
 
-static int flush(struct edit *x, struct err *e)
+static int flush_output(struct edit *x, struct err *e)
 {
 	struct iovec iov = { x->out.data, x->out.len };
 	int rv = x->disk->ops->pwritev(x->out_file, &iov, 1, x->out_at, e);
@@ -36,28 +36,29 @@ static int flush(struct edit *x, struct err *e)
 }
 
 static void put_row(struct edit *x, const uint8_t *key, uint32_t klen, const uint8_t *val,
-		    uint32_t vlen, uint64_t sum)
+		    uint32_t vlen, uint64_t checksum)
 {
 	buf_u32(&x->out, klen);
 	buf_u32(&x->out, vlen + 8);
 	buf_put(&x->out, key, klen);
 	buf_put(&x->out, val, vlen);
-	buf_u64(&x->out, sum);
+	buf_u64(&x->out, checksum);
 	x->rows++;
 }
 
-/* Those of which replicas have their own are not in the digest. */
-static bool counted(uint8_t table)
+/* The digest excludes the metadata row and replica-local tables. */
+static bool table_in_digest(uint8_t table)
 {
 	return table != T_STORE_META && table != T_STORE_SEGMENT && table != T_STORE_DOOMED;
 }
 
-static const struct snap_put *put_of(const struct edit *x, const uint8_t *key, uint32_t klen)
+static const struct snap_put *find_replacement(const struct edit *x, const uint8_t *key,
+					       uint32_t klen)
 {
 	unsigned i;
 
-	for (i = 0; i < x->how->n_puts; i++) {
-		const struct snap_put *p = &x->how->puts[i];
+	for (i = 0; i < x->edits->n_puts; i++) {
+		const struct snap_put *p = &x->edits->puts[i];
 
 		if (p->table == key[0] && p->klen == klen - 1 && !memcmp(p->key, key + 1, p->klen))
 			return p;
@@ -65,20 +66,20 @@ static const struct snap_put *put_of(const struct edit *x, const uint8_t *key, u
 	return NULL;
 }
 
-/* The configuration is the last thing in it. */
+/* Replaces the Raft configuration, which is the last field of the metadata row. */
 static int edit_meta(struct edit *x, const uint8_t *val, uint32_t vlen, struct err *e)
 {
-	const struct snap_edit *how = x->how;
-	uint32_t old = vlen >= META_DIGEST + 8 ? get_u32(val + 4) : UINT32_MAX, head;
+	const struct snap_edit *edits = x->edits;
+	uint32_t old_conf_len = vlen >= META_DIGEST + 8 ? get_u32(val + 4) : UINT32_MAX, prefix_len;
 
-	if (x->meta || old > vlen - META_DIGEST - 8)
-		return err_set(e, ERR_DAMAGED, "the meta row is damaged");
-	head = vlen - old;
-	x->meta_len = head + how->conf_len;
+	if (x->meta || old_conf_len > vlen - META_DIGEST - 8)
+		return err_set(e, ERR_DAMAGED, "the snapshot's metadata row is corrupt");
+	prefix_len = vlen - old_conf_len;
+	x->meta_len = prefix_len + edits->conf_len;
 	x->meta = xmalloc(x->meta_len);
-	memcpy(x->meta, val, head);
-	memcpy(x->meta + head, how->conf, how->conf_len);
-	put_u32(x->meta + 4, how->conf_len);
+	memcpy(x->meta, val, prefix_len);
+	memcpy(x->meta + prefix_len, edits->conf, edits->conf_len);
+	put_u32(x->meta + 4, edits->conf_len);
 	put_row(x, (const uint8_t *)"\0meta", 5, x->meta, x->meta_len, 0);
 	return 0;
 }
@@ -86,44 +87,50 @@ static int edit_meta(struct edit *x, const uint8_t *val, uint32_t vlen, struct e
 static int edit_row(struct edit *x, const uint8_t *key, uint32_t klen, const uint8_t *val,
 		    uint32_t vlen, struct err *e)
 {
-	uint64_t sum = row_sum(key[0], key + 1, klen - 1, val, vlen);
+	uint64_t checksum = row_sum(key[0], key + 1, klen - 1, val, vlen);
 
-	if (get_u64(val + vlen) != sum)
-		return err_set(e, ERR_DAMAGED, "a row is damaged");
+	if (get_u64(val + vlen) != checksum)
+		return err_set(e, ERR_DAMAGED, "a snapshot row is corrupt");
 	if (key[0] == T_STORE_META)
 		return edit_meta(x, val, vlen, e);
 	if (!x->meta)
-		return err_set(e, ERR_DAMAGED, "the meta row is not the first");
-	if (put_of(x, key, klen) || (x->how->drop && x->how->drop(key[0], key + 1, klen - 1)))
+		return err_set(e, ERR_DAMAGED,
+			       "the snapshot row stream does not start with the metadata row");
+	if (find_replacement(x, key, klen) ||
+	    (x->edits->drop && x->edits->drop(key[0], key + 1, klen - 1)))
 		return 0;
-	if (counted(key[0]))
-		x->digest += sum;
-	put_row(x, key, klen, val, vlen, sum);
+	if (table_in_digest(key[0]))
+		x->digest += checksum;
+	put_row(x, key, klen, val, vlen, checksum);
 	return 0;
 }
 
-static int more(struct edit *x, struct err *e)
+static int refill_input(struct edit *x, struct err *e)
 {
 	uint64_t left = x->in_size - x->in_at;
-	size_t want = left < CHUNK ? (size_t)left : CHUNK, got = 0;
+	size_t to_read = left < CHUNK ? (size_t)left : CHUNK, n_read = 0;
 	int rv;
 
-	if (!want)
-		return err_set(e, ERR_DAMAGED, "the stream of rows ends early");
-	rv = x->disk->ops->pread(x->in, buf_reserve(&x->in_buf, want), want, x->in_at, &got, e);
-	x->in_buf.len += got;
-	x->in_at += got;
-	return rv ? rv : got == want ? 0 : err_set(e, ERR_DAMAGED, "too short");
+	if (!to_read)
+		return err_set(e, ERR_DAMAGED,
+			       "the snapshot row stream ends in the middle of a row");
+	rv = x->disk->ops->pread(x->in, buf_reserve(&x->in_buf, to_read), to_read, x->in_at,
+				 &n_read, e);
+	x->in_buf.len += n_read;
+	x->in_at += n_read;
+	return rv		 ? rv :
+	       n_read == to_read ? 0 :
+				   err_set(e, ERR_DAMAGED, "the snapshot row stream is truncated");
 }
 
 static int edit_all(struct edit *x, struct err *e)
 {
 	size_t at = SNAP_ROWS_HEAD;
-	int rv = more(x, e);
+	int rv = refill_input(x, e);
 
 	if (!rv && (x->in_buf.len < SNAP_ROWS_HEAD ||
 		    memcmp(x->in_buf.data, SNAP_ROWS_MAGIC, SNAP_ROWS_HEAD)))
-		rv = err_set(e, ERR_DAMAGED, "no stream of rows");
+		rv = err_set(e, ERR_DAMAGED, "not a snapshot row stream");
 	buf_put(&x->out, SNAP_ROWS_MAGIC, SNAP_ROWS_HEAD);
 	while (!rv && (at < x->in_buf.len || x->in_at < x->in_size)) {
 		const uint8_t *p = x->in_buf.data + at;
@@ -131,41 +138,42 @@ static int edit_all(struct edit *x, struct err *e)
 		uint32_t klen = n >= 8 ? get_u32(p) : 1, vlen = n >= 8 ? get_u32(p + 4) : 8;
 
 		if (klen < 1 || klen > 1 + ROW_KEY_MAX || vlen < 8 || vlen > (64u << 10))
-			return err_set(e, ERR_DAMAGED, "a row's lengths are damaged");
+			return err_set(e, ERR_DAMAGED,
+				       "a snapshot row has an invalid key or value length");
 		if (n < 8 || n < 8 + (size_t)klen + vlen) {
 			buf_consume(&x->in_buf, at);
 			at = 0;
-			rv = more(x, e);
+			rv = refill_input(x, e);
 			continue;
 		}
 		rv = edit_row(x, p + 8, klen, p + 8 + klen, vlen - 8, e);
 		at += 8 + (size_t)klen + vlen;
 		if (!rv && x->out.len >= CHUNK)
-			rv = flush(x, e);
+			rv = flush_output(x, e);
 	}
 	return rv;
 }
 
-static int finish(struct edit *x, struct err *e)
+static int finish_output(struct edit *x, struct err *e)
 {
-	const struct snap_edit *how = x->how;
+	const struct snap_edit *edits = x->edits;
 	struct iovec iov;
 	struct buf meta = BUF_INIT;
 	unsigned i;
 	int rv;
 
-	for (i = 0; i < how->n_puts; i++) {
-		const struct snap_put *p = &how->puts[i];
+	for (i = 0; i < edits->n_puts; i++) {
+		const struct snap_put *p = &edits->puts[i];
 		uint8_t key[1 + ROW_KEY_MAX];
-		uint64_t sum = row_sum(p->table, p->key, p->klen, p->val, p->vlen);
+		uint64_t checksum = row_sum(p->table, p->key, p->klen, p->val, p->vlen);
 
 		key[0] = p->table;
 		memcpy(key + 1, p->key, p->klen);
-		if (counted(p->table))
-			x->digest += sum;
-		put_row(x, key, 1 + p->klen, p->val, p->vlen, sum);
+		if (table_in_digest(p->table))
+			x->digest += checksum;
+		put_row(x, key, 1 + p->klen, p->val, p->vlen, checksum);
 	}
-	rv = flush(x, e);
+	rv = flush_output(x, e);
 	if (rv)
 		return rv;
 	put_u64(x->meta + META_DIGEST, x->digest);
@@ -179,26 +187,27 @@ static int finish(struct edit *x, struct err *e)
 	x->m->rows = x->rows;
 	x->m->rows_bytes = x->out_at;
 	x->m->digest = x->digest;
-	x->m->conf_len = how->conf_len;
-	memcpy(x->m->conf, how->conf, how->conf_len);
+	x->m->conf_len = edits->conf_len;
+	memcpy(x->m->conf, edits->conf, edits->conf_len);
 	return 0;
 }
 
-int snap_edit_rows(struct disk *disk, struct snap_manifest *m, uint32_t incarnation,
-		   const char *from, const struct snap_edit *how, struct err *e)
+int snap_edit_rows(struct disk *disk, struct snap_manifest *m, uint32_t generation,
+		   const char *from, const struct snap_edit *edits, struct err *e)
 {
-	struct edit x = { .disk = disk, .m = m, .how = how };
+	struct edit x = { .disk = disk, .m = m, .edits = edits };
 	char dir[32], in[64], out[64];
 	int rv;
 
-	store_folder(dir, m->shard, incarnation);
+	store_folder(dir, m->shard, generation);
 	snprintf(in, sizeof in, "%s/%s", dir, from);
 	snprintf(out, sizeof out, "%s/" SNAP_ROWS, dir);
 	rv = disk->ops->open(disk, in, DISK_READ, &x.in, e);
 	if (!rv)
 		rv = disk->ops->size(x.in, &x.in_size, e);
 	if (!rv && x.in_size != m->rows_bytes)
-		rv = err_set(e, ERR_DAMAGED, "%s: not as long as the manifest says", in);
+		rv = err_set(e, ERR_DAMAGED,
+			     "%s: the file size does not match the snapshot manifest", in);
 	if (!rv)
 		rv = disk->ops->open(disk, out, DISK_WRITE | DISK_CREATE, &x.out_file, e);
 	if (!rv)
@@ -206,9 +215,9 @@ int snap_edit_rows(struct disk *disk, struct snap_manifest *m, uint32_t incarnat
 	if (!rv)
 		rv = edit_all(&x, e);
 	if (!rv && !x.meta)
-		rv = err_set(e, ERR_DAMAGED, "%s: no meta row", in);
+		rv = err_set(e, ERR_DAMAGED, "%s: the metadata row is missing", in);
 	if (!rv)
-		rv = finish(&x, e);
+		rv = finish_output(&x, e);
 	if (x.in)
 		disk->ops->close(x.in);
 	if (x.out_file)

@@ -1,4 +1,4 @@
-/* Shared by snapshot.c and snapshot_check.c. */
+/* The file name and header of a snapshot's row stream. Private to log/store/. */
 #ifndef QUIPU_LOG_STORE_SNAPSHOT_IMPL_H
 #define QUIPU_LOG_STORE_SNAPSHOT_IMPL_H
 

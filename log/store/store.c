@@ -1,6 +1,4 @@
-/* A shard's store: open, append, facts.  The parts: rows.c (state and
- * checkpoints), segments.c (files), index.c (who is where),
- * read.c. */
+/* Opens a shard's store, appends records to it, and encodes its metadata row. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/cursor.h"
@@ -11,11 +9,15 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* ---- meta row ---------------------------------------------------------------------
- * version u32, conf length u32, applied index, applied term, clock, next offset, last
- * time, digest, conf index, then of the open segment base, bytes, logical u64 (base
- * UINT64_MAX: none is open), chain 32, root 32, peaks u32, peaks x 32, conf */
+/* ---- The metadata row -------------------------------------------------------------------- */
 
+/* The row contains, in order:
+ *
+ *   u32  version, configuration length
+ *   u64  applied index, applied term, Lamport clock, next offset, last time, digest,
+ *        configuration index
+ *   u64  the open segment's base (UINT64_MAX if none), size and uncompressed size
+ *        chain hash[32], Merkle root[32], n u32, n frontier hashes, Raft configuration */
 void meta_encode(const struct store *s, struct buf *b)
 {
 	const struct store_meta *m = &s->meta;
@@ -56,8 +58,8 @@ int meta_decode(struct store *s, const void *p, size_t n, struct open_segment *o
 
 	if (version != STATE_VERSION)
 		return err_set(e, ERR_VERSION,
-			       "shard %u: state format %u is not this program's (%d)", s->cfg.shard,
-			       version, STATE_VERSION);
+			       "shard %u: unsupported state format version %u (expected %d)",
+			       s->cfg.shard, version, STATE_VERSION);
 	m->conf_len = cursor_u32(&c);
 	m->applied_index = cursor_u64(&c);
 	m->applied_term = cursor_u64(&c);
@@ -76,7 +78,7 @@ int meta_decode(struct store *s, const void *p, size_t n, struct open_segment *o
 	}
 	peaks = cursor_u32(&c);
 	if (peaks > 64 || m->conf_len > sizeof m->conf)
-		goto damaged;
+		goto corrupt;
 	for (i = 0; i < peaks; i++) {
 		q = cursor_bytes(&c, 32);
 		if (q)
@@ -86,19 +88,19 @@ int meta_decode(struct store *s, const void *p, size_t n, struct open_segment *o
 	s->tree.size = m->next_offset;
 	q = cursor_bytes(&c, m->conf_len);
 	if (!cursor_done(&c))
-		goto damaged;
+		goto corrupt;
 	memcpy(m->conf, q, m->conf_len);
 	frontier_root(&s->tree, root);
 	if (peaks != (unsigned)__builtin_popcountll(m->next_offset) || memcmp(root, m->root, 32))
-		goto damaged;
+		goto corrupt;
 	return 0;
-damaged:
-	return err_set(e, ERR_DAMAGED, "shard %u: the meta row is damaged", s->cfg.shard);
+corrupt:
+	return err_set(e, ERR_DAMAGED, "shard %u: the metadata row is corrupt", s->cfg.shard);
 }
 
-/* ---- open ------------------------------------------------------------------------- */
+/* ---- Opening and closing ----------------------------------------------------------------- */
 
-static void first_chain(struct store *s)
+static void init_chain_hash(struct store *s)
 {
 	uint8_t shard[4];
 	struct hash_part parts[] = { { s->cfg.cluster_id, 16 }, { shard, 4 } };
@@ -107,12 +109,12 @@ static void first_chain(struct store *s)
 	sha256_parts(parts, 2, s->meta.chain);
 }
 
-void store_folder(char out[32], uint32_t shard, uint32_t incarnation)
+void store_folder(char out[32], uint32_t shard, uint32_t generation)
 {
-	snprintf(out, 32, "shards/%04u-%u", shard, incarnation ? incarnation : 1);
+	snprintf(out, 32, "shards/%04u-%u", shard, generation ? generation : 1);
 }
 
-static int make_folders(struct store *s, struct err *e)
+static int create_directories(struct store *s, struct err *e)
 {
 	static const char *const names[] = { "shards", "", "/seg" };
 	char path[64];
@@ -146,14 +148,14 @@ int store_open(struct store **out, struct disk *disk, const struct kv_ops *kv, v
 	AN(cfg->segment_bytes && cfg->segment_bytes < UINT32_MAX - (4u << 20));
 	store_folder(s->dir, cfg->shard, cfg->incarnation);
 	rows_init(s);
-	rv = make_folders(s, e);
+	rv = create_directories(s, e);
 	if (!rv) {
 		rv = rows_open(s, kv_arg, &meta, e);
 		if (!rv) {
 			rv = meta_decode(s, meta.data, meta.len, &open, e);
 		} else if (rv == ERR_NOT_FOUND) {
 			rv = 0;
-			first_chain(s);
+			init_chain_hash(s);
 		}
 	}
 	buf_release(&meta);
@@ -180,7 +182,7 @@ void store_close(struct store *s)
 	free(s);
 }
 
-/* ---- facts -------------------------------------------------------------------------- */
+/* ---- Accessors --------------------------------------------------------------------------- */
 
 const struct store_meta *store_meta(const struct store *s)
 {
@@ -215,7 +217,7 @@ void store_set_conf(struct store *s, uint64_t index, const void *conf, uint32_t 
 	memcpy(s->meta.conf, conf, len);
 }
 
-/* ---- append ------------------------------------------------------------------------- */
+/* ---- Appending --------------------------------------------------------------------------- */
 
 int store_append(struct store *s, uint64_t term, uint64_t index, struct record *recs, unsigned n,
 		 struct err *e)

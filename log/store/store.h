@@ -1,14 +1,14 @@
-/* A shard's store: segments of events, Merkle tree, per-key index and the rows
- * of its state, with the applied index that ties them (log-engine 5, 6, 7).
+/* The store of one shard: its log of records in segment files, their Merkle tree and per-key
+ * index, and the key-value rows of its state machine. The files are state.mdb and seg/ in
+ * shards/SHARD-GENERATION/.
  *
- * Written only at apply, by the shard's loop; the checkpoint runs on the disk's
- * helper thread.  Nothing here is needed for an ack: the journal can make it
- * again, so appends are buffered writes and rows stay in memory until the
- * checkpoint, which makes segments durable first, then rows and applied index in
- * one transaction.  On open everything behind the durable end is forgotten
- * (segment bytes are overwritten by replay with equal content).
+ * The store is modified by applying Raft entries. Those are already durable in the journal, so
+ * appends are not synced and modified rows stay in memory. A checkpoint, on the disk's helper
+ * thread, syncs the segments and then commits the rows and the applied index in one
+ * transaction. Opening a store returns it to its last checkpoint, and the caller replays the
+ * later entries.
  *
- * Folder: shards/0007-1/ {state.mdb, seg/, tree/} on the disk. */
+ * Call these functions only from the shard's event loop. */
 #ifndef QUIPU_LOG_STORE_STORE_H
 #define QUIPU_LOG_STORE_STORE_H
 
@@ -27,191 +27,218 @@ struct store;
 struct store_config {
 	uint8_t cluster_id[16];
 	uint32_t shard;
-	uint32_t incarnation;	   /* of the folder; 0 is 1 */
-	uint64_t segment_bytes;	   /* logical; default 64 MiB */
-	uint64_t dirty_max_bytes;  /* default 8 MiB: then store_full() */
-	uint64_t tail_cache_bytes; /* recent frames kept decoded; default 4 MiB */
-	uint32_t row_cache_max;	   /* clean rows kept; default 65,536 */
+	uint32_t incarnation;	   /* Of the shard's directory; 0 means 1. */
+	uint64_t segment_bytes;	   /* Uncompressed size at which a segment is sealed. */
+	uint64_t dirty_max_bytes;  /* store_full() is true above twice this size. */
+	uint64_t tail_cache_bytes; /* Size of the cache of decoded frames. */
+	uint32_t row_cache_max;	   /* Cached rows above which clean ones are evicted. */
 };
 
-/* Durable facts, as of the last append in memory (store_meta) or as of the last
- * checkpoint (after open). */
+/* The store's position and hashes. Every checkpoint saves them in the metadata row. */
 struct store_meta {
 	uint64_t applied_index, applied_term;
-	uint64_t clock;	      /* highest Lamport given */
-	uint64_t next_offset; /* records so far = tree size */
+	uint64_t clock;	      /* The highest Lamport timestamp assigned. */
+	uint64_t next_offset; /* Also the size of the Merkle tree. */
 	uint64_t last_time_ms;
 	uint8_t chain[32];
-	uint8_t root[32];    /* RFC 6962 root, as of the last open: store_root() */
-	uint64_t digest;     /* sum of row checksums, as of the last checkpoint */
-	uint64_t conf_index; /* last applied configuration change */
-	uint8_t conf[4096];  /* opaque bytes of it */
+	uint8_t root[32];    /* Merkle root when opened; store_root() is current. */
+	uint64_t digest;     /* Sum of the row checksums at the last checkpoint. */
+	uint64_t conf_index; /* Index of the last applied Raft configuration. */
+	uint8_t conf[4096];  /* That configuration, opaque to the store. */
 	uint32_t conf_len;
 };
 
-/* `kv_open` makes the row store of the folder: kv_lmdb_open or the simulator's
- * twin.  Errors: ERR_VERSION, ERR_DAMAGED (named: row, segment frame, digest, or
- * what the medium cannot read any more), ERR_IO (a write failed, or too few descriptors). */
+/* Opens or creates a store. `kv` is normally &kv_lmdb, and kv_arg is passed to its open().
+ * Blocks. Returns 0, ERR_VERSION, ERR_DAMAGED (corrupt or unreadable data), or a disk error. */
 int store_open(struct store **out, struct disk *disk, const struct kv_ops *kv, void *kv_arg,
 	       const struct store_config *cfg, struct err *e);
-/* No checkpoint may be running, unless its disk never will (a simulated crash).
- * Nothing is written. */
+
+/* Frees the store without writing anything. No checkpoint may be running, unless the disk has
+ * been stopped. */
 void store_close(struct store *s);
 const struct store_meta *store_meta(const struct store *s);
-/* RFC 6962 root over the leaves of all records. */
+
+/* Computes the Merkle root (RFC 6962) over all records, including trimmed ones. */
 void store_root(const struct store *s, uint8_t out[32]);
 
-/* ---- apply ------------------------------------------------------------- */
+/* ---- Applying entries -------------------------------------------------------------------- */
 
-/* Append the records of one raft entry as one frame.  Fills offset, in `recs`
- * (lamport, time_ms, key, n are the caller's, lamport strictly rising, one time
- * for all).  n == 0 only moves the applied index.  A frame's raw body must stay
- * within FRAME_RAW_MAX.  A write error is fatal: ERR_ is returned and the caller
- * ends the process. */
+/* Appends the n records of one Raft entry as a frame, and advances the applied index. n may be
+ * 0.
+ *
+ * The store sets each record's offset. The records must have increasing Lamport timestamps and
+ * equal times, and must encode to at most FRAME_RAW_MAX bytes. Returns 0, ERR_DAMAGED (see
+ * store_check()), or a write error, which is fatal. */
 int store_append(struct store *s, uint64_t term, uint64_t index, struct record *recs, unsigned n,
 		 struct err *e);
-/* Raise the shard clock without a record. */
+
+/* Raises the shard's Lamport clock to at least `lamport`. */
 void store_raise_clock(struct store *s, uint64_t lamport);
 void store_set_conf(struct store *s, uint64_t index, const void *conf, uint32_t len);
 
-/* ERR_DAMAGED once a damaged row was met: what row_get() said since then may be
- * wrong, and nothing is appended or made durable any more. */
+/* Returns ERR_DAMAGED once a corrupt row has been encountered. Results of row_get() since then
+ * are unreliable, and the store rejects appends and checkpoints. */
 int store_check(const struct store *s, struct err *e);
 /* Reports that a row of `table` is missing although another row refers to it, which means
  * that its key is corrupt. store_check() fails from then on. */
 void store_report_missing_row(struct store *s, unsigned table);
 
-/* ---- retention: in apply, the same on all replicas (log-engine 11) ------- */
+/* ---- Retention: replicated state, changed only by applying entries ----------------------- */
 
-#define DEAD_BLOCK 65536u /* records to one row of bits */
+#define DEAD_BLOCK 65536u /* Records per block of a dead-record bitmap. */
 
-/* Records before `offset` are gone, for good and at once: no read gives them.  Sealed
- * segments that end by then leave the list; their files go after the next checkpoint.
- * [base, end) names the segment that the leader drops by it: its marks are forgotten. */
+/* Permanently deletes the records before `offset`. Reads stop returning them immediately, and
+ * the files of fully trimmed sealed segments are removed after the next checkpoint. [base, end)
+ * is the segment that the leader is dropping; its compaction state is deleted too. */
 void store_trim(struct store *s, uint64_t base, uint64_t end, uint64_t offset);
-/* First record that is kept; 0 when nothing was ever trimmed. */
+
+/* Returns the offset of the first retained record. */
 uint64_t store_trimmed(const struct store *s);
-/* Seal the open segment if it holds anything. */
+
+/* Seals the open segment, unless it is empty. Returns 0 or a write error. */
 int store_roll(struct store *s, struct err *e);
-/* What may go of segment [base, end) in its generation `gen`: bits of one block, and
- * when all are there the wish.  Generations follow each other: the next one is
- * store_wanted() + 1.  A replica writes it when it gets to it. */
+
+/* Stores one block of the bitmap of records to redact in generation `gen` of the segment at
+ * `base`. `gen` is store_target_generation() + 1, and `len` is 1 to DEAD_BLOCK / 8 bytes. */
 void store_dead(struct store *s, uint64_t base, uint32_t gen, uint32_t block, const uint8_t *bits,
 		uint32_t len);
+
+/* Requests compaction of segment [base, end) to generation `gen`, once its bitmap is complete.
+ * Each replica compacts in the background. */
 void store_want(struct store *s, uint64_t base, uint64_t end, uint32_t gen);
-uint32_t store_wanted(struct store *s, uint64_t base); /* 0: never rewritten */
+uint32_t store_wanted(struct store *s, uint64_t base); /* 0 if no compaction was requested. */
 
-/* ---- retention: this replica's files ------------------------------------- */
+/* ---- Retention: this replica's files ----------------------------------------------------- */
 
-/* Of the first segment that waits for it.  NULL: none does, or not while a checkpoint
- * runs.  The rewrite outlives the store; commit it into the same one. */
+/* Creates a compaction for the first segment that needs one. Returns NULL if there is none or a
+ * checkpoint is running. The caller owns the compaction. It may outlive the store, but can be
+ * committed only to this one. */
 struct rewrite *store_rewrite_begin(struct store *s);
-/* Its new file takes the old one's place, durable with the next checkpoint.  false:
- * it came too late, and its file was removed. */
+
+/* Switches to the compacted file; the next checkpoint makes that durable. Returns false,
+ * discarding the output, if the compaction has become obsolete. */
 bool store_rewrite_commit(struct store *s, struct rewrite *r);
-/* It cannot be done: not tried again before the next start. */
+
+/* Excludes the segment of a failed compaction from further attempts until the store is
+ * reopened. */
 void store_rewrite_refuse(struct store *s, const struct rewrite *r);
-/* Files that the next checkpoint removes; none while held. */
+
+/* Returns the number of segment files that the next checkpoint will delete; 0 during a hold. */
 uint32_t store_doomed(const struct store *s);
-/* Of them, those that the last checkpoint could not remove. */
+
+/* Returns the number of segment files that the last checkpoint failed to delete. */
 uint32_t store_stuck(const struct store *s);
-/* Somebody ships files of the last checkpoint: none goes until all have let go. */
+
+/* Acquires or releases a counted hold that prevents file deletion, for example while a snapshot
+ * is sent. */
 void store_hold(struct store *s, bool on);
 
 struct store_segment {
 	uint64_t base, end, bytes;
-	uint32_t generation, wanted; /* wanted above: a rewrite is due */
+	uint32_t generation, wanted; /* Compaction is due if the target is higher. */
 	bool sealed, durable;
 };
 uint32_t store_segments(const struct store *s);
 void store_segment_info(const struct store *s, uint32_t i, struct store_segment *out);
 void store_segment_path(const struct store *s, uint32_t i, char *path, size_t size);
 
-/* Rows.  `table` < ROW_TABLES.  The value is a flat byte string, mutable in place: the
- * pointer stays valid until the next store_* call that may evict (any row_get or
- * row_put); call row_dirty() after changing it.  klen <= 64, value <= 60 KiB. */
-void *row_get(struct store *s, unsigned table, const void *key, unsigned klen,
-	      uint32_t *len); /* NULL: absent */
-void *row_put(struct store *s, unsigned table, const void *key, unsigned klen,
-	      uint32_t len); /* creates or resizes (old bytes kept, new zeroed); dirty */
+/* Returns the value of a state row, or NULL if it does not exist. `table` is below ROW_TABLES,
+ * keys are at most 64 bytes, and values at most 60 KiB.
+ *
+ * The pointer is valid until the next call that accesses a row. The caller may modify the value
+ * in place, and must then call row_dirty(). */
+void *row_get(struct store *s, unsigned table, const void *key, unsigned klen, uint32_t *len);
+/* Creates or resizes a row, marks it dirty and returns its value. Existing bytes are kept and
+ * new bytes are zero. */
+void *row_put(struct store *s, unsigned table, const void *key, unsigned klen, uint32_t len);
 void row_dirty(struct store *s, void *value);
 void row_del(struct store *s, unsigned table, const void *key, unsigned klen);
-/* All rows of a table, memory and kv merged, in key order; cb returns false to
- * stop.  For admin verbs and tests, not for apply. */
+
+/* Visits the rows of a table in key order, including uncheckpointed changes, until `cb` returns
+ * false. It scans the whole row cache, so do not use it when applying entries. Returns 0,
+ * ERR_DAMAGED or a read error. */
 int row_walk(struct store *s, unsigned table,
 	     bool (*cb)(void *arg, const void *key, unsigned klen, const void *val, uint32_t len),
 	     void *arg, struct err *e);
-/* The same from the first key that is not before `from`; for queries, not for apply. */
+
+/* Like row_walk(), but starts at the first key that is not less than `from`. */
 int row_walk_from(struct store *s, unsigned table, const void *from, unsigned flen,
 		  bool (*cb)(void *arg, const void *key, unsigned klen, const void *val,
 			     uint32_t len),
 		  void *arg, struct err *e);
 
-/* ---- checkpoints ------------------------------------------------------- */
+/* ---- Checkpoints ------------------------------------------------------------------------- */
 
-/* True when dirty rows are at their limit: the shard answers busy. */
+/* Returns true if too many rows await a checkpoint, so the shard should reject new writes as
+ * busy. */
 bool store_full(const struct store *s);
 bool store_checkpoint_running(const struct store *s);
 uint64_t store_dirty_bytes(const struct store *s);
-/* Start one; `done(arg, status, applied index, term)` runs on the loop when rows
- * and index are durable (status 0), or ERR_NOSPACE: kept in memory, try again.
- * Any other failure is fatal for the caller. ERR_BUSY if one runs. */
+
+/* Starts a checkpoint. Returns 0, ERR_BUSY if one is running, or ERR_DAMAGED (see
+ * store_check()).
+ *
+ * done() runs on the event loop. Status 0 means that the state up to `index` is durable. After
+ * ERR_NOSPACE the changes remain in memory and the caller may retry. Any other error is fatal. */
 int store_checkpoint(struct store *s,
 		     void (*done)(void *arg, int status, uint64_t index, uint64_t term,
 				  const struct err *e),
 		     void *arg);
 
-/* ---- reading ----------------------------------------------------------- */
+/* ---- Reading records --------------------------------------------------------------------- */
 
 #define STORE_READ_COST_MAX (1u << 20)
 /* Returns the total cost of all reads since the store was opened, in bytes: frames loaded
  * from disk and records returned by key. Callers budget their work by its difference. */
 uint64_t store_read_cost(const struct store *s);
 
-/* Records of one key from inbox number `from` on, at most `limit` records and
- * about `max_bytes` of payloads and headers (at least one record), ascending and without
- * holes. Also stops once it has cost STORE_READ_COST_MAX, because a small record may lie
- * in a large frame.
- * cb gets borrowed bytes, valid only inside it, and returns false to
- * stop.  Returns 0, ERR_TRUNCATED (nothing given: *oldest is the first number that is
- * kept, the one after the last when none is) or ERR_DAMAGED. */
+/* Passes the records of `key` to `cb` in order, starting at inbox sequence number `from`. A
+ * record is valid only during the callback.
+ *
+ * The read stops when `cb` returns false, after `limit` records, at max_bytes of payloads and
+ * headers, or at a cost of STORE_READ_COST_MAX. The last two limits allow at least one record.
+ *
+ * Returns 0, ERR_DAMAGED, a read error, or ERR_TRUNCATED if `from` was trimmed. *oldest is then
+ * the first retained sequence number, or the next to be assigned if none is retained. */
 int store_read_key(struct store *s, uint64_t key, uint64_t from, unsigned limit, size_t max_bytes,
 		   bool (*cb)(void *arg, const struct record *r), void *arg, uint64_t *oldest,
 		   struct err *e);
-/* The same newest first, from `before` - 1 down (0: from the end).  ERR_TRUNCATED also
- * after records were given: *oldest was the last that is kept. */
+
+/* Like store_read_key(), but reads backwards from before - 1, or from the newest record if
+ * `before` is 0. It may return ERR_TRUNCATED after passing some records to `cb`. */
 int store_read_key_back(struct store *s, uint64_t key, uint64_t before, unsigned limit,
 			size_t max_bytes, bool (*cb)(void *arg, const struct record *r), void *arg,
 			uint64_t *oldest, struct err *e);
-/* Records by offset: what auditors, consumers and tests use. Follows: returns at
- * the applied end. */
+
+/* Passes up to `limit` records to `cb` in offset order, until it returns false or the log ends.
+ * Returns 0, ERR_TRUNCATED, ERR_DAMAGED or a read error. */
 int store_read(struct store *s, uint64_t from_offset, unsigned limit,
 	       bool (*cb)(void *arg, const struct record *r), void *arg, struct err *e);
-/* Last inbox number of a key, 0 if none.  From memory or one row; no I/O on
- * segments. */
+
+/* Returns the last inbox sequence number of `key`, or 0 if it has no records. Reads no segment. */
 uint64_t store_key_last(struct store *s, uint64_t key);
-/* The first number of a key that is kept, as far as somebody who wants `from` cares:
- * when it is not above `from`, any number not above `from` may be said.  1 when
- * nothing was ever trimmed. */
+
+/* Sets *oldest to the first retained sequence number of `key` if that is greater than `from`,
+ * and otherwise to some number not greater than `from`. It is 1 if nothing was trimmed. */
 int store_key_oldest(struct store *s, uint64_t key, uint64_t from, uint64_t *oldest, struct err *e);
 
 struct store_stats {
 	uint64_t segments, frames, records, raw_bytes, stored_bytes;
 	uint64_t dirty_bytes, cached_rows, checkpoints;
 	uint64_t tail_hits, tail_misses, read_cost;
-	/* By this process: */
+	/* Since the store was opened: */
 	uint64_t trimmed_segments, rewritten_segments, freed_bytes;
 };
 void store_stats(const struct store *s, struct store_stats *out);
 
-/* All that is applied, in a few numbers: equal on all sound replicas at the same index.
- * Rows name segments, so digests say something only where layouts are equal (nodes
- * with another store.segment_size, now or once).  Reads all dirty rows. */
+/* Hashes of the applied state, equal on all healthy replicas at the same index. Rows refer to
+ * segments, so digests are comparable only if `layout` is equal; it differs between nodes that
+ * have used different segment sizes. store_roots() hashes all dirty rows. */
 struct store_roots {
 	uint64_t index, leaves;
 	uint8_t root[32], chain[32];
-	uint64_t digest; /* sum of row checksums */
-	uint64_t layout; /* where segments begin */
+	uint64_t digest; /* Sum of the row checksums. */
+	uint64_t layout; /* Hash of the trim offset and segment boundaries. */
 };
 void store_roots(const struct store *s, struct store_roots *out);
 

@@ -1,5 +1,4 @@
-/* Insides of a shard's store: store.c (open, append, roll), rows.c (rows and
- * checkpoints), index.c (who is where), read.c. */
+/* Private declarations shared by the files of log/store/. See store.h for the design. */
 #ifndef QUIPU_LOG_STORE_STORE_IMPL_H
 #define QUIPU_LOG_STORE_STORE_IMPL_H
 
@@ -11,14 +10,14 @@
 
 #include <errno.h>
 
-#define STATE_VERSION 3 /* 1 and 2 kept leaves in files: never released */
+#define STATE_VERSION 3 /* Versions 1 and 2 were never released. */
 #define ROW_KEY_MAX 64
 #define FRAME_CACHE_SLOTS 256
 
-/* The store's own tables; 1..26 and 32.. are the machine's. */
+/* The tables reserved by the store. All other numbers belong to the state machine. */
 enum {
 	T_STORE_META = 0,
-	T_STORE_DOOMED = 27, /* this node's own, as SEGMENT */
+	T_STORE_DOOMED = 27, /* Replica-local, like T_STORE_SEGMENT. */
 	T_STORE_DEAD = 28,
 	T_STORE_TRIM = 29,
 	T_STORE_SEGMENT = 30,
@@ -26,55 +25,55 @@ enum {
 };
 
 struct row {
-	struct row *next; /* same hash */
+	struct row *next; /* The next row with the same hash. */
 	struct list all, dirty;
-	uint64_t hash, sum; /* sum: as counted in the digest, 0: not */
-	uint64_t pinned;    /* checkpoint that carries it */
+	uint64_t hash, sum; /* `checksum` is the row's contribution to the digest, or 0. */
+	uint64_t pinned;    /* The running checkpoint that contains the row, or 0. */
 	uint32_t len, cap;
 	uint8_t table, klen, key[ROW_KEY_MAX];
 	bool is_dirty, absent, referenced;
 	uint8_t val[] __attribute__((aligned(8)));
 };
 
-/* Loaded index of a segment. */
+/* The in-memory index of a segment. */
 struct sindex {
 	struct place *places;
 	uint32_t n_places, cap_places;
-	struct map keys; /* key -> struct kidx */
+	struct map keys; /* Maps a key to its struct key_index. */
 };
 
 struct segment {
-	uint64_t number;    /* ordinal in the shard */
-	uint64_t base, end; /* records [base, end) */
-	uint64_t bytes;	    /* of frames, header included, footer not */
+	uint64_t number;    /* Ordinal within the shard. */
+	uint64_t base, end; /* Record offsets [base, end). */
+	uint64_t bytes;	    /* File size without the footer. */
 	uint64_t logical;
 	uint32_t generation;
-	uint32_t wanted; /* generation; not above: nothing is to be done */
+	uint32_t wanted; /* Compaction is due if this exceeds `generation`. */
 	bool sealed, synced;
-	bool refused; /* to be rewritten: it cannot */
+	bool refused; /* See store_compaction_skip(). */
 	struct disk_file *file;
-	struct sindex *index; /* open segment: always; sealed: when loaded */
-	uint64_t used;	      /* for dropping loaded indexes */
+	struct sindex *index; /* Loaded on demand for a sealed segment. */
+	uint64_t used;	      /* Value of use_clock at the last access, for LRU eviction. */
 };
 #define SEALED_INDEXES_MAX 8
-#define SEALED_FILES_MAX 16 /* open descriptors of sealed segments */
+#define SEALED_FILES_MAX 16 /* Sealed segment files that are kept open. */
 
-/* A record of a decoded frame: found by key without decoding its neighbours. */
+/* Locates a record in a cached frame, so that it can be decoded without its predecessors. */
 struct rec_slot {
 	uint64_t key, prev_lamport;
 	uint32_t off, zero;
 };
 
 struct cached_frame {
-	uint64_t seg; /* base + 1; 0: empty */
+	uint64_t seg; /* The segment's base + 1, or 0 if the slot is empty. */
 	uint32_t off, cap_slots;
 	struct frame f;
 	struct buf raw;
-	struct rec_slot *slots; /* f.count of them */
+	struct rec_slot *slots; /* One per record. */
 };
 
 struct doomed {
-	uint64_t base, bytes; /* of the file */
+	uint64_t base, bytes; /* The segment's base, and the bytes that deletion frees. */
 	uint32_t gen;
 };
 
@@ -84,7 +83,7 @@ struct checkpoint {
 	struct disk_file **sync;
 	unsigned n_sync;
 	bool new_files;
-	struct doomed *gone; /* to be removed after the commit, then removed */
+	struct doomed *gone; /* Files to delete after the commit; then those actually deleted. */
 	uint32_t n_gone, n_stuck;
 	uint64_t gen, index, term;
 	int status;
@@ -102,24 +101,24 @@ struct store {
 	struct store_meta meta;
 	struct frontier tree;
 
-	struct segment *segs; /* ascending; the last one may be open */
+	struct segment *segs; /* Sorted by base. Only the last may be unsealed. */
 	uint32_t n_segs, cap_segs;
 	bool new_files;
 
-	struct map rows; /* hash -> struct row chain */
+	struct map rows; /* Maps a hash to a chain of struct row. */
 	struct list all, dirty;
 	uint64_t n_rows, dirty_bytes, pinned_bytes, gen;
-	struct row *keep; /* handed out last: not evicted */
+	struct row *keep; /* The row returned most recently, which must not be evicted. */
 	struct checkpoint *ckpt;
-	struct err bad; /* a damaged row was met */
+	struct err bad; /* Set when a corrupt row is first encountered. */
 
-	uint64_t trim;	      /* first record that is kept */
-	uint64_t next_number; /* of the next segment, when there is none */
+	uint64_t trim;	      /* Offset of the first retained record. */
+	uint64_t next_number; /* Number of the next segment if the list is empty. */
 	struct doomed *doomed;
 	uint32_t n_doomed, cap_doomed;
-	uint32_t n_stuck;	    /* of the last checkpoint */
-	unsigned hold;		    /* who ships files */
-	struct disk_file **closing; /* when the checkpoint is through */
+	uint32_t n_stuck;	    /* In the last checkpoint. */
+	unsigned hold;		    /* Number of store_hold() holders. */
+	struct disk_file **closing; /* Files to close when the running checkpoint ends. */
 	unsigned n_closing;
 
 	struct buf raw, out, io;
@@ -133,57 +132,67 @@ struct store {
 };
 
 /* store.c */
-void store_folder(char out[32], uint32_t shard, uint32_t incarnation);
+void store_folder(char out[32], uint32_t shard, uint32_t generation);
 struct open_segment {
-	uint64_t base, bytes, logical; /* base UINT64_MAX: none is open */
+	uint64_t base, bytes, logical; /* `base` is UINT64_MAX if no segment is open. */
 };
-/* The meta row into s->meta and s->tree. */
+/* Decodes the metadata row into s->meta, s->tree and *open. Returns 0, ERR_VERSION or
+ * ERR_DAMAGED. */
 int meta_decode(struct store *s, const void *p, size_t n, struct open_segment *open, struct err *e);
 
 /* rows.c */
 void rows_init(struct store *s);
-/* The meta row's bytes; ERR_NOT_FOUND: a new store. */
+
+/* Opens the state database and appends its metadata row to `meta`. Returns ERR_NOT_FOUND for a
+ * new store. */
 int rows_open(struct store *s, void *kv_arg, struct buf *meta, struct err *e);
 void rows_close(struct store *s);
-/* Of a read's status: a sector that cannot be read is damage like any other.  What
- * cannot be written ends the process. */
+
+/* Converts EIO from a read to ERR_DAMAGED: an unreadable sector is repaired like other
+ * corruption, whereas ERR_IO is fatal. */
 static inline int unreadable_is_damage(int rv, struct err *e)
 {
 	return rv == ERR_IO && e->sys == EIO ? (e->code = ERR_DAMAGED) : rv;
 }
-/* A simulated crash: the disk has forgotten the work, so nobody will run it. */
+/* Frees a checkpoint that will never complete because the disk was stopped. */
 void ckpt_abandon(struct store *s);
 uint64_t row_sum(uint8_t table, const void *key, unsigned klen, const void *val, uint32_t len);
 void meta_encode(const struct store *s, struct buf *b);
-/* Of this node alone: not in the digest. */
+
+/* Returns true for tables that differ between replicas and are excluded from the digest. */
 static inline bool row_is_local(uint8_t table)
 {
 	return table == T_STORE_SEGMENT || table == T_STORE_DOOMED;
 }
 
 /* retention.c */
-int trim_load(struct store *s);			 /* before the segments */
-int retain_load(struct store *s, struct err *e); /* after them */
-/* A doomed file was removed. */
+int trim_load(struct store *s);			 /* Call before validating the segment list. */
+int retain_load(struct store *s, struct err *e); /* Call after loading the segment list. */
+/* Removes a pending delete whose files have been unlinked. */
 void doomed_gone(struct store *s, uint64_t base, uint32_t gen);
 void closing_close(struct store *s);
 
 /* index.c */
 struct sindex *sindex_new(void);
 void sindex_free(struct sindex *x);
-/* Note a frame and its records.  `rebuild`: the rows of the keys have it already. */
+
+/* Adds a frame and its records to an index. Also updates the key rows, unless `rebuild` is set. */
 void sindex_add(struct store *s, struct sindex *x, uint64_t seg, const struct frame *f,
 		uint32_t off, const struct record *recs, unsigned n, bool rebuild);
-/* The .idx file of a segment that is being sealed. */
-int sindex_write(struct store *s, struct segment *g, uint64_t *sum, struct err *e);
-/* The index of a segment, from memory, its file, or by a scan. */
+
+/* Writes the .idx file of a segment that is being sealed, without syncing it. */
+int sindex_write(struct store *s, struct segment *g, uint64_t *checksum, struct err *e);
+
+/* Returns a segment's index, loading or rebuilding it if necessary. May evict another segment's
+ * index. */
 int segment_index(struct store *s, struct segment *g, struct sindex **out, struct err *e);
-/* Rebuild the open segment's index up to its durable end; checks its frames and
- * the chain. */
+
+/* Rebuilds the open segment's index up to the checkpoint, verifying its frames and hash chain. */
 int sindex_recover(struct store *s, struct segment *g, struct err *e);
 
 /* segments.c */
-/* NULL: no such record, no such segment */
+/* Find the segment that contains an offset, or that starts at `base`. Return NULL if there is
+ * none. */
 struct segment *segment_of(struct store *s, uint64_t offset);
 struct segment *segment_by_base(struct store *s, uint64_t base);
 void segment_path(const struct store *s, const struct segment *g, const char *ext, char *path,
@@ -192,21 +201,25 @@ int segment_file(struct store *s, struct segment *g, struct err *e);
 struct segment *segment_new(struct store *s, uint64_t term, uint64_t index, uint64_t time_ms,
 			    struct err *e);
 int segment_seal(struct store *s, struct segment *g, struct err *e);
-/* The segment list's row. */
+
+/* Updates the segment's row in T_STORE_SEGMENT. */
 void segment_row(struct store *s, const struct segment *g);
-int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint64_t open_logical,
+int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint64_t open_raw_bytes,
 		  struct err *e);
 void segments_close(struct store *s);
-/* A frame of a segment, decoded; borrowed until the next call. `next`: where the
- * following frame starts, or the end. */
-int segment_frame(struct store *s, struct segment *g, const struct place *pl, uint64_t next,
+
+/* Returns a decoded frame, valid until the cache is next used. `next` is the file offset at
+ * which the frame ends. */
+int segment_frame(struct store *s, struct segment *g, const struct place *location, uint64_t next,
 		  const struct cached_frame **out, struct err *e);
 void frame_cache_forget(struct store *s, uint64_t seg);
-/* Takes raw's memory; gives back some other. */
+
+/* Caches a frame. Takes over the memory of `raw` and leaves an empty buffer in its place. */
 void frame_cache_put(struct store *s, uint64_t seg, uint32_t off, const struct frame *f,
 		     struct buf *raw);
-/* Every frame up to `end` bytes into the file: cb(frame, off, raw).  `chain`: the one
- * before the first frame, checked and moved on; NULL: not checked. */
+
+/* Calls `cb` for each frame before file offset `end`. Unless `chain` is NULL, it holds the
+ * chain hash before the first frame, and is verified and advanced with each frame. */
 int segment_scan(struct store *s, struct segment *g, uint64_t end, uint8_t *chain,
 		 int (*cb)(void *arg, const struct frame *f, uint32_t off, const struct buf *raw,
 			   struct err *e),
