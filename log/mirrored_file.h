@@ -38,7 +38,7 @@ int twin_mend(const struct twin *t, struct err *e);
 
 /* Returns true if both copies are valid and identical, or if both are missing and `required` is
  * false. Otherwise sets `e`. A concurrent write can cause a transient failure. */
-bool twin_whole(const struct twin_kind *k, struct disk *d, bool required, struct err *why);
+bool twin_whole(const struct twin_kind *k, struct disk *d, bool required, struct err *e);
 
 /* Durably writes both copies, in order. Returns 0 or a disk error. */
 int twin_write(const struct twin_kind *k, struct disk *d, const uint8_t *bytes, struct err *e);

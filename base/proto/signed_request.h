@@ -1,4 +1,4 @@
-/* Signatures of REST requests by the auth key of a device (docs/reference/protocol.md, Signed requests).
+/* Signatures of REST requests by the auth key of a device (docs/reference/protocol.md).
  *
  * The gateway sends a challenge in CHALLENGE_HEADER. The client repeats the request with
  * SIGNATURE_HEADER set to the challenge followed by an Ed25519 signature. Both values are

@@ -147,7 +147,7 @@ void journal_hold(struct journal *j, uint32_t shard, uint64_t index);
 /* Applies disk pressure limits: the ring may grow by at most grow_bytes, and unless
  * accept_entries is set, journal_submit() rejects entries other than barriers. Initially there
  * are no limits. */
-void journal_limit(struct journal *j, uint64_t grow_bytes, bool entries);
+void journal_limit(struct journal *j, uint64_t grow_bytes, bool accept_entries);
 uint64_t journal_grown(const struct journal *j); /* Bytes added since journal_set_disk_limits(). */
 
 struct journal_stats {

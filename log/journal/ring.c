@@ -313,7 +313,7 @@ static void grow_done(struct disk_work *w)
 		return;
 	if (j->grow_status == ERR_NOSPACE) {
 		/* A full disk is not fatal here; keep the current size and retry later. */
-		log_event(LOG_WARN, "journal_nospace", "why=%s", log_quote(j->grow_err.msg));
+		log_event(LOG_WARN, "journal_nospace", "reason=%s", log_quote(j->grow_err.msg));
 		j->grow_retry_us = clock_us(j->clock) + GROW_RETRY_US;
 		return;
 	}
@@ -368,7 +368,7 @@ static void shrink_done(struct disk_work *w)
 		free(j->gone.last);
 	} else {
 		/* The file still exists, so return it to the ring as the oldest one. */
-		log_event(LOG_WARN, "journal_shrink_failed", "why=%s",
+		log_event(LOG_WARN, "journal_shrink_failed", "reason=%s",
 			  log_quote(j->shrink_err.msg));
 		j->shrink_retry_us = clock_us(j->clock) + SHRINK_RETRY_US;
 		j->files[j->n_files++] = j->gone;

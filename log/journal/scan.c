@@ -272,14 +272,15 @@ static void mark_faulty(struct scan *sc, uint32_t shard, uint64_t last, const ch
 		return;
 	if (last && last <= s->mark_index) {
 		log_event(LOG_WARN, "journal_corrupt_harmless",
-			  "shard=%u group=%" PRIu64 " mark=%" PRIu64, shard, batch, s->mark_index);
+			  "shard=%u batch=%" PRIu64 " checkpoint=%" PRIu64, shard, batch,
+			  s->mark_index);
 		return;
 	}
 	if (s->faulty)
 		return;
 	s->faulty = true;
 	snprintf(s->why, sizeof s->why, "journal: %s (batch %" PRIu64 ")", reason, batch);
-	log_event(LOG_ERROR, "journal_corrupt", "shard=%u why=%s", shard, log_quote(s->why));
+	log_event(LOG_ERROR, "journal_corrupt", "shard=%u reason=%s", shard, log_quote(s->why));
 }
 
 static void mark_all_faulty(struct scan *sc, const char *reason, uint64_t batch)
@@ -555,7 +556,7 @@ static int recover_log(struct scan *sc)
 		release_torn_files(sc, end);
 		j->stats.torn_tails++;
 		log_event(LOG_WARN, "journal_torn_tail",
-			  "group=%" PRIu64 " file=%08u offset=%" PRIu64, sc->batches[end].number,
+			  "batch=%" PRIu64 " file=%08u offset=%" PRIu64, sc->batches[end].number,
 			  j->files[sc->batches[end].file].number, sc->batches[end].off);
 	}
 	rv = replay_batches(sc, end, true);

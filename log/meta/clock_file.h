@@ -1,4 +1,4 @@
-/* The format of the file `clock`, which stores a node's time state (docs/reference/disk-format.md). */
+/* The format of the file `clock`, which stores a node's time state. */
 #ifndef QUIPU_LOG_META_CLOCK_FILE_H
 #define QUIPU_LOG_META_CLOCK_FILE_H
 

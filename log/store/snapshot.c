@@ -193,7 +193,7 @@ struct export
 	struct open_segment open;
 	struct disk_file *file;
 	struct buf out;
-	bool any;
+	bool has_meta;
 	int rv;
 	struct err *e;
 };
@@ -238,7 +238,7 @@ static bool export_row(void *arg, const void *key, size_t klen, const void *val,
 		return false;
 	}
 	if (k[0] == T_STORE_META && klen == 5 && !memcmp(k + 1, "meta", 4)) {
-		x->any = true;
+		x->has_meta = true;
 		x->rv = meta_decode(x->meta, v, vlen - 8, &x->open, x->e);
 	} else if (k[0] == T_STORE_SEGMENT && klen == 9 && vlen >= 48) {
 		export_segment(x, k, v);
@@ -326,7 +326,7 @@ int snap_export(struct store *s, struct snap_manifest *m, struct err *e)
 		rv = x.rv;
 	if (!rv)
 		rv = export_flush(&x);
-	if (!rv && (!x.any || !x.meta->meta.applied_index))
+	if (!rv && (!x.has_meta || !x.meta->meta.applied_index))
 		rv = err_set(e, ERR_NOT_FOUND,
 			     "cannot export a snapshot: the shard has no checkpoint yet");
 	if (!rv) {

@@ -123,7 +123,7 @@ def test_a_damaged_segment(talked):
     good = segment.read_bytes()
     flip(segment, good.index(b"message 0020 "))
     bad = segment.read_bytes()
-    expect_faulty(node, segment.name.split(".")[0], "damaged at byte")
+    expect_faulty(node, segment.name.split(".")[0], "corrupt at byte")
     node.stop()
     assert segment.read_bytes() == bad
     segment.write_bytes(good)

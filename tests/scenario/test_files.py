@@ -154,7 +154,7 @@ def test_a_picture_that_cannot_be_cleaned_is_not_sent(two, folder):
         done = two.run("alice", "--file", __file__, "--file", path, "send", "bob", want=1)
         assert path.name in done.stderr and why in done.stderr, done.stderr
         assert "--original sends it as it is" in done.stderr
-    for how, why in ((signal.SIGSEGV, "it crashed"), (signal.SIGXCPU, "too much work")):
+    for how, why in ((signal.SIGSEGV, "process crashed"), (signal.SIGXCPU, "CPU time limit")):
         alice = two.start("alice", "--file", big, "send", "bob")
         (pid,) = until(lambda p=alice.process: children(p), "a decoder")
         os.kill(int(pid), how)

@@ -121,7 +121,7 @@ def test_a_log_for_one_alone_is_found_by_a_message(folder):
         # As after a restored backup: back with the others, whose log is not the one known.
         people.gateways("alice", [f"ws://{node.address}"])
         done = people.run("alice", "--timeout", "20", "send", "bob", "lost", want=1)
-        assert "not the one that was seen before" in done.stderr
+        assert "inconsistent with the previously verified" in done.stderr
         people.run("alice", "monitor", "anew")
         assert not alarms(people.run("alice", "send", "bob", "again"))
         proxy.close()

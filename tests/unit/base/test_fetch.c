@@ -187,7 +187,7 @@ static void test_whose_connection(void **state)
 	t = ask(far);
 	assert_int_equal(t.status, 0);
 	assert_true(t.refused);
-	assert_non_null(strstr(t.why, "neighbours"));
+	assert_non_null(strstr(t.why, "private or reserved"));
 	assert_int_equal(atomic_load(&connections), 1);
 	assert_int_equal(atomic_load(&requests), 2);
 }

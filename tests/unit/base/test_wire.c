@@ -202,24 +202,24 @@ static void cbor_is_strict(void **state)
 {
 	static const struct refusal table[] = {
 		{ "a2 00 11 01 05", NULL }, /* ping */
-		{ "", "starts with t" },
-		{ "a0", "starts with t" },
-		{ "80", "starts with t" },
-		{ "a1 01 05", "starts with t" },
+		{ "", "first field" },
+		{ "a0", "first field" },
+		{ "80", "first field" },
+		{ "a1 01 05", "first field" },
 		{ "a1 00 11", "id: missing" },
-		{ "a1 00 19 0100", "t: out of range" },
-		{ "a1 00 00", "unknown frame 0" },
-		{ "a1 00 18 ff", "unknown frame 255" },
-		{ "a1 00 02", "unknown frame 2" }, /* the server's */
-		{ "a2 00 18 63 01 05", "unknown frame 99" },
+		{ "a1 00 19 0100", "t: invalid frame type" },
+		{ "a1 00 00", "unknown frame type 0" },
+		{ "a1 00 18 ff", "unknown frame type 255" },
+		{ "a1 00 02", "unknown frame type 2" }, /* the server's */
+		{ "a2 00 18 63 01 05", "unknown frame type 99" },
 		{ "a2 00 11 01 05 00", "after the frame" },
-		{ "a2 00 11 01", "starts with t" }, /* count too high */
+		{ "a2 00 11 01", "first field" }, /* count too high */
 		{ "a2 00 11 01 18", "id" },
-		{ "a3 00 11 01 1a 00010000", "field key" }, /* count too high */
-		{ "b8 02 00 11 01 05", "starts with t" },   /* long count */
-		{ "bf 00 11 01 05 ff", "starts with t" },   /* open length */
-		{ "a2 18 00 11 01 05", "starts with t" },   /* long key */
-		{ "a2 00 18 11 01 05", "t: out of range" }, /* long number */
+		{ "a3 00 11 01 1a 00010000", "field key" },	  /* count too high */
+		{ "b8 02 00 11 01 05", "first field" },		  /* long count */
+		{ "bf 00 11 01 05 ff", "first field" },		  /* open length */
+		{ "a2 18 00 11 01 05", "first field" },		  /* long key */
+		{ "a2 00 18 11 01 05", "t: invalid frame type" }, /* long number */
 		{ "a2 00 11 01 18 17", "id" },
 		{ "a2 00 11 01 19 00ff", "id" },
 		{ "a2 00 11 01 1a 0000ffff", "id" },
@@ -295,22 +295,22 @@ static void json_is_strict(void **state)
 		{ "{\"t\":17,\"id\":5}", NULL },
 		{ " {\t\"id\" : 5 ,\r\n\"t\":17 } ", NULL },
 		{ "{\"t\":17,\"\\u0069\\u0064\":5}", NULL },
-		{ "", "object was expected" },
-		{ "[]", "object was expected" },
-		{ "{}", "starts with t" },
+		{ "", "expected an object" },
+		{ "[]", "expected an object" },
+		{ "{}", "first field" },
 		{ "{\"t\":17,\"id\":5", "comma or }" },
-		{ "{\"t\":17,\"id\":5,}", "name was expected" },
+		{ "{\"t\":17,\"id\":5,}", "expected a field name" },
 		{ "{\"t\":17 \"id\":5}", "comma or }" },
 		{ "{\"t\" 17}", "colon" },
-		{ "{\"t\":17,\"id\":5}x", "follows the object" },
-		{ "{\"t\":17,\"id\":5}{}", "follows the object" },
-		{ "{t:17,\"id\":5}", "name was expected" },
-		{ "{'t':17,\"id\":5}", "name was expected" },
-		{ "{\"t\":17,\"id\":5,\"id\":5}", "stands twice" },
-		{ "{\"t\":17,\"id\":5,\"\\u0069d\":5}", "stands twice" },
-		{ "{\"t\":17,\"id\":5,\"x\":1,\"y\":2,\"x\":1}", "stands twice" },
-		{ "{\"t\":17,\"id\":5,\"x\":{\"a\":1,\"a\":1}}", "stands twice" },
-		{ "{\"t\":17,\"id\":-5}", "id: JSON: an unsigned integer" },
+		{ "{\"t\":17,\"id\":5}x", "after the object" },
+		{ "{\"t\":17,\"id\":5}{}", "after the object" },
+		{ "{t:17,\"id\":5}", "expected a field name" },
+		{ "{'t':17,\"id\":5}", "expected a field name" },
+		{ "{\"t\":17,\"id\":5,\"id\":5}", "duplicate field" },
+		{ "{\"t\":17,\"id\":5,\"\\u0069d\":5}", "duplicate field" },
+		{ "{\"t\":17,\"id\":5,\"x\":1,\"y\":2,\"x\":1}", "duplicate field" },
+		{ "{\"t\":17,\"id\":5,\"x\":{\"a\":1,\"a\":1}}", "duplicate field" },
+		{ "{\"t\":17,\"id\":-5}", "id: invalid JSON: expected an unsigned integer" },
 		{ "{\"t\":17,\"id\":05}", "leading zero" },
 		{ "{\"t\":17,\"id\":5.0}", "not an integer" },
 		{ "{\"t\":17,\"id\":5e0}", "not an integer" },
@@ -320,9 +320,9 @@ static void json_is_strict(void **state)
 		{ "{\"t\":17,\"id\":9007199254740991}", NULL },
 		{ "{\"t\":17,\"id\":9007199254740992}", "2^53" },
 		{ "{\"t\":17,\"id\":99999999999999999999999}", "2^53" },
-		{ "{\"t\":\"ping\",\"id\":5}", "t: JSON" },
-		{ "{\"t\":99,\"id\":5}", "unknown frame 99" },
-		{ "{\"t\":2}", "unknown frame 2" },
+		{ "{\"t\":\"ping\",\"id\":5}", "t: invalid JSON" },
+		{ "{\"t\":99,\"id\":5}", "unknown frame type 99" },
+		{ "{\"t\":2}", "unknown frame type 2" },
 		{ "{\"t\":17}", "id: missing" },
 		/* unknown members */
 		{ "{\"t\":17,\"id\":5,\"x\":[true,false,null,{},[],\"\\n\"]}", NULL },
@@ -340,8 +340,8 @@ static void json_is_strict(void **state)
 		{ "{\"t\":17,\"id\":5,\"x\":\"\\ud83d\\ude00\\u0000\"}", NULL },
 		{ "{\"t\":17,\"id\":5,\"x\":\"\xc3\x28\"}", "UTF-8" },
 		{ "{\"t\":17,\"id\":5,\"x\":\"\xed\xa0\x80\"}", "UTF-8" },
-		{ "{\"t\":17,\"id\":5,\"x\":\"", "cut string" },
-		{ "{\"t\":17,\"id\":5,\"x\":\"\\", "cut escape" },
+		{ "{\"t\":17,\"id\":5,\"x\":\"", "unterminated string" },
+		{ "{\"t\":17,\"id\":5,\"x\":\"\\", "truncated escape" },
 		/* send: ids, bytes, keys */
 		{ SEND TO "}", NULL },
 		{ SEND "\"to\":\"4F0C9A1BE2D37715\"}", NULL },
@@ -356,7 +356,7 @@ static void json_is_strict(void **state)
 		{ SEND TO ",\"body\":\"A+/A\"}", "base64url" },
 		{ SEND TO ",\"body\":\"AA\\n\"}", "base64url" },
 		{ SEND TO ",\"keys\":[]}", NULL },
-		{ SEND TO ",\"keys\":{}}", "array was expected" },
+		{ SEND TO ",\"keys\":{}}", "expected an array" },
 		{ SEND TO ",\"keys\":[{\"kind\":1,\"device\":1,\"bytes\":\"\"}]}", NULL },
 		{ SEND TO ",\"keys\":[{\"kind\":1,\"device\":1}]}", "keys" },
 		{ SEND TO ",\"keys\":[{\"kind\":0,\"device\":1,\"bytes\":\"\"}]}", "keys" },
@@ -365,8 +365,8 @@ static void json_is_strict(void **state)
 		  "keys" },
 		{ SEND TO ",\"keys\":[{\"kind\":1,\"device\":1,\"bytes\":\"\",\"new\":1}]}", NULL },
 		{ SEND TO ",\"keys\":[{\"kind\":1,\"device\":1,\"bytes\":\"\",\"kind\":1}]}",
-		  "stands twice" },
-		{ SEND TO ",\"class\":1}", "stands twice" },
+		  "duplicate field" },
+		{ SEND TO ",\"class\":1}", "duplicate field" },
 		{ "{\"t\":5,\"id\":1,\"seq\":2,\"after\":0,\"seen\":0,\"class\":8," TO
 		  ",\"mid\":\"YHzq1mVBTK2c0y1vS1n3Xw\"}",
 		  "class" },

@@ -294,7 +294,7 @@ static void a_server_wants_masks(void **state)
 	ws_reader_init(&r, true, 1000);
 	assert_int_equal(feed(&r, in, 2, 2, &g), -1);
 	assert_int_equal(g.code, 1002);
-	assert_string_equal(g.why, "frame without mask");
+	assert_string_equal(g.why, "client frame is not masked");
 	/* and says so once */
 	assert_int_equal(feed(&r, in, 2, 2, &g), 0);
 	ws_reader_release(&r);

@@ -32,7 +32,7 @@ static struct test {
 	unsigned answers;
 	int status;
 	struct result result;
-} *t;
+} * t;
 
 /* ---- the network ---------------------------------------------------------------- */
 
@@ -366,7 +366,7 @@ static void test_damage_met_by_apply_stops_the_shard_only(void **state)
 	assert_true(world_up(&t->world, 1));
 	node_shard_info(t->node, 0, &info);
 	assert_true(info.faulty);
-	assert_non_null(strstr(info.why, "damaged"));
+	assert_non_null(strstr(info.why, "corrupt"));
 	assert_false(node_ready(t->node));
 	assert_int_equal(t->ends, 1); /* the peer's device looks elsewhere */
 	/* The peer may have a sound replica: it is asked. */

@@ -251,7 +251,7 @@ static void test_rot_is_named(void **state)
 	e = restart(w);
 	assert_int_equal(e.code, 0);
 	assert_true(journal_shard(w->j, 0)->faulty);
-	assert_non_null(strstr(journal_shard(w->j, 0)->why, "group 5"));
+	assert_non_null(strstr(journal_shard(w->j, 0)->why, "batch 5"));
 	assert_false(journal_shard(w->j, 1)->faulty);
 	assert_int_equal(journal_shard(w->j, 1)->last_index, 6);
 	assert_int_equal(journal_read(w->j, 1, 6, &entry, &e), 0);

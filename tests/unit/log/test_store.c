@@ -335,7 +335,7 @@ static void test_damage_is_named(void **state)
 	open_store();
 	assert_int_equal(store_read(w->store, 0, UINT32_MAX, ignore, &got, &e), ERR_DAMAGED);
 	assert_non_null(strstr(e.msg, "shard 7: segment 0000000000000000 is "
-				      "damaged at byte"));
+				      "corrupt at byte"));
 	assert_true(got > 0 && got < 300);
 	/* Nothing was cut: with the byte back, all is there. */
 	fd = open(path, O_RDWR);
@@ -425,7 +425,7 @@ static void test_damaged_row(void **state)
 	assert_int_equal(store_check(w->store, &e), 0);
 	assert_null(row_get(w->store, 5, key + 1, 2, &len));
 	assert_int_equal(store_check(w->store, &e), ERR_DAMAGED);
-	assert_string_equal(e.msg, "shard 7: a row of table 5 is damaged");
+	assert_string_equal(e.msg, "shard 7: a row of table 5 is corrupt");
 	assert_int_equal(store_append(w->store, 2, ++w->index, NULL, 0, &e), ERR_DAMAGED);
 	assert_int_equal(store_checkpoint(w->store, ckpt_done, NULL), ERR_DAMAGED);
 }
