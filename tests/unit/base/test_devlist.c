@@ -127,7 +127,7 @@ static void test_golden(void **state)
 		GOLDEN,
 		json_pack(
 			"{s:s,s:o,s:o}", "about",
-			"Signed device lists (docs/reference/protocol.md). Seed k is 32 bytes of the number k. "
+			"Signed device lists (docs/protocol.md). Seed k is 32 bytes of the number k. "
 			"steps: what list `new` is to one who knows `old`.",
 			"lists", lists, "steps", steps)));
 }

@@ -209,7 +209,7 @@ static void test_story(void **state)
 		GOLDEN,
 		json_pack(
 			"{s:s,s:o,s:o}", "about",
-			"Signed group changes in order (docs/reference/protocol.md), the verdict on each, and the "
+			"Signed group changes in order (docs/protocol.md), the verdict on each, and the "
 			"state after it. An account's device signs with a key from 32 bytes of the "
 			"account's number; link keys are made of link_seed in the same way.",
 			"group", golden_id(GROUP), "steps", steps)));

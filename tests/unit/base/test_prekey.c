@@ -139,14 +139,14 @@ static void test_golden(void **state)
 	for (i = 0; i < 3; i++)
 		json_array_append_new(bundles, described(&b[i]));
 	prekeys_encode(&out, k);
-	o = json_pack(
-		"{s:s,s:i,s:o,s:{s:[[ii][ii]],s:[[ii][ii][ii]],s:[ii],s:o}}", "about",
-		"Prekeys (docs/reference/protocol.md). IK is made from 32 bytes of the number "
-		"`identity_seed`; X25519 secrets are 32 and ML-KEM seeds 64 bytes of "
-		"the key's id. id 0: there is none. In `published`, signed is "
-		"[suite, id], kem [kind, id].",
-		"identity_seed", 1, "bundles", bundles, "published", "signed", 1, 21, 2, 22, "kem",
-		1, 41, 1, 42, 2, 5, "one_time", 31, 32, "bytes", golden_hex(out.data, out.len));
+	o = json_pack("{s:s,s:i,s:o,s:{s:[[ii][ii]],s:[[ii][ii][ii]],s:[ii],s:o}}", "about",
+		      "Prekeys (docs/protocol.md). IK is made from 32 bytes of the number "
+		      "`identity_seed`; X25519 secrets are 32 and ML-KEM seeds 64 bytes of "
+		      "the key's id. id 0: there is none. In `published`, signed is "
+		      "[suite, id], kem [kind, id].",
+		      "identity_seed", 1, "bundles", bundles, "published", "signed", 1, 21, 2, 22,
+		      "kem", 1, 41, 1, 42, 2, 5, "one_time", 31, 32, "bytes",
+		      golden_hex(out.data, out.len));
 	assert_true(golden_same(GOLDEN, o));
 	buf_release(&out);
 	free(k);

@@ -32,7 +32,7 @@ static struct test {
 	unsigned answers;
 	int status;
 	struct result result;
-} * t;
+} *t;
 
 /* ---- the network ---------------------------------------------------------------- */
 
