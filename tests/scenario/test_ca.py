@@ -278,7 +278,7 @@ def test_bad_files_change_nothing():
             path.write_bytes(good[path])
         cert.unlink()
         node.process.process.send_signal(signal.SIGHUP)
-        node.process.wait_line(r"event=certs_reload_failed why=.*node-1\.crt.*No such file")
+        node.process.wait_line(r"event=certs_reload_failed reason=.*node-1\.crt.*No such file")
         assert metric(node, "cert_reloads_failed") == 6
         assert metric(node, "cert_reloads") == 0
         # Another node's certificate with its own key: good for TLS, but not for us.

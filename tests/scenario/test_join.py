@@ -57,7 +57,7 @@ def test_a_peer_says_how_many_shards_there_are(pair):
     founder.args += ["--set", rows[1]]
     founder.start()
     process.wait_line("event=join_accepted peer=1 shards=16")
-    until(lambda: "joined=1 level=0 epoch=0 founders=0 shards=16" in
+    until(lambda: "joined=1 level=0 epoch=0 bootstrap_nodes=0 shards=16" in
           dumped(joiner.data / "node.meta"), "node.meta")
     founder.process.wait_line("event=peer_disk_recorded peer=2 joined=yes")
     assert "node=1" in dumped(joiner.data / "known")

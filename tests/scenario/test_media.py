@@ -487,9 +487,9 @@ def test_what_is_missing_or_damaged_is_named(tmp_path):
             f.seek(70000)
             f.write(b"rot")
         done = ctl(node, "verify")
-        assert done.returncode == 5 and "1 missing, 1 damaged" in done.stdout, done
+        assert done.returncode == 5 and "1 missing, 1 corrupt" in done.stdout, done
         done = ctl(node, "verify", "--checksums")
-        assert "1 missing, 2 damaged" in done.stdout
+        assert "1 missing, 2 corrupt" in done.stdout
         assert all(path(u).name in done.stdout for u in (missing, damaged, bits))
         assert path(sound).name not in done.stdout
         assert missing.get().status == 404 and damaged.get().status == 503

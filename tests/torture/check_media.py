@@ -169,7 +169,7 @@ def after(run, folder):
     if n["shards"] != run.args.shards or n["failed"]:
         wrong.append(("unowned", f"not all shards could be looked at: {n}"))
     if n["missing"] or n["corrupt"]:
-        wrong.append(("unowned", f"{n}: {[x for said in rows for x in said['failed_objects']][:5]}"))
+        wrong.append(("unowned", f"{n}: {[x for r in rows for x in r['failed_objects']][:5]}"))
     if not n["objects"] == n["checked"] == len(store):
         wrong.append(("orphan", f"{n['objects']} rows, {n['checked']} final ones, and "
                       f"{len(store)} files"))

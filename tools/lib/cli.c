@@ -34,7 +34,7 @@ struct scan {
 	size_t n_options;
 	bool help, version;
 	const char *help_format;
-	/* The first option that getopt_long() rejected. It is reported once the command is known. */
+	/* The first option that getopt_long() rejected, reported once the command is known. */
 	int error;		/* '?' or ':', or 0 if all options were valid */
 	int error_code;		/* optopt; 0 for an unknown long option */
 	const char *error_word; /* meaningful only for a long option */

@@ -42,7 +42,7 @@ static int problem_to_error(const struct call_state *w, struct err *e)
 	const char *detail = json_string_value(json_object_get(w->json, "detail"));
 	const char *name = type ? strrchr(type, '/') : NULL;
 
-	return err_set(e, ERR_INVALID, "%s: %s%s%s", name ? name + 1 : "refused",
+	return err_set(e, ERR_INVALID, "%s: %s%s%s", name ? name + 1 : "rejected",
 		       title ? title : "no reason given", detail ? ": " : "", detail ? detail : "");
 }
 
