@@ -217,7 +217,7 @@ static void test_refused_to_the_sender(void **state)
 		c.attachments[i].thumb = span_of(much, ATTACHMENT_THUMB_MAX);
 	}
 	c.attachments_n = i;
-	refused(&c, "more than");
+	refused(&c, "exceeds the limit");
 }
 
 static int decode_hex(const char *hex)

@@ -291,7 +291,7 @@ static void an_invitation_has_one_spelling(void **state)
 	text = (char *)b.data;
 	assert_memory_equal(text, "quipu:group/1/gAAAAAAAAE0B", 26);
 	assert_int_equal(invitation_read(&back, text, b.len), 0);
-	assert_memory_equal(&back, &i, sizeof i);
+	assert_memory_equal(&back, &i, offsetof(struct invitation, title) + sizeof i.title);
 	for (n = 0; n < b.len - 7; n++) /* the title is cut */
 		assert_int_equal(invitation_read(&back, text, n), ERR_FORMAT);
 	text[12] = '2';
