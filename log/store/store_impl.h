@@ -6,23 +6,13 @@
 #include "base/map.h"
 #include "log/segment/frame.h"
 #include "log/segment/segment.h"
+#include "log/store/row_format.h"
 #include "log/store/store.h"
 
 #include <errno.h>
 
 #define STATE_VERSION 3 /* Versions 1 and 2 were never released. */
-#define ROW_KEY_MAX 64
 #define FRAME_CACHE_SLOTS 256
-
-/* The tables reserved by the store. All other numbers belong to the state machine. */
-enum {
-	T_STORE_META = 0,
-	T_STORE_DOOMED = 27, /* Replica-local, like T_STORE_SEGMENT. */
-	T_STORE_DEAD = 28,
-	T_STORE_TRIM = 29,
-	T_STORE_SEGMENT = 30,
-	T_STORE_KEY = 31,
-};
 
 struct row {
 	struct row *next; /* The next row with the same hash. */
@@ -156,14 +146,7 @@ static inline int unreadable_is_damage(int rv, struct err *e)
 }
 /* Frees a checkpoint that will never complete because the disk was stopped. */
 void ckpt_abandon(struct store *s);
-uint64_t row_sum(uint8_t table, const void *key, unsigned klen, const void *val, uint32_t len);
 void meta_encode(const struct store *s, struct buf *b);
-
-/* Returns true for tables that differ between replicas and are excluded from the digest. */
-static inline bool row_is_local(uint8_t table)
-{
-	return table == T_STORE_SEGMENT || table == T_STORE_DOOMED;
-}
 
 /* retention.c */
 int trim_load(struct store *s);			 /* Call before validating the segment list. */

@@ -2,7 +2,7 @@
  * does not validate its pages and can crash on a corrupt file. */
 #include "base/bytes.h"
 #include "services/service.h"
-#include "log/store/store_impl.h"
+#include "log/store/row_format.h"
 #include "tools/quipu-dump/dump.h"
 
 #include <errno.h>
@@ -103,7 +103,7 @@ static int read_rows(struct dump *d, const char *path)
 			continue;
 		if (key[0] == T_STORE_META && v.mv_size > 56)
 			expected = get_u64(val + 48);
-		else if (key[0] != T_STORE_SEGMENT && key[0] != T_STORE_DOOMED)
+		else if (!row_is_local(key[0]))
 			digest += get_u64(val + v.mv_size - 8);
 	}
 	if (rc != MDB_NOTFOUND)
