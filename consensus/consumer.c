@@ -5,7 +5,9 @@
 #include "base/backoff.h"
 #include "base/logf.h"
 #include "base/minmax.h"
-#include "consensus/node_impl.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/node_core.h"
+#include "consensus/node_loop.h"
 
 #include <stdlib.h>
 
@@ -115,7 +117,7 @@ struct machine *consumer_leader_fsm(const struct consumer *c, uint32_t shard)
 
 bool consumer_is_draining(const struct consumer *c)
 {
-	return c->node->going;
+	return node_is_draining(c->node);
 }
 
 static void start_task(struct consumer *c, struct consumer_shard *cs, uint64_t committed)
@@ -219,7 +221,7 @@ static bool poll_shard(struct consumer *c, struct consumer_shard *cs)
 
 	/* Unapplied entries of earlier terms may hold the previous leader's last commits. A node
 	 * that has just joined must also learn the cluster epoch, which commands may carry. */
-	if (!cs->task && (!consumer_leader_fsm(c, cs->shard->id) || !c->node->feature.epoch))
+	if (!cs->task && (!consumer_leader_fsm(c, cs->shard->id) || !feature_epoch(c->node)))
 		return false;
 	fetch_work(c, cs);
 	if (!cs->task) {
@@ -244,8 +246,8 @@ static bool on_poll(void *arg)
 
 	if (node_is_stopping(c->node))
 		return false;
-	if (c->iteration != c->node->iteration) {
-		c->iteration = c->node->iteration;
+	if (c->iteration != node_loop(c->node)->iteration) {
+		c->iteration = node_loop(c->node)->iteration;
 		c->records_read = 0;
 	}
 	LIST_FOREACH_SAFE(l, &c->active)
@@ -326,17 +328,17 @@ void consumer_start(struct consumer *c, const struct consumer_ops *ops, struct n
 
 	*c = (struct consumer){ .ops = ops,
 				.node = node,
-				.clock = node->env.clock,
-				.rand = node->env.rand,
+				.clock = node_env(node)->clock,
+				.rand = node_env(node)->rand,
 				.wake_ms = UINT64_MAX };
 	list_init(&c->tasks);
 	list_init(&c->due);
 	list_init(&c->active);
 	timer_wheel_init(&c->wheel, TIMER_SLOT_MS, clock_ms(c->clock));
-	c->shards = xcalloc(node->n_shards, sizeof *c->shards);
-	for (i = 0; i < node->n_shards; i++) {
+	c->shards = xcalloc(node_shards(node), sizeof *c->shards);
+	for (i = 0; i < node_shards(node); i++) {
 		list_init(&c->shards[i].link);
-		c->shards[i].shard = &node->shards[i];
+		c->shards[i].shard = node_shard(node, i);
 		on_fsm_events(c, i, ops->events);
 	}
 	node_register(node, &consumer_subsystem, c);
@@ -354,11 +356,11 @@ void consumer_stop(struct consumer *c)
 
 struct consumer *consumer_find(const struct node *node, const struct consumer_ops *ops)
 {
-	FOREACH_HANDLER(h, node, poll) {
-		struct consumer *c = h->arg;
+	struct consumer *c;
+	unsigned position = 0;
 
-		if (h->ops == &consumer_subsystem && c->ops == ops)
+	while ((c = node_next_subsystem(node, &consumer_subsystem, &position)))
+		if (c->ops == ops)
 			return c;
-	}
 	return NULL;
 }

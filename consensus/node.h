@@ -105,11 +105,6 @@ uint32_t node_shard_of(const struct node *n, uint64_t id);
  * faulty. */
 bool node_ready(const struct node *n);
 
-void node_propose(struct node *n, uint32_t shard, const void *cmd, size_t len, struct node_call *c);
-/* Linearizable: sees everything acked before the call. */
-void node_query(struct node *n, uint32_t shard, const void *query, size_t len, struct node_call *c);
-void node_call_cancel(struct node *n, struct node_call *c);
-
 /* Of the history, as clients are told; 1 unless it was restored from a backup, or goes on
  * without a majority that was lost. */
 uint32_t node_epoch(const struct node *n);

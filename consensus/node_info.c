@@ -1,5 +1,13 @@
 /* What a node says of itself and of its shards, for operators. */
-#include "consensus/node_impl.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/cluster/node_table.h"
+#include "consensus/cluster/slot_table.h"
+#include "consensus/disk_monitor.h"
+#include "consensus/leader_cache.h"
+#include "consensus/node_admin.h"
+#include "consensus/node_core.h"
+#include "consensus/replica/repair.h"
+#include "consensus/rpc.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -8,18 +16,18 @@ bool node_ready(const struct node *n)
 {
 	uint32_t i;
 
-	for (i = 0; i < n->n_shards; i++) {
+	for (i = 0; i < node_shards(n); i++) {
 		uint64_t term;
 
-		if (n->shards[i].faulty || !lead_known(&n->shards[i], &term))
+		if (node_shard(n, i)->faulty || !lead_known(node_shard(n, i), &term))
 			return false;
 	}
-	return n->slots_epoch != 0;
+	return slot_table_epoch(n) != 0;
 }
 
 void node_shard_info(struct node *n, uint32_t shard, struct node_shard_info *out)
 {
-	struct shard *s = &n->shards[shard];
+	struct shard *s = node_shard(n, shard);
 	uint64_t term, leader;
 
 	memset(out, 0, sizeof *out);
@@ -55,16 +63,17 @@ static void add_member(const struct node *n, struct node_info *out, uint64_t id)
 	unsigned i = out->n_members++;
 
 	out->members[i] = id;
-	out->member_up[i] = id == n->cfg.id || n->up_since_ms[id];
-	out->member_level[i] = id == n->cfg.id ? n->level : n->peer_level[id];
+	out->member_up[i] = id == node_id(n) || node_peer(n, id)->connected_ms;
+	out->member_level[i] = id == node_id(n) ? disk_monitor_level(n) :
+						  disk_monitor_peer_level(n, id);
 }
 
 static bool is_founder(const struct node *n, uint64_t id)
 {
 	unsigned i;
 
-	for (i = 0; i < n->cfg.n_members; i++)
-		if (n->cfg.members[i] == id)
+	for (i = 0; i < node_config(n)->n_members; i++)
+		if (node_config(n)->members[i] == id)
 			return true;
 	return false;
 }
@@ -77,7 +86,7 @@ static bool is_expected(const struct node *n, uint64_t id)
 
 	return t->m[id].state != PLACE_NONE ?
 		       t->m[id].state != PLACE_GONE :
-		       t->epoch < 2 * (uint64_t)n->cfg.n_members && is_founder(n, id);
+		       t->epoch < 2 * (uint64_t)node_config(n)->n_members && is_founder(n, id);
 }
 
 void node_info(struct node *n, struct node_info *out)
@@ -86,47 +95,34 @@ void node_info(struct node *n, struct node_info *out)
 	uint32_t i;
 
 	memset(out, 0, sizeof *out);
-	out->id = n->cfg.id;
-	out->shards = n->n_shards;
+	out->id = node_id(n);
+	out->shards = node_shards(n);
 	for (id = 1; id < NET_NODE_MAX; id++)
-		if (id == n->cfg.id || n->up_since_ms[id] || is_expected(n, id))
+		if (id == node_id(n) || node_peer(n, id)->connected_ms || is_expected(n, id))
 			add_member(n, out, id);
-	for (i = 0; i < n->n_shards; i++) {
-		out->present += !n->shards[i].absent;
-		out->led += n->shards[i].role == GROUP_LEADER;
-		out->faulty += n->shards[i].faulty;
-		if (n->shards[i].store)
-			out->dirty_bytes += store_dirty_bytes(n->shards[i].store);
+	for (i = 0; i < node_shards(n); i++) {
+		out->present += !node_shard(n, i)->absent;
+		out->led += node_shard(n, i)->role == GROUP_LEADER;
+		out->faulty += node_shard(n, i)->faulty;
+		if (node_shard(n, i)->store)
+			out->dirty_bytes += store_dirty_bytes(node_shard(n, i)->store);
 	}
-	out->calls = n->calls;
+	out->calls = shard_client_in_flight(node_client(n));
 	out->subs = subscription_client_count(n);
-	out->level = n->level;
-	out->disk_free = n->disk_free;
-	out->disk_total = n->disk_total;
-	journal_stats(n->journal, &out->journal);
+	out->level = disk_monitor_level(n);
+	out->disk_free = disk_monitor_usage(n)->free_bytes;
+	out->disk_total = disk_monitor_usage(n)->total_bytes;
+	journal_stats(node_journal(n), &out->journal);
 }
 
 uint32_t node_epoch(const struct node *n)
 {
-	return n->feature.epoch ? n->feature.epoch : 1;
-}
-
-void node_feature_info(struct node *n, struct node_feature_info *out)
-{
-	const struct feature_node *f = &n->feature;
-
-	memset(out, 0, sizeof *out);
-	out->level = f->level;
-	out->max = f->max;
-	out->possible = feature_possible(n, &out->lacking);
-	out->epoch = node_epoch(n);
-	out->automatic = n->cfg.feature_auto;
-	memcpy(out->peer_max, f->peer_max, sizeof out->peer_max);
+	return feature_epoch(n) ? feature_epoch(n) : 1;
 }
 
 int node_transfer(struct node *n, uint32_t shard, uint64_t to)
 {
-	if (shard >= n->n_shards || !shard_works(&n->shards[shard]))
+	if (shard >= node_shards(n) || !shard_works(node_shard(n, shard)))
 		return ERR_NOT_FOUND;
-	return group_transfer(n->shards[shard].group, to);
+	return group_transfer(node_shard(n, shard)->group, to);
 }

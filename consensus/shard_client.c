@@ -1,11 +1,305 @@
-/* Implements shard_client.h on a local node. */
+/* Commands and queries of the shard client. A request goes directly to a shard that this node
+ * leads, and otherwise to the leader's node (rpc.h). */
 #include "consensus/shard_client.h"
-#include "consensus/node_impl.h"
+#include "base/alloc.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/leader_cache.h"
+#include "consensus/node_core.h"
+#include "consensus/rpc.h"
 
-struct shard_client *node_client(struct node *n)
+#include <stdlib.h>
+#include <string.h>
+
+/* A call sent to a peer, by id.  ids: slot | generation << 20. */
+#define REMOTE_SLOTS_MAX (1u << 20)
+#define NO_SLOT UINT32_MAX
+
+struct remote {
+	struct node_call *what; /* NULL: free */
+	uint64_t peer;
+	uint32_t gen;
+	uint32_t next_free;
+	uint32_t shard;
+	bool is_query;
+};
+
+struct remotes {
+	struct remote *slots;
+	uint32_t cap, used, free_head; /* UINT32_MAX: none */
+};
+
+struct shard_client {
+	struct node *node;
+	struct buf request; /* see shard_client_request_buffer() */
+	struct remotes remotes;
+	struct node_call *done_head, **done_tail; /* failed calls that await their callback */
+	uint64_t calls;				  /* in flight */
+};
+
+/* Overlay of node_call.priv. */
+struct call_priv {
+	struct node_call *next;
+	int status;
+	uint64_t id;
+	uint32_t remote; /* slot + 1 when it is with a peer */
+};
+_Static_assert(sizeof(struct call_priv) <= sizeof(((struct node_call *)0)->priv), "call_priv fits");
+
+static inline struct call_priv *call_priv(struct node_call *c)
 {
-	return &n->client;
+	return (struct call_priv *)(void *)c->priv;
 }
+
+/* ---- Table of forwarded calls ---- */
+
+static uint64_t remote_add(struct remotes *r, void *what, uint32_t shard, uint64_t peer,
+			   bool is_query, uint32_t *slot)
+{
+	uint32_t i = r->free_head;
+	struct remote *m;
+
+	if (i != NO_SLOT) {
+		r->free_head = r->slots[i].next_free;
+	} else {
+		if (r->used == r->cap) {
+			r->cap = r->cap ? 2 * r->cap : 256;
+			AN(r->cap <= REMOTE_SLOTS_MAX);
+			r->slots = xrealloc(r->slots, r->cap * sizeof *r->slots);
+		}
+		i = r->used++;
+		r->slots[i].gen = 1;
+	}
+	m = &r->slots[i];
+	m->what = what;
+	m->shard = shard;
+	m->peer = peer;
+	m->is_query = is_query;
+	*slot = i + 1;
+	return i | (uint64_t)m->gen << 20;
+}
+
+static void remote_del(struct remotes *r, uint32_t i)
+{
+	struct remote *m = &r->slots[i];
+
+	m->what = NULL;
+	m->gen = (m->gen + 1) & 0xfffffff;
+	m->next_free = r->free_head;
+	r->free_head = i;
+}
+
+static struct remote *remote_find(struct remotes *r, uint64_t peer, uint64_t id)
+{
+	uint32_t i = (uint32_t)(id & (REMOTE_SLOTS_MAX - 1));
+
+	/* An answer to something that was given up is dropped in silence. */
+	if (i >= r->used || !r->slots[i].what || r->slots[i].gen != id >> 20 ||
+	    r->slots[i].peer != peer)
+		return NULL;
+	return &r->slots[i];
+}
+
+static void rpc_forget_call(struct node *n, struct node_call *c)
+{
+	struct call_priv *cp = call_priv(c);
+
+	if (cp->remote)
+		remote_del(&node_client(n)->remotes, cp->remote - 1);
+	cp->remote = 0;
+}
+
+/* ---- Completion ---- */
+
+void node_call_finish(struct node *n, struct node_call *c, int status)
+{
+	struct call_priv *cp = call_priv(c);
+
+	cp->next = NULL;
+	cp->status = status;
+	*node_client(n)->done_tail = c;
+	node_client(n)->done_tail = &cp->next;
+}
+
+void node_call_result(struct node *n, struct node_call *c, const struct fsm_result *r)
+{
+	node_client(n)->calls--;
+	c->cb(c, 0, r);
+}
+
+static bool on_poll(void *arg)
+{
+	struct node *n = arg;
+	struct node_call *c;
+	unsigned left = 0;
+	bool did = false;
+
+	/* A callback may queue more, which wait for the next round, and it may
+	 * cancel others: so each is taken off the list before it is called. */
+	for (c = node_client(n)->done_head; c; c = call_priv(c)->next)
+		left++;
+	while (left-- && node_client(n)->done_head) {
+		c = node_client(n)->done_head;
+		node_client(n)->done_head = call_priv(c)->next;
+		if (!node_client(n)->done_head)
+			node_client(n)->done_tail = &node_client(n)->done_head;
+		did = true;
+		node_client(n)->calls--;
+		c->cb(c, call_priv(c)->status, NULL);
+	}
+	return did;
+}
+
+static void on_result(void *arg, uint64_t peer, struct cursor *c)
+{
+	struct node *n = arg;
+	uint64_t id = cursor_u64(c);
+	int status = (int)cursor_u32(c);
+	struct remote *m = remote_find(&node_client(n)->remotes, peer, id);
+	struct node_call *call;
+	struct fsm_result r;
+	struct err e;
+
+	if (!m || c->bad)
+		return;
+	call = m->what;
+	lead_was_wrong(n, m->shard, peer, status);
+	rpc_forget_call(n, call);
+	if (!status && fsm_result_decode(&r, c->p, cursor_left(c), &e))
+		status = ERR_UNKNOWN_OUTCOME;
+	if (status)
+		node_call_finish(n, call, status);
+	else
+		node_call_result(n, call, &r);
+}
+
+static void on_peer_down(void *arg, uint64_t peer)
+{
+	struct node *n = arg;
+	uint32_t i;
+
+	for (i = 0; i < node_client(n)->remotes.used; i++) {
+		struct remote *m = &node_client(n)->remotes.slots[i];
+		struct node_call *call;
+		int status;
+
+		if (!m->what || m->peer != peer)
+			continue;
+		call = m->what;
+		status = m->is_query ? ERR_UNAVAILABLE : ERR_UNKNOWN_OUTCOME;
+		rpc_forget_call(n, call);
+		node_call_finish(n, call, status);
+	}
+}
+
+/* ---- Requests ---- */
+
+static struct shard *call_shard(struct node *n, uint32_t shard, struct node_call *c)
+{
+	memset(c->priv, 0, sizeof c->priv);
+	node_request_poll(n);
+	node_client(n)->calls++;
+	AN(shard < node_shards(n));
+	if (node_client(n)->calls > NODE_CALLS_MAX) {
+		node_call_finish(n, c, ERR_BUSY);
+		return NULL;
+	}
+	return node_shard(n, shard);
+}
+
+static int forward_to_leader(struct shard *s, uint8_t type, const void *request, size_t len,
+			     struct node_call *c)
+{
+	struct node *n = s->node;
+	uint64_t peer = lead_of(n, s);
+	struct buf *msg;
+	int rv;
+
+	if (!peer)
+		return ERR_NOT_LEADER;
+	call_priv(c)->id = remote_add(&node_client(n)->remotes, c, s->id, peer, type == MSG_QUERY,
+				      &call_priv(c)->remote);
+	msg = node_message_begin(n, type);
+	buf_u64(msg, call_priv(c)->id);
+	buf_u32(msg, s->id);
+	buf_put(msg, request, len);
+	rv = node_message_send(n, peer);
+	if (!rv)
+		return 0;
+	rpc_forget_call(n, c);
+	return rv == ERR_FULL ? ERR_BUSY : ERR_UNAVAILABLE;
+}
+
+void shard_client_propose(struct shard_client *client, uint32_t shard, const void *cmd, size_t len,
+			  struct node_call *c)
+{
+	struct node *n = client->node;
+	struct shard *s = call_shard(n, shard, c);
+	int rv;
+
+	if (!s)
+		return;
+	/* A node with older software could not apply a command above the active feature level. */
+	if (fsm_command_level(node_env(n)->fsm, cmd, len) > feature_level(n))
+		rv = ERR_BUSY;
+	else if (s->role == GROUP_LEADER)
+		rv = shard_propose(s, cmd, len, &(struct waiter){ .call = c });
+	else
+		rv = forward_to_leader(s, MSG_PROPOSE, cmd, len, c);
+	if (rv)
+		node_call_finish(n, c, rv);
+}
+
+void node_propose_system(struct node *n, uint32_t shard, const struct system_cmd *cmd,
+			 struct node_call *c)
+{
+	struct buf *request = shard_client_request_buffer(node_client(n));
+
+	system_cmd_encode(request, cmd);
+	shard_client_propose(node_client(n), shard, request->data, request->len, c);
+}
+
+void shard_client_query(struct shard_client *client, uint32_t shard, const void *query, size_t len,
+			struct node_call *c)
+{
+	struct node *n = client->node;
+	struct shard *s = call_shard(n, shard, c);
+	int rv;
+
+	if (!s)
+		return;
+	if (s->role == GROUP_LEADER)
+		rv = shard_query(s, query, len, &(struct waiter){ .call = c });
+	else
+		rv = forward_to_leader(s, MSG_QUERY, query, len, c);
+	if (rv)
+		node_call_finish(n, c, rv);
+}
+
+/* Rare (a client that goes away takes its answers along), so a search will do. */
+void shard_client_cancel(struct shard_client *client, struct node_call *c)
+{
+	struct node *n = client->node;
+	struct node_call **pp = &node_client(n)->done_head;
+	uint32_t i;
+
+	node_client(n)->calls--;
+	if (call_priv(c)->remote) {
+		rpc_forget_call(n, c);
+		return;
+	}
+	for (; *pp; pp = &call_priv(*pp)->next) {
+		if (*pp == c) {
+			*pp = call_priv(c)->next;
+			if (!*pp)
+				node_client(n)->done_tail = pp;
+			return;
+		}
+	}
+	for (i = 0; i < node_shards(n); i++)
+		shard_cancel_call(node_shard(n, i), c);
+}
+
+/* ---- Accessors and lifecycle ---- */
 
 uint32_t shard_client_shard_count(const struct shard_client *client)
 {
@@ -29,7 +323,7 @@ uint32_t shard_client_epoch(const struct shard_client *client)
 
 uint32_t shard_client_feature_level(const struct shard_client *client)
 {
-	return client->node->feature.level;
+	return feature_level(client->node);
 }
 
 struct buf *shard_client_request_buffer(struct shard_client *client)
@@ -38,19 +332,54 @@ struct buf *shard_client_request_buffer(struct shard_client *client)
 	return &client->request;
 }
 
-void shard_client_propose(struct shard_client *client, uint32_t shard, const void *cmd, size_t len,
-			  struct node_call *call)
+struct shard_client *node_client(struct node *n)
 {
-	node_propose(client->node, shard, cmd, len, call);
+	return node_modules(n)->shard_client;
 }
 
-void shard_client_query(struct shard_client *client, uint32_t shard, const void *query, size_t len,
-			struct node_call *call)
+struct node *shard_client_node(const struct shard_client *client)
 {
-	node_query(client->node, shard, query, len, call);
+	return client->node;
 }
 
-void shard_client_cancel(struct shard_client *client, struct node_call *call)
+uint64_t shard_client_in_flight(const struct shard_client *client)
 {
-	node_call_cancel(client->node, call);
+	return client->calls;
+}
+
+bool shard_client_has_callbacks(const struct shard_client *client)
+{
+	return client->done_head != NULL;
+}
+
+uint64_t rpc_request_id(struct node_call *c)
+{
+	return call_priv(c)->remote ? call_priv(c)->id : 0;
+}
+
+static void on_close(void *arg)
+{
+	struct shard_client *state = node_client(arg);
+
+	free(state->remotes.slots);
+	buf_release(&state->request);
+	free(state);
+}
+
+static const struct subsystem_ops handlers = {
+	.poll = on_poll,
+	.peer_down = on_peer_down,
+	.close = on_close,
+};
+
+struct shard_client *shard_client_create(struct node *n)
+{
+	struct shard_client *state = xcalloc(1, sizeof *state);
+
+	state->node = n;
+	state->done_tail = &state->done_head;
+	state->remotes.free_head = NO_SLOT;
+	node_register(n, &handlers, n);
+	node_register_message(n, MSG_RESULT, on_result, n);
+	return state;
 }

@@ -9,13 +9,14 @@ void node_register(struct node *n, const struct subsystem_ops *ops, void *arg)
 	n->subsystems[n->n_subsystems++] = (struct subsystem){ ops, arg };
 }
 
-void *node_find_subsystem(const struct node *n, const struct subsystem_ops *ops)
+void *node_next_subsystem(const struct node *n, const struct subsystem_ops *ops, unsigned *position)
 {
-	unsigned i;
+	while (*position < n->n_subsystems) {
+		const struct subsystem *s = &n->subsystems[(*position)++];
 
-	for (i = 0; i < n->n_subsystems; i++)
-		if (n->subsystems[i].ops == ops)
-			return n->subsystems[i].arg;
+		if (s->ops == ops)
+			return s->arg;
+	}
 	return NULL;
 }
 
@@ -46,19 +47,20 @@ void node_notify_leadership(struct node *n, uint32_t shard, bool leading)
 
 struct buf *node_message_begin(struct node *n, uint8_t type)
 {
-	buf_clear(&n->scratch);
-	buf_u8(&n->scratch, type);
-	return &n->scratch;
+	buf_clear(&n->loop.message);
+	buf_u8(&n->loop.message, type);
+	return &n->loop.message;
 }
 
 int node_message_send(struct node *n, uint64_t peer)
 {
-	return n->env.net->ops->send(n->env.net, peer, n->scratch.data, n->scratch.len, NULL, 0);
+	return n->env.net->ops->send(n->env.net, peer, n->loop.message.data, n->loop.message.len,
+				     NULL, 0);
 }
 
 void node_request_poll(struct node *n)
 {
-	n->woken = true;
+	n->loop.poll_requested = true;
 }
 
 const struct node_config *node_config(const struct node *n)
@@ -74,4 +76,81 @@ const struct node_env *node_env(const struct node *n)
 bool node_is_stopping(const struct node *n)
 {
 	return n->stopping;
+}
+
+uint64_t node_id(const struct node *n)
+{
+	return n->cfg.id;
+}
+
+uint64_t node_now_ms(const struct node *n)
+{
+	return clock_ms(n->env.clock);
+}
+
+bool node_is_draining(const struct node *n)
+{
+	return n->draining;
+}
+
+void node_notify_events(struct node *n, uint32_t shard, uint32_t events)
+{
+	FOREACH_HANDLER(h, n, fsm_events)
+		h->ops->fsm_events(h->arg, shard, events);
+}
+
+bool node_is_quiesced(const struct node *n)
+{
+	return n->quiesced;
+}
+
+bool node_is_halted(const struct node *n)
+{
+	return n->halted;
+}
+
+const struct node_modules *node_modules(const struct node *n)
+{
+	return &n->modules;
+}
+
+struct shard *node_shard(const struct node *n, uint32_t id)
+{
+	return &n->loop.shards[id];
+}
+
+struct shard *node_find_shard(const struct node *n, uint32_t id)
+{
+	return id < n->n_shards ? node_shard(n, id) : NULL;
+}
+
+struct journal *node_journal(const struct node *n)
+{
+	return n->loop.journal;
+}
+
+struct nodemeta *node_stored_meta(struct node *n)
+{
+	return &n->cfg.meta;
+}
+
+bool node_checkpoint_running(const struct node *n)
+{
+	return n->loop.checkpoint_shard != UINT32_MAX;
+}
+
+void node_request_tick(struct node *n)
+{
+	n->loop.next_tick_ms = 0;
+}
+
+void node_work_submit(struct node *n, struct disk_work *work)
+{
+	n->loop.helper_jobs++;
+	n->env.disk->ops->work(n->env.disk, work);
+}
+
+void node_work_finished(struct node *n)
+{
+	n->loop.helper_jobs--;
 }

@@ -9,7 +9,7 @@
 #include "base/cursor.h"
 #include "consensus/node.h"
 
-#define NODE_SUBSYSTEMS_MAX 32
+#define NODE_SUBSYSTEMS_MAX 48
 
 /* Event handlers of a subsystem. Any of them may be NULL. For each event, handlers run in the
  * order of registration. All times are monotonic. */
@@ -33,15 +33,17 @@ struct subsystem_ops {
 	void (*peer_up)(void *arg, uint64_t peer);
 	void (*peer_down)(void *arg, uint64_t peer);
 	/* Frees the subsystem in node_close(). The shards are already closed, and pending requests
-	 * will never complete. */
+	 * will never complete. Subsystems close in reverse order of registration. */
 	void (*close)(void *arg);
 };
 
 /* Registers a subsystem. `ops` is not copied. `arg` is passed to every handler. */
 void node_register(struct node *n, const struct subsystem_ops *ops, void *arg);
 
-/* Returns the `arg` that was registered with `ops`, or NULL. */
-void *node_find_subsystem(const struct node *n, const struct subsystem_ops *ops);
+/* Iterates over the `arg` values that were registered with `ops`. *position starts at 0. Returns
+ * NULL at the end. */
+void *node_next_subsystem(const struct node *n, const struct subsystem_ops *ops,
+			  unsigned *position);
 
 /* Removes the event and message handlers that were registered with `arg`, without calling close().
  * Must not be called from a handler. */
@@ -70,5 +72,14 @@ const struct node_env *node_env(const struct node *n);
 
 /* Returns true once node_stop() has been called. */
 bool node_is_stopping(const struct node *n);
+
+/* Returns this node's ID. */
+uint64_t node_id(const struct node *n);
+
+/* Returns the monotonic time. */
+uint64_t node_now_ms(const struct node *n);
+
+/* Returns true once node_drain() or node_stop() has been called. */
+bool node_is_draining(const struct node *n);
 
 #endif

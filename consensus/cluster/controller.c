@@ -1,9 +1,12 @@
 #include "consensus/cluster/controller.h"
 #include "base/alloc.h"
-#include "consensus/node_impl.h"
+#include "consensus/cluster/node_table.h"
+#include "consensus/cluster/replica_report.h"
+#include "consensus/disk_monitor.h"
+#include "consensus/node_admin.h"
+#include "consensus/node_core.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #define UP_MS 3000			/* as for every hand-over */
 #define STEPS_MAX (3 * PLACE_STEPS_MAX) /* also those whose outcome nobody awaits */
@@ -11,12 +14,12 @@
 struct asked {
 	struct node_change_call call;
 	struct place_step step;
-	struct steward *sw;
+	struct controller *sw;
 	uint32_t round;
 	bool used;
 };
 
-struct steward {
+struct controller {
 	struct node *n;
 	struct reconcile r;
 	struct node_look look;
@@ -24,6 +27,11 @@ struct steward {
 	bool looking;
 	struct asked asked[STEPS_MAX];
 };
+
+static struct controller *state_of(const struct node *n)
+{
+	return node_modules(n)->controller;
+}
 
 bool node_is_kept(const struct node *n)
 {
@@ -34,14 +42,16 @@ bool node_is_kept(const struct node *n)
 
 uint64_t node_unfit(const struct node *n)
 {
-	uint64_t unfit = 0, id, now_ms = clock_ms(n->env.clock);
+	uint64_t unfit = 0, id, now_ms = node_now_ms(n);
 
 	for (id = 1; id < NET_NODE_MAX; id++) {
-		uint64_t up = n->up_since_ms[id];
+		uint64_t up = node_peer(n, id)->connected_ms;
 
-		if (id == n->cfg.id ? n->going || n->level >= LEVEL_REFUSE :
-				      n->leaving[id] || n->peer_level[id] >= LEVEL_REFUSE ||
-					      (up && now_ms - up < UP_MS))
+		if (id == node_id(n) ?
+			    node_is_draining(n) || disk_monitor_level(n) >= LEVEL_REFUSE :
+			    node_peer(n, id)->draining ||
+				    disk_monitor_peer_level(n, id) >= LEVEL_REFUSE ||
+				    (up && now_ms - up < UP_MS))
 			unfit |= 1ull << id;
 	}
 	return unfit;
@@ -49,23 +59,23 @@ uint64_t node_unfit(const struct node *n)
 
 const struct place_plan *node_plan(const struct node *n)
 {
-	return &n->steward->r.plan;
+	return &state_of(n)->r.plan;
 }
 
 static void looked(struct node_look *l)
 {
-	struct steward *sw = l->arg;
+	struct controller *sw = l->arg;
 	uint32_t i;
 
 	sw->looking = false;
-	for (i = 0; i < sw->n->n_shards; i++)
+	for (i = 0; i < node_shards(sw->n); i++)
 		reconcile_viewed(&sw->r, sw->look_round, i, node_picture(sw->n, i));
 }
 
 /* One look answers for all shards. */
 static void view(void *arg, uint32_t shard)
 {
-	struct steward *sw = arg;
+	struct controller *sw = arg;
 
 	if (shard != 0)
 		return;
@@ -92,7 +102,7 @@ static void step(void *arg, const struct place_step *s, bool to_one)
 		[PLACE_PROMOTE] = GROUP_PROMOTE,
 		[PLACE_REMOVE] = GROUP_REMOVE,
 	};
-	struct steward *sw = arg;
+	struct controller *sw = arg;
 	struct asked *a;
 	unsigned i;
 
@@ -113,7 +123,7 @@ static void step(void *arg, const struct place_step *s, bool to_one)
 
 static bool lacks(void *arg, uint8_t id, uint32_t shard)
 {
-	struct steward *sw = arg;
+	struct controller *sw = arg;
 
 	return node_lacks(sw->n, id, shard);
 }
@@ -122,9 +132,9 @@ static const struct reconcile_ops ops = { view, step, lacks };
 
 static bool is_steward(const struct node *n)
 {
-	const struct shard *s = &n->shards[0];
+	const struct shard *s = node_shard(n, 0);
 
-	return s->group && !s->faulty && s->role == GROUP_LEADER && !n->going;
+	return s->group && !s->faulty && s->role == GROUP_LEADER && !node_is_draining(n);
 }
 
 static int may_order(const struct node *n, struct err *e)
@@ -143,7 +153,7 @@ int steward_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to, struc
 	int rv = may_order(n, e);
 
 	if (!rv)
-		rv = reconcile_move(&n->steward->r, clock_ms(n->env.clock), shard, from, to, e);
+		rv = reconcile_move(&state_of(n)->r, node_now_ms(n), shard, from, to, e);
 	return rv;
 }
 
@@ -152,26 +162,35 @@ int steward_balance(struct node *n, struct err *e)
 	int rv = may_order(n, e);
 
 	if (!rv)
-		reconcile_balance(&n->steward->r, clock_ms(n->env.clock));
+		reconcile_balance(&state_of(n)->r, node_now_ms(n));
 	return rv;
 }
 
-void steward_tick(struct node *n, uint64_t now_ms)
+static void on_tick(void *arg, uint64_t now_ms)
 {
+	struct node *n = arg;
 	bool lead = is_steward(n);
 
-	reconcile_tick(&n->steward->r, now_ms, lead, node_members(n), node_reach(n), node_unfit(n));
+	reconcile_tick(&state_of(n)->r, now_ms, lead, node_members(n), node_reach(n),
+		       node_unfit(n));
 }
 
-void steward_open(struct node *n)
+static void on_close(void *arg)
 {
-	n->steward = xcalloc(1, sizeof *n->steward);
-	n->steward->n = n;
-	reconcile_init(&n->steward->r, n->n_shards, &n->cfg.placement, &ops, n->steward);
+	free(state_of(arg));
 }
 
-void steward_close(struct node *n)
+static const struct subsystem_ops handlers = {
+	.tick = on_tick,
+	.close = on_close,
+};
+
+struct controller *controller_create(struct node *n)
 {
-	free(n->steward);
-	n->steward = NULL;
+	struct controller *state = xcalloc(1, sizeof *state);
+
+	state->n = n;
+	reconcile_init(&state->r, node_shards(n), &node_config(n)->placement, &ops, state);
+	node_register(n, &handlers, n);
+	return state;
 }

@@ -20,8 +20,7 @@ const struct place_plan *node_plan(const struct node *n);
 int steward_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to, struct err *e);
 int steward_balance(struct node *n, struct err *e);
 
-void steward_open(struct node *n);
-void steward_close(struct node *n);
-void steward_tick(struct node *n, uint64_t now_ms);
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct controller *controller_create(struct node *n);
 
 #endif

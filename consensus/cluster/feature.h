@@ -33,34 +33,13 @@
  * formats may still change between builds. */
 #define FEATURE_MAX 5u
 
-/* Message between nodes; behind its type, little endian: lowest and highest level of
- * the program, level in force, epoch (u32 each).  What a later version has behind
- * these is not looked at. */
-#define MSG_ABOUT 60
-
 struct node;
 struct cursor;
 
-struct feature_node {
-	uint32_t level;	  /* in force, as far as known; at least 1 */
-	uint32_t epoch;	  /* of the history; 0: this node joined and has not
-				    heard of it yet */
-	uint64_t foreign; /* bits of peers of another history: not heard */
-	uint32_t max;	  /* of this node: FEATURE_MAX, or what it is held at */
-	uint64_t opened_ms;
-	bool raising;
-	struct node_call *call;
-	/* What a peer said on this link; 0: nothing yet. */
-	uint32_t peer_min[NET_NODE_MAX], peer_max[NET_NODE_MAX];
-	uint32_t told[NET_NODE_MAX]; /* level that it was told; 0: none yet */
-};
-
 /* ERR_VERSION when the folder is of a level that this program does not know. */
 int feature_open(struct node *n, struct err *e);
-void feature_release(struct node *n);
 /* From the rows of shard 0, when they are there and after each of its entries. */
 void feature_load(struct node *n);
-void feature_tick(struct node *n);
 void feature_peer_up(struct node *n, uint64_t peer);
 void feature_peer_down(struct node *n, uint64_t peer);
 void feature_on_about(struct node *n, uint64_t peer, struct cursor *c);
@@ -71,5 +50,26 @@ uint32_t feature_of_birth(struct node *n, uint64_t now_ms);
 /* The highest level that all members have said they know; `lacking`: bits of those
  * that have not said that they know this program's. */
 uint32_t feature_possible(struct node *n, uint64_t *lacking);
+
+/* Returns the active feature level as far as this node knows, which is at least 1. */
+uint32_t feature_level(const struct node *n);
+
+/* Returns the highest level that this node supports. */
+uint32_t feature_supported(const struct node *n);
+
+/* Returns the highest level that `peer` announced on its current connection, or 0. */
+uint32_t feature_peer_supported(const struct node *n, uint64_t peer);
+
+/* Returns the cluster epoch, or 0 if this node has joined and not yet learned it. */
+uint32_t feature_epoch(const struct node *n);
+
+/* Changes the cluster epoch in memory only, so that tests can simulate a restore. */
+void feature_override_epoch(struct node *n, uint32_t epoch);
+
+/* Returns true if `peer` is not known to share the cluster epoch, so its messages must be dropped. */
+bool feature_peer_fenced(const struct node *n, uint64_t peer);
+
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct feature_gate *feature_gate_create(struct node *n);
 
 #endif

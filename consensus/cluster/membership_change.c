@@ -1,8 +1,13 @@
 /* Changes of groups asked for on any node: they go to the shard's leader, and what it
  * says comes back (messages: node_impl.h). */
+#include "consensus/cluster/membership_change.h"
 #include "base/alloc.h"
 #include "base/logf.h"
-#include "consensus/node_impl.h"
+#include "consensus/cluster/controller.h"
+#include "consensus/leader_cache.h"
+#include "consensus/node_admin.h"
+#include "consensus/node_core.h"
+#include "consensus/replica/replica.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -20,7 +25,7 @@ struct change {
 	uint32_t about;		       /* shard that is moved, if it is an order; else the same */
 	struct node_change_call *call; /* of this node; NULL: of a peer */
 	uint64_t peer, id;	       /* who asked, and by which number; or who was asked */
-	uint32_t asked_on;	       /* node->links[peer] at that time */
+	uint32_t asked_on;	       /* node_peer(node, peer)->connection at that time */
 	bool sent, done, in_group;
 	struct group_change gc;
 	uint8_t op;
@@ -28,13 +33,23 @@ struct change {
 	char why[WHY_MAX];
 };
 
+struct change_router {
+	struct list pending;
+	uint64_t last_id;
+};
+
+static struct change_router *state_of(const struct node *n)
+{
+	return node_modules(n)->change_router;
+}
+
 static struct change *change_new(struct node *n, struct shard *s)
 {
 	struct change *x = xcalloc(1, sizeof *x);
 
 	x->shard = s;
 	x->about = s ? s->id : 0;
-	list_append(&n->changes, &x->link);
+	list_append(&state_of(n)->pending, &x->link);
 	return x;
 }
 
@@ -47,21 +62,22 @@ static void change_free(struct change *x)
 /* True: a peer has asked and is answered; x is over.  False: its callback is due. */
 static bool answer(struct node *n, struct change *x, int status, const char *why)
 {
+	struct buf *msg;
+
 	x->in_group = x->sent = false;
 	if (x->call) {
 		x->done = true;
 		x->status = status;
 		snprintf(x->why, sizeof x->why, "%s", status ? why : "");
-		n->woken = true;
+		node_request_poll(n);
 		return false;
 	}
-	if (n->links[x->peer] == x->asked_on) {
-		buf_clear(&n->scratch);
-		buf_u8(&n->scratch, MSG_CHANGED);
-		buf_u64(&n->scratch, x->id);
-		buf_u32(&n->scratch, (uint32_t)status);
-		buf_put(&n->scratch, why, status ? strlen(why) : 0);
-		rpc_post(n, x->peer);
+	if (node_peer(n, x->peer)->connection == x->asked_on) {
+		msg = node_message_begin(n, MSG_CHANGE_RESPONSE);
+		buf_u64(msg, x->id);
+		buf_u32(msg, (uint32_t)status);
+		buf_put(msg, why, status ? strlen(why) : 0);
+		node_message_send(n, x->peer);
 	}
 	return true;
 }
@@ -86,7 +102,7 @@ static int want_replica(struct shard *s, uint64_t id, struct err *e)
 {
 	struct node *n = s->node;
 
-	if (!n->up_since_ms[id])
+	if (!node_peer(n, id)->connected_ms)
 		return err_set(e, ERR_BUSY, "node %" PRIu64 " is not connected", id);
 	replica_ask(n, s->id, id);
 	return err_set(e, ERR_BUSY,
@@ -122,7 +138,7 @@ static void run_here(struct node *n, struct change *x)
 	struct err e = { 0 };
 	int rv;
 
-	if (!shard_works(s) || s->going || s->role != GROUP_LEADER) {
+	if (!shard_works(s) || replica_is_retiring(s) || s->role != GROUP_LEADER) {
 		finish(n, x, ERR_NOT_LEADER, "the node asked leads it no more");
 		return;
 	}
@@ -157,8 +173,9 @@ static bool is_change(uint8_t op, uint64_t id)
 	return (op <= GROUP_REMOVE || op == OP_TRANSFER) && id && id < NET_NODE_MAX;
 }
 
-static void on_change(struct node *n, uint64_t peer, struct cursor *c)
+static void on_request(void *arg, uint64_t peer, struct cursor *c)
 {
+	struct node *n = arg;
 	uint64_t id = cursor_u64(c), node;
 	uint32_t shard = cursor_u32(c);
 	uint8_t op = cursor_u8(c), to_one;
@@ -166,22 +183,21 @@ static void on_change(struct node *n, uint64_t peer, struct cursor *c)
 
 	node = cursor_u64(c);
 	to_one = cursor_u8(c);
-	if (!cursor_done(c) || shard >= n->n_shards || to_one > 1 || !is_change(op, node)) {
-		log_event(LOG_WARN, "peer_message_invalid",
-			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_CHANGE);
+	if (!cursor_done(c) || shard >= node_shards(n) || to_one > 1 || !is_change(op, node)) {
+		node_log_malformed(peer, MSG_CHANGE_REQUEST);
 		return;
 	}
-	x = change_new(n, &n->shards[is_order(op) ? 0 : shard]);
+	x = change_new(n, node_shard(n, is_order(op) ? 0 : shard));
 	x->about = shard;
 	x->peer = peer;
 	x->id = id;
-	x->asked_on = n->links[peer];
+	x->asked_on = node_peer(n, peer)->connection;
 	x->op = op;
 	x->gc.id = node;
 	x->gc.to_one = to_one;
 	if (x->shard->role != GROUP_LEADER)
 		lead_redirect(n, x->shard, peer);
-	n->woken = true;
+	node_request_poll(n);
 	run_here(n, x);
 }
 
@@ -189,17 +205,18 @@ static void on_change(struct node *n, uint64_t peer, struct cursor *c)
 
 static void send_to(struct node *n, struct change *x, uint64_t peer)
 {
+	struct buf *msg;
+
 	x->peer = peer;
-	x->id = ++n->change_next;
+	x->id = ++state_of(n)->last_id;
 	x->sent = true;
-	buf_clear(&n->scratch);
-	buf_u8(&n->scratch, MSG_CHANGE);
-	buf_u64(&n->scratch, x->id);
-	buf_u32(&n->scratch, x->about);
-	buf_u8(&n->scratch, x->op);
-	buf_u64(&n->scratch, x->gc.id);
-	buf_u8(&n->scratch, x->gc.to_one);
-	if (rpc_post(n, peer))
+	msg = node_message_begin(n, MSG_CHANGE_REQUEST);
+	buf_u64(msg, x->id);
+	buf_u32(msg, x->about);
+	buf_u8(msg, x->op);
+	buf_u64(msg, x->gc.id);
+	buf_u8(msg, x->gc.to_one);
+	if (node_message_send(n, peer))
 		finish(n, x, ERR_UNAVAILABLE, "no way to the leader");
 }
 
@@ -209,15 +226,15 @@ static void ask(struct node *n, uint32_t shard, uint8_t op, uint64_t id, bool to
 	struct change *x;
 	uint64_t peer;
 
-	if (shard >= n->n_shards)
-		shard = n->n_shards; /* no such one: answered all the same */
-	x = change_new(n, shard < n->n_shards ? &n->shards[is_order(op) ? 0 : shard] : NULL);
+	if (shard >= node_shards(n))
+		shard = node_shards(n); /* no such one: answered all the same */
+	x = change_new(n, shard < node_shards(n) ? node_shard(n, is_order(op) ? 0 : shard) : NULL);
 	x->about = shard;
 	x->call = call;
 	x->op = op;
 	x->gc.id = id;
 	x->gc.to_one = to_one;
-	n->woken = true;
+	node_request_poll(n);
 	if (!x->shard || !is_change(op, id)) {
 		finish(n, x, ERR_INVALID, x->shard ? "no such node" : "no such shard");
 		return;
@@ -254,8 +271,9 @@ void node_balance(struct node *n, struct node_change_call *c)
 	ask(n, 0, OP_BALANCE, 0, false, c);
 }
 
-static void on_answer(struct node *n, uint64_t peer, struct cursor *c)
+static void on_response(void *arg, uint64_t peer, struct cursor *c)
 {
+	struct node *n = arg;
 	uint64_t id = cursor_u64(c);
 	int status = (int)cursor_u32(c);
 	size_t len = cursor_left(c);
@@ -267,7 +285,7 @@ static void on_answer(struct node *n, uint64_t peer, struct cursor *c)
 		len = sizeof why - 1;
 	memcpy(why, c->p, len);
 	why[len] = 0;
-	LIST_FOREACH(it, &n->changes) {
+	LIST_FOREACH(it, &state_of(n)->pending) {
 		struct change *x = container_of(it, struct change, link);
 
 		if (!x->sent || x->peer != peer || x->id != id)
@@ -278,28 +296,11 @@ static void on_answer(struct node *n, uint64_t peer, struct cursor *c)
 	}
 }
 
-bool change_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c)
-{
-	switch (type) {
-	case MSG_MAKE:
-		replica_on_make(n, peer, c);
-		return true;
-	case MSG_CHANGE:
-		on_change(n, peer, c);
-		return true;
-	case MSG_CHANGED:
-		on_answer(n, peer, c);
-		return true;
-	default:
-		return false;
-	}
-}
-
 /* ---- ends ---------------------------------------------------------------------------- */
 
 static struct change *take(struct node *n)
 {
-	struct list *it = list_pop(&n->changes);
+	struct list *it = list_pop(&state_of(n)->pending);
 
 	return it ? container_of(it, struct change, link) : NULL;
 }
@@ -308,13 +309,15 @@ static unsigned count(struct node *n)
 {
 	unsigned k = 0;
 
-	LIST_FOREACH(it, &n->changes)
+	LIST_FOREACH(it, &state_of(n)->pending)
 		k++;
 	return k;
 }
 
-bool changes_done(struct node *n)
+static bool on_poll(void *arg)
 {
+	struct node *n = arg;
+
 	/* What a callback asks for waits for the next round. */
 	unsigned left = count(n);
 	struct change *x;
@@ -326,7 +329,7 @@ bool changes_done(struct node *n)
 		int status = x->status;
 
 		if (!x->done) {
-			list_append(&n->changes, &x->link);
+			list_append(&state_of(n)->pending, &x->link);
 			continue;
 		}
 		memcpy(why, x->why, sizeof why);
@@ -349,7 +352,7 @@ static void gone(struct node *n, const struct shard *s, uint64_t peer, const cha
 		if (is && answer(n, x, ERR_UNKNOWN_OUTCOME, why))
 			free(x);
 		else
-			list_append(&n->changes, &x->link);
+			list_append(&state_of(n)->pending, &x->link);
 	}
 }
 
@@ -358,15 +361,36 @@ void changes_gone(struct shard *s)
 	gone(s->node, s, 0, "the replica stopped");
 }
 
-void changes_on_down(struct node *n, uint64_t peer)
+static void on_peer_down(void *arg, uint64_t peer)
 {
+	struct node *n = arg;
+
 	gone(n, NULL, peer, "the leader's link broke");
 }
 
-void changes_close(struct node *n)
+static void on_close(void *arg)
 {
+	struct node *n = arg;
 	struct list *it;
 
-	while ((it = list_pop(&n->changes)))
+	while ((it = list_pop(&state_of(n)->pending)))
 		free(container_of(it, struct change, link));
+	free(state_of(n));
+}
+
+static const struct subsystem_ops handlers = {
+	.poll = on_poll,
+	.peer_down = on_peer_down,
+	.close = on_close,
+};
+
+struct change_router *change_router_create(struct node *n)
+{
+	struct change_router *state = xcalloc(1, sizeof *state);
+
+	list_init(&state->pending);
+	node_register(n, &handlers, n);
+	node_register_message(n, MSG_CHANGE_REQUEST, on_request, n);
+	node_register_message(n, MSG_CHANGE_RESPONSE, on_response, n);
+	return state;
 }

@@ -2,7 +2,11 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/logf.h"
-#include "consensus/node_impl.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/cluster/slot_table.h"
+#include "consensus/disk_monitor.h"
+#include "consensus/node_core.h"
+#include "consensus/rpc.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -24,7 +28,7 @@ struct save {
 	struct err err;
 };
 
-struct members_node {
+struct node_table_cache {
 	struct node *n;
 	struct members now;
 	uint64_t saved; /* epoch of the file */
@@ -41,34 +45,39 @@ struct members_node {
 	void *arg;
 };
 
+static struct node_table_cache *state_of(const struct node *n)
+{
+	return node_modules(n)->node_table_cache;
+}
+
 const struct members *node_members(const struct node *n)
 {
-	return &n->members->now;
+	return &state_of(n)->now;
 }
 
 void node_members_watch(struct node *n, void (*cb)(void *arg), void *arg)
 {
-	n->members->cb = cb;
-	n->members->arg = arg;
+	state_of(n)->cb = cb;
+	state_of(n)->arg = arg;
 }
 
 void node_members_refresh(struct node *n)
 {
-	n->members->due_ms = 0;
+	state_of(n)->due_ms = 0;
 }
 
 /* ---- who may take part ---------------------------------------------------------- */
 
 const uint8_t *node_knocked(const struct node *n, uint64_t id)
 {
-	if (id >= NET_NODE_MAX || !(n->members->knocks >> id & 1))
+	if (id >= NET_NODE_MAX || !(state_of(n)->knocks >> id & 1))
 		return NULL;
-	return n->members->knocked[id];
+	return state_of(n)->knocked[id];
 }
 
 int node_admit(struct node *n, uint64_t id, const uint8_t disk_id[16], struct err *e)
 {
-	struct members_node *mn = n->members;
+	struct node_table_cache *mn = state_of(n);
 	const struct member *m;
 
 	if (!mn->now.epoch)
@@ -102,32 +111,32 @@ int node_admit(struct node *n, uint64_t id, const uint8_t disk_id[16], struct er
 
 static void tell(struct node *n, uint64_t peer)
 {
-	buf_clear(&n->scratch);
-	buf_u8(&n->scratch, MSG_MEMBERS);
-	buf_u64(&n->scratch, n->members->now.epoch);
+	struct buf *msg = node_message_begin(n, MSG_NODE_TABLE_EPOCH);
+
+	buf_u64(msg, state_of(n)->now.epoch);
 	/* Full: they ask by themselves, if later. */
-	n->env.net->ops->send(n->env.net, peer, n->scratch.data, n->scratch.len, NULL, 0);
+	node_message_send(n, peer);
 }
 
 static void tell_all(struct node *n)
 {
 	uint64_t peer;
 
-	for (peer = 1; peer < NET_NODE_MAX && n->env.net; peer++)
-		if (peer != n->cfg.id && n->up_since_ms[peer])
+	for (peer = 1; peer < NET_NODE_MAX && node_env(n)->net; peer++)
+		if (peer != node_id(n) && node_peer(n, peer)->connected_ms)
 			tell(n, peer);
 }
 
 void members_on_up(struct node *n, uint64_t peer)
 {
 	/* An older version knows no such message. */
-	if (n->members->now.epoch)
+	if (state_of(n)->now.epoch)
 		tell(n, peer);
 }
 
 /* ---- the rows ------------------------------------------------------------------- */
 
-static void take(struct members_node *mn, const struct members *t)
+static void take(struct node_table_cache *mn, const struct members *t)
 {
 	struct node *n = mn->n;
 	unsigned id, rows = 0;
@@ -142,7 +151,7 @@ static void take(struct members_node *mn, const struct members *t)
 			mn->knocks &= ~(1ull << id);
 	}
 	mn->now = *t;
-	mn->changed_ms = clock_ms(n->env.clock);
+	mn->changed_ms = node_now_ms(n);
 	log_event(LOG_INFO, "node_table_changed", "epoch=%" PRIu64 " nodes=%u", t->epoch, rows);
 	tell_all(n);
 	if (mn->cb)
@@ -151,22 +160,23 @@ static void take(struct members_node *mn, const struct members *t)
 
 static void post(struct node *n, uint64_t peer, uint8_t type)
 {
-	buf_clear(&n->scratch);
-	buf_u8(&n->scratch, type);
-	if (type == MSG_MEMBERS_ARE)
-		members_encode(&n->scratch, &n->members->now, n->cfg.cluster_id);
-	rpc_post(n, peer); /* full: it asks again at the next word of an epoch */
+	struct buf *msg = node_message_begin(n, type);
+
+	if (type == MSG_NODE_TABLE_RESPONSE)
+		members_encode(msg, &state_of(n)->now, node_config(n)->cluster_id);
+	node_message_send(n, peer); /* full: it asks again at the next word of an epoch */
 }
 
-static void on_members(struct node *n, uint64_t peer, struct cursor *c)
+static void on_table_epoch(void *arg, uint64_t peer, struct cursor *c)
 {
-	struct members_node *mn = n->members;
+	struct node *n = arg;
+	struct node_table_cache *mn = state_of(n);
 	uint64_t epoch = cursor_u64(c);
 
 	if (!cursor_done(c))
 		return;
 	if (epoch > mn->now.epoch)
-		post(n, peer, MSG_MEMBERS_ASK);
+		post(n, peer, MSG_NODE_TABLE_REQUEST);
 	if (epoch > mn->heard) {
 		mn->heard = epoch;
 		if (epoch > mn->now.epoch)
@@ -174,8 +184,9 @@ static void on_members(struct node *n, uint64_t peer, struct cursor *c)
 	}
 }
 
-static void on_members_are(struct node *n, uint64_t peer, struct cursor *c)
+static void on_table_response(void *arg, uint64_t peer, struct cursor *c)
 {
+	struct node *n = arg;
 	struct members *t;
 	size_t len = cursor_left(c);
 	struct err e = { 0 };
@@ -183,38 +194,27 @@ static void on_members_are(struct node *n, uint64_t peer, struct cursor *c)
 	if (len > MEMBERS_FILE_MAX)
 		return;
 	t = xcalloc(1, sizeof *t);
-	if (members_decode(t, n->cfg.cluster_id, cursor_bytes(c, len), len, &e))
+	if (members_decode(t, node_config(n)->cluster_id, cursor_bytes(c, len), len, &e))
 		log_event(LOG_WARN, "node_table_rejected", "peer=%" PRIu64 " why=%s", peer,
 			  log_quote(e.msg));
-	else if (t->epoch > n->members->now.epoch)
-		take(n->members, t);
+	else if (t->epoch > state_of(n)->now.epoch)
+		take(state_of(n), t);
 	free(t);
 }
 
-bool members_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c)
+static void on_table_request(void *arg, uint64_t peer, struct cursor *c)
 {
-	switch (type) {
-	case MSG_MEMBERS:
-		on_members(n, peer, c);
-		return true;
-	case MSG_MEMBERS_ASK:
-		if (n->members->now.epoch)
-			post(n, peer, MSG_MEMBERS_ARE);
-		return true;
-	case MSG_MEMBERS_ARE:
-		on_members_are(n, peer, c);
-		return true;
-	default:
-		return false;
-	}
+	(void)c;
+	if (state_of(arg)->now.epoch)
+		post(arg, peer, MSG_NODE_TABLE_RESPONSE);
 }
 
 static void asked(struct node_call *call, int status, const struct fsm_result *r)
 {
-	struct members_node *mn = call->arg;
+	struct node_table_cache *mn = call->arg;
 	struct members *t;
 	struct cursor c;
-	uint64_t now_ms = clock_ms(mn->n->env.clock);
+	uint64_t now_ms = node_now_ms(mn->n);
 	uint32_t i;
 
 	mn->asking = false;
@@ -240,22 +240,22 @@ static void asked(struct node_call *call, int status, const struct fsm_result *r
 	free(t);
 }
 
-static void ask(struct members_node *mn, uint64_t now_ms)
+static void ask(struct node_table_cache *mn, uint64_t now_ms)
 {
 	static const uint8_t query[SYSTEM_QUERY_SIZE] = { SYSTEM_QUERY_NODES };
 
-	if (mn->asking || now_ms < mn->due_ms || mn->n->feature.level < FEATURE_NODE_TABLE)
+	if (mn->asking || now_ms < mn->due_ms || feature_level(mn->n) < FEATURE_NODE_TABLE)
 		return;
 	mn->asking = true;
 	mn->ask = (struct node_call){ .cb = asked, .arg = mn };
-	node_query(mn->n, 0, query, sizeof query, &mn->ask);
+	shard_client_query(node_client(mn->n), 0, query, sizeof query, &mn->ask);
 }
 
 /* ---- what a node enters by itself ------------------------------------------------ */
 
 static void entered(struct node_call *call, int status, const struct fsm_result *r)
 {
-	struct members_node *mn = call->arg;
+	struct node_table_cache *mn = call->arg;
 
 	(void)status; /* looked at again at the next tick */
 	(void)r;
@@ -263,7 +263,7 @@ static void entered(struct node_call *call, int status, const struct fsm_result 
 	mn->due_ms = 0;
 }
 
-static void enter(struct members_node *mn, enum node_op op, const struct member *m)
+static void enter(struct node_table_cache *mn, enum node_op op, const struct member *m)
 {
 	struct system_cmd c = system_cmd_set_node(op, m);
 
@@ -272,39 +272,40 @@ static void enter(struct members_node *mn, enum node_op op, const struct member 
 	node_propose_system(mn->n, 0, &c, &mn->enter);
 }
 
-static void enter_founders(struct members_node *mn)
+static void enter_founders(struct node_table_cache *mn)
 {
 	struct node *n = mn->n;
-	struct shard *s = &n->shards[0];
+	struct shard *s = node_shard(n, 0);
 	struct member m = { .state = PLACE_ACTIVE };
 	uint64_t founders;
 	unsigned i;
 
 	if (mn->entering || !s->store || s->faulty || s->role != GROUP_LEADER || !mn->address[0] ||
-	    !n->slots_epoch || n->feature.level < FEATURE_NODE_TABLE)
+	    !slot_table_epoch(n) || feature_level(n) < FEATURE_NODE_TABLE)
 		return;
 	machine_nodes(&s->machine, &founders);
-	for (i = 0; i < n->cfg.n_members; i++)
-		if (!(founders >> n->cfg.members[i] & 1))
+	for (i = 0; i < node_config(n)->n_members; i++)
+		if (!(founders >> node_config(n)->members[i] & 1))
 			break;
-	if (i == n->cfg.n_members)
+	if (i == node_config(n)->n_members)
 		return;
-	m.id = (uint8_t)n->cfg.members[i];
+	m.id = (uint8_t)node_config(n)->members[i];
 	if (mn->address[i])
 		snprintf(m.address, sizeof m.address, "%s", mn->address[i]);
 	enter(mn, NODE_FOUNDER, &m);
 }
 
 /* Only while the row has none: another disk is an operator's decision. */
-static void enter_disk(struct members_node *mn)
+static void enter_disk(struct node_table_cache *mn)
 {
-	struct member m = mn->now.m[mn->n->cfg.id];
+	struct member m = mn->now.m[node_id(mn->n)];
 	static const uint8_t none[16];
 
 	if (mn->entering || m.state == PLACE_NONE || member_has_disk(&m) ||
-	    memcmp(mn->n->cfg.disk_id, none, 16) == 0 || !member_may_become(m.state, m.state))
+	    memcmp(node_config(mn->n)->disk_id, none, 16) == 0 ||
+	    !member_may_become(m.state, m.state))
 		return;
-	memcpy(m.disk_id, mn->n->cfg.disk_id, 16);
+	memcpy(m.disk_id, node_config(mn->n)->disk_id, 16);
 	enter(mn, NODE_SET, &m);
 }
 
@@ -321,51 +322,51 @@ static void save_run(struct disk_work *w)
 static void save_done(struct disk_work *w)
 {
 	struct save *s = w->arg;
-	struct members_node *mn = container_of(s, struct members_node, save);
+	struct node_table_cache *mn = container_of(s, struct node_table_cache, save);
 	struct node *n = mn->n;
 
 	s->running = false;
-	n->snap.works--;
+	node_work_finished(n);
 	if (!s->status) {
 		mn->saved = s->epoch;
 		return;
 	}
-	s->retry_ms = clock_ms(n->env.clock) + SAVE_RETRY_MS;
+	s->retry_ms = node_now_ms(n) + SAVE_RETRY_MS;
 	log_event(LOG_WARN, "node_table_save_failed", "why=%s", log_quote(s->err.msg));
 }
 
 /* Nothing depends on it but where a restart looks for its peers. */
-static void save(struct members_node *mn, uint64_t now_ms)
+static void save(struct node_table_cache *mn, uint64_t now_ms)
 {
 	struct save *s = &mn->save;
 	struct node *n = mn->n;
 
 	if (s->running || mn->saved == mn->now.epoch || now_ms < s->retry_ms ||
-	    n->level >= LEVEL_READONLY || n->stopping)
+	    disk_monitor_level(n) >= LEVEL_READONLY || node_is_stopping(n))
 		return;
 	s->running = true;
-	s->disk = n->env.disk;
+	s->disk = node_env(n)->disk;
 	s->epoch = mn->now.epoch;
 	buf_clear(&s->bytes);
-	members_encode(&s->bytes, &mn->now, n->cfg.cluster_id);
+	members_encode(&s->bytes, &mn->now, node_config(n)->cluster_id);
 	s->work = (struct disk_work){ .run = save_run, .done = save_done, .arg = s };
-	n->snap.works++;
-	n->env.disk->ops->work(n->env.disk, &s->work);
+	node_work_submit(n, &s->work);
 }
 
 /* ---- life ------------------------------------------------------------------------- */
 
-void members_tick(struct node *n, uint64_t now_ms)
+static void on_tick(void *arg, uint64_t now_ms)
 {
-	struct members_node *mn = n->members;
-	struct shard *s = &n->shards[0];
+	struct node *n = arg;
+	struct node_table_cache *mn = state_of(n);
+	struct shard *s = node_shard(n, 0);
 
 	if (s->store && s->machine.nodes_changed) {
 		s->machine.nodes_changed = false;
 		mn->due_ms = 0;
 	}
 	save(mn, now_ms);
-	if (n->going)
+	if (node_is_draining(n))
 		return;
 	enter_founders(mn);
 	enter_disk(mn);
@@ -374,34 +375,42 @@ void members_tick(struct node *n, uint64_t now_ms)
 
 int members_open(struct node *n, struct err *e)
 {
-	struct members_node *mn = xcalloc(1, sizeof *mn);
+	struct node_table_cache *mn = state_of(n);
 	unsigned i;
 	int rv;
 
-	n->members = mn;
-	mn->n = n;
-	for (i = 0; i < n->cfg.n_members; i++) {
-		if (n->cfg.addresses[i])
-			mn->address[i] = xstrdup(n->cfg.addresses[i]);
-		n->cfg.addresses[i] = NULL;
+	for (i = 0; i < node_config(n)->n_members; i++) {
+		if (node_config(n)->addresses[i])
+			mn->address[i] = xstrdup(node_config(n)->addresses[i]);
 	}
-	rv = members_load(&mn->now, n->env.disk, n->cfg.cluster_id, e);
+	rv = members_load(&mn->now, node_env(n)->disk, node_config(n)->cluster_id, e);
 	mn->saved = mn->heard = mn->now.epoch;
 	return rv;
 }
 
-/* After a simulated crash or an orderly stop: no work is running, and calls are
- * forgotten with the node. */
-void members_close(struct node *n)
+static void on_close(void *arg)
 {
-	struct members_node *mn = n->members;
-	unsigned i;
+	struct node_table_cache *state = state_of(arg);
 
-	if (!mn)
-		return;
-	for (i = 0; i < GROUP_VOTERS_MAX; i++)
-		free(mn->address[i]);
-	buf_release(&mn->save.bytes);
-	free(mn);
-	n->members = NULL;
+	for (unsigned i = 0; i < GROUP_VOTERS_MAX; i++)
+		free(state->address[i]);
+	buf_release(&state->save.bytes);
+	free(state);
+}
+
+static const struct subsystem_ops handlers = {
+	.tick = on_tick,
+	.close = on_close,
+};
+
+struct node_table_cache *node_table_cache_create(struct node *n)
+{
+	struct node_table_cache *state = xcalloc(1, sizeof *state);
+
+	state->n = n;
+	node_register(n, &handlers, n);
+	node_register_message(n, MSG_NODE_TABLE_EPOCH, on_table_epoch, n);
+	node_register_message(n, MSG_NODE_TABLE_REQUEST, on_table_request, n);
+	node_register_message(n, MSG_NODE_TABLE_RESPONSE, on_table_response, n);
+	return state;
 }

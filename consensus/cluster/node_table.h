@@ -23,12 +23,6 @@ struct node;
 #define MEMBERS_FILE_MAX (32u << 10) /* bytes */
 #define MEMBERS_VERSION 1
 
-enum members_message {
-	MSG_MEMBERS = 70,
-	MSG_MEMBERS_ASK = 73,
-	MSG_MEMBERS_ARE = 74,
-};
-
 struct members {
 	uint64_t epoch;		       /* of the newest change; 0: no table is known */
 	uint64_t founders;	       /* entered as such, bits by id; also who has left since */
@@ -58,10 +52,9 @@ void node_members_refresh(struct node *n);
 
 /* For node.c and rpc.c. */
 int members_open(struct node *n, struct err *e);
-void members_close(struct node *n);
-void members_tick(struct node *n, uint64_t now_ms);
 void members_on_up(struct node *n, uint64_t peer);
-/* True: the message was one of these. */
-bool members_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c);
+
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct node_table_cache *node_table_cache_create(struct node *n);
 
 #endif

@@ -1,7 +1,9 @@
 #include "consensus/cluster/replica_report.h"
 #include "base/alloc.h"
 #include "base/logf.h"
-#include "consensus/node_impl.h"
+#include "consensus/cluster/node_table.h"
+#include "consensus/node_core.h"
+#include "consensus/replica/replica.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -12,24 +14,39 @@
 enum { SHARD_BUSY = 1 };
 enum { MEMBER_VOTER = 1, MEMBER_READY = 2 };
 
+struct replica_poller {
+	struct list waiting; /* looks that the one under way answers */
+	struct list late;    /* that came since */
+	uint32_t round;
+	bool looking;
+	uint64_t asked, deadline_ms;
+	uint64_t silent; /* bits by id: a look ended without their answer */
+	struct placing view;
+};
+
+static struct replica_poller *state_of(const struct node *n)
+{
+	return node_modules(n)->replica_poller;
+}
+
 uint64_t node_reach(const struct node *n)
 {
-	uint64_t up = 1ull << n->cfg.id, id;
+	uint64_t up = 1ull << node_id(n), id;
 
 	for (id = 1; id < NET_NODE_MAX; id++)
-		if (n->up_since_ms[id])
+		if (node_peer(n, id)->connected_ms)
 			up |= 1ull << id;
 	return up;
 }
 
 const struct shard_picture *node_picture(const struct node *n, uint32_t shard)
 {
-	return &n->placing->shard[shard];
+	return &state_of(n)->view.shard[shard];
 }
 
 bool node_lacks(const struct node *n, uint8_t id, uint32_t shard)
 {
-	const struct placing_peer *p = &n->placing->peer[id];
+	const struct placing_peer *p = &state_of(n)->view.peer[id];
 
 	return p->answered && !(p->holds[shard / 8] >> shard % 8 & 1);
 }
@@ -50,8 +67,8 @@ static bool is_ready(const struct node *n, const struct group_info *gi, unsigned
 {
 	uint64_t id = gi->conf.members[i].id;
 
-	return id == n->cfg.id ||
-	       (n->up_since_ms[id] && gi->member_match[i] + READY_BEHIND >= gi->last_index);
+	return id == node_id(n) || (node_peer(n, id)->connected_ms &&
+				    gi->member_match[i] + READY_BEHIND >= gi->last_index);
 }
 
 static void put_shard(struct node *n, const struct shard *s, struct buf *out)
@@ -70,7 +87,7 @@ static void put_shard(struct node *n, const struct shard *s, struct buf *out)
 		buf_u8(out, (uint8_t)m->id);
 		buf_u8(out, (uint8_t)((m->voter ? MEMBER_VOTER : 0) |
 				      (is_ready(n, &gi, i) ? MEMBER_READY : 0)));
-		buf_u64(out, m->id == n->cfg.id ? gi.last_index : gi.member_match[i]);
+		buf_u64(out, m->id == node_id(n) ? gi.last_index : gi.member_match[i]);
 	}
 }
 
@@ -81,19 +98,19 @@ static void put_all(struct node *n, uint32_t round, struct buf *out)
 	uint16_t led = 0;
 	uint32_t i;
 
-	for (i = 0; i < n->n_shards; i++) {
-		if (is_here(&n->shards[i]))
+	for (i = 0; i < node_shards(n); i++) {
+		if (is_here(node_shard(n, i)))
 			holds[i / 8] |= (uint8_t)(1 << i % 8);
-		if (leads(&n->shards[i]))
+		if (leads(node_shard(n, i)))
 			led++;
 	}
 	buf_u32(out, round);
-	buf_put(out, n->cfg.disk_id, 16);
+	buf_put(out, node_config(n)->disk_id, 16);
 	buf_put(out, holds, sizeof holds);
 	buf_u16(out, led);
-	for (i = 0; led && i < n->n_shards; i++)
-		if (leads(&n->shards[i]))
-			put_shard(n, &n->shards[i], out);
+	for (i = 0; led && i < node_shards(n); i++)
+		if (leads(node_shard(n, i)))
+			put_shard(n, node_shard(n, i), out);
 }
 
 /* ---- what one says ------------------------------------------------------------------ */
@@ -158,76 +175,71 @@ bool placing_take(struct placing *pl, uint32_t n_shards, const struct member *m,
 
 static void take_all(struct node *n, uint64_t from, struct cursor *c)
 {
-	if (!placing_take(n->placing, n->n_shards, &node_members(n)->m[from], from, c))
-		log_event(LOG_WARN, "peer_message_invalid",
-			  "peer=%" PRIu64 " type=%d why=\"malformed\"", from, MSG_PLACES_ARE);
+	if (!placing_take(&state_of(n)->view, node_shards(n), &node_members(n)->m[from], from, c))
+		node_log_malformed(from, MSG_REPORT_RESPONSE);
 }
 
-static void on_ask(struct node *n, uint64_t peer, struct cursor *c)
+static void on_request(void *arg, uint64_t peer, struct cursor *c)
 {
+	struct node *n = arg;
 	uint32_t round = cursor_u32(c);
+	struct buf *msg;
 
 	if (!cursor_done(c))
 		return;
-	buf_clear(&n->scratch);
-	buf_u8(&n->scratch, MSG_PLACES_ARE);
-	put_all(n, round, &n->scratch);
-	n->env.net->ops->send(n->env.net, peer, n->scratch.data, n->scratch.len, NULL, 0);
+	msg = node_message_begin(n, MSG_REPORT_RESPONSE);
+	put_all(n, round, msg);
+	node_message_send(n, peer);
 }
 
-bool placing_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c)
+static void on_response(void *arg, uint64_t peer, struct cursor *c)
 {
-	struct placing *pl = n->placing;
+	struct node *n = arg;
+	struct replica_poller *pl = state_of(n);
 
-	if (type == MSG_PLACES_ASK) {
-		on_ask(n, peer, c);
-		return true;
-	}
-	if (type != MSG_PLACES_ARE)
-		return false;
-	pl->silent &= ~(1ull << peer); /* late, but it talks */
+	pl->silent &= ~(1ull << peer); /* Even a late response shows that the peer is alive. */
 	if (cursor_u32(c) != pl->round || !pl->looking || !(pl->asked >> peer & 1))
-		return true;
+		return;
 	pl->asked &= ~(1ull << peer);
 	take_all(n, peer, c);
-	return true;
 }
 
 /* ---- a look -------------------------------------------------------------------------- */
 
 static void begin(struct node *n, uint64_t now_ms)
 {
-	struct placing *pl = n->placing;
+	struct replica_poller *pl = state_of(n);
 	struct cursor c;
 	uint64_t id;
+	struct buf *msg;
 
 	pl->looking = true;
 	pl->round++;
-	pl->asked = node_reach(n) & ~(1ull << n->cfg.id);
+	pl->asked = node_reach(n) & ~(1ull << node_id(n));
 	pl->deadline_ms = now_ms + PLACING_WAIT_MS;
-	memset(pl->peer, 0, sizeof pl->peer);
-	memset(pl->shard, 0, sizeof pl->shard);
-	buf_clear(&n->scratch);
-	put_all(n, 0, &n->scratch);
-	c = cursor_of(n->scratch.data, n->scratch.len);
+	memset(pl->view.peer, 0, sizeof pl->view.peer);
+	memset(pl->view.shard, 0, sizeof pl->view.shard);
+	/* Process the local report like a response from a peer. */
+	msg = node_message_begin(n, MSG_REPORT_RESPONSE);
+	put_all(n, 0, msg);
+	c = cursor_of(msg->data + 1, msg->len - 1);
 	cursor_u32(&c);
-	take_all(n, n->cfg.id, &c);
+	take_all(n, node_id(n), &c);
 	for (id = 1; id < NET_NODE_MAX; id++) {
 		if (!(pl->asked >> id & 1))
 			continue;
-		buf_clear(&n->scratch);
-		buf_u8(&n->scratch, MSG_PLACES_ASK);
-		buf_u32(&n->scratch, pl->round);
-		if (n->env.net->ops->send(n->env.net, id, n->scratch.data, n->scratch.len, NULL, 0))
+		msg = node_message_begin(n, MSG_REPORT_REQUEST);
+		buf_u32(msg, pl->round);
+		if (node_message_send(n, id))
 			pl->asked &= ~(1ull << id);
 	}
 }
 
 void node_look(struct node *n, struct node_look *l)
 {
-	list_append(&n->placing->late, &l->link);
-	n->tick_ms = 0;
-	n->woken = true;
+	list_append(&state_of(n)->late, &l->link);
+	node_request_tick(n);
+	node_request_poll(n);
 }
 
 void node_look_cancel(struct node *n, struct node_look *l)
@@ -236,9 +248,10 @@ void node_look_cancel(struct node *n, struct node_look *l)
 	list_remove(&l->link);
 }
 
-void placing_tick(struct node *n, uint64_t now_ms)
+static void on_tick(void *arg, uint64_t now_ms)
 {
-	struct placing *pl = n->placing;
+	struct node *n = arg;
+	struct replica_poller *pl = state_of(n);
 	struct list *it;
 
 	pl->asked &= node_reach(n);
@@ -262,21 +275,32 @@ void placing_tick(struct node *n, uint64_t now_ms)
 }
 
 /* On a new link it may be another program. */
-void placing_on_up(struct node *n, uint64_t peer)
+static void on_peer_up(void *arg, uint64_t peer)
 {
-	n->placing->silent &= ~(1ull << peer);
+	struct node *n = arg;
+
+	state_of(n)->silent &= ~(1ull << peer);
 }
 
-void placing_open(struct node *n)
+static void on_close(void *arg)
 {
-	n->placing = xcalloc(1, sizeof *n->placing);
-	list_init(&n->placing->waiting);
-	list_init(&n->placing->late);
+	free(state_of(arg));
 }
 
-/* Who waits is forgotten with the node. */
-void placing_close(struct node *n)
+static const struct subsystem_ops handlers = {
+	.tick = on_tick,
+	.peer_up = on_peer_up,
+	.close = on_close,
+};
+
+struct replica_poller *replica_poller_create(struct node *n)
 {
-	free(n->placing);
-	n->placing = NULL;
+	struct replica_poller *state = xcalloc(1, sizeof *state);
+
+	list_init(&state->waiting);
+	list_init(&state->late);
+	node_register(n, &handlers, n);
+	node_register_message(n, MSG_REPORT_REQUEST, on_request, n);
+	node_register_message(n, MSG_REPORT_RESPONSE, on_response, n);
+	return state;
 }

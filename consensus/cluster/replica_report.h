@@ -16,8 +16,6 @@
 
 #define PLACING_WAIT_MS 3000 /* for answers; who is silent is left out */
 
-enum placing_message { MSG_PLACES_ASK = 71, MSG_PLACES_ARE = 72 };
-
 struct node;
 
 /* The struct is the caller's and stays put until cb, which runs once, from
@@ -43,12 +41,6 @@ struct placing_peer {
 };
 
 struct placing {
-	struct list waiting; /* looks that the one under way answers */
-	struct list late;    /* that came since */
-	uint32_t round;
-	bool looking;
-	uint64_t asked, deadline_ms;
-	uint64_t silent; /* bits by id: a look ended without their answer */
 	struct placing_peer peer[NET_NODE_MAX];
 	struct shard_picture shard[SHARDS_MAX];
 	uint64_t term[SHARDS_MAX];
@@ -58,10 +50,8 @@ struct placing {
  * malformed; what was good before that is taken. */
 bool placing_take(struct placing *pl, uint32_t n_shards, const struct member *m, uint64_t from,
 		  struct cursor *c);
-void placing_open(struct node *n);
-void placing_close(struct node *n);
-void placing_tick(struct node *n, uint64_t now_ms);
-void placing_on_up(struct node *n, uint64_t peer);
-bool placing_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c);
+
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct replica_poller *replica_poller_create(struct node *n);
 
 #endif

@@ -3,7 +3,10 @@
 #include "base/logf.h"
 #include "base/metric.h"
 #include "consensus/cluster/cluster_time.h"
-#include "consensus/node_impl.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/cluster/node_table.h"
+#include "consensus/disk_monitor.h"
+#include "consensus/node_core.h"
 #include "log/meta/clock_file.h"
 
 #include <inttypes.h>
@@ -39,6 +42,11 @@ struct time_sync {
 	} save;
 };
 
+static struct time_sync *state_of(const struct node *n)
+{
+	return node_modules(n)->time_sync;
+}
+
 /* ---- Lamport ceiling ---------------------------------------------------------------- */
 
 static void raise_ceiling(struct time_sync *s, uint64_t minimum)
@@ -55,22 +63,23 @@ static void raise_ceiling(struct time_sync *s, uint64_t minimum)
 
 uint64_t time_sync_lamport_ceiling(struct node *n)
 {
-	raise_ceiling(n->time_sync, 0);
-	return n->time_sync->ceiling;
+	raise_ceiling(state_of(n), 0);
+	return state_of(n)->ceiling;
 }
 
 static void update_ceiling(struct node *n)
 {
-	struct time_sync *s = n->time_sync;
+	struct time_sync *s = state_of(n);
 	uint64_t ms = cluster_time_reference_ms(&s->time), minimum = 0;
 	uint32_t i;
 
 	/* The date covers timestamps that clients still hold after a restore from backup. */
 	if (s->time.confirmed || !s->peers)
 		minimum = (ms < CEILING_TIME_MAX_MS ? ms : CEILING_TIME_MAX_MS) * LAMPORT_PER_MS;
-	for (i = 0; i < n->n_shards; i++)
-		if (shard_works(&n->shards[i]) && store_meta(n->shards[i].store)->clock >= minimum)
-			minimum = store_meta(n->shards[i].store)->clock + 1;
+	for (i = 0; i < node_shards(n); i++)
+		if (shard_works(node_shard(n, i)) &&
+		    store_meta(node_shard(n, i)->store)->clock >= minimum)
+			minimum = store_meta(node_shard(n, i)->store)->clock + 1;
 	raise_ceiling(s, minimum);
 }
 
@@ -78,19 +87,19 @@ static void update_ceiling(struct node *n)
 
 static void update_membership(struct node *n)
 {
-	struct time_sync *s = n->time_sync;
-	bool unknown = n->cfg.joined && !node_members(n)->epoch;
+	struct time_sync *s = state_of(n);
+	bool unknown = node_config(n)->joined && !node_members(n)->epoch;
 
-	s->peers = unknown ? ~(1ull << n->cfg.id) : feature_other_members(n);
+	s->peers = unknown ? ~(1ull << node_id(n)) : feature_other_members(n);
 	/* Below this level, some members may be unable to respond. */
-	s->time.needs_majority = s->peers && n->feature.level >= FEATURE_ISOLATION;
+	s->time.needs_majority = s->peers && feature_level(n) >= FEATURE_ISOLATION;
 	if (!s->peers)
 		s->time.confirmed = s->time.has_majority = false;
 }
 
 static void count_votes(struct node *n)
 {
-	struct time_sync *s = n->time_sync;
+	struct time_sync *s = state_of(n);
 	unsigned members = (unsigned)__builtin_popcountll(s->peers) + 1;
 
 	if (s->peers)
@@ -100,8 +109,9 @@ static void count_votes(struct node *n)
 
 static void start_round(struct node *n)
 {
-	struct time_sync *s = n->time_sync;
+	struct time_sync *s = state_of(n);
 	uint64_t peer;
+	struct buf *msg;
 
 	if (s->round.pending)
 		count_votes(n);
@@ -111,12 +121,11 @@ static void start_round(struct node *n)
 	s->round.count = 1;
 	s->round.pending = 0;
 	for (peer = 1; peer < NET_NODE_MAX; peer++) {
-		if (!(s->peers >> peer & 1) || n->feature.peer_max[peer] < FEATURE_ISOLATION)
+		if (!(s->peers >> peer & 1) || feature_peer_supported(n, peer) < FEATURE_ISOLATION)
 			continue;
-		buf_clear(&n->scratch);
-		buf_u8(&n->scratch, MSG_TIME_REQUEST);
-		buf_u64(&n->scratch, s->round.started_ms);
-		if (!rpc_post(n, peer))
+		msg = node_message_begin(n, MSG_TIME_REQUEST);
+		buf_u64(msg, s->round.started_ms);
+		if (!node_message_send(n, peer))
 			s->round.pending |= 1ull << peer;
 	}
 	if (!s->round.pending)
@@ -125,29 +134,31 @@ static void start_round(struct node *n)
 
 void time_sync_peer_ready(struct node *n)
 {
-	if (!n->time_sync->time.has_majority)
+	if (!state_of(n)->time.has_majority)
 		start_round(n);
 }
 
-static void handle_request(struct node *n, uint64_t peer, struct cursor *c)
+static void handle_request(void *arg, uint64_t peer, struct cursor *c)
 {
-	struct cluster_time *t = &n->time_sync->time;
+	struct node *n = arg;
+	struct cluster_time *t = &state_of(n)->time;
 	uint64_t sent_ms = cursor_u64(c);
+	struct buf *msg;
 
 	if (c->bad)
 		return;
-	buf_clear(&n->scratch);
-	buf_u8(&n->scratch, MSG_TIME_RESPONSE);
-	buf_u64(&n->scratch, sent_ms);
-	buf_u64(&n->scratch, clock_wall_ms(t->system));
-	buf_u64(&n->scratch, t->confirmed ? cluster_time_reference_ms(t) : 0);
-	buf_u64(&n->scratch, time_sync_lamport_ceiling(n));
-	rpc_post(n, peer); /* if the link is full, the peer polls again */
+	msg = node_message_begin(n, MSG_TIME_RESPONSE);
+	buf_u64(msg, sent_ms);
+	buf_u64(msg, clock_wall_ms(t->system));
+	buf_u64(msg, t->confirmed ? cluster_time_reference_ms(t) : 0);
+	buf_u64(msg, time_sync_lamport_ceiling(n));
+	node_message_send(n, peer); /* if the link is full, the peer polls again */
 }
 
-static void handle_response(struct node *n, uint64_t peer, struct cursor *c)
+static void handle_response(void *arg, uint64_t peer, struct cursor *c)
 {
-	struct time_sync *s = n->time_sync;
+	struct node *n = arg;
+	struct time_sync *s = state_of(n);
 	uint64_t sent_ms = cursor_u64(c), system_ms = cursor_u64(c);
 	uint64_t cluster_ms = cursor_u64(c), ceiling = cursor_u64(c);
 	uint64_t round_trip_ms = clock_ms(s->time.system) - sent_ms;
@@ -168,17 +179,6 @@ static void handle_response(struct node *n, uint64_t peer, struct cursor *c)
 		count_votes(n);
 }
 
-bool time_sync_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c)
-{
-	if (type == MSG_TIME_REQUEST)
-		handle_request(n, peer, c);
-	else if (type == MSG_TIME_RESPONSE)
-		handle_response(n, peer, c);
-	else
-		return false;
-	return true;
-}
-
 /* ---- the clock file ----------------------------------------------------------------- */
 
 static void write_file(struct disk_work *w)
@@ -192,9 +192,9 @@ static void write_file(struct disk_work *w)
 static void on_file_written(struct disk_work *w)
 {
 	struct node *n = w->arg;
-	struct time_sync *s = n->time_sync;
+	struct time_sync *s = state_of(n);
 
-	n->snap.works--;
+	node_work_finished(n);
 	s->save.running = false;
 	if (s->save.status)
 		log_event(LOG_WARN, "clock_file_failed", "why=%s", log_quote(s->save.err.msg));
@@ -202,12 +202,12 @@ static void on_file_written(struct disk_work *w)
 
 static void save_if_due(struct node *n, uint64_t now_ms)
 {
-	struct time_sync *s = n->time_sync;
+	struct time_sync *s = state_of(n);
 	struct clock_file file;
 	bool stepped = llabs(s->time.reference - s->save.reference) > CLOCK_STEP_MS ||
 		       llabs(s->time.floor - s->save.floor) > CLOCK_STEP_MS;
 
-	if (s->save.running || n->deaf || n->level >= LEVEL_READONLY ||
+	if (s->save.running || node_is_quiesced(n) || disk_monitor_level(n) >= LEVEL_READONLY ||
 	    (now_ms < s->save.due_ms && !stepped))
 		return;
 	file.reference_ms = cluster_time_reference_ms(&s->time);
@@ -219,8 +219,7 @@ static void save_if_due(struct node *n, uint64_t now_ms)
 	s->save.due_ms = now_ms + SAVE_INTERVAL_MS;
 	s->save.running = true;
 	s->save.work = (struct disk_work){ .run = write_file, .done = on_file_written, .arg = n };
-	n->snap.works++;
-	s->save.disk->ops->work(s->save.disk, &s->save.work);
+	node_work_submit(n, &s->save.work);
 }
 
 static int read_file(struct disk *disk, struct clock_file *file, struct err *e)
@@ -242,18 +241,19 @@ static uint64_t newest_record_ms(const struct node *n)
 	uint64_t ms = 0;
 	uint32_t i;
 
-	for (i = 0; i < n->n_shards; i++)
-		if (shard_works(&n->shards[i]) && store_meta(n->shards[i].store)->last_time_ms > ms)
-			ms = store_meta(n->shards[i].store)->last_time_ms;
+	for (i = 0; i < node_shards(n); i++)
+		if (shard_works(node_shard(n, i)) &&
+		    store_meta(node_shard(n, i)->store)->last_time_ms > ms)
+			ms = store_meta(node_shard(n, i)->store)->last_time_ms;
 	return ms;
 }
 
 void time_sync_load(struct node *n)
 {
-	struct time_sync *s = n->time_sync;
+	struct time_sync *s = state_of(n);
 	struct clock_file file = { 0 };
 	struct err e = { 0 };
-	int rv = read_file(n->env.disk, &file, &e);
+	int rv = read_file(node_env(n)->disk, &file, &e);
 	uint64_t saved_ms = rv ? newest_record_ms(n) : file.reference_ms;
 
 	if (!rv)
@@ -263,7 +263,8 @@ void time_sync_load(struct node *n)
 	if (file.floor_ms)
 		s->time.floor = (int64_t)(file.floor_ms - s->opened_ms);
 	if (saved_ms && saved_ms <= CLOCK_UNIX_MAX_MS)
-		cluster_time_restore(&s->time, saved_ms, n->cfg.max_downtime_ms + SAVE_INTERVAL_MS);
+		cluster_time_restore(&s->time, saved_ms,
+				     node_config(n)->max_downtime_ms + SAVE_INTERVAL_MS);
 	start_round(n);
 }
 
@@ -293,27 +294,39 @@ static void report_status(struct time_sync *s, uint64_t now_ms)
 	s->logged_suspension = suspension != NULL;
 }
 
+static void on_tick(void *arg, uint64_t now_ms)
+{
+	struct node *n = arg;
+	struct time_sync *s = state_of(n);
+
+	cluster_time_update(&s->time);
+	if (now_ms >= s->round.started_ms + TIME_POLL_MS && !node_is_quiesced(n))
+		start_round(n);
+	report_status(s, now_ms);
+	save_if_due(n, now_ms);
+}
+
 struct clock *node_clock(struct node *n)
 {
-	return n->env.clock;
+	return &state_of(n)->time.clock;
 }
 
 void node_time_info(struct node *n, struct node_time_info *out)
 {
-	struct cluster_time *t = &n->time_sync->time;
+	struct cluster_time *t = &state_of(n)->time;
 
 	*out = (struct node_time_info){ .system_ms = clock_wall_ms(t->system),
 					.cluster_ms = clock_wall_ms(&t->clock),
 					.expiry_ms = clock_expiry_ms(&t->clock),
 					.skew_ms = cluster_time_skew_ms(t),
-					.has_peers = n->time_sync->peers != 0,
+					.has_peers = state_of(n)->peers != 0,
 					.has_majority = t->has_majority,
 					.suspension = cluster_time_suspension(t) };
 }
 
 int node_time_accept(struct node *n, struct err *e)
 {
-	struct cluster_time *t = &n->time_sync->time;
+	struct cluster_time *t = &state_of(n)->time;
 	int64_t skew = cluster_time_skew_ms(t);
 
 	if (t->has_majority && llabs(skew) > TIME_AGREEMENT_MS)
@@ -324,13 +337,13 @@ int node_time_accept(struct node *n, struct err *e)
 	log_event(LOG_INFO, "clock_accepted", "skew_ms=%" PRId64, skew);
 	cluster_time_confirm(t, cluster_time_system_offset(t));
 	update_membership(n);
-	time_sync_tick(n, clock_ms(t->system));
+	on_tick(n, clock_ms(t->system));
 	return 0;
 }
 
 uint64_t node_file_cutoff_ms(struct node *n, uint64_t age_ms)
 {
-	struct time_sync *s = n->time_sync;
+	struct time_sync *s = state_of(n);
 	uint64_t expiry_ms = clock_expiry_ms(&s->time.clock);
 
 	if (s->skewed_ms && clock_ms(s->time.system) - s->skewed_ms < age_ms)
@@ -340,29 +353,25 @@ uint64_t node_file_cutoff_ms(struct node *n, uint64_t age_ms)
 
 /* ---- lifecycle ---------------------------------------------------------------------- */
 
-void time_sync_open(struct node *n)
+static void on_close(void *arg)
 {
-	struct time_sync *s = xcalloc(1, sizeof *s);
-
-	cluster_time_init(&s->time, n->env.clock);
-	s->opened_ms = s->ceiling_ms = clock_ms(n->env.clock);
-	s->save.disk = n->env.disk;
-	n->time_sync = s;
-	n->env.clock = &s->time.clock;
+	free(state_of(arg));
 }
 
-void time_sync_close(struct node *n)
-{
-	free(n->time_sync);
-}
+static const struct subsystem_ops handlers = {
+	.tick = on_tick,
+	.close = on_close,
+};
 
-void time_sync_tick(struct node *n, uint64_t now_ms)
+struct time_sync *time_sync_create(struct node *n)
 {
-	struct time_sync *s = n->time_sync;
+	struct time_sync *state = xcalloc(1, sizeof *state);
 
-	cluster_time_update(&s->time);
-	if (now_ms >= s->round.started_ms + TIME_POLL_MS && !n->deaf)
-		start_round(n);
-	report_status(s, now_ms);
-	save_if_due(n, now_ms);
+	cluster_time_init(&state->time, node_env(n)->clock);
+	state->opened_ms = state->ceiling_ms = node_now_ms(n);
+	state->save.disk = node_env(n)->disk;
+	node_register(n, &handlers, n);
+	node_register_message(n, MSG_TIME_REQUEST, handle_request, n);
+	node_register_message(n, MSG_TIME_RESPONSE, handle_response, n);
+	return state;
 }

@@ -21,11 +21,6 @@
 
 #define TIME_POLL_MS 1000
 
-enum time_message {
-	MSG_TIME_REQUEST = 90,
-	MSG_TIME_RESPONSE = 91,
-};
-
 struct node;
 
 struct node_time_info {
@@ -50,17 +45,14 @@ uint64_t node_file_cutoff_ms(struct node *n, uint64_t age_ms);
 
 /* The remaining functions are internal to consensus/. */
 
-/* Replaces n->env.clock by the cluster clock. */
-void time_sync_open(struct node *n);
 /* Restores the saved state. Call when the shards are open. */
 void time_sync_load(struct node *n);
-void time_sync_close(struct node *n);
-void time_sync_tick(struct node *n, uint64_t now_ms);
 /* Starts a polling round at once if the node has no majority. */
 void time_sync_peer_ready(struct node *n);
-/* Returns false if `type` is not a time_message. */
-bool time_sync_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c);
 /* Returns the current Lamport ceiling, at most LAMPORT_CEILING_MAX. */
 uint64_t time_sync_lamport_ceiling(struct node *n);
+
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct time_sync *time_sync_create(struct node *n);
 
 #endif

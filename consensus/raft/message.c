@@ -23,6 +23,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/logf.h"
+#include "consensus/transport/message_type.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -35,7 +36,7 @@
 void msg_begin(struct group *g, enum group_msg kind)
 {
 	buf_clear(&g->out);
-	buf_u8(&g->out, NODE_MSG_GROUP);
+	buf_u8(&g->out, MSG_RAFT);
 	buf_u32(&g->out, g->cfg.shard);
 	buf_u8(&g->out, (uint8_t)kind);
 }

@@ -241,7 +241,6 @@ void group_tell_needed(struct group *g);
 
 /* Every message between nodes starts with one byte NODE_MSG_*; a group's then
  * has the shard (u32), and group_receive gets what follows. */
-#define NODE_MSG_GROUP 1
 #define GROUP_MSG_HEAD 5
 
 #endif

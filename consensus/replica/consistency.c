@@ -3,7 +3,10 @@
 #include "base/assert.h"
 #include "base/logf.h"
 #include "base/metric.h"
-#include "consensus/node_impl.h"
+#include "consensus/leader_cache.h"
+#include "consensus/node_admin.h"
+#include "consensus/node_core.h"
+#include "consensus/replica/replica.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -26,7 +29,7 @@ struct compare_run {
 
 /* A call of this node. */
 struct verify {
-	struct list link;	  /* node->compare.verifies */
+	struct list link;	  /* state_of(node)->verifies */
 	struct node_verify *call; /* NULL: given up */
 	uint64_t id, peer, due_ms;
 	bool done;
@@ -34,10 +37,30 @@ struct verify {
 	struct compare_result result;
 };
 
-void compare_init(struct node *n, uint64_t every_ms)
+struct compare_shard {
+	struct compare_run *run; /* of the leader; NULL: none */
+	uint64_t next_ms;	 /* by itself, not before */
+	/* As a member: to be told when it is applied. */
+	uint64_t want_index, want_run, want_peer;
+	/* What was told last, to whom, in which run. */
+	uint64_t told_run, told_peer;
+};
+
+struct consistency_checker {
+	uint64_t every_ms; /* 0: only when asked */
+	uint64_t next_run, next_id;
+	struct list verifies; /* node_verify calls that wait */
+	struct compare_shard shards[];
+};
+
+static struct consistency_checker *state_of(const struct node *n)
 {
-	n->compare.every_ms = every_ms;
-	list_init(&n->compare.verifies);
+	return node_modules(n)->consistency_checker;
+}
+
+static struct compare_shard *shard_state(const struct shard *s)
+{
+	return &state_of(s->node)->shards[s->id];
 }
 
 /* ---- at the member ------------------------------------------------------------------ */
@@ -48,18 +71,18 @@ static void tell(struct shard *s, uint64_t peer, uint64_t run, bool past)
 {
 	struct node *n = s->node;
 	struct compare_roots r = { .shard = s->id, .run = run, .past = past };
+	struct buf *msg;
 
 	store_roots(s->store, &r.roots);
-	s->compare.told_run = run;
-	s->compare.told_peer = peer;
+	shard_state(s)->told_run = run;
+	shard_state(s)->told_peer = peer;
 	if (!peer) {
-		told(s, n->cfg.id, &r);
+		told(s, node_id(n), &r);
 		return;
 	}
-	buf_clear(&n->scratch);
-	buf_u8(&n->scratch, MSG_COMPARE_ROOTS);
-	compare_roots_put(&n->scratch, &r);
-	rpc_post(n, peer);
+	msg = node_message_begin(n, MSG_HASH_RESPONSE);
+	compare_roots_put(msg, &r);
+	node_message_send(n, peer);
 }
 
 /* Tell now, or when the entry is applied. */
@@ -67,37 +90,37 @@ static void want(struct shard *s, uint64_t peer, uint64_t run, uint64_t index)
 {
 	uint64_t at = store_meta(s->store)->applied_index;
 
-	s->compare.want_index = 0;
+	shard_state(s)->want_index = 0;
 	if (at >= index) {
 		tell(s, peer, run, at > index);
 		return;
 	}
-	s->compare.want_index = index;
-	s->compare.want_run = run;
-	s->compare.want_peer = peer;
+	shard_state(s)->want_index = index;
+	shard_state(s)->want_run = run;
+	shard_state(s)->want_peer = peer;
 }
 
 void compare_applied(struct shard *s, uint64_t index)
 {
-	if (s->compare.want_index != index)
+	if (shard_state(s)->want_index != index)
 		return;
-	s->compare.want_index = 0;
-	tell(s, s->compare.want_peer, s->compare.want_run, false);
+	shard_state(s)->want_index = 0;
+	tell(s, shard_state(s)->want_peer, shard_state(s)->want_run, false);
 }
 
-static void on_ask(struct node *n, uint64_t peer, struct cursor *c)
+static void on_hash_request(void *arg, uint64_t peer, struct cursor *c)
 {
+	struct node *n = arg;
 	uint32_t shard = cursor_u32(c);
 	uint64_t run = cursor_u64(c), index = cursor_u64(c);
 
-	if (!cursor_done(c) || shard >= n->n_shards || !index) {
-		log_event(LOG_WARN, "peer_message_invalid",
-			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_COMPARE_ASK);
+	if (!cursor_done(c) || shard >= node_shards(n) || !index) {
+		node_log_malformed(peer, MSG_HASH_REQUEST);
 		return;
 	}
 	/* Who cannot say is silent, and not judged. */
-	if (shard_works(&n->shards[shard]) && !n->shards[shard].going)
-		want(&n->shards[shard], peer, run, index);
+	if (shard_works(node_shard(n, shard)) && !replica_is_retiring(node_shard(n, shard)))
+		want(node_shard(n, shard), peer, run, index);
 }
 
 static void stop(struct shard *s, enum compare_verdict verdict)
@@ -113,23 +136,23 @@ static void stop(struct shard *s, enum compare_verdict verdict)
 	shard_leave(s, verdict == COMPARE_DIFFERS ? FAULT_STATE : FAULT_UNSURE, &why);
 }
 
-static void on_verdict(struct node *n, uint64_t peer, struct cursor *c)
+static void on_verdict(void *arg, uint64_t peer, struct cursor *c)
 {
+	struct node *n = arg;
 	uint32_t shard = cursor_u32(c);
 	uint64_t run = cursor_u64(c);
 	uint8_t verdict = cursor_u8(c);
 	struct shard *s;
 
-	if (!cursor_done(c) || shard >= n->n_shards ||
+	if (!cursor_done(c) || shard >= node_shards(n) ||
 	    (verdict != COMPARE_DIFFERS && verdict != COMPARE_SPLIT)) {
-		log_event(LOG_WARN, "peer_message_invalid",
-			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_COMPARE_VERDICT);
+		node_log_malformed(peer, MSG_HASH_MISMATCH);
 		return;
 	}
-	s = &n->shards[shard];
+	s = node_shard(n, shard);
 	/* Only the leader judges, and only what it was told. */
 	if (shard_works(s) && s->leader == peer && s->role != GROUP_LEADER &&
-	    s->compare.told_peer == peer && s->compare.told_run == run)
+	    shard_state(s)->told_peer == peer && shard_state(s)->told_run == run)
 		stop(s, verdict);
 }
 
@@ -138,8 +161,10 @@ static void on_verdict(struct node *n, uint64_t peer, struct cursor *c)
 static void verified(struct node *n, const struct compare_asker *a, int status,
 		     const struct compare_result *res)
 {
+	struct buf *msg;
+
 	if (!a->peer) {
-		LIST_FOREACH(it, &n->compare.verifies) {
+		LIST_FOREACH(it, &state_of(n)->verifies) {
 			struct verify *v = container_of(it, struct verify, link);
 
 			if (v->id != a->id || v->peer)
@@ -147,27 +172,26 @@ static void verified(struct node *n, const struct compare_asker *a, int status,
 			v->done = true;
 			v->status = status;
 			v->result = *res;
-			n->woken = true;
+			node_request_poll(n);
 		}
 		return;
 	}
-	if (n->links[a->peer] != a->link)
+	if (node_peer(n, a->peer)->connection != a->link)
 		return;
-	buf_clear(&n->scratch);
-	buf_u8(&n->scratch, MSG_VERIFIED);
-	buf_u64(&n->scratch, a->id);
-	buf_u32(&n->scratch, (uint32_t)status);
-	compare_result_put(&n->scratch, res);
-	rpc_post(n, a->peer);
+	msg = node_message_begin(n, MSG_VERIFY_RESPONSE);
+	buf_u64(msg, a->id);
+	buf_u32(msg, (uint32_t)status);
+	compare_result_put(msg, res);
+	node_message_send(n, a->peer);
 }
 
 static void run_end(struct shard *s, int status, const struct compare_result *res)
 {
 	static const struct compare_result none;
-	struct compare_run *r = s->compare.run;
+	struct compare_run *r = shard_state(s)->run;
 	unsigned i;
 
-	s->compare.run = NULL;
+	shard_state(s)->run = NULL;
 	for (i = 0; i < r->n_askers; i++)
 		verified(s->node, &r->askers[i], status, res ? res : &none);
 	free(r);
@@ -175,8 +199,8 @@ static void run_end(struct shard *s, int status, const struct compare_result *re
 
 void compare_gone(struct shard *s)
 {
-	s->compare.want_index = s->compare.told_run = 0;
-	if (s->compare.run)
+	shard_state(s)->want_index = shard_state(s)->told_run = 0;
+	if (shard_state(s)->run)
 		run_end(s, ERR_NOT_LEADER, NULL);
 }
 
@@ -195,13 +219,12 @@ static void ids(uint64_t bits, char out[128])
 static void say(struct shard *s, uint64_t peer, uint64_t run, enum compare_verdict v)
 {
 	struct node *n = s->node;
+	struct buf *msg = node_message_begin(n, MSG_HASH_MISMATCH);
 
-	buf_clear(&n->scratch);
-	buf_u8(&n->scratch, MSG_COMPARE_VERDICT);
-	buf_u32(&n->scratch, s->id);
-	buf_u64(&n->scratch, run);
-	buf_u8(&n->scratch, (uint8_t)v);
-	rpc_post(n, peer);
+	buf_u32(msg, s->id);
+	buf_u64(msg, run);
+	buf_u8(msg, (uint8_t)v);
+	node_message_send(n, peer);
 }
 
 static void act(struct shard *s, uint64_t run, const struct compare_result *res)
@@ -212,7 +235,6 @@ static void act(struct shard *s, uint64_t run, const struct compare_result *res)
 	enum compare_verdict v = res->split ? COMPARE_SPLIT : COMPARE_DIFFERS;
 
 	metric_add(M_CONSISTENCY_CHECKS, 1);
-	s->compare.done++;
 	if (!who)
 		return;
 	metric_add(M_CONSISTENCY_MISMATCHES, 1);
@@ -223,23 +245,24 @@ static void act(struct shard *s, uint64_t run, const struct compare_result *res)
 		  "shard=%u index=%" PRIu64 " same=%s differ=%s silent=%s", s->id, res->index, same,
 		  differ, silent);
 	for (peer = 1; peer < NET_NODE_MAX; peer++)
-		if (who >> peer & 1 && peer != n->cfg.id)
+		if (who >> peer & 1 && peer != node_id(n))
 			say(s, peer, run, v);
-	if (who >> n->cfg.id & 1)
+	if (who >> node_id(n) & 1)
 		stop(s, v);
 }
 
 static void ask_all(struct shard *s)
 {
 	struct node *n = s->node;
-	struct compare_run *r = s->compare.run;
+	struct compare_run *r = shard_state(s)->run;
 	const struct group_conf *conf = group_conf(s->group);
 	struct group_info gi;
 	uint64_t run, index;
 	unsigned i;
+	struct buf *msg;
 
 	group_info(s->group, &gi);
-	run = r->id = ++n->compare.next_run;
+	run = r->id = ++state_of(n)->next_run;
 	index = r->index = gi.last_index;
 	r->term = s->term;
 	r->again = false;
@@ -252,14 +275,13 @@ static void ask_all(struct shard *s)
 	for (i = 0; i < conf->n; i++) {
 		uint64_t id = conf->members[i].id;
 
-		if (id == n->cfg.id || !n->up_since_ms[id])
+		if (id == node_id(n) || !node_peer(n, id)->connected_ms)
 			continue;
-		buf_clear(&n->scratch);
-		buf_u8(&n->scratch, MSG_COMPARE_ASK);
-		buf_u32(&n->scratch, s->id);
-		buf_u64(&n->scratch, run);
-		buf_u64(&n->scratch, index);
-		rpc_post(n, id);
+		msg = node_message_begin(n, MSG_HASH_REQUEST);
+		buf_u32(msg, s->id);
+		buf_u64(msg, run);
+		buf_u64(msg, index);
+		node_message_send(n, id);
 	}
 	want(s, 0, run, index); /* may end it */
 }
@@ -267,15 +289,15 @@ static void ask_all(struct shard *s)
 /* 0: it runs, and the asker is told. */
 static int begin(struct shard *s, const struct compare_asker *a, uint64_t now_ms)
 {
-	struct compare_run *r = s->compare.run;
+	struct compare_run *r = shard_state(s)->run;
 	bool fresh = !r;
 
-	if (!shard_works(s) || s->role != GROUP_LEADER || s->node->stopping)
+	if (!shard_works(s) || s->role != GROUP_LEADER || node_is_stopping(s->node))
 		return ERR_NOT_LEADER;
 	if (!group_conf(s->group)->n || (r && r->n_askers == COMPARE_ASKERS_MAX))
 		return ERR_BUSY;
 	if (fresh) {
-		r = s->compare.run = xcalloc(1, sizeof *r);
+		r = shard_state(s)->run = xcalloc(1, sizeof *r);
 		r->begun_ms = now_ms;
 	}
 	if (a)
@@ -290,15 +312,15 @@ static bool all_told(const struct node *n, const struct compare_run *r)
 	unsigned i;
 
 	for (i = 0; i < r->poll.n; i++)
-		if (!r->poll.of[i].told &&
-		    (r->poll.of[i].id == n->cfg.id || n->up_since_ms[r->poll.of[i].id]))
+		if (!r->poll.of[i].told && (r->poll.of[i].id == node_id(n) ||
+					    node_peer(n, r->poll.of[i].id)->connected_ms))
 			return false;
 	return true;
 }
 
 static void look(struct shard *s, uint64_t now_ms)
 {
-	struct compare_run *r = s->compare.run;
+	struct compare_run *r = shard_state(s)->run;
 	struct compare_result res;
 	uint64_t id = r->id;
 
@@ -321,7 +343,7 @@ static void look(struct shard *s, uint64_t now_ms)
 
 static void told(struct shard *s, uint64_t peer, const struct compare_roots *in)
 {
-	struct compare_run *r = s->compare.run;
+	struct compare_run *r = shard_state(s)->run;
 	unsigned i;
 
 	if (!r || in->run != r->id)
@@ -338,53 +360,53 @@ static void told(struct shard *s, uint64_t peer, const struct compare_roots *in)
 	r->poll.of[i].roots = in->roots;
 }
 
-static void on_roots(struct node *n, uint64_t peer, struct cursor *c)
+static void on_hash_response(void *arg, uint64_t peer, struct cursor *c)
 {
+	struct node *n = arg;
 	struct compare_roots r;
 
-	if (!compare_roots_get(&r, c) || r.shard >= n->n_shards) {
-		log_event(LOG_WARN, "peer_message_invalid",
-			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_COMPARE_ROOTS);
+	if (!compare_roots_get(&r, c) || r.shard >= node_shards(n)) {
+		node_log_malformed(peer, MSG_HASH_RESPONSE);
 		return;
 	}
-	told(&n->shards[r.shard], peer, &r);
+	told(node_shard(n, r.shard), peer, &r);
 }
 
 /* ---- asked for ---------------------------------------------------------------------- */
 
-static void on_verify(struct node *n, uint64_t peer, struct cursor *c)
+static void on_verify_request(void *arg, uint64_t peer, struct cursor *c)
 {
+	struct node *n = arg;
 	static const struct compare_result none;
-	struct compare_asker a = { .peer = peer, .link = n->links[peer] };
+	struct compare_asker a = { .peer = peer, .link = node_peer(n, peer)->connection };
 	uint32_t shard;
 	int rv;
 
 	a.id = cursor_u64(c);
 	shard = cursor_u32(c);
-	if (!cursor_done(c) || shard >= n->n_shards) {
-		log_event(LOG_WARN, "peer_message_invalid",
-			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_VERIFY);
+	if (!cursor_done(c) || shard >= node_shards(n)) {
+		node_log_malformed(peer, MSG_VERIFY_REQUEST);
 		return;
 	}
-	rv = begin(&n->shards[shard], &a, clock_ms(n->env.clock));
+	rv = begin(node_shard(n, shard), &a, node_now_ms(n));
 	if (rv == ERR_NOT_LEADER)
-		lead_redirect(n, &n->shards[shard], peer);
+		lead_redirect(n, node_shard(n, shard), peer);
 	if (rv)
 		verified(n, &a, rv, &none);
 }
 
-static void on_verified(struct node *n, uint64_t peer, struct cursor *c)
+static void on_verify_response(void *arg, uint64_t peer, struct cursor *c)
 {
+	struct node *n = arg;
 	uint64_t id = cursor_u64(c);
 	int status = (int)cursor_u32(c);
 	struct compare_result res;
 
 	if (!compare_result_get(&res, c) || status > 0) {
-		log_event(LOG_WARN, "peer_message_invalid",
-			  "peer=%" PRIu64 " type=%d why=\"malformed\"", peer, MSG_VERIFIED);
+		node_log_malformed(peer, MSG_VERIFY_RESPONSE);
 		return;
 	}
-	LIST_FOREACH(it, &n->compare.verifies) {
+	LIST_FOREACH(it, &state_of(n)->verifies) {
 		struct verify *v = container_of(it, struct verify, link);
 
 		if (v->id != id || v->peer != peer || v->done)
@@ -392,34 +414,36 @@ static void on_verified(struct node *n, uint64_t peer, struct cursor *c)
 		v->done = true;
 		v->status = status;
 		v->result = res;
-		n->woken = true;
+		node_request_poll(n);
 	}
 }
 
 void node_verify(struct node *n, uint32_t shard, struct node_verify *call)
 {
 	struct verify *v = xcalloc(1, sizeof *v);
-	uint64_t now_ms = clock_ms(n->env.clock);
-	struct compare_asker a = { .id = ++n->compare.next_id };
-	struct shard *s = shard < n->n_shards ? &n->shards[shard] : NULL;
+	uint64_t now_ms = node_now_ms(n);
+	struct compare_asker a = { .id = ++state_of(n)->next_id };
+	struct shard *s = shard < node_shards(n) ? node_shard(n, shard) : NULL;
+	struct buf *msg;
 
 	v->call = call;
 	v->id = a.id;
 	v->due_ms = now_ms + VERIFY_WAIT_MS;
 	call->priv = v;
-	list_append(&n->compare.verifies, &v->link);
-	n->woken = true;
+	list_append(&state_of(n)->verifies, &v->link);
+	node_request_poll(n);
 	if (!s) {
 		v->status = ERR_NOT_FOUND;
 	} else if (s->role == GROUP_LEADER) {
 		v->status = begin(s, &a, now_ms);
 	} else {
 		v->peer = lead_of(n, s);
-		buf_clear(&n->scratch);
-		buf_u8(&n->scratch, MSG_VERIFY);
-		buf_u64(&n->scratch, v->id);
-		buf_u32(&n->scratch, shard);
-		v->status = !v->peer ? ERR_NOT_LEADER : rpc_post(n, v->peer) ? ERR_UNAVAILABLE : 0;
+		msg = node_message_begin(n, MSG_VERIFY_REQUEST);
+		buf_u64(msg, v->id);
+		buf_u32(msg, shard);
+		v->status = !v->peer			  ? ERR_NOT_LEADER :
+			    node_message_send(n, v->peer) ? ERR_UNAVAILABLE :
+							    0;
 	}
 	v->done |= v->status != 0;
 }
@@ -433,11 +457,12 @@ void node_verify_cancel(struct node *n, struct node_verify *call)
 	v->done = true;
 }
 
-bool compare_done(struct node *n)
+static bool on_poll(void *arg)
 {
+	struct node *n = arg;
 	bool did = false;
 
-	LIST_FOREACH_SAFE(it, &n->compare.verifies) {
+	LIST_FOREACH_SAFE(it, &state_of(n)->verifies) {
 		struct verify *v = container_of(it, struct verify, link);
 
 		if (!v->done)
@@ -453,39 +478,18 @@ bool compare_done(struct node *n)
 
 /* ---- for the node ------------------------------------------------------------------- */
 
-bool compare_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c)
+static void on_peer_down(void *arg, uint64_t peer)
 {
-	switch (type) {
-	case MSG_COMPARE_ASK:
-		on_ask(n, peer, c);
-		return true;
-	case MSG_COMPARE_ROOTS:
-		on_roots(n, peer, c);
-		return true;
-	case MSG_COMPARE_VERDICT:
-		on_verdict(n, peer, c);
-		return true;
-	case MSG_VERIFY:
-		on_verify(n, peer, c);
-		return true;
-	case MSG_VERIFIED:
-		on_verified(n, peer, c);
-		return true;
-	default:
-		return false;
-	}
-}
+	struct node *n = arg;
 
-void compare_on_down(struct node *n, uint64_t peer)
-{
-	LIST_FOREACH(it, &n->compare.verifies) {
+	LIST_FOREACH(it, &state_of(n)->verifies) {
 		struct verify *v = container_of(it, struct verify, link);
 
 		if (v->peer != peer || v->done)
 			continue;
 		v->done = true;
 		v->status = ERR_UNAVAILABLE;
-		n->woken = true;
+		node_request_poll(n);
 	}
 }
 
@@ -493,49 +497,85 @@ void compare_on_down(struct node *n, uint64_t peer)
 static void by_itself(struct shard *s, uint64_t now_ms)
 {
 	struct node *n = s->node;
-	uint64_t every = n->compare.every_ms;
+	uint64_t every = state_of(n)->every_ms;
 
-	if (!s->compare.next_ms)
-		s->compare.next_ms = now_ms + rand_below(n->env.rand, every) + 1;
-	if (now_ms < s->compare.next_ms)
+	if (!shard_state(s)->next_ms)
+		shard_state(s)->next_ms = now_ms + rand_below(node_env(n)->rand, every) + 1;
+	if (now_ms < shard_state(s)->next_ms)
 		return;
-	s->compare.next_ms = now_ms + every;
+	shard_state(s)->next_ms = now_ms + every;
 	if (s->role == GROUP_LEADER && shard_has_peers(s))
 		begin(s, NULL, now_ms);
 }
 
-void compare_tick(struct node *n, uint64_t now_ms)
+static void on_tick(void *arg, uint64_t now_ms)
 {
+	struct node *n = arg;
 	uint32_t i;
 
-	LIST_FOREACH(it, &n->compare.verifies) {
+	LIST_FOREACH(it, &state_of(n)->verifies) {
 		struct verify *v = container_of(it, struct verify, link);
 
 		if (v->done || now_ms < v->due_ms)
 			continue;
 		v->done = true;
 		v->status = ERR_TIMEOUT;
-		n->woken = true;
+		node_request_poll(n);
 	}
-	for (i = 0; i < n->n_shards; i++) {
-		struct shard *s = &n->shards[i];
+	for (i = 0; i < node_shards(n); i++) {
+		struct shard *s = node_shard(n, i);
 
-		if (s->compare.run)
+		if (shard_state(s)->run)
 			look(s, now_ms);
-		else if (n->compare.every_ms && shard_works(s) && !n->stopping)
+		else if (state_of(n)->every_ms && shard_works(s) && !node_is_stopping(n))
 			by_itself(s, now_ms);
 	}
 }
 
-void compare_close(struct node *n)
+static void on_close(void *arg)
 {
+	struct node *n = arg;
 	struct list *it;
 	uint32_t i;
 
-	for (i = 0; i < n->n_shards; i++) {
-		free(n->shards[i].compare.run);
-		n->shards[i].compare.run = NULL;
+	for (i = 0; i < node_shards(n); i++) {
+		free(shard_state(node_shard(n, i))->run);
+		shard_state(node_shard(n, i))->run = NULL;
 	}
-	while ((it = list_pop(&n->compare.verifies)))
+	while ((it = list_pop(&state_of(n)->verifies)))
 		free(container_of(it, struct verify, link));
+	free(state_of(n));
+}
+
+uint64_t consistency_last_started(const struct node *n)
+{
+	return state_of(n)->next_run;
+}
+
+uint64_t consistency_last_reported(const struct shard *s)
+{
+	return shard_state(s)->told_run;
+}
+
+static const struct subsystem_ops handlers = {
+	.poll = on_poll,
+	.tick = on_tick,
+	.peer_down = on_peer_down,
+	.close = on_close,
+};
+
+struct consistency_checker *consistency_checker_create(struct node *n)
+{
+	struct consistency_checker *state =
+		xcalloc(1, sizeof *state + node_shards(n) * sizeof state->shards[0]);
+
+	state->every_ms = node_config(n)->compare_ms;
+	list_init(&state->verifies);
+	node_register(n, &handlers, n);
+	node_register_message(n, MSG_HASH_REQUEST, on_hash_request, n);
+	node_register_message(n, MSG_HASH_RESPONSE, on_hash_response, n);
+	node_register_message(n, MSG_HASH_MISMATCH, on_verdict, n);
+	node_register_message(n, MSG_VERIFY_REQUEST, on_verify_request, n);
+	node_register_message(n, MSG_VERIFY_RESPONSE, on_verify_response, n);
+	return state;
 }

@@ -35,13 +35,6 @@
  *   VERIFY   id u64, shard u32: compare now, from a node that does not lead it
  *   VERIFIED id u64, status i32, index u64, same, differ, silent u64 (bits by node id),
  *            split u8 */
-enum compare_message {
-	MSG_COMPARE_ASK = 53,
-	MSG_COMPARE_ROOTS = 54,
-	MSG_COMPARE_VERDICT = 55,
-	MSG_VERIFY = 56,
-	MSG_VERIFIED = 57,
-};
 enum compare_verdict {
 	COMPARE_DIFFERS = 1, /* a majority has something else */
 	COMPARE_SPLIT = 2,   /* there is no majority */
@@ -78,36 +71,19 @@ bool compare_result_get(struct compare_result *r, struct cursor *c);
 
 struct node;
 struct shard;
-struct compare_run;
-struct node_verify;
 
-/* In struct shard. */
-struct compare_shard {
-	struct compare_run *run; /* of the leader; NULL: none */
-	uint64_t next_ms;	 /* by itself, not before */
-	/* As a member: to be told when it is applied. */
-	uint64_t want_index, want_run, want_peer;
-	/* What was told last, to whom, in which run. */
-	uint64_t told_run, told_peer;
-	uint64_t done; /* runs that came to a result, on this leader */
-};
-/* In struct node. */
-struct compare_node {
-	uint64_t every_ms; /* 0: only when asked */
-	uint64_t next_run, next_id;
-	struct list verifies; /* node_verify calls that wait */
-};
-
-void compare_init(struct node *n, uint64_t every_ms);
-void compare_tick(struct node *n, uint64_t now_ms);
-bool compare_done(struct node *n); /* tell who waits here */
 /* After the entry with that index was applied. */
 void compare_applied(struct shard *s, uint64_t index);
 /* Its group runs no more, or leads no more. */
 void compare_gone(struct shard *s);
-void compare_on_down(struct node *n, uint64_t peer);
-void compare_close(struct node *n);
-/* True: the message was one of these. */
-bool compare_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c);
+
+/* Returns the ID of the last check that this node started. Used by tests. */
+uint64_t consistency_last_started(const struct node *n);
+
+/* Returns the ID of the last check to which the replica responded. Used by tests. */
+uint64_t consistency_last_reported(const struct shard *s);
+
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct consistency_checker *consistency_checker_create(struct node *n);
 
 #endif

@@ -15,7 +15,13 @@
 #include "base/cursor.h"
 #include "base/logf.h"
 #include "base/metric.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/cluster/slot_table.h"
+#include "consensus/disk_monitor.h"
 #include "consensus/replica/install_impl.h"
+#include "consensus/replica/repair.h"
+#include "consensus/replica/replica.h"
+#include "consensus/replica/snapshot_sender.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -30,7 +36,8 @@
 
 bool install_holds(const struct shard *s)
 {
-	return s->going || (s->install && s->install->state >= RECORD);
+	return replica_is_retiring(s) ||
+	       (install_slot(s)->active && install_slot(s)->active->state >= RECORD);
 }
 
 const char *install_state(const struct shard *s)
@@ -38,14 +45,14 @@ const char *install_state(const struct shard *s)
 	static const char *const names[] = { "prepare", "fetch", "check", "freeze",
 					     "record",	"swap",	 "keep" };
 
-	return s->install ? names[s->install->state] : NULL;
+	return install_slot(s)->active ? names[install_slot(s)->active->state] : NULL;
 }
 
 static void install_free(struct install *in)
 {
 	snap_check_free(in->check);
 	if (in->out)
-		in->node->env.disk->ops->close(in->out);
+		node_env(in->node)->disk->ops->close(in->out);
 	snap_release(&in->m);
 	free(in);
 }
@@ -59,9 +66,9 @@ void install_end(struct install *in)
 		in->dropped = true;
 		return;
 	}
-	AN(s->install == in);
-	s->install = NULL;
-	in->node->snap.installs--;
+	AN(install_slot(s)->active == in);
+	install_slot(s)->active = NULL;
+	installer_of(in->node)->installs--;
 	install_free(in);
 }
 
@@ -70,26 +77,25 @@ void install_end(struct install *in)
 static void tell_source(struct install *in)
 {
 	struct node *n = in->node;
-	struct buf *b = &n->snap.out;
+	struct buf *b;
 
-	buf_clear(b);
-	buf_u8(b, MSG_SNAP_BAD);
+	b = node_message_begin(n, MSG_SNAPSHOT_CORRUPT);
 	buf_u32(b, in->shard->id);
 	buf_u64(b, in->m.id);
-	n->env.net->ops->send(n->env.net, in->peer, b->data, b->len, NULL, 0);
+	node_message_send(n, in->peer);
 }
 
 static void install_failed(struct install *in, int status, const char *why)
 {
 	struct node *n = in->node;
 
-	if (status == ERR_DAMAGED && in->shard->install_bad)
+	if (status == ERR_DAMAGED && install_slot(in->shard)->last_was_corrupt)
 		tell_source(in);
 	log_event(LOG_WARN, "install_failed", "shard=%u index=%" PRIu64 " peer=%" PRIu64 " why=%s",
 		  in->shard->id, in->m.index, in->peer, log_quote(why));
-	in->shard->install_bad |= status == ERR_DAMAGED;
-	in->shard->install_retry_ms = clock_ms(n->env.clock) +
-				      (status == ERR_DAMAGED ? BAD_RETRY_MS : RETRY_MS);
+	install_slot(in->shard)->last_was_corrupt |= status == ERR_DAMAGED;
+	install_slot(in->shard)->retry_ms = node_now_ms(n) +
+					    (status == ERR_DAMAGED ? BAD_RETRY_MS : RETRY_MS);
 	install_end(in);
 }
 
@@ -110,9 +116,8 @@ void install_work(struct install *in, void (*run)(struct disk_work *w),
 		  void (*done)(struct disk_work *w))
 {
 	in->running = true;
-	in->node->snap.works++;
 	in->work = (struct disk_work){ .run = run, .done = done, .arg = in };
-	in->node->env.disk->ops->work(in->node->env.disk, &in->work);
+	node_work_submit(in->node, &in->work);
 }
 
 /* True: the install lives, and its work went well. */
@@ -121,14 +126,14 @@ bool install_work_over(struct install *in)
 	struct node *n = in->node;
 
 	in->running = false;
-	n->snap.works--;
-	if (n->dead)
+	node_work_finished(n);
+	if (node_is_halted(n))
 		return false;
-	if (in->dropped || n->stopping) {
+	if (in->dropped || node_is_stopping(n)) {
 		install_end(in);
 		return false;
 	}
-	in->heard_ms = clock_ms(n->env.clock);
+	in->heard_ms = node_now_ms(n);
 	if (in->status) {
 		install_error(in, in->status, &in->err);
 		return false;
@@ -156,7 +161,7 @@ static void check_done(struct disk_work *w)
 	snap_check_free(in->check);
 	in->check = NULL;
 	in->state = FREEZE;
-	in->node->snap.due_ms = 0;
+	installer_of(in->node)->due_ms = 0;
 }
 
 void install_check(struct install *in)
@@ -164,7 +169,8 @@ void install_check(struct install *in)
 	struct node *n = in->node;
 
 	in->state = CHECK;
-	in->check = snap_check_new(n->env.disk, n->env.kv, n->env.kv_arg, &in->m, in->incarnation);
+	in->check = snap_check_new(node_env(n)->disk, node_env(n)->kv, node_env(n)->kv_arg, &in->m,
+				   in->incarnation);
 	install_work(in, check_run, check_done);
 }
 
@@ -175,7 +181,7 @@ static void on_recorded(struct journal_req *r)
 	struct install *in = r->arg;
 
 	in->state = SWAP;
-	in->node->snap.due_ms = 0;
+	installer_of(in->node)->due_ms = 0;
 }
 
 static void record(struct install *in)
@@ -188,7 +194,7 @@ static void record(struct install *in)
 	repair_record(in->shard, &in->m, in->incarnation, &in->req);
 	/* The group of a sound replica has not got the entry. */
 	AN(in->repair || !in->req.install_keeps);
-	if (journal_submit(n->journal, &in->req)) {
+	if (journal_submit(node_journal(n), &in->req)) {
 		err_set(&e, ERR_IO, "the journal takes no install");
 		node_fatal(n, &e);
 	}
@@ -200,13 +206,13 @@ static void freeze(struct install *in)
 	struct node *n = in->node;
 
 	if (in->repair) {
-		if (n->stopping || !repair_takes(s, &in->m))
+		if (node_is_stopping(n) || !repair_takes(s, &in->m))
 			install_end(in);
 		else
 			record(in);
 		return;
 	}
-	if (n->stopping || !group_wants_snapshot(s->group, in->m.index, in->m.term)) {
+	if (node_is_stopping(n) || !group_wants_snapshot(s->group, in->m.index, in->m.term)) {
 		group_freeze(s->group, false);
 		shard_refresh_deadline(s);
 		install_end(in);
@@ -226,12 +232,12 @@ static void in_force(struct install *in)
 	struct shard *s = in->shard;
 	struct node *n = in->node;
 
-	s->install_bad = false;
+	install_slot(s)->last_was_corrupt = false;
 	install_end(in);
 	shard_reopen(s);
-	if (n->dead || s->id || !shard_works(s)) /* dead: its disk failed just now */
+	if (node_is_halted(n) || s->id || !shard_works(s)) /* dead: its disk failed just now */
 		return;
-	if (!n->slots_epoch)
+	if (!slot_table_epoch(n))
 		node_slots_load(n);
 	else
 		feature_load(n);
@@ -241,22 +247,22 @@ static void keep_run(struct disk_work *w)
 {
 	struct install *in = w->arg;
 
-	in->status = repair_keep(in->node->env.disk, in->shard->id, in->incarnation - 1, &in->kept,
-				 &in->err);
+	in->status = repair_keep(node_env(in->node)->disk, in->shard->id, in->incarnation - 1,
+				 &in->kept, &in->err);
 }
 
 static void repaired(struct install *in)
 {
 	struct shard *s = in->shard;
-	uint64_t now_ms = clock_ms(in->node->env.clock);
+	uint64_t now_ms = node_now_ms(in->node);
 
 	log_event(LOG_INFO, "shard_repaired",
 		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " bytes=%" PRIu64 " ms=%" PRIu64
 		  " log=%s quarantine=%06u",
-		  s->id, in->m.index, in->peer, in->fetched, now_ms - s->repair.found_ms,
+		  s->id, in->m.index, in->peer, in->fetched, now_ms - s->fault_ms,
 		  in->req.install_keeps ? "kept" : "replaced", in->kept);
 	metric_add(M_REPAIRS, 1);
-	metric_observe_us(M_REPAIR_SECONDS, (now_ms - s->repair.found_ms) * 1000);
+	metric_observe_us(M_REPAIR_SECONDS, (now_ms - s->fault_ms) * 1000);
 	in_force(in);
 }
 
@@ -282,7 +288,7 @@ static void swap(struct install *in)
 
 	if (in->repair) {
 		/* A full disk has no room for what is of no use. */
-		if (n->level >= LEVEL_WARN) {
+		if (disk_monitor_level(n) >= LEVEL_WARN) {
 			repaired(in);
 		} else {
 			in->state = KEEP;
@@ -292,13 +298,13 @@ static void swap(struct install *in)
 	}
 	/* What waits for the old group is answered. */
 	group_run(s->group);
-	if (n->dead || s->absent || !list_empty(&s->reads) || s->marking ||
+	if (node_is_halted(n) || s->absent || !list_empty(&s->reads) || s->marking ||
 	    !group_quiet(s->group) || s->role == GROUP_LEADER)
 		return;
 	log_event(LOG_INFO, "snapshot_installed",
 		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " bytes=%" PRIu64 " ms=%" PRIu64,
-		  s->id, in->m.index, in->peer, in->fetched, clock_ms(n->env.clock) - in->begun_ms);
-	n->snap.installed++;
+		  s->id, in->m.index, in->peer, in->fetched, node_now_ms(n) - in->begun_ms);
+	installer_of(n)->installed++;
 	metric_add(M_SNAP_INSTALLED, 1);
 	in_force(in);
 }
@@ -309,7 +315,7 @@ static void install_tick(struct install *in, uint64_t now_ms)
 
 	switch (in->state) {
 	case FETCH:
-		if (n->stopping || n->level >= LEVEL_READONLY ||
+		if (node_is_stopping(n) || disk_monitor_level(n) >= LEVEL_READONLY ||
 		    now_ms - in->heard_ms >= GIVE_UP_MS) {
 			install_end(in);
 		} else if (now_ms - in->heard_ms >= ASK_AGAIN_MS) {
@@ -329,28 +335,29 @@ static void install_tick(struct install *in, uint64_t now_ms)
 
 /* ---- offers --------------------------------------------------------------------------- */
 
-static void on_offer(struct node *n, uint64_t peer, struct cursor *c)
+static void on_offer(void *arg, uint64_t peer, struct cursor *c)
 {
+	struct node *n = arg;
 	struct snap_manifest m;
 	struct err e = { 0 };
 	struct install *in;
 	struct shard *s;
-	uint64_t now_ms = clock_ms(n->env.clock);
+	uint64_t now_ms = node_now_ms(n);
 	const struct journal_shard *js;
 
-	if (snap_decode(&m, c->p, cursor_left(c), &e) || m.shard >= n->n_shards ||
-	    memcmp(m.cluster_id, n->cfg.cluster_id, 16)) {
+	if (snap_decode(&m, c->p, cursor_left(c), &e) || m.shard >= node_shards(n) ||
+	    memcmp(m.cluster_id, node_config(n)->cluster_id, 16)) {
 		log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " why=%s", peer,
 			  log_quote(e.code ? e.msg : "foreign snapshot"));
 		if (!e.code)
 			snap_release(&m);
 		return;
 	}
-	s = &n->shards[m.shard];
-	in = s->install;
+	s = node_shard(n, m.shard);
+	in = install_slot(s)->active;
 	/* A full disk has other use for its reserve. */
-	if (s->absent || s->going || n->stopping || n->level >= LEVEL_REFUSE ||
-	    (s->faulty && !repair_takes(s, &m)))
+	if (s->absent || replica_is_retiring(s) || node_is_stopping(n) ||
+	    disk_monitor_level(n) >= LEVEL_REFUSE || (s->faulty && !repair_takes(s, &m)))
 		goto no;
 	if (!s->faulty && !group_wants_snapshot(s->group, m.index, m.term)) {
 		group_tell_matched(s->group, peer);
@@ -362,12 +369,12 @@ static void on_offer(struct node *n, uint64_t peer, struct cursor *c)
 		install_end(in);
 		in = NULL;
 	}
-	if (in || s->install || now_ms < s->install_retry_ms ||
-	    n->snap.installs >= SNAP_INSTALLS_MAX)
+	if (in || install_slot(s)->active || now_ms < install_slot(s)->retry_ms ||
+	    installer_of(n)->installs >= SNAP_INSTALLS_MAX)
 		goto no;
-	js = journal_shard(n->journal, s->id);
-	in = s->install = xcalloc(1, sizeof *in);
-	n->snap.installs++;
+	js = journal_shard(node_journal(n), s->id);
+	in = install_slot(s)->active = xcalloc(1, sizeof *in);
+	installer_of(n)->installs++;
 	in->shard = s;
 	in->node = n;
 	in->repair = s->faulty;
@@ -387,39 +394,13 @@ no:
 
 /* ---- for the node ----------------------------------------------------------------------- */
 
-bool snap_on_message(struct node *n, uint64_t peer, uint8_t type, struct cursor *c)
-{
-	switch (type) {
-	case MSG_SNAP_OFFER:
-		on_offer(n, peer, c);
-		return true;
-	case MSG_SNAP_GET:
-		source_on_get(n, peer, c);
-		return true;
-	case MSG_SNAP_DATA:
-		install_on_data(n, peer, c);
-		return true;
-	case MSG_SNAP_GONE:
-		install_on_gone(n, peer, c);
-		return true;
-	case MSG_SNAP_BAD:
-		source_on_bad(n, peer, c);
-		return true;
-	case MSG_REPAIR_ASK:
-		repair_on_ask(n, peer, c);
-		return true;
-	default:
-		return false;
-	}
-}
-
 /* What was asked for on the old link does not come any more. */
 void snap_on_up(struct node *n, uint64_t peer)
 {
 	uint32_t i;
 
-	for (i = 0; i < n->n_shards && n->snap.installs; i++) {
-		struct install *in = n->shards[i].install;
+	for (i = 0; i < node_shards(n) && installer_of(n)->installs; i++) {
+		struct install *in = install_slot(node_shard(n, i))->active;
 
 		if (in && in->state == FETCH && in->peer == peer)
 			install_ask_again(in);
@@ -431,26 +412,30 @@ void snap_on_up(struct node *n, uint64_t peer)
 static void faulty_tick(struct shard *s, uint64_t now_ms)
 {
 	source_drop(s);
-	if (s->install && (s->install->repair || s->install->state == SWAP))
-		install_tick(s->install, now_ms);
-	else if (s->install && s->install->state < RECORD)
-		install_end(s->install);
+	if (install_slot(s)->active &&
+	    (install_slot(s)->active->repair || install_slot(s)->active->state == SWAP))
+		install_tick(install_slot(s)->active, now_ms);
+	else if (install_slot(s)->active && install_slot(s)->active->state < RECORD)
+		install_end(install_slot(s)->active);
 	if (s->faulty)
 		repair_tick(s, now_ms);
 }
 
-void snap_tick(struct node *n, uint64_t now_ms)
+static void on_timer(void *arg, uint64_t now_ms)
 {
+	struct node *n = arg;
 	uint32_t i;
 
-	n->snap.due_ms = now_ms + TICK_MS;
-	for (i = 0; i < n->n_shards && !n->dead; i++) {
-		struct shard *s = &n->shards[i];
+	if (now_ms < installer_of(n)->due_ms)
+		return;
+	installer_of(n)->due_ms = now_ms + TICK_MS;
+	for (i = 0; i < node_shards(n) && !node_is_halted(n); i++) {
+		struct shard *s = node_shard(n, i);
 		bool swapping;
 
 		if (s->absent) {
-			if (s->install && s->install->state < RECORD)
-				install_end(s->install);
+			if (install_slot(s)->active && install_slot(s)->active->state < RECORD)
+				install_end(install_slot(s)->active);
 			source_drop(s);
 			continue;
 		}
@@ -458,39 +443,91 @@ void snap_tick(struct node *n, uint64_t now_ms)
 			faulty_tick(s, now_ms);
 			continue;
 		}
-		swapping = s->install && s->install->state >= FREEZE;
-		if (s->install)
-			install_tick(s->install, now_ms); /* may end it */
+		swapping = install_slot(s)->active && install_slot(s)->active->state >= FREEZE;
+		if (install_slot(s)->active)
+			install_tick(install_slot(s)->active, now_ms); /* may end it */
 		if (swapping)
-			n->snap.due_ms = now_ms + FREEZE_TICK_MS;
-		else if (shard_works(s) && !n->dead)
+			installer_of(n)->due_ms = now_ms + FREEZE_TICK_MS;
+		else if (shard_works(s) && !node_is_halted(n))
 			source_tick(s, now_ms);
 	}
-	if (n->snap.gets_n)
-		n->snap.due_ms = now_ms + FREEZE_TICK_MS;
+	if (snapshot_sender_has_requests(n))
+		installer_of(n)->due_ms = now_ms + FREEZE_TICK_MS;
 }
 
-uint64_t snap_deadline_ms(const struct node *n)
+static uint64_t next_deadline_ms(void *arg)
 {
-	return n->snap.installs || n->snap.sources || n->snap.gets_n ? n->snap.due_ms : UINT64_MAX;
+	struct node *n = arg;
+
+	return installer_of(n)->installs || !snapshot_sender_idle(n) ? installer_of(n)->due_ms :
+								       UINT64_MAX;
 }
 
 bool snap_gone(struct shard *s)
 {
-	if (s->install && s->install->state < RECORD)
-		install_end(s->install);
+	if (install_slot(s)->active && install_slot(s)->active->state < RECORD)
+		install_end(install_slot(s)->active);
 	if (!source_busy(s))
 		source_drop(s);
-	return !s->install && !s->source && !s->removal;
+	return !install_slot(s)->active && !snapshot_sender_has_export(s) &&
+	       !install_slot(s)->removal;
 }
 
 void snap_close(struct shard *s)
 {
-	if (s->install) {
-		s->install->running = false;
-		install_end(s->install);
+	if (install_slot(s)->active) {
+		install_slot(s)->active->running = false;
+		install_end(install_slot(s)->active);
 	}
 	source_drop(s);
-	free(s->removal);
-	s->removal = NULL;
+	free(install_slot(s)->removal);
+	install_slot(s)->removal = NULL;
+}
+
+bool install_running(const struct shard *s)
+{
+	return install_slot(s)->active != NULL;
+}
+
+bool install_cleanup_running(const struct shard *s)
+{
+	return install_slot(s)->removal != NULL;
+}
+
+uint64_t install_retry_ms(const struct shard *s)
+{
+	return install_slot(s)->retry_ms;
+}
+
+void install_reset(struct shard *s)
+{
+	install_slot(s)->last_was_corrupt = false;
+}
+
+uint64_t install_completed_count(const struct node *n)
+{
+	return installer_of(n)->installed;
+}
+
+static void on_close(void *arg)
+{
+	free(installer_of(arg));
+}
+
+static const struct subsystem_ops handlers = {
+	.deadline_ms = next_deadline_ms,
+	.timer = on_timer,
+	.close = on_close,
+};
+
+struct installer *installer_create(struct node *n)
+{
+	struct installer *state = xcalloc(1,
+					  sizeof *state + node_shards(n) * sizeof state->shards[0]);
+
+	node_register(n, &handlers, n);
+	node_register_message(n, MSG_SNAPSHOT_OFFER, on_offer, n);
+	node_register_message(n, MSG_SNAPSHOT_DATA, install_on_data, n);
+	node_register_message(n, MSG_SNAPSHOT_GONE, install_on_gone, n);
+	return state;
 }

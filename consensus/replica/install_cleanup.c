@@ -2,7 +2,9 @@
  * once the replica is open on the one after (install.h). */
 #include "base/alloc.h"
 #include "base/logf.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_core.h"
+#include "consensus/replica/install.h"
+#include "consensus/replica/install_impl.h"
 #include "log/store/snapshot.h"
 
 #include <stdio.h>
@@ -42,13 +44,13 @@ static void removal_done(struct disk_work *w)
 	struct snap_removal *r = w->arg;
 	struct node *n = r->shard->node;
 
-	n->snap.works--;
+	node_work_finished(n);
 	if (r->status)
 		log_event(LOG_WARN, "replica_cleanup_failed", "shard=%u why=%s", r->shard_no,
 			  log_quote(r->err.msg));
-	if (n->dead)
+	if (node_is_halted(n))
 		return;
-	r->shard->removal = NULL;
+	install_slot(r->shard)->removal = NULL;
 	free(r);
 }
 
@@ -57,15 +59,14 @@ void snap_clean(struct shard *s, uint32_t incarnation)
 	struct node *n = s->node;
 	struct snap_removal *r;
 
-	snap_export_drop(n->env.disk, s->id, incarnation);
-	if (incarnation < 2 || s->removal)
+	snap_export_drop(node_env(n)->disk, s->id, incarnation);
+	if (incarnation < 2 || install_slot(s)->removal)
 		return;
-	r = s->removal = xcalloc(1, sizeof *r);
+	r = install_slot(s)->removal = xcalloc(1, sizeof *r);
 	r->shard = s;
-	r->disk = n->env.disk;
+	r->disk = node_env(n)->disk;
 	r->shard_no = s->id;
 	r->below = incarnation;
 	r->work = (struct disk_work){ .run = removal_run, .done = removal_done, .arg = r };
-	n->snap.works++;
-	n->env.disk->ops->work(n->env.disk, &r->work);
+	node_work_submit(n, &r->work);
 }

@@ -5,6 +5,7 @@
  * written in order.  Nothing of it counts before CHECK has read it again. */
 #include "base/alloc.h"
 #include "base/cursor.h"
+#include "consensus/replica/install.h"
 #include "consensus/replica/install_impl.h"
 
 #include <stdlib.h>
@@ -23,7 +24,7 @@ static uint32_t file_no(const struct install *in, uint32_t nth)
 /* What is here of a file that may be whole already. */
 static uint64_t bytes_here(const struct install *in, uint32_t file, uint64_t size)
 {
-	struct disk *d = in->node->env.disk;
+	struct disk *d = node_env(in->node)->disk;
 	struct disk_file *f;
 	uint64_t have = 0;
 	char path[96];
@@ -58,7 +59,7 @@ static bool ask_on(struct install *in)
 static void ask(struct install *in)
 {
 	struct node *n = in->node;
-	struct buf *b = &n->snap.out;
+	struct buf *b;
 
 	while (in->ahead < SNAP_WINDOW && in->asks < SNAP_ASKS_MAX &&
 	       (in->asked < in->ask_size || ask_on(in))) {
@@ -66,14 +67,13 @@ static void ask(struct install *in)
 
 		if (len > SNAP_CHUNK)
 			len = SNAP_CHUNK;
-		buf_clear(b);
-		buf_u8(b, MSG_SNAP_GET);
+		b = node_message_begin(n, MSG_SNAPSHOT_GET);
 		buf_u32(b, in->shard->id);
 		buf_u64(b, in->m.id);
 		buf_u32(b, file_no(in, in->ask_nth));
 		buf_u32(b, (uint32_t)len);
 		buf_u64(b, in->asked);
-		if (n->env.net->ops->send(n->env.net, in->peer, b->data, b->len, NULL, 0))
+		if (node_message_send(n, in->peer))
 			return;
 		in->asked += len;
 		in->ahead += len;
@@ -95,7 +95,7 @@ void install_ask_again(struct install *in)
  * was written in order and is read again before it counts. */
 static void next_file(struct install *in)
 {
-	const struct disk_ops *ops = in->node->env.disk->ops;
+	const struct disk_ops *ops = node_env(in->node)->disk->ops;
 	struct err e = { 0 };
 	char path[96];
 	int rv = 0;
@@ -110,7 +110,8 @@ static void next_file(struct install *in)
 			continue;
 		}
 		snap_file_path(&in->m, file, in->incarnation, path, sizeof path);
-		rv = ops->open(in->node->env.disk, path, DISK_WRITE | DISK_CREATE, &in->out, &e);
+		rv = ops->open(node_env(in->node)->disk, path, DISK_WRITE | DISK_CREATE, &in->out,
+			       &e);
 		if (!rv)
 			rv = ops->size(in->out, &in->got, &e);
 		if (!rv && (in->got > in->size || !file)) {
@@ -141,16 +142,17 @@ static struct install *install_of(struct node *n, uint64_t peer, struct cursor *
 	uint64_t id = cursor_u64(c);
 	struct install *in;
 
-	if (c->bad || shard >= n->n_shards)
+	if (c->bad || shard >= node_shards(n))
 		return NULL;
-	in = n->shards[shard].install;
+	in = install_slot(node_shard(n, shard))->active;
 	return in && in->state == FETCH && !in->dropped && in->peer == peer && in->m.id == id ?
 		       in :
 		       NULL;
 }
 
-void install_on_data(struct node *n, uint64_t peer, struct cursor *c)
+void install_on_data(void *arg, uint64_t peer, struct cursor *c)
 {
+	struct node *n = arg;
 	struct install *in = install_of(n, peer, c);
 	uint32_t file = cursor_u32(c);
 	uint64_t off = cursor_u64(c);
@@ -163,28 +165,29 @@ void install_on_data(struct node *n, uint64_t peer, struct cursor *c)
 	if (!in || c->bad || !len || !in->out || file != file_no(in, in->nth) || off != in->got ||
 	    len > in->size - in->got)
 		return;
-	rv = n->env.disk->ops->pwritev(in->out, &iov, 1, off, &e);
+	rv = node_env(n)->disk->ops->pwritev(in->out, &iov, 1, off, &e);
 	if (rv) {
 		install_error(in, rv, &e);
 		return;
 	}
 	in->got += len;
 	in->fetched += len;
-	in->heard_ms = clock_ms(n->env.clock);
+	in->heard_ms = node_now_ms(n);
 	in->ahead -= len < in->ahead ? len : in->ahead;
 	in->asks -= in->asks != 0;
 	if (in->got < in->size) {
 		ask(in);
 		return;
 	}
-	n->env.disk->ops->close(in->out);
+	node_env(n)->disk->ops->close(in->out);
 	in->out = NULL;
 	in->nth++;
 	next_file(in);
 }
 
-void install_on_gone(struct node *n, uint64_t peer, struct cursor *c)
+void install_on_gone(void *arg, uint64_t peer, struct cursor *c)
 {
+	struct node *n = arg;
 	struct install *in = install_of(n, peer, c);
 
 	if (in)
@@ -196,7 +199,7 @@ void install_on_gone(struct node *n, uint64_t peer, struct cursor *c)
 static int copy_file(struct install *in, const char *from, const char *to, uint64_t size,
 		     uint64_t *copied)
 {
-	struct disk *d = in->node->env.disk;
+	struct disk *d = node_env(in->node)->disk;
 	struct disk_file *a, *b = NULL;
 	uint64_t have = 0, off;
 	uint8_t *p;
@@ -231,7 +234,7 @@ static int copy_file(struct install *in, const char *from, const char *to, uint6
 static void prepare_run(struct disk_work *w)
 {
 	struct install *in = w->arg;
-	struct disk *d = in->node->env.disk;
+	struct disk *d = node_env(in->node)->disk;
 	uint32_t shard = in->shard->id;
 	uint64_t copied = 0;
 	char from[96], to[96];
@@ -268,7 +271,7 @@ static void prepare_done(struct disk_work *w)
 	if (!install_work_over(in))
 		return;
 	/* Bad bytes may have come from the old folder: then all are fetched. */
-	if (in->step <= in->m.n_segments && !in->shard->install_bad) {
+	if (in->step <= in->m.n_segments && !install_slot(in->shard)->last_was_corrupt) {
 		install_work(in, prepare_run, prepare_done);
 		return;
 	}

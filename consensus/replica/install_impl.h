@@ -2,7 +2,7 @@
 #ifndef QUIPU_CONSENSUS_REPLICA_INSTALL_IMPL_H
 #define QUIPU_CONSENSUS_REPLICA_INSTALL_IMPL_H
 
-#include "consensus/node_impl.h"
+#include "consensus/node_core.h"
 #include "log/store/snapshot.h"
 
 enum install_state { PREPARE, FETCH, CHECK, FREEZE, RECORD, SWAP, KEEP };
@@ -34,7 +34,31 @@ struct install {
 	unsigned kept; /* number in quarantine; 0: nowhere */
 };
 
-/* install.c.  The end of it: freed now, or when the work that runs is over. */
+struct install_slot {
+	struct install *active;	      /* NULL if no installation is running */
+	struct snap_removal *removal; /* NULL if no cleanup is running */
+	uint64_t retry_ms;	      /* offers are ignored until this time */
+	bool last_was_corrupt;	      /* if so, local segments are not reused */
+};
+
+struct installer {
+	unsigned installs;  /* running */
+	uint64_t installed; /* completed */
+	uint64_t due_ms;
+	struct install_slot shards[];
+};
+
+static inline struct installer *installer_of(const struct node *n)
+{
+	return node_modules(n)->installer;
+}
+
+static inline struct install_slot *install_slot(const struct shard *s)
+{
+	return &installer_of(s->node)->shards[s->id];
+}
+
+/* install.c. The end of it: freed now, or when the work that runs is over. */
 void install_end(struct install *in);
 void install_error(struct install *in, int status, const struct err *e);
 /* run() on the helper thread, then done(). */
@@ -49,7 +73,7 @@ void install_check(struct install *in);
 void install_prepare(struct install *in);
 /* What was asked for does not come any more. */
 void install_ask_again(struct install *in);
-void install_on_data(struct node *n, uint64_t peer, struct cursor *c);
-void install_on_gone(struct node *n, uint64_t peer, struct cursor *c);
+void install_on_data(void *arg, uint64_t peer, struct cursor *c);
+void install_on_gone(void *arg, uint64_t peer, struct cursor *c);
 
 #endif

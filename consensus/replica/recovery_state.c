@@ -1,34 +1,44 @@
 /* A node whose folder was recovered without a majority (docs/decisions/0019): it says
  * so until an operator takes note, and has the table of nodes say who was given up. */
+#include "consensus/replica/recovery_state.h"
 #include "base/alloc.h"
 #include "base/logf.h"
-#include "consensus/node_impl.h"
+#include "consensus/cluster/node_table.h"
+#include "consensus/node_admin.h"
+#include "consensus/node_core.h"
+#include "consensus/rpc.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
 
 #define MARK_MS 500 /* from one attempt to the next */
 
+struct recovery_state {
+	struct recovered marker;
+	struct node_call call;
+	bool proposing;
+	uint64_t retry_ms;
+};
+
+static struct recovery_state *state_of(const struct node *n)
+{
+	return node_modules(n)->recovery_state;
+}
+
 int recovered_begin(struct node *n, struct err *e)
 {
-	const struct recovered *r = &n->cfg.recovered;
+	const struct recovered *r = &node_config(n)->recovered;
 
 	if (r->phase == RECOVERED_BEGUN)
 		return err_set(e, ERR_CONFIG,
 			       "quipuctl unsafe-recover has begun on this folder and did "
 			       "not come to its end: run it again");
-	n->recovered = *r;
+	state_of(n)->marker = *r;
 	if (r->phase == RECOVERED_DONE)
 		log_event(LOG_WARN, "unsafe_recovered",
 			  "epoch=%u dead=%" PRIx64 " shards=%u yielded=%u", r->epoch, r->dead,
 			  recovered_count(r->takes), recovered_count(r->yields));
 	return 0;
-}
-
-void recovered_release(struct node *n)
-{
-	free(n->recovered_call);
-	n->recovered_call = NULL;
 }
 
 static void asked(struct node_call *c, int status, const struct fsm_result *r)
@@ -37,8 +47,7 @@ static void asked(struct node_call *c, int status, const struct fsm_result *r)
 
 	(void)status; /* asked again while the table does not say so */
 	(void)r;
-	free(c);
-	n->recovered_call = NULL;
+	state_of(n)->proposing = false;
 	node_members_refresh(n);
 }
 
@@ -50,9 +59,9 @@ static void give_up(struct node *n, const struct member *m)
 	gone.state = PLACE_GONE;
 	gone.successor = 0;
 	cmd = system_cmd_set_node(NODE_SET, &gone);
-	n->recovered_call = xcalloc(1, sizeof *n->recovered_call);
-	*n->recovered_call = (struct node_call){ .cb = asked, .arg = n };
-	node_propose_system(n, 0, &cmd, n->recovered_call);
+	state_of(n)->proposing = true;
+	state_of(n)->call = (struct node_call){ .cb = asked, .arg = n };
+	node_propose_system(n, 0, &cmd, &state_of(n)->call);
 }
 
 /* Each node is given up once: its number may come back with another disk. */
@@ -60,29 +69,30 @@ static void marked(struct node *n, unsigned id)
 {
 	struct err e = { 0 };
 
-	n->recovered.marked |= 1ull << id;
+	state_of(n)->marker.marked |= 1ull << id;
 	log_event(LOG_INFO, "node_abandoned", "peer=%u", id);
-	if (recovered_save(n->env.disk, &n->recovered, &e))
+	if (recovered_save(node_env(n)->disk, &state_of(n)->marker, &e))
 		node_fatal(n, &e);
 }
 
 /* The one that goes on with shard 0 does it, for all survivors. */
-void recovered_tick(struct node *n, uint64_t now_ms)
+static void on_tick(void *arg, uint64_t now_ms)
 {
+	struct node *n = arg;
 	const struct members *t = node_members(n);
-	struct recovered *r = &n->recovered;
+	struct recovered *r = &state_of(n)->marker;
 	uint64_t left = r->dead & ~r->marked;
 	unsigned id;
 
-	if (!r->phase || !left || !recovered_bit(r->takes, 0) || n->recovered_call ||
-	    now_ms < n->recovered_ms || n->stopping || !shard_works(&n->shards[0]) ||
-	    n->shards[0].role != GROUP_LEADER || !t->epoch)
+	if (!r->phase || !left || !recovered_bit(r->takes, 0) || state_of(n)->proposing ||
+	    now_ms < state_of(n)->retry_ms || node_is_stopping(n) ||
+	    !shard_works(node_shard(n, 0)) || node_shard(n, 0)->role != GROUP_LEADER || !t->epoch)
 		return;
-	n->recovered_ms = now_ms + MARK_MS;
+	state_of(n)->retry_ms = now_ms + MARK_MS;
 	for (id = 1; !(left >> id & 1); id++)
 		;
 	/* A founder's row is yet to be made. */
-	if (t->m[id].state == PLACE_NONE && n->cfg.meta.founders >> id & 1 &&
+	if (t->m[id].state == PLACE_NONE && node_config(n)->meta.founders >> id & 1 &&
 	    !(t->founders >> id & 1))
 		return;
 	if (t->m[id].state == PLACE_NONE || t->m[id].state == PLACE_GONE)
@@ -93,12 +103,12 @@ void recovered_tick(struct node *n, uint64_t now_ms)
 
 const struct recovered *node_recovered(const struct node *n)
 {
-	return &n->recovered;
+	return &state_of(n)->marker;
 }
 
 int node_recovered_noted(struct node *n, struct err *e)
 {
-	struct recovered r = n->recovered;
+	struct recovered r = state_of(n)->marker;
 	int rv;
 
 	if (r.phase != RECOVERED_DONE)
@@ -106,8 +116,33 @@ int node_recovered_noted(struct node *n, struct err *e)
 			       r.phase ? "it has been noted before" :
 					 "this node was not recovered without a majority");
 	r.phase = RECOVERED_NOTED;
-	rv = recovered_save(n->env.disk, &r, e);
+	rv = recovered_save(node_env(n)->disk, &r, e);
 	if (!rv)
-		n->recovered = r;
+		state_of(n)->marker = r;
 	return rv;
+}
+
+int recovery_state_save(struct node *n, struct err *e)
+{
+	struct recovered *marker = &state_of(n)->marker;
+
+	return marker->phase ? recovered_save(node_env(n)->disk, marker, e) : 0;
+}
+
+static void on_close(void *arg)
+{
+	free(state_of(arg));
+}
+
+static const struct subsystem_ops handlers = {
+	.tick = on_tick,
+	.close = on_close,
+};
+
+struct recovery_state *recovery_state_create(struct node *n)
+{
+	struct recovery_state *state = xcalloc(1, sizeof *state);
+
+	node_register(n, &handlers, n);
+	return state;
 }

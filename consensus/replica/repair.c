@@ -1,14 +1,44 @@
 #include "consensus/replica/repair.h"
+#include "base/alloc.h"
 #include "base/cursor.h"
 #include "base/logf.h"
-#include "consensus/node_impl.h"
+#include "consensus/cluster/leader_balancer.h"
+#include "consensus/node_admin.h"
+#include "consensus/node_core.h"
+#include "consensus/replica/install.h"
+#include "consensus/replica/replica.h"
+#include "consensus/replica/scrub.h"
+#include "consensus/replica/snapshot_sender.h"
 #include "log/store/snapshot.h"
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define QUARANTINE "quarantine"
+
+struct repair_shard {
+	uint64_t ask_ms; /* damage seen; not before: next question */
+	uint64_t asked;	 /* the peer asked last */
+	bool believed;	 /* of FAULT_UNSURE: an operator says it is right */
+	/* Of others that ask this replica: bits by id, what they need. */
+	uint64_t askers, min, asked_ms;
+};
+
+struct repairer {
+	struct repair_shard shards[SHARDS_MAX];
+};
+
+static struct repairer *state_of(const struct node *n)
+{
+	return node_modules(n)->repairer;
+}
+
+static struct repair_shard *shard_state(const struct shard *s)
+{
+	return &state_of(s->node)->shards[s->id];
+}
 
 /* ---- the damaged one ------------------------------------------------------------ */
 
@@ -23,8 +53,8 @@ static bool shut(struct shard *s)
 		if (!group_quiet(s->group))
 			return false;
 	}
-	if (s->source || s->marking || scrub_busy(s) || !list_empty(&s->reads) ||
-	    (s->store && store_checkpoint_running(s->store)))
+	if (snapshot_sender_has_export(s) || s->marking || scrub_busy(s) ||
+	    !list_empty(&s->reads) || (s->store && store_checkpoint_running(s->store)))
 		return false;
 	shard_shut(s);
 	return true;
@@ -36,7 +66,8 @@ static uint64_t next_peer(const struct node *n, uint64_t after)
 
 	for (k = 1; k <= NET_NODE_MAX; k++) {
 		peer = (after + k) % NET_NODE_MAX;
-		if (peer && peer != n->cfg.id && n->env.net->ops->is_up(n->env.net, peer))
+		if (peer && peer != node_id(n) &&
+		    node_env(n)->net->ops->is_up(node_env(n)->net, peer))
 			return peer;
 	}
 	return 0;
@@ -45,47 +76,46 @@ static uint64_t next_peer(const struct node *n, uint64_t after)
 static void ask(struct shard *s, uint64_t now_ms)
 {
 	struct node *n = s->node;
-	struct buf *b = &n->snap.out;
-	uint64_t peer = next_peer(n, s->repair.asked);
+	struct buf *b;
+	uint64_t peer = next_peer(n, shard_state(s)->asked);
 
-	s->repair.ask_ms = now_ms + REPAIR_ASK_MS;
+	shard_state(s)->ask_ms = now_ms + REPAIR_ASK_MS;
 	if (!peer)
 		return;
-	s->repair.asked = peer;
-	buf_clear(b);
-	buf_u8(b, MSG_REPAIR_ASK);
+	shard_state(s)->asked = peer;
+	b = node_message_begin(n, MSG_REPAIR_REQUEST);
 	buf_u32(b, s->id);
-	buf_u64(b, journal_shard(n->journal, s->id)->mark_index);
-	n->env.net->ops->send(n->env.net, peer, b->data, b->len, NULL, 0);
+	buf_u64(b, journal_shard(node_journal(n), s->id)->mark_index);
+	node_message_send(n, peer);
 }
 
 void repair_tick(struct shard *s, uint64_t now_ms)
 {
 	struct node *n = s->node;
 
-	if (s->repair.believed && s->fault == FAULT_UNSURE && !s->going && !n->stopping &&
-	    !s->install && shut(s)) {
-		s->repair.believed = false;
+	if (shard_state(s)->believed && s->fault == FAULT_UNSURE && !replica_is_retiring(s) &&
+	    !node_is_stopping(n) && !install_running(s) && shut(s)) {
+		shard_state(s)->believed = false;
 		shard_reopen(s);
 		return;
 	}
-	if (s->fault != FAULT_STATE || s->going || !n->env.net || n->stopping || s->install ||
-	    !shut(s))
+	if (s->fault != FAULT_STATE || replica_is_retiring(s) || !node_env(n)->net ||
+	    node_is_stopping(n) || install_running(s) || !shut(s))
 		return;
-	if (now_ms >= s->repair.ask_ms && now_ms >= s->install_retry_ms)
+	if (now_ms >= shard_state(s)->ask_ms && now_ms >= install_retry_ms(s))
 		ask(s, now_ms);
 }
 
 bool repair_takes(const struct shard *s, const struct snap_manifest *m)
 {
 	return s->fault == FAULT_STATE && !s->group && !s->store &&
-	       m->index >= journal_shard(s->node->journal, s->id)->mark_index;
+	       m->index >= journal_shard(node_journal(s->node), s->id)->mark_index;
 }
 
 void repair_record(const struct shard *s, const struct snap_manifest *m, uint32_t incarnation,
 		   struct journal_req *r)
 {
-	const struct journal *j = s->node->journal;
+	const struct journal *j = node_journal(s->node);
 	const struct journal_shard *js = journal_shard(j, s->id);
 
 	r->shard = s->id;
@@ -108,11 +138,11 @@ const char *repair_state(const struct shard *s)
 	if (s->fault == FAULT_UNSURE)
 		return "split";
 	if (s->fault != FAULT_STATE)
-		return s->forgot ? "replace" : "";
-	return s->install				 ? install_state(s) :
-	       s->group || s->store			 ? "close" :
-	       s->node->env.net && next_peer(s->node, 0) ? "ask" :
-							   "alone";
+		return replica_state_lost(s) ? "replace" : "";
+	return install_running(s)			       ? install_state(s) :
+	       s->group || s->store			       ? "close" :
+	       node_env(s->node)->net && next_peer(s->node, 0) ? "ask" :
+								 "alone";
 }
 
 int node_repair(struct node *n, uint32_t shard, struct err *e)
@@ -121,28 +151,29 @@ int node_repair(struct node *n, uint32_t shard, struct err *e)
 	struct shard *s;
 	uint64_t peer;
 
-	if (shard >= n->n_shards || n->shards[shard].absent)
+	if (shard >= node_shards(n) || node_shard(n, shard)->absent)
 		return err_set(e, ERR_NOT_FOUND, "no replica of shard %u is here", shard);
-	s = &n->shards[shard];
+	s = node_shard(n, shard);
 	if (s->fault == FAULT_STATE)
 		return 0;
 	if (s->fault == FAULT_LOG)
 		return err_set(e, ERR_INVALID,
 			       "the journal of this replica is damaged: its "
 			       "group removes it and adds another one");
-	if (!n->env.net || !next_peer(n, n->cfg.id))
+	if (!node_env(n)->net || !next_peer(n, node_id(n)))
 		return err_set(e, ERR_INVALID, "no other node can be reached");
-	if (s->install || s->going || s->making || n->stopping)
+	if (install_running(s) || replica_is_retiring(s) || replica_is_creating(s) ||
+	    node_is_stopping(n))
 		return err_set(e, ERR_BUSY, "it comes or goes, takes a snapshot, or stops");
 	if (s->fault == FAULT_UNSURE) {
 		/* Another one is believed. */
 		s->fault = FAULT_STATE;
-		s->repair.believed = false;
+		shard_state(s)->believed = false;
 		return 0;
 	}
 	if (s->role == GROUP_LEADER) {
 		for (peer = 1; peer < NET_NODE_MAX; peer++)
-			if (node_peer_fit(n, s, peer, clock_ms(n->env.clock), 0) &&
+			if (node_peer_fit(n, s, peer, node_now_ms(n), 0) &&
 			    !group_transfer(s->group, peer))
 				break;
 		return err_set(e, ERR_BUSY, "this replica leads; it hands leadership over");
@@ -156,14 +187,14 @@ int node_believe(struct node *n, uint32_t shard, struct err *e)
 {
 	struct shard *s;
 
-	if (shard >= n->n_shards || n->shards[shard].absent)
+	if (shard >= node_shards(n) || node_shard(n, shard)->absent)
 		return err_set(e, ERR_NOT_FOUND, "no replica of shard %u is here", shard);
-	s = &n->shards[shard];
+	s = node_shard(n, shard);
 	if (s->fault != FAULT_UNSURE)
 		return err_set(e, ERR_INVALID,
 			       "this replica did not stop for want of a majority: "
 			       "there is nothing to be believed");
-	s->repair.believed = true;
+	shard_state(s)->believed = true;
 	return 0;
 }
 
@@ -253,36 +284,66 @@ int repair_keep(struct disk *d, uint32_t shard, uint32_t incarnation, unsigned *
 
 /* ---- the sound one ------------------------------------------------------------------- */
 
-void repair_on_ask(struct node *n, uint64_t peer, struct cursor *c)
+static void on_repair_request(void *arg, uint64_t peer, struct cursor *c)
 {
+	struct node *n = arg;
 	uint32_t shard = cursor_u32(c);
 	uint64_t min = cursor_u64(c);
 	struct shard *s;
 
-	if (!cursor_done(c) || shard >= n->n_shards) {
+	if (!cursor_done(c) || shard >= node_shards(n)) {
 		log_event(LOG_WARN, "peer_message_invalid",
 			  "peer=%" PRIu64 " why=\"repair asked for\"", peer);
 		return;
 	}
-	s = &n->shards[shard];
+	s = node_shard(n, shard);
 	/* Another will be asked next. */
-	if (!shard_works(s) || n->stopping || store_meta(s->store)->applied_index < min)
+	if (!shard_works(s) || node_is_stopping(n) || store_meta(s->store)->applied_index < min)
 		return;
-	if (!s->repair.askers || min > s->repair.min)
-		s->repair.min = min;
-	s->repair.askers |= 1ull << peer;
-	s->repair.asked_ms = clock_ms(n->env.clock);
+	if (!shard_state(s)->askers || min > shard_state(s)->min)
+		shard_state(s)->min = min;
+	shard_state(s)->askers |= 1ull << peer;
+	shard_state(s)->asked_ms = node_now_ms(n);
 }
 
 bool repair_wants_checkpoint(const struct shard *s)
 {
 	/* Also the first one: there is nothing to be shipped before. */
-	return s->repair.askers && (!s->durable_index || s->durable_index < s->repair.min);
+	return shard_state(s)->askers &&
+	       (!s->durable_index || s->durable_index < shard_state(s)->min);
 }
 
 uint64_t repair_askers(struct shard *s, uint64_t now_ms)
 {
-	if (now_ms - s->repair.asked_ms > REPAIR_ASKED_MS)
-		s->repair.askers = 0;
-	return repair_wants_checkpoint(s) ? 0 : s->repair.askers;
+	if (now_ms - shard_state(s)->asked_ms > REPAIR_ASKED_MS)
+		shard_state(s)->askers = 0;
+	return repair_wants_checkpoint(s) ? 0 : shard_state(s)->askers;
+}
+
+uint64_t repair_min_index(const struct shard *s)
+{
+	return shard_state(s)->min;
+}
+
+void repair_on_offer_sent(struct shard *s, uint64_t peer)
+{
+	shard_state(s)->askers &= ~(1ull << peer);
+}
+
+static void on_close(void *arg)
+{
+	free(state_of(arg));
+}
+
+static const struct subsystem_ops handlers = {
+	.close = on_close,
+};
+
+struct repairer *repairer_create(struct node *n)
+{
+	struct repairer *state = xcalloc(1, sizeof *state);
+
+	node_register(n, &handlers, n);
+	node_register_message(n, MSG_REPAIR_REQUEST, on_repair_request, n);
+	return state;
 }

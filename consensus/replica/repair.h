@@ -33,25 +33,6 @@
 #define REPAIR_ASKED_MS 10000 /* an asker that falls silent is forgotten */
 #define REPAIR_KEPT_MAX 4     /* damaged folders in quarantine/ of a node */
 
-/* After the type, little endian: shard u32, lowest index u64 */
-enum { MSG_REPAIR_ASK = 52 };
-
-/* What is wrong with a faulty replica. */
-enum shard_fault {
-	FAULT_NONE,
-	FAULT_STATE,  /* its folder: rows, segments; its journal is intact */
-	FAULT_LOG,    /* its journal: what it promised may be lost */
-	FAULT_UNSURE, /* none that is known: no majority holds the same (consistency.h) */
-};
-
-struct repair_shard {
-	uint64_t found_ms, ask_ms; /* damage seen; not before: next question */
-	uint64_t asked;		   /* the peer asked last */
-	bool believed;		   /* of FAULT_UNSURE: an operator says it is right */
-	/* Of others that ask this replica: bits by id, what they need. */
-	uint64_t askers, min, asked_ms;
-};
-
 struct node;
 struct shard;
 struct cursor;
@@ -73,10 +54,18 @@ int repair_keep(struct disk *d, uint32_t shard, uint32_t incarnation, unsigned *
 /* How far it is, for people; empty: it is none. */
 const char *repair_state(const struct shard *s);
 
-void repair_on_ask(struct node *n, uint64_t peer, struct cursor *c);
 /* Peers that wait for a snapshot of this sound shard; 0: none, or not yet (a
  * checkpoint comes first). */
 uint64_t repair_askers(struct shard *s, uint64_t now_ms);
 bool repair_wants_checkpoint(const struct shard *s);
+
+/* Returns the lowest snapshot index that satisfies all waiting peers. */
+uint64_t repair_min_index(const struct shard *s);
+
+/* Removes `peer` from the waiting peers. */
+void repair_on_offer_sent(struct shard *s, uint64_t peer);
+
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct repairer *repairer_create(struct node *n);
 
 #endif

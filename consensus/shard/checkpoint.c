@@ -2,7 +2,10 @@
 #include "base/crypto/hash.h"
 #include "base/logf.h"
 #include "base/metric.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_core.h"
+#include "consensus/node_loop.h"
+#include "consensus/replica/install.h"
+#include "consensus/replica/repair.h"
 
 #include <string.h>
 
@@ -14,8 +17,8 @@
  * that started together flush all shards at once, which stalls the journals of a quorum. */
 static uint64_t checkpoint_interval_ms(const struct shard *s)
 {
-	const uint64_t replica[] = { s->node->cfg.id, s->id };
-	uint64_t max_ms = s->node->cfg.checkpoint_age_ms;
+	const uint64_t replica[] = { node_id(s->node), s->id };
+	uint64_t max_ms = node_config(s->node)->checkpoint_age_ms;
 
 	return max_ms - xxh3(replica, sizeof replica) % (max_ms / 2 + 1);
 }
@@ -36,10 +39,10 @@ bool shard_checkpoint_due(const struct shard *s, uint64_t now_ms)
 		return false;
 	if (s->ckpt_retry_ms || repair_wants_checkpoint(s))
 		return true;
-	return s->bytes_since_ckpt >= n->cfg.checkpoint_bytes ||
+	return s->bytes_since_ckpt >= node_config(n)->checkpoint_bytes ||
 	       now_ms - s->ckpt_ms >= checkpoint_interval_ms(s) ||
-	       store_dirty_bytes(s->store) > n->cfg.store.dirty_max_bytes / 4 * 3 ||
-	       journal_pinned_by(n->journal) == s->id || s->stop_index > s->durable_index ||
+	       store_dirty_bytes(s->store) > node_config(n)->store.dirty_max_bytes / 4 * 3 ||
+	       journal_pinned_by(node_journal(n)) == s->id || s->stop_index > s->durable_index ||
 	       (s->wanted_index > s->durable_index &&
 		store_meta(s->store)->applied_index >= s->wanted_index);
 }
@@ -50,15 +53,15 @@ static void on_mark(struct journal_req *r)
 
 	s->marking = false;
 	/* An install written with it has voided the group and its entries. */
-	if (s->node->dead || install_holds(s))
+	if (node_is_halted(s->node) || install_holds(s))
 		return;
 	group_durable(s->group, s->durable_index, s->durable_term);
-	journal_hold(s->node->journal, s->id, group_needed_index(s->group));
+	journal_hold(node_journal(s->node), s->id, group_needed_index(s->group));
 }
 
 void shard_mark(struct shard *s)
 {
-	struct journal *j = s->node->journal;
+	struct journal *j = node_journal(s->node);
 
 	if (!shard_works(s) || s->marking || install_holds(s) ||
 	    journal_shard(j, s->id)->mark_index >= s->durable_index)
@@ -88,8 +91,8 @@ static void freed(struct shard *s)
 		log_event(LOG_WARN, "segment_delete_failed", "shard=%u files=%u", s->id, stuck);
 
 	store_stats(s->store, &st);
-	metric_add(M_RETENTION_FREED_BYTES, st.freed_bytes - s->retain.freed);
-	s->retain.freed = st.freed_bytes;
+	metric_add(M_RETENTION_FREED_BYTES, st.freed_bytes - s->freed_bytes);
+	s->freed_bytes = st.freed_bytes;
 }
 
 static void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term, const struct err *e)
@@ -97,9 +100,9 @@ static void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term, 
 	struct shard *s = arg;
 	struct node *n = s->node;
 
-	n->ckpt_shard = UINT32_MAX;
-	s->ckpt_ms = clock_ms(n->env.clock);
-	if (n->dead)
+	node_loop(n)->checkpoint_shard = UINT32_MAX;
+	s->ckpt_ms = node_now_ms(n);
+	if (node_is_halted(n))
 		return;
 	if (status == ERR_NOSPACE) {
 		s->ckpt_retry_ms = s->ckpt_ms + CKPT_RETRY_MS;
@@ -123,7 +126,7 @@ int shard_checkpoint_start(struct shard *s)
 	int rv = store_checkpoint(s->store, on_checkpoint, s);
 
 	if (!rv) {
-		s->node->ckpt_shard = s->id;
+		node_loop(s->node)->checkpoint_shard = s->id;
 		s->bytes_since_ckpt = 0;
 		s->ckpt_retry_ms = 0;
 	}

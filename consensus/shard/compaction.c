@@ -2,8 +2,11 @@
 #include "base/alloc.h"
 #include "base/logf.h"
 #include "base/metric.h"
-#include "consensus/node_impl.h"
+#include "consensus/disk_monitor.h"
+#include "consensus/node_core.h"
+#include "consensus/replica/install.h"
 #include "consensus/shard/retention.h"
+#include "consensus/shard/retention_impl.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -25,8 +28,8 @@ static void rewrite_end(struct retain_rewrite *r, bool drop)
 {
 	struct node *n = r->node;
 
-	n->retain.rewrite = NULL;
-	if (drop && !n->dead)
+	retention_of(n)->rewrite = NULL;
+	if (drop && !node_is_halted(n))
 		rewrite_drop(r->job);
 	rewrite_free(r->job);
 	free(r);
@@ -48,8 +51,8 @@ static void rewrite_failed(struct retain_rewrite *r)
 		node_fatal(n, &e);
 		return;
 	}
-	n->retain.rewrites_failed++;
-	n->retain.rewrite_retry_ms = clock_ms(n->env.clock) + REWRITE_RETRY_MS;
+	retention_of(n)->rewrites_failed++;
+	retention_of(n)->rewrite_retry_ms = node_now_ms(n) + REWRITE_RETRY_MS;
 	log_event(LOG_WARN, "compaction_failed", "shard=%u base=%" PRIu64 " why=%s", r->shard->id,
 		  rewrite_plan(r->job)->base, log_quote(e.msg));
 	/* Bad bytes do not get better; the scrubber finds them too. */
@@ -66,11 +69,11 @@ static void rewrite_done(struct disk_work *w)
 	struct rewrite_result res;
 
 	r->running = false;
-	n->snap.works--;
-	if (n->dead)
+	node_work_finished(n);
+	if (node_is_halted(n))
 		return;
-	n->retain.due_ms = 0;
-	if (!r->shard || !shard_works(r->shard) || n->stopping) {
+	retention_of(n)->due_ms = 0;
+	if (!r->shard || !shard_works(r->shard) || node_is_stopping(n)) {
 		rewrite_end(r, true);
 		return;
 	}
@@ -82,26 +85,27 @@ static void rewrite_done(struct disk_work *w)
 		return;
 	rewrite_result(r->job, &res);
 	if (store_rewrite_commit(r->shard->store, r->job)) {
-		n->retain.rewrites++;
+		retention_of(n)->rewrites++;
 		metric_add(M_COMPACTIONS, 1);
 		log_event(LOG_INFO, "compacted",
 			  "shard=%u base=%" PRIu64 " generation=%u was=%" PRIu64 " bytes=%" PRIu64
 			  " stubs=%" PRIu64 " ms=%" PRIu64,
 			  r->shard->id, p->base, p->to, p->bytes, res.bytes, res.stubs,
-			  clock_ms(n->env.clock) - r->begun_ms);
+			  node_now_ms(n) - r->begun_ms);
 	}
 	rewrite_end(r, false);
 }
 
 static void rewrite_next(struct node *n, uint64_t now_ms)
 {
-	struct retain_node *rn = &n->retain;
+	struct retention *rn = retention_of(n);
 	uint32_t i;
 
-	if (now_ms < rn->rewrite_retry_ms || n->stopping || n->level >= LEVEL_READONLY)
+	if (now_ms < rn->rewrite_retry_ms || node_is_stopping(n) ||
+	    disk_monitor_level(n) >= LEVEL_READONLY)
 		return;
-	for (i = 0; i < n->n_shards && !rn->rewrite; i++) {
-		struct shard *s = &n->shards[i];
+	for (i = 0; i < node_shards(n) && !rn->rewrite; i++) {
+		struct shard *s = node_shard(n, i);
 		struct retain_rewrite *r;
 		struct rewrite *job;
 
@@ -118,7 +122,7 @@ static void rewrite_next(struct node *n, uint64_t now_ms)
 
 void retain_rewrite_tick(struct node *n, uint64_t now_ms)
 {
-	struct retain_rewrite *r = n->retain.rewrite;
+	struct retain_rewrite *r = retention_of(n)->rewrite;
 
 	if (!r) {
 		rewrite_next(n, now_ms);
@@ -126,27 +130,26 @@ void retain_rewrite_tick(struct node *n, uint64_t now_ms)
 	}
 	if (r->running)
 		return;
-	if (!r->shard || !shard_works(r->shard) || n->stopping) {
+	if (!r->shard || !shard_works(r->shard) || node_is_stopping(n)) {
 		rewrite_end(r, true);
 		return;
 	}
 	/* It is read, written, and read again. */
-	if (!retain_budget_take(&n->retain, RETAIN_SLICE))
+	if (!retain_budget_take(retention_of(n), RETAIN_SLICE))
 		return;
 	r->running = true;
-	n->snap.works++;
 	r->work = (struct disk_work){ .run = rewrite_run, .done = rewrite_done, .arg = r };
-	n->env.disk->ops->work(n->env.disk, &r->work);
+	node_work_submit(n, &r->work);
 }
 
 bool retain_rewrite_wants(const struct node *n)
 {
-	return n->retain.rewrite && !n->retain.rewrite->running;
+	return retention_of(n)->rewrite && !retention_of(n)->rewrite->running;
 }
 
 void retain_rewrite_gone(struct shard *s)
 {
-	struct retain_rewrite *r = s->node->retain.rewrite;
+	struct retain_rewrite *r = retention_of(s->node)->rewrite;
 
 	if (!r || r->shard != s)
 		return;
@@ -157,6 +160,6 @@ void retain_rewrite_gone(struct shard *s)
 
 void retain_rewrite_close(struct node *n)
 {
-	if (n->retain.rewrite)
-		rewrite_end(n->retain.rewrite, false);
+	if (retention_of(n)->rewrite)
+		rewrite_end(retention_of(n)->rewrite, false);
 }

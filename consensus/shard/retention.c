@@ -5,7 +5,12 @@
 #include "base/cursor.h"
 #include "base/logf.h"
 #include "base/metric.h"
-#include "consensus/node_impl.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/disk_monitor.h"
+#include "consensus/node_admin.h"
+#include "consensus/node_core.h"
+#include "consensus/rpc.h"
+#include "consensus/shard/retention_impl.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -52,15 +57,14 @@ struct retain_look {
 	int answer;
 };
 
-void retain_init(struct node *n, const struct retain_config *cfg)
+static struct retain_shard *shard_state(const struct shard *s)
 {
-	n->retain.cfg = *cfg;
-	n->retain.tokens = cfg->rate / 10;
+	return &retention_of(s->node)->shards[s->id];
 }
 
 /* ---- budget ---------------------------------------------------------------------- */
 
-static void budget_fill(struct retain_node *rn, uint64_t now_ms)
+static void budget_fill(struct retention *rn, uint64_t now_ms)
 {
 	uint64_t gap = now_ms - rn->tokens_ms, most = rn->cfg.rate / 5 + RETAIN_SLICE;
 
@@ -70,7 +74,7 @@ static void budget_fill(struct retain_node *rn, uint64_t now_ms)
 		rn->tokens = most;
 }
 
-bool retain_budget_take(struct retain_node *rn, uint64_t bytes)
+bool retain_budget_take(struct retention *rn, uint64_t bytes)
 {
 	if (rn->tokens < bytes)
 		return false;
@@ -135,33 +139,33 @@ static void look_end(struct retain_look *l, uint64_t ms)
 {
 	struct node *n = l->node;
 
-	if (l->running && !n->dead) {
+	if (l->running && !node_is_halted(n)) {
 		l->dropped = true;
 		return;
 	}
 	if (l->asked && !l->answered)
-		node_call_cancel(n, &l->call);
-	l->shard->retain.next_ms = clock_ms(n->env.clock) + ms;
-	n->retain.look = NULL;
+		shard_client_cancel(node_client(n), &l->call);
+	shard_state(l->shard)->next_ms = node_now_ms(n) + ms;
+	retention_of(n)->look = NULL;
 	look_free(l);
 }
 
 /* Nothing to be done with this segment for now; the others of the shard go on. */
 static void look_later(struct retain_look *l, uint64_t now_ms)
 {
-	struct retain_shard *rs = &l->shard->retain;
+	struct retain_shard *rs = shard_state(l->shard);
 	struct retain_memo *m = memo_of(rs, l->seg.base);
 	uint64_t wait;
 
 	m->backoff = m->backoff ? 2 * m->backoff : 1;
 	if (m->backoff > BACKOFF_MAX)
 		m->backoff = BACKOFF_MAX;
-	wait = m->backoff * l->node->retain.cfg.period_ms;
+	wait = m->backoff * retention_of(l->node)->cfg.period_ms;
 	/* When all of it is over by then it is found in time. */
 	if (l->latest_ms && l->latest_ms < l->expiry_ms + wait)
 		wait = l->latest_ms > l->expiry_ms ? l->latest_ms - l->expiry_ms : 0;
-	if (wait < l->node->retain.cfg.period_ms)
-		wait = l->node->retain.cfg.period_ms;
+	if (wait < retention_of(l->node)->cfg.period_ms)
+		wait = retention_of(l->node)->cfg.period_ms;
 	m->next_ms = now_ms + wait;
 	m->dead = l->over && !l->alive;
 	rs->content += l->content;
@@ -178,7 +182,7 @@ static void on_answer(struct node_call *c, int status, const struct fsm_result *
 
 	l->answered = true;
 	l->answer = status ? status : r->status ? ERR_INVALID : 0;
-	l->node->retain.due_ms = 0;
+	retention_of(l->node)->due_ms = 0;
 }
 
 static void propose(struct retain_look *l, enum retain_op op)
@@ -234,7 +238,7 @@ static bool worth_rewriting(const struct retain_look *l)
 {
 	if (l->erased)
 		return true;
-	return l->fresh && l->live * 100 < l->content * l->node->retain.cfg.live &&
+	return l->fresh && l->live * 100 < l->content * retention_of(l->node)->cfg.live &&
 	       l->gain >= l->seg.bytes / 8;
 }
 
@@ -255,7 +259,8 @@ static void look_decide(struct retain_look *l, uint64_t now_ms)
 		return;
 	}
 	/* There must be room for the new file next to the old one, here at least. */
-	if (n->level >= LEVEL_REFUSE && n->disk_free < 2 * l->seg.bytes) {
+	if (disk_monitor_level(n) >= LEVEL_REFUSE &&
+	    disk_monitor_usage(n)->free_bytes < 2 * l->seg.bytes) {
 		look_later(l, now_ms);
 		return;
 	}
@@ -270,7 +275,7 @@ static void look_decide(struct retain_look *l, uint64_t now_ms)
 /* A trim leaves a record of itself, which by itself is no reason for the next one. */
 static void own_record(struct shard *s)
 {
-	struct retain_shard *rs = &s->retain;
+	struct retain_shard *rs = shard_state(s);
 	uint32_t count = store_segments(s->store);
 	struct store_segment seg;
 
@@ -296,7 +301,7 @@ static void look_answered(struct retain_look *l, uint64_t now_ms)
 	}
 	switch (op) {
 	case RETAIN_TRIM:
-		n->retain.trims++;
+		retention_of(n)->trims++;
 		metric_add(M_RETENTION_TRIMS, 1);
 		own_record(l->shard);
 		log_event(LOG_INFO, "segment_trimmed", "shard=%u base=%" PRIu64 " end=%" PRIu64,
@@ -307,12 +312,12 @@ static void look_answered(struct retain_look *l, uint64_t now_ms)
 		log_event(LOG_INFO, "compaction_requested",
 			  "shard=%u base=%" PRIu64 " generation=%u stubs=%" PRIu64, l->shard->id,
 			  l->seg.base, l->seg.generation + 1, l->fresh);
-		memo_of(&l->shard->retain, l->seg.base)->backoff = 0;
+		memo_of(shard_state(l->shard), l->seg.base)->backoff = 0;
 		look_later(l, now_ms);
 		return;
 	case RETAIN_ROLL:
-		l->shard->retain.erased = l->erasures;
-		l->shard->retain.open_ms = 0;
+		shard_state(l->shard)->erased = l->erasures;
+		shard_state(l->shard)->open_ms = 0;
 		look_end(l, 0);
 		return;
 	case RETAIN_RECEIPTS:
@@ -381,7 +386,7 @@ static bool leads(const struct retain_look *l)
 	const struct shard *s = l->shard;
 
 	return shard_works(s) && s->role == GROUP_LEADER && s->term == l->term &&
-	       !l->node->stopping;
+	       !node_is_stopping(l->node);
 }
 
 static void look_done(struct disk_work *w)
@@ -391,10 +396,10 @@ static void look_done(struct disk_work *w)
 	unsigned i;
 
 	l->running = false;
-	n->snap.works--;
-	if (n->dead)
+	node_work_finished(n);
+	if (node_is_halted(n))
 		return;
-	n->retain.due_ms = 0;
+	retention_of(n)->due_ms = 0;
 	if (l->dropped || !leads(l)) {
 		look_end(l, RETRY_MS);
 		return;
@@ -403,7 +408,7 @@ static void look_done(struct disk_work *w)
 		/* The scrubber's business; nothing is made of it here. */
 		log_event(LOG_WARN, "retention_scan_failed", "shard=%u base=%" PRIu64 " why=%s",
 			  l->shard->id, l->seg.base, log_quote(l->err.msg));
-		look_later(l, clock_ms(n->env.clock));
+		look_later(l, node_now_ms(n));
 		return;
 	}
 	for (i = 0; i < l->n_facts; i++) {
@@ -415,7 +420,7 @@ static void look_done(struct disk_work *w)
 	}
 	if (!l->n_facts) {
 		l->over = true;
-		look_decide(l, clock_ms(n->env.clock));
+		look_decide(l, node_now_ms(n));
 	} else if (l->receipts.len && (!l->first || l->alive)) {
 		buf_clear(&l->receipts);
 	}
@@ -443,12 +448,11 @@ static void look_step(struct retain_look *l, uint64_t now_ms)
 		propose_receipts(l);
 		return;
 	}
-	if (!retain_budget_take(&n->retain, RETAIN_SLICE))
+	if (!retain_budget_take(retention_of(n), RETAIN_SLICE))
 		return;
 	l->running = true;
-	n->snap.works++;
 	l->work = (struct disk_work){ .run = look_run, .done = look_done, .arg = l };
-	n->env.disk->ops->work(n->env.disk, &l->work);
+	node_work_submit(n, &l->work);
 }
 
 /* ---- the look: whose turn it is --------------------------------------------------- */
@@ -464,8 +468,8 @@ static struct retain_look *look_new(struct node *n, struct shard *s,
 	l->term = s->term;
 	l->epoch = machine_retain_epoch(&s->machine);
 	l->ttl_ms = machine_ttl_ms(&s->machine);
-	l->expiry_ms = clock_expiry_ms(n->env.clock);
-	n->retain.look = l;
+	l->expiry_ms = clock_expiry_ms(node_env(n)->clock);
+	retention_of(n)->look = l;
 	return l;
 }
 
@@ -482,20 +486,20 @@ static void look_begin(struct node *n, struct shard *s, uint32_t i)
 	l = look_new(n, s, &seg);
 	l->first = i == 0;
 	l->bits = xcalloc(1, (size_t)((seg.end - seg.base + 7) / 8));
-	rv = survey_open(&l->survey, n->env.disk, path, seg.bytes, &e);
-	n->retain.looks++;
+	rv = survey_open(&l->survey, node_env(n)->disk, path, seg.bytes, &e);
+	retention_of(n)->looks++;
 	if (!rv)
 		return;
 	log_event(LOG_WARN, "retention_scan_failed", "shard=%u base=%" PRIu64 " why=%s", s->id,
 		  seg.base, log_quote(e.msg));
-	look_later(l, clock_ms(n->env.clock));
+	look_later(l, node_now_ms(n));
 }
 
 /* What a segment keeps past its time is what its newest record waits for: where records
  * live for less than days, it is sealed after a quarter of that. */
 static uint64_t roll_ms(struct node *n, struct shard *s)
 {
-	const struct retain_config *cfg = &n->retain.cfg;
+	const struct retain_config *cfg = &retention_of(n)->cfg;
 	uint64_t ms = machine_ttl_ms(&s->machine) / ROLL_SHARE;
 
 	if (ms < cfg->period_ms)
@@ -507,7 +511,7 @@ static uint64_t roll_ms(struct node *n, struct shard *s)
  * in it could ever go. */
 static bool roll(struct node *n, struct shard *s, uint64_t now_ms)
 {
-	struct retain_shard *rs = &s->retain;
+	struct retain_shard *rs = shard_state(s);
 	uint32_t count = store_segments(s->store);
 	bool erased = rs->erased != s->machine.erased;
 	struct store_segment seg;
@@ -547,7 +551,7 @@ static bool look_due(struct retain_shard *rs, const struct store_segment *seg, b
 /* The first segment of the shard whose time it is.  false: none for now. */
 static bool shard_look(struct node *n, struct shard *s, uint64_t now_ms)
 {
-	struct retain_shard *rs = &s->retain;
+	struct retain_shard *rs = shard_state(s);
 	uint32_t i, count = store_segments(s->store);
 
 	if (rs->term != s->term) { /* what another term knew is old */
@@ -570,24 +574,26 @@ static bool shard_look(struct node *n, struct shard *s, uint64_t now_ms)
 		look_begin(n, s, i);
 		return true;
 	}
-	rs->next_ms = now_ms + n->retain.cfg.period_ms;
+	rs->next_ms = now_ms + retention_of(n)->cfg.period_ms;
 	return false;
 }
 
 static void look_next(struct node *n, uint64_t now_ms)
 {
-	struct retain_node *rn = &n->retain;
+	struct retention *rn = retention_of(n);
 	uint32_t k;
 
-	if (!rn->cfg.enabled || !n->env.fsm->retention || n->feature.level < FEATURE_RETENTION ||
-	    n->stopping || n->level >= LEVEL_READONLY)
+	if (!rn->cfg.enabled || !node_env(n)->fsm->retention ||
+	    feature_level(n) < FEATURE_RETENTION || node_is_stopping(n) ||
+	    disk_monitor_level(n) >= LEVEL_READONLY)
 		return;
-	for (k = 0; k < n->n_shards; k++) {
-		struct shard *s = &n->shards[rn->next_shard % n->n_shards];
+	for (k = 0; k < node_shards(n); k++) {
+		struct shard *s = node_shard(n, rn->next_shard % node_shards(n));
 
 		rn->next_shard++;
-		if (shard_works(s) && s->role == GROUP_LEADER && now_ms >= s->retain.next_ms &&
-		    s->level < LEVEL_READONLY && shard_look(n, s, now_ms))
+		if (shard_works(s) && s->role == GROUP_LEADER &&
+		    now_ms >= shard_state(s)->next_ms &&
+		    disk_monitor_shard_level(s) < LEVEL_READONLY && shard_look(n, s, now_ms))
 			return;
 	}
 }
@@ -596,15 +602,17 @@ static void look_next(struct node *n, uint64_t now_ms)
 
 void retain_tick(struct node *n, uint64_t now_ms)
 {
-	struct retain_node *rn = &n->retain;
+	struct retention *rn = retention_of(n);
 
+	if (now_ms < rn->due_ms)
+		return;
 	rn->due_ms = now_ms + TICK_MS;
 	budget_fill(rn, now_ms);
 	if (rn->look)
 		look_step(rn->look, now_ms);
 	else
 		look_next(n, now_ms);
-	if (n->dead)
+	if (node_is_halted(n))
 		return;
 	retain_rewrite_tick(n, now_ms);
 	/* A slice that may go at once waits for no grid. */
@@ -612,9 +620,10 @@ void retain_tick(struct node *n, uint64_t now_ms)
 		rn->due_ms = now_ms + 1;
 }
 
-uint64_t retain_deadline_ms(const struct node *n)
+static uint64_t next_deadline_ms(void *arg)
 {
-	const struct retain_node *rn = &n->retain;
+	struct node *n = arg;
+	const struct retention *rn = retention_of(n);
 	const struct retain_look *l = rn->look;
 
 	/* Whoever waits for its work or its answer is woken by it. */
@@ -625,37 +634,37 @@ uint64_t retain_deadline_ms(const struct node *n)
 
 void retain_shard_gone(struct shard *s)
 {
-	struct retain_node *rn = &s->node->retain;
+	struct retention *rn = retention_of(s->node);
 
 	if (rn->look && rn->look->shard == s)
 		look_end(rn->look, RETRY_MS);
 	retain_rewrite_gone(s);
-	memos_forget(&s->retain);
+	memos_forget(shard_state(s));
 }
 
 void retain_close(struct node *n)
 {
 	uint32_t i;
 
-	if (n->retain.look) {
-		n->retain.look->running = false;
+	if (retention_of(n)->look) {
+		retention_of(n)->look->running = false;
 		/* Its command goes with the shard. */
-		n->retain.look->answered = true;
-		look_end(n->retain.look, 0);
+		retention_of(n)->look->answered = true;
+		look_end(retention_of(n)->look, 0);
 	}
 	retain_rewrite_close(n);
-	for (i = 0; i < n->n_shards; i++)
-		memos_forget(&n->shards[i].retain);
+	for (i = 0; i < node_shards(n); i++)
+		memos_forget(shard_state(node_shard(n, i)));
 }
 
 void node_retain_info(struct node *n, uint32_t shard, struct node_retain_info *out)
 {
-	struct shard *s = &n->shards[shard];
+	struct shard *s = node_shard(n, shard);
 	struct store_stats st;
 	uint32_t i;
 
 	memset(out, 0, sizeof *out);
-	out->enabled = n->retain.cfg.enabled;
+	out->enabled = retention_of(n)->cfg.enabled;
 	if (!shard_works(s))
 		return;
 	store_stats(s->store, &st);
@@ -671,11 +680,37 @@ void node_retain_info(struct node *n, uint32_t shard, struct node_retain_info *o
 		out->waiting += seg.wanted > seg.generation;
 	}
 	if (out->leader) {
-		out->content = s->retain.content;
-		out->live = s->retain.live;
-		out->held = s->retain.held;
+		out->content = shard_state(s)->content;
+		out->live = shard_state(s)->live;
+		out->held = shard_state(s)->held;
 	}
 	out->doomed = store_doomed(s->store);
 	out->freed = st.freed_bytes;
 	out->ttl_ms = machine_ttl_ms(&s->machine);
+}
+
+void retention_disable(struct node *n)
+{
+	retention_of(n)->cfg.enabled = false;
+}
+
+static void on_close(void *arg)
+{
+	free(retention_of(arg));
+}
+
+static const struct subsystem_ops handlers = {
+	.deadline_ms = next_deadline_ms,
+	.close = on_close,
+};
+
+struct retention *retention_create(struct node *n)
+{
+	struct retention *state = xcalloc(1,
+					  sizeof *state + node_shards(n) * sizeof state->shards[0]);
+
+	state->cfg = node_config(n)->retain;
+	state->tokens = state->cfg.rate / 10;
+	node_register(n, &handlers, n);
+	return state;
 }

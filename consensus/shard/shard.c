@@ -3,7 +3,20 @@
 #include "base/assert.h"
 #include "base/logf.h"
 #include "base/metric.h"
-#include "consensus/node_impl.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/cluster/membership_change.h"
+#include "consensus/cluster/slot_table.h"
+#include "consensus/cluster/time_sync.h"
+#include "consensus/disk_monitor.h"
+#include "consensus/leader_cache.h"
+#include "consensus/node_core.h"
+#include "consensus/node_loop.h"
+#include "consensus/replica/consistency.h"
+#include "consensus/replica/install.h"
+#include "consensus/replica/replica.h"
+#include "consensus/replica/scrub.h"
+#include "consensus/rpc.h"
+#include "consensus/shard/retention.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -39,7 +52,7 @@ static void batch_fail(struct shard *s, struct batch *b, int status)
 
 static bool batch_has_room(const struct shard *s, size_t len, const struct command_cost *cost)
 {
-	const struct node_config *c = &s->node->cfg;
+	const struct node_config *c = node_config(s->node);
 	const struct batch *b = &s->forming;
 
 	/* A command larger than a batch travels alone. */
@@ -51,7 +64,7 @@ static bool batch_has_room(const struct shard *s, size_t len, const struct comma
 /* Turn the forming batch into an entry and hand it to the group. */
 static bool batch_submit(struct shard *s)
 {
-	const struct node_config *c = &s->node->cfg;
+	const struct node_config *c = node_config(s->node);
 	struct batch *b = &s->forming, *slot, tmp;
 	struct buf head = BUF_INIT;
 	struct entry *e;
@@ -61,11 +74,11 @@ static bool batch_submit(struct shard *s)
 	if (!b->n || s->fly_n >= c->batch_inflight || !group_room(s->group))
 		return false;
 	batch_header_encode(&head, &(struct batch_header){
-					   .time_ms = clock_wall_ms(s->node->env.clock),
-					   .expiry_ms = clock_expiry_ms(s->node->env.clock),
+					   .time_ms = clock_wall_ms(node_env(s->node)->clock),
+					   .expiry_ms = clock_expiry_ms(node_env(s->node)->clock),
 					   .lamport_ceiling = time_sync_lamport_ceiling(s->node),
 					   .settings = c->settings,
-					   .level = s->node->feature.level,
+					   .level = feature_level(s->node),
 					   .count = b->n });
 	e = entry_new(s->id, (uint32_t)(head.len + b->bytes.len));
 	p = entry_payload(e);
@@ -88,7 +101,7 @@ static bool batch_submit(struct shard *s)
 	tmp = *slot;
 	*slot = *b;
 	slot->entry = e;
-	slot->formed_us = clock_us(s->node->env.clock);
+	slot->formed_us = clock_us(node_env(s->node)->clock);
 	*b = tmp;
 	s->fly_n++;
 	return true;
@@ -102,14 +115,14 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 
 	/* What apply would stop at must never get into the log: every replica
 	 * would end there, now and after each restart. */
-	if (!fsm_validate(s->node->env.fsm, s->node->env.fsm_arg, s->node->feature.max, cmd, len,
-			  &cost))
+	if (!fsm_validate(node_env(s->node)->fsm, node_env(s->node)->fsm_arg,
+			  feature_supported(s->node), cmd, len, &cost))
 		return ERR_FORMAT;
 	if (!shard_works(s))
 		return s->absent ? ERR_NOT_LEADER : ERR_UNAVAILABLE;
-	if (s->role != GROUP_LEADER || s->node->stopping)
+	if (s->role != GROUP_LEADER || node_is_stopping(s->node))
 		return ERR_NOT_LEADER;
-	rv = node_disk_takes(s, cost.needs_space);
+	rv = disk_monitor_admit(s, cost.needs_space);
 	if (rv)
 		return rv;
 	if (store_full(s->store))
@@ -160,7 +173,7 @@ static void shard_faulty(struct shard *s, enum shard_fault fault, const struct e
 
 	s->faulty = true;
 	s->fault = fault;
-	s->repair.found_ms = clock_ms(s->node->env.clock);
+	s->fault_ms = node_now_ms(s->node);
 	metric_add_label(M_CORRUPTIONS_DETECTED, what, 1);
 	s->deadline_ms = UINT64_MAX;
 	snprintf(s->why, sizeof s->why, "%.*s", (int)sizeof s->why - 1, why->msg);
@@ -199,7 +212,7 @@ static void on_apply(void *arg, struct entry *e)
 	unsigned count = 0, i;
 	int rv;
 
-	if (n->dead || !shard_works(s))
+	if (node_is_halted(n) || !shard_works(s))
 		return;
 	switch (entry_payload(e)[0]) {
 	case GROUP_COMMAND:
@@ -229,8 +242,8 @@ static void on_apply(void *arg, struct entry *e)
 	}
 	compare_applied(s, e->index);
 	s->bytes_since_ckpt += e->rec_len;
-	n->turn_applied += e->rec_len;
-	node_disk_wrote(n, e->rec_len);
+	node_loop(n)->applied_bytes += e->rec_len;
+	disk_monitor_count_write(n, e->rec_len);
 	metric_add(M_APPLIED, 1);
 	if (s->fly_n) {
 		struct entry *own = s->inflight[s->fly_head].entry;
@@ -240,7 +253,7 @@ static void on_apply(void *arg, struct entry *e)
 	}
 	if (b) {
 		AN(b->n == count);
-		metric_observe_us(M_COMMIT_SECONDS, clock_us(n->env.clock) - b->formed_us);
+		metric_observe_us(M_COMMIT_SECONDS, clock_us(node_env(n)->clock) - b->formed_us);
 		for (i = 0; i < count; i++)
 			waiter_answer(n, &b->waiters[i], 0, &s->machine.results[i]);
 		batch_clear(b);
@@ -249,7 +262,7 @@ static void on_apply(void *arg, struct entry *e)
 	}
 	if (entry_payload(e)[0] != GROUP_COMMAND)
 		return;
-	if (s->id == 0 && !n->slots_epoch)
+	if (s->id == 0 && !slot_table_epoch(n))
 		node_slots_load(n);
 	if (s->machine.feature_raised) {
 		s->machine.feature_raised = false;
@@ -257,8 +270,7 @@ static void on_apply(void *arg, struct entry *e)
 	}
 	shard_streams_notify(s);
 	if (s->machine.events) {
-		FOREACH_HANDLER(h, n, fsm_events)
-			h->ops->fsm_events(h->arg, s->id, s->machine.events);
+		node_notify_events(n, s->id, s->machine.events);
 		s->machine.events = 0;
 	}
 }
@@ -287,7 +299,7 @@ static void on_state(void *arg, enum group_role role, uint64_t term, uint64_t le
 	if (led && role != GROUP_LEADER)
 		drop_all(s);
 	if (!led && role == GROUP_LEADER) {
-		s->led_ms = clock_ms(s->node->env.clock);
+		s->led_ms = node_now_ms(s->node);
 		lead_begun(s);
 		node_notify_leadership(s->node, s->id, true);
 	}
@@ -313,15 +325,16 @@ static uint64_t finish_query(struct read_wait *w, int status)
 	if (!status) {
 		uint64_t before = store_read_cost(s->store);
 
-		rv = fsm_query(&s->machine, w->query, w->query_len, &res, &n->page, &err);
-		cost += store_read_cost(s->store) - before + n->page.len;
+		rv = fsm_query(&s->machine, w->query, w->query_len, &res, &node_loop(n)->page,
+			       &err);
+		cost += store_read_cost(s->store) - before + node_loop(n)->page.len;
 	}
 	if (rv) {
 		log_event(LOG_ERROR, "query_failed", "shard=%u why=%s", s->id, log_quote(err.msg));
 		status = ERR_UNAVAILABLE;
 	}
 	waiter_answer(n, &w->waiter, status, status ? NULL : &res);
-	buf_clear(&n->page); /* the next to use it begins with an empty one */
+	buf_clear(&node_loop(n)->page); /* the next to use it begins with an empty one */
 	free(w);
 	shard_read_failed(s, rv, &err);
 	return cost;
@@ -332,7 +345,7 @@ static void on_read(struct group_read *r, int status, uint64_t index)
 {
 	struct read_wait *w = r->arg;
 	struct shard *s = w->shard;
-	const struct fsm_ops *ops = s->node->env.fsm;
+	const struct fsm_ops *ops = node_env(s->node)->fsm;
 
 	(void)index;
 	if (!status && s->role != GROUP_LEADER)
@@ -350,7 +363,7 @@ static bool serve_queries(struct shard *s)
 
 	while (cost < SHARD_ROUND_READ_MAX && (l = list_pop(&s->queries)))
 		cost += finish_query(container_of(l, struct read_wait, confirmed), 0);
-	s->node->turn_read += cost;
+	node_loop(s->node)->read_cost += cost;
 	return cost > 0;
 }
 
@@ -378,6 +391,28 @@ int shard_query(struct shard *s, const void *query, size_t len, const struct wai
 
 /* ---- turns ------------------------------------------------------------------------ */
 
+static void cancel_waiters(struct batch *b, struct node_call *c)
+{
+	unsigned i;
+
+	for (i = 0; i < b->n; i++)
+		if (b->waiters[i].call == c)
+			b->waiters[i].call = NULL;
+}
+
+void shard_cancel_call(struct shard *s, struct node_call *c)
+{
+	cancel_waiters(&s->forming, c);
+	for (unsigned i = 0; i < s->fly_n; i++)
+		cancel_waiters(&s->inflight[(s->fly_head + i) % SHARD_INFLIGHT_MAX], c);
+	LIST_FOREACH(it, &s->reads) {
+		struct read_wait *w = container_of(it, struct read_wait, link);
+
+		if (w->waiter.call == c)
+			w->waiter.call = NULL;
+	}
+}
+
 void shard_refresh_deadline(struct shard *s)
 {
 	s->deadline_ms = shard_works(s) ? group_deadline_ms(s->group) : UINT64_MAX;
@@ -396,9 +431,9 @@ bool shard_turn(struct shard *s)
 		group_run(s->group);
 		did = true;
 	}
-	if (!s->node->dead)
+	if (!node_is_halted(s->node))
 		did |= serve_queries(s);
-	if (!s->node->dead)
+	if (!node_is_halted(s->node))
 		did |= shard_streams_serve(s);
 	if (!s->faulty && store_check(s->store, &err))
 		shard_leave(s, FAULT_STATE, &err);
@@ -415,36 +450,36 @@ static int open_group(struct shard *s, struct err *e)
 	const struct store_meta *m = store_meta(s->store);
 	struct group_config gc = {
 		.shard = s->id,
-		.self = n->cfg.id,
+		.self = node_id(n),
 		.life = s->life,
-		.election_ms = n->cfg.election_ms,
-		.heartbeat_ms = n->cfg.heartbeat_ms,
+		.election_ms = node_config(n)->election_ms,
+		.heartbeat_ms = node_config(n)->heartbeat_ms,
 	};
 	struct group_boot boot = {
 		.applied_index = m->applied_index,
 		.applied_term = m->applied_term,
-		.n_voters = n->cfg.n_members,
+		.n_voters = node_config(n)->n_members,
 		.conf = m->conf,
 		.conf_len = m->conf_len,
 		.conf_index = m->conf_index,
 	};
 
-	memcpy(boot.voters, n->cfg.members, sizeof boot.voters);
-	return group_open(&s->group, &gc, &boot, n->journal, n->env.net, n->env.clock, n->env.rand,
-			  &shard_group_ops, s, e);
+	memcpy(boot.voters, node_config(n)->members, sizeof boot.voters);
+	return group_open(&s->group, &gc, &boot, node_journal(n), node_env(n)->net,
+			  node_env(n)->clock, node_env(n)->rand, &shard_group_ops, s, e);
 }
 
 /* Store and group, as journal and folder have them. */
 static int open_replica(struct shard *s, struct err *e)
 {
 	struct node *n = s->node;
-	struct store_config sc = n->cfg.store;
+	struct store_config sc = node_config(n)->store;
 	struct err why = { 0 };
 	uint32_t id = s->id;
 	int rv;
 
 	/* Whatever the journal says by now. */
-	if (s->forgot) {
+	if (replica_state_lost(s)) {
 		err_set(&why, ERR_FAULTY,
 			"its journal was damaged and a promise may be lost: it "
 			"waits until its group has replaced it");
@@ -457,25 +492,26 @@ static int open_replica(struct shard *s, struct err *e)
 		return 0;
 	}
 	sc.shard = id;
-	sc.incarnation = journal_shard(n->journal, id)->incarnation;
-	memcpy(sc.cluster_id, n->cfg.cluster_id, 16);
-	rv = store_open(&s->store, n->env.disk, n->env.kv, n->env.kv_arg, &sc, &why);
+	sc.incarnation = journal_shard(node_journal(n), id)->incarnation;
+	memcpy(sc.cluster_id, node_config(n)->cluster_id, 16);
+	rv = store_open(&s->store, node_env(n)->disk, node_env(n)->kv, node_env(n)->kv_arg, &sc,
+			&why);
 	if (!rv) {
-		s->machine = (struct machine){ .ops = n->env.fsm,
-					       .arg = n->env.fsm_arg,
+		s->machine = (struct machine){ .ops = node_env(n)->fsm,
+					       .arg = node_env(n)->fsm_arg,
 					       .store = s->store,
 					       .shard = id,
-					       .recs = n->recs,
-					       .results = n->results,
-					       .reply = &n->reply,
-					       .feature_max = n->feature.max };
+					       .recs = node_loop(n)->records,
+					       .results = node_loop(n)->results,
+					       .reply = &node_loop(n)->result_data,
+					       .feature_max = feature_supported(n) };
 		s->durable_index = store_meta(s->store)->applied_index;
 		s->durable_term = store_meta(s->store)->applied_term;
-		s->ckpt_ms = clock_ms(n->env.clock);
+		s->ckpt_ms = node_now_ms(n);
 		rv = open_group(s, &why);
 	}
 	if (rv == ERR_DAMAGED || rv == ERR_FAULTY || rv == ERR_CHECKSUM) {
-		const struct journal_shard *js = journal_shard(n->journal, id);
+		const struct journal_shard *js = journal_shard(node_journal(n), id);
 
 		/* Of both the journal is what counts. */
 		if (js->faulty)
@@ -494,10 +530,8 @@ static int open_replica(struct shard *s, struct err *e)
 	return 0;
 }
 
-int shard_open(struct shard *s, struct node *n, uint32_t id, struct err *e)
+int shard_open(struct shard *s, struct err *e)
 {
-	s->node = n;
-	s->id = id;
 	list_init(&s->reads);
 	list_init(&s->queries);
 	shard_streams_init(s);
@@ -517,9 +551,9 @@ bool shard_has_peers(const struct shard *s)
 		return false;
 	c = group_conf(s->group);
 	if (!c->n) /* none applied yet */
-		return s->node->cfg.n_members > 1 || s->life;
+		return node_config(s->node)->n_members > 1 || s->life;
 	for (i = 0; i < c->n; i++)
-		if (c->members[i].voter && c->members[i].id != s->node->cfg.id)
+		if (c->members[i].voter && c->members[i].id != node_id(s->node))
 			return true;
 	return false;
 }
@@ -538,27 +572,25 @@ void shard_shut(struct shard *s)
 		store_close(s->store);
 	s->store = NULL;
 	s->role = GROUP_FOLLOWER;
-	s->leader = s->guessed = 0;
+	s->leader = 0;
+	leader_cache_reset_guess(s);
 	s->bytes_since_ckpt = s->ckpt_retry_ms = s->doomed_wait_ms = 0;
-	s->retain.freed = 0;
+	s->freed_bytes = 0;
 }
 
 void shard_end(struct shard *s)
 {
 	drop_all(s);
-	if (s->leader && s->term >= s->heard_term) {
-		s->heard_leader = s->leader;
-		s->heard_term = s->term;
-	}
+	leader_cache_remember(s);
 	if (s->group || s->store)
 		shard_shut(s);
 	s->absent = true;
-	s->faulty = s->forgot = false;
+	s->faulty = false;
 	s->fault = FAULT_NONE;
 	s->why[0] = 0;
 	s->life = 0;
 	s->stop_index = s->durable_index = s->durable_term = 0;
-	s->install_bad = false;
+	install_reset(s);
 	shard_refresh_deadline(s);
 }
 
@@ -567,7 +599,7 @@ void shard_begin(struct shard *s)
 	struct err e = { 0 };
 
 	s->absent = false;
-	journal_hold(s->node->journal, s->id, 0);
+	journal_hold(node_journal(s->node), s->id, 0);
 	if (open_replica(s, &e))
 		node_fatal(s->node, &e);
 	else if (shard_works(s))

@@ -12,10 +12,8 @@
 
 #include "base/list.h"
 #include "base/map.h"
-#include "consensus/replica/consistency.h"
 #include "consensus/shard/fsm.h"
 #include "consensus/node.h"
-#include "consensus/replica/repair.h"
 #include "consensus/shard/subscription_impl.h"
 
 #define SHARD_INFLIGHT_MAX 32 /* entries of own batches un-applied */
@@ -30,7 +28,7 @@
 struct waiter {
 	struct node_call *call; /* NULL: remote */
 	uint64_t peer, id;
-	uint32_t link; /* node->links[peer] when it asked */
+	uint32_t link; /* node_peer(node, peer)->connection when it asked */
 };
 
 struct batch {
@@ -54,19 +52,13 @@ struct read_wait {
 	uint8_t query[];
 };
 
-/* A replica on its way out (consensus/replica/replica.c). */
-enum shard_going {
-	SHARD_STAYS,
-	SHARD_FREEZES, /* deaf; what works on its files comes to an end */
-	SHARD_SAVES,   /* replicas.meta is told that it is gone */
-	SHARD_FORGETS, /* so is the journal */
-	SHARD_CLOSES,  /* what the group still waits for */
-	SHARD_CLEARS,  /* its files are removed */
+/* Why a replica is faulty. */
+enum shard_fault {
+	FAULT_NONE,
+	FAULT_STATE,  /* its rows or segments are corrupt, but its journal is intact */
+	FAULT_LOG,    /* its journal is corrupt, so votes or entries may be lost */
+	FAULT_UNSURE, /* the replicas have diverged, and no majority agrees */
 };
-
-struct install;
-struct snap_source;
-struct snap_removal;
 
 struct shard {
 	struct node *node;
@@ -76,21 +68,12 @@ struct shard {
 	struct machine machine;
 	enum group_role role;
 	uint64_t leader, term;
-	/* As leaders tell all peers (consensus/leader_cache.c): who led it, in which term. */
-	uint64_t heard_leader, heard_term;
-	uint64_t guessed; /* where nobody told: the peer asked last */
 	bool faulty;
-	bool absent;	  /* no replica of it is here: no group, no store */
-	bool forgot;	  /* and what it promised may be lost (consensus/replica/replica.c) */
-	uint64_t life;	  /* of the replica (consensus/raft/raft_group.h) */
-	uint32_t folders; /* highest incarnation of a folder at the start */
-	enum shard_going going;
-	bool making;		  /* an empty one, when replicas.meta has its life */
-	uint64_t meta_generation; /* of replicas.meta: that which says so */
-	struct journal_req forget;
+	bool absent;		/* no replica of it is here: no group, no store */
+	uint64_t life;		/* of the replica (consensus/raft/raft_group.h) */
 	enum shard_fault fault; /* in which way */
-	enum level level;	/* of a majority of its voters' disks */
 	char why[160];
+	uint64_t fault_ms; /* monotonic time at which the fault was found */
 
 	struct batch forming;
 	struct batch inflight[SHARD_INFLIGHT_MAX]; /* ring */
@@ -107,19 +90,10 @@ struct shard {
 	uint64_t doomed_wait_ms; /* before one only for files that it is to remove */
 	uint64_t stop_index;	 /* applied when the node began to stop */
 	uint64_t wanted_index;	 /* a backup waits for a checkpoint of it */
+	uint64_t freed_bytes;	 /* store_stats.freed_bytes at the last checkpoint */
 	struct journal_req mark;
 	bool marking;
-	struct install *install;		    /* NULL: none, as nearly always */
-	struct snap_source *source;		    /* what it ships to others */
-	struct snap_removal *removal;		    /* of the folders before this one */
-	uint64_t install_retry_ms, source_retry_ms; /* not before */
-	bool install_bad;     /* the last one was damaged: copy nothing of ours */
-	uint64_t handover_ms; /* not before: next try to hand leadership on */
-	uint64_t led_ms;      /* since when this node leads it */
-	struct retain_shard retain;
-	struct repair_shard repair;
-	struct compare_shard compare;
-	struct scrub_shard scrub;
+	uint64_t led_ms; /* since when this node leads it */
 };
 
 /* There is a replica here, and it is not damaged: it has a group and a store. */
@@ -138,7 +112,7 @@ void shard_reopen(struct shard *s);
 /* Leave no group and no store behind: the shard is absent. */
 void shard_end(struct shard *s);
 void shard_begin(struct shard *s);
-int shard_open(struct shard *s, struct node *n, uint32_t id, struct err *e);
+int shard_open(struct shard *s, struct err *e);
 void shard_close(struct shard *s);
 
 /* The command goes into the forming batch; the waiter gets the result.  Returns 0
@@ -151,6 +125,8 @@ void shard_read_failed(struct shard *s, int status, const struct err *why);
 /* One round of work: form and submit, apply, serve followers.  True when
  * something was done. */
 bool shard_turn(struct shard *s);
+/* Detaches `c` from the command or query for which it waits in this shard, if any. */
+void shard_cancel_call(struct shard *s, struct node_call *c);
 void shard_refresh_deadline(struct shard *s);
 /* Checkpoint if it is due; called while no other one runs on the disk. */
 bool shard_checkpoint_due(const struct shard *s, uint64_t now_ms);

@@ -5,11 +5,13 @@
  *
  * A stream can be closed while its ReadIndex is pending or from inside a client callback. It is
  * then only marked as closed, and the code that still refers to it frees it. */
-#include "consensus/subscription.h"
 #include "base/alloc.h"
 #include "base/logf.h"
 #include "base/minmax.h"
-#include "consensus/node_impl.h"
+#include "consensus/leader_cache.h"
+#include "consensus/node_core.h"
+#include "consensus/node_loop.h"
+#include "consensus/subscription.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -38,6 +40,11 @@ struct subscription_server {
 	bool congested;	   /* a stream is waiting for a peer's send queue to drain */
 };
 
+static struct subscription_server *server_of(const struct node *n)
+{
+	return node_modules(n)->subscription_server;
+}
+
 static uint64_t remote_key(uint64_t peer, uint64_t id)
 {
 	return peer << 48 ^ id;
@@ -53,7 +60,7 @@ static struct buf *begin_message(struct node *n, uint8_t type, uint64_t id)
 
 bool subscription_peer_congested(struct node *n, uint64_t peer)
 {
-	return n->env.net->ops->queued(n->env.net, peer) > SUB_NET_BACKLOG_MAX;
+	return node_env(n)->net->ops->queued(node_env(n)->net, peer) > SUB_NET_BACKLOG_MAX;
 }
 
 /* ---- Stream lifecycle -------------------------------------------------------------------- */
@@ -89,7 +96,7 @@ void stream_close(struct stream *st)
 	streams->count--;
 	list_remove(&st->link);
 	if (!st->local)
-		map_del(&st->shard->node->subscriptions->remote, remote_key(st->peer, st->id));
+		map_del(&server_of(st->shard->node)->remote, remote_key(st->peer, st->id));
 	st->closed = true;
 	if (!st->pinned)
 		free(st);
@@ -114,15 +121,15 @@ static void stream_end(struct stream *st, int status)
 static int stream_admit(struct stream *st)
 {
 	struct node *n = st->shard->node;
-	const struct subscription_policy *policy = n->subscriptions->policy;
+	const struct subscription_policy *policy = server_of(n)->policy;
 	struct fsm_result start = { 0 };
 	int rv;
 
 	if (!policy)
 		return ERR_UNAVAILABLE;
-	buf_clear(&n->subscriptions->start_data);
+	buf_clear(&server_of(n)->start_data);
 	rv = policy->admit(n, &st->shard->machine, &st->subscriber, &start,
-			   &n->subscriptions->start_data);
+			   &server_of(n)->start_data);
 	if (rv)
 		return rv;
 	st->admitted = true;
@@ -206,7 +213,7 @@ void stream_set_flags(struct stream *st, uint8_t flags)
 static bool on_record(void *arg, const struct record *record)
 {
 	struct stream *st = arg;
-	struct buf *page = &st->shard->node->page;
+	struct buf *page = &node_loop(st->shard->node)->page;
 
 	st->subscriber.next_seq = record->n + 1;
 	if (st->local) {
@@ -231,10 +238,11 @@ static int flush_page(struct stream *st)
 		st->local->flush(st->local);
 		return 0;
 	}
-	if (!n->page.len)
+	if (!node_loop(n)->page.len)
 		return 0;
-	rv = n->env.net->ops->send(n->env.net, st->peer, n->page.data, n->page.len, NULL, 0);
-	buf_clear(&n->page);
+	rv = node_env(n)->net->ops->send(node_env(n)->net, st->peer, node_loop(n)->page.data,
+					 node_loop(n)->page.len, NULL, 0);
+	buf_clear(&node_loop(n)->page);
 	return rv;
 }
 
@@ -255,7 +263,7 @@ static void fail_read(struct stream *st, int status, const struct err *e)
 static void send_page(struct stream *st)
 {
 	struct shard *s = st->shard;
-	struct subscription_server *server = s->node->subscriptions;
+	struct subscription_server *server = server_of(s->node);
 	uint64_t last = server->policy->last_seq(&s->machine, st->subscriber.key);
 	uint64_t first = st->subscriber.next_seq, oldest = 0;
 	struct err e = { 0 };
@@ -301,7 +309,7 @@ bool shard_streams_serve(struct shard *s)
 		cost = store_read_cost(s->store) - before;
 	}
 	list_remove(&end);
-	s->node->turn_read += cost;
+	node_loop(s->node)->read_cost += cost;
 	return true;
 }
 
@@ -324,7 +332,7 @@ void shard_streams_notify(struct shard *s)
 
 void subscription_set_policy(struct node *n, const struct subscription_policy *policy)
 {
-	n->subscriptions->policy = policy;
+	server_of(n)->policy = policy;
 }
 
 static struct subscriber *first_admitted(struct stream *st)
@@ -336,7 +344,7 @@ static struct subscriber *first_admitted(struct stream *st)
 
 struct subscriber *subscriber_first(struct node *n, uint32_t shard, uint64_t key)
 {
-	return first_admitted(map_get(&n->shards[shard].streams.by_key, key));
+	return first_admitted(map_get(&node_shard(n, shard)->streams.by_key, key));
 }
 
 struct subscriber *subscriber_next(struct subscriber *subscriber)
@@ -367,7 +375,7 @@ void subscriber_send_datagram(struct subscriber *subscriber, const uint8_t *data
 
 void shard_receive_datagram(struct shard *s, const uint8_t *data, size_t len)
 {
-	const struct subscription_policy *policy = s->node->subscriptions->policy;
+	const struct subscription_policy *policy = server_of(s->node)->policy;
 
 	if (s->role == GROUP_LEADER && shard_works(s) && policy && policy->datagram)
 		policy->datagram(s->node, &s->machine, data, len);
@@ -389,14 +397,15 @@ static void on_subscribe(void *arg, uint64_t peer, struct cursor *body)
 	request.subscriber.next_seq = cursor_u64(body);
 	request.subscriber.session_ms = cursor_u64(body);
 	request.subscriber.resumed = cursor_u8(body);
-	if (!cursor_done(body) || shard >= n->n_shards || map_get(&server->remote, key) ||
+	if (!cursor_done(body) || shard >= node_shards(n) || map_get(&server->remote, key) ||
 	    server->remote.len >= NODE_SUBS_MAX) {
 		send_end(n, peer, request.id, ERR_UNAVAILABLE);
-	} else if (n->shards[shard].role != GROUP_LEADER || !shard_works(&n->shards[shard])) {
-		lead_redirect(n, &n->shards[shard], peer);
+	} else if (node_shard(n, shard)->role != GROUP_LEADER ||
+		   !shard_works(node_shard(n, shard))) {
+		lead_redirect(n, node_shard(n, shard), peer);
 		send_end(n, peer, request.id, ERR_NOT_LEADER);
 	} else {
-		map_put(&server->remote, key, stream_open(&n->shards[shard], &request));
+		map_put(&server->remote, key, stream_open(node_shard(n, shard), &request));
 	}
 }
 
@@ -441,11 +450,11 @@ static void on_datagram(void *arg, uint64_t peer, struct cursor *body)
 	struct node *n = server->node;
 	uint32_t shard = cursor_u32(body);
 
-	if (body->bad || shard >= n->n_shards)
+	if (body->bad || shard >= node_shards(n))
 		return;
-	if (n->shards[shard].role != GROUP_LEADER)
-		lead_redirect(n, &n->shards[shard], peer);
-	shard_receive_datagram(&n->shards[shard], body->p, cursor_left(body));
+	if (node_shard(n, shard)->role != GROUP_LEADER)
+		lead_redirect(n, node_shard(n, shard), peer);
+	shard_receive_datagram(node_shard(n, shard), body->p, cursor_left(body));
 }
 
 /* ---- Node events ------------------------------------------------------------------------- */
@@ -465,7 +474,7 @@ static struct stream *find_revoked(const struct subscription_policy *policy, str
 static void on_fsm_events(void *arg, uint32_t shard, uint32_t events)
 {
 	struct subscription_server *server = arg;
-	struct shard *s = &server->node->shards[shard];
+	struct shard *s = node_shard(server->node, shard);
 	struct stream *st;
 
 	if (!server->policy || !(events & server->policy->revoke_events))
@@ -479,7 +488,7 @@ static void on_leadership(void *arg, uint32_t shard, bool leading)
 	struct subscription_server *server = arg;
 	struct stream *st;
 
-	while (!leading && (st = map_any(&server->node->shards[shard].streams.by_key)))
+	while (!leading && (st = map_any(&node_shard(server->node, shard)->streams.by_key)))
 		stream_end(st, ERR_NOT_LEADER);
 }
 
@@ -524,7 +533,7 @@ static void on_close(void *arg)
 	free(server);
 }
 
-void subscription_server_open(struct node *n)
+struct subscription_server *subscription_server_create(struct node *n)
 {
 	static const struct subsystem_ops ops = {
 		.tick = on_tick,
@@ -537,13 +546,13 @@ void subscription_server_open(struct node *n)
 
 	server->node = n;
 	map_init(&server->remote);
-	n->subscriptions = server;
 	node_register(n, &ops, server);
 	node_register_message(n, MSG_SUB, on_subscribe, server);
 	node_register_message(n, MSG_CREDIT, on_credit, server);
 	node_register_message(n, MSG_SUB_FLAGS, on_flags, server);
 	node_register_message(n, MSG_UNSUB, on_unsubscribe, server);
 	node_register_message(n, MSG_DATAGRAM, on_datagram, server);
+	return server;
 }
 
 void shard_streams_init(struct shard *s)

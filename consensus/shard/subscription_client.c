@@ -1,7 +1,9 @@
 /* The client's end of subscriptions and datagrams (consensus/shard_client.h). Each operation goes
  * to the local stream if this node leads the shard, and otherwise to the leader as a message. */
 #include "base/alloc.h"
-#include "consensus/node_impl.h"
+#include "consensus/leader_cache.h"
+#include "consensus/node_core.h"
+#include "consensus/rpc.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -28,6 +30,11 @@ struct sub_state {
 };
 _Static_assert(sizeof(struct sub_state) <= sizeof(((struct node_sub *)0)->priv), "sub_state fits");
 
+static struct subscription_client *subscriptions_of(const struct shard_client *client)
+{
+	return node_modules(shard_client_node(client))->subscription_client;
+}
+
 static struct sub_state *state_of(struct node_sub *sub)
 {
 	return (struct sub_state *)(void *)sub->priv;
@@ -51,7 +58,7 @@ static void detach_from_leader(struct node *n, struct sub_state *state)
 	if (state->stream)
 		stream_close(state->stream);
 	if (state->peer) {
-		map_del(&n->client.subscriptions->by_id, state->id);
+		map_del(&node_modules(n)->subscription_client->by_id, state->id);
 		begin_message(n, MSG_UNSUB, state);
 		node_message_send(n, state->peer);
 	}
@@ -67,12 +74,12 @@ void subscription_client_end(struct node *n, struct node_sub *sub, int status)
 
 	detach_from_leader(n, state);
 	state->end_status = status;
-	list_append(&n->client.subscriptions->ended, &state->link);
+	list_append(&node_modules(n)->subscription_client->ended, &state->link);
 }
 
 uint64_t subscription_client_count(const struct node *n)
 {
-	return n->client.subscriptions->count;
+	return node_modules(n)->subscription_client->count;
 }
 
 uint64_t subscription_client_id(struct node_sub *sub)
@@ -88,7 +95,7 @@ static int subscribe_remote(struct subscription_client *subs, struct node_sub *s
 	struct node *n = subs->node;
 	struct buf *message;
 
-	state->peer = lead_of(n, &n->shards[state->shard]);
+	state->peer = lead_of(n, node_shard(n, state->shard));
 	if (!state->peer)
 		return ERR_NOT_LEADER;
 	state->id = ++subs->last_id;
@@ -108,28 +115,28 @@ static int subscribe_remote(struct subscription_client *subs, struct node_sub *s
 void shard_client_subscribe(struct shard_client *client, uint32_t shard, struct node_sub *sub)
 {
 	struct sub_state *state = state_of(sub);
-	struct node *n = client->node;
+	struct node *n = shard_client_node(client);
 	int rv = 0;
 
-	AN(shard < n->n_shards);
+	AN(shard < node_shards(n));
 	memset(sub->priv, 0, sizeof sub->priv);
 	list_init(&state->link);
 	state->shard = shard;
 	node_request_poll(n);
-	if (client->subscriptions->count++ >= NODE_SUBS_MAX)
+	if (subscriptions_of(client)->count++ >= NODE_SUBS_MAX)
 		rv = ERR_UNAVAILABLE;
-	else if (n->shards[shard].role == GROUP_LEADER)
-		state->stream = stream_open_local(&n->shards[shard], sub);
+	else if (node_shard(n, shard)->role == GROUP_LEADER)
+		state->stream = stream_open_local(node_shard(n, shard), sub);
 	else
-		rv = subscribe_remote(client->subscriptions, sub);
+		rv = subscribe_remote(subscriptions_of(client), sub);
 	if (rv)
 		subscription_client_end(n, sub, rv);
 }
 
 void shard_client_unsubscribe(struct shard_client *client, struct node_sub *sub)
 {
-	client->subscriptions->count--;
-	detach_from_leader(client->node, state_of(sub));
+	subscriptions_of(client)->count--;
+	detach_from_leader(shard_client_node(client), state_of(sub));
 }
 
 static void send_credit(struct node *n, struct node_sub *sub, uint64_t acked,
@@ -156,12 +163,12 @@ void shard_client_credit(struct shard_client *client, struct node_sub *sub, uint
 			 uint32_t window)
 {
 	sub->window = window;
-	send_credit(client->node, sub, acked, STREAM_UNCHANGED);
+	send_credit(shard_client_node(client), sub, acked, STREAM_UNCHANGED);
 }
 
 void shard_client_pause(struct shard_client *client, struct node_sub *sub, bool paused)
 {
-	send_credit(client->node, sub, 0, paused ? STREAM_PAUSE : STREAM_RESUME);
+	send_credit(shard_client_node(client), sub, 0, paused ? STREAM_PAUSE : STREAM_RESUME);
 }
 
 void shard_client_set_flags(struct shard_client *client, struct node_sub *sub, uint8_t flags)
@@ -171,20 +178,20 @@ void shard_client_set_flags(struct shard_client *client, struct node_sub *sub, u
 	if (state->stream) {
 		stream_set_flags(state->stream, flags);
 	} else if (state->peer && shard_client_feature_level(client) >= DATAGRAM_FEATURE_LEVEL) {
-		buf_u8(begin_message(client->node, MSG_SUB_FLAGS, state), flags);
-		node_message_send(client->node, state->peer);
+		buf_u8(begin_message(shard_client_node(client), MSG_SUB_FLAGS, state), flags);
+		node_message_send(shard_client_node(client), state->peer);
 	}
 }
 
 void shard_client_send_datagram(struct shard_client *client, uint32_t shard, const uint8_t *data,
 				size_t len)
 {
-	struct buf *message, *queue = &client->subscriptions->datagrams;
-	struct node *n = client->node;
+	struct buf *message, *queue = &subscriptions_of(client)->datagrams;
+	struct node *n = shard_client_node(client);
 	uint64_t peer;
 
-	AN(shard < n->n_shards);
-	if (n->shards[shard].role == GROUP_LEADER) {
+	AN(shard < node_shards(n));
+	if (node_shard(n, shard)->role == GROUP_LEADER) {
 		/* Deliver it from on_poll(), so that no callback runs inside this call. */
 		if (queue->len > DATAGRAM_QUEUE_MAX)
 			return;
@@ -194,7 +201,7 @@ void shard_client_send_datagram(struct shard_client *client, uint32_t shard, con
 		node_request_poll(n);
 		return;
 	}
-	peer = lead_of(n, &n->shards[shard]);
+	peer = lead_of(n, node_shard(n, shard));
 	if (!peer || shard_client_feature_level(client) < DATAGRAM_FEATURE_LEVEL ||
 	    subscription_peer_congested(n, peer))
 		return;
@@ -284,7 +291,7 @@ static void deliver_datagrams(struct subscription_client *subs)
 		uint32_t shard = cursor_u32(&in);
 		uint32_t len = cursor_u32(&in);
 
-		shard_receive_datagram(&subs->node->shards[shard], cursor_bytes(&in, len), len);
+		shard_receive_datagram(node_shard(subs->node, shard), cursor_bytes(&in, len), len);
 	}
 	buf_release(&batch);
 }
@@ -327,7 +334,7 @@ static void on_close(void *arg)
 	free(subs);
 }
 
-void subscription_client_open(struct node *n)
+struct subscription_client *subscription_client_create(struct node *n)
 {
 	static const struct subsystem_ops ops = {
 		.poll = on_poll,
@@ -340,10 +347,10 @@ void subscription_client_open(struct node *n)
 	map_init(&subs->by_id);
 	list_init(&subs->remote);
 	list_init(&subs->ended);
-	n->client.subscriptions = subs;
 	node_register(n, &ops, subs);
 	node_register_message(n, MSG_START, on_start, subs);
 	node_register_message(n, MSG_RECORDS, on_records, subs);
 	node_register_message(n, MSG_SUB_DATAGRAM, on_datagram, subs);
 	node_register_message(n, MSG_END, on_end, subs);
+	return subs;
 }

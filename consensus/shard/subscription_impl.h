@@ -24,18 +24,6 @@
 #include "base/map.h"
 #include "consensus/shard_client.h"
 
-enum subscription_message {
-	MSG_SUB = 19,
-	MSG_CREDIT = 20,
-	MSG_UNSUB = 21,
-	MSG_START = 22,
-	MSG_RECORDS = 23,
-	MSG_END = 24,
-	MSG_DATAGRAM = 80,
-	MSG_SUB_DATAGRAM = 81,
-	MSG_SUB_FLAGS = 82,
-};
-
 enum stream_pause { STREAM_RESUME = 0, STREAM_PAUSE = 1, STREAM_UNCHANGED = 2 };
 
 struct node;
@@ -52,7 +40,7 @@ struct shard_streams {
 };
 
 /* Registers the subsystem, which node_close() frees. */
-void subscription_server_open(struct node *n);
+struct subscription_server *subscription_server_create(struct node *n);
 
 void shard_streams_init(struct shard *s);
 /* Wakes the streams for whose keys the last batch appended records. */
@@ -75,7 +63,7 @@ bool subscription_peer_congested(struct node *n, uint64_t peer);
 /* ---- The client's end (subscription_client.c) -------------------------------------------- */
 
 /* Registers the subsystem, which node_close() frees. */
-void subscription_client_open(struct node *n);
+struct subscription_client *subscription_client_create(struct node *n);
 /* Detaches `sub` from its leader and schedules its end() callback. */
 void subscription_client_end(struct node *n, struct node_sub *sub, int status);
 /* Returns the number of subscriptions of local clients. */

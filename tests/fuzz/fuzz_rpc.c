@@ -8,8 +8,11 @@
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "base/logf.h"
+#include "consensus/cluster/feature.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_impl.h"
+#include "consensus/replica/consistency.h"
+#include "consensus/rpc.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 
@@ -112,7 +115,7 @@ static bool leads(const struct script *s, unsigned node)
 {
 	struct node *n = s->world.nodes[node].node;
 
-	return n && n->shards[0].role == GROUP_LEADER;
+	return n && node_shard(n, 0)->role == GROUP_LEADER;
 }
 
 static void start(struct script *s)
@@ -176,8 +179,8 @@ static void ask(struct script *s, struct cursor *c)
 
 		service_propose(node_client(n), 0, &cmd, &x->call);
 	}
-	if (call_priv(&x->call.raw)->remote)
-		s->ids[x->node] = call_priv(&x->call.raw)->id;
+	if (rpc_request_id(&x->call.raw))
+		s->ids[x->node] = rpc_request_id(&x->call.raw);
 }
 
 static void on_changed(struct node_change_call *c, int status, const char *why)
@@ -292,7 +295,7 @@ static void message(struct script *s, struct cursor *c, bool changes)
 	p = cursor_bytes(c, len);
 	if (type == 255) {
 		/* A higher level ends a node, as it should. */
-		buf_u8(&m, MSG_ABOUT);
+		buf_u8(&m, MSG_FEATURES);
 		buf_put(&m, p, len);
 		if (len >= 12 && get_u32(m.data + 9) > FEATURE_MAX)
 			put_u32(m.data + 9, FEATURE_MAX);
@@ -303,14 +306,14 @@ static void message(struct script *s, struct cursor *c, bool changes)
 	}
 	if (type >= 244 &&
 	    type < 250) { /* consensus/replica/repair.h, consensus/replica/consistency.h */
-		const struct shard *at = &s->world.nodes[to].node->shards[0];
+		const struct shard *at = node_shard(s->world.nodes[to].node, 0);
 
-		buf_u8(&m, (uint8_t)(MSG_REPAIR_ASK + type - 244));
+		buf_u8(&m, (uint8_t)(MSG_REPAIR_REQUEST + type - 244));
 		if (how & 8)
 			buf_u32(&m, 0); /* shard */
 		if (how & 4)
-			buf_u64(&m, how & 16 ? s->world.nodes[to].node->compare.next_run :
-					       at->compare.told_run);
+			buf_u64(&m, how & 16 ? consistency_last_started(s->world.nodes[to].node) :
+					       consistency_last_reported(at));
 		buf_put(&m, p, len);
 		if (from != to)
 			rpc_on_message(s->world.nodes[to].node, from, m.data, m.len);
@@ -332,7 +335,7 @@ static void message(struct script *s, struct cursor *c, bool changes)
 	if (type >=
 	    238) { /* consensus/cluster/time_sync.h; from 250: consensus/cluster/node_table.h, consensus/cluster/replica_report.h */
 		buf_u8(&m, (uint8_t)(type < 240 ? MSG_TIME_REQUEST + type % 2 :
-						  MSG_MEMBERS + type % 5));
+						  MSG_NODE_TABLE_EPOCH + type % 5));
 		buf_put(&m, p, len);
 		if (from != to)
 			rpc_on_message(s->world.nodes[to].node, from, m.data, m.len);

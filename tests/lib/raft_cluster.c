@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "consensus/raft/raft_impl.h"
+#include "consensus/transport/message_type.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -79,7 +80,7 @@ static void on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len)
 	struct gw_node *n = arg;
 	struct err e = { 0 };
 
-	AN(len > GROUP_MSG_HEAD && p[0] == NODE_MSG_GROUP);
+	AN(len > GROUP_MSG_HEAD && p[0] == MSG_RAFT);
 	AN(get_u32(p + 1) == GW_SHARD);
 	if (group_receive(n->group, peer, p + GROUP_MSG_HEAD, len - GROUP_MSG_HEAD, &e))
 		gw_fail(n->w, "node %u refuses a message of %" PRIu64 ": %s", n->id, peer, e.msg);

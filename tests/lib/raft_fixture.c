@@ -1,6 +1,7 @@
 #include "tests/lib/raft_fixture.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "consensus/transport/message_type.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,7 +24,7 @@ static int rig_send(struct net *net, uint64_t peer, const void *head, size_t len
 	(void)entries;
 	AN(r->n_sent < RIG_SENT_MAX);
 	memset(m, 0, sizeof *m);
-	AN(cursor_u8(&c) == NODE_MSG_GROUP && cursor_u32(&c) == RIG_SHARD);
+	AN(cursor_u8(&c) == MSG_RAFT && cursor_u32(&c) == RIG_SHARD);
 	m->kind = (enum group_msg)cursor_u8(&c);
 	m->peer = peer;
 	if (m->kind == GM_JOINING || m->kind == GM_REMOVED) {

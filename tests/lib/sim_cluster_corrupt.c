@@ -3,7 +3,9 @@
  * down first, its bit turns back, for then nobody could tell what was lost. */
 #include "consensus/node_admin.h"
 #include "log/journal/journal_impl.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_core.h"
+#include "log/meta/replica_meta.h"
+#include "log/mirrored_file.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <inttypes.h>
@@ -20,8 +22,8 @@ static uint64_t dice(struct world_node *wn, uint64_t n)
 /* A byte that counts: of a file's header, of its first group's, or of an entry. */
 static const struct jfile *some_place(struct world_node *wn, uint64_t *off)
 {
-	const struct journal *j = wn->node->journal;
-	const struct jindex *x = &j->shards[dice(wn, wn->node->n_shards)];
+	const struct journal *j = node_journal(wn->node);
+	const struct jindex *x = &j->shards[dice(wn, node_shards(wn->node))];
 	const struct jfile *f = &j->files[dice(wn, j->n_files)];
 
 	if (x->n && dice(wn, 2)) {
@@ -77,8 +79,8 @@ bool world_decays(const struct world *w, unsigned node)
 
 	if (!wn->node || !d->use)
 		return false;
-	for (i = 0; i < wn->node->journal->n_files; i++)
-		if (wn->node->journal->files[i].use == d->use)
+	for (i = 0; i < node_journal(wn->node)->n_files; i++)
+		if (node_journal(wn->node)->files[i].use == d->use)
 			return true;
 	return false;
 }

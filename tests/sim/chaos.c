@@ -1,7 +1,8 @@
 /* Faults of nodes, disks and network, one after the other as the dice fall.
  * Every fault that lasts heals by itself after a while, or at the end. */
 #include "base/alloc.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_admin.h"
+#include "consensus/node_core.h"
 #include "tests/sim/run.h"
 
 #include <stdlib.h>
@@ -146,8 +147,8 @@ static void transfer(struct run *r)
 
 		if (!n || r->world.nodes[i].stopping)
 			continue;
-		shard = (uint32_t)dice(r, n->n_shards);
-		if (n->shards[shard].role != GROUP_LEADER)
+		shard = (uint32_t)dice(r, node_shards(n));
+		if (node_shard(n, shard)->role != GROUP_LEADER)
 			continue;
 		node_transfer(n, shard, some_node(r));
 		world_poke(&r->world, i);
@@ -190,7 +191,7 @@ static void isolate(struct run *r)
 	for (i = 1; i <= r->world.cfg.nodes; i++) {
 		struct node *n = r->world.nodes[i].node;
 
-		if (n && n->shards[0].role == GROUP_LEADER)
+		if (n && node_shard(n, 0)->role == GROUP_LEADER)
 			node = i;
 	}
 	split(r, 1u << node, 0);
@@ -396,8 +397,8 @@ bool chaos_leads(const struct run *r, unsigned node, uint32_t shard)
 {
 	const struct node *n = r->world.nodes[node].node;
 
-	return n && shard < n->n_shards && shard_works(&n->shards[shard]) &&
-	       n->shards[shard].role == GROUP_LEADER;
+	return n && shard < node_shards(n) && shard_works(node_shard(n, shard)) &&
+	       node_shard(n, shard)->role == GROUP_LEADER;
 }
 
 static void on_read(void *arg)

@@ -3,7 +3,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_core.h"
 #include "services/account/account_fsm.h"
 #include "tests/sim/run.h"
 
@@ -34,7 +34,7 @@ static bool keep(void *arg, const struct record *rec)
 
 static bool log_read(struct log *l)
 {
-	struct store *st = l->run->world.nodes[l->node].node->shards[l->shard].store;
+	struct store *st = node_shard(l->run->world.nodes[l->node].node, l->shard)->store;
 	struct err e = { 0 };
 
 	if (store_read(st, store_trimmed(st), UINT32_MAX, keep, l, &e)) {
@@ -211,7 +211,7 @@ static void check_cursors(struct check *c)
 
 	for (i = 0; i < r->p.accounts; i++) {
 		uint32_t shard = node_shard_of(r->world.nodes[1].node, r->ids[i]);
-		struct machine *m = &r->world.nodes[1].node->shards[shard].machine;
+		struct machine *m = &node_shard(r->world.nodes[1].node, shard)->machine;
 
 		for (k = 0; k < r->p.devices[i]; k++) {
 			struct device *d = r->devices[i][k];

@@ -9,7 +9,8 @@
 #include "base/assert.h"
 #include "base/crypto/hash.h"
 #include "base/slot.h"
-#include "consensus/node_impl.h"
+#include "consensus/cluster/time_sync.h"
+#include "consensus/node_core.h"
 #include "tests/sim/run.h"
 
 #include <inttypes.h>

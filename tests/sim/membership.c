@@ -1,7 +1,8 @@
 /* Replicas that are added and removed while everything else goes wrong: steps at
  * random, of which the leader refuses what is not valid. */
 #include "base/alloc.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_admin.h"
+#include "consensus/node_core.h"
 #include "tests/sim/run.h"
 
 #include <stdlib.h>
@@ -54,7 +55,7 @@ static bool view(const struct run *r, uint32_t shard, struct group_info *out)
 	for (i = 1; i <= r->world.cfg.nodes; i++) {
 		if (!chaos_leads(r, i, shard))
 			continue;
-		group_info(r->world.nodes[i].node->shards[shard].group, &gi);
+		group_info(node_shard(r->world.nodes[i].node, shard)->group, &gi);
 		if (!found || gi.term > out->term)
 			*out = gi;
 		found = true;

@@ -4,7 +4,11 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
-#include "consensus/node_impl.h"
+#include "consensus/disk_monitor.h"
+#include "consensus/node_admin.h"
+#include "consensus/node_core.h"
+#include "consensus/replica/install.h"
+#include "consensus/replica/replica.h"
 #include "services/account/account_fsm.h"
 #include "tests/sim/run.h"
 
@@ -27,14 +31,14 @@ static uint64_t stored_in(struct run *r, const struct group_info *gi, unsigned n
 		if (gi->conf.members[i].id == node)
 			return gi->member_match[i];
 	/* One that joins, and has not its own configuration yet. */
-	return journal_shard(r->world.nodes[node].node->journal, shard)->last_index;
+	return journal_shard(node_journal(r->world.nodes[node].node), shard)->last_index;
 }
 
 static uint64_t stored_of(struct run *r, unsigned node, uint32_t shard)
 {
 	struct group_info gi;
 
-	group_info(r->world.nodes[node].node->shards[shard].group, &gi);
+	group_info(node_shard(r->world.nodes[node].node, shard)->group, &gi);
 	return stored_in(r, &gi, node, shard);
 }
 
@@ -53,7 +57,7 @@ static void look_append_result(struct run *r, unsigned from, unsigned to, uint32
 	if (rejected == UINT64_MAX) /* nothing of it was looked at */
 		return;
 	/* An empty replica refuses what does not begin with the first entry. */
-	if (!r->world.nodes[from].node->shards[shard].group)
+	if (!node_shard(r->world.nodes[from].node, shard)->group)
 		return; /* it spoke before it went */
 	if (rejected ? !last && stored_of(r, from, shard) : last > stored_of(r, from, shard))
 		run_fail(r,
@@ -67,7 +71,8 @@ static void look_append_result(struct run *r, unsigned from, unsigned to, uint32
 static void look_vote(struct run *r, unsigned from, unsigned to, uint32_t shard, uint64_t term,
 		      uint64_t vote)
 {
-	const struct journal_shard *js = journal_shard(r->world.nodes[from].node->journal, shard);
+	const struct journal_shard *js = journal_shard(node_journal(r->world.nodes[from].node),
+						       shard);
 
 	if (js->term < term || (vote && js->term == term && js->vote != vote))
 		run_fail(r,
@@ -84,7 +89,7 @@ static void on_message(void *arg, unsigned from, unsigned to, const uint8_t *p, 
 	uint64_t term;
 	uint32_t shard;
 
-	if (n < MSG_BODY + 1 || p[0] != NODE_MSG_GROUP)
+	if (n < MSG_BODY + 1 || p[0] != MSG_RAFT)
 		return;
 	shard = get_u32(p + MSG_SHARD);
 	term = get_u64(p + MSG_TERM);
@@ -227,7 +232,7 @@ static void look_cursors(struct run *r, struct shard *s, unsigned node)
 /* What the journal has of a replica only grows: the mark, and the folder in force. */
 static void look_journal(struct run *r, const struct shard *s, unsigned node)
 {
-	const struct journal_shard *js = journal_shard(s->node->journal, s->id);
+	const struct journal_shard *js = journal_shard(node_journal(s->node), s->id);
 	uint64_t *mark = &r->mark[node][s->id];
 	uint32_t *inc = &r->incarnation[node][s->id];
 
@@ -267,20 +272,20 @@ void replicas_look(struct run *r, unsigned node)
 	uint64_t *seen = r->coverage.seen;
 	uint32_t i;
 
-	seen[COVER_CROWDED] += journal_crowded(n->journal);
-	seen[COVER_DISK_LEVEL] += n->level != LEVEL_OK;
-	for (i = 0; i < n->n_shards; i++) {
-		struct shard *s = &n->shards[i];
+	seen[COVER_CROWDED] += journal_crowded(node_journal(n));
+	seen[COVER_DISK_LEVEL] += disk_monitor_level(n) != LEVEL_OK;
+	for (i = 0; i < node_shards(n); i++) {
+		struct shard *s = node_shard(n, i);
 		uint64_t applied;
 
-		if (s->level == LEVEL_READONLY)
+		if (disk_monitor_shard_level(s) == LEVEL_READONLY)
 			r->readonly_us = r->world.sim.now_us;
 		look_journal(r, s, node);
 		if (look_absent(r, s, node))
 			continue;
 		seen[COVER_FAULTY] += s->faulty;
-		seen[COVER_FORGOT] += s->forgot;
-		seen[COVER_INSTALLING] += s->install != NULL;
+		seen[COVER_FORGOT] += replica_state_lost(s);
+		seen[COVER_INSTALLING] += install_running(s);
 		seen[COVER_DIRTY_FULL] += !s->faulty && store_full(s->store);
 
 		if (s->faulty && r->world.nodes[node].rotten) {
@@ -310,7 +315,7 @@ bool replicas_level(struct run *r)
 	unsigned node, leaders;
 	uint32_t i;
 
-	for (i = 0; i < r->world.nodes[1].node->n_shards; i++) {
+	for (i = 0; i < node_shards(r->world.nodes[1].node); i++) {
 		uint64_t applied = 0;
 
 		leaders = 0;
@@ -323,7 +328,7 @@ bool replicas_level(struct run *r)
 					continue;
 				return false;
 			}
-			s = &r->world.nodes[node].node->shards[i];
+			s = node_shard(r->world.nodes[node].node, i);
 			group_info(s->group, &gi);
 			leaders += s->role == GROUP_LEADER;
 			if (r->world.nodes[node].rotten)
@@ -355,28 +360,30 @@ void replicas_trace(struct run *r)
 
 		if (!n)
 			continue;
-		journal_stats(n->journal, &js);
+		journal_stats(node_journal(n), &js);
 		sim_trace(&r->world.sim,
 			  "node %u journal: %" PRIu64 " files, %" PRIu64 " used, %" PRIu64
 			  " bytes queued, idle %d",
-			  node, js.files, js.files_used, js.queued_bytes, journal_idle(n->journal));
-		for (i = 0; i < n->n_shards; i++) {
+			  node, js.files, js.files_used, js.queued_bytes,
+			  journal_idle(node_journal(n)));
+		for (i = 0; i < node_shards(n); i++) {
 			struct group_info gi;
 
-			if (!shard_works(&n->shards[i]))
+			if (!shard_works(node_shard(n, i)))
 				continue;
-			group_info(n->shards[i].group, &gi);
+			group_info(node_shard(n, i)->group, &gi);
 			sim_trace(&r->world.sim,
 				  "node %u shard %u role %d term %" PRIu64 " last %" PRIu64
 				  " commit %" PRIu64 " applied %" PRIu64 " durable %" PRIu64
 				  " journal from %" PRIu64 " mark %" PRIu64 " install %s",
 				  node, i, gi.role, gi.term, gi.last_index, gi.commit_index,
-				  store_meta(n->shards[i].store)->applied_index,
-				  n->shards[i].durable_index,
-				  journal_shard(n->journal, i)->first_index,
-				  journal_shard(n->journal, i)->mark_index,
-				  install_state(&n->shards[i]) ? install_state(&n->shards[i]) :
-								 "-");
+				  store_meta(node_shard(n, i)->store)->applied_index,
+				  node_shard(n, i)->durable_index,
+				  journal_shard(node_journal(n), i)->first_index,
+				  journal_shard(node_journal(n), i)->mark_index,
+				  install_state(node_shard(n, i)) ?
+					  install_state(node_shard(n, i)) :
+					  "-");
 		}
 	}
 }
@@ -404,7 +411,7 @@ void replicas_end(struct run *r)
 	unsigned node, t;
 	uint32_t i;
 
-	for (i = 0; i < r->world.nodes[1].node->n_shards; i++) {
+	for (i = 0; i < node_shards(r->world.nodes[1].node); i++) {
 		for (node = 1; node <= r->world.cfg.nodes; node++) {
 			struct node *n = r->world.nodes[node].node;
 			struct err e = { 0 };
@@ -423,7 +430,7 @@ void replicas_end(struct run *r)
 			for (t = 0; t < 9; t++) {
 				struct rows w = { 0 };
 
-				if (row_walk(n->shards[i].store, tables[t], add_row, &w, &e))
+				if (row_walk(node_shard(n, i)->store, tables[t], add_row, &w, &e))
 					run_fail(r, "node %u shard %u: %s", node, i, e.msg);
 				if (node == 1)
 					rows[t] = w.hash;

@@ -1,6 +1,11 @@
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "consensus/node_impl.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/node_admin.h"
+#include "consensus/node_core.h"
+#include "consensus/replica/install.h"
+#include "consensus/replica/replica.h"
+#include "consensus/shard/retention.h"
 #include "services/account/account_fsm.h"
 #include "tests/sim/run.h"
 
@@ -39,7 +44,7 @@ bool run_sound(const struct run *r, unsigned node, uint32_t shard)
 {
 	const struct node *n = r->world.nodes[node].node;
 
-	return n && shard_works(&n->shards[shard]) && !n->shards[shard].going;
+	return n && shard_works(node_shard(n, shard)) && !replica_is_retiring(node_shard(n, shard));
 }
 
 static bool all_up(const struct run *r)
@@ -76,7 +81,7 @@ static bool ready(struct run *r)
 static bool device_level(struct run *r, const struct device *d)
 {
 	uint32_t shard = node_shard_of(r->world.nodes[1].node, d->account);
-	struct machine *m = &r->world.nodes[1].node->shards[shard].machine;
+	struct machine *m = &node_shard(r->world.nodes[1].node, shard)->machine;
 	uint64_t end;
 	struct result res = { 0 };
 
@@ -96,7 +101,7 @@ static bool features_level(struct run *r)
 		if (r->world.nodes[i].rotten)
 			return true;
 	for (i = 1; i <= r->world.cfg.nodes; i++)
-		if (r->world.nodes[i].node->feature.level != FEATURE_MAX)
+		if (feature_level(r->world.nodes[i].node) != FEATURE_MAX)
 			return false;
 	return true;
 }
@@ -147,7 +152,7 @@ static uint64_t installs(const struct run *r)
 
 	for (i = 1; i <= cfg->nodes; i++)
 		if (world_up(&r->world, i))
-			n += r->world.nodes[i].node->snap.installed;
+			n += install_completed_count(r->world.nodes[i].node);
 	return n < most ? n : most;
 }
 
@@ -237,8 +242,8 @@ static bool made_anew(struct run *r)
 
 	if (r->world.sim.events % 16 || !whole(r, node))
 		return false;
-	for (i = 0; i < n->n_shards; i++) {
-		if (journal_shard(n->journal, i)->incarnation > r->before[i])
+	for (i = 0; i < node_shards(n); i++) {
+		if (journal_shard(node_journal(n), i)->incarnation > r->before[i])
 			continue;
 		node_repair(n, i, NULL);
 		all = false;
@@ -257,7 +262,7 @@ static bool all_vote(const struct run *r)
 		for (node = 1; node <= r->world.cfg.nodes; node++) {
 			if (!chaos_leads(r, node, i))
 				continue;
-			group_info(r->world.nodes[node].node->shards[i].group, &gi);
+			group_info(node_shard(r->world.nodes[node].node, i)->group, &gi);
 			led += gi.conf_committed && gi.n_voters == r->world.cfg.nodes;
 			break;
 		}
@@ -307,7 +312,7 @@ static void heal(struct run *r)
 	r->world.cfg.node.retain.enabled = false;
 	for (i = 1; i <= r->world.cfg.nodes; i++)
 		if (r->world.nodes[i].node)
-			r->world.nodes[i].node->retain.cfg.enabled = false;
+			retention_disable(r->world.nodes[i].node);
 	for (i = 0; i < r->p.accounts; i++)
 		for (k = 0; k < r->p.devices[i]; k++) {
 			struct device *d = r->devices[i][k];

@@ -14,7 +14,7 @@
 #include "services/account/auth.h"
 #include "services/chat/chat_fsm.h"
 #include "services/chat/group.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_core.h"
 #include "tests/sim/run.h"
 
 #include <inttypes.h>
@@ -155,7 +155,7 @@ static bool membership_has_arrived(struct run *r, uint64_t account, uint64_t gro
 
 	if (!n || !run_sound(r, 1, shard))
 		return false;
-	for (i = machine_groups_of(&n->shards[shard].machine, account, groups); i--;)
+	for (i = machine_groups_of(&node_shard(n, shard)->machine, account, groups); i--;)
 		if (groups[i] == group)
 			return true;
 	return false;
@@ -421,8 +421,8 @@ bool chats_level(struct run *r)
 	for (i = 0; r->chats && i < WRITERS; i++)
 		if (r->chats->writers[i].doing != IDLE)
 			return false;
-	for (i = 0; i < n->n_shards; i++)
-		if (run_sound(r, 1, i) && machine_fanout(&n->shards[i].machine, &mark, &end))
+	for (i = 0; i < node_shards(n); i++)
+		if (run_sound(r, 1, i) && machine_fanout(&node_shard(n, i)->machine, &mark, &end))
 			return false;
 	return true;
 }
@@ -563,7 +563,7 @@ static void check_demotion(struct run *r, unsigned g)
 	if (!r->chats->must_be_demoted[g] || !run_sound(r, 1, shard))
 		return;
 	chat_query(&q, CHAT_STATE, group_id(r, g), account);
-	if (machine_query(&n->shards[shard].machine, &q, &res, &out, &e) ||
+	if (machine_query(&node_shard(n, shard)->machine, &q, &res, &out, &e) ||
 	    groupstate_decode(&s, out.data, out.len, &e) ||
 	    groupstate_standing(&s, account) != GROUP_PLAIN)
 		run_fail(r, "the re-registered admin of group %u is not a plain member", g);

@@ -9,7 +9,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "services/keys/keys.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_core.h"
 #include "services/service.h"
 #include "tests/lib/keychain.h"
 #include "tests/sim/run.h"
@@ -292,7 +292,7 @@ void holders_end(struct run *r)
 		keys_query(q.key, KEYS_Q_LISTS, 0);
 		q.key_len = KEYS_QUERY_LEN;
 		if (run_sound(r, 1, shard) &&
-		    (machine_query(&n->shards[shard].machine, &q, &res, &out, &e) ||
+		    (machine_query(&node_shard(n, shard)->machine, &q, &res, &out, &e) ||
 		     (h->acked && res.epoch != h->acked)))
 			run_fail(r,
 				 "list %u of account %016" PRIx64 " was acknowledged, "

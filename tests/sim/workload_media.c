@@ -10,7 +10,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "media/command.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_core.h"
 #include "consensus/cluster/time_sync.h"
 #include "media/service.h"
 #include "media/cdn/origin.h"
@@ -212,7 +212,7 @@ static bool is_stuck(struct run *r, const struct uploader *u, const struct file 
 		if (!node || !chaos_leads(r, n, shard))
 			continue;
 		buf_clear(&out);
-		ask_machine(&node->shards[shard].machine, u->account, key, sizeof key, &out);
+		ask_machine(&node_shard(node, shard)->machine, u->account, key, sizeof key, &out);
 		stuck = out.data[0] == PLACE_STUCK;
 	}
 	buf_release(&out);
@@ -384,7 +384,7 @@ static bool any_leaves(const struct run *r)
 			uint32_t shard = node ? node_shard_of(node, u->account) : 0;
 
 			if (node && run_sound(r, n, shard) &&
-			    state_in(&node->shards[shard].machine, u->account,
+			    state_in(&node_shard(node, shard)->machine, u->account,
 				     u->files[i % FILES].id) >= MEDIA_DOOMED)
 				return true;
 		}
@@ -459,7 +459,7 @@ void files_end(struct run *r)
 				continue;
 			shard = node_shard_of(node, r->files->of[i].account);
 			if (run_sound(r, n, shard))
-				uploader_end(&r->files->of[i], &node->shards[shard].machine);
+				uploader_end(&r->files->of[i], &node_shard(node, shard)->machine);
 		}
 }
 

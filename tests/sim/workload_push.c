@@ -8,7 +8,8 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "consensus/node_impl.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/node_core.h"
 #include "push/command.h"
 #include "push/fsm.h"
 #include "services/account/account_fsm.h"
@@ -94,7 +95,7 @@ static void on_asked(void *arg, unsigned node, const struct wake_job *j)
 		return;
 	}
 	shard = node_shard_of(n, a->account);
-	m = &n->shards[shard].machine;
+	m = &node_shard(n, shard)->machine;
 	if (!sleeper_find(m, a, &s)) {
 		run_fail(r, "device %016" PRIx64 ".%u is woken and has no place", a->account,
 			 a->device);
@@ -235,7 +236,7 @@ static void on_tick(void *arg)
 			begin(a);
 		wn = &r->world.nodes[1 + rand_below(&r->rand, r->world.cfg.nodes)];
 		if (a->doing != RESTS && wn->node && !wn->stopping &&
-		    wn->node->feature.level >= FEATURE_MAX)
+		    feature_level(wn->node) >= FEATURE_MAX)
 			ask(a, wn);
 	}
 	sim_after(&r->world.sim, -1, TICK_US, on_tick, r);
@@ -312,8 +313,9 @@ bool sleepers_level(struct run *r)
 	for (k = 0; r->sleepers && k < r->sleepers->n; k++)
 		if (r->sleepers->of[k].doing != RESTS)
 			return false;
-	for (i = 0; r->sleepers && i < n->n_shards; i++)
-		if (run_sound(r, 1, i) && machine_wake(&n->shards[i].machine, &mark, &end, &late))
+	for (i = 0; r->sleepers && i < node_shards(n); i++)
+		if (run_sound(r, 1, i) &&
+		    machine_wake(&node_shard(n, i)->machine, &mark, &end, &late))
 			return false;
 	return true;
 }
@@ -339,7 +341,7 @@ static void napper_end(struct run *r, const struct napper *a, uint64_t newest)
 {
 	struct node *n = r->world.nodes[1].node;
 	uint32_t shard = node_shard_of(n, a->account);
-	struct machine *m = &n->shards[shard].machine;
+	struct machine *m = &node_shard(n, shard)->machine;
 	struct machine_sleeper s;
 	struct result res = { 0 };
 	uint8_t id[16];
@@ -375,10 +377,10 @@ void sleepers_end(struct run *r)
 
 	if (!r->sleepers)
 		return;
-	for (i = 0; i < n->n_shards; i++)
+	for (i = 0; i < node_shards(n); i++)
 		if (run_sound(r, 1, i) &&
-		    store_read(n->shards[i].store, store_trimmed(n->shards[i].store), UINT32_MAX,
-			       look, &newest, &e))
+		    store_read(node_shard(n, i)->store, store_trimmed(node_shard(n, i)->store),
+			       UINT32_MAX, look, &newest, &e))
 			run_fail(r, "shard %u cannot be read: %s", i, e.msg);
 	for (i = 0; i < r->sleepers->n; i++)
 		napper_end(r, &r->sleepers->of[i], newest.of[i]);

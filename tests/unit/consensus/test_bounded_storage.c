@@ -2,7 +2,8 @@
  * time.  No device acknowledges anything; only time lets records go. */
 #include "base/alloc.h"
 #include "base/bytes.h"
-#include "consensus/node_impl.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/node_core.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 
@@ -113,7 +114,8 @@ static void begin(uint64_t ttl_ms)
 	t = xcalloc(1, sizeof *t);
 	world_init(&t->w, &cfg);
 	assert_true(world_start(&t->w, 1));
-	while (node()->shards[SHARD].role != GROUP_LEADER || node()->feature.level < FEATURE_MAX)
+	while (node_shard(node(), SHARD)->role != GROUP_LEADER ||
+	       feature_level(node()) < FEATURE_MAX)
 		run(SECOND / 10);
 	policy(ttl_ms);
 	account(ANNE);
@@ -128,7 +130,7 @@ static void end(void)
 
 static uint32_t segments(void)
 {
-	return store_segments(node()->shards[SHARD].store);
+	return store_segments(node_shard(node(), SHARD)->store);
 }
 
 /* One record lives long and all behind it briefly, in segments that are not worth being
@@ -168,14 +170,14 @@ static void an_open_segment_is_sealed_in_time(void **state)
 		/* 8 s of life, a quarter of it open, and the looks. */
 		assert_true(segments() <= 7);
 	}
-	assert_true(store_trimmed(node()->shards[SHARD].store) > 4);
+	assert_true(store_trimmed(node_shard(node(), SHARD)->store) > 4);
 	run(16 * SECOND);
 	/* What tells of the last trims is no reason for another one. */
 	assert_int_equal(segments(), 1);
-	records = store_meta(node()->shards[SHARD].store)->next_offset;
-	assert_true(store_trimmed(node()->shards[SHARD].store) >= records - 4);
+	records = store_meta(node_shard(node(), SHARD)->store)->next_offset;
+	assert_true(store_trimmed(node_shard(node(), SHARD)->store) >= records - 4);
 	run(60 * SECOND);
-	assert_int_equal(store_meta(node()->shards[SHARD].store)->next_offset, records);
+	assert_int_equal(store_meta(node_shard(node(), SHARD)->store)->next_offset, records);
 	end();
 }
 

@@ -3,7 +3,9 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/rand.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_core.h"
+#include "consensus/replica/install.h"
+#include "consensus/replica/snapshot_sender.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 
@@ -95,13 +97,13 @@ static unsigned level(void)
 		uint64_t most = 0;
 
 		for (i = 1; i <= NODES; i++) {
-			const struct shard *sh = &t->w.nodes[i].node->shards[s];
+			const struct shard *sh = node_shard(t->w.nodes[i].node, s);
 
 			if (shard_works(sh) && store_meta(sh->store)->applied_index > most)
 				most = store_meta(sh->store)->applied_index;
 		}
-		n += shard_works(&away->shards[s]) &&
-		     store_meta(away->shards[s].store)->applied_index == most;
+		n += shard_works(node_shard(away, s)) &&
+		     store_meta(node_shard(away, s)->store)->applied_index == most;
 	}
 	return n;
 }
@@ -165,7 +167,7 @@ static void test_no_shard_waits_for_those_that_are_done(void **state)
 	cfg.net.delay_max_us = 3000;
 	seconds = come_back(&cfg, SHARDS);
 	/* More than the sources of both leaders came by snapshot, in turns. */
-	assert_true(t->w.nodes[AWAY].node->snap.installed > 2 * SNAP_SOURCES_MAX);
+	assert_true(install_completed_count(t->w.nodes[AWAY].node) > 2 * SNAP_SOURCES_MAX);
 	assert_true(seconds < 15);
 	end();
 }
@@ -180,7 +182,7 @@ static void test_small_files_over_a_long_way(void **state)
 	cfg.net.delay_min_us = 50000;
 	cfg.net.delay_max_us = 50000;
 	seconds = come_back(&cfg, 1);
-	assert_true(t->w.nodes[AWAY].node->snap.installed >= 1);
+	assert_true(install_completed_count(t->w.nodes[AWAY].node) >= 1);
 	assert_true(seconds < 15);
 	end();
 }

@@ -2,7 +2,9 @@
  * of the messages, and three nodes in simulated time of which some hold something else. */
 #include "base/alloc.h"
 #include "base/metric.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_admin.h"
+#include "consensus/node_core.h"
+#include "consensus/replica/consistency.h"
 #include "log/store/store_impl.h"
 #include "tests/lib/sim_cluster.h"
 
@@ -165,7 +167,7 @@ static void run(uint64_t us)
 
 static struct shard *shard_of(unsigned node)
 {
-	return &t->w.nodes[node].node->shards[1];
+	return node_shard(t->w.nodes[node].node, 1);
 }
 
 static unsigned leader(void)
@@ -285,7 +287,7 @@ static void differs(bool lead, bool log)
 
 	begin(0);
 	node = lead ? leader() : leader() % 3 + 1;
-	incarnation = journal_shard(t->w.nodes[node].node->journal, 1)->incarnation;
+	incarnation = journal_shard(node_journal(t->w.nodes[node].node), 1)->incarnation;
 	if (log)
 		shard_of(node)->store->meta.chain[0] ^= 1;
 	else
@@ -297,7 +299,8 @@ static void differs(bool lead, bool log)
 	assert_int_equal(t->result.differ, 1u << node);
 	assert_int_equal(t->result.same, 14 & ~(1u << node));
 	until(all_work, 30);
-	assert_true(journal_shard(t->w.nodes[node].node->journal, 1)->incarnation > incarnation);
+	assert_true(journal_shard(node_journal(t->w.nodes[node].node), 1)->incarnation >
+		    incarnation);
 	verify(node);
 	assert_int_equal(t->result.same, 14);
 	end();

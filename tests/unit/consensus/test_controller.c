@@ -1,6 +1,7 @@
 /* The loop of consensus/cluster/reconcile.h on real nodes: what an operator sets in a row comes true. */
 #include "consensus/cluster/node_table.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_admin.h"
+#include "consensus/node_core.h"
 #include "consensus/cluster/replica_report.h"
 #include "consensus/cluster/controller.h"
 #include "services/client.h"
@@ -144,7 +145,7 @@ static void count_hand_overs(void)
 		for (id = 1; id <= 3; id++) {
 			struct node *n = w->nodes[id].node;
 
-			if (!n || n->shards[i].role != GROUP_LEADER || leader_was[i] == id)
+			if (!n || node_shard(n, i)->role != GROUP_LEADER || leader_was[i] == id)
 				continue;
 			hand_overs += leader_was[i] != 0;
 			leader_was[i] = id;

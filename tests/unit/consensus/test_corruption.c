@@ -4,7 +4,8 @@
 #include "base/bytes.h"
 #include "base/logf.h"
 #include "base/metric.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_admin.h"
+#include "consensus/node_core.h"
 #include "log/store/store_impl.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
@@ -55,7 +56,7 @@ static bool all_work(void)
 
 	for (i = 1; i <= NODES; i++)
 		for (k = 0; k < SHARDS; k++)
-			if (!node_at(i) || !shard_works(&node_at(i)->shards[k]) ||
+			if (!node_at(i) || !shard_works(node_shard(node_at(i), k)) ||
 			    !node_ready(node_at(i)))
 				return false;
 	return true;
@@ -122,7 +123,7 @@ static bool all_durable(void)
 	unsigned i;
 
 	for (i = 1; i <= NODES; i++) {
-		struct shard *s = &node_at(i)->shards[1];
+		struct shard *s = node_shard(node_at(i), 1);
 
 		if (s->durable_index < store_meta(s->store)->applied_index)
 			return false;
@@ -179,15 +180,15 @@ static void test_unreadable_folder(void **state)
 	for (n = 1; failed; n++) {
 		char folder[32];
 
-		store_folder(folder, 1, journal_shard(node_at(2)->journal, 1)->incarnation);
+		store_folder(folder, 1, journal_shard(node_journal(node_at(2)), 1)->incarnation);
 		world_crash(&t->w, 2, WORLD_KILL);
 		disk_sim_fail_read_at(d, n, folder);
 		assert_true(world_start(&t->w, 2));
 		failed = !disk_sim_fails_read(d);
 		disk_sim_fail_read_at(d, 0, "");
-		assert_false(node_at(2)->shards[0].faulty);
-		if (node_at(2)->shards[1].faulty) {
-			assert_int_equal(node_at(2)->shards[1].fault, FAULT_STATE);
+		assert_false(node_shard(node_at(2), 0)->faulty);
+		if (node_shard(node_at(2), 1)->faulty) {
+			assert_int_equal(node_shard(node_at(2), 1)->fault, FAULT_STATE);
 			faulty++;
 		}
 		until(all_work, 60);
@@ -246,7 +247,7 @@ static void rot_a_row(struct store *s)
 
 static bool second_is_faulty(void)
 {
-	return node_at(1)->shards[1].fault == FAULT_STATE;
+	return node_shard(node_at(1), 1)->fault == FAULT_STATE;
 }
 
 /* Who is asked for a snapshot and finds a row that it cannot give is damaged itself,
@@ -258,11 +259,11 @@ static void test_damaged_source(void **state)
 
 	(void)state;
 	begin();
-	rot_a_row(node_at(1)->shards[1].store);
+	rot_a_row(node_shard(node_at(1), 1)->store);
 	/* The first that it asks is node 1. */
 	for (i = 0; i < 100 && node_repair(node_at(2), 1, &e); i++)
 		run(SECOND / 10);
-	assert_int_equal(node_at(2)->shards[1].fault, FAULT_STATE);
+	assert_int_equal(node_shard(node_at(2), 1)->fault, FAULT_STATE);
 	until(second_is_faulty, 30);
 	until(all_work, 60);
 	write_some(1);

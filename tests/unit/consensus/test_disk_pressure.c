@@ -3,7 +3,8 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "consensus/disk_pressure.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_admin.h"
+#include "consensus/node_core.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 

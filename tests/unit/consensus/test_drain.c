@@ -1,7 +1,7 @@
 /* The first half of an orderly stop, in simulated time: three nodes, the leaderships
  * of one go to the others while everything goes on. */
 #include "base/alloc.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_core.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -29,13 +29,13 @@ static unsigned leads(const struct node *n, unsigned *moving)
 	uint32_t i;
 
 	*moving = 0;
-	for (i = 0; i < n->n_shards; i++) {
+	for (i = 0; i < node_shards(n); i++) {
 		struct group_info gi;
 
-		if (n->shards[i].role != GROUP_LEADER)
+		if (node_shard(n, i)->role != GROUP_LEADER)
 			continue;
 		led++;
-		group_info(n->shards[i].group, &gi);
+		group_info(node_shard(n, i)->group, &gi);
 		*moving += gi.transferring;
 	}
 	return led;
@@ -47,12 +47,12 @@ static void turned(void *arg, unsigned id)
 	unsigned moving, led;
 
 	(void)arg;
-	if (id != 1 || !n->going)
+	if (id != 1 || !node_is_draining(n))
 		return;
 	led = leads(n, &moving);
-	if (!n->stopping && moving > t->most)
+	if (!node_is_stopping(n) && moving > t->most)
 		t->most = moving;
-	if (n->stopping && !t->stop_us) {
+	if (node_is_stopping(n) && !t->stop_us) {
 		t->stop_us = t->w.sim.now_us;
 		t->led_at_stop = led;
 	}
@@ -84,7 +84,7 @@ static bool settled(void)
 
 	for (s = 0; s < SHARDS; s++)
 		for (i = 1; i <= NODES; i++)
-			if (t->w.nodes[i].node && !t->w.nodes[i].node->shards[s].leader)
+			if (t->w.nodes[i].node && !node_shard(t->w.nodes[i].node, s)->leader)
 				return false;
 	return true;
 }

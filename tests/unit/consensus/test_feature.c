@@ -1,6 +1,8 @@
 /* The feature level of a cluster (consensus/cluster/feature.h): real nodes in simulated time,
  * some of them held at what an older program knows. */
 #include "base/alloc.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/node_admin.h"
 #include "consensus/node_impl.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
@@ -283,7 +285,7 @@ static void test_nonsense_changes_nothing(void **state)
 	for (i = 0; i < sizeof bad / sizeof bad[0]; i++) {
 		struct buf b = BUF_INIT;
 
-		buf_u8(&b, MSG_ABOUT);
+		buf_u8(&b, MSG_FEATURES);
 		for (k = 0; k < 4; k++)
 			buf_u32(&b, bad[i][k]);
 		rpc_on_message(node(1), 2, b.data, b.len);

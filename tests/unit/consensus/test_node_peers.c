@@ -2,6 +2,7 @@
  * its own gateway: a real node in simulated time, with the test as its network. */
 #include "base/alloc.h"
 #include "base/cursor.h"
+#include "consensus/node_admin.h"
 #include "consensus/node_impl.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
@@ -396,7 +397,7 @@ static void test_a_full_journal_does_not_hold_up_the_end(void **state)
 	 * does not end where the ring does: some of it must wait. */
 	enum { SHARD = 9, LEN = 60000, MAX = 4096, SHORT = 8 };
 	struct journal_req *reqs = xcalloc(MAX, sizeof *reqs);
-	struct journal *j = t->node->journal;
+	struct journal *j = node_journal(t->node);
 	bool refused = false;
 	unsigned n = 0;
 	int rv;

@@ -99,7 +99,7 @@ static bool mute;
 
 static void on_message(void *arg, uint64_t peer, const uint8_t *p, size_t n)
 {
-	if (!mute || !n || p[0] != MSG_PLACES_ASK)
+	if (!mute || !n || p[0] != MSG_REPORT_REQUEST)
 		heard(arg, peer, p, n);
 }
 

@@ -3,7 +3,12 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
-#include "consensus/node_impl.h"
+#include "base/slot.h"
+#include "consensus/cluster/slot_table.h"
+#include "consensus/node_admin.h"
+#include "consensus/node_core.h"
+#include "consensus/replica/replica.h"
+#include "consensus/rpc.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 
@@ -291,8 +296,9 @@ static void a_node_without_replicas_serves(void **state)
 		assert_false(si.present);
 		assert_in_range(si.raft.leader, 1, 3);
 	}
-	assert_memory_equal(n->slots, node_at(1)->slots, sizeof n->slots);
-	assert_int_equal(n->slots_epoch, node_at(1)->slots_epoch);
+	for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
+		assert_int_equal(slot_table_lookup(n, slot), slot_table_lookup(node_at(1), slot));
+	assert_int_equal(slot_table_epoch(n), slot_table_epoch(node_at(1)));
 	/* What it forwards. */
 	while (x->busy)
 		run(5000);
@@ -342,7 +348,7 @@ static void a_node_without_replicas_starts_again(void **state)
 	assert_true(world_start(&t->w, 4));
 	run(5 * SECOND);
 	assert_false(node_ready(node_at(4)));
-	assert_int_equal(node_at(4)->calls, 0);
+	assert_int_equal(shard_client_in_flight(node_client(node_at(4))), 0);
 	for (i = 1; i <= 3; i++)
 		assert_true(world_start(&t->w, i));
 	wait_for(all_ready, "not ready again", 30 * SECOND);
@@ -376,7 +382,7 @@ static bool leader_view(uint32_t shard, struct group_info *gi)
 	unsigned i;
 
 	for (i = 1; i <= t->nodes; i++) {
-		struct shard *s = node_at(i) ? &node_at(i)->shards[shard] : NULL;
+		struct shard *s = node_at(i) ? node_shard(node_at(i), shard) : NULL;
 		struct group_info x;
 
 		if (!s || !shard_works(s) || s->role != GROUP_LEADER)
@@ -409,10 +415,10 @@ static bool shard_moved(uint32_t shard, unsigned from)
 		return false;
 	for (i = 1; i <= t->nodes; i++) {
 		bool in = i >= from && i < from + 3;
-		const struct shard *s = node_at(i) ? &node_at(i)->shards[shard] : NULL;
+		const struct shard *s = node_at(i) ? node_shard(node_at(i), shard) : NULL;
 
-		if (!s || (member(&gi, i) != NULL) != in || s->absent == in || s->going ||
-		    s->making)
+		if (!s || (member(&gi, i) != NULL) != in || s->absent == in ||
+		    replica_is_retiring(s) || replica_is_creating(s))
 			return false;
 	}
 	return true;

@@ -3,6 +3,8 @@
  * themselves. */
 #include "base/alloc.h"
 #include "base/metric.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/node_admin.h"
 #include "consensus/node_impl.h"
 #include "push/command.h"
 #include "push/fsm.h"
@@ -141,7 +143,7 @@ static bool ready(void)
 
 	for (i = 1; i <= 3; i++)
 		if (!w->nodes[i].node || !node_ready(w->nodes[i].node) ||
-		    w->nodes[i].node->feature.level < FEATURE_MAX)
+		    feature_level(w->nodes[i].node) < FEATURE_MAX)
 			return false;
 	return true;
 }
@@ -192,8 +194,8 @@ static void at_rest(void)
 			node_wake_info(n, &info);
 		assert_int_equal(info.shards, 0);
 		if (n)
-			assert_false(machine_wake(&n->shards[node_shard_of(n, BOB)].machine, &mark,
-						  &end, &late));
+			assert_false(machine_wake(&node_shard(n, node_shard_of(n, BOB))->machine,
+						  &mark, &end, &late));
 	}
 }
 
@@ -321,7 +323,8 @@ static void test_late_ones_are_not_lost(void **state)
 	pass(600 * S);
 	assert_int_equal(n_got, 0);
 	n = w->nodes[leader()].node;
-	assert_true(machine_wake(&n->shards[node_shard_of(n, BOB)].machine, &mark, &end, &late));
+	assert_true(
+		machine_wake(&node_shard(n, node_shard_of(n, BOB))->machine, &mark, &end, &late));
 	assert_int_equal(late, 1);
 	assert_int_equal(mark, end);
 	node_transfer(n, node_shard_of(n, BOB), 1 + leader() % 3);

@@ -2,8 +2,9 @@
  * the nodes where the account's devices are. */
 #include "base/alloc.h"
 #include "base/bytes.h"
+#include "consensus/cluster/feature.h"
 #include "services/account/contact.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_core.h"
 #include "services/chat/ephemeral.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
@@ -72,7 +73,7 @@ static void ready(void)
 
 	for (tries = 0; tries < 1000; tries++) {
 		for (i = 1; i <= NODES; i++)
-			if (!node_ready(node_at(i)) || node_at(i)->feature.level < 3)
+			if (!node_ready(node_at(i)) || feature_level(node_at(i)) < 3)
 				break;
 		if (i > NODES)
 			return;

@@ -3,9 +3,11 @@
 #include "base/cursor.h"
 #include "base/proto/group_rules.h"
 #include "base/metric.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/node_admin.h"
 #include "services/chat/chat_fsm.h"
 #include "services/chat/group.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_core.h"
 #include "tests/unit/consensus/three_nodes.h"
 
 enum { MEMBERS = 40, SAID = 60 };
@@ -213,7 +215,7 @@ static void test_nonsense_is_not_sent_for_ever(void **state)
 	change(GROUPCHANGE_CREATE, members, 2);
 	inbox_is(FIRST + 2, 1, 0);
 
-	row = row_get(w->nodes[leader(GROUP)].node->shards[0].store, T_GROUP_MEMBERS, &key, 8,
+	row = row_get(node_shard(w->nodes[leader(GROUP)].node, 0)->store, T_GROUP_MEMBERS, &key, 8,
 		      &len);
 	assert_non_null(row);
 	row += len / 3; /* the second of three; it begins with the account */
@@ -246,12 +248,12 @@ static void test_a_leader_that_lost_the_member_list_skips_no_message(void **stat
 	inbox_is(member, 1, 0);
 
 	n = w->nodes[leader(GROUP)].node;
-	epoch = n->feature.epoch;
-	n->feature.epoch = 0; /* pauses the fan-out */
+	epoch = feature_epoch(n);
+	feature_override_epoch(n, 0); /* pauses the fan-out */
 	say(1);
 	assert_int_equal(inbox_end(member), 1);
-	row_del(n->shards[0].store, T_GROUP_MEMBERS, &key, 8);
-	n->feature.epoch = epoch;
+	row_del(node_shard(n, 0)->store, T_GROUP_MEMBERS, &key, 8);
+	feature_override_epoch(n, epoch);
 	inbox_is(member, 2, 1);
 }
 
@@ -274,12 +276,12 @@ static void test_another_history_reaches_the_members(void **state)
 
 	for (i = 1; i <= 3; i++) {
 		struct node *n = w->nodes[i].node;
-		uint8_t *row = row_get(n->shards[0].store, T_FANIN, &source, 4, &len);
+		uint8_t *row = row_get(node_shard(n, 0)->store, T_FANIN, &source, 4, &len);
 
 		assert_non_null(row);
 		put_u64(row, 1000000);
-		row_dirty(n->shards[0].store, row);
-		n->feature.epoch = 1u << 16;
+		row_dirty(node_shard(n, 0)->store, row);
+		feature_override_epoch(n, 1u << 16);
 	}
 	say(1);
 	inbox_is(FIRST + 1, 2, 1);

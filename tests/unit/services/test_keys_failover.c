@@ -8,7 +8,7 @@
 #include "base/logf.h"
 #include "services/client.h"
 #include "services/keys/keys.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_core.h"
 #include "tests/lib/keychain.h"
 #include "tests/lib/sim_cluster.h"
 
@@ -280,7 +280,7 @@ static unsigned leader(void)
 	unsigned i;
 
 	for (i = 1; i <= NODES; i++)
-		if (node_at(i) && node_at(i)->shards[shard].role == GROUP_LEADER)
+		if (node_at(i) && node_shard(node_at(i), shard)->role == GROUP_LEADER)
 			return i;
 	return 1 + (unsigned)rand_below(&t->rand, NODES);
 }
@@ -323,9 +323,9 @@ static bool equal(void)
 	unsigned i, s;
 
 	for (s = 0; s < SHARDS; s++) {
-		store_roots(node_at(1)->shards[s].store, &a);
+		store_roots(node_shard(node_at(1), s)->store, &a);
 		for (i = 2; i <= NODES; i++) {
-			store_roots(node_at(i)->shards[s].store, &b);
+			store_roots(node_shard(node_at(i), s)->store, &b);
 			if (a.index != b.index)
 				return false;
 			assert_memory_equal(a.root, b.root, 32);

@@ -1,0 +1,70 @@
+/* Proposes the first command of a new cluster. */
+#include "consensus/cluster/bootstrap.h"
+#include "base/alloc.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/cluster/slot_table.h"
+#include "consensus/node_core.h"
+#include "consensus/rpc.h"
+
+#include <stdlib.h>
+
+struct bootstrap {
+	struct node_call call;
+	bool proposing;
+};
+
+static struct bootstrap *state_of(const struct node *n)
+{
+	return node_modules(n)->bootstrap;
+}
+
+static void meta_init_done(struct node_call *c, int status, const struct fsm_result *r)
+{
+	struct node *n = c->arg;
+
+	(void)status; /* tried again at the next tick while there is no row */
+	(void)r;
+	state_of(n)->proposing = false;
+}
+
+/* The leader of shard 0 writes the slot table of a new cluster. */
+static void on_tick(void *arg, uint64_t now_ms)
+{
+	struct node *n = arg;
+	struct shard *s = node_shard(n, 0);
+	struct system_cmd cmd = { .type = SYSTEM_CMD_META_INIT, .shards = node_shards(n) };
+	struct group_info raft;
+
+	if (!shard_works(s) || slot_table_epoch(n) || state_of(n)->proposing ||
+	    s->role != GROUP_LEADER || s->fly_n || s->forming.n)
+		return;
+	/* An unapplied entry may already create the cluster. A second one, with a level
+	 * chosen while an older node is down, would stop that node. */
+	group_info(s->group, &raft);
+	if (raft.applied_index < raft.last_index)
+		return;
+	cmd.level = feature_of_birth(n, now_ms);
+	if (!cmd.level)
+		return;
+	state_of(n)->proposing = true;
+	state_of(n)->call = (struct node_call){ .cb = meta_init_done, .arg = n };
+	node_propose_system(n, 0, &cmd, &state_of(n)->call);
+}
+
+static void on_close(void *arg)
+{
+	free(state_of(arg));
+}
+
+static const struct subsystem_ops handlers = {
+	.tick = on_tick,
+	.close = on_close,
+};
+
+struct bootstrap *bootstrap_create(struct node *n)
+{
+	struct bootstrap *state = xcalloc(1, sizeof *state);
+
+	node_register(n, &handlers, n);
+	return state;
+}

@@ -1,0 +1,109 @@
+/* Transfers the leadership of each shard to its preferred voter. */
+#include "consensus/cluster/leader_balancer.h"
+#include "base/alloc.h"
+#include "consensus/cluster/controller.h"
+#include "consensus/disk_monitor.h"
+#include "consensus/node_core.h"
+
+#include <stdlib.h>
+
+#define HANDOVER_UP_MS 3000 /* a peer is up this long before it gets leaders */
+#define HANDOVER_RETRY_MS 5000
+
+struct leader_balancer {
+	uint64_t next_pass_ms;
+	struct {
+		uint64_t retry_ms;
+	} shards[];
+};
+
+static struct leader_balancer *state_of(const struct node *n)
+{
+	return node_modules(n)->leader_balancer;
+}
+
+bool node_peer_fit(struct node *n, struct shard *s, uint64_t peer, uint64_t now_ms, uint64_t up_ms)
+{
+	struct group_info gi;
+	unsigned i;
+
+	if (!node_peer(n, peer)->connected_ms || node_peer(n, peer)->draining ||
+	    now_ms - node_peer(n, peer)->connected_ms < up_ms)
+		return false;
+	group_info(s->group, &gi);
+	for (i = 0; i < gi.n_voters; i++)
+		if (gi.voters[i] == peer)
+			return gi.match[i] + GROUP_INFLIGHT_MAX >= gi.last_index;
+	return false;
+}
+
+/* Where the shard should be led; 0: here, or there is no better place.  No node
+ * with a full disk is made a leader, and one that has it looks for another. */
+static uint64_t better_place(struct node *n, struct shard *s, uint64_t now_ms)
+{
+	const struct group_conf *c = group_conf(s->group);
+	uint64_t voters[GROUP_VOTERS_MAX];
+	unsigned i, k, n_voters = 0;
+
+	if (node_is_kept(n)) /* the meta shard's leader says where to */
+		return 0;
+	for (i = 0; i < c->n && n_voters < GROUP_VOTERS_MAX; i++)
+		if (c->members[i].voter)
+			voters[n_voters++] = c->members[i].id;
+	for (k = 0; k < n_voters; k++) {
+		uint64_t to = voters[(s->id + k) % n_voters];
+
+		if (to != node_id(n) && disk_monitor_peer_level(n, to) < LEVEL_REFUSE &&
+		    node_peer_fit(n, s, to, now_ms, HANDOVER_UP_MS))
+			return to;
+		if (disk_monitor_level(n) < LEVEL_REFUSE)
+			break;
+	}
+	return 0;
+}
+
+/* Each shard has a home by its number among its voters; a leader elsewhere hands it
+ * over when the home has been up for a while.  A few at a time, so that no gateway
+ * sees all its shards move at once. */
+static void on_tick(void *arg, uint64_t now_ms)
+{
+	struct node *n = arg;
+	unsigned moved = 0;
+	uint32_t i;
+
+	if (!node_env(n)->net || now_ms < state_of(n)->next_pass_ms || node_is_draining(n))
+		return;
+	state_of(n)->next_pass_ms = now_ms + 200;
+	for (i = 0; i < node_shards(n) && moved < 4; i++) {
+		struct shard *s = node_shard(n, i);
+		uint64_t to;
+
+		if (!shard_works(s) || s->role != GROUP_LEADER ||
+		    now_ms < state_of(n)->shards[i].retry_ms)
+			continue;
+		to = better_place(n, s, now_ms);
+		if (!to)
+			continue;
+		state_of(n)->shards[i].retry_ms = now_ms + HANDOVER_RETRY_MS;
+		moved += !group_transfer(s->group, to);
+	}
+}
+
+static void on_close(void *arg)
+{
+	free(state_of(arg));
+}
+
+static const struct subsystem_ops handlers = {
+	.tick = on_tick,
+	.close = on_close,
+};
+
+struct leader_balancer *leader_balancer_create(struct node *n)
+{
+	struct leader_balancer *state =
+		xcalloc(1, sizeof *state + node_shards(n) * sizeof state->shards[0]);
+
+	node_register(n, &handlers, n);
+	return state;
+}

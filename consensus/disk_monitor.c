@@ -1,0 +1,249 @@
+/* A node and how full its disk is: a look once a second (sooner only when
+ * it wrote much itself), what follows from it here,
+ * and what the peers are told (the levels are in disk_pressure.h).
+ *
+ * A leader goes by the median of its voters: while a majority has room, one full
+ * disk stops nobody, and when a majority has none, no leader may go on filling it.
+ * The full one takes what it can, then no entries (the journal says "full", which
+ * raft knows), and catches up when there is room again. */
+#include "consensus/disk_monitor.h"
+#include "base/alloc.h"
+#include "base/logf.h"
+#include "base/metric.h"
+#include "consensus/node_core.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#define LOOK_MS 1000
+#define LOOK_BYTES_MIN (32u << 10)
+
+struct disk_monitor {
+	struct disk_usage usage;
+	uint64_t next_poll_ms;
+	uint64_t written;      /* bytes since the last poll */
+	uint64_t write_budget; /* bytes that trigger an early poll */
+	enum level peer_level[NET_NODE_MAX];
+	int sent_level[NET_NODE_MAX]; /* -1 if not yet sent on this connection */
+	enum level shards[];	      /* median of the voters */
+};
+
+static struct disk_monitor *state_of(const struct node *n)
+{
+	return node_modules(n)->disk_monitor;
+}
+
+/* A peer that is down helps no commit: it counts as the fullest of the others, so
+ * the median is that of those that are left. */
+static enum level voters_level(struct node *n, struct shard *s)
+{
+	enum level v[GROUP_VOTERS_MAX], most = LEVEL_OK;
+	struct group_info gi;
+	unsigned i, up = 0;
+
+	group_info(s->group, &gi);
+	for (i = 0; i < gi.n_voters; i++) {
+		uint64_t id = gi.voters[i];
+
+		if (id == node_id(n))
+			v[up] = state_of(n)->usage.level;
+		else if (node_peer(n, id)->connected_ms)
+			v[up] = state_of(n)->peer_level[id];
+		else
+			continue;
+		if (v[up] > most)
+			most = v[up];
+		up++;
+	}
+	while (up < gi.n_voters)
+		v[up++] = most;
+	return up ? level_median(v, up) : state_of(n)->usage.level;
+}
+
+void disk_monitor_update_shards(struct node *n)
+{
+	uint32_t i;
+
+	for (i = 0; i < node_shards(n); i++) {
+		struct shard *s = node_shard(n, i);
+
+		if (shard_works(s))
+			state_of(s->node)->shards[s->id] = voters_level(n, s);
+	}
+}
+
+int disk_monitor_admit(const struct shard *s, bool needs_space)
+{
+	switch (state_of(s->node)->shards[s->id]) {
+	case LEVEL_OK:
+	case LEVEL_WARN:
+		break;
+	case LEVEL_REFUSE:
+		if (needs_space)
+			return ERR_NOSPACE;
+		break;
+	case LEVEL_READONLY:
+		return ERR_NOSPACE;
+	}
+	/* A leader that cannot write its own entries takes none; while the others
+	 * can, the next leader will, and callers need not hear of it. */
+	return state_of(s->node)->usage.level == LEVEL_READONLY ? ERR_BUSY : 0;
+}
+
+/* ---- peers -------------------------------------------------------------------- */
+
+/* A link that takes no more now is tried again at the next look. */
+static void tell(struct node *n)
+{
+	uint64_t peer;
+
+	if (!node_env(n)->net)
+		return;
+	for (peer = 1; peer < NET_NODE_MAX; peer++) {
+		if (!node_peer(n, peer)->connected_ms ||
+		    state_of(n)->sent_level[peer] == (int)state_of(n)->usage.level)
+			continue;
+		buf_u8(node_message_begin(n, MSG_DISK_PRESSURE), (uint8_t)state_of(n)->usage.level);
+		if (!node_message_send(n, peer))
+			state_of(n)->sent_level[peer] = (int)state_of(n)->usage.level;
+	}
+}
+
+void disk_monitor_peer_up(struct node *n, uint64_t peer)
+{
+	state_of(n)->peer_level[peer] = LEVEL_OK;
+	state_of(n)->sent_level[peer] = -1;
+	tell(n);
+	disk_monitor_update_shards(n);
+}
+
+static void on_peer_level(void *arg, uint64_t peer, struct cursor *c)
+{
+	struct node *n = arg;
+	unsigned l = cursor_u8(c);
+
+	if (c->bad)
+		return;
+	if (l > LEVEL_READONLY) /* a step that a newer version knows */
+		l = LEVEL_READONLY;
+	if (state_of(n)->peer_level[peer] == l)
+		return;
+	log_event(LOG_INFO, "peer_disk_pressure", "peer=%" PRIu64 " level=%s was=%s", peer,
+		  level_name((enum level)l), level_name(state_of(n)->peer_level[peer]));
+	state_of(n)->peer_level[peer] = (enum level)l;
+	disk_monitor_update_shards(n);
+}
+
+/* ---- the look ------------------------------------------------------------------- */
+
+/* How much this node may write before it looks again, whatever the time: part of the
+ * way to the next level, and never more than a quarter of the reserve, for somebody
+ * else may be taking the rest. */
+static uint64_t next_look(const struct node *n)
+{
+	const struct level_config *c = &node_config(n)->level;
+	uint64_t reserve = level_reserve(c, state_of(n)->usage.total_bytes), bytes = UINT64_MAX;
+	enum level l;
+
+	for (l = LEVEL_READONLY; l > state_of(n)->usage.level; l--) {
+		uint64_t room = level_begin(c, l, state_of(n)->usage.total_bytes);
+
+		if (room)
+			bytes = state_of(n)->usage.free_bytes > room ?
+					state_of(n)->usage.free_bytes - room :
+					0;
+	}
+	if (bytes == UINT64_MAX)
+		return bytes; /* no level is left to reach */
+	if (reserve && bytes > reserve / 4)
+		bytes = reserve / 4;
+	return bytes > LOOK_BYTES_MIN ? bytes : LOOK_BYTES_MIN;
+}
+
+static void poll_disk(struct node *n)
+{
+	uint64_t left, least;
+	enum level l;
+
+	state_of(n)->written = 0;
+	/* If it fails, the writers will say what is wrong with the disk. */
+	if (node_env(n)->disk->ops->space(node_env(n)->disk, &left, &state_of(n)->usage.total_bytes,
+					  NULL))
+		return;
+	l = level_of(&node_config(n)->level, state_of(n)->usage.level, left,
+		     state_of(n)->usage.total_bytes);
+	if (l != state_of(n)->usage.level)
+		log_event(l >= LEVEL_REFUSE ? LOG_ERROR :
+			  l == LEVEL_WARN   ? LOG_WARN :
+					      LOG_INFO,
+			  "disk_pressure", "level=%s was=%s free=%" PRIu64 " total=%" PRIu64,
+			  level_name(l), level_name(state_of(n)->usage.level), left,
+			  state_of(n)->usage.total_bytes);
+	state_of(n)->usage.level = l;
+	state_of(n)->usage.free_bytes = left;
+	state_of(n)->write_budget = next_look(n);
+	metric_set(M_DISK_PRESSURE, l);
+	metric_set(M_DISK_FREE, left);
+	metric_set(M_DISK_SIZE, state_of(n)->usage.total_bytes);
+	/* New journal files leave the disk above `readonly`: what is below that is
+	 * for what is committed, for rows and votes. */
+	least = level_begin(&node_config(n)->level, LEVEL_READONLY, state_of(n)->usage.total_bytes);
+	journal_limit(node_journal(n), left > least ? left - least : 0, l < LEVEL_READONLY);
+	tell(n);
+	/* Also when nothing changed here: voters come and go. */
+	disk_monitor_update_shards(n);
+}
+
+void disk_monitor_tick(struct node *n, uint64_t now_ms)
+{
+	if (now_ms < state_of(n)->next_poll_ms)
+		return;
+	state_of(n)->next_poll_ms = now_ms + LOOK_MS;
+	poll_disk(n);
+}
+
+void disk_monitor_count_write(struct node *n, uint64_t bytes)
+{
+	state_of(n)->written += bytes;
+	if (state_of(n)->written + journal_grown(node_journal(n)) > state_of(n)->write_budget)
+		poll_disk(n);
+}
+
+const struct disk_usage *disk_monitor_usage(const struct node *n)
+{
+	return &state_of(n)->usage;
+}
+
+enum level disk_monitor_level(const struct node *n)
+{
+	return state_of(n)->usage.level;
+}
+
+enum level disk_monitor_peer_level(const struct node *n, uint64_t peer)
+{
+	return state_of(n)->peer_level[peer];
+}
+
+enum level disk_monitor_shard_level(const struct shard *s)
+{
+	return state_of(s->node)->shards[s->id];
+}
+
+static void on_close(void *arg)
+{
+	free(state_of(arg));
+}
+
+static const struct subsystem_ops handlers = {
+	.close = on_close,
+};
+
+struct disk_monitor *disk_monitor_create(struct node *n)
+{
+	struct disk_monitor *state =
+		xcalloc(1, sizeof *state + node_shards(n) * sizeof state->shards[0]);
+
+	node_register(n, &handlers, n);
+	node_register_message(n, MSG_DISK_PRESSURE, on_peer_level, n);
+	return state;
+}

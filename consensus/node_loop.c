@@ -1,0 +1,168 @@
+/* The work of one event loop iteration: shards, subsystem handlers, timers and checkpoints. */
+#include "consensus/node_loop.h"
+#include "consensus/disk_monitor.h"
+#include "consensus/node_impl.h"
+#include "consensus/rpc.h"
+#include "consensus/shard/retention.h"
+
+#include <string.h>
+
+#define TICK_MS \
+	20 /* grid of timers: heartbeats of all shards leave
+			       in one write per peer */
+#define HOLDS_MS 1000
+#define TURN_ROUNDS_MAX 16
+#define TURN_READ_MAX (512u << 10) /* read cost after which no further round starts */
+#define TURN_APPLY_MAX \
+	(8u << 20) /* bytes; then sockets and timers have a look:
+			       a node that replays must not fall silent */
+
+struct node_loop *node_loop(struct node *n)
+{
+	return &n->loop;
+}
+
+void node_nonce(struct node *n, uint8_t out[16])
+{
+	if (n->loop.nonces_left < 16) {
+		rand_fill(n->env.rand, n->loop.nonces, sizeof n->loop.nonces);
+		n->loop.nonces_left = sizeof n->loop.nonces;
+	}
+	n->loop.nonces_left -= 16;
+	memcpy(out, n->loop.nonces + n->loop.nonces_left, 16);
+	memset(n->loop.nonces + n->loop.nonces_left, 0, 16);
+}
+
+void node_turn(struct node *n)
+{
+	bool did = true;
+	unsigned round;
+	uint32_t i;
+
+	n->loop.applied_bytes = n->loop.read_cost = 0;
+	n->loop.iteration++;
+	for (round = 0; did && round < TURN_ROUNDS_MAX && !n->halted &&
+			n->loop.applied_bytes < TURN_APPLY_MAX && n->loop.read_cost < TURN_READ_MAX;
+	     round++) {
+		did = n->loop.poll_requested = false;
+		for (i = 0; i < n->n_shards && !n->halted; i++)
+			did |= shard_turn(&n->loop.shards[i]);
+		if (n->halted)
+			return;
+		FOREACH_HANDLER(h, n, poll)
+			did |= h->ops->poll(h->arg);
+	}
+	if (n->halted)
+		return;
+	journal_flush(n->loop.journal);
+	if (n->env.net)
+		n->env.net->ops->flush(n->env.net);
+}
+
+static bool work_waits(const struct node *n)
+{
+	uint32_t i;
+
+	if (n->loop.poll_requested || shard_client_has_callbacks(n->modules.shard_client))
+		return true;
+	for (i = 0; i < n->n_shards; i++)
+		if (shard_works(&n->loop.shards[i]) &&
+		    (!list_empty(&n->loop.shards[i].streams.ready) ||
+		     !list_empty(&n->loop.shards[i].queries) ||
+		     group_wants_run(n->loop.shards[i].group)))
+			return true;
+	return false;
+}
+
+uint64_t node_deadline_us(const struct node *n)
+{
+	uint64_t ms = n->loop.next_tick_ms, jus;
+	uint32_t i;
+
+	if (work_waits(n))
+		return 0;
+	for (i = 0; i < n->n_shards && !n->quiesced; i++)
+		if (n->loop.shards[i].deadline_ms < ms)
+			ms = n->loop.shards[i].deadline_ms;
+	FOREACH_HANDLER(h, n, deadline_ms) {
+		uint64_t due_ms = h->ops->deadline_ms(h->arg);
+
+		if (due_ms < ms)
+			ms = due_ms;
+	}
+	/* All shards' timers on one grid: one wake-up, one write per peer. */
+	ms = (ms + TICK_MS - 1) / TICK_MS * TICK_MS;
+	jus = journal_tick(n->loop.journal, clock_us(n->env.clock));
+	return ms * 1000 < jus ? ms * 1000 : jus;
+}
+
+/* What the journal may let go of: nothing that is not durable elsewhere, and
+ * nothing that a lagging follower needs, whoever leads. */
+static void holds(struct node *n, uint64_t now_ms)
+{
+	uint32_t i;
+
+	if (now_ms < n->loop.next_journal_release_ms)
+		return;
+	n->loop.next_journal_release_ms = now_ms + HOLDS_MS;
+	for (i = 0; i < n->n_shards; i++) {
+		struct shard *s = &n->loop.shards[i];
+
+		if (!shard_works(s))
+			continue;
+		shard_mark(s);
+		group_tell_needed(s->group);
+		group_tell_joining(s->group);
+		journal_hold(n->loop.journal, i, group_needed_index(s->group));
+	}
+}
+
+static void checkpoints(struct node *n, uint64_t now_ms)
+{
+	uint32_t i, best = UINT32_MAX;
+
+	if (n->loop.checkpoint_shard != UINT32_MAX)
+		return;
+	for (i = 0; i < n->n_shards; i++)
+		if (shard_checkpoint_due(&n->loop.shards[i], now_ms) &&
+		    (best == UINT32_MAX ||
+		     n->loop.shards[i].bytes_since_ckpt > n->loop.shards[best].bytes_since_ckpt))
+			best = i;
+	if (best != UINT32_MAX)
+		shard_checkpoint_start(&n->loop.shards[best]);
+}
+
+void node_tick(struct node *n)
+{
+	uint64_t now_ms = clock_ms(n->env.clock);
+	uint32_t i;
+
+	if (n->halted)
+		return;
+	for (i = 0; i < n->n_shards; i++) {
+		struct shard *s = &n->loop.shards[i];
+
+		if (s->deadline_ms <= now_ms && !n->quiesced) {
+			group_timeout(s->group);
+			shard_refresh_deadline(s);
+		}
+	}
+	journal_tick(n->loop.journal, clock_us(n->env.clock));
+	if (now_ms >= n->loop.next_tick_ms) {
+		n->loop.next_tick_ms = now_ms + (n->draining ? TICK_MS : 5 * TICK_MS);
+		FOREACH_HANDLER(h, n, tick)
+			h->ops->tick(h->arg, now_ms);
+		node_drain_tick(n, now_ms);
+		holds(n, now_ms);
+		disk_monitor_tick(n, now_ms);
+		if (node_finish_stop(n, now_ms))
+			return;
+	}
+	FOREACH_HANDLER(h, n, timer)
+		h->ops->timer(h->arg, now_ms);
+	retain_tick(n, now_ms);
+	if (n->halted)
+		return;
+	if (!n->quiesced)
+		checkpoints(n, now_ms);
+}

@@ -1,0 +1,41 @@
+/* State that belongs to one event loop: its shards, journal, scratch buffers and work budgets.
+ *
+ * Only the loop's own thread may access it. A node currently runs one loop. Process-wide state,
+ * such as the configuration, the peers and the lifecycle, is in struct node. */
+#ifndef QUIPU_CONSENSUS_NODE_LOOP_H
+#define QUIPU_CONSENSUS_NODE_LOOP_H
+
+#include "consensus/shard/shard.h"
+
+struct node_loop {
+	struct journal *journal;
+	struct shard *shards; /* indexed by shard number */
+
+	/* Scratch space that the shards share. */
+	struct buf message;	    /* see node_message_begin() */
+	struct buf page;	    /* records for a query or subscription; empty between uses */
+	struct record *records;	    /* appended by the batch that is being applied */
+	struct fsm_result *results; /* one per command of that batch */
+	struct buf result_data;
+	uint8_t nonces[4096]; /* random bytes, fetched in bulk to save system calls */
+	unsigned nonces_left; /* bytes */
+
+	/* The current iteration. */
+	uint64_t iteration;
+	uint64_t applied_bytes;
+	uint64_t read_cost; /* of queries and subscriptions; see store_read_cost() */
+	bool poll_requested;
+
+	/* Background work. Times are monotonic. */
+	uint64_t next_tick_ms, next_journal_release_ms;
+	uint32_t checkpoint_shard; /* UINT32_MAX while no checkpoint is running */
+	unsigned helper_jobs;	   /* see node_work_submit() */
+};
+
+/* Returns the state of the node's event loop. */
+struct node_loop *node_loop(struct node *n);
+
+/* Stores 16 random bytes in `out`. */
+void node_nonce(struct node *n, uint8_t out[16]);
+
+#endif

@@ -1,0 +1,151 @@
+/* Tracks peer connections, and dispatches connection events and messages to the subsystems. */
+#include "base/logf.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/cluster/node_table.h"
+#include "consensus/cluster/time_sync.h"
+#include "consensus/disk_monitor.h"
+#include "consensus/node_impl.h"
+#include "consensus/replica/install.h"
+
+#include <inttypes.h>
+
+static void on_raft_message(void *arg, uint64_t peer, struct cursor *c)
+{
+	struct node *n = arg;
+	struct shard *s = node_find_shard(n, cursor_u32(c));
+	struct err e = { 0 };
+
+	if (!s || !shard_works(s) || c->bad)
+		return;
+	if (group_receive(s->group, peer, c->p, cursor_left(c), &e))
+		log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " shard=%u why=%s",
+			  peer, s->id, log_quote(e.msg));
+	shard_refresh_deadline(s);
+}
+
+static void on_draining(void *arg, uint64_t peer, struct cursor *c)
+{
+	struct node *n = arg;
+
+	(void)c;
+	n->peers[peer].draining = true;
+}
+
+static void on_features(void *arg, uint64_t peer, struct cursor *c)
+{
+	feature_on_about(arg, peer, c);
+	time_sync_peer_ready(arg);
+}
+
+void rpc_on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len)
+{
+	struct node *n = arg;
+	struct cursor c = cursor_of(p, len);
+	uint8_t type = cursor_u8(&c);
+
+	if (n->halted || n->quiesced)
+		return;
+	if (feature_peer_fenced(n, peer) && type != MSG_FEATURES)
+		return;
+	if (n->message_handlers[type].fn) {
+		n->message_handlers[type].fn(n->message_handlers[type].arg, peer, &c);
+		return;
+	}
+	log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " type=%u why=\"unknown type\"",
+		  peer, type);
+}
+
+void node_announce_draining(struct node *n, uint64_t to)
+{
+	uint64_t peer;
+
+	for (peer = 1; peer < NET_NODE_MAX; peer++) {
+		if (!n->peers[peer].connected_ms || (to && peer != to))
+			continue;
+		node_message_begin(n, MSG_DRAINING);
+		node_message_send(n, peer);
+	}
+}
+
+static void on_peer_up(void *arg, uint64_t peer)
+{
+	struct node *n = arg;
+	uint32_t i;
+
+	if (n->halted)
+		return;
+	log_event(LOG_INFO, "peer_up", "peer=%" PRIu64, peer);
+	n->peers[peer].connected_ms = clock_ms(n->env.clock);
+	n->peers[peer].draining = false;
+	if (n->draining)
+		node_announce_draining(n, peer);
+	feature_peer_up(n, peer); /* first, before anything of its level */
+	disk_monitor_peer_up(n, peer);
+	members_on_up(n, peer);
+	for (i = 0; i < n->n_shards; i++) {
+		struct shard *s = &n->loop.shards[i];
+
+		if (!shard_works(s))
+			continue;
+		group_peer_up(s->group, peer);
+		shard_refresh_deadline(s);
+	}
+	snap_on_up(n, peer);
+	FOREACH_HANDLER(h, n, peer_up)
+		h->ops->peer_up(h->arg, peer);
+}
+
+static void on_peer_down(void *arg, uint64_t peer)
+{
+	struct node *n = arg;
+	uint32_t i;
+
+	if (n->halted)
+		return;
+	log_event(LOG_INFO, "peer_down", "peer=%" PRIu64, peer);
+	n->peers[peer].connected_ms = 0;
+	n->peers[peer].connection++;
+	feature_peer_down(n, peer);
+	disk_monitor_update_shards(n);
+	FOREACH_HANDLER(h, n, peer_down)
+		h->ops->peer_down(h->arg, peer);
+	for (i = 0; i < n->n_shards; i++) {
+		struct shard *s = &n->loop.shards[i];
+
+		if (!shard_works(s))
+			continue;
+		group_peer_down(s->group, peer);
+		shard_refresh_deadline(s);
+	}
+}
+
+void node_attach_network(struct node *n)
+{
+	struct net *net = n->env.net;
+
+	node_register_message(n, MSG_RAFT, on_raft_message, n);
+	node_register_message(n, MSG_DRAINING, on_draining, n);
+	node_register_message(n, MSG_FEATURES, on_features, n);
+	if (!net)
+		return;
+	net->on_up = on_peer_up;
+	net->on_down = on_peer_down;
+	net->on_message = rpc_on_message;
+	net->arg = n;
+}
+
+const struct node_peer *node_peer(const struct node *n, uint64_t id)
+{
+	return &n->peers[id];
+}
+
+bool node_can_send(const struct node *n, uint64_t peer)
+{
+	return n->env.net && peer && peer != n->cfg.id && n->env.net->ops->is_up(n->env.net, peer);
+}
+
+void node_log_malformed(uint64_t peer, enum peer_message_type type)
+{
+	log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " type=%u reason=\"malformed\"",
+		  peer, (unsigned)type);
+}

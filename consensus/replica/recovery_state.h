@@ -1,0 +1,20 @@
+/* Follow-up to an unsafe recovery (decision 0019). The node reports the recovery until an operator
+ * acknowledges it, and marks the lost nodes as gone in the node table. */
+#ifndef QUIPU_CONSENSUS_REPLICA_RECOVERY_STATE_H
+#define QUIPU_CONSENSUS_REPLICA_RECOVERY_STATE_H
+
+#include "base/err.h"
+
+struct node;
+
+/* Loads the recovery marker. Call before the journal is opened. Returns 0, or ERR_CONFIG if an
+ * unsafe recovery was interrupted. */
+int recovered_begin(struct node *n, struct err *e);
+
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct recovery_state *recovery_state_create(struct node *n);
+
+/* Rewrites the recovery marker from memory, if there is one. Returns 0 or a disk error. */
+int recovery_state_save(struct node *n, struct err *e);
+
+#endif

@@ -1,0 +1,53 @@
+/* Creates and retires this node's replicas, and records their state in the file replicas.meta.
+ *
+ * The REPLICA_CREATE message contains a shard number (u32, little-endian). */
+#ifndef QUIPU_CONSENSUS_REPLICA_REPLICA_H
+#define QUIPU_CONSENSUS_REPLICA_REPLICA_H
+
+#include "base/err.h"
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct node;
+struct shard;
+
+/* Reads replicas.meta and determines which replicas exist. Call before the shards are opened.
+ * Returns 0, ERR_DAMAGED if the file is needed but missing, or an error from reading it. */
+int replicas_open(struct node *n, struct err *e);
+
+/* Synchronously saves the faults that were found while the shards were opened. On a full disk it
+ * returns 0 and retries in the background. */
+int replicas_settle(struct node *n, struct err *e);
+
+/* Asks `peer` to create an empty replica of `shard`. There is no response; the caller retries. */
+void replica_ask(struct node *n, uint32_t shard, uint64_t peer);
+
+/* Records that the replica may have lost votes or entries and must be replaced. Does nothing if
+ * the replica is the only one of its shard. */
+void replica_forgets(struct shard *s);
+
+/* Returns true once that loss is durable in replicas.meta, and may therefore be reported. */
+bool replica_is_lost(const struct shard *s);
+
+/* Record and test that the replica's current directory is corrupt. The record is saved, so that a
+ * restart does not serve the corrupt data again. */
+void replica_damaged(struct shard *s);
+bool replica_was_damaged(const struct shard *s);
+
+/* Returns true if the replica may have lost Raft state, even if that is not saved yet. */
+bool replica_state_lost(const struct shard *s);
+
+/* Returns true while an empty replica is being created. */
+bool replica_is_creating(const struct shard *s);
+
+/* Returns true while the replica is being shut down and deleted. */
+bool replica_is_retiring(const struct shard *s);
+
+/* Schedules a rewrite of replicas.meta from memory. */
+void replica_manager_rewrite(struct node *n);
+
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct replica_manager *replica_manager_create(struct node *n);
+
+#endif

@@ -1,0 +1,17 @@
+/* Scrubs the files that belong to no shard: the journal and the mirrored metadata files. */
+#ifndef QUIPU_CONSENSUS_REPLICA_SCRUB_NODE_H
+#define QUIPU_CONSENSUS_REPLICA_SCRUB_NODE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct node;
+
+/* Continues the current pass for about `slice` bytes, or starts one if it is due and `may_start` is
+ * true. Returns true if a pass is running, in which case no shard should be scrubbed. */
+bool scrub_own_tick(struct node *n, uint64_t now_ms, uint64_t slice, bool may_start);
+
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct file_scrubber *file_scrubber_create(struct node *n);
+
+#endif

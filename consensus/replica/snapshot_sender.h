@@ -1,0 +1,35 @@
+/* Exports snapshots and serves their files to peers. install.h describes the protocol. */
+#ifndef QUIPU_CONSENSUS_REPLICA_SNAPSHOT_SENDER_H
+#define QUIPU_CONSENSUS_REPLICA_SNAPSHOT_SENDER_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct node;
+struct shard;
+
+#define SNAP_SOURCES_MAX 8 /* exported snapshots per node */
+#define SNAP_GETS_MAX 1024 /* queued chunk requests per node */
+
+/* Exports, offers or discards the snapshot of a healthy replica, as its peers require. */
+void source_tick(struct shard *s, uint64_t now_ms);
+
+/* Discards the shard's exported snapshot, if any. A running export is discarded when it ends. */
+void source_drop(struct shard *s);
+
+/* Returns true while an export or the scrubber reads the shard's store on the helper thread. */
+bool source_busy(const struct shard *s);
+
+/* Returns true if the shard has an exported snapshot, or an export is running. */
+bool snapshot_sender_has_export(const struct shard *s);
+
+/* Returns true if chunk requests are queued. */
+bool snapshot_sender_has_requests(const struct node *n);
+
+/* Returns true if the node has neither exported snapshots nor queued requests. */
+bool snapshot_sender_idle(const struct node *n);
+
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct snapshot_sender *snapshot_sender_create(struct node *n);
+
+#endif

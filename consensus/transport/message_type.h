@@ -1,0 +1,65 @@
+/* Types of peer messages. The type is the first byte of every message, and a number must never be
+ * reused. Each comment names the file, relative to consensus/, that describes the message bodies. */
+#ifndef QUIPU_CONSENSUS_TRANSPORT_MESSAGE_TYPE_H
+#define QUIPU_CONSENSUS_TRANSPORT_MESSAGE_TYPE_H
+
+enum peer_message_type {
+	/* raft/message.c */
+	MSG_RAFT = 1,
+	/* rpc.h */
+	MSG_PROPOSE = 16,
+	MSG_QUERY = 17,
+	MSG_RESULT = 18,
+	/* shard/subscription_impl.h */
+	MSG_SUB = 19,
+	MSG_CREDIT = 20,
+	MSG_UNSUB = 21,
+	MSG_START = 22,
+	MSG_RECORDS = 23,
+	MSG_END = 24,
+	/* node_peers.c; the body is empty */
+	MSG_DRAINING = 25,
+	/* disk_monitor.h */
+	MSG_DISK_PRESSURE = 26,
+	/* replica/install.h */
+	MSG_SNAPSHOT_OFFER = 32,
+	MSG_SNAPSHOT_GET = 33,
+	MSG_SNAPSHOT_DATA = 34,
+	MSG_SNAPSHOT_GONE = 35,
+	MSG_SNAPSHOT_CORRUPT = 36,
+	/* leader_cache.h */
+	MSG_LEADERS = 40,
+	/* replica/replica.h */
+	MSG_REPLICA_CREATE = 41,
+	/* cluster/membership_change.h */
+	MSG_CHANGE_REQUEST = 42,
+	MSG_CHANGE_RESPONSE = 43,
+	/* cluster/slot_table.h */
+	MSG_SLOT_TABLE_REQUEST = 46,
+	MSG_SLOT_TABLE_RESPONSE = 47,
+	/* replica/repair.h */
+	MSG_REPAIR_REQUEST = 52,
+	/* replica/consistency.h */
+	MSG_HASH_REQUEST = 53,
+	MSG_HASH_RESPONSE = 54,
+	MSG_HASH_MISMATCH = 55,
+	MSG_VERIFY_REQUEST = 56,
+	MSG_VERIFY_RESPONSE = 57,
+	/* cluster/feature.h */
+	MSG_FEATURES = 60,
+	/* cluster/node_table.h and cluster/replica_report.h */
+	MSG_NODE_TABLE_EPOCH = 70,
+	MSG_REPORT_REQUEST = 71,
+	MSG_REPORT_RESPONSE = 72,
+	MSG_NODE_TABLE_REQUEST = 73,
+	MSG_NODE_TABLE_RESPONSE = 74,
+	/* shard/subscription_impl.h */
+	MSG_DATAGRAM = 80,
+	MSG_SUB_DATAGRAM = 81,
+	MSG_SUB_FLAGS = 82,
+	/* cluster/time_sync.h */
+	MSG_TIME_REQUEST = 90,
+	MSG_TIME_RESPONSE = 91,
+};
+
+#endif
