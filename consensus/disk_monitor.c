@@ -1,11 +1,5 @@
-/* A node and how full its disk is: a look once a second (sooner only when
- * it wrote much itself), what follows from it here,
- * and what the peers are told (the levels are in disk_pressure.h).
- *
- * A leader goes by the median of its voters: while a majority has room, one full
- * disk stops nobody, and when a majority has none, no leader may go on filling it.
- * The full one takes what it can, then no entries (the journal says "full", which
- * raft knows), and catches up when there is room again. */
+/* Polls the free disk space once per second, or sooner after heavy writing, and derives the
+ * pressure levels of the node and its shards. */
 #include "consensus/disk_monitor.h"
 #include "base/alloc.h"
 #include "base/logf.h"
@@ -15,8 +9,8 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define LOOK_MS 1000
-#define LOOK_BYTES_MIN (32u << 10)
+#define POLL_INTERVAL_MS 1000
+#define WRITE_BUDGET_MIN (32u << 10)
 
 struct disk_monitor {
 	struct disk_usage usage;
@@ -33,11 +27,11 @@ static struct disk_monitor *state_of(const struct node *n)
 	return node_modules(n)->disk_monitor;
 }
 
-/* A peer that is down helps no commit: it counts as the fullest of the others, so
- * the median is that of those that are left. */
-static enum level voters_level(struct node *n, struct shard *s)
+/* Returns the median level of the shard's voters. A disconnected voter cannot help to commit,
+ * so it counts as being as full as the fullest connected one. */
+static enum level median_voter_level(struct node *n, struct shard *s)
 {
-	enum level v[GROUP_VOTERS_MAX], most = LEVEL_OK;
+	enum level v[GROUP_VOTERS_MAX], highest = LEVEL_OK;
 	struct group_info gi;
 	unsigned i, up = 0;
 
@@ -51,12 +45,12 @@ static enum level voters_level(struct node *n, struct shard *s)
 			v[up] = state_of(n)->peer_level[id];
 		else
 			continue;
-		if (v[up] > most)
-			most = v[up];
+		if (v[up] > highest)
+			highest = v[up];
 		up++;
 	}
 	while (up < gi.n_voters)
-		v[up++] = most;
+		v[up++] = highest;
 	return up ? level_median(v, up) : state_of(n)->usage.level;
 }
 
@@ -68,7 +62,7 @@ void disk_monitor_update_shards(struct node *n)
 		struct shard *s = node_shard(n, i);
 
 		if (shard_works(s))
-			state_of(s->node)->shards[s->id] = voters_level(n, s);
+			state_of(s->node)->shards[s->id] = median_voter_level(n, s);
 	}
 }
 
@@ -85,15 +79,15 @@ int disk_monitor_admit(const struct shard *s, bool needs_space)
 	case LEVEL_READONLY:
 		return ERR_NOSPACE;
 	}
-	/* A leader that cannot write its own entries takes none; while the others
-	 * can, the next leader will, and callers need not hear of it. */
+	/* Only the leader's disk is full. Another voter will take over, so the caller should
+	 * retry. */
 	return state_of(s->node)->usage.level == LEVEL_READONLY ? ERR_BUSY : 0;
 }
 
-/* ---- peers -------------------------------------------------------------------- */
+/* ---- Peers ------------------------------------------------------------------------------- */
 
-/* A link that takes no more now is tried again at the next look. */
-static void tell(struct node *n)
+/* Sends the local level to the peers that do not have it. The next poll retries failed sends. */
+static void broadcast_level(struct node *n)
 {
 	uint64_t peer;
 
@@ -113,7 +107,7 @@ void disk_monitor_peer_up(struct node *n, uint64_t peer)
 {
 	state_of(n)->peer_level[peer] = LEVEL_OK;
 	state_of(n)->sent_level[peer] = -1;
-	tell(n);
+	broadcast_level(n);
 	disk_monitor_update_shards(n);
 }
 
@@ -124,73 +118,75 @@ static void on_peer_level(void *arg, uint64_t peer, struct cursor *c)
 
 	if (c->bad)
 		return;
-	if (l > LEVEL_READONLY) /* a step that a newer version knows */
+	if (l > LEVEL_READONLY) /* a level from a newer version */
 		l = LEVEL_READONLY;
 	if (state_of(n)->peer_level[peer] == l)
 		return;
-	log_event(LOG_INFO, "peer_disk_pressure", "peer=%" PRIu64 " level=%s was=%s", peer,
+	log_event(LOG_INFO, "peer_disk_pressure", "peer=%" PRIu64 " level=%s previous=%s", peer,
 		  level_name((enum level)l), level_name(state_of(n)->peer_level[peer]));
 	state_of(n)->peer_level[peer] = (enum level)l;
 	disk_monitor_update_shards(n);
 }
 
-/* ---- the look ------------------------------------------------------------------- */
+/* ---- Polling ----------------------------------------------------------------------------- */
 
-/* How much this node may write before it looks again, whatever the time: part of the
- * way to the next level, and never more than a quarter of the reserve, for somebody
- * else may be taking the rest. */
-static uint64_t next_look(const struct node *n)
+/* Returns the number of bytes that the node may write before it must poll again: the distance
+ * to the next level, but at most a quarter of the reserve, because other processes may also be
+ * writing. */
+static uint64_t compute_write_budget(const struct node *n)
 {
 	const struct level_config *c = &node_config(n)->level;
 	uint64_t reserve = level_reserve(c, state_of(n)->usage.total_bytes), bytes = UINT64_MAX;
 	enum level l;
 
 	for (l = LEVEL_READONLY; l > state_of(n)->usage.level; l--) {
-		uint64_t room = level_begin(c, l, state_of(n)->usage.total_bytes);
+		uint64_t threshold = level_begin(c, l, state_of(n)->usage.total_bytes);
 
-		if (room)
-			bytes = state_of(n)->usage.free_bytes > room ?
-					state_of(n)->usage.free_bytes - room :
+		if (threshold)
+			bytes = state_of(n)->usage.free_bytes > threshold ?
+					state_of(n)->usage.free_bytes - threshold :
 					0;
 	}
 	if (bytes == UINT64_MAX)
-		return bytes; /* no level is left to reach */
+		return bytes; /* No higher level is enabled. */
 	if (reserve && bytes > reserve / 4)
 		bytes = reserve / 4;
-	return bytes > LOOK_BYTES_MIN ? bytes : LOOK_BYTES_MIN;
+	return bytes > WRITE_BUDGET_MIN ? bytes : WRITE_BUDGET_MIN;
 }
 
 static void poll_disk(struct node *n)
 {
-	uint64_t left, least;
+	uint64_t free_bytes, min_free;
 	enum level l;
 
 	state_of(n)->written = 0;
-	/* If it fails, the writers will say what is wrong with the disk. */
-	if (node_env(n)->disk->ops->space(node_env(n)->disk, &left, &state_of(n)->usage.total_bytes,
-					  NULL))
+	/* Ignore a failure: the next write reports any real disk error. */
+	if (node_env(n)->disk->ops->space(node_env(n)->disk, &free_bytes,
+					  &state_of(n)->usage.total_bytes, NULL))
 		return;
-	l = level_of(&node_config(n)->level, state_of(n)->usage.level, left,
+	l = level_of(&node_config(n)->level, state_of(n)->usage.level, free_bytes,
 		     state_of(n)->usage.total_bytes);
 	if (l != state_of(n)->usage.level)
 		log_event(l >= LEVEL_REFUSE ? LOG_ERROR :
 			  l == LEVEL_WARN   ? LOG_WARN :
 					      LOG_INFO,
-			  "disk_pressure", "level=%s was=%s free=%" PRIu64 " total=%" PRIu64,
-			  level_name(l), level_name(state_of(n)->usage.level), left,
+			  "disk_pressure", "level=%s previous=%s free=%" PRIu64 " total=%" PRIu64,
+			  level_name(l), level_name(state_of(n)->usage.level), free_bytes,
 			  state_of(n)->usage.total_bytes);
 	state_of(n)->usage.level = l;
-	state_of(n)->usage.free_bytes = left;
-	state_of(n)->write_budget = next_look(n);
+	state_of(n)->usage.free_bytes = free_bytes;
+	state_of(n)->write_budget = compute_write_budget(n);
 	metric_set(M_DISK_PRESSURE, l);
-	metric_set(M_DISK_FREE, left);
+	metric_set(M_DISK_FREE, free_bytes);
 	metric_set(M_DISK_SIZE, state_of(n)->usage.total_bytes);
-	/* New journal files leave the disk above `readonly`: what is below that is
-	 * for what is committed, for rows and votes. */
-	least = level_begin(&node_config(n)->level, LEVEL_READONLY, state_of(n)->usage.total_bytes);
-	journal_limit(node_journal(n), left > least ? left - least : 0, l < LEVEL_READONLY);
-	tell(n);
-	/* Also when nothing changed here: voters come and go. */
+	/* Journal growth must stop at the readonly threshold. The space beyond it is needed for
+	 * votes and for applying committed entries. */
+	min_free = level_begin(&node_config(n)->level, LEVEL_READONLY,
+			       state_of(n)->usage.total_bytes);
+	journal_limit(node_journal(n), free_bytes > min_free ? free_bytes - min_free : 0,
+		      l < LEVEL_READONLY);
+	broadcast_level(n);
+	/* The voters may have changed even if the local level has not. */
 	disk_monitor_update_shards(n);
 }
 
@@ -198,7 +194,7 @@ void disk_monitor_tick(struct node *n, uint64_t now_ms)
 {
 	if (now_ms < state_of(n)->next_poll_ms)
 		return;
-	state_of(n)->next_poll_ms = now_ms + LOOK_MS;
+	state_of(n)->next_poll_ms = now_ms + POLL_INTERVAL_MS;
 	poll_disk(n);
 }
 

@@ -1,9 +1,4 @@
-/* Who leads what, and who should.
- *
- * A node with a replica hears of the leader from its group.  For the others, and for
- * replicas that are damaged, empty or behind, leaders tell every peer: when they begin
- * and when a link is new.  Who asks the wrong node is told the right one, and where
- * nobody told, peers are asked in turn. */
+/* Caches and announces the leaders of shards. */
 #include "consensus/leader_cache.h"
 #include "base/alloc.h"
 #include "base/logf.h"
@@ -12,7 +7,7 @@
 
 #include <stdlib.h>
 
-#define LEADS_ROW 20 /* bytes */
+#define ENTRY_SIZE 20 /* bytes */
 
 struct leader_entry {
 	uint64_t leader, term; /* from the latest announcement or hint */
@@ -34,18 +29,17 @@ static struct leader_entry *entry_of(const struct shard *s)
 	return &state_of(s->node)->shards[s->id];
 }
 
-/* The group's own word, unless others tell of a later term.  Where the group knows of
- * no leader in the term of the news, the news are of one that it has lost. */
+/* Prefers the leader known to the local Raft group, unless a peer has announced a later term. */
 uint64_t lead_known(const struct shard *s, uint64_t *term)
 {
-	bool own = shard_works(s) && s->leader && s->term >= entry_of(s)->term;
+	bool use_raft = shard_works(s) && s->leader && s->term >= entry_of(s)->term;
 
-	*term = own ? s->term : entry_of(s)->term;
-	return own ? s->leader : entry_of(s)->leader;
+	*term = use_raft ? s->term : entry_of(s)->term;
+	return use_raft ? s->leader : entry_of(s)->leader;
 }
 
-/* The next one that is up, after the one asked last; it stays until it says no. */
-static uint64_t guess(struct node *n, struct shard *s)
+/* Returns a connected peer to try. The guess stays the same until that peer rejects a request. */
+static uint64_t guess_leader(struct node *n, struct shard *s)
 {
 	unsigned i;
 
@@ -66,8 +60,8 @@ uint64_t lead_of(struct node *n, struct shard *s)
 
 	if (node_can_send(n, peer))
 		return peer;
-	/* A sound replica hears of the next leader soon. */
-	return shard_works(s) ? 0 : guess(n, s);
+	/* A healthy replica will soon learn the new leader from Raft. */
+	return shard_works(s) ? 0 : guess_leader(n, s);
 }
 
 void lead_was_wrong(struct node *n, uint32_t shard, uint64_t peer, int status)
@@ -82,7 +76,7 @@ void lead_was_wrong(struct node *n, uint32_t shard, uint64_t peer, int status)
 		entry_of(s)->leader = 0;
 }
 
-static void heard(struct node *n, uint32_t shard, uint64_t leader, uint64_t term)
+static void update_entry(struct node *n, uint32_t shard, uint64_t leader, uint64_t term)
 {
 	struct shard *s = node_shard(n, shard);
 
@@ -94,21 +88,21 @@ static void heard(struct node *n, uint32_t shard, uint64_t leader, uint64_t term
 	entry_of(s)->term = term;
 }
 
-static void row(struct buf *b, uint32_t shard, uint64_t leader, uint64_t term)
+static void encode_entry(struct buf *b, uint32_t shard, uint64_t leader, uint64_t term)
 {
 	buf_u32(b, shard);
 	buf_u64(b, leader);
 	buf_u64(b, term);
 }
 
-static void tell_all(struct node *n, uint64_t peer)
+static void announce_led_shards(struct node *n, uint64_t peer)
 {
 	uint32_t i;
 	struct buf *msg = node_message_begin(n, MSG_LEADERS);
 
 	for (i = 0; i < node_shards(n); i++)
 		if (shard_works(node_shard(n, i)) && node_shard(n, i)->role == GROUP_LEADER)
-			row(msg, i, node_id(n), node_shard(n, i)->term);
+			encode_entry(msg, i, node_id(n), node_shard(n, i)->term);
 	state_of(n)->announcement_due[peer] = msg->len > 1 && node_message_send(n, peer);
 }
 
@@ -121,7 +115,7 @@ void lead_begun(struct shard *s)
 	if (!node_env(n)->net)
 		return;
 	msg = node_message_begin(n, MSG_LEADERS);
-	row(msg, s->id, node_id(n), s->term);
+	encode_entry(msg, s->id, node_id(n), s->term);
 	for (peer = 1; peer < NET_NODE_MAX; peer++)
 		if (node_peer(n, peer)->connected_ms && node_message_send(n, peer))
 			state_of(n)->announcement_due[peer] = true;
@@ -135,8 +129,8 @@ void lead_redirect(struct node *n, const struct shard *s, uint64_t peer)
 	if (!leader || leader == peer || leader == node_id(n))
 		return;
 	msg = node_message_begin(n, MSG_LEADERS);
-	row(msg, s->id, leader, term);
-	node_message_send(n, peer); /* or it finds the way by itself */
+	encode_entry(msg, s->id, leader, term);
+	node_message_send(n, peer); /* If the hint is lost, the peer tries other nodes. */
 }
 
 static void on_leaders(void *arg, uint64_t peer, struct cursor *c)
@@ -144,12 +138,12 @@ static void on_leaders(void *arg, uint64_t peer, struct cursor *c)
 	struct node *n = arg;
 
 	(void)peer;
-	while (cursor_left(c) >= LEADS_ROW) {
+	while (cursor_left(c) >= ENTRY_SIZE) {
 		uint32_t shard = cursor_u32(c);
 		uint64_t leader = cursor_u64(c), term = cursor_u64(c);
 
 		if (shard < node_shards(n))
-			heard(n, shard, leader, term);
+			update_entry(n, shard, leader, term);
 	}
 }
 
@@ -157,10 +151,10 @@ static void on_peer_up(void *arg, uint64_t peer)
 {
 	struct node *n = arg;
 
-	tell_all(n, peer);
+	announce_led_shards(n, peer);
 }
 
-/* It leads on, perhaps, but there is no way to it. */
+/* The peer may still lead its shards, but requests cannot reach it. */
 static void on_peer_down(void *arg, uint64_t peer)
 {
 	struct node *n = arg;
@@ -180,7 +174,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 	(void)now_ms;
 	for (peer = 1; peer < NET_NODE_MAX; peer++)
 		if (state_of(n)->announcement_due[peer] && node_peer(n, peer)->connected_ms)
-			tell_all(n, peer);
+			announce_led_shards(n, peer);
 }
 
 void leader_cache_remember(const struct shard *s)

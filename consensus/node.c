@@ -1,3 +1,4 @@
+/* Opens and closes a node: its built-in subsystems, its journal and its shards. */
 #include "consensus/node.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -35,11 +36,11 @@ void node_fatal(struct node *n, const struct err *e)
 	if (n->halted)
 		return;
 	n->halted = true;
-	log_event(LOG_ERROR, "fatal", "code=%s why=%s", err_name(e->code), log_quote(e->msg));
+	log_event(LOG_ERROR, "fatal", "code=%s reason=%s", err_name(e->code), log_quote(e->msg));
 	n->env.fatal(n->env.fatal_arg, e);
 }
 
-static void journal_failed(void *arg, const struct err *e)
+static void on_journal_failure(void *arg, const struct err *e)
 {
 	node_fatal(arg, e);
 }
@@ -121,7 +122,7 @@ static int open_shards(struct node *n, struct err *e)
 		n->n_shards = 0;
 	for (i = 0; i < n->n_shards && !rv; i++) {
 		rv = shard_open(&n->loop.shards[i], e);
-		/* Before a shard too many is made. */
+		/* Validate the shard count before any further shard is created. */
 		if (!rv && i == 0 && shard_works(&n->loop.shards[0]))
 			rv = slot_table_load(n, e);
 		if (!rv && i == 0 && shard_works(&n->loop.shards[0]))
@@ -147,8 +148,8 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 	n->n_shards = cfg->shards ? cfg->shards : cfg->n_members > 1 || cfg->joined ? 64 : 16;
 	AN(n->n_shards <= SHARDS_MAX);
 	AN(cfg->batch_inflight <= SHARD_INFLIGHT_MAX);
-	/* Every replica must be able to apply what this one proposes.  A record
-	 * is a little longer than its command, and a frame has an end. */
+	/* Every replica must be able to apply this node's batches. A record is slightly larger
+	 * than its command, and the records of a batch must fit into one frame. */
 	AN(cfg->batch_records <= BATCH_RECORDS_MAX);
 	AN(cfg->batch_bytes <= FRAME_RAW_MAX / 2);
 	init_loop(n);
@@ -161,7 +162,7 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 		rv = members_open(n, e);
 	if (!rv)
 		rv = journal_open(&n->loop.journal, env->disk, env->clock, &cfg->journal,
-				  journal_failed, n, e);
+				  on_journal_failure, n, e);
 	if (rv)
 		n->n_shards = 0;
 	else
@@ -172,9 +173,9 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 	}
 	time_sync_load(n);
 	n->loop.next_tick_ms = clock_ms(env->clock);
-	/* Before the first entry: it may come back to the disk that it left full. */
+	/* The disk may already be full, so poll it before accepting any entry. */
 	disk_monitor_tick(n, n->loop.next_tick_ms);
-	/* Nothing is let go of before a leader said what may be. */
+	/* Retain all journal entries until the leaders report which ones are still needed. */
 	for (i = 0; i < n->n_shards; i++)
 		if (!n->loop.shards[i].absent)
 			journal_hold(n->loop.journal, i, 0);
@@ -189,7 +190,8 @@ void node_close(struct node *n)
 	n->halted = true;
 	retain_close(n);
 	scrub_close(n);
-	/* First: after a simulated crash it still holds requests of shards. */
+	/* Close the journal first: after a simulated crash it still refers to requests of the
+	 * shards. */
 	if (n->loop.journal)
 		journal_close(n->loop.journal);
 	for (i = 0; i < n->n_shards; i++)

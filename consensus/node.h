@@ -1,10 +1,9 @@
-/* All shards of a process, and the way to those that are led elsewhere: what the
- * gateway sees of the log.  One thread; sans-I/O beneath its vtables, so the
- * simulator runs the same code.
+/* Configuration and lifecycle of a node, which hosts the local replicas of all shards. See
+ * shard_client.h for reading and writing, and node_admin.h for maintenance.
  *
- * The owner calls node_turn() once per loop turn (before it blocks) and
- * node_tick() at node_deadline_us(). Callbacks come only from these two, never
- * from inside a call made into the node. */
+ * A node runs on one event loop and does all I/O through the interfaces in node_env, so the
+ * simulator runs the same code. The owner calls node_poll() in every loop iteration before it
+ * blocks, and node_tick() at node_deadline_us(). */
 #ifndef QUIPU_CONSENSUS_NODE_H
 #define QUIPU_CONSENSUS_NODE_H
 
@@ -30,17 +29,17 @@ struct node;
 struct node_config {
 	uint64_t id;
 	uint8_t cluster_id[16];
-	/* The founders, who make the groups of a new cluster; the configurations of
-	 * the groups say who is in them since.  Any node that `net` reports up is a
-	 * peer, also one that is not among these. */
+	/* The bootstrap nodes, which are the initial voters of every shard. Later membership is
+	 * in the Raft configurations. Any node that the transport connects is a peer, even if
+	 * not listed here. */
 	uint64_t members[GROUP_VOTERS_MAX];
 	unsigned n_members;
-	/* Where they wait for peers, to be entered in the meta shard (consensus/cluster/node_table.h);
-	 * all NULL: it has no table of nodes.  Read during node_open() only. */
+	/* Peer addresses of the bootstrap nodes, copied by node_open(). If all are NULL, no
+	 * node table is created. */
 	const char *addresses[GROUP_VOTERS_MAX];
-	uint8_t disk_id[16]; /* of the data folder; zeros: not to be entered */
-	bool joined;	     /* not a founder: it begins with no replica at all */
-	uint32_t shards;     /* 0: 16 for one member, 64 for more */
+	uint8_t disk_id[16]; /* ID of the data directory; zeros skip its registration */
+	bool joined;	     /* joined an existing cluster, initially without replicas */
+	uint32_t shards;     /* 0 selects 16 for a single node and 64 for a cluster */
 	unsigned election_ms, heartbeat_ms;
 	struct journal_config journal;
 	struct store_config store;
@@ -48,19 +47,18 @@ struct node_config {
 	uint32_t batch_bytes, batch_records, batch_inflight;
 	struct fsm_settings settings;
 	struct level_config level;
-	uint64_t snapshot_rate; /* bytes a second, 0: no limit */
+	uint64_t snapshot_rate; /* bytes per second; 0 is unlimited */
 	struct retain_config retain;
 	uint64_t max_downtime_ms; /* see cluster_time_restore() */
 	struct scrub_config scrub;
-	uint64_t compare_ms; /* leaders compare the replicas so often; 0: never */
+	uint64_t compare_ms; /* interval between consistency checks; 0 disables them */
 	struct reconcile_config placement;
-	/* The folder's own, as nodemeta_open() found or made it: the node keeps the
-	 * level and the epoch in it.  node_id 0: there is none. */
+	/* Contents of node.meta, in which the node saves the feature level and the cluster
+	 * epoch. A node_id of 0 means that there is no such file. */
 	struct nodemeta meta;
-	struct recovered recovered; /* its file; phase RECOVERED_NONE: there is none */
-	bool feature_auto;	    /* this node, when it leads, raises the level */
-	uint32_t feature_max;	    /* below FEATURE_MAX: behave like a program that knows
-				  no more (tests, emergencies); 0: FEATURE_MAX */
+	struct recovered recovered; /* marker of an unsafe recovery, or zeros */
+	bool feature_auto;	    /* raise the feature level automatically */
+	uint32_t feature_max;	    /* caps the supported feature level; 0 selects FEATURE_MAX */
 };
 
 struct node_env {
@@ -72,41 +70,49 @@ struct node_env {
 	struct net *net; /* NULL on a single node */
 	struct clock *clock;
 	struct rand *rand;
-	struct known *known; /* disks of the peers; NULL: nobody looks at them */
-	/* A failed write or sync, a shard that met an unknown command: the
-	 * process must end.  Never returns control to the node in real life;
-	 * the simulator crashes the node. */
+	struct known *known; /* recorded disk IDs of the peers, for scrubbing; may be NULL */
+	/* Called after an unrecoverable error, such as a failed fsync or an unknown committed
+	 * command. The server exits; the simulator returns and then crashes the node. */
 	void (*fatal)(void *arg, const struct err *e);
 	void *fatal_arg;
 };
 
+/* Opens the journal and the local replicas. Blocks. `cfg` and `env` are copied, but the objects
+ * in `env` must outlive the node. A corrupt replica is marked as faulty and does not fail the
+ * call. Returns 0, ERR_CONFIG, ERR_VERSION, or an error from reading the data directory. */
 int node_open(struct node **out, const struct node_config *cfg, const struct node_env *env,
 	      struct err *e);
-/* The first half of an orderly stop: hand leaderships over, a few at a time, and
- * take none, while everything goes on; done() from node_tick() when this node leads
- * nothing and knows who does, after 5 s at the latest. */
+
+/* Starts the first phase of a graceful shutdown: the node transfers its leaderships, a few at a
+ * time, and keeps serving requests. done() runs from node_tick() once all shards have other
+ * leaders or no peer can take over, and after 5 seconds at the latest. */
 void node_leave(struct node *n, void (*done)(void *arg), void *arg);
-/* Stop proposing, hand leaderships over, checkpoint, then done(). */
+
+/* Starts the final phase: the node rejects proposals, transfers any remaining leaderships and
+ * writes checkpoints. done() runs from node_tick() when no disk I/O is outstanding. */
 void node_stop(struct node *n, void (*done)(void *arg), void *arg);
-/* After node_stop's done(), or for a simulated crash at any time. */
+
+/* Frees the node without running pending callbacks. Call it after node_stop() has completed, or
+ * at any time to simulate a crash. */
 void node_close(struct node *n);
 
+/* Does a bounded amount of pending work, then flushes the journal and the peer connections. */
 void node_turn(struct node *n);
+
+/* Returns the monotonic time at which node_tick() is due, or 0 if work is pending. */
 uint64_t node_deadline_us(const struct node *n);
+
+/* Runs the expired timers and the periodic maintenance. */
 void node_tick(struct node *n);
 
 /* Returns the node's shard client, which is valid until node_close(). */
 struct shard_client *node_client(struct node *n);
 
+/* The following functions are equivalent to their counterparts in shard_client.h. */
 uint32_t node_shards(const struct node *n);
-/* slot = XXH3-64(id) mod 16,384, slot table -> shard */
 uint32_t node_shard_of(const struct node *n, uint64_t id);
-/* Every shard has a known leader, here or elsewhere, and this node's replicas are not
- * faulty. */
 bool node_ready(const struct node *n);
 
-/* Of the history, as clients are told; 1 unless it was restored from a backup, or goes on
- * without a majority that was lost. */
 uint32_t node_epoch(const struct node *n);
 
 #endif

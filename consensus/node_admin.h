@@ -1,4 +1,8 @@
-/* Status and maintenance operations of a node, for the admin API. */
+/* Status and maintenance operations of a node, for the admin API.
+ *
+ * Call these functions from the node's event loop. The caller owns each request struct and
+ * keeps it valid until its callback has run, which happens once, from node_poll(). The status
+ * and backup functions require a valid shard number. */
 #ifndef QUIPU_CONSENSUS_NODE_ADMIN_H
 #define QUIPU_CONSENSUS_NODE_ADMIN_H
 
@@ -13,74 +17,83 @@ struct node_shard_info {
 	uint8_t root[32];
 	uint64_t durable_index;
 	uint32_t subs;
-	bool present; /* a replica is here; else only raft.leader and
-				  raft.term, as far as known */
+	bool present; /* has a local replica; if false, only raft.leader and raft.term are set */
 	bool faulty;
-	/* Of a faulty one: its journal is damaged, so it has to be replaced; else
-	 * it is being repaired: how far that is. */
+	/* The replica's journal is corrupt, so it must be replaced instead of repaired. */
 	bool amnesiac;
-	bool split; /* it stopped because no majority holds the same */
+	bool split; /* stopped because no majority of the replicas agrees */
 	char repair[12];
 	char why[160];
 };
 void node_shard_info(struct node *n, uint32_t shard, struct node_shard_info *out);
 struct node_info {
-	/* Who belongs to the cluster and is not given up, this node and who is connected,
-	 * ascending. */
+	/* This node's ID, and the IDs of all expected or connected nodes in ascending order. */
 	uint64_t id, members[NET_NODE_MAX];
 	bool member_up[NET_NODE_MAX];
-	enum level member_level[NET_NODE_MAX]; /* as last heard */
+	enum level member_level[NET_NODE_MAX]; /* as last reported */
 	unsigned n_members;
 	uint32_t shards, present, led, faulty;
 	uint64_t calls, subs, dirty_bytes;
-	enum level level;		/* this node's disk */
-	uint64_t disk_free, disk_total; /* bytes, at the last look */
+	enum level level;		/* of the local disk */
+	uint64_t disk_free, disk_total; /* bytes, at the last poll */
 	struct journal_stats journal;
 };
 void node_info(struct node *n, struct node_info *out);
-/* What this replica keeps; content, live and held are bytes of the leader's last
- * look (0 elsewhere). */
+
+/* Retention status of a replica. `content`, `live` and `held` are byte counts from the last
+ * segment scan, and are 0 on followers. */
 struct node_retain_info {
 	bool enabled, leader;
-	uint64_t trimmed; /* first record that is kept */
+	uint64_t trimmed; /* offset of the first retained record */
 	uint64_t records, segments, bytes;
 	uint64_t content, live, held;
-	uint64_t doomed, waiting; /* files to be removed, segments to be rewritten */
-	uint64_t freed;		  /* bytes, since the start */
+	uint64_t doomed, waiting; /* files that await deletion; segments that await compaction */
+	uint64_t freed;		  /* bytes freed since the replica was opened */
 	uint64_t ttl_ms;
 };
 void node_retain_info(struct node *n, uint32_t shard, struct node_retain_info *out);
+
+/* Starts a leadership transfer from this node to node `to`. Returns 0, ERR_NOT_FOUND if there
+ * is no healthy local replica, or the Raft group's error. */
 int node_transfer(struct node *n, uint32_t shard, uint64_t to);
-/* Take this node's replica of the shard for damaged and have it made anew from another
- * one.  0: it has begun, or had already.  ERR_BUSY: it leads (it is being handed over)
- * or takes a snapshot: again soon.  ERR_NOT_FOUND; ERR_INVALID: no other node, or its
- * journal is damaged. */
+
+/* Treats the local replica as corrupt and rebuilds it from a peer. Returns:
+ *   0              the repair has started or was already running
+ *   ERR_BUSY       the replica is giving up leadership or is otherwise busy; retry soon
+ *   ERR_NOT_FOUND  there is no local replica
+ *   ERR_INVALID    no peer is reachable, or the journal is corrupt */
 int node_repair(struct node *n, uint32_t shard, struct err *e);
-/* Of a replica that stopped because no majority holds the same (consensus/replica/consistency.h): what it holds
- * is right, it goes on.  ERR_NOT_FOUND; ERR_INVALID: it did not stop so. */
+
+/* Declares a diverged local replica authoritative and restarts it (replica/consistency.h).
+ * Returns 0, ERR_NOT_FOUND if there is no local replica, or ERR_INVALID if it has not diverged. */
 int node_believe(struct node *n, uint32_t shard, struct err *e);
-/* Read this node's replica of the shard in whole, soon (consensus/replica/scrub.h).  ERR_NOT_FOUND;
- * ERR_INVALID: it is damaged already. */
+
+/* Schedules a scrub of the local replica (replica/scrub.h). Returns 0, ERR_NOT_FOUND if there
+ * is no local replica, or ERR_INVALID if it is already faulty. */
 int node_scrub(struct node *n, uint32_t shard, struct err *e);
 struct node_scrub_info {
-	bool waits, runs;     /* asked for and not over; being read */
-	uint64_t bytes, ms;   /* of the pass that runs, else bytes of the last one */
-	uint64_t records, of; /* checked, and how many there are; 0: not known just now */
-	uint64_t ended_s;     /* Unix time of the last one's end; 0: none */
-	bool found;	      /* it found damage */
+	bool waits, runs;     /* a requested pass is unfinished; a pass is running */
+	uint64_t bytes, ms;   /* of the running pass; otherwise `bytes` is of the last pass */
+	uint64_t records, of; /* records verified and in total; 0 while unavailable */
+	uint64_t ended_s;     /* Unix time at which the last pass ended, or 0 */
+	bool found;	      /* the last pass found corruption */
 };
 void node_scrub_info(struct node *n, uint32_t shard, struct node_scrub_info *out);
-/* The same for the files that are no shard's.  `why`: what was found last, in this pass
- * or the last one; `renews`: of the journal, and the file is still needed. */
+
+/* Schedules a scrub of the journal and the node's metadata files. */
 void node_scrub_own(struct node *n);
-void node_scrub_own_info(struct node *n, struct node_scrub_info *out, const char **why,
-			 bool *renews);
-/* Compare the shard's replicas now, from any node.  cb runs once, from node_turn():
- *   0                a result; a replica that differs is being stopped
- *   ERR_NOT_LEADER, ERR_UNAVAILABLE, ERR_BUSY   nothing was done: again soon
- *   ERR_TIMEOUT      no answer of the leader (an older program has none)
- *   ERR_NOT_FOUND    no such shard
- * The struct is the caller's and stays put until cb, or until it is given back. */
+
+/* Returns the status of that scrub. *reason describes the latest corruption found and belongs
+ * to the node. *repairing is true while a corrupt journal file is still in use. */
+void node_scrub_own_info(struct node *n, struct node_scrub_info *out, const char **reason,
+			 bool *repairing);
+
+/* A request for an immediate consistency check of a shard, which any node can submit. Status:
+ *   0              `r` has the result; replicas that differ are being stopped
+ *   ERR_NOT_LEADER, ERR_UNAVAILABLE, ERR_BUSY
+ *                  the check did not complete; retry soon
+ *   ERR_TIMEOUT    the leader did not respond
+ *   ERR_NOT_FOUND  the shard does not exist */
 struct node_verify {
 	void (*cb)(struct node_verify *v, int status, const struct compare_result *r);
 	void *arg;
@@ -89,67 +102,68 @@ struct node_verify {
 void node_verify(struct node *n, uint32_t shard, struct node_verify *v);
 void node_verify_cancel(struct node *n, struct node_verify *v);
 
-/* ---- who is in a shard's group -------------------------------------------------- */
+/* ---- Membership and placement ------------------------------------------------------------ */
 
-/* One step, from any node: it goes to the shard's leader (consensus/raft/raft_group.h, group_change()).
- * cb runs once, from node_turn() or node_tick():
- *   0                    done; of a hand-over: begun
- *   ERR_BUSY             later.  ADD of a node without an empty replica of the shard
- *                        has it make one, and is to be asked again
- *   ERR_UNKNOWN_OUTCOME  look at what is in force, and go on from there
- *   others               as for group_change(), or ERR_UNAVAILABLE: no way to the
- *                        leader
- * All steps may be repeated: what is so already is ERR_EXISTS or ERR_NOT_FOUND.  A
- * replica that was removed retires by itself: its files go, the shard is absent.
- * `why` is a text, empty with 0.  The struct is the caller's and stays put until cb. */
+/* A request that any node can submit and that is forwarded to the shard's leader. Status:
+ *   0                    the change is complete, or the leadership transfer has started
+ *   ERR_BUSY             retry later, for example once the new replica has been created
+ *   ERR_UNKNOWN_OUTCOME  check the current configuration before continuing
+ *   ERR_UNAVAILABLE      the leader is unreachable
+ * Other errors come from raft_group_change(). Repeating a completed change is safe and gives
+ * ERR_EXISTS or ERR_NOT_FOUND. `reason` is empty on success and valid during the callback. */
 struct node_change_call {
-	void (*cb)(struct node_change_call *c, int status, const char *why);
+	void (*cb)(struct node_change_call *c, int status, const char *reason);
 	void *arg;
 };
-void node_change(struct node *n, uint32_t shard, enum group_change_op op, uint64_t id, bool to_one,
-		 struct node_change_call *c);
-/* Hand leadership over to a voter. */
+
+/* Changes the membership of node `id` in a shard. A removed replica deletes its own files. */
+void node_change(struct node *n, uint32_t shard, enum group_change_op op, uint64_t id,
+		 bool allow_single_voter, struct node_change_call *c);
+
+/* Transfers the leadership of a shard to the voter `to`. */
 void node_transfer_to(struct node *n, uint32_t shard, uint64_t to, struct node_change_call *c);
-/* Orders of an operator, from any node: they go to the meta shard's leader, which
- * forgets them when it leads it no more (consensus/cluster/reconcile.h).  0: it has taken the order, and
- * the rest shows in the shards' members.  ERR_BUSY: another move of the shard is under
- * way; ERR_INVALID: nothing is moved in a cluster of its founders alone; others as
- * above.  Whether a move is a good idea is the caller's to ask (reconcile_may_move()). */
+
+/* Ask the controller to move a replica or to balance the leaders. Status 0 means only that the
+ * request was accepted; it is lost if the controller changes. ERR_BUSY means that another move
+ * of the shard is pending, and ERR_INVALID that the cluster still has its bootstrap membership.
+ * Check a move with reconcile_validate_move() first. */
 void node_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to,
 	       struct node_change_call *c);
 void node_balance(struct node *n, struct node_change_call *c);
 
 struct node_feature_info {
-	uint32_t level;	   /* in force, as this node knows it (consensus/cluster/feature.h) */
-	uint32_t max;	   /* of this node's program */
-	uint32_t possible; /* of all members: what `raise` can reach */
-	uint32_t epoch;	   /* of the history: what clients are told */
+	uint32_t level;	   /* active level (cluster/feature.h) */
+	uint32_t max;	   /* highest level that this node supports */
+	uint32_t possible; /* highest level that all nodes support */
+	uint32_t epoch;	   /* cluster epoch */
 	bool automatic;
-	uint64_t lacking;		 /* bits of members that hold `possible` down: not up, or
-				  older than this node */
-	uint32_t peer_max[NET_NODE_MAX]; /* 0: not heard */
+	uint64_t lacking;		 /* disconnected or older nodes, one bit per node ID */
+	uint32_t peer_max[NET_NODE_MAX]; /* 0 if the peer has announced no level */
 };
 void node_feature_info(struct node *n, struct node_feature_info *out);
-/* ---- backup: the files of a shard, to be copied from the data folder --------- */
+
+/* ---- Backup and recovery ----------------------------------------------------------------- */
 
 struct snap_manifest;
 struct node_backup_info {
-	uint32_t incarnation;		      /* of the folder with the files */
-	const struct snap_manifest *manifest; /* borrowed until the next turn */
-	const uint8_t *bytes;		      /* the same, encoded */
+	uint32_t incarnation;		      /* of the shard directory that holds the files */
+	const struct snap_manifest *manifest; /* valid until control returns to the event loop */
+	const uint8_t *bytes;		      /* the encoded manifest */
 	size_t len;
 };
-/* A snapshot of this node's replica as of `index` or later (QUERY_MARK says which
- * index has what was acknowledged before it): 0, and its files stay as they are until
- * node_backup_end() or 30 s without another call of this; ERR_AGAIN: ask again soon;
- * ERR_NOT_FOUND: no sound replica here; ERR_NOSPACE, ERR_UNAVAILABLE. */
+/* Exports a snapshot of the local replica that includes log index `index`, so that the caller
+ * can copy its files. They stay in place until node_backup_end(), or until 30 seconds after the
+ * last call. Returns 0, ERR_AGAIN while the snapshot is being prepared, ERR_NOT_FOUND if there
+ * is no healthy local replica, ERR_NOSPACE, or ERR_UNAVAILABLE during shutdown. */
 int node_backup(struct node *n, uint32_t shard, uint64_t index, struct node_backup_info *out,
 		struct err *e);
 void node_backup_end(struct node *n, uint32_t shard);
 
-/* Whether this folder goes on without a majority that was lost for good; an operator
- * takes note of it: 0, ERR_NOT_FOUND (there is nothing, or it was noted), or the disk's. */
+/* Returns the marker of the last unsafe recovery. Its phase is 0 if there was none. */
 const struct recovered *node_recovered(const struct node *n);
+
+/* Durably acknowledges the unsafe recovery, which clears its warning. Returns 0, ERR_NOT_FOUND
+ * if there is nothing to acknowledge, or a disk error. */
 int node_recovered_noted(struct node *n, struct err *e);
 
 #endif

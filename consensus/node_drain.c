@@ -1,5 +1,6 @@
-/* The first half of an orderly stop: leaderships move away while everything goes on,
- * so that no client waits for a leader that nobody chose yet. */
+/* Graceful shutdown. The node first drains: it transfers its leaderships while it still serves
+ * requests, so that clients do not have to wait for elections. It then stops: it writes
+ * checkpoints and waits for outstanding disk I/O. */
 #include "base/logf.h"
 #include "consensus/cluster/leader_balancer.h"
 #include "consensus/node.h"
@@ -7,12 +8,12 @@
 
 #include <inttypes.h>
 
-#define STOP_MAX_MS 5000
-#define LEAVE_MAX_MS 5000 /* then the rest is given up as the node stops */
-#define LEAVE_MOVES_MAX 8 /* transfers under way: sends to such a shard wait */
+#define STOP_TIMEOUT_MS 5000
+#define DRAIN_TIMEOUT_MS 5000 /* node_stop() transfers any remaining leaderships */
+#define DRAIN_TRANSFERS_MAX 8 /* concurrent transfers; each stalls the writes to its shard */
 
-/* Is a transfer under way, or begun now? */
-static bool leader_gives_up(struct node *n, struct shard *s, uint64_t now_ms)
+/* Returns true if a transfer of the shard is running or has now been started. */
+static bool start_transfer(struct node *n, struct shard *s, uint64_t now_ms)
 {
 	struct group_info gi;
 	unsigned k;
@@ -29,33 +30,33 @@ static bool leader_gives_up(struct node *n, struct shard *s, uint64_t now_ms)
 	return false;
 }
 
-static void node_give_up(struct node *n, uint64_t now_ms, unsigned at_once)
+static void transfer_leaderships(struct node *n, uint64_t now_ms, unsigned max_transfers)
 {
 	unsigned moving = 0;
 	uint32_t i;
 
-	for (i = 0; i < n->n_shards && moving < at_once; i++) {
+	for (i = 0; i < n->n_shards && moving < max_transfers; i++) {
 		struct shard *s = &n->loop.shards[i];
 
 		if (shard_works(s) && s->role == GROUP_LEADER)
-			moving += leader_gives_up(n, s, now_ms);
+			moving += start_transfer(n, s, now_ms);
 	}
 }
 
-/* How many shards this node leads yet, or knows no leader of. */
-static unsigned leaders_left(const struct node *n)
+/* Counts the replicated shards that this node still leads or that have no known leader. */
+static unsigned count_undrained(const struct node *n)
 {
-	unsigned left = 0;
+	unsigned count = 0;
 	uint32_t i;
 
 	for (i = 0; i < n->n_shards; i++)
-		left += shard_works(&n->loop.shards[i]) && shard_has_peers(&n->loop.shards[i]) &&
-			(n->loop.shards[i].role == GROUP_LEADER || !n->loop.shards[i].leader);
-	return left;
+		count += shard_works(&n->loop.shards[i]) && shard_has_peers(&n->loop.shards[i]) &&
+			 (n->loop.shards[i].role == GROUP_LEADER || !n->loop.shards[i].leader);
+	return count;
 }
 
-/* Is anybody there who could lead?  Not when the whole cluster is stopped. */
-static bool has_heir(const struct node *n)
+/* Returns true if some peer could take over. None can when the whole cluster is shutting down. */
+static bool has_available_peer(const struct node *n)
 {
 	uint64_t id;
 
@@ -65,19 +66,19 @@ static bool has_heir(const struct node *n)
 	return false;
 }
 
-static void node_leave_look(struct node *n, uint64_t now_ms)
+static void continue_drain(struct node *n, uint64_t now_ms)
 {
-	void (*left)(void *) = n->drain.done;
-	unsigned rest = leaders_left(n);
+	void (*done)(void *) = n->drain.done;
+	unsigned remaining = count_undrained(n);
 
-	if (rest && has_heir(n) && now_ms - n->drain.started_ms < LEAVE_MAX_MS) {
-		node_give_up(n, now_ms, LEAVE_MOVES_MAX);
+	if (remaining && has_available_peer(n) && now_ms - n->drain.started_ms < DRAIN_TIMEOUT_MS) {
+		transfer_leaderships(n, now_ms, DRAIN_TRANSFERS_MAX);
 		return;
 	}
 	n->drain.done = NULL;
-	log_event(rest ? LOG_WARN : LOG_INFO, "leadership_drained", "left=%u ms=%" PRIu64, rest,
-		  now_ms - n->drain.started_ms);
-	left(n->drain.arg);
+	log_event(remaining ? LOG_WARN : LOG_INFO, "leadership_drained", "left=%u ms=%" PRIu64,
+		  remaining, now_ms - n->drain.started_ms);
+	done(n->drain.arg);
 }
 
 void node_leave(struct node *n, void (*done)(void *arg), void *arg)
@@ -101,31 +102,32 @@ void node_stop(struct node *n, void (*done)(void *arg), void *arg)
 	n->stop.arg = arg;
 	n->stop.started_ms = now_ms;
 	n->loop.next_tick_ms = now_ms;
-	/* The others go on, so a checkpoint is never of everything: what was
-	 * applied by now will do. */
+	/* The other nodes keep committing, so the final checkpoint only has to cover the
+	 * entries applied so far. */
 	for (i = 0; i < n->n_shards; i++)
 		if (shard_works(&n->loop.shards[i]))
 			n->loop.shards[i].stop_index =
 				store_meta(n->loop.shards[i].store)->applied_index;
 	if (n->env.net)
 		node_announce_draining(n, 0);
-	node_give_up(n, now_ms, n->n_shards);
+	transfer_leaderships(n, now_ms, n->n_shards);
 }
 
 void node_drain_tick(struct node *n, uint64_t now_ms)
 {
 	if (n->stopping)
-		node_give_up(n, now_ms, n->n_shards); /* who was behind */
+		transfer_leaderships(n, now_ms,
+				     n->n_shards); /* A lagging voter may have caught up. */
 	if (n->drain.done)
-		node_leave_look(n, now_ms);
+		continue_drain(n, now_ms);
 }
 
-/* Nothing is left to hand over or to make durable. */
-static bool stop_may_end(const struct node *n, uint64_t now_ms)
+/* Returns true if all transfers and checkpoints are complete, or the deadline has passed. */
+static bool ready_to_quiesce(const struct node *n, uint64_t now_ms)
 {
 	uint32_t i;
 
-	if (now_ms >= n->stop.started_ms + STOP_MAX_MS)
+	if (now_ms >= n->stop.started_ms + STOP_TIMEOUT_MS)
 		return true;
 	for (i = 0; i < n->n_shards; i++)
 		if (shard_works(&n->loop.shards[i]) &&
@@ -136,17 +138,17 @@ static bool stop_may_end(const struct node *n, uint64_t now_ms)
 	return true;
 }
 
-/* Then the node goes deaf: the others send on, and the journal would never be
- * idle. */
+/* The node must quiesce before it waits for the journal, which would never become idle while
+ * peers keep sending entries. */
 static bool stop_is_done(struct node *n, uint64_t now_ms)
 {
-	n->quiesced |= stop_may_end(n, now_ms);
+	n->quiesced |= ready_to_quiesce(n, now_ms);
 	if (!n->quiesced || n->loop.checkpoint_shard != UINT32_MAX || n->loop.helper_jobs)
 		return false;
-	/* Entries that wait in a full ring for a leader that we no longer hear
-	 * would wait for ever: nobody was told that they are here. */
+	/* Entries that wait for space in a full journal would wait forever now. They were never
+	 * acknowledged, so it is safe to drop them. */
 	return journal_idle(n->loop.journal) ||
-	       (now_ms >= n->stop.started_ms + STOP_MAX_MS && journal_stalled(n->loop.journal));
+	       (now_ms >= n->stop.started_ms + STOP_TIMEOUT_MS && journal_stalled(n->loop.journal));
 }
 
 bool node_finish_stop(struct node *n, uint64_t now_ms)

@@ -1,4 +1,4 @@
-/* What a node says of itself and of its shards, for operators. */
+/* Collects the status of the node and its shards for operators. */
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/slot_table.h"
@@ -58,7 +58,7 @@ void node_shard_info(struct node *n, uint32_t shard, struct node_shard_info *out
 	out->subs = s->streams.count;
 }
 
-static void add_member(const struct node *n, struct node_info *out, uint64_t id)
+static void add_node(const struct node *n, struct node_info *out, uint64_t id)
 {
 	unsigned i = out->n_members++;
 
@@ -68,7 +68,7 @@ static void add_member(const struct node *n, struct node_info *out, uint64_t id)
 						  disk_monitor_peer_level(n, id);
 }
 
-static bool is_founder(const struct node *n, uint64_t id)
+static bool is_bootstrap_node(const struct node *n, uint64_t id)
 {
 	unsigned i;
 
@@ -78,15 +78,16 @@ static bool is_founder(const struct node *n, uint64_t id)
 	return false;
 }
 
-/* By the table of nodes.  Founders enter it one by one, each with two changes, so before that
- * many who is not there yet is no one who was forgotten. */
+/* Returns true if the node table lists `id` as part of the cluster. Registering a bootstrap
+ * node takes two table changes. Until that many have happened, a bootstrap node without a row
+ * counts as not yet registered rather than as removed. */
 static bool is_expected(const struct node *n, uint64_t id)
 {
 	const struct members *t = node_members(n);
 
-	return t->m[id].state != PLACE_NONE ?
-		       t->m[id].state != PLACE_GONE :
-		       t->epoch < 2 * (uint64_t)node_config(n)->n_members && is_founder(n, id);
+	return t->m[id].state != PLACE_NONE ? t->m[id].state != PLACE_GONE :
+					      t->epoch < 2 * (uint64_t)node_config(n)->n_members &&
+						      is_bootstrap_node(n, id);
 }
 
 void node_info(struct node *n, struct node_info *out)
@@ -99,7 +100,7 @@ void node_info(struct node *n, struct node_info *out)
 	out->shards = node_shards(n);
 	for (id = 1; id < NET_NODE_MAX; id++)
 		if (id == node_id(n) || node_peer(n, id)->connected_ms || is_expected(n, id))
-			add_member(n, out, id);
+			add_node(n, out, id);
 	for (i = 0; i < node_shards(n); i++) {
 		out->present += !node_shard(n, i)->absent;
 		out->led += node_shard(n, i)->role == GROUP_LEADER;

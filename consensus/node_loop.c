@@ -7,15 +7,12 @@
 
 #include <string.h>
 
-#define TICK_MS \
-	20 /* grid of timers: heartbeats of all shards leave
-			       in one write per peer */
-#define HOLDS_MS 1000
-#define TURN_ROUNDS_MAX 16
-#define TURN_READ_MAX (512u << 10) /* read cost after which no further round starts */
-#define TURN_APPLY_MAX \
-	(8u << 20) /* bytes; then sockets and timers have a look:
-			       a node that replays must not fall silent */
+#define TICK_MS 20 /* timer granularity */
+#define JOURNAL_RELEASE_MS 1000
+#define POLL_ROUNDS_MAX 16
+#define POLL_READ_MAX (512u << 10) /* read cost after which no further round starts */
+#define POLL_APPLY_MAX \
+	(8u << 20) /* applied bytes after which the loop yields to sockets and timers */
 
 struct node_loop *node_loop(struct node *n)
 {
@@ -35,22 +32,22 @@ void node_nonce(struct node *n, uint8_t out[16])
 
 void node_turn(struct node *n)
 {
-	bool did = true;
+	bool progress = true;
 	unsigned round;
 	uint32_t i;
 
 	n->loop.applied_bytes = n->loop.read_cost = 0;
 	n->loop.iteration++;
-	for (round = 0; did && round < TURN_ROUNDS_MAX && !n->halted &&
-			n->loop.applied_bytes < TURN_APPLY_MAX && n->loop.read_cost < TURN_READ_MAX;
+	for (round = 0; progress && round < POLL_ROUNDS_MAX && !n->halted &&
+			n->loop.applied_bytes < POLL_APPLY_MAX && n->loop.read_cost < POLL_READ_MAX;
 	     round++) {
-		did = n->loop.poll_requested = false;
+		progress = n->loop.poll_requested = false;
 		for (i = 0; i < n->n_shards && !n->halted; i++)
-			did |= shard_turn(&n->loop.shards[i]);
+			progress |= shard_turn(&n->loop.shards[i]);
 		if (n->halted)
 			return;
 		FOREACH_HANDLER(h, n, poll)
-			did |= h->ops->poll(h->arg);
+			progress |= h->ops->poll(h->arg);
 	}
 	if (n->halted)
 		return;
@@ -59,7 +56,7 @@ void node_turn(struct node *n)
 		n->env.net->ops->flush(n->env.net);
 }
 
-static bool work_waits(const struct node *n)
+static bool has_pending_work(const struct node *n)
 {
 	uint32_t i;
 
@@ -76,10 +73,10 @@ static bool work_waits(const struct node *n)
 
 uint64_t node_deadline_us(const struct node *n)
 {
-	uint64_t ms = n->loop.next_tick_ms, jus;
+	uint64_t ms = n->loop.next_tick_ms, journal_us;
 	uint32_t i;
 
-	if (work_waits(n))
+	if (has_pending_work(n))
 		return 0;
 	for (i = 0; i < n->n_shards && !n->quiesced; i++)
 		if (n->loop.shards[i].deadline_ms < ms)
@@ -90,21 +87,22 @@ uint64_t node_deadline_us(const struct node *n)
 		if (due_ms < ms)
 			ms = due_ms;
 	}
-	/* All shards' timers on one grid: one wake-up, one write per peer. */
+	/* Rounding up aligns the timers of all shards, so their heartbeats share one write per
+	 * peer. */
 	ms = (ms + TICK_MS - 1) / TICK_MS * TICK_MS;
-	jus = journal_tick(n->loop.journal, clock_us(n->env.clock));
-	return ms * 1000 < jus ? ms * 1000 : jus;
+	journal_us = journal_tick(n->loop.journal, clock_us(n->env.clock));
+	return ms * 1000 < journal_us ? ms * 1000 : journal_us;
 }
 
-/* What the journal may let go of: nothing that is not durable elsewhere, and
- * nothing that a lagging follower needs, whoever leads. */
-static void holds(struct node *n, uint64_t now_ms)
+/* Lets the journal discard the entries that are checkpointed and that no lagging replica needs.
+ * Followers also retain such entries, because they may become the leader. */
+static void release_journal_entries(struct node *n, uint64_t now_ms)
 {
 	uint32_t i;
 
 	if (now_ms < n->loop.next_journal_release_ms)
 		return;
-	n->loop.next_journal_release_ms = now_ms + HOLDS_MS;
+	n->loop.next_journal_release_ms = now_ms + JOURNAL_RELEASE_MS;
 	for (i = 0; i < n->n_shards; i++) {
 		struct shard *s = &n->loop.shards[i];
 
@@ -117,7 +115,7 @@ static void holds(struct node *n, uint64_t now_ms)
 	}
 }
 
-static void checkpoints(struct node *n, uint64_t now_ms)
+static void start_due_checkpoint(struct node *n, uint64_t now_ms)
 {
 	uint32_t i, best = UINT32_MAX;
 
@@ -153,7 +151,7 @@ void node_tick(struct node *n)
 		FOREACH_HANDLER(h, n, tick)
 			h->ops->tick(h->arg, now_ms);
 		node_drain_tick(n, now_ms);
-		holds(n, now_ms);
+		release_journal_entries(n, now_ms);
 		disk_monitor_tick(n, now_ms);
 		if (node_finish_stop(n, now_ms))
 			return;
@@ -164,5 +162,5 @@ void node_tick(struct node *n)
 	if (n->halted)
 		return;
 	if (!n->quiesced)
-		checkpoints(n, now_ms);
+		start_due_checkpoint(n, now_ms);
 }

@@ -18,7 +18,7 @@ static void on_raft_message(void *arg, uint64_t peer, struct cursor *c)
 	if (!s || !shard_works(s) || c->bad)
 		return;
 	if (group_receive(s->group, peer, c->p, cursor_left(c), &e))
-		log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " shard=%u why=%s",
+		log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " shard=%u reason=%s",
 			  peer, s->id, log_quote(e.msg));
 	shard_refresh_deadline(s);
 }
@@ -51,8 +51,8 @@ void rpc_on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len)
 		n->message_handlers[type].fn(n->message_handlers[type].arg, peer, &c);
 		return;
 	}
-	log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " type=%u why=\"unknown type\"",
-		  peer, type);
+	log_event(LOG_WARN, "peer_message_invalid",
+		  "peer=%" PRIu64 " type=%u reason=\"unknown type\"", peer, type);
 }
 
 void node_announce_draining(struct node *n, uint64_t to)
@@ -79,7 +79,9 @@ static void on_peer_up(void *arg, uint64_t peer)
 	n->peers[peer].draining = false;
 	if (n->draining)
 		node_announce_draining(n, peer);
-	feature_peer_up(n, peer); /* first, before anything of its level */
+	/* The order of these calls is the order of the first messages on the connection. The
+	 * peer needs the feature level and epoch before anything that depends on them. */
+	feature_peer_up(n, peer);
 	disk_monitor_peer_up(n, peer);
 	members_on_up(n, peer);
 	for (i = 0; i < n->n_shards; i++) {

@@ -14,11 +14,11 @@ void waiter_answer(struct node *n, const struct waiter *w, int status, const str
 			node_call_result(n, w->call, r);
 		return;
 	}
-	/* Cancelled, nobody's, or of a link that broke: who asked then may be
-	 * gone, and its next life gives the same ids to other calls. */
+	/* Drop the result of a cancelled request, or of one from an earlier connection. The
+	 * peer may have restarted and reused the request ID. */
 	if (!w->peer || w->link != node_peer(n, w->peer)->connection)
 		return;
-	/* A slow peer's pages would take the room of all that is small. */
+	/* Large results for a slow peer must not crowd small messages out of its send queue. */
 	if (r && r->len &&
 	    node_env(n)->net->ops->queued(node_env(n)->net, w->peer) > SUB_NET_BACKLOG_MAX)
 		status = ERR_BUSY;

@@ -10,38 +10,38 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* A call sent to a peer, by id.  ids: slot | generation << 20. */
+/* Forwarded calls occupy slots in a table. A request ID is slot | generation << 20. */
 #define REMOTE_SLOTS_MAX (1u << 20)
 #define NO_SLOT UINT32_MAX
 
-struct remote {
-	struct node_call *what; /* NULL: free */
+struct forwarded_call {
+	struct node_call *call; /* NULL if the slot is free */
 	uint64_t peer;
-	uint32_t gen;
+	uint32_t generation;
 	uint32_t next_free;
 	uint32_t shard;
 	bool is_query;
 };
 
-struct remotes {
-	struct remote *slots;
-	uint32_t cap, used, free_head; /* UINT32_MAX: none */
+struct call_table {
+	struct forwarded_call *slots;
+	uint32_t cap, used, free_head; /* free_head is NO_SLOT if the free list is empty */
 };
 
 struct shard_client {
 	struct node *node;
 	struct buf request; /* see shard_client_request_buffer() */
-	struct remotes remotes;
+	struct call_table forwarded;
 	struct node_call *done_head, **done_tail; /* failed calls that await their callback */
 	uint64_t calls;				  /* in flight */
 };
 
-/* Overlay of node_call.priv. */
+/* The client's state of a call, stored in its `priv` field. */
 struct call_priv {
 	struct node_call *next;
 	int status;
 	uint64_t id;
-	uint32_t remote; /* slot + 1 when it is with a peer */
+	uint32_t remote; /* slot + 1 while the call is forwarded, otherwise 0 */
 };
 _Static_assert(sizeof(struct call_priv) <= sizeof(((struct node_call *)0)->priv), "call_priv fits");
 
@@ -52,11 +52,11 @@ static inline struct call_priv *call_priv(struct node_call *c)
 
 /* ---- Table of forwarded calls ---- */
 
-static uint64_t remote_add(struct remotes *r, void *what, uint32_t shard, uint64_t peer,
-			   bool is_query, uint32_t *slot)
+static uint64_t call_table_add(struct call_table *r, void *call, uint32_t shard, uint64_t peer,
+			       bool is_query, uint32_t *slot)
 {
 	uint32_t i = r->free_head;
-	struct remote *m;
+	struct forwarded_call *entry;
 
 	if (i != NO_SLOT) {
 		r->free_head = r->slots[i].next_free;
@@ -67,44 +67,44 @@ static uint64_t remote_add(struct remotes *r, void *what, uint32_t shard, uint64
 			r->slots = xrealloc(r->slots, r->cap * sizeof *r->slots);
 		}
 		i = r->used++;
-		r->slots[i].gen = 1;
+		r->slots[i].generation = 1;
 	}
-	m = &r->slots[i];
-	m->what = what;
-	m->shard = shard;
-	m->peer = peer;
-	m->is_query = is_query;
+	entry = &r->slots[i];
+	entry->call = call;
+	entry->shard = shard;
+	entry->peer = peer;
+	entry->is_query = is_query;
 	*slot = i + 1;
-	return i | (uint64_t)m->gen << 20;
+	return i | (uint64_t)entry->generation << 20;
 }
 
-static void remote_del(struct remotes *r, uint32_t i)
+static void call_table_remove(struct call_table *r, uint32_t i)
 {
-	struct remote *m = &r->slots[i];
+	struct forwarded_call *entry = &r->slots[i];
 
-	m->what = NULL;
-	m->gen = (m->gen + 1) & 0xfffffff;
-	m->next_free = r->free_head;
+	entry->call = NULL;
+	entry->generation = (entry->generation + 1) & 0xfffffff;
+	entry->next_free = r->free_head;
 	r->free_head = i;
 }
 
-static struct remote *remote_find(struct remotes *r, uint64_t peer, uint64_t id)
+static struct forwarded_call *call_table_find(struct call_table *r, uint64_t peer, uint64_t id)
 {
 	uint32_t i = (uint32_t)(id & (REMOTE_SLOTS_MAX - 1));
 
-	/* An answer to something that was given up is dropped in silence. */
-	if (i >= r->used || !r->slots[i].what || r->slots[i].gen != id >> 20 ||
+	/* A response to a cancelled call matches no slot. */
+	if (i >= r->used || !r->slots[i].call || r->slots[i].generation != id >> 20 ||
 	    r->slots[i].peer != peer)
 		return NULL;
 	return &r->slots[i];
 }
 
-static void rpc_forget_call(struct node *n, struct node_call *c)
+static void release_slot(struct node *n, struct node_call *c)
 {
 	struct call_priv *cp = call_priv(c);
 
 	if (cp->remote)
-		remote_del(&node_client(n)->remotes, cp->remote - 1);
+		call_table_remove(&node_client(n)->forwarded, cp->remote - 1);
 	cp->remote = 0;
 }
 
@@ -130,23 +130,23 @@ static bool on_poll(void *arg)
 {
 	struct node *n = arg;
 	struct node_call *c;
-	unsigned left = 0;
-	bool did = false;
+	unsigned remaining = 0;
+	bool progress = false;
 
-	/* A callback may queue more, which wait for the next round, and it may
-	 * cancel others: so each is taken off the list before it is called. */
+	/* A callback may cancel other calls, so each call is unlinked before its callback runs.
+	 * Calls that a callback adds wait for the next round. */
 	for (c = node_client(n)->done_head; c; c = call_priv(c)->next)
-		left++;
-	while (left-- && node_client(n)->done_head) {
+		remaining++;
+	while (remaining-- && node_client(n)->done_head) {
 		c = node_client(n)->done_head;
 		node_client(n)->done_head = call_priv(c)->next;
 		if (!node_client(n)->done_head)
 			node_client(n)->done_tail = &node_client(n)->done_head;
-		did = true;
+		progress = true;
 		node_client(n)->calls--;
 		c->cb(c, call_priv(c)->status, NULL);
 	}
-	return did;
+	return progress;
 }
 
 static void on_result(void *arg, uint64_t peer, struct cursor *c)
@@ -154,16 +154,16 @@ static void on_result(void *arg, uint64_t peer, struct cursor *c)
 	struct node *n = arg;
 	uint64_t id = cursor_u64(c);
 	int status = (int)cursor_u32(c);
-	struct remote *m = remote_find(&node_client(n)->remotes, peer, id);
+	struct forwarded_call *entry = call_table_find(&node_client(n)->forwarded, peer, id);
 	struct node_call *call;
 	struct fsm_result r;
 	struct err e;
 
-	if (!m || c->bad)
+	if (!entry || c->bad)
 		return;
-	call = m->what;
-	lead_was_wrong(n, m->shard, peer, status);
-	rpc_forget_call(n, call);
+	call = entry->call;
+	lead_was_wrong(n, entry->shard, peer, status);
+	release_slot(n, call);
 	if (!status && fsm_result_decode(&r, c->p, cursor_left(c), &e))
 		status = ERR_UNKNOWN_OUTCOME;
 	if (status)
@@ -177,23 +177,23 @@ static void on_peer_down(void *arg, uint64_t peer)
 	struct node *n = arg;
 	uint32_t i;
 
-	for (i = 0; i < node_client(n)->remotes.used; i++) {
-		struct remote *m = &node_client(n)->remotes.slots[i];
+	for (i = 0; i < node_client(n)->forwarded.used; i++) {
+		struct forwarded_call *entry = &node_client(n)->forwarded.slots[i];
 		struct node_call *call;
 		int status;
 
-		if (!m->what || m->peer != peer)
+		if (!entry->call || entry->peer != peer)
 			continue;
-		call = m->what;
-		status = m->is_query ? ERR_UNAVAILABLE : ERR_UNKNOWN_OUTCOME;
-		rpc_forget_call(n, call);
+		call = entry->call;
+		status = entry->is_query ? ERR_UNAVAILABLE : ERR_UNKNOWN_OUTCOME;
+		release_slot(n, call);
 		node_call_finish(n, call, status);
 	}
 }
 
 /* ---- Requests ---- */
 
-static struct shard *call_shard(struct node *n, uint32_t shard, struct node_call *c)
+static struct shard *begin_call(struct node *n, uint32_t shard, struct node_call *c)
 {
 	memset(c->priv, 0, sizeof c->priv);
 	node_request_poll(n);
@@ -216,8 +216,8 @@ static int forward_to_leader(struct shard *s, uint8_t type, const void *request,
 
 	if (!peer)
 		return ERR_NOT_LEADER;
-	call_priv(c)->id = remote_add(&node_client(n)->remotes, c, s->id, peer, type == MSG_QUERY,
-				      &call_priv(c)->remote);
+	call_priv(c)->id = call_table_add(&node_client(n)->forwarded, c, s->id, peer,
+					  type == MSG_QUERY, &call_priv(c)->remote);
 	msg = node_message_begin(n, type);
 	buf_u64(msg, call_priv(c)->id);
 	buf_u32(msg, s->id);
@@ -225,7 +225,7 @@ static int forward_to_leader(struct shard *s, uint8_t type, const void *request,
 	rv = node_message_send(n, peer);
 	if (!rv)
 		return 0;
-	rpc_forget_call(n, c);
+	release_slot(n, c);
 	return rv == ERR_FULL ? ERR_BUSY : ERR_UNAVAILABLE;
 }
 
@@ -233,7 +233,7 @@ void shard_client_propose(struct shard_client *client, uint32_t shard, const voi
 			  struct node_call *c)
 {
 	struct node *n = client->node;
-	struct shard *s = call_shard(n, shard, c);
+	struct shard *s = begin_call(n, shard, c);
 	int rv;
 
 	if (!s)
@@ -262,7 +262,7 @@ void shard_client_query(struct shard_client *client, uint32_t shard, const void 
 			struct node_call *c)
 {
 	struct node *n = client->node;
-	struct shard *s = call_shard(n, shard, c);
+	struct shard *s = begin_call(n, shard, c);
 	int rv;
 
 	if (!s)
@@ -275,7 +275,7 @@ void shard_client_query(struct shard_client *client, uint32_t shard, const void 
 		node_call_finish(n, c, rv);
 }
 
-/* Rare (a client that goes away takes its answers along), so a search will do. */
+/* Cancellation is rare, so a linear search is acceptable. */
 void shard_client_cancel(struct shard_client *client, struct node_call *c)
 {
 	struct node *n = client->node;
@@ -284,7 +284,7 @@ void shard_client_cancel(struct shard_client *client, struct node_call *c)
 
 	node_client(n)->calls--;
 	if (call_priv(c)->remote) {
-		rpc_forget_call(n, c);
+		release_slot(n, c);
 		return;
 	}
 	for (; *pp; pp = &call_priv(*pp)->next) {
@@ -361,7 +361,7 @@ static void on_close(void *arg)
 {
 	struct shard_client *state = node_client(arg);
 
-	free(state->remotes.slots);
+	free(state->forwarded.slots);
 	buf_release(&state->request);
 	free(state);
 }
@@ -378,7 +378,7 @@ struct shard_client *shard_client_create(struct node *n)
 
 	state->node = n;
 	state->done_tail = &state->done_head;
-	state->remotes.free_head = NO_SLOT;
+	state->forwarded.free_head = NO_SLOT;
 	node_register(n, &handlers, n);
 	node_register_message(n, MSG_RESULT, on_result, n);
 	return state;

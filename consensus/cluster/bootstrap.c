@@ -18,16 +18,15 @@ static struct bootstrap *state_of(const struct node *n)
 	return node_modules(n)->bootstrap;
 }
 
-static void meta_init_done(struct node_call *c, int status, const struct fsm_result *r)
+static void on_proposed(struct node_call *c, int status, const struct fsm_result *r)
 {
 	struct node *n = c->arg;
 
-	(void)status; /* tried again at the next tick while there is no row */
+	(void)status; /* The next tick retries while the slot table is missing. */
 	(void)r;
 	state_of(n)->proposing = false;
 }
 
-/* The leader of shard 0 writes the slot table of a new cluster. */
 static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
@@ -47,7 +46,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 	if (!cmd.level)
 		return;
 	state_of(n)->proposing = true;
-	state_of(n)->call = (struct node_call){ .cb = meta_init_done, .arg = n };
+	state_of(n)->call = (struct node_call){ .cb = on_proposed, .arg = n };
 	node_propose_system(n, 0, &cmd, &state_of(n)->call);
 }
 

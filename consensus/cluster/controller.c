@@ -1,3 +1,4 @@
+/* Connects the reconciliation loop to the node's replica reports and membership changes. */
 #include "consensus/cluster/controller.h"
 #include "base/alloc.h"
 #include "consensus/cluster/node_table.h"
@@ -8,24 +9,24 @@
 
 #include <stdlib.h>
 
-#define UP_MS 3000			/* as for every hand-over */
-#define STEPS_MAX (3 * PLACE_STEPS_MAX) /* also those whose outcome nobody awaits */
+#define MIN_UPTIME_MS 3000 /* a peer becomes eligible after being connected this long */
+#define STEPS_MAX (3 * PLACE_STEPS_MAX) /* includes timed-out steps of earlier plans */
 
-struct asked {
+struct pending_step {
 	struct node_change_call call;
 	struct place_step step;
-	struct controller *sw;
+	struct controller *controller;
 	uint32_t round;
 	bool used;
 };
 
 struct controller {
 	struct node *n;
-	struct reconcile r;
-	struct node_look look;
-	uint32_t look_round;
-	bool looking;
-	struct asked asked[STEPS_MAX];
+	struct reconcile reconciler;
+	struct node_look poll;
+	uint32_t poll_round;
+	bool polling;
+	struct pending_step steps[STEPS_MAX];
 };
 
 static struct controller *state_of(const struct node *n)
@@ -42,7 +43,7 @@ bool node_is_kept(const struct node *n)
 
 uint64_t node_unfit(const struct node *n)
 {
-	uint64_t unfit = 0, id, now_ms = node_now_ms(n);
+	uint64_t ineligible = 0, id, now_ms = node_now_ms(n);
 
 	for (id = 1; id < NET_NODE_MAX; id++) {
 		uint64_t up = node_peer(n, id)->connected_ms;
@@ -51,127 +52,134 @@ uint64_t node_unfit(const struct node *n)
 			    node_is_draining(n) || disk_monitor_level(n) >= LEVEL_REFUSE :
 			    node_peer(n, id)->draining ||
 				    disk_monitor_peer_level(n, id) >= LEVEL_REFUSE ||
-				    (up && now_ms - up < UP_MS))
-			unfit |= 1ull << id;
+				    (up && now_ms - up < MIN_UPTIME_MS))
+			ineligible |= 1ull << id;
 	}
-	return unfit;
+	return ineligible;
 }
 
 const struct place_plan *node_plan(const struct node *n)
 {
-	return &state_of(n)->r.plan;
+	return &state_of(n)->reconciler.plan;
 }
 
-static void looked(struct node_look *l)
+static void on_poll_done(struct node_look *l)
 {
-	struct controller *sw = l->arg;
+	struct controller *controller = l->arg;
 	uint32_t i;
 
-	sw->looking = false;
-	for (i = 0; i < node_shards(sw->n); i++)
-		reconcile_viewed(&sw->r, sw->look_round, i, node_picture(sw->n, i));
+	controller->polling = false;
+	for (i = 0; i < node_shards(controller->n); i++)
+		reconcile_viewed(&controller->reconciler, controller->poll_round, i,
+				 node_picture(controller->n, i));
 }
 
-/* One look answers for all shards. */
-static void view(void *arg, uint32_t shard)
+/* One poll reports on all shards, so only the request for shard 0 starts one. */
+static void request_report(void *arg, uint32_t shard)
 {
-	struct controller *sw = arg;
+	struct controller *controller = arg;
 
 	if (shard != 0)
 		return;
-	sw->look_round = sw->r.round;
-	if (sw->looking)
+	controller->poll_round = controller->reconciler.round;
+	if (controller->polling)
 		return;
-	sw->looking = true;
-	sw->look = (struct node_look){ .cb = looked, .arg = sw };
-	node_look(sw->n, &sw->look);
+	controller->polling = true;
+	controller->poll = (struct node_look){ .cb = on_poll_done, .arg = controller };
+	node_look(controller->n, &controller->poll);
 }
 
-static void stepped(struct node_change_call *c, int status, const char *why)
+static void on_step_done(struct node_change_call *c, int status, const char *reason)
 {
-	struct asked *a = c->arg;
+	struct pending_step *pending = c->arg;
 
-	a->used = false;
-	reconcile_stepped(&a->sw->r, a->round, &a->step, status, why);
+	pending->used = false;
+	reconcile_stepped(&pending->controller->reconciler, pending->round, &pending->step, status,
+			  reason);
 }
 
-static void step(void *arg, const struct place_step *s, bool to_one)
+static void execute_step(void *arg, const struct place_step *s, bool allow_single_voter)
 {
 	static const enum group_change_op change[] = {
 		[PLACE_ADD] = GROUP_ADD,
 		[PLACE_PROMOTE] = GROUP_PROMOTE,
 		[PLACE_REMOVE] = GROUP_REMOVE,
 	};
-	struct controller *sw = arg;
-	struct asked *a;
+	struct controller *controller = arg;
+	struct pending_step *pending;
 	unsigned i;
 
-	for (i = 0; i < STEPS_MAX && sw->asked[i].used; i++)
+	for (i = 0; i < STEPS_MAX && controller->steps[i].used; i++)
 		;
 	if (i == STEPS_MAX) {
-		reconcile_stepped(&sw->r, sw->r.round, s, ERR_BUSY, "too many steps are under way");
+		reconcile_stepped(&controller->reconciler, controller->reconciler.round, s,
+				  ERR_BUSY, "too many placement steps are in progress");
 		return;
 	}
-	a = &sw->asked[i];
-	*a = (struct asked){ .sw = sw, .round = sw->r.round, .used = true, .step = *s };
-	a->call = (struct node_change_call){ .cb = stepped, .arg = a };
+	pending = &controller->steps[i];
+	*pending = (struct pending_step){ .controller = controller,
+					  .round = controller->reconciler.round,
+					  .used = true,
+					  .step = *s };
+	pending->call = (struct node_change_call){ .cb = on_step_done, .arg = pending };
 	if (s->op == PLACE_TRANSFER)
-		node_transfer_to(sw->n, s->shard, s->node, &a->call);
+		node_transfer_to(controller->n, s->shard, s->node, &pending->call);
 	else
-		node_change(sw->n, s->shard, change[s->op], s->node, to_one, &a->call);
+		node_change(controller->n, s->shard, change[s->op], s->node, allow_single_voter,
+			    &pending->call);
 }
 
-static bool lacks(void *arg, uint8_t id, uint32_t shard)
+static bool replica_missing(void *arg, uint8_t id, uint32_t shard)
 {
-	struct controller *sw = arg;
+	struct controller *controller = arg;
 
-	return node_lacks(sw->n, id, shard);
+	return node_lacks(controller->n, id, shard);
 }
 
-static const struct reconcile_ops ops = { view, step, lacks };
+static const struct reconcile_ops ops = { request_report, execute_step, replica_missing };
 
-static bool is_steward(const struct node *n)
+static bool is_controller(const struct node *n)
 {
 	const struct shard *s = node_shard(n, 0);
 
 	return s->group && !s->faulty && s->role == GROUP_LEADER && !node_is_draining(n);
 }
 
-static int may_order(const struct node *n, struct err *e)
+static int check_accepts_requests(const struct node *n, struct err *e)
 {
-	if (!is_steward(n))
-		return err_set(e, ERR_NOT_LEADER, "the node asked leads shard 0 no more");
+	if (!is_controller(n))
+		return err_set(e, ERR_NOT_LEADER, "the node is no longer the controller");
 	if (!node_is_kept(n))
 		return err_set(e, ERR_INVALID,
-			       "the nodes are the founders, all of them "
-			       "active: each shard is where its number says");
+			       "placement is fixed while the cluster consists only of its "
+			       "active bootstrap nodes");
 	return 0;
 }
 
 int steward_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to, struct err *e)
 {
-	int rv = may_order(n, e);
+	int rv = check_accepts_requests(n, e);
 
 	if (!rv)
-		rv = reconcile_move(&state_of(n)->r, node_now_ms(n), shard, from, to, e);
+		rv = reconcile_move(&state_of(n)->reconciler, node_now_ms(n), shard, from, to, e);
 	return rv;
 }
 
 int steward_balance(struct node *n, struct err *e)
 {
-	int rv = may_order(n, e);
+	int rv = check_accepts_requests(n, e);
 
 	if (!rv)
-		reconcile_balance(&state_of(n)->r, node_now_ms(n));
+		reconcile_balance(&state_of(n)->reconciler, node_now_ms(n));
 	return rv;
 }
 
 static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
-	bool lead = is_steward(n);
+	bool active = is_controller(n);
 
-	reconcile_tick(&state_of(n)->r, now_ms, lead, node_members(n), node_reach(n),
+	reconcile_tick(&state_of(n)->reconciler, now_ms, active, node_members(n), node_reach(n),
 		       node_unfit(n));
 }
 
@@ -190,7 +198,7 @@ struct controller *controller_create(struct node *n)
 	struct controller *state = xcalloc(1, sizeof *state);
 
 	state->n = n;
-	reconcile_init(&state->r, node_shards(n), &node_config(n)->placement, &ops, state);
+	reconcile_init(&state->reconciler, node_shards(n), &node_config(n)->placement, &ops, state);
 	node_register(n, &handlers, n);
 	return state;
 }

@@ -1,5 +1,6 @@
-/* The loop of reconcile.h on a node: when it leads the meta shard, it looks (replica_report.h)
- * and asks the shards' leaders for steps (node_change()). */
+/* The placement controller. While this node leads the metadata shard, it runs the
+ * reconciliation loop (reconcile.h): it polls the nodes for replica reports and sends the
+ * planned steps to the shard leaders. */
 #ifndef QUIPU_CONSENSUS_CLUSTER_CONTROLLER_H
 #define QUIPU_CONSENSUS_CLUSTER_CONTROLLER_H
 
@@ -7,16 +8,20 @@
 
 struct node;
 
-/* Does this loop say where leaderships are, and not the shards' numbers? */
+/* Returns true if the controller places replicas and leaders, which it does once the cluster
+ * differs from its bootstrap membership. */
 bool node_is_kept(const struct node *n);
-/* Nodes that should neither lead nor get a replica now: too full a disk, about to
- * stop, up for a moment only; bits by id. */
+
+/* Returns the nodes that should currently neither lead nor receive replicas, one bit per node
+ * ID. Such a node is short of disk space, is shutting down, or has only just connected. */
 uint64_t node_unfit(const struct node *n);
-/* The plan that this node is carrying out, or the last; empty on others. */
+
+/* Returns the current or most recent plan. It is meaningful only on the controller. */
 const struct place_plan *node_plan(const struct node *n);
 
-/* Orders of operators, on the node that leads the meta shard (node.h, node_move());
- * others: ERR_NOT_LEADER.  ERR_INVALID: where nothing is kept, nothing moves. */
+/* Submit an operator's request to move a replica or to balance the leaders. They return 0,
+ * ERR_NOT_LEADER if this node is not the controller, ERR_INVALID if the controller does not
+ * manage placement, or an error of reconcile_move(). */
 int steward_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to, struct err *e);
 int steward_balance(struct node *n, struct err *e);
 

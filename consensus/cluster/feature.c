@@ -1,4 +1,4 @@
-/* The feature level: learned, told, raised (feature.h). */
+/* Tracks, announces and raises the feature level and tracks the cluster epoch. */
 #include "consensus/cluster/feature.h"
 #include "base/alloc.h"
 #include "base/cursor.h"
@@ -14,20 +14,19 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define BIRTH_MS 2000 /* a new cluster waits for its nodes this long, and no longer */
+#define BOOTSTRAP_WAIT_MS 2000 /* how long a new cluster waits for all bootstrap nodes */
 
 struct feature_gate {
-	uint32_t level;	  /* in force, as far as known; at least 1 */
-	uint32_t epoch;	  /* of the history; 0: this node joined and has not
-				    heard of it yet */
-	uint64_t foreign; /* bits of peers of another history: not heard */
-	uint32_t max;	  /* of this node: FEATURE_MAX, or what it is held at */
+	uint32_t level;	 /* active level, at least 1 */
+	uint32_t epoch;	 /* cluster epoch; 0 until a joining node learns it */
+	uint64_t fenced; /* peers not known to share the epoch, one bit per node ID */
+	uint32_t max;	 /* highest level that this node supports */
 	uint64_t opened_ms;
 	bool raising;
 	struct node_call call;
-	/* What a peer said on this link; 0: nothing yet. */
+	/* Highest level of each peer, or 0 if it has announced none on this connection. */
 	uint32_t peer_max[NET_NODE_MAX];
-	uint32_t told[NET_NODE_MAX]; /* level that it was told; 0: none yet */
+	uint32_t announced[NET_NODE_MAX]; /* level last sent to each peer, or 0 */
 };
 
 static struct feature_gate *state_of(const struct node *n)
@@ -35,19 +34,19 @@ static struct feature_gate *state_of(const struct node *n)
 	return node_modules(n)->feature_gate;
 }
 
-/* ---- what is in force ----------------------------------------------------------- */
+/* ---- Active level ------------------------------------------------------------------------ */
 
-static int too_old(const struct node *n, uint32_t level, struct err *e)
+static int unsupported_level_error(const struct node *n, uint32_t level, struct err *e)
 {
 	return err_set(e, ERR_VERSION,
-		       "the cluster is at feature level %u; this program knows "
+		       "the cluster is at feature level %u, but this program supports only "
 		       "%u: a newer version is needed",
 		       level, state_of(n)->max);
 }
 
-/* The folder must say so before anything of that level is in it. The file has its
- * size already: a full disk does not matter. */
-static void keep(struct node *n)
+/* Saves the level in node.meta before any data of that level is written. The file is
+ * overwritten in place, so this also works on a full disk. */
+static void save_level(struct node *n)
 {
 	struct nodemeta *m = node_stored_meta(n);
 	struct err e = { 0 };
@@ -61,7 +60,7 @@ static void keep(struct node *n)
 		node_fatal(n, &e);
 }
 
-static void learn(struct node *n, uint32_t level, uint32_t epoch)
+static void adopt_level(struct node *n, uint32_t level, uint32_t epoch)
 {
 	struct feature_gate *f = state_of(n);
 	struct err e = { 0 };
@@ -69,7 +68,7 @@ static void learn(struct node *n, uint32_t level, uint32_t epoch)
 	if (level <= f->level && epoch <= f->epoch)
 		return;
 	if (level > f->max) {
-		too_old(n, level, &e);
+		unsupported_level_error(n, level, &e);
 		node_fatal(n, &e);
 		return;
 	}
@@ -77,26 +76,27 @@ static void learn(struct node *n, uint32_t level, uint32_t epoch)
 		f->level = level;
 	if (epoch > f->epoch) {
 		f->epoch = epoch;
-		memset(f->told, 0, sizeof f->told);
+		memset(f->announced, 0, sizeof f->announced);
 	}
 	log_event(LOG_INFO, "feature_level", "level=%u epoch=%u", f->level, f->epoch);
 	metric_set(M_FEATURE_LEVEL, f->level);
-	keep(n);
+	save_level(n);
 }
 
-static uint32_t meta_row(struct node *n, const char *name, unsigned len)
+static uint32_t read_meta_u32(struct node *n, const char *name, unsigned len)
 {
-	uint32_t got;
-	const uint8_t *row = row_get(node_shard(n, 0)->store, SYSTEM_TABLE_META, name, len, &got);
+	uint32_t row_len;
+	const uint8_t *row = row_get(node_shard(n, 0)->store, SYSTEM_TABLE_META, name, len,
+				     &row_len);
 
 	return row ? get_u32(row) : 0;
 }
 
 void feature_load(struct node *n)
 {
-	uint32_t level = meta_row(n, "feature", 7);
+	uint32_t level = read_meta_u32(n, "feature", 7);
 
-	learn(n, level, meta_row(n, "history", 7));
+	adopt_level(n, level, read_meta_u32(n, "history", 7));
 }
 
 int feature_open(struct node *n, struct err *e)
@@ -110,17 +110,17 @@ int feature_open(struct node *n, struct err *e)
 	f->level = m->node_id && m->feature_level > 1 ? m->feature_level : 1;
 	f->epoch = m->history_epoch ? (uint32_t)m->history_epoch : !m->joined;
 	if (f->level > f->max) {
-		too_old(n, f->level, e);
-		return err_wrap(e, "node.meta; nothing was changed");
+		unsupported_level_error(n, f->level, e);
+		return err_wrap(e, "cannot use node.meta; nothing was changed");
 	}
 	metric_set(M_FEATURE_LEVEL, f->level);
 	f->opened_ms = node_now_ms(n);
 	return 0;
 }
 
-/* ---- peers ------------------------------------------------------------------------ */
+/* ---- Peers ------------------------------------------------------------------------------- */
 
-static void tell(struct node *n, uint64_t peer)
+static void announce_features(struct node *n, uint64_t peer)
 {
 	struct feature_gate *f = state_of(n);
 	struct buf *msg = node_message_begin(n, MSG_FEATURES);
@@ -130,21 +130,22 @@ static void tell(struct node *n, uint64_t peer)
 	buf_u32(msg, f->level);
 	buf_u32(msg, f->epoch);
 	if (!node_message_send(n, peer))
-		f->told[peer] = f->level;
+		f->announced[peer] = f->level;
 }
 
 void feature_peer_up(struct node *n, uint64_t peer)
 {
-	state_of(n)->told[peer] = 0;
-	/* Who was there before histories had epochs says nothing, and has the first. */
+	state_of(n)->announced[peer] = 0;
+	/* Fence the peer until it announces its epoch. Versions without epochs never do, and
+	 * they belong to epoch 1. */
 	if (state_of(n)->epoch > 1)
-		state_of(n)->foreign |= 1ull << peer;
-	tell(n, peer);
+		state_of(n)->fenced |= 1ull << peer;
+	announce_features(n, peer);
 }
 
 void feature_peer_down(struct node *n, uint64_t peer)
 {
-	state_of(n)->foreign &= ~(1ull << peer);
+	state_of(n)->fenced &= ~(1ull << peer);
 	state_of(n)->peer_max[peer] = 0;
 }
 
@@ -155,24 +156,24 @@ void feature_on_about(struct node *n, uint64_t peer, struct cursor *c)
 
 	if (c->bad || !min || max < min || level > max) {
 		log_event(LOG_WARN, "peer_message_invalid",
-			  "peer=%" PRIu64 " type=%u why=\"levels out of range\"", peer,
+			  "peer=%" PRIu64 " type=%u reason=\"levels out of range\"", peer,
 			  MSG_FEATURES);
 		return;
 	}
-	/* A node of before the cluster was restored, or the other way round: what it
-	 * says of entries and terms is of other ones. */
+	/* One of the two nodes predates a restore or an unsafe recovery. Their terms and
+	 * indexes refer to different logs. */
 	if (epoch && state_of(n)->epoch && epoch != state_of(n)->epoch) {
-		state_of(n)->foreign |= 1ull << peer;
+		state_of(n)->fenced |= 1ull << peer;
 		log_event(LOG_ERROR, "peer_epoch_mismatch", "peer=%" PRIu64 " epoch=%u own=%u",
 			  peer, epoch, state_of(n)->epoch);
 		return;
 	}
-	state_of(n)->foreign &= ~(1ull << peer);
+	state_of(n)->fenced &= ~(1ull << peer);
 	state_of(n)->peer_max[peer] = max;
-	learn(n, level, epoch);
+	adopt_level(n, level, epoch);
 }
 
-/* ---- raising ---------------------------------------------------------------------- */
+/* ---- Raising the level ------------------------------------------------------------------- */
 
 uint64_t feature_other_members(struct node *n)
 {
@@ -196,9 +197,9 @@ uint64_t feature_other_members(struct node *n)
 	return bits & ~(1ull << node_id(n));
 }
 
-/* The level that all of these can; one that has said nothing can do level 1.
- * `lacking`: those below this program's own. */
-static uint32_t common(const struct node *n, uint64_t of, uint64_t *lacking)
+/* Returns the highest level that this node and all of `nodes` support. A node that has
+ * announced nothing counts as level 1. *lacking receives the nodes below this node's maximum. */
+static uint32_t common_level(const struct node *n, uint64_t nodes, uint64_t *lacking)
 {
 	uint32_t level = state_of(n)->max;
 	uint64_t peer;
@@ -207,7 +208,7 @@ static uint32_t common(const struct node *n, uint64_t of, uint64_t *lacking)
 	for (peer = 1; peer < NET_NODE_MAX; peer++) {
 		uint32_t max = state_of(n)->peer_max[peer];
 
-		if (!(of >> peer & 1))
+		if (!(nodes >> peer & 1))
 			continue;
 		if (max < state_of(n)->max)
 			*lacking |= 1ull << peer;
@@ -219,28 +220,28 @@ static uint32_t common(const struct node *n, uint64_t of, uint64_t *lacking)
 
 uint32_t feature_of_birth(struct node *n, uint64_t now_ms)
 {
-	uint64_t of = feature_other_members(n), lacking, peer;
+	uint64_t nodes = feature_other_members(n), lacking, peer;
 
 	for (peer = 1; peer < NET_NODE_MAX; peer++) {
-		if (!(of >> peer & 1) || node_peer(n, peer)->connected_ms)
+		if (!(nodes >> peer & 1) || node_peer(n, peer)->connected_ms)
 			continue;
-		if (now_ms - state_of(n)->opened_ms < BIRTH_MS)
+		if (now_ms - state_of(n)->opened_ms < BOOTSTRAP_WAIT_MS)
 			return 0;
-		of &= ~(1ull << peer);
+		nodes &= ~(1ull << peer);
 	}
-	return common(n, of, &lacking);
+	return common_level(n, nodes, &lacking);
 }
 
 uint32_t feature_possible(struct node *n, uint64_t *lacking)
 {
-	return common(n, feature_other_members(n), lacking);
+	return common_level(n, feature_other_members(n), lacking);
 }
 
-static void raised(struct node_call *c, int status, const struct fsm_result *r)
+static void on_raise_done(struct node_call *c, int status, const struct fsm_result *r)
 {
 	struct node *n = c->arg;
 
-	(void)status; /* tried again at the next tick while it is not in force */
+	(void)status; /* The next tick retries if the level has not risen. */
 	(void)r;
 	state_of(n)->raising = false;
 }
@@ -256,8 +257,8 @@ static void on_tick(void *arg, uint64_t now_ms)
 	(void)now_ms;
 	if (node_env(n)->net)
 		for (peer = 1; peer < NET_NODE_MAX; peer++)
-			if (node_peer(n, peer)->connected_ms && f->told[peer] != f->level)
-				tell(n, peer);
+			if (node_peer(n, peer)->connected_ms && f->announced[peer] != f->level)
+				announce_features(n, peer);
 	if (f->raising || !node_config(n)->feature_auto || node_is_stopping(n) || !shard_works(s) ||
 	    s->role != GROUP_LEADER || !slot_table_epoch(n))
 		return;
@@ -265,7 +266,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 	if (cmd.level <= f->level)
 		return;
 	f->raising = true;
-	f->call = (struct node_call){ .cb = raised, .arg = n };
+	f->call = (struct node_call){ .cb = on_raise_done, .arg = n };
 	node_propose_system(n, 0, &cmd, &f->call);
 }
 
@@ -296,7 +297,7 @@ void feature_override_epoch(struct node *n, uint32_t epoch)
 
 bool feature_peer_fenced(const struct node *n, uint64_t peer)
 {
-	return state_of(n)->foreign >> peer & 1;
+	return state_of(n)->fenced >> peer & 1;
 }
 
 void node_feature_info(struct node *n, struct node_feature_info *out)

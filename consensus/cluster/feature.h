@@ -1,31 +1,29 @@
-/* The feature level: which formats and commands the cluster may use.  A number that
- * only rises, kept in the meta shard (SYSTEM_TABLE_META, "feature"), in each node.meta and in
- * memory.
+/* The feature level, which makes rolling upgrades safe by limiting the formats and commands
+ * that the cluster may use. It only rises, and is stored in the metadata shard and in each
+ * node.meta.
  *
- *	1  all that there was before
- *	2  CMD_RETAIN, CMD_NODE_SET, CMD_FEATURE, and the rows that they make
- *	3  the messenger: the families of services/service.tbl, and their rows
- *	4  push and media: two more
- *	5  isolation between accounts; each batch records the level of its leader
+ *   1  the original commands
+ *   2  retention and the node table
+ *   3  the messenger services of services/service.tbl
+ *   4  the push and media services
+ *   5  isolation between accounts; each batch records the level of its leader
  *
- * Nodes tell each other the levels between which their program works, and the one
- * that they know to be in force (ABOUT), at link up and when it rises; a program that
- * says nothing is of level 1.  The leader of the meta shard raises the level when all
- * members are up and have said that they can.  A node that learns the level writes it
- * into node.meta before it uses it, so that an older program refuses the folder before
- * it has touched anything.  A new cluster is made at the newest level that its members
- * have.
+ * A new cluster starts at the highest level that its nodes support. Later, the leader of the
+ * metadata shard raises the level once every node is connected and supports it. A node saves a
+ * new level before using it, so that older software rejects the data directory without changing
+ * it.
  *
- * ABOUT carries the history's epoch too (docs/reference/protocol.md, hello): 1 in a cluster that
- * began empty, greater in one that was restored, 0 from who does not know it yet. Nodes
- * of two histories hear nothing of each other. */
+ * A node sends the FEATURES message when a peer connects and when the level rises. The body has
+ * four little-endian u32 values: the lowest and highest supported level, the active level and
+ * the cluster epoch (0 if unknown). Further bytes are ignored. The epoch starts at 1 and grows
+ * with each restore or unsafe recovery. Nodes with different epochs drop each other's messages. */
 #ifndef QUIPU_CONSENSUS_CLUSTER_FEATURE_H
 #define QUIPU_CONSENSUS_CLUSTER_FEATURE_H
 
 #include "consensus/cmd.h"
 #include "consensus/transport/net.h"
 
-#define FEATURE_MIN 1u /* a cluster at a lower level has to be raised first */
+#define FEATURE_MIN 1u /* the lowest level that this program supports */
 #define FEATURE_NODE_TABLE 2u
 #define FEATURE_RETENTION 2u
 #define FEATURE_ISOLATION 5u
@@ -36,19 +34,26 @@
 struct node;
 struct cursor;
 
-/* ERR_VERSION when the folder is of a level that this program does not know. */
+/* Initializes the level and epoch from node.meta. Returns 0, or ERR_VERSION if the level is too
+ * new for this program. */
 int feature_open(struct node *n, struct err *e);
-/* From the rows of shard 0, when they are there and after each of its entries. */
+
+/* Adopts the level and epoch stored in the local metadata shard. An unsupported level is fatal. */
 void feature_load(struct node *n);
+
+/* Handle a new connection, a lost connection and a FEATURES message. */
 void feature_peer_up(struct node *n, uint64_t peer);
 void feature_peer_down(struct node *n, uint64_t peer);
 void feature_on_about(struct node *n, uint64_t peer, struct cursor *c);
 /* Returns the members of the cluster other than this node, one bit per node ID. */
 uint64_t feature_other_members(struct node *n);
-/* The level at which a new cluster is made; 0: not yet, not all are up. */
+
+/* Returns the level for a new cluster, or 0 while the node still waits for other bootstrap
+ * nodes. */
 uint32_t feature_of_birth(struct node *n, uint64_t now_ms);
-/* The highest level that all members have said they know; `lacking`: bits of those
- * that have not said that they know this program's. */
+
+/* Returns the highest level that all nodes support. *lacking receives the nodes that have not
+ * announced support for this node's maximum, one bit per node ID. */
 uint32_t feature_possible(struct node *n, uint64_t *lacking);
 
 /* Returns the active feature level as far as this node knows, which is at least 1. */
@@ -66,7 +71,7 @@ uint32_t feature_epoch(const struct node *n);
 /* Changes the cluster epoch in memory only, so that tests can simulate a restore. */
 void feature_override_epoch(struct node *n, uint32_t epoch);
 
-/* Returns true if `peer` is not known to share the cluster epoch, so its messages must be dropped. */
+/* Returns true if `peer` may have another cluster epoch. Its messages are then dropped. */
 bool feature_peer_fenced(const struct node *n, uint64_t peer);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */

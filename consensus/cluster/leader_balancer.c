@@ -7,8 +7,8 @@
 
 #include <stdlib.h>
 
-#define HANDOVER_UP_MS 3000 /* a peer is up this long before it gets leaders */
-#define HANDOVER_RETRY_MS 5000
+#define MIN_UPTIME_MS 3000 /* a peer must be connected this long before it leads */
+#define TRANSFER_RETRY_MS 5000
 
 struct leader_balancer {
 	uint64_t next_pass_ms;
@@ -37,15 +37,15 @@ bool node_peer_fit(struct node *n, struct shard *s, uint64_t peer, uint64_t now_
 	return false;
 }
 
-/* Where the shard should be led; 0: here, or there is no better place.  No node
- * with a full disk is made a leader, and one that has it looks for another. */
-static uint64_t better_place(struct node *n, struct shard *s, uint64_t now_ms)
+/* Returns the peer that should lead the shard, or 0 to keep the leadership. The preferred voter
+ * follows from the shard number. A leader with a full disk also considers the other voters. */
+static uint64_t choose_leader(struct node *n, struct shard *s, uint64_t now_ms)
 {
 	const struct group_conf *c = group_conf(s->group);
 	uint64_t voters[GROUP_VOTERS_MAX];
 	unsigned i, k, n_voters = 0;
 
-	if (node_is_kept(n)) /* the meta shard's leader says where to */
+	if (node_is_kept(n))
 		return 0;
 	for (i = 0; i < c->n && n_voters < GROUP_VOTERS_MAX; i++)
 		if (c->members[i].voter)
@@ -54,7 +54,7 @@ static uint64_t better_place(struct node *n, struct shard *s, uint64_t now_ms)
 		uint64_t to = voters[(s->id + k) % n_voters];
 
 		if (to != node_id(n) && disk_monitor_peer_level(n, to) < LEVEL_REFUSE &&
-		    node_peer_fit(n, s, to, now_ms, HANDOVER_UP_MS))
+		    node_peer_fit(n, s, to, now_ms, MIN_UPTIME_MS))
 			return to;
 		if (disk_monitor_level(n) < LEVEL_REFUSE)
 			break;
@@ -62,9 +62,7 @@ static uint64_t better_place(struct node *n, struct shard *s, uint64_t now_ms)
 	return 0;
 }
 
-/* Each shard has a home by its number among its voters; a leader elsewhere hands it
- * over when the home has been up for a while.  A few at a time, so that no gateway
- * sees all its shards move at once. */
+/* Transfers only a few shards per pass, because requests to a shard stall during its transfer. */
 static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
@@ -81,10 +79,10 @@ static void on_tick(void *arg, uint64_t now_ms)
 		if (!shard_works(s) || s->role != GROUP_LEADER ||
 		    now_ms < state_of(n)->shards[i].retry_ms)
 			continue;
-		to = better_place(n, s, now_ms);
+		to = choose_leader(n, s, now_ms);
 		if (!to)
 			continue;
-		state_of(n)->shards[i].retry_ms = now_ms + HANDOVER_RETRY_MS;
+		state_of(n)->shards[i].retry_ms = now_ms + TRANSFER_RETRY_MS;
 		moved += !group_transfer(s->group, to);
 	}
 }

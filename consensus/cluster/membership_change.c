@@ -1,5 +1,4 @@
-/* Changes of groups asked for on any node: they go to the shard's leader, and what it
- * says comes back (messages: node_impl.h). */
+/* Routes membership changes to the shard's leader, executes them there and returns the outcome. */
 #include "consensus/cluster/membership_change.h"
 #include "base/alloc.h"
 #include "base/logf.h"
@@ -15,22 +14,22 @@
 #include <string.h>
 
 #define OP_TRANSFER 16
-#define OP_MOVE 17 /* this and the next are orders to the meta shard's leader */
+#define OP_MOVE 17 /* OP_MOVE and OP_BALANCE go to the controller */
 #define OP_BALANCE 18
-#define WHY_MAX 200
+#define REASON_MAX 200
 
 struct change {
-	struct list link;	       /* node->changes */
-	struct shard *shard;	       /* whose leader is asked */
-	uint32_t about;		       /* shard that is moved, if it is an order; else the same */
-	struct node_change_call *call; /* of this node; NULL: of a peer */
-	uint64_t peer, id;	       /* who asked, and by which number; or who was asked */
-	uint32_t asked_on;	       /* node_peer(node, peer)->connection at that time */
-	bool sent, done, in_group;
-	struct group_change gc;
+	struct list link;	       /* in change_router.pending */
+	struct shard *shard;	       /* the shard whose leader executes the request */
+	uint32_t target_shard;	       /* the shard to change; differs from `shard` for a move */
+	struct node_change_call *call; /* NULL if the request came from a peer */
+	uint64_t peer, id;	       /* the other node, and the request ID */
+	uint32_t connection;	       /* the requester's connection counter */
+	bool sent, done, in_raft;
+	struct group_change raft;
 	uint8_t op;
 	int status;
-	char why[WHY_MAX];
+	char reason[REASON_MAX];
 };
 
 struct change_router {
@@ -45,60 +44,62 @@ static struct change_router *state_of(const struct node *n)
 
 static struct change *change_new(struct node *n, struct shard *s)
 {
-	struct change *x = xcalloc(1, sizeof *x);
+	struct change *change = xcalloc(1, sizeof *change);
 
-	x->shard = s;
-	x->about = s ? s->id : 0;
-	list_append(&state_of(n)->pending, &x->link);
-	return x;
+	change->shard = s;
+	change->target_shard = s ? s->id : 0;
+	list_append(&state_of(n)->pending, &change->link);
+	return change;
 }
 
-static void change_free(struct change *x)
+static void change_free(struct change *change)
 {
-	list_remove(&x->link);
-	free(x);
+	list_remove(&change->link);
+	free(change);
 }
 
-/* True: a peer has asked and is answered; x is over.  False: its callback is due. */
-static bool answer(struct node *n, struct change *x, int status, const char *why)
+/* Delivers the outcome. Returns true if the request came from a peer and can be freed, or false
+ * if its local callback is now scheduled. */
+static bool deliver_outcome(struct node *n, struct change *change, int status, const char *reason)
 {
 	struct buf *msg;
 
-	x->in_group = x->sent = false;
-	if (x->call) {
-		x->done = true;
-		x->status = status;
-		snprintf(x->why, sizeof x->why, "%s", status ? why : "");
+	change->in_raft = change->sent = false;
+	if (change->call) {
+		change->done = true;
+		change->status = status;
+		snprintf(change->reason, sizeof change->reason, "%s", status ? reason : "");
 		node_request_poll(n);
 		return false;
 	}
-	if (node_peer(n, x->peer)->connection == x->asked_on) {
+	if (node_peer(n, change->peer)->connection == change->connection) {
 		msg = node_message_begin(n, MSG_CHANGE_RESPONSE);
-		buf_u64(msg, x->id);
+		buf_u64(msg, change->id);
 		buf_u32(msg, (uint32_t)status);
-		buf_put(msg, why, status ? strlen(why) : 0);
-		node_message_send(n, x->peer);
+		buf_put(msg, reason, status ? strlen(reason) : 0);
+		node_message_send(n, change->peer);
 	}
 	return true;
 }
 
-static void finish(struct node *n, struct change *x, int status, const char *why)
+static void finish_change(struct node *n, struct change *change, int status, const char *reason)
 {
-	if (answer(n, x, status, why))
-		change_free(x);
+	if (deliver_outcome(n, change, status, reason))
+		change_free(change);
 }
 
-/* ---- at the leader ----------------------------------------------------------------- */
+/* ---- Execution on the leader ------------------------------------------------------------- */
 
-static void on_changed(struct group_change *c, int status)
+static void on_raft_change_done(struct group_change *c, int status)
 {
-	struct change *x = c->arg;
+	struct change *change = c->arg;
 
-	finish(x->shard->node, x, status, err_text(status));
+	finish_change(change->shard->node, change, status, err_text(status));
 }
 
-/* The leader tells a node without an empty replica to make one. */
-static int want_replica(struct shard *s, uint64_t id, struct err *e)
+/* Asks node `id` to create an empty replica. Always returns ERR_BUSY, so that the caller
+ * retries. */
+static int request_empty_replica(struct shard *s, uint64_t id, struct err *e)
 {
 	struct node *n = s->node;
 
@@ -106,70 +107,72 @@ static int want_replica(struct shard *s, uint64_t id, struct err *e)
 		return err_set(e, ERR_BUSY, "node %" PRIu64 " is not connected", id);
 	replica_ask(n, s->id, id);
 	return err_set(e, ERR_BUSY,
-		       "node %" PRIu64 " was told to make an empty replica of "
-		       "shard %u",
-		       id, s->id);
+		       "node %" PRIu64 " is still creating an empty replica of shard %u", id,
+		       s->id);
 }
 
-static int transfer(struct shard *s, uint64_t to, struct err *e)
+static int transfer_leadership(struct shard *s, uint64_t to, struct err *e)
 {
 	int rv = group_transfer(s->group, to);
 
 	if (rv)
-		return err_set(e, rv, "shard %u to node %" PRIu64 ": %s", s->id, to, err_text(rv));
+		return err_set(e, rv,
+			       "cannot transfer the leadership of shard %u to node %" PRIu64 ": %s",
+			       s->id, to, err_text(rv));
 	return 0;
 }
 
-static bool is_order(uint8_t op)
+static bool is_controller_request(uint8_t op)
 {
 	return op == OP_MOVE || op == OP_BALANCE;
 }
 
-static int order(struct node *n, const struct change *x, struct err *e)
+static int submit_to_controller(struct node *n, const struct change *change, struct err *e)
 {
-	if (x->op == OP_BALANCE)
+	if (change->op == OP_BALANCE)
 		return steward_balance(n, e);
-	return steward_move(n, x->about, (uint8_t)x->gc.id, (uint8_t)(x->gc.id >> 8), e);
+	return steward_move(n, change->target_shard, (uint8_t)change->raft.id,
+			    (uint8_t)(change->raft.id >> 8), e);
 }
 
-static void run_here(struct node *n, struct change *x)
+static void execute_change(struct node *n, struct change *change)
 {
-	struct shard *s = x->shard;
+	struct shard *s = change->shard;
 	struct err e = { 0 };
 	int rv;
 
 	if (!shard_works(s) || replica_is_retiring(s) || s->role != GROUP_LEADER) {
-		finish(n, x, ERR_NOT_LEADER, "the node asked leads it no more");
+		finish_change(n, change, ERR_NOT_LEADER, "the node no longer leads the shard");
 		return;
 	}
-	if (is_order(x->op)) {
-		finish(n, x, order(n, x, &e), e.msg);
+	if (is_controller_request(change->op)) {
+		finish_change(n, change, submit_to_controller(n, change, &e), e.msg);
 		return;
 	}
-	if (x->op == OP_TRANSFER) {
-		finish(n, x, transfer(s, x->gc.id, &e), e.msg);
+	if (change->op == OP_TRANSFER) {
+		finish_change(n, change, transfer_leadership(s, change->raft.id, &e), e.msg);
 		return;
 	}
-	x->gc.op = (enum group_change_op)x->op;
-	x->gc.cb = on_changed;
-	x->gc.arg = x;
-	rv = group_change(s->group, &x->gc, &e);
-	if (rv == ERR_NOT_FOUND && x->op == GROUP_ADD)
-		rv = want_replica(s, x->gc.id, &e);
+	change->raft.op = (enum group_change_op)change->op;
+	change->raft.cb = on_raft_change_done;
+	change->raft.arg = change;
+	rv = group_change(s->group, &change->raft, &e);
+	if (rv == ERR_NOT_FOUND && change->op == GROUP_ADD)
+		rv = request_empty_replica(s, change->raft.id, &e);
 	if (rv) {
-		finish(n, x, rv, e.msg);
+		finish_change(n, change, rv, e.msg);
 		return;
 	}
-	x->in_group = true;
+	change->in_raft = true;
 	shard_refresh_deadline(s);
 }
 
-static bool is_change(uint8_t op, uint64_t id)
+static bool is_valid_request(uint8_t op, uint64_t id)
 {
 	if (op == OP_BALANCE)
 		return id == 0;
 	if (op == OP_MOVE)
-		return id < 1u << 16; /* looked at by whom it is for */
+		return id < 1u << 16; /* The controller validates the two node IDs. */
 	return (op <= GROUP_REMOVE || op == OP_TRANSFER) && id && id < NET_NODE_MAX;
 }
 
@@ -178,97 +181,101 @@ static void on_request(void *arg, uint64_t peer, struct cursor *c)
 	struct node *n = arg;
 	uint64_t id = cursor_u64(c), node;
 	uint32_t shard = cursor_u32(c);
-	uint8_t op = cursor_u8(c), to_one;
-	struct change *x;
+	uint8_t op = cursor_u8(c), allow_single_voter;
+	struct change *change;
 
 	node = cursor_u64(c);
-	to_one = cursor_u8(c);
-	if (!cursor_done(c) || shard >= node_shards(n) || to_one > 1 || !is_change(op, node)) {
+	allow_single_voter = cursor_u8(c);
+	if (!cursor_done(c) || shard >= node_shards(n) || allow_single_voter > 1 ||
+	    !is_valid_request(op, node)) {
 		node_log_malformed(peer, MSG_CHANGE_REQUEST);
 		return;
 	}
-	x = change_new(n, node_shard(n, is_order(op) ? 0 : shard));
-	x->about = shard;
-	x->peer = peer;
-	x->id = id;
-	x->asked_on = node_peer(n, peer)->connection;
-	x->op = op;
-	x->gc.id = node;
-	x->gc.to_one = to_one;
-	if (x->shard->role != GROUP_LEADER)
-		lead_redirect(n, x->shard, peer);
+	change = change_new(n, node_shard(n, is_controller_request(op) ? 0 : shard));
+	change->target_shard = shard;
+	change->peer = peer;
+	change->id = id;
+	change->connection = node_peer(n, peer)->connection;
+	change->op = op;
+	change->raft.id = node;
+	change->raft.to_one = allow_single_voter;
+	if (change->shard->role != GROUP_LEADER)
+		lead_redirect(n, change->shard, peer);
 	node_request_poll(n);
-	run_here(n, x);
+	execute_change(n, change);
 }
 
-/* ---- where it was asked for --------------------------------------------------------- */
+/* ---- Requesting node --------------------------------------------------------------------- */
 
-static void send_to(struct node *n, struct change *x, uint64_t peer)
+static void forward_change(struct node *n, struct change *change, uint64_t peer)
 {
 	struct buf *msg;
 
-	x->peer = peer;
-	x->id = ++state_of(n)->last_id;
-	x->sent = true;
+	change->peer = peer;
+	change->id = ++state_of(n)->last_id;
+	change->sent = true;
 	msg = node_message_begin(n, MSG_CHANGE_REQUEST);
-	buf_u64(msg, x->id);
-	buf_u32(msg, x->about);
-	buf_u8(msg, x->op);
-	buf_u64(msg, x->gc.id);
-	buf_u8(msg, x->gc.to_one);
+	buf_u64(msg, change->id);
+	buf_u32(msg, change->target_shard);
+	buf_u8(msg, change->op);
+	buf_u64(msg, change->raft.id);
+	buf_u8(msg, change->raft.to_one);
 	if (node_message_send(n, peer))
-		finish(n, x, ERR_UNAVAILABLE, "no way to the leader");
+		finish_change(n, change, ERR_UNAVAILABLE, "the shard's leader is unreachable");
 }
 
-static void ask(struct node *n, uint32_t shard, uint8_t op, uint64_t id, bool to_one,
-		struct node_change_call *call)
+static void submit_change(struct node *n, uint32_t shard, uint8_t op, uint64_t id,
+			  bool allow_single_voter, struct node_change_call *call)
 {
-	struct change *x;
+	struct change *change;
 	uint64_t peer;
 
 	if (shard >= node_shards(n))
-		shard = node_shards(n); /* no such one: answered all the same */
-	x = change_new(n, shard < node_shards(n) ? node_shard(n, is_order(op) ? 0 : shard) : NULL);
-	x->about = shard;
-	x->call = call;
-	x->op = op;
-	x->gc.id = id;
-	x->gc.to_one = to_one;
+		shard = node_shards(n); /* The callback reports the invalid shard. */
+	change = change_new(n, shard < node_shards(n) ?
+				       node_shard(n, is_controller_request(op) ? 0 : shard) :
+				       NULL);
+	change->target_shard = shard;
+	change->call = call;
+	change->op = op;
+	change->raft.id = id;
+	change->raft.to_one = allow_single_voter;
 	node_request_poll(n);
-	if (!x->shard || !is_change(op, id)) {
-		finish(n, x, ERR_INVALID, x->shard ? "no such node" : "no such shard");
+	if (!change->shard || !is_valid_request(op, id)) {
+		finish_change(n, change, ERR_INVALID,
+			      change->shard ? "no such node" : "no such shard");
 		return;
 	}
-	if (x->shard->role == GROUP_LEADER) {
-		run_here(n, x);
+	if (change->shard->role == GROUP_LEADER) {
+		execute_change(n, change);
 		return;
 	}
-	peer = lead_of(n, x->shard);
+	peer = lead_of(n, change->shard);
 	if (peer)
-		send_to(n, x, peer);
+		forward_change(n, change, peer);
 	else
-		finish(n, x, ERR_NOT_LEADER, "no leader is known");
+		finish_change(n, change, ERR_NOT_LEADER, "the shard has no known leader");
 }
 
-void node_change(struct node *n, uint32_t shard, enum group_change_op op, uint64_t id, bool to_one,
-		 struct node_change_call *c)
+void node_change(struct node *n, uint32_t shard, enum group_change_op op, uint64_t id,
+		 bool allow_single_voter, struct node_change_call *c)
 {
-	ask(n, shard, (uint8_t)op, id, to_one, c);
+	submit_change(n, shard, (uint8_t)op, id, allow_single_voter, c);
 }
 
 void node_transfer_to(struct node *n, uint32_t shard, uint64_t to, struct node_change_call *c)
 {
-	ask(n, shard, OP_TRANSFER, to, false, c);
+	submit_change(n, shard, OP_TRANSFER, to, false, c);
 }
 
 void node_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to, struct node_change_call *c)
 {
-	ask(n, shard, OP_MOVE, from | (uint64_t)to << 8, false, c);
+	submit_change(n, shard, OP_MOVE, from | (uint64_t)to << 8, false, c);
 }
 
 void node_balance(struct node *n, struct node_change_call *c)
 {
-	ask(n, 0, OP_BALANCE, 0, false, c);
+	submit_change(n, 0, OP_BALANCE, 0, false, c);
 }
 
 static void on_response(void *arg, uint64_t peer, struct cursor *c)
@@ -277,35 +284,35 @@ static void on_response(void *arg, uint64_t peer, struct cursor *c)
 	uint64_t id = cursor_u64(c);
 	int status = (int)cursor_u32(c);
 	size_t len = cursor_left(c);
-	char why[WHY_MAX];
+	char reason[REASON_MAX];
 
 	if (c->bad)
 		return;
-	if (len >= sizeof why)
-		len = sizeof why - 1;
-	memcpy(why, c->p, len);
-	why[len] = 0;
+	if (len >= sizeof reason)
+		len = sizeof reason - 1;
+	memcpy(reason, c->p, len);
+	reason[len] = 0;
 	LIST_FOREACH(it, &state_of(n)->pending) {
-		struct change *x = container_of(it, struct change, link);
+		struct change *change = container_of(it, struct change, link);
 
-		if (!x->sent || x->peer != peer || x->id != id)
+		if (!change->sent || change->peer != peer || change->id != id)
 			continue;
-		lead_was_wrong(n, x->shard->id, peer, status);
-		finish(n, x, status, why);
+		lead_was_wrong(n, change->shard->id, peer, status);
+		finish_change(n, change, status, reason);
 		return;
 	}
 }
 
-/* ---- ends ---------------------------------------------------------------------------- */
+/* ---- Completion -------------------------------------------------------------------------- */
 
-static struct change *take(struct node *n)
+static struct change *pop_pending(struct node *n)
 {
 	struct list *it = list_pop(&state_of(n)->pending);
 
 	return it ? container_of(it, struct change, link) : NULL;
 }
 
-static unsigned count(struct node *n)
+static unsigned count_pending(struct node *n)
 {
 	unsigned k = 0;
 
@@ -318,54 +325,55 @@ static bool on_poll(void *arg)
 {
 	struct node *n = arg;
 
-	/* What a callback asks for waits for the next round. */
-	unsigned left = count(n);
-	struct change *x;
-	bool did = false;
+	/* Requests that a callback submits wait for the next round. */
+	unsigned remaining = count_pending(n);
+	struct change *change;
+	bool progress = false;
 
-	while (left-- && (x = take(n)) != NULL) {
-		struct node_change_call *call = x->call;
-		char why[WHY_MAX];
-		int status = x->status;
+	while (remaining-- && (change = pop_pending(n)) != NULL) {
+		struct node_change_call *call = change->call;
+		char reason[REASON_MAX];
+		int status = change->status;
 
-		if (!x->done) {
-			list_append(&state_of(n)->pending, &x->link);
+		if (!change->done) {
+			list_append(&state_of(n)->pending, &change->link);
 			continue;
 		}
-		memcpy(why, x->why, sizeof why);
-		free(x);
-		call->cb(call, status, why);
-		did = true;
+		memcpy(reason, change->reason, sizeof reason);
+		free(change);
+		call->cb(call, status, reason);
+		progress = true;
 	}
-	return did;
+	return progress;
 }
 
-/* The group of `s` is closed, or where that is NULL the link to `peer` is. */
-static void gone(struct node *n, const struct shard *s, uint64_t peer, const char *why)
+/* Fails the changes that run in the Raft group of `s` or, if `s` is NULL, those sent to `peer`. */
+static void fail_changes(struct node *n, const struct shard *s, uint64_t peer, const char *reason)
 {
-	unsigned left = count(n);
-	struct change *x;
+	unsigned remaining = count_pending(n);
+	struct change *change;
 
-	while (left-- && (x = take(n)) != NULL) {
-		bool is = s ? x->in_group && x->shard == s : x->sent && x->peer == peer;
+	while (remaining-- && (change = pop_pending(n)) != NULL) {
+		bool affected = s ? change->in_raft && change->shard == s :
+				    change->sent && change->peer == peer;
 
-		if (is && answer(n, x, ERR_UNKNOWN_OUTCOME, why))
-			free(x);
+		if (affected && deliver_outcome(n, change, ERR_UNKNOWN_OUTCOME, reason))
+			free(change);
 		else
-			list_append(&state_of(n)->pending, &x->link);
+			list_append(&state_of(n)->pending, &change->link);
 	}
 }
 
 void changes_gone(struct shard *s)
 {
-	gone(s->node, s, 0, "the replica stopped");
+	fail_changes(s->node, s, 0, "the leader's replica stopped during the change");
 }
 
 static void on_peer_down(void *arg, uint64_t peer)
 {
 	struct node *n = arg;
 
-	gone(n, NULL, peer, "the leader's link broke");
+	fail_changes(n, NULL, peer, "the connection to the leader was lost");
 }
 
 static void on_close(void *arg)

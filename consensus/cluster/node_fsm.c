@@ -3,7 +3,7 @@
  * comes back. */
 #include "consensus/shard/fsm_impl.h"
 
-enum node_row {
+enum node_row_layout {
 	N_VERSION = 0,	  /* u64 */
 	N_SINCE = 8,	  /* u64, ms: in this state since */
 	N_DISK = 16,	  /* 16; zeros: not known yet */

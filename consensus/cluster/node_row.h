@@ -1,5 +1,5 @@
 /* A row of the node table: the identity, peer address and lifecycle state of one node. The
- * metadata shard stores the rows in SYSTEM_TABLE_NODE, and every node caches them (node_table.h). */
+ * metadata shard stores the rows in SYSTEM_TABLE_NODE; every node caches them (node_table.h). */
 #ifndef QUIPU_CONSENSUS_CLUSTER_NODE_ROW_H
 #define QUIPU_CONSENSUS_CLUSTER_NODE_ROW_H
 

@@ -1,3 +1,4 @@
+/* Keeps the cached node table up to date, saves it, and uses it to admit peers. */
 #include "consensus/cluster/node_table.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -13,12 +14,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define SOON_MS 2000	  /* from one question to the next while things change */
-#define CHANGING_MS 30000 /* so long after a change */
-#define QUIET_MS 30000
+#define REFRESH_FAST_MS 2000   /* refresh interval after a recent change or an error */
+#define RECENT_CHANGE_MS 30000 /* how long a change counts as recent */
+#define REFRESH_SLOW_MS 30000
 #define SAVE_RETRY_MS 10000
 
-struct save {
+struct save_job {
 	struct disk_work work;
 	struct disk *disk;
 	struct buf bytes;
@@ -30,17 +31,17 @@ struct save {
 
 struct node_table_cache {
 	struct node *n;
-	struct members now;
-	uint64_t saved; /* epoch of the file */
-	uint64_t heard; /* newest epoch that somebody spoke of */
+	struct members table;
+	uint64_t saved_epoch;	  /* epoch of the table on disk */
+	uint64_t announced_epoch; /* highest epoch that a peer has announced */
 	uint64_t due_ms, changed_ms;
-	char *address[GROUP_VOTERS_MAX]; /* of the founders; NULL: enter none */
-	struct node_call ask;		 /* for the rows */
-	struct node_call enter;		 /* of a founder, or of this node's disk */
-	bool asking, entering;
-	struct save save;
-	uint8_t knocked[NET_NODE_MAX][16];
-	uint64_t knocks; /* bits by id */
+	char *address[GROUP_VOTERS_MAX]; /* of the bootstrap nodes; NULL disables registration */
+	struct node_call query;		 /* reads the table */
+	struct node_call registration;	 /* registers a bootstrap node or the local disk */
+	bool querying, registering;
+	struct save_job save;
+	uint8_t rejected_disk[NET_NODE_MAX][16];
+	uint64_t rejected; /* nodes with an entry in rejected_disk, one bit per ID */
 	void (*cb)(void *arg);
 	void *arg;
 };
@@ -52,7 +53,7 @@ static struct node_table_cache *state_of(const struct node *n)
 
 const struct members *node_members(const struct node *n)
 {
-	return &state_of(n)->now;
+	return &state_of(n)->table;
 }
 
 void node_members_watch(struct node *n, void (*cb)(void *arg), void *arg)
@@ -66,121 +67,122 @@ void node_members_refresh(struct node *n)
 	state_of(n)->due_ms = 0;
 }
 
-/* ---- who may take part ---------------------------------------------------------- */
+/* ---- Peer admission ---------------------------------------------------------------------- */
 
 const uint8_t *node_knocked(const struct node *n, uint64_t id)
 {
-	if (id >= NET_NODE_MAX || !(state_of(n)->knocks >> id & 1))
+	if (id >= NET_NODE_MAX || !(state_of(n)->rejected >> id & 1))
 		return NULL;
-	return state_of(n)->knocked[id];
+	return state_of(n)->rejected_disk[id];
 }
 
 int node_admit(struct node *n, uint64_t id, const uint8_t disk_id[16], struct err *e)
 {
-	struct node_table_cache *mn = state_of(n);
+	struct node_table_cache *cache = state_of(n);
 	const struct member *m;
 
-	if (!mn->now.epoch)
+	if (!cache->table.epoch)
 		return 0;
 	if (!id || id >= NET_NODE_MAX)
-		return err_set(e, ERR_PERM, "node %" PRIu64 ": no such id", id);
-	m = &mn->now.m[id];
+		return err_set(e, ERR_PERM, "node ID %" PRIu64 " is out of range", id);
+	m = &cache->table.m[id];
 	if (m->state == PLACE_NONE)
 		return err_set(e, ERR_PERM,
-			       "node %" PRIu64 " is not in the cluster "
-			       "(quipuctl node add)",
+			       "node %" PRIu64
+			       " is not in the cluster; add it with quipuctl node add",
 			       id);
 	if (member_has_disk(m) && memcmp(m->disk_id, disk_id, 16)) {
-		memcpy(mn->knocked[id], disk_id, 16);
-		mn->knocks |= 1ull << id;
+		memcpy(cache->rejected_disk[id], disk_id, 16);
+		cache->rejected |= 1ull << id;
 		return err_set(e, ERR_PERM,
-			       "node %" PRIu64 " comes with another disk than it "
-			       "had (quipuctl node replace)",
+			       "node %" PRIu64
+			       " has a different disk ID than the node table records; use "
+			       "quipuctl node replace",
 			       id);
 	}
-	mn->knocks &= ~(1ull << id);
+	cache->rejected &= ~(1ull << id);
 	if (m->state == PLACE_GONE)
 		return err_set(e, ERR_PERM,
-			       "node %" PRIu64 " was given up (quipuctl node "
-			       "replace)",
+			       "node %" PRIu64
+			       " is marked as permanently lost; use quipuctl node replace",
 			       id);
 	return 0;
 }
 
-/* ---- what the others know ------------------------------------------------------- */
+/* ---- Announcements ----------------------------------------------------------------------- */
 
-static void tell(struct node *n, uint64_t peer)
+static void announce_epoch(struct node *n, uint64_t peer)
 {
 	struct buf *msg = node_message_begin(n, MSG_NODE_TABLE_EPOCH);
 
-	buf_u64(msg, state_of(n)->now.epoch);
-	/* Full: they ask by themselves, if later. */
+	buf_u64(msg, state_of(n)->table.epoch);
+	/* If the send fails, the peer's periodic refresh finds the change. */
 	node_message_send(n, peer);
 }
 
-static void tell_all(struct node *n)
+static void broadcast_epoch(struct node *n)
 {
 	uint64_t peer;
 
 	for (peer = 1; peer < NET_NODE_MAX && node_env(n)->net; peer++)
 		if (peer != node_id(n) && node_peer(n, peer)->connected_ms)
-			tell(n, peer);
+			announce_epoch(n, peer);
 }
 
 void members_on_up(struct node *n, uint64_t peer)
 {
-	/* An older version knows no such message. */
-	if (state_of(n)->now.epoch)
-		tell(n, peer);
+	/* Without a table, the peer may run a version that lacks this message. */
+	if (state_of(n)->table.epoch)
+		announce_epoch(n, peer);
 }
 
-/* ---- the rows ------------------------------------------------------------------- */
+/* ---- Refreshing the table ---------------------------------------------------------------- */
 
-static void take(struct node_table_cache *mn, const struct members *t)
+static void adopt_table(struct node_table_cache *cache, const struct members *t)
 {
-	struct node *n = mn->n;
+	struct node *n = cache->n;
 	unsigned id, rows = 0;
 
-	/* A peer's table may be newer than the answer to a question. */
-	if (t->epoch <= mn->now.epoch)
+	/* A table from a peer may have overtaken the result of a query. */
+	if (t->epoch <= cache->table.epoch)
 		return;
 	for (id = 1; id < NET_NODE_MAX; id++) {
 		rows += t->m[id].state != PLACE_NONE;
-		/* What it was refused for holds no more. */
-		if (t->m[id].version != mn->now.m[id].version)
-			mn->knocks &= ~(1ull << id);
+		/* A changed row makes an earlier rejection obsolete. */
+		if (t->m[id].version != cache->table.m[id].version)
+			cache->rejected &= ~(1ull << id);
 	}
-	mn->now = *t;
-	mn->changed_ms = node_now_ms(n);
+	cache->table = *t;
+	cache->changed_ms = node_now_ms(n);
 	log_event(LOG_INFO, "node_table_changed", "epoch=%" PRIu64 " nodes=%u", t->epoch, rows);
-	tell_all(n);
-	if (mn->cb)
-		mn->cb(mn->arg);
+	broadcast_epoch(n);
+	if (cache->cb)
+		cache->cb(cache->arg);
 }
 
-static void post(struct node *n, uint64_t peer, uint8_t type)
+static void send_table_message(struct node *n, uint64_t peer, uint8_t type)
 {
 	struct buf *msg = node_message_begin(n, type);
 
 	if (type == MSG_NODE_TABLE_RESPONSE)
-		members_encode(msg, &state_of(n)->now, node_config(n)->cluster_id);
-	node_message_send(n, peer); /* full: it asks again at the next word of an epoch */
+		members_encode(msg, &state_of(n)->table, node_config(n)->cluster_id);
+	node_message_send(n, peer); /* The next announcement or refresh makes up for a failure. */
 }
 
 static void on_table_epoch(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
-	struct node_table_cache *mn = state_of(n);
+	struct node_table_cache *cache = state_of(n);
 	uint64_t epoch = cursor_u64(c);
 
 	if (!cursor_done(c))
 		return;
-	if (epoch > mn->now.epoch)
-		post(n, peer, MSG_NODE_TABLE_REQUEST);
-	if (epoch > mn->heard) {
-		mn->heard = epoch;
-		if (epoch > mn->now.epoch)
-			mn->due_ms = 0;
+	if (epoch > cache->table.epoch)
+		send_table_message(n, peer, MSG_NODE_TABLE_REQUEST);
+	if (epoch > cache->announced_epoch) {
+		cache->announced_epoch = epoch;
+		if (epoch > cache->table.epoch)
+			cache->due_ms = 0;
 	}
 }
 
@@ -195,30 +197,30 @@ static void on_table_response(void *arg, uint64_t peer, struct cursor *c)
 		return;
 	t = xcalloc(1, sizeof *t);
 	if (members_decode(t, node_config(n)->cluster_id, cursor_bytes(c, len), len, &e))
-		log_event(LOG_WARN, "node_table_rejected", "peer=%" PRIu64 " why=%s", peer,
+		log_event(LOG_WARN, "node_table_rejected", "peer=%" PRIu64 " reason=%s", peer,
 			  log_quote(e.msg));
-	else if (t->epoch > state_of(n)->now.epoch)
-		take(state_of(n), t);
+	else if (t->epoch > state_of(n)->table.epoch)
+		adopt_table(state_of(n), t);
 	free(t);
 }
 
 static void on_table_request(void *arg, uint64_t peer, struct cursor *c)
 {
 	(void)c;
-	if (state_of(arg)->now.epoch)
-		post(arg, peer, MSG_NODE_TABLE_RESPONSE);
+	if (state_of(arg)->table.epoch)
+		send_table_message(arg, peer, MSG_NODE_TABLE_RESPONSE);
 }
 
-static void asked(struct node_call *call, int status, const struct fsm_result *r)
+static void on_query_done(struct node_call *call, int status, const struct fsm_result *r)
 {
-	struct node_table_cache *mn = call->arg;
+	struct node_table_cache *cache = call->arg;
 	struct members *t;
 	struct cursor c;
-	uint64_t now_ms = node_now_ms(mn->n);
+	uint64_t now_ms = node_now_ms(cache->n);
 	uint32_t i;
 
-	mn->asking = false;
-	mn->due_ms = now_ms + SOON_MS;
+	cache->querying = false;
+	cache->due_ms = now_ms + REFRESH_FAST_MS;
 	if (status || r->status)
 		return;
 	t = xcalloc(1, sizeof *t);
@@ -233,158 +235,161 @@ static void asked(struct node_call *call, int status, const struct fsm_result *r
 		t->m[m.id] = m;
 	}
 	if (cursor_done(&c)) {
-		take(mn, t);
-		if (mn->heard <= mn->now.epoch && now_ms - mn->changed_ms >= CHANGING_MS)
-			mn->due_ms = now_ms + QUIET_MS;
+		adopt_table(cache, t);
+		if (cache->announced_epoch <= cache->table.epoch &&
+		    now_ms - cache->changed_ms >= RECENT_CHANGE_MS)
+			cache->due_ms = now_ms + REFRESH_SLOW_MS;
 	}
 	free(t);
 }
 
-static void ask(struct node_table_cache *mn, uint64_t now_ms)
+static void refresh_if_due(struct node_table_cache *cache, uint64_t now_ms)
 {
 	static const uint8_t query[SYSTEM_QUERY_SIZE] = { SYSTEM_QUERY_NODES };
 
-	if (mn->asking || now_ms < mn->due_ms || feature_level(mn->n) < FEATURE_NODE_TABLE)
+	if (cache->querying || now_ms < cache->due_ms ||
+	    feature_level(cache->n) < FEATURE_NODE_TABLE)
 		return;
-	mn->asking = true;
-	mn->ask = (struct node_call){ .cb = asked, .arg = mn };
-	shard_client_query(node_client(mn->n), 0, query, sizeof query, &mn->ask);
+	cache->querying = true;
+	cache->query = (struct node_call){ .cb = on_query_done, .arg = cache };
+	shard_client_query(node_client(cache->n), 0, query, sizeof query, &cache->query);
 }
 
-/* ---- what a node enters by itself ------------------------------------------------ */
+/* ---- Automatic registration -------------------------------------------------------------- */
 
-static void entered(struct node_call *call, int status, const struct fsm_result *r)
+static void on_registered(struct node_call *call, int status, const struct fsm_result *r)
 {
-	struct node_table_cache *mn = call->arg;
+	struct node_table_cache *cache = call->arg;
 
-	(void)status; /* looked at again at the next tick */
+	(void)status; /* The next tick retries if necessary. */
 	(void)r;
-	mn->entering = false;
-	mn->due_ms = 0;
+	cache->registering = false;
+	cache->due_ms = 0;
 }
 
-static void enter(struct node_table_cache *mn, enum node_op op, const struct member *m)
+static void propose_row(struct node_table_cache *cache, enum node_op op, const struct member *m)
 {
 	struct system_cmd c = system_cmd_set_node(op, m);
 
-	mn->entering = true;
-	mn->enter = (struct node_call){ .cb = entered, .arg = mn };
-	node_propose_system(mn->n, 0, &c, &mn->enter);
+	cache->registering = true;
+	cache->registration = (struct node_call){ .cb = on_registered, .arg = cache };
+	node_propose_system(cache->n, 0, &c, &cache->registration);
 }
 
-static void enter_founders(struct node_table_cache *mn)
+static void register_bootstrap_nodes(struct node_table_cache *cache)
 {
-	struct node *n = mn->n;
+	struct node *n = cache->n;
 	struct shard *s = node_shard(n, 0);
 	struct member m = { .state = PLACE_ACTIVE };
-	uint64_t founders;
+	uint64_t registered;
 	unsigned i;
 
-	if (mn->entering || !s->store || s->faulty || s->role != GROUP_LEADER || !mn->address[0] ||
-	    !slot_table_epoch(n) || feature_level(n) < FEATURE_NODE_TABLE)
+	if (cache->registering || !s->store || s->faulty || s->role != GROUP_LEADER ||
+	    !cache->address[0] || !slot_table_epoch(n) || feature_level(n) < FEATURE_NODE_TABLE)
 		return;
-	machine_nodes(&s->machine, &founders);
+	machine_nodes(&s->machine, &registered);
 	for (i = 0; i < node_config(n)->n_members; i++)
-		if (!(founders >> node_config(n)->members[i] & 1))
+		if (!(registered >> node_config(n)->members[i] & 1))
 			break;
 	if (i == node_config(n)->n_members)
 		return;
 	m.id = (uint8_t)node_config(n)->members[i];
-	if (mn->address[i])
-		snprintf(m.address, sizeof m.address, "%s", mn->address[i]);
-	enter(mn, NODE_FOUNDER, &m);
+	if (cache->address[i])
+		snprintf(m.address, sizeof m.address, "%s", cache->address[i]);
+	propose_row(cache, NODE_FOUNDER, &m);
 }
 
-/* Only while the row has none: another disk is an operator's decision. */
-static void enter_disk(struct node_table_cache *mn)
+/* Registers the local disk ID if the row has none. Only an operator may replace an existing
+ * one. */
+static void register_disk(struct node_table_cache *cache)
 {
-	struct member m = mn->now.m[node_id(mn->n)];
-	static const uint8_t none[16];
+	struct member m = cache->table.m[node_id(cache->n)];
+	static const uint8_t zero_id[16];
 
-	if (mn->entering || m.state == PLACE_NONE || member_has_disk(&m) ||
-	    memcmp(node_config(mn->n)->disk_id, none, 16) == 0 ||
+	if (cache->registering || m.state == PLACE_NONE || member_has_disk(&m) ||
+	    memcmp(node_config(cache->n)->disk_id, zero_id, 16) == 0 ||
 	    !member_may_become(m.state, m.state))
 		return;
-	memcpy(m.disk_id, node_config(mn->n)->disk_id, 16);
-	enter(mn, NODE_SET, &m);
+	memcpy(m.disk_id, node_config(cache->n)->disk_id, 16);
+	propose_row(cache, NODE_SET, &m);
 }
 
-/* ---- the file ---------------------------------------------------------------------- */
+/* ---- Saving the table -------------------------------------------------------------------- */
 
-static void save_run(struct disk_work *w)
+static void write_file(struct disk_work *w)
 {
-	struct save *s = w->arg;
+	struct save_job *s = w->arg;
 
 	s->status = disk_replace_file(s->disk, "members", "members.new", s->bytes.data,
 				      s->bytes.len, &s->err);
 }
 
-static void save_done(struct disk_work *w)
+static void on_file_written(struct disk_work *w)
 {
-	struct save *s = w->arg;
-	struct node_table_cache *mn = container_of(s, struct node_table_cache, save);
-	struct node *n = mn->n;
+	struct save_job *s = w->arg;
+	struct node_table_cache *cache = container_of(s, struct node_table_cache, save);
+	struct node *n = cache->n;
 
 	s->running = false;
 	node_work_finished(n);
 	if (!s->status) {
-		mn->saved = s->epoch;
+		cache->saved_epoch = s->epoch;
 		return;
 	}
 	s->retry_ms = node_now_ms(n) + SAVE_RETRY_MS;
-	log_event(LOG_WARN, "node_table_save_failed", "why=%s", log_quote(s->err.msg));
+	log_event(LOG_WARN, "node_table_save_failed", "reason=%s", log_quote(s->err.msg));
 }
 
-/* Nothing depends on it but where a restart looks for its peers. */
-static void save(struct node_table_cache *mn, uint64_t now_ms)
+/* A failed save is not fatal: the file only helps a restarted node to find its peers. */
+static void save_if_changed(struct node_table_cache *cache, uint64_t now_ms)
 {
-	struct save *s = &mn->save;
-	struct node *n = mn->n;
+	struct save_job *s = &cache->save;
+	struct node *n = cache->n;
 
-	if (s->running || mn->saved == mn->now.epoch || now_ms < s->retry_ms ||
+	if (s->running || cache->saved_epoch == cache->table.epoch || now_ms < s->retry_ms ||
 	    disk_monitor_level(n) >= LEVEL_READONLY || node_is_stopping(n))
 		return;
 	s->running = true;
 	s->disk = node_env(n)->disk;
-	s->epoch = mn->now.epoch;
+	s->epoch = cache->table.epoch;
 	buf_clear(&s->bytes);
-	members_encode(&s->bytes, &mn->now, node_config(n)->cluster_id);
-	s->work = (struct disk_work){ .run = save_run, .done = save_done, .arg = s };
+	members_encode(&s->bytes, &cache->table, node_config(n)->cluster_id);
+	s->work = (struct disk_work){ .run = write_file, .done = on_file_written, .arg = s };
 	node_work_submit(n, &s->work);
 }
 
-/* ---- life ------------------------------------------------------------------------- */
+/* ---- Lifecycle --------------------------------------------------------------------------- */
 
 static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
-	struct node_table_cache *mn = state_of(n);
+	struct node_table_cache *cache = state_of(n);
 	struct shard *s = node_shard(n, 0);
 
 	if (s->store && s->machine.nodes_changed) {
 		s->machine.nodes_changed = false;
-		mn->due_ms = 0;
+		cache->due_ms = 0;
 	}
-	save(mn, now_ms);
+	save_if_changed(cache, now_ms);
 	if (node_is_draining(n))
 		return;
-	enter_founders(mn);
-	enter_disk(mn);
-	ask(mn, now_ms);
+	register_bootstrap_nodes(cache);
+	register_disk(cache);
+	refresh_if_due(cache, now_ms);
 }
 
 int members_open(struct node *n, struct err *e)
 {
-	struct node_table_cache *mn = state_of(n);
+	struct node_table_cache *cache = state_of(n);
 	unsigned i;
 	int rv;
 
 	for (i = 0; i < node_config(n)->n_members; i++) {
 		if (node_config(n)->addresses[i])
-			mn->address[i] = xstrdup(node_config(n)->addresses[i]);
+			cache->address[i] = xstrdup(node_config(n)->addresses[i]);
 	}
-	rv = members_load(&mn->now, node_env(n)->disk, node_config(n)->cluster_id, e);
-	mn->saved = mn->heard = mn->now.epoch;
+	rv = members_load(&cache->table, node_env(n)->disk, node_config(n)->cluster_id, e);
+	cache->saved_epoch = cache->announced_epoch = cache->table.epoch;
 	return rv;
 }
 

@@ -1,16 +1,14 @@
-/* Who is in the cluster, as one node knows it: the rows of the meta shard, read again
- * now and then and at a peer's hint, and kept in the file `members` of the data folder
- * so that a restart finds its peers (docs/reference/disk-format.md).
+/* A node's cached copy of the node table, which lists the nodes of the cluster.
  *
- * The meta shard's leader enters the founders once, when the feature level allows it.
- * Each node enters its own disk id while its row has none.
+ * The metadata shard holds the authoritative table. Its leader registers the bootstrap nodes,
+ * and each node registers its own disk ID. Every node refreshes its copy periodically and saves
+ * it in the file `members`, so that it can find its peers after a restart.
  *
- * Messages between nodes, after the type byte, little endian:
- *   MEMBERS      epoch u64: the sender's table; who has an older one asks for it
- *   MEMBERS_ASK  nothing
- *   MEMBERS_ARE  the sender's table, as in the file
- * The meta shard's leader is asked too, but a node that joins may know only peers that
- * do not lead it, and before it has a table it lets nobody else in. */
+ * Nodes also fetch the table from each other, because a joining node may not be connected to
+ * the leader of the metadata shard. Peer messages, little-endian, after the type byte:
+ *   NODE_TABLE_EPOCH     epoch u64; a receiver with an older table requests the new one
+ *   NODE_TABLE_REQUEST   empty
+ *   NODE_TABLE_RESPONSE  the table, in the format of the file */
 #ifndef QUIPU_CONSENSUS_CLUSTER_NODE_TABLE_H
 #define QUIPU_CONSENSUS_CLUSTER_NODE_TABLE_H
 
@@ -24,34 +22,45 @@ struct node;
 #define MEMBERS_VERSION 1
 
 struct members {
-	uint64_t epoch;		       /* of the newest change; 0: no table is known */
-	uint64_t founders;	       /* entered as such, bits by id; also who has left since */
-	struct member m[NET_NODE_MAX]; /* by id; PLACE_NONE: no row */
+	uint64_t epoch;		       /* grows with each change; 0 if no table is known */
+	uint64_t founders;	       /* one bit per node ID, including nodes that have left */
+	struct member m[NET_NODE_MAX]; /* indexed by node ID */
 };
 
-void members_encode(struct buf *out, const struct members *t, const uint8_t cluster_id[16]);
-/* ERR_FORMAT, ERR_CHECKSUM, ERR_CONFIG (another cluster's), ERR_VERSION (newer). */
-int members_decode(struct members *t, const uint8_t cluster_id[16], const uint8_t *p, size_t n,
-		   struct err *e);
-/* The file of a data folder.  None: an empty table.  ERR_VERSION and errors of the
- * disk; damage is logged and gives an empty table, for the cluster has it too. */
-int members_load(struct members *t, struct disk *disk, const uint8_t cluster_id[16], struct err *e);
+/* Appends the table in the format described in node_table_file.c. */
+void members_encode(struct buf *out, const struct members *table, const uint8_t cluster_id[16]);
 
-/* The newest table this node has; it stays where it is. */
+/* Decodes a table. A NULL cluster_id accepts any cluster. Returns 0, ERR_FORMAT, ERR_CHECKSUM,
+ * ERR_CONFIG for another cluster's table, or ERR_VERSION for a newer format. */
+int members_decode(struct members *table, const uint8_t cluster_id[16], const uint8_t *p, size_t n,
+		   struct err *e);
+
+/* Reads the `members` file. A missing or corrupt file yields an empty table, because the
+ * cluster can supply it again. Returns 0, ERR_VERSION or a disk error. */
+int members_load(struct members *table, struct disk *disk, const uint8_t cluster_id[16],
+		 struct err *e);
+
+/* Returns the cached table. It is updated in place and valid until node_close(). */
 const struct members *node_members(const struct node *n);
-/* cb from node_tick(), after each change. */
+
+/* Sets the one callback that runs on the event loop after each change of the table. */
 void node_members_watch(struct node *n, void (*cb)(void *arg), void *arg);
-/* May a peer that says it is `id`, with that disk, take part?  0, or ERR_PERM with the
- * reason in words.  As long as no table is known, everybody may. */
+
+/* Decides whether a peer with this node ID and disk ID may connect. Returns 0 or ERR_PERM.
+ * While no table is known, every peer passes. */
 int node_admit(struct node *n, uint64_t id, const uint8_t disk_id[16], struct err *e);
-/* The disk with which `id` was last turned away since this node started, because
- * another one is in its row; NULL: none. */
+
+/* Returns the 16-byte disk ID with which node `id` was last rejected for a disk mismatch, or
+ * NULL. */
 const uint8_t *node_knocked(const struct node *n, uint64_t id);
-/* Ask again now. */
+
+/* Schedules a refresh for the next tick. */
 void node_members_refresh(struct node *n);
 
-/* For node.c and rpc.c. */
+/* Loads the saved table during node_open(). Fails like node_table_load(). */
 int members_open(struct node *n, struct err *e);
+
+/* Announces the table's epoch to a newly connected peer. */
 void members_on_up(struct node *n, uint64_t peer);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */

@@ -102,7 +102,7 @@ int members_load(struct members *table, struct disk *disk, const uint8_t cluster
 		rv = members_decode(table, cluster_id, p, len, e);
 	free(p);
 	if (rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_CONFIG) {
-		log_event(LOG_WARN, "node_table_corrupt", "why=%s", log_quote(e->msg));
+		log_event(LOG_WARN, "node_table_corrupt", "reason=%s", log_quote(e->msg));
 		return 0;
 	}
 	return rv ? err_wrap(e, "members") : 0;

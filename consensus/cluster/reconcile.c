@@ -300,7 +300,7 @@ static void abandon_move(struct reconcile *r, uint32_t shard, const char *reason
 {
 	struct reconcile_wish *request = &r->wish[shard];
 
-	log_event(LOG_WARN, "placement_abandoned", "shard=%u from=%u to=%u why=%s", shard,
+	log_event(LOG_WARN, "placement_abandoned", "shard=%u from=%u to=%u reason=%s", shard,
 		  request->from, request->to, log_quote(reason));
 	memset(request, 0, sizeof *request);
 }
@@ -487,7 +487,7 @@ static void execute_step(struct reconcile *r, const struct place_step *s, bool m
 	r->steps++;
 	r->waiting++;
 	metric_add(M_PLACE_STEPS, 1);
-	log_event(LOG_INFO, "placement_step", "op=%s shard=%u node=%u from=%u why=%s",
+	log_event(LOG_INFO, "placement_step", "op=%s shard=%u node=%u from=%u reason=%s",
 		  place_op_name(s->op), s->shard, s->node, s->from, log_quote(s->why));
 	r->ops->step(r->arg, s, r->world.factor == 1 && managed);
 }
@@ -543,7 +543,7 @@ static void plan_and_execute(struct reconcile *r, uint64_t now_ms, const struct 
 		keep_only_additions(&r->plan);
 	metric_set(M_PLACE_STUCK, r->plan.n_stuck);
 	if (r->plan.n_stuck)
-		log_event(LOG_DEBUG, "placement_stuck", "shards=%u shard=%u why=%s",
+		log_event(LOG_DEBUG, "placement_stuck", "shards=%u shard=%u reason=%s",
 			  r->plan.n_stuck, r->plan.stuck[0].shard, log_quote(r->plan.stuck[0].why));
 	if (!n && !r->plan.n) {
 		release_completed_requests(r);
@@ -567,8 +567,8 @@ void reconcile_stepped(struct reconcile *r, uint32_t round, const struct place_s
 		r->failed++;
 		/* ERR_BUSY is normal while the target node creates its empty replica. */
 		log_event(status == ERR_BUSY ? LOG_DEBUG : LOG_WARN, "placement_step_failed",
-			  "op=%s shard=%u node=%u code=%s why=%s", place_op_name(s->op), s->shard,
-			  s->node, err_name(status), log_quote(reason));
+			  "op=%s shard=%u node=%u code=%s reason=%s", place_op_name(s->op),
+			  s->shard, s->node, err_name(status), log_quote(reason));
 	}
 	if (r->state == RECONCILE_ACT && round == r->round && r->waiting)
 		r->waiting--;

@@ -1,3 +1,4 @@
+/* Builds this node's replica report, and polls the peers for theirs. */
 #include "consensus/cluster/replica_report.h"
 #include "base/alloc.h"
 #include "base/logf.h"
@@ -9,18 +10,18 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define READY_BEHIND 64 /* entries: as for a promotion (docs/decisions/0010) */
+#define READY_LAG_MAX 64 /* entries; the same limit as for a promotion (decision 0010) */
 
 enum { SHARD_BUSY = 1 };
 enum { MEMBER_VOTER = 1, MEMBER_READY = 2 };
 
 struct replica_poller {
-	struct list waiting; /* looks that the one under way answers */
-	struct list late;    /* that came since */
+	struct list waiting; /* callers of the running poll */
+	struct list queued;  /* callers that wait for the next poll */
 	uint32_t round;
-	bool looking;
-	uint64_t asked, deadline_ms;
-	uint64_t silent; /* bits by id: a look ended without their answer */
+	bool polling;
+	uint64_t pending, deadline_ms;
+	uint64_t unresponsive; /* peers that timed out, one bit per node ID */
 	struct placing view;
 };
 
@@ -51,27 +52,27 @@ bool node_lacks(const struct node *n, uint8_t id, uint32_t shard)
 	return p->answered && !(p->holds[shard / 8] >> shard % 8 & 1);
 }
 
-/* ---- this node's own ------------------------------------------------------------- */
+/* ---- Encoding the local report ----------------------------------------------------------- */
 
-static bool is_here(const struct shard *s)
+static bool has_replica(const struct shard *s)
 {
 	return (s->group || s->faulty) && !replica_is_lost(s);
 }
 
-static bool leads(const struct shard *s)
+static bool is_leader(const struct shard *s)
 {
 	return !s->faulty && s->group && s->role == GROUP_LEADER;
 }
 
-static bool is_ready(const struct node *n, const struct group_info *gi, unsigned i)
+static bool is_caught_up(const struct node *n, const struct group_info *gi, unsigned i)
 {
 	uint64_t id = gi->conf.members[i].id;
 
 	return id == node_id(n) || (node_peer(n, id)->connected_ms &&
-				    gi->member_match[i] + READY_BEHIND >= gi->last_index);
+				    gi->member_match[i] + READY_LAG_MAX >= gi->last_index);
 }
 
-static void put_shard(struct node *n, const struct shard *s, struct buf *out)
+static void encode_shard(struct node *n, const struct shard *s, struct buf *out)
 {
 	struct group_info gi;
 	unsigned i;
@@ -86,37 +87,37 @@ static void put_shard(struct node *n, const struct shard *s, struct buf *out)
 
 		buf_u8(out, (uint8_t)m->id);
 		buf_u8(out, (uint8_t)((m->voter ? MEMBER_VOTER : 0) |
-				      (is_ready(n, &gi, i) ? MEMBER_READY : 0)));
+				      (is_caught_up(n, &gi, i) ? MEMBER_READY : 0)));
 		buf_u64(out, m->id == node_id(n) ? gi.last_index : gi.member_match[i]);
 	}
 }
 
-/* Without the type byte. */
-static void put_all(struct node *n, uint32_t round, struct buf *out)
+/* Appends the body of a REPORT_RESPONSE. */
+static void encode_report(struct node *n, uint32_t round, struct buf *out)
 {
-	uint8_t holds[SHARDS_MAX / 8] = { 0 };
+	uint8_t replicas[SHARDS_MAX / 8] = { 0 };
 	uint16_t led = 0;
 	uint32_t i;
 
 	for (i = 0; i < node_shards(n); i++) {
-		if (is_here(node_shard(n, i)))
-			holds[i / 8] |= (uint8_t)(1 << i % 8);
-		if (leads(node_shard(n, i)))
+		if (has_replica(node_shard(n, i)))
+			replicas[i / 8] |= (uint8_t)(1 << i % 8);
+		if (is_leader(node_shard(n, i)))
 			led++;
 	}
 	buf_u32(out, round);
 	buf_put(out, node_config(n)->disk_id, 16);
-	buf_put(out, holds, sizeof holds);
+	buf_put(out, replicas, sizeof replicas);
 	buf_u16(out, led);
 	for (i = 0; led && i < node_shards(n); i++)
-		if (leads(node_shard(n, i)))
-			put_shard(n, node_shard(n, i), out);
+		if (is_leader(node_shard(n, i)))
+			encode_shard(n, node_shard(n, i), out);
 }
 
-/* ---- what one says ------------------------------------------------------------------ */
+/* ---- Merging reports --------------------------------------------------------------------- */
 
-/* Of two that think they lead, the one of the later term does. */
-static bool take_shard(struct placing *pl, uint32_t n_shards, uint64_t from, struct cursor *c)
+/* Merges one shard's report. If two nodes claim the leadership, the higher term wins. */
+static bool merge_shard(struct placing *view, uint32_t n_shards, uint64_t from, struct cursor *c)
 {
 	struct shard_picture p = { .known = true, .leader = (uint8_t)from };
 	uint32_t shard = cursor_u16(c);
@@ -131,7 +132,7 @@ static bool take_shard(struct placing *pl, uint32_t n_shards, uint64_t from, str
 
 		if (!id || id >= NET_NODE_MAX)
 			c->bad = true;
-		/* More than the planner knows: it is left alone. */
+		/* The planner cannot represent this many replicas, so it must skip the shard. */
 		if (p.n == PLACE_REPLICAS_MAX) {
 			p.busy = true;
 			continue;
@@ -143,37 +144,38 @@ static bool take_shard(struct placing *pl, uint32_t n_shards, uint64_t from, str
 	}
 	if (c->bad || shard >= n_shards)
 		return false;
-	if (!pl->shard[shard].known || term > pl->term[shard]) {
-		pl->shard[shard] = p;
-		pl->term[shard] = term;
+	if (!view->shard[shard].known || term > view->term[shard]) {
+		view->shard[shard] = p;
+		view->term[shard] = term;
 	}
 	return true;
 }
 
-bool placing_take(struct placing *pl, uint32_t n_shards, const struct member *m, uint64_t from,
+bool placing_take(struct placing *view, uint32_t n_shards, const struct member *m, uint64_t from,
 		  struct cursor *c)
 {
-	static const uint8_t none[16];
-	struct placing_peer *p = &pl->peer[from];
+	static const uint8_t zero_id[16];
+	struct placing_peer *p = &view->peer[from];
 	const uint8_t *disk = cursor_bytes(c, 16);
-	const uint8_t *holds = cursor_bytes(c, sizeof p->holds);
+	const uint8_t *replicas = cursor_bytes(c, sizeof p->holds);
 	uint16_t led = cursor_u16(c);
 
 	if (c->bad)
 		return false;
-	while (led && take_shard(pl, n_shards, from, c))
+	while (led && merge_shard(view, n_shards, from, c))
 		led--;
 	if (led || !cursor_done(c))
 		return false;
-	/* Of the disk that belongs to the node, or there is nothing to conclude. */
-	if (!memcmp(disk, none, 16) || !member_has_disk(m) || !memcmp(disk, m->disk_id, 16)) {
-		memcpy(p->holds, holds, sizeof p->holds);
+	/* A missing replica is meaningful only if the report is about the node's registered
+	 * disk. */
+	if (!memcmp(disk, zero_id, 16) || !member_has_disk(m) || !memcmp(disk, m->disk_id, 16)) {
+		memcpy(p->holds, replicas, sizeof p->holds);
 		p->answered = true;
 	}
 	return true;
 }
 
-static void take_all(struct node *n, uint64_t from, struct cursor *c)
+static void merge_report(struct node *n, uint64_t from, struct cursor *c)
 {
 	if (!placing_take(&state_of(n)->view, node_shards(n), &node_members(n)->m[from], from, c))
 		node_log_malformed(from, MSG_REPORT_RESPONSE);
@@ -188,98 +190,100 @@ static void on_request(void *arg, uint64_t peer, struct cursor *c)
 	if (!cursor_done(c))
 		return;
 	msg = node_message_begin(n, MSG_REPORT_RESPONSE);
-	put_all(n, round, msg);
+	encode_report(n, round, msg);
 	node_message_send(n, peer);
 }
 
 static void on_response(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
-	struct replica_poller *pl = state_of(n);
+	struct replica_poller *poller = state_of(n);
 
-	pl->silent &= ~(1ull << peer); /* Even a late response shows that the peer is alive. */
-	if (cursor_u32(c) != pl->round || !pl->looking || !(pl->asked >> peer & 1))
+	poller->unresponsive &= ~(1ull
+				  << peer); /* Even a late response shows that the peer is alive. */
+	if (cursor_u32(c) != poller->round || !poller->polling || !(poller->pending >> peer & 1))
 		return;
-	pl->asked &= ~(1ull << peer);
-	take_all(n, peer, c);
+	poller->pending &= ~(1ull << peer);
+	merge_report(n, peer, c);
 }
 
-/* ---- a look -------------------------------------------------------------------------- */
+/* ---- Polling ----------------------------------------------------------------------------- */
 
-static void begin(struct node *n, uint64_t now_ms)
+static void start_poll(struct node *n, uint64_t now_ms)
 {
-	struct replica_poller *pl = state_of(n);
+	struct replica_poller *poller = state_of(n);
 	struct cursor c;
 	uint64_t id;
 	struct buf *msg;
 
-	pl->looking = true;
-	pl->round++;
-	pl->asked = node_reach(n) & ~(1ull << node_id(n));
-	pl->deadline_ms = now_ms + PLACING_WAIT_MS;
-	memset(pl->view.peer, 0, sizeof pl->view.peer);
-	memset(pl->view.shard, 0, sizeof pl->view.shard);
+	poller->polling = true;
+	poller->round++;
+	poller->pending = node_reach(n) & ~(1ull << node_id(n));
+	poller->deadline_ms = now_ms + PLACING_WAIT_MS;
+	memset(poller->view.peer, 0, sizeof poller->view.peer);
+	memset(poller->view.shard, 0, sizeof poller->view.shard);
 	/* Process the local report like a response from a peer. */
 	msg = node_message_begin(n, MSG_REPORT_RESPONSE);
-	put_all(n, 0, msg);
+	encode_report(n, 0, msg);
 	c = cursor_of(msg->data + 1, msg->len - 1);
 	cursor_u32(&c);
-	take_all(n, node_id(n), &c);
+	merge_report(n, node_id(n), &c);
 	for (id = 1; id < NET_NODE_MAX; id++) {
-		if (!(pl->asked >> id & 1))
+		if (!(poller->pending >> id & 1))
 			continue;
 		msg = node_message_begin(n, MSG_REPORT_REQUEST);
-		buf_u32(msg, pl->round);
+		buf_u32(msg, poller->round);
 		if (node_message_send(n, id))
-			pl->asked &= ~(1ull << id);
+			poller->pending &= ~(1ull << id);
 	}
 }
 
-void node_look(struct node *n, struct node_look *l)
+void node_look(struct node *n, struct node_look *request)
 {
-	list_append(&state_of(n)->late, &l->link);
+	list_append(&state_of(n)->queued, &request->link);
 	node_request_tick(n);
 	node_request_poll(n);
 }
 
-void node_look_cancel(struct node *n, struct node_look *l)
+void node_look_cancel(struct node *n, struct node_look *request)
 {
 	(void)n;
-	list_remove(&l->link);
+	list_remove(&request->link);
 }
 
 static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
-	struct replica_poller *pl = state_of(n);
+	struct replica_poller *poller = state_of(n);
 	struct list *it;
 
-	pl->asked &= node_reach(n);
-	if (pl->looking && (!(pl->asked & ~pl->silent) || now_ms >= pl->deadline_ms)) {
-		pl->looking = false;
-		if (pl->asked & ~pl->silent)
+	poller->pending &= node_reach(n);
+	if (poller->polling &&
+	    (!(poller->pending & ~poller->unresponsive) || now_ms >= poller->deadline_ms)) {
+		poller->polling = false;
+		if (poller->pending & ~poller->unresponsive)
 			log_event(LOG_INFO, "replica_report_timeout", "peers=%016" PRIx64,
-				  pl->asked & ~pl->silent);
-		pl->silent |= pl->asked;
-		while ((it = list_pop(&pl->waiting))) {
-			struct node_look *l = container_of(it, struct node_look, link);
+				  poller->pending & ~poller->unresponsive);
+		poller->unresponsive |= poller->pending;
+		while ((it = list_pop(&poller->waiting))) {
+			struct node_look *request = container_of(it, struct node_look, link);
 
-			l->cb(l);
+			request->cb(request);
 		}
 	}
-	if (pl->looking || list_empty(&pl->late))
+	if (poller->polling || list_empty(&poller->queued))
 		return;
-	while ((it = list_pop(&pl->late)))
-		list_append(&pl->waiting, it);
-	begin(n, now_ms);
+	while ((it = list_pop(&poller->queued)))
+		list_append(&poller->waiting, it);
+	start_poll(n, now_ms);
 }
 
-/* On a new link it may be another program. */
+/* A peer that reconnects may have restarted, so polls wait for it again. */
 static void on_peer_up(void *arg, uint64_t peer)
 {
 	struct node *n = arg;
 
-	state_of(n)->silent &= ~(1ull << peer);
+	state_of(n)->unresponsive &= ~(1ull << peer);
 }
 
 static void on_close(void *arg)
@@ -298,7 +302,7 @@ struct replica_poller *replica_poller_create(struct node *n)
 	struct replica_poller *state = xcalloc(1, sizeof *state);
 
 	list_init(&state->waiting);
-	list_init(&state->late);
+	list_init(&state->queued);
 	node_register(n, &handlers, n);
 	node_register_message(n, MSG_REPORT_REQUEST, on_request, n);
 	node_register_message(n, MSG_REPORT_RESPONSE, on_response, n);

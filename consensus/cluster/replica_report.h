@@ -1,40 +1,45 @@
-/* What all nodes say of their replicas, gathered for the planner: one question to each
- * peer, one answer from each.  Whoever let one look wait to its end, and has said nothing
- * since, is asked and not waited for: one hung node does not make every look slow.
+/* Polls all nodes for the state of their replicas, and merges the reports into a cluster view
+ * for the placement planner. A peer that timed out is still polled, but not awaited until it
+ * responds again, so one hung node does not delay every poll.
  *
- * Messages between nodes, after the type byte, little endian:
- *   ASK   round u32
- *   ARE   round u32, disk id 16, replicas 32 (bit by shard), shards that the sender
- *         leads u16, then for each: shard u16, term u64, flags u8 (1: a change or
- *         hand-over is under way), members u8, and per member: id u8, flags u8 (1
- *         voter, 2 near the end of the log and connected), match u64 */
+ * Peer messages, little-endian, after the type byte:
+ *   REPORT_REQUEST   round u32
+ *   REPORT_RESPONSE  round u32, disk ID (16 bytes), bitmap of local replicas (32 bytes),
+ *                    number of led shards u16
+ *     per led shard  shard u16, term u64, flags u8 (1: change or transfer in progress),
+ *                    number of replicas u8
+ *     per replica    node ID u8, flags u8 (1: voter, 2: connected and caught up),
+ *                    match index u64 */
 #ifndef QUIPU_CONSENSUS_CLUSTER_REPLICA_REPORT_H
 #define QUIPU_CONSENSUS_CLUSTER_REPLICA_REPORT_H
 
 #include "base/list.h"
 #include "consensus/cluster/reconcile.h"
 
-#define PLACING_WAIT_MS 3000 /* for answers; who is silent is left out */
+#define PLACING_WAIT_MS 3000
 
 struct node;
 
-/* The struct is the caller's and stays put until cb, which runs once, from
- * node_tick(), or until node_look_cancel(). */
+/* A request for a fresh cluster view. The caller owns it, and keeps it valid until `cb` runs
+ * from node_tick() or the request is cancelled. */
 struct node_look {
-	void (*cb)(struct node_look *l);
+	void (*cb)(struct node_look *request);
 	void *arg;
 	struct list link;
 };
-void node_look(struct node *n, struct node_look *l);
-void node_look_cancel(struct node *n, struct node_look *l);
-/* As of the last look. */
+void node_look(struct node *n, struct node_look *request);
+void node_look_cancel(struct node *n, struct node_look *request);
+
+/* Returns the report on `shard` from the latest poll. */
 const struct shard_picture *node_picture(const struct node *n, uint32_t shard);
-/* Did the node answer the last look, and say that it has no replica of the shard? */
+
+/* Returns true if node `id` responded to the latest poll and has no replica of `shard`. */
 bool node_lacks(const struct node *n, uint8_t id, uint32_t shard);
-/* Nodes that this one can reach, itself included; bits by id. */
+
+/* Returns this node and its connected peers, one bit per node ID. */
 uint64_t node_reach(const struct node *n);
 
-/* For node.c and rpc.c. */
+/* The cluster view and its decoder are exposed for fuzzing. */
 struct placing_peer {
 	bool answered;
 	uint8_t holds[SHARDS_MAX / 8];
@@ -46,9 +51,10 @@ struct placing {
 	uint64_t term[SHARDS_MAX];
 };
 
-/* What `from`, whose row is `m`, says (ARE, from behind the round on).  false:
- * malformed; what was good before that is taken. */
-bool placing_take(struct placing *pl, uint32_t n_shards, const struct member *m, uint64_t from,
+/* Merges the report of node `from`, whose node table entry is `row`. The cursor starts after
+ * the round number. Returns false if the report is malformed; shards decoded before the error
+ * remain merged. */
+bool placing_take(struct placing *view, uint32_t n_shards, const struct member *row, uint64_t from,
 		  struct cursor *c);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */

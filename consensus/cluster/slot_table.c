@@ -7,7 +7,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define SLOTS_ASK_MS 500
+#define REQUEST_INTERVAL_MS 500
 
 struct slot_table {
 	uint16_t shards[SLOT_COUNT];
@@ -40,8 +40,8 @@ int slot_table_load(struct node *n, struct err *e)
 		return 0;
 	if (get_u32(row + 4) != node_shards(n))
 		return err_set(e, ERR_CONFIG,
-			       "this cluster was made with %u shards, the "
-			       "configuration (shards.count) says %u",
+			       "the cluster was created with %u shards, but shards.count is "
+			       "%u",
 			       get_u32(row + 4), node_shards(n));
 	state_of(n)->epoch = get_u32(row);
 	for (i = 0; i < SLOT_COUNT; i++)
@@ -49,7 +49,7 @@ int slot_table_load(struct node *n, struct err *e)
 	return 0;
 }
 
-/* A node without shard 0 has the slot table from anybody who has one. */
+/* A node without a healthy metadata shard requests the table from its peers in turn. */
 static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
@@ -67,7 +67,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 		if (node_message_send(n, peer))
 			continue;
 		state_of(n)->last_peer = peer;
-		state_of(n)->next_request_ms = now_ms + SLOTS_ASK_MS;
+		state_of(n)->next_request_ms = now_ms + REQUEST_INTERVAL_MS;
 		return;
 	}
 }
@@ -93,22 +93,20 @@ static void on_response(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
 	uint32_t epoch = cursor_u32(c), shards = cursor_u32(c), i;
-	struct cursor look = *c;
+	struct cursor lookahead = *c;
 
 	if (c->bad || cursor_left(c) != 2 * SLOT_COUNT || epoch <= state_of(n)->epoch)
 		return;
 	if (shards != node_shards(n)) {
 		struct err e = { 0 };
 
-		err_set(&e, ERR_CONFIG,
-			"node %" PRIu64 " has %u shards, the configuration "
-			"(shards.count) says %u",
+		err_set(&e, ERR_CONFIG, "node %" PRIu64 " has %u shards, but shards.count is %u",
 			peer, shards, node_shards(n));
 		node_fatal(n, &e);
 		return;
 	}
 	for (i = 0; i < SLOT_COUNT; i++)
-		if (cursor_u16(&look) >= node_shards(n))
+		if (cursor_u16(&lookahead) >= node_shards(n))
 			return;
 	for (i = 0; i < SLOT_COUNT; i++)
 		state_of(n)->shards[i] = cursor_u16(c);

@@ -197,7 +197,7 @@ static void on_file_written(struct disk_work *w)
 	node_work_finished(n);
 	s->save.running = false;
 	if (s->save.status)
-		log_event(LOG_WARN, "clock_file_failed", "why=%s", log_quote(s->save.err.msg));
+		log_event(LOG_WARN, "clock_file_failed", "reason=%s", log_quote(s->save.err.msg));
 }
 
 static void save_if_due(struct node *n, uint64_t now_ms)
@@ -259,7 +259,7 @@ void time_sync_load(struct node *n)
 	if (!rv)
 		raise_ceiling(s, file.ceiling);
 	else if (rv != ERR_NOT_FOUND)
-		log_event(LOG_WARN, "clock_file_failed", "why=%s", log_quote(e.msg));
+		log_event(LOG_WARN, "clock_file_failed", "reason=%s", log_quote(e.msg));
 	if (file.floor_ms)
 		s->time.floor = (int64_t)(file.floor_ms - s->opened_ms);
 	if (saved_ms && saved_ms <= CLOCK_UNIX_MAX_MS)
@@ -285,7 +285,7 @@ static void report_status(struct time_sync *s, uint64_t now_ms)
 	if (skewed && !s->logged_skew)
 		log_event(LOG_WARN, "clock_skewed", "skew_ms=%" PRId64, skew);
 	if (suspension && !s->logged_suspension)
-		log_event(LOG_WARN, "expiry_suspended", "skew_ms=%" PRId64 " why=%s resume=%s",
+		log_event(LOG_WARN, "expiry_suspended", "skew_ms=%" PRId64 " reason=%s resume=%s",
 			  skew, log_quote(suspension),
 			  "\"correct the clock or, if it is right, run: quipuctl clock accept\"");
 	if (!suspension && s->logged_suspension)

@@ -1,3 +1,4 @@
+/* Runs consistency checks: the replica's side, the leader's side, and requests from operators. */
 #include "consensus/replica/consistency.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -13,44 +14,44 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define VERIFY_WAIT_MS 15000 /* for the leader's answer, all tries together */
+#define VERIFY_WAIT_MS 15000 /* timeout for the leader's response, including its retries */
 
-struct compare_asker {
-	uint64_t peer, id; /* peer 0: of this node */
-	uint32_t link;
+struct requester {
+	uint64_t peer, id; /* `peer` is 0 for a local request */
+	uint32_t connection;
 };
-struct compare_run {
-	uint64_t id, index, term, begun_ms;
-	unsigned tries, n_askers;
-	bool again; /* somebody was past it */
+struct check_run {
+	uint64_t id, index, term, started_ms;
+	unsigned tries, n_requesters;
+	bool retry; /* a replica had already passed the index */
 	struct compare_poll poll;
-	struct compare_asker askers[COMPARE_ASKERS_MAX];
+	struct requester requesters[COMPARE_ASKERS_MAX];
 };
 
-/* A call of this node. */
-struct verify {
-	struct list link;	  /* state_of(node)->verifies */
-	struct node_verify *call; /* NULL: given up */
+/* A local node_verify() request. */
+struct verify_request {
+	struct list link;	  /* in consistency_checker.verifies */
+	struct node_verify *call; /* NULL if cancelled */
 	uint64_t id, peer, due_ms;
 	bool done;
 	int status;
 	struct compare_result result;
 };
 
-struct compare_shard {
-	struct compare_run *run; /* of the leader; NULL: none */
-	uint64_t next_ms;	 /* by itself, not before */
-	/* As a member: to be told when it is applied. */
-	uint64_t want_index, want_run, want_peer;
-	/* What was told last, to whom, in which run. */
-	uint64_t told_run, told_peer;
+struct shard_check {
+	struct check_run *run; /* the check that this leader runs, or NULL */
+	uint64_t next_ms;      /* time of the next periodic check */
+	/* The request to respond to once pending_index has been applied. */
+	uint64_t pending_index, pending_run, pending_peer;
+	/* The last request to which this replica responded. */
+	uint64_t reported_run, reported_peer;
 };
 
 struct consistency_checker {
-	uint64_t every_ms; /* 0: only when asked */
+	uint64_t interval_ms; /* 0 disables periodic checks */
 	uint64_t next_run, next_id;
-	struct list verifies; /* node_verify calls that wait */
-	struct compare_shard shards[];
+	struct list verifies; /* pending node_verify() requests */
+	struct shard_check shards[];
 };
 
 static struct consistency_checker *state_of(const struct node *n)
@@ -58,26 +59,26 @@ static struct consistency_checker *state_of(const struct node *n)
 	return node_modules(n)->consistency_checker;
 }
 
-static struct compare_shard *shard_state(const struct shard *s)
+static struct shard_check *shard_state(const struct shard *s)
 {
 	return &state_of(s->node)->shards[s->id];
 }
 
-/* ---- at the member ------------------------------------------------------------------ */
+/* ---- Replica ----------------------------------------------------------------------------- */
 
-static void told(struct shard *s, uint64_t peer, const struct compare_roots *r);
+static void record_hashes(struct shard *s, uint64_t peer, const struct compare_roots *r);
 
-static void tell(struct shard *s, uint64_t peer, uint64_t run, bool past)
+static void report_hashes(struct shard *s, uint64_t peer, uint64_t run, bool index_passed)
 {
 	struct node *n = s->node;
-	struct compare_roots r = { .shard = s->id, .run = run, .past = past };
+	struct compare_roots r = { .shard = s->id, .run = run, .past = index_passed };
 	struct buf *msg;
 
 	store_roots(s->store, &r.roots);
-	shard_state(s)->told_run = run;
-	shard_state(s)->told_peer = peer;
+	shard_state(s)->reported_run = run;
+	shard_state(s)->reported_peer = peer;
 	if (!peer) {
-		told(s, node_id(n), &r);
+		record_hashes(s, node_id(n), &r);
 		return;
 	}
 	msg = node_message_begin(n, MSG_HASH_RESPONSE);
@@ -85,27 +86,27 @@ static void tell(struct shard *s, uint64_t peer, uint64_t run, bool past)
 	node_message_send(n, peer);
 }
 
-/* Tell now, or when the entry is applied. */
-static void want(struct shard *s, uint64_t peer, uint64_t run, uint64_t index)
+/* Reports the hashes now, or as soon as `index` has been applied. */
+static void report_at_index(struct shard *s, uint64_t peer, uint64_t run, uint64_t index)
 {
-	uint64_t at = store_meta(s->store)->applied_index;
+	uint64_t applied = store_meta(s->store)->applied_index;
 
-	shard_state(s)->want_index = 0;
-	if (at >= index) {
-		tell(s, peer, run, at > index);
+	shard_state(s)->pending_index = 0;
+	if (applied >= index) {
+		report_hashes(s, peer, run, applied > index);
 		return;
 	}
-	shard_state(s)->want_index = index;
-	shard_state(s)->want_run = run;
-	shard_state(s)->want_peer = peer;
+	shard_state(s)->pending_index = index;
+	shard_state(s)->pending_run = run;
+	shard_state(s)->pending_peer = peer;
 }
 
 void compare_applied(struct shard *s, uint64_t index)
 {
-	if (shard_state(s)->want_index != index)
+	if (shard_state(s)->pending_index != index)
 		return;
-	shard_state(s)->want_index = 0;
-	tell(s, shard_state(s)->want_peer, shard_state(s)->want_run, false);
+	shard_state(s)->pending_index = 0;
+	report_hashes(s, shard_state(s)->pending_peer, shard_state(s)->pending_run, false);
 }
 
 static void on_hash_request(void *arg, uint64_t peer, struct cursor *c)
@@ -118,25 +119,26 @@ static void on_hash_request(void *arg, uint64_t peer, struct cursor *c)
 		node_log_malformed(peer, MSG_HASH_REQUEST);
 		return;
 	}
-	/* Who cannot say is silent, and not judged. */
+	/* A replica that cannot respond is left out of the comparison. */
 	if (shard_works(node_shard(n, shard)) && !replica_is_retiring(node_shard(n, shard)))
-		want(node_shard(n, shard), peer, run, index);
+		report_at_index(node_shard(n, shard), peer, run, index);
 }
 
-static void stop(struct shard *s, enum compare_verdict verdict)
+static void stop_replica(struct shard *s, enum compare_verdict verdict)
 {
-	struct err why = { 0 };
+	struct err reason = { 0 };
 
 	if (verdict == COMPARE_DIFFERS)
-		err_set(&why, ERR_DAMAGED, "a majority of the replicas holds something else");
+		err_set(&reason, ERR_DAMAGED,
+			"the replica differs from the majority of the replicas");
 	else
-		err_set(&why, ERR_DAMAGED,
-			"no majority of the replicas holds the same: say which "
-			"one is believed (quipuctl repair)");
-	shard_leave(s, verdict == COMPARE_DIFFERS ? FAULT_STATE : FAULT_UNSURE, &why);
+		err_set(&reason, ERR_DAMAGED,
+			"the replicas have diverged and no majority agrees; choose "
+			"the authoritative one with quipuctl repair");
+	shard_leave(s, verdict == COMPARE_DIFFERS ? FAULT_STATE : FAULT_UNSURE, &reason);
 }
 
-static void on_verdict(void *arg, uint64_t peer, struct cursor *c)
+static void on_mismatch(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
 	uint32_t shard = cursor_u32(c);
@@ -150,24 +152,25 @@ static void on_verdict(void *arg, uint64_t peer, struct cursor *c)
 		return;
 	}
 	s = node_shard(n, shard);
-	/* Only the leader judges, and only what it was told. */
+	/* Accept a mismatch only from the current leader, and only for the hashes last sent to
+	 * it. */
 	if (shard_works(s) && s->leader == peer && s->role != GROUP_LEADER &&
-	    shard_state(s)->told_peer == peer && shard_state(s)->told_run == run)
-		stop(s, verdict);
+	    shard_state(s)->reported_peer == peer && shard_state(s)->reported_run == run)
+		stop_replica(s, verdict);
 }
 
-/* ---- at the leader ------------------------------------------------------------------ */
+/* ---- Leader ------------------------------------------------------------------------------ */
 
-static void verified(struct node *n, const struct compare_asker *a, int status,
-		     const struct compare_result *res)
+static void deliver_result(struct node *n, const struct requester *requester, int status,
+			   const struct compare_result *res)
 {
 	struct buf *msg;
 
-	if (!a->peer) {
+	if (!requester->peer) {
 		LIST_FOREACH(it, &state_of(n)->verifies) {
-			struct verify *v = container_of(it, struct verify, link);
+			struct verify_request *v = container_of(it, struct verify_request, link);
 
-			if (v->id != a->id || v->peer)
+			if (v->id != requester->id || v->peer)
 				continue;
 			v->done = true;
 			v->status = status;
@@ -176,35 +179,35 @@ static void verified(struct node *n, const struct compare_asker *a, int status,
 		}
 		return;
 	}
-	if (node_peer(n, a->peer)->connection != a->link)
+	if (node_peer(n, requester->peer)->connection != requester->connection)
 		return;
 	msg = node_message_begin(n, MSG_VERIFY_RESPONSE);
-	buf_u64(msg, a->id);
+	buf_u64(msg, requester->id);
 	buf_u32(msg, (uint32_t)status);
 	compare_result_put(msg, res);
-	node_message_send(n, a->peer);
+	node_message_send(n, requester->peer);
 }
 
-static void run_end(struct shard *s, int status, const struct compare_result *res)
+static void finish_run(struct shard *s, int status, const struct compare_result *res)
 {
 	static const struct compare_result none;
-	struct compare_run *r = shard_state(s)->run;
+	struct check_run *r = shard_state(s)->run;
 	unsigned i;
 
 	shard_state(s)->run = NULL;
-	for (i = 0; i < r->n_askers; i++)
-		verified(s->node, &r->askers[i], status, res ? res : &none);
+	for (i = 0; i < r->n_requesters; i++)
+		deliver_result(s->node, &r->requesters[i], status, res ? res : &none);
 	free(r);
 }
 
 void compare_gone(struct shard *s)
 {
-	shard_state(s)->want_index = shard_state(s)->told_run = 0;
+	shard_state(s)->pending_index = shard_state(s)->reported_run = 0;
 	if (shard_state(s)->run)
-		run_end(s, ERR_NOT_LEADER, NULL);
+		finish_run(s, ERR_NOT_LEADER, NULL);
 }
 
-static void ids(uint64_t bits, char out[128])
+static void format_node_ids(uint64_t bits, char out[128])
 {
 	size_t at = 0;
 	unsigned i;
@@ -216,7 +219,7 @@ static void ids(uint64_t bits, char out[128])
 			at += (size_t)snprintf(out + at, 128 - at, "%s%u", at ? "," : "", i);
 }
 
-static void say(struct shard *s, uint64_t peer, uint64_t run, enum compare_verdict v)
+static void send_mismatch(struct shard *s, uint64_t peer, uint64_t run, enum compare_verdict v)
 {
 	struct node *n = s->node;
 	struct buf *msg = node_message_begin(n, MSG_HASH_MISMATCH);
@@ -227,34 +230,34 @@ static void say(struct shard *s, uint64_t peer, uint64_t run, enum compare_verdi
 	node_message_send(n, peer);
 }
 
-static void act(struct shard *s, uint64_t run, const struct compare_result *res)
+static void enforce_result(struct shard *s, uint64_t run, const struct compare_result *res)
 {
 	struct node *n = s->node;
 	char same[128], differ[128], silent[128];
-	uint64_t who = res->split ? res->same | res->differ : res->differ, peer;
+	uint64_t to_stop = res->split ? res->same | res->differ : res->differ, peer;
 	enum compare_verdict v = res->split ? COMPARE_SPLIT : COMPARE_DIFFERS;
 
 	metric_add(M_CONSISTENCY_CHECKS, 1);
-	if (!who)
+	if (!to_stop)
 		return;
 	metric_add(M_CONSISTENCY_MISMATCHES, 1);
-	ids(res->same, same);
-	ids(res->differ, differ);
-	ids(res->silent, silent);
+	format_node_ids(res->same, same);
+	format_node_ids(res->differ, differ);
+	format_node_ids(res->silent, silent);
 	log_event(LOG_ERROR, res->split ? "replicas_diverged" : "replicas_differ",
-		  "shard=%u index=%" PRIu64 " same=%s differ=%s silent=%s", s->id, res->index, same,
-		  differ, silent);
+		  "shard=%u index=%" PRIu64 " same=%s differ=%s unresponsive=%s", s->id, res->index,
+		  same, differ, silent);
 	for (peer = 1; peer < NET_NODE_MAX; peer++)
-		if (who >> peer & 1 && peer != node_id(n))
-			say(s, peer, run, v);
-	if (who >> node_id(n) & 1)
-		stop(s, v);
+		if (to_stop >> peer & 1 && peer != node_id(n))
+			send_mismatch(s, peer, run, v);
+	if (to_stop >> node_id(n) & 1)
+		stop_replica(s, v);
 }
 
-static void ask_all(struct shard *s)
+static void request_hashes(struct shard *s)
 {
 	struct node *n = s->node;
-	struct compare_run *r = shard_state(s)->run;
+	struct check_run *r = shard_state(s)->run;
 	const struct group_conf *conf = group_conf(s->group);
 	struct group_info gi;
 	uint64_t run, index;
@@ -265,7 +268,7 @@ static void ask_all(struct shard *s)
 	run = r->id = ++state_of(n)->next_run;
 	index = r->index = gi.last_index;
 	r->term = s->term;
-	r->again = false;
+	r->retry = false;
 	memset(&r->poll, 0, sizeof r->poll);
 	for (i = 0; i < conf->n; i++) {
 		r->poll.of[i].id = conf->members[i].id;
@@ -283,31 +286,32 @@ static void ask_all(struct shard *s)
 		buf_u64(msg, index);
 		node_message_send(n, id);
 	}
-	want(s, 0, run, index); /* may end it */
+	report_at_index(s, 0, run, index);
 }
 
-/* 0: it runs, and the asker is told. */
-static int begin(struct shard *s, const struct compare_asker *a, uint64_t now_ms)
+/* Starts a check or joins the running one. On success, `requester`, if not NULL, later receives
+ * the result. */
+static int start_check(struct shard *s, const struct requester *requester, uint64_t now_ms)
 {
-	struct compare_run *r = shard_state(s)->run;
+	struct check_run *r = shard_state(s)->run;
 	bool fresh = !r;
 
 	if (!shard_works(s) || s->role != GROUP_LEADER || node_is_stopping(s->node))
 		return ERR_NOT_LEADER;
-	if (!group_conf(s->group)->n || (r && r->n_askers == COMPARE_ASKERS_MAX))
+	if (!group_conf(s->group)->n || (r && r->n_requesters == COMPARE_ASKERS_MAX))
 		return ERR_BUSY;
 	if (fresh) {
 		r = shard_state(s)->run = xcalloc(1, sizeof *r);
-		r->begun_ms = now_ms;
+		r->started_ms = now_ms;
 	}
-	if (a)
-		r->askers[r->n_askers++] = *a;
+	if (requester)
+		r->requesters[r->n_requesters++] = *requester;
 	if (fresh)
-		ask_all(s);
+		request_hashes(s);
 	return 0;
 }
 
-static bool all_told(const struct node *n, const struct compare_run *r)
+static bool all_responded(const struct node *n, const struct check_run *r)
 {
 	unsigned i;
 
@@ -318,32 +322,32 @@ static bool all_told(const struct node *n, const struct compare_run *r)
 	return true;
 }
 
-static void look(struct shard *s, uint64_t now_ms)
+static void advance_check(struct shard *s, uint64_t now_ms)
 {
-	struct compare_run *r = shard_state(s)->run;
+	struct check_run *r = shard_state(s)->run;
 	struct compare_result res;
 	uint64_t id = r->id;
 
 	if (!shard_works(s) || s->role != GROUP_LEADER || s->term != r->term) {
-		run_end(s, ERR_NOT_LEADER, NULL);
+		finish_run(s, ERR_NOT_LEADER, NULL);
 		return;
 	}
-	if (!r->again && !all_told(s->node, r) && now_ms - r->begun_ms < COMPARE_WAIT_MS)
+	if (!r->retry && !all_responded(s->node, r) && now_ms - r->started_ms < COMPARE_WAIT_MS)
 		return;
-	if (r->again && ++r->tries < COMPARE_TRIES) {
-		r->begun_ms = now_ms;
-		ask_all(s);
+	if (r->retry && ++r->tries < COMPARE_TRIES) {
+		r->started_ms = now_ms;
+		request_hashes(s);
 		return;
 	}
 	compare_judge(&r->poll, &res);
 	res.index = r->index;
-	run_end(s, 0, &res);
-	act(s, id, &res);
+	finish_run(s, 0, &res);
+	enforce_result(s, id, &res);
 }
 
-static void told(struct shard *s, uint64_t peer, const struct compare_roots *in)
+static void record_hashes(struct shard *s, uint64_t peer, const struct compare_roots *in)
 {
-	struct compare_run *r = shard_state(s)->run;
+	struct check_run *r = shard_state(s)->run;
 	unsigned i;
 
 	if (!r || in->run != r->id)
@@ -353,7 +357,7 @@ static void told(struct shard *s, uint64_t peer, const struct compare_roots *in)
 	if (i == r->poll.n)
 		return;
 	if (in->past || in->roots.index != r->index) {
-		r->again = true;
+		r->retry = true;
 		return;
 	}
 	r->poll.of[i].told = true;
@@ -369,30 +373,30 @@ static void on_hash_response(void *arg, uint64_t peer, struct cursor *c)
 		node_log_malformed(peer, MSG_HASH_RESPONSE);
 		return;
 	}
-	told(node_shard(n, r.shard), peer, &r);
+	record_hashes(node_shard(n, r.shard), peer, &r);
 }
 
-/* ---- asked for ---------------------------------------------------------------------- */
+/* ---- Operator requests ------------------------------------------------------------------- */
 
 static void on_verify_request(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
 	static const struct compare_result none;
-	struct compare_asker a = { .peer = peer, .link = node_peer(n, peer)->connection };
+	struct requester requester = { .peer = peer, .connection = node_peer(n, peer)->connection };
 	uint32_t shard;
 	int rv;
 
-	a.id = cursor_u64(c);
+	requester.id = cursor_u64(c);
 	shard = cursor_u32(c);
 	if (!cursor_done(c) || shard >= node_shards(n)) {
 		node_log_malformed(peer, MSG_VERIFY_REQUEST);
 		return;
 	}
-	rv = begin(node_shard(n, shard), &a, node_now_ms(n));
+	rv = start_check(node_shard(n, shard), &requester, node_now_ms(n));
 	if (rv == ERR_NOT_LEADER)
 		lead_redirect(n, node_shard(n, shard), peer);
 	if (rv)
-		verified(n, &a, rv, &none);
+		deliver_result(n, &requester, rv, &none);
 }
 
 static void on_verify_response(void *arg, uint64_t peer, struct cursor *c)
@@ -407,7 +411,7 @@ static void on_verify_response(void *arg, uint64_t peer, struct cursor *c)
 		return;
 	}
 	LIST_FOREACH(it, &state_of(n)->verifies) {
-		struct verify *v = container_of(it, struct verify, link);
+		struct verify_request *v = container_of(it, struct verify_request, link);
 
 		if (v->id != id || v->peer != peer || v->done)
 			continue;
@@ -420,14 +424,14 @@ static void on_verify_response(void *arg, uint64_t peer, struct cursor *c)
 
 void node_verify(struct node *n, uint32_t shard, struct node_verify *call)
 {
-	struct verify *v = xcalloc(1, sizeof *v);
+	struct verify_request *v = xcalloc(1, sizeof *v);
 	uint64_t now_ms = node_now_ms(n);
-	struct compare_asker a = { .id = ++state_of(n)->next_id };
+	struct requester requester = { .id = ++state_of(n)->next_id };
 	struct shard *s = shard < node_shards(n) ? node_shard(n, shard) : NULL;
 	struct buf *msg;
 
 	v->call = call;
-	v->id = a.id;
+	v->id = requester.id;
 	v->due_ms = now_ms + VERIFY_WAIT_MS;
 	call->priv = v;
 	list_append(&state_of(n)->verifies, &v->link);
@@ -435,7 +439,7 @@ void node_verify(struct node *n, uint32_t shard, struct node_verify *call)
 	if (!s) {
 		v->status = ERR_NOT_FOUND;
 	} else if (s->role == GROUP_LEADER) {
-		v->status = begin(s, &a, now_ms);
+		v->status = start_check(s, &requester, now_ms);
 	} else {
 		v->peer = lead_of(n, s);
 		msg = node_message_begin(n, MSG_VERIFY_REQUEST);
@@ -450,7 +454,7 @@ void node_verify(struct node *n, uint32_t shard, struct node_verify *call)
 
 void node_verify_cancel(struct node *n, struct node_verify *call)
 {
-	struct verify *v = call->priv;
+	struct verify_request *v = call->priv;
 
 	(void)n;
 	v->call = NULL;
@@ -460,10 +464,10 @@ void node_verify_cancel(struct node *n, struct node_verify *call)
 static bool on_poll(void *arg)
 {
 	struct node *n = arg;
-	bool did = false;
+	bool progress = false;
 
 	LIST_FOREACH_SAFE(it, &state_of(n)->verifies) {
-		struct verify *v = container_of(it, struct verify, link);
+		struct verify_request *v = container_of(it, struct verify_request, link);
 
 		if (!v->done)
 			continue;
@@ -471,19 +475,19 @@ static bool on_poll(void *arg)
 		if (v->call)
 			v->call->cb(v->call, v->status, &v->result);
 		free(v);
-		did = true;
+		progress = true;
 	}
-	return did;
+	return progress;
 }
 
-/* ---- for the node ------------------------------------------------------------------- */
+/* ---- Event handlers ---------------------------------------------------------------------- */
 
 static void on_peer_down(void *arg, uint64_t peer)
 {
 	struct node *n = arg;
 
 	LIST_FOREACH(it, &state_of(n)->verifies) {
-		struct verify *v = container_of(it, struct verify, link);
+		struct verify_request *v = container_of(it, struct verify_request, link);
 
 		if (v->peer != peer || v->done)
 			continue;
@@ -493,19 +497,19 @@ static void on_peer_down(void *arg, uint64_t peer)
 	}
 }
 
-/* The first time somewhere in the period, so that shards and restarts spread. */
-static void by_itself(struct shard *s, uint64_t now_ms)
+/* The first check runs at a random point in the interval, which spreads the shards over time. */
+static void start_periodic_check(struct shard *s, uint64_t now_ms)
 {
 	struct node *n = s->node;
-	uint64_t every = state_of(n)->every_ms;
+	uint64_t interval_ms = state_of(n)->interval_ms;
 
 	if (!shard_state(s)->next_ms)
-		shard_state(s)->next_ms = now_ms + rand_below(node_env(n)->rand, every) + 1;
+		shard_state(s)->next_ms = now_ms + rand_below(node_env(n)->rand, interval_ms) + 1;
 	if (now_ms < shard_state(s)->next_ms)
 		return;
-	shard_state(s)->next_ms = now_ms + every;
+	shard_state(s)->next_ms = now_ms + interval_ms;
 	if (s->role == GROUP_LEADER && shard_has_peers(s))
-		begin(s, NULL, now_ms);
+		start_check(s, NULL, now_ms);
 }
 
 static void on_tick(void *arg, uint64_t now_ms)
@@ -514,7 +518,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 	uint32_t i;
 
 	LIST_FOREACH(it, &state_of(n)->verifies) {
-		struct verify *v = container_of(it, struct verify, link);
+		struct verify_request *v = container_of(it, struct verify_request, link);
 
 		if (v->done || now_ms < v->due_ms)
 			continue;
@@ -526,9 +530,9 @@ static void on_tick(void *arg, uint64_t now_ms)
 		struct shard *s = node_shard(n, i);
 
 		if (shard_state(s)->run)
-			look(s, now_ms);
-		else if (state_of(n)->every_ms && shard_works(s) && !node_is_stopping(n))
-			by_itself(s, now_ms);
+			advance_check(s, now_ms);
+		else if (state_of(n)->interval_ms && shard_works(s) && !node_is_stopping(n))
+			start_periodic_check(s, now_ms);
 	}
 }
 
@@ -543,7 +547,7 @@ static void on_close(void *arg)
 		shard_state(node_shard(n, i))->run = NULL;
 	}
 	while ((it = list_pop(&state_of(n)->verifies)))
-		free(container_of(it, struct verify, link));
+		free(container_of(it, struct verify_request, link));
 	free(state_of(n));
 }
 
@@ -554,7 +558,7 @@ uint64_t consistency_last_started(const struct node *n)
 
 uint64_t consistency_last_reported(const struct shard *s)
 {
-	return shard_state(s)->told_run;
+	return shard_state(s)->reported_run;
 }
 
 static const struct subsystem_ops handlers = {
@@ -569,12 +573,12 @@ struct consistency_checker *consistency_checker_create(struct node *n)
 	struct consistency_checker *state =
 		xcalloc(1, sizeof *state + node_shards(n) * sizeof state->shards[0]);
 
-	state->every_ms = node_config(n)->compare_ms;
+	state->interval_ms = node_config(n)->compare_ms;
 	list_init(&state->verifies);
 	node_register(n, &handlers, n);
 	node_register_message(n, MSG_HASH_REQUEST, on_hash_request, n);
 	node_register_message(n, MSG_HASH_RESPONSE, on_hash_response, n);
-	node_register_message(n, MSG_HASH_MISMATCH, on_verdict, n);
+	node_register_message(n, MSG_HASH_MISMATCH, on_mismatch, n);
 	node_register_message(n, MSG_VERIFY_REQUEST, on_verify_request, n);
 	node_register_message(n, MSG_VERIFY_RESPONSE, on_verify_response, n);
 	return state;

@@ -1,19 +1,14 @@
-/* Replicas of a shard are compared while they run: what each holds at the same applied
- * index, in a few numbers (store_roots).  Internal to consensus/.
+/* Online consistency check, which compares the hashes of a shard's replicas at one applied
+ * index.
  *
- *   leader                                  each member
- *   index: the newest entry of its log
- *   ASK  shard, run, index        ------>   when just that is applied
- *                                 <------   ROOTS what it holds, or that it is past it
- *   all told, or COMPARE_WAIT_MS over
- *   VERDICT to who is to stop     ------>
+ * The leader requests the hashes at its last log index. Each replica responds when it has
+ * applied exactly that entry. A replica normally cannot be further ahead, because later entries
+ * follow the request on the same connection. The leader evaluates the responses once all have
+ * arrived or the timeout has expired, and ignores replicas that did not respond.
  *
- * Nobody can apply the leader's newest entry before it was asked, for the leader commits
- * it later, over the same link; where nothing is under way all hold still.  What a
- * majority of the voters has is right: who has something else is damaged (FAULT_STATE)
- * and is repaired from the others, the leader too.  Where no majority can agree any
- * more, nobody is right: all replicas stop (FAULT_UNSURE), and an operator says which
- * one is believed (node_repair).  A replica that says nothing is not judged. */
+ * A replica that differs from a majority of the voters, even the leader, is treated as corrupt
+ * and repaired. If no majority can agree, the replicas have diverged: they all stop until an
+ * operator chooses the authoritative one with node_trust_replica(). */
 #ifndef QUIPU_CONSENSUS_REPLICA_CONSISTENCY_H
 #define QUIPU_CONSENSUS_REPLICA_CONSISTENCY_H
 
@@ -24,46 +19,51 @@
 #include "log/store/store.h"
 
 #define COMPARE_WAIT_MS 5000
-#define COMPARE_TRIES 4	     /* somebody was past the index: another one */
-#define COMPARE_ASKERS_MAX 8 /* of one run; more: busy */
+#define COMPARE_TRIES 4	     /* attempts if a replica has already passed the index */
+#define COMPARE_ASKERS_MAX 8 /* requests that can share one check */
 
-/* After the type, little endian:
- *   ASK      shard u32, run u64, index u64
- *   ROOTS    shard u32, run u64, past u8, index, leaves, digest, layout u64, root 32,
- *            chain 32
- *   VERDICT  shard u32, run u64, verdict u8
- *   VERIFY   id u64, shard u32: compare now, from a node that does not lead it
- *   VERIFIED id u64, status i32, index u64, same, differ, silent u64 (bits by node id),
- *            split u8 */
+/* Peer messages, little-endian, after the type byte:
+ *   HASH_REQUEST     shard u32, run u64, index u64
+ *   HASH_RESPONSE    shard u32, run u64, index_passed u8; index, leaves, digest and
+ *                    layout as u64; Merkle root and chain hash, 32 bytes each
+ *   HASH_MISMATCH    shard u32, run u64, verdict u8 (below)
+ *   VERIFY_REQUEST   request ID u64, shard u32; asks the leader to run a check
+ *   VERIFY_RESPONSE  request ID u64, status i32; index, same, differ and unresponsive
+ *                    as u64; diverged u8 */
 enum compare_verdict {
-	COMPARE_DIFFERS = 1, /* a majority has something else */
-	COMPARE_SPLIT = 2,   /* there is no majority */
+	COMPARE_DIFFERS = 1, /* the replica differs from the majority */
+	COMPARE_SPLIT = 2,   /* no majority agrees */
 };
 
 struct compare_result {
 	uint64_t index;
-	uint64_t same, differ, silent; /* bits by node id */
+	uint64_t same, differ, silent; /* one bit per node ID */
 	bool split;
 };
 
-/* What a run has heard, and what comes of it; no more than numbers. */
+/* The responses collected during one check. */
 struct compare_poll {
 	unsigned n;
-	struct {
+	struct consistency_response {
 		uint64_t id;
 		bool voter, told;
 		struct store_roots roots;
 	} of[GROUP_MEMBERS_MAX];
 };
+
+/* Determines which replicas agree with the majority. Has no side effects, and leaves out->index
+ * 0. */
 void compare_judge(const struct compare_poll *p, struct compare_result *out);
 
-/* Bytes of messages behind the type.  false: not such a message. */
+/* The body of a HASH_RESPONSE. */
 struct compare_roots {
 	uint32_t shard;
 	uint64_t run;
 	bool past;
 	struct store_roots roots;
 };
+
+/* Encoders and decoders of message bodies. A decoder returns false for malformed input. */
 void compare_roots_put(struct buf *b, const struct compare_roots *r);
 bool compare_roots_get(struct compare_roots *r, struct cursor *c);
 void compare_result_put(struct buf *b, const struct compare_result *r);
@@ -72,9 +72,10 @@ bool compare_result_get(struct compare_result *r, struct cursor *c);
 struct node;
 struct shard;
 
-/* After the entry with that index was applied. */
+/* Call after each applied entry. Sends the hashes if a check waits for `index`. */
 void compare_applied(struct shard *s, uint64_t index);
-/* Its group runs no more, or leads no more. */
+
+/* Abandons the shard's check because its Raft group is closing. */
 void compare_gone(struct shard *s);
 
 /* Returns the ID of the last check that this node started. Used by tests. */

@@ -1,14 +1,15 @@
-/* The follower's side of a snapshot (install.h): fetch, check, put in force.
+/* Installs a snapshot on the receiving replica. An installation passes through these states, of
+ * which those marked with * run on the helper thread:
  *
- *   PREPARE   folder made; sealed segments of the old folder copied   helper thread
- *   FETCH     file after file, a window of pieces, rows last
- *   CHECK     all of it read and synced                               helper thread
- *   FREEZE    the group deaf; a checkpoint that runs ends
- *   RECORD    INSTALL on its way into the journal
- *   SWAP      group and store closed, opened on the new folder
- *   KEEP      of a repair (repair.h): the damaged folder moves    helper thread
+ *   PREPARE *     Create the new directory and copy reusable sealed segments into it.
+ *   FETCH         Download the remaining files, the rows last.
+ *   CHECK *       Verify and sync all files.
+ *   FREEZE        Quiesce the Raft group and wait for a running checkpoint.
+ *   RECORD        Write the journal record that activates the new directory.
+ *   SWAP          Reopen the Raft group and the store on the new directory.
+ *   QUARANTINE *  In a repair, move the corrupt files aside before reopening.
  *
- * For a repair group and store are closed from the start. */
+ * In a repair (repair.h), the Raft group and the store are closed from the start. */
 #include "consensus/replica/install.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -29,10 +30,10 @@
 
 #define TICK_MS 100
 #define FREEZE_TICK_MS 20
-#define ASK_AGAIN_MS 2000 /* nothing came: what was asked for is lost */
-#define GIVE_UP_MS 20000  /* nothing came at all: another may offer */
-#define RETRY_MS 5000	  /* after a full disk */
-#define BAD_RETRY_MS 500  /* after damage: what was bad comes again */
+#define RESEND_MS 2000	       /* time without data after which requests are resent */
+#define FETCH_TIMEOUT_MS 20000 /* time without data after which the installation ends */
+#define RETRY_MS 5000	       /* delay after a failure such as a full disk */
+#define CORRUPT_RETRY_MS 500   /* delay after a corrupt snapshot */
 
 bool install_holds(const struct shard *s)
 {
@@ -42,8 +43,8 @@ bool install_holds(const struct shard *s)
 
 const char *install_state(const struct shard *s)
 {
-	static const char *const names[] = { "prepare", "fetch", "check", "freeze",
-					     "record",	"swap",	 "keep" };
+	static const char *const names[] = { "prepare", "fetch", "check",     "freeze",
+					     "record",	"swap",	 "quarantine" };
 
 	return install_slot(s)->active ? names[install_slot(s)->active->state] : NULL;
 }
@@ -57,7 +58,7 @@ static void install_free(struct install *in)
 	free(in);
 }
 
-/* What was fetched stays, for the next manifest. */
+/* The downloaded files stay on disk, so that the next installation can reuse them. */
 void install_end(struct install *in)
 {
 	struct shard *s = in->shard;
@@ -72,9 +73,9 @@ void install_end(struct install *in)
 	install_free(in);
 }
 
-/* Nothing of it was copied here: the damage is there, where perhaps nobody has read
- * that file for long. */
-static void tell_source(struct install *in)
+/* Reports a corrupt snapshot to its sender. No local file was reused in this attempt, so the
+ * sender's copy is suspect. */
+static void report_corruption(struct install *in)
 {
 	struct node *n = in->node;
 	struct buf *b;
@@ -85,22 +86,21 @@ static void tell_source(struct install *in)
 	node_message_send(n, in->peer);
 }
 
-static void install_failed(struct install *in, int status, const char *why)
+static void install_failed(struct install *in, int status, const char *reason)
 {
 	struct node *n = in->node;
 
 	if (status == ERR_DAMAGED && install_slot(in->shard)->last_was_corrupt)
-		tell_source(in);
-	log_event(LOG_WARN, "install_failed", "shard=%u index=%" PRIu64 " peer=%" PRIu64 " why=%s",
-		  in->shard->id, in->m.index, in->peer, log_quote(why));
+		report_corruption(in);
+	log_event(LOG_WARN, "install_failed",
+		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " reason=%s", in->shard->id,
+		  in->m.index, in->peer, log_quote(reason));
 	install_slot(in->shard)->last_was_corrupt |= status == ERR_DAMAGED;
 	install_slot(in->shard)->retry_ms = node_now_ms(n) +
-					    (status == ERR_DAMAGED ? BAD_RETRY_MS : RETRY_MS);
+					    (status == ERR_DAMAGED ? CORRUPT_RETRY_MS : RETRY_MS);
 	install_end(in);
 }
 
-/* A failed write or sync ends the process, as everywhere; a full disk and bad bytes
- * end this install. */
 void install_error(struct install *in, int status, const struct err *e)
 {
 	if (status == ERR_NOSPACE || status == ERR_DAMAGED || status == ERR_NOT_FOUND ||
@@ -110,7 +110,7 @@ void install_error(struct install *in, int status, const struct err *e)
 		node_fatal(in->node, e);
 }
 
-/* ---- work on the helper thread ---------------------------------------------------- */
+/* ---- Helper thread jobs ------------------------------------------------------------------ */
 
 void install_work(struct install *in, void (*run)(struct disk_work *w),
 		  void (*done)(struct disk_work *w))
@@ -120,7 +120,6 @@ void install_work(struct install *in, void (*run)(struct disk_work *w),
 	node_work_submit(in->node, &in->work);
 }
 
-/* True: the install lives, and its work went well. */
 bool install_work_over(struct install *in)
 {
 	struct node *n = in->node;
@@ -141,21 +140,21 @@ bool install_work_over(struct install *in)
 	return true;
 }
 
-static void check_run(struct disk_work *w)
+static void verify_files(struct disk_work *w)
 {
 	struct install *in = w->arg;
 
 	in->status = snap_check_step(in->check, &in->done, &in->err);
 }
 
-static void check_done(struct disk_work *w)
+static void on_files_verified(struct disk_work *w)
 {
 	struct install *in = w->arg;
 
 	if (!install_work_over(in))
 		return;
 	if (!in->done) {
-		install_work(in, check_run, check_done);
+		install_work(in, verify_files, on_files_verified);
 		return;
 	}
 	snap_check_free(in->check);
@@ -171,10 +170,10 @@ void install_check(struct install *in)
 	in->state = CHECK;
 	in->check = snap_check_new(node_env(n)->disk, node_env(n)->kv, node_env(n)->kv_arg, &in->m,
 				   in->incarnation);
-	install_work(in, check_run, check_done);
+	install_work(in, verify_files, on_files_verified);
 }
 
-/* ---- in force ----------------------------------------------------------------------- */
+/* ---- Activation -------------------------------------------------------------------------- */
 
 static void on_recorded(struct journal_req *r)
 {
@@ -184,7 +183,7 @@ static void on_recorded(struct journal_req *r)
 	installer_of(in->node)->due_ms = 0;
 }
 
-static void record(struct install *in)
+static void submit_install_record(struct install *in)
 {
 	struct node *n = in->node;
 	struct err e = { 0 };
@@ -192,15 +191,18 @@ static void record(struct install *in)
 	in->state = RECORD;
 	in->req = (struct journal_req){ .cb = on_recorded, .arg = in };
 	repair_record(in->shard, &in->m, in->incarnation, &in->req);
-	/* The group of a sound replica has not got the entry. */
+	/* A healthy replica installs a snapshot only if its log lacks the snapshot's last
+	 * entry. */
 	AN(in->repair || !in->req.install_keeps);
 	if (journal_submit(node_journal(n), &in->req)) {
-		err_set(&e, ERR_IO, "the journal takes no install");
+		err_set(&e, ERR_IO,
+			"cannot activate the snapshot: the journal rejected the install "
+			"record");
 		node_fatal(n, &e);
 	}
 }
 
-static void freeze(struct install *in)
+static void quiesce_replica(struct install *in)
 {
 	struct shard *s = in->shard;
 	struct node *n = in->node;
@@ -209,7 +211,7 @@ static void freeze(struct install *in)
 		if (node_is_stopping(n) || !repair_takes(s, &in->m))
 			install_end(in);
 		else
-			record(in);
+			submit_install_record(in);
 		return;
 	}
 	if (node_is_stopping(n) || !group_wants_snapshot(s->group, in->m.index, in->m.term)) {
@@ -222,12 +224,12 @@ static void freeze(struct install *in)
 	shard_refresh_deadline(s);
 	if (store_checkpoint_running(s->store) || source_busy(s))
 		return;
-	source_drop(s); /* its folder goes */
+	source_drop(s); /* The export refers to the old directory. */
 	group_void(s->group);
-	record(in);
+	submit_install_record(in);
 }
 
-static void in_force(struct install *in)
+static void activate_snapshot(struct install *in)
 {
 	struct shard *s = in->shard;
 	struct node *n = in->node;
@@ -235,7 +237,7 @@ static void in_force(struct install *in)
 	install_slot(s)->last_was_corrupt = false;
 	install_end(in);
 	shard_reopen(s);
-	if (node_is_halted(n) || s->id || !shard_works(s)) /* dead: its disk failed just now */
+	if (node_is_halted(n) || s->id || !shard_works(s)) /* Reopening may have failed. */
 		return;
 	if (!slot_table_epoch(n))
 		node_slots_load(n);
@@ -243,7 +245,7 @@ static void in_force(struct install *in)
 		feature_load(n);
 }
 
-static void keep_run(struct disk_work *w)
+static void quarantine_files(struct disk_work *w)
 {
 	struct install *in = w->arg;
 
@@ -251,7 +253,7 @@ static void keep_run(struct disk_work *w)
 				 &in->kept, &in->err);
 }
 
-static void repaired(struct install *in)
+static void finish_repair(struct install *in)
 {
 	struct shard *s = in->shard;
 	uint64_t now_ms = node_now_ms(in->node);
@@ -263,40 +265,40 @@ static void repaired(struct install *in)
 		  in->req.install_keeps ? "kept" : "replaced", in->kept);
 	metric_add(M_REPAIRS, 1);
 	metric_observe_us(M_REPAIR_SECONDS, (now_ms - s->fault_ms) * 1000);
-	in_force(in);
+	activate_snapshot(in);
 }
 
-static void keep_done(struct disk_work *w)
+static void on_quarantined(struct disk_work *w)
 {
 	struct install *in = w->arg;
 
-	/* What could not be moved is removed like any folder of the past. */
+	/* Files that could not be moved are deleted with the old directory. */
 	if (in->status) {
-		log_event(LOG_WARN, "quarantine_failed", "shard=%u why=%s", in->shard->id,
+		log_event(LOG_WARN, "quarantine_failed", "shard=%u reason=%s", in->shard->id,
 			  log_quote(in->err.msg));
 		in->status = 0;
 		in->kept = 0;
 	}
 	if (install_work_over(in))
-		repaired(in);
+		finish_repair(in);
 }
 
-static void swap(struct install *in)
+static void swap_directories(struct install *in)
 {
 	struct shard *s = in->shard;
 	struct node *n = in->node;
 
 	if (in->repair) {
-		/* A full disk has no room for what is of no use. */
+		/* Skip the quarantine when disk space is short. */
 		if (disk_monitor_level(n) >= LEVEL_WARN) {
-			repaired(in);
+			finish_repair(in);
 		} else {
-			in->state = KEEP;
-			install_work(in, keep_run, keep_done);
+			in->state = QUARANTINE;
+			install_work(in, quarantine_files, on_quarantined);
 		}
 		return;
 	}
-	/* What waits for the old group is answered. */
+	/* Complete the requests that still wait for the old Raft group. */
 	group_run(s->group);
 	if (node_is_halted(n) || s->absent || !list_empty(&s->reads) || s->marking ||
 	    !group_quiet(s->group) || s->role == GROUP_LEADER)
@@ -306,7 +308,7 @@ static void swap(struct install *in)
 		  s->id, in->m.index, in->peer, in->fetched, node_now_ms(n) - in->begun_ms);
 	installer_of(n)->installed++;
 	metric_add(M_SNAP_INSTALLED, 1);
-	in_force(in);
+	activate_snapshot(in);
 }
 
 static void install_tick(struct install *in, uint64_t now_ms)
@@ -316,24 +318,24 @@ static void install_tick(struct install *in, uint64_t now_ms)
 	switch (in->state) {
 	case FETCH:
 		if (node_is_stopping(n) || disk_monitor_level(n) >= LEVEL_READONLY ||
-		    now_ms - in->heard_ms >= GIVE_UP_MS) {
+		    now_ms - in->heard_ms >= FETCH_TIMEOUT_MS) {
 			install_end(in);
-		} else if (now_ms - in->heard_ms >= ASK_AGAIN_MS) {
+		} else if (now_ms - in->heard_ms >= RESEND_MS) {
 			install_ask_again(in);
 		}
 		break;
 	case FREEZE:
-		freeze(in);
+		quiesce_replica(in);
 		break;
 	case SWAP:
-		swap(in);
+		swap_directories(in);
 		break;
 	default:
 		break;
 	}
 }
 
-/* ---- offers --------------------------------------------------------------------------- */
+/* ---- Offers ------------------------------------------------------------------------------ */
 
 static void on_offer(void *arg, uint64_t peer, struct cursor *c)
 {
@@ -347,31 +349,31 @@ static void on_offer(void *arg, uint64_t peer, struct cursor *c)
 
 	if (snap_decode(&m, c->p, cursor_left(c), &e) || m.shard >= node_shards(n) ||
 	    memcmp(m.cluster_id, node_config(n)->cluster_id, 16)) {
-		log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " why=%s", peer,
-			  log_quote(e.code ? e.msg : "foreign snapshot"));
+		log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " reason=%s", peer,
+			  log_quote(e.code ? e.msg : "snapshot of another cluster or shard"));
 		if (!e.code)
 			snap_release(&m);
 		return;
 	}
 	s = node_shard(n, m.shard);
 	in = install_slot(s)->active;
-	/* A full disk has other use for its reserve. */
+	/* Under disk pressure, the reserve must not be spent on snapshots. */
 	if (s->absent || replica_is_retiring(s) || node_is_stopping(n) ||
 	    disk_monitor_level(n) >= LEVEL_REFUSE || (s->faulty && !repair_takes(s, &m)))
-		goto no;
+		goto decline;
 	if (!s->faulty && !group_wants_snapshot(s->group, m.index, m.term)) {
 		group_tell_matched(s->group, peer);
-		goto no;
+		goto decline;
 	}
-	/* A newer one takes over from one that is gone or has fallen silent. */
+	/* A new snapshot supersedes a download from the same peer, or one that has stalled. */
 	if (in && in->state == FETCH && in->m.id != m.id &&
-	    (in->peer == peer || now_ms - in->heard_ms >= ASK_AGAIN_MS)) {
+	    (in->peer == peer || now_ms - in->heard_ms >= RESEND_MS)) {
 		install_end(in);
 		in = NULL;
 	}
 	if (in || install_slot(s)->active || now_ms < install_slot(s)->retry_ms ||
 	    installer_of(n)->installs >= SNAP_INSTALLS_MAX)
-		goto no;
+		goto decline;
 	js = journal_shard(node_journal(n), s->id);
 	in = install_slot(s)->active = xcalloc(1, sizeof *in);
 	installer_of(n)->installs++;
@@ -388,13 +390,13 @@ static void on_offer(void *arg, uint64_t peer, struct cursor *c)
 		  s->id, m.index, peer, m.n_segments, m.id);
 	install_prepare(in);
 	return;
-no:
+decline:
 	snap_release(&m);
 }
 
-/* ---- for the node ----------------------------------------------------------------------- */
+/* ---- Event handlers ---------------------------------------------------------------------- */
 
-/* What was asked for on the old link does not come any more. */
+/* Requests sent on the previous connection are lost. */
 void snap_on_up(struct node *n, uint64_t peer)
 {
 	uint32_t i;
@@ -407,9 +409,10 @@ void snap_on_up(struct node *n, uint64_t peer)
 	}
 }
 
-/* An install that was under way when the damage was found: before its record there
- * is nothing of it, after that its folder is the cure. */
-static void faulty_tick(struct shard *s, uint64_t now_ms)
+/* If the replica became faulty during an ordinary installation, that installation is abandoned
+ * unless its journal record has been submitted. In that case the new directory repairs the
+ * replica. */
+static void tick_faulty_replica(struct shard *s, uint64_t now_ms)
 {
 	source_drop(s);
 	if (install_slot(s)->active &&
@@ -440,12 +443,13 @@ static void on_timer(void *arg, uint64_t now_ms)
 			continue;
 		}
 		if (s->faulty) {
-			faulty_tick(s, now_ms);
+			tick_faulty_replica(s, now_ms);
 			continue;
 		}
 		swapping = install_slot(s)->active && install_slot(s)->active->state >= FREEZE;
 		if (install_slot(s)->active)
-			install_tick(install_slot(s)->active, now_ms); /* may end it */
+			/* May free the installation. */
+			install_tick(install_slot(s)->active, now_ms);
 		if (swapping)
 			installer_of(n)->due_ms = now_ms + FREEZE_TICK_MS;
 		else if (shard_works(s) && !node_is_halted(n))

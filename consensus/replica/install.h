@@ -1,52 +1,53 @@
-/* Bringing up a replica that is behind the journals of all others, by a snapshot
- * (log-engine 9; bytes in log/store/snapshot.h).  Internal to consensus/.
+/* Snapshot transfer, for a replica that needs entries which the leader's journal no longer
+ * holds. log/store/snapshot.h defines the snapshot format.
  *
- *   leader                            follower
- *   lagging peer seen
- *   export (helper thread)
- *   OFFER manifest         ------->   wanted?  make the folder of incarnation n+1
- *                          <-------   GET file, place        (a window of them)
- *   DATA, at its rate      ------->   written as they come
- *                                     checked, synced        (helper thread)
- *                                     group deaf, INSTALL in the journal
- *                                     group and store closed, opened on n+1
- *                          <-------   append result: all below is matched
+ *   1. The leader exports a snapshot and offers its manifest.
+ *   2. The follower creates the shard directory of the next generation and requests the
+ *      files in chunks. The leader sends them at a limited rate.
+ *   3. The follower verifies and syncs the files, quiesces its Raft group, and writes an
+ *      INSTALL record to the journal.
+ *   4. The follower reopens the replica on the new directory and reports its match index.
  *
- * The follower goes on as what it is until the INSTALL record: it votes, and its
- * journal stays true.  The core of raft is never told to install (decision 0003): a
- * replica that has installed is one that was started anew.  A broken link goes on
- * where it was; after a crash segments that lie there are not fetched again, and a
- * newer manifest uses those of the one before. */
+ * The follower keeps voting during the download. libraft never sees an InstallSnapshot message:
+ * to it, an installation is a restart (decision 0003). A download resumes after a lost
+ * connection, and downloaded segments are reused after a crash or for a newer snapshot. */
 #ifndef QUIPU_CONSENSUS_REPLICA_INSTALL_H
 #define QUIPU_CONSENSUS_REPLICA_INSTALL_H
 
 #include "consensus/shard/shard.h"
 
-#define SNAP_CHUNK (256u << 10)	     /* bytes of one message */
-#define SNAP_WINDOW (8 * SNAP_CHUNK) /* asked for and not here, per install */
-#define SNAP_INSTALLS_MAX 4	     /* of one node at a time */
-#define SNAP_ASKS_MAX 32	     /* questions without an answer, per install */
+#define SNAP_CHUNK (256u << 10)	     /* bytes per message */
+#define SNAP_WINDOW (8 * SNAP_CHUNK) /* requested bytes in flight per installation */
+#define SNAP_INSTALLS_MAX 4	     /* concurrent installations per node */
+#define SNAP_ASKS_MAX 32	     /* requests in flight per installation */
 
-/* Types of messages between nodes; after it, little endian:
- *   OFFER  manifest
- *   GET    shard u32, manifest u64, file u32, length u32, place u64
- *   DATA   shard u32, manifest u64, file u32, place u64, bytes
- *   GONE   shard u32, manifest u64
- *   BAD    shard u32, manifest u64: what came is not what the manifest says */
+/* Peer messages, little-endian, after the type byte:
+ *   SNAPSHOT_OFFER    manifest
+ *   SNAPSHOT_GET      shard u32, manifest ID u64, file u32, length u32, offset u64
+ *   SNAPSHOT_DATA     shard u32, manifest ID u64, file u32, offset u64, data
+ *   SNAPSHOT_GONE     shard u32, manifest ID u64; the sender has discarded the snapshot
+ *   SNAPSHOT_CORRUPT  shard u32, manifest ID u64; the files do not match the manifest */
 
 struct node;
 
+/* Resumes the downloads from a peer that has reconnected. */
 void snap_on_up(struct node *n, uint64_t peer);
-/* The shard is about to change its folder: no checkpoint, no mark. */
+
+/* Returns true while the shard's directory is being replaced or deleted. No checkpoint may
+ * start or be recorded then. */
 bool install_holds(const struct shard *s);
-/* What it is doing, for people; NULL: nothing. */
+
+/* Returns the name of the installation's current state, or NULL if none is running. */
 const char *install_state(const struct shard *s);
-/* After a simulated crash or an orderly stop: no work is running. */
+
+/* Frees the shard's snapshot state in node_close(). No helper thread job may be running. */
 void snap_close(struct shard *s);
-/* The replica goes.  true: nothing of both sides is left. */
+
+/* Aborts the transfers to and from a retiring replica. Returns true once all have ended. */
 bool snap_gone(struct shard *s);
-/* What folders of earlier incarnations hold is removed, on the helper thread. */
-void snap_clean(struct shard *s, uint32_t incarnation);
+
+/* Deletes the files of all generations below `generation`, on the helper thread. */
+void snap_clean(struct shard *s, uint32_t generation);
 
 /* Returns true while the shard installs a snapshot. */
 bool install_running(const struct shard *s);

@@ -1,5 +1,4 @@
-/* Folders of earlier incarnations: what they hold is removed on the helper thread,
- * once the replica is open on the one after (install.h). */
+/* Deletes the files in a shard's directories of earlier generations, on the helper thread. */
 #include "base/alloc.h"
 #include "base/logf.h"
 #include "consensus/node_core.h"
@@ -14,39 +13,39 @@ struct snap_removal {
 	struct disk_work work;
 	struct shard *shard;
 	struct disk *disk;
-	uint32_t shard_no, below;
+	uint32_t shard_no, current_generation;
 	int status;
 	struct err err;
 };
 
-static void old_folder(void *arg, const char *name, bool is_dir)
+static void clear_if_obsolete(void *arg, const char *name, bool is_dir)
 {
 	struct snap_removal *r = arg;
-	unsigned shard, inc;
+	unsigned shard, generation;
 	int end = 0;
 
-	if (!is_dir || r->status || sscanf(name, "%4u-%u%n", &shard, &inc, &end) != 2 ||
-	    name[end] || shard != r->shard_no || inc >= r->below)
+	if (!is_dir || r->status || sscanf(name, "%4u-%u%n", &shard, &generation, &end) != 2 ||
+	    name[end] || shard != r->shard_no || generation >= r->current_generation)
 		return;
-	r->status = snap_folder_clear(r->disk, shard, inc, false, &r->err);
+	r->status = snap_folder_clear(r->disk, shard, generation, false, &r->err);
 }
 
-static void removal_run(struct disk_work *w)
+static void clear_old_directories(struct disk_work *w)
 {
 	struct snap_removal *r = w->arg;
 
 	r->status = 0;
-	r->disk->ops->list(r->disk, "shards", old_folder, r, NULL);
+	r->disk->ops->list(r->disk, "shards", clear_if_obsolete, r, NULL);
 }
 
-static void removal_done(struct disk_work *w)
+static void on_cleared(struct disk_work *w)
 {
 	struct snap_removal *r = w->arg;
 	struct node *n = r->shard->node;
 
 	node_work_finished(n);
 	if (r->status)
-		log_event(LOG_WARN, "replica_cleanup_failed", "shard=%u why=%s", r->shard_no,
+		log_event(LOG_WARN, "replica_cleanup_failed", "shard=%u reason=%s", r->shard_no,
 			  log_quote(r->err.msg));
 	if (node_is_halted(n))
 		return;
@@ -54,19 +53,19 @@ static void removal_done(struct disk_work *w)
 	free(r);
 }
 
-void snap_clean(struct shard *s, uint32_t incarnation)
+void snap_clean(struct shard *s, uint32_t generation)
 {
 	struct node *n = s->node;
 	struct snap_removal *r;
 
-	snap_export_drop(node_env(n)->disk, s->id, incarnation);
-	if (incarnation < 2 || install_slot(s)->removal)
+	snap_export_drop(node_env(n)->disk, s->id, generation);
+	if (generation < 2 || install_slot(s)->removal)
 		return;
 	r = install_slot(s)->removal = xcalloc(1, sizeof *r);
 	r->shard = s;
 	r->disk = node_env(n)->disk;
 	r->shard_no = s->id;
-	r->below = incarnation;
-	r->work = (struct disk_work){ .run = removal_run, .done = removal_done, .arg = r };
+	r->current_generation = generation;
+	r->work = (struct disk_work){ .run = clear_old_directories, .done = on_cleared, .arg = r };
 	node_work_submit(n, &r->work);
 }

@@ -1,8 +1,8 @@
-/* What an install fetches: the files of the new folder (install.h).
+/* Fills the new shard directory with the files of a snapshot.
  *
- * Sealed segments that are here already are copied out of the old folder; the rest
- * comes in pieces of SNAP_CHUNK, SNAP_WINDOW bytes of them asked for ahead, and is
- * written in order.  Nothing of it counts before CHECK has read it again. */
+ * Sealed segments that exist locally are copied from the old directory. The rest is downloaded
+ * with a window of pipelined chunk requests and written in order. No file is trusted until the
+ * CHECK state has verified it. */
 #include "base/alloc.h"
 #include "base/cursor.h"
 #include "consensus/replica/install.h"
@@ -12,57 +12,57 @@
 #include <string.h>
 
 #define COPY_CHUNK (1u << 20)
-#define SLICE (64u << 20) /* bytes copied before others have their turn */
+#define COPY_BYTES_PER_JOB (64u << 20) /* bytes copied per helper thread job */
 
-/* ---- fetch ---------------------------------------------------------------------- */
+/* ---- Downloading ------------------------------------------------------------------------- */
 
-static uint32_t file_no(const struct install *in, uint32_t nth)
+static uint32_t file_at(const struct install *in, uint32_t position)
 {
-	return nth + 1 < snap_files(&in->m) ? nth + 1 : 0;
+	return position + 1 < snap_files(&in->m) ? position + 1 : 0;
 }
 
-/* What is here of a file that may be whole already. */
-static uint64_t bytes_here(const struct install *in, uint32_t file, uint64_t size)
+/* Returns the number of bytes of `file` that are already on disk and can be reused. */
+static uint64_t reusable_bytes(const struct install *in, uint32_t file, uint64_t size)
 {
 	struct disk *d = node_env(in->node)->disk;
 	struct disk_file *f;
-	uint64_t have = 0;
+	uint64_t existing = 0;
 	char path[96];
 
 	snap_file_path(&in->m, file, in->incarnation, path, sizeof path);
 	if (!file || d->ops->open(d, path, DISK_READ, &f, NULL))
 		return 0;
-	if (d->ops->size(f, &have, NULL) || have > size)
-		have = 0;
+	if (d->ops->size(f, &existing, NULL) || existing > size)
+		existing = 0;
 	d->ops->close(f);
-	return have;
+	return existing;
 }
 
-/* To the next file of which something is missing. */
-static bool ask_on(struct install *in)
+/* Advances the request position to the next incomplete file. Returns false if there is none. */
+static bool advance_request_file(struct install *in)
 {
 	uint32_t file;
 
 	in->ask_size = in->asked = 0;
 	while (in->ask_nth < snap_files(&in->m) && ++in->ask_nth < snap_files(&in->m)) {
-		file = file_no(in, in->ask_nth);
+		file = file_at(in, in->ask_nth);
 		in->ask_size = snap_file_bytes(&in->m, file);
-		in->asked = bytes_here(in, file, in->ask_size);
+		in->asked = reusable_bytes(in, file, in->ask_size);
 		if (in->asked < in->ask_size)
 			return true;
 	}
 	return false;
 }
 
-/* Also beyond the end of the file that is being written, or each small one would cost
- * the way there and back. */
-static void ask(struct install *in)
+/* Fills the request window. It extends across files, so that small files do not cost a round
+ * trip each. */
+static void request_chunks(struct install *in)
 {
 	struct node *n = in->node;
 	struct buf *b;
 
 	while (in->ahead < SNAP_WINDOW && in->asks < SNAP_ASKS_MAX &&
-	       (in->asked < in->ask_size || ask_on(in))) {
+	       (in->asked < in->ask_size || advance_request_file(in))) {
 		uint64_t len = in->ask_size - in->asked;
 
 		if (len > SNAP_CHUNK)
@@ -70,7 +70,7 @@ static void ask(struct install *in)
 		b = node_message_begin(n, MSG_SNAPSHOT_GET);
 		buf_u32(b, in->shard->id);
 		buf_u64(b, in->m.id);
-		buf_u32(b, file_no(in, in->ask_nth));
+		buf_u32(b, file_at(in, in->ask_nth));
 		buf_u32(b, (uint32_t)len);
 		buf_u64(b, in->asked);
 		if (node_message_send(n, in->peer))
@@ -88,12 +88,12 @@ void install_ask_again(struct install *in)
 	in->asked = in->got;
 	in->ahead = 0;
 	in->asks = 0;
-	ask(in);
+	request_chunks(in);
 }
 
-/* The next file that is not here whole; of a segment what is here is kept, since it
- * was written in order and is read again before it counts. */
-static void next_file(struct install *in)
+/* Opens the next incomplete file, or starts verification if there is none. A partial segment is
+ * resumed, because it was written in order and will be verified. */
+static void open_next_file(struct install *in)
 {
 	const struct disk_ops *ops = node_env(in->node)->disk->ops;
 	struct err e = { 0 };
@@ -101,7 +101,7 @@ static void next_file(struct install *in)
 	int rv = 0;
 
 	while (in->nth < snap_files(&in->m)) {
-		uint32_t file = file_no(in, in->nth);
+		uint32_t file = file_at(in, in->nth);
 
 		in->size = snap_file_bytes(&in->m, file);
 		in->got = 0;
@@ -124,7 +124,7 @@ static void next_file(struct install *in)
 		}
 		if (in->got < in->size) {
 			if (in->asks)
-				ask(in);
+				request_chunks(in);
 			else
 				install_ask_again(in);
 			return;
@@ -136,7 +136,7 @@ static void next_file(struct install *in)
 	install_check(in);
 }
 
-static struct install *install_of(struct node *n, uint64_t peer, struct cursor *c)
+static struct install *find_download(struct node *n, uint64_t peer, struct cursor *c)
 {
 	uint32_t shard = cursor_u32(c);
 	uint64_t id = cursor_u64(c);
@@ -153,7 +153,7 @@ static struct install *install_of(struct node *n, uint64_t peer, struct cursor *
 void install_on_data(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
-	struct install *in = install_of(n, peer, c);
+	struct install *in = find_download(n, peer, c);
 	uint32_t file = cursor_u32(c);
 	uint64_t off = cursor_u64(c);
 	size_t len = cursor_left(c);
@@ -161,8 +161,8 @@ void install_on_data(void *arg, uint64_t peer, struct cursor *c)
 	struct iovec iov = { (void *)(uintptr_t)c->p, len };
 	int rv;
 
-	/* Not in order: an answer to a question that was given up. */
-	if (!in || c->bad || !len || !in->out || file != file_no(in, in->nth) || off != in->got ||
+	/* Data that is out of order belongs to a request that has since been resent. */
+	if (!in || c->bad || !len || !in->out || file != file_at(in, in->nth) || off != in->got ||
 	    len > in->size - in->got)
 		return;
 	rv = node_env(n)->disk->ops->pwritev(in->out, &iov, 1, off, &e);
@@ -176,62 +176,62 @@ void install_on_data(void *arg, uint64_t peer, struct cursor *c)
 	in->ahead -= len < in->ahead ? len : in->ahead;
 	in->asks -= in->asks != 0;
 	if (in->got < in->size) {
-		ask(in);
+		request_chunks(in);
 		return;
 	}
 	node_env(n)->disk->ops->close(in->out);
 	in->out = NULL;
 	in->nth++;
-	next_file(in);
+	open_next_file(in);
 }
 
 void install_on_gone(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
-	struct install *in = install_of(n, peer, c);
+	struct install *in = find_download(n, peer, c);
 
 	if (in)
 		install_end(in);
 }
 
-/* ---- prepare -------------------------------------------------------------------- */
+/* ---- Reusing local segments -------------------------------------------------------------- */
 
 static int copy_file(struct install *in, const char *from, const char *to, uint64_t size,
 		     uint64_t *copied)
 {
 	struct disk *d = node_env(in->node)->disk;
-	struct disk_file *a, *b = NULL;
-	uint64_t have = 0, off;
+	struct disk_file *src, *dst = NULL;
+	uint64_t existing = 0, off;
 	uint8_t *p;
-	size_t got;
-	int rv = d->ops->open(d, from, DISK_READ, &a, NULL);
+	size_t n_read;
+	int rv = d->ops->open(d, from, DISK_READ, &src, NULL);
 
-	/* Not here, or not readable: to be fetched. */
+	/* A missing or unreadable file is downloaded instead. */
 	if (rv)
 		return 0;
-	if (!d->ops->size(a, &have, NULL) && have == size)
-		rv = d->ops->open(d, to, DISK_WRITE | DISK_CREATE, &b, &in->err);
-	have = 0;
-	if (b && !rv)
-		rv = d->ops->size(b, &have, &in->err);
+	if (!d->ops->size(src, &existing, NULL) && existing == size)
+		rv = d->ops->open(d, to, DISK_WRITE | DISK_CREATE, &dst, &in->err);
+	existing = 0;
+	if (dst && !rv)
+		rv = d->ops->size(dst, &existing, &in->err);
 	p = xmalloc(COPY_CHUNK);
-	for (off = have; b && !rv && off < size; off += got) {
+	for (off = existing; dst && !rv && off < size; off += n_read) {
 		struct iovec iov = { p, COPY_CHUNK };
 
-		if (d->ops->pread(a, p, COPY_CHUNK, off, &got, NULL) || !got)
+		if (d->ops->pread(src, p, COPY_CHUNK, off, &n_read, NULL) || !n_read)
 			break;
-		iov.iov_len = got;
-		rv = d->ops->pwritev(b, &iov, 1, off, &in->err);
-		*copied += got;
+		iov.iov_len = n_read;
+		rv = d->ops->pwritev(dst, &iov, 1, off, &in->err);
+		*copied += n_read;
 	}
 	free(p);
-	d->ops->close(a);
-	if (b)
-		d->ops->close(b);
+	d->ops->close(src);
+	if (dst)
+		d->ops->close(dst);
 	return rv;
 }
 
-static void prepare_run(struct disk_work *w)
+static void prepare_directory(struct disk_work *w)
 {
 	struct install *in = w->arg;
 	struct disk *d = node_env(in->node)->disk;
@@ -250,7 +250,8 @@ static void prepare_run(struct disk_work *w)
 		return;
 	}
 	/* Sealed segments come first in the manifest. */
-	for (; in->step <= in->m.n_segments && copied < SLICE && !in->status; in->step++) {
+	for (; in->step <= in->m.n_segments && copied < COPY_BYTES_PER_JOB && !in->status;
+	     in->step++) {
 		for (f = 1; f <= 2 && !in->status; f++) {
 			uint32_t file = 2 * (in->step - 1) + f;
 			uint64_t size = snap_file_bytes(&in->m, file);
@@ -264,22 +265,22 @@ static void prepare_run(struct disk_work *w)
 	}
 }
 
-static void prepare_done(struct disk_work *w)
+static void on_prepared(struct disk_work *w)
 {
 	struct install *in = w->arg;
 
 	if (!install_work_over(in))
 		return;
-	/* Bad bytes may have come from the old folder: then all are fetched. */
+	/* After a corrupt attempt, skip the copying: the old directory may have been the cause. */
 	if (in->step <= in->m.n_segments && !install_slot(in->shard)->last_was_corrupt) {
-		install_work(in, prepare_run, prepare_done);
+		install_work(in, prepare_directory, on_prepared);
 		return;
 	}
 	in->state = FETCH;
-	next_file(in);
+	open_next_file(in);
 }
 
 void install_prepare(struct install *in)
 {
-	install_work(in, prepare_run, prepare_done);
+	install_work(in, prepare_directory, on_prepared);
 }

@@ -1,11 +1,11 @@
-/* One install under way, for install.c and install_fetch.c only. */
+/* State of snapshot installations, shared by the install*.c files. */
 #ifndef QUIPU_CONSENSUS_REPLICA_INSTALL_IMPL_H
 #define QUIPU_CONSENSUS_REPLICA_INSTALL_IMPL_H
 
 #include "consensus/node_core.h"
 #include "log/store/snapshot.h"
 
-enum install_state { PREPARE, FETCH, CHECK, FREEZE, RECORD, SWAP, KEEP };
+enum install_state { PREPARE, FETCH, CHECK, FREEZE, RECORD, SWAP, QUARANTINE };
 
 struct install {
 	struct shard *shard;
@@ -15,15 +15,16 @@ struct install {
 	uint64_t peer;
 	struct snap_manifest m;
 	uint32_t incarnation;
-	/* FETCH: files 1, 2, ..., then 0 */
-	uint32_t nth, ask_nth; /* being written; asked for last */
+	/* Download progress. Files are fetched in the order 1, 2, ..., and finally 0 (the
+	 * rows). */
+	uint32_t nth, ask_nth; /* positions in that order */
 	struct disk_file *out;
 	uint64_t size, got;
 	uint64_t ask_size, asked;
-	uint64_t ahead; /* bytes asked for and not here */
-	unsigned asks;	/* the same in questions */
+	uint64_t ahead;
+	unsigned asks;
 	uint64_t begun_ms, heard_ms, fetched;
-	/* work of PREPARE and CHECK */
+	/* The helper thread job. */
 	struct disk_work work;
 	bool running, dropped, done;
 	uint32_t step;
@@ -31,7 +32,7 @@ struct install {
 	struct err err;
 	struct snap_check *check;
 	struct journal_req req;
-	unsigned kept; /* number in quarantine; 0: nowhere */
+	unsigned kept; /* 0 if nothing was quarantined */
 };
 
 struct install_slot {
@@ -58,21 +59,30 @@ static inline struct install_slot *install_slot(const struct shard *s)
 	return &installer_of(s->node)->shards[s->id];
 }
 
-/* install.c. The end of it: freed now, or when the work that runs is over. */
+/* Ends and frees the installation, or defers that until its running job has finished. */
 void install_end(struct install *in);
+
+/* Handles a failure. A full disk or invalid data ends the installation; an I/O error is fatal. */
 void install_error(struct install *in, int status, const struct err *e);
-/* run() on the helper thread, then done(). */
+
+/* Runs run() on the helper thread, then done() on the event loop. */
 void install_work(struct install *in, void (*run)(struct disk_work *w),
 		  void (*done)(struct disk_work *w));
-/* First in done().  True: the install lives, and its work went well. */
+
+/* Call first in done(). Returns true if the job succeeded and the installation continues.
+ * Otherwise `in` may have been freed. */
 bool install_work_over(struct install *in);
-/* All files are here. */
+
+/* Starts verification once all files are complete. */
 void install_check(struct install *in);
 
-/* install_fetch.c: from PREPARE to install_check(). */
+/* Prepares the directory and downloads the files, then calls install_check(). */
 void install_prepare(struct install *in);
-/* What was asked for does not come any more. */
+
+/* Treats all outstanding requests as lost and sends them again. */
 void install_ask_again(struct install *in);
+
+/* Handlers of SNAPSHOT_DATA and SNAPSHOT_GONE. `arg` is the node. */
 void install_on_data(void *arg, uint64_t peer, struct cursor *c);
 void install_on_gone(void *arg, uint64_t peer, struct cursor *c);
 

@@ -1,5 +1,5 @@
-/* A node whose folder was recovered without a majority (docs/decisions/0019): it says
- * so until an operator takes note, and has the table of nodes say who was given up. */
+/* Reports an unsafe recovery, and marks the nodes that it declared dead as gone in the node
+ * table. */
 #include "consensus/replica/recovery_state.h"
 #include "base/alloc.h"
 #include "base/logf.h"
@@ -11,7 +11,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define MARK_MS 500 /* from one attempt to the next */
+#define RETRY_MS 500 /* interval between attempts */
 
 struct recovery_state {
 	struct recovered marker;
@@ -31,8 +31,8 @@ int recovered_begin(struct node *n, struct err *e)
 
 	if (r->phase == RECOVERED_BEGUN)
 		return err_set(e, ERR_CONFIG,
-			       "quipuctl unsafe-recover has begun on this folder and did "
-			       "not come to its end: run it again");
+			       "cannot start: quipuctl unsafe-recover was interrupted on "
+			       "this data directory; run it again");
 	state_of(n)->marker = *r;
 	if (r->phase == RECOVERED_DONE)
 		log_event(LOG_WARN, "unsafe_recovered",
@@ -41,17 +41,17 @@ int recovered_begin(struct node *n, struct err *e)
 	return 0;
 }
 
-static void asked(struct node_call *c, int status, const struct fsm_result *r)
+static void on_proposed(struct node_call *c, int status, const struct fsm_result *r)
 {
 	struct node *n = c->arg;
 
-	(void)status; /* asked again while the table does not say so */
+	(void)status; /* A later tick retries until the table shows the change. */
 	(void)r;
 	state_of(n)->proposing = false;
 	node_members_refresh(n);
 }
 
-static void give_up(struct node *n, const struct member *m)
+static void propose_node_gone(struct node *n, const struct member *m)
 {
 	struct member gone = *m;
 	struct system_cmd cmd;
@@ -60,12 +60,13 @@ static void give_up(struct node *n, const struct member *m)
 	gone.successor = 0;
 	cmd = system_cmd_set_node(NODE_SET, &gone);
 	state_of(n)->proposing = true;
-	state_of(n)->call = (struct node_call){ .cb = asked, .arg = n };
+	state_of(n)->call = (struct node_call){ .cb = on_proposed, .arg = n };
 	node_propose_system(n, 0, &cmd, &state_of(n)->call);
 }
 
-/* Each node is given up once: its number may come back with another disk. */
-static void marked(struct node *n, unsigned id)
+/* Records that node `id` has been handled. It must not be marked again, because the ID may
+ * rejoin with a new disk. */
+static void record_node_gone(struct node *n, unsigned id)
 {
 	struct err e = { 0 };
 
@@ -75,30 +76,30 @@ static void marked(struct node *n, unsigned id)
 		node_fatal(n, &e);
 }
 
-/* The one that goes on with shard 0 does it, for all survivors. */
+/* Only the survivor that took over the metadata shard updates the node table. */
 static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
 	const struct members *t = node_members(n);
 	struct recovered *r = &state_of(n)->marker;
-	uint64_t left = r->dead & ~r->marked;
+	uint64_t remaining = r->dead & ~r->marked;
 	unsigned id;
 
-	if (!r->phase || !left || !recovered_bit(r->takes, 0) || state_of(n)->proposing ||
+	if (!r->phase || !remaining || !recovered_bit(r->takes, 0) || state_of(n)->proposing ||
 	    now_ms < state_of(n)->retry_ms || node_is_stopping(n) ||
 	    !shard_works(node_shard(n, 0)) || node_shard(n, 0)->role != GROUP_LEADER || !t->epoch)
 		return;
-	state_of(n)->retry_ms = now_ms + MARK_MS;
-	for (id = 1; !(left >> id & 1); id++)
+	state_of(n)->retry_ms = now_ms + RETRY_MS;
+	for (id = 1; !(remaining >> id & 1); id++)
 		;
-	/* A founder's row is yet to be made. */
+	/* Wait until the bootstrap node has been registered. */
 	if (t->m[id].state == PLACE_NONE && node_config(n)->meta.founders >> id & 1 &&
 	    !(t->founders >> id & 1))
 		return;
 	if (t->m[id].state == PLACE_NONE || t->m[id].state == PLACE_GONE)
-		marked(n, id);
+		record_node_gone(n, id);
 	else
-		give_up(n, &t->m[id]);
+		propose_node_gone(n, &t->m[id]);
 }
 
 const struct recovered *node_recovered(const struct node *n)
@@ -113,8 +114,8 @@ int node_recovered_noted(struct node *n, struct err *e)
 
 	if (r.phase != RECOVERED_DONE)
 		return err_set(e, ERR_NOT_FOUND,
-			       r.phase ? "it has been noted before" :
-					 "this node was not recovered without a majority");
+			       r.phase ? "the unsafe recovery has already been acknowledged" :
+					 "this node has no unsafe recovery to acknowledge");
 	r.phase = RECOVERED_NOTED;
 	rv = recovered_save(node_env(n)->disk, &r, e);
 	if (!rv)

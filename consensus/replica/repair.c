@@ -1,3 +1,5 @@
+/* Requests and serves the snapshots that repair corrupt replicas, and quarantines corrupt
+ * files. */
 #include "consensus/replica/repair.h"
 #include "base/alloc.h"
 #include "base/cursor.h"
@@ -16,14 +18,15 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define QUARANTINE "quarantine"
+#define QUARANTINE_DIR "quarantine"
 
 struct repair_shard {
-	uint64_t ask_ms; /* damage seen; not before: next question */
-	uint64_t asked;	 /* the peer asked last */
-	bool believed;	 /* of FAULT_UNSURE: an operator says it is right */
-	/* Of others that ask this replica: bits by id, what they need. */
-	uint64_t askers, min, asked_ms;
+	uint64_t next_request_ms; /* earliest time of the next request */
+	uint64_t last_peer;	  /* recipient of the last request */
+	bool trusted;		  /* an operator declared this diverged replica authoritative */
+	/* Requests from peers: one bit per node ID, the index they need, and the time of the
+	 * latest. */
+	uint64_t requesters, min_index, requested_ms;
 };
 
 struct repairer {
@@ -40,16 +43,16 @@ static struct repair_shard *shard_state(const struct shard *s)
 	return &state_of(s->node)->shards[s->id];
 }
 
-/* ---- the damaged one ------------------------------------------------------------ */
+/* ---- The corrupt replica ----------------------------------------------------------------- */
 
-/* Group and store go as soon as nothing of theirs is under way. */
-static bool shut(struct shard *s)
+/* Closes the Raft group and the store once they are idle. Returns true if they are closed. */
+static bool try_close_replica(struct shard *s)
 {
 	if (!s->group && !s->store)
 		return true;
 	if (s->group) {
 		group_stop(s->group);
-		group_run(s->group); /* who waits is answered */
+		group_run(s->group); /* completes pending requests */
 		if (!group_quiet(s->group))
 			return false;
 	}
@@ -73,16 +76,16 @@ static uint64_t next_peer(const struct node *n, uint64_t after)
 	return 0;
 }
 
-static void ask(struct shard *s, uint64_t now_ms)
+static void request_snapshot(struct shard *s, uint64_t now_ms)
 {
 	struct node *n = s->node;
 	struct buf *b;
-	uint64_t peer = next_peer(n, shard_state(s)->asked);
+	uint64_t peer = next_peer(n, shard_state(s)->last_peer);
 
-	shard_state(s)->ask_ms = now_ms + REPAIR_ASK_MS;
+	shard_state(s)->next_request_ms = now_ms + REPAIR_ASK_MS;
 	if (!peer)
 		return;
-	shard_state(s)->asked = peer;
+	shard_state(s)->last_peer = peer;
 	b = node_message_begin(n, MSG_REPAIR_REQUEST);
 	buf_u32(b, s->id);
 	buf_u64(b, journal_shard(node_journal(n), s->id)->mark_index);
@@ -93,17 +96,17 @@ void repair_tick(struct shard *s, uint64_t now_ms)
 {
 	struct node *n = s->node;
 
-	if (shard_state(s)->believed && s->fault == FAULT_UNSURE && !replica_is_retiring(s) &&
-	    !node_is_stopping(n) && !install_running(s) && shut(s)) {
-		shard_state(s)->believed = false;
+	if (shard_state(s)->trusted && s->fault == FAULT_UNSURE && !replica_is_retiring(s) &&
+	    !node_is_stopping(n) && !install_running(s) && try_close_replica(s)) {
+		shard_state(s)->trusted = false;
 		shard_reopen(s);
 		return;
 	}
 	if (s->fault != FAULT_STATE || replica_is_retiring(s) || !node_env(n)->net ||
-	    node_is_stopping(n) || install_running(s) || !shut(s))
+	    node_is_stopping(n) || install_running(s) || !try_close_replica(s))
 		return;
-	if (now_ms >= shard_state(s)->ask_ms && now_ms >= install_retry_ms(s))
-		ask(s, now_ms);
+	if (now_ms >= shard_state(s)->next_request_ms && now_ms >= install_retry_ms(s))
+		request_snapshot(s, now_ms);
 }
 
 bool repair_takes(const struct shard *s, const struct snap_manifest *m)
@@ -112,21 +115,22 @@ bool repair_takes(const struct shard *s, const struct snap_manifest *m)
 	       m->index >= journal_shard(node_journal(s->node), s->id)->mark_index;
 }
 
-void repair_record(const struct shard *s, const struct snap_manifest *m, uint32_t incarnation,
+void repair_record(const struct shard *s, const struct snap_manifest *m, uint32_t generation,
 		   struct journal_req *r)
 {
 	const struct journal *j = node_journal(s->node);
 	const struct journal_shard *js = journal_shard(j, s->id);
 
 	r->shard = s->id;
-	r->install = incarnation;
+	r->install = generation;
 	r->install_index = m->index;
 	r->install_term = m->term;
-	/* Below the first entry there is only what the mark covers. */
+	/* Keep the log if it matches the snapshot. Indexes before its first entry are
+	 * checkpointed, so they match. */
 	r->install_keeps = m->index <= js->last_index &&
 			   (m->index < js->first_index ||
 			    journal_term(j, s->id, m->index) == m->term);
-	/* A term that this node has not heard of yet; it has no vote in it. */
+	/* Adopt the snapshot's newer term, without a vote. */
 	if (js->term < m->term) {
 		r->has_vote = true;
 		r->term = m->term;
@@ -136,39 +140,42 @@ void repair_record(const struct shard *s, const struct snap_manifest *m, uint32_
 const char *repair_state(const struct shard *s)
 {
 	if (s->fault == FAULT_UNSURE)
-		return "split";
+		return "diverged";
 	if (s->fault != FAULT_STATE)
 		return replica_state_lost(s) ? "replace" : "";
 	return install_running(s)			       ? install_state(s) :
 	       s->group || s->store			       ? "close" :
-	       node_env(s->node)->net && next_peer(s->node, 0) ? "ask" :
-								 "alone";
+	       node_env(s->node)->net && next_peer(s->node, 0) ? "request" :
+								 "no-peer";
 }
 
 int node_repair(struct node *n, uint32_t shard, struct err *e)
 {
-	struct err why = { 0 };
+	struct err reason = { 0 };
 	struct shard *s;
 	uint64_t peer;
 
 	if (shard >= node_shards(n) || node_shard(n, shard)->absent)
-		return err_set(e, ERR_NOT_FOUND, "no replica of shard %u is here", shard);
+		return err_set(e, ERR_NOT_FOUND, "this node has no replica of shard %u", shard);
 	s = node_shard(n, shard);
 	if (s->fault == FAULT_STATE)
 		return 0;
 	if (s->fault == FAULT_LOG)
 		return err_set(e, ERR_INVALID,
-			       "the journal of this replica is damaged: its "
-			       "group removes it and adds another one");
+			       "cannot repair the replica: its journal is corrupt, so the "
+			       "controller will replace it");
 	if (!node_env(n)->net || !next_peer(n, node_id(n)))
-		return err_set(e, ERR_INVALID, "no other node can be reached");
+		return err_set(e, ERR_INVALID,
+			       "cannot repair the replica: no other node is reachable");
 	if (install_running(s) || replica_is_retiring(s) || replica_is_creating(s) ||
 	    node_is_stopping(n))
-		return err_set(e, ERR_BUSY, "it comes or goes, takes a snapshot, or stops");
+		return err_set(e, ERR_BUSY,
+			       "cannot repair the replica during its creation, removal, snapshot "
+			       "installation or shutdown");
 	if (s->fault == FAULT_UNSURE) {
-		/* Another one is believed. */
+		/* The operator has chosen another replica as authoritative. */
 		s->fault = FAULT_STATE;
-		shard_state(s)->believed = false;
+		shard_state(s)->trusted = false;
 		return 0;
 	}
 	if (s->role == GROUP_LEADER) {
@@ -176,10 +183,12 @@ int node_repair(struct node *n, uint32_t shard, struct err *e)
 			if (node_peer_fit(n, s, peer, node_now_ms(n), 0) &&
 			    !group_transfer(s->group, peer))
 				break;
-		return err_set(e, ERR_BUSY, "this replica leads; it hands leadership over");
+		return err_set(
+			e, ERR_BUSY,
+			"cannot repair the replica until its leadership has been transferred");
 	}
-	err_set(&why, ERR_DAMAGED, "a repair was asked for");
-	shard_leave(s, FAULT_STATE, &why);
+	err_set(&reason, ERR_DAMAGED, "an operator requested a repair");
+	shard_leave(s, FAULT_STATE, &reason);
 	return 0;
 }
 
@@ -188,146 +197,148 @@ int node_believe(struct node *n, uint32_t shard, struct err *e)
 	struct shard *s;
 
 	if (shard >= node_shards(n) || node_shard(n, shard)->absent)
-		return err_set(e, ERR_NOT_FOUND, "no replica of shard %u is here", shard);
+		return err_set(e, ERR_NOT_FOUND, "this node has no replica of shard %u", shard);
 	s = node_shard(n, shard);
 	if (s->fault != FAULT_UNSURE)
 		return err_set(e, ERR_INVALID,
-			       "this replica did not stop for want of a majority: "
-			       "there is nothing to be believed");
-	shard_state(s)->believed = true;
+			       "cannot declare the replica authoritative: it has not "
+			       "diverged");
+	shard_state(s)->trusted = true;
 	return 0;
 }
 
-/* ---- quarantine -------------------------------------------------------------------- */
+/* ---- Quarantine -------------------------------------------------------------------------- */
 
-struct keeping {
+struct quarantine_job {
 	struct disk *disk;
-	uint32_t shard, incarnation;
-	const char *dir;				/* being moved */
-	unsigned numbers[2 * REPAIR_KEPT_MAX], n, last; /* kept; the newest */
-	unsigned drop;					/* this number and those below go */
+	uint32_t shard, generation;
+	const char *dir; /* the directory being moved */
+	/* Existing quarantine IDs, and the newest. */
+	unsigned numbers[2 * REPAIR_KEPT_MAX], n, last;
+	unsigned delete_through; /* IDs up to this one are deleted */
 	int rv;
 	struct err *e;
 };
 
-static bool number_of(const char *name, unsigned *number)
+static bool parse_quarantine_id(const char *name, unsigned *number)
 {
 	return sscanf(name, "%6u-", number) == 1;
 }
 
-static void see_kept(void *arg, const char *name, bool is_dir)
+static void collect_quarantine_id(void *arg, const char *name, bool is_dir)
 {
-	struct keeping *k = arg;
+	struct quarantine_job *k = arg;
 	unsigned number;
 
-	if (is_dir || !number_of(name, &number) || number == k->last)
+	if (is_dir || !parse_quarantine_id(name, &number) || number == k->last)
 		return;
-	/* Sorted by name, so by number. */
+	/* The listing is sorted by name, and therefore by ID. */
 	k->last = number;
 	if (k->n == 2 * REPAIR_KEPT_MAX)
 		memmove(k->numbers, k->numbers + 1, --k->n * sizeof k->numbers[0]);
 	k->numbers[k->n++] = number;
 }
 
-static void drop_kept(void *arg, const char *name, bool is_dir)
+static void delete_if_expired(void *arg, const char *name, bool is_dir)
 {
-	struct keeping *k = arg;
+	struct quarantine_job *k = arg;
 	char path[300];
 	unsigned number;
 
-	if (is_dir || !number_of(name, &number) || number > k->drop)
+	if (is_dir || !parse_quarantine_id(name, &number) || number > k->delete_through)
 		return;
-	snprintf(path, sizeof path, QUARANTINE "/%s", name);
+	snprintf(path, sizeof path, QUARANTINE_DIR "/%s", name);
 	if (!k->rv)
 		k->rv = k->disk->ops->unlink(k->disk, path, k->e);
 }
 
-static void move_one(void *arg, const char *name, bool is_dir)
+static void quarantine_file(void *arg, const char *name, bool is_dir)
 {
-	struct keeping *k = arg;
+	struct quarantine_job *k = arg;
 	char from[300], to[300];
 
 	if (is_dir || k->rv)
 		return;
 	snprintf(from, sizeof from, "%s/%s", k->dir, name);
-	snprintf(to, sizeof to, QUARANTINE "/%06u-%04u-%u-%s", k->last, k->shard, k->incarnation,
+	snprintf(to, sizeof to, QUARANTINE_DIR "/%06u-%04u-%u-%s", k->last, k->shard, k->generation,
 		 name);
 	k->rv = k->disk->ops->rename(k->disk, from, to, k->e);
 }
 
-int repair_keep(struct disk *d, uint32_t shard, uint32_t incarnation, unsigned *n, struct err *e)
+int repair_keep(struct disk *d, uint32_t shard, uint32_t generation, unsigned *n, struct err *e)
 {
 	static const char *const dirs[] = { "", "/seg" };
-	struct keeping k = { .disk = d, .shard = shard, .incarnation = incarnation, .e = e };
+	struct quarantine_job k = { .disk = d, .shard = shard, .generation = generation, .e = e };
 	char dir[64];
 	unsigned i;
 
-	k.rv = d->ops->mkdir(d, QUARANTINE, e);
+	k.rv = d->ops->mkdir(d, QUARANTINE_DIR, e);
 	if (!k.rv)
-		k.rv = d->ops->list(d, QUARANTINE, see_kept, &k, e);
+		k.rv = d->ops->list(d, QUARANTINE_DIR, collect_quarantine_id, &k, e);
 	if (!k.rv && k.n >= REPAIR_KEPT_MAX) {
-		k.drop = k.numbers[k.n - REPAIR_KEPT_MAX];
-		k.rv = d->ops->list(d, QUARANTINE, drop_kept, &k, e);
+		k.delete_through = k.numbers[k.n - REPAIR_KEPT_MAX];
+		k.rv = d->ops->list(d, QUARANTINE_DIR, delete_if_expired, &k, e);
 	}
 	*n = ++k.last;
 	for (i = 0; i < 2 && !k.rv; i++) {
-		snprintf(dir, sizeof dir, "shards/%04u-%u%s", shard, incarnation, dirs[i]);
+		snprintf(dir, sizeof dir, "shards/%04u-%u%s", shard, generation, dirs[i]);
 		k.dir = dir;
-		d->ops->list(d, dir, move_one, &k, NULL);
+		d->ops->list(d, dir, quarantine_file, &k, NULL);
 		if (!k.rv)
 			k.rv = d->ops->fsync_dir(d, dir, e);
 	}
 	if (!k.rv)
-		k.rv = d->ops->fsync_dir(d, QUARANTINE, e);
+		k.rv = d->ops->fsync_dir(d, QUARANTINE_DIR, e);
 	return k.rv;
 }
 
-/* ---- the sound one ------------------------------------------------------------------- */
+/* ---- The healthy replica ----------------------------------------------------------------- */
 
 static void on_repair_request(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
 	uint32_t shard = cursor_u32(c);
-	uint64_t min = cursor_u64(c);
+	uint64_t min_index = cursor_u64(c);
 	struct shard *s;
 
 	if (!cursor_done(c) || shard >= node_shards(n)) {
 		log_event(LOG_WARN, "peer_message_invalid",
-			  "peer=%" PRIu64 " why=\"repair asked for\"", peer);
+			  "peer=%" PRIu64 " reason=\"malformed repair request\"", peer);
 		return;
 	}
 	s = node_shard(n, shard);
-	/* Another will be asked next. */
-	if (!shard_works(s) || node_is_stopping(n) || store_meta(s->store)->applied_index < min)
+	/* No response is needed: the requester moves on to its next peer. */
+	if (!shard_works(s) || node_is_stopping(n) ||
+	    store_meta(s->store)->applied_index < min_index)
 		return;
-	if (!shard_state(s)->askers || min > shard_state(s)->min)
-		shard_state(s)->min = min;
-	shard_state(s)->askers |= 1ull << peer;
-	shard_state(s)->asked_ms = node_now_ms(n);
+	if (!shard_state(s)->requesters || min_index > shard_state(s)->min_index)
+		shard_state(s)->min_index = min_index;
+	shard_state(s)->requesters |= 1ull << peer;
+	shard_state(s)->requested_ms = node_now_ms(n);
 }
 
 bool repair_wants_checkpoint(const struct shard *s)
 {
-	/* Also the first one: there is nothing to be shipped before. */
-	return shard_state(s)->askers &&
-	       (!s->durable_index || s->durable_index < shard_state(s)->min);
+	/* A snapshot needs at least one checkpoint. */
+	return shard_state(s)->requesters &&
+	       (!s->durable_index || s->durable_index < shard_state(s)->min_index);
 }
 
 uint64_t repair_askers(struct shard *s, uint64_t now_ms)
 {
-	if (now_ms - shard_state(s)->asked_ms > REPAIR_ASKED_MS)
-		shard_state(s)->askers = 0;
-	return repair_wants_checkpoint(s) ? 0 : shard_state(s)->askers;
+	if (now_ms - shard_state(s)->requested_ms > REPAIR_ASKED_MS)
+		shard_state(s)->requesters = 0;
+	return repair_wants_checkpoint(s) ? 0 : shard_state(s)->requesters;
 }
 
 uint64_t repair_min_index(const struct shard *s)
 {
-	return shard_state(s)->min;
+	return shard_state(s)->min_index;
 }
 
 void repair_on_offer_sent(struct shard *s, uint64_t peer)
 {
-	shard_state(s)->askers &= ~(1ull << peer);
+	shard_state(s)->requesters &= ~(1ull << peer);
 }
 
 static void on_close(void *arg)

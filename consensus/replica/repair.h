@@ -1,26 +1,19 @@
-/* A damaged replica whose journal is intact is made whole from a peer (install.h has
- * the way of the bytes).  Internal to consensus/.
+/* Repairs a replica whose store is corrupt but whose journal is intact.
  *
- *   damaged replica                      a sound one, leader or not
- *   group and store closed
- *   ASK  shard, index           ------>  a checkpoint at that index or later
- *                               <------  OFFER manifest, then as any install
- *   checked, synced
- *   REPAIR or INSTALL record in the journal
- *   what was damaged to quarantine/
- *   opened on the new folder
+ * The replica closes and asks its peers in turn for a snapshot. Any healthy replica may offer
+ * one, and the transfer proceeds as in install.h. The corrupt files are moved to quarantine/.
+ * The REPAIR_REQUEST message contains the shard (u32) and the lowest acceptable index (u64),
+ * little-endian. That index is the journal's checkpoint index, since earlier entries may be
+ * gone.
  *
- * No promise is broken.  Term, vote and entries are in the journal, and the journal
- * is true: what was damaged is only what it can be applied to.  From the moment of the
- * finding the replica says nothing, neither votes nor acks.  What it had acked before
- * was counted by leaders, and still counts, so it must still be here afterwards: the
- * log stays as it is when the snapshot ends inside it (REPAIR), and is void only when
- * the snapshot has all of it, or proves that it is another branch (INSTALL), of which
- * nothing can be committed any more.  The snapshot is never below this journal's mark,
- * for below it entries may be gone.
+ * Raft safety holds because the term, vote and entries are in the journal. The replica neither
+ * votes nor acknowledges entries during the repair, and it keeps those acknowledged earlier. If
+ * the snapshot ends inside the log, the log is retained (a REPAIR record). The log is discarded
+ * (an INSTALL record) only if the snapshot covers all of it, or conflicts with it so that the
+ * remainder can never commit.
  *
- * Where the journal itself is damaged votes and acks may be lost.  Such a replica is
- * not repaired: it stands aside until the group replaces it (decision 0018). */
+ * A replica with a corrupt journal may have lost votes or entries. It is replaced instead of
+ * repaired (decision 0018). */
 #ifndef QUIPU_CONSENSUS_REPLICA_REPAIR_H
 #define QUIPU_CONSENSUS_REPLICA_REPAIR_H
 
@@ -29,9 +22,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define REPAIR_ASK_MS 1000    /* from one peer to the next */
-#define REPAIR_ASKED_MS 10000 /* an asker that falls silent is forgotten */
-#define REPAIR_KEPT_MAX 4     /* damaged folders in quarantine/ of a node */
+#define REPAIR_ASK_MS 1000    /* interval between requests to successive peers */
+#define REPAIR_ASKED_MS 10000 /* lifetime of a received request */
+#define REPAIR_KEPT_MAX 4     /* shard directories kept in quarantine per node */
 
 struct node;
 struct shard;
@@ -39,24 +32,31 @@ struct cursor;
 struct snap_manifest;
 struct journal_req;
 
-/* Of a faulty shard, now and then: close it, ask for a snapshot. */
+/* Advances the repair of a faulty replica: closes it, then requests a snapshot. Call
+ * periodically. */
 void repair_tick(struct shard *s, uint64_t now_ms);
-/* Is the snapshot good for this faulty shard? */
-bool repair_takes(const struct shard *s, const struct snap_manifest *m);
-/* The journal's record that puts the folder of `incarnation` in force; the rest of
- * the request is the caller's. */
-void repair_record(const struct shard *s, const struct snap_manifest *m, uint32_t incarnation,
-		   struct journal_req *r);
-/* Files of the folder go to quarantine/N-SSSS-I-NAME, where those of the last
- * REPAIR_KEPT_MAX folders are kept.  For the helper thread.  *n: the number given. */
-int repair_keep(struct disk *d, uint32_t shard, uint32_t incarnation, unsigned *n, struct err *e);
 
-/* How far it is, for people; empty: it is none. */
+/* Returns true if the faulty replica is closed and the snapshot is recent enough to repair it. */
+bool repair_takes(const struct shard *s, const struct snap_manifest *m);
+
+/* Fills in the journal request that activates directory `generation`. The caller sets the
+ * callback. */
+void repair_record(const struct shard *s, const struct snap_manifest *m, uint32_t generation,
+		   struct journal_req *r);
+
+/* Moves the files of a shard directory to quarantine/ID-SHARD-GENERATION-NAME, deletes the
+ * oldest sets beyond REPAIR_QUARANTINE_MAX, and stores the new ID in *n. Blocks, so call it on
+ * the helper thread. Returns 0 or a disk error. */
+int repair_keep(struct disk *d, uint32_t shard, uint32_t generation, unsigned *n, struct err *e);
+
+/* Returns the name of the current repair phase, or "" if the replica needs no repair. */
 const char *repair_state(const struct shard *s);
 
-/* Peers that wait for a snapshot of this sound shard; 0: none, or not yet (a
- * checkpoint comes first). */
+/* Returns the peers that wait for a snapshot of this healthy replica, one bit per node ID.
+ * Returns 0 while a checkpoint is needed first. */
 uint64_t repair_askers(struct shard *s, uint64_t now_ms);
+
+/* Returns true if a waiting peer needs a newer checkpoint than the replica has. */
 bool repair_wants_checkpoint(const struct shard *s);
 
 /* Returns the lowest snapshot index that satisfies all waiting peers. */

@@ -1,17 +1,15 @@
-/* Replicas that are made and retired at run time (docs/decisions/0012).
+/* Lifecycle of local replicas (decision 0012).
  *
- *   make     life drawn -> replicas.meta has it -> group and store opened, empty; it
- *            asks to be added
- *   retire   group deaf, work on its files at an end -> replicas.meta says that it is
- *            gone -> so does the journal, under a new incarnation -> group and store
- *            closed -> files removed
+ * To create a replica, the node picks a random replica ID, saves it in replicas.meta, and opens
+ * an empty Raft group and store. The replica then asks the leader to add it. A replica that has
+ * been removed from its group passes through the phases of enum retire_phase.
  *
- *   forgot   its journal is damaged, a promise of it may be lost -> replicas.meta says
- *            so -> it says that it is none, so the group removes it -> a leader wants
- *            to add one here -> retire
+ * A replica with a corrupt journal is recorded as having lost its state and is reported as
+ * missing, so the controller removes it from the group. It retires when a leader asks for a new
+ * replica on this node.
  *
- * A power cut between any two of these leaves what the next start goes on with: what
- * replicas.meta calls absent is never opened, and is forgotten and removed. */
+ * A crash between any two steps is safe. A replica that replicas.meta lists as absent is never
+ * opened, and the next start completes its removal. */
 #include "consensus/replica/replica.h"
 #include "base/alloc.h"
 #include "base/logf.h"
@@ -27,17 +25,17 @@
 
 #define SAVE_RETRY_MS 1000 /* after a full disk */
 
-enum shard_going {
-	SHARD_STAYS,
-	SHARD_FREEZES, /* deaf; what works on its files comes to an end */
-	SHARD_SAVES,   /* replicas.meta is told that it is gone */
-	SHARD_FORGETS, /* so is the journal */
-	SHARD_CLOSES,  /* what the group still waits for */
-	SHARD_CLEARS,  /* its files are removed */
+enum retire_phase {
+	RETIRE_NONE,
+	RETIRE_QUIESCING,  /* waiting for the jobs that use its files */
+	RETIRE_SAVING,	   /* recording its absence in replicas.meta */
+	RETIRE_DISCARDING, /* discarding its log in the journal */
+	RETIRE_CLOSING,	   /* completing pending requests and closing */
+	RETIRE_DELETING,   /* deleting its files */
 };
 
 struct replica_lifecycle {
-	enum shard_going phase;
+	enum retire_phase phase;
 	bool creating;		  /* waits until replicas.meta has the new replica ID */
 	bool state_lost;	  /* votes or entries may have been lost */
 	uint32_t max_generation;  /* highest directory generation found at startup */
@@ -47,13 +45,13 @@ struct replica_lifecycle {
 
 struct replica_manager {
 	struct node *node;
-	struct replicameta m; /* as it is to be */
-	uint64_t durable;     /* generation on the disk */
+	struct replicameta meta; /* current contents, possibly not yet saved */
+	uint64_t durable;	 /* version that is on disk */
 	bool writing;
 	uint64_t retry_ms;
 	struct disk_work work;
 	struct disk *disk;
-	struct replicameta out;
+	struct replicameta write_copy;
 	int status;
 	struct err err;
 	struct replica_lifecycle shards[];
@@ -71,30 +69,30 @@ static struct replica_lifecycle *shard_state(const struct shard *s)
 
 /* ---- replicas.meta ----------------------------------------------------------------- */
 
-static void meta_set(struct shard *s, enum replica_state state, uint64_t life)
+static void set_replica_state(struct shard *s, enum replica_state state, uint64_t replica_id)
 {
-	struct replicameta *m = &state_of(s->node)->m;
+	struct replicameta *m = &state_of(s->node)->meta;
 
 	m->shard[s->id].state = state;
-	m->shard[s->id].life = life;
+	m->shard[s->id].life = replica_id;
 	shard_state(s)->meta_generation = ++m->generation;
 }
 
-/* A copy of what was said, on the disk. */
-static bool meta_says(const struct shard *s)
+/* Returns true if the replica's last state change is on disk. */
+static bool state_is_durable(const struct shard *s)
 {
 	return state_of(s->node)->durable >= shard_state(s)->meta_generation;
 }
 
-static void save_run(struct disk_work *w)
+static void write_meta(struct disk_work *w)
 {
 	struct replica_manager *r = w->arg;
 
 	memset(&r->err, 0, sizeof r->err);
-	r->status = replicameta_save(r->disk, &r->out, &r->err);
+	r->status = replicameta_save(r->disk, &r->write_copy, &r->err);
 }
 
-static void save_done(struct disk_work *w)
+static void on_meta_written(struct disk_work *w)
 {
 	struct replica_manager *r = w->arg;
 	struct node *n = r->node;
@@ -111,55 +109,59 @@ static void save_done(struct disk_work *w)
 		node_fatal(n, &r->err);
 		return;
 	}
-	r->durable = r->out.generation;
+	r->durable = r->write_copy.generation;
 	node_request_tick(n);
 }
 
-static void save(struct node *n, uint64_t now_ms)
+static void save_if_changed(struct node *n, uint64_t now_ms)
 {
 	struct replica_manager *r = state_of(n);
 
-	if (r->writing || r->durable == r->m.generation || now_ms < r->retry_ms)
+	if (r->writing || r->durable == r->meta.generation || now_ms < r->retry_ms)
 		return;
 	r->writing = true;
-	r->out = r->m;
+	r->write_copy = r->meta;
 	r->disk = node_env(n)->disk;
-	r->work = (struct disk_work){ .run = save_run, .done = save_done, .arg = r };
+	r->work = (struct disk_work){ .run = write_meta, .done = on_meta_written, .arg = r };
 	node_work_submit(n, &r->work);
 }
 
-/* ---- retire ------------------------------------------------------------------------ */
+/* ---- Retirement -------------------------------------------------------------------------- */
 
-static void on_forgotten(struct journal_req *req)
+static void on_log_discarded(struct journal_req *req)
 {
 	struct shard *s = req->arg;
 
-	shard_state(s)->phase = SHARD_CLOSES;
+	shard_state(s)->phase = RETIRE_CLOSING;
 	node_request_tick(s->node);
 }
 
-/* A new incarnation, with nothing in it; one is left out, whose folder a broken
- * install may have begun.  A damaged journal may not know of the last one. */
-static void forget(struct shard *s)
+/* Discards the log by recording a new, empty generation. One number is skipped, because an
+ * interrupted installation may have created its directory. A corrupt journal may not know the
+ * latest generation, so the directories found at startup count too. */
+static void discard_log(struct shard *s)
 {
 	struct node *n = s->node;
-	uint32_t was = journal_shard(node_journal(n), s->id)->incarnation;
+	uint32_t generation = journal_shard(node_journal(n), s->id)->incarnation;
 	struct err e = { 0 };
 
-	if (was < shard_state(s)->max_generation)
-		was = shard_state(s)->max_generation;
+	if (generation < shard_state(s)->max_generation)
+		generation = shard_state(s)->max_generation;
 
-	shard_state(s)->phase = SHARD_FORGETS;
-	shard_state(s)->discard = (struct journal_req){
-		.shard = s->id, .install = (was ? was : 1) + 2, .cb = on_forgotten, .arg = s
-	};
+	shard_state(s)->phase = RETIRE_DISCARDING;
+	shard_state(s)->discard =
+		(struct journal_req){ .shard = s->id,
+				      .install = (generation ? generation : 1) + 2,
+				      .cb = on_log_discarded,
+				      .arg = s };
 	if (journal_submit(node_journal(n), &shard_state(s)->discard)) {
-		err_set(&e, ERR_IO, "the journal takes no install");
+		err_set(&e, ERR_IO,
+			"cannot retire the replica: the journal rejected the install record");
 		node_fatal(n, &e);
 	}
 }
 
-static void freeze(struct shard *s)
+static void quiesce_replica(struct shard *s)
 {
 	if (s->group) {
 		group_freeze(s->group, true);
@@ -167,11 +169,11 @@ static void freeze(struct shard *s)
 	}
 	if (!snap_gone(s) || s->marking || (s->store && store_checkpoint_running(s->store)))
 		return;
-	shard_state(s)->phase = SHARD_SAVES;
-	meta_set(s, REPLICA_ABSENT, 0);
+	shard_state(s)->phase = RETIRE_SAVING;
+	set_replica_state(s, REPLICA_ABSENT, 0);
 }
 
-static void closes(struct shard *s)
+static void close_replica(struct shard *s)
 {
 	struct node *n = s->node;
 
@@ -187,67 +189,67 @@ static void closes(struct shard *s)
 		shard_state(s)->state_lost = false;
 	}
 	journal_hold(node_journal(n), s->id, UINT64_MAX);
-	shard_state(s)->phase = SHARD_CLEARS;
+	shard_state(s)->phase = RETIRE_DELETING;
 	snap_clean(s, journal_shard(node_journal(n), s->id)->incarnation);
 }
 
-static void go(struct shard *s)
+static void advance_retirement(struct shard *s)
 {
 	switch (shard_state(s)->phase) {
-	case SHARD_FREEZES:
-		freeze(s);
+	case RETIRE_QUIESCING:
+		quiesce_replica(s);
 		break;
-	case SHARD_SAVES:
-		if (!meta_says(s))
+	case RETIRE_SAVING:
+		if (!state_is_durable(s))
 			break;
 		if (s->group)
 			group_void(s->group);
-		forget(s);
+		discard_log(s);
 		break;
-	case SHARD_CLOSES:
-		closes(s);
+	case RETIRE_CLOSING:
+		close_replica(s);
 		break;
-	case SHARD_CLEARS:
+	case RETIRE_DELETING:
 		if (!install_cleanup_running(s))
-			shard_state(s)->phase = SHARD_STAYS;
+			shard_state(s)->phase = RETIRE_NONE;
 		break;
 	default:
 		break;
 	}
 }
 
-/* ---- make -------------------------------------------------------------------------- */
+/* ---- Creation ---------------------------------------------------------------------------- */
 
-static void make(struct node *n, struct shard *s)
+static void start_creation(struct node *n, struct shard *s)
 {
-	uint64_t life = 0;
+	uint64_t replica_id = 0;
 
 	if (!s->absent || shard_state(s)->phase || shard_state(s)->creating ||
 	    node_is_stopping(n) || disk_monitor_level(n) >= LEVEL_REFUSE ||
 	    journal_shard(node_journal(n), s->id)->faulty)
-		return; /* it is asked again */
-	while (!life)
-		life = rand_u64(node_env(n)->rand);
+		return; /* The leader repeats its request. */
+	while (!replica_id)
+		replica_id = rand_u64(node_env(n)->rand);
 	shard_state(s)->creating = true;
-	meta_set(s, REPLICA_HERE, life);
+	set_replica_state(s, REPLICA_HERE, replica_id);
 	node_request_tick(n);
 }
 
-static void made(struct shard *s)
+static void finish_creation(struct shard *s)
 {
-	struct replicameta *m = &state_of(s->node)->m;
+	struct replicameta *m = &state_of(s->node)->meta;
 
-	if (!meta_says(s))
+	if (!state_is_durable(s))
 		return;
 	shard_state(s)->creating = false;
 	s->life = m->shard[s->id].life;
-	log_event(LOG_INFO, "replica_created", "shard=%u life=%016" PRIx64, s->id, s->life);
+	log_event(LOG_INFO, "replica_created", "shard=%u replica_id=%016" PRIx64, s->id, s->life);
 	shard_begin(s);
 }
 
-/* ---- promises that may be lost (docs/decisions/0018) ---------------------------------- */
+/* ---- Lost Raft state and corruption (decision 0018) -------------------------------------- */
 
-static bool has_others(const struct shard *s)
+static bool has_other_replicas(const struct shard *s)
 {
 	const struct store_meta *m = s->store ? store_meta(s->store) : NULL;
 	struct group_conf c;
@@ -263,20 +265,21 @@ static bool has_others(const struct shard *s)
 
 void replica_forgets(struct shard *s)
 {
-	/* Nobody could replace one that is alone; its disk may be put right. */
-	if (shard_state(s)->state_lost || !has_others(s))
+	/* A sole replica cannot be replaced, and an operator may still be able to fix its disk. */
+	if (shard_state(s)->state_lost || !has_other_replicas(s))
 		return;
 	shard_state(s)->state_lost = true;
-	meta_set(s, REPLICA_FORGOT, s->life);
-	log_event(LOG_ERROR, "replica_state_lost", "shard=%u life=%016" PRIx64, s->id, s->life);
+	set_replica_state(s, REPLICA_FORGOT, s->life);
+	log_event(LOG_ERROR, "replica_state_lost", "shard=%u replica_id=%016" PRIx64, s->id,
+		  s->life);
 }
 
 bool replica_is_lost(const struct shard *s)
 {
-	return shard_state(s)->state_lost && meta_says(s);
+	return shard_state(s)->state_lost && state_is_durable(s);
 }
 
-static uint32_t incarnation_of(const struct shard *s)
+static uint32_t current_generation(const struct shard *s)
 {
 	uint32_t i = journal_shard(node_journal(s->node), s->id)->incarnation;
 
@@ -285,24 +288,24 @@ static uint32_t incarnation_of(const struct shard *s)
 
 void replica_damaged(struct shard *s)
 {
-	struct replicameta *m = &state_of(s->node)->m;
+	struct replicameta *m = &state_of(s->node)->meta;
 
 	if (replica_was_damaged(s))
 		return;
-	m->shard[s->id].damaged = incarnation_of(s);
+	m->shard[s->id].damaged = current_generation(s);
 	m->generation++;
 }
 
 bool replica_was_damaged(const struct shard *s)
 {
-	return state_of(s->node)->m.shard[s->id].damaged == incarnation_of(s);
+	return state_of(s->node)->meta.shard[s->id].damaged == current_generation(s);
 }
 
-/* A leader wants to add one here: so the group has none of this node any more. */
-static void replaced(struct shard *s)
+/* The leader asks for a new replica here, which shows that the lost one has left the group. */
+static void retire_lost_replica(struct shard *s)
 {
 	if (!shard_state(s)->phase && !node_is_stopping(s->node))
-		shard_state(s)->phase = SHARD_FREEZES;
+		shard_state(s)->phase = RETIRE_QUIESCING;
 	node_request_tick(s->node);
 }
 
@@ -311,16 +314,16 @@ int replicas_settle(struct node *n, struct err *e)
 	struct replica_manager *r = state_of(n);
 	int rv;
 
-	if (r->durable == r->m.generation)
+	if (r->durable == r->meta.generation)
 		return 0;
-	rv = replicameta_save(node_env(n)->disk, &r->m, e);
+	rv = replicameta_save(node_env(n)->disk, &r->meta, e);
 	if (!rv)
-		r->durable = r->m.generation;
-	/* On a full disk it waits, and nobody is told before it is there. */
+		r->durable = r->meta.generation;
+	/* On a full disk the save is retried later. The loss is not reported until then. */
 	return rv == ERR_NOSPACE ? 0 : rv;
 }
 
-/* ---- asked to make one --------------------------------------------------------------- */
+/* ---- Peer messages ----------------------------------------------------------------------- */
 
 static void on_create_request(void *arg, uint64_t peer, struct cursor *c)
 {
@@ -333,13 +336,14 @@ static void on_create_request(void *arg, uint64_t peer, struct cursor *c)
 		return;
 	}
 	s = node_shard(n, shard);
-	/* One that is here asks to be added, or hears that it was removed. */
+	/* An existing replica contacts the leader, which adds it or reports that it was
+	 * removed. */
 	if (shard_works(s) && !shard_state(s)->phase)
 		group_tell_joining(s->group);
 	else if (replica_is_lost(s))
-		replaced(s);
+		retire_lost_replica(s);
 	else
-		make(n, s);
+		start_creation(n, s);
 }
 
 void replica_ask(struct node *n, uint32_t shard, uint64_t peer)
@@ -347,10 +351,10 @@ void replica_ask(struct node *n, uint32_t shard, uint64_t peer)
 	struct buf *msg = node_message_begin(n, MSG_REPLICA_CREATE);
 
 	buf_u32(msg, shard);
-	node_message_send(n, peer); /* or it is asked again */
+	node_message_send(n, peer);
 }
 
-/* ---- for the node ------------------------------------------------------------------- */
+/* ---- Periodic work and startup ----------------------------------------------------------- */
 
 static void on_tick(void *arg, uint64_t now_ms)
 {
@@ -362,31 +366,31 @@ static void on_tick(void *arg, uint64_t now_ms)
 
 		if (!shard_state(s)->phase && shard_works(s) && !node_is_stopping(n) &&
 		    group_removed(s->group))
-			shard_state(s)->phase = SHARD_FREEZES;
-		/* A node that stops goes on with it when it starts again. */
+			shard_state(s)->phase = RETIRE_QUIESCING;
+		/* During shutdown, the early phases are left for the next start. */
 		if (shard_state(s)->phase &&
-		    (!node_is_stopping(n) || shard_state(s)->phase >= SHARD_FORGETS))
-			go(s);
+		    (!node_is_stopping(n) || shard_state(s)->phase >= RETIRE_DISCARDING))
+			advance_retirement(s);
 		if (shard_state(s)->creating && !node_is_stopping(n))
-			made(s);
+			finish_creation(s);
 	}
 	if (!node_is_halted(n) && !node_is_stopping(n))
-		save(n, now_ms);
+		save_if_changed(n, now_ms);
 }
 
-static void see_folder(void *arg, const char *name, bool is_dir)
+static void on_shard_directory(void *arg, const char *name, bool is_dir)
 {
 	struct node *n = arg;
-	unsigned shard, inc;
+	unsigned shard, generation;
 	int end = 0;
 
-	if (!is_dir || sscanf(name, "%4u-%u%n", &shard, &inc, &end) != 2 || name[end] ||
+	if (!is_dir || sscanf(name, "%4u-%u%n", &shard, &generation, &end) != 2 || name[end] ||
 	    shard >= node_shards(n))
 		return;
-	if (inc > shard_state(node_shard(n, shard))->max_generation)
-		shard_state(node_shard(n, shard))->max_generation = inc;
+	if (generation > shard_state(node_shard(n, shard))->max_generation)
+		shard_state(node_shard(n, shard))->max_generation = generation;
 	if (node_shard(n, shard)->absent && !shard_state(node_shard(n, shard))->phase)
-		shard_state(node_shard(n, shard))->phase = SHARD_CLOSES;
+		shard_state(node_shard(n, shard))->phase = RETIRE_CLOSING;
 }
 
 int replicas_open(struct node *n, struct err *e)
@@ -395,35 +399,35 @@ int replicas_open(struct node *n, struct err *e)
 	uint32_t i;
 	int rv;
 
-	r->m.node_id = node_id(n);
-	memcpy(r->m.cluster_id, node_config(n)->cluster_id, 16);
-	rv = replicameta_open(node_env(n)->disk, &r->m, e);
+	r->meta.node_id = node_id(n);
+	memcpy(r->meta.cluster_id, node_config(n)->cluster_id, 16);
+	rv = replicameta_open(node_env(n)->disk, &r->meta, e);
 	if (rv)
 		return rv;
-	r->durable = r->m.generation;
+	r->durable = r->meta.generation;
 	for (i = 0; i < node_shards(n); i++) {
 		const struct journal_shard *js = journal_shard(node_journal(n), i);
 		struct shard *s = node_shard(n, i);
-		enum replica_state state = r->m.shard[i].state;
-		bool remembers = js->last_index || js->mark_index;
+		enum replica_state state = r->meta.shard[i].state;
+		bool has_log = js->last_index || js->mark_index;
 
-		/* Made or retired at run time: there was a file about it. */
+		/* The journal shows a creation or retirement, which replicas.meta must have
+		 * recorded. */
 		if (state == REPLICA_UNTOLD &&
-		    (node_config(n)->joined ? remembers : js->incarnation > 1 && !remembers))
+		    (node_config(n)->joined ? has_log : js->incarnation > 1 && !has_log))
 			return err_set(e, ERR_DAMAGED,
-				       "replicas.meta is missing: nobody knows "
-				       "which replica of shard %u this node has; "
-				       "nothing was changed",
+				       "cannot identify the local replica of shard %u: "
+				       "replicas.meta is missing; nothing was changed",
 				       i);
 		s->absent = state == REPLICA_ABSENT ||
 			    (state == REPLICA_UNTOLD && node_config(n)->joined);
 		shard_state(s)->state_lost = state == REPLICA_FORGOT;
-		s->life = r->m.shard[i].life;
-		/* Damage may have hit what says that it is gone. */
-		if (s->absent && (remembers || js->faulty))
-			shard_state(s)->phase = SHARD_SAVES;
+		s->life = r->meta.shard[i].life;
+		/* Discard the log again if its discard record is missing or may be corrupt. */
+		if (s->absent && (has_log || js->faulty))
+			shard_state(s)->phase = RETIRE_SAVING;
 	}
-	return node_env(n)->disk->ops->list(node_env(n)->disk, "shards", see_folder, n, e);
+	return node_env(n)->disk->ops->list(node_env(n)->disk, "shards", on_shard_directory, n, e);
 }
 
 bool replica_state_lost(const struct shard *s)
@@ -438,12 +442,12 @@ bool replica_is_creating(const struct shard *s)
 
 bool replica_is_retiring(const struct shard *s)
 {
-	return shard_state(s)->phase != SHARD_STAYS;
+	return shard_state(s)->phase != RETIRE_NONE;
 }
 
 void replica_manager_rewrite(struct node *n)
 {
-	state_of(n)->m.generation++;
+	state_of(n)->meta.generation++;
 }
 
 static void on_close(void *arg)

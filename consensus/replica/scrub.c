@@ -1,3 +1,4 @@
+/* Schedules and runs the scrub passes over the local replicas. */
 #include "consensus/replica/scrub.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -15,9 +16,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define TICKS 10 /* a second */
+#define TICKS_PER_SECOND 10
 #define SLICE_MIN (64u << 10)
-#define SLICE_MAX (8u << 20) /* what a checkpoint may have to wait for */
+#define SLICE_MAX (8u << 20) /* bounds the time for which a slice can delay a checkpoint */
 
 struct scrub_pass {
 	struct node *node;
@@ -27,19 +28,18 @@ struct scrub_pass {
 	bool running;
 	int status;
 	struct err err;
-	uint64_t begun_ms;
-	uint64_t counted; /* bytes, in the metric */
-	uint64_t left;	  /* bytes that may be read until the next tick */
+	uint64_t started_ms;
+	uint64_t counted; /* bytes already added to the metric */
+	uint64_t budget;  /* bytes that may be read until the next tick */
 };
 
 struct scrub_shard {
-	uint64_t next_ms; /* by itself, not before; 0: not drawn yet */
-	bool wanted;	  /* somebody asked for it */
-	bool suspect;	  /* a peer that fetched from it did: no file of it goes out
-				  before it was read */
-	/* Of the last pass that came to its end, or found something. */
+	uint64_t next_ms; /* time of the next periodic pass; 0 if not yet chosen */
+	bool requested;	  /* an operator or a peer requested a pass */
+	bool suspect;	  /* see scrub_mark_suspect() */
+	/* Outcome of the last finished pass. */
 	uint64_t ended_wall_ms, bytes;
-	bool found;
+	bool corrupt;
 };
 
 struct scrubber {
@@ -65,7 +65,7 @@ bool scrub_busy(const struct shard *s)
 	return p && p->shard == s && p->running;
 }
 
-static void pass_end(struct scrub_pass *p)
+static void free_pass(struct scrub_pass *p)
 {
 	state_of(p->node)->pass = NULL;
 	scrub_free(p->job);
@@ -79,74 +79,75 @@ void scrub_gone(struct shard *s)
 	if (!p || p->shard != s)
 		return;
 	AN(!p->running);
-	pass_end(p);
+	free_pass(p);
 }
 
 void scrub_close(struct node *n)
 {
-	/* After a simulated crash the work will not come back. */
+	/* After a simulated crash, a running job never completes. */
 	if (state_of(n)->pass)
-		pass_end(state_of(n)->pass);
+		free_pass(state_of(n)->pass);
 }
 
-static void count(struct scrub_pass *p)
+static void account_progress(struct scrub_pass *p)
 {
-	struct scrub_progress at;
+	struct scrub_progress progress;
 	uint64_t n;
 
-	scrub_progress(p->job, &at);
-	n = at.bytes - p->counted;
+	scrub_progress(p->job, &progress);
+	n = progress.bytes - p->counted;
 	metric_add(M_SCRUB_BYTES, n);
-	p->counted = at.bytes;
-	p->left -= n < p->left ? n : p->left;
+	p->counted = progress.bytes;
+	p->budget -= n < p->budget ? n : p->budget;
 }
 
-static void over(struct scrub_pass *p, bool found)
+static void record_outcome(struct scrub_pass *p, bool corrupt)
 {
 	struct node *n = p->node;
 	struct shard *s = p->shard;
-	struct scrub_progress at;
+	struct scrub_progress progress;
 
-	count(p);
-	scrub_progress(p->job, &at);
-	shard_state(s)->wanted = shard_state(s)->suspect = false;
-	shard_state(s)->found = found;
-	shard_state(s)->bytes = at.bytes;
+	account_progress(p);
+	scrub_progress(p->job, &progress);
+	shard_state(s)->requested = shard_state(s)->suspect = false;
+	shard_state(s)->corrupt = corrupt;
+	shard_state(s)->bytes = progress.bytes;
 	shard_state(s)->ended_wall_ms = clock_wall_ms(node_env(n)->clock);
 	metric_add(M_SCRUB_PASSES, 1);
 	metric_set(M_SCRUB_LAST, shard_state(s)->ended_wall_ms / 1000);
-	if (at.indexes) {
-		metric_add(M_SCRUB_ERRORS, at.indexes);
+	if (progress.indexes) {
+		metric_add(M_SCRUB_ERRORS, progress.indexes);
 		log_event(LOG_WARN, "scrub_index_removed", "shard=%u removed=%u", s->id,
-			  at.indexes);
+			  progress.indexes);
 	}
-	log_event(LOG_INFO, "scrubbed", "shard=%u bytes=%" PRIu64 " ms=%" PRIu64 " damage=%s",
-		  s->id, at.bytes, node_now_ms(n) - p->begun_ms, found ? "yes" : "no");
+	log_event(LOG_INFO, "scrubbed", "shard=%u bytes=%" PRIu64 " ms=%" PRIu64 " corrupt=%s",
+		  s->id, progress.bytes, node_now_ms(n) - p->started_ms, corrupt ? "yes" : "no");
 }
 
-static void found(struct scrub_pass *p)
+static void handle_corruption(struct scrub_pass *p)
 {
 	struct shard *s = p->shard;
-	struct err why = p->err;
+	struct err reason = p->err;
 
 	metric_add(M_SCRUB_ERRORS, 1);
-	log_event(LOG_ERROR, "scrub_corruption", "shard=%u why=%s", s->id, log_quote(why.msg));
-	over(p, true);
-	pass_end(p);
+	log_event(LOG_ERROR, "scrub_corruption", "shard=%u reason=%s", s->id,
+		  log_quote(reason.msg));
+	record_outcome(p, true);
+	free_pass(p);
 	if (shard_works(s) && shard_has_peers(s))
-		shard_leave(s, FAULT_STATE, &why);
+		shard_leave(s, FAULT_STATE, &reason);
 }
 
-static void step_run(struct disk_work *w)
+static void verify_slice(struct disk_work *w)
 {
 	struct scrub_pass *p = w->arg;
 
-	p->status = scrub_step(p->job, p->left, &p->err);
+	p->status = scrub_step(p->job, p->budget, &p->err);
 }
 
-static void pass_step(struct scrub_pass *p);
+static void continue_pass(struct scrub_pass *p);
 
-static void step_done(struct disk_work *w)
+static void on_slice_done(struct disk_work *w)
 {
 	struct scrub_pass *p = w->arg;
 	struct node *n = p->node;
@@ -156,72 +157,74 @@ static void step_done(struct disk_work *w)
 	if (node_is_halted(n))
 		return;
 	if (!shard_works(p->shard) || node_is_stopping(n) || replica_is_retiring(p->shard)) {
-		pass_end(p); /* it is asked for still, if it was */
+		free_pass(p); /* A request for a pass stays pending. */
 		return;
 	}
 	if (p->status == ERR_DAMAGED) {
-		found(p);
+		handle_corruption(p);
 	} else if (p->status) {
 		struct err e = p->err;
 
 		node_fatal(n, &e);
 	} else {
-		count(p);
-		/* A step ends with a segment, and most of a tick may be left. */
-		if (p->left >= SLICE_MIN)
-			pass_step(p);
+		account_progress(p);
+		/* A step stops at the end of a segment, which may leave most of the budget
+		 * unused. */
+		if (p->budget >= SLICE_MIN)
+			continue_pass(p);
 	}
 }
 
-/* While it ships its files the others' turn comes. */
-static bool may_read(const struct shard *s)
+/* Snapshot transfers take priority over scrubbing. */
+static bool can_scrub(const struct shard *s)
 {
 	return shard_works(s) && !replica_is_retiring(s) && !install_running(s) &&
 	       !snapshot_sender_has_export(s) && !node_is_stopping(s->node);
 }
 
-static void pass_step(struct scrub_pass *p)
+static void continue_pass(struct scrub_pass *p)
 {
 	struct node *n = p->node;
 
 	if (p->running)
 		return;
-	if (!may_read(p->shard)) {
-		/* As soon as it may, not in a week. */
+	if (!can_scrub(p->shard)) {
+		/* Restart as soon as possible instead of after a full interval. */
 		shard_state(p->shard)->next_ms = node_now_ms(n);
-		pass_end(p);
+		free_pass(p);
 		return;
 	}
 	if (node_checkpoint_running(n))
 		return;
 	if (!scrub_next(p->job)) {
-		over(p, false);
-		pass_end(p);
+		record_outcome(p, false);
+		free_pass(p);
 		return;
 	}
 	p->running = true;
-	p->work = (struct disk_work){ .run = step_run, .done = step_done, .arg = p };
+	p->work = (struct disk_work){ .run = verify_slice, .done = on_slice_done, .arg = p };
 	node_work_submit(n, &p->work);
 }
 
-static bool due(struct shard *s, uint64_t now_ms)
+static bool pass_is_due(struct shard *s, uint64_t now_ms)
 {
-	uint64_t every = node_config(s->node)->scrub.every_ms;
+	uint64_t interval_ms = node_config(s->node)->scrub.every_ms;
 
-	if (!may_read(s))
+	if (!can_scrub(s))
 		return false;
-	if (shard_state(s)->wanted)
+	if (shard_state(s)->requested)
 		return true;
-	if (!every)
+	if (!interval_ms)
 		return false;
 	if (!shard_state(s)->next_ms)
-		shard_state(s)->next_ms = now_ms + 1 + rand_below(node_env(s->node)->rand, every);
+		shard_state(s)->next_ms = now_ms + 1 +
+					  rand_below(node_env(s->node)->rand, interval_ms);
 	return now_ms >= shard_state(s)->next_ms;
 }
 
-static uint64_t slice(const struct node *n)
+static uint64_t bytes_per_tick(const struct node *n)
 {
-	uint64_t bytes = node_config(n)->scrub.rate / TICKS;
+	uint64_t bytes = node_config(n)->scrub.rate / TICKS_PER_SECOND;
 
 	return !bytes || bytes > SLICE_MAX ? SLICE_MAX : bytes < SLICE_MIN ? SLICE_MIN : bytes;
 }
@@ -232,37 +235,37 @@ static void on_tick(void *arg, uint64_t now_ms)
 	struct scrub_pass *p = state_of(n)->pass;
 	uint32_t k;
 
-	if (scrub_own_tick(n, now_ms, slice(n), !p))
+	if (scrub_own_tick(n, now_ms, bytes_per_tick(n), !p))
 		return;
 	for (k = 0; k < node_shards(n) && !p; k++) {
 		struct shard *s = node_shard(n, state_of(n)->next_shard++ % node_shards(n));
 
-		if (!due(s, now_ms))
+		if (!pass_is_due(s, now_ms))
 			continue;
 		shard_state(s)->next_ms = now_ms + node_config(n)->scrub.every_ms;
 		p = state_of(n)->pass = xcalloc(1, sizeof *p);
 		p->node = n;
 		p->shard = s;
 		p->job = scrub_new(s->store);
-		p->begun_ms = now_ms;
+		p->started_ms = now_ms;
 	}
 	if (!p)
 		return;
 	if (!p->running)
-		p->left = slice(n);
-	pass_step(p);
+		p->budget = bytes_per_tick(n);
+	continue_pass(p);
 }
 
-/* ---- for operators ------------------------------------------------------------------ */
+/* ---- Operator requests ------------------------------------------------------------------- */
 
 int node_scrub(struct node *n, uint32_t shard, struct err *e)
 {
 	if (shard >= node_shards(n) || node_shard(n, shard)->absent)
-		return err_set(e, ERR_NOT_FOUND, "no replica of shard %u is here", shard);
+		return err_set(e, ERR_NOT_FOUND, "this node has no replica of shard %u", shard);
 	if (node_shard(n, shard)->faulty)
-		return err_set(e, ERR_INVALID, "this replica of shard %u is damaged already",
-			       shard);
-	shard_state(node_shard(n, shard))->wanted = true;
+		return err_set(e, ERR_INVALID,
+			       "cannot scrub shard %u: the local replica is already faulty", shard);
+	shard_state(node_shard(n, shard))->requested = true;
 	return 0;
 }
 
@@ -272,28 +275,29 @@ void node_scrub_info(struct node *n, uint32_t shard, struct node_scrub_info *out
 	const struct scrub_pass *p = state_of(n)->pass;
 
 	memset(out, 0, sizeof *out);
-	out->waits = shard_state(s)->wanted;
-	out->found = shard_state(s)->found;
+	out->waits = shard_state(s)->requested;
+	out->found = shard_state(s)->corrupt;
 	out->ended_s = shard_state(s)->ended_wall_ms / 1000;
 	out->bytes = shard_state(s)->bytes;
 	if (p && p->shard == s) {
-		struct scrub_progress at;
+		struct scrub_progress progress;
 
 		out->runs = true;
-		/* While a slice is read its numbers are the helper thread's. */
+		/* While a slice is running, only the helper thread may access the job's
+		 * counters. */
 		out->bytes = p->counted;
-		out->ms = node_now_ms(n) - p->begun_ms;
+		out->ms = node_now_ms(n) - p->started_ms;
 		if (!p->running) {
-			scrub_progress(p->job, &at);
-			out->records = at.records;
-			out->of = at.of;
+			scrub_progress(p->job, &progress);
+			out->records = progress.records;
+			out->of = progress.of;
 		}
 	}
 }
 
 void scrub_mark_suspect(struct shard *s)
 {
-	shard_state(s)->wanted = shard_state(s)->suspect = true;
+	shard_state(s)->requested = shard_state(s)->suspect = true;
 }
 
 bool scrub_is_suspect(const struct shard *s)

@@ -1,15 +1,12 @@
-/* Damage that nobody reads is looked for: one shard of this node at a time is read in
- * whole (log/store/scrub.h), in slices on the helper thread, at most `rate` bytes a second.
- * Slices wait while a checkpoint runs, and while the shard takes or ships a snapshot.
- * Internal to consensus/.
+/* Background scrubbing, which finds corruption in data that is rarely read.
  *
- * The node's own files, the journal and those that are kept twice, have their turn among
- * the shards.  What is damaged there is written anew, and no replica stops for it.
+ * The scrubber verifies one replica at a time (log/store/scrub.h), in rate-limited slices on
+ * the helper thread. It yields to checkpoints and snapshot transfers. Each replica is scrubbed
+ * once per interval. The first pass starts at a random time, so that a restart does not make
+ * all of them due at once. scrub_node.h covers the files that belong to no shard.
  *
- * What is found in a shard makes the replica faulty, as if apply had met it, and it is repaired
- * from a peer; a lone replica stays, for nobody could do better.  Each shard has its turn
- * once in a period, the first time at a place in it that is drawn at each start, so that a
- * restart does not begin all of them at once. */
+ * A corrupt replica becomes faulty and is repaired from a peer. If it is the only replica, it
+ * stays in service. */
 #ifndef QUIPU_CONSENSUS_REPLICA_SCRUB_H
 #define QUIPU_CONSENSUS_REPLICA_SCRUB_H
 
@@ -20,14 +17,17 @@ struct node;
 struct shard;
 
 struct scrub_config {
-	uint64_t every_ms; /* 0: only when asked */
-	uint64_t rate;	   /* bytes a second; 0: as fast as slices go */
+	uint64_t every_ms; /* 0 disables periodic passes */
+	uint64_t rate;	   /* bytes per second; 0 selects the maximum */
 };
 
-/* It is being read: the store has to stay open. */
+/* Returns true while the helper thread reads the shard's store, which must then stay open. */
 bool scrub_busy(const struct shard *s);
-/* The store is about to be closed, and it is not busy. */
+
+/* Abandons the shard's pass before its store closes. scrub_busy() must be false. */
 void scrub_gone(struct shard *s);
+
+/* Frees the running pass. node_close() calls this before it closes the stores. */
 void scrub_close(struct node *n);
 
 /* Requests a scrub because a peer received a corrupt snapshot from this replica. */

@@ -1,10 +1,8 @@
-/* The scrubber's turn at what is no shard's: the journal, and the small files that are
- * kept twice.
+/* Scrubs the mirrored metadata files and then the journal. Corruption in them stops no replica.
  *
- *   small files   read on the helper thread; one that is not whole is written anew by the
- *                 thread that writes it, the loop, for that may just be what was seen
- *   journal       in pieces (log/journal/journal.h); a damaged file is used anew as soon as the
- *                 shards whose entries are in it have made checkpoints */
+ * The helper thread reads the mirrored files. It may observe a write in progress, so the event
+ * loop checks a suspect file again before it repairs the file. The journal is read in slices. A
+ * corrupt journal file is recycled once all shards with entries in it have written checkpoints. */
 #include "consensus/replica/scrub_node.h"
 #include "base/alloc.h"
 #include "base/logf.h"
@@ -20,26 +18,26 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define PIECE_MIN (64u << 10)
+#define SLICE_MIN (64u << 10)
 
-#define SCRUB_TWINS 4
+#define MIRRORED_FILES 4
 
 struct file_scrubber {
-	uint64_t next_ms;   /* as in scrub_shard */
-	bool wanted, again; /* again: asked for while it was being read */
-	bool runs, reading; /* a pass; a piece of it, on the helper thread */
-	bool renews;	    /* damage of the journal is not gone yet, */
-	uint64_t renews_ms; /* since then */
+	uint64_t next_ms;      /* time of the next periodic pass; 0 if not yet chosen */
+	bool requested, rerun; /* `rerun` is set by a request during a pass */
+	bool running, reading; /* a pass is running; a helper thread job is running */
+	bool repairing;	       /* a corrupt journal file is still in use */
+	uint64_t repair_started_ms;
 	struct disk_work work;
-	bool twins_done; /* they come first */
-	bool twin_bad[SCRUB_TWINS];
-	struct err twin_why[SCRUB_TWINS];
+	bool mirrors_done;
+	bool mirror_corrupt[MIRRORED_FILES];
+	struct err mirror_error[MIRRORED_FILES];
 	struct journal_check check;
-	uint64_t begun_ms, bytes, left;
-	unsigned damage; /* found in this pass, or the last one */
-	char why[200];	 /* the last of it */
+	uint64_t started_ms, bytes, budget;
+	unsigned corruptions; /* in the current or last pass */
+	char reason[200];     /* describes the latest corruption */
 	uint64_t ended_wall_ms;
-	bool found;
+	bool corrupt;
 };
 
 static struct file_scrubber *state_of(const struct node *n)
@@ -47,7 +45,7 @@ static struct file_scrubber *state_of(const struct node *n)
 	return node_modules(n)->file_scrubber;
 }
 
-/* ---- small files: from the good copy, or from memory where there is none ------------- */
+/* ---- Mirrored files ---------------------------------------------------------------------- */
 
 static bool has_meta(const struct node *n)
 {
@@ -59,17 +57,17 @@ static int save_meta(struct node *n, struct err *e)
 	return has_meta(n) ? nodemeta_save(node_env(n)->disk, node_stored_meta(n), e) : 0;
 }
 
-static bool has_known(const struct node *n)
+static bool has_peer_disks(const struct node *n)
 {
 	return node_env(n)->known != NULL;
 }
 
-static int save_known(struct node *n, struct err *e)
+static int save_peer_disks(struct node *n, struct err *e)
 {
-	return has_known(n) ? known_save(node_env(n)->known, e) : 0;
+	return has_peer_disks(n) ? known_save(node_env(n)->known, e) : 0;
 }
 
-/* It has a writer of its own, on the helper thread. */
+/* The replica manager writes this file on the helper thread. */
 static int save_replicas(struct node *n, struct err *e)
 {
 	(void)e;
@@ -80,221 +78,226 @@ static int save_replicas(struct node *n, struct err *e)
 static const struct {
 	const struct twin_kind *kind;
 	int (*save)(struct node *n, struct err *e);
-	bool helper;
-	/* No start goes on without it, so that it is there; the others may not be. */
-	bool (*has)(const struct node *n);
-} twins[SCRUB_TWINS] = {
+	bool async_writer;
+	/* Returns true if the file must exist. NULL for an optional file. */
+	bool (*required)(const struct node *n);
+} mirrors[MIRRORED_FILES] = {
 	{ &nodemeta_twin, save_meta, false, has_meta },
-	{ &known_twin, save_known, false, has_known },
+	{ &known_twin, save_peer_disks, false, has_peer_disks },
 	{ &recovered_twin, recovery_state_save, false, NULL },
 	{ &replicameta_twin, save_replicas, true, NULL },
 };
 
-static bool is_whole(const struct node *n, unsigned i, struct err *why)
+static bool mirror_is_intact(const struct node *n, unsigned i, struct err *reason)
 {
-	bool there = twins[i].has && twins[i].has(n);
+	bool required = mirrors[i].required && mirrors[i].required(n);
 
-	return twin_whole(twins[i].kind, node_env(n)->disk, there, why);
+	return twin_whole(mirrors[i].kind, node_env(n)->disk, required, reason);
 }
 
-static int cure(struct node *n, unsigned i, struct err *e)
+/* Repairs a mirrored file from its intact copy if possible, and otherwise from memory. */
+static int repair_mirror(struct node *n, unsigned i, struct err *e)
 {
 	struct twin t;
 
-	if (!twins[i].helper && !twin_read(&t, twins[i].kind, node_env(n)->disk, e) && t.best >= 0)
+	if (!mirrors[i].async_writer && !twin_read(&t, mirrors[i].kind, node_env(n)->disk, e) &&
+	    t.best >= 0)
 		return twin_mend(&t, e);
-	return twins[i].save(n, e);
+	return mirrors[i].save(n, e);
 }
 
-static void found(struct file_scrubber *o, const char *why)
+static void record_corruption(struct file_scrubber *scrub, const char *reason)
 {
 	metric_add(M_SCRUB_ERRORS, 1);
-	o->damage++;
-	snprintf(o->why, sizeof o->why, "%s", why);
+	scrub->corruptions++;
+	snprintf(scrub->reason, sizeof scrub->reason, "%s", reason);
 }
 
-static void twins_judge(struct node *n)
+static void handle_mirror_results(struct node *n)
 {
-	struct file_scrubber *o = state_of(n);
+	struct file_scrubber *scrub = state_of(n);
 	struct err e = { 0 };
 	unsigned i;
 	int rv;
 
-	for (i = 0; i < SCRUB_TWINS && !node_is_halted(n); i++) {
-		/* Now that nobody writes it: was it damage? */
-		if (!o->twin_bad[i] || (!twins[i].helper && is_whole(n, i, &o->twin_why[i])))
+	for (i = 0; i < MIRRORED_FILES && !node_is_halted(n); i++) {
+		/* Check again on the thread that writes the file, to rule out a concurrent
+		 * write. */
+		if (!scrub->mirror_corrupt[i] ||
+		    (!mirrors[i].async_writer && mirror_is_intact(n, i, &scrub->mirror_error[i])))
 			continue;
-		found(o, o->twin_why[i].msg);
-		log_event(LOG_ERROR, "scrub_mirror_repaired", "file=%s why=%s",
-			  twins[i].kind->names[0], log_quote(o->why));
-		rv = cure(n, i, &e);
+		record_corruption(scrub, scrub->mirror_error[i].msg);
+		log_event(LOG_ERROR, "scrub_mirror_repaired", "file=%s reason=%s",
+			  mirrors[i].kind->names[0], log_quote(scrub->reason));
+		rv = repair_mirror(n, i, &e);
 		if (rv == ERR_NOSPACE)
-			o->next_ms = 0; /* the next pass may find some */
+			scrub->next_ms = 0; /* There may be space by the next pass. */
 		else if (rv)
 			node_fatal(n, &e);
 	}
 }
 
-/* ---- a pass --------------------------------------------------------------------------- */
+/* ---- Scrub pass -------------------------------------------------------------------------- */
 
-static void run(struct disk_work *w)
+static void read_slice(struct disk_work *w)
 {
 	struct node *n = w->arg;
-	struct file_scrubber *o = state_of(n);
+	struct file_scrubber *scrub = state_of(n);
 	unsigned i;
 
-	if (o->twins_done)
-		journal_check_read(&o->check, node_env(n)->disk, o->left);
-	for (i = 0; i < SCRUB_TWINS && !o->twins_done; i++)
-		o->twin_bad[i] = !is_whole(n, i, &o->twin_why[i]);
+	if (scrub->mirrors_done)
+		journal_check_read(&scrub->check, node_env(n)->disk, scrub->budget);
+	for (i = 0; i < MIRRORED_FILES && !scrub->mirrors_done; i++)
+		scrub->mirror_corrupt[i] = !mirror_is_intact(n, i, &scrub->mirror_error[i]);
 }
 
-static void journal_judge(struct node *n)
+static void handle_journal_result(struct node *n)
 {
-	struct file_scrubber *o = state_of(n);
-	uint64_t bytes = o->check.bytes - o->bytes;
+	struct file_scrubber *scrub = state_of(n);
+	uint64_t bytes = scrub->check.bytes - scrub->bytes;
 
-	o->bytes = o->check.bytes;
-	o->left -= bytes < o->left ? bytes : o->left;
+	scrub->bytes = scrub->check.bytes;
+	scrub->budget -= bytes < scrub->budget ? bytes : scrub->budget;
 	metric_add(M_SCRUB_BYTES, bytes);
-	if (!journal_check_judge(node_journal(n), &o->check))
+	if (!journal_check_judge(node_journal(n), &scrub->check))
 		return;
-	found(o, o->check.bad.msg);
-	log_event(LOG_ERROR, "scrub_journal_corrupt", "why=%s", log_quote(o->why));
+	record_corruption(scrub, scrub->check.bad.msg);
+	log_event(LOG_ERROR, "scrub_journal_corrupt", "reason=%s", log_quote(scrub->reason));
 }
 
-static void step(struct node *n);
+static void continue_pass(struct node *n);
 
-static void done(struct disk_work *w)
+static void on_slice_done(struct disk_work *w)
 {
 	struct node *n = w->arg;
-	struct file_scrubber *o = state_of(n);
+	struct file_scrubber *scrub = state_of(n);
 
-	o->reading = false;
+	scrub->reading = false;
 	node_work_finished(n);
 	if (node_is_halted(n))
 		return;
-	if (o->twins_done)
-		journal_judge(n);
+	if (scrub->mirrors_done)
+		handle_journal_result(n);
 	else
-		twins_judge(n);
-	o->twins_done = true;
-	if (!node_is_halted(n) && o->left >= PIECE_MIN)
-		step(n);
+		handle_mirror_results(n);
+	scrub->mirrors_done = true;
+	if (!node_is_halted(n) && scrub->budget >= SLICE_MIN)
+		continue_pass(n);
 }
 
-static void over(struct node *n)
+static void finish_pass(struct node *n)
 {
-	struct file_scrubber *o = state_of(n);
+	struct file_scrubber *scrub = state_of(n);
 
-	o->runs = false;
-	o->wanted = o->again;
-	o->ended_wall_ms = clock_wall_ms(node_env(n)->clock);
-	o->found = o->damage != 0;
-	metric_set(M_SCRUB_LAST, o->ended_wall_ms / 1000);
-	log_event(LOG_INFO, "scrubbed_node", "bytes=%" PRIu64 " ms=%" PRIu64 " damage=%u", o->bytes,
-		  node_now_ms(n) - o->begun_ms, o->damage);
+	scrub->running = false;
+	scrub->requested = scrub->rerun;
+	scrub->ended_wall_ms = clock_wall_ms(node_env(n)->clock);
+	scrub->corrupt = scrub->corruptions != 0;
+	metric_set(M_SCRUB_LAST, scrub->ended_wall_ms / 1000);
+	log_event(LOG_INFO, "scrubbed_node", "bytes=%" PRIu64 " ms=%" PRIu64 " corruptions=%u",
+		  scrub->bytes, node_now_ms(n) - scrub->started_ms, scrub->corruptions);
 }
 
-static void step(struct node *n)
+static void continue_pass(struct node *n)
 {
-	struct file_scrubber *o = state_of(n);
+	struct file_scrubber *scrub = state_of(n);
 
-	if (o->reading || node_is_stopping(n) || node_checkpoint_running(n))
+	if (scrub->reading || node_is_stopping(n) || node_checkpoint_running(n))
 		return;
-	if (o->twins_done && !journal_check_next(node_journal(n), &o->check)) {
-		over(n);
+	if (scrub->mirrors_done && !journal_check_next(node_journal(n), &scrub->check)) {
+		finish_pass(n);
 		return;
 	}
-	o->reading = true;
-	o->work = (struct disk_work){ .run = run, .done = done, .arg = n };
-	node_work_submit(n, &o->work);
+	scrub->reading = true;
+	scrub->work = (struct disk_work){ .run = read_slice, .done = on_slice_done, .arg = n };
+	node_work_submit(n, &scrub->work);
 }
 
-static void begin(struct node *n, uint64_t now_ms)
+static void start_pass(struct node *n, uint64_t now_ms)
 {
-	struct file_scrubber *o = state_of(n);
+	struct file_scrubber *scrub = state_of(n);
 
-	o->next_ms = now_ms + node_config(n)->scrub.every_ms;
-	o->runs = true;
-	o->again = o->twins_done = false;
-	o->begun_ms = now_ms;
-	o->bytes = 0;
-	o->damage = 0;
-	o->why[0] = 0;
-	journal_check_begin(node_journal(n), &o->check);
+	scrub->next_ms = now_ms + node_config(n)->scrub.every_ms;
+	scrub->running = true;
+	scrub->rerun = scrub->mirrors_done = false;
+	scrub->started_ms = now_ms;
+	scrub->bytes = 0;
+	scrub->corruptions = 0;
+	scrub->reason[0] = 0;
+	journal_check_begin(node_journal(n), &scrub->check);
 }
 
-static bool due(struct node *n, uint64_t now_ms)
+static bool pass_is_due(struct node *n, uint64_t now_ms)
 {
-	struct file_scrubber *o = state_of(n);
-	uint64_t every = node_config(n)->scrub.every_ms;
+	struct file_scrubber *scrub = state_of(n);
+	uint64_t interval_ms = node_config(n)->scrub.every_ms;
 
-	if (o->wanted || !every)
-		return o->wanted;
-	if (!o->next_ms)
-		o->next_ms = now_ms + 1 + rand_below(node_env(n)->rand, every);
-	return now_ms >= o->next_ms;
+	if (scrub->requested || !interval_ms)
+		return scrub->requested;
+	if (!scrub->next_ms)
+		scrub->next_ms = now_ms + 1 + rand_below(node_env(n)->rand, interval_ms);
+	return now_ms >= scrub->next_ms;
 }
 
-static void renew(struct node *n, uint64_t now_ms)
+static void advance_journal_repair(struct node *n, uint64_t now_ms)
 {
-	struct file_scrubber *o = state_of(n);
-	bool waits;
+	struct file_scrubber *scrub = state_of(n);
+	bool repairing;
 
 	journal_renew(node_journal(n));
-	waits = journal_renews(node_journal(n));
-	if (waits == o->renews)
+	repairing = journal_renews(node_journal(n));
+	if (repairing == scrub->repairing)
 		return;
-	o->renews = waits;
-	metric_set(M_JOURNAL_CORRUPT, waits);
-	if (waits)
-		o->renews_ms = now_ms;
+	scrub->repairing = repairing;
+	metric_set(M_JOURNAL_CORRUPT, repairing);
+	if (repairing)
+		scrub->repair_started_ms = now_ms;
 	else
-		log_event(LOG_INFO, "journal_repaired", "ms=%" PRIu64, now_ms - o->renews_ms);
+		log_event(LOG_INFO, "journal_repaired", "ms=%" PRIu64,
+			  now_ms - scrub->repair_started_ms);
 }
 
 bool scrub_own_tick(struct node *n, uint64_t now_ms, uint64_t slice, bool may_start)
 {
-	struct file_scrubber *o = state_of(n);
+	struct file_scrubber *scrub = state_of(n);
 
-	renew(n, now_ms);
+	advance_journal_repair(n, now_ms);
 	if (node_is_stopping(n))
-		return o->runs;
-	if (!o->runs && may_start && due(n, now_ms))
-		begin(n, now_ms);
-	if (!o->runs)
+		return scrub->running;
+	if (!scrub->running && may_start && pass_is_due(n, now_ms))
+		start_pass(n, now_ms);
+	if (!scrub->running)
 		return false;
-	if (!o->reading)
-		o->left = slice;
-	step(n);
+	if (!scrub->reading)
+		scrub->budget = slice;
+	continue_pass(n);
 	return true;
 }
 
-/* ---- for operators -------------------------------------------------------------------- */
+/* ---- Operator requests ------------------------------------------------------------------- */
 
 void node_scrub_own(struct node *n)
 {
-	/* What is damaged behind the place that is being read would be missed. */
-	state_of(n)->again = state_of(n)->runs;
-	state_of(n)->wanted = true;
+	/* A running pass would miss new corruption in the part that it has already read. */
+	state_of(n)->rerun = state_of(n)->running;
+	state_of(n)->requested = true;
 }
 
-void node_scrub_own_info(struct node *n, struct node_scrub_info *out, const char **why,
-			 bool *renews)
+void node_scrub_own_info(struct node *n, struct node_scrub_info *out, const char **reason,
+			 bool *repairing)
 {
-	const struct file_scrubber *o = state_of(n);
+	const struct file_scrubber *scrub = state_of(n);
 
 	*out = (struct node_scrub_info){
-		.waits = o->wanted,
-		.runs = o->runs,
-		.found = o->found,
-		.bytes = o->bytes,
-		.ms = o->runs ? node_now_ms(n) - o->begun_ms : 0,
-		.ended_s = o->ended_wall_ms / 1000,
+		.waits = scrub->requested,
+		.runs = scrub->running,
+		.found = scrub->corrupt,
+		.bytes = scrub->bytes,
+		.ms = scrub->running ? node_now_ms(n) - scrub->started_ms : 0,
+		.ended_s = scrub->ended_wall_ms / 1000,
 	};
-	*why = o->why;
-	*renews = o->renews;
+	*reason = scrub->reason;
+	*repairing = scrub->repairing;
 }
 
 static void on_close(void *arg)

@@ -1,8 +1,8 @@
-/* The leader's side of a snapshot (install.h): who needs one, the export, and the
- * files by pieces, at a rate.
+/* Exports snapshots for lagging followers, repairs and backups, and sends their files in
+ * rate-limited chunks.
  *
- * A source stays while somebody asks; when the journal has gone on past it, what an
- * install would bring is behind again, so a new one takes its place. */
+ * An export is kept while it is in use. It is replaced once the journal no longer has the
+ * entries that follow it, because a follower that installed it could not catch up. */
 #include "consensus/replica/snapshot_sender.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -20,45 +20,43 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define SOURCE_IDLE_MS 30000
-#define YIELD_MS \
-	2000		       /* idle for so long, and others wait: a lagging peer is offered
-			* it again every OFFER_MS */
-#define OFFER_MS 1000	       /* not more often to one peer */
-#define RETRY_MS 1000	       /* after an export that failed */
-#define BACKLOG_MAX (2u << 20) /* bytes queued to a peer: data waits */
+#define EXPORT_IDLE_MS 30000
+#define EVICT_IDLE_MS 2000 /* idle time after which an export may be evicted; exceeds OFFER_MS */
+#define OFFER_MS 1000	   /* minimum interval between offers to one peer */
+#define RETRY_MS 1000	   /* delay after a failed export */
+#define BACKLOG_MAX (2u << 20) /* bytes queued to a peer above which chunks wait */
 
-struct snap_source {
+struct exported_snapshot {
 	struct shard *shard;
 	struct node *node;
 	struct disk_work work;
-	bool running, ready, dropped;
-	bool pinned; /* somebody on this machine copies its files */
+	bool running, ready, cancelled;
+	bool pinned; /* a local backup is copying the files */
 	int status;
 	struct err err;
-	struct snap_manifest m;
-	struct buf bytes; /* the offer */
-	uint32_t incarnation;
+	struct snap_manifest manifest;
+	struct buf offer; /* the encoded SNAPSHOT_OFFER message */
+	uint32_t generation;
 	uint64_t used_ms;
 	uint64_t offered_ms[NET_NODE_MAX];
-	struct disk_file *file; /* the one asked for last */
+	struct disk_file *file; /* the most recently requested file */
 	uint32_t file_no;
 };
 
-struct snap_get {
+struct chunk_request {
 	uint64_t peer, id, off;
 	uint32_t shard, file, len;
 };
 
 struct sender_shard {
-	struct snap_source *source; /* NULL if there is no export */
-	uint64_t retry_ms;	    /* earliest time of the next export */
+	struct exported_snapshot *snapshot; /* NULL if there is no export */
+	uint64_t retry_ms;		    /* earliest time of the next export */
 };
 
 struct snapshot_sender {
-	unsigned sources;
-	struct snap_get gets[SNAP_GETS_MAX]; /* ring buffer */
-	unsigned gets_head, gets_n;
+	unsigned n_exports;
+	struct chunk_request queue[SNAP_GETS_MAX]; /* ring buffer */
+	unsigned queue_head, queue_len;
 	uint64_t rate, tokens, tokens_us; /* token bucket in bytes; rate 0 is unlimited */
 	struct sender_shard shards[];
 };
@@ -73,119 +71,126 @@ static struct sender_shard *shard_state(const struct shard *s)
 	return &state_of(s->node)->shards[s->id];
 }
 
-static void source_free(struct snap_source *src)
+static void free_export(struct exported_snapshot *snapshot)
 {
-	if (src->file)
-		node_env(src->node)->disk->ops->close(src->file);
-	snap_release(&src->m);
-	buf_release(&src->bytes);
-	free(src);
+	if (snapshot->file)
+		node_env(snapshot->node)->disk->ops->close(snapshot->file);
+	snap_release(&snapshot->manifest);
+	buf_release(&snapshot->offer);
+	free(snapshot);
 }
 
 bool source_busy(const struct shard *s)
 {
-	return (shard_state(s)->source && shard_state(s)->source->running) || scrub_busy(s);
+	return (shard_state(s)->snapshot && shard_state(s)->snapshot->running) || scrub_busy(s);
 }
 
 void source_drop(struct shard *s)
 {
-	struct snap_source *src = shard_state(s)->source;
+	struct exported_snapshot *snapshot = shard_state(s)->snapshot;
 
-	if (!src)
+	if (!snapshot)
 		return;
-	if (src->running && !node_is_halted(s->node)) {
-		src->dropped = true; /* freed when its work is done */
+	if (snapshot->running && !node_is_halted(s->node)) {
+		snapshot->cancelled = true; /* on_exported() frees it. */
 		return;
 	}
-	shard_state(s)->source = NULL;
+	shard_state(s)->snapshot = NULL;
 	if (s->store)
 		store_hold(s->store, false);
-	state_of(s->node)->sources--;
-	/* After a crash the next start removes it. */
+	state_of(s->node)->n_exports--;
+	/* After a crash, the next start deletes the export. */
 	if (!node_is_halted(s->node))
-		snap_export_drop(node_env(s->node)->disk, s->id, src->incarnation);
-	source_free(src);
+		snap_export_drop(node_env(s->node)->disk, s->id, snapshot->generation);
+	free_export(snapshot);
 }
 
-static void export_run(struct disk_work *w)
+static void write_export(struct disk_work *w)
 {
-	struct snap_source *src = w->arg;
+	struct exported_snapshot *snapshot = w->arg;
 
-	src->status = snap_export(src->shard->store, &src->m, &src->err);
+	snapshot->status = snap_export(snapshot->shard->store, &snapshot->manifest, &snapshot->err);
 }
 
-static void export_done(struct disk_work *w)
+static void on_exported(struct disk_work *w)
 {
-	struct snap_source *src = w->arg;
-	struct node *n = src->node;
-	struct shard *s = src->shard;
+	struct exported_snapshot *snapshot = w->arg;
+	struct node *n = snapshot->node;
+	struct shard *s = snapshot->shard;
 
-	src->running = false;
+	snapshot->running = false;
 	node_work_finished(n);
-	if (node_is_halted(n)) /* its shard's closing frees it */
+	if (node_is_halted(n)) /* Closing the shard frees the export. */
 		return;
-	if (src->status || src->dropped) {
-		int status = src->status;
-		struct err why = src->err;
+	if (snapshot->status || snapshot->cancelled) {
+		int status = snapshot->status;
+		struct err reason = snapshot->err;
 
 		if (status && status != ERR_NOT_FOUND)
-			log_event(LOG_WARN, "snapshot_failed", "shard=%u why=%s", s->id,
-				  log_quote(why.msg));
+			log_event(LOG_WARN, "snapshot_failed", "shard=%u reason=%s", s->id,
+				  log_quote(reason.msg));
 		shard_state(s)->retry_ms = node_now_ms(n) + RETRY_MS;
 		source_drop(s);
-		/* Or who needs it would be kept waiting for ever. */
+		/* A corrupt replica must step down, or its followers would wait for a snapshot
+		 * forever. */
 		if (shard_works(s))
-			shard_read_failed(s, status, &why);
+			shard_read_failed(s, status, &reason);
 		return;
 	}
-	buf_u8(&src->bytes, MSG_SNAPSHOT_OFFER);
-	snap_encode(&src->m, &src->bytes);
-	src->ready = true;
-	src->used_ms = node_now_ms(n);
+	buf_u8(&snapshot->offer, MSG_SNAPSHOT_OFFER);
+	snap_encode(&snapshot->manifest, &snapshot->offer);
+	snapshot->ready = true;
+	snapshot->used_ms = node_now_ms(n);
 	log_event(LOG_INFO, "snapshot_created",
 		  "shard=%u index=%" PRIu64 " segments=%u rows=%" PRIu64 " id=%016" PRIx64, s->id,
-		  src->m.index, src->m.n_segments, src->m.rows, src->m.id);
+		  snapshot->manifest.index, snapshot->manifest.n_segments, snapshot->manifest.rows,
+		  snapshot->manifest.id);
 }
 
-static void source_start(struct shard *s)
+static void start_export(struct shard *s)
 {
 	struct node *n = s->node;
-	struct snap_source *src = xcalloc(1, sizeof *src);
+	struct exported_snapshot *snapshot = xcalloc(1, sizeof *snapshot);
 	const struct journal_shard *js = journal_shard(node_journal(n), s->id);
 
-	src->shard = s;
-	src->node = n;
-	src->incarnation = js->incarnation ? js->incarnation : 1;
-	src->running = true;
-	src->work = (struct disk_work){ .run = export_run, .done = export_done, .arg = src };
-	shard_state(s)->source = src;
-	store_hold(s->store, true); /* what it names must stay */
-	state_of(n)->sources++;
-	node_work_submit(n, &src->work);
+	snapshot->shard = s;
+	snapshot->node = n;
+	snapshot->generation = js->incarnation ? js->incarnation : 1;
+	snapshot->running = true;
+	snapshot->work =
+		(struct disk_work){ .run = write_export, .done = on_exported, .arg = snapshot };
+	shard_state(s)->snapshot = snapshot;
+	store_hold(s->store, true); /* The files in the manifest must not be deleted. */
+	state_of(n)->n_exports++;
+	node_work_submit(n, &snapshot->work);
 }
 
-/* Its entries are in the journal no more: it leads nowhere. */
-static bool stale(const struct snap_source *src)
+/* Returns true if a follower could not continue from this snapshot with entries from the
+ * journal. */
+static bool export_is_stale(const struct exported_snapshot *snapshot)
 {
-	const struct journal_shard *js = journal_shard(node_journal(src->node), src->shard->id);
+	const struct journal_shard *js = journal_shard(node_journal(snapshot->node),
+						       snapshot->shard->id);
 
-	return src->m.index + 1 < js->first_index ||
-	       !group_leads_on(src->shard->group, src->m.index);
+	return snapshot->manifest.index + 1 < js->first_index ||
+	       !group_leads_on(snapshot->shard->group, snapshot->manifest.index);
 }
 
-/* The sources of shards whose followers are done make room for those that wait. */
-static bool have_room(struct node *n, uint64_t now_ms)
+/* Returns true if another export may start, evicting the least recently used idle one if
+ * necessary. */
+static bool reserve_export(struct node *n, uint64_t now_ms)
 {
 	struct shard *idle = NULL;
 	uint32_t i;
 
-	if (state_of(n)->sources < SNAP_SOURCES_MAX)
+	if (state_of(n)->n_exports < SNAP_SOURCES_MAX)
 		return true;
 	for (i = 0; i < node_shards(n); i++) {
-		const struct snap_source *src = shard_state(node_shard(n, i))->source;
+		const struct exported_snapshot *snapshot = shard_state(node_shard(n, i))->snapshot;
 
-		if (src && src->ready && !src->pinned && now_ms - src->used_ms >= YIELD_MS &&
-		    (!idle || src->used_ms < shard_state(idle)->source->used_ms))
+		if (snapshot && snapshot->ready && !snapshot->pinned &&
+		    now_ms - snapshot->used_ms >= EVICT_IDLE_MS &&
+		    (!idle || snapshot->used_ms < shard_state(idle)->snapshot->used_ms))
 			idle = node_shard(n, i);
 	}
 	if (!idle)
@@ -197,80 +202,84 @@ static bool have_room(struct node *n, uint64_t now_ms)
 void source_tick(struct shard *s, uint64_t now_ms)
 {
 	struct node *n = s->node;
-	struct snap_source *src = shard_state(s)->source;
+	struct exported_snapshot *snapshot = shard_state(s)->snapshot;
 	uint64_t lagging = group_take_lagging(s->group), peer;
-	uint64_t asked = repair_askers(s, now_ms);
+	uint64_t repairing = repair_askers(s, now_ms);
 
-	if (src && src->ready &&
-	    ((stale(src) && !src->pinned) || node_is_stopping(n) ||
-	     now_ms - src->used_ms > SOURCE_IDLE_MS)) {
+	if (snapshot && snapshot->ready &&
+	    ((export_is_stale(snapshot) && !snapshot->pinned) || node_is_stopping(n) ||
+	     now_ms - snapshot->used_ms > EXPORT_IDLE_MS)) {
 		source_drop(s);
-		src = NULL;
+		snapshot = NULL;
 	}
-	if (!(lagging | asked) || node_is_stopping(n) || !node_env(n)->net || scrub_is_suspect(s))
+	if (!(lagging | repairing) || node_is_stopping(n) || !node_env(n)->net ||
+	    scrub_is_suspect(s))
 		return;
-	if (src && src->ready && asked && src->m.index < repair_min_index(s)) {
+	if (snapshot && snapshot->ready && repairing &&
+	    snapshot->manifest.index < repair_min_index(s)) {
 		source_drop(s);
-		src = NULL;
+		snapshot = NULL;
 	}
-	if (!src) {
+	if (!snapshot) {
 		if (s->durable_index && now_ms >= shard_state(s)->retry_ms &&
 		    disk_monitor_level(n) < LEVEL_READONLY && !install_holds(s) &&
-		    have_room(n, now_ms))
-			source_start(s);
+		    reserve_export(n, now_ms))
+			start_export(s);
 		return;
 	}
-	if (!src->ready)
+	if (!snapshot->ready)
 		return;
 	for (peer = 1; peer < NET_NODE_MAX; peer++) {
-		if (!((lagging | asked) >> peer & 1) ||
-		    (src->offered_ms[peer] && now_ms - src->offered_ms[peer] < OFFER_MS) ||
-		    node_env(n)->net->ops->send(node_env(n)->net, peer, src->bytes.data,
-						src->bytes.len, NULL, 0))
+		if (!((lagging | repairing) >> peer & 1) ||
+		    (snapshot->offered_ms[peer] &&
+		     now_ms - snapshot->offered_ms[peer] < OFFER_MS) ||
+		    node_env(n)->net->ops->send(node_env(n)->net, peer, snapshot->offer.data,
+						snapshot->offer.len, NULL, 0))
 			continue;
-		src->offered_ms[peer] = now_ms;
-		src->used_ms = now_ms;
+		snapshot->offered_ms[peer] = now_ms;
+		snapshot->used_ms = now_ms;
 		repair_on_offer_sent(s, peer);
 		if (lagging >> peer & 1)
-			group_offered(s->group, peer, src->m.index);
+			group_offered(s->group, peer, snapshot->manifest.index);
 	}
 }
 
-/* ---- a backup ----------------------------------------------------------------- */
+/* ---- Backup ------------------------------------------------------------------------------ */
 
 int node_backup(struct node *n, uint32_t shard, uint64_t index, struct node_backup_info *out,
 		struct err *e)
 {
 	struct shard *s = node_shard(n, shard);
-	struct snap_source *src = shard_state(s)->source;
+	struct exported_snapshot *snapshot = shard_state(s)->snapshot;
 	uint64_t now_ms = node_now_ms(n);
 
 	if (!shard_works(s))
-		return err_set(e, ERR_NOT_FOUND, "this node has no sound replica of shard %u",
+		return err_set(e, ERR_NOT_FOUND, "this node has no healthy replica of shard %u",
 			       shard);
 	if (node_is_stopping(n))
-		return err_set(e, ERR_UNAVAILABLE, "the node stops");
-	if (src && src->ready && src->m.index >= index) {
-		src->pinned = true;
-		src->used_ms = now_ms;
-		out->incarnation = src->incarnation;
-		out->manifest = &src->m;
-		out->bytes = src->bytes.data + 1; /* behind the type of the offer */
-		out->len = src->bytes.len - 1;
+		return err_set(e, ERR_UNAVAILABLE,
+			       "cannot export a snapshot: the node is shutting down");
+	if (snapshot && snapshot->ready && snapshot->manifest.index >= index) {
+		snapshot->pinned = true;
+		snapshot->used_ms = now_ms;
+		out->incarnation = snapshot->generation;
+		out->manifest = &snapshot->manifest;
+		out->bytes = snapshot->offer.data + 1; /* skips the message type */
+		out->len = snapshot->offer.len - 1;
 		return 0;
 	}
-	if (src && src->running)
+	if (snapshot && snapshot->running)
 		return ERR_AGAIN;
-	source_drop(s); /* whoever fetches it is offered the next one */
+	source_drop(s); /* A peer that is downloading it will be offered the new one. */
 	if (s->durable_index < index) {
 		if (s->wanted_index < index)
 			s->wanted_index = index;
 		return ERR_AGAIN;
 	}
 	if (disk_monitor_level(n) >= LEVEL_READONLY)
-		return err_set(e, ERR_NOSPACE, "no room for the stream of rows");
-	if (!install_holds(s) && have_room(n, now_ms))
-		source_start(s);
+		return err_set(e, ERR_NOSPACE, "cannot export a snapshot: the disk is full");
+	if (!install_holds(s) && reserve_export(n, now_ms))
+		start_export(s);
 	return ERR_AGAIN;
 }
 
@@ -278,111 +287,115 @@ void node_backup_end(struct node *n, uint32_t shard)
 {
 	struct shard *s = node_shard(n, shard);
 
-	if (shard_state(s)->source && shard_state(s)->source->pinned)
+	if (shard_state(s)->snapshot && shard_state(s)->snapshot->pinned)
 		source_drop(s);
 }
 
-/* ---- files -------------------------------------------------------------------- */
+/* ---- Serving chunks ---------------------------------------------------------------------- */
 
-static void gone(struct node *n, const struct snap_get *g)
+static void send_gone(struct node *n, const struct chunk_request *req)
 {
 	struct buf *msg = node_message_begin(n, MSG_SNAPSHOT_GONE);
 
-	buf_u32(msg, g->shard);
-	buf_u64(msg, g->id);
-	node_message_send(n, g->peer);
+	buf_u32(msg, req->shard);
+	buf_u64(msg, req->id);
+	node_message_send(n, req->peer);
 }
 
-static int source_file(struct snap_source *src, uint32_t file, struct err *e)
+static int open_export_file(struct exported_snapshot *snapshot, uint32_t file, struct err *e)
 {
-	const struct disk_ops *ops = node_env(src->node)->disk->ops;
+	const struct disk_ops *ops = node_env(snapshot->node)->disk->ops;
 	char path[96];
 	int rv;
 
-	if (src->file && src->file_no == file)
+	if (snapshot->file && snapshot->file_no == file)
 		return 0;
-	if (src->file)
-		ops->close(src->file);
-	src->file = NULL;
-	snap_file_path(&src->m, file, src->incarnation, path, sizeof path);
-	rv = ops->open(node_env(src->node)->disk, path, DISK_READ, &src->file, e);
+	if (snapshot->file)
+		ops->close(snapshot->file);
+	snapshot->file = NULL;
+	snap_file_path(&snapshot->manifest, file, snapshot->generation, path, sizeof path);
+	rv = ops->open(node_env(snapshot->node)->disk, path, DISK_READ, &snapshot->file, e);
 	if (!rv)
-		src->file_no = file;
+		snapshot->file_no = file;
 	return rv;
 }
 
-static void serve_one(struct node *n, const struct snap_get *g)
+static void send_chunk(struct node *n, const struct chunk_request *req)
 {
-	struct snap_source *src = shard_state(node_shard(n, g->shard))->source;
+	struct exported_snapshot *snapshot = shard_state(node_shard(n, req->shard))->snapshot;
 	struct buf *out;
 	struct err e = { 0 };
 	uint64_t size;
-	size_t got = 0;
+	size_t n_read = 0;
 	int rv;
 
-	if (!src || !src->ready || src->m.id != g->id) {
-		gone(n, g);
+	if (!snapshot || !snapshot->ready || snapshot->manifest.id != req->id) {
+		send_gone(n, req);
 		return;
 	}
-	src->used_ms = node_now_ms(n);
-	size = g->file < snap_files(&src->m) ? snap_file_bytes(&src->m, g->file) : 0;
-	if (g->off >= size || g->len > size - g->off) {
+	snapshot->used_ms = node_now_ms(n);
+	size = req->file < snap_files(&snapshot->manifest) ?
+		       snap_file_bytes(&snapshot->manifest, req->file) :
+		       0;
+	if (req->off >= size || req->len > size - req->off) {
 		log_event(LOG_WARN, "peer_message_invalid",
-			  "peer=%" PRIu64 " shard=%u why=\"snapshot place\"", g->peer, g->shard);
+			  "peer=%" PRIu64 " shard=%u reason=\"snapshot chunk out of range\"",
+			  req->peer, req->shard);
 		return;
 	}
 	out = node_message_begin(n, MSG_SNAPSHOT_DATA);
-	buf_u32(out, g->shard);
-	buf_u64(out, g->id);
-	buf_u32(out, g->file);
-	buf_u64(out, g->off);
-	rv = source_file(src, g->file, &e);
+	buf_u32(out, req->shard);
+	buf_u64(out, req->id);
+	buf_u32(out, req->file);
+	buf_u64(out, req->off);
+	rv = open_export_file(snapshot, req->file, &e);
 	if (!rv)
-		rv = node_env(n)->disk->ops->pread(src->file, buf_extend(out, g->len), g->len,
-						   g->off, &got, &e);
-	if (rv || got != g->len) {
-		log_event(LOG_WARN, "snapshot_unreadable", "shard=%u file=%u why=%s", g->shard,
-			  g->file, log_quote(rv ? e.msg : "too short"));
-		source_drop(node_shard(n, g->shard));
-		gone(n, g);
+		rv = node_env(n)->disk->ops->pread(snapshot->file, buf_extend(out, req->len),
+						   req->len, req->off, &n_read, &e);
+	if (rv || n_read != req->len) {
+		log_event(LOG_WARN, "snapshot_unreadable", "shard=%u file=%u reason=%s", req->shard,
+			  req->file, log_quote(rv ? e.msg : "the file is truncated"));
+		source_drop(node_shard(n, req->shard));
+		send_gone(n, req);
 		return;
 	}
-	state_of(n)->tokens -= g->len < state_of(n)->tokens ? g->len : state_of(n)->tokens;
-	metric_add(M_SNAP_SERVED, g->len);
-	node_message_send(n, g->peer);
+	state_of(n)->tokens -= req->len < state_of(n)->tokens ? req->len : state_of(n)->tokens;
+	metric_add(M_SNAP_SERVED, req->len);
+	node_message_send(n, req->peer);
 }
 
-/* A tenth of a second's worth at most is saved up. */
-static void tokens_fill(struct snapshot_sender *sn, uint64_t now_us)
+/* Refills the token bucket. Its capacity is 100 ms of traffic plus one chunk. */
+static void refill_tokens(struct snapshot_sender *sender, uint64_t now_us)
 {
-	uint64_t gap = now_us - sn->tokens_us;
+	uint64_t gap = now_us - sender->tokens_us;
 
-	sn->tokens += (gap < 1000000 ? gap : 1000000) * sn->rate / 1000000;
-	if (sn->tokens > sn->rate / 10 + SNAP_CHUNK)
-		sn->tokens = sn->rate / 10 + SNAP_CHUNK;
-	sn->tokens_us = now_us;
+	sender->tokens += (gap < 1000000 ? gap : 1000000) * sender->rate / 1000000;
+	if (sender->tokens > sender->rate / 10 + SNAP_CHUNK)
+		sender->tokens = sender->rate / 10 + SNAP_CHUNK;
+	sender->tokens_us = now_us;
 }
 
-static void source_serve(struct node *n)
+static void serve_requests(struct node *n)
 {
-	struct snapshot_sender *sn = state_of(n);
-	uint64_t left = sn->gets_n;
+	struct snapshot_sender *sender = state_of(n);
+	uint64_t left = sender->queue_len;
 
-	if (!sn->gets_n)
+	if (!sender->queue_len)
 		return;
-	if (sn->rate)
-		tokens_fill(sn, clock_us(node_env(n)->clock));
-	while (left-- && (!sn->rate || sn->tokens >= SNAP_CHUNK)) {
-		struct snap_get g = sn->gets[sn->gets_head];
+	if (sender->rate)
+		refill_tokens(sender, clock_us(node_env(n)->clock));
+	while (left-- && (!sender->rate || sender->tokens >= SNAP_CHUNK)) {
+		struct chunk_request req = sender->queue[sender->queue_head];
 
-		sn->gets_head = (sn->gets_head + 1) % SNAP_GETS_MAX;
-		sn->gets_n--;
-		if (!node_env(n)->net->ops->is_up(node_env(n)->net, g.peer))
+		sender->queue_head = (sender->queue_head + 1) % SNAP_GETS_MAX;
+		sender->queue_len--;
+		if (!node_env(n)->net->ops->is_up(node_env(n)->net, req.peer))
 			continue;
-		if (node_env(n)->net->ops->queued(node_env(n)->net, g.peer) > BACKLOG_MAX)
-			sn->gets[(sn->gets_head + sn->gets_n++) % SNAP_GETS_MAX] = g;
+		if (node_env(n)->net->ops->queued(node_env(n)->net, req.peer) > BACKLOG_MAX)
+			sender->queue[(sender->queue_head + sender->queue_len++) % SNAP_GETS_MAX] =
+				req;
 		else
-			serve_one(n, &g);
+			send_chunk(n, &req);
 	}
 }
 
@@ -396,8 +409,9 @@ static void on_corruption_report(void *arg, uint64_t peer, struct cursor *c)
 	if (!cursor_done(c) || shard >= node_shards(n))
 		return;
 	s = node_shard(n, shard);
-	if (!shard_state(s)->source || !shard_state(s)->source->ready ||
-	    shard_state(s)->source->pinned || shard_state(s)->source->m.id != id || !shard_works(s))
+	if (!shard_state(s)->snapshot || !shard_state(s)->snapshot->ready ||
+	    shard_state(s)->snapshot->pinned || shard_state(s)->snapshot->manifest.id != id ||
+	    !shard_works(s))
 		return;
 	log_event(LOG_WARN, "snapshot_mismatch", "shard=%u peer=%" PRIu64, shard, peer);
 	source_drop(s);
@@ -407,41 +421,41 @@ static void on_corruption_report(void *arg, uint64_t peer, struct cursor *c)
 static void on_chunk_request(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
-	struct snapshot_sender *sn = state_of(n);
-	struct snap_get g = { .peer = peer };
+	struct snapshot_sender *sender = state_of(n);
+	struct chunk_request req = { .peer = peer };
 
-	g.shard = cursor_u32(c);
-	g.id = cursor_u64(c);
-	g.file = cursor_u32(c);
-	g.len = cursor_u32(c);
-	g.off = cursor_u64(c);
-	/* One that finds no room is asked again. */
-	if (!cursor_done(c) || g.shard >= node_shards(n) || !g.len || g.len > SNAP_CHUNK ||
-	    sn->gets_n == SNAP_GETS_MAX)
+	req.shard = cursor_u32(c);
+	req.id = cursor_u64(c);
+	req.file = cursor_u32(c);
+	req.len = cursor_u32(c);
+	req.off = cursor_u64(c);
+	/* If the queue is full, the peer resends the request after a timeout. */
+	if (!cursor_done(c) || req.shard >= node_shards(n) || !req.len || req.len > SNAP_CHUNK ||
+	    sender->queue_len == SNAP_GETS_MAX)
 		return;
-	sn->gets[(sn->gets_head + sn->gets_n++) % SNAP_GETS_MAX] = g;
-	source_serve(n);
+	sender->queue[(sender->queue_head + sender->queue_len++) % SNAP_GETS_MAX] = req;
+	serve_requests(n);
 }
 
 bool snapshot_sender_has_export(const struct shard *s)
 {
-	return shard_state(s)->source != NULL;
+	return shard_state(s)->snapshot != NULL;
 }
 
 bool snapshot_sender_has_requests(const struct node *n)
 {
-	return state_of(n)->gets_n != 0;
+	return state_of(n)->queue_len != 0;
 }
 
 bool snapshot_sender_idle(const struct node *n)
 {
-	return !state_of(n)->sources && !state_of(n)->gets_n;
+	return !state_of(n)->n_exports && !state_of(n)->queue_len;
 }
 
 static void on_timer(void *arg, uint64_t now_ms)
 {
 	(void)now_ms;
-	source_serve(arg);
+	serve_requests(arg);
 }
 
 static void on_close(void *arg)

@@ -452,7 +452,7 @@ def test_damage_of_what_is_no_shards_is_cured():
         assert status == 5 and journal.name[:8] in answer["node"]["reason"]
         broken.process.wait_line("event=scrub_mirror_repaired file=node.meta ")
         broken.process.wait_line("event=scrub_mirror_repaired file=known ")
-        broken.process.wait_line(f"event=scrub_journal_corrupt why=.*{journal.name[:8]}")
+        broken.process.wait_line(f"event=scrub_journal_corrupt reason=.*{journal.name[:8]}")
         broken.process.wait_line("event=journal_repaired")
         assert [p.read_bytes() for p in metas] == whole
         status, answer = told(broken, "doctor")

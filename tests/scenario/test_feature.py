@@ -70,6 +70,6 @@ def test_an_older_program_changes_nothing(fresh_node):
     before = contents(node)
     process = Process([*node.args, "--set", "feature.max=1"])
     assert process.end() == 1
-    assert f"feature level {NEWEST}; this program knows 1" in process.log
+    assert f"feature level {NEWEST}, but this program supports only 1" in process.log
     assert contents(node) == before
     node.start()

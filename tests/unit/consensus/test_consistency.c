@@ -361,7 +361,7 @@ static void test_no_majority(void **state)
 	assert_true(all_unsure());
 	node_shard_info(t->w.nodes[2].node, 1, &si);
 	assert_true(si.faulty && si.split && !si.amnesiac);
-	assert_string_equal(si.repair, "split");
+	assert_string_equal(si.repair, "diverged");
 	assert_int_equal(node_believe(t->w.nodes[2].node, 1, &e), 0);
 	run(SECOND);
 	assert_true(shard_works(shard_of(2)));

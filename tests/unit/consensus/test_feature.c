@@ -248,7 +248,7 @@ static void test_an_older_program_does_not_open_the_folder(void **state)
 	world_crash(w, 3, WORLD_KILL);
 	w->nodes[3].feature_max = 1;
 	assert_false(world_start(w, 3));
-	assert_non_null(strstr(w->failure, "; this program knows 1"));
+	assert_non_null(strstr(w->failure, ", but this program supports only 1"));
 	assert_non_null(strstr(w->failure, "nothing was changed"));
 	w->failure[0] = 0;
 	w->nodes[3].feature_max = 0;

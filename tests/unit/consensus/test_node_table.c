@@ -168,7 +168,7 @@ static void test_who_is_let_in(void **state)
 	assert_int_equal(node_admit(n, 64, disk, &e), ERR_PERM);
 	assert_null(node_knocked(n, 3));
 	assert_int_equal(node_admit(n, 3, disk, &e), ERR_PERM);
-	assert_non_null(strstr(e.msg, "another disk"));
+	assert_non_null(strstr(e.msg, "different disk"));
 	assert_memory_equal(node_knocked(n, 3), disk, 16);
 	memset(disk, 3, 16);
 	assert_int_equal(node_admit(n, 3, disk, &e), 0);
