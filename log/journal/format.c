@@ -49,7 +49,7 @@ int jf_get_header(struct jf_header *h, const uint8_t *p)
 	h->node_id = get_u64(p + 40);
 	h->last_group = get_u64(p + 48);
 	h->n_shards = get_u32(p + 56);
-	if (get_u32(p + 12) != JF_HEADER || h->n_shards > JOURNAL_SHARDS_MAX)
+	if (get_u32(p + 12) != JF_HEADER || h->n_shards > SHARDS_MAX)
 		return ERR_CHECKSUM;
 	return 0;
 }
@@ -85,7 +85,7 @@ int jg_get(struct jg_header *h, const uint8_t *p, size_t avail)
 	h->records = get_u16(p + 28);
 	h->rows = get_u16(p + 30);
 	if (h->length > avail || h->length < JG_HEADER + (uint32_t)h->rows * JG_ROW ||
-	    h->rows > JOURNAL_SHARDS_MAX)
+	    h->rows > SHARDS_MAX)
 		return ERR_CHECKSUM;
 	if (get_u64(p + 32) != xxh3(p + JG_HEADER, (size_t)h->rows * JG_ROW))
 		return ERR_CHECKSUM;
@@ -122,7 +122,7 @@ int jr_get(struct jr *r, const uint8_t *p, size_t avail)
 	r->term = get_u64(p + 32);
 	r->index = get_u64(p + 40);
 	r->payload = p + JOURNAL_RECORD_HEADER;
-	if (r->len > ENTRY_PAYLOAD_MAX || r->shard >= JOURNAL_SHARDS_MAX)
+	if (r->len > ENTRY_PAYLOAD_MAX || r->shard >= SHARDS_MAX)
 		return ERR_CHECKSUM;
 	r->total = (JOURNAL_RECORD_HEADER + r->len + 7) & ~7u;
 	if (r->total > avail)

@@ -39,7 +39,7 @@
 #define JG_ROW 24u
 #define JG_RECORDS_MAX 16384u
 
-_Static_assert(JF_SHARDS_AT + JOURNAL_SHARDS_MAX * JF_SHARD + 8 <= JF_HEADER,
+_Static_assert(JF_SHARDS_AT + SHARDS_MAX * JF_SHARD + 8 <= JF_HEADER,
 	       "all shards must fit in the file header");
 
 struct jf_header {

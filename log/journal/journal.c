@@ -33,7 +33,7 @@ void journal_fail(struct journal *j, const struct err *e)
 
 /* A batch has one summary row per shard, in order of first appearance. */
 struct summary_rows {
-	uint16_t by_shard[JOURNAL_SHARDS_MAX]; /* Row number + 1, or 0 if none. */
+	uint16_t by_shard[SHARDS_MAX]; /* Row number + 1, or 0 if none. */
 	uint16_t n;
 };
 
@@ -71,11 +71,11 @@ static void put_file_header(struct journal *j, uint8_t *p)
 	uint32_t s;
 
 	memcpy(h.cluster_id, j->cfg.cluster_id, 16);
-	for (s = 0; s < JOURNAL_SHARDS_MAX; s++)
+	for (s = 0; s < SHARDS_MAX; s++)
 		h.n_shards += j->shards[s].s.present;
 	jf_put_header(p, &h);
 	p += JF_SHARDS_AT;
-	for (s = 0; s < JOURNAL_SHARDS_MAX; s++) {
+	for (s = 0; s < SHARDS_MAX; s++) {
 		if (!j->shards[s].s.present)
 			continue;
 		jf_put_shard(p, s, &j->shards[s].s);
@@ -155,7 +155,7 @@ static void write_batch(struct journal *j, unsigned records, unsigned n_control)
 	struct jg_header batch = { .use = j->files[j->cur].use,
 				   .group = j->next_group++,
 				   .records = (uint16_t)records };
-	uint8_t seen[JOURNAL_SHARDS_MAX] = { 0 };
+	uint8_t seen[SHARDS_MAX] = { 0 };
 	struct journal_req *r;
 	uint64_t off, end;
 	unsigned n = 0;
@@ -210,8 +210,7 @@ static uint64_t batch_header_size(const struct journal *j)
 	const struct journal_req *r = j->q_head;
 	uint32_t rows = 0;
 
-	for (; r && rows < JOURNAL_SHARDS_MAX;
-	     r = jreq_priv((struct journal_req *)(uintptr_t)r)->next)
+	for (; r && rows < SHARDS_MAX; r = jreq_priv((struct journal_req *)(uintptr_t)r)->next)
 		rows++;
 	return JG_HEADER + (uint64_t)rows * JG_ROW;
 }
@@ -369,7 +368,7 @@ int journal_submit(struct journal *j, struct journal_req *r)
 	struct jreq_priv *rp = jreq_priv(r);
 	unsigned i;
 
-	AN(r->shard < JOURNAL_SHARDS_MAX);
+	AN(r->shard < SHARDS_MAX);
 	AN(r->n_entries <= JOURNAL_REQ_ENTRIES_MAX);
 	AN(!r->install || !r->n_entries);
 	if (r->install && !r->install_keeps)
@@ -451,7 +450,7 @@ bool journal_stalled(const struct journal *j)
 
 const struct journal_shard *journal_shard(const struct journal *j, uint32_t shard)
 {
-	AN(shard < JOURNAL_SHARDS_MAX);
+	AN(shard < SHARDS_MAX);
 	return &j->shards[shard].s;
 }
 
@@ -530,7 +529,7 @@ int journal_open(struct journal **out, struct disk *disk, struct clock *clock,
 	j->idle_at_us = UINT64_MAX;
 	j->grow_left = UINT64_MAX;
 	j->next_group = 1;
-	for (s = 0; s < JOURNAL_SHARDS_MAX; s++) {
+	for (s = 0; s < SHARDS_MAX; s++) {
 		j->shards[s].hold = UINT64_MAX;
 		j->shards[s].s.first_index = 1;
 	}
@@ -581,7 +580,7 @@ void journal_close(struct journal *j)
 			j->disk->ops->close(j->files[i].file);
 		free(j->files[i].last);
 	}
-	for (i = 0; i < JOURNAL_SHARDS_MAX; i++)
+	for (i = 0; i < SHARDS_MAX; i++)
 		free(j->shards[i].at);
 	buf_release(&j->scratch);
 	free(j->iov);

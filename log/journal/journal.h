@@ -17,12 +17,12 @@
 #define QUIPU_LOG_JOURNAL_JOURNAL_H
 
 #include "base/clock.h"
+#include "base/cluster_limits.h"
 #include "log/disk.h"
 #include "log/entry.h"
 
 #include <stdbool.h>
 
-#define JOURNAL_SHARDS_MAX 256	     /* Exclusive upper bound on shard IDs. */
 #define JOURNAL_REQ_ENTRIES_MAX 1024 /* Maximum entries per request. */
 
 struct journal;

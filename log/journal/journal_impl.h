@@ -39,7 +39,7 @@ struct journal {
 	struct journal_config cfg;
 	journal_fatal_cb fatal;
 	void *fatal_arg;
-	struct jindex shards[JOURNAL_SHARDS_MAX];
+	struct jindex shards[SHARDS_MAX];
 
 	struct jfile files[JOURNAL_FILES_MAX];
 	uint32_t n_files;

@@ -183,7 +183,7 @@ uint64_t jqueue_take_small(struct journal *j, unsigned *records, unsigned *n_con
 	struct batch_builder t = begin_batch(j, records, n_control);
 	struct journal_req **pp = &j->q_head;
 	/* Bitmap of shards with a skipped request. */
-	uint64_t blocked[JOURNAL_SHARDS_MAX / 64] = { 0 };
+	uint64_t blocked[SHARDS_MAX / 64] = { 0 };
 	uint32_t oldest = jring_oldest(j);
 	unsigned rows = 2;
 

@@ -74,7 +74,7 @@ static bool file_is_recyclable(const struct journal *j, const struct jfile *f, b
 
 	if (!f->use)
 		return true;
-	for (s = 0; s < JOURNAL_SHARDS_MAX; s++) {
+	for (s = 0; s < SHARDS_MAX; s++) {
 		const struct jindex *x = &j->shards[s];
 
 		if (f->last[s] > x->s.mark_index ||
@@ -156,7 +156,7 @@ void jring_begin(struct journal *j, uint32_t i)
 	struct jfile *f = &j->files[i];
 	uint32_t s;
 
-	for (s = 0; s < JOURNAL_SHARDS_MAX; s++) {
+	for (s = 0; s < SHARDS_MAX; s++) {
 		if (f->use && f->last[s])
 			jindex_drop_below(&j->shards[s], f->last[s] + 1);
 		f->last[s] = 0;
@@ -192,7 +192,7 @@ static bool any_shard_faulty(const struct journal *j)
 {
 	uint32_t i;
 
-	for (i = 0; i < JOURNAL_SHARDS_MAX; i++)
+	for (i = 0; i < SHARDS_MAX; i++)
 		if (j->shards[i].s.faulty)
 			return true;
 	return false;
@@ -243,7 +243,7 @@ uint32_t journal_pinned_by(const struct journal *j)
 	if (oldest == NONE || (j->files[oldest].use > j->renew &&
 			       (uint64_t)(used + 1) * j->cfg.file_size * 4 < ring_max(j) * 3))
 		return NONE;
-	for (s = 0; s < JOURNAL_SHARDS_MAX; s++)
+	for (s = 0; s < SHARDS_MAX; s++)
 		if (j->files[oldest].last[s] > j->shards[s].s.mark_index)
 			return s;
 	return NONE;
@@ -300,7 +300,7 @@ static void files_add(struct journal *j, struct disk_file *file)
 	f->file = file;
 	f->number = j->next_number++;
 	f->use = 0;
-	f->last = xcalloc(JOURNAL_SHARDS_MAX, sizeof *f->last);
+	f->last = xcalloc(SHARDS_MAX, sizeof *f->last);
 	jring_count_free(j);
 }
 
@@ -384,7 +384,7 @@ static void detach_file(struct journal *j, uint32_t i)
 	struct jfile *f = &j->files[i];
 	uint32_t s, last = j->n_files - 1;
 
-	for (s = 0; s < JOURNAL_SHARDS_MAX; s++) {
+	for (s = 0; s < SHARDS_MAX; s++) {
 		if (f->use && f->last[s])
 			jindex_drop_below(&j->shards[s], f->last[s] + 1);
 		f->last[s] = 0;

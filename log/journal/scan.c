@@ -46,10 +46,10 @@ struct scan {
 	uint32_t bad_headers; /* Files with several batches but an invalid header. */
 	/* Each shard's expected last index, from the newest file's header and the records after
 	 * it. */
-	uint64_t newest_file_seq, expected_last[JOURNAL_SHARDS_MAX];
+	uint64_t newest_file_seq, expected_last[SHARDS_MAX];
 	/* Per shard, the last batch that recorded the removal of its replica. Corruption in
 	 * earlier batches affects only the removed replica. */
-	uint64_t removed_at_batch[JOURNAL_SHARDS_MAX];
+	uint64_t removed_at_batch[SHARDS_MAX];
 	struct err *e;
 };
 
@@ -156,7 +156,7 @@ static void load_header_shards(struct journal *j, const uint8_t *p, uint32_t n)
 		uint32_t id = get_u32(q);
 		struct journal_shard *s;
 
-		if (id >= JOURNAL_SHARDS_MAX)
+		if (id >= SHARDS_MAX)
 			continue;
 		s = &j->shards[id].s;
 		s->present = true;
@@ -287,7 +287,7 @@ static void mark_all_faulty(struct scan *sc, const char *reason, uint64_t batch)
 {
 	uint32_t i;
 
-	for (i = 0; i < JOURNAL_SHARDS_MAX; i++)
+	for (i = 0; i < SHARDS_MAX; i++)
 		mark_faulty(sc, i, 0, reason, batch);
 }
 
@@ -300,7 +300,7 @@ static void mark_batch_shards_faulty(struct scan *sc, const uint8_t *p,
 	for (i = 0; i < header->rows; i++) {
 		const uint8_t *row = p + JG_HEADER + i * JG_ROW;
 
-		if (get_u32(row) < JOURNAL_SHARDS_MAX)
+		if (get_u32(row) < SHARDS_MAX)
 			mark_faulty(sc, get_u32(row), get_u32(row + 4) ? get_u64(row + 8) : 0,
 				    "corrupt record", header->group);
 	}
@@ -462,7 +462,7 @@ static bool batch_is_checkpointed(const struct scan *sc, const uint8_t *p,
 		const uint8_t *row = p + JG_HEADER + i * JG_ROW;
 		uint32_t shard = get_u32(row);
 
-		if (shard < JOURNAL_SHARDS_MAX && get_u32(row + 4) &&
+		if (shard < SHARDS_MAX && get_u32(row + 4) &&
 		    header->group >= sc->removed_at_batch[shard] &&
 		    get_u64(row + 8) > j->shards[shard].s.mark_index)
 			return false;
@@ -602,7 +602,7 @@ static void check_last_indexes(struct scan *sc)
 	struct journal *j = sc->j;
 	uint32_t i;
 
-	for (i = 0; i < JOURNAL_SHARDS_MAX; i++) {
+	for (i = 0; i < SHARDS_MAX; i++) {
 		struct journal_shard *s = &j->shards[i].s;
 
 		if (sc->expected_last[i] > s->last_index && sc->expected_last[i] > s->mark_index)
@@ -634,7 +634,7 @@ static void on_dir_entry(void *arg, const char *name, bool is_dir)
 	}
 	f = &j->files[j->n_files++];
 	f->number = number;
-	f->last = xcalloc(JOURNAL_SHARDS_MAX, sizeof *f->last);
+	f->last = xcalloc(SHARDS_MAX, sizeof *f->last);
 	if (number >= j->next_number)
 		j->next_number = number + 1;
 	snprintf(path, sizeof path, JOURNAL_DIR "/%08u.jnl", number);
@@ -664,7 +664,7 @@ static int load_expected_indexes(struct scan *sc)
 		for (i = 0; i < h.n_shards; i++) {
 			const uint8_t *q = p + JF_SHARDS_AT + i * JF_SHARD;
 
-			if (get_u32(q) < JOURNAL_SHARDS_MAX)
+			if (get_u32(q) < SHARDS_MAX)
 				sc->expected_last[get_u32(q)] = get_u64(q + 24);
 		}
 	free(p);

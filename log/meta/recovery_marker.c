@@ -24,7 +24,7 @@ unsigned recovered_count(const uint8_t *bits)
 {
 	unsigned i, n = 0;
 
-	for (i = 0; i < JOURNAL_SHARDS_MAX; i++)
+	for (i = 0; i < SHARDS_MAX; i++)
 		n += recovered_bit(bits, i);
 	return n;
 }

@@ -15,7 +15,7 @@
 
 #define RECOVERED_SIZE 512u
 #define RECOVERED_VERSION 1
-#define RECOVERED_BITS (JOURNAL_SHARDS_MAX / 8) /* Size of a shard bitmap. */
+#define RECOVERED_BITS (SHARDS_MAX / 8) /* Size of a shard bitmap. */
 
 enum recovered_phase {
 	RECOVERED_NONE = 0,  /* No marker exists. */

@@ -17,8 +17,7 @@
 #define ROW_SIZE 16u
 #define CHECKSUM_AT (REPLICAMETA_SIZE - 8)
 
-_Static_assert(SHARDS_AT + JOURNAL_SHARDS_MAX * ROW_SIZE <= CHECKSUM_AT,
-	       "all shards must fit in the file");
+_Static_assert(SHARDS_AT + SHARDS_MAX * ROW_SIZE <= CHECKSUM_AT, "all shards must fit in the file");
 
 _Static_assert(REPLICAMETA_SIZE <= TWIN_SIZE_MAX, "the file must fit in a struct mirrored_file");
 
@@ -32,7 +31,7 @@ void replicameta_encode(const struct replicameta *m, uint8_t out[REPLICAMETA_SIZ
 	put_u64(out + 16, m->generation);
 	memcpy(out + 24, m->cluster_id, 16);
 	put_u64(out + 40, m->node_id);
-	for (i = 0; i < JOURNAL_SHARDS_MAX; i++) {
+	for (i = 0; i < SHARDS_MAX; i++) {
 		out[SHARDS_AT + i * ROW_SIZE] = (uint8_t)m->shard[i].state;
 		/* Version 2 keeps an older server from opening the replica and letting it vote. */
 		if (m->shard[i].state == REPLICA_FORGOT)
@@ -56,7 +55,7 @@ int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n, struct
 	m->node_id = get_u64(p + 40);
 	if (!m->generation)
 		return err_set(e, ERR_FORMAT, "invalid sequence number 0");
-	for (i = 0; i < JOURNAL_SHARDS_MAX; i++) {
+	for (i = 0; i < SHARDS_MAX; i++) {
 		uint8_t state = p[SHARDS_AT + i * ROW_SIZE];
 		uint64_t replica_id = get_u64(p + SHARDS_AT + i * ROW_SIZE + 8);
 

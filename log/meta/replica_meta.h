@@ -29,7 +29,7 @@ struct replicameta {
 		/* The generation of a shard directory that was found corrupt and must not be
 		 * used again, or 0. Older versions ignore this field. */
 		uint32_t damaged;
-	} shard[JOURNAL_SHARDS_MAX];
+	} shard[SHARDS_MAX];
 };
 
 extern const struct twin_kind replicameta_twin;

@@ -22,7 +22,7 @@ static void file_header(const uint8_t *p, size_t n, bool mend)
 	rv = jf_get_header(&h, whole);
 	AN(rv == 0 || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION);
 	if (rv == 0)
-		AN(h.n_shards <= JOURNAL_SHARDS_MAX);
+		AN(h.n_shards <= SHARDS_MAX);
 	free(whole);
 }
 
@@ -41,7 +41,7 @@ static void group(uint8_t *p, size_t n, bool mend)
 	}
 	if (jg_get(&h, p, n))
 		return;
-	AN(h.length <= n && h.rows <= JOURNAL_SHARDS_MAX);
+	AN(h.length <= n && h.rows <= SHARDS_MAX);
 	rows = JG_HEADER + (size_t)h.rows * JG_ROW;
 	AN(rows <= h.length);
 	copy = malloc(rows);
@@ -66,7 +66,7 @@ static void record(uint8_t *p, size_t n, bool mend)
 	}
 	if (jr_get(&r, p, n))
 		return;
-	AN(r.total <= n && r.total % 8 == 0 && r.shard < JOURNAL_SHARDS_MAX);
+	AN(r.total <= n && r.total % 8 == 0 && r.shard < SHARDS_MAX);
 	AN(r.payload + r.len <= p + n);
 	AN(r.len <= ENTRY_PAYLOAD_MAX);
 }

@@ -65,7 +65,7 @@ int dump_replicameta(struct dump *d, const char *path, struct err *e)
 		out_uint(d, "node", m->node_id);
 		out_uint(d, "generation", m->generation);
 		out_end(d);
-		for (i = 0; i < JOURNAL_SHARDS_MAX; i++) {
+		for (i = 0; i < SHARDS_MAX; i++) {
 			if (m->shard[i].state == REPLICA_UNTOLD && !m->shard[i].damaged)
 				continue;
 			out_begin(d, "replica", path, 64 + 16 * i);
@@ -88,11 +88,11 @@ int dump_replicameta(struct dump *d, const char *path, struct err *e)
 
 static void out_shards(struct dump *d, const char *name, const uint8_t *bits)
 {
-	char list[4 * JOURNAL_SHARDS_MAX + 1] = "";
+	char list[4 * SHARDS_MAX + 1] = "";
 	size_t at = 0;
 	uint32_t i;
 
-	for (i = 0; i < JOURNAL_SHARDS_MAX; i++)
+	for (i = 0; i < SHARDS_MAX; i++)
 		if (recovered_bit(bits, i))
 			at += (size_t)snprintf(list + at, sizeof list - at, "%s%u", at ? "," : "",
 					       i);

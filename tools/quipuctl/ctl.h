@@ -2,6 +2,7 @@
 #ifndef QUIPU_TOOLS_QUIPUCTL_CTL_H
 #define QUIPU_TOOLS_QUIPUCTL_CTL_H
 
+#include "base/cluster_limits.h"
 #include "base/err.h"
 #include "tools/lib/admin_client.h"
 #include "tools/lib/cli.h"
@@ -20,7 +21,6 @@ enum {
 	CTL_ERRORS = 5,
 };
 
-#define CTL_NODES_MAX 63 /* node IDs range from 1 to 63 */
 #define CTL_GATEWAYS_MAX 8
 
 struct profile;
@@ -30,7 +30,7 @@ struct table;
 struct ctl {
 	char **args; /* arguments after the command's name */
 	int n_args;
-	char *sockets[CTL_NODES_MAX]; /* admin socket paths, from --data and --socket */
+	char *sockets[CONF_NODE_MAX]; /* admin socket paths, from --data and --socket */
 	unsigned n_sockets;
 	const char *socket;	    /* sockets[0] */
 	struct admin_client *admin; /* connection to `socket`, opened by the first request */

@@ -3,10 +3,10 @@
 #ifndef QUIPU_TOOLS_QUIPUCTL_DOCTOR_H
 #define QUIPU_TOOLS_QUIPUCTL_DOCTOR_H
 
+#include "base/cluster_limits.h"
+
 #include <jansson.h>
 #include <stdint.h>
-
-#define DOCTOR_NODES_MAX 64 /* node IDs range from 1 to 63 */
 
 enum doctor_check {
 #define X(id, name, meaning, action) DOCTOR_##id,
@@ -27,7 +27,7 @@ struct doctor_node {
 };
 
 struct doctor {
-	struct doctor_node node[DOCTOR_NODES_MAX];
+	struct doctor_node node[NET_NODE_MAX];
 	unsigned n;
 	json_t *findings; /* array of {id, severity, location, detail, meaning, action} */
 	enum doctor_severity worst;

@@ -183,7 +183,7 @@ static void check_leaders(struct doctor *d)
 {
 	struct {
 		bool seen, led;
-	} shard[JOURNAL_SHARDS_MAX] = { { false, false } };
+	} shard[SHARDS_MAX] = { { false, false } };
 	unsigned leaderless = 0, i;
 	char list[128] = "";
 
@@ -194,13 +194,13 @@ static void check_leaders(struct doctor *d)
 		json_array_foreach(json_object_get(nd->shards, "shards"), k, s) {
 			uint64_t id = ctl_uint(s, "shard");
 
-			if (id >= JOURNAL_SHARDS_MAX)
+			if (id >= SHARDS_MAX)
 				continue;
 			shard[id].seen = true;
 			shard[id].led |= ctl_uint(s, "leader") != 0;
 		}
 	}
-	for (i = 0; i < JOURNAL_SHARDS_MAX; i++) {
+	for (i = 0; i < SHARDS_MAX; i++) {
 		size_t at = strlen(list);
 
 		if (!shard[i].seen || shard[i].led)

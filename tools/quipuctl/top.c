@@ -32,7 +32,7 @@ struct node_row {
 };
 
 struct top {
-	struct node_row node[CTL_NODES_MAX];
+	struct node_row node[CONF_NODE_MAX];
 	unsigned n;
 	uint64_t lag[IDS_MAX]; /* largest replication lag per node ID, in entries */
 };

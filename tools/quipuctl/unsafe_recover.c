@@ -43,7 +43,7 @@ struct recovery {
 	struct ctl *c;
 	struct conf conf;
 	uv_loop_t loop;
-	struct survivor nodes[CTL_NODES_MAX];
+	struct survivor nodes[CONF_NODE_MAX];
 	unsigned n;
 	uint64_t alive, dead;
 	bool resuming;
@@ -132,7 +132,7 @@ static int check_identity(struct recovery *r, struct survivor *node, struct err 
 	if (r->dead >> id & 1)
 		return err_set(e, ERR_INVALID,
 			       "it belongs to node %" PRIu64 ", which is listed in --dead", id);
-	if (!node->meta.shards || node->meta.shards > JOURNAL_SHARDS_MAX)
+	if (!node->meta.shards || node->meta.shards > SHARDS_MAX)
 		return err_set(e, ERR_INVALID,
 			       "node.meta has no valid shard count; this version of quipud "
 			       "has never run on it");
