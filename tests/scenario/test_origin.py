@@ -118,6 +118,7 @@ def test_one_that_does_not_get_there(node, origin):
     held_up = origin / "objects" / name_of(bad)[:2]
     held_up.rmdir()
     assert bad.patch().status == 204
+    until(lambda: node.admin("media")["origin"]["reason"], "the first upload attempt to fail")
     with open(path, "r+b") as f:
         f.write(b"rot")
     held_up.mkdir()
