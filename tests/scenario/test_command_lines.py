@@ -109,7 +109,8 @@ def test_mistyped_command_gets_a_suggestion(program):
     for *parent, name in commands(program):
         # Under any other parent, an unknown word may be an argument.
         if requires_subcommand(program, parent):
-            assert f'did you mean "{name}"?' in usage_error(program, *parent, "x" + name)
+            typo = name[0] + "x" + name[1:]
+            assert f'did you mean "{name}"?' in usage_error(program, *parent, typo)
     assert "did you mean" not in usage_error(program, "x" * 500)
 
 
