@@ -1,7 +1,7 @@
 /* Process metrics, declared in metric.tbl and exported in OpenMetrics or Prometheus text format.
  *
  * Each thread updates a private copy of the metrics, so an update takes no lock and causes no
- * contention between event loops. Readers add up the copies. Any thread may call these functions. */
+ * contention between event loops. Readers add up the copies. Any thread may use them. */
 #ifndef QUIPU_BASE_METRIC_H
 #define QUIPU_BASE_METRIC_H
 

@@ -178,7 +178,7 @@ def test_the_number_of_shards_is_fixed(used):
     before = digest(used.data, locks)
     for count in (32, 8):
         text = refused([*used.args, "--set", f"shards.count={count}"])
-        assert "with 16 shards" in text and f"says {count}" in text
+        assert "with 16 shards" in text and f"shards.count is {count}" in text
     assert len(list((used.data / "shards").iterdir())) == 16
     assert digest(used.data, locks) == before
     used.check()
@@ -190,7 +190,7 @@ def test_the_number_of_shards_is_fixed_before_the_first_checkpoint(folder):
     node.kill()     # all is in the journal only
     for count in (32, 8):
         text = refused([*node.args, "--set", f"shards.count={count}"])
-        assert "with 16 shards" in text and f"says {count}" in text
+        assert "with 16 shards" in text and f"shards.count is {count}" in text
     node.start()
     assert node.admin("status")["shards"] == 16
     assert node.token(account, 1)
