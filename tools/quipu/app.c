@@ -1,3 +1,5 @@
+/* Lifecycle of the terminal client: opens the store and the engine, runs the event loop, and
+ * turns engine and encryption events into notices for the user. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "client/uv/upload.h"
@@ -14,7 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-static void json_error(const struct options *o, const char *name, const char *text)
+static void print_json_error(const struct options *o, const char *name, const char *text)
 {
 	json_t *j;
 
@@ -34,12 +36,12 @@ int app_fail(const struct options *o, const char *name, const char *fmt, ...)
 	va_start(ap, fmt);
 	vsnprintf(text, sizeof text, fmt, ap);
 	va_end(ap);
-	json_error(o, name, text);
+	print_json_error(o, name, text);
 	fprintf(stderr, "quipu: %s\n", text);
 	return APP_FAILED;
 }
 
-__attribute__((format(printf, 2, 3))) static void tell(struct app *a, const char *fmt, ...)
+__attribute__((format(printf, 2, 3))) static void show_notice(struct app *a, const char *fmt, ...)
 {
 	char text[600];
 	va_list ap;
@@ -47,13 +49,13 @@ __attribute__((format(printf, 2, 3))) static void tell(struct app *a, const char
 	va_start(ap, fmt);
 	vsnprintf(text, sizeof text, fmt, ap);
 	va_end(ap);
-	if (a->tell)
-		a->tell(a, text);
+	if (a->notice)
+		a->notice(a, text);
 	else
 		fprintf(stderr, "quipu: %s\n", text);
 }
 
-int app_fault(struct app *a, const char *name, const char *fmt, ...)
+int app_report_error(struct app *a, const char *name, const char *fmt, ...)
 {
 	char text[600];
 	va_list ap;
@@ -61,8 +63,8 @@ int app_fault(struct app *a, const char *name, const char *fmt, ...)
 	va_start(ap, fmt);
 	vsnprintf(text, sizeof text, fmt, ap);
 	va_end(ap);
-	json_error(a->opt, name, text);
-	tell(a, "%s", text);
+	print_json_error(a->opt, name, text);
+	show_notice(a, "%s", text);
 	return APP_FAILED;
 }
 
@@ -74,11 +76,11 @@ int app_usage(const char *fmt, ...)
 	va_start(ap, fmt);
 	vfprintf(stderr, fmt, ap);
 	va_end(ap);
-	fputs(" (quipu --help)\n", stderr);
+	fputs(" (see `quipu --help`)\n", stderr);
 	return APP_USAGE;
 }
 
-int app_profile(struct app *a, const struct options *o)
+int app_load_profile(struct app *a, const struct options *o)
 {
 	struct err e;
 	int rv;
@@ -102,43 +104,41 @@ void app_release(struct app *a)
 	profile_release(&a->profile);
 }
 
-char *app_log_path(const struct profile *p)
+char *app_store_path(const struct profile *p)
 {
 	return xasprintf("%s/device.log", p->home);
 }
 
-/* ---- why it stopped ------------------------------------------------------- */
+/* ---- Engine events ----------------------------------------------------------------------- */
 
-static int stopped(struct app *a, const char *reason)
+static int report_stop_reason(struct app *a, const char *reason)
 {
 	static const struct {
 		const char *reason, *text;
-	} known[] = {
-		{ "token", "the gateway does not take the token (too old?); "
-			   "`quipuctl token` makes one, `quipu login --token` keeps it" },
+	} messages[] = {
+		{ "token", "the server rejected the access token, which may have expired; ask "
+			   "the operator for a new one and run `quipu login --token TOKEN`" },
 		{ "device-removed", "this device was removed from its account" },
-		{ "elsewhere", "this device is connected from another place; only one "
-			       "can be" },
-		{ "rollback", "this device's file is older than what it did before: a "
-			      "copy or a backup.  It must not be used; invite a new "
-			      "device" },
-		{ "ahead", "the server knows less than this device has received; its "
-			   "history was lost, or it is another server" },
+		{ "elsewhere", "disconnected: this device has connected from another location" },
+		{ "rollback", "cannot use this device: its data was restored from an older copy or "
+			      "backup; link a new device instead" },
+		{ "ahead", "cannot sync: this device has received messages that the server does "
+			   "not have; the server has lost data, or it is a different server" },
 	};
 	size_t i;
 
 	if (strcmp(reason, "store") == 0)
-		return app_fault(a, reason, "%s", client_error(a->client)->msg);
-	for (i = 0; i < sizeof known / sizeof known[0]; i++)
-		if (strcmp(known[i].reason, reason) == 0)
-			return app_fault(a, reason, "%s", known[i].text);
-	return app_fault(a, "stopped", "%s", reason);
+		return app_report_error(a, reason, "%s", client_error(a->client)->msg);
+	for (i = 0; i < sizeof messages / sizeof messages[0]; i++)
+		if (strcmp(messages[i].reason, reason) == 0)
+			return app_report_error(a, reason, "%s", messages[i].text);
+	return app_report_error(a, "stopped", "%s", reason);
 }
 
-static void maybe_caught_up(struct app *a)
+static void notify_if_caught_up(struct app *a)
 {
-	if (a->caught_up && !a->leaving && client_state(a->client) == CLIENT_LIVE &&
-	    crypt_waiting(a->crypt) == 0)
+	if (a->caught_up && !a->stopping && client_state(a->client) == CLIENT_LIVE &&
+	    crypt_waiting(a->messenger) == 0)
 		a->caught_up(a);
 }
 
@@ -149,10 +149,10 @@ static void on_renew(uv_timer_t *t);
 static bool renew_rejected_token(struct app *a, const char *reason)
 {
 	if (!reason || strcmp(reason, "token") != 0 || a->token_rejected ||
-	    app_renew_ms(a) == UINT64_MAX)
+	    app_renew_delay_ms(a) == UINT64_MAX)
 		return false;
 	a->token_rejected = true;
-	uv_timer_start(&a->renew, on_renew, 0, 0);
+	uv_timer_start(&a->renew_timer, on_renew, 0, 0);
 	return true;
 }
 
@@ -160,110 +160,113 @@ static void on_event(void *arg, const struct client_event *ev)
 {
 	struct app *a = arg;
 
-	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_STOPPED && !a->leaving &&
+	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_STOPPED && !a->stopping &&
 	    !renew_rejected_token(a, ev->reason))
-		app_leave(a, stopped(a, ev->reason ? ev->reason : "?"));
-	/* Once is enough to know why nothing happens. */
-	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_IDLE && !a->leaving &&
-	    !a->told_offline && !a->opt->quiet) {
-		const char *why = client_os_error(a->os);
+		app_stop(a, report_stop_reason(a, ev->reason ? ev->reason : "?"));
+	/* Report each outage only once. */
+	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_IDLE && !a->stopping &&
+	    !a->offline_reported && !a->opt->quiet) {
+		const char *error = client_os_error(a->os);
 
-		a->told_offline = true;
-		tell(a, "not connected (%s); trying again",
-		     *why	? why :
-		     ev->reason ? ev->reason :
-				  "?");
+		a->offline_reported = true;
+		show_notice(a, "not connected (%s); trying again",
+			    *error     ? error :
+			    ev->reason ? ev->reason :
+					 "?");
 	}
 	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_LIVE) {
-		a->told_offline = a->token_rejected = false;
+		a->offline_reported = a->token_rejected = false;
 		a->was_live = true;
-		crypt_caught_up(a->crypt);
+		crypt_caught_up(a->messenger);
 	}
-	/* Of the server: our devices are others, or our prekeys run low. */
+	/* A server event means that a group or our device list has changed, or that our prekeys
+	 * are running low. */
 	if (ev->type == CLIENT_EV_RECORD && ev->record->cls == CLASS_EVENT) {
 		if (ev->record->group)
-			crypt_group_changed(a->crypt, ev->record->group, ev->record->body,
+			crypt_group_changed(a->messenger, ev->record->group, ev->record->body,
 					    ev->record->body_len);
 		else
-			crypt_refresh(a->crypt);
+			crypt_refresh(a->messenger);
 	}
 	if (ev->type == CLIENT_EV_RECORD && ev->record->group && ev->record->form == CLIENT_SEALED)
-		group_learn(a, ev->record);
+		groups_learn_name(a, ev->record);
 	if (ev->type == CLIENT_EV_RECORD && ev->record->cls == 6)
-		old_learn(a, ev->record);
+		history_transfer_learn_names(a, ev->record);
 	if (a->event)
 		a->event(a, ev);
 	if (ev->type == CLIENT_EV_STATE || ev->type == CLIENT_EV_SETTLED)
-		maybe_caught_up(a);
+		notify_if_caught_up(a);
 }
 
-/* ---- encryption ----------------------------------------------------------- */
+/* ---- Encryption -------------------------------------------------------------------------- */
 
 static void report_pending_approval(struct app *a, const struct groupchange *c)
 {
-	const struct groupstate *s = crypt_group(a->crypt, c->group);
+	const struct groupstate *s = crypt_group(a->messenger, c->group);
 
 	if (a->opt->quiet || !s || !groupstate_unapproved(s, c->actor))
 		return;
-	tell(a,
-	     "%s: %s re-registered, and reading new messages requires an admin's approval; "
-	     "`quipu group members` shows whether it is still pending",
-	     profile_who(&a->profile, c->group),
-	     c->actor == a->profile.account ? "you" : "a member");
+	show_notice(a,
+		    "%s: %s re-registered, and reading new messages requires an admin's approval; "
+		    "`quipu group members` shows whether it is still pending",
+		    profile_who(&a->profile, c->group),
+		    c->actor == a->profile.account ? "you" : "a member");
 }
 
-static void on_crypt(void *arg, const struct crypt_event *ev)
+static void on_messenger_event(void *arg, const struct crypt_event *ev)
 {
 	static const struct {
 		const char *name, *text;
-	} known[] = {
-		[CRYPT_EV_DEVICES] = { "devices-changed", "has other devices now" },
+	} messages[] = {
+		[CRYPT_EV_DEVICES] = { "devices-changed", "linked devices have changed" },
 		[CRYPT_EV_IDENTITY] = { "identity-changed",
-					"has another identity: registered "
-					"anew, or somebody is in between.  Compare safety numbers" },
-		[CRYPT_EV_ALARM] = { "alarm", "the server showed keys that cannot be right" },
+					"safety number has changed. The account was "
+					"re-registered, or someone is intercepting your "
+					"messages. Verify it with `quipu safety`" },
+		[CRYPT_EV_ALARM] = { "alarm",
+				     "security alert: the server returned keys that failed verification" },
 		[CRYPT_EV_UNLISTED] = { "not-linked",
-					"this device is not linked to its account: "
-					"it can neither read nor write what is encrypted" },
-		[CRYPT_EV_UNREADABLE] = { "unreadable", "a message could not be read; it is asked "
-							"for again" },
+					"this device is not linked to its account, so it cannot "
+					"send or read encrypted messages" },
+		[CRYPT_EV_UNREADABLE] = { "unreadable",
+					  "cannot decrypt a message; asked the sender to resend it" },
 	};
 	struct app *a = arg;
-	const char *who = profile_who(&a->profile, ev->account);
+	const char *name = profile_who(&a->profile, ev->account);
 
 	if (ev->type == CRYPT_EV_OPENED)
-		maybe_caught_up(a);
-	if (ev->type == CRYPT_EV_READY && a->ready && !a->leaving)
+		notify_if_caught_up(a);
+	if (ev->type == CRYPT_EV_READY && a->ready && !a->stopping)
 		a->ready(a);
-	if (ev->type == CRYPT_EV_LOOKED_UP && a->looked_up && !a->leaving)
-		a->looked_up(a, ev->account);
-	if ((ev->type == CRYPT_EV_GROUP || ev->type == CRYPT_EV_GROUP_REFUSED) && a->group_made &&
-	    !a->leaving)
-		a->group_made(a, ev->account, ev->why);
+	if (ev->type == CRYPT_EV_LOOKED_UP && a->lookup_done && !a->stopping)
+		a->lookup_done(a, ev->account);
+	if ((ev->type == CRYPT_EV_GROUP || ev->type == CRYPT_EV_GROUP_REFUSED) &&
+	    a->group_change_done && !a->stopping)
+		a->group_change_done(a, ev->account, ev->why);
 	if (ev->type == CRYPT_EV_CHANGE && ev->change->action == GROUPCHANGE_REREGISTERED)
 		report_pending_approval(a, ev->change);
-	if (ev->type == CRYPT_EV_CHANGE && a->group_changed && !a->leaving)
+	if (ev->type == CRYPT_EV_CHANGE && a->group_changed && !a->stopping)
 		a->group_changed(a, ev->change);
-	/* What goes as it should is not worth a word. */
-	if (ev->type >= sizeof known / sizeof known[0] || !known[ev->type].name)
+	/* Routine events are not displayed. */
+	if (ev->type >= sizeof messages / sizeof messages[0] || !messages[ev->type].name)
 		return;
 	if (a->opt->json) {
 		char id[17];
 		json_t *j;
 
 		snprintf(id, sizeof id, "%016llx", (unsigned long long)ev->account);
-		j = json_pack("{s:s,s:s,s:s,s:s}", "event", known[ev->type].name, "account", id,
-			      "name", who, "detail", ev->why ? ev->why : "");
+		j = json_pack("{s:s,s:s,s:s,s:s}", "event", messages[ev->type].name, "account", id,
+			      "name", name, "detail", ev->why ? ev->why : "");
 		json_dumpf(j, stdout, JSON_COMPACT);
 		puts("");
 		json_decref(j);
 	}
 	if (!a->opt->quiet || ev->type == CRYPT_EV_ALARM || ev->type == CRYPT_EV_IDENTITY)
-		tell(a, "%s: %s%s%s%s", who, known[ev->type].text, ev->why ? " (" : "",
-		     ev->why ? ev->why : "", ev->why ? ")" : "");
+		show_notice(a, "%s: %s%s%s%s", name, messages[ev->type].text, ev->why ? " (" : "",
+			    ev->why ? ev->why : "", ev->why ? ")" : "");
 }
 
-struct search {
+struct sent_search {
 	const uint8_t *mid;
 	uint64_t to;
 	struct buf *sealed;
@@ -271,9 +274,9 @@ struct search {
 	bool found;
 };
 
-static bool is_it(void *arg, const struct store_op *op)
+static bool match_sent_message(void *arg, const struct store_op *op)
 {
-	struct search *s = arg;
+	struct sent_search *s = arg;
 
 	if (op->kind != STORE_PUT || !op->put.sealed || op->put.cls == 0 || op->put.to != s->to ||
 	    memcmp(op->put.mid, s->mid, 16) != 0)
@@ -284,20 +287,22 @@ static bool is_it(void *arg, const struct store_op *op)
 	return false;
 }
 
+/* Finds a sent message in the store, so that it can be resent to a device that failed to
+ * decrypt it. */
 static bool find_sent(void *arg, const uint8_t mid[16], uint64_t to, struct buf *sealed,
 		      uint8_t *cls)
 {
-	struct search s = { mid, to, sealed, cls, false };
+	struct sent_search s = { mid, to, sealed, cls, false };
 	struct app *a = arg;
-	char *path = app_log_path(&a->profile);
+	char *path = app_store_path(&a->profile);
 
-	store_file_scan(path, is_it, &s, NULL);
+	store_file_scan(path, match_sent_message, &s, NULL);
 	free(path);
 	return s.found;
 }
 
-int app_say(struct app *a, uint64_t to, const char *text, size_t n, const uint8_t *mid,
-	    uint64_t *seq, struct err *e)
+int app_send_text(struct app *a, uint64_t to, const char *text, size_t n, const uint8_t *mid,
+		  uint64_t *seq, struct err *e)
 {
 	struct client_draft d = {
 		.to = to, .cls = CLASS_MESSAGE, .body = text, .body_len = n, .mid = mid
@@ -306,7 +311,8 @@ int app_say(struct app *a, uint64_t to, const char *text, size_t n, const uint8_
 	int rv;
 
 	if (a->opt->plain && group_is(to))
-		return err_set(e, ERR_INVALID, "groups are always encrypted");
+		return err_set(e, ERR_INVALID,
+			       "cannot use --plain: group messages are always encrypted");
 	if (a->opt->plain)
 		return client_send(a->client, &d, seq, e);
 	c = xcalloc(1, sizeof *c);
@@ -315,51 +321,55 @@ int app_say(struct app *a, uint64_t to, const char *text, size_t n, const uint8_
 	if (mid)
 		memcpy(c->mid, mid, sizeof c->mid);
 	c->timer_s = a->opt->ttl_s;
-	rv = crypt_send(a->crypt, to, c, a->opt->ttl_s, seq, e);
+	rv = crypt_send(a->messenger, to, c, a->opt->ttl_s, seq, e);
 	free(c);
 	return rv;
 }
 
-const char *app_problem(const char *problem)
+const char *app_explain_problem(const char *problem)
 {
 	static const struct {
 		const char *name, *text;
-	} known[] = {
-		{ "no-keys", "no-keys: there is no such account, or it has no keys to encrypt "
-			     "for; --plain sends what the server can read" },
-		{ "identity-changed", "identity-changed: you had compared safety numbers, and the "
-				      "identity is another now; `quipu safety` shows it" },
-		{ "unproven", "unproven: the server cannot prove that everybody is shown the same "
-			      "devices of that account; nothing is sent there until it does" },
-		{ "no-prekeys", "no-prekeys: one of its devices has never published its keys; try "
-				"again when it has been there" },
-		{ "device-mismatch", "device-mismatch: the account has keys, and the server takes "
-				     "only what is encrypted for its devices" },
-		{ "not-member", "not-member: you are not in that group" },
-		{ "role", "role: only admins write in that group" },
-		{ "unanswered", "unanswered: you have written much to somebody who has not "
-				"answered yet; write again when they have" },
-		{ "group-history", "group-history: the server showed a change of that group that "
-				   "no member can have made" },
-		{ "not-linked", "not-linked: this device is not on the account's list" },
-		{ "storage-quota", "storage-quota: this account has used up its storage quota on "
-				   "the server; some of it returns every hour" },
-		{ "media-quota", "media-quota: the files of this account have no more room at the "
-				 "server" },
-		{ "too-large", "too-large: the server takes no file of that size" },
-		{ "no-media", "no-media: this server takes no files" },
+	} messages[] = {
+		{ "no-keys", "no-keys: the account does not exist or has no encryption keys; "
+			     "--plain sends without encryption" },
+		{ "identity-changed",
+		  "identity-changed: the safety number has changed since you verified "
+		  "it; verify it again with `quipu safety`" },
+		{ "unproven", "unproven: the recipient's device list failed key transparency "
+			      "verification; sending is blocked until it passes" },
+		{ "no-prekeys", "no-prekeys: one of the recipient's devices has not published its "
+				"keys; try again after it has been online" },
+		{ "device-mismatch",
+		  "device-mismatch: the recipient uses end-to-end encryption, so the "
+		  "server accepts only what is encrypted for all of the recipient's "
+		  "devices" },
+		{ "not-member", "not-member: you are not a member of this group" },
+		{ "role", "role: only admins can send messages to this group" },
+		{ "unanswered", "unanswered: you cannot send more messages until the recipient "
+				"replies or accepts your message request" },
+		{ "group-history", "group-history: the server returned a group change that failed "
+				   "verification" },
+		{ "not-linked", "not-linked: this device is not linked to the account" },
+		{ "storage-quota",
+		  "storage-quota: this account has used up its storage quota on the "
+		  "server; the quota is partly replenished every hour" },
+		{ "media-quota",
+		  "media-quota: this account has used up its file storage on the server" },
+		{ "too-large", "too-large: the file exceeds the server's size limit" },
+		{ "no-media", "no-media: this server does not support attachments" },
 	};
 	size_t i;
 
-	for (i = 0; problem && i < sizeof known / sizeof known[0]; i++)
-		if (strcmp(known[i].name, problem) == 0)
-			return known[i].text;
+	for (i = 0; problem && i < sizeof messages / sizeof messages[0]; i++)
+		if (strcmp(messages[i].name, problem) == 0)
+			return messages[i].text;
 	return problem ? problem : "?";
 }
 
-/* ---- life ----------------------------------------------------------------- */
+/* ---- Startup and shutdown ---------------------------------------------------------------- */
 
-static bool knows(void *arg, uint64_t account)
+static bool is_contact(void *arg, uint64_t account)
 {
 	const struct app *a = arg;
 
@@ -368,47 +378,47 @@ static bool knows(void *arg, uint64_t account)
 
 static int open_store(struct app *a, struct err *e)
 {
-	struct crypt_config x = {
+	struct crypt_config cfg = {
 		.account = a->profile.account,
 		.device = a->profile.device,
 		.clock = &clock_real,
 		.rand = &rand_real,
-		.event = on_crypt,
+		.event = on_messenger_event,
 		.sent = find_sent,
-		.knows = knows,
+		.knows = is_contact,
 		.arg = a,
 	};
-	char *path = app_log_path(&a->profile);
-	int rv = store_file_open(&a->store, path, x.account, x.device, e);
+	char *path = app_store_path(&a->profile);
+	int rv = store_file_open(&a->store, path, cfg.account, cfg.device, e);
 
 	free(path);
-	/* Under the lock of the store: one program makes the key. */
+	/* The store's lock is held, so only one process creates the key. */
 	if (!rv && !a->vault)
 		rv = keyfile_open(&a->vault, a->profile.home, true, e);
 	if (!rv) {
-		x.vault = a->vault;
-		x.store = store_file_store(a->store);
-		rv = crypt_open(&a->crypt, &x, e);
+		cfg.vault = a->vault;
+		cfg.store = store_file_store(a->store);
+		rv = crypt_open(&a->messenger, &cfg, e);
 	}
 	return rv;
 }
 
 static void close_store(struct app *a)
 {
-	crypt_free(a->crypt);
+	crypt_free(a->messenger);
 	store_file_close(a->store, NULL);
-	a->crypt = NULL;
+	a->messenger = NULL;
 	a->store = NULL;
 }
 
-void app_forget(struct app *a)
+void app_purge_expired(struct app *a)
 {
-	/* Whoever has the lock does it. */
+	/* Opening and closing the store purges it. If it is locked, the lock holder purges it. */
 	open_store(a, NULL);
 	close_store(a);
 }
 
-int app_fresh_token(struct app *a, struct err *e)
+int app_ensure_fresh_token(struct app *a, struct err *e)
 {
 	const struct options *o = a->opt;
 	int rv;
@@ -417,7 +427,7 @@ int app_fresh_token(struct app *a, struct err *e)
 		return 0;
 	rv = open_store(a, e);
 	if (!rv)
-		rv = app_renew(a, e);
+		rv = app_renew_token(a, e);
 	close_store(a);
 	if (rv != ERR_LOCKED)
 		return rv;
@@ -425,15 +435,15 @@ int app_fresh_token(struct app *a, struct err *e)
 	return profile_load(&a->profile, o->home, e);
 }
 
-int app_keep_identity(const struct profile *p, const struct identity *id,
+int app_save_identity(const struct profile *p, const struct identity *id,
 		      const struct crypt_grant *g, struct err *e)
 {
-	struct crypt_config x = {
+	struct crypt_config cfg = {
 		.account = p->account, .device = p->device, .clock = &clock_real, .rand = &rand_real
 	};
 	struct store_file *store = NULL;
 	struct vault *vault = NULL;
-	char *path = app_log_path(p);
+	char *path = app_store_path(p);
 	int rv = profile_make_home(p->home, e);
 
 	if (!rv)
@@ -441,9 +451,9 @@ int app_keep_identity(const struct profile *p, const struct identity *id,
 	if (!rv)
 		rv = keyfile_open(&vault, p->home, true, e);
 	if (!rv) {
-		x.vault = vault;
-		x.store = store_file_store(store);
-		rv = crypt_adopt(&x, id, g, e);
+		cfg.vault = vault;
+		cfg.store = store_file_store(store);
+		rv = crypt_adopt(&cfg, id, g, e);
 	}
 	store_file_close(store, NULL);
 	vault_free(vault);
@@ -463,7 +473,7 @@ static int open_client(struct app *a)
 		.clock = &clock_real,
 		.rand = &rand_real,
 		.store = store_file_store(a->store),
-		.cipher = crypt_cipher(a->crypt),
+		.cipher = crypt_cipher(a->messenger),
 		.event = on_event,
 		.arg = a,
 	};
@@ -471,48 +481,48 @@ static int open_client(struct app *a)
 
 	if (client_open(&a->client, &cfg, &e))
 		return app_fail(a->opt, "client", "%s", e.msg);
-	crypt_attach(a->crypt, a->client);
+	crypt_attach(a->messenger, a->client);
 	return APP_OK;
 }
 
-static void on_trouble(void *arg, const char *why)
+static void on_key_request_error(void *arg, const char *error)
 {
 	struct app *a = arg;
 
-	/* Offline is told once, by the engine. */
-	if (!a->opt->quiet && !a->told_offline && !a->told_trouble)
-		tell(a, "%s; trying again", why);
-	a->told_trouble = true;
+	/* on_event() has already reported the outage if we are offline. */
+	if (!a->opt->quiet && !a->offline_reported && !a->key_error_reported)
+		show_notice(a, "%s; trying again", error);
+	a->key_error_reported = true;
 }
 
-void app_closed(void *app)
+void app_on_component_closed(void *app)
 {
-	((struct app *)app)->open--;
+	((struct app *)app)->open_components--;
 }
 
 static int open_loop(struct app *a)
 {
 	struct crypt_os_config keys = {
 		.loop = &a->loop,
-		.crypt = a->crypt,
+		.crypt = a->messenger,
 		.gateways = a->profile.gateways,
 		.n_gateways = a->profile.n_gateways,
 		.ca = a->profile.ca,
 		.token = a->profile.token,
-		.trouble = on_trouble,
+		.trouble = on_key_request_error,
 		.arg = a,
 	};
 	struct err e;
 
 	AZ(uv_loop_init(&a->loop));
 	if (client_os_open(&a->os, &a->loop, a->client, a->profile.ca, &e) == 0) {
-		a->open++;
+		a->open_components++;
 		keys.os = a->os;
 		if (crypt_os_open(&a->keys, &keys, &e) == 0) {
-			a->open++;
+			a->open_components++;
 			return APP_OK;
 		}
-		client_os_close(a->os, app_closed, a);
+		client_os_close(a->os, app_on_component_closed, a);
 		uv_run(&a->loop, UV_RUN_DEFAULT);
 	}
 	uv_loop_close(&a->loop);
@@ -523,7 +533,7 @@ int app_open(struct app *a, const struct options *o,
 	     void (*event)(struct app *a, const struct client_event *ev), void *arg)
 {
 	struct err e;
-	int rv = app_profile(a, o);
+	int rv = app_load_profile(a, o);
 
 	if (rv)
 		return rv;
@@ -531,9 +541,9 @@ int app_open(struct app *a, const struct options *o,
 	a->arg = arg;
 	if (open_store(a, &e))
 		rv = app_fail(o, "store", "%s", e.msg);
-	/* An old token is found out by the gateway, with the same words as always. */
-	if (!rv && app_token_is_stale(a) && app_renew(a, &e) && !o->quiet)
-		fprintf(stderr, "quipu: the token was not renewed: %s\n", e.msg);
+	/* A failed renewal is not fatal, because the gateway may still accept the old token. */
+	if (!rv && app_token_is_stale(a) && app_renew_token(a, &e) && !o->quiet)
+		fprintf(stderr, "quipu: cannot renew the access token: %s\n", e.msg);
 	if (!rv)
 		rv = open_client(a);
 	if (!rv)
@@ -546,22 +556,22 @@ int app_open(struct app *a, const struct options *o,
 	return rv;
 }
 
-void app_leave(struct app *a, int status)
+void app_stop(struct app *a, int status)
 {
-	if (a->leaving)
+	if (a->stopping)
 		return;
-	a->leaving = true;
+	a->stopping = true;
 	a->status = status;
-	/* What ends it may be found out when the loop is just about to wait. */
+	/* The loop may be about to block in this iteration. */
 	uv_stop(&a->loop);
 }
 
 static void on_deadline(uv_timer_t *t)
 {
-	app_leave(t->data, APP_TIME);
+	app_stop(t->data, APP_TIMEOUT);
 }
 
-static void on_gave_up(uv_timer_t *t)
+static void on_disconnect_timeout(uv_timer_t *t)
 {
 	*(bool *)t->data = true;
 }
@@ -569,11 +579,11 @@ static void on_gave_up(uv_timer_t *t)
 static void on_signal(uv_signal_t *s, int number)
 {
 	(void)number;
-	app_leave(s->data, APP_OK);
+	app_stop(s->data, APP_OK);
 }
 
-/* What has vanished is not to wait in the file until a long chat ends. */
-static void on_clean(uv_timer_t *t)
+/* Purges periodically, so that expired messages do not stay on disk during a long chat. */
+static void on_purge_timer(uv_timer_t *t)
 {
 	store_file_clean(((struct app *)t->data)->store, NULL);
 }
@@ -583,32 +593,34 @@ static void on_renew(uv_timer_t *t)
 	struct app *a = t->data;
 	struct err e;
 
-	if (app_renew(a, &e) == 0) {
+	if (app_renew_token(a, &e) == 0) {
 		client_set_token(a->client, a->profile.token);
 		crypt_os_token(a->keys, a->profile.token);
-		if (a->ship)
-			ship_token(a->ship, a->profile.token);
+		if (a->uploader)
+			ship_token(a->uploader, a->profile.token);
 		app_kick(a);
-	} else if (client_state(a->client) == CLIENT_STOPPED && !a->leaving) {
-		app_leave(a, app_fault(a, "token", "cannot renew the access token: %s", e.msg));
+	} else if (client_state(a->client) == CLIENT_STOPPED && !a->stopping) {
+		app_stop(a,
+			 app_report_error(a, "token", "cannot renew the access token: %s", e.msg));
 	}
-	uv_timer_start(t, on_renew, app_renew_ms(a) + 5000, 0);
+	uv_timer_start(t, on_renew, app_renew_delay_ms(a) + 5000, 0);
 }
 
 int app_run(struct app *a)
 {
-	bool gave_up = false;
+	bool timed_out = false;
 
-	/* Reading certificates and the history is no part of --timeout. */
+	/* Time spent loading certificates and history does not count towards --timeout. */
 	uv_update_time(&a->loop);
 	uv_timer_init(&a->loop, &a->deadline);
-	uv_timer_init(&a->loop, &a->leave);
-	uv_timer_init(&a->loop, &a->renew);
-	uv_timer_init(&a->loop, &a->clean);
-	a->renew.data = a->clean.data = a;
-	uv_timer_start(&a->clean, on_clean, APP_CLEAN_MS, APP_CLEAN_MS);
-	if (app_renew_ms(a) != UINT64_MAX)
-		uv_timer_start(&a->renew, on_renew, app_renew_ms(a), 0);
+	uv_timer_init(&a->loop, &a->disconnect_timer);
+	uv_timer_init(&a->loop, &a->renew_timer);
+	uv_timer_init(&a->loop, &a->purge_timer);
+	a->renew_timer.data = a->purge_timer.data = a;
+	uv_timer_start(&a->purge_timer, on_purge_timer, APP_PURGE_INTERVAL_MS,
+		       APP_PURGE_INTERVAL_MS);
+	if (app_renew_delay_ms(a) != UINT64_MAX)
+		uv_timer_start(&a->renew_timer, on_renew, app_renew_delay_ms(a), 0);
 	uv_signal_init(&a->loop, &a->sigint);
 	uv_signal_init(&a->loop, &a->sigterm);
 	a->deadline.data = a->sigint.data = a->sigterm.data = a;
@@ -616,17 +628,17 @@ int app_run(struct app *a)
 	uv_signal_start(&a->sigterm, on_signal, SIGTERM);
 	if (a->opt->timeout_s >= 0)
 		uv_timer_start(&a->deadline, on_deadline, (uint64_t)(a->opt->timeout_s * 1000), 0);
-	while (!a->leaving)
+	while (!a->stopping)
 		uv_run(&a->loop, UV_RUN_ONCE);
 	client_close(a->client);
 	app_kick(a);
-	a->leave.data = &gave_up;
-	uv_timer_start(&a->leave, on_gave_up, APP_LEAVE_MS, 0);
-	while (client_linked(a->client) && !gave_up)
+	a->disconnect_timer.data = &timed_out;
+	uv_timer_start(&a->disconnect_timer, on_disconnect_timeout, APP_DISCONNECT_MS, 0);
+	while (client_linked(a->client) && !timed_out)
 		uv_run(&a->loop, UV_RUN_ONCE);
-	/* Once a day; what does not work now is for the next run. */
-	if (a->was_live && a->status != APP_TIME && crypt_snapshot_due(a->crypt))
-		snapshot_exchange(a, NULL);
+	/* The snapshot is due once a day. After a failure, the next run tries again. */
+	if (a->was_live && a->status != APP_TIMEOUT && crypt_snapshot_due(a->messenger))
+		snapshot_sync(a, NULL);
 	return a->status;
 }
 
@@ -648,17 +660,17 @@ void app_close(struct app *a)
 	struct client_os *os = a->os;
 	struct err e;
 
-	a->leaving = true;
-	a->os = NULL; /* it frees itself */
-	crypt_os_close(a->keys, app_closed, a);
-	client_os_close(os, app_closed, a);
-	while (a->open)
+	a->stopping = true;
+	a->os = NULL; /* closing it also frees it */
+	crypt_os_close(a->keys, app_on_component_closed, a);
+	client_os_close(os, app_on_component_closed, a);
+	while (a->open_components)
 		uv_run(&a->loop, UV_RUN_ONCE);
 	uv_walk(&a->loop, close_handle, NULL);
 	uv_run(&a->loop, UV_RUN_DEFAULT);
 	AZ(uv_loop_close(&a->loop));
 	client_free(a->client);
-	crypt_free(a->crypt);
+	crypt_free(a->messenger);
 	if (store_file_close(a->store, &e) && a->status == APP_OK)
 		a->status = app_fail(a->opt, "store", "%s", e.msg);
 	app_release(a);

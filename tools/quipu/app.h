@@ -1,5 +1,9 @@
-/* Insides of quipu, the terminal client: a profile, its store, the device engine
- * on a loop, and one file for each command. */
+/* State shared by all commands of the terminal client: the profile, the device store, the
+ * client engine and the event loop. Each command is implemented in tools/quipu/commands/.
+ *
+ * Unless noted otherwise, a function that takes a `struct err` returns 0 or an ERR_* code.
+ * Other functions that return int print their own errors and return an APP_* exit status. The
+ * program is single-threaded. */
 #ifndef QUIPU_TOOLS_QUIPU_APP_H
 #define QUIPU_TOOLS_QUIPU_APP_H
 
@@ -12,39 +16,40 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Exit status: */
+/* Exit statuses. */
 enum {
 	APP_OK = 0,
-	APP_FAILED = 1, /* refused, or a file is wrong; the message says why */
+	APP_FAILED = 1, /* the command failed and printed an error */
 	APP_USAGE = 2,
-	APP_TIME = 3, /* not in time; what was to be sent stays in the outbox */
+	APP_TIMEOUT = 3, /* timed out; unsent messages stay in the outbox */
 };
 
-#define APP_CLEAN_MS 600000
-#define APP_LEAVE_MS 2000 /* the last acknowledgements may take so long */
+#define APP_PURGE_INTERVAL_MS 600000
+#define APP_DISCONNECT_MS 2000 /* time allowed for a graceful disconnect */
 
 #define OPTIONS_FILES_MAX 100
 
+/* Parsed command-line options. main.c documents each of them. */
 struct options {
 	const char *home;
 	bool json, quiet, qr;
-	double timeout_s; /* negative: none */
-	/* login */
+	double timeout_s; /* negative for no timeout */
+	/* Options of login, register and link. */
 	const char *token, *name;
 	const char *gateway[PROFILE_GATEWAYS_MAX];
 	unsigned n_gateways;
 	const char *ca;
-	/* send */
+	/* Options of send and chat. */
 	const char *id;
-	bool whole, plain;
-	uint32_t ttl_s;			     /* it vanishes; 0: as the conversation has it */
-	const char *file[OPTIONS_FILES_MAX]; /* with it */
+	bool multiline, plain;
+	uint32_t ttl_s;			     /* message lifetime; 0 uses the conversation's timer */
+	const char *file[OPTIONS_FILES_MAX]; /* attachments */
 	unsigned n_files;
-	bool original;	      /* as they are */
-	const char *output;   /* get: folder */
-	const char *pin_file; /* lock, register */
-	const char *message;  /* reply, edit, react, delete: begin of its id, in hex */
-	/* follow, history */
+	bool original;	      /* do not strip metadata from attachments */
+	const char *output;   /* download directory */
+	const char *pin_file; /* file that contains the registration lock PIN */
+	const char *message;  /* hex prefix of the target message's ID */
+	/* Options of the commands that display messages. */
 	uint64_t from, count;
 	bool has_from, all, sync, remote, receipts, no_receipts;
 };
@@ -52,93 +57,124 @@ struct options {
 struct app {
 	const struct options *opt;
 	struct profile profile;
-	struct vault *vault; /* NULL: app_profile() found no key */
+	struct vault *vault; /* key of the local store; NULL if there is no key file */
 	struct store_file *store;
-	struct crypt *crypt;
+	struct crypt *messenger;
 	struct client *client;
 	struct client_os *os;
 	struct crypt_os *keys;
-	struct ship *ship; /* tools/quipu/files.h; NULL: nobody sends files */
+	struct ship *uploader; /* NULL until files_open() is called */
 	uv_loop_t loop;
-	uv_timer_t deadline, leave, renew, clean;
+	uv_timer_t deadline, disconnect_timer, renew_timer, purge_timer;
 	uv_signal_t sigint, sigterm;
-	bool leaving;
-	unsigned open; /* what app_close() waits for: os, keys, ship ... */
+	bool stopping;
+	unsigned open_components; /* number of components that app_close() must wait for */
 	int status;
-	bool told_offline, told_trouble, was_live;
+	bool offline_reported, key_error_reported, was_live;
 	bool token_rejected; /* since the last successful connection */
+	/* Callbacks that the command may set. All of them are optional. */
 	void (*event)(struct app *a, const struct client_event *ev);
-	/* All that there was is here and was read; may be called again.  NULL: none. */
+	/* Called when the inbox is fully received and decrypted. May be called repeatedly. */
 	void (*caught_up)(struct app *a);
-	/* Our keys are there for others; NULL: no matter. */
+	/* Called when this device's keys have been published. */
 	void (*ready)(struct app *a);
-	/* The directory has answered for this account; NULL: no matter. */
-	void (*looked_up)(struct app *a, uint64_t account);
-	/* Our change of a group was made, or `problem` says why not; NULL: no matter. */
-	void (*group_made)(struct app *a, uint64_t group, const char *problem);
-	/* Somebody changed a group that we are in; NULL: no matter. */
+	/* Called when a lookup of an account's device list has completed. */
+	void (*lookup_done)(struct app *a, uint64_t account);
+	/* Called when our own group change has completed. `problem` is NULL on success. */
+	void (*group_change_done)(struct app *a, uint64_t group, const char *problem);
+	/* Called for each verified change to a group that this account belongs to. */
 	void (*group_changed)(struct app *a, const struct groupchange *c);
-	/* Something to know that nobody has asked for, one line; NULL: on stderr. */
-	void (*tell)(struct app *a, const char *text);
-	void *arg; /* of the command */
+	/* Displays a one-line notice. The default prints it on stderr. */
+	void (*notice)(struct app *a, const char *text);
+	void *arg; /* the command's state */
 };
 
-/* Print "quipu: ..." (and as JSON with --json) and return APP_FAILED. */
+/* Prints an error on stderr and returns APP_FAILED. With --json it also prints an "error" event
+ * on stdout, in which `name` is the machine-readable error type. */
 int app_fail(const struct options *o, const char *name, const char *fmt, ...)
 	__attribute__((format(printf, 3, 4)));
+
+/* Prints a usage error on stderr and returns APP_USAGE. */
 int app_usage(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
-/* app_fail() while the app runs: where the command shows such things. */
-int app_fault(struct app *a, const char *name, const char *fmt, ...)
+
+/* Like app_fail(), but displays the error through the `notice` callback. */
+int app_report_error(struct app *a, const char *name, const char *fmt, ...)
 	__attribute__((format(printf, 3, 4)));
 
-/* Profile, and what its history is sealed with. */
-int app_profile(struct app *a, const struct options *o);
-/* Profile, store, engine, loop.  `event` sees every event of the engine after the
- * app did.  APP_OK, or the exit status, then nothing is to be closed. */
+/* Loads only the profile and the key of the local store. The store is not locked, so another
+ * process may be using the device. On success the caller must call app_release(). */
+int app_load_profile(struct app *a, const struct options *o);
+
+/* Loads the profile, locks and opens the store, and creates the engine and the event loop.
+ * `event` receives each engine event after the app has handled it. On success the caller must
+ * call app_close(). */
 int app_open(struct app *a, const struct options *o,
 	     void (*event)(struct app *a, const struct client_event *ev), void *arg);
-/* Connect and run until app_leave(); --timeout ends it with APP_TIME. */
+
+/* Connects and runs the event loop until app_stop() is called. Returns the status passed to
+ * app_stop(), or APP_TIMEOUT when --timeout expires. */
 int app_run(struct app *a);
-/* End in good order with this exit status; the first one counts. */
-void app_leave(struct app *a, int status);
+
+/* Makes app_run() disconnect and return `status`. Only the first call has an effect. */
+void app_stop(struct app *a, int status);
+
+/* Releases everything that app_open() created. Sets a->status if the store fails to close. */
 void app_close(struct app *a);
-void app_release(struct app *a); /* after app_profile() alone */
-/* After app_profile() alone: what has vanished goes from the file, if nobody else uses it. */
-void app_forget(struct app *a);
-/* Put a text into the outbox: encrypted, or with --plain as it is.  `mid` as in
- * client_draft. */
-int app_say(struct app *a, uint64_t to, const char *text, size_t n, const uint8_t *mid,
-	    uint64_t *seq, struct err *e);
-/* The keys that an account was registered or a device linked with, into the home that `p`
- * will have; as crypt_adopt(). */
-int app_keep_identity(const struct profile *p, const struct identity *id,
+
+/* Releases everything that app_load_profile() loaded. */
+void app_release(struct app *a);
+/* Deletes expired messages from the store, unless another process has it locked. For use after
+ * app_load_profile(). */
+void app_purge_expired(struct app *a);
+
+/* Appends a text message of `n` bytes to the outbox and stores its sequence number in *seq. The
+ * message is encrypted unless --plain was given. `mid` is the 16-byte message ID, or NULL for a
+ * random one. */
+int app_send_text(struct app *a, uint64_t to, const char *text, size_t n, const uint8_t *mid,
+		  uint64_t *seq, struct err *e);
+
+/* Creates the home directory of `p` and saves the keys of a new device in it. `g` is the grant
+ * that a linked device received, or NULL after registration. */
+int app_save_identity(const struct profile *p, const struct identity *id,
 		      const struct crypt_grant *g, struct err *e);
-/* In how many ms the token is to be renewed; UINT64_MAX: it was not made for that. */
-uint64_t app_renew_ms(const struct app *a);
+
+/* Returns the milliseconds until the access token should be renewed, or UINT64_MAX if the
+ * profile has no refresh secret. */
+uint64_t app_renew_delay_ms(const struct app *a);
 /* Returns true if a command should renew the token before it starts: the token is due, or was
  * issued by a server whose clock was ahead. */
 bool app_token_is_stale(const struct app *a);
-/* A new token, into the profile. */
-int app_renew(struct app *a, struct err *e);
-/* After app_profile() alone: the same where it is due, or the one that another program
- * has got which uses this device now. */
-int app_fresh_token(struct app *a, struct err *e);
-/* app_profile() with a good token: for a verb that only asks the server something, which
- * works beside a chat that runs. */
-int app_signed_in(struct app *a, const struct options *o);
-/* For a->open: `closed` of what a command has opened on the loop. */
-void app_closed(void *app);
-/* Why a send was refused, for people. */
-const char *app_problem(const char *problem);
-/* The client was given something to send.  Also from timers and input that are still
- * served while app_close() waits, when nothing is sent any more. */
-void app_kick(struct app *a);
-/* A record of a group that may tell its name (tools/quipu/groups.c). */
-void group_learn(struct app *a, const struct client_record *r);
-char *app_log_path(const struct profile *p);
-/* `devices remove` (tools/quipu/commands/link.c) */
-int link_remove(const struct options *o, uint32_t device);
 
+/* Requests a new access token and saves it in the profile. Blocks. The store must be open. */
+int app_renew_token(struct app *a, struct err *e);
+
+/* Renews a stale token after app_load_profile(). If another process has the store locked,
+ * reloads the profile instead, because that process keeps the token fresh. */
+int app_ensure_fresh_token(struct app *a, struct err *e);
+
+/* Calls app_load_profile() and app_ensure_fresh_token(). Commands that only make REST requests
+ * use this, so that they work while `quipu chat` is running. */
+int app_load_authenticated(struct app *a, const struct options *o);
+
+/* Close callback for a component that is counted in `open_components`. */
+void app_on_component_closed(void *app);
+
+/* Returns a user-facing explanation of a problem type, or `problem` itself if there is none. */
+const char *app_explain_problem(const char *problem);
+
+/* Makes the engine send what was added to the outbox. Does nothing during app_close(). */
+void app_kick(struct app *a);
+
+/* Saves a group's name in the profile if the record announces one. */
+void groups_learn_name(struct app *a, const struct client_record *r);
+
+/* Returns the path of the device store. The caller frees it. */
+char *app_store_path(const struct profile *p);
+
+/* Implements `quipu devices remove`. */
+int link_remove_device(const struct options *o, uint32_t device);
+
+/* Command entry points. argv[0] is the name of the command. */
 int cmd_login(const struct options *o, int argc, char **argv);
 int cmd_whoami(const struct options *o, int argc, char **argv);
 int cmd_contacts(const struct options *o, int argc, char **argv);

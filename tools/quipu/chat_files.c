@@ -1,42 +1,45 @@
+/* The /file and /get commands of an interactive chat. */
 #include "tools/quipu/chat_files.h"
 #include "base/alloc.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#define SHOW_MS 200
+#define PROGRESS_INTERVAL_MS 200
 
-static void say(struct exchange *x, const char *before, const char *what, const char *after)
+static void show_notice(struct chat_files *x, const char *prefix, const char *subject,
+			const char *suffix)
 {
 	char text[800];
 
-	snprintf(text, sizeof text, "%s%s%s", before, what, after);
+	snprintf(text, sizeof text, "%s%s%s", prefix, subject, suffix);
 	x->notice(x->arg, text);
 }
 
-/* ---- sending ------------------------------------------------------------- */
+/* ---- Sending ----------------------------------------------------------------------------- */
 
-/* The line is drawn anew each time: not more often than one can read it. */
-static void show(struct exchange *x, const char *doing, const char *what, unsigned percent)
+/* Redraws the status line, at most once per PROGRESS_INTERVAL_MS. */
+static void show_progress(struct chat_files *x, const char *action, const char *subject,
+			  unsigned percent)
 {
 	uint64_t now = uv_now(&x->files.app->loop);
 	char text[96];
 
-	if (now < x->shown_ms + SHOW_MS && percent < 100)
+	if (now < x->shown_ms + PROGRESS_INTERVAL_MS && percent < 100)
 		return;
 	x->shown_ms = now;
-	snprintf(text, sizeof text, "%u %% %s%.70s", percent, doing, what);
+	snprintf(text, sizeof text, "%u %% %s%.70s", percent, action, subject);
 	x->status(x->arg, text);
 }
 
-static void on_sending(void *arg, const char *what, unsigned percent)
+static void on_upload_progress(void *arg, const char *subject, unsigned percent)
 {
-	show(arg, "", what, percent);
+	show_progress(arg, "", subject, percent);
 }
 
 static void on_sent(void *arg, const struct shipment *s, uint64_t seq)
 {
-	struct exchange *x = arg;
+	struct chat_files *x = arg;
 
 	x->status(x->arg, "");
 	x->sent(x->arg, s, seq);
@@ -44,88 +47,89 @@ static void on_sent(void *arg, const struct shipment *s, uint64_t seq)
 
 static void on_notice(void *arg, const char *text)
 {
-	struct exchange *x = arg;
+	struct chat_files *x = arg;
 
 	x->notice(x->arg, text);
 }
 
-static void on_later(uv_timer_t *t)
+static void on_idle_timer(uv_timer_t *t)
 {
-	struct exchange *x = t->data;
+	struct chat_files *x = t->data;
 
 	x->idle(x->arg);
 }
 
-/* Who is done is counted until the call is over. */
-static void look_later(void *arg)
+/* Defers the idle callback, because a transfer counts as pending until its own callback has
+ * returned. */
+static void schedule_idle_callback(void *arg)
 {
-	struct exchange *x = arg;
+	struct chat_files *x = arg;
 
 	x->status(x->arg, "");
-	uv_timer_start(&x->later, on_later, 0, 0);
+	uv_timer_start(&x->idle_timer, on_idle_timer, 0, 0);
 }
 
-/* "~" as a shell has it, who is not there. */
-static void send_file(struct exchange *x, const char *path, bool original)
+/* Sends the file at `path`, expanding a leading "~/" as a shell would. */
+static void send_file(struct chat_files *x, const char *path, bool original)
 {
 	const char *home = getenv("HOME");
 	char *full = path[0] == '~' && path[1] == '/' && home ? xasprintf("%s%s", home, path + 1) :
 								xstrdup(path);
-	const char *one = full;
+	const char *file = full;
 
-	files_send(&x->files, x->peer, NULL, span_of(NULL, 0), &one, 1,
+	files_send(&x->files, x->peer, NULL, span_of(NULL, 0), &file, 1,
 		   original || x->files.app->opt->original);
 	free(full);
 }
 
-/* ---- fetching ------------------------------------------------------------ */
+/* ---- Downloading ------------------------------------------------------------------------- */
 
-static void on_progress(void *arg, uint64_t done, uint64_t total)
+static void on_download_progress(void *arg, uint64_t done, uint64_t total)
 {
-	struct exchange *x = arg;
+	struct chat_files *x = arg;
 
-	x->told = false;
-	show(x, "fetching ", x->name, (unsigned)(done * 100 / total));
+	x->retry_reported = false;
+	show_progress(x, "downloading ", x->name, (unsigned)(done * 100 / total));
 }
 
-static void on_waits(void *arg, const char *why)
+static void on_download_retry(void *arg, const char *reason)
 {
-	struct exchange *x = arg;
+	struct chat_files *x = arg;
 
-	if (!x->told)
-		say(x, "no answer that helps (", why, "); trying again");
-	x->told = true;
-	land_token(x->land, x->files.app->profile.token);
+	if (!x->retry_reported)
+		show_notice(x, "download interrupted (", reason, "); trying again");
+	x->retry_reported = true;
+	land_token(x->download, x->files.app->profile.token);
 }
 
-static void on_done(void *arg, const char *path, const struct err *e)
+static void on_download_done(void *arg, const char *path, const struct err *e)
 {
-	struct exchange *x = arg;
+	struct chat_files *x = arg;
 	struct buf b = BUF_INIT;
-	struct land *land = x->land;
+	struct land *download = x->download;
 
 	x->status(x->arg, "");
 	plain_printable(&b, path ? path : e->msg, strlen(path ? path : e->msg), false);
-	say(x, path ? "saved as " : "not fetched: ", (const char *)b.data, "");
+	show_notice(x, path ? "Saved as " : "cannot download the file: ", (const char *)b.data, "");
 	buf_release(&b);
-	x->land = NULL;
-	land_close(land, app_closed, x->files.app);
-	look_later(x);
+	x->download = NULL;
+	land_close(download, app_on_component_closed, x->files.app);
+	schedule_idle_callback(x);
 }
 
-static const struct attachment *choose(struct exchange *x, const char *which)
+static const struct attachment *select_attachment(struct chat_files *x, const char *selector)
 {
 	const struct msg *m = NULL;
 	const struct attachment *a;
 	unsigned i;
 
-	if (*which) {
-		x->number = (unsigned)strtoul(which, NULL, 10);
-		return book_file(x->book, x->number, &m);
+	if (*selector) {
+		x->number = (unsigned)strtoul(selector, NULL, 10);
+		return history_find_file(x->history, x->number, &m);
 	}
-	for (i = x->book->files; i > 0; i--) {
-		a = book_file(x->book, i, &m);
-		if (a && m->peer == x->peer && !m->mine) {
+	for (i = x->history->n_files; i > 0; i--) {
+		a = history_find_file(x->history, i, &m);
+		if (a && m->peer == x->peer && !m->outgoing) {
 			x->number = i;
 			return a;
 		}
@@ -133,11 +137,11 @@ static const struct attachment *choose(struct exchange *x, const char *which)
 	return NULL;
 }
 
-static void get_file(struct exchange *x, const char *which)
+static void get_file(struct chat_files *x, const char *selector)
 {
 	struct app *a = x->files.app;
 	const struct profile *p = &a->profile;
-	const struct attachment *file = choose(x, which);
+	const struct attachment *file = select_attachment(x, selector);
 	struct land_config cfg = {
 		.loop = &a->loop,
 		.gateways = p->gateways,
@@ -146,35 +150,35 @@ static void get_file(struct exchange *x, const char *which)
 		.token = p->token,
 		.dir = ".",
 		.file = file,
-		.progress = on_progress,
-		.waits = on_waits,
-		.done = on_done,
+		.progress = on_download_progress,
+		.waits = on_download_retry,
+		.done = on_download_done,
 		.arg = x,
 	};
 	struct buf name = BUF_INIT;
 	struct err e;
 
-	if (x->land) {
-		say(x, "", x->name, " is still being fetched");
+	if (x->download) {
+		show_notice(x, "", x->name, " is still downloading");
 		return;
 	}
 	if (!file) {
-		say(x, "there is no file ", which, "");
+		show_notice(x, "no such attachment ", selector, "");
 		return;
 	}
 	view_file_name(&name, file);
 	snprintf(x->name, sizeof x->name, "%s", (const char *)name.data);
 	buf_release(&name);
-	if (land_open(&x->land, &cfg, &e))
-		say(x, "not fetched: ", e.msg, "");
+	if (land_open(&x->download, &cfg, &e))
+		show_notice(x, "cannot download the file: ", e.msg, "");
 	else
-		a->open++;
+		a->open_components++;
 }
 
-/* ---- the commands -------------------------------------------------------- */
+/* ---- Command parsing --------------------------------------------------------------------- */
 
-/* What follows the word; NULL: it is another one. */
-static const char *after(const char *line, const char *word)
+/* Returns the text after `word` if `line` starts with that word, and otherwise NULL. */
+static const char *skip_word(const char *line, const char *word)
 {
 	size_t n = strlen(word);
 
@@ -183,44 +187,45 @@ static const char *after(const char *line, const char *word)
 	return line + n + strspn(line + n, " ");
 }
 
-bool exchange_command(struct exchange *x, const char *line)
+bool chat_files_command(struct chat_files *x, const char *line)
 {
-	const char *rest = after(line, "/file"), *path = rest ? after(rest, "--original") : NULL;
+	const char *rest = skip_word(line, "/file"),
+		   *path = rest ? skip_word(rest, "--original") : NULL;
 
 	if (path && *path)
 		send_file(x, path, true);
 	else if (rest && *rest)
 		send_file(x, rest, false);
 	else if (rest)
-		say(x, "/file PATH: which one?", "", "");
-	else if ((rest = after(line, "/get")))
+		show_notice(x, "usage: /file [--original] PATH", "", "");
+	else if ((rest = skip_word(line, "/get")))
 		get_file(x, rest);
 	else
 		return false;
 	return true;
 }
 
-int exchange_open(struct exchange *x, struct app *a)
+int chat_files_open(struct chat_files *x, struct app *a)
 {
 	x->files.sent = on_sent;
-	x->files.failed = look_later;
-	x->files.progress = on_sending;
+	x->files.failed = schedule_idle_callback;
+	x->files.progress = on_upload_progress;
 	x->files.notice = on_notice;
 	x->files.arg = x;
-	uv_timer_init(&a->loop, &x->later);
-	x->later.data = x;
+	uv_timer_init(&a->loop, &x->idle_timer);
+	x->idle_timer.data = x;
 	return files_open(&x->files, a);
 }
 
-unsigned exchange_waiting(const struct exchange *x)
+unsigned chat_files_pending(const struct chat_files *x)
 {
-	return files_waiting(&x->files) + (x->land != NULL);
+	return files_pending(&x->files) + (x->download != NULL);
 }
 
-void exchange_close(struct exchange *x)
+void chat_files_close(struct chat_files *x)
 {
-	if (x->land)
-		land_close(x->land, app_closed, x->files.app);
-	x->land = NULL;
+	if (x->download)
+		land_close(x->download, app_on_component_closed, x->files.app);
+	x->download = NULL;
 	files_close(&x->files);
 }

@@ -1,5 +1,5 @@
-/* Files inside of a chat: "/file PATH" sends one, "/get [NUMBER]" fetches one that came
- * (the last, without a number) into the present folder. */
+/* File commands of an interactive chat. "/file PATH" sends a file. "/get [NUMBER]" downloads an
+ * attachment, by default the last one received, into the current directory. */
 #ifndef QUIPU_TOOLS_QUIPU_CHAT_FILES_H
 #define QUIPU_TOOLS_QUIPU_CHAT_FILES_H
 
@@ -7,33 +7,38 @@
 #include "tools/quipu/files.h"
 #include "tools/quipu/view.h"
 
-struct exchange {
+struct chat_files {
 	uint64_t peer;
-	const struct book *book;
+	const struct history *history;
 	void (*notice)(void *arg, const char *text);
-	/* What goes on, for a line that is always there; "": nothing. */
+	/* Displays progress on the status line. An empty string clears it. */
 	void (*status)(void *arg, const char *text);
-	/* A message of ours with files is in the outbox. */
+	/* Called when the uploads are complete and their message is in the outbox. */
 	void (*sent)(void *arg, const struct shipment *s, uint64_t seq);
-	/* Look whether there is anything left to do. */
+	/* Called after a download ends or an upload fails, so that the chat can exit if it is
+	 * done. */
 	void (*idle)(void *arg);
 	void *arg;
-	/* its own */
+	/* Private to chat_files.c. */
 	struct files files;
-	struct land *land;
-	uv_timer_t later;
+	struct land *download;
+	uv_timer_t idle_timer;
 	char name[300];
 	unsigned number;
-	bool told;
+	bool retry_reported;
 	uint64_t shown_ms;
 };
 
-/* The first members are set before. */
-int exchange_open(struct exchange *x, struct app *a);
-/* False: the line is none of these two commands. */
-bool exchange_command(struct exchange *x, const char *line);
-/* Messages that wait for their files, and files that are fetched. */
-unsigned exchange_waiting(const struct exchange *x);
-void exchange_close(struct exchange *x);
+/* Initializes `x`, whose public fields the caller has set. Returns an APP_* exit status. */
+int chat_files_open(struct chat_files *x, struct app *a);
+
+/* Runs `line` if it is a /file or /get command. Returns false otherwise. */
+bool chat_files_command(struct chat_files *x, const char *line);
+
+/* Returns the number of downloads in progress plus messages that are waiting for uploads. */
+unsigned chat_files_pending(const struct chat_files *x);
+
+/* Stops all transfers. Call before app_close(). */
+void chat_files_close(struct chat_files *x);
 
 #endif

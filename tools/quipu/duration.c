@@ -1,3 +1,4 @@
+/* Parses and formats durations. */
 #include "tools/quipu/duration.h"
 
 #include <inttypes.h>
@@ -30,7 +31,7 @@ bool duration_parse(const char *text, uint64_t *seconds)
 	return true;
 }
 
-void duration_text(char out[32], uint64_t seconds)
+void duration_format(char out[32], uint64_t seconds)
 {
 	size_t i = 0;
 

@@ -1,3 +1,4 @@
+/* Prepares attachments for upload and reports the uploader's progress. */
 #include "tools/quipu/files.h"
 #include "base/alloc.h"
 #include "tools/quipu/sanitize.h"
@@ -10,10 +11,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define SHOW_US 200000 /* of events for scripts */
+#define PROGRESS_INTERVAL_US 200000 /* between JSON progress events */
 
-/* For people; a chat has a place for it. */
-static void say(const struct files *f, const char *text)
+static void show_notice(const struct files *f, const char *text)
 {
 	if (f->notice)
 		f->notice(f->arg, text);
@@ -21,11 +21,11 @@ static void say(const struct files *f, const char *text)
 		fprintf(stderr, "quipu: %s\n", text);
 }
 
-static void say_failed(const struct files *f, const char *what, const char *why)
+static void report_failure(const struct files *f, const char *name, const char *cause)
 {
 	char text[800];
 
-	snprintf(text, sizeof text, "not sent: %s%s%s", what, *what ? ": " : "", why);
+	snprintf(text, sizeof text, "not sent: %s%s%s", name, *name ? ": " : "", cause);
 	if (f->notice && !f->app->opt->json)
 		f->notice(f->arg, text);
 	else
@@ -34,40 +34,41 @@ static void say_failed(const struct files *f, const char *what, const char *why)
 		f->failed(f->arg);
 }
 
-/* ---- what comes back ----------------------------------------------------- */
+/* ---- Upload events ----------------------------------------------------------------------- */
 
-static void name_it(struct files *f, const char *doing, const struct shipment *s, unsigned i)
+static void set_label(struct files *f, const char *action, const struct shipment *s, unsigned i)
 {
 	struct buf name = BUF_INIT;
 
 	view_file_name(&name, &s->file[i < s->n ? i : 0].a);
-	snprintf(f->what, sizeof f->what, "%s%s", doing, (const char *)name.data);
+	snprintf(f->label, sizeof f->label, "%s%s", action, (const char *)name.data);
 	buf_release(&name);
 }
 
-static void show(struct files *f, const struct ship_event *ev)
+static void show_progress(struct files *f, const struct ship_event *ev)
 {
 	const struct options *o = f->app->opt;
-	bool sealing = ev->type == SHIP_SEALING;
+	bool encrypting = ev->type == SHIP_SEALING;
 	uint64_t now = clock_us(&clock_real);
-	char before[sizeof f->what];
+	char previous[sizeof f->label];
 
-	memcpy(before, f->what, sizeof before);
-	name_it(f, sealing ? "sealing " : "sending ", ev->shipment, sealing ? 0 : ev->file);
+	memcpy(previous, f->label, sizeof previous);
+	set_label(f, encrypting ? "encrypting " : "sending ", ev->shipment,
+		  encrypting ? 0 : ev->file);
 	if (f->progress) {
-		f->progress(f->arg, f->what,
+		f->progress(f->arg, f->label,
 			    (unsigned)(ev->total ? ev->done * 100 / ev->total : 100));
-	} else if (o->json && (now - f->shown_us > SHOW_US || ev->done == ev->total)) {
+	} else if (o->json && (now - f->shown_us > PROGRESS_INTERVAL_US || ev->done == ev->total)) {
 		f->shown_us = now;
 		view_print_json(stdout, json_pack("{s:s,s:s,s:I,s:I}", "event", "progress", "what",
-						  f->what, "done", (json_int_t)ev->done, "total",
+						  f->label, "done", (json_int_t)ev->done, "total",
 						  (json_int_t)ev->total));
 	} else if (!o->json) {
-		if (strcmp(before, f->what)) {
+		if (strcmp(previous, f->label)) {
 			progress_end(&f->bar);
-			progress_begin(&f->bar, f->what, ev->total, o->quiet);
+			progress_begin(&f->bar, f->label, ev->total, o->quiet);
 		}
-		/* It goes back where a connection was lost. */
+		/* Progress can move backwards after a lost connection. */
 		f->bar.done = ev->done;
 		f->bar.total = ev->total;
 		progress_add(&f->bar, 0, false);
@@ -82,27 +83,24 @@ static void on_event(void *arg, const struct ship_event *ev)
 	switch (ev->type) {
 	case SHIP_SEALING:
 	case SHIP_UPLOAD:
-		show(f, ev);
-		f->told &= ev->type == SHIP_SEALING;
+		show_progress(f, ev);
+		f->retry_reported &= ev->type == SHIP_SEALING;
 		break;
-	case SHIP_KEPT: /* a script may take the files away now */
+	case SHIP_KEPT: /* a script may now delete the source files */
 		if (f->app->opt->json)
 			view_print_json(stdout, json_pack("{s:s,s:I}", "event", "kept", "files",
 							  (json_int_t)ev->shipment->n));
 		break;
 	case SHIP_WAITS:
-		snprintf(text, sizeof text,
-			 "the server does not take the file now (%s); trying "
-			 "again",
-			 ev->why);
-		if (!f->told && !f->app->told_offline)
-			say(f, text);
-		f->told = true;
+		snprintf(text, sizeof text, "upload interrupted (%s); trying again", ev->why);
+		if (!f->retry_reported && !f->app->offline_reported)
+			show_notice(f, text);
+		f->retry_reported = true;
 		break;
 	case SHIP_SENT:
 		progress_end(&f->bar);
 		f->bar.shown = false;
-		f->what[0] = 0;
+		f->label[0] = 0;
 		if (f->sent)
 			f->sent(f->arg, ev->shipment, ev->seq);
 		app_kick(f->app);
@@ -110,17 +108,17 @@ static void on_event(void *arg, const struct ship_event *ev)
 	case SHIP_FAILED:
 		progress_end(&f->bar);
 		f->bar.shown = false;
-		name_it(f, "", ev->shipment, ev->file);
-		say_failed(f, f->what, app_problem(ev->why));
-		f->what[0] = 0;
+		set_label(f, "", ev->shipment, ev->file);
+		report_failure(f, f->label, app_explain_problem(ev->why));
+		f->label[0] = 0;
 		break;
 	}
 }
 
-/* ---- what goes out ------------------------------------------------------- */
+/* ---- File names -------------------------------------------------------------------------- */
 
-/* The end of the path, as far as a message can say it. */
-static struct span name_of(const char *path, char out[ATTACHMENT_NAME_MAX + 1])
+/* Returns the base name of `path`, truncated and made valid as an attachment name. */
+static struct span attachment_name(const char *path, char out[ATTACHMENT_NAME_MAX + 1])
 {
 	const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
 	size_t n = strlen(name), i;
@@ -131,28 +129,28 @@ static struct span name_of(const char *path, char out[ATTACHMENT_NAME_MAX + 1])
 	memcpy(out, name, n);
 	out[n] = 0;
 	a.name = span_of(out, n);
-	/* File systems do not care for UTF-8; messages do. */
+	/* A file name can contain any bytes, but an attachment name must be printable UTF-8. */
 	for (i = 0; attachment_check(&a, NULL) && i < n; i++)
 		if ((uint8_t)out[i] >= 0x80 || (uint8_t)out[i] < 0x20 || out[i] == 0x7f)
 			out[i] = '_';
 	return a.name;
 }
 
-/* ---- without the place and the time --------------------------------------------------- */
+/* ---- Sanitizing -------------------------------------------------------------------------- */
 
-/* A message whose pictures and films are cleaned, one after the other. */
+/* A message whose files are being sanitized, one at a time. */
 struct batch {
 	struct files *files;
 	uint64_t to;
-	bool named;
+	bool has_mid;
 	uint8_t mid[16];
 	struct buf text;
-	unsigned n, at;
+	unsigned n, current;
 	struct ship_source src[CONTENT_ATTACHMENTS_MAX];
-	struct source own[CONTENT_ATTACHMENTS_MAX];
-	struct cleaner cleaner;
+	struct source_storage storage[CONTENT_ATTACHMENTS_MAX];
+	struct sanitizer sanitizer;
 	bool original;
-	bool asked; /* the cleaner's done() will come */
+	bool sanitizing; /* the sanitizer's done() callback is pending */
 	struct batch *next;
 };
 
@@ -170,50 +168,50 @@ static void free_batch(struct batch *b)
 	for (i = 0; i < b->n; i++) {
 		if (b->src[i].fd >= 0)
 			close(b->src[i].fd);
-		free(b->own[i].path);
+		free(b->storage[i].path);
 	}
 	buf_release(&b->text);
 	free(b);
 }
 
-static void on_notice(struct cleaner *c, const char *text)
+static void on_notice(struct sanitizer *c, const char *text)
 {
 	const struct batch *b = c->arg;
 
-	say(b->files, text);
+	show_notice(b->files, text);
 }
 
-static int refuse(const struct batch *b, struct err *e)
+static int wrap_sanitize_error(const struct batch *b, struct err *e)
 {
-	char why[sizeof e->msg];
+	char cause[sizeof e->msg];
 
-	memcpy(why, e->msg, sizeof why);
+	memcpy(cause, e->msg, sizeof cause);
 	return err_set(e, e->code,
-		       "%.100s: %.180s; --original sends it as it is, with whatever "
-		       "it says of place and time",
-		       b->own[b->at].name, why);
+		       "%.100s: %.180s; use --original to send it unchanged, including any "
+		       "location and time metadata",
+		       b->storage[b->current].name, cause);
 }
 
-static void on_clean(struct cleaner *c, int status, const struct err *e)
+static void on_sanitized(struct sanitizer *c, int status, const struct err *e)
 {
 	struct batch *b = c->arg;
 	struct files *f = b->files;
-	struct err why = *e;
+	struct err cause = *e;
 
-	b->asked = false;
+	b->sanitizing = false;
 	if (status) {
-		refuse(b, &why);
+		wrap_sanitize_error(b, &cause);
 		free_batch(b);
-		say_failed(f, "", why.msg);
+		report_failure(f, "", cause.msg);
 		return;
 	}
-	b->at++;
-	if (send_batch(b, &why))
-		say_failed(f, "", why.msg);
+	b->current++;
+	if (send_batch(b, &cause))
+		report_failure(f, "", cause.msg);
 }
 
-/* CLEANER_ASKED: its done() will come. */
-static int clean(struct batch *b, struct err *e)
+/* Starts sanitizing the current file. Returns the same values as sanitizer_start(). */
+static int sanitize_current(struct batch *b, struct err *e)
 {
 	struct files *f = b->files;
 	int rv;
@@ -222,21 +220,22 @@ static int clean(struct batch *b, struct err *e)
 		return 0;
 	if (!f->children)
 		f->children = children_open(&f->app->loop, PICTURE_AT_ONCE);
-	b->cleaner = (struct cleaner){ .children = f->children,
-				       .folder = f->folder,
-				       .src = &b->src[b->at],
-				       .own = &b->own[b->at],
-				       .done = on_clean,
-				       .notice = on_notice,
-				       .arg = b };
-	rv = cleaner_start(&b->cleaner, e);
-	b->asked = rv == CLEANER_ASKED;
-	return rv < 0 ? refuse(b, e) : rv;
+	b->sanitizer = (struct sanitizer){ .children = f->children,
+					   .temp_dir = f->spool_dir,
+					   .src = &b->src[b->current],
+					   .storage = &b->storage[b->current],
+					   .done = on_sanitized,
+					   .notice = on_notice,
+					   .arg = b };
+	rv = sanitizer_start(&b->sanitizer, e);
+	b->sanitizing = rv == SANITIZER_PENDING;
+	return rv < 0 ? wrap_sanitize_error(b, e) : rv;
 }
 
-/* ---- a message ----------------------------------------------------------------------------- */
+/* ---- Sending ----------------------------------------------------------------------------- */
 
-static int open_one(struct ship_source *src, struct source *own, const char *path, struct err *e)
+static int open_source(struct ship_source *src, struct source_storage *storage, const char *path,
+		       struct err *e)
 {
 	struct stat st;
 
@@ -244,33 +243,34 @@ static int open_one(struct ship_source *src, struct source *own, const char *pat
 	if (src->fd < 0 || fstat(src->fd, &st))
 		return err_errno(e, errno, "%s", path);
 	if (!S_ISREG(st.st_mode) && !S_ISFIFO(st.st_mode))
-		return err_set(e, ERR_INVALID, "%s: not a file", path);
-	own->path = realpath(path, NULL);
-	if (!own->path)
-		own->path = xstrdup(path);
-	src->path = own->path;
+		return err_set(e, ERR_INVALID, "%s: not a regular file", path);
+	storage->path = realpath(path, NULL);
+	if (!storage->path)
+		storage->path = xstrdup(path);
+	src->path = storage->path;
 	src->size = (uint64_t)st.st_size;
 	src->mtime_ns = (uint64_t)st.st_mtim.tv_sec * 1000000000 + (uint64_t)st.st_mtim.tv_nsec;
-	src->about.name = name_of(path, own->name);
-	src->about.type = span_text(source_type(own->name));
+	src->about.name = attachment_name(path, storage->name);
+	src->about.type = span_text(mime_type_for_name(storage->name));
 	return 0;
 }
 
-/* Cleaned first; then the batch is handed over.  It is gone then, and on failure. */
+/* Sanitizes the remaining files, then passes the message to the uploader. Frees the batch
+ * unless a sanitizer callback is pending. */
 static int send_batch(struct batch *b, struct err *e)
 {
 	unsigned i;
 	uint64_t id;
 	int rv;
 
-	for (; b->at < b->n; b->at++) {
-		rv = clean(b, e);
+	for (; b->current < b->n; b->current++) {
+		rv = sanitize_current(b, e);
 		if (rv < 0)
 			free_batch(b);
 		if (rv)
 			return rv < 0 ? rv : 0;
 	}
-	rv = ship_send(b->files->app->ship, b->to, b->named ? b->mid : NULL,
+	rv = ship_send(b->files->app->uploader, b->to, b->has_mid ? b->mid : NULL,
 		       span_of(b->text.data, b->text.len), b->src, b->n, &id, e);
 	for (i = 0; i < b->n; i++)
 		b->src[i].fd = -1;
@@ -289,21 +289,21 @@ int files_send(struct files *f, uint64_t to, const uint8_t *mid, struct span tex
 	b->next = f->batches;
 	f->batches = b;
 	b->to = to;
-	b->named = mid;
+	b->has_mid = mid;
 	b->original = original;
 	if (mid)
 		memcpy(b->mid, mid, sizeof b->mid);
 	buf_put(&b->text, text.p, text.n);
 	for (; b->n < n && !rv; b->n++)
-		rv = open_one(&b->src[b->n], &b->own[b->n], paths[b->n], &e);
-	if (rv || ship_find(f->app->ship, to, mid, text, b->src, n))
+		rv = open_source(&b->src[b->n], &b->storage[b->n], paths[b->n], &e);
+	if (rv || ship_find(f->app->uploader, to, mid, text, b->src, n))
 		free_batch(b);
 	else
 		rv = send_batch(b, &e);
 	return rv ? app_fail(f->app->opt, "file", "%s", e.msg) : APP_OK;
 }
 
-static unsigned batches(const struct files *f)
+static unsigned count_batches(const struct files *f)
 {
 	const struct batch *b;
 	unsigned n = 0;
@@ -313,30 +313,30 @@ static unsigned batches(const struct files *f)
 	return n;
 }
 
-unsigned files_waiting(const struct files *f)
+unsigned files_pending(const struct files *f)
 {
-	return f->app && f->app->ship ? ship_waiting(f->app->ship) + batches(f) : 0;
+	return f->app && f->app->uploader ? ship_waiting(f->app->uploader) + count_batches(f) : 0;
 }
 
-unsigned files_unsealed(const struct files *f)
+unsigned files_unsaved(const struct files *f)
 {
-	return f->app && f->app->ship ? ship_unsealed(f->app->ship) + batches(f) : 0;
+	return f->app && f->app->uploader ? ship_unsealed(f->app->uploader) + count_batches(f) : 0;
 }
 
-/* ---- life ---------------------------------------------------------------- */
+/* ---- Startup and shutdown ---------------------------------------------------------------- */
 
 int files_open(struct files *f, struct app *a)
 {
 	const struct profile *p = &a->profile;
-	char *folder = xasprintf("%s/sending", p->home);
+	char *spool_dir = xasprintf("%s/sending", p->home);
 	struct ship_config cfg = {
 		.loop = &a->loop,
-		.crypt = a->crypt,
+		.crypt = a->messenger,
 		.gateways = p->gateways,
 		.n_gateways = p->n_gateways,
 		.ca = p->ca,
 		.token = p->token,
-		.folder = folder,
+		.folder = spool_dir,
 		.event = on_event,
 		.arg = f,
 	};
@@ -344,33 +344,33 @@ int files_open(struct files *f, struct app *a)
 	int rv;
 
 	f->app = a;
-	rv = ship_open(&a->ship, &cfg, &e);
+	rv = ship_open(&a->uploader, &cfg, &e);
 	if (rv) {
-		free(folder);
+		free(spool_dir);
 		return app_fail(a->opt, "file", "%s", e.msg);
 	}
-	f->folder = folder;
-	a->open++;
+	f->spool_dir = spool_dir;
+	a->open_components++;
 	return APP_OK;
 }
 
 void files_close(struct files *f)
 {
-	struct ship *ship = f->app ? f->app->ship : NULL;
+	struct ship *uploader = f->app ? f->app->uploader : NULL;
 	struct batch *b, *next;
 
-	if (!ship)
+	if (!uploader)
 		return;
 	progress_end(&f->bar);
 	for (b = f->batches; b; b = next) {
 		next = b->next;
-		if (b->asked)
-			cleaner_cancel(&b->cleaner);
+		if (b->sanitizing)
+			sanitizer_cancel(&b->sanitizer);
 		free_batch(b);
 	}
 	if (f->children)
 		children_close(f->children);
-	free(f->folder);
-	f->app->ship = NULL;
-	ship_close(ship, app_closed, f->app);
+	free(f->spool_dir);
+	f->app->uploader = NULL;
+	ship_close(uploader, app_on_component_closed, f->app);
 }

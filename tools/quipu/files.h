@@ -1,8 +1,8 @@
-/* Files that this program sends: opened, named, and handed to client/uv/upload.h; how far
- * they are is shown.  Beside an app that is open.
+/* Sends attachments: opens the files, passes them to the uploader (client/uv/upload.h) and
+ * displays the progress.
  *
- * Pictures and films are cleaned first (tools/quipu/sanitize.h), unless --original is given:
- * without the place and the time; pictures upright and no larger than a screen. */
+ * Unless --original is given, images and videos are sanitized first (tools/quipu/sanitize.h).
+ * That strips their metadata, and also rotates and downscales images. */
 #ifndef QUIPU_TOOLS_QUIPU_FILES_H
 #define QUIPU_TOOLS_QUIPU_FILES_H
 
@@ -12,38 +12,44 @@
 
 struct files {
 	struct app *app;
-	/* A message with files is in the outbox, as `seq`. */
+	/* Called when the uploads are complete and their message is in the outbox as `seq`. */
 	void (*sent)(void *arg, const struct shipment *s, uint64_t seq);
-	/* One will not be sent; the user was told. */
+	/* Called when a message cannot be sent, after the error has been displayed. */
 	void (*failed)(void *arg);
-	/* Instead of a bar on the terminal; NULL.  What is done, and how far: 0 to 100. */
-	void (*progress)(void *arg, const char *what, unsigned percent);
-	/* A word to the user, who is asked for nothing; NULL: on standard error. */
+	/* Displays progress from 0 to 100 percent. If NULL, a progress bar is drawn. */
+	void (*progress)(void *arg, const char *label, unsigned percent);
+	/* Displays a notice. If NULL, notices are printed on stderr. */
 	void (*notice)(void *arg, const char *text);
 	void *arg;
-	/* its own */
+	/* Private to files.c. */
 	struct children *children;
-	struct batch *batches; /* messages whose files are cleaned */
-	char *folder;	       /* of sealed files */
+	struct batch *batches; /* messages whose files are being sanitized */
+	char *spool_dir;       /* holds encrypted files until they are uploaded */
 	struct progress bar;
-	char what[300];
-	bool told; /* why it waits */
+	char label[300];
+	bool retry_reported; /* the reason for the current retry has been displayed */
 	uint64_t shown_us;
 };
 
-/* The callbacks are set before.  What an earlier run has left goes on.  APP_OK, or the
- * exit status. */
+/* Starts the uploader on an open app and resumes the uploads of earlier runs. The caller sets
+ * the callbacks first; all are optional. Returns an APP_* exit status. */
 int files_open(struct files *f, struct app *a);
-/* One message to `to` with up to CONTENT_ATTACHMENTS_MAX files; `mid` as in client_draft.
- * The same one that an earlier run has left is not sent twice.  A file that cannot be
- * cleaned is not sent, nor is its message, unless they go as they are: `original`. */
+
+/* Sends one message with up to CONTENT_ATTACHMENTS_MAX files. `mid` is the 16-byte message ID,
+ * or NULL for a random one. Returns an APP_* exit status.
+ *
+ * Does nothing if an earlier run left the same message pending. If one file cannot be
+ * sanitized, the entire message fails. `original` skips sanitizing. */
 int files_send(struct files *f, uint64_t to, const uint8_t *mid, struct span text,
 	       const char *const *paths, unsigned n, bool original);
-/* Messages that wait for their files; and of them, those that files_close() forgets, as
- * they are not sealed yet. */
-unsigned files_waiting(const struct files *f);
-unsigned files_unsealed(const struct files *f);
-/* Before app_close(). */
+
+/* Returns the number of messages whose uploads are incomplete. */
+unsigned files_pending(const struct files *f);
+
+/* Returns how many of those are not yet encrypted on disk. files_close() discards them. */
+unsigned files_unsaved(const struct files *f);
+
+/* Stops all uploads. Call before app_close(). */
 void files_close(struct files *f);
 
 #endif

@@ -1,3 +1,4 @@
+/* Assigns local names to groups and formats their state and changes for display. */
 #include "tools/quipu/groups.h"
 #include "base/map.h"
 #include "client/e2ee/title.h"
@@ -9,19 +10,19 @@
 #include <stdlib.h>
 #include <string.h>
 
-const struct rooms_rule rooms_rules[ROOMS_RULES] = {
-	{ "write", "only admins write", GROUPRULES_SEND },
-	{ "add", "only admins add people", GROUPRULES_ADD },
-	{ "name", "only admins change name and timer", GROUPRULES_INFO },
+const struct group_permission group_permissions[N_GROUP_PERMISSIONS] = {
+	{ "write", "only admins can send messages", GROUPRULES_SEND },
+	{ "add", "only admins can add members", GROUPRULES_ADD },
+	{ "name", "only admins can change the name and timer", GROUPRULES_INFO },
 };
 
 #define APPROVAL_TEXT "re-registered members need an admin's approval"
 
-/* ---- names ---------------------------------------------------------------- */
+/* ---- Local names ------------------------------------------------------------------------- */
 
-enum { NAME_MAX_BYTES = PROFILE_NAME_MAX - 10 }; /* with "-group-99" */
+enum { NAME_MAX_BYTES = PROFILE_NAME_MAX - 10 }; /* leaves room for "-group-99" */
 
-/* A title as something that can be typed: "Summer trip" is Summer-trip. */
+/* Converts a title to a valid contact name: "Summer trip" becomes "Summer-trip". */
 static void put_name(struct buf *b, const char *title, size_t n)
 {
 	size_t i;
@@ -30,13 +31,13 @@ static void put_name(struct buf *b, const char *title, size_t n)
 		for (n = NAME_MAX_BYTES; n && ((uint8_t)title[n] & 0xc0) == 0x80;)
 			n--;
 	for (i = 0; i < n; i++) {
-		const char one[3] = { 'a', title[i], 0 };
+		const char probe[3] = { 'a', title[i], 0 };
 
-		buf_u8(b, title[i] && person_name_ok(one) ? (uint8_t)title[i] : '-');
+		buf_u8(b, title[i] && person_name_ok(probe) ? (uint8_t)title[i] : '-');
 	}
 }
 
-static void forget_names(struct profile *p, uint64_t group)
+static void remove_names(struct profile *p, uint64_t group)
 {
 	json_t *contacts = json_object_get(p->json, "contacts"), *v;
 	const char *name;
@@ -50,17 +51,17 @@ static void forget_names(struct profile *p, uint64_t group)
 
 #define SUFFIX "-group"
 
-/* "carol", "carol-group", "carol-group-2" ...: what is free, or the group's already.  False: a
- * hundred are taken. */
-static bool free_name(struct buf *name, const struct profile *p, uint64_t group, const char *title,
-		      size_t n, bool trusted)
+/* Picks the first of "carol", "carol-group", "carol-group-2" and so on that is unused or
+ * already names this group. Returns false if all candidates are taken. */
+static bool pick_unused_name(struct buf *name, const struct profile *p, uint64_t group,
+			     const char *title, size_t n, bool trusted)
 {
 	const size_t end = sizeof SUFFIX - 1;
-	uint64_t taken;
+	uint64_t existing;
 	unsigned i;
 
 	for (i = trusted ? 0 : 1; i < 100; i++) {
-		/* Members hand on what they call it: once is enough. */
+		/* Members announce their own local name, which may already have the suffix. */
 		if (i && n > end && memcmp(title + n - end, SUFFIX, end) == 0)
 			n -= end;
 		buf_clear(name);
@@ -71,26 +72,27 @@ static bool free_name(struct buf *name, const struct profile *p, uint64_t group,
 			buf_printf(name, "-%u", i);
 		buf_u8(name, 0);
 		if (person_name_ok((const char *)name->data) &&
-		    (profile_contact(p, (const char *)name->data, &taken, NULL) || taken == group))
+		    (profile_contact(p, (const char *)name->data, &existing, NULL) ||
+		     existing == group))
 			return true;
 	}
 	return false;
 }
 
-void rooms_name(struct profile *p, uint64_t group, const char *title, size_t n, bool trusted)
+void groups_set_name(struct profile *p, uint64_t group, const char *title, size_t n, bool trusted)
 {
 	struct buf name = BUF_INIT;
 
 	profile_reread(p);
-	if (free_name(&name, p, group, title, n, trusted)) {
-		forget_names(p, group);
+	if (pick_unused_name(&name, p, group, title, n, trusted)) {
+		remove_names(p, group);
 		profile_add_contact(p, (const char *)name.data, group, NULL);
 		profile_save(p, NULL);
 	}
 	buf_release(&name);
 }
 
-int rooms_make_way(struct profile *p, const char *name, uint64_t account, struct err *e)
+int groups_claim_contact_name(struct profile *p, const char *name, uint64_t account, struct err *e)
 {
 	struct buf other = BUF_INIT;
 	uint64_t group;
@@ -98,36 +100,39 @@ int rooms_make_way(struct profile *p, const char *name, uint64_t account, struct
 
 	if (person_name_ok(name) && profile_contact(p, name, &group, NULL) == 0 &&
 	    group_is(group) && group != account &&
-	    free_name(&other, p, 0, name, strlen(name), false))
+	    pick_unused_name(&other, p, 0, name, strlen(name), false))
 		profile_add_contact(p, (const char *)other.data, group, NULL);
 	rv = profile_add_contact(p, name, account, e);
 	buf_release(&other);
 	return rv;
 }
 
-void group_learn(struct app *a, const struct client_record *r)
+void groups_learn_name(struct app *a, const struct client_record *r)
 {
-	const struct groupstate *s = crypt_group(a->crypt, r->group);
-	struct said said;
+	const struct groupstate *s = crypt_group(a->messenger, r->group);
+	struct msg_content content;
 
-	said_read(&said, r->cls, false, r->body, r->body_len);
-	if (said.kind != CONTENT_GROUP)
+	msg_content_decode(&content, r->cls, false, r->body, r->body_len);
+	if (content.kind != CONTENT_GROUP)
 		return;
-	/* Another name than the known one is believed if it is the one that the signed changes
-	 * have, sealed: who gave it was allowed to.  An old message has no state with it. */
-	if (said.data.n ? !s || title_is(s->title, s->title_len, &said.data, r->group, said.text) :
-			  !profile_knows(&a->profile, r->group))
-		rooms_name(&a->profile, r->group, (const char *)said.text.p, said.text.n,
-			   r->from == a->profile.account || profile_knows(&a->profile, r->from));
+	/* Accept a rename only if it matches the encrypted title in the signed group state,
+	 * which proves that it was authorized. Transferred history has no group state to check
+	 * against. */
+	if (content.data.n ?
+		    !s || title_is(s->title, s->title_len, &content.data, r->group, content.text) :
+		    !profile_knows(&a->profile, r->group))
+		groups_set_name(&a->profile, r->group, (const char *)content.text.p, content.text.n,
+				r->from == a->profile.account ||
+					profile_knows(&a->profile, r->from));
 }
 
-/* ---- what there is -------------------------------------------------------- */
+/* ---- Group state ------------------------------------------------------------------------- */
 
-static const char *role_name(unsigned standing)
+static const char *role_name(unsigned role)
 {
-	static const char *const role[] = { "", "member", "admin", "owner" };
+	static const char *const names[] = { "", "member", "admin", "owner" };
 
-	return role[standing & 3];
+	return names[role & 3];
 }
 
 static void show_json(const struct app *a, const struct groupstate *s)
@@ -141,10 +146,10 @@ static void show_json(const struct app *a, const struct groupstate *s)
 							 profile_who(&a->profile, s->members[i]),
 							 "role", role_name(s->standing[i]),
 							 "unapproved", s->unapproved[i]));
-	for (i = 0; i < ROOMS_RULES; i++)
+	for (i = 0; i < N_GROUP_PERMISSIONS; i++)
 		json_object_set_new(
-			rules, rooms_rules[i].name,
-			json_string(s->rules & rooms_rules[i].bit ? "admins" : "everybody"));
+			rules, group_permissions[i].name,
+			json_string(s->rules & group_permissions[i].bit ? "admins" : "everyone"));
 	o = json_pack("{s:s,s:o,s:s,s:I,s:o,s:o,s:b}", "event", "group", "group", view_id(s->group),
 		      "name", profile_who(&a->profile, s->group), "gepoch", (json_int_t)s->epoch,
 		      "members", members, "rules", rules, "invitation",
@@ -153,14 +158,15 @@ static void show_json(const struct app *a, const struct groupstate *s)
 	view_print_json(stdout, o);
 }
 
-int rooms_show(const struct app *a, uint64_t group)
+int groups_show(const struct app *a, uint64_t group)
 {
-	const struct groupstate *s = crypt_group(a->crypt, group);
+	const struct groupstate *s = crypt_group(a->messenger, group);
 	struct table t;
 	uint32_t i;
 
 	if (!s)
-		return app_fail(a->opt, "not-found", "nothing is known of that group yet");
+		return app_fail(a->opt, "not-found",
+				"cannot show the group: its details have not been received yet");
 	if (a->opt->json) {
 		show_json(a, s);
 		return APP_OK;
@@ -172,13 +178,13 @@ int rooms_show(const struct app *a, uint64_t group)
 			   s->unapproved[i] ? " (awaiting approval)" : "");
 	}
 	table_print(&t, stdout);
-	for (i = 0; i < ROOMS_RULES; i++)
-		if (s->rules & rooms_rules[i].bit)
-			puts(rooms_rules[i].text);
+	for (i = 0; i < N_GROUP_PERMISSIONS; i++)
+		if (s->rules & group_permissions[i].bit)
+			puts(group_permissions[i].text);
 	if (s->rules & GROUPRULES_APPROVAL)
 		puts(APPROVAL_TEXT);
 	if (!prim_is_zero(s->link, sizeof s->link))
-		puts("who has the invitation can join");
+		puts("anyone with the invitation can join");
 	return APP_OK;
 }
 
@@ -191,7 +197,7 @@ struct listing {
 /* Lists a group once, unless this account has left it. Its state may not be fetched yet. */
 static void list_group(struct listing *l, uint64_t group)
 {
-	const struct groupstate *s = crypt_group(l->app->crypt, group);
+	const struct groupstate *s = crypt_group(l->app->messenger, group);
 	const struct profile *p = &l->app->profile;
 
 	if (map_put(&l->seen, group, l) || (s && !groupstate_standing(s, p->account)))
@@ -213,9 +219,9 @@ static bool list_group_of_record(void *arg, const struct store_op *op)
 	return true;
 }
 
-int rooms_list(const struct app *a)
+int groups_list(const struct app *a)
 {
-	char *path = app_log_path(&a->profile);
+	char *path = app_store_path(&a->profile);
 	struct listing l = { .app = a };
 	const char *name;
 	struct err e;
@@ -238,14 +244,14 @@ int rooms_list(const struct app *a)
 	return rv ? app_fail(a->opt, "store", "cannot list groups: %s", e.msg) : APP_OK;
 }
 
-/* ---- what was changed ----------------------------------------------------- */
+/* ---- Group changes ----------------------------------------------------------------------- */
 
-static const char *person(const struct profile *p, uint64_t account)
+static const char *display_name(const struct profile *p, uint64_t account)
 {
 	return account == p->account ? "you" : profile_who(p, account);
 }
 
-/* "bob, carol and dave" */
+/* Appends the affected members as "bob, carol and dave". */
 static void put_targets(struct buf *b, const struct profile *p, const struct groupchange *c)
 {
 	uint32_t i;
@@ -255,79 +261,80 @@ static void put_targets(struct buf *b, const struct profile *p, const struct gro
 			   i == 0	? "" :
 			   i + 1 < c->n ? ", " :
 					  " and ",
-			   person(p, c->targets[i]));
+			   display_name(p, c->targets[i]));
 }
 
 static void put_rules(struct buf *b, uint32_t bits)
 {
-	const char *between = "";
+	const char *separator = "";
 	unsigned i;
 
-	for (i = 0; i < ROOMS_RULES; i++)
-		if (bits & rooms_rules[i].bit) {
-			buf_printf(b, "%s%s", between, rooms_rules[i].text);
-			between = ", ";
+	for (i = 0; i < N_GROUP_PERMISSIONS; i++)
+		if (bits & group_permissions[i].bit) {
+			buf_printf(b, "%s%s", separator, group_permissions[i].text);
+			separator = ", ";
 		}
 	if (bits & GROUPRULES_APPROVAL)
-		buf_printf(b, "%s" APPROVAL_TEXT, between);
+		buf_printf(b, "%s" APPROVAL_TEXT, separator);
 	if (!bits)
-		buf_puts(b, "everybody may write, add people, change name and timer");
+		buf_puts(b, "all members can send messages, add members, and change the name and "
+			    "timer");
 }
 
-void rooms_change(struct buf *b, const struct profile *p, const struct groupchange *c)
+void groups_describe_change(struct buf *b, const struct profile *p, const struct groupchange *c)
 {
-	static const char *const role[] = { "", "a member like others", "an admin", "the owner" };
-	const char *who = person(p, c->actor);
+	static const char *const role[] = { "", "a regular member", "an admin", "the owner" };
+	const char *actor = display_name(p, c->actor);
 	char time[80];
 
 	switch (c->action) {
 	case GROUPCHANGE_CREATE:
-		buf_printf(b, "%s made the group%s", who, c->n ? " with " : "");
+		buf_printf(b, "%s created the group%s", actor, c->n ? " with " : "");
 		put_targets(b, p, c);
 		break;
 	case GROUPCHANGE_ADD:
 	case GROUPCHANGE_REMOVE:
-		buf_printf(b, "%s %s ", who, c->action == GROUPCHANGE_ADD ? "added" : "removed");
+		buf_printf(b, "%s %s ", actor, c->action == GROUPCHANGE_ADD ? "added" : "removed");
 		put_targets(b, p, c);
 		break;
 	case GROUPCHANGE_ROLE:
-		buf_printf(b, "%s made ", who);
+		buf_printf(b, "%s made ", actor);
 		put_targets(b, p, c);
 		buf_printf(b, " %s", role[c->role & 3]);
 		break;
 	case GROUPCHANGE_TITLE:
-		buf_printf(b, "%s changed the name of the group", who);
+		buf_printf(b, "%s renamed the group", actor);
 		break;
 	case GROUPCHANGE_TIMER:
-		timer_text(time, sizeof time, c->number);
-		buf_printf(b, "%s changed the timer: %s", who, time);
+		timer_format(time, sizeof time, c->number);
+		buf_printf(b, "%s changed the timer: %s", actor, time);
 		break;
 	case GROUPCHANGE_RULES:
-		buf_printf(b, "%s changed the rules: ", who);
+		buf_printf(b, "%s changed the rules: ", actor);
 		put_rules(b, c->number);
 		break;
 	case GROUPCHANGE_LINK:
-		buf_printf(b, "%s %s", who,
-			   c->data_len ? "made an invitation" : "ended the invitation");
+		buf_printf(b, "%s %s", actor,
+			   c->data_len ? "created an invitation" : "revoked the invitation");
 		break;
 	case GROUPCHANGE_JOIN:
-		buf_printf(b, "%s joined by the invitation", who);
+		buf_printf(b, "%s joined by invitation", actor);
 		break;
 	case GROUPCHANGE_DEVICE:
-		buf_printf(b, "the devices of %s are others now", who);
+		buf_printf(b, "%s linked or removed a device", actor);
 		break;
 	case GROUPCHANGE_GONE:
-		buf_printf(b, "the account of %s is gone", who);
+		buf_printf(b, "%s left (account deleted)", actor);
 		break;
 	case GROUPCHANGE_REREGISTERED:
-		buf_printf(b, "%s re-registered without a PIN and lost any admin role", who);
+		buf_printf(b, "%s re-registered without a PIN and lost any admin role", actor);
 		break;
 	case GROUPCHANGE_APPROVE:
-		buf_printf(b, "%s approved ", who);
+		buf_printf(b, "%s approved ", actor);
 		put_targets(b, p, c);
 		break;
 	default: /* leave */
-		buf_printf(b, "%s left", who);
+		buf_printf(b, "%s left", actor);
 		break;
 	}
 	buf_u8(b, 0);

@@ -1,3 +1,4 @@
+/* Sends the message history to a newly linked device, and receives it there. */
 #include "tools/quipu/history_transfer.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -7,25 +8,25 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* ---- what there is -------------------------------------------------------- */
+/* ---- Collecting messages from the store -------------------------------------------------- */
 
 struct item {
-	struct archived m; /* content: at this place of `bodies`, until it is opened */
-	size_t at;
-	bool sealed, there; /* there: the server has it */
+	struct archived m; /* its content pointer is set by build_chunks() */
+	size_t body_offset;
+	bool sealed, acked; /* stored encrypted; acknowledged by the server */
 };
 
-struct gathering {
-	const struct book *book;
+struct collector {
+	const struct history *history;
 	uint64_t self;
 	struct item *item;
 	size_t n, cap;
-	struct map by_seq; /* own sends -> their place, from 1 on */
+	struct map by_seq; /* sequence number of a sent message -> item index + 1 */
 	struct buf bodies;
 };
 
-static struct item *add(struct gathering *g, const uint8_t mid[16], uint8_t cls, bool sealed,
-			const void *body, size_t n)
+static struct item *add_item(struct collector *g, const uint8_t mid[16], uint8_t cls, bool sealed,
+			     const void *body, size_t n)
 {
 	struct item *i;
 
@@ -40,14 +41,14 @@ static struct item *add(struct gathering *g, const uint8_t mid[16], uint8_t cls,
 	i->m.flags = sealed ? 0 : ARCHIVE_PLAIN;
 	i->m.content.n = n;
 	i->sealed = sealed;
-	i->at = g->bodies.len;
+	i->body_offset = g->bodies.len;
 	buf_put(&g->bodies, body, n);
 	return i;
 }
 
-static void on_put(struct gathering *g, const struct client_entry *e)
+static void on_put(struct collector *g, const struct client_entry *e)
 {
-	struct item *i = add(g, e->mid, e->cls, e->sealed, e->body, e->body_len);
+	struct item *i = add_item(g, e->mid, e->cls, e->sealed, e->body, e->body_len);
 
 	i->m.conversation = e->to;
 	i->m.author = g->self;
@@ -55,46 +56,49 @@ static void on_put(struct gathering *g, const struct client_entry *e)
 	map_put(&g->by_seq, e->seq, (void *)(uintptr_t)g->n);
 }
 
-static void on_settle(struct gathering *g, const struct client_settled *d)
+static void on_settle(struct collector *g, const struct client_settled *d)
 {
-	uintptr_t place = (uintptr_t)map_get(&g->by_seq, d->seq);
+	uintptr_t position = (uintptr_t)map_get(&g->by_seq, d->seq);
 
-	if (!place || d->outcome != CLIENT_ACKED)
+	if (!position || d->outcome != CLIENT_ACKED)
 		return;
-	g->item[place - 1].there = true;
-	g->item[place - 1].m.lamport = d->lamport;
-	g->item[place - 1].m.time_ms = d->time_ms;
+	g->item[position - 1].acked = true;
+	g->item[position - 1].m.lamport = d->lamport;
+	g->item[position - 1].m.time_ms = d->time_ms;
 }
 
-static void on_record(struct gathering *g, const struct client_record *r)
+static void on_record(struct collector *g, const struct client_record *r)
 {
-	struct item *i = add(g, r->mid, r->cls, r->form == CLIENT_SEALED, r->body, r->body_len);
+	struct item *i = add_item(g, r->mid, r->cls, r->form == CLIENT_SEALED, r->body,
+				  r->body_len);
 
-	/* An own copy says itself where it went. */
+	/* For a message sent by another of our devices, the recipient is inside the content. */
 	i->m.conversation = r->group ? r->group : r->flags & RECORD_OWN_COPY ? 0 : r->from;
 	i->m.author = r->from;
 	i->m.device = r->device;
 	i->m.seq = r->seq;
 	i->m.lamport = r->lamport;
 	i->m.time_ms = r->time_ms;
-	i->there = true;
+	i->acked = true;
 }
 
-/* Inside of a piece of history nothing could make it go at its time. */
-static bool vanishes(const struct gathering *g, const struct store_op *op)
+/* Disappearing messages are not transferred, because they could not be deleted from a chunk
+ * when they expire. */
+static bool is_disappearing(const struct collector *g, const struct store_op *op)
 {
 	uint64_t end_ms;
 
 	return op->kind == STORE_PUT ?
-		       book_fades(g->book, 0, op->put.seq, &end_ms) :
-		       op->kind == STORE_RECORD && book_fades(g->book, op->record.n, 0, &end_ms);
+		       history_find_expiry(g->history, 0, op->put.seq, &end_ms) :
+		       op->kind == STORE_RECORD &&
+			       history_find_expiry(g->history, op->record.n, 0, &end_ms);
 }
 
 static bool on_op(void *arg, const struct store_op *op)
 {
-	struct gathering *g = arg;
+	struct collector *g = arg;
 
-	if (vanishes(g, op))
+	if (is_disappearing(g, op))
 		return true;
 	if (op->kind == STORE_PUT && (op->put.cls == 1 || op->put.cls == 3))
 		on_put(g, &op->put);
@@ -106,23 +110,23 @@ static bool on_op(void *arg, const struct store_op *op)
 	return true;
 }
 
-static int newest_first(const void *a, const void *b)
+static int compare_newest_first(const void *a, const void *b)
 {
 	const struct item *x = a, *y = b;
 
 	return x->m.lamport < y->m.lamport ? 1 : x->m.lamport > y->m.lamport ? -1 : 0;
 }
 
-/* ---- pieces --------------------------------------------------------------- */
+/* ---- Building chunks --------------------------------------------------------------------- */
 
-struct pieces {
-	struct buf *of;
+struct chunks {
+	struct buf *chunk;
 	uint32_t n;
 	uint64_t messages;
 };
 
-/* What the encryption said to itself is nobody's history. */
-static bool is_said(const struct item *i, struct content *c)
+/* Returns false for session control messages, which are not part of the history. */
+static bool is_user_content(const struct item *i, struct content *c)
 {
 	if (!i->sealed)
 		return i->m.cls == CLASS_MESSAGE;
@@ -130,84 +134,85 @@ static bool is_said(const struct item *i, struct content *c)
 	       c->kind != CONTENT_RETRY && c->kind != CONTENT_RESET;
 }
 
-/* False: there is room for no more. */
-static bool put_in(struct pieces *p, const struct archived *m)
+/* Appends a message, or skips an oversized one. Returns false when all chunks are full. */
+static bool append_message(struct chunks *p, const struct archived *m)
 {
-	struct buf one = BUF_INIT, *last = p->n ? &p->of[p->n - 1] : NULL;
+	struct buf encoded = BUF_INIT, *last = p->n ? &p->chunk[p->n - 1] : NULL;
 
 	if (m->content.n > ARCHIVE_CONTENT_MAX)
 		return true;
-	archive_put(m, &one);
-	if (!last || last->len + one.len > ARCHIVE_PIECE_MAX) {
+	archive_put(m, &encoded);
+	if (!last || last->len + encoded.len > ARCHIVE_PIECE_MAX) {
 		if (p->n == ARCHIVE_PIECES_MAX) {
-			prim_wipe_buf(&one);
+			prim_wipe_buf(&encoded);
 			return false;
 		}
-		p->of = xrealloc(p->of, (p->n + 1) * sizeof *p->of);
-		last = &p->of[p->n++];
+		p->chunk = xrealloc(p->chunk, (p->n + 1) * sizeof *p->chunk);
+		last = &p->chunk[p->n++];
 		buf_init(last);
 		buf_reserve(last, ARCHIVE_PIECE_MAX);
 	}
-	buf_put(last, one.data, one.len);
-	prim_wipe_buf(&one);
+	buf_put(last, encoded.data, encoded.len);
+	prim_wipe_buf(&encoded);
 	p->messages++;
 	return true;
 }
 
-static void cut(struct app *a, struct gathering *g, const struct book *b, struct pieces *p)
+static void build_chunks(struct app *a, struct collector *g, const struct history *b,
+			 struct chunks *p)
 {
 	struct content *c = xmalloc(sizeof *c);
-	struct buf clear = BUF_INIT;
-	bool room = true;
+	struct buf plaintext = BUF_INIT;
+	bool has_space = true;
 	size_t k;
 
 	if (g->n)
-		qsort(g->item, g->n, sizeof *g->item, newest_first);
-	for (k = 0; k < g->n && room; k++) {
+		qsort(g->item, g->n, sizeof *g->item, compare_newest_first);
+	for (k = 0; k < g->n && has_space; k++) {
 		struct item *i = &g->item[k];
-		const uint8_t *body = g->bodies.data + i->at;
-		const struct msg *known = book_own(b, i->m.mid);
+		const uint8_t *body = g->bodies.data + i->body_offset;
+		const struct msg *sent = history_find_outgoing(b, i->m.mid);
 
-		buf_clear(&clear);
-		if (!i->there ||
-		    (i->sealed && crypt_unseal(a->vault, i->m.mid, body, i->m.content.n, &clear)))
+		buf_clear(&plaintext);
+		if (!i->acked || (i->sealed && crypt_unseal(a->vault, i->m.mid, body,
+							    i->m.content.n, &plaintext)))
 			continue;
-		i->m.content = i->sealed ? span_of(clear.data, clear.len) :
+		i->m.content = i->sealed ? span_of(plaintext.data, plaintext.len) :
 					   span_of(body, i->m.content.n);
-		if (!is_said(i, c))
+		if (!is_user_content(i, c))
 			continue;
 		if (!i->m.conversation)
 			i->m.conversation = i->sealed ? c->conversation : 0;
-		if (i->m.author == g->self && known)
-			i->m.flags |= (known->delivered ? ARCHIVE_DELIVERED : 0) |
-				      (known->read ? ARCHIVE_READ : 0);
+		if (i->m.author == g->self && sent)
+			i->m.flags |= (sent->delivered ? ARCHIVE_DELIVERED : 0) |
+				      (sent->read ? ARCHIVE_READ : 0);
 		if (i->m.author == g->self && !i->m.device)
 			i->m.device = a->profile.device;
-		room = put_in(p, &i->m);
+		has_space = append_message(p, &i->m);
 	}
-	prim_wipe_buf(&clear);
+	prim_wipe_buf(&plaintext);
 	free(c);
 }
 
-static int gather(struct app *a, struct pieces *p, struct err *e)
+static int collect_history(struct app *a, struct chunks *p, struct err *e)
 {
-	struct book b;
-	struct gathering g = { .self = a->profile.account, .book = &b };
-	char *path = app_log_path(&a->profile);
+	struct history b;
+	struct collector g = { .self = a->profile.account, .history = &b };
+	char *path = app_store_path(&a->profile);
 	int rv;
 
 	map_init(&g.by_seq);
-	book_init(&b, a->vault);
-	rv = book_load(&b, &a->profile, e); /* it knows what was read */
+	history_init(&b, a->vault);
+	rv = history_load(&b, &a->profile, e); /* provides receipts and expiry times */
 	if (!rv)
 		rv = store_file_scan(path, on_op, &g, e);
 	if (!rv)
-		cut(a, &g, &b, p);
-	if (!rv && p->n == 0) { /* one that says that there is nothing */
-		p->of = xcalloc(1, sizeof *p->of);
+		build_chunks(a, &g, &b, p);
+	if (!rv && p->n == 0) { /* an empty chunk signals an empty history */
+		p->chunk = xcalloc(1, sizeof *p->chunk);
 		p->n = 1;
 	}
-	book_release(&b);
+	history_release(&b);
 	map_release(&g.by_seq);
 	buf_release(&g.bodies);
 	free(g.item);
@@ -215,31 +220,30 @@ static int gather(struct app *a, struct pieces *p, struct err *e)
 	return rv;
 }
 
-/* ---- sending -------------------------------------------------------------- */
+/* ---- Sending ----------------------------------------------------------------------------- */
 
-struct sending {
-	uv_timer_t now; /* outside of the engine's calls */
+struct transfer_sender {
+	uv_timer_t start_timer; /* starts the transfer outside the engine's callbacks */
 	uint32_t device;
-	bool begun;
+	bool started;
 };
 
 static void on_sent(struct app *a, const struct client_event *ev)
 {
-	struct sending *s = a->arg;
+	struct transfer_sender *s = a->arg;
 
-	if (ev->type != CLIENT_EV_SETTLED || !s->begun)
+	if (ev->type != CLIENT_EV_SETTLED || !s->started)
 		return;
 	if (ev->settled->outcome == CLIENT_REFUSED && ev->settled->to == a->profile.account)
-		app_leave(a, app_fail(a->opt, ev->settled->problem,
-				      "the new device did not "
-				      "get the history: %s; `quipu link history %u` sends it "
-				      "again",
-				      app_problem(ev->settled->problem), s->device));
+		app_stop(a, app_fail(a->opt, ev->settled->problem,
+				     "cannot transfer the history: %s; retry with `quipu link "
+				     "history %u`",
+				     app_explain_problem(ev->settled->problem), s->device));
 	if (client_outbox_len(a->client) == 0)
-		app_leave(a, APP_OK);
+		app_stop(a, APP_OK);
 }
 
-static int put_in_outbox(struct app *a, struct pieces *p, uint32_t device, struct err *e)
+static int send_chunks(struct app *a, struct chunks *p, uint32_t device, struct err *e)
 {
 	uint32_t i;
 	int rv = 0;
@@ -250,31 +254,32 @@ static int put_in_outbox(struct app *a, struct pieces *p, uint32_t device, struc
 		struct buf b = BUF_INIT;
 		uint64_t seq;
 
-		buf_reserve(&b, p->of[i].len + 32);
+		buf_reserve(&b, p->chunk[i].len + 32);
 		archive_head_put(&h, &b);
-		buf_put(&b, p->of[i].data, p->of[i].len);
+		buf_put(&b, p->chunk[i].data, p->chunk[i].len);
 		c.data = span_of(b.data, b.len);
 		if (!rv)
-			rv = crypt_send(a->crypt, a->profile.account, &c, OLD_TTL_S, &seq, e);
+			rv = crypt_send(a->messenger, a->profile.account, &c,
+					HISTORY_TRANSFER_TTL_S, &seq, e);
 		prim_wipe_buf(&b);
-		prim_wipe_buf(&p->of[i]);
+		prim_wipe_buf(&p->chunk[i]);
 	}
-	free(p->of);
+	free(p->chunk);
 	return rv;
 }
 
-static void on_now(uv_timer_t *t)
+static void on_start_timer(uv_timer_t *t)
 {
 	struct app *a = t->data;
 	struct client_store *store = store_file_store(a->store);
-	struct sending *s = a->arg;
-	struct pieces p = { 0 };
+	struct transfer_sender *s = a->arg;
+	struct chunks p = { 0 };
 	struct err e;
 
-	s->begun = true;
-	if (store->ops->sync(store, &e) || gather(a, &p, &e) ||
-	    put_in_outbox(a, &p, s->device, &e)) {
-		app_leave(a, app_fail(a->opt, "history", "%s", e.msg));
+	s->started = true;
+	if (store->ops->sync(store, &e) || collect_history(a, &p, &e) ||
+	    send_chunks(a, &p, s->device, &e)) {
+		app_stop(a, app_fail(a->opt, "history", "%s", e.msg));
 		return;
 	}
 	if (a->opt->json)
@@ -282,68 +287,70 @@ static void on_now(uv_timer_t *t)
 				json_pack("{s:s,s:I,s:I}", "event", "history", "messages",
 					  (json_int_t)p.messages, "pieces", (json_int_t)p.n));
 	else if (p.messages && !a->opt->quiet)
-		printf("Sending %" PRIu64 " old messages; what is interrupted goes on with the "
-		       "next command.\n",
+		printf("Transferring %" PRIu64
+		       " messages. If interrupted, the transfer resumes on the next "
+		       "connection.\n",
 		       p.messages);
 	fflush(stdout);
 	app_kick(a);
 }
 
-/* What has come since is part of it. */
-static void on_all_here(struct app *a)
+/* Starts after the inbox is fully received, so that the history includes the newest messages. */
+static void on_caught_up(struct app *a)
 {
-	struct sending *s = a->arg;
+	struct transfer_sender *s = a->arg;
 
-	if (!s->begun && !uv_is_active((uv_handle_t *)&s->now))
-		uv_timer_start(&s->now, on_now, 0, 0);
+	if (!s->started && !uv_is_active((uv_handle_t *)&s->start_timer))
+		uv_timer_start(&s->start_timer, on_start_timer, 0, 0);
 }
 
-int old_send(struct app *a, uint32_t device)
+int history_transfer_send(struct app *a, uint32_t device)
 {
-	static struct sending s; /* its timer is closed with the loop */
+	static struct transfer_sender s; /* static because the timer lives until app_close() */
 
-	s = (struct sending){ .device = device };
-	AZ(uv_timer_init(&a->loop, &s.now));
-	s.now.data = a;
+	s = (struct transfer_sender){ .device = device };
+	AZ(uv_timer_init(&a->loop, &s.start_timer));
+	s.start_timer.data = a;
 	a->arg = &s;
 	a->event = on_sent;
-	a->caught_up = on_all_here;
+	a->caught_up = on_caught_up;
 	return app_run(a);
 }
 
-/* ---- receiving ------------------------------------------------------------ */
+/* ---- Receiving --------------------------------------------------------------------------- */
 
-struct receiving {
+struct transfer_receiver {
 	struct app app;
 	uv_timer_t idle;
-	uint32_t have, pieces;
+	uint32_t n_received, n_chunks;
 	uint64_t messages;
-	bool got[ARCHIVE_PIECES_MAX];
+	bool received[ARCHIVE_PIECES_MAX];
 };
 
-/* Nobody can send anything before our keys are there. */
+/* Gives up waiting, but only once our keys are published: nothing can arrive before that. */
 static void on_idle(uv_timer_t *t)
 {
 	struct app *a = t->data;
 
-	if (crypt_ready(a->crypt))
-		app_leave(a, APP_OK);
+	if (crypt_ready(a->messenger))
+		app_stop(a, APP_OK);
 	else
-		uv_timer_start(t, on_idle, OLD_IDLE_MS, 0);
+		uv_timer_start(t, on_idle, HISTORY_TRANSFER_IDLE_MS, 0);
 }
 
-/* The data of a piece, with the cursor before its messages. */
-static bool piece_of(const struct client_record *r, struct content *c, struct cursor *at,
-		     struct archive_head *h)
+/* If `r` is a history chunk, decodes its header, points `at` to its first message and returns
+ * true. */
+static bool decode_chunk(const struct client_record *r, struct content *c, struct cursor *at,
+			 struct archive_head *h)
 {
 	return r->cls == 6 && r->form == CLIENT_SEALED &&
 	       content_decode(c, r->body, r->body_len, NULL) == 0 && c->kind == CONTENT_HISTORY &&
 	       archive_open(at, h, c->data.p, c->data.n) == 0;
 }
 
-static void on_piece(struct app *a, const struct client_event *ev)
+static void on_receiver_event(struct app *a, const struct client_event *ev)
 {
-	struct receiving *r = a->arg;
+	struct transfer_receiver *r = a->arg;
 	struct archive_head h;
 	struct content *c;
 	struct archived m;
@@ -352,24 +359,24 @@ static void on_piece(struct app *a, const struct client_event *ev)
 	if (ev->type != CLIENT_EV_RECORD)
 		return;
 	c = xmalloc(sizeof *c);
-	if (piece_of(ev->record, c, &at, &h) && !r->got[h.number]) {
-		r->got[h.number] = true;
-		r->have++;
-		r->pieces = h.pieces;
+	if (decode_chunk(ev->record, c, &at, &h) && !r->received[h.number]) {
+		r->received[h.number] = true;
+		r->n_received++;
+		r->n_chunks = h.pieces;
 		while (archive_next(&at, &m))
 			r->messages++;
-		uv_timer_start(&r->idle, on_idle, OLD_IDLE_MS, 0);
+		uv_timer_start(&r->idle, on_idle, HISTORY_TRANSFER_IDLE_MS, 0);
 	}
 	free(c);
-	if (r->pieces && r->have == r->pieces)
-		app_leave(a, APP_OK);
+	if (r->n_chunks && r->n_received == r->n_chunks)
+		app_stop(a, APP_OK);
 }
 
-int old_receive(const struct options *o)
+int history_transfer_receive(const struct options *o)
 {
-	struct receiving *r = xcalloc(1, sizeof *r);
-	bool whole;
-	int rv = app_open(&r->app, o, on_piece, r);
+	struct transfer_receiver *r = xcalloc(1, sizeof *r);
+	bool complete;
+	int rv = app_open(&r->app, o, on_receiver_event, r);
 
 	if (rv) {
 		free(r);
@@ -377,32 +384,33 @@ int old_receive(const struct options *o)
 	}
 	AZ(uv_timer_init(&r->app.loop, &r->idle));
 	r->idle.data = &r->app;
-	uv_timer_start(&r->idle, on_idle, OLD_IDLE_MS, 0);
+	uv_timer_start(&r->idle, on_idle, HISTORY_TRANSFER_IDLE_MS, 0);
 	app_run(&r->app);
-	whole = r->pieces && r->have == r->pieces;
+	complete = r->n_chunks && r->n_received == r->n_chunks;
 	if (o->json)
 		view_print_json(stdout, json_pack("{s:s,s:I,s:b}", "event", "history", "messages",
-						  (json_int_t)r->messages, "whole", whole));
-	else if (!o->quiet && (r->messages || !whole))
-		printf("%" PRIu64 " old messages came%s\n", r->messages,
-		       whole ? "." : "; the others come when both devices are there.");
+						  (json_int_t)r->messages, "complete", complete));
+	else if (!o->quiet && (r->messages || !complete))
+		printf("Received %" PRIu64 " earlier messages%s\n", r->messages,
+		       complete ? "." :
+				  ". The rest will arrive after both devices have been online.");
 	app_close(&r->app);
-	/* It is linked, whatever came. */
-	rv = r->app.status == APP_TIME ? APP_OK : r->app.status;
+	/* Linking has succeeded even if the transfer timed out. */
+	rv = r->app.status == APP_TIMEOUT ? APP_OK : r->app.status;
 	free(r);
 	return rv;
 }
 
-void old_learn(struct app *a, const struct client_record *r)
+void history_transfer_learn_names(struct app *a, const struct client_record *r)
 {
 	struct content *c = xmalloc(sizeof *c);
 	struct archive_head h;
 	struct archived m;
 	struct cursor at;
 
-	if (piece_of(r, c, &at, &h))
+	if (decode_chunk(r, c, &at, &h))
 		while (archive_next(&at, &m)) {
-			const struct client_record old = {
+			const struct client_record record = {
 				.from = m.author,
 				.group = m.conversation,
 				.cls = m.cls,
@@ -412,7 +420,7 @@ void old_learn(struct app *a, const struct client_record *r)
 			};
 
 			if (group_is(m.conversation) && !(m.flags & ARCHIVE_PLAIN))
-				group_learn(a, &old);
+				groups_learn_name(a, &record);
 		}
 	free(c);
 }

@@ -1,21 +1,27 @@
-/* Old messages for a device that was just linked (client/e2ee/archive.h): sent by the one
- * that let it in, to the own account, as any other content; the server deletes them a week
- * later, or when all devices have them. */
+/* Transfers the message history to a newly linked device.
+ *
+ * The sending device splits its history into chunks (client/e2ee/archive.h) and sends them to
+ * its own account as encrypted messages. The server deletes them when all devices have
+ * acknowledged them, or after a week. */
 #ifndef QUIPU_TOOLS_QUIPU_HISTORY_TRANSFER_H
 #define QUIPU_TOOLS_QUIPU_HISTORY_TRANSFER_H
 
 #include "client/e2ee/archive.h"
 #include "tools/quipu/app.h"
 
-#define OLD_TTL_S (7 * 86400)
-#define OLD_IDLE_MS 30000 /* the new device waits so long for the next piece */
+#define HISTORY_TRANSFER_TTL_S (7 * 86400)
+#define HISTORY_TRANSFER_IDLE_MS 30000 /* how long the new device waits for a chunk */
 
-/* Put this home's messages into the outbox and see them off.  The app is open and did not
- * run yet.  What is interrupted goes on when the app next connects.  An exit status. */
-int old_send(struct app *a, uint32_t device);
-/* On the new device: receive what comes, and tell how much it was.  An exit status. */
-int old_receive(const struct options *o);
-/* Names of groups that are in a piece. */
-void old_learn(struct app *a, const struct client_record *r);
+/* Sends the history to `device` and waits for the acknowledgements. `a` must be open and must
+ * not have run yet. An interrupted transfer resumes from the outbox on the next connection.
+ * Returns an APP_* exit status. */
+int history_transfer_send(struct app *a, uint32_t device);
+
+/* Receives the history on the new device and prints the number of messages. Returns an APP_*
+ * exit status. */
+int history_transfer_receive(const struct options *o);
+
+/* Saves the group names found in `r`, if it is a history chunk. */
+void history_transfer_learn_names(struct app *a, const struct client_record *r);
 
 #endif

@@ -1,3 +1,4 @@
+/* Line-buffered, non-blocking reader for stdin. */
 #include "base/assert.h"
 #include "tools/quipu/input.h"
 
@@ -5,33 +6,33 @@
 #include <string.h>
 #include <unistd.h>
 
-static void watch(struct input *in);
+static void update_watcher(struct input *in);
 
-static void give(struct input *in, size_t n)
+static void deliver_buffer(struct input *in, size_t n)
 {
 	in->cb(in->arg, (char *)in->line.data, n);
 }
 
-static void end(struct input *in)
+static void handle_eof(struct input *in)
 {
 	in->ended = true;
-	watch(in);
-	if (in->line.len || in->whole) {
+	update_watcher(in);
+	if (in->line.len || in->multiline) {
 		size_t n = in->line.len;
 
 		*buf_reserve(&in->line, 1) = 0;
-		give(in, n);
+		deliver_buffer(in, n);
 		buf_clear(&in->line);
 	}
 	in->cb(in->arg, NULL, 0);
 }
 
-/* Whole lines out; a pause leaves the others for later. */
-static void cut_lines(struct input *in)
+/* Delivers the complete lines in the buffer, stopping early if the callback pauses input. */
+static void deliver_lines(struct input *in)
 {
 	size_t at = 0;
 
-	while (!in->whole && !in->paused) {
+	while (!in->multiline && !in->paused) {
 		uint8_t *nl = in->line.len > at ?
 				      memchr(in->line.data + at, '\n', in->line.len - at) :
 				      NULL;
@@ -48,7 +49,7 @@ static void cut_lines(struct input *in)
 		buf_consume(&in->line, at);
 }
 
-static void take(struct input *in)
+static void read_stdin(struct input *in)
 {
 	uint8_t *to = buf_reserve(&in->line, 65536);
 	ssize_t n = read(0, to, 65535);
@@ -56,34 +57,34 @@ static void take(struct input *in)
 	if (n < 0 && (errno == EAGAIN || errno == EINTR))
 		return;
 	if (n <= 0) {
-		end(in);
+		handle_eof(in);
 		return;
 	}
 	if (in->line.len + (size_t)n <= INPUT_LINE_MAX)
 		in->line.len += (size_t)n;
 	else if (memchr(to, '\n', (size_t)n)) {
-		/* The rest of an endless line is dropped. */
+		/* Truncate a line that exceeds the limit. */
 		in->line.len = INPUT_LINE_MAX;
 		buf_u8(&in->line, '\n');
 	}
-	cut_lines(in);
+	deliver_lines(in);
 }
 
 static void on_poll(uv_poll_t *p, int status, int events)
 {
 	(void)events;
 	if (status < 0)
-		end(p->data);
+		handle_eof(p->data);
 	else
-		take(p->data);
+		read_stdin(p->data);
 }
 
 static void on_idle(uv_idle_t *i)
 {
-	take(i->data);
+	read_stdin(i->data);
 }
 
-static void watch(struct input *in)
+static void update_watcher(struct input *in)
 {
 	bool on = !in->paused && !in->ended;
 
@@ -97,12 +98,12 @@ static void watch(struct input *in)
 		uv_poll_stop(&in->poll);
 }
 
-void input_open(struct input *in, uv_loop_t *loop, bool whole,
+void input_open(struct input *in, uv_loop_t *loop, bool multiline,
 		void (*cb)(void *arg, char *line, size_t n), void *arg)
 {
 	memset(in, 0, sizeof *in);
 	in->loop = loop;
-	in->whole = whole;
+	in->multiline = multiline;
 	in->cb = cb;
 	in->arg = arg;
 	in->is_file = uv_guess_handle(0) == UV_FILE || uv_poll_init(loop, &in->poll, 0);
@@ -110,7 +111,7 @@ void input_open(struct input *in, uv_loop_t *loop, bool whole,
 	if (in->is_file)
 		AZ(uv_idle_init(loop, &in->idle));
 	in->idle.data = in;
-	watch(in);
+	update_watcher(in);
 }
 
 void input_pause(struct input *in, bool paused)
@@ -119,8 +120,8 @@ void input_pause(struct input *in, bool paused)
 		return;
 	in->paused = paused;
 	if (!paused)
-		cut_lines(in);
-	watch(in);
+		deliver_lines(in);
+	update_watcher(in);
 }
 
 void input_release(struct input *in)

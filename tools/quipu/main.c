@@ -253,7 +253,7 @@ static int parse(struct options *o, int argc, char **argv)
 			o->id = optarg;
 			break;
 		case 'w':
-			o->whole = true;
+			o->multiline = true;
 			break;
 		case 'F':
 			if (o->n_files == OPTIONS_FILES_MAX)

@@ -1,3 +1,5 @@
+/* Builds the in-memory message history by replaying the device store. timeline.c sorts the
+ * result. */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "client/e2ee/archive.h"
@@ -11,22 +13,22 @@
 #include <string.h>
 #include <unistd.h>
 
-/* Ids are random: a second one with the same first half does not happen by
- * itself, but a sender may make one, so there is a chain. */
+/* Chains messages whose IDs share their first 8 bytes. Random IDs practically never do, but a
+ * sender can choose its IDs. */
 struct msg_link {
 	struct msg *m;
 	struct msg_link *next;
 };
 
-void book_init(struct book *b, const struct vault *vault)
+void history_init(struct history *history, const struct vault *vault)
 {
-	memset(b, 0, sizeof *b);
-	b->vault = vault;
-	map_init(&b->by_mid);
-	map_init(&b->told);
-	map_init(&b->groups);
-	map_init(&b->gone);
-	keyrows_init(&b->rows);
+	memset(history, 0, sizeof *history);
+	history->vault = vault;
+	map_init(&history->by_mid);
+	map_init(&history->read_receipts);
+	map_init(&history->groups);
+	map_init(&history->purged);
+	keyrows_init(&history->rows);
 }
 
 static void msg_free(struct msg *m)
@@ -37,11 +39,11 @@ static void msg_free(struct msg *m)
 	free(m);
 }
 
-void book_release(struct book *b)
+void history_release(struct history *history)
 {
 	size_t i;
 
-	MAP_FOREACH(slot, &b->by_mid) {
+	MAP_FOREACH(slot, &history->by_mid) {
 		struct msg_link *l = slot->val, *next;
 
 		for (; l; l = next) {
@@ -49,32 +51,32 @@ void book_release(struct book *b)
 			free(l);
 		}
 	}
-	map_release(&b->by_mid);
-	map_release(&b->told);
-	MAP_FOREACH(slot, &b->groups)
+	map_release(&history->by_mid);
+	map_release(&history->read_receipts);
+	MAP_FOREACH(slot, &history->groups)
 		free(slot->val);
-	map_release(&b->groups);
-	for (i = 0; i < b->n; i++)
-		msg_free(b->msg[i]);
-	free(b->msg);
-	map_release(&b->gone);
-	keyrows_release(&b->rows);
-	crdt_release(&b->shared);
-	prim_wipe_buf(&b->old);
+	map_release(&history->groups);
+	for (i = 0; i < history->n; i++)
+		msg_free(history->msg[i]);
+	free(history->msg);
+	map_release(&history->purged);
+	keyrows_release(&history->rows);
+	crdt_release(&history->account_state);
+	prim_wipe_buf(&history->transferred);
 }
 
-struct msg *book_own(const struct book *b, const uint8_t mid[16])
+struct msg *history_find_outgoing(const struct history *history, const uint8_t mid[16])
 {
-	struct msg_link *l = map_get(&b->by_mid, get_u64(mid));
+	struct msg_link *l = map_get(&history->by_mid, get_u64(mid));
 
 	while (l && memcmp(l->m->mid, mid, 16) != 0)
 		l = l->next;
 	return l ? l->m : NULL;
 }
 
-/* ---- what a body says ----------------------------------------------------- */
+/* ---- Decoding bodies --------------------------------------------------------------------- */
 
-static void read_plain(struct said *out, uint8_t cls, const void *body, size_t n)
+static void decode_unencrypted(struct msg_content *out, uint8_t cls, const void *body, size_t n)
 {
 	enum receipt_kind kind;
 	const uint8_t *mids;
@@ -91,14 +93,15 @@ static void read_plain(struct said *out, uint8_t cls, const void *body, size_t n
 	}
 }
 
-void said_read(struct said *out, uint8_t cls, bool plain, const void *body, size_t n)
+void msg_content_decode(struct msg_content *out, uint8_t cls, bool plain, const void *body,
+			size_t n)
 {
 	struct content *c;
 
 	memset(out, 0, sizeof *out);
 	out->plain = plain;
 	if (plain) {
-		read_plain(out, cls, body, n);
+		decode_unencrypted(out, cls, body, n);
 		return;
 	}
 	c = xmalloc(sizeof *c);
@@ -118,24 +121,25 @@ void said_read(struct said *out, uint8_t cls, bool plain, const void *body, size
 	free(c);
 }
 
-/* ---- messages ------------------------------------------------------------- */
+/* ---- Adding messages --------------------------------------------------------------------- */
 
-/* One piece of memory, with the texts that people are shown. */
-static struct attachment *copy_files(const struct said *said)
+/* Copies the attachment descriptors and their strings into a single allocation. */
+static struct attachment *copy_files(const struct msg_content *content)
 {
 	size_t texts = 0;
 	struct attachment *a;
 	uint8_t *p;
 	unsigned i;
 
-	if (!said->n_files)
+	if (!content->n_files)
 		return NULL;
-	for (i = 0; i < said->n_files; i++)
-		texts += said->files[i].type.n + said->files[i].name.n + said->files[i].blurhash.n;
-	a = xmalloc(said->n_files * sizeof *a + texts);
-	memcpy(a, said->files, said->n_files * sizeof *a);
-	p = (uint8_t *)(a + said->n_files);
-	for (i = 0; i < said->n_files; i++) {
+	for (i = 0; i < content->n_files; i++)
+		texts += content->files[i].type.n + content->files[i].name.n +
+			 content->files[i].blurhash.n;
+	a = xmalloc(content->n_files * sizeof *a + texts);
+	memcpy(a, content->files, content->n_files * sizeof *a);
+	p = (uint8_t *)(a + content->n_files);
+	for (i = 0; i < content->n_files; i++) {
 		struct span *text[] = { &a[i].type, &a[i].name, &a[i].blurhash }, **t;
 
 		for (t = text; t < text + 3; t++) {
@@ -144,110 +148,113 @@ static struct attachment *copy_files(const struct said *said)
 			(*t)->p = p;
 			p += (*t)->n;
 		}
-		a[i].thumb = span_of(NULL, 0); /* some 4 KB each: who shows it has the record */
+		a[i].thumb = span_of(NULL, 0); /* dropped to save about 4 KB each */
 	}
 	return a;
 }
 
-/* What it says, in the place of what it said. */
-static void set_said(struct msg *m, const struct said *said)
+/* Replaces the message's text and attachments with copies from `content`. */
+static void set_content(struct msg *m, const struct msg_content *content)
 {
 	free(m->body);
 	free(m->files);
-	m->body = xmalloc(said->text.n + 1);
-	if (said->text.n)
-		memcpy(m->body, said->text.p, said->text.n);
-	m->body[said->text.n] = 0;
-	m->len = (uint32_t)said->text.n;
-	m->kind = said->kind;
-	m->n_files = said->n_files;
-	m->files = copy_files(said);
+	m->body = xmalloc(content->text.n + 1);
+	if (content->text.n)
+		memcpy(m->body, content->text.p, content->text.n);
+	m->body[content->text.n] = 0;
+	m->len = (uint32_t)content->text.n;
+	m->kind = content->kind;
+	m->n_files = content->n_files;
+	m->files = copy_files(content);
 	m->unreadable = false;
 }
 
-void msg_say(struct msg *m, const struct msg *as)
+void msg_copy_content(struct msg *m, const struct msg *source)
 {
-	struct said said = { .kind = as->kind,
-			     .text = span_of(as->body, as->len),
-			     .n_files = as->n_files };
+	struct msg_content content = { .kind = source->kind,
+				       .text = span_of(source->body, source->len),
+				       .n_files = source->n_files };
 
-	if (as->n_files)
-		memcpy(said.files, as->files, as->n_files * sizeof *as->files);
-	set_said(m, &said);
+	if (source->n_files)
+		memcpy(content.files, source->files, source->n_files * sizeof *source->files);
+	set_content(m, &content);
 }
 
-static struct msg *add(struct book *b, const struct said *said)
+static struct msg *add_message(struct history *history, const struct msg_content *content)
 {
 	struct msg *m = xcalloc(1, sizeof *m);
 
-	set_said(m, said);
-	m->file_no = b->files + 1;
-	b->files += m->n_files;
-	if (b->n == b->cap) {
-		b->cap = b->cap ? 2 * b->cap : 256;
-		b->msg = xrealloc(b->msg, b->cap * sizeof *b->msg);
+	set_content(m, content);
+	m->file_no = history->n_files + 1;
+	history->n_files += m->n_files;
+	if (history->n == history->cap) {
+		history->cap = history->cap ? 2 * history->cap : 256;
+		history->msg = xrealloc(history->msg, history->cap * sizeof *history->msg);
 	}
-	b->msg[b->n++] = m;
+	history->msg[history->n++] = m;
 	return m;
 }
 
-bool book_wrote(const struct book *b, uint64_t peer)
+bool history_has_sent_to(const struct history *history, uint64_t peer)
 {
 	size_t i;
 
-	for (i = b->n; i--;)
-		if (b->msg[i]->mine && b->msg[i]->peer == peer && b->msg[i]->cls == CLASS_MESSAGE)
+	for (i = history->n; i--;)
+		if (history->msg[i]->outgoing && history->msg[i]->peer == peer &&
+		    history->msg[i]->cls == CLASS_MESSAGE)
 			return true;
 	return false;
 }
 
-bool book_told(const struct book *b, const uint8_t mid[16])
+bool history_read_receipt_sent(const struct history *history, const uint8_t mid[16])
 {
-	return map_get(&b->told, get_u64(mid)) != NULL;
+	return map_get(&history->read_receipts, get_u64(mid)) != NULL;
 }
 
-static void on_receipt_put(struct book *b, const struct said *said)
+static void on_receipt_put(struct history *history, const struct msg_content *content)
 {
 	size_t i;
 
-	if (said->kind == CONTENT_READ)
-		for (i = 0; i + 16 <= said->mids.n; i += 16)
-			map_put(&b->told, get_u64(said->mids.p + i), b);
+	if (content->kind == CONTENT_READ)
+		for (i = 0; i + 16 <= content->mids.n; i += 16)
+			map_put(&history->read_receipts, get_u64(content->mids.p + i), history);
 }
 
-static struct msg *add_own(struct book *b, const uint8_t mid[16], const struct said *said)
+static struct msg *add_outgoing(struct history *history, const uint8_t mid[16],
+				const struct msg_content *content)
 {
-	struct msg *m = add(b, said);
+	struct msg *m = add_message(history, content);
 	struct msg_link *l = xcalloc(1, sizeof *l);
 
-	m->mine = true;
-	m->kind = said->kind;
-	m->ref_sender = said->ref_sender;
-	memcpy(m->ref, said->ref, 16);
-	m->plain = said->plain;
+	m->outgoing = true;
+	m->kind = content->kind;
+	m->ref_sender = content->ref_sender;
+	memcpy(m->ref, content->ref, 16);
+	m->plain = content->plain;
 	memcpy(m->mid, mid, 16);
 	l->m = m;
-	l->next = map_put(&b->by_mid, get_u64(m->mid), l);
+	l->next = map_put(&history->by_mid, get_u64(m->mid), l);
 	return m;
 }
 
-static void on_put(struct book *b, const struct client_entry *e)
+static void on_put(struct history *history, const struct client_entry *e)
 {
 	struct buf body = BUF_INIT;
-	struct said said = { 0 };
+	struct msg_content content = { 0 };
 	struct msg *m;
 
-	/* A second put is a void: the message was refused, its text stays. */
-	if (book_own(b, e->mid) || e->cls == 0 || store_passes(e))
+	/* A second put with the same ID voids a rejected message. Keep the original text. */
+	if (history_find_outgoing(history, e->mid) || e->cls == 0 || store_passes(e))
 		return;
 	if (!e->sealed)
-		said_read(&said, e->cls, true, e->body, e->body_len);
-	else if (b->vault && crypt_unseal(b->vault, e->mid, e->body, e->body_len, &body) == 0)
-		said_read(&said, e->cls, false, body.data, body.len);
+		msg_content_decode(&content, e->cls, true, e->body, e->body_len);
+	else if (history->vault &&
+		 crypt_unseal(history->vault, e->mid, e->body, e->body_len, &body) == 0)
+		msg_content_decode(&content, e->cls, false, body.data, body.len);
 	if (e->cls == CLASS_RECEIPT) {
-		on_receipt_put(b, &said);
+		on_receipt_put(history, &content);
 	} else {
-		m = add_own(b, e->mid, &said);
+		m = add_outgoing(history, e->mid, &content);
 		m->peer = e->to;
 		m->seq = e->seq;
 		m->time_ms = e->composed_ms;
@@ -256,10 +263,10 @@ static void on_put(struct book *b, const struct client_entry *e)
 	prim_wipe_buf(&body);
 }
 
-void book_add_own(struct book *b, const uint8_t mid[16], uint64_t to, uint64_t seq,
-		  const struct said *said)
+void history_add_outgoing(struct history *history, const uint8_t mid[16], uint64_t to, uint64_t seq,
+			  const struct msg_content *content)
 {
-	struct msg *m = add_own(b, mid, said);
+	struct msg *m = add_outgoing(history, mid, content);
 
 	m->peer = to;
 	m->seq = seq;
@@ -267,13 +274,13 @@ void book_add_own(struct book *b, const uint8_t mid[16], uint64_t to, uint64_t s
 	m->time_ms = clock_wall_ms(&clock_real);
 }
 
-static void on_settle(struct book *b, const struct client_settled *d)
+static void on_settle(struct history *history, const struct client_settled *d)
 {
-	struct msg *m = book_own(b, d->mid);
+	struct msg *m = history_find_outgoing(history, d->mid);
 
 	if (!m)
 		return;
-	m->state = d->outcome == CLIENT_ACKED ? MSG_ACKED : MSG_REFUSED;
+	m->state = d->outcome == CLIENT_ACKED ? MSG_ACKED : MSG_REJECTED;
 	m->lamport = d->lamport;
 	if (m->state == MSG_ACKED)
 		m->time_ms = d->time_ms;
@@ -294,72 +301,76 @@ static void add_reader(struct msg *m, uint64_t account, bool read)
 	m->readers[i].read |= read;
 }
 
-static void on_receipt(struct book *b, const struct client_record *r, const struct said *said)
+static void on_receipt(struct history *history, const struct client_record *r,
+		       const struct msg_content *content)
 {
 	size_t i;
 
-	for (i = 0; i + 16 <= said->mids.n; i += 16) {
-		struct msg *m = book_own(b, said->mids.p + i);
+	for (i = 0; i + 16 <= content->mids.n; i += 16) {
+		struct msg *m = history_find_outgoing(history, content->mids.p + i);
 
-		/* Only of whom it was sent to.  Who names a group's message was in it. */
+		/* Accept receipts only from the recipient. In a group, only members know the
+		 * message ID. */
 		if (!m || (m->peer != r->from && !group_is(m->peer)))
 			continue;
 		if (group_is(m->peer))
-			add_reader(m, r->from, said->kind == CONTENT_READ);
+			add_reader(m, r->from, content->kind == CONTENT_READ);
 		m->delivered = true;
-		m->read = m->read || said->kind == CONTENT_READ;
+		m->read = m->read || content->kind == CONTENT_READ;
 	}
 }
 
-/* What came again stands where it could not be read. */
-static bool mend(struct book *b, const struct client_record *r, const struct said *said)
+/* If `r` resends a message that failed to decrypt, fills in the original and returns true. */
+static bool apply_resend(struct history *history, const struct client_record *r,
+			 const struct msg_content *content)
 {
 	size_t i;
 
-	for (i = b->n; said->resent && i--;) {
-		struct msg *m = b->msg[i];
+	for (i = history->n; content->resent && i--;) {
+		struct msg *m = history->msg[i];
 
-		if (!m->unreadable || m->from != r->from || memcmp(m->mid, said->resend, 16) != 0)
+		if (!m->unreadable || m->from != r->from ||
+		    memcmp(m->mid, content->resend, 16) != 0)
 			continue;
-		set_said(m, said);
-		m->again = r->n;
+		set_content(m, content);
+		m->resend_n = r->n;
 		return true;
 	}
 	return false;
 }
 
-void book_add_record(struct book *b, const struct client_record *r)
+void history_add_record(struct history *history, const struct client_record *r)
 {
-	struct said said;
+	struct msg_content content;
 	struct msg *m;
 
-	said_read(&said, r->cls, r->form == CLIENT_PLAIN, r->body, r->body_len);
+	msg_content_decode(&content, r->cls, r->form == CLIENT_PLAIN, r->body, r->body_len);
 	if (r->cls == CLASS_RECEIPT) {
-		on_receipt(b, r, &said);
+		on_receipt(history, r, &content);
 		return;
 	}
-	if (said.kind == CONTENT_HISTORY) {
-		buf_reserve(&b->old, said.text.n + 8);
-		buf_lv(&b->old, said.text.p, said.text.n);
+	if (content.kind == CONTENT_HISTORY) {
+		buf_reserve(&history->transferred, content.text.n + 8);
+		buf_lv(&history->transferred, content.text.p, content.text.n);
 		return;
 	}
-	if (mend(b, r, &said))
+	if (apply_resend(history, r, &content))
 		return;
 	if (r->flags & RECORD_OWN_COPY && r->cls != CLASS_EVENT) {
-		if (book_own(b, r->mid))
+		if (history_find_outgoing(history, r->mid))
 			return;
-		m = add_own(b, r->mid, &said);
-		m->peer = said.conversation;
+		m = add_outgoing(history, r->mid, &content);
+		m->peer = content.conversation;
 	} else {
-		m = add(b, &said);
+		m = add_message(history, &content);
 		m->peer = r->group ? r->group : r->from;
 		m->from = r->from;
 		memcpy(m->mid, r->mid, 16);
 	}
-	m->kind = said.kind;
-	m->ref_sender = said.ref_sender;
-	memcpy(m->ref, said.ref, 16);
-	m->plain = said.plain;
+	m->kind = content.kind;
+	m->ref_sender = content.ref_sender;
+	memcpy(m->ref, content.ref, 16);
+	m->plain = content.plain;
 	m->unreadable = r->form == CLIENT_UNREADABLE;
 	m->request = r->flags & RECORD_REQUEST && !r->group;
 	m->invited = r->flags & RECORD_REQUEST && r->group;
@@ -372,40 +383,42 @@ void book_add_record(struct book *b, const struct client_record *r)
 	m->state = MSG_ACKED;
 }
 
-/* From the file, where the body is sealed. */
-static void on_record(struct book *b, const struct client_record *r)
+/* Adds a record from the store, where its body is encrypted with the local key. */
+static void on_record(struct history *history, const struct client_record *r)
 {
-	struct client_record opened = *r;
+	struct client_record decrypted = *r;
 	struct buf body = BUF_INIT;
 
 	if (r->form == CLIENT_SEALED) {
-		if (!b->vault || crypt_unseal(b->vault, r->mid, r->body, r->body_len, &body))
-			opened.form = CLIENT_UNREADABLE;
-		opened.body = body.data;
-		opened.body_len = (uint32_t)body.len;
+		if (!history->vault ||
+		    crypt_unseal(history->vault, r->mid, r->body, r->body_len, &body))
+			decrypted.form = CLIENT_UNREADABLE;
+		decrypted.body = body.data;
+		decrypted.body_len = (uint32_t)body.len;
 	}
-	book_add_record(b, &opened);
+	history_add_record(history, &decrypted);
 	prim_wipe_buf(&body);
 }
 
-/* ---- changes of groups ----------------------------------------------------- */
+/* ---- Group changes ----------------------------------------------------------------------- */
 
-static void on_row(struct book *b, const struct client_row *r)
+static void on_row(struct history *history, const struct client_row *r)
 {
 	struct groupstate *s = xmalloc(sizeof *s);
 	uint8_t *hash;
 
-	if (b->vault && crypt_read_group(b->vault, r, s) == 0) {
+	if (history->vault && crypt_read_group(history->vault, r, s) == 0) {
 		hash = xmalloc(SHA256_LEN);
 		memcpy(hash, s->hash, SHA256_LEN);
-		free(map_put(&b->groups, r->id, hash));
+		free(map_put(&history->groups, r->id, hash));
 	}
 	free(s);
 }
 
-/* The server says what was changed, and may lie.  But the last change was judged, and each
- * names the hash of the one before: those that are so linked to it are true. */
-static void judge_changes(struct book *b)
+/* Marks the authentic group changes for display. The server could forge these records. However,
+ * each group's latest change has been verified, and each change contains the hash of its
+ * predecessor, so every change on that chain is authentic. */
+static void verify_group_changes(struct history *history)
 {
 	struct groupchange *c = xmalloc(sizeof *c);
 	uint8_t hash[SHA256_LEN];
@@ -414,16 +427,16 @@ static void judge_changes(struct book *b)
 	size_t i;
 
 	map_init(&events);
-	for (i = 0; i < b->n; i++)
-		if (b->msg[i]->cls == CLASS_EVENT && group_is(b->msg[i]->peer) &&
-		    groupchange_decode(c, b->msg[i]->body, b->msg[i]->len, NULL) == 0)
-			map_put(&events, get_u64(c->hash), b->msg[i]);
-	MAP_FOREACH(slot, &b->groups) {
+	for (i = 0; i < history->n; i++)
+		if (history->msg[i]->cls == CLASS_EVENT && group_is(history->msg[i]->peer) &&
+		    groupchange_decode(c, history->msg[i]->body, history->msg[i]->len, NULL) == 0)
+			map_put(&events, get_u64(c->hash), history->msg[i]);
+	MAP_FOREACH(slot, &history->groups) {
 		memcpy(hash, slot->val, sizeof hash);
 		while ((m = map_get(&events, get_u64(hash))) &&
 		       groupchange_decode(c, m->body, m->len, NULL) == 0 &&
 		       memcmp(c->hash, hash, sizeof hash) == 0) {
-			m->news = c->action != GROUPCHANGE_DEVICE;
+			m->is_group_change = c->action != GROUPCHANGE_DEVICE;
 			memcpy(hash, c->previous, sizeof hash);
 		}
 	}
@@ -431,25 +444,26 @@ static void judge_changes(struct book *b)
 	free(c);
 }
 
-void book_add(struct book *b, const struct store_op *op)
+void history_add(struct history *history, const struct store_op *op)
 {
 	switch (op->kind) {
 	case STORE_PUT:
-		on_put(b, &op->put);
+		on_put(history, &op->put);
 		break;
 	case STORE_SETTLE:
-		on_settle(b, &op->settle);
+		on_settle(history, &op->settle);
 		break;
 	case STORE_RECORD:
-		on_record(b, &op->record);
+		on_record(history, &op->record);
 		break;
 	case STORE_ROW:
-		on_row(b, &op->row);
+		on_row(history, &op->row);
 		if (shared_row(op->row.table) || fading_row(op->row.table))
-			keyrows_put(&b->rows, &op->row);
+			keyrows_put(&history->rows, &op->row);
 		break;
 	case STORE_FORGET:
-		map_put(&b->gone, op->forget.n ? 2 * op->forget.n : 2 * op->forget.seq + 1, b);
+		map_put(&history->purged, op->forget.n ? 2 * op->forget.n : 2 * op->forget.seq + 1,
+			history);
 		break;
 	default:
 		break;
@@ -458,28 +472,28 @@ void book_add(struct book *b, const struct store_op *op)
 
 static bool on_op(void *arg, const struct store_op *op)
 {
-	const struct book *b = arg;
+	const struct history *history = arg;
 	const uint8_t *mid = op->kind == STORE_PUT    ? op->put.mid :
 			     op->kind == STORE_RECORD ? op->record.mid :
 							NULL;
 
-	if (!b->only || !mid || memcmp(mid, b->only, 16) == 0)
-		book_add(arg, op);
+	if (!history->only_mid || !mid || memcmp(mid, history->only_mid, 16) == 0)
+		history_add(arg, op);
 	return true;
 }
 
-/* ---- what vanishes ---------------------------------------------------------- */
+/* ---- Disappearing messages --------------------------------------------------------------- */
 
-bool book_fades(const struct book *b, uint64_t n, uint64_t seq, uint64_t *end_ms)
+bool history_find_expiry(const struct history *history, uint64_t n, uint64_t seq, uint64_t *end_ms)
 {
 	*end_ms = 1;
-	return map_get(&b->gone, n ? 2 * n : 2 * seq + 1) ||
-	       (b->vault && fading_find(&b->rows, b->vault, n, seq, end_ms));
+	return map_get(&history->purged, n ? 2 * n : 2 * seq + 1) ||
+	       (history->vault && fading_find(&history->rows, history->vault, n, seq, end_ms));
 }
 
-static void unlink_own(struct book *b, const struct msg *m)
+static void unindex_outgoing(struct history *history, const struct msg *m)
 {
-	struct msg_link *l = map_del(&b->by_mid, get_u64(m->mid)), *left = NULL, *next;
+	struct msg_link *l = map_del(&history->by_mid, get_u64(m->mid)), *left = NULL, *next;
 
 	for (; l; l = next) {
 		next = l->next;
@@ -491,40 +505,43 @@ static void unlink_own(struct book *b, const struct msg *m)
 		left = l;
 	}
 	if (left)
-		map_put(&b->by_mid, get_u64(m->mid), left);
+		map_put(&history->by_mid, get_u64(m->mid), left);
 }
 
-/* The file may have it still: it goes when a program next has the file for itself. */
-static void vanish(struct book *b)
+/* Drops expired messages from memory. They stay in the store until a process that holds its
+ * lock purges them. */
+static void drop_expired(struct history *history)
 {
 	uint64_t now = clock_wall_ms(&clock_real);
 	size_t i, kept = 0;
 
-	for (i = 0; i < b->n; i++) {
-		struct msg *m = b->msg[i];
+	for (i = 0; i < history->n; i++) {
+		struct msg *m = history->msg[i];
 
-		if (!book_fades(b, m->again ? m->again : m->n, m->seq, &m->end_ms))
-			m->end_ms = 0;
-		if (!m->end_ms || m->end_ms > now) {
-			b->msg[kept++] = m;
+		if (!history_find_expiry(history, m->resend_n ? m->resend_n : m->n, m->seq,
+					 &m->expires_ms))
+			m->expires_ms = 0;
+		if (!m->expires_ms || m->expires_ms > now) {
+			history->msg[kept++] = m;
 			continue;
 		}
-		b->over = true;
-		if (m->mine)
-			unlink_own(b, m);
+		history->has_expired = true;
+		if (m->outgoing)
+			unindex_outgoing(history, m);
 		msg_free(m);
 	}
-	b->n = kept;
+	history->n = kept;
 }
 
-/* ---- from before this device was linked ------------------------------------ */
+/* ---- History transferred from another device --------------------------------------------- */
 
-static void fill_old(struct msg *m, const struct said *said, const struct archived *a)
+static void fill_transferred(struct msg *m, const struct msg_content *content,
+			     const struct archived *a)
 {
-	m->kind = said->kind;
-	m->ref_sender = said->ref_sender;
-	memcpy(m->ref, said->ref, 16);
-	m->plain = said->plain;
+	m->kind = content->kind;
+	m->ref_sender = content->ref_sender;
+	memcpy(m->ref, content->ref, 16);
+	m->plain = content->plain;
 	m->peer = a->conversation;
 	m->device = a->device;
 	m->seq = a->seq;
@@ -536,89 +553,91 @@ static void fill_old(struct msg *m, const struct said *said, const struct archiv
 	m->state = MSG_ACKED;
 }
 
-/* What came by itself is here already, unless it could not be read. */
-static void add_old(struct book *b, struct map *known, const struct archived *a, uint64_t self)
+/* Adds a transferred message, unless this device already has a readable copy. */
+static void add_transferred(struct history *history, struct map *by_mid, const struct archived *a,
+			    uint64_t self)
 {
-	struct msg *m = map_get(known, get_u64(a->mid));
-	bool here = m && memcmp(m->mid, a->mid, 16) == 0;
-	struct said said;
+	struct msg *m = map_get(by_mid, get_u64(a->mid));
+	bool present = m && memcmp(m->mid, a->mid, 16) == 0;
+	struct msg_content content;
 
-	if (here && !m->unreadable)
+	if (present && !m->unreadable)
 		return;
-	said_read(&said, a->cls, a->flags & ARCHIVE_PLAIN, a->content.p, a->content.n);
-	if (here) {
-		set_said(m, &said);
+	msg_content_decode(&content, a->cls, a->flags & ARCHIVE_PLAIN, a->content.p, a->content.n);
+	if (present) {
+		set_content(m, &content);
 		return;
 	}
 	if (a->author == self) {
-		m = add_own(b, a->mid, &said);
+		m = add_outgoing(history, a->mid, &content);
 	} else {
-		m = add(b, &said);
+		m = add_message(history, &content);
 		m->from = a->author;
 		memcpy(m->mid, a->mid, 16);
 	}
-	fill_old(m, &said, a);
-	map_put(known, get_u64(a->mid), m);
+	fill_transferred(m, &content, a);
+	map_put(by_mid, get_u64(a->mid), m);
 }
 
-static void add_all_old(struct book *b, uint64_t self)
+static void add_transferred_chunks(struct history *history, uint64_t self)
 {
-	struct cursor all = cursor_of(b->old.data, b->old.len), c;
+	struct cursor all = cursor_of(history->transferred.data, history->transferred.len), c;
 	struct archive_head h;
 	struct archived a;
-	struct map known;
+	struct map by_mid;
 	size_t i, n;
 
-	if (!b->old.len)
+	if (!history->transferred.len)
 		return;
-	map_init(&known);
-	for (i = 0; i < b->n; i++)
-		map_put(&known, get_u64(b->msg[i]->mid), b->msg[i]);
+	map_init(&by_mid);
+	for (i = 0; i < history->n; i++)
+		map_put(&by_mid, get_u64(history->msg[i]->mid), history->msg[i]);
 	while (cursor_left(&all)) {
-		const uint8_t *piece = cursor_lv(&all, CONTENT_MAX, &n);
+		const uint8_t *chunk = cursor_lv(&all, CONTENT_MAX, &n);
 
-		if (!piece)
+		if (!chunk)
 			break;
-		if (archive_open(&c, &h, piece, n) == 0)
+		if (archive_open(&c, &h, chunk, n) == 0)
 			while (archive_next(&c, &a))
-				add_old(b, &known, &a, self);
+				add_transferred(history, &by_mid, &a, self);
 	}
-	map_release(&known);
-	prim_wipe_buf(&b->old);
+	map_release(&by_mid);
+	prim_wipe_buf(&history->transferred);
 }
 
-int book_load(struct book *b, const struct profile *p, struct err *e)
+int history_load(struct history *history, const struct profile *p, struct err *e)
 {
-	char *path = app_log_path(p);
+	char *path = app_store_path(p);
 	int rv = 0;
 
 	if (access(path, F_OK) == 0 || errno != ENOENT)
-		rv = store_file_scan(path, on_op, b, e);
+		rv = store_file_scan(path, on_op, history, e);
 	free(path);
-	vanish(b);
-	judge_changes(b);
-	add_all_old(b, p->account);
-	if (!rv && b->vault)
-		rv = shared_read(&b->shared, &b->rows, b->vault, e);
+	drop_expired(history);
+	verify_group_changes(history);
+	add_transferred_chunks(history, p->account);
+	if (!rv && history->vault)
+		rv = shared_read(&history->account_state, &history->rows, history->vault, e);
 	return rv;
 }
 
-const struct attachment *book_file(const struct book *b, unsigned number, const struct msg **of)
+const struct attachment *history_find_file(const struct history *history, unsigned number,
+					   const struct msg **message)
 {
 	size_t i;
 
-	for (i = b->n; i--;) {
-		const struct msg *m = b->msg[i];
+	for (i = history->n; i--;) {
+		const struct msg *m = history->msg[i];
 
 		if (number < m->file_no || number >= m->file_no + m->n_files || m->deleted)
 			continue;
-		*of = m;
+		*message = m;
 		return &m->files[number - m->file_no];
 	}
 	return NULL;
 }
 
-unsigned msg_read_by(const struct msg *m)
+unsigned msg_read_count(const struct msg *m)
 {
 	unsigned i, n = 0;
 
@@ -627,23 +646,23 @@ unsigned msg_read_by(const struct msg *m)
 	return n;
 }
 
-const char *msg_ticks(const struct msg *m)
+const char *msg_delivery_status(const struct msg *m)
 {
 	static char group[64];
 
-	if (!m->mine)
+	if (!m->outgoing)
 		return "";
-	if (m->state == MSG_OPEN)
+	if (m->state == MSG_PENDING)
 		return "\xe2\x80\xa6";
-	if (m->state == MSG_REFUSED)
+	if (m->state == MSG_REJECTED)
 		return "\xe2\x9c\x97";
 	if (m->n_readers) {
-		int n = snprintf(group, sizeof group, "\xe2\x9c\x93\xe2\x9c\x93 %u got it",
+		int n = snprintf(group, sizeof group, "\xe2\x9c\x93\xe2\x9c\x93 delivered to %u",
 				 m->n_readers);
 
 		if (m->read)
-			snprintf(group + n, sizeof group - (size_t)n, ", %u read it",
-				 msg_read_by(m));
+			snprintf(group + n, sizeof group - (size_t)n, ", read by %u",
+				 msg_read_count(m));
 		return group;
 	}
 	return m->read	    ? "\xe2\x9c\x93\xe2\x9c\x93 read" :

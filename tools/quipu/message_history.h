@@ -1,5 +1,5 @@
-/* All messages of a device, read back from its file: what `list`, `history` and
- * `chat` show, and where `send --id` looks whether it has sent before. */
+/* The in-memory message history, loaded from the device store. Commands use it to display
+ * conversations, and `send --id` uses it to detect duplicates. */
 #ifndef QUIPU_TOOLS_QUIPU_MESSAGE_HISTORY_H
 #define QUIPU_TOOLS_QUIPU_MESSAGE_HISTORY_H
 
@@ -9,120 +9,143 @@
 #include "tools/lib/plain.h"
 #include "tools/quipu/app.h"
 
-/* What a body says, whether it was encrypted or not. */
-struct said {
-	enum content_kind kind; /* 0: nothing that this program knows */
-	bool plain;		/* the server could read it */
+/* A decoded message body, in the same form for encrypted and unencrypted messages. */
+struct msg_content {
+	enum content_kind kind; /* 0 if unknown or malformed */
+	bool plain;		/* sent without end-to-end encryption */
 	struct span text;
-	struct span data;      /* of a group's name */
-	struct span mids;      /* of receipts */
-	uint64_t conversation; /* 0: plain ones do not tell */
+	struct span data;      /* in a group rename, the key of the encrypted title */
+	struct span mids;      /* in a receipt, the 16-byte message IDs */
+	uint64_t conversation; /* 0 in unencrypted messages */
 	uint64_t ref_sender;
-	uint8_t ref[16]; /* what is answered, changed, reacted to */
+	uint8_t ref[16]; /* target of a reply, edit, reaction or deletion */
 	bool resent;
 	uint8_t resend[16];
 	unsigned n_files;
 	struct attachment files[CONTENT_ATTACHMENTS_MAX];
 };
-/* `body` is as it was before it was sealed; what `out` has is borrowed from it. */
-void said_read(struct said *out, uint8_t cls, bool plain, const void *body, size_t n);
+/* Decodes a decrypted or unencrypted body of record class `cls`. *out points into `body`. */
+void msg_content_decode(struct msg_content *out, uint8_t cls, bool plain, const void *body,
+			size_t n);
 
-#define RECORD_OWN_COPY 1u /* flag: by another device of this account */
-#define RECORD_REQUEST 2u  /* flag: by a stranger, whom the account has not accepted */
+#define RECORD_OWN_COPY 1u /* record flag: sent by another device of this account */
+#define RECORD_REQUEST 2u  /* record flag: a message request from a non-contact */
 
-enum msg_state { MSG_OPEN, MSG_ACKED, MSG_REFUSED };
+enum msg_state { MSG_PENDING, MSG_ACKED, MSG_REJECTED };
 
-struct reader { /* of a message to a group */
+struct reader { /* a group member who sent a receipt */
 	uint64_t account;
-	bool read; /* else it has only got it */
+	bool read; /* false if only delivered */
 };
 
 struct msg {
-	uint64_t peer; /* with whom: an account, or a group */
-	uint64_t from; /* who wrote it, when it is not ours */
+	uint64_t peer; /* the conversation: an account or a group */
+	uint64_t from; /* the author of an incoming message */
 	uint64_t lamport, seq, n, time_ms;
-	uint64_t again;	 /* n of the record that had it when this one was unreadable */
-	uint64_t end_ms; /* it vanishes then; 0: not, or nobody has read it */
+	uint64_t resend_n;   /* inbox number of the resend that replaced it, or 0 */
+	uint64_t expires_ms; /* Unix time of expiry; 0 if no timer is running */
 	uint32_t device;
 	uint8_t mid[16];
 	uint8_t cls;
-	enum content_kind kind;	    /* 0: unknown, or it could not be read */
-	bool mine, delivered, read; /* the last two: told by the peer, or some member */
+	enum content_kind kind;		/* 0 if unknown or undecryptable */
+	bool outgoing, delivered, read; /* one receipt suffices in a group */
 	unsigned n_readers;
 	struct reader *readers;
 	bool plain, unreadable;
-	bool news;    /* a change of the group (body) that is worth a word */
-	bool request; /* by a stranger who asks to write */
-	bool invited; /* arrived while its group was a pending invitation */
-	/* An edit, a reaction, a deletion, an answer: of or to this message. */
+	bool is_group_change; /* the body is a verified group change to display */
+	bool request;	      /* a pending message request */
+	bool invited;	      /* arrived while its group was a pending invitation */
+	/* Author and ID of the message that this reply, edit, reaction or deletion refers to. */
 	uint64_t ref_sender;
 	uint8_t ref[16];
-	const struct msg *answers; /* it, if it is here; NULL */
-	/* What those have made of this one. */
+	const struct msg *reply_to; /* NULL unless the reply's target is in the history */
+	/* Effects of later edits, deletions and reactions. */
 	bool edited, deleted;
-	char mine_reaction[CONTENT_REACTION_MAX + 1], peer_reaction[CONTENT_REACTION_MAX + 1];
+	char own_reaction[CONTENT_REACTION_MAX + 1], peer_reaction[CONTENT_REACTION_MAX + 1];
 	enum msg_state state;
 	uint32_t len;
-	uint8_t *body;		   /* len bytes and a zero */
-	unsigned n_files, file_no; /* number of the first one, for `get` */
+	uint8_t *body;		   /* `len` bytes, NUL-terminated */
+	unsigned n_files, file_no; /* file_no is the first file's number in `quipu get` */
 	struct attachment *files;  /* without thumbnails */
 	char problem[STORE_PROBLEM_MAX];
 };
 
-struct book {
-	const struct vault *vault; /* for what is sealed; NULL: nothing is */
-	struct msg **msg;	   /* owned; in the order of the file until sorted */
+struct history {
+	const struct vault *vault; /* decrypts stored messages; may be NULL */
+	struct msg **msg;	   /* owned; in store order until history_sort() */
 	size_t n, cap;
-	unsigned files;
-	struct map by_mid;   /* first 8 bytes of the id -> struct msg_link */
-	struct map told;     /* first 8 bytes of ids that we told to be read */
-	struct map groups;   /* hash of the last change that was judged; owned */
-	struct map gone;     /* what the store forgot: twice the n, or twice the seq and 1 */
-	bool over;	     /* something has vanished, and is in the file still */
-	struct keyrows rows; /* as far as they are needed for: */
-	struct crdt
-		shared; /* what our devices share (client/messenger/account_state.h), when it was read */
-	const uint8_t *only; /* read nothing but the message with this id; NULL: all */
-	struct buf old;	     /* lv each: old messages from another device (history_transfer.h) */
+	unsigned n_files;
+	struct map by_mid;	   /* first 8 bytes of an outgoing ID -> struct msg_link */
+	struct map read_receipts;  /* first 8 bytes of each ID that we sent a read receipt for */
+	struct map groups;	   /* group -> hash of its last verified change (owned) */
+	struct map purged;	   /* deleted entries: 2 * n if received, 2 * seq + 1 if sent */
+	bool has_expired;	   /* the store still contains expired messages */
+	struct keyrows rows;	   /* store rows for the account state and expiry times */
+	struct crdt account_state; /* state shared by the user's devices, as of loading */
+	const uint8_t *only_mid;   /* if not NULL, load only the message with this ID */
+	struct buf transferred;	   /* length-prefixed chunks (history_transfer.h) */
 };
 
-void book_init(struct book *b, const struct vault *vault);
-void book_release(struct book *b);
-/* Profile and book, sorted, for a command that only reads; with --sync it receives first.
- * APP_OK, or the exit status and nothing is to be released. */
-int book_open(struct app *a, const struct options *o, struct book *b);
-/* Read the file, if there is one. */
-int book_load(struct book *b, const struct profile *p, struct err *e);
-void book_add(struct book *b, const struct store_op *op);
-/* The same for what is not sealed: a record as the engine gives it, or what we have just
- * said with its mid, destination and time. */
-void book_add_record(struct book *b, const struct client_record *r);
-void book_add_own(struct book *b, const uint8_t mid[16], uint64_t to, uint64_t seq,
-		  const struct said *said);
-/* The user's own message with this id; NULL. */
-struct msg *book_own(const struct book *b, const uint8_t mid[16]);
-/* Has this account written to `peer`?  Then he is no stranger, whatever the server said
- * when an answer was very quick. */
-bool book_wrote(const struct book *b, uint64_t peer);
-/* Is this record, or this own send (the other one is 0), one that vanishes?  When: as in
- * client/messenger/expiry.h, and in the past if it has. */
-bool book_fades(const struct book *b, uint64_t n, uint64_t seq, uint64_t *end_ms);
-/* For one that has just come, what book_sort() finds for all: what it answers. */
-void book_answered(const struct book *b, struct msg *m, uint64_t self);
-/* Was the author told that we have read it? */
-bool book_told(const struct book *b, const uint8_t mid[16]);
-/* The file with this number, and its message in *of; NULL: there is none. */
-const struct attachment *book_file(const struct book *b, unsigned number, const struct msg **of);
-/* (lamport, account, device); unacked last (protocol.md 8).  Then edits, reactions and
- * deletions are applied in that order, so every device comes to the same.  Requests that
- * were answered or accepted are none any more. */
-void book_sort(struct book *b, uint64_t self);
-/* `m` says what `as` does, text and files. */
-void msg_say(struct msg *m, const struct msg *as);
-/* How many have read it, of those who have got it. */
-unsigned msg_read_by(const struct msg *m);
-/* "", "✓" acked, "✓✓" delivered, "✓✓ read", "✗" refused, "…" on its way; in a group "✓✓ 3 got
- * it, 1 read it".  One static buffer. */
-const char *msg_ticks(const struct msg *m);
+/* Initializes an empty history. `vault` must outlive it. */
+void history_init(struct history *history, const struct vault *vault);
+void history_release(struct history *history);
+
+/* Loads the profile and the sorted history for a read-only command. With --sync, first receives
+ * new messages. Returns an APP_* exit status. On success the caller must call history_release()
+ * and app_release(). */
+int history_open(struct app *a, const struct options *o, struct history *history);
+
+/* Loads the store without locking it, omitting expired messages. A missing store counts as
+ * empty. Returns 0 or an ERR_* code. */
+int history_load(struct history *history, const struct profile *p, struct err *e);
+
+/* Applies one store operation, decrypting its body if necessary. */
+void history_add(struct history *history, const struct store_op *op);
+
+/* Adds a record that the engine has just delivered and decrypted. */
+void history_add_record(struct history *history, const struct client_record *r);
+
+/* Adds a message that was just appended to the outbox. */
+void history_add_outgoing(struct history *history, const uint8_t mid[16], uint64_t to, uint64_t seq,
+			  const struct msg_content *content);
+
+/* Returns the outgoing message with this ID, or NULL. */
+struct msg *history_find_outgoing(const struct history *history, const uint8_t mid[16]);
+
+/* Returns true if this account has sent a message to `peer`. The peer then counts as a contact,
+ * even if the server flagged a very fast reply as a message request. */
+bool history_has_sent_to(const struct history *history, uint64_t peer);
+
+/* Returns true if a message is a disappearing one. Pass the inbox number `n` of a received
+ * message, or n = 0 and the `seq` of a sent one. *end_ms receives the expiry time as defined in
+ * client/messenger/expiry.h, which is in the past for a deleted message. */
+bool history_find_expiry(const struct history *history, uint64_t n, uint64_t seq, uint64_t *end_ms);
+
+/* Sets m->reply_to for a reply that arrived after history_sort(). `self` is our account. */
+void history_link_reply(const struct history *history, struct msg *m, uint64_t self);
+
+/* Returns true if this device has sent a read receipt for the message. */
+bool history_read_receipt_sent(const struct history *history, const uint8_t mid[16]);
+
+/* Returns the attachment with this number and stores its message in *message. Returns NULL if
+ * there is none. */
+const struct attachment *history_find_file(const struct history *history, unsigned number,
+					   const struct msg **message);
+
+/* Sorts by (Lamport timestamp, author, device), with unacknowledged messages last. Then applies
+ * edits, reactions and deletions in that order, so that all devices converge, and clears the
+ * flag of accepted message requests. `self` is our account. */
+void history_sort(struct history *history, uint64_t self);
+
+/* Replaces the text and attachments of `m` with copies of those of `source`. */
+void msg_copy_content(struct msg *m, const struct msg *source);
+
+/* Returns the number of group members who have read the message. */
+unsigned msg_read_count(const struct msg *m);
+
+/* Returns the delivery status of an outgoing message: "…" (pending), "✓" (sent), "✓✓"
+ * (delivered), "✓✓ read" or "✗" (rejected). For a group it has the form "✓✓ delivered to 3,
+ * read by 1". The result is valid until the next call. */
+const char *msg_delivery_status(const struct msg *m);
 
 #endif

@@ -1,6 +1,7 @@
-/* No line is longer than the window: of a longer text its end is shown.  So one carriage
- * return and an erase are all that it takes to draw it anew.  Widths are those of the C
- * library (CJK and emoji take two columns). */
+/* A minimal line editor for the chat prompt.
+ *
+ * The prompt never wraps: if the input is too long, only its end is shown. A carriage return
+ * and an erase therefore suffice to redraw it. Character widths come from wcwidth(). */
 #include "tools/quipu/prompt.h"
 #include "tools/quipu/input.h"
 
@@ -14,12 +15,12 @@
 
 enum { ESC = 27, CTRL_D = 4, CTRL_U = 21, CTRL_W = 23, BACKSPACE = 8, DELETE = 127 };
 
-static bool begins(uint8_t byte)
+static bool is_utf8_start(uint8_t byte)
 {
 	return (byte & 0xc0) != 0x80;
 }
 
-static unsigned width(const uint8_t *p, size_t n)
+static unsigned char_width(const uint8_t *p, size_t n)
 {
 	wchar_t wc = 0;
 	mbstate_t st = { 0 };
@@ -31,7 +32,7 @@ static unsigned width(const uint8_t *p, size_t n)
 	return w < 0 ? 0 : (unsigned)w;
 }
 
-static unsigned columns(void)
+static unsigned terminal_columns(void)
 {
 	struct winsize w = { 0 };
 
@@ -48,25 +49,25 @@ void prompt_hide(struct prompt *p)
 void prompt_show(struct prompt *p)
 {
 	size_t at = p->line.len, next = at;
-	unsigned room = columns(), used;
+	unsigned available = terminal_columns(), used;
 
 	if (!p->open)
 		return;
 	prompt_hide(p);
-	used = (unsigned)strlen(p->status) + 3; /* names are ASCII */
-	if (used < room / 2)
+	used = (unsigned)strlen(p->status) + 3; /* assumes one column per byte */
+	if (used < available / 2)
 		printf("%s%s> ", p->status, *p->status ? " " : "");
 	else
 		used = 1;
-	/* From the end back, as far as there is room. */
+	/* Find the longest suffix of the input that fits. */
 	while (next) {
-		size_t end = next;
+		size_t char_end = next;
 
 		do
 			next--;
-		while (next && !begins(p->line.data[next]));
-		used += width(p->line.data + next, end - next);
-		if (used >= room)
+		while (next && !is_utf8_start(p->line.data[next]));
+		used += char_width(p->line.data + next, char_end - next);
+		if (used >= available)
 			break;
 		at = next;
 	}
@@ -75,15 +76,15 @@ void prompt_show(struct prompt *p)
 	p->shown = true;
 }
 
-void prompt_status(struct prompt *p, const char *text)
+void prompt_set_status(struct prompt *p, const char *text)
 {
 	snprintf(p->status, sizeof p->status, "%s", text);
 	prompt_show(p);
 }
 
-/* ---- keys ----------------------------------------------------------------- */
+/* ---- Key handling ------------------------------------------------------------------------ */
 
-static void enter(struct prompt *p)
+static void submit_line(struct prompt *p)
 {
 	struct buf line = p->line;
 	size_t n = line.len;
@@ -91,16 +92,16 @@ static void enter(struct prompt *p)
 	buf_init(&p->line);
 	buf_u8(&line, 0);
 	prompt_hide(p);
-	/* It stands there until its message does. */
+	/* Echo the line. The chat replaces it once the message is acknowledged. */
 	if (n)
 		printf("%s\n", (const char *)line.data);
 	p->cb(p->arg, (char *)line.data, n);
 	buf_release(&line);
 }
 
-static void erase(struct prompt *p)
+static void erase_char(struct prompt *p)
 {
-	while (p->line.len && !begins(p->line.data[--p->line.len]))
+	while (p->line.len && !is_utf8_start(p->line.data[--p->line.len]))
 		;
 }
 
@@ -112,7 +113,7 @@ static void erase_word(struct prompt *p)
 		p->line.len--;
 }
 
-/* ESC [ ... letter, ESC O letter, ESC letter: arrows and the like do nothing. */
+/* Returns true if `key` is part of an escape sequence, such as an arrow key. These are ignored. */
 static bool in_escape(struct prompt *p, uint8_t key)
 {
 	if (key == ESC) {
@@ -128,7 +129,7 @@ static bool in_escape(struct prompt *p, uint8_t key)
 	return true;
 }
 
-static void end(struct prompt *p)
+static void handle_eof(struct prompt *p)
 {
 	uv_poll_stop(&p->poll);
 	prompt_hide(p);
@@ -140,15 +141,15 @@ static void on_key(struct prompt *p, uint8_t key)
 	if (in_escape(p, key))
 		return;
 	if (key == '\n' || key == '\r')
-		enter(p);
+		submit_line(p);
 	else if (key == BACKSPACE || key == DELETE)
-		erase(p);
+		erase_char(p);
 	else if (key == CTRL_U)
 		p->line.len = 0;
 	else if (key == CTRL_W)
 		erase_word(p);
 	else if (key == CTRL_D && !p->line.len)
-		end(p);
+		handle_eof(p);
 	else if (key >= ' ' && p->line.len < INPUT_LINE_MAX)
 		buf_u8(&p->line, key);
 }
@@ -163,7 +164,7 @@ static void on_poll(uv_poll_t *poll, int status, int events)
 	if (n < 0 && (errno == EAGAIN || errno == EINTR))
 		return;
 	if (n <= 0) {
-		end(p);
+		handle_eof(p);
 		return;
 	}
 	for (i = 0; i < n; i++)
@@ -173,7 +174,7 @@ static void on_poll(uv_poll_t *poll, int status, int events)
 	prompt_show(p);
 }
 
-/* ---- the terminal --------------------------------------------------------- */
+/* ---- Terminal setup ---------------------------------------------------------------------- */
 
 bool prompt_open(struct prompt *p, uv_loop_t *loop, void (*cb)(void *arg, char *line, size_t n),
 		 void (*typing)(void *arg), void *arg)
@@ -184,10 +185,10 @@ bool prompt_open(struct prompt *p, uv_loop_t *loop, void (*cb)(void *arg, char *
 	p->cb = cb;
 	p->typing = typing;
 	p->arg = arg;
-	if (tcgetattr(0, &p->before))
+	if (tcgetattr(0, &p->saved_termios))
 		return false;
-	raw = p->before;
-	raw.c_lflag &= ~(tcflag_t)(ICANON | ECHO); /* Ctrl-C stays a signal */
+	raw = p->saved_termios;
+	raw.c_lflag &= ~(tcflag_t)(ICANON | ECHO); /* Ctrl-C still raises SIGINT */
 	raw.c_cc[VMIN] = 1;
 	raw.c_cc[VTIME] = 0;
 	if (uv_poll_init(loop, &p->poll, 0) || tcsetattr(0, TCSADRAIN, &raw))
@@ -206,7 +207,7 @@ void prompt_close(struct prompt *p)
 		return;
 	prompt_hide(p);
 	fflush(stdout);
-	tcsetattr(0, TCSADRAIN, &p->before);
+	tcsetattr(0, TCSADRAIN, &p->saved_termios);
 	p->open = false;
 	buf_release(&p->line);
 }

@@ -1,11 +1,8 @@
-/* The last line of a chat's terminal: what is being typed, behind a word about the other
- * side.  The terminal hands over each key, so that others can be told that somebody types,
- * and so that what arrives does not tear the line apart.
+/* The input line of an interactive chat, prefixed with a status such as "bob is online".
  *
- *	prompt_open()
- *	prompt_hide()  print something  prompt_show()
- *	prompt_status("bob is here")
- *	prompt_close()      the terminal is as before */
+ * The terminal is put in non-canonical mode and the line is edited here. That makes typing
+ * indicators possible, and keeps incoming messages from garbling the input. Surround any other
+ * output with prompt_hide() and prompt_show(). */
 #ifndef QUIPU_TOOLS_QUIPU_PROMPT_H
 #define QUIPU_TOOLS_QUIPU_PROMPT_H
 
@@ -17,24 +14,31 @@
 
 struct prompt {
 	uv_poll_t poll;
-	struct termios before;
-	struct buf line; /* UTF-8 as typed */
+	struct termios saved_termios;
+	struct buf line; /* the input so far, in UTF-8 */
 	char status[96];
 	bool open, shown;
-	unsigned escape; /* inside of a key's escape sequence */
-	/* A line without its newline, zero-terminated; NULL: the end. */
+	unsigned escape; /* parser state within an escape sequence; 0 outside */
+	/* Receives each line, NUL-terminated and without its newline, then NULL at end of
+	 * input. */
 	void (*cb)(void *arg, char *line, size_t n);
 	void (*typing)(void *arg);
 	void *arg;
 };
 
-/* Of standard input and output, both a terminal; false: it does not let us. */
+/* Displays the prompt and starts reading. stdin and stdout must be a terminal. `typing` is
+ * called while the user types a message. Returns false if the terminal cannot be configured. */
 bool prompt_open(struct prompt *p, uv_loop_t *loop, void (*cb)(void *arg, char *line, size_t n),
 		 void (*typing)(void *arg), void *arg);
+
+/* Erase and redraw the prompt. Both do nothing if it is not open. */
 void prompt_hide(struct prompt *p);
 void prompt_show(struct prompt *p);
-void prompt_status(struct prompt *p, const char *text);
-/* Also of one that was never opened.  The handle closes with the loop's. */
+
+/* Replaces the status text and redraws the prompt. */
+void prompt_set_status(struct prompt *p, const char *text);
+
+/* Restores the terminal, if the prompt is open. The owner of the loop closes the libuv handle. */
 void prompt_close(struct prompt *p);
 
 #endif

@@ -1,8 +1,9 @@
-/* Two modules stand in one character, the upper and the lower half of it, so that they are
- * square.  Blocks are drawn where the code is light: terminals write light on dark, and
- * many readers want a code that is dark on light, with four light modules around it
- * (ISO/IEC 18004).  On a terminal the two colours are said, for those who have it the
- * other way round. */
+/* Draws QR codes (ISO/IEC 18004) with Unicode half blocks. Each character holds two modules,
+ * one above the other, which makes them square.
+ *
+ * Many scanners need a dark code on a light background with a quiet zone of four modules.
+ * Terminals usually draw light on dark, so the blocks represent the light modules. On a
+ * terminal the colours are set explicitly, in case it has a light theme. */
 #include "tools/quipu/qr.h"
 
 #include <qrencode.h>
@@ -12,24 +13,24 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-enum { QUIET = 4 };
+enum { QUIET_ZONE = 4 };
 
-static bool light(const QRcode *q, int x, int y)
+static bool is_light(const QRcode *q, int x, int y)
 {
 	if (x < 0 || y < 0 || x >= q->width || y >= q->width)
 		return true;
 	return !(q->data[y * q->width + x] & 1);
 }
 
-static void draw(const QRcode *q, bool colours)
+static void draw_code(const QRcode *q, bool colours)
 {
 	static const char *const halves[] = { " ", "▄", "▀", "█" };
 	int x, y;
 
-	for (y = -QUIET; y < q->width + QUIET; y += 2) {
+	for (y = -QUIET_ZONE; y < q->width + QUIET_ZONE; y += 2) {
 		fputs(colours ? "\033[1;37;40m" : "", stdout);
-		for (x = -QUIET; x < q->width + QUIET; x++)
-			fputs(halves[2 * light(q, x, y) + light(q, x, y + 1)], stdout);
+		for (x = -QUIET_ZONE; x < q->width + QUIET_ZONE; x++)
+			fputs(halves[2 * is_light(q, x, y) + is_light(q, x, y + 1)], stdout);
 		puts(colours ? "\033[0m" : "");
 	}
 }
@@ -45,12 +46,12 @@ void qr_show(const struct options *o, const char *text)
 		return;
 	q = QRcode_encodeString8bit(text, 0, QR_ECLEVEL_L);
 	if (!q)
-		return; /* no memory, or no code holds so much: the text is there */
+		return; /* out of memory, or the text is too long */
 	if (tty && !o->qr && ioctl(1, TIOCGWINSZ, &w) == 0 && w.ws_col &&
-	    w.ws_col < q->width + 2 * QUIET)
-		printf("[a window of %d columns would show it as a QR code]\n",
-		       q->width + 2 * QUIET);
+	    w.ws_col < q->width + 2 * QUIET_ZONE)
+		printf("[Widen the window to %d columns to see a QR code]\n",
+		       q->width + 2 * QUIET_ZONE);
 	else
-		draw(q, tty);
+		draw_code(q, tty);
 	QRcode_free(q);
 }

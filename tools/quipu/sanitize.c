@@ -1,10 +1,12 @@
-/* A picture takes one step.  A film:
+/* Runs the helper processes that sanitize an attachment. An image takes one run of quipu-image.
+ * A video takes three steps:
  *
- *   quipu-video --clean   the same film in a new file, without its tags
- *   quipu-video           its size, how long it is, and one frame
- *   quipu-image        a small one of that, and its blurhash
+ *  1. quipu-video copies the streams into a new file without metadata.
+ *  2. quipu-video extracts the dimensions, the duration and one frame.
+ *  3. quipu-image turns that frame into a thumbnail and a BlurHash.
  *
- * When the first fails it is not sent; when the others do, it goes without a poster. */
+ * If step 1 fails, the video is not sent. If a later step fails, it is sent without a
+ * thumbnail. */
 #include "tools/quipu/sanitize.h"
 #include "base/alloc.h"
 #include "base/os/file.h"
@@ -19,122 +21,123 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#define PICTURE_EDGE 2560 /* pixels of the longer side: for any screen, not for paper */
+#define SENT_IMAGE_EDGE 2560 /* pixels on the longer side; enough for viewing on a screen */
 
-/* ---- types by names ---------------------------------------------------------------- */
+/* ---- Media types ------------------------------------------------------------------------- */
 
 static const struct {
-	const char *end, *type;
+	const char *extension, *type;
 } types[] = {
-#define X(end, type) { end, type },
+#define X(extension, type) { extension, type },
 #include "tools/quipu/mime_type.tbl"
 };
 
-const char *source_type(const char *name)
+const char *mime_type_for_name(const char *name)
 {
 	const char *dot = strrchr(name, '.');
 	size_t i;
 
 	for (i = 0; dot && i < sizeof types / sizeof types[0]; i++)
-		if (strcasecmp(dot + 1, types[i].end) == 0)
+		if (strcasecmp(dot + 1, types[i].extension) == 0)
 			return types[i].type;
 	return "application/octet-stream";
 }
 
-/* The end that such a file's name has; NULL: any. */
-static const char *end_of(const char *type)
+/* Returns the file extension for a media type, or NULL if it is unknown. */
+static const char *extension_for_type(const char *type)
 {
 	size_t i;
 
 	for (i = 0; i < sizeof types / sizeof types[0]; i++)
 		if (strcmp(types[i].type, type) == 0)
-			return types[i].end;
+			return types[i].extension;
 	return NULL;
 }
 
-/* The end of the name, where it would say another type than the picture now has. */
-static void rename_it(struct source *own, struct attachment *a)
+/* Changes the file name's extension if it no longer matches the media type. */
+static void fix_extension(struct source_storage *storage, struct attachment *a)
 {
 	size_t n = a->name.n;
-	const char *end = end_of(own->type), *dot;
+	const char *extension = extension_for_type(storage->type), *dot;
 
-	if (!end || strcmp(source_type(own->name), own->type) == 0)
+	if (!extension || strcmp(mime_type_for_name(storage->name), storage->type) == 0)
 		return;
-	dot = strrchr(own->name, '.');
-	if (dot && dot > own->name)
-		n = (size_t)(dot - own->name);
-	if (n + strlen(end) + 1 > ATTACHMENT_NAME_MAX)
+	dot = strrchr(storage->name, '.');
+	if (dot && dot > storage->name)
+		n = (size_t)(dot - storage->name);
+	if (n + strlen(extension) + 1 > ATTACHMENT_NAME_MAX)
 		return;
-	snprintf(own->name + n, sizeof own->name - n, ".%s", end);
-	a->name = span_text(own->name);
+	snprintf(storage->name + n, sizeof storage->name - n, ".%s", extension);
+	a->name = span_text(storage->name);
 }
 
-static bool begins(struct span s, const char *with)
+static bool has_prefix(struct span s, const char *prefix)
 {
-	return s.n >= strlen(with) && memcmp(s.p, with, strlen(with)) == 0;
+	return s.n >= strlen(prefix) && memcmp(s.p, prefix, strlen(prefix)) == 0;
 }
 
-/* What cameras make has places in it also where its name does not say what it is. */
-static void look_inside(struct cleaner *c)
+/* Detects camera formats by content, because a file with an unknown extension can contain a
+ * location too. */
+static void detect_type(struct sanitizer *c)
 {
-	static const char *const cameras[] = { "image/jpeg", "image/heic", "image/avif",
-					       "image/tiff", "image/png",  "image/webp",
-					       "video/mp4",  "video/webm" };
+	static const char *const camera_types[] = { "image/jpeg", "image/heic", "image/avif",
+						    "image/tiff", "image/png",	"image/webp",
+						    "video/mp4",  "video/webm" };
 	struct attachment *a = &c->src->about;
-	char head[256];
-	const char *seen;
+	char header[256];
+	const char *detected;
 	ssize_t n;
 	size_t i;
 
-	if (!begins(a->type, "application/octet-stream"))
+	if (!has_prefix(a->type, "application/octet-stream"))
 		return;
-	n = pread(c->src->fd, head, sizeof head, 0);
-	seen = sniff(head, n > 0 ? (size_t)n : 0);
-	for (i = 0; i < sizeof cameras / sizeof cameras[0]; i++)
-		if (!strcmp(seen, cameras[i]))
-			a->type = span_text(cameras[i]);
+	n = pread(c->src->fd, header, sizeof header, 0);
+	detected = sniff(header, n > 0 ? (size_t)n : 0);
+	for (i = 0; i < sizeof camera_types / sizeof camera_types[0]; i++)
+		if (!strcmp(detected, camera_types[i]))
+			a->type = span_text(camera_types[i]);
 }
 
-/* ---- the end ---------------------------------------------------------------------- */
+/* ---- Results ----------------------------------------------------------------------------- */
 
-static void swap(struct cleaner *c, int fd)
+static void replace_fd(struct sanitizer *c, int fd)
 {
 	close(c->src->fd);
 	c->src->fd = fd;
 }
 
-/* Helpers have read or written there. */
-static void finish(struct cleaner *c, int status, const struct err *e)
+/* Rewinds the file, whose offset the helpers have moved, and calls done(). */
+static void finish(struct sanitizer *c, int status, const struct err *e)
 {
 	lseek(c->src->fd, 0, SEEK_SET);
 	c->done(c, status, e);
 }
 
-static void say(struct cleaner *c, const char *what, const char *why)
+static void show_notice(struct sanitizer *c, const char *outcome, const char *cause)
 {
 	char text[ATTACHMENT_NAME_MAX + ERR_MSG_MAX + 100];
 
-	snprintf(text, sizeof text, "%s %s (%s)", c->own->name, what, why);
+	snprintf(text, sizeof text, "%s %s (%s)", c->storage->name, outcome, cause);
 	c->notice(c, text);
 }
 
-static void take_small(struct cleaner *c, const struct picture *p)
+static void set_thumbnail(struct sanitizer *c, const struct picture *p)
 {
-	struct source *own = c->own;
+	struct source_storage *storage = c->storage;
 	struct attachment *a = &c->src->about;
 
-	snprintf(own->blurhash, sizeof own->blurhash, "%s", p->blurhash);
-	a->blurhash = span_text(own->blurhash);
-	if (p->small_len && p->small_len <= sizeof own->thumb) {
-		memcpy(own->thumb, p->small, p->small_len);
-		a->thumb = span_of(own->thumb, p->small_len);
+	snprintf(storage->blurhash, sizeof storage->blurhash, "%s", p->blurhash);
+	a->blurhash = span_text(storage->blurhash);
+	if (p->small_len && p->small_len <= sizeof storage->thumb) {
+		memcpy(storage->thumb, p->small, p->small_len);
+		a->thumb = span_of(storage->thumb, p->small_len);
 	}
 }
 
-/* ---- pictures --------------------------------------------------------------------- */
+/* ---- Images ------------------------------------------------------------------------------ */
 
-/* In memory, without a name in any folder. */
-static int keep_bytes(struct cleaner *c, const uint8_t *p, size_t n, struct err *e)
+/* Replaces the source with an anonymous in-memory file that contains the `n` bytes at `p`. */
+static int replace_with_bytes(struct sanitizer *c, const uint8_t *p, size_t n, struct err *e)
 {
 	int fd = memfd_create("quipu-image", MFD_CLOEXEC);
 
@@ -144,129 +147,133 @@ static int keep_bytes(struct cleaner *c, const uint8_t *p, size_t n, struct err 
 		close(fd);
 		return e->code;
 	}
-	swap(c, fd);
+	replace_fd(c, fd);
 	return 0;
 }
 
-static void on_picture(struct picture *p, int status, const struct err *e)
+static void on_image_done(struct picture *p, int status, const struct err *e)
 {
-	struct cleaner *c = p->arg;
-	struct source *own = c->own;
-	struct err why = *e;
+	struct sanitizer *c = p->arg;
+	struct source_storage *storage = c->storage;
+	struct err cause = *e;
 
-	c->runs = CLEANER_IDLE;
+	c->stage = SANITIZER_IDLE;
 	if (!status)
-		status = keep_bytes(c, p->bytes, p->len, &why);
+		status = replace_with_bytes(c, p->bytes, p->len, &cause);
 	if (!status) {
-		snprintf(own->type, sizeof own->type, "%s", p->made);
-		c->src->about.type = span_text(own->type);
+		snprintf(storage->type, sizeof storage->type, "%s", p->made);
+		c->src->about.type = span_text(storage->type);
 		c->src->about.width = p->width;
 		c->src->about.height = p->height;
-		take_small(c, p);
-		rename_it(own, &c->src->about);
+		set_thumbnail(c, p);
+		fix_extension(storage, &c->src->about);
 	}
-	finish(c, status, &why);
+	finish(c, status, &cause);
 }
 
-static int ask_picture(struct cleaner *c, struct err *e)
+static int start_image(struct sanitizer *c, struct err *e)
 {
-	c->picture = (struct picture){
-		.fd = c->src->fd, .edge = PICTURE_EDGE, .thumb = true, .done = on_picture, .arg = c
-	};
-	if (picture_run(c->children, &c->picture))
-		return err_set(e, ERR_FULL, "too many at once");
-	c->runs = CLEANER_PICTURE;
-	return CLEANER_ASKED;
+	c->image = (struct picture){ .fd = c->src->fd,
+				     .edge = SENT_IMAGE_EDGE,
+				     .thumb = true,
+				     .done = on_image_done,
+				     .arg = c };
+	if (picture_run(c->children, &c->image))
+		return err_set(e, ERR_FULL, "too many files are being processed");
+	c->stage = SANITIZER_IMAGE;
+	return SANITIZER_PENDING;
 }
 
-/* ---- films ------------------------------------------------------------------------ */
+/* ---- Videos ------------------------------------------------------------------------------ */
 
-static void no_poster(struct cleaner *c, const char *why)
+static void finish_without_thumbnail(struct sanitizer *c, const char *cause)
 {
 	const struct err none = { 0 };
 
-	say(c, "goes without a poster", why);
+	show_notice(c, "will be sent without a thumbnail", cause);
 	finish(c, 0, &none);
 }
 
-static void on_poster(struct picture *p, int status, const struct err *e)
+static void on_thumbnail_done(struct picture *p, int status, const struct err *e)
 {
-	struct cleaner *c = p->arg;
+	struct sanitizer *c = p->arg;
 
-	c->runs = CLEANER_IDLE;
+	c->stage = SANITIZER_IDLE;
 	buf_release(&c->frame);
 	if (status) {
-		no_poster(c, e->msg);
+		finish_without_thumbnail(c, e->msg);
 		return;
 	}
-	take_small(c, p);
+	set_thumbnail(c, p);
 	finish(c, 0, e);
 }
 
-static void on_look(struct clip *clip, int status, const struct err *e)
+static void on_video_probed(struct clip *video, int status, const struct err *e)
 {
-	struct cleaner *c = clip->arg;
+	struct sanitizer *c = video->arg;
 	struct attachment *a = &c->src->about;
 
-	c->runs = CLEANER_IDLE;
+	c->stage = SANITIZER_IDLE;
 	if (status) {
-		no_poster(c, e->msg);
+		finish_without_thumbnail(c, e->msg);
 		return;
 	}
-	a->width = clip->width;
-	a->height = clip->height;
-	a->duration_ms = clip->duration_ms;
-	if (!clip->frame_len || !picture_there()) {
-		no_poster(c, clip->frame_len ? "quipu-image is not there" : clip->why);
+	a->width = video->width;
+	a->height = video->height;
+	a->duration_ms = video->duration_ms;
+	if (!video->frame_len || !picture_there()) {
+		finish_without_thumbnail(c, video->frame_len ? "quipu-image is not installed" :
+							       video->why);
 		return;
 	}
-	buf_put(&c->frame, clip->frame, clip->frame_len);
-	c->picture = (struct picture){ .fd = -1,
-				       .in = c->frame.data,
-				       .in_len = c->frame.len,
-				       .thumb = true,
-				       .done = on_poster,
-				       .arg = c };
-	c->runs = CLEANER_PICTURE;
-	if (picture_run(c->children, &c->picture)) {
-		c->runs = CLEANER_IDLE;
+	buf_put(&c->frame, video->frame, video->frame_len);
+	c->image = (struct picture){ .fd = -1,
+				     .in = c->frame.data,
+				     .in_len = c->frame.len,
+				     .thumb = true,
+				     .done = on_thumbnail_done,
+				     .arg = c };
+	c->stage = SANITIZER_IMAGE;
+	if (picture_run(c->children, &c->image)) {
+		c->stage = SANITIZER_IDLE;
 		buf_release(&c->frame);
-		no_poster(c, "too many at once");
+		finish_without_thumbnail(c, "too many files are being processed");
 	}
 }
 
-static int run_clip(struct cleaner *c, int copy,
-		    void (*done)(struct clip *c, int status, const struct err *e))
+static int run_video_helper(struct sanitizer *c, int copy_fd,
+			    void (*done)(struct clip *c, int status, const struct err *e))
 {
-	c->clip = (struct clip){ .fd = c->src->fd, .clean_fd = copy, .done = done, .arg = c };
-	c->runs = clip_run(c->children, &c->clip) ? CLEANER_IDLE : CLEANER_CLIP;
-	return c->runs ? 0 : ERR_FULL;
+	c->video = (struct clip){ .fd = c->src->fd, .clean_fd = copy_fd, .done = done, .arg = c };
+	c->stage = clip_run(c->children, &c->video) ? SANITIZER_IDLE : SANITIZER_VIDEO;
+	return c->stage ? 0 : ERR_FULL;
 }
 
-static void on_copied(struct clip *clip, int status, const struct err *e)
+static void on_video_copied(struct clip *video, int status, const struct err *e)
 {
-	struct cleaner *c = clip->arg;
+	struct sanitizer *c = video->arg;
 
-	c->runs = CLEANER_IDLE;
+	c->stage = SANITIZER_IDLE;
 	if (status) {
-		close(c->copy);
+		close(c->copy_fd);
 		finish(c, status, e);
 		return;
 	}
-	swap(c, c->copy);
-	if (begins(c->src->about.type, "video/ogg")) { /* tools/quipu-video/input.c says why */
-		snprintf(c->own->type, sizeof c->own->type, "video/x-matroska");
-		c->src->about.type = span_text(c->own->type);
-		rename_it(c->own, &c->src->about);
+	replace_fd(c, c->copy_fd);
+	if (has_prefix(c->src->about.type, "video/ogg")) { /* the helper converts Ogg to Matroska */
+		snprintf(c->storage->type, sizeof c->storage->type, "video/x-matroska");
+		c->src->about.type = span_text(c->storage->type);
+		fix_extension(c->storage, &c->src->about);
 	}
-	if (run_clip(c, 0, on_look))
-		no_poster(c, "too many at once");
+	if (run_video_helper(c, 0, on_video_probed))
+		finish_without_thumbnail(c, "too many files are being processed");
 }
 
-/* Too large for memory: a file that goes when it is closed, or with whoever kills us. */
-static int new_file(const char *folder, struct err *e)
+/* Creates a temporary file for a video, which may not fit in memory. The file is unlinked at
+ * once, so that a crash leaves nothing behind. */
+static int create_temp_file(const char *dir, struct err *e)
 {
-	char *path = xasprintf("%s/film-XXXXXX", folder);
+	char *path = xasprintf("%s/video-XXXXXX", dir);
 	int fd = mkostemp(path, O_CLOEXEC);
 
 	if (fd < 0)
@@ -277,49 +284,49 @@ static int new_file(const char *folder, struct err *e)
 	return fd;
 }
 
-static int ask_clip(struct cleaner *c, struct err *e)
+static int start_video(struct sanitizer *c, struct err *e)
 {
-	c->copy = new_file(c->folder, e);
-	if (c->copy < 0)
+	c->copy_fd = create_temp_file(c->temp_dir, e);
+	if (c->copy_fd < 0)
 		return e->code;
-	if (run_clip(c, c->copy, on_copied)) {
-		close(c->copy);
-		return err_set(e, ERR_FULL, "too many at once");
+	if (run_video_helper(c, c->copy_fd, on_video_copied)) {
+		close(c->copy_fd);
+		return err_set(e, ERR_FULL, "too many files are being processed");
 	}
-	return CLEANER_ASKED;
+	return SANITIZER_PENDING;
 }
 
-/* ---- the start -------------------------------------------------------------------- */
+/* ---- Entry points ------------------------------------------------------------------------ */
 
-int cleaner_start(struct cleaner *c, struct err *e)
+int sanitizer_start(struct sanitizer *c, struct err *e)
 {
-	bool film;
+	bool is_video;
 
 	buf_init(&c->frame);
-	c->runs = CLEANER_IDLE;
-	look_inside(c);
-	film = begins(c->src->about.type, "video/");
-	if (!film && !begins(c->src->about.type, "image/"))
+	c->stage = SANITIZER_IDLE;
+	detect_type(c);
+	is_video = has_prefix(c->src->about.type, "video/");
+	if (!is_video && !has_prefix(c->src->about.type, "image/"))
 		return 0;
-	if (film ? !clip_there() : !picture_there()) {
-		say(c, "goes as it is, with whatever it says of place and time",
-		    film ? "quipu-video is not there, nor is a poster" :
-			   "quipu-image is not there");
+	if (is_video ? !clip_there() : !picture_there()) {
+		show_notice(c, "will be sent unchanged, including any location and time metadata",
+			    is_video ? "quipu-video is not installed" :
+				       "quipu-image is not installed");
 		return 0;
 	}
 	if (lseek(c->src->fd, 0, SEEK_CUR) < 0)
-		return err_set(e, ERR_INVALID, "out of a pipe it can be read once only");
-	return film ? ask_clip(c, e) : ask_picture(c, e);
+		return err_set(e, ERR_INVALID, "cannot remove metadata from a pipe");
+	return is_video ? start_video(c, e) : start_image(c, e);
 }
 
-void cleaner_cancel(struct cleaner *c)
+void sanitizer_cancel(struct sanitizer *c)
 {
-	if (c->runs == CLEANER_CLIP && c->clip.clean_fd)
-		close(c->copy);
-	if (c->runs == CLEANER_CLIP)
-		clip_cancel(&c->clip);
-	else if (c->runs == CLEANER_PICTURE)
-		picture_cancel(&c->picture);
+	if (c->stage == SANITIZER_VIDEO && c->video.clean_fd)
+		close(c->copy_fd);
+	if (c->stage == SANITIZER_VIDEO)
+		clip_cancel(&c->video);
+	else if (c->stage == SANITIZER_IMAGE)
+		picture_cancel(&c->image);
 	buf_release(&c->frame);
-	c->runs = CLEANER_IDLE;
+	c->stage = SANITIZER_IDLE;
 }

@@ -1,9 +1,9 @@
-/* Pictures and films before they are sealed: made anew, or copied, by helpers
- * (media/image.h, tools/lib/video.h), so that they say nothing of where, when and with
- * what they were made; with a small picture to show before they are fetched.
+/* Strips location, time and camera metadata from images and videos before they are encrypted,
+ * and generates their thumbnails. Helper processes do the work (media/image.h,
+ * tools/lib/video.h).
  *
- * What cannot be cleaned is not sent.  Where a helper was not built, files go as they are,
- * and that is said. */
+ * A file that cannot be sanitized is not sent. If the helper is not installed, however, the
+ * file is sent unchanged with a notice. */
 #ifndef QUIPU_TOOLS_QUIPU_SANITIZE_H
 #define QUIPU_TOOLS_QUIPU_SANITIZE_H
 
@@ -11,40 +11,43 @@
 #include "client/uv/upload.h"
 #include "tools/lib/video.h"
 
-/* What a ship_source borrows. */
-struct source {
+/* Storage for the strings and the thumbnail that an upload source points to. */
+struct source_storage {
 	char name[ATTACHMENT_NAME_MAX + 1];
 	char *path;
 	char type[32], blurhash[ATTACHMENT_BLURHASH_MAX + 1];
 	uint8_t thumb[ATTACHMENT_THUMB_MAX];
 };
 
-/* The media type by a name's end: tools/quipu/mime_type.tbl. */
-const char *source_type(const char *name);
+/* Returns the media type for a file name's extension (tools/quipu/mime_type.tbl). */
+const char *mime_type_for_name(const char *name);
 
-struct cleaner {
-	/* The caller's, borrowed until done() or cleaner_cancel() */
+struct sanitizer {
+	/* Set by the caller. The pointers must stay valid until done() or sanitizer_cancel(). */
 	struct children *children;
-	const char *folder;	 /* copies of films lie there, without a name */
-	struct ship_source *src; /* gets what is to be sent instead: file, type, size ... */
-	struct source *own;
-	/* status 0: send it.  Else it must not be, and the message says why. */
-	void (*done)(struct cleaner *c, int status, const struct err *e);
-	/* A word for the user, who is asked for nothing. */
-	void (*notice)(struct cleaner *c, const char *text);
+	const char *temp_dir;	 /* directory for temporary copies of videos */
+	struct ship_source *src; /* updated to describe the sanitized file */
+	struct source_storage *storage;
+	/* Called with status 0 if the file may be sent, and otherwise with an ERR_* code. */
+	void (*done)(struct sanitizer *c, int status, const struct err *e);
+	/* Displays a notice to the user. */
+	void (*notice)(struct sanitizer *c, const char *text);
 	void *arg;
-	/* sanitize.c's */
-	struct picture picture;
-	struct clip clip;
-	int copy;	  /* of a film; 0: none */
-	struct buf frame; /* of it, PNG */
-	enum { CLEANER_IDLE, CLEANER_PICTURE, CLEANER_CLIP } runs;
+	/* Private to sanitize.c. */
+	struct picture image;
+	struct clip video;
+	int copy_fd;	  /* the sanitized video; 0 if there is none */
+	struct buf frame; /* a frame of the video, as PNG */
+	enum { SANITIZER_IDLE, SANITIZER_IMAGE, SANITIZER_VIDEO } stage;
 };
 
-/* CLEANER_ASKED: done() will come, once, later.  0: there is nothing to clean.  ERR_INVALID
- * and others: it must not be sent; no callback. */
-#define CLEANER_ASKED 1
-int cleaner_start(struct cleaner *c, struct err *e);
-void cleaner_cancel(struct cleaner *c);
+#define SANITIZER_PENDING 1
+/* Starts sanitizing c->src. Returns SANITIZER_PENDING if done() will be called later, exactly
+ * once. Otherwise there is no callback: 0 means that the file can be sent unchanged, and an
+ * ERR_* code that it must not be sent. */
+int sanitizer_start(struct sanitizer *c, struct err *e);
+
+/* Cancels a pending operation. done() is not called. */
+void sanitizer_cancel(struct sanitizer *c);
 
 #endif

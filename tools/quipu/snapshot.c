@@ -1,3 +1,5 @@
+/* Synchronizes the account state snapshot with the server, using ETags for optimistic
+ * concurrency control. */
 #include "tools/quipu/snapshot.h"
 #include "base/alloc.h"
 #include "base/codec/base64.h"
@@ -8,87 +10,90 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define TRIES_MAX 4 /* against other devices that do the same */
+#define ATTEMPTS_MAX 4 /* another device may upload concurrently */
 
-static int call(struct app *a, const char *method, const char *fields, const char *body,
-		unsigned *status, json_t **o, char tag[24], struct err *e)
+static int send_request(struct app *a, const char *method, const char *headers, const char *body,
+			unsigned *status, json_t **o, char etag[24], struct err *e)
 {
-	const struct once once = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
+	const struct once server = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
 	const struct request r = { .method = method,
 				   .path = "/v1/state",
 				   .token = a->profile.token,
-				   .fields = fields,
+				   .fields = headers,
 				   .body = body,
 				   .body_len = body ? strlen(body) : 0 };
 
-	return once_call_tag(&once, &r, status, o, tag, e);
+	return once_call_tag(&server, &r, status, o, etag, e);
 }
 
-static int take(struct app *a, const json_t *o, bool *more, struct err *e)
+static int merge_snapshot(struct app *a, const json_t *o, bool *needs_upload, struct err *e)
 {
 	const json_t *v = json_object_get(o, "state");
 	struct buf b = BUF_INIT;
 	int rv;
 
 	if (!json_is_string(v) || !base64url_get(&b, json_string_value(v), json_string_length(v)))
-		rv = err_set(e, ERR_FORMAT, "the server's answer is not one");
+		rv = err_set(e, ERR_FORMAT,
+			     "cannot sync account state: response field \"state\" is missing or "
+			     "not base64url");
 	else
-		rv = crypt_snapshot_take(a->crypt, b.data, b.len, more, e);
+		rv = crypt_snapshot_take(a->messenger, b.data, b.len, needs_upload, e);
 	buf_release(&b);
 	return rv;
 }
 
-/* `tag`: of the one that it takes the place of; empty: there was none. */
-static int put(struct app *a, char tag[24], unsigned *status, struct err *e)
+/* Uploads the local state. `etag` identifies the snapshot to replace, and is empty if there is
+ * none. */
+static int upload_snapshot(struct app *a, char etag[24], unsigned *status, struct err *e)
 {
 	static const char type[] = "Content-Type: application/json\r\n";
 	struct buf sealed = BUF_INIT, body = BUF_INIT;
-	char fields[128];
+	char headers[128];
 	json_t *o;
 	int rv;
 
-	if (*tag)
-		snprintf(fields, sizeof fields, "%sIf-Match: %s\r\n", type, tag);
+	if (*etag)
+		snprintf(headers, sizeof headers, "%sIf-Match: %s\r\n", type, etag);
 	else
-		snprintf(fields, sizeof fields, "%sIf-None-Match: *\r\n", type);
-	crypt_snapshot_put(a->crypt, &sealed);
+		snprintf(headers, sizeof headers, "%sIf-None-Match: *\r\n", type);
+	crypt_snapshot_put(a->messenger, &sealed);
 	buf_puts(&body, "{\"state\":\"");
 	base64url_put(&body, sealed.data, sealed.len);
 	buf_puts(&body, "\"}");
 	buf_u8(&body, 0);
-	rv = call(a, "PUT", fields, (const char *)body.data, status, &o, tag, e);
+	rv = send_request(a, "PUT", headers, (const char *)body.data, status, &o, etag, e);
 	json_decref(o);
 	buf_release(&sealed);
 	buf_release(&body);
 	return rv;
 }
 
-int snapshot_exchange(struct app *a, struct err *e)
+int snapshot_sync(struct app *a, struct err *e)
 {
 	unsigned i, status = 0;
 	int rv = 0;
 
-	for (i = 0; i < TRIES_MAX; i++) {
-		bool more = true;
-		char tag[24];
+	for (i = 0; i < ATTEMPTS_MAX; i++) {
+		bool needs_upload = true;
+		char etag[24];
 		json_t *o;
 
-		rv = call(a, "GET", NULL, NULL, &status, &o, tag, e);
+		rv = send_request(a, "GET", NULL, NULL, &status, &o, etag, e);
 		if (!rv) {
-			rv = take(a, o, &more, e);
+			rv = merge_snapshot(a, o, &needs_upload, e);
 		} else if (status == 404) {
 			rv = 0;
-			*tag = 0;
+			*etag = 0;
 		}
 		json_decref(o);
 		if (rv)
 			return rv;
-		if (more)
-			rv = put(a, tag, &status, e);
+		if (needs_upload)
+			rv = upload_snapshot(a, etag, &status, e);
 		if (!rv || status != 412)
 			break;
 	}
 	if (!rv)
-		crypt_snapshot_seen(a->crypt);
+		crypt_snapshot_seen(a->messenger);
 	return rv;
 }

@@ -1,11 +1,13 @@
-/* The snapshot of what this account's devices share (client/messenger/account_state.h), at the server: a new
- * device begins with it, and one that was away for too long to hear all changes. */
+/* The server stores an encrypted snapshot of the account state
+ * (client/messenger/account_state.h). It initializes new devices and updates those that were
+ * offline long enough to miss changes. */
 #ifndef QUIPU_TOOLS_QUIPU_SNAPSHOT_H
 #define QUIPU_TOOLS_QUIPU_SNAPSHOT_H
 
 #include "tools/quipu/app.h"
 
-/* Fetch and merge it; keep ours there when it has more.  Waits for the server. */
-int snapshot_exchange(struct app *a, struct err *e);
+/* Downloads and merges the snapshot, then uploads the result if the local state adds to it.
+ * Blocks. Returns 0 or an ERR_* code. */
+int snapshot_sync(struct app *a, struct err *e);
 
 #endif

@@ -1,3 +1,4 @@
+/* Text and JSON output of messages, attachments and group changes. */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/clock.h"
@@ -25,7 +26,7 @@ void view_time(char out[24], uint64_t ms)
 		strftime(out, 24, "%Y-%m-%d %H:%M", &at);
 }
 
-static void reaction(FILE *f, const char *text)
+static void print_reaction(FILE *f, const char *text)
 {
 	struct buf b = BUF_INIT;
 
@@ -75,22 +76,22 @@ void view_excerpt(struct buf *b, const struct msg *m)
 	}
 }
 
-/* bob, to "Who drives?": I do */
-static void view_answered(FILE *f, const struct msg *m)
+/* Prints the quotation in a line such as: bob, replying to "Who drives?": I do */
+static void print_reply_target(FILE *f, const struct msg *m)
 {
 	struct buf b = BUF_INIT;
 
-	if (m->answers)
-		view_excerpt(&b, m->answers);
+	if (m->reply_to)
+		view_excerpt(&b, m->reply_to);
 	if (b.len)
-		fprintf(f, ", to \"%s\"", (const char *)b.data);
+		fprintf(f, ", replying to \"%s\"", (const char *)b.data);
 	else
-		fputs(", to an earlier message", f);
+		fputs(", replying to an earlier message", f);
 	buf_release(&b);
 }
 
-/* "[file 3: trip.jpg, 2.3 MiB, image/jpeg]" */
-static void view_files(FILE *f, const struct msg *m)
+/* Prints each attachment as "[file 3: trip.jpg, 2.3 MiB, image/jpeg]". */
+static void print_files(FILE *f, const struct msg *m)
 {
 	struct buf b = BUF_INIT;
 	char size[16];
@@ -122,7 +123,7 @@ void view_change(FILE *f, const struct profile *p, const struct groupchange *c, 
 	char at[24];
 
 	view_time(at, time_ms);
-	rooms_change(&text, p, c);
+	groups_describe_change(&text, p, c);
 	fprintf(f, "%s in %s: %s\n", at, profile_who(p, c->group), (const char *)text.data);
 	buf_release(&text);
 }
@@ -135,35 +136,35 @@ void view_change_json(FILE *f, const struct profile *p, const struct groupchange
 		"rules", "link",   "join", "device", "gone",  "reregistered", "approve"
 	};
 	struct buf text = BUF_INIT;
-	json_t *whom = json_array();
+	json_t *targets = json_array();
 	uint32_t i;
 
 	for (i = 0; i < c->n; i++)
-		json_array_append_new(whom, view_id(c->targets[i]));
-	rooms_change(&text, p, c);
-	view_print_json(f,
-			json_pack("{s:s,s:o,s:s,s:s,s:o,s:o,s:I,s:I,s:s}", "event", "change",
-				  "group", view_id(c->group), "group_name",
-				  profile_who(p, c->group), "action", action[c->action], "by",
-				  view_id(c->actor), "whom", whom, "gepoch", (json_int_t)c->epoch,
-				  "time", (json_int_t)time_ms, "text", (const char *)text.data));
+		json_array_append_new(targets, view_id(c->targets[i]));
+	groups_describe_change(&text, p, c);
+	view_print_json(f, json_pack("{s:s,s:o,s:s,s:s,s:o,s:o,s:I,s:I,s:s}", "event", "change",
+				     "group", view_id(c->group), "group_name",
+				     profile_who(p, c->group), "action", action[c->action], "by",
+				     view_id(c->actor), "targets", targets, "gepoch",
+				     (json_int_t)c->epoch, "time", (json_int_t)time_ms, "text",
+				     (const char *)text.data));
 	buf_release(&text);
 }
 
-/* False: it is a message, or nothing that can be told. */
-static bool view_news(FILE *f, const struct profile *p, const struct msg *m,
-		      void (*view)(FILE *f, const struct profile *p, const struct groupchange *c,
-				   uint64_t time_ms))
+/* Prints `m` with `view` and returns true if it is a verified group change. */
+static bool print_if_group_change(FILE *f, const struct profile *p, const struct msg *m,
+				  void (*view)(FILE *f, const struct profile *p,
+					       const struct groupchange *c, uint64_t time_ms))
 {
 	struct groupchange c;
 
-	if (!m->news || groupchange_decode(&c, m->body, m->len, NULL))
+	if (!m->is_group_change || groupchange_decode(&c, m->body, m->len, NULL))
 		return false;
 	view(f, p, &c, m->time_ms);
 	return true;
 }
 
-bool view_asks(const struct profile *p, const struct msg *m)
+bool view_is_request(const struct profile *p, const struct msg *m)
 {
 	return m->request && !profile_knows(p, m->from);
 }
@@ -175,23 +176,23 @@ void view_line(FILE *f, const struct profile *p, const struct msg *m)
 	struct buf text = BUF_INIT;
 	char at[24];
 
-	if (view_news(f, p, m, view_change))
+	if (print_if_group_change(f, p, m, view_change))
 		return;
 	view_time(at, m->time_ms);
 	plain_printable(&text, m->body, m->len, true);
-	fprintf(f, "%s %s", at, m->mine ? "me" : profile_who(p, m->from));
+	fprintf(f, "%s %s", at, m->outgoing ? "me" : profile_who(p, m->from));
 	if (group_is(m->peer))
 		fprintf(f, " in %s", profile_who(p, m->peer));
 	if (m->kind == CONTENT_REPLY && !m->deleted)
-		view_answered(f, m);
-	fputs(view_asks(p, m) ? " asks to write to you: " : ": ", f);
+		print_reply_target(f, m);
+	fputs(view_is_request(p, m) ? " (message request): " : ": ", f);
 	if (m->unreadable)
-		fputs("[could not be read]", f);
+		fputs("[could not be decrypted]", f);
 	else if (m->deleted)
 		fputs("[deleted]", f);
 	else if (m->kind == CONTENT_TEXT || m->kind == CONTENT_REPLY) {
 		fputs((const char *)text.data, f);
-		view_files(f, m);
+		print_files(f, m);
 	} else if (m->kind == 0)
 		fprintf(f, "[%s of %u bytes]", cls[m->cls & 7], m->len);
 	else
@@ -200,14 +201,15 @@ void view_line(FILE *f, const struct profile *p, const struct msg *m)
 		fputs(" (edited)", f);
 	if (m->invited)
 		fputs(" (invitation; see `quipu group invitations`)", f);
-	reaction(f, m->peer_reaction);
-	reaction(f, m->mine_reaction);
+	print_reaction(f, m->peer_reaction);
+	print_reaction(f, m->own_reaction);
 	if (m->plain && m->cls == CLASS_MESSAGE)
 		fputs("  [not encrypted]", f);
-	if (m->mine)
-		fprintf(f, "  %s", msg_ticks(m));
-	if (m->state == MSG_REFUSED)
-		fprintf(f, " not sent: %s", m->problem[0] ? app_problem(m->problem) : "refused");
+	if (m->outgoing)
+		fprintf(f, "  %s", msg_delivery_status(m));
+	if (m->state == MSG_REJECTED)
+		fprintf(f, " not sent: %s",
+			m->problem[0] ? app_explain_problem(m->problem) : "rejected");
 	fputc('\n', f);
 	buf_release(&text);
 }
@@ -239,33 +241,33 @@ void view_body(json_t *o, const void *p, size_t n)
 	buf_release(&b);
 }
 
-void view_of_record(struct msg *m, const struct client_record *r)
+void msg_from_record(struct msg *m, const struct client_record *r)
 {
-	static struct said said;
+	static struct msg_content content;
 
-	said_read(&said, r->cls, r->form == CLIENT_PLAIN, r->body, r->body_len);
+	msg_content_decode(&content, r->cls, r->form == CLIENT_PLAIN, r->body, r->body_len);
 	memset(m, 0, sizeof *m);
-	m->mine = r->flags & RECORD_OWN_COPY;
-	m->peer = m->mine ? said.conversation : r->group ? r->group : r->from;
-	m->from = m->mine ? 0 : r->from;
+	m->outgoing = r->flags & RECORD_OWN_COPY;
+	m->peer = m->outgoing ? content.conversation : r->group ? r->group : r->from;
+	m->from = m->outgoing ? 0 : r->from;
 	m->device = r->device;
 	m->n = r->n;
 	m->seq = r->seq;
 	m->lamport = r->lamport;
 	m->time_ms = r->time_ms;
 	m->cls = r->cls;
-	m->kind = said.kind;
-	m->ref_sender = said.ref_sender;
-	memcpy(m->ref, said.ref, 16);
-	m->plain = said.plain;
+	m->kind = content.kind;
+	m->ref_sender = content.ref_sender;
+	memcpy(m->ref, content.ref, 16);
+	m->plain = content.plain;
 	m->unreadable = r->form == CLIENT_UNREADABLE;
 	m->request = r->flags & RECORD_REQUEST && !r->group;
 	m->invited = r->flags & RECORD_REQUEST && r->group;
 	m->state = MSG_ACKED;
-	m->len = (uint32_t)said.text.n;
-	m->body = (uint8_t *)(uintptr_t)said.text.p;
-	m->n_files = said.n_files;
-	m->files = said.files;
+	m->len = (uint32_t)content.text.n;
+	m->body = (uint8_t *)(uintptr_t)content.text.p;
+	m->n_files = content.n_files;
+	m->files = content.files;
 	memcpy(m->mid, r->mid, 16);
 }
 
@@ -305,7 +307,7 @@ static json_t *files_json(const struct msg *m)
 			json_object_set_new(
 				o, "blurhash",
 				json_stringn((const char *)a->blurhash.p, a->blurhash.n));
-		if (a->thumb.n) { /* webp, as quipu-image makes it */
+		if (a->thumb.n) { /* WebP, as produced by quipu-image */
 			buf_clear(&thumb);
 			base64url_put(&thumb, a->thumb.p, a->thumb.n);
 			json_object_set_new(o, "thumbnail",
@@ -319,15 +321,15 @@ static json_t *files_json(const struct msg *m)
 
 static void set_readers(json_t *o, const struct msg *m)
 {
-	json_t *got = json_array(), *read = json_array();
+	json_t *delivered = json_array(), *read = json_array();
 	unsigned i;
 
 	for (i = 0; i < m->n_readers; i++) {
-		json_array_append_new(got, view_id(m->readers[i].account));
+		json_array_append_new(delivered, view_id(m->readers[i].account));
 		if (m->readers[i].read)
 			json_array_append_new(read, view_id(m->readers[i].account));
 	}
-	json_object_set_new(o, "delivered_to", got);
+	json_object_set_new(o, "delivered_to", delivered);
 	json_object_set_new(o, "read_by", read);
 }
 
@@ -337,18 +339,20 @@ void view_json(FILE *f, const struct profile *p, const char *event, const struct
 	json_t *o;
 	char mid[33];
 
-	if (view_news(f, p, m, view_change_json))
+	if (print_if_group_change(f, p, m, view_change_json))
 		return;
 	o = json_object();
 	view_mid(mid, m->mid);
 	json_object_set_new(o, "event", json_string(event));
-	json_object_set_new(o, m->mine ? "to" : "from", view_id(m->mine ? m->peer : m->from));
-	json_object_set_new(o, "name", json_string(profile_who(p, m->mine ? m->peer : m->from)));
+	json_object_set_new(o, m->outgoing ? "to" : "from",
+			    view_id(m->outgoing ? m->peer : m->from));
+	json_object_set_new(o, "name",
+			    json_string(profile_who(p, m->outgoing ? m->peer : m->from)));
 	if (group_is(m->peer)) {
 		json_object_set_new(o, "group", view_id(m->peer));
 		json_object_set_new(o, "group_name", json_string(profile_who(p, m->peer)));
 	}
-	if (!m->mine)
+	if (!m->outgoing)
 		json_object_set_new(o, "n", json_integer((json_int_t)m->n));
 	json_object_set_new(o, "seq", json_integer((json_int_t)m->seq));
 	json_object_set_new(o, "mid", json_string(mid));
@@ -360,9 +364,9 @@ void view_json(FILE *f, const struct profile *p, const char *event, const struct
 		json_object_set_new(o, "unreadable", json_true());
 	if (m->kind == CONTENT_REPLY) {
 		view_mid(mid, m->ref);
-		json_object_set_new(o, "answers", json_string(mid));
+		json_object_set_new(o, "reply_to", json_string(mid));
 	}
-	if (view_asks(p, m))
+	if (view_is_request(p, m))
 		json_object_set_new(o, "request", json_true());
 	if (m->invited)
 		json_object_set_new(o, "invited", json_true());
@@ -372,17 +376,17 @@ void view_json(FILE *f, const struct profile *p, const char *event, const struct
 		json_object_set_new(o, "deleted", json_true());
 	if (m->peer_reaction[0])
 		json_object_set_new(o, "reaction", json_string(m->peer_reaction));
-	if (m->mine_reaction[0])
-		json_object_set_new(o, "own_reaction", json_string(m->mine_reaction));
-	if (m->mine) {
+	if (m->own_reaction[0])
+		json_object_set_new(o, "own_reaction", json_string(m->own_reaction));
+	if (m->outgoing) {
 		json_object_set_new(o, "state", json_string(state[m->state]));
 		json_object_set_new(o, "delivered", json_boolean(m->delivered));
 		json_object_set_new(o, "read", json_boolean(m->read));
 		if (group_is(m->peer))
 			set_readers(o, m);
 	}
-	if (m->end_ms)
-		json_object_set_new(o, "vanishes", json_integer((json_int_t)m->end_ms));
+	if (m->expires_ms)
+		json_object_set_new(o, "expires", json_integer((json_int_t)m->expires_ms));
 	if (m->problem[0])
 		json_object_set_new(o, "problem", json_string(m->problem));
 	if (m->n_files && !m->deleted)

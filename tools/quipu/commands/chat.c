@@ -1,6 +1,8 @@
-/* chat: a conversation, line by line.  On a terminal the typed line is replaced by
- * the message with its tick once it is acknowledged, and the last line says whether the
- * other one is here, or typing (tools/quipu/prompt.h); elsewhere lines just follow. */
+/* `quipu chat`: an interactive conversation in which each input line is a message.
+ *
+ * On a terminal, the typed line is replaced by the formatted message once the server has
+ * acknowledged it, and the prompt shows whether the peer is online or typing. Otherwise output
+ * is only appended. */
 #include "base/alloc.h"
 #include "base/proto/group_rules.h"
 #include "client/uv/rest.h"
@@ -20,72 +22,73 @@
 #include <string.h>
 #include <unistd.h>
 
-#define BACKLOG 20	     /* messages shown at the start, unless --count says */
-#define SLOW_MS 1500	     /* a message that waits longer is shown as waiting */
-#define TYPING_S 8	     /* somebody who types is told to type so long; then it is said */
-#define TYPING_EVERY_MS 5000 /* again, if it is still so */
+#define BACKLOG 20		/* messages shown at startup without --count */
+#define SLOW_SEND_MS 1500	/* wait for an ack before showing a notice */
+#define TYPING_TTL_S 8		/* lifetime of a typing indicator */
+#define TYPING_INTERVAL_MS 5000 /* interval at which the indicator is refreshed */
 
 struct chat {
 	struct app app;
 	const struct options *opt;
 	struct input in;
 	struct prompt prompt;
-	struct client_rest *rest; /* for the settings */
-	struct request ask;
-	uv_timer_t typed; /* the peer types until then */
-	uint64_t told_ms; /* when we said that we type */
-	uint64_t last_ms; /* when the peer was here */
-	bool here, typing, tell_typing;
-	struct exchange exchange;
-	struct people people;
+	struct client_rest *rest; /* fetches the account's settings */
+	struct request settings_request;
+	uv_timer_t typing_timer; /* expires the peer's typing indicator */
+	uint64_t typing_sent_ms; /* when we last sent a typing indicator */
+	uint64_t last_seen_ms;	 /* when the peer was last online */
+	bool online, typing, share_typing;
+	struct chat_files transfers;
+	struct chat_contacts contacts;
 	struct receipts receipts;
-	struct reading read;
-	struct book book;
-	uv_timer_t slow;
+	struct read_marker read_marker;
+	struct history history;
+	uv_timer_t slow_timer;
 	uint64_t peer;
-	bool asks;	  /* the peer is a stranger who was not answered */
-	bool pretty;	  /* a terminal that can move its cursor */
-	bool typed_shown; /* the last typed line stands right above */
-	bool reading, told_live, refused;
+	bool request_pending; /* the peer's message request has not been accepted */
+	bool interactive;     /* the terminal supports cursor movement */
+	bool can_erase_input; /* the last typed line is directly above the prompt */
+	bool input_active, was_connected, rejected;
 };
 
-static const char *who(const struct chat *c)
+static const char *peer_name(const struct chat *c)
 {
 	return profile_who(&c->app.profile, c->peer);
 }
 
-static void plain(struct chat *c)
+/* Records that other output follows the last typed line, so that line must not be erased. */
+static void keep_typed_line(struct chat *c)
 {
-	c->typed_shown = false;
+	c->can_erase_input = false;
 }
 
-static void put_notice(struct chat *c, const char *text)
+static void print_notice(struct chat *c, const char *text)
 {
-	plain(c);
+	keep_typed_line(c);
 	prompt_hide(&c->prompt);
 	printf("[%s]\n", text);
 	fflush(stdout);
 	prompt_show(&c->prompt);
 }
 
-static void notice(struct chat *c, const char *text)
+static void show_notice(struct chat *c, const char *text)
 {
 	if (!c->opt->json && !c->opt->quiet)
-		put_notice(c, text);
+		print_notice(c, text);
 }
 
-/* On stderr it would tear the line that is being typed. */
-static void on_tell(struct app *a, const char *text)
+/* Prints above the prompt if there is one, because stderr output would garble the input line. */
+static void on_app_notice(struct app *a, const char *text)
 {
 	struct chat *c = a->arg;
 
 	if (c->prompt.open)
-		put_notice(c, text);
+		print_notice(c, text);
 	else
 		fprintf(stderr, "quipu: %s\n", text);
 }
 
-static void show(struct chat *c, const struct msg *m)
+static void show_message(struct chat *c, const struct msg *m)
 {
 	prompt_hide(&c->prompt);
 	if (c->opt->json)
@@ -96,35 +99,35 @@ static void show(struct chat *c, const struct msg *m)
 	prompt_show(&c->prompt);
 }
 
-/* ---- the other side --------------------------------------------------------- */
+/* ---- Presence and typing indicators ------------------------------------------------------ */
 
-static void status(struct chat *c)
+static void update_status(struct chat *c)
 {
 	char text[96] = "", at[24];
 
 	if (c->typing) {
-		snprintf(text, sizeof text, "%s is typing", who(c));
-	} else if (c->here) {
-		snprintf(text, sizeof text, "%s is here", who(c));
-	} else if (c->last_ms) {
-		view_time(at, c->last_ms);
-		snprintf(text, sizeof text, "%s was here %s", who(c), at);
+		snprintf(text, sizeof text, "%s is typing", peer_name(c));
+	} else if (c->online) {
+		snprintf(text, sizeof text, "%s is online", peer_name(c));
+	} else if (c->last_seen_ms) {
+		view_time(at, c->last_seen_ms);
+		snprintf(text, sizeof text, "%s last seen %s", peer_name(c), at);
 	}
 	if (c->prompt.open)
-		prompt_status(&c->prompt, text);
+		prompt_set_status(&c->prompt, text);
 	else if (*text && !c->typing && !c->opt->json && isatty(1))
-		notice(c, text);
+		show_notice(c, text);
 }
 
-static void on_typed(uv_timer_t *t)
+static void on_typing_expired(uv_timer_t *t)
 {
 	struct chat *c = t->data;
 
 	c->typing = false;
-	status(c);
+	update_status(c);
 }
 
-static void on_hint(struct chat *c, const struct client_hint *h)
+static void on_ephemeral_signal(struct chat *c, const struct client_hint *h)
 {
 	bool typing = strcmp(h->kind, "typing") == 0 && !h->group;
 
@@ -139,12 +142,12 @@ static void on_hint(struct chat *c, const struct client_hint *h)
 		return;
 	if (typing) {
 		c->typing = true;
-		uv_timer_start(&c->typed, on_typed, h->ttl_s * 1000, 0);
+		uv_timer_start(&c->typing_timer, on_typing_expired, h->ttl_s * 1000, 0);
 	} else {
-		c->here = h->here;
-		c->last_ms = h->last_ms;
+		c->online = h->here;
+		c->last_seen_ms = h->last_ms;
 	}
-	status(c);
+	update_status(c);
 }
 
 static void on_typing(void *arg)
@@ -152,29 +155,30 @@ static void on_typing(void *arg)
 	struct chat *c = arg;
 	uint64_t now = uv_now(&c->app.loop);
 
-	/* A stranger does not learn that he is being read. */
-	if (!c->tell_typing || c->asks || (c->told_ms && now < c->told_ms + TYPING_EVERY_MS))
+	/* The sender of a pending message request must not learn that it was seen. */
+	if (!c->share_typing || c->request_pending ||
+	    (c->typing_sent_ms && now < c->typing_sent_ms + TYPING_INTERVAL_MS))
 		return;
-	c->told_ms = now;
-	client_signal(c->app.client, c->peer, "typing", TYPING_S);
+	c->typing_sent_ms = now;
+	client_signal(c->app.client, c->peer, "typing", TYPING_TTL_S);
 	app_kick(&c->app);
 }
 
-/* Who does not show when he is here does not show what he does either. */
-static void on_settings(void *arg, const struct answer *a, const char *why)
+/* Typing indicators are sent only if the account shares its presence. */
+static void on_settings(void *arg, const struct answer *a, const char *error)
 {
 	struct chat *c = arg;
 	json_t *o = a && a->status == 200 ? json_loadb(answer_body(a), a->length, 0, NULL) : NULL;
 
-	(void)why;
-	c->tell_typing = json_is_true(json_object_get(o, "presence"));
+	(void)error;
+	c->share_typing = json_is_true(json_object_get(o, "presence"));
 	json_decref(o);
 	if (c->prompt.line.len)
 		on_typing(c);
 }
 
-/* A person is at this terminal: others may know, and he may know of others. */
-static void appear(struct chat *c)
+/* Subscribes to the peer's presence and, on an interactive terminal, publishes our own. */
+static void start_presence(struct chat *c)
 {
 	const struct profile *p = &c->app.profile;
 	struct err e;
@@ -185,61 +189,62 @@ static void appear(struct chat *c)
 	if (!c->prompt.open || c->opt->no_receipts)
 		return;
 	client_front(c->app.client, true);
-	c->ask = (struct request){ .method = "GET", .path = "/v1/settings", .token = p->token };
+	c->settings_request =
+		(struct request){ .method = "GET", .path = "/v1/settings", .token = p->token };
 	if (client_rest_open(&c->rest, &c->app.loop, p->gateways, p->n_gateways, p->ca, &e))
 		c->rest = NULL;
 	else
-		client_rest_call(c->rest, &c->ask, on_settings, c);
+		client_rest_call(c->rest, &c->settings_request, on_settings, c);
 }
 
-/* ---- from the engine ------------------------------------------------------ */
+/* ---- Engine events ----------------------------------------------------------------------- */
 
-static void maybe_done(struct chat *c)
+static void stop_if_done(struct chat *c)
 {
-	if (!c->reading)
-		reading_tell(&c->read);
-	if (!c->reading && client_outbox_len(c->app.client) == 0 && !c->people.busy &&
-	    exchange_waiting(&c->exchange) == 0)
-		app_leave(&c->app, c->refused ? APP_FAILED : APP_OK);
+	if (!c->input_active)
+		read_marker_flush(&c->read_marker);
+	if (!c->input_active && client_outbox_len(c->app.client) == 0 && !c->contacts.busy &&
+	    chat_files_pending(&c->transfers) == 0)
+		app_stop(&c->app, c->rejected ? APP_FAILED : APP_OK);
 }
 
 static void on_settled(struct chat *c, const struct client_settled *d)
 {
 	struct store_op op = { .kind = STORE_SETTLE, .settle = *d };
-	struct msg *m = book_own(&c->book, d->mid);
+	struct msg *m = history_find_outgoing(&c->history, d->mid);
 
-	book_add(&c->book, &op);
+	history_add(&c->history, &op);
 	if (!m || m->cls != CLASS_MESSAGE)
 		return;
-	c->refused |= m->state == MSG_REFUSED;
+	c->rejected |= m->state == MSG_REJECTED;
 	prompt_hide(&c->prompt);
-	if (c->pretty && c->typed_shown)
-		fputs("\033[A\033[2K", stdout); /* up, and the typed line away */
-	plain(c);
-	show(c, m);
+	if (c->interactive && c->can_erase_input)
+		fputs("\033[A\033[2K", stdout); /* move up and erase the typed line */
+	keep_typed_line(c);
+	show_message(c, m);
 }
 
-/* In a group people are told when the last one has read it, not each time. */
-static bool all_read(const struct chat *c, const struct msg *m)
+/* A group message is redisplayed only when all other members have read it. */
+static bool read_by_all(const struct chat *c, const struct msg *m)
 {
-	const struct groupstate *s = crypt_group(c->app.crypt, m->peer);
+	const struct groupstate *s = crypt_group(c->app.messenger, m->peer);
 
-	return m->peer == c->peer && s && msg_read_by(m) + 1 >= s->n;
+	return m->peer == c->peer && s && msg_read_count(m) + 1 >= s->n;
 }
 
-/* "✓✓ read: the text", for the newest message that the receipt names. */
+/* Redisplays the newest message that the receipt covers, with its new delivery status. */
 static void on_receipt(struct chat *c, const struct client_record *r)
 {
-	struct said said;
+	struct msg_content content;
 	struct msg *m;
 
-	said_read(&said, r->cls, r->form == CLIENT_PLAIN, r->body, r->body_len);
-	if (said.mids.n < 16)
+	msg_content_decode(&content, r->cls, r->form == CLIENT_PLAIN, r->body, r->body_len);
+	if (content.mids.n < 16)
 		return;
-	m = book_own(&c->book, said.mids.p + said.mids.n - 16);
-	if (!m || (group_is(m->peer) ? !c->opt->json && !all_read(c, m) : m->peer != r->from))
+	m = history_find_outgoing(&c->history, content.mids.p + content.mids.n - 16);
+	if (!m || (group_is(m->peer) ? !c->opt->json && !read_by_all(c, m) : m->peer != r->from))
 		return;
-	plain(c);
+	keep_typed_line(c);
 	prompt_hide(&c->prompt);
 	if (c->opt->json)
 		view_json(stdout, &c->app.profile, "ticks", m);
@@ -249,14 +254,14 @@ static void on_receipt(struct chat *c, const struct client_record *r)
 	prompt_show(&c->prompt);
 }
 
-/* Judged, which the server's word of it is not. */
-static void on_change(struct app *a, const struct groupchange *g)
+/* Displays a verified group change. The server's unverified event records are not displayed. */
+static void on_group_change(struct app *a, const struct groupchange *g)
 {
 	struct chat *c = a->arg;
 
 	if (g->group != c->peer || g->action == GROUPCHANGE_DEVICE)
 		return;
-	plain(c);
+	keep_typed_line(c);
 	prompt_hide(&c->prompt);
 	(c->opt->json ? view_change_json : view_change)(stdout, &a->profile, g,
 							clock_wall_ms(&clock_real));
@@ -264,31 +269,31 @@ static void on_change(struct app *a, const struct groupchange *g)
 	prompt_show(&c->prompt);
 }
 
-static bool muted(struct chat *c, uint64_t peer)
+static bool is_muted(struct chat *c, uint64_t peer)
 {
-	struct marks m;
+	struct conversation_state m;
 
-	marks_of(&m, crypt_shared(c->app.crypt), peer);
+	conversation_state_get(&m, crypt_shared(c->app.messenger), peer);
 	buf_release(&m.labels);
-	return m.muted_ms;
+	return m.muted_until_ms;
 }
 
-/* The peer may be a stranger: once is enough to know what to do. */
-static void maybe_asks(struct chat *c, const struct msg *m)
+/* Explains once how to respond to a message request from the peer. */
+static void explain_message_request(struct chat *c, const struct msg *m)
 {
-	if (c->asks || m->peer != c->peer || !view_asks(&c->app.profile, m))
+	if (c->request_pending || m->peer != c->peer || !view_is_request(&c->app.profile, m))
 		return;
-	c->asks = true;
-	notice(c, "a stranger: /accept NAME lets him in, and so does an answer; /block keeps "
-		  "him out");
+	c->request_pending = true;
+	show_notice(c, "Message request: reply or type /accept NAME to accept it, or /block to "
+		       "block the sender");
 }
 
-static void on_timer_set(struct chat *c)
+static void show_expiry_timer(struct chat *c)
 {
 	char text[160];
 
-	timer_text(text, sizeof text, crypt_timer(c->app.crypt, c->peer));
-	notice(c, text);
+	timer_format(text, sizeof text, crypt_timer(c->app.messenger, c->peer));
+	show_notice(c, text);
 }
 
 static void on_record(struct chat *c, const struct client_record *r)
@@ -296,40 +301,41 @@ static void on_record(struct chat *c, const struct client_record *r)
 	const struct msg *last;
 	struct msg m;
 
-	book_add_record(&c->book, r);
+	history_add_record(&c->history, r);
 	if (r->cls == CLASS_RECEIPT) {
 		on_receipt(c, r);
 		return;
 	}
-	view_of_record(&m, r);
+	msg_from_record(&m, r);
 	if (m.kind == CONTENT_TIMER && m.peer == c->peer)
-		on_timer_set(c);
+		show_expiry_timer(c);
 	if (r->cls != CLASS_MESSAGE)
 		return;
-	m.request = m.request && !book_wrote(&c->book, m.peer);
-	book_answered(&c->book, &m, c->app.profile.account);
-	last = c->book.msg[c->book.n - 1];
+	m.request = m.request && !history_has_sent_to(&c->history, m.peer);
+	history_link_reply(&c->history, &m, c->app.profile.account);
+	last = c->history.msg[c->history.n - 1];
 	if (memcmp(last->mid, m.mid, sizeof m.mid) == 0)
 		m.file_no = last->file_no;
 	if (!c->opt->no_receipts)
-		receipts_owe(&c->receipts, m.peer == c->peer ? RECEIPT_READ : RECEIPT_DELIVERED,
-			     &m);
-	reading_saw(&c->read, &m);
-	plain(c);
+		receipts_enqueue(&c->receipts, m.peer == c->peer ? RECEIPT_READ : RECEIPT_DELIVERED,
+				 &m);
+	read_marker_advance(&c->read_marker, &m);
+	keep_typed_line(c);
 	if (m.peer == c->peer && c->typing) {
-		uv_timer_stop(&c->typed);
-		on_typed(&c->typed);
+		uv_timer_stop(&c->typing_timer);
+		on_typing_expired(&c->typing_timer);
 	}
 	if (m.peer == c->peer || c->opt->json) {
-		show(c, &m);
-		maybe_asks(c, &m);
-	} else if (!c->opt->quiet && !muted(c, m.peer)) {
+		show_message(c, &m);
+		explain_message_request(c, &m);
+	} else if (!c->opt->quiet && !is_muted(c, m.peer)) {
 		char text[PROFILE_NAME_MAX + 64];
 
-		snprintf(text, sizeof text, "%s %s; `quipu history` shows it",
+		snprintf(text, sizeof text, "%s %s; see `quipu history`",
 			 profile_who(&c->app.profile, r->from),
-			 view_asks(&c->app.profile, &m) ? "asks to write to you" : "wrote");
-		notice(c, text);
+			 view_is_request(&c->app.profile, &m) ? "sent a message request" :
+								"sent a message");
+		show_notice(c, text);
 	}
 }
 
@@ -343,41 +349,41 @@ static void on_event(struct app *a, const struct client_event *ev)
 		break;
 	case CLIENT_EV_SETTLED:
 		on_settled(c, ev->settled);
-		maybe_done(c);
+		stop_if_done(c);
 		break;
 	case CLIENT_EV_HOLE:
-		notice(c, "some messages are gone");
+		show_notice(c, "Some messages are no longer available on the server");
 		break;
 	case CLIENT_EV_STATE:
 		if (ev->state == CLIENT_LIVE)
-			notice(c, c->told_live ? "connected again" : "connected");
-		c->told_live |= ev->state == CLIENT_LIVE;
+			show_notice(c, c->was_connected ? "reconnected" : "connected");
+		c->was_connected |= ev->state == CLIENT_LIVE;
 		break;
 	case CLIENT_EV_HINT:
-		on_hint(c, ev->hint);
+		on_ephemeral_signal(c, ev->hint);
 		break;
 	default:
 		break;
 	}
 }
 
-/* ---- from the person ------------------------------------------------------ */
+/* ---- Slow sends -------------------------------------------------------------------------- */
 
-static void on_slow(uv_timer_t *t)
+static void on_slow_send(uv_timer_t *t)
 {
 	struct chat *c = t->data;
 
 	if (client_outbox_len(c->app.client) && !c->opt->json)
-		notice(c, client_state(c->app.client) < CLIENT_CATCHUP ?
-				  "not connected; kept, and sent later" :
-				  "waiting for the server");
+		show_notice(c, client_state(c->app.client) < CLIENT_CATCHUP ?
+				       "not connected; messages will be sent after reconnecting" :
+				       "waiting for the server");
 }
 
-/* ---- files ------------------------------------------------------------------ */
+/* ---- File and contact commands ----------------------------------------------------------- */
 
 static void on_file_notice(void *arg, const char *text)
 {
-	notice(arg, text);
+	show_notice(arg, text);
 }
 
 static void on_file_status(void *arg, const char *text)
@@ -385,90 +391,91 @@ static void on_file_status(void *arg, const char *text)
 	struct chat *c = arg;
 
 	if (!*text)
-		status(c);
+		update_status(c);
 	else if (c->prompt.open)
-		prompt_status(&c->prompt, text);
+		prompt_set_status(&c->prompt, text);
 }
 
 static void on_file_sent(void *arg, const struct shipment *s, uint64_t seq)
 {
-	static struct said said;
+	static struct msg_content content;
 	struct chat *c = arg;
 	unsigned i;
 
-	said.kind = CONTENT_TEXT;
-	said.text = s->text;
-	said.n_files = s->n;
+	content.kind = CONTENT_TEXT;
+	content.text = s->text;
+	content.n_files = s->n;
 	for (i = 0; i < s->n; i++)
-		said.files[i] = s->file[i].a;
-	book_add_own(&c->book, s->mid, s->to, seq, &said);
+		content.files[i] = s->file[i].a;
+	history_add_outgoing(&c->history, s->mid, s->to, seq, &content);
 }
 
 static void on_file_idle(void *arg)
 {
-	maybe_done(arg);
+	stop_if_done(arg);
 }
 
-static void on_people(void *arg)
+static void on_contact_updated(void *arg)
 {
 	struct chat *c = arg;
 
-	c->asks = c->asks && c->people.to != STANDING_ACCEPTED;
-	maybe_done(c);
+	c->request_pending = c->request_pending &&
+			     c->contacts.new_status != CONTACT_STATUS_ACCEPTED;
+	stop_if_done(c);
 }
 
-static int open_exchange(struct chat *c)
+static int open_slash_commands(struct chat *c)
 {
-	struct exchange *x = &c->exchange;
+	struct chat_files *x = &c->transfers;
 
 	x->peer = c->peer;
-	x->book = &c->book;
+	x->history = &c->history;
 	x->notice = on_file_notice;
 	x->status = on_file_status;
 	x->sent = on_file_sent;
 	x->idle = on_file_idle;
 	x->arg = c;
-	c->people = (struct people){
-		.app = &c->app, .notice = on_file_notice, .done = on_people, .arg = c
+	c->contacts = (struct chat_contacts){
+		.app = &c->app, .notice = on_file_notice, .done = on_contact_updated, .arg = c
 	};
-	return exchange_open(x, &c->app);
+	return chat_files_open(x, &c->app);
 }
 
-/* ---- texts ------------------------------------------------------------------ */
+/* ---- User input -------------------------------------------------------------------------- */
 
-static void say(struct chat *c, const char *text, size_t n)
+static void send_text(struct chat *c, const char *text, size_t n)
 {
-	struct said said = { 0 };
+	struct msg_content content = { 0 };
 	uint8_t mid[16];
 	uint64_t seq;
 	struct err e;
 
 	rand_fill(&rand_real, mid, sizeof mid);
-	if (app_say(&c->app, c->peer, text, n, mid, &seq, &e)) {
-		app_fault(&c->app, "send", "%s", e.msg);
+	if (app_send_text(&c->app, c->peer, text, n, mid, &seq, &e)) {
+		app_report_error(&c->app, "send", "%s", e.msg);
 		return;
 	}
-	c->asks = false;
-	said.kind = CONTENT_TEXT;
-	said.plain = c->opt->plain;
-	said.text = span_of(text, n);
-	book_add_own(&c->book, mid, c->peer, seq, &said);
-	uv_timer_start(&c->slow, on_slow, SLOW_MS, 0);
+	c->request_pending = false;
+	content.kind = CONTENT_TEXT;
+	content.plain = c->opt->plain;
+	content.text = span_of(text, n);
+	history_add_outgoing(&c->history, mid, c->peer, seq, &content);
+	uv_timer_start(&c->slow_timer, on_slow_send, SLOW_SEND_MS, 0);
 }
 
-static void command(struct chat *c, const char *line)
+static void run_slash_command(struct chat *c, const char *line)
 {
 	if (strcmp(line, "/quit") == 0 || strcmp(line, "/q") == 0)
-		app_leave(&c->app, APP_OK);
-	else if (strcmp(line, "/who") == 0)
-		notice(c, client_state_name(client_state(c->app.client)));
-	else if (!exchange_command(&c->exchange, line) &&
-		 !people_command(&c->people, c->peer, line))
-		notice(c, "/file PATH sends a file (/file --original PATH with all that it says "
-			  "of place and time), /get NUMBER fetches one; /block, /unblock and "
-			  "/accept NAME say whether you want to hear from the other; /quit leaves, "
-			  "/who says whether you are connected; a line that begins with // "
-			  "is sent with one /");
+		app_stop(&c->app, APP_OK);
+	else if (strcmp(line, "/status") == 0)
+		show_notice(c, client_state_name(client_state(c->app.client)));
+	else if (!chat_files_command(&c->transfers, line) &&
+		 !chat_contacts_command(&c->contacts, c->peer, line))
+		show_notice(c,
+			    "Commands: /file [--original] PATH sends a file, /get [NUMBER] "
+			    "downloads one, /accept NAME accepts a message request, /block and "
+			    "/unblock apply to this contact, /status shows the connection state, "
+			    "/quit exits. Type // to start a message with a slash");
 }
 
 static void on_line(void *arg, char *line, size_t n)
@@ -476,45 +483,46 @@ static void on_line(void *arg, char *line, size_t n)
 	struct chat *c = arg;
 
 	if (!line) {
-		c->reading = false;
+		c->input_active = false;
 	} else if (line[0] == '/' && line[1] != '/') {
-		command(c, line);
+		run_slash_command(c, line);
 	} else if (n) {
-		c->typed_shown = true;
-		c->told_ms = 0; /* what comes next is typed anew */
-		say(c, line[0] == '/' ? line + 1 : line, line[0] == '/' ? n - 1 : n);
+		c->can_erase_input = true;
+		c->typing_sent_ms = 0; /* the next keystroke sends a new indicator */
+		send_text(c, line[0] == '/' ? line + 1 : line, line[0] == '/' ? n - 1 : n);
 	}
 	app_kick(&c->app);
-	maybe_done(c);
+	stop_if_done(c);
 }
 
-/* ---- the command ---------------------------------------------------------- */
+/* ---- Startup ----------------------------------------------------------------------------- */
 
-/* The last messages with this person; that they are read now is told once. */
-static void backlog(struct chat *c)
+/* Prints the conversation's latest messages and queues the read receipts not yet sent. */
+static void show_backlog(struct chat *c)
 {
 	uint64_t max = c->opt->count ? c->opt->count : BACKLOG, n = 0;
 	size_t i, from = 0;
 
-	book_sort(&c->book, c->app.profile.account);
-	for (i = c->book.n; i && n < max; i--) {
-		const struct msg *m = c->book.msg[i - 1];
+	history_sort(&c->history, c->app.profile.account);
+	for (i = c->history.n; i && n < max; i--) {
+		const struct msg *m = c->history.msg[i - 1];
 
-		n += m->peer == c->peer && (m->cls == CLASS_MESSAGE || m->news);
+		n += m->peer == c->peer && (m->cls == CLASS_MESSAGE || m->is_group_change);
 		from = i - 1;
 	}
-	for (i = from; i < c->book.n; i++) {
-		const struct msg *m = c->book.msg[i];
+	for (i = from; i < c->history.n; i++) {
+		const struct msg *m = c->history.msg[i];
 
-		if (m->peer != c->peer || (m->cls != CLASS_MESSAGE && !m->news))
+		if (m->peer != c->peer || (m->cls != CLASS_MESSAGE && !m->is_group_change))
 			continue;
-		show(c, m);
-		reading_saw(&c->read, m);
-		if (!m->mine && !m->news && !c->opt->no_receipts && !book_told(&c->book, m->mid))
-			receipts_owe(&c->receipts, RECEIPT_READ, m);
+		show_message(c, m);
+		read_marker_advance(&c->read_marker, m);
+		if (!m->outgoing && !m->is_group_change && !c->opt->no_receipts &&
+		    !history_read_receipt_sent(&c->history, m->mid))
+			receipts_enqueue(&c->receipts, RECEIPT_READ, m);
 	}
-	for (i = from; i < c->book.n; i++)
-		maybe_asks(c, c->book.msg[i]);
+	for (i = from; i < c->history.n; i++)
+		explain_message_request(c, c->history.msg[i]);
 }
 
 int cmd_chat(const struct options *o, int argc, char **argv)
@@ -527,50 +535,54 @@ int cmd_chat(const struct options *o, int argc, char **argv)
 
 	c.opt = o;
 	if (argc != 2)
-		return app_usage("chat takes one WHO");
+		return app_usage("usage: quipu chat CHAT");
 	rv = app_open(&c.app, o, on_event, &c);
 	if (rv)
 		return rv;
-	c.app.tell = on_tell;
-	c.app.group_changed = on_change;
-	book_init(&c.book, c.app.vault);
-	c.pretty = !o->json && isatty(0) && isatty(1) && term && strcmp(term, "dumb");
+	c.app.notice = on_app_notice;
+	c.app.group_changed = on_group_change;
+	history_init(&c.history, c.app.vault);
+	c.interactive = !o->json && isatty(0) && isatty(1) && term && strcmp(term, "dumb");
 	if (profile_contact(&c.app.profile, argv[1], &c.peer, &e) ||
-	    book_load(&c.book, &c.app.profile, &e)) {
+	    history_load(&c.history, &c.app.profile, &e)) {
 		c.app.status = app_fail(o, "not-found", "%s", e.msg);
-	} else if (!(c.app.status = open_exchange(&c))) {
-		receipts_open(&c.receipts, &c.app, &c.book);
-		reading_open(&c.read, &c.app, c.peer);
-		if (crypt_timer(c.app.crypt, c.peer))
-			on_timer_set(&c);
-		uv_timer_init(&c.app.loop, &c.slow);
-		c.slow.data = &c;
-		uv_timer_init(&c.app.loop, &c.typed);
-		c.typed.data = &c;
-		backlog(&c);
+	} else if (!(c.app.status = open_slash_commands(&c))) {
+		receipts_open(&c.receipts, &c.app, &c.history);
+		read_marker_open(&c.read_marker, &c.app, c.peer);
+		if (crypt_timer(c.app.messenger, c.peer))
+			show_expiry_timer(&c);
+		uv_timer_init(&c.app.loop, &c.slow_timer);
+		c.slow_timer.data = &c;
+		uv_timer_init(&c.app.loop, &c.typing_timer);
+		c.typing_timer.data = &c;
+		show_backlog(&c);
 		if (!o->json && !o->quiet && isatty(1))
-			printf("[%s with %s; a line is a message, /quit leaves]\n",
-			       c.app.profile.name, who(&c));
+			printf("[%s, chatting with %s. Press Enter to send, /help for "
+			       "commands, /quit to exit]\n",
+			       c.app.profile.name, peer_name(&c));
 		fflush(stdout);
-		c.reading = true;
-		if (!c.pretty || !prompt_open(&c.prompt, &c.app.loop, on_line, on_typing, &c))
+		c.input_active = true;
+		if (!c.interactive || !prompt_open(&c.prompt, &c.app.loop, on_line, on_typing, &c))
 			input_open(&c.in, &c.app.loop, false, on_line, &c);
-		appear(&c);
+		start_presence(&c);
 		app_run(&c.app);
 		prompt_close(&c.prompt);
 		if (c.rest)
 			client_rest_close(c.rest, NULL, NULL);
-		people_close(&c.people);
+		chat_contacts_close(&c.contacts);
 	}
-	waiting = client_outbox_len(c.app.client) + files_waiting(&c.exchange.files) -
-		  files_unsealed(&c.exchange.files);
+	waiting = client_outbox_len(c.app.client) + files_pending(&c.transfers.files) -
+		  files_unsaved(&c.transfers.files);
 	if (waiting && !o->quiet)
-		fprintf(stderr, "quipu: %zu not acknowledged yet; kept in the outbox\n", waiting);
-	if (c.read.app)
-		reading_tell(&c.read); /* it goes out with the next run */
-	exchange_close(&c.exchange);
+		fprintf(stderr,
+			"quipu: %zu not acknowledged yet; kept in the outbox (retry with "
+			"`quipu flush`)\n",
+			waiting);
+	if (c.read_marker.app)
+		read_marker_flush(&c.read_marker); /* the next run sends it from the outbox */
+	chat_files_close(&c.transfers);
 	receipts_release(&c.receipts);
-	book_release(&c.book);
+	history_release(&c.history);
 	app_close(&c.app);
 	input_release(&c.in);
 	return c.app.status;

@@ -1,5 +1,5 @@
-/* accept, block, unblock: as verbs, which work beside a chat that runs, and as commands
- * inside of one. */
+/* `quipu accept`, `block` and `unblock`, and the equivalent commands inside a chat. They work
+ * while another process has the device store locked. */
 #include "tools/quipu/commands/contacts.h"
 #include "tools/lib/rest_sync.h"
 #include "tools/lib/table.h"
@@ -10,28 +10,29 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* `path` has to live as long as the request. */
-static struct request ask(char path[40], const struct profile *p, uint64_t who, enum standing to)
+/* Builds the request that sets a contact's status. `path` must outlive the request. */
+static struct request build_request(char path[40], const struct profile *p, uint64_t account,
+				    enum contact_status new_status)
 {
 	static const char *const body[] = { NULL, "{\"accepted\":true}", "{\"blocked\":true}" };
 
-	snprintf(path, 40, "/v1/contacts/%016" PRIx64, who);
-	return (struct request){ .method = to ? "PUT" : "DELETE",
+	snprintf(path, 40, "/v1/contacts/%016" PRIx64, account);
+	return (struct request){ .method = new_status ? "PUT" : "DELETE",
 				 .path = path,
 				 .token = p->token,
-				 .body = body[to],
-				 .body_len = to ? strlen(body[to]) : 0 };
+				 .body = body[new_status],
+				 .body_len = new_status ? strlen(body[new_status]) : 0 };
 }
 
-/* A contact whom we let in again is no stranger. */
-static enum standing unblocked(const struct profile *p, uint64_t who)
+/* An unblocked account returns to being accepted if the profile has a name for it. */
+static enum contact_status status_after_unblock(const struct profile *p, uint64_t account)
 {
-	return profile_knows(p, who) ? STANDING_ACCEPTED : STANDING_STRANGER;
+	return profile_knows(p, account) ? CONTACT_STATUS_ACCEPTED : CONTACT_STATUS_NONE;
 }
 
-/* ---- the profile's copy ---------------------------------------------------- */
+/* ---- Cached block list ------------------------------------------------------------------- */
 
-static size_t place(const struct profile *p, uint64_t account)
+static size_t find_blocked_index(const struct profile *p, uint64_t account)
 {
 	const json_t *list = json_object_get(p->json, "blocked");
 	size_t i, n = json_array_size(list);
@@ -46,47 +47,48 @@ static size_t place(const struct profile *p, uint64_t account)
 	return SIZE_MAX;
 }
 
-bool people_blocked(const struct profile *p, uint64_t account)
+bool contacts_is_blocked(const struct profile *p, uint64_t account)
 {
-	return place(p, account) != SIZE_MAX;
+	return find_blocked_index(p, account) != SIZE_MAX;
 }
 
-/* With the name of a contact, if it is a new one. */
-static int keep(struct profile *p, uint64_t who, enum standing is, const char *name, struct err *e)
+/* Saves the account's status in the profile, and its name unless `name` is NULL. */
+static int save_status(struct profile *p, uint64_t account, enum contact_status status,
+		       const char *name, struct err *e)
 {
 	size_t at;
 	int rv = 0;
 
 	profile_reread(p);
-	at = place(p, who);
+	at = find_blocked_index(p, account);
 	if (!json_is_array(json_object_get(p->json, "blocked")))
 		json_object_set_new(p->json, "blocked", json_array());
-	if (at != SIZE_MAX && is != STANDING_BLOCKED)
+	if (at != SIZE_MAX && status != CONTACT_STATUS_BLOCKED)
 		json_array_remove(json_object_get(p->json, "blocked"), at);
-	if (at == SIZE_MAX && is == STANDING_BLOCKED)
-		json_array_append_new(json_object_get(p->json, "blocked"), view_id(who));
+	if (at == SIZE_MAX && status == CONTACT_STATUS_BLOCKED)
+		json_array_append_new(json_object_get(p->json, "blocked"), view_id(account));
 	if (name)
-		rv = rooms_make_way(p, name, who, e);
+		rv = groups_claim_contact_name(p, name, account, e);
 	return rv ? rv : profile_save(p, e);
 }
 
-/* The whole profile as it is by now.  A chat beside us, which has the device, may have renewed
- * its token: the secret that we began with is good for nothing any more. */
-static int reload(struct app *a, struct err *e)
+/* Reloads the profile before it is modified. A concurrent `quipu chat` may have renewed the
+ * token, and saving our copy would restore a refresh secret that is no longer valid. */
+static int reload_profile(struct app *a, struct err *e)
 {
-	struct profile now;
-	int rv = profile_load(&now, a->opt->home, e);
+	struct profile current;
+	int rv = profile_load(&current, a->opt->home, e);
 
 	if (!rv) {
 		profile_release(&a->profile);
-		a->profile = now;
+		a->profile = current;
 	}
 	return rv;
 }
 
-int people_learn(struct app *a)
+int contacts_fetch_blocked(struct app *a)
 {
-	const struct once once = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
+	const struct once server = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
 	const struct request r = { .method = "GET",
 				   .path = "/v1/contacts",
 				   .token = a->profile.token };
@@ -95,7 +97,7 @@ int people_learn(struct app *a)
 	struct err e;
 	size_t i;
 
-	if (once_call(&once, &r, &status, &o, &e)) {
+	if (once_call(&server, &r, &status, &o, &e)) {
 		json_decref(list);
 		return app_fail(a->opt, "contacts", "%s", e.msg);
 	}
@@ -103,7 +105,7 @@ int people_learn(struct app *a)
 		if (json_is_true(json_object_get(v, "blocked")))
 			json_array_append(list, json_object_get(v, "account"));
 	json_decref(o);
-	if (reload(a, &e)) {
+	if (reload_profile(a, &e)) {
 		json_decref(list);
 		return app_fail(a->opt, "profile", "%s", e.msg);
 	}
@@ -115,104 +117,110 @@ int people_learn(struct app *a)
 	return profile_save(&a->profile, &e) ? app_fail(a->opt, "profile", "%s", e.msg) : APP_OK;
 }
 
-/* ---- the verbs -------------------------------------------------------------- */
+/* ---- Commands ---------------------------------------------------------------------------- */
 
-static const char *const standing[] = { "stranger", "accepted", "blocked" };
+static const char *const status_names[] = { "none", "accepted", "blocked" };
 
-/* `chat`: where it is said; NULL: on stdout. */
-static void tell(const struct app *a, uint64_t who, enum standing is, struct people *chat)
+/* Displays an account's status in `chat`, or on stdout if `chat` is NULL. */
+static void show_status(const struct app *a, uint64_t account, enum contact_status status,
+			struct chat_contacts *chat)
 {
 	static const char *const text[] = {
-		"is a stranger again: a first message is a question to you",
-		"may write to you",
-		"is blocked: you see nothing that comes from there, and nobody tells",
+		"is unblocked. New messages will arrive as message requests.",
+		"can now message you.",
+		"is blocked. You will not receive their messages, and they will not "
+		"be notified.",
 	};
-	const char *name = profile_who(&a->profile, who);
+	const char *name = profile_who(&a->profile, account);
 	char line[200];
 
-	snprintf(line, sizeof line, "%s %s", name, text[is]);
+	snprintf(line, sizeof line, "%s %s", name, text[status]);
 	if (a->opt->json)
-		view_print_json(stdout,
-				json_pack("{s:s,s:o,s:s,s:s}", "event", "standing", "account",
-					  view_id(who), "name", name, "is", standing[is]));
+		view_print_json(stdout, json_pack("{s:s,s:o,s:s,s:s}", "event", "contact",
+						  "account", view_id(account), "name", name,
+						  "status", status_names[status]));
 	else if (chat)
 		chat->notice(chat->arg, line);
 	else
 		puts(line);
 }
 
-static int of_whom(const struct app *a, const char *who, uint64_t *id)
+static int resolve_contact(const struct app *a, const char *name, uint64_t *id)
 {
 	struct err e;
 
-	if (profile_contact(&a->profile, who, id, &e))
+	if (profile_contact(&a->profile, name, id, &e))
 		return app_fail(a->opt, "not-found", "%s", e.msg);
 	if (group_is(*id))
-		return app_usage("%s is a group: `quipu group leave` ends it for you", who);
-	return *id == a->profile.account ? app_usage("that is you") : APP_OK;
+		return app_usage("%s is a group; use `quipu group leave` to stop receiving its "
+				 "messages",
+				 name);
+	return *id == a->profile.account ? app_usage("cannot accept or block your own account") :
+					   APP_OK;
 }
 
-static int update_server(struct app *a, uint64_t who, enum standing to)
+static int update_server(struct app *a, uint64_t account, enum contact_status new_status)
 {
-	const struct once once = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
+	const struct once server = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
 	char path[40];
-	const struct request r = ask(path, &a->profile, who, to);
+	const struct request r = build_request(path, &a->profile, account, new_status);
 	unsigned status;
 	struct err e;
-	json_t *none;
+	json_t *response;
 
-	if (once_call(&once, &r, &status, &none, &e))
+	if (once_call(&server, &r, &status, &response, &e))
 		return app_fail(a->opt, "contacts", "%s", e.msg);
-	json_decref(none);
+	json_decref(response);
 	return APP_OK;
 }
 
-int people_accept_unless_blocked(const struct options *o, uint64_t account)
+int contacts_accept_unless_blocked(const struct options *o, uint64_t account)
 {
 	struct app a;
-	int rv = app_signed_in(&a, o);
+	int rv = app_load_authenticated(&a, o);
 
 	if (rv)
 		return rv;
-	rv = people_learn(&a);
-	if (!rv && account != a.profile.account && !people_blocked(&a.profile, account))
-		rv = update_server(&a, account, STANDING_ACCEPTED);
+	rv = contacts_fetch_blocked(&a);
+	if (!rv && account != a.profile.account && !contacts_is_blocked(&a.profile, account))
+		rv = update_server(&a, account, CONTACT_STATUS_ACCEPTED);
 	app_release(&a);
 	return rv;
 }
 
-static int make(struct app *a, uint64_t who, enum standing to, const char *name)
+static int set_status(struct app *a, uint64_t account, enum contact_status new_status,
+		      const char *name)
 {
 	struct err e;
-	int rv = update_server(a, who, to);
+	int rv = update_server(a, account, new_status);
 
 	if (rv)
 		return rv;
-	if (reload(a, &e) || keep(&a->profile, who, to, name, &e))
+	if (reload_profile(a, &e) || save_status(&a->profile, account, new_status, name, &e))
 		return app_fail(a->opt, "profile", "%s", e.msg);
-	tell(a, who, to, NULL);
+	show_status(a, account, new_status, NULL);
 	return APP_OK;
 }
 
 int cmd_accept(const struct options *o, int argc, char **argv)
 {
 	const char *name = argc == 3 ? argv[2] : NULL;
-	uint64_t who;
+	uint64_t account;
 	struct app a;
 	int rv;
 
 	if (argc != 2 && argc != 3)
-		return app_usage("accept takes WHO, and the name that you give a stranger");
+		return app_usage("usage: quipu accept CONTACT [NAME]");
 	if (name && !person_name_ok(name))
-		return app_usage("\"%s\": a name has letters, digits, dashes, dots", name);
-	rv = app_signed_in(&a, o);
+		return app_usage("invalid name \"%s\": use letters, digits, dashes and dots", name);
+	rv = app_load_authenticated(&a, o);
 	if (rv)
 		return rv;
-	rv = of_whom(&a, argv[1], &who);
-	if (!rv && !name && !profile_knows(&a.profile, who))
-		rv = app_usage("how do you call them?  quipu accept %s NAME", argv[1]);
+	rv = resolve_contact(&a, argv[1], &account);
+	if (!rv && !name && !profile_knows(&a.profile, account))
+		rv = app_usage("a new contact needs a name: quipu accept %s NAME", argv[1]);
 	if (!rv)
-		rv = make(&a, who, STANDING_ACCEPTED, name);
+		rv = set_status(&a, account, CONTACT_STATUS_ACCEPTED, name);
 	app_release(&a);
 	return rv;
 }
@@ -222,143 +230,147 @@ static int show_blocked(struct app *a)
 	const json_t *list;
 	struct table t;
 	size_t i, n;
-	int rv = people_learn(a);
+	int rv = contacts_fetch_blocked(a);
 
 	if (rv)
 		return rv;
 	list = json_object_get(a->profile.json, "blocked");
 	n = json_array_size(list);
-	table_init(&t, "who account");
+	table_init(&t, "name account");
 	for (i = 0; i < n; i++) {
 		const char *id = json_string_value(json_array_get(list, i));
-		uint64_t who;
+		uint64_t account;
 
-		if (!id || !account_parse(id, &who))
+		if (!id || !account_parse(id, &account))
 			continue;
 		if (a->opt->json) {
-			tell(a, who, STANDING_BLOCKED, NULL);
+			show_status(a, account, CONTACT_STATUS_BLOCKED, NULL);
 			continue;
 		}
-		table_cell(&t, "%s", profile_who(&a->profile, who));
+		table_cell(&t, "%s", profile_who(&a->profile, account));
 		table_cell(&t, "%s", id);
 	}
 	if (!a->opt->json && n)
 		table_print(&t, stdout);
 	else if (!a->opt->json && !a->opt->quiet)
-		fputs("nobody is blocked\n", stderr);
+		fputs("No blocked contacts.\n", stderr);
 	table_drop(&t);
 	return APP_OK;
 }
 
 int cmd_block(const struct options *o, int argc, char **argv)
 {
-	uint64_t who;
+	uint64_t account;
 	struct app a;
 	int rv;
 
 	if (argc > 2)
-		return app_usage("block takes one WHO; without, it shows who is blocked");
-	rv = app_signed_in(&a, o);
+		return app_usage("usage: quipu block [CONTACT]");
+	rv = app_load_authenticated(&a, o);
 	if (rv)
 		return rv;
 	if (argc == 1)
 		rv = show_blocked(&a);
-	else if (!(rv = of_whom(&a, argv[1], &who)))
-		rv = make(&a, who, STANDING_BLOCKED, NULL);
+	else if (!(rv = resolve_contact(&a, argv[1], &account)))
+		rv = set_status(&a, account, CONTACT_STATUS_BLOCKED, NULL);
 	app_release(&a);
 	return rv;
 }
 
 int cmd_unblock(const struct options *o, int argc, char **argv)
 {
-	uint64_t who;
+	uint64_t account;
 	struct app a;
 	int rv;
 
 	if (argc != 2)
-		return app_usage("unblock takes WHO");
-	rv = app_signed_in(&a, o);
+		return app_usage("usage: quipu unblock CONTACT");
+	rv = app_load_authenticated(&a, o);
 	if (rv)
 		return rv;
-	rv = of_whom(&a, argv[1], &who);
+	rv = resolve_contact(&a, argv[1], &account);
 	if (!rv)
-		rv = make(&a, who, unblocked(&a.profile, who), NULL);
+		rv = set_status(&a, account, status_after_unblock(&a.profile, account), NULL);
 	app_release(&a);
 	return rv;
 }
 
-/* ---- in a chat --------------------------------------------------------------- */
+/* ---- Commands inside a chat -------------------------------------------------------------- */
 
-static void on_answer(void *arg, const struct answer *a, const char *why)
+static void on_response(void *arg, const struct answer *a, const char *error)
 {
-	struct people *p = arg;
+	struct chat_contacts *p = arg;
 	struct err e;
 
 	p->busy = false;
 	if (!a || a->status > 299)
-		app_fault(p->app, "contacts", "that did not work: %s",
-			  a ? "the server refused it" : why);
-	else if (keep(&p->app->profile, p->who, p->to, NULL, &e))
-		app_fault(p->app, "profile", "%s", e.msg);
+		app_report_error(p->app, "contacts", "cannot update the contact: %s",
+				 a ? "the server rejected the request" : error);
+	else if (save_status(&p->app->profile, p->account, p->new_status, NULL, &e))
+		app_report_error(p->app, "profile", "%s", e.msg);
 	else
-		tell(p->app, p->who, p->to, p);
+		show_status(p->app, p->account, p->new_status, p);
 	p->done(p->arg);
 }
 
-static void call(struct people *p, uint64_t who, enum standing to)
+static void start_update(struct chat_contacts *p, uint64_t account, enum contact_status new_status)
 {
-	const struct profile *me = &p->app->profile;
+	const struct profile *profile = &p->app->profile;
 	struct err e;
 
-	if (!p->rest &&
-	    client_rest_open(&p->rest, &p->app->loop, me->gateways, me->n_gateways, me->ca, &e)) {
+	if (!p->rest && client_rest_open(&p->rest, &p->app->loop, profile->gateways,
+					 profile->n_gateways, profile->ca, &e)) {
 		p->rest = NULL;
-		app_fault(p->app, "contacts", "that did not work: %s", e.msg);
+		app_report_error(p->app, "contacts", "cannot update the contact: %s", e.msg);
 		return;
 	}
-	p->r = ask(p->path, me, who, to);
-	if (!client_rest_call(p->rest, &p->r, on_answer, p)) {
-		p->notice(p->arg, "the server has not answered yet");
+	p->request = build_request(p->path, profile, account, new_status);
+	if (!client_rest_call(p->rest, &p->request, on_response, p)) {
+		p->notice(p->arg, "The previous command is still waiting for the server");
 		return;
 	}
-	p->who = who;
-	p->to = to;
+	p->account = account;
+	p->new_status = new_status;
 	p->busy = true;
 }
 
-static void accept_as(struct people *p, uint64_t peer, const char *name)
+static void accept_as(struct chat_contacts *p, uint64_t peer, const char *name)
 {
-	struct profile *me = &p->app->profile;
+	struct profile *profile = &p->app->profile;
 	struct err e;
 
-	if (!*name && !profile_knows(me, peer)) {
-		p->notice(p->arg, "how do you call them?  /accept NAME");
+	if (!*name && !profile_knows(profile, peer)) {
+		p->notice(p->arg, "A new contact needs a name: /accept NAME");
 		return;
 	}
-	profile_reread(me);
-	if (*name && (rooms_make_way(me, name, peer, &e) || profile_save(me, &e)))
-		app_fault(p->app, "name", "%s", e.msg);
+	profile_reread(profile);
+	if (*name &&
+	    (groups_claim_contact_name(profile, name, peer, &e) || profile_save(profile, &e)))
+		app_report_error(p->app, "name", "%s", e.msg);
 	else
-		call(p, peer, STANDING_ACCEPTED);
+		start_update(p, peer, CONTACT_STATUS_ACCEPTED);
 }
 
-bool people_command(struct people *p, uint64_t peer, const char *line)
+bool chat_contacts_command(struct chat_contacts *p, uint64_t peer, const char *line)
 {
 	bool accept = strcmp(line, "/accept") == 0 || strncmp(line, "/accept ", 8) == 0;
 
 	if (!accept && strcmp(line, "/block") && strcmp(line, "/unblock"))
 		return false;
 	if (group_is(peer) || peer == p->app->profile.account)
-		p->notice(p->arg, "that is for people; `quipu group leave` ends a group for you");
+		p->notice(p->arg,
+			  "This command applies only to contacts. To leave a group, run `quipu "
+			  "group leave`");
 	else if (accept)
 		accept_as(p, peer, line + 7 + strspn(line + 7, " "));
 	else
-		call(p, peer,
-		     line[1] == 'b' ? STANDING_BLOCKED : unblocked(&p->app->profile, peer));
+		start_update(p, peer,
+			     line[1] == 'b' ? CONTACT_STATUS_BLOCKED :
+					      status_after_unblock(&p->app->profile, peer));
 	return true;
 }
 
-void people_close(struct people *p)
+void chat_contacts_close(struct chat_contacts *p)
 {
 	if (p->rest)
 		client_rest_close(p->rest, NULL, NULL);

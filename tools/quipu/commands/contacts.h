@@ -1,40 +1,45 @@
-/* Who may write to this account: whoever it has accepted or written to; strangers ask;
- * whoever is blocked is not heard.  The account's shard keeps it, for all its devices
- * (docs/reference/protocol.md, "People").  The profile has a copy of who is blocked, for lists that
- * are shown without a connection. */
+/* Accepting and blocking other accounts.
+ *
+ * An account becomes a contact when the user accepts it or sends it a message. Messages from
+ * non-contacts arrive as message requests, and messages from blocked accounts are not
+ * delivered. The server stores this state for all of the user's devices. The profile caches the
+ * block list for offline use. */
 #ifndef QUIPU_TOOLS_QUIPU_COMMANDS_CONTACTS_H
 #define QUIPU_TOOLS_QUIPU_COMMANDS_CONTACTS_H
 
 #include "client/uv/rest.h"
 #include "tools/quipu/app.h"
 
-enum standing { STANDING_STRANGER, STANDING_ACCEPTED, STANDING_BLOCKED };
+enum contact_status { CONTACT_STATUS_NONE, CONTACT_STATUS_ACCEPTED, CONTACT_STATUS_BLOCKED };
 
-/* As the profile knows it. */
-bool people_blocked(const struct profile *p, uint64_t account);
-/* Ask the server who is blocked, and keep it in the profile. */
-int people_learn(struct app *a);
+/* Returns true if `account` is in the profile's cached block list. */
+bool contacts_is_blocked(const struct profile *p, uint64_t account);
 
-/* In a chat: /accept [NAME], /block, /unblock. */
-struct people {
+/* Fetches the block list and saves it in the profile. Returns an APP_* exit status. */
+int contacts_fetch_blocked(struct app *a);
+
+/* State of the /accept, /block and /unblock commands of an interactive chat. */
+struct chat_contacts {
 	struct app *app;
-	struct client_rest *rest; /* opened by the first command */
-	struct request r;
+	struct client_rest *rest; /* opened on first use */
+	struct request request;
 	char path[40];
-	uint64_t who;
-	enum standing to;
+	uint64_t account;
+	enum contact_status new_status;
 	bool busy;
 	void (*notice)(void *arg, const char *text);
-	void (*done)(void *arg); /* the server has answered, or nobody has */
+	void (*done)(void *arg); /* called when the request succeeds or fails */
 	void *arg;
 };
 
-/* False: the line is another command. */
-bool people_command(struct people *p, uint64_t peer, const char *line);
-void people_close(struct people *p);
+/* Runs `line` if it is one of those commands. Returns false otherwise. */
+bool chat_contacts_command(struct chat_contacts *p, uint64_t peer, const char *line);
+
+/* Closes the REST client, if one was opened. */
+void chat_contacts_close(struct chat_contacts *p);
 
 /* Makes `account` a contact on the server, so that the limits on non-contacts stop applying
  * to it. A block stays in force. Prints any error, and returns an exit status. */
-int people_accept_unless_blocked(const struct options *o, uint64_t account);
+int contacts_accept_unless_blocked(const struct options *o, uint64_t account);
 
 #endif

@@ -1,5 +1,5 @@
-/* What the user's devices share of a conversation (client/messenger/account_state.h): whether it is pinned,
- * muted or archived, its labels, and how far it was read. */
+/* Per-conversation state that is synchronized between the user's devices: pinned, muted,
+ * archived, labels and the read position. See client/messenger/account_state.h. */
 #ifndef QUIPU_TOOLS_QUIPU_COMMANDS_CONVERSATION_STATE_H
 #define QUIPU_TOOLS_QUIPU_COMMANDS_CONVERSATION_STATE_H
 
@@ -8,34 +8,45 @@
 
 #include <jansson.h>
 
-#define MUTED_FOR_EVER UINT64_MAX
+#define MUTED_FOREVER UINT64_MAX
 
-struct marks {
+struct conversation_state {
 	bool pinned, archived;
-	uint64_t muted_ms; /* until then; 0: it is not muted now */
-	uint32_t timer_s;  /* of two people: texts vanish so long after reading; 0: no */
-	uint64_t read;	   /* greatest Lamport number that was read */
-	struct buf labels; /* "#work #bike": printable, with a zero that is not counted */
+	uint64_t muted_until_ms; /* Unix time at which muting ends; 0 if not muted */
+	uint32_t timer_s;	 /* disappearing-message timer of a direct chat; 0 if off */
+	uint64_t read_lamport;	 /* Lamport timestamp of the last message read */
+	struct buf labels;	 /* NUL-terminated display text, such as "#work #bike" */
 };
-/* Release `labels`. */
-void marks_of(struct marks *m, const struct crdt *shared, uint64_t peer);
-/* Members for a conversation's JSON. */
-void marks_json(json_t *o, const struct marks *m, const struct crdt *shared, uint64_t peer);
-/* "pinned, muted until 18:00 #work"; appended, with a zero that is not counted. */
-void marks_text(struct buf *b, const struct marks *m);
-/* Did it come, and has nobody seen it? */
-bool marks_unread(const struct marks *m, const struct book *b, const struct msg *msg);
+/* Reads the state of the conversation with `peer` into *m. The caller releases m->labels. */
+void conversation_state_get(struct conversation_state *m, const struct crdt *account_state,
+			    uint64_t peer);
 
-/* How far a conversation was read on this device: told to the others at most once a second. */
-struct reading {
+/* Adds the state's fields to the JSON object `o`. */
+void conversation_state_to_json(json_t *o, const struct conversation_state *m,
+				const struct crdt *account_state, uint64_t peer);
+
+/* Appends a summary such as "pinned, muted until 18:00 #work" to `b` and NUL-terminates it. */
+void conversation_state_format(struct buf *b, const struct conversation_state *m);
+
+/* Returns true if `msg` is an incoming message that none of the user's devices has read. */
+bool conversation_state_is_unread(const struct conversation_state *m, const struct history *b,
+				  const struct msg *msg);
+
+/* Tracks the read position in one conversation and sends it to the user's other devices, at
+ * most once per second. */
+struct read_marker {
 	struct app *app;
 	uv_timer_t timer;
-	uint64_t peer, seen, told;
+	uint64_t peer, seen, sent;
 };
-void reading_open(struct reading *r, struct app *a, uint64_t peer);
-/* From an event of the engine. */
-void reading_saw(struct reading *r, const struct msg *m);
-/* What was not told yet goes into the outbox now. */
-void reading_tell(struct reading *r);
+
+/* Starts tracking the conversation with `peer`. app_close() closes the timer. */
+void read_marker_open(struct read_marker *r, struct app *a, uint64_t peer);
+
+/* Advances the read position to `m`. Safe to call from an engine callback. */
+void read_marker_advance(struct read_marker *r, const struct msg *m);
+
+/* Appends the read position to the outbox now, if it has changed. */
+void read_marker_flush(struct read_marker *r);
 
 #endif

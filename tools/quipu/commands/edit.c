@@ -1,6 +1,8 @@
-/* reply, edit, react and delete: what is said about an earlier message; and search.  Without
- * --message it is the newest one of that conversation: one's own to edit or to delete, the
- * other's to answer or to react to. */
+/* `quipu reply`, `edit`, `react` and `delete`, which refer to an earlier message, and `quipu
+ * search`.
+ *
+ * Without --message, edit and delete apply to the user's newest message in the conversation,
+ * while reply and react apply to the newest incoming one. */
 #include "base/alloc.h"
 #include "tools/quipu/view.h"
 
@@ -8,27 +10,28 @@
 #include <stdlib.h>
 #include <string.h>
 
-struct amending {
+struct edit_command {
 	struct app app;
-	bool refused;
+	bool rejected;
 };
 
 static void on_event(struct app *a, const struct client_event *ev)
 {
-	struct amending *s = a->arg;
+	struct edit_command *s = a->arg;
 
 	if (ev->type != CLIENT_EV_SETTLED)
 		return;
 	if (ev->settled->outcome == CLIENT_REFUSED) {
-		s->refused = true;
-		app_fail(a->opt, ev->settled->problem, "refused: %s",
-			 app_problem(ev->settled->problem));
+		s->rejected = true;
+		app_fail(a->opt, ev->settled->problem, "cannot send: %s",
+			 app_explain_problem(ev->settled->problem));
 	}
 	if (client_outbox_len(a->client) == 0)
-		app_leave(a, s->refused ? APP_FAILED : APP_OK);
+		app_stop(a, s->rejected ? APP_FAILED : APP_OK);
 }
 
-static const struct msg *chosen(const struct book *b, uint64_t peer, const char *mid, bool mine)
+static const struct msg *find_target(const struct history *b, uint64_t peer, const char *mid,
+				     bool outgoing)
 {
 	size_t i;
 
@@ -37,68 +40,70 @@ static const struct msg *chosen(const struct book *b, uint64_t peer, const char 
 		char hex[33];
 
 		if (m->peer != peer || m->cls != CLASS_MESSAGE || m->deleted || m->plain ||
-		    m->unreadable || m->state == MSG_REFUSED)
+		    m->unreadable || m->state == MSG_REJECTED)
 			continue;
 		view_mid(hex, m->mid);
-		if (mid ? strncmp(hex, mid, strlen(mid)) == 0 : m->mine == mine)
+		if (mid ? strncmp(hex, mid, strlen(mid)) == 0 : m->outgoing == outgoing)
 			return m;
 	}
 	return NULL;
 }
 
-static int say(struct amending *s, uint64_t peer, enum content_kind kind, const char *text)
+static int send_for_target(struct edit_command *s, uint64_t peer, enum content_kind kind,
+			   const char *text)
 {
 	bool own = kind == CONTENT_EDIT || kind == CONTENT_DELETE;
 	const struct options *o = s->app.opt;
 	struct content *c = xcalloc(1, sizeof *c);
 	const struct msg *m;
-	struct book b;
+	struct history b;
 	uint64_t seq;
 	struct err e;
 	int rv;
 
-	book_init(&b, s->app.vault);
-	rv = book_load(&b, &s->app.profile, &e);
-	book_sort(&b, s->app.profile.account);
-	m = chosen(&b, peer, o->message, own);
+	history_init(&b, s->app.vault);
+	rv = history_load(&b, &s->app.profile, &e);
+	history_sort(&b, s->app.profile.account);
+	m = find_target(&b, peer, o->message, own);
 	if (rv) {
 		rv = app_fail(o, "store", "%s", e.msg);
-	} else if (!m || (own && !m->mine)) {
-		rv = app_fail(o, "not-found", "there is no such message%s",
-			      own ? " of your own" : "");
+	} else if (!m || (own && !m->outgoing)) {
+		rv = app_fail(o, "not-found", "no such message%s",
+			      own ? " among those you sent" : "");
 	} else {
 		c->kind = kind;
 		c->text = span_text(text);
-		c->ref.sender = m->mine ? s->app.profile.account : m->from;
+		c->ref.sender = m->outgoing ? s->app.profile.account : m->from;
 		memcpy(c->ref.mid, m->mid, sizeof c->ref.mid);
-		if (crypt_send(s->app.crypt, peer, c, 0, &seq, &e))
+		if (crypt_send(s->app.messenger, peer, c, 0, &seq, &e))
 			rv = app_fail(o, "send", "%s", e.msg);
 	}
-	book_release(&b);
+	history_release(&b);
 	free(c);
 	return rv;
 }
 
-static int amend(const struct options *o, const char *who, enum content_kind kind, const char *text)
+static int run_command(const struct options *o, const char *chat, enum content_kind kind,
+		       const char *text)
 {
-	struct amending s = { .refused = false };
+	struct edit_command s = { .rejected = false };
 	uint64_t peer;
 	struct err e;
 	int rv = app_open(&s.app, o, on_event, &s);
 
 	if (rv)
 		return rv;
-	if (profile_contact(&s.app.profile, who, &peer, &e))
+	if (profile_contact(&s.app.profile, chat, &peer, &e))
 		s.app.status = app_fail(o, "not-found", "%s", e.msg);
 	else
-		s.app.status = say(&s, peer, kind, text);
+		s.app.status = send_for_target(&s, peer, kind, text);
 	if (s.app.status == APP_OK)
 		app_run(&s.app);
 	app_close(&s.app);
 	return s.app.status;
 }
 
-static int with_text(const struct options *o, int argc, char **argv, enum content_kind kind)
+static int run_with_text(const struct options *o, int argc, char **argv, enum content_kind kind)
 {
 	struct buf text = BUF_INIT;
 	int i, rv;
@@ -106,53 +111,53 @@ static int with_text(const struct options *o, int argc, char **argv, enum conten
 	for (i = 2; i < argc; i++)
 		buf_printf(&text, "%s%s", i > 2 ? " " : "", argv[i]);
 	buf_u8(&text, 0);
-	rv = amend(o, argv[1], kind, (const char *)text.data);
+	rv = run_command(o, argv[1], kind, (const char *)text.data);
 	buf_release(&text);
 	return rv;
 }
 
 int cmd_reply(const struct options *o, int argc, char **argv)
 {
-	return argc < 3 ? app_usage("reply takes WHO and your answer") :
-			  with_text(o, argc, argv, CONTENT_REPLY);
+	return argc < 3 ? app_usage("usage: quipu reply CHAT TEXT...") :
+			  run_with_text(o, argc, argv, CONTENT_REPLY);
 }
 
 int cmd_edit(const struct options *o, int argc, char **argv)
 {
-	return argc < 3 ? app_usage("edit takes WHO and the new text") :
-			  with_text(o, argc, argv, CONTENT_EDIT);
+	return argc < 3 ? app_usage("usage: quipu edit CHAT TEXT...") :
+			  run_with_text(o, argc, argv, CONTENT_EDIT);
 }
 
 int cmd_react(const struct options *o, int argc, char **argv)
 {
-	return argc > 3 || argc < 2 ? app_usage("react takes WHO and one emoji; without it "
-						"the reaction is taken back") :
-				      with_text(o, argc, argv, CONTENT_REACTION);
+	return argc > 3 || argc < 2 ? app_usage("usage: quipu react CHAT [EMOJI]") :
+				      run_with_text(o, argc, argv, CONTENT_REACTION);
 }
 
 int cmd_delete(const struct options *o, int argc, char **argv)
 {
-	return argc != 2 ? app_usage("delete takes WHO") : amend(o, argv[1], CONTENT_DELETE, "");
+	return argc != 2 ? app_usage("usage: quipu delete CHAT") :
+			   run_command(o, argv[1], CONTENT_DELETE, "");
 }
 
-/* ASCII letters match in both cases, all else as it is. */
+/* Searches the local history. Matching is case-insensitive for ASCII letters only. */
 int cmd_search(const struct options *o, int argc, char **argv)
 {
-	struct book b;
+	struct history b;
 	struct app a;
 	struct err e;
 	size_t i;
 	int rv;
 
 	if (argc != 2 || !*argv[1])
-		return app_usage("search takes one text");
-	rv = app_profile(&a, o);
+		return app_usage("usage: quipu search TEXT");
+	rv = app_load_profile(&a, o);
 	if (rv)
 		return rv;
-	book_init(&b, a.vault);
-	if (book_load(&b, &a.profile, &e))
+	history_init(&b, a.vault);
+	if (history_load(&b, &a.profile, &e))
 		rv = app_fail(o, "store", "%s", e.msg);
-	book_sort(&b, a.profile.account);
+	history_sort(&b, a.profile.account);
 	for (i = 0; i < b.n && !rv; i++) {
 		const struct msg *m = b.msg[i];
 
@@ -164,7 +169,7 @@ int cmd_search(const struct options *o, int argc, char **argv)
 		else
 			view_line(stdout, &a.profile, m);
 	}
-	book_release(&b);
+	history_release(&b);
 	app_release(&a);
 	return rv;
 }

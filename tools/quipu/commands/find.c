@@ -1,5 +1,5 @@
-/* find: who of an address book is here.  The server gets blinded numbers, and is asked for
- * buckets of its directory; numbers are compared here. */
+/* `quipu find`: private contact discovery. The server evaluates an OPRF on blinded phone
+ * numbers and serves buckets of its directory. The client searches those buckets locally. */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/list.h"
@@ -12,10 +12,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-static int call(struct app *a, const char *method, const char *path, const char *body, json_t **o,
-		struct err *e)
+static int send_request(struct app *a, const char *method, const char *path, const char *body,
+			json_t **o, struct err *e)
 {
-	const struct once once = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
+	const struct once server = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
 	const struct request r = { .method = method,
 				   .path = path,
 				   .token = a->profile.token,
@@ -23,16 +23,16 @@ static int call(struct app *a, const char *method, const char *path, const char 
 				   .body_len = body ? strlen(body) : 0 };
 	unsigned status;
 
-	return once_call(&once, &r, &status, o, e);
+	return once_call(&server, &r, &status, o, e);
 }
 
-static int wrong_answer(struct err *e)
+static int malformed_response(struct err *e)
 {
-	return err_set(e, ERR_FORMAT, "the server's answer is not one");
+	return err_set(e, ERR_FORMAT, "cannot look up phone numbers: malformed server response");
 }
 
-/* Tags of all of them. */
-static int evaluate(struct app *a, struct found *f, unsigned n, struct err *e)
+/* Has the server evaluate the OPRF for all numbers, and derives their lookup tags. */
+static int compute_tags(struct app *a, struct number_lookup *f, unsigned n, struct err *e)
 {
 	json_t *list = json_array(), *body = json_pack("{s:o}", "elements", list), *o = NULL;
 	struct buf b = BUF_INIT;
@@ -46,7 +46,7 @@ static int evaluate(struct app *a, struct found *f, unsigned n, struct err *e)
 		json_array_append_new(list, json_stringn((const char *)b.data, b.len));
 	}
 	text = json_dumps(body, JSON_COMPACT);
-	rv = call(a, "POST", "/v1/discovery/evaluate", text, &o, e);
+	rv = send_request(a, "POST", "/v1/discovery/evaluate", text, &o, e);
 	list = json_object_get(o, "elements");
 	for (i = 0; i < n && !rv; i++) {
 		const json_t *v = json_array_get(list, i);
@@ -55,7 +55,7 @@ static int evaluate(struct app *a, struct found *f, unsigned n, struct err *e)
 		if (!json_is_string(v) ||
 		    !base64url_get(&b, json_string_value(v), json_string_length(v)) ||
 		    b.len != OPRF_ELEMENT)
-			rv = wrong_answer(e);
+			rv = malformed_response(e);
 		else
 			rv = discovery_tag(&f[i].d, b.data, e);
 	}
@@ -66,16 +66,17 @@ static int evaluate(struct app *a, struct found *f, unsigned n, struct err *e)
 	return rv;
 }
 
-/* One that was fetched: others of the address book may be in it. */
+/* A fetched directory bucket. It is cached because other numbers may share it. */
 struct bucket {
 	struct list link;
 	char prefix[DISCOVERY_BITS_MAX + 1];
 	struct buf entries;
 };
 
-/* The bucket of a number; *bits is how deep they lie, as far as known. */
-static int fetch(struct app *a, const struct discovery *d, unsigned *bits, struct bucket *to,
-		 struct err *e)
+/* Fetches the bucket of a number. *bits is the current estimate of the bucket prefix length,
+ * which the server's response corrects. */
+static int fetch_bucket(struct app *a, const struct discovery *d, unsigned *bits,
+			struct bucket *out, struct err *e)
 {
 	char path[64];
 	json_t *o;
@@ -85,31 +86,31 @@ static int fetch(struct app *a, const struct discovery *d, unsigned *bits, struc
 		json_int_t n;
 		const json_t *v;
 
-		discovery_prefix(d, *bits, to->prefix);
-		snprintf(path, sizeof path, "/v1/discovery/%s", to->prefix);
-		rv = call(a, "GET", path, NULL, &o, e);
+		discovery_prefix(d, *bits, out->prefix);
+		snprintf(path, sizeof path, "/v1/discovery/%s", out->prefix);
+		rv = send_request(a, "GET", path, NULL, &o, e);
 		if (rv)
 			return rv;
 		n = json_integer_value(json_object_get(o, "bits"));
 		v = json_object_get(o, "entries");
 		if (v &&
 		    (n < DISCOVERY_BITS_MIN || n > *bits || !json_is_string(v) ||
-		     !base64url_get(&to->entries, json_string_value(v), json_string_length(v))))
-			rv = wrong_answer(e);
+		     !base64url_get(&out->entries, json_string_value(v), json_string_length(v))))
+			rv = malformed_response(e);
 		else if (!v && (n <= *bits || n > DISCOVERY_BITS_MAX))
-			rv = wrong_answer(e);
+			rv = malformed_response(e);
 		json_decref(o);
 		if (rv)
 			return rv;
 		*bits = (unsigned)n;
 		if (v) {
-			to->prefix[n] = 0;
+			out->prefix[n] = 0;
 			return 0;
 		}
 	}
 }
 
-static struct bucket *bucket_of(struct list *buckets, const struct discovery *d)
+static struct bucket *find_cached_bucket(struct list *buckets, const struct discovery *d)
 {
 	char prefix[DISCOVERY_BITS_MAX + 1];
 
@@ -123,25 +124,25 @@ static struct bucket *bucket_of(struct list *buckets, const struct discovery *d)
 	return NULL;
 }
 
-int find_numbers(struct app *a, struct found *f, unsigned n, struct err *e)
+int find_numbers(struct app *a, struct number_lookup *f, unsigned n, struct err *e)
 {
 	unsigned i, bits = DISCOVERY_BITS_MIN;
 	struct list buckets;
-	int rv = evaluate(a, f, n, e);
+	int rv = compute_tags(a, f, n, e);
 
 	list_init(&buckets);
 	for (i = 0; i < n && !rv; i++) {
-		struct bucket *b = bucket_of(&buckets, &f[i].d);
+		struct bucket *b = find_cached_bucket(&buckets, &f[i].d);
 
 		if (!b) {
 			b = xcalloc(1, sizeof *b);
 			list_append(&buckets, &b->link);
-			rv = fetch(a, &f[i].d, &bits, b, e);
+			rv = fetch_bucket(a, &f[i].d, &bits, b, e);
 		}
 		f[i].account = 0;
 		if (!rv && discovery_look(&f[i].d, b->entries.data, b->entries.len,
 					  &f[i].account) == ERR_FORMAT)
-			rv = wrong_answer(e);
+			rv = malformed_response(e);
 	}
 	while (!list_empty(&buckets)) {
 		struct bucket *b = container_of(buckets.next, struct bucket, link);
@@ -153,9 +154,9 @@ int find_numbers(struct app *a, struct found *f, unsigned n, struct err *e)
 	return rv;
 }
 
-/* ---- the command ---------------------------------------------------------- */
+/* ---- Command ----------------------------------------------------------------------------- */
 
-static int begin(struct found *f, const char *number)
+static int begin_lookup(struct number_lookup *f, const char *number)
 {
 	struct err e;
 
@@ -164,14 +165,14 @@ static int begin(struct found *f, const char *number)
 		       APP_OK;
 }
 
-static const char *name_of(const struct app *a, uint64_t account)
+static const char *contact_name(const struct app *a, uint64_t account)
 {
 	return account && (profile_knows(&a->profile, account) || account == a->profile.account) ?
 		       profile_who(&a->profile, account) :
 		       "";
 }
 
-static void show(const struct app *a, const struct found *f, unsigned n)
+static void show_results(const struct app *a, const struct number_lookup *f, unsigned n)
 {
 	struct table t;
 	unsigned i;
@@ -181,7 +182,7 @@ static void show(const struct app *a, const struct found *f, unsigned n)
 				json_pack("{s:s,s:s,s:o,s:s}", "event", "number", "number",
 					  f[i].d.number, "account",
 					  f[i].account ? view_id(f[i].account) : json_null(),
-					  "name", name_of(a, f[i].account)));
+					  "name", contact_name(a, f[i].account)));
 	if (a->opt->json)
 		return;
 	table_init(&t, "number account name");
@@ -190,23 +191,23 @@ static void show(const struct app *a, const struct found *f, unsigned n)
 			continue;
 		table_cell(&t, "%s", f[i].d.number);
 		table_cell(&t, "%016" PRIx64, f[i].account);
-		table_cell(&t, "%s", name_of(a, f[i].account));
+		table_cell(&t, "%s", contact_name(a, f[i].account));
 	}
 	table_print(&t, stdout);
 }
 
 int cmd_find(const struct options *o, int argc, char **argv)
 {
-	struct found *f = xcalloc(DISCOVERY_MAX, sizeof *f);
-	unsigned n = (unsigned)argc - 1, i, here = 0;
+	struct number_lookup *f = xcalloc(DISCOVERY_MAX, sizeof *f);
+	unsigned n = (unsigned)argc - 1, i, matches = 0;
 	struct app a;
 	struct err e;
 	int rv = APP_OK;
 
 	if (n < 1 || n > DISCOVERY_MAX)
-		rv = app_usage("find takes 1 to %d phone numbers", DISCOVERY_MAX);
+		rv = app_usage("find requires 1 to %d phone numbers", DISCOVERY_MAX);
 	for (i = 0; i < n && !rv; i++)
-		rv = begin(&f[i], argv[1 + i]);
+		rv = begin_lookup(&f[i], argv[1 + i]);
 	if (!rv)
 		rv = app_open(&a, o, NULL, NULL);
 	if (rv) {
@@ -217,12 +218,14 @@ int cmd_find(const struct options *o, int argc, char **argv)
 		rv = app_fail(o, "find", "%s", e.msg);
 	} else {
 		for (i = 0; i < n; i++)
-			here += f[i].account != 0;
-		if (here || o->json)
-			show(&a, f, n);
+			matches += f[i].account != 0;
+		if (matches || o->json)
+			show_results(&a, f, n);
 		else
-			fputs("quipu: nobody who wants to be found\n", stderr);
-		rv = here ? APP_OK : APP_FAILED;
+			fputs("quipu: no accounts found: the numbers are not registered or "
+			      "not discoverable\n",
+			      stderr);
+		rv = matches ? APP_OK : APP_FAILED;
 	}
 	free(f);
 	a.status = rv;
@@ -232,10 +235,10 @@ int cmd_find(const struct options *o, int argc, char **argv)
 
 int find_one(const struct options *o, const char *number, uint64_t *account)
 {
-	struct found f;
+	struct number_lookup f;
 	struct app a;
 	struct err e;
-	int rv = begin(&f, number);
+	int rv = begin_lookup(&f, number);
 
 	if (!rv)
 		rv = app_open(&a, o, NULL, NULL);
@@ -244,7 +247,10 @@ int find_one(const struct options *o, const char *number, uint64_t *account)
 	if (find_numbers(&a, &f, 1, &e))
 		rv = app_fail(o, "find", "%s", e.msg);
 	else if (!f.account)
-		rv = app_fail(o, "not-found", "nobody with %s wants to be found", number);
+		rv = app_fail(o, "not-found",
+			      "no account found for %s: the number is not registered or not "
+			      "discoverable",
+			      number);
 	*account = f.account;
 	a.status = rv;
 	app_close(&a);

@@ -1,6 +1,7 @@
-/* follow: what arrives, as it arrives.  Each record is printed before it is
- * acknowledged, so a reader that was killed sees it again or has seen it; `n` tells
- * a script what it has had. */
+/* `quipu follow`: prints messages as they arrive.
+ *
+ * Each record is printed before it is acknowledged, so output is at least once even if the
+ * process is killed. Scripts can detect duplicates by the inbox sequence number `n`. */
 #include "tools/quipu/receipts.h"
 #include "tools/quipu/view.h"
 
@@ -8,40 +9,42 @@
 #include <stdlib.h>
 #include <string.h>
 
-struct following {
+struct follow_command {
 	struct app app;
 	const struct options *opt;
 	struct receipts receipts;
 	uint64_t printed;
-	bool told; /* what to do with strangers */
+	bool request_explained; /* the hint about message requests has been printed */
 };
 
-static void explain(struct following *f, const struct msg *m)
+static void explain_message_request(struct follow_command *f, const struct msg *m)
 {
-	if (f->told || f->opt->json || f->opt->quiet || !view_asks(&f->app.profile, m))
+	if (f->request_explained || f->opt->json || f->opt->quiet ||
+	    !view_is_request(&f->app.profile, m))
 		return;
-	f->told = true;
+	f->request_explained = true;
 	fprintf(stderr,
-		"quipu: `quipu accept %016" PRIx64 " NAME` lets a stranger in, `quipu "
-		"block` keeps him out; who is answered is let in, too\n",
+		"quipu: message request: reply or run `quipu accept %016" PRIx64
+		" NAME` to accept it, or `quipu block` to block the sender\n",
 		m->from);
 }
 
-/* What is answered is mostly in the file; what came just before may be there later. */
-static void show(struct following *f, struct msg *m)
+/* Prints a message as text. A reply quotes its target if that has already been written to the
+ * store. */
+static void print_text(struct follow_command *f, struct msg *m)
 {
 	const struct profile *p = &f->app.profile;
-	struct book b;
+	struct history b;
 
-	book_init(&b, f->app.vault);
-	b.only = m->ref;
-	if (m->kind == CONTENT_REPLY && book_load(&b, p, NULL) == 0)
-		book_answered(&b, m, p->account);
+	history_init(&b, f->app.vault);
+	b.only_mid = m->ref;
+	if (m->kind == CONTENT_REPLY && history_load(&b, p, NULL) == 0)
+		history_link_reply(&b, m, p->account);
 	view_line(stdout, p, m);
-	book_release(&b);
+	history_release(&b);
 }
 
-static void print(struct following *f, struct msg *m)
+static void print_message(struct follow_command *f, struct msg *m)
 {
 	if (f->opt->count && f->printed >= f->opt->count)
 		return;
@@ -49,32 +52,32 @@ static void print(struct following *f, struct msg *m)
 	if (f->opt->json)
 		view_json(stdout, &f->app.profile, "message", m);
 	else
-		show(f, m);
-	explain(f, m);
+		print_text(f, m);
+	explain_message_request(f, m);
 	if (fflush(stdout))
-		app_leave(&f->app, APP_FAILED); /* nobody reads any more */
+		app_stop(&f->app, APP_FAILED); /* stdout was closed */
 	if (f->opt->count && f->printed == f->opt->count)
-		app_leave(&f->app, APP_OK);
+		app_stop(&f->app, APP_OK);
 }
 
-static bool wanted(const struct following *f, uint8_t cls)
+static bool should_print(const struct follow_command *f, uint8_t cls)
 {
 	return cls == CLASS_MESSAGE || (f->opt->all && cls != 6);
 }
 
 static void on_event(struct app *a, const struct client_event *ev)
 {
-	struct following *f = a->arg;
+	struct follow_command *f = a->arg;
 	struct msg m;
 
 	switch (ev->type) {
 	case CLIENT_EV_RECORD:
-		view_of_record(&m, ev->record);
-		if (!wanted(f, m.cls))
+		msg_from_record(&m, ev->record);
+		if (!should_print(f, m.cls))
 			break;
-		print(f, &m);
+		print_message(f, &m);
 		if (f->opt->receipts && m.cls == CLASS_MESSAGE)
-			receipts_owe(&f->receipts, RECEIPT_DELIVERED, &m);
+			receipts_enqueue(&f->receipts, RECEIPT_DELIVERED, &m);
 		break;
 	case CLIENT_EV_HOLE:
 		if (f->opt->json)
@@ -82,8 +85,9 @@ static void on_event(struct app *a, const struct client_event *ev)
 					json_pack("{s:s,s:I,s:I}", "event", "hole", "from",
 						  (json_int_t)ev->from, "to", (json_int_t)ev->to));
 		else
-			printf("[messages %" PRIu64 " to %" PRIu64 " are gone]\n", ev->from,
-			       ev->to);
+			printf("[messages %" PRIu64 " to %" PRIu64
+			       " are no longer available on the server]\n",
+			       ev->from, ev->to);
 		break;
 	case CLIENT_EV_STATE:
 		if (f->opt->json)
@@ -97,21 +101,21 @@ static void on_event(struct app *a, const struct client_event *ev)
 	}
 }
 
-/* --sync */
+/* With --sync, exits once the inbox is fully received. */
 static void on_caught_up(struct app *a)
 {
-	app_leave(a, APP_OK);
+	app_stop(a, APP_OK);
 }
 
-/* --from N: what is stored already. */
+/* With --from, replays the records in the local store. */
 static bool on_stored(void *arg, const struct store_op *op)
 {
-	struct following *f = arg;
+	struct follow_command *f = arg;
 	struct client_record r = op->record;
 	struct buf body = BUF_INIT;
 	struct msg m;
 
-	if (op->kind != STORE_RECORD || r.n < f->opt->from || !wanted(f, r.cls))
+	if (op->kind != STORE_RECORD || r.n < f->opt->from || !should_print(f, r.cls))
 		return true;
 	if (r.form == CLIENT_SEALED) {
 		if (crypt_unseal(f->app.vault, r.mid, r.body, r.body_len, &body))
@@ -119,36 +123,36 @@ static bool on_stored(void *arg, const struct store_op *op)
 		r.body = body.data;
 		r.body_len = (uint32_t)body.len;
 	}
-	view_of_record(&m, &r);
-	print(f, &m);
+	msg_from_record(&m, &r);
+	print_message(f, &m);
 	prim_wipe_buf(&body);
-	return !f->app.leaving;
+	return !f->app.stopping;
 }
 
 int cmd_follow(const struct options *o, int argc, char **argv)
 {
-	static struct following f;
+	static struct follow_command f;
 	struct err e;
 	int rv;
 
 	f.opt = o;
 	if (argc != 1)
-		return app_usage("follow takes no \"%s\"", argv[1]);
+		return app_usage("follow: unexpected argument \"%s\"", argv[1]);
 	rv = app_open(&f.app, o, on_event, &f);
 	if (rv)
 		return rv;
 	if (o->sync)
 		f.app.caught_up = on_caught_up;
-	receipts_open(&f.receipts, &f.app, NULL); /* who wants them has asked for them */
+	receipts_open(&f.receipts, &f.app, NULL); /* explicit --receipts covers all groups */
 	if (o->has_from) {
-		char *path = app_log_path(&f.app.profile);
+		char *path = app_store_path(&f.app.profile);
 
 		rv = store_file_scan(path, on_stored, &f, &e);
 		free(path);
 		if (rv)
-			app_leave(&f.app, app_fail(o, "store", "%s", e.msg));
+			app_stop(&f.app, app_fail(o, "store", "%s", e.msg));
 	}
-	if (!f.app.leaving)
+	if (!f.app.stopping)
 		app_run(&f.app);
 	receipts_release(&f.receipts);
 	app_close(&f.app);

@@ -1,6 +1,7 @@
-/* get: files that came with messages, and those that were sent.  Without a connection it
- * says what there is; a number fetches one into a folder, and so does the "object" that
- * scripts get with --json.  Beside a program that uses this device, too. */
+/* `quipu get`: lists and downloads attachments.
+ *
+ * Listing works offline. An attachment is selected by its number in the list, or by the object
+ * ID that --json prints. The command works while another process has the device store locked. */
 #include "base/alloc.h"
 #include "client/uv/download.h"
 #include "tools/lib/progress.h"
@@ -11,7 +12,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-struct getting {
+struct get_command {
 	struct app app;
 	struct progress bar;
 	struct buf name;
@@ -19,11 +20,11 @@ struct getting {
 	uv_signal_t sigint, sigterm;
 	unsigned number;
 	const struct attachment *file;
-	bool done, told, stopped;
+	bool done, retry_reported, stopped;
 	int status;
 };
 
-static void list(const struct app *a, const struct book *b, uint64_t peer)
+static void list_attachments(const struct app *a, const struct history *b, uint64_t peer)
 {
 	struct buf name = BUF_INIT;
 	const struct msg *m;
@@ -32,8 +33,8 @@ static void list(const struct app *a, const struct book *b, uint64_t peer)
 
 	if (!a->opt->json)
 		table_init(&t, "number when from name size type");
-	for (i = 1; i <= b->files; i++) {
-		const struct attachment *f = book_file(b, i, &m);
+	for (i = 1; i <= b->n_files; i++) {
+		const struct attachment *f = history_find_file(b, i, &m);
 		char at[24], size[16];
 
 		if (!f || (peer && m->peer != peer))
@@ -49,7 +50,7 @@ static void list(const struct app *a, const struct book *b, uint64_t peer)
 		view_file_name(&name, f);
 		table_cell(&t, "%u", i);
 		table_cell(&t, "%s", at);
-		table_cell(&t, "%s", m->mine ? "me" : profile_who(&a->profile, m->from));
+		table_cell(&t, "%s", m->outgoing ? "me" : profile_who(&a->profile, m->from));
 		table_cell(&t, "%s", (const char *)name.data);
 		table_cell(&t, "%s", size);
 		buf_clear(&name);
@@ -61,39 +62,39 @@ static void list(const struct app *a, const struct book *b, uint64_t peer)
 	buf_release(&name);
 }
 
-/* ---- one file ------------------------------------------------------------ */
+/* ---- Downloading ------------------------------------------------------------------------- */
 
 static void on_progress(void *arg, uint64_t done, uint64_t total)
 {
-	struct getting *g = arg;
+	struct get_command *g = arg;
 
-	g->told = false;
+	g->retry_reported = false;
 	g->bar.total = total;
 	if (g->bar.done > done)
-		g->bar.done = done; /* from the beginning once more */
+		g->bar.done = done; /* the download has restarted */
 	progress_add(&g->bar, done - g->bar.done, false);
 }
 
-static void on_waits(void *arg, const char *why)
+static void on_retry(void *arg, const char *reason)
 {
-	struct getting *g = arg;
+	struct get_command *g = arg;
 
-	if (!g->told && !g->app.opt->quiet)
-		fprintf(stderr, "quipu: no answer that helps (%s); trying again\n", why);
-	g->told = true;
+	if (!g->retry_reported && !g->app.opt->quiet)
+		fprintf(stderr, "quipu: download interrupted (%s); trying again\n", reason);
+	g->retry_reported = true;
 }
 
 static void on_done(void *arg, const char *path, const struct err *e)
 {
-	struct getting *g = arg;
+	struct get_command *g = arg;
 	const struct options *o = g->app.opt;
 
 	progress_end(&g->bar);
 	g->done = true;
 	if (!path)
 		g->status = app_fail(o, e->code == ERR_NOT_FOUND ? "gone" : "file",
-				     "file %u, %s: %s", g->number, (const char *)g->name.data,
-				     e->msg);
+				     "cannot download file %u (%s): %s", g->number,
+				     (const char *)g->name.data, e->msg);
 	else if (o->json)
 		view_print_json(stdout, json_pack("{s:s,s:I,s:s,s:I}", "event", "file", "number",
 						  (json_int_t)g->number, "path", path, "size",
@@ -104,22 +105,22 @@ static void on_done(void *arg, const char *path, const struct err *e)
 
 static void on_deadline(uv_timer_t *t)
 {
-	struct getting *g = t->data;
+	struct get_command *g = t->data;
 
 	g->stopped = true;
-	g->status = APP_TIME;
+	g->status = APP_TIMEOUT;
 }
 
 static void on_signal(uv_signal_t *s, int number)
 {
-	struct getting *g = s->data;
+	struct get_command *g = s->data;
 
 	(void)number;
 	g->stopped = true;
-	g->status = APP_TIME;
+	g->status = APP_TIMEOUT;
 }
 
-static int fetch(struct getting *g)
+static int download_file(struct get_command *g)
 {
 	const struct options *o = g->app.opt;
 	const struct profile *p = &g->app.profile;
@@ -132,27 +133,27 @@ static int fetch(struct getting *g)
 		.dir = o->output ? o->output : ".",
 		.file = g->file,
 		.progress = on_progress,
-		.waits = on_waits,
+		.waits = on_retry,
 		.done = on_done,
 		.arg = g,
 	};
-	struct land *land;
+	struct land *download;
 	struct err e;
 
-	/* The last folder of the path; what else is missing is told when it is opened. */
+	/* Create the last path component only. The download reports an unusable directory. */
 	mkdir(cfg.dir, 0777);
 	buf_clear(&g->name);
 	view_file_name(&g->name, g->file);
 	progress_begin(&g->bar, (const char *)g->name.data, g->file->len, o->quiet || o->json);
 	g->done = false;
-	if (land_open(&land, &cfg, &e))
+	if (land_open(&download, &cfg, &e))
 		return app_fail(o, "tls", "%s", e.msg);
 	while (!g->done && !g->stopped)
 		uv_run(&g->app.loop, UV_RUN_ONCE);
-	land_close(land, NULL, NULL);
+	land_close(download, NULL, NULL);
 	if (g->stopped && !g->done && !o->quiet) {
 		progress_end(&g->bar);
-		fprintf(stderr, "quipu: not all of it is here; the same command goes on\n");
+		fprintf(stderr, "quipu: download incomplete; run the same command to resume\n");
 	}
 	return g->status;
 }
@@ -169,35 +170,36 @@ static bool is_number(const char *s)
 	return *s && strspn(s, "0123456789") == strlen(s) && strlen(s) < 9;
 }
 
-static bool is_object(const char *s)
+static bool is_object_id(const char *s)
 {
 	return strlen(s) == 32 && strspn(s, "0123456789abcdef") == 32;
 }
 
-static const struct attachment *choose(struct getting *g, const struct book *b, const char *which)
+static const struct attachment *select_attachment(struct get_command *g, const struct history *b,
+						  const char *selector)
 {
 	const struct attachment *f;
 	const struct msg *m;
 	char object[33];
 	unsigned i;
 
-	if (is_number(which)) {
-		g->number = (unsigned)strtoul(which, NULL, 10);
-		return book_file(b, g->number, &m);
+	if (is_number(selector)) {
+		g->number = (unsigned)strtoul(selector, NULL, 10);
+		return history_find_file(b, g->number, &m);
 	}
-	for (i = 1; i <= b->files; i++) {
-		f = book_file(b, i, &m);
+	for (i = 1; i <= b->n_files; i++) {
+		f = history_find_file(b, i, &m);
 		if (!f)
 			continue;
 		view_mid(object, f->object);
 		g->number = i;
-		if (strcmp(object, which) == 0)
+		if (strcmp(object, selector) == 0)
 			return f;
 	}
 	return NULL;
 }
 
-static int fetch_all(struct getting *g, const struct book *b, int argc, char **argv)
+static int download_all(struct get_command *g, const struct history *b, int argc, char **argv)
 {
 	const struct options *o = g->app.opt;
 	struct err e;
@@ -213,16 +215,16 @@ static int fetch_all(struct getting *g, const struct book *b, int argc, char **a
 	if (o->timeout_s >= 0)
 		uv_timer_start(&g->deadline, on_deadline, (uint64_t)(o->timeout_s * 1000), 0);
 	for (i = 1; i < argc && !g->stopped; i++) {
-		g->file = choose(g, b, argv[i]);
+		g->file = select_attachment(g, b, argv[i]);
 		if (!g->file)
 			rv = app_fail(o, "not-found",
-				      "there is no file %s; `quipu get` says "
-				      "which there are",
+				      "no such attachment %s; run `quipu get` to list "
+				      "attachments",
 				      argv[i]);
-		else if (app_fresh_token(&g->app, &e))
+		else if (app_ensure_fresh_token(&g->app, &e))
 			rv = app_fail(o, "token", "%s", e.msg);
 		else
-			rv = fetch(g);
+			rv = download_file(g);
 		g->status = g->status ? g->status : rv;
 	}
 	uv_walk(&g->app.loop, close_handle, NULL);
@@ -233,27 +235,27 @@ static int fetch_all(struct getting *g, const struct book *b, int argc, char **a
 
 int cmd_get(const struct options *o, int argc, char **argv)
 {
-	struct getting g = { 0 };
+	struct get_command g = { 0 };
 	uint64_t peer = 0;
-	struct book b;
+	struct history b;
 	struct err e;
 	int rv, i;
 
 	for (i = 1; i < argc; i++)
-		if (!is_number(argv[i]) && !is_object(argv[i]) && argc > 2)
-			return app_usage("get takes numbers of files, or one WHO");
-	rv = book_open(&g.app, o, &b);
+		if (!is_number(argv[i]) && !is_object_id(argv[i]) && argc > 2)
+			return app_usage("usage: quipu get [CHAT | NUMBER...]");
+	rv = history_open(&g.app, o, &b);
 	if (rv)
 		return rv;
-	if (argc == 2 && !is_number(argv[1]) && !is_object(argv[1]) &&
+	if (argc == 2 && !is_number(argv[1]) && !is_object_id(argv[1]) &&
 	    profile_contact(&g.app.profile, argv[1], &peer, &e))
 		rv = app_fail(o, "not-found", "%s", e.msg);
 	else if (argc == 1 || peer)
-		list(&g.app, &b, peer);
+		list_attachments(&g.app, &b, peer);
 	else
-		rv = fetch_all(&g, &b, argc, argv);
+		rv = download_all(&g, &b, argc, argv);
 	buf_release(&g.name);
-	book_release(&b);
+	history_release(&b);
 	app_release(&g.app);
 	return rv;
 }

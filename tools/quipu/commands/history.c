@@ -1,4 +1,5 @@
-/* list and history: from the device's file, without a connection unless --sync. */
+/* `quipu chats` and `quipu history`. Both read the local store, and connect to the server only
+ * with --sync or --remote. */
 #include "base/alloc.h"
 #include "tools/lib/table.h"
 #include "tools/quipu/commands/conversation_state.h"
@@ -9,15 +10,15 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* ---- --sync: first receive what there is ---------------------------------- */
+/* ---- Loading the local history ----------------------------------------------------------- */
 
 static void on_caught_up(struct app *a)
 {
 	if (client_outbox_len(a->client) == 0)
-		app_leave(a, APP_OK);
+		app_stop(a, APP_OK);
 }
 
-static int sync_first(const struct options *o)
+static int sync_inbox(const struct options *o)
 {
 	struct app a;
 	int rv = app_open(&a, o, NULL, NULL);
@@ -30,75 +31,77 @@ static int sync_first(const struct options *o)
 	return a.status;
 }
 
-int book_open(struct app *a, const struct options *o, struct book *b)
+int history_open(struct app *a, const struct options *o, struct history *b)
 {
 	struct err e;
-	int rv = o->sync ? sync_first(o) : APP_OK;
+	int rv = o->sync ? sync_inbox(o) : APP_OK;
 
 	if (rv == APP_OK)
-		rv = app_profile(a, o);
+		rv = app_load_profile(a, o);
 	if (rv)
 		return rv;
-	book_init(b, a->vault);
-	if (book_load(b, &a->profile, &e)) {
-		book_release(b);
+	history_init(b, a->vault);
+	if (history_load(b, &a->profile, &e)) {
+		history_release(b);
 		app_release(a);
 		return app_fail(o, "store", "%s", e.msg);
 	}
-	if (b->over)
-		app_forget(a);
-	book_sort(b, a->profile.account);
+	if (b->has_expired)
+		app_purge_expired(a);
+	history_sort(b, a->profile.account);
 	return APP_OK;
 }
 
-/* ---- --remote: pages of the inbox, newest first --------------------------- */
+/* ---- remote: paging through the server's inbox, newest first ----------------------------- */
 
-#define REMOTE_COUNT 100 /* without --count */
+#define REMOTE_COUNT 100 /* default for --count */
 #define REMOTE_PAGE 200
 #define REMOTE_MAX 100000
 
-struct remote {
-	struct book book;
-	/* What was encrypted can be read once, and was: its text is here. */
-	struct book local;
+struct remote_fetch {
+	struct history fetched;
+	/* A ciphertext can be decrypted only once, so the plaintext comes from the local
+	 * history. */
+	struct history local;
 	struct map by_n;
-	uint64_t peer, want, have;
-	bool all, asked;
+	uint64_t peer, limit, count;
+	bool all, requested;
 };
 
-/* The server's records, with the texts that we have. */
-static void fill_in(struct remote *r)
+/* Fills in the content of the server's encrypted records from the local history. */
+static void fill_from_local(struct remote_fetch *r)
 {
 	size_t i;
 
 	for (i = 0; i < r->local.n; i++)
 		if (r->local.msg[i]->n)
 			map_put(&r->by_n, r->local.msg[i]->n, r->local.msg[i]);
-	for (i = 0; i < r->book.n; i++) {
-		struct msg *m = r->book.msg[i];
-		const struct msg *known = map_get(&r->by_n, m->n);
+	for (i = 0; i < r->fetched.n; i++) {
+		struct msg *m = r->fetched.msg[i];
+		const struct msg *local = map_get(&r->by_n, m->n);
 
-		if (!m->unreadable || !known || known->unreadable)
+		if (!m->unreadable || !local || local->unreadable)
 			continue;
-		msg_say(m, known);
+		msg_copy_content(m, local);
 	}
 }
 
-static void ask_page(struct app *a, uint64_t before)
+static void request_page(struct app *a, uint64_t before)
 {
 	struct err e;
 
 	if (client_fetch(a->client, 0, before, REMOTE_PAGE, &e))
-		app_leave(a, app_fail(a->opt, "fetch", "%s", e.msg));
+		app_stop(a, app_fail(a->opt, "fetch", "%s", e.msg));
 }
 
-static void on_page(struct app *a, struct remote *r, const struct client_event *ev)
+static void on_page(struct app *a, struct remote_fetch *r, const struct client_event *ev)
 {
 	uint64_t lowest = UINT64_MAX;
 	size_t i;
 
 	if (ev->reason) {
-		app_leave(a, app_fail(a->opt, ev->reason, "the server says: %s", ev->reason));
+		app_stop(a, app_fail(a->opt, ev->reason, "cannot fetch history from the server: %s",
+				     ev->reason));
 		return;
 	}
 	for (i = 0; i < ev->n_records; i++) {
@@ -108,93 +111,94 @@ static void on_page(struct app *a, struct remote *r, const struct client_event *
 			lowest = rec->n;
 		if ((r->peer && (rec->group ? rec->group : rec->from) != r->peer) ||
 		    rec->flags & 16u || (rec->cls != CLASS_MESSAGE && !r->all) ||
-		    r->have == r->want)
+		    r->count == r->limit)
 			continue;
-		r->have++;
-		book_add_record(&r->book, rec);
+		r->count++;
+		history_add_record(&r->fetched, rec);
 	}
-	if (ev->complete || r->have == r->want || lowest <= 1 || ev->n_records == 0)
-		app_leave(a, APP_OK);
+	if (ev->complete || r->count == r->limit || lowest <= 1 || ev->n_records == 0)
+		app_stop(a, APP_OK);
 	else
-		ask_page(a, lowest);
+		request_page(a, lowest);
 }
 
-static void on_remote(struct app *a, const struct client_event *ev)
+static void on_remote_event(struct app *a, const struct client_event *ev)
 {
-	struct remote *r = a->arg;
+	struct remote_fetch *r = a->arg;
 
 	if (ev->type == CLIENT_EV_PAGE)
 		on_page(a, r, ev);
 	else if (ev->type == CLIENT_EV_RECORD)
-		book_add_record(&r->local, ev->record);
+		history_add_record(&r->local, ev->record);
 	else if (ev->type == CLIENT_EV_STATE)
-		r->asked = false; /* a connection that is lost takes the answer along */
+		r->requested = false; /* a disconnect loses the pending response */
 }
 
-static void on_all_here(struct app *a)
+static void on_remote_caught_up(struct app *a)
 {
-	struct remote *r = a->arg;
+	struct remote_fetch *r = a->arg;
 
-	if (r->asked)
+	if (r->requested)
 		return;
-	r->asked = true;
-	book_release(&r->book);
-	book_init(&r->book, NULL);
-	r->have = 0;
+	r->requested = true;
+	history_release(&r->fetched);
+	history_init(&r->fetched, NULL);
+	r->count = 0;
 	if (client_inbox_end(a->client))
-		ask_page(a, client_inbox_end(a->client) + 1);
+		request_page(a, client_inbox_end(a->client) + 1);
 	else
-		app_leave(a, APP_OK);
+		app_stop(a, APP_OK);
 }
 
-static int remote_history(const struct options *o, const char *who)
+static int show_remote_history(const struct options *o, const char *chat)
 {
-	struct remote r = { .want = o->count ? o->count : REMOTE_COUNT, .all = o->all };
+	struct remote_fetch r = { .limit = o->count ? o->count : REMOTE_COUNT, .all = o->all };
 	struct app a;
 	struct err e;
 	size_t i;
 	int rv;
 
-	if (r.want > REMOTE_MAX)
-		r.want = REMOTE_MAX;
-	rv = app_open(&a, o, on_remote, &r);
+	if (r.limit > REMOTE_MAX)
+		r.limit = REMOTE_MAX;
+	rv = app_open(&a, o, on_remote_event, &r);
 	if (rv)
 		return rv;
-	book_init(&r.book, NULL);
-	book_init(&r.local, a.vault);
+	history_init(&r.fetched, NULL);
+	history_init(&r.local, a.vault);
 	map_init(&r.by_n);
-	a.caught_up = on_all_here;
-	if (book_load(&r.local, &a.profile, &e))
+	a.caught_up = on_remote_caught_up;
+	if (history_load(&r.local, &a.profile, &e))
 		a.status = app_fail(o, "store", "%s", e.msg);
-	else if (who && profile_contact(&a.profile, who, &r.peer, &e))
+	else if (chat && profile_contact(&a.profile, chat, &r.peer, &e))
 		a.status = app_fail(o, "not-found", "%s", e.msg);
 	else
 		app_run(&a);
-	fill_in(&r);
-	book_sort(&r.book, a.profile.account);
-	for (i = 0; i < r.book.n && a.status == APP_OK; i++) {
+	fill_from_local(&r);
+	history_sort(&r.fetched, a.profile.account);
+	for (i = 0; i < r.fetched.n && a.status == APP_OK; i++) {
 		if (o->json)
-			view_json(stdout, &a.profile, "message", r.book.msg[i]);
+			view_json(stdout, &a.profile, "message", r.fetched.msg[i]);
 		else
-			view_line(stdout, &a.profile, r.book.msg[i]);
+			view_line(stdout, &a.profile, r.fetched.msg[i]);
 	}
 	map_release(&r.by_n);
-	book_release(&r.local);
-	book_release(&r.book);
+	history_release(&r.local);
+	history_release(&r.fetched);
 	app_close(&a);
 	return a.status;
 }
 
-/* ---- list ----------------------------------------------------------------- */
+/* ---- quipu chats ------------------------------------------------------------------------- */
 
-struct talk {
-	struct marks marks;
+struct chat_summary {
+	struct conversation_state state;
 	uint64_t peer, received, sent, waiting, unread;
 	const struct msg *last;
-	bool asks, blocked;
+	bool is_request, blocked;
 };
 
-static struct talk *talk_of(struct talk **t, size_t *n, const struct crdt *shared, uint64_t peer)
+static struct chat_summary *find_or_add_chat(struct chat_summary **t, size_t *n,
+					     const struct crdt *account_state, uint64_t peer)
 {
 	size_t i;
 
@@ -204,38 +208,39 @@ static struct talk *talk_of(struct talk **t, size_t *n, const struct crdt *share
 	*t = xrealloc(*t, (*n + 1) * sizeof **t);
 	memset(&(*t)[*n], 0, sizeof **t);
 	(*t)[*n].peer = peer;
-	marks_of(&(*t)[*n].marks, shared, peer);
+	conversation_state_get(&(*t)[*n].state, account_state, peer);
 	return &(*t)[(*n)++];
 }
 
-/* Below the pinned ones. */
-static int latest_first(const void *a, const void *b)
+/* Orders pinned conversations first, then by the time of the last message, newest first. */
+static int compare_chats(const void *a, const void *b)
 {
-	const struct talk *x = a, *y = b;
+	const struct chat_summary *x = a, *y = b;
 	uint64_t tx = x->last ? x->last->time_ms : 0, ty = y->last ? y->last->time_ms : 0;
 
-	if (x->marks.pinned != y->marks.pinned)
-		return x->marks.pinned ? -1 : 1;
+	if (x->state.pinned != y->state.pinned)
+		return x->state.pinned ? -1 : 1;
 	return tx < ty ? 1 : tx > ty ? -1 : 0;
 }
 
-static json_t *talk_json(const struct app *a, const struct talk *t, const struct crdt *shared)
+static json_t *chat_to_json(const struct app *a, const struct chat_summary *t,
+			    const struct crdt *account_state)
 {
 	json_t *o = json_pack("{s:s,s:o,s:s,s:I,s:I,s:I,s:I,s:I,s:b,s:b}", "event", "conversation",
 			      "account", view_id(t->peer), "name",
 			      profile_who(&a->profile, t->peer), "received",
 			      (json_int_t)t->received, "sent", (json_int_t)t->sent, "waiting",
 			      (json_int_t)t->waiting, "unread", (json_int_t)t->unread, "time",
-			      (json_int_t)(t->last ? t->last->time_ms : 0), "request", t->asks,
-			      "blocked", t->blocked);
+			      (json_int_t)(t->last ? t->last->time_ms : 0), "request",
+			      t->is_request, "blocked", t->blocked);
 
-	marks_json(o, &t->marks, shared, t->peer);
+	conversation_state_to_json(o, &t->state, account_state, t->peer);
 	return o;
 }
 
-static void talk_row(struct table *table, const struct app *a, const struct talk *t)
+static void add_chat_row(struct table *table, const struct app *a, const struct chat_summary *t)
 {
-	struct buf text = BUF_INIT, marks = BUF_INIT;
+	struct buf text = BUF_INIT, state = BUF_INIT;
 	char at[24] = "-";
 
 	buf_puts(&text, "");
@@ -243,56 +248,56 @@ static void talk_row(struct table *table, const struct app *a, const struct talk
 		view_time(at, t->last->time_ms);
 		view_excerpt(&text, t->last);
 	}
-	/* What a stranger says is not shown before somebody wants to see it. */
-	if (t->asks || t->blocked) {
+	/* Do not preview message requests or messages from blocked accounts. */
+	if (t->is_request || t->blocked) {
 		buf_clear(&text);
-		buf_puts(&text, t->blocked ? "[blocked]" : "[asks to write to you]");
+		buf_puts(&text, t->blocked ? "[blocked]" : "[message request]");
 		buf_u8(&text, 0);
 	}
-	marks_text(&marks, &t->marks);
+	conversation_state_format(&state, &t->state);
 	table_cell(table, "%s", profile_who(&a->profile, t->peer));
 	table_cell(table, "%" PRIu64, t->unread);
 	table_cell(table, "%" PRIu64, t->waiting);
 	table_cell(table, "%s", at);
-	table_cell(table, "%s%s%s%s%s", t->last && t->last->mine && !t->blocked ? "me: " : "",
-		   text.len ? (const char *)text.data : "", marks.len ? "  (" : "",
-		   (const char *)marks.data, marks.len ? ")" : "");
+	table_cell(table, "%s%s%s%s%s", t->last && t->last->outgoing && !t->blocked ? "me: " : "",
+		   text.len ? (const char *)text.data : "", state.len ? "  (" : "",
+		   (const char *)state.data, state.len ? ")" : "");
 	buf_release(&text);
-	buf_release(&marks);
+	buf_release(&state);
 }
 
-static void print_talks(const struct app *a, const struct talk *t, size_t n,
-			const struct crdt *shared)
+static void print_chats(const struct app *a, const struct chat_summary *t, size_t n,
+			const struct crdt *account_state)
 {
-	size_t i, hidden = 0, asked = 0;
+	size_t i, hidden = 0, requests = 0;
 	struct table table = { 0 };
 
 	if (!a->opt->json)
-		table_init(&table, "who unread waiting when last");
+		table_init(&table, "chat unread pending when last");
 	for (i = 0; i < n; i++) {
-		if (t[i].marks.archived && !a->opt->all)
+		if (t[i].state.archived && !a->opt->all)
 			hidden++;
 		else if (a->opt->json)
-			view_print_json(stdout, talk_json(a, &t[i], shared));
+			view_print_json(stdout, chat_to_json(a, &t[i], account_state));
 		else
-			talk_row(&table, a, &t[i]);
-		asked += t[i].asks && !t[i].blocked;
+			add_chat_row(&table, a, &t[i]);
+		requests += t[i].is_request && !t[i].blocked;
 	}
 	if (a->opt->json)
 		return;
 	table_print(&table, stdout);
 	if (hidden && !a->opt->quiet)
-		printf("%zu archived: quipu --all chats\n", hidden);
-	if (asked && !a->opt->quiet)
-		fputs("a stranger asks: `quipu history WHO` shows it, `quipu accept WHO NAME` "
-		      "lets him in, `quipu block WHO` keeps him out\n",
+		printf("%zu archived; show them with `quipu chats --all`\n", hidden);
+	if (requests && !a->opt->quiet)
+		fputs("You have message requests. Read one with `quipu history ACCOUNT`, "
+		      "then run `quipu accept ACCOUNT NAME` or `quipu block ACCOUNT`.\n",
 		      stderr);
 }
 
 int cmd_list(const struct options *o, int argc, char **argv)
 {
-	struct talk *t = NULL;
-	struct book b;
+	struct chat_summary *t = NULL;
+	struct history b;
 	struct app a;
 	size_t i, n = 0;
 	const char *name;
@@ -300,70 +305,71 @@ int cmd_list(const struct options *o, int argc, char **argv)
 	int rv;
 
 	if (argc != 1)
-		return app_usage("%s takes no \"%s\"", argv[0], argv[1]);
-	rv = book_open(&a, o, &b);
+		return app_usage("%s: unexpected argument \"%s\"", argv[0], argv[1]);
+	rv = history_open(&a, o, &b);
 	if (rv)
 		return rv;
 	if (o->sync)
-		rv = people_learn(&a);
+		rv = contacts_fetch_blocked(&a);
 	for (i = 0; i < b.n; i++) {
-		struct talk *k;
+		struct chat_summary *k;
 
 		if (b.msg[i]->cls != CLASS_MESSAGE)
 			continue;
-		k = talk_of(&t, &n, &b.shared, b.msg[i]->peer);
-		k->received += !b.msg[i]->mine;
-		k->sent += b.msg[i]->mine && b.msg[i]->state == MSG_ACKED;
-		k->waiting += b.msg[i]->state == MSG_OPEN;
-		k->unread += marks_unread(&k->marks, &b, b.msg[i]);
+		k = find_or_add_chat(&t, &n, &b.account_state, b.msg[i]->peer);
+		k->received += !b.msg[i]->outgoing;
+		k->sent += b.msg[i]->outgoing && b.msg[i]->state == MSG_ACKED;
+		k->waiting += b.msg[i]->state == MSG_PENDING;
+		k->unread += conversation_state_is_unread(&k->state, &b, b.msg[i]);
 		k->last = b.msg[i];
-		k->asks = view_asks(&a.profile, b.msg[i]);
+		k->is_request = view_is_request(&a.profile, b.msg[i]);
 	}
 	json_object_foreach(json_object_get(a.profile.json, "contacts"), name, v) {
 		uint64_t id;
 
 		if (account_parse(json_string_value(v), &id))
-			talk_of(&t, &n, &b.shared, id);
+			find_or_add_chat(&t, &n, &b.account_state, id);
 	}
 	for (i = 0; i < n; i++)
-		t[i].blocked = people_blocked(&a.profile, t[i].peer);
+		t[i].blocked = contacts_is_blocked(&a.profile, t[i].peer);
 	if (n)
-		qsort(t, n, sizeof *t, latest_first);
-	print_talks(&a, t, n, &b.shared);
+		qsort(t, n, sizeof *t, compare_chats);
+	print_chats(&a, t, n, &b.account_state);
 	for (i = 0; i < n; i++)
-		buf_release(&t[i].marks.labels);
+		buf_release(&t[i].state.labels);
 	free(t);
-	book_release(&b);
+	history_release(&b);
 	app_release(&a);
 	return rv;
 }
 
-/* ---- history -------------------------------------------------------------- */
+/* ---- quipu history ----------------------------------------------------------------------- */
 
 static bool is_shown(const struct options *o, uint64_t peer, const struct msg *m)
 {
-	return (peer == 0 || m->peer == peer) && (m->cls == CLASS_MESSAGE || m->news || o->all);
+	return (peer == 0 || m->peer == peer) &&
+	       (m->cls == CLASS_MESSAGE || m->is_group_change || o->all);
 }
 
 int cmd_history(const struct options *o, int argc, char **argv)
 {
 	uint64_t peer = 0, skip, shown = 0;
-	struct book b;
+	struct history b;
 	struct app a;
 	struct err e;
 	size_t i;
 	int rv;
 
 	if (argc > 2)
-		return app_usage("history takes one WHO");
+		return app_usage("usage: quipu history [CHAT]");
 	if (o->remote)
-		return remote_history(o, argc == 2 ? argv[1] : NULL);
-	rv = book_open(&a, o, &b);
+		return show_remote_history(o, argc == 2 ? argv[1] : NULL);
+	rv = history_open(&a, o, &b);
 	if (rv)
 		return rv;
 	if (argc == 2 && profile_contact(&a.profile, argv[1], &peer, &e))
 		rv = app_fail(o, "not-found", "%s", e.msg);
-	/* Only the last ones, when a number is given. */
+	/* With --count, skip all but the newest messages. */
 	for (i = 0; i < b.n; i++)
 		shown += is_shown(o, peer, b.msg[i]);
 	skip = o->count && o->count < shown ? shown - o->count : 0;
@@ -377,7 +383,7 @@ int cmd_history(const struct options *o, int argc, char **argv)
 		else
 			view_line(stdout, &a.profile, m);
 	}
-	book_release(&b);
+	history_release(&b);
 	app_release(&a);
 	return rv;
 }

@@ -1,3 +1,4 @@
+/* Lists, accepts and declines group invitations through the REST API. */
 #include "tools/quipu/commands/invitations.h"
 #include "tools/lib/rest_sync.h"
 #include "tools/lib/table.h"
@@ -6,13 +7,13 @@
 #include <inttypes.h>
 #include <string.h>
 
-static int call(const struct app *a, const char *method, const char *path, json_t **response,
-		struct err *e)
+static int send_request(const struct app *a, const char *method, const char *path,
+			json_t **response, struct err *e)
 {
-	const struct once once = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
+	const struct once server = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
 	const struct request r = { .method = method, .path = path, .token = a->profile.token };
 	unsigned status;
-	int rv = once_call(&once, &r, &status, response, e);
+	int rv = once_call(&server, &r, &status, response, e);
 
 	/* An invitation that is gone counts as declined, so that a decline can be repeated. */
 	return status == 404 && strcmp(method, "DELETE") == 0 ? 0 : rv;
@@ -33,7 +34,7 @@ int invitations_list(const struct app *a)
 	struct err e;
 	size_t i;
 
-	if (call(a, "GET", "/v1/invitations", &response, &e))
+	if (send_request(a, "GET", "/v1/invitations", &response, &e))
 		return app_fail(a->opt, "invitations", "cannot list invitations: %s", e.msg);
 	table_init(&t, "group inviter");
 	json_array_foreach(json_object_get(response, "invitations"), i, item) {
@@ -61,7 +62,7 @@ int invitations_respond(const struct app *a, uint64_t group, bool accept)
 	struct err e;
 
 	snprintf(path, sizeof path, "/v1/invitations/%016" PRIx64, group);
-	if (call(a, accept ? "PUT" : "DELETE", path, &response, &e))
+	if (send_request(a, accept ? "PUT" : "DELETE", path, &response, &e))
 		return app_fail(a->opt, "invitations", "cannot %s the invitation to %s: %s",
 				accept ? "accept" : "decline", profile_who(&a->profile, group),
 				e.msg);

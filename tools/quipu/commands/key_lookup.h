@@ -1,15 +1,19 @@
-/* Commands that show whose keys are believed: the newest list is fetched first. */
+/* Device list lookup for the commands that display keys: safety, devices and monitor. */
 #ifndef QUIPU_TOOLS_QUIPU_COMMANDS_KEY_LOOKUP_H
 #define QUIPU_TOOLS_QUIPU_COMMANDS_KEY_LOOKUP_H
 
 #include "tools/quipu/app.h"
 
-struct looking {
+struct key_lookup {
 	struct app app;
 	uint64_t account;
 };
 
-/* The newest list of `who` (NULL: of this account).  APP_OK: l->app is to be closed. */
-int looking_at(struct looking *l, const struct options *o, const char *who, struct crypt_person *p);
+/* Opens l->app and fetches the current device list of `contact` into *p. A NULL `contact` means
+ * the user's own account. Falls back to the cached list if --timeout expires.
+ *
+ * Returns an APP_* exit status. On success the caller must close l->app. */
+int key_lookup_open(struct key_lookup *l, const struct options *o, const char *contact,
+		    struct crypt_person *p);
 
 #endif

@@ -1,18 +1,15 @@
-/* link: this account on one device more.  Two texts go from screen to screen:
+/* `quipu link`, which adds a device to an account, and `quipu devices remove`.
  *
- *	primary device                          new device
- *	quipu link           INVITATION ----->  quipu --name N --gateway URL link INVITATION
- *	                                        makes its keys, offers them to the server
- *	                     <----- CODE        and shows a hash of them
- *	same hash?  The longer list, signed;
- *	a grant, sealed to these keys --------> opens it, and has a profile
- *	six digits                              the same six digits
- *	old messages (tools/quipu/history_transfer.h) ----------------->
+ * The user copies two strings between the devices:
  *
- * The invitation is the account and its identity, both public: the new device proves its
- * keys for that account and no other (e2ee.md 4), and the proof comes with the code.
- *
- * And `devices remove`, which is the way back. */
+ *  1. The primary device prints an invitation: the account ID and its public identity key.
+ *  2. The new device generates keys and posts them to the server as a link request. It
+ *     prints a code: a hash of the keys, and a proof that binds them to this one account.
+ *  3. The primary device checks the keys against the code, signs a device list that
+ *     includes them, and uploads a grant encrypted to them.
+ *  4. The new device decrypts the grant and saves its profile.
+ *  5. Both devices display the same six digits, and the primary device sends the message
+ *     history (tools/quipu/history_transfer.h). */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/proto/devlist.h"
@@ -30,10 +27,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#define PROOF "&p="  /* behind the code of linking.h */
-#define WAITS_MAX 40 /* of 8 s: as long as the server keeps an offer */
+#define PROOF_SEPARATOR "&p=" /* separates the link code from the proof */
+#define POLLS_MAX 40	      /* 8 s each, which covers the lifetime of a link request */
 
-static json_t *text_of(const void *p, size_t n)
+static json_t *encode_base64url(const void *p, size_t n)
 {
 	struct buf b = BUF_INIT;
 	json_t *o;
@@ -44,55 +41,56 @@ static json_t *text_of(const void *p, size_t n)
 	return o;
 }
 
-static bool fixed(const char *s, size_t len, void *out, size_t n)
+static bool decode_exact(const char *s, size_t len, void *out, size_t n)
 {
 	struct buf b = BUF_INIT;
-	bool good = s && base64url_get(&b, s, len) && b.len == n;
+	bool ok = s && base64url_get(&b, s, len) && b.len == n;
 
-	if (good)
+	if (ok)
 		memcpy(out, b.data, n);
 	buf_release(&b);
-	return good;
+	return ok;
 }
 
-static bool member(const json_t *o, const char *name, void *out, size_t n)
+static bool decode_field(const json_t *o, const char *name, void *out, size_t n)
 {
 	const json_t *v = json_object_get(o, name);
 
-	return fixed(json_string_value(v), json_string_length(v), out, n);
+	return decode_exact(json_string_value(v), json_string_length(v), out, n);
 }
 
-static int call(const struct once *once, const char *method, const char *path, const char *token,
-		const void *body, size_t n, json_t **answer, struct err *e)
+static int send_request(const struct once *server, const char *method, const char *path,
+			const char *token, const void *body, size_t n, json_t **response,
+			struct err *e)
 {
 	const struct request r = {
 		.method = method, .path = path, .token = token, .body = body, .body_len = n
 	};
 	unsigned status;
 
-	return once_call(once, &r, &status, answer, e);
+	return once_call(server, &r, &status, response, e);
 }
 
 /* Takes ownership of `body`. If `a` is not NULL, its device authenticates and signs. */
-static int call_json(const struct once *once, const char *method, const char *path,
-		     const struct app *a, json_t *body, json_t **answer, struct err *e)
+static int send_json(const struct once *server, const char *method, const char *path,
+		     const struct app *a, json_t *body, json_t **response, struct err *e)
 {
 	char *text = json_dumps(body, JSON_COMPACT);
 	const struct request r = { .method = method,
 				   .path = path,
 				   .token = a ? a->profile.token : NULL,
-				   .signer = a ? crypt_identity(a->crypt) : NULL,
+				   .signer = a ? crypt_identity(a->messenger) : NULL,
 				   .body = text,
 				   .body_len = strlen(text) };
 	unsigned status;
-	int rv = once_call(once, &r, &status, answer, e);
+	int rv = once_call(server, &r, &status, response, e);
 
 	json_decref(body);
 	free(text);
 	return rv;
 }
 
-static void path_of(char out[64], const uint8_t id[LINKING_ID])
+static void format_link_path(char out[64], const uint8_t id[LINKING_ID])
 {
 	struct buf b = BUF_INIT;
 
@@ -101,117 +99,125 @@ static void path_of(char out[64], const uint8_t id[LINKING_ID])
 	buf_release(&b);
 }
 
-static void told(const struct options *o, const char *digits, const char *what)
+static void show_linked(const struct options *o, const char *digits, const char *headline)
 {
 	if (o->json)
 		view_print_json(stdout,
 				json_pack("{s:s,s:s}", "event", "linked", "digits", digits));
 	else
-		printf("%s  The other screen shows the same digits: %.3s %.3s\n", what, digits,
-		       digits + 3);
+		printf("%s Check that the other device shows the same digits: %.3s %.3s\n",
+		       headline, digits, digits + 3);
 }
 
-/* ---- the device that is there --------------------------------------------- */
+/* ---- Primary device ---------------------------------------------------------------------- */
 
-static bool read_code(const char *line, struct linking_code *code, uint8_t proof[SIGN_LEN])
+static bool parse_code(const char *line, struct linking_code *code, uint8_t proof[SIGN_LEN])
 {
-	const char *p = strstr(line, PROOF);
+	const char *p = strstr(line, PROOF_SEPARATOR);
 	size_t n = strcspn(line, "\r\n");
 
 	return p && linking_qr_read(code, line, (size_t)(p - line)) == 0 &&
-	       fixed(p + 3, n - (size_t)(p + 3 - line), proof, SIGN_LEN);
+	       decode_exact(p + 3, n - (size_t)(p + 3 - line), proof, SIGN_LEN);
 }
 
-static int put_list(struct app *a, const struct once *once, struct err *e)
+static int publish_device_list(struct app *a, const struct once *server, struct err *e)
 {
 	struct buf list = BUF_INIT, body = BUF_INIT;
 	json_t *o = NULL;
 	int rv;
 
-	crypt_own_list(a->crypt, &list);
+	crypt_own_list(a->messenger, &list);
 	directory_put_list(&body, &list);
-	rv = call(once, "PUT", "/v1/devices/list", a->profile.token, body.data, body.len, &o, e);
+	rv = send_request(server, "PUT", "/v1/devices/list", a->profile.token, body.data, body.len,
+			  &o, e);
 	json_decref(o);
 	buf_release(&list);
 	buf_release(&body);
 	return rv;
 }
 
-/* Some may have been removed, and not by us: no list may name them any more. */
-static int see_devices(struct app *a, const struct once *once, struct err *e)
+/* Fetches the active devices, so that the next device list omits any that were removed
+ * elsewhere. */
+static int refresh_devices(struct app *a, const struct once *server, struct err *e)
 {
-	uint32_t there[DEVLIST_DEVICES_MAX];
+	uint32_t active[DEVLIST_DEVICES_MAX];
 	json_t *o = NULL, *v;
 	unsigned n = 0;
 	size_t i;
-	int rv = call(once, "GET", "/v1/devices", a->profile.token, NULL, 0, &o, e);
+	int rv = send_request(server, "GET", "/v1/devices", a->profile.token, NULL, 0, &o, e);
 
 	json_array_foreach(json_object_get(o, "devices"), i, v)
 		if (n < DEVLIST_DEVICES_MAX)
-			there[n++] = (uint32_t)json_integer_value(json_object_get(v, "device"));
+			active[n++] = (uint32_t)json_integer_value(json_object_get(v, "device"));
 	if (!rv)
-		crypt_devices_are(a->crypt, there, n);
+		crypt_devices_are(a->messenger, active, n);
 	json_decref(o);
 	return rv;
 }
 
-/* Ask, list, seal: each may be repeated. */
-static int let_in(struct app *a, const struct linking_code *code, const uint8_t proof[SIGN_LEN],
-		  char digits[LINKING_DIGITS + 1], uint32_t *device, struct err *e)
+/* Approves the link request, publishes the new device list and uploads the grant. Each step is
+ * idempotent. */
+static int approve_device(struct app *a, const struct linking_code *code,
+			  const uint8_t proof[SIGN_LEN], char digits[LINKING_DIGITS + 1],
+			  uint32_t *device, struct err *e)
 {
-	const struct once once = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
+	const struct once server = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
 	struct buf list = BUF_INIT, sealed = BUF_INIT;
 	struct linking_grant g = { .account = a->profile.account };
-	struct linking_offer offer;
+	struct linking_offer link_request;
 	struct crypt_person me;
 	json_t *o = NULL;
 	char path[64];
 	int rv;
 
-	path_of(path, code->id);
-	rv = call(&once, "GET", path, NULL, NULL, 0, &o, e);
-	memcpy(offer.id, code->id, sizeof offer.id);
-	if (!rv && (!member(o, "xwing", offer.kem, sizeof offer.kem) ||
-		    !member(o, "identity", offer.ik, sizeof offer.ik) ||
-		    !member(o, "auth_key", offer.auth, sizeof offer.auth)))
-		rv = err_set(e, ERR_FORMAT, "the server's answer is not one");
+	format_link_path(path, code->id);
+	rv = send_request(&server, "GET", path, NULL, NULL, 0, &o, e);
+	memcpy(link_request.id, code->id, sizeof link_request.id);
+	if (!rv && (!decode_field(o, "xwing", link_request.kem, sizeof link_request.kem) ||
+		    !decode_field(o, "identity", link_request.ik, sizeof link_request.ik) ||
+		    !decode_field(o, "auth_key", link_request.auth, sizeof link_request.auth)))
+		rv = err_set(e, ERR_FORMAT,
+			     "cannot link device: the link request has missing or malformed keys");
 	json_decref(o);
-	/* Before anything is done for these keys: are they those of the other screen? */
+	/* Verify the server's copy of the keys against the code before using them. */
 	if (!rv) {
-		struct linking_code now;
+		struct linking_code actual;
 
-		linking_code_of(&now, &offer);
-		if (!prim_equal(now.h, code->h, sizeof now.h))
+		linking_code_of(&actual, &link_request);
+		if (!prim_equal(actual.h, code->h, sizeof actual.h))
 			rv = err_set(e, ERR_CHECKSUM,
-				     "the server shows other keys than the "
-				     "new device: nothing was sent to them");
+				     "cannot link device: the keys that the server returned "
+				     "do not match the link code");
 	}
-	/* Who has just registered may not have a list there that another could follow. */
+	/* A new account may not have published its first list yet, which the next one must
+	 * extend. */
 	if (!rv)
-		rv = put_list(a, &once, e);
+		rv = publish_device_list(a, &server, e);
 	if (!rv) {
-		rv = call_json(&once, "PUT", path, a, json_object(), &o, e);
+		rv = send_json(&server, "PUT", path, a, json_object(), &o, e);
 		*device = (uint32_t)json_integer_value(json_object_get(o, "device"));
 		json_decref(o);
 	}
 	if (!rv)
-		rv = see_devices(a, &once, e);
+		rv = refresh_devices(a, &server, e);
 	if (!rv)
-		rv = crypt_list_device(a->crypt, *device, offer.ik, offer.auth, proof, e);
+		rv = crypt_list_device(a->messenger, *device, link_request.ik, link_request.auth,
+				       proof, e);
 	if (!rv)
-		rv = put_list(a, &once, e);
+		rv = publish_device_list(a, &server, e);
 	if (!rv) {
-		crypt_own_list(a->crypt, &list);
-		crypt_person(a->crypt, a->profile.account, &me);
+		crypt_own_list(a->messenger, &list);
+		crypt_person(a->messenger, a->profile.account, &me);
 		memcpy(g.aik, me.aik, sizeof g.aik);
 		g.list = span_of(list.data, list.len);
-		crypt_state_key(a->crypt, g.state_key);
-		rv = linking_seal(&offer, code, &g, &rand_real, &sealed, digits, e);
+		crypt_state_key(a->messenger, g.state_key);
+		rv = linking_seal(&link_request, code, &g, &rand_real, &sealed, digits, e);
 	}
 	if (!rv) {
-		rv = call_json(&once, "PUT", path, a,
-			       json_pack("{s:o}", "sealed", text_of(sealed.data, sealed.len)), &o,
-			       e);
+		rv = send_json(
+			&server, "PUT", path, a,
+			json_pack("{s:o}", "sealed", encode_base64url(sealed.data, sealed.len)), &o,
+			e);
 		json_decref(o);
 	}
 	prim_wipe(g.state_key, sizeof g.state_key);
@@ -220,10 +226,10 @@ static int let_in(struct app *a, const struct linking_code *code, const uint8_t 
 	return rv;
 }
 
-static int invite(const struct options *o)
+static int invite_device(const struct options *o)
 {
 	char digits[LINKING_DIGITS + 1], line[512];
-	uint8_t proof[SIGN_LEN], both[8 + PRIM_KEY];
+	uint8_t proof[SIGN_LEN], invitation[8 + PRIM_KEY];
 	struct linking_code code;
 	struct crypt_person me;
 	struct buf b = BUF_INIT;
@@ -234,141 +240,149 @@ static int invite(const struct options *o)
 
 	if (rv)
 		return rv;
-	crypt_person(a.crypt, a.profile.account, &me);
-	put_be64(both, a.profile.account);
-	memcpy(both + 8, me.aik, PRIM_KEY);
-	base64url_put(&b, both, sizeof both);
+	crypt_person(a.messenger, a.profile.account, &me);
+	put_be64(invitation, a.profile.account);
+	memcpy(invitation + 8, me.aik, PRIM_KEY);
+	base64url_put(&b, invitation, sizeof invitation);
 	buf_u8(&b, 0);
 	if (o->json)
 		view_print_json(stdout, json_pack("{s:s,s:s}", "event", "invitation", "invitation",
 						  (const char *)b.data));
 	else
-		printf("on the new device:\n\n  quipu --name %s --gateway %s link %s\n\n"
-		       "the code that it shows: ",
+		printf("Run this on the new device:\n"
+		       "\n"
+		       "  quipu link --name %s --gateway %s %s\n"
+		       "\n"
+		       "Enter the code that it shows: ",
 		       a.profile.name, a.profile.gateways[0], (const char *)b.data);
 	fflush(stdout);
 	buf_release(&b);
-	if (!fgets(line, sizeof line, stdin) || !read_code(line, &code, proof))
-		rv = app_fail(o, "code", "that is not the code of a new device");
-	else if (let_in(&a, &code, proof, digits, &device, &e))
+	if (!fgets(line, sizeof line, stdin) || !parse_code(line, &code, proof))
+		rv = app_fail(o, "code", "cannot link device: invalid link code");
+	else if (approve_device(&a, &code, proof, digits, &device, &e))
 		rv = app_fail(o, "link", "%s", e.msg);
 	else
-		told(o, digits, "Linked.");
+		show_linked(o, digits, "Linked.");
 	fflush(stdout);
-	/* It begins with what the others share; all that changes from now on comes to it. */
+	/* Upload the account state for the new device. Later changes reach it as messages. */
 	if (!rv)
-		snapshot_exchange(&a, NULL);
-	a.status = rv ? rv : old_send(&a, device);
+		snapshot_sync(&a, NULL);
+	a.status = rv ? rv : history_transfer_send(&a, device);
 	app_close(&a);
 	return a.status;
 }
 
-/* ---- a device that is lost ------------------------------------------------ */
+/* ---- Removing a device ------------------------------------------------------------------- */
 
-static bool listed(const struct app *a, uint32_t device)
+static bool is_listed(const struct app *a, uint32_t device)
 {
 	struct crypt_person me;
 	unsigned i;
 
-	crypt_person(a->crypt, a->profile.account, &me);
+	crypt_person(a->messenger, a->profile.account, &me);
 	for (i = 0; i < me.devices && me.device[i].device != device; i++)
 		;
 	return i < me.devices;
 }
 
-/* First it can do nothing more, then nobody writes to it any more.  Both may be repeated. */
-int link_remove(const struct options *o, uint32_t device)
+/* Revokes the device's access, then publishes a device list without it so that senders stop
+ * encrypting for it. Both steps are idempotent. */
+int link_remove_device(const struct options *o, uint32_t device)
 {
 	struct app a;
-	struct once once;
+	struct once server;
 	struct request r = { .method = "DELETE" };
 	struct err e;
 	unsigned status = 0;
-	json_t *answer = NULL;
+	json_t *response = NULL;
 	char path[64];
 	int rv = app_open(&a, o, NULL, NULL);
 
 	if (rv)
 		return rv;
-	once = (struct once){ a.profile.gateways, a.profile.n_gateways, a.profile.ca };
+	server = (struct once){ a.profile.gateways, a.profile.n_gateways, a.profile.ca };
 	snprintf(path, sizeof path, "/v1/devices/%u", device);
 	r.path = path;
 	r.token = a.profile.token;
-	r.signer = crypt_identity(a.crypt);
-	rv = once_call(&once, &r, &status, &answer, &e);
-	json_decref(answer);
-	if (rv && status == 404 && listed(&a, device))
-		rv = 0; /* the first time ended half way */
+	r.signer = crypt_identity(a.messenger);
+	rv = once_call(&server, &r, &status, &response, &e);
+	json_decref(response);
+	if (rv && status == 404 && is_listed(&a, device))
+		rv = 0; /* an earlier attempt stopped after the first step */
 	if (!rv)
-		rv = see_devices(&a, &once, &e);
+		rv = refresh_devices(&a, &server, &e);
 	if (!rv)
-		rv = crypt_unlist_device(a.crypt, device, &e);
+		rv = crypt_unlist_device(a.messenger, device, &e);
 	if (!rv)
-		rv = put_list(&a, &once, &e);
+		rv = publish_device_list(&a, &server, &e);
 	if (rv)
 		rv = app_fail(o, "devices", "%s", e.msg);
 	else if (o->json)
 		view_print_json(stdout, json_pack("{s:s,s:I}", "event", "removed", "device",
 						  (json_int_t)device));
 	else
-		printf("device %u is removed: it is logged out, and nobody writes to it\n", device);
+		printf("Removed device %u. It is logged out and will receive no more "
+		       "messages.\n",
+		       device);
 	a.status = rv;
 	app_close(&a);
 	return a.status;
 }
 
-/* ---- the new one ---------------------------------------------------------- */
+/* ---- New device -------------------------------------------------------------------------- */
 
-struct joining {
+struct new_device {
 	const struct options *opt;
-	struct once once;
+	struct once server;
 	struct identity id;
-	struct linking_offer offer;
+	struct linking_offer link_request;
 	uint8_t seed[LINKING_KEM_SEED], refresh[32];
 	uint64_t account;
 };
 
-static int make_offer(struct joining *j, struct err *e)
+static int post_link_request(struct new_device *j, struct err *e)
 {
 	uint8_t hash[SHA256_LEN];
 	json_t *o = NULL;
 	int rv;
 
-	linking_start(&j->offer, j->seed, &rand_real);
-	memcpy(j->offer.ik, j->id.ik.public, PRIM_KEY);
-	memcpy(j->offer.auth, j->id.auth.public, PRIM_KEY);
+	linking_start(&j->link_request, j->seed, &rand_real);
+	memcpy(j->link_request.ik, j->id.ik.public, PRIM_KEY);
+	memcpy(j->link_request.auth, j->id.auth.public, PRIM_KEY);
 	rand_fill(&rand_real, j->refresh, sizeof j->refresh);
 	sha256(j->refresh, sizeof j->refresh, hash);
-	rv = call_json(
-		&j->once, "POST", "/v1/devices/link", NULL,
-		json_pack("{s:o,s:o,s:o,s:o}", "xwing", text_of(j->offer.kem, sizeof j->offer.kem),
-			  "identity", text_of(j->offer.ik, PRIM_KEY), "auth_key",
-			  text_of(j->offer.auth, PRIM_KEY), "refresh", text_of(hash, sizeof hash)),
-		&o, e);
-	if (!rv && !member(o, "id", j->offer.id, sizeof j->offer.id))
-		rv = err_set(e, ERR_FORMAT, "the server's answer is not one");
+	rv = send_json(&j->server, "POST", "/v1/devices/link", NULL,
+		       json_pack("{s:o,s:o,s:o,s:o}", "xwing",
+				 encode_base64url(j->link_request.kem, sizeof j->link_request.kem),
+				 "identity", encode_base64url(j->link_request.ik, PRIM_KEY),
+				 "auth_key", encode_base64url(j->link_request.auth, PRIM_KEY),
+				 "refresh", encode_base64url(hash, sizeof hash)),
+		       &o, e);
+	if (!rv && !decode_field(o, "id", j->link_request.id, sizeof j->link_request.id))
+		rv = err_set(e, ERR_FORMAT,
+			     "cannot link device: response field \"id\" is missing or malformed");
 	json_decref(o);
 	return rv;
 }
 
-static void show_code(const struct joining *j, const uint8_t aik[PRIM_KEY])
+static void show_code(const struct new_device *j, const uint8_t aik[PRIM_KEY])
 {
 	char qr[LINKING_QR + 1];
 	uint8_t proof[SIGN_LEN];
 	struct linking_code code;
 	struct buf b = BUF_INIT;
 
-	linking_code_of(&code, &j->offer);
+	linking_code_of(&code, &j->link_request);
 	linking_qr(qr, &code);
-	devlist_prove(proof, j->account, aik, j->offer.auth, &j->id.ik);
-	buf_printf(&b, "%s" PROOF, qr);
+	devlist_prove(proof, j->account, aik, j->link_request.auth, &j->id.ik);
+	buf_printf(&b, "%s" PROOF_SEPARATOR, qr);
 	base64url_put(&b, proof, sizeof proof);
 	buf_u8(&b, 0);
 	if (j->opt->json)
 		view_print_json(stdout, json_pack("{s:s,s:s}", "event", "code", "code",
 						  (const char *)b.data));
 	else {
-		puts("scan or type this on the other device, within 5 minutes:\n");
+		puts("Scan or enter this code on your primary device within 5 minutes:\n");
 		qr_show(j->opt, (const char *)b.data);
 		printf("%s\n\n", (const char *)b.data);
 	}
@@ -376,26 +390,29 @@ static void show_code(const struct joining *j, const uint8_t aik[PRIM_KEY])
 	buf_release(&b);
 }
 
-/* The answer with the grant in it. */
-static int await_grant(struct joining *j, json_t **o, struct err *e)
+/* Long-polls the link request until the response, stored in *o, contains the grant. */
+static int await_grant(struct new_device *j, json_t **o, struct err *e)
 {
 	char path[64], wait[80];
 	int i, rv = 0;
 
-	path_of(path, j->offer.id);
-	/* A call has 10 s (client/uv/rest.h). */
+	format_link_path(path, j->link_request.id);
+	/* Stay below the REST client's timeout of 10 s. */
 	snprintf(wait, sizeof wait, "%s?wait=8", path);
-	for (i = 0; !rv && i < WAITS_MAX; i++) {
-		rv = call(&j->once, "GET", wait, NULL, NULL, 0, o, e);
+	for (i = 0; !rv && i < POLLS_MAX; i++) {
+		rv = send_request(&j->server, "GET", wait, NULL, NULL, 0, o, e);
 		if (rv || json_object_get(*o, "sealed"))
 			return rv;
 		json_decref(*o);
 		*o = NULL;
 	}
-	return rv ? rv : err_set(e, ERR_TIMEOUT, "nobody has let this device in");
+	return rv ? rv :
+		    err_set(e, ERR_TIMEOUT,
+			    "cannot link device: timed out waiting for approval from the primary device");
 }
 
-static int keep(struct joining *j, uint32_t device, const struct linking_grant *g, struct err *e)
+static int save_profile(struct new_device *j, uint32_t device, const struct linking_grant *g,
+			struct err *e)
 {
 	const struct crypt_grant grant = { .list = g->list.p,
 					   .list_len = g->list.n,
@@ -408,10 +425,11 @@ static int keep(struct joining *j, uint32_t device, const struct linking_grant *
 
 	for (i = 0; i < o->n_gateways; i++)
 		json_array_append_new(gateways, json_string(o->gateway[i]));
-	/* The token comes by the first renewal. */
+	/* The token is a dummy value until the first renewal. */
 	json = json_pack("{s:i,s:s,s:o,s:I,s:s,s:o,s:o,s:{}}", "version", 1, "name", o->name,
 			 "account", view_id(j->account), "device", (json_int_t)device, "token", "-",
-			 "refresh", text_of(j->refresh, 32), "gateways", gateways, "contacts");
+			 "refresh", encode_base64url(j->refresh, 32), "gateways", gateways,
+			 "contacts");
 	if (o->ca) {
 		char *ca = realpath(o->ca, NULL);
 
@@ -421,20 +439,21 @@ static int keep(struct joining *j, uint32_t device, const struct linking_grant *
 	rv = profile_make(&p, o->home, json, e);
 	if (rv)
 		return rv;
-	rv = app_keep_identity(&p, &j->id, &grant, e);
+	rv = app_save_identity(&p, &j->id, &grant, e);
 	if (!rv)
 		rv = profile_save(&p, e);
 	profile_release(&p);
 	return rv;
 }
 
-static int join(struct joining *j, const uint8_t aik[PRIM_KEY], char *digits, struct err *e)
+static int join_account(struct new_device *j, const uint8_t aik[PRIM_KEY], char *digits,
+			struct err *e)
 {
-	struct buf sealed = BUF_INIT, clear = BUF_INIT;
+	struct buf sealed = BUF_INIT, plaintext = BUF_INIT;
 	struct linking_grant g;
 	json_t *o = NULL;
 	const char *s;
-	int rv = make_offer(j, e);
+	int rv = post_link_request(j, e);
 
 	if (rv)
 		return rv;
@@ -442,52 +461,62 @@ static int join(struct joining *j, const uint8_t aik[PRIM_KEY], char *digits, st
 	rv = await_grant(j, &o, e);
 	s = json_string_value(json_object_get(o, "sealed"));
 	if (!rv && (!s || !base64url_get(&sealed, s, strlen(s))))
-		rv = err_set(e, ERR_FORMAT, "the server's answer is not one");
+		rv = err_set(e, ERR_FORMAT,
+			     "cannot link device: response field \"sealed\" is missing or not "
+			     "base64url");
 	if (!rv)
-		rv = linking_open(&j->offer, j->seed, sealed.data, sealed.len, &clear, &g, digits,
-				  e);
-	/* Both screens are the user's: what they said must be what was sealed. */
+		rv = linking_open(&j->link_request, j->seed, sealed.data, sealed.len, &plaintext,
+				  &g, digits, e);
+	/* The invitation came from the user, not the server, so the grant must match it. */
 	if (!rv && (g.account != j->account || memcmp(g.aik, aik, PRIM_KEY) != 0))
-		rv = err_set(e, ERR_IDENTITY, "the grant is for another account");
+		rv = err_set(e, ERR_IDENTITY,
+			     "cannot link device: the approval is for a different account");
 	if (!rv)
-		rv = keep(j, (uint32_t)json_integer_value(json_object_get(o, "device")), &g, e);
+		rv = save_profile(j, (uint32_t)json_integer_value(json_object_get(o, "device")), &g,
+				  e);
 	json_decref(o);
 	buf_release(&sealed);
-	prim_wipe_buf(&clear);
+	prim_wipe_buf(&plaintext);
 	return rv;
 }
 
 static int accept_invitation(const struct options *o, const char *text)
 {
-	struct joining *j = xcalloc(1, sizeof *j);
+	struct new_device *j = xcalloc(1, sizeof *j);
 	char digits[LINKING_DIGITS + 1], *path = xasprintf("%s/profile.json", o->home);
-	uint8_t both[8 + PRIM_KEY];
+	uint8_t invitation[8 + PRIM_KEY];
 	bool linked = false;
 	struct err e;
 	int rv;
 
 	j->opt = o;
-	j->once = (struct once){ o->gateway, o->n_gateways, o->ca };
+	j->server = (struct once){ o->gateway, o->n_gateways, o->ca };
 	if (access(path, F_OK) == 0) {
-		rv = app_fail(o, "exists", "%s is there already", path);
-	} else if (!fixed(text, strlen(text), both, sizeof both)) {
-		rv = app_usage("link takes what `quipu link` shows on the other device");
+		rv = app_fail(o, "exists",
+			      "cannot link device: %s already exists; choose another directory "
+			      "with --home",
+			      path);
+	} else if (!decode_exact(text, strlen(text), invitation, sizeof invitation)) {
+		rv = app_usage("invalid invitation: run `quipu link` on your primary device to get "
+			       "one");
 	} else {
-		j->account = get_be64(both);
+		j->account = get_be64(invitation);
 		identity_make(&j->id, SUITES_ALL, &rand_real);
-		rv = join(j, both + 8, digits, &e) ? app_fail(o, "link", "%s", e.msg) : APP_OK;
+		rv = join_account(j, invitation + 8, digits, &e) ?
+			     app_fail(o, "link", "%s", e.msg) :
+			     APP_OK;
 		if (!rv)
-			told(o, digits, "This device is linked.");
+			show_linked(o, digits, "This device is linked.");
 		linked = !rv;
 	}
 	prim_wipe(j, sizeof *j);
 	free(j);
 	free(path);
 	fflush(stdout);
-	return linked ? old_receive(o) : rv;
+	return linked ? history_transfer_receive(o) : rv;
 }
 
-/* Old messages once more, for a device that is there. */
+/* Sends the message history again to a device that is already linked. */
 static int send_history(const struct options *o, const char *device)
 {
 	uint32_t n = (uint32_t)strtoul(device, NULL, 10);
@@ -496,11 +525,13 @@ static int send_history(const struct options *o, const char *device)
 
 	if (rv)
 		return rv;
-	if (n == a.profile.device || !listed(&a, n))
-		a.status = app_fail(o, "not-found", "`quipu devices` shows no other device %s",
+	if (n == a.profile.device || !is_listed(&a, n))
+		a.status = app_fail(o, "not-found",
+				    "cannot send history: %s is not one of your other devices; see "
+				    "`quipu devices`",
 				    device);
 	else
-		a.status = old_send(&a, n);
+		a.status = history_transfer_send(&a, n);
 	app_close(&a);
 	return a.status;
 }
@@ -508,12 +539,12 @@ static int send_history(const struct options *o, const char *device)
 int cmd_link(const struct options *o, int argc, char **argv)
 {
 	if (argc == 1)
-		return invite(o);
+		return invite_device(o);
 	if (argc == 3 && strcmp(argv[1], "history") == 0)
 		return send_history(o, argv[2]);
 	if (argc != 2)
-		return app_usage("link takes nothing, or what the other device shows");
+		return app_usage("usage: quipu link [INVITATION | history DEVICE]");
 	if (o->n_gateways == 0 || !o->name || !person_name_ok(o->name))
-		return app_usage("link on a new device needs --name and --gateway");
+		return app_usage("linking a new device requires --gateway and a valid --name");
 	return accept_invitation(o, argv[1]);
 }

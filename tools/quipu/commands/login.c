@@ -1,4 +1,4 @@
-/* Who one is, and whom one knows. */
+/* `quipu login`, `whoami` and `contacts`: commands that create, show and edit the profile. */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "tools/lib/table.h"
@@ -12,14 +12,15 @@
 #include <string.h>
 #include <unistd.h>
 
-/* Account and device stand in the token (its payload is the gateway's to verify). */
-static int claims(const char *token, uint64_t *account, uint32_t *device)
+/* Reads the account and device from a JWT without verifying it. Returns 0, or -1 if the token
+ * is malformed. */
+static int parse_claims(const char *token, uint64_t *account, uint32_t *device)
 {
 	const char *a = strchr(token, '.'), *b = a ? strchr(a + 1, '.') : NULL;
 	struct buf json = BUF_INIT;
 	json_t *o = NULL;
 	json_int_t did = 0;
-	bool good = false;
+	bool ok = false;
 
 	if (b && base64url_get(&json, a + 1, (size_t)(b - a - 1)))
 		o = json_loadb((const char *)json.data, json.len, JSON_REJECT_DUPLICATES, NULL);
@@ -27,15 +28,15 @@ static int claims(const char *token, uint64_t *account, uint32_t *device)
 		const char *sub = json_string_value(json_object_get(o, "sub"));
 
 		did = json_integer_value(json_object_get(o, "did"));
-		good = sub && account_parse(sub, account) && did > 0 && did <= UINT32_MAX;
+		ok = sub && account_parse(sub, account) && did > 0 && did <= UINT32_MAX;
 		*device = (uint32_t)did;
 	}
 	json_decref(o);
 	buf_release(&json);
-	return good ? 0 : -1;
+	return ok ? 0 : -1;
 }
 
-static int keep(const struct options *o, json_t *json)
+static int save_profile(const struct options *o, json_t *json)
 {
 	struct profile p;
 	struct err e;
@@ -47,50 +48,49 @@ static int keep(const struct options *o, json_t *json)
 						  p.name, "account", view_id(p.account), "device",
 						  (json_int_t)p.device));
 	else
-		printf("%s is account %016" PRIx64 ", device %u; profile in %s\n", p.name,
-		       p.account, p.device, p.path);
+		printf("Logged in as %s (account %016" PRIx64 ", device %u). Profile saved in %s\n",
+		       p.name, p.account, p.device, p.path);
 	profile_release(&p);
 	return APP_OK;
 }
 
-/* A new token for the profile that is there. */
-static int renew(const struct options *o, uint64_t account, uint32_t device)
+/* Replaces the token of an existing profile. */
+static int replace_token(const struct options *o, uint64_t account, uint32_t device)
 {
 	struct app a;
-	int rv = app_profile(&a, o);
+	int rv = app_load_profile(&a, o);
 
 	if (rv)
 		return rv;
 	if (a.profile.account != account || a.profile.device != device)
 		rv = app_fail(o, "token",
-			      "the token is for device %u of account %016" PRIx64
-			      ", the profile %s is another's",
+			      "cannot log in: the token is for device %u of account %016" PRIx64
+			      ", but %s belongs to a different device",
 			      device, account, a.profile.path);
 	else
 		json_object_set_new(a.profile.json, "token", json_string(o->token));
 	if (rv == APP_OK)
-		rv = keep(o, json_incref(a.profile.json));
+		rv = save_profile(o, json_incref(a.profile.json));
 	app_release(&a);
 	return rv;
 }
 
-static int by_token(const struct options *o)
+static int login_with_token(const struct options *o)
 {
 	char *path = xasprintf("%s/profile.json", o->home);
 	json_t *gateways, *json;
 	uint64_t account;
 	uint32_t device;
 	unsigned i;
-	int there = access(path, F_OK) == 0;
+	int exists = access(path, F_OK) == 0;
 
 	free(path);
-	if (claims(o->token, &account, &device))
-		return app_fail(o, "token", "that is not a token of a Quipu server");
-	if (there)
-		return renew(o, account, device);
+	if (parse_claims(o->token, &account, &device))
+		return app_fail(o, "token", "cannot log in: not a valid Quipu access token");
+	if (exists)
+		return replace_token(o, account, device);
 	if (o->n_gateways == 0 || !o->name)
-		return app_usage("login --token for a new profile needs --name and "
-				 "--gateway");
+		return app_usage("creating a profile with --token requires --name and --gateway");
 	gateways = json_array();
 	for (i = 0; i < o->n_gateways; i++)
 		json_array_append_new(gateways, json_string(o->gateway[i]));
@@ -109,7 +109,7 @@ static int by_token(const struct options *o)
 		json_object_set_new(json, "ca", json_string(ca));
 		free(ca);
 	}
-	return keep(o, json);
+	return save_profile(o, json);
 }
 
 int cmd_login(const struct options *o, int argc, char **argv)
@@ -119,12 +119,15 @@ int cmd_login(const struct options *o, int argc, char **argv)
 	char *path;
 
 	if (o->token && argc == 1)
-		return by_token(o);
+		return login_with_token(o);
 	if (argc != 2 || o->token)
-		return app_usage("login takes a profile's FILE (- for stdin), or --token");
+		return app_usage("login requires either a profile FILE (- for stdin) or --token");
 	path = xasprintf("%s/profile.json", o->home);
 	if (access(path, F_OK) == 0) {
-		int rv = app_fail(o, "exists", "%s is there already", path);
+		int rv = app_fail(o, "exists",
+				  "cannot log in: %s already exists; choose another directory with "
+				  "--home",
+				  path);
 
 		free(path);
 		return rv;
@@ -134,16 +137,16 @@ int cmd_login(const struct options *o, int argc, char **argv)
 					   json_load_file(argv[1], JSON_REJECT_DUPLICATES, &je);
 	if (!json)
 		return app_fail(o, "profile", "%s:%d: %s", argv[1], je.line, je.text);
-	return keep(o, json);
+	return save_profile(o, json);
 }
 
 int cmd_whoami(const struct options *o, int argc, char **argv)
 {
 	struct app a;
-	int rv = app_profile(&a, o);
+	int rv = app_load_profile(&a, o);
 
 	if (argc != 1)
-		rv = app_usage("whoami takes no \"%s\"", argv[1]);
+		rv = app_usage("whoami: unexpected argument \"%s\"", argv[1]);
 	if (rv)
 		return rv;
 	if (o->json)
@@ -189,28 +192,27 @@ int cmd_contacts(const struct options *o, int argc, char **argv)
 	int rv = APP_OK;
 
 	if (argc != 1 && !add && !del)
-		return app_usage("contacts, contacts add NAME ACCOUNT, or contacts "
-				 "remove NAME");
+		return app_usage("usage: quipu contacts [add NAME ACCOUNT | remove NAME]");
 	if (add && argv[3][0] == '+')
 		rv = find_one(o, argv[3], &id);
 	else if (add && !account_parse(argv[3], &id))
-		rv = app_usage("ACCOUNT \"%s\": 16 hex digits or a phone number are "
-			       "expected",
+		rv = app_usage("invalid account \"%s\": expected 16 hex digits or a phone number",
 			       argv[3]);
 	if (!rv)
-		rv = app_profile(&a, o);
+		rv = app_load_profile(&a, o);
 	if (rv)
 		return rv;
 	if (argc == 1)
 		rv = contacts_list(&a);
-	if (add && rooms_make_way(&a.profile, argv[2], id, &e))
+	if (add && groups_claim_contact_name(&a.profile, argv[2], id, &e))
 		rv = app_fail(o, "name", "%s", e.msg);
 	if (del && json_object_del(json_object_get(a.profile.json, "contacts"), argv[2]))
-		rv = app_fail(o, "not-found", "%s knows no \"%s\"", a.profile.name, argv[2]);
+		rv = app_fail(o, "not-found", "%s has no contact named \"%s\"", a.profile.name,
+			      argv[2]);
 	if (argc > 1 && rv == APP_OK && profile_save(&a.profile, &e))
 		rv = app_fail(o, "profile", "%s", e.msg);
 	app_release(&a);
-	if (add && !rv && !group_is(id) && people_accept_unless_blocked(o, id))
+	if (add && !rv && !group_is(id) && contacts_accept_unless_blocked(o, id))
 		fprintf(stderr,
 			"quipu: saved the name, but could not add the contact on the "
 			"server; run `quipu accept %s` later\n",

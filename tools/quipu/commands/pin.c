@@ -1,3 +1,4 @@
+/* `quipu lock`, and PIN entry for the registration lock. */
 #include "tools/quipu/commands/pin.h"
 #include "base/codec/base64.h"
 #include "tools/lib/rest_sync.h"
@@ -8,28 +9,29 @@
 #include <termios.h>
 #include <unistd.h>
 
-/* A line that the terminal does not show.  Signals wait, or it would never show any again. */
-static bool unseen(const char *question, char *line, int size)
+/* Reads a line without echo. Signal keys are disabled, because Ctrl-C would otherwise leave the
+ * terminal with echo off. */
+static bool read_without_echo(const char *prompt, char *line, int size)
 {
-	struct termios before, now;
-	bool good;
+	struct termios saved, silent;
+	bool ok;
 
-	if (tcgetattr(0, &before))
+	if (tcgetattr(0, &saved))
 		return false;
-	now = before;
-	now.c_lflag &= ~(tcflag_t)(ECHO | ISIG);
-	tcsetattr(0, TCSAFLUSH, &now); /* before it asks, or a quick answer is shown */
-	fputs(question, stderr);
-	good = fgets(line, size, stdin);
-	tcsetattr(0, TCSAFLUSH, &before);
+	silent = saved;
+	silent.c_lflag &= ~(tcflag_t)(ECHO | ISIG);
+	tcsetattr(0, TCSAFLUSH, &silent); /* before the prompt, so that no input is echoed */
+	fputs(prompt, stderr);
+	ok = fgets(line, size, stdin);
+	tcsetattr(0, TCSAFLUSH, &saved);
 	fputc('\n', stderr);
-	return good;
+	return ok;
 }
 
-int pin_read(const struct options *o, const char *question, char pin[PIN_MAX + 1])
+int pin_read(const struct options *o, const char *prompt, char pin[PIN_MAX + 1])
 {
 	char line[PIN_MAX + 3] = "";
-	bool good;
+	bool ok;
 	size_t i, n;
 
 	if (o->pin_file) {
@@ -37,31 +39,29 @@ int pin_read(const struct options *o, const char *question, char pin[PIN_MAX + 1
 
 		if (!f)
 			return app_fail(o, "pin", "%s: %m", o->pin_file);
-		good = fgets(line, sizeof line, f);
+		ok = fgets(line, sizeof line, f);
 		fclose(f);
 	} else if (isatty(0)) {
-		good = unseen(question, line, sizeof line);
+		ok = read_without_echo(prompt, line, sizeof line);
 	} else {
-		good = fgets(line, sizeof line, stdin);
+		ok = fgets(line, sizeof line, stdin);
 	}
 	n = strcspn(line, "\r\n");
-	for (i = 0; i < n; i++) /* what another keyboard types as other bytes is left out */
-		good &= line[i] > ' ' && line[i] < 0x7f;
-	if (good && n >= PIN_MIN && n <= PIN_MAX) {
+	for (i = 0; i < n; i++) /* Allow only ASCII, which every keyboard encodes identically. */
+		ok &= line[i] > ' ' && line[i] < 0x7f;
+	if (ok && n >= PIN_MIN && n <= PIN_MAX) {
 		memcpy(pin, line, n);
 		pin[n] = 0;
 	} else {
-		good = false;
+		ok = false;
 	}
 	prim_wipe(line, sizeof line);
-	return good ? APP_OK :
-		      app_fail(o, "pin",
-			       "a PIN has %d to %d digits, or letters without "
-			       "accents",
-			       PIN_MIN, PIN_MAX);
+	return ok ? APP_OK :
+		    app_fail(o, "pin", "a PIN must be %d to %d ASCII characters, without spaces",
+			     PIN_MIN, PIN_MAX);
 }
 
-static json_t *text64(const void *p, size_t n)
+static json_t *encode_base64url(const void *p, size_t n)
 {
 	struct buf b = BUF_INIT;
 	json_t *o;
@@ -72,19 +72,19 @@ static json_t *text64(const void *p, size_t n)
 	return o;
 }
 
-json_t *pin_lock(const char *pin, const uint8_t salt[16], struct err *e)
+json_t *pin_derive_lock(const char *pin, const uint8_t salt[16], struct err *e)
 {
 	uint8_t lock[PRIM_KEY];
 	json_t *o;
 
 	if (passbox_lock(lock, span_text(pin), salt, e))
 		return NULL;
-	o = text64(lock, sizeof lock);
+	o = encode_base64url(lock, sizeof lock);
 	prim_wipe(lock, sizeof lock);
 	return o;
 }
 
-/* ---- the verb ---------------------------------------------------------------- */
+/* ---- quipu lock -------------------------------------------------------------------------- */
 
 struct key_search {
 	const struct vault *vault;
@@ -105,7 +105,7 @@ static bool find_identity(void *arg, const struct store_op *op)
 static int read_identity(const struct app *a, struct identity *identity, struct err *e)
 {
 	struct key_search s = { a->vault, identity, false };
-	char *path = app_log_path(&a->profile);
+	char *path = app_store_path(&a->profile);
 	int rv = a->vault ? store_file_scan(path, find_identity, &s, e) : 0;
 
 	if (!rv && !s.found)
@@ -115,9 +115,9 @@ static int read_identity(const struct app *a, struct identity *identity, struct 
 	return rv;
 }
 
-static int tell_server(struct app *a, json_t *body)
+static int put_lock(struct app *a, json_t *body)
 {
-	const struct once once = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
+	const struct once server = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
 	char *text = json_dumps(body, JSON_COMPACT);
 	struct identity identity;
 	const struct request r = { .method = "PUT",
@@ -128,49 +128,48 @@ static int tell_server(struct app *a, json_t *body)
 				   .signer = &identity };
 	unsigned status = 0;
 	struct err e;
-	json_t *none = NULL;
+	json_t *response = NULL;
 	int rv = read_identity(a, &identity, &e);
 
 	if (!rv)
-		rv = once_call(&once, &r, &status, &none, &e);
+		rv = once_call(&server, &r, &status, &response, &e);
 	prim_wipe(&identity, sizeof identity);
 	explicit_bzero(text, strlen(text));
 	free(text);
 	if (!rv)
-		json_decref(none);
+		json_decref(response);
 	if (rv && status == 403)
 		return app_fail(a->opt, "forbidden",
-				"only the device that registered the account "
-				"can do that");
+				"only the primary device can change the registration lock");
 	return rv ? app_fail(a->opt, "lock", "%s", e.msg) : APP_OK;
 }
 
-static int close_it(struct app *a)
+static int enable_lock(struct app *a)
 {
 	const struct options *o = a->opt;
-	char pin[PIN_MAX + 1], again[PIN_MAX + 1];
+	char pin[PIN_MAX + 1], confirmation[PIN_MAX + 1];
 	json_t *lock = NULL, *body;
 	uint8_t salt[16];
 	struct err e;
-	int rv = pin_read(o, "a PIN: ", pin);
+	int rv = pin_read(o, "New PIN: ", pin);
 
 	if (!rv && !o->pin_file && isatty(0)) {
-		rv = pin_read(o, "once more: ", again);
-		if (!rv && strcmp(pin, again))
-			rv = app_fail(o, "pin", "these were two different PINs");
-		prim_wipe(again, sizeof again);
+		rv = pin_read(o, "Confirm PIN: ", confirmation);
+		if (!rv && strcmp(pin, confirmation))
+			rv = app_fail(o, "pin", "the PINs do not match");
+		prim_wipe(confirmation, sizeof confirmation);
 	}
 	if (!rv) {
 		rand_fill(&rand_real, salt, sizeof salt);
-		lock = pin_lock(pin, salt, &e);
+		lock = pin_derive_lock(pin, salt, &e);
 		if (!lock)
 			rv = app_fail(o, "pin", "%s", e.msg);
 	}
 	prim_wipe(pin, sizeof pin);
 	if (rv)
 		return rv;
-	body = json_pack("{s:o,s:o}", "salt", text64(salt, sizeof salt), "lock", lock);
-	rv = tell_server(a, body);
+	body = json_pack("{s:o,s:o}", "salt", encode_base64url(salt, sizeof salt), "lock", lock);
+	rv = put_lock(a, body);
 	json_decref(body);
 	return rv;
 }
@@ -179,27 +178,29 @@ int cmd_lock(const struct options *o, int argc, char **argv)
 {
 	bool off = argc == 2 && strcmp(argv[1], "off") == 0;
 	struct app a;
-	json_t *none;
+	json_t *empty;
 	int rv;
 
 	if (argc != 1 && !off)
-		return app_usage("lock takes nothing, or off");
-	rv = app_signed_in(&a, o);
+		return app_usage("usage: quipu lock [off]");
+	rv = app_load_authenticated(&a, o);
 	if (rv)
 		return rv;
 	if (off) {
-		none = json_object();
-		rv = tell_server(&a, none);
-		json_decref(none);
+		empty = json_object();
+		rv = put_lock(&a, empty);
+		json_decref(empty);
 	} else {
-		rv = close_it(&a);
+		rv = enable_lock(&a);
 	}
 	if (!rv && o->json)
 		view_print_json(stdout, json_pack("{s:s,s:b}", "event", "lock", "on", !off));
 	else if (!rv)
-		puts(off ? "your number has no lock any more" :
-			   "locked: who registers your number anew must know the PIN.  Keep it: "
-			   "without it\nyou wait until no device of yours was used for 7 days");
+		puts(off ? "Registration lock is off." :
+			   "Registration lock is on. You will need this PIN to register "
+			   "your number again.\n"
+			   "If you forget it, you must wait until all your devices have "
+			   "been inactive for 7 days.");
 	app_release(&a);
 	return rv;
 }

@@ -1,12 +1,12 @@
-/* register: a phone number becomes an account, and this home its first device.
+/* `quipu register`: creates an account for a phone number, with this device as its primary
+ * device.
  *
- *	number -> verification -> a code comes by text message -> typed here -> account
- *	-> its keys are published
+ * The server sends a verification code by SMS, which the user enters. The client then generates
+ * the device's keys, creates the account and publishes its prekeys. A number with a
+ * registration lock also requires the PIN (tools/quipu/commands/pin.h).
  *
- * A number that was locked takes its PIN, too (tools/quipu/commands/pin.h).
- *
- * The device's keys are made before, as the account is bound to them; tokens are short,
- * and renewed with the secret that stands in the profile (tools/quipu/token_refresh.c). */
+ * The saved profile includes the secret that renews the short-lived access token
+ * (tools/quipu/token_refresh.c). */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/crypto/hash.h"
@@ -19,55 +19,56 @@
 #include <string.h>
 #include <unistd.h>
 
-struct joining {
+struct registration {
 	const struct options *opt;
-	struct once once;
+	struct once server;
 	char path[700];
 };
 
-static int try(struct joining *j, const char *method, const char *path, json_t *body,
-	       unsigned *status, json_t **answer, struct err *e)
+static int send_request(struct registration *reg, const char *method, const char *path,
+			json_t *body, unsigned *status, json_t **response, struct err *e)
 {
 	char *text = json_dumps(body, JSON_COMPACT);
 	struct request r = {
 		.method = method, .path = path, .body = text, .body_len = text ? strlen(text) : 0
 	};
-	int rv = once_ask(&j->once, &r, status, answer, e);
+	int rv = once_ask(&reg->server, &r, status, response, e);
 
 	json_decref(body);
 	free(text);
 	return rv;
 }
 
-static int call(struct joining *j, const char *method, const char *path, json_t *body,
-		json_t **answer)
+static int send_or_report(struct registration *reg, const char *method, const char *path,
+			  json_t *body, json_t **response)
 {
 	unsigned status;
 	struct err e;
 
-	if (try(j, method, path, body, &status, answer, &e) == 0)
+	if (send_request(reg, method, path, body, &status, response, &e) == 0)
 		return APP_OK;
-	json_decref(*answer);
-	*answer = NULL;
-	return app_fail(j->opt, "register", "%s", e.msg);
+	json_decref(*response);
+	*response = NULL;
+	return app_fail(reg->opt, "register", "%s", e.msg);
 }
 
-/* Whoever carries the code may want something solved first, and says what. */
-static int ask_for_code(struct joining *j)
+/* Requests the SMS. Status 428 carries a challenge that the user must solve first. */
+static int request_code(struct registration *reg)
 {
 	json_t *body = json_pack("{s:s}", "locale", "en"), *o;
 	char line[2100];
 	unsigned status;
 	struct err e;
 
-	while (try(j, "POST", j->path, body, &status, &o, &e)) {
+	while (send_request(reg, "POST", reg->path, body, &status, &o, &e)) {
 		json_decref(o);
-		if (status != 428 || j->opt->json)
-			return app_fail(j->opt, "register", "%s", e.msg);
-		printf("%s\nthe answer: ", e.msg);
+		if (status != 428 || reg->opt->json)
+			return app_fail(reg->opt, "register", "%s", e.msg);
+		printf("%s\nAnswer: ", e.msg);
 		fflush(stdout);
 		if (!fgets(line, sizeof line, stdin))
-			return app_fail(j->opt, "register", "no answer was given");
+			return app_fail(reg->opt, "register",
+					"cannot register: the challenge was not answered");
 		line[strcspn(line, "\r\n")] = 0;
 		body = json_pack("{s:s,s:s}", "locale", "en", "answer", line);
 	}
@@ -75,14 +76,14 @@ static int ask_for_code(struct joining *j)
 	return APP_OK;
 }
 
-/* The code, as it was sent: typed, or the first line of stdin. */
+/* Reads the six-digit verification code from stdin. */
 static bool read_code(const struct options *o, const char *number, char code[8])
 {
 	char line[64];
 	size_t n;
 
 	if (!o->json && isatty(0)) {
-		printf("the code that %s was sent: ", number);
+		printf("Enter the code sent to %s: ", number);
 		fflush(stdout);
 	}
 	if (!fgets(line, sizeof line, stdin))
@@ -95,7 +96,7 @@ static bool read_code(const struct options *o, const char *number, char code[8])
 	return true;
 }
 
-static json_t *bytes(const void *p, size_t n)
+static json_t *encode_base64url(const void *p, size_t n)
 {
 	struct buf b = BUF_INIT;
 	json_t *o;
@@ -106,71 +107,76 @@ static json_t *bytes(const void *p, size_t n)
 	return o;
 }
 
-/* ---- the lock ------------------------------------------------------------------ */
+/* ---- Creating the account ---------------------------------------------------------------- */
 
-/* Whoever had the number before, mostly the same person, has locked it. */
-static json_t *unlock(struct joining *j, const json_t *problem, bool again)
+/* Asks for the PIN of a locked number. `retry` means that the previous PIN was wrong. Returns
+ * the value of the "lock" field, or NULL after printing an error. */
+static json_t *prompt_for_lock(struct registration *reg, const json_t *problem, bool retry)
 {
 	const char *salt = json_string_value(json_object_get(problem, "salt"));
 	json_int_t days = (json_integer_value(json_object_get(problem, "wait")) + 86399) / 86400;
-	const struct options *o = j->opt;
+	const struct options *o = reg->opt;
 	struct buf b = BUF_INIT;
 	char pin[PIN_MAX + 1];
 	json_t *lock = NULL;
 	struct err e;
 
-	if (again && (o->pin_file || !isatty(0))) {
-		app_fail(o, "registration-lock", "that is not the PIN of this number");
+	if (retry && (o->pin_file || !isatty(0))) {
+		app_fail(o, "registration-lock", "cannot register: incorrect PIN");
 		return NULL;
 	}
-	if (again)
-		fputs("that is not it\n", stderr);
+	if (retry)
+		fputs("Incorrect PIN. Try again.\n", stderr);
 	else if (!o->json && !o->pin_file)
 		fprintf(stderr,
-			"this number has a lock: its PIN, please.  Forgotten?  It ends in "
-			"%d days, if no\ndevice of the account is used until then\n",
+			"This number has a registration lock. Enter its PIN to "
+			"continue.\n"
+			"If you forgot it, the lock expires in %d days, provided the "
+			"account stays inactive.\n",
 			(int)days);
 	if (!salt || !base64url_get(&b, salt, strlen(salt)) || b.len != 16)
-		app_fail(o, "register", "the server's answer is not one");
-	else if (pin_read(o, "PIN: ", pin) == APP_OK && !(lock = pin_lock(pin, b.data, &e)))
+		app_fail(o, "register",
+			 "cannot register: response field \"salt\" is missing or malformed");
+	else if (pin_read(o, "PIN: ", pin) == APP_OK && !(lock = pin_derive_lock(pin, b.data, &e)))
 		app_fail(o, "pin", "%s", e.msg);
 	prim_wipe(pin, sizeof pin);
 	buf_release(&b);
 	return lock;
 }
 
-/* Takes `form`. */
-static int make_account(struct joining *j, json_t *form, json_t **answer)
+/* Creates the account, asking for the PIN if it is locked. Takes ownership of `form`. */
+static int create_account(struct registration *reg, json_t *form, json_t **response)
 {
-	bool again = false;
+	bool retry = false;
 	unsigned status;
 	json_t *lock;
 	struct err e;
 
-	while (try(j, "POST", "/v1/accounts", json_incref(form), &status, answer, &e)) {
-		lock = status == 423 ? unlock(j, *answer, again) : NULL;
+	while (send_request(reg, "POST", "/v1/accounts", json_incref(form), &status, response,
+			    &e)) {
+		lock = status == 423 ? prompt_for_lock(reg, *response, retry) : NULL;
 		if (status != 423)
-			app_fail(j->opt, "register", "%s", e.msg);
-		json_decref(*answer);
+			app_fail(reg->opt, "register", "%s", e.msg);
+		json_decref(*response);
 		if (!lock) {
 			json_decref(form);
 			return APP_FAILED;
 		}
 		json_object_set_new(form, "lock", lock);
-		again = true;
+		retry = true;
 	}
 	json_decref(form);
 	return APP_OK;
 }
 
-/* Account and keys into the home: what is lost before this is only a number that can be
- * registered again. */
-static int settle(struct joining *j, const struct identity *id, const uint8_t refresh[32],
-		  const json_t *answer, const char *number)
+/* Saves the profile and the keys. After a crash before this point, the user can simply register
+ * again. */
+static int save_account(struct registration *reg, const struct identity *id,
+			const uint8_t refresh[32], const json_t *response, const char *number)
 {
-	const char *account = json_string_value(json_object_get(answer, "account"));
+	const char *account = json_string_value(json_object_get(response, "account"));
 	json_t *gateways = json_array(), *json;
-	const struct options *o = j->opt;
+	const struct options *o = reg->opt;
 	struct profile p;
 	struct err e;
 	unsigned i;
@@ -178,11 +184,11 @@ static int settle(struct joining *j, const struct identity *id, const uint8_t re
 
 	for (i = 0; i < o->n_gateways; i++)
 		json_array_append_new(gateways, json_string(o->gateway[i]));
-	json = json_pack("{s:i,s:s,s:s,s:O,s:O,s:o,s:o,s:s,s:{}}", "version", 1, "name", o->name,
-			 "account", account ? account : "", "device",
-			 json_object_get(answer, "device"), "token",
-			 json_object_get(answer, "token"), "refresh", bytes(refresh, 32),
-			 "gateways", gateways, "number", number, "contacts");
+	json = json_pack(
+		"{s:i,s:s,s:s,s:O,s:O,s:o,s:o,s:s,s:{}}", "version", 1, "name", o->name, "account",
+		account ? account : "", "device", json_object_get(response, "device"), "token",
+		json_object_get(response, "token"), "refresh", encode_base64url(refresh, 32),
+		"gateways", gateways, "number", number, "contacts");
 	if (json && o->ca) {
 		char *ca = realpath(o->ca, NULL);
 
@@ -190,10 +196,11 @@ static int settle(struct joining *j, const struct identity *id, const uint8_t re
 		free(ca);
 	}
 	if (!json)
-		return app_fail(o, "register", "the server's answer is not one");
+		return app_fail(o, "register",
+				"cannot register: the response has no device or token");
 	if (profile_make(&p, o->home, json, &e))
 		return app_fail(o, "profile", "%s", e.msg);
-	rv = app_keep_identity(&p, id, NULL, &e);
+	rv = app_save_identity(&p, id, NULL, &e);
 	if (!rv)
 		rv = profile_save(&p, &e);
 	if (rv)
@@ -203,45 +210,48 @@ static int settle(struct joining *j, const struct identity *id, const uint8_t re
 						  "name", p.name, "account", account, "device",
 						  (json_int_t)p.device));
 	else
-		printf("%s is account %s, device %u; profile in %s\n", p.name, account, p.device,
-		       p.path);
+		printf("Registered as %s (account %s, device %u). Profile saved in %s\n", p.name,
+		       account, p.device, p.path);
 	profile_release(&p);
 	return rv;
 }
 
-static int join(struct joining *j, const char *number)
+static int register_number(struct registration *reg, const char *number)
 {
 	uint8_t refresh[32], hash[SHA256_LEN];
 	json_t *start = NULL, *o = NULL;
 	struct identity id;
-	const char *ticket;
+	const char *verification;
 	char code[8];
-	int rv = call(j, "POST", "/v1/verification", json_pack("{s:s}", "number", number), &start);
+	int rv = send_or_report(reg, "POST", "/v1/verification",
+				json_pack("{s:s}", "number", number), &start);
 
-	ticket = json_string_value(json_object_get(start, "id"));
-	if (!rv && !ticket)
-		rv = app_fail(j->opt, "register", "the server's answer is not one");
+	verification = json_string_value(json_object_get(start, "id"));
+	if (!rv && !verification)
+		rv = app_fail(reg->opt, "register",
+			      "cannot register: response field \"id\" is missing");
 	if (!rv) {
-		snprintf(j->path, sizeof j->path, "/v1/verification/%.600s/code", ticket);
-		rv = ask_for_code(j);
+		snprintf(reg->path, sizeof reg->path, "/v1/verification/%.600s/code", verification);
+		rv = request_code(reg);
 	}
-	if (!rv && !read_code(j->opt, number, code))
-		rv = app_fail(j->opt, "code", "a code has six digits");
+	if (!rv && !read_code(reg->opt, number, code))
+		rv = app_fail(reg->opt, "code", "the verification code must have six digits");
 	if (!rv) {
-		rv = call(j, "PUT", j->path, json_pack("{s:s}", "code", code), &o);
+		rv = send_or_report(reg, "PUT", reg->path, json_pack("{s:s}", "code", code), &o);
 		json_decref(o);
 	}
 	if (!rv) {
 		identity_make(&id, SUITES_ALL, &rand_real);
 		rand_fill(&rand_real, refresh, sizeof refresh);
 		sha256(refresh, sizeof refresh, hash);
-		rv = make_account(j,
-				  json_pack("{s:s,s:o,s:o,s:o}", "verification", ticket, "identity",
-					    bytes(id.ik.public, 32), "auth_key",
-					    bytes(id.auth.public, 32), "refresh", bytes(hash, 32)),
-				  &o);
+		rv = create_account(reg,
+				    json_pack("{s:s,s:o,s:o,s:o}", "verification", verification,
+					      "identity", encode_base64url(id.ik.public, 32),
+					      "auth_key", encode_base64url(id.auth.public, 32),
+					      "refresh", encode_base64url(hash, 32)),
+				    &o);
 		if (!rv) {
-			rv = settle(j, &id, refresh, o, number);
+			rv = save_account(reg, &id, refresh, o, number);
 			json_decref(o);
 		}
 		identity_release(&id);
@@ -253,11 +263,11 @@ static int join(struct joining *j, const char *number)
 
 static void on_ready(struct app *a)
 {
-	app_leave(a, APP_OK);
+	app_stop(a, APP_OK);
 }
 
-/* Nobody can write to an account without keys. */
-static int publish(const struct options *o)
+/* Publishes the device's keys, which other users need to send it messages. */
+static int publish_keys(const struct options *o)
 {
 	struct app a;
 	int rv = app_open(&a, o, NULL, NULL);
@@ -272,19 +282,24 @@ static int publish(const struct options *o)
 
 int cmd_register(const struct options *o, int argc, char **argv)
 {
-	struct joining j = { .opt = o, .once = { o->gateway, o->n_gateways, o->ca } };
+	struct registration reg = { .opt = o, .server = { o->gateway, o->n_gateways, o->ca } };
 	char *path;
-	int there, rv;
+	int exists, rv;
 
 	if (argc != 2 || argv[1][0] != '+')
-		return app_usage("register takes a phone number: +49...");
+		return app_usage(
+			"register requires a phone number in international format, such as "
+			"+4915112345678");
 	if (o->n_gateways == 0 || !o->name || !person_name_ok(o->name))
-		return app_usage("register needs --name and --gateway");
+		return app_usage("register requires --gateway and a valid --name");
 	path = xasprintf("%s/profile.json", o->home);
-	there = access(path, F_OK) == 0;
+	exists = access(path, F_OK) == 0;
 	free(path);
-	if (there)
-		return app_fail(o, "exists", "%s has a profile already", o->home);
-	rv = join(&j, argv[1]);
-	return rv ? rv : publish(o);
+	if (exists)
+		return app_fail(o, "exists",
+				"cannot register: %s already contains a profile; choose another "
+				"directory with --home",
+				o->home);
+	rv = register_number(&reg, argv[1]);
+	return rv ? rv : publish_keys(o);
 }

@@ -1,4 +1,5 @@
-/* safety and devices: whose keys messages are encrypted for, for people to compare. */
+/* `quipu safety` and `quipu devices`: display the keys that messages are encrypted for, so that
+ * users can verify them. */
 #include "base/codec/hex.h"
 #include "client/e2ee/safety.h"
 #include "tools/lib/table.h"
@@ -10,15 +11,16 @@
 #include <stdlib.h>
 #include <string.h>
 
-static void on_looked_up(struct app *a, uint64_t account)
+static void on_lookup_done(struct app *a, uint64_t account)
 {
-	struct looking *l = a->arg;
+	struct key_lookup *l = a->arg;
 
 	if (account == l->account)
-		app_leave(a, APP_OK);
+		app_stop(a, APP_OK);
 }
 
-int looking_at(struct looking *l, const struct options *o, const char *who, struct crypt_person *p)
+int key_lookup_open(struct key_lookup *l, const struct options *o, const char *contact,
+		    struct crypt_person *p)
 {
 	struct err e;
 	int rv = app_open(&l->app, o, NULL, l);
@@ -26,20 +28,18 @@ int looking_at(struct looking *l, const struct options *o, const char *who, stru
 	if (rv)
 		return rv;
 	l->account = l->app.profile.account;
-	l->app.looked_up = on_looked_up;
-	if (who && profile_contact(&l->app.profile, who, &l->account, &e)) {
+	l->app.lookup_done = on_lookup_done;
+	if (contact && profile_contact(&l->app.profile, contact, &l->account, &e)) {
 		rv = app_fail(o, "not-found", "%s", e.msg);
 	} else {
-		crypt_look_up(l->app.crypt, l->account);
+		crypt_look_up(l->app.messenger, l->account);
 		rv = app_run(&l->app);
-		crypt_person(l->app.crypt, l->account, p);
-		/* What is known is better than nothing, and says so. */
-		if (p->known && rv == APP_TIME)
+		crypt_person(l->app.messenger, l->account, p);
+		/* After a timeout, use the cached device list. */
+		if (p->known && rv == APP_TIMEOUT)
 			rv = APP_OK;
 		else if (!p->known && rv == APP_OK)
-			rv = app_fail(o, "no-keys",
-				      "%s has no keys: nothing that is "
-				      "sent there is encrypted",
+			rv = app_fail(o, "no-keys", "%s has not published any encryption keys",
 				      profile_who(&l->app.profile, l->account));
 	}
 	if (rv)
@@ -47,85 +47,88 @@ int looking_at(struct looking *l, const struct options *o, const char *who, stru
 	return rv;
 }
 
-struct sides {
-	uint8_t mine[SAFETY_HASH], theirs[SAFETY_HASH];
+struct fingerprints {
+	uint8_t local[SAFETY_HASH], remote[SAFETY_HASH];
 };
 
-static void sides_of(const struct looking *l, const struct crypt_person *p, struct sides *s)
+static void compute_fingerprints(const struct key_lookup *l, const struct crypt_person *p,
+				 struct fingerprints *s)
 {
 	struct crypt_person me;
 
-	crypt_person(l->app.crypt, l->app.profile.account, &me);
-	safety_side(s->mine, me.aik, l->app.profile.account);
-	safety_side(s->theirs, p->aik, l->account);
+	crypt_person(l->app.messenger, l->app.profile.account, &me);
+	safety_side(s->local, me.aik, l->app.profile.account);
+	safety_side(s->remote, p->aik, l->account);
 }
 
-static void print_safety(const struct looking *l, const struct crypt_person *p,
-			 const struct sides *s)
+static void print_safety(const struct key_lookup *l, const struct crypt_person *p,
+			 const struct fingerprints *s)
 {
-	const char *who = profile_who(&l->app.profile, l->account);
+	const char *contact = profile_who(&l->app.profile, l->account);
 	char digits[SAFETY_DIGITS + 1], code[SAFETY_TEXT + 1];
 	unsigned i;
 
-	safety_digits(digits, s->mine, s->theirs);
-	safety_text(code, s->mine, s->theirs);
+	safety_digits(digits, s->local, s->remote);
+	safety_text(code, s->local, s->remote);
 	if (l->app.opt->json) {
 		view_print_json(stdout, json_pack("{s:s,s:o,s:s,s:s,s:s,s:b,s:b}", "event",
 						  "safety", "account", view_id(l->account), "name",
-						  who, "digits", digits, "code", code, "verified",
-						  p->verified, "changed", p->changed));
+						  contact, "digits", digits, "code", code,
+						  "verified", p->verified, "changed", p->changed));
 		return;
 	}
 	qr_show(l->app.opt, code);
 	for (i = 0; i < SAFETY_DIGITS; i += 5)
 		printf("%.5s%s", digits + i, i % 20 == 15 ? "\n" : " ");
 	if (p->changed)
-		printf("%s has another identity than before: compare again\n", who);
+		printf("Your safety number with %s has changed. Verify it again.\n", contact);
 	else if (p->verified)
-		printf("you have compared it with %s\n", who);
+		printf("You have verified %s.\n", contact);
 	else
-		printf("the same on %s's side?  Then nobody sits in between: "
-		       "quipu safety %s same\n",
-		       who, who);
+		printf("Compare this number with the one on %s's device. If they match, "
+		       "run: quipu safety %s verified\n",
+		       contact, contact);
 }
 
-/* What the user says of the number: "same", or the text of the code on the other screen,
- * which says it better. */
-static int compared(struct looking *l, const struct sides *s, const char *word)
+/* Marks the contact as verified. `word` is either "verified", if the user compared the digits,
+ * or the content of the contact's QR code, which is checked here. */
+static int mark_verified(struct key_lookup *l, const struct fingerprints *s, const char *word)
 {
 	const struct options *o = l->app.opt;
-	const char *who = profile_who(&l->app.profile, l->account);
-	int rv = strcmp(word, "same") ? safety_text_check(word, s->mine, s->theirs) : 0;
+	const char *contact = profile_who(&l->app.profile, l->account);
+	int rv = strcmp(word, "verified") ? safety_text_check(word, s->local, s->remote) : 0;
 	struct err e;
 
 	if (rv == ERR_CHECKSUM)
 		return app_fail(o, "differs",
-				"that code is of other identities than the ones "
-				"seen here: it is not %s's for you, or somebody sits in between",
-				who);
+				"safety numbers do not match: this is not %s's code for "
+				"you, or someone is intercepting your messages",
+				contact);
 	if (rv)
-		return app_fail(o, "code", "that is not what `quipu safety` shows");
-	if (crypt_accept(l->app.crypt, l->account, true, &e))
+		return app_fail(o, "code",
+				"invalid code: expected \"verified\" or the content of a safety "
+				"number QR code");
+	if (crypt_accept(l->app.messenger, l->account, true, &e))
 		return app_fail(o, "store", "%s", e.msg);
 	return APP_OK;
 }
 
 int cmd_safety(const struct options *o, int argc, char **argv)
 {
-	struct looking l;
+	struct key_lookup l;
 	struct crypt_person p;
-	struct sides s;
+	struct fingerprints s;
 	int rv;
 
 	if (argc != 2 && argc != 3)
-		return app_usage("safety takes WHO, and perhaps \"same\" or a scanned code");
-	rv = looking_at(&l, o, argv[1], &p);
+		return app_usage("usage: quipu safety CONTACT [verified|CODE]");
+	rv = key_lookup_open(&l, o, argv[1], &p);
 	if (rv)
 		return rv;
-	sides_of(&l, &p, &s);
+	compute_fingerprints(&l, &p, &s);
 	if (argc == 3)
-		rv = compared(&l, &s, argv[2]);
-	crypt_person(l.app.crypt, l.account, &p);
+		rv = mark_verified(&l, &s, argv[2]);
+	crypt_person(l.app.messenger, l.account, &p);
 	if (!rv)
 		print_safety(&l, &p, &s);
 	l.app.status = rv;
@@ -136,7 +139,7 @@ int cmd_safety(const struct options *o, int argc, char **argv)
 int cmd_devices(const struct options *o, int argc, char **argv)
 {
 	struct crypt_person p;
-	struct looking l;
+	struct key_lookup l;
 	struct table t;
 	unsigned i;
 	int rv;
@@ -145,17 +148,18 @@ int cmd_devices(const struct options *o, int argc, char **argv)
 		unsigned long n = strtoul(argv[2], NULL, 10);
 
 		if (n == 0 || n > UINT32_MAX)
-			return app_usage("devices remove takes a number of `quipu devices`");
-		return link_remove(o, (uint32_t)n);
+			return app_usage(
+				"invalid device: expected a number listed by `quipu devices`");
+		return link_remove_device(o, (uint32_t)n);
 	}
 	if (argc != 1)
-		return app_usage("devices takes no \"%s\"", argv[1]);
-	rv = looking_at(&l, o, NULL, &p);
+		return app_usage("devices: unexpected argument \"%s\"", argv[1]);
+	rv = key_lookup_open(&l, o, NULL, &p);
 	if (rv)
 		return rv;
-	table_init(&t, "device primary here key");
+	table_init(&t, "device primary current key");
 	for (i = 0; i < p.devices; i++) {
-		bool here = p.device[i].device == l.app.profile.device;
+		bool current = p.device[i].device == l.app.profile.device;
 		char key[17];
 
 		hex_encode(key, p.device[i].ik, 8);
@@ -163,13 +167,13 @@ int cmd_devices(const struct options *o, int argc, char **argv)
 			view_print_json(stdout,
 					json_pack("{s:s,s:I,s:b,s:b,s:s}", "event", "device",
 						  "device", (json_int_t)p.device[i].device,
-						  "primary", p.device[i].primary, "here", here,
-						  "key", key));
+						  "primary", p.device[i].primary, "current",
+						  current, "key", key));
 			continue;
 		}
 		table_cell(&t, "%u", p.device[i].device);
 		table_cell(&t, "%s", p.device[i].primary ? "yes" : "no");
-		table_cell(&t, "%s", here ? "yes" : "no");
+		table_cell(&t, "%s", current ? "yes" : "no");
 		table_cell(&t, "%s", key);
 	}
 	if (!o->json)

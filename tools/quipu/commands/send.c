@@ -1,6 +1,8 @@
-/* send and flush: what is composed goes to the outbox, and out from there.  A run
- * that was killed is repeated as it was: with --id each line has an id of its own,
- * and what was sent before is not sent again.  Files go first, their message follows. */
+/* `quipu send` and `quipu flush`: append messages to the durable outbox and wait until the
+ * server has acknowledged them. Attachments are uploaded before their message is sent.
+ *
+ * With --id, each message ID is derived from the key and the line number. An interrupted
+ * command can therefore be repeated without sending duplicates. */
 #include "base/alloc.h"
 #include "tools/quipu/files.h"
 #include "tools/quipu/input.h"
@@ -10,47 +12,47 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define OUTBOX_PAUSE 4096 /* so many wait: no more lines are read for now */
-#define OUTBOX_GO_ON 1024
+#define OUTBOX_HIGH_WATER 4096 /* stop reading stdin above this many queued messages */
+#define OUTBOX_LOW_WATER 1024
 
-struct sending {
+struct send_command {
 	struct app app;
 	const struct options *opt;
 	struct input in;
 	struct files files;
-	struct book book; /* with --id: what was sent before */
-	uv_timer_t look;
+	struct history history; /* loaded with --id, to detect duplicates */
+	uv_timer_t done_timer;
 	uint64_t to, line;
-	uint64_t acked, refused, before;
+	uint64_t acked, rejected, duplicates;
 	bool reading, failed;
 };
 
-static struct sending *of(struct app *a)
+static struct send_command *command_state(struct app *a)
 {
 	return a->arg;
 }
 
-static void maybe_done(struct sending *s)
+static void stop_if_done(struct send_command *s)
 {
-	if (!s->reading && client_outbox_len(s->app.client) == 0 && files_waiting(&s->files) == 0)
-		app_leave(&s->app, s->refused || s->failed ? APP_FAILED : APP_OK);
+	if (!s->reading && client_outbox_len(s->app.client) == 0 && files_pending(&s->files) == 0)
+		app_stop(&s->app, s->rejected || s->failed ? APP_FAILED : APP_OK);
 }
 
-static void on_look(uv_timer_t *t)
+static void on_done_timer(uv_timer_t *t)
 {
-	maybe_done(t->data);
+	stop_if_done(t->data);
 }
 
-static void tell(struct sending *s, const struct client_settled *d)
+static void report_result(struct send_command *s, const struct client_settled *d)
 {
 	json_t *o;
 	char mid[33];
 
 	if (!s->opt->json) {
 		if (d->outcome == CLIENT_REFUSED)
-			fprintf(stderr, "quipu: message %" PRIu64 " to %s was refused: %s\n",
+			fprintf(stderr, "quipu: message %" PRIu64 " to %s was rejected: %s\n",
 				d->seq, profile_who(&s->app.profile, d->to),
-				app_problem(d->problem));
+				app_explain_problem(d->problem));
 		return;
 	}
 	view_mid(mid, d->mid);
@@ -67,47 +69,47 @@ static void tell(struct sending *s, const struct client_settled *d)
 
 static void on_event(struct app *a, const struct client_event *ev)
 {
-	struct sending *s = of(a);
+	struct send_command *s = command_state(a);
 
 	if (ev->type != CLIENT_EV_SETTLED)
 		return;
 	if (ev->settled->outcome == CLIENT_ACKED)
 		s->acked++;
 	else
-		s->refused++;
-	tell(s, ev->settled);
-	if (s->reading && client_outbox_len(a->client) < OUTBOX_GO_ON)
+		s->rejected++;
+	report_result(s, ev->settled);
+	if (s->reading && client_outbox_len(a->client) < OUTBOX_LOW_WATER)
 		input_pause(&s->in, false);
-	maybe_done(s);
+	stop_if_done(s);
 }
 
-/* Sent, or in the outbox, since an earlier run? */
-static bool known(struct sending *s, const uint8_t mid[16])
+/* Returns true if an earlier run submitted this message, and reports its result if known. */
+static bool already_submitted(struct send_command *s, const uint8_t mid[16])
 {
-	const struct msg *m = book_own(&s->book, mid);
+	const struct msg *m = history_find_outgoing(&s->history, mid);
 	struct client_settled d = { .outcome = CLIENT_ACKED, .dup = true };
 
 	if (!m)
 		return false;
-	if (m->state == MSG_OPEN)
-		return true; /* the engine has it; its answer will come */
+	if (m->state == MSG_PENDING)
+		return true; /* still in the outbox; on_event() will report it */
 	d.seq = m->seq;
 	d.to = m->peer;
 	memcpy(d.mid, m->mid, 16);
 	d.lamport = m->lamport;
 	d.time_ms = m->time_ms;
-	if (m->state == MSG_REFUSED) {
+	if (m->state == MSG_REJECTED) {
 		d.outcome = CLIENT_REFUSED;
 		d.problem = m->problem;
-		s->refused++;
+		s->rejected++;
 	} else {
-		s->before++;
+		s->duplicates++;
 	}
-	tell(s, &d);
+	report_result(s, &d);
 	return true;
 }
 
-static void compose(struct sending *s, const char *text, size_t n)
+static void submit_text(struct send_command *s, const char *text, size_t n)
 {
 	uint8_t mid[16];
 	struct err e;
@@ -118,10 +120,10 @@ static void compose(struct sending *s, const char *text, size_t n)
 		return;
 	if (s->opt->id) {
 		plain_mid(mid, s->app.profile.account, s->to, s->opt->id, s->line);
-		if (known(s, mid))
+		if (already_submitted(s, mid))
 			return;
 	}
-	if (app_say(&s->app, s->to, text, n, s->opt->id ? mid : NULL, &seq, &e)) {
+	if (app_send_text(&s->app, s->to, text, n, s->opt->id ? mid : NULL, &seq, &e)) {
 		s->failed = true;
 		app_fail(s->opt, "send", "line %" PRIu64 ": %s", s->line, e.msg);
 	}
@@ -129,40 +131,40 @@ static void compose(struct sending *s, const char *text, size_t n)
 
 static void on_line(void *arg, char *line, size_t n)
 {
-	struct sending *s = arg;
+	struct send_command *s = arg;
 
 	if (!line)
 		s->reading = false;
 	else
-		compose(s, line, n);
-	if (s->reading && client_outbox_len(s->app.client) > OUTBOX_PAUSE)
+		submit_text(s, line, n);
+	if (s->reading && client_outbox_len(s->app.client) > OUTBOX_HIGH_WATER)
 		input_pause(&s->in, true);
 	app_kick(&s->app);
-	maybe_done(s);
+	stop_if_done(s);
 }
 
-/* ---- files --------------------------------------------------------------- */
+/* ---- Attachments ------------------------------------------------------------------------- */
 
 static void on_file_failed(void *arg)
 {
-	struct sending *s = arg;
+	struct send_command *s = arg;
 
 	s->failed = true;
-	/* Not from inside: the message is still counted. */
-	uv_timer_start(&s->look, on_look, 0, 0);
+	/* Check later, because the message counts as pending until this callback returns. */
+	uv_timer_start(&s->done_timer, on_done_timer, 0, 0);
 }
 
-static int open_files(struct sending *s)
+static int open_files(struct send_command *s)
 {
 	s->files.failed = on_file_failed;
 	s->files.arg = s;
-	uv_timer_init(&s->app.loop, &s->look);
-	s->look.data = s;
+	uv_timer_init(&s->app.loop, &s->done_timer);
+	s->done_timer.data = s;
 	return files_open(&s->files, &s->app);
 }
 
-/* As many messages as it takes; the text goes with the first. */
-static void compose_files(struct sending *s, struct span text)
+/* Splits the attachments over as many messages as needed. The first one carries the text. */
+static void submit_files(struct send_command *s, struct span text)
 {
 	const struct options *o = s->opt;
 	unsigned at, n;
@@ -175,7 +177,7 @@ static void compose_files(struct sending *s, struct span text)
 		s->line++;
 		if (o->id) {
 			plain_mid(mid, s->app.profile.account, s->to, o->id, s->line);
-			if (known(s, mid))
+			if (already_submitted(s, mid))
 				continue;
 		}
 		if (files_send(&s->files, s->to, o->id ? mid : NULL, text, o->file + at, n,
@@ -185,32 +187,33 @@ static void compose_files(struct sending *s, struct span text)
 	}
 }
 
-/* ---- the commands -------------------------------------------------------- */
+/* ---- Commands ---------------------------------------------------------------------------- */
 
-static int finish(struct sending *s)
+static int report_and_close(struct send_command *s)
 {
-	unsigned half = files_unsealed(&s->files);
-	size_t open = client_outbox_len(s->app.client) + files_waiting(&s->files) - half;
+	unsigned unsaved = files_unsaved(&s->files);
+	size_t pending = client_outbox_len(s->app.client) + files_pending(&s->files) - unsaved;
 	int status = s->app.status;
 
-	if (open && !s->opt->quiet)
+	if (pending && !s->opt->quiet)
 		fprintf(stderr,
-			"quipu: %zu not acknowledged yet; kept in the outbox "
-			"(quipu flush)\n",
-			open);
-	if (half)
-		fprintf(stderr, "quipu: interrupted before the files were kept: send them "
-				"again\n");
-	if ((open || half) && status == APP_OK)
-		status = APP_TIME; /* interrupted */
-	if (!s->opt->json && !s->opt->quiet && s->acked + s->before) {
+			"quipu: %zu not acknowledged yet; kept in the outbox (retry "
+			"with `quipu flush`)\n",
+			pending);
+	if (unsaved)
+		fprintf(stderr,
+			"quipu: interrupted before the files were saved to the outbox; send "
+			"them again\n");
+	if ((pending || unsaved) && status == APP_OK)
+		status = APP_TIMEOUT; /* interrupted */
+	if (!s->opt->json && !s->opt->quiet && s->acked + s->duplicates) {
 		printf("%" PRIu64 " sent \xe2\x9c\x93", s->acked);
-		if (s->before)
-			printf(", %" PRIu64 " sent before", s->before);
+		if (s->duplicates)
+			printf(", %" PRIu64 " already sent", s->duplicates);
 		puts("");
 	}
 	s->app.status = status;
-	book_release(&s->book);
+	history_release(&s->history);
 	files_close(&s->files);
 	app_close(&s->app);
 	input_release(&s->in);
@@ -219,64 +222,67 @@ static int finish(struct sending *s)
 
 int cmd_flush(const struct options *o, int argc, char **argv)
 {
-	struct sending s = { .opt = o };
+	struct send_command s = { .opt = o };
 	int rv;
 
 	if (argc != 1)
-		return app_usage("flush takes no \"%s\"", argv[1]);
+		return app_usage("flush: unexpected argument \"%s\"", argv[1]);
 	rv = app_open(&s.app, o, on_event, &s);
 	if (rv)
 		return rv;
-	book_init(&s.book, s.app.vault);
+	history_init(&s.history, s.app.vault);
 	s.app.status = open_files(&s);
-	if (!s.app.status && (client_outbox_len(s.app.client) || files_waiting(&s.files)))
+	if (!s.app.status && (client_outbox_len(s.app.client) || files_pending(&s.files)))
 		app_run(&s.app);
-	return finish(&s);
+	return report_and_close(&s);
 }
 
 int cmd_send(const struct options *o, int argc, char **argv)
 {
-	struct sending s = { .opt = o };
+	struct send_command s = { .opt = o };
 	struct buf text = BUF_INIT;
 	struct err e;
 	int rv, i;
 
 	if (argc < 2)
-		return app_usage("send takes WHO and a text, or reads lines from stdin");
+		return app_usage("usage: quipu send CHAT [TEXT...]");
 	if (o->plain && o->n_files)
-		return app_usage("files are always encrypted: not with --plain");
+		return app_usage("cannot combine --file with --plain: files are always encrypted");
 	if (o->plain && o->ttl_s)
-		return app_usage("only what is encrypted vanishes: --ttl is not for --plain");
+		return app_usage("cannot combine --ttl with --plain: only encrypted messages can "
+				 "disappear");
 	if (o->n_files && o->ttl_s)
-		return app_usage("--ttl is for texts; `quipu timer %s 1d` is for files too",
-				 argv[1]);
+		return app_usage(
+			"cannot combine --ttl with --file; use `quipu timer %s 1d` to make "
+			"files disappear",
+			argv[1]);
 	rv = app_open(&s.app, o, on_event, &s);
 	if (rv)
 		return rv;
-	book_init(&s.book, s.app.vault);
+	history_init(&s.history, s.app.vault);
 	if (profile_contact(&s.app.profile, argv[1], &s.to, &e)) {
 		s.app.status = app_fail(o, "not-found", "%s", e.msg);
-		return finish(&s);
+		return report_and_close(&s);
 	}
-	if (o->id && book_load(&s.book, &s.app.profile, &e)) {
+	if (o->id && history_load(&s.history, &s.app.profile, &e)) {
 		s.app.status = app_fail(o, "store", "%s", e.msg);
-		return finish(&s);
+		return report_and_close(&s);
 	}
 	s.app.status = open_files(&s);
 	if (s.app.status)
-		return finish(&s);
+		return report_and_close(&s);
 	for (i = 2; i < argc; i++)
 		buf_printf(&text, "%s%s", i > 2 ? " " : "", argv[i]);
 	if (o->n_files) {
-		compose_files(&s, span_of(text.data, text.len));
+		submit_files(&s, span_of(text.data, text.len));
 	} else if (argc > 2) {
-		compose(&s, (const char *)text.data, text.len);
+		submit_text(&s, (const char *)text.data, text.len);
 	} else {
 		s.reading = true;
-		input_open(&s.in, &s.app.loop, o->whole, on_line, &s);
+		input_open(&s.in, &s.app.loop, o->multiline, on_line, &s);
 	}
 	buf_release(&text);
-	maybe_done(&s);
+	stop_if_done(&s);
 	app_run(&s.app);
-	return finish(&s);
+	return report_and_close(&s);
 }

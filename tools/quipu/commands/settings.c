@@ -1,5 +1,5 @@
-/* settings: what the server must know of how others may see this account.  They are the
- * account's, not this device's. */
+/* `quipu settings`: shows and changes the privacy settings. The server stores them, and they
+ * apply to all devices of the account. */
 #include "tools/lib/rest_sync.h"
 #include "tools/lib/table.h"
 #include "tools/quipu/view.h"
@@ -7,9 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-static int call(struct app *a, const char *method, json_t *body, json_t **o)
+static int send_request(struct app *a, const char *method, json_t *body, json_t **o)
 {
-	const struct once once = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
+	const struct once server = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
 	char *text = body ? json_dumps(body, JSON_COMPACT) : NULL;
 	const struct request r = { .method = method,
 				   .path = "/v1/settings",
@@ -18,13 +18,13 @@ static int call(struct app *a, const char *method, json_t *body, json_t **o)
 				   .body_len = text ? strlen(text) : 0 };
 	unsigned status;
 	struct err e;
-	int rv = once_call(&once, &r, &status, o, &e);
+	int rv = once_call(&server, &r, &status, o, &e);
 
 	free(text);
 	return rv ? app_fail(a->opt, "settings", "%s", e.msg) : APP_OK;
 }
 
-static void show(const struct app *a, json_t *o)
+static void show_settings(const struct app *a, json_t *o)
 {
 	const char *name;
 	struct table t;
@@ -46,26 +46,26 @@ static void show(const struct app *a, json_t *o)
 int cmd_settings(const struct options *o, int argc, char **argv)
 {
 	bool on = argc == 3 && strcmp(argv[2], "on") == 0;
-	json_t *all, *none;
+	json_t *settings, *response;
 	struct app a;
 	int rv;
 
 	if (argc != 1 && !on && !(argc == 3 && strcmp(argv[2], "off") == 0))
-		return app_usage("settings takes nothing, or NAME and on or off");
+		return app_usage("usage: quipu settings [NAME on|off]");
 	rv = app_open(&a, o, NULL, NULL);
 	if (rv)
 		return rv;
-	rv = call(&a, "GET", NULL, &all);
-	if (!rv && argc == 3 && !json_object_get(all, argv[1])) {
-		rv = app_usage("there is no setting \"%s\"", argv[1]);
+	rv = send_request(&a, "GET", NULL, &settings);
+	if (!rv && argc == 3 && !json_object_get(settings, argv[1])) {
+		rv = app_usage("unknown setting \"%s\"", argv[1]);
 	} else if (!rv && argc == 3) {
-		json_object_set_new(all, argv[1], json_boolean(on));
-		rv = call(&a, "PUT", all, &none);
-		json_decref(none);
+		json_object_set_new(settings, argv[1], json_boolean(on));
+		rv = send_request(&a, "PUT", settings, &response);
+		json_decref(response);
 	}
 	if (!rv)
-		show(&a, all);
-	json_decref(all);
+		show_settings(&a, settings);
+	json_decref(settings);
 	a.status = rv;
 	app_close(&a);
 	return a.status;

@@ -1,4 +1,4 @@
-/* timer: how long what two people, or a group, write stays after it was read. */
+/* `quipu timer`: shows or sets the disappearing-message timer of a conversation. */
 #include "tools/quipu/commands/timer.h"
 #include "client/messenger/expiry.h"
 #include "tools/quipu/duration.h"
@@ -11,32 +11,33 @@ bool timer_parse(const char *text, uint64_t *seconds)
 	*seconds = 0;
 	if (strcmp(text, "off") == 0 || duration_parse(text, seconds))
 		return true;
-	app_usage("\"%s\": 5m, 8h, 1d, 1w or off are expected", text);
+	app_usage("invalid duration \"%s\": expected a value such as 5m, 8h, 1d or 1w, or off",
+		  text);
 	return false;
 }
 
-void timer_text(char *out, size_t size, uint32_t seconds)
+void timer_format(char *out, size_t size, uint32_t seconds)
 {
 	char time[32];
 
 	if (seconds) {
-		duration_text(time, seconds);
-		snprintf(out, size, "texts vanish %s after they were read", time);
+		duration_format(time, seconds);
+		snprintf(out, size, "messages disappear %s after they are read", time);
 	} else {
-		snprintf(out, size, "texts stay");
+		snprintf(out, size, "disappearing messages are off");
 	}
 }
 
-int timer_show(struct app *a, uint64_t who)
+int timer_show(struct app *a, uint64_t peer)
 {
-	uint32_t seconds = crypt_timer(a->crypt, who);
-	const char *name = profile_who(&a->profile, who);
+	uint32_t seconds = crypt_timer(a->messenger, peer);
+	const char *name = profile_who(&a->profile, peer);
 	char text[160];
 
-	timer_text(text, sizeof text, seconds);
+	timer_format(text, sizeof text, seconds);
 	if (a->opt->json)
 		view_print_json(stdout, json_pack("{s:s,s:o,s:s,s:I}", "event", "timer", "account",
-						  view_id(who), "name", name, "timer",
+						  view_id(peer), "name", name, "timer",
 						  (json_int_t)seconds));
 	else if (!a->opt->quiet)
 		printf("%s: %s\n", name, text);
@@ -44,46 +45,46 @@ int timer_show(struct app *a, uint64_t who)
 	return APP_OK;
 }
 
-/* Who is not connected tells it later: nothing is to be waited for. */
+/* Exits once the change is sent. When offline, exits at once and leaves it in the outbox. */
 static void on_event(struct app *a, const struct client_event *ev)
 {
 	if (ev->type == CLIENT_EV_SETTLED && ev->settled->outcome == CLIENT_REFUSED)
-		app_leave(a, app_fail(a->opt, ev->settled->problem, "refused: %s",
-				      app_problem(ev->settled->problem)));
+		app_stop(a, app_fail(a->opt, ev->settled->problem, "cannot set the timer: %s",
+				     app_explain_problem(ev->settled->problem)));
 	else if (client_outbox_len(a->client) == 0 ||
 		 (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_IDLE))
-		app_leave(a, APP_OK);
+		app_stop(a, APP_OK);
 }
 
 int cmd_timer(const struct options *o, int argc, char **argv)
 {
-	uint64_t seconds = 0, who;
+	uint64_t seconds = 0, peer;
 	struct app a;
 	struct err e;
 	int rv;
 
 	if (argc != 2 && argc != 3)
-		return app_usage("timer takes WHO, and how long: 1d, 1w ...; or off");
+		return app_usage("usage: quipu timer CHAT [DURATION|off]");
 	if (argc == 3 && !timer_parse(argv[2], &seconds))
 		return APP_USAGE;
 	rv = app_open(&a, o, on_event, NULL);
 	if (rv)
 		return rv;
-	if (profile_contact(&a.profile, argv[1], &who, &e)) {
+	if (profile_contact(&a.profile, argv[1], &peer, &e)) {
 		a.status = app_fail(o, "not-found", "%s", e.msg);
-	} else if (argc == 3 && group_is(who)) {
-		/* That is a signed change, which its members judge. */
+	} else if (argc == 3 && group_is(peer)) {
+		/* A group's timer is set by a signed group change, which the members verify. */
 		char *change[] = { "group", "timer", argv[1], argv[2], NULL };
 
 		app_close(&a);
 		return cmd_group(o, 4, change);
 	} else if (argc == 3) {
-		a.status = crypt_set_timer(a.crypt, who, (uint32_t)seconds, &e) ?
+		a.status = crypt_set_timer(a.messenger, peer, (uint32_t)seconds, &e) ?
 				   app_fail(o, "timer", "%s", e.msg) :
 				   app_run(&a);
 	}
 	if (!a.status)
-		timer_show(&a, who);
+		timer_show(&a, peer);
 	app_close(&a);
 	return a.status;
 }
